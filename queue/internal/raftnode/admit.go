@@ -19,7 +19,7 @@ func (p *peers) runAdmission(ctx context.Context) {
 	warned := false
 	for {
 		var refill admission.RefillProgress
-		if leaderProgress := p.node.transport.leaderProgress.Load(); leaderProgress != nil {
+		if leaderProgress := p.node.gate.leaderProgress.Load(); leaderProgress != nil {
 			if refillStart.IsZero() {
 				refillStart = time.Now()
 			}
@@ -87,7 +87,7 @@ func (p *peers) refillProgress(leader admission.Progress) admission.RefillProgre
 	case err == nil:
 		f.Term = l.Term
 	case errors.Is(err, raft.ErrLogNotFound):
-		if index, term, err := latestSnapshot(p.node.snapshots); err == nil && index == leader.Commit {
+		if index, term, err := LatestSnapshot(p.node.snapshots); err == nil && index == leader.Commit {
 			f.Term = term
 		}
 	}

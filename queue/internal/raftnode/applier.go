@@ -14,8 +14,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
-	statestore "github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
@@ -247,7 +247,7 @@ func (a *applier) Snapshot() (raft.FSMSnapshot, error) {
 	return fsmSnapshot{a}, nil
 }
 
-// fsmSnapshot is a snapshot by reference: it copies no data. See snapshotStore.
+// fsmSnapshot is a snapshot by reference: it copies no data. See SnapshotStore.
 type fsmSnapshot struct{ a *applier }
 
 // Persist makes the store's file durable up to the sink's index, because Raft compacts the log next.

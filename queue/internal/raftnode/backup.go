@@ -7,7 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	statestore "github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
+	"github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
 )
 
 // Copy is a backup: a stream of the state at one log index, from which a new cluster can be restored.
@@ -39,6 +39,6 @@ func (n *Node) Backup(ctx context.Context) (*Copy, error) {
 	if n.checksummed.GetLog(c.Index, &entry) == nil {
 		c.Term = entry.Term
 	}
-	c.ReadCloser = streamSnapshot(snapshot)
+	c.ReadCloser = StreamSnapshot(snapshot)
 	return c, nil
 }

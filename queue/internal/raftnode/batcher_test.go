@@ -119,7 +119,7 @@ func TestLogGrowthTriggersSnapshot(t *testing.T) {
 	if !isDue() {
 		t.Fatal("not due at the limit of entries")
 	}
-	if got := s.startSnapshot(1); got != maxAppendEntries {
+	if got := s.startSnapshot(1); got != MaxAppendEntries {
 		t.Fatalf("at least one message of entries is kept, got %d", got)
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
-	wal "github.com/slimfaas/slimfaas/queue/internal/storage/wal"
+	"github.com/slimfaas/slimfaas/queue/internal/storage/wal"
 )
 
 // ErrDamaged means that data read from the log differs from what was written.
@@ -21,21 +21,22 @@ const (
 	slotAppend = iota
 	slotTruncate
 	slotStable
-	writeSlots
+	// WriteSlots is the number of slots that a ChecksummedLog needs.
+	WriteSlots
 )
 
 // checksumSize is in bytes.
 const checksumSize = 4
 
-// logFile is the on-disk Raft log and stable store.
-type logFile interface {
+// File is the on-disk Raft log and stable store.
+type File interface {
 	raft.LogStore
 	raft.MonotonicLogStore
 	Set(key, value []byte) error
 	Get(key []byte) ([]byte, error)
 }
 
-// checksummedLog adds three protections to the on-disk log (ADR 15): it checksums every entry and value and
+// ChecksummedLog adds three protections to the on-disk log (ADR 15): it checksums every entry and value and
 // verifies them on each read, it tracks how long writes take, and it retries writes that must not fail.
 //
 // An entry's checksum is appended to its Extensions, on disk only, so it never leaves this node. A value's
@@ -45,34 +46,40 @@ type logFile interface {
 // append after a truncation must not fail either, so these writes may use the space reserved by the ballast
 // file. After any other write error the disk's contents are unknown, yet Raft would carry on. The node must
 // therefore stop, and its next start checks the disk.
-type checksummedLog struct {
-	file  logFile
+type ChecksummedLog struct {
+	file  File
 	disk  *disk.Disk // nil in offline use, where there is no ballast to release
 	watch *disk.Watch
 	// fail is called on checksum mismatches and failed writes. It must stop the node.
 	fail func(error)
-	// beforeCompact, if not nil, is called before the entries up to last are removed from the front of the
+	// BeforeCompact, if not nil, is called before the entries up to last are removed from the front of the
 	// log. It returns the index up to which they may actually be removed.
-	beforeCompact func(last uint64) (uint64, error)
+	BeforeCompact func(last uint64) (uint64, error)
 	// tailTruncated is set when the end of the log has been removed. Raft's cached last entry is then wrong
 	// until the next append succeeds.
 	tailTruncated atomic.Bool
 }
 
 var (
-	_ raft.LogStore          = (*checksummedLog)(nil)
-	_ raft.MonotonicLogStore = (*checksummedLog)(nil)
-	_ raft.StableStore       = (*checksummedLog)(nil)
+	_ raft.LogStore          = (*ChecksummedLog)(nil)
+	_ raft.MonotonicLogStore = (*ChecksummedLog)(nil)
+	_ raft.StableStore       = (*ChecksummedLog)(nil)
 )
 
-// newOfflineLog wraps the log of a directory on which no node is running.
-func newOfflineLog(file logFile) *checksummedLog {
+// NewChecksummedLog wraps the log of a running node. watch must have WriteSlots slots. fail is called on corruption
+// and on fatal write errors, and must stop the node.
+func NewChecksummedLog(file File, d *disk.Disk, watch *disk.Watch, fail func(error)) *ChecksummedLog {
+	return &ChecksummedLog{file: file, disk: d, watch: watch, fail: fail}
+}
+
+// NewOfflineLog wraps the log of a directory on which no node is running.
+func NewOfflineLog(file File) *ChecksummedLog {
 	fail := func(error) {} // the error is also returned to the caller
-	return &checksummedLog{file: file, watch: disk.NewWatch(writeSlots), fail: fail}
+	return &ChecksummedLog{file: file, watch: disk.NewWatch(WriteSlots), fail: fail}
 }
 
 // writeWithBallast runs a write that must not fail for lack of space, releasing ballast if necessary.
-func (c *checksummedLog) writeWithBallast(slot int, f func() error) error {
+func (c *ChecksummedLog) writeWithBallast(slot int, f func() error) error {
 	if c.disk == nil {
 		return f()
 	}
@@ -80,7 +87,7 @@ func (c *checksummedLog) writeWithBallast(slot int, f func() error) error {
 }
 
 // checkWriteError stops the node if a write failed for any reason other than a full disk. It returns err.
-func (c *checksummedLog) checkWriteError(err error) error {
+func (c *ChecksummedLog) checkWriteError(err error) error {
 	if err != nil && (!disk.IsFull(err) || errors.Is(err, wal.ErrFailed)) {
 		c.fail(fmt.Errorf("writing the raft log: %w", err))
 	}
@@ -88,23 +95,23 @@ func (c *checksummedLog) checkWriteError(err error) error {
 }
 
 // reportCorruption stops the node with an error that wraps ErrDamaged, and returns that error.
-func (c *checksummedLog) reportCorruption(format string, args ...any) error {
+func (c *ChecksummedLog) reportCorruption(format string, args ...any) error {
 	err := fmt.Errorf("%s: %w", fmt.Sprintf(format, args...), ErrDamaged)
 	c.fail(err)
 	return err
 }
 
 // IsMonotonic implements raft.MonotonicLogStore.
-func (c *checksummedLog) IsMonotonic() bool { return c.file.IsMonotonic() }
+func (c *ChecksummedLog) IsMonotonic() bool { return c.file.IsMonotonic() }
 
 // FirstIndex implements raft.LogStore.
-func (c *checksummedLog) FirstIndex() (uint64, error) { return c.file.FirstIndex() }
+func (c *ChecksummedLog) FirstIndex() (uint64, error) { return c.file.FirstIndex() }
 
 // LastIndex implements raft.LogStore.
-func (c *checksummedLog) LastIndex() (uint64, error) { return c.file.LastIndex() }
+func (c *ChecksummedLog) LastIndex() (uint64, error) { return c.file.LastIndex() }
 
 // GetLog implements raft.LogStore.
-func (c *checksummedLog) GetLog(index uint64, l *raft.Log) error {
+func (c *ChecksummedLog) GetLog(index uint64, l *raft.Log) error {
 	err := c.file.GetLog(index, l)
 	if errors.Is(err, raft.ErrLogNotFound) {
 		return err // normal when a leader checks whether a follower needs a snapshot; verify detects gaps
@@ -124,10 +131,10 @@ func (c *checksummedLog) GetLog(index uint64, l *raft.Log) error {
 }
 
 // StoreLog implements raft.LogStore.
-func (c *checksummedLog) StoreLog(l *raft.Log) error { return c.StoreLogs([]*raft.Log{l}) }
+func (c *ChecksummedLog) StoreLog(l *raft.Log) error { return c.StoreLogs([]*raft.Log{l}) }
 
 // StoreLogs implements raft.LogStore. It does not change the given entries, because others read them at the same time.
-func (c *checksummedLog) StoreLogs(logs []*raft.Log) error {
+func (c *ChecksummedLog) StoreLogs(logs []*raft.Log) error {
 	summed := make([]*raft.Log, len(logs))
 	copies := make([]raft.Log, len(logs))
 	for i, l := range logs {
@@ -148,14 +155,14 @@ func (c *checksummedLog) StoreLogs(logs []*raft.Log) error {
 }
 
 // DeleteRange implements raft.LogStore.
-func (c *checksummedLog) DeleteRange(first, last uint64) error {
+func (c *ChecksummedLog) DeleteRange(first, last uint64) error {
 	from, err := c.file.FirstIndex()
 	if err != nil {
 		return err
 	}
-	if c.beforeCompact != nil && first <= from {
+	if c.BeforeCompact != nil && first <= from {
 		wanted := last
-		if last, err = c.beforeCompact(wanted); err != nil {
+		if last, err = c.BeforeCompact(wanted); err != nil {
 			return fmt.Errorf("before cutting the log up to %d: %w", wanted, err)
 		}
 		if last < first {
@@ -170,7 +177,7 @@ func (c *checksummedLog) DeleteRange(first, last uint64) error {
 
 // checksum returns the checksum to store with an entry. Segments already checksum each record, so for them it
 // only has to prove that the record holds the right entry.
-func (c *checksummedLog) checksum(l *raft.Log) uint32 {
+func (c *ChecksummedLog) checksum(l *raft.Log) uint32 {
 	if c.IsMonotonic() {
 		return metadataChecksum(l, l.Extensions)
 	}
@@ -179,7 +186,7 @@ func (c *checksummedLog) checksum(l *raft.Log) uint32 {
 
 // checksumMatches reports whether sum is valid for the entry. Earlier releases used fullChecksum in segments
 // too.
-func (c *checksummedLog) checksumMatches(l *raft.Log, extensions []byte, sum uint32) bool {
+func (c *ChecksummedLog) checksumMatches(l *raft.Log, extensions []byte, sum uint32) bool {
 	return c.IsMonotonic() && sum == metadataChecksum(l, extensions) || sum == fullChecksum(l, extensions)
 }
 
@@ -203,13 +210,13 @@ func headerChecksum(l *raft.Log) uint32 {
 }
 
 // Set implements raft.StableStore.
-func (c *checksummedLog) Set(key, value []byte) error {
+func (c *ChecksummedLog) Set(key, value []byte) error {
 	stored := binary.BigEndian.AppendUint32(value[:len(value):len(value)], valueChecksum(key, value))
 	return c.writeWithBallast(slotStable, func() error { return c.file.Set(key, stored) })
 }
 
 // Get implements raft.StableStore.
-func (c *checksummedLog) Get(key []byte) ([]byte, error) {
+func (c *ChecksummedLog) Get(key []byte) ([]byte, error) {
 	stored, err := c.file.Get(key)
 	if err != nil {
 		return nil, err // raft compares "not found" with ==
@@ -222,12 +229,12 @@ func (c *checksummedLog) Get(key []byte) ([]byte, error) {
 }
 
 // SetUint64 implements raft.StableStore.
-func (c *checksummedLog) SetUint64(key []byte, value uint64) error {
+func (c *ChecksummedLog) SetUint64(key []byte, value uint64) error {
 	return c.Set(key, binary.BigEndian.AppendUint64(nil, value))
 }
 
 // GetUint64 implements raft.StableStore.
-func (c *checksummedLog) GetUint64(key []byte) (uint64, error) {
+func (c *ChecksummedLog) GetUint64(key []byte) (uint64, error) {
 	value, err := c.Get(key)
 	if err != nil {
 		return 0, err
@@ -242,14 +249,14 @@ func valueChecksum(key, value []byte) uint32 {
 	return crc32.Update(crc32.Checksum(key, castagnoli), castagnoli, value)
 }
 
-// verify reads all entries after the latest snapshot, so that corruption or gaps are found before the node
+// Verify reads all entries after the latest snapshot, so that corruption or gaps are found before the node
 // starts. Older entries are checked when a follower needs them. It returns the index and term of the last
 // entry, or of the snapshot if that is newer.
 //
 // A log that ends before the snapshot was left by a crash while installing a snapshot from the leader. verify
 // removes it, as Raft would have done, because the next entries would leave a gap.
-func (c *checksummedLog) verify(snapshots raft.SnapshotStore) (last, term uint64, err error) {
-	snapshot, term, err := latestSnapshot(snapshots)
+func (c *ChecksummedLog) Verify(snapshots raft.SnapshotStore) (last, term uint64, err error) {
+	snapshot, term, err := LatestSnapshot(snapshots)
 	if err != nil {
 		return 0, 0, err
 	}
@@ -283,8 +290,8 @@ func (c *checksummedLog) verify(snapshots raft.SnapshotStore) (last, term uint64
 	return last, term, nil
 }
 
-// latestSnapshot returns the index and term of the latest snapshot, or zeros if there is none.
-func latestSnapshot(snapshots raft.SnapshotStore) (index, term uint64, err error) {
+// LatestSnapshot returns the index and term of the latest snapshot, or zeros if there is none.
+func LatestSnapshot(snapshots raft.SnapshotStore) (index, term uint64, err error) {
 	list, err := snapshots.List()
 	if err != nil {
 		return 0, 0, fmt.Errorf("listing the snapshots: %w", err)

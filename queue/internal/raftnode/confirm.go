@@ -1,20 +1,16 @@
 package raftnode
 
 import (
-	"context"
-	"fmt"
 	"sync"
 	"time"
-
-	"github.com/slimfaas/slimfaas/queue/internal/raftnode/admission"
 )
 
-// confirmations tracks, for each follower, the latest message by which it acknowledged this node as leader.
+// Confirmations tracks, for each follower, the latest message by which it acknowledged this node as leader.
 //
 // The library's VerifyLeader accepts any response that arrives after the call, even one to a much older
 // request. A leader that was paused while another took over finds such responses in its sockets and would
 // serve stale reads. Confirmations are therefore dated by when the request was sent.
-type confirmations struct {
+type Confirmations struct {
 	mu      sync.Mutex // guards the fields below
 	byNode  map[string]confirmation
 	changed chan struct{} // closed at the next confirmation; nil if there are no waiters
@@ -26,8 +22,8 @@ type confirmation struct {
 	sent time.Time // on this node's monotonic clock
 }
 
-// record notes a node's response to a request of the given term. It ignores responses from another term.
-func (c *confirmations) record(node string, sent time.Time, term, responseTerm uint64) {
+// Record notes a node's response to a request of the given term. It ignores responses from another term.
+func (c *Confirmations) Record(node string, sent time.Time, term, responseTerm uint64) {
 	if responseTerm != term {
 		return
 	}
@@ -48,7 +44,7 @@ func (c *confirmations) record(node string, sent time.Time, term, responseTerm u
 
 // lastConfirmed returns the send time of the latest request in term that the node acknowledged, or the zero
 // time.
-func (c *confirmations) lastConfirmed(node string, term uint64) (sent time.Time) {
+func (c *Confirmations) lastConfirmed(node string, term uint64) (sent time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if last := c.byNode[node]; last.term == term {
@@ -57,9 +53,9 @@ func (c *confirmations) lastConfirmed(node string, term uint64) (sent time.Time)
 	return time.Time{}
 }
 
-// countSince returns how many of the nodes have acknowledged a request in term that was sent after the given
+// CountSince returns how many of the nodes have acknowledged a request in term that was sent after the given
 // time. The channel is closed when the count may have changed.
-func (c *confirmations) countSince(nodes []string, term uint64, after time.Time) (confirmed int, changed <-chan struct{}) {
+func (c *Confirmations) CountSince(nodes []string, term uint64, after time.Time) (confirmed int, changed <-chan struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, node := range nodes {
@@ -71,24 +67,4 @@ func (c *confirmations) countSince(nodes []string, term uint64, after time.Time)
 		c.changed = make(chan struct{})
 	}
 	return confirmed, c.changed
-}
-
-// awaitConfirmation waits until a majority of voters has acknowledged term in response to requests sent after
-// the given time. It sends nothing itself; VerifyLeader triggers the heartbeats.
-func (n *Node) awaitConfirmation(ctx context.Context, term uint64, after time.Time) error {
-	others, needed := n.peers.otherVoters()
-	if n.addresses.suffrageOf(n.config.Name) == admission.Voter {
-		needed-- // this node confirms itself
-	}
-	for {
-		count, changed := n.transport.confirmations.countSince(others, term, after)
-		if count >= needed {
-			return nil
-		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return fmt.Errorf("confirming the leadership: %w", ctx.Err())
-		}
-	}
 }

@@ -7,25 +7,23 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// boltFsyncs is the number of fsyncs in a bbolt transaction: one for its data pages and one for its meta
-// page.
-const boltFsyncs = 2
-
-// countedLog wraps a log store and collects statistics on appends. Raft appends from one goroutine.
-type countedLog struct {
+// CountedLog wraps a log store and collects statistics on appends. Raft appends from one goroutine.
+type CountedLog struct {
 	raft.LogStore
-	pacer                                *pacer // notified of entries before they are written
-	fsyncsPerAppend                      uint64
+	FsyncsPerAppend uint64
+	// BeforeAppend, if not nil, is called with the index of the last entry before entries are written.
+	BeforeAppend func(lastIndex uint64)
+
 	appends, entries, bytes, nanoseconds atomic.Uint64
 }
 
 // StoreLog appends one entry.
-func (c *countedLog) StoreLog(l *raft.Log) error { return c.StoreLogs([]*raft.Log{l}) }
+func (c *CountedLog) StoreLog(l *raft.Log) error { return c.StoreLogs([]*raft.Log{l}) }
 
 // StoreLogs appends entries with one commit.
-func (c *countedLog) StoreLogs(logs []*raft.Log) error {
-	if len(logs) > 0 {
-		c.pacer.noteAppend(logs[len(logs)-1].Index)
+func (c *CountedLog) StoreLogs(logs []*raft.Log) error {
+	if len(logs) > 0 && c.BeforeAppend != nil {
+		c.BeforeAppend(logs[len(logs)-1].Index)
 	}
 	began := time.Now()
 	if err := c.LogStore.StoreLogs(logs); err != nil {
@@ -43,7 +41,7 @@ func (c *countedLog) StoreLogs(logs []*raft.Log) error {
 }
 
 // IsMonotonic implements raft.MonotonicLogStore.
-func (c *countedLog) IsMonotonic() bool {
+func (c *CountedLog) IsMonotonic() bool {
 	m, ok := c.LogStore.(raft.MonotonicLogStore)
 	return ok && m.IsMonotonic()
 }
@@ -54,12 +52,11 @@ type LogStats struct {
 	Spent                           time.Duration // total time in appends, including fsyncs
 }
 
-// LogStats returns the statistics of this node's log.
-func (n *Node) LogStats() LogStats {
-	c := n.counted
+// Stats returns the statistics of all successful appends.
+func (c *CountedLog) Stats() LogStats {
 	appends := c.appends.Load()
 	return LogStats{
-		Appends: appends, Fsyncs: appends * c.fsyncsPerAppend, Entries: c.entries.Load(), Bytes: c.bytes.Load(),
+		Appends: appends, Fsyncs: appends * c.FsyncsPerAppend, Entries: c.entries.Load(), Bytes: c.bytes.Load(),
 		Spent: time.Duration(c.nanoseconds.Load()),
 	}
 }

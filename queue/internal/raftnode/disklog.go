@@ -5,14 +5,20 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"runtime/debug"
 	"time"
 
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 
-	statestore "github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
-	wal "github.com/slimfaas/slimfaas/queue/internal/storage/wal"
+	"github.com/slimfaas/slimfaas/queue/internal/raftnode/admission"
+	"github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
+	"github.com/slimfaas/slimfaas/queue/internal/storage/wal"
 )
+
+// boltFsyncs is the number of fsyncs in a bbolt transaction: one for its data pages and one for its meta
+// page.
+const boltFsyncs = 2
 
 // LogKind selects where Raft log entries are stored (ADR 13). The term and vote are always in raft.db.
 type LogKind string
@@ -26,9 +32,8 @@ const (
 
 // Names within a data directory.
 const (
-	boltFile    = "raft.db" // term, vote and, with LogBolt, the entries
-	segmentsDir = "log"     // segment files
-	stateDir    = "state"   // the state store
+	BoltFile    = "raft.db" // term, vote and, with LogBolt, the entries
+	SegmentsDir = "log"     // segment files
 )
 
 // UnmarshalText implements encoding.TextUnmarshaler.
@@ -42,8 +47,8 @@ func (k *LogKind) UnmarshalText(text []byte) error {
 	}
 }
 
-// diskLog is a node's Raft log and stable store, backed by raft.db and, usually, segment files.
-type diskLog struct {
+// DiskLog is a node's Raft log and stable store, backed by raft.db and, usually, segment files.
+type DiskLog struct {
 	raft.LogStore
 	raft.StableStore
 	bolt            *raftboltdb.BoltStore
@@ -53,11 +58,11 @@ type diskLog struct {
 
 // IsMonotonic implements raft.MonotonicLogStore. Segments cannot have gaps, so Raft must clear them after
 // installing a snapshot.
-func (d *diskLog) IsMonotonic() bool { return d.segments != nil }
+func (d *DiskLog) IsMonotonic() bool { return d.segments != nil }
 
-// trailingEntries returns the number of entries in the last size bytes of the log. known is false with
+// TrailingEntries returns the number of entries in the last size bytes of the log. known is false with
 // LogBolt.
-func (d *diskLog) trailingEntries(size int64) (entries uint64, known bool) {
+func (d *DiskLog) TrailingEntries(size int64) (entries uint64, known bool) {
 	if d.segments == nil {
 		return 0, false
 	}
@@ -65,8 +70,14 @@ func (d *diskLog) trailingEntries(size int64) (entries uint64, known bool) {
 	return last + 1 - d.segments.Tail(size), true
 }
 
+// Tail returns the first index of the last size bytes of the log; see wal.Log.Tail. It requires LogSegments.
+func (d *DiskLog) Tail(size int64) uint64 { return d.segments.Tail(size) }
+
+// FsyncsPerAppend returns the number of fsyncs that one append takes.
+func (d *DiskLog) FsyncsPerAppend() uint64 { return d.fsyncsPerAppend }
+
 // Close closes the files.
-func (d *diskLog) Close() error {
+func (d *DiskLog) Close() error {
 	err := d.bolt.Close()
 	if d.segments != nil {
 		err = errors.Join(err, d.segments.Close())
@@ -74,12 +85,12 @@ func (d *diskLog) Close() error {
 	return err
 }
 
-// openLog opens raft.db and the segments. With LogSegments, any entries in raft.db are migrated to segments
-// first. bbolt may panic or fault on a corrupt file; openLog turns that into an error.
-func openLog(dir string, kind LogKind) (_ *diskLog, err error) {
-	defer recoverCorruption(&err)()
-	d := &diskLog{}
-	d.bolt, err = raftboltdb.New(raftboltdb.Options{Path: filepath.Join(dir, boltFile), BoltOptions: statestore.LogOptions()})
+// OpenDiskLog opens raft.db and the segments. With LogSegments, any entries in raft.db are migrated to segments
+// first. bbolt may panic or fault on a corrupt file; OpenDiskLog turns that into an error.
+func OpenDiskLog(dir string, kind LogKind) (_ *DiskLog, err error) {
+	defer RecoverCorruption(&err)()
+	d := &DiskLog{}
+	d.bolt, err = raftboltdb.New(raftboltdb.Options{Path: filepath.Join(dir, BoltFile), BoltOptions: statestore.LogOptions()})
 	if err != nil {
 		return nil, fmt.Errorf("opening the raft log (is another process using %s?): %w", dir, err)
 	}
@@ -89,9 +100,9 @@ func openLog(dir string, kind LogKind) (_ *diskLog, err error) {
 			err = errors.Join(err, d.Close())
 		}
 	}()
-	segments, err := wal.Open(filepath.Join(dir, segmentsDir), newestSegmentStore{d.bolt})
+	segments, err := wal.Open(filepath.Join(dir, SegmentsDir), newestSegmentStore{d.bolt})
 	if errors.Is(err, wal.ErrMissing) {
-		return nil, fmt.Errorf("opening the raft log: %w: %w", ErrLostLog, err)
+		return nil, fmt.Errorf("opening the raft log: %w: %w", admission.ErrLostLog, err)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("opening the raft log: %w", err)
@@ -252,5 +263,19 @@ func (s segmentLog) DeleteRange(first, last uint64) error {
 		return s.log.TruncateBack(first)
 	default:
 		return fmt.Errorf("deleting entries %d to %d in the middle of %d to %d", first, last, from, to)
+	}
+}
+
+// RecoverCorruption turns a panic in this goroutine, or a fault in a memory-mapped file, into an error that
+// wraps ErrDamaged. Use it as:
+//
+//	defer RecoverCorruption(&err)()
+func RecoverCorruption(err *error) func() {
+	before := debug.SetPanicOnFault(true)
+	return func() {
+		debug.SetPanicOnFault(before)
+		if p := recover(); p != nil {
+			*err = fmt.Errorf("reading the raft log: %v: %w. %s", p, ErrDamaged, admission.RejoinAdvice(""))
+		}
 	}
 }

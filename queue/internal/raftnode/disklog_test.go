@@ -9,11 +9,13 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/slimfaas/slimfaas/queue/internal/raftnode/admission"
 )
 
-func openTestLog(t *testing.T, dir string, kind LogKind) *diskLog {
+func openTestLog(t *testing.T, dir string, kind LogKind) *DiskLog {
 	t.Helper()
-	d, err := openLog(dir, kind)
+	d, err := OpenDiskLog(dir, kind)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -111,7 +113,7 @@ func TestBoltLogMigratesToSegmentsButNotBack(t *testing.T) {
 	if err := moved.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if back, err := openLog(dir, LogBolt); err == nil {
+	if back, err := OpenDiskLog(dir, LogBolt); err == nil {
 		_ = back.Close()
 		t.Error("the entries in segments were overlooked")
 	}
@@ -125,7 +127,7 @@ func TestMissingBoltFileOrSegmentsAreDetected(t *testing.T) {
 		if err := errors.Join(d.StoreLogs(makeEntries(1, 3)), d.Close(), os.RemoveAll(filepath.Join(dir, part))); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := openLog(dir, LogSegments); !errors.Is(err, ErrLostLog) {
+		if _, err := OpenDiskLog(dir, LogSegments); !errors.Is(err, admission.ErrLostLog) {
 			t.Errorf("without %s: %v", part, err)
 		}
 	}

@@ -10,64 +10,88 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/slimfaas/slimfaas/queue/internal/raftnode/admission"
-	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
 // redialInterval is the delay between attempts to connect to a member that has entries waiting.
 const redialInterval = 100 * time.Millisecond
 
-// guardedTransport wraps the library's network transport and blocks the messages that this node must not send
+// Gate decides which messages a node may send and receive. Its methods must be safe for concurrent use.
+type Gate interface {
+	// RejectIncoming returns a response or an error for a message that must not reach Raft, and nil, nil for any
+	// other.
+	RejectIncoming(message any) (response any, err error)
+	// CheckOutgoing returns an error if nothing may be sent to the given node.
+	CheckOutgoing(to raft.ServerID) error
+	// CheckCampaign returns an error if the given node must not be asked for its vote.
+	CheckCampaign(to raft.ServerID) error
+	// HandleStatusRequest responds to a pre-vote request for term 0. Raft never sends these; nodes use them to
+	// exchange status reports.
+	HandleStatusRequest(req *raft.RequestPreVoteRequest) *raft.RequestPreVoteResponse
+	// IsMember reports whether the given node is in the latest membership.
+	IsMember(id raft.ServerID) bool
+}
+
+// Guarded wraps the library's network transport and blocks the messages that this node must not send
 // or receive. The library lets any node vote, even one that has lost its data, and keeps sending heartbeats
 // while its disk is stalled (ADR 15).
-type guardedTransport struct {
+type Guarded struct {
 	*raft.NetworkTransport
-	node     *Node
-	log      raft.LogStore // read by extendBatch
-	incoming chan raft.RPC
+	// Log is the log from which requests are extended; see extendBatch. Set it before Raft starts.
+	Log raft.LogStore
+	// Confirmations tracks the followers' acknowledgements of this node's leadership.
+	Confirmations Confirmations
+	// Pacer delays the messages of an idle leader.
+	Pacer Pacer
 
-	// muted is set while a disk write is stalled. The node then neither sends nor accepts Raft messages.
-	muted atomic.Bool
-	pacer pacer
-	// confirmations tracks the followers' acknowledgements of this node's leadership.
-	confirmations confirmations
+	lifetime        context.Context // done when the node stops
+	gate            Gate
+	raft            func() *raft.Raft // returns nil until Raft runs
+	electionTimeout time.Duration
+	incoming        chan raft.RPC
 	// failures counts the heartbeats and other non-pipelined AppendEntries requests that failed.
 	failures atomic.Uint64
-	// leaderProgress is the leader's latest term and commit index. It is only recorded while this node is
-	// being filled.
-	leaderProgress atomic.Pointer[admission.Progress]
-	// rejectedLeader is the last leader whose messages were rejected because this node is not admitted to its
-	// cluster. On a single-node cluster, it may also be the last member of another cluster that requested
-	// this node's status.
-	rejectedLeader atomic.Pointer[Member]
 }
 
 var (
-	_ raft.Transport   = (*guardedTransport)(nil)
-	_ raft.WithPreVote = (*guardedTransport)(nil)
+	_ raft.Transport   = (*Guarded)(nil)
+	_ raft.WithPreVote = (*Guarded)(nil)
 )
 
-func newGuardedTransport(n *Node, transport *raft.NetworkTransport) *guardedTransport {
-	return &guardedTransport{
-		NetworkTransport: transport, node: n, incoming: make(chan raft.RPC),
-		pacer: pacer{interval: n.config.ElectionTimeout / beatsPerTimeout, heartbeatHeld: notify.New()},
+// Options configures a Guarded transport. All fields are required.
+type Options struct {
+	Gate Gate
+	// Raft returns the Raft instance that uses the transport, or nil until it has started.
+	Raft            func() *raft.Raft
+	ElectionTimeout time.Duration
+}
+
+// NewGuarded wraps network. lifetime must be canceled when the node stops. The caller must run ForwardIncoming.
+func NewGuarded(lifetime context.Context, network *raft.NetworkTransport, options Options) *Guarded {
+	return &Guarded{
+		NetworkTransport: network,
+		Pacer:            Pacer{interval: options.ElectionTimeout / BeatsPerTimeout, heartbeatHeld: notify.New()},
+		lifetime:         lifetime,
+		gate:             options.Gate,
+		raft:             options.Raft,
+		electionTimeout:  options.ElectionTimeout,
+		incoming:         make(chan raft.RPC),
 	}
 }
 
 // Consumer implements raft.Transport.
-func (g *guardedTransport) Consumer() <-chan raft.RPC { return g.incoming }
+func (g *Guarded) Consumer() <-chan raft.RPC { return g.incoming }
 
-// forwardIncoming passes permitted RPCs on to Raft until ctx is done. It responds to status requests itself.
-func (g *guardedTransport) forwardIncoming(ctx context.Context) {
+// ForwardIncoming passes permitted RPCs on to Raft until ctx is done. It responds to status requests itself.
+func (g *Guarded) ForwardIncoming(ctx context.Context) {
 	for {
 		select {
 		case rpc := <-g.NetworkTransport.Consumer():
 			if req, ok := rpc.Command.(*raft.RequestPreVoteRequest); ok && req.Term == 0 {
-				rpc.Respond(g.node.peers.handleStatusRequest(req), nil)
+				rpc.Respond(g.gate.HandleStatusRequest(req), nil)
 				continue
 			}
-			if response, err := g.rejectIncoming(rpc.Command); response != nil || err != nil {
+			if response, err := g.gate.RejectIncoming(rpc.Command); response != nil || err != nil {
 				rpc.Respond(response, err)
 				continue
 			}
@@ -82,101 +106,33 @@ func (g *guardedTransport) forwardIncoming(ctx context.Context) {
 	}
 }
 
-// rejectIncoming returns a response or an error for a message that must not reach Raft, and nil, nil for any
-// other.
-func (g *guardedTransport) rejectIncoming(message any) (response any, err error) {
-	m, known := classifyMessage(message)
-	if !known {
-		return nil, nil
-	}
-	from := ""
-	if header, ok := message.(raft.WithRPCHeader); ok {
-		from = string(header.GetRPCHeader().ID)
-	}
-	var state admission.State
-	g.node.peers.withAdmission(func(rules *admission.Node) { state, err = rules.State, rules.CheckIncoming(m, from, g.diskHealth()) })
-	switch req := message.(type) {
-	case *raft.RequestVoteRequest:
-		if errors.Is(err, admission.ErrNoVote) {
-			return &raft.RequestVoteResponse{RPCHeader: g.rpcHeader()}, nil
-		}
-	case *raft.RequestPreVoteRequest:
-		if errors.Is(err, admission.ErrNoVote) {
-			return &raft.RequestPreVoteResponse{RPCHeader: g.rpcHeader()}, nil
-		}
-	case *raft.AppendEntriesRequest:
-		switch {
-		case errors.Is(err, admission.ErrNotAccepting), errors.Is(err, admission.ErrAlone), errors.Is(err, admission.ErrUnknownLeader):
-			g.recordRejectedLeader(req)
-		case err == nil && req.LeaderCommitIndex > 0 && (state == admission.Refilling || state == admission.New): // heartbeats carry no commit index
-			g.leaderProgress.Store(&admission.Progress{Term: req.Term, Commit: req.LeaderCommitIndex})
-		}
-	}
-	return nil, err
-}
-
-// classifyMessage returns the type of a message. known is false for messages that are never rejected.
-func classifyMessage(message any) (m admission.Message, known bool) {
-	switch req := message.(type) {
-	case *raft.RequestVoteRequest, *raft.RequestPreVoteRequest:
-		return admission.VoteRequest, true
-	case *raft.TimeoutNowRequest:
-		return admission.TimeoutNow, true
-	case *raft.AppendEntriesRequest:
-		if len(req.Entries) == 0 {
-			return admission.Heartbeat, true
-		}
-		return admission.Entries, true
-	case *raft.InstallSnapshotRequest:
-		return admission.Snapshot, true
-	default:
-		return 0, false
-	}
-}
-
-func (g *guardedTransport) diskHealth() admission.DiskHealth {
-	return admission.DiskHealth{Muted: g.muted.Load(), DiskFull: g.node.disk.Level() >= disk.Halted}
-}
-
-// recordRejectedLeader records the sender of a rejected request, and wakes the goroutine that will query its
-// status.
-func (g *guardedTransport) recordRejectedLeader(m *raft.AppendEntriesRequest) {
-	address, _, _ := decodeAddress(raft.ServerAddress(m.Addr))
-	g.rejectedLeader.Store(&Member{Name: string(m.ID), RaftAddress: address})
-	g.node.peers.recheck.Send()
-}
-
-func (g *guardedTransport) rpcHeader() raft.RPCHeader {
-	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(g.node.config.Name), Addr: []byte(g.LocalAddr())}
-}
-
 // SetHeartbeatHandler implements raft.Transport. Heartbeats that change no state bypass Consumer, so that a
 // follower with a slow disk still responds to them. All others must go through Raft's main loop, because the
 // library runs the handler concurrently with that loop. If a heartbeat deposed a leader between two steps of
 // the loop, the leader would write its next entry with its successor's term. Raft cannot distinguish two
 // entries with the same index and term, so the nodes' states would diverge permanently (ADR 28).
-func (g *guardedTransport) SetHeartbeatHandler(handle func(raft.RPC)) {
+func (g *Guarded) SetHeartbeatHandler(handle func(raft.RPC)) {
 	g.NetworkTransport.SetHeartbeatHandler(func(rpc raft.RPC) {
-		if response, err := g.rejectIncoming(rpc.Command); response != nil || err != nil {
+		if response, err := g.gate.RejectIncoming(rpc.Command); response != nil || err != nil {
 			rpc.Respond(response, err)
 			return
 		}
-		if req, ok := rpc.Command.(*raft.AppendEntriesRequest); ok && g.isRoutineHeartbeat(req.Term) {
+		if req, ok := rpc.Command.(*raft.AppendEntriesRequest); ok && g.IsRoutineHeartbeat(req.Term) {
 			handle(rpc)
 			return
 		}
 		select {
 		case g.incoming <- rpc:
-		case <-g.node.lifetime.Done():
+		case <-g.lifetime.Done():
 			rpc.Respond(nil, raft.ErrRaftShutdown)
 		}
 	})
 }
 
-// isRoutineHeartbeat reports whether a heartbeat of this term changes neither this node's Raft state nor its
+// IsRoutineHeartbeat reports whether a heartbeat of this term changes neither this node's Raft state nor its
 // term.
-func (g *guardedTransport) isRoutineHeartbeat(term uint64) bool {
-	r := g.node.addresses.raft.Load()
+func (g *Guarded) IsRoutineHeartbeat(term uint64) bool {
+	r := g.raft()
 	if r == nil {
 		return false
 	}
@@ -185,60 +141,43 @@ func (g *guardedTransport) isRoutineHeartbeat(term uint64) bool {
 }
 
 // RequestVote implements raft.Transport.
-func (g *guardedTransport) RequestVote(id raft.ServerID, address raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
-	if err := g.checkCampaign(id); err != nil {
+func (g *Guarded) RequestVote(id raft.ServerID, address raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
+	if err := g.gate.CheckCampaign(id); err != nil {
 		return err
 	}
 	return g.NetworkTransport.RequestVote(id, address, req, resp)
 }
 
 // RequestPreVote implements raft.WithPreVote.
-func (g *guardedTransport) RequestPreVote(id raft.ServerID, address raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
-	if err := g.checkCampaign(id); err != nil {
+func (g *Guarded) RequestPreVote(id raft.ServerID, address raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+	if err := g.gate.CheckCampaign(id); err != nil {
 		return err
 	}
 	return g.NetworkTransport.RequestPreVote(id, address, req, resp)
-}
-
-// checkCampaign returns an error if this node must not ask the given node for its vote.
-func (g *guardedTransport) checkCampaign(to raft.ServerID) error {
-	switch {
-	case !g.node.peers.state().MayVote():
-		return admission.ErrNoVote
-	case g.node.disk.Level() >= disk.Halted && g.node.peers.hasVoterWithSpace():
-		return admission.ErrDiskFull
-	}
-	return g.checkOutgoing(to)
-}
-
-func (g *guardedTransport) checkOutgoing(to raft.ServerID) error {
-	g.node.peers.mu.Lock()
-	defer g.node.peers.mu.Unlock()
-	return g.node.peers.admission.CheckOutgoing(string(to), admission.DiskHealth{Muted: g.muted.Load()})
 }
 
 // AppendEntries implements raft.Transport. It keeps redialing an unreachable member for which there are
 // entries. The library would retry too, but with a backoff of up to 10 s. A node that was down for a few
 // seconds would then respond to heartbeats at once but get its entries much later, when the next node may
 // already be down.
-func (g *guardedTransport) AppendEntries(id raft.ServerID, address raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+func (g *Guarded) AppendEntries(id raft.ServerID, address raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	if isHeartbeat(req) {
-		g.pacer.holdHeartbeat(g.node.lifetime, g.confirmations.lastConfirmed(string(id), req.Term))
+		g.Pacer.holdHeartbeat(g.lifetime, g.Confirmations.lastConfirmed(string(id), req.Term))
 	}
 	g.extendBatch(req)
 	for {
-		if err := g.checkOutgoing(id); err != nil {
+		if err := g.gate.CheckOutgoing(id); err != nil {
 			return err
 		}
 		sent := time.Now()
 		err := g.NetworkTransport.AppendEntries(id, address, req, resp)
 		if err == nil {
-			g.confirmations.record(string(id), sent, req.Term, resp.Term)
+			g.Confirmations.Record(string(id), sent, req.Term, resp.Term)
 		} else {
 			g.failures.Add(1)
 		}
 		var op *net.OpError
-		if err == nil || isHeartbeat(req) || !errors.As(err, &op) || op.Op != "dial" || !g.waitToRedial(string(id), req.Term) {
+		if err == nil || isHeartbeat(req) || !errors.As(err, &op) || op.Op != "dial" || !g.waitToRedial(id, req.Term) {
 			return err
 		}
 	}
@@ -251,28 +190,28 @@ func isHeartbeat(req *raft.AppendEntriesRequest) bool {
 
 // waitToRedial waits for redialInterval, then reports whether this node still leads in term and peer is still
 // a member.
-func (g *guardedTransport) waitToRedial(peer string, term uint64) bool {
+func (g *Guarded) waitToRedial(peer raft.ServerID, term uint64) bool {
 	pause := time.NewTimer(redialInterval)
 	defer pause.Stop()
 	select {
 	case <-pause.C:
-	case <-g.node.lifetime.Done():
+	case <-g.lifetime.Done():
 		return false
 	}
-	return g.isLeaderIn(term) && g.node.addresses.suffrageOf(peer) != admission.NoMember
+	return g.isLeaderIn(term) && g.gate.IsMember(peer)
 }
 
 // isLeaderIn reports whether this node is the leader in the given term.
-func (g *guardedTransport) isLeaderIn(term uint64) bool {
-	r := g.node.addresses.raft.Load()
+func (g *Guarded) isLeaderIn(term uint64) bool {
+	r := g.raft()
 	return r != nil && r.State() == raft.Leader && r.CurrentTerm() == term
 }
 
 // InstallSnapshot implements raft.Transport.
-func (g *guardedTransport) InstallSnapshot(
+func (g *Guarded) InstallSnapshot(
 	id raft.ServerID, address raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader,
 ) error {
-	if err := g.checkOutgoing(id); err != nil {
+	if err := g.gate.CheckOutgoing(id); err != nil {
 		return err
 	}
 	return g.NetworkTransport.InstallSnapshot(id, address, req, resp, data)

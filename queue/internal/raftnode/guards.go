@@ -29,12 +29,12 @@ func (n *Node) watchWrites() {
 			stalledSince = time.Now()
 			n.log.Error("write to the data directory is stalled", "for", longest.String(), "dir", n.config.Dir, "leading", n.IsLeader())
 			if n.voterCount() > 1 { // otherwise no other node could take over
-				n.transport.muted.Store(true)
+				n.gate.muted.Store(true)
 				n.leadership.stopLeading()
 			}
-		case !stalled && !stalledSince.IsZero() && longest == 0 && time.Since(stalledSince) > minMuteDuration && (!n.transport.muted.Load() || n.raft.State() != raft.Leader):
+		case !stalled && !stalledSince.IsZero() && longest == 0 && time.Since(stalledSince) > minMuteDuration && (!n.gate.muted.Load() || n.raft.State() != raft.Leader):
 			n.log.Warn("writes to the data directory have resumed", "after", time.Since(stalledSince).String())
-			n.transport.muted.Store(false)
+			n.gate.muted.Store(false)
 			stalledSince = time.Time{}
 		}
 		return !stalledSince.IsZero()

@@ -20,7 +20,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/admission"
 	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
 	"github.com/slimfaas/slimfaas/shared/testkit"
@@ -32,7 +32,7 @@ func (c *cluster) waitForAdmission() {
 	defer func() {
 		for _, n := range c.nodes {
 			if n != nil && c.t.Failed() {
-				progress := n.transport.leaderProgress.Load()
+				progress := n.gate.leaderProgress.Load()
 				c.t.Logf("%s is %v, leader progress %+v, raft %v", n.Name(), n.peers.state(), progress, n.raft.Stats())
 			}
 		}
@@ -274,7 +274,7 @@ func flipBits(t *testing.T, dir string, random *rand.Rand) (name string) {
 	t.Helper()
 	files := []string{filepath.Join(dir, "raft.db")}
 	segments, _ := filepath.Glob(filepath.Join(dir, "log", "*.log"))
-	files = append(append(files, segments...), filepath.Join(dir, snapshotFile))
+	files = append(append(files, segments...), filepath.Join(dir, SnapshotFile))
 	path := files[random.IntN(len(files))]
 	raw, err := os.ReadFile(path)
 	if err != nil {
@@ -342,7 +342,7 @@ func TestLeaderWithStalledWritesIsReplaced(t *testing.T) {
 	c := newCluster(t, 3, func(config *Config) {
 		config.WriteTimeout = 500 * time.Millisecond
 		disk := &hangs[next.Add(1)-1]
-		config.wrapLogFile = func(f logFile) logFile { return hangingFile{f, disk} }
+		config.wrapLogFile = func(f File) File { return hangingFile{f, disk} }
 	})
 	c.waitForAdmission()
 	old := c.waitForLeader()
@@ -372,21 +372,21 @@ func TestLeaderWithStalledWritesIsReplaced(t *testing.T) {
 	t.Logf("another leads after %v", time.Since(began).Round(time.Millisecond))
 	caller.Wait()
 	resume()
-	eventually(t, "the old one follows", func() bool { return !n.transport.muted.Load() && n.Hanging() == 0 })
+	eventually(t, "the old one follows", func() bool { return !n.gate.muted.Load() && n.Hanging() == 0 })
 	c.mustPropose(acceptCall(2, nil))
 	c.waitForEqualStates()
 }
 
 // hangingFile blocks appends while disk is locked for writing.
 type hangingFile struct {
-	logFile
+	File
 	disk *sync.RWMutex
 }
 
 func (h hangingFile) StoreLogs(logs []*raft.Log) error {
 	h.disk.RLock()
 	defer h.disk.RUnlock()
-	return h.logFile.StoreLogs(logs)
+	return h.File.StoreLogs(logs)
 }
 
 func TestFillingDiskRejectsCallsThenTransfersThenHalts(t *testing.T) {
@@ -450,51 +450,6 @@ func (l *logBuffer) count(part string) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return strings.Count(l.text.String(), part)
-}
-
-// Requests to a lagging follower stay within the size limit for large entries, and are extended for small
-// ones.
-func TestAppendRequestSizeIsBounded(t *testing.T) { // not parallel: heavy
-	var largest, entries atomic.Int64
-	c := newCluster(t, 3, func(config *Config) {
-		config.wrapLogFile = func(f logFile) logFile { return measuredFile{f, &largest, &entries} }
-	})
-	c.waitForAdmission()
-	leader := c.waitForLeader()
-	lagging := (leader + 1) % 3
-	c.kill(lagging)
-	for i := range uint64(18) {
-		c.mustPropose(acceptCall(i+1, make([]byte, 1<<20)))
-	}
-	for i := range uint64(10 * maxAppendEntries) {
-		c.mustPropose(acceptCall(i+100, nil))
-	}
-	largest.Store(0)
-	c.start(lagging)
-	c.waitForEqualStates()
-	if entries.Load() < 5*maxAppendEntries {
-		t.Errorf("no message was long: %d entries at most", entries.Load())
-	}
-	if limit := int64(maxAppendEntries * raftcmd.MaxEntry); largest.Load() < limit/2 || largest.Load() > limit || entries.Load() > maxMessageEntries {
-		t.Errorf("largest message: %d entries, %d bytes, limits %d and %d", entries.Load(), largest.Load(), maxMessageEntries, limit)
-	}
-}
-
-// measuredFile records the largest append in bytes and in entries. A follower stores each request in one
-// append.
-type measuredFile struct {
-	logFile
-	largest, entries *atomic.Int64
-}
-
-func (m measuredFile) StoreLogs(logs []*raft.Log) error {
-	bytes := int64(0)
-	for _, l := range logs {
-		bytes += int64(len(l.Data))
-	}
-	m.largest.Store(max(m.largest.Load(), bytes))
-	m.entries.Store(max(m.entries.Load(), int64(len(logs))))
-	return m.logFile.StoreLogs(logs)
 }
 
 // Raft accepts the minimum and maximum QUEUE_ELECTION_TIMEOUT, and uses it for all three of its timeouts.

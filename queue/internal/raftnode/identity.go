@@ -3,15 +3,12 @@ package raftnode
 import (
 	"crypto/rand"
 	"encoding/hex"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
-	"runtime/debug"
 
 	"github.com/hashicorp/raft"
-	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/admission"
 	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
@@ -23,11 +20,6 @@ var (
 	ErrLostLog    = admission.ErrLostLog
 	ErrOlderCopy  = admission.ErrOlderCopy
 )
-
-// identityCopyKey is the stable store key under which the log records its directory ID and epoch.
-var identityCopyKey = []byte("slimfaas-directory")
-
-type identityCopy = admission.IdentityCopy
 
 // firstRefilledEpoch is the first epoch of a directory that was refilled or restored. It is above 1 because a
 // log at epoch 1 without an identity file is taken for an interrupted first start.
@@ -46,7 +38,7 @@ func (n *Node) checkDataDir(rc *raft.Config) error {
 	if err != nil {
 		return fmt.Errorf("%w. %s", err, admission.RejoinAdvice(""))
 	}
-	stored, hasCopy, err := n.checksummed.readIdentityCopy()
+	stored, hasCopy, err := n.checksummed.ReadIdentityCopy()
 	if err != nil {
 		return fmt.Errorf("%w. %s", err, admission.RejoinAdvice(identity.Cluster))
 	}
@@ -74,10 +66,10 @@ func (n *Node) checkDataDir(rc *raft.Config) error {
 	refusalError := func(err error) error {
 		return fmt.Errorf("%s: %w. %s", dir, err, admission.RejoinAdvice(identity.Cluster))
 	}
-	if err := n.snapshots.verifyRecord(); err != nil {
+	if err := n.snapshots.VerifyRecord(); err != nil {
 		return refusalError(err)
 	}
-	commit, term, err := n.checksummed.verify(n.snapshots)
+	commit, term, err := n.checksummed.Verify(n.snapshots)
 	if err != nil {
 		return refusalError(fmt.Errorf("reading the raft log: %w", err))
 	}
@@ -188,7 +180,7 @@ func (n *Node) startEpoch(identity disk.Identity) error {
 	if identity.Joining {
 		identity.Epoch = max(identity.Epoch, firstRefilledEpoch)
 	}
-	if err := n.checksummed.writeIdentityCopy(identity); err != nil {
+	if err := n.checksummed.WriteIdentityCopy(identity); err != nil {
 		return err
 	}
 	write := func() error { return disk.WriteIdentity(n.config.Dir, identity) }
@@ -201,62 +193,22 @@ func (n *Node) startEpoch(identity disk.Identity) error {
 
 // resetIdentity gives a restored or recovered directory a new identity, and deletes its records of other
 // nodes.
-func resetIdentity(dir string, log *checksummedLog, identity disk.Identity) error {
+func resetIdentity(dir string, log *ChecksummedLog, identity disk.Identity) error {
 	if err := os.RemoveAll(filepath.Join(dir, peersFile)); err != nil {
 		return fmt.Errorf("forgetting the other nodes: %w", err)
 	}
 	identity.Directory, identity.Epoch = randomID(), firstRefilledEpoch
-	if err := log.writeIdentityCopy(identity); err != nil {
+	if err := log.WriteIdentityCopy(identity); err != nil {
 		return err
 	}
 	return disk.WriteIdentity(dir, identity)
 }
 
-// writeIdentityCopy stores the directory ID and epoch in the log's stable store.
-func (g *checksummedLog) writeIdentityCopy(m disk.Identity) error {
-	raw, err := json.Marshal(identityCopy{Directory: m.Directory, Epoch: m.Epoch})
-	if err != nil {
-		return fmt.Errorf("encoding the log's copy of the identity: %w", err)
-	}
-	if err := g.Set(identityCopyKey, raw); err != nil {
-		return fmt.Errorf("writing the log's copy of the identity: %w", err)
-	}
-	return nil
-}
-
-func (g *checksummedLog) readIdentityCopy() (i identityCopy, found bool, err error) {
-	raw, err := g.Get(identityCopyKey)
-	if errors.Is(err, raftboltdb.ErrKeyNotFound) {
-		return i, false, nil
-	}
-	if err != nil {
-		return i, false, fmt.Errorf("reading the log's copy of the identity: %w", err)
-	}
-	if err := json.Unmarshal(raw, &i); err != nil {
-		return i, false, fmt.Errorf("decoding the log's copy of the identity: %w", err)
-	}
-	return i, true, nil
-}
-
 // startRaft starts Raft. The library panics if it cannot read its log; startRaft returns an error instead.
-func startRaft(c *raft.Config, a *applier, logs raft.LogStore, stable raft.StableStore, snapshots raft.SnapshotStore, g *guardedTransport) (r *raft.Raft, err error) {
-	defer recoverCorruption(&err)()
+func startRaft(c *raft.Config, a *applier, logs raft.LogStore, stable raft.StableStore, snapshots raft.SnapshotStore, g *Guarded) (r *raft.Raft, err error) {
+	defer RecoverCorruption(&err)()
 	if r, err = raft.NewRaft(c, a, logs, stable, snapshots, g); err != nil {
 		return nil, fmt.Errorf("starting raft: %w. %s", err, admission.RejoinAdvice(""))
 	}
 	return r, nil
-}
-
-// recoverCorruption turns a panic in this goroutine, or a fault in a memory-mapped file, into an error that
-// wraps ErrDamaged. Use it as:
-//
-// defer recoverCorruption(&err)()
-func recoverCorruption(err *error) func() {
-	before := debug.SetPanicOnFault(true)
-	return func() {
-		debug.SetPanicOnFault(before)
-		if p := recover(); p != nil {
-			*err = fmt.Errorf("reading the raft log: %v: %w. %s", p, ErrDamaged, admission.RejoinAdvice(""))
-		}
-	}
 }

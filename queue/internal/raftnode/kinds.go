@@ -10,7 +10,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/fsm/job"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm/stats"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm/worker"
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 // kinds lists the pluggable state machines that run beside the call queue. Register new ones here

@@ -163,6 +163,34 @@ func (a *addressBook) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
 	return "", fmt.Errorf("node %q is not a member", id)
 }
 
+// DialAddress returns the host:port for Raft from an address that encodeAddress may have packed.
+func (a *addressBook) DialAddress(address raft.ServerAddress) string {
+	host, _, _ := decodeAddress(address)
+	return host
+}
+
+// MemberNames returns the names of all known members. A peer's certificate must carry one of them.
+func (a *addressBook) MemberNames() []string {
+	members := a.allKnown()
+	names := make([]string, len(members))
+	for i, m := range members {
+		names[i] = m.Name
+	}
+	return names
+}
+
+// ExpectedNames returns the certificate names to accept from address: the name of the member with that
+// address or, if there is none (as after a removal), any member's name.
+func (a *addressBook) ExpectedNames(address raft.ServerAddress) []string {
+	host, _, _ := decodeAddress(address)
+	for _, m := range a.allKnown() {
+		if m.RaftAddress == host {
+			return []string{m.Name}
+		}
+	}
+	return a.MemberNames()
+}
+
 // Membership returns the newest membership that this node knows. Members that the node's own configuration lists have
 // the addresses from there.
 func (n *Node) Membership() Membership {

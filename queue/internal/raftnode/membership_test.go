@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/admission"
 	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
 	"github.com/slimfaas/slimfaas/shared/testkit"
@@ -327,7 +327,7 @@ func TestForeignNodeStopsOnlyItself(t *testing.T) {
 	}
 	n := c.start(victim)
 	eventually(t, "the others to detect the foreign node", func() bool {
-		return c.nodes[0].transport.checkOutgoing(raft.ServerID(n.Name())) != nil && c.nodes[1].transport.checkOutgoing(raft.ServerID(n.Name())) != nil
+		return c.nodes[0].gate.CheckOutgoing(raft.ServerID(n.Name())) != nil && c.nodes[1].gate.CheckOutgoing(raft.ServerID(n.Name())) != nil
 	})
 	if err := <-n.Done(); !errors.Is(err, ErrForeignDir) {
 		t.Errorf("it stops with %v", err)
@@ -449,7 +449,7 @@ func TestCorruptDirectoryCanBeInspectedButNotRecovered(t *testing.T) {
 	if r, err := Inspect(dir, t.TempDir(), testLog(t)); err != nil || len(r.Problems) != 0 || r.State.Installation() != "the-cluster" {
 		t.Fatalf("intact directory: %+v, %v", r, err)
 	}
-	path := filepath.Join(dir, boltFile)
+	path := filepath.Join(dir, BoltFile)
 	raw, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)

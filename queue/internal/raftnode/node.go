@@ -27,7 +27,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/admission"
 	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
-	statestore "github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
+	"github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
 )
 
@@ -35,12 +35,6 @@ import (
 const (
 	// defaultElectionTimeout is the default of Config.ElectionTimeout.
 	defaultElectionTimeout = 500 * time.Millisecond
-	// ioTimeout bounds one RPC between nodes.
-	ioTimeout = 5 * time.Second
-	// maxAppendEntries limits the entries that the library puts into one request. It is low because the
-	// library has no limit in bytes: 16 entries of raftcmd.MaxEntry are 18 MiB. The transport adds more if
-	// they are small.
-	maxAppendEntries = 16
 	// logCacheEntries is the number of entries cached in memory. An entry rarely exceeds 512 KiB.
 	logCacheEntries = 32
 	// connectionsPerPeer is the size of the connection pool for each peer.
@@ -48,6 +42,9 @@ const (
 	// stopTimeout bounds the waiting in Stop, regardless of its context.
 	stopTimeout = 5 * time.Second
 )
+
+// stateDir is the state store's directory within a data directory.
+const stateDir = "state"
 
 // Config configures a Node.
 type Config struct {
@@ -101,7 +98,7 @@ type Config struct {
 
 	// Tests set these to inject disk faults.
 	statDisk    func(dir string) (disk.Space, error)
-	wrapLogFile func(logFile) logFile
+	wrapLogFile func(File) File
 	// Tests set this to override membershipResyncInterval.
 	membershipResync time.Duration
 }
@@ -112,14 +109,15 @@ type Node struct {
 	log          *slog.Logger
 	raft         *raft.Raft
 	network      *raft.NetworkTransport
-	logStore     *diskLog
-	counted      *countedLog // wraps checksummed
+	logStore     *DiskLog
+	counted      *CountedLog // wraps checksummed
 	store        *statestore.Store
-	checksummed  *checksummedLog
-	snapshots    *snapshotStore
+	checksummed  *ChecksummedLog
+	snapshots    *SnapshotStore
 	disk         *disk.Disk
 	writeWatch   *disk.Watch
-	transport    *guardedTransport
+	transport    *Guarded // wraps network
+	gate         *admissionGate
 	peers        *peers
 	incarnation  string // random for each Open
 	identity     atomic.Pointer[disk.Identity]
@@ -182,32 +180,35 @@ func Open(config Config) (_ *Node, err error) {
 	if n.config.PayloadLogBytes == 0 {
 		n.config.PayloadLogBytes = min(defaultPayloadLogBytes, n.disk.Space().Total/payloadLogDiskDivisor)
 	}
-	n.writeWatch = disk.NewWatch(writeSlots)
-	if n.logStore, err = openLog(config.Dir, config.LogKind); err != nil {
+	n.writeWatch = disk.NewWatch(WriteSlots)
+	if n.logStore, err = OpenDiskLog(config.Dir, config.LogKind); err != nil {
 		return nil, fmt.Errorf("%w. %s", err, admission.RejoinAdvice(""))
 	}
 	closers = append(closers, n.logStore.Close)
-	file := logFile(n.logStore)
+	file := File(n.logStore)
 	if config.wrapLogFile != nil {
 		file = config.wrapLogFile(file)
 	}
-	n.checksummed = &checksummedLog{file: file, disk: n.disk, watch: n.writeWatch, fail: n.fail}
-	if n.snapshots, err = openSnapshotStore(config.Dir, n.checksummed); err != nil {
+	n.checksummed = NewChecksummedLog(file, n.disk, n.writeWatch, n.fail)
+	if n.snapshots, err = OpenSnapshotStore(config.Dir, n.checksummed); err != nil {
 		return nil, fmt.Errorf("%w. %s", err, admission.RejoinAdvice(""))
 	}
-	if n.store, err = statestore.Open(filepath.Join(config.Dir, stateDir), n.snapshots.latestIndex(), n.logStore.payloadReader()); err != nil {
+	if n.store, err = statestore.Open(filepath.Join(config.Dir, stateDir), n.snapshots.LatestIndex(), n.logStore.PayloadReader()); err != nil {
 		return nil, fmt.Errorf("opening the store: %w. %s", err, admission.RejoinAdvice(""))
 	}
 	closers = append(closers, n.store.Close)
-	n.snapshots.store = n.store
-	n.checksummed.beforeCompact = n.prepareCompaction
+	n.snapshots.State = n.store
+	n.checksummed.BeforeCompact = n.prepareCompaction
 	if n.applier, err = newApplier(n.store, config.Log, n.fail); err != nil {
 		return nil, fmt.Errorf("%w. %s", err, admission.RejoinAdvice(""))
 	}
 
 	logger := newRaftLogger(config.Log)
 	n.addresses = &addressBook{configured: config.Members}
-	stream, err := newStreamLayer(n.lifetime, config, n.addresses)
+	self, _ := config.findMember(config.Name)
+	stream, err := NewStreamLayer(n.lifetime, StreamOptions{
+		ListenAddress: config.ListenAddress, AdvertiseAddress: self.RaftAddress, TLS: config.TLS, Members: n.addresses,
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -216,10 +217,13 @@ func Open(config Config) (_ *Node, err error) {
 		Logger:                logger,
 		Stream:                stream,
 		MaxPool:               connectionsPerPeer,
-		Timeout:               ioTimeout,
+		Timeout:               IOTimeout,
 	})
 	closers = append(closers, n.network.Close)
-	n.transport = newGuardedTransport(n, n.network)
+	n.gate = &admissionGate{node: n}
+	n.transport = NewGuarded(n.lifetime, n.network, Options{
+		Gate: n.gate, Raft: n.addresses.raft.Load, ElectionTimeout: config.ElectionTimeout,
+	})
 
 	leaderCh := make(chan bool, 16)
 	rc := raftConfig(config, logger)
@@ -229,12 +233,15 @@ func Open(config Config) (_ *Node, err error) {
 	if err := n.checkDataDir(rc); err != nil {
 		return nil, err
 	}
-	n.counted = &countedLog{LogStore: n.checksummed, pacer: &n.transport.pacer, fsyncsPerAppend: n.logStore.fsyncsPerAppend}
+	n.counted = &CountedLog{
+		LogStore: n.checksummed, FsyncsPerAppend: n.logStore.FsyncsPerAppend(),
+		BeforeAppend: n.transport.Pacer.NoteAppend,
+	}
 	cache, err := raft.NewLogCache(logCacheEntries, n.counted)
 	if err != nil {
 		return nil, fmt.Errorf("making the log cache: %w", err)
 	}
-	n.transport.log = cache
+	n.transport.Log = cache
 	if n.raft, err = startRaft(rc, n.applier, cache, n.checksummed, n.snapshots, n.transport); err != nil {
 		return nil, err
 	}
@@ -246,8 +253,8 @@ func Open(config Config) (_ *Node, err error) {
 	if len(config.Members) == 1 && len(n.addresses.currentMembers()) == 1 { // no other node can be leader
 		n.campaignNow()
 	}
-	n.background.Go(func() { n.transport.forwardIncoming(n.lifetime) })
-	n.background.Go(func() { n.transport.pacer.triggerHeartbeats(n.lifetime, func() { n.raft.VerifyLeader() }) })
+	n.background.Go(func() { n.transport.ForwardIncoming(n.lifetime) })
+	n.background.Go(func() { n.transport.Pacer.TriggerHeartbeats(n.lifetime, func() { n.raft.VerifyLeader() }) })
 	n.background.Go(func() { n.peers.runAdmission(n.lifetime) })
 	n.background.Go(func() { n.peers.savePeriodically(n.lifetime) })
 	n.background.Go(func() { n.peers.watchMembership(n.lifetime) })
@@ -279,7 +286,7 @@ func raftConfig(config Config, logger hclog.Logger) *raft.Config {
 	rc := raft.DefaultConfig()
 	rc.LocalID = raft.ServerID(config.Name)
 	rc.HeartbeatTimeout, rc.ElectionTimeout, rc.LeaderLeaseTimeout = config.ElectionTimeout, config.ElectionTimeout, config.ElectionTimeout
-	rc.MaxAppendEntries = maxAppendEntries
+	rc.MaxAppendEntries = MaxAppendEntries
 	rc.SnapshotThreshold = math.MaxUint64 // runSnapshots decides instead, by bytes
 	rc.TrailingLogs = uint64(maxTrailingEntries)
 	rc.NoSnapshotRestoreOnStart = true // the store is at the snapshot's index or later
@@ -400,6 +407,9 @@ func (n *Node) View(read func(*fsm.Machine)) { n.applier.view(read) }
 // Payload returns the payload of the call with this sequence number, or statestore.ErrNotFound if it was
 // deleted.
 func (n *Node) Payload(seq uint64) ([]byte, error) { return n.applier.readPayload(seq) }
+
+// LogStats returns what this node has written to its log since it started.
+func (n *Node) LogStats() LogStats { return n.counted.Stats() }
 
 // StateSize returns the size of the state file and the free space within it, in bytes.
 func (n *Node) StateSize() (file, free int64) { return n.applier.store.Space() }

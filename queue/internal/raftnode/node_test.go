@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"net"
 	"os"
 	"path/filepath"
@@ -16,7 +15,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 func TestProposalOutcomesHoldWhenLeadersCrash(t *testing.T) {
@@ -346,7 +345,7 @@ func TestUnresponsivePeerDoesNotDelayStop(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.nodes[leader] = nil
-	if took := time.Since(begin); took > ioTimeout/2 {
+	if took := time.Since(begin); took > IOTimeout/2 {
 		t.Errorf("stop took %v", took)
 	}
 	_ = l.Close()
@@ -454,20 +453,11 @@ func BenchmarkPropose(b *testing.B) {
 	}
 }
 
-// The library's retry backoff doubles up to 10 s. The transport redials by itself instead, so that entries
-// are sent as soon as the follower is back.
-func TestUnreachableFollowerCausesNoReplicationBackoff(t *testing.T) {
+func TestSingleNodeLeadsWithoutElectionTimeout(t *testing.T) {
 	t.Parallel()
-	log := &logBuffer{}
-	c := newCluster(t, 3, func(config *Config) { config.Log = slog.New(slog.NewTextHandler(log, nil)) })
-	c.waitForAdmission()
-	lagging := (c.waitForLeader() + 1) % 3
-	c.kill(lagging)
-	c.mustPropose(acceptCall(1, nil))
-	eventually(t, "three seconds of failed heartbeats", func() bool { return log.count("failed to heartbeat to") >= 15 })
-	if n := log.count("failed to appendEntries to"); n > 4 {
-		t.Errorf("the library saw %d failed appends, and backs off for %v", n, 10*time.Millisecond<<(n-2))
-	}
-	c.start(lagging)
-	c.waitForEqualStates()
+	c := newCluster(t, 1, func(config *Config) { config.ElectionTimeout = 30 * time.Second })
+	c.waitForLeader() // which gives up after 20 s
+	c.kill(0)
+	c.start(0)
+	c.waitForLeader()
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/admission"
 	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
-	statestore "github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
+	"github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
 )
 
 // Errors from the functions that work on a stopped node's directory.
@@ -102,7 +102,7 @@ func (d *offlineDir) findProblems() (found []error) {
 		}
 	}
 	add(d.identityErr)
-	stored, hasCopy, err := d.checksummed.readIdentityCopy()
+	stored, hasCopy, err := d.checksummed.ReadIdentityCopy()
 	add(err)
 	if err == nil && d.identityErr == nil {
 		var c *admission.IdentityCopy
@@ -114,14 +114,14 @@ func (d *offlineDir) findProblems() (found []error) {
 	if d.identity.Joining {
 		add(errors.New("the leader was filling the directory: it may lack what was accepted"))
 	}
-	add(d.snapshots.verifyRecord())
+	add(d.snapshots.VerifyRecord())
 	return found
 }
 
 // copyDataDir copies the files that make up a node's data. It locks raft.db, so it fails if a node is
 // running.
 func copyDataDir(dir, to string) (err error) {
-	path := filepath.Join(dir, boltFile)
+	path := filepath.Join(dir, BoltFile)
 	if _, err := os.Stat(path); errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("%s: %w", dir, ErrNoState)
 	}
@@ -132,7 +132,7 @@ func copyDataDir(dir, to string) (err error) {
 		return fmt.Errorf("opening the raft log (does a node run on %s?): %w", dir, err)
 	}
 	defer func() { err = errors.Join(err, lock.Close()) }()
-	for _, name := range []string{boltFile, disk.IdentityFile, snapshotFile, segmentsDir, stateDir} {
+	for _, name := range []string{BoltFile, disk.IdentityFile, SnapshotFile, SegmentsDir, stateDir} {
 		if err := copyFileOrDir(filepath.Join(dir, name), filepath.Join(to, name)); err != nil {
 			return fmt.Errorf("copying the data directory: %w", err)
 		}
@@ -185,13 +185,13 @@ func copyFile(from, to string) (err error) {
 }
 
 func logSizeOnDisk(dir string) (sum int64, err error) {
-	names := []string{filepath.Join(dir, boltFile)}
-	segments, err := os.ReadDir(filepath.Join(dir, segmentsDir))
+	names := []string{filepath.Join(dir, BoltFile)}
+	segments, err := os.ReadDir(filepath.Join(dir, SegmentsDir))
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return 0, fmt.Errorf("measuring the log: %w", err)
 	}
 	for _, e := range segments {
-		names = append(names, filepath.Join(dir, segmentsDir, e.Name()))
+		names = append(names, filepath.Join(dir, SegmentsDir, e.Name()))
 	}
 	for _, name := range names {
 		info, err := os.Stat(name)
@@ -219,10 +219,10 @@ func Recover(dir string, self Member, log *slog.Logger) (out *Recovered, err err
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, d.close()) }()
-	if err := d.snapshots.verifyRecord(); err != nil {
+	if err := d.snapshots.VerifyRecord(); err != nil {
 		return nil, err
 	}
-	if _, _, err := d.checksummed.verify(d.snapshots); err != nil {
+	if _, _, err := d.checksummed.Verify(d.snapshots); err != nil {
 		return nil, fmt.Errorf("reading the raft log: %w", err)
 	}
 	var r Report
@@ -306,18 +306,18 @@ func Restore(dir, name string, members []Member, index, term uint64, content io.
 		return fmt.Errorf("making the data directory: %w", err)
 	}
 	// Earlier releases had a "snapshots" directory.
-	for _, left := range []string{boltFile, disk.IdentityFile, snapshotFile, "snapshots", segmentsDir, stateDir, peersFile} {
+	for _, left := range []string{BoltFile, disk.IdentityFile, SnapshotFile, "snapshots", SegmentsDir, stateDir, peersFile} {
 		if _, err := os.Stat(filepath.Join(dir, left)); !errors.Is(err, os.ErrNotExist) {
 			return fmt.Errorf("%s has %s: %w", dir, left, errors.Join(ErrHasState, err))
 		}
 	}
-	logs, err := openLog(dir, LogBolt) // an empty log can later be opened as either kind
+	logs, err := OpenDiskLog(dir, LogBolt) // an empty log can later be opened as either kind
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, logs.Close()) }()
-	checksummed := newOfflineLog(logs)
-	snapshots, err := openSnapshotStore(dir, checksummed)
+	checksummed := NewOfflineLog(logs)
+	snapshots, err := OpenSnapshotStore(dir, checksummed)
 	if err != nil {
 		return err
 	}
@@ -326,7 +326,7 @@ func Restore(dir, name string, members []Member, index, term uint64, content io.
 		return fmt.Errorf("making the store: %w", err)
 	}
 	defer func() { err = errors.Join(err, s.Close()) }()
-	snapshots.store = s
+	snapshots.State = s
 	_, transport := raft.NewInmemTransport("")
 	sink, err := snapshots.Create(raft.SnapshotVersionMax, index, term, toRaftConfiguration(members), 1, transport)
 	if err != nil {
@@ -354,16 +354,16 @@ func Restore(dir, name string, members []Member, index, term uint64, content io.
 type offlineDir struct {
 	identity    disk.Identity
 	identityErr error // why identity could not be read
-	logs        *diskLog
-	checksummed *checksummedLog // wraps logs
-	snapshots   *snapshotStore
+	logs        *DiskLog
+	checksummed *ChecksummedLog // wraps logs
+	snapshots   *SnapshotStore
 	store       *statestore.Store
 	transport   raft.Transport
 	log         *slog.Logger
 }
 
 func openOffline(dir string, log *slog.Logger) (_ *offlineDir, err error) {
-	if _, err := os.Stat(filepath.Join(dir, boltFile)); errors.Is(err, os.ErrNotExist) {
+	if _, err := os.Stat(filepath.Join(dir, BoltFile)); errors.Is(err, os.ErrNotExist) {
 		return nil, fmt.Errorf("%s: %w", dir, ErrNoState)
 	}
 	if _, err := disk.DropCacheIfMarked(dir); err != nil {
@@ -386,24 +386,24 @@ func openOffline(dir string, log *slog.Logger) (_ *offlineDir, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if d.logs, err = openLog(dir, kind); err != nil {
+	if d.logs, err = OpenDiskLog(dir, kind); err != nil {
 		return nil, fmt.Errorf("%w (does a node run on it?)", err)
 	}
-	d.checksummed = newOfflineLog(d.logs)
-	if d.snapshots, err = openSnapshotStore(dir, d.checksummed); err != nil {
+	d.checksummed = NewOfflineLog(d.logs)
+	if d.snapshots, err = OpenSnapshotStore(dir, d.checksummed); err != nil {
 		return nil, errors.Join(err, d.logs.Close())
 	}
-	if d.store, err = statestore.Open(filepath.Join(dir, stateDir), d.snapshots.latestIndex(), d.logs.payloadReader()); err != nil {
+	if d.store, err = statestore.Open(filepath.Join(dir, stateDir), d.snapshots.LatestIndex(), d.logs.PayloadReader()); err != nil {
 		return nil, errors.Join(fmt.Errorf("opening the store: %w", err), d.logs.Close())
 	}
-	d.snapshots.store = d.store
-	d.checksummed.beforeCompact = func(last uint64) (uint64, error) { return last, d.store.ReleaseLog(last) }
+	d.snapshots.State = d.store
+	d.checksummed.BeforeCompact = func(last uint64) (uint64, error) { return last, d.store.ReleaseLog(last) }
 	return d, nil
 }
 
 // detectLogKind returns the kind of log in dir, so that opening it does not migrate the entries.
 func detectLogKind(dir string) (LogKind, error) {
-	segments, err := os.ReadDir(filepath.Join(dir, segmentsDir))
+	segments, err := os.ReadDir(filepath.Join(dir, SegmentsDir))
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return "", fmt.Errorf("looking for the log: %w", err)
 	}

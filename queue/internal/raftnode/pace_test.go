@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	testBeat = defaultElectionTimeout / beatsPerTimeout
+	testBeat = testElectionTimeout / BeatsPerTimeout
 	// smallDelay is the time from a beat to the start of a hold, and from there to the event that interrupts
 	// it.
 	smallDelay    = testBeat / 10
@@ -40,14 +40,14 @@ func TestHeartbeatIsHeldOnlyWhileIdle(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
-		p := &pacer{interval: testBeat, heartbeatHeld: notify.New()}
+		p := &Pacer{interval: testBeat, heartbeatHeld: notify.New()}
 		holdOnTime := func() { p.holdHeartbeat(ctx, time.Now().Add(-smallDelay)) }
 		wantHeld(t, "idle cluster", measureHold(holdOnTime, nil), untilNextBeat)
 		wantHeld(t, "a new leader", measureHold(func() { p.holdHeartbeat(ctx, time.Time{}) }, nil), 0)
 		wantHeld(t, "a late follower", measureHold(func() { p.holdHeartbeat(ctx, time.Now().Add(-testBeat)) }, nil), 0)
 		done := make(chan func(), 1)
-		wantHeld(t, "a reader comes", measureHold(holdOnTime, func() { done <- p.beginRead() }), smallDelay)
-		p.beginRead()()
+		wantHeld(t, "a reader comes", measureHold(holdOnTime, func() { done <- p.BeginRead() }), smallDelay)
+		p.BeginRead()()
 		wantHeld(t, "one of two readers is left", measureHold(holdOnTime, nil), 0)
 		(<-done)()
 		wantHeld(t, "no reader is left", measureHold(holdOnTime, nil), untilNextBeat)
@@ -58,9 +58,9 @@ func TestHeartbeatIsHeldOnlyWhileIdle(t *testing.T) {
 func TestBlockedTriggerDoesNotDelayHeartbeats(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		p := &pacer{interval: testBeat, heartbeatHeld: notify.New()}
+		p := &Pacer{interval: testBeat, heartbeatHeld: notify.New()}
 		triggered := notify.New()
-		go p.triggerHeartbeats(t.Context(), func() {
+		go p.TriggerHeartbeats(t.Context(), func() {
 			triggered.Send()
 			<-t.Context().Done()
 		})
@@ -76,7 +76,7 @@ func TestBlockedTriggerDoesNotDelayHeartbeats(t *testing.T) {
 func TestRepeatIsHeldUntilLogGrows(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		p, stop := &pacer{interval: testBeat}, make(chan struct{})
+		p, stop := &Pacer{interval: testBeat}, make(chan struct{})
 		repeat := func(index uint64, want bool) func() {
 			return func() {
 				if got := p.holdRepeat(stop, index); got != want {
@@ -84,62 +84,15 @@ func TestRepeatIsHeldUntilLogGrows(t *testing.T) {
 				}
 			}
 		}
-		p.noteAppend(7)
+		p.NoteAppend(7)
 		wantHeld(t, "nothing happens", measureHold(repeat(7, true), nil), untilNextBeat)
-		wantHeld(t, "an entry comes", measureHold(repeat(7, false), func() { p.noteAppend(8) }), smallDelay)
+		wantHeld(t, "an entry comes", measureHold(repeat(7, false), func() { p.NoteAppend(8) }), smallDelay)
 		wantHeld(t, "an entry has come", measureHold(repeat(7, false), nil), 0)
 		done := make(chan func(), 1)
-		wantHeld(t, "a transfer begins", measureHold(repeat(8, false), func() { done <- p.beginTransfer() }), smallDelay)
+		wantHeld(t, "a transfer begins", measureHold(repeat(8, false), func() { done <- p.BeginTransfer() }), smallDelay)
 		wantHeld(t, "a transfer is in progress", measureHold(repeat(8, false), nil), 0)
 		(<-done)()
 		wantHeld(t, "a transfer has failed", measureHold(repeat(8, true), nil), untilNextBeat)
 		wantHeld(t, "the pipeline ends", measureHold(repeat(8, false), func() { close(stop) }), smallDelay)
 	})
-}
-
-// Beats are 7.5 s apart here, so waiting for one is noticeable even on a busy machine.
-func TestPacingDoesNotDelayReadsOrWrites(t *testing.T) {
-	t.Parallel()
-	const timeout = 30 * time.Second
-	c := newCluster(t, 3, func(config *Config) { config.ElectionTimeout = timeout })
-	eventually(t, "members", func() bool {
-		for _, n := range c.nodes {
-			if votes, _ := n.Votes(); !votes {
-				return false
-			}
-		}
-		return true
-	})
-	c.nodes[0].campaignNow()
-	leader := c.nodes[c.waitForLeader()]
-	waitsIn := func(event *chan struct{}) func() bool {
-		return func() bool {
-			leader.transport.pacer.mu.Lock()
-			defer leader.transport.pacer.mu.Unlock()
-			return *event != nil
-		}
-	}
-	for i := range uint64(3) {
-		leader.raft.VerifyLeader()
-		eventually(t, "held heartbeat", waitsIn(&leader.transport.pacer.readerArrived))
-		if err := leader.ReadBarrier(t.Context()); err != nil { // which gives up after 2 s
-			t.Fatal(err)
-		}
-		eventually(t, "held repeat", waitsIn(&leader.transport.pacer.logChanged))
-		began := time.Now()
-		c.mustPropose(acceptCall(i+1, []byte("x")))
-		c.waitForEqualStates()
-		if took := time.Since(began); took > timeout/beatsPerTimeout/2 {
-			t.Errorf("the followers have applied a write after %v", took)
-		}
-	}
-}
-
-func TestSingleNodeLeadsWithoutElectionTimeout(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, 1, func(config *Config) { config.ElectionTimeout = 30 * time.Second })
-	c.waitForLeader() // which gives up after 20 s
-	c.kill(0)
-	c.start(0)
-	c.waitForLeader()
 }

@@ -7,8 +7,8 @@ import (
 	"path/filepath"
 	"testing"
 
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
-	statestore "github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
 )
 
 // The log is retained for the payloads in it, even across a crash. Once most calls have finished, it is
@@ -79,7 +79,7 @@ func TestCorruptPayloadStopsNodeDuringCompaction(t *testing.T) {
 		c.mustPropose(acceptCall(i+2, nil))
 	}
 	n := c.nodes[0]
-	files, err := filepath.Glob(filepath.Join(c.configs[0].Dir, segmentsDir, "*.log"))
+	files, err := filepath.Glob(filepath.Join(c.configs[0].Dir, SegmentsDir, "*.log"))
 	if err != nil || len(files) != 1 {
 		t.Fatal(files, err)
 	}

@@ -14,7 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/admission"
 	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
 	"github.com/slimfaas/slimfaas/shared/notify"
@@ -173,14 +173,14 @@ func (p *peers) handleStatusRequest(req *raft.RequestPreVoteRequest) *raft.Reque
 			if remote.IsOtherCluster(own) && remote.Address != "" && rules.IsAlone() {
 				// The peer's cluster may already treat this node as foreign, and then its leader sends
 				// nothing. Query the peer instead.
-				p.node.transport.rejectedLeader.Store(&Member{Name: string(req.ID), RaftAddress: remote.Address})
+				p.node.gate.rejectedLeader.Store(&Member{Name: string(req.ID), RaftAddress: remote.Address})
 				p.recheck.Send()
 			}
 			own.RequesterProgress = rules.HandleStatusRequest(string(req.ID), own, remote)
 			p.updateCommonVersions()
 		})
 	}
-	header := p.node.transport.rpcHeader()
+	header := p.node.gate.rpcHeader()
 	header.Addr, _ = json.Marshal(own) // cannot fail with these fields
 	return &raft.RequestPreVoteResponse{RPCHeader: header, Term: own.Term}
 }
@@ -249,7 +249,7 @@ func runOnSignal(ctx context.Context, wake notify.Signal, idleInterval time.Dura
 // queryRejectedLeader asks a leader whose messages this node rejects for its cluster ID and for this node's
 // role in that cluster. It returns true if the request failed and should be retried.
 func (p *peers) queryRejectedLeader() (retry bool) {
-	leader := p.node.transport.rejectedLeader.Load()
+	leader := p.node.gate.rejectedLeader.Load()
 	if leader == nil {
 		return false
 	}
@@ -264,7 +264,7 @@ func (p *peers) queryRejectedLeader() (retry bool) {
 		p.node.log.Debug("status request to the leader failed", "peer", leader.Name, "err", err)
 		return true
 	}
-	p.node.transport.rejectedLeader.CompareAndSwap(leader, nil) // until the next rejected message
+	p.node.gate.rejectedLeader.CompareAndSwap(leader, nil) // until the next rejected message
 	var next admission.State
 	p.withAdmission(func(rules *admission.Node) {
 		next, err = rules.HandleLeaderStatus(leader.Name, own, remote)
@@ -300,7 +300,7 @@ func (p *peers) pollPeer(ctx context.Context, name string) {
 
 // requestStatus sends own to m, which need not be a known member, and returns m's status.
 func (p *peers) requestStatus(m Member, own admission.Status) (remote admission.Status, err error) {
-	header := p.node.transport.rpcHeader()
+	header := p.node.gate.rpcHeader()
 	header.Addr, _ = json.Marshal(own) // cannot fail with these fields
 	var response raft.RequestPreVoteResponse
 	err = p.node.transport.NetworkTransport.RequestPreVote(raft.ServerID(m.Name), raft.ServerAddress(m.RaftAddress),

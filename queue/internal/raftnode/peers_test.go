@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/admission"
 	"github.com/slimfaas/slimfaas/shared/notify"
 )

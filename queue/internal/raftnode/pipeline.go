@@ -8,8 +8,8 @@ import (
 )
 
 // AppendEntriesPipeline implements raft.Transport.
-func (g *guardedTransport) AppendEntriesPipeline(id raft.ServerID, address raft.ServerAddress) (raft.AppendPipeline, error) {
-	if err := g.checkOutgoing(id); err != nil {
+func (g *Guarded) AppendEntriesPipeline(id raft.ServerID, address raft.ServerAddress) (raft.AppendPipeline, error) {
+	if err := g.gate.CheckOutgoing(id); err != nil {
 		return nil, err
 	}
 	p, err := g.NetworkTransport.AppendEntriesPipeline(id, address)
@@ -27,7 +27,7 @@ func (g *guardedTransport) AppendEntriesPipeline(id raft.ServerID, address raft.
 // never receives another entry.
 type guardedPipeline struct {
 	raft.AppendPipeline
-	transport *guardedTransport
+	transport *Guarded
 	to        raft.ServerID
 	responses chan raft.AppendFuture
 	closed    chan struct{}
@@ -35,7 +35,7 @@ type guardedPipeline struct {
 	repeats   repeatFilter // used only by Raft's sending goroutine
 }
 
-func newGuardedPipeline(g *guardedTransport, to raft.ServerID, p raft.AppendPipeline) *guardedPipeline {
+func newGuardedPipeline(g *Guarded, to raft.ServerID, p raft.AppendPipeline) *guardedPipeline {
 	out := &guardedPipeline{AppendPipeline: p, transport: g, to: to, responses: make(chan raft.AppendFuture), closed: make(chan struct{})}
 	go out.forwardResponses() // until Close, which raft always calls
 	return out
@@ -46,7 +46,7 @@ func newGuardedPipeline(g *guardedTransport, to raft.ServerID, p raft.AppendPipe
 func (p *guardedPipeline) AppendEntries(req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
 	p.transport.extendBatch(req)
 	for {
-		if err := p.transport.checkOutgoing(p.to); err != nil {
+		if err := p.transport.gate.CheckOutgoing(p.to); err != nil {
 			return nil, err
 		}
 		if !p.repeats.canSkip(time.Now(), req, p.followerContact(req.Term)) {
@@ -63,14 +63,14 @@ func (p *guardedPipeline) AppendEntries(req *raft.AppendEntriesRequest, resp *ra
 // new entry can change the request.
 func (p *guardedPipeline) holdRepeat(req *raft.AppendEntriesRequest) bool {
 	return req.LeaderCommitIndex == req.PrevLogEntry && p.transport.isLeaderIn(req.Term) &&
-		p.transport.pacer.holdRepeat(p.closed, req.PrevLogEntry) && p.transport.isLeaderIn(req.Term)
+		p.transport.Pacer.holdRepeat(p.closed, req.PrevLogEntry) && p.transport.isLeaderIn(req.Term)
 }
 
 func (p *guardedPipeline) followerContact(term uint64) followerContact {
 	return followerContact{
-		confirmed:       p.transport.confirmations.lastConfirmed(string(p.to), term),
+		confirmed:       p.transport.Confirmations.lastConfirmed(string(p.to), term),
 		failures:        p.transport.failures.Load(),
-		electionTimeout: p.transport.node.config.ElectionTimeout,
+		electionTimeout: p.transport.electionTimeout,
 	}
 }
 
@@ -89,7 +89,7 @@ func (p *guardedPipeline) forwardResponses() {
 	for {
 		select {
 		case future := <-p.AppendPipeline.Consumer():
-			p.transport.confirmations.record(string(p.to), future.Start(), future.Request().Term, future.Response().Term)
+			p.transport.Confirmations.Record(string(p.to), future.Start(), future.Request().Term, future.Response().Term)
 			accepted := future.Response().Success
 			select {
 			case p.responses <- future:

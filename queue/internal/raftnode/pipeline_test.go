@@ -1,11 +1,11 @@
 package raftnode
 
 import (
-	"log/slog"
 	"net"
 	"testing"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 )
 
@@ -13,19 +13,22 @@ import (
 // requests and blocks forever.
 func TestPipelineClosesAfterFirstRejection(t *testing.T) {
 	t.Parallel()
-	transport := func() *raft.NetworkTransport {
+	newNetwork := func() *raft.NetworkTransport {
 		l, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")
 		if err != nil {
 			t.Fatal(err)
 		}
 		out := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-			Stream: &streamLayer{Listener: l, advertise: advertisedAddr(l.Addr().String()), lifetime: t.Context()}, MaxPool: 1, Timeout: ioTimeout,
-			Logger: newRaftLogger(slog.New(slog.DiscardHandler)),
+			Stream: &StreamLayer{
+				Listener: l, advertise: advertisedAddr(l.Addr().String()), lifetime: t.Context(), members: plainAddresses{},
+			},
+			MaxPool: 1, Timeout: IOTimeout,
+			Logger: hclog.NewNullLogger(),
 		})
 		t.Cleanup(func() { _ = out.Close() })
 		return out
 	}
-	leader, follower := transport(), transport()
+	leader, follower := newNetwork(), newNetwork()
 	go func() {
 		for {
 			select {
@@ -40,10 +43,8 @@ func TestPipelineClosesAfterFirstRejection(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n := &Node{config: Config{Name: "leader"}, addresses: &addressBook{}}
-	n.peers = &peers{node: n}
-	n.transport = newGuardedTransport(n, leader)
-	p := newGuardedPipeline(n.transport, "follower", inner)
+	guarded := newTestGuarded(t, leader)
+	p := newGuardedPipeline(guarded, "follower", inner)
 	defer func() { _ = p.Close() }()
 	send := func() error {
 		_, err := p.AppendEntries(&raft.AppendEntriesRequest{}, &raft.AppendEntriesResponse{})

@@ -22,7 +22,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	statestore "github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
+	"github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
 	"github.com/slimfaas/slimfaas/shared/heap"
 )
 

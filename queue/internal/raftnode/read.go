@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/slimfaas/slimfaas/queue/internal/raftnode/admission"
 )
 
 // readTimeout bounds ReadBarrier, regardless of its context.
@@ -28,7 +30,7 @@ func (n *Node) ReadBarrier(ctx context.Context) error {
 	commit := n.raft.CommitIndex()
 	start := time.Now()
 	check := n.leaderChecks.join()
-	defer n.transport.pacer.beginRead()()
+	defer n.transport.Pacer.BeginRead()()
 	select {
 	case <-check.done:
 		if check.err != nil {
@@ -45,6 +47,26 @@ func (n *Node) ReadBarrier(ctx context.Context) error {
 		return n.notLeaderError()
 	}
 	return n.applier.applied.wait(ctx, commit)
+}
+
+// awaitConfirmation waits until a majority of voters has acknowledged term in response to requests sent after
+// the given time. It sends nothing itself; VerifyLeader triggers the heartbeats.
+func (n *Node) awaitConfirmation(ctx context.Context, term uint64, after time.Time) error {
+	others, needed := n.peers.otherVoters()
+	if n.addresses.suffrageOf(n.config.Name) == admission.Voter {
+		needed-- // this node confirms itself
+	}
+	for {
+		count, changed := n.transport.Confirmations.CountSince(others, term, after)
+		if count >= needed {
+			return nil
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return fmt.Errorf("confirming the leadership: %w", ctx.Err())
+		}
+	}
 }
 
 // awaitLeaderTerm waits until a newly elected leader has applied everything committed before, and returns its
@@ -82,7 +104,7 @@ func (n *Node) Leader() string {
 
 // IsLeader reports whether this node believes that it is the leader. It may still be applying earlier
 // entries.
-func (n *Node) IsLeader() bool { return n.raft.State() == raft.Leader && !n.transport.muted.Load() }
+func (n *Node) IsLeader() bool { return n.raft.State() == raft.Leader && !n.gate.muted.Load() }
 
 // Leading reports whether this node is the leader and has applied everything committed before its term.
 func (n *Node) Leading() bool {
@@ -121,7 +143,7 @@ const minStaleAfter = 3 * time.Second
 
 // StaleAfter returns the LastContact above which a follower has lost its leader. It allows for two heartbeats, whose
 // interval grows with the election timeout.
-func (n *Node) StaleAfter() time.Duration { return max(minStaleAfter, 2*n.transport.pacer.interval) }
+func (n *Node) StaleAfter() time.Duration { return max(minStaleAfter, 2*n.transport.Pacer.Interval()) }
 
 // Name returns the name of this node.
 func (n *Node) Name() string { return n.config.Name }

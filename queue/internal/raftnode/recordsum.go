@@ -40,8 +40,8 @@ func (s *recordChecksum) equal(other *recordChecksum) bool {
 	return s == nil && other == nil || s != nil && other != nil && *s == *other
 }
 
-func (g *checksummedLog) readRecordChecksums() (s recordChecksums, err error) {
-	raw, err := g.Get(recordChecksumKey)
+func (c *ChecksummedLog) readRecordChecksums() (s recordChecksums, err error) {
+	raw, err := c.Get(recordChecksumKey)
 	if errors.Is(err, raftboltdb.ErrKeyNotFound) {
 		return s, nil
 	}
@@ -54,19 +54,19 @@ func (g *checksummedLog) readRecordChecksums() (s recordChecksums, err error) {
 	return s, nil
 }
 
-func (g *checksummedLog) writeRecordChecksums(s recordChecksums) error {
+func (c *ChecksummedLog) writeRecordChecksums(s recordChecksums) error {
 	raw, err := json.Marshal(s)
 	if err != nil {
 		return fmt.Errorf("encoding the checksums of the snapshot's record: %w", err)
 	}
-	if err := g.Set(recordChecksumKey, raw); err != nil {
+	if err := c.Set(recordChecksumKey, raw); err != nil {
 		return fmt.Errorf("writing the checksum of the snapshot's record: %w", err)
 	}
 	return nil
 }
 
-// verifyRecord checks the snapshot record against the checksums stored with the log.
-func (s *snapshotStore) verifyRecord() error {
+// VerifyRecord checks the snapshot record against the checksums stored with the log.
+func (s *SnapshotStore) VerifyRecord() error {
 	stored, err := s.log.readRecordChecksums()
 	if err != nil {
 		return err

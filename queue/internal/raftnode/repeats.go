@@ -6,8 +6,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// repeatInterval is how often an unchanged commit index is resent to a healthy follower.
-const repeatInterval = 10 * time.Second
+// RepeatInterval is how often an unchanged commit index is resent to a healthy follower.
+const RepeatInterval = 10 * time.Second
 
 // repeatFilter suppresses repeats in one pipeline. A repeat is an AppendEntries request that has no entries
 // and is identical to the previous one.
@@ -44,7 +44,7 @@ func (r *repeatFilter) canSkip(now time.Time, req *raft.AppendEntriesRequest, c 
 	}
 	position := logPosition{req.Term, req.PrevLogEntry, req.PrevLogTerm, req.LeaderCommitIndex}
 	healthy := c.failures == r.failures && now.Sub(c.confirmed) < c.electionTimeout/3
-	if healthy && position == r.last && now.Sub(r.sent) < repeatInterval {
+	if healthy && position == r.last && now.Sub(r.sent) < RepeatInterval {
 		return true
 	}
 	*r = repeatFilter{last: position, sent: now, failures: c.failures}

@@ -1,12 +1,12 @@
 package raftnode
 
 import (
-	"log/slog"
 	"net"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 )
 
@@ -22,8 +22,8 @@ func TestOnlyRepeatsToHealthyFollowerAreSkipped(t *testing.T) {
 		wantSkip              bool
 	}{
 		"the same":               {nil, soon, fresh, 0, true},
-		"much later":             {nil, repeatInterval, fresh, 0, false},
-		"heartbeats are late":    {nil, soon, defaultElectionTimeout / 3, 0, false},
+		"much later":             {nil, RepeatInterval, fresh, 0, false},
+		"heartbeats are late":    {nil, soon, testElectionTimeout / 3, 0, false},
 		"a heartbeat has failed": {nil, soon, fresh, 1, false},
 		"more is committed":      {func(q *message) { q.LeaderCommitIndex++ }, soon, fresh, 0, false},
 		"another entry":          {func(q *message) { q.PrevLogEntry++ }, soon, fresh, 0, false},
@@ -33,7 +33,7 @@ func TestOnlyRepeatsToHealthyFollowerAreSkipped(t *testing.T) {
 	} {
 		var r repeatFilter
 		now := time.Unix(1000, 0)
-		if r.canSkip(now, &first, followerContact{confirmed: now, electionTimeout: defaultElectionTimeout}) {
+		if r.canSkip(now, &first, followerContact{confirmed: now, electionTimeout: testElectionTimeout}) {
 			t.Fatal("the first request of a pipeline was skipped")
 		}
 		second := first
@@ -41,7 +41,7 @@ func TestOnlyRepeatsToHealthyFollowerAreSkipped(t *testing.T) {
 			tc.change(&second)
 		}
 		now = now.Add(tc.after)
-		c := followerContact{confirmed: now.Add(-tc.sinceConfirmed), failures: tc.failures, electionTimeout: defaultElectionTimeout}
+		c := followerContact{confirmed: now.Add(-tc.sinceConfirmed), failures: tc.failures, electionTimeout: testElectionTimeout}
 		if got := r.canSkip(now, &second, c); got != tc.wantSkip {
 			t.Errorf("%s: canSkip = %v, want %v", name, got, tc.wantSkip)
 		}
@@ -73,21 +73,19 @@ func (w unreachableStream) Dial(raft.ServerAddress, time.Duration) (net.Conn, er
 func TestIdlePipelineSkipsRepeatsWhileHeartbeatsSucceed(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		transport := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-			Stream: unreachableStream{make(chan struct{})}, Logger: newRaftLogger(slog.New(slog.DiscardHandler)),
+		network := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+			Stream: unreachableStream{make(chan struct{})}, Logger: hclog.NewNullLogger(),
 		})
-		defer func() { _ = transport.Close() }()
-		n := &Node{config: Config{Name: "leader", ElectionTimeout: defaultElectionTimeout}, addresses: &addressBook{}}
-		n.peers = &peers{node: n}
-		n.transport = newGuardedTransport(n, transport)
+		defer func() { _ = network.Close() }()
+		guarded := newTestGuarded(t, network)
 		inner := &countedPipeline{}
-		p := newGuardedPipeline(n.transport, "follower", inner)
+		p := newGuardedPipeline(guarded, "follower", inner)
 		defer func() { _ = p.Close() }()
 		repeat := func(what string, times int, responder string, want int) {
 			t.Helper()
 			inner.sent = 0
 			for range times {
-				n.transport.confirmations.record(responder, time.Now(), 2, 2)
+				guarded.Confirmations.Record(responder, time.Now(), 2, 2)
 				<-time.After(100 * time.Millisecond)
 				q := &raft.AppendEntriesRequest{Term: 2, PrevLogEntry: 7, PrevLogTerm: 2, LeaderCommitIndex: 7}
 				if _, err := p.AppendEntries(q, &raft.AppendEntriesResponse{}); err != nil {
@@ -102,23 +100,9 @@ func TestIdlePipelineSkipsRepeatsWhileHeartbeatsSucceed(t *testing.T) {
 		repeat("only another node responds", 5, "other", 5)
 		repeat("the follower responds again", 3, "follower", 0)
 		heartbeat := &raft.AppendEntriesRequest{Term: 2}
-		if n.transport.AppendEntries("follower", "follower:1", heartbeat, &raft.AppendEntriesResponse{}) == nil {
+		if guarded.AppendEntries("follower", "follower:1", heartbeat, &raft.AppendEntriesResponse{}) == nil {
 			t.Fatal("the heartbeat succeeded unexpectedly")
 		}
 		repeat("after a failed heartbeat", 3, "follower", 1)
 	})
-}
-
-// A restarted follower does not know the commit index, and an idle cluster has no new entry that would carry
-// it.
-func TestRestartedFollowerInIdleClusterAppliesItsLog(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, 3, nil)
-	c.mustPropose(acceptCall(1, []byte("x")))
-	c.waitForEqualStates()
-	follower := (c.waitForLeader() + 1) % 3
-	c.kill(follower)
-	n := c.start(follower)
-	eventually(t, "the leader's commit index", func() bool { return n.Commit() == c.nodes[c.waitForLeader()].Commit() })
-	c.waitForEqualStates()
 }

@@ -41,7 +41,7 @@ func (s *logGrowth) add(logs []*raft.Log) {
 }
 
 // startSnapshot resets the counters and returns the number of entries in the last trailingBytes of the log,
-// but at least maxAppendEntries.
+// but at least MaxAppendEntries.
 func (s *logGrowth) startSnapshot(trailingBytes int64) (trailing uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -58,7 +58,7 @@ func (s *logGrowth) startSnapshot(trailingBytes int64) (trailing uint64) {
 		}
 		trailing++
 	}
-	return max(trailing, maxAppendEntries)
+	return max(trailing, MaxAppendEntries)
 }
 
 func (s *logGrowth) reset() {
@@ -93,8 +93,8 @@ func (n *Node) runSnapshots() {
 func (n *Node) takeSnapshot() error {
 	reload := n.raft.ReloadableConfig()
 	reload.TrailingLogs = n.applier.growth.startSnapshot(n.config.TrailingBytes)
-	if entries, ok := n.logStore.trailingEntries(n.config.TrailingBytes); ok {
-		reload.TrailingLogs = max(entries, maxAppendEntries)
+	if entries, ok := n.logStore.TrailingEntries(n.config.TrailingBytes); ok {
+		reload.TrailingLogs = max(entries, MaxAppendEntries)
 	}
 	if err := n.raft.ReloadConfig(reload); err != nil {
 		return err

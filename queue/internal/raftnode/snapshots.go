@@ -13,38 +13,39 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
-	statestore "github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
+	"github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
 )
 
 const (
-	// snapshotFile holds the snapshot record, which is the metadata of the latest snapshot. The state is in
+	// SnapshotFile holds the snapshot record, which is the metadata of the latest snapshot. The state is in
 	// the store.
-	snapshotFile = "snapshot"
+	SnapshotFile = "snapshot"
 	// snapshotVersion is the version of that file.
 	snapshotVersion = 1
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// snapshotStore implements raft.SnapshotStore without copying the state. A snapshot merely records that the
+// SnapshotStore implements raft.SnapshotStore without copying the state. A snapshot merely records that the
 // store's file contains everything up to an index, so that the log before it can be compacted. The state is
 // read only when a lagging node needs it, and may by then be at a later index; the applier skips the entries
 // that it already contains. Vault's Raft backend works the same way.
-type snapshotStore struct {
-	dir   string
-	log   *checksummedLog   // holds the record's checksums
-	store *statestore.Store // set after open
+type SnapshotStore struct {
+	dir string
+	log *ChecksummedLog // holds the record's checksums
+	// State must be set before the store is passed to Raft. It can only be opened once LatestIndex is known.
+	State *statestore.Store
 
 	mu     sync.Mutex // guards latest
 	latest *raft.SnapshotMeta
 }
 
 var (
-	_ raft.SnapshotStore = (*snapshotStore)(nil)
+	_ raft.SnapshotStore = (*SnapshotStore)(nil)
 	_ raft.SnapshotSink  = (*snapshotSink)(nil)
 )
 
-// snapshotRecord is the content of snapshotFile. A corrupt record cannot be ignored, because the log before
+// snapshotRecord is the content of SnapshotFile. A corrupt record cannot be ignored, because the log before
 // it is gone.
 type snapshotRecord struct {
 	Version int             `json:"Version"`
@@ -52,8 +53,9 @@ type snapshotRecord struct {
 	Meta    json.RawMessage `json:"Meta"`
 }
 
-func openSnapshotStore(dir string, log *checksummedLog) (*snapshotStore, error) {
-	s := &snapshotStore{dir: dir, log: log}
+// OpenSnapshotStore reads the snapshot record in dir, if there is one.
+func OpenSnapshotStore(dir string, log *ChecksummedLog) (*SnapshotStore, error) {
+	s := &SnapshotStore{dir: dir, log: log}
 	content, err := os.ReadFile(s.recordPath())
 	if errors.Is(err, os.ErrNotExist) {
 		return s, nil
@@ -77,10 +79,10 @@ func openSnapshotStore(dir string, log *checksummedLog) (*snapshotStore, error) 
 	return s, nil
 }
 
-func (s *snapshotStore) recordPath() string { return filepath.Join(s.dir, snapshotFile) }
+func (s *SnapshotStore) recordPath() string { return filepath.Join(s.dir, SnapshotFile) }
 
-// latestIndex returns the index of the latest snapshot, or 0 if there is none.
-func (s *snapshotStore) latestIndex() uint64 {
+// LatestIndex returns the index of the latest snapshot, or 0 if there is none.
+func (s *SnapshotStore) LatestIndex() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.latest == nil {
@@ -90,7 +92,7 @@ func (s *snapshotStore) latestIndex() uint64 {
 }
 
 // List returns the newest snapshot.
-func (s *snapshotStore) List() ([]*raft.SnapshotMeta, error) {
+func (s *SnapshotStore) List() ([]*raft.SnapshotMeta, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.latest == nil {
@@ -101,7 +103,7 @@ func (s *snapshotStore) List() ([]*raft.SnapshotMeta, error) {
 }
 
 // Open streams the state, for sending to a lagging node.
-func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
+func (s *SnapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	s.mu.Lock()
 	if s.latest == nil || s.latest.ID != id {
 		s.mu.Unlock()
@@ -109,11 +111,11 @@ func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 	}
 	meta := *s.latest
 	s.mu.Unlock()
-	if s.store.HasIncoming() {
+	if s.State.HasIncoming() {
 		// Raft opens what it has just received. Restore then adopts it.
 		return &meta, io.NopCloser(emptyReader{}), nil
 	}
-	snapshot, err := s.store.Snapshot(statestore.Replica)
+	snapshot, err := s.State.Snapshot(statestore.Replica)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -122,7 +124,7 @@ func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 		return nil, nil, fmt.Errorf("opening snapshot %s of state at %d: %w", id, snapshot.Index(), statestore.ErrLost)
 	}
 	meta.Size = snapshot.Size()
-	return &meta, streamSnapshot(snapshot), nil
+	return &meta, StreamSnapshot(snapshot), nil
 }
 
 type emptyReader struct{}
@@ -135,7 +137,8 @@ type snapshotStream struct {
 	writer sync.WaitGroup
 }
 
-func streamSnapshot(snapshot *statestore.Snapshot) io.ReadCloser {
+// StreamSnapshot returns a reader of the encoded snapshot, and releases the snapshot when the reader is done.
+func StreamSnapshot(snapshot *statestore.Snapshot) io.ReadCloser {
 	r, w := io.Pipe()
 	s := &snapshotStream{PipeReader: r}
 	s.writer.Go(func() {
@@ -154,7 +157,7 @@ func (s *snapshotStream) Close() error {
 }
 
 // Create starts a snapshot, either a local one or one received from the leader.
-func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64, configuration raft.Configuration,
+func (s *SnapshotStore) Create(version raft.SnapshotVersion, index, term uint64, configuration raft.Configuration,
 	configurationIndex uint64, _ raft.Transport,
 ) (raft.SnapshotSink, error) {
 	if version != raft.SnapshotVersionMax {
@@ -169,7 +172,7 @@ func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64,
 // snapshotSink implements raft.SnapshotSink. If nothing is written to it, it records a local snapshot.
 // Otherwise it receives the leader's state.
 type snapshotSink struct {
-	parent   *snapshotStore
+	parent   *SnapshotStore
 	meta     raft.SnapshotMeta
 	incoming *statestore.Incoming
 	finished bool
@@ -180,7 +183,7 @@ func (sink *snapshotSink) ID() string { return sink.meta.ID }
 
 func (sink *snapshotSink) Write(p []byte) (int, error) {
 	if sink.incoming == nil {
-		incoming, err := sink.parent.store.Receive()
+		incoming, err := sink.parent.State.Receive()
 		if err != nil {
 			return 0, err
 		}
@@ -206,7 +209,7 @@ func (sink *snapshotSink) finish() error {
 		if err := sink.incoming.Finish(sink.meta.Index); err != nil {
 			return err
 		}
-	} else if err := sink.parent.store.Flush(sink.meta.Index); err != nil {
+	} else if err := sink.parent.State.Flush(sink.meta.Index); err != nil {
 		return fmt.Errorf("flushing the state up to %d: %w", sink.meta.Index, err)
 	}
 	return sink.parent.saveRecord(&sink.meta)
@@ -225,7 +228,7 @@ func (sink *snapshotSink) Cancel() error {
 }
 
 // saveRecord writes the snapshot record durably, before Raft compacts the log.
-func (s *snapshotStore) saveRecord(meta *raft.SnapshotMeta) error {
+func (s *SnapshotStore) saveRecord(meta *raft.SnapshotMeta) error {
 	encoded, err := json.Marshal(meta)
 	if err != nil {
 		return fmt.Errorf("encoding the snapshot's record: %w", err)

@@ -7,12 +7,13 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
-	statestore "github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
 )
 
 func TestRestartResumesFromStoredState(t *testing.T) {
@@ -61,7 +62,7 @@ func TestMissingStateOrCorruptRecordIsRejectedAfterCompaction(t *testing.T) {
 	if _, err := Open(c.configs[0]); !errors.Is(err, statestore.ErrLost) {
 		t.Fatalf("without its state: %v", err)
 	}
-	record, err := os.ReadFile(filepath.Join(dir, snapshotFile))
+	record, err := os.ReadFile(filepath.Join(dir, SnapshotFile))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -71,14 +72,14 @@ func TestMissingStateOrCorruptRecordIsRejectedAfterCompaction(t *testing.T) {
 	for at := range record {
 		damaged := bytes.Clone(record)
 		damaged[at] ^= 1
-		if err := os.WriteFile(filepath.Join(dir, snapshotFile), damaged, 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(dir, SnapshotFile), damaged, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if s, err := openSnapshotStore(dir, nil); err == nil {
-			t.Fatalf("flipped bit in byte %d: read as %+v", at, s.latest)
+		if s, err := OpenSnapshotStore(dir, nil); err == nil {
+			t.Fatalf("flipped bit in byte %d: read as a snapshot at index %d", at, s.LatestIndex())
 		}
 	}
-	if err := os.WriteFile(filepath.Join(dir, snapshotFile), record, 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, SnapshotFile), record, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	c.start(0)
@@ -231,5 +232,51 @@ func TestHashesAreEqualAtEqualIndex(t *testing.T) {
 	}
 	if compared < 20 || len(different) < 20 {
 		t.Errorf("%d entries were compared, and there were %d different states", compared, len(different))
+	}
+}
+
+// An intact record from the same node may still be older than the snapshot at which the log was compacted.
+func TestStaleOrMissingSnapshotRecordIsRejected(t *testing.T) {
+	t.Parallel()
+	for _, kind := range []LogKind{LogSegments, LogBolt} {
+		c := newCluster(t, 1, func(config *Config) { config.LogKind = kind })
+		record := filepath.Join(c.configs[0].Dir, SnapshotFile)
+		var records [2][]byte
+		for i := range records {
+			for j := range uint64(20) {
+				c.mustPropose(acceptCall(100*uint64(i)+j+1, nil))
+			}
+			if err := c.nodes[0].takeSnapshot(); err != nil {
+				t.Fatal(err)
+			}
+			var err error
+			if records[i], err = os.ReadFile(record); err != nil {
+				t.Fatal(err)
+			}
+		}
+		c.kill(0)
+		wantRejected := func(what string) {
+			t.Helper()
+			n, err := Open(c.configs[0])
+			if err == nil {
+				_ = n.Stop(t.Context())
+			}
+			if !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), "queue rejoin ") {
+				t.Errorf("%s, %s: %v", kind, what, err)
+			}
+		}
+		if err := os.WriteFile(record, records[0], 0o600); err != nil {
+			t.Fatal(err)
+		}
+		wantRejected("an older record")
+		if err := os.Remove(record); err != nil {
+			t.Fatal(err)
+		}
+		wantRejected("no record")
+		if err := os.WriteFile(record, records[1], 0o600); err != nil {
+			t.Fatal(err)
+		}
+		c.start(0)
+		c.mustPropose(acceptCall(1000, nil))
 	}
 }

@@ -15,26 +15,29 @@ import (
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
 )
 
-// maxHandshakes limits the incoming connections that may be in the TLS handshake at once. Further ones are
-// closed. A cluster needs only a few.
-const maxHandshakes = 64
+// IOTimeout bounds one RPC between nodes, and an incoming TLS handshake.
+const IOTimeout = 5 * time.Second
 
-// streamLayer implements raft.StreamLayer over TCP, with mutual TLS if the node has certificates. Raft does
+// MaxHandshakes limits the incoming connections that may be in the TLS handshake at once. Further ones are
+// closed. A cluster needs only a few.
+const MaxHandshakes = 64
+
+// StreamLayer implements raft.StreamLayer over TCP, with mutual TLS if the node has certificates. Raft does
 // no authentication of its own, so anyone who gets through this layer can write to the log.
-type streamLayer struct {
+type StreamLayer struct {
 	net.Listener
 	advertise advertisedAddr
 	// lifetime cancels dials when the node stops; the library's interface has no context.
 	lifetime context.Context
 	// tls is nil without encryption.
 	tls     *tlsconf.Files
-	members *addressBook
+	members Members
 
 	serverTLS  *tls.Config
 	handshakes atomic.Int32
 }
 
-var _ raft.StreamLayer = (*streamLayer)(nil)
+var _ raft.StreamLayer = (*StreamLayer)(nil)
 
 // advertisedAddr is the host:port under which others reach this node. It is never resolved here.
 type advertisedAddr string
@@ -42,37 +45,47 @@ type advertisedAddr string
 func (advertisedAddr) Network() string  { return "tcp" }
 func (a advertisedAddr) String() string { return string(a) }
 
-func newStreamLayer(lifetime context.Context, config Config, members *addressBook) (*streamLayer, error) {
-	listener, err := (&net.ListenConfig{}).Listen(lifetime, "tcp", config.ListenAddress)
+// Members tells a StreamLayer where the cluster's members are and which certificate names they have. Its methods
+// must be safe for concurrent use.
+type Members interface {
+	// DialAddress returns the host:port to dial for an address in Raft's configuration.
+	DialAddress(address raft.ServerAddress) string
+	// MemberNames returns the certificate names to accept on incoming connections.
+	MemberNames() []string
+	// ExpectedNames returns the certificate names to accept when dialing address.
+	ExpectedNames(address raft.ServerAddress) []string
+}
+
+// StreamOptions configures a StreamLayer.
+type StreamOptions struct {
+	ListenAddress    string         // host:port to listen on
+	AdvertiseAddress string         // host:port that other nodes dial
+	TLS              *tlsconf.Files // nil disables TLS
+	Members          Members
+}
+
+// NewStreamLayer starts listening. Canceling lifetime aborts dials and closes outgoing connections.
+func NewStreamLayer(lifetime context.Context, options StreamOptions) (*StreamLayer, error) {
+	listener, err := (&net.ListenConfig{}).Listen(lifetime, "tcp", options.ListenAddress)
 	if err != nil {
 		return nil, fmt.Errorf("listening for raft: %w", err)
 	}
-	self, _ := config.findMember(config.Name)
-	s := &streamLayer{
-		Listener: listener, advertise: advertisedAddr(self.RaftAddress), lifetime: lifetime, tls: config.TLS, members: members,
+	s := &StreamLayer{
+		Listener: listener, advertise: advertisedAddr(options.AdvertiseAddress), lifetime: lifetime,
+		tls: options.TLS, members: options.Members,
 	}
 	if s.tls != nil {
-		s.serverTLS = s.tls.Server(s.memberNames)
+		s.serverTLS = s.tls.Server(s.members.MemberNames)
 	}
 	return s, nil
 }
 
-// memberNames returns the names of all known members. A peer's certificate must carry one of them.
-func (s *streamLayer) memberNames() []string {
-	members := s.members.allKnown()
-	names := make([]string, len(members))
-	for i, m := range members {
-		names[i] = m.Name
-	}
-	return names
-}
-
 // Addr is the address that others dial, not the one on which this node listens.
-func (s *streamLayer) Addr() net.Addr { return s.advertise }
+func (s *StreamLayer) Addr() net.Addr { return s.advertise }
 
 // Accept returns the next connection without waiting for its TLS handshake. The handshake runs on the first
 // Read, so a slow peer delays no other.
-func (s *streamLayer) Accept() (net.Conn, error) {
+func (s *StreamLayer) Accept() (net.Conn, error) {
 	for {
 		conn, err := s.Listener.Accept()
 		if err != nil {
@@ -82,7 +95,7 @@ func (s *streamLayer) Accept() (net.Conn, error) {
 		if s.tls == nil {
 			return conn, nil
 		}
-		if s.handshakes.Add(1) > maxHandshakes {
+		if s.handshakes.Add(1) > MaxHandshakes {
 			s.handshakes.Add(-1)
 			_ = conn.Close()
 			continue
@@ -93,10 +106,10 @@ func (s *streamLayer) Accept() (net.Conn, error) {
 
 // Dial resolves the host name each time, because restarted pods get new addresses. With TLS, the peer must
 // prove that it is the member with that address.
-func (s *streamLayer) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
+func (s *StreamLayer) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(s.lifetime, timeout)
 	defer cancel()
-	host, _, _ := decodeAddress(address)
+	host := s.members.DialAddress(address)
 	raw, err := (&socket.Dialer{}).DialContext(ctx, "tcp", host)
 	if err != nil {
 		return nil, err // the library says which step failed
@@ -105,25 +118,13 @@ func (s *streamLayer) Dial(address raft.ServerAddress, timeout time.Duration) (n
 	if s.tls == nil {
 		return c, nil
 	}
-	secure := tls.Client(raw, s.tls.Client(func() []string { return s.expectedNames(address) }))
+	secure := tls.Client(raw, s.tls.Client(func() []string { return s.members.ExpectedNames(address) }))
 	if err := secure.HandshakeContext(ctx); err != nil {
 		_ = c.Close()
 		return nil, fmt.Errorf("TLS with %s: %w", address, err)
 	}
 	c.Conn = secure
 	return c, nil
-}
-
-// expectedNames returns the certificate names to accept from address: the name of the member with that
-// address or, if there is none (as after a removal), any member's name.
-func (s *streamLayer) expectedNames(address raft.ServerAddress) []string {
-	host, _, _ := decodeAddress(address)
-	for _, m := range s.members.allKnown() {
-		if m.RaftAddress == host {
-			return []string{m.Name}
-		}
-	}
-	return s.memberNames()
 }
 
 // outgoingConn is a connection that is closed when the node stops. Raft waits for its RPCs at shutdown, and
@@ -138,11 +139,11 @@ func (c *outgoingConn) Close() error {
 	return c.Conn.Close()
 }
 
-// incomingTLSConn performs its handshake on the first Read, within ioTimeout. No data is passed on before
+// incomingTLSConn performs its handshake on the first Read, within IOTimeout. No data is passed on before
 // that.
 type incomingTLSConn struct {
 	*tls.Conn
-	layer        *streamLayer
+	layer        *StreamLayer
 	once         sync.Once
 	handshakeErr error
 }
@@ -150,7 +151,7 @@ type incomingTLSConn struct {
 func (a *incomingTLSConn) Read(p []byte) (int, error) {
 	a.once.Do(func() {
 		defer a.layer.handshakes.Add(-1)
-		ctx, cancel := context.WithTimeout(a.layer.lifetime, ioTimeout)
+		ctx, cancel := context.WithTimeout(a.layer.lifetime, IOTimeout)
 		defer cancel()
 		a.handshakeErr = a.HandshakeContext(ctx)
 		if a.handshakeErr != nil {

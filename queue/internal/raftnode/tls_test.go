@@ -116,7 +116,13 @@ func TestDialVerifiesMemberName(t *testing.T) {
 	for name, wantOK := range map[string]bool{"queue-1": true, "queue-2": false} {
 		members := []Member{{Name: "queue-0"}, {Name: "queue-1"}, {Name: "queue-2"}}
 		members[slices.IndexFunc(members, func(m Member) bool { return m.Name == name })].RaftAddress = l.Addr().String()
-		s := &streamLayer{lifetime: t.Context(), tls: own, members: &addressBook{configured: members}}
+		s, err := NewStreamLayer(t.Context(), StreamOptions{
+			ListenAddress: "127.0.0.1:0", TLS: own, Members: &addressBook{configured: members},
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = s.Close() })
 		conn, err := s.Dial(raft.ServerAddress(l.Addr().String()), 5*time.Second)
 		if (err == nil) != wantOK {
 			t.Errorf("%s: %v", name, err)
@@ -134,7 +140,7 @@ func TestStalledHandshakesTimeOutAndBlockNoMember(t *testing.T) {
 	first := c.waitForLeader()
 	address := c.configs[first].Members[first].RaftAddress
 	var silent []net.Conn
-	for range 2 * maxHandshakes {
+	for range 2 * MaxHandshakes {
 		conn, err := (&net.Dialer{}).DialContext(t.Context(), "tcp", address)
 		if err != nil {
 			t.Fatal(err)
@@ -143,7 +149,7 @@ func TestStalledHandshakesTimeOutAndBlockNoMember(t *testing.T) {
 	}
 	c.mustPropose(acceptCall(1, []byte("x"))) // established connections are not affected by the limit
 	for _, conn := range silent {
-		_ = conn.SetReadDeadline(time.Now().Add(2 * ioTimeout))
+		_ = conn.SetReadDeadline(time.Now().Add(2 * IOTimeout))
 		if _, err := conn.Read(make([]byte, 1)); isTimeout(err) {
 			t.Fatal("a silent connection is still open")
 		}

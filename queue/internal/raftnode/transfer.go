@@ -47,7 +47,7 @@ func (n *Node) transferLeadership(ctx context.Context, name string) error {
 		begin = func() raft.Future { return n.raft.LeadershipTransferToServer(raft.ServerID(name), address) }
 	}
 	err := n.awaitFuture(ctx, func() error {
-		defer n.transport.pacer.beginTransfer()()
+		defer n.transport.Pacer.BeginTransfer()()
 		return begin().Error()
 	})
 	if err != nil && n.raft.State() == raft.Leader {

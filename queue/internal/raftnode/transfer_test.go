@@ -19,7 +19,7 @@ func TestLeadershipTransferDuringWritesDoesNotBlock(t *testing.T) {
 	for round := range 20 {
 		leader := c.nodes[round%3]
 		eventually(t, "leader", leader.Leading)
-		ctx, cancel := context.WithTimeout(t.Context(), repeatInterval/2)
+		ctx, cancel := context.WithTimeout(t.Context(), RepeatInterval/2)
 		var writers sync.WaitGroup
 		before := leader.Commit()
 		for range 4 {

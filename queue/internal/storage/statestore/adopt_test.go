@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 // The process crashes at each step between receiving a snapshot and adopting it.

@@ -14,7 +14,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	wal "github.com/slimfaas/slimfaas/queue/internal/storage/wal"
+	"github.com/slimfaas/slimfaas/queue/internal/storage/wal"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 

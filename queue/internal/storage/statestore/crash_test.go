@@ -15,7 +15,7 @@ import (
 	"testing"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 // crashProcessEnv makes the test binary run as the child process to be killed. Its value is the store's

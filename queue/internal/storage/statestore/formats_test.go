@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 // TestEachFormatHasCompatibilityFixture fails when the on-disk format changes without a fixture. A fixture is

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 // Parts can be read individually, from memory and from the file. Deleting the call deletes them and frees

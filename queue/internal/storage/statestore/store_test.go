@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 func openTestStore(t *testing.T) *Store {

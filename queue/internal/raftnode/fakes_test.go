@@ -1,0 +1,27 @@
+package raftnode
+
+import (
+	"testing"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+const testElectionTimeout = 500 * time.Millisecond
+
+// newTestGuarded returns a transport that may send to anyone, and whose Raft instance has not started.
+func newTestGuarded(t *testing.T, network *raft.NetworkTransport) *Guarded {
+	return NewGuarded(t.Context(), network, Options{
+		Gate: openGate{}, Raft: func() *raft.Raft { return nil }, ElectionTimeout: testElectionTimeout,
+	})
+}
+
+// openGate is a Gate that allows all outgoing messages. Its other methods must not be called.
+type openGate struct{ Gate }
+
+func (openGate) CheckOutgoing(raft.ServerID) error { return nil }
+
+// plainAddresses implements Members for a StreamLayer without TLS, in which addresses are just host:port.
+type plainAddresses struct{ Members }
+
+func (plainAddresses) DialAddress(address raft.ServerAddress) string { return string(address) }

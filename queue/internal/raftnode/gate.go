@@ -1,0 +1,122 @@
+package raftnode
+
+import (
+	"errors"
+	"sync/atomic"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/slimfaas/slimfaas/queue/internal/raftnode/admission"
+	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
+)
+
+// admissionGate implements transport.Gate. It decides which Raft messages this node may send and receive, based on
+// its admission state and the health of its disk.
+type admissionGate struct {
+	node *Node
+
+	// muted is set while a disk write is stalled. The node then neither sends nor accepts Raft messages.
+	muted atomic.Bool
+	// leaderProgress is the leader's latest term and commit index. It is only recorded while this node is
+	// being filled.
+	leaderProgress atomic.Pointer[admission.Progress]
+	// rejectedLeader is the last leader whose messages were rejected because this node is not admitted to its
+	// cluster. On a single-node cluster, it may also be the last member of another cluster that requested
+	// this node's status.
+	rejectedLeader atomic.Pointer[Member]
+}
+
+// HandleStatusRequest implements transport.Gate.
+func (g *admissionGate) HandleStatusRequest(req *raft.RequestPreVoteRequest) *raft.RequestPreVoteResponse {
+	return g.node.peers.handleStatusRequest(req)
+}
+
+// IsMember implements transport.Gate.
+func (g *admissionGate) IsMember(id raft.ServerID) bool {
+	return g.node.addresses.suffrageOf(string(id)) != admission.NoMember
+}
+
+// RejectIncoming implements transport.Gate.
+func (g *admissionGate) RejectIncoming(message any) (response any, err error) {
+	m, known := classifyMessage(message)
+	if !known {
+		return nil, nil
+	}
+	from := ""
+	if header, ok := message.(raft.WithRPCHeader); ok {
+		from = string(header.GetRPCHeader().ID)
+	}
+	var state admission.State
+	g.node.peers.withAdmission(func(rules *admission.Node) { state, err = rules.State, rules.CheckIncoming(m, from, g.diskHealth()) })
+	switch req := message.(type) {
+	case *raft.RequestVoteRequest:
+		if errors.Is(err, admission.ErrNoVote) {
+			return &raft.RequestVoteResponse{RPCHeader: g.rpcHeader()}, nil
+		}
+	case *raft.RequestPreVoteRequest:
+		if errors.Is(err, admission.ErrNoVote) {
+			return &raft.RequestPreVoteResponse{RPCHeader: g.rpcHeader()}, nil
+		}
+	case *raft.AppendEntriesRequest:
+		switch {
+		case errors.Is(err, admission.ErrNotAccepting), errors.Is(err, admission.ErrAlone), errors.Is(err, admission.ErrUnknownLeader):
+			g.recordRejectedLeader(req)
+		case err == nil && req.LeaderCommitIndex > 0 && (state == admission.Refilling || state == admission.New): // heartbeats carry no commit index
+			g.leaderProgress.Store(&admission.Progress{Term: req.Term, Commit: req.LeaderCommitIndex})
+		}
+	}
+	return nil, err
+}
+
+// classifyMessage returns the type of a message. known is false for messages that are never rejected.
+func classifyMessage(message any) (m admission.Message, known bool) {
+	switch req := message.(type) {
+	case *raft.RequestVoteRequest, *raft.RequestPreVoteRequest:
+		return admission.VoteRequest, true
+	case *raft.TimeoutNowRequest:
+		return admission.TimeoutNow, true
+	case *raft.AppendEntriesRequest:
+		if len(req.Entries) == 0 {
+			return admission.Heartbeat, true
+		}
+		return admission.Entries, true
+	case *raft.InstallSnapshotRequest:
+		return admission.Snapshot, true
+	default:
+		return 0, false
+	}
+}
+
+func (g *admissionGate) diskHealth() admission.DiskHealth {
+	return admission.DiskHealth{Muted: g.muted.Load(), DiskFull: g.node.disk.Level() >= disk.Halted}
+}
+
+// recordRejectedLeader records the sender of a rejected request, and wakes the goroutine that will query its
+// status.
+func (g *admissionGate) recordRejectedLeader(m *raft.AppendEntriesRequest) {
+	address, _, _ := decodeAddress(raft.ServerAddress(m.Addr))
+	g.rejectedLeader.Store(&Member{Name: string(m.ID), RaftAddress: address})
+	g.node.peers.recheck.Send()
+}
+
+func (g *admissionGate) rpcHeader() raft.RPCHeader {
+	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(g.node.config.Name), Addr: []byte(g.node.network.LocalAddr())}
+}
+
+// CheckCampaign implements transport.Gate. A node with a full disk does not campaign if another could lead.
+func (g *admissionGate) CheckCampaign(to raft.ServerID) error {
+	switch {
+	case !g.node.peers.state().MayVote():
+		return admission.ErrNoVote
+	case g.node.disk.Level() >= disk.Halted && g.node.peers.hasVoterWithSpace():
+		return admission.ErrDiskFull
+	}
+	return g.CheckOutgoing(to)
+}
+
+// CheckOutgoing implements transport.Gate.
+func (g *admissionGate) CheckOutgoing(to raft.ServerID) error {
+	g.node.peers.mu.Lock()
+	defer g.node.peers.mu.Unlock()
+	return g.node.peers.admission.CheckOutgoing(string(to), admission.DiskHealth{Muted: g.muted.Load()})
+}

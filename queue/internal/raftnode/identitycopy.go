@@ -1,0 +1,42 @@
+package raftnode
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+
+	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
+
+	"github.com/slimfaas/slimfaas/queue/internal/raftnode/admission"
+	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
+)
+
+// identityCopyKey is the stable store key under which the log records its directory ID and epoch.
+var identityCopyKey = []byte("slimfaas-directory")
+
+// WriteIdentityCopy stores the directory ID and epoch in the log's stable store.
+func (c *ChecksummedLog) WriteIdentityCopy(m disk.Identity) error {
+	raw, err := json.Marshal(admission.IdentityCopy{Directory: m.Directory, Epoch: m.Epoch})
+	if err != nil {
+		return fmt.Errorf("encoding the log's copy of the identity: %w", err)
+	}
+	if err := c.Set(identityCopyKey, raw); err != nil {
+		return fmt.Errorf("writing the log's copy of the identity: %w", err)
+	}
+	return nil
+}
+
+// ReadIdentityCopy returns what WriteIdentityCopy stored. found is false if it was never called.
+func (c *ChecksummedLog) ReadIdentityCopy() (i admission.IdentityCopy, found bool, err error) {
+	raw, err := c.Get(identityCopyKey)
+	if errors.Is(err, raftboltdb.ErrKeyNotFound) {
+		return i, false, nil
+	}
+	if err != nil {
+		return i, false, fmt.Errorf("reading the log's copy of the identity: %w", err)
+	}
+	if err := json.Unmarshal(raw, &i); err != nil {
+		return i, false, fmt.Errorf("decoding the log's copy of the identity: %w", err)
+	}
+	return i, true, nil
+}

@@ -1,0 +1,47 @@
+package raftnode
+
+import (
+	"context"
+	"errors"
+	"math"
+	"testing"
+	"time"
+)
+
+func TestReadIsNotConfirmedByEarlierResponses(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 3, nil)
+	leader := c.nodes[c.waitForLeader()]
+	if err := leader.awaitConfirmation(t.Context(), leader.Term(), time.Now()); err != nil {
+		t.Fatal(err) // regular heartbeats provide the confirmation
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
+	defer cancel()
+	if err := leader.awaitConfirmation(ctx, leader.Term(), time.Now().Add(time.Hour)); !errors.Is(err, context.DeadlineExceeded) {
+		t.Errorf("confirmed by earlier responses: %v", err)
+	}
+	if err := leader.ReadBarrier(t.Context()); err != nil {
+		t.Error(err)
+	}
+}
+
+// VerifyLeader succeeds here, as it does for a paused leader with stale responses in its sockets. The read
+// must still wait for confirmations of the current term.
+func TestVerifyLeaderAloneAllowsNoRead(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 3, nil)
+	c.mustPropose(acceptCall(1, []byte("x")))
+	const never = math.MaxUint64 // a response in this term masks all real ones
+	for _, n := range c.nodes {
+		for _, config := range c.configs {
+			n.transport.Confirmations.Record(config.Name, time.Now(), never, never)
+		}
+	}
+	eventually(t, "a read that times out waiting for confirmation", func() bool {
+		err := c.nodes[c.waitForLeader()].ReadBarrier(t.Context())
+		if err == nil {
+			t.Fatal("a read was allowed without a confirmation")
+		}
+		return errors.Is(err, context.DeadlineExceeded)
+	})
+}

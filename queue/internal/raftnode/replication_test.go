@@ -1,0 +1,156 @@
+package raftnode
+
+import (
+	"log/slog"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+)
+
+// A heartbeat that would depose a leader or change a follower's term must go through Raft's main loop.
+func TestOnlyRoutineHeartbeatsBypassMainLoop(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 3, nil)
+	c.mustPropose(acceptCall(1, nil))
+	leaderIndex := c.waitForLeader()
+	leader, follower := c.nodes[leaderIndex], c.nodes[(leaderIndex+1)%3]
+	eventually(t, "one term", func() bool { return follower.Term() == leader.Term() })
+	term := leader.Term()
+	for _, tc := range []struct {
+		name string
+		node *Node
+		term uint64
+		want bool
+	}{
+		{"follower, current term", follower, term, true},
+		{"follower, older term", follower, term - 1, true},
+		{"follower, newer term", follower, term + 1, false},
+		{"leader, older term", leader, term - 1, true},
+		{"leader, current term", leader, term, false},
+		{"leader, newer term", leader, term + 1, false},
+	} {
+		if got := tc.node.transport.IsRoutineHeartbeat(tc.term); got != tc.want {
+			t.Errorf("%s: routine is %t", tc.name, got)
+		}
+	}
+}
+
+// Beats are 7.5 s apart here, so waiting for one is noticeable even on a busy machine.
+func TestPacingDoesNotDelayReadsOrWrites(t *testing.T) {
+	t.Parallel()
+	const timeout = 30 * time.Second
+	c := newCluster(t, 3, func(config *Config) { config.ElectionTimeout = timeout })
+	eventually(t, "members", func() bool {
+		for _, n := range c.nodes {
+			if votes, _ := n.Votes(); !votes {
+				return false
+			}
+		}
+		return true
+	})
+	c.nodes[0].campaignNow()
+	leader := c.nodes[c.waitForLeader()]
+	heartbeatHeld := func() bool {
+		held, _ := leader.transport.Pacer.Held()
+		return held
+	}
+	repeatHeld := func() bool {
+		_, held := leader.transport.Pacer.Held()
+		return held
+	}
+	for i := range uint64(3) {
+		leader.raft.VerifyLeader()
+		eventually(t, "held heartbeat", heartbeatHeld)
+		if err := leader.ReadBarrier(t.Context()); err != nil { // which gives up after 2 s
+			t.Fatal(err)
+		}
+		eventually(t, "held repeat", repeatHeld)
+		began := time.Now()
+		c.mustPropose(acceptCall(i+1, []byte("x")))
+		c.waitForEqualStates()
+		if took := time.Since(began); took > timeout/BeatsPerTimeout/2 {
+			t.Errorf("the followers have applied a write after %v", took)
+		}
+	}
+}
+
+// A restarted follower does not know the commit index, and an idle cluster has no new entry that would carry
+// it.
+func TestRestartedFollowerInIdleClusterAppliesItsLog(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 3, nil)
+	c.mustPropose(acceptCall(1, []byte("x")))
+	c.waitForEqualStates()
+	follower := (c.waitForLeader() + 1) % 3
+	c.kill(follower)
+	n := c.start(follower)
+	eventually(t, "the leader's commit index", func() bool { return n.Commit() == c.nodes[c.waitForLeader()].Commit() })
+	c.waitForEqualStates()
+}
+
+// The library's retry backoff doubles up to 10 s. The transport redials by itself instead, so that entries
+// are sent as soon as the follower is back.
+func TestUnreachableFollowerCausesNoReplicationBackoff(t *testing.T) {
+	t.Parallel()
+	log := &logBuffer{}
+	c := newCluster(t, 3, func(config *Config) { config.Log = slog.New(slog.NewTextHandler(log, nil)) })
+	c.waitForAdmission()
+	lagging := (c.waitForLeader() + 1) % 3
+	c.kill(lagging)
+	c.mustPropose(acceptCall(1, nil))
+	eventually(t, "three seconds of failed heartbeats", func() bool { return log.count("failed to heartbeat to") >= 15 })
+	if n := log.count("failed to appendEntries to"); n > 4 {
+		t.Errorf("the library saw %d failed appends, and backs off for %v", n, 10*time.Millisecond<<(n-2))
+	}
+	c.start(lagging)
+	c.waitForEqualStates()
+}
+
+// Requests to a lagging follower stay within the size limit for large entries, and are extended for small
+// ones.
+func TestAppendRequestSizeIsBounded(t *testing.T) { // not parallel: heavy
+	var largest, entries atomic.Int64
+	c := newCluster(t, 3, func(config *Config) {
+		config.wrapLogFile = func(f File) File { return measuredFile{f, &largest, &entries} }
+	})
+	c.waitForAdmission()
+	leader := c.waitForLeader()
+	lagging := (leader + 1) % 3
+	c.kill(lagging)
+	for i := range uint64(18) {
+		c.mustPropose(acceptCall(i+1, make([]byte, 1<<20)))
+	}
+	for i := range uint64(10 * MaxAppendEntries) {
+		c.mustPropose(acceptCall(i+100, nil))
+	}
+	largest.Store(0)
+	c.start(lagging)
+	c.waitForEqualStates()
+	if entries.Load() < 5*MaxAppendEntries {
+		t.Errorf("no message was long: %d entries at most", entries.Load())
+	}
+	if limit := int64(MaxAppendEntries * raftcmd.MaxEntry); largest.Load() < limit/2 || largest.Load() > limit || entries.Load() > MaxMessageEntries {
+		t.Errorf("largest message: %d entries, %d bytes, limits %d and %d", entries.Load(), largest.Load(), MaxMessageEntries, limit)
+	}
+}
+
+// measuredFile records the largest append in bytes and in entries. A follower stores each request in one
+// append.
+type measuredFile struct {
+	File
+	largest, entries *atomic.Int64
+}
+
+func (m measuredFile) StoreLogs(logs []*raft.Log) error {
+	bytes := int64(0)
+	for _, l := range logs {
+		bytes += int64(len(l.Data))
+	}
+	m.largest.Store(max(m.largest.Load(), bytes))
+	m.entries.Store(max(m.entries.Load(), int64(len(logs))))
+	return m.File.StoreLogs(logs)
+}
