@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/admission"
+	"github.com/slimfaas/slimfaas/queue/internal/raftnode/logstore"
 )
 
 // runAdmission performs the state transitions that package admission decides on, until this node is a member.
@@ -87,7 +88,7 @@ func (p *peers) refillProgress(leader admission.Progress) admission.RefillProgre
 	case err == nil:
 		f.Term = l.Term
 	case errors.Is(err, raft.ErrLogNotFound):
-		if index, term, err := LatestSnapshot(p.node.snapshots); err == nil && index == leader.Commit {
+		if index, term, err := logstore.LatestSnapshot(p.node.snapshots); err == nil && index == leader.Commit {
 			f.Term = term
 		}
 	}

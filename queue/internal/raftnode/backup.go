@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/slimfaas/slimfaas/queue/internal/raftnode/logstore"
 	"github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
 )
 
@@ -39,6 +40,6 @@ func (n *Node) Backup(ctx context.Context) (*Copy, error) {
 	if n.checksummed.GetLog(c.Index, &entry) == nil {
 		c.Term = entry.Term
 	}
-	c.ReadCloser = StreamSnapshot(snapshot)
+	c.ReadCloser = logstore.StreamSnapshot(snapshot)
 	return c, nil
 }

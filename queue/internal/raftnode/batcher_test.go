@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/slimfaas/slimfaas/queue/internal/raftnode/transport"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -119,7 +120,7 @@ func TestLogGrowthTriggersSnapshot(t *testing.T) {
 	if !isDue() {
 		t.Fatal("not due at the limit of entries")
 	}
-	if got := s.startSnapshot(1); got != MaxAppendEntries {
+	if got := s.startSnapshot(1); got != transport.MaxAppendEntries {
 		t.Fatalf("at least one message of entries is kept, got %d", got)
 	}
 }

@@ -12,12 +12,13 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/slimfaas/slimfaas/queue/internal/raftnode/logstore"
 	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
 )
 
 // faultyFile fails appends with appendErr and stable store writes with setErr, while these are not nil.
 type faultyFile struct {
-	File
+	logstore.File
 	appendErr, setErr *atomic.Pointer[error]
 }
 
@@ -41,7 +42,7 @@ func TestLogWriteErrorStopsNodeUnlessDiskIsFull(t *testing.T) {
 	t.Parallel()
 	var appendErr, setErr atomic.Pointer[error]
 	c := newCluster(t, 1, func(config *Config) {
-		config.wrapLogFile = func(f File) File { return faultyFile{f, &appendErr, &setErr} }
+		config.wrapLogFile = func(f logstore.File) logstore.File { return faultyFile{f, &appendErr, &setErr} }
 	})
 	n := c.nodes[c.waitForLeader()]
 	full := fmt.Errorf("writing: %w", syscall.ENOSPC)

@@ -22,6 +22,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/admission"
+	"github.com/slimfaas/slimfaas/queue/internal/raftnode/logstore"
 	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
@@ -274,7 +275,7 @@ func flipBits(t *testing.T, dir string, random *rand.Rand) (name string) {
 	t.Helper()
 	files := []string{filepath.Join(dir, "raft.db")}
 	segments, _ := filepath.Glob(filepath.Join(dir, "log", "*.log"))
-	files = append(append(files, segments...), filepath.Join(dir, SnapshotFile))
+	files = append(append(files, segments...), filepath.Join(dir, logstore.SnapshotFile))
 	path := files[random.IntN(len(files))]
 	raw, err := os.ReadFile(path)
 	if err != nil {
@@ -342,7 +343,7 @@ func TestLeaderWithStalledWritesIsReplaced(t *testing.T) {
 	c := newCluster(t, 3, func(config *Config) {
 		config.WriteTimeout = 500 * time.Millisecond
 		disk := &hangs[next.Add(1)-1]
-		config.wrapLogFile = func(f File) File { return hangingFile{f, disk} }
+		config.wrapLogFile = func(f logstore.File) logstore.File { return hangingFile{f, disk} }
 	})
 	c.waitForAdmission()
 	old := c.waitForLeader()
@@ -379,7 +380,7 @@ func TestLeaderWithStalledWritesIsReplaced(t *testing.T) {
 
 // hangingFile blocks appends while disk is locked for writing.
 type hangingFile struct {
-	File
+	logstore.File
 	disk *sync.RWMutex
 }
 

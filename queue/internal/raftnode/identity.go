@@ -11,6 +11,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/admission"
+	"github.com/slimfaas/slimfaas/queue/internal/raftnode/logstore"
+	"github.com/slimfaas/slimfaas/queue/internal/raftnode/transport"
 	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
 )
 
@@ -193,7 +195,7 @@ func (n *Node) startEpoch(identity disk.Identity) error {
 
 // resetIdentity gives a restored or recovered directory a new identity, and deletes its records of other
 // nodes.
-func resetIdentity(dir string, log *ChecksummedLog, identity disk.Identity) error {
+func resetIdentity(dir string, log *logstore.ChecksummedLog, identity disk.Identity) error {
 	if err := os.RemoveAll(filepath.Join(dir, peersFile)); err != nil {
 		return fmt.Errorf("forgetting the other nodes: %w", err)
 	}
@@ -205,8 +207,8 @@ func resetIdentity(dir string, log *ChecksummedLog, identity disk.Identity) erro
 }
 
 // startRaft starts Raft. The library panics if it cannot read its log; startRaft returns an error instead.
-func startRaft(c *raft.Config, a *applier, logs raft.LogStore, stable raft.StableStore, snapshots raft.SnapshotStore, g *Guarded) (r *raft.Raft, err error) {
-	defer RecoverCorruption(&err)()
+func startRaft(c *raft.Config, a *applier, logs raft.LogStore, stable raft.StableStore, snapshots raft.SnapshotStore, g *transport.Guarded) (r *raft.Raft, err error) {
+	defer logstore.RecoverCorruption(&err)()
 	if r, err = raft.NewRaft(c, a, logs, stable, snapshots, g); err != nil {
 		return nil, fmt.Errorf("starting raft: %w. %s", err, admission.RejoinAdvice(""))
 	}

@@ -8,6 +8,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/slimfaas/slimfaas/queue/internal/raftnode/logstore"
 )
 
 func TestReadersShareOnlyChecksThatBeginAfterThem(t *testing.T) {
@@ -49,7 +51,7 @@ func TestManyReadersDuringADiskStallCauseNoElection(t *testing.T) {
 	c := newCluster(t, 3, func(config *Config) {
 		config.ElectionTimeout, config.WriteTimeout = electionTimeout, time.Minute
 		disk := &disks[opened.Add(1)-1]
-		config.wrapLogFile = func(f File) File { return hangingFile{f, disk} }
+		config.wrapLogFile = func(f logstore.File) logstore.File { return hangingFile{f, disk} }
 	})
 	c.waitForAdmission()
 	at := c.waitForLeader()

@@ -14,6 +14,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/admission"
+	"github.com/slimfaas/slimfaas/queue/internal/raftnode/logstore"
 	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
@@ -449,7 +450,7 @@ func TestCorruptDirectoryCanBeInspectedButNotRecovered(t *testing.T) {
 	if r, err := Inspect(dir, t.TempDir(), testLog(t)); err != nil || len(r.Problems) != 0 || r.State.Installation() != "the-cluster" {
 		t.Fatalf("intact directory: %+v, %v", r, err)
 	}
-	path := filepath.Join(dir, BoltFile)
+	path := filepath.Join(dir, logstore.BoltFile)
 	raw, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)

@@ -26,6 +26,8 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/admission"
+	"github.com/slimfaas/slimfaas/queue/internal/raftnode/logstore"
+	"github.com/slimfaas/slimfaas/queue/internal/raftnode/transport"
 	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
 	"github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
@@ -98,7 +100,7 @@ type Config struct {
 
 	// Tests set these to inject disk faults.
 	statDisk    func(dir string) (disk.Space, error)
-	wrapLogFile func(File) File
+	wrapLogFile func(logstore.File) logstore.File
 	// Tests set this to override membershipResyncInterval.
 	membershipResync time.Duration
 }
@@ -109,14 +111,14 @@ type Node struct {
 	log          *slog.Logger
 	raft         *raft.Raft
 	network      *raft.NetworkTransport
-	logStore     *DiskLog
-	counted      *CountedLog // wraps checksummed
+	logStore     *logstore.DiskLog
+	counted      *logstore.CountedLog // wraps checksummed
 	store        *statestore.Store
-	checksummed  *ChecksummedLog
-	snapshots    *SnapshotStore
+	checksummed  *logstore.ChecksummedLog
+	snapshots    *logstore.SnapshotStore
 	disk         *disk.Disk
 	writeWatch   *disk.Watch
-	transport    *Guarded // wraps network
+	transport    *transport.Guarded // wraps network
 	gate         *admissionGate
 	peers        *peers
 	incarnation  string // random for each Open
@@ -180,17 +182,17 @@ func Open(config Config) (_ *Node, err error) {
 	if n.config.PayloadLogBytes == 0 {
 		n.config.PayloadLogBytes = min(defaultPayloadLogBytes, n.disk.Space().Total/payloadLogDiskDivisor)
 	}
-	n.writeWatch = disk.NewWatch(WriteSlots)
-	if n.logStore, err = OpenDiskLog(config.Dir, config.LogKind); err != nil {
+	n.writeWatch = disk.NewWatch(logstore.WriteSlots)
+	if n.logStore, err = logstore.OpenDiskLog(config.Dir, config.LogKind); err != nil {
 		return nil, fmt.Errorf("%w. %s", err, admission.RejoinAdvice(""))
 	}
 	closers = append(closers, n.logStore.Close)
-	file := File(n.logStore)
+	file := logstore.File(n.logStore)
 	if config.wrapLogFile != nil {
 		file = config.wrapLogFile(file)
 	}
-	n.checksummed = NewChecksummedLog(file, n.disk, n.writeWatch, n.fail)
-	if n.snapshots, err = OpenSnapshotStore(config.Dir, n.checksummed); err != nil {
+	n.checksummed = logstore.NewChecksummedLog(file, n.disk, n.writeWatch, n.fail)
+	if n.snapshots, err = logstore.OpenSnapshotStore(config.Dir, n.checksummed); err != nil {
 		return nil, fmt.Errorf("%w. %s", err, admission.RejoinAdvice(""))
 	}
 	if n.store, err = statestore.Open(filepath.Join(config.Dir, stateDir), n.snapshots.LatestIndex(), n.logStore.PayloadReader()); err != nil {
@@ -206,7 +208,7 @@ func Open(config Config) (_ *Node, err error) {
 	logger := newRaftLogger(config.Log)
 	n.addresses = &addressBook{configured: config.Members}
 	self, _ := config.findMember(config.Name)
-	stream, err := NewStreamLayer(n.lifetime, StreamOptions{
+	stream, err := transport.NewStreamLayer(n.lifetime, transport.StreamOptions{
 		ListenAddress: config.ListenAddress, AdvertiseAddress: self.RaftAddress, TLS: config.TLS, Members: n.addresses,
 	})
 	if err != nil {
@@ -217,11 +219,11 @@ func Open(config Config) (_ *Node, err error) {
 		Logger:                logger,
 		Stream:                stream,
 		MaxPool:               connectionsPerPeer,
-		Timeout:               IOTimeout,
+		Timeout:               transport.IOTimeout,
 	})
 	closers = append(closers, n.network.Close)
 	n.gate = &admissionGate{node: n}
-	n.transport = NewGuarded(n.lifetime, n.network, Options{
+	n.transport = transport.NewGuarded(n.lifetime, n.network, transport.Options{
 		Gate: n.gate, Raft: n.addresses.raft.Load, ElectionTimeout: config.ElectionTimeout,
 	})
 
@@ -233,7 +235,7 @@ func Open(config Config) (_ *Node, err error) {
 	if err := n.checkDataDir(rc); err != nil {
 		return nil, err
 	}
-	n.counted = &CountedLog{
+	n.counted = &logstore.CountedLog{
 		LogStore: n.checksummed, FsyncsPerAppend: n.logStore.FsyncsPerAppend(),
 		BeforeAppend: n.transport.Pacer.NoteAppend,
 	}
@@ -286,7 +288,7 @@ func raftConfig(config Config, logger hclog.Logger) *raft.Config {
 	rc := raft.DefaultConfig()
 	rc.LocalID = raft.ServerID(config.Name)
 	rc.HeartbeatTimeout, rc.ElectionTimeout, rc.LeaderLeaseTimeout = config.ElectionTimeout, config.ElectionTimeout, config.ElectionTimeout
-	rc.MaxAppendEntries = MaxAppendEntries
+	rc.MaxAppendEntries = transport.MaxAppendEntries
 	rc.SnapshotThreshold = math.MaxUint64 // runSnapshots decides instead, by bytes
 	rc.TrailingLogs = uint64(maxTrailingEntries)
 	rc.NoSnapshotRestoreOnStart = true // the store is at the snapshot's index or later

@@ -16,6 +16,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftnode/transport"
 )
 
 func TestProposalOutcomesHoldWhenLeadersCrash(t *testing.T) {
@@ -345,7 +346,7 @@ func TestUnresponsivePeerDoesNotDelayStop(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.nodes[leader] = nil
-	if took := time.Since(begin); took > IOTimeout/2 {
+	if took := time.Since(begin); took > transport.IOTimeout/2 {
 		t.Errorf("stop took %v", took)
 	}
 	_ = l.Close()

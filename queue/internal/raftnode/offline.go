@@ -15,6 +15,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/admission"
+	"github.com/slimfaas/slimfaas/queue/internal/raftnode/logstore"
 	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
 	"github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
 )
@@ -121,7 +122,7 @@ func (d *offlineDir) findProblems() (found []error) {
 // copyDataDir copies the files that make up a node's data. It locks raft.db, so it fails if a node is
 // running.
 func copyDataDir(dir, to string) (err error) {
-	path := filepath.Join(dir, BoltFile)
+	path := filepath.Join(dir, logstore.BoltFile)
 	if _, err := os.Stat(path); errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("%s: %w", dir, ErrNoState)
 	}
@@ -132,7 +133,7 @@ func copyDataDir(dir, to string) (err error) {
 		return fmt.Errorf("opening the raft log (does a node run on %s?): %w", dir, err)
 	}
 	defer func() { err = errors.Join(err, lock.Close()) }()
-	for _, name := range []string{BoltFile, disk.IdentityFile, SnapshotFile, SegmentsDir, stateDir} {
+	for _, name := range []string{logstore.BoltFile, disk.IdentityFile, logstore.SnapshotFile, logstore.SegmentsDir, stateDir} {
 		if err := copyFileOrDir(filepath.Join(dir, name), filepath.Join(to, name)); err != nil {
 			return fmt.Errorf("copying the data directory: %w", err)
 		}
@@ -185,13 +186,13 @@ func copyFile(from, to string) (err error) {
 }
 
 func logSizeOnDisk(dir string) (sum int64, err error) {
-	names := []string{filepath.Join(dir, BoltFile)}
-	segments, err := os.ReadDir(filepath.Join(dir, SegmentsDir))
+	names := []string{filepath.Join(dir, logstore.BoltFile)}
+	segments, err := os.ReadDir(filepath.Join(dir, logstore.SegmentsDir))
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return 0, fmt.Errorf("measuring the log: %w", err)
 	}
 	for _, e := range segments {
-		names = append(names, filepath.Join(dir, SegmentsDir, e.Name()))
+		names = append(names, filepath.Join(dir, logstore.SegmentsDir, e.Name()))
 	}
 	for _, name := range names {
 		info, err := os.Stat(name)
@@ -306,18 +307,18 @@ func Restore(dir, name string, members []Member, index, term uint64, content io.
 		return fmt.Errorf("making the data directory: %w", err)
 	}
 	// Earlier releases had a "snapshots" directory.
-	for _, left := range []string{BoltFile, disk.IdentityFile, SnapshotFile, "snapshots", SegmentsDir, stateDir, peersFile} {
+	for _, left := range []string{logstore.BoltFile, disk.IdentityFile, logstore.SnapshotFile, "snapshots", logstore.SegmentsDir, stateDir, peersFile} {
 		if _, err := os.Stat(filepath.Join(dir, left)); !errors.Is(err, os.ErrNotExist) {
 			return fmt.Errorf("%s has %s: %w", dir, left, errors.Join(ErrHasState, err))
 		}
 	}
-	logs, err := OpenDiskLog(dir, LogBolt) // an empty log can later be opened as either kind
+	logs, err := logstore.OpenDiskLog(dir, LogBolt) // an empty log can later be opened as either kind
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, logs.Close()) }()
-	checksummed := NewOfflineLog(logs)
-	snapshots, err := OpenSnapshotStore(dir, checksummed)
+	checksummed := logstore.NewOfflineLog(logs)
+	snapshots, err := logstore.OpenSnapshotStore(dir, checksummed)
 	if err != nil {
 		return err
 	}
@@ -354,16 +355,16 @@ func Restore(dir, name string, members []Member, index, term uint64, content io.
 type offlineDir struct {
 	identity    disk.Identity
 	identityErr error // why identity could not be read
-	logs        *DiskLog
-	checksummed *ChecksummedLog // wraps logs
-	snapshots   *SnapshotStore
+	logs        *logstore.DiskLog
+	checksummed *logstore.ChecksummedLog // wraps logs
+	snapshots   *logstore.SnapshotStore
 	store       *statestore.Store
 	transport   raft.Transport
 	log         *slog.Logger
 }
 
 func openOffline(dir string, log *slog.Logger) (_ *offlineDir, err error) {
-	if _, err := os.Stat(filepath.Join(dir, BoltFile)); errors.Is(err, os.ErrNotExist) {
+	if _, err := os.Stat(filepath.Join(dir, logstore.BoltFile)); errors.Is(err, os.ErrNotExist) {
 		return nil, fmt.Errorf("%s: %w", dir, ErrNoState)
 	}
 	if _, err := disk.DropCacheIfMarked(dir); err != nil {
@@ -386,11 +387,11 @@ func openOffline(dir string, log *slog.Logger) (_ *offlineDir, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if d.logs, err = OpenDiskLog(dir, kind); err != nil {
+	if d.logs, err = logstore.OpenDiskLog(dir, kind); err != nil {
 		return nil, fmt.Errorf("%w (does a node run on it?)", err)
 	}
-	d.checksummed = NewOfflineLog(d.logs)
-	if d.snapshots, err = OpenSnapshotStore(dir, d.checksummed); err != nil {
+	d.checksummed = logstore.NewOfflineLog(d.logs)
+	if d.snapshots, err = logstore.OpenSnapshotStore(dir, d.checksummed); err != nil {
 		return nil, errors.Join(err, d.logs.Close())
 	}
 	if d.store, err = statestore.Open(filepath.Join(dir, stateDir), d.snapshots.LatestIndex(), d.logs.PayloadReader()); err != nil {
@@ -403,7 +404,7 @@ func openOffline(dir string, log *slog.Logger) (_ *offlineDir, err error) {
 
 // detectLogKind returns the kind of log in dir, so that opening it does not migrate the entries.
 func detectLogKind(dir string) (LogKind, error) {
-	segments, err := os.ReadDir(filepath.Join(dir, SegmentsDir))
+	segments, err := os.ReadDir(filepath.Join(dir, logstore.SegmentsDir))
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return "", fmt.Errorf("looking for the log: %w", err)
 	}

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftnode/logstore"
 	"github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
 )
 
@@ -79,7 +80,7 @@ func TestCorruptPayloadStopsNodeDuringCompaction(t *testing.T) {
 		c.mustPropose(acceptCall(i+2, nil))
 	}
 	n := c.nodes[0]
-	files, err := filepath.Glob(filepath.Join(c.configs[0].Dir, SegmentsDir, "*.log"))
+	files, err := filepath.Glob(filepath.Join(c.configs[0].Dir, logstore.SegmentsDir, "*.log"))
 	if err != nil || len(files) != 1 {
 		t.Fatal(files, err)
 	}

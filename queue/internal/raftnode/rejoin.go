@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"syscall"
 
+	"github.com/slimfaas/slimfaas/queue/internal/raftnode/logstore"
 	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
 )
 
@@ -30,7 +31,7 @@ func GiveUp /*→PrepareRejoin*/ (dir, name, cluster string) error {
 	case found && identity.Cluster != "" && identity.Cluster != cluster:
 		return fmt.Errorf("%s is of cluster %s: %w", dir, identity.Cluster, ErrForeignDir)
 	}
-	logPath := filepath.Join(dir, BoltFile)
+	logPath := filepath.Join(dir, logstore.BoltFile)
 	if f, err := os.OpenFile(logPath, os.O_RDWR, 0); err == nil {
 		lockErr := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
 		_ = f.Close() // this also unlocks it
@@ -40,7 +41,7 @@ func GiveUp /*→PrepareRejoin*/ (dir, name, cluster string) error {
 	}
 	// The identity file is replaced last. If this is interrupted, the directory is rejected as having lost
 	// its log.
-	for _, name := range []string{BoltFile, SegmentsDir, SnapshotFile, SnapshotFile + ".new", "snapshots", stateDir, peersFile} {
+	for _, name := range []string{logstore.BoltFile, logstore.SegmentsDir, logstore.SnapshotFile, logstore.SnapshotFile + ".new", "snapshots", stateDir, peersFile} {
 		if err := os.RemoveAll(filepath.Join(dir, name)); err != nil {
 			return fmt.Errorf("removing what is given up: %w", err)
 		}

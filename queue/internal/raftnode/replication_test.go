@@ -9,6 +9,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftnode/logstore"
+	"github.com/slimfaas/slimfaas/queue/internal/raftnode/transport"
 )
 
 // A heartbeat that would depose a leader or change a follower's term must go through Raft's main loop.
@@ -72,7 +74,7 @@ func TestPacingDoesNotDelayReadsOrWrites(t *testing.T) {
 		began := time.Now()
 		c.mustPropose(acceptCall(i+1, []byte("x")))
 		c.waitForEqualStates()
-		if took := time.Since(began); took > timeout/BeatsPerTimeout/2 {
+		if took := time.Since(began); took > timeout/transport.BeatsPerTimeout/2 {
 			t.Errorf("the followers have applied a write after %v", took)
 		}
 	}
@@ -115,7 +117,7 @@ func TestUnreachableFollowerCausesNoReplicationBackoff(t *testing.T) {
 func TestAppendRequestSizeIsBounded(t *testing.T) { // not parallel: heavy
 	var largest, entries atomic.Int64
 	c := newCluster(t, 3, func(config *Config) {
-		config.wrapLogFile = func(f File) File { return measuredFile{f, &largest, &entries} }
+		config.wrapLogFile = func(f logstore.File) logstore.File { return measuredFile{f, &largest, &entries} }
 	})
 	c.waitForAdmission()
 	leader := c.waitForLeader()
@@ -124,24 +126,24 @@ func TestAppendRequestSizeIsBounded(t *testing.T) { // not parallel: heavy
 	for i := range uint64(18) {
 		c.mustPropose(acceptCall(i+1, make([]byte, 1<<20)))
 	}
-	for i := range uint64(10 * MaxAppendEntries) {
+	for i := range uint64(10 * transport.MaxAppendEntries) {
 		c.mustPropose(acceptCall(i+100, nil))
 	}
 	largest.Store(0)
 	c.start(lagging)
 	c.waitForEqualStates()
-	if entries.Load() < 5*MaxAppendEntries {
+	if entries.Load() < 5*transport.MaxAppendEntries {
 		t.Errorf("no message was long: %d entries at most", entries.Load())
 	}
-	if limit := int64(MaxAppendEntries * raftcmd.MaxEntry); largest.Load() < limit/2 || largest.Load() > limit || entries.Load() > MaxMessageEntries {
-		t.Errorf("largest message: %d entries, %d bytes, limits %d and %d", entries.Load(), largest.Load(), MaxMessageEntries, limit)
+	if limit := int64(transport.MaxAppendEntries * raftcmd.MaxEntry); largest.Load() < limit/2 || largest.Load() > limit || entries.Load() > transport.MaxMessageEntries {
+		t.Errorf("largest message: %d entries, %d bytes, limits %d and %d", entries.Load(), largest.Load(), transport.MaxMessageEntries, limit)
 	}
 }
 
 // measuredFile records the largest append in bytes and in entries. A follower stores each request in one
 // append.
 type measuredFile struct {
-	File
+	logstore.File
 	largest, entries *atomic.Int64
 }
 

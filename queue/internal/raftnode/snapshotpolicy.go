@@ -6,6 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/slimfaas/slimfaas/queue/internal/raftnode/transport"
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
@@ -58,7 +59,7 @@ func (s *logGrowth) startSnapshot(trailingBytes int64) (trailing uint64) {
 		}
 		trailing++
 	}
-	return max(trailing, MaxAppendEntries)
+	return max(trailing, transport.MaxAppendEntries)
 }
 
 func (s *logGrowth) reset() {
@@ -94,7 +95,7 @@ func (n *Node) takeSnapshot() error {
 	reload := n.raft.ReloadableConfig()
 	reload.TrailingLogs = n.applier.growth.startSnapshot(n.config.TrailingBytes)
 	if entries, ok := n.logStore.TrailingEntries(n.config.TrailingBytes); ok {
-		reload.TrailingLogs = max(entries, MaxAppendEntries)
+		reload.TrailingLogs = max(entries, transport.MaxAppendEntries)
 	}
 	if err := n.raft.ReloadConfig(reload); err != nil {
 		return err

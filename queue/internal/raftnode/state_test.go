@@ -13,6 +13,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftnode/logstore"
 	"github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
 )
 
@@ -62,7 +63,7 @@ func TestMissingStateOrCorruptRecordIsRejectedAfterCompaction(t *testing.T) {
 	if _, err := Open(c.configs[0]); !errors.Is(err, statestore.ErrLost) {
 		t.Fatalf("without its state: %v", err)
 	}
-	record, err := os.ReadFile(filepath.Join(dir, SnapshotFile))
+	record, err := os.ReadFile(filepath.Join(dir, logstore.SnapshotFile))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -72,14 +73,14 @@ func TestMissingStateOrCorruptRecordIsRejectedAfterCompaction(t *testing.T) {
 	for at := range record {
 		damaged := bytes.Clone(record)
 		damaged[at] ^= 1
-		if err := os.WriteFile(filepath.Join(dir, SnapshotFile), damaged, 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(dir, logstore.SnapshotFile), damaged, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if s, err := OpenSnapshotStore(dir, nil); err == nil {
+		if s, err := logstore.OpenSnapshotStore(dir, nil); err == nil {
 			t.Fatalf("flipped bit in byte %d: read as a snapshot at index %d", at, s.LatestIndex())
 		}
 	}
-	if err := os.WriteFile(filepath.Join(dir, SnapshotFile), record, 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, logstore.SnapshotFile), record, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	c.start(0)
@@ -240,7 +241,7 @@ func TestStaleOrMissingSnapshotRecordIsRejected(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []LogKind{LogSegments, LogBolt} {
 		c := newCluster(t, 1, func(config *Config) { config.LogKind = kind })
-		record := filepath.Join(c.configs[0].Dir, SnapshotFile)
+		record := filepath.Join(c.configs[0].Dir, logstore.SnapshotFile)
 		var records [2][]byte
 		for i := range records {
 			for j := range uint64(20) {

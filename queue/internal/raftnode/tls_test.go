@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/slimfaas/slimfaas/queue/internal/raftnode/transport"
 	"github.com/slimfaas/slimfaas/queue/internal/tlstest"
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
 )
@@ -116,7 +117,7 @@ func TestDialVerifiesMemberName(t *testing.T) {
 	for name, wantOK := range map[string]bool{"queue-1": true, "queue-2": false} {
 		members := []Member{{Name: "queue-0"}, {Name: "queue-1"}, {Name: "queue-2"}}
 		members[slices.IndexFunc(members, func(m Member) bool { return m.Name == name })].RaftAddress = l.Addr().String()
-		s, err := NewStreamLayer(t.Context(), StreamOptions{
+		s, err := transport.NewStreamLayer(t.Context(), transport.StreamOptions{
 			ListenAddress: "127.0.0.1:0", TLS: own, Members: &addressBook{configured: members},
 		})
 		if err != nil {
@@ -140,7 +141,7 @@ func TestStalledHandshakesTimeOutAndBlockNoMember(t *testing.T) {
 	first := c.waitForLeader()
 	address := c.configs[first].Members[first].RaftAddress
 	var silent []net.Conn
-	for range 2 * MaxHandshakes {
+	for range 2 * transport.MaxHandshakes {
 		conn, err := (&net.Dialer{}).DialContext(t.Context(), "tcp", address)
 		if err != nil {
 			t.Fatal(err)
@@ -149,7 +150,7 @@ func TestStalledHandshakesTimeOutAndBlockNoMember(t *testing.T) {
 	}
 	c.mustPropose(acceptCall(1, []byte("x"))) // established connections are not affected by the limit
 	for _, conn := range silent {
-		_ = conn.SetReadDeadline(time.Now().Add(2 * IOTimeout))
+		_ = conn.SetReadDeadline(time.Now().Add(2 * transport.IOTimeout))
 		if _, err := conn.Read(make([]byte, 1)); isTimeout(err) {
 			t.Fatal("a silent connection is still open")
 		}

@@ -6,6 +6,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/slimfaas/slimfaas/queue/internal/raftnode/transport"
 )
 
 // A transfer that starts during writes waits for the follower's last responses, and no further entry follows
@@ -19,7 +21,7 @@ func TestLeadershipTransferDuringWritesDoesNotBlock(t *testing.T) {
 	for round := range 20 {
 		leader := c.nodes[round%3]
 		eventually(t, "leader", leader.Leading)
-		ctx, cancel := context.WithTimeout(t.Context(), RepeatInterval/2)
+		ctx, cancel := context.WithTimeout(t.Context(), transport.RepeatInterval/2)
 		var writers sync.WaitGroup
 		before := leader.Commit()
 		for range 4 {
