@@ -34,7 +34,7 @@ func (p *peers) runAdmission(ctx context.Context) {
 			next, err = rules.NextState(refill)
 		})
 		if err == nil && next != state {
-			err = p.node.transition(state, next)
+			err = p.node.transitionState(state, next)
 		}
 		if err != nil {
 			p.node.fail(err)
@@ -59,8 +59,8 @@ func (p *peers) runAdmission(ctx context.Context) {
 	}
 }
 
-// transition changes the admission state, after writing to disk whatever the new state requires.
-func (n *Node) transition(from, to admission.State) error {
+// transitionState changes the admission state, after writing to disk whatever the new state requires.
+func (n *Node) transitionState(from, to admission.State) error {
 	switch from {
 	case admission.Empty:
 		return n.bootstrapCluster()

@@ -2,7 +2,7 @@ package raftnode
 
 import "github.com/slimfaas/slimfaas/queue/internal/raftnode/logstore"
 
-// LogKind selects where Raft log entries are stored.
+// LogKind selects where Raft log entries are stored: in segment files or in raft.db.
 type LogKind = logstore.LogKind
 
 // Values of LogKind. See package logstore.

@@ -135,7 +135,7 @@ func (b *batcher) propose(ctx context.Context, commands [][]byte) proposalResult
 	for _, c := range commands {
 		p.size += len(c)
 	}
-	if err := b.add(p); err != nil {
+	if err := b.enqueue(p); err != nil {
 		return proposalResult{err: err}
 	}
 	select {
@@ -157,7 +157,7 @@ func (b *batcher) propose(ctx context.Context, commands [][]byte) proposalResult
 	}
 }
 
-func (b *batcher) add(p *proposal) error {
+func (b *batcher) enqueue(p *proposal) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	switch {

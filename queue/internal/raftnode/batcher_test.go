@@ -35,7 +35,7 @@ func TestTakeBatchRespectsEntryLimits(t *testing.T) {
 			t.Parallel()
 			b := newBatcher(nil)
 			for _, p := range test.waiting {
-				if err := b.add(p); err != nil {
+				if err := b.enqueue(p); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -55,7 +55,7 @@ func TestOnlyWaitingProposalCanBeWithdrawn(t *testing.T) {
 	b := newBatcher(nil)
 	first, second := newProposal(1, 10), newProposal(1, 10)
 	for _, p := range []*proposal{first, second} {
-		if err := b.add(p); err != nil {
+		if err := b.enqueue(p); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -73,16 +73,16 @@ func TestOnlyWaitingProposalCanBeWithdrawn(t *testing.T) {
 func TestBatcherRejectsWhenFullOrClosed(t *testing.T) {
 	t.Parallel()
 	b := newBatcher(nil)
-	if err := b.add(newProposal(1, maxWaitingBytes)); err != nil {
+	if err := b.enqueue(newProposal(1, maxWaitingBytes)); err != nil {
 		t.Fatal(err)
 	}
-	if err := b.add(newProposal(1, 1)); !errors.Is(err, ErrBusy) {
+	if err := b.enqueue(newProposal(1, 1)); !errors.Is(err, ErrBusy) {
 		t.Fatalf("got %v", err)
 	}
 	canceled, cancel := context.WithCancel(t.Context())
 	cancel()
 	b.close(canceled) // returns at once, although a proposal is still queued
-	if err := b.add(newProposal(1, 1)); !errors.Is(err, ErrStopped) {
+	if err := b.enqueue(newProposal(1, 1)); !errors.Is(err, ErrStopped) {
 		t.Fatalf("got %v", err)
 	}
 }

@@ -54,7 +54,7 @@ func (n *Node) acquireClockLease(ctx context.Context) (clockLease, bool) {
 		verdict := n.compareClocks()
 		lease.lostTieBreak = verdict.quorum && !verdict.majority && time.Since(began) > tieBreakTimeout
 		switch {
-		case !lease.allows(verdict, n.config.Name):
+		case !lease.allowsLeader(verdict, n.config.Name):
 			if attempt == 0 || !verdict.quorum || len(verdict.successors) == 0 {
 				continue
 			}
@@ -73,8 +73,8 @@ func (n *Node) acquireClockLease(ctx context.Context) (clockLease, bool) {
 	return clockLease{}, false
 }
 
-// allows reports whether the named node may lead, given the verdict and the outcome of the tie-break.
-func (l clockLease) allows(v clockVerdict, name string) bool {
+// allowsLeader reports whether the named node may lead, given the verdict and the outcome of the tie-break.
+func (l clockLease) allowsLeader(v clockVerdict, name string) bool {
 	return v.allowsLeader(name) || l.lostTieBreak && !v.majority
 }
 
@@ -98,7 +98,7 @@ func (n *Node) holdClockLease(ctx context.Context, lease clockLease) {
 			return
 		}
 		wall, verdict := n.config.Clock(), n.compareClocks()
-		outvoted := verdict.quorum && !lease.allows(verdict, n.config.Name) // a new member may have no sample yet
+		outvoted := verdict.quorum && !lease.allowsLeader(verdict, n.config.Name) // a new member may have no sample yet
 		if !lease.isValidAt(wall) || outvoted || n.needsRewind(wall) {
 			return
 		}

@@ -75,8 +75,8 @@ func TestLogWriteErrorStopsNodeUnlessDiskIsFull(t *testing.T) {
 		t.Helper()
 		c.kill(0)
 		eventually(t, fmt.Sprintf("disk failure marker present: %t", want), func() bool {
-			reread, err := disk.DropCacheIfMarked(copyDir(t, c.configs[0].Dir))
-			return reread == want && err == nil
+			marked, err := disk.DropCacheIfMarked(copyDir(t, c.configs[0].Dir))
+			return marked == want && err == nil
 		})
 	}
 	wantMarked(true)

@@ -61,7 +61,8 @@ func (g *admissionGate) RejectIncoming(message any) (response any, err error) {
 		switch {
 		case errors.Is(err, admission.ErrNotAccepting), errors.Is(err, admission.ErrAlone), errors.Is(err, admission.ErrUnknownLeader):
 			g.recordRejectedLeader(req)
-		case err == nil && req.LeaderCommitIndex > 0 && (state == admission.Refilling || state == admission.New): // heartbeats carry no commit index
+		case err == nil && req.LeaderCommitIndex > 0 && (state == admission.Refilling || state == admission.New):
+			// Heartbeats carry no commit index, so they are not recorded.
 			g.leaderProgress.Store(&admission.Progress{Term: req.Term, Commit: req.LeaderCommitIndex})
 		}
 	}

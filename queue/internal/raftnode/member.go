@@ -80,15 +80,15 @@ func toRaftConfiguration(members []Member) raft.Configuration {
 	return c
 }
 
-// addressBook resolves members' addresses. The node's configuration takes precedence over the log, because a
+// addressResolver resolves members' addresses. The node's configuration takes precedence over the log, because a
 // host may have moved.
-type addressBook struct {
+type addressResolver struct {
 	configured []Member
 	raft       atomic.Pointer[raft.Raft] // nil until raft runs
 }
 
 // allKnown returns the configured members, followed by those that appear only in the log.
-func (a *addressBook) allKnown() []Member {
+func (a *addressResolver) allKnown() []Member {
 	r := a.raft.Load()
 	if r == nil {
 		return a.configured
@@ -104,7 +104,7 @@ func (a *addressBook) allKnown() []Member {
 
 // currentMembers returns the latest membership in the log, committed or not, because that is the one Raft
 // acts on. If the log has none yet, it returns the configured members, all as voters.
-func (a *addressBook) currentMembers() []Member {
+func (a *addressResolver) currentMembers() []Member {
 	var c raft.Configuration
 	if r := a.raft.Load(); r != nil {
 		c = r.GetConfiguration().Configuration()
@@ -120,7 +120,7 @@ func (a *addressBook) currentMembers() []Member {
 }
 
 // withConfiguredAddresses overwrites the addresses of those members that the node's configuration lists.
-func (a *addressBook) withConfiguredAddresses(members []Member) []Member {
+func (a *addressResolver) withConfiguredAddresses(members []Member) []Member {
 	for i, m := range members {
 		for _, l := range a.configured {
 			if l.Name == m.Name {
@@ -133,7 +133,7 @@ func (a *addressBook) withConfiguredAddresses(members []Member) []Member {
 }
 
 // suffrageOf returns a node's role in the latest membership in this node's log.
-func (a *addressBook) suffrageOf(name string) admission.Suffrage {
+func (a *addressResolver) suffrageOf(name string) admission.Suffrage {
 	r := a.raft.Load()
 	if r == nil {
 		return admission.NoMember
@@ -151,7 +151,7 @@ func (a *addressBook) suffrageOf(name string) admission.Suffrage {
 }
 
 // ServerAddr implements raft.ServerAddressProvider.
-func (a *addressBook) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
+func (a *addressResolver) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
 	hasID := func(m Member) bool { return m.Name == string(id) }
 	members := a.configured // called for every heartbeat, so decode the log's members only if necessary
 	if !slices.ContainsFunc(members, hasID) {
@@ -164,13 +164,13 @@ func (a *addressBook) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
 }
 
 // DialAddress returns the host:port for Raft from an address that encodeAddress may have packed.
-func (a *addressBook) DialAddress(address raft.ServerAddress) string {
+func (a *addressResolver) DialAddress(address raft.ServerAddress) string {
 	host, _, _ := decodeAddress(address)
 	return host
 }
 
 // MemberNames returns the names of all known members. A peer's certificate must carry one of them.
-func (a *addressBook) MemberNames() []string {
+func (a *addressResolver) MemberNames() []string {
 	members := a.allKnown()
 	names := make([]string, len(members))
 	for i, m := range members {
@@ -181,7 +181,7 @@ func (a *addressBook) MemberNames() []string {
 
 // ExpectedNames returns the certificate names to accept from address: the name of the member with that
 // address or, if there is none (as after a removal), any member's name.
-func (a *addressBook) ExpectedNames(address raft.ServerAddress) []string {
+func (a *addressResolver) ExpectedNames(address raft.ServerAddress) []string {
 	host, _, _ := decodeAddress(address)
 	for _, m := range a.allKnown() {
 		if m.RaftAddress == host {

@@ -398,7 +398,7 @@ func TestRestoredDirectoriesGetNewIDsAndFormCluster(t *testing.T) {
 		return upToDate == 2
 	})
 	for i := range c.nodes {
-		c.nodes[i].peers.save() // normally done every few seconds
+		c.nodes[i].peers.saveRecords() // normally done every few seconds
 		c.kill(i)
 	}
 	ids := map[string]bool{}

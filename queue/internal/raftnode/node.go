@@ -14,14 +14,12 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math"
 	"os"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
@@ -30,7 +28,6 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/transport"
 	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
 	"github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
-	"github.com/slimfaas/slimfaas/shared/tlsconf"
 )
 
 // Fixed tuning parameters. Tests use the same values.
@@ -47,63 +44,6 @@ const (
 
 // stateDir is the state store's directory within a data directory.
 const stateDir = "state"
-
-// Config configures a Node.
-type Config struct {
-	Name string
-	// Members is the initial membership, including this node. It must be the same on every node. After the
-	// first start, the log determines the membership and this list only supplies addresses.
-	Members []Member
-	// Join makes a node with an empty directory wait to be added to a cluster instead of bootstrapping one.
-	Join bool
-	// ListenAddress is the host:port on which the node accepts Raft connections.
-	ListenAddress string
-	// TLS secures connections between nodes; nil disables it. Each node's certificate must carry its name.
-	TLS *tlsconf.Files
-	// Dir holds the log, snapshots and state. It is created if needed, and only one process may use it at a
-	// time.
-	Dir string
-	Log *slog.Logger
-	// LogKind selects where entries are stored. The default is LogSegments.
-	LogKind LogKind
-	// Clock is the wall clock that timestamps proposals and is compared with other nodes. The default is
-	// time.Now.
-	Clock func() time.Time
-
-	// SnapshotBytes is the log growth that triggers a snapshot. The default is 64 MiB. A snapshot copies
-	// nothing: it flushes the state and compacts the log.
-	SnapshotBytes int64
-	// SnapshotEntries is the number of entries that triggers a snapshot, however small they are. The default
-	// is 32,768.
-	SnapshotEntries int
-	// TrailingBytes is how much log is kept after a snapshot, so that a node that was briefly down can catch
-	// up from the log. The default is 64 MiB.
-	TrailingBytes int64
-	// PayloadLogBytes limits how much log is kept because it holds payloads of unfinished calls. At most four
-	// times the size of those payloads is kept. The default is 2 GiB or a quarter of the disk, whichever is
-	// less.
-	PayloadLogBytes int64
-
-	// ElectionTimeout is how long followers wait for the leader before starting an election, and how long a
-	// leader waits for a majority before stepping down. It must be the same on every node. The default is 500
-	// ms, which replaces a dead leader in about a second.
-	ElectionTimeout time.Duration
-	// WriteTimeout is how long a disk write may take before the node mutes itself, so that another leader can
-	// be elected. The default is 3 s.
-	WriteTimeout time.Duration
-	// Disk sets the disk usage limits. The defaults reject calls at 85 %, transfer leadership at 90 %, and
-	// reserve 64 MiB of ballast.
-	Disk disk.Limits
-	// Rejoin is the installation ID of the cluster that should refill an empty directory. Without it, an
-	// empty directory is rejected if the cluster already exists.
-	Rejoin string
-
-	// Tests set these to inject disk faults.
-	statDisk    func(dir string) (disk.Space, error)
-	wrapLogFile func(logstore.File) logstore.File
-	// Tests set this to override membershipResyncInterval.
-	membershipResync time.Duration
-}
 
 // Node is one member of the cluster. Its methods are safe for concurrent use until Stop has returned.
 type Node struct {
@@ -124,7 +64,7 @@ type Node struct {
 	incarnation  string // random for each Open
 	identity     atomic.Pointer[disk.Identity]
 	identityMu   sync.Mutex // held while the identity is changed
-	addresses    *addressBook
+	addresses    *addressResolver
 	applier      *applier
 	batcher      *batcher
 	leadership   *leadership
@@ -169,11 +109,11 @@ func Open(config Config) (_ *Node, err error) {
 	if err := os.MkdirAll(config.Dir, 0o700); err != nil {
 		return nil, fmt.Errorf("making the data directory: %w", err)
 	}
-	reread, err := disk.DropCacheIfMarked(config.Dir)
+	dropped, err := disk.DropCacheIfMarked(config.Dir)
 	if err != nil {
 		return nil, err
 	}
-	if reread {
+	if dropped {
 		config.Log.Warn("a write failed in an earlier run; rereading the data directory from disk", "dir", config.Dir)
 	}
 	if n.disk, err = disk.NewDisk(config.Dir, config.Disk, config.statDisk, config.Log); err != nil {
@@ -206,7 +146,7 @@ func Open(config Config) (_ *Node, err error) {
 	}
 
 	logger := newRaftLogger(config.Log)
-	n.addresses = &addressBook{configured: config.Members}
+	n.addresses = &addressResolver{configured: config.Members}
 	self, _ := config.findMember(config.Name)
 	stream, err := transport.NewStreamLayer(n.lifetime, transport.StreamOptions{
 		ListenAddress: config.ListenAddress, AdvertiseAddress: self.RaftAddress, TLS: config.TLS, Members: n.addresses,
@@ -283,74 +223,6 @@ func (n *Node) campaignNow() {
 	}
 }
 
-// raftConfig returns the Raft library's configuration for a node.
-func raftConfig(config Config, logger hclog.Logger) *raft.Config {
-	rc := raft.DefaultConfig()
-	rc.LocalID = raft.ServerID(config.Name)
-	rc.HeartbeatTimeout, rc.ElectionTimeout, rc.LeaderLeaseTimeout = config.ElectionTimeout, config.ElectionTimeout, config.ElectionTimeout
-	rc.MaxAppendEntries = transport.MaxAppendEntries
-	rc.SnapshotThreshold = math.MaxUint64 // runSnapshots decides instead, by bytes
-	rc.TrailingLogs = uint64(maxTrailingEntries)
-	rc.NoSnapshotRestoreOnStart = true // the store is at the snapshot's index or later
-	rc.Logger = logger
-	rc.NoLegacyTelemetry = true
-	rc.ShutdownOnRemove = false // a removed node keeps running and reports its removal (ADR 11)
-	return rc
-}
-
-// withDefaults fills in the defaults and validates the result.
-func (c Config) withDefaults() (Config, error) {
-	if c.Log == nil {
-		return c, errors.New("no logger given")
-	}
-	if c.LogKind == "" {
-		c.LogKind = LogSegments
-	}
-	if c.Clock == nil {
-		c.Clock = time.Now
-	}
-	if c.SnapshotBytes == 0 {
-		c.SnapshotBytes = 64 << 20
-	}
-	if c.SnapshotEntries == 0 {
-		c.SnapshotEntries = 32 << 10
-	}
-	if c.TrailingBytes == 0 {
-		c.TrailingBytes = 64 << 20
-	}
-	if c.ElectionTimeout == 0 {
-		c.ElectionTimeout = defaultElectionTimeout
-	}
-	if c.WriteTimeout == 0 {
-		c.WriteTimeout = 3 * time.Second
-	}
-	if c.membershipResync == 0 {
-		c.membershipResync = membershipResyncInterval
-	}
-	if c.statDisk == nil {
-		c.statDisk = disk.Stat
-	}
-	if c.Disk == (disk.Limits{}) {
-		c.Disk = disk.Limits{Refuse: 85, HandOver: 90, Ballast: 64 << 20}
-	}
-	if err := c.Disk.Validate(); err != nil {
-		return c, err
-	}
-	if _, ok := c.findMember(c.Name); !ok {
-		return c, fmt.Errorf("node %q is not among its members", c.Name)
-	}
-	return c, nil
-}
-
-func (c Config) findMember(name string) (Member, bool) {
-	for _, m := range c.Members {
-		if m.Name == name {
-			return m, true
-		}
-	}
-	return Member{}, false
-}
-
 // Done returns a channel that receives the node's fatal error, such as an unreadable entry, a panic while
 // applying, or a failed write. Nothing more is applied after that, and the program must exit.
 func (n *Node) Done() <-chan error { return n.done }
@@ -396,7 +268,7 @@ func (n *Node) stop(ctx context.Context) error {
 	err := n.raft.Shutdown().Error()
 	n.batcher.abandonInFlight()
 	n.background.Wait()
-	n.peers.save()
+	n.peers.saveRecords()
 	err = errors.Join(err, n.network.Close(), n.store.Close(), n.logStore.Close())
 	n.markDirIfDiskError(err)
 	return err

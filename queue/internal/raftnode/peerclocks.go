@@ -72,7 +72,7 @@ func (c *peerClocks) get(name string) (sample clockSample, known bool) {
 	return sample, known
 }
 
-// hasJumped reports whether a peer that says unixMs now has had its clock set since the last sample.
+// hasJumped reports whether a peer that reports unixMs now has had its clock set since the last sample.
 func (c *peerClocks) hasJumped(name string, unixMs int64) bool {
 	sample, known := c.get(name)
 	return known && !clocksAgree(sample.offset(time.UnixMilli(unixMs)), 0)

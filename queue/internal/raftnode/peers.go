@@ -38,7 +38,7 @@ const (
 )
 
 // peers exchanges status reports with the other members. It feeds them to package admission and carries out
-// the resulting decisions. The membership comes from addressBook.currentMembers.
+// the resulting decisions. The membership comes from addressResolver.currentMembers.
 type peers struct {
 	node       *Node
 	contacts   contactTimes
@@ -289,7 +289,8 @@ func (p *peers) pollPeer(ctx context.Context, name string) {
 			p.node.log.Debug("status request failed", "peer", name, "err", err)
 		}
 		pause := time.Until(notify.Due(statusInterval))
-		if state := p.state(); state != admission.Member && state != admission.Waiting { // Waiting depends only on the leader
+		// A Waiting node depends only on the leader, so it need not poll faster.
+		if state := p.state(); state != admission.Member && state != admission.Waiting {
 			pause = admissionStatusInterval
 		}
 		if !notify.Pause(ctx, pause) {
@@ -306,7 +307,7 @@ func (p *peers) requestStatus(m Member, own admission.Status) (remote admission.
 	err = p.node.transport.NetworkTransport.RequestPreVote(raft.ServerID(m.Name), raft.ServerAddress(m.RaftAddress),
 		&raft.RequestPreVoteRequest{RPCHeader: header}, &response)
 	if err != nil {
-		return remote, err // the library says which step failed
+		return remote, err // the library adds context
 	}
 	if err := json.Unmarshal(response.Addr, &remote); err != nil {
 		return remote, fmt.Errorf("decoding the status response: %w", err)
@@ -401,13 +402,13 @@ func (p *peers) savePeriodically(ctx context.Context) {
 			return
 		}
 		if p.node.disk.Level() < disk.Halted {
-			p.save()
+			p.saveRecords()
 			p.node.recordClusterID()
 		}
 	}
 }
 
-func (p *peers) save() {
+func (p *peers) saveRecords() {
 	p.mu.Lock()
 	changed, records := p.admission.Dirty, p.admission.PeerRecords()
 	p.admission.Dirty = false

@@ -41,7 +41,7 @@ func TestOnlyRoutineHeartbeatsBypassMainLoop(t *testing.T) {
 	}
 }
 
-// Beats are 7.5 s apart here, so waiting for one is noticeable even on a busy machine.
+// Ticks are 7.5 s apart here, so waiting for one is noticeable even on a busy machine.
 func TestPacingDoesNotDelayReadsOrWrites(t *testing.T) {
 	t.Parallel()
 	const timeout = 30 * time.Second
@@ -74,7 +74,7 @@ func TestPacingDoesNotDelayReadsOrWrites(t *testing.T) {
 		began := time.Now()
 		c.mustPropose(acceptCall(i+1, []byte("x")))
 		c.waitForEqualStates()
-		if took := time.Since(began); took > timeout/transport.BeatsPerTimeout/2 {
+		if took := time.Since(began); took > timeout/transport.TicksPerTimeout/2 {
 			t.Errorf("the followers have applied a write after %v", took)
 		}
 	}

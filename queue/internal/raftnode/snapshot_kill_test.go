@@ -53,7 +53,8 @@ func TestNodesAreKilledWhileTheyMakeAndRestoreSnapshots(t *testing.T) {
 		follower.kill()
 		waitForWrites("writes that the follower misses", 3000, time.Minute)
 		follower.start()
-		<-time.After(time.Duration(random.Int64N(int64(500*time.Millisecond + slowest)))) // during or just after the install
+		// Kill it again during or just after the install.
+		<-time.After(time.Duration(random.Int64N(int64(500*time.Millisecond + slowest))))
 		countRestore(follower)
 		follower.kill()
 		follower.start()

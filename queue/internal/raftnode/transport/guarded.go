@@ -70,7 +70,7 @@ type Options struct {
 func NewGuarded(lifetime context.Context, network *raft.NetworkTransport, options Options) *Guarded {
 	return &Guarded{
 		NetworkTransport: network,
-		Pacer:            Pacer{interval: options.ElectionTimeout / BeatsPerTimeout, heartbeatHeld: notify.New()},
+		Pacer:            Pacer{interval: options.ElectionTimeout / TicksPerTimeout, heartbeatHeld: notify.New()},
 		lifetime:         lifetime,
 		gate:             options.Gate,
 		raft:             options.Raft,
@@ -191,10 +191,10 @@ func isHeartbeat(req *raft.AppendEntriesRequest) bool {
 // waitToRedial waits for redialInterval, then reports whether this node still leads in term and peer is still
 // a member.
 func (g *Guarded) waitToRedial(peer raft.ServerID, term uint64) bool {
-	pause := time.NewTimer(redialInterval)
-	defer pause.Stop()
+	timer := time.NewTimer(redialInterval)
+	defer timer.Stop()
 	select {
-	case <-pause.C:
+	case <-timer.C:
 	case <-g.lifetime.Done():
 		return false
 	}

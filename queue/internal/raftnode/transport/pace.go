@@ -8,17 +8,17 @@ import (
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
-// BeatsPerTimeout is the number of beats in an election timeout. With four, followers and the leader's lease
+// TicksPerTimeout is the number of ticks in an election timeout. With four, followers and the leader's lease
 // tolerate a stall of three quarters of the timeout, compared with four fifths under the library's own
 // timing.
-const BeatsPerTimeout = 4
+const TicksPerTimeout = 4
 
-// Pacer aligns an idle leader's messages on common ticks, called beats, to save CPU wake-ups. The library has
+// Pacer aligns an idle leader's messages on common ticks to save CPU wake-ups. The library has
 // two random timers for each follower, each of which would wake the process separately. Messages are only
 // delayed; responses always come from the follower. It is safe for concurrent use.
 type Pacer struct {
-	interval      time.Duration // between two beats
-	heartbeatHeld notify.Signal // a heartbeat is waiting for its beat
+	interval      time.Duration // between two ticks
+	heartbeatHeld notify.Signal // a heartbeat is waiting for its tick
 
 	mu            sync.Mutex    // guards the fields below
 	readers       int           // reads waiting for a leadership confirmation
@@ -28,7 +28,7 @@ type Pacer struct {
 	logChanged    chan struct{} // closed by NoteAppend and BeginTransfer; nil if there are no waiters
 }
 
-// Interval returns the time between two beats, which is the heartbeat interval of an idle leader.
+// Interval returns the time between two ticks, which is the heartbeat interval of an idle leader.
 func (p *Pacer) Interval() time.Duration { return p.interval }
 
 // Held reports whether a heartbeat has been held since the last read began, and whether a repeat has been held
@@ -66,23 +66,23 @@ func (p *Pacer) NoteAppend(index uint64) {
 	signalEvent(&p.logChanged)
 }
 
-// holdHeartbeat waits for the first beat after confirmed, the send time of the last acknowledged request.
+// holdHeartbeat waits for the first tick after confirmed, the send time of the last acknowledged request.
 // Heartbeats from a new leader, or to a follower that is late, are therefore not delayed.
 func (p *Pacer) holdHeartbeat(ctx context.Context, confirmed time.Time) {
-	beat := notify.Next(confirmed, p.interval)
-	if time.Until(beat) <= 0 {
+	tick := notify.Next(confirmed, p.interval)
+	if time.Until(tick) <= 0 {
 		return
 	}
 	if reader := p.eventChan(&p.readerArrived, func() bool { return p.readers > 0 }); reader != nil {
 		p.heartbeatHeld.Send()
-		waitForBeat(beat, reader, ctx.Done())
+		waitForTick(tick, reader, ctx.Done())
 	}
 }
 
 // TriggerHeartbeats calls trigger whenever a heartbeat is held, until ctx is done. trigger makes Raft queue
-// the next heartbeat right after the held one, so that Raft's timer does not wake the leader between beats.
+// the next heartbeat right after the held one, so that Raft's timer does not wake the leader between ticks.
 // If trigger blocks on a stalled disk, Raft's timer takes over, and heartbeats still go out on the same
-// beats.
+// ticks.
 func (p *Pacer) TriggerHeartbeats(ctx context.Context, trigger func()) {
 	for {
 		select {
@@ -94,11 +94,11 @@ func (p *Pacer) TriggerHeartbeats(ctx context.Context, trigger func()) {
 	}
 }
 
-// holdRepeat waits for the next beat and returns true. It returns false as soon as the log has an entry above
+// holdRepeat waits for the next tick and returns true. It returns false as soon as the log has an entry above
 // index, a leadership transfer begins, or stop is closed.
 func (p *Pacer) holdRepeat(stop <-chan struct{}, index uint64) bool {
 	entry := p.eventChan(&p.logChanged, func() bool { return p.lastIndex > index || p.transfers > 0 })
-	return entry != nil && waitForBeat(notify.Next(time.Now(), p.interval), entry, stop)
+	return entry != nil && waitForTick(notify.Next(time.Now(), p.interval), entry, stop)
 }
 
 // eventChan returns the channel for an event, or nil if happened reports true. happened is called with mu
@@ -115,9 +115,9 @@ func (p *Pacer) eventChan(event *chan struct{}, happened func() bool) <-chan str
 	return *event
 }
 
-// waitForBeat reports whether the beat came before event or stop.
-func waitForBeat(beat time.Time, event, stop <-chan struct{}) bool {
-	timer := time.NewTimer(time.Until(beat))
+// waitForTick reports whether the tick came before event or stop.
+func waitForTick(tick time.Time, event, stop <-chan struct{}) bool {
+	timer := time.NewTimer(time.Until(tick))
 	defer timer.Stop()
 	select {
 	case <-timer.C:

@@ -10,17 +10,17 @@ import (
 )
 
 const (
-	testBeat = testElectionTimeout / BeatsPerTimeout
-	// smallDelay is the time from a beat to the start of a hold, and from there to the event that interrupts
+	testTick = testElectionTimeout / TicksPerTimeout
+	// smallDelay is the time from a tick to the start of a hold, and from there to the event that interrupts
 	// it.
-	smallDelay    = testBeat / 10
-	untilNextBeat = testBeat - smallDelay
+	smallDelay    = testTick / 10
+	untilNextTick = testTick - smallDelay
 )
 
-// measureHold calls hold shortly after a beat and returns how long it blocked. If meanwhile is not nil, it is
+// measureHold calls hold shortly after a tick and returns how long it blocked. If meanwhile is not nil, it is
 // called shortly after hold starts.
 func measureHold(hold, meanwhile func()) time.Duration {
-	<-time.After(time.Until(notify.Next(time.Now(), testBeat).Add(smallDelay)))
+	<-time.After(time.Until(notify.Next(time.Now(), testTick).Add(smallDelay)))
 	if meanwhile != nil {
 		defer time.AfterFunc(smallDelay, meanwhile).Stop()
 	}
@@ -40,17 +40,17 @@ func TestHeartbeatIsHeldOnlyWhileIdle(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
-		p := &Pacer{interval: testBeat, heartbeatHeld: notify.New()}
+		p := &Pacer{interval: testTick, heartbeatHeld: notify.New()}
 		holdOnTime := func() { p.holdHeartbeat(ctx, time.Now().Add(-smallDelay)) }
-		wantHeld(t, "idle cluster", measureHold(holdOnTime, nil), untilNextBeat)
+		wantHeld(t, "idle cluster", measureHold(holdOnTime, nil), untilNextTick)
 		wantHeld(t, "a new leader", measureHold(func() { p.holdHeartbeat(ctx, time.Time{}) }, nil), 0)
-		wantHeld(t, "a late follower", measureHold(func() { p.holdHeartbeat(ctx, time.Now().Add(-testBeat)) }, nil), 0)
+		wantHeld(t, "a late follower", measureHold(func() { p.holdHeartbeat(ctx, time.Now().Add(-testTick)) }, nil), 0)
 		done := make(chan func(), 1)
 		wantHeld(t, "a reader comes", measureHold(holdOnTime, func() { done <- p.BeginRead() }), smallDelay)
 		p.BeginRead()()
 		wantHeld(t, "one of two readers is left", measureHold(holdOnTime, nil), 0)
 		(<-done)()
-		wantHeld(t, "no reader is left", measureHold(holdOnTime, nil), untilNextBeat)
+		wantHeld(t, "no reader is left", measureHold(holdOnTime, nil), untilNextTick)
 		wantHeld(t, "the node stops", measureHold(holdOnTime, cancel), smallDelay)
 	})
 }
@@ -58,14 +58,14 @@ func TestHeartbeatIsHeldOnlyWhileIdle(t *testing.T) {
 func TestBlockedTriggerDoesNotDelayHeartbeats(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		p := &Pacer{interval: testBeat, heartbeatHeld: notify.New()}
+		p := &Pacer{interval: testTick, heartbeatHeld: notify.New()}
 		triggered := notify.New()
 		go p.TriggerHeartbeats(t.Context(), func() {
 			triggered.Send()
 			<-t.Context().Done()
 		})
 		for range 3 {
-			wantHeld(t, "the disk hangs", measureHold(func() { p.holdHeartbeat(t.Context(), time.Now()) }, nil), untilNextBeat)
+			wantHeld(t, "the disk hangs", measureHold(func() { p.holdHeartbeat(t.Context(), time.Now()) }, nil), untilNextTick)
 		}
 		if len(triggered) == 0 {
 			t.Error("the next heartbeat was not triggered")
@@ -76,7 +76,7 @@ func TestBlockedTriggerDoesNotDelayHeartbeats(t *testing.T) {
 func TestRepeatIsHeldUntilLogGrows(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		p, stop := &Pacer{interval: testBeat}, make(chan struct{})
+		p, stop := &Pacer{interval: testTick}, make(chan struct{})
 		repeat := func(index uint64, want bool) func() {
 			return func() {
 				if got := p.holdRepeat(stop, index); got != want {
@@ -85,14 +85,14 @@ func TestRepeatIsHeldUntilLogGrows(t *testing.T) {
 			}
 		}
 		p.NoteAppend(7)
-		wantHeld(t, "nothing happens", measureHold(repeat(7, true), nil), untilNextBeat)
+		wantHeld(t, "nothing happens", measureHold(repeat(7, true), nil), untilNextTick)
 		wantHeld(t, "an entry comes", measureHold(repeat(7, false), func() { p.NoteAppend(8) }), smallDelay)
 		wantHeld(t, "an entry has come", measureHold(repeat(7, false), nil), 0)
 		done := make(chan func(), 1)
 		wantHeld(t, "a transfer begins", measureHold(repeat(8, false), func() { done <- p.BeginTransfer() }), smallDelay)
 		wantHeld(t, "a transfer is in progress", measureHold(repeat(8, false), nil), 0)
 		(<-done)()
-		wantHeld(t, "a transfer has failed", measureHold(repeat(8, true), nil), untilNextBeat)
+		wantHeld(t, "a transfer has failed", measureHold(repeat(8, true), nil), untilNextTick)
 		wantHeld(t, "the pipeline ends", measureHold(repeat(8, false), func() { close(stop) }), smallDelay)
 	})
 }

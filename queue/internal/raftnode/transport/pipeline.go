@@ -58,7 +58,7 @@ func (p *guardedPipeline) AppendEntries(req *raft.AppendEntriesRequest, resp *ra
 	}
 }
 
-// holdRepeat holds a redundant repeat until the next beat, and reports whether there is still nothing new to
+// holdRepeat holds a redundant repeat until the next tick, and reports whether there is still nothing new to
 // send. Returning to Raft would only set a timer for the same repeat. Once everything is committed, only a
 // new entry can change the request.
 func (p *guardedPipeline) holdRepeat(req *raft.AppendEntriesRequest) bool {

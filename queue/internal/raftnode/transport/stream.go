@@ -112,7 +112,7 @@ func (s *StreamLayer) Dial(address raft.ServerAddress, timeout time.Duration) (n
 	host := s.members.DialAddress(address)
 	raw, err := (&socket.Dialer{}).DialContext(ctx, "tcp", host)
 	if err != nil {
-		return nil, err // the library says which step failed
+		return nil, err // the library adds context
 	}
 	c := &outgoingConn{Conn: raw, stopAfterFunc: context.AfterFunc(s.lifetime, func() { _ = raw.Close() })}
 	if s.tls == nil {

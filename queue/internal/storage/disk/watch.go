@@ -1,4 +1,4 @@
-// Package disk looks after a queue node's data directory: its identity file, how full the disk is, stalled
+// Package disk monitors a queue node's data directory: its identity file, how full the disk is, stalled
 // writes, and the page cache after a failed write. It makes no decisions about Raft; raftnode acts on what it
 // reports.
 //
@@ -41,7 +41,7 @@ func (w *Watch) Slot(i int) *Slot { return w.slots[i] }
 
 // Write calls f and tracks it as a write in progress.
 func (s *Slot) Write(f func() error) error {
-	rest.Work() // a blocking write occupies a scheduler thread, so leave idle mode
+	rest.Work() // a write blocks its thread, so make all CPUs available again
 	s.startedAt.Store(int64(time.Since(s.watch.start)) + 1)
 	defer s.startedAt.Store(0)
 	return f()

@@ -35,7 +35,8 @@ func (l *Log) loadSegments() error {
 			return err
 		}
 		if s == nil { // a crash interrupted the creation of this file
-			if recorded != 0 && filepath.Base(path) == segmentName(recorded) { // it was recorded, so its header had been synced
+			// A segment is only recorded once its header is synced, so a recorded one must be corrupt.
+			if recorded != 0 && filepath.Base(path) == segmentName(recorded) {
 				return fmt.Errorf("header of %s: %w", filepath.Base(path), ErrDamaged)
 			}
 			if err := l.removeEmptySegment(path); err != nil {

@@ -411,7 +411,8 @@ func TestFailedAppendLeavesNoRecords(t *testing.T) {
 		t.Fatal(err)
 	}
 	big := [][][]byte{{make([]byte, smallSegment)}}
-	if err := os.Mkdir(filepath.Join(b.dir, segmentName(3)), 0o700); err == nil { // root ignores permissions, so block the name
+	// Root ignores permissions, so also block the name with a directory.
+	if err := os.Mkdir(filepath.Join(b.dir, segmentName(3)), 0o700); err == nil {
 		defer func() { _ = os.Remove(filepath.Join(b.dir, segmentName(3))) }()
 	}
 	if err := b.Append(3, big); err == nil {

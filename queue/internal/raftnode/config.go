@@ -1,0 +1,142 @@
+package raftnode
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"math"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/raft"
+
+	"github.com/slimfaas/slimfaas/queue/internal/raftnode/logstore"
+	"github.com/slimfaas/slimfaas/queue/internal/raftnode/transport"
+	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
+	"github.com/slimfaas/slimfaas/shared/tlsconf"
+)
+
+// Config configures a Node.
+type Config struct {
+	Name string
+	// Members is the initial membership, including this node. It must be the same on every node. After the
+	// first start, the log determines the membership and this list only supplies addresses.
+	Members []Member
+	// Join makes a node with an empty directory wait to be added to a cluster instead of bootstrapping one.
+	Join bool
+	// ListenAddress is the host:port on which the node accepts Raft connections.
+	ListenAddress string
+	// TLS secures connections between nodes; nil disables it. Each node's certificate must carry its name.
+	TLS *tlsconf.Files
+	// Dir holds the log, snapshots and state. It is created if needed, and only one process may use it at a
+	// time.
+	Dir string
+	Log *slog.Logger
+	// LogKind selects where entries are stored. The default is LogSegments.
+	LogKind LogKind
+	// Clock is the wall clock that timestamps proposals and is compared with other nodes. The default is
+	// time.Now.
+	Clock func() time.Time
+
+	// SnapshotBytes is the log growth that triggers a snapshot. The default is 64 MiB. A snapshot copies
+	// nothing: it flushes the state and compacts the log.
+	SnapshotBytes int64
+	// SnapshotEntries is the number of entries that triggers a snapshot, however small they are. The default
+	// is 32,768.
+	SnapshotEntries int
+	// TrailingBytes is how much log is kept after a snapshot, so that a node that was briefly down can catch
+	// up from the log. The default is 64 MiB.
+	TrailingBytes int64
+	// PayloadLogBytes limits how much log is kept because it holds payloads of unfinished calls. At most four
+	// times the size of those payloads is kept. The default is 2 GiB or a quarter of the disk, whichever is
+	// less.
+	PayloadLogBytes int64
+
+	// ElectionTimeout is how long followers wait for the leader before starting an election, and how long a
+	// leader waits for a majority before stepping down. It must be the same on every node. The default is 500
+	// ms, which replaces a dead leader in about a second.
+	ElectionTimeout time.Duration
+	// WriteTimeout is how long a disk write may take before the node mutes itself, so that another leader can
+	// be elected. The default is 3 s.
+	WriteTimeout time.Duration
+	// Disk sets the disk usage limits. The defaults reject calls at 85 %, transfer leadership at 90 %, and
+	// reserve 64 MiB of ballast.
+	Disk disk.Limits
+	// Rejoin is the installation ID of the cluster that should refill an empty directory. Without it, an
+	// empty directory is rejected if the cluster already exists.
+	Rejoin string
+
+	// Tests set these to inject disk faults.
+	statDisk    func(dir string) (disk.Space, error)
+	wrapLogFile func(logstore.File) logstore.File
+	// Tests set this to override membershipResyncInterval.
+	membershipResync time.Duration
+}
+
+// withDefaults fills in the defaults and validates the result.
+func (c Config) withDefaults() (Config, error) {
+	if c.Log == nil {
+		return c, errors.New("no logger given")
+	}
+	if c.LogKind == "" {
+		c.LogKind = LogSegments
+	}
+	if c.Clock == nil {
+		c.Clock = time.Now
+	}
+	if c.SnapshotBytes == 0 {
+		c.SnapshotBytes = 64 << 20
+	}
+	if c.SnapshotEntries == 0 {
+		c.SnapshotEntries = 32 << 10
+	}
+	if c.TrailingBytes == 0 {
+		c.TrailingBytes = 64 << 20
+	}
+	if c.ElectionTimeout == 0 {
+		c.ElectionTimeout = defaultElectionTimeout
+	}
+	if c.WriteTimeout == 0 {
+		c.WriteTimeout = 3 * time.Second
+	}
+	if c.membershipResync == 0 {
+		c.membershipResync = membershipResyncInterval
+	}
+	if c.statDisk == nil {
+		c.statDisk = disk.Stat
+	}
+	if c.Disk == (disk.Limits{}) {
+		c.Disk = disk.Limits{Refuse: 85, HandOver: 90, Ballast: 64 << 20}
+	}
+	if err := c.Disk.Validate(); err != nil {
+		return c, err
+	}
+	if _, ok := c.findMember(c.Name); !ok {
+		return c, fmt.Errorf("node %q is not among its members", c.Name)
+	}
+	return c, nil
+}
+
+func (c Config) findMember(name string) (Member, bool) {
+	for _, m := range c.Members {
+		if m.Name == name {
+			return m, true
+		}
+	}
+	return Member{}, false
+}
+
+// raftConfig returns the Raft library's configuration for a node.
+func raftConfig(config Config, logger hclog.Logger) *raft.Config {
+	rc := raft.DefaultConfig()
+	rc.LocalID = raft.ServerID(config.Name)
+	rc.HeartbeatTimeout, rc.ElectionTimeout, rc.LeaderLeaseTimeout = config.ElectionTimeout, config.ElectionTimeout, config.ElectionTimeout
+	rc.MaxAppendEntries = transport.MaxAppendEntries
+	rc.SnapshotThreshold = math.MaxUint64 // runSnapshots decides instead, by bytes
+	rc.TrailingLogs = uint64(maxTrailingEntries)
+	rc.NoSnapshotRestoreOnStart = true // the store is at the snapshot's index or later
+	rc.Logger = logger
+	rc.NoLegacyTelemetry = true
+	rc.ShutdownOnRemove = false // a removed node keeps running and reports its removal (ADR 11)
+	return rc
+}

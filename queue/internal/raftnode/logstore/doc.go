@@ -1,0 +1,12 @@
+// Package logstore implements the Raft library's storage interfaces on a node's data directory: the log, the stable
+// store (term and vote), and the snapshot store.
+//
+// The log is a stack of wrappers. From the disk upward:
+//
+//   - DiskLog keeps entries in segment files, and the stable store in the bbolt file raft.db (ADR 13).
+//   - ChecksummedLog detects corruption, times writes, and stops the node after a failed write (ADR 15).
+//   - CountedLog collects statistics on appends.
+//
+// SnapshotStore copies no data. It only writes the snapshot record, a small file with the index up to which the state
+// store is durable.
+package logstore
