@@ -1,0 +1,52 @@
+package raftnode
+
+import (
+	"context"
+	"io"
+	"log/slog"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/slimfaas/slimfaas/shared/obs"
+)
+
+// newRaftLogger adapts log for the Raft library. The library's Info level maps to Debug, because it reports
+// every step of every election and the node logs the important ones itself. Messages below Warn are not even
+// formatted unless debug logging is on.
+func newRaftLogger(log *slog.Logger) hclog.Logger {
+	level := hclog.Warn
+	if log.Enabled(context.Background(), slog.LevelDebug) { // does no I/O, so no context is needed
+		level = hclog.Debug
+	}
+	logger := hclog.NewInterceptLogger(&hclog.LoggerOptions{Name: "raft", Level: level, Output: io.Discard})
+	logger.RegisterSink(&slogSink{log: log})
+	return logger
+}
+
+// slogSink forwards the library's messages to slog. Anyone who can reach the Raft port can trigger a message
+// per connection, so each distinct warning or error is limited to one line a second.
+type slogSink struct {
+	log     *slog.Logger
+	limiter obs.Seldom
+}
+
+func (s *slogSink) Accept(_ string, level hclog.Level, message string, args ...any) {
+	slogLevel := slog.LevelDebug
+	switch level {
+	case hclog.Warn:
+		slogLevel = slog.LevelWarn
+	case hclog.Error:
+		slogLevel = slog.LevelError
+	}
+	args = append([]any{"from", "raft"}, args...)
+	if slogLevel == slog.LevelDebug {
+		s.log.Debug(message, args...) //nolint:sloglint // the message is the library's
+		return
+	}
+	s.limiter.Write(message, func(repeated int) {
+		if repeated > 0 {
+			args = append(args, "repeated", repeated)
+		}
+		s.log.Log(context.Background(), slogLevel, message, args...) //nolint:sloglint // as above
+	})
+}

@@ -1,0 +1,62 @@
+package logstore
+
+import (
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// CountedLog wraps a log store and collects statistics on appends. Raft appends from one goroutine.
+type CountedLog struct {
+	raft.LogStore
+	FsyncsPerAppend uint64
+	// BeforeAppend, if not nil, is called with the index of the last entry before entries are written.
+	BeforeAppend func(lastIndex uint64)
+
+	appends, entries, bytes, nanoseconds atomic.Uint64
+}
+
+// StoreLog appends one entry.
+func (c *CountedLog) StoreLog(l *raft.Log) error { return c.StoreLogs([]*raft.Log{l}) }
+
+// StoreLogs appends entries with one commit.
+func (c *CountedLog) StoreLogs(logs []*raft.Log) error {
+	if len(logs) > 0 && c.BeforeAppend != nil {
+		c.BeforeAppend(logs[len(logs)-1].Index)
+	}
+	began := time.Now()
+	if err := c.LogStore.StoreLogs(logs); err != nil {
+		return err
+	}
+	size := uint64(0)
+	for _, l := range logs {
+		size += uint64(len(l.Data))
+	}
+	c.appends.Add(1)
+	c.entries.Add(uint64(len(logs)))
+	c.bytes.Add(size)
+	c.nanoseconds.Add(uint64(time.Since(began)))
+	return nil
+}
+
+// IsMonotonic implements raft.MonotonicLogStore.
+func (c *CountedLog) IsMonotonic() bool {
+	m, ok := c.LogStore.(raft.MonotonicLogStore)
+	return ok && m.IsMonotonic()
+}
+
+// LogStats is what this node has written to its log since it started.
+type LogStats struct {
+	Appends, Fsyncs, Entries, Bytes uint64
+	Spent                           time.Duration // total time in appends, including fsyncs
+}
+
+// Stats returns the statistics of all successful appends.
+func (c *CountedLog) Stats() LogStats {
+	appends := c.appends.Load()
+	return LogStats{
+		Appends: appends, Fsyncs: appends * c.FsyncsPerAppend, Entries: c.entries.Load(), Bytes: c.bytes.Load(),
+		Spent: time.Duration(c.nanoseconds.Load()),
+	}
+}

@@ -1,0 +1,35 @@
+package logstore
+
+import (
+	"errors"
+
+	"github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
+	"github.com/slimfaas/slimfaas/queue/internal/storage/wal"
+)
+
+// payloadLog lets the store read payloads from the log (ADR 32).
+type payloadLog struct{ segments *wal.Log }
+
+// PayloadReader returns the state store's view of the log. It returns nil with LogBolt, so that the store
+// copies payloads.
+func (d *DiskLog) PayloadReader() statestore.Log {
+	if d.segments == nil {
+		return nil
+	}
+	return payloadLog{d.segments}
+}
+
+// Bounds implements statestore.Log.
+func (p payloadLog) Bounds() (first, last uint64) { return p.segments.Bounds() }
+
+// ReadData implements statestore.Log. An entry's data follows its header and checksum.
+func (p payloadLog) ReadData(index uint64, offset uint32, part []byte) error {
+	err := p.segments.ReadPart(index, entryHeaderSize+checksumSize+int64(offset), part)
+	switch {
+	case errors.Is(err, wal.ErrNotFound):
+		return statestore.ErrCompacted
+	case errors.Is(err, wal.ErrDamaged):
+		return errors.Join(statestore.ErrDamaged, err)
+	}
+	return err
+}

@@ -1,0 +1,85 @@
+package logstore
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"hash/crc32"
+
+	"github.com/hashicorp/raft"
+	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
+)
+
+// recordChecksumKey is the stable store key for the checksums of the snapshot record.
+var recordChecksumKey = []byte("slimfaas-snapshots")
+
+// recordChecksum identifies a snapshot record. The record's own checksum detects corruption. This one is
+// stored with the log, and detects a record that is missing or comes from another or an older copy of the
+// directory.
+type recordChecksum struct {
+	ID  string `json:"id"`
+	Sum uint32 `json:"sum"`
+}
+
+// recordChecksums holds the checksums of the valid records. While the record is being replaced, both the old
+// and the new one are valid.
+type recordChecksums struct {
+	Newest *recordChecksum `json:"newest,omitempty"`
+	Next   *recordChecksum `json:"next,omitempty"`
+}
+
+func checksumRecord(m *raft.SnapshotMeta) *recordChecksum {
+	if m == nil {
+		return nil
+	}
+	raw, _ := json.Marshal(m) // cannot fail with these fields
+	return &recordChecksum{m.ID, crc32.Checksum(raw, castagnoli)}
+}
+
+func (s *recordChecksum) equal(other *recordChecksum) bool {
+	return s == nil && other == nil || s != nil && other != nil && *s == *other
+}
+
+func (c *ChecksummedLog) readRecordChecksums() (s recordChecksums, err error) {
+	raw, err := c.Get(recordChecksumKey)
+	if errors.Is(err, raftboltdb.ErrKeyNotFound) {
+		return s, nil
+	}
+	if err == nil {
+		err = json.Unmarshal(raw, &s)
+	}
+	if err != nil {
+		return s, fmt.Errorf("reading the checksums of the snapshot's record: %w", err)
+	}
+	return s, nil
+}
+
+func (c *ChecksummedLog) writeRecordChecksums(s recordChecksums) error {
+	raw, err := json.Marshal(s)
+	if err != nil {
+		return fmt.Errorf("encoding the checksums of the snapshot's record: %w", err)
+	}
+	if err := c.Set(recordChecksumKey, raw); err != nil {
+		return fmt.Errorf("writing the checksum of the snapshot's record: %w", err)
+	}
+	return nil
+}
+
+// VerifyRecord checks the snapshot record against the checksums stored with the log.
+func (s *SnapshotStore) VerifyRecord() error {
+	stored, err := s.log.readRecordChecksums()
+	if err != nil {
+		return err
+	}
+	s.mu.Lock()
+	found := checksumRecord(s.latest)
+	s.mu.Unlock()
+	switch {
+	case found.equal(stored.Newest), found.equal(stored.Next) && found != nil:
+		return nil
+	case found == nil:
+		return s.log.reportCorruption("the record of snapshot %s is missing", stored.Newest.ID)
+	default:
+		return s.log.reportCorruption("the record of snapshot %s is not the one this log was cut by", found.ID)
+	}
+}

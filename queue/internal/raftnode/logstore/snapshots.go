@@ -1,0 +1,253 @@
+package logstore
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"os"
+	"path/filepath"
+	"sync"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
+	"github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
+)
+
+const (
+	// SnapshotFile holds the snapshot record, which is the metadata of the latest snapshot. The state is in
+	// the store.
+	SnapshotFile = "snapshot"
+	// snapshotVersion is the version of that file.
+	snapshotVersion = 1
+)
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+// SnapshotStore implements raft.SnapshotStore without copying the state. A snapshot merely records that the
+// store's file contains everything up to an index, so that the log before it can be compacted. The state is
+// read only when a lagging node needs it, and may by then be at a later index; the applier skips the entries
+// that it already contains. Vault's Raft backend works the same way.
+type SnapshotStore struct {
+	dir string
+	log *ChecksummedLog // holds the record's checksums
+	// State must be set before the store is passed to Raft. It can only be opened once LatestIndex is known.
+	State *statestore.Store
+
+	mu     sync.Mutex // guards latest
+	latest *raft.SnapshotMeta
+}
+
+var (
+	_ raft.SnapshotStore = (*SnapshotStore)(nil)
+	_ raft.SnapshotSink  = (*snapshotSink)(nil)
+)
+
+// snapshotRecord is the content of SnapshotFile. A corrupt record cannot be ignored, because the log before
+// it is gone.
+type snapshotRecord struct {
+	Version int             `json:"Version"`
+	Sum     uint32          `json:"Sum"` // CRC-32C of Meta
+	Meta    json.RawMessage `json:"Meta"`
+}
+
+// OpenSnapshotStore reads the snapshot record in dir, if there is one.
+func OpenSnapshotStore(dir string, log *ChecksummedLog) (*SnapshotStore, error) {
+	s := &SnapshotStore{dir: dir, log: log}
+	content, err := os.ReadFile(s.recordPath())
+	if errors.Is(err, os.ErrNotExist) {
+		return s, nil
+	}
+	if err != nil {
+		return nil, fmt.Errorf("reading the snapshot's record: %w", err)
+	}
+	var record snapshotRecord
+	if err := json.Unmarshal(content, &record); err != nil {
+		return nil, fmt.Errorf("reading the snapshot's record: %w", errors.Join(statestore.ErrDamaged, err))
+	}
+	if record.Version != snapshotVersion {
+		return nil, fmt.Errorf("snapshot's record has version %d, this program knows %d only", record.Version, snapshotVersion)
+	}
+	if crc32.Checksum(record.Meta, castagnoli) != record.Sum {
+		return nil, fmt.Errorf("checking the snapshot's record: %w", statestore.ErrDamaged)
+	}
+	if err := json.Unmarshal(record.Meta, &s.latest); err != nil {
+		return nil, fmt.Errorf("reading the snapshot's record: %w", errors.Join(statestore.ErrDamaged, err))
+	}
+	return s, nil
+}
+
+func (s *SnapshotStore) recordPath() string { return filepath.Join(s.dir, SnapshotFile) }
+
+// LatestIndex returns the index of the latest snapshot, or 0 if there is none.
+func (s *SnapshotStore) LatestIndex() uint64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.latest == nil {
+		return 0
+	}
+	return s.latest.Index
+}
+
+// List returns the newest snapshot.
+func (s *SnapshotStore) List() ([]*raft.SnapshotMeta, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.latest == nil {
+		return nil, nil
+	}
+	meta := *s.latest
+	return []*raft.SnapshotMeta{&meta}, nil
+}
+
+// Open streams the state, for sending to a lagging node.
+func (s *SnapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
+	s.mu.Lock()
+	if s.latest == nil || s.latest.ID != id {
+		s.mu.Unlock()
+		return nil, nil, fmt.Errorf("snapshot %s is not the newest", id)
+	}
+	meta := *s.latest
+	s.mu.Unlock()
+	if s.State.HasIncoming() {
+		// Raft opens what it has just received. Restore then adopts it.
+		return &meta, io.NopCloser(emptyReader{}), nil
+	}
+	snapshot, err := s.State.Snapshot(statestore.Replica)
+	if err != nil {
+		return nil, nil, err
+	}
+	if snapshot.Index() < meta.Index { // cannot happen: the state was flushed or adopted before
+		snapshot.Release()
+		return nil, nil, fmt.Errorf("opening snapshot %s of state at %d: %w", id, snapshot.Index(), statestore.ErrLost)
+	}
+	meta.Size = snapshot.Size()
+	return &meta, StreamSnapshot(snapshot), nil
+}
+
+type emptyReader struct{}
+
+func (emptyReader) Read([]byte) (int, error) { return 0, io.EOF }
+
+// snapshotStream is the read end of a snapshot that a goroutine is writing.
+type snapshotStream struct {
+	*io.PipeReader
+	writer sync.WaitGroup
+}
+
+// StreamSnapshot returns a reader of the encoded snapshot, and releases the snapshot when the reader is done.
+func StreamSnapshot(snapshot *statestore.Snapshot) io.ReadCloser {
+	r, w := io.Pipe()
+	s := &snapshotStream{PipeReader: r}
+	s.writer.Go(func() {
+		defer snapshot.Release()
+		_, err := snapshot.WriteTo(w)
+		_ = w.CloseWithError(err) // never fails
+	})
+	return s
+}
+
+// Close ends the writer and waits for it.
+func (s *snapshotStream) Close() error {
+	err := s.PipeReader.Close()
+	s.writer.Wait()
+	return err
+}
+
+// Create starts a snapshot, either a local one or one received from the leader.
+func (s *SnapshotStore) Create(version raft.SnapshotVersion, index, term uint64, configuration raft.Configuration,
+	configurationIndex uint64, _ raft.Transport,
+) (raft.SnapshotSink, error) {
+	if version != raft.SnapshotVersionMax {
+		return nil, fmt.Errorf("snapshot version %d is not known", version)
+	}
+	return &snapshotSink{parent: s, meta: raft.SnapshotMeta{
+		Version: version, ID: fmt.Sprintf("%d-%d", term, index), Index: index, Term: term,
+		Configuration: configuration, ConfigurationIndex: configurationIndex,
+	}}, nil
+}
+
+// snapshotSink implements raft.SnapshotSink. If nothing is written to it, it records a local snapshot.
+// Otherwise it receives the leader's state.
+type snapshotSink struct {
+	parent   *SnapshotStore
+	meta     raft.SnapshotMeta
+	incoming *statestore.Incoming
+	finished bool
+	err      error
+}
+
+func (sink *snapshotSink) ID() string { return sink.meta.ID }
+
+func (sink *snapshotSink) Write(p []byte) (int, error) {
+	if sink.incoming == nil {
+		incoming, err := sink.parent.State.Receive()
+		if err != nil {
+			return 0, err
+		}
+		sink.incoming = incoming
+	}
+	n, err := sink.incoming.Write(p)
+	sink.meta.Size += int64(n)
+	return n, err
+}
+
+// Close makes the snapshot the newest one. Raft and Persist both call it.
+func (sink *snapshotSink) Close() error {
+	if sink.finished {
+		return sink.err
+	}
+	sink.finished = true
+	sink.err = sink.finish()
+	return sink.err
+}
+
+func (sink *snapshotSink) finish() error {
+	if sink.incoming != nil {
+		if err := sink.incoming.Finish(sink.meta.Index); err != nil {
+			return err
+		}
+	} else if err := sink.parent.State.Flush(sink.meta.Index); err != nil {
+		return fmt.Errorf("flushing the state up to %d: %w", sink.meta.Index, err)
+	}
+	return sink.parent.saveRecord(&sink.meta)
+}
+
+// Cancel leaves the previous snapshot as the newest.
+func (sink *snapshotSink) Cancel() error {
+	if sink.finished {
+		return nil
+	}
+	sink.finished, sink.err = true, errors.New("snapshot was cancelled")
+	if sink.incoming != nil {
+		return sink.incoming.Cancel()
+	}
+	return nil
+}
+
+// saveRecord writes the snapshot record durably, before Raft compacts the log.
+func (s *SnapshotStore) saveRecord(meta *raft.SnapshotMeta) error {
+	encoded, err := json.Marshal(meta)
+	if err != nil {
+		return fmt.Errorf("encoding the snapshot's record: %w", err)
+	}
+	content, err := json.Marshal(snapshotRecord{Version: snapshotVersion, Sum: crc32.Checksum(encoded, castagnoli), Meta: encoded})
+	if err != nil {
+		return fmt.Errorf("encoding the snapshot's record: %w", err)
+	}
+	s.mu.Lock()
+	before := s.latest
+	s.mu.Unlock()
+	if err := s.log.writeRecordChecksums(recordChecksums{Newest: checksumRecord(before), Next: checksumRecord(meta)}); err != nil {
+		return err
+	}
+	if err := disk.ReplaceFile(s.recordPath(), content); err != nil {
+		return fmt.Errorf("writing the snapshot's record: %w", err)
+	}
+	s.mu.Lock()
+	s.latest = meta
+	s.mu.Unlock()
+	return s.log.writeRecordChecksums(recordChecksums{Newest: checksumRecord(meta)})
+}

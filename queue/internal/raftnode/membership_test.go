@@ -1,0 +1,488 @@
+package raftnode
+
+import (
+	"errors"
+	"math"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/slimfaas/slimfaas/queue/internal/fsm"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftnode/admission"
+	"github.com/slimfaas/slimfaas/queue/internal/raftnode/logstore"
+	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
+	"github.com/slimfaas/slimfaas/shared/testkit"
+)
+
+// startJoiner starts a node that waits to be added, and returns its index.
+func (c *cluster) startJoiner(name string) int {
+	c.t.Helper()
+	self := Member{Name: name, RaftAddress: testkit.FreeAddresses(c.t, 1)[0]}
+	config := c.configs[0]
+	config.Name, config.Dir, config.Join = name, c.t.TempDir(), true
+	config.Members = append([]Member{self}, config.Members...)
+	config.ListenAddress = self.RaftAddress
+	c.configs, c.nodes = append(c.configs, config), append(c.nodes, nil)
+	c.start(len(c.nodes) - 1)
+	return len(c.nodes) - 1
+}
+
+func (c *cluster) member(i int) Member {
+	m, _ := c.configs[i].findMember(c.configs[i].Name)
+	return m
+}
+
+// changeMembership runs step on the current leader until it succeeds.
+func (c *cluster) changeMembership(what string, step func(leader *Node, version uint64) error) {
+	c.t.Helper()
+	eventually(c.t, what, func() bool {
+		leader := c.nodes[c.waitForLeader()]
+		return step(leader, leader.Membership().Version) == nil
+	})
+}
+
+// addVoters adds each node as a non-voter, and promotes it once it has caught up.
+func (c *cluster) addVoters(nodes ...int) {
+	c.t.Helper()
+	for _, i := range nodes {
+		c.changeMembership("addition", func(leader *Node, version uint64) error {
+			return leader.AddNonvoter(c.t.Context(), c.member(i), version)
+		})
+		eventually(c.t, "all entries on the new node", func() bool {
+			select {
+			case err := <-c.nodes[i].Done():
+				c.t.Fatalf("%s stops with %v", c.nodes[i].Name(), err)
+			default:
+			}
+			return c.nodes[i].Applied() >= c.nodes[c.waitForLeader()].Applied()
+		})
+		c.changeMembership("promotion", func(leader *Node, version uint64) error {
+			return leader.Promote(c.t.Context(), c.configs[i].Name, version)
+		})
+	}
+}
+
+func TestClusterGrowsAndShrinksDespiteCrashes(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 1, func(config *Config) {
+		config.SnapshotEntries, config.TrailingBytes, config.PayloadLogBytes = 20, 1<<10, 1<<10
+	})
+	c.mustPropose([]raftcmd.Command{raftcmd.SetInstallation{ID: "the-cluster"}})
+	for i := range uint64(50) { // more than the log keeps: the first node that is added gets a snapshot
+		c.mustPropose(acceptCall(i+1, make([]byte, 100)))
+	}
+	one, two := c.startJoiner("queue-1"), c.startJoiner("queue-2")
+	if state := c.nodes[one].peers.state(); state != admission.Waiting {
+		t.Fatalf("a node that waits is %v", state)
+	}
+	c.changeMembership("addition", func(leader *Node, version uint64) error {
+		return leader.AddNonvoter(t.Context(), c.member(one), version)
+	})
+	eventually(t, "first entry", func() bool { return c.nodes[one].peers.state() != admission.Waiting })
+	c.kill(one) // during the refill
+	c.configs[one].Join = false
+	c.start(one)
+	c.addVoters(one, two)
+	for range 2 { // before and after they have everything
+		if votes, standing := c.nodes[one].Votes(); !votes {
+			t.Errorf("a voter with a new directory has no vote: %s", standing)
+		}
+		c.kill(one)
+		c.start(one)
+		c.mustPropose(acceptCall(100, nil))
+		c.waitForAdmission()
+	}
+	if identity, _, err := disk.ReadIdentity(c.configs[two].Dir); err != nil || identity.Joining || identity.Added || identity.Node != "queue-2" {
+		t.Errorf("identified as %+v, %v", identity, err)
+	}
+	c.kill(c.waitForLeader())
+	c.mustPropose(acceptCall(101, nil)) // the nodes that were added are a majority
+
+	three, four := c.startJoiner("queue-3"), c.startJoiner("queue-4")
+	for i := range c.nodes {
+		if c.nodes[i] == nil {
+			c.start(i)
+		}
+	}
+	c.addVoters(three, four)
+	c.waitForAdmission()
+	for _, name := range []string{"queue-1", "queue-3"} {
+		if lead := c.nodes[c.waitForLeader()]; lead.Name() == name {
+			if err := lead.TransferTo(t.Context(), "queue-2"); err != nil {
+				t.Fatal(err)
+			}
+		}
+		c.changeMembership("removal", func(leader *Node, version uint64) error { return leader.Remove(t.Context(), name, version) })
+	}
+	eventually(t, "removed nodes to be forgotten", func() bool {
+		for _, i := range []int{0, two, four} {
+			if skews := c.nodes[i].Skews(); len(skews) != 2 {
+				return false
+			}
+			if _, majority := c.nodes[i].peers.otherVoters(); majority != 2 {
+				return false
+			}
+		}
+		return true
+	})
+	c.kill(one)
+	c.kill(three)
+	c.kill(c.waitForLeader())
+	c.mustPropose(acceptCall(102, nil)) // two of three
+}
+
+// In a cluster of two, the first node needs the newly promoted node's vote after a restart.
+func TestPromotedNodeVotesImmediately(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 1, nil)
+	c.mustPropose(acceptCall(1, nil))
+	c.addVoters(c.startJoiner("queue-1"))
+	if state := c.nodes[1].peers.state(); state != admission.New {
+		t.Logf("this machine is slow: the node is %v already", state)
+	}
+	// The leader may commit the promotion before the new voter has received it.
+	eventually(t, "vote of a voter with a new directory", func() bool {
+		votes, _ := c.nodes[1].Votes()
+		return votes
+	})
+	c.kill(0)
+	c.start(0)
+	c.mustPropose(acceptCall(2, nil))
+	c.waitForAdmission()
+	c.waitForEqualStates()
+}
+
+func TestEmptyDirectoryErrorAdvisesJoinOrRejoin(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 3, nil)
+	c.mustPropose([]raftcmd.Command{raftcmd.SetInstallation{ID: "the-cluster"}})
+	c.waitForAdmission()
+	first := c.configs
+
+	nonMember := c.startJoiner("queue-9")
+	c.kill(nonMember)
+	c.configs[nonMember].Join = false
+	if err := c.startExpectingRefusal(nonMember); !errors.Is(err, ErrLostLog) || !strings.Contains(err.Error(), "QUEUE_JOIN") || strings.Contains(err.Error(), "queue rejoin") {
+		t.Errorf("a node the cluster does not know: %v", err)
+	}
+
+	const victim = 1
+	eventually(t, "peers to record the node's progress", func() bool {
+		n := c.nodes[0]
+		n.peers.mu.Lock()
+		defer n.peers.mu.Unlock()
+		return n.peers.admission.Peers[first[victim].Name].Current.Commit > 0
+	})
+	c.kill(victim)
+	replaceDir(t, first[victim].Dir, "")
+	for _, join := range []bool{true, false} {
+		c.configs[victim].Join = join
+		if err := c.startExpectingRefusal(victim); !errors.Is(err, ErrLostLog) || !strings.Contains(err.Error(), "queue rejoin the-cluster") {
+			t.Errorf("a voter that lost its directory, QUEUE_JOIN=%v: %v", join, err)
+		}
+	}
+	c.configs[victim].Join, c.configs[victim].Rejoin = true, "the-cluster"
+	c.start(victim)
+	c.waitForAdmission()
+	c.waitForEqualStates()
+}
+
+// A node that rejoins after the cluster has grown is refilled by a leader that its configuration does not
+// list.
+func TestNodeRejoinsGrownCluster(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 1, nil)
+	c.mustPropose([]raftcmd.Command{raftcmd.SetInstallation{ID: "the-cluster"}})
+	c.addVoters(c.startJoiner("queue-1"), c.startJoiner("queue-2"))
+	c.waitForAdmission()
+	if err := c.nodes[c.waitForLeader()].TransferTo(t.Context(), "queue-2"); err != nil && !isNotSubmitted(err) {
+		t.Fatal(err)
+	}
+	c.mustPropose(acceptCall(1, nil))
+	c.kill(0)
+	if err := GiveUp(c.configs[0].Dir, c.configs[0].Name, "the-cluster"); err != nil {
+		t.Fatal(err)
+	}
+	n := c.start(0) // its configuration lists only itself
+	c.waitForAdmission()
+	c.waitForEqualStates()
+	n.View(func(m *fsm.Machine) {
+		if _, ok := m.Call(callID(1)); !ok {
+			t.Error("an acknowledged call is lost")
+		}
+	})
+}
+
+// If the first node of a grown cluster restarts with an empty directory and its original configuration, it
+// bootstraps a new cluster. It must stop without accepting entries from the old one, where it would be a
+// voter that has forgotten its promises.
+func TestWipedFirstNodeStopsInsteadOfFormingSecondCluster(t *testing.T) {
+	t.Parallel()
+	c, n, stopErr := wipeAndRestartFirstNode(t, func(*cluster) {})
+	if err := stopErr; !errors.Is(err, ErrForeignDir) || !strings.Contains(err.Error(), "queue rejoin the-cluster") {
+		t.Errorf("it stops with %v", err)
+	}
+	n.View(func(m *fsm.Machine) {
+		if _, ok := m.Call(callID(1)); ok {
+			t.Error("the node accepted entries from the old cluster")
+		}
+	})
+	for _, other := range c.nodes[1:] {
+		select {
+		case err := <-other.Done():
+			t.Errorf("%s stops with %v", other.Name(), err)
+		default:
+		}
+	}
+}
+
+// As above, but the others already treat the node as foreign and send it only status requests. These must be
+// enough.
+func TestWipedFirstNodeDetectsClusterFromStatusRequest(t *testing.T) {
+	t.Parallel()
+	_, _, stopErr := wipeAndRestartFirstNode(t, func(c *cluster) {
+		for _, other := range c.nodes[1:] {
+			other.peers.withAdmission(func(rules *admission.Node) {
+				_, _ = rules.HandleStatusResponse(c.configs[0].Name, admission.Status{Cluster: "the-cluster"}, admission.Status{Cluster: "another"})
+			})
+		}
+	})
+	if !errors.Is(stopErr, ErrForeignDir) {
+		t.Errorf("it stops with %v", stopErr)
+	}
+}
+
+// wipeAndRestartFirstNode grows a cluster from one node to three, calls prepare, and restarts the first node
+// on an empty directory, so that it bootstraps a second cluster. stopErr is the node's fatal error, or nil
+// after 30 s.
+func wipeAndRestartFirstNode(t *testing.T, prepare func(*cluster)) (c *cluster, n *Node, stopErr error) {
+	t.Helper()
+	c = newCluster(t, 1, nil)
+	c.mustPropose([]raftcmd.Command{raftcmd.SetInstallation{ID: "the-cluster"}})
+	c.addVoters(c.startJoiner("queue-1"), c.startJoiner("queue-2"))
+	c.waitForAdmission()
+	c.kill(0)
+	c.mustPropose(acceptCall(1, nil))
+	prepare(c)
+	replaceDir(t, c.configs[0].Dir, "")
+	n, err := Open(c.configs[0])
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.nodes[0] = n
+	eventually(t, "a cluster of its own", n.Leading)
+	if _, _, err := n.Propose(t.Context(), []raftcmd.Command{raftcmd.SetInstallation{ID: "another"}}); err != nil {
+		t.Fatal(err)
+	}
+	select {
+	case stopErr = <-n.Done():
+	case <-time.After(30 * time.Second):
+	}
+	return c, n, stopErr
+}
+
+// A removed node's records of its peers must have no effect, however wrong they are.
+func TestRemovedNodeRecordsAreIgnored(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 3, nil)
+	c.waitForAdmission()
+	leader := c.waitForLeader()
+	removed, other := (leader+1)%3, (leader+2)%3
+	c.changeMembership("removal", func(leader *Node, version uint64) error {
+		return leader.Remove(t.Context(), c.configs[removed].Name, version)
+	})
+	removedPeers := c.nodes[removed].peers
+	eventually(t, "removal on the members", func() bool { // the removed node may never learn of it
+		return len(c.nodes[leader].Members()) == 2 && len(c.nodes[other].Members()) == 2
+	})
+	removedPeers.mu.Lock()
+	removedPeers.admission.Peers[c.configs[other].Name].Earlier = admission.Progress{Term: math.MaxUint64, Commit: math.MaxUint64}
+	removedPeers.mu.Unlock()
+	c.kill(other)
+	n := c.start(other)
+	eventually(t, "its vote", func() bool { return n.peers.state() == admission.Member })
+	c.mustPropose(acceptCall(1, nil))
+	select {
+	case err := <-n.Done():
+		t.Errorf("a removed node has stopped a member: %v", err)
+	default:
+	}
+}
+
+// If one of three nodes has a different cluster ID, only that node stops.
+func TestForeignNodeStopsOnlyItself(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 3, nil)
+	c.mustPropose([]raftcmd.Command{raftcmd.SetInstallation{ID: "the-cluster"}})
+	c.waitForAdmission()
+	const victim = 2
+	c.kill(victim)
+	c.configs[victim].Dir = filepath.Join(t.TempDir(), "other")
+	if err := GiveUp(c.configs[victim].Dir, c.configs[victim].Name, "another-cluster"); err != nil {
+		t.Fatal(err)
+	}
+	n := c.start(victim)
+	eventually(t, "the others to detect the foreign node", func() bool {
+		return c.nodes[0].gate.CheckOutgoing(raft.ServerID(n.Name())) != nil && c.nodes[1].gate.CheckOutgoing(raft.ServerID(n.Name())) != nil
+	})
+	if err := <-n.Done(); !errors.Is(err, ErrForeignDir) {
+		t.Errorf("it stops with %v", err)
+	}
+	c.mustPropose(acceptCall(1, nil))
+	for _, healthy := range c.nodes[:2] {
+		select {
+		case err := <-healthy.Done():
+			t.Errorf("%s stops with %v", healthy.Name(), err)
+		default:
+		}
+	}
+	if last, err := n.checksummed.LastIndex(); last != 0 || err != nil {
+		t.Errorf("it was sent entries up to %d, %v", last, err)
+	}
+}
+
+// restoreFromBackup backs up the leader, restores it into new directories, and points all configurations at
+// them.
+func (c *cluster) restoreFromBackup() {
+	c.t.Helper()
+	backup, err := c.nodes[c.waitForLeader()].Backup(c.t.Context())
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	defer func() { _ = backup.Close() }()
+	file, err := os.Create(filepath.Join(c.t.TempDir(), "backup"))
+	if err == nil {
+		_, err = file.ReadFrom(backup)
+	}
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	defer func() { _ = file.Close() }()
+	for i := range c.configs {
+		c.configs[i].Dir = filepath.Join(c.t.TempDir(), "restored")
+		if _, err := file.Seek(0, 0); err != nil {
+			c.t.Fatal(err)
+		}
+		if err := Restore(c.configs[i].Dir, c.configs[i].Name, c.configs[i].Members, backup.Index, backup.Term, file, c.configs[i].Log); err != nil {
+			c.t.Fatal(err)
+		}
+	}
+}
+
+func TestRestoredDirectoriesGetNewIDsAndFormCluster(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 3, nil)
+	c.mustPropose([]raftcmd.Command{raftcmd.SetInstallation{ID: "the-cluster"}})
+	c.mustPropose(acceptCall(1, []byte("payload")))
+	c.waitForAdmission()
+	before := [3]Config(c.configs)
+	c.restoreFromBackup()
+	for i := range uint64(20) {
+		c.mustPropose(acceptCall(i+10, nil))
+	}
+	c.waitForEqualStates()
+	eventually(t, "both peers to record the node's progress, so that neither confirms an older copy", func() bool {
+		upToDate := 0
+		for _, n := range c.nodes[1:] {
+			n.peers.mu.Lock()
+			if n.peers.admission.Peers["queue-0"].Current.Commit >= c.nodes[0].Commit() {
+				upToDate++
+			}
+			n.peers.mu.Unlock()
+		}
+		return upToDate == 2
+	})
+	for i := range c.nodes {
+		c.nodes[i].peers.saveRecords() // normally done every few seconds
+		c.kill(i)
+	}
+	ids := map[string]bool{}
+	for i, config := range c.configs {
+		old, _, err := disk.ReadIdentity(before[i].Dir)
+		if err != nil {
+			t.Fatal(err)
+		}
+		identity, _, err := disk.ReadIdentity(config.Dir)
+		if err != nil || identity.Cluster != "the-cluster" || identity.Node != config.Name {
+			t.Fatalf("identified as %+v, %v", identity, err)
+		}
+		ids[old.Directory], ids[identity.Directory] = true, true
+	}
+	if len(ids) != 6 {
+		t.Errorf("%d ids of six directories", len(ids))
+	}
+	for range 2 { // a restored directory also survives a restart
+		for i := range c.configs {
+			c.start(i)
+		}
+		c.waitForAdmission()
+		c.mustPropose(acceptCall(2, nil))
+		c.waitForEqualStates()
+		for i := range c.nodes {
+			c.kill(i)
+		}
+	}
+	for i := range c.configs { // next to the original nodes, a restored node counts as an older copy
+		if i > 0 {
+			c.configs[i].Dir = before[i].Dir
+			c.start(i)
+		}
+	}
+	if err := c.startExpectingRefusal(0); !errors.Is(err, ErrOlderCopy) {
+		t.Errorf("a restored node beside old ones: %v", err)
+	}
+}
+
+func TestCorruptDirectoryCanBeInspectedButNotRecovered(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 1, func(config *Config) { config.LogKind = LogBolt })
+	c.mustPropose([]raftcmd.Command{raftcmd.SetInstallation{ID: "the-cluster"}})
+	payload := []byte("a payload that is easy to find")
+	c.mustPropose(acceptCall(1, nil))
+	c.mustPropose(acceptCall(2, payload))
+	c.kill(0)
+	dir := c.configs[0].Dir
+	if r, err := Inspect(dir, t.TempDir(), testLog(t)); err != nil || len(r.Problems) != 0 || r.State.Installation() != "the-cluster" {
+		t.Fatalf("intact directory: %+v, %v", r, err)
+	}
+	path := filepath.Join(dir, logstore.BoltFile)
+	raw, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	flipped := []byte(strings.ReplaceAll(string(raw), string(payload), strings.ToUpper(string(payload))))
+	if err := os.WriteFile(path, flipped, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	r, err := Inspect(dir, t.TempDir(), testLog(t))
+	if err != nil || len(r.Problems) != 1 || !errors.Is(r.Problems[0], ErrDamaged) {
+		t.Fatalf("%v, problems %v", err, r.Problems)
+	}
+	if _, err := Recover(dir, Member{}, testLog(t)); !errors.Is(err, ErrDamaged) {
+		t.Fatalf("recovered what is damaged: %v", err)
+	}
+	if err := os.WriteFile(path, raw, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.Remove(filepath.Join(dir, disk.IdentityFile)); err != nil { // Recover works without it
+		t.Fatal(err)
+	}
+	if r, err := Inspect(dir, t.TempDir(), testLog(t)); err != nil || len(r.Problems) != 1 || r.Name != "" {
+		t.Fatalf("without an identity: %+v, %v", r, err)
+	}
+	if _, err := Recover(dir, c.member(0), testLog(t)); err != nil {
+		t.Fatal(err)
+	}
+	n := c.start(0)
+	eventually(t, "a leader alone", n.Leading)
+	n.View(func(m *fsm.Machine) {
+		if _, ok := m.Call(callID(2)); !ok {
+			t.Error("a call is lost")
+		}
+	})
+}

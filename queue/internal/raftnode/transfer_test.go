@@ -1,0 +1,42 @@
+package raftnode
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/queue/internal/raftnode/transport"
+)
+
+// A transfer that starts during writes waits for the follower's last responses, and no further entry follows
+// to wake replication. The election timeout is long, so that only a hang fails the test, not a busy machine.
+func TestLeadershipTransferDuringWritesDoesNotBlock(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 3, func(config *Config) { config.ElectionTimeout = 30 * time.Second })
+	c.waitForAdmission()
+	c.nodes[0].campaignNow()
+	var written atomic.Uint64
+	for round := range 20 {
+		leader := c.nodes[round%3]
+		eventually(t, "leader", leader.Leading)
+		ctx, cancel := context.WithTimeout(t.Context(), transport.RepeatInterval/2)
+		var writers sync.WaitGroup
+		before := leader.Commit()
+		for range 4 {
+			writers.Go(func() {
+				for err := error(nil); err == nil; {
+					_, _, err = leader.Propose(ctx, acceptCall(written.Add(1), []byte("x")))
+				}
+			})
+		}
+		eventually(t, "writes", func() bool { return leader.Commit() > before+2 })
+		err := leader.TransferTo(ctx, c.configs[(round+1)%3].Name)
+		cancel()
+		writers.Wait()
+		if err != nil {
+			t.Fatalf("round %d: %v", round, err)
+		}
+	}
+}

@@ -1,0 +1,70 @@
+package transport
+
+import (
+	"sync"
+	"time"
+)
+
+// Confirmations tracks, for each follower, the latest message by which it acknowledged this node as leader.
+//
+// The library's VerifyLeader accepts any response that arrives after the call, even one to a much older
+// request. A leader that was paused while another took over finds such responses in its sockets and would
+// serve stale reads. Confirmations are therefore dated by when the request was sent.
+type Confirmations struct {
+	mu      sync.Mutex // guards the fields below
+	byNode  map[string]confirmation
+	changed chan struct{} // closed at the next confirmation; nil if there are no waiters
+}
+
+// confirmation records that a node was still in term when it responded to a request sent at the given time.
+type confirmation struct {
+	term uint64
+	sent time.Time // on this node's monotonic clock
+}
+
+// Record notes a node's response to a request of the given term. It ignores responses from another term.
+func (c *Confirmations) Record(node string, sent time.Time, term, responseTerm uint64) {
+	if responseTerm != term {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if last := c.byNode[node]; last.term > term || last.term == term && !sent.After(last.sent) {
+		return
+	}
+	if c.byNode == nil {
+		c.byNode = map[string]confirmation{}
+	}
+	c.byNode[node] = confirmation{term, sent}
+	if c.changed != nil {
+		close(c.changed)
+		c.changed = nil
+	}
+}
+
+// lastConfirmed returns the send time of the latest request in term that the node acknowledged, or the zero
+// time.
+func (c *Confirmations) lastConfirmed(node string, term uint64) (sent time.Time) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if last := c.byNode[node]; last.term == term {
+		return last.sent
+	}
+	return time.Time{}
+}
+
+// CountSince returns how many of the nodes have acknowledged a request in term that was sent after the given
+// time. The channel is closed when the count may have changed.
+func (c *Confirmations) CountSince(nodes []string, term uint64, after time.Time) (confirmed int, changed <-chan struct{}) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, node := range nodes {
+		if last := c.byNode[node]; last.term == term && last.sent.After(after) {
+			confirmed++
+		}
+	}
+	if c.changed == nil {
+		c.changed = make(chan struct{})
+	}
+	return confirmed, c.changed
+}

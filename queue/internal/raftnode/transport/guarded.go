@@ -1,0 +1,218 @@
+package transport
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/slimfaas/slimfaas/shared/notify"
+)
+
+// redialInterval is the delay between attempts to connect to a member that has entries waiting.
+const redialInterval = 100 * time.Millisecond
+
+// Gate decides which messages a node may send and receive. Its methods must be safe for concurrent use.
+type Gate interface {
+	// RejectIncoming returns a response or an error for a message that must not reach Raft, and nil, nil for any
+	// other.
+	RejectIncoming(message any) (response any, err error)
+	// CheckOutgoing returns an error if nothing may be sent to the given node.
+	CheckOutgoing(to raft.ServerID) error
+	// CheckCampaign returns an error if the given node must not be asked for its vote.
+	CheckCampaign(to raft.ServerID) error
+	// HandleStatusRequest responds to a pre-vote request for term 0. Raft never sends these; nodes use them to
+	// exchange status reports.
+	HandleStatusRequest(req *raft.RequestPreVoteRequest) *raft.RequestPreVoteResponse
+	// IsMember reports whether the given node is in the latest membership.
+	IsMember(id raft.ServerID) bool
+}
+
+// Guarded wraps the library's network transport and blocks the messages that this node must not send
+// or receive. The library lets any node vote, even one that has lost its data, and keeps sending heartbeats
+// while its disk is stalled (ADR 15).
+type Guarded struct {
+	*raft.NetworkTransport
+	// Log is the log from which requests are extended; see extendBatch. Set it before Raft starts.
+	Log raft.LogStore
+	// Confirmations tracks the followers' acknowledgements of this node's leadership.
+	Confirmations Confirmations
+	// Pacer delays the messages of an idle leader.
+	Pacer Pacer
+
+	lifetime        context.Context // done when the node stops
+	gate            Gate
+	raft            func() *raft.Raft // returns nil until Raft runs
+	electionTimeout time.Duration
+	incoming        chan raft.RPC
+	// failures counts the heartbeats and other non-pipelined AppendEntries requests that failed.
+	failures atomic.Uint64
+}
+
+var (
+	_ raft.Transport   = (*Guarded)(nil)
+	_ raft.WithPreVote = (*Guarded)(nil)
+)
+
+// Options configures a Guarded transport. All fields are required.
+type Options struct {
+	Gate Gate
+	// Raft returns the Raft instance that uses the transport, or nil until it has started.
+	Raft            func() *raft.Raft
+	ElectionTimeout time.Duration
+}
+
+// NewGuarded wraps network. lifetime must be canceled when the node stops. The caller must run ForwardIncoming.
+func NewGuarded(lifetime context.Context, network *raft.NetworkTransport, options Options) *Guarded {
+	return &Guarded{
+		NetworkTransport: network,
+		Pacer:            Pacer{interval: options.ElectionTimeout / TicksPerTimeout, heartbeatHeld: notify.New()},
+		lifetime:         lifetime,
+		gate:             options.Gate,
+		raft:             options.Raft,
+		electionTimeout:  options.ElectionTimeout,
+		incoming:         make(chan raft.RPC),
+	}
+}
+
+// Consumer implements raft.Transport.
+func (g *Guarded) Consumer() <-chan raft.RPC { return g.incoming }
+
+// ForwardIncoming passes permitted RPCs on to Raft until ctx is done. It responds to status requests itself.
+func (g *Guarded) ForwardIncoming(ctx context.Context) {
+	for {
+		select {
+		case rpc := <-g.NetworkTransport.Consumer():
+			if req, ok := rpc.Command.(*raft.RequestPreVoteRequest); ok && req.Term == 0 {
+				rpc.Respond(g.gate.HandleStatusRequest(req), nil)
+				continue
+			}
+			if response, err := g.gate.RejectIncoming(rpc.Command); response != nil || err != nil {
+				rpc.Respond(response, err)
+				continue
+			}
+			select {
+			case g.incoming <- rpc:
+			case <-ctx.Done():
+				return
+			}
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// SetHeartbeatHandler implements raft.Transport. Heartbeats that change no state bypass Consumer, so that a
+// follower with a slow disk still responds to them. All others must go through Raft's main loop, because the
+// library runs the handler concurrently with that loop. If a heartbeat deposed a leader between two steps of
+// the loop, the leader would write its next entry with its successor's term. Raft cannot distinguish two
+// entries with the same index and term, so the nodes' states would diverge permanently (ADR 28).
+func (g *Guarded) SetHeartbeatHandler(handle func(raft.RPC)) {
+	g.NetworkTransport.SetHeartbeatHandler(func(rpc raft.RPC) {
+		if response, err := g.gate.RejectIncoming(rpc.Command); response != nil || err != nil {
+			rpc.Respond(response, err)
+			return
+		}
+		if req, ok := rpc.Command.(*raft.AppendEntriesRequest); ok && g.IsRoutineHeartbeat(req.Term) {
+			handle(rpc)
+			return
+		}
+		select {
+		case g.incoming <- rpc:
+		case <-g.lifetime.Done():
+			rpc.Respond(nil, raft.ErrRaftShutdown)
+		}
+	})
+}
+
+// IsRoutineHeartbeat reports whether a heartbeat of this term changes neither this node's Raft state nor its
+// term.
+func (g *Guarded) IsRoutineHeartbeat(term uint64) bool {
+	r := g.raft()
+	if r == nil {
+		return false
+	}
+	own := r.CurrentTerm()
+	return term < own || term == own && r.State() == raft.Follower
+}
+
+// RequestVote implements raft.Transport.
+func (g *Guarded) RequestVote(id raft.ServerID, address raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
+	if err := g.gate.CheckCampaign(id); err != nil {
+		return err
+	}
+	return g.NetworkTransport.RequestVote(id, address, req, resp)
+}
+
+// RequestPreVote implements raft.WithPreVote.
+func (g *Guarded) RequestPreVote(id raft.ServerID, address raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+	if err := g.gate.CheckCampaign(id); err != nil {
+		return err
+	}
+	return g.NetworkTransport.RequestPreVote(id, address, req, resp)
+}
+
+// AppendEntries implements raft.Transport. It keeps redialing an unreachable member for which there are
+// entries. The library would retry too, but with a backoff of up to 10 s. A node that was down for a few
+// seconds would then respond to heartbeats at once but get its entries much later, when the next node may
+// already be down.
+func (g *Guarded) AppendEntries(id raft.ServerID, address raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	if isHeartbeat(req) {
+		g.Pacer.holdHeartbeat(g.lifetime, g.Confirmations.lastConfirmed(string(id), req.Term))
+	}
+	g.extendBatch(req)
+	for {
+		if err := g.gate.CheckOutgoing(id); err != nil {
+			return err
+		}
+		sent := time.Now()
+		err := g.NetworkTransport.AppendEntries(id, address, req, resp)
+		if err == nil {
+			g.Confirmations.Record(string(id), sent, req.Term, resp.Term)
+		} else {
+			g.failures.Add(1)
+		}
+		var op *net.OpError
+		if err == nil || isHeartbeat(req) || !errors.As(err, &op) || op.Op != "dial" || !g.waitToRedial(id, req.Term) {
+			return err
+		}
+	}
+}
+
+// isHeartbeat reports whether req is a heartbeat, which carries only the leader's identity and term.
+func isHeartbeat(req *raft.AppendEntriesRequest) bool {
+	return len(req.Entries) == 0 && req.PrevLogEntry == 0 && req.PrevLogTerm == 0 && req.LeaderCommitIndex == 0
+}
+
+// waitToRedial waits for redialInterval, then reports whether this node still leads in term and peer is still
+// a member.
+func (g *Guarded) waitToRedial(peer raft.ServerID, term uint64) bool {
+	timer := time.NewTimer(redialInterval)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+	case <-g.lifetime.Done():
+		return false
+	}
+	return g.isLeaderIn(term) && g.gate.IsMember(peer)
+}
+
+// isLeaderIn reports whether this node is the leader in the given term.
+func (g *Guarded) isLeaderIn(term uint64) bool {
+	r := g.raft()
+	return r != nil && r.State() == raft.Leader && r.CurrentTerm() == term
+}
+
+// InstallSnapshot implements raft.Transport.
+func (g *Guarded) InstallSnapshot(
+	id raft.ServerID, address raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader,
+) error {
+	if err := g.gate.CheckOutgoing(id); err != nil {
+		return err
+	}
+	return g.NetworkTransport.InstallSnapshot(id, address, req, resp, data)
+}

@@ -1,0 +1,107 @@
+package transport
+
+import (
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// AppendEntriesPipeline implements raft.Transport.
+func (g *Guarded) AppendEntriesPipeline(id raft.ServerID, address raft.ServerAddress) (raft.AppendPipeline, error) {
+	if err := g.gate.CheckOutgoing(id); err != nil {
+		return nil, err
+	}
+	p, err := g.NetworkTransport.AppendEntriesPipeline(id, address)
+	if err != nil {
+		return nil, err
+	}
+	return newGuardedPipeline(g, id, p), nil
+}
+
+// guardedPipeline is an AppendEntries pipeline to one follower that closes itself at the first rejected
+// request.
+//
+// The library's pipeline stays open in that case (hashicorp/raft #612). Its reader exits, and a later request
+// blocks forever waiting for that reader. Heartbeats continue, so the follower starts no election, but it
+// never receives another entry.
+type guardedPipeline struct {
+	raft.AppendPipeline
+	transport *Guarded
+	to        raft.ServerID
+	responses chan raft.AppendFuture
+	closed    chan struct{}
+	once      sync.Once
+	repeats   repeatFilter // used only by Raft's sending goroutine
+}
+
+func newGuardedPipeline(g *Guarded, to raft.ServerID, p raft.AppendPipeline) *guardedPipeline {
+	out := &guardedPipeline{AppendPipeline: p, transport: g, to: to, responses: make(chan raft.AppendFuture), closed: make(chan struct{})}
+	go out.forwardResponses() // until Close, which raft always calls
+	return out
+}
+
+// AppendEntries implements raft.AppendPipeline. A redundant repeat is not sent and returns a nil future,
+// which is safe because Raft only takes futures from Consumer.
+func (p *guardedPipeline) AppendEntries(req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
+	p.transport.extendBatch(req)
+	for {
+		if err := p.transport.gate.CheckOutgoing(p.to); err != nil {
+			return nil, err
+		}
+		if !p.repeats.canSkip(time.Now(), req, p.followerContact(req.Term)) {
+			return p.AppendPipeline.AppendEntries(req, resp)
+		}
+		if !p.holdRepeat(req) {
+			return nil, nil
+		}
+	}
+}
+
+// holdRepeat holds a redundant repeat until the next tick, and reports whether there is still nothing new to
+// send. Returning to Raft would only set a timer for the same repeat. Once everything is committed, only a
+// new entry can change the request.
+func (p *guardedPipeline) holdRepeat(req *raft.AppendEntriesRequest) bool {
+	return req.LeaderCommitIndex == req.PrevLogEntry && p.transport.isLeaderIn(req.Term) &&
+		p.transport.Pacer.holdRepeat(p.closed, req.PrevLogEntry) && p.transport.isLeaderIn(req.Term)
+}
+
+func (p *guardedPipeline) followerContact(term uint64) followerContact {
+	return followerContact{
+		confirmed:       p.transport.Confirmations.lastConfirmed(string(p.to), term),
+		failures:        p.transport.failures.Load(),
+		electionTimeout: p.transport.electionTimeout,
+	}
+}
+
+// Consumer implements raft.AppendPipeline.
+func (p *guardedPipeline) Consumer() <-chan raft.AppendFuture { return p.responses }
+
+// Close implements raft.AppendPipeline.
+func (p *guardedPipeline) Close() error {
+	p.once.Do(func() { close(p.closed) })
+	return p.AppendPipeline.Close()
+}
+
+// forwardResponses passes responses on to Raft. It closes the pipeline after the first rejection, because
+// Raft's reader exits at that point.
+func (p *guardedPipeline) forwardResponses() {
+	for {
+		select {
+		case future := <-p.AppendPipeline.Consumer():
+			p.transport.Confirmations.Record(string(p.to), future.Start(), future.Request().Term, future.Response().Term)
+			accepted := future.Response().Success
+			select {
+			case p.responses <- future:
+			case <-p.closed:
+				return
+			}
+			if !accepted {
+				_ = p.Close() // never fails
+				return
+			}
+		case <-p.closed:
+			return
+		}
+	}
+}

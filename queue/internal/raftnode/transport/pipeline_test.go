@@ -1,0 +1,73 @@
+package transport
+
+import (
+	"net"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/raft"
+)
+
+// After a rejection, Raft stops reading from the pipeline. The library's own pipeline then accepts two more
+// requests and blocks forever.
+func TestPipelineClosesAfterFirstRejection(t *testing.T) {
+	t.Parallel()
+	newNetwork := func() *raft.NetworkTransport {
+		l, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		out := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+			Stream: &StreamLayer{
+				Listener: l, advertise: advertisedAddr(l.Addr().String()), lifetime: t.Context(), members: plainAddresses{},
+			},
+			MaxPool: 1, Timeout: IOTimeout,
+			Logger: hclog.NewNullLogger(),
+		})
+		t.Cleanup(func() { _ = out.Close() })
+		return out
+	}
+	leader, follower := newNetwork(), newNetwork()
+	go func() {
+		for {
+			select {
+			case rpc := <-follower.Consumer():
+				rpc.Respond(&raft.AppendEntriesResponse{Success: false}, nil)
+			case <-t.Context().Done():
+				return
+			}
+		}
+	}()
+	inner, err := leader.AppendEntriesPipeline("follower", follower.LocalAddr())
+	if err != nil {
+		t.Fatal(err)
+	}
+	guarded := newTestGuarded(t, leader)
+	p := newGuardedPipeline(guarded, "follower", inner)
+	defer func() { _ = p.Close() }()
+	send := func() error {
+		_, err := p.AppendEntries(&raft.AppendEntriesRequest{}, &raft.AppendEntriesResponse{})
+		return err
+	}
+	if err := send(); err != nil {
+		t.Fatal(err)
+	}
+	if future := <-p.Consumer(); future.Response().Success {
+		t.Fatal("the follower accepted the request")
+	}
+	sendErr := make(chan error, 1)
+	go func() {
+		for {
+			if err := send(); err != nil {
+				sendErr <- err
+				return
+			}
+		}
+	}()
+	select {
+	case <-sendErr:
+	case <-time.After(10 * time.Second):
+		t.Fatal("the pipeline is blocked")
+	}
+}

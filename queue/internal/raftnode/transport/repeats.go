@@ -1,0 +1,52 @@
+package transport
+
+import (
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// RepeatInterval is how often an unchanged commit index is resent to a healthy follower.
+const RepeatInterval = 10 * time.Second
+
+// repeatFilter suppresses repeats in one pipeline. A repeat is an AppendEntries request that has no entries
+// and is identical to the previous one.
+//
+// In addition to heartbeats, the library resends the commit index every 50 to 100 ms, which makes up half of
+// an idle cluster's messages. A longer CommitTimeout would also delay the first such request, which a
+// follower needs before it can apply an entry. So the first request goes out on the library's schedule, and
+// only repeats are dropped.
+type repeatFilter struct {
+	last     logPosition // of the last request sent
+	sent     time.Time   // zero if nothing was sent, or if the last request had entries
+	failures uint64      // followerContact.failures at that time
+}
+
+// logPosition is the entire content of a request without entries.
+type logPosition struct{ term, entry, entryTerm, commit uint64 }
+
+// followerContact describes the health of the leader's connection to a follower.
+type followerContact struct {
+	confirmed       time.Time     // send time of the last acknowledged request
+	failures        uint64        // number of failed heartbeats
+	electionTimeout time.Duration // heartbeats are at most a quarter of this apart
+}
+
+// canSkip reports whether req can be dropped. If not, it records req as sent.
+//
+// Repeats are sent while heartbeats are late, because they renew the leader's lease as heartbeats do. A
+// repeat is also sent after a failed heartbeat: the follower may have restarted, and only sending reveals a
+// broken pipeline.
+func (r *repeatFilter) canSkip(now time.Time, req *raft.AppendEntriesRequest, c followerContact) bool {
+	if len(req.Entries) > 0 {
+		*r = repeatFilter{}
+		return false
+	}
+	position := logPosition{req.Term, req.PrevLogEntry, req.PrevLogTerm, req.LeaderCommitIndex}
+	healthy := c.failures == r.failures && now.Sub(c.confirmed) < c.electionTimeout/3
+	if healthy && position == r.last && now.Sub(r.sent) < RepeatInterval {
+		return true
+	}
+	*r = repeatFilter{last: position, sent: now, failures: c.failures}
+	return false
+}

@@ -1,0 +1,174 @@
+package transport
+
+import (
+	"context"
+	"crypto/tls"
+	"fmt"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/slimfaas/slimfaas/shared/socket"
+	"github.com/slimfaas/slimfaas/shared/tlsconf"
+)
+
+// IOTimeout bounds one RPC between nodes, and an incoming TLS handshake.
+const IOTimeout = 5 * time.Second
+
+// MaxHandshakes limits the incoming connections that may be in the TLS handshake at once. Further ones are
+// closed. A cluster needs only a few.
+const MaxHandshakes = 64
+
+// StreamLayer implements raft.StreamLayer over TCP, with mutual TLS if the node has certificates. Raft does
+// no authentication of its own, so anyone who gets through this layer can write to the log.
+type StreamLayer struct {
+	net.Listener
+	advertise advertisedAddr
+	// lifetime cancels dials when the node stops; the library's interface has no context.
+	lifetime context.Context
+	// tls is nil without encryption.
+	tls     *tlsconf.Files
+	members Members
+
+	serverTLS  *tls.Config
+	handshakes atomic.Int32
+}
+
+var _ raft.StreamLayer = (*StreamLayer)(nil)
+
+// advertisedAddr is the host:port under which others reach this node. It is never resolved here.
+type advertisedAddr string
+
+func (advertisedAddr) Network() string  { return "tcp" }
+func (a advertisedAddr) String() string { return string(a) }
+
+// Members tells a StreamLayer where the cluster's members are and which certificate names they have. Its methods
+// must be safe for concurrent use.
+type Members interface {
+	// DialAddress returns the host:port to dial for an address in Raft's configuration.
+	DialAddress(address raft.ServerAddress) string
+	// MemberNames returns the certificate names to accept on incoming connections.
+	MemberNames() []string
+	// ExpectedNames returns the certificate names to accept when dialing address.
+	ExpectedNames(address raft.ServerAddress) []string
+}
+
+// StreamOptions configures a StreamLayer.
+type StreamOptions struct {
+	ListenAddress    string         // host:port to listen on
+	AdvertiseAddress string         // host:port that other nodes dial
+	TLS              *tlsconf.Files // nil disables TLS
+	Members          Members
+}
+
+// NewStreamLayer starts listening. Canceling lifetime aborts dials and closes outgoing connections.
+func NewStreamLayer(lifetime context.Context, options StreamOptions) (*StreamLayer, error) {
+	listener, err := (&net.ListenConfig{}).Listen(lifetime, "tcp", options.ListenAddress)
+	if err != nil {
+		return nil, fmt.Errorf("listening for raft: %w", err)
+	}
+	s := &StreamLayer{
+		Listener: listener, advertise: advertisedAddr(options.AdvertiseAddress), lifetime: lifetime,
+		tls: options.TLS, members: options.Members,
+	}
+	if s.tls != nil {
+		s.serverTLS = s.tls.Server(s.members.MemberNames)
+	}
+	return s, nil
+}
+
+// Addr is the address that others dial, not the one on which this node listens.
+func (s *StreamLayer) Addr() net.Addr { return s.advertise }
+
+// Accept returns the next connection without waiting for its TLS handshake. The handshake runs on the first
+// Read, so a slow peer delays no other.
+func (s *StreamLayer) Accept() (net.Conn, error) {
+	for {
+		conn, err := s.Listener.Accept()
+		if err != nil {
+			return nil, err
+		}
+		conn = socket.Quiet(conn)
+		if s.tls == nil {
+			return conn, nil
+		}
+		if s.handshakes.Add(1) > MaxHandshakes {
+			s.handshakes.Add(-1)
+			_ = conn.Close()
+			continue
+		}
+		return &incomingTLSConn{Conn: tls.Server(conn, s.serverTLS), layer: s}, nil
+	}
+}
+
+// Dial resolves the host name each time, because restarted pods get new addresses. With TLS, the peer must
+// prove that it is the member with that address.
+func (s *StreamLayer) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(s.lifetime, timeout)
+	defer cancel()
+	host := s.members.DialAddress(address)
+	raw, err := (&socket.Dialer{}).DialContext(ctx, "tcp", host)
+	if err != nil {
+		return nil, err // the library adds context
+	}
+	c := &outgoingConn{Conn: raw, stopAfterFunc: context.AfterFunc(s.lifetime, func() { _ = raw.Close() })}
+	if s.tls == nil {
+		return c, nil
+	}
+	secure := tls.Client(raw, s.tls.Client(func() []string { return s.members.ExpectedNames(address) }))
+	if err := secure.HandshakeContext(ctx); err != nil {
+		_ = c.Close()
+		return nil, fmt.Errorf("TLS with %s: %w", address, err)
+	}
+	c.Conn = secure
+	return c, nil
+}
+
+// outgoingConn is a connection that is closed when the node stops. Raft waits for its RPCs at shutdown, and
+// an unresponsive peer would otherwise block it.
+type outgoingConn struct {
+	net.Conn
+	stopAfterFunc func() bool
+}
+
+func (c *outgoingConn) Close() error {
+	c.stopAfterFunc()
+	return c.Conn.Close()
+}
+
+// incomingTLSConn performs its handshake on the first Read, within IOTimeout. No data is passed on before
+// that.
+type incomingTLSConn struct {
+	*tls.Conn
+	layer        *StreamLayer
+	once         sync.Once
+	handshakeErr error
+}
+
+func (a *incomingTLSConn) Read(p []byte) (int, error) {
+	a.once.Do(func() {
+		defer a.layer.handshakes.Add(-1)
+		ctx, cancel := context.WithTimeout(a.layer.lifetime, IOTimeout)
+		defer cancel()
+		a.handshakeErr = a.HandshakeContext(ctx)
+		if a.handshakeErr != nil {
+			a.handshakeErr = fmt.Errorf("TLS with %s: %w", a.RemoteAddr(), a.handshakeErr)
+		}
+	})
+	if a.handshakeErr != nil {
+		return 0, a.handshakeErr
+	}
+	return a.Conn.Read(p)
+}
+
+// Close closes the connection, and releases its handshake slot if it was never read.
+func (a *incomingTLSConn) Close() error {
+	a.once.Do(func() {
+		a.layer.handshakes.Add(-1)
+		a.handshakeErr = net.ErrClosed
+	})
+	return a.Conn.Close()
+}
