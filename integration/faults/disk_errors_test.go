@@ -76,7 +76,7 @@ func TestChaosDiskDropsUnsyncedWrites(t *testing.T) {
 		disk.Fail()
 		// Poll often, so that the failure is short.
 		err := testkit.Poll(t.Context(), 10*time.Second, time.Millisecond, func() error {
-			if !strings.Contains(c.Log("queue-0")[before:], "queue node cannot go on") {
+			if !strings.Contains(c.Log("queue-0")[before:], "queue node failed") {
 				return harness.ErrNotYet
 			}
 			return nil

@@ -189,7 +189,7 @@ func TestFullDiskRejectsCallsAndLosesNothing(t *testing.T) {
 		}
 		return nil
 	})
-	if log := c.Log(leader); !strings.Contains(log, "ballast given back") {
+	if log := c.Log(leader); !strings.Contains(log, "ballast released") {
 		t.Error("the ballast file was not released")
 	}
 

@@ -67,7 +67,7 @@ var allowedImporters = map[string][]string{
 	"github.com/fsnotify/fsnotify":      {"deploy/internal/filewatch"},
 	"github.com/git-pkgs/gitignore":     {"deploy/internal/filewatch"},
 	"github.com/gorilla/websocket": {
-		"edge/internal/worker", "deploy/local/demo-function", "integration/dialin",
+		"edge/internal/worker", "deploy/local/demo-function", "integration/dialin", "integration/harness",
 	},
 	"github.com/hashicorp/raft":        {"queue/internal/raftnode/..."},
 	"github.com/hashicorp/raft-boltdb": {"queue/internal/raftnode/..."},

@@ -26,7 +26,7 @@ func baseQueueBinary(t *testing.T) string {
 // still runs that release, the clock stays ahead and the nodes' states stay equal, but a new leader honors
 // delays. The clock is set back once the last node is upgraded.
 func TestClockRewindWaitsForUpgrade(t *testing.T) {
-	const old, rewound = "queue-0", "was set back"
+	const old, rewound = "queue-0", "has been rewound"
 	base, programs := baseQueueBinary(t), harness.NewQueueBinaries(t)
 	programs.Use(cluster.WithShiftedClock(t, base, harness.ClockShift), old, "queue-1", "queue-2")
 	c := cluster.Start(t, cluster.Options{

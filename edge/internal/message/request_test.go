@@ -226,9 +226,13 @@ func TestDescribeErrorForDialFailures(t *testing.T) {
 	if text := DescribeError(err, 0, "DefaultAsync"); text != "connection refused" || !IsDialError(err) {
 		t.Errorf("%q for %v", text, err)
 	}
-	_, err = transport.SendEvent(t.Context(), targetAt("169.254.169.254:80"), &wire.StoredRequest{Method: "GET", Path: "/"}, nil)
+	// Without the check of the address, this request would reach the test's own server.
+	server := httptest.NewServer(http.NotFoundHandler())
+	defer server.Close()
+	forbidden := strings.Replace(server.Listener.Addr().String(), "127.0.0.1", "0.0.0.0", 1)
+	_, err = transport.SendEvent(t.Context(), targetAt(forbidden), &wire.StoredRequest{Method: "GET", Path: "/"}, nil)
 	if err == nil || !IsDialError(err) {
-		t.Errorf("a link-local address was called: %v", err)
+		t.Errorf("a forbidden address was dialed: %v", err)
 	}
 }
 
