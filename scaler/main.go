@@ -1,5 +1,6 @@
-// Command scaler knows the functions and their replicas, decides how many there should be, and asks the orchestrator for it.
-// Several run at a time and one leads; waking a sleeping function needs no leader.
+// Command scaler tracks the functions and their replicas, decides how many replicas each should have, and
+// asks the orchestrator to scale them. Several scalers run at once and one of them leads. Any of them can
+// wake a sleeping function.
 package main
 
 import "github.com/slimfaas/slimfaas/scaler/command"

@@ -24,21 +24,21 @@ const certsUsage = `scaler certs makes the secrets of an installation: in Kubern
 Settings: SCALER_KUBECONFIG, SCALER_OWN_NAMESPACE, LOG_LEVEL, LOG_FORMAT.
 `
 
-// makeCerts runs scaler certs.
-func makeCerts(ctx context.Context, args []string, t program.Terminal) error {
-	args = twoDashes(args)
+// runCerts implements "scaler certs".
+func runCerts(ctx context.Context, args []string, t program.Terminal) error {
+	args = normalizeFlags(args)
 	if len(args) == 0 || slices.Contains([]string{"help", "--help", "-h"}, args[0]) {
 		fmt.Fprint(t.Out, certsUsage)
 		return nil
 	}
 	var cfg struct {
-		Log   settings.Log
-		Where struct {
+		Log     settings.Log
+		Cluster struct {
 			OwnNamespace string `env:"OWN_NAMESPACE"`
 			Kubeconfig   string `env:"KUBECONFIG"`
 		}
 	}
-	if _, err := settings.Load(prefix, &cfg, t.Environ); err != nil {
+	if _, err := settings.Load(envPrefix, &cfg, t.Environ); err != nil {
 		return err
 	}
 	log, err := obs.Logger(t.Err, cfg.Log.Level.String(), cfg.Log.Format)
@@ -46,9 +46,9 @@ func makeCerts(ctx context.Context, args []string, t program.Terminal) error {
 		return err
 	}
 	if len(args) == 3 && args[0] == "init" && args[1] == "--dir" {
-		return certs.Folders(args[2], time.Now(), os.Lchown, log)
+		return certs.InitDirs(args[2], time.Now(), os.Lchown, log)
 	}
-	driver, err := kube.New(kube.Options{Kubeconfig: cfg.Where.Kubeconfig, Own: cfg.Where.OwnNamespace, Log: log})
+	driver, err := kube.New(kube.Options{Kubeconfig: cfg.Cluster.Kubeconfig, Own: cfg.Cluster.OwnNamespace, Log: log})
 	if err != nil {
 		return err
 	}
@@ -61,12 +61,12 @@ func makeCerts(ctx context.Context, args []string, t program.Terminal) error {
 	return program.Misusef("unknown: scaler certs %q; try scaler certs --help", args)
 }
 
-// twoDashes writes -force as --force: both are taken, as in the other commands.
-func twoDashes(args []string) []string {
+// normalizeFlags rewrites -flag as --flag, so that both forms are accepted, as in the other commands.
+func normalizeFlags(args []string) []string {
 	args = slices.Clone(args)
-	for i, word := range args {
-		if len(word) > 2 && word[0] == '-' && word[1] != '-' {
-			args[i] = "-" + word
+	for i, arg := range args {
+		if len(arg) > 2 && arg[0] == '-' && arg[1] != '-' {
+			args[i] = "-" + arg
 		}
 	}
 	return args

@@ -20,9 +20,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-const prefix = "SCALER_"
+const envPrefix = "SCALER_"
 
-// config is everything that can be set, one struct per concern. docs/configuration.md is made from it.
+// config holds all settings, grouped by concern. docs/configuration.md is generated from it.
 type config struct {
 	Log          settings.Log
 	Identity     app.Identity
@@ -32,7 +32,7 @@ type config struct {
 	Docker       dockerConfig
 	Sleep        app.Sleep
 
-	localToken string // of the socket of bin/local or docker-driver
+	localToken string // authenticates to the agent: bin/local or docker-driver
 }
 
 type orchestratorConfig struct {
@@ -46,37 +46,37 @@ type orchestratorConfig struct {
 	Kubeconfig     string   `env:"KUBECONFIG" doc:"Path of a kubeconfig. Empty: the pod's service account, else what kubectl would use."`
 }
 
-// Kinds of orchestrators.
+// Values of SCALER_ORCHESTRATOR.
 const (
-	ofProcesses = "process"
-	kubernetes  = "kubernetes"
-	inDocker    = "docker"
+	kindProcess    = "process"
+	kindKubernetes = "kubernetes"
+	kindDocker     = "docker"
 )
 
 // Validate implements settings.Validator.
 func (c *orchestratorConfig) Validate() error {
 	c.Kind = strings.ToLower(c.Kind)
 	switch c.Kind {
-	case ofProcesses:
+	case kindProcess:
 		if c.ProcessSocket == "" {
-			return fmt.Errorf("%sPROCESS_SOCKET is empty: the process orchestrator is reached through bin/local's unix socket", prefix)
+			return fmt.Errorf("%sPROCESS_SOCKET is empty: the process orchestrator is reached through bin/local's unix socket", envPrefix)
 		}
 		return nil
-	case kubernetes, inDocker:
+	case kindKubernetes, kindDocker:
 		return nil
 	}
-	return fmt.Errorf("%sORCHESTRATOR=%q: expected process, docker or kubernetes", prefix, c.Kind)
+	return fmt.Errorf("%sORCHESTRATOR=%q: expected process, docker or kubernetes", envPrefix, c.Kind)
 }
 
-// options turns the configuration into what app wants, and reads the secrets.
-func (c *config) options() (options app.Options, err error) {
-	options = app.Options{Identity: c.Identity, Listen: c.Listen, Neighbours: c.Neighbours, Sleep: c.Sleep, Local: c.Orchestrator.Kind == ofProcesses}
+// appOptions converts the configuration to [app.Options] and reads the secrets.
+func (c *config) appOptions() (options app.Options, err error) {
+	options = app.Options{Identity: c.Identity, Listen: c.Listen, Neighbours: c.Neighbours, Sleep: c.Sleep, Local: c.Orchestrator.Kind == kindProcess}
 
 	if options.Local {
 		options.LocalStateDir = filepath.Dir(c.Orchestrator.ProcessSocket)
 	}
 	if options.Hosts, err = workload.ParseHostRules(c.Orchestrator.Hosts); err != nil {
-		return options, fmt.Errorf("%sHOSTS: %w", prefix, err)
+		return options, fmt.Errorf("%sHOSTS: %w", envPrefix, err)
 	}
 	options.NamespacesTrustEachOther = c.Orchestrator.TrustEachOther
 	if options.Name == "" {
@@ -90,7 +90,7 @@ func (c *config) options() (options app.Options, err error) {
 	options.BusSeedFile = c.Identity.SecretsDir + "/bus-scaler.seed"
 	var errs []error
 	tokens := map[string]*string{"token-scaler": &options.Token, "token-queue": &options.QueueToken}
-	if c.Orchestrator.Kind != kubernetes {
+	if c.Orchestrator.Kind != kindKubernetes {
 		tokens[keys.Local] = &c.localToken
 	}
 	for name, value := range tokens {
@@ -100,18 +100,18 @@ func (c *config) options() (options app.Options, err error) {
 	return options, errors.Join(errs...)
 }
 
-// configuredJobs are the jobs that stand in a setting.
-func configuredJobs(text string, log *slog.Logger) job.Configurations {
-	configurations, faults := job.ParseConfigurations(text)
-	for _, fault := range faults {
-		log.Warn("a setting of "+prefix+"JOBS_CONFIGURATION cannot be used", "err", fault)
+// parseJobsSetting parses SCALER_JOBS_CONFIGURATION and logs any invalid entries.
+func parseJobsSetting(text string, log *slog.Logger) job.Configurations {
+	configurations, errs := job.ParseConfigurations(text)
+	for _, err := range errs {
+		log.Warn("invalid setting in "+envPrefix+"JOBS_CONFIGURATION", "err", err)
 	}
 	return configurations
 }
 
-// orchestrator makes the driver that is set.
-func (c *config) orchestrator(options *app.Options) error {
-	if c.Orchestrator.Kind != kubernetes {
+// setOrchestrator creates the configured orchestrator driver and stores it in options.
+func (c *config) setOrchestrator(options *app.Options) error {
+	if c.Orchestrator.Kind != kindKubernetes {
 		socket := c.Orchestrator.ProcessSocket
 		if socket == "" {
 			socket = filepath.Join(c.Docker.Dir, wire.LocalSocket)
@@ -120,10 +120,10 @@ func (c *config) orchestrator(options *app.Options) error {
 		return nil
 	}
 	driver, err := kube.New(kube.Options{
-		Kubeconfig: c.Orchestrator.Kubeconfig, Own: c.Orchestrator.OwnNamespace, Namespaces: c.Orchestrator.Namespaces, Jobs: configuredJobs(c.Orchestrator.Jobs, options.Log), Log: options.Log,
+		Kubeconfig: c.Orchestrator.Kubeconfig, Own: c.Orchestrator.OwnNamespace, Namespaces: c.Orchestrator.Namespaces, Jobs: parseJobsSetting(c.Orchestrator.Jobs, options.Log), Log: options.Log,
 	})
 	if err != nil {
-		return fmt.Errorf("%sORCHESTRATOR=%s: %w", prefix, kubernetes, err)
+		return fmt.Errorf("%sORCHESTRATOR=%s: %w", envPrefix, kindKubernetes, err)
 	}
 	options.Orchestrator, options.Namespace, options.Watched = driver, driver.Namespace(), driver.Watched()
 	options.Elect = driver.Elector(options.Name + "_" + rand.Text()).Run

@@ -32,11 +32,11 @@ func environment(t *testing.T, with ...string) []string {
 
 func load(environ []string) (app.Options, config, []string, error) {
 	var cfg config
-	warnings, err := settings.Load(prefix, &cfg, environ)
+	warnings, err := settings.Load(envPrefix, &cfg, environ)
 	if err != nil {
 		return app.Options{}, cfg, warnings, err
 	}
-	options, err := cfg.options()
+	options, err := cfg.appOptions()
 	return options, cfg, warnings, err
 }
 

@@ -34,8 +34,8 @@ type dockerConfig struct {
 	Networks []string `env:"DOCKER_NETWORKS" doc:"Docker networks that functions are called on, comma-separated, the best first; edges must be on them. Empty: those of docker-driver's own container."`
 }
 
-// dockerDriver runs scaler docker-driver.
-func dockerDriver(ctx context.Context, args []string, t program.Terminal) error {
+// runDockerDriver implements "scaler docker-driver".
+func runDockerDriver(ctx context.Context, args []string, t program.Terminal) error {
 	if len(args) > 0 && slices.Contains([]string{"help", "--help", "-h"}, args[0]) {
 		fmt.Fprint(t.Out, dockerDriverUsage)
 		return nil
@@ -43,34 +43,34 @@ func dockerDriver(ctx context.Context, args []string, t program.Terminal) error 
 	var cfg struct {
 		Log    settings.Log
 		Docker dockerConfig
-		Where  struct {
+		Shared struct {
 			SecretsDir string   `env:"SECRETS_DIR"`
 			Namespaces []string `env:"NAMESPACES" alias:"SlimFaas__Namespace"`
 			Jobs       string   `env:"JOBS_CONFIGURATION" alias:"SlimFaas__JobsConfiguration"`
 		}
 	}
-	warnings, err := settings.Load(prefix, &cfg, t.Environ)
+	warnings, err := settings.Load(envPrefix, &cfg, t.Environ)
 	if err != nil {
 		return err
 	}
-	if len(args) > 0 && args[0] == "sweep" && (len(args) == 1 || len(args) == 2 && twoDashes(args)[1] == "--all") {
-		where := dockeragent.Options{StateDir: cfg.Docker.Dir}
-		if len(cfg.Where.Namespaces) == 1 {
-			where.Namespace = cfg.Where.Namespaces[0]
+	if len(args) > 0 && args[0] == "sweep" && (len(args) == 1 || len(args) == 2 && normalizeFlags(args)[1] == "--all") {
+		sweepOptions := dockeragent.Options{StateDir: cfg.Docker.Dir}
+		if len(cfg.Shared.Namespaces) == 1 {
+			sweepOptions.Namespace = cfg.Shared.Namespaces[0]
 		}
-		return dockeragent.Sweep(ctx, where, len(args) == 2, os.Stdout)
+		return dockeragent.Sweep(ctx, sweepOptions, len(args) == 2, os.Stdout)
 	}
-	var beside []string
+	var childArgs []string
 	if len(args) > 1 && args[0] == "--" {
-		args, beside = nil, args[1:]
+		args, childArgs = nil, args[1:]
 	}
 	if len(args) > 1 || len(args) == 1 && args[0] != "health" {
 		return program.Misusef("unknown: scaler docker-driver %q; try scaler docker-driver --help", args)
 	}
-	if cfg.Where.SecretsDir == "" {
-		return fmt.Errorf("%sSECRETS_DIR is empty: its file %s is what scalers must present", prefix, keys.Local)
+	if cfg.Shared.SecretsDir == "" {
+		return fmt.Errorf("%sSECRETS_DIR is empty: its file %s is what scalers must present", envPrefix, keys.Local)
 	}
-	token, err := secret.Read(cfg.Where.SecretsDir, keys.Local)
+	token, err := secret.Read(cfg.Shared.SecretsDir, keys.Local)
 	if err != nil {
 		return err
 	}
@@ -80,44 +80,46 @@ func dockerDriver(ctx context.Context, args []string, t program.Terminal) error 
 		_, err := localapi.NewClient(cfg.Docker.Dir, token).Status(ctx)
 		return err
 	}
-	if len(cfg.Where.Namespaces) > 1 {
-		return fmt.Errorf("%sNAMESPACES names %d: with Docker there is one, the value of the label SlimFaas/Namespace", prefix, len(cfg.Where.Namespaces))
+	if len(cfg.Shared.Namespaces) > 1 {
+		return fmt.Errorf("%sNAMESPACES names %d: with Docker there is one, the value of the label SlimFaas/Namespace", envPrefix, len(cfg.Shared.Namespaces))
 	}
 	log, err := obs.Logger(t.Err, cfg.Log.Level.String(), cfg.Log.Format)
 	if err != nil {
 		return err
 	}
-	if beside != nil { // several programs write into one log then, and the scaler among them reads the same settings and warns
+	// A child command shares this log, and its scaler already warns about the same settings.
+	if childArgs != nil {
 		log, warnings = log.With("process", "docker-driver"), nil
 	}
 	for _, warning := range warnings {
-		log.Warn("about the settings", "warning", warning)
+		log.Warn("configuration warning", "warning", warning)
 	}
-	log.Info("docker-driver starts", settings.Effective(&cfg)...)
-	options := dockeragent.Options{Networks: cfg.Docker.Networks, StateDir: cfg.Docker.Dir, Jobs: configuredJobs(cfg.Where.Jobs, log), Log: log}
-	if len(cfg.Where.Namespaces) == 1 {
-		options.Namespace = cfg.Where.Namespaces[0]
+	log.Info("docker-driver starting", settings.Effective(&cfg)...)
+	options := dockeragent.Options{Networks: cfg.Docker.Networks, StateDir: cfg.Docker.Dir, Jobs: parseJobsSetting(cfg.Shared.Jobs, log), Log: log}
+	if len(cfg.Shared.Namespaces) == 1 {
+		options.Namespace = cfg.Shared.Namespaces[0]
 	}
 	driver, err := dockeragent.New(options)
 	if err != nil {
 		return err
 	}
 	serve := func(ctx context.Context) error { return driver.Serve(ctx, token) }
-	if beside != nil {
-		return together(ctx, beside, publishedPorts(ctx, driver, log), serve)
+	if childArgs != nil {
+		return serveWithChild(ctx, childArgs, publishedPortsEnv(ctx, driver, log), serve)
 	}
 	return serve(ctx)
 }
 
-// publishedPorts is the environment that tells an edge in this container at which ports people reach it. Only the
-// engine knows them.
-func publishedPorts(ctx context.Context, driver *dockeragent.Driver, log *slog.Logger) []string {
-	ctx, cancel := context.WithTimeout(ctx, 30*time.Second) // an engine that starts answers after its containers run
+// publishedPortsEnv returns the environment variable that tells an edge in this container which host ports
+// are published for it. Only the Docker engine knows them.
+func publishedPortsEnv(ctx context.Context, driver *dockeragent.Driver, log *slog.Logger) []string {
+	// A starting engine responds only once its containers are running.
+	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
 	ports, err := driver.Published(ctx)
 	if err != nil {
-		log.Warn("the engine did not say which ports this container publishes", "err", err,
-			"remedy", "name them in EDGE_PUBLISHED_PORTS, or the port of the functions does not lead to the live page")
+		log.Warn("cannot read this container's published ports from the Docker engine", "err", err,
+			"remedy", "set EDGE_PUBLISHED_PORTS, or the functions' port will not redirect to the dashboard")
 	}
 	if len(ports) == 0 {
 		return nil

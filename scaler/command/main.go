@@ -1,4 +1,5 @@
-// Package command is the command line of a scaler: it reads the settings and runs one, or the owner of the Docker socket.
+// Package command implements the scaler's command line. It reads the settings and runs a scaler, the Docker
+// agent (docker-driver) or the certificate tool.
 package command
 
 import (
@@ -25,7 +26,7 @@ Settings are environment variables named SCALER_…; see docs/configuration.md.
 
 var scaler = program.Program[config]{
 	Name: "scaler", Usage: usage, Run: run, Surface: app.Surface,
-	Commands: map[string]func(context.Context, []string, program.Terminal) error{"certs": untilStopped(makeCerts), "docker-driver": untilStopped(dockerDriver)},
+	Commands: map[string]func(context.Context, []string, program.Terminal) error{"certs": ignoreCancellation(runCerts), "docker-driver": ignoreCancellation(runDockerDriver)},
 	Log:      func(c *config) *settings.Log { return &c.Log },
 	Admin:    func(c *config) string { return c.Listen.AdminAddress },
 }
@@ -33,8 +34,8 @@ var scaler = program.Program[config]{
 // Main runs the command line of this process. It does not return.
 func Main() { scaler.Main() }
 
-// untilStopped is a command for which it is no error to be stopped.
-func untilStopped(command func(context.Context, []string, program.Terminal) error) func(context.Context, []string, program.Terminal) error {
+// ignoreCancellation wraps a command so that it does not return context.Canceled as an error.
+func ignoreCancellation(command func(context.Context, []string, program.Terminal) error) func(context.Context, []string, program.Terminal) error {
 	return func(ctx context.Context, args []string, t program.Terminal) error {
 		if err := command(ctx, args, t); !errors.Is(err, context.Canceled) {
 			return err
@@ -44,15 +45,15 @@ func untilStopped(command func(context.Context, []string, program.Terminal) erro
 }
 
 func run(ctx context.Context, cfg *config, log *slog.Logger) error {
-	options, err := cfg.options()
+	options, err := cfg.appOptions()
 	if err != nil {
 		return err
 	}
 	if cfg.Identity.SecretsDir == "" {
-		log.Warn("configuration", "warning", prefix+"SECRETS_DIR is empty: no neighbour will know this scaler")
+		log.Warn("configuration", "warning", envPrefix+"SECRETS_DIR is empty: this scaler cannot authenticate to the other programs")
 	}
 	options.Log = log.With("node", options.Name)
-	if err := cfg.orchestrator(&options); err != nil {
+	if err := cfg.setOrchestrator(&options); err != nil {
 		return err
 	}
 	a, err := app.New(ctx, options)

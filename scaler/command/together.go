@@ -9,37 +9,43 @@ import (
 	"syscall"
 )
 
-// nobody is the user and the group that a command beside docker-driver runs as.
-const nobody = 65532
+// nonRootID is the user and group ID that docker-driver's child command runs as.
+const nonRootID = 65532
 
-// together runs a command beside serve, as nobody where this program is root. Neither goes on without the other. When ctx ends, the command
-// ends first: then serve finds that no scaler runs any more, and removes the clones.
-// byDefault are variables of the command that count where the environment of this program lacks them.
-func together(ctx context.Context, words, byDefault []string, serve func(context.Context) error) error {
-	both, stop := context.WithCancel(ctx)
+// serveWithChild runs serve alongside the child command args, and stops each when the other exits. If this
+// process is root, the child runs as nonRootID. defaultEnv supplies the child with variables that this
+// process's environment lacks.
+//
+// When ctx is done the child is stopped first, so that serve sees that no scaler is left and removes the
+// cloned containers.
+func serveWithChild(ctx context.Context, args, defaultEnv []string, serve func(context.Context) error) error {
+	childCtx, stop := context.WithCancel(ctx)
 	defer stop()
-	serving, stopServing := context.WithCancel(context.WithoutCancel(ctx))
+	serveCtx, stopServing := context.WithCancel(context.WithoutCancel(ctx))
 	defer stopServing()
-	served := make(chan error, 1)
+	serveErr := make(chan error, 1)
 	go func() {
-		served <- serve(serving)
+		serveErr <- serve(serveCtx)
 		stop()
 	}()
-	command := exec.CommandContext(both, words[0], words[1:]...)
-	command.Env = append(byDefault, command.Environ()...)
+	command := exec.CommandContext(childCtx, args[0], args[1:]...)
+	command.Env = append(defaultEnv, command.Environ()...)
 	command.Stdout, command.Stderr = os.Stdout, os.Stderr
-	command.Cancel = func() error { return command.Process.Signal(syscall.SIGTERM) } // and no SIGKILL: the engine sends that in its time
-	command.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}                        // Ctrl-C on a terminal reaches this program, and it tells the command
+	// Never send SIGKILL. The Docker engine does that after its grace period.
+	command.Cancel = func() error { return command.Process.Signal(syscall.SIGTERM) }
+	// With the child in its own process group, Ctrl-C reaches only this process, which then signals the
+	// child.
+	command.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	if os.Geteuid() == 0 {
-		command.SysProcAttr.Credential = &syscall.Credential{Uid: nobody, Gid: nobody}
+		command.SysProcAttr.Credential = &syscall.Credential{Uid: nonRootID, Gid: nonRootID}
 	}
 	err := command.Run()
 	if err != nil {
-		err = fmt.Errorf("running %s: %w", words[0], err)
+		err = fmt.Errorf("running %s: %w", args[0], err)
 	}
 	stopServing()
-	if ctx.Err() != nil { // all was asked to end, so how the command ended is no news
+	if ctx.Err() != nil { // the child's exit status is irrelevant during shutdown
 		err = nil
 	}
-	return errors.Join(err, <-served)
+	return errors.Join(err, <-serveErr)
 }

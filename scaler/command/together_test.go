@@ -29,7 +29,7 @@ func TestACommandBesideDockerDriver(t *testing.T) {
 	t.Run("is told to end first", func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		err := together(ctx, untilTold, nil, func(serving context.Context) error {
+		err := serveWithChild(ctx, untilTold, nil, func(serving context.Context) error {
 			_, err := os.ReadFile(running) // a pipe: waits for the command
 			cancel()
 			<-serving.Done()
@@ -41,7 +41,7 @@ func TestACommandBesideDockerDriver(t *testing.T) {
 		}
 	})
 	t.Run("ends everything when it ends", func(t *testing.T) {
-		err := together(t.Context(), []string{"/bin/sh", "-c", "exit 3"}, nil, func(serving context.Context) error {
+		err := serveWithChild(t.Context(), []string{"/bin/sh", "-c", "exit 3"}, nil, func(serving context.Context) error {
 			<-serving.Done()
 			return nil
 		})
@@ -51,7 +51,7 @@ func TestACommandBesideDockerDriver(t *testing.T) {
 	})
 	t.Run("ends when docker-driver cannot run", func(t *testing.T) {
 		broken := errors.New("no engine")
-		err := together(t.Context(), []string{"/bin/sleep", "60"}, nil, func(context.Context) error { return broken })
+		err := serveWithChild(t.Context(), []string{"/bin/sleep", "60"}, nil, func(context.Context) error { return broken })
 		if !errors.Is(err, broken) {
 			t.Error(err)
 		}

@@ -7,25 +7,26 @@ import (
 	"strings"
 )
 
-// advertised is the host:port under which queue nodes reach the API: what was set, else where it listens. A listener on every address
-// names no host; the name of this one stands in then, which a container's neighbours can resolve.
-func advertised(set string, listens net.Addr) (string, error) {
-	if set != "" {
-		// $(POD_IP):3264 is an address of IPv6 without its brackets, where pods have these.
-		if at := strings.LastIndexByte(set, ':'); at > 0 && net.ParseIP(set[:at]) != nil {
-			return net.JoinHostPort(set[:at], set[at+1:]), nil
+// advertiseAddress returns the host:port at which queue nodes reach the API: the configured address if there
+// is one, otherwise the listen address. A wildcard IP is replaced by the host name, which neighbouring
+// containers can resolve.
+func advertiseAddress(configured string, listenAddr net.Addr) (string, error) {
+	if configured != "" {
+		// With IPv6 pods, $(POD_IP):3264 expands to an address that lacks its brackets.
+		if colon := strings.LastIndexByte(configured, ':'); colon > 0 && net.ParseIP(configured[:colon]) != nil {
+			return net.JoinHostPort(configured[:colon], configured[colon+1:]), nil
 		}
-		return set, nil
+		return configured, nil
 	}
-	host, port, err := net.SplitHostPort(listens.String())
+	host, port, err := net.SplitHostPort(listenAddr.String())
 	if err != nil {
 		return "", fmt.Errorf("reading the address of the API: %w", err)
 	}
 	if ip := net.ParseIP(host); ip == nil || !ip.IsUnspecified() {
-		return listens.String(), nil
+		return listenAddr.String(), nil
 	}
 	if host, err = os.Hostname(); err != nil {
-		return "", fmt.Errorf("finding a name to advertise the API under: %w", err)
+		return "", fmt.Errorf("reading the host name to advertise: %w", err)
 	}
 	return net.JoinHostPort(host, port), nil
 }

@@ -23,7 +23,7 @@ func TestTheAPIIsAdvertisedUnderANameThatOthersReach(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got, err := advertised(c.set, listens); got != c.want || err != nil {
+		if got, err := advertiseAddress(c.set, listens); got != c.want || err != nil {
 			t.Errorf("set %q, listening on %s: %q, %v; want %q", c.set, c.listens, got, err, c.want)
 		}
 	}

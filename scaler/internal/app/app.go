@@ -1,7 +1,7 @@
-// Package app puts the scaler together, starts it and stops it.
+// Package app wires the scaler's components together, and starts and stops them.
 //
-// What is heard (orchestrator, loads, demand, wakes) is kept by every scaler. Waking has effects in every scaler; everything
-// else with effects runs only while leading, in package controller.
+// Every scaler tracks the orchestrator's state, the edges' load, the queue's demand and wake requests, and
+// every scaler may wake a function. All other changes are made only by the leader; see package controller.
 package app
 
 import (
@@ -35,34 +35,36 @@ import (
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
 )
 
-// drainTime bounds the end of open requests of the API and of the admin listener.
-const drainTime = 2 * time.Second
+// shutdownTimeout is how long the API and admin servers wait for open requests at shutdown.
+const shutdownTimeout = 2 * time.Second
 
-// Options of an App.
+// Options configures an App.
 type Options struct {
 	Identity
 	Listen
 	Neighbours
 	Sleep
 
-	BusSeedFile string // empty: the bus asks for none
-	Token       string // this scaler's, presented to queue nodes
-	QueueToken  string // presented by queue nodes
+	BusSeedFile string // NATS credentials; empty if the bus needs none
+	Token       string // presented to queue nodes
+	QueueToken  string // expected from queue nodes
 
 	Orchestrator orchestrator.Orchestrator
-	// Local: functions are processes of this machine.
+	// Local is true if functions run as processes on this machine.
 	Local bool
-	// LocalStateDir is the state directory of the local stack, where the paused functions are listed. Empty: there is none.
+	// LocalStateDir is the local stack's state directory, where the paused functions are listed. It is empty
+	// on other platforms.
 	LocalStateDir string
-	// Namespace is that of SlimFaas. Empty: the orchestrator has a single namespace.
+	// Namespace is the namespace that SlimFaas runs in. It is empty if the orchestrator has only one.
 	Namespace string
 	// Watched lists the watched Kubernetes namespaces, or "*" for all. It is empty on other platforms.
 	Watched []string
-	// Hosts says which namespaces may use which host names.
+	// Hosts restricts which namespaces may use which host names.
 	Hosts workload.HostRules
 	// NamespacesTrustEachOther makes replicas internal callers of functions in every namespace.
 	NamespacesTrustEachOther bool
-	// Elect takes part in elections by the orchestrator's own means until ctx ends, and calls lead for each term; nil: by a lock in the queue.
+	// Elect runs the orchestrator's own leader election until ctx is done, and calls lead for each term that
+	// this scaler wins. If it is nil, a lock in the queue is used.
 	Elect func(ctx context.Context, lead func(ctx context.Context, term election.Term) error) error
 
 	Log *slog.Logger
@@ -71,32 +73,33 @@ type Options struct {
 // App is one scaler.
 type App struct {
 	Options
-	workloads     *workload.Set
-	loads         *demand.Loads
-	demand        *demand.Queue
-	publisher     *publisher.Publisher
-	queue         *queueclient.Client
-	bus           *nc.Bus
-	waker         *wake.Waker
-	jobs          *jobs.Controller
-	triggers      *triggers.Triggers
-	leader        *controller.Controller
-	api, admin    *serve.Server
-	tls           *tlsconf.Files // nil: internal links are not encrypted
-	hint          notify.Signal
-	pausesChanged notify.Signal
-	explains      chan question
-	queries       chan struct{} // an element for each query that is being evaluated
-	stopping      atomic.Bool
+	workloads    *workload.Set
+	loads        *demand.Loads
+	demand       *demand.Queue
+	publisher    *publisher.Publisher
+	queue        *queueclient.Client
+	bus          *nc.Bus
+	waker        *wake.Waker
+	jobs         *jobs.Controller
+	triggers     *triggers.Triggers
+	controller   *controller.Controller
+	api, admin   *serve.Server
+	tls          *tlsconf.Files // nil if internal connections are unencrypted
+	electionHint notify.Signal
+	// pausesChanged is signalled when the paused functions should be read again.
+	pausesChanged   notify.Signal
+	explainRequests chan explainRequest
+	querySlots      chan struct{} // semaphore for PromQL evaluations
+	stopping        atomic.Bool
 }
 
-// New builds a scaler and opens its listeners; nothing runs yet.
+// New creates a scaler and opens its listeners. Call Run to start it.
 func New(ctx context.Context, options Options) (*App, error) {
 	a := &App{
-		Options: options, hint: notify.New(), pausesChanged: notify.New(),
-		explains: make(chan question, maxQuestions), queries: make(chan struct{}, maxQueries),
+		Options: options, electionHint: notify.New(), pausesChanged: notify.New(),
+		explainRequests: make(chan explainRequest, explainWorkers), querySlots: make(chan struct{}, maxConcurrentQueries),
 	}
-	links, err := a.links()
+	links, err := a.loadTLS()
 	if err != nil {
 		return nil, err
 	}
@@ -106,9 +109,9 @@ func New(ctx context.Context, options Options) (*App, error) {
 	a.workloads.RequirePauses()
 	a.loads, a.demand = demand.NewLoads(), demand.NewQueue()
 
-	// The admin listener goes first: whoever asks whether this scaler is ready gets an answer from the start.
+	// Open the admin listener first, so that readiness probes can connect from the start.
 	a.admin = serve.New(serve.Options{Name: "admin", Log: options.Log, Handler: serve.Admin{
-		Ready: a.ready, Metrics: obs.Handler(a.registry(), options.Log),
+		Ready: a.checkReady, Metrics: obs.Handler(a.newRegistry(), options.Log),
 	}.Handler()})
 	if err := a.admin.Listen(ctx, options.AdminAddress); err != nil {
 		return nil, err
@@ -121,7 +124,7 @@ func New(ctx context.Context, options Options) (*App, error) {
 		a.admin.Close()
 		return nil, err
 	}
-	advertise, err := advertised(options.APIAdvertise, a.api.Addr())
+	advertise, err := advertiseAddress(options.APIAdvertise, a.api.Addr())
 	if err != nil {
 		a.admin.Close()
 		a.api.Close()
@@ -139,100 +142,102 @@ func New(ctx context.Context, options Options) (*App, error) {
 		return nil, err
 	}
 	a.waker = wake.New(wake.Options{
-		Orchestrator: a.Orchestrator, Workloads: a.workloads, Log: options.Log, Hint: a.hintReplica,
-		Leading: func() bool { return a.leader.Epoch() != 0 },
+		Orchestrator: a.Orchestrator, Workloads: a.workloads, Log: options.Log, Hint: a.publishReplicaHint,
+		Leading: func() bool { return a.controller.Epoch() != 0 },
 	})
 	a.triggers = triggers.New(triggers.Options{
-		Workloads: a.workloads, Known: a.known, Local: options.Local, Changed: func() { a.leader.Changed() },
+		Workloads: a.workloads, BuiltinMetrics: a.builtinMetrics, Local: options.Local, Changed: func() { a.controller.Changed() },
 	})
 	var mayHaveDemand notify.Signal // only the queue's election has heartbeats
 	if a.Elect == nil {
 		mayHaveDemand = notify.New()
 	}
-	a.leader = controller.New(controller.Options{
+	a.controller = controller.New(controller.Options{
 		Name: options.Name, Orchestrator: a.Orchestrator, Workloads: a.workloads, Loads: a.loads, Demand: a.demand, Publisher: a.publisher,
-		Bus: a.bus, Queue: queue{a.queue}, Waker: a.waker, Triggers: a.triggers, Table: a.queue.PullTable, Log: options.Log,
+		Bus: a.bus, Queue: queueAdapter{a.queue}, Waker: a.waker, Triggers: a.triggers, Table: a.queue.PullTable, Log: options.Log,
 		IdleDrain: options.IdleDrain, ShrinkDrain: options.ShrinkDrain, VanishedBlocks: options.VanishedBlocks,
 		MayHaveDemand: mayHaveDemand,
 	})
 	runner, _ := a.Orchestrator.(orchestrator.Runner)
-	runs := jobs.Options{
-		Runner: runner, Queue: a.queue, Ready: a.functionReady, Wake: a.waker.First, CallsFrom: a.leader.JobCallsFrom, Log: options.Log,
+	jobOptions := jobs.Options{
+		Runner: runner, Queue: a.queue, Ready: a.isFunctionReady, Wake: a.waker.WakeNow, PublishAddresses: a.controller.PublishJobAddresses, Log: options.Log,
 		NamespacesTrustEachOther: options.NamespacesTrustEachOther,
 		Resolve: func(namespace string, dependsOn []string) []string {
 			return a.workloads.View().ResolveDependencies(namespace, dependsOn)
 		},
 	}
 	if runner == nil {
-		runs.Unavailable = "jobs cannot be run here yet: send the work as an async call (POST /async-function/{function}), which is kept and tried again"
+		jobOptions.Unavailable = "jobs cannot be run here yet: send the work as an async call (POST /async-function/{function}), which is kept and tried again"
 	}
-	a.jobs = jobs.New(runs)
+	a.jobs = jobs.New(jobOptions)
 	if a.Elect == nil {
 		a.Elect = election.New(election.Options{
-			Queue: queue{a.queue}, Name: options.Name, Incarnation: rand.Text(), Address: advertise, Log: options.Log, Hint: a.hint,
-			Hinted: a.bus.Connected, Demand: mayHaveDemand,
+			Queue: queueAdapter{a.queue}, Name: options.Name, Incarnation: rand.Text(), Address: advertise, Log: options.Log, Hint: a.electionHint,
+			HintsAvailable: a.bus.Connected, Demand: mayHaveDemand,
 		}).Run
 	}
 	return a, nil
 }
 
-// Run runs the scaler until ctx ends, and stops it in order: the lead is given back first, so that another can take it while this
-// one still wakes; then the API, then hearing, then the bus.
+// Run runs the scaler until ctx is done. On shutdown it releases leadership first, so that another scaler can
+// take over while this one still wakes functions. It then stops its subscriptions, servers and watches, and
+// finally closes the bus.
 func (a *App) Run(ctx context.Context) error {
 	root, stop := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer stop(nil)
 	defer a.bus.Close()
 	defer a.queue.Close()
 
-	var plumbing sync.WaitGroup
-	keep := func(what string, run func(context.Context) error) {
-		plumbing.Go(func() {
+	var background sync.WaitGroup
+	startTask := func(name string, run func(context.Context) error) {
+		background.Go(func() {
 			if err := run(root); err != nil && root.Err() == nil {
-				stop(fmt.Errorf("%s: %w", what, err))
+				stop(fmt.Errorf("%s: %w", name, err))
 			}
 		})
 	}
-	keep("the admin listener", func(ctx context.Context) error { return a.admin.Run(ctx, drainTime) })
+	startTask("admin server", func(ctx context.Context) error { return a.admin.Run(ctx, shutdownTimeout) })
 	if a.tls != nil {
-		keep("the watch of the certificates", a.tls.Run)
+		startTask("certificate watch", a.tls.Run)
 	}
-	keep("the API", func(ctx context.Context) error { return a.api.Run(ctx, drainTime) })
-	keep("the watch of the orchestrator", func(ctx context.Context) error { return a.Orchestrator.Watch(ctx, a.workloads) })
-	keep("waking", a.waker.Run)
-	keep("the watch of workers", a.watchWorkers)
-	keep("the watch of pauses", a.watchPauses)
-	keep("the watch of jobs", a.jobs.Watch)
-	for range maxQuestions {
-		keep("explaining", a.explain)
+	startTask("API server", func(ctx context.Context) error { return a.api.Run(ctx, shutdownTimeout) })
+	startTask("orchestrator watch", func(ctx context.Context) error { return a.Orchestrator.Watch(ctx, a.workloads) })
+	startTask("waker", a.waker.Run)
+	startTask("worker watch", a.watchWorkers)
+	startTask("pause watch", a.watchPauses)
+	startTask("job watch", a.jobs.Watch)
+	for range explainWorkers {
+		startTask("explain worker", a.runExplainWorker)
 	}
 	unsubscribe, err := a.subscribe()
 	if err != nil {
 		stop(err)
 	}
 
-	leading, resign := context.WithCancel(root)
+	electionCtx, resign := context.WithCancel(root)
 	defer context.AfterFunc(ctx, func() {
 		a.stopping.Store(true)
 		resign()
 	})()
-	if err := a.elect(leading); err != nil && leading.Err() == nil {
-		stop(fmt.Errorf("the election: %w", err))
+	if err := a.runElection(electionCtx); err != nil && electionCtx.Err() == nil {
+		stop(fmt.Errorf("leader election: %w", err))
 	}
 	resign()
 	unsubscribe()
 	stop(nil)
-	plumbing.Wait()
+	background.Wait()
 	if cause := context.Cause(root); ctx.Err() == nil && !errors.Is(cause, context.Canceled) {
 		return cause
 	}
 	return nil
 }
 
-// elect takes part in elections once there is something to lead.
-func (a *App) elect(ctx context.Context) error {
+// runElection waits for the first sync with the orchestrator, then takes part in leader elections and runs
+// the leader's tasks during each term.
+func (a *App) runElection(ctx context.Context) error {
 	changed := make(chan struct{}, 1)
 	a.workloads.Notify(changed)
-	defer a.workloads.Forget(changed)
+	defer a.workloads.StopNotify(changed)
 	for !a.workloads.View().Synced {
 		select {
 		case <-ctx.Done():
@@ -241,32 +246,33 @@ func (a *App) elect(ctx context.Context) error {
 		}
 	}
 	return a.Elect(ctx, func(ctx context.Context, term election.Term) error {
-		var jobs sync.WaitGroup
-		defer jobs.Wait()
-		looking, stop := context.WithCancel(ctx)
+		var tasks sync.WaitGroup
+		defer tasks.Wait()
+		termCtx, stop := context.WithCancel(ctx)
 		defer stop()
-		jobs.Go(func() { a.jobs.Lead(looking, a.leader.Epoch) })
-		jobs.Go(func() { a.triggers.Run(looking) })
+		tasks.Go(func() { a.jobs.Lead(termCtx, a.controller.Epoch) })
+		tasks.Go(func() { a.triggers.Run(termCtx) })
 		if maintainer, ok := a.Orchestrator.(orchestrator.Maintainer); ok {
-			jobs.Go(func() { maintainer.Maintain(looking, a.isHeld) })
+			tasks.Go(func() { maintainer.Maintain(termCtx, a.mayBePaused) })
 		}
-		jobs.Go(func() {
+		tasks.Go(func() {
 			meter, _ := a.Orchestrator.(orchestrator.Meter)
 			outbox := stats.NewOutbox(a.queue.HandIn, a.bus, a.Log)
-			usage.Run(looking, usage.Options{Workloads: a.workloads, Loads: a.loads, Meter: meter, Outbox: outbox, Log: a.Log})
+			usage.Run(termCtx, usage.Options{Workloads: a.workloads, Loads: a.loads, Meter: meter, Outbox: outbox, Log: a.Log})
 		})
-		return a.leader.Lead(ctx, term.Token, term.Valid)
+		return a.controller.Lead(ctx, term.Token, term.Valid)
 	})
 }
 
-// isHeld reports whether a workload is paused, or may be because the pauses are not known yet.
-func (a *App) isHeld(name, namespace string) bool {
+// mayBePaused reports whether a workload is paused, or may be because the pauses are not known yet.
+func (a *App) mayBePaused(name, namespace string) bool {
 	view := a.workloads.View()
 	return !view.PausesKnown() || view.Paused(&workload.Function{Workload: orchestrator.Workload{Name: name, Namespace: namespace}})
 }
 
-// functionReady says whether a function answers calls; one that there is not keeps nobody waiting.
-func (a *App) functionReady(name string) bool {
+// isFunctionReady reports whether a dependency on the named function is satisfied. An unknown name counts as
+// ready, unless it belongs to workers that have all disconnected.
+func (a *App) isFunctionReady(name string) bool {
 	function, known := a.workloads.View().Functions[name]
 	if !known {
 		return !a.workloads.IsDeparted(name)
@@ -274,8 +280,9 @@ func (a *App) functionReady(name string) bool {
 	return function.Finished || function.Ready() > 0
 }
 
-// ready says what is missing; nil: the orchestrator is known and the bus is there.
-func (a *App) ready() error {
+// checkReady returns nil once the bus is connected and the orchestrator's state has been read. Otherwise the
+// error says what is missing.
+func (a *App) checkReady() error {
 	switch {
 	case a.stopping.Load():
 		return errors.New("stopping")
@@ -287,5 +294,5 @@ func (a *App) ready() error {
 	return nil
 }
 
-// Addresses where the API and the admin listener really are, for tests.
+// Addresses returns the bound addresses of the API and admin listeners, for tests.
 func (a *App) Addresses() (api, admin string) { return a.api.Addr().String(), a.admin.Addr().String() }

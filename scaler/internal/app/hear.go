@@ -18,23 +18,24 @@ import (
 )
 
 const (
-	// maxQuestions are answered at one time, and as many wait. More are dropped, and the asker's timeout tells.
-	maxQuestions = 64
-	// maxQueries of these questions evaluate a query at one time.
-	maxQueries = 4
-	// explainTimeout is the time an edge gives a question.
+	// explainWorkers is the number of explain requests handled at once, and also the number that may wait.
+	// Further requests are dropped and time out at the sender.
+	explainWorkers = 64
+	// maxConcurrentQueries limits how many explain requests evaluate a PromQL query at once.
+	maxConcurrentQueries = 4
+	// explainTimeout is how long an edge waits for the response to an explain request.
 	explainTimeout = 2 * time.Second
 )
 
-// question is an ExplainRequest that waits for an explainer.
-type question struct {
+// explainRequest is a request from the bus that is waiting for a worker.
+type explainRequest struct {
 	request *wire.ExplainRequest
 	reply   string
-	// until is when the asker gives up. A late answer would only keep those waiting who still listen.
-	until time.Time
+	// deadline is when the sender gives up. Responding later would only delay other requests.
+	deadline time.Time
 }
 
-// subscribe hears the bus.
+// subscribe subscribes to all bus subjects that a scaler handles.
 func (a *App) subscribe() (unsubscribe func(), err error) {
 	var stops []func()
 	unsubscribe = func() {
@@ -58,7 +59,7 @@ func (a *App) subscribe() (unsubscribe func(), err error) {
 		}
 		stops = append(stops, stop)
 	}
-	stop, err := a.bus.SubscribeShared(wire.SubjectWake, wire.WakeGroup, a.onWakeFirst)
+	stop, err := a.bus.SubscribeShared(wire.SubjectWake, wire.WakeGroup, a.onAssignedWake)
 	if err != nil {
 		unsubscribe()
 		return func() {}, err
@@ -67,8 +68,8 @@ func (a *App) subscribe() (unsubscribe func(), err error) {
 	return unsubscribe, nil
 }
 
-// decode reads a message; one that cannot be read is logged and dropped.
-func (a *App) decode(subject string, msg []byte, into proto.Message) bool {
+// decodeMessage unmarshals a bus message and reports whether it is valid. Invalid messages are logged.
+func (a *App) decodeMessage(subject string, msg []byte, into proto.Message) bool {
 	if err := proto.Unmarshal(msg, into); err != nil {
 		a.Log.Warn("unreadable message on the bus", "subject", subject, "err", err)
 		return false
@@ -78,163 +79,171 @@ func (a *App) decode(subject string, msg []byte, into proto.Message) bool {
 
 func (a *App) onWake(msg []byte, _ string) {
 	var wake wire.Wake
-	if a.decode(wire.SubjectWake, msg, &wake) {
-		a.waker.Heard(wake.GetFunctions())
-		a.leader.Changed()
+	if a.decodeMessage(wire.SubjectWake, msg, &wake) {
+		a.waker.WakeAsBackup(wake.GetFunctions())
+		a.controller.Changed()
 	}
 }
 
-// onWakeFirst is onWake for the scaler that the bus has picked. onWake comes as well, before or after.
-func (a *App) onWakeFirst(msg []byte, _ string) {
+// onAssignedWake handles a wake that the bus assigned to this scaler alone. onWake also receives it, in
+// either order.
+func (a *App) onAssignedWake(msg []byte, _ string) {
 	var wake wire.Wake
-	if a.decode(wire.SubjectWake, msg, &wake) {
-		a.waker.First(wake.GetFunctions())
+	if a.decodeMessage(wire.SubjectWake, msg, &wake) {
+		a.waker.WakeNow(wake.GetFunctions())
 	}
 }
 
 func (a *App) onLoad(msg []byte, _ string) {
 	var report wire.LoadReport
-	if a.decode(wire.SubjectLoad, msg, &report) && a.loads.Apply(time.Now(), &report) {
-		a.leader.Changed()
+	if a.decodeMessage(wire.SubjectLoad, msg, &report) && a.loads.Apply(time.Now(), &report) {
+		a.controller.Changed()
 	}
 }
 
 func (a *App) onDemand(msg []byte, _ string) {
 	var report wire.DemandReport
-	if !a.decode(wire.SubjectDemand, msg, &report) || !a.demand.Apply(time.Now(), &report) {
+	if !a.decodeMessage(wire.SubjectDemand, msg, &report) || !a.demand.Apply(time.Now(), &report) {
 		return
 	}
-	// A queued call is a wake, and waking needs no leader.
+	// Queued calls wake their function, even on a scaler that does not lead.
 	var queued []string
 	for _, f := range report.GetFunctions() {
 		if f.GetQueued() > 0 {
 			queued = append(queued, f.GetFunction())
 		}
 	}
-	if len(queued) > 0 && a.leader.Epoch() > 0 {
-		a.waker.First(queued)
+	if len(queued) > 0 && a.controller.Epoch() > 0 {
+		a.waker.WakeNow(queued)
 	} else if len(queued) > 0 {
-		a.waker.Heard(queued)
+		a.waker.WakeAsBackup(queued)
 	}
-	a.leader.Changed()
+	a.controller.Changed()
 }
 
+// onFacts handles the notice that the queue's sessions, locks or overrides have changed.
 func (a *App) onFacts([]byte, string) {
-	a.leader.FactsChanged()
-	a.hint.Send()
+	a.controller.FactsChanged()
+	a.electionHint.Send()
 	a.pausesChanged.Send()
 }
 
 func (a *App) onExplain(msg []byte, reply string) {
 	request := &wire.ExplainRequest{}
-	if a.leader.Epoch() == 0 || !a.decode(wire.SubjectExplain, msg, request) {
+	if a.controller.Epoch() == 0 || !a.decodeMessage(wire.SubjectExplain, msg, request) {
 		return
 	}
 	select {
-	case a.explains <- question{request: request, reply: reply, until: time.Now().Add(explainTimeout)}:
+	case a.explainRequests <- explainRequest{request: request, reply: reply, deadline: time.Now().Add(explainTimeout)}:
 	default:
 	}
 }
 
-// explain answers questions until ctx ends.
-func (a *App) explain(ctx context.Context) error {
+// runExplainWorker handles explain requests until ctx is done.
+func (a *App) runExplainWorker(ctx context.Context) error {
 	for {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case q := <-a.explains:
-			a.answer(ctx, q)
+		case request := <-a.explainRequests:
+			a.handleExplain(ctx, request)
 		}
 	}
 }
 
-func (a *App) answer(ctx context.Context, q question) {
-	ctx, cancel := context.WithDeadline(ctx, q.until)
+// handleExplain responds to one request on the explain subject, which also carries PromQL queries, restarts
+// and pause checks.
+func (a *App) handleExplain(ctx context.Context, q explainRequest) {
+	ctx, cancel := context.WithDeadline(ctx, q.deadline)
 	defer cancel()
 	if ctx.Err() != nil {
 		return
 	}
 	response := &wire.ExplainResponse{}
-	var answer any
+	var result any
 	var err error
-	name, ofJob := strings.CutPrefix(q.request.GetFunction(), job.TablePrefix)
+	name, isJob := strings.CutPrefix(q.request.GetFunction(), job.TablePrefix)
 	switch query := q.request.GetQuery(); {
 	case query != nil:
 		select {
-		case a.queries <- struct{}{}:
+		case a.querySlots <- struct{}{}:
 		case <-ctx.Done():
 			return
 		}
 		var value float64
 		value, err = a.triggers.Evaluate(ctx, q.request.GetFunction(), query)
-		<-a.queries
-		answer, response.Found = map[string]float64{"value": value}, true
+		<-a.querySlots
+		result, response.Found = map[string]float64{"value": value}, true
 		if err != nil {
-			answer, response.Problem = nil, err.Error()
+			result, response.Problem = nil, err.Error()
 		}
 	case q.request.GetMetrics():
-		answer, response.Found = a.triggers.Kept(), true
-	case ofJob:
-		answer, response.Found = a.jobs.Explain(name, a.Name)
+		result, response.Found = a.triggers.StoreStats(), true
+	case isJob:
+		result, response.Found = a.jobs.Explain(name, a.Name)
 	default:
 		if q.request.GetRestart() {
-			response.Problem, err = a.leader.Restart(ctx, name)
+			response.Problem, err = a.controller.Restart(ctx, name)
 			response.Restarted = err == nil && response.GetProblem() == ""
 		}
 		if q.request.GetCheckPause() {
 			response.Scaler = a.Name
-			response.Problem, err = a.leader.CheckPause(ctx, name)
+			response.Problem, err = a.controller.CheckPause(ctx, name)
 		}
 		if err == nil {
-			answer, response.Found, err = a.leader.Explain(ctx, name)
+			result, response.Found, err = a.controller.Explain(ctx, name)
 		}
 		if err != nil {
-			return // another scaler leads and answers, or the bus is down
+			return // another scaler leads and will respond, or the bus is down
 		}
 		if diagnoser, ok := a.Orchestrator.(orchestrator.Diagnoser); ok && !response.Found {
 			response.Problem = diagnoser.WhyNoFunction(name)
 		}
 	}
-	if response.Found && answer != nil {
-		if response.Json, err = json.Marshal(answer); err != nil {
-			a.Log.Error("an explanation could not be encoded", "fn", q.request.GetFunction(), "err", err)
+	if response.Found && result != nil {
+		if response.Json, err = json.Marshal(result); err != nil {
+			a.Log.Error("cannot encode explanation", "fn", q.request.GetFunction(), "err", err)
 			return
 		}
 	}
 	if err := a.bus.Respond(q.reply, response); err != nil {
-		a.Log.Debug("an explanation was not sent", "fn", q.request.GetFunction(), "err", err)
+		a.Log.Debug("explanation not sent", "fn", q.request.GetFunction(), "err", err)
 	}
 }
 
-// known is what triggers are told of a function without a scrape.
-func (a *App) known(function string) triggers.Known {
+// builtinMetrics returns the metrics of a function that triggers can use without scraping.
+func (a *App) builtinMetrics(function string) triggers.BuiltinMetrics {
 	counts, queued := a.loads.Counts(time.Now(), function), a.demand.Function(function)
-	return triggers.Known{
+	return triggers.BuiltinMetrics{
 		Ready: queued.Queued, InFlight: queued.Running + queued.Awaiting, RetryPending: queued.Waiting,
 		Calls: counts.Calls.Begun, CallSeconds: counts.Calls.Busy.Seconds(),
 		Deliveries: counts.Deliveries.Begun, DeliveriesSeconds: counts.Deliveries.Busy.Seconds(),
 	}
 }
 
-// hintReplica tells edges of a replica while no record does.
-func (a *App) hintReplica(function string, f *workload.Function, r *orchestrator.Replica) {
+// publishReplicaHint sends edges a new replica's address ahead of the leader's function table.
+func (a *App) publishReplicaHint(function string, f *workload.Function, r *orchestrator.Replica) {
 	message := &wire.ReplicaHint{Function: function, Replica: publisher.Replica(f.Spec, r), Scaler: a.Name}
 	if err := a.bus.Publish(wire.SubjectReplicaHint, message); err != nil {
-		a.Log.Debug("a replica hint was not sent", "fn", function, "err", err)
+		a.Log.Debug("replica hint not sent", "fn", function, "err", err)
 	}
 }
 
-// queue narrows the client to what the leader and the election need.
-type queue struct{ client *queueclient.Client }
+// queueAdapter exposes the queue client methods that the controller and the election need.
+type queueAdapter struct{ client *queueclient.Client }
 
-func (q queue) Do(ctx context.Context, op *wire.Op) (*wire.OpResult, error) {
+func (q queueAdapter) Do(ctx context.Context, op *wire.Op) (*wire.OpResult, error) {
 	return q.client.Do(ctx, op)
 }
 
-func (q queue) Facts(ctx context.Context) (*wire.FactsResponse, error) { return q.client.Facts(ctx) }
+func (q queueAdapter) Facts(ctx context.Context) (*wire.FactsResponse, error) {
+	return q.client.Facts(ctx)
+}
 
-func (q queue) Demand(ctx context.Context) (*wire.DemandReport, error) { return q.client.Demand(ctx) }
+func (q queueAdapter) Demand(ctx context.Context) (*wire.DemandReport, error) {
+	return q.client.Demand(ctx)
+}
 
-func (q queue) Heartbeat(ctx context.Context, request *wire.HeartbeatRequest) (*wire.HeartbeatResponse, error) {
+func (q queueAdapter) Heartbeat(ctx context.Context, request *wire.HeartbeatRequest) (*wire.HeartbeatResponse, error) {
 	return q.client.Heartbeat(ctx, request)
 }

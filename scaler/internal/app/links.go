@@ -12,27 +12,28 @@ import (
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
 )
 
-// links are the TLS configurations of a scaler's connections; nil: unencrypted.
-type links struct {
-	api   *tls.Config // queue nodes dial it
-	queue *tls.Config // API and bus of the queue nodes
+// tlsConfigs holds the TLS configuration of a scaler's connections. Nil means unencrypted.
+type tlsConfigs struct {
+	api   *tls.Config // server side, for connections from queue nodes
+	queue *tls.Config // client side, for the queue nodes' API and bus
 }
 
-// links reads the certificates. Without them it keeps tokens and the bus off networks nobody has called trusted.
-func (a *App) links() (links, error) {
+// loadTLS loads the certificates. If there are none, it refuses non-loopback addresses unless SCALER_INSECURE
+// is set, so that tokens and bus traffic do not cross an untrusted network.
+func (a *App) loadTLS() (tlsConfigs, error) {
 	var err error
 	if a.tls, err = tlsconf.Open(a.SecretsDir, a.Log, "scaler"); err != nil {
-		return links{}, err
+		return tlsConfigs{}, err
 	}
 	if a.tls != nil {
 		queue := tlsconf.Names("queue")
-		return links{api: a.tls.Server(queue), queue: a.tls.Client(queue)}, nil
+		return tlsConfigs{api: a.tls.Server(queue), queue: a.tls.Client(queue)}, nil
 	}
 	var errs []error
 	if err := serve.RefuseInsecure(a.APIAddress, a.Insecure); err != nil {
 		errs = append(errs, fmt.Errorf("SCALER_API_ADDRESS: %w", err))
 	}
-	open := !serve.Loopback(a.APIAddress)
+	exposed := !serve.Loopback(a.APIAddress)
 	for _, raw := range slices.Concat(a.QueueAPI, a.BusURLs) {
 		u, err := url.Parse(strings.TrimSpace(raw))
 		switch {
@@ -42,13 +43,13 @@ func (a *App) links() (links, error) {
 			errs = append(errs, fmt.Errorf("%s asks for TLS: put ca.crt, tls.crt and tls.key into SCALER_SECRETS_DIR", raw))
 		case serve.Loopback(u.Host):
 		case a.Insecure:
-			open = true
+			exposed = true
 		default:
 			errs = append(errs, fmt.Errorf("refusing to send the scaler's token unencrypted to %s on another machine: put ca.crt, tls.crt and tls.key into SCALER_SECRETS_DIR, or allow it with SCALER_INSECURE=true where the network is trusted", u.Host))
 		}
 	}
-	if open && len(errs) == 0 {
+	if exposed && len(errs) == 0 {
 		a.Log.Warn("internal links are not encrypted, and other machines reach them: SCALER_INSECURE allows it")
 	}
-	return links{}, errors.Join(errs...)
+	return tlsConfigs{}, errors.Join(errs...)
 }

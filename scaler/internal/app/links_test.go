@@ -35,7 +35,7 @@ func TestLinksThatLeaveTheMachineAreEncryptedOrAllowed(t *testing.T) {
 		"TLS without certificates": {Options{Listen: Listen{APIAddress: "127.0.0.1:1"}, Neighbours: Neighbours{QueueAPI: []string{"https://127.0.0.1:1"}}}, "asks for TLS"},
 	} {
 		c.options.Log = slog.New(slog.DiscardHandler)
-		got, err := (&App{Options: c.options}).links()
+		got, err := (&App{Options: c.options}).loadTLS()
 		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: %v, expected %q", what, err, c.want)
 		}

@@ -14,8 +14,8 @@ const (
 	// pausesInterval is how often a standby scaler reads the pauses, in case a hint was lost.
 	pausesInterval = 5 * time.Second
 	// pausesTimeout bounds one read.
-	pausesTimeout = time.Second
-	pausesRetry   = 100 * time.Millisecond
+	pausesTimeout        = time.Second
+	pausesInitialBackoff = 100 * time.Millisecond
 	// staleReadAfter is how long a new scaler waits for the queue to elect a leader.
 	staleReadAfter = 5 * time.Second
 )
@@ -24,16 +24,16 @@ const (
 func (a *App) watchPauses(ctx context.Context) error {
 	var saved []string
 	started := time.Now()
-	everSaved, retry := false, pausesRetry
+	everSaved, retry := false, pausesInitialBackoff
 	for ctx.Err() == nil {
 		err := a.readPauses(ctx, time.Since(started) > staleReadAfter)
 		if err != nil {
-			a.Log.Debug("cannot read which functions are paused, trying again", "err", err)
+			a.Log.Debug("cannot read paused functions; retrying", "err", err)
 			notify.Pause(ctx, retry)
 			retry = min(2*retry, pausesTimeout)
 			continue
 		}
-		retry = pausesRetry
+		retry = pausesInitialBackoff
 		paused := a.workloads.View().PausedSubjects()
 		if a.LocalStateDir != "" && (!everSaved || !slices.Equal(paused, saved)) {
 			err = hold.WritePaused(a.LocalStateDir, paused)
@@ -47,7 +47,8 @@ func (a *App) watchPauses(ctx context.Context) error {
 	return nil
 }
 
-// waitForPauseChange waits for a hint or the next poll. The leader does not poll, because its controller does.
+// waitForPauseChange blocks until the pauses may have changed. A standby scaler also returns at each poll
+// interval. The leader does not need to, because its controller polls.
 func (a *App) waitForPauseChange(ctx context.Context) {
 	known := a.workloads.View().PausedSubjects()
 	for {
@@ -57,7 +58,7 @@ func (a *App) waitForPauseChange(ctx context.Context) {
 		case <-a.pausesChanged:
 			return
 		case <-time.After(time.Until(notify.Due(pausesInterval))):
-			if a.leader.Epoch() == 0 || !slices.Equal(known, a.workloads.View().PausedSubjects()) {
+			if a.controller.Epoch() == 0 || !slices.Equal(known, a.workloads.View().PausedSubjects()) {
 				return
 			}
 		}
@@ -87,6 +88,6 @@ func (a *App) readPauses(ctx context.Context, allowStale bool) error {
 func (a *App) onTableAsk(_ []byte, reply string) {
 	err := a.bus.Respond(reply, &wire.TableDigest{Leader: a.Name, Sender: a.Name, SupportsPause: true})
 	if err != nil {
-		a.Log.Debug("the leading scaler's question was not answered", "err", err)
+		a.Log.Debug("response to the leader's table request not sent", "err", err)
 	}
 }

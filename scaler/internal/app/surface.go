@@ -10,13 +10,14 @@ import (
 	"github.com/slimfaas/slimfaas/shared/surface"
 )
 
-// Surface is what a scaler offers beside its settings and commands: what edges answer in its words, and its metrics.
+// Surface lists the scaler's public API for compatibility checks: its metrics, and the JSON responses that
+// edges relay from it. Settings and commands are listed elsewhere.
 func Surface() []string {
 	return slices.Concat(
 		surface.JSON("json GET /explain/{}", controller.Explanation{}),
 		surface.JSON("json PUT /scale/{}", controller.Explanation{}),
 		surface.JSON("json GET /explain/{}/{}", jobs.Explanation{}),
-		surface.JSON("json GET /debug/store", triggers.Kept{}),
+		surface.JSON("json GET /debug/store", triggers.StoreStats{}),
 		surface.JSON("json POST /debug/promql/eval", struct {
 			Value float64 `json:"value"`
 		}{}),

@@ -1,4 +1,5 @@
-// Package certs makes the secrets of an installation once, in Kubernetes or in folders, and renews its certificates.
+// Package certs generates an installation's secrets and renews its certificates. It stores them as Kubernetes
+// Secrets or in directories.
 package certs
 
 import (
@@ -20,168 +21,171 @@ import (
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
 )
 
-// The Secrets. Each pod mounts only the items its program needs; slimfaas-ca is mounted by nobody.
+// Names of the Kubernetes Secrets. Each pod mounts only the items that its program needs, and no pod mounts
+// CASecret.
 const (
-	Authority = "slimfaas-ca"
-	Bus       = "slimfaas-bus"
-	TLS       = "slimfaas-tls"
+	CASecret  = "slimfaas-ca"
+	BusSecret = "slimfaas-bus"
+	TLSSecret = "slimfaas-tls"
 )
 
-// QueueNodes is how many names of queue nodes the certificate of the queue carries: slimfaas-queue-0 and following.
+// QueueNodes is the number of node names in the queue's certificate, starting at slimfaas-queue-0.
 const QueueNodes = 7
 
-// Secrets are where they are kept.
-type Secrets interface {
+// SecretStore reads and writes Kubernetes Secrets.
+type SecretStore interface {
 	Secret(ctx context.Context, name string) (data map[string][]byte, version string, found bool, err error)
 	CreateSecret(ctx context.Context, name string, data map[string][]byte) (created bool, err error)
 	ReplaceSecret(ctx context.Context, name, version string, data map[string][]byte) error
 }
 
-// Init makes what is not there yet. It may be run any number of times, also several at once.
-func Init(ctx context.Context, in Secrets, log *slog.Logger) error {
-	const tries = 3 // another may be making the same
-	for range tries {
-		again, err := initOnce(ctx, in, log)
-		if err != nil || !again {
+// Init creates the Secrets that are missing. It is idempotent and safe to run concurrently.
+func Init(ctx context.Context, store SecretStore, log *slog.Logger) error {
+	const maxAttempts = 3 // a concurrent Init may create the same Secret first
+	for range maxAttempts {
+		retry, err := initOnce(ctx, store, log)
+		if err != nil || !retry {
 			return err
 		}
 	}
-	return errors.New("the Secrets are changed by somebody else all the time")
+	return errors.New("the Secrets keep being modified concurrently")
 }
 
-func initOnce(ctx context.Context, in Secrets, log *slog.Logger) (again bool, err error) {
-	dir, have, err := load(ctx, in)
-	defer os.RemoveAll(dir) //nolint:errcheck // a folder of this process
+func initOnce(ctx context.Context, store SecretStore, log *slog.Logger) (retry bool, err error) {
+	dir, exists, err := exportSecrets(ctx, store)
+	defer os.RemoveAll(dir) //nolint:errcheck // temporary directory
 	if err != nil {
 		return false, err
 	}
-	missing := slices.DeleteFunc([]string{Authority, Bus, TLS}, func(name string) bool { return have[name] })
+	missing := slices.DeleteFunc([]string{CASecret, BusSecret, TLSSecret}, func(name string) bool { return exists[name] })
 	if len(missing) == 0 {
-		log.Info("all Secrets are there")
+		log.Info("all Secrets exist")
 		return false, nil
 	}
-	made, err := build(dir)
+	generated, err := generateSecrets(dir)
 	if err != nil {
 		return false, err
 	}
-	for _, name := range missing { // the authority first: what it issues must not outlive a try that failed
-		created, err := in.CreateSecret(ctx, name, made[name])
+	// The CA comes first, so that a failed attempt leaves no certificate without its issuer.
+	for _, name := range missing {
+		created, err := store.CreateSecret(ctx, name, generated[name])
 		if err != nil {
 			return false, err
 		}
 		if !created {
 			return true, nil
 		}
-		log.Info("a Secret was made", "secret", name)
+		log.Info("Secret created", "secret", name)
 	}
 	return false, nil
 }
 
-// Renew replaces the certificates when less than a third of their life is left, or at once when forced. Programs read them again by
-// themselves.
-func Renew(ctx context.Context, in Secrets, now time.Time, force bool, log *slog.Logger) error {
-	dir, have, err := load(ctx, in)
+// Renew replaces the certificates if less than a third of their lifetime remains, or if force is set. Running
+// programs reload them automatically.
+func Renew(ctx context.Context, store SecretStore, now time.Time, force bool, log *slog.Logger) error {
+	dir, exists, err := exportSecrets(ctx, store)
 	defer os.RemoveAll(dir) //nolint:errcheck // a folder of this process
 	if err != nil {
 		return err
 	}
-	if !have[Authority] || !have[Bus] || !have[TLS] {
-		return fmt.Errorf("the Secrets %s, %s and %s are not all there: run `scaler certs init` first", Authority, Bus, TLS)
+	if !exists[CASecret] || !exists[BusSecret] || !exists[TLSSecret] {
+		return fmt.Errorf("the Secrets %s, %s and %s are not all there: run `scaler certs init` first", CASecret, BusSecret, TLSSecret)
 	}
 	issuer, err := tlsconf.LoadAuthority(filepath.Join(dir, keys.AuthorityDir, "ca.crt"), filepath.Join(dir, keys.AuthorityDir, "ca.key"))
 	if err != nil {
 		return err
 	}
 	if issuer.NotAfter().Before(now.Add(2 * keys.CertificateLife)) {
-		return fmt.Errorf("the authority of %s ends at %s: replace it in the three steps of docs/security.md", Authority, issuer.NotAfter().Format(time.RFC3339))
+		return fmt.Errorf("the authority of %s ends at %s: replace it in the three steps of docs/security.md", CASecret, issuer.NotAfter().Format(time.RFC3339))
 	}
-	old, version, _, err := in.Secret(ctx, TLS)
+	old, version, _, err := store.Secret(ctx, TLSSecret)
 	if err != nil {
 		return err
 	}
-	until, err := end(old)
-	if err == nil && until.Sub(now) > keys.CertificateLife/3 && !force {
-		log.Info("the certificates are young enough", "until", until)
+	expiry, err := earliestExpiry(old)
+	if err == nil && expiry.Sub(now) > keys.CertificateLife/3 && !force {
+		log.Info("certificates do not need renewal yet", "until", expiry)
 		return nil
 	}
-	made, err := build(dir)
+	generated, err := generateSecrets(dir)
 	if err != nil {
 		return err
 	}
-	fresh := maps.Clone(old) // what an operator added stays, a bundle of two authorities above all
-	for name, content := range made[TLS] {
+	updated := maps.Clone(old) // keep what an operator added, such as a bundle of two CAs
+	for name, content := range generated[TLSSecret] {
 		if name != tlsconf.CAFile {
-			fresh[name] = content
+			updated[name] = content
 		}
 	}
-	if err := in.ReplaceSecret(ctx, TLS, version, fresh); err != nil {
+	if err := store.ReplaceSecret(ctx, TLSSecret, version, updated); err != nil {
 		return err
 	}
-	log.Info("the certificates were renewed", "until", now.Add(keys.CertificateLife))
+	log.Info("certificates renewed", "until", now.Add(keys.CertificateLife))
 	return nil
 }
 
-// end of the certificates: of the one that ends first.
-func end(data map[string][]byte) (first time.Time, err error) {
+// earliestExpiry returns the time at which the first of the roles' certificates expires.
+func earliestExpiry(data map[string][]byte) (first time.Time, err error) {
 	for _, role := range roles {
-		until, err := endOf(data[role+".crt"])
+		expiry, err := parseExpiry(data[role+".crt"])
 		if err != nil {
 			return first, fmt.Errorf("%s.crt: %w", role, err)
 		}
-		if first.IsZero() || until.Before(first) {
-			first = until
+		if first.IsZero() || expiry.Before(first) {
+			first = expiry
 		}
 	}
 	return first, nil
 }
 
-// endOf is when a certificate ends.
-func endOf(text []byte) (time.Time, error) {
-	one, _ := pem.Decode(text)
-	if one == nil {
-		return time.Time{}, errors.New("it is no certificate")
+// parseExpiry returns the expiry time of a PEM certificate.
+func parseExpiry(text []byte) (time.Time, error) {
+	block, _ := pem.Decode(text)
+	if block == nil {
+		return time.Time{}, errors.New("not a PEM certificate")
 	}
-	certificate, err := x509.ParseCertificate(one.Bytes)
+	certificate, err := x509.ParseCertificate(block.Bytes)
 	if err != nil {
-		return time.Time{}, fmt.Errorf("reading it: %w", err)
+		return time.Time{}, fmt.Errorf("parse certificate: %w", err)
 	}
 	return certificate.NotAfter, nil
 }
 
 var roles = []string{"edge", "queue", "scaler"}
 
-// load writes what there is into a folder as package keys has it.
-func load(ctx context.Context, in Secrets) (dir string, have map[string]bool, err error) {
+// exportSecrets writes the existing Secrets to a temporary directory, in the layout of package keys. The
+// caller removes dir.
+func exportSecrets(ctx context.Context, store SecretStore) (dir string, exists map[string]bool, err error) {
 	if dir, err = os.MkdirTemp("", "slimfaas-certs-"); err != nil {
-		return "", nil, fmt.Errorf("make a folder for the secrets: %w", err)
+		return "", nil, fmt.Errorf("create secrets directory: %w", err)
 	}
-	have = map[string]bool{}
-	for name, into := range map[string]string{Authority: filepath.Join(dir, keys.AuthorityDir), Bus: dir, TLS: ""} {
-		data, _, found, err := in.Secret(ctx, name)
+	exists = map[string]bool{}
+	for name, targetDir := range map[string]string{CASecret: filepath.Join(dir, keys.AuthorityDir), BusSecret: dir, TLSSecret: ""} {
+		data, _, found, err := store.Secret(ctx, name)
 		if err != nil {
 			return dir, nil, err
 		}
-		have[name] = found
-		if !found || into == "" {
+		exists[name] = found
+		if !found || targetDir == "" {
 			continue
 		}
-		if err := os.MkdirAll(into, 0o700); err != nil {
-			return dir, nil, fmt.Errorf("make a folder for the secrets: %w", err)
+		if err := os.MkdirAll(targetDir, 0o700); err != nil {
+			return dir, nil, fmt.Errorf("create secrets directory: %w", err)
 		}
 		for file, content := range data {
 			if file != filepath.Base(file) || strings.HasPrefix(file, ".") {
 				continue
 			}
-			if err := atomicfile.Write(filepath.Join(into, file), content); err != nil {
+			if err := atomicfile.Write(filepath.Join(targetDir, file), content); err != nil {
 				return dir, nil, err
 			}
 		}
 	}
-	return dir, have, nil
+	return dir, exists, nil
 }
 
-// build completes the folder and gives the content of the Secrets.
-func build(dir string) (map[string]map[string][]byte, error) {
+// generateSecrets generates whatever dir lacks, and returns the data of each Secret by name.
+func generateSecrets(dir string) (map[string]map[string][]byte, error) {
 	if err := keys.Make(dir); err != nil {
 		return nil, err
 	}
@@ -189,13 +193,13 @@ func build(dir string) (map[string]map[string][]byte, error) {
 	for i := range QueueNodes {
 		nodes = append(nodes, fmt.Sprintf("slimfaas-queue-%d", i))
 	}
-	made := map[string]map[string][]byte{Authority: {}, Bus: {}, TLS: {}}
+	generated := map[string]map[string][]byte{CASecret: {}, BusSecret: {}, TLSSecret: {}}
 	for _, role := range roles {
-		var further []string
+		var extraNames []string
 		if role == "queue" {
-			further = nodes
+			extraNames = nodes
 		}
-		if err := keys.Certify(dir, role, role, further...); err != nil {
+		if err := keys.Certify(dir, role, role, extraNames...); err != nil {
 			return nil, err
 		}
 		for from, to := range map[string]string{tlsconf.CertFile: role + ".crt", tlsconf.KeyFile: role + ".key", tlsconf.CAFile: tlsconf.CAFile} {
@@ -203,10 +207,10 @@ func build(dir string) (map[string]map[string][]byte, error) {
 			if err != nil {
 				return nil, fmt.Errorf("read a certificate: %w", err)
 			}
-			made[TLS][to] = content
+			generated[TLSSecret][to] = content
 		}
 	}
-	for secret, from := range map[string]string{Authority: filepath.Join(dir, keys.AuthorityDir), Bus: dir} {
+	for secret, from := range map[string]string{CASecret: filepath.Join(dir, keys.AuthorityDir), BusSecret: dir} {
 		entries, err := os.ReadDir(from)
 		if err != nil {
 			return nil, fmt.Errorf("read the secrets: %w", err)
@@ -219,8 +223,8 @@ func build(dir string) (map[string]map[string][]byte, error) {
 			if err != nil {
 				return nil, fmt.Errorf("read the secrets: %w", err)
 			}
-			made[secret][entry.Name()] = content
+			generated[secret][entry.Name()] = content
 		}
 	}
-	return made, nil
+	return generated, nil
 }

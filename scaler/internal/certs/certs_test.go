@@ -84,19 +84,19 @@ func TestInitMakesEverythingOnce(t *testing.T) {
 	}
 	work.Wait()
 	for name, want := range map[string][]string{
-		certs.Authority: {"ca.crt", "ca.key"},
-		certs.Bus: {
+		certs.CASecret: {"ca.crt", "ca.key"},
+		certs.BusSecret: {
 			"bus-edge.pub", "bus-edge.seed", "bus-queue.pub", "bus-queue.seed", "bus-scaler.pub", "bus-scaler.seed", "routes.password", "token-edge",
 			"token-queue", "token-scaler",
 		},
-		certs.TLS: {"ca.crt", "edge.crt", "edge.key", "queue.crt", "queue.key", "scaler.crt", "scaler.key"},
+		certs.TLSSecret: {"ca.crt", "edge.crt", "edge.key", "queue.crt", "queue.key", "scaler.crt", "scaler.key"},
 	} {
 		if got := slices.Sorted(maps.Keys(in.secrets[name])); !slices.Equal(got, want) {
 			t.Errorf("%s holds %v", name, got)
 		}
 	}
-	authority := certificate(t, in.secrets[certs.Authority]["ca.crt"])
-	queue := certificate(t, in.secrets[certs.TLS]["queue.crt"])
+	authority := certificate(t, in.secrets[certs.CASecret]["ca.crt"])
+	queue := certificate(t, in.secrets[certs.TLSSecret]["queue.crt"])
 	if err := queue.CheckSignatureFrom(authority); err != nil {
 		t.Errorf("the authority that is kept did not issue what is kept: %v", err)
 	}
@@ -105,15 +105,15 @@ func TestInitMakesEverythingOnce(t *testing.T) {
 			t.Errorf("the queue's certificate carries %v", queue.DNSNames)
 		}
 	}
-	before := maps.Clone(in.secrets[certs.TLS])
-	if err := certs.Init(t.Context(), in, silent); err != nil || !bytes.Equal(before["edge.key"], in.secrets[certs.TLS]["edge.key"]) {
+	before := maps.Clone(in.secrets[certs.TLSSecret])
+	if err := certs.Init(t.Context(), in, silent); err != nil || !bytes.Equal(before["edge.key"], in.secrets[certs.TLSSecret]["edge.key"]) {
 		t.Errorf("a second run changed something: %v", err)
 	}
-	delete(in.secrets, certs.TLS) // a half-done first run
+	delete(in.secrets, certs.TLSSecret) // a half-done first run
 	if err := certs.Init(t.Context(), in, silent); err != nil {
 		t.Fatal(err)
 	}
-	if err := certificate(t, in.secrets[certs.TLS]["edge.crt"]).CheckSignatureFrom(authority); err != nil {
+	if err := certificate(t, in.secrets[certs.TLSSecret]["edge.crt"]).CheckSignatureFrom(authority); err != nil {
 		t.Errorf("another authority issued what was missing: %v", err)
 	}
 }
@@ -128,8 +128,8 @@ func TestRenewalKeepsTheAuthority(t *testing.T) {
 		t.Fatal(err)
 	}
 	bundle := []byte("two authorities")
-	in.secrets[certs.TLS]["ca.crt"] = bundle
-	before := maps.Clone(in.secrets[certs.TLS])
+	in.secrets[certs.TLSSecret]["ca.crt"] = bundle
+	before := maps.Clone(in.secrets[certs.TLSSecret])
 	for _, step := range []struct {
 		in      time.Duration
 		force   bool
@@ -138,7 +138,7 @@ func TestRenewalKeepsTheAuthority(t *testing.T) {
 		if err := certs.Renew(t.Context(), in, time.Now().Add(step.in), step.force, silent); err != nil {
 			t.Fatal(err)
 		}
-		after := in.secrets[certs.TLS]
+		after := in.secrets[certs.TLSSecret]
 		if changed := !bytes.Equal(after["edge.crt"], before["edge.crt"]); changed != step.changes {
 			t.Errorf("%+v: changed %v", step, changed)
 		}

@@ -16,7 +16,7 @@ func TestEmptySecretIsRepairedOrExplained(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	run := func() error {
-		return certs.Folders(dir, time.Now(), func(string, int, int) error { return nil }, silent)
+		return certs.InitDirs(dir, time.Now(), func(string, int, int) error { return nil }, silent)
 	}
 	if err := run(); err != nil {
 		t.Fatal(err)

@@ -22,7 +22,7 @@ func TestFoldersHaveWhatEachProgramReadsAndAreRenewedInTime(t *testing.T) {
 	}
 	made := func(now time.Time) string {
 		t.Helper()
-		if err := certs.Folders(dir, now, chown, silent); err != nil {
+		if err := certs.InitDirs(dir, now, chown, silent); err != nil {
 			t.Fatal(err)
 		}
 		for role, name := range map[string]string{"edge": "edge", "queue": "queue-2", "scaler": "scaler"} {

@@ -5,58 +5,58 @@ import (
 	"time"
 )
 
-// maxAsks is how many requests share a turn of the term.
-const maxAsks = 256
+// maxCallsPerBatch limits how many termCalls share one reconcile pass.
+const maxCallsPerBatch = 256
 
-// ask is a request for the term's goroutine.
-type ask struct {
-	// fresh is a reading of the queue that the answer must include; zero: the known facts will do.
-	fresh reading
-	do    func(*term)
-	done  chan struct{}
+// termCall is a function that another goroutine needs to run on the term's goroutine.
+type termCall struct {
+	// snapshot is applied before do runs. If it is zero, the term's current state is used.
+	snapshot queueSnapshot
+	do       func(*term)
+	done     chan struct{}
 }
 
-// inTerm runs do in the term's goroutine and waits for the end. The error is ErrNotLeading if this
+// runInTerm runs do in the term's goroutine and waits for the end. The error is ErrNotLeading if this
 // scaler does not lead, or ctx has ended.
-func (l *Controller) inTerm(ctx context.Context, fresh reading, do func(*term)) error {
+func (l *Controller) runInTerm(ctx context.Context, snapshot queueSnapshot, do func(*term)) error {
 	if l.Epoch() == 0 {
 		return ErrNotLeading
 	}
-	one := ask{fresh: fresh, do: do, done: make(chan struct{})}
+	call := termCall{snapshot: snapshot, do: do, done: make(chan struct{})}
 	select {
-	case l.asks <- one:
-		<-one.done
+	case l.termCalls <- call:
+		<-call.done
 		return nil
 	case <-ctx.Done():
 		return ErrNotLeading
 	}
 }
 
-// answer carries out the given requests and all that wait. The requests share a reconcile pass: a
-// busy leader pauses after each pass, and could answer only ten askers a second otherwise.
-func (t *term) answer(ctx context.Context, asks ...ask) {
-	for more := true; more && len(asks) < maxAsks; {
+// runCalls runs the given calls and any that are waiting. They share one reconcile pass, because a busy
+// leader pauses after each pass and could otherwise serve only ten calls a second.
+func (t *term) runCalls(ctx context.Context, calls ...termCall) {
+	for more := true; more && len(calls) < maxCallsPerBatch; {
 		select {
-		case one := <-t.asks:
-			asks = append(asks, one)
+		case call := <-t.termCalls:
+			calls = append(calls, call)
 		default:
 			more = false
 		}
 	}
-	var newest reading
-	for _, one := range asks {
-		if one.fresh.began.After(newest.began) {
-			newest = one.fresh
+	var newest queueSnapshot
+	for _, call := range calls {
+		if call.snapshot.began.After(newest.began) {
+			newest = call.snapshot
 		}
 	}
-	if newest.began.After(t.facts.began) {
-		t.read(newest)
+	if newest.began.After(t.queueState.readAt) {
+		t.applySnapshot(newest)
 	}
 	if !newest.began.IsZero() {
 		t.reconcile(ctx, time.Now(), false)
 	}
-	for _, one := range asks {
-		one.do(t)
-		close(one.done)
+	for _, call := range calls {
+		call.do(t)
+		close(call.done)
 	}
 }

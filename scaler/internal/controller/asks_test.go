@@ -19,7 +19,7 @@ func TestThoseWhoAskAtOnceShareAPass(t *testing.T) {
 			var askers sync.WaitGroup
 			askers.Go(func() {
 				runs := []*wire.Replica{{Name: "run"}}
-				if err := w.leader.JobCallsFrom(w.t.Context(), "report", "", runs); err != nil {
+				if err := w.leader.PublishJobAddresses(w.t.Context(), "report", "", runs); err != nil {
 					t.Error(err)
 				}
 			})

@@ -45,7 +45,7 @@ func newMany(annotations map[string]string) *many {
 	})
 	leader.Publisher.Begin(1)
 	return &many{term: &term{
-		Controller: leader, valid: func() bool { return true }, work: map[string]*work{}, saved: map[string]time.Time{}, latest: map[string]time.Time{},
+		Controller: leader, holdsLock: func() bool { return true }, states: map[string]*functionState{}, savedActivity: map[string]time.Time{}, latestActivity: map[string]time.Time{},
 	}}
 }
 
@@ -95,7 +95,7 @@ func TestBenchPassWithTargets(t *testing.T) {
 	for i := range leaders {
 		slices.Sort(leaders[i].passes)
 	}
-	if d := leaders[1].work["function-0"].decision; d.Scaling == nil || d.Replicas != 1 {
+	if d := leaders[1].states["function-0"].decision; d.Scaling == nil || d.Replicas != 1 {
 		t.Fatalf("its target does not count: %+v", d)
 	}
 	figure := func(name string, ours, without, value, bar float64, unit string) {

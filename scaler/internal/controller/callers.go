@@ -9,16 +9,16 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// JobCallsFrom publishes the addresses of a job's runs in the function table, by run name. Edges
+// PublishJobAddresses publishes the addresses of a job's runs in the function table, by run name. Edges
 // treat a caller at such an address as they treat a replica of a function in the same namespace.
 // Without addresses the job leaves the table. The error is ErrNotLeading if this scaler does not
 // lead, or ctx has ended.
-func (l *Controller) JobCallsFrom(ctx context.Context, name, namespace string, runs []*wire.Replica) error {
-	return l.inTerm(ctx, reading{}, func(t *term) {
+func (l *Controller) PublishJobAddresses(ctx context.Context, name, namespace string, runs []*wire.Replica) error {
+	return l.runInTerm(ctx, queueSnapshot{}, func(t *term) {
 		name := job.TablePrefix + name
 		if len(runs) == 0 {
 			if record := t.Publisher.Delete(time.Now(), name); record != nil {
-				t.announce(record)
+				t.announceRecord(record)
 			}
 			return
 		}
@@ -27,7 +27,7 @@ func (l *Controller) JobCallsFrom(ctx context.Context, name, namespace string, r
 			Specification: function.Encode(function.Default()),
 		}
 		if record, changed := t.Publisher.Set(record); changed {
-			t.announce(record)
+			t.announceRecord(record)
 		}
 	})
 }

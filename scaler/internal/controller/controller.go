@@ -1,5 +1,10 @@
-// Package controller does the work of the leading scaler: it publishes the function table, and carries out what package decide
-// decides. In each term one goroutine owns all of its state. Everything that may block runs beside it and reports back.
+// Package controller does the work of the leading scaler: it publishes the function table and carries out the
+// decisions of package decide.
+//
+// A term is one period of leadership, identified by an epoch that is higher than all earlier ones. During a
+// term a single goroutine owns all state and runs reconcile passes over all functions. Blocking work runs in
+// the background and reports back to it. A hold is a reason why no function may scale down, such as a missing
+// load report. A victim is a replica that was chosen to stop.
 package controller
 
 import (
@@ -23,43 +28,41 @@ import (
 )
 
 const (
-	// newLeaderHold is how long a new leader shrinks nothing.
+	// newLeaderHold is how long a new leader waits before it scales anything down.
 	newLeaderHold = 5 * time.Second
-	// askFor is how long a new leader gathers answers about the tables that others have.
-	askFor = 300 * time.Millisecond
-	// factsEvery is how often the queue's facts are read, in case a hint was lost.
-	factsEvery = 5 * time.Second
-	// demandEvery is how often the queue's demand is read. Without the bus, queued calls wake their
-	// function this late. This interval is the larger part of the 2 s that asynchronous work may be
-	// late then (TestChaosB1BusGone).
-	demandEvery = time.Second
-	// demandSeldom is that interval while heartbeats say that the queue is empty.
-	demandSeldom = 10 * time.Second
-	// factsTimeout bounds one reading.
-	factsTimeout = 2 * time.Second
-	// factsFresh is the maximum age of the facts. With older facts, nothing shrinks.
-	factsFresh = 15 * time.Second
-	// activityEvery is how often activity is saved in the queue.
-	activityEvery = 5 * time.Second
-	// holdEvery is how often the leader rechecks what prevents a shrink. Events announce most such
+	// tableAskWindow is how long the leader collects responses when it asks the other programs for their
+	// table digests.
+	tableAskWindow = 300 * time.Millisecond
+	// queueStateInterval is how often the queue's state is polled, in case a change notice was lost.
+	queueStateInterval = 5 * time.Second
+	// demandInterval is how often the queue's demand is polled. Without the bus, it is how late a queued call
+	// wakes its function, and makes up most of the 2 s delay allowed in that case (TestChaosB1BusGone).
+	demandInterval = time.Second
+	// idleDemandInterval replaces demandInterval while heartbeats report an empty queue.
+	idleDemandInterval = 10 * time.Second
+	// queueTimeout bounds one request to the queue.
+	queueTimeout = 2 * time.Second
+	// maxQueueStateAge is the age of the queue's state beyond which nothing scales down.
+	maxQueueStateAge = 15 * time.Second
+	// activitySaveInterval is how often activity is saved in the queue.
+	activitySaveInterval = 5 * time.Second
+	// holdRecheckInterval is how often the leader rechecks what prevents a shrink. Events announce most such
 	// changes, but a few depend on time.
-	holdEvery = 250 * time.Millisecond
-	// heardWithin is how long news from the bus is gathered before a reconcile pass, so several
-	// messages share a pass. The delay also leaves a call to a sleeping function first to the waker
-	// and the orchestrator, which are working just then.
-	heardWithin = 20 * time.Millisecond
-	// maxRestated is the most functions whose records a new leader publishes one by one. With more,
-	// all receivers fetch the table.
-	maxRestated = 1000
-	// maxPass limits the pause after a costly reconcile pass. At most a fifth of the time is spent
+	holdRecheckInterval = 250 * time.Millisecond
+	// busDebounce is how long bus messages are collected so that they share a reconcile pass. The delay also
+	// leaves the CPU to the waker and the orchestrator when a sleeping function is called.
+	busDebounce = 20 * time.Millisecond
+	// maxInitialAnnouncements is the maximum number of records that a new leader announces individually. With
+	// more, the receivers fetch the whole table.
+	maxInitialAnnouncements = 1000
+	// maxPassDelay limits the pause after a costly reconcile pass. At most a fifth of the time is spent
 	// in passes (10,000 functions take 20 ms). Wakes do not wait for the pause.
-	maxPass = 100 * time.Millisecond
+	maxPassDelay = 100 * time.Millisecond
 )
 
 // Bus is what a leader needs of the bus.
 type Bus interface {
-	// Publish sends a message to all subscribers. Errors are counted; the next digest repairs what
-	// was lost.
+	// Publish sends a message to all subscribers. The next digest makes up for a lost message.
 	Publish(subject string, message proto.Message) error
 	// RequestMany gathers answers for a while.
 	RequestMany(ctx context.Context, subject string, message proto.Message, wait time.Duration) ([][]byte, error)
@@ -71,17 +74,17 @@ type Queue interface {
 	Do(ctx context.Context, op *wire.Op) (*wire.OpResult, error)
 	// Facts reads sessions, history and overrides, linearizably.
 	Facts(ctx context.Context) (*wire.FactsResponse, error)
-	// Demand reads everything the queue holds, from its leader.
+	// Demand reads the call counts of all functions from the queue's leader.
 	Demand(ctx context.Context) (*wire.DemandReport, error)
 }
 
-// Waker raises functions from zero.
+// Waker scales functions up from zero.
 type Waker interface {
 	// Raise asks for a function to be woken, and never blocks.
 	Raise(function string)
-	// Woken lists when wakes were last heard, by function.
-	Woken() map[string]time.Time
-	// Refusals says why the orchestrator refuses to raise functions, by function.
+	// LastWakes returns the time of each function's last wake request.
+	LastWakes() map[string]time.Time
+	// Refusals returns, by function, the error with which the orchestrator refused a wake.
 	Refusals() map[string]error
 }
 
@@ -104,7 +107,8 @@ type Options struct {
 	Queue        Queue
 	Waker        Waker
 	Triggers     Triggers
-	// MayHaveDemand gets a token each demandEvery, unless the queue is known to be empty; nil: that is never known.
+	// MayHaveDemand is signalled every demandInterval unless the queue is known to be empty. If it is nil,
+	// demand is always polled at that interval.
 	MayHaveDemand <-chan struct{}
 	// Table reads the function table from a queue node.
 	Table func(ctx context.Context, since *wire.Version) iter.Seq2[*wire.PullResponse, error]
@@ -118,67 +122,68 @@ type Options struct {
 	VanishedBlocks time.Duration
 }
 
-// Controller leads for one term after the other. Its methods may be called from many goroutines.
+// Controller acts as the leader for one term at a time. It is safe for concurrent use.
 type Controller struct {
 	Options
-	changed notify.Signal // there is news from the bus
-	hint    notify.Signal // the queue's facts changed
-	epoch   atomic.Uint64 // of the term that publishes the table; 0: none
-	last    uint64        // highest epoch of any term of this process
-	started time.Time     // of this process
-	asks    chan ask
-	figures atomic.Pointer[[]Figures]
-	counts  counts
+	changed      notify.Signal // load, demand or a wake arrived on the bus
+	factsChanged notify.Signal // the queue's state changed
+	epoch        atomic.Uint64 // of the current term; 0 if not leading
+	lastEpoch    uint64        // highest epoch of any term of this process
+	started      time.Time     // of this process
+	termCalls    chan termCall
+	metrics      atomic.Pointer[[]FunctionMetrics]
+	counters     counters
 }
 
-type counts struct {
-	scaled, cancelled, drained, failed atomic.Uint64
-	passes, passing, longest           atomic.Uint64 // reconcile passes: count, total time and longest time, in ns
+type counters struct {
+	scaled, cancelled, drained, failed       atomic.Uint64
+	passes, totalPassNanos, longestPassNanos atomic.Uint64 // reconcile passes: count, total time and longest time, in ns
 }
 
-func (c *counts) passed(took time.Duration) {
+func (c *counters) recordPass(took time.Duration) {
 	ns := uint64(max(took, 0)) //nolint:gosec // not negative
 	c.passes.Add(1)
-	c.passing.Add(ns)
-	for old := c.longest.Load(); ns > old && !c.longest.CompareAndSwap(old, ns); old = c.longest.Load() {
+	c.totalPassNanos.Add(ns)
+	for old := c.longestPassNanos.Load(); ns > old && !c.longestPassNanos.CompareAndSwap(old, ns); old = c.longestPassNanos.Load() {
 	}
 }
 
 // New makes a controller without a term.
 func New(options Options) *Controller {
 	return &Controller{
-		Options: options, changed: notify.New(), hint: notify.New(), asks: make(chan ask), started: time.Now(),
+		Options: options, changed: notify.New(), factsChanged: notify.New(), termCalls: make(chan termCall), started: time.Now(),
 	}
 }
 
-// Changed says that there is news: a load, demand or a wake. Changed never blocks. heardWithin says
-// how soon the leader reacts.
+// Changed signals a new load report, demand report or wake. It never blocks. The leader reacts within
+// busDebounce.
 func (l *Controller) Changed() { l.changed.Send() }
 
-// FactsChanged signals a change of the queue's facts, and never blocks.
-func (l *Controller) FactsChanged() { l.hint.Send() }
+// FactsChanged signals that the queue's sessions or overrides have changed. It never blocks.
+func (l *Controller) FactsChanged() { l.factsChanged.Send() }
 
-// Epoch returns the epoch of the term that publishes the table; 0: this scaler does not lead.
+// Epoch returns the current term's epoch, or 0 if this scaler is not publishing the table.
 func (l *Controller) Epoch() uint64 { return l.epoch.Load() }
 
 // term is a period of leadership. All fields belong to the term's goroutine.
 type term struct {
 	*Controller
-	valid   func() bool
-	epoch   uint64
-	began   time.Time
-	facts   facts
-	view    *workload.View // the view that was looked at last
-	work    map[string]*work
-	saved   map[string]time.Time // activity that is saved, by function
-	latest  map[string]time.Time // activity to save
-	results chan result
-	asking  int      // requests to the orchestrator that are under way
-	behind  []growth // functions that this pass found to need more replicas
-	wait    sync.WaitGroup
-	resign  error
+	holdsLock        func() bool
+	epoch            uint64
+	began            time.Time
+	queueState       queueState
+	view             *workload.View // as of the last pass
+	states           map[string]*functionState
+	savedActivity    map[string]time.Time // last activity stored in the queue, by function
+	latestActivity   map[string]time.Time // last activity observed, by function
+	results          chan taskResult
+	requestsInFlight int       // to the orchestrator
+	scaleUps         []scaleUp // collected during the current pass
+	tasks            sync.WaitGroup
+	resignErr        error
 
-	// workerSpec is the specification of the departed name published last. Equal ones share its memory.
+	// workerSpec is the last specification published for a function without connected workers. Records with
+	// an equal specification share its memory.
 	workerSpec []byte
 
 	followsKeepAwake bool // the previous leader kept every function awake
@@ -189,23 +194,23 @@ type term struct {
 func (l *Controller) Lead(ctx context.Context, token uint64, valid func() bool) error {
 	ctx, cancel := context.WithCancel(ctx)
 	t := &term{
-		Controller: l, valid: valid, began: time.Now(), work: map[string]*work{},
-		saved: map[string]time.Time{}, latest: map[string]time.Time{}, results: make(chan result),
+		Controller: l, holdsLock: valid, began: time.Now(), states: map[string]*functionState{},
+		savedActivity: map[string]time.Time{}, latestActivity: map[string]time.Time{}, results: make(chan taskResult),
 	}
-	defer t.wait.Wait()
+	defer t.tasks.Wait()
 	defer cancel()
 
-	reader := newReader(l.Queue, l.Log)
-	t.wait.Go(func() { reader.run(ctx, l.hint) })
-	t.wait.Go(func() { t.readDemand(ctx) })
+	reader := newQueuePoller(l.Queue, l.Log)
+	t.tasks.Go(func() { reader.run(ctx, l.factsChanged) })
+	t.tasks.Go(func() { t.pollDemand(ctx) })
 
 	changed := make(chan struct{}, 1)
 	l.Workloads.Notify(changed)
-	defer l.Workloads.Forget(changed)
-	if !t.synced(ctx, changed) {
+	defer l.Workloads.StopNotify(changed)
+	if !t.waitForSync(ctx, changed) {
 		return ctx.Err()
 	}
-	t.epoch = t.choose(ctx, token)
+	t.epoch = t.chooseEpoch(ctx, token)
 	if ctx.Err() != nil || !valid() {
 		return context.Cause(ctx)
 	}
@@ -213,23 +218,23 @@ func (l *Controller) Lead(ctx context.Context, token uint64, valid func() bool) 
 	defer l.Publisher.End()
 	defer l.Workloads.StopWorkerChanges()
 	defer l.epoch.Store(0)
-	defer l.figures.Store(nil)
-	l.Log.Info("stating the table", "epoch", t.epoch)
+	defer l.metrics.Store(nil)
+	l.Log.Info("publishing the function table", "epoch", t.epoch)
 
-	t.loop(ctx, changed, reader)
-	// Active functions must not look idle to the next leader. persist has its own timeout.
-	t.persist(context.WithoutCancel(ctx), time.Now())
-	if t.resign != nil {
-		return t.resign
+	t.runLoop(ctx, changed, reader)
+	// Active functions must not look idle to the next leader. flushActivity has its own timeout.
+	t.flushActivity(context.WithoutCancel(ctx), time.Now())
+	if t.resignErr != nil {
+		return t.resignErr
 	}
 	return context.Cause(ctx)
 }
 
-// loop runs a reconcile pass after each event.
-func (t *term) loop(ctx context.Context, changed <-chan struct{}, reader *reader) {
+// runLoop runs a reconcile pass after each event.
+func (t *term) runLoop(ctx context.Context, changed <-chan struct{}, reader *queuePoller) {
 	digest := notify.NewTicker(wire.DigestEvery)
 	defer digest.Stop()
-	save := notify.NewTicker(activityEvery)
+	save := notify.NewTicker(activitySaveInterval)
 	defer save.Stop()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -237,70 +242,69 @@ func (t *term) loop(ctx context.Context, changed <-chan struct{}, reader *reader
 	for {
 		began := time.Now()
 		next, reread := t.reconcile(ctx, began, first)
-		t.counts.passed(time.Since(began))
+		t.counters.recordPass(time.Since(began))
 		if first {
 			first = false
 			t.Controller.epoch.Store(t.epoch)
-			t.digest()
+			t.publishDigest()
 		}
 		if reread {
-			reader.ask.Send()
+			reader.refresh.Send()
 		}
-		if t.resign != nil {
+		if t.resignErr != nil {
 			return
 		}
-		if t.breathe(ctx, min(4*time.Since(began), maxPass), changed) {
-			next = began // there is news: look again
+		if t.throttle(ctx, min(4*time.Since(began), maxPassDelay), changed) {
+			next = began // reconcile again at once
 		}
 		if latest := began.Add(2 * wire.DigestEvery); next.IsZero() || next.After(latest) {
-			next = latest // each digest brings a pass before that
+			next = latest // the digest ticker triggers a pass before then
 		}
 		timer.Reset(max(time.Until(next), time.Millisecond))
-		if !t.await(ctx, next, timer, digest.C, save.C, changed, reader) {
+		if !t.waitForEvent(ctx, next, timer, digest.C, save.C, changed, reader) {
 			return
 		}
 	}
 }
 
-// await waits for a reason to reconcile and records the news. The result is false when ctx has
-// ended.
-func (t *term) await(ctx context.Context, next time.Time, timer *time.Timer, digest, save <-chan time.Time, changed <-chan struct{}, reader *reader) bool {
-	heard := t.changed
+// waitForEvent waits for a reason to reconcile and applies the event to the term's state. It returns false
+// when ctx is done.
+func (t *term) waitForEvent(ctx context.Context, next time.Time, timer *time.Timer, digest, save <-chan time.Time, changed <-chan struct{}, reader *queuePoller) bool {
+	busEvents := t.changed
 	for {
 		select {
 		case <-ctx.Done():
 			return false
-		case <-heard:
-			heard = nil
-			timer.Reset(max(min(time.Until(next), heardWithin), time.Millisecond))
+		case <-busEvents:
+			busEvents = nil
+			timer.Reset(max(min(time.Until(next), busDebounce), time.Millisecond))
 			continue
 		case <-changed:
 		case <-timer.C:
 		case <-digest:
-			t.digest()
-			t.Publisher.Forget(time.Now(), wire.DeletionKept)
+			t.publishDigest()
+			t.Publisher.PruneDeletions(time.Now(), wire.DeletionKept)
 		case <-save:
-			t.saveBeside(ctx)
-		case reading := <-reader.readings:
-			t.read(reading)
+			t.saveActivityAsync(ctx)
+		case snapshot := <-reader.snapshots:
+			t.applySnapshot(snapshot)
 		case done := <-t.results:
-			t.finished(done)
-			t.finishedMeanwhile()
-		case one := <-t.asks:
-			t.answer(ctx, one)
+			t.handleResult(done)
+			t.handleReadyResults()
+		case call := <-t.termCalls:
+			t.runCalls(ctx, call)
 			return true
 		}
-		t.answer(ctx) // those who wait do not take turns with other news
+		t.runCalls(ctx) // do not let other events starve waiting calls
 		return true
 	}
 }
 
-// breathe pauses after a costly pass, so that the leader does not take all of the processor.
-// Replica changes are cheap to publish, and go out at once during the pause. breathe reports
-// whether there were any.
-func (t *term) breathe(ctx context.Context, d time.Duration, changed <-chan struct{}) (news bool) {
-	const cheap = 5 * time.Millisecond
-	if d < cheap {
+// throttle sleeps for d after an expensive pass, so that the leader does not monopolize the CPU. Replica
+// changes are cheap to publish and still go out immediately. It reports whether there were any.
+func (t *term) throttle(ctx context.Context, d time.Duration, changed <-chan struct{}) (replicasChanged bool) {
+	const minDelay = 5 * time.Millisecond
+	if d < minDelay {
 		return false
 	}
 	timer := time.NewTimer(d)
@@ -310,16 +314,16 @@ func (t *term) breathe(ctx context.Context, d time.Duration, changed <-chan stru
 		case <-ctx.Done():
 			return false
 		case <-timer.C:
-			return news
+			return replicasChanged
 		case <-changed:
-			news = true
-			t.restate()
+			replicasChanged = true
+			t.publishReplicaChanges()
 		}
 	}
 }
 
-// synced waits for the first whole view of the orchestrator.
-func (t *term) synced(ctx context.Context, changed <-chan struct{}) bool {
+// waitForSync waits for the first complete view of the orchestrator. It returns false if ctx is done first.
+func (t *term) waitForSync(ctx context.Context, changed <-chan struct{}) bool {
 	for !t.Workloads.View().Synced {
 		select {
 		case <-ctx.Done():
@@ -330,41 +334,42 @@ func (t *term) synced(ctx context.Context, changed <-chan struct{}) bool {
 	return true
 }
 
-// choose picks an epoch above every reported epoch.
-func (t *term) choose(ctx context.Context, token uint64) uint64 {
-	seen, stated := max(token, t.last), false
-	answers, err := t.Bus.RequestMany(ctx, wire.SubjectTableAsk, &wire.TableAsk{Scaler: t.Name}, askFor)
+// chooseEpoch returns an epoch above the lock's token and every epoch that other programs report. If an
+// earlier leader published a table, it also inherits state from that table.
+func (t *term) chooseEpoch(ctx context.Context, token uint64) uint64 {
+	seen, tableExists := max(token, t.lastEpoch), false
+	responses, err := t.Bus.RequestMany(ctx, wire.SubjectTableAsk, &wire.TableAsk{Scaler: t.Name}, tableAskWindow)
 	if err != nil {
-		t.Log.Warn("could not ask for the tables others have", "err", err)
+		t.Log.Warn("cannot request table digests from other programs", "err", err)
 	}
-	for _, answer := range answers {
+	for _, response := range responses {
 		var digest wire.TableDigest
-		if err := proto.Unmarshal(answer, &digest); err == nil {
+		if err := proto.Unmarshal(response, &digest); err == nil {
 			seen = max(seen, digest.GetVersion().GetEpoch())
-			stated = stated || digest.GetVersion().GetEpoch() > 0
+			tableExists = tableExists || digest.GetVersion().GetEpoch() > 0
 		}
 	}
-	if stated {
-		t.inherit(ctx)
+	if tableExists {
+		t.inheritFromTable(ctx)
 	}
-	t.last = seen + 1
-	return t.last
+	t.lastEpoch = seen + 1
+	return t.lastEpoch
 }
 
-func (t *term) digest() {
-	if digest := t.Publisher.Digest(); digest != nil && t.valid() {
+func (t *term) publishDigest() {
+	if digest := t.Publisher.Digest(); digest != nil && t.holdsLock() {
 		t.publish(wire.SubjectDigest, digest)
 	}
 }
 
 func (t *term) publish(subject string, message proto.Message) {
 	if err := t.Bus.Publish(subject, message); err != nil {
-		t.Log.Debug("not published, the digest will tell", "subject", subject, "err", err)
+		t.Log.Debug("publish failed; the next digest will repair it", "subject", subject, "err", err)
 	}
 }
 
-// announce publishes one record, whole if it fits into a message.
-func (t *term) announce(record *wire.FunctionRecord) {
+// announceRecord publishes a record's new version, and includes the record if it fits in the message.
+func (t *term) announceRecord(record *wire.FunctionRecord) {
 	message := &wire.RecordAnnouncement{Name: record.GetName(), Version: record.GetVersion()}
 	if proto.Size(record) <= wire.MaxInlineRecord {
 		message.Record = record
@@ -372,28 +377,28 @@ func (t *term) announce(record *wire.FunctionRecord) {
 	t.publish(wire.SubjectRecord, message)
 }
 
-// readDemand polls the queue's whole demand. Changes come over the bus, and polling makes up for
+// pollDemand polls the queue's whole demand. Changes come over the bus, and polling makes up for
 // lost messages.
-func (t *term) readDemand(ctx context.Context) {
+func (t *term) pollDemand(ctx context.Context) {
 	for ctx.Err() == nil {
 		began := time.Now()
-		one, cancel := context.WithTimeout(ctx, factsTimeout)
-		report, err := t.Queue.Demand(one)
+		requestCtx, cancel := context.WithTimeout(ctx, queueTimeout)
+		report, err := t.Queue.Demand(requestCtx)
 		cancel()
 		if err != nil {
-			notify.Pause(ctx, demandEvery/2)
+			notify.Pause(ctx, demandInterval/2)
 			continue
 		}
-		if t.Demand.Answer(began, time.Now(), report) {
+		if t.Demand.ApplySnapshot(began, time.Now(), report) {
 			t.Changed()
 		}
 		if t.MayHaveDemand == nil || len(report.GetFunctions()) > 0 {
-			notify.Pause(ctx, time.Until(notify.Due(demandEvery)))
+			notify.Pause(ctx, time.Until(notify.Due(demandInterval)))
 			continue
 		}
 		select {
 		case <-t.MayHaveDemand:
-		case <-time.After(time.Until(notify.Due(demandSeldom))):
+		case <-time.After(time.Until(notify.Due(idleDemandInterval))):
 		case <-ctx.Done():
 		}
 	}

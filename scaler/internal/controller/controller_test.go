@@ -129,7 +129,7 @@ func TestAWakeCancelsADrain(t *testing.T) {
 			w.report()
 			w.edges[1].setMute(true)
 			w.until("draining", 20*time.Second, func() bool { return w.state("hello") == "0 DRAINING" })
-			w.waker.Heard([]string{"hello", "unknown"})
+			w.waker.WakeAsBackup([]string{"hello", "unknown"})
 			w.leader.Changed()
 			w.until("ready again", 100*time.Millisecond, func() bool { return w.state("hello") == "1 READY" })
 		})
@@ -161,7 +161,7 @@ func TestALateAnswerDoesNotHideAWake(t *testing.T) {
 		_ = w.lead(1, func() {
 			w.report()
 			w.until("asleep", 20*time.Second, func() bool { return w.wanted("hello") == 0 })
-			w.waker.Heard([]string{"hello"})
+			w.waker.WakeAsBackup([]string{"hello"})
 			w.until("awake", 100*time.Millisecond, func() bool { return w.wanted("hello") == 1 })
 			w.until("ready", 2*time.Second, func() bool { return w.state("hello") == "1 READY" })
 			w.until("asleep again", 20*time.Second, func() bool { return w.wanted("hello") == 0 })
@@ -364,8 +364,8 @@ func TestQueuedCallsWakeAndKeepAwake(t *testing.T) {
 			w.sleep(time.Second)
 			say(1, &wire.FunctionDemand{Queued: 3, AtOnce: 2, BusyStatus: 429, BusyAgoMs: 3000})
 			w.until("woken by queued calls alone", 100*time.Millisecond, func() bool { return w.wanted("hello") == 1 })
-			if e := w.explain("hello"); e.Facts.AtOnce != 2 || !strings.HasPrefix(e.AsyncCalls, "2 at once, because it answered 429 (busy) 3s ago") {
-				t.Errorf("explained are %d calls at once: %s", e.Facts.AtOnce, e.AsyncCalls)
+			if e := w.explain("hello"); e.Facts.ConcurrencyLimit != 2 || !strings.HasPrefix(e.AsyncCalls, "2 at once, because it answered 429 (busy) 3s ago") {
+				t.Errorf("explained are %d calls at once: %s", e.Facts.ConcurrencyLimit, e.AsyncCalls)
 			}
 			w.never("asleep with a backlog", 40*time.Second, func() bool { return w.wanted("hello") != 1 })
 			say(2, &wire.FunctionDemand{Waiting: 1, HasNextTry: true, NextTryInMs: 60_000})

@@ -91,10 +91,10 @@ func TestBenchFlashCrowd(t *testing.T) {
 			Triggers: triggers.New(triggers.Options{}), Orchestrator: l, Log: log,
 		})
 		leader.Publisher.Begin(1)
-		leader.Demand.Answer(time.Now(), time.Now(), &wire.DemandReport{})
+		leader.Demand.ApplySnapshot(time.Now(), time.Now(), &wire.DemandReport{})
 		m := &term{
-			Controller: leader, valid: func() bool { return true }, work: map[string]*work{}, saved: map[string]time.Time{}, latest: map[string]time.Time{},
-			results: make(chan result),
+			Controller: leader, holdsLock: func() bool { return true }, states: map[string]*functionState{}, savedActivity: map[string]time.Time{}, latestActivity: map[string]time.Time{},
+			results: make(chan taskResult),
 		}
 		began, reported, changed := time.Now(), time.Time{}, time.Time{}
 		time.Sleep(time.Second)
@@ -102,7 +102,7 @@ func TestBenchFlashCrowd(t *testing.T) {
 		for number := uint64(0); time.Since(began) < hour; {
 			now := time.Now()
 			at := now.Sub(began)
-			if at >= crowdAt-calm && at < crowdAt+time.Minute || at >= crowdEnds-calm && at < crowdEnds+2*time.Minute || m.asking > 0 {
+			if at >= crowdAt-calm && at < crowdAt+time.Minute || at >= crowdEnds-calm && at < crowdEnds+2*time.Minute || m.requestsInFlight > 0 {
 				changed = now
 			}
 			pause := calm
@@ -128,13 +128,13 @@ func TestBenchFlashCrowd(t *testing.T) {
 				m.Loads.Apply(now, report)
 				reported = now
 			}
-			m.facts = facts{began: now}
-			m.finishedMeanwhile()
+			m.queueState = queueState{readAt: now}
+			m.handleReadyResults()
 			m.reconcile(t.Context(), now, number == 1)
 			time.Sleep(pause)
 			synctest.Wait()
 		}
-		m.finishedMeanwhile()
+		m.handleReadyResults()
 		judgeCrowd(t, l, began.Add(crowdAt), began.Add(crowdEnds), names, need)
 	})
 }

@@ -14,47 +14,46 @@ import (
 )
 
 const (
-	firstRetry = 100 * time.Millisecond
-	maxRetry   = 5 * time.Second
-	// maxAsking is the number of concurrent orchestrator requests from which growing functions must
-	// wait. The Kubernetes driver sends this many in a second, so waking another function is
-	// delayed by a second at most.
-	maxAsking = 200
+	initialBackoff = 100 * time.Millisecond
+	maxBackoff     = 5 * time.Second
+	// maxRequestsInFlight is the number of concurrent orchestrator requests at which scale-ups start to wait.
+	// The Kubernetes driver sends this many per second, so waking another function is delayed by at most a
+	// second.
+	maxRequestsInFlight = 200
 )
 
-// growth is a function that needs more replicas than it has.
-type growth struct {
+// scaleUp is a function that needs more replicas than it has.
+type scaleUp struct {
 	function *workload.Function
-	work     *work
+	state    *functionState
 	current  orchestrator.Scaled
 }
 
-// result is what a background task reports to the loop.
-type result struct {
-	request orchestrator.Request
-	from    int // replicas before the request, whose effect may be seen before the answer
-	victims []drain.Victim
-	scaled  orchestrator.Scaled
-	err     error
-	saved   map[string]time.Time // activity that was persisted; nil: this is about a request
+// taskResult is what a background task reports to the loop.
+type taskResult struct {
+	request       orchestrator.Request
+	from          int // replicas before the request; the watch may show its effect before the response
+	victims       []drain.Victim
+	scaled        orchestrator.Scaled
+	err           error
+	savedActivity map[string]time.Time // set instead of the other fields when activity was saved
 }
 
-// grow notes a function that has fewer replicas than decided, and returns when to try again; zero:
-// no time is known.
-func (t *term) grow(ctx context.Context, now time.Time, f *workload.Function, w *work) time.Time {
-	current := w.wanted(f)
+// planScaleUp wakes a function, or queues a scale-up for requestScaleUps, if it has fewer replicas than
+// decided. It returns when to check again, or the zero time.
+func (t *term) planScaleUp(ctx context.Context, now time.Time, f *workload.Function, w *functionState) time.Time {
+	current := w.currentScale(f)
 	target := w.decision.Replicas
-	if w.busy {
+	if w.requestInFlight {
 		return time.Time{}
 	}
-	if w.unsure {
-		if now.Before(w.retry) {
-			return w.retry
+	if w.outcomeUnknown {
+		if now.Before(w.retryAt) {
+			return w.retryAt
 		}
-		// Repeating the request removes the doubt: the precondition shows whether the first request
-		// was carried out.
-		t.request(ctx, f, w, orchestrator.Request{
-			Function: f.Name, Replicas: max(target, w.drain.Left), Victims: names(w.drain), End: w.restart != nil,
+		// Repeat the request. Its revision precondition reveals whether the first one took effect.
+		t.sendScaleRequest(ctx, f, w, orchestrator.Request{
+			Function: f.Name, Replicas: max(target, w.drain.Remaining), Victims: stoppableNames(w.drain), End: w.restart != nil,
 			Epoch: t.epoch, IfRevision: current.Revision,
 		})
 		return time.Time{}
@@ -62,144 +61,144 @@ func (t *term) grow(ctx context.Context, now time.Time, f *workload.Function, w 
 	if w.decision.Kind == decide.Untouched || target <= current.Wanted || !t.Workloads.View().PausesKnown() {
 		return time.Time{}
 	}
-	if now.Before(w.retry) {
-		return w.retry
+	if now.Before(w.retryAt) {
+		return w.retryAt
 	}
 	// The waker always waits for dependencies, which a request to keep every function awake may override.
-	if current.Wanted == 0 && target == decide.StartCount(f.Spec) && w.function.KeepAwake == decide.MaySleep {
+	if current.Wanted == 0 && target == decide.StartCount(f.Spec) && w.input.KeepAwake == decide.MaySleep {
 		t.Waker.Raise(f.Name)
 		return now.Add(time.Second)
 	}
-	t.behind = append(t.behind, growth{f, w, current})
+	t.scaleUps = append(t.scaleUps, scaleUp{f, w, current})
 	return time.Time{}
 }
 
-// askForMore asks for the replicas that this pass found missing. Functions with the smallest
+// requestScaleUps asks for the replicas that this pass found missing. Functions with the smallest
 // fraction of their needed replicas come first. Any left waiting are reconsidered when a request
 // ends.
-func (t *term) askForMore(ctx context.Context) {
-	slices.SortStableFunc(t.behind, func(a, b growth) int {
-		return cmp.Compare(a.current.Wanted*b.work.decision.Replicas, b.current.Wanted*a.work.decision.Replicas)
+func (t *term) requestScaleUps(ctx context.Context) {
+	slices.SortStableFunc(t.scaleUps, func(a, b scaleUp) int {
+		return cmp.Compare(a.current.Wanted*b.state.decision.Replicas, b.current.Wanted*a.state.decision.Replicas)
 	})
-	for _, g := range t.behind[:min(len(t.behind), max(maxAsking-t.asking, 0))] {
-		t.request(ctx, g.function, g.work, orchestrator.Request{
-			Function: g.function.Name, Replicas: g.work.decision.Replicas, Epoch: t.epoch, IfRevision: g.current.Revision,
+	for _, g := range t.scaleUps[:min(len(t.scaleUps), max(maxRequestsInFlight-t.requestsInFlight, 0))] {
+		t.sendScaleRequest(ctx, g.function, g.state, orchestrator.Request{
+			Function: g.function.Name, Replicas: g.state.decision.Replicas, Epoch: t.epoch, IfRevision: g.current.Revision,
 		})
 	}
-	clear(t.behind)
-	t.behind = t.behind[:0]
+	clear(t.scaleUps)
+	t.scaleUps = t.scaleUps[:0]
 }
 
-// shrink asks the orchestrator to stop the victims that are no longer in use.
-func (t *term) shrink(ctx context.Context, f *workload.Function, w *work) {
-	t.request(ctx, f, w, orchestrator.Request{
-		Function: f.Name, Replicas: w.drain.Left, Victims: names(w.drain), End: w.restart != nil,
-		Epoch: t.epoch, IfRevision: w.wanted(f).Revision,
+// requestScaleDown asks the orchestrator to stop the victims that have finished draining.
+func (t *term) requestScaleDown(ctx context.Context, f *workload.Function, w *functionState) {
+	t.sendScaleRequest(ctx, f, w, orchestrator.Request{
+		Function: f.Name, Replicas: w.drain.Remaining, Victims: stoppableNames(w.drain), End: w.restart != nil,
+		Epoch: t.epoch, IfRevision: w.currentScale(f).Revision,
 	})
 }
 
-func names(d *drain.Drain) []string {
+func stoppableNames(d *drain.Drain) []string {
 	if d == nil {
 		return nil
 	}
-	all := make([]string, 0, len(d.Going))
-	for _, victim := range d.Going {
+	all := make([]string, 0, len(d.Stoppable))
+	for _, victim := range d.Stoppable {
 		all = append(all, victim.Name)
 	}
 	return all
 }
 
-// request sends a request in the background, if this scaler certainly still leads.
-func (t *term) request(ctx context.Context, f *workload.Function, w *work, request orchestrator.Request) {
-	if !t.valid() {
+// sendScaleRequest sends a request in the background, provided that this scaler still holds the lock.
+func (t *term) sendScaleRequest(ctx context.Context, f *workload.Function, w *functionState, request orchestrator.Request) {
+	if !t.holdsLock() {
 		return
 	}
 	var victims []drain.Victim
 	if w.drain != nil {
-		victims = w.drain.Going
+		victims = w.drain.Stoppable
 	}
 	request.Reason = w.decision.Reason
-	w.busy = true
-	t.asking++
-	from := w.wanted(f).Wanted
+	w.requestInFlight = true
+	t.requestsInFlight++
+	from := w.currentScale(f).Wanted
 	t.Log.Info("scaling", "fn", f.Name, "from", from, "to", request.Replicas, "victims", request.Victims, "reason", w.decision.Reason)
-	t.wait.Go(func() {
+	t.tasks.Go(func() {
 		scaled, err := t.Orchestrator.Scale(ctx, request)
-		t.deliver(ctx, result{request: request, from: from, victims: victims, scaled: scaled, err: err})
+		t.deliverResult(ctx, taskResult{request: request, from: from, victims: victims, scaled: scaled, err: err})
 	})
 }
 
-// deliver hands a result to the loop, unless the term is over.
-func (t *term) deliver(ctx context.Context, done result) {
+// deliverResult hands a result to the loop, unless the term is over.
+func (t *term) deliverResult(ctx context.Context, result taskResult) {
 	select {
-	case t.results <- done:
+	case t.results <- result:
 	case <-ctx.Done():
 	}
 }
 
-// finishedMeanwhile handles all other results that are ready. With many functions a pass is slow,
+// handleReadyResults handles all other results that are ready. With many functions a pass is slow,
 // and handling a single result per pass would allow only a few requests a second.
-func (t *term) finishedMeanwhile() {
+func (t *term) handleReadyResults() {
 	for {
 		select {
-		case done := <-t.results:
-			t.finished(done)
+		case result := <-t.results:
+			t.handleResult(result)
 		default:
 			return
 		}
 	}
 }
 
-// finished records the outcome of a request.
-func (t *term) finished(done result) {
-	if done.saved != nil {
-		for name, at := range done.saved {
-			if at.After(t.saved[name]) {
-				t.saved[name] = at
+// handleResult records the outcome of a request.
+func (t *term) handleResult(result taskResult) {
+	if result.savedActivity != nil {
+		for name, at := range result.savedActivity {
+			if at.After(t.savedActivity[name]) {
+				t.savedActivity[name] = at
 			}
 		}
 		return
 	}
-	t.asking--
-	w := t.work[done.request.Function]
-	if w == nil || w.function == nil {
+	t.requestsInFlight--
+	w := t.states[result.request.Function]
+	if w == nil || w.input == nil {
 		return
 	}
-	w.busy = false
+	w.requestInFlight = false
 	now := time.Now()
 	var conflict *orchestrator.Conflict
 	switch {
-	case done.err == nil:
-		t.counts.scaled.Add(1)
-		w.pause, w.retry = 0, time.Time{}
-		w.noteAnswer(done.request.IfRevision, done.scaled)
-		if w.scaling != nil && done.request.Replicas != done.from {
-			w.scaling.Changed(now, done.from, done.request.Replicas, w.decision.Reason)
+	case result.err == nil:
+		t.counters.scaled.Add(1)
+		w.backoff, w.retryAt = 0, time.Time{}
+		w.recordResponse(result.request.IfRevision, result.scaled)
+		if w.scaling != nil && result.request.Replicas != result.from {
+			w.scaling.RecordChange(now, result.from, result.request.Replicas, w.decision.Reason)
 		}
-		if len(done.victims) > 0 && done.request.Replicas < done.from {
-			t.counts.drained.Add(1)
-			w.leaving, w.left = append(w.leaving, done.victims...), now
+		if len(result.victims) > 0 && result.request.Replicas < result.from {
+			t.counters.drained.Add(1)
+			w.leaving, w.leavingSince = append(w.leaving, result.victims...), now
 		}
-		w.unsure = false
+		w.outcomeUnknown = false
 		if w.drain != nil {
-			w.drain = w.drain.Rest()
+			w.drain = w.drain.Remainder()
 		}
-	case errors.As(done.err, &conflict):
-		w.pause, w.retry = 0, now.Add(firstRetry)
-		w.noteAnswer(done.request.IfRevision, conflict.Current)
-		if w.unsure {
-			w.resolve(now)
+	case errors.As(result.err, &conflict):
+		w.backoff, w.retryAt = 0, now.Add(initialBackoff)
+		w.recordResponse(result.request.IfRevision, conflict.Current)
+		if w.outcomeUnknown {
+			w.assumeVictimsStopped(now)
 		}
-	case errors.Is(done.err, orchestrator.ErrStaleEpoch):
-		t.Log.Warn("another leader has spoken to the orchestrator", "epoch", t.epoch)
-		t.resign = done.err
+	case errors.Is(result.err, orchestrator.ErrStaleEpoch):
+		t.Log.Warn("another leader has contacted the orchestrator", "epoch", t.epoch)
+		t.resignErr = result.err
 	default:
-		t.counts.failed.Add(1)
-		w.pause = min(max(2*w.pause, firstRetry), maxRetry)
-		w.retry = now.Add(w.pause)
-		if errors.Is(done.err, orchestrator.ErrUnreachable) && w.drain != nil {
-			w.unsure = true
+		t.counters.failed.Add(1)
+		w.backoff = min(max(2*w.backoff, initialBackoff), maxBackoff)
+		w.retryAt = now.Add(w.backoff)
+		if errors.Is(result.err, orchestrator.ErrUnreachable) && w.drain != nil {
+			w.outcomeUnknown = true
 		}
-		t.Log.Warn("the orchestrator did not scale", "fn", done.request.Function, "err", done.err, "again", w.pause)
+		t.Log.Warn("scale request failed", "fn", result.request.Function, "err", result.err, "again", w.backoff)
 	}
 }

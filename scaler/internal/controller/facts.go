@@ -14,69 +14,70 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// facts is the newest reading of the queue, its times converted to this process's clock.
-type facts struct {
-	began     time.Time // when the reading began; zero: never read
-	history   map[string]time.Time
-	overrides map[string]*decide.Override
-	live      []demand.Edge
-	vanished  map[string]time.Time // when, by name of the edge
-	scalers   []string             // with a live session
-	keepAwake *keepAwakeRequest    // nil: none is stored
+// queueState is the latest state read from the queue, with times converted to this process's clock.
+type queueState struct {
+	readAt        time.Time // when the read began; zero if never read
+	lastActivity  map[string]time.Time
+	overrides     map[string]*decide.Override
+	liveEdges     []demand.Edge
+	vanishedEdges map[string]time.Time // when each edge's session expired, by edge name
+	scalers       []string             // with a live session
+	keepAwake     *keepAwakeRequest    // nil if there is no request
 }
 
 // keepAwakeRequest is an operator's request to keep every function awake.
 type keepAwakeRequest struct{ since, orderedUntil time.Time }
 
-type reading struct {
+// queueSnapshot is a response to Queue.Facts, with the times at which the read began and ended.
+type queueSnapshot struct {
 	began, ended time.Time
-	facts        *wire.FactsResponse
+	response     *wire.FactsResponse
 }
 
-// reader reads the facts in the background: on request, on a hint, and at a slow interval.
-type reader struct {
-	queue    Queue
-	log      *slog.Logger
-	ask      notify.Signal
-	readings chan reading
+// queuePoller reads the queue's state in the background: on request, on a change notice, and periodically.
+type queuePoller struct {
+	queue     Queue
+	log       *slog.Logger
+	refresh   notify.Signal
+	snapshots chan queueSnapshot
 }
 
-func newReader(queue Queue, log *slog.Logger) *reader {
-	return &reader{queue: queue, log: log, ask: notify.New(), readings: make(chan reading)}
+func newQueuePoller(queue Queue, log *slog.Logger) *queuePoller {
+	return &queuePoller{queue: queue, log: log, refresh: notify.New(), snapshots: make(chan queueSnapshot)}
 }
 
-func (r *reader) run(ctx context.Context, hint <-chan struct{}) {
+func (r *queuePoller) run(ctx context.Context, hint <-chan struct{}) {
 	failures := 0
 	for {
-		one := reading{began: time.Now()}
-		bounded, cancel := context.WithTimeout(ctx, factsTimeout)
-		answer, err := r.queue.Facts(bounded)
+		snapshot := queueSnapshot{began: time.Now()}
+		requestCtx, cancel := context.WithTimeout(ctx, queueTimeout)
+		response, err := r.queue.Facts(requestCtx)
 		cancel()
-		one.ended, one.facts = time.Now(), answer
-		pace := time.Until(notify.Due(factsEvery))
+		snapshot.ended, snapshot.response = time.Now(), response
+		delay := time.Until(notify.Due(queueStateInterval))
 		if err != nil {
 			failures++
-			pace = min(time.Duration(failures)*factsEvery/20, factsEvery)
+			delay = min(time.Duration(failures)*queueStateInterval/20, queueStateInterval)
 			if failures == 1 {
-				r.log.Warn("the queue's facts cannot be read, nothing shrinks meanwhile", "err", err)
+				r.log.Warn("cannot read the queue's state; scale-down is suspended", "err", err)
 			}
 		} else {
 			failures = 0
 			select {
-			case r.readings <- one:
+			case r.snapshots <- snapshot:
 			case <-ctx.Done():
 				return
 			}
 		}
-		timer := time.NewTimer(pace)
-		ask, hint := r.ask, hint
+		timer := time.NewTimer(delay)
+		refresh, hint := r.refresh, hint
 		if failures > 0 {
-			ask, hint = nil, nil // the pace is quick enough, and bounded
+			refresh, hint = nil, nil // retry only after the backoff
 		}
 		select {
 		case <-ctx.Done():
 		case <-timer.C:
-		case <-ask:
+		case <-refresh:
 		case <-hint:
 		}
 		timer.Stop()
@@ -86,84 +87,85 @@ func (r *reader) run(ctx context.Context, hint <-chan struct{}) {
 	}
 }
 
-// read makes a reading the term's current facts.
-func (t *term) read(one reading) {
-	t.facts = convert(one)
-	t.Workloads.SetPauses(one.began, one.facts.GetOverrides())
-	live := make(map[demand.Edge]bool, len(t.facts.live))
-	for _, edge := range t.facts.live {
+// applySnapshot makes snapshot the term's queue state, and forgets the load of edges and functions that no
+// longer exist.
+func (t *term) applySnapshot(snapshot queueSnapshot) {
+	t.queueState = newQueueState(snapshot)
+	t.Workloads.SetPauses(snapshot.began, snapshot.response.GetOverrides())
+	live := make(map[demand.Edge]bool, len(t.queueState.liveEdges))
+	for _, edge := range t.queueState.liveEdges {
 		live[edge] = true
 	}
 	view := t.Workloads.View()
-	t.Loads.Keep(time.Now(), func(e demand.Edge) bool { return live[e] }, func(name string) bool { return view.Functions[name] != nil })
-	for name, at := range t.facts.history {
-		if at.After(t.saved[name]) {
-			t.saved[name] = at
+	t.Loads.Prune(time.Now(), func(e demand.Edge) bool { return live[e] }, func(name string) bool { return view.Functions[name] != nil })
+	for name, at := range t.queueState.lastActivity {
+		if at.After(t.savedActivity[name]) {
+			t.savedActivity[name] = at
 		}
 	}
 }
 
-func convert(one reading) facts {
-	now := one.facts.GetNowUnixMs()
-	f := facts{
-		began: one.began, history: make(map[string]time.Time, len(one.facts.GetHistory())),
-		overrides: map[string]*decide.Override{}, vanished: map[string]time.Time{},
+func newQueueState(snapshot queueSnapshot) queueState {
+	now := snapshot.response.GetNowUnixMs()
+	f := queueState{
+		readAt: snapshot.began, lastActivity: make(map[string]time.Time, len(snapshot.response.GetHistory())),
+		overrides: map[string]*decide.Override{}, vanishedEdges: map[string]time.Time{},
 	}
-	// at converts the queue's own time: only its distance from the queue's now means anything here.
-	at := func(unixMs int64) time.Time { return one.ended.Add(time.Duration(unixMs-now) * time.Millisecond) }
-	for _, last := range one.facts.GetHistory() {
-		f.history[last.GetFunction()] = at(last.GetAtUnixMs())
+	// The queue's clock may differ from ours, so only offsets from its current time are meaningful.
+	toLocal := func(unixMs int64) time.Time { return snapshot.ended.Add(time.Duration(unixMs-now) * time.Millisecond) }
+	for _, last := range snapshot.response.GetHistory() {
+		f.lastActivity[last.GetFunction()] = toLocal(last.GetAtUnixMs())
 	}
-	for _, override := range one.facts.GetOverrides() {
-		f.overrides[override.GetFunction()] = &decide.Override{Replicas: int(override.GetReplicas()), Until: at(override.GetUntilUnixMs())}
+	for _, override := range snapshot.response.GetOverrides() {
+		f.overrides[override.GetFunction()] = &decide.Override{Replicas: int(override.GetReplicas()), Until: toLocal(override.GetUntilUnixMs())}
 	}
-	if request, ok := hold.FindKeepAwake(one.facts.GetOverrides()); ok {
-		f.keepAwake = &keepAwakeRequest{since: at(request.Since), orderedUntil: at(request.Since).Add(request.OrderTimeout)}
+	if request, ok := hold.FindKeepAwake(snapshot.response.GetOverrides()); ok {
+		f.keepAwake = &keepAwakeRequest{since: toLocal(request.Since), orderedUntil: toLocal(request.Since).Add(request.OrderTimeout)}
 	}
-	for _, session := range one.facts.GetSessions() {
+	for _, session := range snapshot.response.GetSessions() {
 		switch {
 		case session.GetKind() == wire.SessionKind_SESSION_KIND_SCALER && !session.GetVanished() && session.GetEndedUnixMs() == 0:
 			f.scalers = append(f.scalers, session.GetName())
 		case session.GetKind() != wire.SessionKind_SESSION_KIND_EDGE:
 		case session.GetVanished():
-			f.vanished[session.GetName()] = at(session.GetEndedUnixMs())
+			f.vanishedEdges[session.GetName()] = toLocal(session.GetEndedUnixMs())
 		case session.GetEndedUnixMs() == 0:
-			f.live = append(f.live, demand.Edge{Name: session.GetName(), Incarnation: session.GetIncarnation()})
+			f.liveEdges = append(f.liveEdges, demand.Edge{Name: session.GetName(), Incarnation: session.GetIncarnation()})
 		}
 	}
 	return f
 }
 
-// hold returns why no function may shrink now, or "" if shrinking is allowed.
-func (t *term) hold(now time.Time, view *workload.View) string {
+// scaleDownHold returns why no function may shrink now, or "" if shrinking is allowed.
+func (t *term) scaleDownHold(now time.Time, view *workload.View) string {
 	switch {
 	case now.Before(t.began.Add(newLeaderHold)):
 		return fmt.Sprintf("a new leader shrinks nothing for %s", newLeaderHold)
-	case t.facts.began.IsZero():
+	case t.queueState.readAt.IsZero():
 		return "the history is not read yet"
-	case now.Sub(t.facts.began) > factsFresh:
+	case now.Sub(t.queueState.readAt) > maxQueueStateAge:
 		return "the queue cannot be read"
 	case !view.Current:
 		return "the orchestrator is not being watched"
 	case !t.Demand.Complete():
 		return "the queue has not said what it holds"
 	}
-	reports := map[demand.Edge]demand.Report{}
+	reports := map[demand.Edge]demand.EdgeStatus{}
 	for _, report := range t.Loads.Edges() {
 		reports[report.Edge] = report
 	}
-	for _, edge := range t.facts.live {
-		report, heard := reports[edge]
+	for _, edge := range t.queueState.liveEdges {
+		report, reported := reports[edge]
 		switch {
-		case !heard || !report.Complete:
+		case !reported || !report.Complete:
 			return edge.Name + " has not reported its load"
 		case report.Epoch != t.epoch:
 			return fmt.Sprintf("%s has not reported under epoch %d", edge.Name, t.epoch)
-		case now.Sub(report.Heard) > demand.Fresh:
+		case now.Sub(report.ReceivedAt) > demand.MaxReportAge:
 			return edge.Name + " is silent"
 		}
 	}
-	for name, at := range t.facts.vanished {
+	for name, at := range t.queueState.vanishedEdges {
 		if alive, known := view.Components[name]; known && !alive {
 			continue // the orchestrator reports the edge dead, so the edge has no calls under way
 		}
@@ -174,44 +176,44 @@ func (t *term) hold(now time.Time, view *workload.View) string {
 	return ""
 }
 
-// saveBeside persists activity in the background.
-func (t *term) saveBeside(ctx context.Context) {
-	ops, saving := t.unsaved()
+// saveActivityAsync persists activity in the background.
+func (t *term) saveActivityAsync(ctx context.Context) {
+	ops, saving := t.unsavedActivity()
 	if len(ops) == 0 {
 		return
 	}
-	t.wait.Go(func() {
-		if t.save(ctx, ops) != nil {
+	t.tasks.Go(func() {
+		if t.writeActivity(ctx, ops) != nil {
 			return
 		}
-		t.deliver(ctx, result{saved: saving})
+		t.deliverResult(ctx, taskResult{savedActivity: saving})
 	})
 }
 
-// persist saves activity before the term ends. ctx outlives the term, so persist sets a timeout.
-func (t *term) persist(ctx context.Context, _ time.Time) {
-	ctx, cancel := context.WithTimeout(ctx, factsTimeout/2)
+// flushActivity saves activity before the term ends. ctx outlives the term, so persist sets a timeout.
+func (t *term) flushActivity(ctx context.Context, _ time.Time) {
+	ctx, cancel := context.WithTimeout(ctx, queueTimeout/2)
 	defer cancel()
-	if ops, _ := t.unsaved(); len(ops) > 0 {
-		_ = t.save(ctx, ops) //nolint:errcheck // logged there
+	if ops, _ := t.unsavedActivity(); len(ops) > 0 {
+		_ = t.writeActivity(ctx, ops) //nolint:errcheck // logged there
 	}
 }
 
-// unsaved builds the operations that persist what changed, and what they will have saved.
-func (t *term) unsaved() ([]*wire.Op, map[string]time.Time) {
+// unsavedActivity returns the operations that save the changed activity times, and the times that they save.
+func (t *term) unsavedActivity() ([]*wire.Op, map[string]time.Time) {
 	const (
-		worth = time.Second // a smaller change is not saved
-		maxOp = 1000        // activities in one operation
+		minChange = time.Second // a smaller change is not saved
+		maxPerOp  = 1000        // activities in one operation
 	)
 	now := time.Now()
 	var ops []*wire.Op
 	var batch *wire.RecordActivity
 	saving := map[string]time.Time{}
-	for name, at := range t.latest {
-		if at.Sub(t.saved[name]) < worth {
+	for name, at := range t.latestActivity {
+		if at.Sub(t.savedActivity[name]) < minChange {
 			continue
 		}
-		if batch == nil || len(batch.Activities) == maxOp {
+		if batch == nil || len(batch.Activities) == maxPerOp {
 			batch = &wire.RecordActivity{}
 			ops = append(ops, &wire.Op{Op: &wire.Op_RecordActivity{RecordActivity: batch}})
 		}
@@ -222,13 +224,13 @@ func (t *term) unsaved() ([]*wire.Op, map[string]time.Time) {
 	return ops, saving
 }
 
-func (t *term) save(ctx context.Context, ops []*wire.Op) error {
+func (t *term) writeActivity(ctx context.Context, ops []*wire.Op) error {
 	for _, op := range ops {
-		one, cancel := context.WithTimeout(ctx, factsTimeout)
-		_, err := t.Queue.Do(one, op)
+		opCtx, cancel := context.WithTimeout(ctx, queueTimeout)
+		_, err := t.Queue.Do(opCtx, op)
 		cancel()
 		if err != nil {
-			t.Log.Warn("activity could not be persisted, it will be tried again", "err", err)
+			t.Log.Warn("cannot save activity; will retry", "err", err)
 			return err
 		}
 	}

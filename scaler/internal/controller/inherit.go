@@ -9,21 +9,21 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// inheritWithin bounds the reading of the previous leader's table. The call is local, and a new
-// leader should not be late.
-const inheritWithin = time.Second
+// inheritTimeout bounds reading the previous leader's table. It is short so that it does not delay a new
+// leader.
+const inheritTimeout = time.Second
 
-// inherit tells the set of workloads which function had which host name under the previous leader,
-// so that an older function cannot take the name of another when the leader changes. Without an
-// answer the names go by what this scaler has seen itself. The workers are inherited, too.
-func (t *term) inherit(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, inheritWithin)
+// inheritFromTable takes over host name ownership, workers and the keep-awake request from the previous
+// leader's table. This prevents an older function from taking another's host name when the leader changes. If
+// the table cannot be read, names are assigned from what this scaler has seen itself.
+func (t *term) inheritFromTable(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, inheritTimeout)
 	defer cancel()
 	owners := map[string]string{}
 	var workers []*wire.FunctionRecord
 	for page, err := range t.Table(ctx, nil) {
 		if err != nil {
-			t.Log.Warn("could not read which function has which host name; of two that want one the older may get it", "err", err)
+			t.Log.Warn("cannot read host name owners; a contested name may go to the older function", "err", err)
 			return
 		}
 		for _, record := range page.GetRecords() {

@@ -12,15 +12,15 @@ import (
 // maxObstacles bounds the obstacles listed for a function.
 const maxObstacles = 3
 
-// obstacles explains why no replica of a function takes calls, beyond each replica's own status.
+// listObstacles explains why no replica of a function takes calls, beyond each replica's own status.
 // The list has refusals to create a replica, and replicas that are reported ready but refuse the
 // edges' connections or cannot be reached. Each sentence says what to configure.
-func (w *work) obstacles(f *workload.Function) (all []string) {
+func (w *functionState) listObstacles(f *workload.Function) (all []string) {
 	if f.Refusal != "" {
 		all = append(all, f.Refusal)
 	}
-	if w.unraised != nil && f.Wanted == 0 {
-		all = append(all, w.unraised.Error())
+	if w.wakeErr != nil && f.Wanted == 0 {
+		all = append(all, w.wakeErr.Error())
 	}
 	for i := range f.Replicas {
 		r := &f.Replicas[i]
@@ -28,8 +28,8 @@ func (w *work) obstacles(f *workload.Function) (all []string) {
 			continue
 		}
 		if !slices.Contains(w.refusing, r.Name) {
-			// A replica that another edge has reached and finds full is busy.
-			if slices.Contains(w.unreachable, r.Name) && !slices.Contains(w.full, r.Name) {
+			// If another edge has reached the replica and found its backlog full, it is merely busy.
+			if slices.Contains(w.unreachable, r.Name) && !slices.Contains(w.backlogFull, r.Name) {
 				all = append(all, r.Name+" is ready but unreachable: it has never accepted a connection from an edge that tried; "+
 					"check that no network policy or firewall blocks traffic from the edges to "+r.Host)
 			}
@@ -40,17 +40,17 @@ func (w *work) obstacles(f *workload.Function) (all []string) {
 				"or edges may not connect to each other's EDGE_PEER_ADDRESS", r.Name, r.Worker.Edge))
 			continue
 		}
-		port, by := uint32(f.Spec.Port), "" //nolint:gosec // 0 to 65535
+		port, portReason := uint32(f.Spec.Port), "" //nolint:gosec // 0 to 65535
 		if port == 0 && len(r.Ports) > 0 {
 			port = r.Ports[0]
 		}
 		if r.PortReason != "" {
-			by = " (" + r.PortReason + ")"
+			portReason = " (" + r.PortReason + ")"
 		}
 		all = append(all, fmt.Sprintf(`%s is called ready, but refuses connections to its port %d%s: `+
 			`if its application listens on another port, write that one: %s; `+
 			"if it listens on 127.0.0.1 only, let it listen on 0.0.0.0; a network policy or firewall may also reject the edges",
-			r.Name, port, by, function.PortLine(int(port))))
+			r.Name, port, portReason, function.PortLine(int(port))))
 	}
 	return all
 }

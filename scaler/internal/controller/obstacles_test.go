@@ -50,7 +50,7 @@ func TestWhatIsKnownElsewhereIsExplained(t *testing.T) {
 				return nil
 			})
 			w.until("g is known", time.Second, func() bool { return w.record("g") != nil })
-			w.waker.First([]string{"g"})
+			w.waker.WakeNow([]string{"g"})
 			w.until("it is told why g is not started", time.Second, func() bool {
 				return strings.Contains(strings.Join(w.explain("g").NotReady, "\n"), "label the namespace")
 			})

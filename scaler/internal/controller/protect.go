@@ -7,7 +7,7 @@ import (
 
 // preventScaleDown overrides any decision that would lower the replicas of a protected workload.
 // The driver refuses such a request anyway; this keeps the replicas from being drained for nothing.
-func (w *work) preventScaleDown(f *workload.Function, current int) {
+func (w *functionState) preventScaleDown(f *workload.Function, current int) {
 	if f.NoScaleDown == "" {
 		return
 	}
@@ -15,6 +15,6 @@ func (w *work) preventScaleDown(f *workload.Function, current int) {
 	d := &w.decision
 	if d.Replicas < current {
 		d.Replicas, d.Kind = current, decide.Keep
-		d.Reason, d.Change = f.NoScaleDown, "a change of the workload that allows scaling down"
+		d.Reason, d.WhatWouldChangeIt = f.NoScaleDown, "a change of the workload that allows scaling down"
 	}
 }

@@ -29,7 +29,7 @@ func (nobody) RequestMany(context.Context, string, proto.Message, time.Duration)
 
 func (nobody) Raise(string) {}
 
-func (nobody) Woken() map[string]time.Time { return nil }
+func (nobody) LastWakes() map[string]time.Time { return nil }
 
 func (nobody) Refusals() map[string]error { return nil }
 
@@ -54,7 +54,7 @@ func looking(t testing.TB, n int, bus Bus) (*term, *workload.Set) {
 		Workloads: view, Loads: loads, Demand: demand.NewQueue(), Publisher: publisher.New("s", ""), Bus: bus, Waker: nobody{}, Triggers: triggers.New(triggers.Options{}), Log: log,
 	})
 	leader.Publisher.Begin(1)
-	o := &term{Controller: leader, valid: func() bool { return true }, work: map[string]*work{}, saved: map[string]time.Time{}, latest: map[string]time.Time{}}
+	o := &term{Controller: leader, holdsLock: func() bool { return true }, states: map[string]*functionState{}, savedActivity: map[string]time.Time{}, latestActivity: map[string]time.Time{}}
 	o.reconcile(t.Context(), time.Now(), true)
 	return o, view
 }
@@ -88,14 +88,14 @@ func TestAReplicaThatChangesBetweenTwoPassesIsStatedAtOnce(t *testing.T) {
 	view.Workload(orchestrator.Workload{
 		Key: "function-7", Name: "function-7", Kind: "Deployment", Wanted: 1, Replicas: []orchestrator.Replica{{Name: "function-7-0", Phase: orchestrator.Gone}},
 	})
-	o.restate()
+	o.publishReplicaChanges()
 	if !slices.Equal(bus.names, []string{"function-7"}) {
 		t.Errorf("stated %v", bus.names)
 	}
-	o.restate()
-	o.valid = func() bool { return false }
+	o.publishReplicaChanges()
+	o.holdsLock = func() bool { return false }
 	view.Workload(orchestrator.Workload{Key: "function-8", Name: "function-8", Kind: "Deployment", Wanted: 1})
-	o.restate()
+	o.publishReplicaChanges()
 	if len(bus.names) != 1 {
 		t.Errorf("stated %v: twice, or though the term is over", bus.names)
 	}
@@ -104,7 +104,7 @@ func TestAReplicaThatChangesBetweenTwoPassesIsStatedAtOnce(t *testing.T) {
 func TestFiguresSaySinceWhenNoReplicaIsReady(t *testing.T) {
 	t.Parallel()
 	o, view := looking(t, 1, nobody{})
-	if f := o.Figures()[0]; !f.UnreadySince.IsZero() {
+	if f := o.FunctionMetrics()[0]; !f.UnreadySince.IsZero() {
 		t.Errorf("a ready function: %+v", f)
 	}
 	view.Reset([]orchestrator.Workload{{Key: "function-0", Name: "function-0", Kind: "Deployment", Wanted: 1}}, nil)
@@ -112,7 +112,7 @@ func TestFiguresSaySinceWhenNoReplicaIsReady(t *testing.T) {
 	for _, later := range []time.Duration{0, time.Minute} {
 		o.reconcile(t.Context(), began.Add(later), false)
 	}
-	if f := o.Figures()[0]; !f.UnreadySince.Equal(began) {
+	if f := o.FunctionMetrics()[0]; !f.UnreadySince.Equal(began) {
 		t.Errorf("it lost its replica at %v: %+v", began, f)
 	}
 }
@@ -121,15 +121,15 @@ func TestAllRequestsThatHaveEndedAreTakenOverAtOnce(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		o, _ := looking(t, 100, nobody{})
-		o.results = make(chan result)
-		for name := range o.work {
-			o.asking++
-			o.wait.Go(func() { o.deliver(t.Context(), result{request: orchestrator.Request{Function: name}}) })
+		o.results = make(chan taskResult)
+		for name := range o.states {
+			o.requestsInFlight++
+			o.tasks.Go(func() { o.deliverResult(t.Context(), taskResult{request: orchestrator.Request{Function: name}}) })
 		}
 		synctest.Wait()
-		o.await(t.Context(), time.Now().Add(time.Hour), time.NewTimer(time.Hour), nil, nil, nil, newReader(nil, nil))
-		if o.asking != 0 {
-			t.Errorf("%d of 100 requests that have ended count as under way", o.asking)
+		o.waitForEvent(t.Context(), time.Now().Add(time.Hour), time.NewTimer(time.Hour), nil, nil, nil, newQueuePoller(nil, nil))
+		if o.requestsInFlight != 0 {
+			t.Errorf("%d of 100 requests that have ended count as under way", o.requestsInFlight)
 		}
 	})
 }

@@ -9,9 +9,9 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/demand"
 )
 
-// scaling returns the inputs for scaling f. The result is nil if f has neither Target nor triggers,
+// scalingInputs returns the inputs for scaling f. The result is nil if f has neither Target nor triggers,
 // or sleeps and can be woken only by a call.
-func (t *term) scaling(now time.Time, w *work, f *decide.Function, unknown string) *decide.Scaling {
+func (t *term) scalingInputs(now time.Time, w *functionState, f *decide.Function, hold string) *decide.Scaling {
 	rules := f.Spec.Scale
 	if rules == nil || rules.Target == nil && len(rules.Triggers) == 0 {
 		w.scaling = nil
@@ -36,29 +36,30 @@ func (t *term) scaling(now time.Time, w *work, f *decide.Function, unknown strin
 	if !f.Demand.DueSince.IsZero() {
 		oldest = max(now.Sub(f.Demand.DueSince), 0)
 	}
-	work := func(c demand.Count, open int) scale.Work { return scale.Work{Begun: c.Begun, Busy: c.Busy, Open: open} }
-	return &decide.Scaling{History: w.scaling, Unknown: unknown, Triggers: triggers, Counts: scale.Counts{
-		Calls: work(counts.Calls, f.Open.InFlight), Deliveries: work(counts.Deliveries, f.Open.Deliveries),
-		Parked: f.Open.Parked, Queued: int(min(f.Demand.Queued, 1<<31)), //nolint:gosec // clamped
+	toWork := func(c demand.Count, open int) scale.Work { return scale.Work{Begun: c.Begun, Busy: c.Busy, Open: open} }
+	return &decide.Scaling{History: w.scaling, Unknown: hold, Triggers: triggers, Counts: scale.Counts{
+		Calls: toWork(counts.Calls, f.Open.InFlight), Deliveries: toWork(counts.Deliveries, f.Open.Deliveries),
+		Pending: f.Open.Pending, Queued: int(min(f.Demand.Queued, 1<<31)), //nolint:gosec // clamped
 		Oldest: oldest,
 	}}
 }
 
-// held is for how long the function has wanted more than its ReplicaMax in this term.
-func (w *work) held(now time.Time) time.Duration {
+// updateTimeAtMax updates and returns the total time in this term for which the function has wanted more than
+// ReplicaMax.
+func (w *functionState) updateTimeAtMax(now time.Time) time.Duration {
 	d := w.decision.Scaling
 	if d == nil || !slices.ContainsFunc(d.Limits, func(l scale.Limit) bool { return l.Name == "ReplicaMax" }) {
-		w.heldAt = time.Time{}
-		return w.atMax
+		w.lastAtMax = time.Time{}
+		return w.timeAtMax
 	}
-	if !w.heldAt.IsZero() {
-		w.atMax += now.Sub(w.heldAt)
+	if !w.lastAtMax.IsZero() {
+		w.timeAtMax += now.Sub(w.lastAtMax)
 	}
-	w.heldAt = now
-	return w.atMax
+	w.lastAtMax = now
+	return w.timeAtMax
 }
 
-// Scaling is how the number of replicas of an awake function came about.
+// Scaling explains the autoscaler's replica count for an awake function.
 type Scaling struct {
 	Wanted    int      `json:"Wanted"`    // what the signals ask for
 	Replicas  int      `json:"Replicas"`  // the count after applying the limits
@@ -69,7 +70,7 @@ type Scaling struct {
 	Changes []Change `json:"Changes"`
 }
 
-// Signal is what one member of Target asks for.
+// Signal is the replica count that one Target field or trigger recommends.
 type Signal struct {
 	Name     string  `json:"Name"`
 	Value    float64 `json:"Value"`
@@ -79,11 +80,11 @@ type Signal struct {
 	Unknown  string  `json:"Unknown,omitempty"`
 }
 
-// Limit is a rule that changed the number.
+// Limit is a rule that changed the recommended replica count.
 type Limit struct {
-	Name     string `json:"Name"`
-	Replicas int    `json:"Replicas"`
-	Words    string `json:"Words"`
+	Name        string `json:"Name"`
+	Replicas    int    `json:"Replicas"`
+	Description string `json:"Words"`
 }
 
 // Change is one change of the number of replicas.
@@ -94,13 +95,13 @@ type Change struct {
 	Reason string `json:"Reason"`
 }
 
-func (w *work) explainScaling(now time.Time) *Scaling {
+func (w *functionState) explainScaling(now time.Time) *Scaling {
 	d := w.decision.Scaling
 	if d == nil {
 		return nil
 	}
 	s := &Scaling{
-		Wanted: d.Wanted, Replicas: d.Replicas, Suggested: w.function.Spec.Scale.Suggest, Signals: []Signal{}, Limits: []Limit{}, Changes: []Change{},
+		Wanted: d.Wanted, Replicas: d.Replicas, Suggested: w.input.Spec.Scale.Suggest, Signals: []Signal{}, Limits: []Limit{}, Changes: []Change{},
 	}
 	for _, one := range d.Signals {
 		s.Signals = append(s.Signals, Signal{
@@ -108,7 +109,7 @@ func (w *work) explainScaling(now time.Time) *Scaling {
 		})
 	}
 	for _, one := range d.Limits {
-		s.Limits = append(s.Limits, Limit{Name: one.Name, Replicas: one.Replicas, Words: one.Words()})
+		s.Limits = append(s.Limits, Limit{Name: one.Name, Replicas: one.Replicas, Description: one.Describe()})
 	}
 	for _, one := range w.scaling.Changes() {
 		s.Changes = append(s.Changes, Change{AgoMs: max(now.Sub(one.At), 0).Milliseconds(), From: one.From, To: one.To, Reason: one.Reason})

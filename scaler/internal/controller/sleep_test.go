@@ -18,7 +18,7 @@ func TestSleepAfterAnotherCommandStartsNothing(t *testing.T) {
 			})
 		},
 		"scale": func(w *world) { w.operator("hello", 1, time.Minute) },
-		"wake":  func(w *world) { w.waker.First([]string{"hello"}) },
+		"wake":  func(w *world) { w.waker.WakeNow([]string{"hello"}) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -29,10 +29,10 @@ func TestSleepAfterAnotherCommandStartsNothing(t *testing.T) {
 					w.sleep(6 * time.Second)
 					command(w)
 					w.until("ready", 2*time.Second, func() bool { return w.state("hello") == "1 READY" })
-					raises := w.waker.Asked()
+					raises := w.waker.RequestCount()
 					w.operator("hello", 0, 10*time.Second)
 					w.sleep(30 * time.Second)
-					if n := w.waker.Asked() - raises; n != 0 || w.wanted("hello") != 0 {
+					if n := w.waker.RequestCount() - raises; n != 0 || w.wanted("hello") != 0 {
 						t.Errorf("%d starts after sleep, %d replicas", n, w.wanted("hello"))
 					}
 				})
@@ -49,13 +49,13 @@ func TestDependencyStaysAsleepUntilNewActivity(t *testing.T) {
 		_ = w.lead(1, func() {
 			w.report()
 			w.sleep(6 * time.Second)
-			w.waker.First([]string{"shop"})
+			w.waker.WakeNow([]string{"shop"})
 			w.until("ready", 2*time.Second, func() bool { return w.state("shop") == "1 READY" })
 			w.operator("shop", 0, 10*time.Second)
 			w.operator("store", 0, 10*time.Second)
 			w.until("asleep", 5*time.Second, func() bool { return w.wanted("shop")+w.wanted("store") == 0 })
 			w.never("woken by earlier activity", 30*time.Second, func() bool { return w.wanted("store") != 0 })
-			w.waker.First([]string{"shop"})
+			w.waker.WakeNow([]string{"shop"})
 			w.until("ready again", 2*time.Second, func() bool { return w.state("shop") == "1 READY" })
 		})
 	})

@@ -10,18 +10,19 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// publishOutsideView updates the records of the names that the view lacks, and returns those that changed. A name of
-// departed workers keeps a record, so that its calls are still accepted. Any other name is deleted.
+// publishOutsideView updates the records of names that are not in the view, and returns those that changed. A
+// function whose workers have all disconnected keeps its record, so that its calls are still accepted. Any
+// other record is deleted.
 func (t *term) publishOutsideView(now time.Time, view *workload.View) (records []*wire.FunctionRecord) {
 	names := t.Workloads.TakeWorkerChanges()
 	if view != t.view { // only a new view can lack a function
 		t.view = view
-		for name := range t.work {
+		for name := range t.states {
 			if view.Functions[name] == nil {
 				names = append(names, name)
-				delete(t.work, name)
-				delete(t.latest, name)
-				delete(t.saved, name)
+				delete(t.states, name)
+				delete(t.latestActivity, name)
+				delete(t.savedActivity, name)
 			}
 		}
 	}
@@ -38,11 +39,11 @@ func (t *term) publishOutsideView(now time.Time, view *workload.View) (records [
 
 // publishWorkerName sets or deletes the record of one name. It returns nil if the record has not changed.
 func (t *term) publishWorkerName(now time.Time, name string) *wire.FunctionRecord {
-	one := t.Workloads.WorkerFunction(name)
-	if one == nil {
+	fn := t.Workloads.WorkerFunction(name)
+	if fn == nil {
 		return t.Publisher.Delete(now, name)
 	}
-	record := publisher.Record(one, one.Wanted, explainWorkers(now, one), nil, func(string, string) bool { return false })
+	record := publisher.Record(fn, fn.Wanted, explainWorkers(now, fn), nil, func(string, string) bool { return false })
 	if bytes.Equal(record.GetSpecification(), t.workerSpec) {
 		record.Specification = t.workerSpec
 	}
@@ -54,17 +55,18 @@ func (t *term) publishWorkerName(now time.Time, name string) *wire.FunctionRecor
 	return record
 }
 
-// explainWorkers returns the reason that a reconcile pass would give for the replicas of a function of workers.
-func explainWorkers(now time.Time, one *workload.Function) string {
-	f := &decide.Function{Name: one.Name, Spec: one.Spec, Fixed: true, FixedBy: one.FixedBy, Wanted: one.Wanted}
+// explainWorkers returns the decision reason that a reconcile pass would give for a function served by
+// workers.
+func explainWorkers(now time.Time, fn *workload.Function) string {
+	f := &decide.Function{Name: fn.Name, Spec: fn.Spec, Fixed: true, FixedBy: fn.FixedBy, Wanted: fn.Wanted}
 	return decide.NewFacts(now, []*decide.Function{f}).Decide(f).Reason
 }
 
 // refuseWorkerName returns why the replicas of a name outside the view cannot be changed, or "" if the name is unknown.
 func (t *term) refuseWorkerName(name string) string {
-	one := t.Workloads.WorkerFunction(name)
-	if one == nil {
+	fn := t.Workloads.WorkerFunction(name)
+	if fn == nil {
 		return ""
 	}
-	return explainWorkers(time.Now(), one)
+	return explainWorkers(time.Now(), fn)
 }

@@ -12,8 +12,8 @@ func TestABusyReplicaCountsWithWhatItTakes(t *testing.T) {
 	for _, c := range []struct{ atOnce, ready, want int }{
 		{0, 3, 10}, {6, 3, 2}, {2, 3, 1}, {25, 1, 10}, {6, 0, 10},
 	} {
-		f := Function{Spec: &spec, Ready: c.ready, Demand: Demand{AtOnce: c.atOnce}}
-		if got := f.perReplica(); got != c.want {
+		f := Function{Spec: &spec, Ready: c.ready, Demand: Demand{ConcurrencyLimit: c.atOnce}}
+		if got := f.asyncCallsPerReplica(); got != c.want {
 			t.Errorf("%d at once by %d replicas: %d each, want %d", c.atOnce, c.ready, got, c.want)
 		}
 	}

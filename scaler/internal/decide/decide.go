@@ -10,41 +10,43 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/decide/scale"
 )
 
-// Kind classes a decision by what made it.
+// Kind classifies a decision by its cause.
 type Kind int
 
-// Kinds. Only Idle, Operator and Load ever ask for fewer replicas than there are.
+// Only Idle, Operator and Load ever lower the replica count.
 const (
-	Keep Kind = iota
-	Idle
-	Operator
-	Raise
-	Untouched // broken, or not ours to scale
-	Load      // as many as its calls need
+	Keep      Kind = iota // no change
+	Idle                  // the idle timeout has passed
+	Operator              // an operator pinned the count or paused the function
+	Raise                 // scale up for a wake or for ReplicasMin
+	Untouched             // misconfigured, finished or scaled by something else
+	Load                  // chosen by the autoscaler
 )
 
 // Decision is how many replicas a function should have.
 type Decision struct {
 	Replicas int
 	Kind     Kind
-	// Reason in words that stay the same while nothing of importance changes.
+	// Reason explains the decision to users. The text is stable while nothing important changes.
 	Reason string
-	// Change says what would make the decision another.
-	Change string
-	// Next is when the decision might change by time alone; zero: it will not.
+	// WhatWouldChangeIt tells users what would lead to a different decision.
+	WhatWouldChangeIt string
+	// Next is when the passing of time alone may change the decision, or zero if it cannot.
 	Next time.Time
 	// Awaited names the functions that must be ready before this one may start.
 	Awaited []string
-	// Held names the functions without which its calls wait, although it has replicas: it depends on them, and they are coming.
-	Held     []string
-	Warnings []string
+	// CallsWaitFor names dependencies that are still starting. Calls wait for them even though this function
+	// has replicas.
+	CallsWaitFor []string
+	Warnings     []string
 	// PausedBy names the paused function that prevents calls: this one, or a dependency without which it cannot start.
 	PausedBy string
-	// Scaling is how the number of an awake function with a Target came about; nil: it has none, or something else decides.
+	// Scaling is the autoscaler's decision. It is nil if the function is asleep, has no Target or triggers,
+	// or is scaled by something else.
 	Scaling *scale.Decision
 }
 
-// Decide says how many replicas f should have, given the facts it is part of.
+// Decide returns how many replicas f should have. f must be one of the functions passed to NewFacts.
 func (s *Facts) Decide(f *Function) Decision {
 	if f.Paused && !f.Broken && !f.Fixed {
 		return decidePaused(f)
@@ -52,45 +54,46 @@ func (s *Facts) Decide(f *Function) Decision {
 	if f.Broken {
 		return Decision{
 			Replicas: f.Wanted, Kind: Untouched, Reason: "its annotations have problems, so its replicas stay as they are",
-			Change: "annotations without problems",
+			WhatWouldChangeIt: "annotations without problems",
 		}
 	}
 	if f.Fixed {
 		return Decision{
-			Replicas: f.Wanted, Kind: Untouched, Reason: "its replicas belong to someone else (" + cmp.Or(f.FixedBy, "debugUrl") + ")", Change: "nothing",
+			Replicas: f.Wanted, Kind: Untouched, Reason: "its replicas belong to someone else (" + cmp.Or(f.FixedBy, "debugUrl") + ")", WhatWouldChangeIt: "nothing",
 		}
 	}
 	if f.Finished {
 		return Decision{
-			Replicas: f.Wanted, Kind: Untouched, Reason: "it has finished: it ended by itself without an error", Change: "its user, who may start it again",
+			Replicas: f.Wanted, Kind: Untouched, Reason: "it has finished: it ended by itself without an error", WhatWouldChangeIt: "its user, who may start it again",
 		}
 	}
-	waiting, warnings := s.dependencies(f)
-	before := waiting // what must be ready before f starts
+	waiting, warnings := s.unreadyDependencies(f)
+	startAfter := waiting // what must be ready before f starts
 	switch f.KeepAwake {
 	case WakeInOrder: // waiting for a paused function would leave f at zero after an uninstall
-		before = slices.DeleteFunc(slices.Clone(waiting), func(name string) bool { return s.by[name].Paused })
+		startAfter = slices.DeleteFunc(slices.Clone(waiting), func(name string) bool { return s.byName[name].Paused })
 	case WakeNow:
-		before = nil
+		startAfter = nil
 	}
-	d := s.wanted(f, before)
+	d := s.decideReplicas(f, startAfter)
 	d.Warnings, d.PausedBy = warnings, s.pausedDependency(f)
 	for _, name := range waiting {
-		on := s.by[name]
+		dep := s.byName[name]
 		switch {
 		case f.Wanted == 0: // it starts after them
-		case on.Ready > 0, on.Paused, on.StoppedByUser && on.Wanted == 0:
-		case on.overdue(s.now): // the function may do without it
+		case dep.Ready > 0, dep.Paused, dep.StoppedByUser && dep.Wanted == 0:
+		case dep.isStartOverdue(s.now): // the function may do without it
 		default:
-			d.Held = append(d.Held, name)
-			if on.Wanted > 0 && !on.UnreadySince.IsZero() {
-				d.Next = soonest(d.Next, on.UnreadySince.Add(on.startsWithin()))
+			d.CallsWaitFor = append(d.CallsWaitFor, name)
+			if dep.Wanted > 0 && !dep.UnreadySince.IsZero() {
+				d.Next = earliest(d.Next, dep.UnreadySince.Add(dep.effectiveStartTimeout()))
 			}
 		}
 	}
-	if rules := f.Spec.Schedule.Default; len(rules.WakeUp)+len(rules.ScaleDownTimeout) > 0 { // without rules the question is dear: it loads a zone
+	// NextScheduled loads a time zone, so skip it when there are no rules.
+	if rules := f.Spec.Schedule.Default; len(rules.WakeUp)+len(rules.ScaleDownTimeout) > 0 {
 		if next, ok := f.Spec.NextScheduled(s.now); ok {
-			d.Next = soonest(d.Next, next)
+			d.Next = earliest(d.Next, next)
 		}
 	}
 	if f.Autoscaler != "" && d.Replicas != f.Wanted && d.Replicas > 0 && f.Wanted > 0 {
@@ -99,31 +102,33 @@ func (s *Facts) Decide(f *Function) Decision {
 	}
 	if d.Replicas > f.Wanted && f.StartFailure != "" {
 		d.Reason = fmt.Sprintf("wants %d replicas, but a replica cannot be placed: %s", d.Replicas, f.StartFailure)
-		d.Change = "room for its replicas"
+		d.WhatWouldChangeIt = "room for its replicas"
 		d.Replicas, d.Kind = f.Wanted, Keep
 	}
 	return d
 }
 
-func (s *Facts) wanted(f *Function, waiting []string) Decision {
-	n := s.need[f.Name]
+// decideReplicas applies overrides, wakes, the idle timeout and autoscaling, in that order. waiting lists the
+// dependencies that must be ready before f starts.
+func (s *Facts) decideReplicas(f *Function, waiting []string) Decision {
+	n := s.needs[f.Name]
 	start, floor := StartCount(f.Spec), f.Spec.ReplicasMin
 	timeout := f.Spec.IdleTimeout(s.now)
-	sleepy := !s.now.Before(n.activity.Add(timeout)) && n.cause == ""
-	called := n.cause != "" || (n.others.After(f.PutToSleep) && s.now.Before(n.others.Add(timeout)))
+	idle := !s.now.Before(n.activity.Add(timeout)) && n.cause == ""
+	needed := n.cause != "" || (n.othersActivity.After(f.PutToSleep) && s.now.Before(n.othersActivity.Add(timeout)))
 
-	if pinned, ok := f.override(s.now); ok && (pinned > 0 || f.KeepAwake == MaySleep) {
-		return s.pinned(f, n, pinned, start)
+	if pinned, ok := f.activeOverride(s.now); ok && (pinned > 0 || f.KeepAwake == MaySleep) {
+		return s.decideOverride(f, n, pinned, start)
 	}
-	if f.StoppedByUser && f.Wanted < max(floor, 1) && s.called(f) == "" {
-		return Decision{Replicas: f.Wanted, Reason: "its user stopped it", Change: "a call, a wake, or its user, who may start it again"}
+	if f.StoppedByUser && f.Wanted < max(floor, 1) && s.workCause(f) == "" {
+		return Decision{Replicas: f.Wanted, Reason: "its user stopped it", WhatWouldChangeIt: "a call, a wake, or its user, who may start it again"}
 	}
-	if f.Wanted < max(floor, 1) && (called || f.Wanted < floor) {
-		d := Decision{Replicas: floor, Kind: Raise, Reason: fmt.Sprintf("SlimFaas/ReplicasMin is %d", floor), Change: "another ReplicasMin"}
-		if called {
-			d.Replicas, d.Reason, d.Change = start, s.words(n), s.quiet(n, floor, timeout)
-			if _, asked := f.Triggered(); asked > 0 && s.called(f) == "" {
-				d.Replicas = max(asked, floor)
+	if f.Wanted < max(floor, 1) && (needed || f.Wanted < floor) {
+		d := Decision{Replicas: floor, Kind: Raise, Reason: fmt.Sprintf("SlimFaas/ReplicasMin is %d", floor), WhatWouldChangeIt: "another ReplicasMin"}
+		if needed {
+			d.Replicas, d.Reason, d.WhatWouldChangeIt = start, s.awakeReason(n), s.describeSleep(n, floor, timeout)
+			if _, triggered := f.Triggered(); triggered > 0 && s.workCause(f) == "" {
+				d.Replicas = max(triggered, floor)
 			}
 			if n.cause == causeDeployed {
 				d.Replicas = max(floor, 1)
@@ -132,82 +137,83 @@ func (s *Facts) wanted(f *Function, waiting []string) Decision {
 		if len(waiting) > 0 {
 			d.Awaited = waiting
 			d.Reason = fmt.Sprintf("%s, but it depends on %s, not ready yet", d.Reason, strings.Join(waiting, ", "))
-			d.Change = "ready replicas of " + strings.Join(waiting, ", ")
+			d.WhatWouldChangeIt = "ready replicas of " + strings.Join(waiting, ", ")
 			d.Replicas, d.Kind = f.Wanted, Keep
 		}
 		return d
 	}
-	if f.Wanted == 1 && start > 1 && f.triesRelease(s.now) && s.called(f) != "" { // one replica was enough only to try the release
-		return Decision{Replicas: start, Kind: Raise, Reason: s.words(n), Change: s.quiet(n, floor, timeout)}
+	// One replica was started to verify a deployment, and now there are calls.
+	if f.Wanted == 1 && start > 1 && f.isVerifyingDeploy(s.now) && s.workCause(f) != "" {
+		return Decision{Replicas: start, Kind: Raise, Reason: s.awakeReason(n), WhatWouldChangeIt: s.describeSleep(n, floor, timeout)}
 	}
-	if sleepy && f.Wanted > floor {
-		until := latest(n.activity, f.Woken).Add(max(timeout, f.startsWithin()))
+	if idle && f.Wanted > floor {
+		until := latest(n.activity, f.LastWake).Add(max(timeout, f.effectiveStartTimeout()))
 		switch {
 		case f.Ready == 0 && s.now.Before(until):
 			return Decision{
 				Replicas: f.Wanted, Next: until,
-				Reason: "it is starting: its idle time begins when a replica is ready", Change: "a ready replica, or none until " + until.UTC().Format(time.RFC3339),
+				Reason: "it is starting: its idle time begins when a replica is ready", WhatWouldChangeIt: "a ready replica, or none until " + until.UTC().Format(time.RFC3339),
 			}
-		case n.ending != "":
+		case n.runningDependent != "":
 			return Decision{
-				Replicas: f.Wanted, Reason: n.ending + ", which depends on it, has not ended yet", Change: "the end of " + n.ending,
+				Replicas: f.Wanted, Reason: n.runningDependent + ", which depends on it, has not ended yet", WhatWouldChangeIt: "the end of " + n.runningDependent,
 			}
 		}
 	}
-	soon := f.Demand.Waiting > 0 && !f.Demand.NextTry.IsZero() && s.now.Add(nextTryHolds).After(f.Demand.NextTry)
+	attemptDueSoon := f.Demand.Waiting > 0 && !f.Demand.NextAttempt.IsZero() && s.now.Add(nextAttemptWindow).After(f.Demand.NextAttempt)
 	switch {
-	case sleepy && f.Wanted > floor && soon:
+	case idle && f.Wanted > floor && attemptDueSoon:
 		return Decision{
-			Replicas: f.Wanted, Reason: "a waiting call is due in a moment", Change: "the end of that call", Next: f.Demand.NextTry,
+			Replicas: f.Wanted, Reason: "a waiting call is due in a moment", WhatWouldChangeIt: "the end of that call", Next: f.Demand.NextAttempt,
 		}
-	case sleepy && f.Wanted > floor:
+	case idle && f.Wanted > floor:
 		return Decision{
-			Replicas: floor, Kind: Idle, Change: "a call, a queued call or a wake",
-			Reason: fmt.Sprintf("no activity for its idle time of %s", timeout), Next: f.Demand.NextTry,
+			Replicas: floor, Kind: Idle, WhatWouldChangeIt: "a call, a queued call or a wake",
+			Reason: fmt.Sprintf("no activity for its idle time of %s", timeout), Next: f.Demand.NextAttempt,
 		}
 	case f.Wanted == 0:
-		return Decision{Replicas: 0, Reason: "it sleeps: nobody calls it", Change: "a call, a queued call, a wake or its schedule", Next: f.Demand.NextTry}
-	case sleepy:
+		return Decision{Replicas: 0, Reason: "it sleeps: nobody calls it", WhatWouldChangeIt: "a call, a queued call, a wake or its schedule", Next: f.Demand.NextAttempt}
+	case idle:
 		return Decision{
-			Replicas: f.Wanted, Reason: fmt.Sprintf("idle, at SlimFaas/ReplicasMin of %d", floor), Change: "another ReplicasMin", Next: f.Demand.NextTry,
+			Replicas: f.Wanted, Reason: fmt.Sprintf("idle, at SlimFaas/ReplicasMin of %d", floor), WhatWouldChangeIt: "another ReplicasMin", Next: f.Demand.NextAttempt,
 		}
 	default:
-		d := Decision{Replicas: f.Wanted, Reason: s.words(n), Change: s.quiet(n, floor, timeout)}
-		if n.cause == "" || !f.Woken.IsZero() {
-			d.Next = latest(n.activity.Add(timeout), f.Woken.Add(WakeHolds))
+		d := Decision{Replicas: f.Wanted, Reason: s.awakeReason(n), WhatWouldChangeIt: s.describeSleep(n, floor, timeout)}
+		if n.cause == "" || !f.LastWake.IsZero() {
+			d.Next = latest(n.activity.Add(timeout), f.LastWake.Add(WakeTTL))
 		}
-		if f.Demand.NextTry.After(s.now) {
-			d.Next = soonest(d.Next, f.Demand.NextTry)
+		if f.Demand.NextAttempt.After(s.now) {
+			d.Next = earliest(d.Next, f.Demand.NextAttempt)
 		}
-		s.follow(f, &d)
+		s.applyAutoscaling(f, &d)
 		return d
 	}
 }
 
-// follow lets the number of replicas of an awake function follow its calls, if it has a Target.
-func (s *Facts) follow(f *Function, d *Decision) {
+// applyAutoscaling adjusts d to the load of an awake function that has a Target or triggers.
+func (s *Facts) applyAutoscaling(f *Function, d *Decision) {
 	if f.Scaling == nil || f.Autoscaler != "" {
 		return
 	}
 	in := scale.Input{
 		Now: s.now, Scale: f.Spec.Scale, Current: f.Wanted, Floor: StartCount(f.Spec), Counts: f.Scaling.Counts, Unknown: f.Scaling.Unknown,
-		Parallel: f.Spec.NumberParallelRequest, PerReplica: f.perReplica(), Triggers: f.Scaling.Triggers,
+		Parallel: f.Spec.NumberParallelRequest, PerReplica: f.asyncCallsPerReplica(), Triggers: f.Scaling.Triggers,
 	}
 	scaled := f.Scaling.History.Decide(in)
-	d.Scaling, d.Next = &scaled, soonest(d.Next, scaled.Next)
+	d.Scaling, d.Next = &scaled, earliest(d.Next, scaled.Next)
 	if scaled.Replicas != f.Wanted && !f.Spec.Scale.Suggest {
 		d.Replicas, d.Kind, d.Reason = scaled.Replicas, Load, scaled.Reason
-		d.Change = "another load"
+		d.WhatWouldChangeIt = "another load"
 	}
 }
 
-// pinned is the decision while an operator's word counts. Work that waits is stronger than an operator's zero: it runs, and
-// the function goes back to zero as soon as nothing is open.
-func (s *Facts) pinned(f *Function, n need, replicas, start int) Decision {
+// decideOverride returns the decision while an operator's override is active. Pending work takes precedence
+// over an override of zero: the function runs, and returns to zero as soon as the work is done.
+func (s *Facts) decideOverride(f *Function, n wakeNeed, replicas, start int) Decision {
 	d := Decision{
 		Replicas: replicas, Kind: Operator, Next: f.Override.Until,
-		Reason: fmt.Sprintf("an operator asked for %d", f.Override.Replicas),
-		Change: "the end of the operator's time at " + f.Override.Until.UTC().Format(time.RFC3339),
+		Reason:            fmt.Sprintf("an operator asked for %d", f.Override.Replicas),
+		WhatWouldChangeIt: "the end of the operator's time at " + f.Override.Until.UTC().Format(time.RFC3339),
 	}
 	if replicas != f.Override.Replicas {
 		d.Reason += fmt.Sprintf(", the function allows %d", replicas)
@@ -219,11 +225,11 @@ func (s *Facts) pinned(f *Function, n need, replicas, start int) Decision {
 	return d
 }
 
-// ReasonIdle is the reason of a function that sleeps when its own idle time is over.
+// ReasonIdle is the reason given for an awake function that is only waiting for its idle timeout.
 const ReasonIdle = "it was active within its idle time"
 
-// words say why a function is awake.
-func (s *Facts) words(n need) string {
+// awakeReason explains why a function is awake.
+func (s *Facts) awakeReason(n wakeNeed) string {
 	switch {
 	case n.cause != "":
 		return n.cause
@@ -234,8 +240,8 @@ func (s *Facts) words(n need) string {
 	}
 }
 
-// quiet says when a function that is awake would sleep.
-func (s *Facts) quiet(n need, floor int, timeout time.Duration) string {
+// describeSleep explains when an awake function will scale down.
+func (s *Facts) describeSleep(n wakeNeed, floor int, timeout time.Duration) string {
 	then := fmt.Sprintf("then %d replicas", floor)
 	if floor == 1 {
 		then = "then 1 replica"
@@ -246,35 +252,37 @@ func (s *Facts) quiet(n need, floor int, timeout time.Duration) string {
 	return fmt.Sprintf("no activity until %s: %s", n.activity.Add(timeout).UTC().Format(time.RFC3339), then)
 }
 
-// soonest of two times; a zero one is none.
-func soonest(a, b time.Time) time.Time {
+// earliest returns the earlier of two times, ignoring a zero time.
+func earliest(a, b time.Time) time.Time {
 	if a.IsZero() || !b.IsZero() && b.Before(a) {
 		return b
 	}
 	return a
 }
 
-// Activity is the newest activity that counts for a function, its own and that of those that depend on it. Zero: never.
-func (s *Facts) Activity(name string) time.Time { return s.need[name].activity }
+// Activity returns the latest activity of a function or of those that depend on it, or zero if there was
+// none.
+func (s *Facts) Activity(name string) time.Time { return s.needs[name].activity }
 
-// StartOrder lists what has to be raised now so that the function can run: those it depends on, directly or not, that sleep and whose own
-// dependencies are ready, and the function itself when nothing is left to wait for. Empty: everything is under way.
+// StartOrder returns the functions to wake now so that the named one can run: those of it and its transitive
+// dependencies that are asleep and whose own dependencies are ready. It is empty if there is nothing to wake
+// yet.
 func (s *Facts) StartOrder(name string) []string {
-	f, known := s.by[name]
+	f, known := s.byName[name]
 	if !known || f.Broken || f.Fixed || f.Paused {
 		return nil
 	}
 	var raise []string
-	order := s.reach(f)
+	order := s.transitiveDependencies(f)
 	if !slices.Contains(order, name) {
 		order = append(order, name)
 	}
 	for _, other := range order {
-		on := s.by[other]
-		if on.Broken || on.Fixed || on.Paused || on.Wanted > 0 || on.StartFailure != "" || (on.Finished || on.StoppedByUser) && other != name {
+		dep := s.byName[other]
+		if dep.Broken || dep.Fixed || dep.Paused || dep.Wanted > 0 || dep.StartFailure != "" || (dep.Finished || dep.StoppedByUser) && other != name {
 			continue
 		}
-		if waiting, _ := s.dependencies(on); len(waiting) == 0 {
+		if waiting, _ := s.unreadyDependencies(dep); len(waiting) == 0 {
 			raise = append(raise, other)
 		}
 	}

@@ -43,32 +43,32 @@ func TestDecideOneFunction(t *testing.T) {
 		"awake and seen just now: first sight counts as activity": {func(f *decide.Function) { f.Wanted, f.Seen = 1, noon },
 			1, decide.Keep, "active within", noon.Add(10 * time.Second)},
 		"awake, never active": {func(f *decide.Function) { f.Wanted = 1 }, 0, decide.Idle, "no activity for its idle time of 10s", time.Time{}},
-		"a parked call wakes": {func(f *decide.Function) { f.Open.Parked = 1 }, 1, decide.Raise, "wait for a replica", time.Time{}},
+		"a parked call wakes": {func(f *decide.Function) { f.Open.Pending = 1 }, 1, decide.Raise, "wait for a replica", time.Time{}},
 		"a queued call wakes": {func(f *decide.Function) { f.Demand.Queued = 1 }, 1, decide.Raise, "queued", time.Time{}},
-		"a wake wakes":        {func(f *decide.Function) { f.Woken = ago(time.Second) }, 1, decide.Raise, "wake", time.Time{}},
-		"an old wake does not": {func(f *decide.Function) { f.Woken = ago(time.Minute) },
+		"a wake wakes":        {func(f *decide.Function) { f.LastWake = ago(time.Second) }, 1, decide.Raise, "wake", time.Time{}},
+		"an old wake does not": {func(f *decide.Function) { f.LastWake = ago(time.Minute) },
 			0, decide.Keep, "sleeps", time.Time{}},
-		"a wake starts ReplicasAtStart": {func(f *decide.Function) { f.Woken, f.Spec.ReplicasAtStart = noon, 3 },
+		"a wake starts ReplicasAtStart": {func(f *decide.Function) { f.LastWake, f.Spec.ReplicasAtStart = noon, 3 },
 			3, decide.Raise, "wake", time.Time{}},
-		"a wake starts at least ReplicasMin": {func(f *decide.Function) { f.Woken, f.Spec.ReplicasAtStart, f.Spec.ReplicasMin = noon, 1, 2 },
+		"a wake starts at least ReplicasMin": {func(f *decide.Function) { f.LastWake, f.Spec.ReplicasAtStart, f.Spec.ReplicasMin = noon, 1, 2 },
 			2, decide.Raise, "wake", time.Time{}},
-		"a wake starts one when ReplicasAtStart is 0": {func(f *decide.Function) { f.Woken, f.Spec.ReplicasAtStart = noon, 0 },
+		"a wake starts one when ReplicasAtStart is 0": {func(f *decide.Function) { f.LastWake, f.Spec.ReplicasAtStart = noon, 0 },
 			1, decide.Raise, "wake", time.Time{}},
-		"a waiting call that is due wakes": {func(f *decide.Function) { f.Demand.Waiting, f.Demand.NextTry = 1, noon },
+		"a waiting call that is due wakes": {func(f *decide.Function) { f.Demand.Waiting, f.Demand.NextAttempt = 1, noon },
 			1, decide.Raise, "due", time.Time{}},
-		"a waiting call that is not due lets it sleep": {func(f *decide.Function) { f.Demand.Waiting, f.Demand.NextTry = 1, noon.Add(time.Minute) },
+		"a waiting call that is not due lets it sleep": {func(f *decide.Function) { f.Demand.Waiting, f.Demand.NextAttempt = 1, noon.Add(time.Minute) },
 			0, decide.Keep, "sleeps", noon.Add(time.Minute)},
 		"a waiting call far away does not keep it awake": {func(f *decide.Function) {
-			f.Wanted, f.Ready, f.LastActive, f.Demand.Waiting, f.Demand.NextTry = 1, 1, ago(11*time.Second), 1, noon.Add(time.Minute)
+			f.Wanted, f.Ready, f.LastActive, f.Demand.Waiting, f.Demand.NextAttempt = 1, 1, ago(11*time.Second), 1, noon.Add(time.Minute)
 		}, 0, decide.Idle, "no activity", noon.Add(time.Minute)},
 		"a waiting call due in a moment keeps it awake": {func(f *decide.Function) {
-			f.Wanted, f.Ready, f.LastActive, f.Demand.Waiting, f.Demand.NextTry = 1, 1, ago(11*time.Second), 1, noon.Add(time.Second)
+			f.Wanted, f.Ready, f.LastActive, f.Demand.Waiting, f.Demand.NextAttempt = 1, 1, ago(11*time.Second), 1, noon.Add(time.Second)
 		}, 1, decide.Keep, "due in a moment", noon.Add(time.Second)},
 		"its user stopped it: ReplicasMin does not start it": {func(f *decide.Function) { f.StoppedByUser, f.Spec.ReplicasMin = true, 1 },
 			0, decide.Keep, "its user stopped it", time.Time{}},
-		"its user stopped it: a call starts it": {func(f *decide.Function) { f.StoppedByUser, f.Open.Parked = true, 1 },
+		"its user stopped it: a call starts it": {func(f *decide.Function) { f.StoppedByUser, f.Open.Pending = true, 1 },
 			1, decide.Raise, "wait for a replica", time.Time{}},
-		"it has finished: nothing starts it": {func(f *decide.Function) { f.Finished, f.Open.Parked, f.Spec.ReplicasMin = true, 1, 1 },
+		"it has finished: nothing starts it": {func(f *decide.Function) { f.Finished, f.Open.Pending, f.Spec.ReplicasMin = true, 1, 1 },
 			0, decide.Untouched, "finished", time.Time{}},
 		"active just within the idle time": {func(f *decide.Function) { f.Wanted, f.LastActive = 2, ago(10*time.Second-1) },
 			2, decide.Keep, "active within", noon.Add(1)},
@@ -108,10 +108,10 @@ func TestDecideOneFunction(t *testing.T) {
 		}, 5, decide.Keep, "HorizontalPodAutoscaler web scales it while it is awake", time.Time{}},
 		"beside an autoscaler it sleeps": {func(f *decide.Function) { f.Wanted, f.Autoscaler = 5, "HorizontalPodAutoscaler web" },
 			0, decide.Idle, "no activity", time.Time{}},
-		"beside an autoscaler it wakes": {func(f *decide.Function) { f.Woken, f.Autoscaler = noon, "HorizontalPodAutoscaler web" },
+		"beside an autoscaler it wakes": {func(f *decide.Function) { f.LastWake, f.Autoscaler = noon, "HorizontalPodAutoscaler web" },
 			1, decide.Raise, "wake", time.Time{}},
 		"fixed is left alone": {func(f *decide.Function) { f.Wanted, f.Fixed = 1, true }, 1, decide.Untouched, "someone else", time.Time{}},
-		"I3: no room, no further scale-up": {func(f *decide.Function) { f.Open.Parked, f.StartFailure = 1, "exceeded quota" },
+		"I3: no room, no further scale-up": {func(f *decide.Function) { f.Open.Pending, f.StartFailure = 1, "exceeded quota" },
 			0, decide.Keep, "exceeded quota", time.Time{}},
 		"no room does not hinder sleep": {func(f *decide.Function) { f.Wanted, f.StartFailure = 2, "exceeded quota" },
 			0, decide.Idle, "no activity", time.Time{}},
@@ -140,7 +140,7 @@ func TestDecideOneFunction(t *testing.T) {
 			f.Wanted, f.LastActive, f.Override = 2, ago(time.Second), &decide.Override{Until: noon.Add(time.Minute)}
 		}, 0, decide.Operator, "operator asked for 0", noon.Add(time.Minute)},
 		"work that waits is stronger than the operator's zero": {func(f *decide.Function) {
-			f.Open.Parked, f.Override = 1, &decide.Override{Until: noon.Add(time.Minute)}
+			f.Open.Pending, f.Override = 1, &decide.Override{Until: noon.Add(time.Minute)}
 		}, 1, decide.Operator, "but calls wait", noon.Add(time.Minute)},
 		"a schedule wakes": {func(f *decide.Function) {
 			f.Spec.Schedule.TimeZoneID, f.Spec.Schedule.Default.WakeUp = "UTC", []string{"12:00"}
@@ -166,7 +166,7 @@ func TestDecideOneFunction(t *testing.T) {
 			if !d.Next.Equal(test.next) {
 				t.Errorf("next look at %v, want %v", d.Next, test.next)
 			}
-			if d.Change == "" {
+			if d.WhatWouldChangeIt == "" {
 				t.Error("it does not say what would change it")
 			}
 		})
@@ -185,7 +185,7 @@ func all(edits ...func(*decide.Function)) func(*decide.Function) {
 	}
 }
 
-func parked(f *decide.Function)   { f.Open.Parked = 1 }
+func parked(f *decide.Function)   { f.Open.Pending = 1 }
 func running(f *decide.Function)  { f.Wanted, f.Ready = 1, 1 }
 func broken(f *decide.Function)   { f.Broken = true }
 func idleLong(f *decide.Function) { f.LastActive = ago(time.Hour) }
@@ -283,7 +283,7 @@ func TestDecideTogether(t *testing.T) {
 		},
 		"recent reported activity wakes a dependency that sleeps": {
 			functions: []*decide.Function{
-				fn("a", all(dependsOn("b"), running, func(f *decide.Function) { f.LastActive, f.LastLive = ago(time.Second), ago(time.Second) })),
+				fn("a", all(dependsOn("b"), running, func(f *decide.Function) { f.LastActive, f.LastReported = ago(time.Second), ago(time.Second) })),
 				fn("b", nil),
 			},
 			replicas: map[string]int{"a": 1, "b": 1},
@@ -306,15 +306,15 @@ func TestDecideTogether(t *testing.T) {
 		},
 		"nor while one of them is ending": {
 			functions: []*decide.Function{
-				fn("shop", all(dependsOn("db"), idleLong, func(f *decide.Function) { f.Left = 1 })), fn("db", all(running, idleLong)),
+				fn("shop", all(dependsOn("db"), idleLong, func(f *decide.Function) { f.Existing = 1 })), fn("db", all(running, idleLong)),
 				fn("gone", all(dependsOn("cache"), idleLong)), fn("cache", all(running, idleLong)),
 			},
 			replicas: map[string]int{"shop": 0, "db": 1, "gone": 0, "cache": 0},
 		},
 		"functions that depend on each other sleep": {
 			functions: []*decide.Function{
-				fn("a", all(dependsOn("b"), running, idleLong, func(f *decide.Function) { f.Left = 1 })),
-				fn("b", all(dependsOn("a"), running, idleLong, func(f *decide.Function) { f.Left = 1 })),
+				fn("a", all(dependsOn("b"), running, idleLong, func(f *decide.Function) { f.Existing = 1 })),
+				fn("b", all(dependsOn("a"), running, idleLong, func(f *decide.Function) { f.Existing = 1 })),
 			},
 			replicas: map[string]int{"a": 0, "b": 0},
 			warns:    map[string]string{"a": "cycle", "b": "cycle"},
@@ -386,7 +386,7 @@ func BenchmarkTenThousandFunctions(b *testing.B) {
 
 func TestWhatTheUserStoppedIsNotStartedForOthers(t *testing.T) {
 	t.Parallel()
-	app := fn("app", func(f *decide.Function) { f.Spec.DependsOn, f.Open.Parked = []string{"db", "migration"}, 1 })
+	app := fn("app", func(f *decide.Function) { f.Spec.DependsOn, f.Open.Pending = []string{"db", "migration"}, 1 })
 	db := fn("db", nil)
 	migration := fn("migration", func(f *decide.Function) { f.Finished = true })
 	facts := decide.NewFacts(noon, []*decide.Function{app, db, migration})
@@ -425,19 +425,19 @@ func TestCallsWaitForWhatTheirFunctionDependsOn(t *testing.T) {
 		"it is ready":             {decide.Function{Wanted: 1, Ready: 1}, false},
 		"one of two is ready":     {decide.Function{Wanted: 2, Ready: 1}, false},
 		"it does not start":       {decide.Function{Wanted: 1, UnreadySince: ago(10 * time.Minute)}, false},
-		"it may take longer":      {decide.Function{Wanted: 1, UnreadySince: ago(10 * time.Minute), StartsWithin: time.Hour}, true},
-		"its deadline is short":   {decide.Function{Wanted: 1, UnreadySince: ago(time.Minute), StartsWithin: time.Minute}, false},
+		"it may take longer":      {decide.Function{Wanted: 1, UnreadySince: ago(10 * time.Minute), StartTimeout: time.Hour}, true},
+		"its deadline is short":   {decide.Function{Wanted: 1, UnreadySince: ago(time.Minute), StartTimeout: time.Minute}, false},
 		"it is broken":            {decide.Function{Broken: true}, false},
 		"its user has stopped it": {decide.Function{StoppedByUser: true}, false},
 	} {
 		app, db := fn("app", nil), fn("db", nil)
 		app.Spec.DependsOn, app.Wanted, app.Ready = []string{"db"}, 1, 1
 		c.db.Name, c.db.Spec = "db", db.Spec
-		if held := decide.NewFacts(noon, []*decide.Function{app, &c.db}).Decide(app).Held; (len(held) == 1) != c.waits {
+		if held := decide.NewFacts(noon, []*decide.Function{app, &c.db}).Decide(app).CallsWaitFor; (len(held) == 1) != c.waits {
 			t.Errorf("%s: calls wait for %v", name, held)
 		}
 		app.Wanted, app.Ready = 0, 0
-		if held := decide.NewFacts(noon, []*decide.Function{app, &c.db}).Decide(app).Held; len(held) != 0 {
+		if held := decide.NewFacts(noon, []*decide.Function{app, &c.db}).Decide(app).CallsWaitFor; len(held) != 0 {
 			t.Errorf("%s: calls of one that sleeps wait for %v", name, held)
 		}
 	}

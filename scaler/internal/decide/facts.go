@@ -6,72 +6,72 @@ import (
 	"time"
 )
 
-// Facts is the view of all functions at one moment, with what each means for the others.
+// Facts is a snapshot of all functions at one moment, with the effects of their dependencies worked out.
 type Facts struct {
-	now   time.Time
-	by    map[string]*Function
-	need  map[string]need
-	cycle map[string][]string // functions on a cycle of DependsOn, and the others on it
+	now    time.Time
+	byName map[string]*Function
+	needs  map[string]wakeNeed
+	cycles map[string][]string // for each function on a DependsOn cycle, the cycle's members
 
 	anyPaused bool
 }
 
-// need is what keeps a function awake, its own reasons and those of functions that depend on it.
-type need struct {
-	cause    string    // why it must run now, in words that change seldom; empty: nothing must
-	activity time.Time // newest activity that counts; zero: never any
-	source   string    // whose cause or activity that is, when another's
-	ending   string    // who depends on it and has not ended yet: it is not stopped before; empty: nobody
-	live     time.Time // newest activity that wakes those it depends on
-	others   time.Time // newest activity of others that wakes this one when it sleeps
+// wakeNeed is what keeps a function awake: its own work and that of the functions that depend on it.
+type wakeNeed struct {
+	cause            string    // why it must run now, as stable text for users; empty if it need not
+	activity         time.Time // latest activity that restarts its idle timeout
+	source           string    // the function that cause or activity comes from, if another
+	runningDependent string    // a dependent that still has replicas and must stop first
+	wakingActivity   time.Time // latest activity that wakes its dependencies
+	othersActivity   time.Time // latest activity of other functions that wakes this one
 }
 
-// NewFacts looks at all functions together. The functions must not change while the facts are in use.
+// NewFacts analyzes all functions together. They must not be modified while the result is in use.
 func NewFacts(now time.Time, functions []*Function) *Facts {
 	facts := &Facts{
-		now:   now,
-		by:    make(map[string]*Function, len(functions)),
-		need:  make(map[string]need, len(functions)),
-		cycle: map[string][]string{},
+		now:    now,
+		byName: make(map[string]*Function, len(functions)),
+		needs:  make(map[string]wakeNeed, len(functions)),
+		cycles: map[string][]string{},
 	}
 	for _, f := range functions {
-		facts.by[f.Name] = f
+		facts.byName[f.Name] = f
 		facts.anyPaused = facts.anyPaused || f.Paused
 	}
-	var newest need
+	var newest wakeNeed
 	for _, f := range functions {
-		own := facts.own(f)
-		facts.need[f.Name] = own
+		own := facts.ownNeed(f)
+		facts.needs[f.Name] = own
 		newest.merge(f.Name, own, "")
 	}
 	for _, f := range functions {
 		if f.Spec.ReplicasStartAsSoonAsOneFunctionRetrieveARequest && !f.Paused {
-			mine := facts.need[f.Name]
+			dependentNeed := facts.needs[f.Name]
 			if newest.source != f.Name {
-				mine.merge(newest.source, newest, "it starts as soon as any function has work, and "+newest.source+" has")
+				dependentNeed.merge(newest.source, newest, "it starts as soon as any function has work, and "+newest.source+" has")
 			}
-			facts.need[f.Name] = mine
+			facts.needs[f.Name] = dependentNeed
 		}
 	}
-	facts.spread(functions)
+	facts.propagateNeeds(functions)
 	return facts
 }
 
-// own is what f needs by itself.
-func (s *Facts) own(f *Function) need {
+// ownNeed returns f's need without that of its dependents.
+func (s *Facts) ownNeed(f *Function) wakeNeed {
 	if f.Paused { // its waiting calls must not keep its dependencies awake
-		return need{}
+		return wakeNeed{}
 	}
-	n := need{cause: s.cause(f), activity: latest(f.Seen, f.LastActive, f.Woken, f.ReadySince), live: latest(f.LastLive, f.Woken)}
+	n := wakeNeed{cause: s.wakeCause(f), activity: latest(f.Seen, f.LastActive, f.LastWake, f.ReadySince), wakingActivity: latest(f.LastReported, f.LastWake)}
 	if n.cause != "" {
-		n.activity, n.live = s.now, s.now
+		n.activity, n.wakingActivity = s.now, s.now
 		return n
 	}
 	if f.Broken {
 		return n
 	}
 	if woken, ok := f.Spec.LastWake(s.now); ok {
-		n.activity, n.live = latest(n.activity, woken), latest(n.live, woken)
+		n.activity, n.wakingActivity = latest(n.activity, woken), latest(n.wakingActivity, woken)
 		if s.now.Before(woken.Add(f.Spec.IdleTimeout(s.now))) {
 			n.cause = "its schedule woke it"
 		}
@@ -81,24 +81,24 @@ func (s *Facts) own(f *Function) need {
 
 const causeDeployed = "its pod template changed (SlimFaas/WakeOnDeploy)"
 
-// cause says why f itself must run now.
-func (s *Facts) cause(f *Function) string {
-	if called := s.called(f); called != "" {
+// wakeCause returns why f itself must run now, or "".
+func (s *Facts) wakeCause(f *Function) string {
+	if called := s.workCause(f); called != "" {
 		return called
 	}
 	if by, replicas := f.Triggered(); replicas > 0 {
 		return "its trigger " + by + " asks for replicas"
 	}
-	if f.Wanted == 0 && f.triesRelease(s.now) {
+	if f.Wanted == 0 && f.isVerifyingDeploy(s.now) {
 		return causeDeployed
 	}
 	return ""
 }
 
-// called says which work or wake f must run for.
-func (s *Facts) called(f *Function) string {
+// workCause describes the work or wake request that f must run for, or returns "".
+func (s *Facts) workCause(f *Function) string {
 	switch {
-	case f.Open.Parked > 0:
+	case f.Open.Pending > 0:
 		return "calls wait for a replica"
 	case f.Open.InFlight > 0 || f.Open.Streams > 0:
 		return "calls are in progress"
@@ -110,9 +110,9 @@ func (s *Facts) called(f *Function) string {
 		return "calls are queued"
 	case f.Demand.Awaiting > 0:
 		return "queued calls await their callback"
-	case f.Demand.Waiting > 0 && !f.Demand.NextTry.IsZero() && !s.now.Before(f.Demand.NextTry):
+	case f.Demand.Waiting > 0 && !f.Demand.NextAttempt.IsZero() && !s.now.Before(f.Demand.NextAttempt):
 		return "a waiting call is due"
-	case !f.Woken.IsZero() && s.now.Before(f.Woken.Add(WakeHolds)):
+	case !f.LastWake.IsZero() && s.now.Before(f.LastWake.Add(WakeTTL)):
 		return "a wake was asked for"
 	case f.KeepAwake != MaySleep:
 		return causeKeepAwake
@@ -120,49 +120,50 @@ func (s *Facts) called(f *Function) string {
 	return ""
 }
 
-// spread carries every function's need to all it depends on, directly or not.
-func (s *Facts) spread(functions []*Function) {
-	own := make(map[string]need, len(functions))
+// propagateNeeds merges every function's need into those of its transitive dependencies.
+func (s *Facts) propagateNeeds(functions []*Function) {
+	own := make(map[string]wakeNeed, len(functions))
 	for _, f := range functions {
 		if len(f.Spec.DependsOn) > 0 {
-			own[f.Name] = s.need[f.Name]
+			own[f.Name] = s.needs[f.Name]
 		}
 	}
 	for _, f := range functions {
 		if len(f.Spec.DependsOn) == 0 {
 			continue
 		}
-		mine := own[f.Name]
-		if mine.cause == "" && f.Wanted > 0 { // it may need the others at any moment, also while nobody calls it
-			mine.cause = "it is awake"
+		dependentNeed := own[f.Name]
+		if dependentNeed.cause == "" && f.Wanted > 0 { // an awake function may use its dependencies at any moment
+			dependentNeed.cause = "it is awake"
 		}
-		reached := s.reach(f)
+		reached := s.transitiveDependencies(f)
 		if slices.Contains(reached, f.Name) {
-			s.cycle[f.Name] = s.cycleOf(f.Name, reached)
+			s.cycles[f.Name] = s.cycleMembers(f.Name, reached)
 		}
 		for _, name := range reached {
 			if name == f.Name {
 				continue
 			}
-			theirs := s.need[name]
+			dependencyNeed := s.needs[name]
 			switch {
-			case slices.Contains(s.cycle[f.Name], name): // they sleep by their activity: neither could be first
-				theirs.merge(f.Name, own[f.Name], f.Name+", which depends on it, has work")
+			case slices.Contains(s.cycles[f.Name], name): // on a cycle only real work counts, or no member could sleep
+				dependencyNeed.merge(f.Name, own[f.Name], f.Name+", which depends on it, has work")
 			case own[f.Name].cause == "":
-				theirs.merge(f.Name, mine, f.Name+", which depends on it, is awake")
+				dependencyNeed.merge(f.Name, dependentNeed, f.Name+", which depends on it, is awake")
 			default:
-				theirs.merge(f.Name, mine, f.Name+", which depends on it, has work")
+				dependencyNeed.merge(f.Name, dependentNeed, f.Name+", which depends on it, has work")
 			}
-			if f.Left > 0 && !slices.Contains(s.cycle[f.Name], name) {
-				theirs.ending = f.Name
+			if f.Existing > 0 && !slices.Contains(s.cycles[f.Name], name) {
+				dependencyNeed.runningDependent = f.Name
 			}
-			s.need[name] = theirs
+			s.needs[name] = dependencyNeed
 		}
 	}
 }
 
-// reach lists what f depends on, directly or not, by name; f itself only when it is on a cycle.
-func (s *Facts) reach(f *Function) []string {
+// transitiveDependencies returns the sorted names of all functions that f depends on. It includes f only if f
+// is on a cycle.
+func (s *Facts) transitiveDependencies(f *Function) []string {
 	var reached []string
 	next := slices.Clone(f.Spec.DependsOn)
 	for len(next) > 0 {
@@ -171,34 +172,36 @@ func (s *Facts) reach(f *Function) []string {
 		if slices.Contains(reached, name) {
 			continue
 		}
-		on, known := s.by[name]
+		dep, known := s.byName[name]
 		if !known {
 			continue
 		}
 		reached = append(reached, name)
-		next = append(next, on.Spec.DependsOn...)
+		next = append(next, dep.Spec.DependsOn...)
 	}
 	slices.Sort(reached)
 	return reached
 }
 
-// cycleOf lists the members of the cycle name is on: what it reaches and what reaches it.
-func (s *Facts) cycleOf(name string, reached []string) []string {
+// cycleMembers returns the members of name's cycle: those of its dependencies, reached, that also depend on
+// it.
+func (s *Facts) cycleMembers(name string, reached []string) []string {
 	var members []string
 	for _, other := range reached {
-		if other == name || slices.Contains(s.reach(s.by[other]), name) {
+		if other == name || slices.Contains(s.transitiveDependencies(s.byName[other]), name) {
 			members = append(members, other)
 		}
 	}
 	return members
 }
 
-// merge takes over another's need where it is the stronger. because gives a cause its words for this function; empty keeps them.
-func (n *need) merge(from string, other need, because string) {
+// merge adds other, the need of the function from, to n. If n adopts its cause, a non-empty causeText
+// replaces the wording.
+func (n *wakeNeed) merge(from string, other wakeNeed, causeText string) {
 	if n.cause == "" && other.cause != "" {
 		n.cause, n.source = other.cause, from
-		if because != "" {
-			n.cause = because
+		if causeText != "" {
+			n.cause = causeText
 		}
 	}
 	if other.activity.After(n.activity) {
@@ -207,48 +210,50 @@ func (n *need) merge(from string, other need, because string) {
 			n.source = from
 		}
 	}
-	n.others = latest(n.others, other.live, other.others)
+	n.othersActivity = latest(n.othersActivity, other.wakingActivity, other.othersActivity)
 }
 
-// dependencies splits what f waits for before it may start from what it was told of and cannot have.
-func (s *Facts) dependencies(f *Function) (waiting, warnings []string) {
+// unreadyDependencies returns the dependencies that f must wait for before it starts, and warnings about
+// those that are unknown, cyclic, broken or stopped.
+func (s *Facts) unreadyDependencies(f *Function) (waiting, warnings []string) {
 	for _, name := range f.Spec.DependsOn {
-		on, known := s.by[name]
+		dep, known := s.byName[name]
 		switch {
 		case strings.HasPrefix(strings.ToLower(name), "processes:"):
 		case !known:
 			warnings = append(warnings, "DependsOn names "+name+", which is no function here: it counts as ready")
-		case slices.Contains(s.cycle[f.Name], name):
-			warnings = append(warnings, "DependsOn is a cycle ("+strings.Join(s.cycle[f.Name], ", ")+"): the order of start among them is ignored")
-		case on.Paused:
+		case slices.Contains(s.cycles[f.Name], name):
+			warnings = append(warnings, "DependsOn is a cycle ("+strings.Join(s.cycles[f.Name], ", ")+"): the order of start among them is ignored")
+		case dep.Paused:
 			warnings = append(warnings, "DependsOn names "+name+", which an operator paused: this function cannot start until it is resumed")
 			waiting = append(waiting, name)
-		case on.Broken:
+		case dep.Broken:
 			warnings = append(warnings, "DependsOn names "+name+", which is broken: it counts as ready")
-		case on.Finished:
-		case on.StoppedByUser && on.Wanted == 0:
+		case dep.Finished:
+		case dep.StoppedByUser && dep.Wanted == 0:
 			warnings = append(warnings, "DependsOn names "+name+", which its user stopped: start it again, or wake it")
 			waiting = append(waiting, name)
-		case on.Ready < s.readyAt(on):
+		case dep.Ready < s.readyThreshold(dep):
 			waiting = append(waiting, name)
 		}
 	}
 	return waiting, warnings
 }
 
-// readyAt is how many ready replicas make f ready for those that depend on it: its start count, unless it was told to have fewer.
-func (s *Facts) readyAt(f *Function) int {
-	need := StartCount(f.Spec)
+// readyThreshold returns how many ready replicas f needs before its dependents may start: its start count,
+// unless it is meant to have fewer.
+func (s *Facts) readyThreshold(f *Function) int {
+	threshold := StartCount(f.Spec)
 	if f.Fixed {
-		need = 1
+		threshold = 1
 	}
 	if f.Wanted > 0 {
-		need = min(need, f.Wanted)
+		threshold = min(threshold, f.Wanted)
 	}
-	if n, pinned := f.override(s.now); pinned {
-		need = min(need, n)
+	if n, pinned := f.activeOverride(s.now); pinned {
+		threshold = min(threshold, n)
 	}
-	return need
+	return threshold
 }
 
 func latest(times ...time.Time) time.Time {

@@ -1,5 +1,5 @@
-// Package decide says how many replicas each function should have, and why. Pure: a view of everything and the time go
-// in, decisions with words come out.
+// Package decide computes how many replicas each function should have, and why. It is pure: it takes the
+// state of all functions and the time, and returns decisions with explanations for users.
 package decide
 
 import (
@@ -9,124 +9,136 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
-// WakeHolds is how long a wake that was heard keeps a function awake by itself: long enough for the caller behind it to
-// show up in a load report.
-const WakeHolds = 3 * time.Second
+// WakeTTL is how long a wake request alone keeps a function awake. It is long enough for the call behind it
+// to appear in a load report.
+const WakeTTL = 3 * time.Second
 
-// startMost is how long the replicas of a function may take to become ready where nothing else is said. Its idle time begins when one of them
-// is ready, and what never gets ready is put to sleep after this time.
-const startMost = 10 * time.Minute
+// defaultStartTimeout is how long replicas may take to become ready, unless the workload sets its own limit.
+// The idle timeout starts when one is ready. A function that never gets ready is put to sleep after this
+// time.
+const defaultStartTimeout = 10 * time.Minute
 
-// nextTryHolds: a function is not put to sleep when one of its waiting calls is due within this time.
-const nextTryHolds = 2 * time.Second
+// nextAttemptWindow keeps a function awake if a delayed call or retry is due within this time.
+const nextAttemptWindow = 2 * time.Second
 
-// Function is all that is known of one function at one moment. The zero value of every field is harmless.
+// Function is the state of one function at one moment. Spec is required; the zero value of every other field
+// is safe.
 type Function struct {
 	Name string
 	Spec *function.Specification
-	// Broken: its annotations have problems; it is left as it is.
+	// Broken is true if the annotations are invalid. The replicas are then left alone.
 	Broken bool
-	// Fixed: something else owns its replicas. FixedBy says what, in words; empty: its debugUrl.
+	// Fixed is true if something else controls the replicas. FixedBy describes it; empty means debugUrl.
 	Fixed   bool
 	FixedBy string
-	// Autoscaler changes its replicas while there are any, and stands aside at 0: it is scaled to 0 and from 0 only. Empty: nothing does.
+	// Autoscaler names an external autoscaler, if any, that manages the replicas while there are some.
+	// SlimFaas then only scales to and from zero.
 	Autoscaler string
 
-	// StoppedByUser: somebody stopped it past SlimFaas. Only its own calls, a wake and an operator start it, nothing that follows from rules.
+	// StoppedByUser is true if the function was stopped outside SlimFaas. Only its own calls, a wake or an
+	// operator start it again; rules such as ReplicasMin do not.
 	StoppedByUser bool
-	// Finished: it ended by itself and is to rest. It counts as ready for what depends on it, and nothing starts it but a call of its own,
-	// where the orchestrator is not sure that it is no server.
+	// Finished is true if the function exited successfully and should stay stopped. Its dependents treat it
+	// as ready. Only a call to it starts it, and only if the orchestrator cannot rule out that it is a
+	// server.
 	Finished bool
 
 	Wanted int // replicas asked of the orchestrator
 	Ready  int
-	// Left is how many replicas there are in any state, those that are ending included.
-	Left int
-	// ReadySince is when the first of them became ready. Zero: none is, or it was before anybody looked.
+	// Existing counts replicas in any state, including terminating ones.
+	Existing int
+	// ReadySince is when the first replica became ready. It is zero if none is ready or the change was not
+	// observed.
 	ReadySince time.Time
-	// UnreadySince is since when it should have a ready replica and has none, as far as anybody looked. Zero: it has one, or sleeps.
+	// UnreadySince is when the function was first seen awake without a ready replica. It is zero if it has
+	// one or is asleep.
 	UnreadySince time.Time
-	// StartsWithin is how long a start may take. 0: startMost.
-	StartsWithin time.Duration
-	// StartFailure says why the orchestrator cannot place a replica; empty: it can.
+	// StartTimeout is how long a start may take. Zero means defaultStartTimeout.
+	StartTimeout time.Duration
+	// StartFailure is why the orchestrator cannot schedule a replica, or empty.
 	StartFailure string
 
-	Open   Open
+	Open   OpenCalls
 	Demand Demand
 
-	// Scaling is what its number of replicas follows; nil: nothing.
+	// Scaling holds the autoscaler's inputs, or nil if the function is not autoscaled.
 	Scaling *Scaling
 
-	// Seen is the first sight of a function that has no history, or when it was last raised from 0: it keeps the function awake for its
-	// timeout, and wakes nobody.
+	// Seen is when a function without history was first seen, or when it was last scaled up from zero. It
+	// starts the idle timeout but wakes no other function.
 	Seen time.Time
-	// LastActive is the newest end of activity known, history included. Zero: never.
+	// LastActive is the latest known activity, including the history stored in the queue.
 	LastActive time.Time
-	// LastLive is the newest activity an edge has reported: unlike history it also wakes functions that depend on this one.
-	LastLive time.Time
-	// Woken is when a wake was last heard.
-	Woken time.Time
-	// Deployed is when its pod template changed while it slept. Zero: it did not, or it has run and slept again since.
+	// LastReported is the latest activity reported to this scaler. Unlike stored history, it also wakes the
+	// function's dependencies.
+	LastReported time.Time
+	// LastWake is when the last wake request arrived.
+	LastWake time.Time
+	// Deployed is when the pod template changed while the function slept. It is reset once the function has
+	// run and gone back to sleep.
 	Deployed time.Time
-	// Paused: an operator holds it at zero replicas. RaisedWhilePaused: something has started it nevertheless.
+	// Paused is true while an operator holds the function at zero replicas. RaisedWhilePaused is true if
+	// something started it anyway.
 	Paused, RaisedWhilePaused bool
-	// KeepAwake says whether an operator keeps every function awake.
+	// KeepAwake is the stage of an operator's request to keep every function awake.
 	KeepAwake KeepAwake
-	// Override is what an operator asked for; nil: nothing.
+	// Override is the replica count pinned by an operator, or nil.
 	Override *Override
 	// PutToSleep is the last time at which an operator kept it at zero replicas. Earlier activity of other functions
 	// does not wake it.
 	PutToSleep time.Time
 }
 
-// Scaling is what a function with a Target or triggers was seen to do.
+// Scaling holds the measurements of a function with a Target or triggers.
 type Scaling struct {
 	History  *scale.History
 	Counts   scale.Counts
-	Unknown  string // what is missing in Counts; empty: nothing
+	Unknown  string // why Counts is incomplete; empty if it is complete
 	Triggers []scale.Reading
 }
 
-// Triggered says which trigger wants the function to have replicas, and how many.
-func (f *Function) Triggered() (by string, replicas int) {
+// Triggered returns the trigger that asks for the most replicas, and that number.
+func (f *Function) Triggered() (trigger string, replicas int) {
 	if f.Scaling == nil || f.Autoscaler != "" {
 		return "", 0
 	}
-	return scale.Awake(f.Spec.Scale, f.Wanted, f.Scaling.Triggers)
+	return scale.TriggerDemand(f.Spec.Scale, f.Wanted, f.Scaling.Triggers)
 }
 
-// Open is work under way or waiting at the edges, all edges together.
-type Open struct {
+// OpenCalls counts the calls in progress or waiting at all edges.
+type OpenCalls struct {
 	InFlight   int // sync calls with a replica
 	Streams    int // of those, streaming or upgraded
-	Parked     int // calls that wait for a replica
+	Pending    int // calls that wait for a replica
 	Deliveries int // async attempts and event calls
 }
 
-// Any says whether there is any open work.
-func (o Open) Any() bool { return o.InFlight > 0 || o.Streams > 0 || o.Parked > 0 || o.Deliveries > 0 }
-
-// Demand is the work in the queue.
-type Demand struct {
-	Queued   uint64
-	Running  uint64
-	Awaiting uint64    // for a callback
-	Waiting  uint64    // for a retry or a delay
-	NextTry  time.Time // earliest waiting call; zero: none
-	DueSince time.Time // oldest due call; zero: none, or it is not known
-	// AtOnce is how many calls the function gets at once, since it said with BusyStatus that it is busy, last at
-	// BusyAt. 0: as many as it asks for.
-	AtOnce, BusyStatus int
-	BusyAt             time.Time
+// Any reports whether there is any open call.
+func (o OpenCalls) Any() bool {
+	return o.InFlight > 0 || o.Streams > 0 || o.Pending > 0 || o.Deliveries > 0
 }
 
-// perReplica is how many queued calls a replica runs at once.
-func (f *Function) perReplica() int {
-	asked := f.Spec.NumberParallelRequestPerPod
-	if f.Demand.AtOnce == 0 || f.Ready == 0 {
-		return asked
+// Demand counts a function's async calls in the queue.
+type Demand struct {
+	Queued      uint64
+	Running     uint64
+	Awaiting    uint64    // for a callback
+	Waiting     uint64    // for a retry or a delay
+	NextAttempt time.Time // when the first Waiting call is due; zero if none
+	DueSince    time.Time // when the oldest Queued call became due; zero if none or unknown
+	// ConcurrencyLimit is the reduced number of concurrent calls for a function that reported being busy,
+	// most recently with BusyStatus at BusyAt. Zero means the configured limit applies.
+	ConcurrencyLimit, BusyStatus int
+	BusyAt                       time.Time
+}
+
+// asyncCallsPerReplica returns how many queued calls one replica runs at once.
+func (f *Function) asyncCallsPerReplica() int {
+	configured := f.Spec.NumberParallelRequestPerPod
+	if f.Demand.ConcurrencyLimit == 0 || f.Ready == 0 {
+		return configured
 	}
-	return min(asked, max(1, f.Demand.AtOnce/f.Ready))
+	return min(configured, max(1, f.Demand.ConcurrencyLimit/f.Ready))
 }
 
 // Override pins a number of replicas for a while.
@@ -135,22 +147,21 @@ type Override struct {
 	Until    time.Time
 }
 
-// startsWithin is how long a start may take.
-func (f *Function) startsWithin() time.Duration {
-	if f.StartsWithin > 0 {
-		return f.StartsWithin
+func (f *Function) effectiveStartTimeout() time.Duration {
+	if f.StartTimeout > 0 {
+		return f.StartTimeout
 	}
-	return startMost
+	return defaultStartTimeout
 }
 
-// triesRelease reports whether the function is to start, or was started, to show that a new pod template works.
-func (f *Function) triesRelease(now time.Time) bool {
-	return f.Spec.WakeOnDeploy && !f.Deployed.IsZero() && (f.Wanted > 0 || now.Before(f.Deployed.Add(f.startsWithin())))
+// isVerifyingDeploy reports whether the function is to start, or was started, to show that a new pod template works.
+func (f *Function) isVerifyingDeploy(now time.Time) bool {
+	return f.Spec.WakeOnDeploy && !f.Deployed.IsZero() && (f.Wanted > 0 || now.Before(f.Deployed.Add(f.effectiveStartTimeout())))
 }
 
-// overdue says whether it should have been ready by now.
-func (f *Function) overdue(now time.Time) bool {
-	return f.Wanted > 0 && f.Ready == 0 && !f.UnreadySince.IsZero() && !now.Before(f.UnreadySince.Add(f.startsWithin()))
+// isStartOverdue reports whether the start timeout has passed without a ready replica.
+func (f *Function) isStartOverdue(now time.Time) bool {
+	return f.Wanted > 0 && f.Ready == 0 && !f.UnreadySince.IsZero() && !now.Before(f.UnreadySince.Add(f.effectiveStartTimeout()))
 }
 
 // StartCount is how many replicas a wake starts: ReplicasAtStart, but at least ReplicasMin and 1.
@@ -161,7 +172,9 @@ func StartCount(spec *function.Specification) int {
 	return max(spec.ReplicasAtStart, spec.ReplicasMin, 1)
 }
 
-func (f *Function) override(now time.Time) (int, bool) {
+// activeOverride returns the pinned replica count, clamped to the function's limits, if an override is in
+// effect.
+func (f *Function) activeOverride(now time.Time) (int, bool) {
 	if f.Override == nil || !now.Before(f.Override.Until) {
 		return 0, false
 	}

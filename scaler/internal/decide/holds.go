@@ -1,13 +1,13 @@
 package decide
 
-// KeepAwake says how far an operator's request to keep every function awake has come.
+// KeepAwake is the stage of an operator's request to keep every function awake.
 type KeepAwake int
 
 // The stages of the request.
 const (
-	MaySleep    KeepAwake = iota
-	WakeInOrder           // functions wait for their dependencies
-	WakeNow               // the time for that is over
+	MaySleep    KeepAwake = iota // there is no request
+	WakeInOrder                  // functions wait for their dependencies
+	WakeNow                      // the wait for dependencies has timed out
 )
 
 const causeKeepAwake = "an operator keeps every function awake (slimfaas wake-all)"
@@ -15,7 +15,7 @@ const causeKeepAwake = "an operator keeps every function awake (slimfaas wake-al
 // decidePaused holds a paused function at zero. Open sync calls are left to the drain. Async calls that await their
 // callback have no open connection, so they are waited for here.
 func decidePaused(f *Function) Decision {
-	d := Decision{Kind: Operator, PausedBy: f.Name, Reason: "an operator paused it", Change: "slimfaas resume " + f.Name}
+	d := Decision{Kind: Operator, PausedBy: f.Name, Reason: "an operator paused it", WhatWouldChangeIt: "slimfaas resume " + f.Name}
 	if f.Wanted > 0 && f.Demand.Running+f.Demand.Awaiting > 0 {
 		d.Replicas, d.Kind = f.Wanted, Keep
 		d.Reason += "; its running async calls finish first"
@@ -31,12 +31,12 @@ func (s *Facts) pausedDependency(f *Function) string {
 	if !s.anyPaused || f.Wanted > 0 {
 		return ""
 	}
-	waiting, _ := s.dependencies(f) // excludes cycles, so the recursion ends
+	waiting, _ := s.unreadyDependencies(f) // excludes cycles, so the recursion ends
 	for _, name := range waiting {
-		if s.by[name].Paused {
+		if s.byName[name].Paused {
 			return name
 		}
-		if paused := s.pausedDependency(s.by[name]); paused != "" {
+		if paused := s.pausedDependency(s.byName[name]); paused != "" {
 			return paused
 		}
 	}

@@ -10,9 +10,9 @@ import (
 func TestNothingWakesPausedFunction(t *testing.T) {
 	t.Parallel()
 	for name, edit := range map[string]func(*decide.Function){
-		"sync call":       func(f *decide.Function) { f.Open.Parked = 1 },
+		"sync call":       func(f *decide.Function) { f.Open.Pending = 1 },
 		"async call":      func(f *decide.Function) { f.Demand.Queued = 1 },
-		"wake":            func(f *decide.Function) { f.Woken = noon },
+		"wake":            func(f *decide.Function) { f.LastWake = noon },
 		"ReplicasMin":     func(f *decide.Function) { f.Spec.ReplicasMin = 2 },
 		"scale":           func(f *decide.Function) { f.Override = &decide.Override{Replicas: 3, Until: noon.Add(time.Hour)} },
 		"wake-all":        func(f *decide.Function) { f.KeepAwake = decide.WakeNow },
@@ -22,7 +22,7 @@ func TestNothingWakesPausedFunction(t *testing.T) {
 	} {
 		paused := fn("api", edit)
 		paused.Paused, paused.Spec.DependsOn = true, []string{"db"}
-		dependent := fn("web", func(f *decide.Function) { f.Spec.DependsOn, f.Open.Parked = []string{"api"}, 1 })
+		dependent := fn("web", func(f *decide.Function) { f.Spec.DependsOn, f.Open.Pending = []string{"api"}, 1 })
 		facts := decide.NewFacts(noon, []*decide.Function{paused, dependent, fn("db", nil)})
 		if d := facts.Decide(paused); d.Replicas != 0 || d.PausedBy != "api" {
 			t.Errorf("%s: %+v", name, d)

@@ -62,7 +62,7 @@ func TestReplicasFollowCallsOnlyWhereNothingStrongerSpeaks(t *testing.T) {
 		"Suggest changes nothing":        {func(f *decide.Function) { f.Spec.Scale.Suggest = true }, 1},
 		"no place for a replica":         {func(f *decide.Function) { f.StartFailure = "no memory" }, 1},
 		"ReplicasAtStart is the least":   {func(f *decide.Function) { f.Spec.ReplicasAtStart = 5 }, 5},
-		"without calls it sleeps":        {func(f *decide.Function) { f.Open, f.LastActive = decide.Open{}, ago(time.Minute) }, 0},
+		"without calls it sleeps":        {func(f *decide.Function) { f.Open, f.LastActive = decide.OpenCalls{}, ago(time.Minute) }, 0},
 	} {
 		var history scale.History
 		var d decide.Decision

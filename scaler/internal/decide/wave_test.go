@@ -20,14 +20,14 @@ func TestSquareWavesChangeTheScaleAtMostTwicePerIdleTime(t *testing.T) {
 		changes := 0
 		for at := time.Duration(0); at < whole; at += step {
 			now := noon.Add(at)
-			f.Open = decide.Open{}
+			f.Open = decide.OpenCalls{}
 			if called := at%period < period/2; called && f.Wanted == 0 {
-				f.Open.Parked = 1
+				f.Open.Pending = 1
 			} else if called {
 				f.Open.InFlight = 1
 			}
 			if f.Open.Any() {
-				f.LastActive, f.LastLive = now, now
+				f.LastActive, f.LastReported = now, now
 			}
 			if d := decide.NewFacts(now, []*decide.Function{f}).Decide(f); d.Replicas != f.Wanted {
 				f.Wanted, f.Ready = d.Replicas, d.Replicas

@@ -23,10 +23,10 @@ func TestAbsurdNumbersAreWork(t *testing.T) {
 		}})
 	}
 	all := loads.Functions()
-	if got := all["f"]; !got.Open() || got.InFlight != edges*math.MaxUint32 || !got.Last.Equal(start) {
+	if got := all["f"]; !got.HasOpenCalls() || got.InFlight != edges*math.MaxUint32 || !got.LastActive.Equal(start) {
 		t.Errorf("f: %+v", got)
 	}
-	if got := all["old"]; got.Open() || got.Last.After(start) || got.Last.Before(start.AddDate(-2, 0, 0)) {
+	if got := all["old"]; got.HasOpenCalls() || got.LastActive.After(start) || got.LastActive.Before(start.AddDate(-2, 0, 0)) {
 		t.Errorf("old: %+v", got)
 	}
 
@@ -34,13 +34,13 @@ func TestAbsurdNumbersAreWork(t *testing.T) {
 	queue.Apply(start, &wire.DemandReport{Term: math.MaxUint64, Sequence: 1, Full: true, Functions: []*wire.FunctionDemand{
 		{Function: "f", Queued: 1e18, Running: math.MaxUint64, Awaiting: math.MaxUint64, Waiting: math.MaxUint64, HasNextTry: true, NextTryInMs: math.MaxUint64},
 	}})
-	if got := queue.Functions()["f"]; got.Queued != 1e18 || got.NextTry.Before(start) || got.NextTry.After(start.AddDate(2, 0, 0)) {
+	if got := queue.Functions()["f"]; got.Queued != 1e18 || got.NextAttempt.Before(start) || got.NextAttempt.After(start.AddDate(2, 0, 0)) {
 		t.Errorf("f of the queue: %+v", got)
 	}
 
 	// Beside a bad report the good ones count: nothing goes to zero because one edge speaks of nothing.
 	loads.Apply(start.Add(time.Second), &wire.LoadReport{Edge: "edge-0", Incarnation: "two", Sequence: 1, Full: true})
-	if got := loads.Functions()["f"]; !got.Open() {
+	if got := loads.Functions()["f"]; !got.HasOpenCalls() {
 		t.Errorf("f: %+v", got)
 	}
 }

@@ -35,7 +35,7 @@ func TestCountsOfEdges(t *testing.T) {
 	check(4, 30)                                   // the open call goes on
 	tell("one", 5, 0, false, 0)
 	check(5, 50)
-	loads.Keep(start.Add(20*time.Second), func(demand.Edge) bool { return false }, func(string) bool { return true })
+	loads.Prune(start.Add(20*time.Second), func(demand.Edge) bool { return false }, func(string) bool { return true })
 	if got := loads.Counts(start.Add(time.Minute), "f").Calls; got.Begun != 50 || got.Busy != 5*time.Second {
 		t.Errorf("the edge is gone, and what it counted was lost: %+v", got)
 	}

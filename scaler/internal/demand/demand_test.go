@@ -126,7 +126,7 @@ func TestLoadsKeepTheNewestWhateverComes(t *testing.T) {
 				}
 			}
 			edges := loads.Edges()
-			if got := edges[len(edges)-1]; got.Complete != test.complete || got.Epoch != 4 || !got.Heard.Equal(now) {
+			if got := edges[len(edges)-1]; got.Complete != test.complete || got.Epoch != 4 || !got.ReceivedAt.Equal(now) {
 				t.Errorf("the edge stands as %+v", got)
 			}
 		})
@@ -141,19 +141,19 @@ func TestAgesBecomeTimesOfThisClock(t *testing.T) {
 		loads.Apply(start, &wire.LoadReport{Edge: "e", Sequence: sequence, Functions: []*wire.FunctionLoad{f}})
 	}
 	apply(1, &wire.FunctionLoad{})
-	if last := loads.Functions()["a"].Last; !last.IsZero() {
+	if last := loads.Functions()["a"].LastActive; !last.IsZero() {
 		t.Errorf("never active, and last is %v", last)
 	}
 	apply(2, &wire.FunctionLoad{ActiveBefore: true, AgeMs: 3000})
-	if last := loads.Functions()["a"].Last; !last.Equal(start.Add(-3 * time.Second)) {
+	if last := loads.Functions()["a"].LastActive; !last.Equal(start.Add(-3 * time.Second)) {
 		t.Errorf("last is %v", last)
 	}
 	apply(3, &wire.FunctionLoad{Streams: 1, AgeMs: 3000, ActiveBefore: true})
-	if last := loads.Functions()["a"].Last; !last.Equal(start) {
+	if last := loads.Functions()["a"].LastActive; !last.Equal(start) {
 		t.Errorf("with an open stream, last is %v", last)
 	}
 	apply(4, &wire.FunctionLoad{ActiveBefore: true, AgeMs: 1 << 63})
-	if last := loads.Functions()["a"].Last; !last.Equal(start) {
+	if last := loads.Functions()["a"].LastActive; !last.Equal(start) {
 		t.Errorf("an older age moved last to %v", last)
 	}
 }
@@ -164,19 +164,19 @@ func TestEdgesWithoutASessionAreForgottenInTime(t *testing.T) {
 	loads.Apply(start, report{sequence: 1, inFlight: map[string]uint32{"a": 1}}.wire())
 	nobody := func(demand.Edge) bool { return false }
 	all := func(string) bool { return true }
-	loads.Keep(start.Add(5*time.Second), nobody, all)
+	loads.Prune(start.Add(5*time.Second), nobody, all)
 	if loads.Functions()["a"].InFlight != 1 {
 		t.Error("forgotten too early")
 	}
-	loads.Keep(start.Add(time.Hour), func(demand.Edge) bool { return true }, all)
+	loads.Prune(start.Add(time.Hour), func(demand.Edge) bool { return true }, all)
 	if loads.Functions()["a"].InFlight != 1 {
 		t.Error("forgotten although its session lives")
 	}
-	loads.Keep(start.Add(time.Hour), nobody, all)
-	if sum := loads.Functions()["a"]; sum.InFlight != 0 || sum.Last.IsZero() {
+	loads.Prune(start.Add(time.Hour), nobody, all)
+	if sum := loads.Functions()["a"]; sum.InFlight != 0 || sum.LastActive.IsZero() {
 		t.Errorf("%+v: its load should be gone, its activity not", sum)
 	}
-	loads.Keep(start, nobody, func(string) bool { return false })
+	loads.Prune(start, nobody, func(string) bool { return false })
 	if len(loads.Functions()) != 0 {
 		t.Error("a function nobody knows is remembered")
 	}
@@ -239,9 +239,9 @@ func TestDemandFollowsTheNewestLeader(t *testing.T) {
 	}
 	later := start.Add(time.Minute)
 	q.Apply(later.Add(time.Second), queued(2, 3, false, map[string]uint64{"new": 1}))
-	q.Answer(later, later.Add(2*time.Second), queued(2, 0, true, map[string]uint64{"c": 1, "new": 7}))
+	q.ApplySnapshot(later, later.Add(2*time.Second), queued(2, 0, true, map[string]uint64{"c": 1, "new": 7}))
 	expect("an answer replaces what was heard before the question", map[string]uint64{"c": 1, "new": 1})
-	q.Answer(later, later, queued(1, 0, true, nil))
+	q.ApplySnapshot(later, later, queued(1, 0, true, nil))
 	expect("an answer of an old leader", map[string]uint64{"c": 1, "new": 1})
 }
 
@@ -251,10 +251,10 @@ func TestNextTryIsATimeOfThisClock(t *testing.T) {
 	q.Apply(start, &wire.DemandReport{Term: 1, Sequence: 1, Functions: []*wire.FunctionDemand{
 		{Function: "a", Waiting: 1, HasNextTry: true, NextTryInMs: 1500}, {Function: "b", Waiting: 1},
 	}})
-	if next := q.Functions()["a"].NextTry; !next.Equal(start.Add(1500 * time.Millisecond)) {
+	if next := q.Functions()["a"].NextAttempt; !next.Equal(start.Add(1500 * time.Millisecond)) {
 		t.Errorf("next try at %v", next)
 	}
-	if !q.Functions()["b"].NextTry.IsZero() {
+	if !q.Functions()["b"].NextAttempt.IsZero() {
 		t.Error("no next try was said")
 	}
 }

@@ -1,5 +1,6 @@
-// Package demand keeps what others say about work: the edges' load reports and the queue leader's demand. Every scaler
-// listens, leading or not, so that a new leader knows at once.
+// Package demand tracks how much work each function has: the load that edges report, and the demand (async
+// calls) that the queue's leader reports. Every scaler tracks both, so that a new leader is up to date at
+// once.
 package demand
 
 import (
@@ -13,19 +14,21 @@ import (
 )
 
 const (
-	// maxEdges bounds the incarnations of edges that are kept.
+	// maxEdges limits the number of edge incarnations tracked.
 	maxEdges = 4096
-	// maxReported bounds the functions kept of one edge.
-	maxReported = 100_000
-	// superseded: an old incarnation of a name that is silent for this long is forgotten when a newer one reports.
-	superseded = 3 * time.Second
-	// forgotten: an edge without a session that is silent for this long is forgotten.
-	forgotten = 10 * time.Second
-	// Fresh is how old a report may be: a full one is due each 5 s, and an edge silent for longer than two of them has not reported.
-	Fresh = 12 * time.Second
+	// maxFunctions limits the number of functions tracked per edge, and for the queue.
+	maxFunctions = 100_000
+	// supersededEdgeTTL is how long an incarnation may be silent before a report from another one of the same
+	// name removes it.
+	supersededEdgeTTL = 3 * time.Second
+	// sessionlessEdgeTTL is how long an edge without a session may be silent before it is removed.
+	sessionlessEdgeTTL = 10 * time.Second
+	// MaxReportAge is the age at which an edge counts as silent. Full reports are due every 5 s, so this
+	// allows for one to be lost.
+	MaxReportAge = 12 * time.Second
 )
 
-// Edge identifies one life of an edge.
+// Edge identifies one incarnation of an edge, that is, one run of its process.
 type Edge struct {
 	Name        string
 	Incarnation string
@@ -33,63 +36,66 @@ type Edge struct {
 
 // Load is the work at all edges for one function.
 type Load struct {
-	InFlight, Streams, Parked, Deliveries int
-	// Refusing are replicas that are called ready and refuse the connections of an edge, by name.
+	InFlight, Streams, Pending, Deliveries int
+	// Refusing names the ready replicas that refuse an edge's connections.
 	Refusing []string
-	// Full are ready replicas that do not take all connections of an edge, by name.
-	Full []string
-	// Unreachable are ready replicas that have never accepted a connection of an edge that tried, by name.
+	// BacklogFull names the ready replicas whose accept backlog is full.
+	BacklogFull []string
+	// Unreachable names the ready replicas that an edge has tried and never managed to connect to.
 	Unreachable []string
-	// Last is the newest end of activity ever reported; zero: none.
-	Last time.Time
+	// LastActive is the latest activity ever reported, or zero.
+	LastActive time.Time
 }
 
-// Open says whether anything is under way or waiting.
-func (l Load) Open() bool { return l.InFlight > 0 || l.Streams > 0 || l.Parked > 0 || l.Deliveries > 0 }
-
-// Report is how one edge stands.
-type Report struct {
-	Edge     Edge
-	Epoch    uint64
-	Heard    time.Time
-	Complete bool // everything it has was heard at least once
+// HasOpenCalls reports whether any call is in progress or pending.
+func (l Load) HasOpenCalls() bool {
+	return l.InFlight > 0 || l.Streams > 0 || l.Pending > 0 || l.Deliveries > 0
 }
 
-// Loads keeps the newest load of every edge. Its methods may be called from many goroutines.
+// EdgeStatus describes how current the reports from one edge are.
+type EdgeStatus struct {
+	Edge       Edge
+	Epoch      uint64
+	ReceivedAt time.Time
+	Complete   bool // a full report has been received
+}
+
+// Loads holds the latest load of every edge. It is safe for concurrent use.
 type Loads struct {
-	mu    sync.Mutex
-	edges map[Edge]*edgeLoad
-	last  map[string]time.Time // by function: newest end of activity, over all edges that ever were
-	sums  map[string]Counts    // by function: what was counted between the reports of each edge
+	mu         sync.Mutex
+	edges      map[Edge]*edgeLoad
+	lastActive map[string]time.Time // by function; includes edges that are gone
+	sums       map[string]Counts    // cumulative counters by function
 }
 
 type edgeLoad struct {
-	Report
-	began     time.Time // the edge's own zero, as far as its reports tell; zero: it does not count
-	sequence  uint64
-	functions map[string]*functionLoad
-	round     round
+	EdgeStatus
+	startedAt  time.Time // estimated start of the edge's clock; zero if it reports no times
+	sequence   uint64
+	functions  map[string]*functionLoad
+	fullReport fullReport
 }
 
 type functionLoad struct {
 	load     *wire.FunctionLoad
 	at       time.Time // when it was measured
-	sequence uint64    // of the report that said it
+	sequence uint64    // of the report that contained it
 }
 
-// round gathers the parts of one full report.
-type round struct {
-	first uint64 // sequence of the first part heard
-	parts uint32
-	heard map[uint32]bool
+// fullReport tracks the parts received of a report that covers all functions.
+type fullReport struct {
+	firstSequence uint64
+	parts         uint32
+	received      map[uint32]bool
 }
 
-// NewLoads makes an empty keeper.
+// NewLoads returns an empty Loads.
 func NewLoads() *Loads {
-	return &Loads{edges: map[Edge]*edgeLoad{}, last: map[string]time.Time{}, sums: map[string]Counts{}}
+	return &Loads{edges: map[Edge]*edgeLoad{}, lastActive: map[string]time.Time{}, sums: map[string]Counts{}}
 }
 
-// Apply takes one report, heard now. It says whether it was news.
+// Apply records a report received at now. It returns false if the report was ignored, for example as a
+// duplicate.
 func (l *Loads) Apply(now time.Time, report *wire.LoadReport) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -99,68 +105,69 @@ func (l *Loads) Apply(now time.Time, report *wire.LoadReport) bool {
 		if len(l.edges) >= maxEdges {
 			return false
 		}
-		edge = &edgeLoad{Report: Report{Edge: key}, functions: map[string]*functionLoad{}}
+		edge = &edgeLoad{EdgeStatus: EdgeStatus{Edge: key}, functions: map[string]*functionLoad{}}
 		l.edges[key] = edge
 	}
 	sequence := report.GetSequence()
-	again := report.GetFull() && sequence == edge.sequence && !edge.round.heard[report.GetPart()] && edge.round.first == sequence
-	if sequence <= edge.sequence && !again {
+	isNextPart := report.GetFull() && sequence == edge.sequence && !edge.fullReport.received[report.GetPart()] && edge.fullReport.firstSequence == sequence
+	if sequence <= edge.sequence && !isNextPart {
 		return false
 	}
 	edge.sequence = sequence
-	edge.Heard = now
+	edge.ReceivedAt = now
 	edge.Epoch = max(edge.Epoch, report.GetEpoch())
 	for _, function := range report.GetFunctions() {
-		if len(edge.functions) >= maxReported && edge.functions[function.GetFunction()] == nil {
+		if len(edge.functions) >= maxFunctions && edge.functions[function.GetFunction()] == nil {
 			continue
 		}
-		next := &functionLoad{load: function, at: edge.measured(now, function), sequence: sequence}
-		l.count(edge, next)
+		next := &functionLoad{load: function, at: edge.measurementTime(now, function), sequence: sequence}
+		l.accumulate(edge, next)
 		edge.functions[function.GetFunction()] = next
 		switch {
-		case open(function):
-			l.active(function.GetFunction(), now)
+		case hasOpenCalls(function):
+			l.markActive(function.GetFunction(), now)
 		case function.GetActiveBefore():
-			l.active(function.GetFunction(), now.Add(-milliseconds(function.GetAgeMs())))
+			l.markActive(function.GetFunction(), now.Add(-milliseconds(function.GetAgeMs())))
 		}
 	}
 	if report.GetFull() {
-		edge.part(sequence, report.GetPart(), max(report.GetParts(), 1))
+		edge.recordPart(sequence, report.GetPart(), max(report.GetParts(), 1))
 	}
 	for other, old := range l.edges {
-		if other.Name == key.Name && other != key && now.Sub(old.Heard) > superseded {
+		if other.Name == key.Name && other != key && now.Sub(old.ReceivedAt) > supersededEdgeTTL {
 			delete(l.edges, other)
 		}
 	}
 	return true
 }
 
-// part notes one part of a full report; with the last of them, what none of them named is zero.
-func (e *edgeLoad) part(sequence uint64, part, parts uint32) {
-	if part == 0 || e.round.parts != parts || e.round.heard == nil {
+// recordPart records one part of a full report. Once all have arrived, functions that none of them listed are
+// removed.
+func (e *edgeLoad) recordPart(sequence uint64, part, parts uint32) {
+	if part == 0 || e.fullReport.parts != parts || e.fullReport.received == nil {
 		if part != 0 {
-			e.round = round{}
-			return // the beginning was lost; the next round will do
+			e.fullReport = fullReport{}
+			return // the first part was lost; wait for the next full report
 		}
-		e.round = round{first: sequence, parts: parts, heard: map[uint32]bool{}}
+		e.fullReport = fullReport{firstSequence: sequence, parts: parts, received: map[uint32]bool{}}
 	}
-	e.round.heard[part] = true
-	if uint32(len(e.round.heard)) < parts { //nolint:gosec // at most parts
+	e.fullReport.received[part] = true
+	if uint32(len(e.fullReport.received)) < parts { //nolint:gosec // at most parts
 		return
 	}
-	maps.DeleteFunc(e.functions, func(_ string, f *functionLoad) bool { return f.sequence < e.round.first })
+	maps.DeleteFunc(e.functions, func(_ string, f *functionLoad) bool { return f.sequence < e.fullReport.firstSequence })
 	e.Complete = true
 }
 
-func (l *Loads) active(function string, at time.Time) {
-	if known, ok := l.last[function]; ok {
+func (l *Loads) markActive(function string, at time.Time) {
+	if known, ok := l.lastActive[function]; ok {
 		if at.After(known) {
-			l.last[function] = at
+			l.lastActive[function] = at
 		}
 		return
 	}
-	if len(l.last) < maxReported {
-		l.last[function] = at
+	if len(l.lastActive) < maxFunctions {
+		l.lastActive[function] = at
 	}
 }
 
@@ -168,16 +175,16 @@ func (l *Loads) active(function string, at time.Time) {
 func (l *Loads) Functions() map[string]Load {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	sums := make(map[string]Load, len(l.last))
-	for name, at := range l.last {
-		sums[name] = Load{Last: at}
+	sums := make(map[string]Load, len(l.lastActive))
+	for name, at := range l.lastActive {
+		sums[name] = Load{LastActive: at}
 	}
 	for _, edge := range l.edges {
 		for name, f := range edge.functions {
 			sum := sums[name]
 			sum.InFlight += int(f.load.GetInFlight())
 			sum.Streams += int(f.load.GetStreams())
-			sum.Parked += int(f.load.GetParked())
+			sum.Pending += int(f.load.GetParked())
 			sum.Deliveries += int(f.load.GetDeliveries())
 			for _, replica := range f.load.GetRefusing() {
 				if !slices.Contains(sum.Refusing, replica) {
@@ -185,8 +192,8 @@ func (l *Loads) Functions() map[string]Load {
 				}
 			}
 			for _, replica := range f.load.GetFull() {
-				if !slices.Contains(sum.Full, replica) {
-					sum.Full = append(sum.Full, replica)
+				if !slices.Contains(sum.BacklogFull, replica) {
+					sum.BacklogFull = append(sum.BacklogFull, replica)
 				}
 			}
 			for _, replica := range f.load.GetUnreachable() {
@@ -200,15 +207,15 @@ func (l *Loads) Functions() map[string]Load {
 	return sums
 }
 
-// Edges lists how every edge that is remembered stands, by name.
-func (l *Loads) Edges() []Report {
+// Edges returns the status of every tracked edge, sorted by name.
+func (l *Loads) Edges() []EdgeStatus {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	reports := make([]Report, 0, len(l.edges))
+	reports := make([]EdgeStatus, 0, len(l.edges))
 	for _, edge := range l.edges {
-		reports = append(reports, edge.Report)
+		reports = append(reports, edge.EdgeStatus)
 	}
-	slices.SortFunc(reports, func(a, b Report) int {
+	slices.SortFunc(reports, func(a, b EdgeStatus) int {
 		if a.Edge.Name != b.Edge.Name {
 			return strings.Compare(a.Edge.Name, b.Edge.Name)
 		}
@@ -217,15 +224,16 @@ func (l *Loads) Edges() []Report {
 	return reports
 }
 
-// Draining is what one edge said of one draining replica; ok is false when it said nothing.
+// Draining returns an edge's report on a draining replica: the record version that it has applied and its
+// open calls. ok is false if there is no such report.
 func (l *Loads) Draining(edge Edge, function, replica string) (version *wire.Version, stillOpen int, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	of := l.edges[edge]
-	if of == nil || of.functions[function] == nil {
+	state := l.edges[edge]
+	if state == nil || state.functions[function] == nil {
 		return nil, 0, false
 	}
-	for _, report := range of.functions[function].load.GetDraining() {
+	for _, report := range state.functions[function].load.GetDraining() {
 		if report.GetReplica() == replica {
 			return report.GetVersion(), int(report.GetOpen()), true
 		}
@@ -233,8 +241,8 @@ func (l *Loads) Draining(edge Edge, function, replica string) (version *wire.Ver
 	return nil, 0, false
 }
 
-// Open is how many calls are under way on each replica of a function, all edges together. It is as old as the reports.
-func (l *Loads) Open(function string) map[string]int {
+// OpenByReplica returns the open calls on each replica of a function, summed over the edges' last reports.
+func (l *Loads) OpenByReplica(function string) map[string]int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	open := map[string]int{}
@@ -251,22 +259,22 @@ func (l *Loads) Open(function string) map[string]int {
 	return open
 }
 
-// Keep forgets edges that are silent and have no session any more, and functions nobody knows.
-func (l *Loads) Keep(now time.Time, live func(Edge) bool, known func(string) bool) {
+// Prune removes edges that are silent and no longer live, and functions that are no longer known.
+func (l *Loads) Prune(now time.Time, live func(Edge) bool, known func(string) bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	maps.DeleteFunc(l.edges, func(key Edge, edge *edgeLoad) bool {
-		return now.Sub(edge.Heard) > forgotten && !live(key)
+		return now.Sub(edge.ReceivedAt) > sessionlessEdgeTTL && !live(key)
 	})
-	maps.DeleteFunc(l.last, func(name string, _ time.Time) bool { return !known(name) })
+	maps.DeleteFunc(l.lastActive, func(name string, _ time.Time) bool { return !known(name) })
 	maps.DeleteFunc(l.sums, func(name string, _ Counts) bool { return !known(name) })
 }
 
-func open(f *wire.FunctionLoad) bool {
+func hasOpenCalls(f *wire.FunctionLoad) bool {
 	return f.GetInFlight() > 0 || f.GetStreams() > 0 || f.GetParked() > 0 || f.GetDeliveries() > 0
 }
 
-// milliseconds converts an age, clamped to a year: a nonsense age must not overflow.
+// milliseconds converts ms to a duration, capped at a year to prevent overflow.
 func milliseconds(ms uint64) time.Duration {
 	const year = uint64(365 * 24 * time.Hour / time.Millisecond)
 	return time.Duration(min(ms, year)) * time.Millisecond //nolint:gosec // clamped

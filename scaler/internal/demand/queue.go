@@ -8,38 +8,39 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Work is what the queue holds of one function.
+// Work counts a function's async calls in the queue. See decide.Demand for the states.
 type Work struct {
 	Queued, Running, Awaiting, Waiting uint64
-	NextTry                            time.Time // of the earliest waiting call; zero: none
-	DueSince                           time.Time // of the oldest due call; zero: none, or it is not known
-	AtOnce                             int       // calls that a busy function gets at once; 0: as many as it asks for
-	BusyStatus                         int       // with which it has said last that it is busy
-	BusyAt                             time.Time // when
+	NextAttempt                        time.Time // when the first Waiting call is due; zero if none
+	DueSince                           time.Time // when the oldest Queued call became due; zero if none or unknown
+	ConcurrencyLimit                   int       // reduced limit of a busy function; 0 if not reduced
+	BusyStatus                         int       // HTTP status with which it last reported being busy
+	BusyAt                             time.Time // when it did so
 }
 
-// Queue keeps the newest demand of the queue's leader. Its methods may be called from many goroutines.
+// Queue holds the latest demand reported by the queue's leader. It is safe for concurrent use.
 type Queue struct {
-	mu        sync.Mutex
-	term      uint64
-	sequence  uint64
-	complete  bool // everything of some term was heard
-	functions map[string]*queued
-	round     round
+	mu         sync.Mutex
+	term       uint64
+	sequence   uint64
+	complete   bool // a full report has been received, in any Raft term
+	functions  map[string]*queueEntry
+	fullReport fullReport
 }
 
-type queued struct {
-	work     Work
-	term     uint64
-	sequence uint64
-	heard    time.Time
+type queueEntry struct {
+	work       Work
+	term       uint64
+	sequence   uint64
+	receivedAt time.Time
 }
 
-// NewQueue makes an empty keeper.
-func NewQueue() *Queue { return &Queue{functions: map[string]*queued{}} }
+// NewQueue returns an empty Queue.
+func NewQueue() *Queue { return &Queue{functions: map[string]*queueEntry{}} }
 
-// Apply takes one report, heard now. It says whether it was news. What an older leader said stays until the newer one has
-// stated everything: too much demand keeps a function awake a little longer, too little would put it to sleep.
+// Apply records a report received at now, and returns false if it is stale or a duplicate. Entries from an
+// earlier leader stay until the new one has sent a full report: too much demand only keeps a function awake
+// longer, whereas too little would put it to sleep.
 func (q *Queue) Apply(now time.Time, report *wire.DemandReport) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -48,39 +49,39 @@ func (q *Queue) Apply(now time.Time, report *wire.DemandReport) bool {
 		return false
 	}
 	if term > q.term {
-		q.term, q.sequence, q.round = term, 0, round{}
+		q.term, q.sequence, q.fullReport = term, 0, fullReport{}
 	}
-	again := report.GetFull() && sequence == q.sequence && q.round.heard != nil && !q.round.heard[report.GetPart()] && q.round.first == sequence
-	if sequence <= q.sequence && !again && q.sequence != 0 {
+	isNextPart := report.GetFull() && sequence == q.sequence && q.fullReport.received != nil && !q.fullReport.received[report.GetPart()] && q.fullReport.firstSequence == sequence
+	if sequence <= q.sequence && !isNextPart && q.sequence != 0 {
 		return false
 	}
 	q.sequence = sequence
 	for _, f := range report.GetFunctions() {
-		if len(q.functions) >= maxReported && q.functions[f.GetFunction()] == nil {
+		if len(q.functions) >= maxFunctions && q.functions[f.GetFunction()] == nil {
 			continue
 		}
-		q.functions[f.GetFunction()] = &queued{work: work(now, f), term: term, sequence: sequence, heard: now}
+		q.functions[f.GetFunction()] = &queueEntry{work: newWork(now, f), term: term, sequence: sequence, receivedAt: now}
 	}
 	if report.GetFull() {
-		q.part(term, sequence, report.GetPart(), max(report.GetParts(), 1))
+		q.recordPart(term, sequence, report.GetPart(), max(report.GetParts(), 1))
 	}
 	return true
 }
 
-func (q *Queue) part(term, sequence uint64, part, parts uint32) {
-	if part == 0 || q.round.parts != parts || q.round.heard == nil {
+func (q *Queue) recordPart(term, sequence uint64, part, parts uint32) {
+	if part == 0 || q.fullReport.parts != parts || q.fullReport.received == nil {
 		if part != 0 {
-			q.round = round{}
+			q.fullReport = fullReport{}
 			return
 		}
-		q.round = round{first: sequence, parts: parts, heard: map[uint32]bool{}}
+		q.fullReport = fullReport{firstSequence: sequence, parts: parts, received: map[uint32]bool{}}
 	}
-	q.round.heard[part] = true
-	if uint32(len(q.round.heard)) < parts { //nolint:gosec // at most parts
+	q.fullReport.received[part] = true
+	if uint32(len(q.fullReport.received)) < parts { //nolint:gosec // at most parts
 		return
 	}
-	maps.DeleteFunc(q.functions, func(_ string, f *queued) bool {
-		return f.term < term || f.sequence < q.round.first
+	maps.DeleteFunc(q.functions, func(_ string, f *queueEntry) bool {
+		return f.term < term || f.sequence < q.fullReport.firstSequence
 	})
 	q.complete = true
 }
@@ -106,16 +107,16 @@ func (q *Queue) Function(name string) Work {
 	return Work{}
 }
 
-// Complete says whether everything the queue holds was heard at least once.
+// Complete reports whether a full report has been received.
 func (q *Queue) Complete() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.complete
 }
 
-// Answer takes the answer to a question that was asked at began: everything the queue held. What was heard since is newer. It
-// says whether any number of calls is another now.
-func (q *Queue) Answer(began, now time.Time, report *wire.DemandReport) (news bool) {
+// ApplySnapshot records a complete report that was requested at began. Entries received since then are newer,
+// and are kept. It reports whether any call count changed.
+func (q *Queue) ApplySnapshot(began, now time.Time, report *wire.DemandReport) (changed bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if report.GetTerm() < q.term {
@@ -123,32 +124,32 @@ func (q *Queue) Answer(began, now time.Time, report *wire.DemandReport) (news bo
 	}
 	before := maps.Clone(q.functions)
 	if report.GetTerm() > q.term {
-		q.term, q.sequence, q.round = report.GetTerm(), 0, round{}
+		q.term, q.sequence, q.fullReport = report.GetTerm(), 0, fullReport{}
 	}
-	maps.DeleteFunc(q.functions, func(_ string, f *queued) bool { return f.heard.Before(began) })
+	maps.DeleteFunc(q.functions, func(_ string, f *queueEntry) bool { return f.receivedAt.Before(began) })
 	for _, f := range report.GetFunctions() {
-		if q.functions[f.GetFunction()] == nil && len(q.functions) < maxReported {
-			q.functions[f.GetFunction()] = &queued{work: work(now, f), term: report.GetTerm(), sequence: q.sequence, heard: now}
+		if q.functions[f.GetFunction()] == nil && len(q.functions) < maxFunctions {
+			q.functions[f.GetFunction()] = &queueEntry{work: newWork(now, f), term: report.GetTerm(), sequence: q.sequence, receivedAt: now}
 		}
 	}
-	news = !q.complete || !maps.EqualFunc(before, q.functions, func(a, b *queued) bool { return a.work.counts() == b.work.counts() })
+	changed = !q.complete || !maps.EqualFunc(before, q.functions, func(a, b *queueEntry) bool { return a.work.callCounts() == b.work.callCounts() })
 	q.complete = true
-	return news
+	return changed
 }
 
-// counts without the time of the next attempt, which is measured anew each time.
-func (w Work) counts() [4]uint64 { return [4]uint64{w.Queued, w.Running, w.Awaiting, w.Waiting} }
+// callCounts returns the counts without the times, which differ in every report.
+func (w Work) callCounts() [4]uint64 { return [4]uint64{w.Queued, w.Running, w.Awaiting, w.Waiting} }
 
-func work(now time.Time, f *wire.FunctionDemand) Work {
+func newWork(now time.Time, f *wire.FunctionDemand) Work {
 	w := Work{Queued: f.GetQueued(), Running: f.GetRunning(), Awaiting: f.GetAwaiting(), Waiting: f.GetWaiting()}
 	if f.GetHasNextTry() {
-		w.NextTry = now.Add(milliseconds(f.GetNextTryInMs()))
+		w.NextAttempt = now.Add(milliseconds(f.GetNextTryInMs()))
 	}
 	if f.GetOldestMs() > 0 {
 		w.DueSince = now.Add(-milliseconds(f.GetOldestMs()))
 	}
 	if f.GetAtOnce() > 0 {
-		w.AtOnce, w.BusyStatus = int(f.GetAtOnce()), int(f.GetBusyStatus())
+		w.ConcurrencyLimit, w.BusyStatus = int(f.GetAtOnce()), int(f.GetBusyStatus())
 		w.BusyAt = now.Add(-milliseconds(f.GetBusyAgoMs()))
 	}
 	return w

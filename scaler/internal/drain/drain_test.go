@@ -79,19 +79,19 @@ func TestDrainToZeroWaitsForEveryEdge(t *testing.T) {
 		says("edge-1", victim(0), 2).
 		step(drain.Wait, "2 open on fn-hello-0 at edge-1", victim(0)).
 		says("edge-1", victim(0), 0).
-		step(drain.Ask, "live edges", victim(0)).
+		step(drain.RefreshEdges, "live edges", victim(0)).
 		facts().
-		step(drain.Patch, "", victim(0))
+		step(drain.Stop, "", victim(0))
 }
 
-func (s *script) facts() *script { s.in.FactsAt = s.now; return s }
+func (s *script) facts() *script { s.in.EdgesReadAt = s.now; return s }
 
 func TestActivityCancelsADrain(t *testing.T) {
 	t.Parallel()
 	newScript(t, 1).target(0).
 		step(drain.Publish, "", victim(0)).
 		says("edge-0", victim(0), 0).says("edge-1", victim(0), 0).
-		step(drain.Ask, "", victim(0)).
+		step(drain.RefreshEdges, "", victim(0)).
 		target(1).
 		step(drain.Wait, ""). // cancelled: no victims
 		target(0).
@@ -104,7 +104,7 @@ func TestAReportOfALaterVersionCounts(t *testing.T) {
 	t.Parallel()
 	s := newScript(t, 1).target(0).step(drain.Publish, "", victim(0))
 	s.seq += 5
-	s.says("edge-0", victim(0), 0).says("edge-1", victim(0), 0).step(drain.Ask, "", victim(0))
+	s.says("edge-0", victim(0), 0).says("edge-1", victim(0), 0).step(drain.RefreshEdges, "", victim(0))
 }
 
 func TestTheDeadlineEndsTheWait(t *testing.T) {
@@ -115,9 +115,9 @@ func TestTheDeadlineEndsTheWait(t *testing.T) {
 		after(30*time.Second-1).
 		step(drain.Wait, "1 open", victim(1)).
 		after(1).
-		step(drain.Ask, "", victim(1)).
+		step(drain.RefreshEdges, "", victim(1)).
 		facts().
-		step(drain.Patch, "", victim(1))
+		step(drain.Stop, "", victim(1))
 }
 
 func TestFactsOlderThanTheLastZeroAreReadAgain(t *testing.T) {
@@ -125,12 +125,12 @@ func TestFactsOlderThanTheLastZeroAreReadAgain(t *testing.T) {
 	s := newScript(t, 1).target(0).facts().after(time.Second).
 		step(drain.Publish, "", victim(0)).
 		says("edge-0", victim(0), 0).says("edge-1", victim(0), 0).
-		step(drain.Ask, "", victim(0)).
+		step(drain.RefreshEdges, "", victim(0)).
 		facts()
 	s.after(time.Second).says("edge-1", victim(0), 1).
 		step(drain.Wait, "1 open", victim(0)).
 		after(time.Second).says("edge-1", victim(0), 0).
-		step(drain.Ask, "", victim(0))
+		step(drain.RefreshEdges, "", victim(0))
 }
 
 func TestANewEdgeInTheFreshFactsIsWaitedFor(t *testing.T) {
@@ -138,7 +138,7 @@ func TestANewEdgeInTheFreshFactsIsWaitedFor(t *testing.T) {
 	s := newScript(t, 1).target(0).
 		step(drain.Publish, "", victim(0)).
 		says("edge-0", victim(0), 0).says("edge-1", victim(0), 0).
-		step(drain.Ask, "", victim(0))
+		step(drain.RefreshEdges, "", victim(0))
 	s.in.Edges = append(s.in.Edges, "edge-2")
 	s.facts().step(drain.Wait, "edge-2 to stop routing", victim(0))
 }
@@ -153,7 +153,7 @@ func TestNothingShrinksOnHold(t *testing.T) {
 	s.in.Hold = "edge-7 vanished"
 	s.facts().step(drain.Wait, "edge-7 vanished", victim(0))
 	s.in.Hold = ""
-	s.step(drain.Patch, "", victim(0))
+	s.step(drain.Stop, "", victim(0))
 }
 
 func TestATargetThatMovesKeepsTheVictimsItCan(t *testing.T) {
@@ -164,7 +164,7 @@ func TestATargetThatMovesKeepsTheVictimsItCan(t *testing.T) {
 		target(2).
 		step(drain.Publish, "", victim(2)).
 		says("edge-0", victim(2), 0).says("edge-1", victim(2), 0).
-		step(drain.Ask, "", victim(2)).
+		step(drain.RefreshEdges, "", victim(2)).
 		target(0).
 		step(drain.Publish, "", victim(0), victim(1), victim(2))
 }
@@ -173,25 +173,25 @@ func TestReplicasWithoutAddressNeedNoDrain(t *testing.T) {
 	t.Parallel()
 	s := newScript(t, 2).target(1)
 	s.in.Replicas[0].Routable = false
-	s.step(drain.Ask, "", victim(0)).facts().step(drain.Patch, "", victim(0))
+	s.step(drain.RefreshEdges, "", victim(0)).facts().step(drain.Stop, "", victim(0))
 }
 
 func TestMoreAskedForThanThereAreNeedsNoVictim(t *testing.T) {
 	t.Parallel()
 	s := newScript(t, 3).target(1)
 	s.in.Replicas = s.in.Replicas[:1]
-	s.step(drain.Ask, "").facts().step(drain.Patch, "")
+	s.step(drain.RefreshEdges, "").facts().step(drain.Stop, "")
 }
 
 // goes checks whom the last step lets go, and how many remain.
 func (s *script) goes(left int, victims ...drain.Victim) *script {
 	s.t.Helper()
-	if s.drain.Left != left || !slices.Equal(s.drain.Going, victims) {
-		s.t.Fatalf("%v go and %d remain, want %v and %d", s.drain.Going, s.drain.Left, victims, left)
+	if s.drain.Remaining != left || !slices.Equal(s.drain.Stoppable, victims) {
+		s.t.Fatalf("%v go and %d remain, want %v and %d", s.drain.Stoppable, s.drain.Remaining, victims, left)
 	}
 	s.in.Wanted = left
 	s.in.Replicas = slices.DeleteFunc(s.in.Replicas, func(r drain.Replica) bool { return slices.Contains(victims, r.Victim) })
-	s.drain = s.drain.Rest()
+	s.drain = s.drain.Remainder()
 	return s
 }
 
@@ -203,14 +203,14 @@ func TestOneLongCallHoldsUpNoOtherReplica(t *testing.T) {
 	for _, edge := range s.in.Edges {
 		s.says(edge, victim(1), 0).says(edge, victim(2), 1).says(edge, victim(3), 0)
 	}
-	s.step(drain.Ask, "live edges", victim(1), victim(2), victim(3)).facts().
-		step(drain.Patch, "1 open on fn-hello-2", victim(1), victim(2), victim(3)).goes(2, victim(1), victim(3)).
+	s.step(drain.RefreshEdges, "live edges", victim(1), victim(2), victim(3)).facts().
+		step(drain.Stop, "1 open on fn-hello-2", victim(1), victim(2), victim(3)).goes(2, victim(1), victim(3)).
 		after(time.Second).step(drain.Wait, "1 open on fn-hello-2", victim(2))
 	s.in.Replicas[0].Open = 3 // the one that stays works, too
 	s.in.Replicas[1].Open = 1
 	s.after(10*time.Hour).step(drain.Wait, "1 open on fn-hello-2", victim(2)).
 		says("edge-0", victim(2), 0).says("edge-1", victim(2), 0).facts().
-		step(drain.Patch, "", victim(2)).goes(1, victim(2))
+		step(drain.Stop, "", victim(2)).goes(1, victim(2))
 }
 
 func TestAReplicaWithoutCallsGoesInsteadOfOneWithALongCall(t *testing.T) {
@@ -241,7 +241,7 @@ func TestAReplicaWithShortCallsGoesInsteadOfOneWithALongCall(t *testing.T) {
 	s.after(time.Second).step(drain.Publish, "", victim(0)).says("edge-0", victim(0), 3).says("edge-1", victim(0), 0).
 		after(time.Hour).step(drain.Wait, "3 open", victim(0)).
 		after(time.Hour).step(drain.Wait, "3 open", victim(0)).
-		says("edge-0", victim(0), 0).facts().step(drain.Patch, "", victim(0)).goes(2, victim(0))
+		says("edge-0", victim(0), 0).facts().step(drain.Stop, "", victim(0)).goes(2, victim(0))
 }
 
 func TestWhoSleepsGoesAtOnce(t *testing.T) {
@@ -256,7 +256,7 @@ func TestWhoSleepsGoesAtOnce(t *testing.T) {
 	for _, edge := range s.in.Edges {
 		s.says(edge, victim(1), 0)
 	}
-	s.facts().step(drain.Patch, "", victim(0), victim(1)).goes(0, victim(0), victim(1))
+	s.facts().step(drain.Stop, "", victim(0), victim(1)).goes(0, victim(0), victim(1))
 }
 
 // A StatefulSet loses its last replica first, whoever works.
@@ -268,7 +268,7 @@ func TestInOrderALongCallHoldsUpThoseBeforeIt(t *testing.T) {
 	for _, edge := range s.in.Edges {
 		s.says(edge, victim(1), 0).says(edge, victim(2), 1).says(edge, victim(3), 0)
 	}
-	s.facts().step(drain.Patch, "1 open on fn-hello-2", victim(1), victim(2), victim(3)).goes(3, victim(3)).
+	s.facts().step(drain.Stop, "1 open on fn-hello-2", victim(1), victim(2), victim(3)).goes(3, victim(3)).
 		step(drain.Wait, "1 open on fn-hello-2", victim(1), victim(2))
 }
 

@@ -1,4 +1,5 @@
-// Package election makes one of the scalers the leader: a session in the queue, kept by heartbeats, that holds a lock.
+// Package election elects the leading scaler. Each scaler keeps a session in the queue alive with heartbeats,
+// and the one whose session holds the lock leads.
 package election
 
 import (
@@ -14,15 +15,16 @@ import (
 )
 
 const (
-	// retryEvery paces attempts at the lock while another has it.
-	retryEvery = 500 * time.Millisecond
-	// retryHinted is that pace while hints arrive. The next heartbeat makes up for a lost hint.
-	retryHinted = 10 * time.Second
-	// heartbeatTimeout bounds one heartbeat: four fit into a session's life.
+	// retryInterval is how often to try for the lock while another scaler holds it.
+	retryInterval = 500 * time.Millisecond
+	// hintedRetryInterval replaces retryInterval while hints are available. The next heartbeat makes up for a
+	// lost hint.
+	hintedRetryInterval = 10 * time.Second
+	// heartbeatTimeout bounds one heartbeat, so that four fit in a session's TTL.
 	heartbeatTimeout = 2 * time.Second
-	// margin is how long before the queue could give the lock away the term ends here.
-	margin = 1500 * time.Millisecond
-	// closeTimeout bounds giving the lock back at the end.
+	// safetyMargin is how long before the session could expire in the queue that the term ends locally.
+	safetyMargin = 1500 * time.Millisecond
+	// closeTimeout bounds releasing the lock and closing the session.
 	closeTimeout = 2 * time.Second
 )
 
@@ -30,33 +32,33 @@ const (
 type Queue interface {
 	// Do carries out one operation; an error means that its outcome is not known, or that nothing happened.
 	Do(ctx context.Context, op *wire.Op) (*wire.OpResult, error)
-	// Heartbeat keeps the session.
+	// Heartbeat keeps the session alive.
 	Heartbeat(ctx context.Context, request *wire.HeartbeatRequest) (*wire.HeartbeatResponse, error)
 }
 
-// Options of an Elector. All are required but Hint, Hinted and Demand.
+// Options configures an Elector. All fields are required except Hint, HintsAvailable and Demand.
 type Options struct {
 	Queue       Queue
 	Name        string // of this scaler
 	Incarnation string // of this process
-	Address     string // its API, informative
+	Address     string // of its API; informational only
 	Log         *slog.Logger
-	// Hint gets a token when it is worth trying at once; nil: only the slow pace.
+	// Hint is signalled when the lock may have become free. If it is nil, the elector only polls.
 	Hint <-chan struct{}
-	// Hinted says whether Hint would get a token now if the lock became free; nil: never.
-	Hinted func() bool
-	// Demand gets a token with each heartbeat, unless the queue answers that no function has calls.
+	// HintsAvailable reports whether Hint is currently being delivered. Nil means never.
+	HintsAvailable func() bool
+	// Demand is signalled after each heartbeat, unless the queue reports that no function has calls.
 	Demand notify.Signal
 }
 
 // Term is one period of leadership.
 type Term struct {
 	Session uint64
-	Token   uint64 // of the lock: grows from term to term
+	Token   uint64 // the lock's fencing token, which increases with each term
 	valid   func() bool
 }
 
-// Valid says whether the lock is certainly still held now. Ask before every effect.
+// Valid reports whether the lock is certainly still held. Check it before every side effect.
 func (t Term) Valid() bool { return t.valid() }
 
 // NewTerm makes a term for tests and for a scaler that needs no election.
@@ -67,38 +69,38 @@ func NewTerm(session, token uint64, valid func() bool) Term {
 // Elector takes part in elections.
 type Elector struct {
 	Options
-	free      notify.Signal // a heartbeat has not found the lock taken
-	mu        sync.Mutex
-	session   uint64    // 0: none
-	confirmed time.Time // when the heartbeat that was answered last was sent
+	lockFree    notify.Signal // signalled by a heartbeat that did not find the lock taken
+	mu          sync.Mutex
+	session     uint64    // 0 if there is none
+	confirmedAt time.Time // send time of the last acknowledged heartbeat
 }
 
 // New makes an elector.
-func New(options Options) *Elector { return &Elector{Options: options, free: notify.New()} }
+func New(options Options) *Elector { return &Elector{Options: options, lockFree: notify.New()} }
 
-// ErrResign is what lead returns to give the lock back and run again.
+// ErrResign is returned by a lead function to release the lock and stand for election again.
 var ErrResign = errors.New("the leader resigns")
 
-// Run takes part in elections until ctx ends, and calls lead for each term. The context of a term ends when the lock may be lost, or with
-// ctx; lead must have stopped every effect when it returns. At the end the lock and the session are given back.
+// Run takes part in elections until ctx is done, and calls lead for each term. The term's context is
+// cancelled when the lock may be lost, and lead must have stopped all side effects when it returns. On
+// shutdown Run releases the lock and closes the session.
 func (e *Elector) Run(ctx context.Context, lead func(ctx context.Context, term Term) error) error {
 	for ctx.Err() == nil {
-		session, err := e.open(ctx)
+		session, err := e.openSession(ctx)
 		if err != nil {
-			e.Log.Warn("no session in the queue yet", "err", err)
-			e.pause(ctx, retryEvery, nil)
+			e.Log.Warn("cannot open a queue session yet", "err", err)
+			e.waitForRetry(ctx, retryInterval, nil)
 			continue
 		}
-		if err := e.keep(ctx, session, lead); err != nil && ctx.Err() == nil {
-			e.Log.Warn("the session in the queue ended", "err", err)
-			e.pause(ctx, retryEvery, nil)
+		if err := e.runSession(ctx, session, lead); err != nil && ctx.Err() == nil {
+			e.Log.Warn("queue session ended", "err", err)
+			e.waitForRetry(ctx, retryInterval, nil)
 		}
 	}
 	return ctx.Err()
 }
 
-// open begins the session.
-func (e *Elector) open(ctx context.Context) (uint64, error) {
+func (e *Elector) openSession(ctx context.Context) (uint64, error) {
 	ctx, cancel := context.WithTimeout(ctx, 3*heartbeatTimeout)
 	defer cancel()
 	sent := time.Now()
@@ -111,87 +113,87 @@ func (e *Elector) open(ctx context.Context) (uint64, error) {
 	if result.GetCode() != wire.Code_CODE_OK {
 		return 0, fmt.Errorf("open a session: %w: %s %s", errRefused, result.GetCode(), result.GetDetail())
 	}
-	e.confirm(result.GetIndex(), sent)
+	e.confirmSession(result.GetIndex(), sent)
 	return result.GetIndex(), nil
 }
 
 var (
-	errRefused = errors.New("the queue refused")
-	errStale   = errors.New("the queue ended it")
+	errRefused      = errors.New("the queue refused")
+	errSessionEnded = errors.New("session ended by the queue")
 )
 
-// keep holds one session: heartbeats beside attempts at the lock and terms. It returns when the session is over.
-func (e *Elector) keep(ctx context.Context, session uint64, lead func(context.Context, Term) error) error {
-	alive, end := context.WithCancelCause(ctx)
+// runSession sends heartbeats, competes for the lock and runs terms until the session ends.
+func (e *Elector) runSession(ctx context.Context, session uint64, lead func(context.Context, Term) error) error {
+	sessionCtx, cancel := context.WithCancelCause(ctx)
 	var wait sync.WaitGroup
-	wait.Go(func() { end(e.beat(alive, session)) })
+	wait.Go(func() { cancel(e.sendHeartbeats(sessionCtx, session)) })
 	defer wait.Wait()
-	defer e.giveBack(ctx, session)
-	defer end(nil)
+	defer e.closeSession(ctx, session)
+	defer cancel(nil)
 
 	for {
-		token, held, err := e.acquire(alive, session)
+		token, held, err := e.acquireLock(sessionCtx, session)
 		if err != nil {
-			if alive.Err() != nil {
-				return context.Cause(alive)
+			if sessionCtx.Err() != nil {
+				return context.Cause(sessionCtx)
 			}
-			e.Log.Debug("no answer about the lock", "err", err)
+			e.Log.Debug("lock request failed", "err", err)
 		}
 		switch {
-		case held && e.valid(session):
-			e.term(alive, session, token, lead)
-			notify.Pause(alive, retryEvery) // the hint that the lock is free is meant for the others
-		case !held && err == nil && e.Hinted != nil && e.Hinted():
-			e.pause(alive, time.Until(notify.Due(retryHinted)), e.free)
+		case held && e.isSessionValid(session):
+			e.runTerm(sessionCtx, session, token, lead)
+			notify.Pause(sessionCtx, retryInterval) // let the other scalers react to the release first
+		case !held && err == nil && e.HintsAvailable != nil && e.HintsAvailable():
+			e.waitForRetry(sessionCtx, time.Until(notify.Due(hintedRetryInterval)), e.lockFree)
 		default:
-			e.pause(alive, retryEvery, nil)
+			e.waitForRetry(sessionCtx, retryInterval, nil)
 		}
-		if alive.Err() != nil {
-			return context.Cause(alive)
+		if sessionCtx.Err() != nil {
+			return context.Cause(sessionCtx)
 		}
 	}
 }
 
-// term runs lead until it returns; its context ends when the session might.
-func (e *Elector) term(ctx context.Context, session, token uint64, lead func(context.Context, Term) error) {
+// runTerm calls lead with a context that is cancelled before the session can expire.
+func (e *Elector) runTerm(ctx context.Context, session, token uint64, lead func(context.Context, Term) error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	var watch *time.Timer
-	var mu sync.Mutex // the timer's function may run before watch is set
+	var expiry *time.Timer
+	var mu sync.Mutex // the timer may fire before expiry is assigned
 	mu.Lock()
-	watch = time.AfterFunc(time.Until(e.until()), func() {
+	expiry = time.AfterFunc(time.Until(e.leaseDeadline()), func() {
 		mu.Lock()
 		defer mu.Unlock()
-		if left := time.Until(e.until()); left > 0 {
-			watch.Reset(left)
+		if left := time.Until(e.leaseDeadline()); left > 0 {
+			expiry.Reset(left)
 			return
 		}
-		cancel(errors.New("no heartbeat was answered for too long: the lock may be lost"))
+		cancel(errors.New("heartbeats unacknowledged for too long: the lock may be lost"))
 	})
 	mu.Unlock()
-	defer watch.Stop()
+	defer expiry.Stop()
 	e.Log.Info("leading", "token", token, "session", session)
-	err := lead(ctx, Term{Session: session, Token: token, valid: func() bool { return ctx.Err() == nil && e.valid(session) }})
-	e.Log.Info("no longer leading", "token", token, "reason", cause(ctx, err))
+	err := lead(ctx, Term{Session: session, Token: token, valid: func() bool { return ctx.Err() == nil && e.isSessionValid(session) }})
+	e.Log.Info("no longer leading", "token", token, "reason", termEndReason(ctx, err))
 	if ctx.Err() == nil {
-		e.release(ctx, session)
+		e.releaseLock(ctx, session)
 	}
 }
 
-func cause(ctx context.Context, err error) error {
+func termEndReason(ctx context.Context, err error) error {
 	if c := context.Cause(ctx); c != nil {
 		return c
 	}
 	return err
 }
 
-// acquire asks for the lock once.
-func (e *Elector) acquire(ctx context.Context, session uint64) (token uint64, held bool, err error) {
+// acquireLock asks for the lock once.
+func (e *Elector) acquireLock(ctx context.Context, session uint64) (token uint64, held bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*heartbeatTimeout)
 	defer cancel()
 	result, err := e.Queue.Do(ctx, &wire.Op{Op: &wire.Op_AcquireLock{AcquireLock: &wire.AcquireLock{Lock: wire.ScalerLock, Session: session}}})
 	if err != nil {
-		return 0, false, fmt.Errorf("ask for the lock: %w", err)
+		return 0, false, fmt.Errorf("acquire lock: %w", err)
 	}
 	switch result.GetCode() {
 	case wire.Code_CODE_OK:
@@ -199,22 +201,22 @@ func (e *Elector) acquire(ctx context.Context, session uint64) (token uint64, he
 	case wire.Code_CODE_CONFLICT:
 		return 0, false, nil
 	}
-	return 0, false, fmt.Errorf("ask for the lock: %w: %s %s", errRefused, result.GetCode(), result.GetDetail())
+	return 0, false, fmt.Errorf("acquire lock: %w: %s %s", errRefused, result.GetCode(), result.GetDetail())
 }
 
-// beat sends heartbeats until the queue ends the session or ctx ends.
-func (e *Elector) beat(ctx context.Context, session uint64) error {
+// sendHeartbeats sends heartbeats until the queue ends the session or ctx ends.
+func (e *Elector) sendHeartbeats(ctx context.Context, session uint64) error {
 	ticker := notify.NewTicker(wire.HeartbeatEvery)
 	defer ticker.Stop()
 	for {
 		sent := time.Now()
-		one, cancel := context.WithTimeout(ctx, heartbeatTimeout)
-		answer, err := e.Queue.Heartbeat(one, &wire.HeartbeatRequest{Session: session, Incarnation: e.Incarnation})
+		requestCtx, cancel := context.WithTimeout(ctx, heartbeatTimeout)
+		response, err := e.Queue.Heartbeat(requestCtx, &wire.HeartbeatRequest{Session: session, Incarnation: e.Incarnation})
 		cancel()
-		if !answer.GetLockTaken() {
-			e.free.Send()
+		if !response.GetLockTaken() {
+			e.lockFree.Send()
 		}
-		if !answer.GetNoDemand() {
+		if !response.GetNoDemand() {
 			e.Demand.Send()
 		}
 		switch {
@@ -222,11 +224,11 @@ func (e *Elector) beat(ctx context.Context, session uint64) error {
 			return ctx.Err()
 		case err != nil:
 			e.Log.Debug("heartbeat failed", "err", err)
-		case answer.GetCode() == wire.Code_CODE_OK:
-			e.confirm(session, sent)
+		case response.GetCode() == wire.Code_CODE_OK:
+			e.confirmSession(session, sent)
 		default:
-			e.confirm(0, time.Time{})
-			return fmt.Errorf("heartbeat: %w: %s", errStale, answer.GetCode())
+			e.confirmSession(0, time.Time{})
+			return fmt.Errorf("heartbeat: %w: %s", errSessionEnded, response.GetCode())
 		}
 		select {
 		case <-ctx.Done():
@@ -236,59 +238,60 @@ func (e *Elector) beat(ctx context.Context, session uint64) error {
 	}
 }
 
-func (e *Elector) confirm(session uint64, sent time.Time) {
+func (e *Elector) confirmSession(session uint64, sent time.Time) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if session != e.session || sent.After(e.confirmed) {
-		e.session, e.confirmed = session, sent
+	if session != e.session || sent.After(e.confirmedAt) {
+		e.session, e.confirmedAt = session, sent
 	}
 }
 
-// until is when the term must have ended: before the queue's own clock, which started later, could give the lock to another.
-func (e *Elector) until() time.Time {
+// leaseDeadline returns when the term must end. It is measured from when the last heartbeat was sent, so it
+// is earlier than the session's expiry in the queue.
+func (e *Elector) leaseDeadline() time.Time {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	return e.confirmed.Add(wire.ScalerSessionTTL - margin)
+	return e.confirmedAt.Add(wire.ScalerSessionTTL - safetyMargin)
 }
 
-func (e *Elector) valid(session uint64) bool {
-	until := e.until()
+func (e *Elector) isSessionValid(session uint64) bool {
+	until := e.leaseDeadline()
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.session == session && time.Now().Before(until)
 }
 
-// giveBack ends the session when this process stops, so that another leads at once.
-func (e *Elector) giveBack(ctx context.Context, session uint64) {
+// closeSession releases the lock and the session on shutdown, so that another scaler can lead at once.
+func (e *Elector) closeSession(ctx context.Context, session uint64) {
 	if ctx.Err() == nil {
-		return // the session is over by itself
+		return // not a shutdown: the session has already ended
 	}
-	bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
+	closeCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
 	defer cancel()
-	e.release(bounded, session)
-	_, err := e.Queue.Do(bounded, &wire.Op{Op: &wire.Op_CloseSession{CloseSession: &wire.CloseSession{Session: session, Incarnation: e.Incarnation}}})
+	e.releaseLock(closeCtx, session)
+	_, err := e.Queue.Do(closeCtx, &wire.Op{Op: &wire.Op_CloseSession{CloseSession: &wire.CloseSession{Session: session, Incarnation: e.Incarnation}}})
 	if err != nil {
-		e.Log.Warn("the session could not be closed, it will expire", "err", err)
+		e.Log.Warn("cannot close the session; it will expire", "err", err)
 	}
 }
 
-func (e *Elector) release(ctx context.Context, session uint64) {
+func (e *Elector) releaseLock(ctx context.Context, session uint64) {
 	ctx, cancel := context.WithTimeout(ctx, closeTimeout)
 	defer cancel()
 	_, err := e.Queue.Do(ctx, &wire.Op{Op: &wire.Op_ReleaseLock{ReleaseLock: &wire.ReleaseLock{Lock: wire.ScalerLock, Session: session}}})
 	if err != nil {
-		e.Log.Warn("the lock could not be given back, it goes with the session", "err", err)
+		e.Log.Warn("cannot release the lock; it will expire with the session", "err", err)
 	}
 }
 
-// pause waits for d, for a hint, or for a token of also, which may be nil.
-func (e *Elector) pause(ctx context.Context, d time.Duration, also <-chan struct{}) {
+// waitForRetry waits for d, a hint, or a signal on extra, which may be nil.
+func (e *Elector) waitForRetry(ctx context.Context, d time.Duration, extra <-chan struct{}) {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {
 	case <-ctx.Done():
 	case <-timer.C:
 	case <-e.Hint:
-	case <-also:
+	case <-extra:
 	}
 }

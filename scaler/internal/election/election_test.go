@@ -200,7 +200,7 @@ func hinted(t *testing.T, q election.Queue, name string, connected bool) (*scale
 	t.Helper()
 	hint := notify.New()
 	return startWith(t, election.Options{
-		Queue: q, Name: name, Incarnation: "1", Hint: hint, Hinted: func() bool { return connected },
+		Queue: q, Name: name, Incarnation: "1", Hint: hint, HintsAvailable: func() bool { return connected },
 	}), hint
 }
 

@@ -9,20 +9,21 @@ import (
 	"github.com/slimfaas/slimfaas/shared/job"
 )
 
-// Calendar knows which schedules are due at a time, and when the next one is. It knows no clock. The zero value is empty.
+// Calendar tracks when cron schedules are due. An instant is one point in time that a schedule matches.
+// Calendar never reads the clock, and its zero value is empty and ready to use.
 type Calendar struct {
 	entries map[[16]byte]*entry
-	queue   dueQueue
+	queue   entryHeap
 }
 
 type entry struct {
 	id       [16]byte
 	job      string
-	due      cron.Schedule
-	deadline time.Duration // how late an instant may run; 0: however late
-	last     time.Time     // only later instants count
-	at       time.Time     // when to look at it
-	index    int           // in the queue
+	schedule cron.Schedule
+	deadline time.Duration // how late a run may start; 0 for no limit
+	last     time.Time     // instants up to this time are already handled
+	checkAt  time.Time     // when TakeDue next examines the entry
+	index    int           // in the heap
 }
 
 // Due is an instant at which a schedule was due.
@@ -32,19 +33,19 @@ type Due struct {
 	Instant time.Time
 }
 
-// Len is how many schedules there are.
+// Len returns the number of schedules.
 func (c *Calendar) Len() int { return len(c.queue) }
 
-// Next is when to ask for what is due; zero: there is no schedule.
+// Next returns when TakeDue should next be called, or zero if there are no schedules.
 func (c *Calendar) Next() time.Time {
 	if len(c.queue) == 0 {
 		return time.Time{}
 	}
-	return c.queue[0].at
+	return c.queue[0].checkAt
 }
 
-// Add a schedule of which only instants after last count. One that is known stays as it is, unless last is
-// earlier: the queue sends a schedule again after setting its clock back.
+// Add adds a schedule whose instants after last are still to run. Adding a known schedule has no effect
+// unless last is earlier, which happens when the queue resends it after setting its clock back.
 func (c *Calendar) Add(id [16]byte, name string, schedule job.Schedule, last time.Time) error {
 	due, err := schedule.Check()
 	if err != nil {
@@ -52,7 +53,7 @@ func (c *Calendar) Add(id [16]byte, name string, schedule job.Schedule, last tim
 	}
 	if known := c.entries[id]; known != nil {
 		if last.Before(known.last) {
-			known.last, known.at = last, next(due, last)
+			known.last, known.checkAt = last, nextInstant(due, last)
 			heap.Fix(&c.queue, known.index)
 		}
 		return nil
@@ -60,40 +61,43 @@ func (c *Calendar) Add(id [16]byte, name string, schedule job.Schedule, last tim
 	if c.entries == nil {
 		c.entries = map[[16]byte]*entry{}
 	}
-	one := &entry{id: id, job: name, due: due, last: last, at: next(due, last)}
+	e := &entry{id: id, job: name, schedule: due, last: last, checkAt: nextInstant(due, last)}
 	if schedule.StartingDeadlineSeconds != nil {
-		one.deadline = time.Duration(*schedule.StartingDeadlineSeconds) * time.Second
+		e.deadline = time.Duration(*schedule.StartingDeadlineSeconds) * time.Second
 	}
-	c.entries[id] = one
-	heap.Push(&c.queue, one)
+	c.entries[id] = e
+	heap.Push(&c.queue, e)
 	return nil
 }
 
-// next is the first instant after t. The rarest schedules (29 February on a Monday) have none within years and are looked at again.
-func next(due cron.Schedule, t time.Time) time.Time {
+// nextInstant returns the first instant after t. A very rare schedule (29 February on a Monday) has none for
+// years, and is checked again after one year.
+func nextInstant(due cron.Schedule, t time.Time) time.Time {
 	if at := due.Next(t); !at.IsZero() {
 		return at
 	}
 	return t.AddDate(1, 0, 0)
 }
 
-// Take the schedules that are due, at most so many. Of the instants that a schedule has missed, only the latest is due; missed are those
-// that are past their deadline. What is taken is due again soon, unless Fired or Gone says otherwise.
-func (c *Calendar) Take(now time.Time, most int) (due, missed []Due) {
-	for len(due) < most && len(c.queue) > 0 && !c.queue[0].at.After(now) {
-		one := c.queue[0]
-		instant := one.due.Latest(one.last, now)
-		found := Due{ID: one.id, Job: one.job, Instant: instant}
+// TakeDue returns up to limit schedules that are due. If several instants of a schedule have passed, only the
+// latest counts, and it is returned in missed if it is past its deadline. A due instant is returned again
+// later unless MarkFired or Remove is called.
+func (c *Calendar) TakeDue(now time.Time, limit int) (due, missed []Due) {
+	for len(due) < limit && len(c.queue) > 0 && !c.queue[0].checkAt.After(now) {
+		e := c.queue[0]
+		instant := e.schedule.Latest(e.last, now)
+		found := Due{ID: e.id, Job: e.job, Instant: instant}
 		switch {
 		case instant.IsZero():
-			one.at = next(one.due, now)
-		case one.deadline > 0 && now.Sub(instant) > one.deadline:
+			e.checkAt = nextInstant(e.schedule, now)
+		case e.deadline > 0 && now.Sub(instant) > e.deadline:
 			missed = append(missed, found)
-			one.last, one.at = instant, next(one.due, now)
+			e.last, e.checkAt = instant, nextInstant(e.schedule, now)
 		default:
 			due = append(due, found)
-			// What cannot run now (the run before has not ended, a limit is reached) is tried again: soon, and ever more seldom.
-			one.at = now.Add(min(max(now.Sub(instant)/10, leastPause), mostPause))
+			// Retry with a growing delay in case the run cannot start now, because the previous one is still
+			// running or a limit is reached.
+			e.checkAt = now.Add(min(max(now.Sub(instant)/10, minRetryDelay), maxRetryDelay))
 		}
 		heap.Fix(&c.queue, 0)
 	}
@@ -101,52 +105,52 @@ func (c *Calendar) Take(now time.Time, most int) (due, missed []Due) {
 }
 
 const (
-	leastPause = time.Second
-	mostPause  = time.Minute
+	minRetryDelay = time.Second
+	maxRetryDelay = time.Minute
 )
 
-// Fired says that an instant has its run: the schedule is due at the next one.
-func (c *Calendar) Fired(d Due) {
-	if one := c.entries[d.ID]; one != nil && d.Instant.After(one.last) {
-		one.last, one.at = d.Instant, next(one.due, d.Instant)
-		heap.Fix(&c.queue, one.index)
+// MarkFired records that a run was created for d, and advances the schedule to its next instant.
+func (c *Calendar) MarkFired(d Due) {
+	if e := c.entries[d.ID]; e != nil && d.Instant.After(e.last) {
+		e.last, e.checkAt = d.Instant, nextInstant(e.schedule, d.Instant)
+		heap.Fix(&c.queue, e.index)
 	}
 }
 
-// Unheard says that nobody knows what has become of an instant: it is due again soon.
-func (c *Calendar) Unheard(d Due, now time.Time) {
-	if one := c.entries[d.ID]; one != nil {
-		one.at = now.Add(leastPause)
-		heap.Fix(&c.queue, one.index)
+// RetrySoon makes d due again shortly. It is used when the outcome of firing d is unknown.
+func (c *Calendar) RetrySoon(d Due, now time.Time) {
+	if e := c.entries[d.ID]; e != nil {
+		e.checkAt = now.Add(minRetryDelay)
+		heap.Fix(&c.queue, e.index)
 	}
 }
 
-// Gone forgets a schedule.
-func (c *Calendar) Gone(id [16]byte) {
-	if one := c.entries[id]; one != nil {
-		heap.Remove(&c.queue, one.index)
+// Remove removes a schedule.
+func (c *Calendar) Remove(id [16]byte) {
+	if e := c.entries[id]; e != nil {
+		heap.Remove(&c.queue, e.index)
 		delete(c.entries, id)
 	}
 }
 
-// dueQueue is a heap.Interface with the earliest on top.
-type dueQueue []*entry
+// entryHeap is a heap.Interface with the earliest on top.
+type entryHeap []*entry
 
-func (q dueQueue) Len() int           { return len(q) }
-func (q dueQueue) Less(i, j int) bool { return q[i].at.Before(q[j].at) }
-func (q dueQueue) Swap(i, j int) {
+func (q entryHeap) Len() int           { return len(q) }
+func (q entryHeap) Less(i, j int) bool { return q[i].checkAt.Before(q[j].checkAt) }
+func (q entryHeap) Swap(i, j int) {
 	q[i], q[j] = q[j], q[i]
 	q[i].index, q[j].index = i, j
 }
-func (q *dueQueue) Push(x any) { //nolint:forcetypeassert // heap gives back what it was given
-	one := x.(*entry)
-	one.index = len(*q)
-	*q = append(*q, one)
+func (q *entryHeap) Push(x any) { //nolint:forcetypeassert // heap gives back what it was given
+	e := x.(*entry)
+	e.index = len(*q)
+	*q = append(*q, e)
 }
-func (q *dueQueue) Pop() any {
+func (q *entryHeap) Pop() any {
 	old := *q
-	one := old[len(old)-1]
+	e := old[len(old)-1]
 	old[len(old)-1] = nil
 	*q = old[:len(old)-1]
-	return one
+	return e
 }

@@ -43,7 +43,7 @@ func TestWhatIsDue(t *testing.T) {
 		if err := calendar.Add([16]byte{1}, "j", c.schedule, clock(t, c.last)); err != nil {
 			t.Fatal(err)
 		}
-		due, missed := calendar.Take(clock(t, c.now), 10)
+		due, missed := calendar.TakeDue(clock(t, c.now), 10)
 		var words []string
 		for _, d := range due {
 			words = append(words, "+"+d.Instant.Format("02 15:04:05"))
@@ -70,18 +70,18 @@ func TestACalendarOfMany(t *testing.T) {
 	if err := calendar.Add([16]byte{99}, "j", job.Schedule{Schedule: "61 * * * *"}, start); err == nil {
 		t.Error("minute 61 was taken")
 	}
-	calendar.Gone([16]byte{30})
-	calendar.Gone([16]byte{30})
+	calendar.Remove([16]byte{30})
+	calendar.Remove([16]byte{30})
 	fired := map[byte]int{}
 	for calendar.Next().Before(start.Add(2 * time.Hour)) {
 		now := calendar.Next()
-		due, _ := calendar.Take(now, 1)
+		due, _ := calendar.TakeDue(now, 1)
 		if len(due) != 1 || !due[0].Instant.Equal(now) || now.Minute() != int(due[0].ID[0]) {
 			t.Fatalf("at %s: %v", now, due)
 		}
 		fired[due[0].ID[0]]++
-		calendar.Fired(due[0])
-		calendar.Fired(due[0])
+		calendar.MarkFired(due[0])
+		calendar.MarkFired(due[0])
 	}
 	if len(fired) != 59 || fired[30] != 0 || fired[1] != 2 || calendar.Len() != 59 {
 		t.Errorf("%d are left, fired were %v", calendar.Len(), fired)

@@ -13,8 +13,8 @@ import (
 func TestEdgesHearWhereRunsLive(t *testing.T) {
 	t.Parallel()
 	var told []string
-	one := &term{callers: map[string]callers{}, Controller: New(Options{
-		CallsFrom: func(_ context.Context, name, namespace string, runs []*wire.Replica) error {
+	one := &term{addresses: map[string]runAddresses{}, Controller: New(Options{
+		PublishAddresses: func(_ context.Context, name, namespace string, runs []*wire.Replica) error {
 			for _, run := range runs {
 				namespace += " " + run.GetName() + "=" + run.GetHost()
 			}
@@ -45,7 +45,7 @@ func TestEdgesHearWhereRunsLive(t *testing.T) {
 			seen[r.Name] = r
 		}
 		told = nil
-		if err := one.tellCallers(t.Context(), jobs, seen); err != nil {
+		if err := one.publishAddresses(t.Context(), jobs, seen); err != nil {
 			t.Fatal(err)
 		}
 		if !slices.Equal(told, c.want) {
@@ -71,7 +71,7 @@ func TestTheQueueHearsWhetherNamespacesTrustEachOther(t *testing.T) {
 	for _, trust := range []bool{false, true} {
 		queue := &said{}
 		one := &term{Controller: New(Options{Queue: queue, NamespacesTrustEachOther: trust})}
-		if err := one.configure(t.Context(), 1, nil); err != nil {
+		if err := one.sendConfigurations(t.Context(), 1, nil); err != nil {
 			t.Fatal(err)
 		}
 		if queue.setup.GetNamespacesApart() == trust {

@@ -21,18 +21,19 @@ import (
 )
 
 const (
-	// lookEvery is the longest pause between two looks at the queue: the net behind its hints. Functions that runs depend on are kept
-	// awake at this pace, too.
-	lookEvery = time.Second
-	// lookSeldom is that pause without any job or run. The queue then accepts no run.
-	lookSeldom = 5 * time.Second
-	// lookAgain is the pause after a look that failed, and before the leader states the table.
-	lookAgain = 100 * time.Millisecond
-	// requestWithin bounds one request to the queue or to the orchestrator.
-	requestWithin = 10 * time.Second
-	// maxRequests to the orchestrator are under way at the same time.
+	// pollInterval is the longest time between two passes, in case a change notice from the queue is lost.
+	// The functions that runs depend on are also kept awake at this interval.
+	pollInterval = time.Second
+	// idlePollInterval replaces pollInterval while there are no jobs or runs, since the queue then accepts no
+	// runs.
+	idlePollInterval = 5 * time.Second
+	// epochWaitInterval is how often a new leader checks whether it has an epoch yet.
+	epochWaitInterval = 100 * time.Millisecond
+	// requestTimeout bounds one request to the queue or to the orchestrator.
+	requestTimeout = 10 * time.Second
+	// maxRequests limits concurrent requests to the orchestrator.
 	maxRequests = 32
-	// queuedAhead is how many waiting runs of a job are read beyond its places.
+	// queuedAhead is how many queued runs of a job are read beyond its concurrency limit.
 	queuedAhead = 100
 )
 
@@ -42,39 +43,39 @@ type Queue interface {
 	ChangeJobs(ctx context.Context, changes []*wire.JobChange) ([]*wire.OpResult, error)
 }
 
-// Options of a Controller. All are required but Unavailable and NamespacesTrustEachOther.
+// Options configures a Controller. All fields are required except Unavailable and NamespacesTrustEachOther.
 type Options struct {
-	Runner orchestrator.Runner // nil: jobs cannot be run, and Unavailable says why
+	Runner orchestrator.Runner // nil if jobs cannot run here; Unavailable says why
 	Queue  Queue
-	// Ready says whether a function is awake and ready; one that there is not is ready.
+	// Ready reports whether a function is ready. An unknown function counts as ready.
 	Ready func(function string) bool
 	// Resolve returns the functions that a DependsOn list written in namespace refers to.
 	Resolve func(namespace string, dependsOn []string) []string
-	// Wake wants functions awake. It is called again and again for as long as they are needed.
+	// Wake wakes functions. It is called repeatedly for as long as they are needed.
 	Wake func(functions []string)
-	// CallsFrom tells edges at which addresses runs of a job live. Without runs there are none any more.
-	CallsFrom   func(ctx context.Context, name, namespace string, runs []*wire.Replica) error
-	Unavailable string // for callers, with what to do about it
+	// PublishAddresses tells edges the addresses of a job's runs. An empty list withdraws them.
+	PublishAddresses func(ctx context.Context, name, namespace string, runs []*wire.Replica) error
+	Unavailable      string // message for callers, with a remedy
 	// NamespacesTrustEachOther makes functions and runs of jobs internal callers of the jobs in every namespace.
 	NamespacesTrustEachOther bool
 	Log                      *slog.Logger
 }
 
-// Controller looks after runs. While its scaler does not lead it only listens.
+// Controller starts and tracks job runs. On a standby scaler it only watches the orchestrator.
 type Controller struct {
 	Options
-	view *view
-	hint notify.Signal // the queue says that something is new
-	last atomic.Pointer[look]
+	view         *view
+	queueChanged notify.Signal
+	lastPass     atomic.Pointer[passResult]
 }
 
 // New makes a controller.
 func New(o Options) *Controller {
-	return &Controller{Options: o, view: newView(), hint: notify.New()}
+	return &Controller{Options: o, view: newView(), queueChanged: notify.New()}
 }
 
-// Changed says that the queue has something new. It never blocks.
-func (c *Controller) Changed() { c.hint.Send() }
+// Changed signals that jobs or runs have changed in the queue. It never blocks.
+func (c *Controller) Changed() { c.queueChanged.Send() }
 
 // Watch follows the orchestrator until ctx ends.
 func (c *Controller) Watch(ctx context.Context) error {
@@ -85,28 +86,29 @@ func (c *Controller) Watch(ctx context.Context) error {
 	return c.Runner.WatchRuns(ctx, c.view)
 }
 
-// term is one time of leading. Everything in it belongs to its goroutine but what mu guards.
+// term is the state of one period of leadership. Its goroutine owns all fields except those guarded by mu.
 type term struct {
 	*Controller
-	images     map[string]Image
-	configured uint64 // of view.setup, as the queue knows it
-	refused    string // of view.unavailable, as the queue knows it
-	waiting    map[string]string
-	asked      map[[16]byte]job.Run // what the runs of the last answer were asked for
-	calendar   Calendar
-	read       uint64                 // the highest place of a schedule that is in the calendar
-	held       map[[16]byte]time.Time // instants of schedules that could not start their run yet
-	callers    map[string]callers     // by job: what edges know of the addresses of its runs
-	requests   sync.WaitGroup
-	slots      chan struct{}
+	images          map[string]ImageBackoff
+	sentJobsVersion uint64 // the view.jobsVersion last sent to the queue
+	sentUnavailable string // the view.unavailable last sent to the queue
+	waiting         map[string]string
+	runSpecs        map[[16]byte]job.Run // of the runs in the queue's last response, by run ID
+	calendar        Calendar
+	scheduleCursor  uint64                  // position of the last schedule read from the queue
+	blockedInstants map[[16]byte]time.Time  // due instants that could not start a run yet, by schedule ID
+	addresses       map[string]runAddresses // last published, by job
+	requests        sync.WaitGroup
+	slots           chan struct{}
 
-	mu   sync.Mutex
-	busy map[string]bool // names of runs with a request under way
+	mu       sync.Mutex
+	inFlight map[string]bool // names of runs with a request under way
 }
 
-// Lead looks after runs until ctx ends. epoch is that of the leader; 0: it does not state the table yet.
+// Lead manages runs until ctx is done. epoch returns the leader's epoch, or 0 until it publishes the function
+// table.
 func (c *Controller) Lead(ctx context.Context, epoch func() uint64) {
-	t := &term{Controller: c, images: map[string]Image{}, held: map[[16]byte]time.Time{}, callers: map[string]callers{}, slots: make(chan struct{}, maxRequests), busy: map[string]bool{}}
+	t := &term{Controller: c, images: map[string]ImageBackoff{}, blockedInstants: map[[16]byte]time.Time{}, addresses: map[string]runAddresses{}, slots: make(chan struct{}, maxRequests), inFlight: map[string]bool{}}
 	defer t.requests.Wait()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -115,46 +117,47 @@ func (c *Controller) Lead(ctx context.Context, epoch func() uint64) {
 		case <-ctx.Done():
 			return
 		case <-timer.C:
-		case <-c.hint:
+		case <-c.queueChanged:
 		case <-c.view.changed:
 		}
-		pause := lookAgain
-		if now := epoch(); now != 0 {
-			next, err := t.pass(ctx, now)
+		pause := epochWaitInterval
+		if current := epoch(); current != 0 {
+			next, err := t.reconcile(ctx, current)
 			switch {
 			case err == nil:
 				pause = next
 			case ctx.Err() == nil:
-				c.Log.Warn("jobs could not be looked after; trying again", "err", err)
-				pause = lookEvery
+				c.Log.Warn("job reconciliation failed; retrying", "err", err)
+				pause = pollInterval
 			}
 		}
 		timer.Reset(pause)
 	}
 }
 
-// pass looks at everything once, and says when to look again at the latest.
-func (t *term) pass(ctx context.Context, epoch uint64) (time.Duration, error) {
-	ctx, cancel := context.WithTimeout(ctx, requestWithin)
+// reconcile makes one pass over all jobs, runs and schedules, and returns the longest time to wait before the
+// next.
+func (t *term) reconcile(ctx context.Context, epoch uint64) (time.Duration, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	jobs, seen, setup, synced := t.view.state()
+	jobs, seen, jobsVersion, synced := t.view.snapshot()
 	if t.Runner != nil && !synced {
-		return lookEvery, t.refuse(ctx, epoch) // the orchestrator will tell
+		return pollInterval, t.reportUnavailable(ctx, epoch) // the first sync triggers another pass
 	}
-	if err := t.tellCallers(ctx, jobs, seen); err != nil {
+	if err := t.publishAddresses(ctx, jobs, seen); err != nil {
 		return 0, err
 	}
-	if t.configured != setup || setup == 0 {
-		if err := t.configure(ctx, epoch, jobs); err != nil {
+	if t.sentJobsVersion != jobsVersion || jobsVersion == 0 {
+		if err := t.sendConfigurations(ctx, epoch, jobs); err != nil {
 			return 0, err
 		}
-		t.configured, t.refused = max(setup, 1), ""
+		t.sentJobsVersion, t.sentUnavailable = max(jobsVersion, 1), ""
 	}
 	if t.Runner == nil {
 		return time.Minute, nil
 	}
 	facts := Facts{Now: time.Now(), Jobs: map[string]job.Configuration{}, Seen: seen, Ready: t.Ready, Images: t.images}
-	request := &wire.JobWorkRequest{Queued: queuedAhead, SchedulesAfter: t.read}
+	request := &wire.JobWorkRequest{Queued: queuedAhead, SchedulesAfter: t.scheduleCursor}
 	for name, one := range jobs {
 		facts.Jobs[name] = one.Configuration
 		request.Queued = max(request.GetQueued(), uint32(one.Configuration.NumberParallelJob+queuedAhead)) //nolint:gosec // at most job.MaxParallel
@@ -164,48 +167,48 @@ func (t *term) pass(ctx context.Context, epoch uint64) (time.Duration, error) {
 			request.Also = append(request.Also, id[:])
 		}
 	}
-	for id := range t.asked {
+	for id := range t.runSpecs {
 		request.Read = append(request.Read, id[:])
 	}
 	work, err := t.Queue.JobWork(ctx, request)
 	if err != nil {
-		return 0, fmt.Errorf("read the runs that the queue has: %w", err)
+		return 0, fmt.Errorf("read runs from the queue: %w", err)
 	}
-	records, before := map[string]*wire.JobRun{}, t.asked
-	t.asked = make(map[[16]byte]job.Run, len(work.GetRuns()))
+	records, before := map[string]*wire.JobRun{}, t.runSpecs
+	t.runSpecs = make(map[[16]byte]job.Run, len(work.GetRuns()))
 	for _, run := range work.GetRuns() {
-		one, err := runOf(run, before)
+		one, err := decodeRun(run, before)
 		if err != nil {
-			t.Log.Error("a run in the queue cannot be read and is left alone", "job", run.GetJob(), "err", err)
+			t.Log.Error("skipping unreadable run in the queue", "job", run.GetJob(), "err", err)
 			continue
 		}
-		if !one.Unread {
-			t.asked[one.ID] = one.What
+		if !one.SpecMissing {
+			t.runSpecs[one.ID] = one.Spec
 		}
-		one.What.DependsOn = t.Resolve(jobs[one.Job].Namespace, one.What.DependsOn)
+		one.Spec.DependsOn = t.Resolve(jobs[one.Job].Namespace, one.Spec.DependsOn)
 		facts.Runs = append(facts.Runs, one)
 		records[one.Name] = run
 	}
-	plan := Make(facts)
-	if err := t.carryOut(ctx, epoch, plan, facts, records); err != nil {
+	plan := NewPlan(facts)
+	if err := t.executePlan(ctx, epoch, plan, facts, records); err != nil {
 		return 0, err
 	}
 	if len(plan.Wake) > 0 {
 		t.Wake(plan.Wake)
 	}
-	t.last.Store(&look{facts: facts, waiting: plan.Waiting})
-	t.tellWaiting(plan.Waiting)
-	if t.learn(work) {
+	t.lastPass.Store(&passResult{facts: facts, waiting: plan.Waiting})
+	t.logWaitReasons(plan.Waiting)
+	if t.loadSchedules(work) {
 		return 0, nil
 	}
-	if err := t.fire(ctx, epoch); err != nil {
-		return 0, fmt.Errorf("start what is due: %w", err)
+	if err := t.fireDueSchedules(ctx, epoch); err != nil {
+		return 0, fmt.Errorf("fire due schedules: %w", err)
 	}
-	every := lookEvery
+	interval := pollInterval
 	if len(jobs)+len(seen)+len(work.GetRuns()) == 0 {
-		every = lookSeldom
+		interval = idlePollInterval
 	}
-	pause := time.Until(notify.Due(every))
+	pause := time.Until(notify.Due(interval))
 	for _, at := range []time.Time{plan.Next, t.calendar.Next()} {
 		if !at.IsZero() {
 			pause = max(0, min(pause, time.Until(at)))
@@ -214,35 +217,35 @@ func (t *term) pass(ctx context.Context, epoch uint64) (time.Duration, error) {
 	return pause, nil
 }
 
-// refuse tells the queue why the orchestrator can run no job, where it has said so.
-func (t *term) refuse(ctx context.Context, epoch uint64) error {
-	why := t.view.unavailable()
-	if why == "" || why == t.refused {
+// reportUnavailable tells the queue why the orchestrator cannot run jobs, if it has given a reason.
+func (t *term) reportUnavailable(ctx context.Context, epoch uint64) error {
+	reason := t.view.unavailable()
+	if reason == "" || reason == t.sentUnavailable {
 		return nil
 	}
-	setup := &wire.JobConfigure{Epoch: epoch, Unavailable: why, NamespacesApart: !t.NamespacesTrustEachOther}
-	if _, err := t.change(ctx, &wire.JobChange{Change: &wire.JobChange_Configure{Configure: setup}}); err != nil {
-		return fmt.Errorf("tell the queue that no job can be run: %w", err)
+	setup := &wire.JobConfigure{Epoch: epoch, Unavailable: reason, NamespacesApart: !t.NamespacesTrustEachOther}
+	if _, err := t.applyChanges(ctx, &wire.JobChange{Change: &wire.JobChange_Configure{Configure: setup}}); err != nil {
+		return fmt.Errorf("report jobs as unavailable: %w", err)
 	}
-	t.configured, t.refused = 0, why
+	t.sentJobsVersion, t.sentUnavailable = 0, reason
 	return nil
 }
 
-// configure tells the queue which jobs there are.
-func (t *term) configure(ctx context.Context, epoch uint64, jobs map[string]orchestrator.Job) error {
+// sendConfigurations sends the configurations of all jobs to the queue.
+func (t *term) sendConfigurations(ctx context.Context, epoch uint64, jobs map[string]orchestrator.Job) error {
 	setup := &wire.JobConfigure{Epoch: epoch, Unavailable: t.Unavailable, NamespacesApart: !t.NamespacesTrustEachOther}
 	size := 0
 	for _, name := range slices.Sorted(maps.Keys(jobs)) {
 		one := jobs[name]
-		schedules, bytes, err := configured(name, one.Configuration.Schedules)
+		schedules, bytes, err := encodeSchedules(name, one.Configuration.Schedules)
 		if err != nil {
 			return err
 		}
 		size += bytes
-		if size <= maxConfigured {
+		if size <= maxSchedulesBytes {
 			setup.Schedules = append(setup.Schedules, schedules...)
 		} else {
-			t.Log.Error("the schedules in a job's configuration are left out: all jobs together have too many", "job", name, "bytes", size, "limit", maxConfigured)
+			t.Log.Error("job's schedules skipped: total size of all schedules exceeds the limit", "job", name, "bytes", size, "limit", maxSchedulesBytes)
 		}
 		one.Configuration.Schedules = nil
 		text, err := json.Marshal(one.Configuration.WithoutValues())
@@ -251,20 +254,21 @@ func (t *term) configure(ctx context.Context, epoch uint64, jobs map[string]orch
 		}
 		setup.Jobs = append(setup.Jobs, &wire.JobConfiguration{Name: name, Namespace: one.Namespace, Configuration: text, Problems: one.Problems})
 		for _, problem := range one.Problems {
-			t.Log.Warn("a job has a setting that cannot be used", "job", name, "problem", problem)
+			t.Log.Warn("invalid job setting", "job", name, "problem", problem)
 		}
 	}
-	if _, err := t.change(ctx, &wire.JobChange{Change: &wire.JobChange_Configure{Configure: setup}}); err != nil {
-		return fmt.Errorf("tell the queue which jobs there are: %w", err)
+	if _, err := t.applyChanges(ctx, &wire.JobChange{Change: &wire.JobChange_Configure{Configure: setup}}); err != nil {
+		return fmt.Errorf("send job configurations: %w", err)
 	}
 	return nil
 }
 
-// errDeposed: another scaler leads. The election will end this term.
+// errDeposed means that another scaler leads. The election will end this term.
 var errDeposed = errors.New("another scaler leads")
 
-// change carries out changes in the queue. A result says no where a run has moved on meanwhile: the next look sees that.
-func (t *term) change(ctx context.Context, changes ...*wire.JobChange) ([]*wire.OpResult, error) {
+// applyChanges applies changes in the queue. A change is rejected in its result if the run's state has
+// changed meanwhile, which the next pass sees.
+func (t *term) applyChanges(ctx context.Context, changes ...*wire.JobChange) ([]*wire.OpResult, error) {
 	var all []*wire.OpResult
 	for batch := range slices.Chunk(changes, wire.MaxBatchOps/2) {
 		results, err := t.Queue.ChangeJobs(ctx, batch)
@@ -281,31 +285,32 @@ func (t *term) change(ctx context.Context, changes ...*wire.JobChange) ([]*wire.
 	return all, nil
 }
 
-// runOf is a run as plans know it. asked has what is known of requests that do not come again.
-func runOf(run *wire.JobRun, asked map[[16]byte]job.Run) (Run, error) {
+// decodeRun converts the queue's record of a run. specs supplies the specifications that the queue does not
+// send again.
+func decodeRun(run *wire.JobRun, specs map[[16]byte]job.Run) (Run, error) {
 	id, err := uuid.FromBytes(run.GetId())
 	if err != nil {
-		return Run{}, fmt.Errorf("read its id: %w", err)
+		return Run{}, fmt.Errorf("decode run ID: %w", err)
 	}
 	one := Run{ID: id, Name: job.RunName(run.GetJob(), id), Job: run.GetJob(), Cancel: run.GetCancel(), EndedAt: time.UnixMilli(run.GetEndedUnixMs())}
-	one.Over = run.GetState() > wire.JobRunState_JOB_RUN_STATE_BEGUN
+	one.Ended = run.GetState() > wire.JobRunState_JOB_RUN_STATE_BEGUN
 	one.Begun = run.GetState() == wire.JobRunState_JOB_RUN_STATE_BEGUN
 	if run.GetRequestSeq() > 0 {
-		what, known := asked[id]
-		one.What, one.Unread = what, !known
+		spec, known := specs[id]
+		one.Spec, one.SpecMissing = spec, !known
 		return one, nil
 	}
-	if err := json.Unmarshal(run.GetRequest(), &one.What); err != nil {
-		return one, fmt.Errorf("read what was asked for: %w", err)
+	if err := json.Unmarshal(run.GetRequest(), &one.Spec); err != nil {
+		return one, fmt.Errorf("decode run request: %w", err)
 	}
 	return one, nil
 }
 
-// tellWaiting logs each reason once.
-func (t *term) tellWaiting(waiting map[string]string) {
-	for name, why := range waiting {
-		if t.waiting[name] != why {
-			t.Log.Debug("a run waits", "run", name, "reason", why)
+// logWaitReasons logs why each run is waiting, whenever the reason changes.
+func (t *term) logWaitReasons(waiting map[string]string) {
+	for name, reason := range waiting {
+		if t.waiting[name] != reason {
+			t.Log.Debug("run is waiting", "run", name, "reason", reason)
 		}
 	}
 	t.waiting = waiting

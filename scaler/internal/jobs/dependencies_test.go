@@ -28,7 +28,7 @@ func TestRunWaitsForDependencyInNamespaceOfJob(t *testing.T) {
 	defer cancel()
 	var woken []string
 	c := New(Options{
-		Runner: idle{}, Queue: &queuedRun{}, CallsFrom: nobody, Log: slog.New(slog.DiscardHandler),
+		Runner: idle{}, Queue: &queuedRun{}, PublishAddresses: nobody, Log: slog.New(slog.DiscardHandler),
 		Resolve: func(namespace string, names []string) []string { return []string{names[0] + "." + namespace} },
 		Ready:   func(name string) bool { return name != "db.shop" },
 		Wake: func(names []string) {

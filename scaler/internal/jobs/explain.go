@@ -7,19 +7,19 @@ import (
 	"github.com/google/uuid"
 )
 
-// explainedRuns is how many runs an explanation lists.
-const explainedRuns = 10
+// maxExplainedRuns limits how many running runs, and how many queued ones, an explanation lists.
+const maxExplainedRuns = 10
 
-// Explanation is why the runs of a job wait. Its JSON is what `GET /explain/job/{name}` answers.
+// Explanation explains why a job's runs are waiting. It is the JSON response of GET /explain/job/{name}.
 type Explanation struct {
 	Job               string         `json:"Job"`
 	Running           int            `json:"Running"`
-	Queued            int            `json:"Queued"` // Queued counts those that were looked at: the oldest
+	Queued            int            `json:"Queued"` // counts only the oldest, which the last pass read
 	NumberParallelJob int            `json:"NumberParallelJob"`
 	Reason            string         `json:"Reason"` // in one sentence
 	DependsOn         []string       `json:"DependsOn"`
-	Awaited           []string       `json:"Awaited"`  // of them: not ready
-	Runs              []ExplainedRun `json:"Runs"`     // first those that have begun, then those that wait, the oldest first
+	Awaited           []string       `json:"Awaited"`  // dependencies that are not ready
+	Runs              []ExplainedRun `json:"Runs"`     // running, then queued; oldest first
 	Problems          []string       `json:"Problems"` // of its configuration
 	Leader            string         `json:"Leader"`
 }
@@ -29,19 +29,20 @@ type ExplainedRun struct {
 	ID    string `json:"Id"`
 	Name  string `json:"Name"`
 	State string `json:"State"` // Running or Queued
-	Why   string `json:"Why"`   // what it waits for, or what the orchestrator says of it
+	Why   string `json:"Why"`   // what it waits for, or its status in the orchestrator
 }
 
-// look is what the last look at everything has found.
-type look struct {
+// passResult is the outcome of a reconcile pass, kept for Explain.
+type passResult struct {
 	facts   Facts
 	waiting map[string]string
 }
 
-// Explain says why the runs of a job wait, as of the last look. found: there is such a job, or it has runs.
+// Explain explains why a job's runs are waiting, as of the last pass. found is true if the job is configured
+// or has runs.
 func (c *Controller) Explain(name, leader string) (e Explanation, found bool) {
-	jobs, seen, _, _ := c.view.state()
-	last := c.last.Load()
+	jobs, seen, _, _ := c.view.snapshot()
+	last := c.lastPass.Load()
 	configured, found := jobs[name]
 	e = Explanation{
 		Job: name, NumberParallelJob: configured.Configuration.NumberParallelJob, DependsOn: append([]string{}, configured.Configuration.DependsOn...),
@@ -57,7 +58,7 @@ func (c *Controller) Explain(name, leader string) (e Explanation, found bool) {
 	}
 	var begun, queued []ExplainedRun
 	for _, run := range last.facts.Runs {
-		if run.Job != name || run.Over {
+		if run.Job != name || run.Ended {
 			continue
 		}
 		one := ExplainedRun{ID: uuid.UUID(run.ID).String(), Name: run.Name, State: "Queued", Why: last.waiting[run.Name]}
@@ -77,6 +78,6 @@ func (c *Controller) Explain(name, leader string) (e Explanation, found bool) {
 	default:
 		e.Reason = "nobody has asked for a run, and none is due"
 	}
-	e.Runs = append(e.Runs, slices.Concat(begun[:min(len(begun), explainedRuns)], queued[:min(len(queued), explainedRuns)])...)
+	e.Runs = append(e.Runs, slices.Concat(begun[:min(len(begun), maxExplainedRuns)], queued[:min(len(queued), maxExplainedRuns)])...)
 	return e, found || len(e.Runs) > 0
 }

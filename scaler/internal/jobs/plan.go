@@ -1,7 +1,9 @@
-// Package jobs starts what the queue holds of jobs: within the limits of each job, when what it depends on is awake, and once.
+// Package jobs starts the job runs that are stored in the queue. Each run starts once, within its job's
+// concurrency limit, and after the functions that it depends on are ready.
 //
-// The queue's log says which runs are begun and ended; the orchestrator carries them out. A run is begun in the log first, and only then
-// asked for, by its own name: whoever leads next asks again, and finds it.
+// The queue's log records which runs have begun and ended, and the orchestrator executes them. A run is
+// marked as begun in the log before it is requested from the orchestrator under a fixed name. A new leader
+// can therefore repeat the request without starting it twice.
 package jobs
 
 import (
@@ -14,79 +16,79 @@ import (
 
 // Run is one run as the queue has it.
 type Run struct {
-	ID      [16]byte
-	Name    string // see job.RunName
-	Job     string
-	What    job.Run
-	Unread  bool // What is not known: the queue had no room for it in its answer
-	Begun   bool // in the log: it holds one of its job's places until its end is there, too
-	Over    bool // its end is in the log
-	EndedAt time.Time
-	Cancel  bool // somebody wants it to end
+	ID          [16]byte
+	Name        string // see job.RunName
+	Job         string
+	Spec        job.Run
+	SpecMissing bool // the queue's response had no space for Spec
+	Begun       bool // begun in the log; holds a concurrency slot until it ends
+	Ended       bool // ended in the log
+	EndedAt     time.Time
+	Cancel      bool // cancellation was requested
 }
 
 // Facts are what a plan is made from.
 type Facts struct {
 	Now time.Time
-	// Runs are all that are begun, all that ended and are not forgotten by the orchestrator, and the oldest of each job that wait. They are
-	// in the order in which they were accepted.
+	// Runs holds all begun runs, the ended runs that the orchestrator still has, and the oldest queued runs
+	// of each job, in the order they were accepted.
 	Runs []Run
 	Jobs map[string]job.Configuration
 	Seen map[string]orchestrator.Run // what the orchestrator has, by name
-	// Ready says whether a function is awake and ready; one that there is not is ready.
+	// Ready reports whether a function is ready. An unknown function counts as ready.
 	Ready func(function string) bool
-	// Images are those that could not be had lately.
-	Images map[string]Image
+	// Images holds the images that recently failed to pull.
+	Images map[string]ImageBackoff
 }
 
-// Image is one that could not be had.
-type Image struct {
-	Tries  int
-	NextAt time.Time // when one run may ask for it again
-	Detail string
+// ImageBackoff is the retry state of an image that could not be pulled.
+type ImageBackoff struct {
+	Failures int
+	NextAt   time.Time // when one run may try it again
+	Detail   string
 }
 
-// Plan is what follows from facts.
+// Plan lists the actions of one reconcile pass.
 type Plan struct {
-	Begin   []Run              // to be begun in the log, and then asked for
-	Ask     []Run              // begun in the log, and not known to the orchestrator: to be asked for (again)
-	Ended   []orchestrator.Run // their end is to be written into the log
-	Cancel  []Run              // wanted to end, and over: to be written into the log as cancelled
-	PutBack []Run              // their image cannot be had: they give their place back
-	Drop    []string           // to be ended where they run, and forgotten by the orchestrator
-	Wake    []string           // functions that runs depend on: to be woken and kept awake
-	Waiting map[string]string  // why a run does not begin, by its name, for people
-	Next    time.Time          // when to look again though nothing happens; zero: never
+	Begin   []Run              // mark as begun in the log, then start
+	Start   []Run              // begun in the log but unknown to the orchestrator: start (again)
+	Ended   []orchestrator.Run // record their end in the log
+	Cancel  []Run              // cancelled and no longer running: record that in the log
+	Requeue []Run              // image unavailable: release their slots
+	Drop    []string           // stop and remove from the orchestrator
+	Wake    []string           // functions that runs depend on
+	Waiting map[string]string  // why each queued run does not begin, by run name
+	Next    time.Time          // when to plan again even without an event; zero for never
 
-	first map[string]string // by job: what the run waits for that comes before all others
+	blockedBy map[string]string // by job: what its first queued run is waiting for
 }
 
-// Make makes a plan. It changes nothing of what it is given.
-func Make(f Facts) Plan {
+// NewPlan decides what to do with every run. It does not modify f.
+func NewPlan(f Facts) Plan {
 	p := Plan{Waiting: map[string]string{}}
-	places, trying := map[string]int{}, map[string]bool{}
-	p.first = map[string]string{}
+	slotsUsed, pulling := map[string]int{}, map[string]bool{}
+	p.blockedBy = map[string]string{}
 	known := make(map[string]bool, len(f.Runs))
 	for _, run := range f.Runs {
 		known[run.Name] = true
-		if !run.Begun || run.Over {
+		if !run.Begun || run.Ended {
 			continue
 		}
-		places[run.Job]++
-		seen, there := f.Seen[run.Name]
-		if !there || !seen.Phase.Ended() && !seen.NoImage {
-			trying[f.image(run)] = true
+		slotsUsed[run.Job]++
+		seen, exists := f.Seen[run.Name]
+		if !exists || !seen.Phase.Ended() && !seen.NoImage {
+			pulling[f.imageOf(run)] = true
 		}
-		p.wake(run.What.DependsOn)
+		p.addWakes(run.Spec.DependsOn)
 	}
 	for _, run := range f.Runs {
 		switch {
-		case run.Over:
-			p.forget(f, run)
+		case run.Ended:
+			p.planEndedRun(f, run)
 		case run.Begun:
-			p.follow(f, run)
+			p.planBegunRun(f, run)
 		default:
-			p.begin(f, run, places, trying)
+			p.planQueuedRun(f, run, slotsUsed, pulling)
 		}
 	}
 	for name := range f.Seen {
@@ -98,85 +100,85 @@ func Make(f Facts) Plan {
 	return p
 }
 
-// image is the one that a run needs; empty where there are none.
-func (f Facts) image(run Run) string {
-	if run.What.Image != "" {
-		return run.What.Image
+// imageOf returns the image that a run needs, or "" on a platform without images.
+func (f Facts) imageOf(run Run) string {
+	if run.Spec.Image != "" {
+		return run.Spec.Image
 	}
 	return f.Jobs[run.Job].Image
 }
 
-// follow looks after a run that is begun in the log.
-func (p *Plan) follow(f Facts, run Run) {
-	seen, there := f.Seen[run.Name]
+// planBegunRun plans for a run that the log marks as begun.
+func (p *Plan) planBegunRun(f Facts, run Run) {
+	seen, exists := f.Seen[run.Name]
 	switch {
-	case there && seen.Phase.Ended() && run.Cancel, !there && run.Cancel:
+	case exists && seen.Phase.Ended() && run.Cancel, !exists && run.Cancel:
 		p.Cancel = append(p.Cancel, run)
 	case run.Cancel:
 		p.Drop = append(p.Drop, run.Name)
-	case !there && run.Unread:
-		// The next answer has it, when what came first has been asked for.
-	case !there:
-		p.Ask = append(p.Ask, run)
+	case !exists && run.SpecMissing:
+		// A later response will include Spec, once the earlier runs have been read.
+	case !exists:
+		p.Start = append(p.Start, run)
 	case seen.Phase.Ended():
 		p.Ended = append(p.Ended, seen)
 	case seen.NoImage:
-		p.PutBack = append(p.PutBack, run)
+		p.Requeue = append(p.Requeue, run)
 	}
 }
 
-// forget lets the orchestrator forget a run some time after its end.
-func (p *Plan) forget(f Facts, run Run) {
-	if _, there := f.Seen[run.Name]; !there {
+// planEndedRun removes an ended run from the orchestrator once its retention has passed.
+func (p *Plan) planEndedRun(f Facts, run Run) {
+	if _, exists := f.Seen[run.Name]; !exists {
 		return
 	}
-	at := run.EndedAt.Add(max(leastKept, time.Duration(run.What.TtlSecondsAfterFinished)*time.Second))
+	at := run.EndedAt.Add(max(minRetention, time.Duration(run.Spec.TtlSecondsAfterFinished)*time.Second))
 	if f.Now.Before(at) {
-		p.lookAt(at)
+		p.recheckAt(at)
 		return
 	}
 	p.Drop = append(p.Drop, run.Name)
 }
 
-// leastKept is how long a run stays with the orchestrator after its end at least. A deposed leader may have asked for it and not been heard
-// yet: were the run forgotten by then, it would begin again.
-const leastKept = 30 * time.Second
+// minRetention is the minimum time that the orchestrator keeps an ended run. A deposed leader's start request
+// may still be in flight, and would start the run again if it had been removed.
+const minRetention = 30 * time.Second
 
-// begin begins a run that waits, if it may.
-func (p *Plan) begin(f Facts, run Run, places map[string]int, trying map[string]bool) {
+// planQueuedRun begins a queued run, or records why it has to wait.
+func (p *Plan) planQueuedRun(f Facts, run Run, slotsUsed map[string]int, pulling map[string]bool) {
 	configuration, ok := f.Jobs[run.Job]
-	image := f.image(run)
-	missing, held := f.Images[image]
+	image := f.imageOf(run)
+	backoff, inBackoff := f.Images[image]
 	switch {
 	case !ok:
 		p.Waiting[run.Name] = "there is no configuration of the job any more"
-	case p.first[run.Job] != "": // it keeps its turn: what came later of the same job does not overtake it
-		p.Waiting[run.Name] = "the run before it waits: " + p.first[run.Job]
-	case places[run.Job] >= configuration.NumberParallelJob:
+	case p.blockedBy[run.Job] != "": // later runs of a job do not overtake earlier ones
+		p.Waiting[run.Name] = "the run before it waits: " + p.blockedBy[run.Job]
+	case slotsUsed[run.Job] >= configuration.NumberParallelJob:
 		p.Waiting[run.Name] = "as many runs as NumberParallelJob allows have not ended"
-	case held && f.Now.Before(missing.NextAt):
-		p.Waiting[run.Name] = "its image cannot be had: " + missing.Detail
-		p.lookAt(missing.NextAt)
-	case held && trying[image]:
-		p.Waiting[run.Name] = "another run tries to get its image: " + missing.Detail
+	case inBackoff && f.Now.Before(backoff.NextAt):
+		p.Waiting[run.Name] = "its image cannot be had: " + backoff.Detail
+		p.recheckAt(backoff.NextAt)
+	case inBackoff && pulling[image]:
+		p.Waiting[run.Name] = "another run tries to get its image: " + backoff.Detail
 	default:
-		for _, function := range run.What.DependsOn {
+		for _, function := range run.Spec.DependsOn {
 			if !f.Ready(function) {
 				p.Waiting[run.Name] = "it waits for the function " + function
 			}
 		}
-		p.wake(run.What.DependsOn)
-		p.first[run.Job] = p.Waiting[run.Name]
-		if p.first[run.Job] != "" {
+		p.addWakes(run.Spec.DependsOn)
+		p.blockedBy[run.Job] = p.Waiting[run.Name]
+		if p.blockedBy[run.Job] != "" {
 			return
 		}
-		places[run.Job]++
-		trying[image] = true
+		slotsUsed[run.Job]++
+		pulling[image] = true
 		p.Begin = append(p.Begin, run)
 	}
 }
 
-func (p *Plan) wake(functions []string) {
+func (p *Plan) addWakes(functions []string) {
 	for _, function := range functions {
 		if !slices.Contains(p.Wake, function) {
 			p.Wake = append(p.Wake, function)
@@ -184,15 +186,15 @@ func (p *Plan) wake(functions []string) {
 	}
 }
 
-func (p *Plan) lookAt(at time.Time) {
+func (p *Plan) recheckAt(at time.Time) {
 	if p.Next.IsZero() || at.Before(p.Next) {
 		p.Next = at
 	}
 }
 
-// Missing is what is known of an image after one more run could not get it: the next try comes after 10 s, then after twice the time up to
-// five minutes.
-func (i Image) Missing(now time.Time, detail string) Image {
-	pause := min(5*time.Minute, 10*time.Second<<min(i.Tries, 5))
-	return Image{Tries: i.Tries + 1, NextAt: now.Add(pause), Detail: detail}
+// AfterFailure returns the state after another failed pull. The delay starts at 10 s and doubles up to five
+// minutes.
+func (i ImageBackoff) AfterFailure(now time.Time, detail string) ImageBackoff {
+	pause := min(5*time.Minute, 10*time.Second<<min(i.Failures, 5))
+	return ImageBackoff{Failures: i.Failures + 1, NextAt: now.Add(pause), Detail: detail}
 }

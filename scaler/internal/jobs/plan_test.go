@@ -20,7 +20,7 @@ func show(p Plan) string {
 	for _, run := range p.Begin {
 		add("+", run.Name)
 	}
-	for _, run := range p.Ask {
+	for _, run := range p.Start {
 		add("?", run.Name)
 	}
 	for _, run := range p.Ended {
@@ -29,7 +29,7 @@ func show(p Plan) string {
 	for _, run := range p.Cancel {
 		add("~", run.Name)
 	}
-	for _, run := range p.PutBack {
+	for _, run := range p.Requeue {
 		add("<", run.Name)
 	}
 	for _, name := range p.Drop {
@@ -51,20 +51,20 @@ func show(p Plan) string {
 }
 
 func queued(name string) Run {
-	return Run{Name: name, Job: "j", What: job.Run{TtlSecondsAfterFinished: 60}}
+	return Run{Name: name, Job: "j", Spec: job.Run{TtlSecondsAfterFinished: 60}}
 }
 func begun(name string) Run { r := queued(name); r.Begun = true; return r }
 func over(name string, ago time.Duration) Run {
 	r := begun(name)
-	r.Over, r.EndedAt = true, now.Add(-ago)
+	r.Ended, r.EndedAt = true, now.Add(-ago)
 	return r
 }
 func cancelled(r Run) Run { r.Cancel = true; return r }
 func needs(r Run, functions ...string) Run {
-	r.What.DependsOn = functions
+	r.Spec.DependsOn = functions
 	return r
 }
-func of(r Run, image string) Run { r.What.Image = image; return r }
+func of(r Run, image string) Run { r.Spec.Image = image; return r }
 
 func seen(name string, phase orchestrator.RunPhase) orchestrator.Run {
 	return orchestrator.Run{Name: name, Phase: phase}
@@ -77,7 +77,7 @@ func TestPlans(t *testing.T) {
 		name   string
 		runs   []Run
 		seen   []orchestrator.Run
-		images map[string]Image
+		images map[string]ImageBackoff
 		want   string
 	}{
 		{"two may run at once", []Run{queued("a"), queued("b"), queued("c")}, nil, nil, "+a +b [c]"},
@@ -92,8 +92,8 @@ func TestPlans(t *testing.T) {
 		{"a run keeps its dependencies awake", []Run{needs(begun("a"), "up")}, []orchestrator.Run{seen("a", running)}, nil, "!up"},
 		{"a run without its image gives its place back", []Run{begun("a"), queued("b")}, []orchestrator.Run{noImage}, nil, "+b <a"},
 		{"an image that cannot be had holds back who needs it and no others", []Run{of(queued("a"), "x"), of(queued("b"), "y")}, nil,
-			map[string]Image{"x": {Tries: 1, NextAt: now.Add(time.Second)}}, "+b [a]"},
-		{"one run tries the image again", []Run{of(queued("a"), "x"), of(queued("b"), "x")}, nil, map[string]Image{"x": {Tries: 1, NextAt: now}}, "+a [b]"},
+			map[string]ImageBackoff{"x": {Failures: 1, NextAt: now.Add(time.Second)}}, "+b [a]"},
+		{"one run tries the image again", []Run{of(queued("a"), "x"), of(queued("b"), "x")}, nil, map[string]ImageBackoff{"x": {Failures: 1, NextAt: now}}, "+a [b]"},
 		{"a job without a configuration waits", []Run{{Name: "a", Job: "gone"}}, nil, nil, "[a]"},
 	} {
 		f := Facts{
@@ -103,7 +103,7 @@ func TestPlans(t *testing.T) {
 		for _, run := range c.seen {
 			f.Seen[run.Name] = run
 		}
-		if got := show(Make(f)); got != c.want {
+		if got := show(NewPlan(f)); got != c.want {
 			t.Errorf("%s: %s, want %s", c.name, got, c.want)
 		}
 	}
@@ -113,16 +113,16 @@ func TestJobsAreKnownWhileTheOrchestratorIsAway(t *testing.T) {
 	v := newView()
 	v.ResetRuns([]orchestrator.Job{{Name: "j"}}, nil)
 	v.RunsLost(orchestrator.ErrUnreachable)
-	if jobs, _, _, synced := v.state(); jobs["j"].Name != "j" || synced {
+	if jobs, _, _, synced := v.snapshot(); jobs["j"].Name != "j" || synced {
 		t.Errorf("jobs %v, synced %t", jobs, synced)
 	}
 }
 
 func TestAnImageIsAskedForMoreAndMoreSeldom(t *testing.T) {
-	var image Image
+	var image ImageBackoff
 	var pauses []string
 	for range 7 {
-		image = image.Missing(now, "no such image")
+		image = image.AfterFailure(now, "no such image")
 		pauses = append(pauses, fmt.Sprint(image.NextAt.Sub(now)))
 	}
 	if got := strings.Join(pauses, " "); got != "10s 20s 40s 1m20s 2m40s 5m0s 5m0s" {

@@ -14,77 +14,81 @@ import (
 )
 
 const (
-	// maxFired schedules start runs between two looks at everything else.
-	maxFired = 1_000
-	// maxConfigured is how many bytes the schedules of all configurations may have together: they travel in one message.
-	maxConfigured = 1 << 20
+	// maxFiredPerPass limits how many schedules start a run in one pass.
+	maxFiredPerPass = 1_000
+	// maxSchedulesBytes limits the total size of all configured schedules, which are sent in one message.
+	maxSchedulesBytes = 1 << 20
 )
 
-// learn puts the schedules that are new into the calendar. more: there may be further ones, or everything has to be read again.
-func (t *term) learn(work *wire.JobWorkResponse) (more bool) {
+// loadSchedules adds new schedules to the calendar. It reports whether the queue should be read again at
+// once, because there may be more or because the calendar was reset.
+func (t *term) loadSchedules(work *wire.JobWorkResponse) (more bool) {
 	for _, one := range work.GetSchedules() {
-		t.read = one.GetPlace()
+		t.scheduleCursor = one.GetPlace()
 		var schedule job.Schedule
 		err := json.Unmarshal(one.GetSchedule(), &schedule)
 		if err == nil && len(one.GetId()) == len(uuid.UUID{}) {
 			err = t.calendar.Add([16]byte(one.GetId()), one.GetJob(), schedule, time.UnixMilli(one.GetLastUnixMs()))
 		}
 		if err != nil {
-			t.Log.Error("a schedule in the queue cannot be read and is left alone", "job", one.GetJob(), "err", err)
+			t.Log.Error("skipping unreadable schedule in the queue", "job", one.GetJob(), "err", err)
 		}
 	}
-	// Nobody tells of schedules that are dropped. They start nothing, for the queue refuses that, and are forgotten when they are due.
-	if t.calendar.Len() > 2*int(work.GetScheduleCount())+maxFired { //nolint:gosec // small
-		t.calendar, t.read, t.held = Calendar{}, 0, map[[16]byte]time.Time{}
+	// The queue does not announce deleted schedules. It refuses to fire them, and they are removed when they
+	// are next due. If too many accumulate, reload the calendar.
+	if t.calendar.Len() > 2*int(work.GetScheduleCount())+maxFiredPerPass { //nolint:gosec // small
+		t.calendar, t.scheduleCursor, t.blockedInstants = Calendar{}, 0, map[[16]byte]time.Time{}
 		return true
 	}
 	return len(work.GetSchedules()) > 0
 }
 
-// fire starts the runs of schedules that are due. The queue takes each instant once, whoever sends it and however often.
-func (t *term) fire(ctx context.Context, epoch uint64) error {
-	due, missed := t.calendar.Take(time.Now(), maxFired)
+// fireDueSchedules creates runs for the schedules that are due. The queue accepts each instant only once, so
+// repeats are safe.
+func (t *term) fireDueSchedules(ctx context.Context, epoch uint64) error {
+	due, missed := t.calendar.TakeDue(time.Now(), maxFiredPerPass)
 	for _, d := range missed {
-		t.Log.Warn("a run of a schedule is left out: it would begin later than StartingDeadlineSeconds allows", "job", d.Job, "schedule", uuid.UUID(d.ID), "due", d.Instant)
+		t.Log.Warn("scheduled run skipped: StartingDeadlineSeconds exceeded", "job", d.Job, "schedule", uuid.UUID(d.ID), "due", d.Instant)
 	}
 	changes := make([]*wire.JobChange, 0, len(due))
 	for _, d := range due {
 		run, err := uuid.NewV7()
 		if err != nil {
-			return fmt.Errorf("make the id of a run: %w", err)
+			return fmt.Errorf("generate run ID: %w", err)
 		}
 		changes = append(changes, &wire.JobChange{Change: &wire.JobChange_Fire{Fire: &wire.JobFire{
 			Epoch: epoch, Schedule: d.ID[:], InstantUnixMs: d.Instant.UnixMilli(), Run: &wire.JobSubmit{Id: run[:]},
 		}}})
 	}
-	results, err := t.change(ctx, changes...)
+	results, err := t.applyChanges(ctx, changes...)
 	if err != nil {
 		for _, d := range due {
-			t.calendar.Unheard(d, time.Now())
+			t.calendar.RetrySoon(d, time.Now())
 		}
 		return err
 	}
 	for i, d := range due {
 		switch result := results[i]; result.GetCode() {
 		case wire.Code_CODE_OK, wire.Code_CODE_CONFLICT: // a conflict: the instant has its run already
-			t.calendar.Fired(d)
-			delete(t.held, d.ID)
+			t.calendar.MarkFired(d)
+			delete(t.blockedInstants, d.ID)
 			t.Changed() // there is a run to begin
 		case wire.Code_CODE_NOT_FOUND:
-			t.calendar.Gone(d.ID)
-			delete(t.held, d.ID)
+			t.calendar.Remove(d.ID)
+			delete(t.blockedInstants, d.ID)
 		default:
-			if !t.held[d.ID].Equal(d.Instant) { // said once
-				t.held[d.ID] = d.Instant
-				t.Log.Info("a schedule is due and cannot start its run yet; it is tried again", "job", d.Job, "schedule", uuid.UUID(d.ID), "due", d.Instant, "reason", result.GetDetail())
+			if !t.blockedInstants[d.ID].Equal(d.Instant) { // log once per instant
+				t.blockedInstants[d.ID] = d.Instant
+				t.Log.Info("scheduled run cannot start yet; will retry", "job", d.Job, "schedule", uuid.UUID(d.ID), "due", d.Instant, "reason", result.GetDetail())
 			}
 		}
 	}
 	return nil
 }
 
-// configured are the schedules that stand in the configuration of a job. An entry that changes is a new schedule.
-func configured(name string, all []job.Schedule) (schedules []*wire.JobSchedule, size int, err error) {
+// encodeSchedules encodes the schedules in a job's configuration. IDs are derived from the content, so an
+// edited entry is a new schedule.
+func encodeSchedules(name string, all []job.Schedule) (schedules []*wire.JobSchedule, size int, err error) {
 	for _, one := range all {
 		text, err := json.Marshal(one)
 		if err != nil {

@@ -98,7 +98,7 @@ func TestLeadersFireEachInstantOnce(t *testing.T) {
 		lead := func(epoch uint64, term time.Duration) {
 			ctx, cancel := context.WithTimeout(t.Context(), term)
 			defer cancel()
-			c := New(Options{Runner: idle{}, Queue: queue, Ready: func(string) bool { return true }, Wake: func([]string) {}, CallsFrom: nobody, Log: slog.New(slog.DiscardHandler)})
+			c := New(Options{Runner: idle{}, Queue: queue, Ready: func(string) bool { return true }, Wake: func([]string) {}, PublishAddresses: nobody, Log: slog.New(slog.DiscardHandler)})
 			var watching sync.WaitGroup
 			watching.Go(func() { _ = c.Watch(ctx) })
 			c.Lead(ctx, func() uint64 { return epoch })

@@ -9,16 +9,17 @@ import (
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
-// view is what the orchestrator has told of jobs and runs. Every scaler keeps one, so that a new leader has it at once.
+// view holds the orchestrator's jobs and runs. Every scaler keeps one, so that a new leader is up to date at
+// once.
 type view struct {
-	changed notify.Signal // something is new
+	changed notify.Signal
 
-	mu     sync.Mutex // guards what follows
-	synced bool
-	jobs   map[string]orchestrator.Job
-	runs   map[string]orchestrator.Run
-	setup  uint64 // counts changes of jobs
-	cannot string // why the orchestrator can run none, for people; empty: it can
+	mu                sync.Mutex // guards what follows
+	synced            bool
+	jobs              map[string]orchestrator.Job
+	runs              map[string]orchestrator.Run
+	jobsVersion       uint64 // incremented whenever jobs changes
+	unavailableReason string // why the orchestrator cannot run jobs, for users
 }
 
 var _ orchestrator.RunSink = (*view)(nil)
@@ -27,7 +28,7 @@ func newView() *view {
 	return &view{changed: notify.New(), jobs: map[string]orchestrator.Job{}, runs: map[string]orchestrator.Run{}}
 }
 
-func (v *view) change(apply func()) {
+func (v *view) update(apply func()) {
 	v.mu.Lock()
 	apply()
 	v.mu.Unlock()
@@ -36,7 +37,7 @@ func (v *view) change(apply func()) {
 
 // ResetRuns implements orchestrator.RunSink.
 func (v *view) ResetRuns(jobs []orchestrator.Job, runs []orchestrator.Run) {
-	v.change(func() {
+	v.update(func() {
 		clear(v.jobs)
 		clear(v.runs)
 		for _, job := range jobs {
@@ -45,43 +46,45 @@ func (v *view) ResetRuns(jobs []orchestrator.Job, runs []orchestrator.Run) {
 		for _, run := range runs {
 			v.runs[run.Name] = run
 		}
-		v.synced, v.cannot = true, ""
-		v.setup++
+		v.synced, v.unavailableReason = true, ""
+		v.jobsVersion++
 	})
 }
 
 // Job implements orchestrator.RunSink.
-func (v *view) Job(job orchestrator.Job) { v.change(func() { v.jobs[job.Name] = job; v.setup++ }) }
+func (v *view) Job(job orchestrator.Job) {
+	v.update(func() { v.jobs[job.Name] = job; v.jobsVersion++ })
+}
 
 // JobDeleted implements orchestrator.RunSink.
-func (v *view) JobDeleted(name string) { v.change(func() { delete(v.jobs, name); v.setup++ }) }
+func (v *view) JobDeleted(name string) { v.update(func() { delete(v.jobs, name); v.jobsVersion++ }) }
 
 // Run implements orchestrator.RunSink.
-func (v *view) Run(run orchestrator.Run) { v.change(func() { v.runs[run.Name] = run }) }
+func (v *view) Run(run orchestrator.Run) { v.update(func() { v.runs[run.Name] = run }) }
 
 // RunDeleted implements orchestrator.RunSink.
-func (v *view) RunDeleted(name string) { v.change(func() { delete(v.runs, name) }) }
+func (v *view) RunDeleted(name string) { v.update(func() { delete(v.runs, name) }) }
 
 // RunsLost implements orchestrator.RunSink.
 func (v *view) RunsLost(err error) {
-	v.change(func() {
-		v.synced, v.cannot = false, ""
-		if cannot := (*orchestrator.CannotRun)(nil); errors.As(err, &cannot) {
-			v.cannot = cannot.Remedy
+	v.update(func() {
+		v.synced, v.unavailableReason = false, ""
+		if cannotRun := (*orchestrator.CannotRun)(nil); errors.As(err, &cannotRun) {
+			v.unavailableReason = cannotRun.Remedy
 		}
 	})
 }
 
-// unavailable says why the orchestrator can run no job; empty: it can, or is not known yet.
+// unavailable returns why the orchestrator cannot run jobs, or "" if it can or that is not known yet.
 func (v *view) unavailable() string {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	return v.cannot
+	return v.unavailableReason
 }
 
-// state is a copy. Without synced it is of the past: a run that is not in it may be there.
-func (v *view) state() (jobs map[string]orchestrator.Job, runs map[string]orchestrator.Run, setup uint64, synced bool) {
+// snapshot returns a copy of the view. If synced is false the copy is stale, and may lack runs that exist.
+func (v *view) snapshot() (jobs map[string]orchestrator.Job, runs map[string]orchestrator.Run, jobsVersion uint64, synced bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	return maps.Clone(v.jobs), maps.Clone(v.runs), v.setup, v.synced
+	return maps.Clone(v.jobs), maps.Clone(v.runs), v.jobsVersion, v.synced
 }

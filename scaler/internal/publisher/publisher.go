@@ -16,19 +16,20 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Publisher is the table of the leading scaler. Before the first Begin, and after End, it states nothing. Its methods may be
-// called from many goroutines; only the leader changes it.
+// Publisher holds the leading scaler's function table. It is empty and ignores changes before Begin and after
+// End. It is safe for concurrent use, but only the leader modifies it.
 type Publisher struct {
-	// OwnNamespace is that of SlimFaas. Empty: the orchestrator does not keep namespaces apart, so each is SlimFaas' own.
-	// Set this field and the next before Begin.
+	// OwnNamespace is the namespace that SlimFaas runs in. It is empty if the orchestrator does not isolate
+	// namespaces, in which case each record's namespace counts as SlimFaas' own. Set this field and the next
+	// before Begin.
 	OwnNamespace string
-	// NamespacesTrustEachOther is stated in every record, also in those of jobs.
+	// NamespacesTrustEachOther is copied into every record, including those of jobs.
 	NamespacesTrustEachOther bool
 	// Watched lists the watched Kubernetes namespaces, or "*" for all. It is empty on other platforms. Set it before Begin.
 	Watched []string
 
 	name string // of this scaler
-	api  string // where it is pulled from
+	api  string // address from which queue nodes pull the table
 
 	mu      sync.Mutex
 	leading bool
@@ -36,29 +37,29 @@ type Publisher struct {
 	seq     uint64
 	table   *table.Table
 	records map[string]*wire.FunctionRecord // newest by name, deletions included
-	deleted map[string]time.Time            // when, by name
+	deleted map[string]time.Time            // time of deletion, by name
 }
 
-// New makes a publisher that states nothing.
+// New returns an inactive Publisher for the scaler with the given name and API address.
 func New(name, api string) *Publisher { return &Publisher{name: name, api: api} }
 
-// Begin starts afresh under an epoch: every record is stated anew.
+// Begin starts an empty table for a new epoch.
 func (c *Publisher) Begin(epoch uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.leading, c.epoch, c.seq = true, epoch, 0
 	c.table, c.records, c.deleted = table.NewOpaque(), map[string]*wire.FunctionRecord{}, map[string]time.Time{}
-	c.table.MarkSynced() // it is its own source
+	c.table.MarkSynced() // this table is the source of truth
 }
 
-// End stops stating anything.
+// End discards the table at the end of a term.
 func (c *Publisher) End() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.leading, c.table, c.records, c.deleted = false, nil, nil, nil
 }
 
-// Set states one record. It returns the record with its version, and whether it differs from what was stated before.
+// Set stores a record. It returns the record with its version, and whether it differs from the previous one.
 func (c *Publisher) Set(record *wire.FunctionRecord) (*wire.FunctionRecord, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -96,7 +97,8 @@ func (c *Publisher) workloadOf(record *wire.FunctionRecord) string {
 	}
 }
 
-// Delete states that a function is gone; nil when it was not there.
+// Delete marks a function as deleted and returns the tombstone record, or nil if the function was not in the
+// table.
 func (c *Publisher) Delete(now time.Time, name string) *wire.FunctionRecord {
 	c.mu.Lock()
 	old := c.records[name]
@@ -104,16 +106,16 @@ func (c *Publisher) Delete(now time.Time, name string) *wire.FunctionRecord {
 	if old == nil || old.GetDeleted() {
 		return nil
 	}
-	gone, _ := c.Set(&wire.FunctionRecord{Name: name, Deleted: true})
+	tombstone, _ := c.Set(&wire.FunctionRecord{Name: name, Deleted: true})
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.leading {
 		c.deleted[name] = now
 	}
-	return gone
+	return tombstone
 }
 
-// Digest of everything that is stated; nil while not leading.
+// Digest returns the table's digest, or nil if this scaler does not lead.
 func (c *Publisher) Digest() *wire.TableDigest {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -121,12 +123,13 @@ func (c *Publisher) Digest() *wire.TableDigest {
 		return nil
 	}
 	digest := c.table.Digest()
-	c.sign(digest, c.epoch)
+	c.setOrigin(digest, c.epoch)
 	return digest
 }
 
-// sign says whose table it is. A table without a function has an epoch too.
-func (c *Publisher) sign(digest *wire.TableDigest, epoch uint64) {
+// setOrigin adds this scaler's identity to a digest, and the epoch, which an empty table would otherwise
+// lack.
+func (c *Publisher) setOrigin(digest *wire.TableDigest, epoch uint64) {
 	if digest.GetVersion().GetEpoch() < epoch {
 		digest.Version = &wire.Version{Epoch: epoch}
 	}
@@ -134,8 +137,8 @@ func (c *Publisher) sign(digest *wire.TableDigest, epoch uint64) {
 	digest.Namespaces = c.Watched
 }
 
-// Forget drops deletions older than age.
-func (c *Publisher) Forget(now time.Time, age time.Duration) {
+// PruneDeletions drops tombstones older than age.
+func (c *Publisher) PruneDeletions(now time.Time, age time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.leading {
@@ -150,10 +153,11 @@ func (c *Publisher) Forget(now time.Time, age time.Duration) {
 	c.table.Forget(age)
 }
 
-// ErrNotLeading says that only the leader's table may be copied from a scaler.
+// ErrNotLeading is returned by Pages on a scaler that does not lead.
 var ErrNotLeading = errors.New("this scaler does not lead")
 
-// Pages answers a pull: one consistent state in pages, the first with the digest.
+// Pages returns a consistent snapshot of the records newer than since, in pages. The first page carries the
+// digest.
 func (c *Publisher) Pages(since *wire.Version) (iter.Seq[*wire.PullResponse], error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -168,7 +172,7 @@ func (c *Publisher) Pages(since *wire.Version) (iter.Seq[*wire.PullResponse], er
 	return func(yield func(*wire.PullResponse) bool) {
 		for page := range pages {
 			if page.GetDigest() != nil {
-				c.sign(page.Digest, epoch)
+				c.setOrigin(page.Digest, epoch)
 			}
 			if !yield(page) {
 				return

@@ -11,8 +11,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Record states a function without a version. wanted is what it is meant to have, obstacles are why none of its replicas takes calls, and
-// draining tells which lives of replicas are to be left alone by callers.
+// Record builds a function's record, without a version. wanted is its desired replica count, and obstacles
+// explain why no replica takes calls. draining reports whether a replica must receive no new calls.
 func Record(f *workload.Function, wanted int, reason string, obstacles []string, draining func(name, instance string) bool) *wire.FunctionRecord {
 	record := &wire.FunctionRecord{
 		Name: f.Name, Specification: function.Encode(*f.Spec), Wanted: int32(min(wanted, 1<<20)), //nolint:gosec // bounded
@@ -23,47 +23,49 @@ func Record(f *workload.Function, wanted int, reason string, obstacles []string,
 		Replicas:              make([]*wire.Replica, 0, len(f.Replicas)),
 	}
 	for i := range f.Replicas {
-		one := Replica(f.Spec, &f.Replicas[i])
-		if Routable(&f.Replicas[i]) && draining(one.GetName(), one.GetInstance()) {
-			one.State = wire.ReplicaState_REPLICA_STATE_DRAINING
+		replica := Replica(f.Spec, &f.Replicas[i])
+		if Routable(&f.Replicas[i]) && draining(replica.GetName(), replica.GetInstance()) {
+			replica.State = wire.ReplicaState_REPLICA_STATE_DRAINING
 		}
-		record.Replicas = append(record.Replicas, one)
+		record.Replicas = append(record.Replicas, replica)
 	}
 	return record
 }
 
-// Routable says whether an edge may have sent a replica calls: it has an address and is not gone.
+// Routable reports whether an edge may have sent calls to a replica: it has an address and has not
+// terminated.
 func Routable(r *orchestrator.Replica) bool {
 	return r.Phase == orchestrator.Starting || r.Phase == orchestrator.NotReady || r.Phase == orchestrator.Ready
 }
 
-// Replica states one replica as edges have to see it.
+// Replica converts a replica to its form in the function table.
 func Replica(spec *function.Specification, r *orchestrator.Replica) *wire.Replica {
-	one := &wire.Replica{
-		Name: r.Name, Host: r.Host, Ports: ports(spec, r.Ports), Detail: r.Detail, Instance: r.Instance, WasReady: r.WasReady,
+	replica := &wire.Replica{
+		Name: r.Name, Host: r.Host, Ports: orderPorts(spec, r.Ports), Detail: r.Detail, Instance: r.Instance, WasReady: r.WasReady,
 		SharedAddress: r.SharedAddress,
 	}
 	if w := r.Worker; w != nil {
-		one.Worker = &wire.WorkerPlace{Edge: w.Edge, Session: w.Session}
+		replica.Worker = &wire.WorkerPlace{Edge: w.Edge, Session: w.Session}
 	}
-	one.Probe, one.Startup = probes(spec, r)
+	replica.Probe, replica.Startup = selectProbes(spec, r)
 	switch r.Phase {
 	case orchestrator.Ready:
-		one.State = wire.ReplicaState_REPLICA_STATE_READY
+		replica.State = wire.ReplicaState_REPLICA_STATE_READY
 	case orchestrator.Starting, orchestrator.NotReady:
-		one.State = wire.ReplicaState_REPLICA_STATE_STARTING
+		replica.State = wire.ReplicaState_REPLICA_STATE_STARTING
 	case orchestrator.Pending:
-		one.State = wire.ReplicaState_REPLICA_STATE_PENDING
+		replica.State = wire.ReplicaState_REPLICA_STATE_PENDING
 	case orchestrator.Gone:
-		one.State = wire.ReplicaState_REPLICA_STATE_GONE
+		replica.State = wire.ReplicaState_REPLICA_STATE_GONE
 	default:
-		one.State = wire.ReplicaState_REPLICA_STATE_GONE
+		replica.State = wire.ReplicaState_REPLICA_STATE_GONE
 	}
-	return one
+	return replica
 }
 
-// ports puts the one calls go to first: SlimFaas/Port where it is written, else the orchestrator's choice.
-func ports(spec *function.Specification, from []uint32) []uint32 {
+// orderPorts puts the port that receives calls first: SlimFaas/Port if it is set, otherwise the
+// orchestrator's choice.
+func orderPorts(spec *function.Specification, from []uint32) []uint32 {
 	if spec.Port <= 0 {
 		return from
 	}
@@ -77,8 +79,9 @@ func ports(spec *function.Specification, from []uint32) []uint32 {
 	return all
 }
 
-// probes says what edges may ask a starting replica, and what they ask before: what its user says, else what the orchestrator does.
-func probes(spec *function.Specification, r *orchestrator.Replica) (ready, startup *wire.Probe) {
+// selectProbes returns the readiness probe that edges may send to a starting replica, and the startup probe
+// that must pass before it. The function's own health check takes precedence over the orchestrator's probes.
+func selectProbes(spec *function.Specification, r *orchestrator.Replica) (ready, startup *wire.Probe) {
 	switch {
 	case !spec.ProbeEarly:
 		return probe.ToWire(nil), nil

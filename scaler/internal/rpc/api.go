@@ -1,4 +1,5 @@
-// Package rpc serves what queue nodes ask of the leading scaler: its table, and what functions and jobs print.
+// Package rpc serves the scaler's API for queue nodes: the function table, and the logs of functions and
+// jobs.
 package rpc
 
 import (
@@ -14,31 +15,30 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire/wireconnect"
 )
 
-// Table is what is copied.
+// Table is the source of the function table.
 type Table interface {
-	// Pages answers a pull of what is newer than a version (nil: everything), or says why it cannot.
+	// Pages returns the records newer than since, or all records if since is nil.
 	Pages(since *wire.Version) (iter.Seq[*wire.PullResponse], error)
 }
 
 const roleQueue = "queue"
 
-// maxRequest is the largest request, in bytes.
-const maxRequest = 64 << 10
+const maxRequestBytes = 64 << 10
 
 // Handler serves TableService and LogService to callers that present the queue's token.
 func Handler(table Table, logs *Logs, queueToken string) http.Handler {
 	mux := http.NewServeMux()
-	mux.Handle(wireconnect.NewTableServiceHandler(&service{table: table}, connect.WithReadMaxBytes(maxRequest)))
-	mux.Handle(wireconnect.NewLogServiceHandler(logs, connect.WithReadMaxBytes(maxRequest)))
+	mux.Handle(wireconnect.NewTableServiceHandler(&tableService{table: table}, connect.WithReadMaxBytes(maxRequestBytes)))
+	mux.Handle(wireconnect.NewLogServiceHandler(logs, connect.WithReadMaxBytes(maxRequestBytes)))
 	return serve.RequireToken(map[string]string{roleQueue: queueToken}, mux)
 }
 
-type service struct{ table Table }
+type tableService struct{ table Table }
 
-var _ wireconnect.TableServiceHandler = (*service)(nil)
+var _ wireconnect.TableServiceHandler = (*tableService)(nil)
 
 // Pull implements wireconnect.TableServiceHandler.
-func (s *service) Pull(ctx context.Context, request *connect.Request[wire.PullRequest], stream *connect.ServerStream[wire.PullResponse]) error {
+func (s *tableService) Pull(ctx context.Context, request *connect.Request[wire.PullRequest], stream *connect.ServerStream[wire.PullResponse]) error {
 	if serve.Role(ctx) != roleQueue {
 		return connect.NewError(connect.CodePermissionDenied, errors.New("only queue nodes pull the table from a scaler"))
 	}

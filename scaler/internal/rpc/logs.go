@@ -14,22 +14,22 @@ import (
 )
 
 const (
-	// maxReaders of logs at one time: each holds a connection to the orchestrator.
+	// maxReaders limits concurrent log streams, each of which holds a connection to the orchestrator.
 	maxReaders = 100
-	// maxLines is how far back one may begin to read.
+	// maxLines limits how many past lines a reader may request.
 	maxLines = 10_000
 )
 
-// Logs answers what functions and jobs have printed.
+// Logs serves the output of replicas and job runs.
 type Logs struct {
-	printer orchestrator.Printer // nil: nothing of functions can be read here
-	runner  orchestrator.Runner  // nil: no jobs run here
+	printer orchestrator.Printer // nil if the orchestrator has no replica logs
+	runner  orchestrator.Runner  // nil if the orchestrator runs no jobs
 	readers chan struct{}
 }
 
 var _ wireconnect.LogServiceHandler = (*Logs)(nil)
 
-// NewLogs reads from an orchestrator what that can tell.
+// NewLogs returns a Logs that serves whichever logs the orchestrator supports.
 func NewLogs(from orchestrator.Orchestrator) *Logs {
 	printer, _ := from.(orchestrator.Printer)
 	runner, _ := from.(orchestrator.Runner)
@@ -47,14 +47,14 @@ func (l *Logs) Read(ctx context.Context, request *connect.Request[wire.ReadLogRe
 	default:
 		return connect.NewError(connect.CodeResourceExhausted, errors.New("too many logs are being read at this moment; try again later"))
 	}
-	what, out := request.Msg, sender{stream}
-	lines := int(min(what.GetLines(), maxLines))
+	msg, out := request.Msg, streamWriter{stream}
+	lines := int(min(msg.GetLines(), maxLines))
 	err := orchestrator.ErrNotFound
 	switch {
-	case what.GetFunction() == "" && l.runner != nil:
-		err = l.runner.Output(ctx, out, what.GetRun(), lines, what.GetFollow())
-	case what.GetFunction() != "" && l.printer != nil:
-		err = l.printer.ReplicaOutput(ctx, out, what.GetFunction(), what.GetReplica(), lines, what.GetFollow())
+	case msg.GetFunction() == "" && l.runner != nil:
+		err = l.runner.Output(ctx, out, msg.GetRun(), lines, msg.GetFollow())
+	case msg.GetFunction() != "" && l.printer != nil:
+		err = l.printer.ReplicaOutput(ctx, out, msg.GetFunction(), msg.GetReplica(), lines, msg.GetFollow())
 	}
 	switch {
 	case err == nil:
@@ -67,14 +67,14 @@ func (l *Logs) Read(ctx context.Context, request *connect.Request[wire.ReadLogRe
 	return connect.NewError(connect.CodeUnavailable, err)
 }
 
-// sender sends each piece at once.
-type sender struct {
+// streamWriter sends each write as one message, without buffering.
+type streamWriter struct {
 	stream *connect.ServerStream[wire.ReadLogResponse]
 }
 
-var _ io.Writer = sender{}
+var _ io.Writer = streamWriter{}
 
-func (s sender) Write(text []byte) (int, error) {
+func (s streamWriter) Write(text []byte) (int, error) {
 	if err := s.stream.Send(&wire.ReadLogResponse{Text: text}); err != nil {
 		return 0, err
 	}

@@ -23,17 +23,18 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
-// scrapesAtOnce is how many replicas of one function are asked at one time.
-const scrapesAtOnce = 16
+// maxScrapesPerFunction limits how many replicas of one function are scraped at once.
+const maxScrapesPerFunction = 16
 
-// metrics of one function: its own, and those of each source that a trigger names.
-type metrics struct {
-	used     *atomic.Int64
-	spec     *function.Specification // that the triggers were compiled from
-	triggers []trigger
-	feeds    map[string]*feed // by name of the source; empty: the function itself
-	counting sync.Mutex
-	scrapes  Scrapes
+// functionMetrics holds the triggers of one function and the samples they need, from its replicas and from
+// external sources.
+type functionMetrics struct {
+	totalPoints *atomic.Int64
+	spec        *function.Specification // that the triggers were compiled from
+	triggers    []trigger
+	feeds       map[string]*feed // by source name; "" is the function itself
+	scrapesMu   sync.Mutex
+	scrapes     ScrapeStats
 }
 
 type trigger struct {
@@ -42,9 +43,11 @@ type trigger struct {
 	err   error
 }
 
-func newMetrics(used *atomic.Int64) *metrics { return &metrics{used: used, feeds: map[string]*feed{}} }
+func newFunctionMetrics(used *atomic.Int64) *functionMetrics {
+	return &functionMetrics{totalPoints: used, feeds: map[string]*feed{}}
+}
 
-func (m *metrics) clear() {
+func (m *functionMetrics) clear() {
 	for name, f := range m.feeds {
 		f.store.clear()
 		delete(m.feeds, name)
@@ -52,47 +55,48 @@ func (m *metrics) clear() {
 	m.spec = nil
 }
 
-// feed is what comes from one place: the replicas of a function, or a source.
+// feed holds the samples from one place: a function's replicas, or an external source. An origin is one
+// replica or source within a feed; the origin "" stands for the built-in series.
 type feed struct {
-	store  *store
-	wanted selectors
-	reach  time.Duration
-	// scraped: somebody has to be asked.
-	scraped bool
-	// first and last are when an origin has answered, without a long gap between.
-	first, last map[string]time.Time
-	// missing says who did not answer at the last look; empty: all did.
-	missing string
+	store    *store
+	wanted   selectors
+	maxRange time.Duration
+	// needsScrape is false if the queries use only built-in series.
+	needsScrape bool
+	// firstSuccess and lastSuccess delimit each origin's current run of scrapes without a long gap.
+	firstSuccess, lastSuccess map[string]time.Time
+	// scrapeProblem describes the failures in the last round of scrapes, or is empty.
+	scrapeProblem string
 }
 
-// prepare compiles the triggers of a function, if they are others than before.
-func (m *metrics) prepare(f *workload.Function) {
+// compileTriggers compiles a function's triggers if its specification has changed.
+func (m *functionMetrics) compileTriggers(f *workload.Function) {
 	if m.spec == f.Spec {
 		return
 	}
 	m.spec, m.triggers = f.Spec, nil
 	for _, one := range m.feeds {
-		one.wanted, one.reach, one.scraped = selectors{}, 0, false
+		one.wanted, one.maxRange, one.needsScrape = selectors{}, 0, false
 	}
 	for _, one := range f.Spec.Scale.Triggers {
 		compiled := trigger{Trigger: one}
-		compiled.query, compiled.err = compile(one.Query, f.Name, f.Namespace)
+		compiled.query, compiled.err = compileQuery(one.Query, f.Name, f.Namespace)
 		if compiled.err == nil {
-			m.feed(one.Source).want(compiled.query, one.Source != "")
+			m.feedFor(one.Source).addQuery(compiled.query, one.Source != "")
 		}
 		m.triggers = append(m.triggers, compiled)
 	}
 }
 
-// shown is what others may look at.
-type shown struct {
+// metricsSnapshot is the part of functionMetrics that other goroutines may read.
+type metricsSnapshot struct {
 	stores  map[string]*store // by source
-	names   []string          // that queries ask for
-	scrapes Scrapes
+	names   []string          // metric names used by the queries
+	scrapes ScrapeStats
 }
 
-func (m *metrics) shown() shown {
-	s := shown{stores: make(map[string]*store, len(m.feeds)), scrapes: m.scrapes}
+func (m *functionMetrics) snapshot() metricsSnapshot {
+	s := metricsSnapshot{stores: make(map[string]*store, len(m.feeds)), scrapes: m.scrapes}
 	s.scrapes.Failures = maps.Clone(m.scrapes.Failures)
 	for source, f := range m.feeds {
 		s.stores[source] = f.store
@@ -101,114 +105,116 @@ func (m *metrics) shown() shown {
 	return s
 }
 
-func (m *metrics) feed(source string) *feed {
+func (m *functionMetrics) feedFor(source string) *feed {
 	f := m.feeds[source]
 	if f == nil {
-		f = &feed{store: newStore(m.used), first: map[string]time.Time{}, last: map[string]time.Time{}}
+		f = &feed{store: newStore(m.totalPoints), firstSuccess: map[string]time.Time{}, lastSuccess: map[string]time.Time{}}
 		m.feeds[source] = f
 	}
 	return f
 }
 
-func (f *feed) want(q *query, source bool) {
+func (f *feed) addQuery(q *query, source bool) {
 	f.wanted.add(q)
-	f.reach = max(f.reach, q.reach)
-	f.scraped = f.scraped || q.scraped || source
+	f.maxRange = max(f.maxRange, q.maxRange)
+	f.needsScrape = f.needsScrape || q.needsScrape || source
 }
 
-// read asks everybody once. All samples get the time of its beginning, so that those of several replicas add up.
-func (m *metrics) read(ctx context.Context, now time.Time, t *Triggers, one *workload.Function) {
-	every := interval(one.Spec.Scale)
-	ctx, cancel := context.WithTimeout(ctx, min(every, maxScrape))
+// collectSamples scrapes every feed once. All samples get the timestamp now, so that those of different
+// replicas can be summed.
+func (m *functionMetrics) collectSamples(ctx context.Context, now time.Time, t *Triggers, fn *workload.Function) {
+	period := scrapeInterval(fn.Spec.Scale)
+	ctx, cancel := context.WithTimeout(ctx, min(period, scrapeTimeout))
 	defer cancel()
 	var all sync.WaitGroup
 	for name, f := range m.feeds {
 		if len(f.wanted.all) == 0 {
 			continue
 		}
-		keep := f.reach + lookback*every
+		retention := f.maxRange + lookbackIntervals*period
 		var from []endpoint
 		unknown := ""
 		if name != "" {
-			i := slices.IndexFunc(one.Spec.Scale.Sources, func(s function.Source) bool { return s.Name == name })
-			from = []endpoint{{url: one.Spec.Scale.Sources[i].URL, origin: "the source " + name, extra: []labels.Label{{Name: "job", Value: name}}}}
+			i := slices.IndexFunc(fn.Spec.Scale.Sources, func(s function.Source) bool { return s.Name == name })
+			from = []endpoint{{url: fn.Spec.Scale.Sources[i].URL, origin: "the source " + name, extra: []labels.Label{{Name: "job", Value: name}}}}
 		} else {
-			f.known(now, keep, one, t.Known(one.Name))
-			if f.scraped {
-				from, unknown = endpoints(one, t.Local)
+			f.addBuiltinSamples(now, retention, fn, t.BuiltinMetrics(fn.Name))
+			if f.needsScrape {
+				from, unknown = replicaEndpoints(fn, t.Local)
 			}
 		}
-		all.Go(func() { f.ask(ctx, now, every, keep, m.counted(t.client), from, unknown) })
+		all.Go(func() { f.scrapeAll(ctx, now, period, retention, m.instrumentedScrape(t.client), from, unknown) })
 	}
 	all.Wait()
 }
 
-// reader reads one page of metrics.
-type reader func(ctx context.Context, from endpoint, wanted selectors) ([]sample, error)
+// scrapeFunc scrapes one endpoint.
+type scrapeFunc func(ctx context.Context, from endpoint, wanted selectors) ([]sample, error)
 
-// counted is a scrape that is counted for metrics.
-func (m *metrics) counted(client *http.Client) reader {
+// instrumentedScrape returns a scrapeFunc that records its duration and outcome in m.scrapes.
+func (m *functionMetrics) instrumentedScrape(client *http.Client) scrapeFunc {
 	return func(ctx context.Context, from endpoint, wanted selectors) ([]sample, error) {
 		began := time.Now()
 		samples, err := scrape(ctx, client, from, wanted)
-		m.counting.Lock()
-		defer m.counting.Unlock()
+		m.scrapesMu.Lock()
+		defer m.scrapesMu.Unlock()
 		m.scrapes.add(began, time.Since(began), err)
 		return samples, err
 	}
 }
 
-// ask reads from all endpoints.
-func (f *feed) ask(ctx context.Context, now time.Time, every, keep time.Duration, read reader, from []endpoint, unknown string) {
+// scrapeAll scrapes the endpoints, stores their samples, and drops origins that are gone. unknown is the
+// reason why there are no endpoints, if any.
+func (f *feed) scrapeAll(ctx context.Context, now time.Time, period, retention time.Duration, read scrapeFunc, from []endpoint, unknown string) {
 	errs := make([]error, len(from))
-	turns := make(chan struct{}, scrapesAtOnce)
+	slots := make(chan struct{}, maxScrapesPerFunction)
 	var all sync.WaitGroup
 	for i, one := range from {
-		turns <- struct{}{}
+		slots <- struct{}{}
 		all.Go(func() {
-			defer func() { <-turns }()
+			defer func() { <-slots }()
 			samples, err := read(ctx, one, f.wanted)
 			if err == nil {
-				err = f.store.add(one.origin, now, keep, samples)
+				err = f.store.add(one.origin, now, retention, samples)
 			}
 			errs[i] = err
 		})
 	}
 	all.Wait()
-	f.missing = unknown
+	f.scrapeProblem = unknown
 	failed := 0
-	gap := lookback * every
+	gap := lookbackIntervals * period
 	for i, one := range from {
 		if errs[i] != nil {
 			failed++
-			f.missing = fmt.Sprintf("%s does not say its metrics: %v", one.origin, errs[i])
+			f.scrapeProblem = fmt.Sprintf("%s does not say its metrics: %v", one.origin, errs[i])
 			continue
 		}
-		if now.Sub(f.last[one.origin]) > gap {
-			f.first[one.origin] = now
+		if now.Sub(f.lastSuccess[one.origin]) > gap {
+			f.firstSuccess[one.origin] = now
 		}
-		f.last[one.origin] = now
+		f.lastSuccess[one.origin] = now
 	}
 	if failed > 1 {
-		f.missing = fmt.Sprintf("%d of %d replicas do not say their metrics. %s", failed, len(from), f.missing)
+		f.scrapeProblem = fmt.Sprintf("%d of %d replicas do not say their metrics. %s", failed, len(from), f.scrapeProblem)
 	}
-	for origin, at := range f.last {
+	for origin, at := range f.lastSuccess {
 		if now.Sub(at) > gap || origin != "" && !slices.ContainsFunc(from, func(e endpoint) bool { return e.origin == origin }) {
-			delete(f.last, origin)
-			delete(f.first, origin)
+			delete(f.lastSuccess, origin)
+			delete(f.firstSuccess, origin)
 		}
 	}
-	f.store.drop(now.Add(-gap), func(origin string) bool { return !f.last[origin].IsZero() })
+	f.store.dropSeries(now.Add(-gap), func(origin string) bool { return !f.lastSuccess[origin].IsZero() })
 }
 
-// known adds the built-in series.
-func (f *feed) known(now time.Time, keep time.Duration, one *workload.Function, k Known) {
+// addBuiltinSamples adds the built-in series.
+func (f *feed) addBuiltinSamples(now time.Time, retention time.Duration, fn *workload.Function, k BuiltinMetrics) {
 	var samples []sample
 	add := func(name string, value float64, more ...string) {
 		l := labels.FromStrings(append([]string{
-			metricName, name, "function", one.Name, "app", one.Name, "namespace", one.Namespace, "job", "slimfaas",
+			metricNameLabel, name, "function", fn.Name, "app", fn.Name, "namespace", fn.Namespace, "job", "slimfaas",
 		}, more...)...)
-		if f.wanted.want(l) {
+		if f.wanted.matchesSeries(l) {
 			samples = append(samples, sample{key: l.String(), labels: func() labels.Labels { return l }, value: value})
 		}
 	}
@@ -219,30 +225,30 @@ func (f *feed) known(now time.Time, keep time.Duration, one *workload.Function, 
 	add("slimfaas_function_calls_total", float64(k.Deliveries), "kind", "async")
 	add("slimfaas_function_call_seconds_total", k.CallSeconds, "kind", "sync")
 	add("slimfaas_function_call_seconds_total", k.DeliveriesSeconds, "kind", "async")
-	if f.store.add("", now, keep, samples) != nil {
-		return // there is no room, as those who are asked will say
+	if f.store.add("", now, retention, samples) != nil {
+		return // the store is full, which the scrapes will report
 	}
-	if f.last[""].IsZero() {
-		f.first[""] = now
+	if f.lastSuccess[""].IsZero() {
+		f.firstSuccess[""] = now
 	}
-	f.last[""] = now
+	f.lastSuccess[""] = now
 }
 
-// partial says what a query does not see; empty: it sees everything.
-func (f *feed) partial(now time.Time, q *query, source bool) string {
-	if (q.scraped || source) && f.missing != "" {
-		return f.missing
+// incompleteReason returns why a query sees only part of its data, or "".
+func (f *feed) incompleteReason(now time.Time, q *query, source bool) string {
+	if (q.needsScrape || source) && f.scrapeProblem != "" {
+		return f.scrapeProblem
 	}
-	for origin, first := range f.first {
-		if now.Sub(first) < q.reach && (q.scraped || source || origin == "") {
-			return fmt.Sprintf("it looks back %s, and %s says its metrics for %s", q.reach, cmp.Or(origin, "SlimFaas"), now.Sub(first).Round(time.Second))
+	for origin, first := range f.firstSuccess {
+		if now.Sub(first) < q.maxRange && (q.needsScrape || source || origin == "") {
+			return fmt.Sprintf("it looks back %s, and %s says its metrics for %s", q.maxRange, cmp.Or(origin, "SlimFaas"), now.Sub(first).Round(time.Second))
 		}
 	}
 	return ""
 }
 
-// answer evaluates all triggers.
-func (m *metrics) answer(ctx context.Context, now time.Time, every time.Duration) []scale.Reading {
+// evaluateTriggers evaluates all triggers.
+func (m *functionMetrics) evaluateTriggers(ctx context.Context, now time.Time, period time.Duration) []scale.Reading {
 	readings := make([]scale.Reading, len(m.triggers))
 	for i, one := range m.triggers {
 		readings[i].Trigger = one.Trigger
@@ -251,11 +257,11 @@ func (m *metrics) answer(ctx context.Context, now time.Time, every time.Duration
 			continue
 		}
 		f := m.feeds[one.Source]
-		value, err := one.query.value(ctx, queryable{f.store}, every, now)
-		readings[i].Value, readings[i].Partial = value, f.partial(now, one.query, one.Source != "")
+		value, err := one.query.evaluate(ctx, queryable{f.store}, period, now)
+		readings[i].Value, readings[i].Partial = value, f.incompleteReason(now, one.query, one.Source != "")
 		switch {
-		case errors.Is(err, errNoData) && f.missing != "":
-			readings[i].Unknown = f.missing
+		case errors.Is(err, errNoData) && f.scrapeProblem != "":
+			readings[i].Unknown = f.scrapeProblem
 		case err != nil:
 			readings[i].Unknown = err.Error()
 		}
@@ -263,17 +269,18 @@ func (m *metrics) answer(ctx context.Context, now time.Time, every time.Duration
 	return readings
 }
 
-// endpoints are where the replicas of a function say their metrics. The names are Prometheus' own.
-func endpoints(f *workload.Function, local bool) (all []endpoint, unknown string) {
-	say := func(name string) string { return strings.TrimSpace(f.Annotations["prometheus.io/"+name]) }
-	if !slices.Contains([]string{"true", "1", "yes"}, strings.ToLower(say("scrape"))) {
+// replicaEndpoints returns the metrics endpoints of a function's ready replicas, according to its
+// prometheus.io annotations. If there are none, unknown says why.
+func replicaEndpoints(f *workload.Function, local bool) (all []endpoint, unknown string) {
+	annotation := func(name string) string { return strings.TrimSpace(f.Annotations["prometheus.io/"+name]) }
+	if !slices.Contains([]string{"true", "1", "yes"}, strings.ToLower(annotation("scrape"))) {
 		return nil, `its pods are not asked for metrics: write the annotations prometheus.io/scrape: "true" and prometheus.io/port`
 	}
-	port, err := strconv.ParseUint(say("port"), 10, 16)
+	port, err := strconv.ParseUint(annotation("port"), 10, 16)
 	if !local && (err != nil || port == 0) {
 		return nil, "its annotation prometheus.io/port is no port"
 	}
-	path := "/" + strings.TrimPrefix(cmp.Or(say("path"), "/metrics"), "/")
+	path := "/" + strings.TrimPrefix(cmp.Or(annotation("path"), "/metrics"), "/")
 	for i := range f.Replicas {
 		r := &f.Replicas[i]
 		if r.Phase != orchestrator.Ready || r.Host == "" {
@@ -285,7 +292,7 @@ func endpoints(f *workload.Function, local bool) (all []endpoint, unknown string
 		}
 		host := net.JoinHostPort(r.Host, strconv.FormatUint(at, 10))
 		all = append(all, endpoint{
-			url: cmp.Or(strings.ToLower(say("scheme")), "http") + "://" + host + path, origin: r.Name,
+			url: cmp.Or(strings.ToLower(annotation("scheme")), "http") + "://" + host + path, origin: r.Name,
 			extra: []labels.Label{
 				{Name: "pod", Value: r.Name}, {Name: "instance", Value: host}, {Name: "app", Value: f.Name}, {Name: "job", Value: f.Name},
 				{Name: "namespace", Value: f.Namespace},

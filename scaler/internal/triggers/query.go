@@ -15,45 +15,46 @@ import (
 const (
 	// maxSamples is the most samples that one query may read.
 	maxSamples = 500_000
-	// maxTime bounds one evaluation.
-	maxTime = 2 * time.Second
-	// maxReach is how far a query may look back.
-	maxReach = 24 * time.Hour
+	// queryTimeout bounds one evaluation.
+	queryTimeout = 2 * time.Second
+	// maxQueryRange is how far a query may look back.
+	maxQueryRange = 24 * time.Hour
 )
 
-// metricName is the label that holds the name of a series.
-const metricName = "__name__"
+// metricNameLabel is the label that holds the name of a series.
+const metricNameLabel = "__name__"
 
-// builtIn begins the names of the series that we know without a scrape.
-const builtIn = "slimfaas_function_"
+// builtinPrefix is the name prefix of the series that need no scrape.
+const builtinPrefix = "slimfaas_function_"
 
 var (
-	parse  = parser.NewParser(parser.Options{})
-	engine = promql.NewEngine(promql.EngineOpts{
-		MaxSamples: maxSamples, Timeout: maxTime, LookbackDelta: defaultInterval * lookback, EnableAtModifier: true, EnableNegativeOffset: true,
-		Parser: parse, NoStepSubqueryIntervalFn: func(int64) int64 { return defaultInterval.Milliseconds() },
+	queryParser = parser.NewParser(parser.Options{})
+	engine      = promql.NewEngine(promql.EngineOpts{
+		MaxSamples: maxSamples, Timeout: queryTimeout, LookbackDelta: defaultInterval * lookbackIntervals, EnableAtModifier: true, EnableNegativeOffset: true,
+		Parser: queryParser, NoStepSubqueryIntervalFn: func(int64) int64 { return defaultInterval.Milliseconds() },
 	})
 )
 
-// query is a trigger's question, as the engine gets it.
+// query is a compiled trigger query.
 type query struct {
 	text      string
 	selectors [][]*labels.Matcher
-	// reach is how far it looks back. 0: at the newest values only.
-	reach time.Duration
-	// scraped says that it reads more than the built-in series.
-	scraped bool
+	// maxRange is how far back it reads, or 0 if it reads only the latest values.
+	maxRange time.Duration
+	// needsScrape is true if it reads more than the built-in series.
+	needsScrape bool
 }
 
-// compile reads a query. Its result is one number, as upstream's is: of several series the sum counts, or the highest one where max_over_time
-// is outermost.
-func compile(text, function, namespace string) (*query, error) {
+// compileQuery parses a query and rewrites it to yield a single number, as in SlimFaas for .NET. Multiple
+// series are summed, except that an outermost max_over_time takes their maximum.
+func compileQuery(text, function, namespace string) (*query, error) {
 	if strings.TrimSpace(text) == "" {
 		return nil, errors.New("the query is empty")
 	}
-	expr, err := parse.ParseExpr(strings.NewReplacer("${app}", function, "${namespace}", namespace).Replace(text))
+	expr, err := queryParser.ParseExpr(strings.NewReplacer("${app}", function, "${namespace}", namespace).Replace(text))
 	if err != nil {
-		if strings.Contains(err.Error(), "for aggregate expression provided, expected 1, got") { // upstream's max(a, b)
+		// SlimFaas for .NET accepts max(a, b), but PromQL does not.
+		if strings.Contains(err.Error(), "for aggregate expression provided, expected 1, got") {
 			return nil, fmt.Errorf("%w: write one trigger for each of them, the one that asks for most counts", err)
 		}
 		return nil, err
@@ -67,55 +68,56 @@ func compile(text, function, namespace string) (*query, error) {
 	parser.Inspect(expr, func(node parser.Node, path []parser.Node) error {
 		switch n := node.(type) {
 		case *parser.MatrixSelector:
-			// Since version 3 a range has no sample at its beginning. Upstream counts that one.
+			// Prometheus 3 excludes a sample at the very start of a range. SlimFaas for .NET includes it.
 			n.Range += time.Millisecond
 		case *parser.VectorSelector:
 			q.selectors = append(q.selectors, n.LabelMatchers)
-			q.scraped = q.scraped || !strings.HasPrefix(nameOf(n.LabelMatchers), builtIn)
-			q.reach = max(q.reach, reach(n, path))
+			q.needsScrape = q.needsScrape || !strings.HasPrefix(selectedName(n.LabelMatchers), builtinPrefix)
+			q.maxRange = max(q.maxRange, selectorRange(n, path))
 		}
 		return nil
 	})
-	if q.reach > maxReach {
-		return nil, fmt.Errorf("the query looks back %s, and %s is the most", q.reach, maxReach)
+	if q.maxRange > maxQueryRange {
+		return nil, fmt.Errorf("the query looks back %s, and %s is the most", q.maxRange, maxQueryRange)
 	}
-	q.text = number(expr).String()
+	q.text = reduceToNumber(expr).String()
 	return q, nil
 }
 
-// reach is how far a selector looks back, given what is around it.
-func reach(n *parser.VectorSelector, path []parser.Node) time.Duration {
+// selectorRange returns how far back a selector reads, given the nodes that enclose it.
+func selectorRange(n *parser.VectorSelector, path []parser.Node) time.Duration {
 	back := max(n.OriginalOffset, 0)
-	for _, around := range path {
-		switch around := around.(type) {
+	for _, parent := range path {
+		switch parent := parent.(type) {
 		case *parser.MatrixSelector:
-			back += around.Range.Truncate(time.Second)
+			back += parent.Range.Truncate(time.Second)
 		case *parser.SubqueryExpr:
-			back += around.Range + max(around.OriginalOffset, 0)
+			back += parent.Range + max(parent.OriginalOffset, 0)
 		}
 	}
 	return back
 }
 
-// nameOf is the one name that a selector asks for; empty: it asks for several.
-func nameOf(selector []*labels.Matcher) string {
+// selectedName returns the metric name that a selector matches exactly, or "" if it can match several.
+func selectedName(selector []*labels.Matcher) string {
 	for _, m := range selector {
-		if m.Name == metricName && m.Type == labels.MatchEqual {
+		if m.Name == metricNameLabel && m.Type == labels.MatchEqual {
 			return m.Value
 		}
 	}
 	return ""
 }
 
-// number makes one number of an expression. PromQL would match the series of two operands with each other, pod by pod. Upstream adds up
-// each side first, and so do we where the query does not say on, ignoring or group.
-func number(expr parser.Expr) parser.Expr {
+// reduceToNumber rewrites an expression to yield one number. PromQL matches the series of two operands pod by
+// pod, whereas SlimFaas for .NET sums each side first. We do the latter unless the query uses on, ignoring or
+// a group modifier.
+func reduceToNumber(expr parser.Expr) parser.Expr {
 	switch e := expr.(type) {
 	case *parser.ParenExpr:
-		e.Expr = number(e.Expr)
+		e.Expr = reduceToNumber(e.Expr)
 		return e
 	case *parser.UnaryExpr:
-		e.Expr = number(e.Expr)
+		e.Expr = reduceToNumber(e.Expr)
 		return e
 	case *parser.BinaryExpr:
 		matching := e.VectorMatching
@@ -123,7 +125,7 @@ func number(expr parser.Expr) parser.Expr {
 		switch e.Op {
 		case parser.ADD, parser.SUB, parser.MUL, parser.DIV:
 			if !explicit {
-				e.LHS, e.RHS = number(e.LHS), number(e.RHS)
+				e.LHS, e.RHS = reduceToNumber(e.LHS), reduceToNumber(e.RHS)
 				return e
 			}
 		}
@@ -138,15 +140,15 @@ func number(expr parser.Expr) parser.Expr {
 	return &parser.AggregateExpr{Op: op, Expr: expr}
 }
 
-// errNoData says that a query found nothing.
+// errNoData is returned for a query with an empty result.
 var errNoData = errors.New("the query finds no data")
 
-var errLate = fmt.Errorf("the query takes longer than %s: use a shorter range, or fewer series", maxTime)
+var errQueryTimeout = fmt.Errorf("the query takes longer than %s: use a shorter range, or fewer series", queryTimeout)
 
-// value of a query at one moment.
-func (q *query) value(ctx context.Context, in queryable, interval time.Duration, now time.Time) (float64, error) {
+// evaluate returns the query's value at now.
+func (q *query) evaluate(ctx context.Context, in queryable, interval time.Duration, now time.Time) (float64, error) {
 	defer in.lock()()
-	run, err := engine.NewInstantQuery(ctx, in, promql.NewPrometheusQueryOpts(false, lookback*interval), q.text, now)
+	run, err := engine.NewInstantQuery(ctx, in, promql.NewPrometheusQueryOpts(false, lookbackIntervals*interval), q.text, now)
 	if err != nil {
 		return 0, err
 	}
@@ -154,12 +156,12 @@ func (q *query) value(ctx context.Context, in queryable, interval time.Duration,
 	result := run.Exec(ctx)
 	if result.Err != nil {
 		var many promql.ErrTooManySamples
-		if errors.As(result.Err, &many) || errors.Is(result.Err, errDear) {
-			return 0, errDear
+		if errors.As(result.Err, &many) || errors.Is(result.Err, errTooManySamples) {
+			return 0, errTooManySamples
 		}
 		var late promql.ErrQueryTimeout
 		if errors.As(result.Err, &late) {
-			return 0, errLate
+			return 0, errQueryTimeout
 		}
 		return 0, result.Err
 	}

@@ -17,7 +17,7 @@ func at(t *testing.T, lines ...string) *store {
 	s := newStore(&atomic.Int64{})
 	for i, line := range lines {
 		text, points, _ := strings.Cut(line, "} ")
-		l, err := parse.ParseMetric(text + "}")
+		l, err := queryParser.ParseMetric(text + "}")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -35,19 +35,19 @@ func at(t *testing.T, lines ...string) *store {
 
 func number64(t *testing.T, text string) float64 {
 	t.Helper()
-	expr, err := parse.ParseExpr(text)
+	expr, err := queryParser.ParseExpr(text)
 	if err != nil {
 		t.Fatal(err)
 	}
 	q := &query{text: expr.String()}
-	value, err := q.value(t.Context(), queryable{newNonEmpty()}, time.Second, time.Unix(0, 0))
+	value, err := q.evaluate(t.Context(), queryable{newNonEmpty()}, time.Second, time.Unix(0, 0))
 	if err != nil {
 		t.Fatal(err)
 	}
 	return value
 }
 
-func newNonEmpty() *store { return &store{all: map[string]*series{"x": {}}} }
+func newNonEmpty() *store { return &store{series: map[string]*series{"x": {}}} }
 
 // A series that the newest scrape does not have counts no longer: its worker has another name now.
 func TestASeriesThatVanishedCountsNoLonger(t *testing.T) {
@@ -60,7 +60,7 @@ func TestASeriesThatVanishedCountsNoLonger(t *testing.T) {
 		}
 	}
 	sum := func(second int64) float64 {
-		got, err := (&query{text: "sum(jobs_open)"}).value(t.Context(), queryable{s}, time.Minute, time.Unix(second, 0))
+		got, err := (&query{text: "sum(jobs_open)"}).evaluate(t.Context(), queryable{s}, time.Minute, time.Unix(second, 0))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -117,11 +117,11 @@ func TestQueriesOfUpstreamGiveItsResults(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			q, err := compile(tt.query, "shop", "default")
+			q, err := compileQuery(tt.query, "shop", "default")
 			if err != nil {
 				t.Fatal(err)
 			}
-			value, err := q.value(t.Context(), queryable{at(t, tt.series...)}, 10*time.Second, time.Unix(tt.now, 0))
+			value, err := q.evaluate(t.Context(), queryable{at(t, tt.series...)}, 10*time.Second, time.Unix(tt.now, 0))
 			if errors.Is(err, errNoData) {
 				value = math.NaN()
 			} else if err != nil {
@@ -142,12 +142,12 @@ func TestWhatCannotBeAskedSaysWhy(t *testing.T) {
 		`rate(x[1x])`: "duration", `rate(x[])`: "duration", `x[1m]`: "a range goes into a function", `max(a, b)`: "one trigger for each",
 		`rate(x[2d])`: "looks back", `rate(x)`: "range vector",
 	} {
-		if _, err := compile(text, "f", "d"); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := compileQuery(text, "f", "d"); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want … %s …", text, err, want)
 		}
 	}
 	for _, text := range []string{`rate(x[1d])`, `x{a!="b"}`, `-1`, `{job="a"}`} {
-		if _, err := compile(text, "f", "d"); err != nil {
+		if _, err := compileQuery(text, "f", "d"); err != nil {
 			t.Errorf("%s: %v", text, err)
 		}
 	}
@@ -157,18 +157,18 @@ func TestADearQueryIsRefused(t *testing.T) {
 	t.Parallel()
 	s := newStore(&atomic.Int64{})
 	for i := range 2000 {
-		l := labels.FromStrings(metricName, "m", "pod", time.Duration(i).String())
+		l := labels.FromStrings(metricNameLabel, "m", "pod", time.Duration(i).String())
 		one := &series{labels: l}
 		for second := range 360 {
 			one.points = append(one.points, point{int64(second) * 1000, 1})
 		}
-		s.all[l.String()] = one
+		s.series[l.String()] = one
 	}
-	q, err := compile(`sum(rate(m[1h]))`, "f", "d")
+	q, err := compileQuery(`sum(rate(m[1h]))`, "f", "d")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err = q.value(t.Context(), queryable{s}, time.Second, time.Unix(360, 0)); err == nil || !strings.Contains(err.Error(), "shorter range") {
+	if _, err = q.evaluate(t.Context(), queryable{s}, time.Second, time.Unix(360, 0)); err == nil || !strings.Contains(err.Error(), "shorter range") {
 		t.Errorf("%v", err)
 	}
 }
@@ -185,7 +185,7 @@ func (e endless) Read(p []byte) (int, error) {
 func TestPagesHaveAnEnd(t *testing.T) {
 	t.Parallel()
 	for line, want := range map[string]string{"m 1\n": "more than 8388608 bytes", "m": "a line of more than 65536 bytes"} {
-		if _, err := (selectors{}).lines(endless{line}); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := (selectors{}).filterLines(endless{line}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want %s", line, err, want)
 		}
 	}

@@ -20,27 +20,30 @@ import (
 	"github.com/prometheus/prometheus/model/textparse"
 )
 
-// Bounds of one scrape, as upstream's. What is beyond one of them is refused as a whole: half a sum would be taken for a low one.
+// Limits of one scrape, as in SlimFaas for .NET. A response that exceeds one is rejected entirely, because a
+// partial sum would look like low load.
 const (
-	maxBody   = 8 << 20
-	maxLine   = 64 << 10
-	maxScrape = 10 * time.Second
+	maxBodyBytes  = 8 << 20
+	maxLineBytes  = 64 << 10
+	scrapeTimeout = 10 * time.Second
 )
 
-// newClient makes the client for scrapes. Its addresses are judged when they are dialled: a name may lead anywhere.
-func newClient(loopback bool) *http.Client {
-	dialer := &net.Dialer{Timeout: maxScrape, Control: func(_, address string, _ syscall.RawConn) error { return allowed(address, loopback) }}
+// newClient returns the HTTP client for scrapes. It checks addresses when dialing, since a host name can
+// resolve to anything.
+func newClient(allowLoopback bool) *http.Client {
+	dialer := &net.Dialer{Timeout: scrapeTimeout, Control: func(_, address string, _ syscall.RawConn) error { return checkScrapeAddress(address, allowLoopback) }}
 	return &http.Client{
 		Transport: &http.Transport{
-			DialContext: dialer.DialContext, MaxIdleConnsPerHost: 1, IdleConnTimeout: time.Minute, TLSHandshakeTimeout: maxScrape,
-			DisableCompression: true, MaxResponseHeaderBytes: maxLine,
+			DialContext: dialer.DialContext, MaxIdleConnsPerHost: 1, IdleConnTimeout: time.Minute, TLSHandshakeTimeout: scrapeTimeout,
+			DisableCompression: true, MaxResponseHeaderBytes: maxLineBytes,
 		},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
 }
 
-// allowed judges an address. Link-local ones have the secrets of clouds, and loopback has those of this process's own machine.
-func allowed(address string, loopback bool) error {
+// checkScrapeAddress rejects link-local addresses, where cloud metadata services expose credentials, and,
+// unless allowLoopback is set, this machine's own addresses.
+func checkScrapeAddress(address string, allowLoopback bool) error {
 	to, err := netip.ParseAddrPort(address)
 	if err != nil {
 		return err
@@ -49,7 +52,7 @@ func allowed(address string, loopback bool) error {
 	switch {
 	case ip.IsLinkLocalUnicast(), ip.IsMulticast(), ip == netip.MustParseAddr("fd00:ec2::254"):
 		return fmt.Errorf("metrics are not read from %s, which is a link-local address: name the Service or the pod", ip)
-	case (ip.IsLoopback() || ip.IsUnspecified()) && !loopback:
+	case (ip.IsLoopback() || ip.IsUnspecified()) && !allowLoopback:
 		return fmt.Errorf("metrics are not read from %s, which is the scaler's own machine: name the Service or the pod", ip)
 	}
 	return nil
@@ -58,43 +61,43 @@ func allowed(address string, loopback bool) error {
 // endpoint is where metrics are read.
 type endpoint struct {
 	url    string
-	origin string // who says them
+	origin string // the replica or source
 	extra  []labels.Label
 }
 
-// scrape reads the series that one of the selectors wants.
+// scrape fetches an endpoint and returns the samples that match wanted.
 func scrape(ctx context.Context, client *http.Client, from endpoint, wanted selectors) ([]sample, error) {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, from.url, http.NoBody)
 	if err != nil {
-		return nil, faulty("invalid_url", "its address cannot be read")
+		return nil, newScrapeError("invalid_url", "its address cannot be read")
 	}
 	request.Header.Set("Accept", "text/plain;version=0.0.4;q=1,*/*;q=0.1")
 	request.Header.Set("User-Agent", "SlimFaas")
 	response, err := client.Do(request)
 	if err != nil {
-		return nil, plain(err)
+		return nil, redactURL(err)
 	}
 	defer response.Body.Close() //nolint:errcheck // it was read
 	switch {
 	case response.StatusCode >= 300 && response.StatusCode < 400:
-		return nil, faulty("http_status", "it answers %d, and redirects are not followed: write the address that it names", response.StatusCode)
+		return nil, newScrapeError("http_status", "it answers %d, and redirects are not followed: write the address that it names", response.StatusCode)
 	case response.StatusCode != http.StatusOK:
-		return nil, faulty("http_status", "it answers %d", response.StatusCode)
+		return nil, newScrapeError("http_status", "it answers %d", response.StatusCode)
 	}
-	text, err := wanted.lines(response.Body)
+	text, err := wanted.filterLines(response.Body)
 	if err != nil {
-		return nil, plain(err)
+		return nil, redactURL(err)
 	}
-	return read(text, response.Header.Get("Content-Type"), from, wanted)
+	return parseSamples(text, response.Header.Get("Content-Type"), from, wanted)
 }
 
-// Scrapes counts what was read of one function's metrics.
-type Scrapes struct {
-	Count    uint64
-	Seconds  float64
-	Buckets  [12]uint64        // by ScrapeBuckets, not cumulated
-	Failures map[string]uint64 // by reason
-	Last     time.Time         // when something was read. Zero: never
+// ScrapeStats counts the scrapes of one function.
+type ScrapeStats struct {
+	Count       uint64
+	Seconds     float64
+	Buckets     [12]uint64        // by ScrapeBuckets, not cumulative
+	Failures    map[string]uint64 // by reason
+	LastSuccess time.Time         // zero if no scrape has succeeded
 }
 
 // ScrapeBuckets are the upper bounds of the histogram, in seconds.
@@ -105,44 +108,44 @@ var ScrapeBuckets = func() (all [12]float64) {
 	return all
 }()
 
-func (s *Scrapes) add(now time.Time, took time.Duration, err error) {
+func (s *ScrapeStats) add(now time.Time, took time.Duration, err error) {
 	s.Count++
 	s.Seconds += took.Seconds()
-	for i, most := range ScrapeBuckets {
-		if took.Seconds() <= most {
+	for i, upperBound := range ScrapeBuckets {
+		if took.Seconds() <= upperBound {
 			s.Buckets[i]++
 			break
 		}
 	}
 	if err == nil {
-		s.Last = now
+		s.LastSuccess = now
 		return
 	}
 	if s.Failures == nil {
 		s.Failures = map[string]uint64{}
 	}
 	reason := "exception"
-	var f *fault
+	var f *scrapeError
 	if errors.As(err, &f) {
 		reason = f.reason
 	}
 	s.Failures[reason]++
 }
 
-// fault is a scrape that failed. Its reason is a word of upstream's metrics.
-type fault struct{ reason, text string }
+// scrapeError is a failed scrape. reason is a metric label value, as in SlimFaas for .NET.
+type scrapeError struct{ reason, text string }
 
-func (f *fault) Error() string { return f.text }
+func (f *scrapeError) Error() string { return f.text }
 
-func faulty(reason, format string, values ...any) error {
-	return &fault{reason, fmt.Sprintf(format, values...)}
+func newScrapeError(reason, format string, values ...any) error {
+	return &scrapeError{reason, fmt.Sprintf(format, values...)}
 }
 
-// plain drops the address from an error of the client: it may hold a password in its query.
-func plain(err error) error {
+// redactURL strips the URL from an HTTP client error, since its query may contain a password.
+func redactURL(err error) error {
 	var timeout net.Error
 	if errors.As(err, &timeout) && timeout.Timeout() {
-		return faulty("timeout", "it did not answer in time")
+		return newScrapeError("timeout", "it did not answer in time")
 	}
 	for inner := errors.Unwrap(err); inner != nil; inner = errors.Unwrap(err) {
 		err = inner
@@ -150,19 +153,19 @@ func plain(err error) error {
 	return err
 }
 
-// selectors are what all queries of a store ask for.
+// selectors holds the series selectors of all queries on one store.
 type selectors struct {
 	all   [][]*labels.Matcher
 	names map[string]bool
-	// any: one of them gives no name, so that every line has to be read.
-	any bool
+	// matchesAnyName is true if a selector has no fixed name, so that every line must be parsed.
+	matchesAnyName bool
 }
 
 func (s *selectors) add(q *query) {
 	for _, one := range q.selectors {
 		s.all = append(s.all, one)
-		if name := nameOf(one); name == "" {
-			s.any = true
+		if name := selectedName(one); name == "" {
+			s.matchesAnyName = true
 		} else {
 			if s.names == nil {
 				s.names = map[string]bool{}
@@ -172,7 +175,7 @@ func (s *selectors) add(q *query) {
 	}
 }
 
-func (s selectors) want(l labels.Labels) bool {
+func (s selectors) matchesSeries(l labels.Labels) bool {
 	for _, one := range s.all {
 		if matches(l, one) {
 			return true
@@ -181,28 +184,29 @@ func (s selectors) want(l labels.Labels) bool {
 	return false
 }
 
-// readers have room for one line each. Hundreds of pages are read in a second, and a new reader for each would be most of their cost.
-var readers = sync.Pool{New: func() any { return bufio.NewReaderSize(nil, maxLine) }}
+// readerPool holds readers with a buffer for one line. With hundreds of scrapes a second, allocating them
+// would dominate the cost.
+var readerPool = sync.Pool{New: func() any { return bufio.NewReaderSize(nil, maxLineBytes) }}
 
-// lines reads a body and keeps the lines whose name is asked for.
-func (s selectors) lines(body io.Reader) ([]byte, error) {
+// filterLines returns the lines of body whose metric name is selected.
+func (s selectors) filterLines(body io.Reader) ([]byte, error) {
 	var kept []byte
-	in, total := readers.Get().(*bufio.Reader), 0 //nolint:errcheck,forcetypeassert // nothing else is in there
+	in, total := readerPool.Get().(*bufio.Reader), 0 //nolint:errcheck,forcetypeassert // nothing else is in there
 	in.Reset(body)
 	defer func() {
 		in.Reset(nil)
-		readers.Put(in)
+		readerPool.Put(in)
 	}()
 	for {
 		line, err := in.ReadSlice('\n')
 		total += len(line)
 		switch {
 		case errors.Is(err, bufio.ErrBufferFull):
-			return nil, faulty("response_too_large", "it has a line of more than %d bytes", maxLine)
-		case total > maxBody:
-			return nil, faulty("response_too_large", "it has more than %d bytes", maxBody)
+			return nil, newScrapeError("response_too_large", "it has a line of more than %d bytes", maxLineBytes)
+		case total > maxBodyBytes:
+			return nil, newScrapeError("response_too_large", "it has more than %d bytes", maxBodyBytes)
 		case errors.Is(err, io.EOF) && len(line) > 0:
-			return nil, faulty("parse", "it ends in the middle of a line")
+			return nil, newScrapeError("parse", "it ends in the middle of a line")
 		case errors.Is(err, io.EOF):
 			return kept, nil
 		case err != nil:
@@ -211,14 +215,14 @@ func (s selectors) lines(body io.Reader) ([]byte, error) {
 			continue
 		}
 		end := bytes.IndexAny(line, "{ \t")
-		if s.any || end == 0 || end > 0 && s.names[string(line[:end])] {
+		if s.matchesAnyName || end == 0 || end > 0 && s.names[string(line[:end])] {
 			kept = append(append(kept, bytes.TrimRight(line, "\r\n")...), '\n')
 		}
 	}
 }
 
-// read parses lines of the exposition format.
-func read(text []byte, contentType string, from endpoint, wanted selectors) ([]sample, error) {
+// parseSamples parses lines of the exposition format.
+func parseSamples(text []byte, contentType string, from endpoint, wanted selectors) ([]sample, error) {
 	if bytes.Contains([]byte(contentType), []byte("openmetrics")) {
 		text = append(text, "# EOF\n"...)
 	}
@@ -233,7 +237,7 @@ func read(text []byte, contentType string, from endpoint, wanted selectors) ([]s
 			return samples, nil
 		}
 		if err != nil {
-			return nil, faulty("parse", "it cannot be read: %v", err)
+			return nil, newScrapeError("parse", "it cannot be read: %v", err)
 		}
 		if entry != textparse.EntrySeries {
 			continue
@@ -244,19 +248,19 @@ func read(text []byte, contentType string, from endpoint, wanted selectors) ([]s
 		}
 		var own labels.Labels
 		parser.Labels(&own)
-		all := from.label(own)
-		if !wanted.want(all) {
+		all := from.addTargetLabels(own)
+		if !wanted.matchesSeries(all) {
 			continue
 		}
 		if len(samples) == maxSeries {
-			return nil, faulty("response_too_large", "more than %d of its series are asked for", maxSeries)
+			return nil, newScrapeError("response_too_large", "more than %d of its series are asked for", maxSeries)
 		}
 		samples = append(samples, sample{key: string(key), labels: func() labels.Labels { return all }, value: value})
 	}
 }
 
-// label adds the labels of the endpoint where the function does not say them itself.
-func (e endpoint) label(own labels.Labels) labels.Labels {
+// addTargetLabels adds the endpoint's labels to a series, without overriding those it already has.
+func (e endpoint) addTargetLabels(own labels.Labels) labels.Labels {
 	b := labels.NewBuilder(own)
 	for _, l := range e.extra {
 		b.Set(l.Name, cmp.Or(own.Get(l.Name), l.Value))

@@ -20,17 +20,17 @@ import (
 )
 
 const (
-	// maxSeries and maxPoints bound one store, allPoints all stores together. A point is 16 bytes.
-	maxSeries = 10_000
-	maxPoints = 500_000
-	allPoints = 2_000_000
-	// perSeries is how many points of one series are kept. For a long range they are further apart than the scrapes.
-	perSeries = 360
+	// maxSeries and maxPoints bound one store, maxTotalPoints all stores together. A point is 16 bytes.
+	maxSeries      = 10_000
+	maxPoints      = 500_000
+	maxTotalPoints = 2_000_000
+	// maxPointsPerSeries limits the points kept per series. Long ranges are downsampled to fit.
+	maxPointsPerSeries = 360
 )
 
-var errDear = fmt.Errorf("the query reads more than %d samples: use a shorter range, or fewer series", maxSamples)
+var errTooManySamples = fmt.Errorf("the query reads more than %d samples: use a shorter range, or fewer series", maxSamples)
 
-var errFull = errors.New("there are too many series: let the query ask for fewer, by name and by label")
+var errStoreFull = errors.New("there are too many series: let the query ask for fewer, by name and by label")
 
 // point is one sample. Times are milliseconds since 1970.
 type point struct {
@@ -44,16 +44,19 @@ type series struct {
 	points []point
 }
 
-// store has the newest samples of one function, or of one of its sources. No query sees those of another.
+// store holds the recent samples of one function or one of its sources. A trigger's query sees only its own
+// store.
 type store struct {
-	used *atomic.Int64 // points of all stores
+	totalPoints *atomic.Int64 // points of all stores
 
 	mu     sync.RWMutex
-	all    map[string]*series // by origin and text
+	series map[string]*series // by origin and text
 	points int
 }
 
-func newStore(used *atomic.Int64) *store { return &store{used: used, all: map[string]*series{}} }
+func newStore(used *atomic.Int64) *store {
+	return &store{totalPoints: used, series: map[string]*series{}}
+}
 
 // sample is what a scrape has read.
 type sample struct {
@@ -62,53 +65,53 @@ type sample struct {
 	value  float64
 }
 
-// add takes all samples of one origin, or none of them: half a sum would be taken for a low one.
-func (s *store) add(origin string, at time.Time, keep time.Duration, samples []sample) error {
+// add stores all samples of one origin or none of them, because a partial sum would look like low load.
+func (s *store) add(origin string, at time.Time, retention time.Duration, samples []sample) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	fresh := 0
+	newSeries := 0
 	for _, one := range samples {
-		if s.all[origin+"\xff"+one.key] == nil {
-			fresh++
+		if s.series[origin+"\xff"+one.key] == nil {
+			newSeries++
 		}
 	}
-	if len(s.all)+fresh > maxSeries || s.points+len(samples) > maxPoints || s.used.Load()+int64(len(samples)) > allPoints {
-		return errFull
+	if len(s.series)+newSeries > maxSeries || s.points+len(samples) > maxPoints || s.totalPoints.Load()+int64(len(samples)) > maxTotalPoints {
+		return errStoreFull
 	}
 	for _, one := range samples {
 		key := origin + "\xff" + one.key
-		kept := s.all[key]
+		kept := s.series[key]
 		if kept == nil {
 			kept = &series{labels: one.labels(), origin: origin}
-			s.all[key] = kept
+			s.series[key] = kept
 		}
-		s.count(kept.add(point{at.UnixMilli(), one.value}, keep))
+		s.adjustPointCount(kept.add(point{at.UnixMilli(), one.value}, retention))
 	}
-	s.end(origin, at, keep)
+	s.markStale(origin, at, retention)
 	return nil
 }
 
-// end marks the series that a scrape of their origin does not have any more, as Prometheus does ("Staleness" in its documentation): their
-// last value counts no longer.
-func (s *store) end(origin string, at time.Time, keep time.Duration) {
+// markStale adds a staleness marker, as Prometheus does, to the origin's series that the latest scrape lacks,
+// so that their last value no longer counts.
+func (s *store) markStale(origin string, at time.Time, retention time.Duration) {
 	stale := math.Float64frombits(value.StaleNaN)
-	for _, one := range s.all {
+	for _, one := range s.series {
 		last := one.points[len(one.points)-1]
 		if one.origin == origin && last.at < at.UnixMilli() && !value.IsStaleNaN(last.value) {
-			s.count(one.add(point{at.UnixMilli(), stale}, keep))
+			s.adjustPointCount(one.add(point{at.UnixMilli(), stale}, retention))
 		}
 	}
 }
 
-func (s *store) count(more int) {
-	s.points += more
-	s.used.Add(int64(more))
+func (s *store) adjustPointCount(delta int) {
+	s.points += delta
+	s.totalPoints.Add(int64(delta))
 }
 
-// add says how many points there are more than before.
-func (s *series) add(p point, keep time.Duration) int {
+// add appends p, drops points older than retention, and returns the change in the number of points.
+func (s *series) add(p point, retention time.Duration) int {
 	before := len(s.points)
-	gap := keep.Milliseconds() / perSeries
+	gap := retention.Milliseconds() / maxPointsPerSeries
 	switch n := len(s.points); {
 	case n > 0 && p.at < s.points[n-1].at: // the clock was set back
 		return 0
@@ -118,28 +121,28 @@ func (s *series) add(p point, keep time.Duration) int {
 		s.points = append(s.points, p)
 	}
 	old := 0
-	for old < len(s.points) && s.points[old].at < p.at-keep.Milliseconds() {
+	for old < len(s.points) && s.points[old].at < p.at-retention.Milliseconds() {
 		old++
 	}
 	s.points = slices.Delete(s.points, 0, old)
 	return len(s.points) - before
 }
 
-// drop forgets the series of origins that are not to be kept, and those without a sample since a moment.
-func (s *store) drop(since time.Time, keep func(origin string) bool) {
+// dropSeries removes the series whose origin keep rejects, and those without a sample since the given time.
+func (s *store) dropSeries(since time.Time, keep func(origin string) bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for key, one := range s.all {
+	for key, one := range s.series {
 		if !keep(one.origin) || one.points[len(one.points)-1].at < since.UnixMilli() {
-			s.count(-len(one.points))
-			delete(s.all, key)
+			s.adjustPointCount(-len(one.points))
+			delete(s.series, key)
 		}
 	}
 }
 
-func (s *store) clear() { s.drop(time.Time{}, func(string) bool { return false }) }
+func (s *store) clear() { s.dropSeries(time.Time{}, func(string) bool { return false }) }
 
-// queryable shows some stores to the engine.
+// queryable exposes a set of stores to the PromQL engine.
 type queryable []*store
 
 func (q queryable) lock() (unlock func()) {
@@ -160,9 +163,9 @@ func (q queryable) Querier(from, to int64) (storage.Querier, error) {
 
 // querier reads for one query.
 type querier struct {
-	stores   queryable
-	from, to int64
-	read     int // samples
+	stores      queryable
+	from, to    int64
+	samplesRead int
 }
 
 // Select implements storage.Querier.
@@ -171,25 +174,25 @@ func (q *querier) Select(_ context.Context, sorted bool, hints *storage.SelectHi
 	if hints != nil {
 		from, to = hints.Start, hints.End
 	}
-	found := &seriesSet{at: -1}
+	found := &seriesSet{index: -1}
 	for _, s := range q.stores {
-		for _, one := range s.all {
+		for _, one := range s.series {
 			if !matches(one.labels, selector) {
 				continue
 			}
 			first, _ := slices.BinarySearchFunc(one.points, from, func(p point, at int64) int { return int(p.at - at) })
 			last, _ := slices.BinarySearchFunc(one.points, to+1, func(p point, at int64) int { return int(p.at - at) })
-			q.read += last - first
-			if q.read > maxSamples {
-				return storage.ErrSeriesSet(errDear)
+			q.samplesRead += last - first
+			if q.samplesRead > maxSamples {
+				return storage.ErrSeriesSet(errTooManySamples)
 			}
 			if first < last {
-				found.all = append(found.all, view{one.labels, one.points[first:last]})
+				found.all = append(found.all, seriesView{one.labels, one.points[first:last]})
 			}
 		}
 	}
 	if sorted {
-		slices.SortFunc(found.all, func(a, b view) int { return labels.Compare(a.labels, b.labels) })
+		slices.SortFunc(found.all, func(a, b seriesView) int { return labels.Compare(a.labels, b.labels) })
 	}
 	return found
 }
@@ -217,24 +220,24 @@ func (q *querier) LabelNames(context.Context, *storage.LabelHints, ...*labels.Ma
 func (q *querier) Close() error { return nil }
 
 type seriesSet struct {
-	all []view
-	at  int
+	all   []seriesView
+	index int
 }
 
-func (s *seriesSet) Next() bool                        { s.at++; return s.at < len(s.all) }
-func (s *seriesSet) At() storage.Series                { return s.all[s.at] }
+func (s *seriesSet) Next() bool                        { s.index++; return s.index < len(s.all) }
+func (s *seriesSet) At() storage.Series                { return s.all[s.index] }
 func (s *seriesSet) Err() error                        { return nil }
 func (s *seriesSet) Warnings() annotations.Annotations { return nil }
 
-// view is the part of a series that a query reads.
-type view struct {
+// seriesView is the part of a series that a query reads.
+type seriesView struct {
 	labels labels.Labels
 	points []point
 }
 
-func (v view) Labels() labels.Labels { return v.labels }
+func (v seriesView) Labels() labels.Labels { return v.labels }
 
-func (v view) Iterator(chunkenc.Iterator) chunkenc.Iterator {
+func (v seriesView) Iterator(chunkenc.Iterator) chunkenc.Iterator {
 	return storage.NewListSeriesIterator(samples(v.points))
 }
 

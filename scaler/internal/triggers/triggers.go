@@ -1,7 +1,8 @@
-// Package triggers reads the metrics that a function's triggers ask for, and answers their queries with Prometheus' own engine.
+// Package triggers scrapes the metrics that functions' scaling triggers use, and evaluates the triggers'
+// PromQL queries with the Prometheus engine.
 //
-// Only the leading scaler does it, beside its look at everything. What it reads stays in its memory. Package decide gets a number for each
-// trigger, or the reason why there is none.
+// It runs only on the leading scaler, independently of the reconcile loop, and keeps its samples in memory.
+// For each trigger it gives package decide a reading: a value, or the reason why there is none.
 package triggers
 
 import (
@@ -21,101 +22,104 @@ import (
 )
 
 const (
-	// defaultInterval is how often metrics are read where the function does not say it.
+	// defaultInterval is the scrape interval of a function that sets none.
 	defaultInterval = 5 * time.Second
-	// lookback is for how many intervals a value counts, and a replica that does not answer keeps its series.
-	lookback = 3
-	// pace is how often the functions are looked through for those that are due.
-	pace = 250 * time.Millisecond
-	// rest is how many times the time of its queries a function waits for the next ones: a dear query costs a twentieth of a processor.
-	rest = 20
-	// atOnce is how many functions are read at one time. After an election all are due, and thousands of connections that begin at one moment
-	// would all be too late on a busy machine.
-	atOnce = 32
-	// slow is how long the metrics of a function may take before it waits in a line of its own, where it holds up no others.
-	slow = time.Second
+	// lookbackIntervals is for how many scrape intervals a sample stays valid and an unresponsive replica
+	// keeps its series.
+	lookbackIntervals = 3
+	// tickInterval is how often Run checks which functions are due.
+	tickInterval = 250 * time.Millisecond
+	// queryCostFactor times the duration of a function's queries is the minimum time until its next refresh.
+	// Expensive queries thus use at most a twentieth of a CPU.
+	queryCostFactor = 20
+	// maxConcurrentFunctions limits how many functions are scraped at once. After an election all are due,
+	// and thousands of simultaneous connections would time out on a busy machine.
+	maxConcurrentFunctions = 32
+	// slowScrapeThreshold is the scrape time above which a function uses slowSlots, so that it does not delay
+	// the others.
+	slowScrapeThreshold = time.Second
 )
 
-// Known is what is known of a function without a scrape.
-type Known struct {
-	Ready, InFlight, RetryPending  uint64 // queued calls: due, running, waiting for another try
-	Calls, Deliveries              uint64 // that have begun
+// BuiltinMetrics holds the metrics of a function that need no scrape.
+type BuiltinMetrics struct {
+	Ready, InFlight, RetryPending  uint64 // queued calls: due, running, and waiting for a retry
+	Calls, Deliveries              uint64 // total begun
 	CallSeconds, DeliveriesSeconds float64
 }
 
-// Options of Triggers. All are required but Local.
+// Options configures Triggers. All fields are required except Local.
 type Options struct {
-	Workloads *workload.Set
-	Known     func(function string) Known
-	// Changed is called, at most four times a second, when triggers read otherwise than before. It must not block.
+	Workloads      *workload.Set
+	BuiltinMetrics func(function string) BuiltinMetrics
+	// Changed is called when readings have changed, at most four times a second. It must not block.
 	Changed func()
-	// Local: replicas are processes of this machine, each with a port of its own.
+	// Local is true if replicas are processes on this machine, each with its own port.
 	Local bool
 }
 
-// Triggers answers the triggers of all functions. Its methods may be called from many goroutines.
+// Triggers evaluates the triggers of all functions. It is safe for concurrent use.
 type Triggers struct {
 	Options
-	client *http.Client
-	used   atomic.Int64
-	news   atomic.Bool   // since Changed was called
-	turns  chan struct{} // to answer queries: half of the processors, the others are for wakes
-	// quick and late are the turns to read metrics.
-	quick, late chan struct{}
+	client          *http.Client
+	totalPoints     atomic.Int64
+	readingsChanged atomic.Bool   // since Changed was called
+	querySlots      chan struct{} // semaphore for queries; leaves half of the CPUs for wakes
+	// fastSlots and slowSlots are semaphores for scraping functions.
+	fastSlots, slowSlots chan struct{}
 
 	mu        sync.Mutex
 	view      *workload.View
-	functions map[string]*followed
+	functions map[string]*trackedFunction
 }
 
-// New makes triggers that know nothing.
+// New returns a Triggers without any samples. Call Run to start scraping.
 func New(options Options) *Triggers {
 	return &Triggers{
-		Options: options, client: newClient(options.Local), functions: map[string]*followed{},
-		turns: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2)), quick: make(chan struct{}, atOnce), late: make(chan struct{}, atOnce),
+		Options: options, client: newClient(options.Local), functions: map[string]*trackedFunction{},
+		querySlots: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2)), fastSlots: make(chan struct{}, maxConcurrentFunctions), slowSlots: make(chan struct{}, maxConcurrentFunctions),
 	}
 }
 
-// followed is a function with triggers.
-type followed struct {
-	function *workload.Function
-	next     time.Time // to read its metrics
-	busy     bool
-	metrics  *metrics // belongs to the look while busy
-	late     bool     // its metrics took long the last time; belongs to the look, too
-	readings []scale.Reading
-	until    time.Time // the readings are stale after that
-	shown    shown     // as of the last look
+// trackedFunction is the state of a function whose triggers are being evaluated.
+type trackedFunction struct {
+	function    *workload.Function
+	nextRefresh time.Time
+	busy        bool
+	metrics     *functionMetrics // owned by refreshFunction while busy
+	slow        bool             // the last scrape was slow; also owned by refreshFunction
+	readings    []scale.Reading
+	staleAt     time.Time       // when readings expires
+	snapshot    metricsSnapshot // as of the last refresh
 }
 
-// Run reads and answers until ctx ends. Then everything is forgotten.
+// Run scrapes metrics and evaluates triggers until ctx is done, and then discards all state.
 func (t *Triggers) Run(ctx context.Context) {
-	ticker := time.NewTicker(pace)
+	ticker := time.NewTicker(tickInterval)
 	defer ticker.Stop()
 	changed := notify.New()
 	t.Workloads.Notify(changed)
-	defer t.Workloads.Forget(changed)
-	var looks sync.WaitGroup
+	defer t.Workloads.StopNotify(changed)
+	var refreshes sync.WaitGroup
 	defer func() {
-		looks.Wait()
+		refreshes.Wait()
 		t.client.CloseIdleConnections()
 		t.mu.Lock()
 		defer t.mu.Unlock()
 		for _, f := range t.functions {
 			f.metrics.clear()
 		}
-		t.view, t.functions = nil, map[string]*followed{}
+		t.view, t.functions = nil, map[string]*trackedFunction{}
 	}()
 	for {
-		due, gone := t.due(time.Now())
+		due, obsolete := t.takeDue(time.Now())
 		for _, f := range due {
-			looks.Go(func() { t.look(ctx, f) })
+			refreshes.Go(func() { t.refreshFunction(ctx, f) })
 		}
-		for _, m := range gone { // not under the lock: somebody may read them
+		for _, m := range obsolete { // outside the lock, because a query may be reading them
 			m.clear()
 		}
-		idle := t.followsNone() // first: a look that ends now leaves its news before it leaves the list
-		if t.news.Swap(false) || len(gone) > 0 {
+		idle := t.isIdle() // check first: a refresh sets readingsChanged before it removes its function
+		if t.readingsChanged.Swap(false) || len(obsolete) > 0 {
 			t.Changed()
 		}
 		if idle {
@@ -132,55 +136,56 @@ func (t *Triggers) Run(ctx context.Context) {
 	}
 }
 
-func (t *Triggers) followsNone() bool {
+func (t *Triggers) isIdle() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return len(t.functions) == 0
 }
 
-// due lists the functions whose metrics are to be read now, and marks them as busy. The metrics of others are of no use any more.
-func (t *Triggers) due(now time.Time) (due []*followed, gone []*metrics) {
+// takeDue returns the functions that are due for a refresh and marks them busy. It also returns the metrics
+// of functions that are no longer tracked.
+func (t *Triggers) takeDue(now time.Time) (due []*trackedFunction, obsolete []*functionMetrics) {
 	view := t.Workloads.View()
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if view != t.view {
-		gone = t.follow(view)
+		obsolete = t.applyView(view)
 	}
 	for _, f := range t.functions {
-		if f.busy || now.Before(f.next) {
+		if f.busy || now.Before(f.nextRefresh) {
 			continue
 		}
 		f.busy = true
 		due = append(due, f)
 	}
-	return due, gone
+	return due, obsolete
 }
 
-// follow takes a new view over, and says whose metrics are of no use any more.
-func (t *Triggers) follow(view *workload.View) (gone []*metrics) {
+// applyView updates the tracked functions from a new view, and returns the metrics of those it removed.
+func (t *Triggers) applyView(view *workload.View) (obsolete []*functionMetrics) {
 	t.view = view
-	for name, one := range view.Functions {
-		if !follows(one) {
+	for name, fn := range view.Functions {
+		if !needsTriggers(fn) {
 			continue
 		}
 		f := t.functions[name]
 		if f == nil {
-			f = &followed{metrics: newMetrics(&t.used)}
+			f = &trackedFunction{metrics: newFunctionMetrics(&t.totalPoints)}
 			t.functions[name] = f
 		}
-		f.function = one
+		f.function = fn
 	}
 	for name, f := range t.functions {
-		if one := view.Functions[name]; (one == nil || !follows(one)) && !f.busy {
-			gone = append(gone, f.metrics)
+		if fn := view.Functions[name]; (fn == nil || !needsTriggers(fn)) && !f.busy {
+			obsolete = append(obsolete, f.metrics)
 			delete(t.functions, name)
 		}
 	}
-	return gone
+	return obsolete
 }
 
-// follows says whether the triggers of a function have to be answered.
-func follows(f *workload.Function) bool {
+// needsTriggers reports whether a function's triggers must be evaluated.
+func needsTriggers(f *workload.Function) bool {
 	s := f.Spec.Scale
 	if s == nil || len(s.Triggers) == 0 || len(f.Problems) > 0 || f.Fixed || f.Autoscaler != "" {
 		return false
@@ -188,98 +193,99 @@ func follows(f *workload.Function) bool {
 	return f.Wanted > 0 || s.ScaleFromZero
 }
 
-func interval(s *function.Scale) time.Duration {
+func scrapeInterval(s *function.Scale) time.Duration {
 	if s.ScrapeIntervalMilliseconds != nil {
 		return time.Duration(*s.ScrapeIntervalMilliseconds) * time.Millisecond
 	}
 	return defaultInterval
 }
 
-func phase(name string, within time.Duration) time.Duration {
+func scrapeOffset(name string, interval time.Duration) time.Duration {
 	h := fnv.New32a()
 	h.Write([]byte(name)) //nolint:errcheck // never fails
-	return time.Duration(int64(h.Sum32()) % int64(within))
+	return time.Duration(int64(h.Sum32()) % int64(interval))
 }
 
-// look reads the metrics of one function, and answers its triggers.
-func (t *Triggers) look(ctx context.Context, f *followed) {
-	line := t.quick
-	if f.late {
-		line = t.late
+// refreshFunction scrapes one function's metrics and evaluates its triggers.
+func (t *Triggers) refreshFunction(ctx context.Context, f *trackedFunction) {
+	slots := t.fastSlots
+	if f.slow {
+		slots = t.slowSlots
 	}
-	if !enter(ctx, line) {
+	if !acquireSlot(ctx, slots) {
 		return
 	}
 	t.mu.Lock()
-	one := f.function
+	fn := f.function
 	t.mu.Unlock()
-	every := interval(one.Spec.Scale)
+	interval := scrapeInterval(fn.Spec.Scale)
 	began := time.Now()
-	f.metrics.prepare(one)
-	f.metrics.read(ctx, began, t, one)
-	f.late = time.Since(began) > slow
-	<-line
-	readings, took := t.answer(ctx, f.metrics, began, every)
-	next := began.Add(max(every, rest*took))
-	if f.readings == nil { // those of one moment are not read at the same time ever after
-		next = began.Add(every/2 + phase(one.Name, every))
+	f.metrics.compileTriggers(fn)
+	f.metrics.collectSamples(ctx, began, t, fn)
+	f.slow = time.Since(began) > slowScrapeThreshold
+	<-slots
+	readings, took := t.evaluateInSlot(ctx, f.metrics, began, interval)
+	next := began.Add(max(interval, queryCostFactor*took))
+	if f.readings == nil { // spread out functions that were first scraped together
+		next = began.Add(interval/2 + scrapeOffset(fn.Name, interval))
 	}
-	if ctx.Err() == nil && !t.took(f, one.Name, readings, next, next.Add(lookback*every)) {
+	if ctx.Err() == nil && !t.storeReadings(f, fn.Name, readings, next, next.Add(lookbackIntervals*interval)) {
 		f.metrics.clear()
 	}
 }
 
-// enter waits for a place, which the caller gives back by receiving. It returns false when ctx has ended.
-func enter(ctx context.Context, places chan<- struct{}) bool {
+// acquireSlot takes a slot of a semaphore, which the caller releases by receiving. It returns false when ctx
+// is done.
+func acquireSlot(ctx context.Context, slots chan<- struct{}) bool {
 	select {
-	case places <- struct{}{}:
+	case slots <- struct{}{}:
 		return true
 	case <-ctx.Done():
 		return false
 	}
 }
 
-// answer evaluates the triggers of one function when it is its turn. The time that this took does not contain the wait.
-func (t *Triggers) answer(ctx context.Context, m *metrics, now time.Time, every time.Duration) (readings []scale.Reading, took time.Duration) {
-	if !enter(ctx, t.turns) {
+// evaluateInSlot waits for a query slot and evaluates one function's triggers. took excludes the wait.
+func (t *Triggers) evaluateInSlot(ctx context.Context, m *functionMetrics, now time.Time, interval time.Duration) (readings []scale.Reading, took time.Duration) {
+	if !acquireSlot(ctx, t.querySlots) {
 		return nil, 0
 	}
-	defer func() { <-t.turns }()
+	defer func() { <-t.querySlots }()
 	began := time.Now()
-	readings = m.answer(ctx, now, every)
+	readings = m.evaluateTriggers(ctx, now, interval)
 	return readings, time.Since(began)
 }
 
-// took notes what a look has found. It returns false where nobody wants to know any more.
-func (t *Triggers) took(f *followed, name string, readings []scale.Reading, next, until time.Time) bool {
+// storeReadings stores the result of a refresh. It returns false if the function is no longer tracked.
+func (t *Triggers) storeReadings(f *trackedFunction, name string, readings []scale.Reading, next, staleAt time.Time) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if !slices.Equal(f.readings, readings) {
-		t.news.Store(true)
+		t.readingsChanged.Store(true)
 	}
-	f.busy, f.readings, f.next, f.until = false, readings, next, until
-	f.shown = f.metrics.shown()
-	if current := t.view.Functions[name]; current != nil && follows(current) {
+	f.busy, f.readings, f.nextRefresh, f.staleAt = false, readings, next, staleAt
+	f.snapshot = f.metrics.snapshot()
+	if current := t.view.Functions[name]; current != nil && needsTriggers(current) {
 		return true
 	}
 	delete(t.functions, name)
 	return false
 }
 
-// Scraped says how metrics were read, by function.
-func (t *Triggers) Scraped() map[string]Scrapes {
+// ScrapeStats returns the scrape statistics of each function.
+func (t *Triggers) ScrapeStats() map[string]ScrapeStats {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	all := make(map[string]Scrapes, len(t.functions))
+	all := make(map[string]ScrapeStats, len(t.functions))
 	for name, f := range t.functions {
-		if f.shown.scrapes.Count > 0 {
-			all[name] = f.shown.scrapes
+		if f.snapshot.scrapes.Count > 0 {
+			all[name] = f.snapshot.scrapes
 		}
 	}
 	return all
 }
 
-// Readings are the newest values of a function's triggers, in their order.
+// Readings returns the latest values of a function's triggers, in the order they are configured.
 func (t *Triggers) Readings(now time.Time, name string, scaling *function.Scale) []scale.Reading {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -288,7 +294,7 @@ func (t *Triggers) Readings(now time.Time, name string, scaling *function.Scale)
 	switch {
 	case f == nil || f.readings == nil:
 		unknown = "its metrics have not been read yet"
-	case now.After(f.until):
+	case now.After(f.staleAt):
 		unknown = "its metrics could not be read in time"
 	case slices.EqualFunc(f.readings, scaling.Triggers, func(r scale.Reading, trigger function.Trigger) bool { return r.Trigger == trigger }):
 		return f.readings

@@ -27,15 +27,15 @@ type world struct {
 	t        *testing.T
 	view     *workload.Set
 	triggers *triggers.Triggers
-	known    atomic.Pointer[triggers.Known]
+	known    atomic.Pointer[triggers.BuiltinMetrics]
 	news     notify.Signal
 }
 
 func newWorld(t *testing.T, local bool) *world {
 	w := &world{t: t, view: workload.New(time.Now, slog.New(slog.DiscardHandler)), news: notify.New()}
-	w.known.Store(&triggers.Known{})
+	w.known.Store(&triggers.BuiltinMetrics{})
 	w.triggers = triggers.New(triggers.Options{
-		Workloads: w.view, Local: local, Known: func(string) triggers.Known { return *w.known.Load() }, Changed: w.news.Send,
+		Workloads: w.view, Local: local, BuiltinMetrics: func(string) triggers.BuiltinMetrics { return *w.known.Load() }, Changed: w.news.Send,
 	})
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan struct{})
@@ -111,7 +111,7 @@ func TestPagesAsProgramsWriteThem(t *testing.T) {
 	if value, err := ask("last", "f"); value != 2 || err != nil { // K18: at the newest sample
 		t.Errorf("last is %v %v", value, err)
 	}
-	if kept := w.triggers.Kept(); kept.Series != 3 || !slices.Equal(kept.Names, []string{"last", "metric_one", "metric_two"}) {
+	if kept := w.triggers.StoreStats(); kept.Series != 3 || !slices.Equal(kept.Names, []string{"last", "metric_one", "metric_two"}) {
 		t.Errorf("%+v", kept)
 	}
 }
@@ -160,7 +160,7 @@ func TestReplicasAreAskedAndAddUp(t *testing.T) {
 func TestTheTriggerOfUpstreamsDemoWorks(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, true)
-	w.known.Store(&triggers.Known{Ready: 25})
+	w.known.Store(&triggers.BuiltinMetrics{Ready: 25})
 	w.function("fibonacci1", `{`+everySecond+`"Triggers":[{"MetricType":"Value","Threshold":10,
 		"Query":"max_over_time(slimfaas_function_queue_ready_items{function=\"fibonacci1\"}[2s])"}]}`, 1)
 	w.until("fibonacci1", "it reads the queue", func(r scale.Reading) bool { return r.Value == 25 && r.Unknown == "" })
@@ -175,7 +175,7 @@ func TestASourceWakesAndIsNotOneOfItsReplicas(t *testing.T) {
 		"Triggers":[{"Query":"lag","Threshold":10,"Source":"kafka"},{"Query":"lag","Threshold":10}]}`, 0)
 	r := w.until("f", "the lag of all topics", func(r scale.Reading) bool { return r.Value == 42 && r.Partial == "" })
 	one := w.view.View().Functions["f"].Spec.Scale
-	if by, n := scale.Awake(one, 0, []scale.Reading{r}); n != 5 || by != "lag" {
+	if by, n := scale.TriggerDemand(one, 0, []scale.Reading{r}); n != 5 || by != "lag" {
 		t.Errorf("%q asks for %d replicas, want 5", by, n)
 	}
 	if own := w.triggers.Readings(time.Now(), "f", one)[1]; own.Unknown == "" {

@@ -29,14 +29,14 @@ func TestOnlyWhatHappensIsTold(t *testing.T) {
 	now := time.Unix(1e9, 0)
 	set := workload.New(func() time.Time { return now }, slog.New(slog.DiscardHandler))
 	var told []string
-	b := &books{view: set.View, add: func(_ time.Time, e *wire.StatsEntry) { told = append(told, words(e)) }}
+	b := &deltaReporter{view: set.View, emit: func(_ time.Time, e *wire.StatsEntry) { told = append(told, words(e)) }}
 	has := func(wanted int, replicas ...orchestrator.Replica) func() {
 		return func() { set.Workload(orchestrator.Workload{Key: "key", Name: "f", Wanted: wanted, Replicas: replicas}) }
 	}
 	uses := func(use orchestrator.Use, calls int) func() {
 		return func() {
 			used := orchestrator.Usage{Replicas: map[string]orchestrator.Use{"key": use}}
-			b.measured(now, used, map[string]demand.Load{"f": {InFlight: calls}})
+			b.recordUsage(now, used, map[string]demand.Load{"f": {InFlight: calls}})
 		}
 	}
 	for _, step := range []struct {
@@ -55,14 +55,14 @@ func TestOnlyWhatHappensIsTold(t *testing.T) {
 		{"sleep", has(0), "0 replicas, uses 500 and 500000"},
 		{"a request", uses(orchestrator.Use{Memory: 7, Cores: 1, Requested: true}, 1), "uses 7 and 1000000"},
 		{"the same request", uses(orchestrator.Use{Memory: 7, Cores: 1, Requested: true}, 0), ""},
-		{"the queue has lost everything", b.forget, "Begins, 0 replicas"},
+		{"the queue has lost everything", b.reset, "Begins, 0 replicas"},
 		{"the function goes", func() { set.Deleted("key") }, "Gone"},
-		{"the term ends", func() { b.close(now, true) }, "Ends"},
+		{"the term ends", func() { b.finishReport(now, true) }, "Ends"},
 	} {
 		now, told = now.Add(3*time.Second), nil
 		step.do()
-		b.look(now)
-		b.close(now, false)
+		b.reportChanges(now)
+		b.finishReport(now, false)
 		if got := strings.Join(told, ", "); got != step.want {
 			t.Errorf("%s: %q, want %q", step.what, got, step.want)
 		}

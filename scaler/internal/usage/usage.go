@@ -1,5 +1,5 @@
-// Package usage tells the queue's statistics how many replicas each function has, how long its wakes take, and what a
-// replica uses.
+// Package usage reports statistics to the queue: each function's replica count, the duration of its cold
+// starts, and the CPU and memory that a replica uses.
 package usage
 
 import (
@@ -16,23 +16,26 @@ import (
 )
 
 const (
-	// After a change replicas are measured each measureEvery, for measureFor. Then they are measured seldom.
-	measureAfter  = 2 * time.Second
-	measureEvery  = 5 * time.Second
-	measureFor    = time.Minute
-	measureSeldom = 5 * time.Minute
-	measureWithin = 30 * time.Second
-	// emptyEnough measurements in a row without any replica end the frequent ones. Two tell what our own programs use.
-	emptyEnough = 2
-	// restEach is the pause after a look, for each function. Looks at thousands of functions thus stay cheap.
-	restEach = 50 * time.Microsecond
+	// After a change and measureDelay, usage is measured every burstInterval for burstDuration. Otherwise it
+	// is measured every steadyInterval.
+	measureDelay   = 2 * time.Second
+	burstInterval  = 5 * time.Second
+	burstDuration  = time.Minute
+	steadyInterval = 5 * time.Minute
+	measureTimeout = 30 * time.Second
+	// maxEmptyMeasurements is how many consecutive measurements without a replica end a burst early. Two are
+	// needed to compute the usage of SlimFaas' own programs.
+	maxEmptyMeasurements = 2
+	// delayPerFunction, times the number of functions, is the pause after each scan. It keeps scanning
+	// thousands of functions cheap.
+	delayPerFunction = 50 * time.Microsecond
 )
 
-// Options of Run.
+// Options configures Run.
 type Options struct {
 	Workloads *workload.Set
 	Loads     *demand.Loads
-	Meter     orchestrator.Meter // nil: nobody knows what replicas use
+	Meter     orchestrator.Meter // nil if the orchestrator cannot measure usage
 	Outbox    *stats.Outbox
 	Log       *slog.Logger
 }
@@ -41,27 +44,27 @@ type Options struct {
 func Run(ctx context.Context, o Options) {
 	changed, measure := notify.New(), notify.New()
 	o.Workloads.Notify(changed)
-	defer o.Workloads.Forget(changed)
-	b := &books{add: o.Outbox.Add, view: o.Workloads.View}
-	var parts sync.WaitGroup
-	defer parts.Wait()
-	parts.Go(func() {
+	defer o.Workloads.StopNotify(changed)
+	reporter := &deltaReporter{emit: o.Outbox.Add, view: o.Workloads.View}
+	var tasks sync.WaitGroup
+	defer tasks.Wait()
+	tasks.Go(func() {
 		o.Outbox.Run(ctx, func(now time.Time, last bool) {
 			if o.Outbox.Lost() {
-				b.forget()
+				reporter.reset()
 				measure.Send()
 			}
-			b.look(now)
-			b.close(now, last)
+			reporter.reportChanges(now)
+			reporter.finishReport(now, last)
 		})
 	})
 	if o.Meter != nil {
-		parts.Go(func() { o.measure(ctx, b, measure) })
+		tasks.Go(func() { o.measureLoop(ctx, reporter, measure) })
 	}
 	for {
-		functions := b.look(time.Now())
+		functions := reporter.reportChanges(time.Now())
 		measure.Send()
-		notify.Pause(ctx, time.Duration(functions)*restEach)
+		notify.Pause(ctx, time.Duration(functions)*delayPerFunction)
 		select {
 		case <-changed:
 		case <-ctx.Done():
@@ -70,36 +73,36 @@ func Run(ctx context.Context, o Options) {
 	}
 }
 
-// measure often after a change, and seldom otherwise.
-func (o Options) measure(ctx context.Context, b *books, changed notify.Signal) {
+// measureLoop measures usage frequently after a change, and rarely otherwise.
+func (o Options) measureLoop(ctx context.Context, reporter *deltaReporter, changed notify.Signal) {
 	var until time.Time
 	empty := 0
 	for {
-		pause := measureSeldom
-		if time.Now().Before(until) && empty < emptyEnough {
-			pause = measureEvery
+		pause := steadyInterval
+		if time.Now().Before(until) && empty < maxEmptyMeasurements {
+			pause = burstInterval
 		}
 		select {
 		case <-ctx.Done():
 			return
 		case <-time.After(pause):
 		case <-changed:
-			until, empty = time.Now().Add(measureFor), 0
-			if !notify.Pause(ctx, measureAfter) {
+			until, empty = time.Now().Add(burstDuration), 0
+			if !notify.Pause(ctx, measureDelay) {
 				return
 			}
 		}
-		asking, cancel := context.WithTimeout(ctx, measureWithin)
-		used, err := o.Meter.Usage(asking)
+		requestCtx, cancel := context.WithTimeout(ctx, measureTimeout)
+		used, err := o.Meter.Usage(requestCtx)
 		cancel()
 		if err != nil {
-			o.Log.Debug("the orchestrator did not say what replicas use", "err", err)
+			o.Log.Debug("cannot read replica usage from the orchestrator", "err", err)
 			continue
 		}
 		empty++
 		if len(used.Replicas) > 0 {
 			empty = 0
 		}
-		b.measured(time.Now(), used, o.Loads.Functions())
+		reporter.recordUsage(time.Now(), used, o.Loads.Functions())
 	}
 }

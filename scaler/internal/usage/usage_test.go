@@ -28,10 +28,10 @@ func TestAChangeIsMeasuredForAMinuteOnlyWhileReplicasRun(t *testing.T) {
 	for want, replicas := range map[int32]map[string]orchestrator.Use{2: nil, 13: {"f": {Memory: 1}}} {
 		synctest.Test(t, func(t *testing.T) {
 			meter, changed := &countingMeter{replicas: replicas}, notify.New()
-			go Options{Meter: meter, Loads: &demand.Loads{}}.measure(t.Context(), &books{}, changed)
+			go Options{Meter: meter, Loads: &demand.Loads{}}.measureLoop(t.Context(), &deltaReporter{}, changed)
 			for range 2 {
 				changed.Send()
-				<-time.After(2 * measureFor)
+				<-time.After(2 * burstDuration)
 				if got := meter.asked.Swap(0); got != want {
 					t.Errorf("%d measurements with %d replicas, want %d", got, len(replicas), want)
 				}

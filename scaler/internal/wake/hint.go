@@ -9,52 +9,54 @@ import (
 )
 
 const (
-	// hintFor is how long a raised function's replicas are told to edges: as long as edges use a hint.
-	hintFor = 30 * time.Second
-	// maxHinted bounds the functions whose replicas are told at one time.
-	maxHinted = 10_000
+	// hintDuration is how long after a wake hints are sent. It matches how long edges use a hint.
+	hintDuration = 30 * time.Second
+	// maxHintedFunctions limits the functions tracked at once.
+	maxHintedFunctions = 10_000
 )
 
-// repeats are the ages of a hint at which it is told again: any of them may be lost.
-var repeats = []time.Duration{0, 50 * time.Millisecond, 150 * time.Millisecond, 400 * time.Millisecond, time.Second, 2 * time.Second}
+// hintSchedule lists when a hint is sent, relative to the first time. It is repeated because any message may
+// be lost.
+var hintSchedule = []time.Duration{0, 50 * time.Millisecond, 150 * time.Millisecond, 400 * time.Millisecond, time.Second, 2 * time.Second}
 
-// hints tells edges of the replicas of functions that were woken, while no record of a leader does. Used by one goroutine.
-type hints struct {
+// hintSender sends edges the addresses of newly woken replicas, in case no leader is publishing them. It is
+// not safe for concurrent use.
+type hintSender struct {
 	waker     *Waker
 	until     map[string]time.Time // by function
-	published map[hinted]*telling
+	published map[hintKey]*hintProgress
 }
 
-// hinted is one state of one life of a replica.
-type hinted struct {
+// hintKey identifies one phase of one incarnation of a replica.
+type hintKey struct {
 	function, replica, instance string
 	phase                       orchestrator.Phase
 }
 
-type telling struct {
+type hintProgress struct {
 	since time.Time
-	times int
+	sent  int
 }
 
-func newHints(w *Waker) *hints {
-	return &hints{waker: w, until: map[string]time.Time{}, published: map[hinted]*telling{}}
+func newHintSender(w *Waker) *hintSender {
+	return &hintSender{waker: w, until: map[string]time.Time{}, published: map[hintKey]*hintProgress{}}
 }
 
-// wanted starts to tell edges of a function that somebody wants awake and that has been raised.
-func (s *hints) wanted(function string, now time.Time) {
-	if _, known := s.until[function]; known || len(s.until) < maxHinted {
-		s.until[function] = now.Add(hintFor)
+// track starts sending hints for a function that was woken.
+func (s *hintSender) track(function string, now time.Time) {
+	if _, known := s.until[function]; known || len(s.until) < maxHintedFunctions {
+		s.until[function] = now.Add(hintDuration)
 	}
 }
 
-// pass tells what is due, and says when to look again at the latest.
-func (s *hints) pass(now time.Time, view *workload.View) time.Duration {
+// sendDue sends the hints that are due, and returns the longest time to wait before the next call.
+func (s *hintSender) sendDue(now time.Time, view *workload.View) time.Duration {
 	if len(s.until) == 0 {
 		return time.Hour
 	}
-	next := hintFor
+	next := hintDuration
 	leading := s.waker.Leading()
-	present := map[hinted]bool{}
+	present := map[hintKey]bool{}
 	for name, until := range s.until {
 		f := view.Functions[name]
 		if f == nil || now.After(until) {
@@ -66,24 +68,24 @@ func (s *hints) pass(now time.Time, view *workload.View) time.Duration {
 			if replica.Phase != orchestrator.Starting && replica.Phase != orchestrator.Ready {
 				continue
 			}
-			key := hinted{name, replica.Name, replica.Instance, replica.Phase}
+			key := hintKey{name, replica.Name, replica.Instance, replica.Phase}
 			present[key] = true
-			one := s.published[key]
-			if one == nil {
-				one = &telling{since: now}
-				s.published[key] = one
+			progress := s.published[key]
+			if progress == nil {
+				progress = &hintProgress{since: now}
+				s.published[key] = progress
 			}
-			for one.times < len(repeats) && now.Sub(one.since) >= repeats[one.times] {
+			for progress.sent < len(hintSchedule) && now.Sub(progress.since) >= hintSchedule[progress.sent] {
 				if !leading {
 					s.waker.Hint(name, f, replica)
 				}
-				one.times++
+				progress.sent++
 			}
-			if one.times < len(repeats) {
-				next = min(next, one.since.Add(repeats[one.times]).Sub(now))
+			if progress.sent < len(hintSchedule) {
+				next = min(next, progress.since.Add(hintSchedule[progress.sent]).Sub(now))
 			}
 		}
 	}
-	maps.DeleteFunc(s.published, func(key hinted, _ *telling) bool { return !present[key] })
+	maps.DeleteFunc(s.published, func(key hintKey, _ *hintProgress) bool { return !present[key] })
 	return max(next, time.Millisecond)
 }

@@ -1,6 +1,7 @@
-// Package wake raises functions from zero. It needs no leader: raising is monotone and idempotent, so every scaler may do it,
-// with the orchestrator's own revision as precondition. The one to which the bus hands the wake does it at once; the others hear it
-// too and do it where the orchestrator does not show it soon (ADR 25).
+// Package wake scales functions up from zero, which it calls raising them. This needs no leader: a raise is
+// idempotent, never lowers the count, and has the orchestrator's revision as its precondition. The bus
+// assigns each wake request to one scaler, which acts at once. The others receive it too, and act as backups
+// if the orchestrator does not show the change soon (ADR 25).
 package wake
 
 import (
@@ -19,90 +20,92 @@ import (
 )
 
 const (
-	// maxRaising is how many requests to the orchestrator may be under way. More would not wake many functions sooner,
-	// and would slow everybody else down. With 64, an API server on two cores took 4 s for each of 500, and the Lease
-	// was lost.
-	maxRaising = 8
-	// raised is how long the orchestrator's watch may take to show a raise. It is not asked again before.
-	raised = time.Second
-	// handedOver is how long the scaler that got the wake from the bus has, until the orchestrator shows the raise.
-	handedOver = 30 * time.Millisecond
-	// stopSeen is how long the orchestrator's watch may take to show that a user has stopped a function. A wake of that time may be of a
-	// call that came after the stop.
-	stopSeen = 250 * time.Millisecond
-	// remembered is how long a wake is remembered.
-	remembered = time.Minute
+	// maxConcurrentWakes limits the requests in flight to the orchestrator. More would not wake functions
+	// sooner, and would slow down other clients. With 64, an API server on two cores took 4 s for each of 500
+	// requests, and the Lease was lost.
+	maxConcurrentWakes = 8
+	// watchLagTimeout is how long the watch may take to show a successful raise before the request is
+	// repeated.
+	watchLagTimeout = time.Second
+	// assigneeHeadStart is how long a backup waits for the assigned scaler's raise to show.
+	assigneeHeadStart = 30 * time.Millisecond
+	// userStopLag is how long the watch may take to show that a user stopped a function. A wake that recent
+	// may come from a call made after the stop.
+	userStopLag = 250 * time.Millisecond
+	// wakeRetention is how long wake times and refusals are kept.
+	wakeRetention = time.Minute
 
-	firstPause = 50 * time.Millisecond
-	maxPause   = time.Second
+	initialBackoff = 50 * time.Millisecond
+	maxBackoff     = time.Second
 )
 
-// Options of a Waker. All are required.
+// Options configures a Waker. All fields are required.
 type Options struct {
 	Orchestrator orchestrator.Orchestrator
 	Workloads    *workload.Set
 	Hint         func(function string, f *workload.Function, r *orchestrator.Replica) // publishes the address of one new replica
-	// Leading says whether this scaler leads. Then its records tell the addresses anyway.
+	// Leading reports whether this scaler leads, in which case its records make hints unnecessary.
 	Leading func() bool
 	Log     *slog.Logger
 }
 
-// Waker raises functions. Heard, First and Raise never block.
+// Waker scales functions up from zero. WakeAsBackup, WakeNow and Raise never block.
 type Waker struct {
 	Options
 	signal notify.Signal
 
-	mu      sync.Mutex
-	pending map[string]*attempt // functions that somebody wants awake
-	heard   map[string]time.Time
-	refused map[string]refusal // functions that the orchestrator refuses to raise
-	asked   uint64             // requests made to the orchestrator
-	watch   int                // the watch of the orchestrator that pass saw last, by workload.View.Connected
+	mu              sync.Mutex
+	pending         map[string]*pendingWake // by function
+	lastWake        map[string]time.Time
+	refused         map[string]refusal // by function
+	requests        uint64             // requests made to the orchestrator
+	watchGeneration int                // the last workload.View.Connected seen
 }
 
-// attempt is one function that is being woken.
-type attempt struct {
-	until    time.Time // nobody wants it any more after this
-	hold     time.Time // another scaler has until then; zero: nobody has asked since the function was last up
-	mine     bool      // the bus handed it to this scaler
-	inFlight bool
-	up       bool                  // the function has been up since the wake, and since the last request
-	done     time.Time             // when the last request succeeded; zero: none did
-	from     orchestrator.Revision // what the watch showed at that moment
-	next     time.Time             // no request before this
-	pause    time.Duration
-	revision orchestrator.Revision // newer than what the watch has shown; empty: none
+// pendingWake is the state of one function that is being woken.
+type pendingWake struct {
+	expiresAt         time.Time
+	actAt             time.Time // end of another scaler's head start; zero if not requested since it was last up
+	assigned          bool      // the bus assigned the wake to this scaler
+	inFlight          bool
+	wasUp             bool                  // the function has been up since the wake and the last request
+	succeededAt       time.Time             // of the last successful request, or zero
+	succeededRevision orchestrator.Revision // what the watch showed at that time
+	retryAt           time.Time
+	backoff           time.Duration
+	revision          orchestrator.Revision // from a conflict response, newer than the watch; may be empty
 }
 
-// refusal is the orchestrator's last word on a function that it does not raise.
+// refusal is the orchestrator's last refusal to raise a function.
 type refusal struct {
 	err error
 	at  time.Time
 }
 
-// overruled says that the user has stopped the function after the wake: then the wake no longer counts.
-func (a *attempt) overruled(f *workload.Function, now time.Time) bool {
-	return a.up && !a.inFlight && f.Wanted == 0 && f.StoppedByUser && now.Sub(a.until.Add(-decide.WakeHolds)) > stopSeen
+// isOverruledByStop reports whether the user stopped the function after the wake, which cancels the wake.
+func (a *pendingWake) isOverruledByStop(f *workload.Function, now time.Time) bool {
+	return a.wasUp && !a.inFlight && f.Wanted == 0 && f.StoppedByUser && now.Sub(a.expiresAt.Add(-decide.WakeTTL)) > userStopLag
 }
 
-// fulfilled reports whether the function has been up since it was last wanted, so that a later stop must not be undone.
-// A wake from the bus counts for WakeHolds anyway, because its caller may have arrived during the stop.
-func (a *attempt) fulfilled(heard, now time.Time) bool {
-	return a.up && !a.inFlight && !now.Before(heard.Add(decide.WakeHolds))
+// isFulfilled reports whether the function has been up since it was last wanted, so that a later stop must
+// not be undone. A wake from the bus still lasts for WakeTTL, because its call may have arrived during the
+// stop.
+func (a *pendingWake) isFulfilled(lastWake, now time.Time) bool {
+	return a.wasUp && !a.inFlight && !now.Before(lastWake.Add(decide.WakeTTL))
 }
 
-// before orders attempts when there are too many. First come those that the bus handed to this scaler, the longest wait
-// first. Then come those that others have, beginning with the ones that the others will reach last.
-func (a *attempt) before(b *attempt) int {
+// comparePriority orders wakes when there are too many to send at once. Those assigned to this scaler come
+// first, oldest first. The rest follow newest first, since their own scalers will reach those last.
+func (a *pendingWake) comparePriority(b *pendingWake) int {
 	switch {
-	case a.mine != b.mine && a.mine:
+	case a.assigned != b.assigned && a.assigned:
 		return -1
-	case a.mine != b.mine:
+	case a.assigned != b.assigned:
 		return 1
-	case a.mine:
-		return a.hold.Compare(b.hold)
+	case a.assigned:
+		return a.actAt.Compare(b.actAt)
 	default:
-		return b.hold.Compare(a.hold)
+		return b.actAt.Compare(a.actAt)
 	}
 }
 
@@ -110,69 +113,71 @@ func (a *attempt) before(b *attempt) int {
 func New(options Options) *Waker {
 	return &Waker{
 		Options: options, signal: notify.New(),
-		pending: map[string]*attempt{}, heard: map[string]time.Time{}, refused: map[string]refusal{},
+		pending: map[string]*pendingWake{}, lastWake: map[string]time.Time{}, refused: map[string]refusal{},
 	}
 }
 
-// Heard takes the functions of a wake that every scaler hears. It ignores unknown ones.
-func (w *Waker) Heard(functions []string) { w.heardThat(functions, handedOver) }
+// WakeAsBackup handles a wake that is broadcast to all scalers. It acts only after assigneeHeadStart, and
+// ignores unknown functions.
+func (w *Waker) WakeAsBackup(functions []string) { w.recordWakes(functions, assigneeHeadStart) }
 
-// First takes the functions of a wake that the bus handed to this scaler.
-func (w *Waker) First(functions []string) { w.heardThat(functions, 0) }
+// WakeNow handles a wake that is assigned to this scaler.
+func (w *Waker) WakeNow(functions []string) { w.recordWakes(functions, 0) }
 
-func (w *Waker) heardThat(functions []string, hold time.Duration) {
+func (w *Waker) recordWakes(functions []string, delay time.Duration) {
 	now := time.Now()
 	view := w.Workloads.View()
 	w.mu.Lock()
 	for _, name := range functions {
 		if f := view.Functions[name]; f != nil && len(f.Problems) == 0 && !view.Paused(f) {
-			w.heard[f.Name] = now
-			w.want(f.Name, now, hold)
+			w.lastWake[f.Name] = now
+			w.addPending(f.Name, now, delay)
 		}
 	}
 	w.mu.Unlock()
 	w.signal.Send()
 }
 
-// Raise wakes a function because the leader decided so. If a wake was heard for it, another scaler may be about to
-// raise it.
+// Raise wakes a function on the leader's decision. If a wake request is already pending, the assigned scaler
+// keeps its head start.
 func (w *Waker) Raise(function string) {
 	w.mu.Lock()
 	now := time.Now()
-	if one := w.pending[function]; one == nil || one.hold.IsZero() {
-		w.want(function, now, 0)
+	if pw := w.pending[function]; pw == nil || pw.actAt.IsZero() {
+		w.addPending(function, now, 0)
 	} else {
-		one.until = now.Add(decide.WakeHolds)
+		pw.expiresAt = now.Add(decide.WakeTTL)
 	}
-	w.pending[function].up = false
+	w.pending[function].wasUp = false
 	w.mu.Unlock()
 	w.signal.Send()
 }
 
-// want notes that a function is wanted, and that another scaler has hold to raise it. The caller holds mu.
-func (w *Waker) want(function string, now time.Time, hold time.Duration) {
-	one := w.pending[function]
-	if one == nil {
-		one = &attempt{}
-		w.pending[function] = one
+// addPending records that a function should be raised after delay. The caller holds mu.
+func (w *Waker) addPending(function string, now time.Time, delay time.Duration) {
+	pw := w.pending[function]
+	if pw == nil {
+		pw = &pendingWake{}
+		w.pending[function] = pw
 	}
-	if act := now.Add(hold); one.hold.IsZero() || act.Before(one.hold) {
-		one.mine = hold == 0 && (one.hold.IsZero() || now.Before(one.hold)) // a repetition changes nothing
-		one.hold = act
+	if act := now.Add(delay); pw.actAt.IsZero() || act.Before(pw.actAt) {
+		pw.assigned = delay == 0 && (pw.actAt.IsZero() || now.Before(pw.actAt)) // a repetition changes nothing
+		pw.actAt = act
 	}
-	one.until = now.Add(decide.WakeHolds)
+	pw.expiresAt = now.Add(decide.WakeTTL)
 }
 
-// Woken lists when wakes were last heard, by function, without those that a user's stop has ended.
-func (w *Waker) Woken() map[string]time.Time {
+// LastWakes returns the time of each function's last wake request, except those cancelled by a user's stop.
+func (w *Waker) LastWakes() map[string]time.Time {
 	now, view := time.Now(), w.Workloads.View()
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.forget(view, now)
-	return maps.Clone(w.heard)
+	w.dropCancelled(view, now)
+	return maps.Clone(w.lastWake)
 }
 
-// Refusals says why the orchestrator refuses to raise functions, by function, for a minute after the last try.
+// Refusals returns, by function, the error with which the orchestrator refused a raise within the last
+// minute.
 func (w *Waker) Refusals() map[string]error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -186,38 +191,38 @@ func (w *Waker) Refusals() map[string]error {
 	return all
 }
 
-// forget drops wakes that a user's stop or a pause has ended. The caller holds mu.
-func (w *Waker) forget(view *workload.View, now time.Time) {
-	for name, one := range w.pending {
-		if f := view.Functions[name]; f != nil && (one.overruled(f, now) || view.Paused(f) && !one.inFlight) {
+// dropCancelled drops wakes that a user's stop or a pause has ended. The caller holds mu.
+func (w *Waker) dropCancelled(view *workload.View, now time.Time) {
+	for name, pw := range w.pending {
+		if f := view.Functions[name]; f != nil && (pw.isOverruledByStop(f, now) || view.Paused(f) && !pw.inFlight) {
 			delete(w.pending, name)
-			delete(w.heard, name)
+			delete(w.lastWake, name)
 		}
 	}
 }
 
-// Asked counts the requests made to the orchestrator.
-func (w *Waker) Asked() uint64 {
+// RequestCount counts the requests made to the orchestrator.
+func (w *Waker) RequestCount() uint64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.asked
+	return w.requests
 }
 
-// Run raises what is wanted until ctx ends, and waits for the requests under way.
+// Run raises functions until ctx is done, and then waits for the requests in flight.
 func (w *Waker) Run(ctx context.Context) error {
 	changed := make(chan struct{}, 1)
 	w.Workloads.Notify(changed)
-	defer w.Workloads.Forget(changed)
+	defer w.Workloads.StopNotify(changed)
 	var wait sync.WaitGroup
 	defer wait.Wait()
-	slots := make(chan struct{}, maxRaising)
-	hints := newHints(w)
+	slots := make(chan struct{}, maxConcurrentWakes)
+	hints := newHintSender(w)
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 	for {
 		now := time.Now()
-		next := w.pass(ctx, now, &wait, slots, hints)
-		next = min(next, hints.pass(now, w.Workloads.View()))
+		next := w.startDueWakes(ctx, now, &wait, slots, hints)
+		next = min(next, hints.sendDue(now, w.Workloads.View()))
 		timer.Reset(next)
 		select {
 		case <-ctx.Done():
@@ -229,46 +234,46 @@ func (w *Waker) Run(ctx context.Context) error {
 	}
 }
 
-// pass starts what can start now, and returns when to look again at the latest.
-func (w *Waker) pass(ctx context.Context, now time.Time, wait *sync.WaitGroup, slots chan struct{}, hints *hints) time.Duration {
+// startDueWakes starts the requests that are due, and returns the longest time to wait before the next call.
+func (w *Waker) startDueWakes(ctx context.Context, now time.Time, wait *sync.WaitGroup, slots chan struct{}, hints *hintSender) time.Duration {
 	view := w.Workloads.View()
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	next := time.Hour
-	if view.Connected != w.watch { // the orchestrator was away and is back: what failed meanwhile need not wait
-		w.watch = view.Connected
-		for _, one := range w.pending {
-			one.next, one.pause = time.Time{}, 0
+	if view.Connected != w.watchGeneration { // the watch has reconnected, so retry without backoff
+		w.watchGeneration = view.Connected
+		for _, pw := range w.pending {
+			pw.retryAt, pw.backoff = time.Time{}, 0
 		}
 	}
-	w.forget(view, now)
-	maps.DeleteFunc(w.heard, func(_ string, at time.Time) bool { return now.Sub(at) > remembered })
-	maps.DeleteFunc(w.refused, func(_ string, r refusal) bool { return now.Sub(r.at) > remembered })
+	w.dropCancelled(view, now)
+	maps.DeleteFunc(w.lastWake, func(_ string, at time.Time) bool { return now.Sub(at) > wakeRetention })
+	maps.DeleteFunc(w.refused, func(_ string, r refusal) bool { return now.Sub(r.at) > wakeRetention })
 	order := map[string]bool{}
-	for name, one := range w.pending {
-		if now.After(one.until) && !one.inFlight {
+	for name, pw := range w.pending {
+		if now.After(pw.expiresAt) && !pw.inFlight {
 			delete(w.pending, name)
 			continue
 		}
-		next = min(next, one.until.Sub(now)+time.Millisecond)
+		next = min(next, pw.expiresAt.Sub(now)+time.Millisecond)
 		f := view.Functions[name]
 		if f == nil {
 			continue
 		}
 		if f.Wanted > 0 {
-			one.hold, one.up = time.Time{}, true
-			hints.wanted(name, now)
+			pw.actAt, pw.wasUp = time.Time{}, true
+			hints.track(name, now)
 			continue
 		}
-		if one.fulfilled(w.heard[name], now) {
+		if pw.isFulfilled(w.lastWake[name], now) {
 			delete(w.pending, name)
 			continue
 		}
-		if now.Before(one.hold) {
-			next = min(next, one.hold.Sub(now))
+		if now.Before(pw.actAt) {
+			next = min(next, pw.actAt.Sub(now))
 			continue
 		}
-		if one.inFlight || len(slots) == cap(slots) { // pass runs again when it, or another one, ends
+		if pw.inFlight || len(slots) == cap(slots) { // a finishing request triggers another call
 			continue
 		}
 		for _, raise := range startOrder(now, view, name) {
@@ -277,33 +282,33 @@ func (w *Waker) pass(ctx context.Context, now time.Time, wait *sync.WaitGroup, s
 	}
 	for name := range order {
 		if w.pending[name] == nil {
-			w.pending[name] = &attempt{until: now.Add(decide.WakeHolds)}
+			w.pending[name] = &pendingWake{expiresAt: now.Add(decide.WakeTTL)}
 		}
 	}
-	for _, name := range slices.SortedFunc(maps.Keys(order), func(a, b string) int { return w.pending[a].before(w.pending[b]) }) {
-		one := w.pending[name]
-		ready := one.next
-		if !one.done.IsZero() && one.from == view.Functions[name].Revision {
-			ready = one.done.Add(raised)
+	for _, name := range slices.SortedFunc(maps.Keys(order), func(a, b string) int { return w.pending[a].comparePriority(w.pending[b]) }) {
+		pw := w.pending[name]
+		ready := pw.retryAt
+		if !pw.succeededAt.IsZero() && pw.succeededRevision == view.Functions[name].Revision {
+			ready = pw.succeededAt.Add(watchLagTimeout)
 		}
-		if one.inFlight || now.Before(ready) {
+		if pw.inFlight || now.Before(ready) {
 			next = min(next, max(ready.Sub(now), time.Millisecond))
 			continue
 		}
 		select {
 		case slots <- struct{}{}:
 		default:
-			return next // pass runs again when one ends
+			return next // a finishing request triggers another call
 		}
-		one.inFlight, one.up = true, false
-		w.asked++
+		pw.inFlight, pw.wasUp = true, false
+		w.requests++
 		f := view.Functions[name]
 		revision := f.Revision
-		if one.revision != "" {
-			revision = one.revision
+		if pw.revision != "" {
+			revision = pw.revision
 		}
 		wait.Go(func() {
-			w.raise(ctx, f, revision)
+			w.sendWake(ctx, f, revision)
 			<-slots
 			w.signal.Send()
 		})
@@ -311,8 +316,8 @@ func (w *Waker) pass(ctx context.Context, now time.Time, wait *sync.WaitGroup, s
 	return next
 }
 
-// raise asks the orchestrator once.
-func (w *Waker) raise(ctx context.Context, f *workload.Function, revision orchestrator.Revision) {
+// sendWake sends one request to the orchestrator and records the outcome.
+func (w *Waker) sendWake(ctx context.Context, f *workload.Function, revision orchestrator.Revision) {
 	began := time.Now()
 	scaled, err := w.Orchestrator.Wake(ctx, f.Name, revision, decide.StartCount(f.Spec))
 	var conflict *orchestrator.Conflict
@@ -324,30 +329,30 @@ func (w *Waker) raise(ctx context.Context, f *workload.Function, revision orches
 	}
 	now := time.Now()
 	w.mu.Lock()
-	one := w.pending[f.Name]
-	if one == nil {
-		one = &attempt{}
-		w.pending[f.Name] = one
+	pw := w.pending[f.Name]
+	if pw == nil {
+		pw = &pendingWake{}
+		w.pending[f.Name] = pw
 	}
-	one.inFlight = false
+	pw.inFlight = false
 	if err == nil {
-		one.done, one.from, one.pause, one.revision = now, f.Revision, 0, ""
+		pw.succeededAt, pw.succeededRevision, pw.backoff, pw.revision = now, f.Revision, 0, ""
 		delete(w.refused, f.Name)
 	} else {
-		one.revision = scaled.Revision
+		pw.revision = scaled.Revision
 		if errors.Is(err, orchestrator.ErrRefused) {
 			w.refused[f.Name] = refusal{err, now}
 		}
 		if conflict == nil {
-			one.pause = min(max(2*one.pause, firstPause), maxPause)
-			one.next = now.Add(one.pause)
+			pw.backoff = min(max(2*pw.backoff, initialBackoff), maxBackoff)
+			pw.retryAt = now.Add(pw.backoff)
 		}
 	}
 	w.mu.Unlock()
 	if err == nil {
 		w.Log.Info("raised", "fn", f.Name, "replicas", scaled.Wanted, "took", now.Sub(began))
 	} else if ctx.Err() == nil {
-		w.Log.Warn("could not raise a function yet", "fn", f.Name, "err", err)
+		w.Log.Warn("wake request failed; will retry", "fn", f.Name, "err", err)
 	}
 }
 

@@ -63,9 +63,9 @@ func play(t *testing.T, test func(*world)) {
 // wake is a wake on the bus: every scaler hears it, and it is handed to the second one.
 func (w *world) wake(functions ...string) {
 	for _, waker := range w.wakers {
-		waker.Heard(functions)
+		waker.WakeAsBackup(functions)
 	}
-	w.wakers[1].First(functions)
+	w.wakers[1].WakeNow(functions)
 	synctest.Wait()
 }
 
@@ -102,7 +102,7 @@ func TestItIsRaisedAtOnce(t *testing.T) {
 		w.wake("hello") // no time passes in here
 		w.requests("wake hello 1")
 		w.sleep(time.Second)
-		if asked := w.wakers[0].Asked(); asked != 0 {
+		if asked := w.wakers[0].RequestCount(); asked != 0 {
 			t.Errorf("the scaler it was not handed to asked the orchestrator too, %d times", asked)
 		}
 	})
@@ -120,17 +120,17 @@ func TestAStormIsSharedAndTheOrchestratorIsNotFlooded(t *testing.T) {
 		w.sleep(time.Millisecond)
 		for i := range n {
 			name := []string{fmt.Sprintf("storm-%d", i)}
-			w.wakers[0].Heard(name)
-			w.wakers[1].Heard(name)
-			w.wakers[i%2].First(name)
+			w.wakers[0].WakeAsBackup(name)
+			w.wakers[1].WakeAsBackup(name)
+			w.wakers[i%2].WakeNow(name)
 		}
 		w.sleep(2 * time.Second)
 		if got := len(w.orchestrator.Log()); got != n {
 			t.Errorf("%d of %d are raised", got, n)
 		}
-		asked := w.wakers[0].Asked() + w.wakers[1].Asked()
-		if asked > n+n/10 || min(w.wakers[0].Asked(), w.wakers[1].Asked()) < n*2/5 {
-			t.Errorf("the two asked %d and %d times for %d wakes", w.wakers[0].Asked(), w.wakers[1].Asked(), n)
+		asked := w.wakers[0].RequestCount() + w.wakers[1].RequestCount()
+		if asked > n+n/10 || min(w.wakers[0].RequestCount(), w.wakers[1].RequestCount()) < n*2/5 {
+			t.Errorf("the two asked %d and %d times for %d wakes", w.wakers[0].RequestCount(), w.wakers[1].RequestCount(), n)
 		}
 	})
 }
@@ -149,7 +149,7 @@ func TestAWakeHandedToADeadScalerIsRaisedByAnother(t *testing.T) {
 				w.sleep(time.Millisecond)
 				var log []string
 				for range 2 { // and a second time after it has slept
-					w.wakers[0].Heard([]string{"hello"})
+					w.wakers[0].WakeAsBackup([]string{"hello"})
 					also(w.wakers[0])
 					w.sleep(29 * time.Millisecond)
 					w.requests(log...)
@@ -177,7 +177,7 @@ func TestStrangersAndBrokenFunctionsAreIgnored(t *testing.T) {
 		w.wake("bad", "nobody", "", strings.Repeat("x", 10_000))
 		w.sleep(5 * time.Second)
 		w.requests()
-		if n := len(w.wakers[0].Woken()); n != 0 {
+		if n := len(w.wakers[0].LastWakes()); n != 0 {
 			t.Errorf("%d names are remembered", n)
 		}
 	})
@@ -307,7 +307,7 @@ func TestAUsersStopEndsTheWakeBeforeIt(t *testing.T) {
 		w.sleep(time.Second)
 		w.orchestrator.Edit("hello", func(f *orchestrator.Workload) { f.Wanted, f.Replicas, f.StoppedByUser = 0, nil, true })
 		synctest.Wait()
-		if woken := w.wakers[0].Woken(); len(woken) != 0 {
+		if woken := w.wakers[0].LastWakes(); len(woken) != 0 {
 			t.Errorf("still woken: %v", woken)
 		}
 		w.sleep(5 * time.Second)

@@ -13,9 +13,9 @@ import (
 // maxRecent is how many departed names stay in the view without being needed, and so keep their metrics and statistics.
 const maxRecent = 32
 
-// departedNames holds the functions whose workers have all left. There can be tens of thousands and nothing is decided
-// for them, so they stay out of the view, which every reconcile pass reads in full. The leader publishes each of them
-// once, when TakeWorkerChanges reports it.
+// departedNames holds the departed functions: those whose workers have all disconnected. There can be tens of
+// thousands and they need no decisions, so they stay out of the view, which every reconcile pass reads in
+// full. The leader publishes each one once, when TakeWorkerChanges reports it.
 type departedNames struct {
 	records    map[string]*wire.WorkerFunction
 	lastSpec   []byte          // of the record stored last; equal specifications share its memory
@@ -23,7 +23,7 @@ type departedNames struct {
 	nextExpiry int64           // no record expires before this time, in Unix milliseconds
 	shadowed   map[string]bool // names that are a workload's name.namespace, as of the last view
 	namespace  string          // of all functions if the orchestrator has only one, as of the last view
-	changed    map[string]bool // since the last TakeWorkerChanges; nil: nobody tracks changes
+	changed    map[string]bool // since the last TakeWorkerChanges; nil if changes are not tracked
 }
 
 func (d *departedNames) markChanged(name string) {
@@ -84,8 +84,8 @@ func (d *departedNames) expired(nowUnixMs int64) (names []string) {
 	return names
 }
 
-// followWorkloads notes what the workloads of a new view mean for departed names.
-func (d *departedNames) followWorkloads(workloads map[string]*Function) {
+// updateFromWorkloads recomputes namespace and shadowed from the workloads of a new view.
+func (d *departedNames) updateFromWorkloads(workloads map[string]*Function) {
 	namespace, shadowed := "", map[string]bool{}
 	for name, one := range workloads {
 		namespace = max(namespace, one.Namespace)
@@ -113,7 +113,7 @@ func (f *Set) loadDeparted(workloads map[string]*Function) {
 			if record := f.departed.records[name]; record != nil {
 				idle[name] = f.idle[name]
 				if idle[name] == nil {
-					idle[name] = f.served(record, nil)
+					idle[name] = f.newWorkerFunction(record, nil)
 				}
 			}
 		}
@@ -133,7 +133,7 @@ func (f *Set) Recall(name string) {
 	defer f.mu.Unlock()
 	if f.departed.records[name] != nil && f.idle[name] == nil {
 		f.departed.markRecent(name)
-		f.changed()
+		f.invalidateView()
 	}
 }
 
@@ -174,16 +174,16 @@ func (f *Set) WorkerFunction(name string) *Function {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.view == nil {
-		f.view = f.build()
+		f.view = f.buildView()
 	}
 	one := cmp.Or(f.workers[name], f.idle[name])
 	if record := f.departed.records[name]; one == nil && record != nil {
-		one = f.served(record, nil)
+		one = f.newWorkerFunction(record, nil)
 	}
 	if one == nil || isAliasOfWorkload(f.view.Functions, name) {
 		return nil
 	}
-	return f.place(one)
+	return f.withWorkloadNamespace(one)
 }
 
 // isAliasOfWorkload reports whether name is a workload's name.namespace.

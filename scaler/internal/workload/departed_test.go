@@ -22,7 +22,7 @@ func setWithDepartedNames() *workload.Set {
 	for i := range 1000 {
 		list.Functions = append(list.Functions, departedRecord(fmt.Sprint("old-", i), int64(100+i)))
 	}
-	set.Workers(list)
+	set.UpdateWorkers(list)
 	return set
 }
 
@@ -44,7 +44,7 @@ func TestDepartedNamesAreReportedOnceAndStayOutOfView(t *testing.T) {
 	if f := set.WorkerFunction("old-0"); f == nil || f.Kind != wire.KindWorker || !set.IsDeparted("old-0") {
 		t.Errorf("old-0 is %+v", f)
 	}
-	set.Workers(&wire.WatchWorkersResponse{
+	set.UpdateWorkers(&wire.WatchWorkersResponse{
 		Partial: true, NowUnixMs: 101, Removed: []string{"old-7"},
 		Functions: []*wire.WorkerFunction{departedRecord("new", 5000), departedRecord("old-8", 0)},
 		Workers:   []*wire.Worker{{Id: "a", Function: "old-8"}},
@@ -54,7 +54,7 @@ func TestDepartedNamesAreReportedOnceAndStayOutOfView(t *testing.T) {
 		set.View().Functions["old-8"].Ready() != 1 || set.IsDeparted("old-8") {
 		t.Error("the partial list was not applied")
 	}
-	set.Workers(&wire.WatchWorkersResponse{})
+	set.UpdateWorkers(&wire.WatchWorkersResponse{})
 	if n, changes := len(set.View().Functions), len(set.TakeWorkerChanges()); n != 1 || changes != 998 {
 		t.Errorf("after an empty list: %d functions in the view, %d changes", n, changes)
 	}
@@ -73,7 +73,7 @@ func TestDepartedNamesAreInViewWhenNeeded(t *testing.T) {
 
 func TestWorkloadShadowsDepartedNameWithNamespace(t *testing.T) {
 	set := setWithDepartedNames()
-	set.Workers(&wire.WatchWorkersResponse{Partial: true, Functions: []*wire.WorkerFunction{departedRecord("app.team", 5000)}})
+	set.UpdateWorkers(&wire.WatchWorkersResponse{Partial: true, Functions: []*wire.WorkerFunction{departedRecord("app.team", 5000)}})
 	set.TakeWorkerChanges()
 	set.Workload(orchestrator.Workload{Key: "app", Name: "app", Namespace: "team"})
 	wantWorkerChanges(t, set, "app.team")

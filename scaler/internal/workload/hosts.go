@@ -10,15 +10,15 @@ import (
 	"github.com/slimfaas/slimfaas/shared/typed"
 )
 
-// HostRules say which namespaces may use which host names for their functions (SlimFaas/Host). The zero HostRules leave every name to
-// whoever has it first.
+// HostRules restricts which namespaces may use which host names (SlimFaas/Host). With the zero value, each
+// name goes to the first function that claims it.
 type HostRules struct {
-	given []hostRule
+	rules []hostRule
 }
 
 type hostRule struct{ namespace, pattern string }
 
-// ParseHostRules reads items such as team-a=*.a.example.com. A star stands for one or more labels at the beginning.
+// ParseHostRules parses items such as team-a=*.a.example.com. A leading star matches one or more labels.
 func ParseHostRules(items []string) (HostRules, error) {
 	var rules HostRules
 	for _, item := range items {
@@ -28,39 +28,42 @@ func ParseHostRules(items []string) (HostRules, error) {
 		if !ok || namespace == "" || strings.ContainsAny(namespace, " ;,") {
 			return rules, fmt.Errorf("%q: expected namespace=host, as in team-a=*.a.example.com or team-b=shop.example.com", item)
 		}
-		rules.given = append(rules.given, hostRule{namespace, pattern})
+		rules.rules = append(rules.rules, hostRule{namespace, pattern})
 	}
 	return rules, nil
 }
 
-// refusal says why a namespace may not use a host; empty: it may. A namespace with hosts of its own has these and no others; any other
-// may use what was given to nobody. A wildcard is for whoever may use all of its names.
-func (r HostRules) refusal(namespace, host string) string {
-	own, taken := false, ""
-	for _, rule := range r.given {
-		switch fits := rule.pattern == host || function.HostCovers(rule.pattern, host); {
-		case fits && rule.namespace == namespace:
+// refusalReason returns why a namespace may not use a host, or "" if it may. A namespace with rules may use
+// only its own hosts. Any other may use hosts that no rule covers. A wildcard requires permission for every
+// name that it matches.
+func (r HostRules) refusalReason(namespace, host string) string {
+	hasOwnRules, taken := false, ""
+	for _, rule := range r.rules {
+		switch covers := rule.pattern == host || function.HostCovers(rule.pattern, host); {
+		case covers && rule.namespace == namespace:
 			return ""
 		case rule.namespace == namespace:
-			own = true
-		case fits || function.HostCovers(host, rule.pattern):
+			hasOwnRules = true
+		case covers || function.HostCovers(host, rule.pattern):
 			taken = rule.pattern + " to the namespace " + rule.namespace
 		}
 	}
 	switch {
 	case taken != "":
 		return "the operator gave " + taken + " (SCALER_HOSTS)"
-	case own:
+	case hasOwnRules:
 		return "it is none of those that the operator gave to the namespace " + namespace + " (SCALER_HOSTS)"
 	}
 	return ""
 }
 
-// assignHosts takes host names away from functions that may not have them: the rules forbid it, or another function
-// has the name. What is taken away is a warning of the function, which works by its other names and under /function/.
-// before says which function had which name, and the answer which has it now. Who has a name keeps it, for else any
-// older function could take it away; of two that want a free one the older gets it.
-func (r HostRules) assignHosts(functions map[string]*Function, before map[string]string) (owners map[string]string) {
+// assignHosts removes the host names that a function may not use, because the rules forbid it or another
+// function owns the name. Each removal becomes a warning, and the function stays reachable by its other names
+// and under /function/.
+//
+// previous and the result map host names to their owners. An owner keeps its name, since otherwise any older
+// function could take it. A free name goes to the oldest function that claims it.
+func (r HostRules) assignHosts(functions map[string]*Function, previous map[string]string) (owners map[string]string) {
 	var all []*Function
 	for _, f := range functions {
 		if len(f.Spec.Hosts) > 0 {
@@ -68,12 +71,12 @@ func (r HostRules) assignHosts(functions map[string]*Function, before map[string
 		}
 	}
 	slices.SortFunc(all, func(a, b *Function) int {
-		return cmp.Or(a.born().Compare(b.born()), cmp.Compare(a.Name, b.Name))
+		return cmp.Or(a.createdAt().Compare(b.createdAt()), cmp.Compare(a.Name, b.Name))
 	})
 	owners = map[string]string{}
-	keeps := func(host string) string {
-		f := functions[before[host]]
-		if f == nil || !slices.Contains(f.Spec.Hosts, host) || r.refusal(f.Namespace, host) != "" {
+	retainedOwner := func(host string) string {
+		f := functions[previous[host]]
+		if f == nil || !slices.Contains(f.Spec.Hosts, host) || r.refusalReason(f.Namespace, host) != "" {
 			return ""
 		}
 		return f.Name
@@ -81,13 +84,13 @@ func (r HostRules) assignHosts(functions map[string]*Function, before map[string
 	for _, f := range all {
 		var kept, refused []string
 		for _, host := range f.Spec.Hosts {
-			why := r.refusal(f.Namespace, host)
-			if owner := cmp.Or(keeps(host), owners[host], f.Name); why == "" && owner != f.Name {
-				why = "it belongs to " + owner + ", which had it first"
+			reason := r.refusalReason(f.Namespace, host)
+			if owner := cmp.Or(retainedOwner(host), owners[host], f.Name); reason == "" && owner != f.Name {
+				reason = "it belongs to " + owner + ", which had it first"
 			}
-			if why != "" {
+			if reason != "" {
 				refused = append(refused,
-					fmt.Sprintf("%s: the name %q is ignored: %s", function.AnnotationHost, host, why))
+					fmt.Sprintf("%s: the name %q is ignored: %s", function.AnnotationHost, host, reason))
 				continue
 			}
 			owners[host] = f.Name

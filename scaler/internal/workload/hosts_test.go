@@ -37,7 +37,7 @@ func TestAHostNameHasOneOwner(t *testing.T) {
 		{"team-b", "*.shop.example.com", false}, // it has one name, and none below
 		{"team-c", "*.example.org", true},
 	} {
-		if why := rules.refusal(c.namespace, c.host); (why == "") != c.allowed {
+		if why := rules.refusalReason(c.namespace, c.host); (why == "") != c.allowed {
 			t.Errorf("%s wants %s: %q", c.namespace, c.host, why)
 		}
 	}

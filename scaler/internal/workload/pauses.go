@@ -9,7 +9,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// pauses says which functions an operator has paused. Its map is never modified.
+// pauses records which functions an operator has paused. Its map is never modified.
 type pauses struct {
 	unknown      bool                 // the queue has not been read yet
 	since        map[string]time.Time // by hold.Subject: when this scaler learned of the pause
@@ -41,7 +41,7 @@ func (f *Set) SetPauses(readAt time.Time, overrides []*wire.Override) {
 	}
 	if f.pauses.unknown || !maps.Equal(since, f.pauses.since) {
 		f.pauses = pauses{since: since, ownNamespace: f.Namespace}
-		f.changed()
+		f.invalidateView()
 	}
 }
 

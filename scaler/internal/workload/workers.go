@@ -11,13 +11,13 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Workers applies the queue's list of the functions that workers serve, or its changes if the list is partial. No
+// UpdateWorkers applies the queue's list of the functions that workers serve, or its changes if the list is partial. No
 // orchestrator knows these functions, and no scaler scales them.
-func (f *Set) Workers(list *wire.WatchWorkersResponse) {
+func (f *Set) UpdateWorkers(list *wire.WatchWorkersResponse) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.applyWorkers(list) {
-		f.changed()
+		f.invalidateView()
 	}
 }
 
@@ -25,8 +25,8 @@ func (f *Set) Workers(list *wire.WatchWorkersResponse) {
 func (f *Set) ConnectedWorkers() (n int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	for _, one := range f.workers {
-		n += one.Wanted
+	for _, fn := range f.workers {
+		n += fn.Wanted
 	}
 	return n
 }
@@ -78,19 +78,19 @@ func (f *Set) putWorkers(record *wire.WorkerFunction, workers []*wire.Worker) bo
 		return true
 	}
 	delete(f.departed.records, name)
-	one := f.place(f.served(record, workers))
+	fn := f.withWorkloadNamespace(f.newWorkerFunction(record, workers))
 	if old := f.workers[name]; old != nil {
-		one.Seen = old.Seen
-		if reflect.DeepEqual(old, one) {
-			return false // the leader writes no record for a function that it has seen
+		fn.FirstSeen = old.FirstSeen
+		if reflect.DeepEqual(old, fn) {
+			return false // keep the old pointer, so that the leader builds no new record
 		}
 	}
-	f.workers[name] = one
+	f.workers[name] = fn
 	return true
 }
 
-// InheritWorkers takes the workers from the table of the leader before, unless the queue has told of them. A new
-// leader would otherwise delete their functions while the queue has no majority.
+// InheritWorkers takes the workers from the previous leader's table, unless the queue has already reported
+// them. Otherwise a new leader would delete their functions while the queue has no majority.
 func (f *Set) InheritWorkers(records []*wire.FunctionRecord) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -113,22 +113,22 @@ func (f *Set) InheritWorkers(records []*wire.FunctionRecord) {
 	f.view = nil
 }
 
-// served makes the function of a registration.
-func (f *Set) served(record *wire.WorkerFunction, workers []*wire.Worker) *Function {
-	one := &Function{
+// newWorkerFunction builds the Function for a registration and its connected workers.
+func (f *Set) newWorkerFunction(record *wire.WorkerFunction, workers []*wire.Worker) *Function {
+	fn := &Function{
 		Workload: orchestrator.Workload{
 			Key: wire.KindWorker + "/" + record.GetName(), Name: record.GetName(), Kind: wire.KindWorker,
 			Namespace: cmp.Or(record.GetNamespace(), f.Namespace), Wanted: len(workers),
 			Fixed: true, FixedBy: "workers, which dial in",
 		},
-		Seen: f.now(), TrustsOtherNamespaces: f.NamespacesTrustEachOther || f.Namespace == "",
+		FirstSeen: f.now(), TrustsOtherNamespaces: f.NamespacesTrustEachOther || f.Namespace == "",
 	}
 	if len(workers) == 0 {
-		one.FixedBy += "; none is connected"
+		fn.FixedBy += "; none is connected"
 	}
 	spec, err := function.Decode(record.GetSpecification())
 	if err != nil {
-		spec.DefaultVisibility, one.Problems = function.Private, []string{err.Error()}
+		spec.DefaultVisibility, fn.Problems = function.Private, []string{err.Error()}
 	}
 	slices.SortFunc(workers, func(a, b *wire.Worker) int { return cmp.Compare(a.GetId(), b.GetId()) })
 	smallest := record.GetMaxMessage()
@@ -143,38 +143,38 @@ func (f *Set) served(record *wire.WorkerFunction, workers []*wire.Worker) *Funct
 		if w.GetSilent() {
 			r.Phase, r.Detail = orchestrator.NotReady, "the worker answers no ping"
 		}
-		one.Replicas = append(one.Replicas, r)
+		fn.Replicas = append(fn.Replicas, r)
 	}
 	spec.MaxMessage = cmp.Or(int64(smallest), spec.MaxMessage) //nolint:gosec // edges bound the size
-	one.Spec = &spec
-	return one
+	fn.Spec = &spec
+	return fn
 }
 
-// addWorkers adds the functions of workers to the workloads of a view. A workload keeps its name, also as
-// name.namespace. The caller holds mu.
+// addWorkers adds the functions served by workers to a view's functions. A workload takes precedence for its
+// name and for name.namespace. The caller holds mu.
 func (f *Set) addWorkers(functions map[string]*Function) {
 	before := f.departed.namespace
-	f.departed.followWorkloads(functions)
+	f.departed.updateFromWorkloads(functions)
 	if f.Namespace == "" && f.departed.namespace != before {
 		f.departed.markAllChanged()
 	}
 	f.loadDeparted(functions)
 	for _, group := range []map[string]*Function{f.workers, f.idle} {
-		for name, one := range group {
+		for name, fn := range group {
 			if functions[name] == nil && !isAliasOfWorkload(functions, name) {
-				group[name] = f.place(one)
+				group[name] = f.withWorkloadNamespace(fn)
 				functions[name] = group[name]
 			}
 		}
 	}
 }
 
-// place returns the function in the namespace of the workloads, if the orchestrator has a single namespace.
-func (f *Set) place(one *Function) *Function {
-	if f.Namespace != "" || one.Namespace == f.departed.namespace {
-		return one
+// withWorkloadNamespace returns the function in the namespace of the workloads, if the orchestrator has a single namespace.
+func (f *Set) withWorkloadNamespace(fn *Function) *Function {
+	if f.Namespace != "" || fn.Namespace == f.departed.namespace {
+		return fn
 	}
-	placed := *one
+	placed := *fn
 	placed.Namespace = f.departed.namespace
 	return &placed
 }

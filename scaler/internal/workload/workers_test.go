@@ -32,7 +32,7 @@ func setOfWorkers(namespace string) (*workload.Set, *wire.WatchWorkersResponse) 
 func TestWorkersAreFunctionsThatTakeNoWorkloadsName(t *testing.T) {
 	for own, want := range map[string]string{"slimfaas": "slimfaas", "": "team"} {
 		set, list := setOfWorkers(own)
-		set.Workers(list)
+		set.UpdateWorkers(list)
 		view := set.View()
 		f := view.Functions["thumbs"]
 		if len(view.Functions) != 2 || view.Functions["shop"].Kind != "StatefulSet" {
@@ -42,7 +42,7 @@ func TestWorkersAreFunctionsThatTakeNoWorkloadsName(t *testing.T) {
 			f.TrustsOtherNamespaces != (own == "") {
 			t.Errorf("with the namespace %q: %+v", own, f)
 		}
-		set.Workers(list)
+		set.UpdateWorkers(list)
 		if set.View() != view {
 			t.Error("the same workers make a new view")
 		}
@@ -54,13 +54,13 @@ func TestANewLeaderKeepsWorkersUntilTheQueueAnswers(t *testing.T) {
 		return publisher.Record(set.View().Functions["thumbs"], 2, "", nil, func(string, string) bool { return false })
 	}
 	before, list := setOfWorkers("slimfaas")
-	before.Workers(list)
+	before.UpdateWorkers(list)
 	after, _ := setOfWorkers("slimfaas")
 	after.InheritWorkers([]*wire.FunctionRecord{record(before)})
 	if !proto.Equal(record(after), record(before)) {
 		t.Errorf("inherited %v, want %v", record(after), record(before))
 	}
-	after.Workers(&wire.WatchWorkersResponse{})
+	after.UpdateWorkers(&wire.WatchWorkersResponse{})
 	after.InheritWorkers([]*wire.FunctionRecord{record(before)})
 	if after.View().Functions["thumbs"] != nil {
 		t.Error("an old table counts for more than the queue")

@@ -1,4 +1,5 @@
-// Package workload keeps the newest view of the orchestrator, with every workload's annotations read once.
+// Package workload keeps the scaler's current view of all functions: the orchestrator's workloads, with their
+// annotations parsed once, and the functions that workers serve.
 package workload
 
 import (
@@ -14,37 +15,38 @@ import (
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
-// Function is one workload with its specification. Values are never changed once they can be seen.
+// Function is a workload with its parsed specification. It is immutable once it is part of a View.
 type Function struct {
 	orchestrator.Workload
 	Spec     *function.Specification // never nil; with Problems it holds what could be read
-	Problems []string                // of its annotations, and those that the orchestrator told
+	Problems []string                // from its annotations and from the orchestrator
 	Warnings []string                // of its annotations
-	// Seen is when this scaler first saw it.
-	Seen time.Time
-	// Raised is when this scaler last saw it raised from 0, by whomever. Zero: never.
-	Raised time.Time
+	// FirstSeen is when this scaler first saw it.
+	FirstSeen time.Time
+	// RaisedAt is when this scaler last saw it scale up from zero, for any reason. It is zero if that never
+	// happened.
+	RaisedAt time.Time
 	// Deployed is when its pod template changed while it slept. It is zero again once it has run and gone back to sleep.
 	Deployed time.Time
-	// TrustsOtherNamespaces: replicas of other namespaces are internal callers of it, too.
+	// TrustsOtherNamespaces makes replicas in other namespaces internal callers of this function.
 	TrustsOtherNamespaces bool
-	// Appeared: it was not there before; otherwise it existed when this scaler first looked.
+	// Appeared is true if it was created after this scaler's first sync.
 	Appeared bool
 }
 
-// born is when the workload was made, as far as the orchestrator tells; else when it was first seen.
-func (f *Function) born() time.Time {
+// createdAt returns the workload's creation time, or when it was first seen if the orchestrator gives none.
+func (f *Function) createdAt() time.Time {
 	if f.Created.IsZero() {
-		return f.Seen
+		return f.FirstSeen
 	}
 	return f.Created
 }
 
 // Ready counts the replicas the orchestrator calls ready.
-func (f *Function) Ready() int { return f.count(orchestrator.Ready) }
+func (f *Function) Ready() int { return f.countInPhase(orchestrator.Ready) }
 
-// Count counts the replicas in any of the phases.
-func (f *Function) count(phases ...orchestrator.Phase) int {
+// countInPhase counts the replicas in any of the phases.
+func (f *Function) countInPhase(phases ...orchestrator.Phase) int {
 	n := 0
 	for i := range f.Replicas {
 		if slices.Contains(phases, f.Replicas[i].Phase) {
@@ -54,8 +56,8 @@ func (f *Function) count(phases ...orchestrator.Phase) int {
 	return n
 }
 
-// Left counts the replicas that have not ended, those that are ending included.
-func (f *Function) Left() int {
+// Existing counts the replicas that have not ended, including terminating ones.
+func (f *Function) Existing() int {
 	n := 0
 	for i := range f.Replicas {
 		if r := &f.Replicas[i]; r.Phase != orchestrator.Gone || r.Host != "" {
@@ -65,7 +67,7 @@ func (f *Function) Left() int {
 	return n
 }
 
-// StartFailure says why a replica cannot be placed; empty: none is refused.
+// StartFailure returns why a replica cannot be scheduled, or "".
 func (f *Function) StartFailure() string {
 	for i := range f.Replicas {
 		if f.Replicas[i].Unplaced {
@@ -75,24 +77,27 @@ func (f *Function) StartFailure() string {
 	return ""
 }
 
-// View is everything at one moment. Never changed.
+// View is an immutable snapshot of all functions.
 type View struct {
-	Functions  map[string]*Function // by name; of two with one name the Deployment, else the older
-	Components map[string]bool      // our own processes: alive or not
-	Synced     bool                 // everything was seen at least once
+	Functions  map[string]*Function // by name; see takesPrecedence for duplicates
+	Components map[string]bool      // whether each of SlimFaas' own processes is alive
+	Synced     bool                 // a complete listing has been received
 	Current    bool                 // the orchestrator is being watched now
-	Connected  int                  // how often the watch has begun; 0: never
+	Connected  int                  // how many times the watch has connected
 
 	pauses pauses
 }
 
-// Set is an orchestrator.Sink.
+// Set collects updates from the orchestrator and the queue, and builds Views from them. It implements
+// orchestrator.Sink and is safe for concurrent use.
 type Set struct {
-	// Hosts says who may use which host names. Set it before the first View.
+	// Hosts restricts the use of host names. Set it before the first View.
 	Hosts HostRules
-	// NamespacesTrustEachOther: replicas are internal callers of functions in every namespace. Set it before the first workload.
+	// NamespacesTrustEachOther makes replicas internal callers of functions in every namespace. Set it before
+	// the first workload.
 	NamespacesTrustEachOther bool
-	// Namespace is that of SlimFaas. Empty: the orchestrator has a single namespace. Set it before the first worker.
+	// Namespace is the namespace that SlimFaas runs in, or empty if the orchestrator has only one. Set it
+	// before the first worker.
 	Namespace string
 
 	now func() time.Time
@@ -100,15 +105,15 @@ type Set struct {
 
 	mu         sync.Mutex
 	byKey      map[string]*Function
-	workers    map[string]*Function // the functions with connected workers, by name; nil: nobody has told of them
+	workers    map[string]*Function // functions with connected workers, by name; nil until first reported
 	idle       map[string]*Function // the departed names that are in the view
 	departed   departedNames
 	components map[string]bool
 	synced     bool
 	current    bool
 	resets     int
-	view       *View // nil: to be built
-	// hostOwners are the functions that have host names of their own, by host name, as of the last view.
+	view       *View // nil if it must be rebuilt
+	// hostOwners maps each host name to its function, as of the last view.
 	hostOwners map[string]string
 	watchers   []notify.Signal
 
@@ -118,61 +123,62 @@ type Set struct {
 
 var _ orchestrator.Sink = (*Set)(nil)
 
-// New makes an empty workload.
+// New returns an empty Set.
 func New(now func() time.Time, log *slog.Logger) *Set {
 	return &Set{now: now, log: log, byKey: map[string]*Function{}, components: map[string]bool{}}
 }
 
-// Notify adds a channel of capacity 1 that gets a token after each change. A full channel is left as it is.
+// Notify registers a channel of capacity 1 that is signalled, without blocking, after each change.
 func (f *Set) Notify(changed notify.Signal) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.watchers = append(f.watchers, changed)
 }
 
-// Forget removes a channel given to Notify.
-func (f *Set) Forget(changed notify.Signal) {
+// StopNotify removes a channel given to Notify.
+func (f *Set) StopNotify(changed notify.Signal) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.watchers = slices.DeleteFunc(f.watchers, func(c notify.Signal) bool { return c == changed })
 }
 
-// View is the newest view.
+// View returns the current view.
 func (f *Set) View() *View {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.view == nil {
-		f.view = f.build()
+		f.view = f.buildView()
 	}
 	return f.view
 }
 
-// InheritHosts says which function had which host name under the leader before: it keeps the name.
+// InheritHosts sets the owner of each host name from the previous leader's table, so that owners keep their
+// names.
 func (f *Set) InheritHosts(owners map[string]string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.hostOwners, f.view = owners, nil
 }
 
-func (f *Set) build() *View {
+func (f *Set) buildView() *View {
 	view := &View{
 		Functions: make(map[string]*Function, len(f.byKey)), Components: maps.Clone(f.components), Synced: f.synced, Current: f.current, Connected: f.resets,
 		pauses: f.pauses,
 	}
-	for _, one := range f.byKey {
-		other := view.Functions[one.Name]
+	for _, fn := range f.byKey {
+		other := view.Functions[fn.Name]
 		if other == nil {
-			view.Functions[one.Name] = one
+			view.Functions[fn.Name] = fn
 			continue
 		}
-		winner, loser := one, other
-		if before(other, one) {
-			winner, loser = other, one
+		winner, loser := fn, other
+		if takesPrecedence(other, fn) {
+			winner, loser = other, fn
 		}
 		marked := *winner
 		marked.Warnings = append(slices.Clone(winner.Warnings),
 			"a "+loser.Kind+" of the same name ("+loser.Key+") is ignored: the first of a name counts")
-		view.Functions[one.Name] = &marked
+		view.Functions[fn.Name] = &marked
 	}
 	f.addWorkers(view.Functions)
 	view.qualifyDependencies()
@@ -180,13 +186,14 @@ func (f *Set) build() *View {
 	return view
 }
 
-// before says which of two workloads of one name counts.
-func before(a, b *Function) bool {
+// takesPrecedence reports whether a wins over b, a workload of the same name. A Deployment wins, and
+// otherwise the one seen first.
+func takesPrecedence(a, b *Function) bool {
 	if (a.Kind == "Deployment") != (b.Kind == "Deployment") {
 		return a.Kind == "Deployment"
 	}
-	if !a.Seen.Equal(b.Seen) {
-		return a.Seen.Before(b.Seen)
+	if !a.FirstSeen.Equal(b.FirstSeen) {
+		return a.FirstSeen.Before(b.FirstSeen)
 	}
 	return a.Key < b.Key
 }
@@ -198,7 +205,7 @@ func (f *Set) Reset(workloads []orchestrator.Workload, components []orchestrator
 	old := f.byKey
 	f.byKey = make(map[string]*Function, len(workloads))
 	for i := range workloads {
-		f.byKey[workloads[i].Key] = f.read(old[workloads[i].Key], workloads[i])
+		f.byKey[workloads[i].Key] = f.newFunction(old[workloads[i].Key], workloads[i])
 	}
 	f.components = make(map[string]bool, len(components))
 	for _, component := range components {
@@ -206,15 +213,15 @@ func (f *Set) Reset(workloads []orchestrator.Workload, components []orchestrator
 	}
 	f.synced, f.current = true, true
 	f.resets++
-	f.changed()
+	f.invalidateView()
 }
 
 // Workload implements orchestrator.Sink.
 func (f *Set) Workload(workload orchestrator.Workload) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.byKey[workload.Key] = f.read(f.byKey[workload.Key], workload)
-	f.changed()
+	f.byKey[workload.Key] = f.newFunction(f.byKey[workload.Key], workload)
+	f.invalidateView()
 }
 
 // Deleted implements orchestrator.Sink.
@@ -222,7 +229,7 @@ func (f *Set) Deleted(key string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	delete(f.byKey, key)
-	f.changed()
+	f.invalidateView()
 }
 
 // Component implements orchestrator.Sink.
@@ -230,7 +237,7 @@ func (f *Set) Component(component orchestrator.Component) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.components[component.Name] = component.Alive
-	f.changed()
+	f.invalidateView()
 }
 
 // Lost implements orchestrator.Sink.
@@ -238,46 +245,46 @@ func (f *Set) Lost(error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.current = false
-	f.changed()
+	f.invalidateView()
 }
 
-// read makes a Function of a workload; old is what was known of it, nil: nothing.
-func (f *Set) read(old *Function, workload orchestrator.Workload) *Function {
-	one := &Function{Workload: workload, TrustsOtherNamespaces: f.NamespacesTrustEachOther}
+// newFunction builds the Function for a workload. old is its previous value, or nil.
+func (f *Set) newFunction(old *Function, workload orchestrator.Workload) *Function {
+	fn := &Function{Workload: workload, TrustsOtherNamespaces: f.NamespacesTrustEachOther}
 	if old != nil {
-		one.Seen, one.Appeared, one.Raised = old.Seen, old.Appeared, old.Raised
+		fn.FirstSeen, fn.Appeared, fn.RaisedAt = old.FirstSeen, old.Appeared, old.RaisedAt
 		if old.Wanted == 0 && workload.Wanted > 0 {
-			one.Raised = f.now()
+			fn.RaisedAt = f.now()
 		}
 		switch {
 		case old.Wanted > 0 && workload.Wanted == 0:
 		case workload.Wanted == 0 && old.TemplateHash != workload.TemplateHash:
-			one.Deployed = f.now()
+			fn.Deployed = f.now()
 		default:
-			one.Deployed = old.Deployed
+			fn.Deployed = old.Deployed
 		}
 		if maps.Equal(old.Annotations, workload.Annotations) && slices.Equal(old.Workload.Problems, workload.Problems) {
-			one.Spec, one.Problems, one.Warnings = old.Spec, old.Problems, old.Warnings
-			return one
+			fn.Spec, fn.Problems, fn.Warnings = old.Spec, old.Problems, old.Warnings
+			return fn
 		}
 	} else {
-		one.Seen, one.Appeared = f.now(), f.synced
+		fn.FirstSeen, fn.Appeared = f.now(), f.synced
 	}
 	spec, problems := function.Parse(workload.Name, workload.Annotations)
-	one.Spec = &spec
-	one.Problems = slices.Concat(problems.Strings(), workload.Problems)
-	one.Warnings = function.Warnings(workload.Name, workload.Annotations)
-	for _, problem := range one.Problems {
-		f.log.Error("a function is broken", "fn", workload.Name, "problem", problem)
+	fn.Spec = &spec
+	fn.Problems = slices.Concat(problems.Strings(), workload.Problems)
+	fn.Warnings = function.Warnings(workload.Name, workload.Annotations)
+	for _, problem := range fn.Problems {
+		f.log.Error("invalid function configuration", "fn", workload.Name, "problem", problem)
 	}
-	for _, warning := range one.Warnings {
-		f.log.Warn("an annotation will not do what it seems to", "fn", workload.Name, "warning", warning)
+	for _, warning := range fn.Warnings {
+		f.log.Warn("function configuration warning", "fn", workload.Name, "warning", warning)
 	}
-	return one
+	return fn
 }
 
-// changed throws the view away and tells everybody. The caller holds mu.
-func (f *Set) changed() {
+// invalidateView discards the cached view and notifies the watchers. The caller holds mu.
+func (f *Set) invalidateView() {
 	f.view = nil
 	for _, watcher := range f.watchers {
 		watcher.Send()

@@ -37,10 +37,10 @@ func TestFirstSightIsRemembered(t *testing.T) {
 	f.Workload(one("old", "SlimFaas/ReplicasMin", "1"))
 	f.Workload(one("new"))
 	view := f.View()
-	if old := view.Functions["old"]; old.Appeared || old.Seen != time.Unix(1000, 0) || old.Spec.ReplicasMin != 1 {
+	if old := view.Functions["old"]; old.Appeared || old.FirstSeen != time.Unix(1000, 0) || old.Spec.ReplicasMin != 1 {
 		t.Errorf("old: %+v", old)
 	}
-	if fresh := view.Functions["new"]; !fresh.Appeared || fresh.Seen != c.now {
+	if fresh := view.Functions["new"]; !fresh.Appeared || fresh.FirstSeen != c.now {
 		t.Errorf("new: %+v", fresh)
 	}
 	f.Deleted("old")
@@ -49,7 +49,7 @@ func TestFirstSightIsRemembered(t *testing.T) {
 	}
 	c.now = c.now.Add(time.Minute)
 	f.Workload(one("old"))
-	if old := f.View().Functions["old"]; !old.Appeared || old.Seen != c.now {
+	if old := f.View().Functions["old"]; !old.Appeared || old.FirstSeen != c.now {
 		t.Errorf("one that comes back is seen anew: %+v", old)
 	}
 }
@@ -129,7 +129,7 @@ func TestEveryChangeIsTold(t *testing.T) {
 			t.Errorf("%s was not told", what)
 		}
 	}
-	f.Forget(changed)
+	f.StopNotify(changed)
 	f.Lost(nil)
 	if len(changed) != 0 {
 		t.Error("told after Forget")

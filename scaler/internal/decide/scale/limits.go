@@ -7,32 +7,37 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
-// History is what the decisions of one function remember. The zero value knows nothing.
+// History is the state that one function's decisions carry over time. The zero value is ready to use.
 type History struct {
-	began   bool
-	now     sample
-	samples []sample // one a second, the newest last
-	// unknown is when something was missing in the counts for the last time. An average over that moment may be too low.
-	unknown time.Time
-	// mean is how many seconds a call took when that was last known, meanDelivery the same of queued calls.
-	mean, meanDelivery float64
-	// low and high are earlier recommendations that may still be the lowest or the highest of their window, the oldest first.
+	started bool
+	current sample
+	samples []sample // one per second, oldest first
+	// lastIncomplete is when the counts were last incomplete. An average that spans this time may be too low.
+	lastIncomplete time.Time
+	// The last known mean durations of all calls and of queued calls.
+	meanCallSeconds, meanDeliverySeconds float64
+	// low and high hold the recommendations that may still be the minimum or maximum of their stabilization
+	// window, oldest first.
 	low, high []recommendation
 	changes   []Change
-	suggested int // the last number, where nothing is changed
+	suggested int // the last result in Suggest mode
 }
 
-// Sleep forgets what was seen while the function was awake. How long its calls take stays known.
+// Sleep resets the history when the function goes to sleep. It keeps the mean call durations and the list of
+// changes.
 func (h *History) Sleep() {
-	*h = History{mean: h.mean, meanDelivery: h.meanDelivery, changes: h.changes}
+	*h = History{meanCallSeconds: h.meanCallSeconds, meanDeliverySeconds: h.meanDeliverySeconds, changes: h.changes}
 }
 
-// CallTime is how long a call takes, on average; 0: none has ended yet, or nothing but triggers counts.
-func (h *History) CallTime() time.Duration { return time.Duration(h.mean * float64(time.Second)) }
+// CallTime returns the mean duration of a call. It is 0 if no call has ended yet or the function scales only
+// on triggers.
+func (h *History) CallTime() time.Duration {
+	return time.Duration(h.meanCallSeconds * float64(time.Second))
+}
 
 type recommendation struct {
-	at time.Time
-	n  int
+	at       time.Time
+	replicas int
 }
 
 // Change is one change of the number of replicas.
@@ -42,35 +47,35 @@ type Change struct {
 	Reason   string
 }
 
-// Shown is how many changes are kept for people.
-const Shown = 20
+// MaxListedChanges is the maximum number of entries that Changes returns.
+const MaxListedChanges = 20
 
-// Changed notes that the orchestrator is asked for another number.
-func (h *History) Changed(now time.Time, from, to int, reason string) {
-	const longest = time.Hour // of policies
-	for len(h.changes) > Shown && now.Sub(h.changes[0].At) > longest {
+// RecordChange records that a different replica count was requested from the orchestrator.
+func (h *History) RecordChange(now time.Time, from, to int, reason string) {
+	const maxPolicyPeriod = time.Hour
+	for len(h.changes) > MaxListedChanges && now.Sub(h.changes[0].At) > maxPolicyPeriod {
 		h.changes = h.changes[1:]
 	}
 	h.changes = append(h.changes, Change{At: now, From: from, To: to, Reason: reason})
 }
 
 // Changes lists the newest changes, the oldest first.
-func (h *History) Changes() []Change { return h.changes[max(len(h.changes)-Shown, 0):] }
+func (h *History) Changes() []Change { return h.changes[max(len(h.changes)-MaxListedChanges, 0):] }
 
-// recommend notes what the signals ask for.
-func (h *History) recommend(now time.Time, up, down int, b function.Behavior) {
-	for len(h.low) > 0 && h.low[len(h.low)-1].n >= up {
+// recordRecommendation adds the signals' recommendations to the scale-up and scale-down windows.
+func (h *History) recordRecommendation(now time.Time, up, down int, b function.Behavior) {
+	for len(h.low) > 0 && h.low[len(h.low)-1].replicas >= up {
 		h.low = h.low[:len(h.low)-1]
 	}
-	for len(h.high) > 0 && h.high[len(h.high)-1].n <= down {
+	for len(h.high) > 0 && h.high[len(h.high)-1].replicas <= down {
 		h.high = h.high[:len(h.high)-1]
 	}
-	h.low = within(append(h.low, recommendation{now, up}), now, b.ScaleUp)
-	h.high = within(append(h.high, recommendation{now, down}), now, b.ScaleDown)
+	h.low = trimToWindow(append(h.low, recommendation{now, up}), now, b.ScaleUp)
+	h.high = trimToWindow(append(h.high, recommendation{now, down}), now, b.ScaleDown)
 }
 
-// within drops what is older than the window. The newest one always counts.
-func within(all []recommendation, now time.Time, d function.ScaleDirection) []recommendation {
+// trimToWindow drops recommendations older than the stabilization window, but always keeps the newest.
+func trimToWindow(all []recommendation, now time.Time, d function.ScaleDirection) []recommendation {
 	for len(all) > 1 && now.Sub(all[0].at) >= seconds(d.StabilizationWindowSeconds) {
 		all = all[1:]
 	}
@@ -79,21 +84,22 @@ func within(all []recommendation, now time.Time, d function.ScaleDirection) []re
 
 func seconds(n int) time.Duration { return time.Duration(n) * time.Second }
 
-// stabilise grows to the lowest recommendation of its window, and shrinks to the highest.
-func (h *History) stabilise(d *Decision, in Input, up, down int) int {
+// applyStabilization scales up only to the lowest recommendation in the scale-up window, and down only to the
+// highest in the scale-down window.
+func (h *History) applyStabilization(d *Decision, in Input, up, down int) int {
 	lowest, highest := h.low[0], h.high[0]
-	n, asked := min(max(in.Current, lowest.n), highest.n), min(max(in.Current, up), down)
+	n, asked := min(max(in.Current, lowest.replicas), highest.replicas), min(max(in.Current, up), down)
 	if n < asked {
-		d.limit("StabilizationWindowSeconds", n, "%d were enough at %s", lowest.n, lowest.at.UTC().Format("15:04:05 UTC"))
+		d.addLimit("StabilizationWindowSeconds", n, "%d were enough at %s", lowest.replicas, lowest.at.UTC().Format("15:04:05 UTC"))
 	}
 	if n > asked {
-		d.limit("StabilizationWindowSeconds", n, "%d were needed at %s", highest.n, highest.at.UTC().Format("15:04:05 UTC"))
+		d.addLimit("StabilizationWindowSeconds", n, "%d were needed at %s", highest.replicas, highest.at.UTC().Format("15:04:05 UTC"))
 	}
 	return n
 }
 
-// police keeps a change within the policies of its direction.
-func (h *History) police(d *Decision, in Input, n int) int {
+// applyPolicies limits the change to n by the rate policies of its direction.
+func (h *History) applyPolicies(d *Decision, in Input, n int) int {
 	direction, grows := in.Scale.Behavior.ScaleDown, n > in.Current
 	if grows {
 		direction = in.Scale.Behavior.ScaleUp
@@ -105,14 +111,15 @@ func (h *History) police(d *Decision, in Input, n int) int {
 	allowed, name := in.Current, "SelectPolicy Disabled"
 	if direction.SelectPolicy != "Disabled" {
 		name = "policies without a value"
-		// Of the changes that policies allow, the largest counts upwards and the smallest downwards, unless SelectPolicy says otherwise.
+		// Unless SelectPolicy says otherwise, the largest allowed change applies when scaling up, and the
+		// smallest when scaling down.
 		largest := direction.SelectPolicy == "Max" || direction.SelectPolicy == "" && grows
 		first := true
 		for _, policy := range direction.Policies {
 			if policy.Value <= 0 {
 				continue
 			}
-			to := h.reach(in, policy, grows)
+			to := h.policyLimit(in, policy, grows)
 			change, best := distance(to, in.Current), distance(allowed, in.Current)
 			if first || largest && change > best || !largest && change < best {
 				allowed, chosen = to, policy
@@ -126,21 +133,22 @@ func (h *History) police(d *Decision, in Input, n int) int {
 	if grows && n <= allowed || !grows && n >= allowed {
 		return n
 	}
-	words := "%d wanted, %d allowed"
-	for _, change := range h.changes { // the oldest one that still counts is the next to be forgotten
+	format := "%d wanted, %d allowed"
+	for _, change := range h.changes { // more is allowed once the oldest change leaves the period
 		if end := change.At.Add(seconds(chosen.PeriodSeconds)); end.After(in.Now) {
-			words += ", more at " + end.UTC().Format(time.TimeOnly)
+			format += ", more at " + end.UTC().Format(time.TimeOnly)
 			break
 		}
 	}
-	d.limit(name, allowed, words, n, allowed)
+	d.addLimit(name, allowed, format, n, allowed)
 	return allowed
 }
 
 func distance(a, b int) int { return max(a-b, b-a) }
 
-// reach is how far a policy lets the number go. The period counts from what there was at its beginning.
-func (h *History) reach(in Input, p function.Policy, grows bool) int {
+// policyLimit returns the furthest replica count that a policy allows, relative to the count at the start of
+// its period.
+func (h *History) policyLimit(in Input, p function.Policy, grows bool) int {
 	start := in.Current
 	for _, change := range h.changes {
 		if in.Now.Sub(change.At) < seconds(p.PeriodSeconds) {

@@ -1,9 +1,11 @@
-// Package scale says how many replicas a function that is awake should have, and why. Pure: counts of its calls, what was
-// decided before, and the time go in; a number with its reasons comes out.
+// Package scale is the autoscaler: it computes how many replicas an awake function should have, and why. It
+// is pure: it takes call counts, earlier decisions and the time, and returns a replica count with its
+// reasons.
 //
-// A decision has four steps. Each signal asks for a number of replicas, and the highest number counts. A stabilisation
-// window keeps a short change from counting. Policies limit how much changes within a time. At last come the least and the
-// most replicas that the function allows. What is not known may raise the number and never lowers it.
+// A decision has four steps, as in the Kubernetes HPA. Each signal (a Target field or a trigger) recommends a
+// count, and the highest wins. A stabilization window filters out brief changes. Policies limit the rate of
+// change. Finally the count is clamped to the function's minimum and maximum. Incomplete data may raise the
+// count but never lowers it.
 package scale
 
 import (
@@ -14,24 +16,25 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
-// Look is how often a function with calls is looked at.
-const Look = time.Second
+// EvalInterval is how often an awake function is evaluated.
+const EvalInterval = time.Second
 
-// Work counts calls of one kind since some moment in the past. Only the difference of two readings means something.
+// Work holds cumulative counters for one kind of call. Begun and Busy are meaningful only as differences
+// between readings.
 type Work struct {
 	Begun uint64
 	Open  int
-	// Busy is time with a replica, summed over all calls, also over those that are open.
+	// Busy is the total time that calls have spent on replicas, including calls that are still open.
 	Busy time.Duration
 }
 
-// Counts is what is known of the calls of one function at one moment, all edges together.
+// Counts holds one function's call counters at one moment, summed over all edges.
 type Counts struct {
-	Calls      Work // of callers who wait for the answer, streams included
-	Deliveries Work // async attempts and calls of events
-	Parked     int  // calls that wait for a replica
+	Calls      Work // sync calls, including streams
+	Deliveries Work // async attempts and event deliveries
+	Pending    int  // calls that wait for a replica
 	Queued     int  // calls in the queue that are due
-	// Oldest is for how long the first of them has waited.
+	// Oldest is how long the oldest queued call has waited.
 	Oldest time.Duration
 }
 
@@ -39,93 +42,97 @@ type Counts struct {
 type Reading struct {
 	Trigger function.Trigger
 	Value   float64
-	Unknown string // why there is no value; empty: there is one
-	Partial string // why the value may be too low: it raises the number and never lowers it
+	Unknown string // why there is no value; empty if there is one
+	Partial string // why the value may be too low, and so must not cause a scale-down
 }
 
-// Input is everything that one decision looks at.
+// Input holds the inputs of one decision.
 type Input struct {
 	Now   time.Time
 	Scale *function.Scale
-	// Current is how many replicas the orchestrator was asked for. Replicas that end, or are one too many during a rollout, do not count.
+	// Current is the replica count requested from the orchestrator. It excludes terminating replicas and a
+	// rollout's surge.
 	Current int
-	// Floor is the least number of replicas while the function is awake.
+	// Floor is the minimum replica count while the function is awake.
 	Floor int
-	// Parallel and PerReplica are how many queued calls may run at one time: of the function, and on one replica.
+	// Parallel and PerReplica limit the concurrent queued calls of the function and of one replica.
 	Parallel, PerReplica int
 	Counts               Counts
-	// Unknown says what is missing in Counts; empty: nothing.
+	// Unknown is why Counts is incomplete, or empty.
 	Unknown  string
 	Triggers []Reading
 }
 
-// Signal is what one target or trigger asks for.
+// Signal is the recommendation of one Target field or trigger.
 type Signal struct {
 	Name string
-	// Metric is its name in metrics: that of a member of Target, or the MetricName of a trigger. Empty: the trigger has none.
+	// Metric is the signal's label in metrics: the Target field's name, or the trigger's MetricName, which
+	// may be empty.
 	Metric string
 	Value  float64
 	Target float64
-	// Replicas that it asks for.
+	// Replicas is the recommended count.
 	Replicas int
-	// Keeps is how many replicas it would not go below: more than Replicas where a measured value needs some room.
-	Keeps   int
-	Unknown string // why it has no value, or only a part of it
-	// Formula is how the number came about, in words. Few people ask, and many functions are looked at.
+	// ScaleDownFloor is the lowest count that the signal allows scaling down to. It exceeds Replicas where a
+	// measured value needs headroom.
+	ScaleDownFloor int
+	Unknown        string // why the value is missing or incomplete
+	// Formula describes the calculation. It is a function because it is rarely needed.
 	Formula func() string
 }
 
-// Limit is a rule that changed the number, by the name that its user knows.
+// Limit is a rule that changed the recommended count. Name is the rule's name as users know it.
 type Limit struct {
 	Name     string
 	Replicas int // after this rule
-	Words    func() string
+	Describe func() string
 }
 
 // Decision is a number of replicas and how it came about.
 type Decision struct {
-	Wanted   int // what the signals ask for
-	Replicas int // what the limits made of it
+	Wanted   int // recommended by the signals
+	Replicas int // after applying the limits
 	Signals  []Signal
 	Limits   []Limit
-	// Reason stays the same while the number does.
+	// Reason is stable as long as the count is.
 	Reason string
-	// Next is when to look again at the latest.
+	// Next is the latest time for the next evaluation.
 	Next time.Time
 }
 
-// Decide looks at one function. The caller tells History.Changed when it acts on the decision.
+// Decide evaluates one function. A caller that acts on the decision must call RecordChange.
 func (h *History) Decide(in Input) Decision {
 	if !in.Scale.Suggest {
-		return h.decide(in)
+		return h.evaluate(in)
 	}
-	if h.began {
+	if h.started {
 		in.Current = h.suggested // as if every suggestion had been followed
 	}
-	d := h.decide(in)
+	d := h.evaluate(in)
 	h.suggested = d.Replicas
 	if d.Replicas != in.Current {
-		h.Changed(in.Now, in.Current, d.Replicas, "suggested: "+d.Reason)
+		h.RecordChange(in.Now, in.Current, d.Replicas, "suggested: "+d.Reason)
 	}
 	return d
 }
 
-func (h *History) decide(in Input) Decision {
-	if !h.began {
-		h.began = true
-		h.recommend(in.Now, in.Current, in.Current, in.Scale.Behavior) // who was there before had reasons that are not known here
+func (h *History) evaluate(in Input) Decision {
+	if !h.started {
+		h.started = true
+		// Treat the current count as a recommendation, since a previous leader may have had reasons for it.
+		h.recordRecommendation(in.Now, in.Current, in.Current, in.Scale.Behavior)
 	}
-	h.sample(in.Now, in.Counts)
+	h.addSample(in.Now, in.Counts)
 	if in.Unknown != "" {
-		h.unknown = in.Now
+		h.lastIncomplete = in.Now
 	}
-	d := Decision{Signals: h.signals(in), Next: in.Now.Add(Look)}
-	up, down, known, by := 0, 0, true, ""
+	d := Decision{Signals: h.computeSignals(in), Next: in.Now.Add(EvalInterval)}
+	up, down, known, topSignal := 0, 0, true, ""
 	for _, s := range d.Signals {
 		if s.Replicas > up {
-			up, by = s.Replicas, s.Name
+			up, topSignal = s.Replicas, s.Name
 		}
-		down = max(down, s.Keeps)
+		down = max(down, s.ScaleDownFloor)
 		known = known && s.Unknown == ""
 	}
 	d.Wanted = up
@@ -135,20 +142,20 @@ func (h *History) decide(in Input) Decision {
 		d.Wanted = n
 	case !known && down < n:
 		d.Wanted = n
-		d.limit("not everything is known", n, "what is missing may raise the number and never lowers it")
-	case in.Counts.Parked > 0 && down < n:
+		d.addLimit("not everything is known", n, "what is missing may raise the number and never lowers it")
+	case in.Counts.Pending > 0 && down < n:
 		d.Wanted = n
-		d.limit("waiting calls", n, "%d calls wait for a replica", in.Counts.Parked)
+		d.addLimit("waiting calls", n, "%d calls wait for a replica", in.Counts.Pending)
 	default:
-		h.recommend(in.Now, up, down, in.Scale.Behavior)
-		n = h.stabilise(&d, in, up, down)
-		n = h.police(&d, in, n)
+		h.recordRecommendation(in.Now, up, down, in.Scale.Behavior)
+		n = h.applyStabilization(&d, in, up, down)
+		n = h.applyPolicies(&d, in, n)
 	}
-	n = bound(&d, in, n)
+	n = clampReplicas(&d, in, n)
 	d.Replicas = n
 	switch {
 	case n > in.Current:
-		d.Reason = fmt.Sprintf("%s asks for %d replicas", by, d.Wanted)
+		d.Reason = fmt.Sprintf("%s asks for %d replicas", topSignal, d.Wanted)
 	case n < in.Current:
 		d.Reason = fmt.Sprintf("%d replicas are enough for its load", n)
 	default:
@@ -160,28 +167,28 @@ func (h *History) decide(in Input) Decision {
 	return d
 }
 
-func (d *Decision) limit(name string, replicas int, words string, values ...any) {
-	d.Limits = append(d.Limits, Limit{Name: name, Replicas: replicas, Words: func() string { return fmt.Sprintf(words, values...) }})
+func (d *Decision) addLimit(name string, replicas int, format string, values ...any) {
+	d.Limits = append(d.Limits, Limit{Name: name, Replicas: replicas, Describe: func() string { return fmt.Sprintf(format, values...) }})
 }
 
-func bound(d *Decision, in Input, n int) int {
-	if most := in.Scale.ReplicaMax; most != nil && n > max(*most, in.Floor) {
-		n = max(*most, in.Floor)
-		d.limit("ReplicaMax", n, "ReplicaMax is %d", *most)
+func clampReplicas(d *Decision, in Input, n int) int {
+	if replicaMax := in.Scale.ReplicaMax; replicaMax != nil && n > max(*replicaMax, in.Floor) {
+		n = max(*replicaMax, in.Floor)
+		d.addLimit("ReplicaMax", n, "ReplicaMax is %d", *replicaMax)
 	}
 	if n < in.Floor {
 		n = in.Floor
-		d.limit("ReplicasAtStart", n, "while it is awake it has at least %d", n)
+		d.addLimit("ReplicasAtStart", n, "while it is awake it has at least %d", n)
 	}
 	return n
 }
 
-// tooMany bounds what a signal can ask for: a value beyond it is a mistake somewhere, and must not overflow.
-const tooMany = 1_000_000
+// maxRecommendation caps a signal's replica count, so that a nonsensical value cannot overflow.
+const maxRecommendation = 1_000_000
 
-func ceil(x float64) int {
-	if !(x < tooMany) {
-		return tooMany
+func ceilReplicas(x float64) int {
+	if !(x < maxRecommendation) {
+		return maxRecommendation
 	}
 	return max(int(math.Ceil(x)), 0)
 }

@@ -94,7 +94,7 @@ func TestPublishedExamplesOfTheHPA(t *testing.T) {
 					t.Fatalf("look %d: %d → %d, want %d (%s)", i, current, d.Replicas, l.want, d.Reason)
 				}
 				if d.Replicas != current {
-					history.Changed(now, current, d.Replicas, d.Reason)
+					history.RecordChange(now, current, d.Replicas, d.Reason)
 				}
 				current = d.Replicas
 			}
@@ -233,7 +233,7 @@ func (f *follow) decide() {
 		Now: now, Scale: f.scale, Current: f.current, Floor: 1, Counts: f.counts, Unknown: f.unknown, Parallel: 100, PerReplica: 10,
 	})
 	if f.last.Replicas != f.current {
-		f.history.Changed(now, f.current, f.last.Replicas, f.last.Reason)
+		f.history.RecordChange(now, f.current, f.last.Replicas, f.last.Reason)
 	}
 	f.current = f.last.Replicas
 }
@@ -405,7 +405,7 @@ func TestRandomHistoriesAgreeWithAPlainWriting(t *testing.T) {
 				t.Fatalf("history %d: %d → %d, want %d\n%+v\n%+v", number, current, d.Replicas, want, readings, rules.Behavior)
 			}
 			if want != current {
-				history.Changed(now, current, want, "")
+				history.RecordChange(now, current, want, "")
 				plain.changes = append(plain.changes, scale.Change{At: now, From: current, To: want})
 			}
 			current = want

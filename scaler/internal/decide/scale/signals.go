@@ -10,133 +10,135 @@ import (
 )
 
 const (
-	// memory is how far back calls are counted, and the longest time an average is taken over.
-	memory = time.Minute
-	// least is the shortest time an average is taken over.
-	least = 5 * time.Second
-	// beginning: before this time has been seen, there is no average.
-	beginning = 500 * time.Millisecond
-	// precision of what edges measure: eight calls that are open all the time may read as 8.001, and need no second replica.
+	// maxWindow is how long samples are kept, and the longest averaging window.
+	maxWindow = time.Minute
+	// minWindow is the shortest averaging window.
+	minWindow = 5 * time.Second
+	// minObservation is how much time must be observed before there is any average.
+	minObservation = 500 * time.Millisecond
+	// precision allows for measurement error: eight calls that are always open may read as 8.001, which must
+	// not add a replica.
 	precision = 0.001
-	// room is what a function keeps beyond what it needed, before it shrinks.
-	room = 1.1
+	// scaleDownHeadroom is the factor of spare capacity that must remain after a scale-down.
+	scaleDownHeadroom = 1.1
 )
 
-// sample is a reading of the counts. Arrived are calls that have begun or wait.
+// sample is a reading of the call counters.
 type sample struct {
 	at         time.Time
 	calls      Work
 	deliveries Work
-	parked     int
+	pending    int
 	queued     int
 }
 
-func (h *History) sample(now time.Time, c Counts) {
-	h.now = sample{at: now, calls: c.Calls, deliveries: c.Deliveries, parked: c.Parked, queued: c.Queued}
-	if n := len(h.samples); n > 0 && now.Sub(h.samples[n-1].at) < Look {
+func (h *History) addSample(now time.Time, c Counts) {
+	h.current = sample{at: now, calls: c.Calls, deliveries: c.Deliveries, pending: c.Pending, queued: c.Queued}
+	if n := len(h.samples); n > 0 && now.Sub(h.samples[n-1].at) < EvalInterval {
 		return
 	}
-	old := 0 // the last one that is older than the memory is its beginning
-	for old+1 < len(h.samples) && now.Sub(h.samples[old+1].at) >= memory {
+	old := 0 // keep one sample older than maxWindow as the window's start
+	for old+1 < len(h.samples) && now.Sub(h.samples[old+1].at) >= maxWindow {
 		old++
 	}
 	h.samples = append(h.samples[:0], h.samples[old:]...)
-	h.samples = append(h.samples, h.now)
+	h.samples = append(h.samples, h.current)
 }
 
-// before is the newest sample that is at least as old as window, or the oldest one.
-func (h *History) before(window time.Duration) sample {
+// sampleBefore returns the newest sample that is at least window old, or else the oldest sample.
+func (h *History) sampleBefore(window time.Duration) sample {
 	for i := len(h.samples) - 1; i > 0; i-- {
-		if h.now.at.Sub(h.samples[i].at) >= window {
+		if h.current.at.Sub(h.samples[i].at) >= window {
 			return h.samples[i]
 		}
 	}
 	return h.samples[0]
 }
 
-// load is what the calls of one kind need.
+// load is the measured load from one kind of call.
 type load struct {
-	window time.Duration // that was looked at; 0: too short a time has been seen
-	busy   float64       // calls open at one time, on average
-	soFar  float64       // seconds that a call has taken until now, where none has ended
-	rate   float64       // calls that arrive in a second
-	mean   float64       // seconds that a call takes; 0: none has ended yet
-	open   int           // now, those that wait included
-	// unknown says that the time of the average has not been seen yet; empty: it has.
+	window      time.Duration // the time averaged over; 0 if too little was observed
+	busy        float64       // mean number of open calls
+	openSeconds float64       // mean age of the open calls, if none has ended yet
+	rate        float64       // arrivals per second
+	meanSeconds float64       // mean call duration; 0 if none has ended yet
+	open        int           // calls open or waiting now
+	// unknown is set if the averaging window has not been fully observed.
 	unknown string
 }
 
-// needed is how many calls have to be open at one time, so that none waits.
-func (l load) needed() float64 {
-	if l.mean == 0 {
-		return max(l.busy, float64(l.open)) // each needs a place of its own until one of them has ended
+// neededConcurrency returns the concurrency at which no call has to wait.
+func (l load) neededConcurrency() float64 {
+	if l.meanSeconds == 0 {
+		return max(l.busy, float64(l.open)) // until a duration is known, each call needs its own slot
 	}
-	return max(l.busy, l.rate*l.mean)
+	return max(l.busy, l.rate*l.meanSeconds)
 }
 
-func (l load) words() string {
+func (l load) describeConcurrency() string {
 	switch {
-	case l.mean == 0 && float64(l.open) > l.busy:
+	case l.meanSeconds == 0 && float64(l.open) > l.busy:
 		return fmt.Sprintf("%d calls are open or wait, and none has ended yet", l.open)
-	case l.rate*l.mean > l.busy:
-		return fmt.Sprintf("%.4g calls/s × %.3g s", l.rate, l.mean)
+	case l.rate*l.meanSeconds > l.busy:
+		return fmt.Sprintf("%.4g calls/s × %.3g s", l.rate, l.meanSeconds)
 	default:
 		return fmt.Sprintf("%.4g calls open on average over %s", l.busy, l.window.Round(time.Second))
 	}
 }
 
-func (l load) arriving() string {
+func (l load) describeRate() string {
 	return fmt.Sprintf("%.4g calls/s on average over %s", l.rate, l.window.Round(time.Second))
 }
 
-// measure looks at one kind of calls. work and waits choose the kind. mean remembers how long its calls take, also while none ends.
-func (h *History) measure(mean *float64, work func(sample) Work, waits func(sample) int) load {
-	now := work(h.now)
-	l := load{open: now.Open + waits(h.now)}
+// measureLoad computes the load from the kind of call that work and waiting select. It updates *mean, the
+// mean call duration in seconds, which keeps its value while no call ends.
+func (h *History) measureLoad(mean *float64, work func(sample) Work, waiting func(sample) int) load {
+	now := work(h.current)
+	l := load{open: now.Open + waiting(h.current)}
 	ended := func(w Work) float64 { return float64(w.Begun) - float64(w.Open) }
-	long := work(h.before(memory))
-	if ended(now) > ended(long) {
-		// Calls that are open have had half of their time, on average. So each beginning and each end counts for half a call.
-		halves := ended(now) - ended(long) + float64(now.Begun) - float64(long.Begun)
-		*mean = max((now.Busy-long.Busy).Seconds(), 0) / (halves / 2)
+	oldest := work(h.sampleBefore(maxWindow))
+	if ended(now) > ended(oldest) {
+		// Open calls are half done on average, so each start and each end counts as half a call.
+		halves := ended(now) - ended(oldest) + float64(now.Begun) - float64(oldest.Begun)
+		*mean = max((now.Busy-oldest.Busy).Seconds(), 0) / (halves / 2)
 	}
-	l.mean = *mean
-	if l.mean == 0 && now.Open > 0 {
-		l.soFar = max((now.Busy-long.Busy).Seconds(), 0) / float64(now.Open)
+	l.meanSeconds = *mean
+	if l.meanSeconds == 0 && now.Open > 0 {
+		l.openSeconds = max((now.Busy-oldest.Busy).Seconds(), 0) / float64(now.Open)
 	}
-	window := time.Duration(min(max(2*l.mean, least.Seconds()), memory.Seconds()) * float64(time.Second))
-	from := h.before(window)
-	seen := h.now.at.Sub(from.at)
-	if seen < window || h.now.at.Sub(h.unknown) < window {
+	window := time.Duration(min(max(2*l.meanSeconds, minWindow.Seconds()), maxWindow.Seconds()) * float64(time.Second))
+	from := h.sampleBefore(window)
+	seen := h.current.at.Sub(from.at)
+	if seen < window || h.current.at.Sub(h.lastIncomplete) < window {
 		l.unknown = "its calls have not been counted for long enough"
 	}
-	if seen < beginning {
+	if seen < minObservation {
 		return l
 	}
 	then := work(from)
 	l.window = seen
 	l.busy = max((now.Busy-then.Busy).Seconds(), 0) / seen.Seconds()
-	l.rate = max(float64(now.Begun)-float64(then.Begun)+float64(waits(h.now)-waits(from)), 0) / seen.Seconds()
+	l.rate = max(float64(now.Begun)-float64(then.Begun)+float64(waiting(h.current)-waiting(from)), 0) / seen.Seconds()
 	return l
 }
 
-func (h *History) signals(in Input) []Signal {
+func (h *History) computeSignals(in Input) []Signal {
 	var signals []Signal
 	if t := in.Scale.Target; t != nil {
-		all := h.measure(&h.mean, func(s sample) Work { return s.calls.plus(s.deliveries) }, func(s sample) int { return s.parked })
+		all := h.measureLoad(&h.meanCallSeconds, func(s sample) Work { return s.calls.plus(s.deliveries) }, func(s sample) int { return s.pending })
 		unknown := cmp.Or(in.Unknown, all.unknown)
 		if t.Concurrency > 0 {
-			signals = append(signals, target("Concurrency", all.needed(), t.Concurrency, all.words, unknown))
+			signals = append(signals, targetSignal("Concurrency", all.neededConcurrency(), t.Concurrency, all.describeConcurrency, unknown))
 		}
 		if t.RequestsPerSecond > 0 {
-			signals = append(signals, target("RequestsPerSecond", all.rate, t.RequestsPerSecond, all.arriving, unknown))
+			signals = append(signals, targetSignal("RequestsPerSecond", all.rate, t.RequestsPerSecond, all.describeRate, unknown))
 		}
 		if t.QueueSeconds > 0 {
-			signals = append(signals, h.queue(in, t.QueueSeconds))
+			signals = append(signals, h.queueSignal(in, t.QueueSeconds))
 		}
 	}
 	for _, reading := range in.Triggers {
-		signals = append(signals, trigger(in, reading))
+		signals = append(signals, triggerSignal(in, reading))
 	}
 	return signals
 }
@@ -145,34 +147,37 @@ func (w Work) plus(other Work) Work {
 	return Work{Begun: w.Begun + other.Begun, Open: w.Open + other.Open, Busy: w.Busy + other.Busy}
 }
 
-func target(name string, value, target float64, words func() string, unknown string) Signal {
-	exact := value / target * (1 - precision)
+func targetSignal(name string, value, targetSignal float64, describe func() string, unknown string) Signal {
+	exact := value / targetSignal * (1 - precision)
 	return Signal{
-		Name: name, Metric: name, Value: value, Target: target, Replicas: ceil(exact), Keeps: ceil(exact * room), Unknown: unknown,
-		Formula: func() string { return fmt.Sprintf("%s ÷ %.4g = %.3g replicas", words(), target, value/target) },
+		Name: name, Metric: name, Value: value, Target: targetSignal, Replicas: ceilReplicas(exact), ScaleDownFloor: ceilReplicas(exact * scaleDownHeadroom), Unknown: unknown,
+		Formula: func() string {
+			return fmt.Sprintf("%s ÷ %.4g = %.3g replicas", describe(), targetSignal, value/targetSignal)
+		},
 	}
 }
 
-// queue asks for as many replicas as serve the calls that are due within the target, while others arrive.
-func (h *History) queue(in Input, seconds float64) Signal {
-	l := h.measure(&h.meanDelivery, func(s sample) Work { return s.deliveries }, func(s sample) int { return s.queued })
+// queueSignal recommends enough replicas to clear the backlog within the given seconds while new calls keep
+// arriving.
+func (h *History) queueSignal(in Input, seconds float64) Signal {
+	l := h.measureLoad(&h.meanDeliverySeconds, func(s sample) Work { return s.deliveries }, func(s sample) int { return s.queued })
 	backlog := float64(in.Counts.Queued)
-	mean := max(l.mean, l.soFar)
-	places := l.rate*mean + backlog*mean/seconds
-	words := func() string {
+	mean := max(l.meanSeconds, l.openSeconds)
+	slots := l.rate*mean + backlog*mean/seconds
+	describe := func() string {
 		return fmt.Sprintf("(%.4g calls/s + %.4g due ÷ %.4g s) × %.3g s", l.rate, backlog, seconds, mean)
 	}
-	if limit := float64(in.Parallel); limit > 0 && places > limit {
-		places = limit
-		unlimited := words
-		words = func() string {
+	if limit := float64(in.Parallel); limit > 0 && slots > limit {
+		slots = limit
+		unlimited := describe
+		describe = func() string {
 			return fmt.Sprintf("%s, of which NumberParallelRequest lets %d run at one time,", unlimited(), in.Parallel)
 		}
 	}
-	s := target("QueueSeconds", places, float64(max(in.PerReplica, 1)), words, cmp.Or(in.Unknown, l.unknown))
+	s := targetSignal("QueueSeconds", slots, float64(max(in.PerReplica, 1)), describe, cmp.Or(in.Unknown, l.unknown))
 	s.Value, s.Target = backlog, seconds
 	if late := in.Counts.Oldest; late.Seconds() > seconds { // fewer replicas cannot be enough
-		s.Keeps = max(s.Keeps, in.Current)
+		s.ScaleDownFloor = max(s.ScaleDownFloor, in.Current)
 		formula := s.Formula
 		s.Formula = func() string {
 			return fmt.Sprintf("%s; the oldest call has waited for %s", formula(), late.Round(time.Second))
@@ -181,8 +186,9 @@ func (h *History) queue(in Input, seconds float64) Signal {
 	return s
 }
 
-// trigger is the arithmetic of Kubernetes' HPA, on the number of replicas that was asked for.
-func trigger(in Input, r Reading) Signal {
+// triggerSignal applies the formula of the Kubernetes HPA to a trigger's value and the requested replica
+// count.
+func triggerSignal(in Input, r Reading) Signal {
 	t := r.Trigger
 	s := Signal{Name: t.MetricName, Metric: t.MetricName, Value: r.Value, Target: t.Threshold, Unknown: r.Unknown}
 	if s.Name == "" {
@@ -203,38 +209,40 @@ func trigger(in Input, r Reading) Signal {
 	count, ratio := max(in.Current, 1), 0.0
 	if t.MetricType == "Value" {
 		ratio = r.Value / t.Threshold
-		s.Replicas = ceil(float64(count) * r.Value / t.Threshold)
+		s.Replicas = ceilReplicas(float64(count) * r.Value / t.Threshold)
 	} else {
 		ratio = r.Value / (t.Threshold * float64(count))
-		s.Replicas = ceil(r.Value / t.Threshold)
+		s.Replicas = ceilReplicas(r.Value / t.Threshold)
 	}
 	b := in.Scale.Behavior
-	within := in.Current > 0 && ratio >= 1-b.ScaleDown.Tolerance && ratio <= 1+b.ScaleUp.Tolerance
-	if within {
+	withinTolerance := in.Current > 0 && ratio >= 1-b.ScaleDown.Tolerance && ratio <= 1+b.ScaleUp.Tolerance
+	if withinTolerance {
 		s.Replicas = in.Current
 	}
-	if s.Replicas >= tooMany { // growing by policy until nothing else has room would cost all other functions, too
-		s.Replicas, s.Unknown = 0, fmt.Sprintf("its value is %.4g, which asks for more than %d replicas", r.Value, tooMany)
+	// Ignore an absurd value. Scaling towards it would take all capacity from the other functions.
+	if s.Replicas >= maxRecommendation {
+		s.Replicas, s.Unknown = 0, fmt.Sprintf("its value is %.4g, which asks for more than %d replicas", r.Value, maxRecommendation)
 		s.Formula = func() string { return "" }
 		return s
 	}
-	s.Keeps, s.Unknown = s.Replicas, r.Partial
+	s.ScaleDownFloor, s.Unknown = s.Replicas, r.Partial
 	s.Formula = func() string {
-		words := fmt.Sprintf("%.4g ÷ %.4g", r.Value, t.Threshold)
+		text := fmt.Sprintf("%.4g ÷ %.4g", r.Value, t.Threshold)
 		if t.MetricType == "Value" {
-			words = fmt.Sprintf("%d replicas × %s", count, words)
+			text = fmt.Sprintf("%d replicas × %s", count, text)
 		}
-		if within {
-			words += " is within the Tolerance"
+		if withinTolerance {
+			text += " is within the Tolerance"
 		}
-		return fmt.Sprintf("%s = %d replicas", words, s.Replicas)
+		return fmt.Sprintf("%s = %d replicas", text, s.Replicas)
 	}
 	return s
 }
 
-// Awake says which trigger wants a function to have replicas, and how many. What a function's own metrics do not say keeps nobody awake, for
-// only a function that is awake says them. A source that cannot be read does.
-func Awake(rules *function.Scale, current int, triggers []Reading) (by string, replicas int) {
+// TriggerDemand returns the trigger that asks for the most replicas, and that number. A missing value from
+// the function's own metrics does not keep it awake, because only an awake function exposes them. An
+// unreadable external source keeps the current count.
+func TriggerDemand(rules *function.Scale, current int, triggers []Reading) (name string, replicas int) {
 	if rules.Suggest {
 		return "", 0
 	}
@@ -242,16 +250,16 @@ func Awake(rules *function.Scale, current int, triggers []Reading) (by string, r
 		if current == 0 && (!rules.ScaleFromZero || r.Trigger.Source == "") {
 			continue
 		}
-		s := trigger(Input{Scale: rules, Current: current}, r)
+		s := triggerSignal(Input{Scale: rules, Current: current}, r)
 		if r.Unknown != "" && r.Trigger.Source != "" && r.Trigger.Threshold > 0 {
 			s.Replicas = current
 		}
 		if s.Replicas > replicas {
-			by, replicas = s.Name, s.Replicas
+			name, replicas = s.Name, s.Replicas
 		}
 	}
-	if most := rules.ReplicaMax; most != nil {
-		replicas = min(replicas, *most)
+	if replicaMax := rules.ReplicaMax; replicaMax != nil {
+		replicas = min(replicas, *replicaMax)
 	}
-	return by, replicas
+	return name, replicas
 }

@@ -206,12 +206,12 @@ func ours() rule {
 		d := history.Decide(scale.Input{
 			Now: now, Scale: spec.Scale, Current: s.asked, Floor: 1,
 			Counts: scale.Counts{
-				Calls:  scale.Work{Begun: uint64(s.begun), Open: s.open, Busy: time.Duration(s.busy * float64(time.Second))},
-				Parked: s.waiting,
+				Calls:   scale.Work{Begun: uint64(s.begun), Open: s.open, Busy: time.Duration(s.busy * float64(time.Second))},
+				Pending: s.waiting,
 			},
 		})
 		if d.Replicas != s.asked {
-			history.Changed(now, s.asked, d.Replicas, d.Reason)
+			history.RecordChange(now, s.asked, d.Replicas, d.Reason)
 		}
 		return d.Replicas
 	}
