@@ -16,7 +16,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/settings"
 )
 
-func environment(t *testing.T, with ...string) []string {
+func testEnviron(t *testing.T, extra ...string) []string {
 	t.Helper()
 	dir := t.TempDir()
 	for name, value := range map[string]string{"token-scaler": "s\n", "token-queue": "q", "token-local": "l"} {
@@ -27,10 +27,10 @@ func environment(t *testing.T, with ...string) []string {
 	return append([]string{
 		"SCALER_NAME=scaler-7", "SCALER_API_ADDRESS=127.0.0.1:0", "SCALER_QUEUE_API=http://q:1,http://q:2", "SCALER_BUS_URLS=nats://q:3",
 		"SCALER_PROCESS_SOCKET=/run/local.sock", "SCALER_SECRETS_DIR=" + dir,
-	}, with...)
+	}, extra...)
 }
 
-func load(environ []string) (app.Options, config, []string, error) {
+func loadConfig(environ []string) (app.Options, config, []string, error) {
 	var cfg config
 	warnings, err := settings.Load(envPrefix, &cfg, environ)
 	if err != nil {
@@ -40,14 +40,14 @@ func load(environ []string) (app.Options, config, []string, error) {
 	return options, cfg, warnings, err
 }
 
-func TestHostRulesAsPeopleTypeThem(t *testing.T) {
+func TestHostRulesAcceptCommonSpellings(t *testing.T) {
 	t.Parallel()
 	want, err := workload.ParseHostRules([]string{"team-a=*.a.example.com", "team-b=shop.example.com"})
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, text := range []string{"team-a=*.a.example.com; team-b=shop.example.com", "team-a=*.a.example.com,team-b=https://shop.example.com"} {
-		if options, _, _, err := load(environment(t, "SCALER_HOSTS="+text)); err != nil || !reflect.DeepEqual(options.Hosts, want) {
+		if options, _, _, err := loadConfig(testEnviron(t, "SCALER_HOSTS="+text)); err != nil || !reflect.DeepEqual(options.Hosts, want) {
 			t.Errorf("%q: %v, %v", text, options.Hosts, err)
 		}
 	}
@@ -55,7 +55,7 @@ func TestHostRulesAsPeopleTypeThem(t *testing.T) {
 
 func TestLoad(t *testing.T) {
 	t.Parallel()
-	options, cfg, warnings, err := load(environment(t))
+	options, cfg, warnings, err := loadConfig(testEnviron(t))
 	if err != nil || len(warnings) != 0 {
 		t.Fatalf("%v, warnings %q", err, warnings)
 	}
@@ -64,7 +64,7 @@ func TestLoad(t *testing.T) {
 	}
 }
 
-func TestMistakesAreNamed(t *testing.T) {
+func TestInvalidSettingIsNamedInError(t *testing.T) {
 	t.Parallel()
 	for set, want := range map[string]string{
 		"SCALER_ORCHESTRATOR=mesos":        "expected process, docker or kubernetes",
@@ -75,7 +75,7 @@ func TestMistakesAreNamed(t *testing.T) {
 		"SCALER_DRAIN_TIMEOUT=soon":        "SCALER_DRAIN_TIMEOUT",
 		"SCALER_SECRETS_DIR=/nonexistent/": "token-scaler",
 	} {
-		if _, _, _, err := load(environment(t, set)); err == nil || !strings.Contains(err.Error(), want) {
+		if _, _, _, err := loadConfig(testEnviron(t, set)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want an error with %q", set, err, want)
 		}
 	}

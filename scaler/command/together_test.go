@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-func TestACommandBesideDockerDriver(t *testing.T) {
+func TestServeWithChild(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.Chmod(dir, 0o777); err != nil { // the command runs as another user where the test is root
 		t.Fatal(err)
@@ -24,12 +24,12 @@ func TestACommandBesideDockerDriver(t *testing.T) {
 	if err := errors.Join(syscall.Mkfifo(running, 0o666), os.Chmod(running, 0o666)); err != nil {
 		t.Fatal(err)
 	}
-	untilTold := []string{"/bin/sh", "-c", `trap 'touch "$2"; exit 0' TERM; echo yes >"$1"; while :; do sleep 0.01; done`, "sh", running, ended}
+	runUntilSIGTERM := []string{"/bin/sh", "-c", `trap 'touch "$2"; exit 0' TERM; echo yes >"$1"; while :; do sleep 0.01; done`, "sh", running, ended}
 
-	t.Run("is told to end first", func(t *testing.T) {
+	t.Run("child is stopped first", func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		err := serveWithChild(ctx, untilTold, nil, func(serving context.Context) error {
+		err := serveWithChild(ctx, runUntilSIGTERM, nil, func(serving context.Context) error {
 			_, err := os.ReadFile(running) // a pipe: waits for the command
 			cancel()
 			<-serving.Done()
@@ -40,7 +40,7 @@ func TestACommandBesideDockerDriver(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	t.Run("ends everything when it ends", func(t *testing.T) {
+	t.Run("child exit stops the server", func(t *testing.T) {
 		err := serveWithChild(t.Context(), []string{"/bin/sh", "-c", "exit 3"}, nil, func(serving context.Context) error {
 			<-serving.Done()
 			return nil
@@ -49,7 +49,7 @@ func TestACommandBesideDockerDriver(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	t.Run("ends when docker-driver cannot run", func(t *testing.T) {
+	t.Run("server failure stops the child", func(t *testing.T) {
 		broken := errors.New("no engine")
 		err := serveWithChild(t.Context(), []string{"/bin/sleep", "60"}, nil, func(context.Context) error { return broken })
 		if !errors.Is(err, broken) {

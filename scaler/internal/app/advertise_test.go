@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestTheAPIIsAdvertisedUnderANameThatOthersReach(t *testing.T) {
+func TestAdvertiseAddress(t *testing.T) {
 	t.Parallel()
 	name, err := os.Hostname()
 	if err != nil {

@@ -9,29 +9,29 @@ import (
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
 )
 
-func TestLinksThatLeaveTheMachineAreEncryptedOrAllowed(t *testing.T) {
+func TestRemoteConnectionsNeedTLSOrInsecure(t *testing.T) {
 	t.Parallel()
-	certified, mistaken := t.TempDir(), t.TempDir()
+	scalerCertDir, edgeCertDir := t.TempDir(), t.TempDir()
 	a, err := tlsconf.NewAuthority(time.Hour)
 	if err != nil {
 		t.Fatal(err)
 	}
-	for dir, name := range map[string]string{certified: "scaler", mistaken: "edge"} {
+	for dir, name := range map[string]string{scalerCertDir: "scaler", edgeCertDir: "edge"} {
 		if err := a.Write(dir, nil, time.Now().Add(time.Hour), name); err != nil {
 			t.Fatal(err)
 		}
 	}
 	for what, c := range map[string]struct {
 		options Options
-		want    string // in the error; empty: none
+		want    string // substring of the error; empty for success
 	}{
 		"loopback":                 {Options{Listen: Listen{APIAddress: "127.0.0.1:1"}, Neighbours: Neighbours{QueueAPI: []string{"http://127.0.0.1:1"}}}, ""},
-		"an API others reach":      {Options{Listen: Listen{APIAddress: ":1"}}, "refusing to serve an internal link unencrypted"},
-		"a queue elsewhere":        {Options{Listen: Listen{APIAddress: "127.0.0.1:1"}, Neighbours: Neighbours{QueueAPI: []string{"http://queue-0:1"}}}, "refusing to send the scaler's token unencrypted to queue-0:1"},
-		"a bus elsewhere":          {Options{Listen: Listen{APIAddress: "127.0.0.1:1"}, Neighbours: Neighbours{BusURLs: []string{"nats://queue-0:1"}}}, "refusing to send"},
+		"non-loopback API":         {Options{Listen: Listen{APIAddress: ":1"}}, "refusing to serve an internal link unencrypted"},
+		"remote queue":             {Options{Listen: Listen{APIAddress: "127.0.0.1:1"}, Neighbours: Neighbours{QueueAPI: []string{"http://queue-0:1"}}}, "refusing to send the scaler's token unencrypted to queue-0:1"},
+		"remote bus":               {Options{Listen: Listen{APIAddress: "127.0.0.1:1"}, Neighbours: Neighbours{BusURLs: []string{"nats://queue-0:1"}}}, "refusing to send"},
 		"allowed":                  {Options{Listen: Listen{APIAddress: ":1", Insecure: true}, Neighbours: Neighbours{QueueAPI: []string{"http://queue-0:1"}}}, ""},
-		"certified":                {Options{Identity: Identity{SecretsDir: certified}, Listen: Listen{APIAddress: ":1"}, Neighbours: Neighbours{QueueAPI: []string{"http://queue-0:1"}}}, ""},
-		"another's certificate":    {Options{Identity: Identity{SecretsDir: mistaken}, Listen: Listen{APIAddress: "127.0.0.1:1"}}, `needs "scaler"`},
+		"certified":                {Options{Identity: Identity{SecretsDir: scalerCertDir}, Listen: Listen{APIAddress: ":1"}, Neighbours: Neighbours{QueueAPI: []string{"http://queue-0:1"}}}, ""},
+		"wrong role's certificate": {Options{Identity: Identity{SecretsDir: edgeCertDir}, Listen: Listen{APIAddress: "127.0.0.1:1"}}, `needs "scaler"`},
 		"TLS without certificates": {Options{Listen: Listen{APIAddress: "127.0.0.1:1"}, Neighbours: Neighbours{QueueAPI: []string{"https://127.0.0.1:1"}}}, "asks for TLS"},
 	} {
 		c.options.Log = slog.New(slog.DiscardHandler)

@@ -7,8 +7,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Names of metrics that dashboards and alerts of others may use stay, also where there is a better one.
-func TestOldNamesOfMetricsStay(t *testing.T) {
+// Dashboards and alerts may still use a metric's former name.
+func TestLegacyMetricNamesAreKept(t *testing.T) {
 	t.Parallel()
 	described := make(chan *prometheus.Desc, 100)
 	collector{}.Describe(described)

@@ -17,25 +17,25 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/certs"
 )
 
-// shelf keeps Secrets with the API server's rules.
-type shelf struct {
+// fakeSecretStore keeps Secrets in memory, with the API server's conflict rules.
+type fakeSecretStore struct {
 	mu      sync.Mutex
 	secrets map[string]map[string][]byte
 	version map[string]int
 }
 
-func newShelf() *shelf {
-	return &shelf{secrets: map[string]map[string][]byte{}, version: map[string]int{}}
+func newFakeSecretStore() *fakeSecretStore {
+	return &fakeSecretStore{secrets: map[string]map[string][]byte{}, version: map[string]int{}}
 }
 
-func (s *shelf) Secret(_ context.Context, name string) (map[string][]byte, string, bool, error) {
+func (s *fakeSecretStore) Secret(_ context.Context, name string) (map[string][]byte, string, bool, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	data, found := s.secrets[name]
 	return maps.Clone(data), strconv.Itoa(s.version[name]), found, nil
 }
 
-func (s *shelf) CreateSecret(_ context.Context, name string, data map[string][]byte) (bool, error) {
+func (s *fakeSecretStore) CreateSecret(_ context.Context, name string, data map[string][]byte) (bool, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if _, found := s.secrets[name]; found {
@@ -45,7 +45,7 @@ func (s *shelf) CreateSecret(_ context.Context, name string, data map[string][]b
 	return true, nil
 }
 
-func (s *shelf) ReplaceSecret(_ context.Context, name, version string, data map[string][]byte) error {
+func (s *fakeSecretStore) ReplaceSecret(_ context.Context, name, version string, data map[string][]byte) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if version != strconv.Itoa(s.version[name]) {
@@ -56,9 +56,9 @@ func (s *shelf) ReplaceSecret(_ context.Context, name, version string, data map[
 	return nil
 }
 
-var silent = slog.New(slog.DiscardHandler)
+var discardLog = slog.New(slog.DiscardHandler)
 
-func certificate(t *testing.T, raw []byte) *x509.Certificate {
+func parseCertificate(t *testing.T, raw []byte) *x509.Certificate {
 	t.Helper()
 	block, _ := pem.Decode(raw)
 	if block == nil {
@@ -71,13 +71,13 @@ func certificate(t *testing.T, raw []byte) *x509.Certificate {
 	return c
 }
 
-func TestInitMakesEverythingOnce(t *testing.T) {
+func TestInitIsIdempotent(t *testing.T) {
 	t.Parallel()
-	in := newShelf()
+	store := newFakeSecretStore()
 	var work sync.WaitGroup
 	for range 3 { // a Job that was started again while the first still runs
 		work.Go(func() {
-			if err := certs.Init(t.Context(), in, silent); err != nil {
+			if err := certs.Init(t.Context(), store, discardLog); err != nil {
 				t.Error(err)
 			}
 		})
@@ -91,54 +91,54 @@ func TestInitMakesEverythingOnce(t *testing.T) {
 		},
 		certs.TLSSecret: {"ca.crt", "edge.crt", "edge.key", "queue.crt", "queue.key", "scaler.crt", "scaler.key"},
 	} {
-		if got := slices.Sorted(maps.Keys(in.secrets[name])); !slices.Equal(got, want) {
+		if got := slices.Sorted(maps.Keys(store.secrets[name])); !slices.Equal(got, want) {
 			t.Errorf("%s holds %v", name, got)
 		}
 	}
-	authority := certificate(t, in.secrets[certs.CASecret]["ca.crt"])
-	queue := certificate(t, in.secrets[certs.TLSSecret]["queue.crt"])
-	if err := queue.CheckSignatureFrom(authority); err != nil {
-		t.Errorf("the authority that is kept did not issue what is kept: %v", err)
+	ca := parseCertificate(t, store.secrets[certs.CASecret]["ca.crt"])
+	queue := parseCertificate(t, store.secrets[certs.TLSSecret]["queue.crt"])
+	if err := queue.CheckSignatureFrom(ca); err != nil {
+		t.Errorf("the stored CA did not issue the stored certificate: %v", err)
 	}
 	for _, name := range []string{"queue", "slimfaas-queue-0", "slimfaas-queue-6"} {
 		if !slices.Contains(queue.DNSNames, name) {
 			t.Errorf("the queue's certificate carries %v", queue.DNSNames)
 		}
 	}
-	before := maps.Clone(in.secrets[certs.TLSSecret])
-	if err := certs.Init(t.Context(), in, silent); err != nil || !bytes.Equal(before["edge.key"], in.secrets[certs.TLSSecret]["edge.key"]) {
+	before := maps.Clone(store.secrets[certs.TLSSecret])
+	if err := certs.Init(t.Context(), store, discardLog); err != nil || !bytes.Equal(before["edge.key"], store.secrets[certs.TLSSecret]["edge.key"]) {
 		t.Errorf("a second run changed something: %v", err)
 	}
-	delete(in.secrets, certs.TLSSecret) // a half-done first run
-	if err := certs.Init(t.Context(), in, silent); err != nil {
+	delete(store.secrets, certs.TLSSecret) // a half-done first run
+	if err := certs.Init(t.Context(), store, discardLog); err != nil {
 		t.Fatal(err)
 	}
-	if err := certificate(t, in.secrets[certs.TLSSecret]["edge.crt"]).CheckSignatureFrom(authority); err != nil {
-		t.Errorf("another authority issued what was missing: %v", err)
+	if err := parseCertificate(t, store.secrets[certs.TLSSecret]["edge.crt"]).CheckSignatureFrom(ca); err != nil {
+		t.Errorf("the missing certificate was issued by another CA: %v", err)
 	}
 }
 
-func TestRenewalKeepsTheAuthority(t *testing.T) {
+func TestRenewKeepsCA(t *testing.T) {
 	t.Parallel()
-	in := newShelf()
-	if err := certs.Renew(t.Context(), in, time.Now(), false, silent); err == nil {
-		t.Error("nothing was renewed without an error")
+	store := newFakeSecretStore()
+	if err := certs.Renew(t.Context(), store, time.Now(), false, discardLog); err == nil {
+		t.Error("Renew succeeded without any Secrets")
 	}
-	if err := certs.Init(t.Context(), in, silent); err != nil {
+	if err := certs.Init(t.Context(), store, discardLog); err != nil {
 		t.Fatal(err)
 	}
 	bundle := []byte("two authorities")
-	in.secrets[certs.TLSSecret]["ca.crt"] = bundle
-	before := maps.Clone(in.secrets[certs.TLSSecret])
+	store.secrets[certs.TLSSecret]["ca.crt"] = bundle
+	before := maps.Clone(store.secrets[certs.TLSSecret])
 	for _, step := range []struct {
-		in      time.Duration
+		elapsed time.Duration
 		force   bool
 		changes bool
 	}{{0, false, false}, {200 * 24 * time.Hour, false, false}, {300 * 24 * time.Hour, false, true}, {0, true, true}} {
-		if err := certs.Renew(t.Context(), in, time.Now().Add(step.in), step.force, silent); err != nil {
+		if err := certs.Renew(t.Context(), store, time.Now().Add(step.elapsed), step.force, discardLog); err != nil {
 			t.Fatal(err)
 		}
-		after := in.secrets[certs.TLSSecret]
+		after := store.secrets[certs.TLSSecret]
 		if changed := !bytes.Equal(after["edge.crt"], before["edge.crt"]); changed != step.changes {
 			t.Errorf("%+v: changed %v", step, changed)
 		}
@@ -147,7 +147,7 @@ func TestRenewalKeepsTheAuthority(t *testing.T) {
 		}
 		before = maps.Clone(after)
 	}
-	if err := certs.Renew(t.Context(), in, time.Now().Add(9*365*24*time.Hour), false, silent); err == nil {
-		t.Error("an authority near its end was not told")
+	if err := certs.Renew(t.Context(), store, time.Now().Add(9*365*24*time.Hour), false, discardLog); err == nil {
+		t.Error("Renew accepted a CA that is about to expire")
 	}
 }

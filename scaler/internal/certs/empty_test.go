@@ -11,12 +11,12 @@ import (
 	"github.com/slimfaas/slimfaas/shared/secret"
 )
 
-// Whichever file a loss of power has emptied, another run repairs it or names a remedy that works.
+// A power loss can leave any file empty. The next run must repair it or name a remedy that works.
 func TestEmptySecretIsRepairedOrExplained(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	run := func() error {
-		return certs.InitDirs(dir, time.Now(), func(string, int, int) error { return nil }, silent)
+		return certs.InitDirs(dir, time.Now(), func(string, int, int) error { return nil }, discardLog)
 	}
 	if err := run(); err != nil {
 		t.Fatal(err)

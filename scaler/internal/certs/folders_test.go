@@ -11,7 +11,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
 )
 
-func TestFoldersHaveWhatEachProgramReadsAndAreRenewedInTime(t *testing.T) {
+func TestInitDirsInstallsAndRenewsSecrets(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	owners := map[string]int{}
@@ -20,13 +20,13 @@ func TestFoldersHaveWhatEachProgramReadsAndAreRenewedInTime(t *testing.T) {
 		owners[name] = uid
 		return nil
 	}
-	made := func(now time.Time) string {
+	initAt := func(now time.Time) string {
 		t.Helper()
-		if err := certs.InitDirs(dir, now, chown, silent); err != nil {
+		if err := certs.InitDirs(dir, now, chown, discardLog); err != nil {
 			t.Fatal(err)
 		}
 		for role, name := range map[string]string{"edge": "edge", "queue": "queue-2", "scaler": "scaler"} {
-			if f, err := tlsconf.Open(filepath.Join(dir, role), silent, role, name); f == nil || err != nil {
+			if f, err := tlsconf.Open(filepath.Join(dir, role), discardLog, role, name); f == nil || err != nil {
 				t.Errorf("%s: %v, %v", role, f, err)
 			}
 		}
@@ -37,18 +37,18 @@ func TestFoldersHaveWhatEachProgramReadsAndAreRenewedInTime(t *testing.T) {
 		return string(certificate)
 	}
 	now := time.Now()
-	first := made(now)
-	if made(now.Add(keys.CertificateLife/2)) != first {
-		t.Error("a certificate in the middle of its life was replaced")
+	first := initAt(now)
+	if initAt(now.Add(keys.CertificateLife/2)) != first {
+		t.Error("a certificate was replaced halfway through its lifetime")
 	}
-	if made(now.Add(keys.CertificateLife*3/4)) == first {
-		t.Error("a certificate near its end was kept")
+	if initAt(now.Add(keys.CertificateLife*3/4)) == first {
+		t.Error("a certificate close to expiry was not replaced")
 	}
-	if uid, given := owners["edge/tls.key.new"]; uid != 65532 || !given {
-		t.Errorf("the edge's key belongs to user %d (%v)", uid, given)
+	if uid, ok := owners["edge/tls.key.new"]; uid != 65532 || !ok {
+		t.Errorf("the edge's key belongs to user %d (%v)", uid, ok)
 	}
-	if uid, given := owners["docker-driver/token-local.new"]; uid != 0 || !given {
-		t.Errorf("the token of docker-driver belongs to user %d (%v)", uid, given)
+	if uid, ok := owners["docker-driver/token-local.new"]; uid != 0 || !ok {
+		t.Errorf("the token of docker-driver belongs to user %d (%v)", uid, ok)
 	}
 	if entries, err := os.ReadDir(filepath.Join(dir, "docker-driver")); err != nil || len(entries) != 1 {
 		t.Errorf("docker-driver was given %v (%v), it needs its token alone", entries, err)

@@ -7,12 +7,12 @@ import (
 	"time"
 )
 
-// TestABadRuleForScalingCostsItsFunctionOnly: eight calls are open on every function. Those whose rule makes no sense keep their replicas,
-// and explain says what is wrong. The good one beside them grows.
-func TestABadRuleForScalingCostsItsFunctionOnly(t *testing.T) {
+// Every function has eight open calls. Those with an invalid rule keep their replicas and explain the
+// problem, while the valid one scales up.
+func TestInvalidScaleRuleAffectsOnlyItsFunction(t *testing.T) {
 	t.Parallel()
-	play(t, []string{"edge-0"}, func(w *world) {
-		bad := map[string]string{ // the rule, and what explain says
+	runWithFixture(t, []string{"edge-0"}, func(w *fixture) {
+		bad := map[string]string{ // rule to expected problem text
 			`{"Target":{"Concurrency":0}}`:                                   "Target.Concurrency",
 			`{"Target":{"Concurrency":-1}}`:                                  "Target.Concurrency",
 			`{"Target":{"Concurrency":1e999}}`:                               "Target.Concurrency",
@@ -23,7 +23,7 @@ func TestABadRuleForScalingCostsItsFunctionOnly(t *testing.T) {
 		names := map[string]string{}
 		add := func(name, rule string) {
 			w.orchestrator.Add(name, map[string]string{"SlimFaas/ReplicasMin": "2", "SlimFaas/Scale": rule})
-			w.up(name, 2)
+			w.scaleDirectly(name, 2)
 		}
 		for rule := range bad {
 			names[rule] = fmt.Sprintf("bad-%d", len(names))
@@ -32,12 +32,12 @@ func TestABadRuleForScalingCostsItsFunctionOnly(t *testing.T) {
 		add("vast", `{"Target":{"Concurrency":1e308}}`)
 		add("good", `{"Target":{"Concurrency":1}}`)
 		_ = w.lead(1, func() {
-			w.edges[0].call("vast", "vast-0", 8)
-			w.edges[0].call("good", "good-0", 8)
+			w.edges[0].addCalls("vast", "vast-0", 8)
+			w.edges[0].addCalls("good", "good-0", 8)
 			for _, name := range names {
-				w.edges[0].call(name, name+"-0", 8)
+				w.edges[0].addCalls(name, name+"-0", 8)
 			}
-			w.until("the good one grows", 20*time.Second, func() bool { return w.wanted("good") == 8 })
+			w.waitUntil("the good one grows", 20*time.Second, func() bool { return w.wanted("good") == 8 })
 			w.sleep(2 * time.Minute)
 			for rule, want := range bad {
 				e := w.explain(names[rule])

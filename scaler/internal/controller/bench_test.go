@@ -18,42 +18,42 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// many is a leader with 10,000 functions, of which 500 are awake and called.
-type many struct {
+// benchLeader is a leader with 10,000 functions, of which 500 are awake and receive calls.
+type benchLeader struct {
 	*term
 	sequence uint64
 	passes   []time.Duration
 }
 
-const manyFunctions, manyCalled = 10_000, 500
+const benchFunctions, benchActiveFunctions = 10_000, 500
 
-func newMany(annotations map[string]string) *many {
+func newBenchLeader(annotations map[string]string) *benchLeader {
 	log := slog.New(slog.DiscardHandler)
 	view := workload.New(time.Now, log)
-	workloads := make([]orchestrator.Workload, manyFunctions)
+	workloads := make([]orchestrator.Workload, benchFunctions)
 	for i := range workloads {
 		name := fmt.Sprintf("function-%d", i)
 		workloads[i] = orchestrator.Workload{Key: name, Name: name, Kind: "Deployment", Annotations: annotations}
-		if i < manyCalled {
+		if i < benchActiveFunctions {
 			workloads[i].Wanted, workloads[i].Replicas = 1, []orchestrator.Replica{{Name: name + "-0", Phase: orchestrator.Ready}}
 		}
 	}
 	view.Reset(workloads, nil)
 	leader := New(Options{
-		Workloads: view, Loads: demand.NewLoads(), Demand: demand.NewQueue(), Publisher: publisher.New("s", ""), Bus: nobody{}, Waker: nobody{},
+		Workloads: view, Loads: demand.NewLoads(), Demand: demand.NewQueue(), Publisher: publisher.New("s", ""), Bus: nopDeps{}, Waker: nopDeps{},
 		Triggers: triggers.New(triggers.Options{}), Log: log,
 	})
 	leader.Publisher.Begin(1)
-	return &many{term: &term{
+	return &benchLeader{term: &term{
 		Controller: leader, holdsLock: func() bool { return true }, states: map[string]*functionState{}, savedActivity: map[string]time.Time{}, latestActivity: map[string]time.Time{},
 	}}
 }
 
-// second is what an edge reports after another second, and the pass that follows.
-func (m *many) second(t *testing.T, now time.Time) {
+// runSecond applies one second's load report and times the reconcile pass that follows.
+func (m *benchLeader) runSecond(t *testing.T, now time.Time) {
 	m.sequence++
 	report := &wire.LoadReport{Edge: "edge-0", Incarnation: "1", Sequence: m.sequence, Full: true, Parts: 1}
-	for i := range manyCalled { // four calls are open all the time, each for 0.1 s
+	for i := range benchActiveFunctions { // four calls are open all the time, each for 0.1 s
 		report.Functions = append(report.Functions, &wire.FunctionLoad{
 			Function: fmt.Sprintf("function-%d", i), InFlight: 4, ReadAtUs: m.sequence * 1_000_000,
 			Calls: &wire.WorkCount{Begun: 40 * m.sequence, BusyUs: 4_000_000 * m.sequence},
@@ -65,50 +65,51 @@ func (m *many) second(t *testing.T, now time.Time) {
 	m.passes = append(m.passes, time.Since(began))
 }
 
-// TestBenchPassWithTargets: what the targets of 10,000 functions cost the leading scaler, of which 500 are called. Both leaders look in turn.
+// TestBenchPassWithTargets measures the time and memory that Target rules on 10,000 functions cost the
+// leader. A leader with targets and one without run their passes alternately.
 func TestBenchPassWithTargets(t *testing.T) {
 	const seconds = 100
-	memory := func() uint64 {
+	heapInUse := func() uint64 {
 		runtime.GC()
 		var m runtime.MemStats
 		runtime.ReadMemStats(&m)
 		return m.HeapAlloc
 	}
 	now := time.Now()
-	leaders, heaps := [2]*many{}, [2]uint64{}
+	leaders, heaps := [2]*benchLeader{}, [2]uint64{}
 	for i, annotations := range []map[string]string{{"SlimFaas/Function": "true"}, {
 		"SlimFaas/Function": "true", "SlimFaas/Scale": `{"ReplicaMax":20,"Target":{"Concurrency":8,"RequestsPerSecond":500,"QueueSeconds":10}}`,
 	}} {
-		before := memory()
-		leaders[i] = newMany(annotations)
-		for second := range 70 { // longer than calls are counted
-			leaders[i].second(t, now.Add(time.Duration(second)*time.Second))
+		before := heapInUse()
+		leaders[i] = newBenchLeader(annotations)
+		for second := range 70 { // longer than the autoscaler keeps samples
+			leaders[i].runSecond(t, now.Add(time.Duration(second)*time.Second))
 		}
-		heaps[i] = memory() - before
+		heaps[i] = heapInUse() - before
 		leaders[i].passes = nil
 	}
 	for second := range seconds {
 		for i := range leaders {
-			leaders[(i+second)%2].second(t, now.Add(time.Duration(70+second)*time.Second))
+			leaders[(i+second)%2].runSecond(t, now.Add(time.Duration(70+second)*time.Second))
 		}
 	}
 	for i := range leaders {
 		slices.Sort(leaders[i].passes)
 	}
 	if d := leaders[1].states["function-0"].decision; d.Scaling == nil || d.Replicas != 1 {
-		t.Fatalf("its target does not count: %+v", d)
+		t.Fatalf("the Target was not applied: %+v", d)
 	}
-	figure := func(name string, ours, without, value, bar float64, unit string) {
+	reportFigure := func(name string, ours, without, value, limit float64, unit string) {
 		verdict := "ok"
-		if value > bar {
+		if value > limit {
 			verdict = "short"
 			t.Fail()
 		}
-		fmt.Printf("figure %s ours=%.2f%s without-targets=%.2f%s value=%.2f bar=<=%.2f %s\n", name, ours, unit, without, unit, value, bar, verdict)
+		fmt.Printf("figure %s ours=%.2f%s without-targets=%.2f%s value=%.2f bar=<=%.2f %s\n", name, ours, unit, without, unit, value, limit, verdict)
 	}
 	ms := func(i, at int) float64 { return leaders[i].passes[at].Seconds() * 1000 }
 	fmt.Printf("median pass: %.2f ms with targets, %.2f ms without\n", ms(1, seconds/2), ms(0, seconds/2))
-	figure("scale-longest-pass", ms(1, seconds-1), ms(0, seconds-1), ms(1, seconds-1)/ms(0, seconds-1), 1.5, "ms")
+	reportFigure("scale-longest-pass", ms(1, seconds-1), ms(0, seconds-1), ms(1, seconds-1)/ms(0, seconds-1), 1.5, "ms")
 	with, without := float64(heaps[1])/(1<<20), float64(heaps[0])/(1<<20)
-	figure("scale-memory", with, without, with-without, 20, "MiB")
+	reportFigure("scale-memory", with, without, with-without, 20, "MiB")
 }

@@ -10,26 +10,26 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// TestWhatIsKnownElsewhereIsExplained: a refusal that only the orchestrator hears of, and refused connections that only edges see, are in the
-// function's record and in explain for as long as they last.
-func TestWhatIsKnownElsewhereIsExplained(t *testing.T) {
+// Refusals by the orchestrator, and refused connections that only edges see, appear in the function's record
+// and explanation for as long as they last.
+func TestObstaclesAppearInRecordAndExplanation(t *testing.T) {
 	t.Parallel()
-	play(t, []string{"edge-0"}, func(w *world) {
+	runWithFixture(t, []string{"edge-0"}, func(w *fixture) {
 		w.orchestrator.Add("f", map[string]string{"SlimFaas/ReplicasMin": "1"})
 		_ = w.lead(1, func() {
-			w.until("f is ready", 2*time.Second, func() bool { return w.state("f") == "1 READY" })
-			says := func(want string) {
+			w.waitUntil("f is ready", 2*time.Second, func() bool { return w.recordSummary("f") == "1 READY" })
+			waitForObstacle := func(want string) {
 				t.Helper()
-				w.until("the obstacle is told: "+want, time.Second, func() bool {
-					record, explained := strings.Join(w.record("f").GetObstacles(), "\n"), strings.Join(w.explain("f").NotReady, "\n")
+				w.waitUntil("obstacle is reported: "+want, time.Second, func() bool {
+					record, explained := strings.Join(w.lastRecord("f").GetObstacles(), "\n"), strings.Join(w.explain("f").NotReady, "\n")
 					return want == "" && record+explained == "" || want != "" && strings.Contains(record, want) && strings.Contains(explained, want)
 				})
 			}
-			says("")
+			waitForObstacle("")
 			w.orchestrator.Edit("f", func(f *orchestrator.Workload) { f.Refusal = "no pod can be made: exceeded quota" })
-			says("exceeded quota")
+			waitForObstacle("exceeded quota")
 			w.orchestrator.Edit("f", func(f *orchestrator.Workload) { f.Refusal = "" })
-			says("")
+			waitForObstacle("")
 
 			refuse := func(sequence uint64, replicas ...string) {
 				w.loads.Apply(time.Now(), &wire.LoadReport{
@@ -37,10 +37,10 @@ func TestWhatIsKnownElsewhereIsExplained(t *testing.T) {
 				})
 				w.leader.Changed()
 			}
-			refuse(1, w.record("f").GetReplicas()[0].GetName())
-			says(`SlimFaas/Port: "8080"`)
+			refuse(1, w.lastRecord("f").GetReplicas()[0].GetName())
+			waitForObstacle(`SlimFaas/Port: "8080"`)
 			refuse(2)
-			says("")
+			waitForObstacle("")
 
 			w.orchestrator.Add("g", nil)
 			w.orchestrator.Fail(func(what string, _ bool) error {
@@ -49,9 +49,9 @@ func TestWhatIsKnownElsewhereIsExplained(t *testing.T) {
 				}
 				return nil
 			})
-			w.until("g is known", time.Second, func() bool { return w.record("g") != nil })
+			w.waitUntil("g is known", time.Second, func() bool { return w.lastRecord("g") != nil })
 			w.waker.WakeNow([]string{"g"})
-			w.until("it is told why g is not started", time.Second, func() bool {
+			w.waitUntil("the refusal to start g is explained", time.Second, func() bool {
 				return strings.Contains(strings.Join(w.explain("g").NotReady, "\n"), "label the namespace")
 			})
 		})

@@ -8,37 +8,37 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 )
 
-// TestAnotherAutoscalerOwnsTheReplicas: eight calls are open on a function with one call for each replica. As long as an HPA or KEDA scales
-// the function, SlimFaas changes nothing, neither up nor down, and explain names the owner.
-func TestAnotherAutoscalerOwnsTheReplicas(t *testing.T) {
+// A function has eight open calls and a target of one per replica. While an HPA or KEDA scales it, SlimFaas
+// changes nothing and the explanation names that autoscaler.
+func TestExternalAutoscalerOwnsReplicas(t *testing.T) {
 	t.Parallel()
 	const hpa, keda = "HorizontalPodAutoscaler f", "managed by KEDA (HorizontalPodAutoscaler f)"
-	play(t, []string{"edge-0"}, func(w *world) {
+	runWithFixture(t, []string{"edge-0"}, func(w *fixture) {
 		w.orchestrator.Add("f", map[string]string{
 			"SlimFaas/TimeoutSecondBeforeSetReplicasMin": "10", "SlimFaas/Scale": `{"Target":{"Concurrency":1}}`,
 		})
 		w.orchestrator.Edit("f", func(f *orchestrator.Workload) { f.Autoscaler, f.AutoscalerMin = hpa, 2 })
-		w.up("f", 2)
+		w.scaleDirectly("f", 2)
 		_ = w.lead(1, func() {
-			owned := func(by string, replicas int) {
+			expectScaledBy := func(by string, replicas int) {
 				t.Helper()
-				w.never("changed beside "+by, 2*time.Minute, func() bool { return w.wanted("f") != replicas })
+				w.assertNever("scaled despite "+by, 2*time.Minute, func() bool { return w.wanted("f") != replicas })
 				e := w.explain("f")
 				if !strings.HasPrefix(e.ScaledBy, by) || e.Scaling != nil || !strings.Contains(strings.Join(e.Warnings, "\n"), "SlimFaas/Scale has no effect") {
 					t.Errorf("explain does not name %s: %+v", by, e)
 				}
 			}
-			w.edges[0].call("f", "f-0", 8)
-			owned(hpa, 2)
-			w.up("f", 12) // as the HPA does
-			owned(hpa, 12)
+			w.edges[0].addCalls("f", "f-0", 8)
+			expectScaledBy(hpa, 2)
+			w.scaleDirectly("f", 12) // as the HPA does
+			expectScaledBy(hpa, 12)
 			w.orchestrator.Edit("f", func(f *orchestrator.Workload) { f.Fixed, f.FixedBy = true, keda })
-			owned(keda, 12)
-			w.edges[0].call("f", "f-0", -8)
-			owned(keda, 12) // KEDA also decides when it sleeps
-			w.edges[0].call("f", "f-0", 8)
+			expectScaledBy(keda, 12)
+			w.edges[0].addCalls("f", "f-0", -8)
+			expectScaledBy(keda, 12) // KEDA also decides when it sleeps
+			w.edges[0].addCalls("f", "f-0", 8)
 			w.orchestrator.Edit("f", func(f *orchestrator.Workload) { f.Fixed, f.FixedBy, f.Autoscaler = false, "", "" })
-			w.until("without an owner, SlimFaas scales it", 3*time.Minute, func() bool { return w.wanted("f") == 9 }) // 8 and a tenth
+			w.waitUntil("without an owner, SlimFaas scales it", 3*time.Minute, func() bool { return w.wanted("f") == 9 }) // 8 plus 10% headroom
 			if e := w.explain("f"); e.ScaledBy != "" || e.Scaling == nil {
 				t.Errorf("explain: %+v", e)
 			}

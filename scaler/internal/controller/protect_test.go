@@ -20,24 +20,24 @@ func TestProtectedWorkloadIsNeverDrained(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			play(t, twoEdges, func(w *world) {
+			runWithFixture(t, twoEdges, func(w *fixture) {
 				w.orchestrator.Add("db", annotations)
-				w.up("db", 2)
+				w.scaleDirectly("db", 2)
 				w.orchestrator.Edit("db", func(f *orchestrator.Workload) { f.NoScaleDown = why })
 				_ = w.lead(1, func() {
-					w.report()
+					w.sendFullReports()
 					w.sleep(time.Second)
 					if name == "operator" {
-						w.operator("db", 0, time.Hour)
+						w.setOverride("db", 0, time.Hour)
 					}
-					w.restart("db", why)
-					w.never("drained", 30*time.Second, func() bool { return w.state("db") != "2 READY READY" })
+					w.requestRestart("db", why)
+					w.assertNever("drained", 30*time.Second, func() bool { return w.recordSummary("db") != "2 READY READY" })
 					e := w.explain("db")
-					if e.Decision != 2 || !slices.Contains(e.Warnings, why) || w.record("db").GetNoScaleDown() != why {
+					if e.Decision != 2 || !slices.Contains(e.Warnings, why) || w.lastRecord("db").GetNoScaleDown() != why {
 						t.Errorf("explained as %+v", e)
 					}
 					w.orchestrator.Edit("db", func(f *orchestrator.Workload) { f.NoScaleDown = "" })
-					w.until("scaled down once allowed", 10*time.Minute, func() bool { return w.wanted("db") < 2 })
+					w.waitUntil("scaled down once allowed", 10*time.Minute, func() bool { return w.wanted("db") < 2 })
 				})
 			})
 		})
@@ -46,21 +46,21 @@ func TestProtectedWorkloadIsNeverDrained(t *testing.T) {
 
 func TestUnreachableReplicaIsExplainedUnlessAnotherEdgeFindsItBusy(t *testing.T) {
 	t.Parallel()
-	play(t, []string{"edge-0"}, func(w *world) {
+	runWithFixture(t, []string{"edge-0"}, func(w *fixture) {
 		w.orchestrator.Add("f", map[string]string{"SlimFaas/ReplicasMin": "1"})
 		_ = w.lead(1, func() {
-			w.until("f is ready", 2*time.Second, func() bool { return w.state("f") == "1 READY" })
+			w.waitUntil("f is ready", 2*time.Second, func() bool { return w.recordSummary("f") == "1 READY" })
 			report := func(edge string, load *wire.FunctionLoad) {
 				w.loads.Apply(time.Now(), &wire.LoadReport{Edge: edge, Incarnation: "1", Sequence: 1, Functions: []*wire.FunctionLoad{load}})
 				w.leader.Changed()
 			}
 			hinted := func() bool {
-				return strings.Contains(strings.Join(w.record("f").GetObstacles(), "\n"), "network policy")
+				return strings.Contains(strings.Join(w.lastRecord("f").GetObstacles(), "\n"), "network policy")
 			}
 			report("edge-1", &wire.FunctionLoad{Function: "f", Unreachable: []string{"f-0"}})
-			w.until("the hint appears", time.Second, hinted)
+			w.waitUntil("the hint appears", time.Second, hinted)
 			report("edge-2", &wire.FunctionLoad{Function: "f", Full: []string{"f-0"}})
-			w.until("the hint disappears", time.Second, func() bool { return !hinted() })
+			w.waitUntil("the hint disappears", time.Second, func() bool { return !hinted() })
 		})
 	})
 }

@@ -19,22 +19,24 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-type nobody struct{}
+// nopDeps implements Bus and Waker, and does nothing.
+type nopDeps struct{}
 
-func (nobody) Publish(string, proto.Message) error { return nil }
+func (nopDeps) Publish(string, proto.Message) error { return nil }
 
-func (nobody) RequestMany(context.Context, string, proto.Message, time.Duration) ([][]byte, error) {
+func (nopDeps) RequestMany(context.Context, string, proto.Message, time.Duration) ([][]byte, error) {
 	return nil, nil
 }
 
-func (nobody) Raise(string) {}
+func (nopDeps) Raise(string) {}
 
-func (nobody) LastWakes() map[string]time.Time { return nil }
+func (nopDeps) LastWakes() map[string]time.Time { return nil }
 
-func (nobody) Refusals() map[string]error { return nil }
+func (nopDeps) Refusals() map[string]error { return nil }
 
-// looking is a term that has looked at n functions with a ready replica each, and the set of workloads that tells it of them.
-func looking(t testing.TB, n int, bus Bus) (*term, *workload.Set) {
+// newReconciledTerm returns a term that has made one pass over n functions with a ready replica each, and its
+// workloads.
+func newReconciledTerm(t testing.TB, n int, bus Bus) (*term, *workload.Set) {
 	t.Helper()
 	log := slog.New(slog.DiscardHandler)
 	view := workload.New(time.Now, log)
@@ -51,85 +53,86 @@ func looking(t testing.TB, n int, bus Bus) (*term, *workload.Set) {
 	loads := demand.NewLoads()
 	loads.Apply(time.Now(), report)
 	leader := New(Options{
-		Workloads: view, Loads: loads, Demand: demand.NewQueue(), Publisher: publisher.New("s", ""), Bus: bus, Waker: nobody{}, Triggers: triggers.New(triggers.Options{}), Log: log,
+		Workloads: view, Loads: loads, Demand: demand.NewQueue(), Publisher: publisher.New("s", ""), Bus: bus, Waker: nopDeps{}, Triggers: triggers.New(triggers.Options{}), Log: log,
 	})
 	leader.Publisher.Begin(1)
-	o := &term{Controller: leader, holdsLock: func() bool { return true }, states: map[string]*functionState{}, savedActivity: map[string]time.Time{}, latestActivity: map[string]time.Time{}}
-	o.reconcile(t.Context(), time.Now(), true)
-	return o, view
+	tm := &term{Controller: leader, holdsLock: func() bool { return true }, states: map[string]*functionState{}, savedActivity: map[string]time.Time{}, latestActivity: map[string]time.Time{}}
+	tm.reconcile(t.Context(), time.Now(), true)
+	return tm, view
 }
 
-// BenchmarkPass is one look at 10,000 functions of which nothing changed: what every load report costs at most.
+// BenchmarkPass measures a pass over 10,000 unchanged functions, which is the most that one load report can
+// cost.
 func BenchmarkPass(b *testing.B) {
-	o, _ := looking(b, 10_000, nobody{})
+	tm, _ := newReconciledTerm(b, 10_000, nopDeps{})
 	for b.Loop() {
-		o.reconcile(b.Context(), time.Now(), false)
+		tm.reconcile(b.Context(), time.Now(), false)
 	}
 }
 
-// published keeps the names of the records that go out.
-type published struct {
-	nobody
+// recordingBus records the names of the announced records.
+type recordingBus struct {
+	nopDeps
 	names []string
 }
 
-func (p *published) Publish(_ string, m proto.Message) error {
-	if record, is := m.(*wire.RecordAnnouncement); is {
+func (p *recordingBus) Publish(_ string, m proto.Message) error {
+	if record, ok := m.(*wire.RecordAnnouncement); ok {
 		p.names = append(p.names, record.GetName())
 	}
 	return nil
 }
 
-func TestAReplicaThatChangesBetweenTwoPassesIsStatedAtOnce(t *testing.T) {
+func TestReplicaChangeIsPublishedBetweenPasses(t *testing.T) {
 	t.Parallel()
-	bus := &published{}
-	o, view := looking(t, 1000, bus)
+	bus := &recordingBus{}
+	tm, view := newReconciledTerm(t, 1000, bus)
 	bus.names = nil
 	view.Workload(orchestrator.Workload{
 		Key: "function-7", Name: "function-7", Kind: "Deployment", Wanted: 1, Replicas: []orchestrator.Replica{{Name: "function-7-0", Phase: orchestrator.Gone}},
 	})
-	o.publishReplicaChanges()
+	tm.publishReplicaChanges()
 	if !slices.Equal(bus.names, []string{"function-7"}) {
-		t.Errorf("stated %v", bus.names)
+		t.Errorf("published %v", bus.names)
 	}
-	o.publishReplicaChanges()
-	o.holdsLock = func() bool { return false }
+	tm.publishReplicaChanges()
+	tm.holdsLock = func() bool { return false }
 	view.Workload(orchestrator.Workload{Key: "function-8", Name: "function-8", Kind: "Deployment", Wanted: 1})
-	o.publishReplicaChanges()
+	tm.publishReplicaChanges()
 	if len(bus.names) != 1 {
-		t.Errorf("stated %v: twice, or though the term is over", bus.names)
+		t.Errorf("published %v: twice, or after the term ended", bus.names)
 	}
 }
 
-func TestFiguresSaySinceWhenNoReplicaIsReady(t *testing.T) {
+func TestMetricsReportUnreadySince(t *testing.T) {
 	t.Parallel()
-	o, view := looking(t, 1, nobody{})
-	if f := o.FunctionMetrics()[0]; !f.UnreadySince.IsZero() {
+	tm, view := newReconciledTerm(t, 1, nopDeps{})
+	if f := tm.FunctionMetrics()[0]; !f.UnreadySince.IsZero() {
 		t.Errorf("a ready function: %+v", f)
 	}
 	view.Reset([]orchestrator.Workload{{Key: "function-0", Name: "function-0", Kind: "Deployment", Wanted: 1}}, nil)
 	began := time.Now()
 	for _, later := range []time.Duration{0, time.Minute} {
-		o.reconcile(t.Context(), began.Add(later), false)
+		tm.reconcile(t.Context(), began.Add(later), false)
 	}
-	if f := o.FunctionMetrics()[0]; !f.UnreadySince.Equal(began) {
+	if f := tm.FunctionMetrics()[0]; !f.UnreadySince.Equal(began) {
 		t.Errorf("it lost its replica at %v: %+v", began, f)
 	}
 }
 
-func TestAllRequestsThatHaveEndedAreTakenOverAtOnce(t *testing.T) {
+func TestAllReadyResultsAreHandledTogether(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		o, _ := looking(t, 100, nobody{})
-		o.results = make(chan taskResult)
-		for name := range o.states {
-			o.requestsInFlight++
-			o.tasks.Go(func() { o.deliverResult(t.Context(), taskResult{request: orchestrator.Request{Function: name}}) })
+		tm, _ := newReconciledTerm(t, 100, nopDeps{})
+		tm.results = make(chan taskResult)
+		for name := range tm.states {
+			tm.requestsInFlight++
+			tm.tasks.Go(func() { tm.deliverResult(t.Context(), taskResult{request: orchestrator.Request{Function: name}}) })
 		}
 		synctest.Wait()
-		o.waitForEvent(t.Context(), time.Now().Add(time.Hour), time.NewTimer(time.Hour), nil, nil, nil, newQueuePoller(nil, nil))
-		if o.requestsInFlight != 0 {
-			t.Errorf("%d of 100 requests that have ended count as under way", o.requestsInFlight)
+		tm.waitForEvent(t.Context(), time.Now().Add(time.Hour), time.NewTimer(time.Hour), nil, nil, nil, newQueuePoller(nil, nil))
+		if tm.requestsInFlight != 0 {
+			t.Errorf("%d of 100 finished requests are still counted as in flight", tm.requestsInFlight)
 		}
 	})
 }

@@ -25,20 +25,20 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// world is everything around one leader: an orchestrator in memory, a bus that loses nothing, a queue with facts, and edges that
-// behave. It lives in a synctest bubble, so its time is exact.
-type world struct {
+// fixture surrounds one controller with a fake orchestrator, bus, queue and edges. It runs in a synctest
+// bubble, so its timing is exact.
+type fixture struct {
 	t            *testing.T
 	orchestrator *orchestratortest.Fake
-	queue        *queue
-	edges        []*edge
-	// stuck, if set, holds the leader up in the announcement of a job's record until the channel is closed.
-	stuck chan struct{}
+	queue        *fakeQueue
+	edges        []*fakeEdge
+	// blockJobRecords, if set, blocks the leader in announcing a job's record until the channel is closed.
+	blockJobRecords chan struct{}
 
-	mu      sync.Mutex
-	records []*wire.FunctionRecord
-	digests []*wire.TableDigest
-	tables  []*wire.TableDigest // answered to TableAsk
+	mu          sync.Mutex
+	records     []*wire.FunctionRecord
+	digests     []*wire.TableDigest
+	peerDigests []*wire.TableDigest // responses to TableAsk
 
 	workloads *workload.Set
 	loads     *demand.Loads
@@ -47,22 +47,22 @@ type world struct {
 	leader    *controller.Controller
 }
 
-// play runs a test in a bubble, with a world that has the edges named.
-func play(t *testing.T, edges []string, test func(w *world)) {
+// runWithFixture runs test in a synctest bubble, with a fixture that has the named edges.
+func runWithFixture(t *testing.T, edges []string, test func(w *fixture)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		w := &world{t: t, orchestrator: orchestratortest.NewFake(), queue: &queue{history: map[string]time.Time{}, overrides: map[string]override{}}}
+		w := &fixture{t: t, orchestrator: orchestratortest.NewFake(), queue: &fakeQueue{history: map[string]time.Time{}, overrides: map[string]override{}}}
 		w.orchestrator.StartTime = 100 * time.Millisecond
 		for _, name := range edges {
 			w.addEdge(name)
 		}
-		w.fresh()
+		w.resetScaler()
 		test(w)
 	})
 }
 
-// fresh makes a scaler that knows nothing yet.
-func (w *world) fresh() {
+// resetScaler replaces the scaler with a newly started one.
+func (w *fixture) resetScaler() {
 	log := slog.New(slog.DiscardHandler)
 	w.workloads = workload.New(time.Now, log)
 	w.loads, w.demand = demand.NewLoads(), demand.NewQueue()
@@ -72,20 +72,20 @@ func (w *world) fresh() {
 	})
 	w.leader = controller.New(controller.Options{
 		Name: "scaler-0", Orchestrator: w.orchestrator, Workloads: w.workloads, Loads: w.loads, Demand: w.demand,
-		Publisher: publisher.New("scaler-0", "here:1"), Bus: bus{w}, Queue: w.queue, Waker: w.waker, Triggers: triggers.New(triggers.Options{}), Log: log, Table: w.table,
+		Publisher: publisher.New("scaler-0", "here:1"), Bus: fakeBus{w}, Queue: w.queue, Waker: w.waker, Triggers: triggers.New(triggers.Options{}), Log: log, Table: w.pullTable,
 		IdleDrain: 30 * time.Second, ShrinkDrain: 300 * time.Second, VanishedBlocks: 60 * time.Second,
 	})
 }
 
-// lead runs the scaler as leader for a while; the edges report meanwhile.
-func (w *world) lead(token uint64, while func()) error {
+// lead runs the scaler as leader, with the edges reporting periodically, until body returns.
+func (w *fixture) lead(token uint64, body func()) error {
 	w.t.Helper()
 	ctx, cancel := context.WithCancel(w.t.Context())
 	var wait sync.WaitGroup
-	var ended error
+	var leadErr error
 	wait.Go(func() { _ = w.orchestrator.Watch(ctx, w.workloads) })
 	wait.Go(func() { _ = w.waker.Run(ctx) })
-	wait.Go(func() { ended = w.leader.Lead(ctx, token, func() bool { return ctx.Err() == nil }) })
+	wait.Go(func() { leadErr = w.leader.Lead(ctx, token, func() bool { return ctx.Err() == nil }) })
 	wait.Go(func() {
 		full := time.NewTicker(wire.FullReportEvery)
 		defer full.Stop()
@@ -94,58 +94,58 @@ func (w *world) lead(token uint64, while func()) error {
 			case <-ctx.Done():
 				return
 			case <-full.C:
-				w.report()
+				w.sendFullReports()
 			}
 		}
 	})
 	synctest.Wait()
-	while()
+	body()
 	cancel()
 	wait.Wait()
-	return ended
+	return leadErr
 }
 
-// report lets every edge send everything.
-func (w *world) report() {
+func (w *fixture) sendFullReports() {
 	for _, e := range w.edges {
-		e.report(true)
+		e.sendReport(true)
 	}
 }
 
-// sleep lets time pass.
-func (w *world) sleep(d time.Duration) {
+// sleep advances the fake clock and waits for all goroutines to block.
+func (w *fixture) sleep(d time.Duration) {
 	time.Sleep(d)
 	synctest.Wait()
 }
 
-// until waits for something at most for the given time, and says how long it took.
-func (w *world) until(what string, atMost time.Duration, holds func() bool) time.Duration {
+// waitUntil advances the fake clock until cond is true, and returns how long that took. It fails the test
+// after timeout.
+func (w *fixture) waitUntil(what string, timeout time.Duration, cond func() bool) time.Duration {
 	w.t.Helper()
 	began := time.Now()
-	for !holds() {
-		if time.Since(began) > atMost {
-			w.t.Fatalf("%s: not within %s; requests so far %v", what, atMost, w.orchestrator.Log())
+	for !cond() {
+		if time.Since(began) > timeout {
+			w.t.Fatalf("%s: not within %s; requests so far %v", what, timeout, w.orchestrator.Log())
 		}
 		w.sleep(10 * time.Millisecond)
 	}
 	return time.Since(began)
 }
 
-// never checks that something stays away for a time.
-func (w *world) never(what string, during time.Duration, holds func() bool) {
+// assertNever fails the test if cond becomes true within the given time.
+func (w *fixture) assertNever(what string, during time.Duration, cond func() bool) {
 	w.t.Helper()
 	for began := time.Now(); time.Since(began) < during; {
-		if holds() {
+		if cond() {
 			w.t.Fatalf("%s, after %s; requests %v", what, time.Since(began), w.orchestrator.Log())
 		}
 		w.sleep(50 * time.Millisecond)
 	}
 }
 
-func (w *world) wanted(name string) int { return w.orchestrator.Get(name).Wanted }
+func (w *fixture) wanted(name string) int { return w.orchestrator.Get(name).Wanted }
 
-// record is the newest record of a function that was announced.
-func (w *world) record(name string) *wire.FunctionRecord {
+// lastRecord returns the last record announced for a function.
+func (w *fixture) lastRecord(name string) *wire.FunctionRecord {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, record := range slices.Backward(w.records) {
@@ -156,8 +156,10 @@ func (w *world) record(name string) *wire.FunctionRecord {
 	return nil
 }
 
-func (w *world) state(name string) string {
-	record := w.record(name)
+// recordSummary returns the wanted count and replica states of a function's last record, such as "1 READY
+// DRAINING".
+func (w *fixture) recordSummary(name string) string {
+	record := w.lastRecord(name)
 	if record == nil {
 		return "none"
 	}
@@ -168,8 +170,8 @@ func (w *world) state(name string) string {
 	return fmt.Sprintf("%d %s", record.GetWanted(), strings.Join(states, " "))
 }
 
-// up brings a function up by hand, before anybody leads.
-func (w *world) up(name string, replicas int) {
+// scaleDirectly scales a function in the orchestrator, bypassing the controller, and waits for it to start.
+func (w *fixture) scaleDirectly(name string, replicas int) {
 	f := w.orchestrator.Get(name)
 	if _, err := w.orchestrator.Scale(w.t.Context(), orchestrator.Request{Function: name, Replicas: replicas, IfRevision: f.Revision}); err != nil {
 		w.t.Fatal(err)
@@ -177,7 +179,7 @@ func (w *world) up(name string, replicas int) {
 	w.sleep(w.orchestrator.StartTime)
 }
 
-func (w *world) explain(name string) *controller.Explanation {
+func (w *fixture) explain(name string) *controller.Explanation {
 	w.t.Helper()
 	e, found, err := w.leader.Explain(w.t.Context(), name)
 	if err != nil || !found {
@@ -186,21 +188,21 @@ func (w *world) explain(name string) *controller.Explanation {
 	return e
 }
 
-// bus carries records to the edges at once.
-type bus struct{ world *world }
+// fakeBus delivers records to the edges immediately and without loss.
+type fakeBus struct{ fixture *fixture }
 
-func (b bus) Publish(subject string, message proto.Message) error {
-	w := b.world
+func (b fakeBus) Publish(subject string, message proto.Message) error {
+	w := b.fixture
 	switch m := proto.Clone(message).(type) {
 	case *wire.RecordAnnouncement:
-		if w.stuck != nil && m.GetRecord().GetKind() == "Job" {
-			<-w.stuck
+		if w.blockJobRecords != nil && m.GetRecord().GetKind() == "Job" {
+			<-w.blockJobRecords
 		}
 		w.mu.Lock()
 		w.records = append(w.records, m.GetRecord())
 		w.mu.Unlock()
 		for _, e := range w.edges {
-			e.apply(m.GetRecord())
+			e.applyRecord(m.GetRecord())
 		}
 	case *wire.TableDigest:
 		w.mu.Lock()
@@ -212,55 +214,55 @@ func (b bus) Publish(subject string, message proto.Message) error {
 	return nil
 }
 
-func (b bus) RequestMany(ctx context.Context, _ string, _ proto.Message, wait time.Duration) ([][]byte, error) {
+func (b fakeBus) RequestMany(ctx context.Context, _ string, _ proto.Message, wait time.Duration) ([][]byte, error) {
 	timer := time.NewTimer(wait)
 	defer timer.Stop()
 	select {
 	case <-ctx.Done():
 	case <-timer.C:
 	}
-	b.world.mu.Lock()
-	defer b.world.mu.Unlock()
-	var answers [][]byte
-	for _, digest := range b.world.tables {
-		answer, err := proto.Marshal(digest)
+	b.fixture.mu.Lock()
+	defer b.fixture.mu.Unlock()
+	var responses [][]byte
+	for _, digest := range b.fixture.peerDigests {
+		response, err := proto.Marshal(digest)
 		if err != nil {
 			return nil, err
 		}
-		answers = append(answers, answer)
+		responses = append(responses, response)
 	}
-	return answers, nil
+	return responses, nil
 }
 
-// table is the queue nodes' copy: every record that was announced, newest last.
-func (w *world) table(context.Context, *wire.Version) iter.Seq2[*wire.PullResponse, error] {
+// pullTable plays a queue node's copy of the table: it returns every announced record, newest last.
+func (w *fixture) pullTable(context.Context, *wire.Version) iter.Seq2[*wire.PullResponse, error] {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	page := &wire.PullResponse{Full: true, Records: slices.Clone(w.records)}
 	return func(yield func(*wire.PullResponse, error) bool) { yield(page, nil) }
 }
 
-// edge applies records and reports as real ones do: at once when something begins or ends and when a drain moves.
-type edge struct {
-	world       *world
-	name        string
-	incarnation string
-	deaf        bool // applies no records
-	mute        bool // reports nothing
+// fakeEdge applies records and, like a real edge, reports as soon as its calls or a drain change.
+type fakeEdge struct {
+	fixture       *fixture
+	name          string
+	incarnation   string
+	ignoreRecords bool
+	muted         bool // sends no reports
 
-	mu       sync.Mutex
-	sequence uint64
-	epoch    uint64
-	table    map[string]*wire.FunctionRecord
-	open     map[string]map[string]int // by function and replica
-	parked   map[string]int
-	ended    map[string]time.Time
+	mu         sync.Mutex
+	sequence   uint64
+	epoch      uint64
+	table      map[string]*wire.FunctionRecord
+	open       map[string]map[string]int // by function and replica
+	pending    map[string]int
+	lastActive map[string]time.Time
 }
 
-func (w *world) addEdge(name string) *edge {
-	e := &edge{
-		world: w, name: name, incarnation: "1", table: map[string]*wire.FunctionRecord{}, open: map[string]map[string]int{},
-		parked: map[string]int{}, ended: map[string]time.Time{},
+func (w *fixture) addEdge(name string) *fakeEdge {
+	e := &fakeEdge{
+		fixture: w, name: name, incarnation: "1", table: map[string]*wire.FunctionRecord{}, open: map[string]map[string]int{},
+		pending: map[string]int{}, lastActive: map[string]time.Time{},
 	}
 	w.edges = append(w.edges, e)
 	w.queue.mu.Lock()
@@ -269,71 +271,72 @@ func (w *world) addEdge(name string) *edge {
 	return e
 }
 
-func (e *edge) apply(record *wire.FunctionRecord) {
+func (e *fakeEdge) applyRecord(record *wire.FunctionRecord) {
 	e.mu.Lock()
-	if e.deaf {
+	if e.ignoreRecords {
 		e.mu.Unlock()
 		return
 	}
 	e.table[record.GetName()] = record
 	e.epoch = max(e.epoch, record.GetVersion().GetEpoch())
 	e.mu.Unlock()
-	e.report(false)
+	e.sendReport(false)
 }
 
-func (e *edge) setMute(mute bool) {
+func (e *fakeEdge) setMuted(mute bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.mute = mute
+	e.muted = mute
 }
 
-func (e *edge) setDeaf(deaf bool) {
+func (e *fakeEdge) setIgnoreRecords(ignore bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.deaf = deaf
+	e.ignoreRecords = ignore
 }
 
-func (e *edge) forget() {
+func (e *fakeEdge) forgetActivity() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	clear(e.ended)
+	clear(e.lastActive)
 }
 
-// call opens calls on a replica (negative: ends them).
-func (e *edge) call(function, replica string, n int) {
+// addCalls opens n calls on a replica, or ends them if n is negative.
+func (e *fakeEdge) addCalls(function, replica string, n int) {
 	e.mu.Lock()
 	if e.open[function] == nil {
 		e.open[function] = map[string]int{}
 	}
 	e.open[function][replica] += n
-	e.ended[function] = time.Now()
+	e.lastActive[function] = time.Now()
 	e.mu.Unlock()
-	e.report(false)
+	e.sendReport(false)
 }
 
-func (e *edge) park(function string, n int) {
+// addPending adds n calls that wait for a replica, or removes them if n is negative.
+func (e *fakeEdge) addPending(function string, n int) {
 	e.mu.Lock()
-	e.parked[function] += n
-	e.ended[function] = time.Now()
+	e.pending[function] += n
+	e.lastActive[function] = time.Now()
 	e.mu.Unlock()
-	e.report(false)
+	e.sendReport(false)
 }
 
-// report sends what the edge has; a delta here simply carries everything too.
-func (e *edge) report(full bool) {
+// sendReport sends a load report. Unlike a real edge's, a partial report also lists every function.
+func (e *fakeEdge) sendReport(full bool) {
 	e.mu.Lock()
-	if e.mute {
+	if e.muted {
 		e.mu.Unlock()
 		return
 	}
 	e.sequence++
 	report := &wire.LoadReport{Edge: e.name, Incarnation: e.incarnation, Epoch: e.epoch, Sequence: e.sequence, Full: full, Parts: 1}
 	for name, record := range e.table {
-		load := &wire.FunctionLoad{Function: name, Parked: uint32(e.parked[name])}
+		load := &wire.FunctionLoad{Function: name, Parked: uint32(e.pending[name])}
 		for _, open := range e.open[name] {
 			load.InFlight += uint32(open)
 		}
-		if at, ok := e.ended[name]; ok {
+		if at, ok := e.lastActive[name]; ok {
 			load.ActiveBefore, load.AgeMs = true, uint64(time.Since(at).Milliseconds())
 		}
 		for _, replica := range record.GetReplicas() {
@@ -348,13 +351,13 @@ func (e *edge) report(full bool) {
 		report.Functions = append(report.Functions, load)
 	}
 	e.mu.Unlock()
-	if e.world.loads.Apply(time.Now(), report) {
-		e.world.leader.Changed()
+	if e.fixture.loads.Apply(time.Now(), report) {
+		e.fixture.leader.Changed()
 	}
 }
 
-// queue is the queue as far as a leader sees it.
-type queue struct {
+// fakeQueue implements controller.Queue in memory.
+type fakeQueue struct {
 	mu        sync.Mutex
 	down      bool
 	sessions  []*wire.Session
@@ -365,23 +368,23 @@ type queue struct {
 }
 
 type override struct {
-	replicas int
-	until    time.Time
+	replicas  int
+	waitUntil time.Time
 }
 
-func (q *queue) setDown(down bool) {
+func (q *fakeQueue) setDown(down bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.down = down
 }
 
-func (q *queue) operations() int {
+func (q *fakeQueue) operationCount() int {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.recorded
 }
 
-func (q *queue) Do(_ context.Context, op *wire.Op) (*wire.OpResult, error) {
+func (q *fakeQueue) Do(_ context.Context, op *wire.Op) (*wire.OpResult, error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.down {
@@ -394,30 +397,30 @@ func (q *queue) Do(_ context.Context, op *wire.Op) (*wire.OpResult, error) {
 	return &wire.OpResult{Code: wire.Code_CODE_OK}, nil
 }
 
-// skew is how far the queue's clock is from ours: nothing may depend on it.
-const skew = 42 * time.Hour
+// queueClockSkew is the offset of the queue's clock from ours. The controller must not be affected by it.
+const queueClockSkew = 42 * time.Hour
 
-func (q *queue) Facts(context.Context) (*wire.FactsResponse, error) {
+func (q *fakeQueue) Facts(context.Context) (*wire.FactsResponse, error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.down {
 		return nil, context.DeadlineExceeded
 	}
-	unix := func(at time.Time) int64 { return at.Add(skew).UnixMilli() }
-	answer := &wire.FactsResponse{NowUnixMs: unix(time.Now())}
+	unix := func(at time.Time) int64 { return at.Add(queueClockSkew).UnixMilli() }
+	response := &wire.FactsResponse{NowUnixMs: unix(time.Now())}
 	for _, session := range q.sessions {
-		answer.Sessions = append(answer.Sessions, proto.CloneOf(session))
+		response.Sessions = append(response.Sessions, proto.CloneOf(session))
 	}
 	for name, at := range q.history {
-		answer.History = append(answer.History, &wire.LastActivity{Function: name, AtUnixMs: unix(at)})
+		response.History = append(response.History, &wire.LastActivity{Function: name, AtUnixMs: unix(at)})
 	}
 	for name, o := range q.overrides {
-		answer.Overrides = append(answer.Overrides, &wire.Override{Function: name, Replicas: int32(o.replicas), UntilUnixMs: unix(o.until)})
+		response.Overrides = append(response.Overrides, &wire.Override{Function: name, Replicas: int32(o.replicas), UntilUnixMs: unix(o.waitUntil)})
 	}
-	return answer, nil
+	return response, nil
 }
 
-func (q *queue) Demand(context.Context) (*wire.DemandReport, error) {
+func (q *fakeQueue) Demand(context.Context) (*wire.DemandReport, error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.down {
@@ -429,8 +432,8 @@ func (q *queue) Demand(context.Context) (*wire.DemandReport, error) {
 	return q.demand, nil
 }
 
-// operator asks for replicas, as PUT /scale does.
-func (w *world) operator(name string, replicas int, during time.Duration) {
+// setOverride pins a replica count, as PUT /scale does.
+func (w *fixture) setOverride(name string, replicas int, during time.Duration) {
 	w.queue.mu.Lock()
 	w.queue.overrides[name] = override{replicas, time.Now().Add(during)}
 	w.queue.mu.Unlock()
@@ -438,19 +441,19 @@ func (w *world) operator(name string, replicas int, during time.Duration) {
 	synctest.Wait()
 }
 
-// vanish ends an edge's session without a close.
-func (w *world) vanish(name string) {
+// expireEdge makes an edge vanish: its session expires without being closed.
+func (w *fixture) expireEdge(name string) {
 	w.queue.mu.Lock()
 	for _, session := range w.queue.sessions {
 		if session.GetName() == name {
-			session.Vanished, session.EndedUnixMs = true, time.Now().Add(skew).UnixMilli()
+			session.Vanished, session.EndedUnixMs = true, time.Now().Add(queueClockSkew).UnixMilli()
 		}
 	}
 	w.queue.mu.Unlock()
 	for _, e := range w.edges {
 		if e.name == name {
-			e.setMute(true)
-			e.setDeaf(true)
+			e.setMuted(true)
+			e.setIgnoreRecords(true)
 		}
 	}
 	w.leader.FactsChanged()

@@ -14,8 +14,8 @@ var noon = time.Date(2026, 3, 10, 12, 0, 0, 0, time.UTC)
 
 func ago(d time.Duration) time.Time { return noon.Add(-d) }
 
-// fn is a function with the defaults and an idle time of 10 s, changed by edit.
-func fn(name string, edit func(*decide.Function)) *decide.Function {
+// newFunction returns a function with default settings and a 10 s idle timeout, modified by edit.
+func newFunction(name string, edit func(*decide.Function)) *decide.Function {
 	spec := function.Default()
 	spec.TimeoutSecondBeforeSetReplicasMin = 10
 	f := &decide.Function{Name: name, Spec: &spec}
@@ -32,20 +32,20 @@ func TestDecideOneFunction(t *testing.T) {
 		edit     func(*decide.Function)
 		replicas int
 		kind     decide.Kind
-		reason   string // a part of it
+		reason   string // expected substring
 		next     time.Time
 	}{
 		"asleep and nobody calls": {func(*decide.Function) {}, 0, decide.Keep, "sleeps", time.Time{}},
-		"asleep and seen just now: first sight wakes nobody": {func(f *decide.Function) { f.Seen = noon },
+		"asleep and just discovered: stays asleep": {func(f *decide.Function) { f.Seen = noon },
 			0, decide.Keep, "sleeps", time.Time{}},
 		"asleep with recent history only": {func(f *decide.Function) { f.LastActive = ago(time.Second) },
 			0, decide.Keep, "sleeps", time.Time{}},
-		"awake and seen just now: first sight counts as activity": {func(f *decide.Function) { f.Wanted, f.Seen = 1, noon },
+		"awake and just discovered: counts as activity": {func(f *decide.Function) { f.Wanted, f.Seen = 1, noon },
 			1, decide.Keep, "active within", noon.Add(10 * time.Second)},
-		"awake, never active": {func(f *decide.Function) { f.Wanted = 1 }, 0, decide.Idle, "no activity for its idle time of 10s", time.Time{}},
-		"a parked call wakes": {func(f *decide.Function) { f.Open.Pending = 1 }, 1, decide.Raise, "wait for a replica", time.Time{}},
-		"a queued call wakes": {func(f *decide.Function) { f.Demand.Queued = 1 }, 1, decide.Raise, "queued", time.Time{}},
-		"a wake wakes":        {func(f *decide.Function) { f.LastWake = ago(time.Second) }, 1, decide.Raise, "wake", time.Time{}},
+		"awake, never active":  {func(f *decide.Function) { f.Wanted = 1 }, 0, decide.Idle, "no activity for its idle time of 10s", time.Time{}},
+		"a pending call wakes": {func(f *decide.Function) { f.Open.Pending = 1 }, 1, decide.Raise, "wait for a replica", time.Time{}},
+		"a queued call wakes":  {func(f *decide.Function) { f.Demand.Queued = 1 }, 1, decide.Raise, "queued", time.Time{}},
+		"a wake wakes":         {func(f *decide.Function) { f.LastWake = ago(time.Second) }, 1, decide.Raise, "wake", time.Time{}},
 		"an old wake does not": {func(f *decide.Function) { f.LastWake = ago(time.Minute) },
 			0, decide.Keep, "sleeps", time.Time{}},
 		"a wake starts ReplicasAtStart": {func(f *decide.Function) { f.LastWake, f.Spec.ReplicasAtStart = noon, 3 },
@@ -101,21 +101,21 @@ func TestDecideOneFunction(t *testing.T) {
 		"more replicas than at start stay while active": {func(f *decide.Function) { f.Wanted, f.LastActive = 7, ago(time.Second) },
 			7, decide.Keep, "active within", noon.Add(9 * time.Second)},
 		"broken is left alone": {func(f *decide.Function) { f.Wanted, f.Broken = 3, true }, 3, decide.Untouched, "problems", time.Time{}},
-		"fixed says by whom": {func(f *decide.Function) { f.Wanted, f.Fixed, f.FixedBy = 1, true, "managed by KEDA" },
+		"fixed names its owner": {func(f *decide.Function) { f.Wanted, f.Fixed, f.FixedBy = 1, true, "managed by KEDA" },
 			1, decide.Untouched, "someone else (managed by KEDA)", time.Time{}},
 		"an autoscaler scales what is awake": {func(f *decide.Function) {
 			f.Wanted, f.Spec.ReplicasMin, f.Autoscaler = 5, 1, "HorizontalPodAutoscaler web"
 		}, 5, decide.Keep, "HorizontalPodAutoscaler web scales it while it is awake", time.Time{}},
-		"beside an autoscaler it sleeps": {func(f *decide.Function) { f.Wanted, f.Autoscaler = 5, "HorizontalPodAutoscaler web" },
+		"with an external autoscaler it sleeps": {func(f *decide.Function) { f.Wanted, f.Autoscaler = 5, "HorizontalPodAutoscaler web" },
 			0, decide.Idle, "no activity", time.Time{}},
-		"beside an autoscaler it wakes": {func(f *decide.Function) { f.LastWake, f.Autoscaler = noon, "HorizontalPodAutoscaler web" },
+		"with an external autoscaler it wakes": {func(f *decide.Function) { f.LastWake, f.Autoscaler = noon, "HorizontalPodAutoscaler web" },
 			1, decide.Raise, "wake", time.Time{}},
 		"fixed is left alone": {func(f *decide.Function) { f.Wanted, f.Fixed = 1, true }, 1, decide.Untouched, "someone else", time.Time{}},
-		"I3: no room, no further scale-up": {func(f *decide.Function) { f.Open.Pending, f.StartFailure = 1, "exceeded quota" },
+		"unschedulable replica blocks scale-up": {func(f *decide.Function) { f.Open.Pending, f.StartFailure = 1, "exceeded quota" },
 			0, decide.Keep, "exceeded quota", time.Time{}},
-		"no room does not hinder sleep": {func(f *decide.Function) { f.Wanted, f.StartFailure = 2, "exceeded quota" },
+		"unschedulable replica does not block sleep": {func(f *decide.Function) { f.Wanted, f.StartFailure = 2, "exceeded quota" },
 			0, decide.Idle, "no activity", time.Time{}},
-		"I5: Scale without triggers, idle": {func(f *decide.Function) { f.Wanted, f.Spec.Scale = 1, &function.Scale{} },
+		"Scale without triggers, idle": {func(f *decide.Function) { f.Wanted, f.Spec.Scale = 1, &function.Scale{} },
 			0, decide.Idle, "no activity", time.Time{}},
 		"operator asks for more": {func(f *decide.Function) {
 			f.Wanted, f.Override = 1, &decide.Override{Replicas: 3, Until: noon.Add(time.Minute)}
@@ -134,12 +134,12 @@ func TestDecideOneFunction(t *testing.T) {
 		"operator is held to ReplicaMax": {func(f *decide.Function) {
 			f.Spec.Scale, f.Override = &function.Scale{ReplicaMax: &five}, &decide.Override{Replicas: 9, Until: noon.Add(time.Minute)}
 		}, 5, decide.Operator, "allows 5", noon.Add(time.Minute)},
-		"operator's time is over": {func(f *decide.Function) { f.Wanted, f.Override = 2, &decide.Override{Replicas: 2, Until: noon} },
+		"override has expired": {func(f *decide.Function) { f.Wanted, f.Override = 2, &decide.Override{Replicas: 2, Until: noon} },
 			0, decide.Idle, "no activity", time.Time{}},
 		"operator's zero puts to sleep at once": {func(f *decide.Function) {
 			f.Wanted, f.LastActive, f.Override = 2, ago(time.Second), &decide.Override{Until: noon.Add(time.Minute)}
 		}, 0, decide.Operator, "operator asked for 0", noon.Add(time.Minute)},
-		"work that waits is stronger than the operator's zero": {func(f *decide.Function) {
+		"pending work takes precedence over an override of zero": {func(f *decide.Function) {
 			f.Open.Pending, f.Override = 1, &decide.Override{Until: noon.Add(time.Minute)}
 		}, 1, decide.Operator, "but calls wait", noon.Add(time.Minute)},
 		"a schedule wakes": {func(f *decide.Function) {
@@ -158,13 +158,13 @@ func TestDecideOneFunction(t *testing.T) {
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			f := fn("hello", test.edit)
+			f := newFunction("hello", test.edit)
 			d := decide.NewFacts(noon, []*decide.Function{f}).Decide(f)
 			if d.Replicas != test.replicas || d.Kind != test.kind || !strings.Contains(d.Reason, test.reason) {
 				t.Errorf("got %d replicas, kind %d, because %q; want %d, kind %d, because … %s …", d.Replicas, d.Kind, d.Reason, test.replicas, test.kind, test.reason)
 			}
 			if !d.Next.Equal(test.next) {
-				t.Errorf("next look at %v, want %v", d.Next, test.next)
+				t.Errorf("next evaluation at %v, want %v", d.Next, test.next)
 			}
 			if d.WhatWouldChangeIt == "" {
 				t.Error("it does not say what would change it")
@@ -177,7 +177,7 @@ func dependsOn(names ...string) func(*decide.Function) {
 	return func(f *decide.Function) { f.Spec.DependsOn = names }
 }
 
-func all(edits ...func(*decide.Function)) func(*decide.Function) {
+func combine(edits ...func(*decide.Function)) func(*decide.Function) {
 	return func(f *decide.Function) {
 		for _, edit := range edits {
 			edit(f)
@@ -185,155 +185,155 @@ func all(edits ...func(*decide.Function)) func(*decide.Function) {
 	}
 }
 
-func parked(f *decide.Function)   { f.Open.Pending = 1 }
-func running(f *decide.Function)  { f.Wanted, f.Ready = 1, 1 }
-func broken(f *decide.Function)   { f.Broken = true }
-func idleLong(f *decide.Function) { f.LastActive = ago(time.Hour) }
-func startsTogether(f *decide.Function) {
+func withPendingCall(f *decide.Function) { f.Open.Pending = 1 }
+func running(f *decide.Function)         { f.Wanted, f.Ready = 1, 1 }
+func broken(f *decide.Function)          { f.Broken = true }
+func idleForAnHour(f *decide.Function)   { f.LastActive = ago(time.Hour) }
+func wakesWithAnyFunction(f *decide.Function) {
 	f.Spec.ReplicasStartAsSoonAsOneFunctionRetrieveARequest = true
 }
 
-func TestDecideTogether(t *testing.T) {
+func TestDecideWithDependencies(t *testing.T) {
 	t.Parallel()
 	tests := map[string]struct {
-		functions []*decide.Function
-		replicas  map[string]int
-		awaited   map[string][]string
-		warns     map[string]string
-		raise     map[string][]string // start order by function
+		functions  []*decide.Function
+		replicas   map[string]int
+		awaited    map[string][]string
+		warns      map[string]string
+		startOrder map[string][]string // by function
 	}{
 		"a dependency starts first": {
-			functions: []*decide.Function{fn("shop", all(dependsOn("db"), parked)), fn("db", nil)},
-			replicas:  map[string]int{"shop": 0, "db": 1},
-			awaited:   map[string][]string{"shop": {"db"}},
-			raise:     map[string][]string{"shop": {"db"}},
+			functions:  []*decide.Function{newFunction("shop", combine(dependsOn("db"), withPendingCall)), newFunction("db", nil)},
+			replicas:   map[string]int{"shop": 0, "db": 1},
+			awaited:    map[string][]string{"shop": {"db"}},
+			startOrder: map[string][]string{"shop": {"db"}},
 		},
-		"then the function": {
-			functions: []*decide.Function{fn("shop", all(dependsOn("db"), parked)), fn("db", running)},
-			replicas:  map[string]int{"shop": 1, "db": 1},
-			raise:     map[string][]string{"shop": {"shop"}},
+		"the function starts once its dependency is ready": {
+			functions:  []*decide.Function{newFunction("shop", combine(dependsOn("db"), withPendingCall)), newFunction("db", running)},
+			replicas:   map[string]int{"shop": 1, "db": 1},
+			startOrder: map[string][]string{"shop": {"shop"}},
 		},
 		"a chain starts from its end": {
-			functions: []*decide.Function{fn("a", all(dependsOn("b"), parked)), fn("b", dependsOn("c")), fn("c", nil)},
-			replicas:  map[string]int{"a": 0, "b": 0, "c": 1},
-			awaited:   map[string][]string{"a": {"b"}, "b": {"c"}},
-			raise:     map[string][]string{"a": {"c"}},
+			functions:  []*decide.Function{newFunction("a", combine(dependsOn("b"), withPendingCall)), newFunction("b", dependsOn("c")), newFunction("c", nil)},
+			replicas:   map[string]int{"a": 0, "b": 0, "c": 1},
+			awaited:    map[string][]string{"a": {"b"}, "b": {"c"}},
+			startOrder: map[string][]string{"a": {"c"}},
 		},
 		"a dependency is ready with its own ReplicasAtStart": {
 			functions: []*decide.Function{
-				fn("shop", all(dependsOn("db"), parked)),
-				fn("db", func(f *decide.Function) { f.Spec.ReplicasAtStart, f.Wanted, f.Ready = 2, 2, 1 }),
+				newFunction("shop", combine(dependsOn("db"), withPendingCall)),
+				newFunction("db", func(f *decide.Function) { f.Spec.ReplicasAtStart, f.Wanted, f.Ready = 2, 2, 1 }),
 			},
-			replicas: map[string]int{"shop": 0, "db": 2},
-			awaited:  map[string][]string{"shop": {"db"}},
-			raise:    map[string][]string{"shop": nil},
+			replicas:   map[string]int{"shop": 0, "db": 2},
+			awaited:    map[string][]string{"shop": {"db"}},
+			startOrder: map[string][]string{"shop": nil},
 		},
 		"a dependency that was told to have fewer is ready with those": {
 			functions: []*decide.Function{
-				fn("shop", all(dependsOn("db"), parked)),
-				fn("db", func(f *decide.Function) { f.Spec.ReplicasAtStart, f.Wanted, f.Ready = 2, 1, 1 }),
+				newFunction("shop", combine(dependsOn("db"), withPendingCall)),
+				newFunction("db", func(f *decide.Function) { f.Spec.ReplicasAtStart, f.Wanted, f.Ready = 2, 1, 1 }),
 			},
 			replicas: map[string]int{"shop": 1, "db": 1},
 		},
-		"an unknown dependency counts as ready and is told": {
-			functions: []*decide.Function{fn("shop", all(dependsOn("mysql"), parked))},
-			replicas:  map[string]int{"shop": 1},
-			warns:     map[string]string{"shop": "mysql"},
-			raise:     map[string][]string{"shop": {"shop"}},
+		"an unknown dependency counts as ready, with a warning": {
+			functions:  []*decide.Function{newFunction("shop", combine(dependsOn("mysql"), withPendingCall))},
+			replicas:   map[string]int{"shop": 1},
+			warns:      map[string]string{"shop": "mysql"},
+			startOrder: map[string][]string{"shop": {"shop"}},
 		},
-		"processes: entries are no functions": {
-			functions: []*decide.Function{fn("shop", all(dependsOn("processes:redis"), parked))},
+		"processes: entries are ignored": {
+			functions: []*decide.Function{newFunction("shop", combine(dependsOn("processes:redis"), withPendingCall))},
 			replicas:  map[string]int{"shop": 1},
 		},
-		"a broken dependency counts as ready, is told and left alone": {
-			functions: []*decide.Function{fn("shop", all(dependsOn("db"), parked)), fn("db", broken)},
+		"a broken dependency counts as ready, with a warning": {
+			functions: []*decide.Function{newFunction("shop", combine(dependsOn("db"), withPendingCall)), newFunction("db", broken)},
 			replicas:  map[string]int{"shop": 1, "db": 0},
 			warns:     map[string]string{"shop": "broken"},
 		},
-		"a cycle does not stop anybody and is told": {
-			functions: []*decide.Function{fn("a", all(dependsOn("b"), parked)), fn("b", dependsOn("a"))},
-			replicas:  map[string]int{"a": 1, "b": 1},
-			warns:     map[string]string{"a": "cycle", "b": "cycle"},
-			raise:     map[string][]string{"a": {"a", "b"}},
+		"a cycle blocks nothing, with a warning": {
+			functions:  []*decide.Function{newFunction("a", combine(dependsOn("b"), withPendingCall)), newFunction("b", dependsOn("a"))},
+			replicas:   map[string]int{"a": 1, "b": 1},
+			warns:      map[string]string{"a": "cycle", "b": "cycle"},
+			startOrder: map[string][]string{"a": {"a", "b"}},
 		},
 		"itself as a dependency": {
-			functions: []*decide.Function{fn("a", all(dependsOn("a"), parked))},
+			functions: []*decide.Function{newFunction("a", combine(dependsOn("a"), withPendingCall))},
 			replicas:  map[string]int{"a": 1},
 			warns:     map[string]string{"a": "cycle"},
 		},
-		"who depends on a cycle still waits for it": {
-			functions: []*decide.Function{fn("c", all(dependsOn("a"), parked)), fn("a", dependsOn("b")), fn("b", dependsOn("a"))},
+		"a dependent of a cycle still waits for it": {
+			functions: []*decide.Function{newFunction("c", combine(dependsOn("a"), withPendingCall)), newFunction("a", dependsOn("b")), newFunction("b", dependsOn("a"))},
 			replicas:  map[string]int{"c": 0, "a": 1, "b": 1},
 			awaited:   map[string][]string{"c": {"a"}},
 			warns:     map[string]string{"a": "cycle", "b": "cycle"},
 		},
 		"activity keeps dependencies awake, transitively": {
 			functions: []*decide.Function{
-				fn("a", all(dependsOn("b"), running, func(f *decide.Function) { f.Open.InFlight = 1 })),
-				fn("b", all(dependsOn("c"), running, idleLong)), fn("c", all(running, idleLong)),
+				newFunction("a", combine(dependsOn("b"), running, func(f *decide.Function) { f.Open.InFlight = 1 })),
+				newFunction("b", combine(dependsOn("c"), running, idleForAnHour)), newFunction("c", combine(running, idleForAnHour)),
 			},
 			replicas: map[string]int{"a": 1, "b": 1, "c": 1},
 		},
-		"activity is not handed to those that depend on me": {
+		"activity does not propagate to dependents": {
 			functions: []*decide.Function{
-				fn("a", all(dependsOn("b"), running, idleLong)),
-				fn("b", all(running, func(f *decide.Function) { f.Open.InFlight = 1 })),
+				newFunction("a", combine(dependsOn("b"), running, idleForAnHour)),
+				newFunction("b", combine(running, func(f *decide.Function) { f.Open.InFlight = 1 })),
 			},
 			replicas: map[string]int{"a": 0, "b": 1},
 		},
 		"recent reported activity wakes a dependency that sleeps": {
 			functions: []*decide.Function{
-				fn("a", all(dependsOn("b"), running, func(f *decide.Function) { f.LastActive, f.LastReported = ago(time.Second), ago(time.Second) })),
-				fn("b", nil),
+				newFunction("a", combine(dependsOn("b"), running, func(f *decide.Function) { f.LastActive, f.LastReported = ago(time.Second), ago(time.Second) })),
+				newFunction("b", nil),
 			},
 			replicas: map[string]int{"a": 1, "b": 1},
 		},
-		"a function that is awake has what it depends on, whether or not it is called": {
+		"an awake function keeps its dependencies awake, even without calls": {
 			functions: []*decide.Function{
-				fn("a", all(dependsOn("b"), running, func(f *decide.Function) { f.Spec.ReplicasMin = 1 })), fn("b", nil),
-				fn("c", all(dependsOn("d"), running, func(f *decide.Function) { f.LastActive = ago(time.Second) })), fn("d", nil),
+				newFunction("a", combine(dependsOn("b"), running, func(f *decide.Function) { f.Spec.ReplicasMin = 1 })), newFunction("b", nil),
+				newFunction("c", combine(dependsOn("d"), running, func(f *decide.Function) { f.LastActive = ago(time.Second) })), newFunction("d", nil),
 			},
 			replicas: map[string]int{"a": 1, "b": 1, "c": 1, "d": 1},
 		},
 		"a dependency does not sleep before those that need it": {
 			functions: []*decide.Function{
-				fn("shop", all(dependsOn("db"), running, func(f *decide.Function) {
+				newFunction("shop", combine(dependsOn("db"), running, func(f *decide.Function) {
 					f.LastActive, f.Spec.TimeoutSecondBeforeSetReplicasMin = ago(time.Minute), 300
 				})),
-				fn("db", all(running, idleLong)),
+				newFunction("db", combine(running, idleForAnHour)),
 			},
 			replicas: map[string]int{"shop": 1, "db": 1},
 		},
-		"nor while one of them is ending": {
+		"a dependency does not sleep while a dependent is terminating": {
 			functions: []*decide.Function{
-				fn("shop", all(dependsOn("db"), idleLong, func(f *decide.Function) { f.Existing = 1 })), fn("db", all(running, idleLong)),
-				fn("gone", all(dependsOn("cache"), idleLong)), fn("cache", all(running, idleLong)),
+				newFunction("shop", combine(dependsOn("db"), idleForAnHour, func(f *decide.Function) { f.Existing = 1 })), newFunction("db", combine(running, idleForAnHour)),
+				newFunction("gone", combine(dependsOn("cache"), idleForAnHour)), newFunction("cache", combine(running, idleForAnHour)),
 			},
 			replicas: map[string]int{"shop": 0, "db": 1, "gone": 0, "cache": 0},
 		},
 		"functions that depend on each other sleep": {
 			functions: []*decide.Function{
-				fn("a", all(dependsOn("b"), running, idleLong, func(f *decide.Function) { f.Existing = 1 })),
-				fn("b", all(dependsOn("a"), running, idleLong, func(f *decide.Function) { f.Existing = 1 })),
+				newFunction("a", combine(dependsOn("b"), running, idleForAnHour, func(f *decide.Function) { f.Existing = 1 })),
+				newFunction("b", combine(dependsOn("a"), running, idleForAnHour, func(f *decide.Function) { f.Existing = 1 })),
 			},
 			replicas: map[string]int{"a": 0, "b": 0},
 			warns:    map[string]string{"a": "cycle", "b": "cycle"},
 		},
-		"a function that starts with any, starts with any": {
-			functions: []*decide.Function{fn("a", all(parked)), fn("b", startsTogether), fn("c", nil)},
+		"start-with-any wakes when another function has work": {
+			functions: []*decide.Function{newFunction("a", combine(withPendingCall)), newFunction("b", wakesWithAnyFunction), newFunction("c", nil)},
 			replicas:  map[string]int{"a": 1, "b": 1, "c": 0},
 		},
-		"and brings its dependencies": {
-			functions: []*decide.Function{fn("a", parked), fn("b", all(startsTogether, dependsOn("c"))), fn("c", nil)},
+		"start-with-any wakes its dependencies first": {
+			functions: []*decide.Function{newFunction("a", withPendingCall), newFunction("b", combine(wakesWithAnyFunction, dependsOn("c"))), newFunction("c", nil)},
 			replicas:  map[string]int{"a": 1, "b": 0, "c": 1},
 			awaited:   map[string][]string{"b": {"c"}},
 		},
-		"and sleeps when nobody has had a call for its idle time": {
-			functions: []*decide.Function{fn("a", all(running, idleLong)), fn("b", all(startsTogether, running, idleLong))},
+		"start-with-any sleeps when all functions are idle": {
+			functions: []*decide.Function{newFunction("a", combine(running, idleForAnHour)), newFunction("b", combine(wakesWithAnyFunction, running, idleForAnHour))},
 			replicas:  map[string]int{"a": 0, "b": 0},
 		},
-		"a broken function hurts only itself": {
-			functions: []*decide.Function{fn("a", all(broken, parked, func(f *decide.Function) { f.Wanted = 4 })), fn("b", parked)},
+		"a broken function does not affect others": {
+			functions: []*decide.Function{newFunction("a", combine(broken, withPendingCall, func(f *decide.Function) { f.Wanted = 4 })), newFunction("b", withPendingCall)},
 			replicas:  map[string]int{"a": 4, "b": 1},
 		},
 	}
@@ -354,7 +354,7 @@ func TestDecideTogether(t *testing.T) {
 					if want := test.warns[f.Name]; (want == "") != (len(d.Warnings) == 0) || !strings.Contains(strings.Join(d.Warnings, "\n"), want) {
 						t.Errorf("%s warns %q, want … %s …", f.Name, d.Warnings, want)
 					}
-					if want, listed := test.raise[f.Name]; listed {
+					if want, listed := test.startOrder[f.Name]; listed {
 						if got := facts.StartOrder(f.Name); !slices.Equal(got, want) {
 							t.Errorf("to start %s, raise %v, want %v", f.Name, got, want)
 						}
@@ -366,15 +366,15 @@ func TestDecideTogether(t *testing.T) {
 }
 
 func reversed(functions []*decide.Function) []*decide.Function {
-	turned := slices.Clone(functions)
-	slices.Reverse(turned)
-	return turned
+	result := slices.Clone(functions)
+	slices.Reverse(result)
+	return result
 }
 
 func BenchmarkTenThousandFunctions(b *testing.B) {
 	functions := make([]*decide.Function, 10_000)
 	for i := range functions {
-		functions[i] = fn("f"+string(rune('a'+i%26))+time.Duration(i).String(), running)
+		functions[i] = newFunction("f"+string(rune('a'+i%26))+time.Duration(i).String(), running)
 	}
 	for b.Loop() {
 		facts := decide.NewFacts(noon, functions)
@@ -384,11 +384,11 @@ func BenchmarkTenThousandFunctions(b *testing.B) {
 	}
 }
 
-func TestWhatTheUserStoppedIsNotStartedForOthers(t *testing.T) {
+func TestUserStoppedDependencyIsNotWoken(t *testing.T) {
 	t.Parallel()
-	app := fn("app", func(f *decide.Function) { f.Spec.DependsOn, f.Open.Pending = []string{"db", "migration"}, 1 })
-	db := fn("db", nil)
-	migration := fn("migration", func(f *decide.Function) { f.Finished = true })
+	app := newFunction("app", func(f *decide.Function) { f.Spec.DependsOn, f.Open.Pending = []string{"db", "migration"}, 1 })
+	db := newFunction("db", nil)
+	migration := newFunction("migration", func(f *decide.Function) { f.Finished = true })
 	facts := decide.NewFacts(noon, []*decide.Function{app, db, migration})
 	if order := facts.StartOrder("app"); !slices.Equal(order, []string{"db"}) {
 		t.Errorf("first %q, want db", order)
@@ -396,7 +396,7 @@ func TestWhatTheUserStoppedIsNotStartedForOthers(t *testing.T) {
 	db.StoppedByUser = true
 	facts = decide.NewFacts(noon, []*decide.Function{app, db, migration})
 	if order := facts.StartOrder("app"); len(order) != 0 {
-		t.Errorf("%q is started past its user", order)
+		t.Errorf("%q is started although its user stopped it", order)
 	}
 	if d := facts.Decide(db); d.Replicas != 0 || !strings.Contains(d.Reason, "its user stopped it") {
 		t.Errorf("db: %+v", d)
@@ -414,7 +414,7 @@ func TestWhatTheUserStoppedIsNotStartedForOthers(t *testing.T) {
 	}
 }
 
-func TestCallsWaitForWhatTheirFunctionDependsOn(t *testing.T) {
+func TestCallsWaitForStartingDependency(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		db    decide.Function
@@ -430,7 +430,7 @@ func TestCallsWaitForWhatTheirFunctionDependsOn(t *testing.T) {
 		"it is broken":            {decide.Function{Broken: true}, false},
 		"its user has stopped it": {decide.Function{StoppedByUser: true}, false},
 	} {
-		app, db := fn("app", nil), fn("db", nil)
+		app, db := newFunction("app", nil), newFunction("db", nil)
 		app.Spec.DependsOn, app.Wanted, app.Ready = []string{"db"}, 1, 1
 		c.db.Name, c.db.Spec = "db", db.Spec
 		if held := decide.NewFacts(noon, []*decide.Function{app, &c.db}).Decide(app).CallsWaitFor; (len(held) == 1) != c.waits {

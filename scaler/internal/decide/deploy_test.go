@@ -21,7 +21,7 @@ func TestWakeOnDeployStartsOneReplica(t *testing.T) {
 		"then called":            {func(f *decide.Function) { f.Wanted, f.Ready, f.Open.InFlight = 1, 1, 1 }, 3},
 		"then idle":              {func(f *decide.Function) { f.Wanted, f.Ready, f.ReadySince = 1, 1, ago(time.Minute) }, 0},
 	} {
-		f := fn("api", func(f *decide.Function) {
+		f := newFunction("api", func(f *decide.Function) {
 			f.Spec.WakeOnDeploy, f.Spec.ReplicasAtStart, f.Deployed = true, 3, ago(time.Second)
 			c.edit(f)
 		})

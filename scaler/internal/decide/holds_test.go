@@ -20,10 +20,10 @@ func TestNothingWakesPausedFunction(t *testing.T) {
 		"scaled by hand":  func(f *decide.Function) { f.Wanted, f.Ready, f.Seen = 2, 2, noon },
 		"with autoscaler": func(f *decide.Function) { f.Wanted, f.Autoscaler = 2, "an HPA" },
 	} {
-		paused := fn("api", edit)
+		paused := newFunction("api", edit)
 		paused.Paused, paused.Spec.DependsOn = true, []string{"db"}
-		dependent := fn("web", func(f *decide.Function) { f.Spec.DependsOn, f.Open.Pending = []string{"api"}, 1 })
-		facts := decide.NewFacts(noon, []*decide.Function{paused, dependent, fn("db", nil)})
+		dependent := newFunction("web", func(f *decide.Function) { f.Spec.DependsOn, f.Open.Pending = []string{"api"}, 1 })
+		facts := decide.NewFacts(noon, []*decide.Function{paused, dependent, newFunction("db", nil)})
 		if d := facts.Decide(paused); d.Replicas != 0 || d.PausedBy != "api" {
 			t.Errorf("%s: %+v", name, d)
 		}
@@ -40,8 +40,8 @@ func TestNothingWakesPausedFunction(t *testing.T) {
 
 func TestPausedFunctionLetsItsDependenciesSleep(t *testing.T) {
 	t.Parallel()
-	paused := fn("api", func(f *decide.Function) { f.Paused, f.Demand.Queued, f.Spec.DependsOn = true, 5, []string{"db"} })
-	db := fn("db", func(f *decide.Function) { f.Wanted, f.Ready = 1, 1 })
+	paused := newFunction("api", func(f *decide.Function) { f.Paused, f.Demand.Queued, f.Spec.DependsOn = true, 5, []string{"db"} })
+	db := newFunction("db", func(f *decide.Function) { f.Wanted, f.Ready = 1, 1 })
 	if d := decide.NewFacts(noon, []*decide.Function{paused, db}).Decide(db); d.Replicas != 0 {
 		t.Errorf("%+v", d)
 	}
@@ -49,7 +49,7 @@ func TestPausedFunctionLetsItsDependenciesSleep(t *testing.T) {
 
 func TestPauseWaitsForCallbacks(t *testing.T) {
 	t.Parallel()
-	f := fn("api", func(f *decide.Function) { f.Paused, f.Wanted, f.Ready, f.Demand.Awaiting = true, 2, 2, 1 })
+	f := newFunction("api", func(f *decide.Function) { f.Paused, f.Wanted, f.Ready, f.Demand.Awaiting = true, 2, 2, 1 })
 	if d := decide.NewFacts(noon, []*decide.Function{f}).Decide(f); d.Replicas != 2 || d.PausedBy != "api" {
 		t.Errorf("%+v", d)
 	}
@@ -67,11 +67,11 @@ func TestKeepAwakeRespectsDependenciesUntilItsDeadline(t *testing.T) {
 		"dependency is paused":        {decide.WakeInOrder, func(f *decide.Function) { f.Paused = true }, 2},
 		"dependency never gets ready": {decide.WakeNow, func(f *decide.Function) { f.Wanted = 1 }, 2},
 	} {
-		web := fn("web", func(f *decide.Function) {
+		web := newFunction("web", func(f *decide.Function) {
 			f.KeepAwake, f.Spec.DependsOn, f.Spec.ReplicasAtStart = c.stage, []string{"db"}, 2
 			f.Override = &decide.Override{Until: noon.Add(time.Hour)} // an earlier `slimfaas sleep`
 		})
-		if d := decide.NewFacts(noon, []*decide.Function{web, fn("db", c.db)}).Decide(web); d.Replicas != c.want {
+		if d := decide.NewFacts(noon, []*decide.Function{web, newFunction("db", c.db)}).Decide(web); d.Replicas != c.want {
 			t.Errorf("%s: want %d replicas, got %+v", name, c.want, d)
 		}
 	}

@@ -9,8 +9,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
-// TestReplicasFollowCallsOnlyWhereNothingStrongerSpeaks: twelve calls are open all the time, and a replica is to have four.
-// TestTriggersAndSleep: who has a value above 0 keeps its function awake, and a source may wake it.
+// A trigger with a value above 0 keeps its function awake, and one with an external source may also wake it.
 func TestTriggersAndSleep(t *testing.T) {
 	t.Parallel()
 	own := function.Trigger{MetricType: "AverageValue", MetricName: "own", Query: "q", Threshold: 10}
@@ -30,16 +29,16 @@ func TestTriggersAndSleep(t *testing.T) {
 		"a source is missing: it stays":              {3, function.Scale{}, scale.Reading{Trigger: source, Unknown: "no data"}, "", 3},
 		"a source does not wake it":                  {0, function.Scale{}, scale.Reading{Trigger: source, Value: 45}, "", 0},
 		"a source wakes it to what it asks for":      {0, function.Scale{ScaleFromZero: true}, scale.Reading{Trigger: source, Value: 45}, "", 5},
-		"but to no more than ReplicaMax":             {0, function.Scale{ScaleFromZero: true, ReplicaMax: &two}, scale.Reading{Trigger: source, Value: 45}, "", 2},
-		"its own metrics do not":                     {0, function.Scale{ScaleFromZero: true}, scale.Reading{Trigger: own, Value: 45}, "", 0},
-		"a missing source does not":                  {0, function.Scale{ScaleFromZero: true}, scale.Reading{Trigger: source, Unknown: "no data"}, "", 0},
+		"a source wakes it to at most ReplicaMax":    {0, function.Scale{ScaleFromZero: true, ReplicaMax: &two}, scale.Reading{Trigger: source, Value: 45}, "", 2},
+		"its own metrics do not wake it":             {0, function.Scale{ScaleFromZero: true}, scale.Reading{Trigger: own, Value: 45}, "", 0},
+		"a missing source does not wake it":          {0, function.Scale{ScaleFromZero: true}, scale.Reading{Trigger: source, Unknown: "no data"}, "", 0},
 		"a suggestion wakes nobody":                  {0, function.Scale{ScaleFromZero: true, Suggest: true}, scale.Reading{Trigger: source, Value: 45}, "", 0},
 		"an autoscaler owns it, and it sleeps":       {3, function.Scale{}, scale.Reading{Trigger: own, Value: 45}, "an HPA", 0},
 		"an autoscaler owns it, and no source wakes": {0, function.Scale{ScaleFromZero: true}, scale.Reading{Trigger: source, Value: 45}, "an HPA", 0},
 	} {
 		rules := tt.rules
 		rules.Triggers = []function.Trigger{tt.reading.Trigger}
-		f := fn("f", func(f *decide.Function) {
+		f := newFunction("f", func(f *decide.Function) {
 			f.Wanted, f.Ready, f.LastActive, f.Autoscaler, f.Spec.Scale = tt.wanted, tt.wanted, ago(time.Hour), tt.owner, &rules
 			f.Scaling = &decide.Scaling{History: &scale.History{}, Triggers: []scale.Reading{tt.reading}}
 		})
@@ -49,7 +48,8 @@ func TestTriggersAndSleep(t *testing.T) {
 	}
 }
 
-func TestReplicasFollowCallsOnlyWhereNothingStrongerSpeaks(t *testing.T) {
+// Twelve calls are always open, and the target is four per replica.
+func TestAutoscalingPrecedence(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct {
 		edit func(*decide.Function)
@@ -57,18 +57,18 @@ func TestReplicasFollowCallsOnlyWhereNothingStrongerSpeaks(t *testing.T) {
 	}{
 		"it follows its calls":           {func(*decide.Function) {}, 3},
 		"not without a Target":           {func(f *decide.Function) { f.Scaling = nil }, 1},
-		"an operator's word is stronger": {func(f *decide.Function) { f.Override = &decide.Override{Replicas: 2, Until: noon.Add(time.Hour)} }, 2},
-		"an HPA is stronger":             {func(f *decide.Function) { f.Autoscaler = "the HPA f" }, 1},
+		"an override takes precedence":   {func(f *decide.Function) { f.Override = &decide.Override{Replicas: 2, Until: noon.Add(time.Hour)} }, 2},
+		"an HPA takes precedence":        {func(f *decide.Function) { f.Autoscaler = "the HPA f" }, 1},
 		"Suggest changes nothing":        {func(f *decide.Function) { f.Spec.Scale.Suggest = true }, 1},
-		"no place for a replica":         {func(f *decide.Function) { f.StartFailure = "no memory" }, 1},
-		"ReplicasAtStart is the least":   {func(f *decide.Function) { f.Spec.ReplicasAtStart = 5 }, 5},
+		"unschedulable replica":          {func(f *decide.Function) { f.StartFailure = "no memory" }, 1},
+		"ReplicasAtStart is the minimum": {func(f *decide.Function) { f.Spec.ReplicasAtStart = 5 }, 5},
 		"without calls it sleeps":        {func(f *decide.Function) { f.Open, f.LastActive = decide.OpenCalls{}, ago(time.Minute) }, 0},
 	} {
 		var history scale.History
 		var d decide.Decision
 		for second := range 6 {
 			now := noon.Add(time.Duration(second) * time.Second)
-			f := fn("f", func(f *decide.Function) {
+			f := newFunction("f", func(f *decide.Function) {
 				f.Wanted, f.Ready, f.Open.InFlight, f.LastActive = 1, 1, 12, now
 				f.Spec.Scale = &function.Scale{Target: &function.Target{Concurrency: 4}}
 				busy := scale.Work{Begun: uint64(12 + 12*second), Open: 12, Busy: time.Duration(12*second) * time.Second}

@@ -8,17 +8,17 @@ import (
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
-// TestSquareWavesChangeTheScaleAtMostTwicePerIdleTime: a function that is called for half of every period and then left alone, at every
-// period from 1 s to 120 s, for ten minutes.
+// A function is called for the first half of each period and idle for the second, for ten minutes. Periods
+// range from 1 s to 120 s.
 func TestSquareWavesChangeTheScaleAtMostTwicePerIdleTime(t *testing.T) {
 	testkit.Sequential(t)
 	t.Parallel()
-	const idle, whole, step = 10 * time.Second, 10 * time.Minute, 250 * time.Millisecond
+	const idle, total, step = 10 * time.Second, 10 * time.Minute, 250 * time.Millisecond
 	for seconds := range 120 {
 		period := time.Duration(seconds+1) * time.Second
-		f := fn("wave", nil)
+		f := newFunction("wave", nil)
 		changes := 0
-		for at := time.Duration(0); at < whole; at += step {
+		for at := time.Duration(0); at < total; at += step {
 			now := noon.Add(at)
 			f.Open = decide.OpenCalls{}
 			if called := at%period < period/2; called && f.Wanted == 0 {
@@ -34,12 +34,12 @@ func TestSquareWavesChangeTheScaleAtMostTwicePerIdleTime(t *testing.T) {
 				changes++
 			}
 		}
-		most := 1 // it wakes once, and the pauses are too short for it to sleep
+		maxChanges := 1 // it wakes once, and the pauses are too short for it to sleep
 		if period/2+step > idle {
-			most = 2 * int((whole+period-1)/period)
+			maxChanges = 2 * int((total+period-1)/period)
 		}
-		if changes > most || changes > 2*int(whole/idle) {
-			t.Errorf("period %v: %d changes in ten minutes, want %d at most", period, changes, most)
+		if changes > maxChanges || changes > 2*int(total/idle) {
+			t.Errorf("period %v: %d changes in ten minutes, want %d at most", period, changes, maxChanges)
 		}
 	}
 }

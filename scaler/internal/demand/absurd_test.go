@@ -10,9 +10,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// TestAbsurdNumbersAreWork (S3): numbers on the bus have no sign and are no fractions, so the worst is one that is far too large. It is
-// work, never none, and no time leaves the range of a clock.
-func TestAbsurdNumbersAreWork(t *testing.T) {
+// Numbers on the bus are unsigned integers, so the worst input is a huge one. It must count as work rather
+// than wrap around, and times must stay in range.
+func TestHugeValuesDoNotOverflow(t *testing.T) {
 	t.Parallel()
 	loads := demand.NewLoads()
 	const edges = 5
@@ -38,7 +38,7 @@ func TestAbsurdNumbersAreWork(t *testing.T) {
 		t.Errorf("f of the queue: %+v", got)
 	}
 
-	// Beside a bad report the good ones count: nothing goes to zero because one edge speaks of nothing.
+	// An empty report from one edge must not clear the load of the others.
 	loads.Apply(start.Add(time.Second), &wire.LoadReport{Edge: "edge-0", Incarnation: "two", Sequence: 1, Full: true})
 	if got := loads.Functions()["f"]; !got.HasOpenCalls() {
 		t.Errorf("f: %+v", got)

@@ -8,18 +8,18 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// TestCountsOfEdges: an edge counts ten calls a second of 100 ms each. Some of its reports are late or lost, and it begins anew.
-func TestCountsOfEdges(t *testing.T) {
+// An edge serves ten calls a second, of 100 ms each. Some of its reports are late or lost, and it restarts.
+func TestCountsSurviveLostReportsAndRestarts(t *testing.T) {
 	t.Parallel()
 	loads := demand.NewLoads()
-	tell := func(incarnation string, second int, late time.Duration, full bool, began int) {
+	sendReport := func(incarnation string, second int, delay time.Duration, full bool, startSecond int) {
 		m := &wire.LoadReport{Edge: "edge-0", Incarnation: incarnation, Sequence: uint64(second + 1), Full: full, Parts: 1}
-		if own := uint64(second - began); own > 0 {
+		if uptime := uint64(second - startSecond); uptime > 0 {
 			m.Functions = []*wire.FunctionLoad{{
-				Function: "f", InFlight: 1, ReadAtUs: own * 1e6, Calls: &wire.WorkCount{Begun: 10 * own, BusyUs: own * 1e6},
+				Function: "f", InFlight: 1, ReadAtUs: uptime * 1e6, Calls: &wire.WorkCount{Begun: 10 * uptime, BusyUs: uptime * 1e6},
 			}}
 		}
-		loads.Apply(start.Add(time.Duration(second)*time.Second+late), m)
+		loads.Apply(start.Add(time.Duration(second)*time.Second+delay), m)
 	}
 	check := func(second int, begun uint64) {
 		t.Helper()
@@ -28,26 +28,26 @@ func TestCountsOfEdges(t *testing.T) {
 			t.Errorf("after %d s: %+v, want %d calls and %v", second, got, begun, want)
 		}
 	}
-	tell("one", 0, 0, true, 0)
-	tell("one", 1, 0, false, 0)
+	sendReport("one", 0, 0, true, 0)
+	sendReport("one", 1, 0, false, 0)
 	check(1, 10)
-	tell("one", 3, 400*time.Millisecond, false, 0) // the one before was lost
-	check(4, 30)                                   // the open call goes on
-	tell("one", 5, 0, false, 0)
+	sendReport("one", 3, 400*time.Millisecond, false, 0) // the one before was lost
+	check(4, 30)                                         // the open call goes on
+	sendReport("one", 5, 0, false, 0)
 	check(5, 50)
 	loads.Prune(start.Add(20*time.Second), func(demand.Edge) bool { return false }, func(string) bool { return true })
 	if got := loads.Counts(start.Add(time.Minute), "f").Calls; got.Begun != 50 || got.Busy != 5*time.Second {
 		t.Errorf("the edge is gone, and what it counted was lost: %+v", got)
 	}
-	tell("two", 60, 0, true, 60)
-	tell("two", 61, 0, false, 60)
+	sendReport("two", 60, 0, true, 60)
+	sendReport("two", 61, 0, false, 60)
 	if got := loads.Counts(start.Add(61*time.Second), "f").Calls; got.Begun != 60 || got.Busy != 6*time.Second {
 		t.Errorf("a new edge counts from its beginning: %+v", got)
 	}
 }
 
-// TestCountsOfAnOldEdge: an edge of the release before reports how many calls are open, and nothing else.
-func TestCountsOfAnOldEdge(t *testing.T) {
+// An edge of the previous release reports only the number of open calls.
+func TestCountsFromPreviousRelease(t *testing.T) {
 	t.Parallel()
 	loads := demand.NewLoads()
 	for second, open := range []uint32{4, 6, 0} {

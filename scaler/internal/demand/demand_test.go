@@ -11,7 +11,7 @@ import (
 
 var start = time.Unix(1000, 0)
 
-type report struct {
+type testReport struct {
 	sequence    uint64
 	full        bool
 	part, parts uint32
@@ -20,7 +20,7 @@ type report struct {
 	after       time.Duration
 }
 
-func (r report) wire() *wire.LoadReport {
+func (r testReport) toWire() *wire.LoadReport {
 	incarnation := r.incarnation
 	if incarnation == "" {
 		incarnation = "one"
@@ -32,27 +32,27 @@ func (r report) wire() *wire.LoadReport {
 	return m
 }
 
-func TestLoadsKeepTheNewestWhateverComes(t *testing.T) {
+func TestLoadsHandleLostAndReorderedReports(t *testing.T) {
 	t.Parallel()
 	tests := map[string]struct {
-		reports  []report
+		reports  []testReport
 		inFlight map[string]int
 		complete bool
 	}{
 		"a change of one function leaves the others": {
-			reports:  []report{{sequence: 1, inFlight: map[string]uint32{"a": 1, "b": 2}}, {sequence: 2, inFlight: map[string]uint32{"a": 3}}},
+			reports:  []testReport{{sequence: 1, inFlight: map[string]uint32{"a": 1, "b": 2}}, {sequence: 2, inFlight: map[string]uint32{"a": 3}}},
 			inFlight: map[string]int{"a": 3, "b": 2},
 		},
 		"an older report is ignored": {
-			reports:  []report{{sequence: 2, inFlight: map[string]uint32{"a": 3}}, {sequence: 1, inFlight: map[string]uint32{"a": 1, "b": 2}}},
+			reports:  []testReport{{sequence: 2, inFlight: map[string]uint32{"a": 3}}, {sequence: 1, inFlight: map[string]uint32{"a": 1, "b": 2}}},
 			inFlight: map[string]int{"a": 3},
 		},
-		"a full report ends what it does not name": {
-			reports:  []report{{sequence: 1, inFlight: map[string]uint32{"a": 1}}, {sequence: 2, full: true, parts: 1, inFlight: map[string]uint32{"b": 1}}},
+		"a full report clears functions that it omits": {
+			reports:  []testReport{{sequence: 1, inFlight: map[string]uint32{"a": 1}}, {sequence: 2, full: true, parts: 1, inFlight: map[string]uint32{"b": 1}}},
 			inFlight: map[string]int{"b": 1}, complete: true,
 		},
 		"a full report in parts counts when all are there": {
-			reports: []report{
+			reports: []testReport{
 				{sequence: 1, inFlight: map[string]uint32{"old": 1}},
 				{sequence: 2, full: true, part: 0, parts: 2, inFlight: map[string]uint32{"a": 1}},
 				{sequence: 3, full: true, part: 1, parts: 2, inFlight: map[string]uint32{"b": 1}},
@@ -60,44 +60,44 @@ func TestLoadsKeepTheNewestWhateverComes(t *testing.T) {
 			inFlight: map[string]int{"a": 1, "b": 1}, complete: true,
 		},
 		"parts may share one sequence": {
-			reports: []report{
+			reports: []testReport{
 				{sequence: 2, full: true, part: 0, parts: 2, inFlight: map[string]uint32{"a": 1}},
 				{sequence: 2, full: true, part: 1, parts: 2, inFlight: map[string]uint32{"b": 1}},
 			},
 			inFlight: map[string]int{"a": 1, "b": 1}, complete: true,
 		},
-		"a lost part keeps what was": {
-			reports: []report{
+		"a lost part keeps earlier entries": {
+			reports: []testReport{
 				{sequence: 1, inFlight: map[string]uint32{"old": 1}},
 				{sequence: 2, full: true, part: 0, parts: 3, inFlight: map[string]uint32{"a": 1}},
 				{sequence: 4, full: true, part: 2, parts: 3, inFlight: map[string]uint32{"c": 1}},
 			},
 			inFlight: map[string]int{"old": 1, "a": 1, "c": 1},
 		},
-		"a lost first part is no beginning": {
-			reports: []report{
+		"a full report without its first part is incomplete": {
+			reports: []testReport{
 				{sequence: 1, inFlight: map[string]uint32{"old": 1}},
 				{sequence: 3, full: true, part: 1, parts: 2, inFlight: map[string]uint32{"b": 1}},
 			},
 			inFlight: map[string]int{"old": 1, "b": 1},
 		},
 		"a change between the parts survives": {
-			reports: []report{
+			reports: []testReport{
 				{sequence: 1, full: true, part: 0, parts: 2, inFlight: map[string]uint32{"a": 1}},
 				{sequence: 2, inFlight: map[string]uint32{"c": 7}},
 				{sequence: 3, full: true, part: 1, parts: 2, inFlight: map[string]uint32{"b": 1}},
 			},
 			inFlight: map[string]int{"a": 1, "b": 1, "c": 7}, complete: true,
 		},
-		"a new life of an edge counts beside the old one, until that is long silent": {
-			reports: []report{
+		"a new incarnation adds to a recently active one": {
+			reports: []testReport{
 				{sequence: 9, inFlight: map[string]uint32{"a": 1}},
 				{sequence: 1, incarnation: "two", after: time.Second, inFlight: map[string]uint32{"a": 2}},
 			},
 			inFlight: map[string]int{"a": 3},
 		},
-		"an old life that is silent is superseded": {
-			reports: []report{
+		"a silent incarnation is superseded": {
+			reports: []testReport{
 				{sequence: 9, inFlight: map[string]uint32{"a": 1}},
 				{sequence: 1, incarnation: "two", after: 4 * time.Second, inFlight: map[string]uint32{"a": 2}},
 			},
@@ -111,8 +111,8 @@ func TestLoadsKeepTheNewestWhateverComes(t *testing.T) {
 			now := start
 			for _, r := range test.reports {
 				now = now.Add(r.after)
-				loads.Apply(now, r.wire())
-				loads.Apply(now, r.wire()) // doubled
+				loads.Apply(now, r.toWire())
+				loads.Apply(now, r.toWire()) // duplicate
 			}
 			sums := loads.Functions()
 			for name, want := range test.inFlight {
@@ -127,13 +127,13 @@ func TestLoadsKeepTheNewestWhateverComes(t *testing.T) {
 			}
 			edges := loads.Edges()
 			if got := edges[len(edges)-1]; got.Complete != test.complete || got.Epoch != 4 || !got.ReceivedAt.Equal(now) {
-				t.Errorf("the edge stands as %+v", got)
+				t.Errorf("edge status is %+v", got)
 			}
 		})
 	}
 }
 
-func TestAgesBecomeTimesOfThisClock(t *testing.T) {
+func TestAgesAreConvertedToLocalTime(t *testing.T) {
 	t.Parallel()
 	loads := demand.NewLoads()
 	apply := func(sequence uint64, f *wire.FunctionLoad) {
@@ -158,25 +158,25 @@ func TestAgesBecomeTimesOfThisClock(t *testing.T) {
 	}
 }
 
-func TestEdgesWithoutASessionAreForgottenInTime(t *testing.T) {
+func TestPruneRemovesSilentEdgesWithoutSession(t *testing.T) {
 	t.Parallel()
 	loads := demand.NewLoads()
-	loads.Apply(start, report{sequence: 1, inFlight: map[string]uint32{"a": 1}}.wire())
-	nobody := func(demand.Edge) bool { return false }
-	all := func(string) bool { return true }
-	loads.Prune(start.Add(5*time.Second), nobody, all)
+	loads.Apply(start, testReport{sequence: 1, inFlight: map[string]uint32{"a": 1}}.toWire())
+	noneLive := func(demand.Edge) bool { return false }
+	allKnown := func(string) bool { return true }
+	loads.Prune(start.Add(5*time.Second), noneLive, allKnown)
 	if loads.Functions()["a"].InFlight != 1 {
 		t.Error("forgotten too early")
 	}
-	loads.Prune(start.Add(time.Hour), func(demand.Edge) bool { return true }, all)
+	loads.Prune(start.Add(time.Hour), func(demand.Edge) bool { return true }, allKnown)
 	if loads.Functions()["a"].InFlight != 1 {
 		t.Error("forgotten although its session lives")
 	}
-	loads.Prune(start.Add(time.Hour), nobody, all)
+	loads.Prune(start.Add(time.Hour), noneLive, allKnown)
 	if sum := loads.Functions()["a"]; sum.InFlight != 0 || sum.LastActive.IsZero() {
 		t.Errorf("%+v: its load should be gone, its activity not", sum)
 	}
-	loads.Prune(start, nobody, func(string) bool { return false })
+	loads.Prune(start, noneLive, func(string) bool { return false })
 	if len(loads.Functions()) != 0 {
 		t.Error("a function nobody knows is remembered")
 	}
@@ -199,7 +199,7 @@ func TestDrainReports(t *testing.T) {
 	}
 }
 
-func queued(term, sequence uint64, full bool, functions map[string]uint64) *wire.DemandReport {
+func demandReport(term, sequence uint64, full bool, functions map[string]uint64) *wire.DemandReport {
 	m := &wire.DemandReport{Term: term, Sequence: sequence, Full: full, Parts: 1}
 	for name, n := range functions {
 		m.Functions = append(m.Functions, &wire.FunctionDemand{Function: name, Queued: n})
@@ -222,44 +222,44 @@ func TestDemandFollowsTheNewestLeader(t *testing.T) {
 			t.Errorf("%s: %v, want %v", what, got, want)
 		}
 	}
-	q.Apply(start, queued(1, 5, false, map[string]uint64{"a": 1, "b": 1}))
+	q.Apply(start, demandReport(1, 5, false, map[string]uint64{"a": 1, "b": 1}))
 	if q.Complete() {
-		t.Error("a change is not everything")
+		t.Error("complete after only a partial report")
 	}
-	q.Apply(start, queued(1, 4, false, map[string]uint64{"a": 9}))
+	q.Apply(start, demandReport(1, 4, false, map[string]uint64{"a": 9}))
 	expect("an older report", map[string]uint64{"a": 1, "b": 1})
-	q.Apply(start, queued(2, 1, false, map[string]uint64{"a": 2}))
+	q.Apply(start, demandReport(2, 1, false, map[string]uint64{"a": 2}))
 	expect("a new leader's change leaves what the old one said", map[string]uint64{"a": 2, "b": 1})
-	q.Apply(start, queued(1, 6, true, map[string]uint64{"z": 1}))
-	expect("the old leader is not heard any more", map[string]uint64{"a": 2, "b": 1})
-	q.Apply(start, queued(2, 2, true, map[string]uint64{"a": 3}))
-	expect("everything of the new leader", map[string]uint64{"a": 3})
+	q.Apply(start, demandReport(1, 6, true, map[string]uint64{"z": 1}))
+	expect("the old leader's reports are ignored", map[string]uint64{"a": 2, "b": 1})
+	q.Apply(start, demandReport(2, 2, true, map[string]uint64{"a": 3}))
+	expect("a full report from the new leader", map[string]uint64{"a": 3})
 	if !q.Complete() {
-		t.Error("everything was said")
+		t.Error("not complete after a full report")
 	}
 	later := start.Add(time.Minute)
-	q.Apply(later.Add(time.Second), queued(2, 3, false, map[string]uint64{"new": 1}))
-	q.ApplySnapshot(later, later.Add(2*time.Second), queued(2, 0, true, map[string]uint64{"c": 1, "new": 7}))
-	expect("an answer replaces what was heard before the question", map[string]uint64{"c": 1, "new": 1})
-	q.ApplySnapshot(later, later, queued(1, 0, true, nil))
-	expect("an answer of an old leader", map[string]uint64{"c": 1, "new": 1})
+	q.Apply(later.Add(time.Second), demandReport(2, 3, false, map[string]uint64{"new": 1}))
+	q.ApplySnapshot(later, later.Add(2*time.Second), demandReport(2, 0, true, map[string]uint64{"c": 1, "new": 7}))
+	expect("a snapshot replaces entries from before its request", map[string]uint64{"c": 1, "new": 1})
+	q.ApplySnapshot(later, later, demandReport(1, 0, true, nil))
+	expect("a snapshot from an old leader", map[string]uint64{"c": 1, "new": 1})
 }
 
-func TestNextTryIsATimeOfThisClock(t *testing.T) {
+func TestNextAttemptIsConvertedToLocalTime(t *testing.T) {
 	t.Parallel()
 	q := demand.NewQueue()
 	q.Apply(start, &wire.DemandReport{Term: 1, Sequence: 1, Functions: []*wire.FunctionDemand{
 		{Function: "a", Waiting: 1, HasNextTry: true, NextTryInMs: 1500}, {Function: "b", Waiting: 1},
 	}})
 	if next := q.Functions()["a"].NextAttempt; !next.Equal(start.Add(1500 * time.Millisecond)) {
-		t.Errorf("next try at %v", next)
+		t.Errorf("next attempt at %v", next)
 	}
 	if !q.Functions()["b"].NextAttempt.IsZero() {
-		t.Error("no next try was said")
+		t.Error("got a next attempt, but none was reported")
 	}
 }
 
-// Whatever is lost, doubled and reordered, one full report that arrives whole makes the sums right.
+// Whatever reports were lost or reordered, one complete full report makes the sums correct.
 func TestAnyHistoryConvergesWithAFullReport(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(200) {
@@ -269,11 +269,11 @@ func TestAnyHistoryConvergesWithAFullReport(t *testing.T) {
 		for sequence := uint64(1); sequence <= 30; sequence++ {
 			name := string(rune('a' + random.IntN(6)))
 			truth[name] = uint32(random.IntN(3)) //nolint:gosec // small
-			r := report{sequence: sequence, inFlight: map[string]uint32{name: truth[name]}}
+			r := testReport{sequence: sequence, inFlight: map[string]uint32{name: truth[name]}}
 			if random.IntN(5) == 0 {
 				r.full, r.parts, r.inFlight = true, 1, truth
 			}
-			reports = append(reports, r.wire())
+			reports = append(reports, r.toWire())
 		}
 		random.Shuffle(len(reports), func(i, j int) { reports[i], reports[j] = reports[j], reports[i] })
 		loads := demand.NewLoads()
@@ -282,7 +282,7 @@ func TestAnyHistoryConvergesWithAFullReport(t *testing.T) {
 				loads.Apply(start, r)
 			}
 		}
-		loads.Apply(start, report{sequence: 31, full: true, parts: 1, inFlight: truth}.wire())
+		loads.Apply(start, testReport{sequence: 31, full: true, parts: 1, inFlight: truth}.toWire())
 		for name, sum := range loads.Functions() {
 			if sum.InFlight != int(truth[name]) {
 				t.Fatalf("seed %d: %s has %d, want %d", seed, name, sum.InFlight, truth[name])

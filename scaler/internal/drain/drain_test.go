@@ -10,7 +10,8 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/drain"
 )
 
-// script plays a drain step by step: every line sets something or steps and says what came out.
+// script drives a drain through chained calls, each of which changes an input or runs a step and checks the
+// result.
 type script struct {
 	t       *testing.T
 	now     time.Time
@@ -39,21 +40,21 @@ func (s *script) after(d time.Duration) *script { s.now = s.now.Add(d); return s
 
 func (s *script) target(n int) *script { s.in.Target = n; return s }
 
-// says is a report of an edge for the version published last.
-func (s *script) says(edge string, v drain.Victim, open int) *script {
+// edgeReports records an edge's open calls on a victim, for the last published version.
+func (s *script) edgeReports(edge string, v drain.Victim, open int) *script {
 	s.reports[edge+"/"+v.Name] = drain.Report{Version: drain.Version{Epoch: 1, Seq: s.seq}, Open: open, Known: true}
 	return s
 }
 
-// step moves on and checks what comes out; a Publish is carried out.
+// step runs drain.Step and checks its action, description and victims. It carries out a Publish action.
 func (s *script) step(want drain.Action, awaited string, victims ...drain.Victim) *script {
 	s.t.Helper()
 	s.in.Now = s.now
 	var got drain.Action
-	var words string
-	s.drain, got, words = drain.Step(s.drain, s.in)
-	if got != want || !strings.Contains(words, awaited) {
-		s.t.Fatalf("step says %d, awaiting %q; want %d, … %s …", got, words, want, awaited)
+	var description string
+	s.drain, got, description = drain.Step(s.drain, s.in)
+	if got != want || !strings.Contains(description, awaited) {
+		s.t.Fatalf("step says %d, awaiting %q; want %d, … %s …", got, description, want, awaited)
 	}
 	var have []drain.Victim
 	if s.drain != nil {
@@ -74,96 +75,96 @@ func TestDrainToZeroWaitsForEveryEdge(t *testing.T) {
 	newScript(t, 1).target(0).
 		step(drain.Publish, "the table", victim(0)).
 		step(drain.Wait, "edge-0 to stop routing", victim(0)).
-		says("edge-0", victim(0), 0).
+		edgeReports("edge-0", victim(0), 0).
 		step(drain.Wait, "edge-1 to stop routing", victim(0)).
-		says("edge-1", victim(0), 2).
+		edgeReports("edge-1", victim(0), 2).
 		step(drain.Wait, "2 open on fn-hello-0 at edge-1", victim(0)).
-		says("edge-1", victim(0), 0).
+		edgeReports("edge-1", victim(0), 0).
 		step(drain.RefreshEdges, "live edges", victim(0)).
-		facts().
+		refreshEdges().
 		step(drain.Stop, "", victim(0))
 }
 
-func (s *script) facts() *script { s.in.EdgesReadAt = s.now; return s }
+func (s *script) refreshEdges() *script { s.in.EdgesReadAt = s.now; return s }
 
 func TestActivityCancelsADrain(t *testing.T) {
 	t.Parallel()
 	newScript(t, 1).target(0).
 		step(drain.Publish, "", victim(0)).
-		says("edge-0", victim(0), 0).says("edge-1", victim(0), 0).
+		edgeReports("edge-0", victim(0), 0).edgeReports("edge-1", victim(0), 0).
 		step(drain.RefreshEdges, "", victim(0)).
 		target(1).
 		step(drain.Wait, ""). // cancelled: no victims
 		target(0).
 		step(drain.Publish, "", victim(0)).
-		// What was said about the drain before does not count for this one.
+		// Reports about the cancelled drain do not count for this one.
 		step(drain.Wait, "edge-0 to stop routing", victim(0))
 }
 
-func TestAReportOfALaterVersionCounts(t *testing.T) {
+func TestReportForLaterVersionCounts(t *testing.T) {
 	t.Parallel()
 	s := newScript(t, 1).target(0).step(drain.Publish, "", victim(0))
 	s.seq += 5
-	s.says("edge-0", victim(0), 0).says("edge-1", victim(0), 0).step(drain.RefreshEdges, "", victim(0))
+	s.edgeReports("edge-0", victim(0), 0).edgeReports("edge-1", victim(0), 0).step(drain.RefreshEdges, "", victim(0))
 }
 
-func TestTheDeadlineEndsTheWait(t *testing.T) {
+func TestTimeoutEndsDrain(t *testing.T) {
 	t.Parallel()
 	newScript(t, 2).target(1).
 		step(drain.Publish, "", victim(1)).
-		says("edge-0", victim(1), 1).
+		edgeReports("edge-0", victim(1), 1).
 		after(30*time.Second-1).
 		step(drain.Wait, "1 open", victim(1)).
 		after(1).
 		step(drain.RefreshEdges, "", victim(1)).
-		facts().
+		refreshEdges().
 		step(drain.Stop, "", victim(1))
 }
 
-func TestFactsOlderThanTheLastZeroAreReadAgain(t *testing.T) {
+func TestEdgesAreRereadAfterVictimBecomesIdle(t *testing.T) {
 	t.Parallel()
-	s := newScript(t, 1).target(0).facts().after(time.Second).
+	s := newScript(t, 1).target(0).refreshEdges().after(time.Second).
 		step(drain.Publish, "", victim(0)).
-		says("edge-0", victim(0), 0).says("edge-1", victim(0), 0).
+		edgeReports("edge-0", victim(0), 0).edgeReports("edge-1", victim(0), 0).
 		step(drain.RefreshEdges, "", victim(0)).
-		facts()
-	s.after(time.Second).says("edge-1", victim(0), 1).
+		refreshEdges()
+	s.after(time.Second).edgeReports("edge-1", victim(0), 1).
 		step(drain.Wait, "1 open", victim(0)).
-		after(time.Second).says("edge-1", victim(0), 0).
+		after(time.Second).edgeReports("edge-1", victim(0), 0).
 		step(drain.RefreshEdges, "", victim(0))
 }
 
-func TestANewEdgeInTheFreshFactsIsWaitedFor(t *testing.T) {
+func TestDrainWaitsForNewlyDiscoveredEdge(t *testing.T) {
 	t.Parallel()
 	s := newScript(t, 1).target(0).
 		step(drain.Publish, "", victim(0)).
-		says("edge-0", victim(0), 0).says("edge-1", victim(0), 0).
+		edgeReports("edge-0", victim(0), 0).edgeReports("edge-1", victim(0), 0).
 		step(drain.RefreshEdges, "", victim(0))
 	s.in.Edges = append(s.in.Edges, "edge-2")
-	s.facts().step(drain.Wait, "edge-2 to stop routing", victim(0))
+	s.refreshEdges().step(drain.Wait, "edge-2 to stop routing", victim(0))
 }
 
-func TestNothingShrinksOnHold(t *testing.T) {
+func TestHoldBlocksScaleDown(t *testing.T) {
 	t.Parallel()
 	s := newScript(t, 1).target(0)
 	s.in.Hold = "history is not read"
 	s.step(drain.Wait, "history is not read")
 	s.in.Hold = ""
-	s.step(drain.Publish, "", victim(0)).says("edge-0", victim(0), 0).says("edge-1", victim(0), 0)
+	s.step(drain.Publish, "", victim(0)).edgeReports("edge-0", victim(0), 0).edgeReports("edge-1", victim(0), 0)
 	s.in.Hold = "edge-7 vanished"
-	s.facts().step(drain.Wait, "edge-7 vanished", victim(0))
+	s.refreshEdges().step(drain.Wait, "edge-7 vanished", victim(0))
 	s.in.Hold = ""
 	s.step(drain.Stop, "", victim(0))
 }
 
-func TestATargetThatMovesKeepsTheVictimsItCan(t *testing.T) {
+func TestChangedTargetKeepsExistingVictims(t *testing.T) {
 	t.Parallel()
 	newScript(t, 3).target(1).
 		step(drain.Publish, "", victim(1), victim(2)).
-		says("edge-0", victim(2), 0).says("edge-1", victim(2), 0).
+		edgeReports("edge-0", victim(2), 0).edgeReports("edge-1", victim(2), 0).
 		target(2).
 		step(drain.Publish, "", victim(2)).
-		says("edge-0", victim(2), 0).says("edge-1", victim(2), 0).
+		edgeReports("edge-0", victim(2), 0).edgeReports("edge-1", victim(2), 0).
 		step(drain.RefreshEdges, "", victim(2)).
 		target(0).
 		step(drain.Publish, "", victim(0), victim(1), victim(2))
@@ -173,18 +174,18 @@ func TestReplicasWithoutAddressNeedNoDrain(t *testing.T) {
 	t.Parallel()
 	s := newScript(t, 2).target(1)
 	s.in.Replicas[0].Routable = false
-	s.step(drain.RefreshEdges, "", victim(0)).facts().step(drain.Stop, "", victim(0))
+	s.step(drain.RefreshEdges, "", victim(0)).refreshEdges().step(drain.Stop, "", victim(0))
 }
 
-func TestMoreAskedForThanThereAreNeedsNoVictim(t *testing.T) {
+func TestMissingReplicasNeedNoVictim(t *testing.T) {
 	t.Parallel()
 	s := newScript(t, 3).target(1)
 	s.in.Replicas = s.in.Replicas[:1]
-	s.step(drain.RefreshEdges, "").facts().step(drain.Stop, "")
+	s.step(drain.RefreshEdges, "").refreshEdges().step(drain.Stop, "")
 }
 
-// goes checks whom the last step lets go, and how many remain.
-func (s *script) goes(left int, victims ...drain.Victim) *script {
+// expectStopped checks the stoppable victims and the remaining count, and then removes those victims.
+func (s *script) expectStopped(left int, victims ...drain.Victim) *script {
 	s.t.Helper()
 	if s.drain.Remaining != left || !slices.Equal(s.drain.Stoppable, victims) {
 		s.t.Fatalf("%v go and %d remain, want %v and %d", s.drain.Stoppable, s.drain.Remaining, victims, left)
@@ -195,80 +196,80 @@ func (s *script) goes(left int, victims ...drain.Victim) *script {
 	return s
 }
 
-func TestOneLongCallHoldsUpNoOtherReplica(t *testing.T) {
+func TestLongCallDoesNotBlockOtherVictims(t *testing.T) {
 	t.Parallel()
 	s := newScript(t, 4)
-	s.in.Timeout = 0 // for the load's sake: never during a call
+	s.in.Timeout = 0 // as for the autoscaler, which never interrupts a call
 	s.target(1).step(drain.Publish, "", victim(1), victim(2), victim(3))
 	for _, edge := range s.in.Edges {
-		s.says(edge, victim(1), 0).says(edge, victim(2), 1).says(edge, victim(3), 0)
+		s.edgeReports(edge, victim(1), 0).edgeReports(edge, victim(2), 1).edgeReports(edge, victim(3), 0)
 	}
-	s.step(drain.RefreshEdges, "live edges", victim(1), victim(2), victim(3)).facts().
-		step(drain.Stop, "1 open on fn-hello-2", victim(1), victim(2), victim(3)).goes(2, victim(1), victim(3)).
+	s.step(drain.RefreshEdges, "live edges", victim(1), victim(2), victim(3)).refreshEdges().
+		step(drain.Stop, "1 open on fn-hello-2", victim(1), victim(2), victim(3)).expectStopped(2, victim(1), victim(3)).
 		after(time.Second).step(drain.Wait, "1 open on fn-hello-2", victim(2))
-	s.in.Replicas[0].Open = 3 // the one that stays works, too
+	s.in.Replicas[0].Open = 3 // the remaining replica is busy too
 	s.in.Replicas[1].Open = 1
 	s.after(10*time.Hour).step(drain.Wait, "1 open on fn-hello-2", victim(2)).
-		says("edge-0", victim(2), 0).says("edge-1", victim(2), 0).facts().
-		step(drain.Stop, "", victim(2)).goes(1, victim(2))
+		edgeReports("edge-0", victim(2), 0).edgeReports("edge-1", victim(2), 0).refreshEdges().
+		step(drain.Stop, "", victim(2)).expectStopped(1, victim(2))
 }
 
-func TestAReplicaWithoutCallsGoesInsteadOfOneWithALongCall(t *testing.T) {
+func TestIdleReplicaReplacesBusyVictim(t *testing.T) {
 	t.Parallel()
 	s := newScript(t, 2).target(1).step(drain.Publish, "", victim(1))
-	s.says("edge-0", victim(1), 1).says("edge-1", victim(1), 0)
+	s.edgeReports("edge-0", victim(1), 1).edgeReports("edge-1", victim(1), 0)
 	s.in.Replicas[1].Open = 1
 	s.after(4*time.Second).step(drain.Wait, "1 open", victim(1)).
 		after(time.Second).step(drain.Publish, "", victim(0))
 }
 
-// All replicas work. One of those that are to go has a call that lasts, and stays in the place of one whose calls are short.
-func TestAReplicaWithShortCallsGoesInsteadOfOneWithALongCall(t *testing.T) {
+// All replicas are busy. A victim with a long call is kept, and a replica with short calls is chosen instead.
+func TestVictimWithLongCallIsSparedOnce(t *testing.T) {
 	t.Parallel()
 	s := newScript(t, 3).target(2).step(drain.Publish, "", victim(2))
 	s.in.Timeout = 0
 	for i := range s.in.Replicas {
 		s.in.Replicas[i].Open = 3 - i
 	}
-	s.says("edge-0", victim(2), 1).says("edge-1", victim(2), 0)
+	s.edgeReports("edge-0", victim(2), 1).edgeReports("edge-1", victim(2), 0)
 	s.after(time.Hour).step(drain.Wait, "1 open", victim(2)) // how long a call takes is not known
 	s.in.CallTime = 2 * time.Hour
 	s.step(drain.Wait, "1 open", victim(2))
 	s.in.CallTime = time.Second
-	s.step(drain.Publish, "", victim(1)).says("edge-0", victim(1), 2).says("edge-1", victim(1), 0).
+	s.step(drain.Publish, "", victim(1)).edgeReports("edge-0", victim(1), 2).edgeReports("edge-1", victim(1), 0).
 		after(4*time.Second).step(drain.Wait, "2 open", victim(1))
-	// Its calls last, too: each replica is spared once, and then the last one stays chosen.
-	s.after(time.Second).step(drain.Publish, "", victim(0)).says("edge-0", victim(0), 3).says("edge-1", victim(0), 0).
+	// That one's calls last long too. Each replica is spared once, so the last one stays chosen.
+	s.after(time.Second).step(drain.Publish, "", victim(0)).edgeReports("edge-0", victim(0), 3).edgeReports("edge-1", victim(0), 0).
 		after(time.Hour).step(drain.Wait, "3 open", victim(0)).
 		after(time.Hour).step(drain.Wait, "3 open", victim(0)).
-		says("edge-0", victim(0), 0).facts().step(drain.Stop, "", victim(0)).goes(2, victim(0))
+		edgeReports("edge-0", victim(0), 0).refreshEdges().step(drain.Stop, "", victim(0)).expectStopped(2, victim(0))
 }
 
-func TestWhoSleepsGoesAtOnce(t *testing.T) {
+func TestTogetherStopsAllVictimsInOneRequest(t *testing.T) {
 	t.Parallel()
 	s := newScript(t, 2).target(0)
 	s.in.Together = true
 	s.step(drain.Publish, "", victim(0), victim(1))
 	for _, edge := range s.in.Edges {
-		s.says(edge, victim(0), 0).says(edge, victim(1), 1)
+		s.edgeReports(edge, victim(0), 0).edgeReports(edge, victim(1), 1)
 	}
-	s.facts().step(drain.Wait, "1 open", victim(0), victim(1))
+	s.refreshEdges().step(drain.Wait, "1 open", victim(0), victim(1))
 	for _, edge := range s.in.Edges {
-		s.says(edge, victim(1), 0)
+		s.edgeReports(edge, victim(1), 0)
 	}
-	s.facts().step(drain.Stop, "", victim(0), victim(1)).goes(0, victim(0), victim(1))
+	s.refreshEdges().step(drain.Stop, "", victim(0), victim(1)).expectStopped(0, victim(0), victim(1))
 }
 
-// A StatefulSet loses its last replica first, whoever works.
-func TestInOrderALongCallHoldsUpThoseBeforeIt(t *testing.T) {
+// A StatefulSet always stops its highest ordinal first, whether or not it is busy.
+func TestOrderedDrainBlocksLowerOrdinals(t *testing.T) {
 	t.Parallel()
 	s := newScript(t, 4).target(1)
 	s.in.Ordered = true
 	s.step(drain.Publish, "", victim(1), victim(2), victim(3))
 	for _, edge := range s.in.Edges {
-		s.says(edge, victim(1), 0).says(edge, victim(2), 1).says(edge, victim(3), 0)
+		s.edgeReports(edge, victim(1), 0).edgeReports(edge, victim(2), 1).edgeReports(edge, victim(3), 0)
 	}
-	s.facts().step(drain.Stop, "1 open on fn-hello-2", victim(1), victim(2), victim(3)).goes(3, victim(3)).
+	s.refreshEdges().step(drain.Stop, "1 open on fn-hello-2", victim(1), victim(2), victim(3)).expectStopped(3, victim(3)).
 		step(drain.Wait, "1 open on fn-hello-2", victim(1), victim(2))
 }
 
@@ -298,7 +299,7 @@ func TestChooseTakesTheHighestIndexByNumber(t *testing.T) {
 	}
 }
 
-func TestWhereTheOrchestratorGoesByTheIndexOnlyThatCounts(t *testing.T) {
+func TestOrderedChooseUsesOnlyOrdinal(t *testing.T) {
 	t.Parallel()
 	replicas := []drain.Replica{{Victim: victim(0)}, {Victim: victim(1), Routable: true}, {Victim: victim(2), Routable: true}}
 	if got := drain.Choose(replicas, []drain.Victim{victim(1)}, 2, true, false); !slices.Equal(got, []drain.Victim{victim(2)}) {

@@ -16,54 +16,54 @@ import (
 
 var errDown = errors.New("the queue is down")
 
-// queue keeps sessions and one lock as the real one does: the real one runs in the integration module.
-type queue struct {
-	mu       sync.Mutex
-	down     bool
-	older    bool // heartbeats do not tell of the lock
-	empty    bool // heartbeats say that no function has calls
-	index    uint64
-	sessions map[uint64]*session
-	holder   uint64
-	token    uint64
+// fakeQueue implements sessions and one lock like the real queue, which the integration tests cover.
+type fakeQueue struct {
+	mu         sync.Mutex
+	down       bool
+	oldRelease bool // heartbeat responses lack LockTaken
+	empty      bool // heartbeats say that no function has calls
+	index      uint64
+	sessions   map[uint64]*session
+	holder     uint64
+	token      uint64
 }
 
 type session struct {
 	name, incarnation string
-	heard             time.Time
+	lastHeartbeat     time.Time
 }
 
-func newQueue() *queue { return &queue{sessions: map[uint64]*session{}} }
+func newFakeQueue() *fakeQueue { return &fakeQueue{sessions: map[uint64]*session{}} }
 
-func (q *queue) setDown(down bool) {
+func (q *fakeQueue) setDown(down bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.down = down
 }
 
-// expire ends sessions that were silent for their time; the caller holds mu.
-func (q *queue) expire() {
+// expireSessions ends the sessions whose TTL has passed. The caller holds mu.
+func (q *fakeQueue) expireSessions() {
 	for id, s := range q.sessions {
-		if time.Since(s.heard) >= wire.ScalerSessionTTL {
-			q.end(id)
+		if time.Since(s.lastHeartbeat) >= wire.ScalerSessionTTL {
+			q.endSession(id)
 		}
 	}
 }
 
-func (q *queue) end(id uint64) {
+func (q *fakeQueue) endSession(id uint64) {
 	delete(q.sessions, id)
 	if q.holder == id {
 		q.holder = 0
 	}
 }
 
-func (q *queue) Do(_ context.Context, op *wire.Op) (*wire.OpResult, error) {
+func (q *fakeQueue) Do(_ context.Context, op *wire.Op) (*wire.OpResult, error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.down {
 		return nil, errDown
 	}
-	q.expire()
+	q.expireSessions()
 	q.index++
 	switch op := op.GetOp().(type) {
 	case *wire.Op_OpenSession:
@@ -72,13 +72,13 @@ func (q *queue) Do(_ context.Context, op *wire.Op) (*wire.OpResult, error) {
 				if s.incarnation == op.OpenSession.GetIncarnation() {
 					return &wire.OpResult{Code: wire.Code_CODE_OK, Index: id}, nil
 				}
-				q.end(id)
+				q.endSession(id)
 			}
 		}
 		q.sessions[q.index] = &session{op.OpenSession.GetName(), op.OpenSession.GetIncarnation(), time.Now()}
 		return &wire.OpResult{Code: wire.Code_CODE_OK, Index: q.index}, nil
 	case *wire.Op_CloseSession:
-		q.end(op.CloseSession.GetSession())
+		q.endSession(op.CloseSession.GetSession())
 	case *wire.Op_ReleaseLock:
 		if q.holder == op.ReleaseLock.GetSession() {
 			q.holder = 0
@@ -99,25 +99,25 @@ func (q *queue) Do(_ context.Context, op *wire.Op) (*wire.OpResult, error) {
 	return &wire.OpResult{Code: wire.Code_CODE_OK, Index: q.index}, nil
 }
 
-func (q *queue) Heartbeat(_ context.Context, r *wire.HeartbeatRequest) (*wire.HeartbeatResponse, error) {
+func (q *fakeQueue) Heartbeat(_ context.Context, r *wire.HeartbeatRequest) (*wire.HeartbeatResponse, error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.down {
 		return nil, errDown
 	}
-	q.expire()
+	q.expireSessions()
 	s := q.sessions[r.GetSession()]
 	if s == nil || s.incarnation != r.GetIncarnation() {
 		return &wire.HeartbeatResponse{Code: wire.Code_CODE_STALE}, nil
 	}
-	s.heard = time.Now()
+	s.lastHeartbeat = time.Now()
 	return &wire.HeartbeatResponse{
-		Code: wire.Code_CODE_OK, NoDemand: q.empty, LockTaken: !q.older && q.holder != 0 && q.holder != r.GetSession(),
+		Code: wire.Code_CODE_OK, NoDemand: q.empty, LockTaken: !q.oldRelease && q.holder != 0 && q.holder != r.GetSession(),
 	}, nil
 }
 
-// scaler is one candidate; leads counts who leads now.
-type scaler struct {
+// candidate is a running elector. It records whether it leads, and the tokens of its terms.
+type candidate struct {
 	name   string
 	stop   context.CancelFunc
 	ended  chan struct{}
@@ -127,22 +127,22 @@ type scaler struct {
 	resign chan error
 }
 
-func (s *scaler) leading() bool {
+func (s *candidate) isLeading() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.leads
 }
 
-func start(t *testing.T, q election.Queue, name, incarnation string) *scaler {
+func startCandidate(t *testing.T, q election.Queue, name, incarnation string) *candidate {
 	t.Helper()
-	return startWith(t, election.Options{Queue: q, Name: name, Incarnation: incarnation})
+	return startCandidateWith(t, election.Options{Queue: q, Name: name, Incarnation: incarnation})
 }
 
-func startWith(t *testing.T, options election.Options) *scaler {
+func startCandidateWith(t *testing.T, options election.Options) *candidate {
 	t.Helper()
 	options.Log = slog.New(slog.DiscardHandler)
 	ctx, cancel := context.WithCancel(t.Context())
-	s := &scaler{name: options.Name, stop: cancel, ended: make(chan struct{}), resign: make(chan error)}
+	s := &candidate{name: options.Name, stop: cancel, ended: make(chan struct{}), resign: make(chan error)}
 	elector := election.New(options)
 	go func() {
 		defer close(s.ended)
@@ -167,26 +167,26 @@ func startWith(t *testing.T, options election.Options) *scaler {
 	return s
 }
 
-func after(d time.Duration) {
+func advance(d time.Duration) {
 	time.Sleep(d)
 	synctest.Wait()
 }
 
-func TestOneLeadsAndTheOtherFollowsAtOnceWhenItStops(t *testing.T) {
+func TestStandbyTakesOverWhenLeaderStops(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		q := newQueue()
-		a := start(t, q, "scaler-0", "1")
-		after(time.Second)
-		b := start(t, q, "scaler-1", "1")
-		after(time.Minute)
-		if !a.leading() || b.leading() {
-			t.Fatalf("a leads: %v, b leads: %v", a.leading(), b.leading())
+		q := newFakeQueue()
+		a := startCandidate(t, q, "scaler-0", "1")
+		advance(time.Second)
+		b := startCandidate(t, q, "scaler-1", "1")
+		advance(time.Minute)
+		if !a.isLeading() || b.isLeading() {
+			t.Fatalf("a leads: %v, b leads: %v", a.isLeading(), b.isLeading())
 		}
 		a.stop()
 		<-a.ended
-		after(600 * time.Millisecond)
-		if !b.leading() {
+		advance(600 * time.Millisecond)
+		if !b.isLeading() {
 			t.Error("the lock was given back, and nobody leads 600 ms later")
 		}
 		if b.terms[0] <= a.terms[0] {
@@ -195,11 +195,11 @@ func TestOneLeadsAndTheOtherFollowsAtOnceWhenItStops(t *testing.T) {
 	})
 }
 
-// hinted starts a scaler that counts on hints while connected.
-func hinted(t *testing.T, q election.Queue, name string, connected bool) (*scaler, notify.Signal) {
+// startWithHints starts a candidate that relies on hints if connected is true.
+func startWithHints(t *testing.T, q election.Queue, name string, connected bool) (*candidate, notify.Signal) {
 	t.Helper()
 	hint := notify.New()
-	return startWith(t, election.Options{
+	return startCandidateWith(t, election.Options{
 		Queue: q, Name: name, Incarnation: "1", Hint: hint, HintsAvailable: func() bool { return connected },
 	}), hint
 }
@@ -207,8 +207,8 @@ func hinted(t *testing.T, q election.Queue, name string, connected bool) (*scale
 func TestHowSoonAFreeLockIsTaken(t *testing.T) {
 	t.Parallel()
 	for what, x := range map[string]struct {
-		connected, told, older bool
-		within                 time.Duration
+		connected, hintSent, older bool
+		within                     time.Duration
 	}{
 		"with a hint":                         {true, true, false, 0},
 		"without the bus":                     {false, false, false, 500 * time.Millisecond},
@@ -216,172 +216,172 @@ func TestHowSoonAFreeLockIsTaken(t *testing.T) {
 		"with a lost hint and an older queue": {true, false, true, time.Second},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			q := newQueue()
-			q.older = x.older
-			a := start(t, q, "scaler-0", "1")
-			after(time.Second)
-			b, hint := hinted(t, q, "scaler-1", x.connected)
-			after(time.Minute)
+			q := newFakeQueue()
+			q.oldRelease = x.older
+			a := startCandidate(t, q, "scaler-0", "1")
+			advance(time.Second)
+			b, hint := startWithHints(t, q, "scaler-1", x.connected)
+			advance(time.Minute)
 			a.stop()
 			<-a.ended
-			if x.told {
+			if x.hintSent {
 				hint.Send()
 			}
-			after(x.within)
-			if !b.leading() {
+			advance(x.within)
+			if !b.isLeading() {
 				t.Errorf("%s: nobody leads after %v", what, x.within)
 			}
 		})
 	}
 }
 
-func TestIdleScalersAskForLittleButTheirHeartbeats(t *testing.T) {
+func TestIdleScalersSendFewOperations(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		q, demand := newQueue(), notify.New()
+		q, demand := newFakeQueue(), notify.New()
 		q.empty = true
-		startWith(t, election.Options{Queue: q, Name: "scaler-0", Incarnation: "1", Demand: demand})
-		after(time.Second)
-		hinted(t, q, "scaler-1", true)
-		after(time.Minute)
+		startCandidateWith(t, election.Options{Queue: q, Name: "scaler-0", Incarnation: "1", Demand: demand})
+		advance(time.Second)
+		startWithHints(t, q, "scaler-1", true)
+		advance(time.Minute)
 		q.mu.Lock()
 		if q.index > 12 || len(demand) > 0 {
 			t.Errorf("%d operations in a minute, and %d signals of demand", q.index, len(demand))
 		}
 		q.empty = false
 		q.mu.Unlock()
-		after(wire.HeartbeatEvery)
+		advance(wire.HeartbeatEvery)
 		if len(demand) == 0 {
 			t.Error("the leader is not told that the queue has calls")
 		}
 	})
 }
 
-func TestALeaderThatResignsLeavesTheHintToTheOthers(t *testing.T) {
+func TestResignedLeaderDoesNotReacquireAtOnce(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		a, hint := hinted(t, newQueue(), "scaler-0", true)
-		after(time.Second)
+		a, hint := startWithHints(t, newFakeQueue(), "scaler-0", true)
+		advance(time.Second)
 		hint.Send()
 		a.resign <- election.ErrResign
-		after(400 * time.Millisecond)
-		if a.leading() {
+		advance(400 * time.Millisecond)
+		if a.isLeading() {
 			t.Error("it has taken the lock back at once")
 		}
 	})
 }
 
-// deaf cuts one scaler off the queue without a word.
-type deaf struct {
-	*queue
+// partitionedQueue makes one scaler's requests hang while cut is set.
+type partitionedQueue struct {
+	*fakeQueue
 	mu  sync.Mutex
 	cut bool
 }
 
-func (d *deaf) isCut() bool {
+func (d *partitionedQueue) isCut() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.cut
 }
 
-func (d *deaf) setCut(cut bool) {
+func (d *partitionedQueue) setCut(cut bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.cut = cut
 }
 
-func (d *deaf) Do(ctx context.Context, op *wire.Op) (*wire.OpResult, error) {
+func (d *partitionedQueue) Do(ctx context.Context, op *wire.Op) (*wire.OpResult, error) {
 	if d.isCut() {
 		<-ctx.Done()
 		return nil, ctx.Err()
 	}
-	return d.queue.Do(ctx, op)
+	return d.fakeQueue.Do(ctx, op)
 }
 
-func (d *deaf) Heartbeat(ctx context.Context, r *wire.HeartbeatRequest) (*wire.HeartbeatResponse, error) {
+func (d *partitionedQueue) Heartbeat(ctx context.Context, r *wire.HeartbeatRequest) (*wire.HeartbeatResponse, error) {
 	if d.isCut() {
 		<-ctx.Done()
 		return nil, ctx.Err()
 	}
-	return d.queue.Heartbeat(ctx, r)
+	return d.fakeQueue.Heartbeat(ctx, r)
 }
 
-func TestACutOffLeaderStopsBeforeAnotherStarts(t *testing.T) {
+func TestPartitionedLeaderStopsBeforeAnotherStarts(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		q := newQueue()
-		line := &deaf{queue: q}
-		a := start(t, line, "scaler-0", "1")
-		after(time.Second)
-		b := start(t, q, "scaler-1", "1")
-		after(5500 * time.Millisecond)
-		line.setCut(true)
+		q := newFakeQueue()
+		link := &partitionedQueue{fakeQueue: q}
+		a := startCandidate(t, link, "scaler-0", "1")
+		advance(time.Second)
+		b := startCandidate(t, q, "scaler-1", "1")
+		advance(5500 * time.Millisecond)
+		link.setCut(true)
 		stopped := time.Duration(-1)
 		for began := time.Now(); time.Since(began) < 12*time.Second; {
-			after(10 * time.Millisecond)
-			if a.leading() && b.leading() {
+			advance(10 * time.Millisecond)
+			if a.isLeading() && b.isLeading() {
 				t.Fatalf("two lead, %s after the cut", time.Since(began))
 			}
-			if stopped < 0 && !a.leading() {
+			if stopped < 0 && !a.isLeading() {
 				stopped = time.Since(began)
 			}
 		}
-		if !b.leading() {
+		if !b.isLeading() {
 			t.Error("nobody took over within 12 s")
 		}
 		if stopped > wire.ScalerSessionTTL {
 			t.Errorf("it led for %s after the cut", stopped)
 		}
-		line.setCut(false)
-		after(10 * time.Second)
-		if a.leading() || !b.leading() {
+		link.setCut(false)
+		advance(10 * time.Second)
+		if a.isLeading() || !b.isLeading() {
 			t.Error("the one that was cut off took the lead from the other")
 		}
 	})
 }
 
-func TestTheQueueAwayEndsTheTermAndItsReturnBeginsOne(t *testing.T) {
+func TestQueueOutageEndsTermUntilRecovery(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		q := newQueue()
-		a := start(t, q, "scaler-0", "1")
-		after(time.Second)
+		q := newFakeQueue()
+		a := startCandidate(t, q, "scaler-0", "1")
+		advance(time.Second)
 		q.setDown(true)
-		after(4 * time.Second)
-		if !a.leading() {
-			t.Error("a short absence ends no term")
+		advance(4 * time.Second)
+		if !a.isLeading() {
+			t.Error("a short outage ended the term")
 		}
 		q.setDown(false)
-		after(2 * time.Second)
+		advance(2 * time.Second)
 		q.setDown(true)
-		after(8 * time.Second)
-		if a.leading() {
+		advance(8 * time.Second)
+		if a.isLeading() {
 			t.Error("it leads although the lock may be lost")
 		}
 		q.setDown(false)
-		after(3 * time.Second)
-		if !a.leading() {
+		advance(3 * time.Second)
+		if !a.isLeading() {
 			t.Error("it does not lead again")
 		}
 	})
 }
 
-func TestANewLifeOfTheLeaderTakesTheLockAtOnce(t *testing.T) {
+func TestRestartedLeaderTakesLockAtOnce(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		q := newQueue()
-		line := &deaf{queue: q}
-		dead := start(t, line, "scaler-0", "1")
-		after(time.Second)
-		line.setCut(true) // kill -9: nothing is given back
-		reborn := start(t, q, "scaler-0", "2")
-		after(100 * time.Millisecond)
-		if !reborn.leading() {
-			t.Error("the new life waits for the old one's session")
+		q := newFakeQueue()
+		link := &partitionedQueue{fakeQueue: q}
+		dead := startCandidate(t, link, "scaler-0", "1")
+		advance(time.Second)
+		link.setCut(true) // like kill -9: the lock is not released
+		restarted := startCandidate(t, q, "scaler-0", "2")
+		advance(100 * time.Millisecond)
+		if !restarted.isLeading() {
+			t.Error("the new incarnation waits for the old one's session")
 		}
-		after(10 * time.Second)
-		if dead.leading() {
-			t.Error("the old life leads")
+		advance(10 * time.Second)
+		if dead.isLeading() {
+			t.Error("the old incarnation still leads")
 		}
 	})
 }
@@ -389,13 +389,13 @@ func TestANewLifeOfTheLeaderTakesTheLockAtOnce(t *testing.T) {
 func TestAResignedLeaderRunsAgain(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		q := newQueue()
-		a := start(t, q, "scaler-0", "1")
-		after(time.Second)
+		q := newFakeQueue()
+		a := startCandidate(t, q, "scaler-0", "1")
+		advance(time.Second)
 		a.resign <- election.ErrResign
-		after(time.Second)
-		if !a.leading() || len(a.terms) != 2 || a.terms[1] <= a.terms[0] {
-			t.Errorf("leading %v, terms %v: want a second term with a higher token", a.leading(), a.terms)
+		advance(time.Second)
+		if !a.isLeading() || len(a.terms) != 2 || a.terms[1] <= a.terms[0] {
+			t.Errorf("leading %v, terms %v: want a second term with a higher token", a.isLeading(), a.terms)
 		}
 	})
 }

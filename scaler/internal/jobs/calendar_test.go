@@ -9,7 +9,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/job"
 )
 
-func clock(t *testing.T, text string) time.Time {
+func parseTime(t *testing.T, text string) time.Time {
 	t.Helper()
 	at, err := time.Parse("2006-01-02 15:04:05", text)
 	if err != nil {
@@ -18,8 +18,8 @@ func clock(t *testing.T, text string) time.Time {
 	return at
 }
 
-// TestWhatIsDue asks one schedule at one time: which instant runs (+) or is missed (-), and when to ask again if nothing has become of it.
-func TestWhatIsDue(t *testing.T) {
+// Each want lists the instants that are due (+) or missed (-), followed by the result of Next, as "day time".
+func TestTakeDue(t *testing.T) {
 	hour := 3600
 	for _, c := range []struct {
 		name      string
@@ -31,7 +31,7 @@ func TestWhatIsDue(t *testing.T) {
 		{"exactly now", job.Schedule{Schedule: "0 12 * * *"}, "2026-12-20 12:00:00", "2026-12-21 12:00:00", "+21 12:00:00, 21 12:00:01"},
 		{"the instant of last has run", job.Schedule{Schedule: "0 12 * * *"}, "2026-12-21 12:00:00", "2026-12-21 12:00:00", "22 12:00:00"},
 		{"of many that were missed the latest runs", job.Schedule{Schedule: "*/5 * * * *"}, "2026-11-20 12:00:00", "2026-12-21 12:04:10", "+21 12:00:00, 21 12:04:35"},
-		{"what comes late is tried again ever more seldom", job.Schedule{Schedule: "0 0 * * *"}, "2026-12-20 00:00:00", "2026-12-21 12:00:00", "+21 00:00:00, 21 12:01:00"},
+		{"a late instant is retried with a growing delay", job.Schedule{Schedule: "0 0 * * *"}, "2026-12-20 00:00:00", "2026-12-21 12:00:00", "+21 00:00:00, 21 12:01:00"},
 		{"within the deadline", job.Schedule{Schedule: "0 12 * * *", StartingDeadlineSeconds: &hour}, "2026-12-20 12:00:00", "2026-12-21 13:00:00", "+21 12:00:00, 21 13:01:00"},
 		{"past the deadline", job.Schedule{Schedule: "0 12 * * *", StartingDeadlineSeconds: &hour}, "2026-12-20 12:00:00", "2026-12-21 13:00:01", "-21 12:00:00, 22 12:00:00"},
 		{"of many the latest is within the deadline", job.Schedule{Schedule: "0 * * * *", StartingDeadlineSeconds: &hour}, "2026-12-01 12:00:00", "2026-12-21 12:30:00", "+21 12:00:00, 21 12:31:00"},
@@ -40,35 +40,35 @@ func TestWhatIsDue(t *testing.T) {
 		{"none for years", job.Schedule{Schedule: "0 0 29 2 *"}, "2096-02-29 00:00:00", "2096-12-21 00:00:00", "01 00:00:00"},
 	} {
 		var calendar Calendar
-		if err := calendar.Add([16]byte{1}, "j", c.schedule, clock(t, c.last)); err != nil {
+		if err := calendar.Add([16]byte{1}, "j", c.schedule, parseTime(t, c.last)); err != nil {
 			t.Fatal(err)
 		}
-		due, missed := calendar.TakeDue(clock(t, c.now), 10)
-		var words []string
+		due, missed := calendar.TakeDue(parseTime(t, c.now), 10)
+		var parts []string
 		for _, d := range due {
-			words = append(words, "+"+d.Instant.Format("02 15:04:05"))
+			parts = append(parts, "+"+d.Instant.Format("02 15:04:05"))
 		}
 		for _, d := range missed {
-			words = append(words, "-"+d.Instant.Format("02 15:04:05"))
+			parts = append(parts, "-"+d.Instant.Format("02 15:04:05"))
 		}
-		if got := strings.Join(append(words, calendar.Next().Format("02 15:04:05")), ", "); got != c.want {
+		if got := strings.Join(append(parts, calendar.Next().Format("02 15:04:05")), ", "); got != c.want {
 			t.Errorf("%s: %s, want %s", c.name, got, c.want)
 		}
 	}
 }
 
-func TestACalendarOfMany(t *testing.T) {
+func TestCalendarWithManySchedules(t *testing.T) {
 	var calendar Calendar
-	start := clock(t, "2026-12-21 12:00:00")
+	start := parseTime(t, "2026-12-21 12:00:00")
 	for i := range 60 {
-		for range 2 { // what is known stays as it is
+		for range 2 { // adding it twice has no effect
 			if err := calendar.Add([16]byte{byte(i)}, "j", job.Schedule{Schedule: fmt.Sprintf("%d * * * *", i)}, start); err != nil {
 				t.Fatal(err)
 			}
 		}
 	}
 	if err := calendar.Add([16]byte{99}, "j", job.Schedule{Schedule: "61 * * * *"}, start); err == nil {
-		t.Error("minute 61 was taken")
+		t.Error("minute 61 was accepted")
 	}
 	calendar.Remove([16]byte{30})
 	calendar.Remove([16]byte{30})
@@ -91,11 +91,11 @@ func TestACalendarOfMany(t *testing.T) {
 func TestCalendarFollowsARewoundSchedule(t *testing.T) {
 	var calendar Calendar
 	for _, last := range []string{"2026-12-31 12:00:00", "2026-12-21 12:00:00"} {
-		if err := calendar.Add([16]byte{1}, "j", job.Schedule{Schedule: "* * * * *"}, clock(t, last)); err != nil {
+		if err := calendar.Add([16]byte{1}, "j", job.Schedule{Schedule: "* * * * *"}, parseTime(t, last)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if want := clock(t, "2026-12-21 12:01:00"); !calendar.Next().Equal(want) || calendar.Len() != 1 {
+	if want := parseTime(t, "2026-12-21 12:01:00"); !calendar.Next().Equal(want) || calendar.Len() != 1 {
 		t.Errorf("%d schedules, the next at %s; want one at %s", calendar.Len(), calendar.Next(), want)
 	}
 }

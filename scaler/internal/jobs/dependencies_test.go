@@ -13,10 +13,10 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// queuedRun is a queue with one waiting run that depends on db.
-type queuedRun struct{ ledger }
+// queueWithOneRun is a queue with one waiting run that depends on db.
+type queueWithOneRun struct{ fakeQueue }
 
-func (*queuedRun) JobWork(context.Context, *wire.JobWorkRequest) (*wire.JobWorkResponse, error) {
+func (*queueWithOneRun) JobWork(context.Context, *wire.JobWorkRequest) (*wire.JobWorkResponse, error) {
 	id := uuid.New()
 	run := &wire.JobRun{Id: id[:], Job: "report", Request: []byte(`{"DependsOn":["db"]}`)}
 	return &wire.JobWorkResponse{Runs: []*wire.JobRun{run}}, nil
@@ -28,7 +28,7 @@ func TestRunWaitsForDependencyInNamespaceOfJob(t *testing.T) {
 	defer cancel()
 	var woken []string
 	c := New(Options{
-		Runner: idle{}, Queue: &queuedRun{}, PublishAddresses: nobody, Log: slog.New(slog.DiscardHandler),
+		Runner: idleRunner{}, Queue: &queueWithOneRun{}, PublishAddresses: discardAddresses, Log: slog.New(slog.DiscardHandler),
 		Resolve: func(namespace string, names []string) []string { return []string{names[0] + "." + namespace} },
 		Ready:   func(name string) bool { return name != "db.shop" },
 		Wake: func(names []string) {

@@ -13,10 +13,10 @@ import (
 
 var now = time.Date(2026, 12, 18, 12, 0, 0, 0, time.UTC)
 
-// show is a plan in a line: +begin ?ask =ended ~cancel <put back -drop !wake, and who waits in brackets.
-func show(p Plan) string {
-	var words []string
-	add := func(sign, name string) { words = append(words, sign+name) }
+// formatPlan renders a plan on one line: +Begin ?Start =Ended ~Cancel <Requeue -Drop !Wake [Waiting].
+func formatPlan(p Plan) string {
+	var parts []string
+	add := func(sign, name string) { parts = append(parts, sign+name) }
 	for _, run := range p.Begin {
 		add("+", run.Name)
 	}
@@ -47,26 +47,26 @@ func show(p Plan) string {
 	}) {
 		add("", "["+name+"]")
 	}
-	return strings.Join(words, " ")
+	return strings.Join(parts, " ")
 }
 
 func queued(name string) Run {
 	return Run{Name: name, Job: "j", Spec: job.Run{TtlSecondsAfterFinished: 60}}
 }
 func begun(name string) Run { r := queued(name); r.Begun = true; return r }
-func over(name string, ago time.Duration) Run {
+func ended(name string, ago time.Duration) Run {
 	r := begun(name)
 	r.Ended, r.EndedAt = true, now.Add(-ago)
 	return r
 }
 func cancelled(r Run) Run { r.Cancel = true; return r }
-func needs(r Run, functions ...string) Run {
+func withDependencies(r Run, functions ...string) Run {
 	r.Spec.DependsOn = functions
 	return r
 }
-func of(r Run, image string) Run { r.Spec.Image = image; return r }
+func withImage(r Run, image string) Run { r.Spec.Image = image; return r }
 
-func seen(name string, phase orchestrator.RunPhase) orchestrator.Run {
+func observed(name string, phase orchestrator.RunPhase) orchestrator.Run {
 	return orchestrator.Run{Name: name, Phase: phase}
 }
 
@@ -81,19 +81,19 @@ func TestPlans(t *testing.T) {
 		want   string
 	}{
 		{"two may run at once", []Run{queued("a"), queued("b"), queued("c")}, nil, nil, "+a +b [c]"},
-		{"a run holds its place until its end is in the log", []Run{begun("a"), begun("b"), queued("c")}, []orchestrator.Run{seen("a", failed), seen("b", running)}, nil, "=a [c]"},
-		{"a new leader asks again for what nobody knows", []Run{begun("a"), begun("b")}, []orchestrator.Run{seen("b", running)}, nil, "?a"},
-		{"a run that ended is kept for its time", []Run{over("a", 59*time.Second), over("b", 61*time.Second)}, []orchestrator.Run{seen("a", failed), seen("b", failed)}, nil, "-b"},
-		{"what the queue has forgotten is dropped", nil, []orchestrator.Run{seen("a", running)}, nil, "-a"},
-		{"a cancelled run is ended first", []Run{cancelled(begun("a"))}, []orchestrator.Run{seen("a", running)}, nil, "-a"},
-		{"and over when it is gone", []Run{cancelled(begun("a")), cancelled(begun("b"))}, []orchestrator.Run{seen("b", failed)}, nil, "~a ~b"},
-		{"a dependency is woken and waited for", []Run{needs(queued("a"), "up", "down")}, nil, nil, "!up !down [a]"},
-		{"nobody overtakes who waits for a dependency", []Run{needs(queued("a"), "down"), queued("b")}, nil, nil, "!down [a] [b]"},
-		{"a run keeps its dependencies awake", []Run{needs(begun("a"), "up")}, []orchestrator.Run{seen("a", running)}, nil, "!up"},
-		{"a run without its image gives its place back", []Run{begun("a"), queued("b")}, []orchestrator.Run{noImage}, nil, "+b <a"},
-		{"an image that cannot be had holds back who needs it and no others", []Run{of(queued("a"), "x"), of(queued("b"), "y")}, nil,
+		{"a run holds its slot until its end is in the log", []Run{begun("a"), begun("b"), queued("c")}, []orchestrator.Run{observed("a", failed), observed("b", running)}, nil, "=a [c]"},
+		{"a begun run unknown to the orchestrator is started again", []Run{begun("a"), begun("b")}, []orchestrator.Run{observed("b", running)}, nil, "?a"},
+		{"an ended run is kept for its TTL", []Run{ended("a", 59*time.Second), ended("b", 61*time.Second)}, []orchestrator.Run{observed("a", failed), observed("b", failed)}, nil, "-b"},
+		{"what the queue has forgotten is dropped", nil, []orchestrator.Run{observed("a", running)}, nil, "-a"},
+		{"a cancelled run is ended first", []Run{cancelled(begun("a"))}, []orchestrator.Run{observed("a", running)}, nil, "-a"},
+		{"a cancelled run is recorded once it has stopped", []Run{cancelled(begun("a")), cancelled(begun("b"))}, []orchestrator.Run{observed("b", failed)}, nil, "~a ~b"},
+		{"a dependency is woken and waited for", []Run{withDependencies(queued("a"), "up", "down")}, nil, nil, "!up !down [a]"},
+		{"a run waiting for a dependency is not overtaken", []Run{withDependencies(queued("a"), "down"), queued("b")}, nil, nil, "!down [a] [b]"},
+		{"a run keeps its dependencies awake", []Run{withDependencies(begun("a"), "up")}, []orchestrator.Run{observed("a", running)}, nil, "!up"},
+		{"a run without its image releases its slot", []Run{begun("a"), queued("b")}, []orchestrator.Run{noImage}, nil, "+b <a"},
+		{"an unavailable image blocks only the runs that need it", []Run{withImage(queued("a"), "x"), withImage(queued("b"), "y")}, nil,
 			map[string]ImageBackoff{"x": {Failures: 1, NextAt: now.Add(time.Second)}}, "+b [a]"},
-		{"one run tries the image again", []Run{of(queued("a"), "x"), of(queued("b"), "x")}, nil, map[string]ImageBackoff{"x": {Failures: 1, NextAt: now}}, "+a [b]"},
+		{"one run tries the image again", []Run{withImage(queued("a"), "x"), withImage(queued("b"), "x")}, nil, map[string]ImageBackoff{"x": {Failures: 1, NextAt: now}}, "+a [b]"},
 		{"a job without a configuration waits", []Run{{Name: "a", Job: "gone"}}, nil, nil, "[a]"},
 	} {
 		f := Facts{
@@ -103,13 +103,13 @@ func TestPlans(t *testing.T) {
 		for _, run := range c.seen {
 			f.Seen[run.Name] = run
 		}
-		if got := show(NewPlan(f)); got != c.want {
+		if got := formatPlan(NewPlan(f)); got != c.want {
 			t.Errorf("%s: %s, want %s", c.name, got, c.want)
 		}
 	}
 }
 
-func TestJobsAreKnownWhileTheOrchestratorIsAway(t *testing.T) {
+func TestViewKeepsJobsWhenWatchIsLost(t *testing.T) {
 	v := newView()
 	v.ResetRuns([]orchestrator.Job{{Name: "j"}}, nil)
 	v.RunsLost(orchestrator.ErrUnreachable)
@@ -118,7 +118,7 @@ func TestJobsAreKnownWhileTheOrchestratorIsAway(t *testing.T) {
 	}
 }
 
-func TestAnImageIsAskedForMoreAndMoreSeldom(t *testing.T) {
+func TestImageBackoffDoubles(t *testing.T) {
 	var image ImageBackoff
 	var pauses []string
 	for range 7 {

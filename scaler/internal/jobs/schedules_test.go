@@ -17,17 +17,17 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// ledger keeps schedules as the queue does: an instant not after the last one is refused.
-type ledger struct {
+// fakeQueue stores schedules like the real queue: it refuses an instant that is not after the last one fired.
+type fakeQueue struct {
 	mu        sync.Mutex
 	schedules []*wire.JobSchedule
-	held      bool // nothing may run now
-	deaf      int  // so many requests to fire get no answer; the last of them is carried out all the same
+	full      bool // refuse to create runs
+	failFires int  // number of fire requests that fail; the last of them still takes effect
 	fired     []string
-	asked     int
+	reads     int
 }
 
-func (l *ledger) put(schedule string) {
+func (l *fakeQueue) addSchedule(schedule string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	n := len(l.schedules) + 1
@@ -38,26 +38,26 @@ func (l *ledger) put(schedule string) {
 	l.schedules = append(l.schedules, &wire.JobSchedule{Id: []byte{15: byte(n)}, Job: "j", Schedule: text, Place: uint64(n), LastUnixMs: time.Now().UnixMilli()}) //nolint:gosec // small
 }
 
-func (l *ledger) JobWork(_ context.Context, r *wire.JobWorkRequest) (*wire.JobWorkResponse, error) {
+func (l *fakeQueue) JobWork(_ context.Context, r *wire.JobWorkRequest) (*wire.JobWorkResponse, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.asked++
-	answer := &wire.JobWorkResponse{ScheduleCount: uint64(len(l.schedules))}
+	l.reads++
+	response := &wire.JobWorkResponse{ScheduleCount: uint64(len(l.schedules))}
 	for _, one := range l.schedules {
 		if one.GetPlace() > r.GetSchedulesAfter() {
-			answer.Schedules = append(answer.Schedules, &wire.JobSchedule{Id: one.GetId(), Job: one.GetJob(), Schedule: one.GetSchedule(), Place: one.GetPlace(), LastUnixMs: one.GetLastUnixMs()})
+			response.Schedules = append(response.Schedules, &wire.JobSchedule{Id: one.GetId(), Job: one.GetJob(), Schedule: one.GetSchedule(), Place: one.GetPlace(), LastUnixMs: one.GetLastUnixMs()})
 		}
 	}
-	return answer, nil
+	return response, nil
 }
 
-func (l *ledger) ChangeJobs(_ context.Context, changes []*wire.JobChange) (results []*wire.OpResult, err error) {
+func (l *fakeQueue) ChangeJobs(_ context.Context, changes []*wire.JobChange) (results []*wire.OpResult, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	fires := len(changes) > 0 && changes[0].GetFire() != nil
-	if fires && l.deaf > 0 {
-		l.deaf--
-		if l.deaf > 0 {
+	if fires && l.failFires > 0 {
+		l.failFires--
+		if l.failFires > 0 {
 			return nil, errors.New("no leader")
 		}
 		defer func() { results, err = nil, errors.New("the leader died") }()
@@ -69,7 +69,7 @@ func (l *ledger) ChangeJobs(_ context.Context, changes []*wire.JobChange) (resul
 			switch {
 			case fire.GetInstantUnixMs() <= one.GetLastUnixMs():
 				code = wire.Code_CODE_CONFLICT
-			case l.held:
+			case l.full:
 				code = wire.Code_CODE_FULL
 			default:
 				one.LastUnixMs = fire.GetInstantUnixMs()
@@ -81,40 +81,40 @@ func (l *ledger) ChangeJobs(_ context.Context, changes []*wire.JobChange) (resul
 	return results, nil
 }
 
-// idle has one job and no runs.
-type idle struct{ orchestrator.Runner }
+// idleRunner has one job and no runs.
+type idleRunner struct{ orchestrator.Runner }
 
-func nobody(context.Context, string, string, []*wire.Replica) error { return nil }
+func discardAddresses(context.Context, string, string, []*wire.Replica) error { return nil }
 
-func (idle) WatchRuns(ctx context.Context, sink orchestrator.RunSink) error {
+func (idleRunner) WatchRuns(ctx context.Context, sink orchestrator.RunSink) error {
 	sink.ResetRuns([]orchestrator.Job{{Name: "j"}}, nil)
 	<-ctx.Done()
 	return ctx.Err()
 }
 
 func TestLeadersFireEachInstantOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { // it begins at midnight
-		queue := &ledger{}
+	synctest.Test(t, func(t *testing.T) { // the fake clock starts at midnight
+		queue := &fakeQueue{}
 		lead := func(epoch uint64, term time.Duration) {
 			ctx, cancel := context.WithTimeout(t.Context(), term)
 			defer cancel()
-			c := New(Options{Runner: idle{}, Queue: queue, Ready: func(string) bool { return true }, Wake: func([]string) {}, PublishAddresses: nobody, Log: slog.New(slog.DiscardHandler)})
+			c := New(Options{Runner: idleRunner{}, Queue: queue, Ready: func(string) bool { return true }, Wake: func([]string) {}, PublishAddresses: discardAddresses, Log: slog.New(slog.DiscardHandler)})
 			var watching sync.WaitGroup
 			watching.Go(func() { _ = c.Watch(ctx) })
 			c.Lead(ctx, func() uint64 { return epoch })
 			watching.Wait()
 		}
-		queue.put("* * * * *")
-		queue.put("*/3 * * * *")
+		queue.addSchedule("* * * * *")
+		queue.addSchedule("*/3 * * * *")
 		lead(1, 3*time.Minute+30*time.Second)
 		time.Sleep(4 * time.Minute) // nobody leads
 		lead(2, time.Minute)
-		queue.held = true
+		queue.full = true
 		lead(3, 2*time.Minute)
-		queue.held = false
+		queue.full = false
 		lead(4, time.Second)
 		time.Sleep(14*time.Hour + 49*time.Minute + 29*time.Second) // it is 15:00 now
-		queue.deaf = 2
+		queue.failFires = 2
 		lead(5, 10*time.Second)
 
 		slices.Sort(queue.fired)
@@ -125,8 +125,8 @@ func TestLeadersFireEachInstantOnce(t *testing.T) {
 		if !slices.Equal(queue.fired, want) {
 			t.Errorf("fired were %q, want %q", queue.fired, want)
 		}
-		if most := 8 * 60 * 2; queue.asked > most {
-			t.Errorf("the queue was asked %d times in %d s", queue.asked, most/2)
+		if maxReads := 8 * 60 * 2; queue.reads > maxReads {
+			t.Errorf("the queue was asked %d times in %d s", queue.reads, maxReads/2)
 		}
 	})
 }

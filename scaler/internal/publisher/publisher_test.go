@@ -15,7 +15,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-func TestRecordStatesReplicasAsEdgesHaveToSeeThem(t *testing.T) {
+func TestRecordConvertsReplicas(t *testing.T) {
 	t.Parallel()
 	spec := function.Default()
 	none := func(string, string) bool { return false }
@@ -64,7 +64,7 @@ func TestRecordStatesReplicasAsEdgesHaveToSeeThem(t *testing.T) {
 				State: wire.ReplicaState_REPLICA_STATE_STARTING, WasReady: true, Ports: []uint32{80, 81}, Probe: &wire.Probe{Kind: wire.ProbeKind_PROBE_KIND_TCP},
 			},
 		},
-		"the written port first": {
+		"the configured port comes first": {
 			spec: func(s *function.Specification) { s.Port = 81 }, replica: replica(orchestrator.Ready),
 			want: &wire.Replica{
 				State: wire.ReplicaState_REPLICA_STATE_READY, Ports: []uint32{81, 80}, Probe: &wire.Probe{Kind: wire.ProbeKind_PROBE_KIND_TCP},
@@ -76,13 +76,13 @@ func TestRecordStatesReplicasAsEdgesHaveToSeeThem(t *testing.T) {
 				State: wire.ReplicaState_REPLICA_STATE_DRAINING, Ports: []uint32{80, 81}, Probe: &wire.Probe{Kind: wire.ProbeKind_PROBE_KIND_TCP},
 			},
 		},
-		"another life of a draining name": {
+		"another incarnation of a draining replica": {
 			replica: replica(orchestrator.Ready), draining: func(name, instance string) bool { return name == "r" && instance == "0" },
 			want: &wire.Replica{
 				State: wire.ReplicaState_REPLICA_STATE_READY, Ports: []uint32{80, 81}, Probe: &wire.Probe{Kind: wire.ProbeKind_PROBE_KIND_TCP},
 			},
 		},
-		"gone is gone, draining or not": {
+		"a terminated replica is never draining": {
 			replica: replica(orchestrator.Gone), draining: func(string, string) bool { return true },
 			want: &wire.Replica{
 				State: wire.ReplicaState_REPLICA_STATE_GONE, Ports: []uint32{80, 81}, Probe: &wire.Probe{Kind: wire.ProbeKind_PROBE_KIND_TCP},
@@ -92,15 +92,15 @@ func TestRecordStatesReplicasAsEdgesHaveToSeeThem(t *testing.T) {
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			mine := spec
+			caseSpec := spec
 			if test.spec != nil {
-				test.spec(&mine)
+				test.spec(&caseSpec)
 			}
 			draining := none
 			if test.draining != nil {
 				draining = test.draining
 			}
-			f := &workload.Function{Spec: &mine, Workload: orchestrator.Workload{Name: "f", Kind: "Deployment", Replicas: []orchestrator.Replica{test.replica}}}
+			f := &workload.Function{Spec: &caseSpec, Workload: orchestrator.Workload{Name: "f", Kind: "Deployment", Replicas: []orchestrator.Replica{test.replica}}}
 			got := publisher.Record(f, 1, "because", nil, draining).GetReplicas()[0]
 			test.want.Name, test.want.Instance, test.want.Host = "r", "1", "10.0.0.1"
 			if !proto.Equal(got, test.want) {
@@ -110,7 +110,7 @@ func TestRecordStatesReplicasAsEdgesHaveToSeeThem(t *testing.T) {
 	}
 }
 
-func record(name string, wanted int32) *wire.FunctionRecord {
+func newRecord(name string, wanted int32) *wire.FunctionRecord {
 	return &wire.FunctionRecord{Name: name, Wanted: wanted}
 }
 
@@ -144,42 +144,42 @@ func TestVersionsGrowOnlyWithChanges(t *testing.T) {
 	t.Parallel()
 	c := publisher.New("scaler-0", "here:1")
 	if c.Digest() != nil {
-		t.Error("it states something before the first term")
+		t.Error("got a digest before the first term")
 	}
 	if _, err := c.Pages(nil); err == nil {
 		t.Error("it can be pulled before the first term")
 	}
 	c.Begin(5)
-	a, changed := c.Set(record("a", 1))
+	a, changed := c.Set(newRecord("a", 1))
 	if !changed || a.GetVersion().GetEpoch() != 5 || a.GetVersion().GetSeq() != 1 {
 		t.Errorf("%v, %v", a, changed)
 	}
-	if again, changed := c.Set(record("a", 1)); changed || again.GetVersion().GetSeq() != 1 {
+	if again, changed := c.Set(newRecord("a", 1)); changed || again.GetVersion().GetSeq() != 1 {
 		t.Errorf("the same again: %v, %v", again, changed)
 	}
-	if b, _ := c.Set(record("b", 1)); b.GetVersion().GetSeq() != 2 {
+	if b, _ := c.Set(newRecord("b", 1)); b.GetVersion().GetSeq() != 2 {
 		t.Errorf("seq counts over all records: %v", b)
 	}
-	if a, changed := c.Set(record("a", 2)); !changed || a.GetVersion().GetSeq() != 3 {
+	if a, changed := c.Set(newRecord("a", 2)); !changed || a.GetVersion().GetSeq() != 3 {
 		t.Errorf("%v, %v", a, changed)
 	}
 	c.Begin(6)
-	if a, changed := c.Set(record("a", 2)); !changed || a.GetVersion().GetEpoch() != 6 {
-		t.Errorf("a new term states everything afresh: %v, %v", a, changed)
+	if a, changed := c.Set(newRecord("a", 2)); !changed || a.GetVersion().GetEpoch() != 6 {
+		t.Errorf("a new term must republish every record: %v, %v", a, changed)
 	}
 	c.End()
 	if c.Digest() != nil {
-		t.Error("it states something after its term")
+		t.Error("got a digest after the term")
 	}
 }
 
-func TestAReceiverThatPullsHasWhatTheDigestSays(t *testing.T) {
+func TestPulledTableMatchesDigest(t *testing.T) {
 	t.Parallel()
 	now := time.Unix(1000, 0)
 	c := publisher.New("scaler-0", "here:1")
 	c.Begin(5)
 	for _, name := range []string{"a", "b", "c"} {
-		c.Set(record(name, 1))
+		c.Set(newRecord(name, 1))
 	}
 	receiver := table.New()
 	digest, full := pull(t, c, receiver, nil)
@@ -187,7 +187,7 @@ func TestAReceiverThatPullsHasWhatTheDigestSays(t *testing.T) {
 		t.Errorf("first pull: full %v, digest %v", full, digest)
 	}
 	since := receiver.Digest().GetVersion()
-	c.Set(record("b", 2))
+	c.Set(newRecord("b", 2))
 	if gone := c.Delete(now, "c"); !gone.GetDeleted() {
 		t.Errorf("deletion: %v", gone)
 	}
@@ -195,7 +195,7 @@ func TestAReceiverThatPullsHasWhatTheDigestSays(t *testing.T) {
 		t.Error("deleted twice")
 	}
 	if _, full := pull(t, c, receiver, since); full || !receiver.Matches(c.Digest()) {
-		t.Errorf("small pull: full %v, %v, want %v", full, receiver.Digest(), c.Digest())
+		t.Errorf("incremental pull: full %v, %v, want %v", full, receiver.Digest(), c.Digest())
 	}
 	var names []string
 	for _, e := range receiver.All() {
@@ -205,12 +205,12 @@ func TestAReceiverThatPullsHasWhatTheDigestSays(t *testing.T) {
 		t.Errorf("names %v", names)
 	}
 	c.Begin(9) // a new term without b
-	c.Set(record("a", 1))
+	c.Set(newRecord("a", 1))
 	if _, full := pull(t, c, receiver, receiver.Digest().GetVersion()); !full || !receiver.Matches(c.Digest()) {
 		t.Errorf("pull over a change of epoch: full %v, %v, want %v", full, receiver.Digest(), c.Digest())
 	}
-	if _, there := receiver.Get("b"); there {
-		t.Error("what the new leader does not know is still there")
+	if _, ok := receiver.Get("b"); ok {
+		t.Error("a record unknown to the new leader survived")
 	}
 }
 

@@ -15,12 +15,12 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire/wireconnect"
 )
 
-type pages struct {
+type fakeTable struct {
 	err   error
 	since *wire.Version
 }
 
-func (p *pages) Pages(since *wire.Version) (iter.Seq[*wire.PullResponse], error) {
+func (p *fakeTable) Pages(since *wire.Version) (iter.Seq[*wire.PullResponse], error) {
 	p.since = since
 	return slices.Values([]*wire.PullResponse{
 		{Digest: &wire.TableDigest{Leader: "scaler-0"}, Full: true}, {Records: []*wire.FunctionRecord{{Name: "a"}}},
@@ -46,11 +46,11 @@ func pull(t *testing.T, table rpc.Table, token string) (records int, err error) 
 
 func TestPull(t *testing.T) {
 	t.Parallel()
-	table := &pages{}
+	table := &fakeTable{}
 	if records, err := pull(t, table, "queue-token"); err != nil || records != 1 || table.since.GetEpoch() != 3 {
 		t.Errorf("%d records, since %v, %v", records, table.since, err)
 	}
-	if _, err := pull(t, &pages{err: errors.New("this scaler does not lead")}, "queue-token"); connect.CodeOf(err) != connect.CodeUnavailable {
+	if _, err := pull(t, &fakeTable{err: errors.New("this scaler does not lead")}, "queue-token"); connect.CodeOf(err) != connect.CodeUnavailable {
 		t.Errorf("not leading: %v", err)
 	}
 	for _, token := range []string{"", "edge-token"} {

@@ -11,8 +11,9 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 )
 
-// at makes a store of lines such as `m{job="a"} 100:10 160:40`: a series, and its values by second.
-func at(t *testing.T, lines ...string) *store {
+// storeOf builds a store from lines such as `m{job="a"} 100:10 160:40`: a series followed by second:value
+// pairs.
+func storeOf(t *testing.T, lines ...string) *store {
 	t.Helper()
 	s := newStore(&atomic.Int64{})
 	for i, line := range lines {
@@ -24,8 +25,8 @@ func at(t *testing.T, lines ...string) *store {
 		l = labels.NewBuilder(l).Set("pod", string(rune('a'+i))).Labels()
 		for field := range strings.FieldsSeq(points) {
 			second, value, _ := strings.Cut(field, ":")
-			one := []sample{{key: line, labels: func() labels.Labels { return l }, value: number64(t, value)}}
-			if err := s.add(string(rune('a'+i)), time.Unix(int64(number64(t, second)), 0), time.Hour, one); err != nil {
+			one := []sample{{key: line, labels: func() labels.Labels { return l }, value: parseNumber(t, value)}}
+			if err := s.add(string(rune('a'+i)), time.Unix(int64(parseNumber(t, second)), 0), time.Hour, one); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -33,24 +34,25 @@ func at(t *testing.T, lines ...string) *store {
 	return s
 }
 
-func number64(t *testing.T, text string) float64 {
+func parseNumber(t *testing.T, text string) float64 {
 	t.Helper()
 	expr, err := queryParser.ParseExpr(text)
 	if err != nil {
 		t.Fatal(err)
 	}
 	q := &query{text: expr.String()}
-	value, err := q.evaluate(t.Context(), queryable{newNonEmpty()}, time.Second, time.Unix(0, 0))
+	value, err := q.evaluate(t.Context(), queryable{newNonEmptyStore()}, time.Second, time.Unix(0, 0))
 	if err != nil {
 		t.Fatal(err)
 	}
 	return value
 }
 
-func newNonEmpty() *store { return &store{series: map[string]*series{"x": {}}} }
+func newNonEmptyStore() *store { return &store{series: map[string]*series{"x": {}}} }
 
-// A series that the newest scrape does not have counts no longer: its worker has another name now.
-func TestASeriesThatVanishedCountsNoLonger(t *testing.T) {
+// A series that is missing from the latest scrape must not count, for example after a label value has
+// changed.
+func TestVanishedSeriesIsStale(t *testing.T) {
 	t.Parallel()
 	s := newStore(&atomic.Int64{})
 	scrape := func(second int64, worker string, jobs float64) {
@@ -77,8 +79,8 @@ func TestASeriesThatVanishedCountsNoLonger(t *testing.T) {
 	}
 }
 
-// TestQueriesOfUpstreamGiveItsResults has upstream's own tests (K), and what is written in its guide.
-func TestQueriesOfUpstreamGiveItsResults(t *testing.T) {
+// The cases come from the guide of SlimFaas for .NET and, if named K and a number, from its tests.
+func TestQueriesMatchSlimFaasDotNet(t *testing.T) {
 	t.Parallel()
 	counters := []string{`m{job="a"} 100:10 160:40`, `m{job="a"} 100:4 160:10`}
 	resets := []string{`m{job="a"} 100:50 160:10`, `m{job="a"} 100:20 160:38`}
@@ -121,7 +123,7 @@ func TestQueriesOfUpstreamGiveItsResults(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			value, err := q.evaluate(t.Context(), queryable{at(t, tt.series...)}, 10*time.Second, time.Unix(tt.now, 0))
+			value, err := q.evaluate(t.Context(), queryable{storeOf(t, tt.series...)}, 10*time.Second, time.Unix(tt.now, 0))
 			if errors.Is(err, errNoData) {
 				value = math.NaN()
 			} else if err != nil {
@@ -134,8 +136,8 @@ func TestQueriesOfUpstreamGiveItsResults(t *testing.T) {
 	}
 }
 
-// TestWhatCannotBeAskedSaysWhy has upstream's K15, without what is PromQL and works here.
-func TestWhatCannotBeAskedSaysWhy(t *testing.T) {
+// These queries are also rejected by SlimFaas for .NET. Valid PromQL that it rejects is accepted here.
+func TestInvalidQueryErrors(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]string{
 		``: "empty", `sum(rate(x[1m])))`: "unexpected", `sum(rate(x[1m])`: "unclosed", `rate(x[1m]) +`: "unexpected end", `x{a="b`: "unterminated",
@@ -153,7 +155,7 @@ func TestWhatCannotBeAskedSaysWhy(t *testing.T) {
 	}
 }
 
-func TestADearQueryIsRefused(t *testing.T) {
+func TestExpensiveQueryIsRefused(t *testing.T) {
 	t.Parallel()
 	s := newStore(&atomic.Int64{})
 	for i := range 2000 {
@@ -173,19 +175,19 @@ func TestADearQueryIsRefused(t *testing.T) {
 	}
 }
 
-type endless struct{ line string }
+type endlessReader struct{ line string }
 
-func (e endless) Read(p []byte) (int, error) {
+func (e endlessReader) Read(p []byte) (int, error) {
 	for i := range p {
 		p[i] = e.line[i%len(e.line)]
 	}
 	return len(p), nil
 }
 
-func TestPagesHaveAnEnd(t *testing.T) {
+func TestScrapeSizeIsLimited(t *testing.T) {
 	t.Parallel()
 	for line, want := range map[string]string{"m 1\n": "more than 8388608 bytes", "m": "a line of more than 65536 bytes"} {
-		if _, err := (selectors{}).filterLines(endless{line}); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := (selectors{}).filterLines(endlessReader{line}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want %s", line, err, want)
 		}
 	}

@@ -22,20 +22,20 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// world is a scaler's view of functions whose replicas are servers of this test.
-type world struct {
+// fixture runs Triggers over functions whose replicas are test servers.
+type fixture struct {
 	t        *testing.T
 	view     *workload.Set
 	triggers *triggers.Triggers
-	known    atomic.Pointer[triggers.BuiltinMetrics]
-	news     notify.Signal
+	builtin  atomic.Pointer[triggers.BuiltinMetrics]
+	changed  notify.Signal
 }
 
-func newWorld(t *testing.T, local bool) *world {
-	w := &world{t: t, view: workload.New(time.Now, slog.New(slog.DiscardHandler)), news: notify.New()}
-	w.known.Store(&triggers.BuiltinMetrics{})
+func newFixture(t *testing.T, local bool) *fixture {
+	w := &fixture{t: t, view: workload.New(time.Now, slog.New(slog.DiscardHandler)), changed: notify.New()}
+	w.builtin.Store(&triggers.BuiltinMetrics{})
 	w.triggers = triggers.New(triggers.Options{
-		Workloads: w.view, Local: local, BuiltinMetrics: func(string) triggers.BuiltinMetrics { return *w.known.Load() }, Changed: w.news.Send,
+		Workloads: w.view, Local: local, BuiltinMetrics: func(string) triggers.BuiltinMetrics { return *w.builtin.Load() }, Changed: w.changed.Send,
 	})
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan struct{})
@@ -47,8 +47,9 @@ func newWorld(t *testing.T, local bool) *world {
 	return w
 }
 
-// function states a function with a rule for its scale, and a replica at each address.
-func (w *world) function(name, scaling string, wanted int, replicas ...string) {
+// setFunction adds or replaces a function with the given SlimFaas/Scale annotation and one replica at each
+// address.
+func (w *fixture) setFunction(name, scaling string, wanted int, replicas ...string) {
 	one := orchestrator.Workload{Key: name, Name: name, Namespace: "d", Kind: "Deployment", Wanted: wanted, Annotations: map[string]string{
 		"SlimFaas/Function": "true", "SlimFaas/Scale": scaling, "prometheus.io/scrape": "true", "prometheus.io/port": "9090",
 	}}
@@ -68,47 +69,47 @@ func (w *world) function(name, scaling string, wanted int, replicas ...string) {
 	w.view.Workload(one)
 }
 
-// until waits until the first trigger of a function reads as it should.
-func (w *world) until(name, what string, fits func(scale.Reading) bool) scale.Reading {
+// waitForReading waits until the reading of a function's first trigger satisfies cond. It checks only when
+// Triggers calls Changed, so it also verifies that notification.
+func (w *fixture) waitForReading(name, what string, cond func(scale.Reading) bool) scale.Reading {
 	w.t.Helper()
 	deadline := time.After(20 * time.Second)
 	for {
 		one := w.view.View().Functions[name]
 		r := w.triggers.Readings(time.Now(), name, one.Spec.Scale)[0]
-		if fits(r) {
+		if cond(r) {
 			return r
 		}
 		select {
-		case <-w.news:
+		case <-w.changed:
 		case <-deadline:
-			w.t.Fatalf("%s: %s is not so: %+v", name, what, r)
+			w.t.Fatalf("%s: timed out waiting for %q: %+v", name, what, r)
 		}
 	}
 }
 
-func serve(t *testing.T, answer http.HandlerFunc) (address string) {
+func startServer(t *testing.T, answer http.HandlerFunc) (address string) {
 	server := httptest.NewServer(answer)
 	t.Cleanup(server.Close)
 	return strings.TrimPrefix(server.URL, "http://")
 }
 
-func says(text string) http.HandlerFunc {
+func respondWith(text string) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, text) }
 }
 
 const everySecond = `"ScrapeIntervalMilliseconds":1000,`
 
-// TestPagesAsProgramsWriteThem has upstream's case L5.
-func TestPagesAsProgramsWriteThem(t *testing.T) {
+func TestExpositionFormatEdgeCases(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, true)
+	w := newFixture(t, true)
 	page := "# a comment\r\nmetric_one +1.25 1731200000\r\n\nmetric_two{label=\"a\\\"}b\",zone=\"é\"} -2.5e1\nlast 1\nlast 2\nlast{a=\"b\"} NaN\nlast{a=\"c\"} +Inf\n"
-	w.function("f", `{`+everySecond+`"Triggers":[{"Threshold":1,"Query":"metric_one - metric_two{zone=\"é\"} + last"}]}`, 1, serve(t, says(page)))
-	w.until("f", "1.25 + 25 + 2", func(r scale.Reading) bool { return r.Value == 28.25 && r.Partial == "" })
-	ask := func(query string, function string) (float64, error) {
+	w.setFunction("f", `{`+everySecond+`"Triggers":[{"Threshold":1,"Query":"metric_one - metric_two{zone=\"é\"} + last"}]}`, 1, startServer(t, respondWith(page)))
+	w.waitForReading("f", "1.25 + 25 + 2", func(r scale.Reading) bool { return r.Value == 28.25 && r.Partial == "" })
+	evaluate := func(query string, function string) (float64, error) {
 		return w.triggers.Evaluate(t.Context(), function, &wire.MetricsQuery{Query: query})
 	}
-	if value, err := ask("last", "f"); value != 2 || err != nil { // K18: at the newest sample
+	if value, err := evaluate("last", "f"); value != 2 || err != nil { // evaluated at the time of the newest sample
 		t.Errorf("last is %v %v", value, err)
 	}
 	if kept := w.triggers.StoreStats(); kept.Series != 3 || !slices.Equal(kept.Names, []string{"last", "metric_one", "metric_two"}) {
@@ -116,13 +117,12 @@ func TestPagesAsProgramsWriteThem(t *testing.T) {
 	}
 }
 
-// TestAnOperatorAsksOneFunctionOrAll has upstream's case K17.
-func TestAnOperatorAsksOneFunctionOrAll(t *testing.T) {
+func TestEvaluateOneFunctionOrAll(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, true)
+	w := newFixture(t, true)
 	for name, page := range map[string]string{"api-a": "work 4\n", "api-b": "work 9\n"} {
-		w.function(name, `{`+everySecond+`"Triggers":[{"Query":"work","Threshold":1}]}`, 1, serve(t, says(page)))
-		w.until(name, "its page is read", func(r scale.Reading) bool { return r.Value > 0 })
+		w.setFunction(name, `{`+everySecond+`"Triggers":[{"Query":"work","Threshold":1}]}`, 1, startServer(t, respondWith(page)))
+		w.waitForReading(name, "its page is read", func(r scale.Reading) bool { return r.Value > 0 })
 	}
 	for function, want := range map[string]float64{"": 13, "api-a": 4, "api-b": 9} {
 		if value, err := w.triggers.Evaluate(t.Context(), function, &wire.MetricsQuery{Query: "sum(work)"}); value != want || err != nil {
@@ -134,46 +134,46 @@ func TestAnOperatorAsksOneFunctionOrAll(t *testing.T) {
 	}
 }
 
-func TestReplicasAreAskedAndAddUp(t *testing.T) {
+func TestReplicaMetricsAreSummed(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, true)
-	good := says("# TYPE jobs gauge\njobs{kind=\"a\"} 4\nother 7\n")
+	w := newFixture(t, true)
+	good := respondWith("# TYPE jobs gauge\njobs{kind=\"a\"} 4\nother 7\n")
 	var broken atomic.Bool
-	second := serve(t, func(rw http.ResponseWriter, r *http.Request) {
+	second := startServer(t, func(rw http.ResponseWriter, r *http.Request) {
 		if broken.Load() {
 			rw.WriteHeader(http.StatusInternalServerError)
 			return
 		}
 		good(rw, r)
 	})
-	w.function("f", `{`+everySecond+`"Triggers":[{"Query":"sum(jobs)","Threshold":2}]}`, 2, serve(t, good), second)
-	w.until("f", "the sum of both", func(r scale.Reading) bool { return r.Value == 8 && r.Unknown+r.Partial == "" })
+	w.setFunction("f", `{`+everySecond+`"Triggers":[{"Query":"sum(jobs)","Threshold":2}]}`, 2, startServer(t, good), second)
+	w.waitForReading("f", "the sum of both", func(r scale.Reading) bool { return r.Value == 8 && r.Unknown+r.Partial == "" })
 	broken.Store(true)
-	w.until("f", "one is missing, and named", func(r scale.Reading) bool {
+	w.waitForReading("f", "one is missing, and named", func(r scale.Reading) bool {
 		return r.Unknown == "" && strings.Contains(r.Partial, "f-1 does not say its metrics: it answers 500")
 	})
-	w.function("f", `{`+everySecond+`"Triggers":[{"Query":"sum(jobs)","Threshold":2}]}`, 0)
-	w.until("f", "nothing is known of one that sleeps", func(r scale.Reading) bool { return r.Unknown != "" })
+	w.setFunction("f", `{`+everySecond+`"Triggers":[{"Query":"sum(jobs)","Threshold":2}]}`, 0)
+	w.waitForReading("f", "nothing is known of one that sleeps", func(r scale.Reading) bool { return r.Unknown != "" })
 }
 
-// TestTheTriggerOfUpstreamsDemoWorks: it reads a gauge that upstream never shows to it.
-func TestTheTriggerOfUpstreamsDemoWorks(t *testing.T) {
+// This is the trigger from the demo of SlimFaas for .NET. It reads a built-in gauge.
+func TestBuiltinQueueMetricTrigger(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, true)
-	w.known.Store(&triggers.BuiltinMetrics{Ready: 25})
-	w.function("fibonacci1", `{`+everySecond+`"Triggers":[{"MetricType":"Value","Threshold":10,
+	w := newFixture(t, true)
+	w.builtin.Store(&triggers.BuiltinMetrics{Ready: 25})
+	w.setFunction("fibonacci1", `{`+everySecond+`"Triggers":[{"MetricType":"Value","Threshold":10,
 		"Query":"max_over_time(slimfaas_function_queue_ready_items{function=\"fibonacci1\"}[2s])"}]}`, 1)
-	w.until("fibonacci1", "it reads the queue", func(r scale.Reading) bool { return r.Value == 25 && r.Unknown == "" })
-	w.until("fibonacci1", "its range is covered", func(r scale.Reading) bool { return r.Value == 25 && r.Partial == "" })
+	w.waitForReading("fibonacci1", "it reads the queue", func(r scale.Reading) bool { return r.Value == 25 && r.Unknown == "" })
+	w.waitForReading("fibonacci1", "its range is covered", func(r scale.Reading) bool { return r.Value == 25 && r.Partial == "" })
 }
 
-func TestASourceWakesAndIsNotOneOfItsReplicas(t *testing.T) {
+func TestExternalSourceWakesAndIsIsolated(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, true)
-	lag := serve(t, says("lag{topic=\"a\"} 12\nlag{topic=\"b\"} 30\n"))
-	w.function("f", `{`+everySecond+`"ScaleFromZero":true,"Sources":[{"Name":"kafka","Url":"http://`+lag+`/x"}],
+	w := newFixture(t, true)
+	lag := startServer(t, respondWith("lag{topic=\"a\"} 12\nlag{topic=\"b\"} 30\n"))
+	w.setFunction("f", `{`+everySecond+`"ScaleFromZero":true,"Sources":[{"Name":"kafka","Url":"http://`+lag+`/x"}],
 		"Triggers":[{"Query":"lag","Threshold":10,"Source":"kafka"},{"Query":"lag","Threshold":10}]}`, 0)
-	r := w.until("f", "the lag of all topics", func(r scale.Reading) bool { return r.Value == 42 && r.Partial == "" })
+	r := w.waitForReading("f", "the lag of all topics", func(r scale.Reading) bool { return r.Value == 42 && r.Partial == "" })
 	one := w.view.View().Functions["f"].Spec.Scale
 	if by, n := scale.TriggerDemand(one, 0, []scale.Reading{r}); n != 5 || by != "lag" {
 		t.Errorf("%q asks for %d replicas, want 5", by, n)
@@ -183,15 +183,15 @@ func TestASourceWakesAndIsNotOneOfItsReplicas(t *testing.T) {
 	}
 }
 
-// TestBadMetricsCostTheirFunctionOnly: each of these has no value and says why, and the good function beside them has one.
-func TestBadMetricsCostTheirFunctionOnly(t *testing.T) {
+// Each bad function gets a reading that explains why it has no value, while a good function still gets one.
+func TestBadMetricsAffectOnlyTheirFunction(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, true)
+	w := newFixture(t, true)
 	var sent atomic.Int64
 	bad := map[string]struct {
-		answer http.HandlerFunc
-		query  string
-		want   string
+		handler http.HandlerFunc
+		query   string
+		want    string
 	}{
 		"a gigabyte": {func(rw http.ResponseWriter, _ *http.Request) {
 			line := []byte(strings.Repeat("x", 1000) + " 1\n")
@@ -203,31 +203,31 @@ func TestBadMetricsCostTheirFunctionOnly(t *testing.T) {
 				}
 			}
 		}, "m", "does not say its metrics"},
-		"an endless line":       {says("m{a=\"" + strings.Repeat("x", 1<<17) + "\"} 1\n"), "m", "a line of more than 65536 bytes"},
-		"a redirect":            {http.RedirectHandler("http://169.254.169.254/", http.StatusFound).ServeHTTP, "m", "redirects are not followed"},
-		"half an answer":        {says("m 1\nm{a=\"b\"} 1"), "m", "ends in the middle"},
-		"nonsense":              {says("m one\n"), "m", "cannot be read"},
-		"too many series":       {func(rw http.ResponseWriter, _ *http.Request) { many(rw, 10_001) }, "m", "more than 10000 of its series"},
-		"it hangs":              {func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }, "m", "did not answer in time"},
-		"a query without sense": {says("m 1\n"), "sum(", "parse error"},
-		"no such metric":        {says("m 1\n"), "missing", "no data"},
-		"division by zero":      {says("m 1\n"), "m / 0", ""},
+		"an endless line":      {respondWith("m{a=\"" + strings.Repeat("x", 1<<17) + "\"} 1\n"), "m", "a line of more than 65536 bytes"},
+		"a redirect":           {http.RedirectHandler("http://169.254.169.254/", http.StatusFound).ServeHTTP, "m", "redirects are not followed"},
+		"a truncated response": {respondWith("m 1\nm{a=\"b\"} 1"), "m", "ends in the middle"},
+		"nonsense":             {respondWith("m one\n"), "m", "cannot be read"},
+		"too many series":      {func(rw http.ResponseWriter, _ *http.Request) { writeSeries(rw, 10_001) }, "m", "more than 10000 of its series"},
+		"it hangs":             {func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }, "m", "did not answer in time"},
+		"an invalid query":     {respondWith("m 1\n"), "sum(", "parse error"},
+		"no such metric":       {respondWith("m 1\n"), "missing", "no data"},
+		"division by zero":     {respondWith("m 1\n"), "m / 0", ""},
 	}
 	i := 0
 	names := map[string]string{}
 	for what, one := range bad {
 		i++
 		names[what] = fmt.Sprintf("bad-%d", i)
-		w.function(names[what], `{`+everySecond+`"Triggers":[{"Query":"`+one.query+`","Threshold":1}]}`, 1, serve(t, one.answer))
+		w.setFunction(names[what], `{`+everySecond+`"Triggers":[{"Query":"`+one.query+`","Threshold":1}]}`, 1, startServer(t, one.handler))
 	}
-	w.function("good", `{`+everySecond+`"Triggers":[{"Query":"2","Threshold":1,"MetricType":"Value"}]}`, 1, serve(t, says("")))
-	two := w.until("good", "it has a value", func(r scale.Reading) bool { return r.Value == 2 && r.Unknown == "" })
-	var good scale.History // I7
+	w.setFunction("good", `{`+everySecond+`"Triggers":[{"Query":"2","Threshold":1,"MetricType":"Value"}]}`, 1, startServer(t, respondWith("")))
+	two := w.waitForReading("good", "it has a value", func(r scale.Reading) bool { return r.Value == 2 && r.Unknown == "" })
+	var good scale.History
 	if d := good.Decide(scale.Input{Now: time.Now(), Scale: w.view.View().Functions["good"].Spec.Scale, Current: 1, Triggers: []scale.Reading{two}}); d.Replicas != 2 {
 		t.Errorf("the good function gets %d replicas, want 2: %+v", d.Replicas, d)
 	}
 	for what, one := range bad {
-		r := w.until(names[what], what, func(r scale.Reading) bool { return strings.Contains(r.Unknown, one.want) || r.Value != 0 })
+		r := w.waitForReading(names[what], what, func(r scale.Reading) bool { return strings.Contains(r.Unknown, one.want) || r.Value != 0 })
 		var history scale.History
 		rules := w.view.View().Functions[names[what]].Spec.Scale
 		if d := history.Decide(scale.Input{Now: time.Now(), Scale: rules, Current: 7, Triggers: []scale.Reading{r}}); d.Replicas != 7 {
@@ -239,56 +239,56 @@ func TestBadMetricsCostTheirFunctionOnly(t *testing.T) {
 	}
 }
 
-func many(rw http.ResponseWriter, n int) {
+func writeSeries(rw http.ResponseWriter, n int) {
 	for i := range n {
 		fmt.Fprintf(rw, "m{i=\"%d\"} 1\n", i)
 	}
 }
 
-// TestManyFunctionsAreNotReadAtOneTime: all are due at the same moment, as they are after an election.
-func TestManyFunctionsAreNotReadAtOneTime(t *testing.T) {
+// All functions are due at the same moment, as they are after an election.
+func TestConcurrentScrapesAreLimited(t *testing.T) {
 	t.Parallel()
-	const functions, atOnce = 100, 32
-	w := newWorld(t, true)
-	var begun, open, most atomic.Int64
-	together := make(chan struct{})
-	replica := serve(t, func(rw http.ResponseWriter, _ *http.Request) {
+	const functions, limit = 100, 32
+	w := newFixture(t, true)
+	var begun, open, peak atomic.Int64
+	release := make(chan struct{})
+	replica := startServer(t, func(rw http.ResponseWriter, _ *http.Request) {
 		defer open.Add(-1)
 		for n := open.Add(1); ; {
-			if old := most.Load(); n <= old || most.CompareAndSwap(old, n) {
+			if old := peak.Load(); n <= old || peak.CompareAndSwap(old, n) {
 				break
 			}
 		}
-		if begun.Add(1) == atOnce {
-			time.AfterFunc(300*time.Millisecond, func() { close(together) }) // in which others would come, too
+		if begun.Add(1) == limit {
+			time.AfterFunc(300*time.Millisecond, func() { close(release) }) // time for excess scrapes to arrive
 		}
-		<-together
+		<-release
 		fmt.Fprintln(rw, "m 1")
 	})
 	for i := range functions {
-		w.function(fmt.Sprintf("f%d", i), `{"Triggers":[{"Query":"m","Threshold":1}]}`, 1, replica)
+		w.setFunction(fmt.Sprintf("f%d", i), `{"Triggers":[{"Query":"m","Threshold":1}]}`, 1, replica)
 	}
 	for i := range functions {
-		w.until(fmt.Sprintf("f%d", i), "it is read", func(r scale.Reading) bool { return r.Value == 1 })
+		w.waitForReading(fmt.Sprintf("f%d", i), "it is read", func(r scale.Reading) bool { return r.Value == 1 })
 	}
-	if n := most.Load(); n != atOnce {
-		t.Errorf("%d functions were read at one time, want %d", n, atOnce)
+	if n := peak.Load(); n != limit {
+		t.Errorf("%d functions were read at one time, want %d", n, limit)
 	}
 }
 
-// TestAddressesThatAreNotAsked: loopback is the scaler's own machine in a cluster, and link-local ones have the keys of clouds.
-func TestAddressesThatAreNotAsked(t *testing.T) {
+// In a cluster, loopback is the scaler's own machine, and link-local addresses expose cloud credentials.
+func TestLoopbackAndLinkLocalAreNotScraped(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, false)
-	here := serve(t, says("m 1\n"))
+	w := newFixture(t, false)
+	here := startServer(t, respondWith("m 1\n"))
 	_, port, err := net.SplitHostPort(here)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for i, host := range []string{"127.0.0.1", "localhost", "0.0.0.0", "[::1]", "[::ffff:127.0.0.1]", "169.254.169.254", "[fe80::1]"} {
 		name := fmt.Sprintf("f%d", i)
-		w.function(name, `{`+everySecond+`"Sources":[{"Name":"s","Url":"http://`+host+`:`+port+`/"}],
+		w.setFunction(name, `{`+everySecond+`"Sources":[{"Name":"s","Url":"http://`+host+`:`+port+`/"}],
 			"Triggers":[{"Query":"m","Threshold":1,"Source":"s"}]}`, 1)
-		w.until(name, host, func(r scale.Reading) bool { return strings.Contains(r.Unknown, "metrics are not read from") })
+		w.waitForReading(name, host, func(r scale.Reading) bool { return strings.Contains(r.Unknown, "metrics are not read from") })
 	}
 }

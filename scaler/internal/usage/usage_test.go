@@ -12,18 +12,18 @@ import (
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
-// countingMeter always finds the same replicas.
+// countingMeter counts its calls and always returns the same replicas.
 type countingMeter struct {
 	replicas map[string]orchestrator.Use
-	asked    atomic.Int32
+	calls    atomic.Int32
 }
 
 func (m *countingMeter) Usage(context.Context) (orchestrator.Usage, error) {
-	m.asked.Add(1)
+	m.calls.Add(1)
 	return orchestrator.Usage{Replicas: m.replicas}, nil
 }
 
-func TestAChangeIsMeasuredForAMinuteOnlyWhileReplicasRun(t *testing.T) {
+func TestMeasurementBurstEndsEarlyWithoutReplicas(t *testing.T) {
 	t.Parallel()
 	for want, replicas := range map[int32]map[string]orchestrator.Use{2: nil, 13: {"f": {Memory: 1}}} {
 		synctest.Test(t, func(t *testing.T) {
@@ -32,7 +32,7 @@ func TestAChangeIsMeasuredForAMinuteOnlyWhileReplicasRun(t *testing.T) {
 			for range 2 {
 				changed.Send()
 				<-time.After(2 * burstDuration)
-				if got := meter.asked.Swap(0); got != want {
+				if got := meter.calls.Swap(0); got != want {
 					t.Errorf("%d measurements with %d replicas, want %d", got, len(replicas), want)
 				}
 			}

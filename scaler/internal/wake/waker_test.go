@@ -18,8 +18,8 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/workload"
 )
 
-// world is two scalers, none of which leads, over one orchestrator.
-type world struct {
+// fixture runs two standby scalers against one fake orchestrator.
+type fixture struct {
 	t            *testing.T
 	orchestrator *orchestratortest.Fake
 	wakers       []*wake.Waker
@@ -28,11 +28,11 @@ type world struct {
 	hints        []string
 }
 
-func play(t *testing.T, test func(*world)) {
+func runWithFixture(t *testing.T, test func(*fixture)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
-		w := &world{t: t, orchestrator: orchestratortest.NewFake()}
+		w := &fixture{t: t, orchestrator: orchestratortest.NewFake()}
 		w.orchestrator.StartTime = 100 * time.Millisecond
 		var wait sync.WaitGroup
 		for range 2 {
@@ -60,8 +60,8 @@ func play(t *testing.T, test func(*world)) {
 	})
 }
 
-// wake is a wake on the bus: every scaler hears it, and it is handed to the second one.
-func (w *world) wake(functions ...string) {
+// broadcastWake simulates a wake on the bus: both scalers receive it, and it is assigned to the second.
+func (w *fixture) broadcastWake(functions ...string) {
 	for _, waker := range w.wakers {
 		waker.WakeAsBackup(functions)
 	}
@@ -69,49 +69,49 @@ func (w *world) wake(functions ...string) {
 	synctest.Wait()
 }
 
-func (w *world) sleep(d time.Duration) {
+func (w *fixture) sleep(d time.Duration) {
 	time.Sleep(d)
 	synctest.Wait()
 }
 
-func (w *world) requests(want ...string) {
+func (w *fixture) expectRequests(want ...string) {
 	w.t.Helper()
 	if got := w.orchestrator.Log(); !slices.Equal(got, want) {
 		w.t.Errorf("requests %v, want %v", got, want)
 	}
 }
 
-func TestAWakeIsOneChangeHoweverManyHearIt(t *testing.T) {
+func TestRepeatedWakesCauseOneRequest(t *testing.T) {
 	t.Parallel()
-	play(t, func(w *world) {
+	runWithFixture(t, func(w *fixture) {
 		w.orchestrator.Add("hello", map[string]string{"SlimFaas/ReplicasAtStart": "2", "SlimFaas/ReplicasMin": "0"})
 		w.sleep(time.Millisecond)
 		for range 20 {
-			w.wake("hello")
+			w.broadcastWake("hello")
 			w.sleep(50 * time.Millisecond)
 		}
-		w.requests("wake hello 2")
+		w.expectRequests("wake hello 2")
 	})
 }
 
-func TestItIsRaisedAtOnce(t *testing.T) {
+func TestAssignedScalerWakesImmediately(t *testing.T) {
 	t.Parallel()
-	play(t, func(w *world) {
+	runWithFixture(t, func(w *fixture) {
 		w.orchestrator.Add("hello", nil)
 		w.sleep(time.Millisecond)
-		w.wake("hello") // no time passes in here
-		w.requests("wake hello 1")
+		w.broadcastWake("hello") // no time passes in here
+		w.expectRequests("wake hello 1")
 		w.sleep(time.Second)
-		if asked := w.wakers[0].RequestCount(); asked != 0 {
-			t.Errorf("the scaler it was not handed to asked the orchestrator too, %d times", asked)
+		if requests := w.wakers[0].RequestCount(); requests != 0 {
+			t.Errorf("the backup scaler also sent %d requests", requests)
 		}
 	})
 }
 
-// TestAStormIsSharedAndTheOrchestratorIsNotFlooded: every other of many wakes is handed to each scaler.
-func TestAStormIsSharedAndTheOrchestratorIsNotFlooded(t *testing.T) {
+// The wakes are assigned alternately to the two scalers.
+func TestWakeStormIsSharedWithoutDuplicates(t *testing.T) {
 	t.Parallel()
-	play(t, func(w *world) {
+	runWithFixture(t, func(w *fixture) {
 		w.orchestrator.WakeTime = 50 * time.Millisecond
 		const n = 400
 		for i := range n {
@@ -128,35 +128,35 @@ func TestAStormIsSharedAndTheOrchestratorIsNotFlooded(t *testing.T) {
 		if got := len(w.orchestrator.Log()); got != n {
 			t.Errorf("%d of %d are raised", got, n)
 		}
-		asked := w.wakers[0].RequestCount() + w.wakers[1].RequestCount()
-		if asked > n+n/10 || min(w.wakers[0].RequestCount(), w.wakers[1].RequestCount()) < n*2/5 {
+		requests := w.wakers[0].RequestCount() + w.wakers[1].RequestCount()
+		if requests > n+n/10 || min(w.wakers[0].RequestCount(), w.wakers[1].RequestCount()) < n*2/5 {
 			t.Errorf("the two asked %d and %d times for %d wakes", w.wakers[0].RequestCount(), w.wakers[1].RequestCount(), n)
 		}
 	})
 }
 
-// TestAWakeHandedToADeadScalerIsRaisedByAnother: the bus may hand a wake to one that hangs.
-func TestAWakeHandedToADeadScalerIsRaisedByAnother(t *testing.T) {
+// The bus may assign a wake to a scaler that hangs.
+func TestBackupWakesIfAssignedScalerIsDead(t *testing.T) {
 	t.Parallel()
-	for name, also := range map[string]func(*wake.Waker){
-		"nobody leads":                func(*wake.Waker) {},
-		"the one that hears it leads": func(leader *wake.Waker) { leader.Raise("hello") },
+	for name, afterWake := range map[string]func(*wake.Waker){
+		"nobody leads":     func(*wake.Waker) {},
+		"the backup leads": func(leader *wake.Waker) { leader.Raise("hello") },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			play(t, func(w *world) {
+			runWithFixture(t, func(w *fixture) {
 				w.orchestrator.Add("hello", nil)
 				w.sleep(time.Millisecond)
 				var log []string
 				for range 2 { // and a second time after it has slept
 					w.wakers[0].WakeAsBackup([]string{"hello"})
-					also(w.wakers[0])
+					afterWake(w.wakers[0])
 					w.sleep(29 * time.Millisecond)
-					w.requests(log...)
+					w.expectRequests(log...)
 					w.sleep(time.Millisecond)
 					log = append(log, "wake hello 1")
-					w.requests(log...)
-					w.sleep(10 * time.Second) // nobody wishes it any more
+					w.expectRequests(log...)
+					w.sleep(10 * time.Second) // let the wake expire
 					f := w.orchestrator.Get("hello")
 					if _, err := w.orchestrator.Scale(t.Context(), orchestrator.Request{Function: "hello", IfRevision: f.Revision}); err != nil {
 						t.Fatal(err)
@@ -169,14 +169,14 @@ func TestAWakeHandedToADeadScalerIsRaisedByAnother(t *testing.T) {
 	}
 }
 
-func TestStrangersAndBrokenFunctionsAreIgnored(t *testing.T) {
+func TestUnknownAndBrokenFunctionsAreIgnored(t *testing.T) {
 	t.Parallel()
-	play(t, func(w *world) {
+	runWithFixture(t, func(w *fixture) {
 		w.orchestrator.Add("bad", map[string]string{"SlimFaas/ReplicasMin": "x"})
 		w.sleep(time.Millisecond)
-		w.wake("bad", "nobody", "", strings.Repeat("x", 10_000))
+		w.broadcastWake("bad", "nobody", "", strings.Repeat("x", 10_000))
 		w.sleep(5 * time.Second)
-		w.requests()
+		w.expectRequests()
 		if n := len(w.wakers[0].LastWakes()); n != 0 {
 			t.Errorf("%d names are remembered", n)
 		}
@@ -185,13 +185,13 @@ func TestStrangersAndBrokenFunctionsAreIgnored(t *testing.T) {
 
 func TestDependenciesFirstWithoutALeader(t *testing.T) {
 	t.Parallel()
-	play(t, func(w *world) {
+	runWithFixture(t, func(w *fixture) {
 		w.orchestrator.Add("shop", map[string]string{"SlimFaas/DependsOn": "db, mail"})
 		w.orchestrator.Add("db", map[string]string{"SlimFaas/DependsOn": "disk"})
 		w.orchestrator.Add("mail", nil)
 		w.orchestrator.Add("disk", nil)
 		w.sleep(time.Millisecond)
-		w.wake("shop")
+		w.broadcastWake("shop")
 		w.sleep(time.Second)
 		got := w.orchestrator.Log()
 		if len(got) != 4 {
@@ -204,37 +204,37 @@ func TestDependenciesFirstWithoutALeader(t *testing.T) {
 	})
 }
 
-func TestAWishNobodyRepeatsIsForgotten(t *testing.T) {
+func TestUnrepeatedWakeExpires(t *testing.T) {
 	t.Parallel()
-	play(t, func(w *world) {
+	runWithFixture(t, func(w *fixture) {
 		w.orchestrator.StartTime = 10 * time.Second
 		w.orchestrator.Add("shop", map[string]string{"SlimFaas/DependsOn": "db"})
 		w.orchestrator.Add("db", nil)
 		w.sleep(time.Millisecond)
-		w.wake("shop")
+		w.broadcastWake("shop")
 		w.sleep(time.Minute)
-		w.requests("wake db 1") // the caller went away before the database was up
+		w.expectRequests("wake db 1") // the caller went away before the database was up
 	})
 }
 
-func TestARepeatedWishWaitsForASlowDependency(t *testing.T) {
+func TestRepeatedWakeWaitsForSlowDependency(t *testing.T) {
 	t.Parallel()
-	play(t, func(w *world) {
+	runWithFixture(t, func(w *fixture) {
 		w.orchestrator.StartTime = 10 * time.Second
 		w.orchestrator.Add("shop", map[string]string{"SlimFaas/DependsOn": "db"})
 		w.orchestrator.Add("db", nil)
 		w.sleep(time.Millisecond)
 		for range 11 {
-			w.wake("shop")
+			w.broadcastWake("shop")
 			w.sleep(time.Second)
 		}
-		w.requests("wake db 1", "wake shop 1")
+		w.expectRequests("wake db 1", "wake shop 1")
 	})
 }
 
-func TestAFailureIsTriedAgain(t *testing.T) {
+func TestFailedWakeIsRetried(t *testing.T) {
 	t.Parallel()
-	play(t, func(w *world) {
+	runWithFixture(t, func(w *fixture) {
 		w.orchestrator.Add("hello", nil)
 		w.sleep(time.Millisecond)
 		var failures atomic.Int32
@@ -244,66 +244,66 @@ func TestAFailureIsTriedAgain(t *testing.T) {
 			}
 			return nil
 		})
-		w.wake("hello")
+		w.broadcastWake("hello")
 		w.sleep(time.Second)
-		w.requests("wake hello 1")
+		w.expectRequests("wake hello 1")
 	})
 }
 
-func TestAnOrchestratorThatIsBackIsAskedAtOnce(t *testing.T) {
+func TestReconnectResetsBackoff(t *testing.T) {
 	t.Parallel()
-	play(t, func(w *world) {
+	runWithFixture(t, func(w *fixture) {
 		w.orchestrator.Add("hello", nil)
 		w.sleep(time.Millisecond)
 		w.orchestrator.Fail(func(string, bool) error { return orchestrator.ErrUnreachable })
-		w.wake("hello")
-		w.sleep(1700 * time.Millisecond) // the next try would come in half a second
+		w.broadcastWake("hello")
+		w.sleep(1700 * time.Millisecond) // the next attempt would come in half a second
 		w.orchestrator.Fail(nil)
-		w.requests()
+		w.expectRequests()
 		w.orchestrator.Interrupt()
 		w.sleep(time.Millisecond)
-		w.requests("wake hello 1")
+		w.expectRequests("wake hello 1")
 	})
 }
 
-func TestAnOldViewIsNoHindrance(t *testing.T) {
+func TestWakeSucceedsWithStaleRevision(t *testing.T) {
 	t.Parallel()
-	play(t, func(w *world) {
+	runWithFixture(t, func(w *fixture) {
 		w.orchestrator.Add("hello", nil)
 		w.sleep(time.Millisecond)
-		w.orchestrator.Interrupt() // the views are of the past for a moment
+		w.orchestrator.Interrupt() // the views are stale for a moment
 		w.orchestrator.Edit("hello", func(f *orchestrator.Workload) { f.Revision = "other" })
-		w.wake("hello")
+		w.broadcastWake("hello")
 		w.sleep(time.Second)
-		w.requests("wake hello 1")
+		w.expectRequests("wake hello 1")
 	})
 }
 
-func TestItWakesAgainRightAfterItWasPutToSleep(t *testing.T) {
+func TestWakeRightAfterScaleToZero(t *testing.T) {
 	t.Parallel()
-	play(t, func(w *world) {
+	runWithFixture(t, func(w *fixture) {
 		w.orchestrator.Add("hello", nil)
 		w.sleep(time.Millisecond)
-		w.wake("hello")
+		w.broadcastWake("hello")
 		w.sleep(200 * time.Millisecond)
 		f := w.orchestrator.Get("hello")
 		if _, err := w.orchestrator.Scale(t.Context(), orchestrator.Request{Function: "hello", IfRevision: f.Revision}); err != nil {
 			t.Fatal(err)
 		}
 		synctest.Wait()
-		w.wake("hello")
+		w.broadcastWake("hello")
 		w.sleep(10 * time.Millisecond)
-		w.requests("wake hello 1", "scale hello 0 []", "wake hello 1")
+		w.expectRequests("wake hello 1", "scale hello 0 []", "wake hello 1")
 	})
 }
 
-// TestAUsersStopEndsTheWakeBeforeIt: "docker compose down" stops a function that was woken a moment ago, and it has to stay down.
-func TestAUsersStopEndsTheWakeBeforeIt(t *testing.T) {
+// If "docker compose down" stops a function that was just woken, it must stay down.
+func TestUserStopCancelsEarlierWake(t *testing.T) {
 	t.Parallel()
-	play(t, func(w *world) {
+	runWithFixture(t, func(w *fixture) {
 		w.orchestrator.Add("hello", nil)
 		w.sleep(time.Millisecond)
-		w.wake("hello")
+		w.broadcastWake("hello")
 		w.sleep(time.Second)
 		w.orchestrator.Edit("hello", func(f *orchestrator.Workload) { f.Wanted, f.Replicas, f.StoppedByUser = 0, nil, true })
 		synctest.Wait()
@@ -311,33 +311,33 @@ func TestAUsersStopEndsTheWakeBeforeIt(t *testing.T) {
 			t.Errorf("still woken: %v", woken)
 		}
 		w.sleep(5 * time.Second)
-		w.requests("wake hello 1")
-		w.wake("hello")
+		w.expectRequests("wake hello 1")
+		w.broadcastWake("hello")
 		w.sleep(10 * time.Millisecond)
-		w.requests("wake hello 1", "wake hello 1")
+		w.expectRequests("wake hello 1", "wake hello 1")
 	})
 }
 
-func TestNoRoomNoRequest(t *testing.T) {
+func TestUnschedulableFunctionIsNotWoken(t *testing.T) {
 	t.Parallel()
-	play(t, func(w *world) {
+	runWithFixture(t, func(w *fixture) {
 		w.orchestrator.Add("hello", nil)
 		w.orchestrator.Edit("hello", func(f *orchestrator.Workload) {
 			f.Replicas = []orchestrator.Replica{{Name: "hello-0", Phase: orchestrator.Pending, Unplaced: true, Detail: "exceeded quota"}}
 		})
 		w.sleep(time.Millisecond)
-		w.wake("hello")
+		w.broadcastWake("hello")
 		w.sleep(time.Second)
-		w.requests()
+		w.expectRequests()
 	})
 }
 
-func TestHintsAreToldWhileNobodyLeads(t *testing.T) {
+func TestHintsAreSentWithoutLeader(t *testing.T) {
 	t.Parallel()
-	play(t, func(w *world) {
+	runWithFixture(t, func(w *fixture) {
 		w.orchestrator.Add("hello", nil)
 		w.sleep(time.Millisecond)
-		w.wake("hello")
+		w.broadcastWake("hello")
 		w.sleep(10 * time.Millisecond)
 		w.mu.Lock()
 		if !slices.Contains(w.hints, "hello hello-0 starting") {
@@ -352,18 +352,18 @@ func TestHintsAreToldWhileNobodyLeads(t *testing.T) {
 			count[hint]++
 		}
 		if count["hello hello-0 ready"] != 12 || count["hello hello-0 starting"] < 4 {
-			t.Errorf("told %v: want each state a few times by each scaler", count)
+			t.Errorf("sent %v: want each state a few times from each scaler", count)
 		}
 	})
 }
 
-func TestTheLeaderTellsRecordsNotHints(t *testing.T) {
+func TestLeaderSendsNoHints(t *testing.T) {
 	t.Parallel()
-	play(t, func(w *world) {
+	runWithFixture(t, func(w *fixture) {
 		w.leading.Store(true)
 		w.orchestrator.Add("hello", nil)
 		w.sleep(time.Millisecond)
-		w.wake("hello")
+		w.broadcastWake("hello")
 		w.sleep(10 * time.Second)
 		w.mu.Lock()
 		defer w.mu.Unlock()

@@ -17,7 +17,7 @@ func departedRecord(name string, until int64) *wire.WorkerFunction {
 
 // setWithDepartedNames has the workload shop and the departed names old-0 to old-999, which expire in that order.
 func setWithDepartedNames() *workload.Set {
-	set, _ := setOfWorkers("slimfaas")
+	set, _ := newSetAndWorkerList("slimfaas")
 	list := &wire.WatchWorkersResponse{NowUnixMs: 1}
 	for i := range 1000 {
 		list.Functions = append(list.Functions, departedRecord(fmt.Sprint("old-", i), int64(100+i)))

@@ -9,7 +9,7 @@ import (
 )
 
 func inNamespace(namespace, key, dependsOn string) orchestrator.Workload {
-	w := one(key, "SlimFaas/DependsOn", dependsOn)
+	w := newWorkload(key, "SlimFaas/DependsOn", dependsOn)
 	w.Namespace = namespace
 	return w
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
-func TestAHostNameHasOneOwner(t *testing.T) {
+func TestHostNameHasOneOwner(t *testing.T) {
 	t.Parallel()
 	rules, err := ParseHostRules([]string{"team-a=*.a.example.com", " team-b = https://Shop.example.com/", "team-b=www.example.com"})
 	if err != nil {
@@ -23,8 +23,8 @@ func TestAHostNameHasOneOwner(t *testing.T) {
 		{"team-a", "y.x.a.example.com", true},
 		{"team-a", "a.example.com", false},
 		{"team-a", "xa.example.com", false},
-		{"team-a", "shop.example.com", false}, // another's
-		{"team-a", "free.example.org", false}, // none of its own
+		{"team-a", "shop.example.com", false}, // belongs to team-b
+		{"team-a", "free.example.org", false}, // team-a may use only its own names
 		{"team-b", "www.example.com", true},
 		{"team-c", "free.example.org", true},
 		{"team-c", "shop.example.com", false},
@@ -32,9 +32,9 @@ func TestAHostNameHasOneOwner(t *testing.T) {
 		{"team-a", "*.a.example.com", true},
 		{"team-a", "*.x.a.example.com", true},
 		{"team-a", "*.example.com", false},
-		{"team-c", "*.example.com", false}, // some of its names are others'
+		{"team-c", "*.example.com", false}, // covers other namespaces' names
 		{"team-c", "*.a.example.com", false},
-		{"team-b", "*.shop.example.com", false}, // it has one name, and none below
+		{"team-b", "*.shop.example.com", false}, // owning a name does not include its subdomains
 		{"team-c", "*.example.org", true},
 	} {
 		if why := rules.refusalReason(c.namespace, c.host); (why == "") != c.allowed {
@@ -43,22 +43,22 @@ func TestAHostNameHasOneOwner(t *testing.T) {
 	}
 	for _, item := range []string{"team-a", "=x.example.com", "team-a=", "team-a=*", "team-a=x.*.com", "team-a=*.a.example.com; team-b=shop.example.com"} {
 		if _, err := ParseHostRules([]string{item}); err == nil {
-			t.Errorf("%q was taken", item)
+			t.Errorf("%q was accepted", item)
 		}
 	}
 
 	noon := time.Date(2026, 1, 1, 12, 0, 0, 0, time.UTC)
-	make := func(name, namespace string, age time.Duration, hosts ...string) *Function {
+	newFunction := func(name, namespace string, age time.Duration, hosts ...string) *Function {
 		return &Function{
 			Workload: orchestrator.Workload{Name: name, Namespace: namespace, Created: noon.Add(-age)},
 			Spec:     &function.Specification{Hosts: hosts},
 		}
 	}
 	functions := map[string]*Function{
-		"older": make("older", "team-c", time.Hour, "free.example.org"),
-		"newer": make("newer", "team-d", time.Minute, "free.example.org", "other.example.org"),
-		"thief": make("thief", "team-c", 2*time.Hour, "shop.example.com"),
-		"shop":  make("shop", "team-b", time.Second, "shop.example.com"),
+		"older": newFunction("older", "team-c", time.Hour, "free.example.org"),
+		"newer": newFunction("newer", "team-d", time.Minute, "free.example.org", "other.example.org"),
+		"thief": newFunction("thief", "team-c", 2*time.Hour, "shop.example.com"),
+		"shop":  newFunction("shop", "team-b", time.Second, "shop.example.com"),
 	}
 	owners := rules.assignHosts(functions, nil)
 	for name, want := range map[string]string{"older": "free.example.org", "newer": "other.example.org", "thief": "", "shop": "shop.example.com"} {
@@ -68,19 +68,19 @@ func TestAHostNameHasOneOwner(t *testing.T) {
 			t.Errorf("%s has %q, want %q; warnings %q", name, got, want, f.Warnings)
 		}
 		if len(f.Problems) > 0 {
-			t.Errorf("%s does not start for the sake of a name: %q", name, f.Problems)
+			t.Errorf("%s is broken by a refused host name: %q", name, f.Problems)
 		}
 	}
-	// An old function that wants a name later does not take it from who has it, unless that has given it up or may not have it.
+	// An older function cannot take a name from its owner, unless the owner is gone or no longer claims it.
 	for _, c := range []struct {
 		why, owner, want string
 	}{
 		{"newer has it", "newer", "newer"}, {"the owner is gone", "gone", "older"}, {"the owner does not want it", "shop", "older"},
 	} {
 		functions = map[string]*Function{
-			"older": make("older", "team-c", time.Hour, "free.example.org"),
-			"newer": make("newer", "team-d", time.Minute, "free.example.org"),
-			"shop":  make("shop", "team-b", time.Second, "shop.example.com"),
+			"older": newFunction("older", "team-c", time.Hour, "free.example.org"),
+			"newer": newFunction("newer", "team-d", time.Minute, "free.example.org"),
+			"shop":  newFunction("shop", "team-b", time.Second, "shop.example.com"),
 		}
 		owners["free.example.org"] = c.owner
 		if got := rules.assignHosts(functions, owners)["free.example.org"]; got != c.want ||

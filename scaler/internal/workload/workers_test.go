@@ -14,7 +14,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-func setOfWorkers(namespace string) (*workload.Set, *wire.WatchWorkersResponse) {
+func newSetAndWorkerList(namespace string) (*workload.Set, *wire.WatchWorkersResponse) {
 	set := workload.New(time.Now, slog.New(slog.DiscardHandler))
 	set.Namespace = namespace
 	set.Reset([]orchestrator.Workload{{Key: "shop", Name: "shop", Namespace: "team", Kind: "StatefulSet"}}, nil)
@@ -29,9 +29,9 @@ func setOfWorkers(namespace string) (*workload.Set, *wire.WatchWorkersResponse) 
 	return set, list
 }
 
-func TestWorkersAreFunctionsThatTakeNoWorkloadsName(t *testing.T) {
+func TestWorkerFunctionsDoNotShadowWorkloads(t *testing.T) {
 	for own, want := range map[string]string{"slimfaas": "slimfaas", "": "team"} {
-		set, list := setOfWorkers(own)
+		set, list := newSetAndWorkerList(own)
 		set.UpdateWorkers(list)
 		view := set.View()
 		f := view.Functions["thumbs"]
@@ -49,13 +49,13 @@ func TestWorkersAreFunctionsThatTakeNoWorkloadsName(t *testing.T) {
 	}
 }
 
-func TestANewLeaderKeepsWorkersUntilTheQueueAnswers(t *testing.T) {
+func TestInheritedWorkersLastUntilQueueResponds(t *testing.T) {
 	record := func(set *workload.Set) *wire.FunctionRecord {
 		return publisher.Record(set.View().Functions["thumbs"], 2, "", nil, func(string, string) bool { return false })
 	}
-	before, list := setOfWorkers("slimfaas")
+	before, list := newSetAndWorkerList("slimfaas")
 	before.UpdateWorkers(list)
-	after, _ := setOfWorkers("slimfaas")
+	after, _ := newSetAndWorkerList("slimfaas")
 	after.InheritWorkers([]*wire.FunctionRecord{record(before)})
 	if !proto.Equal(record(after), record(before)) {
 		t.Errorf("inherited %v, want %v", record(after), record(before))
@@ -63,6 +63,6 @@ func TestANewLeaderKeepsWorkersUntilTheQueueAnswers(t *testing.T) {
 	after.UpdateWorkers(&wire.WatchWorkersResponse{})
 	after.InheritWorkers([]*wire.FunctionRecord{record(before)})
 	if after.View().Functions["thumbs"] != nil {
-		t.Error("an old table counts for more than the queue")
+		t.Error("the inherited table took precedence over the queue")
 	}
 }

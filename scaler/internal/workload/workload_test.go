@@ -11,7 +11,7 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/workload"
 )
 
-func one(name string, annotations ...string) orchestrator.Workload {
+func newWorkload(name string, annotations ...string) orchestrator.Workload {
 	w := orchestrator.Workload{Key: name, Name: name, Kind: "Deployment", Annotations: map[string]string{"SlimFaas/Function": "true"}}
 	for i := 0; i+1 < len(annotations); i += 2 {
 		w.Annotations[annotations[i]] = annotations[i+1]
@@ -19,23 +19,23 @@ func one(name string, annotations ...string) orchestrator.Workload {
 	return w
 }
 
-type clock struct{ now time.Time }
+type fakeClock struct{ now time.Time }
 
-func newSet() (*workload.Set, *clock) {
-	c := &clock{time.Unix(1000, 0)}
+func newSet() (*workload.Set, *fakeClock) {
+	c := &fakeClock{time.Unix(1000, 0)}
 	return workload.New(func() time.Time { return c.now }, slog.New(slog.DiscardHandler)), c
 }
 
-func TestFirstSightIsRemembered(t *testing.T) {
+func TestFirstSeenIsRemembered(t *testing.T) {
 	t.Parallel()
 	f, c := newSet()
 	if f.View().Synced {
-		t.Error("nothing was seen yet")
+		t.Error("synced before the first Reset")
 	}
-	f.Reset([]orchestrator.Workload{one("old")}, nil)
+	f.Reset([]orchestrator.Workload{newWorkload("old")}, nil)
 	c.now = c.now.Add(time.Minute)
-	f.Workload(one("old", "SlimFaas/ReplicasMin", "1"))
-	f.Workload(one("new"))
+	f.Workload(newWorkload("old", "SlimFaas/ReplicasMin", "1"))
+	f.Workload(newWorkload("new"))
 	view := f.View()
 	if old := view.Functions["old"]; old.Appeared || old.FirstSeen != time.Unix(1000, 0) || old.Spec.ReplicasMin != 1 {
 		t.Errorf("old: %+v", old)
@@ -48,21 +48,21 @@ func TestFirstSightIsRemembered(t *testing.T) {
 		t.Error("deleted, and still there")
 	}
 	c.now = c.now.Add(time.Minute)
-	f.Workload(one("old"))
+	f.Workload(newWorkload("old"))
 	if old := f.View().Functions["old"]; !old.Appeared || old.FirstSeen != c.now {
 		t.Errorf("one that comes back is seen anew: %+v", old)
 	}
 }
 
-func TestAResetEndsWhatItDoesNotList(t *testing.T) {
+func TestResetRemovesUnlistedWorkloads(t *testing.T) {
 	t.Parallel()
 	f, _ := newSet()
-	f.Reset([]orchestrator.Workload{one("a"), one("b")}, []orchestrator.Component{{Name: "edge-0", Alive: true}})
+	f.Reset([]orchestrator.Workload{newWorkload("a"), newWorkload("b")}, []orchestrator.Component{{Name: "edge-0", Alive: true}})
 	f.Lost(errors.New("gone"))
 	if view := f.View(); view.Current || !view.Synced || len(view.Functions) != 2 {
 		t.Errorf("after a loss: %+v", view)
 	}
-	f.Reset([]orchestrator.Workload{one("b")}, []orchestrator.Component{{Name: "edge-0", Alive: false}})
+	f.Reset([]orchestrator.Workload{newWorkload("b")}, []orchestrator.Component{{Name: "edge-0", Alive: false}})
 	view := f.View()
 	if !view.Current || view.Functions["a"] != nil || view.Functions["b"] == nil || view.Functions["b"].Appeared {
 		t.Errorf("after the reset: %+v", view)
@@ -72,10 +72,10 @@ func TestAResetEndsWhatItDoesNotList(t *testing.T) {
 	}
 }
 
-func TestProblemsAreOfOneFunction(t *testing.T) {
+func TestProblemsAffectOnlyTheirFunction(t *testing.T) {
 	t.Parallel()
 	f, _ := newSet()
-	f.Reset([]orchestrator.Workload{one("bad", "SlimFaas/ReplicasMin", "x", "SlimFaas/Configuration", "{"), one("good"), one("No")}, nil)
+	f.Reset([]orchestrator.Workload{newWorkload("bad", "SlimFaas/ReplicasMin", "x", "SlimFaas/Configuration", "{"), newWorkload("good"), newWorkload("No")}, nil)
 	view := f.View()
 	if n := len(view.Functions["bad"].Problems); n != 2 {
 		t.Errorf("%d problems, want both: %v", n, view.Functions["bad"].Problems)
@@ -87,13 +87,13 @@ func TestProblemsAreOfOneFunction(t *testing.T) {
 		t.Errorf("a name that cannot be called: %v", view.Functions["No"].Problems)
 	}
 	if view.Functions["bad"].Spec == nil {
-		t.Error("a broken function has a specification too")
+		t.Error("a broken function has a nil Spec")
 	}
 }
 
-func TestOfTwoWithOneNameTheDeploymentCounts(t *testing.T) {
+func TestDeploymentWinsNameConflict(t *testing.T) {
 	t.Parallel()
-	set, deployment := one("twin"), one("twin")
+	set, deployment := newWorkload("twin"), newWorkload("twin")
 	set.Key, set.Kind = "set/twin", "StatefulSet"
 	deployment.Key = "deployment/twin"
 	for _, order := range [][]orchestrator.Workload{{set, deployment}, {deployment, set}} {
@@ -110,14 +110,14 @@ func TestOfTwoWithOneNameTheDeploymentCounts(t *testing.T) {
 	}
 }
 
-func TestEveryChangeIsTold(t *testing.T) {
+func TestEveryChangeNotifiesWatchers(t *testing.T) {
 	t.Parallel()
 	f, _ := newSet()
 	changed := make(chan struct{}, 1)
 	f.Notify(changed)
 	for what, change := range map[string]func(){
 		"reset":     func() { f.Reset(nil, nil) },
-		"workload":  func() { f.Workload(one("a")); f.Workload(one("b")) },
+		"workload":  func() { f.Workload(newWorkload("a")); f.Workload(newWorkload("b")) },
 		"deleted":   func() { f.Deleted("a") },
 		"component": func() { f.Component(orchestrator.Component{Name: "edge-0"}) },
 		"lost":      func() { f.Lost(nil) },
@@ -126,12 +126,12 @@ func TestEveryChangeIsTold(t *testing.T) {
 		select {
 		case <-changed:
 		default:
-			t.Errorf("%s was not told", what)
+			t.Errorf("no notification for %s", what)
 		}
 	}
 	f.StopNotify(changed)
 	f.Lost(nil)
 	if len(changed) != 0 {
-		t.Error("told after Forget")
+		t.Error("notified after StopNotify")
 	}
 }

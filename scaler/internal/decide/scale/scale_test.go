@@ -14,14 +14,15 @@ import (
 
 var noon = time.Date(2026, 3, 10, 12, 0, 0, 0, time.UTC)
 
-// look is one moment of a script: after this many seconds the value is read, and so many replicas follow.
-type look struct {
-	after int
-	value float64
-	want  int
+// scriptStep advances the clock by afterSeconds, gives the trigger a value, and expects want replicas.
+type scriptStep struct {
+	afterSeconds int
+	value        float64
+	want         int
 }
 
-// TestPublishedExamplesOfTheHPA has the examples of Kubernetes' documentation and of KEP-853, and those of upstream's own tests (J).
+// TestPublishedExamplesOfTheHPA checks the examples from the Kubernetes documentation and KEP-853. Cases
+// named J and a number are ported from the tests of SlimFaas for .NET.
 func TestPublishedExamplesOfTheHPA(t *testing.T) {
 	t.Parallel()
 	pods := func(n, seconds int) function.Policy {
@@ -39,59 +40,59 @@ func TestPublishedExamplesOfTheHPA(t *testing.T) {
 	tests := map[string]struct {
 		kind      string
 		threshold float64
-		begin     int
+		initial   int
 		behavior  function.Behavior
-		looks     []look
+		steps     []scriptStep
 	}{
-		"twice the value, twice the replicas": {"Value", 100, 3, function.Behavior{}, []look{{0, 200, 6}}},
-		"half the value, half the replicas":   {"Value", 100, 6, function.Behavior{}, []look{{0, 50, 3}}},
+		"twice the value, twice the replicas": {"Value", 100, 3, function.Behavior{}, []scriptStep{{0, 200, 6}}},
+		"half the value, half the replicas":   {"Value", 100, 6, function.Behavior{}, []scriptStep{{0, 50, 3}}},
 		"within the tolerance nothing changes": {"Value", 100, 20, function.Behavior{ScaleUp: function.ScaleDirection{Tolerance: 0.1}},
-			[]look{{0, 109, 20}, {1, 111, 23}}},
-		"80 to 10 by 4 pods or 10 % each time": {"AverageValue", 1, 80, down("Max", 0, pods(4, 60), percent(10, 60)), []look{
+			[]scriptStep{{0, 109, 20}, {1, 111, 23}}},
+		"80 to 10 by 4 pods or 10 % each time": {"AverageValue", 1, 80, down("Max", 0, pods(4, 60), percent(10, 60)), []scriptStep{
 			{0, 10, 72}, {60, 10, 64}, {60, 10, 57}, {60, 10, 51},
 			{60, 10, 45}, {60, 10, 40}, {60, 10, 36}, {60, 10, 32},
 		}},
-		"as fast as possible: 900 % a minute": {"AverageValue", 1, 1, up(percent(900, 60)), []look{
+		"as fast as possible: 900 % a minute": {"AverageValue", 1, 1, up(percent(900, 60)), []scriptStep{
 			{0, 5000, 10}, {30, 5000, 10}, {30, 5000, 100}, {60, 5000, 1000},
 			{60, 5000, 5000},
 		}},
 		"one pod in ten minutes": {"AverageValue", 1, 1, up(pods(1, 600)),
-			[]look{{0, 10, 2}, {599, 10, 2}, {1, 10, 3}, {600, 10, 4}}},
-		"Disabled never shrinks": {"AverageValue", 1, 10, down("Disabled", 0), []look{{0, 1, 10}, {600, 1, 10}}},
-		"the highest of the last five minutes": {"AverageValue", 1, 10, down("", 300), []look{
+			[]scriptStep{{0, 10, 2}, {599, 10, 2}, {1, 10, 3}, {600, 10, 4}}},
+		"Disabled never shrinks": {"AverageValue", 1, 10, down("Disabled", 0), []scriptStep{{0, 1, 10}, {600, 1, 10}}},
+		"the highest of the last five minutes": {"AverageValue", 1, 10, down("", 300), []scriptStep{
 			{0, 9, 10}, {100, 7, 10}, {100, 5, 10}, {100, 4, 7},
 			{100, 4, 5},
 		}},
-		"J2":                            {"Value", 10, 5, function.Behavior{}, []look{{0, 10, 5}}},
-		"J3":                            {"Value", 10, 3, function.Behavior{}, []look{{0, 20, 6}}},
-		"J4":                            {"Value", 10, 10, function.Behavior{}, []look{{0, 5, 5}}},
-		"J7, AverageValue":              {"AverageValue", 20, 2, function.Behavior{}, []look{{0, 100, 5}}},
-		"J7, Value":                     {"Value", 20, 2, function.Behavior{}, []look{{0, 100, 10}}},
-		"J10":                           {"Value", 10, 10, up(percent(50, 30), pods(3, 30)), []look{{0, 30, 15}}},
-		"J11: policies without a value": {"Value", 10, 10, up(percent(0, 30), pods(0, 30)), []look{{0, 30, 10}}},
-		"J14":                           {"Value", 10, 5, down("", 300), []look{{0, 20, 10}, {10, 1, 10}, {390, 1, 1}}},
-		"J19":                           {"Value", 1, 3, down("", 0, pods(1, 15)), []look{{0, 0, 2}, {30, 0, 1}, {30, 0, 0}}},
+		"J2":                            {"Value", 10, 5, function.Behavior{}, []scriptStep{{0, 10, 5}}},
+		"J3":                            {"Value", 10, 3, function.Behavior{}, []scriptStep{{0, 20, 6}}},
+		"J4":                            {"Value", 10, 10, function.Behavior{}, []scriptStep{{0, 5, 5}}},
+		"J7, AverageValue":              {"AverageValue", 20, 2, function.Behavior{}, []scriptStep{{0, 100, 5}}},
+		"J7, Value":                     {"Value", 20, 2, function.Behavior{}, []scriptStep{{0, 100, 10}}},
+		"J10":                           {"Value", 10, 10, up(percent(50, 30), pods(3, 30)), []scriptStep{{0, 30, 15}}},
+		"J11: policies without a value": {"Value", 10, 10, up(percent(0, 30), pods(0, 30)), []scriptStep{{0, 30, 10}}},
+		"J14":                           {"Value", 10, 5, down("", 300), []scriptStep{{0, 20, 10}, {10, 1, 10}, {390, 1, 1}}},
+		"J19":                           {"Value", 1, 3, down("", 0, pods(1, 15)), []scriptStep{{0, 0, 2}, {30, 0, 1}, {30, 0, 0}}},
 		"J20": {"AverageValue", 20, 1, up(pods(1, 30)),
-			[]look{{0, 100, 2}, {2, 100, 2}, {29, 100, 3}}},
-		"J22": {"AverageValue", 1, 2, up(pods(3, 60)), []look{{0, 10, 5}}},
+			[]scriptStep{{0, 100, 2}, {2, 100, 2}, {29, 100, 3}}},
+		"J22": {"AverageValue", 1, 2, up(pods(3, 60)), []scriptStep{{0, 10, 5}}},
 		"down, the smallest of all policies": {"AverageValue", 1, 80, down("", 0, pods(4, 60), percent(10, 60)),
-			[]look{{0, 10, 76}}},
-		"1e308 is a mistake somewhere": {"AverageValue", 1e-300, 3, up(pods(4, 15)), []look{{0, 1e308, 3}, {60, 1e308, 3}}},
+			[]scriptStep{{0, 10, 76}}},
+		"an absurd value is ignored": {"AverageValue", 1e-300, 3, up(pods(4, 15)), []scriptStep{{0, 1e308, 3}, {60, 1e308, 3}}},
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			var history scale.History
-			now, current := noon, tt.begin
+			now, current := noon, tt.initial
 			trigger := function.Trigger{MetricType: tt.kind, Query: "q", Threshold: tt.threshold}
-			for i, l := range tt.looks {
-				now = now.Add(time.Duration(l.after) * time.Second)
+			for i, l := range tt.steps {
+				now = now.Add(time.Duration(l.afterSeconds) * time.Second)
 				d := history.Decide(scale.Input{
 					Now: now, Scale: &function.Scale{Behavior: tt.behavior}, Current: current,
 					Triggers: []scale.Reading{{Trigger: trigger, Value: l.value}},
 				})
 				if d.Replicas != l.want {
-					t.Fatalf("look %d: %d → %d, want %d (%s)", i, current, d.Replicas, l.want, d.Reason)
+					t.Fatalf("step %d: %d → %d, want %d (%s)", i, current, d.Replicas, l.want, d.Reason)
 				}
 				if d.Replicas != current {
 					history.RecordChange(now, current, d.Replicas, d.Reason)
@@ -102,32 +103,32 @@ func TestPublishedExamplesOfTheHPA(t *testing.T) {
 	}
 }
 
-// TestTheHighestOfSeveralTriggersCounts: J6 and J8.
-func TestTheHighestOfSeveralTriggersCounts(t *testing.T) {
+// Cases J6 and J8 are ported from the tests of SlimFaas for .NET.
+func TestHighestTriggerWins(t *testing.T) {
 	t.Parallel()
 	reading := func(value, threshold float64) scale.Reading {
 		return scale.Reading{Trigger: function.Trigger{MetricType: "Value", Query: "q", Threshold: threshold}, Value: value}
 	}
 	ten := 10
 	for name, tt := range map[string]struct {
-		most     *int
-		readings []scale.Reading
-		want     int
+		replicaMax *int
+		readings   []scale.Reading
+		want       int
 	}{
 		"J6: no more than ReplicaMax": {&ten, []scale.Reading{reading(100, 1)}, 10},
 		"J8: two triggers":            {nil, []scale.Reading{reading(10, 10), reading(30, 10)}, 9},
 		"J8: in the other order":      {nil, []scale.Reading{reading(30, 10), reading(10, 10)}, 9},
 	} {
 		var history scale.History
-		d := history.Decide(scale.Input{Now: noon, Scale: &function.Scale{ReplicaMax: tt.most}, Current: 3, Triggers: tt.readings})
+		d := history.Decide(scale.Input{Now: noon, Scale: &function.Scale{ReplicaMax: tt.replicaMax}, Current: 3, Triggers: tt.readings})
 		if d.Replicas != tt.want {
 			t.Errorf("%s: %d, want %d", name, d.Replicas, tt.want)
 		}
 	}
 }
 
-// TestNotKnowingNeverLowers: J16, J17, and counts of which a part is missing.
-func TestNotKnowingNeverLowers(t *testing.T) {
+// Missing trigger values and incomplete call counts may raise the replica count but never lower it.
+func TestIncompleteDataNeverScalesDown(t *testing.T) {
 	t.Parallel()
 	reading := func(value float64, unknown string) scale.Reading {
 		return scale.Reading{Trigger: function.Trigger{MetricType: "Value", Query: "q", Threshold: 1}, Value: value, Unknown: unknown}
@@ -141,7 +142,7 @@ func TestNotKnowingNeverLowers(t *testing.T) {
 		"NaN":                               {[]scale.Reading{reading(math.NaN(), "")}, 5},
 		"infinite":                          {[]scale.Reading{reading(math.Inf(1), "")}, 5},
 		"negative":                          {[]scale.Reading{reading(-1, "")}, 5},
-		"nothing is asked":                  {nil, 5},
+		"no triggers":                       {nil, 5},
 		"a value of 0 is known, and counts": {[]scale.Reading{reading(0, "")}, 0},
 	} {
 		var history scale.History
@@ -150,55 +151,55 @@ func TestNotKnowingNeverLowers(t *testing.T) {
 			t.Errorf("%s: %d, want %d", name, d.Replicas, tt.want)
 		}
 	}
-	f := follow{current: 5, unknown: "edge-2 has not reported", scale: targets(t, `{"Target":{"Concurrency":8}}`)}
+	f := scaledFunction{current: 5, unknown: "edge-2 has not reported", scale: parseScale(t, `{"Target":{"Concurrency":8}}`)}
 	for range 200 {
-		f.second(1, 0)
+		f.runSecond(1, 0)
 	}
 	if f.current != 5 {
 		t.Errorf("it has %d replicas, although one edge is silent", f.current)
 	}
 	for range 3 {
-		f.second(10, 80)
+		f.runSecond(10, 80)
 	}
 	if f.current <= 5 {
 		t.Errorf("it has %d replicas: what is known may raise them", f.current)
 	}
 }
 
-// TestWhatWasNotCountedIsNoLowLoad: an average counts again when all of its time is known.
-func TestWhatWasNotCountedIsNoLowLoad(t *testing.T) {
+// An average may cause a scale-down only once its whole window has complete counts.
+func TestGapInCountsIsNotLowLoad(t *testing.T) {
 	t.Parallel()
-	f := follow{current: 8, scale: targets(t, `{"Target":{"Concurrency":8},"Behavior":{"ScaleDown":{"StabilizationWindowSeconds":0}}}`)}
+	f := scaledFunction{current: 8, scale: parseScale(t, `{"Target":{"Concurrency":8},"Behavior":{"ScaleDown":{"StabilizationWindowSeconds":0}}}`)}
 	f.unknown = "edge-0 has not reported"
 	for range 30 {
-		f.second(0, 0)
+		f.runSecond(0, 0)
 	}
 	f.unknown = ""
 	for second := range 20 {
-		f.second(64, 64)
+		f.runSecond(64, 64)
 		if f.current < 8 {
 			t.Fatalf("%d s after all is known it has %d replicas for 64 calls: %+v", second, f.current, f.last)
 		}
 	}
 }
 
-// TestANewLeaderShrinksNothingBeforeItHasSeenEnough: also where no window holds it back.
-func TestANewLeaderShrinksNothingBeforeItHasSeenEnough(t *testing.T) {
+// A new leader must observe a full averaging window first, even if there is no stabilization window.
+func TestNoScaleDownBeforeFullAveragingWindow(t *testing.T) {
 	t.Parallel()
-	f := follow{current: 8, scale: targets(t, `{"Target":{"Concurrency":8},"Behavior":{"ScaleDown":{"StabilizationWindowSeconds":0}}}`)}
+	f := scaledFunction{current: 8, scale: parseScale(t, `{"Target":{"Concurrency":8},"Behavior":{"ScaleDown":{"StabilizationWindowSeconds":0}}}`)}
 	for second := range 5 {
-		f.second(8, 8)
+		f.runSecond(8, 8)
 		if f.current != 8 {
 			t.Fatalf("after %d s it has %d replicas", second, f.current)
 		}
 	}
-	f.second(8, 8)
+	f.runSecond(8, 8)
 	if f.current == 8 {
 		t.Errorf("after 5 s it still has 8 replicas for 8 calls: %+v", f.last)
 	}
 }
 
-func targets(t *testing.T, text string) *function.Scale {
+func parseScale(t *testing.T, text string) *function.Scale {
 	t.Helper()
 	spec, problems := function.Parse("f", map[string]string{"SlimFaas/Scale": text})
 	if problems.Err() != nil {
@@ -207,28 +208,29 @@ func targets(t *testing.T, text string) *function.Scale {
 	return spec.Scale
 }
 
-// follow lets a function have what is decided, second by second.
-type follow struct {
+// scaledFunction simulates a function whose replica count follows every decision.
+type scaledFunction struct {
 	scale   *function.Scale
 	unknown string
 	history scale.History
-	at      time.Duration
+	elapsed time.Duration
 	current int
 	counts  scale.Counts
 	last    scale.Decision
 }
 
-// second passes with open calls, of which ended end and are replaced.
-func (f *follow) second(ended, open int) {
-	f.at += time.Second
+// runSecond simulates one second in which open calls are in progress, and ended calls finish and are
+// replaced.
+func (f *scaledFunction) runSecond(ended, open int) {
+	f.elapsed += time.Second
 	f.counts.Calls.Begun += uint64(max(ended+open-f.counts.Calls.Open, 0))
 	f.counts.Calls.Open = open
 	f.counts.Calls.Busy += time.Duration(open) * time.Second
 	f.decide()
 }
 
-func (f *follow) decide() {
-	now := noon.Add(f.at)
+func (f *scaledFunction) decide() {
+	now := noon.Add(f.elapsed)
 	f.last = f.history.Decide(scale.Input{
 		Now: now, Scale: f.scale, Current: f.current, Floor: 1, Counts: f.counts, Unknown: f.unknown, Parallel: 100, PerReplica: 10,
 	})
@@ -238,47 +240,47 @@ func (f *follow) decide() {
 	f.current = f.last.Replicas
 }
 
-func TestConcurrencyIsAnAverageThatAPersonCanCheck(t *testing.T) {
+func TestConcurrencyTargetAndFormula(t *testing.T) {
 	t.Parallel()
-	f := follow{current: 1, scale: targets(t, `{"Target":{"Concurrency":8}}`)}
+	f := scaledFunction{current: 1, scale: parseScale(t, `{"Target":{"Concurrency":8}}`)}
 	for range 100 {
-		f.second(8, 8)
+		f.runSecond(8, 8)
 	}
 	if f.current != 1 {
 		t.Errorf("8 calls, 8 for each replica: %d replicas", f.current)
 	}
-	f.second(8, 36)
+	f.runSecond(8, 36)
 	for range 5 {
-		f.second(36, 36)
+		f.runSecond(36, 36)
 	}
-	if words := f.last.Signals[0].Formula(); f.current != 5 || !strings.Contains(words, "÷ 8 = 4.") {
-		t.Errorf("36 calls, 8 for each replica: %d replicas, %s", f.current, words)
+	if formula := f.last.Signals[0].Formula(); f.current != 5 || !strings.Contains(formula, "÷ 8 = 4.") {
+		t.Errorf("36 calls, 8 for each replica: %d replicas, %s", f.current, formula)
 	}
 	for range 59 {
-		f.second(8, 8)
+		f.runSecond(8, 8)
 	}
 	if f.current != 5 {
 		t.Errorf("it has %d replicas: a minute is not over", f.current)
 	}
 	for range 10 {
-		f.second(8, 8)
+		f.runSecond(8, 8)
 	}
 	if f.current != 2 {
-		t.Errorf("it has %d replicas: 8 calls and a tenth need two", f.current)
+		t.Errorf("it has %d replicas: 8 calls plus headroom need two", f.current)
 	}
 	if changes := f.history.Changes(); changes[len(changes)-1].To != 2 {
 		t.Errorf("changes: %+v", changes)
 	}
 }
 
-// TestATenfoldLoadIsFollowedWithoutFloodingTheCluster is a small form of `make bench-scale`.
-func TestATenfoldLoadIsFollowedWithoutFloodingTheCluster(t *testing.T) {
+// This is a short version of `make bench-scale`.
+func TestTenfoldLoadDoesNotOvershoot(t *testing.T) {
 	t.Parallel()
 	for _, slow := range []int{0, 2} {
 		trace := traces[slow]
 		trace.seconds = 400
-		our, peer := simulate(trace, 1, 1, ours()), simulate(trace, 1, 2, knative())
-		if needed := 500 * 0.2 / aim; our.podSeconds > peer.podSeconds || float64(our.most) > 2.5*needed || our.most < int(needed) {
+		our, peer := simulate(trace, 1, 1, ourAlgorithm()), simulate(trace, 1, 2, knativeAlgorithm())
+		if needed := 500 * 0.2 / targetConcurrency; our.podSeconds > peer.podSeconds || float64(our.maxReplicas) > 2.5*needed || our.maxReplicas < int(needed) {
 			t.Errorf("%s: ours %+v, Knative's %+v", trace.name, our, peer)
 		}
 	}
@@ -286,70 +288,70 @@ func TestATenfoldLoadIsFollowedWithoutFloodingTheCluster(t *testing.T) {
 
 func TestQueueSeconds(t *testing.T) {
 	t.Parallel()
-	f := follow{current: 1, scale: targets(t, `{"Target":{"QueueSeconds":10}}`)}
+	f := scaledFunction{current: 1, scale: parseScale(t, `{"Target":{"QueueSeconds":10}}`)}
 	f.counts.Queued = 1000
 	for range 10 { // ten calls run, each takes half a second: 20 end in a second, and as many arrive
-		f.at += time.Second
+		f.elapsed += time.Second
 		f.counts.Deliveries = scale.Work{Begun: f.counts.Deliveries.Begun + 20, Open: 10, Busy: f.counts.Deliveries.Busy + 10*time.Second}
 		f.decide()
 	}
 	// (20 + 1000 ÷ 10) × 0.5 s are 60 calls at one time, and a replica runs ten.
-	if words := f.last.Signals[0].Formula(); f.current != 6 {
-		t.Errorf("%d replicas, want 6: %s", f.current, words)
+	if formula := f.last.Signals[0].Formula(); f.current != 6 {
+		t.Errorf("%d replicas, want 6: %s", f.current, formula)
 	}
 	f.counts.Queued = 100_000
 	f.decide()
-	if words := f.last.Signals[0].Formula(); f.current != 10 || !strings.Contains(words, "NumberParallelRequest lets 100 run") {
-		t.Errorf("%d replicas, want 10: %s", f.current, words)
+	if formula := f.last.Signals[0].Formula(); f.current != 10 || !strings.Contains(formula, "NumberParallelRequest lets 100 run") {
+		t.Errorf("%d replicas, want 10: %s", f.current, formula)
 	}
 }
 
-// TestTheFirstCallsDoNotLookLongerThanTheyAre: 64 callers come at once, and each calls again when its call of half a second has ended.
-func TestTheFirstCallsDoNotLookLongerThanTheyAre(t *testing.T) {
+// 64 callers arrive at once, and each repeats a call that takes half a second.
+func TestInitialCallDurationIsNotOverestimated(t *testing.T) {
 	t.Parallel()
-	f := follow{current: 1, scale: targets(t, `{"Target":{"Concurrency":8}}`)}
-	most := 0
+	f := scaledFunction{current: 1, scale: parseScale(t, `{"Target":{"Concurrency":8}}`)}
+	peak := 0
 	for range 100 {
-		f.counts.Calls = scale.Work{Begun: 64 * uint64(1+f.at/(500*time.Millisecond)), Open: 64, Busy: 64 * f.at}
+		f.counts.Calls = scale.Work{Begun: 64 * uint64(1+f.elapsed/(500*time.Millisecond)), Open: 64, Busy: 64 * f.elapsed}
 		f.decide()
-		most = max(most, f.current)
-		f.at += 100 * time.Millisecond
+		peak = max(peak, f.current)
+		f.elapsed += 100 * time.Millisecond
 	}
-	if most > 12 {
-		t.Errorf("64 calls, 8 for each replica: %d replicas for a while", most)
+	if peak > 12 {
+		t.Errorf("64 calls, 8 for each replica: %d replicas for a while", peak)
 	}
 }
 
-// TestQueueSecondsWhileNoCallHasEnded: ten calls run that take minutes. What they have taken so far says that one replica is too few.
+// Ten calls run that take minutes. Their duration so far already shows that one replica is too few.
 func TestQueueSecondsWhileNoCallHasEnded(t *testing.T) {
 	t.Parallel()
-	f := follow{current: 1, scale: targets(t, `{"Target":{"QueueSeconds":60}}`)}
+	f := scaledFunction{current: 1, scale: parseScale(t, `{"Target":{"QueueSeconds":60}}`)}
 	f.counts.Queued = 50
 	for range 31 {
-		f.at += time.Second
+		f.elapsed += time.Second
 		f.counts.Deliveries = scale.Work{Begun: 10, Open: 10, Busy: f.counts.Deliveries.Busy + 10*time.Second}
 		f.decide()
 	}
 	// 50 ÷ 60 s × 30 s are 25 calls at one time, and a replica runs ten.
-	if words := f.last.Signals[0].Formula(); f.current != 3 || !strings.Contains(words, "× 30 s") {
-		t.Errorf("%d replicas, want 3: %s", f.current, words)
+	if formula := f.last.Signals[0].Formula(); f.current != 3 || !strings.Contains(formula, "× 30 s") {
+		t.Errorf("%d replicas, want 3: %s", f.current, formula)
 	}
 }
 
-func TestWhileACallIsLateNothingShrinks(t *testing.T) {
+func TestOverdueQueuedCallBlocksScaleDown(t *testing.T) {
 	t.Parallel()
-	f := follow{current: 5, scale: targets(t, `{"Target":{"QueueSeconds":10}}`)}
+	f := scaledFunction{current: 5, scale: parseScale(t, `{"Target":{"QueueSeconds":10}}`)}
 	f.counts.Queued, f.counts.Oldest = 1, 11*time.Second
 	step := func() {
-		f.at += time.Second
+		f.elapsed += time.Second
 		f.counts.Deliveries = scale.Work{Begun: f.counts.Deliveries.Begun + 1, Open: 1, Busy: f.counts.Deliveries.Busy + time.Second}
 		f.decide()
 	}
 	for range 100 {
 		step()
 	}
-	if words := f.last.Signals[0].Formula(); f.current != 5 || !strings.Contains(words, "waited for 11s") {
-		t.Errorf("%d replicas, want 5: %s", f.current, words)
+	if formula := f.last.Signals[0].Formula(); f.current != 5 || !strings.Contains(formula, "waited for 11s") {
+		t.Errorf("%d replicas, want 5: %s", f.current, formula)
 	}
 	f.counts.Oldest = time.Second
 	for range 61 {
@@ -360,12 +362,11 @@ func TestWhileACallIsLateNothingShrinks(t *testing.T) {
 	}
 }
 
-// histories is 100,000 for `make bench-scale`.
-var histories = 20_000
+// randomHistories is the number of cases to generate. `make bench-scale` raises it to 100,000.
+var randomHistories = 20_000
 
-// TestRandomHistoriesAgreeWithAPlainWriting compares our limits with the rules of the HPA, written once more without any care for memory
-// or words.
-func TestRandomHistoriesAgreeWithAPlainWriting(t *testing.T) {
+// TestRandomHistoriesMatchReferenceHPA compares our limits with a naive implementation of the HPA's rules.
+func TestRandomHistoriesMatchReferenceHPA(t *testing.T) {
 	testkit.Sequential(t)
 	t.Parallel()
 	random := rand.New(rand.NewPCG(1, 2))
@@ -382,12 +383,12 @@ func TestRandomHistoriesAgreeWithAPlainWriting(t *testing.T) {
 		}
 		return d
 	}
-	for number := range histories {
+	for number := range randomHistories {
 		most := 1 + random.IntN(100)
 		rules := &function.Scale{Behavior: function.Behavior{ScaleUp: direction(), ScaleDown: direction()}, ReplicaMax: &most}
 		floor, current, now := random.IntN(min(most, 4)+1), 1+random.IntN(most), noon
 		var history scale.History
-		plain := hpa{rules: rules, least: floor}
+		reference := referenceHPA{rules: rules, minReplicas: floor}
 		for range 2 + random.IntN(10) {
 			now = now.Add(time.Duration(1+random.IntN(40)) * time.Second)
 			var readings []scale.Reading
@@ -400,28 +401,29 @@ func TestRandomHistoriesAgreeWithAPlainWriting(t *testing.T) {
 				})
 			}
 			d := history.Decide(scale.Input{Now: now, Scale: rules, Current: current, Floor: floor, Triggers: readings})
-			want := plain.decide(now, current, readings)
+			want := reference.decide(now, current, readings)
 			if d.Replicas != want {
 				t.Fatalf("history %d: %d → %d, want %d\n%+v\n%+v", number, current, d.Replicas, want, readings, rules.Behavior)
 			}
 			if want != current {
 				history.RecordChange(now, current, want, "")
-				plain.changes = append(plain.changes, scale.Change{At: now, From: current, To: want})
+				reference.changes = append(reference.changes, scale.Change{At: now, From: current, To: want})
 			}
 			current = want
 		}
 	}
 }
 
-// hpa is the rule of Kubernetes' HPA as its source has it, with upstream's choice among policies where none is said.
-type hpa struct {
+// referenceHPA follows the source of the Kubernetes HPA. Without a SelectPolicy, it chooses among policies as
+// SlimFaas for .NET does.
+type referenceHPA struct {
 	rules           *function.Scale
-	least           int
-	recommendations []scale.Change // At and To
+	minReplicas     int
+	recommendations []scale.Change // only At and To are used
 	changes         []scale.Change
 }
 
-func (h *hpa) decide(now time.Time, current int, readings []scale.Reading) int {
+func (h *referenceHPA) decide(now time.Time, current int, readings []scale.Reading) int {
 	if h.recommendations == nil {
 		h.recommendations = []scale.Change{{At: now, To: current}}
 	}
@@ -466,15 +468,15 @@ func (h *hpa) decide(now time.Time, current int, readings []scale.Reading) int {
 			n = max(n, h.allowed(now, current, down, -1))
 		}
 	}
-	return max(min(n, max(*h.rules.ReplicaMax, h.least)), h.least)
+	return max(min(n, max(*h.rules.ReplicaMax, h.minReplicas)), h.minReplicas)
 }
 
-func (h *hpa) allowed(now time.Time, current int, d function.ScaleDirection, way int) int {
+func (h *referenceHPA) allowed(now time.Time, current int, d function.ScaleDirection, sign int) int {
 	if d.SelectPolicy == "Disabled" {
 		return current
 	}
 	if len(d.Policies) == 0 {
-		return current + way*1_000_000
+		return current + sign*1_000_000
 	}
 	var changes []int // how far each policy lets the number go
 	for _, p := range d.Policies {
@@ -484,21 +486,21 @@ func (h *hpa) allowed(now time.Time, current int, d function.ScaleDirection, way
 				start += c.From - c.To
 			}
 		}
-		limit := float64(start + way*p.Value)
-		if p.Type == "Percent" && way > 0 {
+		limit := float64(start + sign*p.Value)
+		if p.Type == "Percent" && sign > 0 {
 			limit = math.Ceil(float64(start*(100+p.Value)) / 100)
 		} else if p.Type == "Percent" {
 			limit = math.Trunc(float64(start*(100-p.Value)) / 100)
 		}
-		changes = append(changes, max((int(limit)-current)*way, 0))
+		changes = append(changes, max((int(limit)-current)*sign, 0))
 	}
 	chosen := changes[0]
 	for _, change := range changes {
-		if d.SelectPolicy == "Max" || d.SelectPolicy == "" && way > 0 {
+		if d.SelectPolicy == "Max" || d.SelectPolicy == "" && sign > 0 {
 			chosen = max(chosen, change)
 		} else {
 			chosen = min(chosen, change)
 		}
 	}
-	return current + way*chosen
+	return current + sign*chosen
 }
