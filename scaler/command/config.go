@@ -75,12 +75,14 @@ func (c *config) appOptions() (options app.Options, err error) {
 	if options.Local {
 		options.LocalStateDir = filepath.Dir(c.Orchestrator.ProcessSocket)
 	}
-	if options.Hosts, err = workload.ParseHostRules(c.Orchestrator.Hosts); err != nil {
+	options.Hosts, err = workload.ParseHostRules(c.Orchestrator.Hosts)
+	if err != nil {
 		return options, fmt.Errorf("%sHOSTS: %w", envPrefix, err)
 	}
 	options.NamespacesTrustEachOther = c.Orchestrator.TrustEachOther
 	if options.Name == "" {
-		if options.Name, err = os.Hostname(); err != nil {
+		options.Name, err = os.Hostname()
+		if err != nil {
 			return options, fmt.Errorf("find a name for this scaler: %w", err)
 		}
 	}

@@ -25,7 +25,8 @@ func advertiseAddress(configured string, listenAddr net.Addr) (string, error) {
 	if ip := net.ParseIP(host); ip == nil || !ip.IsUnspecified() {
 		return listenAddr.String(), nil
 	}
-	if host, err = os.Hostname(); err != nil {
+	host, err = os.Hostname()
+	if err != nil {
 		return "", fmt.Errorf("reading the host name to advertise: %w", err)
 	}
 	return net.JoinHostPort(host, port), nil

@@ -84,7 +84,7 @@ func (a *App) readPauses(ctx context.Context, allowStale bool) error {
 	return err
 }
 
-// onTableAsk tells the leading scaler that this scaler honors pauses.
+// onTableAsk responds to the leader's table request, so that it learns that this scaler honors pauses.
 func (a *App) onTableAsk(_ []byte, reply string) {
 	err := a.bus.Respond(reply, &wire.TableDigest{Leader: a.Name, Sender: a.Name, SupportsPause: true})
 	if err != nil {

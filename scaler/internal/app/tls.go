@@ -22,7 +22,8 @@ type tlsConfigs struct {
 // is set, so that tokens and bus traffic do not cross an untrusted network.
 func (a *App) loadTLS() (tlsConfigs, error) {
 	var err error
-	if a.tls, err = tlsconf.Open(a.SecretsDir, a.Log, "scaler"); err != nil {
+	a.tls, err = tlsconf.Open(a.SecretsDir, a.Log, "scaler")
+	if err != nil {
 		return tlsConfigs{}, err
 	}
 	if a.tls != nil {

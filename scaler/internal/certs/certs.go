@@ -156,7 +156,8 @@ var roles = []string{"edge", "queue", "scaler"}
 // exportSecrets writes the existing Secrets to a temporary directory, in the layout of package keys. The
 // caller removes dir.
 func exportSecrets(ctx context.Context, store SecretStore) (dir string, exists map[string]bool, err error) {
-	if dir, err = os.MkdirTemp("", "slimfaas-certs-"); err != nil {
+	dir, err = os.MkdirTemp("", "slimfaas-certs-")
+	if err != nil {
 		return "", nil, fmt.Errorf("create secrets directory: %w", err)
 	}
 	exists = map[string]bool{}

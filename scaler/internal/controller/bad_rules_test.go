@@ -11,7 +11,7 @@ import (
 // problem, while the valid one scales up.
 func TestInvalidScaleRuleAffectsOnlyItsFunction(t *testing.T) {
 	t.Parallel()
-	runWithFixture(t, []string{"edge-0"}, func(w *fixture) {
+	runWithFixture(t, []string{"edge-0"}, func(fx *fixture) {
 		bad := map[string]string{ // rule to expected problem text
 			`{"Target":{"Concurrency":0}}`:                                   "Target.Concurrency",
 			`{"Target":{"Concurrency":-1}}`:                                  "Target.Concurrency",
@@ -22,8 +22,8 @@ func TestInvalidScaleRuleAffectsOnlyItsFunction(t *testing.T) {
 		}
 		names := map[string]string{}
 		add := func(name, rule string) {
-			w.orchestrator.Add(name, map[string]string{"SlimFaas/ReplicasMin": "2", "SlimFaas/Scale": rule})
-			w.scaleDirectly(name, 2)
+			fx.orchestrator.Add(name, map[string]string{"SlimFaas/ReplicasMin": "2", "SlimFaas/Scale": rule})
+			fx.scaleDirectly(name, 2)
 		}
 		for rule := range bad {
 			names[rule] = fmt.Sprintf("bad-%d", len(names))
@@ -31,22 +31,22 @@ func TestInvalidScaleRuleAffectsOnlyItsFunction(t *testing.T) {
 		}
 		add("vast", `{"Target":{"Concurrency":1e308}}`)
 		add("good", `{"Target":{"Concurrency":1}}`)
-		_ = w.lead(1, func() {
-			w.edges[0].addCalls("vast", "vast-0", 8)
-			w.edges[0].addCalls("good", "good-0", 8)
+		_ = fx.lead(1, func() {
+			fx.edges[0].addCalls("vast", "vast-0", 8)
+			fx.edges[0].addCalls("good", "good-0", 8)
 			for _, name := range names {
-				w.edges[0].addCalls(name, name+"-0", 8)
+				fx.edges[0].addCalls(name, name+"-0", 8)
 			}
-			w.waitUntil("the good one grows", 20*time.Second, func() bool { return w.wanted("good") == 8 })
-			w.sleep(2 * time.Minute)
+			fx.waitUntil("the good one grows", 20*time.Second, func() bool { return fx.wanted("good") == 8 })
+			fx.sleep(2 * time.Minute)
 			for rule, want := range bad {
-				e := w.explain(names[rule])
-				if w.wanted(names[rule]) != 2 || !strings.Contains(strings.Join(e.Problems, "\n"), want) {
-					t.Errorf("%s: %d replicas, %+v", rule, w.wanted(names[rule]), e)
+				e := fx.explain(names[rule])
+				if fx.wanted(names[rule]) != 2 || !strings.Contains(strings.Join(e.Problems, "\n"), want) {
+					t.Errorf("%s: %d replicas, %+v", rule, fx.wanted(names[rule]), e)
 				}
 			}
-			if w.wanted("vast") != 2 || w.wanted("good") != 8 {
-				t.Errorf("vast has %d replicas, good has %d", w.wanted("vast"), w.wanted("good"))
+			if fx.wanted("vast") != 2 || fx.wanted("good") != 8 {
+				t.Errorf("vast has %d replicas, good has %d", fx.wanted("vast"), fx.wanted("good"))
 			}
 		})
 	})

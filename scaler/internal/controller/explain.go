@@ -92,40 +92,40 @@ var ErrNotLeading = errors.New("this scaler does not lead")
 // Explain explains a function's replica count; found is false if there is no such function. It rereads the
 // queue's state first, so that the result includes an operator's latest override. If the queue is
 // unavailable, it uses the last known state.
-func (l *Controller) Explain(ctx context.Context, function string) (explanation *Explanation, found bool, err error) {
-	if l.Epoch() == 0 {
+func (c *Controller) Explain(ctx context.Context, function string) (explanation *Explanation, found bool, err error) {
+	if c.Epoch() == 0 {
 		return nil, false, ErrNotLeading
 	}
-	l.Workloads.Recall(function)
+	c.Workloads.Recall(function)
 	queueCtx, cancel := context.WithTimeout(ctx, queueTimeout/2)
 	snapshot := queueSnapshot{began: time.Now()}
-	snapshot.response, err = l.Queue.Facts(queueCtx)
+	snapshot.response, err = c.Queue.Facts(queueCtx)
 	snapshot.ended = time.Now()
 	cancel()
 	if err != nil {
 		snapshot = queueSnapshot{}
 	}
-	err = l.runInTerm(ctx, snapshot, func(t *term) { explanation, found = t.explain(time.Now(), function) })
+	err = c.runInTerm(ctx, snapshot, func(t *term) { explanation, found = t.explain(time.Now(), function) })
 	return explanation, found, err
 }
 
 func (t *term) explain(now time.Time, name string) (*Explanation, bool) {
 	view := t.Workloads.View()
-	f, w := view.Functions[name], t.states[name]
-	if f == nil || w == nil || w.input == nil {
+	f, st := view.Functions[name], t.states[name]
+	if f == nil || st == nil || st.input == nil {
 		return nil, false
 	}
-	d, input := w.decision, w.input
+	d, input := st.decision, st.input
 	e := &Explanation{
 		Function: name, Decision: d.Replicas, Reason: d.Reason, WhatWouldChangeIt: d.WhatWouldChangeIt,
-		Restarting: w.restart != nil,
+		Restarting: st.restart != nil,
 		Awaited:    concatNonNil(d.Awaited, d.CallsWaitFor),
 		Port:       describePort(f),
-		NotReady:   notReadyReasons(f, w.published.obstacles),
+		NotReady:   notReadyReasons(f, st.published.obstacles),
 		Problems:   concatNonNil(f.Problems),
 		Warnings:   concatNonNil(f.Warnings, f.Notes, d.Warnings),
 		Epoch:      t.epoch, Leader: t.Name,
-		Replicas: countReplicas(f, w), Scaling: w.explainScaling(now), ScaledBy: externalScaler(f),
+		Replicas: countReplicas(f, st), Scaling: st.explainScaling(now), ScaledBy: externalScaler(f),
 		Facts: Facts{
 			InFlight: input.Open.InFlight, Streams: input.Open.Streams, Pending: input.Open.Pending, Deliveries: input.Open.Deliveries,
 			Queued: input.Demand.Queued, Running: input.Demand.Running, Awaiting: input.Demand.Awaiting, Waiting: input.Demand.Waiting,
@@ -140,8 +140,8 @@ func (t *term) explain(now time.Time, name string) (*Explanation, bool) {
 	if f.NoScaleDown != "" {
 		e.Warnings = append(e.Warnings, f.NoScaleDown)
 	}
-	if len(w.backlogFull) > 0 {
-		e.Warnings = append(e.Warnings, backlogFullAdvice(w.backlogFull))
+	if len(st.backlogFull) > 0 {
+		e.Warnings = append(e.Warnings, backlogFullAdvice(st.backlogFull))
 	}
 	if e.ScaledBy != "" && f.Spec.Scale != nil && (f.Spec.Scale.Target != nil || len(f.Spec.Scale.Triggers) > 0) {
 		e.Warnings = append(e.Warnings, "SlimFaas/Scale has no effect, because something else changes the replicas: "+e.ScaledBy)
@@ -150,8 +150,8 @@ func (t *term) explain(now time.Time, name string) (*Explanation, bool) {
 		e.Pause = &Pause{Stopped: input.Wanted == 0 && input.Existing == 0}
 	}
 	slices.Sort(e.Facts.LiveEdges)
-	if w.waitingFor != "" {
-		e.Awaited = append(e.Awaited, w.waitingFor)
+	if st.waitingFor != "" {
+		e.Awaited = append(e.Awaited, st.waitingFor)
 	}
 	if !input.Demand.NextAttempt.IsZero() {
 		e.Facts.NextAttemptInMs = millisPtr(max(input.Demand.NextAttempt.Sub(now), 0))
@@ -214,13 +214,13 @@ func notReadyReasons(f *workload.Function, obstacles []string) []string {
 	return all
 }
 
-func countReplicas(f *workload.Function, w *functionState) ReplicaCounts {
-	c := ReplicaCounts{Wanted: w.published.wanted}
+func countReplicas(f *workload.Function, st *functionState) ReplicaCounts {
+	c := ReplicaCounts{Wanted: st.published.wanted}
 	for i := range f.Replicas {
 		r := &f.Replicas[i]
 		switch {
 		case r.Phase == orchestrator.Gone:
-		case slices.ContainsFunc(w.published.draining, func(v drain.Victim) bool { return v.Name == r.Name && v.Instance == r.Instance }):
+		case slices.ContainsFunc(st.published.draining, func(v drain.Victim) bool { return v.Name == r.Name && v.Instance == r.Instance }):
 			c.Draining++
 		case r.Phase == orchestrator.Ready:
 			c.Ready++
@@ -237,8 +237,8 @@ func millisPtr(d time.Duration) *int64 {
 }
 
 // FunctionMetrics returns the metrics of every function, or nil if this scaler does not lead.
-func (l *Controller) FunctionMetrics() []FunctionMetrics {
-	if figures := l.metrics.Load(); figures != nil {
+func (c *Controller) FunctionMetrics() []FunctionMetrics {
+	if figures := c.metrics.Load(); figures != nil {
 		return *figures
 	}
 	return nil
@@ -253,9 +253,9 @@ type Totals struct {
 }
 
 // Totals returns the totals of all terms of this process.
-func (l *Controller) Totals() Totals {
+func (c *Controller) Totals() Totals {
 	return Totals{
-		Scaled: l.counters.scaled.Load(), Drained: l.counters.drained.Load(), Cancelled: l.counters.cancelled.Load(), Failed: l.counters.failed.Load(),
-		Passes: l.counters.passes.Load(), TotalPassTime: time.Duration(l.counters.totalPassNanos.Load()), LongestPass: time.Duration(l.counters.longestPassNanos.Load()), //nolint:gosec // of durations
+		Scaled: c.counters.scaled.Load(), Drained: c.counters.drained.Load(), Cancelled: c.counters.cancelled.Load(), Failed: c.counters.failed.Load(),
+		Passes: c.counters.passes.Load(), TotalPassTime: time.Duration(c.counters.totalPassNanos.Load()), LongestPass: time.Duration(c.counters.longestPassNanos.Load()), //nolint:gosec // of durations
 	}
 }

@@ -48,44 +48,44 @@ type fixture struct {
 }
 
 // runWithFixture runs test in a synctest bubble, with a fixture that has the named edges.
-func runWithFixture(t *testing.T, edges []string, test func(w *fixture)) {
+func runWithFixture(t *testing.T, edges []string, test func(fx *fixture)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		w := &fixture{t: t, orchestrator: orchestratortest.NewFake(), queue: &fakeQueue{history: map[string]time.Time{}, overrides: map[string]override{}}}
-		w.orchestrator.StartTime = 100 * time.Millisecond
+		fx := &fixture{t: t, orchestrator: orchestratortest.NewFake(), queue: &fakeQueue{history: map[string]time.Time{}, overrides: map[string]override{}}}
+		fx.orchestrator.StartTime = 100 * time.Millisecond
 		for _, name := range edges {
-			w.addEdge(name)
+			fx.addEdge(name)
 		}
-		w.resetScaler()
-		test(w)
+		fx.resetScaler()
+		test(fx)
 	})
 }
 
 // resetScaler replaces the scaler with a newly started one.
-func (w *fixture) resetScaler() {
+func (fx *fixture) resetScaler() {
 	log := slog.New(slog.DiscardHandler)
-	w.workloads = workload.New(time.Now, log)
-	w.loads, w.demand = demand.NewLoads(), demand.NewQueue()
-	w.waker = wake.New(wake.Options{
-		Orchestrator: w.orchestrator, Workloads: w.workloads, Log: log,
-		Hint: func(string, *workload.Function, *orchestrator.Replica) {}, Leading: func() bool { return w.leader.Epoch() != 0 },
+	fx.workloads = workload.New(time.Now, log)
+	fx.loads, fx.demand = demand.NewLoads(), demand.NewQueue()
+	fx.waker = wake.New(wake.Options{
+		Orchestrator: fx.orchestrator, Workloads: fx.workloads, Log: log,
+		Hint: func(string, *workload.Function, *orchestrator.Replica) {}, Leading: func() bool { return fx.leader.Epoch() != 0 },
 	})
-	w.leader = controller.New(controller.Options{
-		Name: "scaler-0", Orchestrator: w.orchestrator, Workloads: w.workloads, Loads: w.loads, Demand: w.demand,
-		Publisher: publisher.New("scaler-0", "here:1"), Bus: fakeBus{w}, Queue: w.queue, Waker: w.waker, Triggers: triggers.New(triggers.Options{}), Log: log, Table: w.pullTable,
+	fx.leader = controller.New(controller.Options{
+		Name: "scaler-0", Orchestrator: fx.orchestrator, Workloads: fx.workloads, Loads: fx.loads, Demand: fx.demand,
+		Publisher: publisher.New("scaler-0", "here:1"), Bus: fakeBus{fx}, Queue: fx.queue, Waker: fx.waker, Triggers: triggers.New(triggers.Options{}), Log: log, Table: fx.pullTable,
 		IdleDrain: 30 * time.Second, ShrinkDrain: 300 * time.Second, VanishedBlocks: 60 * time.Second,
 	})
 }
 
 // lead runs the scaler as leader, with the edges reporting periodically, until body returns.
-func (w *fixture) lead(token uint64, body func()) error {
-	w.t.Helper()
-	ctx, cancel := context.WithCancel(w.t.Context())
+func (fx *fixture) lead(token uint64, body func()) error {
+	fx.t.Helper()
+	ctx, cancel := context.WithCancel(fx.t.Context())
 	var wait sync.WaitGroup
 	var leadErr error
-	wait.Go(func() { _ = w.orchestrator.Watch(ctx, w.workloads) })
-	wait.Go(func() { _ = w.waker.Run(ctx) })
-	wait.Go(func() { leadErr = w.leader.Lead(ctx, token, func() bool { return ctx.Err() == nil }) })
+	wait.Go(func() { _ = fx.orchestrator.Watch(ctx, fx.workloads) })
+	wait.Go(func() { _ = fx.waker.Run(ctx) })
+	wait.Go(func() { leadErr = fx.leader.Lead(ctx, token, func() bool { return ctx.Err() == nil }) })
 	wait.Go(func() {
 		full := time.NewTicker(wire.FullReportEvery)
 		defer full.Stop()
@@ -94,7 +94,7 @@ func (w *fixture) lead(token uint64, body func()) error {
 			case <-ctx.Done():
 				return
 			case <-full.C:
-				w.sendFullReports()
+				fx.sendFullReports()
 			}
 		}
 	})
@@ -105,50 +105,50 @@ func (w *fixture) lead(token uint64, body func()) error {
 	return leadErr
 }
 
-func (w *fixture) sendFullReports() {
-	for _, e := range w.edges {
+func (fx *fixture) sendFullReports() {
+	for _, e := range fx.edges {
 		e.sendReport(true)
 	}
 }
 
 // sleep advances the fake clock and waits for all goroutines to block.
-func (w *fixture) sleep(d time.Duration) {
+func (fx *fixture) sleep(d time.Duration) {
 	time.Sleep(d)
 	synctest.Wait()
 }
 
 // waitUntil advances the fake clock until cond is true, and returns how long that took. It fails the test
 // after timeout.
-func (w *fixture) waitUntil(what string, timeout time.Duration, cond func() bool) time.Duration {
-	w.t.Helper()
+func (fx *fixture) waitUntil(what string, timeout time.Duration, cond func() bool) time.Duration {
+	fx.t.Helper()
 	began := time.Now()
 	for !cond() {
 		if time.Since(began) > timeout {
-			w.t.Fatalf("%s: not within %s; requests so far %v", what, timeout, w.orchestrator.Log())
+			fx.t.Fatalf("%s: not within %s; requests so far %v", what, timeout, fx.orchestrator.Log())
 		}
-		w.sleep(10 * time.Millisecond)
+		fx.sleep(10 * time.Millisecond)
 	}
 	return time.Since(began)
 }
 
 // assertNever fails the test if cond becomes true within the given time.
-func (w *fixture) assertNever(what string, during time.Duration, cond func() bool) {
-	w.t.Helper()
+func (fx *fixture) assertNever(what string, during time.Duration, cond func() bool) {
+	fx.t.Helper()
 	for began := time.Now(); time.Since(began) < during; {
 		if cond() {
-			w.t.Fatalf("%s, after %s; requests %v", what, time.Since(began), w.orchestrator.Log())
+			fx.t.Fatalf("%s, after %s; requests %v", what, time.Since(began), fx.orchestrator.Log())
 		}
-		w.sleep(50 * time.Millisecond)
+		fx.sleep(50 * time.Millisecond)
 	}
 }
 
-func (w *fixture) wanted(name string) int { return w.orchestrator.Get(name).Wanted }
+func (fx *fixture) wanted(name string) int { return fx.orchestrator.Get(name).Wanted }
 
 // lastRecord returns the last record announced for a function.
-func (w *fixture) lastRecord(name string) *wire.FunctionRecord {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	for _, record := range slices.Backward(w.records) {
+func (fx *fixture) lastRecord(name string) *wire.FunctionRecord {
+	fx.mu.Lock()
+	defer fx.mu.Unlock()
+	for _, record := range slices.Backward(fx.records) {
 		if record.GetName() == name {
 			return record
 		}
@@ -158,8 +158,8 @@ func (w *fixture) lastRecord(name string) *wire.FunctionRecord {
 
 // recordSummary returns the wanted count and replica states of a function's last record, such as "1 READY
 // DRAINING".
-func (w *fixture) recordSummary(name string) string {
-	record := w.lastRecord(name)
+func (fx *fixture) recordSummary(name string) string {
+	record := fx.lastRecord(name)
 	if record == nil {
 		return "none"
 	}
@@ -171,19 +171,19 @@ func (w *fixture) recordSummary(name string) string {
 }
 
 // scaleDirectly scales a function in the orchestrator, bypassing the controller, and waits for it to start.
-func (w *fixture) scaleDirectly(name string, replicas int) {
-	f := w.orchestrator.Get(name)
-	if _, err := w.orchestrator.Scale(w.t.Context(), orchestrator.Request{Function: name, Replicas: replicas, IfRevision: f.Revision}); err != nil {
-		w.t.Fatal(err)
+func (fx *fixture) scaleDirectly(name string, replicas int) {
+	f := fx.orchestrator.Get(name)
+	if _, err := fx.orchestrator.Scale(fx.t.Context(), orchestrator.Request{Function: name, Replicas: replicas, IfRevision: f.Revision}); err != nil {
+		fx.t.Fatal(err)
 	}
-	w.sleep(w.orchestrator.StartTime)
+	fx.sleep(fx.orchestrator.StartTime)
 }
 
-func (w *fixture) explain(name string) *controller.Explanation {
-	w.t.Helper()
-	e, found, err := w.leader.Explain(w.t.Context(), name)
+func (fx *fixture) explain(name string) *controller.Explanation {
+	fx.t.Helper()
+	e, found, err := fx.leader.Explain(fx.t.Context(), name)
 	if err != nil || !found {
-		w.t.Fatalf("explain %s: %v, %v", name, found, err)
+		fx.t.Fatalf("explain %s: %v, %v", name, found, err)
 	}
 	return e
 }
@@ -192,24 +192,24 @@ func (w *fixture) explain(name string) *controller.Explanation {
 type fakeBus struct{ fixture *fixture }
 
 func (b fakeBus) Publish(subject string, message proto.Message) error {
-	w := b.fixture
+	fx := b.fixture
 	switch m := proto.Clone(message).(type) {
 	case *wire.RecordAnnouncement:
-		if w.blockJobRecords != nil && m.GetRecord().GetKind() == "Job" {
-			<-w.blockJobRecords
+		if fx.blockJobRecords != nil && m.GetRecord().GetKind() == "Job" {
+			<-fx.blockJobRecords
 		}
-		w.mu.Lock()
-		w.records = append(w.records, m.GetRecord())
-		w.mu.Unlock()
-		for _, e := range w.edges {
+		fx.mu.Lock()
+		fx.records = append(fx.records, m.GetRecord())
+		fx.mu.Unlock()
+		for _, e := range fx.edges {
 			e.applyRecord(m.GetRecord())
 		}
 	case *wire.TableDigest:
-		w.mu.Lock()
-		w.digests = append(w.digests, m)
-		w.mu.Unlock()
+		fx.mu.Lock()
+		fx.digests = append(fx.digests, m)
+		fx.mu.Unlock()
 	default:
-		w.t.Errorf("published on %s: %T", subject, m)
+		fx.t.Errorf("published on %s: %T", subject, m)
 	}
 	return nil
 }
@@ -235,10 +235,10 @@ func (b fakeBus) RequestMany(ctx context.Context, _ string, _ proto.Message, wai
 }
 
 // pullTable plays a queue node's copy of the table: it returns every announced record, newest last.
-func (w *fixture) pullTable(context.Context, *wire.Version) iter.Seq2[*wire.PullResponse, error] {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	page := &wire.PullResponse{Full: true, Records: slices.Clone(w.records)}
+func (fx *fixture) pullTable(context.Context, *wire.Version) iter.Seq2[*wire.PullResponse, error] {
+	fx.mu.Lock()
+	defer fx.mu.Unlock()
+	page := &wire.PullResponse{Full: true, Records: slices.Clone(fx.records)}
 	return func(yield func(*wire.PullResponse, error) bool) { yield(page, nil) }
 }
 
@@ -259,15 +259,15 @@ type fakeEdge struct {
 	lastActive map[string]time.Time
 }
 
-func (w *fixture) addEdge(name string) *fakeEdge {
+func (fx *fixture) addEdge(name string) *fakeEdge {
 	e := &fakeEdge{
-		fixture: w, name: name, incarnation: "1", table: map[string]*wire.FunctionRecord{}, open: map[string]map[string]int{},
+		fixture: fx, name: name, incarnation: "1", table: map[string]*wire.FunctionRecord{}, open: map[string]map[string]int{},
 		pending: map[string]int{}, lastActive: map[string]time.Time{},
 	}
-	w.edges = append(w.edges, e)
-	w.queue.mu.Lock()
-	w.queue.sessions = append(w.queue.sessions, &wire.Session{Name: name, Incarnation: "1", Kind: wire.SessionKind_SESSION_KIND_EDGE})
-	w.queue.mu.Unlock()
+	fx.edges = append(fx.edges, e)
+	fx.queue.mu.Lock()
+	fx.queue.sessions = append(fx.queue.sessions, &wire.Session{Name: name, Incarnation: "1", Kind: wire.SessionKind_SESSION_KIND_EDGE})
+	fx.queue.mu.Unlock()
 	return e
 }
 
@@ -433,28 +433,28 @@ func (q *fakeQueue) Demand(context.Context) (*wire.DemandReport, error) {
 }
 
 // setOverride pins a replica count, as PUT /scale does.
-func (w *fixture) setOverride(name string, replicas int, during time.Duration) {
-	w.queue.mu.Lock()
-	w.queue.overrides[name] = override{replicas, time.Now().Add(during)}
-	w.queue.mu.Unlock()
-	w.leader.FactsChanged()
+func (fx *fixture) setOverride(name string, replicas int, during time.Duration) {
+	fx.queue.mu.Lock()
+	fx.queue.overrides[name] = override{replicas, time.Now().Add(during)}
+	fx.queue.mu.Unlock()
+	fx.leader.FactsChanged()
 	synctest.Wait()
 }
 
 // expireEdge makes an edge vanish: its session expires without being closed.
-func (w *fixture) expireEdge(name string) {
-	w.queue.mu.Lock()
-	for _, session := range w.queue.sessions {
+func (fx *fixture) expireEdge(name string) {
+	fx.queue.mu.Lock()
+	for _, session := range fx.queue.sessions {
 		if session.GetName() == name {
 			session.Vanished, session.EndedUnixMs = true, time.Now().Add(queueClockSkew).UnixMilli()
 		}
 	}
-	w.queue.mu.Unlock()
-	for _, e := range w.edges {
+	fx.queue.mu.Unlock()
+	for _, e := range fx.edges {
 		if e.name == name {
 			e.setMuted(true)
 			e.setIgnoreRecords(true)
 		}
 	}
-	w.leader.FactsChanged()
+	fx.leader.FactsChanged()
 }

@@ -13,8 +13,8 @@ import (
 // treat a caller at such an address as they treat a replica of a function in the same namespace.
 // Without addresses the job leaves the table. The error is ErrNotLeading if this scaler does not
 // lead, or ctx has ended.
-func (l *Controller) PublishJobAddresses(ctx context.Context, name, namespace string, runs []*wire.Replica) error {
-	return l.runInTerm(ctx, queueSnapshot{}, func(t *term) {
+func (c *Controller) PublishJobAddresses(ctx context.Context, name, namespace string, runs []*wire.Replica) error {
+	return c.runInTerm(ctx, queueSnapshot{}, func(t *term) {
 		name := job.TablePrefix + name
 		if len(runs) == 0 {
 			if record := t.Publisher.Delete(time.Now(), name); record != nil {

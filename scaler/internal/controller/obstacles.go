@@ -15,21 +15,21 @@ const maxObstacles = 3
 // listObstacles explains why no replica of a function takes calls, beyond each replica's own status.
 // The list has refusals to create a replica, and replicas that are reported ready but refuse the
 // edges' connections or cannot be reached. Each sentence says what to configure.
-func (w *functionState) listObstacles(f *workload.Function) (all []string) {
+func (st *functionState) listObstacles(f *workload.Function) (all []string) {
 	if f.Refusal != "" {
 		all = append(all, f.Refusal)
 	}
-	if w.wakeErr != nil && f.Wanted == 0 {
-		all = append(all, w.wakeErr.Error())
+	if st.wakeErr != nil && f.Wanted == 0 {
+		all = append(all, st.wakeErr.Error())
 	}
 	for i := range f.Replicas {
 		r := &f.Replicas[i]
 		if r.Phase != orchestrator.Ready || len(all) >= maxObstacles {
 			continue
 		}
-		if !slices.Contains(w.refusing, r.Name) {
+		if !slices.Contains(st.refusing, r.Name) {
 			// If another edge has reached the replica and found its backlog full, it is merely busy.
-			if slices.Contains(w.unreachable, r.Name) && !slices.Contains(w.backlogFull, r.Name) {
+			if slices.Contains(st.unreachable, r.Name) && !slices.Contains(st.backlogFull, r.Name) {
 				all = append(all, r.Name+" is ready but unreachable: it has never accepted a connection from an edge that tried; "+
 					"check that no network policy or firewall blocks traffic from the edges to "+r.Host)
 			}

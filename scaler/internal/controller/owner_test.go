@@ -13,33 +13,33 @@ import (
 func TestExternalAutoscalerOwnsReplicas(t *testing.T) {
 	t.Parallel()
 	const hpa, keda = "HorizontalPodAutoscaler f", "managed by KEDA (HorizontalPodAutoscaler f)"
-	runWithFixture(t, []string{"edge-0"}, func(w *fixture) {
-		w.orchestrator.Add("f", map[string]string{
+	runWithFixture(t, []string{"edge-0"}, func(fx *fixture) {
+		fx.orchestrator.Add("f", map[string]string{
 			"SlimFaas/TimeoutSecondBeforeSetReplicasMin": "10", "SlimFaas/Scale": `{"Target":{"Concurrency":1}}`,
 		})
-		w.orchestrator.Edit("f", func(f *orchestrator.Workload) { f.Autoscaler, f.AutoscalerMin = hpa, 2 })
-		w.scaleDirectly("f", 2)
-		_ = w.lead(1, func() {
+		fx.orchestrator.Edit("f", func(f *orchestrator.Workload) { f.Autoscaler, f.AutoscalerMin = hpa, 2 })
+		fx.scaleDirectly("f", 2)
+		_ = fx.lead(1, func() {
 			expectScaledBy := func(by string, replicas int) {
 				t.Helper()
-				w.assertNever("scaled despite "+by, 2*time.Minute, func() bool { return w.wanted("f") != replicas })
-				e := w.explain("f")
+				fx.assertNever("scaled despite "+by, 2*time.Minute, func() bool { return fx.wanted("f") != replicas })
+				e := fx.explain("f")
 				if !strings.HasPrefix(e.ScaledBy, by) || e.Scaling != nil || !strings.Contains(strings.Join(e.Warnings, "\n"), "SlimFaas/Scale has no effect") {
 					t.Errorf("explain does not name %s: %+v", by, e)
 				}
 			}
-			w.edges[0].addCalls("f", "f-0", 8)
+			fx.edges[0].addCalls("f", "f-0", 8)
 			expectScaledBy(hpa, 2)
-			w.scaleDirectly("f", 12) // as the HPA does
+			fx.scaleDirectly("f", 12) // as the HPA does
 			expectScaledBy(hpa, 12)
-			w.orchestrator.Edit("f", func(f *orchestrator.Workload) { f.Fixed, f.FixedBy = true, keda })
+			fx.orchestrator.Edit("f", func(f *orchestrator.Workload) { f.Fixed, f.FixedBy = true, keda })
 			expectScaledBy(keda, 12)
-			w.edges[0].addCalls("f", "f-0", -8)
+			fx.edges[0].addCalls("f", "f-0", -8)
 			expectScaledBy(keda, 12) // KEDA also decides when it sleeps
-			w.edges[0].addCalls("f", "f-0", 8)
-			w.orchestrator.Edit("f", func(f *orchestrator.Workload) { f.Fixed, f.FixedBy, f.Autoscaler = false, "", "" })
-			w.waitUntil("without an owner, SlimFaas scales it", 3*time.Minute, func() bool { return w.wanted("f") == 9 }) // 8 plus 10% headroom
-			if e := w.explain("f"); e.ScaledBy != "" || e.Scaling == nil {
+			fx.edges[0].addCalls("f", "f-0", 8)
+			fx.orchestrator.Edit("f", func(f *orchestrator.Workload) { f.Fixed, f.FixedBy, f.Autoscaler = false, "", "" })
+			fx.waitUntil("without an owner, SlimFaas scales it", 3*time.Minute, func() bool { return fx.wanted("f") == 9 }) // 8 plus 10% headroom
+			if e := fx.explain("f"); e.ScaledBy != "" || e.Scaling == nil {
 				t.Errorf("explain: %+v", e)
 			}
 		})

@@ -27,22 +27,22 @@ type Pause struct {
 
 // CheckPause returns why a function cannot be paused, or "" if it can. It returns ErrNotLeading on a standby
 // scaler.
-func (l *Controller) CheckPause(ctx context.Context, function string) (refusal string, err error) {
+func (c *Controller) CheckPause(ctx context.Context, function string) (refusal string, err error) {
 	var scalers []string
-	err = l.runInTerm(ctx, queueSnapshot{}, func(t *term) { refusal, scalers = t.pauseRefusal(function), t.scalerNames() })
+	err = c.runInTerm(ctx, queueSnapshot{}, func(t *term) { refusal, scalers = t.pauseRefusal(function), t.scalerNames() })
 	if err != nil || refusal != "" {
 		return refusal, err
 	}
-	return l.findOlderPrograms(ctx, scalers)
+	return c.findOlderPrograms(ctx, scalers)
 }
 
 func (t *term) pauseRefusal(name string) string {
-	f, w := t.Workloads.View().Functions[name], t.states[name]
-	if f == nil || w == nil || w.input == nil {
-		return t.refuseWorkerName(name) // if empty, the caller is told that there is no such function
+	f, st := t.Workloads.View().Functions[name], t.states[name]
+	if f == nil || st == nil || st.input == nil {
+		return t.refuseWorkerName(name) // if empty, the caller reports an unknown function
 	}
-	if w.input.Broken || w.input.Fixed {
-		return w.decision.Reason
+	if st.input.Broken || st.input.Fixed {
+		return st.decision.Reason
 	}
 	return f.NoScaleDown
 }
@@ -63,10 +63,10 @@ func (t *term) scalerNames() []string {
 
 // findOlderPrograms returns a refusal if a program would ignore a pause. Edges and queue nodes of earlier releases
 // answer without SupportsPause, and their scalers do not answer at all.
-func (l *Controller) findOlderPrograms(ctx context.Context, scalers []string) (refusal string, err error) {
-	current := map[string]bool{l.Name: true}
+func (c *Controller) findOlderPrograms(ctx context.Context, scalers []string) (refusal string, err error) {
+	current := map[string]bool{c.Name: true}
 	for range supportCheckAttempts {
-		responses, err := l.Bus.RequestMany(ctx, wire.SubjectTableAsk, &wire.TableAsk{Scaler: l.Name}, tableAskWindow)
+		responses, err := c.Bus.RequestMany(ctx, wire.SubjectTableAsk, &wire.TableAsk{Scaler: c.Name}, tableAskWindow)
 		if err != nil {
 			return "", fmt.Errorf("asking which programs support pauses: %w", err)
 		}
@@ -108,12 +108,12 @@ func (t *term) keepAwakeStage(now time.Time) (stage decide.KeepAwake, next time.
 	return decide.WakeNow, time.Time{}
 }
 
-// keepAwakeState returns what the function's record says about the request to keep every function awake.
-func (w *functionState) keepAwakeState() wire.KeepAwake {
+// keepAwakeState returns the function's keep-awake status for its record.
+func (st *functionState) keepAwakeState() wire.KeepAwake {
 	switch {
-	case w.input.KeepAwake == decide.MaySleep:
+	case st.input.KeepAwake == decide.MaySleep:
 		return wire.KeepAwake_KEEP_AWAKE_UNSPECIFIED
-	case w.input.Paused || w.decision.Kind == decide.Untouched:
+	case st.input.Paused || st.decision.Kind == decide.Untouched:
 		return wire.KeepAwake_KEEP_AWAKE_SKIPPED
 	}
 	return wire.KeepAwake_KEEP_AWAKE_KEPT

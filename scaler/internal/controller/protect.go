@@ -7,12 +7,12 @@ import (
 
 // preventScaleDown overrides any decision that would lower the replicas of a protected workload.
 // The driver refuses such a request anyway; this keeps the replicas from being drained for nothing.
-func (w *functionState) preventScaleDown(f *workload.Function, current int) {
+func (st *functionState) preventScaleDown(f *workload.Function, current int) {
 	if f.NoScaleDown == "" {
 		return
 	}
-	w.restart = nil
-	d := &w.decision
+	st.restart = nil
+	d := &st.decision
 	if d.Replicas < current {
 		d.Replicas, d.Kind = current, decide.Keep
 		d.Reason, d.WhatWouldChangeIt = f.NoScaleDown, "a change of the workload that allows scaling down"

@@ -41,35 +41,35 @@ type taskResult struct {
 
 // planScaleUp wakes a function, or queues a scale-up for requestScaleUps, if it has fewer replicas than
 // decided. It returns when to check again, or the zero time.
-func (t *term) planScaleUp(ctx context.Context, now time.Time, f *workload.Function, w *functionState) time.Time {
-	current := w.currentScale(f)
-	target := w.decision.Replicas
-	if w.requestInFlight {
+func (t *term) planScaleUp(ctx context.Context, now time.Time, f *workload.Function, st *functionState) time.Time {
+	current := st.currentScale(f)
+	target := st.decision.Replicas
+	if st.requestInFlight {
 		return time.Time{}
 	}
-	if w.outcomeUnknown {
-		if now.Before(w.retryAt) {
-			return w.retryAt
+	if st.outcomeUnknown {
+		if now.Before(st.retryAt) {
+			return st.retryAt
 		}
 		// Repeat the request. Its revision precondition reveals whether the first one took effect.
-		t.sendScaleRequest(ctx, f, w, orchestrator.Request{
-			Function: f.Name, Replicas: max(target, w.drain.Remaining), Victims: stoppableNames(w.drain), End: w.restart != nil,
+		t.sendScaleRequest(ctx, f, st, orchestrator.Request{
+			Function: f.Name, Replicas: max(target, st.drain.Remaining), Victims: stoppableNames(st.drain), End: st.restart != nil,
 			Epoch: t.epoch, IfRevision: current.Revision,
 		})
 		return time.Time{}
 	}
-	if w.decision.Kind == decide.Untouched || target <= current.Wanted || !t.Workloads.View().PausesKnown() {
+	if st.decision.Kind == decide.Untouched || target <= current.Wanted || !t.Workloads.View().PausesKnown() {
 		return time.Time{}
 	}
-	if now.Before(w.retryAt) {
-		return w.retryAt
+	if now.Before(st.retryAt) {
+		return st.retryAt
 	}
 	// The waker always waits for dependencies, which a request to keep every function awake may override.
-	if current.Wanted == 0 && target == decide.StartCount(f.Spec) && w.input.KeepAwake == decide.MaySleep {
+	if current.Wanted == 0 && target == decide.StartCount(f.Spec) && st.input.KeepAwake == decide.MaySleep {
 		t.Waker.Raise(f.Name)
 		return now.Add(time.Second)
 	}
-	t.scaleUps = append(t.scaleUps, scaleUp{f, w, current})
+	t.scaleUps = append(t.scaleUps, scaleUp{f, st, current})
 	return time.Time{}
 }
 
@@ -90,10 +90,10 @@ func (t *term) requestScaleUps(ctx context.Context) {
 }
 
 // requestScaleDown asks the orchestrator to stop the victims that have finished draining.
-func (t *term) requestScaleDown(ctx context.Context, f *workload.Function, w *functionState) {
-	t.sendScaleRequest(ctx, f, w, orchestrator.Request{
-		Function: f.Name, Replicas: w.drain.Remaining, Victims: stoppableNames(w.drain), End: w.restart != nil,
-		Epoch: t.epoch, IfRevision: w.currentScale(f).Revision,
+func (t *term) requestScaleDown(ctx context.Context, f *workload.Function, st *functionState) {
+	t.sendScaleRequest(ctx, f, st, orchestrator.Request{
+		Function: f.Name, Replicas: st.drain.Remaining, Victims: stoppableNames(st.drain), End: st.restart != nil,
+		Epoch: t.epoch, IfRevision: st.currentScale(f).Revision,
 	})
 }
 
@@ -109,19 +109,19 @@ func stoppableNames(d *drain.Drain) []string {
 }
 
 // sendScaleRequest sends a request in the background, provided that this scaler still holds the lock.
-func (t *term) sendScaleRequest(ctx context.Context, f *workload.Function, w *functionState, request orchestrator.Request) {
+func (t *term) sendScaleRequest(ctx context.Context, f *workload.Function, st *functionState, request orchestrator.Request) {
 	if !t.holdsLock() {
 		return
 	}
 	var victims []drain.Victim
-	if w.drain != nil {
-		victims = w.drain.Stoppable
+	if st.drain != nil {
+		victims = st.drain.Stoppable
 	}
-	request.Reason = w.decision.Reason
-	w.requestInFlight = true
+	request.Reason = st.decision.Reason
+	st.requestInFlight = true
 	t.requestsInFlight++
-	from := w.currentScale(f).Wanted
-	t.Log.Info("scaling", "fn", f.Name, "from", from, "to", request.Replicas, "victims", request.Victims, "reason", w.decision.Reason)
+	from := st.currentScale(f).Wanted
+	t.Log.Info("scaling", "fn", f.Name, "from", from, "to", request.Replicas, "victims", request.Victims, "reason", st.decision.Reason)
 	t.tasks.Go(func() {
 		scaled, err := t.Orchestrator.Scale(ctx, request)
 		t.deliverResult(ctx, taskResult{request: request, from: from, victims: victims, scaled: scaled, err: err})
@@ -160,45 +160,45 @@ func (t *term) handleResult(result taskResult) {
 		return
 	}
 	t.requestsInFlight--
-	w := t.states[result.request.Function]
-	if w == nil || w.input == nil {
+	st := t.states[result.request.Function]
+	if st == nil || st.input == nil {
 		return
 	}
-	w.requestInFlight = false
+	st.requestInFlight = false
 	now := time.Now()
 	var conflict *orchestrator.Conflict
 	switch {
 	case result.err == nil:
 		t.counters.scaled.Add(1)
-		w.backoff, w.retryAt = 0, time.Time{}
-		w.recordResponse(result.request.IfRevision, result.scaled)
-		if w.scaling != nil && result.request.Replicas != result.from {
-			w.scaling.RecordChange(now, result.from, result.request.Replicas, w.decision.Reason)
+		st.backoff, st.retryAt = 0, time.Time{}
+		st.recordResponse(result.request.IfRevision, result.scaled)
+		if st.scaling != nil && result.request.Replicas != result.from {
+			st.scaling.RecordChange(now, result.from, result.request.Replicas, st.decision.Reason)
 		}
 		if len(result.victims) > 0 && result.request.Replicas < result.from {
 			t.counters.drained.Add(1)
-			w.leaving, w.leavingSince = append(w.leaving, result.victims...), now
+			st.leaving, st.leavingSince = append(st.leaving, result.victims...), now
 		}
-		w.outcomeUnknown = false
-		if w.drain != nil {
-			w.drain = w.drain.Remainder()
+		st.outcomeUnknown = false
+		if st.drain != nil {
+			st.drain = st.drain.Remainder()
 		}
 	case errors.As(result.err, &conflict):
-		w.backoff, w.retryAt = 0, now.Add(initialBackoff)
-		w.recordResponse(result.request.IfRevision, conflict.Current)
-		if w.outcomeUnknown {
-			w.assumeVictimsStopped(now)
+		st.backoff, st.retryAt = 0, now.Add(initialBackoff)
+		st.recordResponse(result.request.IfRevision, conflict.Current)
+		if st.outcomeUnknown {
+			st.assumeVictimsStopped(now)
 		}
 	case errors.Is(result.err, orchestrator.ErrStaleEpoch):
 		t.Log.Warn("another leader has contacted the orchestrator", "epoch", t.epoch)
 		t.resignErr = result.err
 	default:
 		t.counters.failed.Add(1)
-		w.backoff = min(max(2*w.backoff, initialBackoff), maxBackoff)
-		w.retryAt = now.Add(w.backoff)
-		if errors.Is(result.err, orchestrator.ErrUnreachable) && w.drain != nil {
-			w.outcomeUnknown = true
+		st.backoff = min(max(2*st.backoff, initialBackoff), maxBackoff)
+		st.retryAt = now.Add(st.backoff)
+		if errors.Is(result.err, orchestrator.ErrUnreachable) && st.drain != nil {
+			st.outcomeUnknown = true
 		}
-		t.Log.Warn("scale request failed", "fn", result.request.Function, "err", result.err, "again", w.backoff)
+		t.Log.Warn("scale request failed", "fn", result.request.Function, "err", result.err, "again", st.backoff)
 	}
 }

@@ -30,24 +30,24 @@ type restart struct {
 // Restart begins to replace all replicas of a function. refused says why a restart is impossible.
 // refused is empty if the restart has begun, or if there is no replica and the next call starts a
 // new replica anyway. Only the leader restarts.
-func (l *Controller) Restart(ctx context.Context, function string) (refusal string, err error) {
-	err = l.runInTerm(ctx, queueSnapshot{}, func(t *term) { refusal = t.beginRestart(time.Now(), function) })
+func (c *Controller) Restart(ctx context.Context, function string) (refusal string, err error) {
+	err = c.runInTerm(ctx, queueSnapshot{}, func(t *term) { refusal = t.beginRestart(time.Now(), function) })
 	return refusal, err
 }
 
 func (t *term) beginRestart(now time.Time, name string) (refusal string) {
-	f, w := t.Workloads.View().Functions[name], t.states[name]
-	if f == nil || w == nil || w.input == nil {
-		return t.refuseWorkerName(name) // if empty, the caller is told that there is no such function
+	f, st := t.Workloads.View().Functions[name], t.states[name]
+	if f == nil || st == nil || st.input == nil {
+		return t.refuseWorkerName(name) // if empty, the caller reports an unknown function
 	}
-	if w.decision.Kind == decide.Untouched {
-		return w.decision.Reason
+	if st.decision.Kind == decide.Untouched {
+		return st.decision.Reason
 	}
-	r := &restart{replicas: w.currentScale(f).Wanted, target: -1, lastProgress: now}
+	r := &restart{replicas: st.currentScale(f).Wanted, target: -1, lastProgress: now}
 	for i := range f.Replicas {
 		replica := &f.Replicas[i]
 		victim := drain.Victim{Name: replica.Name, Instance: replica.Instance}
-		if replica.Phase != orchestrator.Gone && !slices.Contains(w.leaving, victim) {
+		if replica.Phase != orchestrator.Gone && !slices.Contains(st.leaving, victim) {
 			r.old = append(r.old, victim)
 		}
 	}
@@ -58,27 +58,27 @@ func (t *term) beginRestart(now time.Time, name string) (refusal string) {
 		return "a restart scales it down first, and " + f.NoScaleDown
 	}
 	r.allAtOnce = r.replicas == 1 || f.Kind == "StatefulSet" || f.Autoscaler != ""
-	w.restart = r
+	st.restart = r
 	t.Log.Info("restarting", "fn", name, "replicas", r.replicas)
 	return ""
 }
 
 // applyRestart changes the decision for a function while its replicas are being replaced.
-func (w *functionState) applyRestart(now time.Time, f *workload.Function) {
-	r, d := w.restart, &w.decision
+func (st *functionState) applyRestart(now time.Time, f *workload.Function) {
+	r, d := st.restart, &st.decision
 	if r == nil {
 		return
 	}
 	asleep := d.Replicas == 0 && (d.Kind == decide.Idle || d.Kind == decide.Operator)
 	if asleep || d.Kind == decide.Untouched || now.Sub(r.lastProgress) > restartProgressTimeout {
-		w.restart = nil
+		st.restart = nil
 		return
 	}
 	r.replicas = max(r.replicas, d.Replicas)
 	if d.Kind == decide.Idle {
 		r.replicas = d.Replicas
 	}
-	wanted := w.currentScale(f).Wanted
+	wanted := st.currentScale(f).Wanted
 	oldLeft, ready := 0, 0
 	for i := range f.Replicas {
 		replica := &f.Replicas[i]
@@ -95,7 +95,7 @@ func (w *functionState) applyRestart(now time.Time, f *workload.Function) {
 	}
 	switch {
 	case oldLeft == 0 && wanted >= r.replicas:
-		w.restart = nil
+		st.restart = nil
 		return
 	case r.target < 0 && oldLeft > 0 && wanted >= r.replicas && ready >= wanted-oldLeft:
 		r.allAtOnce = r.allAtOnce || r.oldLeft > 0 && oldLeft >= r.oldLeft // other replicas were stopped instead of the old

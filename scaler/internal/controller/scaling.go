@@ -11,25 +11,25 @@ import (
 
 // scalingInputs returns the inputs for scaling f. The result is nil if f has neither Target nor triggers,
 // or sleeps and can be woken only by a call.
-func (t *term) scalingInputs(now time.Time, w *functionState, f *decide.Function, hold string) *decide.Scaling {
+func (t *term) scalingInputs(now time.Time, st *functionState, f *decide.Function, hold string) *decide.Scaling {
 	rules := f.Spec.Scale
 	if rules == nil || rules.Target == nil && len(rules.Triggers) == 0 {
-		w.scaling = nil
+		st.scaling = nil
 		return nil
 	}
-	if w.scaling == nil {
-		w.scaling = &scale.History{}
+	if st.scaling == nil {
+		st.scaling = &scale.History{}
 	}
 	var triggers []scale.Reading
 	if len(rules.Triggers) > 0 && (f.Wanted > 0 || rules.ScaleFromZero) {
 		triggers = t.Triggers.Readings(now, f.Name, rules)
 	}
 	if f.Wanted == 0 {
-		w.scaling.Sleep()
+		st.scaling.Sleep()
 		if len(triggers) == 0 {
 			return nil
 		}
-		return &decide.Scaling{History: w.scaling, Triggers: triggers}
+		return &decide.Scaling{History: st.scaling, Triggers: triggers}
 	}
 	counts := t.Loads.Counts(now, f.Name)
 	var oldest time.Duration
@@ -37,7 +37,7 @@ func (t *term) scalingInputs(now time.Time, w *functionState, f *decide.Function
 		oldest = max(now.Sub(f.Demand.DueSince), 0)
 	}
 	toWork := func(c demand.Count, open int) scale.Work { return scale.Work{Begun: c.Begun, Busy: c.Busy, Open: open} }
-	return &decide.Scaling{History: w.scaling, Unknown: hold, Triggers: triggers, Counts: scale.Counts{
+	return &decide.Scaling{History: st.scaling, Unknown: hold, Triggers: triggers, Counts: scale.Counts{
 		Calls: toWork(counts.Calls, f.Open.InFlight), Deliveries: toWork(counts.Deliveries, f.Open.Deliveries),
 		Pending: f.Open.Pending, Queued: int(min(f.Demand.Queued, 1<<31)), //nolint:gosec // clamped
 		Oldest: oldest,
@@ -46,17 +46,17 @@ func (t *term) scalingInputs(now time.Time, w *functionState, f *decide.Function
 
 // updateTimeAtMax updates and returns the total time in this term for which the function has wanted more than
 // ReplicaMax.
-func (w *functionState) updateTimeAtMax(now time.Time) time.Duration {
-	d := w.decision.Scaling
+func (st *functionState) updateTimeAtMax(now time.Time) time.Duration {
+	d := st.decision.Scaling
 	if d == nil || !slices.ContainsFunc(d.Limits, func(l scale.Limit) bool { return l.Name == "ReplicaMax" }) {
-		w.lastAtMax = time.Time{}
-		return w.timeAtMax
+		st.lastAtMax = time.Time{}
+		return st.timeAtMax
 	}
-	if !w.lastAtMax.IsZero() {
-		w.timeAtMax += now.Sub(w.lastAtMax)
+	if !st.lastAtMax.IsZero() {
+		st.timeAtMax += now.Sub(st.lastAtMax)
 	}
-	w.lastAtMax = now
-	return w.timeAtMax
+	st.lastAtMax = now
+	return st.timeAtMax
 }
 
 // Scaling explains the autoscaler's replica count for an awake function.
@@ -95,13 +95,13 @@ type Change struct {
 	Reason string `json:"Reason"`
 }
 
-func (w *functionState) explainScaling(now time.Time) *Scaling {
-	d := w.decision.Scaling
+func (st *functionState) explainScaling(now time.Time) *Scaling {
+	d := st.decision.Scaling
 	if d == nil {
 		return nil
 	}
 	s := &Scaling{
-		Wanted: d.Wanted, Replicas: d.Replicas, Suggested: w.input.Spec.Scale.Suggest, Signals: []Signal{}, Limits: []Limit{}, Changes: []Change{},
+		Wanted: d.Wanted, Replicas: d.Replicas, Suggested: st.input.Spec.Scale.Suggest, Signals: []Signal{}, Limits: []Limit{}, Changes: []Change{},
 	}
 	for _, one := range d.Signals {
 		s.Signals = append(s.Signals, Signal{
@@ -111,7 +111,7 @@ func (w *functionState) explainScaling(now time.Time) *Scaling {
 	for _, one := range d.Limits {
 		s.Limits = append(s.Limits, Limit{Name: one.Name, Replicas: one.Replicas, Description: one.Describe()})
 	}
-	for _, one := range w.scaling.Changes() {
+	for _, one := range st.scaling.Changes() {
 		s.Changes = append(s.Changes, Change{AgoMs: max(now.Sub(one.At), 0).Milliseconds(), From: one.From, To: one.To, Reason: one.Reason})
 	}
 	return s

@@ -7,33 +7,33 @@ import (
 
 func TestSleepAfterAnotherCommandStartsNothing(t *testing.T) {
 	t.Parallel()
-	for name, command := range map[string]func(w *fixture){
-		"restart": func(w *fixture) {
-			w.scaleDirectly("hello", 1)
-			old := w.replicaInstances("hello")
-			w.requestRestart("hello", "")
-			w.waitUntil("replaced", 2*time.Second, func() bool {
-				now := w.replicaInstances("hello")
+	for name, command := range map[string]func(fx *fixture){
+		"restart": func(fx *fixture) {
+			fx.scaleDirectly("hello", 1)
+			old := fx.replicaInstances("hello")
+			fx.requestRestart("hello", "")
+			fx.waitUntil("replaced", 2*time.Second, func() bool {
+				now := fx.replicaInstances("hello")
 				return len(now) == 1 && now[0] != old[0]
 			})
 		},
-		"scale": func(w *fixture) { w.setOverride("hello", 1, time.Minute) },
-		"wake":  func(w *fixture) { w.waker.WakeNow([]string{"hello"}) },
+		"scale": func(fx *fixture) { fx.setOverride("hello", 1, time.Minute) },
+		"wake":  func(fx *fixture) { fx.waker.WakeNow([]string{"hello"}) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			runWithFixture(t, twoEdges, func(w *fixture) {
-				w.orchestrator.Add("hello", nil)
-				_ = w.lead(1, func() {
-					w.sendFullReports()
-					w.sleep(6 * time.Second)
-					command(w)
-					w.waitUntil("ready", 2*time.Second, func() bool { return w.recordSummary("hello") == "1 READY" })
-					raises := w.waker.RequestCount()
-					w.setOverride("hello", 0, 10*time.Second)
-					w.sleep(30 * time.Second)
-					if n := w.waker.RequestCount() - raises; n != 0 || w.wanted("hello") != 0 {
-						t.Errorf("%d starts after sleep, %d replicas", n, w.wanted("hello"))
+			runWithFixture(t, twoEdges, func(fx *fixture) {
+				fx.orchestrator.Add("hello", nil)
+				_ = fx.lead(1, func() {
+					fx.sendFullReports()
+					fx.sleep(6 * time.Second)
+					command(fx)
+					fx.waitUntil("ready", 2*time.Second, func() bool { return fx.recordSummary("hello") == "1 READY" })
+					raises := fx.waker.RequestCount()
+					fx.setOverride("hello", 0, 10*time.Second)
+					fx.sleep(30 * time.Second)
+					if n := fx.waker.RequestCount() - raises; n != 0 || fx.wanted("hello") != 0 {
+						t.Errorf("%d starts after sleep, %d replicas", n, fx.wanted("hello"))
 					}
 				})
 			})
@@ -43,20 +43,20 @@ func TestSleepAfterAnotherCommandStartsNothing(t *testing.T) {
 
 func TestDependencyStaysAsleepUntilNewActivity(t *testing.T) {
 	t.Parallel()
-	runWithFixture(t, twoEdges, func(w *fixture) {
-		w.orchestrator.Add("store", nil)
-		w.orchestrator.Add("shop", map[string]string{"SlimFaas/DependsOn": "store"})
-		_ = w.lead(1, func() {
-			w.sendFullReports()
-			w.sleep(6 * time.Second)
-			w.waker.WakeNow([]string{"shop"})
-			w.waitUntil("ready", 2*time.Second, func() bool { return w.recordSummary("shop") == "1 READY" })
-			w.setOverride("shop", 0, 10*time.Second)
-			w.setOverride("store", 0, 10*time.Second)
-			w.waitUntil("asleep", 5*time.Second, func() bool { return w.wanted("shop")+w.wanted("store") == 0 })
-			w.assertNever("woken by earlier activity", 30*time.Second, func() bool { return w.wanted("store") != 0 })
-			w.waker.WakeNow([]string{"shop"})
-			w.waitUntil("ready again", 2*time.Second, func() bool { return w.recordSummary("shop") == "1 READY" })
+	runWithFixture(t, twoEdges, func(fx *fixture) {
+		fx.orchestrator.Add("store", nil)
+		fx.orchestrator.Add("shop", map[string]string{"SlimFaas/DependsOn": "store"})
+		_ = fx.lead(1, func() {
+			fx.sendFullReports()
+			fx.sleep(6 * time.Second)
+			fx.waker.WakeNow([]string{"shop"})
+			fx.waitUntil("ready", 2*time.Second, func() bool { return fx.recordSummary("shop") == "1 READY" })
+			fx.setOverride("shop", 0, 10*time.Second)
+			fx.setOverride("store", 0, 10*time.Second)
+			fx.waitUntil("asleep", 5*time.Second, func() bool { return fx.wanted("shop")+fx.wanted("store") == 0 })
+			fx.assertNever("woken by earlier activity", 30*time.Second, func() bool { return fx.wanted("store") != 0 })
+			fx.waker.WakeNow([]string{"shop"})
+			fx.waitUntil("ready again", 2*time.Second, func() bool { return fx.recordSummary("shop") == "1 READY" })
 		})
 	})
 }

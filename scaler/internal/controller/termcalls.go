@@ -18,13 +18,13 @@ type termCall struct {
 
 // runInTerm runs do in the term's goroutine and waits for the end. The error is ErrNotLeading if this
 // scaler does not lead, or ctx has ended.
-func (l *Controller) runInTerm(ctx context.Context, snapshot queueSnapshot, do func(*term)) error {
-	if l.Epoch() == 0 {
+func (c *Controller) runInTerm(ctx context.Context, snapshot queueSnapshot, do func(*term)) error {
+	if c.Epoch() == 0 {
 		return ErrNotLeading
 	}
 	call := termCall{snapshot: snapshot, do: do, done: make(chan struct{})}
 	select {
-	case l.termCalls <- call:
+	case c.termCalls <- call:
 		<-call.done
 		return nil
 	case <-ctx.Done():

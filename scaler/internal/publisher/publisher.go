@@ -44,54 +44,54 @@ type Publisher struct {
 func New(name, api string) *Publisher { return &Publisher{name: name, api: api} }
 
 // Begin starts an empty table for a new epoch.
-func (c *Publisher) Begin(epoch uint64) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.leading, c.epoch, c.seq = true, epoch, 0
-	c.table, c.records, c.deleted = table.NewOpaque(), map[string]*wire.FunctionRecord{}, map[string]time.Time{}
-	c.table.MarkSynced() // this table is the source of truth
+func (p *Publisher) Begin(epoch uint64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.leading, p.epoch, p.seq = true, epoch, 0
+	p.table, p.records, p.deleted = table.NewOpaque(), map[string]*wire.FunctionRecord{}, map[string]time.Time{}
+	p.table.MarkSynced() // this table is the source of truth
 }
 
 // End discards the table at the end of a term.
-func (c *Publisher) End() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.leading, c.table, c.records, c.deleted = false, nil, nil, nil
+func (p *Publisher) End() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.leading, p.table, p.records, p.deleted = false, nil, nil, nil
 }
 
 // Set stores a record. It returns the record with its version, and whether it differs from the previous one.
-func (c *Publisher) Set(record *wire.FunctionRecord) (*wire.FunctionRecord, bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if !c.leading {
+func (p *Publisher) Set(record *wire.FunctionRecord) (*wire.FunctionRecord, bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !p.leading {
 		return record, false
 	}
-	record.OwnNamespace = cmp.Or(c.OwnNamespace, record.GetNamespace())
-	record.TrustsOtherNamespaces = record.GetTrustsOtherNamespaces() || c.NamespacesTrustEachOther
-	record.Workload = c.workloadOf(record)
-	old := c.records[record.GetName()]
+	record.OwnNamespace = cmp.Or(p.OwnNamespace, record.GetNamespace())
+	record.TrustsOtherNamespaces = record.GetTrustsOtherNamespaces() || p.NamespacesTrustEachOther
+	record.Workload = p.workloadOf(record)
+	old := p.records[record.GetName()]
 	if old != nil {
 		record.Version = old.GetVersion()
 		if proto.Equal(old, record) {
 			return old, false
 		}
 	}
-	c.seq++
-	record.Version = &wire.Version{Epoch: c.epoch, Seq: c.seq}
-	c.records[record.GetName()] = record
-	delete(c.deleted, record.GetName())
-	c.table.Apply(record)
+	p.seq++
+	record.Version = &wire.Version{Epoch: p.epoch, Seq: p.seq}
+	p.records[record.GetName()] = record
+	delete(p.deleted, record.GetName())
+	p.table.Apply(record)
 	return record, true
 }
 
 // workloadOf returns name.namespace for the record of a Kubernetes workload, and "" for any other record.
-func (c *Publisher) workloadOf(record *wire.FunctionRecord) string {
+func (p *Publisher) workloadOf(record *wire.FunctionRecord) string {
 	name := record.GetName()
 	switch {
-	case len(c.Watched) == 0, record.GetDeleted(), record.GetKind() == wire.KindWorker, strings.HasPrefix(name, job.TablePrefix):
+	case len(p.Watched) == 0, record.GetDeleted(), record.GetKind() == wire.KindWorker, strings.HasPrefix(name, job.TablePrefix):
 		return ""
-	case len(c.Watched) == 1 && c.Watched[0] != "*":
-		return name + "." + c.Watched[0]
+	case len(p.Watched) == 1 && p.Watched[0] != "*":
+		return name + "." + p.Watched[0]
 	default:
 		return name
 	}
@@ -99,58 +99,58 @@ func (c *Publisher) workloadOf(record *wire.FunctionRecord) string {
 
 // Delete marks a function as deleted and returns the tombstone record, or nil if the function was not in the
 // table.
-func (c *Publisher) Delete(now time.Time, name string) *wire.FunctionRecord {
-	c.mu.Lock()
-	old := c.records[name]
-	c.mu.Unlock()
+func (p *Publisher) Delete(now time.Time, name string) *wire.FunctionRecord {
+	p.mu.Lock()
+	old := p.records[name]
+	p.mu.Unlock()
 	if old == nil || old.GetDeleted() {
 		return nil
 	}
-	tombstone, _ := c.Set(&wire.FunctionRecord{Name: name, Deleted: true})
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.leading {
-		c.deleted[name] = now
+	tombstone, _ := p.Set(&wire.FunctionRecord{Name: name, Deleted: true})
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.leading {
+		p.deleted[name] = now
 	}
 	return tombstone
 }
 
 // Digest returns the table's digest, or nil if this scaler does not lead.
-func (c *Publisher) Digest() *wire.TableDigest {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if !c.leading {
+func (p *Publisher) Digest() *wire.TableDigest {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !p.leading {
 		return nil
 	}
-	digest := c.table.Digest()
-	c.setOrigin(digest, c.epoch)
+	digest := p.table.Digest()
+	p.setOrigin(digest, p.epoch)
 	return digest
 }
 
 // setOrigin adds this scaler's identity to a digest, and the epoch, which an empty table would otherwise
 // lack.
-func (c *Publisher) setOrigin(digest *wire.TableDigest, epoch uint64) {
+func (p *Publisher) setOrigin(digest *wire.TableDigest, epoch uint64) {
 	if digest.GetVersion().GetEpoch() < epoch {
 		digest.Version = &wire.Version{Epoch: epoch}
 	}
-	digest.Leader, digest.LeaderApi, digest.Sender = c.name, c.api, c.name
-	digest.Namespaces = c.Watched
+	digest.Leader, digest.LeaderApi, digest.Sender = p.name, p.api, p.name
+	digest.Namespaces = p.Watched
 }
 
 // PruneDeletions drops tombstones older than age.
-func (c *Publisher) PruneDeletions(now time.Time, age time.Duration) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if !c.leading {
+func (p *Publisher) PruneDeletions(now time.Time, age time.Duration) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !p.leading {
 		return
 	}
-	for name, at := range c.deleted {
+	for name, at := range p.deleted {
 		if now.Sub(at) >= age {
-			delete(c.deleted, name)
-			delete(c.records, name)
+			delete(p.deleted, name)
+			delete(p.records, name)
 		}
 	}
-	c.table.Forget(age)
+	p.table.Forget(age)
 }
 
 // ErrNotLeading is returned by Pages on a scaler that does not lead.
@@ -158,21 +158,21 @@ var ErrNotLeading = errors.New("this scaler does not lead")
 
 // Pages returns a consistent snapshot of the records newer than since, in pages. The first page carries the
 // digest.
-func (c *Publisher) Pages(since *wire.Version) (iter.Seq[*wire.PullResponse], error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if !c.leading {
+func (p *Publisher) Pages(since *wire.Version) (iter.Seq[*wire.PullResponse], error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !p.leading {
 		return nil, ErrNotLeading
 	}
-	pages, err := c.table.Pages(since)
+	pages, err := p.table.Pages(since)
 	if err != nil {
 		return nil, fmt.Errorf("read the table: %w", err)
 	}
-	epoch := c.epoch
+	epoch := p.epoch
 	return func(yield func(*wire.PullResponse) bool) {
 		for page := range pages {
 			if page.GetDigest() != nil {
-				c.setOrigin(page.Digest, epoch)
+				p.setOrigin(page.Digest, epoch)
 			}
 			if !yield(page) {
 				return

@@ -17,7 +17,7 @@ const (
 	maxSamples = 500_000
 	// queryTimeout bounds one evaluation.
 	queryTimeout = 2 * time.Second
-	// maxQueryRange is how far a query may look back.
+	// maxQueryRange is how far back a query may read.
 	maxQueryRange = 24 * time.Hour
 )
 

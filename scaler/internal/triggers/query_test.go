@@ -170,7 +170,8 @@ func TestExpensiveQueryIsRefused(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err = q.evaluate(t.Context(), queryable{s}, time.Second, time.Unix(360, 0)); err == nil || !strings.Contains(err.Error(), "shorter range") {
+	_, err = q.evaluate(t.Context(), queryable{s}, time.Second, time.Unix(360, 0))
+	if err == nil || !strings.Contains(err.Error(), "shorter range") {
 		t.Errorf("%v", err)
 	}
 }

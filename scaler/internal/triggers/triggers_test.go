@@ -88,8 +88,8 @@ func (w *fixture) waitForReading(name, what string, cond func(scale.Reading) boo
 	}
 }
 
-func startServer(t *testing.T, answer http.HandlerFunc) (address string) {
-	server := httptest.NewServer(answer)
+func startServer(t *testing.T, handler http.HandlerFunc) (address string) {
+	server := httptest.NewServer(handler)
 	t.Cleanup(server.Close)
 	return strings.TrimPrefix(server.URL, "http://")
 }

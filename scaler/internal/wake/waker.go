@@ -356,7 +356,7 @@ func (w *Waker) sendWake(ctx context.Context, f *workload.Function, revision orc
 	}
 }
 
-// startOrder lists what to raise so that a function can run. It looks only at the function and at what it depends on.
+// startOrder lists what to raise so that a function can run. It considers only the function and at what it depends on.
 func startOrder(now time.Time, view *workload.View, name string) []string {
 	if !view.PausesKnown() {
 		return nil

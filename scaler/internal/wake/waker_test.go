@@ -32,77 +32,77 @@ func runWithFixture(t *testing.T, test func(*fixture)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
-		w := &fixture{t: t, orchestrator: orchestratortest.NewFake()}
-		w.orchestrator.StartTime = 100 * time.Millisecond
+		fx := &fixture{t: t, orchestrator: orchestratortest.NewFake()}
+		fx.orchestrator.StartTime = 100 * time.Millisecond
 		var wait sync.WaitGroup
 		for range 2 {
 			view := workload.New(time.Now, slog.New(slog.DiscardHandler))
 			waker := wake.New(wake.Options{
-				Orchestrator: w.orchestrator, Workloads: view, Log: slog.New(slog.DiscardHandler), Leading: w.leading.Load,
+				Orchestrator: fx.orchestrator, Workloads: view, Log: slog.New(slog.DiscardHandler), Leading: fx.leading.Load,
 				Hint: func(function string, _ *workload.Function, r *orchestrator.Replica) {
-					w.mu.Lock()
-					defer w.mu.Unlock()
+					fx.mu.Lock()
+					defer fx.mu.Unlock()
 					state := "starting"
 					if r.Phase == orchestrator.Ready {
 						state = "ready"
 					}
-					w.hints = append(w.hints, function+" "+r.Name+" "+state)
+					fx.hints = append(fx.hints, function+" "+r.Name+" "+state)
 				},
 			})
-			w.wakers = append(w.wakers, waker)
-			wait.Go(func() { _ = w.orchestrator.Watch(ctx, view) })
+			fx.wakers = append(fx.wakers, waker)
+			wait.Go(func() { _ = fx.orchestrator.Watch(ctx, view) })
 			wait.Go(func() { _ = waker.Run(ctx) })
 		}
 		synctest.Wait()
-		test(w)
+		test(fx)
 		cancel()
 		wait.Wait()
 	})
 }
 
 // broadcastWake simulates a wake on the bus: both scalers receive it, and it is assigned to the second.
-func (w *fixture) broadcastWake(functions ...string) {
-	for _, waker := range w.wakers {
+func (fx *fixture) broadcastWake(functions ...string) {
+	for _, waker := range fx.wakers {
 		waker.WakeAsBackup(functions)
 	}
-	w.wakers[1].WakeNow(functions)
+	fx.wakers[1].WakeNow(functions)
 	synctest.Wait()
 }
 
-func (w *fixture) sleep(d time.Duration) {
+func (fx *fixture) sleep(d time.Duration) {
 	time.Sleep(d)
 	synctest.Wait()
 }
 
-func (w *fixture) expectRequests(want ...string) {
-	w.t.Helper()
-	if got := w.orchestrator.Log(); !slices.Equal(got, want) {
-		w.t.Errorf("requests %v, want %v", got, want)
+func (fx *fixture) expectRequests(want ...string) {
+	fx.t.Helper()
+	if got := fx.orchestrator.Log(); !slices.Equal(got, want) {
+		fx.t.Errorf("requests %v, want %v", got, want)
 	}
 }
 
 func TestRepeatedWakesCauseOneRequest(t *testing.T) {
 	t.Parallel()
-	runWithFixture(t, func(w *fixture) {
-		w.orchestrator.Add("hello", map[string]string{"SlimFaas/ReplicasAtStart": "2", "SlimFaas/ReplicasMin": "0"})
-		w.sleep(time.Millisecond)
+	runWithFixture(t, func(fx *fixture) {
+		fx.orchestrator.Add("hello", map[string]string{"SlimFaas/ReplicasAtStart": "2", "SlimFaas/ReplicasMin": "0"})
+		fx.sleep(time.Millisecond)
 		for range 20 {
-			w.broadcastWake("hello")
-			w.sleep(50 * time.Millisecond)
+			fx.broadcastWake("hello")
+			fx.sleep(50 * time.Millisecond)
 		}
-		w.expectRequests("wake hello 2")
+		fx.expectRequests("wake hello 2")
 	})
 }
 
 func TestAssignedScalerWakesImmediately(t *testing.T) {
 	t.Parallel()
-	runWithFixture(t, func(w *fixture) {
-		w.orchestrator.Add("hello", nil)
-		w.sleep(time.Millisecond)
-		w.broadcastWake("hello") // no time passes in here
-		w.expectRequests("wake hello 1")
-		w.sleep(time.Second)
-		if requests := w.wakers[0].RequestCount(); requests != 0 {
+	runWithFixture(t, func(fx *fixture) {
+		fx.orchestrator.Add("hello", nil)
+		fx.sleep(time.Millisecond)
+		fx.broadcastWake("hello") // no time passes in here
+		fx.expectRequests("wake hello 1")
+		fx.sleep(time.Second)
+		if requests := fx.wakers[0].RequestCount(); requests != 0 {
 			t.Errorf("the backup scaler also sent %d requests", requests)
 		}
 	})
@@ -111,26 +111,26 @@ func TestAssignedScalerWakesImmediately(t *testing.T) {
 // The wakes are assigned alternately to the two scalers.
 func TestWakeStormIsSharedWithoutDuplicates(t *testing.T) {
 	t.Parallel()
-	runWithFixture(t, func(w *fixture) {
-		w.orchestrator.WakeTime = 50 * time.Millisecond
+	runWithFixture(t, func(fx *fixture) {
+		fx.orchestrator.WakeTime = 50 * time.Millisecond
 		const n = 400
 		for i := range n {
-			w.orchestrator.Add(fmt.Sprintf("storm-%d", i), nil)
+			fx.orchestrator.Add(fmt.Sprintf("storm-%d", i), nil)
 		}
-		w.sleep(time.Millisecond)
+		fx.sleep(time.Millisecond)
 		for i := range n {
 			name := []string{fmt.Sprintf("storm-%d", i)}
-			w.wakers[0].WakeAsBackup(name)
-			w.wakers[1].WakeAsBackup(name)
-			w.wakers[i%2].WakeNow(name)
+			fx.wakers[0].WakeAsBackup(name)
+			fx.wakers[1].WakeAsBackup(name)
+			fx.wakers[i%2].WakeNow(name)
 		}
-		w.sleep(2 * time.Second)
-		if got := len(w.orchestrator.Log()); got != n {
+		fx.sleep(2 * time.Second)
+		if got := len(fx.orchestrator.Log()); got != n {
 			t.Errorf("%d of %d are raised", got, n)
 		}
-		requests := w.wakers[0].RequestCount() + w.wakers[1].RequestCount()
-		if requests > n+n/10 || min(w.wakers[0].RequestCount(), w.wakers[1].RequestCount()) < n*2/5 {
-			t.Errorf("the two asked %d and %d times for %d wakes", w.wakers[0].RequestCount(), w.wakers[1].RequestCount(), n)
+		requests := fx.wakers[0].RequestCount() + fx.wakers[1].RequestCount()
+		if requests > n+n/10 || min(fx.wakers[0].RequestCount(), fx.wakers[1].RequestCount()) < n*2/5 {
+			t.Errorf("the two asked %d and %d times for %d wakes", fx.wakers[0].RequestCount(), fx.wakers[1].RequestCount(), n)
 		}
 	})
 }
@@ -144,25 +144,25 @@ func TestBackupWakesIfAssignedScalerIsDead(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			runWithFixture(t, func(w *fixture) {
-				w.orchestrator.Add("hello", nil)
-				w.sleep(time.Millisecond)
+			runWithFixture(t, func(fx *fixture) {
+				fx.orchestrator.Add("hello", nil)
+				fx.sleep(time.Millisecond)
 				var log []string
 				for range 2 { // and a second time after it has slept
-					w.wakers[0].WakeAsBackup([]string{"hello"})
-					afterWake(w.wakers[0])
-					w.sleep(29 * time.Millisecond)
-					w.expectRequests(log...)
-					w.sleep(time.Millisecond)
+					fx.wakers[0].WakeAsBackup([]string{"hello"})
+					afterWake(fx.wakers[0])
+					fx.sleep(29 * time.Millisecond)
+					fx.expectRequests(log...)
+					fx.sleep(time.Millisecond)
 					log = append(log, "wake hello 1")
-					w.expectRequests(log...)
-					w.sleep(10 * time.Second) // let the wake expire
-					f := w.orchestrator.Get("hello")
-					if _, err := w.orchestrator.Scale(t.Context(), orchestrator.Request{Function: "hello", IfRevision: f.Revision}); err != nil {
+					fx.expectRequests(log...)
+					fx.sleep(10 * time.Second) // let the wake expire
+					f := fx.orchestrator.Get("hello")
+					if _, err := fx.orchestrator.Scale(t.Context(), orchestrator.Request{Function: "hello", IfRevision: f.Revision}); err != nil {
 						t.Fatal(err)
 					}
 					log = append(log, "scale hello 0 []")
-					w.sleep(2 * time.Second)
+					fx.sleep(2 * time.Second)
 				}
 			})
 		})
@@ -171,13 +171,13 @@ func TestBackupWakesIfAssignedScalerIsDead(t *testing.T) {
 
 func TestUnknownAndBrokenFunctionsAreIgnored(t *testing.T) {
 	t.Parallel()
-	runWithFixture(t, func(w *fixture) {
-		w.orchestrator.Add("bad", map[string]string{"SlimFaas/ReplicasMin": "x"})
-		w.sleep(time.Millisecond)
-		w.broadcastWake("bad", "nobody", "", strings.Repeat("x", 10_000))
-		w.sleep(5 * time.Second)
-		w.expectRequests()
-		if n := len(w.wakers[0].LastWakes()); n != 0 {
+	runWithFixture(t, func(fx *fixture) {
+		fx.orchestrator.Add("bad", map[string]string{"SlimFaas/ReplicasMin": "x"})
+		fx.sleep(time.Millisecond)
+		fx.broadcastWake("bad", "nobody", "", strings.Repeat("x", 10_000))
+		fx.sleep(5 * time.Second)
+		fx.expectRequests()
+		if n := len(fx.wakers[0].LastWakes()); n != 0 {
 			t.Errorf("%d names are remembered", n)
 		}
 	})
@@ -185,15 +185,15 @@ func TestUnknownAndBrokenFunctionsAreIgnored(t *testing.T) {
 
 func TestDependenciesFirstWithoutALeader(t *testing.T) {
 	t.Parallel()
-	runWithFixture(t, func(w *fixture) {
-		w.orchestrator.Add("shop", map[string]string{"SlimFaas/DependsOn": "db, mail"})
-		w.orchestrator.Add("db", map[string]string{"SlimFaas/DependsOn": "disk"})
-		w.orchestrator.Add("mail", nil)
-		w.orchestrator.Add("disk", nil)
-		w.sleep(time.Millisecond)
-		w.broadcastWake("shop")
-		w.sleep(time.Second)
-		got := w.orchestrator.Log()
+	runWithFixture(t, func(fx *fixture) {
+		fx.orchestrator.Add("shop", map[string]string{"SlimFaas/DependsOn": "db, mail"})
+		fx.orchestrator.Add("db", map[string]string{"SlimFaas/DependsOn": "disk"})
+		fx.orchestrator.Add("mail", nil)
+		fx.orchestrator.Add("disk", nil)
+		fx.sleep(time.Millisecond)
+		fx.broadcastWake("shop")
+		fx.sleep(time.Second)
+		got := fx.orchestrator.Log()
 		if len(got) != 4 {
 			t.Fatalf("requests %v", got)
 		}
@@ -206,149 +206,149 @@ func TestDependenciesFirstWithoutALeader(t *testing.T) {
 
 func TestUnrepeatedWakeExpires(t *testing.T) {
 	t.Parallel()
-	runWithFixture(t, func(w *fixture) {
-		w.orchestrator.StartTime = 10 * time.Second
-		w.orchestrator.Add("shop", map[string]string{"SlimFaas/DependsOn": "db"})
-		w.orchestrator.Add("db", nil)
-		w.sleep(time.Millisecond)
-		w.broadcastWake("shop")
-		w.sleep(time.Minute)
-		w.expectRequests("wake db 1") // the caller went away before the database was up
+	runWithFixture(t, func(fx *fixture) {
+		fx.orchestrator.StartTime = 10 * time.Second
+		fx.orchestrator.Add("shop", map[string]string{"SlimFaas/DependsOn": "db"})
+		fx.orchestrator.Add("db", nil)
+		fx.sleep(time.Millisecond)
+		fx.broadcastWake("shop")
+		fx.sleep(time.Minute)
+		fx.expectRequests("wake db 1") // the caller went away before the database was up
 	})
 }
 
 func TestRepeatedWakeWaitsForSlowDependency(t *testing.T) {
 	t.Parallel()
-	runWithFixture(t, func(w *fixture) {
-		w.orchestrator.StartTime = 10 * time.Second
-		w.orchestrator.Add("shop", map[string]string{"SlimFaas/DependsOn": "db"})
-		w.orchestrator.Add("db", nil)
-		w.sleep(time.Millisecond)
+	runWithFixture(t, func(fx *fixture) {
+		fx.orchestrator.StartTime = 10 * time.Second
+		fx.orchestrator.Add("shop", map[string]string{"SlimFaas/DependsOn": "db"})
+		fx.orchestrator.Add("db", nil)
+		fx.sleep(time.Millisecond)
 		for range 11 {
-			w.broadcastWake("shop")
-			w.sleep(time.Second)
+			fx.broadcastWake("shop")
+			fx.sleep(time.Second)
 		}
-		w.expectRequests("wake db 1", "wake shop 1")
+		fx.expectRequests("wake db 1", "wake shop 1")
 	})
 }
 
 func TestFailedWakeIsRetried(t *testing.T) {
 	t.Parallel()
-	runWithFixture(t, func(w *fixture) {
-		w.orchestrator.Add("hello", nil)
-		w.sleep(time.Millisecond)
+	runWithFixture(t, func(fx *fixture) {
+		fx.orchestrator.Add("hello", nil)
+		fx.sleep(time.Millisecond)
 		var failures atomic.Int32
-		w.orchestrator.Fail(func(_ string, done bool) error {
+		fx.orchestrator.Fail(func(_ string, done bool) error {
 			if !done && failures.Add(1) <= 4 {
 				return orchestrator.ErrUnreachable
 			}
 			return nil
 		})
-		w.broadcastWake("hello")
-		w.sleep(time.Second)
-		w.expectRequests("wake hello 1")
+		fx.broadcastWake("hello")
+		fx.sleep(time.Second)
+		fx.expectRequests("wake hello 1")
 	})
 }
 
 func TestReconnectResetsBackoff(t *testing.T) {
 	t.Parallel()
-	runWithFixture(t, func(w *fixture) {
-		w.orchestrator.Add("hello", nil)
-		w.sleep(time.Millisecond)
-		w.orchestrator.Fail(func(string, bool) error { return orchestrator.ErrUnreachable })
-		w.broadcastWake("hello")
-		w.sleep(1700 * time.Millisecond) // the next attempt would come in half a second
-		w.orchestrator.Fail(nil)
-		w.expectRequests()
-		w.orchestrator.Interrupt()
-		w.sleep(time.Millisecond)
-		w.expectRequests("wake hello 1")
+	runWithFixture(t, func(fx *fixture) {
+		fx.orchestrator.Add("hello", nil)
+		fx.sleep(time.Millisecond)
+		fx.orchestrator.Fail(func(string, bool) error { return orchestrator.ErrUnreachable })
+		fx.broadcastWake("hello")
+		fx.sleep(1700 * time.Millisecond) // the next attempt would come in half a second
+		fx.orchestrator.Fail(nil)
+		fx.expectRequests()
+		fx.orchestrator.Interrupt()
+		fx.sleep(time.Millisecond)
+		fx.expectRequests("wake hello 1")
 	})
 }
 
 func TestWakeSucceedsWithStaleRevision(t *testing.T) {
 	t.Parallel()
-	runWithFixture(t, func(w *fixture) {
-		w.orchestrator.Add("hello", nil)
-		w.sleep(time.Millisecond)
-		w.orchestrator.Interrupt() // the views are stale for a moment
-		w.orchestrator.Edit("hello", func(f *orchestrator.Workload) { f.Revision = "other" })
-		w.broadcastWake("hello")
-		w.sleep(time.Second)
-		w.expectRequests("wake hello 1")
+	runWithFixture(t, func(fx *fixture) {
+		fx.orchestrator.Add("hello", nil)
+		fx.sleep(time.Millisecond)
+		fx.orchestrator.Interrupt() // the views are stale for a moment
+		fx.orchestrator.Edit("hello", func(f *orchestrator.Workload) { f.Revision = "other" })
+		fx.broadcastWake("hello")
+		fx.sleep(time.Second)
+		fx.expectRequests("wake hello 1")
 	})
 }
 
 func TestWakeRightAfterScaleToZero(t *testing.T) {
 	t.Parallel()
-	runWithFixture(t, func(w *fixture) {
-		w.orchestrator.Add("hello", nil)
-		w.sleep(time.Millisecond)
-		w.broadcastWake("hello")
-		w.sleep(200 * time.Millisecond)
-		f := w.orchestrator.Get("hello")
-		if _, err := w.orchestrator.Scale(t.Context(), orchestrator.Request{Function: "hello", IfRevision: f.Revision}); err != nil {
+	runWithFixture(t, func(fx *fixture) {
+		fx.orchestrator.Add("hello", nil)
+		fx.sleep(time.Millisecond)
+		fx.broadcastWake("hello")
+		fx.sleep(200 * time.Millisecond)
+		f := fx.orchestrator.Get("hello")
+		if _, err := fx.orchestrator.Scale(t.Context(), orchestrator.Request{Function: "hello", IfRevision: f.Revision}); err != nil {
 			t.Fatal(err)
 		}
 		synctest.Wait()
-		w.broadcastWake("hello")
-		w.sleep(10 * time.Millisecond)
-		w.expectRequests("wake hello 1", "scale hello 0 []", "wake hello 1")
+		fx.broadcastWake("hello")
+		fx.sleep(10 * time.Millisecond)
+		fx.expectRequests("wake hello 1", "scale hello 0 []", "wake hello 1")
 	})
 }
 
 // If "docker compose down" stops a function that was just woken, it must stay down.
 func TestUserStopCancelsEarlierWake(t *testing.T) {
 	t.Parallel()
-	runWithFixture(t, func(w *fixture) {
-		w.orchestrator.Add("hello", nil)
-		w.sleep(time.Millisecond)
-		w.broadcastWake("hello")
-		w.sleep(time.Second)
-		w.orchestrator.Edit("hello", func(f *orchestrator.Workload) { f.Wanted, f.Replicas, f.StoppedByUser = 0, nil, true })
+	runWithFixture(t, func(fx *fixture) {
+		fx.orchestrator.Add("hello", nil)
+		fx.sleep(time.Millisecond)
+		fx.broadcastWake("hello")
+		fx.sleep(time.Second)
+		fx.orchestrator.Edit("hello", func(f *orchestrator.Workload) { f.Wanted, f.Replicas, f.StoppedByUser = 0, nil, true })
 		synctest.Wait()
-		if woken := w.wakers[0].LastWakes(); len(woken) != 0 {
+		if woken := fx.wakers[0].LastWakes(); len(woken) != 0 {
 			t.Errorf("still woken: %v", woken)
 		}
-		w.sleep(5 * time.Second)
-		w.expectRequests("wake hello 1")
-		w.broadcastWake("hello")
-		w.sleep(10 * time.Millisecond)
-		w.expectRequests("wake hello 1", "wake hello 1")
+		fx.sleep(5 * time.Second)
+		fx.expectRequests("wake hello 1")
+		fx.broadcastWake("hello")
+		fx.sleep(10 * time.Millisecond)
+		fx.expectRequests("wake hello 1", "wake hello 1")
 	})
 }
 
 func TestUnschedulableFunctionIsNotWoken(t *testing.T) {
 	t.Parallel()
-	runWithFixture(t, func(w *fixture) {
-		w.orchestrator.Add("hello", nil)
-		w.orchestrator.Edit("hello", func(f *orchestrator.Workload) {
+	runWithFixture(t, func(fx *fixture) {
+		fx.orchestrator.Add("hello", nil)
+		fx.orchestrator.Edit("hello", func(f *orchestrator.Workload) {
 			f.Replicas = []orchestrator.Replica{{Name: "hello-0", Phase: orchestrator.Pending, Unplaced: true, Detail: "exceeded quota"}}
 		})
-		w.sleep(time.Millisecond)
-		w.broadcastWake("hello")
-		w.sleep(time.Second)
-		w.expectRequests()
+		fx.sleep(time.Millisecond)
+		fx.broadcastWake("hello")
+		fx.sleep(time.Second)
+		fx.expectRequests()
 	})
 }
 
 func TestHintsAreSentWithoutLeader(t *testing.T) {
 	t.Parallel()
-	runWithFixture(t, func(w *fixture) {
-		w.orchestrator.Add("hello", nil)
-		w.sleep(time.Millisecond)
-		w.broadcastWake("hello")
-		w.sleep(10 * time.Millisecond)
-		w.mu.Lock()
-		if !slices.Contains(w.hints, "hello hello-0 starting") {
-			t.Errorf("10 ms after the wake the hints are %v", w.hints)
+	runWithFixture(t, func(fx *fixture) {
+		fx.orchestrator.Add("hello", nil)
+		fx.sleep(time.Millisecond)
+		fx.broadcastWake("hello")
+		fx.sleep(10 * time.Millisecond)
+		fx.mu.Lock()
+		if !slices.Contains(fx.hints, "hello hello-0 starting") {
+			t.Errorf("10 ms after the wake the hints are %v", fx.hints)
 		}
-		w.mu.Unlock()
-		w.sleep(10 * time.Second)
-		w.mu.Lock()
-		defer w.mu.Unlock()
+		fx.mu.Unlock()
+		fx.sleep(10 * time.Second)
+		fx.mu.Lock()
+		defer fx.mu.Unlock()
 		count := map[string]int{}
-		for _, hint := range w.hints {
+		for _, hint := range fx.hints {
 			count[hint]++
 		}
 		if count["hello hello-0 ready"] != 12 || count["hello hello-0 starting"] < 4 {
@@ -359,16 +359,16 @@ func TestHintsAreSentWithoutLeader(t *testing.T) {
 
 func TestLeaderSendsNoHints(t *testing.T) {
 	t.Parallel()
-	runWithFixture(t, func(w *fixture) {
-		w.leading.Store(true)
-		w.orchestrator.Add("hello", nil)
-		w.sleep(time.Millisecond)
-		w.broadcastWake("hello")
-		w.sleep(10 * time.Second)
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		if len(w.hints) != 0 {
-			t.Errorf("hints %v", w.hints)
+	runWithFixture(t, func(fx *fixture) {
+		fx.leading.Store(true)
+		fx.orchestrator.Add("hello", nil)
+		fx.sleep(time.Millisecond)
+		fx.broadcastWake("hello")
+		fx.sleep(10 * time.Second)
+		fx.mu.Lock()
+		defer fx.mu.Unlock()
+		if len(fx.hints) != 0 {
+			t.Errorf("hints %v", fx.hints)
 		}
 	})
 }

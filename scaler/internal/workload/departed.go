@@ -106,84 +106,84 @@ func (d *departedNames) updateFromWorkloads(workloads map[string]*Function) {
 
 // loadDeparted makes f.idle hold the departed names that belong in the view: the recent ones, and those that a function
 // depends on. The caller holds mu.
-func (f *Set) loadDeparted(workloads map[string]*Function) {
+func (s *Set) loadDeparted(workloads map[string]*Function) {
 	idle := map[string]*Function{}
 	load := func(names []string) {
 		for _, name := range names {
-			if record := f.departed.records[name]; record != nil {
-				idle[name] = f.idle[name]
+			if record := s.departed.records[name]; record != nil {
+				idle[name] = s.idle[name]
 				if idle[name] == nil {
-					idle[name] = f.newWorkerFunction(record, nil)
+					idle[name] = s.newWorkerFunction(record, nil)
 				}
 			}
 		}
 	}
-	load(f.departed.recent)
-	for _, functions := range []map[string]*Function{workloads, f.workers} {
+	load(s.departed.recent)
+	for _, functions := range []map[string]*Function{workloads, s.workers} {
 		for _, one := range functions {
 			load(one.Spec.DependsOn)
 		}
 	}
-	f.idle = idle
+	s.idle = idle
 }
 
 // Recall brings a departed name back into the view for a while. Other names are ignored.
-func (f *Set) Recall(name string) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.departed.records[name] != nil && f.idle[name] == nil {
-		f.departed.markRecent(name)
-		f.invalidateView()
+func (s *Set) Recall(name string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.departed.records[name] != nil && s.idle[name] == nil {
+		s.departed.markRecent(name)
+		s.invalidateView()
 	}
 }
 
 // IsDeparted reports whether all workers of a function have left.
-func (f *Set) IsDeparted(name string) bool {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.departed.records[name] != nil
+func (s *Set) IsDeparted(name string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.departed.records[name] != nil
 }
 
 // TakeWorkerChanges returns the departed names that were added, changed or removed since the last call. The first call,
 // and the first after StopWorkerChanges, returns all departed names.
-func (f *Set) TakeWorkerChanges() []string {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.departed.changed == nil {
-		f.departed.changed = map[string]bool{}
-		f.departed.markAllChanged()
+func (s *Set) TakeWorkerChanges() []string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.departed.changed == nil {
+		s.departed.changed = map[string]bool{}
+		s.departed.markAllChanged()
 	}
-	if len(f.departed.changed) == 0 {
+	if len(s.departed.changed) == 0 {
 		return nil
 	}
-	names := slices.Collect(maps.Keys(f.departed.changed))
-	f.departed.changed = map[string]bool{}
+	names := slices.Collect(maps.Keys(s.departed.changed))
+	s.departed.changed = map[string]bool{}
 	return names
 }
 
 // StopWorkerChanges stops collecting changes for TakeWorkerChanges.
-func (f *Set) StopWorkerChanges() {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.departed.changed = nil
+func (s *Set) StopWorkerChanges() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.departed.changed = nil
 }
 
 // WorkerFunction returns the function of workers with this name, whether or not it is in the view. It returns nil if
 // there is none, or if a workload has the name as name.namespace.
-func (f *Set) WorkerFunction(name string) *Function {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.view == nil {
-		f.view = f.buildView()
+func (s *Set) WorkerFunction(name string) *Function {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.view == nil {
+		s.view = s.buildView()
 	}
-	one := cmp.Or(f.workers[name], f.idle[name])
-	if record := f.departed.records[name]; one == nil && record != nil {
-		one = f.newWorkerFunction(record, nil)
+	one := cmp.Or(s.workers[name], s.idle[name])
+	if record := s.departed.records[name]; one == nil && record != nil {
+		one = s.newWorkerFunction(record, nil)
 	}
-	if one == nil || isAliasOfWorkload(f.view.Functions, name) {
+	if one == nil || isAliasOfWorkload(s.view.Functions, name) {
 		return nil
 	}
-	return f.withWorkloadNamespace(one)
+	return s.withWorkloadNamespace(one)
 }
 
 // isAliasOfWorkload reports whether name is a workload's name.namespace.

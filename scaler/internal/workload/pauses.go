@@ -17,37 +17,37 @@ type pauses struct {
 }
 
 // RequirePauses marks the pauses as unknown until SetPauses is called.
-func (f *Set) RequirePauses() {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.pauses.unknown, f.view = true, nil
+func (s *Set) RequirePauses() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.pauses.unknown, s.view = true, nil
 }
 
 // SetPauses takes the pauses from a read of the queue that began at readAt. It ignores a read older than the last.
-func (f *Set) SetPauses(readAt time.Time, overrides []*wire.Override) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if readAt.Before(f.pausesReadAt) {
+func (s *Set) SetPauses(readAt time.Time, overrides []*wire.Override) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if readAt.Before(s.pausesReadAt) {
 		return
 	}
-	f.pausesReadAt = readAt
+	s.pausesReadAt = readAt
 	since := map[string]time.Time{}
 	for subject := range hold.ActivePauses(overrides) {
-		at, known := f.pauses.since[subject]
+		at, known := s.pauses.since[subject]
 		if !known {
-			at = f.now()
+			at = s.now()
 		}
 		since[subject] = at
 	}
-	if f.pauses.unknown || !maps.Equal(since, f.pauses.since) {
-		f.pauses = pauses{since: since, ownNamespace: f.Namespace}
-		f.invalidateView()
+	if s.pauses.unknown || !maps.Equal(since, s.pauses.since) {
+		s.pauses = pauses{since: since, ownNamespace: s.Namespace}
+		s.invalidateView()
 	}
 }
 
 // PauseSubject returns the name under which a pause of the function is stored.
-func (f *Set) PauseSubject(one *Function) string {
-	return hold.Subject(one.Name, one.Namespace, f.Namespace)
+func (s *Set) PauseSubject(one *Function) string {
+	return hold.Subject(one.Name, one.Namespace, s.Namespace)
 }
 
 // PausesKnown reports whether the pauses have been read. Until then, no function may be started.

@@ -13,28 +13,28 @@ import (
 
 // UpdateWorkers applies the queue's list of the functions that workers serve, or its changes if the list is partial. No
 // orchestrator knows these functions, and no scaler scales them.
-func (f *Set) UpdateWorkers(list *wire.WatchWorkersResponse) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.applyWorkers(list) {
-		f.invalidateView()
+func (s *Set) UpdateWorkers(list *wire.WatchWorkersResponse) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.applyWorkers(list) {
+		s.invalidateView()
 	}
 }
 
 // ConnectedWorkers returns the number of workers of all functions.
-func (f *Set) ConnectedWorkers() (n int) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	for _, fn := range f.workers {
+func (s *Set) ConnectedWorkers() (n int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, fn := range s.workers {
 		n += fn.Wanted
 	}
 	return n
 }
 
 // applyWorkers applies a list and reports whether anything has changed. The caller holds mu.
-func (f *Set) applyWorkers(list *wire.WatchWorkersResponse) (changed bool) {
-	if f.workers == nil {
-		f.workers = map[string]*Function{}
+func (s *Set) applyWorkers(list *wire.WatchWorkersResponse) (changed bool) {
+	if s.workers == nil {
+		s.workers = map[string]*Function{}
 	}
 	workers := map[string][]*wire.Worker{}
 	for _, w := range list.GetWorkers() {
@@ -42,59 +42,59 @@ func (f *Set) applyWorkers(list *wire.WatchWorkersResponse) (changed bool) {
 	}
 	removed := list.GetRemoved()
 	if !list.GetPartial() {
-		removed = f.unlistedWorkers(list)
+		removed = s.unlistedWorkers(list)
 	}
 	for _, record := range list.GetFunctions() {
-		changed = f.putWorkers(record, workers[record.GetName()]) || changed
+		changed = s.putWorkers(record, workers[record.GetName()]) || changed
 	}
-	for _, name := range slices.Concat(removed, f.departed.expired(list.GetNowUnixMs())) {
-		delete(f.workers, name)
-		delete(f.departed.records, name)
-		f.departed.markChanged(name)
+	for _, name := range slices.Concat(removed, s.departed.expired(list.GetNowUnixMs())) {
+		delete(s.workers, name)
+		delete(s.departed.records, name)
+		s.departed.markChanged(name)
 		changed = true
 	}
 	return changed
 }
 
 // unlistedWorkers returns the known names that a complete list lacks.
-func (f *Set) unlistedWorkers(list *wire.WatchWorkersResponse) []string {
+func (s *Set) unlistedWorkers(list *wire.WatchWorkersResponse) []string {
 	listed := make(map[string]bool, len(list.GetFunctions()))
 	for _, record := range list.GetFunctions() {
 		listed[record.GetName()] = true
 	}
-	known := slices.AppendSeq(slices.Collect(maps.Keys(f.workers)), maps.Keys(f.departed.records))
+	known := slices.AppendSeq(slices.Collect(maps.Keys(s.workers)), maps.Keys(s.departed.records))
 	return slices.DeleteFunc(known, func(name string) bool { return listed[name] })
 }
 
 // putWorkers stores one function with all of its workers, and reports whether it has changed.
-func (f *Set) putWorkers(record *wire.WorkerFunction, workers []*wire.Worker) bool {
+func (s *Set) putWorkers(record *wire.WorkerFunction, workers []*wire.Worker) bool {
 	name := record.GetName()
 	if len(workers) == 0 {
-		if !f.departed.put(record) {
+		if !s.departed.put(record) {
 			return false
 		}
-		delete(f.workers, name)
-		delete(f.idle, name)
+		delete(s.workers, name)
+		delete(s.idle, name)
 		return true
 	}
-	delete(f.departed.records, name)
-	fn := f.withWorkloadNamespace(f.newWorkerFunction(record, workers))
-	if old := f.workers[name]; old != nil {
+	delete(s.departed.records, name)
+	fn := s.withWorkloadNamespace(s.newWorkerFunction(record, workers))
+	if old := s.workers[name]; old != nil {
 		fn.FirstSeen = old.FirstSeen
 		if reflect.DeepEqual(old, fn) {
 			return false // keep the old pointer, so that the leader builds no new record
 		}
 	}
-	f.workers[name] = fn
+	s.workers[name] = fn
 	return true
 }
 
 // InheritWorkers takes the workers from the previous leader's table, unless the queue has already reported
 // them. Otherwise a new leader would delete their functions while the queue has no majority.
-func (f *Set) InheritWorkers(records []*wire.FunctionRecord) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.workers != nil {
+func (s *Set) InheritWorkers(records []*wire.FunctionRecord) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.workers != nil {
 		return
 	}
 	list := &wire.WatchWorkersResponse{}
@@ -109,19 +109,19 @@ func (f *Set) InheritWorkers(records []*wire.FunctionRecord) {
 			Name: record.GetName(), Namespace: record.GetNamespace(), Specification: record.GetSpecification(),
 		})
 	}
-	f.applyWorkers(list)
-	f.view = nil
+	s.applyWorkers(list)
+	s.view = nil
 }
 
 // newWorkerFunction builds the Function for a registration and its connected workers.
-func (f *Set) newWorkerFunction(record *wire.WorkerFunction, workers []*wire.Worker) *Function {
+func (s *Set) newWorkerFunction(record *wire.WorkerFunction, workers []*wire.Worker) *Function {
 	fn := &Function{
 		Workload: orchestrator.Workload{
 			Key: wire.KindWorker + "/" + record.GetName(), Name: record.GetName(), Kind: wire.KindWorker,
-			Namespace: cmp.Or(record.GetNamespace(), f.Namespace), Wanted: len(workers),
+			Namespace: cmp.Or(record.GetNamespace(), s.Namespace), Wanted: len(workers),
 			Fixed: true, FixedBy: "workers, which dial in",
 		},
-		FirstSeen: f.now(), TrustsOtherNamespaces: f.NamespacesTrustEachOther || f.Namespace == "",
+		FirstSeen: s.now(), TrustsOtherNamespaces: s.NamespacesTrustEachOther || s.Namespace == "",
 	}
 	if len(workers) == 0 {
 		fn.FixedBy += "; none is connected"
@@ -152,17 +152,17 @@ func (f *Set) newWorkerFunction(record *wire.WorkerFunction, workers []*wire.Wor
 
 // addWorkers adds the functions served by workers to a view's functions. A workload takes precedence for its
 // name and for name.namespace. The caller holds mu.
-func (f *Set) addWorkers(functions map[string]*Function) {
-	before := f.departed.namespace
-	f.departed.updateFromWorkloads(functions)
-	if f.Namespace == "" && f.departed.namespace != before {
-		f.departed.markAllChanged()
+func (s *Set) addWorkers(functions map[string]*Function) {
+	before := s.departed.namespace
+	s.departed.updateFromWorkloads(functions)
+	if s.Namespace == "" && s.departed.namespace != before {
+		s.departed.markAllChanged()
 	}
-	f.loadDeparted(functions)
-	for _, group := range []map[string]*Function{f.workers, f.idle} {
+	s.loadDeparted(functions)
+	for _, group := range []map[string]*Function{s.workers, s.idle} {
 		for name, fn := range group {
 			if functions[name] == nil && !isAliasOfWorkload(functions, name) {
-				group[name] = f.withWorkloadNamespace(fn)
+				group[name] = s.withWorkloadNamespace(fn)
 				functions[name] = group[name]
 			}
 		}
@@ -170,11 +170,11 @@ func (f *Set) addWorkers(functions map[string]*Function) {
 }
 
 // withWorkloadNamespace returns the function in the namespace of the workloads, if the orchestrator has a single namespace.
-func (f *Set) withWorkloadNamespace(fn *Function) *Function {
-	if f.Namespace != "" || fn.Namespace == f.departed.namespace {
+func (s *Set) withWorkloadNamespace(fn *Function) *Function {
+	if s.Namespace != "" || fn.Namespace == s.departed.namespace {
 		return fn
 	}
 	placed := *fn
-	placed.Namespace = f.departed.namespace
+	placed.Namespace = s.departed.namespace
 	return &placed
 }

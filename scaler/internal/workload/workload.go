@@ -129,43 +129,43 @@ func New(now func() time.Time, log *slog.Logger) *Set {
 }
 
 // Notify registers a channel of capacity 1 that is signalled, without blocking, after each change.
-func (f *Set) Notify(changed notify.Signal) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.watchers = append(f.watchers, changed)
+func (s *Set) Notify(changed notify.Signal) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.watchers = append(s.watchers, changed)
 }
 
 // StopNotify removes a channel given to Notify.
-func (f *Set) StopNotify(changed notify.Signal) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.watchers = slices.DeleteFunc(f.watchers, func(c notify.Signal) bool { return c == changed })
+func (s *Set) StopNotify(changed notify.Signal) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.watchers = slices.DeleteFunc(s.watchers, func(c notify.Signal) bool { return c == changed })
 }
 
 // View returns the current view.
-func (f *Set) View() *View {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.view == nil {
-		f.view = f.buildView()
+func (s *Set) View() *View {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.view == nil {
+		s.view = s.buildView()
 	}
-	return f.view
+	return s.view
 }
 
 // InheritHosts sets the owner of each host name from the previous leader's table, so that owners keep their
 // names.
-func (f *Set) InheritHosts(owners map[string]string) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.hostOwners, f.view = owners, nil
+func (s *Set) InheritHosts(owners map[string]string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.hostOwners, s.view = owners, nil
 }
 
-func (f *Set) buildView() *View {
+func (s *Set) buildView() *View {
 	view := &View{
-		Functions: make(map[string]*Function, len(f.byKey)), Components: maps.Clone(f.components), Synced: f.synced, Current: f.current, Connected: f.resets,
-		pauses: f.pauses,
+		Functions: make(map[string]*Function, len(s.byKey)), Components: maps.Clone(s.components), Synced: s.synced, Current: s.current, Connected: s.resets,
+		pauses: s.pauses,
 	}
-	for _, fn := range f.byKey {
+	for _, fn := range s.byKey {
 		other := view.Functions[fn.Name]
 		if other == nil {
 			view.Functions[fn.Name] = fn
@@ -180,9 +180,9 @@ func (f *Set) buildView() *View {
 			"a "+loser.Kind+" of the same name ("+loser.Key+") is ignored: the first of a name counts")
 		view.Functions[fn.Name] = &marked
 	}
-	f.addWorkers(view.Functions)
+	s.addWorkers(view.Functions)
 	view.qualifyDependencies()
-	f.hostOwners = f.Hosts.assignHosts(view.Functions, f.hostOwners)
+	s.hostOwners = s.Hosts.assignHosts(view.Functions, s.hostOwners)
 	return view
 }
 
@@ -199,67 +199,67 @@ func takesPrecedence(a, b *Function) bool {
 }
 
 // Reset implements orchestrator.Sink.
-func (f *Set) Reset(workloads []orchestrator.Workload, components []orchestrator.Component) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	old := f.byKey
-	f.byKey = make(map[string]*Function, len(workloads))
+func (s *Set) Reset(workloads []orchestrator.Workload, components []orchestrator.Component) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	old := s.byKey
+	s.byKey = make(map[string]*Function, len(workloads))
 	for i := range workloads {
-		f.byKey[workloads[i].Key] = f.newFunction(old[workloads[i].Key], workloads[i])
+		s.byKey[workloads[i].Key] = s.newFunction(old[workloads[i].Key], workloads[i])
 	}
-	f.components = make(map[string]bool, len(components))
+	s.components = make(map[string]bool, len(components))
 	for _, component := range components {
-		f.components[component.Name] = component.Alive
+		s.components[component.Name] = component.Alive
 	}
-	f.synced, f.current = true, true
-	f.resets++
-	f.invalidateView()
+	s.synced, s.current = true, true
+	s.resets++
+	s.invalidateView()
 }
 
 // Workload implements orchestrator.Sink.
-func (f *Set) Workload(workload orchestrator.Workload) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.byKey[workload.Key] = f.newFunction(f.byKey[workload.Key], workload)
-	f.invalidateView()
+func (s *Set) Workload(workload orchestrator.Workload) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.byKey[workload.Key] = s.newFunction(s.byKey[workload.Key], workload)
+	s.invalidateView()
 }
 
 // Deleted implements orchestrator.Sink.
-func (f *Set) Deleted(key string) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	delete(f.byKey, key)
-	f.invalidateView()
+func (s *Set) Deleted(key string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.byKey, key)
+	s.invalidateView()
 }
 
 // Component implements orchestrator.Sink.
-func (f *Set) Component(component orchestrator.Component) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.components[component.Name] = component.Alive
-	f.invalidateView()
+func (s *Set) Component(component orchestrator.Component) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.components[component.Name] = component.Alive
+	s.invalidateView()
 }
 
 // Lost implements orchestrator.Sink.
-func (f *Set) Lost(error) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.current = false
-	f.invalidateView()
+func (s *Set) Lost(error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.current = false
+	s.invalidateView()
 }
 
 // newFunction builds the Function for a workload. old is its previous value, or nil.
-func (f *Set) newFunction(old *Function, workload orchestrator.Workload) *Function {
-	fn := &Function{Workload: workload, TrustsOtherNamespaces: f.NamespacesTrustEachOther}
+func (s *Set) newFunction(old *Function, workload orchestrator.Workload) *Function {
+	fn := &Function{Workload: workload, TrustsOtherNamespaces: s.NamespacesTrustEachOther}
 	if old != nil {
 		fn.FirstSeen, fn.Appeared, fn.RaisedAt = old.FirstSeen, old.Appeared, old.RaisedAt
 		if old.Wanted == 0 && workload.Wanted > 0 {
-			fn.RaisedAt = f.now()
+			fn.RaisedAt = s.now()
 		}
 		switch {
 		case old.Wanted > 0 && workload.Wanted == 0:
 		case workload.Wanted == 0 && old.TemplateHash != workload.TemplateHash:
-			fn.Deployed = f.now()
+			fn.Deployed = s.now()
 		default:
 			fn.Deployed = old.Deployed
 		}
@@ -268,25 +268,25 @@ func (f *Set) newFunction(old *Function, workload orchestrator.Workload) *Functi
 			return fn
 		}
 	} else {
-		fn.FirstSeen, fn.Appeared = f.now(), f.synced
+		fn.FirstSeen, fn.Appeared = s.now(), s.synced
 	}
 	spec, problems := function.Parse(workload.Name, workload.Annotations)
 	fn.Spec = &spec
 	fn.Problems = slices.Concat(problems.Strings(), workload.Problems)
 	fn.Warnings = function.Warnings(workload.Name, workload.Annotations)
 	for _, problem := range fn.Problems {
-		f.log.Error("invalid function configuration", "fn", workload.Name, "problem", problem)
+		s.log.Error("invalid function configuration", "fn", workload.Name, "problem", problem)
 	}
 	for _, warning := range fn.Warnings {
-		f.log.Warn("function configuration warning", "fn", workload.Name, "warning", warning)
+		s.log.Warn("function configuration warning", "fn", workload.Name, "warning", warning)
 	}
 	return fn
 }
 
 // invalidateView discards the cached view and notifies the watchers. The caller holds mu.
-func (f *Set) invalidateView() {
-	f.view = nil
-	for _, watcher := range f.watchers {
+func (s *Set) invalidateView() {
+	s.view = nil
+	for _, watcher := range s.watchers {
 		watcher.Send()
 	}
 }

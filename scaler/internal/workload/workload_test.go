@@ -28,42 +28,42 @@ func newSet() (*workload.Set, *fakeClock) {
 
 func TestFirstSeenIsRemembered(t *testing.T) {
 	t.Parallel()
-	f, c := newSet()
-	if f.View().Synced {
+	workloads, c := newSet()
+	if workloads.View().Synced {
 		t.Error("synced before the first Reset")
 	}
-	f.Reset([]orchestrator.Workload{newWorkload("old")}, nil)
+	workloads.Reset([]orchestrator.Workload{newWorkload("old")}, nil)
 	c.now = c.now.Add(time.Minute)
-	f.Workload(newWorkload("old", "SlimFaas/ReplicasMin", "1"))
-	f.Workload(newWorkload("new"))
-	view := f.View()
+	workloads.Workload(newWorkload("old", "SlimFaas/ReplicasMin", "1"))
+	workloads.Workload(newWorkload("new"))
+	view := workloads.View()
 	if old := view.Functions["old"]; old.Appeared || old.FirstSeen != time.Unix(1000, 0) || old.Spec.ReplicasMin != 1 {
 		t.Errorf("old: %+v", old)
 	}
 	if fresh := view.Functions["new"]; !fresh.Appeared || fresh.FirstSeen != c.now {
 		t.Errorf("new: %+v", fresh)
 	}
-	f.Deleted("old")
-	if f.View().Functions["old"] != nil {
+	workloads.Deleted("old")
+	if workloads.View().Functions["old"] != nil {
 		t.Error("deleted, and still there")
 	}
 	c.now = c.now.Add(time.Minute)
-	f.Workload(newWorkload("old"))
-	if old := f.View().Functions["old"]; !old.Appeared || old.FirstSeen != c.now {
+	workloads.Workload(newWorkload("old"))
+	if old := workloads.View().Functions["old"]; !old.Appeared || old.FirstSeen != c.now {
 		t.Errorf("one that comes back is seen anew: %+v", old)
 	}
 }
 
 func TestResetRemovesUnlistedWorkloads(t *testing.T) {
 	t.Parallel()
-	f, _ := newSet()
-	f.Reset([]orchestrator.Workload{newWorkload("a"), newWorkload("b")}, []orchestrator.Component{{Name: "edge-0", Alive: true}})
-	f.Lost(errors.New("gone"))
-	if view := f.View(); view.Current || !view.Synced || len(view.Functions) != 2 {
+	workloads, _ := newSet()
+	workloads.Reset([]orchestrator.Workload{newWorkload("a"), newWorkload("b")}, []orchestrator.Component{{Name: "edge-0", Alive: true}})
+	workloads.Lost(errors.New("gone"))
+	if view := workloads.View(); view.Current || !view.Synced || len(view.Functions) != 2 {
 		t.Errorf("after a loss: %+v", view)
 	}
-	f.Reset([]orchestrator.Workload{newWorkload("b")}, []orchestrator.Component{{Name: "edge-0", Alive: false}})
-	view := f.View()
+	workloads.Reset([]orchestrator.Workload{newWorkload("b")}, []orchestrator.Component{{Name: "edge-0", Alive: false}})
+	view := workloads.View()
 	if !view.Current || view.Functions["a"] != nil || view.Functions["b"] == nil || view.Functions["b"].Appeared {
 		t.Errorf("after the reset: %+v", view)
 	}
@@ -74,9 +74,9 @@ func TestResetRemovesUnlistedWorkloads(t *testing.T) {
 
 func TestProblemsAffectOnlyTheirFunction(t *testing.T) {
 	t.Parallel()
-	f, _ := newSet()
-	f.Reset([]orchestrator.Workload{newWorkload("bad", "SlimFaas/ReplicasMin", "x", "SlimFaas/Configuration", "{"), newWorkload("good"), newWorkload("No")}, nil)
-	view := f.View()
+	workloads, _ := newSet()
+	workloads.Reset([]orchestrator.Workload{newWorkload("bad", "SlimFaas/ReplicasMin", "x", "SlimFaas/Configuration", "{"), newWorkload("good"), newWorkload("No")}, nil)
+	view := workloads.View()
 	if n := len(view.Functions["bad"].Problems); n != 2 {
 		t.Errorf("%d problems, want both: %v", n, view.Functions["bad"].Problems)
 	}
@@ -97,14 +97,14 @@ func TestDeploymentWinsNameConflict(t *testing.T) {
 	set.Key, set.Kind = "set/twin", "StatefulSet"
 	deployment.Key = "deployment/twin"
 	for _, order := range [][]orchestrator.Workload{{set, deployment}, {deployment, set}} {
-		f, _ := newSet()
-		f.Reset(order, nil)
-		twin := f.View().Functions["twin"]
+		workloads, _ := newSet()
+		workloads.Reset(order, nil)
+		twin := workloads.View().Functions["twin"]
 		if twin.Kind != "Deployment" || !strings.Contains(strings.Join(twin.Warnings, " "), "set/twin") {
 			t.Errorf("%s counts, warnings %q", twin.Kind, twin.Warnings)
 		}
-		f.Deleted("deployment/twin")
-		if twin := f.View().Functions["twin"]; twin == nil || twin.Kind != "StatefulSet" || len(twin.Warnings) != 0 {
+		workloads.Deleted("deployment/twin")
+		if twin := workloads.View().Functions["twin"]; twin == nil || twin.Kind != "StatefulSet" || len(twin.Warnings) != 0 {
 			t.Errorf("the other one takes its place: %+v", twin)
 		}
 	}
@@ -112,15 +112,15 @@ func TestDeploymentWinsNameConflict(t *testing.T) {
 
 func TestEveryChangeNotifiesWatchers(t *testing.T) {
 	t.Parallel()
-	f, _ := newSet()
+	workloads, _ := newSet()
 	changed := make(chan struct{}, 1)
-	f.Notify(changed)
+	workloads.Notify(changed)
 	for what, change := range map[string]func(){
-		"reset":     func() { f.Reset(nil, nil) },
-		"workload":  func() { f.Workload(newWorkload("a")); f.Workload(newWorkload("b")) },
-		"deleted":   func() { f.Deleted("a") },
-		"component": func() { f.Component(orchestrator.Component{Name: "edge-0"}) },
-		"lost":      func() { f.Lost(nil) },
+		"reset":     func() { workloads.Reset(nil, nil) },
+		"workload":  func() { workloads.Workload(newWorkload("a")); workloads.Workload(newWorkload("b")) },
+		"deleted":   func() { workloads.Deleted("a") },
+		"component": func() { workloads.Component(orchestrator.Component{Name: "edge-0"}) },
+		"lost":      func() { workloads.Lost(nil) },
 	} {
 		change()
 		select {
@@ -129,8 +129,8 @@ func TestEveryChangeNotifiesWatchers(t *testing.T) {
 			t.Errorf("no notification for %s", what)
 		}
 	}
-	f.StopNotify(changed)
-	f.Lost(nil)
+	workloads.StopNotify(changed)
+	workloads.Lost(nil)
 	if len(changed) != 0 {
 		t.Error("notified after StopNotify")
 	}

@@ -384,9 +384,9 @@ func TestRandomHistoriesMatchReferenceHPA(t *testing.T) {
 		return d
 	}
 	for number := range randomHistories {
-		most := 1 + random.IntN(100)
-		rules := &function.Scale{Behavior: function.Behavior{ScaleUp: direction(), ScaleDown: direction()}, ReplicaMax: &most}
-		floor, current, now := random.IntN(min(most, 4)+1), 1+random.IntN(most), noon
+		replicaMax := 1 + random.IntN(100)
+		rules := &function.Scale{Behavior: function.Behavior{ScaleUp: direction(), ScaleDown: direction()}, ReplicaMax: &replicaMax}
+		floor, current, now := random.IntN(min(replicaMax, 4)+1), 1+random.IntN(replicaMax), noon
 		var history scale.History
 		reference := referenceHPA{rules: rules, minReplicas: floor}
 		for range 2 + random.IntN(10) {

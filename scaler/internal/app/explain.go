@@ -1,0 +1,114 @@
+package app
+
+import (
+	"context"
+	"encoding/json"
+	"strings"
+	"time"
+
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/shared/job"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+const (
+	// explainWorkers is the number of explain requests handled at once, and also the number that may wait.
+	// Further requests are dropped and time out at the sender.
+	explainWorkers = 64
+	// maxConcurrentQueries limits how many explain requests evaluate a PromQL query at once.
+	maxConcurrentQueries = 4
+	// explainTimeout is how long an edge waits for the response to an explain request.
+	explainTimeout = 2 * time.Second
+)
+
+// explainRequest is a request from the bus that is waiting for a worker.
+type explainRequest struct {
+	request *wire.ExplainRequest
+	reply   string
+	// deadline is when the sender gives up. Responding later would only delay other requests.
+	deadline time.Time
+}
+
+func (a *App) onExplain(msg []byte, reply string) {
+	request := &wire.ExplainRequest{}
+	if a.controller.Epoch() == 0 || !a.decodeMessage(wire.SubjectExplain, msg, request) {
+		return
+	}
+	select {
+	case a.explainRequests <- explainRequest{request: request, reply: reply, deadline: time.Now().Add(explainTimeout)}:
+	default:
+	}
+}
+
+// runExplainWorker handles explain requests until ctx is done.
+func (a *App) runExplainWorker(ctx context.Context) error {
+	for {
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case request := <-a.explainRequests:
+			a.handleExplain(ctx, request)
+		}
+	}
+}
+
+// handleExplain responds to one request on the explain subject, which also carries PromQL queries, restarts
+// and pause checks.
+func (a *App) handleExplain(ctx context.Context, q explainRequest) {
+	ctx, cancel := context.WithDeadline(ctx, q.deadline)
+	defer cancel()
+	if ctx.Err() != nil {
+		return
+	}
+	response := &wire.ExplainResponse{}
+	var result any
+	var err error
+	name, isJob := strings.CutPrefix(q.request.GetFunction(), job.TablePrefix)
+	switch query := q.request.GetQuery(); {
+	case query != nil:
+		select {
+		case a.querySlots <- struct{}{}:
+		case <-ctx.Done():
+			return
+		}
+		var value float64
+		value, err = a.triggers.Evaluate(ctx, q.request.GetFunction(), query)
+		<-a.querySlots
+		result, response.Found = map[string]float64{"value": value}, true
+		if err != nil {
+			result, response.Problem = nil, err.Error()
+		}
+	case q.request.GetMetrics():
+		result, response.Found = a.triggers.StoreStats(), true
+	case isJob:
+		result, response.Found = a.jobs.Explain(name, a.Name)
+	default:
+		if q.request.GetRestart() {
+			response.Problem, err = a.controller.Restart(ctx, name)
+			response.Restarted = err == nil && response.GetProblem() == ""
+		}
+		if q.request.GetCheckPause() {
+			response.Scaler = a.Name
+			response.Problem, err = a.controller.CheckPause(ctx, name)
+		}
+		if err == nil {
+			result, response.Found, err = a.controller.Explain(ctx, name)
+		}
+		if err != nil {
+			return // another scaler leads and will respond, or the bus is down
+		}
+		if diagnoser, ok := a.Orchestrator.(orchestrator.Diagnoser); ok && !response.Found {
+			response.Problem = diagnoser.WhyNoFunction(name)
+		}
+	}
+	if response.Found && result != nil {
+		response.Json, err = json.Marshal(result)
+		if err != nil {
+			a.Log.Error("cannot encode explanation", "fn", q.request.GetFunction(), "err", err)
+			return
+		}
+	}
+	if err := a.bus.Respond(q.reply, response); err != nil {
+		a.Log.Debug("explanation not sent", "fn", q.request.GetFunction(), "err", err)
+	}
+}

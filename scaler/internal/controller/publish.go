@@ -1,0 +1,28 @@
+package controller
+
+import (
+	"google.golang.org/protobuf/proto"
+
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+func (t *term) publishDigest() {
+	if digest := t.Publisher.Digest(); digest != nil && t.holdsLock() {
+		t.publish(wire.SubjectDigest, digest)
+	}
+}
+
+func (t *term) publish(subject string, message proto.Message) {
+	if err := t.Bus.Publish(subject, message); err != nil {
+		t.Log.Debug("publish failed; the next digest will repair it", "subject", subject, "err", err)
+	}
+}
+
+// announceRecord publishes a record's new version, and includes the record if it fits in the message.
+func (t *term) announceRecord(record *wire.FunctionRecord) {
+	message := &wire.RecordAnnouncement{Name: record.GetName(), Version: record.GetVersion()}
+	if proto.Size(record) <= wire.MaxInlineRecord {
+		message.Record = record
+	}
+	t.publish(wire.SubjectRecord, message)
+}
