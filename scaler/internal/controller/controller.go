@@ -135,8 +135,9 @@ type Controller struct {
 }
 
 type counters struct {
-	scaled, cancelled, drained, failed       atomic.Uint64
-	passes, totalPassNanos, longestPassNanos atomic.Uint64 // reconcile passes: count, total time and longest time, in ns
+	scaled, cancelled, drained, failed atomic.Uint64
+	// The number of reconcile passes, and their total and longest duration.
+	passes, totalPassNanos, longestPassNanos atomic.Uint64
 }
 
 func (c *counters) recordPass(took time.Duration) {

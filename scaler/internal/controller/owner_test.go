@@ -38,7 +38,8 @@ func TestExternalAutoscalerOwnsReplicas(t *testing.T) {
 			expectScaledBy(keda, 12) // KEDA also decides when it sleeps
 			fx.edges[0].addCalls("f", "f-0", 8)
 			fx.orchestrator.Edit("f", func(f *orchestrator.Workload) { f.Fixed, f.FixedBy, f.Autoscaler = false, "", "" })
-			fx.waitUntil("without an owner, SlimFaas scales it", 3*time.Minute, func() bool { return fx.wanted("f") == 9 }) // 8 plus 10% headroom
+			// Eight calls plus 10% headroom need nine replicas.
+			fx.waitUntil("without an owner, SlimFaas scales it", 3*time.Minute, func() bool { return fx.wanted("f") == 9 })
 			if e := fx.explain("f"); e.ScaledBy != "" || e.Scaling == nil {
 				t.Errorf("explain: %+v", e)
 			}

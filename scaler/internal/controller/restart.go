@@ -98,7 +98,8 @@ func (st *functionState) applyRestart(now time.Time, f *workload.Function) {
 		st.restart = nil
 		return
 	case r.target < 0 && oldLeft > 0 && wanted >= r.replicas && ready >= wanted-oldLeft:
-		r.allAtOnce = r.allAtOnce || r.oldLeft > 0 && oldLeft >= r.oldLeft // other replicas were stopped instead of the old
+		// No progress means that the orchestrator stopped other replicas instead of the old ones.
+		r.allAtOnce = r.allAtOnce || r.oldLeft > 0 && oldLeft >= r.oldLeft
 		r.oldLeft, r.lastProgress = oldLeft, now
 		r.target = wanted - min(oldLeft, max(wanted/4, 1))
 		if r.allAtOnce {

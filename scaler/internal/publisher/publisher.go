@@ -25,7 +25,8 @@ type Publisher struct {
 	OwnNamespace string
 	// NamespacesTrustEachOther is copied into every record, including those of jobs.
 	NamespacesTrustEachOther bool
-	// Watched lists the watched Kubernetes namespaces, or "*" for all. It is empty on other platforms. Set it before Begin.
+	// Watched lists the watched Kubernetes namespaces, or "*" for all. It is empty on other platforms. Set it
+	// before Begin.
 	Watched []string
 
 	name string // of this scaler

@@ -1,5 +1,5 @@
-// Package publisher writes the function table. It builds each record, with its version, from the orchestrator's view and the
-// leader's decisions (ADR 4).
+// Package publisher writes the function table. It builds each record, with its version, from the
+// orchestrator's view and the leader's decisions (ADR 4).
 package publisher
 
 import (

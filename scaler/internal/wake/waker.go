@@ -43,7 +43,8 @@ const (
 type Options struct {
 	Orchestrator orchestrator.Orchestrator
 	Workloads    *workload.Set
-	Hint         func(function string, f *workload.Function, r *orchestrator.Replica) // publishes the address of one new replica
+	// Hint publishes the address of one new replica.
+	Hint func(function string, f *workload.Function, r *orchestrator.Replica)
 	// Leading reports whether this scaler leads, in which case its records make hints unnecessary.
 	Leading func() bool
 	Log     *slog.Logger

@@ -169,7 +169,8 @@ func (s *Set) addWorkers(functions map[string]*Function) {
 	}
 }
 
-// withWorkloadNamespace returns the function in the namespace of the workloads, if the orchestrator has a single namespace.
+// withWorkloadNamespace returns the function in the namespace of the workloads, if the orchestrator has a
+// single namespace.
 func (s *Set) withWorkloadNamespace(fn *Function) *Function {
 	if s.Namespace != "" || fn.Namespace == s.departed.namespace {
 		return fn

@@ -26,7 +26,8 @@ type Function struct {
 	// RaisedAt is when this scaler last saw it scale up from zero, for any reason. It is zero if that never
 	// happened.
 	RaisedAt time.Time
-	// Deployed is when its pod template changed while it slept. It is zero again once it has run and gone back to sleep.
+	// Deployed is when its pod template changed while it slept. It is zero again once it has run and gone
+	// back to sleep.
 	Deployed time.Time
 	// TrustsOtherNamespaces makes replicas in other namespaces internal callers of this function.
 	TrustsOtherNamespaces bool

@@ -104,7 +104,8 @@ func simulate(t trace, seed uint64, interval float64, decide algorithm) outcome 
 		d := to - s.at
 		s.busy += d * float64(s.open)
 		s.busyAndWaiting += d * float64(s.open+len(waiting))
-		o.podSeconds += d * float64(max(s.requested, (s.open+slotsPerReplica-1)/slotsPerReplica)) // draining replicas count too
+		// Replicas that are still draining count too.
+		o.podSeconds += d * float64(max(s.requested, (s.open+slotsPerReplica-1)/slotsPerReplica))
 		s.at = to
 	}
 	begin := func() {
