@@ -8,103 +8,103 @@ import (
 	"time"
 )
 
-func (w *world) restart(name, refused string) {
-	w.t.Helper()
-	if why, err := w.leader.Restart(w.t.Context(), name); err != nil || !strings.Contains(why, refused) || (why == "") != (refused == "") {
-		w.t.Fatalf("restart %s: %q, %v", name, why, err)
+func (fx *fixture) requestRestart(name, wantRefusal string) {
+	fx.t.Helper()
+	if why, err := fx.leader.Restart(fx.t.Context(), name); err != nil || !strings.Contains(why, wantRefusal) || (why == "") != (wantRefusal == "") {
+		fx.t.Fatalf("restart %s: %q, %v", name, why, err)
 	}
 }
 
-// lives are the replicas that there are, each in its life.
-func (w *world) lives(name string) (all []string) {
-	for _, r := range w.orchestrator.Get(name).Replicas {
+// replicaInstances returns "name instance" for each of a function's replicas.
+func (fx *fixture) replicaInstances(name string) (all []string) {
+	for _, r := range fx.orchestrator.Get(name).Replicas {
 		all = append(all, r.Name+" "+r.Instance)
 	}
 	return all
 }
 
-func TestTheOnlyReplicaIsReplacedAfterItsCalls(t *testing.T) {
+func TestRestartDrainsSingleReplica(t *testing.T) {
 	t.Parallel()
-	play(t, twoEdges, func(w *world) {
-		w.orchestrator.Add("hello", map[string]string{"SlimFaas/ReplicasMin": "1"})
-		w.up("hello", 1)
-		_ = w.lead(1, func() {
-			w.report()
-			w.sleep(6 * time.Second)
-			old := w.lives("hello")
-			w.edges[0].call("hello", "hello-0", 1)
-			w.restart("hello", "")
-			w.until("draining", time.Second, func() bool { return w.state("hello") == "0 DRAINING" })
-			w.edges[1].park("hello", 1)
-			w.never("stopped with a call in it", 10*time.Second, func() bool { return w.wanted("hello") != 1 })
-			if e := w.explain("hello"); !e.Restarting || !strings.Contains(e.Reason, "restarts") {
+	runWithFixture(t, twoEdges, func(fx *fixture) {
+		fx.orchestrator.Add("hello", map[string]string{"SlimFaas/ReplicasMin": "1"})
+		fx.scaleDirectly("hello", 1)
+		_ = fx.lead(1, func() {
+			fx.sendFullReports()
+			fx.sleep(6 * time.Second)
+			old := fx.replicaInstances("hello")
+			fx.edges[0].addCalls("hello", "hello-0", 1)
+			fx.requestRestart("hello", "")
+			fx.waitUntil("draining", time.Second, func() bool { return fx.recordSummary("hello") == "0 DRAINING" })
+			fx.edges[1].addPending("hello", 1)
+			fx.assertNever("stopped with a call in it", 10*time.Second, func() bool { return fx.wanted("hello") != 1 })
+			if e := fx.explain("hello"); !e.Restarting || !strings.Contains(e.Reason, "restarts") {
 				t.Errorf("explained as %+v", e)
 			}
-			w.edges[0].call("hello", "hello-0", -1)
-			w.until("new", time.Second, func() bool {
-				now := w.lives("hello")
-				return len(now) == 1 && now[0] != old[0] && w.state("hello") == "1 READY"
+			fx.edges[0].addCalls("hello", "hello-0", -1)
+			fx.waitUntil("new", time.Second, func() bool {
+				current := fx.replicaInstances("hello")
+				return len(current) == 1 && current[0] != old[0] && fx.recordSummary("hello") == "1 READY"
 			})
-			w.edges[1].park("hello", -1)
-			if w.explain("hello").Restarting {
-				t.Error("it goes on")
+			fx.edges[1].addPending("hello", -1)
+			if fx.explain("hello").Restarting {
+				t.Error("still restarting")
 			}
-			w.never("restarted again", 5*time.Second, func() bool { return w.state("hello") != "1 READY" })
+			fx.assertNever("restarted again", 5*time.Second, func() bool { return fx.recordSummary("hello") != "1 READY" })
 		})
 	})
 }
 
-func TestSeveralReplicasAreReplacedWhileOthersAnswer(t *testing.T) {
+func TestRestartIsRolling(t *testing.T) {
 	t.Parallel()
-	play(t, twoEdges, func(w *world) {
-		w.orchestrator.Add("hello", nil)
-		w.orchestrator.Add("asleep", nil)
-		w.orchestrator.Add("broken", map[string]string{"SlimFaas/ReplicasMin": "x"})
-		w.up("hello", 8)
-		_ = w.lead(1, func() {
-			w.report()
-			w.sleep(6 * time.Second)
-			w.restart("asleep", "")
-			w.restart("broken", "problems")
-			old := w.lives("hello")
-			w.restart("hello", "")
-			least := 8
-			w.until("all are new", time.Minute, func() bool {
-				least = min(least, strings.Count(w.state("hello"), "READY"))
-				return !w.explain("hello").Restarting
+	runWithFixture(t, twoEdges, func(fx *fixture) {
+		fx.orchestrator.Add("hello", nil)
+		fx.orchestrator.Add("asleep", nil)
+		fx.orchestrator.Add("broken", map[string]string{"SlimFaas/ReplicasMin": "x"})
+		fx.scaleDirectly("hello", 8)
+		_ = fx.lead(1, func() {
+			fx.sendFullReports()
+			fx.sleep(6 * time.Second)
+			fx.requestRestart("asleep", "")
+			fx.requestRestart("broken", "problems")
+			old := fx.replicaInstances("hello")
+			fx.requestRestart("hello", "")
+			minReady := 8
+			fx.waitUntil("all are new", time.Minute, func() bool {
+				minReady = min(minReady, strings.Count(fx.recordSummary("hello"), "READY"))
+				return !fx.explain("hello").Restarting
 			})
-			now := w.lives("hello")
-			if len(now) != 8 || slices.ContainsFunc(now, func(one string) bool { return slices.Contains(old, one) }) {
-				t.Errorf("there are %q, there were %q", now, old)
+			current := fx.replicaInstances("hello")
+			if len(current) != 8 || slices.ContainsFunc(current, func(one string) bool { return slices.Contains(old, one) }) {
+				t.Errorf("there are %q, there were %q", current, old)
 			}
-			if least < 6 {
-				t.Errorf("only %d answered in between", least)
+			if minReady < 6 {
+				t.Errorf("only %d replicas were ready during the restart", minReady)
 			}
-			if w.wanted("asleep") != 0 {
+			if fx.wanted("asleep") != 0 {
 				t.Error("a restart woke a function")
 			}
 		})
-		if log := fmt.Sprint(w.orchestrator.Log()); strings.Contains(log, "hello 0") {
+		if log := fmt.Sprint(fx.orchestrator.Log()); strings.Contains(log, "hello 0") {
 			t.Errorf("all were stopped at one time: %s", log)
 		}
 	})
 }
 
-func TestAllAreReplacedWhereTheOrchestratorChooses(t *testing.T) {
+func TestRestartCompletesWhenOrchestratorPicksVictims(t *testing.T) {
 	t.Parallel()
-	play(t, twoEdges, func(w *world) {
-		w.orchestrator.Choosy = true
-		w.orchestrator.Add("hello", nil)
-		w.up("hello", 4)
-		_ = w.lead(1, func() {
-			w.report()
-			w.sleep(6 * time.Second)
-			old := w.lives("hello")
-			w.restart("hello", "")
-			w.until("all are new", time.Minute, func() bool { return !w.explain("hello").Restarting })
-			now := w.lives("hello")
-			if len(now) != 4 || slices.ContainsFunc(now, func(one string) bool { return slices.Contains(old, one) }) {
-				t.Errorf("there are %q, there were %q", now, old)
+	runWithFixture(t, twoEdges, func(fx *fixture) {
+		fx.orchestrator.Choosy = true
+		fx.orchestrator.Add("hello", nil)
+		fx.scaleDirectly("hello", 4)
+		_ = fx.lead(1, func() {
+			fx.sendFullReports()
+			fx.sleep(6 * time.Second)
+			old := fx.replicaInstances("hello")
+			fx.requestRestart("hello", "")
+			fx.waitUntil("all are new", time.Minute, func() bool { return !fx.explain("hello").Restarting })
+			current := fx.replicaInstances("hello")
+			if len(current) != 4 || slices.ContainsFunc(current, func(one string) bool { return slices.Contains(old, one) }) {
+				t.Errorf("there are %q, there were %q", current, old)
 			}
 		})
 	})

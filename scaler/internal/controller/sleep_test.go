@@ -7,33 +7,33 @@ import (
 
 func TestSleepAfterAnotherCommandStartsNothing(t *testing.T) {
 	t.Parallel()
-	for name, command := range map[string]func(w *world){
-		"restart": func(w *world) {
-			w.up("hello", 1)
-			old := w.lives("hello")
-			w.restart("hello", "")
-			w.until("replaced", 2*time.Second, func() bool {
-				now := w.lives("hello")
+	for name, command := range map[string]func(fx *fixture){
+		"restart": func(fx *fixture) {
+			fx.scaleDirectly("hello", 1)
+			old := fx.replicaInstances("hello")
+			fx.requestRestart("hello", "")
+			fx.waitUntil("replaced", 2*time.Second, func() bool {
+				now := fx.replicaInstances("hello")
 				return len(now) == 1 && now[0] != old[0]
 			})
 		},
-		"scale": func(w *world) { w.operator("hello", 1, time.Minute) },
-		"wake":  func(w *world) { w.waker.First([]string{"hello"}) },
+		"scale": func(fx *fixture) { fx.setOverride("hello", 1, time.Minute) },
+		"wake":  func(fx *fixture) { fx.waker.WakeNow([]string{"hello"}) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			play(t, twoEdges, func(w *world) {
-				w.orchestrator.Add("hello", nil)
-				_ = w.lead(1, func() {
-					w.report()
-					w.sleep(6 * time.Second)
-					command(w)
-					w.until("ready", 2*time.Second, func() bool { return w.state("hello") == "1 READY" })
-					raises := w.waker.Asked()
-					w.operator("hello", 0, 10*time.Second)
-					w.sleep(30 * time.Second)
-					if n := w.waker.Asked() - raises; n != 0 || w.wanted("hello") != 0 {
-						t.Errorf("%d starts after sleep, %d replicas", n, w.wanted("hello"))
+			runWithFixture(t, twoEdges, func(fx *fixture) {
+				fx.orchestrator.Add("hello", nil)
+				_ = fx.lead(1, func() {
+					fx.sendFullReports()
+					fx.sleep(6 * time.Second)
+					command(fx)
+					fx.waitUntil("ready", 2*time.Second, func() bool { return fx.recordSummary("hello") == "1 READY" })
+					raises := fx.waker.RequestCount()
+					fx.setOverride("hello", 0, 10*time.Second)
+					fx.sleep(30 * time.Second)
+					if n := fx.waker.RequestCount() - raises; n != 0 || fx.wanted("hello") != 0 {
+						t.Errorf("%d starts after sleep, %d replicas", n, fx.wanted("hello"))
 					}
 				})
 			})
@@ -43,20 +43,20 @@ func TestSleepAfterAnotherCommandStartsNothing(t *testing.T) {
 
 func TestDependencyStaysAsleepUntilNewActivity(t *testing.T) {
 	t.Parallel()
-	play(t, twoEdges, func(w *world) {
-		w.orchestrator.Add("store", nil)
-		w.orchestrator.Add("shop", map[string]string{"SlimFaas/DependsOn": "store"})
-		_ = w.lead(1, func() {
-			w.report()
-			w.sleep(6 * time.Second)
-			w.waker.First([]string{"shop"})
-			w.until("ready", 2*time.Second, func() bool { return w.state("shop") == "1 READY" })
-			w.operator("shop", 0, 10*time.Second)
-			w.operator("store", 0, 10*time.Second)
-			w.until("asleep", 5*time.Second, func() bool { return w.wanted("shop")+w.wanted("store") == 0 })
-			w.never("woken by earlier activity", 30*time.Second, func() bool { return w.wanted("store") != 0 })
-			w.waker.First([]string{"shop"})
-			w.until("ready again", 2*time.Second, func() bool { return w.state("shop") == "1 READY" })
+	runWithFixture(t, twoEdges, func(fx *fixture) {
+		fx.orchestrator.Add("store", nil)
+		fx.orchestrator.Add("shop", map[string]string{"SlimFaas/DependsOn": "store"})
+		_ = fx.lead(1, func() {
+			fx.sendFullReports()
+			fx.sleep(6 * time.Second)
+			fx.waker.WakeNow([]string{"shop"})
+			fx.waitUntil("ready", 2*time.Second, func() bool { return fx.recordSummary("shop") == "1 READY" })
+			fx.setOverride("shop", 0, 10*time.Second)
+			fx.setOverride("store", 0, 10*time.Second)
+			fx.waitUntil("asleep", 5*time.Second, func() bool { return fx.wanted("shop")+fx.wanted("store") == 0 })
+			fx.assertNever("woken by earlier activity", 30*time.Second, func() bool { return fx.wanted("store") != 0 })
+			fx.waker.WakeNow([]string{"shop"})
+			fx.waitUntil("ready again", 2*time.Second, func() bool { return fx.recordSummary("shop") == "1 READY" })
 		})
 	})
 }

@@ -10,85 +10,89 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-func TestANewLeaderShrinksNothingBeforeItKnows(t *testing.T) {
+func TestNewLeaderDoesNotScaleDownWithIncompleteState(t *testing.T) {
 	t.Parallel()
 	const idle = 20 * time.Second
-	prepare := func(w *world) {
-		w.orchestrator.Add("hello", tenSeconds)
-		w.up("hello", 1)
-		w.queue.history["hello"] = time.Now().Add(-time.Hour)
+	prepare := func(fx *fixture) {
+		fx.orchestrator.Add("hello", idleTimeout10s)
+		fx.scaleDirectly("hello", 1)
+		fx.queue.history["hello"] = time.Now().Add(-time.Hour)
 	}
-	asleep := func(w *world) func() bool { return func() bool { return w.wanted("hello") == 0 } }
+	asleep := func(fx *fixture) func() bool { return func() bool { return fx.wanted("hello") == 0 } }
 	tests := map[string]struct {
-		before  func(*world)
-		during  func(*world)
-		hinders string
-		after   func(*world)
+		before   func(*fixture)
+		during   func(*fixture)
+		wantHold string
+		after    func(*fixture)
 	}{
 		"the queue cannot be read": {
-			before: func(w *world) { w.queue.setDown(true) }, hinders: "history",
-			after: func(w *world) { w.queue.setDown(false) },
+			before: func(fx *fixture) { fx.queue.setDown(true) }, wantHold: "history",
+			after: func(fx *fixture) { fx.queue.setDown(false) },
 		},
 		"a live edge does not report": {
-			before: func(w *world) { w.edges[1].setMute(true) }, hinders: "edge-1 has not reported",
-			after: func(w *world) { w.edges[1].setMute(false); w.report() },
+			before: func(fx *fixture) { fx.edges[1].setMuted(true) }, wantHold: "edge-1 has not reported",
+			after: func(fx *fixture) { fx.edges[1].setMuted(false); fx.sendFullReports() },
 		},
 		"a live edge has not applied the new table": {
-			before: func(w *world) { w.edges[1].setDeaf(true) }, hinders: "under epoch",
-			after: func(w *world) { w.edges[1].setDeaf(false); w.edges[1].apply(w.record("hello")); w.report() },
+			before: func(fx *fixture) { fx.edges[1].setIgnoreRecords(true) }, wantHold: "under epoch",
+			after: func(fx *fixture) {
+				fx.edges[1].setIgnoreRecords(false)
+				fx.edges[1].applyRecord(fx.lastRecord("hello"))
+				fx.sendFullReports()
+			},
 		},
 		"an edge vanished a moment ago": {
-			before: func(w *world) { w.vanish("edge-1") }, hinders: "edge-1 vanished",
-			after: func(w *world) { w.orchestrator.SetComponent("edge-1", false) },
+			before: func(fx *fixture) { fx.expireEdge("edge-1") }, wantHold: "edge-1 vanished",
+			after: func(fx *fixture) { fx.orchestrator.SetComponent("edge-1", false) },
 		},
-		"the orchestrator is away": {
-			during:  func(w *world) { w.workloads.Lost(errors.New("gone")) },
-			hinders: "orchestrator is not being watched",
-			after:   func(w *world) { w.orchestrator.Interrupt() },
+		"the orchestrator is unreachable": {
+			during:   func(fx *fixture) { fx.workloads.Lost(errors.New("gone")) },
+			wantHold: "orchestrator is not being watched",
+			after:    func(fx *fixture) { fx.orchestrator.Interrupt() },
 		},
 	}
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			play(t, twoEdges, func(w *world) {
-				prepare(w)
+			runWithFixture(t, twoEdges, func(fx *fixture) {
+				prepare(fx)
 				if test.before != nil {
-					test.before(w)
+					test.before(fx)
 				}
-				_ = w.lead(1, func() {
-					w.report()
+				_ = fx.lead(1, func() {
+					fx.sendFullReports()
 					if test.during != nil {
-						test.during(w)
+						test.during(fx)
 					}
-					w.never("asleep", idle, asleep(w))
-					if e := w.explain("hello"); !strings.Contains(strings.Join(e.Awaited, " "), test.hinders) {
-						t.Errorf("explain awaits %q, want … %s …", e.Awaited, test.hinders)
+					fx.assertNever("asleep", idle, asleep(fx))
+					if e := fx.explain("hello"); !strings.Contains(strings.Join(e.Awaited, " "), test.wantHold) {
+						t.Errorf("explain awaits %q, want … %s …", e.Awaited, test.wantHold)
 					}
-					test.after(w)
-					w.until("asleep", 10*time.Second, asleep(w))
+					test.after(fx)
+					fx.waitUntil("asleep", 10*time.Second, asleep(fx))
 				})
 			})
 		})
 	}
 }
 
-func TestATakeoverPutsNothingToSleepThatWasActive(t *testing.T) {
+func TestFailoverKeepsActiveFunctionAwake(t *testing.T) {
 	t.Parallel()
-	play(t, twoEdges, func(w *world) {
-		w.orchestrator.Add("hello", tenSeconds)
-		w.up("hello", 1)
-		_ = w.lead(1, func() {
-			w.report()
-			w.sleep(8 * time.Second)
-			w.edges[0].call("hello", "hello-0", 1)
-			w.edges[0].call("hello", "hello-0", -1)
-			w.sleep(6 * time.Second) // the activity was persisted meanwhile
+	runWithFixture(t, twoEdges, func(fx *fixture) {
+		fx.orchestrator.Add("hello", idleTimeout10s)
+		fx.scaleDirectly("hello", 1)
+		_ = fx.lead(1, func() {
+			fx.sendFullReports()
+			fx.sleep(8 * time.Second)
+			fx.edges[0].addCalls("hello", "hello-0", 1)
+			fx.edges[0].addCalls("hello", "hello-0", -1)
+			fx.sleep(6 * time.Second) // the activity was persisted meanwhile
 		})
-		w.edges[0].forget() // the edge restarted: it does not know any more
-		w.fresh()
-		_ = w.lead(2, func() {
-			w.report()
-			took := w.until("asleep", 10*time.Second, func() bool { return w.wanted("hello") == 0 })
+		fx.edges[0].forgetActivity() // as if the edge had restarted
+		fx.resetScaler()
+		_ = fx.lead(2, func() {
+			fx.sendFullReports()
+			took := fx.waitUntil("asleep", 10*time.Second, func() bool { return fx.wanted("hello") == 0 })
 			if took < 3*time.Second {
 				t.Errorf("it slept %s after the takeover: 6 s + that is less than its 10 s", took)
 			}
@@ -96,68 +100,68 @@ func TestATakeoverPutsNothingToSleepThatWasActive(t *testing.T) {
 	})
 }
 
-func TestATakeoverInADrainStatesEverythingAfresh(t *testing.T) {
+func TestFailoverDuringDrainRepublishesTable(t *testing.T) {
 	t.Parallel()
-	play(t, twoEdges, func(w *world) {
-		w.orchestrator.Add("hello", tenSeconds)
-		w.up("hello", 2)
-		_ = w.lead(1, func() {
-			w.sleep(time.Second)
-			w.report()
-			w.edges[1].setMute(true)
-			w.until("draining", 20*time.Second, func() bool { return w.state("hello") == "0 DRAINING DRAINING" })
+	runWithFixture(t, twoEdges, func(fx *fixture) {
+		fx.orchestrator.Add("hello", idleTimeout10s)
+		fx.scaleDirectly("hello", 2)
+		_ = fx.lead(1, func() {
+			fx.sleep(time.Second)
+			fx.sendFullReports()
+			fx.edges[1].setMuted(true)
+			fx.waitUntil("draining", 20*time.Second, func() bool { return fx.recordSummary("hello") == "0 DRAINING DRAINING" })
 		})
-		w.mu.Lock()
-		w.tables = []*wire.TableDigest{{Version: &wire.Version{Epoch: 17}}, {Version: &wire.Version{Epoch: 3}}}
-		w.mu.Unlock()
-		w.fresh()
-		_ = w.lead(5, func() {
-			w.until("stated afresh", time.Second, func() bool { return w.record("hello").GetVersion().GetEpoch() == 18 })
-			if got := w.state("hello"); got != "2 READY READY" {
-				t.Errorf("the new leader states %q", got)
+		fx.mu.Lock()
+		fx.peerDigests = []*wire.TableDigest{{Version: &wire.Version{Epoch: 17}}, {Version: &wire.Version{Epoch: 3}}}
+		fx.mu.Unlock()
+		fx.resetScaler()
+		_ = fx.lead(5, func() {
+			fx.waitUntil("republished under the new epoch", time.Second, func() bool { return fx.lastRecord("hello").GetVersion().GetEpoch() == 18 })
+			if got := fx.recordSummary("hello"); got != "2 READY READY" {
+				t.Errorf("the new leader published %q", got)
 			}
-			if w.leader.Epoch() != 18 {
-				t.Errorf("epoch %d, want one more than anybody has seen", w.leader.Epoch())
+			if fx.leader.Epoch() != 18 {
+				t.Errorf("epoch %d, want one more than anybody has seen", fx.leader.Epoch())
 			}
 		})
 	})
 }
 
-func TestANewerEpochEndsTheTerm(t *testing.T) {
+func TestNewerEpochEndsTerm(t *testing.T) {
 	t.Parallel()
-	play(t, twoEdges, func(w *world) {
-		w.orchestrator.Add("hello", tenSeconds)
-		f := w.orchestrator.Get("hello")
-		if _, err := w.orchestrator.Scale(t.Context(), orchestrator.Request{Function: "hello", Replicas: 1, Epoch: 99, IfRevision: f.Revision}); err != nil {
+	runWithFixture(t, twoEdges, func(fx *fixture) {
+		fx.orchestrator.Add("hello", idleTimeout10s)
+		f := fx.orchestrator.Get("hello")
+		if _, err := fx.orchestrator.Scale(t.Context(), orchestrator.Request{Function: "hello", Replicas: 1, Epoch: 99, IfRevision: f.Revision}); err != nil {
 			t.Fatal(err)
 		}
-		err := w.lead(1, func() {
-			w.report()
-			w.sleep(20 * time.Second)
-			if w.leader.Epoch() != 0 {
+		err := fx.lead(1, func() {
+			fx.sendFullReports()
+			fx.sleep(20 * time.Second)
+			if fx.leader.Epoch() != 0 {
 				t.Error("it still leads")
 			}
 		})
 		if !errors.Is(err, orchestrator.ErrStaleEpoch) {
 			t.Errorf("the term ended with %v", err)
 		}
-		if w.wanted("hello") != 1 {
+		if fx.wanted("hello") != 1 {
 			t.Error("a stale leader scaled")
 		}
 	})
 }
 
-func TestADigestComesEachSecondUnderTheTermsEpoch(t *testing.T) {
+func TestDigestIsPublishedEverySecond(t *testing.T) {
 	t.Parallel()
-	play(t, nil, func(w *world) {
-		_ = w.lead(41, func() {
-			w.sleep(10*time.Second + 500*time.Millisecond)
-			w.mu.Lock()
-			defer w.mu.Unlock()
-			if n := len(w.digests); n < 10 || n > 12 {
+	runWithFixture(t, nil, func(fx *fixture) {
+		_ = fx.lead(41, func() {
+			fx.sleep(10*time.Second + 500*time.Millisecond)
+			fx.mu.Lock()
+			defer fx.mu.Unlock()
+			if n := len(fx.digests); n < 10 || n > 12 {
 				t.Errorf("%d digests in 10 s", n)
 			}
-			for _, digest := range w.digests {
+			for _, digest := range fx.digests {
 				if digest.GetVersion().GetEpoch() != 42 || digest.GetLeader() != "scaler-0" || digest.GetLeaderApi() != "here:1" {
 					t.Errorf("digest %v", digest)
 				}
@@ -166,24 +170,24 @@ func TestADigestComesEachSecondUnderTheTermsEpoch(t *testing.T) {
 	})
 }
 
-// An older function could have waited for the next upgrade to take a host name from another.
-func TestANewLeaderLeavesHostNamesWithTheirFunctions(t *testing.T) {
+// Otherwise an older function could take another's host name at the next change of leader.
+func TestNewLeaderKeepsHostNameOwners(t *testing.T) {
 	t.Parallel()
-	play(t, nil, func(w *world) {
+	runWithFixture(t, nil, func(fx *fixture) {
 		wants := map[string]string{"SlimFaas/Host": "shop.example.com"}
-		w.orchestrator.Add("shop", wants)
-		w.orchestrator.Edit("shop", func(o *orchestrator.Workload) { o.Created = time.Now() })
-		_ = w.lead(1, func() { w.sleep(time.Second) })
+		fx.orchestrator.Add("shop", wants)
+		fx.orchestrator.Edit("shop", func(o *orchestrator.Workload) { o.Created = time.Now() })
+		_ = fx.lead(1, func() { fx.sleep(time.Second) })
 
-		w.orchestrator.Add("older", wants)
-		w.orchestrator.Edit("older", func(o *orchestrator.Workload) { o.Created = time.Now().Add(-time.Hour) })
-		w.mu.Lock()
-		w.tables = []*wire.TableDigest{{Version: w.records[len(w.records)-1].GetVersion()}}
-		w.mu.Unlock()
-		w.fresh()
-		_ = w.lead(2, func() { w.sleep(time.Second) })
+		fx.orchestrator.Add("older", wants)
+		fx.orchestrator.Edit("older", func(o *orchestrator.Workload) { o.Created = time.Now().Add(-time.Hour) })
+		fx.mu.Lock()
+		fx.peerDigests = []*wire.TableDigest{{Version: fx.records[len(fx.records)-1].GetVersion()}}
+		fx.mu.Unlock()
+		fx.resetScaler()
+		_ = fx.lead(2, func() { fx.sleep(time.Second) })
 		for name, has := range map[string]bool{"shop": true, "older": false} {
-			record := w.record(name)
+			record := fx.lastRecord(name)
 			if got := strings.Contains(string(record.GetSpecification()), "shop.example.com"); got != has || len(record.GetProblems()) > 0 {
 				t.Errorf("%s has the name: %v, want %v; problems %q", name, got, has, record.GetProblems())
 			}

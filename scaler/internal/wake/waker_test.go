@@ -18,8 +18,8 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/workload"
 )
 
-// world is two scalers, none of which leads, over one orchestrator.
-type world struct {
+// fixture runs two standby scalers against one fake orchestrator.
+type fixture struct {
 	t            *testing.T
 	orchestrator *orchestratortest.Fake
 	wakers       []*wake.Waker
@@ -28,156 +28,156 @@ type world struct {
 	hints        []string
 }
 
-func play(t *testing.T, test func(*world)) {
+func runWithFixture(t *testing.T, test func(*fixture)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
-		w := &world{t: t, orchestrator: orchestratortest.NewFake()}
-		w.orchestrator.StartTime = 100 * time.Millisecond
+		fx := &fixture{t: t, orchestrator: orchestratortest.NewFake()}
+		fx.orchestrator.StartTime = 100 * time.Millisecond
 		var wait sync.WaitGroup
 		for range 2 {
 			view := workload.New(time.Now, slog.New(slog.DiscardHandler))
 			waker := wake.New(wake.Options{
-				Orchestrator: w.orchestrator, Workloads: view, Log: slog.New(slog.DiscardHandler), Leading: w.leading.Load,
+				Orchestrator: fx.orchestrator, Workloads: view, Log: slog.New(slog.DiscardHandler), Leading: fx.leading.Load,
 				Hint: func(function string, _ *workload.Function, r *orchestrator.Replica) {
-					w.mu.Lock()
-					defer w.mu.Unlock()
+					fx.mu.Lock()
+					defer fx.mu.Unlock()
 					state := "starting"
 					if r.Phase == orchestrator.Ready {
 						state = "ready"
 					}
-					w.hints = append(w.hints, function+" "+r.Name+" "+state)
+					fx.hints = append(fx.hints, function+" "+r.Name+" "+state)
 				},
 			})
-			w.wakers = append(w.wakers, waker)
-			wait.Go(func() { _ = w.orchestrator.Watch(ctx, view) })
+			fx.wakers = append(fx.wakers, waker)
+			wait.Go(func() { _ = fx.orchestrator.Watch(ctx, view) })
 			wait.Go(func() { _ = waker.Run(ctx) })
 		}
 		synctest.Wait()
-		test(w)
+		test(fx)
 		cancel()
 		wait.Wait()
 	})
 }
 
-// wake is a wake on the bus: every scaler hears it, and it is handed to the second one.
-func (w *world) wake(functions ...string) {
-	for _, waker := range w.wakers {
-		waker.Heard(functions)
+// broadcastWake simulates a wake on the bus: both scalers receive it, and it is assigned to the second.
+func (fx *fixture) broadcastWake(functions ...string) {
+	for _, waker := range fx.wakers {
+		waker.WakeAsBackup(functions)
 	}
-	w.wakers[1].First(functions)
+	fx.wakers[1].WakeNow(functions)
 	synctest.Wait()
 }
 
-func (w *world) sleep(d time.Duration) {
+func (fx *fixture) sleep(d time.Duration) {
 	time.Sleep(d)
 	synctest.Wait()
 }
 
-func (w *world) requests(want ...string) {
-	w.t.Helper()
-	if got := w.orchestrator.Log(); !slices.Equal(got, want) {
-		w.t.Errorf("requests %v, want %v", got, want)
+func (fx *fixture) expectRequests(want ...string) {
+	fx.t.Helper()
+	if got := fx.orchestrator.Log(); !slices.Equal(got, want) {
+		fx.t.Errorf("requests %v, want %v", got, want)
 	}
 }
 
-func TestAWakeIsOneChangeHoweverManyHearIt(t *testing.T) {
+func TestRepeatedWakesCauseOneRequest(t *testing.T) {
 	t.Parallel()
-	play(t, func(w *world) {
-		w.orchestrator.Add("hello", map[string]string{"SlimFaas/ReplicasAtStart": "2", "SlimFaas/ReplicasMin": "0"})
-		w.sleep(time.Millisecond)
+	runWithFixture(t, func(fx *fixture) {
+		fx.orchestrator.Add("hello", map[string]string{"SlimFaas/ReplicasAtStart": "2", "SlimFaas/ReplicasMin": "0"})
+		fx.sleep(time.Millisecond)
 		for range 20 {
-			w.wake("hello")
-			w.sleep(50 * time.Millisecond)
+			fx.broadcastWake("hello")
+			fx.sleep(50 * time.Millisecond)
 		}
-		w.requests("wake hello 2")
+		fx.expectRequests("wake hello 2")
 	})
 }
 
-func TestItIsRaisedAtOnce(t *testing.T) {
+func TestAssignedScalerWakesImmediately(t *testing.T) {
 	t.Parallel()
-	play(t, func(w *world) {
-		w.orchestrator.Add("hello", nil)
-		w.sleep(time.Millisecond)
-		w.wake("hello") // no time passes in here
-		w.requests("wake hello 1")
-		w.sleep(time.Second)
-		if asked := w.wakers[0].Asked(); asked != 0 {
-			t.Errorf("the scaler it was not handed to asked the orchestrator too, %d times", asked)
+	runWithFixture(t, func(fx *fixture) {
+		fx.orchestrator.Add("hello", nil)
+		fx.sleep(time.Millisecond)
+		fx.broadcastWake("hello") // no time passes in here
+		fx.expectRequests("wake hello 1")
+		fx.sleep(time.Second)
+		if requests := fx.wakers[0].RequestCount(); requests != 0 {
+			t.Errorf("the backup scaler also sent %d requests", requests)
 		}
 	})
 }
 
-// TestAStormIsSharedAndTheOrchestratorIsNotFlooded: every other of many wakes is handed to each scaler.
-func TestAStormIsSharedAndTheOrchestratorIsNotFlooded(t *testing.T) {
+// The wakes are assigned alternately to the two scalers.
+func TestWakeStormIsSharedWithoutDuplicates(t *testing.T) {
 	t.Parallel()
-	play(t, func(w *world) {
-		w.orchestrator.WakeTime = 50 * time.Millisecond
+	runWithFixture(t, func(fx *fixture) {
+		fx.orchestrator.WakeTime = 50 * time.Millisecond
 		const n = 400
 		for i := range n {
-			w.orchestrator.Add(fmt.Sprintf("storm-%d", i), nil)
+			fx.orchestrator.Add(fmt.Sprintf("storm-%d", i), nil)
 		}
-		w.sleep(time.Millisecond)
+		fx.sleep(time.Millisecond)
 		for i := range n {
 			name := []string{fmt.Sprintf("storm-%d", i)}
-			w.wakers[0].Heard(name)
-			w.wakers[1].Heard(name)
-			w.wakers[i%2].First(name)
+			fx.wakers[0].WakeAsBackup(name)
+			fx.wakers[1].WakeAsBackup(name)
+			fx.wakers[i%2].WakeNow(name)
 		}
-		w.sleep(2 * time.Second)
-		if got := len(w.orchestrator.Log()); got != n {
+		fx.sleep(2 * time.Second)
+		if got := len(fx.orchestrator.Log()); got != n {
 			t.Errorf("%d of %d are raised", got, n)
 		}
-		asked := w.wakers[0].Asked() + w.wakers[1].Asked()
-		if asked > n+n/10 || min(w.wakers[0].Asked(), w.wakers[1].Asked()) < n*2/5 {
-			t.Errorf("the two asked %d and %d times for %d wakes", w.wakers[0].Asked(), w.wakers[1].Asked(), n)
+		requests := fx.wakers[0].RequestCount() + fx.wakers[1].RequestCount()
+		if requests > n+n/10 || min(fx.wakers[0].RequestCount(), fx.wakers[1].RequestCount()) < n*2/5 {
+			t.Errorf("the two asked %d and %d times for %d wakes", fx.wakers[0].RequestCount(), fx.wakers[1].RequestCount(), n)
 		}
 	})
 }
 
-// TestAWakeHandedToADeadScalerIsRaisedByAnother: the bus may hand a wake to one that hangs.
-func TestAWakeHandedToADeadScalerIsRaisedByAnother(t *testing.T) {
+// The bus may assign a wake to a scaler that hangs.
+func TestBackupWakesIfAssignedScalerIsDead(t *testing.T) {
 	t.Parallel()
-	for name, also := range map[string]func(*wake.Waker){
-		"nobody leads":                func(*wake.Waker) {},
-		"the one that hears it leads": func(leader *wake.Waker) { leader.Raise("hello") },
+	for name, afterWake := range map[string]func(*wake.Waker){
+		"nobody leads":     func(*wake.Waker) {},
+		"the backup leads": func(leader *wake.Waker) { leader.Raise("hello") },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			play(t, func(w *world) {
-				w.orchestrator.Add("hello", nil)
-				w.sleep(time.Millisecond)
+			runWithFixture(t, func(fx *fixture) {
+				fx.orchestrator.Add("hello", nil)
+				fx.sleep(time.Millisecond)
 				var log []string
 				for range 2 { // and a second time after it has slept
-					w.wakers[0].Heard([]string{"hello"})
-					also(w.wakers[0])
-					w.sleep(29 * time.Millisecond)
-					w.requests(log...)
-					w.sleep(time.Millisecond)
+					fx.wakers[0].WakeAsBackup([]string{"hello"})
+					afterWake(fx.wakers[0])
+					fx.sleep(29 * time.Millisecond)
+					fx.expectRequests(log...)
+					fx.sleep(time.Millisecond)
 					log = append(log, "wake hello 1")
-					w.requests(log...)
-					w.sleep(10 * time.Second) // nobody wishes it any more
-					f := w.orchestrator.Get("hello")
-					if _, err := w.orchestrator.Scale(t.Context(), orchestrator.Request{Function: "hello", IfRevision: f.Revision}); err != nil {
+					fx.expectRequests(log...)
+					fx.sleep(10 * time.Second) // let the wake expire
+					f := fx.orchestrator.Get("hello")
+					if _, err := fx.orchestrator.Scale(t.Context(), orchestrator.Request{Function: "hello", IfRevision: f.Revision}); err != nil {
 						t.Fatal(err)
 					}
 					log = append(log, "scale hello 0 []")
-					w.sleep(2 * time.Second)
+					fx.sleep(2 * time.Second)
 				}
 			})
 		})
 	}
 }
 
-func TestStrangersAndBrokenFunctionsAreIgnored(t *testing.T) {
+func TestUnknownAndBrokenFunctionsAreIgnored(t *testing.T) {
 	t.Parallel()
-	play(t, func(w *world) {
-		w.orchestrator.Add("bad", map[string]string{"SlimFaas/ReplicasMin": "x"})
-		w.sleep(time.Millisecond)
-		w.wake("bad", "nobody", "", strings.Repeat("x", 10_000))
-		w.sleep(5 * time.Second)
-		w.requests()
-		if n := len(w.wakers[0].Woken()); n != 0 {
+	runWithFixture(t, func(fx *fixture) {
+		fx.orchestrator.Add("bad", map[string]string{"SlimFaas/ReplicasMin": "x"})
+		fx.sleep(time.Millisecond)
+		fx.broadcastWake("bad", "nobody", "", strings.Repeat("x", 10_000))
+		fx.sleep(5 * time.Second)
+		fx.expectRequests()
+		if n := len(fx.wakers[0].LastWakes()); n != 0 {
 			t.Errorf("%d names are remembered", n)
 		}
 	})
@@ -185,15 +185,15 @@ func TestStrangersAndBrokenFunctionsAreIgnored(t *testing.T) {
 
 func TestDependenciesFirstWithoutALeader(t *testing.T) {
 	t.Parallel()
-	play(t, func(w *world) {
-		w.orchestrator.Add("shop", map[string]string{"SlimFaas/DependsOn": "db, mail"})
-		w.orchestrator.Add("db", map[string]string{"SlimFaas/DependsOn": "disk"})
-		w.orchestrator.Add("mail", nil)
-		w.orchestrator.Add("disk", nil)
-		w.sleep(time.Millisecond)
-		w.wake("shop")
-		w.sleep(time.Second)
-		got := w.orchestrator.Log()
+	runWithFixture(t, func(fx *fixture) {
+		fx.orchestrator.Add("shop", map[string]string{"SlimFaas/DependsOn": "db, mail"})
+		fx.orchestrator.Add("db", map[string]string{"SlimFaas/DependsOn": "disk"})
+		fx.orchestrator.Add("mail", nil)
+		fx.orchestrator.Add("disk", nil)
+		fx.sleep(time.Millisecond)
+		fx.broadcastWake("shop")
+		fx.sleep(time.Second)
+		got := fx.orchestrator.Log()
 		if len(got) != 4 {
 			t.Fatalf("requests %v", got)
 		}
@@ -204,171 +204,171 @@ func TestDependenciesFirstWithoutALeader(t *testing.T) {
 	})
 }
 
-func TestAWishNobodyRepeatsIsForgotten(t *testing.T) {
+func TestUnrepeatedWakeExpires(t *testing.T) {
 	t.Parallel()
-	play(t, func(w *world) {
-		w.orchestrator.StartTime = 10 * time.Second
-		w.orchestrator.Add("shop", map[string]string{"SlimFaas/DependsOn": "db"})
-		w.orchestrator.Add("db", nil)
-		w.sleep(time.Millisecond)
-		w.wake("shop")
-		w.sleep(time.Minute)
-		w.requests("wake db 1") // the caller went away before the database was up
+	runWithFixture(t, func(fx *fixture) {
+		fx.orchestrator.StartTime = 10 * time.Second
+		fx.orchestrator.Add("shop", map[string]string{"SlimFaas/DependsOn": "db"})
+		fx.orchestrator.Add("db", nil)
+		fx.sleep(time.Millisecond)
+		fx.broadcastWake("shop")
+		fx.sleep(time.Minute)
+		fx.expectRequests("wake db 1") // the caller went away before the database was up
 	})
 }
 
-func TestARepeatedWishWaitsForASlowDependency(t *testing.T) {
+func TestRepeatedWakeWaitsForSlowDependency(t *testing.T) {
 	t.Parallel()
-	play(t, func(w *world) {
-		w.orchestrator.StartTime = 10 * time.Second
-		w.orchestrator.Add("shop", map[string]string{"SlimFaas/DependsOn": "db"})
-		w.orchestrator.Add("db", nil)
-		w.sleep(time.Millisecond)
+	runWithFixture(t, func(fx *fixture) {
+		fx.orchestrator.StartTime = 10 * time.Second
+		fx.orchestrator.Add("shop", map[string]string{"SlimFaas/DependsOn": "db"})
+		fx.orchestrator.Add("db", nil)
+		fx.sleep(time.Millisecond)
 		for range 11 {
-			w.wake("shop")
-			w.sleep(time.Second)
+			fx.broadcastWake("shop")
+			fx.sleep(time.Second)
 		}
-		w.requests("wake db 1", "wake shop 1")
+		fx.expectRequests("wake db 1", "wake shop 1")
 	})
 }
 
-func TestAFailureIsTriedAgain(t *testing.T) {
+func TestFailedWakeIsRetried(t *testing.T) {
 	t.Parallel()
-	play(t, func(w *world) {
-		w.orchestrator.Add("hello", nil)
-		w.sleep(time.Millisecond)
+	runWithFixture(t, func(fx *fixture) {
+		fx.orchestrator.Add("hello", nil)
+		fx.sleep(time.Millisecond)
 		var failures atomic.Int32
-		w.orchestrator.Fail(func(_ string, done bool) error {
+		fx.orchestrator.Fail(func(_ string, done bool) error {
 			if !done && failures.Add(1) <= 4 {
 				return orchestrator.ErrUnreachable
 			}
 			return nil
 		})
-		w.wake("hello")
-		w.sleep(time.Second)
-		w.requests("wake hello 1")
+		fx.broadcastWake("hello")
+		fx.sleep(time.Second)
+		fx.expectRequests("wake hello 1")
 	})
 }
 
-func TestAnOrchestratorThatIsBackIsAskedAtOnce(t *testing.T) {
+func TestReconnectResetsBackoff(t *testing.T) {
 	t.Parallel()
-	play(t, func(w *world) {
-		w.orchestrator.Add("hello", nil)
-		w.sleep(time.Millisecond)
-		w.orchestrator.Fail(func(string, bool) error { return orchestrator.ErrUnreachable })
-		w.wake("hello")
-		w.sleep(1700 * time.Millisecond) // the next try would come in half a second
-		w.orchestrator.Fail(nil)
-		w.requests()
-		w.orchestrator.Interrupt()
-		w.sleep(time.Millisecond)
-		w.requests("wake hello 1")
+	runWithFixture(t, func(fx *fixture) {
+		fx.orchestrator.Add("hello", nil)
+		fx.sleep(time.Millisecond)
+		fx.orchestrator.Fail(func(string, bool) error { return orchestrator.ErrUnreachable })
+		fx.broadcastWake("hello")
+		fx.sleep(1700 * time.Millisecond) // the next attempt would come in half a second
+		fx.orchestrator.Fail(nil)
+		fx.expectRequests()
+		fx.orchestrator.Interrupt()
+		fx.sleep(time.Millisecond)
+		fx.expectRequests("wake hello 1")
 	})
 }
 
-func TestAnOldViewIsNoHindrance(t *testing.T) {
+func TestWakeSucceedsWithStaleRevision(t *testing.T) {
 	t.Parallel()
-	play(t, func(w *world) {
-		w.orchestrator.Add("hello", nil)
-		w.sleep(time.Millisecond)
-		w.orchestrator.Interrupt() // the views are of the past for a moment
-		w.orchestrator.Edit("hello", func(f *orchestrator.Workload) { f.Revision = "other" })
-		w.wake("hello")
-		w.sleep(time.Second)
-		w.requests("wake hello 1")
+	runWithFixture(t, func(fx *fixture) {
+		fx.orchestrator.Add("hello", nil)
+		fx.sleep(time.Millisecond)
+		fx.orchestrator.Interrupt() // the views are stale for a moment
+		fx.orchestrator.Edit("hello", func(f *orchestrator.Workload) { f.Revision = "other" })
+		fx.broadcastWake("hello")
+		fx.sleep(time.Second)
+		fx.expectRequests("wake hello 1")
 	})
 }
 
-func TestItWakesAgainRightAfterItWasPutToSleep(t *testing.T) {
+func TestWakeRightAfterScaleToZero(t *testing.T) {
 	t.Parallel()
-	play(t, func(w *world) {
-		w.orchestrator.Add("hello", nil)
-		w.sleep(time.Millisecond)
-		w.wake("hello")
-		w.sleep(200 * time.Millisecond)
-		f := w.orchestrator.Get("hello")
-		if _, err := w.orchestrator.Scale(t.Context(), orchestrator.Request{Function: "hello", IfRevision: f.Revision}); err != nil {
+	runWithFixture(t, func(fx *fixture) {
+		fx.orchestrator.Add("hello", nil)
+		fx.sleep(time.Millisecond)
+		fx.broadcastWake("hello")
+		fx.sleep(200 * time.Millisecond)
+		f := fx.orchestrator.Get("hello")
+		if _, err := fx.orchestrator.Scale(t.Context(), orchestrator.Request{Function: "hello", IfRevision: f.Revision}); err != nil {
 			t.Fatal(err)
 		}
 		synctest.Wait()
-		w.wake("hello")
-		w.sleep(10 * time.Millisecond)
-		w.requests("wake hello 1", "scale hello 0 []", "wake hello 1")
+		fx.broadcastWake("hello")
+		fx.sleep(10 * time.Millisecond)
+		fx.expectRequests("wake hello 1", "scale hello 0 []", "wake hello 1")
 	})
 }
 
-// TestAUsersStopEndsTheWakeBeforeIt: "docker compose down" stops a function that was woken a moment ago, and it has to stay down.
-func TestAUsersStopEndsTheWakeBeforeIt(t *testing.T) {
+// If "docker compose down" stops a function that was just woken, it must stay down.
+func TestUserStopCancelsEarlierWake(t *testing.T) {
 	t.Parallel()
-	play(t, func(w *world) {
-		w.orchestrator.Add("hello", nil)
-		w.sleep(time.Millisecond)
-		w.wake("hello")
-		w.sleep(time.Second)
-		w.orchestrator.Edit("hello", func(f *orchestrator.Workload) { f.Wanted, f.Replicas, f.StoppedByUser = 0, nil, true })
+	runWithFixture(t, func(fx *fixture) {
+		fx.orchestrator.Add("hello", nil)
+		fx.sleep(time.Millisecond)
+		fx.broadcastWake("hello")
+		fx.sleep(time.Second)
+		fx.orchestrator.Edit("hello", func(f *orchestrator.Workload) { f.Wanted, f.Replicas, f.StoppedByUser = 0, nil, true })
 		synctest.Wait()
-		if woken := w.wakers[0].Woken(); len(woken) != 0 {
+		if woken := fx.wakers[0].LastWakes(); len(woken) != 0 {
 			t.Errorf("still woken: %v", woken)
 		}
-		w.sleep(5 * time.Second)
-		w.requests("wake hello 1")
-		w.wake("hello")
-		w.sleep(10 * time.Millisecond)
-		w.requests("wake hello 1", "wake hello 1")
+		fx.sleep(5 * time.Second)
+		fx.expectRequests("wake hello 1")
+		fx.broadcastWake("hello")
+		fx.sleep(10 * time.Millisecond)
+		fx.expectRequests("wake hello 1", "wake hello 1")
 	})
 }
 
-func TestNoRoomNoRequest(t *testing.T) {
+func TestUnschedulableFunctionIsNotWoken(t *testing.T) {
 	t.Parallel()
-	play(t, func(w *world) {
-		w.orchestrator.Add("hello", nil)
-		w.orchestrator.Edit("hello", func(f *orchestrator.Workload) {
+	runWithFixture(t, func(fx *fixture) {
+		fx.orchestrator.Add("hello", nil)
+		fx.orchestrator.Edit("hello", func(f *orchestrator.Workload) {
 			f.Replicas = []orchestrator.Replica{{Name: "hello-0", Phase: orchestrator.Pending, Unplaced: true, Detail: "exceeded quota"}}
 		})
-		w.sleep(time.Millisecond)
-		w.wake("hello")
-		w.sleep(time.Second)
-		w.requests()
+		fx.sleep(time.Millisecond)
+		fx.broadcastWake("hello")
+		fx.sleep(time.Second)
+		fx.expectRequests()
 	})
 }
 
-func TestHintsAreToldWhileNobodyLeads(t *testing.T) {
+func TestHintsAreSentWithoutLeader(t *testing.T) {
 	t.Parallel()
-	play(t, func(w *world) {
-		w.orchestrator.Add("hello", nil)
-		w.sleep(time.Millisecond)
-		w.wake("hello")
-		w.sleep(10 * time.Millisecond)
-		w.mu.Lock()
-		if !slices.Contains(w.hints, "hello hello-0 starting") {
-			t.Errorf("10 ms after the wake the hints are %v", w.hints)
+	runWithFixture(t, func(fx *fixture) {
+		fx.orchestrator.Add("hello", nil)
+		fx.sleep(time.Millisecond)
+		fx.broadcastWake("hello")
+		fx.sleep(10 * time.Millisecond)
+		fx.mu.Lock()
+		if !slices.Contains(fx.hints, "hello hello-0 starting") {
+			t.Errorf("10 ms after the wake the hints are %v", fx.hints)
 		}
-		w.mu.Unlock()
-		w.sleep(10 * time.Second)
-		w.mu.Lock()
-		defer w.mu.Unlock()
+		fx.mu.Unlock()
+		fx.sleep(10 * time.Second)
+		fx.mu.Lock()
+		defer fx.mu.Unlock()
 		count := map[string]int{}
-		for _, hint := range w.hints {
+		for _, hint := range fx.hints {
 			count[hint]++
 		}
 		if count["hello hello-0 ready"] != 12 || count["hello hello-0 starting"] < 4 {
-			t.Errorf("told %v: want each state a few times by each scaler", count)
+			t.Errorf("sent %v: want each state a few times from each scaler", count)
 		}
 	})
 }
 
-func TestTheLeaderTellsRecordsNotHints(t *testing.T) {
+func TestLeaderSendsNoHints(t *testing.T) {
 	t.Parallel()
-	play(t, func(w *world) {
-		w.leading.Store(true)
-		w.orchestrator.Add("hello", nil)
-		w.sleep(time.Millisecond)
-		w.wake("hello")
-		w.sleep(10 * time.Second)
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		if len(w.hints) != 0 {
-			t.Errorf("hints %v", w.hints)
+	runWithFixture(t, func(fx *fixture) {
+		fx.leading.Store(true)
+		fx.orchestrator.Add("hello", nil)
+		fx.sleep(time.Millisecond)
+		fx.broadcastWake("hello")
+		fx.sleep(10 * time.Second)
+		fx.mu.Lock()
+		defer fx.mu.Unlock()
+		if len(fx.hints) != 0 {
+			t.Errorf("hints %v", fx.hints)
 		}
 	})
 }

@@ -15,8 +15,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// rollCalls is how often the leader asks before it concludes that a silent scaler is of an earlier release.
-const rollCalls = 4
+// supportCheckAttempts is how often the leader asks before it concludes that a silent scaler runs an earlier
+// release.
+const supportCheckAttempts = 4
 
 // Pause describes the pause of a function in an explanation.
 type Pause struct {
@@ -24,31 +25,32 @@ type Pause struct {
 	Stopped bool `json:"Stopped"`
 }
 
-// CheckPause returns why a function cannot be paused, or "" if it can. Only the leader answers.
-func (l *Controller) CheckPause(ctx context.Context, function string) (refusal string, err error) {
+// CheckPause returns why a function cannot be paused, or "" if it can. It returns ErrNotLeading on a standby
+// scaler.
+func (c *Controller) CheckPause(ctx context.Context, function string) (refusal string, err error) {
 	var scalers []string
-	err = l.inTerm(ctx, reading{}, func(t *term) { refusal, scalers = t.pauseRefusal(function), t.scalerNames() })
+	err = c.runInTerm(ctx, queueSnapshot{}, func(t *term) { refusal, scalers = t.pauseRefusal(function), t.scalerNames() })
 	if err != nil || refusal != "" {
 		return refusal, err
 	}
-	return l.findOlderPrograms(ctx, scalers)
+	return c.findOlderPrograms(ctx, scalers)
 }
 
 func (t *term) pauseRefusal(name string) string {
-	f, w := t.Workloads.View().Functions[name], t.work[name]
-	if f == nil || w == nil || w.function == nil {
-		return t.refuseWorkerName(name) // if empty, the caller is told that there is no such function
+	f, st := t.Workloads.View().Functions[name], t.states[name]
+	if f == nil || st == nil || st.input == nil {
+		return t.refuseWorkerName(name) // if empty, the caller reports an unknown function
 	}
-	if w.function.Broken || w.function.Fixed {
-		return w.decision.Reason
+	if st.input.Broken || st.input.Fixed {
+		return st.decision.Reason
 	}
 	return f.NoScaleDown
 }
 
 // scalerNames lists the running scalers. On Kubernetes they have no sessions in the queue, so their pods are used.
 func (t *term) scalerNames() []string {
-	if len(t.facts.scalers) > 0 {
-		return t.facts.scalers
+	if len(t.queueState.scalers) > 0 {
+		return t.queueState.scalers
 	}
 	var names []string
 	for name, alive := range t.Workloads.View().Components {
@@ -61,17 +63,17 @@ func (t *term) scalerNames() []string {
 
 // findOlderPrograms returns a refusal if a program would ignore a pause. Edges and queue nodes of earlier releases
 // answer without SupportsPause, and their scalers do not answer at all.
-func (l *Controller) findOlderPrograms(ctx context.Context, scalers []string) (refusal string, err error) {
-	current := map[string]bool{l.Name: true}
-	for range rollCalls {
-		answers, err := l.Bus.RequestMany(ctx, wire.SubjectTableAsk, &wire.TableAsk{Scaler: l.Name}, askFor)
+func (c *Controller) findOlderPrograms(ctx context.Context, scalers []string) (refusal string, err error) {
+	current := map[string]bool{c.Name: true}
+	for range supportCheckAttempts {
+		responses, err := c.Bus.RequestMany(ctx, wire.SubjectTableAsk, &wire.TableAsk{Scaler: c.Name}, tableAskWindow)
 		if err != nil {
 			return "", fmt.Errorf("asking which programs support pauses: %w", err)
 		}
-		for _, answer := range answers {
+		for _, response := range responses {
 			var digest wire.TableDigest
 			switch {
-			case proto.Unmarshal(answer, &digest) != nil:
+			case proto.Unmarshal(response, &digest) != nil:
 			case !digest.GetSupportsPause():
 				return digest.GetSender() + " is of an earlier release and would ignore the pause; finish the upgrade first", nil
 			case digest.GetLeader() != "":
@@ -87,15 +89,16 @@ func (l *Controller) findOlderPrograms(ctx context.Context, scalers []string) (r
 		"finish the upgrade first, or try again if that scaler is restarting", nil
 }
 
-// keepAwakeStage returns how far the operator's request to keep every function awake has come, and when that changes.
+// keepAwakeStage returns the stage of an operator's request to keep every function awake, and when the stage
+// next changes.
 //
-// The stored request outlives an uninstall, and must not bind the next installation. So it counts only if it was made
-// while this process ran, or if the previous leader followed it. The function table that tells so is kept in memory
-// only, and survives everything but a stop of all programs.
+// The stored request outlives an uninstall and must not affect the next installation. It therefore applies
+// only if it was made while this process was running, or if the previous leader followed it. The latter is
+// read from the function table, which is kept only in memory and is lost when all programs stop.
 func (t *term) keepAwakeStage(now time.Time) (stage decide.KeepAwake, next time.Time) {
-	request := t.facts.keepAwake
+	request := t.queueState.keepAwake
 	switch {
-	case t.facts.began.IsZero() && t.followsKeepAwake:
+	case t.queueState.readAt.IsZero() && t.followsKeepAwake:
 		return decide.WakeInOrder, time.Time{}
 	case request == nil || !t.followsKeepAwake && request.since.Before(t.started):
 		return decide.MaySleep, time.Time{}
@@ -105,12 +108,12 @@ func (t *term) keepAwakeStage(now time.Time) (stage decide.KeepAwake, next time.
 	return decide.WakeNow, time.Time{}
 }
 
-// keepAwakeState returns what the function's record says about the request to keep every function awake.
-func (w *work) keepAwakeState() wire.KeepAwake {
+// keepAwakeState returns the function's keep-awake status for its record.
+func (st *functionState) keepAwakeState() wire.KeepAwake {
 	switch {
-	case w.function.KeepAwake == decide.MaySleep:
+	case st.input.KeepAwake == decide.MaySleep:
 		return wire.KeepAwake_KEEP_AWAKE_UNSPECIFIED
-	case w.function.Paused || w.decision.Kind == decide.Untouched:
+	case st.input.Paused || st.decision.Kind == decide.Untouched:
 		return wire.KeepAwake_KEEP_AWAKE_SKIPPED
 	}
 	return wire.KeepAwake_KEEP_AWAKE_KEPT

@@ -10,9 +10,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// TestAbsurdNumbersAreWork (S3): numbers on the bus have no sign and are no fractions, so the worst is one that is far too large. It is
-// work, never none, and no time leaves the range of a clock.
-func TestAbsurdNumbersAreWork(t *testing.T) {
+// Numbers on the bus are unsigned integers, so the worst input is a huge one. It must count as work rather
+// than wrap around, and times must stay in range.
+func TestHugeValuesDoNotOverflow(t *testing.T) {
 	t.Parallel()
 	loads := demand.NewLoads()
 	const edges = 5
@@ -23,10 +23,10 @@ func TestAbsurdNumbersAreWork(t *testing.T) {
 		}})
 	}
 	all := loads.Functions()
-	if got := all["f"]; !got.Open() || got.InFlight != edges*math.MaxUint32 || !got.Last.Equal(start) {
+	if got := all["f"]; !got.HasOpenCalls() || got.InFlight != edges*math.MaxUint32 || !got.LastActive.Equal(start) {
 		t.Errorf("f: %+v", got)
 	}
-	if got := all["old"]; got.Open() || got.Last.After(start) || got.Last.Before(start.AddDate(-2, 0, 0)) {
+	if got := all["old"]; got.HasOpenCalls() || got.LastActive.After(start) || got.LastActive.Before(start.AddDate(-2, 0, 0)) {
 		t.Errorf("old: %+v", got)
 	}
 
@@ -34,13 +34,13 @@ func TestAbsurdNumbersAreWork(t *testing.T) {
 	queue.Apply(start, &wire.DemandReport{Term: math.MaxUint64, Sequence: 1, Full: true, Functions: []*wire.FunctionDemand{
 		{Function: "f", Queued: 1e18, Running: math.MaxUint64, Awaiting: math.MaxUint64, Waiting: math.MaxUint64, HasNextTry: true, NextTryInMs: math.MaxUint64},
 	}})
-	if got := queue.Functions()["f"]; got.Queued != 1e18 || got.NextTry.Before(start) || got.NextTry.After(start.AddDate(2, 0, 0)) {
+	if got := queue.Functions()["f"]; got.Queued != 1e18 || got.NextAttempt.Before(start) || got.NextAttempt.After(start.AddDate(2, 0, 0)) {
 		t.Errorf("f of the queue: %+v", got)
 	}
 
-	// Beside a bad report the good ones count: nothing goes to zero because one edge speaks of nothing.
+	// An empty report from one edge must not clear the load of the others.
 	loads.Apply(start.Add(time.Second), &wire.LoadReport{Edge: "edge-0", Incarnation: "two", Sequence: 1, Full: true})
-	if got := loads.Functions()["f"]; !got.Open() {
+	if got := loads.Functions()["f"]; !got.HasOpenCalls() {
 		t.Errorf("f: %+v", got)
 	}
 }

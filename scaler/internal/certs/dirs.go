@@ -1,0 +1,126 @@
+package certs
+
+import (
+	"bytes"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/slimfaas/slimfaas/shared/atomicfile"
+	"github.com/slimfaas/slimfaas/shared/keys"
+	"github.com/slimfaas/slimfaas/shared/secret"
+	"github.com/slimfaas/slimfaas/shared/tlsconf"
+)
+
+const (
+	// caDirName is the directory with all secrets and the CA's key. Only the certs command mounts it.
+	caDirName = "ca"
+	// driverDirName is the directory of "scaler docker-driver". It holds a token but no certificate, because
+	// the driver listens on a Unix socket.
+	driverDirName = "docker-driver"
+	// nonRootID is the user and group ID that the container images run as.
+	nonRootID = 65532
+)
+
+// InitDirs generates an installation's secrets in dir, with one subdirectory per program so that each can be
+// a separate volume. It can be run at any time: it creates what is missing and replaces certificates with
+// less than a third of their lifetime left. Running programs reload them automatically.
+//
+// chown is os.Lchown outside tests. It is needed because the programs run as a different user.
+func InitDirs(dir string, now time.Time, chown func(path string, uid, gid int) error, log *slog.Logger) error {
+	caDir := filepath.Join(dir, caDirName)
+	if err := keys.Make(caDir); err != nil {
+		return err
+	}
+	for _, role := range roles {
+		if !hasValidCertificate(caDir, role, now) || !hasIntactFiles(caDir, role) {
+			var extraNames []string
+			if role == "queue" {
+				for i := range QueueNodes {
+					extraNames = append(extraNames, fmt.Sprintf("queue-%d", i))
+				}
+			}
+			if err := keys.Certify(caDir, role, role, extraNames...); err != nil {
+				return err
+			}
+			log.Info("certificate issued", "for", role, "until", now.Add(keys.CertificateLife))
+		}
+		entries, err := os.ReadDir(filepath.Join(caDir, role))
+		if err != nil {
+			return fmt.Errorf("reading the secrets of %s: %w", role, err)
+		}
+		for _, entry := range entries {
+			if err := installSecret(filepath.Join(caDir, role, entry.Name()), filepath.Join(dir, role), nonRootID, chown); err != nil {
+				return err
+			}
+		}
+	}
+	if err := installSecret(filepath.Join(caDir, keys.Local), filepath.Join(dir, driverDirName), 0, chown); err != nil {
+		return err
+	}
+	log.Info("all secrets exist", "dir", dir)
+	return nil
+}
+
+// hasValidCertificate reports whether a role has a certificate from the current CA that is not yet due for
+// renewal.
+func hasValidCertificate(caDir, role string, now time.Time) bool {
+	certificate, err := os.ReadFile(filepath.Join(caDir, role, tlsconf.CertFile))
+	if err != nil {
+		return false
+	}
+	issuer, _ := os.ReadFile(filepath.Join(caDir, role, tlsconf.CAFile))
+	currentCA, err := os.ReadFile(filepath.Join(caDir, keys.AuthorityDir, "ca.crt"))
+	if err != nil || !bytes.Equal(issuer, currentCA) {
+		return false
+	}
+	expiry, err := parseExpiry(certificate)
+	return err == nil && expiry.Sub(now) > keys.CertificateLife/3
+}
+
+// installSecret atomically copies a secret into a program's directory, readable only by owner. The file never
+// appears with a different owner.
+func installSecret(from, dir string, owner int, chown func(path string, uid, gid int) error) error {
+	content, err := os.ReadFile(from)
+	if err != nil {
+		return fmt.Errorf("reading a secret: %w", err)
+	}
+	to := filepath.Join(dir, filepath.Base(from))
+	if err := os.MkdirAll(dir, 0o755); err != nil { //nolint:gosec // its user has to enter; the files are closed
+		return fmt.Errorf("creating the directory of %s: %w", to, err)
+	}
+	return atomicfile.WriteSyncWith(to, content, func(temporary string) error {
+		if err := chown(temporary, owner, owner); err != nil {
+			return fmt.Errorf("giving it to user %d, which needs root and the capability CHOWN: %w", owner, err)
+		}
+		return nil
+	})
+}
+
+// hasIntactFiles reports whether a role has its TLS key, and whether its files are non-empty and match the
+// installation's secrets, which may have been regenerated.
+func hasIntactFiles(caDir, role string) bool {
+	dir := filepath.Join(caDir, role)
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		return false
+	}
+	hasKey := false
+	for _, entry := range entries {
+		if filepath.Ext(entry.Name()) == ".new" {
+			continue
+		}
+		value, err := secret.Read(dir, entry.Name())
+		if err != nil {
+			return false
+		}
+		original, err := secret.Read(caDir, entry.Name())
+		if err == nil && original != value {
+			return false
+		}
+		hasKey = hasKey || entry.Name() == tlsconf.KeyFile
+	}
+	return hasKey
+}

@@ -1,0 +1,460 @@
+package controller_test
+
+import (
+	"context"
+	"fmt"
+	"iter"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/slimfaas/slimfaas/scaler/internal/controller"
+	"github.com/slimfaas/slimfaas/scaler/internal/demand"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/orchestratortest"
+	"github.com/slimfaas/slimfaas/scaler/internal/publisher"
+	"github.com/slimfaas/slimfaas/scaler/internal/triggers"
+	"github.com/slimfaas/slimfaas/scaler/internal/wake"
+	"github.com/slimfaas/slimfaas/scaler/internal/workload"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// fixture surrounds one controller with a fake orchestrator, bus, queue and edges. It runs in a synctest
+// bubble, so its timing is exact.
+type fixture struct {
+	t            *testing.T
+	orchestrator *orchestratortest.Fake
+	queue        *fakeQueue
+	edges        []*fakeEdge
+	// blockJobRecords, if set, blocks the leader in announcing a job's record until the channel is closed.
+	blockJobRecords chan struct{}
+
+	mu          sync.Mutex
+	records     []*wire.FunctionRecord
+	digests     []*wire.TableDigest
+	peerDigests []*wire.TableDigest // responses to TableAsk
+
+	workloads *workload.Set
+	loads     *demand.Loads
+	demand    *demand.Queue
+	waker     *wake.Waker
+	leader    *controller.Controller
+}
+
+// runWithFixture runs test in a synctest bubble, with a fixture that has the named edges.
+func runWithFixture(t *testing.T, edges []string, test func(fx *fixture)) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		fx := &fixture{t: t, orchestrator: orchestratortest.NewFake(), queue: &fakeQueue{history: map[string]time.Time{}, overrides: map[string]override{}}}
+		fx.orchestrator.StartTime = 100 * time.Millisecond
+		for _, name := range edges {
+			fx.addEdge(name)
+		}
+		fx.resetScaler()
+		test(fx)
+	})
+}
+
+// resetScaler replaces the scaler with a newly started one.
+func (fx *fixture) resetScaler() {
+	log := slog.New(slog.DiscardHandler)
+	fx.workloads = workload.New(time.Now, log)
+	fx.loads, fx.demand = demand.NewLoads(), demand.NewQueue()
+	fx.waker = wake.New(wake.Options{
+		Orchestrator: fx.orchestrator, Workloads: fx.workloads, Log: log,
+		Hint: func(string, *workload.Function, *orchestrator.Replica) {}, Leading: func() bool { return fx.leader.Epoch() != 0 },
+	})
+	fx.leader = controller.New(controller.Options{
+		Name: "scaler-0", Orchestrator: fx.orchestrator, Workloads: fx.workloads, Loads: fx.loads, Demand: fx.demand,
+		Publisher: publisher.New("scaler-0", "here:1"), Bus: fakeBus{fx}, Queue: fx.queue, Waker: fx.waker, Triggers: triggers.New(triggers.Options{}), Log: log, Table: fx.pullTable,
+		IdleDrain: 30 * time.Second, ShrinkDrain: 300 * time.Second, VanishedBlocks: 60 * time.Second,
+	})
+}
+
+// lead runs the scaler as leader, with the edges reporting periodically, until body returns.
+func (fx *fixture) lead(token uint64, body func()) error {
+	fx.t.Helper()
+	ctx, cancel := context.WithCancel(fx.t.Context())
+	var wait sync.WaitGroup
+	var leadErr error
+	wait.Go(func() { _ = fx.orchestrator.Watch(ctx, fx.workloads) })
+	wait.Go(func() { _ = fx.waker.Run(ctx) })
+	wait.Go(func() { leadErr = fx.leader.Lead(ctx, token, func() bool { return ctx.Err() == nil }) })
+	wait.Go(func() {
+		full := time.NewTicker(wire.FullReportEvery)
+		defer full.Stop()
+		for {
+			select {
+			case <-ctx.Done():
+				return
+			case <-full.C:
+				fx.sendFullReports()
+			}
+		}
+	})
+	synctest.Wait()
+	body()
+	cancel()
+	wait.Wait()
+	return leadErr
+}
+
+func (fx *fixture) sendFullReports() {
+	for _, e := range fx.edges {
+		e.sendReport(true)
+	}
+}
+
+// sleep advances the fake clock and waits for all goroutines to block.
+func (fx *fixture) sleep(d time.Duration) {
+	time.Sleep(d)
+	synctest.Wait()
+}
+
+// waitUntil advances the fake clock until cond is true, and returns how long that took. It fails the test
+// after timeout.
+func (fx *fixture) waitUntil(what string, timeout time.Duration, cond func() bool) time.Duration {
+	fx.t.Helper()
+	began := time.Now()
+	for !cond() {
+		if time.Since(began) > timeout {
+			fx.t.Fatalf("%s: not within %s; requests so far %v", what, timeout, fx.orchestrator.Log())
+		}
+		fx.sleep(10 * time.Millisecond)
+	}
+	return time.Since(began)
+}
+
+// assertNever fails the test if cond becomes true within the given time.
+func (fx *fixture) assertNever(what string, during time.Duration, cond func() bool) {
+	fx.t.Helper()
+	for began := time.Now(); time.Since(began) < during; {
+		if cond() {
+			fx.t.Fatalf("%s, after %s; requests %v", what, time.Since(began), fx.orchestrator.Log())
+		}
+		fx.sleep(50 * time.Millisecond)
+	}
+}
+
+func (fx *fixture) wanted(name string) int { return fx.orchestrator.Get(name).Wanted }
+
+// lastRecord returns the last record announced for a function.
+func (fx *fixture) lastRecord(name string) *wire.FunctionRecord {
+	fx.mu.Lock()
+	defer fx.mu.Unlock()
+	for _, record := range slices.Backward(fx.records) {
+		if record.GetName() == name {
+			return record
+		}
+	}
+	return nil
+}
+
+// recordSummary returns the wanted count and replica states of a function's last record, such as "1 READY
+// DRAINING".
+func (fx *fixture) recordSummary(name string) string {
+	record := fx.lastRecord(name)
+	if record == nil {
+		return "none"
+	}
+	var states []string
+	for _, replica := range record.GetReplicas() {
+		states = append(states, strings.TrimPrefix(replica.GetState().String(), "REPLICA_STATE_"))
+	}
+	return fmt.Sprintf("%d %s", record.GetWanted(), strings.Join(states, " "))
+}
+
+// scaleDirectly scales a function in the orchestrator, bypassing the controller, and waits for it to start.
+func (fx *fixture) scaleDirectly(name string, replicas int) {
+	f := fx.orchestrator.Get(name)
+	if _, err := fx.orchestrator.Scale(fx.t.Context(), orchestrator.Request{Function: name, Replicas: replicas, IfRevision: f.Revision}); err != nil {
+		fx.t.Fatal(err)
+	}
+	fx.sleep(fx.orchestrator.StartTime)
+}
+
+func (fx *fixture) explain(name string) *controller.Explanation {
+	fx.t.Helper()
+	e, found, err := fx.leader.Explain(fx.t.Context(), name)
+	if err != nil || !found {
+		fx.t.Fatalf("explain %s: %v, %v", name, found, err)
+	}
+	return e
+}
+
+// fakeBus delivers records to the edges immediately and without loss.
+type fakeBus struct{ fixture *fixture }
+
+func (b fakeBus) Publish(subject string, message proto.Message) error {
+	fx := b.fixture
+	switch m := proto.Clone(message).(type) {
+	case *wire.RecordAnnouncement:
+		if fx.blockJobRecords != nil && m.GetRecord().GetKind() == "Job" {
+			<-fx.blockJobRecords
+		}
+		fx.mu.Lock()
+		fx.records = append(fx.records, m.GetRecord())
+		fx.mu.Unlock()
+		for _, e := range fx.edges {
+			e.applyRecord(m.GetRecord())
+		}
+	case *wire.TableDigest:
+		fx.mu.Lock()
+		fx.digests = append(fx.digests, m)
+		fx.mu.Unlock()
+	default:
+		fx.t.Errorf("published on %s: %T", subject, m)
+	}
+	return nil
+}
+
+func (b fakeBus) RequestMany(ctx context.Context, _ string, _ proto.Message, wait time.Duration) ([][]byte, error) {
+	timer := time.NewTimer(wait)
+	defer timer.Stop()
+	select {
+	case <-ctx.Done():
+	case <-timer.C:
+	}
+	b.fixture.mu.Lock()
+	defer b.fixture.mu.Unlock()
+	var responses [][]byte
+	for _, digest := range b.fixture.peerDigests {
+		response, err := proto.Marshal(digest)
+		if err != nil {
+			return nil, err
+		}
+		responses = append(responses, response)
+	}
+	return responses, nil
+}
+
+// pullTable plays a queue node's copy of the table: it returns every announced record, newest last.
+func (fx *fixture) pullTable(context.Context, *wire.Version) iter.Seq2[*wire.PullResponse, error] {
+	fx.mu.Lock()
+	defer fx.mu.Unlock()
+	page := &wire.PullResponse{Full: true, Records: slices.Clone(fx.records)}
+	return func(yield func(*wire.PullResponse, error) bool) { yield(page, nil) }
+}
+
+// fakeEdge applies records and, like a real edge, reports as soon as its calls or a drain change.
+type fakeEdge struct {
+	fixture       *fixture
+	name          string
+	incarnation   string
+	ignoreRecords bool
+	muted         bool // sends no reports
+
+	mu         sync.Mutex
+	sequence   uint64
+	epoch      uint64
+	table      map[string]*wire.FunctionRecord
+	open       map[string]map[string]int // by function and replica
+	pending    map[string]int
+	lastActive map[string]time.Time
+}
+
+func (fx *fixture) addEdge(name string) *fakeEdge {
+	e := &fakeEdge{
+		fixture: fx, name: name, incarnation: "1", table: map[string]*wire.FunctionRecord{}, open: map[string]map[string]int{},
+		pending: map[string]int{}, lastActive: map[string]time.Time{},
+	}
+	fx.edges = append(fx.edges, e)
+	fx.queue.mu.Lock()
+	fx.queue.sessions = append(fx.queue.sessions, &wire.Session{Name: name, Incarnation: "1", Kind: wire.SessionKind_SESSION_KIND_EDGE})
+	fx.queue.mu.Unlock()
+	return e
+}
+
+func (e *fakeEdge) applyRecord(record *wire.FunctionRecord) {
+	e.mu.Lock()
+	if e.ignoreRecords {
+		e.mu.Unlock()
+		return
+	}
+	e.table[record.GetName()] = record
+	e.epoch = max(e.epoch, record.GetVersion().GetEpoch())
+	e.mu.Unlock()
+	e.sendReport(false)
+}
+
+func (e *fakeEdge) setMuted(mute bool) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.muted = mute
+}
+
+func (e *fakeEdge) setIgnoreRecords(ignore bool) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.ignoreRecords = ignore
+}
+
+func (e *fakeEdge) forgetActivity() {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	clear(e.lastActive)
+}
+
+// addCalls opens n calls on a replica, or ends them if n is negative.
+func (e *fakeEdge) addCalls(function, replica string, n int) {
+	e.mu.Lock()
+	if e.open[function] == nil {
+		e.open[function] = map[string]int{}
+	}
+	e.open[function][replica] += n
+	e.lastActive[function] = time.Now()
+	e.mu.Unlock()
+	e.sendReport(false)
+}
+
+// addPending adds n calls that wait for a replica, or removes them if n is negative.
+func (e *fakeEdge) addPending(function string, n int) {
+	e.mu.Lock()
+	e.pending[function] += n
+	e.lastActive[function] = time.Now()
+	e.mu.Unlock()
+	e.sendReport(false)
+}
+
+// sendReport sends a load report. Unlike a real edge's, a partial report also lists every function.
+func (e *fakeEdge) sendReport(full bool) {
+	e.mu.Lock()
+	if e.muted {
+		e.mu.Unlock()
+		return
+	}
+	e.sequence++
+	report := &wire.LoadReport{Edge: e.name, Incarnation: e.incarnation, Epoch: e.epoch, Sequence: e.sequence, Full: full, Parts: 1}
+	for name, record := range e.table {
+		load := &wire.FunctionLoad{Function: name, Parked: uint32(e.pending[name])}
+		for _, open := range e.open[name] {
+			load.InFlight += uint32(open)
+		}
+		if at, ok := e.lastActive[name]; ok {
+			load.ActiveBefore, load.AgeMs = true, uint64(time.Since(at).Milliseconds())
+		}
+		for _, replica := range record.GetReplicas() {
+			if replica.GetState() == wire.ReplicaState_REPLICA_STATE_DRAINING {
+				load.Draining = append(load.Draining, &wire.DrainReport{
+					Replica: replica.GetName(), Version: record.GetVersion(), Open: uint32(e.open[name][replica.GetName()]),
+				})
+			} else if open := e.open[name][replica.GetName()]; open > 0 {
+				load.Busy = append(load.Busy, &wire.BusyReplica{Replica: replica.GetName(), Open: uint32(open)})
+			}
+		}
+		report.Functions = append(report.Functions, load)
+	}
+	e.mu.Unlock()
+	if e.fixture.loads.Apply(time.Now(), report) {
+		e.fixture.leader.Changed()
+	}
+}
+
+// fakeQueue implements controller.Queue in memory.
+type fakeQueue struct {
+	mu        sync.Mutex
+	down      bool
+	sessions  []*wire.Session
+	history   map[string]time.Time
+	overrides map[string]override
+	demand    *wire.DemandReport
+	recorded  int // operations that recorded activity
+}
+
+type override struct {
+	replicas  int
+	waitUntil time.Time
+}
+
+func (q *fakeQueue) setDown(down bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.down = down
+}
+
+func (q *fakeQueue) operationCount() int {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.recorded
+}
+
+func (q *fakeQueue) Do(_ context.Context, op *wire.Op) (*wire.OpResult, error) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.down {
+		return nil, context.DeadlineExceeded
+	}
+	q.recorded++
+	for _, activity := range op.GetRecordActivity().GetActivities() {
+		q.history[activity.GetFunction()] = time.Now().Add(-time.Duration(activity.GetAgeMs()) * time.Millisecond)
+	}
+	return &wire.OpResult{Code: wire.Code_CODE_OK}, nil
+}
+
+// queueClockSkew is the offset of the queue's clock from ours. The controller must not be affected by it.
+const queueClockSkew = 42 * time.Hour
+
+func (q *fakeQueue) Facts(context.Context) (*wire.FactsResponse, error) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.down {
+		return nil, context.DeadlineExceeded
+	}
+	unix := func(at time.Time) int64 { return at.Add(queueClockSkew).UnixMilli() }
+	response := &wire.FactsResponse{NowUnixMs: unix(time.Now())}
+	for _, session := range q.sessions {
+		response.Sessions = append(response.Sessions, proto.CloneOf(session))
+	}
+	for name, at := range q.history {
+		response.History = append(response.History, &wire.LastActivity{Function: name, AtUnixMs: unix(at)})
+	}
+	for name, o := range q.overrides {
+		response.Overrides = append(response.Overrides, &wire.Override{Function: name, Replicas: int32(o.replicas), UntilUnixMs: unix(o.waitUntil)})
+	}
+	return response, nil
+}
+
+func (q *fakeQueue) Demand(context.Context) (*wire.DemandReport, error) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.down {
+		return nil, context.DeadlineExceeded
+	}
+	if q.demand == nil {
+		return &wire.DemandReport{Term: 1, Full: true, Parts: 1}, nil
+	}
+	return q.demand, nil
+}
+
+// setOverride pins a replica count, as PUT /scale does.
+func (fx *fixture) setOverride(name string, replicas int, during time.Duration) {
+	fx.queue.mu.Lock()
+	fx.queue.overrides[name] = override{replicas, time.Now().Add(during)}
+	fx.queue.mu.Unlock()
+	fx.leader.FactsChanged()
+	synctest.Wait()
+}
+
+// expireEdge makes an edge vanish: its session expires without being closed.
+func (fx *fixture) expireEdge(name string) {
+	fx.queue.mu.Lock()
+	for _, session := range fx.queue.sessions {
+		if session.GetName() == name {
+			session.Vanished, session.EndedUnixMs = true, time.Now().Add(queueClockSkew).UnixMilli()
+		}
+	}
+	fx.queue.mu.Unlock()
+	for _, e := range fx.edges {
+		if e.name == name {
+			e.setMuted(true)
+			e.setIgnoreRecords(true)
+		}
+	}
+	fx.leader.FactsChanged()
+}

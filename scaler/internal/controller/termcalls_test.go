@@ -1,0 +1,46 @@
+package controller_test
+
+import (
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// A busy leader pauses after each pass. With one pass per call, twenty callers would exceed an edge's
+// timeout.
+func TestConcurrentCallsShareReconcilePass(t *testing.T) {
+	t.Parallel()
+	runWithFixture(t, twoEdges, func(fx *fixture) {
+		fx.orchestrator.Add("hello", nil)
+		fx.blockJobRecords = make(chan struct{})
+		_ = fx.lead(1, func() {
+			fx.sleep(6 * time.Second)
+			var callers sync.WaitGroup
+			callers.Go(func() {
+				runs := []*wire.Replica{{Name: "run"}}
+				if err := fx.leader.PublishJobAddresses(fx.t.Context(), "report", "", runs); err != nil {
+					t.Error(err)
+				}
+			})
+			fx.sleep(time.Millisecond)
+			fx.setOverride("hello", 3, time.Minute)
+			fx.sleep(time.Millisecond)
+			for range 50 {
+				callers.Go(func() {
+					if e, _, err := fx.leader.Explain(fx.t.Context(), "hello"); err != nil || e.Decision != 3 {
+						t.Errorf("explained as %+v, %v; want the operator's 3 replicas", e, err)
+					}
+				})
+			}
+			fx.sleep(time.Millisecond)
+			before := fx.leader.Totals().Passes
+			close(fx.blockJobRecords)
+			callers.Wait()
+			if passes := fx.leader.Totals().Passes - before; passes > 10 {
+				t.Errorf("50 calls took %d passes", passes)
+			}
+		})
+	})
+}

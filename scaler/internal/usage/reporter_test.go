@@ -1,0 +1,70 @@
+package usage
+
+import (
+	"fmt"
+	"log/slog"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/scaler/internal/demand"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/scaler/internal/workload"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+func formatEntry(e *wire.StatsEntry) string {
+	switch what := e.GetWhat().(type) {
+	case *wire.StatsEntry_Level:
+		return fmt.Sprint(what.Level.GetReplicas(), " replicas")
+	case *wire.StatsEntry_WakeSeconds:
+		return fmt.Sprint("woke in ", what.WakeSeconds)
+	case *wire.StatsEntry_Use:
+		return fmt.Sprint("uses ", what.Use.GetBytes().GetValue(), " and ", what.Use.GetMicrocores().GetValue())
+	}
+	return strings.TrimPrefix(fmt.Sprintf("%T", e.GetWhat()), "*wire.StatsEntry_")
+}
+
+func TestOnlyChangesAreReported(t *testing.T) {
+	now := time.Unix(1e9, 0)
+	set := workload.New(func() time.Time { return now }, slog.New(slog.DiscardHandler))
+	var emitted []string
+	reporter := &deltaReporter{view: set.View, emit: func(_ time.Time, e *wire.StatsEntry) { emitted = append(emitted, formatEntry(e)) }}
+	setReplicas := func(wanted int, replicas ...orchestrator.Replica) func() {
+		return func() { set.Workload(orchestrator.Workload{Key: "key", Name: "f", Wanted: wanted, Replicas: replicas}) }
+	}
+	measure := func(use orchestrator.Use, calls int) func() {
+		return func() {
+			used := orchestrator.Usage{Replicas: map[string]orchestrator.Use{"key": use}}
+			reporter.recordUsage(now, used, map[string]demand.Load{"f": {InFlight: calls}})
+		}
+	}
+	for _, step := range []struct {
+		what string
+		do   func()
+		want string
+	}{
+		{"the term begins", setReplicas(0), "Begins, 0 replicas"},
+		{"nothing changes", setReplicas(0), ""},
+		{"a wake", setReplicas(1), "1 replicas"},
+		{"the replica becomes ready", setReplicas(1, orchestrator.Replica{Phase: orchestrator.Ready}), "woke in 3"},
+		{"CPU during a start is ignored", measure(orchestrator.Use{Memory: 100, Cores: 1}, 0), "uses 100 and 0"},
+		{"CPU during a call is ignored", measure(orchestrator.Use{Memory: 200, Cores: 1}, 1), ""},
+		{"an idle replica", measure(orchestrator.Use{Memory: 400, Cores: 0.25}, 0), "uses 300 and 250000"},
+		{"still idle", measure(orchestrator.Use{Memory: 500, Cores: 0.5}, 0), ""},
+		{"sleep", setReplicas(0), "0 replicas, uses 500 and 500000"},
+		{"a resource request", measure(orchestrator.Use{Memory: 7, Cores: 1, Requested: true}, 1), "uses 7 and 1000000"},
+		{"the same resource request", measure(orchestrator.Use{Memory: 7, Cores: 1, Requested: true}, 0), ""},
+		{"the queue has lost everything", reporter.reset, "Begins, 0 replicas"},
+		{"the function is deleted", func() { set.Deleted("key") }, "Gone"},
+		{"the term ends", func() { reporter.finishReport(now, true) }, "Ends"},
+	} {
+		now, emitted = now.Add(3*time.Second), nil
+		step.do()
+		reporter.reportChanges(now)
+		reporter.finishReport(now, false)
+		if got := strings.Join(emitted, ", "); got != step.want {
+			t.Errorf("%s: %q, want %q", step.what, got, step.want)
+		}
+	}
+}
