@@ -1,4 +1,6 @@
-// Package app wires one queue node: bus, Raft node, function table, dispatcher, API, and the order in which they start and stop.
+// Package app assembles one queue node from its parts: the embedded bus server, the Raft node, the function
+// table, the dispatcher and the RPC API. It defines the node's settings and the order in which the parts
+// start and stop.
 package app
 
 import (
@@ -31,71 +33,79 @@ import (
 )
 
 const (
-	// transferWithin bounds the hand-over of the leadership at a stop; then the others elect.
-	transferWithin = 2 * time.Second
-	// apiDrain is how long open requests may go on at a stop.
-	apiDrain = 3 * time.Second
-	// raftStop bounds the last step.
-	raftStop = 5 * time.Second
+	// transferTimeout bounds the leadership transfer at shutdown. If it expires, the other nodes hold an
+	// election.
+	transferTimeout = 2 * time.Second
+	// apiDrainTimeout is how long open requests may continue at shutdown.
+	apiDrainTimeout = 3 * time.Second
+	// raftStopTimeout bounds stopping the Raft node.
+	raftStopTimeout = 5 * time.Second
 	// maxStreams is how many requests and streams one client may have open on its one connection.
 	maxStreams = 1024
 )
 
-// Member is one node as the others reach it; addresses are host:port.
+// Member holds the name of a node and the addresses (host:port) at which other nodes reach it.
 type Member struct {
 	Name, RaftAddress, APIAddress, RoutesAddress string
 }
 
-func (m Member) raft() raftnode.Member {
+func (m Member) toRaftMember() raftnode.Member {
 	return raftnode.Member{Name: m.Name, RaftAddress: m.RaftAddress, APIAddress: m.APIAddress, RoutesAddress: m.RoutesAddress}
 }
 
-// Config of a node: its settings, and what its program says beside them. Port 0 of a listen address takes a free one.
+// Config configures a node. It combines the settings from the environment with options that the program sets.
+// A listen address with port 0 picks a free port.
 type Config struct {
 	Node
 	Listen
 	Keep
 	Guard
 
-	Profile        bool
-	HousekeepEvery time.Duration // 0: as dispatch.Limits has it
-	Log            *slog.Logger
+	Profile              bool          // serve pprof on the admin listener
+	HousekeepingInterval time.Duration // 0 selects the default of dispatch.Limits
+	Log                  *slog.Logger
 }
 
-// App is one node, constructed and listening.
+// App is one queue node. New creates it and opens its listeners, and Run serves them.
 type App struct {
 	config  Config
 	log     *slog.Logger
 	secrets secrets
-	tls     *tlsconf.Files // nil: internal links are not encrypted
+	tls     *tlsconf.Files // nil if internal links are not encrypted
 
-	bus        *natsserver.Server
-	node       *raftnode.Node
-	client     *nc.Bus
-	table      *table.Table
-	names      *naming.Resolver
-	follower   *table.Follower
-	puller     *rpc.Puller
-	service    *rpc.Server
-	dispatcher *dispatch.Dispatcher
-	api        *serve.Server
-	admin      *serve.Server
+	bus         *natsserver.Server
+	node        *raftnode.Node
+	busClient   *nc.Bus
+	table       *table.Table
+	names       *naming.Resolver
+	follower    *table.Follower
+	puller      *rpc.Puller
+	service     *rpc.Server
+	dispatcher  *dispatch.Dispatcher
+	apiServer   *serve.Server
+	adminServer *serve.Server
 
-	members  atomic.Pointer[raftnode.Node] // node, once it is open, for connections that are made before
-	draining atomic.Bool
+	// openedNode holds node once it is open. TLS handshakes on the bus routes read it, and they can begin
+	// earlier.
+	openedNode atomic.Pointer[raftnode.Node]
+	draining   atomic.Bool
 
-	workloadSeen notify.Signal // the table has a Kubernetes workload, and the home namespace is not recorded yet
+	// workloadSeen signals that the table has a Kubernetes workload while the home namespace is not yet
+	// recorded.
+	workloadSeen notify.Signal
 }
 
+// secrets holds the credentials read from the secrets directory.
 type secrets struct {
-	keys     map[natsserver.Role]string
-	tokens   map[string]string
-	password string
+	busKeys        map[natsserver.Role]string // public keys of the bus clients
+	tokens         map[string]string          // RPC bearer tokens by role
+	routesPassword string
 }
 
-// New opens the files and the listeners. An error leaves nothing open.
+// New opens the node's files and listeners. If it returns an error, nothing is left open.
 func New(ctx context.Context, c Config) (_ *App, err error) {
-	if c, err = c.complete(); err != nil {
+	c, err = c.resolveMembers()
+	if err != nil {
 		return nil, err
 	}
 	a := &App{config: c, log: c.Log, table: table.New(), workloadSeen: notify.New()}
@@ -112,15 +122,15 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 		}
 	}()
 
-	links := a.links()
+	links := a.tlsConfigs()
 	a.bus, err = natsserver.Start(ctx, natsserver.Config{
-		Node: c.Name, ClientAddress: c.BusAddress, RoutesAddress: c.RoutesAddress, Peers: c.others(func(m Member) string { return m.RoutesAddress }),
-		RoutesPassword: a.secrets.password, Keys: a.secrets.keys, ClientTLS: links.bus, RoutesTLS: links.routes, Log: a.log,
+		Node: c.Name, ClientAddress: c.BusAddress, RoutesAddress: c.RoutesAddress, Peers: c.peerAddresses(func(m Member) string { return m.RoutesAddress }),
+		RoutesPassword: a.secrets.routesPassword, Keys: a.secrets.busKeys, ClientTLS: links.bus, RoutesTLS: links.routes, Log: a.log,
 	})
 	if err != nil {
 		return nil, err
 	}
-	a.client, err = nc.Connect(ctx, nc.Options{
+	a.busClient, err = nc.Connect(ctx, nc.Options{
 		Name: c.Name, Role: string(natsserver.RoleQueue), SeedFile: filepath.Join(c.SecretsDir, "bus-queue.seed"), InProcess: a.bus, Log: a.log,
 	})
 	if err != nil {
@@ -133,13 +143,13 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("opening the raft node: %w", err)
 	}
-	a.members.Store(a.node)
-	cluster := node{a.node}
-	limits := c.limits()
-	limits.HousekeepEvery = c.HousekeepEvery
+	a.openedNode.Store(a.node)
+	cluster := nodeAdapter{a.node}
+	limits := c.dispatchLimits()
+	limits.HousekeepEvery = c.HousekeepingInterval
 	a.dispatcher = dispatch.New(dispatch.Config{
-		Node: c.Name, Log: a.node, Table: functions{a.table, a.names}, Names: a.names, Bus: a.client, Limits: limits,
-		NotLeader: cluster.notLeader, Logger: a.log,
+		Node: c.Name, Log: a.node, Table: tableAdapter{a.table, a.names}, Names: a.names, Bus: a.busClient, Limits: limits,
+		NotLeader: cluster.leaderHint, Logger: a.log,
 		NoRoom: func(m *fsm.Machine, call fsm.Call, bytes uint64) string {
 			return rpc.NoRoomForResult(m, c.SharePercent, a.node.Room(), call, bytes)
 		},
@@ -150,45 +160,47 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 		MaxUploadBytes: c.MaxUploadBytes, StatsBytes: c.StatsBytes, WorkerFunctionsKept: c.OrphanDeadAfter, Log: a.log,
 		MaxDepartedNames: c.MaxDepartedNames,
 		Data:             dataapi.Limits{Bytes: c.StoreBytes, Keys: c.MaxKeys, UploadIdle: c.UploadIdle},
-		ReadLog: func(ctx context.Context, what *wire.ReadLogRequest, send func(*wire.ReadLogResponse) error) error {
-			return a.puller.Read(ctx, what, send)
+		ReadLog: func(ctx context.Context, req *wire.ReadLogRequest, send func(*wire.ReadLogResponse) error) error {
+			return a.puller.Read(ctx, req, send)
 		},
 	})
-	a.follow(links.pull)
+	a.initTableFollower(links.pull)
 	admin := rpc.NewAdmin(rpc.AdminConfig{
 		Name: c.Name, Node: cluster, Cluster: cluster, Peers: a.puller, NotLeader: service.NotLeader, Version: obs.Version, Log: a.log,
 	})
-	a.table.Changed(a.tableChanged)
+	a.table.Changed(a.onTableChange)
 	a.node.OnChange(a.dispatcher.Changed)
 	a.node.OnChange(service.Changed)
 	a.node.OnLeading(a.dispatcher.Lead)
-	a.node.OnLeading(a.install)
-	a.node.OnLeading(a.recordHome)
+	a.node.OnLeading(a.ensureInstallationID)
+	a.node.OnLeading(a.recordHomeNamespace)
 	a.node.OnLeading(service.LeadData)
 	a.table.Changed(service.FunctionChanged)
 	a.node.OnChange(service.WorkersChanged)
 	a.node.OnLeading(service.LeadWorkers)
 	a.service = service
 
-	a.api = serve.New(serve.Options{Name: "api", Handler: service.Handler(admin), Log: a.log, MaxStreams: maxStreams, TLS: links.api})
-	if err := a.api.Listen(ctx, c.APIAddress); err != nil {
+	a.apiServer = serve.New(serve.Options{Name: "api", Handler: service.Handler(admin), Log: a.log, MaxStreams: maxStreams, TLS: links.api})
+	if err := a.apiServer.Listen(ctx, c.APIAddress); err != nil {
 		return nil, err
 	}
 	registry := obs.Registry("queue")
 	registry.MustRegister(metrics.New(metrics.Sources{
-		Node: a.node, Dispatcher: a.dispatcher, Log: a.node, Bus: a.bus, Client: a.client, Table: a.table, Names: a.names,
+		Node: a.node, Dispatcher: a.dispatcher, Log: a.node, Bus: a.bus, Client: a.busClient, Table: a.table, Names: a.names,
 	}))
-	a.admin = serve.New(serve.Options{
+	a.adminServer = serve.New(serve.Options{
 		Name: "admin", Log: a.log,
-		Handler: serve.Admin{Health: a.healthy, Ready: a.ready, Metrics: obs.Handler(registry, a.log), Profile: c.Profile}.Handler(),
+		Handler: serve.Admin{Health: a.checkHealth, Ready: a.checkReady, Metrics: obs.Handler(registry, a.log), Profile: c.Profile}.Handler(),
 	})
-	if err := a.admin.Listen(ctx, c.AdminAddress); err != nil {
+	if err := a.adminServer.Listen(ctx, c.AdminAddress); err != nil {
 		return nil, err
 	}
 	return a, nil
 }
 
-func (c Config) complete() (Config, error) {
+// resolveMembers returns c with this node as the only member if none are listed. It fails if the list omits
+// this node.
+func (c Config) resolveMembers() (Config, error) {
 	if len(c.Members) == 0 {
 		c.Members = []Member{{Name: c.Name, RaftAddress: c.RaftAddress, APIAddress: c.APIAddress, RoutesAddress: c.RoutesAddress}}
 	}
@@ -200,7 +212,8 @@ func (c Config) complete() (Config, error) {
 	return c, fmt.Errorf("node %q (QUEUE_NAME) is not among QUEUE_MEMBERS", c.Name)
 }
 
-func (c Config) others(address func(Member) string) []string {
+// peerAddresses returns the selected address of every configured member except this node.
+func (c Config) peerAddresses(address func(Member) string) []string {
 	var list []string
 	for _, m := range c.Members {
 		if m.Name != c.Name {
@@ -213,14 +226,14 @@ func (c Config) others(address func(Member) string) []string {
 func (c Config) raftMembers() []raftnode.Member {
 	list := make([]raftnode.Member, 0, len(c.Members))
 	for _, m := range c.Members {
-		list = append(list, m.raft())
+		list = append(list, m.toRaftMember())
 	}
 	return list
 }
 
-// readSecrets reads what a queue node needs, and says at once all that is missing.
+// readSecrets reads the secrets that a queue node needs. The error lists all that are missing.
 func (a *App) readSecrets() error {
-	a.secrets = secrets{keys: map[natsserver.Role]string{}, tokens: map[string]string{}}
+	a.secrets = secrets{busKeys: map[natsserver.Role]string{}, tokens: map[string]string{}}
 	var errs []error
 	read := func(name string) string {
 		value, err := secret.Read(a.config.SecretsDir, name)
@@ -230,128 +243,133 @@ func (a *App) readSecrets() error {
 		return value
 	}
 	for _, r := range natsserver.Roles {
-		a.secrets.keys[r] = read("bus-" + string(r) + ".pub")
+		a.secrets.busKeys[r] = read("bus-" + string(r) + ".pub")
 	}
 	for _, r := range []string{rpc.RoleEdge, rpc.RoleQueue, rpc.RoleScaler} {
 		a.secrets.tokens[r] = read("token-" + r)
 	}
-	// A node alone needs it, too, from the moment on that a second one is added; without it, it opens no routes.
+	// The routes password is optional for a single node. Without it the node opens no bus routes, so it needs
+	// the password before a second node can be added.
 	if value, err := secret.Read(a.config.SecretsDir, "routes.password"); err == nil {
-		a.secrets.password = value
+		a.secrets.routesPassword = value
 	} else if len(a.config.Members) > 1 {
 		errs = append(errs, err)
 	}
 	return errors.Join(errs...)
 }
 
-// Addr says where the API and the admin listener are.
-func (a *App) Addr() (apiAddress, adminAddress net.Addr) { return a.api.Addr(), a.admin.Addr() }
+// Addr returns the addresses of the API and admin listeners.
+func (a *App) Addr() (apiAddress, adminAddress net.Addr) {
+	return a.apiServer.Addr(), a.adminServer.Addr()
+}
 
-// Run serves until ctx ends, then drains: not ready, leadership to another, streams and requests end, bus clients move, Raft
-// stops. It returns early when something fails for good.
+// Run serves until ctx is done or a component fails permanently, and then shuts down in this order: it
+// reports not ready, transfers leadership, ends streams and requests, moves bus clients to other nodes, and
+// stops Raft.
 func (a *App) Run(ctx context.Context) error {
-	var plumbing, traffic group
-	plumbing.start(func(ctx context.Context) error {
+	var background, serving taskGroup
+	background.start(func(ctx context.Context) error {
 		err := a.follower.Run(ctx)
 		if a.draining.Load() {
-			return nil // a node that stops as it starts closes the connection under it
+			return nil // a shutdown during startup closes the follower's connection
 		}
 		return err
 	})
-	plumbing.start(func(ctx context.Context) error { return a.announceSynced(ctx) })
+	background.start(func(ctx context.Context) error { return a.notifyTableSynced(ctx) })
 	if a.tls != nil {
-		plumbing.start(a.tls.Run)
+		background.start(a.tls.Run)
 	}
-	plumbing.start(func(ctx context.Context) error { return a.admin.Run(ctx, time.Second) })
-	traffic.start(func(ctx context.Context) error { return a.api.Run(ctx, apiDrain) })
+	background.start(func(ctx context.Context) error { return a.adminServer.Run(ctx, time.Second) })
+	serving.start(func(ctx context.Context) error { return a.apiServer.Run(ctx, apiDrainTimeout) })
 
 	var failure error
 	select {
 	case <-ctx.Done():
 		a.log.Info("stopping")
 	case failure = <-a.node.Done():
-	case failure = <-plumbing.failed():
-	case failure = <-traffic.failed():
+	case failure = <-background.firstError():
+	case failure = <-serving.firstError():
 	}
 	a.draining.Store(true)
-	// The drain has its own time: what ends the program must not cut it short.
-	drain, cancel := context.WithTimeout(context.WithoutCancel(ctx), transferWithin)
-	if err := a.node.Transfer(drain); err != nil {
-		a.log.Warn("the leadership was not handed over", "err", err)
+	// Each shutdown step has its own timeout, so that the cancellation of ctx does not cut it short.
+	transferCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), transferTimeout)
+	if err := a.node.Transfer(transferCtx); err != nil {
+		a.log.Warn("leadership transfer failed", "err", err)
 	}
 	cancel()
 	a.dispatcher.Drain()
 	a.service.Drain()
-	trafficErr := traffic.stop()
-	if trafficErr != nil {
-		a.log.Warn("the API did not drain", "err", trafficErr)
+	servingErr := serving.stop()
+	if servingErr != nil {
+		a.log.Warn("draining the API failed", "err", servingErr)
 	}
-	a.client.Close()
+	a.busClient.Close()
 	a.bus.LameDuck()
-	stop, cancel := context.WithTimeout(context.WithoutCancel(ctx), raftStop)
+	stopCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), raftStopTimeout)
 	defer cancel()
-	nodeErr := a.node.Stop(stop)
-	plumbingErr := plumbing.stop()
+	nodeErr := a.node.Stop(stopCtx)
+	backgroundErr := background.stop()
 	a.puller.Close()
 	a.log.Info("stopped")
-	return errors.Join(failure, nodeErr, plumbingErr)
+	return errors.Join(failure, nodeErr, backgroundErr)
 }
 
-// close undoes New.
+// close releases what a failed call to New has opened.
 func (a *App) close() {
-	if a.api != nil {
-		a.api.Close()
+	if a.apiServer != nil {
+		a.apiServer.Close()
 	}
-	if a.admin != nil {
-		a.admin.Close()
+	if a.adminServer != nil {
+		a.adminServer.Close()
 	}
 	if a.node != nil {
-		ctx, cancel := context.WithTimeout(context.Background(), raftStop) // nothing else bounds a start that failed
+		ctx, cancel := context.WithTimeout(context.Background(), raftStopTimeout) // no caller deadline applies
 		defer cancel()
 		_ = a.node.Stop(ctx)
 	}
-	if a.client != nil {
-		a.client.Close()
+	if a.busClient != nil {
+		a.busClient.Close()
 	}
 	if a.bus != nil {
 		a.bus.Stop()
 	}
 }
 
-// group runs functions until it is stopped or one of them returns early.
-type group struct {
-	ctx    context.Context //nolint:containedctx // the group is the owner of these goroutines' lives
-	cancel context.CancelFunc
-	wait   sync.WaitGroup
-	first  chan error
-	errs   []error
-	mu     sync.Mutex // guards errs
+// taskGroup runs goroutines until stop is called, and reports the first one that fails.
+type taskGroup struct {
+	ctx      context.Context //nolint:containedctx // the group owns the lifetime of its goroutines
+	cancel   context.CancelFunc
+	wg       sync.WaitGroup
+	firstErr chan error
+	errs     []error
+	mu       sync.Mutex // guards errs
 }
 
-func (g *group) start(f func(context.Context) error) {
+func (g *taskGroup) start(f func(context.Context) error) {
 	if g.ctx == nil {
-		g.ctx, g.cancel = context.WithCancel(context.Background()) // ended by stop
-		g.first = make(chan error, 1)
+		g.ctx, g.cancel = context.WithCancel(context.Background()) // cancelled by stop
+		g.firstErr = make(chan error, 1)
 	}
-	g.wait.Go(func() {
+	g.wg.Go(func() {
 		err := f(g.ctx)
 		g.mu.Lock()
 		g.errs = append(g.errs, err)
 		g.mu.Unlock()
 		if err != nil {
 			select {
-			case g.first <- err:
+			case g.firstErr <- err:
 			default:
 			}
 		}
 	})
 }
 
-func (g *group) failed() <-chan error { return g.first }
+// firstError returns a channel that receives the first error returned by a goroutine.
+func (g *taskGroup) firstError() <-chan error { return g.firstErr }
 
-// stop ends all of them and waits.
-func (g *group) stop() error {
+// stop cancels all goroutines, waits for them, and returns their errors.
+func (g *taskGroup) stop() error {
 	g.cancel()
-	g.wait.Wait()
+	g.wg.Wait()
 	return errors.Join(g.errs...)
 }

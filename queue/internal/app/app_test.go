@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/hex"
+	"errors"
 	"io"
 	"log/slog"
 	"net/http"
@@ -23,26 +24,28 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire/wireconnect"
 )
 
-// cluster of nodes in this process: real Raft on real disks, real bus, real RPC. The table is what the test says.
+// cluster is a set of in-process queue nodes with real Raft, disks, bus and RPC. There is no scaler: tests
+// fill the function table directly.
 type cluster struct {
-	t       *testing.T
-	nodes   []*running
-	tokens  map[string]string
-	secrets string
-	members []Member
-	seq     uint64
+	t          *testing.T
+	nodes      []*testNode
+	tokens     map[string]string
+	secretsDir string
+	members    []Member
+	tableSeq   uint64
 }
 
-type running struct {
+// testNode is a started queue node.
+type testNode struct {
 	*App
 	config Config
-	stop   context.CancelFunc
-	ended  chan error
+	cancel context.CancelFunc
+	runErr chan error
 }
 
 func newCluster(t *testing.T, size int, change ...func(*Config)) *cluster {
 	t.Helper()
-	c := &cluster{t: t, secrets: t.TempDir(), tokens: map[string]string{}}
+	c := &cluster{t: t, secretsDir: t.TempDir(), tokens: map[string]string{}}
 	c.writeSecrets()
 	for i := range size {
 		ports := testkit.FreeAddresses(t, 3)
@@ -52,7 +55,7 @@ func newCluster(t *testing.T, size int, change ...func(*Config)) *cluster {
 	}
 	for _, m := range c.members {
 		config := Config{
-			Node: Node{Name: m.Name, DataDir: t.TempDir(), Members: c.members, SecretsDir: c.secrets},
+			Node: Node{Name: m.Name, DataDir: t.TempDir(), Members: c.members, SecretsDir: c.secretsDir},
 			Listen: Listen{
 				RaftAddress: m.RaftAddress, APIAddress: m.APIAddress, RoutesAddress: m.RoutesAddress, BusAddress: "127.0.0.1:0", AdminAddress: "127.0.0.1:0",
 			},
@@ -61,7 +64,7 @@ func newCluster(t *testing.T, size int, change ...func(*Config)) *cluster {
 		for _, f := range change {
 			f(&config)
 		}
-		c.nodes = append(c.nodes, c.start(config))
+		c.nodes = append(c.nodes, c.startNode(config))
 	}
 	return c
 }
@@ -73,27 +76,27 @@ func testLog(t testing.TB) *slog.Logger {
 	return testkit.Log(t)
 }
 
-func (c *cluster) start(config Config) *running {
+func (c *cluster) startNode(config Config) *testNode {
 	c.t.Helper()
 	a, err := New(c.t.Context(), config)
 	if err != nil {
 		c.t.Fatal(err)
 	}
 	ctx, stop := context.WithCancel(context.Background())
-	r := &running{App: a, config: config, stop: stop, ended: make(chan error, 1)}
-	go func() { r.ended <- a.Run(ctx) }()
-	c.t.Cleanup(func() { r.halt(c.t) })
+	r := &testNode{App: a, config: config, cancel: stop, runErr: make(chan error, 1)}
+	go func() { r.runErr <- a.Run(ctx) }()
+	c.t.Cleanup(func() { r.shutdown(c.t) })
 	return r
 }
 
-func (r *running) halt(t *testing.T) {
-	r.stop()
+func (r *testNode) shutdown(t *testing.T) {
+	r.cancel()
 	select {
-	case err := <-r.ended:
+	case err := <-r.runErr:
 		if err != nil {
 			t.Errorf("%s ended with: %v", r.config.Name, err)
 		}
-		r.ended <- nil
+		r.runErr <- nil
 	case <-time.After(30 * time.Second):
 		t.Errorf("%s does not stop", r.config.Name)
 	}
@@ -102,7 +105,7 @@ func (r *running) halt(t *testing.T) {
 func (c *cluster) writeSecrets() {
 	c.t.Helper()
 	write := func(name, value string) {
-		if err := os.WriteFile(filepath.Join(c.secrets, name), []byte(value), 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(c.secretsDir, name), []byte(value), 0o600); err != nil {
 			c.t.Fatal(err)
 		}
 	}
@@ -125,21 +128,24 @@ func (c *cluster) writeSecrets() {
 
 func (c *cluster) eventually(what string, ok func() bool) {
 	c.t.Helper()
-	for end := time.Now().Add(20 * time.Second); time.Now().Before(end); time.Sleep(2 * time.Millisecond) {
-		if ok() {
-			return
+	err := testkit.Poll(c.t.Context(), 20*time.Second, 2*time.Millisecond, func() error {
+		if !ok() {
+			return errors.New("condition not met")
 		}
+		return nil
+	})
+	if err != nil {
+		c.t.Fatalf("timed out waiting for: %s", what)
 	}
-	c.t.Fatalf("not in time: %s", what)
 }
 
-// leader waits for a leader that dispatches.
-func (c *cluster) leader() *running {
+// waitForLeader returns the leader once it is ready and dispatching.
+func (c *cluster) waitForLeader() *testNode {
 	c.t.Helper()
-	var leader *running
+	var leader *testNode
 	c.eventually("a leader", func() bool {
 		for _, r := range c.nodes {
-			if r != nil && r.dispatcher.Stats().Leading && r.ready() == nil {
+			if r != nil && r.dispatcher.Stats().Leading && r.checkReady() == nil {
 				leader = r
 				return true
 			}
@@ -149,10 +155,11 @@ func (c *cluster) leader() *running {
 	return leader
 }
 
-// function puts one into every node's table.
-func (c *cluster) function(name string, change func(*function.Specification), replicas ...string) {
+// putFunction adds or replaces a function with the given ready replicas in every node's table. change, if not
+// nil, edits the default specification.
+func (c *cluster) putFunction(name string, change func(*function.Specification), replicas ...string) {
 	c.t.Helper()
-	c.seq++
+	c.tableSeq++
 	spec := function.Default()
 	if change != nil {
 		change(&spec)
@@ -162,7 +169,7 @@ func (c *cluster) function(name string, change func(*function.Specification), re
 			continue
 		}
 		record := &wire.FunctionRecord{
-			Name: name, Version: &wire.Version{Epoch: 1, Seq: c.seq}, Specification: function.Encode(spec), Wanted: int32(len(replicas)),
+			Name: name, Version: &wire.Version{Epoch: 1, Seq: c.tableSeq}, Specification: function.Encode(spec), Wanted: int32(len(replicas)),
 		}
 		for _, name := range replicas {
 			record.Replicas = append(record.Replicas, &wire.Replica{Name: name, Host: "127.0.0.1", Ports: []uint32{1}, State: wire.ReplicaState_REPLICA_STATE_READY})
@@ -172,13 +179,13 @@ func (c *cluster) function(name string, change func(*function.Specification), re
 	}
 }
 
-// as gives a client of one role.
-func (c *cluster) as(role string, r *running) wireconnect.QueueServiceClient {
+// clientAs returns a client for node r that authenticates as role.
+func (c *cluster) clientAs(role string, r *testNode) wireconnect.QueueServiceClient {
 	address, _ := r.Addr()
-	return wireconnect.NewQueueServiceClient(c.http(), "http://"+address.String(), connect.WithInterceptors(bearer(c.tokens[role])))
+	return wireconnect.NewQueueServiceClient(c.newHTTPClient(), "http://"+address.String(), connect.WithInterceptors(bearerToken(c.tokens[role])))
 }
 
-func (c *cluster) http() *http.Client {
+func (c *cluster) newHTTPClient() *http.Client {
 	var protocols http.Protocols
 	protocols.SetUnencryptedHTTP2(true)
 	transport := &http.Transport{Protocols: &protocols}
@@ -186,16 +193,17 @@ func (c *cluster) http() *http.Client {
 	return &http.Client{Transport: transport}
 }
 
-type bearer string
+// bearerToken is an interceptor that adds an Authorization header.
+type bearerToken string
 
-func (b bearer) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
+func (b bearerToken) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 	return func(ctx context.Context, r connect.AnyRequest) (connect.AnyResponse, error) {
 		r.Header().Set("Authorization", "Bearer "+string(b))
 		return next(ctx, r)
 	}
 }
 
-func (b bearer) WrapStreamingClient(next connect.StreamingClientFunc) connect.StreamingClientFunc {
+func (b bearerToken) WrapStreamingClient(next connect.StreamingClientFunc) connect.StreamingClientFunc {
 	return func(ctx context.Context, s connect.Spec) connect.StreamingClientConn {
 		conn := next(ctx, s)
 		conn.RequestHeader().Set("Authorization", "Bearer "+string(b))
@@ -203,7 +211,7 @@ func (b bearer) WrapStreamingClient(next connect.StreamingClientFunc) connect.St
 	}
 }
 
-func (bearer) WrapStreamingHandler(next connect.StreamingHandlerFunc) connect.StreamingHandlerFunc {
+func (bearerToken) WrapStreamingHandler(next connect.StreamingHandlerFunc) connect.StreamingHandlerFunc {
 	return next
 }
 
@@ -215,153 +223,159 @@ func newID() []byte {
 
 func (c *cluster) submit(client wireconnect.QueueServiceClient, ops ...*wire.Op) []*wire.OpResult {
 	c.t.Helper()
-	answer, err := client.Submit(c.t.Context(), connect.NewRequest(&wire.SubmitRequest{Ops: ops}))
+	resp, err := client.Submit(c.t.Context(), connect.NewRequest(&wire.SubmitRequest{Ops: ops}))
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	return answer.Msg.GetResults()
+	return resp.Msg.GetResults()
 }
 
-func accept(id []byte, function, payload string) *wire.Op {
+// acceptOp returns the operation that enqueues an async call.
+func acceptOp(id []byte, function, payload string) *wire.Op {
 	return &wire.Op{Op: &wire.Op_Accept{Accept: &wire.Accept{Id: id, Function: function, Payload: []byte(payload), Size: uint64(len(payload))}}}
 }
 
-func callback(id []byte, function string, success bool) *wire.Op {
+// callbackOp returns the operation that reports the result of a call after the function responded with 202.
+func callbackOp(id []byte, function string, success bool) *wire.Op {
 	return &wire.Op{Op: &wire.Op_Callback{Callback: &wire.Callback{Id: id, Function: function, Success: success}}}
 }
 
-func (c *cluster) accepted(client wireconnect.QueueServiceClient, function string) []byte {
+// submitCall enqueues an async call and returns its ID.
+func (c *cluster) submitCall(client wireconnect.QueueServiceClient, function string) []byte {
 	c.t.Helper()
 	id := newID()
-	if r := c.submit(client, accept(id, function, "payload of "+hex.EncodeToString(id)))[0]; r.GetCode() != wire.Code_CODE_OK || r.GetIndex() == 0 {
+	if r := c.submit(client, acceptOp(id, function, "payload of "+hex.EncodeToString(id)))[0]; r.GetCode() != wire.Code_CODE_OK || r.GetIndex() == 0 {
 		c.t.Fatalf("accept: %v", r)
 	}
 	return id
 }
 
-func (c *cluster) call(client wireconnect.QueueServiceClient, id []byte, wait time.Duration) *wire.Call {
+func (c *cluster) getCall(client wireconnect.QueueServiceClient, id []byte, wait time.Duration) *wire.Call {
 	c.t.Helper()
-	answer, err := client.GetCall(c.t.Context(), connect.NewRequest(&wire.GetCallRequest{Id: id, WaitMs: uint64(wait.Milliseconds())}))
+	resp, err := client.GetCall(c.t.Context(), connect.NewRequest(&wire.GetCallRequest{Id: id, WaitMs: uint64(wait.Milliseconds())}))
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	return answer.Msg.GetCall()
+	return resp.Msg.GetCall()
 }
 
-// ended waits for the end of a call and compares it.
-func (c *cluster) ended(client wireconnect.QueueServiceClient, id []byte, state wire.CallState, tries uint32) *wire.Call {
+// waitForFinalState waits until a call has finished, and checks its state and number of attempts.
+func (c *cluster) waitForFinalState(client wireconnect.QueueServiceClient, id []byte, state wire.CallState, attempts uint32) *wire.Call {
 	c.t.Helper()
-	call := c.call(client, id, 20*time.Second)
-	if call.GetState() != state || call.GetTries() != tries {
-		c.t.Fatalf("call ended as %s after %d tries, want %s after %d: %v", call.GetState(), call.GetTries(), state, tries, call)
+	call := c.getCall(client, id, 20*time.Second)
+	if call.GetState() != state || call.GetTries() != attempts {
+		c.t.Fatalf("call ended as %s after %d attempts, want %s after %d: %v", call.GetState(), call.GetTries(), state, attempts, call)
 	}
 	return call
 }
 
-// edge is a delivery stream by hand.
-type edge struct {
-	c       *cluster
-	sending sync.Mutex
-	stream  *connect.BidiStreamForClient[wire.DeliverUp, wire.DeliverDown]
-	down    chan *wire.DeliverDown
-	welcome *wire.Welcome
-	cancel  context.CancelFunc
+// fakeEdge plays the edge's side of a delivery stream. It receives grants, each of which assigns it one
+// attempt of a call, and sends back results.
+type fakeEdge struct {
+	c        *cluster
+	sendMu   sync.Mutex
+	stream   *connect.BidiStreamForClient[wire.DeliverUp, wire.DeliverDown]
+	received chan *wire.DeliverDown
+	welcome  *wire.Welcome
+	cancel   context.CancelFunc
 }
 
-// attach opens the stream and keeps its session with heartbeats until the test ends or the edge is cancelled: a busy machine
-// takes longer over a test than a silent edge lives.
-func (c *cluster) attach(r *running, name, incarnation string, capacity uint32, held ...*wire.Held) *edge {
+// attachEdge opens a delivery stream to r. held lists the attempts that the edge claims to be running. It
+// sends heartbeats until the test ends or the edge is cancelled, because on a busy machine a test outlasts
+// the session TTL.
+func (c *cluster) attachEdge(r *testNode, name, incarnation string, capacity uint32, held ...*wire.Held) *fakeEdge {
 	c.t.Helper()
-	e := c.tryAttach(r, name, incarnation, capacity, held...)
+	e := c.tryAttachEdge(r, name, incarnation, capacity, held...)
 	if e == nil {
 		c.t.Fatalf("%s does not lead", r.config.Name)
 	}
 	return e
 }
 
-// tryAttach returns nil when r does not lead.
-func (c *cluster) tryAttach(r *running, name, incarnation string, capacity uint32, held ...*wire.Held) *edge {
+// tryAttachEdge is like attachEdge but returns nil if r is not the leader.
+func (c *cluster) tryAttachEdge(r *testNode, name, incarnation string, capacity uint32, held ...*wire.Held) *fakeEdge {
 	c.t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
-	e := &edge{c: c, stream: c.as("edge", r).Deliver(ctx), down: make(chan *wire.DeliverDown, 4096), cancel: cancel}
+	e := &fakeEdge{c: c, stream: c.clientAs("edge", r).Deliver(ctx), received: make(chan *wire.DeliverDown, 4096), cancel: cancel}
 	c.t.Cleanup(cancel)
 	e.send(&wire.DeliverUp{Up: &wire.DeliverUp_Hello{Hello: &wire.Hello{
 		Name: name, Incarnation: incarnation, Capacity: &wire.Capacity{MaxHeld: capacity}, Held: held,
 	}}})
 	go func() {
-		defer close(e.down)
+		defer close(e.received)
 		for {
 			down, err := e.stream.Receive()
 			if err != nil {
 				return
 			}
-			e.down <- down
+			e.received <- down
 		}
 	}()
-	first := e.next("welcome")
+	first := e.nextMessage("welcome")
 	e.welcome = first.GetWelcome()
 	if e.welcome == nil {
 		if first.GetNotLeader() == nil {
-			c.t.Fatalf("first is %v", first)
+			c.t.Fatalf("first message is %v, want Welcome or NotLeader", first)
 		}
 		cancel()
 		return nil
 	}
-	e.beat(ctx)
+	e.startHeartbeats(ctx)
 	return e
 }
 
-// attachLeader attaches to whoever leads: on a busy machine that changes for no reason of the test.
-func (c *cluster) attachLeader(name, incarnation string, capacity uint32, held ...*wire.Held) (*running, *edge) {
+// attachEdgeToLeader attaches an edge to the current leader. It retries, because a busy machine can cause
+// elections.
+func (c *cluster) attachEdgeToLeader(name, incarnation string, capacity uint32, held ...*wire.Held) (*testNode, *fakeEdge) {
 	c.t.Helper()
-	var leader *running
-	var e *edge
+	var leader *testNode
+	var e *fakeEdge
 	c.eventually("attached to the leader", func() bool {
-		leader = c.leader()
-		e = c.tryAttach(leader, name, incarnation, capacity, held...)
+		leader = c.waitForLeader()
+		e = c.tryAttachEdge(leader, name, incarnation, capacity, held...)
 		return e != nil
 	})
 	return leader, e
 }
 
-func (e *edge) send(up *wire.DeliverUp) {
+func (e *fakeEdge) send(up *wire.DeliverUp) {
 	e.c.t.Helper()
-	e.sending.Lock()
-	defer e.sending.Unlock()
+	e.sendMu.Lock()
+	defer e.sendMu.Unlock()
 	if err := e.stream.Send(up); err != nil {
 		e.c.t.Fatal(err)
 	}
 }
 
-func (e *edge) next(what string) *wire.DeliverDown {
+func (e *fakeEdge) nextMessage(what string) *wire.DeliverDown {
 	e.c.t.Helper()
 	select {
-	case down, ok := <-e.down:
+	case down, ok := <-e.received:
 		if !ok {
 			e.c.t.Fatalf("stream ended instead of: %s", what)
 		}
 		return down
 	case <-time.After(15 * time.Second):
-		e.c.t.Fatalf("not in time: %s", what)
+		e.c.t.Fatalf("timed out waiting for: %s", what)
 	}
 	return nil
 }
 
-// grant skips what else comes.
-func (e *edge) grant() *wire.Grant {
+// nextGrant returns the next grant and skips other messages.
+func (e *fakeEdge) nextGrant() *wire.Grant {
 	e.c.t.Helper()
 	for {
-		if g := e.next("grant").GetGrant(); g != nil {
+		if g := e.nextMessage("grant").GetGrant(); g != nil {
 			return g
 		}
 	}
 }
 
-func (e *edge) none(what string, during time.Duration) {
+func (e *fakeEdge) expectNoGrant(what string, during time.Duration) {
 	e.c.t.Helper()
 	for timer := time.After(during); ; {
 		select {
-		case down := <-e.down:
+		case down := <-e.received:
 			if down.GetGrant() != nil {
 				e.c.t.Fatalf("%s: got %v", what, down)
 			}
@@ -371,20 +385,21 @@ func (e *edge) none(what string, during time.Duration) {
 	}
 }
 
-func (e *edge) result(g *wire.Grant, outcome wire.TryOutcome, status uint32) {
+func (e *fakeEdge) sendResult(g *wire.Grant, outcome wire.TryOutcome, status uint32) {
 	e.c.t.Helper()
 	e.send(&wire.DeliverUp{Up: &wire.DeliverUp_Result{Result: &wire.TryResult{Id: g.GetId(), Fence: g.GetFence(), Outcome: outcome, Status: status}}})
 }
 
-func (e *edge) answer(g *wire.Grant, status uint32) {
+// respond reports that the function responded to the granted attempt with an HTTP status.
+func (e *fakeEdge) respond(g *wire.Grant, status uint32) {
 	e.c.t.Helper()
-	e.result(g, wire.TryOutcome_TRY_OUTCOME_ANSWERED, status)
+	e.sendResult(g, wire.TryOutcome_TRY_OUTCOME_ANSWERED, status)
 }
 
-func (e *edge) ack(g *wire.Grant, code wire.Code) {
+func (e *fakeEdge) expectAck(g *wire.Grant, code wire.Code) {
 	e.c.t.Helper()
 	for {
-		a := e.next("acknowledgement").GetResultAck()
+		a := e.nextMessage("acknowledgement").GetResultAck()
 		if a == nil || !bytes.Equal(a.GetId(), g.GetId()) || a.GetFence() != g.GetFence() {
 			continue
 		}
@@ -395,25 +410,25 @@ func (e *edge) ack(g *wire.Grant, code wire.Code) {
 	}
 }
 
-// heartbeat with the whole list.
-func (e *edge) heartbeat(held ...*wire.Held) {
+// sendHeldList sends a heartbeat with the full list of attempts that the edge is running.
+func (e *fakeEdge) sendHeldList(held ...*wire.Held) {
 	e.c.t.Helper()
 	e.send(&wire.DeliverUp{Up: &wire.DeliverUp_Heartbeat{Heartbeat: &wire.HeldHeartbeat{Count: uint32(len(held)), Listed: true, Held: held}}})
 }
 
-// beat sends an empty heartbeat every second until ctx ends, which the end of the test sees to.
-func (e *edge) beat(ctx context.Context) {
-	var beating sync.WaitGroup
-	e.c.t.Cleanup(func() { e.cancel(); beating.Wait() })
-	beating.Go(func() {
+// startHeartbeats sends an empty heartbeat every second until ctx is done, at the latest when the test ends.
+func (e *fakeEdge) startHeartbeats(ctx context.Context) {
+	var wg sync.WaitGroup
+	e.c.t.Cleanup(func() { e.cancel(); wg.Wait() })
+	wg.Go(func() {
 		tick := time.NewTicker(time.Second)
 		defer tick.Stop()
 		for {
 			select {
 			case <-tick.C:
-				e.sending.Lock()
+				e.sendMu.Lock()
 				_ = e.stream.Send(&wire.DeliverUp{Up: &wire.DeliverUp_Heartbeat{Heartbeat: &wire.HeldHeartbeat{}}})
-				e.sending.Unlock()
+				e.sendMu.Unlock()
 			case <-ctx.Done():
 				return
 			}
@@ -421,15 +436,15 @@ func (e *edge) beat(ctx context.Context) {
 	})
 }
 
-func (r *running) metrics(t *testing.T) string {
+func (r *testNode) scrapeMetrics(t *testing.T) string {
 	t.Helper()
 	_, admin := r.Addr()
-	answer, err := testkit.Client.Get("http://" + admin.String() + "/metrics")
+	resp, err := testkit.Client.Get("http://" + admin.String() + "/metrics")
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() { _ = answer.Body.Close() }()
-	body, err := io.ReadAll(answer.Body)
+	defer func() { _ = resp.Body.Close() }()
+	body, err := io.ReadAll(resp.Body)
 	if err != nil {
 		t.Fatal(err)
 	}

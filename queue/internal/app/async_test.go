@@ -14,40 +14,40 @@ const (
 	stateDead      = wire.CallState_CALL_STATE_DEAD
 )
 
-func retries(seconds ...int) func(*function.Specification) {
+func withRetryDelays(seconds ...int) func(*function.Specification) {
 	return func(s *function.Specification) {
 		s.Configuration.DefaultAsync.TimeoutRetries = seconds
 		s.Configuration.DefaultAsync.HttpStatusRetries = []int{500, 503}
 	}
 }
 
-func TestACallIsAcceptedGrantedAnsweredAndDone(t *testing.T) {
+func TestAsyncCallSucceeds(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1)
-	leader := c.leader()
-	client := c.as("edge", leader)
-	c.function("fibonacci", nil, "fibonacci-0")
-	id := c.accepted(client, "fibonacci")
-	e := c.attach(leader, "edge-0", "a", 10)
-	g := e.grant()
+	leader := c.waitForLeader()
+	client := c.clientAs("edge", leader)
+	c.putFunction("fibonacci", nil, "fibonacci-0")
+	id := c.submitCall(client, "fibonacci")
+	e := c.attachEdge(leader, "edge-0", "a", 10)
+	g := e.nextGrant()
 	if string(g.GetId()) != string(id) || g.GetReplica() != "fibonacci-0" || g.GetTryNumber() != 1 || g.GetFence() == 0 ||
 		!strings.HasPrefix(string(g.GetPayload()), "payload of ") || g.GetSize() != uint64(len(g.GetPayload())) || g.GetDeadlineMs() == 0 {
 		t.Fatalf("grant %v", g)
 	}
-	if call := c.call(client, id, 0); call.GetState() != wire.CallState_CALL_STATE_RUNNING {
+	if call := c.getCall(client, id, 0); call.GetState() != wire.CallState_CALL_STATE_RUNNING {
 		t.Fatalf("call %v", call)
 	}
-	e.answer(g, 200)
-	e.ack(g, wire.Code_CODE_OK)
-	if call := c.ended(client, id, stateSucceeded, 1); call.GetLastStatus() != 200 || call.GetMaxTries() == 0 {
+	e.respond(g, 200)
+	e.expectAck(g, wire.Code_CODE_OK)
+	if call := c.waitForFinalState(client, id, stateSucceeded, 1); call.GetLastStatus() != 200 || call.GetMaxTries() == 0 {
 		t.Fatalf("call %v", call)
 	}
-	e.answer(g, 500) // doubled, and late
-	e.ack(g, wire.Code_CODE_STALE)
-	if repeat := c.submit(client, accept(id, "fibonacci", "x"))[0]; !repeat.GetRepeated() || repeat.GetCode() != wire.Code_CODE_OK {
+	e.respond(g, 500) // a late duplicate result
+	e.expectAck(g, wire.Code_CODE_STALE)
+	if repeat := c.submit(client, acceptOp(id, "fibonacci", "x"))[0]; !repeat.GetRepeated() || repeat.GetCode() != wire.Code_CODE_OK {
 		t.Fatalf("repeat %v", repeat)
 	}
-	text := leader.metrics(t)
+	text := leader.scrapeMetrics(t)
 	for _, line := range []string{
 		`slimfaas_async_accepted_total{function="fibonacci"} 1`, `slimfaas_async_succeeded_total{function="fibonacci"} 1`,
 		`slimfaas_async_running{function="fibonacci"} 0`, `slimfaas_function_queue_ready_items{function="fibonacci"} 0`,
@@ -59,91 +59,91 @@ func TestACallIsAcceptedGrantedAnsweredAndDone(t *testing.T) {
 	}
 }
 
-func TestARetryComesAfterItsDelayAndTheLastOneIsTheEnd(t *testing.T) {
+func TestRetryWaitsForDelayAndLastFailureIsPermanent(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1)
-	leader := c.leader()
-	client := c.as("edge", leader)
-	c.function("f", retries(1), "f-0")
-	e := c.attach(leader, "edge-0", "a", 10)
-	id := c.accepted(client, "f")
-	g := e.grant()
+	leader := c.waitForLeader()
+	client := c.clientAs("edge", leader)
+	c.putFunction("f", withRetryDelays(1), "f-0")
+	e := c.attachEdge(leader, "edge-0", "a", 10)
+	id := c.submitCall(client, "f")
+	g := e.nextGrant()
 	begin := time.Now()
-	e.answer(g, 503)
-	e.ack(g, wire.Code_CODE_OK)
-	if call := c.call(client, id, 0); call.GetState() != wire.CallState_CALL_STATE_WAITING || call.GetNextTryUnixMs() == 0 {
+	e.respond(g, 503)
+	e.expectAck(g, wire.Code_CODE_OK)
+	if call := c.getCall(client, id, 0); call.GetState() != wire.CallState_CALL_STATE_WAITING || call.GetNextTryUnixMs() == 0 {
 		t.Fatalf("call %v", call)
 	}
-	again := e.grant()
+	again := e.nextGrant()
 	if waited := time.Since(begin); waited < 990*time.Millisecond || waited > 2500*time.Millisecond {
 		t.Errorf("the retry came after %s", waited)
 	}
 	if again.GetTryNumber() != 2 || again.GetMaxTries() != 2 || again.GetFence() == g.GetFence() {
 		t.Fatalf("grant %v", again)
 	}
-	e.result(again, wire.TryOutcome_TRY_OUTCOME_NO_ANSWER, 0)
-	e.ack(again, wire.Code_CODE_OK)
-	if call := c.ended(client, id, stateDead, 2); call.GetLastError() != "no answer" {
+	e.sendResult(again, wire.TryOutcome_TRY_OUTCOME_NO_ANSWER, 0)
+	e.expectAck(again, wire.Code_CODE_OK)
+	if call := c.waitForFinalState(client, id, stateDead, 2); call.GetLastError() != "no answer" {
 		t.Fatalf("call %v", call)
 	}
 }
 
-func TestAStatusThatIsNotRetriedIsTheEnd(t *testing.T) {
+func TestNonRetryableStatusFailsPermanently(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1)
-	leader := c.leader()
-	client := c.as("edge", leader)
-	c.function("f", retries(1), "f-0")
-	e := c.attach(leader, "edge-0", "a", 10)
-	id := c.accepted(client, "f")
-	e.answer(e.grant(), 404)
-	if call := c.ended(client, id, stateDead, 1); call.GetLastError() != "status 404 is not retried" || call.GetLastStatus() != 404 {
+	leader := c.waitForLeader()
+	client := c.clientAs("edge", leader)
+	c.putFunction("f", withRetryDelays(1), "f-0")
+	e := c.attachEdge(leader, "edge-0", "a", 10)
+	id := c.submitCall(client, "f")
+	e.respond(e.nextGrant(), 404)
+	if call := c.waitForFinalState(client, id, stateDead, 1); call.GetLastError() != "status 404 is not retried" || call.GetLastStatus() != 404 {
 		t.Fatalf("call %v", call)
 	}
 }
 
-func TestAReleasedGrantComesAgainAndBurnsNoAttempt(t *testing.T) {
+func TestReleasedGrantIsRedeliveredWithoutCountingAttempt(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1)
-	leader := c.leader()
-	client := c.as("edge", leader)
-	c.function("f", retries(), "f-0")
-	e := c.attach(leader, "edge-0", "a", 10)
-	id := c.accepted(client, "f")
-	g := e.grant()
-	e.result(g, wire.TryOutcome_TRY_OUTCOME_RELEASED, 0)
-	e.ack(g, wire.Code_CODE_OK)
-	again := e.grant()
+	leader := c.waitForLeader()
+	client := c.clientAs("edge", leader)
+	c.putFunction("f", withRetryDelays(), "f-0")
+	e := c.attachEdge(leader, "edge-0", "a", 10)
+	id := c.submitCall(client, "f")
+	g := e.nextGrant()
+	e.sendResult(g, wire.TryOutcome_TRY_OUTCOME_RELEASED, 0)
+	e.expectAck(g, wire.Code_CODE_OK)
+	again := e.nextGrant()
 	if again.GetTryNumber() != 1 || again.GetFence() == g.GetFence() {
 		t.Fatalf("grant %v", again)
 	}
-	e.answer(again, 200)
-	c.ended(client, id, stateSucceeded, 1)
+	e.respond(again, 200)
+	c.waitForFinalState(client, id, stateSucceeded, 1)
 }
 
-func TestLimitsOfAFunctionAndOfAReplicaHold(t *testing.T) {
+func TestFunctionAndReplicaConcurrencyLimits(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1)
-	leader := c.leader()
-	client := c.as("edge", leader)
-	c.function("f", func(s *function.Specification) { s.NumberParallelRequest, s.NumberParallelRequestPerPod = 3, 2 }, "f-0", "f-1")
-	e := c.attach(leader, "edge-0", "a", 100)
+	leader := c.waitForLeader()
+	client := c.clientAs("edge", leader)
+	c.putFunction("f", func(s *function.Specification) { s.NumberParallelRequest, s.NumberParallelRequestPerPod = 3, 2 }, "f-0", "f-1")
+	e := c.attachEdge(leader, "edge-0", "a", 100)
 	for range 5 {
-		c.accepted(client, "f")
+		c.submitCall(client, "f")
 	}
-	per := map[string]int{}
+	grantsPerReplica := map[string]int{}
 	var first *wire.Grant
 	for range 3 {
-		g := e.grant()
-		per[g.GetReplica()]++
+		g := e.nextGrant()
+		grantsPerReplica[g.GetReplica()]++
 		first = g
 	}
-	if per["f-0"]+per["f-1"] != 3 || per["f-0"] > 2 || per["f-1"] > 2 {
-		t.Fatalf("slots %v", per)
+	if grantsPerReplica["f-0"]+grantsPerReplica["f-1"] != 3 || grantsPerReplica["f-0"] > 2 || grantsPerReplica["f-1"] > 2 {
+		t.Fatalf("slots %v", grantsPerReplica)
 	}
-	e.none("a fourth grant", 100*time.Millisecond)
-	e.answer(first, 200)
-	if g := e.grant(); g.GetReplica() != first.GetReplica() {
+	e.expectNoGrant("a fourth grant", 100*time.Millisecond)
+	e.respond(first, 200)
+	if g := e.nextGrant(); g.GetReplica() != first.GetReplica() {
 		t.Errorf("the free slot is at %s, the grant for %s", first.GetReplica(), g.GetReplica())
 	}
 }
@@ -151,29 +151,29 @@ func TestLimitsOfAFunctionAndOfAReplicaHold(t *testing.T) {
 func TestCallbackAfterA202(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1)
-	leader := c.leader()
-	client := c.as("edge", leader)
-	c.function("f", func(s *function.Specification) { s.NumberParallelRequest = 1 }, "f-0")
-	e := c.attach(leader, "edge-0", "a", 10)
-	id, next := c.accepted(client, "f"), c.accepted(client, "f")
-	g := e.grant()
-	e.answer(g, 202)
-	e.ack(g, wire.Code_CODE_OK)
-	if call := c.call(client, id, 0); call.GetState() != wire.CallState_CALL_STATE_AWAITING {
+	leader := c.waitForLeader()
+	client := c.clientAs("edge", leader)
+	c.putFunction("f", func(s *function.Specification) { s.NumberParallelRequest = 1 }, "f-0")
+	e := c.attachEdge(leader, "edge-0", "a", 10)
+	id, next := c.submitCall(client, "f"), c.submitCall(client, "f")
+	g := e.nextGrant()
+	e.respond(g, 202)
+	e.expectAck(g, wire.Code_CODE_OK)
+	if call := c.getCall(client, id, 0); call.GetState() != wire.CallState_CALL_STATE_AWAITING {
 		t.Fatalf("call %v", call)
 	}
-	e.none("a grant while the slot is kept", 100*time.Millisecond)
-	if r := c.submit(client, callback(id, "other", true), callback(newID(), "f", true)); r[0].GetCode() != wire.Code_CODE_NOT_FOUND || r[1].GetCode() != wire.Code_CODE_NOT_FOUND {
+	e.expectNoGrant("a grant while the slot is kept", 100*time.Millisecond)
+	if r := c.submit(client, callbackOp(id, "other", true), callbackOp(newID(), "f", true)); r[0].GetCode() != wire.Code_CODE_NOT_FOUND || r[1].GetCode() != wire.Code_CODE_NOT_FOUND {
 		t.Fatalf("results %v", r)
 	}
-	if r := c.submit(client, callback(id, "f", true))[0]; r.GetCode() != wire.Code_CODE_OK {
+	if r := c.submit(client, callbackOp(id, "f", true))[0]; r.GetCode() != wire.Code_CODE_OK {
 		t.Fatalf("result %v", r)
 	}
-	c.ended(client, id, stateSucceeded, 1)
-	if g := e.grant(); string(g.GetId()) != string(next) {
+	c.waitForFinalState(client, id, stateSucceeded, 1)
+	if g := e.nextGrant(); string(g.GetId()) != string(next) {
 		t.Fatalf("grant %v", g)
 	}
-	if r := c.submit(client, callback(id, "f", true))[0]; r.GetCode() != wire.Code_CODE_NOT_FOUND {
+	if r := c.submit(client, callbackOp(id, "f", true))[0]; r.GetCode() != wire.Code_CODE_NOT_FOUND {
 		t.Fatalf("second callback: %v", r)
 	}
 }
@@ -181,58 +181,58 @@ func TestCallbackAfterA202(t *testing.T) {
 func TestCallbackBeforeThe202MakesTheResultStale(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1)
-	leader := c.leader()
-	client := c.as("edge", leader)
-	c.function("f", retries(), "f-0")
-	e := c.attach(leader, "edge-0", "a", 10)
-	id := c.accepted(client, "f")
-	g := e.grant()
-	if r := c.submit(client, callback(id, "f", false))[0]; r.GetCode() != wire.Code_CODE_OK {
+	leader := c.waitForLeader()
+	client := c.clientAs("edge", leader)
+	c.putFunction("f", withRetryDelays(), "f-0")
+	e := c.attachEdge(leader, "edge-0", "a", 10)
+	id := c.submitCall(client, "f")
+	g := e.nextGrant()
+	if r := c.submit(client, callbackOp(id, "f", false))[0]; r.GetCode() != wire.Code_CODE_OK {
 		t.Fatalf("result %v", r)
 	}
-	if w := e.next("withdraw").GetWithdraw(); w.GetFence() != g.GetFence() {
+	if w := e.nextMessage("withdraw").GetWithdraw(); w.GetFence() != g.GetFence() {
 		t.Fatalf("withdraw %v", w)
 	}
-	e.answer(g, 202)
-	e.ack(g, wire.Code_CODE_STALE)
-	c.ended(client, id, stateDead, 1) // 500, and there is no second attempt
+	e.respond(g, 202)
+	e.expectAck(g, wire.Code_CODE_STALE)
+	c.waitForFinalState(client, id, stateDead, 1) // a failure callback counts as status 500, and no retries are configured
 }
 
-func TestCallsOfALostEdgeGoToAnother(t *testing.T) {
+func TestCallsOfDisconnectedEdgeAreRedelivered(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1)
-	leader := c.leader()
-	client := c.as("edge", leader)
-	c.function("f", retries(0, 0), "f-0")
-	lost := c.attach(leader, "edge-0", "a", 10)
-	id := c.accepted(client, "f")
-	lost.grant()
+	leader := c.waitForLeader()
+	client := c.clientAs("edge", leader)
+	c.putFunction("f", withRetryDelays(0, 0), "f-0")
+	lost := c.attachEdge(leader, "edge-0", "a", 10)
+	id := c.submitCall(client, "f")
+	lost.nextGrant()
 	begin := time.Now()
 	lost.cancel()
-	e := c.attach(leader, "edge-1", "b", 10)
-	g := e.grant()
+	e := c.attachEdge(leader, "edge-1", "b", 10)
+	g := e.nextGrant()
 	if took := time.Since(begin); took > 8*time.Second {
 		t.Errorf("redelivered after %s", took)
 	}
 	if string(g.GetId()) != string(id) || g.GetTryNumber() != 2 {
 		t.Fatalf("grant %v", g)
 	}
-	e.answer(g, 200)
-	c.ended(client, id, stateSucceeded, 2)
+	e.respond(g, 200)
+	c.waitForFinalState(client, id, stateSucceeded, 2)
 }
 
-func TestANewIncarnationEndsTheOldSessionAtOnce(t *testing.T) {
+func TestRestartedEdgeEndsOldSessionImmediately(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1)
-	leader := c.leader()
-	client := c.as("edge", leader)
-	c.function("f", retries(0), "f-0")
-	old := c.attach(leader, "edge-0", "a", 10)
-	c.accepted(client, "f")
-	old.grant()
+	leader := c.waitForLeader()
+	client := c.clientAs("edge", leader)
+	c.putFunction("f", withRetryDelays(0), "f-0")
+	old := c.attachEdge(leader, "edge-0", "a", 10)
+	c.submitCall(client, "f")
+	old.nextGrant()
 	begin := time.Now()
-	e := c.attach(leader, "edge-0", "b", 10)
-	if g := e.grant(); g.GetTryNumber() != 2 || time.Since(begin) > 2*time.Second {
+	e := c.attachEdge(leader, "edge-0", "b", 10)
+	if g := e.nextGrant(); g.GetTryNumber() != 2 || time.Since(begin) > 2*time.Second {
 		t.Fatalf("grant %v after %s", g, time.Since(begin))
 	}
 	if e.welcome.GetSession() == old.welcome.GetSession() {
@@ -240,25 +240,26 @@ func TestANewIncarnationEndsTheOldSessionAtOnce(t *testing.T) {
 	}
 }
 
-func TestAGrantThatTheEdgeDoesNotHoldIsReleased(t *testing.T) {
+func TestGrantMissingFromHeartbeatIsReleased(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1)
-	leader := c.leader()
-	client := c.as("edge", leader)
-	c.function("f", func(s *function.Specification) { s.NumberParallelRequest = 2 }, "f-0")
-	e := c.attach(leader, "edge-0", "a", 10)
-	c.accepted(client, "f")
-	c.accepted(client, "f")
-	kept, dropped := e.grant(), e.grant()
+	leader := c.waitForLeader()
+	client := c.clientAs("edge", leader)
+	c.putFunction("f", func(s *function.Specification) { s.NumberParallelRequest = 2 }, "f-0")
+	e := c.attachEdge(leader, "edge-0", "a", 10)
+	c.submitCall(client, "f")
+	c.submitCall(client, "f")
+	kept, dropped := e.nextGrant(), e.nextGrant()
 	held := &wire.Held{Id: kept.GetId(), Fence: kept.GetFence()}
-	// A list that overtakes the end of the grant's own sending does not count, so the edge answers for as long as it is asked.
-	e.heartbeat(held)
-	e.heartbeat(held)
+	// The queue ignores a list that arrives while it is still sending the grant, so the edge repeats the list
+	// whenever the queue asks for it.
+	e.sendHeldList(held)
+	e.sendHeldList(held)
 	var again *wire.Grant
 	for again == nil {
-		down := e.next("the dropped call's next grant")
+		down := e.nextMessage("the dropped call's next grant")
 		if down.GetListHeld() != nil {
-			e.heartbeat(held)
+			e.sendHeldList(held)
 		}
 		again = down.GetGrant()
 	}
@@ -266,17 +267,17 @@ func TestAGrantThatTheEdgeDoesNotHoldIsReleased(t *testing.T) {
 		t.Fatalf("grant %v", again)
 	}
 	e.send(&wire.DeliverUp{Up: &wire.DeliverUp_Heartbeat{Heartbeat: &wire.HeldHeartbeat{Count: 7, Hash: 7}}})
-	for e.next("a request for the list").GetListHeld() == nil {
+	for e.nextMessage("a request for the list").GetListHeld() == nil {
 	}
 }
 
-func TestABigPayloadComesInFrames(t *testing.T) {
+func TestLargePayloadIsDeliveredInFrames(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1)
-	leader := c.leader()
-	client := c.as("edge", leader)
-	c.function("f", nil, "f-0")
-	e := c.attach(leader, "edge-0", "a", 10)
+	leader := c.waitForLeader()
+	client := c.clientAs("edge", leader)
+	c.putFunction("f", nil, "f-0")
+	e := c.attachEdge(leader, "edge-0", "a", 10)
 	payload := strings.Repeat("0123456789abcdef", 900<<10/16)
 	id := newID()
 	ops := []*wire.Op{{Op: &wire.Op_Accept{Accept: &wire.Accept{Id: id, Function: "f", Payload: []byte(payload[:wire.MaxFrame]), Size: uint64(len(payload))}}}}
@@ -290,10 +291,10 @@ func TestABigPayloadComesInFrames(t *testing.T) {
 			t.Fatalf("result %v", r)
 		}
 	}
-	g := e.grant()
+	g := e.nextGrant()
 	got := string(g.GetPayload())
 	for len(got) < len(payload) {
-		f := e.next("frame").GetGrantFrame()
+		f := e.nextMessage("frame").GetGrantFrame()
 		if f.GetOffset() != uint64(len(got)) || f.GetFence() != g.GetFence() {
 			t.Fatalf("frame at %d, have %d", f.GetOffset(), len(got))
 		}
@@ -304,12 +305,12 @@ func TestABigPayloadComesInFrames(t *testing.T) {
 	}
 }
 
-func TestAFullQueueRefusesWhatIsNewAndRecognisesWhatIsNot(t *testing.T) {
+func TestFullQueueRejectsNewCallsButAcceptsDuplicates(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, func(config *Config) { config.MaxUnfinished = 2 })
-	client := c.as("edge", c.leader())
-	first := c.accepted(client, "f")
-	r := c.submit(client, accept(newID(), "f", "x"), accept(newID(), "f", "x"), accept(first, "f", "x"), callback(newID(), "f", true))
+	client := c.clientAs("edge", c.waitForLeader())
+	first := c.submitCall(client, "f")
+	r := c.submit(client, acceptOp(newID(), "f", "x"), acceptOp(newID(), "f", "x"), acceptOp(first, "f", "x"), callbackOp(newID(), "f", true))
 	for i, want := range []wire.Code{wire.Code_CODE_OK, wire.Code_CODE_FULL, wire.Code_CODE_OK, wire.Code_CODE_NOT_FOUND} {
 		if r[i].GetCode() != want {
 			t.Errorf("operation %d: %v, want %s", i, r[i], want)
@@ -320,22 +321,22 @@ func TestAFullQueueRefusesWhatIsNewAndRecognisesWhatIsNot(t *testing.T) {
 	}
 }
 
-func TestMalformedOperationsAreRefusedOneByOne(t *testing.T) {
+func TestMalformedOperationsAreRejectedIndividually(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1)
-	client := c.as("edge", c.leader())
+	client := c.clientAs("edge", c.waitForLeader())
 	good := newID()
-	late := accept(newID(), "f", "x")
+	late := acceptOp(newID(), "f", "x")
 	late.GetAccept().DelayMs = uint64(wire.MaxDelay.Milliseconds()) + 1
-	unhashed := accept(newID(), "f", "x")
+	unhashed := acceptOp(newID(), "f", "x")
 	unhashed.GetAccept().IdempotencyKey = "k"
-	long := accept(newID(), "f", "x")
+	long := acceptOp(newID(), "f", "x")
 	long.GetAccept().IdempotencyKey, long.GetAccept().RequestHash = strings.Repeat("k", 201), make([]byte, 16)
-	big := accept(newID(), "f", "x")
+	big := acceptOp(newID(), "f", "x")
 	big.GetAccept().Size = wire.MaxPayload + 1
 	ops := []*wire.Op{
-		accept([]byte("short"), "f", "x"), accept(newID(), "", "x"), accept(newID(), strings.Repeat("f", 254), "x"), late, big, unhashed, long,
-		{}, {Op: &wire.Op_AcceptFrame{AcceptFrame: &wire.AcceptFrame{Id: newID()}}}, accept(good, "f", "x"),
+		acceptOp([]byte("short"), "f", "x"), acceptOp(newID(), "", "x"), acceptOp(newID(), strings.Repeat("f", 254), "x"), late, big, unhashed, long,
+		{}, {Op: &wire.Op_AcceptFrame{AcceptFrame: &wire.AcceptFrame{Id: newID()}}}, acceptOp(good, "f", "x"),
 	}
 	want := []wire.Code{
 		wire.Code_CODE_INVALID, wire.Code_CODE_INVALID, wire.Code_CODE_INVALID, wire.Code_CODE_INVALID, wire.Code_CODE_TOO_LARGE,
@@ -351,7 +352,7 @@ func TestMalformedOperationsAreRefusedOneByOne(t *testing.T) {
 	if !strings.Contains(results[3].GetDetail(), "720h") {
 		t.Errorf("detail %q", results[3].GetDetail())
 	}
-	if call := c.call(client, good, 0); call.GetState() != wire.CallState_CALL_STATE_QUEUED {
+	if call := c.getCall(client, good, 0); call.GetState() != wire.CallState_CALL_STATE_QUEUED {
 		t.Errorf("call %v", call)
 	}
 }

@@ -22,79 +22,79 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire/wireconnect"
 )
 
-// halt one node; the others elect, or were handed the leadership.
-func (c *cluster) halt(r *running) {
+// stopNode shuts down r and removes it from the cluster's nodes. If r is the leader, another node takes over.
+func (c *cluster) stopNode(r *testNode) {
 	c.t.Helper()
 	for i, x := range c.nodes {
 		if x == r {
 			c.nodes[i] = nil
 		}
 	}
-	r.halt(c.t)
+	r.shutdown(c.t)
 }
 
-func TestANewLeaderKeepsSessionsAndSortsOutWhatIsHeld(t *testing.T) {
+func TestNewLeaderKeepsSessionsAndReconcilesAttempts(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
-	c.function("f", func(s *function.Specification) { s.NumberParallelRequest = 4 }, "f-0")
-	first, e := c.attachLeader("edge-0", "a", 10)
-	client := c.as("edge", first)
-	ids := [][]byte{c.accepted(client, "f"), c.accepted(client, "f"), c.accepted(client, "f")}
-	kept, lost, awaiting := e.grant(), e.grant(), e.grant()
-	e.answer(awaiting, 202)
-	e.ack(awaiting, wire.Code_CODE_OK)
+	c.putFunction("f", func(s *function.Specification) { s.NumberParallelRequest = 4 }, "f-0")
+	first, e := c.attachEdgeToLeader("edge-0", "a", 10)
+	client := c.clientAs("edge", first)
+	ids := [][]byte{c.submitCall(client, "f"), c.submitCall(client, "f"), c.submitCall(client, "f")}
+	kept, lost, awaiting := e.nextGrant(), e.nextGrant(), e.nextGrant()
+	e.respond(awaiting, 202)
+	e.expectAck(awaiting, wire.Code_CODE_OK)
 
-	c.halt(first) // hands the leadership over
+	c.stopNode(first) // hands the leadership over
 	for {
-		if down, ok := <-e.down; !ok {
-			t.Fatal("the stream ended without a word")
+		if down, ok := <-e.received; !ok {
+			t.Fatal("stream ended without a NotLeader message")
 		} else if down.GetNotLeader() != nil {
 			break
 		}
 	}
-	second, e2 := c.attachLeader("edge-0", "a", 10, &wire.Held{Id: kept.GetId(), Fence: kept.GetFence()})
-	client = c.as("edge", second)
+	second, e2 := c.attachEdgeToLeader("edge-0", "a", 10, &wire.Held{Id: kept.GetId(), Fence: kept.GetFence()})
+	client = c.clientAs("edge", second)
 	if e2.welcome.GetSession() != e.welcome.GetSession() {
 		t.Fatalf("session %d, was %d", e2.welcome.GetSession(), e.welcome.GetSession())
 	}
-	e2.answer(kept, 200) // resent
-	e2.ack(kept, wire.Code_CODE_OK)
-	c.ended(client, kept.GetId(), stateSucceeded, 1)
-	e2.heartbeat() // the second list without it
-	again := e2.grant()
+	e2.respond(kept, 200) // the edge resends its result to the new leader
+	e2.expectAck(kept, wire.Code_CODE_OK)
+	c.waitForFinalState(client, kept.GetId(), stateSucceeded, 1)
+	e2.sendHeldList() // the second list that omits the lost attempt releases it
+	again := e2.nextGrant()
 	if string(again.GetId()) != string(lost.GetId()) || again.GetTryNumber() != 1 {
 		t.Fatalf("grant %v", again)
 	}
-	e2.answer(lost, 200) // of the old fence
-	e2.ack(lost, wire.Code_CODE_STALE)
-	e2.answer(again, 200)
-	c.ended(client, lost.GetId(), stateSucceeded, 1)
-	if r := c.submit(client, callback(awaiting.GetId(), "f", true))[0]; r.GetCode() != wire.Code_CODE_OK {
+	e2.respond(lost, 200) // carries the old fence
+	e2.expectAck(lost, wire.Code_CODE_STALE)
+	e2.respond(again, 200)
+	c.waitForFinalState(client, lost.GetId(), stateSucceeded, 1)
+	if r := c.submit(client, callbackOp(awaiting.GetId(), "f", true))[0]; r.GetCode() != wire.Code_CODE_OK {
 		t.Fatalf("callback at the new leader: %v", r)
 	}
 	for _, id := range ids {
-		c.ended(client, id, stateSucceeded, 1)
+		c.waitForFinalState(client, id, stateSucceeded, 1)
 	}
 }
 
-func TestASessionThatDoesNotComeBackToTheNewLeaderEndsThere(t *testing.T) {
+func TestSessionExpiresUnlessEdgeReconnectsToNewLeader(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
-	c.function("f", retries(0), "f-0")
-	first, e := c.attachLeader("edge-0", "a", 10)
-	id := c.accepted(c.as("edge", first), "f")
-	e.grant()
-	handed := time.Now()
-	c.halt(first)
-	second, other := c.attachLeader("edge-1", "b", 10)
-	g := other.grant()
+	c.putFunction("f", withRetryDelays(0), "f-0")
+	first, e := c.attachEdgeToLeader("edge-0", "a", 10)
+	id := c.submitCall(c.clientAs("edge", first), "f")
+	e.nextGrant()
+	leaderStoppedAt := time.Now()
+	c.stopNode(first)
+	second, other := c.attachEdgeToLeader("edge-1", "b", 10)
+	g := other.nextGrant()
 	if string(g.GetId()) != string(id) || g.GetTryNumber() != 2 {
 		t.Fatalf("grant %v", g)
 	}
-	if age := time.Since(handed); age < wire.EdgeSessionTTL {
+	if age := time.Since(leaderStoppedAt); age < wire.EdgeSessionTTL {
 		t.Errorf("the timer was not restarted in full: the session ended after %s", age)
 	}
-	facts, err := c.as("scaler", second).Facts(t.Context(), connect.NewRequest(&wire.FactsRequest{}))
+	facts, err := c.clientAs("scaler", second).Facts(t.Context(), connect.NewRequest(&wire.FactsRequest{}))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -107,18 +107,18 @@ func TestASessionThatDoesNotComeBackToTheNewLeaderEndsThere(t *testing.T) {
 	}
 }
 
-func TestAFollowerNamesTheLeaderAndHandsNothingOver(t *testing.T) {
+func TestFollowerRedirectsToLeaderWithoutForwarding(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
-	leader := c.leader()
+	leader := c.waitForLeader()
 	leaderAPI, _ := leader.Addr()
 	for _, r := range c.nodes {
 		if r == leader {
 			continue
 		}
-		c.eventually("follower knows the leader", func() bool { return r.ready() == nil })
-		client := c.as("edge", r)
-		_, submitErr := client.Submit(t.Context(), connect.NewRequest(&wire.SubmitRequest{Ops: []*wire.Op{accept(newID(), "f", "x")}}))
+		c.eventually("follower knows the leader", func() bool { return r.checkReady() == nil })
+		client := c.clientAs("edge", r)
+		_, submitErr := client.Submit(t.Context(), connect.NewRequest(&wire.SubmitRequest{Ops: []*wire.Op{acceptOp(newID(), "f", "x")}}))
 		_, readErr := client.GetCall(t.Context(), connect.NewRequest(&wire.GetCallRequest{Id: newID()}))
 		_, demandErr := client.Demand(t.Context(), connect.NewRequest(&wire.DemandRequest{}))
 		for what, err := range map[string]error{"submit": submitErr, "read": readErr, "demand": demandErr} {
@@ -156,40 +156,40 @@ func TestAFollowerNamesTheLeaderAndHandsNothingOver(t *testing.T) {
 	})
 }
 
-func TestRolesMayDoWhatTheyNeedAndNothingElse(t *testing.T) {
+func TestRPCsAreRestrictedByRole(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1)
-	leader := c.leader()
+	leader := c.waitForLeader()
 	heartbeat := connect.NewRequest(&wire.HeartbeatRequest{Session: 1})
-	if _, err := c.as("edge", leader).Heartbeat(t.Context(), heartbeat); connect.CodeOf(err) != connect.CodePermissionDenied {
+	if _, err := c.clientAs("edge", leader).Heartbeat(t.Context(), heartbeat); connect.CodeOf(err) != connect.CodePermissionDenied {
 		t.Errorf("edge sends a scaler's heartbeat: %v", err)
 	}
-	stream := c.as("scaler", leader).Deliver(t.Context())
+	stream := c.clientAs("scaler", leader).Deliver(t.Context())
 	_ = stream.Send(&wire.DeliverUp{Up: &wire.DeliverUp_Hello{Hello: &wire.Hello{Name: "x", Incarnation: "y"}}})
 	if _, err := stream.Receive(); connect.CodeOf(err) != connect.CodePermissionDenied {
 		t.Errorf("scaler opens a delivery stream: %v", err)
 	}
 	_ = stream.CloseResponse()
 	c.tokens["nobody"] = "guessed"
-	if _, err := c.as("nobody", leader).Facts(t.Context(), connect.NewRequest(&wire.FactsRequest{})); connect.CodeOf(err) != connect.CodeUnauthenticated {
-		t.Errorf("a stranger reads the facts: %v", err)
+	if _, err := c.clientAs("nobody", leader).Facts(t.Context(), connect.NewRequest(&wire.FactsRequest{})); connect.CodeOf(err) != connect.CodeUnauthenticated {
+		t.Errorf("an unknown token reads the cluster facts: %v", err)
 	}
 }
 
-// A program that was taken over does with its role what that role does, and nothing else: an edge that closed the scalers' sessions and
-// took their lock kept every scaler from leading.
-func TestAnEdgeCannotTakeWhatIsTheScalers(t *testing.T) {
+// A compromised program must be confined to the operations of its role. For example, an edge that could close
+// the scalers' sessions and take their lock would keep every scaler from leading.
+func TestOperationsAreRestrictedByRole(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1)
-	leader := c.leader()
-	edge, scaler := c.as("edge", leader), c.as("scaler", leader)
+	leader := c.waitForLeader()
+	edge, scaler := c.clientAs("edge", leader), c.clientAs("scaler", leader)
 	open := func(name string, kind wire.SessionKind) *wire.Op {
 		return &wire.Op{Op: &wire.Op_OpenSession{OpenSession: &wire.OpenSession{Name: name, Incarnation: "secret", Kind: kind}}}
 	}
 	acquire := func(session uint64) *wire.Op {
 		return &wire.Op{Op: &wire.Op_AcquireLock{AcquireLock: &wire.AcquireLock{Lock: wire.ScalerLock, Session: session}}}
 	}
-	closing := func(session uint64, incarnation string) *wire.Op {
+	closeSession := func(session uint64, incarnation string) *wire.Op {
 		return &wire.Op{Op: &wire.Op_CloseSession{CloseSession: &wire.CloseSession{Session: session, Incarnation: incarnation}}}
 	}
 	session := c.submit(scaler, open("scaler-0", wire.SessionKind_SESSION_KIND_SCALER))[0].GetIndex()
@@ -208,24 +208,24 @@ func TestAnEdgeCannotTakeWhatIsTheScalers(t *testing.T) {
 		}
 	}
 	for what, op := range map[string]*wire.Op{
-		"accepts a call": accept(newID(), "f", ""), "cancels one": {Op: &wire.Op_Cancel{Cancel: &wire.Cancel{Id: newID()}}},
-		"ends one":               callback(newID(), "f", true),
+		"accepts a call": acceptOp(newID(), "f", ""), "cancels one": {Op: &wire.Op_Cancel{Cancel: &wire.Cancel{Id: newID()}}},
+		"ends one":               callbackOp(newID(), "f", true),
 		"speaks for an operator": {Op: &wire.Op_SetScale{SetScale: &wire.SetScale{Function: "f", Replicas: 9, ForMs: 1000}}},
 	} {
 		if _, err := scaler.Submit(t.Context(), connect.NewRequest(&wire.SubmitRequest{Ops: []*wire.Op{op}})); connect.CodeOf(err) != connect.CodePermissionDenied {
 			t.Errorf("a scaler %s: %v", what, err)
 		}
 	}
-	if r := c.submit(edge, closing(session, "secret"))[0]; r.GetCode() != wire.Code_CODE_NOT_FOUND {
+	if r := c.submit(edge, closeSession(session, "secret"))[0]; r.GetCode() != wire.Code_CODE_NOT_FOUND {
 		t.Errorf("an edge closes a scaler's session: %v", r)
 	}
 	if r := c.submit(edge, open("scaler-0", wire.SessionKind_SESSION_KIND_EDGE))[0]; r.GetCode() != wire.Code_CODE_CONFLICT {
 		t.Errorf("an edge opens a session under a scaler's name, which ends the scaler's: %v", r)
 	}
-	if e := c.tryAttach(leader, "scaler-0", "a", 1); e != nil {
+	if e := c.tryAttachEdge(leader, "scaler-0", "a", 1); e != nil {
 		t.Error("an edge has a stream under a scaler's name")
 	}
-	if r := c.submit(scaler, closing(session, "guessed"))[0]; r.GetCode() != wire.Code_CODE_NOT_FOUND {
+	if r := c.submit(scaler, closeSession(session, "guessed"))[0]; r.GetCode() != wire.Code_CODE_NOT_FOUND {
 		t.Errorf("a scaler closes another's session: %v", r)
 	}
 	facts, err := edge.Facts(t.Context(), connect.NewRequest(&wire.FactsRequest{}))
@@ -235,16 +235,16 @@ func TestAnEdgeCannotTakeWhatIsTheScalers(t *testing.T) {
 	if s := facts.Msg.GetSessions(); len(s) != 1 || s[0].GetId() != session || s[0].GetIncarnation() != "" || facts.Msg.GetLocks()[0].GetSession() != session {
 		t.Errorf("after all that: %v", facts.Msg)
 	}
-	if r := c.submit(scaler, closing(session, "secret"))[0]; r.GetCode() != wire.Code_CODE_OK {
+	if r := c.submit(scaler, closeSession(session, "secret"))[0]; r.GetCode() != wire.Code_CODE_OK {
 		t.Errorf("the scaler closes its own: %v", r)
 	}
 }
 
-func TestScalersHoldTheLockAndHandItOn(t *testing.T) {
+func TestScalerLockFailover(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1)
-	leader := c.leader()
-	client := c.as("scaler", leader)
+	leader := c.waitForLeader()
+	client := c.clientAs("scaler", leader)
 	open := func(name string) uint64 {
 		return c.submit(client, &wire.Op{Op: &wire.Op_OpenSession{OpenSession: &wire.OpenSession{
 			Name: name, Incarnation: "i", Kind: wire.SessionKind_SESSION_KIND_SCALER,
@@ -254,36 +254,36 @@ func TestScalersHoldTheLockAndHandItOn(t *testing.T) {
 		return c.submit(client, &wire.Op{Op: &wire.Op_AcquireLock{AcquireLock: &wire.AcquireLock{Lock: wire.ScalerLock, Session: session}}})[0]
 	}
 	a, b := open("scaler-0"), open("scaler-1")
-	beat := func(session uint64) *wire.HeartbeatResponse {
-		answer, err := client.Heartbeat(t.Context(), connect.NewRequest(&wire.HeartbeatRequest{Session: session, Incarnation: "i"}))
+	heartbeat := func(session uint64) *wire.HeartbeatResponse {
+		resp, err := client.Heartbeat(t.Context(), connect.NewRequest(&wire.HeartbeatRequest{Session: session, Incarnation: "i"}))
 		if err != nil {
 			t.Fatal(err)
 		}
-		return answer.Msg
+		return resp.Msg
 	}
-	if beat(a).GetCode() != wire.Code_CODE_OK || beat(b+1000).GetCode() != wire.Code_CODE_STALE {
+	if heartbeat(a).GetCode() != wire.Code_CODE_OK || heartbeat(b+1000).GetCode() != wire.Code_CODE_STALE {
 		t.Fatal("heartbeats")
 	}
-	if first := beat(b); first.GetLockTaken() || !first.GetNoDemand() {
+	if first := heartbeat(b); first.GetLockTaken() || !first.GetNoDemand() {
 		t.Errorf("without a holder and without calls, a heartbeat says %v", first)
 	}
 	token := acquire(a)
 	if token.GetCode() != wire.Code_CODE_OK || token.GetIndex() == 0 {
 		t.Fatalf("lock: %v", token)
 	}
-	const questions = 20
+	const attempts = 20
 	before := leader.node.Commit()
-	for range questions {
+	for range attempts {
 		if r := acquire(b); r.GetCode() != wire.Code_CODE_CONFLICT {
 			t.Fatalf("lock of two: %v", r)
 		}
 	}
-	if grown := leader.node.Commit() - before; grown > 1 { // the installation may get its id just now
-		t.Errorf("%d refusals have written %d entries", questions, grown)
+	if grown := leader.node.Commit() - before; grown > 1 { // the installation ID may be written concurrently
+		t.Errorf("%d refusals have written %d entries", attempts, grown)
 	}
-	c.function("sleeps", nil)
-	c.accepted(c.as("edge", leader), "sleeps")
-	if holder, other := beat(a), beat(b); holder.GetLockTaken() || !other.GetLockTaken() || holder.GetNoDemand() {
+	c.putFunction("sleeps", nil)
+	c.submitCall(c.clientAs("edge", leader), "sleeps")
+	if holder, other := heartbeat(a), heartbeat(b); holder.GetLockTaken() || !other.GetLockTaken() || holder.GetNoDemand() {
 		t.Errorf("with a call, the holder's heartbeat says %v, and the other's %v", holder, other)
 	}
 	if r := c.submit(client, &wire.Op{Op: &wire.Op_CloseSession{CloseSession: &wire.CloseSession{Session: a, Incarnation: "i"}}})[0]; r.GetCode() != wire.Code_CODE_OK {
@@ -292,16 +292,16 @@ func TestScalersHoldTheLockAndHandItOn(t *testing.T) {
 	if r := acquire(b); r.GetCode() != wire.Code_CODE_OK || r.GetIndex() <= token.GetIndex() {
 		t.Fatalf("lock after its holder left: %v", r)
 	}
-	if beat(a).GetCode() != wire.Code_CODE_STALE {
-		t.Fatal("a closed session lives")
+	if heartbeat(a).GetCode() != wire.Code_CODE_STALE {
+		t.Fatal("heartbeat of a closed session was accepted")
 	}
 }
 
-func TestDemandAndFactsReachTheBus(t *testing.T) {
+func TestDemandAndStateChangesArePublishedOnBus(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1)
-	leader := c.leader()
-	seed, err := os.ReadFile(filepath.Join(c.secrets, "bus-scaler.seed"))
+	leader := c.waitForLeader()
+	seed, err := os.ReadFile(filepath.Join(c.secretsDir, "bus-scaler.seed"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -332,9 +332,9 @@ func TestDemandAndFactsReachTheBus(t *testing.T) {
 	if err := errors.Join(err1, err2, bus.Flush()); err != nil {
 		t.Fatal(err)
 	}
-	client, edge := c.as("scaler", leader), c.as("edge", leader)
+	client, edge := c.clientAs("scaler", leader), c.clientAs("edge", leader)
 	begin := time.Now()
-	c.accepted(edge, "nobody-knows-it")
+	c.submitCall(edge, "nobody-knows-it")
 	for r := range reports {
 		if len(r.GetFunctions()) > 0 {
 			if f := r.GetFunctions()[0]; f.GetFunction() != "nobody-knows-it" || f.GetQueued() != 1 {
@@ -355,11 +355,11 @@ func TestDemandAndFactsReachTheBus(t *testing.T) {
 		t.Error("no hint of the changed override")
 	}
 	c.submit(client, &wire.Op{Op: &wire.Op_RecordActivity{RecordActivity: &wire.RecordActivity{Activities: []*wire.Activity{{Function: "f", AgeMs: 5000}}}}})
-	answer, err := client.Facts(t.Context(), connect.NewRequest(&wire.FactsRequest{}))
+	resp, err := client.Facts(t.Context(), connect.NewRequest(&wire.FactsRequest{}))
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := answer.Msg
+	m := resp.Msg
 	if len(m.GetOverrides()) != 1 || m.GetOverrides()[0].GetReplicas() != 3 || len(m.GetHistory()) != 1 {
 		t.Fatalf("facts %v", m)
 	}
@@ -372,24 +372,24 @@ func TestDemandAndFactsReachTheBus(t *testing.T) {
 	}
 }
 
-func TestNoTableNoGrants(t *testing.T) {
+func TestDispatchWaitsForTableAndReadyReplica(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1)
-	leader := c.leader()
-	e := c.attach(leader, "edge-0", "a", 10)
-	client := c.as("edge", leader)
-	c.accepted(client, "f")
-	e.none("a grant without a table", 150*time.Millisecond)
-	c.function("f", nil) // asleep
-	e.none("a grant without a replica", 150*time.Millisecond)
-	c.function("f", nil, "f-0")
-	e.answer(e.grant(), 200)
+	leader := c.waitForLeader()
+	e := c.attachEdge(leader, "edge-0", "a", 10)
+	client := c.clientAs("edge", leader)
+	c.submitCall(client, "f")
+	e.expectNoGrant("a grant without a table", 150*time.Millisecond)
+	c.putFunction("f", nil) // no replicas
+	e.expectNoGrant("a grant without a replica", 150*time.Millisecond)
+	c.putFunction("f", nil, "f-0")
+	e.respond(e.nextGrant(), 200)
 }
 
 func TestNodesPullTheTableFromOneAnother(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
-	c.leader()
+	c.waitForLeader()
 	spec := function.Default()
 	one := c.nodes[1]
 	one.table.Apply(&wire.FunctionRecord{Name: "f", Version: &wire.Version{Epoch: 7, Seq: 1}, Specification: function.Encode(spec)})
@@ -403,7 +403,7 @@ func TestNodesPullTheTableFromOneAnother(t *testing.T) {
 		return true
 	})
 	address, _ := c.nodes[0].Addr()
-	tables := wireconnect.NewTableServiceClient(c.http(), "http://"+address.String(), connect.WithInterceptors(bearer(c.tokens["edge"])))
+	tables := wireconnect.NewTableServiceClient(c.newHTTPClient(), "http://"+address.String(), connect.WithInterceptors(bearerToken(c.tokens["edge"])))
 	stream, err := tables.Pull(t.Context(), connect.NewRequest(&wire.PullRequest{}))
 	if err != nil {
 		t.Fatal(err)
@@ -414,12 +414,13 @@ func TestNodesPullTheTableFromOneAnother(t *testing.T) {
 	}
 }
 
-// Under load, with the leader handed on twice: every accepted call is delivered and ends, and the books balance.
-func TestBooksBalanceUnderLoadAndNewLeaders(t *testing.T) {
+// Leadership is transferred twice under load. Every accepted call must be delivered and succeed, and the
+// counters must add up.
+func TestNoCallIsLostUnderLoadAndLeaderChanges(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
-	c.leader()
-	c.function("f", func(s *function.Specification) {
+	c.waitForLeader()
+	c.putFunction("f", func(s *function.Specification) {
 		s.NumberParallelRequest, s.NumberParallelRequestPerPod = 64, 32
 		s.Configuration.DefaultAsync.TimeoutRetries = []int{0, 0, 0, 0, 0, 0}
 	}, "f-0", "f-1")
@@ -428,18 +429,18 @@ func TestBooksBalanceUnderLoadAndNewLeaders(t *testing.T) {
 	var running sync.WaitGroup
 	delivered := sync.Map{}
 	for _, name := range []string{"edge-0", "edge-1"} {
-		running.Go(func() { c.deliverAll(ctx, name, &delivered) })
+		running.Go(func() { c.runEdge(ctx, name, &delivered) })
 	}
-	const callers, each = 16, 15
+	const callers, callsPerCaller = 16, 15
 	var accepted sync.Map
 	var writers sync.WaitGroup
 	var done atomic.Int64
 	for range callers {
 		writers.Go(func() {
-			for range each {
+			for range callsPerCaller {
 				id := newID()
 				for ctx.Err() == nil && !c.tryAccept(ctx, id) {
-					time.Sleep(5 * time.Millisecond) // black box: another node may lead by now
+					time.Sleep(5 * time.Millisecond) // back off during a leader change
 				}
 				accepted.Store(string(id), true)
 				done.Add(1)
@@ -447,20 +448,20 @@ func TestBooksBalanceUnderLoadAndNewLeaders(t *testing.T) {
 		})
 	}
 	for round := range 2 {
-		c.eventually("progress", func() bool { return done.Load() > int64((round+1)*callers*each/3) })
+		c.eventually("progress", func() bool { return done.Load() > int64((round+1)*callers*callsPerCaller/3) })
 		transfer, stop := context.WithTimeout(t.Context(), 3*time.Second)
-		if err := c.leader().node.Transfer(transfer); err != nil {
+		if err := c.waitForLeader().node.Transfer(transfer); err != nil {
 			t.Logf("hand-over %d: %v", round, err)
 		}
 		stop()
 	}
 	writers.Wait()
-	leader := c.leader()
+	leader := c.waitForLeader()
 	c.eventually("an empty queue", func() bool {
 		empty := false
 		leader.node.View(func(m *fsm.Machine) {
 			n := m.CountersOf("f")
-			empty = n.Unfinished() == 0 && n.Accepted == callers*each
+			empty = n.Unfinished() == 0 && n.Accepted == callers*callsPerCaller
 		})
 		return empty
 	})
@@ -473,7 +474,7 @@ func TestBooksBalanceUnderLoadAndNewLeaders(t *testing.T) {
 		return true
 	})
 	leader.node.View(func(m *fsm.Machine) {
-		if n := m.CountersOf("f"); !n.Conserved() || n.Succeeded != callers*each {
+		if n := m.CountersOf("f"); !n.Conserved() || n.Succeeded != callers*callsPerCaller {
 			t.Errorf("counters %+v", n)
 		}
 	})
@@ -481,32 +482,33 @@ func TestBooksBalanceUnderLoadAndNewLeaders(t *testing.T) {
 
 func (c *cluster) tryAccept(ctx context.Context, id []byte) bool {
 	for _, r := range c.nodes {
-		answer, err := c.as("edge", r).Submit(ctx, connect.NewRequest(&wire.SubmitRequest{Ops: []*wire.Op{accept(id, "f", string(id))}}))
-		if err == nil && answer.Msg.GetResults()[0].GetCode() == wire.Code_CODE_OK {
+		resp, err := c.clientAs("edge", r).Submit(ctx, connect.NewRequest(&wire.SubmitRequest{Ops: []*wire.Op{acceptOp(id, "f", string(id))}}))
+		if err == nil && resp.Msg.GetResults()[0].GetCode() == wire.Code_CODE_OK {
 			return true
 		}
 	}
 	return false
 }
 
-// deliverAll is an edge that answers everything with 200 at once and goes where the leader is.
-func (c *cluster) deliverAll(ctx context.Context, name string, delivered *sync.Map) {
+// runEdge simulates an edge that responds to every grant with 200 and follows the leader, until ctx is done.
+// It records the ID of each granted call in delivered.
+func (c *cluster) runEdge(ctx context.Context, name string, delivered *sync.Map) {
 	for n := 0; ctx.Err() == nil; n++ {
-		stream := c.as("edge", c.nodes[n%len(c.nodes)]).Deliver(ctx)
+		stream := c.clientAs("edge", c.nodes[n%len(c.nodes)]).Deliver(ctx)
 		_ = stream.Send(&wire.DeliverUp{Up: &wire.DeliverUp_Hello{Hello: &wire.Hello{Name: name, Incarnation: "a", Capacity: &wire.Capacity{MaxHeld: 100}}}})
-		var sending sync.Mutex
-		over := make(chan struct{})
-		var beating sync.WaitGroup
-		beating.Go(func() {
+		var sendMu sync.Mutex
+		streamDone := make(chan struct{})
+		var heartbeats sync.WaitGroup
+		heartbeats.Go(func() {
 			tick := time.NewTicker(300 * time.Millisecond)
 			defer tick.Stop()
 			for {
 				select {
 				case <-tick.C:
-					sending.Lock()
+					sendMu.Lock()
 					_ = stream.Send(&wire.DeliverUp{Up: &wire.DeliverUp_Heartbeat{Heartbeat: &wire.HeldHeartbeat{}}})
-					sending.Unlock()
-				case <-over:
+					sendMu.Unlock()
+				case <-streamDone:
 					return
 				}
 			}
@@ -519,19 +521,19 @@ func (c *cluster) deliverAll(ctx context.Context, name string, delivered *sync.M
 			switch g := down.GetGrant(); {
 			case g != nil:
 				delivered.Store(string(g.GetId()), true)
-				sending.Lock()
+				sendMu.Lock()
 				_ = stream.Send(&wire.DeliverUp{Up: &wire.DeliverUp_Result{Result: &wire.TryResult{
 					Id: g.GetId(), Fence: g.GetFence(), Outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, Status: http.StatusOK,
 				}}})
-				sending.Unlock()
+				sendMu.Unlock()
 			case down.GetListHeld() != nil:
-				sending.Lock()
+				sendMu.Lock()
 				_ = stream.Send(&wire.DeliverUp{Up: &wire.DeliverUp_Heartbeat{Heartbeat: &wire.HeldHeartbeat{Listed: true}}})
-				sending.Unlock()
+				sendMu.Unlock()
 			}
 		}
-		close(over)
-		beating.Wait()
+		close(streamDone)
+		heartbeats.Wait()
 		_ = stream.CloseRequest()
 		_ = stream.CloseResponse()
 		time.Sleep(5 * time.Millisecond)

@@ -14,15 +14,15 @@ import (
 )
 
 const (
-	waiting   = wire.CallState_CALL_STATE_WAITING
-	cancelled = wire.CallState_CALL_STATE_CANCELLED
+	stateWaiting   = wire.CallState_CALL_STATE_WAITING
+	stateCancelled = wire.CallState_CALL_STATE_CANCELLED
 )
 
-// acceptedWith is accepted for a call with options; the id is the call's as the queue says it.
-func (c *cluster) acceptedWith(client wireconnect.QueueServiceClient, function string, options func(*wire.Accept)) []byte {
+// submitCallWith is like submitCall but lets options edit the request. It fails if the call is a duplicate.
+func (c *cluster) submitCallWith(client wireconnect.QueueServiceClient, function string, options func(*wire.Accept)) []byte {
 	c.t.Helper()
 	id := newID()
-	op := accept(id, function, "x")
+	op := acceptOp(id, function, "x")
 	options(op.GetAccept())
 	if r := c.submit(client, op)[0]; r.GetCode() != wire.Code_CODE_OK || r.GetRepeated() {
 		c.t.Fatalf("accept: %v", r)
@@ -30,23 +30,23 @@ func (c *cluster) acceptedWith(client wireconnect.QueueServiceClient, function s
 	return id
 }
 
-func keyed(key string, hash byte) func(*wire.Accept) {
+func withIdempotencyKey(key string, hash byte) func(*wire.Accept) {
 	return func(a *wire.Accept) {
 		a.IdempotencyKey, a.RequestHash = key, bytes.Repeat([]byte{hash}, wire.RequestHashSize)
 	}
 }
 
-func TestAKeyMakesARepeatOfTheSameRequestAndRefusesAnother(t *testing.T) {
+func TestIdempotencyKeyDeduplicatesAndDetectsConflicts(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, func(config *Config) { config.MaxKeys, config.MaxUnfinished = 2, 3 })
-	client := c.as("edge", c.leader())
-	first := c.acceptedWith(client, "f", keyed("k", 1))
-	c.acceptedWith(client, "g", keyed("k", 1))
-	c.accepted(client, "f") // now the queue is full, too
-	same, other, fresh := accept(newID(), "f", "x"), accept(newID(), "f", "y"), accept(newID(), "f", "x")
-	keyed("k", 1)(same.GetAccept())
-	keyed("k", 2)(other.GetAccept())
-	keyed("new", 1)(fresh.GetAccept())
+	client := c.clientAs("edge", c.waitForLeader())
+	first := c.submitCallWith(client, "f", withIdempotencyKey("k", 1))
+	c.submitCallWith(client, "g", withIdempotencyKey("k", 1))
+	c.submitCall(client, "f") // now the queue is full, too
+	same, other, fresh := acceptOp(newID(), "f", "x"), acceptOp(newID(), "f", "y"), acceptOp(newID(), "f", "x")
+	withIdempotencyKey("k", 1)(same.GetAccept())
+	withIdempotencyKey("k", 2)(other.GetAccept())
+	withIdempotencyKey("new", 1)(fresh.GetAccept())
 	r := c.submit(client, same, other)
 	if r[0].GetCode() != wire.Code_CODE_OK || !r[0].GetRepeated() || !bytes.Equal(r[0].GetId(), first) {
 		t.Errorf("the same request: %v", r[0])
@@ -58,45 +58,45 @@ func TestAKeyMakesARepeatOfTheSameRequestAndRefusesAnother(t *testing.T) {
 	if r := c.submit(client, fresh)[0]; r.GetCode() != wire.Code_CODE_FULL || !strings.Contains(r.GetDetail(), "keys") {
 		t.Errorf("a key too many: %v", r)
 	}
-	c.accepted(client, "f") // without a key there is room
-	if text := c.leader().metrics(t); !strings.Contains(text, `slimfaas_async_accepted_total{function="f"} 3`) ||
+	c.submitCall(client, "f") // the key limit does not affect calls without a key
+	if text := c.waitForLeader().scrapeMetrics(t); !strings.Contains(text, `slimfaas_async_accepted_total{function="f"} 3`) ||
 		!strings.Contains(text, "slimfaas_queue_idempotency_keys 2") {
 		t.Error("repeats and refusals were counted, or keys were not")
 	}
 }
 
-func TestADelayedCallIsCancelledBeforeItsTime(t *testing.T) {
+func TestDelayedCallCanBeCancelled(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1)
-	leader := c.leader()
-	client := c.as("edge", leader)
-	c.function("f", retries(), "f-0")
-	e := c.attach(leader, "edge-0", "a", 10)
-	id := c.acceptedWith(client, "f", func(a *wire.Accept) { a.DelayMs = 60_000 })
+	leader := c.waitForLeader()
+	client := c.clientAs("edge", leader)
+	c.putFunction("f", withRetryDelays(), "f-0")
+	e := c.attachEdge(leader, "edge-0", "a", 10)
+	id := c.submitCallWith(client, "f", func(a *wire.Accept) { a.DelayMs = 60_000 })
 	begin := time.Now()
-	soon := c.acceptedWith(client, "f", func(a *wire.Accept) { a.DelayMs = 300 })
-	if g := e.grant(); !bytes.Equal(g.GetId(), soon) || time.Since(begin) < 290*time.Millisecond || time.Since(begin) > 5*time.Second {
+	soon := c.submitCallWith(client, "f", func(a *wire.Accept) { a.DelayMs = 300 })
+	if g := e.nextGrant(); !bytes.Equal(g.GetId(), soon) || time.Since(begin) < 290*time.Millisecond || time.Since(begin) > 5*time.Second {
 		t.Errorf("granted after %v: %v", time.Since(begin), g)
 	}
-	if call := c.call(client, id, 0); call.GetState() != waiting || call.GetNextTryUnixMs() == 0 {
+	if call := c.getCall(client, id, 0); call.GetState() != stateWaiting || call.GetNextTryUnixMs() == 0 {
 		t.Fatalf("call %v", call)
 	}
 	cancel := &wire.Op{Op: &wire.Op_Cancel{Cancel: &wire.Cancel{Id: id}}}
 	if r := c.submit(client, cancel, cancel); r[0].GetCode() != wire.Code_CODE_OK || r[1].GetCode() != wire.Code_CODE_CONFLICT {
 		t.Fatalf("results %v", r)
 	}
-	c.ended(client, id, cancelled, 0)
+	c.waitForFinalState(client, id, stateCancelled, 0)
 }
 
-func TestACallOverItsMaximumAgeIsADeadLetterThatCanBeRedrivenAndPurged(t *testing.T) {
+func TestExpiredCallBecomesDeadLetterThatCanBeRedrivenOrPurged(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1)
-	leader := c.leader()
-	client := c.as("edge", leader)
-	aged := func(a *wire.Accept) { a.MaxAgeMs = 200 }
-	first, second := c.acceptedWith(client, "f", aged), c.acceptedWith(client, "f", aged)
+	leader := c.waitForLeader()
+	client := c.clientAs("edge", leader)
+	withMaxAge := func(a *wire.Accept) { a.MaxAgeMs = 200 }
+	first, second := c.submitCallWith(client, "f", withMaxAge), c.submitCallWith(client, "f", withMaxAge)
 	for _, id := range [][]byte{first, second} {
-		if call := c.ended(client, id, stateDead, 0); !strings.Contains(call.GetLastError(), "expired") {
+		if call := c.waitForFinalState(client, id, stateDead, 0); !strings.Contains(call.GetLastError(), "expired") {
 			t.Fatalf("call %v", call)
 		}
 	}
@@ -118,14 +118,14 @@ func TestACallOverItsMaximumAgeIsADeadLetterThatCanBeRedrivenAndPurged(t *testin
 	if beyond := page(oldest.GetCalls()[0].GetId(), 0); beyond.GetCode() != wire.Code_CODE_OK || len(beyond.GetCalls()) != 0 {
 		t.Fatalf("third page %v", beyond)
 	}
-	c.accepted(client, "g") // which nobody delivers
+	c.submitCall(client, "g") // stays queued, because g has no replica
 	c.eventually("the demand has the dead calls and the age of the others", func() bool {
 		report, err := client.Demand(t.Context(), connect.NewRequest(&wire.DemandRequest{WithTrouble: true}))
-		by := map[string]*wire.FunctionDemand{}
+		byFunction := map[string]*wire.FunctionDemand{}
 		for _, d := range report.Msg.GetFunctions() {
-			by[d.GetFunction()] = d
+			byFunction[d.GetFunction()] = d
 		}
-		return err == nil && by["f"].GetDead() == 2 && by["f"].GetOldestMs() == 0 && by["g"].GetDead() == 0 && by["g"].GetOldestMs() > 0
+		return err == nil && byFunction["f"].GetDead() == 2 && byFunction["f"].GetOldestMs() == 0 && byFunction["g"].GetDead() == 0 && byFunction["g"].GetOldestMs() > 0
 	})
 	if report, err := client.Demand(t.Context(), connect.NewRequest(&wire.DemandRequest{})); err != nil || len(report.Msg.GetFunctions()) != 1 {
 		t.Errorf("scalers are told of functions that only have dead calls: %v, %v", report, err)
@@ -138,16 +138,16 @@ func TestACallOverItsMaximumAgeIsADeadLetterThatCanBeRedrivenAndPurged(t *testin
 		t.Fatalf("redriving one: %v, %v", redriven, err)
 	}
 	if r := page(first, 0); r.GetCode() != wire.Code_CODE_NOT_FOUND {
-		t.Fatalf("behind a call that is not dead: %v", r)
+		t.Fatalf("listing after a call that is not dead: %v", r)
 	}
-	c.function("f", retries(), "f-0")
-	e := c.attach(leader, "edge-0", "a", 10)
-	g := e.grant()
+	c.putFunction("f", withRetryDelays(), "f-0")
+	e := c.attachEdge(leader, "edge-0", "a", 10)
+	g := e.nextGrant()
 	if !bytes.Equal(g.GetId(), first) || g.GetTryNumber() != 1 {
 		t.Fatalf("grant %v", g)
 	}
-	e.answer(g, 200)
-	c.ended(client, first, stateSucceeded, 1)
+	e.respond(g, 200)
+	c.waitForFinalState(client, first, stateSucceeded, 1)
 	purged, err := client.Purge(t.Context(), connect.NewRequest(&wire.PurgeRequest{Function: "f"}))
 	if err != nil || purged.Msg.GetCount() != 1 {
 		t.Fatalf("purging: %v, %v", purged, err)
@@ -155,7 +155,7 @@ func TestACallOverItsMaximumAgeIsADeadLetterThatCanBeRedrivenAndPurged(t *testin
 	if again, err := client.Redrive(t.Context(), connect.NewRequest(&wire.RedriveRequest{Function: "f"})); err != nil || again.Msg.GetCount() != 0 {
 		t.Fatalf("redriving none: %v, %v", again, err)
 	}
-	text := leader.metrics(t)
+	text := leader.scrapeMetrics(t)
 	for _, line := range []string{
 		`slimfaas_async_accepted_total{function="f"} 2`, `slimfaas_async_redriven_total{function="f"} 1`,
 		`slimfaas_async_dead_total{function="f"} 2`, `slimfaas_async_succeeded_total{function="f"} 1`, `slimfaas_async_queued{function="f"} 0`,
@@ -166,14 +166,14 @@ func TestACallOverItsMaximumAgeIsADeadLetterThatCanBeRedrivenAndPurged(t *testin
 	}
 }
 
-func TestWhatTheFunctionAnsweredIsKeptForTheCallerWhoAsked(t *testing.T) {
+func TestResponseIsStoredWhenRequested(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1)
-	leader := c.leader()
-	client := c.as("edge", leader)
-	c.function("f", retries(), "f-0")
-	e := c.attach(leader, "edge-0", "a", 10)
-	answer := bytes.Repeat([]byte("answer "), wire.MaxAnswerBody/7) // larger than an entry that gathers
+	leader := c.waitForLeader()
+	client := c.clientAs("edge", leader)
+	c.putFunction("f", withRetryDelays(), "f-0")
+	e := c.attachEdge(leader, "edge-0", "a", 10)
+	response := bytes.Repeat([]byte("answer "), wire.MaxAnswerBody/7) // too large to be batched into a shared log entry
 	result := func(id []byte) *wire.GetResultResponse {
 		r, err := client.GetResult(t.Context(), connect.NewRequest(&wire.GetResultRequest{Id: id}))
 		if err != nil {
@@ -181,8 +181,8 @@ func TestWhatTheFunctionAnsweredIsKeptForTheCallerWhoAsked(t *testing.T) {
 		}
 		return r.Msg
 	}
-	kept := c.acceptedWith(client, "f", func(a *wire.Accept) { a.KeepResultMs = 60_000 })
-	g := e.grant()
+	kept := c.submitCallWith(client, "f", func(a *wire.Accept) { a.KeepResultMs = 60_000 })
+	g := e.nextGrant()
 	if !g.GetKeepResult() {
 		t.Fatalf("grant %v", g)
 	}
@@ -190,66 +190,66 @@ func TestWhatTheFunctionAnsweredIsKeptForTheCallerWhoAsked(t *testing.T) {
 		t.Fatalf("while it runs: %v", r)
 	}
 	e.send(&wire.DeliverUp{Up: &wire.DeliverUp_Result{Result: &wire.TryResult{
-		Id: g.GetId(), Fence: g.GetFence(), Outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, Status: 200, Answer: answer,
+		Id: g.GetId(), Fence: g.GetFence(), Outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, Status: 200, Answer: response,
 	}}})
-	e.ack(g, wire.Code_CODE_OK)
-	if r := result(kept); r.GetCall().GetState() != stateSucceeded || !bytes.Equal(r.GetAnswer(), answer) {
-		t.Fatalf("kept %d bytes of %d: %v", len(r.GetAnswer()), len(answer), r.GetCall())
+	e.expectAck(g, wire.Code_CODE_OK)
+	if r := result(kept); r.GetCall().GetState() != stateSucceeded || !bytes.Equal(r.GetAnswer(), response) {
+		t.Fatalf("kept %d bytes of %d: %v", len(r.GetAnswer()), len(response), r.GetCall())
 	}
-	short := c.acceptedWith(client, "f", func(a *wire.Accept) { a.KeepResultMs = 1 })
-	plain := c.accepted(client, "f")
-	for _, g := range []*wire.Grant{e.grant(), e.grant()} {
+	shortLived := c.submitCallWith(client, "f", func(a *wire.Accept) { a.KeepResultMs = 1 })
+	notKept := c.submitCall(client, "f")
+	for _, g := range []*wire.Grant{e.nextGrant(), e.nextGrant()} {
 		e.send(&wire.DeliverUp{Up: &wire.DeliverUp_Result{Result: &wire.TryResult{
 			Id: g.GetId(), Fence: g.GetFence(), Outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, Status: 200, Answer: []byte("x"),
 		}}})
-		e.ack(g, wire.Code_CODE_OK)
+		e.expectAck(g, wire.Code_CODE_OK)
 	}
-	c.eventually("the answer is gone when its time is up", func() bool { return len(result(short).GetAnswer()) == 0 })
-	if r := result(plain); len(r.GetAnswer()) != 0 || r.GetCall().GetState() != stateSucceeded {
+	c.eventually("the stored response expires", func() bool { return len(result(shortLived).GetAnswer()) == 0 })
+	if r := result(notKept); len(r.GetAnswer()) != 0 || r.GetCall().GetState() != stateSucceeded {
 		t.Errorf("not asked for: %v", r)
 	}
 	if r := result(newID()); r.GetCall() != nil {
 		t.Errorf("unknown: %v", r)
 	}
 
-	counted := func(when string, r *running) {
+	checkResultBytes := func(when string, r *testNode) {
 		var h fsm.Holding
 		r.node.View(func(m *fsm.Machine) { h = m.All() })
-		if more := h.Results - uint64(len(answer)); more > 1 || h.Bytes != h.Results { // the short one is there until it is forgotten
+		if extra := h.Results - uint64(len(response)); extra > 1 || h.Bytes != h.Results { // the 1-byte response may still be counted
 			t.Errorf("%s kept results are not counted: %+v", when, h)
 		}
 	}
-	counted("at first", leader)
-	leader.halt(t)
-	c.nodes[0] = c.start(leader.config)
-	counted("after a restart", c.leader())
+	checkResultBytes("at first", leader)
+	leader.shutdown(t)
+	c.nodes[0] = c.startNode(leader.config)
+	checkResultBytes("after a restart", c.waitForLeader())
 }
 
-func TestAFunctionThatSaysLaterIsTriedThenAndBurnsNoAttempt(t *testing.T) {
+func TestRetryAfterDelaysCallWithoutCountingAttempt(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1)
-	leader := c.leader()
-	client := c.as("edge", leader)
-	c.function("f", retries(), "f-0")
-	e := c.attach(leader, "edge-0", "a", 10)
-	id := c.accepted(client, "f")
-	g := e.grant()
+	leader := c.waitForLeader()
+	client := c.clientAs("edge", leader)
+	c.putFunction("f", withRetryDelays(), "f-0")
+	e := c.attachEdge(leader, "edge-0", "a", 10)
+	id := c.submitCall(client, "f")
+	g := e.nextGrant()
 	begin := time.Now()
 	e.send(&wire.DeliverUp{Up: &wire.DeliverUp_Result{Result: &wire.TryResult{
 		Id: g.GetId(), Fence: g.GetFence(), Outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, Status: 429, RetryAfterMs: 1000,
 	}}})
-	e.ack(g, wire.Code_CODE_OK)
-	next := c.accepted(client, "f") // the queue pauses for it, too
-	if call := c.call(client, id, 0); call.GetState() != waiting || call.GetTries() != 0 || call.GetLastStatus() != 429 {
+	e.expectAck(g, wire.Code_CODE_OK)
+	next := c.submitCall(client, "f") // Retry-After also pauses the function's other calls
+	if call := c.getCall(client, id, 0); call.GetState() != stateWaiting || call.GetTries() != 0 || call.GetLastStatus() != 429 {
 		t.Fatalf("call %v", call)
 	}
 	for range 2 {
-		g := e.grant()
+		g := e.nextGrant()
 		if waited := time.Since(begin); waited < 990*time.Millisecond || g.GetTryNumber() != 1 {
 			t.Fatalf("after %v: %v", waited, g)
 		}
-		e.answer(g, 200)
+		e.respond(g, 200)
 	}
-	c.ended(client, id, stateSucceeded, 1)
-	c.ended(client, next, stateSucceeded, 1)
+	c.waitForFinalState(client, id, stateSucceeded, 1)
+	c.waitForFinalState(client, next, stateSucceeded, 1)
 }

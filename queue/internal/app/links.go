@@ -11,55 +11,59 @@ import (
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
 )
 
-// openTLS reads the certificates, and refuses to be reached by other machines without them unless that is allowed.
+// openTLS loads the certificates. Without certificates it refuses listen addresses that other machines can
+// reach, unless QUEUE_INSECURE is set.
 func (a *App) openTLS() (err error) {
 	c := a.config
-	if a.tls, err = tlsconf.Open(c.SecretsDir, a.log, rpc.RoleQueue, c.Name); err != nil || a.tls != nil {
+	a.tls, err = tlsconf.Open(c.SecretsDir, a.log, rpc.RoleQueue, c.Name)
+	if err != nil || a.tls != nil {
 		return err
 	}
 	listeners := []struct{ name, address string }{{"raft", c.RaftAddress}, {"API", c.APIAddress}, {"bus", c.BusAddress}}
-	if a.secrets.password != "" { // a node alone opens its routes, too, if it could be joined by a second one
+	if a.secrets.routesPassword != "" { // with a password, even a single node listens for bus routes
 		listeners = append(listeners, struct{ name, address string }{"routes", c.RoutesAddress})
 	}
 	var errs []error
-	open := false
+	exposed := false
 	for _, l := range listeners {
 		if err := serve.RefuseInsecure(l.address, c.Insecure); err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", l.name, err))
 		}
-		open = open || !serve.Loopback(l.address)
+		exposed = exposed || !serve.Loopback(l.address)
 	}
-	if open && len(errs) == 0 {
+	if exposed && len(errs) == 0 {
 		a.log.Warn("internal links are not encrypted, and other machines reach them: QUEUE_INSECURE allows it")
 	}
 	return errors.Join(errs...)
 }
 
-// links are the TLS configurations of a node's connections, each pinned to who has business there; nil: unencrypted.
-type links struct {
+// linkTLSConfigs holds the TLS configuration of each internal link: the RPC API, bus clients, bus routes
+// between nodes, and pulls of the function table. Each accepts only the peers that need that link. A nil
+// configuration leaves the link unencrypted.
+type linkTLSConfigs struct {
 	api, bus, routes, pull *tls.Config
 }
 
-func (a *App) links() links {
+func (a *App) tlsConfigs() linkTLSConfigs {
 	if a.tls == nil {
-		return links{}
+		return linkTLSConfigs{}
 	}
-	return links{
+	return linkTLSConfigs{
 		api:    a.tls.Server(tlsconf.Names(rpc.RoleEdge, rpc.RoleScaler, rpc.RoleQueue)),
-		bus:    a.tls.Server(tlsconf.Names(rpc.RoleEdge, rpc.RoleScaler)), // the node's own client uses no socket
+		bus:    a.tls.Server(tlsconf.Names(rpc.RoleEdge, rpc.RoleScaler)), // the node's own client is in-process
 		routes: a.tls.Mesh(a.memberNames),
 		pull:   a.tls.Client(tlsconf.Names(rpc.RoleScaler, rpc.RoleQueue)),
 	}
 }
 
-// memberNames are the nodes that the configuration lists and those that the Raft log has: a node that waits to be added knows
-// only the former, one that has run for long must know the latter.
+// memberNames returns the names of the configured members and of the members in the Raft log. A node that
+// waits to be added knows only the former, and a long-running node must accept members that were added later.
 func (a *App) memberNames() []string {
 	var names []string
 	for _, m := range a.config.Members {
 		names = append(names, m.Name)
 	}
-	if n := a.members.Load(); n != nil {
+	if n := a.openedNode.Load(); n != nil {
 		for _, m := range n.Members() {
 			if !slices.Contains(names, m.Name) {
 				names = append(names, m.Name)

@@ -10,24 +10,24 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-var _ rpc.Cluster = node{}
+var _ rpc.Cluster = nodeAdapter{}
 
-func describeMember(m raftnode.Member) *wire.Member {
+func memberToWire(m raftnode.Member) *wire.Member {
 	return &wire.Member{Name: m.Name, RaftAddress: m.RaftAddress, ApiAddress: m.APIAddress, RoutesAddress: m.RoutesAddress, Voter: m.Voter}
 }
 
-// Membership in the API's words.
-func (n node) Membership() rpc.Membership {
+// Membership returns the Raft membership in the types of package rpc.
+func (n nodeAdapter) Membership() rpc.Membership {
 	m := n.Node.Membership()
 	out := rpc.Membership{Version: m.Version, Pending: m.Pending, Leading: n.Leading(), LastContact: n.LastContact()}
 	for _, x := range m.Members {
-		out.Members = append(out.Members, describeMember(x))
+		out.Members = append(out.Members, memberToWire(x))
 	}
 	return out
 }
 
-// Change carries out one change of the membership.
-func (n node) Change(ctx context.Context, c rpc.Change) error {
+// Change applies one membership change.
+func (n nodeAdapter) Change(ctx context.Context, c rpc.Change) error {
 	var err error
 	switch c.Kind {
 	case rpc.Add:
@@ -43,25 +43,25 @@ func (n node) Change(ctx context.Context, c rpc.Change) error {
 	if errors.Is(err, raftnode.ErrChanged) {
 		return fmt.Errorf("%w: %w", rpc.ErrChanged, err)
 	}
-	return translate(err)
+	return toRPCError(err)
 }
 
-// TransferTo another voter.
-func (n node) TransferTo(ctx context.Context, name string) error {
-	return translate(n.Node.TransferTo(ctx, name))
+// TransferTo transfers leadership to the named voter.
+func (n nodeAdapter) TransferTo(ctx context.Context, name string) error {
+	return toRPCError(n.Node.TransferTo(ctx, name))
 }
 
-// Backup of everything committed.
-func (n node) Backup(ctx context.Context) (*rpc.Copy, error) {
+// Backup returns a copy of all committed state.
+func (n nodeAdapter) Backup(ctx context.Context) (*rpc.Copy, error) {
 	c, err := n.Node.Backup(ctx)
 	if err != nil {
-		return nil, translate(err)
+		return nil, toRPCError(err)
 	}
 	return &rpc.Copy{Index: c.Index, Term: c.Term, Size: c.Size, ReadCloser: c.ReadCloser}, nil
 }
 
-// peers are the API addresses of the other members, today.
-func (a *App) peers() []string {
+// peerAPIAddresses returns the API addresses of the other current members.
+func (a *App) peerAPIAddresses() []string {
 	var list []string
 	for _, m := range a.node.Members() {
 		if m.Name != a.config.Name && m.APIAddress != "" {

@@ -11,8 +11,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// tableChanged passes a change of the function table on to the dispatcher, under the stored names that it affects.
-func (a *App) tableChanged(e *table.Entry) {
+// onTableChange notifies the dispatcher of a change in the function table. It uses the names under which the
+// affected calls are stored, which can differ from the name in the table (see package naming).
+func (a *App) onTableChange(e *table.Entry) {
 	for _, stored := range a.names.TableChanged(e.Record) {
 		a.dispatcher.FunctionChanged(stored)
 	}
@@ -21,8 +22,10 @@ func (a *App) tableChanged(e *table.Entry) {
 	}
 }
 
-// recordHome records the home namespace once, when the table first has a Kubernetes workload.
-func (a *App) recordHome(ctx context.Context) {
+// recordHomeNamespace writes the home namespace to the Raft log once, when the table first has a Kubernetes
+// workload. The home namespace is the one whose calls are stored under unqualified function names (see
+// package naming). It runs on the leader.
+func (a *App) recordHomeNamespace(ctx context.Context) {
 	a.node.View(a.names.Load)
 	if a.names.HasHome() || a.table.WaitSynced(ctx) != nil {
 		return
@@ -35,14 +38,14 @@ func (a *App) recordHome(ctx context.Context) {
 			return
 		}
 	}
-	set := naming.RecordHome(record, time.Now())
+	setHome := naming.RecordHome(record, time.Now())
 	for {
-		_, _, err := a.node.Propose(ctx, []raftcmd.Command{set})
+		_, _, err := a.node.Propose(ctx, []raftcmd.Command{setHome})
 		a.node.View(a.names.Load)
 		if a.names.HasHome() {
 			break
 		}
-		a.log.Debug("recording the home namespace failed, trying again", "err", err)
+		a.log.Debug("recording the home namespace failed, retrying", "err", err)
 		if !notify.Pause(ctx, time.Second) {
 			return
 		}

@@ -16,9 +16,9 @@ import (
 // kubeQueue is a queue whose table comes from Kubernetes, with one edge. SlimFaas runs in the namespace "own".
 type kubeQueue struct {
 	*cluster
-	node   *running
+	leader *testNode
 	client wireconnect.QueueServiceClient
-	edge   *edge
+	edge   *fakeEdge
 	epoch  uint64
 	asleep bool // workloads are published without replicas
 }
@@ -26,23 +26,23 @@ type kubeQueue struct {
 func newKubeQueue(t *testing.T, size int, change ...func(*Config)) *kubeQueue {
 	t.Helper()
 	k := &kubeQueue{cluster: newCluster(t, size, change...)}
-	k.connect()
+	k.connectEdge()
 	return k
 }
 
-func (k *kubeQueue) connect() {
-	k.node, k.edge = k.attachLeader("edge-0", "a", 10)
-	k.client = k.as("edge", k.node)
+func (k *kubeQueue) connectEdge() {
+	k.leader, k.edge = k.attachEdgeToLeader("edge-0", "a", 10)
+	k.client = k.clientAs("edge", k.leader)
 }
 
-// watch publishes the table of a new scaler. Workloads are given as name.namespace. All have a replica of the same
-// name, as StatefulSets do.
-func (k *kubeQueue) watch(namespaces string, workloads ...string) {
+// publishTable publishes the table of a new scaler that watches the given comma-separated namespaces.
+// Workloads are given as name.namespace. They all have a replica with the same name, as StatefulSets do.
+func (k *kubeQueue) publishTable(namespaces string, workloads ...string) {
 	k.t.Helper()
 	k.epoch++
 	watched := strings.Split(namespaces, ",")
 	spec := function.Default()
-	retries()(&spec)
+	withRetryDelays()(&spec)
 	var records []*wire.FunctionRecord
 	for _, workload := range workloads {
 		dot := strings.LastIndexByte(workload, '.')
@@ -65,14 +65,15 @@ func (k *kubeQueue) watch(namespaces string, workloads ...string) {
 			r.table.MarkSynced()
 		}
 	}
-	k.eventually("the home namespace", k.node.names.HasHome)
+	k.eventually("the home namespace", k.leader.names.HasHome)
 }
 
-// accept submits a call as an edge whose table has the workload under this name.
-func (k *kubeQueue) accept(name, workload string) []byte {
+// submitWorkloadCall enqueues a call as an edge would whose table lists the workload under this function
+// name.
+func (k *kubeQueue) submitWorkloadCall(name, workload string) []byte {
 	k.t.Helper()
 	id := newID()
-	op := accept(id, name, "payload")
+	op := acceptOp(id, name, "payload")
 	op.GetAccept().Workload = workload
 	if result := k.submit(k.client, op)[0]; result.GetCode() != wire.Code_CODE_OK {
 		k.t.Fatalf("accepting a call of %s: %v", workload, result)
@@ -80,15 +81,15 @@ func (k *kubeQueue) accept(name, workload string) []byte {
 	return id
 }
 
-// deliver expects the next grant to be this call for this function and workload, and responds with status.
-func (k *kubeQueue) deliver(id []byte, name, workload string, status uint32) {
+// expectDelivery expects the next grant to be this call for this function and workload, and responds with status.
+func (k *kubeQueue) expectDelivery(id []byte, name, workload string, status uint32) {
 	k.t.Helper()
-	g := k.edge.grant()
+	g := k.edge.nextGrant()
 	if string(g.GetId()) != string(id) || g.GetFunction() != name || g.GetWorkload() != workload {
 		k.t.Fatalf("got grant %v, want call %x for %s, which is %s", g, id, name, workload)
 	}
-	k.edge.answer(g, status)
-	k.edge.ack(g, wire.Code_CODE_OK)
+	k.edge.respond(g, status)
+	k.edge.expectAck(g, wire.Code_CODE_OK)
 }
 
 // wantDemand checks which functions have calls, and which of them are reported as unwatched.
@@ -116,7 +117,7 @@ func (k *kubeQueue) wantListed(name string, id []byte) {
 		k.t.Fatal(err)
 	}
 	calls := list.Msg.GetCalls()
-	if len(calls) != 1 || string(calls[0].GetId()) != string(id) || k.call(k.client, id, 0).GetFunction() != name {
+	if len(calls) != 1 || string(calls[0].GetId()) != string(id) || k.getCall(k.client, id, 0).GetFunction() != name {
 		k.t.Fatalf("calls of %s: got %v, want %x", name, calls, id)
 	}
 }
@@ -133,34 +134,34 @@ func TestCallsFollowTheirWorkloadWhenItIsRenamed(t *testing.T) {
 			k := newKubeQueue(t, 1)
 			watch := func(namespaces string) {
 				if namespaces == "x" {
-					k.watch(namespaces, "api.x")
+					k.publishTable(namespaces, "api.x")
 				} else {
-					k.watch(namespaces, "api.x", "api.y")
+					k.publishTable(namespaces, "api.x", "api.y")
 				}
 			}
 			watch(change.before)
-			dead := k.accept(change.oldName, "api.x")
-			k.deliver(dead, change.oldName, "api.x", 404)
-			awaiting := k.accept(change.oldName, "") // from an edge of an older release
-			k.deliver(awaiting, change.oldName, "api.x", 202)
+			dead := k.submitWorkloadCall(change.oldName, "api.x")
+			k.expectDelivery(dead, change.oldName, "api.x", 404)
+			awaiting := k.submitWorkloadCall(change.oldName, "") // from an edge of an older release
+			k.expectDelivery(awaiting, change.oldName, "api.x", 202)
 			k.asleep = true
 			watch(change.before)
-			queued := k.accept(change.oldName, "api.x")
+			queued := k.submitWorkloadCall(change.oldName, "api.x")
 
 			watch(change.after)
 			k.wantDemand(change.newName, "")
-			if r := k.submit(k.client, callback(awaiting, "api.y", true))[0]; r.GetCode() != wire.Code_CODE_NOT_FOUND {
+			if r := k.submit(k.client, callbackOp(awaiting, "api.y", true))[0]; r.GetCode() != wire.Code_CODE_NOT_FOUND {
 				t.Fatalf("callback of another workload: %v", r)
 			}
-			k.submit(k.client, callback(awaiting, change.newName, true))
-			k.ended(k.client, awaiting, stateSucceeded, 1)
+			k.submit(k.client, callbackOp(awaiting, change.newName, true))
+			k.waitForFinalState(k.client, awaiting, stateSucceeded, 1)
 			k.wantListed(change.newName, queued)
-			if want := `slimfaas_dead_letters{function="` + change.newName + `"} 1`; !strings.Contains(k.node.metrics(t), want) {
+			if want := `slimfaas_dead_letters{function="` + change.newName + `"} 1`; !strings.Contains(k.leader.scrapeMetrics(t), want) {
 				t.Errorf("metrics lack %s", want)
 			}
 			k.asleep = false
 			watch(change.after)
-			k.deliver(queued, change.newName, "api.x", 200)
+			k.expectDelivery(queued, change.newName, "api.x", 200)
 
 			letters, err := k.client.ListDead(t.Context(), connect.NewRequest(&wire.ListDeadRequest{Function: change.newName}))
 			if err != nil || len(letters.Msg.GetCalls()) != 1 {
@@ -170,7 +171,7 @@ func TestCallsFollowTheirWorkloadWhenItIsRenamed(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			k.deliver(dead, change.newName, "api.x", 200)
+			k.expectDelivery(dead, change.newName, "api.x", 200)
 		})
 	}
 }
@@ -179,57 +180,57 @@ func TestCallsWaitForTheirNamespace(t *testing.T) {
 	t.Parallel()
 	k := newKubeQueue(t, 3)
 	k.asleep = true
-	k.watch("x", "api.x")
-	first := k.accept("api", "api.x")
+	k.publishTable("x", "api.x")
+	first := k.submitWorkloadCall("api", "api.x")
 	k.asleep = false
-	k.watch("y", "api.y")
-	late := k.accept("api", "api.x") // the edge's table is behind
-	k.deliver(k.accept("api", "api.y"), "api", "api.y", 200)
+	k.publishTable("y", "api.y")
+	late := k.submitWorkloadCall("api", "api.x") // the edge's table is behind
+	k.expectDelivery(k.submitWorkloadCall("api", "api.y"), "api", "api.y", 200)
 	k.wantDemand("api.x", "api.x")
 
-	k.halt(k.node) // the next leader reads the home namespace from the log
-	k.connect()
-	k.deliver(k.accept("api", ""), "api", "api.y", 200)
+	k.stopNode(k.leader) // the next leader reads the home namespace from the log
+	k.connectEdge()
+	k.expectDelivery(k.submitWorkloadCall("api", ""), "api", "api.y", 200)
 	k.wantDemand("api.x", "api.x")
 
-	k.watch("x", "api.x")
-	ofY := k.accept("api", "api.y")
-	k.eventually("both calls of x run", func() bool { return k.node.dispatcher.Stats().Runs == 2 })
+	k.publishTable("x", "api.x")
+	callInY := k.submitWorkloadCall("api", "api.y")
+	k.eventually("both calls of x run", func() bool { return k.leader.dispatcher.Stats().Runs == 2 })
 	for _, id := range [][]byte{first, late} {
-		if g := k.edge.grant(); string(g.GetId()) != string(id) || g.GetWorkload() != "api.x" {
+		if g := k.edge.nextGrant(); string(g.GetId()) != string(id) || g.GetWorkload() != "api.x" {
 			t.Fatalf("got grant %v, want call %x for api.x", g, id)
 		}
 	}
 	k.wantDemand("api,api.y", "api.y")
-	k.wantListed("api.y", ofY)
+	k.wantListed("api.y", callInY)
 }
 
 func TestDottedNameIsNotAnotherNamespacesWorkload(t *testing.T) {
 	t.Parallel()
 	k := newKubeQueue(t, 1)
 	k.asleep = true
-	k.watch("x", "api.y.x")
-	dotted := k.accept("api.y", "api.y.x")
+	k.publishTable("x", "api.y.x")
+	dotted := k.submitWorkloadCall("api.y", "api.y.x")
 	k.asleep = false
-	k.watch("y", "api.y")
-	k.deliver(k.accept("api", "api.y"), "api", "api.y", 200)
+	k.publishTable("y", "api.y")
+	k.expectDelivery(k.submitWorkloadCall("api", "api.y"), "api", "api.y", 200)
 	k.wantListed("api.y.x", dotted)
 
-	k.watch("x", "api.y.x")
-	k.deliver(dotted, "api.y", "api.y.x", 200)
-	ofY := k.accept("api", "api.y")
+	k.publishTable("x", "api.y.x")
+	k.expectDelivery(dotted, "api.y", "api.y.x", 200)
+	callInY := k.submitWorkloadCall("api", "api.y")
 	k.wantDemand("api@y", "api@y")
-	k.wantListed("api@y", ofY)
+	k.wantListed("api@y", callInY)
 }
 
 func TestCallOfUnknownNamespaceWaits(t *testing.T) {
 	t.Parallel()
 	k := newKubeQueue(t, 1)
-	id := k.accept("api", "") // stored by an older release
-	k.watch("own,y", "api.own", "api.y")
+	id := k.submitWorkloadCall("api", "") // stored by an older release
+	k.publishTable("own,y", "api.own", "api.y")
 	k.wantDemand("api@", "api@")
-	k.watch("y", "api.y")
-	k.deliver(k.accept("api", "api.y"), "api", "api.y", 200)
+	k.publishTable("y", "api.y")
+	k.expectDelivery(k.submitWorkloadCall("api", "api.y"), "api", "api.y", 200)
 	k.wantListed("api@", id)
 	cancelled, err := k.client.CancelCalls(t.Context(), connect.NewRequest(&wire.CancelCallsRequest{Function: "api@"}))
 	if err != nil || cancelled.Msg.GetCount() != 1 {
@@ -237,40 +238,40 @@ func TestCallOfUnknownNamespaceWaits(t *testing.T) {
 	}
 }
 
-func TestCallsOfUnwatchedNamespaceAreNoOrphans(t *testing.T) {
+func TestCallsOfUnwatchedNamespaceDoNotExpireAsOrphans(t *testing.T) {
 	t.Parallel()
 	k := newKubeQueue(t, 1, func(c *Config) {
-		c.OrphanDeadAfter, c.HousekeepEvery = 100*time.Millisecond, 20*time.Millisecond
+		c.OrphanDeadAfter, c.HousekeepingInterval = 100*time.Millisecond, 20*time.Millisecond
 	})
 	k.asleep = true
-	k.watch("x", "api.x")
-	waiting := k.accept("api", "api.x")
-	k.watch("y")
-	k.ended(k.client, k.accept("removed", "removed.y"), stateDead, 1)
-	if call := k.call(k.client, waiting, 0); call.GetState() != wire.CallState_CALL_STATE_QUEUED {
+	k.publishTable("x", "api.x")
+	waiting := k.submitWorkloadCall("api", "api.x")
+	k.publishTable("y")
+	k.waitForFinalState(k.client, k.submitWorkloadCall("removed", "removed.y"), stateDead, 1)
+	if call := k.getCall(k.client, waiting, 0); call.GetState() != wire.CallState_CALL_STATE_QUEUED {
 		t.Fatalf("call of the unwatched namespace: %v", call)
 	}
-	k.watch("x")
-	k.ended(k.client, waiting, stateDead, 1)
+	k.publishTable("x")
+	k.waitForFinalState(k.client, waiting, stateDead, 1)
 }
 
 func TestWorkerCannotTakeShortName(t *testing.T) {
 	t.Parallel()
 	k := newKubeQueue(t, 1)
-	k.watch("x", "api.x")
-	k.watch("own,x,y", "api.x", "shop.own", "blog.y")
-	address, _ := k.node.Addr()
-	as := func(role string) wireconnect.WorkerServiceClient {
-		return wireconnect.NewWorkerServiceClient(k.http(), "http://"+address.String(), connect.WithInterceptors(bearer(k.tokens[role])))
+	k.publishTable("x", "api.x")
+	k.publishTable("own,x,y", "api.x", "shop.own", "blog.y")
+	address, _ := k.leader.Addr()
+	clientAs := func(role string) wireconnect.WorkerServiceClient {
+		return wireconnect.NewWorkerServiceClient(k.newHTTPClient(), "http://"+address.String(), connect.WithInterceptors(bearerToken(k.tokens[role])))
 	}
 	session := k.submit(k.client, &wire.Op{Op: &wire.Op_OpenSession{OpenSession: &wire.OpenSession{
 		Name: "edge-0", Incarnation: "b" + wire.KnowsWorkers, Kind: wire.SessionKind_SESSION_KIND_EDGE,
 	}}})[0].GetIndex()
 	for name, refused := range map[string]bool{"api": true, "shop": true, "blog.y": true, "blog": false} {
-		var answer *wire.ChangeWorkersResponse
+		var result *wire.ChangeWorkersResponse
 		k.eventually("a verdict", func() bool {
-			_, _ = as("scaler").WatchWorkers(t.Context(), connect.NewRequest(&wire.WatchWorkersRequest{Namespace: "own"}))
-			response, err := as("edge").ChangeWorkers(t.Context(), connect.NewRequest(&wire.ChangeWorkersRequest{
+			_, _ = clientAs("scaler").WatchWorkers(t.Context(), connect.NewRequest(&wire.WatchWorkersRequest{Namespace: "own"}))
+			response, err := clientAs("edge").ChangeWorkers(t.Context(), connect.NewRequest(&wire.ChangeWorkersRequest{
 				Session: session,
 				Joins: []*wire.WorkerJoin{{
 					Worker:   &wire.Worker{Id: "id-" + name, Function: name},
@@ -280,11 +281,11 @@ func TestWorkerCannotTakeShortName(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			answer = response.Msg
-			return answer.GetNotNow() == ""
+			result = response.Msg
+			return result.GetNotNow() == ""
 		})
-		if got := answer.GetVerdicts()[0] == wire.WorkerVerdict_WORKER_VERDICT_WORKLOAD; got != refused {
-			t.Errorf("worker %s: got %v, want refused = %v", name, answer, refused)
+		if got := result.GetVerdicts()[0] == wire.WorkerVerdict_WORKER_VERDICT_WORKLOAD; got != refused {
+			t.Errorf("worker %s: got %v, want refused = %v", name, result, refused)
 		}
 	}
 }

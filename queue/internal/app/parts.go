@@ -21,26 +21,29 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// node is the Raft node in the API's words: its errors, and the members' API addresses.
-type node struct{ *raftnode.Node }
+// nodeAdapter adapts the Raft node to the interfaces of package rpc. It converts errors and membership types.
+type nodeAdapter struct{ *raftnode.Node }
 
-// Propose tells the API's kinds of errors apart.
-func (n node) Propose(ctx context.Context, commands []raftcmd.Command) ([]fsm.Result, uint64, error) {
+// Propose appends commands to the Raft log and returns their results.
+func (n nodeAdapter) Propose(ctx context.Context, commands []raftcmd.Command) ([]fsm.Result, uint64, error) {
 	results, index, err := n.Node.Propose(ctx, commands)
-	return results, index, translate(err)
+	return results, index, toRPCError(err)
 }
 
-// ReadBarrier likewise.
-func (n node) ReadBarrier(ctx context.Context) error { return translate(n.Node.ReadBarrier(ctx)) }
+// ReadBarrier waits until a read from the local state is linearizable.
+func (n nodeAdapter) ReadBarrier(ctx context.Context) error {
+	return toRPCError(n.Node.ReadBarrier(ctx))
+}
 
-func translate(err error) error {
-	var elsewhere raftnode.ErrNotLeader
+// toRPCError wraps an error of the Raft node in the matching error of package rpc.
+func toRPCError(err error) error {
+	var notLeader raftnode.ErrNotLeader
 	switch {
 	case err == nil:
 		return nil
-	case errors.Is(err, raftnode.ErrUnknown): // first: it may wrap why the rest was not handed over
+	case errors.Is(err, raftnode.ErrUnknown): // checked first, because it may wrap one of the errors below
 		return fmt.Errorf("%w: %w", rpc.ErrUnknown, err)
-	case errors.As(err, &elsewhere):
+	case errors.As(err, &notLeader):
 		return fmt.Errorf("%w: %w", rpc.ErrNotLeader, err)
 	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
 		return fmt.Errorf("not handed over: %w", err)
@@ -49,7 +52,8 @@ func translate(err error) error {
 	}
 }
 
-func (n node) api(name string) string {
+// apiAddressOf returns the API address of the named member, or "" if there is no such member.
+func (n nodeAdapter) apiAddressOf(name string) string {
 	for _, m := range n.Members() {
 		if m.Name == name {
 			return m.APIAddress
@@ -58,8 +62,9 @@ func (n node) api(name string) string {
 	return ""
 }
 
-// leader is the one this node knows of; itself only once it has caught up.
-func (n node) leader() string {
+// leaderName returns the name of the leader, or "" if none is known. A newly elected node names itself only
+// after it has caught up with the log.
+func (n nodeAdapter) leaderName() string {
 	leader := n.Leader()
 	if leader == n.Name() && !n.IsLeader() {
 		return ""
@@ -67,23 +72,24 @@ func (n node) leader() string {
 	return leader
 }
 
-func (n node) notLeader() *wire.NotLeader {
-	leader := n.leader()
+// leaderHint returns the redirect that tells a client where the leader is.
+func (n nodeAdapter) leaderHint() *wire.NotLeader {
+	leader := n.leaderName()
 	if leader == n.Name() {
-		return &wire.NotLeader{} // it does not lead yet: nobody does
+		return &wire.NotLeader{} // elected, but not serving yet
 	}
-	return &wire.NotLeader{LeaderName: leader, LeaderApi: n.api(leader)}
+	return &wire.NotLeader{LeaderName: leader, LeaderApi: n.apiAddressOf(leader)}
 }
 
-// Cluster as this node sees it.
-func (n node) Cluster() *wire.ClusterResponse {
+// Cluster returns this node's view of the cluster.
+func (n nodeAdapter) Cluster() *wire.ClusterResponse {
 	c := &wire.ClusterResponse{
-		Node: n.Name(), Leader: n.leader(), Term: n.Term(), AppliedIndex: n.Applied(), CommitIndex: n.Commit(),
+		Node: n.Name(), Leader: n.leaderName(), Term: n.Term(), AppliedIndex: n.Applied(), CommitIndex: n.Commit(),
 	}
-	c.LeaderApi = n.api(c.GetLeader())
+	c.LeaderApi = n.apiAddressOf(c.GetLeader())
 	skewed := n.SkewedClocks()
 	for _, m := range n.Members() {
-		member := describeMember(m)
+		member := memberToWire(m)
 		member.ClockSkewMs = skewed[m.Name].Milliseconds()
 		member.SilentMs = uint64(n.Silence(m.Name).Milliseconds())
 		c.Members = append(c.Members, member)
@@ -91,66 +97,70 @@ func (n node) Cluster() *wire.ClusterResponse {
 	return c
 }
 
-// maxReplicaName: a longer one is no name of ours, and would not fit a command.
-const maxReplicaName = 512
+// maxReplicaNameLen is the length in bytes above which a replica is ignored. SlimFaas generates no such
+// names, and they would not fit into a Raft command.
+const maxReplicaNameLen = 512
 
-// functions is the table in the dispatcher's words.
-type functions struct {
+// tableAdapter presents the function table to the dispatcher.
+type tableAdapter struct {
 	table *table.Table
 	names *naming.Resolver
 }
 
-func (f functions) Synced() bool { return f.table.Synced() }
+func (f tableAdapter) Synced() bool { return f.table.Synced() }
 
-func (f functions) Function(stored string) (dispatch.Function, bool) {
+func (f tableAdapter) Function(stored string) (dispatch.Function, bool) {
 	e, ok := f.names.Lookup(stored)
 	if !ok {
 		return dispatch.Function{Name: stored}, false
 	}
-	return describe(stored, e), true
+	return toDispatchFunction(stored, e), true
 }
 
-func (f functions) ByTableName(name string) (dispatch.Function, bool) {
+func (f tableAdapter) ByTableName(name string) (dispatch.Function, bool) {
 	e, ok := f.table.Get(name)
 	if !ok {
 		return dispatch.Function{Name: name}, false
 	}
-	return describe(f.names.Stored(name, e.Record.GetWorkload()), e), true
+	return toDispatchFunction(f.names.Stored(name, e.Record.GetWorkload()), e), true
 }
 
-func describe(stored string, e *table.Entry) dispatch.Function {
+// toDispatchFunction converts a table entry whose calls are stored under the given name.
+func toDispatchFunction(stored string, e *table.Entry) dispatch.Function {
 	f := dispatch.Function{Name: stored, TableName: e.Record.GetName(), Workload: e.Record.GetWorkload(), Spec: e.Spec}
 	if len(e.Record.GetAwaited()) > 0 {
-		return f // calls wait for what it depends on
+		return f // no replica counts as ready until the function's dependencies are
 	}
 	for _, r := range e.Record.GetReplicas() {
-		if r.GetState() == wire.ReplicaState_REPLICA_STATE_READY && r.GetName() != "" && len(r.GetName()) <= maxReplicaName {
+		if r.GetState() == wire.ReplicaState_REPLICA_STATE_READY && r.GetName() != "" && len(r.GetName()) <= maxReplicaNameLen {
 			f.Ready = append(f.Ready, r.GetName())
-			if at := r.GetWorker(); at != nil {
+			if worker := r.GetWorker(); worker != nil {
 				if f.Holders == nil {
 					f.Holders = map[string]uint64{}
 				}
-				f.Holders[r.GetName()] = at.GetSession()
+				f.Holders[r.GetName()] = worker.GetSession()
 			}
 		}
 	}
 	return f
 }
 
-// follow prepares the copy of the table: from the leading scaler, else from another node.
-func (a *App) follow(secure *tls.Config) {
-	a.puller = rpc.NewPuller(a.secrets.tokens[rpc.RoleQueue], secure, func() string {
+// initTableFollower sets up the follower that keeps the local copy of the function table current. It pulls
+// from the leading scaler and falls back to the other queue nodes.
+func (a *App) initTableFollower(tlsConfig *tls.Config) {
+	a.puller = rpc.NewPuller(a.secrets.tokens[rpc.RoleQueue], tlsConfig, func() string {
 		if leader := a.follower.Leader(); leader != nil {
 			return leader.GetLeaderApi()
 		}
-		return a.leadingScaler()
-	}, a.peers)
-	a.follower = &table.Follower{Table: a.table, Bus: a.client, Name: a.config.Name, Pull: a.puller.Pull, Log: a.log}
+		return a.leadingScalerAddress()
+	}, a.peerAPIAddresses)
+	a.follower = &table.Follower{Table: a.table, Bus: a.busClient, Name: a.config.Name, Pull: a.puller.Pull, Log: a.log}
 }
 
-// leadingScaler is host:port of the API of who has the scalers' lock, as far as this node has applied; empty: nobody. Without the bus
-// it is the only way to the leader's table.
-func (a *App) leadingScaler() (address string) {
+// leadingScalerAddress returns the API address (host:port) of the scaler that holds the scaler lock in this
+// node's applied state, or "" if none does. When the bus is down, this is the only way to find the leading
+// scaler.
+func (a *App) leadingScalerAddress() (address string) {
 	a.node.View(func(m *fsm.Machine) {
 		var holder uint64
 		for _, l := range m.Locks() {
@@ -167,25 +177,26 @@ func (a *App) leadingScaler() (address string) {
 	return address
 }
 
-func (a *App) announceSynced(ctx context.Context) error {
+// notifyTableSynced waits for the first full sync of the function table and then notifies the dispatcher.
+func (a *App) notifyTableSynced(ctx context.Context) error {
 	if a.table.WaitSynced(ctx) == nil {
 		a.dispatcher.TableSynced()
 	}
 	return nil
 }
 
-// install gives the installation its id, once for ever: the first leader does.
-func (a *App) install(ctx context.Context) {
+// ensureInstallationID gives the installation a random, permanent ID if it has none. It runs on the leader.
+func (a *App) ensureInstallationID(ctx context.Context) {
 	for {
-		var known string
-		a.node.View(func(m *fsm.Machine) { known = m.Installation() })
-		if known != "" {
+		var existing string
+		a.node.View(func(m *fsm.Machine) { existing = m.Installation() })
+		if existing != "" {
 			return
 		}
 		var id [16]byte
 		_, _ = rand.Read(id[:]) // never fails
 		if _, _, err := a.node.Propose(ctx, []raftcmd.Command{raftcmd.SetInstallation{ID: hex.EncodeToString(id[:])}}); err != nil {
-			a.log.Debug("the installation has no id yet", "err", err)
+			a.log.Debug("setting the installation ID failed, retrying", "err", err)
 		}
 		if !notify.Pause(ctx, time.Second) {
 			return
@@ -193,10 +204,10 @@ func (a *App) install(ctx context.Context) {
 	}
 }
 
-// healthy: the process does its work, or wants to be started again.
-func (a *App) healthy() error {
+// checkHealth is the liveness check. It returns an error if the process should be restarted.
+func (a *App) checkHealth() error {
 	select {
-	case <-a.client.Closed():
+	case <-a.busClient.Closed():
 		if !a.draining.Load() {
 			return errors.New("the node's own bus connection is gone for good")
 		}
@@ -208,8 +219,9 @@ func (a *App) healthy() error {
 	return nil
 }
 
-// ready: the node serves, and is part of a cluster that has a leader.
-func (a *App) ready() error {
+// checkReady is the readiness check. It returns nil if the node is serving and belongs to a cluster that has
+// a leader.
+func (a *App) checkReady() error {
 	if a.draining.Load() {
 		return errors.New("stopping")
 	}
@@ -217,12 +229,12 @@ func (a *App) ready() error {
 	if err := a.bus.Ready(); err != nil {
 		errs = append(errs, err)
 	}
-	member, _ := a.node.Member()
+	isMember, _ := a.node.Member()
 	trusted, waitsFor := a.node.Trusted()
 	switch contact := a.node.LastContact(); {
 	case !trusted:
 		errs = append(errs, fmt.Errorf("raft: this node has no vote yet: %s", waitsFor))
-	case !member && len(a.node.Members()) > 0:
+	case !isMember && len(a.node.Members()) > 0:
 		errs = append(errs, errors.New("raft: no member any more: this node was removed and can be stopped"))
 	case a.node.Leader() == "":
 		errs = append(errs, errors.New("raft: no leader is known"))

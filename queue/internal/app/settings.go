@@ -15,10 +15,10 @@ import (
 	"github.com/slimfaas/slimfaas/shared/typed"
 )
 
-// settingsPrefix stands before the names of settings, here in what is said of them.
+// settingsPrefix is the prefix of the environment variables, for use in error messages.
 const settingsPrefix = "QUEUE_"
 
-// Node says which node this is.
+// Node holds the settings that identify this node, its cluster and its directories.
 type Node struct {
 	Name       string           `env:"NAME" doc:"Name of this node, one of those in QUEUE_MEMBERS. Empty: the name of the host."`
 	DataDir    string           `env:"DATA_DIR" envDefault:"/data" alias:"SlimData__Directory,SLIMDATA_DIRECTORY" doc:"Directory of the Raft log, the snapshots and the state. One process at a time."`
@@ -28,18 +28,19 @@ type Node struct {
 	SecretsDir string           `env:"SECRETS_DIR" doc:"Directory of the secret files: bus keys, routes password, tokens; ca.crt, tls.crt and tls.key when internal links use TLS (docs/security.md)."`
 }
 
-// Complete takes the host's name where none is set.
+// Complete defaults Name to the host name.
 func (c *Node) Complete() (err error) {
 	if c.Name != "" {
 		return nil
 	}
-	if c.Name, err = os.Hostname(); err != nil {
+	c.Name, err = os.Hostname()
+	if err != nil {
 		return fmt.Errorf("QUEUE_NAME is not set, and the host has no name: %w", err)
 	}
 	return nil
 }
 
-// Listen says where this node listens. An empty host is every interface.
+// Listen holds the listen addresses. An empty host means all interfaces.
 type Listen struct {
 	RaftAddress   string `env:"RAFT_ADDRESS" envDefault:":3262" doc:"Listen address of Raft, for the other nodes."`
 	APIAddress    string `env:"API_ADDRESS" envDefault:":3263" doc:"Listen address of the API, for edges, scalers and nodes."`
@@ -49,8 +50,8 @@ type Listen struct {
 	Insecure      bool   `env:"INSECURE" doc:"Allow internal links without TLS on addresses that other machines reach."`
 }
 
-// Keep says what is kept, and for how long.
-type Keep struct {
+// Retention holds the settings that limit how much the queue stores, and for how long.
+type Keep /*→Retention*/ struct {
 	MaxUnfinished   uint64        `env:"MAX_UNFINISHED" envDefault:"2000000" doc:"Waiting and running calls of all functions; more is 429. 0: no limit."`
 	SharePercent    uint64        `env:"SHARE_PERCENT" envDefault:"50" doc:"One function's share of QUEUE_MAX_UNFINISHED, QUEUE_MAX_IDEMPOTENCY_KEYS and the disk's room for calls. All external callers without a key have such a share together. More is 429. 100: all."`
 	HistoryAge      time.Duration `env:"HISTORY_AGE" envDefault:"10m" doc:"How long a succeeded or cancelled call is remembered, at least 10m."`
@@ -68,8 +69,9 @@ type Keep struct {
 	MaxDepartedNames int `env:"MAX_DEPARTED_NAMES" envDefault:"1000" doc:"Names of departed workers kept for each key holder or namespace; beyond, the oldest without stored calls are evicted. 0: no limit."`
 }
 
-// Guard says how far this node trusts the other nodes and its disk.
-type Guard struct {
+// Safety holds the settings that protect against unresponsive peers, a slow or full disk, and a lost data
+// directory.
+type Guard /*→Safety*/ struct {
 	ElectionTimeout time.Duration `env:"ELECTION_TIMEOUT" envDefault:"500ms" doc:"How long nodes wait for a silent leader, and a leader for silent nodes. Equal on every node; 100ms to 30s. Raise the timeout for distant or starved nodes."`
 	WriteTimeout    time.Duration `env:"WRITE_TIMEOUT" envDefault:"3s" doc:"How long one write to the data directory may take before a leader goes silent, so that another node is elected."`
 	DiskRefuse      float64       `env:"DISK_REFUSE_PERCENT" envDefault:"85" doc:"Use of the disk from which no calls are accepted."`
@@ -137,7 +139,7 @@ func (c *Keep) Validate() error {
 	return nil
 }
 
-// Members of the cluster as QUEUE_MEMBERS lists them.
+// Members is the list of cluster members in QUEUE_MEMBERS.
 type Members []Member
 
 // UnmarshalText implements encoding.TextUnmarshaler.
@@ -174,21 +176,21 @@ func (m Members) MarshalText() ([]byte, error) {
 	return []byte(strings.Join(items, ",")), nil
 }
 
-// ParseMember reads name=host or name=host:raft:api:routes; an IPv6 host stands in brackets.
+// ParseMember parses name=host or name=host:raft:api:routes. An IPv6 host must be in brackets.
 func ParseMember(item string) (Member, error) {
-	name, where, ok := strings.Cut(item, "=")
-	if !ok || name == "" || where == "" || strings.ContainsAny(item, " ;") {
+	name, address, ok := strings.Cut(item, "=")
+	if !ok || name == "" || address == "" || strings.ContainsAny(item, " ;") {
 		return Member{}, fmt.Errorf("%q: expected name=host[:raft:api:routes]", item)
 	}
 	var host, ports string
-	if strings.HasPrefix(where, "[") {
-		end := strings.Index(where, "]")
+	if strings.HasPrefix(address, "[") {
+		end := strings.Index(address, "]")
 		if end < 0 {
 			return Member{}, fmt.Errorf("%q: the bracket of the host is not closed", item)
 		}
-		host, ports = where[1:end], strings.TrimPrefix(where[end+1:], ":")
+		host, ports = address[1:end], strings.TrimPrefix(address[end+1:], ":")
 	} else {
-		host, ports, _ = strings.Cut(where, ":")
+		host, ports, _ = strings.Cut(address, ":")
 	}
 	port := []string{"3262", "3263", "6222"}
 	if ports != "" {
@@ -210,15 +212,15 @@ func ParseMember(item string) (Member, error) {
 	}, nil
 }
 
-// limits of what the dispatcher keeps.
-func (c *Keep) limits() dispatch.Limits {
+// dispatchLimits returns the retention limits that the dispatcher enforces.
+func (c *Keep) dispatchLimits() dispatch.Limits {
 	return dispatch.Limits{
 		HistoryAge: c.HistoryAge, KeepFinished: c.HistoryCount, KeepDead: c.DeadCount, KeepDeadOf: c.DeadPerFunction, DeadAge: c.DeadAge,
 		OrphanDeadAge: c.OrphanDeadAfter, UploadIdle: c.UploadIdle,
 	}
 }
 
-// diskLimits say when the disk is too full.
+// diskLimits returns the disk usage thresholds.
 func (c *Guard) diskLimits() disk.Limits {
 	return disk.Limits{Refuse: c.DiskRefuse, HandOver: c.DiskHandOver, Ballast: c.DiskBallast}
 }

@@ -16,17 +16,18 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-const outside, key, inside = wire.CallerKind_CALLER_KIND_OUTSIDE, wire.CallerKind_CALLER_KIND_KEY, wire.CallerKind_CALLER_KIND_INTERNAL
+const externalCaller, apiKeyCaller, internalCaller = wire.CallerKind_CALLER_KIND_OUTSIDE, wire.CallerKind_CALLER_KIND_KEY, wire.CallerKind_CALLER_KIND_INTERNAL
 
-// One stranger closed the queue for everybody, for as long as calls may be delayed.
-func TestNobodyTakesMoreThanHalfOfTheQueue(t *testing.T) {
+// One external caller must not be able to fill the queue for everybody with calls that have the maximum
+// delay.
+func TestShareLimitsExternalCallersAndEachFunction(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, func(config *Config) { config.MaxUnfinished, config.SharePercent = 12, 50 })
-	client := c.as("edge", c.leader())
+	client := c.clientAs("edge", c.waitForLeader())
 	month := uint64(wire.MaxDelay.Milliseconds())
-	take := func(function string, from wire.CallerKind) *wire.OpResult {
+	submit := func(function string, from wire.CallerKind) *wire.OpResult {
 		t.Helper()
-		op := accept(newID(), function, "x")
+		op := acceptOp(newID(), function, "x")
 		op.GetAccept().CallerKind, op.GetAccept().DelayMs = from, month
 		return c.submit(client, op)[0]
 	}
@@ -36,19 +37,19 @@ func TestNobodyTakesMoreThanHalfOfTheQueue(t *testing.T) {
 			t.Errorf("%s: %v", what, r)
 		}
 	}
-	for i := range 6 { // of ever other functions
-		want("a stranger's call", take("f"+strconv.Itoa(i%3), outside), wire.Code_CODE_OK, 0)
+	for i := range 6 { // spread over several functions
+		want("external call", submit("f"+strconv.Itoa(i%3), externalCaller), wire.Code_CODE_OK, 0)
 	}
-	want("a stranger's seventh call", take("other", outside), wire.Code_CODE_FULL, wire.Reason_REASON_OUTSIDE)
-	want("a function's call", take("f0", inside), wire.Code_CODE_OK, 0)
-	want("the call of a holder of a key", take("f1", key), wire.Code_CODE_OK, 0)
-	want("the call of an edge of the release before", take("f2", 0), wire.Code_CODE_OK, 0)
+	want("seventh external call", submit("other", externalCaller), wire.Code_CODE_FULL, wire.Reason_REASON_OUTSIDE)
+	want("internal call", submit("f0", internalCaller), wire.Code_CODE_OK, 0)
+	want("call with an API key", submit("f1", apiKeyCaller), wire.Code_CODE_OK, 0)
+	want("call from an edge of the previous release", submit("f2", 0), wire.Code_CODE_OK, 0)
 
 	restarted := c.nodes[0]
-	restarted.halt(t)
-	c.nodes[0] = c.start(restarted.config)
-	client = c.as("edge", c.leader())
-	want("a stranger's seventh call, to a new leader", take("other", outside), wire.Code_CODE_FULL, wire.Reason_REASON_OUTSIDE)
+	restarted.shutdown(t)
+	c.nodes[0] = c.startNode(restarted.config)
+	client = c.clientAs("edge", c.waitForLeader())
+	want("seventh external call after a restart", submit("other", externalCaller), wire.Code_CODE_FULL, wire.Reason_REASON_OUTSIDE)
 
 	for _, function := range []string{"f0", "f1"} {
 		cancelled, err := client.CancelCalls(t.Context(), connect.NewRequest(&wire.CancelCallsRequest{Function: function}))
@@ -56,119 +57,121 @@ func TestNobodyTakesMoreThanHalfOfTheQueue(t *testing.T) {
 			t.Fatalf("cancelled: %v, %v", cancelled, err)
 		}
 	}
-	want("a stranger's call when others have gone", take("other", outside), wire.Code_CODE_OK, 0)
+	want("external call after others were cancelled", submit("other", externalCaller), wire.Code_CODE_OK, 0)
 
-	for range 5 { // six with the stranger's
-		want("a call of one function", take("other", key), wire.Code_CODE_OK, 0)
+	for range 5 { // six in total with the external call
+		want("a call of one function", submit("other", apiKeyCaller), wire.Code_CODE_OK, 0)
 	}
-	want("its seventh", take("other", key), wire.Code_CODE_FULL, wire.Reason_REASON_FUNCTION)
+	want("seventh call of one function", submit("other", apiKeyCaller), wire.Code_CODE_FULL, wire.Reason_REASON_FUNCTION)
 }
 
-func TestIdempotencyKeysAreShared(t *testing.T) {
+func TestShareLimitsIdempotencyKeys(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, func(config *Config) { config.MaxKeys, config.SharePercent = 4, 50 })
-	client := c.as("edge", c.leader())
-	take := func(function, text string, hash byte, from wire.CallerKind, caller string) *wire.OpResult {
-		op := accept(newID(), function, "x")
-		keyed(text, hash)(op.GetAccept())
+	client := c.clientAs("edge", c.waitForLeader())
+	submit := func(function, text string, hash byte, from wire.CallerKind, caller string) *wire.OpResult {
+		op := acceptOp(newID(), function, "x")
+		withIdempotencyKey(text, hash)(op.GetAccept())
 		op.GetAccept().CallerKind, op.GetAccept().Caller = from, []byte(caller)
 		return c.submit(client, op)[0]
 	}
 	for _, text := range []string{"a", "b"} {
-		if r := take("f", text, 1, outside, "stranger"); r.GetCode() != wire.Code_CODE_OK {
-			t.Errorf("a stranger's key: %v", r)
+		if r := submit("f", text, 1, externalCaller, "stranger"); r.GetCode() != wire.Code_CODE_OK {
+			t.Errorf("idempotency key of an external caller: %v", r)
 		}
 	}
-	if r := take("g", "c", 1, outside, "another"); r.GetCode() != wire.Code_CODE_FULL || r.GetReason() != wire.Reason_REASON_OUTSIDE {
-		t.Errorf("a key too many of strangers: %v", r)
+	if r := submit("g", "c", 1, externalCaller, "another"); r.GetCode() != wire.Code_CODE_FULL || r.GetReason() != wire.Reason_REASON_OUTSIDE {
+		t.Errorf("key beyond the share of external callers: %v", r)
 	}
-	if r := take("g", "c", 1, key, "a holder"); r.GetCode() != wire.Code_CODE_OK {
-		t.Errorf("the key of one who holds a key: %v", r)
+	if r := submit("g", "c", 1, apiKeyCaller, "a holder"); r.GetCode() != wire.Code_CODE_OK {
+		t.Errorf("idempotency key of a caller with an API key: %v", r)
 	}
-	if r := take("f", "c", 1, key, "a holder"); r.GetCode() != wire.Code_CODE_FULL || r.GetReason() != wire.Reason_REASON_FUNCTION {
-		t.Errorf("a key too many of one function: %v", r)
+	if r := submit("f", "c", 1, apiKeyCaller, "a holder"); r.GetCode() != wire.Code_CODE_FULL || r.GetReason() != wire.Reason_REASON_FUNCTION {
+		t.Errorf("key beyond the share of one function: %v", r)
 	}
-	if r := take("f", "a", 1, outside, "anybody"); r.GetCode() != wire.Code_CODE_OK || !r.GetRepeated() {
-		t.Errorf("a repeat needs no room: %v", r)
+	if r := submit("f", "a", 1, externalCaller, "anybody"); r.GetCode() != wire.Code_CODE_OK || !r.GetRepeated() {
+		t.Errorf("a duplicate must not count against the quota: %v", r)
 	}
 }
 
-// Who sent junk under order-1002 made the real order a conflict, for a day.
-func TestAnIdempotencyKeyIsNobodysAlone(t *testing.T) {
+// A caller that sends junk under the key order-1002 must not turn another caller's real order into a conflict
+// for the 24 hours that the key is kept.
+func TestIdempotencyKeyConflictsOnlyForSameCaller(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
-	leader := c.leader()
-	c.eventually("all nodes to say what they read", func() bool { return leader.node.Encoding() >= raftcmd.VersionCallers })
-	client := c.as("edge", leader)
-	take := func(hash byte, caller string) (id []byte, r *wire.OpResult) {
-		op := accept(newID(), "shop", "x")
-		keyed("order-1002", hash)(op.GetAccept())
+	leader := c.waitForLeader()
+	c.eventually("all nodes support the command encoding with callers", func() bool { return leader.node.Encoding() >= raftcmd.VersionCallers })
+	client := c.clientAs("edge", leader)
+	submit := func(hash byte, caller string) (id []byte, r *wire.OpResult) {
+		op := acceptOp(newID(), "shop", "x")
+		withIdempotencyKey("order-1002", hash)(op.GetAccept())
 		op.GetAccept().Caller = []byte(caller)
 		return op.GetAccept().GetId(), c.submit(client, op)[0]
 	}
 	const junk, order, change = 1, 2, 3
-	if _, r := take(junk, "stranger"); r.GetCode() != wire.Code_CODE_OK {
+	if _, r := submit(junk, "stranger"); r.GetCode() != wire.Code_CODE_OK {
 		t.Fatalf("junk: %v", r)
 	}
-	id, r := take(order, "customer")
+	id, r := submit(order, "customer")
 	if r.GetCode() != wire.Code_CODE_OK || r.GetRepeated() {
 		t.Errorf("the order: %v", r)
 	}
-	if _, r := take(order, "customer at another address"); !r.GetRepeated() || !bytes.Equal(r.GetId(), id) {
+	if _, r := submit(order, "customer at another address"); !r.GetRepeated() || !bytes.Equal(r.GetId(), id) {
 		t.Errorf("the order again: %v, want %x", r, id)
 	}
-	if _, r := take(change, "customer"); r.GetCode() != wire.Code_CODE_CONFLICT {
+	if _, r := submit(change, "customer"); r.GetCode() != wire.Code_CODE_CONFLICT {
 		t.Errorf("another order of the same customer: %v", r)
 	}
 }
 
-// lines is a log that a test reads while it is written.
-type lines struct {
+// syncBuffer is a buffer that a test can read while a logger writes to it.
+type syncBuffer struct {
 	mu   sync.Mutex
 	text bytes.Buffer
 }
 
-func (l *lines) Write(line []byte) (int, error) {
+func (l *syncBuffer) Write(line []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.text.Write(line)
 }
 
-func (l *lines) String() string {
+func (l *syncBuffer) String() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.text.String()
 }
 
-// Dead calls that an earlier release has stored may be as many as QUEUE_DEAD_COUNT, all of one function: no default
-// deletes them.
-func TestDefaultsDeleteNoStoredDeadCalls(t *testing.T) {
+// An earlier release may have stored up to QUEUE_DEAD_COUNT dead letters, all for one function. The default
+// limits must not delete them.
+func TestDefaultLimitsKeepStoredDeadLetters(t *testing.T) {
 	t.Parallel()
 	var c Config
 	if _, err := settings.Load("QUEUE_", &c.Keep, nil); err != nil {
 		t.Fatal(err)
 	}
 	const kept, age = 1_000_000, 7 * 24 * time.Hour
-	l := c.limits()
+	l := c.dispatchLimits()
 	if l.KeepDead > 0 && l.KeepDead < kept || l.KeepDeadOf > 0 && l.KeepDeadOf < kept || l.DeadAge < age {
 		t.Errorf("dead calls kept: %d, of one function %d, for %v; stored may be %d, for %v", l.KeepDead, l.KeepDeadOf,
 			l.DeadAge, kept, age)
 	}
 }
 
-// Calls that expire untried are dead letters, too: sixty of them pushed out everybody's.
-func TestNobodysDeadLettersPushOutAnothers(t *testing.T) {
+// Calls that expire without an attempt become dead letters too. A flood of them must not evict the dead
+// letters of other functions.
+func TestDeadLetterEvictionSparesOtherFunctions(t *testing.T) {
 	t.Parallel()
-	var log lines
+	var log syncBuffer
 	c := newCluster(t, 1, func(config *Config) {
-		config.DeadCount, config.DeadPerFunction, config.HousekeepEvery = 10, 8, 20*time.Millisecond
+		config.DeadCount, config.DeadPerFunction, config.HousekeepingInterval = 10, 8, 20*time.Millisecond
 		config.Log = slog.New(slog.NewTextHandler(&log, nil))
 	})
-	client := c.as("edge", c.leader())
+	client := c.clientAs("edge", c.waitForLeader())
 	expires := func(a *wire.Accept) { a.MaxAgeMs, a.DelayMs = 1, 60_000 }
-	letter := c.acceptedWith(client, "shop", expires)
-	c.ended(client, letter, stateDead, 0)
-	dead := func(function string) []*wire.Call {
+	letter := c.submitCallWith(client, "shop", expires)
+	c.waitForFinalState(client, letter, stateDead, 0)
+	listDead := func(function string) []*wire.Call {
 		r, err := client.ListDead(t.Context(), connect.NewRequest(&wire.ListDeadRequest{Function: function}))
 		if err != nil {
 			t.Fatal(err)
@@ -177,21 +180,23 @@ func TestNobodysDeadLettersPushOutAnothers(t *testing.T) {
 	}
 	var last []byte
 	for range 30 {
-		last = c.acceptedWith(client, "strangers", expires)
+		last = c.submitCallWith(client, "flooded", expires)
 	}
-	c.ended(client, last, stateDead, 0)
-	c.eventually("as many as one function may have", func() bool { return len(dead("strangers")) == 8 })
+	c.waitForFinalState(client, last, stateDead, 0)
+	c.eventually("eviction down to the per-function limit", func() bool { return len(listDead("flooded")) == 8 })
 	for range 30 {
-		last = c.acceptedWith(client, "more", expires)
+		last = c.submitCallWith(client, "more", expires)
 	}
-	c.ended(client, last, stateDead, 0)
-	c.eventually("as many as all may have", func() bool { return len(dead("strangers"))+len(dead("more")) == 9 })
+	c.waitForFinalState(client, last, stateDead, 0)
+	c.eventually("eviction down to the global limit", func() bool {
+		return len(listDead("flooded"))+len(listDead("more")) == 9
+	})
 	c.eventually("the log to say what was deleted", func() bool {
 		text := log.String()
-		return strings.Contains(text, "fn=strangers deleted=") &&
+		return strings.Contains(text, "fn=flooded deleted=") &&
 			strings.Contains(text, "QUEUE_DEAD_COUNT_PER_FUNCTION=8")
 	})
-	if left := dead("shop"); len(left) != 1 || !bytes.Equal(left[0].GetId(), letter) {
+	if left := listDead("shop"); len(left) != 1 || !bytes.Equal(left[0].GetId(), letter) {
 		t.Errorf("the shop has %v", left)
 	}
 }

@@ -12,20 +12,21 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire/wireconnect"
 )
 
-// A function starts private jobs of its own namespace, with any variable. To a job of another one it is a stranger, whatever it asks for.
-func TestAFunctionIsAStrangerToJobsOfOtherNamespaces(t *testing.T) {
+// A function may start private jobs of its own namespace, with any environment variable. For jobs of another
+// namespace it is treated as an external caller.
+func TestFunctionIsExternalCallerToJobsOfOtherNamespaces(t *testing.T) {
 	c := newCluster(t, 1)
-	address, _ := c.leader().Addr()
-	as := func(role string) wireconnect.JobServiceClient {
-		return wireconnect.NewJobServiceClient(c.http(), "http://"+address.String(), connect.WithInterceptors(bearer(c.tokens[role])))
+	address, _ := c.waitForLeader().Addr()
+	clientAs := func(role string) wireconnect.JobServiceClient {
+		return wireconnect.NewJobServiceClient(c.newHTTPClient(), "http://"+address.String(), connect.WithInterceptors(bearerToken(c.tokens[role])))
 	}
 	change := func(role string, change *wire.JobChange) *wire.OpResult {
 		t.Helper()
-		answer, err := as(role).Change(t.Context(), connect.NewRequest(&wire.JobChangeRequest{Changes: []*wire.JobChange{change}}))
+		resp, err := clientAs(role).Change(t.Context(), connect.NewRequest(&wire.JobChangeRequest{Changes: []*wire.JobChange{change}}))
 		if err != nil {
 			t.Fatal(err)
 		}
-		return answer.Msg.GetResults()[0]
+		return resp.Msg.GetResults()[0]
 	}
 	setup := &wire.JobConfigure{Epoch: 1, NamespacesApart: true}
 	for name, visibility := range map[string]job.Visibility{"private": job.Private, "public": job.Public} {
@@ -36,62 +37,63 @@ func TestAFunctionIsAStrangerToJobsOfOtherNamespaces(t *testing.T) {
 		setup.Jobs = append(setup.Jobs, &wire.JobConfiguration{Name: name, Namespace: "shop", Configuration: configuration})
 	}
 	change("scaler", &wire.JobChange{Change: &wire.JobChange_Configure{Configure: setup}})
-	const inside, code = wire.CallerKind_CALLER_KIND_INTERNAL, `,"Environments":[{"Name":"LD_PRELOAD","Value":"/tmp/x.so"}]`
-	of := func(namespace string) *wire.JobNeighbor {
+	const internal, preloadEnv = wire.CallerKind_CALLER_KIND_INTERNAL, `,"Environments":[{"Name":"LD_PRELOAD","Value":"/tmp/x.so"}]`
+	callerFrom := func(namespace string) *wire.JobNeighbor {
 		return &wire.JobNeighbor{Namespaces: []string{namespace}, Elsewhere: wire.CallerKind_CALLER_KIND_OUTSIDE}
 	}
 	for _, c := range []struct {
 		from, job, environment string
 		want                   wire.Code
 	}{
-		{"shop", "private", "", wire.Code_CODE_OK}, {"shop", "private", code, wire.Code_CODE_OK},
-		{"bank", "private", "", wire.Code_CODE_NOT_FOUND}, {"bank", "public", "", wire.Code_CODE_OK}, {"bank", "public", code, wire.Code_CODE_INVALID},
+		{"shop", "private", "", wire.Code_CODE_OK}, {"shop", "private", preloadEnv, wire.Code_CODE_OK},
+		{"bank", "private", "", wire.Code_CODE_NOT_FOUND}, {"bank", "public", "", wire.Code_CODE_OK}, {"bank", "public", preloadEnv, wire.Code_CODE_INVALID},
 	} {
-		submit := &wire.JobSubmit{Id: newID(), Job: c.job, Request: []byte(`{"Args":["1"]` + c.environment + `}`), CallerKind: inside, Neighbor: of(c.from)}
+		submit := &wire.JobSubmit{Id: newID(), Job: c.job, Request: []byte(`{"Args":["1"]` + c.environment + `}`), CallerKind: internal, Neighbor: callerFrom(c.from)}
 		if got := change("edge", &wire.JobChange{Change: &wire.JobChange_Submit{Submit: submit}}); got.GetCode() != c.want {
 			t.Errorf("%s starts a run of %s with %q: %v", c.from, c.job, c.environment, got)
 		}
 		schedule := []byte(`{"Schedule":"0 0 1 1 *"` + c.environment + `}`)
-		put := &wire.JobPut{Neighbor: of(c.from), Schedules: []*wire.JobSchedule{{Id: newID(), Job: c.job, Schedule: schedule, CallerKind: inside}}}
+		put := &wire.JobPut{Neighbor: callerFrom(c.from), Schedules: []*wire.JobSchedule{{Id: newID(), Job: c.job, Schedule: schedule, CallerKind: internal}}}
 		if got := change("edge", &wire.JobChange{Change: &wire.JobChange_Put{Put: put}}); got.GetCode() != c.want {
 			t.Errorf("%s schedules %s with %q: %v", c.from, c.job, c.environment, got)
 		}
 	}
 	run := newID()
-	change("edge", &wire.JobChange{Change: &wire.JobChange_Submit{Submit: &wire.JobSubmit{Id: run, Job: "private", Request: []byte(`{}`), CallerKind: inside}}})
+	change("edge", &wire.JobChange{Change: &wire.JobChange_Submit{Submit: &wire.JobSubmit{Id: run, Job: "private", Request: []byte(`{}`), CallerKind: internal}}})
 	for _, from := range []string{"bank", "shop"} {
-		answer, err := as("edge").GetRun(t.Context(), connect.NewRequest(&wire.GetJobRunRequest{Id: run, Job: "private", CallerKind: inside, Neighbor: of(from)}))
-		if err != nil || (answer.Msg.GetRun() != nil) != (from == "shop") {
-			t.Errorf("%s reads a run of a private job: %v %v", from, answer, err)
+		resp, err := clientAs("edge").GetRun(t.Context(), connect.NewRequest(&wire.GetJobRunRequest{Id: run, Job: "private", CallerKind: internal, Neighbor: callerFrom(from)}))
+		if err != nil || (resp.Msg.GetRun() != nil) != (from == "shop") {
+			t.Errorf("%s reads a run of a private job: %v %v", from, resp, err)
 		}
-		cancel := &wire.JobCancel{Id: run, Job: "private", CallerKind: inside, Neighbor: of(from)}
+		cancel := &wire.JobCancel{Id: run, Job: "private", CallerKind: internal, Neighbor: callerFrom(from)}
 		if got := change("edge", &wire.JobChange{Change: &wire.JobChange_Cancel{Cancel: cancel}}); (got.GetCode() == wire.Code_CODE_OK) != (from == "shop") {
 			t.Errorf("%s cancels a run of a private job: %v", from, got)
 		}
 	}
-	// What the other team's function has scheduled is a stranger's, also when it is due.
-	schedules, err := as("edge").ListSchedules(t.Context(), connect.NewRequest(&wire.ListJobSchedulesRequest{Job: "public", CallerKind: wire.CallerKind_CALLER_KIND_OUTSIDE}))
+	// A schedule created from another namespace belongs to an external caller, also when it fires.
+	schedules, err := clientAs("edge").ListSchedules(t.Context(), connect.NewRequest(&wire.ListJobSchedulesRequest{Job: "public", CallerKind: wire.CallerKind_CALLER_KIND_OUTSIDE}))
 	if err != nil || len(schedules.Msg.GetSchedules()) != 1 {
-		t.Errorf("strangers see %v, want the one schedule of the other team: %v", schedules, err)
+		t.Errorf("external callers see %v, want the one schedule of the other namespace: %v", schedules, err)
 	}
 }
 
-// Runs wait whose requests are more than an answer may have. The scaler reads the oldest, and those behind them when it knows these.
-func TestTheScalerReadsLargeRequestsOneAfterTheOther(t *testing.T) {
+// The requests of the queued runs exceed the size limit of one response. The scaler receives the oldest
+// first, and the rest after it reports those as read.
+func TestScalerReadsLargeJobRequestsInPages(t *testing.T) {
 	const runs = 12
 	c := newCluster(t, 1)
-	leader := c.leader()
+	leader := c.waitForLeader()
 	address, _ := leader.Addr()
-	as := func(role string) wireconnect.JobServiceClient {
-		return wireconnect.NewJobServiceClient(c.http(), "http://"+address.String(), connect.WithInterceptors(bearer(c.tokens[role])))
+	clientAs := func(role string) wireconnect.JobServiceClient {
+		return wireconnect.NewJobServiceClient(c.newHTTPClient(), "http://"+address.String(), connect.WithInterceptors(bearerToken(c.tokens[role])))
 	}
 	change := func(role string, changes ...*wire.JobChange) {
 		t.Helper()
-		answer, err := as(role).Change(t.Context(), connect.NewRequest(&wire.JobChangeRequest{Changes: changes}))
+		resp, err := clientAs(role).Change(t.Context(), connect.NewRequest(&wire.JobChangeRequest{Changes: changes}))
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, result := range answer.Msg.GetResults() {
+		for _, result := range resp.Msg.GetResults() {
 			if result.GetCode() != wire.Code_CODE_OK {
 				t.Fatalf("a change: %v", result)
 			}
@@ -111,19 +113,19 @@ func TestTheScalerReadsLargeRequestsOneAfterTheOther(t *testing.T) {
 	}
 	var read [][]byte
 	for _, want := range []struct{ listed, requests int }{{9, 9}, {runs, 3}, {runs, 0}} {
-		answer, err := as("scaler").Work(t.Context(), connect.NewRequest(&wire.JobWorkRequest{Queued: 100, Read: read}))
+		resp, err := clientAs("scaler").Work(t.Context(), connect.NewRequest(&wire.JobWorkRequest{Queued: 100, Read: read}))
 		if err != nil {
 			t.Fatal(err)
 		}
 		requests := 0
-		for _, run := range answer.Msg.GetRuns() {
+		for _, run := range resp.Msg.GetRuns() {
 			if len(run.GetRequest()) > 0 {
 				requests++
 				read = append(read, run.GetId())
 			}
 		}
-		if len(answer.Msg.GetRuns()) != want.listed || requests != want.requests {
-			t.Errorf("the scaler reads %d runs with %d requests, want %+v", len(answer.Msg.GetRuns()), requests, want)
+		if len(resp.Msg.GetRuns()) != want.listed || requests != want.requests {
+			t.Errorf("the scaler reads %d runs with %d requests, want %+v", len(resp.Msg.GetRuns()), requests, want)
 		}
 	}
 }

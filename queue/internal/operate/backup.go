@@ -31,141 +31,144 @@ backup is lost; what ended after it runs again, once more. The installation keep
 With --move-aside the directory may hold data, which moves to a subdirectory before-restore-* once FILE has been read and checked.
 `
 
-// stream stands for standard output or input where a command takes a file.
-const stream = "-"
+// stdioPath is the file argument that selects standard input or output.
+const stdioPath = "-"
 
-func backUp(ctx context.Context, c *call) error {
-	path, err := c.oneFile()
+func runBackup(ctx context.Context, c *invocation) error {
+	path, err := c.fileArg()
 	if err != nil {
 		return err
 	}
-	if _, err := os.Stat(path); path != stream && err == nil && !c.force {
+	if _, err := os.Stat(path); path != stdioPath && err == nil && !c.force {
 		return fmt.Errorf("%s exists (--force replaces it)", path)
 	}
-	nodes, err := c.client()
+	nodes, err := c.newClient()
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, c.wait)
+	ctx, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()
-	begun := time.Now()
-	var head backup.Header
+	start := time.Now()
+	var header backup.Header
 	report := c.Out
-	if path == stream {
+	if path == stdioPath {
 		report = c.Err
-		head, err = backUpTo(ctx, nodes, c.Out)
+		header, err = backUpToStream(ctx, nodes, c.Out)
 	} else {
-		head, err = backUpFile(ctx, nodes, path)
+		header, err = backUpToFile(ctx, nodes, path)
 	}
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(report, "installation %s up to entry %d (term %d) from %s: %d bytes in %s\n", head.Installation, head.Index, head.Term, head.Node, head.Size,
-		time.Since(begun).Round(time.Millisecond))
+	fmt.Fprintf(report, "installation %s up to entry %d (term %d) from %s: %d bytes in %s\n", header.Installation, header.Index, header.Term, header.Node, header.Size,
+		time.Since(start).Round(time.Millisecond))
 	return nil
 }
 
-// backUpFile names the file once it is whole.
-func backUpFile(ctx context.Context, nodes *client, path string) (head backup.Header, err error) {
+// backUpToFile downloads a backup into a temporary file and renames it to path when it is complete.
+func backUpToFile(ctx context.Context, nodes *clusterClient, path string) (header backup.Header, err error) {
 	partial := path + ".partial"
-	err = nodes.until(ctx, func(ctx context.Context, leader wireconnect.AdminServiceClient, _ *wire.NodeResponse, _ []answer) (bool, error) {
+	err = nodes.retryOnLeader(ctx, func(ctx context.Context, leader wireconnect.AdminServiceClient, _ *wire.NodeResponse, _ []nodeStatus) (bool, error) {
 		f, err := os.OpenFile(partial, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
 		if err != nil {
 			return true, fmt.Errorf("making the backup's file: %w", err)
 		}
-		head, err = download(ctx, nodes, leader, f)
+		header, err = downloadBackup(ctx, nodes, leader, f)
 		if err == nil {
-			if err = f.Sync(); err != nil {
+			err = f.Sync()
+			if err != nil {
 				err = fmt.Errorf("syncing the backup: %w", err)
 			}
 		}
-		if closed := f.Close(); err == nil && closed != nil {
-			err = fmt.Errorf("closing the backup: %w", closed)
+		if closeErr := f.Close(); err == nil && closeErr != nil {
+			err = fmt.Errorf("closing the backup: %w", closeErr)
 		}
 		var remote *connect.Error
-		return !errors.As(err, &remote), err // what is wrong here, as a full disk, does not get better by trying again
+		return !errors.As(err, &remote), err // retrying does not fix local errors, such as a full disk
 	})
 	if err != nil {
-		return head, errors.Join(err, os.RemoveAll(partial))
+		return header, errors.Join(err, os.RemoveAll(partial))
 	}
 	if err := os.Rename(partial, path); err != nil {
-		return head, fmt.Errorf("naming the backup: %w", err)
+		return header, fmt.Errorf("naming the backup: %w", err)
 	}
-	return head, nil
+	return header, nil
 }
 
-// counter counts what was written.
-type counter struct {
-	to io.Writer
-	n  int64
+// countingWriter counts the bytes written to dst.
+type countingWriter struct {
+	dst io.Writer
+	n   int64
 }
 
-func (c *counter) Write(p []byte) (int, error) {
-	n, err := c.to.Write(p)
+func (c *countingWriter) Write(p []byte) (int, error) {
+	n, err := c.dst.Write(p)
 	c.n += int64(n)
 	return n, err
 }
 
-// backUpTo a stream, which cannot be begun again once something is in it.
-func backUpTo(ctx context.Context, nodes *client, out io.Writer) (head backup.Header, err error) {
-	written := &counter{to: out}
-	err = nodes.until(ctx, func(ctx context.Context, leader wireconnect.AdminServiceClient, _ *wire.NodeResponse, _ []answer) (bool, error) {
+// backUpToStream downloads a backup to out. It retries only while nothing has been written.
+func backUpToStream(ctx context.Context, nodes *clusterClient, out io.Writer) (header backup.Header, err error) {
+	written := &countingWriter{dst: out}
+	err = nodes.retryOnLeader(ctx, func(ctx context.Context, leader wireconnect.AdminServiceClient, _ *wire.NodeResponse, _ []nodeStatus) (bool, error) {
 		var err error
-		head, err = download(ctx, nodes, leader, written)
+		header, err = downloadBackup(ctx, nodes, leader, written)
 		return err == nil || written.n > 0, err
 	})
-	return head, err
+	return header, err
 }
 
-// download one backup.
-func download(ctx context.Context, c *client, leader wireconnect.AdminServiceClient, to io.Writer) (head backup.Header, err error) {
+// downloadBackup streams one backup from the leader to dst in the backup file format, and verifies its
+// checksum.
+func downloadBackup(ctx context.Context, c *clusterClient, leader wireconnect.AdminServiceClient, dst io.Writer) (header backup.Header, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	parts, err := leader.Backup(ctx, request(c, &wire.BackupRequest{}))
+	parts, err := leader.Backup(ctx, newRequest(c, &wire.BackupRequest{}))
 	if err != nil {
-		return head, err
+		return header, err
 	}
-	defer func() { _ = parts.Close() }() // read to its end, or given up
+	defer func() { _ = parts.Close() }() // fully read or abandoned
 	if !parts.Receive() {
-		return head, ended(parts.Err())
+		return header, streamEndError(parts.Err())
 	}
 	h := parts.Msg().GetHeader()
 	if h == nil {
-		return head, fmt.Errorf("the stream does not begin with a header: %w", backup.ErrBackup)
+		return header, fmt.Errorf("the stream does not begin with a header: %w", backup.ErrInvalid)
 	}
-	head = backup.Header{
+	header = backup.Header{
 		Installation: h.GetInstallation(), Node: h.GetNode(), Version: h.GetVersion(), Index: h.GetIndex(), Term: h.GetTerm(),
 		Size: h.GetSize(), CreatedUnixMs: h.GetCreatedUnixMs(),
 	}
-	out, err := backup.NewWriter(to, head)
+	out, err := backup.NewWriter(dst, header)
 	if err != nil {
-		return head, err
+		return header, err
 	}
 	sum := sha256.New()
 	for parts.Receive() {
 		if end := parts.Msg().GetEnd(); end != nil {
 			if !bytes.Equal(end.GetSha256(), sum.Sum(nil)) {
-				return head, fmt.Errorf("checking what arrived: %w", backup.ErrBackup)
+				return header, fmt.Errorf("checking what arrived: %w", backup.ErrInvalid)
 			}
-			return head, out.Close()
+			return header, out.Close()
 		}
 		sum.Write(parts.Msg().GetData())
 		if _, err := out.Write(parts.Msg().GetData()); err != nil {
-			return head, fmt.Errorf("writing the backup: %w", err)
+			return header, fmt.Errorf("writing the backup: %w", err)
 		}
 	}
-	return head, ended(parts.Err())
+	return header, streamEndError(parts.Err())
 }
 
-func ended(err error) error {
+// streamEndError returns the error for a backup stream that stopped before its final message. err may be nil.
+func streamEndError(err error) error {
 	if err == nil {
 		err = io.ErrUnexpectedEOF
 	}
 	return fmt.Errorf("receiving the backup: %w", err)
 }
 
-func restore(_ context.Context, c *call) error {
-	path, err := c.oneFile()
+func runRestore(_ context.Context, c *invocation) error {
+	path, err := c.fileArg()
 	if err != nil {
 		return err
 	}
@@ -180,7 +183,7 @@ func restore(_ context.Context, c *call) error {
 		return usagef("%s (QUEUE_NAME) is not among QUEUE_MEMBERS", c.Name)
 	}
 	from := c.In
-	if path != stream {
+	if path != stdioPath {
 		f, err := os.Open(path)
 		if err != nil {
 			return fmt.Errorf("opening the backup: %w", err)
@@ -194,7 +197,7 @@ func restore(_ context.Context, c *call) error {
 	}
 	h := content.Header
 	if h.Index == 0 || h.Term == 0 {
-		return fmt.Errorf("the backup ends at entry %d of term %d: %w", h.Index, h.Term, backup.ErrBackup)
+		return fmt.Errorf("the backup ends at entry %d of term %d: %w", h.Index, h.Term, backup.ErrInvalid)
 	}
 	fill := func(dir string) error {
 		return raftnode.Restore(dir, c.Name, c.Members, h.Index, h.Term, content, c.log)
@@ -205,14 +208,14 @@ func restore(_ context.Context, c *call) error {
 			return err
 		}
 		if aside != "" {
-			c.say("the old data is in %s", aside)
+			c.printLine("the old data is in %s", aside)
 		}
 	} else if err := fill(c.dataDir); errors.Is(err, raftnode.ErrHasState) {
 		return fmt.Errorf("%w (--move-aside keeps the old data in a subdirectory)", err)
 	} else if err != nil {
 		return fmt.Errorf("%w (the directory must be emptied before the next try if it was empty before)", err)
 	}
-	c.say("%s of %s: installation %s as of entry %d, %s", c.dataDir, c.Name, h.Installation, h.Index, time.UnixMilli(h.CreatedUnixMs).UTC().Format(time.RFC3339))
-	c.say("give every other member the same file in the same way, then start all of them")
+	c.printLine("%s of %s: installation %s as of entry %d, %s", c.dataDir, c.Name, h.Installation, h.Index, time.UnixMilli(h.CreatedUnixMs).UTC().Format(time.RFC3339))
+	c.printLine("give every other member the same file in the same way, then start all of them")
 	return nil
 }

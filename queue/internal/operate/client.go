@@ -23,83 +23,85 @@ import (
 )
 
 const (
-	// askWithin bounds one question to one node.
-	askWithin = 1500 * time.Millisecond
-	// pauseBetween two tries.
-	pauseBetween = 200 * time.Millisecond
-	dialWithin   = 500 * time.Millisecond
+	// requestTimeout bounds one status request to one node.
+	requestTimeout = 1500 * time.Millisecond
+	// retryInterval is the pause between two attempts.
+	retryInterval = 200 * time.Millisecond
+	dialTimeout   = 500 * time.Millisecond
 )
 
-// errNoLeader: no node that answers leads.
+// errNoLeader means that none of the responding nodes is the leader.
 var errNoLeader = errors.New("no node leads")
 
-// client of all nodes, with the queue's own token.
-type client struct {
+// clusterClient calls the AdminService of the queue nodes. It authenticates with the token of the queue role.
+type clusterClient struct {
 	http      *http.Client
 	token     string
 	scheme    string   // http:// or https://
-	endpoints []string // to begin with
+	endpoints []string // base URLs; grows as members are discovered
 }
 
-func (c *call) client() (*client, error) {
-	token, err := secret.Read(c.secrets, "token-queue")
+func (c *invocation) newClient() (*clusterClient, error) {
+	token, err := secret.Read(c.secretsDir, "token-queue")
 	if err != nil {
 		return nil, err
 	}
-	files, err := tlsconf.Open(c.secrets, c.log, rpc.RoleQueue)
+	files, err := tlsconf.Open(c.secretsDir, c.log, rpc.RoleQueue)
 	if err != nil {
 		return nil, err
 	}
-	out := &client{token: token, scheme: "http://"}
-	var secure *tls.Config
+	out := &clusterClient{token: token, scheme: "http://"}
+	var tlsConfig *tls.Config
 	if files != nil {
-		// A role, not a member's name: the nodes to begin with may be given by address alone.
-		out.scheme, secure = "https://", files.Client(tlsconf.Names(rpc.RoleQueue))
+		// Verify the role instead of a member name, because the initial endpoints may be bare addresses.
+		out.scheme, tlsConfig = "https://", files.Client(tlsconf.Names(rpc.RoleQueue))
 	}
-	for _, e := range strings.Split(c.api, ",") {
-		out.add(e)
+	for _, e := range strings.Split(c.apiEndpoints, ",") {
+		out.addEndpoint(e)
 	}
 	if len(out.endpoints) == 0 {
 		for _, m := range c.Members {
-			out.add(m.APIAddress)
+			out.addEndpoint(m.APIAddress)
 		}
-		out.add(local(c.API))
+		out.addEndpoint(localAddress(c.API))
 	}
 	if len(out.endpoints) == 0 {
 		return nil, usagef("no API is known: give --api or set QUEUE_MEMBERS")
 	}
 	var protocols http.Protocols
-	protocols.SetHTTP2(secure != nil)
-	protocols.SetUnencryptedHTTP2(secure == nil)
+	protocols.SetHTTP2(tlsConfig != nil)
+	protocols.SetUnencryptedHTTP2(tlsConfig == nil)
 	out.http = &http.Client{Transport: &http.Transport{
-		Protocols: &protocols, DialContext: (&net.Dialer{Timeout: dialWithin}).DialContext,
-		TLSClientConfig: secure, TLSHandshakeTimeout: askWithin,
+		Protocols: &protocols, DialContext: (&net.Dialer{Timeout: dialTimeout}).DialContext,
+		TLSClientConfig: tlsConfig, TLSHandshakeTimeout: requestTimeout,
 	}}
 	return out, nil
 }
 
-// add an endpoint; with certificates every node is asked over TLS, whatever its scheme says.
-func (c *client) add(endpoint string) {
-	at := address(strings.TrimSpace(endpoint))
-	if at == "" {
+// addEndpoint adds an endpoint unless it is already known. The client's scheme replaces the endpoint's, so
+// with certificates every node is called over TLS.
+func (c *clusterClient) addEndpoint(endpoint string) {
+	hostPort := stripScheme(strings.TrimSpace(endpoint))
+	if hostPort == "" {
 		return
 	}
-	endpoint = c.scheme + at
+	endpoint = c.scheme + hostPort
 	if !slices.Contains(c.endpoints, endpoint) {
 		c.endpoints = append(c.endpoints, endpoint)
 	}
 }
 
-// address is host:port of an endpoint.
-func address(endpoint string) string {
+// stripScheme returns the host:port of an endpoint.
+func stripScheme(endpoint string) string {
 	if _, rest, ok := strings.Cut(endpoint, "://"); ok {
 		endpoint = rest
 	}
 	return strings.TrimRight(endpoint, "/")
 }
 
-// local is where a listen address answers on this machine; empty when it is none.
-func local(listen string) string {
+// localAddress returns the address at which this machine reaches a listen address, or "" if listen is
+// invalid.
+func localAddress(listen string) string {
 	host, port, err := net.SplitHostPort(listen)
 	if err != nil {
 		return ""
@@ -110,56 +112,57 @@ func local(listen string) string {
 	return net.JoinHostPort(host, port)
 }
 
-func (c *client) at(endpoint string) wireconnect.AdminServiceClient {
+func (c *clusterClient) adminClient(endpoint string) wireconnect.AdminServiceClient {
 	return wireconnect.NewAdminServiceClient(c.http, endpoint)
 }
 
-func request[T any](c *client, message *T) *connect.Request[T] {
+// newRequest wraps message in a request that carries the client's token.
+func newRequest[T any](c *clusterClient, message *T) *connect.Request[T] {
 	r := connect.NewRequest(message)
 	r.Header().Set("Authorization", "Bearer "+c.token)
 	return r
 }
 
-// answer of one node.
-type answer struct {
+// nodeStatus is the result of querying one node.
+type nodeStatus struct {
 	endpoint string
-	node     *wire.NodeResponse // nil with err
+	node     *wire.NodeResponse // nil if err is set
 	err      error
 }
 
-// survey asks all nodes that are known, and those that they know.
-func (c *client) survey(ctx context.Context) []answer {
-	var all []answer
-	for asked := 0; asked < len(c.endpoints); {
-		round := make([]answer, len(c.endpoints)-asked)
-		var wait sync.WaitGroup
-		for i, endpoint := range c.endpoints[asked:] {
-			wait.Go(func() { round[i] = c.ask(ctx, endpoint) })
+// queryAllNodes queries every known endpoint, and then the members that the responses list.
+func (c *clusterClient) queryAllNodes(ctx context.Context) []nodeStatus {
+	var all []nodeStatus
+	for queried := 0; queried < len(c.endpoints); {
+		round := make([]nodeStatus, len(c.endpoints)-queried)
+		var wg sync.WaitGroup
+		for i, endpoint := range c.endpoints[queried:] {
+			wg.Go(func() { round[i] = c.queryNode(ctx, endpoint) })
 		}
-		wait.Wait()
-		asked += len(round)
+		wg.Wait()
+		queried += len(round)
 		all = append(all, round...)
 		for _, a := range round {
 			for _, m := range a.node.GetCluster().GetMembers() {
-				c.add(m.GetApiAddress())
+				c.addEndpoint(m.GetApiAddress())
 			}
 		}
 	}
 	return all
 }
 
-func (c *client) ask(ctx context.Context, endpoint string) answer {
-	ctx, cancel := context.WithTimeout(ctx, askWithin)
+func (c *clusterClient) queryNode(ctx context.Context, endpoint string) nodeStatus {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	response, err := c.at(endpoint).Node(ctx, request(c, &wire.NodeRequest{}))
+	response, err := c.adminClient(endpoint).Node(ctx, newRequest(c, &wire.NodeRequest{}))
 	if err != nil {
-		return answer{endpoint: endpoint, err: fmt.Errorf("asking %s: %w", endpoint, err)}
+		return nodeStatus{endpoint: endpoint, err: fmt.Errorf("asking %s: %w", endpoint, err)}
 	}
-	return answer{endpoint: endpoint, node: response.Msg}
+	return nodeStatus{endpoint: endpoint, node: response.Msg}
 }
 
-// leading is the answer of the node that leads, of the highest term if there seem to be two.
-func leading(all []answer) (best answer, ok bool) {
+// findLeader returns the status of the leader. If several nodes claim leadership, the highest term wins.
+func findLeader(all []nodeStatus) (best nodeStatus, ok bool) {
 	for _, a := range all {
 		if a.node.GetLeading() && (!ok || a.node.GetCluster().GetTerm() > best.node.GetCluster().GetTerm()) {
 			best, ok = a, true
@@ -168,41 +171,45 @@ func leading(all []answer) (best answer, ok bool) {
 	return best, ok
 }
 
-// step is told the leader's view and does what is next; done ends the steps.
-type step func(ctx context.Context, leader wireconnect.AdminServiceClient, view *wire.NodeResponse, all []answer) (done bool, err error)
+// leaderStep performs the next action of an operation, given a client for the leader, the leader's view of
+// the cluster and the status of all nodes. It returns done when the operation is over, with or without an
+// error.
+type leaderStep func(ctx context.Context, leader wireconnect.AdminServiceClient, view *wire.NodeResponse, all []nodeStatus) (done bool, err error)
 
-// until repeats a step at whoever leads until it is done, an error says that repeating is of no use, or ctx ends. Each step
-// reads before it changes, so one whose outcome was not known is simply looked at again.
-func (c *client) until(ctx context.Context, s step) error {
+// retryOnLeader runs s against the current leader until s is done, an error is permanent, or ctx is done.
+// Every step reads the state before it changes anything, so it is safe to repeat a step whose outcome is
+// unknown.
+func (c *clusterClient) retryOnLeader(ctx context.Context, s leaderStep) error {
 	last := errNoLeader
 	for {
-		all := c.survey(ctx)
-		leader, ok := leading(all)
+		all := c.queryAllNodes(ctx)
+		leader, ok := findLeader(all)
 		err := errNoLeader
 		if ok {
 			var done bool
-			if done, err = s(ctx, c.at(leader.endpoint), leader.node, all); done {
+			done, err = s(ctx, c.adminClient(leader.endpoint), leader.node, all)
+			if done {
 				return err
 			}
-		} else if refused := refusal(all); refused != nil {
+		} else if refused := permanentError(all); refused != nil {
 			return refused
 		}
 		if err != nil {
-			if final(err) {
+			if isPermanent(err) {
 				return err
 			}
 			if ctx.Err() == nil {
 				last = err
 			}
 		}
-		if !notify.Pause(ctx, pauseBetween) {
+		if !notify.Pause(ctx, retryInterval) {
 			return fmt.Errorf("giving up (%w); last: %w", ctx.Err(), last)
 		}
 	}
 }
 
-// final errors do not go away by themselves.
-func final(err error) bool {
+// isPermanent reports whether retrying cannot fix err.
+func isPermanent(err error) bool {
 	switch connect.CodeOf(err) {
 	case connect.CodeFailedPrecondition, connect.CodeInvalidArgument, connect.CodeUnauthenticated, connect.CodePermissionDenied, connect.CodeUnimplemented:
 		return true
@@ -210,21 +217,22 @@ func final(err error) bool {
 	return false
 }
 
-// refusal is why every node that answers refuses to talk to us.
-func refusal(all []answer) error {
+// permanentError returns a node's permanent error, such as a rejected token, if no node responded
+// successfully. Otherwise it returns nil.
+func permanentError(all []nodeStatus) error {
 	var refused error
 	for _, a := range all {
 		if a.err == nil {
 			return nil
 		}
-		if final(a.err) {
+		if isPermanent(a.err) {
 			refused = a.err
 		}
 	}
 	return refused
 }
 
-func member(view *wire.NodeResponse, name string) *wire.Member {
+func findMember(view *wire.NodeResponse, name string) *wire.Member {
 	for _, m := range view.GetCluster().GetMembers() {
 		if m.GetName() == name {
 			return m
@@ -233,7 +241,7 @@ func member(view *wire.NodeResponse, name string) *wire.Member {
 	return nil
 }
 
-func voters(view *wire.NodeResponse) (names []string) {
+func voterNames(view *wire.NodeResponse) (names []string) {
 	for _, m := range view.GetCluster().GetMembers() {
 		if m.GetVoter() {
 			names = append(names, m.GetName())

@@ -32,21 +32,21 @@ before, so the cluster never stands on two. NEW runs already (QUEUE_JOIN=true, e
 const transferHelp = `Hands the leadership to another voter, which takes some milliseconds. Edges and scalers follow by themselves.
 `
 
-func add(ctx context.Context, c *call) error {
-	wanted, err := c.newMembers(c.positional)
+func runAdd(ctx context.Context, c *invocation) error {
+	wanted, err := c.parseMembers(c.positional)
 	if err != nil {
 		return err
 	}
-	nodes, err := c.client()
+	nodes, err := c.newClient()
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, c.wait)
+	ctx, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()
-	return c.add(ctx, nodes, wanted, c.even || c.nonVoter)
+	return c.addMembers(ctx, nodes, wanted, c.allowEven || c.nonVoter)
 }
 
-func (c *call) newMembers(arguments []string) ([]*wire.Member, error) {
+func (c *invocation) parseMembers(arguments []string) ([]*wire.Member, error) {
 	if len(arguments) == 0 {
 		return nil, usagef("expected NAME=HOST[:RAFT:API:ROUTES]")
 	}
@@ -61,32 +61,34 @@ func (c *call) newMembers(arguments []string) ([]*wire.Member, error) {
 	return list, nil
 }
 
-func (c *call) add(ctx context.Context, nodes *client, wanted []*wire.Member, even bool) error {
+// addMembers adds the wanted nodes as non-voters and then promotes them one by one, unless --non-voter is
+// set.
+func (c *invocation) addMembers(ctx context.Context, nodes *clusterClient, wanted []*wire.Member, allowEven bool) error {
 	checked := false
 	for _, m := range wanted {
-		told := false
-		err := nodes.until(ctx, func(ctx context.Context, leader wireconnect.AdminServiceClient, view *wire.NodeResponse, _ []answer) (bool, error) {
+		reported := false
+		err := nodes.retryOnLeader(ctx, func(ctx context.Context, leader wireconnect.AdminServiceClient, view *wire.NodeResponse, _ []nodeStatus) (bool, error) {
 			if !checked {
-				after := voters(view)
+				after := voterNames(view)
 				for _, w := range wanted {
 					if !slices.Contains(after, w.GetName()) {
 						after = append(after, w.GetName())
 					}
 				}
-				if len(after)%2 == 0 && !even {
+				if len(after)%2 == 0 && !allowEven {
 					return true, usagef("%d voters would be the result (%s): an even number survives no more deaths than one less; add another one with the same command, or say --allow-even",
 						len(after), strings.Join(after, ", "))
 				}
 				checked = true
 			}
-			if is := member(view, m.GetName()); is != nil && is.GetRaftAddress() == m.GetRaftAddress() && !view.GetConfigurationPending() {
-				if !told {
-					c.say("%s is a member, and gets the log", m.GetName())
+			if existing := findMember(view, m.GetName()); existing != nil && existing.GetRaftAddress() == m.GetRaftAddress() && !view.GetConfigurationPending() {
+				if !reported {
+					c.printLine("%s is a member, and gets the log", m.GetName())
 				}
-				told = true
+				reported = true
 				return true, nil
 			}
-			_, err := leader.AddMember(ctx, request(nodes, &wire.AddMemberRequest{Member: m, ConfigurationVersion: view.GetConfigurationVersion()}))
+			_, err := leader.AddMember(ctx, newRequest(nodes, &wire.AddMemberRequest{Member: m, ConfigurationVersion: view.GetConfigurationVersion()}))
 			return false, err
 		})
 		if err != nil {
@@ -97,78 +99,80 @@ func (c *call) add(ctx context.Context, nodes *client, wanted []*wire.Member, ev
 		return nil
 	}
 	for _, m := range wanted {
-		if err := c.promote(ctx, nodes, m.GetName()); err != nil {
+		if err := c.promoteMember(ctx, nodes, m.GetName()); err != nil {
 			return fmt.Errorf("promoting %s (it is a member without a vote; repeat the command, or remove it): %w", m.GetName(), err)
 		}
 	}
 	return nil
 }
 
-func (c *call) promote(ctx context.Context, nodes *client, name string) error {
-	said := ""
-	return nodes.until(ctx, func(ctx context.Context, leader wireconnect.AdminServiceClient, view *wire.NodeResponse, _ []answer) (bool, error) {
-		switch is := member(view, name); {
-		case is == nil:
+// promoteMember makes a non-voter a voter. The leader refuses until the node has caught up, so it retries.
+func (c *invocation) promoteMember(ctx context.Context, nodes *clusterClient, name string) error {
+	lastReported := ""
+	return nodes.retryOnLeader(ctx, func(ctx context.Context, leader wireconnect.AdminServiceClient, view *wire.NodeResponse, _ []nodeStatus) (bool, error) {
+		switch member := findMember(view, name); {
+		case member == nil:
 			return true, errors.New("it is no member any more")
-		case is.GetVoter() && !view.GetConfigurationPending():
-			c.say("%s votes: %d voters", name, len(voters(view)))
+		case member.GetVoter() && !view.GetConfigurationPending():
+			c.printLine("%s votes: %d voters", name, len(voterNames(view)))
 			return true, nil
-		case is.GetVoter():
+		case member.GetVoter():
 			return false, nil
 		}
-		_, err := leader.PromoteMember(ctx, request(nodes, &wire.PromoteMemberRequest{Name: name, ConfigurationVersion: view.GetConfigurationVersion()}))
-		if connect.CodeOf(err) == connect.CodeUnavailable && err.Error() != said {
-			said = err.Error()
-			c.say("%s does not vote yet: %s", name, said)
+		_, err := leader.PromoteMember(ctx, newRequest(nodes, &wire.PromoteMemberRequest{Name: name, ConfigurationVersion: view.GetConfigurationVersion()}))
+		if connect.CodeOf(err) == connect.CodeUnavailable && err.Error() != lastReported {
+			lastReported = err.Error()
+			c.printLine("%s does not vote yet: %s", name, lastReported)
 		}
 		return false, err
 	})
 }
 
-func remove(ctx context.Context, c *call) error {
+func runRemove(ctx context.Context, c *invocation) error {
 	if len(c.positional) == 0 {
 		return usagef("expected the NAME of a member")
 	}
-	nodes, err := c.client()
+	nodes, err := c.newClient()
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, c.wait)
+	ctx, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()
-	return c.remove(ctx, nodes, c.positional, c.even)
+	return c.removeMembers(ctx, nodes, c.positional, c.allowEven)
 }
 
-func (c *call) remove(ctx context.Context, nodes *client, names []string, even bool) error {
+// removeMembers removes the named members one by one. A leader among them first transfers its leadership.
+func (c *invocation) removeMembers(ctx context.Context, nodes *clusterClient, names []string, allowEven bool) error {
 	checked := false
 	for _, name := range names {
-		asked := false
-		err := nodes.until(ctx, func(ctx context.Context, leader wireconnect.AdminServiceClient, view *wire.NodeResponse, all []answer) (bool, error) {
+		requested := false
+		err := nodes.retryOnLeader(ctx, func(ctx context.Context, leader wireconnect.AdminServiceClient, view *wire.NodeResponse, all []nodeStatus) (bool, error) {
 			if !checked {
-				if err := removable(view, names, even); err != nil {
+				if err := validateRemoval(view, names, allowEven); err != nil {
 					return true, err
 				}
 				checked = true
 			}
 			switch {
-			case member(view, name) == nil && view.GetConfigurationPending():
+			case findMember(view, name) == nil && view.GetConfigurationPending():
 				return false, nil
-			case member(view, name) == nil && asked:
-				c.say("%s is no member any more: %d voters; stop it, and throw its data directory away", name, len(voters(view)))
+			case findMember(view, name) == nil && requested:
+				c.printLine("%s is no member any more: %d voters; stop it, and throw its data directory away", name, len(voterNames(view)))
 				return true, nil
-			case member(view, name) == nil:
-				c.say("%s is no member", name)
+			case findMember(view, name) == nil:
+				c.printLine("%s is no member", name)
 				return true, nil
 			case view.GetCluster().GetNode() == name:
-				to, err := heir(view, all, names)
+				to, err := chooseSuccessor(view, all, names)
 				if err != nil {
 					return true, err
 				}
-				c.say("%s leads: %s takes over", name, to)
-				_, err = leader.Transfer(ctx, request(nodes, &wire.TransferRequest{To: to}))
+				c.printLine("%s leads: %s takes over", name, to)
+				_, err = leader.Transfer(ctx, newRequest(nodes, &wire.TransferRequest{To: to}))
 				return false, err
 			}
-			asked = true
-			_, err := leader.RemoveMember(ctx, request(nodes, &wire.RemoveMemberRequest{Name: name, ConfigurationVersion: view.GetConfigurationVersion(), Force: c.force}))
+			requested = true
+			_, err := leader.RemoveMember(ctx, newRequest(nodes, &wire.RemoveMemberRequest{Name: name, ConfigurationVersion: view.GetConfigurationVersion(), Force: c.force}))
 			return false, err
 		})
 		if err != nil {
@@ -178,25 +182,27 @@ func (c *call) remove(ctx context.Context, nodes *client, names []string, even b
 	return nil
 }
 
-func removable(view *wire.NodeResponse, names []string, even bool) error {
-	before := voters(view)
-	stay := slices.DeleteFunc(slices.Clone(before), func(name string) bool { return slices.Contains(names, name) })
+// validateRemoval rejects a removal that would leave no voters or, unless allowEven is set, an even number.
+func validateRemoval(view *wire.NodeResponse, names []string, allowEven bool) error {
+	before := voterNames(view)
+	remaining := slices.DeleteFunc(slices.Clone(before), func(name string) bool { return slices.Contains(names, name) })
 	switch {
-	case len(stay) == 0:
+	case len(remaining) == 0:
 		return usagef("nobody would be left to vote")
-	case len(stay)%2 == 0 && len(stay) < len(before) && !even:
+	case len(remaining)%2 == 0 && len(remaining) < len(before) && !allowEven:
 		return usagef("%d voters would be left (%s): an even number survives no more deaths than one less; remove another one with the same command, replace it instead, or say --allow-even",
-			len(stay), strings.Join(stay, ", "))
+			len(remaining), strings.Join(remaining, ", "))
 	}
 	return nil
 }
 
-// heir is the voter that stays, answers, and has most.
-func heir(view *wire.NodeResponse, all []answer, leaving []string) (string, error) {
+// chooseSuccessor returns the responding voter with the highest applied index among those that are not
+// leaving.
+func chooseSuccessor(view *wire.NodeResponse, all []nodeStatus, leaving []string) (string, error) {
 	best, applied := "", uint64(0)
 	for _, a := range all {
 		name := a.node.GetCluster().GetNode()
-		m := member(view, name)
+		m := findMember(view, name)
 		if a.node == nil || !m.GetVoter() || slices.Contains(leaving, name) {
 			continue
 		}
@@ -210,30 +216,30 @@ func heir(view *wire.NodeResponse, all []answer, leaving []string) (string, erro
 	return best, nil
 }
 
-func replace(ctx context.Context, c *call) error {
+func runReplace(ctx context.Context, c *invocation) error {
 	if len(c.positional) != 2 {
 		return usagef("expected OLD and NEW=HOST[:RAFT:API:ROUTES]")
 	}
 	old := c.positional[0]
-	wanted, err := c.newMembers(c.positional[1:])
+	wanted, err := c.parseMembers(c.positional[1:])
 	if err != nil {
 		return err
 	}
 	if wanted[0].GetName() == old {
 		return usagef("the new node needs a name of its own: under %q the others would believe that it has what the old one had", old)
 	}
-	nodes, err := c.client()
+	nodes, err := c.newClient()
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, c.wait)
+	ctx, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()
-	err = nodes.until(ctx, func(_ context.Context, _ wireconnect.AdminServiceClient, view *wire.NodeResponse, _ []answer) (bool, error) {
-		before := voters(view)
+	err = nodes.retryOnLeader(ctx, func(_ context.Context, _ wireconnect.AdminServiceClient, view *wire.NodeResponse, _ []nodeStatus) (bool, error) {
+		before := voterNames(view)
 		switch {
-		case member(view, old) == nil && member(view, wanted[0].GetName()) == nil:
+		case findMember(view, old) == nil && findMember(view, wanted[0].GetName()) == nil:
 			return true, usagef("%s is no member (%s are)", old, strings.Join(before, ", "))
-		case len(before) < 3 && !c.even:
+		case len(before) < 3 && !c.allowEven:
 			return true, usagef("%d voters: the cluster would stand on two for a moment, where the death of either stops it; say --allow-even if it may", len(before))
 		}
 		return true, nil
@@ -241,37 +247,37 @@ func replace(ctx context.Context, c *call) error {
 	if err != nil {
 		return err
 	}
-	if err := c.add(ctx, nodes, wanted, true); err != nil {
+	if err := c.addMembers(ctx, nodes, wanted, true); err != nil {
 		return err
 	}
-	return c.remove(ctx, nodes, []string{old}, true)
+	return c.removeMembers(ctx, nodes, []string{old}, true)
 }
 
-func transfer(ctx context.Context, c *call) error {
-	if err := c.none(); err != nil {
+func runTransfer(ctx context.Context, c *invocation) error {
+	if err := c.requireNoArgs(); err != nil {
 		return err
 	}
-	nodes, err := c.client()
+	nodes, err := c.newClient()
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, c.wait)
+	ctx, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()
 	from := ""
-	return nodes.until(ctx, func(ctx context.Context, leader wireconnect.AdminServiceClient, view *wire.NodeResponse, _ []answer) (bool, error) {
-		is := view.GetCluster().GetNode()
+	return nodes.retryOnLeader(ctx, func(ctx context.Context, leader wireconnect.AdminServiceClient, view *wire.NodeResponse, _ []nodeStatus) (bool, error) {
+		current := view.GetCluster().GetNode()
 		switch {
-		case c.to == is:
-			c.say("%s leads", is)
+		case c.transferTo == current:
+			c.printLine("%s leads", current)
 			return true, nil
-		case c.to == "" && from != "" && is != from:
-			c.say("%s leads, %s did", is, from)
+		case c.transferTo == "" && from != "" && current != from:
+			c.printLine("%s leads, %s did", current, from)
 			return true, nil
-		case len(voters(view)) == 1:
-			return true, Failure{ExitFailed, fmt.Errorf("%s is the only voter", is)}
+		case len(voterNames(view)) == 1:
+			return true, Failure{ExitFailed, fmt.Errorf("%s is the only voter", current)}
 		}
-		from = is
-		_, err := leader.Transfer(ctx, request(nodes, &wire.TransferRequest{To: c.to}))
+		from = current
+		_, err := leader.Transfer(ctx, newRequest(nodes, &wire.TransferRequest{To: c.transferTo}))
 		return false, err
 	})
 }

@@ -33,7 +33,7 @@ func replaceContents(dir string, fill func(empty string) error) (aside string, e
 	}
 	defer unlock()
 
-	// An interrupted restore may have left a part of a backup there.
+	// An interrupted restore may have left a partial backup in the staging directory.
 	if err := os.RemoveAll(staging); err != nil {
 		return "", fmt.Errorf("clearing %s: %w", staging, err)
 	}
@@ -57,7 +57,8 @@ func replaceContents(dir string, fill func(empty string) error) (aside string, e
 	return aside, moveEntries(restored, staging, dir)
 }
 
-// listContents returns the entries of dir that belong to a node.
+// listContents returns the entries of dir that belong to a node, skipping lost+found and directories of
+// earlier restores.
 func listContents(dir string) ([]os.DirEntry, error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil {

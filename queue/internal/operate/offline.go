@@ -29,17 +29,18 @@ was never committed becomes committed. Never start an old node again on its old 
 cluster. Empty their directories, and add them under new names (queue add).
 `
 
-// contents of a directory or backup, for --json.
-type contents struct {
+// inspectReport describes a data directory or a backup file. `queue inspect --json` prints it.
+type inspectReport struct {
 	Backup       *backup.Header   `json:"Backup,omitempty"`
-	Directory    *directory       `json:"Directory,omitempty"`
-	Installation string           `json:"Installation"` // empty: none was given yet
-	Index        uint64           `json:"Index"`        // the state is after this entry
-	Hash         string           `json:"Hash"`         // of the state
-	Functions    []functionCounts `json:"Functions"`    // by name
+	Directory    *directoryReport `json:"Directory,omitempty"`
+	Installation string           `json:"Installation"` // empty if no ID has been assigned yet
+	Index        uint64           `json:"Index"`        // last log entry applied to the state
+	Hash         string           `json:"Hash"`         // hash of the state
+	Functions    []functionCounts `json:"Functions"`    // sorted by name
 }
 
-type directory struct {
+// directoryReport describes the Raft log, snapshots and membership in a data directory.
+type directoryReport struct {
 	Path            string                  `json:"Path"`
 	Node            string                  `json:"Node"`
 	Term            uint64                  `json:"Term"`
@@ -53,9 +54,10 @@ type directory struct {
 	Snapshots       []raftnode.SnapshotInfo `json:"Snapshots"`
 	Members         []raftnode.Member       `json:"Members"`
 	MembersIndex    uint64                  `json:"MembersIndex"`
-	Problems        []string                `json:"Problems"` // that a node refuses the directory for, or that it may lack something
+	Problems        []string                `json:"Problems"` // why a node would refuse it, or what may be missing
 }
 
+// functionCounts holds the call counters of one function.
 type functionCounts struct {
 	Function  string `json:"Function"`
 	Queued    uint64 `json:"Queued"`
@@ -67,10 +69,10 @@ type functionCounts struct {
 	Succeeded uint64 `json:"Succeeded"`
 	Dead      uint64 `json:"Dead"`
 	Cancelled uint64 `json:"Cancelled"`
-	Conserved bool   `json:"Conserved"`
+	Conserved bool   `json:"Conserved"` // the counters add up, so no call was lost
 }
 
-func inspect(_ context.Context, c *call) error {
+func runInspect(_ context.Context, c *invocation) error {
 	path := c.dataDir
 	switch len(c.positional) {
 	case 0:
@@ -83,28 +85,28 @@ func inspect(_ context.Context, c *call) error {
 	if err != nil {
 		return fmt.Errorf("looking at %s: %w", path, err)
 	}
-	var found *contents
+	var report *inspectReport
 	if info.IsDir() {
-		found, err = c.readDirectory(path)
+		report, err = c.inspectDirectory(path)
 	} else {
-		found, err = c.readBackup(path)
+		report, err = c.inspectBackup(path)
 	}
 	if err != nil {
 		return err
 	}
 	if c.json {
-		err = c.print(found)
+		err = c.printJSON(report)
 	} else {
-		c.show(found)
+		c.printInspectReport(report)
 	}
-	if d := found.Directory; err == nil && d != nil && len(d.Problems) > 0 {
+	if d := report.Directory; err == nil && d != nil && len(d.Problems) > 0 {
 		return fmt.Errorf("%s is not as it should be; docs/operations.md says what to do about it", d.Path)
 	}
 	return err
 }
 
-// withScratch gives an empty directory that is gone afterwards.
-func withScratch(use func(dir string) error) (err error) {
+// withTempDir calls use with an empty temporary directory and removes the directory afterwards.
+func withTempDir(use func(dir string) error) (err error) {
 	dir, err := os.MkdirTemp("", "queue-inspect-")
 	if err != nil {
 		return fmt.Errorf("making a scratch directory: %w", err)
@@ -113,18 +115,18 @@ func withScratch(use func(dir string) error) (err error) {
 	return use(dir)
 }
 
-func (c *call) readDirectory(path string) (out *contents, err error) {
-	err = withScratch(func(scratch string) error {
+func (c *invocation) inspectDirectory(path string) (out *inspectReport, err error) {
+	err = withTempDir(func(scratch string) error {
 		r, err := raftnode.Inspect(path, scratch, c.log)
 		if err != nil {
 			return err
 		}
-		out = describe(r.State, r.StateIndex)
+		out = newInspectReport(r.State, r.StateIndex)
 		problems := []string{}
 		for _, p := range r.Problems {
 			problems = append(problems, p.Error())
 		}
-		out.Directory = &directory{
+		out.Directory = &directoryReport{
 			Problems: problems,
 			Path:     path, Node: r.Name, Term: r.Term, VotedTerm: r.VotedTerm, VotedFor: r.VotedFor, FirstLog: r.FirstLog, LastLog: r.LastLog,
 			LogTerm: r.LogTerm, LogFileBytes: r.LogFileBytes, LogPayloadBytes: r.LogPayloadBytes,
@@ -136,7 +138,7 @@ func (c *call) readDirectory(path string) (out *contents, err error) {
 	return out, err
 }
 
-func (c *call) readBackup(path string) (out *contents, err error) {
+func (c *invocation) inspectBackup(path string) (out *inspectReport, err error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, fmt.Errorf("opening the backup: %w", err)
@@ -146,20 +148,20 @@ func (c *call) readBackup(path string) (out *contents, err error) {
 	if err != nil {
 		return nil, err
 	}
-	err = withScratch(func(scratch string) error {
+	err = withTempDir(func(scratch string) error {
 		state, err := raftnode.ReadState(content, content.Header.Index, scratch, c.log)
 		if err != nil {
 			return err
 		}
-		out = describe(state, content.Header.Index)
+		out = newInspectReport(state, content.Header.Index)
 		out.Backup = &content.Header
 		return nil
 	})
 	return out, err
 }
 
-func describe(state *fsm.Machine, index uint64) *contents {
-	out := &contents{Installation: state.Installation(), Index: index, Hash: fmt.Sprintf("%016x", state.Hash()), Functions: []functionCounts{}}
+func newInspectReport(state *fsm.Machine, index uint64) *inspectReport {
+	out := &inspectReport{Installation: state.Installation(), Index: index, Hash: fmt.Sprintf("%016x", state.Hash()), Functions: []functionCounts{}}
 	for _, f := range state.Counters() {
 		out.Functions = append(out.Functions, functionCounts{
 			Function: f.Function, Queued: f.Queued, Running: f.Running, Awaiting: f.Awaiting, Waiting: f.Waiting, Accepted: f.Accepted,
@@ -169,75 +171,75 @@ func describe(state *fsm.Machine, index uint64) *contents {
 	return out
 }
 
-func (c *call) show(found *contents) {
-	if b := found.Backup; b != nil {
-		c.say("backup by %s (%s) at %s: entry %d, term %d, %d bytes, checksum right", b.Node, b.Version,
+func (c *invocation) printInspectReport(report *inspectReport) {
+	if b := report.Backup; b != nil {
+		c.printLine("backup by %s (%s) at %s: entry %d, term %d, %d bytes, checksum right", b.Node, b.Version,
 			time.UnixMilli(b.CreatedUnixMs).UTC().Format(time.RFC3339), b.Index, b.Term, b.Size)
 	}
-	if d := found.Directory; d != nil {
+	if d := report.Directory; d != nil {
 		node := d.Node
 		if node == "" {
 			node = "nobody yet"
 		}
-		c.say("%s belongs to %s", d.Path, node)
-		c.say("term %d, voted for %q in term %d", d.Term, d.VotedFor, d.VotedTerm)
-		c.say("log %d to %d (last term %d), file of %d bytes", d.FirstLog, d.LastLog, d.LogTerm, d.LogFileBytes)
-		c.say("payloads that the state has in the log only: %d bytes", d.LogPayloadBytes)
+		c.printLine("%s belongs to %s", d.Path, node)
+		c.printLine("term %d, voted for %q in term %d", d.Term, d.VotedFor, d.VotedTerm)
+		c.printLine("log %d to %d (last term %d), file of %d bytes", d.FirstLog, d.LastLog, d.LogTerm, d.LogFileBytes)
+		c.printLine("payloads that the state has in the log only: %d bytes", d.LogPayloadBytes)
 		for _, s := range d.Snapshots {
-			c.say("snapshot %s: entry %d, term %d, %d bytes", s.ID, s.Index, s.Term, s.Size)
+			c.printLine("snapshot %s: entry %d, term %d, %d bytes", s.ID, s.Index, s.Term, s.Size)
 		}
 		for _, m := range d.Members {
 			role := "voter"
 			if !m.Voter {
 				role = "non-voter"
 			}
-			c.say("member since entry %d: %s, %s, raft %s api %s routes %s", d.MembersIndex, m.Name, role, m.RaftAddress, m.APIAddress, m.RoutesAddress)
+			c.printLine("member since entry %d: %s, %s, raft %s api %s routes %s", d.MembersIndex, m.Name, role, m.RaftAddress, m.APIAddress, m.RoutesAddress)
 		}
 	}
-	if d := found.Directory; d != nil {
+	if d := report.Directory; d != nil {
 		for _, p := range d.Problems {
-			c.say("PROBLEM: %s", p)
+			c.printLine("PROBLEM: %s", p)
 		}
 	}
-	c.say("installation %s, state after entry %d, hash %s", found.Installation, found.Index, found.Hash)
+	c.printLine("installation %s, state after entry %d, hash %s", report.Installation, report.Index, report.Hash)
 	t := tabwriter.NewWriter(c.Out, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(t, "FUNCTION\tQUEUED\tRUNNING\tAWAITING\tWAITING\tACCEPTED\tREDRIVEN\tSUCCEEDED\tDEAD\tCANCELLED\tCONSERVED")
-	for _, f := range found.Functions {
+	for _, f := range report.Functions {
 		fmt.Fprintf(t, "%s\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%v\n", f.Function, f.Queued, f.Running, f.Awaiting, f.Waiting, f.Accepted,
 			f.Redriven, f.Succeeded, f.Dead, f.Cancelled, f.Conserved)
 	}
-	_ = t.Flush() // to a terminal
+	_ = t.Flush() // a failed write to the terminal cannot be reported
 }
 
-func recoverNode(_ context.Context, c *call) error {
-	if err := c.none(); err != nil {
+func runRecover(_ context.Context, c *invocation) error {
+	if err := c.requireNoArgs(); err != nil {
 		return err
 	}
-	found, err := c.readDirectory(c.dataDir)
+	report, err := c.inspectDirectory(c.dataDir)
 	if err != nil {
 		return err
 	}
-	c.show(found)
-	d := found.Directory
-	if found.Installation == "" {
+	c.printInspectReport(report)
+	d := report.Directory
+	if report.Installation == "" {
 		return errors.New("the directory holds no installation: there is nothing to go on with")
 	}
-	c.say("")
+	c.printLine("")
 	node := d.Node
 	if node == "" {
-		node = c.Name // the identity file is lost; QUEUE_NAME says it
+		node = c.Name // the identity file is lost, so fall back to QUEUE_NAME
 	}
-	c.say("%s becomes the only member, with everything up to entry %d. Lost is what the others had above it; nobody can say how much.", node, found.Index)
-	c.say("The data directories of the other members must never be started again: empty them, and add the nodes under new names.")
-	typed := c.installation
-	if typed == "" {
+	c.printLine("%s becomes the only member, with everything up to entry %d. Lost is what the others had above it; nobody can say how much.", node, report.Index)
+	c.printLine("The data directories of the other members must never be started again: empty them, and add the nodes under new names.")
+	confirmation := c.installation
+	if confirmation == "" {
 		fmt.Fprint(c.Out, "Type the installation id to go on: ")
-		typed, err = bufio.NewReader(c.In).ReadString('\n')
-		if err != nil && typed == "" {
+		confirmation, err = bufio.NewReader(c.In).ReadString('\n')
+		if err != nil && confirmation == "" {
 			return fmt.Errorf("reading the installation id: %w", err)
 		}
 	}
-	if strings.TrimSpace(typed) != found.Installation {
+	if strings.TrimSpace(confirmation) != report.Installation {
 		return errors.New("that is not the installation id: nothing was changed")
 	}
 	var self raftnode.Member
@@ -246,10 +248,10 @@ func recoverNode(_ context.Context, c *call) error {
 			self = m
 		}
 	}
-	done, err := raftnode.Recover(c.dataDir, self, c.log)
+	result, err := raftnode.Recover(c.dataDir, self, c.log)
 	if err != nil {
 		return err
 	}
-	c.say("%s is alone, at entry %d of term %d. Start it, look at it with `queue status`, then `queue add` the others.", done.Member.Name, done.Index, done.Term)
+	c.printLine("%s is alone, at entry %d of term %d. Start it, look at it with `queue status`, then `queue add` the others.", result.Member.Name, result.Index, result.Term)
 	return nil
 }

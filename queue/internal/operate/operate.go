@@ -1,5 +1,6 @@
-// Package operate has the queue's commands for operators. Some ask or change a running cluster through its AdminService, and
-// the others work on a data directory that no node uses. docs/operations.md shows them at work.
+// Package operate implements the queue's subcommands for operators, such as status, add and backup. Online
+// commands query or change a running cluster through its AdminService. Offline commands work on the data
+// directory of a stopped node. See docs/operations.md for examples.
 package operate
 
 import (
@@ -17,12 +18,12 @@ import (
 
 // Exit codes of the sub-commands.
 const (
-	ExitFailed   = 1 // it did not work; the message says what is left as it was
-	ExitUsage    = 2 // the command line is wrong, nothing was tried
-	ExitDegraded = 3 // status: the cluster answers and is not whole
+	ExitFailed   = 1 // the command failed; the message says what is unchanged
+	ExitUsage    = 2 // the command line is invalid; nothing was attempted
+	ExitDegraded = 3 // status only: the cluster responds but is degraded
 )
 
-// Failure is an error with an exit code of its own.
+// Failure is an error that carries an exit code.
 type Failure struct {
 	Code int
 	Err  error
@@ -30,7 +31,7 @@ type Failure struct {
 
 func (f Failure) Error() string { return f.Err.Error() }
 
-// Unwrap gives the error.
+// Unwrap returns the underlying error.
 func (f Failure) Unwrap() error { return f.Err }
 
 // ExitStatus implements program.Failure.
@@ -40,7 +41,8 @@ func usagef(format string, args ...any) error {
 	return Failure{ExitUsage, fmt.Errorf(format, args...)}
 }
 
-// Settings of the node whose environment the command runs in. All may be empty and given as flags.
+// Settings holds the settings of the node in whose environment the command runs. All of them may be empty,
+// because flags can supply the values.
 type Settings struct {
 	Name, DataDir, SecretsDir string
 	Members                   []raftnode.Member
@@ -50,7 +52,7 @@ type Settings struct {
 	Version                   string
 }
 
-// Terminal is where a command reads and writes.
+// Terminal holds the standard streams of a command.
 type Terminal struct {
 	In       io.Reader
 	Out, Err io.Writer
@@ -58,43 +60,43 @@ type Terminal struct {
 
 // command is one sub-command.
 type command struct {
-	name, arguments, about, help string
-	run                          func(ctx context.Context, c *call) error
+	name, arguments, summary, help string
+	run                            func(ctx context.Context, c *invocation) error
 }
 
-// call is one run of a command.
-type call struct {
+// invocation holds the settings, streams, arguments and flag values of one run of a command.
+type invocation struct {
 	Settings
 	Terminal
 	positional []string
 	log        *slog.Logger
 
-	api, secrets, dataDir, installation, to string
-	json, force, even, env, nonVoter        bool
-	moveAside                               bool
-	wait                                    time.Duration
+	apiEndpoints, secretsDir, dataDir, installation, transferTo string
+	json, force, allowEven, env, nonVoter                       bool
+	moveAside                                                   bool
+	timeout                                                     time.Duration
 }
 
-func commands() []command {
+func allCommands() []command {
 	return []command{
-		{"status", "", "how the cluster and each of its nodes are", statusHelp, status},
-		{"members", "", "who is a member, and where", membersHelp, members},
-		{"add", "NAME=HOST[:RAFT:API:ROUTES] …", "add nodes to the cluster", addHelp, add},
-		{"remove", "NAME …", "take nodes out of the cluster", removeHelp, remove},
-		{"replace", "OLD NEW=HOST[:RAFT:API:ROUTES]", "put a new node in the place of an old one", replaceHelp, replace},
-		{"transfer", "", "hand the leadership to another node", transferHelp, transfer},
-		{"backup", "FILE", "copy the whole state to a file", backupHelp, backUp},
-		{"restore", "FILE", "fill an empty data directory from a backup (offline)", restoreHelp, restore},
-		{"recover", "", "go on with one survivor when the majority is lost (offline)", recoverHelp, recoverNode},
-		{"inspect", "[PATH]", "read a data directory or a backup (offline)", inspectHelp, inspect},
+		{"status", "", "how the cluster and each of its nodes are", statusHelp, runStatus},
+		{"members", "", "who is a member, and where", membersHelp, runMembers},
+		{"add", "NAME=HOST[:RAFT:API:ROUTES] …", "add nodes to the cluster", addHelp, runAdd},
+		{"remove", "NAME …", "take nodes out of the cluster", removeHelp, runRemove},
+		{"replace", "OLD NEW=HOST[:RAFT:API:ROUTES]", "put a new node in the place of an old one", replaceHelp, runReplace},
+		{"transfer", "", "hand the leadership to another node", transferHelp, runTransfer},
+		{"backup", "FILE", "copy the whole state to a file", backupHelp, runBackup},
+		{"restore", "FILE", "fill an empty data directory from a backup (offline)", restoreHelp, runRestore},
+		{"recover", "", "go on with one survivor when the majority is lost (offline)", recoverHelp, runRecover},
+		{"inspect", "[PATH]", "read a data directory or a backup (offline)", inspectHelp, runInspect},
 	}
 }
 
-// Usage lists the commands, for the program's own help.
+// Usage returns the list of commands for the program's help text.
 func Usage() string {
 	var b strings.Builder
-	for _, c := range commands() {
-		fmt.Fprintf(&b, "  queue %-11s %s\n", c.name, c.about)
+	for _, c := range allCommands() {
+		fmt.Fprintf(&b, "  queue %-11s %s\n", c.name, c.summary)
 	}
 	return b.String()
 }
@@ -102,14 +104,14 @@ func Usage() string {
 // Names lists the sub-commands of this package.
 func Names() []string {
 	var names []string
-	for _, c := range commands() {
+	for _, c := range allCommands() {
 		names = append(names, c.name)
 	}
 	return names
 }
 
-func lookUp(name string) (command, bool) {
-	for _, c := range commands() {
+func findCommand(name string) (command, bool) {
+	for _, c := range allCommands() {
 		if c.name == name {
 			return c, true
 		}
@@ -117,19 +119,19 @@ func lookUp(name string) (command, bool) {
 	return command{}, false
 }
 
-// Run a sub-command: name and arguments as on the command line.
+// Run runs the subcommand named by args[0] with the remaining arguments.
 func Run(ctx context.Context, args []string, s Settings, t Terminal) error {
-	command, ok := lookUp(args[0])
+	command, ok := findCommand(args[0])
 	if !ok {
 		return usagef("%q is no command", args[0])
 	}
-	c := &call{Settings: s, Terminal: t, log: slog.New(slog.NewTextHandler(t.Err, &slog.HandlerOptions{Level: slog.LevelWarn}))}
-	flags := c.flags(command)
+	c := &invocation{Settings: s, Terminal: t, log: slog.New(slog.NewTextHandler(t.Err, &slog.HandlerOptions{Level: slog.LevelWarn}))}
+	flags := c.newFlagSet(command)
 	rest := args[1:]
-	for len(rest) > 0 { // flags may stand anywhere
+	for len(rest) > 0 { // flags may follow positional arguments
 		if err := flags.Parse(rest); err != nil {
 			if errors.Is(err, flag.ErrHelp) {
-				return c.explain(command, flags)
+				return c.printHelp(command, flags)
 			}
 			return usagef("queue %s: %w; `queue %s --help` explains", command.name, err, command.name)
 		}
@@ -144,17 +146,17 @@ func Run(ctx context.Context, args []string, s Settings, t Terminal) error {
 	return nil
 }
 
-// flags of a command; each has those it uses.
-func (c *call) flags(command command) *flag.FlagSet {
+// newFlagSet returns the flags that command accepts, bound to the fields of c.
+func (c *invocation) newFlagSet(command command) *flag.FlagSet {
 	f := flag.NewFlagSet(command.name, flag.ContinueOnError)
 	f.SetOutput(io.Discard)
 	offline := command.name == "restore" || command.name == "recover" || command.name == "inspect"
 	if offline {
 		f.StringVar(&c.dataDir, "data-dir", c.DataDir, "the data `directory` (QUEUE_DATA_DIR)")
 	} else {
-		f.StringVar(&c.api, "api", "", "APIs to begin with, comma list of host:port or URLs (default: those of QUEUE_MEMBERS, and QUEUE_API_ADDRESS)")
-		f.StringVar(&c.secrets, "secrets", c.SecretsDir, "`directory` with token-queue, and the certificates when internal links use TLS (QUEUE_SECRETS_DIR)")
-		f.DurationVar(&c.wait, "wait", defaultWait(command.name), "how long to try before giving up")
+		f.StringVar(&c.apiEndpoints, "api", "", "APIs to begin with, comma list of host:port or URLs (default: those of QUEUE_MEMBERS, and QUEUE_API_ADDRESS)")
+		f.StringVar(&c.secretsDir, "secrets", c.SecretsDir, "`directory` with token-queue, and the certificates when internal links use TLS (QUEUE_SECRETS_DIR)")
+		f.DurationVar(&c.timeout, "wait", defaultTimeout(command.name), "how long to try before giving up")
 	}
 	switch command.name {
 	case "status", "inspect":
@@ -163,15 +165,15 @@ func (c *call) flags(command command) *flag.FlagSet {
 		f.BoolVar(&c.json, "json", false, "print JSON")
 		f.BoolVar(&c.env, "env", false, "print a value for QUEUE_MEMBERS")
 	case "add":
-		f.BoolVar(&c.even, "allow-even", false, "also if an even number of voters is the result")
+		f.BoolVar(&c.allowEven, "allow-even", false, "also if an even number of voters is the result")
 		f.BoolVar(&c.nonVoter, "non-voter", false, "leave them non-voters")
 	case "remove":
-		f.BoolVar(&c.even, "allow-even", false, "also if an even number of voters is the result")
+		f.BoolVar(&c.allowEven, "allow-even", false, "also if an even number of voters is the result")
 		f.BoolVar(&c.force, "force", false, "also if the remaining voters do not answer")
 	case "replace":
-		f.BoolVar(&c.even, "allow-even", false, "also in a cluster of one, which is then two for a moment")
+		f.BoolVar(&c.allowEven, "allow-even", false, "also in a cluster of one, which is then two for a moment")
 	case "transfer":
-		f.StringVar(&c.to, "to", "", "`name` of the voter that shall lead (default: whoever has most of the log)")
+		f.StringVar(&c.transferTo, "to", "", "`name` of the voter that shall lead (default: whoever has most of the log)")
 	case "backup":
 		f.BoolVar(&c.force, "force", false, "replace FILE if it exists")
 	case "restore":
@@ -182,7 +184,7 @@ func (c *call) flags(command command) *flag.FlagSet {
 	return f
 }
 
-func defaultWait(name string) time.Duration {
+func defaultTimeout(name string) time.Duration {
 	switch name {
 	case "status", "members":
 		return 3 * time.Second
@@ -194,7 +196,7 @@ func defaultWait(name string) time.Duration {
 	return 5 * time.Minute
 }
 
-func (c *call) explain(command command, flags *flag.FlagSet) error {
+func (c *invocation) printHelp(command command, flags *flag.FlagSet) error {
 	fmt.Fprintf(c.Out, "queue %s %s\n\n%s\nFlags:\n", command.name, command.arguments, command.help)
 	flags.SetOutput(c.Out)
 	flags.PrintDefaults()
@@ -203,19 +205,19 @@ func (c *call) explain(command command, flags *flag.FlagSet) error {
 	return nil
 }
 
-// say one line of progress.
-func (c *call) say(format string, args ...any) { fmt.Fprintf(c.Out, format+"\n", args...) }
+// printLine writes one formatted line to standard output.
+func (c *invocation) printLine(format string, args ...any) { fmt.Fprintf(c.Out, format+"\n", args...) }
 
-// none says that a command takes no arguments.
-func (c *call) none() error {
+// requireNoArgs returns a usage error if there are positional arguments.
+func (c *invocation) requireNoArgs() error {
 	if len(c.positional) > 0 {
 		return usagef("unexpected argument %q", c.positional[0])
 	}
 	return nil
 }
 
-// oneFile is the one argument of a command that takes a file.
-func (c *call) oneFile() (string, error) {
+// fileArg returns the only positional argument, or a usage error if there is not exactly one.
+func (c *invocation) fileArg() (string, error) {
 	if len(c.positional) != 1 {
 		return "", usagef("expected one FILE, got %d arguments", len(c.positional))
 	}

@@ -21,37 +21,40 @@ const membersHelp = `Prints the membership as the leader's log has it, or, while
 With --env: as a value for QUEUE_MEMBERS, for a node that is to join.
 `
 
-// overview is the cluster as its nodes together see it.
-type overview struct {
-	Installation string     `json:"Installation"`
-	Leader       string     `json:"Leader"`
-	Term         uint64     `json:"Term"`
-	Commit       uint64     `json:"Commit"`
-	Pending      bool       `json:"Pending"`
-	Nodes        []nodeLine `json:"Nodes"`
+// clusterStatus combines the responses of all nodes. `queue status --json` prints it.
+type clusterStatus struct {
+	Installation string         `json:"Installation"`
+	Leader       string         `json:"Leader"`
+	Term         uint64         `json:"Term"`
+	Commit       uint64         `json:"Commit"`
+	Pending      bool           `json:"Pending"` // a membership change is not yet committed
+	Nodes        []memberStatus `json:"Nodes"`
 }
 
-type nodeLine struct {
+// memberStatus is one row of the status table.
+type memberStatus struct {
 	Name        string `json:"Name"`
 	Role        string `json:"Role"`
 	API         string `json:"API"`
 	Raft        string `json:"Raft"`
 	Routes      string `json:"Routes"`
 	Applied     uint64 `json:"Applied"`
-	Lag         int64  `json:"Lag"`       // entries
-	ContactMs   int64  `json:"ContactMs"` // negative: never
+	Lag         int64  `json:"Lag"`       // log entries behind the cluster's commit index
+	ContactMs   int64  `json:"ContactMs"` // since the last contact with the leader; negative if never
 	Unfinished  uint64 `json:"Unfinished"`
 	Dead        uint64 `json:"Dead"`
 	Version     string `json:"Version"`
-	ClockSkewMs int64  `json:"ClockSkewMs,omitempty"` // ahead of the trusted clocks; 0: trusted
+	ClockSkewMs int64  `json:"ClockSkewMs,omitempty"` // ahead of the trusted clocks; 0 if trusted
 	Error       string `json:"Error,omitempty"`
 }
 
-// summary puts the answers together. The error is one that status ends with 3 for.
-func summary(all []answer) (overview, *wire.NodeResponse, error) {
-	var o overview
-	best, led := leading(all)
-	if !led {
+// summarizeCluster combines the nodes' responses. It also returns the response that it relied on: the
+// leader's, or else the one with the highest commit index. That response is nil if no node responded.
+// Otherwise an error lists the reasons why the cluster is degraded.
+func summarizeCluster(all []nodeStatus) (clusterStatus, *wire.NodeResponse, error) {
+	var o clusterStatus
+	best, hasLeader := findLeader(all)
+	if !hasLeader {
 		for _, a := range all {
 			if a.node != nil && (best.node == nil || a.node.GetCluster().GetCommitIndex() > best.node.GetCluster().GetCommitIndex()) {
 				best = a
@@ -70,23 +73,23 @@ func summary(all []answer) (overview, *wire.NodeResponse, error) {
 		if a.node != nil {
 			byName[a.node.GetCluster().GetNode()] = a.node
 		} else {
-			byAPI[address(a.endpoint)] = a.err
+			byAPI[stripScheme(a.endpoint)] = a.err
 		}
 	}
 	view := best.node.GetCluster()
-	o = overview{Installation: view.GetInstallation(), Term: view.GetTerm(), Commit: view.GetCommitIndex(),
-		Pending: best.node.GetConfigurationPending(), Nodes: []nodeLine{}}
-	var notWhole []error
-	if led {
+	o = clusterStatus{Installation: view.GetInstallation(), Term: view.GetTerm(), Commit: view.GetCommitIndex(),
+		Pending: best.node.GetConfigurationPending(), Nodes: []memberStatus{}}
+	var problems []error
+	if hasLeader {
 		o.Leader = view.GetNode()
 	} else {
-		notWhole = append(notWhole, errNoLeader)
+		problems = append(problems, errNoLeader)
 	}
 	if o.Pending {
-		notWhole = append(notWhole, errors.New("a change of the membership is not committed"))
+		problems = append(problems, errors.New("a change of the membership is not committed"))
 	}
 	for _, m := range view.GetMembers() {
-		l := nodeLine{Name: m.GetName(), API: m.GetApiAddress(), Raft: m.GetRaftAddress(), Routes: m.GetRoutesAddress(), Role: "non-voter"}
+		l := memberStatus{Name: m.GetName(), API: m.GetApiAddress(), Raft: m.GetRaftAddress(), Routes: m.GetRoutesAddress(), Role: "non-voter"}
 		switch {
 		case m.GetName() == o.Leader:
 			l.Role = "leader"
@@ -104,16 +107,16 @@ func summary(all []answer) (overview, *wire.NodeResponse, error) {
 				err = errors.New("no answer")
 			}
 			l.Error = err.Error()
-			notWhole = append(notWhole, fmt.Errorf("%s: %w", m.GetName(), err))
+			problems = append(problems, fmt.Errorf("%s: %w", m.GetName(), err))
 		}
 		o.Nodes = append(o.Nodes, l)
 	}
-	return o, best.node, errors.Join(notWhole...)
+	return o, best.node, errors.Join(problems...)
 }
 
 // clockSkew returns the skew of a member's clock as the leader sees it, or else as another node does: a leader of an
 // older release reports none.
-func clockSkew(member *wire.Member, all []answer) (ms int64) {
+func clockSkew(member *wire.Member, all []nodeStatus) (ms int64) {
 	ms = member.GetClockSkewMs()
 	for _, a := range all {
 		for _, m := range a.node.GetCluster().GetMembers() {
@@ -125,39 +128,39 @@ func clockSkew(member *wire.Member, all []answer) (ms int64) {
 	return ms
 }
 
-func status(ctx context.Context, c *call) error {
-	if err := c.none(); err != nil {
+func runStatus(ctx context.Context, c *invocation) error {
+	if err := c.requireNoArgs(); err != nil {
 		return err
 	}
-	nodes, err := c.client()
+	nodes, err := c.newClient()
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, c.wait)
+	ctx, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()
-	o, view, notWhole := summary(nodes.survey(ctx))
+	o, view, degraded := summarizeCluster(nodes.queryAllNodes(ctx))
 	if view == nil {
-		return notWhole
+		return degraded
 	}
 	if c.json {
-		if err := c.print(o); err != nil {
+		if err := c.printJSON(o); err != nil {
 			return err
 		}
 	} else {
-		c.table(o)
+		c.printStatusTable(o)
 	}
-	if notWhole != nil {
-		return Failure{ExitDegraded, notWhole}
+	if degraded != nil {
+		return Failure{ExitDegraded, degraded}
 	}
 	return nil
 }
 
-func (c *call) table(o overview) {
+func (c *invocation) printStatusTable(o clusterStatus) {
 	leader := o.Leader
 	if leader == "" {
 		leader = "nobody"
 	}
-	c.say("installation %s   leader %s   term %d   committed %d", o.Installation, leader, o.Term, o.Commit)
+	c.printLine("installation %s   leader %s   term %d   committed %d", o.Installation, leader, o.Term, o.Commit)
 	t := tabwriter.NewWriter(c.Out, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(t, "NODE\tROLE\tAPI\tAPPLIED\tLAG\tCONTACT\tUNFINISHED\tDEAD\tVERSION\tSTATE")
 	for _, n := range o.Nodes {
@@ -176,28 +179,28 @@ func (c *call) table(o overview) {
 		}
 		fmt.Fprintf(t, "%s\t%s\t%s\t%d\t%d\t%s\t%d\t%d\t%s\t%s\n", n.Name, n.Role, n.API, n.Applied, n.Lag, contact, n.Unfinished, n.Dead, n.Version, state)
 	}
-	_ = t.Flush() // to a terminal
+	_ = t.Flush() // a failed write to the terminal cannot be reported
 }
 
-func (c *call) print(v any) error {
+func (c *invocation) printJSON(v any) error {
 	encoder := json.NewEncoder(c.Out)
 	encoder.SetIndent("", "  ")
 	return encoder.Encode(v)
 }
 
-func members(ctx context.Context, c *call) error {
-	if err := c.none(); err != nil {
+func runMembers(ctx context.Context, c *invocation) error {
+	if err := c.requireNoArgs(); err != nil {
 		return err
 	}
-	nodes, err := c.client()
+	nodes, err := c.newClient()
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, c.wait)
+	ctx, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()
-	o, view, notWhole := summary(nodes.survey(ctx))
+	o, view, degraded := summarizeCluster(nodes.queryAllNodes(ctx))
 	if view == nil {
-		return notWhole
+		return degraded
 	}
 	switch {
 	case c.env:
@@ -205,9 +208,9 @@ func members(ctx context.Context, c *call) error {
 		for _, n := range o.Nodes {
 			list = append(list, raftnode.Member{Name: n.Name, RaftAddress: n.Raft, APIAddress: n.API, RoutesAddress: n.Routes})
 		}
-		c.say("%s", c.FormatMembers(list))
+		c.printLine("%s", c.FormatMembers(list))
 	case c.json:
-		return c.print(append([]*wire.Member{}, view.GetCluster().GetMembers()...))
+		return c.printJSON(append([]*wire.Member{}, view.GetCluster().GetMembers()...))
 	default:
 		t := tabwriter.NewWriter(c.Out, 0, 0, 2, ' ', 0)
 		fmt.Fprintln(t, "NAME\tROLE\tRAFT\tAPI\tROUTES")

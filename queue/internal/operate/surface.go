@@ -7,11 +7,12 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Surface lists the members of what commands print with --json, for package surface.
+// Surface lists the JSON fields that the commands print with --json, for the compatibility check of package
+// surface.
 func Surface() []string {
 	return slices.Concat(
-		surface.JSON("json queue status", overview{}),
+		surface.JSON("json queue status", clusterStatus{}),
 		surface.JSON("json queue members", []*wire.Member{}),
-		surface.JSON("json queue inspect", contents{}),
+		surface.JSON("json queue inspect", inspectReport{}),
 	)
 }

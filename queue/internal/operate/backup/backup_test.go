@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func written(t *testing.T, h Header, state []byte) []byte {
+func encodeBackup(t *testing.T, h Header, state []byte) []byte {
 	t.Helper()
 	var file bytes.Buffer
 	w, err := NewWriter(&file, h)
@@ -23,12 +23,12 @@ func written(t *testing.T, h Header, state []byte) []byte {
 	return file.Bytes()
 }
 
-func TestABackupReadsAsItWasWritten(t *testing.T) {
+func TestRoundTrip(t *testing.T) {
 	t.Parallel()
 	for _, size := range []int{0, 1, 100_000} {
 		state := bytes.Repeat([]byte{7}, size)
 		h := Header{Installation: "i", Node: "queue-0", Index: 12, Term: 3, Size: uint64(size), CreatedUnixMs: 5}
-		r, err := NewReader(bytes.NewReader(written(t, h, state)))
+		r, err := NewReader(bytes.NewReader(encodeBackup(t, h, state)))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -39,9 +39,9 @@ func TestABackupReadsAsItWasWritten(t *testing.T) {
 	}
 }
 
-func TestEveryFlippedBitAndEveryCutIsNoticed(t *testing.T) {
+func TestReaderDetectsCorruptionAndTruncation(t *testing.T) {
 	t.Parallel()
-	file := written(t, Header{Installation: "i", Size: 5}, []byte("state"))
+	file := encodeBackup(t, Header{Installation: "i", Size: 5}, []byte("state"))
 	read := func(b []byte) error {
 		r, err := NewReader(bytes.NewReader(b))
 		if err == nil {
@@ -52,25 +52,25 @@ func TestEveryFlippedBitAndEveryCutIsNoticed(t *testing.T) {
 	for i := range file {
 		damaged := bytes.Clone(file)
 		damaged[i] ^= 1
-		if err := read(damaged); !errors.Is(err, ErrBackup) {
+		if err := read(damaged); !errors.Is(err, ErrInvalid) {
 			t.Errorf("byte %d: %v", i, err)
 		}
-		if err := read(file[:i]); !errors.Is(err, ErrBackup) {
+		if err := read(file[:i]); !errors.Is(err, ErrInvalid) {
 			t.Errorf("cut at %d: %v", i, err)
 		}
 	}
 }
 
-func TestAWriterWantsExactlyWhatItAnnounced(t *testing.T) {
+func TestWriterEnforcesDeclaredSize(t *testing.T) {
 	t.Parallel()
 	w, err := NewWriter(io.Discard, Header{Size: 2})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := w.Close(); !errors.Is(err, ErrBackup) {
+	if err := w.Close(); !errors.Is(err, ErrInvalid) {
 		t.Errorf("ended early: %v", err)
 	}
-	if _, err := w.Write([]byte("abc")); !errors.Is(err, ErrBackup) {
+	if _, err := w.Write([]byte("abc")); !errors.Is(err, ErrInvalid) {
 		t.Errorf("one byte more: %v", err)
 	}
 }
