@@ -17,12 +17,13 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-// trustedProxy is an address of this machine from which the edge believes X-Forwarded-* (EDGE_TRUSTED_PROXIES).
+// trustedProxy is the loopback address from which the edge trusts X-Forwarded-* fields
+// (EDGE_TRUSTED_PROXIES).
 const trustedProxy = "127.0.0.3"
 
-// odd are requests with heads that programs treat in different ways. The target stands behind the name of the function or event; a body
-// comes where the fields say so.
-var odd = []struct{ target, fields, body string }{
+// unusualRequests are requests that HTTP implementations tend to treat differently. target is appended to the
+// route of the function or event, and fields holds additional header fields.
+var unusualRequests = []struct{ target, fields, body string }{
 	// Paths and queries.
 	{"", "", ""},
 	{"/", "", ""},
@@ -53,7 +54,7 @@ var odd = []struct{ target, fields, body string }{
 	{"/a?q=a+b%20c%2B", "", ""},
 	{"?q", "", ""},
 	{"//a?//b", "", ""},
-	// Fields of one connection.
+	// Hop-by-hop fields.
 	{"/hop", "Connection: X-Mine\r\nX-Mine: 1\r\nX-Other: 2", ""},
 	{"/hop", "Connection: x-mine , X-Other\r\nX-MINE: 1\r\nX-Other: 2", ""},
 	{"/hop", "Connection: X-Forwarded-For, Host", ""},
@@ -63,7 +64,7 @@ var odd = []struct{ target, fields, body string }{
 	{"/hop", "Upgrade: h2c\r\nHttp2-Settings: AAMAAABkAARAAAAAAAIAAAAA\r\nConnection: Upgrade, Http2-Settings", ""},
 	{"/hop", "Trailer: X-Late", ""},
 	{"/hop", "Connection: ,,", ""},
-	// Who called, forged by a stranger, or told by a proxy.
+	// Forwarding fields, either spoofed by a client or set by a trusted proxy.
 	{"/by", "X-Forwarded-For: 10.0.0.1", ""},
 	{"/by", "X-Forwarded-For: 10.0.0.1, 10.0.0.2\r\nX-Forwarded-For: 10.0.0.3", ""},
 	{"/by", "X-Forwarded-Host: bank.example\r\nX-Forwarded-Proto: https", ""},
@@ -71,7 +72,7 @@ var odd = []struct{ target, fields, body string }{
 	{"/by", "Forwarded: for=10.0.0.1;proto=https", ""},
 	{"/by", "X_Forwarded_For: 10.0.0.1\r\nX-Forwarded_Host: bank.example", ""},
 	{"/by", "X-Real-Ip: 10.0.0.1\r\nVia: 1.1 old\r\nX-Forwarded-Port: 443", ""},
-	// Ours.
+	// Fields reserved for SlimFaas.
 	{"/ours", "SlimFaas-Element-Id: 1\r\nSlimFaas-Try-Number: 7\r\nslimfaas-last-try: true", ""},
 	{"/ours", "X-SlimFaas-Job: 1\r\nSlimfaas_Element_Id: 1", ""},
 	// Other fields.
@@ -95,60 +96,62 @@ var odd = []struct{ target, fields, body string }{
 	{"/body", "Expect: 100-continue\r\nContent-Length: 3", "abc"},
 }
 
-// alike: as a call, an async call and an event, a request gives the function the same head, except for
-// the fields that the table in docs/annotations.md names.
-func alike(t *testing.T, s *stand) {
-	differ := differing(t)
-	ways := []string{"function/app", "async-function/app", "publish-event/odd"}
+// testCallTypesGetSameHeaders checks that a function receives the same request line and header whether a
+// request is sent as a sync call, an async call or an event. The fields listed in docs/annotations.md are
+// exempt.
+func testCallTypesGetSameHeaders(t *testing.T, s *fixture) {
+	ignored := documentedDifferences(t)
+	routes := []string{"function/app", "async-function/app", "publish-event/odd"}
 	for _, from := range []string{"127.0.0.2", trustedProxy} {
-		statuses := make([][3]int, len(odd))
-		id := func(i, way int) string { return fmt.Sprintf("%s/%d/%d", from, i, way) }
-		for i, q := range odd {
-			for way, route := range ways {
-				fields := "SlimFaas-Api-Key: " + keyOfAFriend + "\r\n" + strings.ReplaceAll(q.fields, "{from}", from)
-				status, err := send(from, s.edge, "POST /"+route+q.target+" HTTP/1.1\r\nHost: edge\r\nX-Case: "+id(i, way)+"\r\n"+fields, q.body)
+		statuses := make([][3]int, len(unusualRequests))
+		id := func(i, routeIndex int) string { return fmt.Sprintf("%s/%d/%d", from, i, routeIndex) }
+		for i, tc := range unusualRequests {
+			for routeIndex, route := range routes {
+				fields := "SlimFaas-Api-Key: " + testAPIKey + "\r\n" + strings.ReplaceAll(tc.fields, "{from}", from)
+				status, err := sendRaw(from, s.edgeAddress, "POST /"+route+tc.target+" HTTP/1.1\r\nHost: edge\r\nX-Case: "+id(i, routeIndex)+"\r\n"+fields, tc.body)
 				if err != nil {
-					t.Fatalf("%q as %s: %v", q, route, err)
+					t.Fatalf("%q as %s: %v", tc, route, err)
 				}
-				statuses[i][way] = status
+				statuses[i][routeIndex] = status
 			}
 		}
-		for i, q := range odd {
+		for i, tc := range unusualRequests {
 			var heads [3][]string
-			for way, route := range ways {
-				if statuses[i][way] >= 300 {
-					heads[way] = []string{fmt.Sprint("refused with ", statuses[i][way])}
+			for routeIndex, route := range routes {
+				if statuses[i][routeIndex] >= 300 {
+					heads[routeIndex] = []string{fmt.Sprint("refused with ", statuses[i][routeIndex])}
 					continue
 				}
 				if err := cluster.Poll(t.Context(), 30*time.Second, func() (err error) {
-					heads[way], err = s.apps["app"].head(id(i, way), differ)
+					heads[routeIndex], err = s.apps["app"].recordedHeader(id(i, routeIndex), ignored)
 					return err
 				}); err != nil {
-					t.Fatalf("%q as %s: %v", q, route, err)
+					t.Fatalf("%q as %s: %v", tc, route, err)
 				}
 			}
-			for way, route := range ways[1:] {
-				if !slices.Equal(heads[0], heads[way+1]) {
+			for routeIndex, route := range routes[1:] {
+				if !slices.Equal(heads[0], heads[routeIndex+1]) {
 					t.Errorf("%q from %s gives the function as a call\n%s\nand as %s\n%s",
-						q, from, strings.Join(heads[0], "\n"), route, strings.Join(heads[way+1], "\n"))
+						tc, from, strings.Join(heads[0], "\n"), route, strings.Join(heads[routeIndex+1], "\n"))
 				}
 			}
 		}
 	}
 }
 
-// differing are the fields that the table of the documentation names, by their canonical names.
-func differing(t *testing.T) map[string]bool {
+// documentedDifferences returns the canonical names of the header fields that, according to
+// docs/annotations.md, differ between call types.
+func documentedDifferences(t *testing.T) map[string]bool {
 	t.Helper()
 	page, err := os.ReadFile("../../docs/annotations.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, behind, ok := strings.Cut(string(page), "| field | call | async call | event |\n")
+	_, afterHeading, ok := strings.Cut(string(page), "| field | call | async call | event |\n")
 	if !ok {
 		t.Fatal("docs/annotations.md has no table of the fields that differ")
 	}
-	table, _, _ := strings.Cut(behind, "\n\n")
+	table, _, _ := strings.Cut(afterHeading, "\n\n")
 	names := map[string]bool{}
 	for row := range strings.Lines(table) {
 		first, _, _ := strings.Cut(strings.TrimPrefix(row, "|"), "|")
@@ -159,25 +162,25 @@ func differing(t *testing.T) map[string]bool {
 	return names
 }
 
-// head of the request of a case as the function has seen it, without the fields that may differ.
-func (a *app) head(id string, without map[string]bool) ([]string, error) {
+// recordedHeader returns the dump of the request whose X-Case field is id, without the ignored fields.
+func (a *testApp) recordedHeader(id string, ignored map[string]bool) ([]string, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	for _, saw := range a.seen {
-		lines := strings.Split(strings.TrimSpace(saw), "\n")
+	for _, dump := range a.dumps {
+		lines := strings.Split(strings.TrimSpace(dump), "\n")
 		if !slices.Contains(lines, "> X-Case: "+id) {
 			continue
 		}
 		return slices.DeleteFunc(lines, func(line string) bool {
 			name, _, _ := strings.Cut(strings.TrimPrefix(line, "> "), ":")
-			return without[name] || name == "X-Case"
+			return ignored[name] || name == "X-Case"
 		}), nil
 	}
-	return nil, errors.New("it has not come")
+	return nil, errors.New("request not received")
 }
 
-// send a request from an address of this machine, byte for byte, and give the status of its answer.
-func send(from, to, head, body string) (status int, err error) {
+// sendRaw writes a request verbatim from the local IP address from, and returns the final response status.
+func sendRaw(from, to, head, body string) (status int, err error) {
 	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(from)}, Timeout: 30 * time.Second}
 	conn, err := dialer.Dial("tcp", to)
 	if err != nil {
@@ -189,13 +192,13 @@ func send(from, to, head, body string) (status int, err error) {
 		return 0, fmt.Errorf("sending: %w", err)
 	}
 	for in := bufio.NewReader(conn); ; {
-		answer, err := http.ReadResponse(in, nil)
+		resp, err := http.ReadResponse(in, nil)
 		if err != nil {
-			return 0, fmt.Errorf("reading the answer: %w", err)
+			return 0, fmt.Errorf("reading the response: %w", err)
 		}
-		if answer.StatusCode >= 200 {
-			_, err = io.Copy(io.Discard, answer.Body)
-			return answer.StatusCode, err
+		if resp.StatusCode >= 200 {
+			_, err = io.Copy(io.Discard, resp.Body)
+			return resp.StatusCode, err
 		}
 	}
 }

@@ -16,21 +16,22 @@ import (
 	testgrpc "google.golang.org/grpc/interop/grpc_testing"
 )
 
-// app is the function that everybody calls. It does what applications and their frameworks do, and says what it saw.
-type app struct {
+// testApp is the function under test. It imitates behaviours of real applications and frameworks, and records
+// the requests that it receives.
+type testApp struct {
 	name    string
 	address string // host:port
-	folder  string // of its git repositories
+	gitDir  string // root of its git repositories
 	grpc    *grpc.Server
 
-	mu   sync.Mutex
-	seen []string // guarded by mu; what saw says of each request
+	mu    sync.Mutex
+	dumps []string // results of dumpRequest; guarded by mu
 }
 
 // startApp serves a function until the test ends.
-func startApp(t *testing.T, name string) *app {
+func startApp(t *testing.T, name string) *testApp {
 	t.Helper()
-	a := &app{name: name, folder: t.TempDir(), grpc: grpc.NewServer()}
+	a := &testApp{name: name, gitDir: t.TempDir(), grpc: grpc.NewServer()}
 	testgrpc.RegisterTestServiceServer(a.grpc, testService{})
 	server := httptest.NewUnstartedServer(a)
 	server.Config.Protocols = new(http.Protocols)
@@ -42,16 +43,17 @@ func startApp(t *testing.T, name string) *app {
 	return a
 }
 
-// ServeHTTP answers by the path, which has a prefix where the function keeps it.
-func (a *app) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+// ServeHTTP selects a behaviour by the first path segment after the optional /function/NAME prefix. For any
+// other path it records the request and responds with its dump.
+func (a *testApp) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	path := strings.TrimPrefix(r.URL.Path, "/function/"+a.name)
 	first, rest, _ := strings.Cut(strings.TrimPrefix(path, "/"), "/")
 	switch first {
 	case "health":
 		return
-	case "early": // /early/STATUS: the answer comes before the body is read, which is read then, as Node's server does
+	case "early": // /early/STATUS responds before reading the body, as Node's server does
 		status, _ := strconv.Atoi(rest)
-		early(w, r, status)
+		serveEarlyResponse(w, r, status)
 		return
 	case "count":
 		n, err := io.Copy(io.Discard, r.Body)
@@ -63,11 +65,11 @@ func (a *app) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case "there":
 		fmt.Fprint(w, "there")
 		return
-	case "redirect": // as frameworks build an address: from Host
+	case "redirect": // builds an absolute URL from Host, as frameworks do
 		w.Header().Set("Location", "http://"+r.Host+"/there")
 		w.WriteHeader(http.StatusFound)
 		return
-	case "login": // of an application that knows no other place than /
+	case "login": // like an application that assumes it is mounted at /
 		w.Header().Set("Location", "/there")
 		w.Header().Set("Set-Cookie", "sid=1; Path=/; HttpOnly")
 		w.WriteHeader(http.StatusFound)
@@ -77,45 +79,46 @@ func (a *app) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusFound)
 		return
 	case "cors":
-		cors(w, r)
+		serveCORS(w, r)
 		return
 	case "page":
 		w.Header().Set("Content-Type", "text/html")
-		fmt.Fprint(w, ownPage)
+		fmt.Fprint(w, sameOriginPage)
 		return
 	case "socket":
-		socket.ServeHTTP(w, r)
+		echoWebSocket.ServeHTTP(w, r)
 		return
 	case "git":
-		a.git(w, r)
+		a.serveGit(w, r)
 		return
 	case "docker":
-		docker(w, r)
+		serveDockerAPI(w, r)
 		return
 	case "kubernetes":
-		kubernetes(w, r)
+		serveKubernetesAPI(w, r)
 		return
 	case "grpc.testing.TestService":
 		a.grpc.ServeHTTP(w, r)
 		return
 	case "upgrade":
-		upgrade(w, r, r.Header.Get("Upgrade"))
+		serveUpgrade(w, r, r.Header.Get("Upgrade"))
 		return
 	case "upgrade-to-another":
-		upgrade(w, r, "another")
+		serveUpgrade(w, r, "another")
 		return
 	}
-	saw := a.saw(r)
+	dump := a.dumpRequest(r)
 	a.mu.Lock()
-	a.seen = append(a.seen, saw)
+	a.dumps = append(a.dumps, dump)
 	a.mu.Unlock()
 	if r.Method != http.MethodHead {
-		_, _ = io.WriteString(w, saw)
+		_, _ = io.WriteString(w, dump)
 	}
 }
 
-// saw is a request in lines that begin with >, its fields sorted, without those of every call.
-func (a *app) saw(r *http.Request) string {
+// dumpRequest formats a request as lines that start with ">": the request line, the sorted header fields, and
+// the body size.
+func (a *testApp) dumpRequest(r *http.Request) string {
 	body, err := io.ReadAll(r.Body)
 	lines := []string{"> Host: " + r.Host}
 	for name, values := range r.Header {
@@ -131,20 +134,20 @@ func (a *app) saw(r *http.Request) string {
 	return strings.Join(append([]string{first}, lines...), "\n") + "\n"
 }
 
-// got says whether a request that had all these lines has come.
-func (a *app) got(lines ...string) bool {
+// hasReceived reports whether the dump of some received request contains all of these lines.
+func (a *testApp) hasReceived(lines ...string) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return slices.ContainsFunc(a.seen, func(saw string) bool {
-		has := strings.Split(saw, "\n")
-		return !slices.ContainsFunc(lines, func(line string) bool { return !slices.Contains(has, line) })
+	return slices.ContainsFunc(a.dumps, func(dump string) bool {
+		dumpLines := strings.Split(dump, "\n")
+		return !slices.ContainsFunc(lines, func(line string) bool { return !slices.Contains(dumpLines, line) })
 	})
 }
 
-// early answers at once, and takes the body then.
-func early(w http.ResponseWriter, r *http.Request, status int) {
+// serveEarlyResponse sends the complete response and only then reads the request body.
+func serveEarlyResponse(w http.ResponseWriter, r *http.Request, status int) {
 	control := http.NewResponseController(w)
-	_ = control.EnableFullDuplex() // HTTP/2 always has it
+	_ = control.EnableFullDuplex() // HTTP/2 is always full duplex
 	w.Header().Set("Content-Length", "5")
 	w.WriteHeader(status)
 	_, _ = io.WriteString(w, "early")
@@ -152,8 +155,8 @@ func early(w http.ResponseWriter, r *http.Request, status int) {
 	_, _ = io.Copy(io.Discard, r.Body)
 }
 
-// cors answers pages of other origins as an application with sessions does: by name, and with credentials.
-func cors(w http.ResponseWriter, r *http.Request) {
+// serveCORS handles CORS like an application with sessions: it echoes the origin and allows credentials.
+func serveCORS(w http.ResponseWriter, r *http.Request) {
 	origin := r.Header.Get("Origin")
 	h := w.Header()
 	h.Add("Vary", "Origin")
@@ -173,8 +176,8 @@ func cors(w http.ResponseWriter, r *http.Request) {
 	fmt.Fprint(w, "for ", origin)
 }
 
-// socket is a WebSocket that only pages of its own host may open, as most libraries have it by default.
-var socket = websocket.Server{
+// echoWebSocket is an echo server that rejects cross-origin pages, as most WebSocket libraries do by default.
+var echoWebSocket = websocket.Server{
 	Handshake: func(_ *websocket.Config, r *http.Request) error {
 		if origin := r.Header.Get("Origin"); origin != "" && origin != "http://"+r.Host {
 			return fmt.Errorf("a page of %s on %s", origin, r.Host)
@@ -184,8 +187,8 @@ var socket = websocket.Server{
 	Handler: func(conn *websocket.Conn) { _, _ = io.Copy(conn, conn) },
 }
 
-// upgrade switches to any protocol and sends back what it is sent.
-func upgrade(w http.ResponseWriter, r *http.Request, protocol string) {
+// serveUpgrade switches to the given protocol and echoes what it receives.
+func serveUpgrade(w http.ResponseWriter, r *http.Request, protocol string) {
 	conn, rw, err := http.NewResponseController(w).Hijack()
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusInternalServerError)

@@ -15,14 +15,14 @@ import (
 )
 
 //go:embed testdata/page.html
-var foreignPage string
+var crossOriginPage string
 
 //go:embed testdata/own.html
-var ownPage string
+var sameOriginPage string
 
-// browser runs what the table asks in a real browser: a page of another origin calls functions with credentials, and an application's
-// own page opens a WebSocket.
-func browser(t *testing.T, s *stand) {
+// testBrowser checks two things in Chromium: a page of another origin can call functions with credentials,
+// and an application's own page can open a WebSocket.
+func testBrowser(t *testing.T, s *fixture) {
 	binary, err := exec.LookPath("chromium")
 	if err != nil {
 		t.Skip("chromium is not installed (apt-get install chromium)")
@@ -31,31 +31,31 @@ func browser(t *testing.T, s *stand) {
 	pages := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method != http.MethodPost {
 			w.Header().Set("Content-Type", "text/html")
-			_, _ = io.WriteString(w, foreignPage)
+			_, _ = io.WriteString(w, crossOriginPage)
 			return
 		}
 		report, _ := io.ReadAll(r.Body)
 		reports <- string(report)
 	}))
 	defer pages.Close()
-	_, port, _ := strings.Cut(s.edge, ":")
-	_, alone, _ := strings.Cut(s.apps["app"].address, ":")
-	_, own, _ := strings.Cut(pages.Listener.Addr().String(), ":")
-	page := "http://page.example.org:" + own + "/?" + url.Values{
-		"report": {"http://page.example.org:" + own + "/report"},
-		"app":    {"http://app.example.com:" + port + "/function/app", "http://app.example.com:" + port, "http://app.example.com:" + alone},
-		"keyed":  {"http://" + s.edge + "/function/keyed"}, "key": {keyOfAFriend},
-		"async": {"http://" + s.edge + "/async-function/app/from-a-page"},
-		"own":   {"http://app.example.com:" + port + "/page", "http://app.example.com:" + alone + "/page"},
+	_, port, _ := strings.Cut(s.edgeAddress, ":")
+	_, appPort, _ := strings.Cut(s.apps["app"].address, ":")
+	_, pagePort, _ := strings.Cut(pages.Listener.Addr().String(), ":")
+	page := "http://page.example.org:" + pagePort + "/?" + url.Values{
+		"report": {"http://page.example.org:" + pagePort + "/report"},
+		"app":    {"http://app.example.com:" + port + "/function/app", "http://app.example.com:" + port, "http://app.example.com:" + appPort},
+		"keyed":  {"http://" + s.edgeAddress + "/function/keyed"}, "key": {testAPIKey},
+		"async": {"http://" + s.edgeAddress + "/async-function/app/from-a-page"},
+		"own":   {"http://app.example.com:" + port + "/page", "http://app.example.com:" + appPort + "/page"},
 	}.Encode()
 
 	args := []string{
 		"--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking", "--disable-component-update",
 		"--disable-sync", "--user-data-dir=" + t.TempDir(), "--host-resolver-rules=MAP *.example.com 127.0.0.1, MAP *.example.org 127.0.0.1",
-		"--remote-debugging-port=0", // or it would end once the page is there
+		"--remote-debugging-port=0", // keeps Chromium running after the page has loaded
 	}
 	if os.Geteuid() == 0 {
-		args = append(args, "--no-sandbox") // as root it does not start otherwise
+		args = append(args, "--no-sandbox") // required when running as root
 	}
 	var output strings.Builder
 	cmd := exec.CommandContext(t.Context(), binary, append(args, page)...)
@@ -65,7 +65,7 @@ func browser(t *testing.T, s *stand) {
 		t.Fatal(err)
 	}
 	defer func() {
-		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) // with its children
+		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) // the whole process group
 		_ = cmd.Wait()
 		if t.Failed() {
 			t.Logf("%.3000s", output.String())
@@ -74,7 +74,7 @@ func browser(t *testing.T, s *stand) {
 	const cors = "with credentials and a preflight: 200 17 for http://page.example.org:"
 	for i, want := range []string{
 		strings.Join([]string{
-			cors + own, cors + own, cors + own,
+			cors + pagePort, cors + pagePort, cors + pagePort,
 			"an app without CORS: 200 there", "with a key: 200 there", "a call for later: 202 36",
 		}, "\n"),
 		"its own page: hello", "its own page: hello",

@@ -1,5 +1,5 @@
-// Package clients calls functions with clients that nobody here wrote, and with requests that are odd but right. Each request
-// goes to the function alone and through SlimFaas, and both must give the same right answer.
+// Package clients tests SlimFaas with third-party clients and with unusual but valid requests. Each request
+// is sent both directly to the function and through SlimFaas, and both must produce the expected response.
 package clients
 
 import (
@@ -18,11 +18,11 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-// mostBody is the largest body in bytes that functions take which say nothing of it.
-const mostBody = 30 << 20
+// maxBodyBytes is the request body limit for functions without a MaxBodySize annotation.
+const maxBodyBytes = 30 << 20
 
-// functions of the table, and their annotations without SlimFaas/.
-var functions = map[string]map[string]string{
+// functionAnnotations maps each test function to its annotations, without the "SlimFaas/" prefix.
+var functionAnnotations = map[string]map[string]string{
 	"app":      {"Host": "app.example.com", "SubscribeEvents": "Public:odd"},
 	"preserve": {"PreserveHost": "true"},
 	"based":    {"KeepPrefix": "true", "PathsStartWithVisibility": "Private:/admin", "SubscribeEvents": "Public:based"},
@@ -33,114 +33,114 @@ var functions = map[string]map[string]string{
 	"large":    {"MaxBodySize": "64Mi"},
 }
 
-const keyOfAFriend = "key-of-a-friend-0123456789"
+const testAPIKey = "key-of-a-friend-0123456789"
 
-// stand is what the table is asked of.
-type stand struct {
-	c       *cluster.Cluster
-	apps    map[string]*app
-	edge    string // host:port
-	outside string // the same for callers from outside; empty: nobody can be outside
+// fixture is a running SlimFaas stack with one testApp per function.
+type fixture struct {
+	cluster         *cluster.Cluster
+	apps            map[string]*testApp
+	edgeAddress     string // host:port
+	externalAddress string // the edge on a non-loopback address; empty if the machine has none
 }
 
-func newStand(t *testing.T) *stand {
+func newFixture(t *testing.T) *fixture {
 	t.Helper()
-	s := &stand{apps: map[string]*app{}}
+	s := &fixture{apps: map[string]*testApp{}}
 	var manifest strings.Builder
-	for _, name := range slices.Sorted(maps.Keys(functions)) {
+	for _, name := range slices.Sorted(maps.Keys(functionAnnotations)) {
 		s.apps[name] = startApp(t, name)
 		fmt.Fprintf(&manifest, "  %s:\n    debugUrl: http://%s\n    health: {path: /health}\n    annotations:\n      SlimFaas/Function: \"true\"\n", name, s.apps[name].address)
-		for key, value := range functions[name] {
+		for key, value := range functionAnnotations[name] {
 			fmt.Fprintf(&manifest, "      SlimFaas/%s: %q\n", key, value)
 		}
 	}
 	keys := filepath.Join(t.TempDir(), "keys")
-	if err := os.WriteFile(keys, []byte("friend "+keyOfAFriend+"\n"), 0o600); err != nil {
+	if err := os.WriteFile(keys, []byte("friend "+testAPIKey+"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	s.c = cluster.Start(t, cluster.Options{
-		Queues: 1, Functions: manifest.String(), Env: []string{fmt.Sprint("EDGE_MAX_BODY_BYTES=", mostBody), "EDGE_API_KEYS_FILE=" + keys, "EDGE_TRUSTED_PROXIES=" + trustedProxy},
+	s.cluster = cluster.Start(t, cluster.Options{
+		Queues: 1, Functions: manifest.String(), Env: []string{fmt.Sprint("EDGE_MAX_BODY_BYTES=", maxBodyBytes), "EDGE_API_KEYS_FILE=" + keys, "EDGE_TRUSTED_PROXIES=" + trustedProxy},
 	})
-	s.edge = strings.TrimPrefix(s.c.URL(0), "http://")
+	s.edgeAddress = strings.TrimPrefix(s.cluster.URL(0), "http://")
 	if address := cluster.OutsideAddress(t); address != "" {
-		_, port, _ := net.SplitHostPort(s.edge)
-		s.outside = net.JoinHostPort(address, port)
+		_, port, _ := net.SplitHostPort(s.edgeAddress)
+		s.externalAddress = net.JoinHostPort(address, port)
 	}
 	return s
 }
 
-// TestClients is the table. The requests come first, one after the other, for each takes no time. Then the clients, of which some are
-// large programs: a few at a time, or a small machine has none left to answer them.
+// TestClients first runs the raw request cases, which are quick, in sequence. It then runs the real clients a
+// few at a time, because some are large programs that would starve the stack on a small machine.
 func TestClients(t *testing.T) {
-	s := newStand(t)
-	for part, requests := range map[string][]request{
-		"upgrades": upgrades, "versions": versions, "methods": methods, "limits": limits, "names": names, "origins": origins, "hooks": hooks,
+	s := newFixture(t)
+	for group, requests := range map[string][]requestCase{
+		"upgrades": upgradeCases, "versions": protocolCases, "methods": methodCases, "limits": limitCases, "names": hostAndPathCases, "origins": corsCases, "hooks": webhookCases,
 	} {
-		for _, q := range requests {
-			t.Run(part+"/"+q.name, func(t *testing.T) { q.run(t, s) })
+		for _, tc := range requests {
+			t.Run(group+"/"+tc.name, func(t *testing.T) { tc.run(t, s) })
 		}
 	}
-	t.Run("a call, an async call and an event", func(t *testing.T) { alike(t, s) })
-	clients := map[string]func(*testing.T, *stand){
-		"browser": browser, "early answers": earlyAnswers, "calls for later": callsForLater, "an idle connection": idleConnection,
+	t.Run("a call, an async call and an event", func(t *testing.T) { testCallTypesGetSameHeaders(t, s) })
+	clients := map[string]func(*testing.T, *fixture){
+		"browser": testBrowser, "early responses": testEarlyResponses, "async request paths": testAsyncRequestPaths, "an idle connection": testIdleConnectionStaysOpen,
 	}
-	for name, use := range tools {
-		clients[name] = func(t *testing.T, s *stand) { runTool(t, s, use) }
+	for name, use := range toolTests {
+		clients[name] = func(t *testing.T, s *fixture) { runTool(t, s, use) }
 	}
-	for _, p := range programs {
-		clients[p.name] = func(t *testing.T, s *stand) { runProgram(t, s, p.command, p.env, p.missing) }
+	for _, p := range clientPrograms {
+		clients[p.name] = func(t *testing.T, s *fixture) { runProgram(t, s, p.command, p.env, p.skipReason) }
 	}
-	few := make(chan struct{}, 3)
-	t.Run("client", func(t *testing.T) { // ends before the cluster does
+	semaphore := make(chan struct{}, 3)
+	t.Run("client", func(t *testing.T) { // makes the parallel subtests finish before the cluster stops
 		for name, run := range clients {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
-				few <- struct{}{}
-				defer func() { <-few }()
+				semaphore <- struct{}{}
+				defer func() { <-semaphore }()
 				run(t, s)
 			})
 		}
 	})
 }
 
-// callsForLater: an application with a base path gets calls and events from the queue under the same path as others, and a webhook comes
-// as it was sent.
-func callsForLater(t *testing.T, s *stand) {
-	for _, q := range []struct {
+// testAsyncRequestPaths checks the path under which async calls and events reach a function. An application
+// with a base path gets the same prefix as for sync calls, and a webhook keeps its original path.
+func testAsyncRequestPaths(t *testing.T, s *fixture) {
+	for _, tc := range []struct {
 		host, path string
 		status     int
 		function   string
-		comes      string
+		wantLine   string
 	}{
 		{"", "/async-function/app/later?x", 202, "app", "> POST /later?x"},
 		{"", "/async-function/based/later?x", 202, "based", "> POST /function/based/later?x"},
 		{"", "/publish-event/based/event", 204, "based", "> POST /function/based/event"},
 		{"hooks.example.com", "/hooks/later?x", 202, "hooks", "> POST /hooks/later?x"},
 	} {
-		req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, s.c.URL(0)+q.path, strings.NewReader("hello"))
+		req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, s.cluster.URL(0)+tc.path, strings.NewReader("hello"))
 		if err != nil {
 			t.Fatal(err)
 		}
-		req.Host = q.host
-		answer, err := cluster.Client.Do(req)
+		req.Host = tc.host
+		resp, err := cluster.Client.Do(req)
 		if err != nil {
 			t.Fatal(err)
 		}
-		_ = answer.Body.Close()
-		if answer.StatusCode != q.status {
-			t.Errorf("%s%s: %d, want %d", q.host, q.path, answer.StatusCode, q.status)
+		_ = resp.Body.Close()
+		if resp.StatusCode != tc.status {
+			t.Errorf("%s%s: %d, want %d", tc.host, tc.path, resp.StatusCode, tc.status)
 			continue
 		}
 		if err := cluster.Poll(t.Context(), 20*time.Second, func() error {
-			if !s.apps[q.function].got(q.comes, "> body of 5, <nil>") {
-				return errors.New("it has not come")
+			if !s.apps[tc.function].hasReceived(tc.wantLine, "> body of 5, <nil>") {
+				return errors.New("request not received")
 			}
 			return nil
 		}); err != nil {
-			t.Errorf("%s%s as %s: %v", q.host, q.path, q.comes, err)
+			t.Errorf("%s%s as %s: %v", tc.host, tc.path, tc.wantLine, err)
 		}
 	}
 }
 
-// pace shapes what a client does: it never waits for the system under test to get somewhere.
-func pace(d time.Duration) { <-time.After(d) }
+// clientPause simulates a slow or idle client. Do not use it to wait for the system under test.
+func clientPause(d time.Duration) { <-time.After(d) }

@@ -18,38 +18,40 @@ import (
 	"time"
 )
 
-// earlyAnswers: a function answers before the body of the call has come, as it does for a session that has ended. The call that is next
-// on the same connection must not pay for it. A thousand times each with SLIMFAAS_FULL=1 (make chaos).
-func earlyAnswers(t *testing.T, s *stand) {
-	times := 100
+// testEarlyResponses covers a function that responds before the request body has arrived, as it might for an
+// expired session. The next request on the same connection must be unaffected. SLIMFAAS_FULL=1 (make chaos)
+// raises the number of rounds to 1,000.
+func testEarlyResponses(t *testing.T, s *fixture) {
+	rounds := 100
 	if os.Getenv("SLIMFAAS_FULL") == "1" {
-		times = 1000
+		rounds = 1000
 	}
 	for _, size := range []int{10, 100_000, 1 << 20} {
-		for name, try := range map[string]func(t *testing.T, address, prefix string, size, times int){"by itself": onOneConnection, "through a Go proxy": behindAGoProxy} {
+		for name, check := range map[string]func(t *testing.T, address, prefix string, size, rounds int){"by itself": checkEarlyResponsesOnOneConnection, "through a Go proxy": checkEarlyResponsesBehindProxy} {
 			t.Run(fmt.Sprintf("%d bytes %s", size, name), func(t *testing.T) {
-				try(t, s.apps["app"].address, "", size, times)
-				try(t, s.edge, "/function/app", size, times)
+				check(t, s.apps["app"].address, "", size, rounds)
+				check(t, s.edgeAddress, "/function/app", size, rounds)
 			})
 		}
 	}
 }
 
-// onOneConnection is a caller who keeps its connection unless it is told that it ends. Every other time it does not send the body before
-// the answer is there. For a short body no connection is given up.
-func onOneConnection(t *testing.T, address, prefix string, size, times int) {
+// checkEarlyResponsesOnOneConnection reuses its connection until the server announces a close. In every other
+// round it sends the body only after the response. With a small body the server must never close the
+// connection.
+func checkEarlyResponsesOnOneConnection(t *testing.T, address, prefix string, size, rounds int) {
 	t.Helper()
 	body := bytes.Repeat([]byte("x"), size)
 	var conn net.Conn
 	var in *bufio.Reader
-	hangUp := func() {
+	closeConn := func() {
 		if conn != nil {
 			_ = conn.Close()
 		}
 		conn = nil
 	}
-	defer hangUp()
-	answer := func() (status int, closes bool, err error) {
+	defer closeConn()
+	readResponse := func() (status int, closes bool, err error) {
 		res, err := http.ReadResponse(in, nil)
 		if err != nil {
 			return 0, true, err
@@ -58,8 +60,8 @@ func onOneConnection(t *testing.T, address, prefix string, size, times int) {
 		_, err = io.Copy(io.Discard, res.Body)
 		return res.StatusCode, res.Close, err
 	}
-	givenUp := 0
-	for i := range times {
+	closedByServer := 0
+	for i := range rounds {
 		if conn == nil {
 			var err error
 			if conn, err = net.DialTimeout("tcp", address, 5*time.Second); err != nil {
@@ -69,48 +71,49 @@ func onOneConnection(t *testing.T, address, prefix string, size, times int) {
 		}
 		_ = conn.SetDeadline(time.Now().Add(10 * time.Second))
 		_, _ = fmt.Fprintf(conn, "POST %s/early/401 HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n", prefix, size)
-		late := i%2 == 0
-		if !late {
-			pace(time.Millisecond) // a body that comes a moment after its head
+		bodyAfterResponse := i%2 == 0
+		if !bodyAfterResponse {
+			clientPause(time.Millisecond) // the body arrives shortly after the header
 			_, _ = conn.Write(body)
 		}
-		status, closes, err := answer()
+		status, closes, err := readResponse()
 		if status != http.StatusUnauthorized || err != nil {
-			t.Errorf("%s%s: early answer %d: %d, %v", address, prefix, i, status, err)
+			t.Errorf("%s%s: early response %d: %d, %v", address, prefix, i, status, err)
 			return
 		}
 		if closes {
-			givenUp++
-			hangUp()
+			closedByServer++
+			closeConn()
 			continue
 		}
-		if late {
+		if bodyAfterResponse {
 			_, _ = conn.Write(body)
 		}
 		_, _ = fmt.Fprintf(conn, "GET %s/there HTTP/1.1\r\nHost: x\r\n\r\n", prefix)
-		if status, _, err := answer(); status != http.StatusOK || err != nil {
-			t.Errorf("%s%s: the call after early answer %d: %d, %v", address, prefix, i, status, err)
+		if status, _, err := readResponse(); status != http.StatusOK || err != nil {
+			t.Errorf("%s%s: request after early response %d: %d, %v", address, prefix, i, status, err)
 			return
 		}
 	}
-	if size <= 256<<10 && givenUp > 0 {
-		t.Errorf("%s%s: %d of %d connections were given up for %d bytes", address, prefix, givenUp, times, size)
+	if size <= 256<<10 && closedByServer > 0 {
+		t.Errorf("%s%s: %d of %d connections were closed for a body of %d bytes", address, prefix, closedByServer, rounds, size)
 	}
 }
 
-// moment is a body that comes a moment after its head.
-type moment struct {
+// delayedReader pauses before its first read, so that a body arrives shortly after its header.
+type delayedReader struct {
 	io.Reader
 	once sync.Once
 }
 
-func (m *moment) Read(p []byte) (int, error) {
-	m.once.Do(func() { pace(time.Millisecond) })
+func (m *delayedReader) Read(p []byte) (int, error) {
+	m.once.Do(func() { clientPause(time.Millisecond) })
 	return m.Reader.Read(p)
 }
 
-// behindAGoProxy: Traefik, Caddy and many others keep their connections for the calls of other people.
-func behindAGoProxy(t *testing.T, address, prefix string, size, times int) {
+// checkEarlyResponsesBehindProxy sends the requests through a Go reverse proxy. Like Traefik and Caddy, it
+// reuses connections across clients, so a broken connection would fail another client's request.
+func checkEarlyResponsesBehindProxy(t *testing.T, address, prefix string, size, rounds int) {
 	t.Helper()
 	transport := &http.Transport{MaxIdleConnsPerHost: 64}
 	defer transport.CloseIdleConnections()
@@ -130,34 +133,35 @@ func behindAGoProxy(t *testing.T, address, prefix string, size, times int) {
 		return fmt.Sprint(w.Code, " ", w.Body)
 	}
 	var lostEarly, lostOthers atomic.Int64
-	var why atomic.Value
+	var lastFailure atomic.Value
 	var callers sync.WaitGroup
 	for range 8 {
 		callers.Go(func() {
-			for range times / 8 {
-				if got := call(prefix+"/early/401", &moment{Reader: strings.NewReader(strings.Repeat("x", size))}, size); got != "401 early" {
+			for range rounds / 8 {
+				if got := call(prefix+"/early/401", &delayedReader{Reader: strings.NewReader(strings.Repeat("x", size))}, size); got != "401 early" {
 					lostEarly.Add(1)
-					why.Store(got)
+					lastFailure.Store(got)
 				}
 				if got := call(prefix+"/count", strings.NewReader("x"), 1); got != "200 1" {
 					lostOthers.Add(1)
-					why.Store(got)
+					lastFailure.Store(got)
 				}
 			}
 		})
 	}
 	callers.Wait()
 	if lostEarly.Load()+lostOthers.Load() > 0 {
-		t.Errorf("%s%s: of %d calls each, %d early answers and %d calls of others were lost: %v", address, prefix, times, lostEarly.Load(), lostOthers.Load(), why.Load())
+		t.Errorf("%s%s: of %d calls each, %d early answers and %d calls of others were lost: %v", address, prefix, rounds, lostEarly.Load(), lostOthers.Load(), lastFailure.Load())
 	}
 }
 
-// idleConnection: balancers in front keep their connections for a minute (AWS) and longer, and ours must not end first.
-func idleConnection(t *testing.T, s *stand) {
+// testIdleConnectionStaysOpen checks that the edge does not close an idle connection before a load balancer
+// does. Load balancers keep theirs for a minute (AWS) or longer.
+func testIdleConnectionStaysOpen(t *testing.T, s *fixture) {
 	if os.Getenv("SLIMFAAS_FULL") != "1" {
 		t.Skip("it takes more than a minute: SLIMFAAS_FULL=1")
 	}
-	conn, err := net.Dial("tcp", s.edge)
+	conn, err := net.Dial("tcp", s.edgeAddress)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -165,14 +169,14 @@ func idleConnection(t *testing.T, s *stand) {
 	in := bufio.NewReader(conn)
 	for i := range 2 {
 		_, _ = io.WriteString(conn, "GET /function/app/there HTTP/1.1\r\nHost: x\r\n\r\n")
-		answer, err := http.ReadResponse(in, nil)
+		resp, err := http.ReadResponse(in, nil)
 		if err != nil {
 			t.Fatalf("call %d: %v", i, err)
 		}
-		_, _ = io.Copy(io.Discard, answer.Body)
-		_ = answer.Body.Close()
+		_, _ = io.Copy(io.Discard, resp.Body)
+		_ = resp.Body.Close()
 		if i == 0 {
-			pace(75 * time.Second) // a balancer without calls
+			clientPause(75 * time.Second) // an idle load balancer
 		}
 	}
 }

@@ -7,12 +7,13 @@ import (
 	"testing"
 )
 
-// programs call with clients that nobody here wrote. Each does the same six things, and prints what became of them.
-var programs = []struct {
-	name    string
-	command []string
-	env     string
-	missing string // how to get it
+// clientPrograms are scripts that use third-party HTTP clients. Each runs the same six checks against two
+// base URLs and prints the results.
+var clientPrograms = []struct {
+	name       string
+	command    []string
+	env        string
+	skipReason string // shown when the client is not installed
 }{
 	{"JDK HttpClient", []string{"java", "testdata/Calls.java"}, "", "a JDK of 17 or later is not installed"},
 	{"Node fetch", []string{"node", "testdata/fetch.mjs"}, "", "Node is not installed"},
@@ -24,7 +25,7 @@ var programs = []struct {
 	{"curl --http2", []string{"sh", "testdata/curl.sh"}, "OPTIONS=--http2", "curl is not installed"},
 }
 
-const theSixThings = `
+const wantProgramOutput = `
 get: there
 post: 5
 stream: 300000
@@ -33,7 +34,9 @@ after early answers: 20
 large upload: 413
 `
 
-func runProgram(t *testing.T, s *stand, command []string, env, missing string) {
+// runProgram runs a client script against the function directly and through SlimFaas, and checks both
+// outputs.
+func runProgram(t *testing.T, s *fixture, command []string, env, missing string) {
 	t.Helper()
 	for _, needed := range [][]string{{command[0], "--version"}, {"curl", "--version"}, {"python3", "-c", "import requests"}} {
 		uses := needed[0] == command[0] || needed[0] == "curl" && strings.Contains(command[1], "curl")
@@ -44,15 +47,15 @@ func runProgram(t *testing.T, s *stand, command []string, env, missing string) {
 			t.Skip(missing)
 		}
 	}
-	cmd := exec.CommandContext(t.Context(), command[0], append(command[1:], "http://"+s.apps["app"].address, "http://"+s.edge+"/function/app")...)
+	cmd := exec.CommandContext(t.Context(), command[0], append(command[1:], "http://"+s.apps["app"].address, "http://"+s.edgeAddress+"/function/app")...)
 	cmd.Env = append(os.Environ(), env)
 	out, err := cmd.CombinedOutput()
 	_, blocks, _ := strings.Cut(string(out), "--")
-	alone, through, _ := strings.Cut(blocks, "--")
-	if err != nil || alone != theSixThings {
-		t.Errorf("of the function alone: %v\n%s", err, out)
+	direct, proxied, _ := strings.Cut(blocks, "--")
+	if err != nil || direct != wantProgramOutput {
+		t.Errorf("direct to the function: %v\n%s", err, out)
 	}
-	if through != theSixThings {
-		t.Errorf("through us:%s", through)
+	if proxied != wantProgramOutput {
+		t.Errorf("through SlimFaas:%s", proxied)
 	}
 }

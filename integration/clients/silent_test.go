@@ -19,22 +19,23 @@ import (
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
-// silence is longer than a gRPC server bears an impatient client: it ends the connection after the third ping within five minutes.
-const silence = 75 * time.Second
+// responseDelay is long enough to expose a proxy that sends keepalive pings too often. A gRPC server closes
+// the connection after the third ping within five minutes.
+const responseDelay = 75 * time.Second
 
-// slowService computes for a while before it answers.
+// slowService responds after responseDelay.
 type slowService struct {
 	testgrpc.UnimplementedTestServiceServer
 }
 
 func (slowService) UnaryCall(ctx context.Context, in *testgrpc.SimpleRequest) (*testgrpc.SimpleResponse, error) {
-	if !notify.Pause(ctx, silence) {
+	if !notify.Pause(ctx, responseDelay) {
 		return nil, ctx.Err()
 	}
 	return &testgrpc.SimpleResponse{Payload: in.GetPayload()}, nil
 }
 
-// slowPython is the same with the server that Python, Ruby, PHP and C++ have.
+// slowPython is the equivalent of slowService on the gRPC core that Python, Ruby, PHP and C++ share.
 const slowPython = `
 import concurrent.futures, grpc, sys, time
 def answer(request, context):
@@ -50,8 +51,8 @@ server.start()
 server.wait_for_termination()
 `
 
-// TestClientsOfSilentGRPCServersAreAnswered: real servers, which count pings, answer a call after more than a minute.
-func TestClientsOfSilentGRPCServersAreAnswered(t *testing.T) {
+// Real gRPC servers limit keepalive pings. A call that takes more than a minute must still succeed.
+func TestClientsOfSlowGRPCServersGetResponses(t *testing.T) {
 	if os.Getenv("SLIMFAAS_FULL") != "1" {
 		t.Skip("it takes more than a minute: SLIMFAAS_FULL=1")
 	}
@@ -70,7 +71,7 @@ func TestClientsOfSilentGRPCServersAreAnswered(t *testing.T) {
 		if err := python.Start(); err != nil {
 			t.Fatal(err)
 		}
-		t.Cleanup(func() { _ = python.Wait() }) // the test's end kills it
+		t.Cleanup(func() { _ = python.Wait() }) // killed when the test's context is cancelled
 	} else {
 		t.Log("Debian's python3-grpcio is not installed")
 	}
@@ -88,9 +89,9 @@ func TestClientsOfSilentGRPCServersAreAnswered(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer conn.Close()
-			answer, err := testgrpc.NewTestServiceClient(conn).UnaryCall(t.Context(), &testgrpc.SimpleRequest{Payload: &testgrpc.Payload{Body: []byte("x")}})
+			resp, err := testgrpc.NewTestServiceClient(conn).UnaryCall(t.Context(), &testgrpc.SimpleRequest{Payload: &testgrpc.Payload{Body: []byte("x")}})
 			if err != nil {
-				t.Errorf("after %v of silence: %v, %v", silence, answer, err)
+				t.Errorf("after %v of silence: %v, %v", responseDelay, resp, err)
 			}
 		})
 	}

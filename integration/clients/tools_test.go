@@ -25,18 +25,19 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// tools are commands and libraries that speak more than a request and its answer. Each gets the base address of the function.
-var tools = map[string]func(t *testing.T, base, folder string){
-	"git": useGit, "gRPC": useGRPC, "docker exec": useDocker, "kubectl exec": useKubectl,
+// toolTests use commands and libraries whose protocols go beyond one request and response. base is the
+// function's host:port with an optional path prefix.
+var toolTests = map[string]func(t *testing.T, base, gitDir string){
+	"git": testGit, "gRPC": testGRPC, "docker exec": testDockerExec, "kubectl exec": testKubectlExec,
 }
 
-func runTool(t *testing.T, s *stand, use func(t *testing.T, base, folder string)) {
-	t.Run("the function alone", func(t *testing.T) { use(t, s.apps["app"].address, s.apps["app"].folder) })
-	t.Run("through us", func(t *testing.T) { use(t, s.edge+"/function/app", s.apps["app"].folder) })
+func runTool(t *testing.T, s *fixture, test func(t *testing.T, base, gitDir string)) {
+	t.Run("direct", func(t *testing.T) { test(t, s.apps["app"].address, s.apps["app"].gitDir) })
+	t.Run("through SlimFaas", func(t *testing.T) { test(t, s.edgeAddress+"/function/app", s.apps["app"].gitDir) })
 }
 
-// command runs a program with a home of its own, and without this machine's proxies.
-func command(t *testing.T, name string, args ...string) string {
+// runCommand runs a program with a temporary home directory and no HTTP proxy, and returns its output.
+func runCommand(t *testing.T, name string, args ...string) string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -49,8 +50,9 @@ func command(t *testing.T, name string, args ...string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// git serves the repositories in the folder as hosting services do: a push needs a password, for which git is asked before it sends.
-func (a *app) git(w http.ResponseWriter, r *http.Request) {
+// serveGit serves the repositories in gitDir. Like hosting services, it challenges a push for a password
+// before git sends the data.
+func (a *testApp) serveGit(w http.ResponseWriter, r *http.Request) {
 	if _, password, _ := r.BasicAuth(); password != "secret" && strings.Contains(r.RequestURI, "git-receive-pack") {
 		w.Header().Set("WWW-Authenticate", `Basic realm="git"`)
 		w.WriteHeader(http.StatusUnauthorized)
@@ -61,7 +63,7 @@ func (a *app) git(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 		return
 	}
-	body, err := io.ReadAll(r.Body) // CGI has no body without a length
+	body, err := io.ReadAll(r.Body) // CGI needs a Content-Length
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
@@ -69,35 +71,35 @@ func (a *app) git(w http.ResponseWriter, r *http.Request) {
 	r.Body, r.ContentLength, r.TransferEncoding = io.NopCloser(bytes.NewReader(body)), int64(len(body)), nil
 	(&cgi.Handler{
 		Path: binary, Args: []string{"http-backend"}, Root: "/git",
-		Env: []string{"GIT_PROJECT_ROOT=" + a.folder, "GIT_HTTP_EXPORT_ALL=1", "REMOTE_USER=somebody"},
+		Env: []string{"GIT_PROJECT_ROOT=" + a.gitDir, "GIT_HTTP_EXPORT_ALL=1", "REMOTE_USER=somebody"},
 	}).ServeHTTP(w, r)
 }
 
-// useGit pushes more than git sends in one piece, and clones it.
-func useGit(t *testing.T, base, folder string) {
+// testGit pushes a commit that is large enough for a chunked request, and clones it.
+func testGit(t *testing.T, base, gitDir string) {
 	if _, err := exec.LookPath("git"); err != nil {
 		t.Skip("git is not installed")
 	}
 	work := t.TempDir()
 	repository := fmt.Sprintf("%x.git", time.Now().UnixNano())
-	command(t, "git", "init", "-q", "--bare", filepath.Join(folder, repository))
+	runCommand(t, "git", "init", "-q", "--bare", filepath.Join(gitDir, repository))
 	url := "http://somebody:secret@" + base + "/git/" + repository
-	command(t, "git", "clone", "-q", url, work+"/one")
+	runCommand(t, "git", "clone", "-q", url, work+"/one")
 	content := make([]byte, 3<<20)
 	_, _ = rand.Read(content)
 	if err := os.WriteFile(work+"/one/file", content, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	command(t, "git", "-C", work+"/one", "add", "file")
-	command(t, "git", "-C", work+"/one", "-c", "user.name=x", "-c", "user.email=x@example.com", "commit", "-q", "-m", "a large file")
-	command(t, "git", "-C", work+"/one", "push", "-q", "origin", "HEAD:main")
-	command(t, "git", "clone", "-q", "-b", "main", url, work+"/two")
+	runCommand(t, "git", "-C", work+"/one", "add", "file")
+	runCommand(t, "git", "-C", work+"/one", "-c", "user.name=x", "-c", "user.email=x@example.com", "commit", "-q", "-m", "a large file")
+	runCommand(t, "git", "-C", work+"/one", "push", "-q", "origin", "HEAD:main")
+	runCommand(t, "git", "clone", "-q", "-b", "main", url, work+"/two")
 	if got, err := os.ReadFile(work + "/two/file"); err != nil || !bytes.Equal(got, content) {
 		t.Errorf("what was cloned is not what was pushed: %d bytes, %v", len(got), err)
 	}
 }
 
-// testService is a part of what gRPC's own interoperability tests call.
+// testService implements part of gRPC's interoperability test service.
 type testService struct {
 	testgrpc.UnimplementedTestServiceServer
 }
@@ -115,7 +117,7 @@ func (testService) FullDuplexCall(stream testgrpc.TestService_FullDuplexCallServ
 	for {
 		in, err := stream.Recv()
 		if err != nil {
-			return nil //nolint:nilerr // the caller has said all
+			return nil //nolint:nilerr // the client has finished sending
 		}
 		if err := stream.Send(&testgrpc.StreamingOutputCallResponse{Payload: in.GetPayload()}); err != nil {
 			return err
@@ -123,8 +125,8 @@ func (testService) FullDuplexCall(stream testgrpc.TestService_FullDuplexCallServ
 	}
 }
 
-// useGRPC with a host name of the function's own: gRPC has no place for a prefix.
-func useGRPC(t *testing.T, base, _ string) {
+// testGRPC addresses the function by host name, because gRPC does not support a path prefix.
+func testGRPC(t *testing.T, base, _ string) {
 	address, _, _ := strings.Cut(base, "/")
 	conn, err := grpc.NewClient("passthrough:///"+address, grpc.WithAuthority("app.example.com"), grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithNoProxy())
 	if err != nil {
@@ -135,10 +137,10 @@ func useGRPC(t *testing.T, base, _ string) {
 	defer cancel()
 	client := testgrpc.NewTestServiceClient(conn)
 	payload := &testgrpc.Payload{Body: bytes.Repeat([]byte("x"), 300_000)}
-	var last metadata.MD
-	answer, err := client.UnaryCall(ctx, &testgrpc.SimpleRequest{Payload: payload}, grpc.Trailer(&last))
-	if err != nil || len(answer.GetPayload().GetBody()) != 300_000 || strings.Join(last.Get("x-last"), ",") != "1" {
-		t.Errorf("a call: %d bytes, %v, %v", len(answer.GetPayload().GetBody()), last, err)
+	var trailer metadata.MD
+	resp, err := client.UnaryCall(ctx, &testgrpc.SimpleRequest{Payload: payload}, grpc.Trailer(&trailer))
+	if err != nil || len(resp.GetPayload().GetBody()) != 300_000 || strings.Join(trailer.Get("x-last"), ",") != "1" {
+		t.Errorf("a call: %d bytes, %v, %v", len(resp.GetPayload().GetBody()), trailer, err)
 	}
 	_, err = client.UnaryCall(ctx, &testgrpc.SimpleRequest{ResponseStatus: &testgrpc.EchoStatus{Code: int32(codes.FailedPrecondition), Message: "not yet, é"}})
 	if s := status.Convert(err); s.Code() != codes.FailedPrecondition || s.Message() != "not yet, é" {
@@ -148,7 +150,7 @@ func useGRPC(t *testing.T, base, _ string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for i := range 10 { // each waits for the one before
+	for i := range 10 { // ping-pong, so buffering would deadlock
 		if err := stream.Send(&testgrpc.StreamingOutputCallRequest{Payload: payload}); err != nil {
 			t.Fatalf("message %d: %v", i, err)
 		}
@@ -164,8 +166,9 @@ func useGRPC(t *testing.T, base, _ string) {
 	}
 }
 
-// docker is as much of the engine as `docker exec` asks: it takes over the connection with an upgrade to tcp.
-func docker(w http.ResponseWriter, r *http.Request) {
+// serveDockerAPI implements the part of the Docker Engine API that `docker exec` uses, including the upgrade
+// to tcp.
+func serveDockerAPI(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Api-Version", "1.45")
 	w.Header().Set("Content-Type", "application/json")
 	switch path := r.URL.Path; {
@@ -179,7 +182,7 @@ func docker(w http.ResponseWriter, r *http.Request) {
 	case strings.HasSuffix(path, "/exec/run/json"):
 		fmt.Fprint(w, `{"ID":"run","Running":false,"ExitCode":0}`)
 	case strings.HasSuffix(path, "/exec/run/start"):
-		asked := r.Header.Get("Upgrade")
+		protocol := r.Header.Get("Upgrade")
 		_, _ = io.Copy(io.Discard, r.Body)
 		conn, rw, err := http.NewResponseController(w).Hijack()
 		if err != nil {
@@ -187,26 +190,26 @@ func docker(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 		defer conn.Close()
-		_, _ = fmt.Fprintf(conn, "HTTP/1.1 101 UPGRADED\r\nContent-Type: application/vnd.docker.multiplexed-stream\r\nConnection: Upgrade\r\nUpgrade: %s\r\n\r\n", asked)
-		said, _ := io.ReadAll(rw) // until it closes its side
-		_, _ = conn.Write(append(binary.BigEndian.AppendUint32([]byte{1, 0, 0, 0}, uint32(len(said))), said...))
+		_, _ = fmt.Fprintf(conn, "HTTP/1.1 101 UPGRADED\r\nContent-Type: application/vnd.docker.multiplexed-stream\r\nConnection: Upgrade\r\nUpgrade: %s\r\n\r\n", protocol)
+		stdin, _ := io.ReadAll(rw) // until the client half-closes
+		_, _ = conn.Write(append(binary.BigEndian.AppendUint32([]byte{1, 0, 0, 0}, uint32(len(stdin))), stdin...))
 	default:
 		http.NotFound(w, r)
 	}
 }
 
-func useDocker(t *testing.T, base, _ string) {
+func testDockerExec(t *testing.T, base, _ string) {
 	if _, err := exec.LookPath("docker"); err != nil {
 		t.Skip("the docker client is not installed")
 	}
-	got := command(t, "sh", "-c", `echo hello | docker -H "tcp://$1/docker" exec -i box cat`, "sh", base)
+	got := runCommand(t, "sh", "-c", `echo hello | docker -H "tcp://$1/docker" exec -i box cat`, "sh", base)
 	if got != "hello" {
 		t.Errorf("came back: %q", got)
 	}
 }
 
-// kubernetes is as much of an API server as `kubectl exec` asks.
-func kubernetes(w http.ResponseWriter, r *http.Request) {
+// serveKubernetesAPI implements the part of the Kubernetes API that `kubectl exec` uses.
+func serveKubernetesAPI(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "application/json")
 	switch path := r.URL.Path; {
 	case strings.HasSuffix(path, "/api"):
@@ -224,9 +227,9 @@ func kubernetes(w http.ResponseWriter, r *http.Request) {
 				return nil
 			},
 			Handler: func(conn *websocket.Conn) { // the first byte of a message is its channel
-				defer conn.Close() // says goodbye; without it kubectl fails
+				defer conn.Close() // kubectl fails without a close frame
 				conn.PayloadType = websocket.BinaryFrame
-				<-time.After(200 * time.Millisecond) // kubectl drops what comes before it listens, and a real container takes longer
+				<-time.After(200 * time.Millisecond) // kubectl drops output that arrives before it is reading
 				_, _ = conn.Write([]byte("\x01hello"))
 				_, _ = conn.Write([]byte("\x03" + `{"status":"Success"}`))
 			},
@@ -236,11 +239,11 @@ func kubernetes(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func useKubectl(t *testing.T, base, _ string) {
+func testKubectlExec(t *testing.T, base, _ string) {
 	if _, err := exec.LookPath("kubectl"); err != nil {
 		t.Skip("kubectl is not installed")
 	}
-	if got := command(t, "kubectl", "--server", "http://"+base+"/kubernetes", "exec", "box", "--", "echo", "hello"); got != "hello" {
+	if got := runCommand(t, "kubectl", "--server", "http://"+base+"/kubernetes", "exec", "box", "--", "echo", "hello"); got != "hello" {
 		t.Errorf("came back: %q", got)
 	}
 }

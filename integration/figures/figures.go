@@ -1,5 +1,5 @@
-// Package figures prints what benchmarks and timing tests have measured: one line for each figure, which a script can read as well
-// as a person.
+// Package figures prints the measurements (figures) of benchmarks and timing tests, one per line, in a format
+// that both people and scripts can read.
 package figures
 
 import (
@@ -8,10 +8,10 @@ import (
 	"slices"
 )
 
-// baseBar is what a change may cost at most: it keeps at least 0.95 of what the commit before it did.
-const baseBar = 0.95
+// minBaseRatio is the lowest acceptable performance relative to the base commit.
+const minBaseRatio = 0.95
 
-// Better says in which direction a figure improves.
+// Better is the direction in which a figure improves.
 type Better int
 
 // The directions of a figure.
@@ -20,20 +20,22 @@ const (
 	Smaller               // times, memory
 )
 
-// Line prints one figure beside that of its peer. The bar is what the ratio had to reach, as ">=1.60".
-func Line(to io.Writer, name, peerName string, ours, peer, ratio float64, bar string, ok bool) {
+// Line prints a figure next to that of the peer it is compared with. bar is the threshold that the ratio had
+// to meet, such as ">=1.60", and ok is whether it did.
+func Line(w io.Writer, name, peerName string, ours, peer, ratio float64, bar string, ok bool) {
 	verdict := "short"
 	if ok {
 		verdict = "ok"
 	}
-	fmt.Fprintf(to, "figure %s ours=%s peer=%s:%s ratio=%.2f bar=%s %s\n",
-		name, number(ours), peerName, number(peer), ratio, bar, verdict)
+	fmt.Fprintf(w, "figure %s ours=%s peer=%s:%s ratio=%.2f bar=%s %s\n",
+		name, formatNumber(ours), peerName, formatNumber(peer), ratio, bar, verdict)
 }
 
-// AgainstBase prints the line of a figure that was measured in turns with the programs of another commit, one value of each for
-// every round. Above 1 the ratio says that ours is better, whichever the direction of the figure. The ratio is the median of the
-// rounds' own ratios, because the neighbours of a machine change from round to round and take from both alike.
-func AgainstBase(to io.Writer, name string, better Better, ours, base []float64) {
+// AgainstBase prints a figure that was measured in alternating rounds with the binaries of a base commit.
+// ours and base hold one value per round. A ratio above 1 means that ours is better, whatever the figure's
+// direction. The ratio is the median of the per-round ratios, because background load varies between rounds
+// but affects both sides of a round alike.
+func AgainstBase(w io.Writer, name string, better Better, ours, base []float64) {
 	ratios := make([]float64, min(len(ours), len(base)))
 	for i := range ratios {
 		ratios[i] = ours[i] / base[i]
@@ -42,11 +44,11 @@ func AgainstBase(to io.Writer, name string, better Better, ours, base []float64)
 		}
 	}
 	ratio := Median(ratios)
-	Line(to, name, "base", Median(ours), Median(base), ratio, fmt.Sprint(baseBar), ratio >= baseBar)
-	fmt.Fprintf(to, "       by round %.2f\n", ratios)
+	Line(w, name, "base", Median(ours), Median(base), ratio, fmt.Sprint(minBaseRatio), ratio >= minBaseRatio)
+	fmt.Fprintf(w, "       by round %.2f\n", ratios)
 }
 
-// Median of values, 0 for none.
+// Median returns the median of values, or 0 if there are none. Of two middle values it returns the larger.
 func Median[T ~int64 | ~float64](values []T) T {
 	if len(values) == 0 {
 		return 0
@@ -55,7 +57,7 @@ func Median[T ~int64 | ~float64](values []T) T {
 	return sorted[len(sorted)/2]
 }
 
-func number(v float64) string {
+func formatNumber(v float64) string {
 	if v >= 100 {
 		return fmt.Sprintf("%.0f", v)
 	}

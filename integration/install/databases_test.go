@@ -71,7 +71,7 @@ func TestDatabasesKeepTheirDataAcrossSleep(t *testing.T) {
 	if os.Getenv("SLIMFAAS_FULL") != "" {
 		cycles = 20
 	}
-	u := Machine{}.Up(t, application(t, "api", map[string]string{"app.js": databaseClient, "slimfaas.local.yaml": fmt.Sprintf(`
+	u := Machine{}.Up(t, writeApp(t, "api", map[string]string{"app.js": databaseClient, "slimfaas.local.yaml": fmt.Sprintf(`
 functions:
   api:
     command: node app.js
@@ -88,7 +88,7 @@ functions:
 `, newPostgres(t), unusedPort(t), unusedPort(t))}))
 	allStopped := func() bool {
 		var status struct{ Workloads []struct{ Replicas []any } }
-		if err := json.Unmarshal([]byte(u.slimfaas("local", "status", "--json")), &status); err != nil {
+		if err := json.Unmarshal([]byte(u.runCLI("local", "status", "--json")), &status); err != nil {
 			t.Fatal(err)
 		}
 		running := 0
@@ -103,8 +103,8 @@ functions:
 			break
 		}
 		u.Sleep()
-		if !until(patience, allStopped) {
-			t.Fatalf("the databases do not sleep:\n%s", u.slimfaas("ls"))
+		if !waitUntil(waitTimeout, allStopped) {
+			t.Fatalf("the databases do not sleep:\n%s", u.runCLI("ls"))
 		}
 	}
 	u.CtrlC()

@@ -9,9 +9,10 @@ import (
 	"testing"
 )
 
-const modules = "github.com/slimfaas/slimfaas"
+const repoPath = "github.com/slimfaas/slimfaas"
 
-// TestGoInstall: after `make pins`, `go install` of the newest commit makes a whole installation, from any git server. This one is a folder.
+// TestGoInstall checks that after `make pins`, `go install` of the newest commit yields a complete
+// installation from any git server. Here the server is a local directory.
 func TestGoInstall(t *testing.T) {
 	for _, needed := range []string{"go", "git"} {
 		if _, err := exec.LookPath(needed); err != nil {
@@ -19,27 +20,27 @@ func TestGoInstall(t *testing.T) {
 		}
 	}
 	if out, err := exec.CommandContext(t.Context(), "git", "rev-parse", "--is-shallow-repository").Output(); err != nil || strings.TrimSpace(string(out)) != "false" {
-		t.Skip("this is no clone with its history, so nobody could install from it")
+		t.Skip("go install needs a git clone with full history")
 	}
 	clone := filepath.Join(t.TempDir(), "clone")
-	commit := strings.TrimSpace(lines(t, `git clone --quiet ../.. "$1" && cd "$1" && git checkout --quiet -B tested && make --no-print-directory pins >&2 &&
+	commit := strings.TrimSpace(runShell(t, `git clone --quiet ../.. "$1" && cd "$1" && git checkout --quiet -B tested && make --no-print-directory pins >&2 &&
 		git -c user.name=test -c user.email=test@localhost commit --quiet --all --allow-empty --message pins && git rev-parse HEAD`, clone))
 	commit = commit[strings.LastIndexByte(commit, '\n')+1:]
 	bin := t.TempDir()
-	install := exec.CommandContext(t.Context(), "go", "install", modules+"/deploy/slimfaas@"+commit) //nolint:gosec // a commit of ours
-	install.Dir = t.TempDir()                                                                        // outside of the workspace
-	install.Env = append(os.Environ(), "GOBIN="+bin, "GOPRIVATE="+modules, "GOFLAGS=-trimpath", "CGO_ENABLED=0",
-		"GIT_CONFIG_COUNT=1", "GIT_CONFIG_KEY_0=url.file://"+clone+".insteadOf", "GIT_CONFIG_VALUE_0=https://"+modules)
+	install := exec.CommandContext(t.Context(), "go", "install", repoPath+"/deploy/slimfaas@"+commit) //nolint:gosec // a commit of ours
+	install.Dir = t.TempDir()                                                                         // outside of the workspace
+	install.Env = append(os.Environ(), "GOBIN="+bin, "GOPRIVATE="+repoPath, "GOFLAGS=-trimpath", "CGO_ENABLED=0",
+		"GIT_CONFIG_COUNT=1", "GIT_CONFIG_KEY_0=url.file://"+clone+".insteadOf", "GIT_CONFIG_VALUE_0=https://"+repoPath)
 	if out, err := install.CombinedOutput(); err != nil {
 		t.Fatalf("go install: %v\n%s", err, out)
 	}
-	if version := lines(t, `"$1" --version`, filepath.Join(bin, "slimfaas")); !strings.Contains(version, commit[:12]) {
+	if version := runShell(t, `"$1" --version`, filepath.Join(bin, "slimfaas")); !strings.Contains(version, commit[:12]) {
 		t.Errorf("it calls itself %q, and not by its commit %s", version, commit)
 	}
-	command := here(t)
-	MainJob(t, Machine{Command: func(ctx context.Context, folder string, argv ...string) *exec.Cmd {
-		cmd := command(ctx, folder, append([]string{filepath.Join(bin, argv[0])}, argv[1:]...)...)
+	command := localCommands(t)
+	MainJob(t, Machine{Command: func(ctx context.Context, dir string, argv ...string) *exec.Cmd {
+		cmd := command(ctx, dir, append([]string{filepath.Join(bin, argv[0])}, argv[1:]...)...)
 		cmd.Env = append(cmd.Env, "PATH="+bin+":/usr/bin:/bin")
 		return cmd
-	}}, application(t, "my-site", map[string]string{"index.html": "<h1>Hello"}), "<h1>Hello")
+	}}, writeApp(t, "my-site", map[string]string{"index.html": "<h1>Hello"}), "<h1>Hello")
 }

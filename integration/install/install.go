@@ -1,5 +1,5 @@
-// Package install uses SlimFaas as somebody does who has just installed it: `slimfaas up` in a folder with an
-// application.
+// Package install tests SlimFaas the way a new user meets it: by installing it and running `slimfaas up` in
+// the directory of an application. It also provides the helpers that drive `slimfaas up`.
 package install
 
 import (
@@ -26,82 +26,86 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
 const (
-	// patience is for what takes a moment, also on a machine that is busy.
-	patience = 60 * time.Second
-	// again is how often something is looked at until it is so.
-	again = 20 * time.Millisecond
+	// waitTimeout bounds every wait. It is generous, to allow for a busy machine.
+	waitTimeout = 60 * time.Second
+	// pollInterval is the pause between two checks of a condition.
+	pollInterval = 20 * time.Millisecond
 )
 
-// Machine is where slimfaas is installed. The zero value is this machine.
+// Machine is an environment in which slimfaas is installed, such as a chroot. The zero value is the local
+// machine.
 type Machine struct {
-	// Command makes a command of that machine, in a folder there. Its first word is a program in PATH. Its
-	// environment, Env, is complete. nil: of this machine, with a state directory of the test.
+	// Command returns a command that runs on the machine in the given directory. argv[0] is a program in
+	// PATH, and the command's Env must be its complete environment. If nil, commands run locally with a
+	// temporary state directory.
 	Command func(ctx context.Context, folder string, argv ...string) *exec.Cmd
-	// Root is the folder of this machine that is / there; empty: they are the same.
+	// Root is the local directory that is the machine's root directory. It is empty for the local machine.
 	Root string
-	// Flags of `slimfaas up`.
+	// Flags are additional flags for `slimfaas up`.
 	Flags []string
 }
 
-// MainJob does what everybody begins with: up, a call, an async call, sleep, wake, Ctrl-C, and then nothing is left.
-// folder has a web application that answers GET / with a text that says something; command is what stands behind
-// `--`, if anything does.
-func MainJob(t testing.TB, m Machine, folder, says string, command ...string) {
+// RunSmokeTest runs the basic workflow: up, a sync call, an async call, sleep, wake and Ctrl-C. It then
+// checks that no processes or files are left behind. dir holds a web application whose response to GET /
+// contains wantBody. command, if given, follows `--` on the command line.
+func MainJob /*→RunSmokeTest*/ (t testing.TB, m Machine, folder, wantBody string, command ...string) {
 	t.Helper()
-	before := listing(t, filepath.Join(m.Root, folder))
+	before := listFiles(t, filepath.Join(m.Root, folder))
 	u := m.Up(t, folder, command...)
-	u.Get("/", says)
+	u.Get("/", wantBody)
 	u.Async("/")
 	u.Sleep()
-	u.Get("/", says)
+	u.Get("/", wantBody)
 	u.CtrlC()
-	if after := listing(t, filepath.Join(m.Root, folder)); !slices.Equal(before, after) {
-		t.Errorf("the folder had %q, and has now %q", before, after)
+	if after := listFiles(t, filepath.Join(m.Root, folder)); !slices.Equal(before, after) {
+		t.Errorf("the directory held %q before, and holds %q now", before, after)
 	}
 }
 
-// Up is one `slimfaas up` that runs.
+// Up is a running `slimfaas up` process.
 type Up struct {
-	Name string // of its first function
-	URL  string // of its first function
+	Name string // name of the first function
+	URL  string // URL of the first function
 
-	t       testing.TB
-	machine Machine
-	folder  string
-	mark    string // in the environment of all that it starts
-	cmd     *exec.Cmd
-	ended   chan struct{}
-	mu      sync.Mutex
-	printed bytes.Buffer // guarded by mu
+	t         testing.TB
+	machine   Machine
+	dir       string
+	envMarker string // NAME=value entry that all descendant processes inherit
+	cmd       *exec.Cmd
+	exited    chan struct{}
+	mu        sync.Mutex
+	printed   bytes.Buffer // guarded by mu
 }
 
-// address is how `up` says where a function answers.
-var address = regexp.MustCompile(`http://([a-z0-9_-]+)\.localhost:[0-9]+`)
+// functionURLPattern matches the URL that `up` prints for a function, and captures the function's name.
+var functionURLPattern = regexp.MustCompile(`http://([a-z0-9_-]+)\.localhost:[0-9]+`)
 
-// Up types `slimfaas up` in a folder, and waits until it says where the application answers. The test's end is
-// Ctrl-C, too.
+// Up runs `slimfaas up` in dir and waits until it prints the application's URL. The test's cleanup calls
+// CtrlC.
 func (m Machine) Up(t testing.TB, folder string, command ...string) *Up {
 	t.Helper()
 	if m.Command == nil {
-		m.Command = here(t)
+		m.Command = localCommands(t)
 	}
 	argv := append([]string{"slimfaas", "up"}, m.Flags...)
 	if len(command) > 0 {
 		argv = append(append(argv, "--"), command...)
 	}
 	u := &Up{
-		t:       t,
-		machine: m,
-		folder:  folder,
-		mark:    "INSTALL_TEST=" + strconv.FormatInt(time.Now().UnixNano(), 36),
-		ended:   make(chan struct{}),
+		t:         t,
+		machine:   m,
+		dir:       folder,
+		envMarker: "INSTALL_TEST=" + strconv.FormatInt(time.Now().UnixNano(), 36),
+		exited:    make(chan struct{}),
 	}
-	u.cmd = m.Command(context.WithoutCancel(t.Context()), folder, argv...) // Ctrl-C ends it, after the test's context
-	u.cmd.Env = append(u.cmd.Env, u.mark)
-	u.cmd.SysProcAttr = attributes(u.cmd.SysProcAttr)
+	u.cmd = m.Command(context.WithoutCancel(t.Context()), folder, argv...) // stopped by CtrlC, not by the context
+	u.cmd.Env = append(u.cmd.Env, u.envMarker)
+	u.cmd.SysProcAttr = withProcessGroup(u.cmd.SysProcAttr)
 	read, write := io.Pipe()
 	u.cmd.Stdout, u.cmd.Stderr = write, write
 	if err := u.cmd.Start(); err != nil {
@@ -109,20 +113,20 @@ func (m Machine) Up(t testing.TB, folder string, command ...string) *Up {
 	}
 	t.Cleanup(u.CtrlC)
 	go func() {
-		_ = u.cmd.Wait() // CtrlC looks at how it ended
+		_ = u.cmd.Wait() // CtrlC checks the exit code
 		write.Close()
 	}()
 	found := make(chan []string, 1)
 	go func() {
-		defer close(u.ended)
+		defer close(u.exited)
 		for lines := bufio.NewReader(read); ; {
 			line, err := lines.ReadString('\n')
 			u.mu.Lock()
 			u.printed.WriteString(line)
 			u.mu.Unlock()
-			if at := address.FindStringSubmatch(line); at != nil {
+			if match := functionURLPattern.FindStringSubmatch(line); match != nil {
 				select {
-				case found <- at:
+				case found <- match:
 				default:
 				}
 			}
@@ -132,31 +136,33 @@ func (m Machine) Up(t testing.TB, folder string, command ...string) *Up {
 		}
 	}()
 	select {
-	case at := <-found:
-		u.URL, u.Name = at[0], at[1]
-	case <-u.ended:
+	case match := <-found:
+		u.URL, u.Name = match[0], match[1]
+	case <-u.exited:
 		t.Fatalf("%v in %s has ended:\n%s", argv, folder, u.Printed())
-	case <-time.After(patience):
-		t.Fatalf("%v in %s did not say where the application answers:\n%s", argv, folder, u.Printed())
+	case <-time.After(waitTimeout):
+		t.Fatalf("%v in %s did not print the application's URL:\n%s", argv, folder, u.Printed())
 	}
-	// `up` and the application have the mark. A process shows no environment while the process replaces its program.
-	if m.Root == "" && !until(patience, func() bool { return len(marked(u.mark)) >= 2 }) {
-		t.Fatalf("only %v can be told from other processes, so nobody could say what is left of `up`", marked(u.mark))
+	// Both `up` and the application must carry the marker. Poll, because a process shows no environment
+	// during exec.
+	if m.Root == "" && !waitUntil(waitTimeout, func() bool { return len(processesWithEnv(u.envMarker)) >= 2 }) {
+		t.Fatalf("only %v carry the environment marker, so leaked processes could not be detected", processesWithEnv(u.envMarker))
 	}
 	return u
 }
 
-// attributes let a test send signals to a command and all that belongs to its terminal.
-func attributes(given *syscall.SysProcAttr) *syscall.SysProcAttr {
-	if given == nil {
-		given = &syscall.SysProcAttr{}
+// withProcessGroup gives a command its own process group, so that a test can signal it as a terminal would.
+func withProcessGroup(attr *syscall.SysProcAttr) *syscall.SysProcAttr {
+	if attr == nil {
+		attr = &syscall.SysProcAttr{}
 	}
-	given.Setpgid = true
-	return given
+	attr.Setpgid = true
+	return attr
 }
 
-// here makes commands of this machine. Nothing that they keep outlives the test.
-func here(t testing.TB) func(context.Context, string, ...string) *exec.Cmd {
+// localCommands returns a Machine.Command for the local machine. The commands share a state directory that is
+// removed when the test ends.
+func localCommands(t testing.TB) func(context.Context, string, ...string) *exec.Cmd {
 	//nolint:usetesting // t.TempDir is long, and a unix socket's path has at most 107 bytes
 	state, err := os.MkdirTemp("", "up-")
 	if err != nil {
@@ -171,30 +177,31 @@ func here(t testing.TB) func(context.Context, string, ...string) *exec.Cmd {
 	}
 }
 
-// Printed is what `up` has printed.
+// Printed returns the output of `up` so far.
 func (u *Up) Printed() string {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	return u.printed.String()
 }
 
-// Client finds every name below localhost on this machine, as browsers do.
+// Client is an HTTP client that resolves *.localhost to 127.0.0.1, as browsers do.
 var Client = &http.Client{
-	Timeout: patience,
+	Timeout: waitTimeout,
 	Transport: &http.Transport{DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
 		if host, port, err := net.SplitHostPort(address); err == nil && strings.HasSuffix(host, ".localhost") {
 			address = net.JoinHostPort("127.0.0.1", port)
 		}
-		return (&net.Dialer{Timeout: patience}).DialContext(ctx, network, address)
+		return (&net.Dialer{Timeout: waitTimeout}).DialContext(ctx, network, address)
 	}},
 }
 
-// Get calls the application, and wants an answer that says something.
-func (u *Up) Get(path, says string) {
+// Get requests path from the application, and fails the test unless the response is a 200 that contains
+// wantBody.
+func (u *Up) Get(path, wantBody string) {
 	u.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
-	if status, body, err := get(ctx, u.URL+path); err != nil || status != http.StatusOK || !strings.Contains(body, says) {
+	if status, body, err := get(ctx, u.URL+path); err != nil || status != http.StatusOK || !strings.Contains(body, wantBody) {
 		u.t.Fatalf("GET %s%s: %d %q, %v; up has printed:\n%s", u.URL, path, status, body, err, u.Printed())
 	}
 }
@@ -204,108 +211,105 @@ func get(ctx context.Context, url string) (status int, body string, err error) {
 	if err != nil {
 		return 0, "", err
 	}
-	answer, err := Client.Do(r)
+	resp, err := Client.Do(r)
 	if err != nil {
 		return 0, "", err
 	}
-	defer answer.Body.Close()
-	content, err := io.ReadAll(answer.Body)
-	return answer.StatusCode, string(content), err
+	defer resp.Body.Close()
+	content, err := io.ReadAll(resp.Body)
+	return resp.StatusCode, string(content), err
 }
 
-// slimfaas types another command in the same folder, and gives what it prints.
-func (u *Up) slimfaas(words ...string) string {
+// runCLI runs another slimfaas command in the same directory and returns its standard output.
+func (u *Up) runCLI(args ...string) string {
 	u.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
-	cmd := u.machine.Command(ctx, u.folder, append([]string{"slimfaas"}, words...)...)
-	var out, complaint bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &out, &complaint
+	cmd := u.machine.Command(ctx, u.dir, append([]string{"slimfaas"}, args...)...)
+	var out, stderr bytes.Buffer
+	cmd.Stdout, cmd.Stderr = &out, &stderr
 	if err := cmd.Run(); err != nil {
-		u.t.Fatalf("slimfaas %s: %v\n%s%s", strings.Join(words, " "), err, out.String(), complaint.String())
+		u.t.Fatalf("slimfaas %s: %v\n%s%s", strings.Join(args, " "), err, out.String(), stderr.String())
 	}
 	return out.String()
 }
 
-// Async puts a call into the queue, and waits until the application has answered it.
-func (u *Up) Async(path string) {
+// CallAsync submits an async call and waits until it has finished.
+func (u *Up) Async /*→CallAsync*/ (path string) {
 	u.t.Helper()
-	id, _, _ := strings.Cut(u.slimfaas("call", u.Name, path, "--async"), "\n")
-	u.slimfaas("calls", id, "--wait")
+	id, _, _ := strings.Cut(u.runCLI("call", u.Name, path, "--async"), "\n")
+	u.runCLI("calls", id, "--wait")
 }
 
-// Sleep sends the application to sleep as if nobody had called it for long, and waits until its last process has ended.
+// Sleep scales the application to zero and waits until its last process has exited.
 func (u *Up) Sleep() {
 	u.t.Helper()
-	u.slimfaas("scale", u.Name, "0")
-	u.Asleep(patience)
+	u.runCLI("scale", u.Name, "0")
+	u.Asleep(waitTimeout)
 }
 
-// Asleep waits until the application sleeps.
-func (u *Up) Asleep(within time.Duration) {
+// WaitUntilAsleep waits until `slimfaas ls` reports the application as asleep.
+func (u *Up) Asleep /*→WaitUntilAsleep*/ (within time.Duration) {
 	u.t.Helper()
 	type function struct{ Name, State string }
-	if !until(within, func() bool {
+	if !waitUntil(within, func() bool {
 		var all []function
-		if err := json.Unmarshal([]byte(u.slimfaas("ls", "--json")), &all); err != nil {
+		if err := json.Unmarshal([]byte(u.runCLI("ls", "--json")), &all); err != nil {
 			u.t.Fatalf("slimfaas ls --json: %v", err)
 		}
 		return slices.Contains(all, function{u.Name, "Asleep"})
 	}) {
-		u.t.Fatalf("%s does not sleep after %v:\n%s", u.Name, within, u.slimfaas("ls"))
+		u.t.Fatalf("%s does not sleep after %v:\n%s", u.Name, within, u.runCLI("ls"))
 	}
 }
 
-// until looks again and again, also after the test's context has ended, and says whether it held within the time.
-func until(within time.Duration, holds func() bool) bool {
-	deadline := time.NewTimer(within)
-	defer deadline.Stop()
-	tick := time.NewTicker(again)
-	defer tick.Stop()
-	for !holds() {
-		select {
-		case <-tick.C:
-		case <-deadline.C:
-			return holds()
+// waitUntil polls holds and reports whether it became true within the timeout. It ignores the test's context,
+// so that cleanup functions can use it.
+func waitUntil(within time.Duration, holds func() bool) bool {
+	err := testkit.Poll(context.Background(), within, pollInterval, func() error {
+		if !holds() {
+			return errors.New("condition not met")
 		}
-	}
-	return true
+		return nil
+	})
+	return err == nil || holds()
 }
 
-// CtrlC ends `up` as its terminal does, and looks for what is left. It may be called again.
+// CtrlC interrupts `up` as a terminal would, and checks that it exits cleanly and leaves no processes behind.
+// Further calls do nothing.
 func (u *Up) CtrlC() {
 	u.t.Helper()
-	if u.mark == "" {
+	if u.envMarker == "" {
 		return
 	}
 	_ = syscall.Kill(-u.cmd.Process.Pid, syscall.SIGINT)
 	select {
-	case <-u.ended:
-	case <-time.After(patience):
+	case <-u.exited:
+	case <-time.After(waitTimeout):
 		_ = syscall.Kill(-u.cmd.Process.Pid, syscall.SIGKILL)
-		u.t.Errorf("`slimfaas up` did not end within %v of Ctrl-C:\n%s", patience, u.Printed())
-		<-u.ended
+		u.t.Errorf("`slimfaas up` did not end within %v of Ctrl-C:\n%s", waitTimeout, u.Printed())
+		<-u.exited
 	}
 	if code := u.cmd.ProcessState.ExitCode(); code != 0 {
 		u.t.Errorf("`slimfaas up` has ended with %d after Ctrl-C:\n%s", code, u.Printed())
 	}
-	var left map[int]string
-	if !until(patience, func() bool { left = marked(u.mark); return len(left) == 0 }) {
-		u.t.Errorf("after Ctrl-C these are left: %q", slices.Collect(maps.Values(left)))
-		for pid := range left {
+	var leftover map[int]string
+	if !waitUntil(waitTimeout, func() bool { leftover = processesWithEnv(u.envMarker); return len(leftover) == 0 }) {
+		u.t.Errorf("after Ctrl-C these are left: %q", slices.Collect(maps.Values(leftover)))
+		for pid := range leftover {
 			_ = syscall.Kill(pid, syscall.SIGKILL)
 		}
 	}
-	u.mark = ""
+	u.envMarker = ""
 }
 
-// marked are the processes with a line in their environment: all that a command has started, and what that has started.
-func marked(line string) map[int]string {
+// processesWithEnv returns the command lines, by PID, of the processes whose environment contains entry.
+func processesWithEnv(entry string) map[int]string {
 	out := map[int]string{}
 	all, _ := filepath.Glob("/proc/[0-9]*/environ")
 	for _, file := range all {
 		content, err := os.ReadFile(file)
-		if err != nil || !slices.Contains(strings.Split(string(content), "\x00"), line) {
+		if err != nil || !slices.Contains(strings.Split(string(content), "\x00"), entry) {
 			continue
 		}
 		folder := filepath.Dir(file)
@@ -316,8 +320,8 @@ func marked(line string) map[int]string {
 	return out
 }
 
-// listing is all that a folder has.
-func listing(t testing.TB, folder string) (all []string) {
+// listFiles returns the paths of all files and directories under dir.
+func listFiles(t testing.TB, folder string) (all []string) {
 	t.Helper()
 	err := filepath.WalkDir(folder, func(path string, _ fs.DirEntry, err error) error {
 		if errors.Is(err, fs.ErrNotExist) {

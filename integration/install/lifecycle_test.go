@@ -12,9 +12,9 @@ import (
 	"testing"
 )
 
-// saver is a server, or a worker if it has no PORT to use, that needs a moment after SIGTERM to save its state.
-// It appends each event to the file events.log in its working directory.
-const saver = `const fs = require('node:fs'), who = process.argv[2]
+// gracefulApp is a Node server, or a background worker if its argument is "worker", that takes a moment after
+// SIGTERM to save its state. It appends each event to events.log in its working directory.
+const gracefulApp = `const fs = require('node:fs'), who = process.argv[2]
 const log = event => fs.appendFileSync('events.log', who + ' ' + event + '\n')
 let stopping
 process.on('SIGTERM', () => stopping ??= setTimeout(() => { log('saved'); console.log(who, 'says goodbye'); process.exit() }, 300))
@@ -36,23 +36,23 @@ func requirePrograms(t *testing.T, programs ...string) {
 	}
 }
 
-func writeFile(t *testing.T, folder, name, content string) {
+func writeFile(t *testing.T, dir, name, content string) {
 	t.Helper()
-	if err := os.WriteFile(filepath.Join(folder, name), []byte(content), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600); err != nil {
 		t.Fatal(err)
 	}
 }
 
-func eventLog(folder string) string {
-	content, _ := os.ReadFile(filepath.Join(folder, "events.log"))
+func readEventLog(dir string) string {
+	content, _ := os.ReadFile(filepath.Join(dir, "events.log"))
 	return string(content)
 }
 
-// awaitEvent waits until events.log has the line count times.
+// awaitEvent waits until events.log contains line at least count times.
 func (u *Up) awaitEvent(line string, count int) {
 	u.t.Helper()
-	if !until(patience, func() bool { return strings.Count(eventLog(u.folder), line+"\n") >= count }) {
-		u.t.Fatalf("%q did not happen %d times:\n%s\nup printed:\n%s", line, count, eventLog(u.folder), u.Printed())
+	if !waitUntil(waitTimeout, func() bool { return strings.Count(readEventLog(u.dir), line+"\n") >= count }) {
+		u.t.Fatalf("%q did not happen %d times:\n%s\nup printed:\n%s", line, count, readEventLog(u.dir), u.Printed())
 	}
 }
 
@@ -60,7 +60,7 @@ func (u *Up) awaitEvent(line string, count int) {
 func (u *Up) awaitOutput(pattern string) []string {
 	u.t.Helper()
 	var match []string
-	if !until(patience, func() bool { match = regexp.MustCompile(pattern).FindStringSubmatch(u.Printed()); return match != nil }) {
+	if !waitUntil(waitTimeout, func() bool { match = regexp.MustCompile(pattern).FindStringSubmatch(u.Printed()); return match != nil }) {
 		u.t.Fatalf("up did not print %q:\n%s", pattern, u.Printed())
 	}
 	return match
@@ -74,10 +74,10 @@ func TestApplicationsStopGracefully(t *testing.T) {
 		"Procfile":       {"Procfile": "web: node app.js web\nworker: node app.js worker\n"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			files["app.js"] = saver
-			u := Machine{}.Up(t, application(t, "shop", files))
+			files["app.js"] = gracefulApp
+			u := Machine{}.Up(t, writeApp(t, "shop", files))
 			u.Get("/", "ok")
-			u.slimfaas("restart", u.Name)
+			u.runCLI("restart", u.Name)
 			u.Get("/", "ok")
 			u.Sleep()
 			u.Get("/", "ok")
@@ -85,7 +85,7 @@ func TestApplicationsStopGracefully(t *testing.T) {
 				u.awaitEvent("worker started", 1)
 			}
 			u.CtrlC()
-			events := eventLog(u.folder)
+			events := readEventLog(u.dir)
 			web := regexp.MustCompile(`(?m)^worker .*\n`).ReplaceAllString(events, "")
 			if web != strings.Repeat("web started\nweb saved\n", 3) || strings.Contains(events, "lost stdin") {
 				t.Errorf("after a restart, a sleep and Ctrl-C:\n%s", events)
@@ -102,7 +102,7 @@ func TestApplicationsStopGracefully(t *testing.T) {
 
 func TestTerminalReportsSIGKILLAndExits(t *testing.T) {
 	const stubborn = `trap '' TERM; echo $0 started >>events.log; exec "$@"`
-	u := Machine{}.Up(t, application(t, "shop", map[string]string{
+	u := Machine{}.Up(t, writeApp(t, "shop", map[string]string{
 		"index.html": "ok", "stubborn.sh": stubborn,
 		"slimfaas.local.yaml": `
 functions:
@@ -123,7 +123,7 @@ jobs:
 	const killed = `: sent SIGKILL to sleep \(pid \d+\), still running 1s after SIGTERM; .*shutdown\.timeoutSeconds`
 	u.Get("/", "ok")
 	u.awaitOutput(`process flaky: keeps exiting \(exit status 3\)`)
-	run, _, _ := strings.Cut(u.slimfaas("run", "report"), "\n")
+	run, _, _ := strings.Cut(u.runCLI("run", "report"), "\n")
 	u.awaitEvent("stubborn.sh started", 3)
 	entry := u.awaitOutput(`(http://\S+)/function/shop/`)[1]
 	cancel, _ := http.NewRequestWithContext(t.Context(), http.MethodDelete, entry+"/job/report/"+run, nil)
@@ -142,7 +142,7 @@ func TestDependenciesStartFirstAndStopLast(t *testing.T) {
 	requirePrograms(t, "node")
 	for name, annotation := range map[string]string{"on demand": "", "always on": `, SlimFaas/ReplicasMin: "1"`} {
 		t.Run(name, func(t *testing.T) {
-			u := Machine{}.Up(t, application(t, "shop", map[string]string{"app.js": saver, "slimfaas.local.yaml": fmt.Sprintf(`
+			u := Machine{}.Up(t, writeApp(t, "shop", map[string]string{"app.js": gracefulApp, "slimfaas.local.yaml": fmt.Sprintf(`
 functions:
   shop:
     command: echo shop launched >>events.log; node app.js shop
@@ -152,7 +152,7 @@ functions:
 `, annotation)}))
 			u.awaitEvent("shop started", 1) // without a request
 			u.CtrlC()
-			events := strings.Replace(eventLog(u.folder), "db started\n", "", 1)
+			events := strings.Replace(readEventLog(u.dir), "db started\n", "", 1)
 			if want := "db launched\nshop launched\nshop started\nshop saved\ndb saved\n"; events != want {
 				t.Errorf("got:\n%swant:\n%s", events, want)
 			}
@@ -161,33 +161,33 @@ functions:
 }
 
 func TestEnvFileIsReadAtEveryStart(t *testing.T) {
-	u := Machine{}.Up(t, application(t, "shop", map[string]string{
+	u := Machine{}.Up(t, writeApp(t, "shop", map[string]string{
 		"index.html": "ok", ".env": "TOKEN=old\nGONE=here\n",
 		"Procfile": "web: echo web $TOKEN $GONE${SELF#$PORT}. >>events.log; slimfaas files .\nrelease: echo job $TOKEN $GONE. >>events.log\n",
 	}))
 	u.Get("/", "ok")
 	u.awaitEvent("web old here.", 1)
-	writeFile(t, u.folder, ".env", "TOKEN=#new\nnot a variable\nSELF=${PORT}\n")
+	writeFile(t, u.dir, ".env", "TOKEN=#new\nnot a variable\nSELF=${PORT}\n")
 	u.Sleep()
 	u.Get("/", "ok")
 	u.awaitEvent("web #new .", 1)
 	u.awaitOutput(`function shop: .*\.env:2: `)
-	u.slimfaas("run", "release")
+	u.runCLI("run", "release")
 	u.awaitEvent("job #new .", 1)
 
-	writeFile(t, u.folder, "Procfile", "web: slimfaas files .\n")
+	writeFile(t, u.dir, "Procfile", "web: slimfaas files .\n")
 	u.awaitOutput("Procfile has changed.*run `slimfaas up` again")
 }
 
 func TestDetachAndDown(t *testing.T) {
 	requirePrograms(t, "node")
-	m := Machine{Command: here(t)}
-	other := m.Up(t, application(t, "other", map[string]string{"index.html": "the other"}))
-	shop := &Up{t: t, machine: m, folder: application(t, "shop", map[string]string{"app.js": saver})}
-	t.Cleanup(func() { shop.slimfaas("down") })
+	m := Machine{Command: localCommands(t)}
+	other := m.Up(t, writeApp(t, "other", map[string]string{"index.html": "the other"}))
+	shop := &Up{t: t, machine: m, dir: writeApp(t, "shop", map[string]string{"app.js": gracefulApp})}
+	t.Cleanup(func() { shop.runCLI("down") })
 
-	printed := shop.slimfaas("up", "-d", "--name", "store", "--", "node", "app.js", "web")
-	shop.URL = address.FindString(printed)
+	printed := shop.runCLI("up", "-d", "--name", "store", "--", "node", "app.js", "web")
+	shop.URL = functionURLPattern.FindString(printed)
 	dashboard := regexp.MustCompile(`dashboard: (http://\S+)`).FindStringSubmatch(printed)
 	if !strings.Contains(shop.URL, "//store.localhost") || dashboard == nil {
 		t.Fatalf("up -d printed:\n%s", printed)
@@ -196,55 +196,55 @@ func TestDetachAndDown(t *testing.T) {
 	if status, body, err := get(t.Context(), dashboard[1]+"/cluster"); status != http.StatusOK {
 		t.Errorf("the dashboard's address is not that of the operator port: %d %q, %v", status, body, err)
 	}
-	again, err := m.Command(t.Context(), shop.folder, "slimfaas", "up", "-d", "--name", "store", "--", "node", "app.js").CombinedOutput()
-	if err == nil || !strings.Contains(string(again), "slimfaas down") {
-		t.Errorf("a second up -d: %v\n%s", err, again)
+	output, err := m.Command(t.Context(), shop.dir, "slimfaas", "up", "-d", "--name", "store", "--", "node", "app.js").CombinedOutput()
+	if err == nil || !strings.Contains(string(output), "slimfaas down") {
+		t.Errorf("a second up -d: %v\n%s", err, output)
 	}
 
-	if printed := shop.slimfaas("down"); !strings.Contains(printed, "web says goodbye") || !strings.Contains(eventLog(shop.folder), "web saved") {
+	if printed := shop.runCLI("down"); !strings.Contains(printed, "web says goodbye") || !strings.Contains(readEventLog(shop.dir), "web saved") {
 		t.Errorf("down returned before the application had stopped:\n%s", printed)
 	}
-	gone(t, shop.URL+"/")
-	if printed := shop.slimfaas("down"); !strings.Contains(printed, "nothing is running") || !strings.Contains(printed, other.folder) {
+	waitForNotFound(t, shop.URL+"/")
+	if printed := shop.runCLI("down"); !strings.Contains(printed, "nothing is running") || !strings.Contains(printed, other.dir) {
 		t.Errorf("a second down printed %q", printed)
 	}
 	other.Get("/", "the other")
-	other.slimfaas("down") // a foreground session
-	<-other.ended
+	other.runCLI("down") // a foreground session
+	<-other.exited
 }
 
 func TestRequestedNameIsHonouredWhenItIsFree(t *testing.T) {
-	m := Machine{Command: here(t)}
-	site := func(name string) string { return application(t, name, map[string]string{"index.html": name}) }
+	m := Machine{Command: localCommands(t)}
+	site := func(name string) string { return writeApp(t, name, map[string]string{"index.html": name}) }
 	m.Up(t, site("anchor")) // keeps the stack running
 	named := Machine{Command: m.Command, Flags: []string{"--name", "shop"}}
 	old, current := site("shop"), site("current")
-	expect := func(m Machine, folder, name, explanation string) *Up {
+	expect := func(m Machine, dir, name, explanation string) *Up {
 		t.Helper()
-		u := m.Up(t, folder)
+		u := m.Up(t, dir)
 		if u.Name != name {
 			t.Fatalf("the function is %s, want %s:\n%s", u.Name, name, u.Printed())
 		}
 		u.awaitOutput(explanation)
-		u.Get("/", filepath.Base(folder))
+		u.Get("/", filepath.Base(dir))
 		return u
 	}
 
 	first := expect(m, old, "shop", "")
-	leave(t, expect(named, current, "shop-2", regexp.QuoteMeta(old)+" is running.*`slimfaas down`"), syscall.SIGINT)
+	leaveStack(t, expect(named, current, "shop-2", regexp.QuoteMeta(old)+" is running.*`slimfaas down`"), syscall.SIGINT)
 
-	first.slimfaas("call", "shop", "/missing", "--async", "-H", "SlimFaas-Delay: 1h")
-	dead, _, _ := strings.Cut(first.slimfaas("call", "shop", "/missing", "--async"), "\n")
-	if !until(patience, func() bool { return strings.Contains(first.slimfaas("dead-letters", "list", "shop"), dead) }) {
+	first.runCLI("call", "shop", "/missing", "--async", "-H", "SlimFaas-Delay: 1h")
+	dead, _, _ := strings.Cut(first.runCLI("call", "shop", "/missing", "--async"), "\n")
+	if !waitUntil(waitTimeout, func() bool { return strings.Contains(first.runCLI("dead-letters", "list", "shop"), dead) }) {
 		t.Fatal("the call did not become a dead letter")
 	}
-	leave(t, first, syscall.SIGINT)
+	leaveStack(t, first, syscall.SIGINT)
 	second := expect(named, current, "shop-2", regexp.QuoteMeta(old))
 	for _, command := range second.awaitOutput("`slimfaas (calls [^`]+)` and `slimfaas (dead-letters [^`]+)`")[1:] {
-		second.slimfaas(strings.Fields(command)...)
+		second.runCLI(strings.Fields(command)...)
 	}
-	leave(t, second, syscall.SIGINT)
+	leaveStack(t, second, syscall.SIGINT)
 
-	leave(t, expect(named, current, "shop", ""), syscall.SIGINT)
-	leave(t, expect(m, old, "shop-2", regexp.QuoteMeta(current)+".*--name shop"), syscall.SIGINT)
+	leaveStack(t, expect(named, current, "shop", ""), syscall.SIGINT)
+	leaveStack(t, expect(m, old, "shop-2", regexp.QuoteMeta(current)+".*--name shop"), syscall.SIGINT)
 }

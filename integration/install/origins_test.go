@@ -8,17 +8,17 @@ import (
 	"testing"
 )
 
-// TestOriginSettingsApplyPerFolder runs three folders in one stack. The first and the last set
-// EDGE_CORS_ALLOW_ORIGIN and EDGE_OWN_HOSTS, and each setting opens only its own folder's function.
-func TestOriginSettingsApplyPerFolder(t *testing.T) {
-	command := here(t)
+// TestOriginSettingsApplyPerDirectory runs three application directories in one stack. The first and the last
+// set EDGE_CORS_ALLOW_ORIGIN and EDGE_OWN_HOSTS, and each setting must affect only that directory's function.
+func TestOriginSettingsApplyPerDirectory(t *testing.T) {
+	command := localCommands(t)
 	start := func(name string, env ...string) *Up {
-		m := Machine{Command: func(ctx context.Context, folder string, argv ...string) *exec.Cmd {
-			cmd := command(ctx, folder, argv...)
+		m := Machine{Command: func(ctx context.Context, dir string, argv ...string) *exec.Cmd {
+			cmd := command(ctx, dir, argv...)
 			cmd.Env = append(cmd.Env, env...)
 			return cmd
 		}}
-		u := m.Up(t, application(t, name, map[string]string{"index.html": name}))
+		u := m.Up(t, writeApp(t, name, map[string]string{"index.html": name}))
 		u.Get("/", name)
 		return u
 	}

@@ -11,115 +11,117 @@ import (
 	"testing"
 )
 
-// leave ends one `up` while others go on: only what has its mark and is no part of the shared stack has to be gone.
-func leave(t *testing.T, u *Up, how syscall.Signal) {
+// leaveStack stops one `up` with a signal while others keep running. Unlike CtrlC it does not check for
+// leftover processes, because the shared stack may carry this process's marker.
+func leaveStack(t *testing.T, u *Up, sig syscall.Signal) {
 	t.Helper()
-	if err := u.cmd.Process.Signal(how); err != nil {
+	if err := u.cmd.Process.Signal(sig); err != nil {
 		t.Fatal(err)
 	}
-	<-u.ended
-	if code := u.cmd.ProcessState.ExitCode(); how == syscall.SIGINT && code != 0 {
+	<-u.exited
+	if code := u.cmd.ProcessState.ExitCode(); sig == syscall.SIGINT && code != 0 {
 		t.Errorf("`slimfaas up` has ended with %d after Ctrl-C:\n%s", code, u.Printed())
 	}
-	u.mark = ""
+	u.envMarker = ""
 }
 
-// gone waits until the edge does not know a function any more.
-func gone(t *testing.T, url string) {
+// waitForNotFound waits until the edge responds with 404 because the function has been removed.
+func waitForNotFound(t *testing.T, url string) {
 	t.Helper()
 	status := 0
-	if !until(patience, func() bool { status, _, _ = get(t.Context(), url); return status == http.StatusNotFound }) {
+	if !waitUntil(waitTimeout, func() bool { status, _, _ = get(t.Context(), url); return status == http.StatusNotFound }) {
 		t.Errorf("%s answers %d, want 404", url, status)
 	}
 }
 
-// TestFoldersShareOneStack that begins with the first and ends with the last of them.
-func TestFoldersShareOneStack(t *testing.T) {
-	m := Machine{Command: here(t)}
-	site := func(name, says string) string { return application(t, name, map[string]string{"index.html": says}) }
+// TestDirectoriesShareOneStack checks that several `up` commands share one stack, which starts with the first
+// and stops with the last.
+func TestDirectoriesShareOneStack(t *testing.T) {
+	m := Machine{Command: localCommands(t)}
+	site := func(name, body string) string { return writeApp(t, name, map[string]string{"index.html": body}) }
 	shop, api, other := site("shop", "the shop"), site("api", "the api"), site("shop", "another shop")
 
 	var first, second *Up
-	var both sync.WaitGroup // at once
+	var both sync.WaitGroup // start both concurrently
 	both.Go(func() { first = m.Up(t, shop) })
 	both.Go(func() { second = m.Up(t, api) })
 	both.Wait()
 	if t.Failed() {
 		return
 	}
-	marks := []string{first.mark, second.mark}
+	markers := []string{first.envMarker, second.envMarker}
 	first.Get("/", "the shop")
 	second.Get("/", "the api")
-	if functions := first.slimfaas("ls"); !strings.Contains(functions, "shop") || !strings.Contains(functions, "api") {
+	if functions := first.runCLI("ls"); !strings.Contains(functions, "shop") || !strings.Contains(functions, "api") {
 		t.Errorf("they share no stack:\n%s", functions)
 	}
 
 	third := m.Up(t, other)
-	marks = append(marks, third.mark)
+	markers = append(markers, third.envMarker)
 	third.Get("/", "another shop")
 	if third.Name != "shop-2" {
-		t.Errorf("a second folder with the name shop has the name %s", third.Name)
+		t.Errorf("a second directory named shop got the function name %s", third.Name)
 	}
 	if err := third.cmd.Process.Kill(); err != nil {
 		t.Fatal(err)
 	}
-	<-third.ended
-	third.mark = ""
-	gone(t, third.URL+"/index.html")
+	<-third.exited
+	third.envMarker = ""
+	waitForNotFound(t, third.URL+"/index.html")
 
 	first.Async("/")
 	first.Sleep()
 	first.Get("/", "the shop")
-	leave(t, first, syscall.SIGINT)
-	gone(t, first.URL+"/index.html")
+	leaveStack(t, first, syscall.SIGINT)
+	waitForNotFound(t, first.URL+"/index.html")
 	second.Get("/", "the api")
-	leave(t, second, syscall.SIGINT)
-	for _, mark := range marks {
-		if left := marked(mark); len(left) > 0 {
+	leaveStack(t, second, syscall.SIGINT)
+	for _, marker := range markers {
+		if left := processesWithEnv(marker); len(left) > 0 {
 			t.Errorf("these are left: %v", left)
 		}
 	}
 }
 
-// TestCallsWaitForTheirFolder over the end of the whole stack.
-func TestCallsWaitForTheirFolder(t *testing.T) {
+// A queued call must survive a stop of the whole stack, and run when its directory is brought up again.
+func TestAsyncCallsSurviveStackRestart(t *testing.T) {
 	if _, err := exec.LookPath("sleep"); err != nil {
 		t.Skip("there is no program sleep")
 	}
-	m := Machine{Command: here(t)}
-	folder := application(t, "shop", map[string]string{"index.html": "the shop"})
-	never := m.Up(t, folder, "sleep", "1000")
-	id, _, _ := strings.Cut(never.slimfaas("call", never.Name, "/", "--async"), "\n")
-	never.CtrlC()
-	again := m.Up(t, folder)
-	if told := again.slimfaas("calls", id, "--wait"); !strings.Contains(told, "200") {
-		t.Errorf("the call that waited: %s", told)
+	m := Machine{Command: localCommands(t)}
+	dir := writeApp(t, "shop", map[string]string{"index.html": "the shop"})
+	unresponsive := m.Up(t, dir, "sleep", "1000")
+	id, _, _ := strings.Cut(unresponsive.runCLI("call", unresponsive.Name, "/", "--async"), "\n")
+	unresponsive.CtrlC()
+	restarted := m.Up(t, dir)
+	if output := restarted.runCLI("calls", id, "--wait"); !strings.Contains(output, "200") {
+		t.Errorf("the call that waited: %s", output)
 	}
-	again.CtrlC()
+	restarted.CtrlC()
 }
 
-// TestAFolderBringsItsOwnEnvironment, and not that of the shell which began the stack.
-func TestAFolderBringsItsOwnEnvironment(t *testing.T) {
-	m := Machine{Command: here(t)}
+// An application must get the environment of its own `up`, not that of the `up` that started the stack.
+func TestEachDirectoryUsesItsOwnEnvironment(t *testing.T) {
+	m := Machine{Command: localCommands(t)}
 	files := map[string]string{"one/index.html": "site one", "two/index.html": "site two"}
 	command := []string{"sh", "-c", `exec slimfaas files "$SITE$SUFFIX"`}
 	t.Setenv("SITE", "o")
 	t.Setenv("SUFFIX", "ne")
-	first := m.Up(t, application(t, "first", files), command...)
+	first := m.Up(t, writeApp(t, "first", files), command...)
 	t.Setenv("SITE", "two")
 	if err := os.Unsetenv("SUFFIX"); err != nil {
 		t.Fatal(err)
 	}
-	second := m.Up(t, application(t, "second", files), command...)
+	second := m.Up(t, writeApp(t, "second", files), command...)
 	first.Get("/", "site one")
 	second.Get("/", "site two")
 
 	// The second address that `up` prints is for programs that do not know *.localhost.
 	byPath := regexp.MustCompile(`http://\S+/function/second`)
-	if !until(patience, func() bool { return byPath.MatchString(second.Printed()) }) {
+	if !waitUntil(waitTimeout, func() bool { return byPath.MatchString(second.Printed()) }) {
 		t.Fatalf("there is no address below /function/:\n%s", second.Printed())
 	}
 	second.URL = byPath.FindString(second.Printed())
 	second.Get("/", "site two")
-	leave(t, second, syscall.SIGINT)
+	leaveStack(t, second, syscall.SIGINT)
 }

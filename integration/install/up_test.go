@@ -17,15 +17,15 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// application writes the files of an application into a folder of its own.
-func application(t *testing.T, name string, files map[string]string) string {
+// writeApp writes an application's files into a new directory with the given name, and returns its path.
+func writeApp(t *testing.T, name string, files map[string]string) string {
 	t.Helper()
-	folder := filepath.Join(t.TempDir(), name)
-	if err := os.Mkdir(folder, 0o750); err != nil {
+	dir := filepath.Join(t.TempDir(), name)
+	if err := os.Mkdir(dir, 0o750); err != nil {
 		t.Fatal(err)
 	}
 	for name, content := range files {
-		path := filepath.Join(folder, name)
+		path := filepath.Join(dir, name)
 		if err := os.MkdirAll(filepath.Dir(path), 0o750); err != nil {
 			t.Fatal(err)
 		}
@@ -33,13 +33,13 @@ func application(t *testing.T, name string, files map[string]string) string {
 			t.Fatal(err)
 		}
 	}
-	return folder
+	return dir
 }
 
-// TestTheMainJob needs nothing but slimfaas itself.
-func TestTheMainJob(t *testing.T) {
+// TestBasicWorkflow serves a static site, so it needs no program other than slimfaas.
+func TestBasicWorkflow(t *testing.T) {
 	if _, err := exec.LookPath("slimfaas"); err != nil {
 		t.Fatalf("run `make build` first: %v", err)
 	}
-	MainJob(t, Machine{}, application(t, "my-site", map[string]string{"index.html": "<h1>Hello"}), "<h1>Hello")
+	MainJob(t, Machine{}, writeApp(t, "my-site", map[string]string{"index.html": "<h1>Hello"}), "<h1>Hello")
 }

@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// writer is an application that writes into its own folder whenever it is called, and says which process it is.
-const writer = `const fs = require('node:fs')
+// fileWritingApp writes into its own directory on every request, and responds with its PID.
+const fileWritingApp = `const fs = require('node:fs')
 require('node:http').createServer((req, res) => {
   fs.appendFileSync('calls.txt', req.url + '\n')
   fs.writeFileSync('data.json', JSON.stringify({ last: req.url }))
@@ -20,33 +20,34 @@ require('node:http').createServer((req, res) => {
 }).listen(process.env.PORT)
 `
 
-// TestWatch: a function starts again when somebody changes its files, and never for what it writes itself.
+// TestWatch checks that --watch restarts a function when its source changes, but not for files that it writes
+// itself.
 func TestWatch(t *testing.T) {
 	for _, program := range []string{"node", "npm"} {
 		if _, err := exec.LookPath(program); err != nil {
 			t.Skipf("%s is not installed here", program)
 		}
 	}
-	folder := application(t, "writer", map[string]string{
-		"package.json": `{"scripts": {"start": "node server.js"}}`, "server.js": writer,
+	dir := writeApp(t, "writer", map[string]string{
+		"package.json": `{"scripts": {"start": "node server.js"}}`, "server.js": fileWritingApp,
 	})
-	u := Machine{Flags: []string{"--watch"}}.Up(t, folder)
+	u := Machine{Flags: []string{"--watch"}}.Up(t, dir)
 	u.Get("/", "version 1")
 	_, before, err := get(t.Context(), u.URL+"/")
 	if err != nil {
 		t.Fatal(err)
 	}
-	until(3*time.Second, func() bool {
+	waitUntil(3*time.Second, func() bool {
 		if status, now, err := get(t.Context(), u.URL+"/"); status != http.StatusOK || now != before || err != nil {
 			t.Fatalf("%q became %q (%d, %v) though nobody changed a file:\n%s", before, now, status, err, u.Printed())
 		}
-		return false // for the whole time
+		return false // keep checking until the timeout
 	})
-	changed := strings.Replace(writer, "version 1", "version 2", 1)
-	if err := os.WriteFile(filepath.Join(folder, "server.js"), []byte(changed), 0o600); err != nil {
+	changed := strings.Replace(fileWritingApp, "version 1", "version 2", 1)
+	if err := os.WriteFile(filepath.Join(dir, "server.js"), []byte(changed), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if !until(patience, func() bool { _, now, _ := get(t.Context(), u.URL+"/"); return strings.Contains(now, "version 2") }) {
+	if !waitUntil(waitTimeout, func() bool { _, now, _ := get(t.Context(), u.URL+"/"); return strings.Contains(now, "version 2") }) {
 		t.Fatalf("the change of a file was not seen:\n%s", u.Printed())
 	}
 	if n := strings.Count(u.Printed(), "starts again"); n != 1 {
@@ -54,9 +55,9 @@ func TestWatch(t *testing.T) {
 	}
 }
 
-// versioned answers with its version, its TOKEN and the content of config.json. It logs all the time, and has an event
-// stream.
-const versioned = `const fs = require('node:fs'), who = process.argv[2]
+// versionedApp responds with its version, its TOKEN and the content of config.json. It logs constantly and
+// serves an event stream.
+const versionedApp = `const fs = require('node:fs'), who = process.argv[2]
 const state = ['version 1', process.env.TOKEN, fs.readFileSync('config.json')].join(' ')
 setInterval(() => console.log('polling'), 20)
 if (who === 'web') require('node:http').createServer((req, res) => {
@@ -68,8 +69,8 @@ fs.appendFileSync('events.log', who + ' ' + state + '\n')
 
 func TestWatchRestartsForEverySave(t *testing.T) {
 	requirePrograms(t, "node")
-	u := Machine{Flags: []string{"--watch"}}.Up(t, application(t, "shop", map[string]string{
-		"app.js": versioned, "config.json": "{}", ".env": "TOKEN=old", ".gitignore": ".env\n",
+	u := Machine{Flags: []string{"--watch"}}.Up(t, writeApp(t, "shop", map[string]string{
+		"app.js": versionedApp, "config.json": "{}", ".env": "TOKEN=old", ".gitignore": ".env\n",
 		"assets.sh": "echo assets $TOKEN >>events.log; cat",
 		"Procfile":  "web: node app.js web\nworker: node app.js worker\ncss: sh assets.sh --watch\n",
 	}))
@@ -89,27 +90,27 @@ func TestWatchRestartsForEverySave(t *testing.T) {
 	}
 	defer stream.Body.Close()
 	saved := time.Now()
-	writeFile(t, u.folder, "app.js", strings.Replace(versioned, "version 1", "version 2", 1))
+	writeFile(t, u.dir, "app.js", strings.Replace(versionedApp, "version 1", "version 2", 1))
 	expect("version 2 old {}")
 	if took := time.Since(saved); took > 20*time.Second { // the scaler would wait 30 s for the stream
 		t.Errorf("an open event stream delayed the restart by %v", took)
 	}
 
-	writeFile(t, u.folder, ".env", "TOKEN=new")
+	writeFile(t, u.dir, ".env", "TOKEN=new")
 	expect("version 2 new {}")
 	u.awaitEvent("assets new", 1)
 
-	writeFile(t, u.folder, "config.json", "[]")
+	writeFile(t, u.dir, "config.json", "[]")
 	expect("version 2 new []")
 
-	writeFile(t, u.folder, "app.js", "a typo(")
+	writeFile(t, u.dir, "app.js", "a typo(")
 	u.awaitOutput("crash 3, again in 4s")
-	writeFile(t, u.folder, "app.js", "process.exit(7)")
+	writeFile(t, u.dir, "app.js", "process.exit(7)")
 	u.awaitOutput("exit status 7.*crash 1,") // the back-off has started over, instead of running out
-	writeFile(t, u.folder, "app.js", strings.Replace(versioned, "version 1", "version 3", 1))
+	writeFile(t, u.dir, "app.js", strings.Replace(versionedApp, "version 1", "version 3", 1))
 	expect("version 3 new []")
 
-	if events := eventLog(u.folder); strings.Count(events, "assets") != 2 {
+	if events := readEventLog(u.dir); strings.Count(events, "assets") != 2 {
 		t.Errorf("a process that watches by itself was restarted for more than its env file:\n%s", events)
 	}
 }

@@ -13,19 +13,19 @@ import (
 	"github.com/slimfaas/slimfaas/integration/dialin"
 )
 
-// picky is an application that rejects every POST until its folder has the file "fixed".
-const picky = `const fs = require('node:fs')
+// rejectingApp rejects every POST until its directory contains a file named "fixed".
+const rejectingApp = `const fs = require('node:fs')
 require('node:http').createServer((req, res) => {
   res.statusCode = req.method === 'POST' && !fs.existsSync('fixed') ? 400 : 200
   res.end('workload')
 }).listen(process.env.PORT)
 `
 
-// workerStack is a running stack in which workloads come and go.
+// workerStack is a client of a running stack in which workloads and workers are added and removed.
 type workerStack struct {
-	t     *testing.T
-	url   string
-	taken atomic.Int32 // async calls that workers got
+	t           *testing.T
+	url         string
+	workerCalls atomic.Int32 // async calls delivered to workers
 }
 
 func (s *workerStack) send(method, path string) (http.Header, string) {
@@ -43,25 +43,25 @@ func (s *workerStack) send(method, path string) (http.Header, string) {
 	return response.Header, string(body)
 }
 
-// await waits until the response to a GET contains a text.
-func (s *workerStack) await(path, want string) {
+// awaitBody waits until the response to a GET contains a text.
+func (s *workerStack) awaitBody(path, want string) {
 	s.t.Helper()
 	var got string
-	if !until(patience, func() bool { _, got = s.send(http.MethodGet, path); return strings.Contains(got, want) }) {
+	if !waitUntil(waitTimeout, func() bool { _, got = s.send(http.MethodGet, path); return strings.Contains(got, want) }) {
 		s.t.Fatalf("GET %s: %s, want %s", path, got, want)
 	}
 }
 
-// register starts a worker, and checks that it is admitted, or else refused with the given text.
-func (s *workerStack) register(name, refusal string) *dialin.Worker {
+// registerWorker starts a worker, and checks that it is admitted, or else refused with the given text.
+func (s *workerStack) registerWorker(name, refusal string) *dialin.Worker {
 	s.t.Helper()
 	w := dialin.Start(dialin.Config{
-		URL: func() string { return "ws" + strings.TrimPrefix(s.url, "http") + "/ws" }, Name: name, Pause: again,
-		Async: func(dialin.Call) int { s.taken.Add(1); return http.StatusOK },
+		URL: func() string { return "ws" + strings.TrimPrefix(s.url, "http") + "/ws" }, Name: name, Pause: pollInterval,
+		Async: func(dialin.Call) int { s.workerCalls.Add(1); return http.StatusOK },
 		Sync:  func(x *dialin.Exchange) { _, _ = x.Write([]byte("worker")) },
 	})
 	s.t.Cleanup(w.Stop)
-	until(patience, func() bool { return w.History().Connected || w.History().Refusal != "" })
+	waitUntil(waitTimeout, func() bool { return w.History().Connected || w.History().Refusal != "" })
 	if h := w.History(); h.Connected != (refusal == "") || !strings.Contains(h.Refusal, refusal) {
 		s.t.Fatalf("the worker %s has %+v, want the refusal %q", name, h, refusal)
 	}
@@ -72,52 +72,52 @@ func TestWorkersNeverGetStoredCallsOfAWorkload(t *testing.T) {
 	if _, err := exec.LookPath("node"); err != nil {
 		t.Skip("node is not installed here")
 	}
-	m := Machine{Command: here(t)}
-	up := func(t *testing.T, folder string) *Up { return m.Up(t, folder, "node", "app.js") }
-	keeper := up(t, application(t, "keeper", map[string]string{"app.js": picky}))
-	url := strings.Replace(keeper.URL, "keeper.localhost", "127.0.0.1", 1)
-	// The name of each case says what workers had of it when the workload came.
+	m := Machine{Command: localCommands(t)}
+	up := func(t *testing.T, dir string) *Up { return m.Up(t, dir, "node", "app.js") }
+	anchor := up(t, writeApp(t, "keeper", map[string]string{"app.js": rejectingApp}))
+	url := strings.Replace(anchor.URL, "keeper.localhost", "127.0.0.1", 1)
+	// Each case is named for the state of the function name among workers when the workload starts.
 	for _, name := range []string{"unused", "departed", "connected"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s, folder := &workerStack{t: t, url: url}, application(t, name, map[string]string{"app.js": picky})
-			var early *dialin.Worker
+			s, dir := &workerStack{t: t, url: url}, writeApp(t, name, map[string]string{"app.js": rejectingApp})
+			var worker *dialin.Worker
 			if name != "unused" {
-				early = s.register(name, "")
+				worker = s.registerWorker(name, "")
 			}
 			if name == "departed" {
-				early.Stop()
-				s.await("/explain/"+name, "none is connected")
+				worker.Stop()
+				s.awaitBody("/explain/"+name, "none is connected")
 			}
-			workload := up(t, folder)
-			s.await("/function/"+name+"/", "workload")
+			workload := up(t, dir)
+			s.awaitBody("/function/"+name+"/", "workload")
 			header, _ := s.send(http.MethodPost, "/async-function/"+name+"/")
 			call := "/async-calls/" + header.Get("SlimFaas-Element-Id")
-			s.await(call, `"Dead"`)
+			s.awaitBody(call, `"Dead"`)
 			workload.CtrlC()
-			s.await("/explain/"+name, "not-found")
-			s.register(name, "already declared")
+			s.awaitBody("/explain/"+name, "not-found")
+			s.registerWorker(name, "already declared")
 
 			s.send(http.MethodPost, "/dead-letters/"+name+"/redrive")
-			s.await(call, `"Queued"`)
-			s.register(name, "already declared")
+			s.awaitBody(call, `"Queued"`)
+			s.registerWorker(name, "already declared")
 
-			if err := os.WriteFile(filepath.Join(folder, "fixed"), nil, 0o600); err != nil {
+			if err := os.WriteFile(filepath.Join(dir, "fixed"), nil, 0o600); err != nil {
 				t.Fatal(err)
 			}
-			workload = up(t, folder)
-			s.await(call, `"Succeeded"`)
+			workload = up(t, dir)
+			s.awaitBody(call, `"Succeeded"`)
 			workload.CtrlC()
 			if name != "connected" {
-				s.await("/explain/"+name, "not-found")
-				early = s.register(name, "")
+				s.awaitBody("/explain/"+name, "not-found")
+				worker = s.registerWorker(name, "")
 			}
-			s.await("/explain/"+name, "which dial in")
-			s.await("/function/"+name+"/", "worker")
-			if h := early.History(); h.Registered != 1 {
+			s.awaitBody("/explain/"+name, "which dial in")
+			s.awaitBody("/function/"+name+"/", "worker")
+			if h := worker.History(); h.Registered != 1 {
 				t.Errorf("the worker did not keep its connection: %+v", h)
 			}
-			if n := s.taken.Load(); n > 0 {
+			if n := s.workerCalls.Load(); n > 0 {
 				t.Errorf("workers got %d calls of the workload", n)
 			}
 		})

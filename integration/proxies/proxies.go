@@ -1,4 +1,5 @@
-// Package proxies runs the reverse proxies of this machine for tests: as peers, or in front of SlimFaas.
+// Package proxies runs locally installed reverse proxies for tests, either for comparison or in front of
+// SlimFaas.
 package proxies
 
 import (
@@ -9,25 +10,26 @@ import (
 	"testing"
 )
 
-// Find a program by its name. Debian has nginx in a folder that is not on everybody's PATH. Empty: there is none.
+// Find returns the path of the named program, or "" if it is not installed. It also looks in /usr/sbin, where
+// Debian installs nginx and which is not in every user's PATH.
 func Find(name string) string {
-	for _, place := range []string{name, "/usr/sbin/" + name} {
-		if binary, err := exec.LookPath(place); err == nil {
+	for _, candidate := range []string{name, "/usr/sbin/" + name} {
+		if binary, err := exec.LookPath(candidate); err == nil {
 			return binary
 		}
 	}
 	return ""
 }
 
-// Start a program that runs until the test ends, and give its pid. What it keeps in its user's folders is the test's
-// own. A test that has failed tells what the program said.
+// Start runs a program until the test ends and returns its PID. The program gets temporary XDG directories,
+// and its output is logged if the test fails.
 func Start(t *testing.T, binary string, args ...string) (pid int) {
 	t.Helper()
 	var output bytes.Buffer
 	cmd := exec.Command(binary, args...)
 	cmd.Stdout, cmd.Stderr = &output, &output
-	own := t.TempDir()
-	cmd.Env = append(os.Environ(), "XDG_CONFIG_HOME="+own, "XDG_DATA_HOME="+own)
+	home := t.TempDir()
+	cmd.Env = append(os.Environ(), "XDG_CONFIG_HOME="+home, "XDG_DATA_HOME="+home)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM}
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
@@ -36,7 +38,7 @@ func Start(t *testing.T, binary string, args ...string) (pid int) {
 		_ = cmd.Process.Signal(syscall.SIGTERM)
 		_ = cmd.Wait()
 		if t.Failed() {
-			t.Logf("%s said %s", binary, &output)
+			t.Logf("output of %s: %s", binary, &output)
 		}
 	})
 	return cmd.Process.Pid

@@ -11,25 +11,25 @@ import (
 
 const python = "/usr/bin/python3"
 
-// ordinary are the servers that every answer is compared of.
-var ordinary = []server{
+// commonServers are the servers whose direct responses are compared with those through SlimFaas.
+var commonServers = []server{
 	{
-		name: "gunicorn", probe: "gunicorn --version", debian: "gunicorn",
+		name: "gunicorn", probe: "gunicorn --version", debianPackage: "gunicorn",
 		command: `gunicorn, --bind, "127.0.0.1:{port}", --worker-class, gthread, --threads, "4", "app:wsgi"`,
 	},
 	{
-		name: "uvicorn", probe: python + " -m uvicorn --version", debian: "uvicorn",
+		name: "uvicorn", probe: python + " -m uvicorn --version", debianPackage: "uvicorn",
 		command: python + `, -m, uvicorn, --port, "{port}", --log-level, warning, "app:asgi"`,
 	},
-	{name: "wsgiref", probe: python + " --version", debian: "python3", command: python + `, app.py, "{port}"`},
-	{name: "node", probe: "node --version", debian: "nodejs", command: `node, server.js, "{port}"`},
-	{name: "php", probe: "php --version", debian: "php-cli", command: `php, -S, "127.0.0.1:{port}", router.php`},
-	{name: "java", probe: "java --version", debian: "default-jdk-headless",
+	{name: "wsgiref", probe: python + " --version", debianPackage: "python3", command: python + `, app.py, "{port}"`},
+	{name: "node", probe: "node --version", debianPackage: "nodejs", command: `node, server.js, "{port}"`},
+	{name: "php", probe: "php --version", debianPackage: "php-cli", command: `php, -S, "127.0.0.1:{port}", router.php`},
+	{name: "java", probe: "java --version", debianPackage: "default-jdk-headless",
 		command: `java, -XX:TieredStopAtLevel=1, Server.java, "{port}"`},
 }
 
-// asked of every server.
-var asked = []struct {
+// comparedRequests are sent to every server.
+var comparedRequests = []struct {
 	method, target, body string
 	chunked              bool
 }{
@@ -44,43 +44,43 @@ var asked = []struct {
 	{method: "POST", target: "/empty"},
 }
 
-// answersAlike: what a server says to a caller it says through SlimFaas, too: status, body, and every field of the
-// answer.
-func answersAlike(t *testing.T, s stack, function string) {
-	ways := others(t, s.alone(t, function))
-	for _, a := range asked {
-		get := func(w way) answer {
+// testResponsesUnchanged checks that SlimFaas preserves the status, body and header fields of a server's
+// responses.
+func testResponsesUnchanged(t *testing.T, s stack, function string) {
+	endpoints := referenceEndpoints(t, s.wakeReplica(t, function))
+	for _, a := range comparedRequests {
+		get := func(w endpoint) response {
 			var body io.Reader
 			if a.body != "" {
 				body = strings.NewReader(a.body)
 			}
 			if a.chunked {
-				body = io.MultiReader(body) // has no length
+				body = io.MultiReader(body) // hides the length, which forces chunked encoding
 			}
-			got, err := ask(t, a.method, w.url+a.target, body)
+			got, err := doRequest(t, a.method, w.url+a.target, body)
 			if err != nil {
-				got.body = "no answer: " + err.Error()
+				got.body = "no response: " + err.Error()
 			}
 			return got
 		}
-		want, got := get(ways[0]), get(way{"through SlimFaas", s.slimfaas(function)})
-		worse := difference(want, got)
-		if worse == "" || want.status == 0 { // a server that leaves a body unread may hang up before its caller has the answer
+		want, got := get(endpoints[0]), get(endpoint{"through SlimFaas", s.functionURL(function)})
+		diff := diffResponses(want, got)
+		if diff == "" || want.status == 0 { // a server that ignores the body may close before the response is read
 			continue
 		}
-		t.Errorf("%s %s through SlimFaas: %s", a.method, a.target, worse)
-		for _, w := range ways[1:] {
-			t.Logf("%s %s %s: %s", a.method, a.target, w.name, cmp.Or(difference(want, get(w)), "as "+ways[0].name))
+		t.Errorf("%s %s through SlimFaas: %s", a.method, a.target, diff)
+		for _, w := range endpoints[1:] {
+			t.Logf("%s %s %s: %s", a.method, a.target, w.name, cmp.Or(diffResponses(want, get(w)), "as "+endpoints[0].name))
 		}
 	}
 }
 
-// difference says in what an answer differs. Fields of the connection and of the moment do not count, and more fields
-// do no harm.
-func difference(want, got answer) string {
+// diffResponses describes the first difference between two responses, or returns "" if there is none. It
+// ignores Date, Server, hop-by-hop fields, and fields that only got has.
+func diffResponses(want, got response) string {
 	if got.status != want.status || got.body != want.body {
-		return http.StatusText(got.status) + " " + short(got.body) + " instead of " + http.StatusText(want.status) +
-			" " + short(want.body)
+		return http.StatusText(got.status) + " " + truncate(got.body) + " instead of " + http.StatusText(want.status) +
+			" " + truncate(want.body)
 	}
 	for name, values := range want.header {
 		switch name {
@@ -94,4 +94,4 @@ func difference(want, got answer) string {
 	return ""
 }
 
-func short(text string) string { return text[:min(len(text), 200)] }
+func truncate(text string) string { return text[:min(len(text), 200)] }

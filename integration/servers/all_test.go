@@ -6,67 +6,67 @@ import (
 	"time"
 )
 
-// trial is a test of one server.
-type trial struct {
-	name string
-	of   server
-	run  func(t *testing.T, s stack, function string)
+// serverTest is a subtest together with the server that it runs against.
+type serverTest struct {
+	name   string
+	server server
+	run    func(t *testing.T, s stack, function string)
 }
 
-// TestOrdinaryServers: one stack for all, because servers mostly wait.
+// TestOrdinaryServers runs all subtests in parallel on one stack, because the servers are mostly idle.
 func TestOrdinaryServers(t *testing.T) {
-	node := server{name: "patient", probe: "node --version", debian: "nodejs", command: `node, server.js, "{port}"`}
-	patient, busy := node, node
-	patient.annotations = `, SlimFaas/Configuration: '{"DefaultSync":{"HttpTimeout":1}}'`
+	node := server{name: "patient", probe: "node --version", debianPackage: "nodejs", command: `node, server.js, "{port}"`}
+	shortTimeout, busy := node, node
+	shortTimeout.annotations = `, SlimFaas/Configuration: '{"DefaultSync":{"HttpTimeout":1}}'`
 	busy.name = "busy"
-	beside, allowed := patient, patient
-	beside.name, allowed.name = "beside", "allowed"
-	beside.annotations = strings.Replace(beside.annotations, `"HttpTimeout":1`, `"HttpTimeout":3`, 1) // also while a dozen servers start
-	allowed.annotations += `, SlimFaas/CallerIdleTimeout: "5m"`
-	tests := []trial{
-		{"no call is lost when workers are replaced", replaced("replaced"), noCallIsLostWhenWorkersAreReplaced},
-		{"few POSTs fail when workers are replaced", replaced("replaced-posts"), fewPOSTsFailWhenWorkersAreReplaced},
-		{"every call waits its turn", single("one-awake"),
-			func(t *testing.T, s stack, f string) { everyCallWaitsItsTurn(t, s, f, true) }},
-		{"every call waits its turn from sleep", single("one-asleep"),
-			func(t *testing.T, s stack, f string) { everyCallWaitsItsTurn(t, s, f, false) }},
-		{"busy is not broken", busy, busyIsNotBroken},
-		{"every async call is done", single("one-async"), func(t *testing.T, s stack, f string) {
-			everyAsyncCallIsDone(t, s, f, "/slow", true, size(40, 200))
+	compared, longIdle := shortTimeout, shortTimeout
+	compared.name, longIdle.name = "beside", "allowed"
+	compared.annotations = strings.Replace(compared.annotations, `"HttpTimeout":1`, `"HttpTimeout":3`, 1) // long enough while a dozen servers start
+	longIdle.annotations += `, SlimFaas/CallerIdleTimeout: "5m"`
+	tests := []serverTest{
+		{"no call is lost when workers are replaced", recyclingServer("replaced"), testGETsSurviveWorkerRecycling},
+		{"few POSTs fail when workers are replaced", recyclingServer("replaced-posts"), testFewPOSTsFailOnWorkerRecycling},
+		{"concurrent calls to a serial server", serialServer("one-awake"),
+			func(t *testing.T, s stack, f string) { testConcurrentCallsToSerialServer(t, s, f, true) }},
+		{"concurrent calls to a sleeping serial server", serialServer("one-asleep"),
+			func(t *testing.T, s stack, f string) { testConcurrentCallsToSerialServer(t, s, f, false) }},
+		{"async calls survive 429", busy, testAsyncCallsSurvive429},
+		{"every async call is done", serialServer("one-async"), func(t *testing.T, s stack, f string) {
+			testAsyncBurstSucceeds(t, s, f, "/slow", true, pickSize(40, 200))
 		}},
-		{"every async call is done from sleep", single("one-async-asleep"), func(t *testing.T, s stack, f string) {
-			everyAsyncCallIsDone(t, s, f, "/slow", false, size(40, 200))
+		{"every async call is done from sleep", serialServer("one-async-asleep"), func(t *testing.T, s stack, f string) {
+			testAsyncBurstSucceeds(t, s, f, "/slow", false, pickSize(40, 200))
 		}},
-		{"slow is not silent", patient, slowIsNotSilent},
-		{"targets arrive as they are", single("targets"), targetsArriveAsTheyAre},
-		{"as good as its peers", beside, asGoodAsItsPeers},
+		{"timeout spares slow streams", shortTimeout, testTimeoutSparesSlowStreams},
+		{"request targets are unchanged", serialServer("targets"), testTargetsUnchanged},
+		{"parity with other proxies", compared, testParityWithOtherProxies},
 	}
-	if full {
-		tests = append(tests, trial{"a caller may pause for longer where the function says so", allowed,
-			func(t *testing.T, s stack, f string) { callersMayPause(t, waysTo(t, s, f), 75*time.Second) }})
+	if fullSize {
+		tests = append(tests, serverTest{"a caller may pause for longer where the function says so", longIdle,
+			func(t *testing.T, s stack, f string) { testCallerPauses(t, allEndpoints(t, s, f), 75*time.Second) }})
 	}
-	for _, s := range ordinary {
-		tests = append(tests, trial{s.name + " answers alike", s, answersAlike})
+	for _, s := range commonServers {
+		tests = append(tests, serverTest{s.name + " responses are unchanged", s, testResponsesUnchanged})
 	}
 	var servers []server
 	for _, test := range tests {
-		servers = append(servers, test.of)
+		servers = append(servers, test.server)
 	}
-	s := start(t, servers...)
-	t.Run("side by side", func(t *testing.T) { // ends before the stack does
+	s := startStack(t, servers...)
+	t.Run("side by side", func(t *testing.T) { // makes the parallel subtests finish before the stack stops
 		for _, test := range tests {
 			t.Run(test.name, func(t *testing.T) {
-				test.of.needs(t)
+				test.server.skipUnlessInstalled(t)
 				t.Parallel()
-				test.run(t, s.with(t), test.of.name)
+				test.run(t, s.forSubtest(t), test.server.name)
 			})
 		}
-		t.Run("what Node says", func(t *testing.T) {
-			node.needs(t)
+		t.Run("Node specifics", func(t *testing.T) {
+			node.skipUnlessInstalled(t)
 			t.Parallel()
-			nothingIsInvented(t, s.with(t), "node")
-			earlyHintsArrive(t, s.with(t), "node")
-			aLongLineHarmsNobody(t, s.with(t), "node")
+			testNoContentTypeAdded(t, s.forSubtest(t), "node")
+			testEarlyHints(t, s.forSubtest(t), "node")
+			testLongLogLine(t, s.forSubtest(t), "node")
 		})
 	})
 }

@@ -18,49 +18,51 @@ import (
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
-// ours is the name of the way through SlimFaas.
-const ours = "through SlimFaas"
+// viaSlimFaas is the name of the endpoint that goes through SlimFaas.
+const viaSlimFaas = "through SlimFaas"
 
-// waysTo a function: the others, and through SlimFaas.
-func waysTo(t *testing.T, s stack, function string) []way {
-	return append(others(t, s.alone(t, function)), way{ours, s.slimfaas(function)})
+// allEndpoints returns the reference endpoints of a function and its endpoint through SlimFaas.
+func allEndpoints(t *testing.T, s stack, function string) []endpoint {
+	return append(referenceEndpoints(t, s.wakeReplica(t, function)), endpoint{viaSlimFaas, s.functionURL(function)})
 }
 
-// asGoodAsItsPeers: what works through nginx or through ReverseProxy works through SlimFaas, too.
-func asGoodAsItsPeers(t *testing.T, s stack, function string) {
-	ways := waysTo(t, s, function)
-	callersMayPause(t, ways, time.Duration(size(3500, 40_000))*time.Millisecond) // the function's HttpTimeout is 3 s
-	t.Run("chunked is said twice", func(t *testing.T) {
+// testParityWithOtherProxies checks that what works through nginx or httputil.ReverseProxy also works through
+// SlimFaas.
+func testParityWithOtherProxies(t *testing.T, s stack, function string) {
+	endpoints := allEndpoints(t, s, function)
+	testCallerPauses(t, endpoints, time.Duration(pickSize(3500, 40_000))*time.Millisecond) // the function's HttpTimeout is 3 s
+	t.Run("duplicate chunked encoding", func(t *testing.T) {
 		t.Parallel()
-		works(t, ways, func(url string) error {
-			got, err := ask(t, http.MethodGet, url+"/twice", nil)
-			return said(got, err, "once, whole\n")
+		checkEndpoints(t, endpoints, func(url string) error {
+			got, err := doRequest(t, http.MethodGet, url+"/twice", nil)
+			return expectOK(got, err, "once, whole\n")
 		})
 	})
 	t.Run("localhost", func(t *testing.T) {
 		t.Parallel()
-		localhostLeadsThere(t, ways)
+		testLocalhostAddresses(t, endpoints)
 	})
-	t.Run("words and capitals", func(t *testing.T) {
+	t.Run("reason phrase and header case", func(t *testing.T) {
 		t.Parallel()
-		wordsAndCapitals(t, ways)
+		testReasonPhraseAndHeaderCase(t, endpoints)
 	})
 }
 
-// works tries the same by all ways at once. It has to work through SlimFaas.
-func works(t *testing.T, ways []way, try func(url string) error) {
+// checkEndpoints runs check against all endpoints concurrently. Only a failure through SlimFaas fails the
+// test; the other results are logged for comparison.
+func checkEndpoints(t *testing.T, endpoints []endpoint, check func(url string) error) {
 	t.Helper()
-	results := make([]error, len(ways))
-	var work sync.WaitGroup
-	for i, w := range ways {
-		work.Go(func() { results[i] = try(w.url) })
+	results := make([]error, len(endpoints))
+	var wg sync.WaitGroup
+	for i, w := range endpoints {
+		wg.Go(func() { results[i] = check(w.url) })
 	}
-	work.Wait()
-	for i, w := range ways {
+	wg.Wait()
+	for i, w := range endpoints {
 		switch err := results[i]; {
 		case err == nil:
 			t.Logf("figure: %s: works", w.name)
-		case w.name == ours:
+		case w.name == viaSlimFaas:
 			t.Errorf("%s: %v", w.name, err)
 		default:
 			t.Logf("figure: %s: %v", w.name, err)
@@ -68,41 +70,42 @@ func works(t *testing.T, ways []way, try func(url string) error) {
 	}
 }
 
-// said is nil where the answer is 200 with this body.
-func said(got answer, err error, want string) error {
+// expectOK returns an error unless the request succeeded with status 200 and the wanted body.
+func expectOK(got response, err error, want string) error {
 	if err != nil {
 		return err
 	}
 	if got.status != http.StatusOK || got.body != want {
-		return fmt.Errorf("%d %q, want %q", got.status, short(got.body), want)
+		return fmt.Errorf("%d %q, want %q", got.status, truncate(got.body), want)
 	}
 	return nil
 }
 
-// callersMayPause while they send, as the pipe of a dump does, and while they read, as a player of music does.
-func callersMayPause(t *testing.T, ways []way, pause time.Duration) {
+// testCallerPauses checks that a caller may pause during an upload, as a piped database dump does, and during
+// a download, as a music player does.
+func testCallerPauses(t *testing.T, endpoints []endpoint, pause time.Duration) {
 	t.Run("an upload pauses", func(t *testing.T) {
 		t.Parallel()
 		const half = 400_000
-		works(t, ways, func(url string) error {
+		checkEndpoints(t, endpoints, func(url string) error {
 			reader, writer := io.Pipe()
-			defer reader.Close() // ends the sender
+			defer reader.Close() // unblocks the sending goroutine
 			go func() {
 				_, err := io.WriteString(writer, strings.Repeat("x", half))
 				notify.Pause(t.Context(), pause)
-				if err == nil { // the sender's own
+				if err == nil {
 					_, err = io.WriteString(writer, strings.Repeat("x", half))
 				}
 				_ = writer.CloseWithError(err)
 			}()
-			got, err := ask(t, http.MethodPost, url+"/upload", reader)
-			return said(got, err, fmt.Sprintf("POST /upload %d %d\n", 2*half, 2*half*'x'))
+			got, err := doRequest(t, http.MethodPost, url+"/upload", reader)
+			return expectOK(got, err, fmt.Sprintf("POST /upload %d %d\n", 2*half, 2*half*'x'))
 		})
 	})
 	t.Run("a download pauses", func(t *testing.T) {
 		t.Parallel()
-		mib := size(32, 200) // more than all buffers on the way
-		works(t, ways, func(url string) error {
+		mib := pickSize(32, 200) // larger than all buffers along the path
+		checkEndpoints(t, endpoints, func(url string) error {
 			req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, fmt.Sprintf("%s/large?mib=%d", url, mib), nil)
 			if err != nil {
 				return err
@@ -116,7 +119,7 @@ func callersMayPause(t *testing.T, ways []way, pause time.Duration) {
 			if err != nil {
 				return err
 			}
-			notify.Pause(t.Context(), pause) // the reader's own
+			notify.Pause(t.Context(), pause) // simulate a slow reader
 			rest, err := io.Copy(io.Discard, res.Body)
 			if all := int64(mib) << 20; err != nil || first+rest != all {
 				return fmt.Errorf("%d of %d bytes: %w", first+rest, all, err)
@@ -126,85 +129,86 @@ func callersMayPause(t *testing.T, ways []way, pause time.Duration) {
 	})
 }
 
-// localhostLeadsThere from programs that take it for 127.0.0.1, and from those that take it for ::1 alone. The server
-// itself listens at 127.0.0.1 only.
-func localhostLeadsThere(t *testing.T, ways []way) {
-	if !ipv6() {
+// testLocalhostAddresses checks that "localhost" works both for clients that resolve it to 127.0.0.1 and for
+// those that resolve it only to ::1. The server itself listens only on 127.0.0.1.
+func testLocalhostAddresses(t *testing.T, endpoints []endpoint) {
+	if !hasIPv6() {
 		t.Skip("this machine has no IPv6")
 	}
-	for _, means := range []string{"127.0.0.1", "::1"} {
+	for _, ip := range []string{"127.0.0.1", "::1"} {
 		client := &http.Client{Transport: &http.Transport{
 			DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
 				_, port, _ := net.SplitHostPort(address)
-				return (&net.Dialer{Timeout: 5 * time.Second}).DialContext(ctx, network, net.JoinHostPort(means, port))
+				return (&net.Dialer{Timeout: 5 * time.Second}).DialContext(ctx, network, net.JoinHostPort(ip, port))
 			},
 		}}
 		defer client.CloseIdleConnections()
-		works(t, ways, func(url string) error {
+		checkEndpoints(t, endpoints, func(url string) error {
 			res, err := client.Get(strings.Replace(url, "127.0.0.1", "localhost", 1) + "/")
 			if err != nil {
-				return fmt.Errorf("localhost as %s: %w", means, err)
+				return fmt.Errorf("localhost as %s: %w", ip, err)
 			}
 			defer res.Body.Close()
 			body, err := io.ReadAll(res.Body)
-			return said(answer{status: res.StatusCode, body: string(body)}, err, "GET / 0 0\n")
+			return expectOK(response{status: res.StatusCode, body: string(body)}, err, "GET / 0 0\n")
 		})
 	}
 }
 
-// wordsAndCapitals: the function says `401 Token expired`, and the names of fields have capitals of their own.
-// nginx keeps both, and loses api_key. Here they are as through ReverseProxy.
-func wordsAndCapitals(t *testing.T, ways []way) {
-	said := map[string]string{}
-	for _, w := range ways {
-		text, err := raw(t, w.url, "/words", "SOAPAction: a\r\napi_key: b\r\n")
+// testReasonPhraseAndHeaderCase uses a function that responds with `401 Token expired`, and header names with
+// non-canonical case. nginx preserves both but drops api_key. SlimFaas must behave like a direct connection
+// or like httputil.ReverseProxy.
+func testReasonPhraseAndHeaderCase(t *testing.T, endpoints []endpoint) {
+	results := map[string]string{}
+	for _, w := range endpoints {
+		text, err := probeHeaderCase(t, w.url, "/words", "SOAPAction: a\r\napi_key: b\r\n")
 		if err != nil {
 			t.Fatalf("%s: %v", w.name, err)
 		}
 		t.Logf("figure: %s: %s", w.name, text)
-		said[w.name] = text
+		results[w.name] = text
 	}
-	if got := said[ours]; got != said["alone"] && got != said["through ReverseProxy"] {
-		t.Errorf("%s: %s", ours, got)
+	if got := results[viaSlimFaas]; got != results["alone"] && got != results["through ReverseProxy"] {
+		t.Errorf("%s: %s", viaSlimFaas, got)
 	}
 }
 
-// raw asks with fields as they are written here. It gives the status line, the name of the answer's field my-id, and
-// the names of the two fields as the function read them.
-func raw(t *testing.T, to, path, fields string) (string, error) {
-	at, err := url.Parse(to)
+// probeHeaderCase sends the header fields verbatim. It returns the status line, the spelling of the
+// response's x-my-id field, and the spelling of SOAPAction and api_key as the function received them.
+func probeHeaderCase(t *testing.T, to, path, fields string) (string, error) {
+	target, err := url.Parse(to)
 	if err != nil {
 		return "", err
 	}
-	conn, err := (&net.Dialer{Timeout: 5 * time.Second}).DialContext(t.Context(), "tcp", at.Host)
+	conn, err := (&net.Dialer{Timeout: 5 * time.Second}).DialContext(t.Context(), "tcp", target.Host)
 	if err != nil {
 		return "", err
 	}
 	defer conn.Close()
 	_ = conn.SetDeadline(time.Now().Add(30 * time.Second))
-	fmt.Fprintf(conn, "GET %s%s HTTP/1.1\r\nHost: %s\r\nConnection: close\r\n%s\r\n", at.Path, path, at.Host, fields)
+	fmt.Fprintf(conn, "GET %s%s HTTP/1.1\r\nHost: %s\r\nConnection: close\r\n%s\r\n", target.Path, path, target.Host, fields)
 	text, err := io.ReadAll(conn)
 	if err != nil {
 		return "", err
 	}
 	head, body, found := strings.Cut(string(text), "\r\n\r\n")
 	if !found {
-		return "", errors.New("no answer")
+		return "", errors.New("no response")
 	}
 	lines := bufio.NewScanner(strings.NewReader(head))
 	lines.Scan()
-	told := []string{lines.Text()}
+	observed := []string{lines.Text()}
 	for lines.Scan() {
 		if name, _, _ := strings.Cut(lines.Text(), ":"); strings.EqualFold(name, "x-my-id") {
-			told = append(told, name)
+			observed = append(observed, name)
 		}
 	}
 	for _, sent := range []string{"SOAPAction", "api_key"} {
 		for _, name := range strings.Fields(body) {
 			if strings.EqualFold(name, sent) {
-				told = append(told, name)
+				observed = append(observed, name)
 			}
 		}
 	}
-	return strings.Join(told, ", "), nil
+	return strings.Join(observed, ", "), nil
 }

@@ -10,120 +10,122 @@ import (
 	"time"
 )
 
-// replaced are gunicorns whose workers end after 50 requests each, with all their connections.
-func replaced(name string) server {
+// recyclingServer returns a gunicorn whose workers exit after 50 requests, closing all their connections.
+func recyclingServer(name string) server {
 	return server{
-		name: name, probe: "gunicorn --version", debian: "gunicorn",
+		name: name, probe: "gunicorn --version", debianPackage: "gunicorn",
 		command: `gunicorn, --bind, "127.0.0.1:{port}", --worker-class, gthread, --workers, "2", --threads, "4", ` +
 			`--max-requests, "50", --log-level, warning, "app:wsgi"`,
 	}
 }
 
-// single servers do one thing at a time.
-func single(name string) server {
+// serialServer returns a server that handles one request at a time.
+func serialServer(name string) server {
 	return server{
-		name: name, probe: python + " --version", debian: "python3", command: python + `, single.py, "{port}"`,
+		name: name, probe: python + " --version", debianPackage: "python3", command: python + `, single.py, "{port}"`,
 	}
 }
 
-// answered counts what callers read: statuses, and 0 where there was no answer. failed are the moments of all that was
-// not 200.
-type answered struct {
-	statuses map[int]int
-	failed   []time.Duration
+// loadResult counts responses by status, with 0 for no response. failureTimes holds the time since the start
+// of each result other than 200.
+type loadResult struct {
+	statuses     map[int]int
+	failureTimes []time.Duration
 }
 
-// call sends n requests by so many callers.
-func call(t *testing.T, method, url string, n, callers int) answered {
+// sendLoad sends n requests from the given number of concurrent callers.
+func sendLoad(t *testing.T, method, url string, n, callers int) loadResult {
 	t.Helper()
 	var mu sync.Mutex
-	all := answered{statuses: map[int]int{}}
+	all := loadResult{statuses: map[int]int{}}
 	next := make(chan struct{}, n)
 	for range n {
 		next <- struct{}{}
 	}
 	close(next)
-	began := time.Now()
-	var work sync.WaitGroup
+	start := time.Now()
+	var wg sync.WaitGroup
 	for range callers {
-		work.Go(func() {
+		wg.Go(func() {
 			for range next {
-				got, err := ask(t, method, url, nil)
+				got, err := doRequest(t, method, url, nil)
 				mu.Lock()
 				if err != nil {
 					got.status = 0
 				}
 				all.statuses[got.status]++
 				if got.status != http.StatusOK {
-					all.failed = append(all.failed, time.Since(began))
+					all.failureTimes = append(all.failureTimes, time.Since(start))
 				}
 				mu.Unlock()
 			}
 		})
 	}
-	work.Wait()
+	wg.Wait()
 	return all
 }
 
-// noCallIsLostWhenWorkersAreReplaced: every GET is answered.
-func noCallIsLostWhenWorkersAreReplaced(t *testing.T, s stack, function string) {
-	n := size(800, 10_000)
-	s.alone(t, function)
-	ours := call(t, http.MethodGet, s.slimfaas(function)+"/", n, 8)
-	t.Logf("figure: %d GETs to workers that are replaced: %v", n, ours.statuses)
-	if ours.statuses[http.StatusOK] != n {
-		t.Errorf("%d GETs: %v", n, ours.statuses)
+// testGETsSurviveWorkerRecycling checks that every GET succeeds while the server replaces its workers.
+func testGETsSurviveWorkerRecycling(t *testing.T, s stack, function string) {
+	n := pickSize(800, 10_000)
+	s.wakeReplica(t, function)
+	result := sendLoad(t, http.MethodGet, s.functionURL(function)+"/", n, 8)
+	t.Logf("figure: %d GETs to workers that are replaced: %v", n, result.statuses)
+	if result.statuses[http.StatusOK] != n {
+		t.Errorf("%d GETs: %v", n, result.statuses)
 	}
 }
 
-// fewPOSTsFailWhenWorkersAreReplaced: a POST may not be sent again, so some are lost when the first worker ends. From
-// then on the edge knows the server, and no more are.
-func fewPOSTsFailWhenWorkersAreReplaced(t *testing.T, s stack, function string) {
-	n := size(800, 10_000)
-	s.alone(t, function)
-	ours := call(t, http.MethodPost, s.slimfaas(function)+"/", n, 8)
-	t.Logf("figure: %d POSTs to workers that are replaced: %v, failed after %v", n, ours.statuses, ours.failed)
-	switch failed := len(ours.failed); {
-	case ours.statuses[http.StatusOK]+ours.statuses[http.StatusBadGateway] != n:
-		t.Errorf("%d POSTs: %v", n, ours.statuses)
-	case failed > 10 || full && failed > 0 && ours.failed[failed-1]-ours.failed[0] > time.Second:
-		t.Errorf("%d of %d POSTs failed, after %v; at most ten may, all within a second", failed, n, ours.failed)
+// testFewPOSTsFailOnWorkerRecycling allows a few failures when the first worker exits, because a POST must
+// not be retried. The edge then knows that this server drops connections, and no further POSTs may fail.
+func testFewPOSTsFailOnWorkerRecycling(t *testing.T, s stack, function string) {
+	n := pickSize(800, 10_000)
+	s.wakeReplica(t, function)
+	result := sendLoad(t, http.MethodPost, s.functionURL(function)+"/", n, 8)
+	t.Logf("figure: %d POSTs to workers that are replaced: %v, failed after %v", n, result.statuses, result.failureTimes)
+	switch failed := len(result.failureTimes); {
+	case result.statuses[http.StatusOK]+result.statuses[http.StatusBadGateway] != n:
+		t.Errorf("%d POSTs: %v", n, result.statuses)
+	case failed > 10 || fullSize && failed > 0 && result.failureTimes[failed-1]-result.failureTimes[0] > time.Second:
+		t.Errorf("%d of %d POSTs failed, after %v; at most ten may, all within a second", failed, n, result.failureTimes)
 	}
 }
 
-// everyCallWaitsItsTurn: so many calls at once to a server that does one at a time are all answered.
-func everyCallWaitsItsTurn(t *testing.T, s stack, function string, awake bool) {
+// testConcurrentCallsToSerialServer checks that a burst of calls to a server that handles one at a time all
+// succeed.
+func testConcurrentCallsToSerialServer(t *testing.T, s stack, function string, awake bool) {
 	if awake {
-		s.alone(t, function)
+		s.wakeReplica(t, function)
 	}
-	n := size(100, 200) // it takes longer than a try to connect
-	began := time.Now()
-	ours := call(t, http.MethodGet, s.slimfaas(function)+"/slow", n, n)
-	t.Logf("figure: %d calls at once to a server that does one at a time: %v in %v", n, ours.statuses,
-		time.Since(began).Round(time.Millisecond))
-	if ours.statuses[http.StatusOK] != n {
-		t.Errorf("%d calls at once: %v", n, ours.statuses)
+	n := pickSize(100, 200) // enough to outlast one dial timeout
+	start := time.Now()
+	result := sendLoad(t, http.MethodGet, s.functionURL(function)+"/slow", n, n)
+	t.Logf("figure: %d calls at once to a server that does one at a time: %v in %v", n, result.statuses,
+		time.Since(start).Round(time.Millisecond))
+	if result.statuses[http.StatusOK] != n {
+		t.Errorf("%d calls at once: %v", n, result.statuses)
 	}
 }
 
-// everyAsyncCallIsDone: so many async calls at once all succeed.
-func everyAsyncCallIsDone(t *testing.T, s stack, function, path string, awake bool, n int) (took time.Duration) {
+// testAsyncBurstSucceeds submits n async calls at once, checks that all succeed, and returns how long they
+// took.
+func testAsyncBurstSucceeds(t *testing.T, s stack, function, path string, awake bool, n int) (took time.Duration) {
 	if awake {
-		s.alone(t, function)
+		s.wakeReplica(t, function)
 	}
-	began := time.Now()
+	start := time.Now()
 	ids := make([]string, n)
-	var work sync.WaitGroup
+	var wg sync.WaitGroup
 	for i := range ids {
-		work.Go(func() {
-			got, err := ask(t, http.MethodPost, s.URL(0)+"/async-function/"+function+path, nil)
+		wg.Go(func() {
+			got, err := doRequest(t, http.MethodPost, s.URL(0)+"/async-function/"+function+path, nil)
 			ids[i] = got.header.Get("SlimFaas-Element-Id")
 			if err != nil || got.status != http.StatusAccepted {
 				t.Errorf("an async call: %d %s %v", got.status, got.body, err)
 			}
 		})
 	}
-	work.Wait()
+	wg.Wait()
 	states := map[string]int{}
 	for _, id := range ids {
 		var state struct {
@@ -131,7 +133,7 @@ func everyAsyncCallIsDone(t *testing.T, s stack, function, path string, awake bo
 			Tries      int
 			LastStatus int
 		}
-		got, err := ask(t, http.MethodGet, s.URL(0)+"/async-calls/"+id+"?wait=60s", nil)
+		got, err := doRequest(t, http.MethodGet, s.URL(0)+"/async-calls/"+id+"?wait=60s", nil)
 		if err == nil {
 			err = json.NewDecoder(strings.NewReader(got.body)).Decode(&state)
 		}
@@ -143,17 +145,17 @@ func everyAsyncCallIsDone(t *testing.T, s stack, function, path string, awake bo
 			t.Errorf("%s is %s", id, got.body)
 		}
 	}
-	took = time.Since(began)
+	took = time.Since(start)
 	t.Logf("figure: %d async calls at once to %s: %v in %v", n, function, states, took.Round(time.Millisecond))
 	return took
 }
 
-// busyIsNotBroken: a function that does two things at once and says 429 to more does all its async calls, in the time
-// that two callers in a row would need, and somewhat more.
-func busyIsNotBroken(t *testing.T, s stack, function string) {
-	n := size(30, 1000)
-	took := everyAsyncCallIsDone(t, s, function, "/busy", true, n)
-	if least := time.Duration(n) * 50 * time.Millisecond / 2; full && took > least*13/10 {
-		t.Errorf("it took %v, and two callers need %v", took, least)
+// testAsyncCallsSurvive429 uses a function that handles two calls at once and responds with 429 to more. All
+// async calls must succeed. At full size they may take at most 30 % longer than two sequential callers would.
+func testAsyncCallsSurvive429(t *testing.T, s stack, function string) {
+	n := pickSize(30, 1000)
+	took := testAsyncBurstSucceeds(t, s, function, "/busy", true, n)
+	if ideal := time.Duration(n) * 50 * time.Millisecond / 2; fullSize && took > ideal*13/10 {
+		t.Errorf("it took %v, and two callers need %v", took, ideal)
 	}
 }

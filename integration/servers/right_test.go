@@ -17,24 +17,24 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-// slowIsNotSilent: HttpTimeout limits how long a function may be silent before it answers. A stream and an upload may
-// take longer.
-func slowIsNotSilent(t *testing.T, s stack, function string) {
-	s.alone(t, function) // its HttpTimeout is a second
-	lines := size(15, 60)
+// testTimeoutSparesSlowStreams checks that HttpTimeout limits only how long a function may be silent before
+// it responds. A streamed response or an upload may take longer.
+func testTimeoutSparesSlowStreams(t *testing.T, s stack, function string) {
+	s.wakeReplica(t, function) // its HttpTimeout is a second
+	lines := pickSize(15, 60)
 	t.Run("a stream", func(t *testing.T) {
 		t.Parallel()
-		got, err := ask(t, http.MethodGet, fmt.Sprintf("%s/stream?lines=%d", s.slimfaas(function), lines), nil)
+		got, err := doRequest(t, http.MethodGet, fmt.Sprintf("%s/stream?lines=%d", s.functionURL(function), lines), nil)
 		if err != nil || got.status != http.StatusOK || strings.Count(got.body, "\n") != lines+1 ||
 			!strings.HasSuffix(got.body, "end\n") {
-			t.Errorf("%d %s %v", got.status, short(got.body), err)
+			t.Errorf("%d %s %v", got.status, truncate(got.body), err)
 		}
 	})
 	t.Run("an upload", func(t *testing.T) {
 		t.Parallel()
 		reader, writer := io.Pipe()
 		go func() {
-			tick := time.NewTicker(100 * time.Millisecond) // the sender's pace
+			tick := time.NewTicker(100 * time.Millisecond) // a slow sender
 			defer tick.Stop()
 			for range lines {
 				<-tick.C
@@ -44,25 +44,25 @@ func slowIsNotSilent(t *testing.T, s stack, function string) {
 			}
 			_ = writer.Close()
 		}()
-		got, err := ask(t, http.MethodPost, s.slimfaas(function)+"/upload", reader)
+		got, err := doRequest(t, http.MethodPost, s.functionURL(function)+"/upload", reader)
 		want := fmt.Sprintf("POST /upload %d %d\n", lines, lines*'x')
 		if err != nil || got.status != http.StatusOK || got.body != want {
-			t.Errorf("%d %s %v, want %s", got.status, short(got.body), err, want)
+			t.Errorf("%d %s %v, want %s", got.status, truncate(got.body), err, want)
 		}
 	})
 }
 
-// odd are targets that programs like to change. A path with a broken escape is 400, as it is through ReverseProxy and
-// nginx.
-var odd = []string{"/a;b=c", "/caf\xc3\xa9", "/caf\xe9", "/a%2Fb", "/a//b", "/a|b\"<>",
+// unusualTargets are request targets that proxies tend to rewrite. Paths with an invalid escape are left out:
+// they get 400, as they do through httputil.ReverseProxy and nginx.
+var unusualTargets = []string{"/a;b=c", "/caf\xc3\xa9", "/caf\xe9", "/a%2Fb", "/a//b", "/a|b\"<>",
 	"/x?q=a;b&c=50%&d=%zz&e=\xe9|\"<>"}
 
-// targetsArriveAsTheyAre: byte for byte, by call and by async call.
-func targetsArriveAsTheyAre(t *testing.T, s stack, function string) {
-	s.alone(t, function)
+// testTargetsUnchanged checks that request targets arrive byte for byte, in sync and async calls.
+func testTargetsUnchanged(t *testing.T, s stack, function string) {
+	s.wakeReplica(t, function)
 	address := strings.TrimPrefix(s.URL(0), "http://")
 	for _, family := range []string{"function", "async-function"} {
-		for _, target := range odd {
+		for _, target := range unusualTargets {
 			conn, err := (&net.Dialer{Timeout: 5 * time.Second}).DialContext(t.Context(), "tcp", address)
 			if err != nil {
 				t.Fatal(err)
@@ -78,9 +78,9 @@ func targetsArriveAsTheyAre(t *testing.T, s stack, function string) {
 		}
 	}
 	var want []string
-	for _, target := range odd {
+	for _, target := range unusualTargets {
 		for _, family := range []string{"function", "async-function"} {
-			latin := make([]rune, 0, len(target)) // the server tells bytes as characters
+			latin := make([]rune, 0, len(target)) // the server reports bytes as Latin-1
 			for _, b := range []byte(target) {
 				latin = append(latin, rune(b))
 			}
@@ -89,7 +89,7 @@ func targetsArriveAsTheyAre(t *testing.T, s stack, function string) {
 	}
 	slices.Sort(want)
 	s.Eventually(30*time.Second, "all targets have arrived as they were sent", func() error {
-		got, err := ask(t, http.MethodGet, s.slimfaas(function)+"/seen", nil)
+		got, err := doRequest(t, http.MethodGet, s.functionURL(function)+"/seen", nil)
 		var seen []string
 		if err == nil {
 			err = json.Unmarshal([]byte(got.body), &seen)
@@ -102,18 +102,19 @@ func targetsArriveAsTheyAre(t *testing.T, s stack, function string) {
 	})
 }
 
-// nothingIsInvented: an answer without Content-Type stays without one.
-func nothingIsInvented(t *testing.T, s stack, function string) {
-	got, err := ask(t, http.MethodGet, s.slimfaas(function)+"/", nil)
-	if kind, there := got.header["Content-Type"]; err != nil || got.status != http.StatusOK || there {
-		t.Errorf("%d %v, Content-Type %q", got.status, err, kind)
+// testNoContentTypeAdded checks that a response without Content-Type does not gain one.
+func testNoContentTypeAdded(t *testing.T, s stack, function string) {
+	got, err := doRequest(t, http.MethodGet, s.functionURL(function)+"/", nil)
+	if contentType, present := got.header["Content-Type"]; err != nil || got.status != http.StatusOK || present {
+		t.Errorf("%d %v, Content-Type %q", got.status, err, contentType)
 	}
 }
 
-// aLongLineHarmsNobody: a function prints 3 MB without a line break, goes on, and the log has it.
-func aLongLineHarmsNobody(t *testing.T, s stack, function string) {
+// testLongLogLine checks that a function can print 3 MB without a line break, keeps serving, and has the line
+// logged.
+func testLongLogLine(t *testing.T, s stack, function string) {
 	for _, path := range []string{"/loud", "/after"} {
-		got, err := ask(t, http.MethodGet, s.slimfaas(function)+path, nil)
+		got, err := doRequest(t, http.MethodGet, s.functionURL(function)+path, nil)
 		if err != nil || got.status != http.StatusOK {
 			t.Errorf("%s: %d %v", path, got.status, err)
 		}
@@ -126,15 +127,15 @@ func aLongLineHarmsNobody(t *testing.T, s stack, function string) {
 	})
 }
 
-// earlyHintsArrive: two answers 103 before the 200.
-func earlyHintsArrive(t *testing.T, s stack, function string) {
+// testEarlyHints checks that two 103 responses are forwarded before the 200.
+func testEarlyHints(t *testing.T, s stack, function string) {
 	var links []string
-	early := func(code int, header textproto.MIMEHeader) error {
+	on1xx := func(code int, header textproto.MIMEHeader) error {
 		links = append(links, fmt.Sprint(code, " ", header.Get("Link")))
 		return nil
 	}
-	ctx := httptrace.WithClientTrace(t.Context(), &httptrace.ClientTrace{Got1xxResponse: early})
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, s.slimfaas(function)+"/hints", nil)
+	ctx := httptrace.WithClientTrace(t.Context(), &httptrace.ClientTrace{Got1xxResponse: on1xx})
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, s.functionURL(function)+"/hints", nil)
 	if err != nil {
 		t.Fatal(err)
 	}

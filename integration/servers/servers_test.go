@@ -1,6 +1,6 @@
-// Package servers runs the servers that people really have behind SlimFaas: gunicorn, uvicorn, Python's own, Node's,
-// PHP's and Java's. What is asked of them goes to the server alone, through Go's ReverseProxy, through nginx and
-// through SlimFaas, which is never worse than the best of these.
+// Package servers tests SlimFaas in front of common application servers: gunicorn, uvicorn, and the built-in
+// servers of Python, Node, PHP and Java. Requests go directly to the server, through Go's ReverseProxy,
+// through nginx and through SlimFaas, which must do as well as the best of the others.
 package servers
 
 import (
@@ -26,56 +26,56 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// full says whether the sizes are those of an installation under load, and not those of CI.
-var full = os.Getenv("SLIMFAAS_FULL") != ""
+// fullSize selects production-like load instead of the small sizes for CI.
+var fullSize = os.Getenv("SLIMFAAS_FULL") != ""
 
-// size is how many there are: some in CI, and all at full size.
-func size(some, all int) int {
-	if full {
-		return all
+// pickSize returns small in CI and large when SLIMFAAS_FULL is set.
+func pickSize(small, large int) int {
+	if fullSize {
+		return large
 	}
-	return some
+	return small
 }
 
-// server is a program that somebody else wrote, with a small application of ours.
+// server describes a third-party server that runs a small application from testdata.
 type server struct {
-	name        string // of the function
-	command     string // in the manifest, within the brackets of a list; {port} is its port
-	probe       string // a command line that ends with 0 where the program is installed
-	debian      string // the package that has it
-	annotations string // in the manifest, within braces, behind SlimFaas/Function
+	name          string // function name
+	command       string // items of the manifest's YAML list; {port} is replaced
+	probe         string // command line that succeeds if the server is installed
+	debianPackage string // package that provides the server
+	annotations   string // extra entries of the manifest's YAML map, with a leading comma
 }
 
-// missing skips a test whose program is not here. In CI root could have installed it.
-func missing(t *testing.T, program, debian string) {
+// skipMissing skips a test whose program is not installed. It fails the test instead when CI runs as root
+// with apt-get, because CI should have installed the program.
+func skipMissing(t *testing.T, program, debianPackage string) {
 	t.Helper()
-	text := fmt.Sprintf("%s is not installed (apt-get install %s)", program, debian)
+	text := fmt.Sprintf("%s is not installed (apt-get install %s)", program, debianPackage)
 	if _, err := exec.LookPath("apt-get"); err == nil && os.Getenv("CI") == "true" && os.Getuid() == 0 {
 		t.Fatal(text)
 	}
 	t.Skip(text)
 }
 
-// needs skips a test where the server's program is not installed.
-func (s server) needs(t *testing.T) {
+func (s server) skipUnlessInstalled(t *testing.T) {
 	t.Helper()
-	if !s.installed() {
-		missing(t, strings.Fields(s.probe)[0], s.debian)
+	if !s.isInstalled() {
+		skipMissing(t, strings.Fields(s.probe)[0], s.debianPackage)
 	}
 }
 
-func (s server) installed() bool {
+func (s server) isInstalled() bool {
 	words := strings.Fields(s.probe)
 	return exec.Command(words[0], words[1:]...).Run() == nil
 }
 
-// stack is a SlimFaas with servers as functions.
+// stack is a running SlimFaas whose functions are the test servers.
 type stack struct {
 	*cluster.Cluster
 }
 
-// start runs a SlimFaas with all servers that are installed.
-func start(t *testing.T, servers ...server) stack {
+// startStack starts SlimFaas with those of the servers that are installed.
+func startStack(t *testing.T, servers ...server) stack {
 	t.Helper()
 	data, err := filepath.Abs("testdata")
 	if err != nil {
@@ -83,7 +83,7 @@ func start(t *testing.T, servers ...server) stack {
 	}
 	var functions strings.Builder
 	for _, s := range servers {
-		if s.installed() {
+		if s.isInstalled() {
 			fmt.Fprintf(&functions, "  %s:\n    command: [%s]\n    workingDirectory: %s\n", s.name, s.command, data)
 			fmt.Fprintf(&functions, "    annotations: {SlimFaas/Function: \"true\"%s}\n", s.annotations)
 		}
@@ -96,18 +96,18 @@ func start(t *testing.T, servers ...server) stack {
 	})}
 }
 
-// with is the same stack for a subtest.
-func (s stack) with(t *testing.T) stack { return stack{s.With(t)} }
+// forSubtest returns the same stack, reporting failures to t.
+func (s stack) forSubtest(t *testing.T) stack { return stack{s.With(t)} }
 
-// slimfaas is the address of a function.
-func (s stack) slimfaas(function string) string { return s.URL(0) + "/function/" + function }
+// functionURL returns the URL of a function through SlimFaas.
+func (s stack) functionURL(function string) string { return s.URL(0) + "/function/" + function }
 
-// alone wakes a function, and is the address of its one replica.
-func (s stack) alone(t *testing.T, function string) string {
+// wakeReplica wakes a function and returns the direct URL of its only replica.
+func (s stack) wakeReplica(t *testing.T, function string) string {
 	t.Helper()
 	s.Eventually(3*time.Minute, function+" is awake", func() error { // Java compiles first
-		if status, answer, err := s.Get(0, "/wake-function/"+function+"?wait=60s"); err != nil || status >= 300 {
-			return fmt.Errorf("%d %s %w", status, answer, err)
+		if status, body, err := s.Get(0, "/wake-function/"+function+"?wait=60s"); err != nil || status >= 300 {
+			return fmt.Errorf("%d %s %w", status, body, err)
 		}
 		return nil
 	})
@@ -125,17 +125,18 @@ func (s stack) alone(t *testing.T, function string) string {
 			return fmt.Sprintf("http://127.0.0.1:%d", w.Replicas[0].Port)
 		}
 	}
-	t.Fatalf("%s has not one replica: %s", function, out)
+	t.Fatalf("%s does not have exactly one replica: %s", function, out)
 	return ""
 }
 
-// way is one of the ways to a server.
-type way struct{ name, url string }
+// endpoint is a named base URL that leads to a server, directly or through a proxy.
+type endpoint struct{ name, url string }
 
-// others are the ways to a server without SlimFaas: alone, through Go's ReverseProxy, and through nginx.
-func others(t *testing.T, alone string) []way {
+// referenceEndpoints returns the endpoints that SlimFaas is compared with: direct, through Go's ReverseProxy,
+// and through nginx.
+func referenceEndpoints(t *testing.T, directURL string) []endpoint {
 	t.Helper()
-	address, err := url.Parse(alone)
+	address, err := url.Parse(directURL)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -143,28 +144,28 @@ func others(t *testing.T, alone string) []way {
 	proxy.ErrorLog = log.New(io.Discard, "", 0)
 	reverse := httptest.NewServer(proxy)
 	t.Cleanup(reverse.Close)
-	return []way{{"alone", alone}, {"through ReverseProxy", reverse.URL}, {"through nginx", throughNginx(t, alone)}}
+	return []endpoint{{"alone", directURL}, {"through ReverseProxy", reverse.URL}, {"through nginx", startNginx(t, directURL)}}
 }
 
-// throughNginx runs one with its own defaults in front of a server, and is its address.
-func throughNginx(t *testing.T, server string) string {
+// startNginx runs nginx with its default settings in front of server, and returns its URL.
+func startNginx(t *testing.T, server string) string {
 	t.Helper()
 	binary := proxies.Find("nginx")
 	if binary == "" {
-		missing(t, "nginx", "nginx-light")
+		skipMissing(t, "nginx", "nginx-light")
 	}
 	address, dir := testkit.FreeAddresses(t, 1)[0], t.TempDir()
 	var temporary strings.Builder
 	for _, kind := range []string{"client_body", "proxy", "fastcgi", "uwsgi", "scgi"} {
 		fmt.Fprintf(&temporary, "  %s_temp_path %s/%[1]s;\n", kind, dir)
 	}
-	also := ""
-	if _, port, err := net.SplitHostPort(address); err == nil && ipv6() {
-		also = "listen [::1]:" + port + "; " // its default site listens on both, too
+	listenIPv6 := ""
+	if _, port, err := net.SplitHostPort(address); err == nil && hasIPv6() {
+		listenIPv6 = "listen [::1]:" + port + "; " // like nginx's default site
 	}
 	text := fmt.Sprintf("daemon off;\nerror_log stderr crit;\npid %s/pid;\n"+
 		"events { worker_connections 1024; }\nhttp {\n  access_log off;\n%s"+
-		"  server { listen %s backlog=1024; %slocation / { proxy_pass %s; } }\n}\n", dir, &temporary, address, also, server)
+		"  server { listen %s backlog=1024; %slocation / { proxy_pass %s; } }\n}\n", dir, &temporary, address, listenIPv6, server)
 	if os.Getuid() == 0 {
 		text = "user root;\n" + text
 	}
@@ -186,29 +187,29 @@ func throughNginx(t *testing.T, server string) string {
 	return "http://" + address
 }
 
-// ipv6 says whether this machine has its loopback address.
-func ipv6() bool {
+// hasIPv6 reports whether this machine has the IPv6 loopback address.
+func hasIPv6() bool {
 	l, err := net.Listen("tcp6", "[::1]:0")
 	return err == nil && l.Close() == nil
 }
 
-// answer is what a caller reads.
-type answer struct {
+// response is a fully read HTTP response.
+type response struct {
 	status int
 	header http.Header
 	body   string
 }
 
-func ask(t *testing.T, method, url string, body io.Reader) (answer, error) {
+func doRequest(t *testing.T, method, url string, body io.Reader) (response, error) {
 	req, err := http.NewRequestWithContext(t.Context(), method, url, body)
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
 	res, err := cluster.Client.Do(req)
 	if err != nil {
-		return answer{}, err
+		return response{}, err
 	}
 	defer res.Body.Close()
 	text, err := io.ReadAll(res.Body)
-	return answer{res.StatusCode, res.Header, string(text)}, err
+	return response{res.StatusCode, res.Header, string(text)}, err
 }
