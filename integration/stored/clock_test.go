@@ -9,29 +9,30 @@ import (
 	"time"
 )
 
-// ahead is how far the clocks of the programs that write a folder are ahead of ours. So nothing in the folder is over
-// its time for as long: neither an idempotency key after a day, nor a result or a run after a week.
-const ahead = 50 * 365 * 24 * time.Hour
+// clockOffset is how far in the future the programs run that write a fixture. For that long nothing in the
+// fixture expires, although idempotency keys last only a day, and results and job runs a week.
+const clockOffset = 50 * 365 * 24 * time.Hour
 
-// setAhead copies programs, and lets the copies' clocks be ahead. time.Now of Go adds a constant to the seconds that it
-// gets from the system. The constant stands in the program once.
-func setAhead(t *testing.T, programs string) (dir string) {
+// copyWithClockOffset copies the binaries in binDir to a new directory and patches the copies so that their
+// clocks are clockOffset ahead. Go's time.Now adds a constant to the system's seconds, and that constant
+// occurs exactly once in a binary.
+func copyWithClockOffset(t *testing.T, binDir string) (dir string) {
 	t.Helper()
 	dir = t.TempDir()
 	// Seconds from the year 1885 to 1970: see wallToInternal and unixToInternal in Go's package time.
-	const constant = uint32(2_682_288_000)
-	was := binary.LittleEndian.AppendUint32(nil, constant)
-	now := binary.LittleEndian.AppendUint32(nil, constant+uint32(ahead/time.Second))
+	const epochOffset = uint32(2_682_288_000)
+	original := binary.LittleEndian.AppendUint32(nil, epochOffset)
+	patched := binary.LittleEndian.AppendUint32(nil, epochOffset+uint32(clockOffset/time.Second))
 	for _, name := range []string{"local", "queue", "edge", "scaler"} {
-		program, err := os.ReadFile(filepath.Join(programs, name))
+		program, err := os.ReadFile(filepath.Join(binDir, name))
 		if err != nil {
 			t.Fatal(err)
 		}
-		if n := bytes.Count(program, was); n != 1 {
+		if n := bytes.Count(program, original); n != 1 {
 			t.Fatalf("%s has the constant of its clock %d times, not once: "+
 				"look at time.Now of the Go release that built it, for amd64", name, n)
 		}
-		program = bytes.Replace(program, was, now, 1)
+		program = bytes.Replace(program, original, patched, 1)
 		if err := os.WriteFile(filepath.Join(dir, name), program, 0o700); err != nil { //nolint:gosec // it is run
 			t.Fatal(err)
 		}

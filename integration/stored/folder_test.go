@@ -19,64 +19,64 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// held says what is in a folder. It lies beside the packed folder, with the same name.
-type held struct {
-	By           string            // the program that wrote it
-	Installation string            // the id of it
-	Functions    []any             // how many calls each has in each state, as `queue inspect` counts them
-	Calls        map[string]call   // by id
-	Dead         int               // letters of the function refuses
-	Answers      map[string]any    // what the release itself answered, by path
-	Data         map[string]string `json:",omitempty"` // ETag and digest of values and files, by path
-	Secrets      map[string]string // hashes of files
-	Certificates map[string]string // the same of what `scaler certs init --dir` makes for containers
-	Authority    time.Time         // until when programs keep the authorities in both
+// fixtureIndex describes what a fixture contains. It is stored as NAME.json next to the archive NAME.tar.zst.
+type fixtureIndex struct {
+	WrittenBy    string                `json:"By"` // version of the program that wrote the fixture
+	Installation string                // installation ID
+	Functions    []any                 // call counters per function, from `queue inspect`
+	Calls        map[string]storedCall // by call ID
+	DeadLetters  int                   `json:"Dead"`       // number of dead letters of fnRefuses
+	Responses    map[string]any        `json:"Answers"`    // the writing release's GET responses, by path
+	Data         map[string]string     `json:",omitempty"` // ETag and digest of values and files, by path
+	Secrets      map[string]string     // hashes of the secret files, by name
+	Certificates map[string]string     // hashes of the files from `scaler certs init --dir`
+	CAKeptUntil  time.Time             `json:"Authority"` // after this, the programs may rotate the CAs
 }
 
-// call is what its caller knows.
-type call struct {
+// storedCall is an async call in a fixture, as its caller submitted it.
+type storedCall struct {
 	request
-	Headers map[string]string // the caller's own beside those in request
-	Key     string            `json:",omitempty"` // Idempotency-Key
-	Text    string            `json:",omitempty"` // the body, if the call has a key
-	Result  string            `json:",omitempty"` // the function's answer, if it is kept
-	Waits   bool              `json:",omitempty"` // it is delivered as soon as its function is open
+	Headers map[string]string // further request headers
+	Key     string            `json:",omitempty"`      // Idempotency-Key
+	Text    string            `json:",omitempty"`      // the body, if the call has a key
+	Result  string            `json:",omitempty"`      // the function's response body, if it is stored
+	Pending bool              `json:"Waits,omitempty"` // delivered as soon as the functions are unblocked
 }
 
-// Parts of a folder. The first is the state directory of a local stack.
+// Paths within a fixture. stateDir is the state directory of a local stack.
 const (
 	stateDir   = "state"
 	backupFile = "queue.backup"
 	certsDir   = "certs"
 )
 
-// left out of a packed folder: what only a running stack has, and space that is set aside.
-var left = []string{"logs", "pids", "ballast", "local.lock", "manifest.yaml", "race.*", "*.sock", "bin"}
+// excludedPatterns match the files that are not archived: those of a running stack, and the disk ballast.
+var excludedPatterns = []string{"logs", "pids", "ballast", "local.lock", "manifest.yaml", "race.*", "*.sock", "bin"}
 
-func isLeft(name string) bool {
-	return slices.ContainsFunc(left, func(pattern string) bool { is, _ := filepath.Match(pattern, name); return is })
+func isExcluded(name string) bool {
+	return slices.ContainsFunc(excludedPatterns, func(pattern string) bool { matched, _ := filepath.Match(pattern, name); return matched })
 }
 
-// window lets the packer see what the nodes have in common.
-const window = 64 << 20
+// zstdWindowBytes is large enough to deduplicate the data that the queue nodes have in common.
+const zstdWindowBytes = 64 << 20
 
-// pack a folder into a file.
-func pack(folder, file string) (err error) {
+// packFixture archives dir as a zstd-compressed tar file.
+func packFixture(dir, file string) (err error) {
 	out, err := os.Create(file)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, out.Close()) }()
-	packed, err := zstd.NewWriter(out, zstd.WithEncoderLevel(zstd.SpeedBestCompression), zstd.WithWindowSize(window))
+	packed, err := zstd.NewWriter(out, zstd.WithEncoderLevel(zstd.SpeedBestCompression), zstd.WithWindowSize(zstdWindowBytes))
 	if err != nil {
 		return err
 	}
 	files := tar.NewWriter(packed)
-	err = filepath.WalkDir(folder, func(path string, entry fs.DirEntry, err error) error {
-		if err != nil || path == folder {
+	err = filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
+		if err != nil || path == dir {
 			return err
 		}
-		if isLeft(entry.Name()) {
+		if isExcluded(entry.Name()) {
 			if entry.IsDir() {
 				return filepath.SkipDir
 			}
@@ -86,7 +86,7 @@ func pack(folder, file string) (err error) {
 		if err != nil {
 			return err
 		}
-		name, err := filepath.Rel(folder, path)
+		name, err := filepath.Rel(dir, path)
 		if err != nil {
 			return err
 		}
@@ -108,23 +108,24 @@ func pack(folder, file string) (err error) {
 	return errors.Join(err, files.Close(), packed.Close())
 }
 
-// unpack a file into an empty folder. Files of the queue are mostly zeros, and become files with holes as they were.
-func unpack(file, folder string) error {
+// unpackFixture extracts an archive into the empty directory dir. The queue's files are mostly zeros, so they
+// are restored as sparse files.
+func unpackFixture(file, dir string) error {
 	in, err := os.Open(file)
 	if err != nil {
 		return err
 	}
 	defer in.Close()
-	unpacked, err := zstd.NewReader(in, zstd.WithDecoderMaxWindow(window))
+	unpacked, err := zstd.NewReader(in, zstd.WithDecoderMaxWindow(zstdWindowBytes))
 	if err != nil {
 		return err
 	}
 	defer unpacked.Close()
-	to, err := os.OpenRoot(folder)
+	root, err := os.OpenRoot(dir)
 	if err != nil {
 		return err
 	}
-	defer to.Close()
+	defer root.Close()
 	files := tar.NewReader(unpacked)
 	for {
 		header, err := files.Next()
@@ -135,9 +136,9 @@ func unpack(file, folder string) error {
 			return fmt.Errorf("unpacking %s: %w", file, err)
 		}
 		if header.Typeflag == tar.TypeDir {
-			err = to.Mkdir(header.Name, fs.FileMode(header.Mode))
+			err = root.Mkdir(header.Name, fs.FileMode(header.Mode))
 		} else {
-			err = write(to, header, files)
+			err = writeSparseFile(root, header, files)
 		}
 		if err != nil {
 			return fmt.Errorf("unpacking %s: %w", file, err)
@@ -145,30 +146,31 @@ func unpack(file, folder string) error {
 	}
 }
 
-func write(to *os.Root, header *tar.Header, content io.Reader) (err error) {
-	out, err := to.OpenFile(header.Name, os.O_CREATE|os.O_EXCL|os.O_WRONLY, fs.FileMode(header.Mode))
+func writeSparseFile(root *os.Root, header *tar.Header, content io.Reader) (err error) {
+	out, err := root.OpenFile(header.Name, os.O_CREATE|os.O_EXCL|os.O_WRONLY, fs.FileMode(header.Mode))
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, out.Close()) }()
-	part, zeros := make([]byte, 64<<10), make([]byte, 64<<10)
-	for at := int64(0); at < header.Size; {
-		n, err := io.ReadFull(content, part[:min(int64(len(part)), header.Size-at)])
+	chunk, zeros := make([]byte, 64<<10), make([]byte, 64<<10)
+	for offset := int64(0); offset < header.Size; {
+		n, err := io.ReadFull(content, chunk[:min(int64(len(chunk)), header.Size-offset)])
 		if err != nil {
 			return err
 		}
-		if !bytes.Equal(part[:n], zeros[:n]) {
-			if _, err := out.WriteAt(part[:n], at); err != nil {
+		if !bytes.Equal(chunk[:n], zeros[:n]) {
+			if _, err := out.WriteAt(chunk[:n], offset); err != nil {
 				return err
 			}
 		}
-		at += int64(n)
+		offset += int64(n)
 	}
 	return out.Truncate(header.Size)
 }
 
-// folder is an empty one for a stack. Its path is short, for a unix socket's has at most 107 bytes.
-func folder(t *testing.T) string {
+// newFixtureDir returns an empty temporary directory for a stack. Its path is shorter than that of t.TempDir,
+// because a Unix socket path is limited to 107 bytes.
+func newFixtureDir(t *testing.T) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "stored-") //nolint:usetesting // see above
 	if err != nil {
@@ -178,16 +180,17 @@ func folder(t *testing.T) string {
 	return dir
 }
 
-// hashes of the files below a folder. Certificates are left out, because programs renew them.
-func hashes(t *testing.T, folder string) map[string]string {
+// hashFiles returns the hashes of the files under dir, by relative path. It skips the tls.* files, which the
+// programs renew.
+func hashFiles(t *testing.T, dir string) map[string]string {
 	t.Helper()
 	found := map[string]string{}
-	err := filepath.WalkDir(folder, func(path string, entry fs.DirEntry, err error) error {
+	err := filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
 		if err != nil || entry.IsDir() || strings.HasPrefix(entry.Name(), "tls.") {
 			return err
 		}
 		content, err := os.ReadFile(path)
-		found[strings.TrimPrefix(path, folder+"/")] = fmt.Sprintf("%x", sha256.Sum256(content))[:16]
+		found[strings.TrimPrefix(path, dir+"/")] = fmt.Sprintf("%x", sha256.Sum256(content))[:16]
 		return err
 	})
 	if err != nil {
@@ -196,15 +199,15 @@ func hashes(t *testing.T, folder string) map[string]string {
 	return found
 }
 
-// read the list that lies beside a packed folder.
-func read(t *testing.T, list string) (h held) {
+// readIndex reads the JSON index of a fixture.
+func readIndex(t *testing.T, path string) (index fixtureIndex) {
 	t.Helper()
-	raw, err := os.ReadFile(list)
+	raw, err := os.ReadFile(path)
 	if err == nil {
-		err = json.Unmarshal(raw, &h)
+		err = json.Unmarshal(raw, &index)
 	}
 	if err != nil {
-		t.Fatalf("reading %s: %v", list, err)
+		t.Fatalf("reading %s: %v", path, err)
 	}
-	return h
+	return index
 }

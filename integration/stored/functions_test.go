@@ -11,27 +11,29 @@ import (
 	"testing"
 )
 
-// The functions of a stack, and what becomes of their calls until they are open. From then on all take what comes.
+// Names of the test functions. Each holds its calls in a different state. Once fakeFunctions.unblocked is
+// closed, none of them fails or blocks any more.
 const (
-	later    = "later"    // is not ready: its calls wait
-	refuses  = "refuses"  // answers 400: its calls are dead
-	fails    = "fails"    // answers 500: its calls wait for the next try, for a month
-	keeps    = "keeps"    // answers with a body that is kept
-	callback = "callback" // answers 202: its calls wait for a callback, for a year
-	hangs    = "hangs"    // does not answer: its calls run
+	fnLater    = "later"    // is not ready, so its calls stay queued
+	fnRefuses  = "refuses"  // responds with 400, so its calls become dead letters
+	fnFails    = "fails"    // responds with 500, so its calls wait a month for a retry
+	fnKeeps    = "keeps"    // responds with a body that the queue stores
+	fnCallback = "callback" // responds with 202, so its calls wait a year for a callback
+	fnHangs    = "hangs"    // does not respond, so its calls stay running
 )
 
-// configuration of the async calls of each function.
-var configuration = map[string]string{
-	later:    `{"TimeoutRetries":[1,1,1]}`,
-	refuses:  `{}`,
-	fails:    `{"TimeoutRetries":[2592000,2592000]}`,
-	keeps:    `{}`,
-	callback: `{"HttpTimeout":31536000}`,
-	hangs:    `{}`,
+// asyncConfig holds the DefaultAsync configuration of each function.
+var asyncConfig = map[string]string{
+	fnLater:    `{"TimeoutRetries":[1,1,1]}`,
+	fnRefuses:  `{}`,
+	fnFails:    `{"TimeoutRetries":[2592000,2592000]}`,
+	fnKeeps:    `{}`,
+	fnCallback: `{"HttpTimeout":31536000}`,
+	fnHangs:    `{}`,
 }
 
-// request as a caller sent it, or as a function got it.
+// request summarizes an HTTP request, so that what a caller sent can be compared with what a function
+// received.
 type request struct {
 	Function, Method, Target string
 	Test, Type               string // the headers X-Test and Content-Type
@@ -47,20 +49,21 @@ func digest(body io.Reader) string {
 	return fmt.Sprintf("%d %x", n, sum.Sum(nil))
 }
 
-// functions are served by this process, so that a stack that is killed leaves nothing of them behind.
-type functions struct {
-	yaml string        // their section of the manifest
-	open chan struct{} // closed when they take what comes
+// fakeFunctions serves the test functions in this process, so that killing a stack leaks no function
+// processes.
+type fakeFunctions struct {
+	yaml      string        // the functions section of the manifest
+	unblocked chan struct{} // closed to let all calls through
 
-	mu  sync.Mutex
-	got map[string]request // the last of each call, by the call's id; guarded by mu
+	mu       sync.Mutex
+	received map[string]request // last request of each call, by call ID; guarded by mu
 }
 
-func newFunctions(t *testing.T) *functions {
+func newFakeFunctions(t *testing.T) *fakeFunctions {
 	t.Helper()
-	f := &functions{open: make(chan struct{}), got: map[string]request{}}
+	f := &fakeFunctions{unblocked: make(chan struct{}), received: map[string]request{}}
 	var yaml strings.Builder
-	for name, async := range configuration {
+	for name, async := range asyncConfig {
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { f.serve(name, w, r) }))
 		t.Cleanup(server.Close)
 		fmt.Fprintf(&yaml, `  %s:
@@ -73,26 +76,26 @@ func newFunctions(t *testing.T) *functions {
 	return f
 }
 
-func (f *functions) isOpen() bool {
+func (f *fakeFunctions) isUnblocked() bool {
 	select {
-	case <-f.open:
+	case <-f.unblocked:
 		return true
 	default:
 		return false
 	}
 }
 
-// of a call: the request that its function got, the last one.
-func (f *functions) of(call string) request {
+// lastRequest returns the last request that a function received for a call.
+func (f *fakeFunctions) lastRequest(callID string) request {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.got[call]
+	return f.received[callID]
 }
 
-func (f *functions) serve(name string, w http.ResponseWriter, r *http.Request) {
-	open := f.isOpen()
+func (f *fakeFunctions) serve(name string, w http.ResponseWriter, r *http.Request) {
+	unblocked := f.isUnblocked()
 	if r.URL.Path == "/health" {
-		if name == later && !open {
+		if name == fnLater && !unblocked {
 			w.WriteHeader(http.StatusServiceUnavailable)
 		}
 		return
@@ -102,22 +105,22 @@ func (f *functions) serve(name string, w http.ResponseWriter, r *http.Request) {
 		Test: r.Header.Get("X-Test"), Type: r.Header.Get("Content-Type"), Body: digest(r.Body),
 	}
 	f.mu.Lock()
-	f.got[r.Header.Get("SlimFaas-Element-Id")] = got
+	f.received[r.Header.Get("SlimFaas-Element-Id")] = got
 	f.mu.Unlock()
 	switch {
-	case name == callback:
+	case name == fnCallback:
 		w.WriteHeader(http.StatusAccepted)
-	case name == keeps:
+	case name == fnKeeps:
 		w.Header().Set("X-Kept", "yes")
 		w.WriteHeader(http.StatusCreated)
 		_, _ = io.WriteString(w, "kept of "+r.RequestURI)
-	case name == refuses && !open:
+	case name == fnRefuses && !unblocked:
 		w.WriteHeader(http.StatusBadRequest)
-	case name == fails && !open:
+	case name == fnFails && !unblocked:
 		w.WriteHeader(http.StatusInternalServerError)
-	case name == hangs:
+	case name == fnHangs:
 		select {
-		case <-f.open:
+		case <-f.unblocked:
 		case <-r.Context().Done():
 		}
 	}

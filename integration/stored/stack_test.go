@@ -16,8 +16,8 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-// jobs of the stack.
-const jobs = `jobs:
+// jobsYAML is the jobs section of the manifest.
+const jobsYAML = `jobs:
   greet:
     command: [sh, -c, 'echo "hello $1"', sh]
     annotations: {SlimFaas/Job: "true", SlimFaas/DefaultVisibility: Public}
@@ -26,68 +26,69 @@ const jobs = `jobs:
     annotations: {SlimFaas/Job: "true", SlimFaas/DefaultVisibility: Public, SlimFaas/DependsOn: later}
 `
 
-// stack runs on a folder.
+// stack is a local SlimFaas that runs on a fixture directory.
 type stack struct {
 	*cluster.Cluster
 	t         *testing.T
-	programs  string
-	folder    string
-	functions *functions
+	binDir    string
+	dir       string
+	functions *fakeFunctions
 }
 
-// start the programs of a directory on a folder.
-func start(t *testing.T, programs, folder string, f *functions, nodes int, environment ...string) *stack {
+// startStack runs the binaries in binDir on the fixture in dir.
+func startStack(t *testing.T, programs, dir string, f *fakeFunctions, nodes int, environment ...string) *stack {
 	t.Helper()
-	state := filepath.Join(folder, stateDir)
+	state := filepath.Join(dir, stateDir)
 	if err := os.MkdirAll(state, 0o700); err != nil {
 		t.Fatal(err)
 	}
 	c := cluster.Start(t, cluster.Options{
-		Queues: nodes, Programs: programs, State: state, Functions: f.yaml, Extra: jobs, Env: environment,
+		Queues: nodes, Programs: programs, State: state, Functions: f.yaml, Extra: jobsYAML, Env: environment,
 	})
-	return &stack{c, t, programs, folder, f}
+	return &stack{c, t, programs, dir, f}
 }
 
-// ask sends a request, and again as long as nothing came of it because the stack has just started.
-func (s *stack) ask(
+// send sends a request to the edge. It retries after errors, 503 and 429, which occur just after startup.
+func (s *stack) send(
 	method, path, body string, headers map[string]string,
-) (status int, header http.Header, answer []byte) {
+) (status int, header http.Header, respBody []byte) {
 	s.t.Helper()
 	h := http.Header{}
 	for name, value := range headers {
 		h.Set(name, value)
 	}
 	s.Eventually(20*time.Second, method+" "+path+" is answered", func() (err error) {
-		status, header, answer, err = s.Send(0, method, path, h, []byte(body))
+		status, header, respBody, err = s.Send(0, method, path, h, []byte(body))
 		if err == nil && (status == http.StatusServiceUnavailable || status == http.StatusTooManyRequests) {
-			err = fmt.Errorf("%d %s", status, answer)
+			err = fmt.Errorf("%d %s", status, respBody)
 		}
 		return err
 	})
-	return status, header, answer
+	return status, header, respBody
 }
 
-// answer of a GET, as JSON; another status than 200 is a text that says so.
-func (s *stack) answer(path string) any {
+// getJSON returns the decoded response to a GET. Unless that is a 200 with JSON, it returns the status and
+// body as a string.
+func (s *stack) getJSON(path string) any {
 	s.t.Helper()
-	status, _, raw := s.ask(http.MethodGet, path, "", nil)
-	var answer any
-	if err := json.Unmarshal(raw, &answer); err != nil || status != http.StatusOK {
+	status, _, raw := s.send(http.MethodGet, path, "", nil)
+	var value any
+	if err := json.Unmarshal(raw, &value); err != nil || status != http.StatusOK {
 		return fmt.Sprintf("%d %s", status, raw)
 	}
-	return answer
+	return value
 }
 
-// state of a call.
-func (s *stack) state(id string) string {
+// callState returns the state of an async call.
+func (s *stack) callState(id string) string {
 	s.t.Helper()
-	members, _ := s.answer("/async-calls/" + id).(map[string]any)
-	state, _ := members["State"].(string)
+	fields, _ := s.getJSON("/async-calls/" + id).(map[string]any)
+	state, _ := fields["State"].(string)
 	return state
 }
 
-// members of the queue, as QUEUE_MEMBERS names them.
-func members(ports map[string]map[string]int) string {
+// formatMembers returns the QUEUE_MEMBERS value for the queue nodes in ports.
+func formatMembers(ports map[string]map[string]int) string {
 	var all []string
 	for name, p := range ports {
 		if strings.HasPrefix(name, "queue-") {
@@ -98,32 +99,34 @@ func members(ports map[string]map[string]int) string {
 	return strings.Join(all, ",")
 }
 
-// run a command of an operator.
-func run(t *testing.T, environment []string, program string, args ...string) []byte {
+// runCommand runs a program and returns its standard output. It marks the test as failed if the program
+// fails.
+func runCommand(t *testing.T, environment []string, program string, args ...string) []byte {
 	t.Helper()
 	command := exec.CommandContext(t.Context(), program, args...)
 	command.Env = append(os.Environ(), environment...)
-	var complaint bytes.Buffer
-	command.Stderr = &complaint
+	var stderr bytes.Buffer
+	command.Stderr = &stderr
 	out, err := command.Output()
 	if err != nil {
-		t.Errorf("%s %s: %v\n%s%s", filepath.Base(program), strings.Join(args, " "), err, complaint.String(), out)
+		t.Errorf("%s %s: %v\n%s%s", filepath.Base(program), strings.Join(args, " "), err, stderr.String(), out)
 	}
 	return out
 }
 
-// contents of a node's directory or of a backup, as `queue inspect` tells them.
-type contents struct {
+// inspectReport is the output of `queue inspect --json` for a data directory or a backup.
+type inspectReport struct {
 	Installation string
 	Functions    []any
 	Directory    struct{ Problems []string }
 }
 
-// inspect gives nil, and fails the test, if nothing can be read there.
-func inspect(t *testing.T, programs, path string) *contents {
+// inspectQueue runs `queue inspect` on path. If the output cannot be decoded, it fails the test and returns
+// nil.
+func inspectQueue(t *testing.T, programs, path string) *inspectReport {
 	t.Helper()
-	var c contents
-	out := run(t, nil, filepath.Join(programs, "queue"), "inspect", "--json", path)
+	var c inspectReport
+	out := runCommand(t, nil, filepath.Join(programs, "queue"), "inspect", "--json", path)
 	if err := json.Unmarshal(out, &c); err != nil {
 		t.Errorf("queue inspect %s: %v", filepath.Base(path), err)
 		return nil

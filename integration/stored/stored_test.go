@@ -1,5 +1,6 @@
-// Package stored keeps what earlier releases have stored, and opens it with today's programs: everything is there, and
-// everything that waits is delivered whole.
+// Package stored checks that the current programs can read the data of earlier releases. A fixture in
+// testdata is the archived state directory of a local stack, with a JSON index of its contents. Everything in
+// the index must still be there, and every pending call must be delivered intact.
 package stored
 
 import (
@@ -20,69 +21,70 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-// TestStoredOpensWhole opens every folder in testdata.
-func TestStoredOpensWhole(t *testing.T) {
-	lists, err := filepath.Glob("testdata/*.json")
-	if err != nil || len(lists) == 0 {
-		t.Fatalf("no folders: %v", err)
+// TestDataOfEarlierReleasesIsIntact verifies every fixture in testdata.
+func TestDataOfEarlierReleasesIsIntact(t *testing.T) {
+	indexFiles, err := filepath.Glob("testdata/*.json")
+	if err != nil || len(indexFiles) == 0 {
+		t.Fatalf("no fixtures: %v", err)
 	}
-	for _, list := range lists {
-		name := strings.TrimSuffix(filepath.Base(list), ".json")
+	for _, indexFile := range indexFiles {
+		name := strings.TrimSuffix(filepath.Base(indexFile), ".json")
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			dir, h := folder(t), read(t, list)
-			if err := unpack(strings.TrimSuffix(list, ".json")+".tar.zst", dir); err != nil {
+			dir, index := newFixtureDir(t), readIndex(t, indexFile)
+			if err := unpackFixture(strings.TrimSuffix(indexFile, ".json")+".tar.zst", dir); err != nil {
 				t.Fatal(err)
 			}
-			opens(t, dir, h)
+			verifyFixture(t, dir, index)
 		})
 	}
 }
 
-// opens a folder three times: closed, running, and from the backup in it.
-func opens(t *testing.T, dir string, h held) {
+// verifyFixture checks a fixture in three ways: offline with `queue inspect`, in a running stack, and after
+// restoring the backup that it contains.
+func verifyFixture(t *testing.T, dir string, index fixtureIndex) {
 	state, backup := filepath.Join(dir, stateDir), filepath.Join(dir, backupFile)
 	nodes, err := filepath.Glob(filepath.Join(state, "queue-*"))
 	if err != nil || len(nodes) != 3 {
 		t.Fatalf("nodes: %v %v", nodes, err)
 	}
-	closed := slices.Clone(nodes)
+	inspected := slices.Clone(nodes)
 	_, err = os.Stat(backup)
 	if err == nil {
-		closed = append(closed, backup)
+		inspected = append(inspected, backup)
 	}
-	var looking sync.WaitGroup
-	for _, path := range closed {
-		looking.Go(func() {
-			told, name := inspect(t, cluster.Bin(), path), filepath.Base(path)
-			if told == nil {
+	var wg sync.WaitGroup
+	for _, path := range inspected {
+		wg.Go(func() {
+			report, name := inspectQueue(t, cluster.Bin(), path), filepath.Base(path)
+			if report == nil {
 				return
 			}
-			if told.Installation != h.Installation || len(told.Directory.Problems) > 0 {
+			if report.Installation != index.Installation || len(report.Directory.Problems) > 0 {
 				t.Errorf("%s: installation %q, not %q; problems: %q",
-					name, told.Installation, h.Installation, told.Directory.Problems)
+					name, report.Installation, index.Installation, report.Directory.Problems)
 			}
-			same(t, "queue inspect "+name, h.Functions, told.Functions)
+			expectPreserved(t, "queue inspect "+name, index.Functions, report.Functions)
 		})
 	}
-	looking.Wait()
+	wg.Wait()
 	if t.Failed() {
-		return // a node may refuse its folder, and then no stack gets ready
+		return // a node may refuse its directory, so the stack would never be ready
 	}
 
-	s := start(t, cluster.Bin(), dir, newFunctions(t), 3, "SLIMFAAS_LOCAL_TLS=true")
-	s.has(h)
-	s.delivers(h)
-	h.kept(t, h.Secrets, filepath.Join(state, "secrets"))
+	s := startStack(t, cluster.Bin(), dir, newFakeFunctions(t), 3, "SLIMFAAS_LOCAL_TLS=true")
+	s.verifyContents(index)
+	s.verifyDelivery(index)
+	index.verifySecretsUnchanged(t, index.Secrets, filepath.Join(state, "secrets"))
 	s.Stop(syscall.SIGTERM)
 
-	// The command gives files to the users of containers.
-	if certs := filepath.Join(dir, certsDir); len(h.Certificates) > 0 && os.Geteuid() == 0 {
-		run(t, nil, filepath.Join(cluster.Bin(), "scaler"), "certs", "init", "--dir", certs)
-		h.kept(t, h.Certificates, certs)
+	// The command changes file owners to the containers' users, which requires root.
+	if certs := filepath.Join(dir, certsDir); len(index.Certificates) > 0 && os.Geteuid() == 0 {
+		runCommand(t, nil, filepath.Join(cluster.Bin(), "scaler"), "certs", "init", "--dir", certs)
+		index.verifySecretsUnchanged(t, index.Certificates, certs)
 	}
-	if len(closed) == len(nodes) {
-		return // this folder has no backup
+	if len(inspected) == len(nodes) {
+		return // this fixture has no backup
 	}
 
 	for _, node := range nodes {
@@ -90,81 +92,83 @@ func opens(t *testing.T, dir string, h held) {
 			t.Fatal(err)
 		}
 	}
-	at := map[string]map[string]int{"queue-0": s.Ports()["queue-0"]} // one node is enough to see what a backup has
-	run(t, []string{"QUEUE_NAME=queue-0", "QUEUE_DATA_DIR=" + nodes[0], "QUEUE_MEMBERS=" + members(at)},
+	ports := map[string]map[string]int{"queue-0": s.Ports()["queue-0"]} // one node is enough to check a backup
+	runCommand(t, []string{"QUEUE_NAME=queue-0", "QUEUE_DATA_DIR=" + nodes[0], "QUEUE_MEMBERS=" + formatMembers(ports)},
 		filepath.Join(cluster.Bin(), "queue"), "restore", backup)
-	start(t, cluster.Bin(), dir, newFunctions(t), 1, "SLIMFAAS_LOCAL_TLS=true").has(h)
+	startStack(t, cluster.Bin(), dir, newFakeFunctions(t), 1, "SLIMFAAS_LOCAL_TLS=true").verifyContents(index)
 }
 
-// kept says which secrets have gone or changed. Neighbours know them, so they stay.
-func (h held) kept(t *testing.T, before map[string]string, folder string) {
+// verifySecretsUnchanged fails the test for each secret file in dir that is missing or has changed. Other
+// programs depend on these secrets, so an upgrade must keep them. CA files may change after CAKeptUntil.
+func (index fixtureIndex) verifySecretsUnchanged(t *testing.T, before map[string]string, dir string) {
 	t.Helper()
-	now := hashes(t, folder)
+	now := hashFiles(t, dir)
 	for _, name := range slices.Sorted(maps.Keys(before)) {
-		ofAuthority := strings.HasPrefix(filepath.Base(name), "ca.")
-		if now[name] != before[name] && (!ofAuthority || time.Now().Before(h.Authority)) {
-			t.Errorf("%s/%s has gone or changed", filepath.Base(folder), name)
+		isCA := strings.HasPrefix(filepath.Base(name), "ca.")
+		if now[name] != before[name] && (!isCA || time.Now().Before(index.CAKeptUntil)) {
+			t.Errorf("%s/%s has gone or changed", filepath.Base(dir), name)
 		}
 	}
 }
 
-// has looks for everything, and changes nothing.
-func (s *stack) has(h held) {
+// verifyContents checks that the stack has everything in the index. It changes nothing.
+func (s *stack) verifyContents(index fixtureIndex) {
 	s.t.Helper()
-	for _, path := range slices.Sorted(maps.Keys(h.Answers)) {
+	for _, path := range slices.Sorted(maps.Keys(index.Responses)) {
 		if strings.HasPrefix(path, "/explain/") {
-			// A scaler that has just begun to lead explains nothing yet.
+			// A newly elected scaler needs a moment before it serves /explain.
 			_ = cluster.Poll(s.t.Context(), 15*time.Second, func() error {
-				if differ := differences("", h.Answers[path], s.answer(path)); len(differ) > 0 {
-					return errors.New(differ[0])
+				if diff := diffJSON("", index.Responses[path], s.getJSON(path)); len(diff) > 0 {
+					return errors.New(diff[0])
 				}
 				return nil
 			})
 		}
-		same(s.t, "GET "+path, h.Answers[path], s.answer(path))
+		expectPreserved(s.t, "GET "+path, index.Responses[path], s.getJSON(path))
 	}
-	for path, before := range h.Data {
-		same(s.t, "/data/"+path, before, s.stored(path))
+	for path, before := range index.Data {
+		expectPreserved(s.t, "/data/"+path, before, s.dataFingerprint(path))
 	}
-	for id, c := range h.Calls {
+	for id, c := range index.Calls {
 		if c.Result != "" {
-			status, header, answer := s.ask(http.MethodGet, "/async-calls/"+id+"/result", "", nil)
-			if status != http.StatusCreated || string(answer) != c.Result || header.Get("X-Kept") != "yes" {
-				s.t.Errorf("the result of call %s: %d %s, not %s", id, status, answer, c.Result)
+			status, header, body := s.send(http.MethodGet, "/async-calls/"+id+"/result", "", nil)
+			if status != http.StatusCreated || string(body) != c.Result || header.Get("X-Kept") != "yes" {
+				s.t.Errorf("the result of call %s: %d %s, not %s", id, status, body, c.Result)
 			}
 		}
 		if c.Key != "" {
 			path := "/async-function/" + c.Function + c.Target
-			status, header, answer := s.ask(c.Method, path, c.Text, c.sent())
+			status, header, body := s.send(c.Method, path, c.Text, c.requestHeaders())
 			if now := header.Get("SlimFaas-Element-Id"); status != http.StatusAccepted || now != id {
-				s.t.Errorf("key %s of call %s: %d %s %s", c.Key, id, status, now, answer)
+				s.t.Errorf("key %s of call %s: %d %s %s", c.Key, id, status, now, body)
 			}
-			status, _, answer = s.ask(c.Method, path, "another", c.sent())
+			status, _, body = s.send(c.Method, path, "another", c.requestHeaders())
 			if status != http.StatusUnprocessableEntity {
-				s.t.Errorf("key %s with another request: %d %s", c.Key, status, answer)
+				s.t.Errorf("key %s with another request: %d %s", c.Key, status, body)
 			}
 		}
 	}
 }
 
-// delivers opens the functions, and waits for everything that waits.
-func (s *stack) delivers(h held) {
+// verifyDelivery unblocks the functions, redrives the dead letters, and checks that all pending calls and job
+// runs succeed.
+func (s *stack) verifyDelivery(index fixtureIndex) {
 	s.t.Helper()
-	close(s.functions.open)
-	status, _, answer := s.ask(http.MethodPost, "/dead-letters/"+refuses+"/redrive", "", nil)
-	if strings.TrimSpace(string(answer)) != fmt.Sprintf(`{"Redriven":%d}`, h.Dead) {
-		s.t.Errorf("starting dead letters again: %d %s", status, answer)
+	close(s.functions.unblocked)
+	status, _, body := s.send(http.MethodPost, "/dead-letters/"+fnRefuses+"/redrive", "", nil)
+	if strings.TrimSpace(string(body)) != fmt.Sprintf(`{"Redriven":%d}`, index.DeadLetters) {
+		s.t.Errorf("redriving dead letters: %d %s", status, body)
 	}
-	for id, c := range h.Calls {
+	for id, c := range index.Calls {
 		switch {
-		case c.Function == callback:
-			status, _, answer := s.ask(http.MethodPost, "/async-function-callback/callback/"+id+"/success", "", nil)
+		case c.Function == fnCallback:
+			status, _, body := s.send(http.MethodPost, "/async-function-callback/callback/"+id+"/success", "", nil)
 			if status != http.StatusOK {
-				s.t.Errorf("calling back for %s: %d %s", id, status, answer)
+				s.t.Errorf("calling back for %s: %d %s", id, status, body)
 			}
-		case c.Waits || c.Function == refuses:
+		case c.Pending || c.Function == fnRefuses:
 			err := cluster.Poll(s.t.Context(), 20*time.Second, func() error {
-				if got := s.functions.of(id); got != c.request {
+				if got := s.functions.lastRequest(id); got != c.request {
 					return fmt.Errorf("the function got %+v", got)
 				}
 				return nil
@@ -175,61 +179,62 @@ func (s *stack) delivers(h held) {
 		default:
 			continue
 		}
-		if state := s.ended(id); state != "Succeeded" {
+		if state := s.waitForFinalState(id); state != "Succeeded" {
 			s.t.Errorf("call %s of %s is %s", id, c.Function, state)
 		}
 	}
-	for path, before := range h.Answers {
-		if run, is := before.(map[string]any); is && run["State"] == "Queued" && strings.HasPrefix(path, "/job/") {
-			if now, _ := s.answer(path + "?wait=30s").(map[string]any); now["State"] != "Succeeded" {
+	for path, before := range index.Responses {
+		if run, ok := before.(map[string]any); ok && run["State"] == "Queued" && strings.HasPrefix(path, "/job/") {
+			if now, _ := s.getJSON(path + "?wait=30s").(map[string]any); now["State"] != "Succeeded" {
 				s.t.Errorf("%s, which waited for a function: %v", path, now)
 			}
 		}
 	}
 }
 
-// ended waits for the end of a call.
-func (s *stack) ended(id string) string {
+// waitForFinalState waits up to 20 seconds for a call to finish, and returns its state.
+func (s *stack) waitForFinalState(id string) string {
 	s.t.Helper()
-	members, _ := s.answer("/async-calls/" + id + "?wait=20s").(map[string]any)
-	state, _ := members["State"].(string)
+	fields, _ := s.getJSON("/async-calls/" + id + "?wait=20s").(map[string]any)
+	state, _ := fields["State"].(string)
 	return state
 }
 
-// same fails the test for each difference.
-func same(t *testing.T, what string, before, now any) {
+// expectPreserved fails the test for each value in before that is missing or different in now.
+func expectPreserved(t *testing.T, what string, before, now any) {
 	t.Helper()
-	for _, differ := range differences("", before, now) {
-		t.Errorf("%s: %s", what, differ)
+	for _, diff := range diffJSON("", before, now) {
+		t.Errorf("%s: %s", what, diff)
 	}
 }
 
-// differences are what has gone or changed. New members of an object are none.
-func differences(at string, before, now any) (all []string) {
+// diffJSON describes the values of before that are missing or different in now. New object fields are
+// allowed.
+func diffJSON(path string, before, now any) (all []string) {
 	switch b := before.(type) {
 	case map[string]any:
-		n, is := now.(map[string]any)
-		if !is {
-			return []string{fmt.Sprintf("%s is no object: %v", at, now)}
+		n, ok := now.(map[string]any)
+		if !ok {
+			return []string{fmt.Sprintf("%s is no object: %v", path, now)}
 		}
 		for _, name := range slices.Sorted(maps.Keys(b)) {
-			if value, there := n[name]; there {
-				all = append(all, differences(at+"."+name, b[name], value)...)
+			if value, present := n[name]; present {
+				all = append(all, diffJSON(path+"."+name, b[name], value)...)
 			} else {
-				all = append(all, fmt.Sprintf("%s.%s is gone", at, name))
+				all = append(all, fmt.Sprintf("%s.%s is gone", path, name))
 			}
 		}
 	case []any:
-		n, is := now.([]any)
-		if !is || len(n) != len(b) {
-			return []string{fmt.Sprintf("%s was a list of %d, and is %v", at, len(b), now)}
+		n, ok := now.([]any)
+		if !ok || len(n) != len(b) {
+			return []string{fmt.Sprintf("%s was a list of %d, and is %v", path, len(b), now)}
 		}
 		for i := range b {
-			all = append(all, differences(fmt.Sprintf("%s[%d]", at, i), b[i], n[i])...)
+			all = append(all, diffJSON(fmt.Sprintf("%s[%d]", path, i), b[i], n[i])...)
 		}
 	default:
 		if !reflect.DeepEqual(before, now) {
-			all = append(all, fmt.Sprintf("%s was %v, and is %v", at, before, now))
+			all = append(all, fmt.Sprintf("%s was %v, and is %v", path, before, now))
 		}
 	}
 	return all

@@ -14,93 +14,96 @@ import (
 	"time"
 )
 
-// TestWriteFolders stores one of everything with the programs of another commit, and packs it into testdata:
-// `make data BASE=REF`.
+// TestWriteFolders creates new fixtures in testdata with the binaries of another commit: one after a clean
+// stop and one after a crash. Run it with `make data BASE=REF`.
 func TestWriteFolders(t *testing.T) {
 	base := os.Getenv("SLIMFAAS_BASE_BIN")
 	if base == "" {
-		t.Skip("no commit whose programs are to store something: make data BASE=REF")
+		t.Skip("SLIMFAAS_BASE_BIN is not set: run make data BASE=REF")
 	}
-	for _, end := range []string{"stopped", "killed"} {
-		t.Run(end, func(t *testing.T) { writeFolder(t, base, end) })
+	for _, shutdown := range []string{"stopped", "killed"} {
+		t.Run(shutdown, func(t *testing.T) { writeFixture(t, base, shutdown) })
 	}
 }
 
-func writeFolder(t *testing.T, base, end string) {
-	dir, f := folder(t), newFunctions(t)
-	h := &held{
-		By:    strings.TrimSpace(string(run(t, nil, filepath.Join(base, "queue"), "version"))),
-		Calls: map[string]call{}, Answers: map[string]any{},
-		Authority: time.Now().UTC().AddDate(8, 0, -7), // it lives for ten years, and is replaced two before its end
+func writeFixture(t *testing.T, base, shutdown string) {
+	dir, f := newFixtureDir(t), newFakeFunctions(t)
+	index := &fixtureIndex{
+		WrittenBy: strings.TrimSpace(string(runCommand(t, nil, filepath.Join(base, "queue"), "version"))),
+		Calls:     map[string]storedCall{}, Responses: map[string]any{},
+		CAKeptUntil: time.Now().UTC().AddDate(8, 0, -7), // a CA is valid for 10 years and rotated after 8
 	}
-	// Certificates of a clock that is ahead would not count yet. And a delay is over when the clock moves.
-	first := start(t, base, dir, f, 3, "SLIMFAAS_LOCAL_TLS=true")
-	w := writer{first, h}
-	w.call(later, "overdue", "in half a minute", call{Headers: map[string]string{"SlimFaas-Delay": "30s"}, Waits: true})
+	// The first start uses the real clock, because certificates issued in the future would not be valid yet.
+	// The delayed call becomes overdue when the clock jumps.
+	first := startStack(t, base, dir, f, 3, "SLIMFAAS_LOCAL_TLS=true")
+	w := fixtureWriter{first, index}
+	w.submitCall(fnLater, "overdue", "in half a minute", storedCall{Headers: map[string]string{"SlimFaas-Delay": "30s"}, Pending: true})
 	first.Stop(syscall.SIGTERM)
 
-	programs := setAhead(t, base)
-	s := start(t, programs, dir, f, 3)
+	futureBinDir := copyWithClockOffset(t, base)
+	s := startStack(t, futureBinDir, dir, f, 3)
 	w.stack = s
-	w.fill()
-	if end == "killed" { // an edge that is stopped lets calls end
-		w.reach("Running", w.call(hangs, "running", "at the end", call{Waits: true}))
+	w.storeAll()
+	if shutdown == "killed" { // a cleanly stopped edge would let the call finish
+		w.waitForState("Running", w.submitCall(fnHangs, "running", "at the end", storedCall{Pending: true}))
 	}
 	backup := filepath.Join(dir, backupFile)
-	run(t, []string{"QUEUE_MEMBERS=" + members(s.Ports()), "QUEUE_SECRETS_DIR=" + filepath.Join(s.State, "secrets")},
-		filepath.Join(programs, "queue"), "backup", "--force", backup)
-	told := inspect(t, programs, backup)
-	if told == nil {
+	runCommand(t, []string{"QUEUE_MEMBERS=" + formatMembers(s.Ports()), "QUEUE_SECRETS_DIR=" + filepath.Join(s.State, "secrets")},
+		filepath.Join(futureBinDir, "queue"), "backup", "--force", backup)
+	report := inspectQueue(t, futureBinDir, backup)
+	if report == nil {
 		return
 	}
-	if end == "killed" {
+	if shutdown == "killed" {
 		killAll(t, s)
-		_ = os.Remove(backup) // it is as good as the other one
+		_ = os.Remove(backup) // the "stopped" fixture already has a backup
 	} else {
 		s.Stop(syscall.SIGTERM)
 	}
 
-	h.Installation, h.Functions = told.Installation, told.Functions
-	h.Secrets = hashes(t, filepath.Join(s.State, "secrets"))
-	h.Certificates = certify(t, base, filepath.Join(dir, certsDir))
+	index.Installation, index.Functions = report.Installation, report.Functions
+	index.Secrets = hashFiles(t, filepath.Join(s.State, "secrets"))
+	index.Certificates = initContainerCerts(t, base, filepath.Join(dir, certsDir))
 	if t.Failed() {
 		return
 	}
-	list, err := json.MarshalIndent(h, "", " ")
+	list, err := json.MarshalIndent(index, "", " ")
 	if err != nil {
 		t.Fatal(err)
 	}
-	name := filepath.Join("testdata", filepath.Base(base)[:7]+"-"+end)
+	name := filepath.Join("testdata", filepath.Base(base)[:7]+"-"+shutdown)
 	if err := os.WriteFile(name+".json", append(list, '\n'), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	if err := pack(dir, name+".tar.zst"); err != nil {
+	if err := packFixture(dir, name+".tar.zst"); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// certify makes the secrets of containers, and gives their hashes; nil if the release makes none.
-func certify(t *testing.T, base, certs string) map[string]string {
+// initContainerCerts runs `scaler certs init --dir` and returns the hashes of its files, or nil if the
+// release lacks that option.
+func initContainerCerts(t *testing.T, base, certs string) map[string]string {
 	t.Helper()
 	if os.Geteuid() != 0 {
 		t.Fatal("`scaler certs init --dir` gives files to the users of containers: run this as root")
 	}
 	command := exec.CommandContext(t.Context(), filepath.Join(base, "scaler"), "certs", "init", "--dir", certs)
-	// A release that knows no folders looks for a cluster. Without the caller's environment it finds none.
+	// A release without --dir would look for a Kubernetes cluster. The minimal environment keeps it from
+	// finding one.
 	command.Env = []string{"TMPDIR=" + t.TempDir()}
-	if told, err := command.CombinedOutput(); err != nil {
-		t.Logf("no certificates for containers: %s", told)
+	if output, err := command.CombinedOutput(); err != nil {
+		t.Logf("no certificates for containers: %s", output)
 		return nil
 	}
-	return hashes(t, certs)
+	return hashFiles(t, certs)
 }
 
-// killAll ends everything at once and without a word, as a loss of power does.
+// killAll kills all processes of the stack with SIGKILL, to simulate a power failure.
 func killAll(t *testing.T, s *stack) {
 	t.Helper()
-	pids := []int{s.SupervisorPID()} // the first: it would start the others again
+	pids := []int{s.SupervisorPID()} // first, or it would restart the others
 	for _, name := range s.Names("") {
-		if pid := s.PID(name); pid != 0 { // a signal to 0 would end this test and its make
+		if pid := s.PID(name); pid != 0 { // PID 0 would signal the test's own process group
 			pids = append(pids, pid)
 		}
 	}
@@ -112,14 +115,15 @@ func killAll(t *testing.T, s *stack) {
 	s.Stop(syscall.SIGKILL)
 }
 
-// writer stores things, and remembers what has to be there.
-type writer struct {
+// fixtureWriter stores data in a stack and records it in the fixture's index.
+type fixtureWriter struct {
 	*stack
-	*held
+	*fixtureIndex
 }
 
-// call stores one. With a key or without, its headers, path and body are odd enough to show what is lost of them.
-func (w writer) call(function, name, body string, c call) (id string) {
+// submitCall enqueues an async call and returns its ID. The headers and target are distinctive, so that any
+// loss shows.
+func (w fixtureWriter) submitCall(function, name, body string, c storedCall) (id string) {
 	w.t.Helper()
 	c.Function, c.Method, c.Test, c.Type = function, http.MethodPost, name, "application/x-"+function
 	c.Target = "/" + name + "?text=%C3%A9%2Fx&name=" + name
@@ -127,17 +131,17 @@ func (w writer) call(function, name, body string, c call) (id string) {
 	if c.Key != "" {
 		c.Text = body
 	}
-	status, header, answer := w.ask(c.Method, "/async-function/"+function+c.Target, body, c.sent())
+	status, header, resp := w.send(c.Method, "/async-function/"+function+c.Target, body, c.requestHeaders())
 	if status != http.StatusAccepted {
-		w.t.Fatalf("storing %s of %s: %d %s", name, function, status, answer)
+		w.t.Fatalf("storing %s of %s: %d %s", name, function, status, resp)
 	}
 	id = header.Get("SlimFaas-Element-Id")
 	w.Calls[id] = c
 	return id
 }
 
-// sent are the headers of a call.
-func (c call) sent() map[string]string {
+// requestHeaders returns the headers with which the call is submitted.
+func (c storedCall) requestHeaders() map[string]string {
 	headers := map[string]string{"X-Test": c.Test, "Content-Type": c.Type}
 	maps.Copy(headers, c.Headers)
 	if c.Key != "" {
@@ -146,104 +150,104 @@ func (c call) sent() map[string]string {
 	return headers
 }
 
-// reach waits until calls are in a state.
-func (w writer) reach(state string, ids ...string) {
+// waitForState waits until the calls are in the given state.
+func (w fixtureWriter) waitForState(state string, ids ...string) {
 	w.t.Helper()
 	for _, id := range ids {
 		w.Eventually(30*time.Second, id+" is "+state, func() error {
-			if is := w.state(id); is != state {
-				return fmt.Errorf("it is %s", is)
+			if got := w.callState(id); got != state {
+				return fmt.Errorf("it is %s", got)
 			}
 			return nil
 		})
 	}
 }
 
-// fill the queue with one of everything.
-func (w writer) fill() {
+// storeAll stores calls in every state, a scale override, jobs and data.
+func (w fixtureWriter) storeAll() {
 	w.t.Helper()
-	option := func(name, value string) call { return call{Headers: map[string]string{name: value}} }
-	kept := w.call(keeps, "kept", "small", option("SlimFaas-Keep-Result", "168h"))
-	w.reach("Succeeded", kept, w.call(keeps, "gone", "small", call{}))
-	dead := []string{w.call(refuses, "first", "refused", call{}), w.call(refuses, "second", "refused, too", call{})}
-	w.reach("Dead", dead...)
-	w.reach("Waiting", w.call(fails, "again", "failed", call{}))
-	w.reach("Waiting", w.call(later, "delayed", "in a month", option("SlimFaas-Delay", "720h")))
-	w.reach("Running", w.call(callback, "awaited", "call back", call{}))
-	cancelled := w.call(later, "cancelled", "never", option("SlimFaas-Delay", "700h"))
-	if status, _, answer := w.ask(http.MethodDelete, "/async-calls/"+cancelled, "", nil); status != http.StatusNoContent {
-		w.t.Fatalf("cancelling a call: %d %s", status, answer)
+	option := func(name, value string) storedCall { return storedCall{Headers: map[string]string{name: value}} }
+	kept := w.submitCall(fnKeeps, "kept", "small", option("SlimFaas-Keep-Result", "168h"))
+	w.waitForState("Succeeded", kept, w.submitCall(fnKeeps, "gone", "small", storedCall{}))
+	dead := []string{w.submitCall(fnRefuses, "first", "refused", storedCall{}), w.submitCall(fnRefuses, "second", "refused, too", storedCall{})}
+	w.waitForState("Dead", dead...)
+	w.waitForState("Waiting", w.submitCall(fnFails, "again", "failed", storedCall{}))
+	w.waitForState("Waiting", w.submitCall(fnLater, "delayed", "in a month", option("SlimFaas-Delay", "720h")))
+	w.waitForState("Running", w.submitCall(fnCallback, "awaited", "call back", storedCall{}))
+	cancelled := w.submitCall(fnLater, "cancelled", "never", option("SlimFaas-Delay", "700h"))
+	if status, _, resp := w.send(http.MethodDelete, "/async-calls/"+cancelled, "", nil); status != http.StatusNoContent {
+		w.t.Fatalf("cancelling a call: %d %s", status, resp)
 	}
-	w.call(later, "keyed", "pay 17 euros", call{Key: "order-17", Waits: true})
+	w.submitCall(fnLater, "keyed", "pay 17 euros", storedCall{Key: "order-17", Pending: true})
 	aged := option("SlimFaas-Max-Age", "8760h")
-	aged.Waits = true
-	w.call(later, "aged", "for a year", aged)
-	w.call(later, "large", strings.Repeat("three MiB and a bit of text\n", 3<<20/28+1), call{Waits: true})
+	aged.Pending = true
+	w.submitCall(fnLater, "aged", "for a year", aged)
+	w.submitCall(fnLater, "large", strings.Repeat("three MiB and a bit of text\n", 3<<20/28+1), storedCall{Pending: true})
 	for n := range 8 {
-		w.call(later, fmt.Sprint("waits-", n), strings.Repeat("text ", n), call{Waits: true})
+		w.submitCall(fnLater, fmt.Sprint("waits-", n), strings.Repeat("text ", n), storedCall{Pending: true})
 	}
-	status, _, answer := w.ask(http.MethodPut, "/scale/"+later, `{"Replicas":1,"ForSeconds":2592000}`, nil)
+	status, _, resp := w.send(http.MethodPut, "/scale/"+fnLater, `{"Replicas":1,"ForSeconds":2592000}`, nil)
 	if status != http.StatusOK {
-		w.t.Fatalf("scaling: %d %s", status, answer)
+		w.t.Fatalf("scaling: %d %s", status, resp)
 	}
-	w.work()
-	w.data()
+	w.storeJobs()
+	w.storeData()
 
-	w.Dead = len(dead)
-	_, _, result := w.ask(http.MethodGet, "/async-calls/"+kept+"/result", "", nil)
+	w.DeadLetters = len(dead)
+	_, _, result := w.send(http.MethodGet, "/async-calls/"+kept+"/result", "", nil)
 	c := w.Calls[kept]
 	c.Result = string(result)
 	w.Calls[kept] = c
-	w.remember("/dead-letters/" + refuses)
+	w.recordResponse("/dead-letters/" + fnRefuses)
 	for id, c := range w.Calls {
-		w.remember("/async-calls/" + id)
-		if !c.Waits { // nor is it delivered by the test, so the answer has to show what is in it
-			w.remember("/async-calls/" + id + "/details")
+		w.recordResponse("/async-calls/" + id)
+		if !c.Pending { // never delivered in the test, so check its content through /details
+			w.recordResponse("/async-calls/" + id + "/details")
 		}
 	}
 	w.Eventually(20*time.Second, "the scale that was asked for is explained", func() error {
-		told, _ := w.answer("/explain/" + later).(map[string]any)
-		facts, _ := told["Facts"].(map[string]any)
+		explanation, _ := w.getJSON("/explain/" + fnLater).(map[string]any)
+		facts, _ := explanation["Facts"].(map[string]any)
 		override, _ := facts["Override"].(map[string]any)
 		if override == nil {
-			return fmt.Errorf("%v", told)
+			return fmt.Errorf("%v", explanation)
 		}
-		delete(override, "ForMs") // the rest of its time
-		w.Answers["/explain/"+later] = map[string]any{"Facts": map[string]any{"Override": override}}
+		delete(override, "ForMs") // the remaining time varies
+		w.Responses["/explain/"+fnLater] = map[string]any{"Facts": map[string]any{"Override": override}}
 		return nil
 	})
 }
 
-// work stores runs of jobs and schedules. Releases before them answer 501 or 404.
-func (w writer) work() {
+// storeJobs stores job runs and a schedule. It skips releases without jobs, which respond with 501 or 404.
+func (w fixtureWriter) storeJobs() {
 	w.t.Helper()
 	asJSON := map[string]string{"Content-Type": "application/json"}
 	post := func(path, body string) (id string) {
-		status, _, answer := w.ask(http.MethodPost, path, body, asJSON)
-		var made struct{ ID string }
-		if err := json.Unmarshal(answer, &made); err != nil || status != http.StatusAccepted && status != http.StatusCreated {
-			w.t.Fatalf("POST %s: %d %s", path, status, answer)
+		status, _, resp := w.send(http.MethodPost, path, body, asJSON)
+		var created struct{ ID string }
+		if err := json.Unmarshal(resp, &created); err != nil || status != http.StatusAccepted && status != http.StatusCreated {
+			w.t.Fatalf("POST %s: %d %s", path, status, resp)
 		}
-		return made.ID
+		return created.ID
 	}
-	if status, _, _ := w.ask(http.MethodGet, "/jobs/status", "", nil); status != http.StatusOK {
-		w.t.Logf("%s knows no jobs", w.By)
+	if status, _, _ := w.send(http.MethodGet, "/jobs/status", "", nil); status != http.StatusOK {
+		w.t.Logf("%s knows no jobs", w.WrittenBy)
 		return
 	}
-	ended := "/job/greet/" + post("/job/greet", `{"Args":["world"]}`)
-	w.answer(ended + "?wait=30s")
-	w.remember(ended)
-	w.remember("/job/waits/" + post("/job/waits", `{}`))
+	finishedRun := "/job/greet/" + post("/job/greet", `{"Args":["world"]}`)
+	w.getJSON(finishedRun + "?wait=30s")
+	w.recordResponse(finishedRun)
+	w.recordResponse("/job/waits/" + post("/job/waits", `{}`))
 	post("/job-schedules/greet",
 		`{"Schedule":"30 2 29 2 *","TimeZone":"Europe/Paris","Args":["leap"],"Since":"2100-01-01T00:00:00Z"}`)
-	w.remember("/job-schedules/greet")
+	w.recordResponse("/job-schedules/greet")
 }
 
-// data stores values and files. Releases before them answer 501.
-func (w writer) data() {
+// storeData stores values and files. It skips releases without /data, which respond with 501.
+func (w fixtureWriter) storeData() {
 	w.t.Helper()
-	if status, _, _ := w.ask(http.MethodGet, "/data/sets", "", nil); status != http.StatusOK {
-		w.t.Logf("%s keeps no data", w.By)
+	if status, _, _ := w.send(http.MethodGet, "/data/sets", "", nil); status != http.StatusOK {
+		w.t.Logf("%s keeps no data", w.WrittenBy)
 		return
 	}
 	w.Data = map[string]string{}
@@ -252,34 +256,35 @@ func (w writer) data() {
 		"files/large": strings.Repeat("several parts\n", 50_000),
 	} {
 		table, id, _ := strings.Cut(path, "/")
-		if status, _, answer := w.ask(http.MethodPost, "/data/"+table+"?id="+id, content, nil); status != http.StatusOK {
-			w.t.Fatalf("storing %s: %d %s", path, status, answer)
+		if status, _, resp := w.send(http.MethodPost, "/data/"+table+"?id="+id, content, nil); status != http.StatusOK {
+			w.t.Fatalf("storing %s: %d %s", path, status, resp)
 		}
-		w.Data[path] = w.stored(path)
+		w.Data[path] = w.dataFingerprint(path)
 	}
 }
 
-// stored returns the ETag and the digest of a value or a file.
-func (s *stack) stored(path string) string {
+// dataFingerprint returns the ETag and the digest of a value or a file.
+func (s *stack) dataFingerprint(path string) string {
 	s.t.Helper()
-	_, header, content := s.ask(http.MethodGet, "/data/"+path, "", nil)
+	_, header, content := s.send(http.MethodGet, "/data/"+path, "", nil)
 	return header.Get("ETag") + " " + digest(strings.NewReader(string(content)))
 }
 
-// remember what the release answers. What edges remember of attempts ends with them.
-func (w writer) remember(path string) {
+// recordResponse adds the response to GET path to the index. It drops the list of attempts, which edges keep
+// only in memory.
+func (w fixtureWriter) recordResponse(path string) {
 	w.t.Helper()
-	answer := w.answer(path)
-	if text, is := answer.(string); is {
+	resp := w.getJSON(path)
+	if text, ok := resp.(string); ok {
 		if strings.HasSuffix(path, "/details") && strings.HasPrefix(text, "404 ") {
 			return // the release has no such route
 		}
 		w.t.Fatalf("GET %s: %s", path, text)
 	}
-	if members, is := answer.(map[string]any); is {
-		if _, attempts := members["Attempts"].([]any); attempts {
-			delete(members, "Attempts")
+	if fields, ok := resp.(map[string]any); ok {
+		if _, attempts := fields["Attempts"].([]any); attempts {
+			delete(fields, "Attempts")
 		}
 	}
-	w.Answers[path] = answer
+	w.Responses[path] = resp
 }

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestWhatIsGoneIsNamed(t *testing.T) {
+func TestCompareReportsDifferences(t *testing.T) {
 	t.Parallel()
 	list := Read(`# remark
 		flag edge ls --json | no value
@@ -17,8 +17,8 @@ func TestWhatIsGoneIsNamed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	today := Read("flag edge ls --json | no value\nroute GET /c | everybody\nsetting edge X | number, 2\n")
-	d := Compare(list, removed, today)
+	current := Read("flag edge ls --json | no value\nroute GET /c | everybody\nsetting edge X | number, 2\n")
+	d := Compare(list, removed, current)
 	want := []string{"route GET /a: is gone", `setting edge X: was "number, 1", is "number, 2"`}
 	if !slices.Equal(d.Gone, want) {
 		t.Errorf("gone: %q, want %q", d.Gone, want)
@@ -30,11 +30,11 @@ func TestWhatIsGoneIsNamed(t *testing.T) {
 		t.Errorf("revived: %q, want %q", d.Revived, want)
 	}
 	if _, err := ReadRemoved("route GET /b | everybody"); err == nil {
-		t.Error("a removal without a reason is taken")
+		t.Error("a removal without a reason was accepted")
 	}
 }
 
-func TestAnswersAreWhatIsListed(t *testing.T) {
+func TestCheckReportsUndeclaredJSON(t *testing.T) {
 	t.Parallel()
 	types := TypesOf(Read(`json GET /x [].Name | text
 		json GET /x [].At | text or null
@@ -45,8 +45,8 @@ func TestAnswersAreWhatIsListed(t *testing.T) {
 		json GET /x [].By | object, sometimes
 		json GET /x [].By{} | number`))
 	for _, c := range []struct {
-		answer string
-		wrong  []string
+		response string
+		want     []string
 	}{
 		{`[]`, nil},
 		{`[{"Name":"a","At":null,"Of":[{"N":1}],"Raw":{"b":[null]},"By":{"x":1}}]`, nil},
@@ -59,11 +59,11 @@ func TestAnswersAreWhatIsListed(t *testing.T) {
 		}},
 	} {
 		var value any
-		if err := json.Unmarshal([]byte(c.answer), &value); err != nil {
+		if err := json.Unmarshal([]byte(c.response), &value); err != nil {
 			t.Fatal(err)
 		}
-		if wrong := types.Check("GET /x", "", value); !slices.Equal(wrong, c.wrong) {
-			t.Errorf("%s: %q, want %q", c.answer, wrong, c.wrong)
+		if got := types.Check("GET /x", "", value); !slices.Equal(got, c.want) {
+			t.Errorf("%s: %q, want %q", c.response, got, c.want)
 		}
 	}
 }

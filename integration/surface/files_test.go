@@ -17,9 +17,9 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-const checkout = "../.."
+const repoRoot = "../.."
 
-func read(t *testing.T, path string) string {
+func readFile(t *testing.T, path string) string {
 	t.Helper()
 	text, err := os.ReadFile(path)
 	if err != nil {
@@ -28,59 +28,60 @@ func read(t *testing.T, path string) string {
 	return string(text)
 }
 
-// object is a mapping of a YAML file. A member that is not there, or is no mapping, is an empty one.
-type object map[string]any
+// yamlMap is a YAML mapping. Its accessors return zero values for keys that are missing or of another type.
+type yamlMap map[string]any
 
-func (o object) at(path ...string) object {
+func (o yamlMap) mapAt(path ...string) yamlMap {
 	for _, name := range path {
-		inner, _ := o[name].(object)
+		inner, _ := o[name].(yamlMap)
 		o = inner
 	}
 	return o
 }
 
-func (o object) text(name string) string {
+func (o yamlMap) stringAt(name string) string {
 	if o[name] == nil {
 		return ""
 	}
 	return fmt.Sprint(o[name])
 }
 
-func (o object) list(name string) []any {
+func (o yamlMap) listAt(name string) []any {
 	all, _ := o[name].([]any)
 	return all
 }
 
-// documents of a YAML file.
-func documents(t *testing.T, path string) (all []object) {
+// readYAMLDocuments returns the non-empty documents of a YAML file.
+func readYAMLDocuments(t *testing.T, path string) (all []yamlMap) {
 	t.Helper()
-	decoder := yaml.NewDecoder(strings.NewReader(read(t, path)))
+	decoder := yaml.NewDecoder(strings.NewReader(readFile(t, path)))
 	for {
-		var one object
-		switch err := decoder.Decode(&one); {
+		var item yamlMap
+		switch err := decoder.Decode(&item); {
 		case errors.Is(err, io.EOF):
 			return all
 		case err != nil:
 			t.Fatalf("%s: %v", path, err)
-		case one != nil:
-			all = append(all, one)
+		case item != nil:
+			all = append(all, item)
 		}
 	}
 }
 
 var (
-	target       = regexp.MustCompile(`(?m)^  ([a-z0-9-]+) +(.*)$`)
+	makeHelpLine = regexp.MustCompile(`(?m)^  ([a-z0-9-]+) +(.*)$`)
 	makeVariable = regexp.MustCompile(`\b([A-Z][A-Z_]+)=`)
 	makeDefault  = regexp.MustCompile(`(?m)^(?:export )?([A-Z][A-Z_]*) \?=`)
 	noRule       = regexp.MustCompile("No rule to make target|Nothing to be done for")
 )
 
-// makeTargets adds what make takes: the targets that its help names, and those of the list that it names no more.
-func makeTargets(t *testing.T, facts, list Facts) {
+// addMakeFacts adds the make targets and variables. It checks the targets that `make help-all` shows and
+// those in list, which may still exist without being shown.
+func addMakeFacts(t *testing.T, facts, list Facts) {
 	t.Helper()
 	run := func(args ...string) string {
-		c := exec.CommandContext(t.Context(), "make", append([]string{"--no-print-directory", "-C", checkout}, args...)...)
-		c.Env = slices.DeleteFunc(os.Environ(), func(line string) bool { // of the make that runs this test
+		c := exec.CommandContext(t.Context(), "make", append([]string{"--no-print-directory", "-C", repoRoot}, args...)...)
+		c.Env = slices.DeleteFunc(os.Environ(), func(line string) bool { // set by the make that runs this test
 			name, _, _ := strings.Cut(line, "=")
 			return slices.Contains([]string{"MAKEFLAGS", "MFLAGS", "MAKELEVEL", "MAKEOVERRIDES"}, name)
 		})
@@ -91,7 +92,7 @@ func makeTargets(t *testing.T, facts, list Facts) {
 		return string(text)
 	}
 	targets := map[string]bool{}
-	for _, line := range target.FindAllStringSubmatch(run("help-all"), -1) {
+	for _, line := range makeHelpLine.FindAllStringSubmatch(run("help-all"), -1) {
 		targets[line[1]] = true
 		for _, name := range makeVariable.FindAllStringSubmatch(line[2], -1) {
 			facts.Add("make-variable %s", name[1])
@@ -102,15 +103,16 @@ func makeTargets(t *testing.T, facts, list Facts) {
 			targets[name] = true
 		}
 	}
-	// The data base of make has the rules that name their target. For a target that none names, make itself is asked.
+	// make's database lists the explicit rules. Any other target may match a pattern rule, so it gets a dry
+	// run.
 	rules := map[string]bool{}
 	for rule := range strings.SplitSeq(run("-pqrR", "help"), "\n\n") {
-		for strings.HasPrefix(rule, "#") { // remarks about the variables of a target
+		for strings.HasPrefix(rule, "#") { // comments about target-specific variables
 			_, rule, _ = strings.Cut(rule, "\n")
 		}
 		name, rest, _ := strings.Cut(rule, ":")
-		needs, _, _ := strings.Cut(rest, "\n")
-		if strings.TrimSpace(needs) != "" || strings.Contains(rest, "#  recipe to execute") { // .PHONY alone does nothing
+		prerequisites, _, _ := strings.Cut(rest, "\n")
+		if strings.TrimSpace(prerequisites) != "" || strings.Contains(rest, "#  recipe to execute") { // .PHONY alone does nothing
 			rules[name] = true
 		}
 	}
@@ -119,10 +121,10 @@ func makeTargets(t *testing.T, facts, list Facts) {
 			facts.Add("make %s", name)
 		}
 	}
-	files, _ := filepath.Glob(checkout + "/*/targets.mk") // the patterns are right
-	deeper, _ := filepath.Glob(checkout + "/*/*/targets.mk")
-	for _, file := range slices.Concat(files, deeper, []string{checkout + "/Makefile"}) {
-		for _, name := range makeDefault.FindAllStringSubmatch(read(t, file), -1) {
+	files, _ := filepath.Glob(repoRoot + "/*/targets.mk") // the patterns are valid
+	deeper, _ := filepath.Glob(repoRoot + "/*/*/targets.mk")
+	for _, file := range slices.Concat(files, deeper, []string{repoRoot + "/Makefile"}) {
+		for _, name := range makeDefault.FindAllStringSubmatch(readFile(t, file), -1) {
 			facts.Add("make-variable %s", name[1])
 		}
 	}
@@ -130,141 +132,144 @@ func makeTargets(t *testing.T, facts, list Facts) {
 
 var composeVariable = regexp.MustCompile(`\$\{(\w+)(?::?-([^}]*))?\}`)
 
-// compose adds the names of docker-compose.yaml.
-func compose(t *testing.T, facts Facts) {
+// addComposeFacts adds the services, volumes, networks and variables of docker-compose.yaml.
+func addComposeFacts(t *testing.T, facts Facts) {
 	t.Helper()
-	path := checkout + "/docker-compose.yaml"
-	for _, all := range documents(t, path) {
+	path := repoRoot + "/docker-compose.yaml"
+	for _, all := range readYAMLDocuments(t, path) {
 		for _, kind := range []string{"services", "volumes", "networks"} {
-			for name := range all.at(kind) {
+			for name := range all.mapAt(kind) {
 				facts.Add("compose %s %s", strings.TrimSuffix(kind, "s"), name)
 			}
 		}
 	}
-	for _, v := range composeVariable.FindAllStringSubmatch(read(t, path), -1) {
+	for _, v := range composeVariable.FindAllStringSubmatch(readFile(t, path), -1) {
 		facts.Add("compose variable %s | %s", v[1], v[2])
 	}
 }
 
-// chart adds the values of the Helm chart.
-func chart(t *testing.T, facts Facts) {
+// addHelmFacts adds the values of the Helm chart with their defaults.
+func addHelmFacts(t *testing.T, facts Facts) {
 	t.Helper()
-	for _, values := range documents(t, checkout+"/deploy/helm/slimfaas/values.yaml") {
-		leaves(values, "", func(path, value string) { facts.Add("helm %s | %s", path, value) })
+	for _, values := range readYAMLDocuments(t, repoRoot+"/deploy/helm/slimfaas/values.yaml") {
+		walkLeaves(values, "", func(path, value string) { facts.Add("helm %s | %s", path, value) })
 	}
 }
 
-func leaves(o object, path string, tell func(path, value string)) {
+func walkLeaves(o yamlMap, path string, visit func(path, value string)) {
 	for name, value := range o {
-		if inner, ok := value.(object); ok {
-			leaves(inner, path+name+".", tell)
+		if inner, ok := value.(yamlMap); ok {
+			walkLeaves(inner, path+name+".", visit)
 			continue
 		}
-		tell(path+name, written(value))
+		visit(path+name, toJSON(value))
 	}
 }
 
-// kubernetes adds the names in deploy/kubernetes: of folders for `kubectl apply -k`, of all objects that they make, and
-// of what is in them.
-func kubernetes(t *testing.T, facts Facts) {
+// addKubernetesFacts adds the names in deploy/kubernetes: the directories for `kubectl apply -k`, the objects
+// that they create, and the names inside those objects.
+func addKubernetesFacts(t *testing.T, facts Facts) {
 	t.Helper()
-	root := checkout + "/deploy/kubernetes"
+	root := repoRoot + "/deploy/kubernetes"
 	for _, pattern := range []string{"/*/kustomization.yaml", "/*/*/kustomization.yaml"} {
-		files, _ := filepath.Glob(root + pattern) // the pattern is right
+		files, _ := filepath.Glob(root + pattern) // the pattern is valid
 		for _, file := range files {
-			folder := filepath.Dir(file)
-			name, err := filepath.Rel(checkout, folder)
+			dir := filepath.Dir(file)
+			name, err := filepath.Rel(repoRoot, dir)
 			if err != nil {
 				t.Fatal(err)
 			}
 			facts.Add("kustomize %s", name)
-			if namespace := documents(t, file)[0].text("namespace"); namespace != "" {
+			if namespace := readYAMLDocuments(t, file)[0].stringAt("namespace"); namespace != "" {
 				facts.Add("kustomize %s namespace | %s", name, namespace)
 			}
-			for _, one := range objects(t, folder) {
-				kind, called := one.text("kind"), one.at("metadata").text("name")
-				facts.Add("kustomize %s %s %s", name, kind, called)
-				about(one, kind+" "+called, facts)
+			for _, item := range kustomizeObjects(t, dir) {
+				kind, objectName := item.stringAt("kind"), item.mapAt("metadata").stringAt("name")
+				facts.Add("kustomize %s %s %s", name, kind, objectName)
+				addObjectFacts(item, kind+" "+objectName, facts)
 			}
 		}
 	}
 }
 
-// objects that a folder makes: its own, and those of the folders that it names.
-func objects(t *testing.T, folder string) (all []object) {
+// kustomizeObjects returns the objects of a kustomization, including those of the directories that it
+// references.
+func kustomizeObjects(t *testing.T, dir string) (all []yamlMap) {
 	t.Helper()
-	kustomization := documents(t, filepath.Join(folder, "kustomization.yaml"))[0]
-	for _, name := range append(kustomization.list("resources"), kustomization.list("components")...) {
-		path := filepath.Join(folder, fmt.Sprint(name))
+	kustomization := readYAMLDocuments(t, filepath.Join(dir, "kustomization.yaml"))[0]
+	for _, name := range append(kustomization.listAt("resources"), kustomization.listAt("components")...) {
+		path := filepath.Join(dir, fmt.Sprint(name))
 		if info, err := os.Stat(path); err == nil && info.IsDir() {
-			all = append(all, objects(t, path)...)
+			all = append(all, kustomizeObjects(t, path)...)
 		} else {
-			all = append(all, documents(t, path)...)
+			all = append(all, readYAMLDocuments(t, path)...)
 		}
 	}
 	return all
 }
 
-// about adds names that are in an object: of ports, of labels with their values, and of Secrets with their keys.
-func about(value any, in string, facts Facts) {
+// addObjectFacts adds the names within a Kubernetes object: ports, labels with their values, and Secrets and
+// ConfigMaps with their keys.
+func addObjectFacts(value any, owner string, facts Facts) {
 	if list, ok := value.([]any); ok {
-		for _, one := range list {
-			about(one, in, facts)
+		for _, item := range list {
+			addObjectFacts(item, owner, facts)
 		}
 		return
 	}
-	o, ok := value.(object)
+	o, ok := value.(yamlMap)
 	if !ok {
 		return
 	}
-	for _, port := range o.list("ports") {
-		if p, ok := port.(object); ok && p.text("name") != "" {
-			facts.Add("kubernetes %s port %s | %s%s", in, p.text("name"), p.text("port"), p.text("containerPort"))
+	for _, port := range o.listAt("ports") {
+		if p, ok := port.(yamlMap); ok && p.stringAt("name") != "" {
+			facts.Add("kubernetes %s port %s | %s%s", owner, p.stringAt("name"), p.stringAt("port"), p.stringAt("containerPort"))
 		}
 	}
-	for name, value := range o.at("metadata", "labels") {
-		facts.Add("kubernetes %s label %s=%s", in, name, value)
+	for name, value := range o.mapAt("metadata", "labels") {
+		facts.Add("kubernetes %s label %s=%s", owner, name, value)
 	}
 	for _, kind := range []string{"secret", "configMap"} {
-		source := o.at(kind)
-		if source.text("name") != "" {
-			facts.Add("kubernetes %s %s", kind, source.text("name"))
+		source := o.mapAt(kind)
+		if source.stringAt("name") != "" {
+			facts.Add("kubernetes %s %s", kind, source.stringAt("name"))
 		}
-		for _, item := range source.list("items") {
-			if i, ok := item.(object); ok {
-				facts.Add("kubernetes %s %s key %s", kind, source.text("name"), i.text("key"))
+		for _, item := range source.listAt("items") {
+			if i, ok := item.(yamlMap); ok {
+				facts.Add("kubernetes %s %s key %s", kind, source.stringAt("name"), i.stringAt("key"))
 			}
 		}
 	}
 	for _, inner := range o {
-		about(inner, in, facts)
+		addObjectFacts(inner, owner, facts)
 	}
 }
 
-var complaint = regexp.MustCompile(`(?m)^(?:slimfaas local: )?\S+: (\S+): ` +
+var validationError = regexp.MustCompile(`(?m)^(?:slimfaas local: )?\S+: (\S+): ` +
 	`(?:(unknown key; known here: )(.*)|must be a (single value|list).*)$`)
 
-// manifest adds the keys of local manifests, as `local validate` names them where it meets a key that it does not know.
-func (e terminal) manifest(facts Facts) {
-	const nobodys = "nobodys"
-	unknown := object{nobodys: object{nobodys: "1"}}
-	open := map[string]object{"": {}} // mappings that were found, by their path in the probe
-	for round := 0; len(open) > 0; round++ {
+// addManifestFacts adds the keys of the local manifest. It discovers them level by level: given an unknown
+// key, `local validate` lists the keys that are valid in its place.
+func (e terminal) addManifestFacts(facts Facts) {
+	const unknownKey = "nobodys"
+	unknown := yamlMap{unknownKey: yamlMap{unknownKey: "1"}}
+	pending := map[string]yamlMap{"": {}} // keys to probe in the next round, by the path of their mapping
+	for round := 0; len(pending) > 0; round++ {
 		if round > 8 {
-			e.t.Fatal("the keys of a manifest have no end")
+			e.t.Fatal("the manifest keys nest too deeply")
 		}
-		probe := object{}
-		for path := range open {
-			place := probe
+		probe := yamlMap{}
+		for path := range pending {
+			node := probe
 			for _, name := range strings.FieldsFunc(path, func(r rune) bool { return r == '.' }) {
-				if place[name] == nil {
-					place[name] = object{}
+				if node[name] == nil {
+					node[name] = yamlMap{}
 				}
-				place = place.at(name)
+				node = node.mapAt(name)
 			}
-			maps.Copy(place, open[path])
+			maps.Copy(node, pending[path])
 			if path == "" && round == 0 {
-				place[nobodys] = "1"
+				node[unknownKey] = "1"
 			}
 		}
 		text, err := json.Marshal(probe) // JSON is YAML
@@ -275,25 +280,25 @@ func (e terminal) manifest(facts Facts) {
 		if err := os.WriteFile(file, text, 0o600); err != nil {
 			e.t.Fatal(err)
 		}
-		_, said, _ := e.run("local", nil, "validate", "-f", file)
-		next := map[string]object{}
-		for _, found := range complaint.FindAllStringSubmatch(said, -1) {
+		_, stderr, _ := e.run("local", nil, "validate", "-f", file)
+		next := map[string]yamlMap{}
+		for _, found := range validationError.FindAllStringSubmatch(stderr, -1) {
 			path := found[1]
-			shown := strings.ReplaceAll(path, nobodys, "*")
+			shown := strings.ReplaceAll(path, unknownKey, "*")
 			if found[2] == "" {
 				facts.Add("manifest %s | %s", shown, found[4])
 				continue
 			}
-			parent := strings.TrimSuffix(strings.TrimSuffix(path, nobodys), ".")
-			children := object{}
+			parent := strings.TrimSuffix(strings.TrimSuffix(path, unknownKey), ".")
+			children := yamlMap{}
 			for _, child := range strings.Split(found[3], ", ") {
 				children[child] = unknown
 			}
 			next[parent] = children
 			if parent != "" {
-				facts.Add("manifest %s | mapping", strings.ReplaceAll(parent, nobodys, "*"))
+				facts.Add("manifest %s | mapping", strings.ReplaceAll(parent, unknownKey, "*"))
 			}
 		}
-		open = next
+		pending = next
 	}
 }

@@ -8,113 +8,115 @@ import (
 	"github.com/slimfaas/slimfaas/shared/surface"
 )
 
-// Types has the members of JSON values by name and path, as the programs list them.
+// Types holds the JSON schemas that the programs declare. It maps a source of JSON, such as "GET /cluster",
+// to the types of its fields by path.
 type Types map[string]map[string]string
 
-// TypesOf reads the facts that begin with "json ".
+// TypesOf builds Types from the facts that begin with "json ".
 func TypesOf(facts Facts) Types {
 	types := Types{}
 	for fact := range facts {
-		name, is, _ := strings.Cut(fact, " | ")
+		name, fieldType, _ := strings.Cut(fact, " | ")
 		rest, ok := strings.CutPrefix(name, "json ")
 		if !ok {
 			continue
 		}
-		at := strings.LastIndexByte(rest, ' ')
-		what, path := rest[:at], rest[at+1:]
+		split := strings.LastIndexByte(rest, ' ')
+		what, path := rest[:split], rest[split+1:]
 		if types[what] == nil {
 			types[what] = map[string]string{}
 		}
-		types[what][path] = is
+		types[what][path] = fieldType
 	}
 	return types
 }
 
-// Check says where a decoded JSON value is not what is listed under what. path is where the value stands in that, empty
-// for all of it.
+// Check returns the ways in which a decoded JSON value deviates from the schema of source. path locates the
+// value within the schema, and is empty for the whole document.
 func (t Types) Check(what, path string, value any) (wrong []string) {
-	members, ok := t[what]
+	fields, ok := t[what]
 	if !ok {
 		return []string{what + " answers JSON that no program lists"}
 	}
-	c := checker{what: what, members: members}
-	c.value(path, value)
-	slices.Sort(c.wrong)
-	return slices.Compact(c.wrong)
+	c := checker{source: what, fields: fields}
+	c.checkValue(path, value)
+	slices.Sort(c.problems)
+	return slices.Compact(c.problems)
 }
 
+// checker validates a JSON value against one schema and collects the problems.
 type checker struct {
-	what    string
-	members map[string]string
-	wrong   []string
+	source   string
+	fields   map[string]string
+	problems []string
 }
 
-func (c *checker) say(path, format string, values ...any) {
-	c.wrong = append(c.wrong, fmt.Sprintf("%s answers %s, which %s", c.what, path, fmt.Sprintf(format, values...)))
+func (c *checker) addProblem(path, format string, values ...any) {
+	c.problems = append(c.problems, fmt.Sprintf("%s answers %s, which %s", c.source, path, fmt.Sprintf(format, values...)))
 }
 
-// value checks one value that stands at path, and all that is in it.
-func (c *checker) value(path string, value any) {
-	listed, known := c.members[path]
-	is := typeOf(value)
+// checkValue checks the value at path and everything that it contains.
+func (c *checker) checkValue(path string, value any) {
+	listed, known := c.fields[path]
+	got := typeOf(value)
 	want, _, _ := strings.Cut(listed, surface.Sometimes)
-	want, null := strings.CutSuffix(want, surface.Null)
+	want, nullable := strings.CutSuffix(want, surface.Null)
 	switch {
 	case known && want == surface.Any:
 		return
 	case known && value == nil:
-		if !null {
-			c.say(path, "is null and has to be %s", listed)
+		if !nullable {
+			c.addProblem(path, "is null and has to be %s", listed)
 		}
 		return
-	case known && want != is:
-		c.say(path, "is %s and has to be %s", is, listed)
+	case known && want != got:
+		c.addProblem(path, "is %s and has to be %s", got, listed)
 		return
-	case !known && (is != surface.Object && is != surface.Array || !c.holds(path)):
-		c.say(path, "no program lists")
+	case !known && (got != surface.Object && got != surface.Array || !c.hasFieldsUnder(path)):
+		c.addProblem(path, "no program lists")
 		return
 	}
 	switch v := value.(type) {
 	case []any:
-		for _, one := range v {
-			c.value(path+"[]", one)
+		for _, elem := range v {
+			c.checkValue(path+"[]", elem)
 		}
 	case map[string]any:
-		c.object(path, v)
+		c.checkObject(path, v)
 	}
 }
 
-// holds says whether there are members below path.
-func (c *checker) holds(path string) bool {
-	for member := range c.members {
-		if path == "" || strings.HasPrefix(member, path+".") || strings.HasPrefix(member, path+"[]") {
+// hasFieldsUnder reports whether the schema has fields nested under path.
+func (c *checker) hasFieldsUnder(path string) bool {
+	for field := range c.fields {
+		if path == "" || strings.HasPrefix(field, path+".") || strings.HasPrefix(field, path+"[]") {
 			return true
 		}
 	}
 	return false
 }
 
-func (c *checker) object(path string, object map[string]any) {
-	if _, of := c.members[path+"{}"]; of {
-		for _, one := range object {
-			c.value(path+"{}", one)
+func (c *checker) checkObject(path string, object map[string]any) {
+	if _, isMap := c.fields[path+"{}"]; isMap {
+		for _, elem := range object {
+			c.checkValue(path+"{}", elem)
 		}
 		return
 	}
-	below := ""
+	prefix := ""
 	if path != "" {
-		below = path + "."
+		prefix = path + "."
 	}
-	for name, one := range object {
-		c.value(below+name, one)
+	for name, elem := range object {
+		c.checkValue(prefix+name, elem)
 	}
-	for member, listed := range c.members {
-		name, ok := strings.CutPrefix(member, below)
+	for field, listed := range c.fields {
+		name, ok := strings.CutPrefix(field, prefix)
 		if !ok || strings.ContainsAny(name, ".[{") || strings.Contains(listed, surface.Sometimes) {
 			continue
 		}
-		if _, there := object[name]; !there {
-			c.say(path, "lacks the member %s", name)
+		if _, present := object[name]; !present {
+			c.addProblem(path, "lacks the member %s", name)
 		}
 	}
 }

@@ -8,77 +8,78 @@ import (
 	"testing"
 )
 
-const how = `
+const removalHint = `
 
-What people have written against SlimFaas may need it. If it has to go all the same, copy its line from
-integration/surface/list.txt into removed.txt, with the reason behind " # ", and run: make surface`
+Users may depend on it. If it must be removed anyway, copy its line from
+integration/surface/list.txt into removed.txt, with the reason after " # ", and run: make surface`
 
-// collect the facts of today. Their parts are taken side by side: each waits for processes.
-func collect(t *testing.T, list Facts) Facts {
+// collectFacts gathers the facts about the current programs and files. The collectors run in parallel,
+// because they mostly wait for processes.
+func collectFacts(t *testing.T, list Facts) Facts {
 	t.Helper()
-	today, said := Facts{}, Facts{}
-	terminal{t, t.TempDir()}.said(said)
-	structs(said)
-	parts := map[string]func(t *testing.T, facts Facts){
-		"commands":  func(t *testing.T, facts Facts) { terminal{t, t.TempDir()}.commands(facts) },
-		"endings":   func(t *testing.T, facts Facts) { terminal{t, t.TempDir()}.endings(facts) },
-		"settings":  func(t *testing.T, facts Facts) { terminal{t, t.TempDir()}.settings(facts) },
-		"manifests": func(t *testing.T, facts Facts) { terminal{t, t.TempDir()}.manifest(facts) },
-		"words":     func(t *testing.T, facts Facts) { readWords(t).facts(facts) },
-		"make":      func(t *testing.T, facts Facts) { makeTargets(t, facts, list) },
+	current, declared := Facts{}, Facts{}
+	terminal{t, t.TempDir()}.addDeclaredFacts(declared)
+	addStructFacts(declared)
+	collectors := map[string]func(t *testing.T, facts Facts){
+		"commands":        func(t *testing.T, facts Facts) { terminal{t, t.TempDir()}.addCommandFacts(facts) },
+		"exit codes":      func(t *testing.T, facts Facts) { terminal{t, t.TempDir()}.addExitCodeFacts(facts) },
+		"settings":        func(t *testing.T, facts Facts) { terminal{t, t.TempDir()}.addSettingFacts(facts) },
+		"manifests":       func(t *testing.T, facts Facts) { terminal{t, t.TempDir()}.addManifestFacts(facts) },
+		"source literals": func(t *testing.T, facts Facts) { scanSources(t).addFacts(facts) },
+		"make":            func(t *testing.T, facts Facts) { addMakeFacts(t, facts, list) },
 		"installations": func(t *testing.T, facts Facts) {
-			compose(t, facts)
-			chart(t, facts)
-			kubernetes(t, facts)
+			addComposeFacts(t, facts)
+			addHelmFacts(t, facts)
+			addKubernetesFacts(t, facts)
 		},
 		"stack": func(t *testing.T, facts Facts) {
-			maps.Copy(facts, said)
+			maps.Copy(facts, declared)
 			s := startStack(t, facts)
-			s.explore()
-			s.received()
-			s.environment()
-			s.admin()
-			s.metrics()
+			s.probeRoutes()
+			s.addForwardedHeaderFacts()
+			s.addEnvironmentFacts()
+			s.addAdminFacts()
+			s.addMetricTypes()
 		},
 	}
-	var mu sync.Mutex // guards today
+	var mu sync.Mutex // guards current
 	t.Run("facts", func(t *testing.T) {
-		for name, add := range parts {
+		for name, add := range collectors {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
 				facts := Facts{}
 				add(t, facts)
 				mu.Lock()
 				defer mu.Unlock()
-				maps.Copy(today, facts)
+				maps.Copy(current, facts)
 			})
 		}
 	})
-	return today
+	return current
 }
 
 func TestSurface(t *testing.T) {
-	list := Read(read(t, "list.txt"))
-	removed, err := ReadRemoved(read(t, "removed.txt"))
+	list := Read(readFile(t, "list.txt"))
+	removed, err := ReadRemoved(readFile(t, "removed.txt"))
 	if err != nil {
 		t.Fatalf("removed.txt: %v", err)
 	}
-	today := collect(t, list)
+	current := collectFacts(t, list)
 	if t.Failed() {
 		return
 	}
-	d := Compare(list, removed, today)
+	d := Compare(list, removed, current)
 	if len(d.Revived) > 0 {
-		t.Errorf("these are in removed.txt, and there: take them out of it\n%s", strings.Join(d.Revived, "\n"))
+		t.Errorf("these facts are in removed.txt but still hold; delete them from that file:\n%s", strings.Join(d.Revived, "\n"))
 	}
 	if len(d.Gone) > 0 {
-		t.Errorf("the surface has lost something:\n%s%s", strings.Join(d.Gone, "\n"), how)
+		t.Errorf("the surface has lost something:\n%s%s", strings.Join(d.Gone, "\n"), removalHint)
 	}
 	if t.Failed() {
 		return
 	}
 	if os.Getenv("UPDATE") != "" {
-		if err := os.WriteFile("list.txt", []byte(head+today.String()), 0o644); err != nil {
+		if err := os.WriteFile("list.txt", []byte(listHeader+current.String()), 0o644); err != nil {
 			t.Fatal(err)
 		}
 		return
@@ -89,4 +90,4 @@ func TestSurface(t *testing.T) {
 	}
 }
 
-const head = "# All that people can build on, one fact a line. `make surface` writes this file: see docs/develop/develop.md.\n"
+const listHeader = "# All that people can build on, one fact a line. `make surface` writes this file: see docs/develop/develop.md.\n"

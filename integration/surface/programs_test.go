@@ -19,14 +19,14 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-// terminal runs programs as somebody would who has set nothing.
+// terminal runs the SlimFaas programs in an empty home directory with a minimal environment.
 type terminal struct {
 	t    *testing.T
 	home string
 }
 
-// run a command line, and say with what it ended.
-func (e terminal) run(program string, environ []string, args ...string) (out, complaint string, status int) {
+// run runs a program and returns its standard output, standard error and exit status.
+func (e terminal) run(program string, environ []string, args ...string) (out, stderrText string, status int) {
 	ctx, cancel := context.WithTimeout(e.t.Context(), time.Minute)
 	defer cancel()
 	c := exec.CommandContext(ctx, filepath.Join(cluster.Bin(), program), args...)
@@ -41,79 +41,81 @@ func (e terminal) run(program string, environ []string, args ...string) (out, co
 	return stdout.String(), stderr.String(), c.ProcessState.ExitCode()
 }
 
-// helped are the programs that explain themselves with --help.
-var helped = []string{"edge", "queue", "scaler", "local", "slimfaas", "allinone"}
+// programsWithHelp are the programs that support --help.
+var programsWithHelp = []string{"edge", "queue", "scaler", "local", "slimfaas", "allinone"}
 
-// listedOnly are commands whose help is that of the command above, or that begin to work at once.
-var listedOnly = []string{"health", "version", "config-doc", "rejoin", "help", "init", "renew", "sweep"}
+// unprobedCommands are recorded without running their --help, because they show their parent's help or would
+// start working.
+var unprobedCommands = []string{"health", "version", "config-doc", "rejoin", "help", "init", "renew", "sweep"}
 
-// commands adds commands and flags: what each --help says.
-func (e terminal) commands(facts Facts) {
+// addCommandFacts adds the commands and flags that the programs' --help pages list.
+func (e terminal) addCommandFacts(facts Facts) {
 	var mu sync.Mutex // guards facts
-	var all sync.WaitGroup
+	var wg sync.WaitGroup
 	page, _, _ := e.run("slimfaas", nil, "--help")
-	ask := append(readHelp(page, "slimfaas", nil).commands, "status") // edge has most of them, and lists few
-	for _, program := range helped {
+	sharedCommands := append(parseHelp(page, "slimfaas", nil).commands, "status") // edge has most of them but lists few
+	for _, program := range programsWithHelp {
 		var hidden []string
 		if program == "edge" {
-			hidden = ask
+			hidden = sharedCommands
 		}
-		all.Go(func() { e.command(facts, &mu, program, hidden) })
+		wg.Go(func() { e.addCommandTree(facts, &mu, program, hidden) })
 	}
-	all.Wait()
+	wg.Wait()
 }
 
-// command adds what one command says, and those below it.
-func (e terminal) command(facts Facts, mu *sync.Mutex, program string, hidden []string, words ...string) {
-	path := strings.Join(append([]string{program}, words...), " ")
-	text, _, status := e.run(program, nil, append(slices.Clone(words), "--help")...)
+// addCommandTree adds the facts from one command's --help, and recurses into its subcommands. hidden names
+// subcommands to try although the help does not list them.
+func (e terminal) addCommandTree(facts Facts, mu *sync.Mutex, program string, hidden []string, args ...string) {
+	path := strings.Join(append([]string{program}, args...), " ")
+	text, _, status := e.run(program, nil, append(slices.Clone(args), "--help")...)
 	if status != 0 || text == "" {
 		return
 	}
-	page := readHelp(text, program, words)
+	page := parseHelp(text, program, args)
 	mu.Lock()
 	facts.Add("command %s", path)
-	for flag, about := range page.flags {
-		facts.Add("flag %s %s | %s", path, flag, about)
+	for flag, description := range page.flags {
+		facts.Add("flag %s %s | %s", path, flag, description)
 	}
 	for _, name := range page.variables {
 		facts.Add("variable %s %s", program, name)
 	}
 	mu.Unlock()
 	for _, verb := range slices.Compact(slices.Sorted(slices.Values(append(page.commands, hidden...)))) {
-		if slices.Contains(listedOnly, verb) {
+		if slices.Contains(unprobedCommands, verb) {
 			mu.Lock()
 			facts.Add("command %s %s", path, verb)
 			mu.Unlock()
-		} else if verb != program && !slices.Contains(words, verb) {
-			e.command(facts, mu, program, nil, append(slices.Clone(words), verb)...)
+		} else if verb != program && !slices.Contains(args, verb) {
+			e.addCommandTree(facts, mu, program, nil, append(slices.Clone(args), verb)...)
 		}
 	}
 }
 
-// help is what a text of --help tells.
-type help struct {
+// helpPage is a parsed --help text.
+type helpPage struct {
 	commands  []string
-	flags     map[string]string // what stands behind the flag
-	variables []string          // of the environment
+	flags     map[string]string // result of describeFlagValue, or the long form of a shorthand
+	variables []string          // environment variables
 }
 
 var (
-	libraryVerb = regexp.MustCompile(`^  ([a-z][a-z-]+) +\S`)
-	cobraFlag   = regexp.MustCompile(`^ +(?:(-\w), |    )--([a-z][\w-]*)(?: (\w+))?  +(.*)$`)
-	plainFlag   = regexp.MustCompile(`^  -([a-z][\w-]*)(?: (\w+))?$`)
-	namedFlag   = regexp.MustCompile(`[\s\[(]--([a-z][\w-]*)( [A-Z]+)?`)
-	defaultsTo  = regexp.MustCompile(`\(default ([^)]*)\)`)
-	variable    = regexp.MustCompile(`\bSLIMFAAS_[A-Z_]*[A-Z]\b`)
+	cobraCommand = regexp.MustCompile(`^  ([a-z][a-z-]+) +\S`)
+	cobraFlag    = regexp.MustCompile(`^ +(?:(-\w), |    )--([a-z][\w-]*)(?: (\w+))?  +(.*)$`)
+	stdlibFlag   = regexp.MustCompile(`^  -([a-z][\w-]*)(?: (\w+))?$`)
+	inlineFlag   = regexp.MustCompile(`[\s\[(]--([a-z][\w-]*)( [A-Z]+)?`)
+	defaultValue = regexp.MustCompile(`\(default ([^)]*)\)`)
+	envVariable  = regexp.MustCompile(`\bSLIMFAAS_[A-Z_]*[A-Z]\b`)
 )
 
-func readHelp(text, program string, words []string) help {
-	page := help{flags: map[string]string{}, variables: variable.FindAllString(text, -1)}
-	path := strings.Join(append([]string{program}, words...), " ")
+func parseHelp(text, program string, args []string) helpPage {
+	page := helpPage{flags: map[string]string{}, variables: envVariable.FindAllString(text, -1)}
+	path := strings.Join(append([]string{program}, args...), " ")
 	verb := regexp.MustCompile(`^ {1,4}(?:` + path + ` |` + program + ` )?` +
 		`([a-z][a-z-]+)(?: [A-Z]+| [a-z]+)*(?: \[--\w+\])?\s{2,}\S`)
-	if strings.Contains(text, "\nUsage:\n") { // the page of a library, which keeps one blank behind the longest name
-		verb = libraryVerb
+	if strings.Contains(text, "\nUsage:\n") { // a cobra page, which has only one space after the longest name
+		verb = cobraCommand
 	}
 	section := ""
 	lines := strings.Split(text, "\n")
@@ -127,18 +129,18 @@ func readHelp(text, program string, words []string) help {
 			continue
 		case "Flags:", "Global Flags:":
 			if f := cobraFlag.FindStringSubmatch(line); f != nil && f[2] != "help" {
-				page.flags["--"+f[2]] = described(f[3], f[4])
+				page.flags["--"+f[2]] = describeFlagValue(f[3], f[4])
 				if f[1] != "" {
 					page.flags[f[1]] = "--" + f[2]
 				}
-			} else if f := plainFlag.FindStringSubmatch(line); f != nil && i+1 < len(lines) { // what it does is in the next line
-				page.flags["--"+f[1]] = described(f[2], lines[i+1])
+			} else if f := stdlibFlag.FindStringSubmatch(line); f != nil && i+1 < len(lines) { // usage is on the next line
+				page.flags["--"+f[1]] = describeFlagValue(f[2], lines[i+1])
 			}
 			continue
 		}
-		for _, f := range namedFlag.FindAllStringSubmatch(line, -1) {
+		for _, f := range inlineFlag.FindAllStringSubmatch(line, -1) {
 			if f[1] != "help" {
-				page.flags["--"+f[1]] = described(strings.TrimSpace(f[2]), "")
+				page.flags["--"+f[1]] = describeFlagValue(strings.TrimSpace(f[2]), "")
 			}
 		}
 		if v := verb.FindStringSubmatch(line); v != nil {
@@ -148,54 +150,54 @@ func readHelp(text, program string, words []string) help {
 	return page
 }
 
-// described says whether a flag takes a value, and which it has otherwise.
-func described(value, about string) string {
+// describeFlagValue describes whether a flag takes a value, and its default if it has one.
+func describeFlagValue(value, description string) string {
 	if value == "" {
 		return "no value"
 	}
-	if d := defaultsTo.FindStringSubmatch(about); d != nil {
+	if d := defaultValue.FindStringSubmatch(description); d != nil {
 		return "a value, " + d[1]
 	}
 	return "a value"
 }
 
-var setting = regexp.MustCompile("^\\| `(\\w+)` \\| (.*?) \\| (.*?) \\| .* \\| ?(.*?) ?\\|$")
+var settingRow = regexp.MustCompile("^\\| `(\\w+)` \\| (.*?) \\| (.*?) \\| .* \\| ?(.*?) ?\\|$")
 
-// settings adds the variables that programs read, with their other names.
-func (e terminal) settings(facts Facts) {
+// addSettingFacts adds the settings that each program's config-doc lists, with their aliases.
+func (e terminal) addSettingFacts(facts Facts) {
 	names := map[string]string{"edge": "edge", "queue": "queue", "scaler": "scaler", "allinone": "slimfaas"}
 	for program, name := range names {
 		text, _, _ := e.run(program, nil, "config-doc")
 		for line := range strings.Lines(text) {
-			row := setting.FindStringSubmatch(strings.TrimSpace(line))
+			row := settingRow.FindStringSubmatch(strings.TrimSpace(line))
 			if row == nil {
 				continue
 			}
 			facts.Add("setting %s %s | %s, %s", name, row[1], row[2], strings.Trim(row[3], "`"))
-			for _, other := range strings.Split(row[4], ", ") {
-				if other != "" {
-					facts.Add("setting %s %s | is %s", name, strings.Trim(other, "`"), row[1])
+			for _, alias := range strings.Split(row[4], ", ") {
+				if alias != "" {
+					facts.Add("setting %s %s | is %s", name, strings.Trim(alias, "`"), row[1])
 				}
 			}
 		}
 	}
 }
 
-// said adds what the hidden command `surface` of programs prints: routes, members of JSON answers, and metrics.
-func (e terminal) said(facts Facts) {
+// addDeclaredFacts adds what the programs' hidden `surface` command prints: routes, JSON fields and metrics.
+func (e terminal) addDeclaredFacts(facts Facts) {
 	for _, program := range []string{"edge", "queue", "scaler"} {
-		text, complaint, status := e.run(program, nil, "surface")
+		text, stderrText, status := e.run(program, nil, "surface")
 		if status != 0 {
-			e.t.Fatalf("%s surface: %s", program, complaint)
+			e.t.Fatalf("%s surface: %s", program, stderrText)
 		}
 		for fact := range Read(text) {
 			switch kind, rest, _ := strings.Cut(fact, " "); kind {
 			case "metric":
-				if strings.HasPrefix(rest, "slimfaas_") || strings.HasPrefix(rest, "http_") { // the others are Go's
-					name, labels, _ := strings.Cut(rest+" ", " | ") // the blank may have gone with the end of the line
+				if strings.HasPrefix(rest, "slimfaas_") || strings.HasPrefix(rest, "http_") { // skip Go runtime metrics
+					name, labels, _ := strings.Cut(rest+" ", " | ") // restore a trimmed trailing space
 					facts.Add("metric %s %s | {%s}", program, name, strings.TrimSpace(labels))
 				}
-			case "body": // nothing in a body has to be there
+			case "body": // all fields of a request body are optional
 				fact = strings.TrimSuffix(strings.TrimSuffix(fact, ", sometimes"), " or null")
 				facts.Add("%s", fact)
 			default:
@@ -205,8 +207,9 @@ func (e terminal) said(facts Facts) {
 	}
 }
 
-// endings are command lines, and with what they end. Whom they ask is never ready.
-func (e terminal) endings(facts Facts) {
+// addExitCodeFacts adds the exit status of sample command lines. The server that they contact always responds
+// with 503.
+func (e terminal) addExitCodeFacts(facts Facts) {
 	unready := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.WriteHeader(http.StatusServiceUnavailable)
 	}))
@@ -224,8 +227,8 @@ func (e terminal) endings(facts Facts) {
 		"local nonsense", "local version", "local validate -f nowhere.yaml", "local validate --nonsense",
 		"slimfaas nonsense", "slimfaas --version", "slimfaas ls", "allinone nonsense", "allinone version",
 	} {
-		words := strings.Fields(strings.ReplaceAll(line, "ADDRESS", address))
-		_, _, status := e.run(words[0], environ, words[1:]...)
+		args := strings.Fields(strings.ReplaceAll(line, "ADDRESS", address))
+		_, _, status := e.run(args[0], environ, args[1:]...)
 		facts.Add("exit %s | %d", line, status)
 	}
 }

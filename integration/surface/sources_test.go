@@ -23,19 +23,19 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// words are the texts in the sources of the programs, wherever they stand. Headers and types of problems are nowhere else
-// all together.
-type words struct {
-	all      map[string]bool
-	names    map[string]bool // those that can be members of an annotation, which package shared reads
-	refusals map[string]bool // the member Type of gate.Refusal
+// sourceLiterals holds the string literals in the programs' sources. They are the only complete source of
+// header names and problem types.
+type sourceLiterals struct {
+	all          map[string]bool
+	fieldNames   map[string]bool // literals in module shared that could name a field of a JSON annotation
+	refusalTypes map[string]bool // Type values of Refusal literals
 }
 
-func readWords(t *testing.T) words {
+func scanSources(t *testing.T) sourceLiterals {
 	t.Helper()
-	w := words{all: map[string]bool{}, names: map[string]bool{}, refusals: map[string]bool{}}
+	w := sourceLiterals{all: map[string]bool{}, fieldNames: map[string]bool{}, refusalTypes: map[string]bool{}}
 	for _, module := range []string{"edge", "queue", "scaler", "shared", "deploy"} {
-		err := filepath.WalkDir(checkout+"/"+module, func(path string, entry fs.DirEntry, err error) error {
+		err := filepath.WalkDir(repoRoot+"/"+module, func(path string, entry fs.DirEntry, err error) error {
 			name := entry.Name()
 			switch {
 			case err != nil:
@@ -45,7 +45,7 @@ func readWords(t *testing.T) words {
 			case entry.IsDir(), !strings.HasSuffix(name, ".go"), strings.HasSuffix(name, "_test.go"), strings.HasSuffix(name, ".pb.go"):
 				return nil
 			}
-			return w.read(path, []byte(read(t, path)), module == "shared")
+			return w.scanFile(path, []byte(readFile(t, path)), module == "shared")
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -54,8 +54,8 @@ func readWords(t *testing.T) words {
 	return w
 }
 
-// read the texts of one file.
-func (w words) read(path string, source []byte, shared bool) error {
+// scanFile collects the string literals of one Go file.
+func (w sourceLiterals) scanFile(path string, source []byte, shared bool) error {
 	files := token.NewFileSet()
 	var s scanner.Scanner
 	s.Init(files.AddFile(path, -1, len(source)), source, nil, 0)
@@ -72,8 +72,8 @@ func (w words) read(path string, source []byte, shared bool) error {
 			return fmt.Errorf("%s: %w", path, err)
 		}
 		w.all[text] = true
-		if shared && member.MatchString(text) {
-			w.names[text] = true
+		if shared && fieldNamePattern.MatchString(text) {
+			w.fieldNames[text] = true
 		}
 	}
 	if !bytes.Contains(source, []byte("Refusal{")) {
@@ -83,34 +83,34 @@ func (w words) read(path string, source []byte, shared bool) error {
 	if err != nil {
 		return fmt.Errorf("reading the refusals: %w", err)
 	}
-	ast.Inspect(file, w.refusal)
+	ast.Inspect(file, w.visitRefusal)
 	return nil
 }
 
-// refusal notes the type of a problem that a literal of gate.Refusal has.
-func (w words) refusal(n ast.Node) bool {
+// visitRefusal is an ast.Inspect visitor that records the problem type of each Refusal literal.
+func (w sourceLiterals) visitRefusal(n ast.Node) bool {
 	literal, ok := n.(*ast.CompositeLit)
 	if !ok {
 		return true
 	}
 	kind, _ := literal.Type.(*ast.Ident)
-	if selected, of := literal.Type.(*ast.SelectorExpr); of {
+	if selected, ok := literal.Type.(*ast.SelectorExpr); ok {
 		kind = selected.Sel
 	}
 	if kind == nil || kind.Name != "Refusal" {
 		return true
 	}
-	for _, member := range literal.Elts {
-		if pair, ok := member.(*ast.KeyValueExpr); ok && fmt.Sprint(pair.Key) == "Type" {
-			if text, ok := textOf(pair.Value); ok {
-				w.refusals[text] = true
+	for _, elt := range literal.Elts {
+		if pair, ok := elt.(*ast.KeyValueExpr); ok && fmt.Sprint(pair.Key) == "Type" {
+			if text, ok := stringLiteral(pair.Value); ok {
+				w.refusalTypes[text] = true
 			}
 		}
 	}
 	return true
 }
 
-func textOf(n ast.Expr) (string, bool) {
+func stringLiteral(n ast.Expr) (string, bool) {
 	literal, ok := n.(*ast.BasicLit)
 	if !ok || literal.Kind != token.STRING {
 		return "", false
@@ -120,47 +120,49 @@ func textOf(n ast.Expr) (string, bool) {
 }
 
 var (
-	header = regexp.MustCompile(`^(?:(?:X-)?Slim[Ff]aas-[A-Z][A-Za-z-]*[a-z]|` +
+	headerPattern = regexp.MustCompile(`^(?:(?:X-)?Slim[Ff]aas-[A-Z][A-Za-z-]*[a-z]|` +
 		`Idempotency-Key|Prefer|Preference-Applied|Outcome|Server-Timing|Retry-After)$`)
-	problem    = regexp.MustCompile(`^urn:slimfaas:[a-z][a-z0-9-]*$`)
-	annotation = regexp.MustCompile(`^SlimFaas/[A-Za-z]+$`)
-	member     = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9]{1,39}$`)
+	problemPattern    = regexp.MustCompile(`^urn:slimfaas:[a-z][a-z0-9-]*$`)
+	annotationPattern = regexp.MustCompile(`^SlimFaas/[A-Za-z]+$`)
+	fieldNamePattern  = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9]{1,39}$`)
 )
 
-// removedAnnotation was removed by the original, and a warning says so.
+// removedAnnotation was removed from SlimFaas for .NET. It appears in the sources only for a warning.
 const removedAnnotation = "SlimFaas/ExcludeDeploymentsFromVisibilityPrivate"
 
-func (w words) facts(facts Facts) {
+// addFacts adds the headers, problem types and annotations among the literals, and the function defaults.
+func (w sourceLiterals) addFacts(facts Facts) {
 	for text := range w.all {
 		switch {
-		case header.MatchString(text):
+		case headerPattern.MatchString(text):
 			facts.Add("header %s", strings.ToLower(text))
-		case problem.MatchString(text):
+		case problemPattern.MatchString(text):
 			facts.Add("problem %s", text)
-		case annotation.MatchString(text) && text != removedAnnotation:
-			want := expected(text, "\x01?", text)
+		case annotationPattern.MatchString(text) && text != removedAnnotation:
+			want := expectedValue(text, "\x01?", text)
 			if strings.HasPrefix(want, "JSON") {
 				facts.Add("annotation %s | JSON", text)
 			} else {
-				takes(facts, text, want)
+				addAnnotationType(facts, text, want)
 			}
 		}
 	}
-	for text := range w.refusals {
+	for text := range w.refusalTypes {
 		facts.Add("problem urn:slimfaas:%s", text)
 	}
-	for fact := range defaults() {
+	for fact := range functionDefaults() {
 		facts[fact] = true
 	}
 	for key := range facts {
 		if name, ok := strings.CutPrefix(key, "annotation "); ok && strings.HasSuffix(name, " | JSON") {
-			w.members(facts, strings.TrimSuffix(name, " | JSON"), "", func(inner string) string { return inner })
+			w.addAnnotationFields(facts, strings.TrimSuffix(name, " | JSON"), "", func(inner string) string { return inner })
 		}
 	}
 }
 
-// structs adds what is JSON by the types of package shared: the value of a setting, and what bin/local prints.
-func structs(facts Facts) {
+// addStructFacts adds JSON schemas derived from types of module shared: the value of
+// SCALER_JOBS_CONFIGURATION and the output of `local status`.
+func addStructFacts(facts Facts) {
 	for _, fact := range surface.JSON("value SCALER_JOBS_CONFIGURATION", struct {
 		Configurations job.Configurations
 		Schedules      map[string][]job.Schedule
@@ -174,27 +176,28 @@ func structs(facts Facts) {
 	}
 }
 
-// expected is what a function's annotation takes, as the problem or the warning of a value tells that stands at a place of
-// it. Empty: it takes that value, too.
-func expected(annotation, value, at string) string {
+// expectedValue sets an annotation to value and returns what the parser's problem or warning says it expected
+// at key. It returns "" if the parser accepts the value.
+func expectedValue(annotation, value, key string) string {
 	_, problems := function.Parse("f", map[string]string{annotation: value})
 	for _, p := range problems {
-		if p.Key == at {
+		if p.Key == key {
 			return p.Want
 		}
 	}
 	for _, warning := range function.Warnings("f", map[string]string{annotation: value}) {
-		if _, want, ok := strings.Cut(warning, ": expected "); ok && strings.HasPrefix(warning, at+"=") {
+		if _, want, ok := strings.Cut(warning, ": expected "); ok && strings.HasPrefix(warning, key+"=") {
 			return want
 		}
 	}
 	return ""
 }
 
-var choice = regexp.MustCompile(`^\w+(?: or \w+)+$`)
+var enumPattern = regexp.MustCompile(`^\w+(?: or \w+)+$`)
 
-// takes adds what kind of value an annotation, or a member of one, takes. want has it in words, with limits that may widen.
-func takes(facts Facts, name, want string) {
+// addAnnotationType adds the type of an annotation or one of its fields, given the parser's description in
+// want. Numeric limits are left out, because they may be relaxed.
+func addAnnotationType(facts Facts, name, want string) {
 	kind := surface.Text
 	switch {
 	case strings.HasPrefix(want, "a JSON array"):
@@ -205,7 +208,7 @@ func takes(facts Facts, name, want string) {
 		kind = surface.Number
 	case strings.HasPrefix(want, "true or false"):
 		kind = surface.Boolean
-	case choice.MatchString(want):
+	case enumPattern.MatchString(want):
 		for _, word := range strings.Split(want, " or ") {
 			facts.Add("annotation %s word %s", name, word)
 		}
@@ -213,11 +216,12 @@ func takes(facts Facts, name, want string) {
 	facts.Add("annotation %s | %s", name, kind)
 }
 
-// unknown says which members of a JSON annotation nobody reads, as its warnings tell.
-func unknown(annotation, text, at string) map[string]bool {
+// unknownFields returns the fields under key that the parser warns about as unknown when the annotation is
+// set to text.
+func unknownFields(annotation, text, key string) map[string]bool {
 	found := map[string]bool{}
 	for _, warning := range function.Warnings("f", map[string]string{annotation: text}) {
-		if rest, ok := strings.CutPrefix(warning, at+"."); ok && strings.Contains(rest, " is not known") {
+		if rest, ok := strings.CutPrefix(warning, key+"."); ok && strings.Contains(rest, " is not known") {
 			name, _, _ := strings.Cut(rest, " ")
 			found[name] = true
 		}
@@ -225,50 +229,51 @@ func unknown(annotation, text, at string) map[string]bool {
 	return found
 }
 
-// members adds those of the object at path of an annotation. around puts the object's text into the whole.
-func (w words) members(facts Facts, annotation, path string, around func(string) string) {
-	const together = 25 // at most 32 warnings are given
-	for some := range slices.Chunk(slices.Sorted(maps.Keys(w.names)), together) {
+// addAnnotationFields adds the fields of the object at path in a JSON annotation. It tries every candidate
+// name and keeps those that the parser knows. wrap embeds the object's JSON in a complete annotation value.
+func (w sourceLiterals) addAnnotationFields(facts Facts, annotation, path string, wrap func(string) string) {
+	const batchSize = 25 // at most 32 warnings are given
+	for batch := range slices.Chunk(slices.Sorted(maps.Keys(w.fieldNames)), batchSize) {
 		object := map[string]any{}
-		for _, name := range some {
+		for _, name := range batch {
 			object[name] = nil
 		}
 		text, err := json.Marshal(object)
 		if err != nil {
-			panic(err) // of texts
+			panic(err) // a map of nils always encodes
 		}
-		nobodys := unknown(annotation, around(string(text)), annotation+path)
-		for _, name := range some {
-			if !nobodys[name] {
-				w.member(facts, annotation, path+"."+name, func(inner string) string {
-					return around(`{"` + name + `":` + inner + `}`)
+		unknown := unknownFields(annotation, wrap(string(text)), annotation+path)
+		for _, name := range batch {
+			if !unknown[name] {
+				w.addAnnotationField(facts, annotation, path+"."+name, func(inner string) string {
+					return wrap(`{"` + name + `":` + inner + `}`)
 				})
 			}
 		}
 	}
 }
 
-// member adds one, and those inside.
-func (w words) member(facts Facts, annotation, path string, around func(string) string) {
+// addAnnotationField adds the field at path, and its nested fields if it is an object or an array of objects.
+func (w sourceLiterals) addAnnotationField(facts Facts, annotation, path string, wrap func(string) string) {
 	if strings.Count(path, ".") > 8 {
 		panic(path + " has no end")
 	}
-	const nobodys = `{"nobodys":0}`
-	if unknown(annotation, around(nobodys), annotation+path)["nobodys"] {
+	const probe = `{"nobodys":0}`
+	if unknownFields(annotation, wrap(probe), annotation+path)["nobodys"] {
 		facts.Add("annotation %s %s | object", annotation, path[1:])
-		w.members(facts, annotation, path, around)
+		w.addAnnotationFields(facts, annotation, path, wrap)
 		return
 	}
-	if unknown(annotation, around("["+nobodys+"]"), annotation+path+"[0]")["nobodys"] {
+	if unknownFields(annotation, wrap("["+probe+"]"), annotation+path+"[0]")["nobodys"] {
 		facts.Add("annotation %s %s | array of objects", annotation, path[1:])
-		w.members(facts, annotation, path+"[0]", func(inner string) string { return around("[" + inner + "]") })
+		w.addAnnotationFields(facts, annotation, path+"[0]", func(inner string) string { return wrap("[" + inner + "]") })
 		return
 	}
-	takes(facts, annotation+" "+strings.ReplaceAll(path[1:], "[0]", "[]"), expected(annotation, around(nobodys), annotation+path))
+	addAnnotationType(facts, annotation+" "+strings.ReplaceAll(path[1:], "[0]", "[]"), expectedValue(annotation, wrap(probe), annotation+path))
 }
 
-// defaults are what a function has that says nothing, and what is in a JSON annotation that says nothing.
-func defaults() Facts {
+// functionDefaults returns the defaults of a function without annotations, and of empty JSON annotations.
+func functionDefaults() Facts {
 	facts := Facts{}
 	spec, _ := function.Parse("f", map[string]string{
 		function.AnnotationFunction: "true", function.AnnotationConfiguration: "{}", function.AnnotationHealth: "{}",
@@ -282,12 +287,12 @@ func defaults() Facts {
 	if err != nil {
 		panic(err) // our own type
 	}
-	flatten(all, "", func(path, value string) { facts.Add("function default %s | %s", path, value) })
+	walkJSONLeaves(all, "", func(path, value string) { facts.Add("function default %s | %s", path, value) })
 	return facts
 }
 
-// written is a value that was read from JSON or YAML, as JSON.
-func written(value any) string {
+// toJSON encodes a value that was decoded from JSON or YAML.
+func toJSON(value any) string {
 	text, err := json.Marshal(value)
 	if err != nil {
 		panic(err)
@@ -295,22 +300,22 @@ func written(value any) string {
 	return string(text)
 }
 
-// flatten tells the leaves of a JSON value.
-func flatten(value any, path string, tell func(path, value string)) {
+// walkJSONLeaves calls visit with the path and JSON text of each leaf of value.
+func walkJSONLeaves(value any, path string, visit func(path, value string)) {
 	switch v := value.(type) {
 	case map[string]any:
-		for name, one := range v {
-			flatten(one, strings.TrimPrefix(path+"."+name, "."), tell)
+		for name, elem := range v {
+			walkJSONLeaves(elem, strings.TrimPrefix(path+"."+name, "."), visit)
 		}
 	case []any:
 		if len(v) > 0 && typeOf(v[0]) == surface.Object {
-			for i, one := range v {
-				flatten(one, fmt.Sprintf("%s[%d]", path, i), tell)
+			for i, elem := range v {
+				walkJSONLeaves(elem, fmt.Sprintf("%s[%d]", path, i), visit)
 			}
 			return
 		}
-		tell(path, written(v))
+		visit(path, toJSON(v))
 	default:
-		tell(path, written(v))
+		visit(path, toJSON(v))
 	}
 }

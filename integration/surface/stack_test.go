@@ -19,8 +19,9 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-// functions of the stack: each is in another state. The demo function does what its path says.
-const functions = `  steady:
+// functionsYAML declares functions that each end up in a different state. PROGRAM is replaced with the demo
+// function, whose behaviour is selected by the request path.
+const functionsYAML = `  steady:
     command: [PROGRAM]
     annotations:
       SlimFaas/Function: "true"
@@ -59,7 +60,7 @@ const functions = `  steady:
       SlimFaas/ReplicasMin: "1"
 `
 
-const jobs = `jobs:
+const jobsYAML = `jobs:
   report:
     command: [env]
     annotations:
@@ -68,24 +69,24 @@ const jobs = `jobs:
       SlimFaas/DependsOn: steady
 `
 
-// stack is a running SlimFaas that is asked for all that it answers.
+// stack is a running SlimFaas whose responses are recorded as facts.
 type stack struct {
 	t      *testing.T
 	c      *cluster.Cluster
 	facts  Facts
 	types  Types
-	routes []*pattern
+	routes []*routePattern
 }
 
-// pattern is a route as the edge lists it.
-type pattern struct {
-	path    string
-	matches *regexp.Regexp
-	names   int // segments that are not the route's own
+// routePattern is a route that the edge declares.
+type routePattern struct {
+	path      string
+	regexp    *regexp.Regexp
+	wildcards int // weighted count; the match with the fewest wins
 }
 
-// profiles are on the admin ports of programs that are told so.
-var profiles = []string{"EDGE_PROFILE=true", "QUEUE_PROFILE=true", "SCALER_PROFILE=true"}
+// profileEnv enables pprof on the admin ports.
+var profileEnv = []string{"EDGE_PROFILE=true", "QUEUE_PROFILE=true", "SCALER_PROFILE=true"}
 
 func startStack(t *testing.T, facts Facts) *stack {
 	t.Helper()
@@ -101,8 +102,8 @@ func startStack(t *testing.T, facts Facts) *stack {
 			continue
 		}
 		text := strings.NewReplacer(`\{\}`, `[^/]+`, "/…", `(/.*)?`).Replace(regexp.QuoteMeta(parts[2]))
-		names := strings.Count(parts[2], "{}") + 2*strings.Count(parts[2], "…")
-		s.routes = append(s.routes, &pattern{path: parts[2], matches: regexp.MustCompile("^" + text + "$"), names: names})
+		wildcards := strings.Count(parts[2], "{}") + 2*strings.Count(parts[2], "…")
+		s.routes = append(s.routes, &routePattern{path: parts[2], regexp: regexp.MustCompile("^" + text + "$"), wildcards: wildcards})
 	}
 	shop := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/broken" {
@@ -112,26 +113,26 @@ func startStack(t *testing.T, facts Facts) *stack {
 	}))
 	t.Cleanup(shop.Close)
 	s.c = cluster.Start(t, cluster.Options{
-		Functions: strings.NewReplacer("PROGRAM", demo, "SOURCE", shop.URL).Replace(functions), Extra: jobs,
+		Functions: strings.NewReplacer("PROGRAM", demo, "SOURCE", shop.URL).Replace(functionsYAML), Extra: jobsYAML,
 		Queues: 1, Ports: 20, NoRestart: true,
-		Env: profiles,
+		Env: profileEnv,
 	})
 	return s
 }
 
-// route is what a request is for, as the list calls it.
-func (s *stack) route(method, path string) string {
+// routeName returns the name under which the list records the route of a request.
+func (s *stack) routeName(method, path string) string {
 	path, _, _ = strings.Cut(path, "?")
-	var best *pattern
+	var best *routePattern
 	for _, p := range s.routes {
-		if p.matches.MatchString(path) && (best == nil || p.names < best.names) {
+		if p.regexp.MatchString(path) && (best == nil || p.wildcards < best.wildcards) {
 			best = p
 		}
 	}
 	if best == nil {
 		return method + " elsewhere"
 	}
-	// What stands behind these is the edge's own, and no path of a function.
+	// Under these prefixes the rest of the path selects a route of the edge, so keep it in the name.
 	if own, ok := strings.CutSuffix(best.path, "/…"); ok && (own == "/debug" || own == "/dead-letters/{}") {
 		segments := strings.Split(path, "/")
 		return method + " " + strings.Join(append([]string{own}, segments[strings.Count(own, "/")+1:]...), "/")
@@ -139,15 +140,15 @@ func (s *stack) route(method, path string) string {
 	return method + " " + best.path
 }
 
-// ask sends a request, and adds what the answer shows: its status, its headers, and the type of a problem. JSON has to be
-// as it is listed.
-func (s *stack) ask(method, path string, header http.Header, body string) (status int, answer []byte) {
+// probe sends a request and adds facts about the response: its status, its header names and its problem type.
+// It checks a JSON body against the declared schema.
+func (s *stack) probe(method, path string, header http.Header, body string) (status int, respBody []byte) {
 	s.t.Helper()
-	status, got, answer, err := s.c.Send(0, method, path, header, []byte(body))
+	status, got, respBody, err := s.c.Send(0, method, path, header, []byte(body))
 	if err != nil {
 		s.t.Fatalf("%s %s: %v", method, path, err)
 	}
-	route := s.route(method, path)
+	route := s.routeName(method, path)
 	s.facts.Add("answer %s %d", route, status)
 	for name := range got {
 		if !slices.Contains([]string{"Date", "Content-Length", "Connection"}, name) && !strings.HasPrefix(name, "X-Demo-") {
@@ -157,83 +158,83 @@ func (s *stack) ask(method, path string, header http.Header, body string) (statu
 	kind, _, _ := strings.Cut(got.Get("Content-Type"), ";")
 	var value any
 	if !strings.HasSuffix(kind, "json") || strings.Contains(path, "/echo") {
-		return status, answer
+		return status, respBody
 	}
-	if err := json.Unmarshal(answer, &value); err != nil {
-		s.t.Errorf("%s %s answers %d with what is no JSON: %v\n%s", method, path, status, err, answer)
-		return status, answer
+	if err := json.Unmarshal(respBody, &value); err != nil {
+		s.t.Errorf("%s %s: status %d with invalid JSON: %v\n%s", method, path, status, err, respBody)
+		return status, respBody
 	}
 	if kind == "application/problem+json" {
 		problem, _ := value.(map[string]any)
 		s.facts.Add("problem %s %d", problem["type"], status)
-		for member := range problem {
-			s.facts.Add("problem member %s", member)
+		for field := range problem {
+			s.facts.Add("problem member %s", field)
 		}
-		return status, answer
+		return status, respBody
 	}
-	if _, text := value.(string); text { // which has no members
+	if _, isString := value.(string); isString { // a string has no fields to check
 		s.facts.Add("answer %s %d is a JSON string", route, status)
-	} else if status < 300 && !strings.HasSuffix(path, "/result") { // which is the function's
-		s.check(route, "", value)
+	} else if status < 300 && !strings.HasSuffix(path, "/result") { // a result is the function's own body
+		s.checkJSON(route, "", value)
 	}
-	return status, answer
+	return status, respBody
 }
 
-func (s *stack) check(what, path string, value any) {
+func (s *stack) checkJSON(what, path string, value any) {
 	s.t.Helper()
-	for _, wrong := range s.types.Check(what, path, value) {
-		s.t.Error(wrong)
+	for _, problem := range s.types.Check(what, path, value) {
+		s.t.Error(problem)
 	}
 }
 
-// until asks again and again until the answer has a text, and notes the last answer.
-func (s *stack) until(path, text string) {
+// waitAndProbe polls GET path until the body contains text, and then probes it.
+func (s *stack) waitAndProbe(path, text string) {
 	s.t.Helper()
 	s.c.Eventually(20*time.Second, "GET "+path+" has "+text, func() error {
-		_, answer, err := s.c.Get(0, path)
-		if err == nil && !strings.Contains(string(answer), text) {
-			err = fmt.Errorf("%s", answer)
+		_, respBody, err := s.c.Get(0, path)
+		if err == nil && !strings.Contains(string(respBody), text) {
+			err = fmt.Errorf("%s", respBody)
 		}
 		return err
 	})
-	s.ask(http.MethodGet, path, nil, "")
+	s.probe(http.MethodGet, path, nil, "")
 }
 
-// id of what was accepted.
-func (s *stack) id(status int, answer []byte) string {
+// acceptedID returns the Id field of a response body.
+func (s *stack) acceptedID(status int, respBody []byte) string {
 	s.t.Helper()
 	var accepted struct{ Id string }
-	if err := json.Unmarshal(answer, &accepted); err != nil || accepted.Id == "" {
-		s.t.Fatalf("%d %s has no Id", status, answer)
+	if err := json.Unmarshal(respBody, &accepted); err != nil || accepted.Id == "" {
+		s.t.Fatalf("%d %s has no Id", status, respBody)
 	}
 	return accepted.Id
 }
 
-// marked requests are those whose headers are looked at where they arrive.
-var marked = http.Header{"X-Marked": {"yes"}}
+// markerHeader tags the requests that addForwardedHeaderFacts looks for at the function.
+var markerHeader = http.Header{"X-Marked": {"yes"}}
 
 var asJSON = http.Header{"Content-Type": {"application/json"}}
 
-// async puts a call into the queue.
-func (s *stack) async(path string, header http.Header) (id string) {
+// submitAsync enqueues an async call and returns its ID.
+func (s *stack) submitAsync(path string, header http.Header) (id string) {
 	s.t.Helper()
-	status, got, answer, err := s.c.Send(0, http.MethodPost, "/async-function/"+path, header, []byte("text"))
+	status, got, respBody, err := s.c.Send(0, http.MethodPost, "/async-function/"+path, header, []byte("text"))
 	if err != nil || status != http.StatusAccepted {
-		s.t.Fatalf("POST /async-function/%s: %d %s %v", path, status, answer, err)
+		s.t.Fatalf("POST /async-function/%s: %d %s %v", path, status, respBody, err)
 	}
 	return got.Get("SlimFaas-Element-Id")
 }
 
-// explore asks for everything.
-func (s *stack) explore() {
-	kept := s.async("steady/echo", http.Header{"Slimfaas-Keep-Result": {"1h"}})
-	s.async("failing/status/500", nil)
-	waiting := s.async("patient/status/500", nil)
-	delayed := s.async("steady/slow", http.Header{"Slimfaas-Delay": {"1h"}})
-	run := s.id(s.ask(http.MethodPost, "/job/report", asJSON, `{}`))
-	s.ask(http.MethodPost, "/job-schedules/report", asJSON, `{"Schedule":"0 0 1 1 *","TimeZone":"Europe/Paris"}`)
+// probeRoutes exercises the edge's routes and adds facts about their responses.
+func (s *stack) probeRoutes() {
+	kept := s.submitAsync("steady/echo", http.Header{"Slimfaas-Keep-Result": {"1h"}})
+	s.submitAsync("failing/status/500", nil)
+	waiting := s.submitAsync("patient/status/500", nil)
+	delayed := s.submitAsync("steady/slow", http.Header{"Slimfaas-Delay": {"1h"}})
+	run := s.acceptedID(s.probe(http.MethodPost, "/job/report", asJSON, `{}`))
+	s.probe(http.MethodPost, "/job-schedules/report", asJSON, `{"Schedule":"0 0 1 1 *","TimeZone":"Europe/Paris"}`)
 
-	s.ask(http.MethodPost, "/async-function/steady/events", marked, "text")
+	s.probe(http.MethodPost, "/async-function/steady/events", markerHeader, "text")
 	for _, path := range []string{
 		"/", "/health", "/ready", "/metrics", "/cluster", "/debug/store", "/nowhere", "/data/streams/x",
 		"/logs/steady", "/logs/nobody",
@@ -242,87 +243,87 @@ func (s *stack) explore() {
 		"/async-calls/" + delayed, "/async-calls/00000000-0000-0000-0000-000000000000",
 		"/jobs/status", "/status-jobs", "/job-schedules/report", "/job/report",
 	} {
-		s.ask(http.MethodGet, path, nil, "")
+		s.probe(http.MethodGet, path, nil, "")
 	}
-	s.ask(http.MethodGet, "/function/asleep/hello/you", nil, "")
-	s.ask(http.MethodPost, "/wake-function/steady", nil, "")
-	s.ask(http.MethodPost, "/cluster", nil, "")
-	s.ask(http.MethodPost, "/job/report", nil, `{}`)
-	s.ask(http.MethodPut, "/scale/patient", nil, `{"Replicas":1,"ForSeconds":60}`)
-	s.ask(http.MethodPut, "/scale/patient", nil, `{}`)
-	s.ask(http.MethodGet, "/keep-awake", nil, "")
-	s.ask(http.MethodDelete, "/keep-awake", nil, "")
-	s.ask(http.MethodDelete, "/pause/patient", nil, "")
-	s.ask(http.MethodPost, "/publish-event/news/events", marked, "text")
-	s.ask(http.MethodPost, "/publish-event/news/events", http.Header{"Prefer": {"return=representation"}}, "text")
-	s.ask(http.MethodPost, "/function/lazy/hello/you", http.Header{"Prefer": {"respond-async"}}, "text")
-	s.ask(http.MethodPost, "/async-function/steady/x", http.Header{"Idempotency-Key": {"one"}}, "text")
-	s.ask(http.MethodPost, "/async-function/steady/x", http.Header{"Idempotency-Key": {"one"}}, "another text")
+	s.probe(http.MethodGet, "/function/asleep/hello/you", nil, "")
+	s.probe(http.MethodPost, "/wake-function/steady", nil, "")
+	s.probe(http.MethodPost, "/cluster", nil, "")
+	s.probe(http.MethodPost, "/job/report", nil, `{}`)
+	s.probe(http.MethodPut, "/scale/patient", nil, `{"Replicas":1,"ForSeconds":60}`)
+	s.probe(http.MethodPut, "/scale/patient", nil, `{}`)
+	s.probe(http.MethodGet, "/keep-awake", nil, "")
+	s.probe(http.MethodDelete, "/keep-awake", nil, "")
+	s.probe(http.MethodDelete, "/pause/patient", nil, "")
+	s.probe(http.MethodPost, "/publish-event/news/events", markerHeader, "text")
+	s.probe(http.MethodPost, "/publish-event/news/events", http.Header{"Prefer": {"return=representation"}}, "text")
+	s.probe(http.MethodPost, "/function/lazy/hello/you", http.Header{"Prefer": {"respond-async"}}, "text")
+	s.probe(http.MethodPost, "/async-function/steady/x", http.Header{"Idempotency-Key": {"one"}}, "text")
+	s.probe(http.MethodPost, "/async-function/steady/x", http.Header{"Idempotency-Key": {"one"}}, "another text")
 	for _, name := range []string{"Slimfaas-Delay", "Slimfaas-Max-Age", "Slimfaas-Keep-Result"} {
-		wrong := http.Header{name: {"wrong"}}
-		if status, _, _ := s.c.Do(0, http.MethodPost, "/async-function/steady/x", wrong, nil); status == http.StatusBadRequest {
+		invalid := http.Header{name: {"wrong"}}
+		if status, _, _ := s.c.Do(0, http.MethodPost, "/async-function/steady/x", invalid, nil); status == http.StatusBadRequest {
 			s.facts.Add("header %s is read", strings.ToLower(name))
 		}
 	}
 
-	s.until("/async-calls/"+kept, `"State":"Succeeded"`)
-	s.ask(http.MethodGet, "/async-calls/"+kept+"/result", nil, "")
-	s.until("/async-calls/"+kept+"/details", `"Attempts":[{`)
-	s.until("/async-calls/"+waiting, `"State":"Waiting"`)
-	s.until("/dead-letters/failing", `"State":"Dead"`)
-	s.until("/dead-letters", `{"Function":"failing","Dead":`)
-	s.until("/async-calls?function=patient", `"State":"Waiting"`)
-	s.until("/job/report/"+run, `"State":"Succeeded"`)
-	s.until("/activity/steady", `"Event":"news"`)
-	for _, of := range []string{"", "/steady"} {
-		s.until("/history"+of, `"Range":"hour"`)
-		s.until("/savings"+of, `"Name":"steady"`)
+	s.waitAndProbe("/async-calls/"+kept, `"State":"Succeeded"`)
+	s.probe(http.MethodGet, "/async-calls/"+kept+"/result", nil, "")
+	s.waitAndProbe("/async-calls/"+kept+"/details", `"Attempts":[{`)
+	s.waitAndProbe("/async-calls/"+waiting, `"State":"Waiting"`)
+	s.waitAndProbe("/dead-letters/failing", `"State":"Dead"`)
+	s.waitAndProbe("/dead-letters", `{"Function":"failing","Dead":`)
+	s.waitAndProbe("/async-calls?function=patient", `"State":"Waiting"`)
+	s.waitAndProbe("/job/report/"+run, `"State":"Succeeded"`)
+	s.waitAndProbe("/activity/steady", `"Event":"news"`)
+	for _, suffix := range []string{"", "/steady"} {
+		s.waitAndProbe("/history"+suffix, `"Range":"hour"`)
+		s.waitAndProbe("/savings"+suffix, `"Name":"steady"`)
 	}
-	s.until("/explain/patient", `"Waiting":1`)
-	s.until("/job/report/"+run+"/logs", "SLIMFAAS_JOB_NAME=")
-	s.ask(http.MethodGet, "/workers", nil, "")
-	s.ask(http.MethodDelete, "/workers/nobody-*", nil, "")
-	s.data()
-	s.live()
-	s.parameters(run, kept)
-	s.demo()
-	s.printed()
-	s.ask(http.MethodPost, "/dead-letters/failing/redrive", nil, "")
-	s.ask(http.MethodDelete, "/dead-letters/failing", nil, "")
-	s.ask(http.MethodDelete, "/async-calls/"+delayed, nil, "")
-	s.ask(http.MethodDelete, "/async-calls?function=patient", nil, "")
+	s.waitAndProbe("/explain/patient", `"Waiting":1`)
+	s.waitAndProbe("/job/report/"+run+"/logs", "SLIMFAAS_JOB_NAME=")
+	s.probe(http.MethodGet, "/workers", nil, "")
+	s.probe(http.MethodDelete, "/workers/nobody-*", nil, "")
+	s.probeDataRoutes()
+	s.checkLiveStream()
+	s.addQueryParameterFacts(run, kept)
+	s.addDemoFunctionFacts()
+	s.checkCLIOutput()
+	s.probe(http.MethodPost, "/dead-letters/failing/redrive", nil, "")
+	s.probe(http.MethodDelete, "/dead-letters/failing", nil, "")
+	s.probe(http.MethodDelete, "/async-calls/"+delayed, nil, "")
+	s.probe(http.MethodDelete, "/async-calls?function=patient", nil, "")
 }
 
-// data asks for values and files.
-func (s *stack) data() {
-	for _, ask := range []string{
+// probeDataRoutes probes the routes for values and files.
+func (s *stack) probeDataRoutes() {
+	for _, request := range []string{
 		"POST /data/sets/a?ttl=600000", "POST /data/sets/n/incr", "POST /data/sets/a/incr", "POST /data/files?id=a",
 		"GET /data/sets/a", "GET /data/files/a", "GET /data/sets?limit=1", "GET /data/sets/nothing", "GET /data",
 		"GET /data/sets/%20",
 	} {
-		method, path, _ := strings.Cut(ask, " ")
-		s.ask(method, path, nil, "")
+		method, path, _ := strings.Cut(request, " ")
+		s.probe(method, path, nil, "")
 	}
-	s.ask(http.MethodPost, "/data/sets/a", http.Header{"If-None-Match": {"*"}}, "")
+	s.probe(http.MethodPost, "/data/sets/a", http.Header{"If-None-Match": {"*"}}, "")
 }
 
-// demo adds the paths of the demo function, which pages show and tests of others use.
-func (s *stack) demo() {
-	for _, ask := range []string{
+// addDemoFunctionFacts adds the paths of the demo function, which the documentation and users' tests rely on.
+func (s *stack) addDemoFunctionFacts() {
+	for _, request := range []string{
 		"GET /", "GET /health", "GET /hello/you", "GET /fibonacci/5", "GET /slow?ms=1", "GET /status/418",
 		"GET /stream?count=1", "GET /events", "GET /events/x", "POST /events", "POST /events/x", "POST /callback-later", "POST /shutdown",
 	} {
-		method, path, _ := strings.Cut(ask, " ")
+		method, path, _ := strings.Cut(request, " ")
 		status, _, err := s.c.Do(0, method, "/function/steady"+path, nil, nil)
 		if err != nil {
 			s.t.Fatal(err)
 		}
-		s.facts.Add("demo-function %s | %d", ask, status)
+		s.facts.Add("demo-function %s | %d", request, status)
 	}
 }
 
-// printed adds nothing: what commands print with --json has to be as it is listed.
-func (s *stack) printed() {
+// checkCLIOutput checks the --json output of commands against the declared schemas. It adds no facts.
+func (s *stack) checkCLIOutput() {
 	e := terminal{s.t, s.t.TempDir()}
 	secrets := filepath.Join(s.c.State, "secrets")
 	if own := filepath.Join(secrets, "queue-0"); os.Getenv("SLIMFAAS_LOCAL_TLS") == "true" {
@@ -337,22 +338,22 @@ func (s *stack) printed() {
 		"queue status" + queue: "queue status", "queue members" + queue: "queue members",
 	} {
 		words := append(strings.Fields(line), "--json")
-		out, complaint, status := e.run(words[0], []string{"SLIMFAAS_URL=" + s.c.URL(0)}, words[1:]...)
+		out, stderr, status := e.run(words[0], []string{"SLIMFAAS_URL=" + s.c.URL(0)}, words[1:]...)
 		var value any
 		if err := json.Unmarshal([]byte(out), &value); err != nil || status != 0 {
-			s.t.Errorf("%s --json ends with %d and prints %q: %v\n%s", line, status, out, err, complaint)
+			s.t.Errorf("%s --json ends with %d and prints %q: %v\n%s", line, status, out, err, stderr)
 			continue
 		}
 		what, path, _ := strings.Cut(listed, " Functions")
 		if what != listed {
 			path = "Functions"
 		}
-		s.check(what, path, value)
+		s.checkJSON(what, path, value)
 	}
 }
 
-// admin adds what the admin ports answer.
-func (s *stack) admin() {
+// addAdminFacts adds the status of each route on the admin ports.
+func (s *stack) addAdminFacts() {
 	for _, program := range []string{"edge", "queue", "scaler"} {
 		for _, path := range []string{
 			"/health", "/ready", "/metrics",
@@ -368,38 +369,40 @@ func (s *stack) admin() {
 	}
 }
 
-// live adds nothing: the first message of the stream has to be as it is listed.
-func (s *stack) live() {
-	_, answer, err := s.c.Get(0, "/live?once")
-	data, found := strings.CutPrefix(string(answer), "event: whole\ndata: ")
+// checkLiveStream checks the first message of GET /live against its declared schema, and adds the parameter
+// "once".
+func (s *stack) checkLiveStream() {
+	_, respBody, err := s.c.Get(0, "/live?once")
+	data, found := strings.CutPrefix(string(respBody), "event: whole\ndata: ")
 	var value any
 	if err == nil && found {
 		err = json.Unmarshal([]byte(data), &value)
 	}
 	if err != nil || !found {
-		s.t.Fatalf("GET /live?once: %v\n%s", err, answer)
+		s.t.Fatalf("GET /live?once: %v\n%s", err, respBody)
 	}
-	s.check("GET /live whole", "", value)
+	s.checkJSON("GET /live whole", "", value)
 	s.facts.Add("parameter GET /live once")
 }
 
-// parameters adds those of queries that change the answer: here to a problem, because the value is wrong.
-func (s *stack) parameters(run, call string) {
+// addQueryParameterFacts adds the query parameters that the edge reads. A parameter counts as read if it
+// changes the status, usually because its value is invalid.
+func (s *stack) addQueryParameterFacts(run, call string) {
 	for _, path := range []string{
 		"/async-calls?limit=", "/async-calls?after=", "/async-calls?state=", "/async-calls?state=Dead&function=",
 		"/dead-letters/failing?limit=", "/dead-letters/failing?after=", "/async-calls/" + call + "?wait=",
 		"/job/report/" + run + "?wait=", "/logs/steady?tail=", "/logs/steady?follow=", "/logs/steady?replica=",
 		"/history?range=", "/savings?range=",
 	} {
-		plain, parameter, _ := strings.Cut(path, "?")
+		baseline, parameter, _ := strings.Cut(path, "?")
 		if before, last, more := strings.Cut(parameter, "&"); more {
-			plain, parameter = plain+"?"+before, last
+			baseline, parameter = baseline+"?"+before, last
 		}
 		value := "wrong*"
 		if parameter == "function=" {
 			value = "failing"
 		}
-		without, _, err := s.c.Get(0, plain)
+		without, _, err := s.c.Get(0, baseline)
 		if err != nil {
 			s.t.Fatal(err)
 		}
@@ -408,7 +411,7 @@ func (s *stack) parameters(run, call string) {
 			s.t.Fatal(err)
 		}
 		if with != without {
-			s.facts.Add("parameter %s %s", s.route(http.MethodGet, plain), strings.TrimSuffix(parameter, "="))
+			s.facts.Add("parameter %s %s", s.routeName(http.MethodGet, baseline), strings.TrimSuffix(parameter, "="))
 		}
 	}
 	status, _, _ := s.c.Do(0, http.MethodPost, "/dead-letters/failing/redrive?id=wrong*", nil, nil)
@@ -417,37 +420,37 @@ func (s *stack) parameters(run, call string) {
 	}
 }
 
-// received adds the headers that functions get, of each kind of call.
-func (s *stack) received() {
+// addForwardedHeaderFacts adds the headers that a function receives with sync calls, async calls and events.
+func (s *stack) addForwardedHeaderFacts() {
 	var echo struct{ Headers http.Header }
-	_, answer, err := s.c.Get(0, "/function/steady/echo")
+	_, respBody, err := s.c.Get(0, "/function/steady/echo")
 	if err == nil {
-		err = json.Unmarshal(answer, &echo)
+		err = json.Unmarshal(respBody, &echo)
 	}
 	if err != nil {
-		s.t.Fatalf("%s: %v", answer, err)
+		s.t.Fatalf("%s: %v", respBody, err)
 	}
 	got := map[string]http.Header{"call": echo.Headers}
 	s.c.Eventually(10*time.Second, "an async call and an event have come", func() error {
 		var all struct {
 			Events []struct{ Headers http.Header }
 		}
-		_, answer, err := s.c.Get(0, "/function/steady/events")
+		_, respBody, err := s.c.Get(0, "/function/steady/events")
 		if err == nil {
-			err = json.Unmarshal(answer, &all)
+			err = json.Unmarshal(respBody, &all)
 		}
-		for _, one := range all.Events {
+		for _, event := range all.Events {
 			switch {
-			case one.Headers.Get("X-Marked") == "":
-			case one.Headers.Get("SlimFaas-Element-Id") != "":
-				got["async call"] = one.Headers
+			case event.Headers.Get("X-Marked") == "":
+			case event.Headers.Get("SlimFaas-Element-Id") != "":
+				got["async call"] = event.Headers
 			default:
-				got["event"] = one.Headers
+				got["event"] = event.Headers
 			}
-			one.Headers.Del("X-Marked")
+			event.Headers.Del("X-Marked")
 		}
 		if err == nil && len(got) < 3 {
-			err = fmt.Errorf("%s", answer)
+			err = fmt.Errorf("%s", respBody)
 		}
 		return err
 	})
@@ -458,19 +461,19 @@ func (s *stack) received() {
 	}
 }
 
-// environment adds the variables that functions and jobs are given.
-func (s *stack) environment() {
-	own := map[string]bool{} // inherited
-	for _, variable := range append(os.Environ(), profiles...) {
+// addEnvironmentFacts adds the environment variables that SlimFaas sets for functions and jobs.
+func (s *stack) addEnvironmentFacts() {
+	inherited := map[string]bool{}
+	for _, variable := range append(os.Environ(), profileEnv...) {
 		for line := range strings.SplitSeq(variable, "\n") {
-			own[line] = true
+			inherited[line] = true
 		}
 	}
-	add := func(whose, text, end string) {
-		for line := range strings.SplitSeq(text, end) {
+	add := func(owner, text, separator string) {
+		for line := range strings.SplitSeq(text, separator) {
 			name, _, ok := strings.Cut(line, "=")
-			if ok && !own[line] && name != "GORACE" && name != "EDGE_PUBLIC_ADDRESS" { // which cluster sets
-				s.facts.Add("variable %s %s", whose, name)
+			if ok && !inherited[line] && name != "GORACE" && name != "EDGE_PUBLIC_ADDRESS" { // set by package cluster
+				s.facts.Add("variable %s %s", owner, name)
 			}
 		}
 	}
@@ -479,7 +482,7 @@ func (s *stack) environment() {
 		s.t.Fatal(err)
 	}
 	add("of functions", string(process), "\x00")
-	logs, _ := filepath.Glob(filepath.Join(s.c.State, "logs", "*report*")) // the pattern is right
+	logs, _ := filepath.Glob(filepath.Join(s.c.State, "logs", "*report*")) // the pattern is valid
 	if len(logs) == 0 {
 		s.t.Fatal("the run of a job has no log")
 	}
@@ -490,17 +493,17 @@ func (s *stack) environment() {
 	add("of jobs", string(text), "\n")
 }
 
-// unseen are metrics that this stack has no series of, so that nobody can tell their type: of several queue nodes, and of
-// Kubernetes.
-var unseen = regexp.MustCompile(`^queue slimfaas_queue_clock_skew_seconds$|^scaler slimfaas_scaler_orchestrator_`)
+// metricsWithoutSeries matches the metrics whose type this stack cannot show, because they have series only
+// with several queue nodes or on Kubernetes.
+var metricsWithoutSeries = regexp.MustCompile(`^queue slimfaas_queue_clock_skew_seconds$|^scaler slimfaas_scaler_orchestrator_`)
 
-// metrics adds the type to each metric that the programs list, as their /metrics tells it.
-func (s *stack) metrics() {
+// addMetricTypes adds the type from /metrics to the fact of each declared metric.
+func (s *stack) addMetricTypes() {
 	types := map[string]string{}
 	missing := func() (names []string) {
 		for fact := range s.facts {
 			name, _, _ := strings.Cut(fact, " | ")
-			if name, ok := strings.CutPrefix(name, "metric "); ok && types[name] == "" && !unseen.MatchString(name) {
+			if name, ok := strings.CutPrefix(name, "metric "); ok && types[name] == "" && !metricsWithoutSeries.MatchString(name) {
 				names = append(names, name)
 			}
 		}
@@ -517,20 +520,20 @@ func (s *stack) metrics() {
 			if err != nil {
 				return err
 			}
-			for _, is := range metricType.FindAllStringSubmatch(text, -1) {
-				types[program+" "+is[1]] = is[2]
+			for _, match := range metricType.FindAllStringSubmatch(text, -1) {
+				types[program+" "+match[1]] = match[2]
 			}
 		}
 		if names := missing(); len(names) > 0 {
-			return fmt.Errorf("%q have none: make one in explore, or add them to unseen", names)
+			return fmt.Errorf("%q have no series: create one in probeRoutes, or add them to metricsWithoutSeries", names)
 		}
 		return nil
 	})
 	s.c.Eventually(10*time.Second, "a query of metrics has a value", func() error {
-		status, answer, err := s.c.Do(0, http.MethodPost, "/debug/promql/eval", nil, []byte(query))
-		return cmp.Or(err, wanted(status, http.StatusOK, answer))
+		status, respBody, err := s.c.Do(0, http.MethodPost, "/debug/promql/eval", nil, []byte(promQLQuery))
+		return cmp.Or(err, expectStatus(status, http.StatusOK, respBody))
 	})
-	s.ask(http.MethodPost, "/debug/promql/eval", nil, query)
+	s.probe(http.MethodPost, "/debug/promql/eval", nil, promQLQuery)
 	for fact := range maps.Clone(s.facts) {
 		name, labels, _ := strings.Cut(fact, " | ")
 		if name, ok := strings.CutPrefix(name, "metric "); ok && types[name] != "" {
@@ -542,11 +545,11 @@ func (s *stack) metrics() {
 
 var metricType = regexp.MustCompile(`(?m)^# TYPE (\S+) (\S+)$`)
 
-const query = `{"query":"sum(orders)","deployment":"steady","source":"shop"}`
+const promQLQuery = `{"query":"sum(orders)","deployment":"steady","source":"shop"}`
 
-func wanted(status, want int, answer []byte) error {
+func expectStatus(status, want int, respBody []byte) error {
 	if status != want {
-		return fmt.Errorf("%d %s", status, answer)
+		return fmt.Errorf("%d %s", status, respBody)
 	}
 	return nil
 }

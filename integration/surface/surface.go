@@ -1,8 +1,9 @@
-// Package surface keeps the list of all that people and their programs can build on, so that it stays.
+// Package surface guards the public surface of SlimFaas, meaning everything that users and their programs can
+// depend on, against accidental changes.
 //
-// list.txt has one fact a line: its name, and behind " | " what else is promised about it, such as a type and a default.
-// The test takes the facts from what the programs say and answer, and compares them with the list. `make surface` writes
-// the list anew.
+// list.txt has one fact per line. A fact is a name, such as a route, flag or metric, optionally followed by "
+// | " and further guarantees, such as a type and a default. TestSurface collects the facts from the programs'
+// output, responses and sources, and compares them with the list. `make surface` regenerates the list.
 package surface
 
 import (
@@ -12,15 +13,15 @@ import (
 	"strings"
 )
 
-// Facts are lines of the list.
+// Facts is a set of lines in the format of list.txt.
 type Facts map[string]bool
 
-// Add facts, each written as fmt.Sprintf does.
+// Add adds one fact, formatted with fmt.Sprintf.
 func (f Facts) Add(format string, values ...any) {
 	f[strings.TrimSpace(fmt.Sprintf(format, values...))] = true
 }
 
-// Read the text of a list. Lines that begin with # are remarks.
+// Read parses the text of a list. Lines that begin with # are comments.
 func Read(text string) Facts {
 	f := Facts{}
 	for line := range strings.Lines(text) {
@@ -36,7 +37,7 @@ func (f Facts) String() string {
 	return strings.Join(slices.Sorted(maps.Keys(f)), "\n") + "\n"
 }
 
-// ReadRemoved reads the facts that were taken away on purpose, each with its reason behind " # ".
+// ReadRemoved parses the facts that were removed on purpose. Each must be followed by " # " and a reason.
 func ReadRemoved(text string) (removed Facts, err error) {
 	removed = Facts{}
 	for line := range Read(text) {
@@ -49,32 +50,32 @@ func ReadRemoved(text string) (removed Facts, err error) {
 	return removed, nil
 }
 
-// Difference is what sets the surface of today apart from the list.
+// Difference describes how the current surface differs from the list.
 type Difference struct {
-	Gone    []string // facts of the list that do not hold, with what holds instead
-	New     []string // facts that the list lacks
-	Revived []string // facts that are said to be removed, and hold
+	Gone    []string // listed facts that no longer hold, with what holds instead
+	New     []string // facts that are missing from the list
+	Revived []string // facts that are recorded as removed but still hold
 }
 
-// Compare the list with today's facts. What is removed on purpose may be gone.
-func Compare(list, removed, today Facts) (d Difference) {
-	now := map[string][]string{}
-	for _, fact := range slices.Sorted(maps.Keys(today)) {
+// Compare compares the list with the current facts. Facts in removed may be missing.
+func Compare(list, removed, current Facts) (d Difference) {
+	detailsByName := map[string][]string{}
+	for _, fact := range slices.Sorted(maps.Keys(current)) {
 		name, rest, _ := strings.Cut(fact, " | ")
-		now[name] = append(now[name], rest)
+		detailsByName[name] = append(detailsByName[name], rest)
 	}
 	for _, fact := range slices.Sorted(maps.Keys(list)) {
-		if today[fact] || removed[fact] {
+		if current[fact] || removed[fact] {
 			continue
 		}
 		name, rest, _ := strings.Cut(fact, " | ")
-		if instead, ok := now[name]; ok {
+		if instead, ok := detailsByName[name]; ok {
 			d.Gone = append(d.Gone, fmt.Sprintf("%s: was %q, is %q", name, rest, strings.Join(instead, `" and "`)))
 		} else {
 			d.Gone = append(d.Gone, name+": is gone")
 		}
 	}
-	for _, fact := range slices.Sorted(maps.Keys(today)) {
+	for _, fact := range slices.Sorted(maps.Keys(current)) {
 		if removed[fact] {
 			d.Revived = append(d.Revived, fact)
 		} else if !list[fact] {
