@@ -64,7 +64,8 @@ func checkEarlyResponsesOnOneConnection(t *testing.T, address, prefix string, si
 	for i := range rounds {
 		if conn == nil {
 			var err error
-			if conn, err = net.DialTimeout("tcp", address, 5*time.Second); err != nil {
+			conn, err = net.DialTimeout("tcp", address, 5*time.Second)
+			if err != nil {
 				t.Fatal(err)
 			}
 			in = bufio.NewReader(conn)

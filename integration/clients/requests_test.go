@@ -27,7 +27,7 @@ type requestCase struct {
 	name     string
 	function string // defaults to "app"
 	routing  routing
-	from     string // "outside" connects through a non-loopback address
+	source   string // "outside" connects through a non-loopback address
 	// send is the request line followed by header fields. The version defaults to HTTP/1.1, and Host is added
 	// if missing.
 	send string
@@ -141,7 +141,7 @@ var hostAndPathCases = []requestCase{
 		want: []string{"< 200"}, wantProxied: []string{"no > X-Forwarded-Port", "no > X-Forwarded-Ssl", "no > X-Real-Ip", "no > Forwarded"}},
 	{name: "an app with a base path", function: "based", send: "GET /x?y", want: []string{"< 200", "> GET {seen}/x?y"}, wantProxied: []string{"no > X-Forwarded-Prefix"}},
 	{name: "an app with a base path, with Expect", function: "based", send: "PUT /x\nExpect: 100-continue", body: "hello", want: []string{"< 200", "> PUT {seen}/x"}, wantProxied: []string{"no > X-Forwarded-Prefix"}},
-	{name: "a path rule of an app with a base path", function: "based", from: "outside", send: "GET /admin", wantProxied: []string{"< 404", "no > "}},
+	{name: "a path rule of an app with a base path", function: "based", source: "outside", send: "GET /admin", wantProxied: []string{"< 404", "no > "}},
 }
 
 const preflight = "\nOrigin: https://page.example.org\nAccess-Control-Request-Method: PUT\nAccess-Control-Request-Headers: x-mine"
@@ -151,8 +151,8 @@ const preflight = "\nOrigin: https://page.example.org\nAccess-Control-Request-Me
 var corsCases = []requestCase{
 	{name: "a preflight", send: "OPTIONS /cors" + preflight, want: wantAppPreflight},
 	{name: "a preflight under its own name", routing: byHostName, send: "OPTIONS /cors\nHost: app.example.com" + preflight, want: wantAppPreflight},
-	{name: "a preflight has no key", function: "keyed", from: "outside", send: "OPTIONS /cors" + preflight, want: wantAppPreflight},
-	{name: "the call after it needs the key", function: "keyed", from: "outside", send: "PUT /cors\nOrigin: https://page.example.org", wantProxied: []string{"< 401", "< Access-Control-Allow-Origin: *"}},
+	{name: "a preflight has no key", function: "keyed", source: "outside", send: "OPTIONS /cors" + preflight, want: wantAppPreflight},
+	{name: "the call after it needs the key", function: "keyed", source: "outside", send: "PUT /cors\nOrigin: https://page.example.org", wantProxied: []string{"< 401", "< Access-Control-Allow-Origin: *"}},
 	{name: "the call after it", send: "PUT /cors\nOrigin: https://page.example.org", want: []string{
 		"< 200", "< Access-Control-Allow-Origin: https://page.example.org", "< Access-Control-Allow-Credentials: true", "< Access-Control-Expose-Headers: X-Total", "< X-Total: 17",
 	}},
@@ -203,7 +203,7 @@ func (tc requestCase) run(t *testing.T, s *fixture) {
 	if to == "based" {
 		proxied.seenPrefix = "/function/based"
 	}
-	if tc.from == "outside" {
+	if tc.source == "outside" {
 		if s.externalAddress == "" {
 			t.Skip("this machine has only a loopback address, so no caller can be external")
 		}

@@ -150,7 +150,7 @@ functions:
   db:
     command: sleep 1; echo db launched >>events.log; node app.js db
 `, annotation)}))
-			u.awaitEvent("shop started", 1) // without a request
+			u.awaitEvent("shop started", 1) // starts without any request
 			u.CtrlC()
 			events := strings.Replace(readEventLog(u.dir), "db started\n", "", 1)
 			if want := "db launched\nshop launched\nshop started\nshop saved\ndb saved\n"; events != want {

@@ -92,7 +92,7 @@ func startStack(t *testing.T, servers ...server) stack {
 		functions.WriteString("  {}")
 	}
 	return stack{cluster.Start(t, cluster.Options{
-		Queues: 1, Functions: functions.String(), Env: []string{"EDGE_PUBLIC_ADDRESS="}, // as on a laptop
+		Queues: 1, Functions: functions.String(), Env: []string{"EDGE_PUBLIC_ADDRESS="}, // the laptop default
 	})}
 }
 

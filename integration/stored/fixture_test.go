@@ -172,7 +172,7 @@ func writeSparseFile(root *os.Root, header *tar.Header, content io.Reader) (err 
 // because a Unix socket path is limited to 107 bytes.
 func newFixtureDir(t *testing.T) string {
 	t.Helper()
-	dir, err := os.MkdirTemp("", "stored-") //nolint:usetesting // see above
+	dir, err := os.MkdirTemp("", "stored-") //nolint:usetesting // t.TempDir is too long
 	if err != nil {
 		t.Fatal(err)
 	}

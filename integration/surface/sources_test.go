@@ -285,7 +285,7 @@ func functionDefaults() Facts {
 		err = json.Unmarshal(text, &all)
 	}
 	if err != nil {
-		panic(err) // our own type
+		panic(err) // a Specification always round-trips
 	}
 	walkJSONLeaves(all, "", func(path, value string) { facts.Add("function default %s | %s", path, value) })
 	return facts

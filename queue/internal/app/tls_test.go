@@ -124,7 +124,7 @@ func TestAcceptedCertificateNamesFollowMembership(t *testing.T) {
 	writeCertificate(t, ca, c.secretsDir, "queue") // certificate for the operator commands
 	c.mustRunCommand("add", "queue-1", "queue-2")
 	c.wantVoters("queue-0", "queue-1", "queue-2")
-	for _, r := range c.nodes { // queue-0 lists nobody but itself, queue-1 does not list queue-2
+	for _, r := range c.nodes { // although queue-0 and queue-1 are not configured with queue-2
 		c.eventually("routes to both others", func() bool { return len(r.bus.Peers()) == 2 })
 	}
 	c.mustRunCommand("transfer", "--to", "queue-2")

@@ -1,0 +1,89 @@
+package app
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/slimfaas/slimfaas/queue/internal/fsm"
+	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftnode"
+	rpc "github.com/slimfaas/slimfaas/queue/internal/rpc"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// nodeAdapter adapts the Raft node to the interfaces of package rpc. It converts errors and membership types.
+type nodeAdapter struct{ *raftnode.Node }
+
+// Propose appends commands to the Raft log and returns their results.
+func (n nodeAdapter) Propose(ctx context.Context, commands []raftcmd.Command) ([]fsm.Result, uint64, error) {
+	results, index, err := n.Node.Propose(ctx, commands)
+	return results, index, toRPCError(err)
+}
+
+// ReadBarrier waits until a read from the local state is linearizable.
+func (n nodeAdapter) ReadBarrier(ctx context.Context) error {
+	return toRPCError(n.Node.ReadBarrier(ctx))
+}
+
+// toRPCError wraps an error of the Raft node in the matching error of package rpc.
+func toRPCError(err error) error {
+	var notLeader raftnode.ErrNotLeader
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, raftnode.ErrUnknown): // checked first, because it may wrap one of the errors below
+		return fmt.Errorf("%w: %w", rpc.ErrUnknown, err)
+	case errors.As(err, &notLeader):
+		return fmt.Errorf("%w: %w", rpc.ErrNotLeader, err)
+	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
+		return fmt.Errorf("not handed over: %w", err)
+	default:
+		return err
+	}
+}
+
+// apiAddressOf returns the API address of the named member, or "" if there is no such member.
+func (n nodeAdapter) apiAddressOf(name string) string {
+	for _, m := range n.Members() {
+		if m.Name == name {
+			return m.APIAddress
+		}
+	}
+	return ""
+}
+
+// leaderName returns the name of the leader, or "" if none is known. A newly elected node names itself only
+// after it has caught up with the log.
+func (n nodeAdapter) leaderName() string {
+	leader := n.Leader()
+	if leader == n.Name() && !n.IsLeader() {
+		return ""
+	}
+	return leader
+}
+
+// leaderHint returns the redirect that tells a client where the leader is.
+func (n nodeAdapter) leaderHint() *wire.NotLeader {
+	leader := n.leaderName()
+	if leader == n.Name() {
+		return &wire.NotLeader{} // elected, but not serving yet
+	}
+	return &wire.NotLeader{LeaderName: leader, LeaderApi: n.apiAddressOf(leader)}
+}
+
+// Cluster returns this node's view of the cluster.
+func (n nodeAdapter) Cluster() *wire.ClusterResponse {
+	c := &wire.ClusterResponse{
+		Node: n.Name(), Leader: n.leaderName(), Term: n.Term(), AppliedIndex: n.Applied(), CommitIndex: n.Commit(),
+	}
+	c.LeaderApi = n.apiAddressOf(c.GetLeader())
+	skewed := n.SkewedClocks()
+	for _, m := range n.Members() {
+		member := memberToWire(m)
+		member.ClockSkewMs = skewed[m.Name].Milliseconds()
+		member.SilentMs = uint64(n.Silence(m.Name).Milliseconds())
+		c.Members = append(c.Members, member)
+	}
+	return c
+}
