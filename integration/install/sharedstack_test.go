@@ -1,0 +1,127 @@
+package install
+
+import (
+	"net/http"
+	"os"
+	"os/exec"
+	"regexp"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+)
+
+// leaveStack stops one `up` with a signal while others keep running. Unlike CtrlC it does not check for
+// leftover processes, because the shared stack may carry this process's marker.
+func leaveStack(t *testing.T, u *Up, sig syscall.Signal) {
+	t.Helper()
+	if err := u.cmd.Process.Signal(sig); err != nil {
+		t.Fatal(err)
+	}
+	<-u.exited
+	if code := u.cmd.ProcessState.ExitCode(); sig == syscall.SIGINT && code != 0 {
+		t.Errorf("`slimfaas up` has ended with %d after Ctrl-C:\n%s", code, u.Printed())
+	}
+	u.envMarker = ""
+}
+
+// waitForNotFound waits until the edge responds with 404 because the function has been removed.
+func waitForNotFound(t *testing.T, url string) {
+	t.Helper()
+	status := 0
+	if !waitUntil(waitTimeout, func() bool { status, _, _ = get(t.Context(), url); return status == http.StatusNotFound }) {
+		t.Errorf("%s answers %d, want 404", url, status)
+	}
+}
+
+// TestDirectoriesShareOneStack checks that several `up` commands share one stack, which starts with the first
+// and stops with the last.
+func TestDirectoriesShareOneStack(t *testing.T) {
+	m := Machine{Command: localCommands(t)}
+	site := func(name, body string) string { return writeApp(t, name, map[string]string{"index.html": body}) }
+	shop, api, other := site("shop", "the shop"), site("api", "the api"), site("shop", "another shop")
+
+	var first, second *Up
+	var both sync.WaitGroup // start both concurrently
+	both.Go(func() { first = m.Up(t, shop) })
+	both.Go(func() { second = m.Up(t, api) })
+	both.Wait()
+	if t.Failed() {
+		return
+	}
+	markers := []string{first.envMarker, second.envMarker}
+	first.Get("/", "the shop")
+	second.Get("/", "the api")
+	if functions := first.runCLI("ls"); !strings.Contains(functions, "shop") || !strings.Contains(functions, "api") {
+		t.Errorf("they share no stack:\n%s", functions)
+	}
+
+	third := m.Up(t, other)
+	markers = append(markers, third.envMarker)
+	third.Get("/", "another shop")
+	if third.Name != "shop-2" {
+		t.Errorf("a second directory named shop got the function name %s", third.Name)
+	}
+	if err := third.cmd.Process.Kill(); err != nil {
+		t.Fatal(err)
+	}
+	<-third.exited
+	third.envMarker = ""
+	waitForNotFound(t, third.URL+"/index.html")
+
+	first.Async("/")
+	first.Sleep()
+	first.Get("/", "the shop")
+	leaveStack(t, first, syscall.SIGINT)
+	waitForNotFound(t, first.URL+"/index.html")
+	second.Get("/", "the api")
+	leaveStack(t, second, syscall.SIGINT)
+	for _, marker := range markers {
+		if left := processesWithEnv(marker); len(left) > 0 {
+			t.Errorf("these are left: %v", left)
+		}
+	}
+}
+
+// A queued call must survive a stop of the whole stack, and run when its directory is brought up again.
+func TestAsyncCallsSurviveStackRestart(t *testing.T) {
+	if _, err := exec.LookPath("sleep"); err != nil {
+		t.Skip("there is no program sleep")
+	}
+	m := Machine{Command: localCommands(t)}
+	dir := writeApp(t, "shop", map[string]string{"index.html": "the shop"})
+	unresponsive := m.Up(t, dir, "sleep", "1000")
+	id, _, _ := strings.Cut(unresponsive.runCLI("call", unresponsive.Name, "/", "--async"), "\n")
+	unresponsive.CtrlC()
+	restarted := m.Up(t, dir)
+	if output := restarted.runCLI("calls", id, "--wait"); !strings.Contains(output, "200") {
+		t.Errorf("the call that waited: %s", output)
+	}
+	restarted.CtrlC()
+}
+
+// An application must get the environment of its own `up`, not that of the `up` that started the stack.
+func TestEachDirectoryUsesItsOwnEnvironment(t *testing.T) {
+	m := Machine{Command: localCommands(t)}
+	files := map[string]string{"one/index.html": "site one", "two/index.html": "site two"}
+	command := []string{"sh", "-c", `exec slimfaas files "$SITE$SUFFIX"`}
+	t.Setenv("SITE", "o")
+	t.Setenv("SUFFIX", "ne")
+	first := m.Up(t, writeApp(t, "first", files), command...)
+	t.Setenv("SITE", "two")
+	if err := os.Unsetenv("SUFFIX"); err != nil {
+		t.Fatal(err)
+	}
+	second := m.Up(t, writeApp(t, "second", files), command...)
+	first.Get("/", "site one")
+	second.Get("/", "site two")
+
+	// The second address that `up` prints is for programs that do not know *.localhost.
+	byPath := regexp.MustCompile(`http://\S+/function/second`)
+	if !waitUntil(waitTimeout, func() bool { return byPath.MatchString(second.Printed()) }) {
+		t.Fatalf("there is no address below /function/:\n%s", second.Printed())
+	}
+	second.URL = byPath.FindString(second.Printed())
+	second.Get("/", "site two")
+	leaveStack(t, second, syscall.SIGINT)
+}

@@ -1,0 +1,97 @@
+package servers
+
+import (
+	"cmp"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+)
+
+const python = "/usr/bin/python3"
+
+// commonServers are the servers whose direct responses are compared with those through SlimFaas.
+var commonServers = []server{
+	{
+		name: "gunicorn", probe: "gunicorn --version", debianPackage: "gunicorn",
+		command: `gunicorn, --bind, "127.0.0.1:{port}", --worker-class, gthread, --threads, "4", "app:wsgi"`,
+	},
+	{
+		name: "uvicorn", probe: python + " -m uvicorn --version", debianPackage: "uvicorn",
+		command: python + `, -m, uvicorn, --port, "{port}", --log-level, warning, "app:asgi"`,
+	},
+	{name: "wsgiref", probe: python + " --version", debianPackage: "python3", command: python + `, app.py, "{port}"`},
+	{name: "node", probe: "node --version", debianPackage: "nodejs", command: `node, server.js, "{port}"`},
+	{name: "php", probe: "php --version", debianPackage: "php-cli", command: `php, -S, "127.0.0.1:{port}", router.php`},
+	{name: "java", probe: "java --version", debianPackage: "default-jdk-headless",
+		command: `java, -XX:TieredStopAtLevel=1, Server.java, "{port}"`},
+}
+
+// comparedRequests are sent to every server.
+var comparedRequests = []struct {
+	method, target, body string
+	chunked              bool
+}{
+	{method: "GET", target: "/"},
+	{method: "GET", target: "/a%20b/c?d=e%2Ff&g=%C3%A9"},
+	{method: "GET", target: "/missing"},
+	{method: "HEAD", target: "/head"},
+	{method: "DELETE", target: "/item/1"},
+	{method: "POST", target: "/form", body: "a=1&b=2"},
+	{method: "POST", target: "/upload", body: strings.Repeat("0123456789", 30_000)},
+	{method: "PUT", target: "/stream", body: strings.Repeat("x", 100_000), chunked: true},
+	{method: "POST", target: "/empty"},
+}
+
+// testResponsesUnchanged checks that SlimFaas preserves the status, body and header fields of a server's
+// responses.
+func testResponsesUnchanged(t *testing.T, s stack, function string) {
+	endpoints := referenceEndpoints(t, s.wakeReplica(t, function))
+	for _, a := range comparedRequests {
+		get := func(w endpoint) response {
+			var body io.Reader
+			if a.body != "" {
+				body = strings.NewReader(a.body)
+			}
+			if a.chunked {
+				body = io.MultiReader(body) // hides the length, which forces chunked encoding
+			}
+			got, err := doRequest(t, a.method, w.url+a.target, body)
+			if err != nil {
+				got.body = "no response: " + err.Error()
+			}
+			return got
+		}
+		want, got := get(endpoints[0]), get(endpoint{"through SlimFaas", s.functionURL(function)})
+		diff := diffResponses(want, got)
+		if diff == "" || want.status == 0 { // a server that ignores the body may close before the response is read
+			continue
+		}
+		t.Errorf("%s %s through SlimFaas: %s", a.method, a.target, diff)
+		for _, w := range endpoints[1:] {
+			t.Logf("%s %s %s: %s", a.method, a.target, w.name, cmp.Or(diffResponses(want, get(w)), "as "+endpoints[0].name))
+		}
+	}
+}
+
+// diffResponses describes the first difference between two responses, or returns "" if there is none. It
+// ignores Date, Server, hop-by-hop fields, and fields that only got has.
+func diffResponses(want, got response) string {
+	if got.status != want.status || got.body != want.body {
+		return http.StatusText(got.status) + " " + truncate(got.body) + " instead of " + http.StatusText(want.status) +
+			" " + truncate(want.body)
+	}
+	for name, values := range want.header {
+		switch name {
+		case "Date", "Server", "Connection", "Keep-Alive", "Transfer-Encoding":
+			continue
+		}
+		if !slices.Equal(got.header[name], values) {
+			return name + ": " + strings.Join(got.header[name], ", ") + " instead of " + strings.Join(values, ", ")
+		}
+	}
+	return ""
+}
+
+func truncate(text string) string { return text[:min(len(text), 200)] }
