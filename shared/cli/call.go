@@ -19,25 +19,25 @@ import (
 	"github.com/slimfaas/slimfaas/shared/program"
 )
 
-// request has the flags with which people say what to send, as curl has them.
-type request struct {
+// requestOptions holds the curl-style flags -X, -d and -H, which describe the request to send.
+type requestOptions struct {
 	method, data string
-	fields       []string
-	c            *cobra.Command
+	headers      []string
+	cmd          *cobra.Command
 }
 
-func requestFlags(c *cobra.Command) *request {
-	r := &request{c: c}
+func addRequestFlags(c *cobra.Command) *requestOptions {
+	r := &requestOptions{cmd: c}
 	c.Flags().StringVarP(&r.method, "request", "X", "", "method; without it GET, or POST with a body")
 	c.Flags().StringVarP(&r.data, "data", "d", "", "body: the text itself, @FILE, or @- for standard input")
-	c.Flags().StringArrayVarP(&r.fields, "header", "H", nil, "a header, as in 'Name: value'")
+	c.Flags().StringArrayVarP(&r.headers, "header", "H", nil, "a header, as in 'Name: value'")
 	return r
 }
 
-// parts are what to send. A body is there only if it was asked for.
-func (r *request) parts() (method string, header http.Header, body io.Reader, err error) {
+// build returns the method, header and body that the flags describe. The body is nil unless -d was given.
+func (r *requestOptions) build() (method string, header http.Header, body io.Reader, err error) {
 	header = http.Header{}
-	for _, line := range r.fields {
+	for _, line := range r.headers {
 		name, value, ok := strings.Cut(line, ":")
 		name = strings.TrimSpace(name)
 		if !ok || name == "" {
@@ -46,13 +46,13 @@ func (r *request) parts() (method string, header http.Header, body io.Reader, er
 		header.Add(name, strings.TrimSpace(value))
 	}
 	method = http.MethodGet
-	if r.c.Flags().Changed("data") {
+	if r.cmd.Flags().Changed("data") {
 		method = http.MethodPost
 		switch file, ok := strings.CutPrefix(r.data, "@"); {
 		case !ok:
 			body = strings.NewReader(r.data)
 		case file == "-":
-			body = r.c.InOrStdin()
+			body = r.cmd.InOrStdin()
 		default:
 			content, err := os.ReadFile(file)
 			if err != nil {
@@ -67,59 +67,59 @@ func (r *request) parts() (method string, header http.Header, body io.Reader, er
 	return method, header, body, nil
 }
 
-// pathOf is the optional word behind a name.
-func pathOf(args []string) string {
+// pathArg returns the optional PATH argument that follows the name, with a leading slash.
+func pathArg(args []string) string {
 	if len(args) < 2 {
 		return "/"
 	}
 	return "/" + strings.TrimPrefix(args[1], "/")
 }
 
-func (a asker) call() *cobra.Command {
+func (a commandSet) callCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "call FUNCTION [PATH]", Short: "Call a function, and print its answer", GroupID: functions,
+		Use: "call FUNCTION [PATH]", Short: "Call a function, and print its answer", GroupID: groupFunctions,
 		Example: "  slimfaas call fibonacci1 /hello/world\n  slimfaas call fibonacci1 /fibonacci -d '{\"input\":10}' -H 'Content-Type: application/json'\n" +
 			"  slimfaas call fibonacci1 /slow --async      # prints an id for `slimfaas calls ID`",
-		Args: Words(1, 2, nameOne), ValidArgsFunction: a.names,
+		Args: Words(1, 2, missingFunctionMessage), ValidArgsFunction: a.completeFunctionNames,
 	}
-	what := requestFlags(c)
-	head := c.Flags().BoolP("include", "i", false, "print the status and the headers, too")
+	options := addRequestFlags(c)
+	includeHeader := c.Flags().BoolP("include", "i", false, "print the status and the headers, too")
 	async := c.Flags().Bool("async", false, "put the call into the queue, and print its id")
 	c.RunE = func(c *cobra.Command, args []string) error {
-		method, header, body, err := what.parts()
+		method, header, body, err := options.build()
 		if err != nil {
 			return err
 		}
-		family := "/function/"
+		routePrefix := "/function/"
 		if *async {
-			family = "/async-function/"
+			routePrefix = "/async-function/"
 		}
-		return a.with(c, func(ctx context.Context, e *Edge) error {
-			answer, err := e.send(ctx, method, family+url.PathEscape(args[0])+pathOf(args), header, body)
+		return a.withEdge(c, func(ctx context.Context, e *Edge) error {
+			resp, err := e.send(ctx, method, routePrefix+url.PathEscape(args[0])+pathArg(args), header, body)
 			if err != nil {
 				return err
 			}
-			defer answer.Body.Close()
-			if answer.StatusCode == http.StatusNotFound && !e.knows(ctx, args[0]) {
+			defer resp.Body.Close()
+			if resp.StatusCode == http.StatusNotFound && !e.hasFunction(ctx, args[0]) {
 				return e.NoSuch(ctx, args[0])
 			}
-			if err := ownRefusal(answer); err != nil {
+			if err := edgeError(resp); err != nil {
 				return err
 			}
 			out := c.OutOrStdout()
-			if *head {
-				fmt.Fprintf(out, "%s %s\n", answer.Proto, answer.Status)
-				_ = answer.Header.Write(out) // the body's copy says so, too
+			if *includeHeader {
+				fmt.Fprintf(out, "%s %s\n", resp.Proto, resp.Status)
+				_ = resp.Header.Write(out) // a write error also fails the copy below
 				fmt.Fprintln(out)
 			}
-			if *async && answer.StatusCode == http.StatusAccepted && !*head {
-				fmt.Fprintln(out, answer.Header.Get("SlimFaas-Element-Id"))
+			if *async && resp.StatusCode == http.StatusAccepted && !*includeHeader {
+				fmt.Fprintln(out, resp.Header.Get("SlimFaas-Element-Id"))
 			}
-			if _, err := io.Copy(out, answer.Body); err != nil {
+			if _, err := io.Copy(out, resp.Body); err != nil {
 				return fmt.Errorf("reading the function's answer: %w", err)
 			}
-			if answer.StatusCode >= http.StatusBadRequest {
-				return errors.New("the answer is " + answer.Status)
+			if resp.StatusCode >= http.StatusBadRequest {
+				return errors.New("the answer is " + resp.Status)
 			}
 			return nil
 		})
@@ -127,54 +127,55 @@ func (a asker) call() *cobra.Command {
 	return c
 }
 
-// ownRefusal is the error that the edge answered in place of the function, whose own errors are for printing. Nil: there is none.
-func ownRefusal(answer *http.Response) error {
-	if answer.StatusCode < http.StatusBadRequest || answer.Header.Get("Content-Type") != problem.ContentType {
+// edgeError returns an error if resp is a problem response generated by the edge itself. For any other
+// response, including a function's own error, it returns nil and leaves the body readable.
+func edgeError(resp *http.Response) error {
+	if resp.StatusCode < http.StatusBadRequest || resp.Header.Get("Content-Type") != problem.ContentType {
 		return nil
 	}
-	text, err := io.ReadAll(io.LimitReader(answer.Body, 64<<10))
+	text, err := io.ReadAll(io.LimitReader(resp.Body, 64<<10))
 	if err == nil && bytes.Contains(text, []byte(`"urn:slimfaas:`)) {
-		answer.Body = io.NopCloser(bytes.NewReader(text))
-		return refusal(answer)
+		resp.Body = io.NopCloser(bytes.NewReader(text))
+		return checkResponse(resp)
 	}
-	answer.Body = io.NopCloser(io.MultiReader(bytes.NewReader(text), answer.Body))
+	resp.Body = io.NopCloser(io.MultiReader(bytes.NewReader(text), resp.Body))
 	return nil
 }
 
-func (a asker) publish() *cobra.Command {
+func (a commandSet) publishCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "publish EVENT [PATH]", Short: "Send an event to its subscribers, and list who got it", GroupID: functions,
+		Use: "publish EVENT [PATH]", Short: "Send an event to its subscribers, and list who got it", GroupID: groupFunctions,
 		Example: "  slimfaas publish fibo-public /events -d '{\"a\":1}'",
 		Args:    Words(1, 2, "name an event, as in `slimfaas publish fibo-public /events -d '{\"a\":1}'`"), ValidArgsFunction: cobra.NoFileCompletions,
 	}
-	what := requestFlags(c)
-	raw := JSONFlag(c)
+	options := addRequestFlags(c)
+	asJSON := JSONFlag(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
-		method, header, body, err := what.parts()
+		method, header, body, err := options.build()
 		if err != nil {
 			return err
 		}
-		if what.method == "" {
+		if options.method == "" {
 			method = http.MethodPost
 		}
 		header.Set("Prefer", "return=representation")
-		return a.with(c, func(ctx context.Context, e *Edge) error {
-			answer, err := e.send(ctx, method, "/publish-event/"+url.PathEscape(args[0])+pathOf(args), header, body)
+		return a.withEdge(c, func(ctx context.Context, e *Edge) error {
+			resp, err := e.send(ctx, method, "/publish-event/"+url.PathEscape(args[0])+pathArg(args), header, body)
 			if err != nil {
 				return err
 			}
-			defer answer.Body.Close()
-			switch err := refusal(answer); {
-			case missing(err):
+			defer resp.Body.Close()
+			switch err := checkResponse(resp); {
+			case isNotFound(err):
 				return fmt.Errorf("nobody subscribes to %q, or not for this caller; the annotation SlimFaas/SubscribeEvents subscribes a function", args[0])
 			case err != nil:
 				return err
 			}
 			var deliveries json.RawMessage
-			if err := json.NewDecoder(io.LimitReader(answer.Body, maxAnswer)).Decode(&deliveries); err != nil {
+			if err := json.NewDecoder(io.LimitReader(resp.Body, maxResponseBytes)).Decode(&deliveries); err != nil {
 				return fmt.Errorf("reading who got it: %w", err)
 			}
-			if *raw {
+			if *asJSON {
 				return PrintJSON(c.OutOrStdout(), deliveries)
 			}
 			return printDeliveries(c.OutOrStdout(), deliveries)

@@ -1,4 +1,5 @@
-// Package cli has the commands with which people ask an edge: `slimfaas` has them on a person's machine, and edge in its container.
+// Package cli implements the commands that query and control SlimFaas through an edge's HTTP API, such as ls,
+// call and logs. Both the slimfaas tool and the edge binary offer them.
 package cli
 
 import (
@@ -18,52 +19,55 @@ import (
 	"github.com/slimfaas/slimfaas/shared/program"
 )
 
-// Connect finds the edge that the commands ask. It runs after the command line was understood, and never for --help.
+// Connect locates the edge that the commands talk to. It is called after the command line has been parsed,
+// and never for --help.
 type Connect func(ctx context.Context) (*Edge, error)
 
-// New is the command called name, with all commands that ask an edge. More can be added to it.
+// New returns a root command with the given name and all subcommands that talk to an edge. The caller may add
+// more.
 func New(name, short string, connect Connect) *cobra.Command {
 	root := Group(&cobra.Command{Use: name, Short: short})
-	root.AddGroup(&cobra.Group{ID: functions, Title: "Functions:"}, &cobra.Group{ID: stored, Title: "What the queue keeps:"}, &cobra.Group{ID: system, Title: "The system:"})
-	a := asker{connect: connect}
+	root.AddGroup(&cobra.Group{ID: groupFunctions, Title: "Functions:"}, &cobra.Group{ID: groupStored, Title: "What the queue keeps:"}, &cobra.Group{ID: groupSystem, Title: "The system:"})
+	a := commandSet{connect: connect}
 	root.AddCommand(
-		a.list(), a.top(), a.explain(), a.wake(), a.sleep(), a.scale(), a.restart(), a.pause(), a.resume(), a.wakeAll(),
-		a.call(), a.publish(),
-		a.calls(), a.deadLetters(), a.run(), a.jobs(), a.workers(), a.data(), a.lock(), a.history(), a.savings(),
-		a.logs(), a.cluster(),
+		a.listCommand(), a.topCommand(), a.explainCommand(), a.wakeCommand(), a.sleepCommand(), a.scaleCommand(), a.restartCommand(), a.pauseCommand(), a.resumeCommand(), a.wakeAllCommand(),
+		a.callCommand(), a.publishCommand(),
+		a.callsCommand(), a.deadLettersCommand(), a.runCommand(), a.jobsCommand(), a.workersCommand(), a.dataCommand(), a.lockCommand(), a.historyCommand(), a.savingsCommand(),
+		a.logsCommand(), a.clusterCommand(),
 	)
 	for _, c := range root.Commands() {
-		c.Example = called(root, c.Example)
+		c.Example = withProgramName(root, c.Example)
 	}
 	return root
 }
 
-// called gives a text the name of the program that runs. All texts are written for slimfaas.
-func called(root *cobra.Command, text string) string {
+// withProgramName replaces the program name "slimfaas" in a help or error text with the name of the running
+// program.
+func withProgramName(root *cobra.Command, text string) string {
 	return strings.NewReplacer("`slimfaas ", "`"+root.Name()+" ", "  slimfaas ", "  "+root.Name()+" ").Replace(text)
 }
 
-// told is an error as the person reads it.
-type told struct {
+// displayError wraps an error and replaces its message with the one shown to the user.
+type displayError struct {
 	text string
 	error
 }
 
-func (t told) Error() string { return t.text }
-func (t told) Unwrap() error { return t.error }
+func (t displayError) Error() string { return t.text }
+func (t displayError) Unwrap() error { return t.error }
 
-// Groups of commands in the help.
+// IDs of the command groups in the help output.
 const (
-	functions = "functions"
-	stored    = "stored"
-	system    = "system"
+	groupFunctions = "functions"
+	groupStored    = "stored"
+	groupSystem    = "system"
 )
 
-// System is the group for commands about SlimFaas itself.
-const System = system
+// System is the ID of the help group for commands about SlimFaas itself.
+const System = groupSystem
 
-// Group makes a command that is there for its sub-commands: alone it shows its help, and with a word that it does not know it names a
-// similar one.
+// Group configures c as a parent of subcommands and returns it. Without arguments it prints its help, and for
+// an unknown subcommand it suggests a similar one.
 func Group(c *cobra.Command) *cobra.Command {
 	c.Args = cobra.ArbitraryArgs
 	c.RunE = func(c *cobra.Command, args []string) error {
@@ -75,26 +79,28 @@ func Group(c *cobra.Command) *cobra.Command {
 	return c
 }
 
-// Unknown is the error of a sub-command that there is not.
-func Unknown(c *cobra.Command, word string) error {
-	c.SuggestionsMinimumDistance = 2 // letters
+// UnknownCommandError returns the usage error for an unknown subcommand of c, with suggestions if there are
+// any.
+func Unknown /*→UnknownCommandError*/ (c *cobra.Command, word string) error {
+	c.SuggestionsMinimumDistance = 2 // maximum edit distance
 	if similar := c.SuggestionsFor(word); len(similar) > 0 {
-		if whole := slices.IndexFunc(similar, func(name string) bool { return strings.HasPrefix(word, name) }); whole > 0 { // the likeliest
-			similar[0], similar[whole] = similar[whole], similar[0]
+		// A command that is a prefix of the input is the likeliest match, so it is listed first.
+		if prefixMatch := slices.IndexFunc(similar, func(name string) bool { return strings.HasPrefix(word, name) }); prefixMatch > 0 {
+			similar[0], similar[prefixMatch] = similar[prefixMatch], similar[0]
 		}
 		return program.Misusef("there is no command %q; did you mean %s?", word, strings.Join(similar, " or "))
 	}
 	return program.Misusef("there is no command %q; `%s --help` lists them", word, c.CommandPath())
 }
 
-// Run runs one command line. The error is one line: it begins with the command and says what to do. It is a program.Failure where the
-// command line is wrong.
+// Run executes one command line. The returned error is a single line that starts with the command's name and
+// says what to do. For a usage error it is a program.Failure.
 func Run(ctx context.Context, root *cobra.Command, args []string, t program.Terminal) error {
 	root.SilenceErrors, root.SilenceUsage = true, true
 	root.SetFlagErrorFunc(func(c *cobra.Command, err error) error {
 		return program.Misusef("%w; `%s --help` shows what there is", err, c.CommandPath())
 	})
-	root.SetArgs(append([]string{}, twoDashes(root, args)...)) // nil would be those of the process
+	root.SetArgs(append([]string{}, normalizeLongFlags(root, args)...)) // with nil, cobra would use os.Args
 	root.SetIn(t.In)
 	root.SetOut(t.Out)
 	root.SetErr(t.Err)
@@ -103,16 +109,16 @@ func Run(ctx context.Context, root *cobra.Command, args []string, t program.Term
 		return nil
 	}
 	words := strings.Fields(c.CommandPath())
-	return told{strings.Join(words[:min(len(words), 2)], " ") + ": " + called(root, err.Error()), err}
+	return displayError{strings.Join(words[:min(len(words), 2)], " ") + ": " + withProgramName(root, err.Error()), err}
 }
 
-// Main runs one command line, tells its error, and returns what the process ends with.
+// Main executes one command line, prints its error if there is one, and returns the exit status.
 func Main(ctx context.Context, root *cobra.Command, args []string, t program.Terminal) int {
 	err := Run(ctx, root, args, t)
 	if err == nil {
 		return program.ExitOK
 	}
-	if ctx.Err() == nil || !errors.Is(err, context.Canceled) { // who types Ctrl-C knows it
+	if ctx.Err() == nil || !errors.Is(err, context.Canceled) { // Ctrl-C needs no message
 		fmt.Fprintln(t.Err, err)
 	}
 	var failure program.Failure
@@ -122,25 +128,26 @@ func Main(ctx context.Context, root *cobra.Command, args []string, t program.Ter
 	return program.ExitError
 }
 
-// Words checks how many words a command got. missing says what to write where there are too few.
-func Words(least, most int, missing string) cobra.PositionalArgs {
+// ArgsBetween returns a validator that accepts minArgs to maxArgs positional arguments. If there are too few,
+// the error is tooFewMessage.
+func Words /*→ArgsBetween*/ (minArgs, maxArgs int, tooFewMessage string) cobra.PositionalArgs {
 	return func(c *cobra.Command, args []string) error {
 		switch {
-		case len(args) < least:
-			return program.Misusef("%s", missing)
-		case len(args) > most:
-			return program.Misusef("%q is one word too many; `%s --help` shows what there is", args[most], c.CommandPath())
+		case len(args) < minArgs:
+			return program.Misusef("%s", tooFewMessage)
+		case len(args) > maxArgs:
+			return program.Misusef("%q is one word too many; `%s --help` shows what there is", args[maxArgs], c.CommandPath())
 		}
 		return nil
 	}
 }
 
-// JSONFlag gives a command --json, and says whether it was used.
+// JSONFlag adds the --json flag to c and returns a pointer to its value.
 func JSONFlag(c *cobra.Command) *bool {
 	return c.Flags().Bool("json", false, "print JSON, for scripts")
 }
 
-// PrintJSON prints a value, or JSON as it came, indented.
+// PrintJSON prints v, which may be a json.RawMessage, as indented JSON.
 func PrintJSON(out io.Writer, v any) error {
 	encoder := json.NewEncoder(out)
 	encoder.SetIndent("", "  ")
@@ -151,7 +158,8 @@ func PrintJSON(out io.Writer, v any) error {
 	return nil
 }
 
-// Table prints rows in columns, as many as the first row has. Of a cell nothing reaches the terminal that it would obey.
+// Table prints rows as aligned columns. The first row determines the number of columns. Control characters in
+// cells are escaped.
 func Table(out io.Writer, rows [][]string) error {
 	var text bytes.Buffer
 	table := tabwriter.NewWriter(&text, 0, 0, 2, ' ', 0)

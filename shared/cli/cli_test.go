@@ -18,56 +18,58 @@ import (
 	"github.com/slimfaas/slimfaas/shared/program"
 )
 
-const id = "0193e0a8-7d1c-7c3e-9b57-0a1b2c3d4e5f"
+const callID = "0193e0a8-7d1c-7c3e-9b57-0a1b2c3d4e5f"
 
-// answers of an edge. integration/people_test.go types the commands at a real one.
-var answers = map[string]string{
+// cannedResponses maps a method and path to the fake edge's response body. The integration tests run the same
+// commands against a real edge.
+var cannedResponses = map[string]string{
 	"GET /":                        `{"Version":"v1","Functions":[{"Name":"fib","State":"Asleep","Reason":"it sleeps: nobody calls it","Visibility":"Public","NumberReady":0,"NumberRequested":0}]}`,
 	"GET /status-function/fib":     `{}`,
 	"GET /status-function/private": `{}`,
 	"GET /explain/busy": `{"Function":"busy","Replicas":{"Wanted":4,"Ready":4},"Reason":"rps asks for 4 replicas","Scaling":{"Wanted":4,"Replicas":4,"Signals":[{"Name":"rps","Formula":"200 ÷ 50 = 4 replicas"}],` +
 		`"Limits":[{"Name":"ReplicaMax","Words":"ReplicaMax is 4"}],"Changes":[{"AgoMs":2000,"From":2,"To":4,"Reason":"rps asks for 4 replicas"}]}}`,
-	"GET /explain/web":                `{"Function":"web","Replicas":{"Wanted":2,"Ready":2},"Reason":"calls run","ScaledBy":"HorizontalPodAutoscaler web","AsyncCalls":"2 at once, because"}`,
-	"GET /explain/odd":                `{"Function":"odd","Warnings":["SlimFaas/\u001b[31mX\u202e is not known"]}`,
-	"GET /explain/fib":                `{"Function":"fib","Replicas":{"Wanted":1,"Ready":0,"Starting":1},"Reason":"calls wait","WhatWouldChangeIt":"quiet","Facts":{"Parked":2,"LastActiveAgoMs":61000},"NotReady":["fib-0: no such image","fib-1: the same"],"Problems":[]}`,
-	"GET /explain/job/greet":          `{"Job":"greet","Reason":"the oldest of 2 runs waits: it waits for fib","Running":1,"Queued":2,"NumberParallelJob":1,"Awaited":["fib"],"Runs":[{"Id":"` + id + `","State":"Queued","Why":"it waits for fib"}]}`,
-	"POST /wake-function/fib":         "",
-	"PUT /scale/fib":                  `{"Decision":0}`,
-	"POST /restart/fib":               `{"Restarting":true,"Replicas":{"Wanted":1},"Awaited":["1 open on fib-0 at edge-0"]}`,
-	"POST /restart/web":               `{"Replicas":{"Wanted":0}}`,
-	"GET /async-calls":                `[{"Id":"` + id + `","Function":"fib","State":"Waiting","Tries":1,"MaxTries":3,"LastStatus":503}]`,
-	"GET /dead-letters/fibb":          `[]`,
-	"DELETE /async-calls":             `{"Cancelled":2}`,
-	"GET /async-calls/" + id:          `{"Id":"` + id + `","Function":"fib","State":"Succeeded","Tries":1,"MaxTries":3,"FinishedAt":"2026-01-02T03:04:05.000Z"}`,
-	"DELETE /async-calls/" + id:       "",
-	"GET /dead-letters/fib":           `[{"Id":"` + id + `","Function":"fib","State":"Dead","Tries":3,"MaxTries":3,"LastError":"connection refused"}]`,
-	"POST /dead-letters/fib/redrive":  `{"Redriven":1}`,
-	"DELETE /dead-letters/fib":        `{"Purged":4}`,
-	"GET /dead-letters/gone":          `[]`,
-	"POST /dead-letters/gone/redrive": `{"Redriven":0}`,
-	"POST /publish-event/news/":       `[{"Function":"fib","Replica":"fib-0","Status":200,"DurationMs":3}]`,
-	"POST /publish-event/bad/":        `[{"Function":"fib","Replica":"fib-0","Status":500,"Error":"it answered 500"}]`,
-	"GET /jobs/status":                `[{"Name":"greet","Visibility":"Private","QueueLength":2,"RunningJobs":[{}]}]`,
-	"GET /job/greet":                  `[{"Id":"` + id + `","Status":"Running","InQueueTimestamp":639000000000000000,"StartTimestamp":-1}]`,
-	"POST /job/greet":                 `{"Id":"` + id + `"}`,
-	"POST /job/fails":                 `{"Id":"` + id + `"}`,
-	"GET /job/greet/" + id:            `{"Id":"` + id + `","State":"Succeeded","ExitCode":0,"Output":"hello\n","FinishedAt":"2026-01-02T03:04:05.000Z"}`,
-	"GET /job/fails/" + id:            `{"Id":"` + id + `","State":"Failed","ExitCode":7,"Reason":"it ended","FinishedAt":"2026-01-02T03:04:05.000Z"}`,
-	"GET /logs/fib":                   "fib says hello\n",
-	"GET /job/greet/" + id + "/logs":  "hello\n",
-	"GET /cluster":                    `{"Installation":"x","Queue":{"Leader":"queue-1","Members":[{"Name":"queue-1","Voter":true}]},"Scaler":{"Leader":""},"Edges":[{"Name":"edge-0"}]}`,
-	"GET /function/fib/":              "Hello",
+	"GET /explain/web":                   `{"Function":"web","Replicas":{"Wanted":2,"Ready":2},"Reason":"calls run","ScaledBy":"HorizontalPodAutoscaler web","AsyncCalls":"2 at once, because"}`,
+	"GET /explain/odd":                   `{"Function":"odd","Warnings":["SlimFaas/\u001b[31mX\u202e is not known"]}`,
+	"GET /explain/fib":                   `{"Function":"fib","Replicas":{"Wanted":1,"Ready":0,"Starting":1},"Reason":"calls wait","WhatWouldChangeIt":"quiet","Facts":{"Parked":2,"LastActiveAgoMs":61000},"NotReady":["fib-0: no such image","fib-1: the same"],"Problems":[]}`,
+	"GET /explain/job/greet":             `{"Job":"greet","Reason":"the oldest of 2 runs waits: it waits for fib","Running":1,"Queued":2,"NumberParallelJob":1,"Awaited":["fib"],"Runs":[{"Id":"` + callID + `","State":"Queued","Why":"it waits for fib"}]}`,
+	"POST /wake-function/fib":            "",
+	"PUT /scale/fib":                     `{"Decision":0}`,
+	"POST /restart/fib":                  `{"Restarting":true,"Replicas":{"Wanted":1},"Awaited":["1 open on fib-0 at edge-0"]}`,
+	"POST /restart/web":                  `{"Replicas":{"Wanted":0}}`,
+	"GET /async-calls":                   `[{"Id":"` + callID + `","Function":"fib","State":"Waiting","Tries":1,"MaxTries":3,"LastStatus":503}]`,
+	"GET /dead-letters/fibb":             `[]`,
+	"DELETE /async-calls":                `{"Cancelled":2}`,
+	"GET /async-calls/" + callID:         `{"Id":"` + callID + `","Function":"fib","State":"Succeeded","Tries":1,"MaxTries":3,"FinishedAt":"2026-01-02T03:04:05.000Z"}`,
+	"DELETE /async-calls/" + callID:      "",
+	"GET /dead-letters/fib":              `[{"Id":"` + callID + `","Function":"fib","State":"Dead","Tries":3,"MaxTries":3,"LastError":"connection refused"}]`,
+	"POST /dead-letters/fib/redrive":     `{"Redriven":1}`,
+	"DELETE /dead-letters/fib":           `{"Purged":4}`,
+	"GET /dead-letters/gone":             `[]`,
+	"POST /dead-letters/gone/redrive":    `{"Redriven":0}`,
+	"POST /publish-event/news/":          `[{"Function":"fib","Replica":"fib-0","Status":200,"DurationMs":3}]`,
+	"POST /publish-event/bad/":           `[{"Function":"fib","Replica":"fib-0","Status":500,"Error":"it answered 500"}]`,
+	"GET /jobs/status":                   `[{"Name":"greet","Visibility":"Private","QueueLength":2,"RunningJobs":[{}]}]`,
+	"GET /job/greet":                     `[{"Id":"` + callID + `","Status":"Running","InQueueTimestamp":639000000000000000,"StartTimestamp":-1}]`,
+	"POST /job/greet":                    `{"Id":"` + callID + `"}`,
+	"POST /job/fails":                    `{"Id":"` + callID + `"}`,
+	"GET /job/greet/" + callID:           `{"Id":"` + callID + `","State":"Succeeded","ExitCode":0,"Output":"hello\n","FinishedAt":"2026-01-02T03:04:05.000Z"}`,
+	"GET /job/fails/" + callID:           `{"Id":"` + callID + `","State":"Failed","ExitCode":7,"Reason":"it ended","FinishedAt":"2026-01-02T03:04:05.000Z"}`,
+	"GET /logs/fib":                      "fib says hello\n",
+	"GET /job/greet/" + callID + "/logs": "hello\n",
+	"GET /cluster":                       `{"Installation":"x","Queue":{"Leader":"queue-1","Members":[{"Name":"queue-1","Voter":true}]},"Scaler":{"Leader":""},"Edges":[{"Name":"edge-0"}]}`,
+	"GET /function/fib/":                 "Hello",
 }
 
-// edge answers what is in the map; calls echo what they got. The rest is 404.
-func edge(t *testing.T) string {
+// startFakeEdge starts a server that serves cannedResponses, echoes function calls, and responds with 404 to
+// anything else. It returns the server's URL.
+func startFakeEdge(t *testing.T) string {
 	t.Helper()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
-		answer, known := answers[r.Method+" "+r.URL.Path]
+		response, known := cannedResponses[r.Method+" "+r.URL.Path]
 		switch {
 		case strings.HasPrefix(r.URL.Path, "/async-function/fib/"):
-			w.Header().Set("SlimFaas-Element-Id", id)
+			w.Header().Set("SlimFaas-Element-Id", callID)
 			w.WriteHeader(http.StatusAccepted)
 		case strings.HasPrefix(r.URL.Path, "/function/fib/") && !known:
 			fmt.Fprintf(w, "%s %s %q %s", r.Method, r.URL.Path, body, r.Header.Get("X-A"))
@@ -82,15 +84,15 @@ func edge(t *testing.T) string {
 			w.WriteHeader(http.StatusNotFound)
 			_, _ = io.WriteString(w, `{"title":"Not found","detail":"There is nothing at this path."}`)
 		default:
-			_, _ = io.WriteString(w, answer)
+			_, _ = io.WriteString(w, response)
 		}
 	}))
 	t.Cleanup(server.Close)
 	return server.URL
 }
 
-// typed runs one command line against an edge.
-func typed(t *testing.T, address string, args ...string) (status int, out, err string) {
+// runCommand runs one command line against the edge at address.
+func runCommand(t *testing.T, address string, args ...string) (status int, out, err string) {
 	t.Helper()
 	var stdout, stderr bytes.Buffer
 	root := cli.New("slimfaas", "", func(context.Context) (*cli.Edge, error) { return cli.NewEdge(address, "", nil) })
@@ -98,9 +100,9 @@ func typed(t *testing.T, address string, args ...string) (status int, out, err s
 	return status, stdout.String(), stderr.String()
 }
 
-func TestWhatCommandsSay(t *testing.T) {
+func TestCommandOutputAndExitStatus(t *testing.T) {
 	t.Parallel()
-	address := edge(t)
+	address := startFakeEdge(t)
 	for _, c := range []struct {
 		args     string
 		status   int
@@ -119,7 +121,7 @@ func TestWhatCommandsSay(t *testing.T) {
 		{"explain nope", 1, "", "slimfaas explain: there is no function \"nope\" here; `slimfaas ls` lists them\n"},
 		{"explain fibb", 1, "", `there is no function "fibb" here (did you mean fib?)`},
 		{"explain Fib", 1, "", `(did you mean fib?)`},
-		{"explain privat", 1, "", "there is no function \"privat\" here; `slimfaas ls`"}, // which this caller is not told of
+		{"explain privat", 1, "", "there is no function \"privat\" here; `slimfaas ls`"}, // hidden from this caller
 		{"explain job/gret", 1, "", "(did you mean greet?)"},
 		{"call fibb", 1, "", "(did you mean fib?)"},
 		{"wake fibb", 1, "", "(did you mean fib?)"},
@@ -144,9 +146,9 @@ func TestWhatCommandsSay(t *testing.T) {
 		{"call -X put fib a/b -H X-A:1 -d @-", 0, `PUT /function/fib/a/b "typed" 1`, ""},
 		{"call fib a -d x", 0, `POST /function/fib/a "x" `, ""},
 		{"call fib -i", 0, "HTTP/1.1 200 OK", ""},
-		{"call fib a --async -d x", 0, id + "\n", ""},
-		{"call fib a -async -d x", 0, id + "\n", ""},
-		{"call fib a -d -async", 0, `POST /function/fib/a "-async" `, ""}, // what a flag is given stays as it is
+		{"call fib a --async -d x", 0, callID + "\n", ""},
+		{"call fib a -async -d x", 0, callID + "\n", ""},
+		{"call fib a -d -async", 0, `POST /function/fib/a "-async" `, ""}, // a flag's value is not rewritten
 		{"call fib a -id -async", 0, `POST /function/fib/a "-async" `, ""},
 		{"call fib a -XPUT -data x", 0, `PUT /function/fib/a "x" `, ""},
 		{"call fib -- -async", 0, `GET /function/fib/-async "" `, ""},
@@ -165,25 +167,25 @@ func TestWhatCommandsSay(t *testing.T) {
 		{"calls fib --cancel", 0, "2 calls of fib cancelled", ""},
 		{"calls --cancel", 2, "", "--cancel needs"},
 		{"calls --wait", 2, "", "--wait needs"},
-		{"calls " + id + " --wait", 0, "Succeeded", ""},
-		{"calls " + id + " --cancel", 0, "is cancelled", ""},
+		{"calls " + callID + " --wait", 0, "Succeeded", ""},
+		{"calls " + callID + " --cancel", 0, "is cancelled", ""},
 		{"dead-letters list", 0, "connection refused", ""},
 		{"dead-letters list fib --json", 0, `"LastError": "connection refused"`, ""},
 		{"dead-letters list gone", 1, "", `there is no function "gone"`},
 		{"dead-letters redrive fib", 0, "1 dead letter of fib will be delivered again", ""},
-		{"dead-letters redrive fib " + id, 0, "1 dead letter", ""},
+		{"dead-letters redrive fib " + callID, 0, "1 dead letter", ""},
 		{"dead-letters redrive fib that", 2, "", `"that" is no id`},
 		{"dead-letters redrive gone", 1, "", `there is no function "gone"`},
 		{"dead-letters purge fib", 2, "", "--all"},
 		{"dead-letters purge fib --all", 0, "4 dead letters of fib forgotten", ""},
 		{"dead-letters lst", 2, "", "did you mean list?"},
-		{"run greet world", 0, id + "\n", ""},
+		{"run greet world", 0, callID + "\n", ""},
 		{"run greet world --wait", 0, "hello\n", ""},
 		{"run fails --wait", 1, "", "has failed with exit code 7: it ended"},
 		{"run greet world --logs", 0, "hello\n", ""},
 		{"logs fib", 0, "fib says hello\n", ""},
 		{"logs greet", 0, "hello\n", ""},
-		{"logs greet " + id + " -f", 0, "hello\n", ""},
+		{"logs greet " + callID + " -f", 0, "hello\n", ""},
 		{"logs greet nope", 1, "", `there is no run "nope"`},
 		{"logs private", 1, "", "to operators only"},
 		{"logs nope", 1, "", `there is no function and no job "nope"`},
@@ -205,42 +207,43 @@ func TestWhatCommandsSay(t *testing.T) {
 		{"ls --nonsense", 2, "", "`slimfaas ls --help`"},
 		{"__complete wake f", 0, "fib\n", ""},
 	} {
-		status, out, err := typed(t, address, strings.Fields(c.args)...)
+		status, out, err := runCommand(t, address, strings.Fields(c.args)...)
 		if status != c.status || !strings.Contains(out, c.out) || !strings.Contains(err, c.err) || status != 0 && strings.Count(err, "\n") != 1 {
 			t.Errorf("slimfaas %s: %d\n%s%s", c.args, status, out, err)
 		}
 	}
 }
 
-// every lists the words of all commands, sub-commands included.
-func every(c *cobra.Command, words []string) (all [][]string) {
+// allCommandPaths returns the arguments that select each subcommand of c, recursively.
+func allCommandPaths(c *cobra.Command, words []string) (all [][]string) {
 	for _, sub := range c.Commands() {
 		path := append(slices.Clone(words), sub.Name())
-		all = append(append(all, path), every(sub, path)...)
+		all = append(append(all, path), allCommandPaths(sub, path)...)
 	}
 	return all
 }
 
-// TestHelpAsksNobody: --help of each command ends with 0, and no edge is looked for. With nobody to ask, each says so in one line.
-func TestHelpAsksNobody(t *testing.T) {
+// Each command's --help succeeds without connecting to an edge. If the edge is unreachable, each command
+// either prints its help or fails with a one-line error.
+func TestHelpDoesNotConnect(t *testing.T) {
 	t.Parallel()
-	asked := false
+	connected := false
 	root := func() *cobra.Command {
-		return cli.New("slimfaas", "", func(context.Context) (*cli.Edge, error) { asked = true; return nil, context.Canceled })
+		return cli.New("slimfaas", "", func(context.Context) (*cli.Edge, error) { connected = true; return nil, context.Canceled })
 	}
-	commands := every(root(), nil)
+	commands := allCommandPaths(root(), nil)
 	if len(commands) < 14 {
 		t.Errorf("there are %d commands", len(commands))
 	}
 	for _, words := range commands {
 		var out, err bytes.Buffer
-		if status := cli.Main(t.Context(), root(), append(words, "--help"), program.Terminal{Out: &out, Err: &err}); status != 0 || asked || !strings.Contains(out.String(), "Usage:") {
-			t.Errorf("%v --help: %d, asked: %v\n%s%s", words, status, asked, out.String(), err.String())
+		if status := cli.Main(t.Context(), root(), append(words, "--help"), program.Terminal{Out: &out, Err: &err}); status != 0 || connected || !strings.Contains(out.String(), "Usage:") {
+			t.Errorf("%v --help: %d, connected: %v\n%s%s", words, status, connected, out.String(), err.String())
 		}
-		status, said, complaint := typed(t, "http://127.0.0.1:1", words...)
-		lines := strings.Count(complaint, "\n")
-		if ok := status == program.ExitOK && said != "" && lines == 0 || status > 0 && lines == 1 && said == ""; !ok {
-			t.Errorf("%v without an edge: %d\n%s%s", words, status, said, complaint)
+		status, stdout, stderr := runCommand(t, "http://127.0.0.1:1", words...)
+		lines := strings.Count(stderr, "\n")
+		if ok := status == program.ExitOK && stdout != "" && lines == 0 || status > 0 && lines == 1 && stdout == ""; !ok {
+			t.Errorf("%v without an edge: %d\n%s%s", words, status, stdout, stderr)
 		}
 	}
 }

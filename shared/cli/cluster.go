@@ -11,20 +11,20 @@ import (
 	"github.com/spf13/cobra"
 )
 
-func (a asker) cluster() *cobra.Command {
-	c := &cobra.Command{Use: "cluster", Short: "Show which programs of SlimFaas there are, and who leads", GroupID: system, Args: Words(0, 0, "")}
-	raw := JSONFlag(c)
+func (a commandSet) clusterCommand() *cobra.Command {
+	c := &cobra.Command{Use: "cluster", Short: "Show which programs of SlimFaas there are, and who leads", GroupID: groupSystem, Args: Words(0, 0, "")}
+	asJSON := JSONFlag(c)
 	c.RunE = func(c *cobra.Command, _ []string) error {
-		return a.with(c, func(ctx context.Context, e *Edge) error {
-			var answer json.RawMessage
-			err := e.Ask(ctx, http.MethodGet, "/cluster", nil, &answer)
+		return a.withEdge(c, func(ctx context.Context, e *Edge) error {
+			var resp json.RawMessage
+			err := e.Ask(ctx, http.MethodGet, "/cluster", nil, &resp)
 			switch {
-			case missing(err):
-				return e.noOperator()
+			case isNotFound(err):
+				return e.operatorOnlyError()
 			case err != nil:
 				return err
-			case *raw:
-				return PrintJSON(c.OutOrStdout(), answer)
+			case *asJSON:
+				return PrintJSON(c.OutOrStdout(), resp)
 			}
 			var all struct {
 				Installation string `json:"Installation"`
@@ -43,7 +43,7 @@ func (a asker) cluster() *cobra.Command {
 					Address string `json:"Address"`
 				} `json:"Edges"`
 			}
-			if err := json.Unmarshal(answer, &all); err != nil {
+			if err := json.Unmarshal(resp, &all); err != nil {
 				return fmt.Errorf("reading the cluster: %w", err)
 			}
 			var nodes, edges []string
@@ -56,12 +56,12 @@ func (a asker) cluster() *cobra.Command {
 			for _, x := range all.Edges {
 				edges = append(edges, x.Name)
 			}
-			const nobody = "NOBODY: `queue status` says more (docs/operations.md)"
+			const noLeader = "NOBODY: `queue status` says more (docs/operations.md)"
 			return Table(c.OutOrStdout(), [][]string{
 				{"asked", e.url},
 				{"installation", all.Installation},
 				{"queue nodes", strings.Join(nodes, ", ")},
-				{"the queue's leader", cmp.Or(all.Queue.Leader, nobody)},
+				{"the queue's leader", cmp.Or(all.Queue.Leader, noLeader)},
 				{"the leading scaler", cmp.Or(all.Scaler.Leader, "NOBODY: no function goes to sleep")},
 				{"edges", cmp.Or(strings.Join(edges, ", "), "not known: the queue has no leader")},
 			})

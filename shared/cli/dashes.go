@@ -8,32 +8,32 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// twoDashes writes long flags with two dashes where a command line has one, as in `-for 5s`: both are taken, as Go's
-// own programs do.
-func twoDashes(root *cobra.Command, args []string) []string {
+// normalizeLongFlags rewrites single-dash long flags, as in `-for 5s`, to two dashes, so that both spellings
+// are accepted as they are by the Go tools.
+func normalizeLongFlags(root *cobra.Command, args []string) []string {
 	for {
-		next := dashed(flagsOf(root, args), args)
+		next := addMissingDashes(commandFlags(root, args), args)
 		if slices.Equal(next, args) {
 			return next
 		}
-		args = next // a flag before the command's name, such as -namespace, has hidden the command
+		args = next // a flag such as -namespace may have hidden the command's name
 	}
 }
 
-// flagsOf the command that a command line names.
-func flagsOf(root *cobra.Command, args []string) *pflag.FlagSet {
+// commandFlags returns the flags of the subcommand that args select.
+func commandFlags(root *cobra.Command, args []string) *pflag.FlagSet {
 	c, _, err := root.Find(args)
 	if err != nil || c == nil {
 		c = root
 	}
 	c.InitDefaultHelpFlag()
-	c.InheritedFlags() // makes them part of Flags
+	c.InheritedFlags() // merges them into Flags as a side effect
 	return c.Flags()
 }
 
-// dashed is one look at a command line. What follows a flag as its value stays as it is, and so does everything behind
-// `--`.
-func dashed(flags *pflag.FlagSet, args []string) []string {
+// addMissingDashes makes one pass over args and adds the second dash to each long flag in flags. Flag values
+// and everything after `--` are left unchanged.
+func addMissingDashes(flags *pflag.FlagSet, args []string) []string {
 	out := slices.Clone(args)
 	for i := 0; i < len(out) && out[i] != "--"; i++ {
 		word, long := strings.CutPrefix(out[i], "--")
@@ -51,17 +51,18 @@ func dashed(flags *pflag.FlagSet, args []string) []string {
 		case len(name) > 1 && flag != nil:
 			out[i] = "--" + word
 		default:
-			flag, hasValue = lastOf(flags, word)
+			flag, hasValue = lastShorthand(flags, word)
 		}
 		if flag != nil && !hasValue && flag.NoOptDefVal == "" {
-			i++ // its value
+			i++ // skip the flag's value
 		}
 	}
 	return out
 }
 
-// lastOf several flags of one letter, as in -if, and whether its value stands in the same word.
-func lastOf(flags *pflag.FlagSet, letters string) (flag *pflag.Flag, hasValue bool) {
+// lastShorthand returns the last flag in a cluster of one-letter flags such as -if, and reports whether the
+// flag's value is part of the same argument.
+func lastShorthand(flags *pflag.FlagSet, letters string) (flag *pflag.Flag, hasValue bool) {
 	for i := range len(letters) {
 		flag = flags.ShorthandLookup(letters[i : i+1])
 		if flag == nil || flag.NoOptDefVal == "" {

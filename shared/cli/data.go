@@ -21,14 +21,14 @@ import (
 	"github.com/slimfaas/slimfaas/shared/program"
 )
 
-// dataPlace is the table and the namespace that the flags of a command name.
-type dataPlace struct {
+// dataScope is the data table and namespace selected by a command's flags.
+type dataScope struct {
 	file, hashset bool
 	namespace     string
 }
 
 // path returns the path of an id, or of the table if id is empty.
-func (p *dataPlace) path(id string, query url.Values) string {
+func (p *dataScope) path(id string, query url.Values) string {
 	path := "/data/sets"
 	switch {
 	case p.file:
@@ -45,27 +45,27 @@ func (p *dataPlace) path(id string, query url.Values) string {
 	return strings.TrimSuffix(path+"?"+query.Encode(), "?")
 }
 
-func (a asker) data() *cobra.Command {
+func (a commandSet) dataCommand() *cobra.Command {
 	c := Group(&cobra.Command{
-		Use: "data", Short: "List, read, write and delete values and files", GroupID: stored,
+		Use: "data", Short: "List, read, write and delete values and files", GroupID: groupStored,
 		Example: "  slimfaas data put session-1 '{\"step\":2}' --ttl 10m\n  slimfaas data get session-1\n" +
 			"  slimfaas data put report @report.pdf --file\n  slimfaas data ls --file",
 	})
-	for _, one := range []func(*dataPlace) *cobra.Command{a.listData, a.getData, a.putData, a.removeData} {
-		place := &dataPlace{}
-		sub := one(place)
-		sub.Flags().BoolVar(&place.file, "file", false, "files instead of values")
-		sub.Flags().BoolVar(&place.hashset, "hashset", false, "hashsets instead of values")
-		sub.Flags().StringVar(&place.namespace, "of", "", "the namespace of the functions whose private data is meant")
+	for _, newCommand := range []func(*dataScope) *cobra.Command{a.listDataCommand, a.getDataCommand, a.putDataCommand, a.removeDataCommand} {
+		scope := &dataScope{}
+		sub := newCommand(scope)
+		sub.Flags().BoolVar(&scope.file, "file", false, "files instead of values")
+		sub.Flags().BoolVar(&scope.hashset, "hashset", false, "hashsets instead of values")
+		sub.Flags().StringVar(&scope.namespace, "of", "", "the namespace of the functions whose private data is meant")
 		sub.MarkFlagsMutuallyExclusive("file", "hashset")
 		c.AddCommand(sub)
 	}
 	return c
 }
 
-// dataID checks the words of a command whose first word is an id.
-func dataID(least, most int, missing string) cobra.PositionalArgs {
-	return cobra.MatchAll(Words(least, most, missing), func(_ *cobra.Command, args []string) error {
+// dataIDArgs is like ArgsBetween, and also checks that the first argument is a valid data ID.
+func dataIDArgs(minArgs, maxArgs int, tooFewMessage string) cobra.PositionalArgs {
+	return cobra.MatchAll(Words(minArgs, maxArgs, tooFewMessage), func(_ *cobra.Command, args []string) error {
 		if !data.ValidID(args[0]) {
 			return program.Misusef("%q is no id: an id has 1 to %d letters, digits, dots, _ and -", args[0], data.MaxID)
 		}
@@ -73,19 +73,19 @@ func dataID(least, most int, missing string) cobra.PositionalArgs {
 	})
 }
 
-func (a asker) listData(place *dataPlace) *cobra.Command {
+func (a commandSet) listDataCommand(scope *dataScope) *cobra.Command {
 	c := &cobra.Command{Use: "ls [PREFIX]", Short: "List ids, and when they end", Args: Words(0, 1, "")}
 	limit := c.Flags().Int("limit", 100, "the most ids to list, up to 10000")
 	after := c.Flags().String("after", "", "only ids that sort behind this one")
-	raw := JSONFlag(c)
+	asJSON := JSONFlag(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		query := url.Values{"limit": {strconv.Itoa(*limit)}, "after": {*after}, "prefix": args}
-		return a.with(c, func(ctx context.Context, e *Edge) error {
+		return a.withEdge(c, func(ctx context.Context, e *Edge) error {
 			var all []data.Listed
-			if err := e.Ask(ctx, http.MethodGet, place.path("", query), nil, &all); err != nil {
+			if err := e.Ask(ctx, http.MethodGet, scope.path("", query), nil, &all); err != nil {
 				return err
 			}
-			if *raw {
+			if *asJSON {
 				return PrintJSON(c.OutOrStdout(), all)
 			}
 			return printIDs(c, all, *limit)
@@ -100,12 +100,12 @@ func printIDs(c *cobra.Command, all []data.Listed, limit int) error {
 		return nil
 	}
 	rows := [][]string{{"ID", "ENDS"}}
-	for _, one := range all {
+	for _, item := range all {
 		ends := "never"
-		if end := one.End(); !end.IsZero() {
-			ends = "in " + short(max(time.Until(end), 0))
+		if end := item.End(); !end.IsZero() {
+			ends = "in " + formatDuration(max(time.Until(end), 0))
 		}
-		rows = append(rows, []string{one.ID, ends})
+		rows = append(rows, []string{item.ID, ends})
 	}
 	if err := Table(c.OutOrStdout(), rows); err != nil {
 		return err
@@ -116,14 +116,14 @@ func printIDs(c *cobra.Command, all []data.Listed, limit int) error {
 	return nil
 }
 
-func (a asker) getData(place *dataPlace) *cobra.Command {
+func (a commandSet) getDataCommand(scope *dataScope) *cobra.Command {
 	return &cobra.Command{
 		Use: "get ID", Short: "Print a value or a file, byte for byte",
-		Args: dataID(1, 1, "name an id; `slimfaas data ls` lists them"),
+		Args: dataIDArgs(1, 1, "name an id; `slimfaas data ls` lists them"),
 		RunE: func(c *cobra.Command, args []string) error {
-			return a.with(c, func(ctx context.Context, e *Edge) error {
-				err := e.transfer(ctx, http.MethodGet, place.path(args[0], url.Values{}), nil, nil, c.OutOrStdout())
-				if missing(err) && !place.file {
+			return a.withEdge(c, func(ctx context.Context, e *Edge) error {
+				err := e.transfer(ctx, http.MethodGet, scope.path(args[0], url.Values{}), nil, nil, c.OutOrStdout())
+				if isNotFound(err) && !scope.file {
 					return fmt.Errorf("%w; for a file, add --file", err)
 				}
 				return err
@@ -132,10 +132,10 @@ func (a asker) getData(place *dataPlace) *cobra.Command {
 	}
 }
 
-func (a asker) putData(place *dataPlace) *cobra.Command {
+func (a commandSet) putDataCommand(scope *dataScope) *cobra.Command {
 	c := &cobra.Command{
 		Use: "put ID TEXT|@FILE|@-", Short: "Store a text, the content of a file, or the standard input",
-		Args: dataID(2, 2, "name an id, and a text or @FILE"),
+		Args: dataIDArgs(2, 2, "name an id, and a text or @FILE"),
 	}
 	ttl := c.Flags().Duration("ttl", 0, "when it ends, such as 10m; without: never")
 	kind := c.Flags().String("type", "", "the Content-Type of a file; without: by the file's extension")
@@ -147,7 +147,7 @@ func (a asker) putData(place *dataPlace) *cobra.Command {
 			}
 			query.Set("ttl", strconv.FormatInt(ttl.Milliseconds(), 10))
 		}
-		body, name, err := source(c, args[1])
+		body, name, err := openDataSource(c, args[1])
 		if err != nil {
 			return err
 		}
@@ -157,19 +157,20 @@ func (a asker) putData(place *dataPlace) *cobra.Command {
 		if name != "" {
 			header.Set("Content-Disposition", mime.FormatMediaType("attachment", map[string]string{"filename": name}))
 		}
-		return a.with(c, func(ctx context.Context, e *Edge) error {
-			return e.transfer(ctx, http.MethodPost, place.path("", query), header, body, io.Discard)
+		return a.withEdge(c, func(ctx context.Context, e *Edge) error {
+			return e.transfer(ctx, http.MethodPost, scope.path("", query), header, body, io.Discard)
 		})
 	}
 	return c
 }
 
-// source opens what a word stands for. name is that of a file; empty: the word names none.
-func source(c *cobra.Command, word string) (body io.ReadCloser, name string, err error) {
-	path, isFile := strings.CutPrefix(word, "@")
+// openDataSource opens an argument of the form TEXT, @FILE or @- (standard input). name is the file's base
+// name, or "" if the argument is not a file.
+func openDataSource(c *cobra.Command, arg string) (body io.ReadCloser, name string, err error) {
+	path, isFile := strings.CutPrefix(arg, "@")
 	switch {
 	case !isFile:
-		return io.NopCloser(strings.NewReader(word)), "", nil
+		return io.NopCloser(strings.NewReader(arg)), "", nil
 	case path == "-":
 		return io.NopCloser(c.InOrStdin()), "", nil
 	}
@@ -183,30 +184,30 @@ func source(c *cobra.Command, word string) (body io.ReadCloser, name string, err
 	return file, filepath.Base(path), nil
 }
 
-func (a asker) removeData(place *dataPlace) *cobra.Command {
+func (a commandSet) removeDataCommand(scope *dataScope) *cobra.Command {
 	return &cobra.Command{
-		Use: "rm ID", Short: "Delete a value or a file", Args: dataID(1, 1, "name an id; `slimfaas data ls` lists them"),
+		Use: "rm ID", Short: "Delete a value or a file", Args: dataIDArgs(1, 1, "name an id; `slimfaas data ls` lists them"),
 		RunE: func(c *cobra.Command, args []string) error {
-			return a.with(c, func(ctx context.Context, e *Edge) error {
-				return e.Ask(ctx, http.MethodDelete, place.path(args[0], url.Values{}), nil, nil)
+			return a.withEdge(c, func(ctx context.Context, e *Edge) error {
+				return e.Ask(ctx, http.MethodDelete, scope.path(args[0], url.Values{}), nil, nil)
 			})
 		},
 	}
 }
 
-// transfer sends a body and copies the answer to out, however long that takes.
+// transfer sends a request and copies the response body to out, without a timeout.
 func (e *Edge) transfer(
 	ctx context.Context, method, path string, header http.Header, body io.Reader, out io.Writer,
 ) error {
-	answer, err := e.send(ctx, method, path, header, body)
+	resp, err := e.send(ctx, method, path, header, body)
 	if err != nil {
 		return err
 	}
-	defer answer.Body.Close()
-	if err := refusal(answer); err != nil {
+	defer resp.Body.Close()
+	if err := checkResponse(resp); err != nil {
 		return err
 	}
-	if _, err := io.Copy(out, answer.Body); err != nil {
+	if _, err := io.Copy(out, resp.Body); err != nil {
 		return fmt.Errorf("the answer broke off: %w", err)
 	}
 	return nil

@@ -15,14 +15,15 @@ import (
 )
 
 const (
-	// askTimeout is how long an edge may take to answer what is no call of a function.
-	askTimeout = 10 * time.Second
-	// maxAnswer bounds what is read of such an answer, in bytes.
-	maxAnswer = 64 << 20
+	// requestTimeout limits an API request to the edge. It does not apply to function calls.
+	requestTimeout = 10 * time.Second
+	// maxResponseBytes limits the size of an API response.
+	maxResponseBytes = 64 << 20
 )
 
-// Variables reads which edge a person names by SLIMFAAS_URL, and their key, SLIMFAAS_API_KEY. Empty: not set.
-func Variables(environ []string) (address, key string) {
+// EdgeFromEnv returns the values of SLIMFAAS_URL and SLIMFAAS_API_KEY in environ. An unset variable yields
+// "".
+func Variables /*→EdgeFromEnv*/ (environ []string) (address, key string) {
 	for _, line := range environ {
 		switch name, value, _ := strings.Cut(line, "="); name {
 		case "SLIMFAAS_URL":
@@ -34,15 +35,15 @@ func Variables(environ []string) (address, key string) {
 	return address, key
 }
 
-// Edge is an edge to ask.
+// Edge is an HTTP client for one edge.
 type Edge struct {
 	url, key string
 	http     *http.Client
-	close    func()
+	onClose  func()
 }
 
-// withScheme completes host:port, as people type it. A host alone stays a mistake: it may stand for https, and a key
-// must not travel unencrypted by a guess.
+// withScheme adds a scheme to an address of the form host:port. A bare host is left as it is, and so stays
+// invalid: it may mean https, and a wrong guess would send the API key unencrypted.
 func withScheme(address string) string {
 	u, err := url.Parse("//" + address)
 	switch {
@@ -54,15 +55,15 @@ func withScheme(address string) string {
 	return "http://" + address
 }
 
-// NewEdge is the edge at host:port, http://host:port or https://host. key is shown as SlimFaas-Api-Key; empty: none.
-// end ends what leads there, such as a tunnel; nil: nothing has to end.
-func NewEdge(address, key string, end func()) (*Edge, error) {
+// NewEdge returns a client for the edge at host:port, http://host:port or https://host. If key is not empty,
+// it is sent as SlimFaas-Api-Key. If onClose is not nil, Close calls it, for example to shut down a tunnel.
+func NewEdge(address, key string, onClose func()) (*Edge, error) {
 	address = withScheme(address)
 	if u, err := url.Parse(address); err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
 		return nil, fmt.Errorf("%q is no address of an edge: SLIMFAAS_URL is host:port or https://host", address)
 	}
 	return &Edge{
-		url: strings.TrimRight(address, "/"), key: key, close: end,
+		url: strings.TrimRight(address, "/"), key: key, onClose: onClose,
 		http: &http.Client{
 			Transport:     &http.Transport{Proxy: http.ProxyFromEnvironment, DisableCompression: true},
 			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
@@ -70,18 +71,18 @@ func NewEdge(address, key string, end func()) (*Edge, error) {
 	}, nil
 }
 
-// URL is where the edge is, without a slash at its end.
+// URL returns the edge's base URL without a trailing slash.
 func (e *Edge) URL() string { return e.url }
 
-// Close ends the connections to the edge, and what leads there.
+// Close closes idle connections and calls the function that was passed to NewEdge.
 func (e *Edge) Close() {
 	e.http.CloseIdleConnections()
-	if e.close != nil {
-		e.close()
+	if e.onClose != nil {
+		e.onClose()
 	}
 }
 
-// send sends a request. The answer's body is the caller's to close.
+// send sends a request with the API key. The caller must close the response body.
 func (e *Edge) send(ctx context.Context, method, path string, header http.Header, body io.Reader) (*http.Response, error) {
 	request, err := http.NewRequestWithContext(ctx, method, e.url+path, body)
 	if err != nil {
@@ -93,35 +94,35 @@ func (e *Edge) send(ctx context.Context, method, path string, header http.Header
 	if e.key != "" {
 		request.Header.Set("SlimFaas-Api-Key", e.key)
 	}
-	answer, err := e.http.Do(request)
+	resp, err := e.http.Do(request)
 	if err != nil {
-		var at *url.Error
-		if errors.As(err, &at) {
-			err = at.Err // the address is in our words
+		var urlErr *url.Error
+		if errors.As(err, &urlErr) {
+			err = urlErr.Err // the message below already has the address
 		}
 		return nil, fmt.Errorf("no edge answers at %s: %w", e.url, err)
 	}
-	return answer, nil
+	return resp, nil
 }
 
-// refused is an answer that is no success.
-type refused struct {
-	status int
-	kind   string // the type of the problem; empty: it is none of ours
-	says   string
+// responseError is an HTTP error response.
+type responseError struct {
+	status      int
+	problemType string // the "type" of a problem details body, if any
+	message     string
 }
 
-func (r *refused) Error() string { return r.says }
+func (r *responseError) Error() string { return r.message }
 
-// missing reports whether err is a 404 that does not explain itself.
-func missing(err error) bool {
-	var r *refused
-	return errors.As(err, &r) && r.status == http.StatusNotFound && r.kind != "urn:slimfaas:not-a-function"
+// isNotFound reports whether err is a generic 404, whose cause the caller still has to find out.
+func isNotFound(err error) bool {
+	var r *responseError
+	return errors.As(err, &r) && r.status == http.StatusNotFound && r.problemType != "urn:slimfaas:not-a-function"
 }
 
-// refusal reads why an edge, or a function behind it, refuses. Nil: it does not.
-func refusal(answer *http.Response) error {
-	if answer.StatusCode < http.StatusBadRequest {
+// checkResponse returns a *responseError if resp has a status of 400 or above, and nil otherwise.
+func checkResponse(resp *http.Response) error {
+	if resp.StatusCode < http.StatusBadRequest {
 		return nil
 	}
 	var problem struct {
@@ -129,48 +130,50 @@ func refusal(answer *http.Response) error {
 		Title  string `json:"Title"`
 		Detail string `json:"Detail"`
 	}
-	_ = json.NewDecoder(io.LimitReader(answer.Body, 64<<10)).Decode(&problem) // anything else than a problem says no more than its status
-	says := "the answer is " + answer.Status
+	// If the body is not a problem details object, the status alone is reported.
+	_ = json.NewDecoder(io.LimitReader(resp.Body, 64<<10)).Decode(&problem)
+	message := "the answer is " + resp.Status
 	if text := cmp.Or(problem.Detail, problem.Title); text != "" {
-		says = fmt.Sprintf("%s (%d)", strings.Join(strings.Fields(text), " "), answer.StatusCode)
+		message = fmt.Sprintf("%s (%d)", strings.Join(strings.Fields(text), " "), resp.StatusCode)
 	}
-	return &refused{status: answer.StatusCode, kind: problem.Type, says: says}
+	return &responseError{status: resp.StatusCode, problemType: problem.Type, message: message}
 }
 
-// Ask sends JSON, where there is any, and reads a JSON answer into the value behind into, where there is one.
-func (e *Edge) Ask(ctx context.Context, method, path string, ask, into any, header ...string) error {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+// DoJSON sends a request with input as its JSON body and decodes the JSON response into into. Either may be
+// nil. header holds alternating names and values. The request times out after 10 seconds.
+func (e *Edge) Ask /*→DoJSON*/ (ctx context.Context, method, path string, input, into any, header ...string) error {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	return e.ask(ctx, method, path, ask, into, header...)
+	return e.doJSONNoTimeout(ctx, method, path, input, into, header...)
 }
 
-// ask is Ask without a limit of time.
-func (e *Edge) ask(ctx context.Context, method, path string, ask, into any, header ...string) error {
+// doJSONNoTimeout is like DoJSON, but only ctx limits how long it takes.
+func (e *Edge) doJSONNoTimeout(ctx context.Context, method, path string, input, into any, header ...string) error {
 	fields := http.Header{"Accept": {"application/json"}}
 	for i := 0; i+1 < len(header); i += 2 {
 		fields.Set(header[i], header[i+1])
 	}
 	var body io.Reader
-	if ask != nil {
-		text, err := json.Marshal(ask)
+	if input != nil {
+		text, err := json.Marshal(input)
 		if err != nil {
 			return fmt.Errorf("encoding the request: %w", err)
 		}
 		body = bytes.NewReader(text)
 		fields.Set("Content-Type", "application/json")
 	}
-	answer, err := e.send(ctx, method, path, fields, body)
+	resp, err := e.send(ctx, method, path, fields, body)
 	if err != nil {
 		return err
 	}
-	defer answer.Body.Close()
-	if err := refusal(answer); err != nil {
+	defer resp.Body.Close()
+	if err := checkResponse(resp); err != nil {
 		return err
 	}
 	if into == nil {
 		return nil
 	}
-	if err := json.NewDecoder(io.LimitReader(answer.Body, maxAnswer)).Decode(into); err != nil {
+	if err := json.NewDecoder(io.LimitReader(resp.Body, maxResponseBytes)).Decode(into); err != nil {
 		return fmt.Errorf("the answer of %s is not that of an edge: %w", e.url, err)
 	}
 	return nil

@@ -6,7 +6,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/cli"
 )
 
-func TestAddressesAsPeopleTypeThem(t *testing.T) {
+func TestNewEdgeParsesAddress(t *testing.T) {
 	t.Parallel()
 	for address, want := range map[string]string{
 		"localhost:30021": "http://localhost:30021", "[::1]:5001/": "http://[::1]:5001",

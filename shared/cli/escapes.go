@@ -4,5 +4,5 @@ package cli
 
 import "os"
 
-// obeyEscapes has nothing to do: these terminals always obey escape sequences.
-func obeyEscapes(*os.File) (undo func()) { return func() {} }
+// enableANSIEscapes does nothing, because Unix terminals always process escape sequences.
+func enableANSIEscapes(*os.File) (undo func()) { return func() {} }

@@ -6,8 +6,8 @@ import (
 	"golang.org/x/sys/windows"
 )
 
-// obeyEscapes makes a console obey escape sequences, which every console since Windows 10 can.
-func obeyEscapes(out *os.File) (undo func()) {
+// enableANSIEscapes turns on escape sequence processing, which consoles support since Windows 10.
+func enableANSIEscapes(out *os.File) (undo func()) {
 	console := windows.Handle(out.Fd())
 	var mode uint32
 	if windows.GetConsoleMode(console, &mode) != nil {

@@ -20,11 +20,11 @@ import (
 	"github.com/slimfaas/slimfaas/shared/program"
 )
 
-// asker makes the commands.
-type asker struct{ connect Connect }
+// commandSet builds the subcommands, which share one way of connecting to an edge.
+type commandSet struct{ connect Connect }
 
-// with runs do on the edge that was found.
-func (a asker) with(c *cobra.Command, do func(context.Context, *Edge) error) error {
+// withEdge connects to the edge, calls do, and closes the connection.
+func (a commandSet) withEdge(c *cobra.Command, do func(context.Context, *Edge) error) error {
 	edge, err := a.connect(c.Context())
 	if err != nil {
 		return err
@@ -33,11 +33,11 @@ func (a asker) with(c *cobra.Command, do func(context.Context, *Edge) error) err
 	return do(c.Context(), edge)
 }
 
-// Function is a line of an edge's list of functions.
+// Function is an entry in an edge's list of functions.
 type Function struct {
 	Name       string `json:"Name"`
 	State      string `json:"State"`  // Ready, Starting, Draining, Asleep, Crashing or Broken
-	Reason     string `json:"Reason"` // why it has its replicas; empty: the caller may not know
+	Reason     string `json:"Reason"` // explains the replica count; empty if the caller may not see it
 	Visibility string `json:"Visibility"`
 	PodType    string `json:"PodType"`
 
@@ -47,12 +47,12 @@ type Function struct {
 	// Paused is true while an operator holds the function at zero replicas.
 	Paused bool `json:"Paused,omitempty"`
 
-	// Trouble is the kind of the function's worst trouble, and TroubleText is its sentence.
+	// Trouble is the kind of the function's most severe health issue, and TroubleText describes it.
 	Trouble     string `json:"Trouble,omitempty"`
 	TroubleText string `json:"TroubleText,omitempty"`
 }
 
-// Functions lists what the edge knows.
+// Functions returns the functions that are visible to this caller.
 func (e *Edge) Functions(ctx context.Context) ([]Function, error) {
 	var home struct {
 		Functions []Function `json:"Functions"`
@@ -60,29 +60,30 @@ func (e *Edge) Functions(ctx context.Context) ([]Function, error) {
 	return home.Functions, e.Ask(ctx, http.MethodGet, "/", nil, &home)
 }
 
-const nameOne = "name a function; `slimfaas ls` lists them"
+const missingFunctionMessage = "name a function; `slimfaas ls` lists them"
 
-// knows says whether there is a function of that name.
-func (e *Edge) knows(ctx context.Context, name string) bool {
+// hasFunction reports whether the edge has a function with the given name.
+func (e *Edge) hasFunction(ctx context.Context, name string) bool {
 	return e.Ask(ctx, http.MethodGet, "/status-function/"+url.PathEscape(name), nil, nil) == nil
 }
 
-// noFunction says what a 404 about a function means. Some routes are for operators alone, and answer others as if there were none.
-func (e *Edge) noFunction(ctx context.Context, name string) error {
-	if e.knows(ctx, name) {
-		return e.noOperator()
+// explainFunctionNotFound returns the error for a 404 from a route about a function. Operator-only routes
+// also respond with 404 to other callers, so it checks whether the function exists.
+func (e *Edge) explainFunctionNotFound(ctx context.Context, name string) error {
+	if e.hasFunction(ctx, name) {
+		return e.operatorOnlyError()
 	}
 	return e.NoSuch(ctx, name)
 }
 
-func (e *Edge) noOperator() error {
+func (e *Edge) operatorOnlyError() error {
 	return fmt.Errorf("%s tells this to operators only: ask from inside the container, as in `docker exec NAME /edge ls`, or its port 5001", e.url)
 }
 
-// names completes the names of functions.
-func (a asker) names(c *cobra.Command, args []string, _ string) (names []string, _ cobra.ShellCompDirective) {
+// completeFunctionNames provides shell completion for a function name.
+func (a commandSet) completeFunctionNames(c *cobra.Command, args []string, _ string) (names []string, _ cobra.ShellCompDirective) {
 	if len(args) == 0 {
-		_ = a.with(c, func(ctx context.Context, e *Edge) error { // a shell that completes wants no errors
+		_ = a.withEdge(c, func(ctx context.Context, e *Edge) error { // completion ignores errors
 			all, err := e.Functions(ctx)
 			for _, f := range all {
 				names = append(names, f.Name)
@@ -93,29 +94,29 @@ func (a asker) names(c *cobra.Command, args []string, _ string) (names []string,
 	return names, cobra.ShellCompDirectiveNoFileComp
 }
 
-func (a asker) list() *cobra.Command {
+func (a commandSet) listCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "ls", Short: "List the functions: which are awake, why, and what is wrong", GroupID: functions,
+		Use: "ls", Short: "List the functions: which are awake, why, and what is wrong", GroupID: groupFunctions,
 		Aliases: []string{"list", "status", "ps"}, Args: Words(0, 0, ""),
 	}
-	raw := JSONFlag(c)
+	asJSON := JSONFlag(c)
 	watch := c.Flags().BoolP("watch", "w", false, "list them again when something changes, until Ctrl-C")
 	c.RunE = func(c *cobra.Command, _ []string) error {
-		return a.with(c, func(ctx context.Context, e *Edge) error {
+		return a.withEdge(c, func(ctx context.Context, e *Edge) error {
 			if *watch {
-				return e.watchFunctions(ctx, c.OutOrStdout(), *raw)
+				return e.watchFunctions(ctx, c.OutOrStdout(), *asJSON)
 			}
-			if *raw {
+			if *asJSON {
 				var home struct {
 					Functions json.RawMessage `json:"Functions"`
 				}
-				if err := e.Ask(ctx, http.MethodGet, withTroubles, nil, &home); err != nil {
+				if err := e.Ask(ctx, http.MethodGet, overviewPath, nil, &home); err != nil {
 					return err
 				}
 				return PrintJSON(c.OutOrStdout(), home.Functions)
 			}
 			var all overview
-			if err := e.Ask(ctx, http.MethodGet, withTroubles, nil, &all); err != nil {
+			if err := e.Ask(ctx, http.MethodGet, overviewPath, nil, &all); err != nil {
 				return err
 			}
 			return all.print(c.OutOrStdout())
@@ -137,7 +138,7 @@ func functionRows(all []Function) [][]string {
 	return rows
 }
 
-// displayState is a function's state as people read it. Programs see a paused function as Asleep or Draining.
+// displayState returns the state shown to users. The API reports a paused function as Asleep or Draining.
 func displayState(state string, paused bool) string {
 	if paused && state == "Asleep" {
 		return "Paused"
@@ -145,15 +146,15 @@ func displayState(state string, paused bool) string {
 	return state
 }
 
-// watchPause is the time between two lists of functions.
-const watchPause = 500 * time.Millisecond
+// watchInterval is how often `ls --watch` polls the edge.
+const watchInterval = 500 * time.Millisecond
 
 // watchFunctions prints the list of functions whenever it has changed, until ctx ends.
-func (e *Edge) watchFunctions(ctx context.Context, out io.Writer, raw bool) error {
-	told := ""
+func (e *Edge) watchFunctions(ctx context.Context, out io.Writer, asJSON bool) error {
+	lastPrinted := ""
 	for {
 		var all overview
-		err := e.Ask(ctx, http.MethodGet, withTroubles, nil, &all)
+		err := e.Ask(ctx, http.MethodGet, overviewPath, nil, &all)
 		if ctx.Err() != nil {
 			return nil
 		}
@@ -161,7 +162,7 @@ func (e *Edge) watchFunctions(ctx context.Context, out io.Writer, raw bool) erro
 			return err
 		}
 		var text strings.Builder
-		if raw {
+		if asJSON {
 			err = PrintJSON(&text, all.Functions)
 		} else {
 			err = all.print(&text)
@@ -169,43 +170,43 @@ func (e *Edge) watchFunctions(ctx context.Context, out io.Writer, raw bool) erro
 		if err != nil {
 			return err
 		}
-		if now := text.String(); now != told {
-			if told != "" {
+		if now := text.String(); now != lastPrinted {
+			if lastPrinted != "" {
 				fmt.Fprintln(out)
 			}
 			fmt.Fprint(out, now)
-			told = now
+			lastPrinted = now
 		}
-		if !notify.Pause(ctx, watchPause) {
+		if !notify.Pause(ctx, watchInterval) {
 			return nil
 		}
 	}
 }
 
-func (a asker) wake() *cobra.Command {
+func (a commandSet) wakeCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "wake FUNCTION", Short: "Wake a function that sleeps", GroupID: functions,
-		Example: "  slimfaas wake fibonacci1 --wait 30s", ValidArgsFunction: a.names,
-		Args: Words(1, 1, nameOne),
+		Use: "wake FUNCTION", Short: "Wake a function that sleeps", GroupID: groupFunctions,
+		Example: "  slimfaas wake fibonacci1 --wait 30s", ValidArgsFunction: a.completeFunctionNames,
+		Args: Words(1, 1, missingFunctionMessage),
 	}
 	wait := c.Flags().Duration("wait", 0, "wait until it is ready, for at most 1m")
 	c.RunE = func(c *cobra.Command, args []string) error {
-		if *wait < 0 || *wait > longestWait {
-			return program.Misusef("--wait is at most %s", short(longestWait))
+		if *wait < 0 || *wait > maxLongPoll {
+			return program.Misusef("--wait is at most %s", formatDuration(maxLongPoll))
 		}
-		return a.with(c, func(ctx context.Context, e *Edge) error {
-			path, says := "/wake-function/"+url.PathEscape(args[0]), called(c.Root(), " wakes; `slimfaas ls` shows when it is ready")
+		return a.withEdge(c, func(ctx context.Context, e *Edge) error {
+			path, message := "/wake-function/"+url.PathEscape(args[0]), withProgramName(c.Root(), " wakes; `slimfaas ls` shows when it is ready")
 			if *wait > 0 {
-				path, says = path+"?wait="+wait.String(), " is ready"
+				path, message = path+"?wait="+wait.String(), " is ready"
 			}
-			ctx, cancel := context.WithTimeout(ctx, *wait+askTimeout)
+			ctx, cancel := context.WithTimeout(ctx, *wait+requestTimeout)
 			defer cancel()
-			err := e.ask(ctx, http.MethodPost, path, nil, nil)
-			if missing(err) {
-				return e.noFunction(ctx, args[0])
+			err := e.doJSONNoTimeout(ctx, http.MethodPost, path, nil, nil)
+			if isNotFound(err) {
+				return e.explainFunctionNotFound(ctx, args[0])
 			}
 			if err == nil {
-				fmt.Fprintln(c.OutOrStdout(), args[0]+says)
+				fmt.Fprintln(c.OutOrStdout(), args[0]+message)
 			}
 			return err
 		})
@@ -213,39 +214,39 @@ func (a asker) wake() *cobra.Command {
 	return c
 }
 
-func (a asker) scale() *cobra.Command {
+func (a commandSet) scaleCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "scale FUNCTION REPLICAS", Short: "Give a function a number of replicas for a while", GroupID: functions,
-		Example: "  slimfaas scale fibonacci1 3 --for 10m", ValidArgsFunction: a.names,
+		Use: "scale FUNCTION REPLICAS", Short: "Give a function a number of replicas for a while", GroupID: groupFunctions,
+		Example: "  slimfaas scale fibonacci1 3 --for 10m", ValidArgsFunction: a.completeFunctionNames,
 		Args: Words(2, 2, "name a function and a number of replicas, as in `slimfaas scale fibonacci1 3`"),
 	}
-	during := c.Flags().Duration("for", time.Minute, "how long; then SlimFaas decides again")
-	raw := JSONFlag(c)
+	duration := c.Flags().Duration("for", time.Minute, "how long; then SlimFaas decides again")
+	asJSON := JSONFlag(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		replicas, err := strconv.ParseUint(args[1], 10, 31)
 		if err != nil {
 			return program.Misusef("%q is no number of replicas", args[1])
 		}
-		if *during < time.Second {
-			return program.Misusef("--for %s is less than a second", *during)
+		if *duration < time.Second {
+			return program.Misusef("--for %s is less than a second", *duration)
 		}
-		return a.with(c, func(ctx context.Context, e *Edge) error {
-			var answer json.RawMessage
-			ask := map[string]any{"Replicas": replicas, "ForSeconds": int64(*during / time.Second)}
-			err := e.Ask(ctx, http.MethodPut, "/scale/"+url.PathEscape(args[0]), ask, &answer)
+		return a.withEdge(c, func(ctx context.Context, e *Edge) error {
+			var resp json.RawMessage
+			body := map[string]any{"Replicas": replicas, "ForSeconds": int64(*duration / time.Second)}
+			err := e.Ask(ctx, http.MethodPut, "/scale/"+url.PathEscape(args[0]), body, &resp)
 			switch {
-			case missing(err):
-				return e.noFunction(ctx, args[0])
+			case isNotFound(err):
+				return e.explainFunctionNotFound(ctx, args[0])
 			case err != nil:
 				return err
-			case *raw:
-				return PrintJSON(c.OutOrStdout(), answer)
+			case *asJSON:
+				return PrintJSON(c.OutOrStdout(), resp)
 			}
-			fmt.Fprintf(c.OutOrStdout(), "%s gets %s for %s\n", args[0], count(replicas, "replica"), short(*during))
+			fmt.Fprintf(c.OutOrStdout(), "%s gets %s for %s\n", args[0], pluralize(replicas, "replica"), formatDuration(*duration))
 			var state sleepState
-			err = json.Unmarshal(answer, &state)
+			err = json.Unmarshal(resp, &state)
 			if err == nil && replicas == 0 && state.staysAwake() {
-				fmt.Fprintf(c.OutOrStdout(), "%s stays awake for now: %s\n", args[0], state.cause())
+				fmt.Fprintf(c.OutOrStdout(), "%s stays awake for now: %s\n", args[0], state.awakeReason())
 			}
 			return nil
 		})
@@ -253,7 +254,7 @@ func (a asker) scale() *cobra.Command {
 	return c
 }
 
-// explanation is what the leading scaler says of a function.
+// explanation is the response of /explain: the leading scaler's reasons for a function's replica count.
 type explanation struct {
 	Function          string `json:"Function"`
 	Reason            string `json:"Reason"`
@@ -275,7 +276,7 @@ type explanation struct {
 	Facts struct {
 		InFlight   int `json:"InFlight"`
 		Streams    int `json:"Streams"`
-		Parked     int `json:"Parked"`
+		Pending    int `json:"Parked"`
 		Deliveries int `json:"Deliveries"`
 		Queued     int `json:"Queued"`
 		Running    int `json:"Running"`
@@ -297,8 +298,8 @@ type explanation struct {
 			Unknown string `json:"Unknown"`
 		} `json:"Signals"`
 		Limits []struct {
-			Name  string `json:"Name"`
-			Words string `json:"Words"`
+			Name        string `json:"Name"`
+			Description string `json:"Words"`
 		} `json:"Limits"`
 		Changes []struct {
 			AgoMs  int64  `json:"AgoMs"`
@@ -313,39 +314,39 @@ type explanation struct {
 	Warnings []string `json:"Warnings"`
 }
 
-func (a asker) explain() *cobra.Command {
+func (a commandSet) explainCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "explain FUNCTION", Short: "Say why a function sleeps or is awake, and what is wrong with it", GroupID: functions,
+		Use: "explain FUNCTION", Short: "Say why a function sleeps or is awake, and what is wrong with it", GroupID: groupFunctions,
 		Example: "  slimfaas explain fibonacci1\n  slimfaas explain job/greet               # why the runs of a job wait",
-		Args:    Words(1, 1, nameOne), ValidArgsFunction: a.names,
+		Args:    Words(1, 1, missingFunctionMessage), ValidArgsFunction: a.completeFunctionNames,
 	}
-	raw := JSONFlag(c)
+	asJSON := JSONFlag(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
-		return a.with(c, func(ctx context.Context, e *Edge) error {
-			var answer json.RawMessage
-			job, ofJob := strings.CutPrefix(args[0], "job/")
+		return a.withEdge(c, func(ctx context.Context, e *Edge) error {
+			var resp json.RawMessage
+			job, isJob := strings.CutPrefix(args[0], "job/")
 			path := "/explain/" + url.PathEscape(args[0])
-			if ofJob {
+			if isJob {
 				path = "/explain/job/" + url.PathEscape(job)
 			}
-			err := e.Ask(ctx, http.MethodGet, path, nil, &answer)
+			err := e.Ask(ctx, http.MethodGet, path, nil, &resp)
 			switch {
-			case missing(err) && ofJob:
+			case isNotFound(err) && isJob:
 				if e.Ask(ctx, http.MethodGet, "/job/"+url.PathEscape(job), nil, nil) == nil {
-					return e.noOperator()
+					return e.operatorOnlyError()
 				}
-				return e.noJob(ctx, job)
-			case missing(err):
-				return e.noFunction(ctx, args[0])
+				return e.unknownJobError(ctx, job)
+			case isNotFound(err):
+				return e.explainFunctionNotFound(ctx, args[0])
 			case err != nil:
 				return err
-			case *raw:
-				return PrintJSON(c.OutOrStdout(), answer)
-			case ofJob:
-				return explainJob(c.OutOrStdout(), answer)
+			case *asJSON:
+				return PrintJSON(c.OutOrStdout(), resp)
+			case isJob:
+				return explainJob(c.OutOrStdout(), resp)
 			}
 			var x explanation
-			if err := json.Unmarshal(answer, &x); err != nil {
+			if err := json.Unmarshal(resp, &x); err != nil {
 				return fmt.Errorf("reading the explanation: %w", err)
 			}
 			return x.print(c.OutOrStdout())
@@ -354,7 +355,7 @@ func (a asker) explain() *cobra.Command {
 	return c
 }
 
-// print says it in words: first what matters, then the facts behind it, without those that are empty.
+// print writes a one-line summary followed by a table of the details that are not empty.
 func (x *explanation) print(out io.Writer) error {
 	state := "sleeps"
 	switch {
@@ -367,58 +368,58 @@ func (x *explanation) print(out io.Writer) error {
 	}
 	fmt.Fprintf(out, "%s %s: %s.\n", x.Function, state, printable.Escape(cmp.Or(strings.TrimPrefix(x.Reason, "it sleeps: "), "no reason is known")))
 	var rows [][]string
-	say := func(what string, values ...string) {
+	addRows := func(label string, values ...string) {
 		for _, value := range values {
 			if value != "" {
-				rows = append(rows, []string{"  " + what, value})
-				what = ""
+				rows = append(rows, []string{"  " + label, value})
+				label = ""
 			}
 		}
 	}
 	f := &x.Facts
-	say("changes with", x.WhatWouldChangeIt)
-	say("replicas", counts(
+	addRows("changes with", x.WhatWouldChangeIt)
+	addRows("replicas", formatCounts(
 		"wanted", x.Replicas.Wanted, "ready", x.Replicas.Ready, "starting", x.Replicas.Starting, "finishing their calls", x.Replicas.Draining,
 	))
-	say("scaled by", x.ScaledBy)
-	say("calls", counts(
-		"running", f.InFlight+f.Deliveries, "open streams", f.Streams, "held until it is ready", f.Parked,
+	addRows("scaled by", x.ScaledBy)
+	addRows("calls", formatCounts(
+		"running", f.InFlight+f.Deliveries, "open streams", f.Streams, "held until it is ready", f.Pending,
 		"in the queue", f.Queued, "waiting for another try", f.Waiting, "waiting for a callback", f.Awaiting,
 	))
-	say("async calls", x.AsyncCalls)
+	addRows("async calls", x.AsyncCalls)
 	if f.NextTryInMs != nil {
-		say("next try", "in "+short(time.Duration(*f.NextTryInMs)*time.Millisecond))
+		addRows("next try", "in "+formatDuration(time.Duration(*f.NextTryInMs)*time.Millisecond))
 	}
 	if f.LastActiveAgoMs != nil {
-		say("last used", short(time.Duration(*f.LastActiveAgoMs)*time.Millisecond)+" ago")
+		addRows("last used", formatDuration(time.Duration(*f.LastActiveAgoMs)*time.Millisecond)+" ago")
 	}
 	if s := x.Scaling; s != nil {
 		if s.Suggested {
-			say("suggestion", count(s.Replicas, "replica"))
+			addRows("suggestion", pluralize(s.Replicas, "replica"))
 		}
 		for _, signal := range s.Signals {
-			say(signal.Name, signal.Formula, signal.Unknown)
+			addRows(signal.Name, signal.Formula, signal.Unknown)
 		}
 		for _, limit := range s.Limits {
-			say("limit", limit.Name+": "+limit.Words)
+			addRows("limit", limit.Name+": "+limit.Description)
 		}
 		const shown = 3 // --json has all of them
 		for _, change := range slices.Backward(s.Changes[max(len(s.Changes)-shown, 0):]) {
-			ago := short(time.Duration(change.AgoMs) * time.Millisecond)
-			say("changed", fmt.Sprintf("%s ago from %d to %d: %s", ago, change.From, change.To, change.Reason))
+			ago := formatDuration(time.Duration(change.AgoMs) * time.Millisecond)
+			addRows("changed", fmt.Sprintf("%s ago from %d to %d: %s", ago, change.From, change.To, change.Reason))
 		}
 	}
-	say("depends on", strings.Join(f.DependsOn, ", "))
-	say("waits for", strings.Join(x.Awaited, ", "))
-	say("port", x.Port)
-	say("not ready", x.NotReady...)
-	say("PROBLEM", x.Problems...)
-	say("warning", x.Warnings...)
+	addRows("depends on", strings.Join(f.DependsOn, ", "))
+	addRows("waits for", strings.Join(x.Awaited, ", "))
+	addRows("port", x.Port)
+	addRows("not ready", x.NotReady...)
+	addRows("PROBLEM", x.Problems...)
+	addRows("warning", x.Warnings...)
 	return Table(out, rows)
 }
 
-// counts writes pairs of a name and a number as "2 ready, 1 starting", without those that are 0.
-func counts(pairs ...any) string {
+// formatCounts formats alternating labels and numbers as "2 ready, 1 starting", omitting zeros.
+func formatCounts(pairs ...any) string {
 	var all []string
 	for i := 0; i+1 < len(pairs); i += 2 {
 		if pairs[i+1] != 0 {
@@ -428,16 +429,16 @@ func counts(pairs ...any) string {
 	return cmp.Or(strings.Join(all, ", "), "none")
 }
 
-// count is a number with its noun.
-func count[N ~int | ~uint64](n N, noun string) string {
+// pluralize returns n followed by noun, in the plural unless n is 1.
+func pluralize[N ~int | ~uint64](n N, noun string) string {
 	if n == 1 {
 		return "1 " + noun
 	}
 	return fmt.Sprintf("%d %ss", n, noun)
 }
 
-// short writes a duration as people say it: with its largest unit, or two.
-func short(d time.Duration) string {
+// formatDuration rounds d to its largest one or two units, as in "3d" or "1h30m".
+func formatDuration(d time.Duration) string {
 	switch {
 	case d >= 48*time.Hour:
 		return fmt.Sprintf("%dd", d/(24*time.Hour))

@@ -16,14 +16,14 @@ import (
 
 // processGroup is a command and the processes that it starts.
 type processGroup struct {
-	id       int
-	terminal *os.File // handed to the group; nil if there is none
-	watchdog *exec.Cmd
-	lifeline io.WriteCloser // the watchdog's stdin
+	id            int
+	terminal      *os.File // the terminal given to the group, or nil
+	watchdog      *exec.Cmd
+	watchdogStdin io.WriteCloser
 }
 
-// startGroup starts a command in a process group of its own. If this process is in the foreground of the terminal
-// on stdin, the group takes its place, so that it can read input and gets Ctrl-C.
+// startGroup starts a command in its own process group. If this process is in the foreground of the terminal
+// on stdin, the new group becomes the foreground group, so that it can read input and receives Ctrl-C.
 func startGroup(command *exec.Cmd) (*processGroup, error) {
 	g := &processGroup{}
 	command.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
@@ -57,18 +57,18 @@ func (g *processGroup) startWatchdog() {
 	watchdog.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	lifeline, err := watchdog.StdinPipe()
 	if err == nil && watchdog.Start() == nil {
-		g.watchdog, g.lifeline = watchdog, lifeline
+		g.watchdog, g.watchdogStdin = watchdog, lifeline
 	}
 }
 
-func (g *processGroup) alive() bool { return syscall.Kill(-g.id, 0) == nil }
-func (g *processGroup) terminate()  { _ = syscall.Kill(-g.id, syscall.SIGTERM) }
-func (g *processGroup) kill()       { _ = syscall.Kill(-g.id, syscall.SIGKILL) }
+func (g *processGroup) isAlive() bool { return syscall.Kill(-g.id, 0) == nil }
+func (g *processGroup) terminate()    { _ = syscall.Kill(-g.id, syscall.SIGTERM) }
+func (g *processGroup) kill()         { _ = syscall.Kill(-g.id, syscall.SIGKILL) }
 
-// close dismisses the watchdog and takes the terminal back.
+// close stops the watchdog and moves this process back into the terminal's foreground.
 func (g *processGroup) close() {
 	if g.watchdog != nil {
-		_, _ = io.WriteString(g.lifeline, "\n")
+		_, _ = io.WriteString(g.watchdogStdin, "\n")
 		_ = g.watchdog.Wait()
 	}
 	if g.terminal != nil {

@@ -17,9 +17,9 @@ func startGroup(command *exec.Cmd) (*processGroup, error) {
 	return &processGroup{command.Process}, nil
 }
 
-func (g *processGroup) alive() bool { return false }
-func (g *processGroup) kill()       { _ = g.process.Kill() }
-func (g *processGroup) close()      {}
+func (g *processGroup) isAlive() bool { return false }
+func (g *processGroup) kill()         { _ = g.process.Kill() }
+func (g *processGroup) close()        {}
 
 func (g *processGroup) terminate() {
 	_ = exec.Command("taskkill", "/F", "/T", "/PID", strconv.Itoa(g.process.Pid)).Run() //nolint:gosec,noctx // kill follows

@@ -18,8 +18,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/program"
 )
 
-// run is one run of a job.
-type run struct {
+// jobRun is the status of one run of a job.
+type jobRun struct {
 	ID       string `json:"Id"`
 	State    string `json:"State"`
 	ExitCode *int   `json:"ExitCode"`
@@ -27,23 +27,23 @@ type run struct {
 	Output   string `json:"Output"`
 }
 
-func (a asker) run() *cobra.Command {
+func (a commandSet) runCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "run JOB [ARGUMENT]...", Short: "Run a job, with arguments", GroupID: stored,
+		Use: "run JOB [ARGUMENT]...", Short: "Run a job, with arguments", GroupID: groupStored,
 		Example: "  slimfaas run greet world --logs\n  slimfaas run greet -- --loud world      # what begins with a dash stands behind --",
-		Args:    Words(1, 1<<20, "name a job; `slimfaas jobs` lists them"), ValidArgsFunction: a.jobNames,
+		Args:    Words(1, 1<<20, "name a job; `slimfaas jobs` lists them"), ValidArgsFunction: a.completeJobNames,
 	}
 	wait := c.Flags().Bool("wait", false, "wait for the end, and print what the job printed; a failed run ends with status 1")
 	logs := c.Flags().Bool("logs", false, "print what the job prints while it runs, and wait for its end as --wait does")
 	environment := c.Flags().StringArrayP("env", "e", nil, "a variable for this run, as in NAME=value")
-	raw := JSONFlag(c)
+	asJSON := JSONFlag(c)
 	c.MarkFlagsMutuallyExclusive("logs", "json")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		type variable struct {
 			Name  string `json:"Name"`
 			Value string `json:"Value"`
 		}
-		ask := struct {
+		body := struct {
 			Args         []string   `json:"Args"`
 			Environments []variable `json:"Environments,omitempty"`
 		}{Args: args[1:]}
@@ -52,55 +52,55 @@ func (a asker) run() *cobra.Command {
 			if !ok || name == "" {
 				return program.Misusef("--env %q is no variable; write NAME=value", line)
 			}
-			ask.Environments = append(ask.Environments, variable{name, value})
+			body.Environments = append(body.Environments, variable{name, value})
 		}
-		return a.with(c, func(ctx context.Context, e *Edge) error {
-			var answer json.RawMessage
-			var accepted run
+		return a.withEdge(c, func(ctx context.Context, e *Edge) error {
+			var resp json.RawMessage
+			var accepted jobRun
 			path := "/job/" + url.PathEscape(args[0])
-			err := e.Ask(ctx, http.MethodPost, path, ask, &answer)
-			if missing(err) {
+			err := e.Ask(ctx, http.MethodPost, path, body, &resp)
+			if isNotFound(err) {
 				if c.ArgsLenAtDash() == 0 { // run -- npm start
 					return fmt.Errorf("`slimfaas run` runs a job, and there is no job %q; to run the application of this folder, type `slimfaas up -- %s`",
 						args[0], strings.Join(args, " "))
 				}
-				return e.noJob(ctx, args[0])
+				return e.unknownJobError(ctx, args[0])
 			}
 			if err == nil {
-				err = json.Unmarshal(answer, &accepted)
+				err = json.Unmarshal(resp, &accepted)
 			}
 			if err == nil && *logs {
 				err = e.Logs(ctx, c.OutOrStdout(), Logs{Name: args[0], Run: accepted.ID, Lines: 1000, Follow: true})
 			}
 			if err == nil && (*wait || *logs) {
-				answer, err = e.follow(ctx, path+"/"+accepted.ID, true)
+				resp, err = e.fetchStatus(ctx, path+"/"+accepted.ID, true)
 			}
 			switch {
 			case err != nil:
 				return err
-			case *raw:
-				if err := PrintJSON(c.OutOrStdout(), answer); err != nil || !*wait {
+			case *asJSON:
+				if err := PrintJSON(c.OutOrStdout(), resp); err != nil || !*wait {
 					return err
 				}
 			case !*wait && !*logs:
 				fmt.Fprintln(c.OutOrStdout(), accepted.ID)
 				return nil
 			}
-			var ended run
-			if err := json.Unmarshal(answer, &ended); err != nil {
+			var finished jobRun
+			if err := json.Unmarshal(resp, &finished); err != nil {
 				return fmt.Errorf("reading the run: %w", err)
 			}
-			if !*raw && !*logs {
-				fmt.Fprint(c.OutOrStdout(), printable.String(ended.Output))
+			if !*asJSON && !*logs {
+				fmt.Fprint(c.OutOrStdout(), printable.String(finished.Output))
 			}
-			return ended.failure()
+			return finished.err()
 		})
 	}
 	return c
 }
 
-// failure says how a run ended that did not succeed.
-func (r *run) failure() error {
+// err returns an error that describes how the run ended, or nil if it succeeded.
+func (r *jobRun) err() error {
 	if r.State == "Succeeded" {
 		return nil
 	}
@@ -117,7 +117,7 @@ func (r *run) failure() error {
 	return errors.New(text)
 }
 
-// jobStatus is a job with its runs that have not ended.
+// jobStatus describes a job and its unfinished runs.
 type jobStatus struct {
 	Name        string     `json:"Name"`
 	Visibility  string     `json:"Visibility"`
@@ -126,9 +126,9 @@ type jobStatus struct {
 	Problems    []string   `json:"Problems"`
 }
 
-func (a asker) jobNames(c *cobra.Command, args []string, _ string) (names []string, _ cobra.ShellCompDirective) {
+func (a commandSet) completeJobNames(c *cobra.Command, args []string, _ string) (names []string, _ cobra.ShellCompDirective) {
 	if len(args) == 0 {
-		_ = a.with(c, func(ctx context.Context, e *Edge) error { // a shell that completes wants no errors
+		_ = a.withEdge(c, func(ctx context.Context, e *Edge) error { // completion ignores errors
 			var all []jobStatus
 			err := e.Ask(ctx, http.MethodGet, "/jobs/status", nil, &all)
 			for _, job := range all {
@@ -140,33 +140,33 @@ func (a asker) jobNames(c *cobra.Command, args []string, _ string) (names []stri
 	return names, cobra.ShellCompDirectiveNoFileComp
 }
 
-func (a asker) jobs() *cobra.Command {
+func (a commandSet) jobsCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "jobs [JOB]", Short: "List the jobs, or the runs of one", GroupID: stored, Args: Words(0, 1, ""), ValidArgsFunction: a.jobNames,
+		Use: "jobs [JOB]", Short: "List the jobs, or the runs of one", GroupID: groupStored, Args: Words(0, 1, ""), ValidArgsFunction: a.completeJobNames,
 	}
-	raw := JSONFlag(c)
+	asJSON := JSONFlag(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		path, rows := "/jobs/status", jobRows
 		if len(args) == 1 {
 			path, rows = "/job/"+url.PathEscape(args[0]), runRows
 		}
-		return a.with(c, func(ctx context.Context, e *Edge) error {
-			var answer json.RawMessage
-			err := e.Ask(ctx, http.MethodGet, path, nil, &answer)
+		return a.withEdge(c, func(ctx context.Context, e *Edge) error {
+			var resp json.RawMessage
+			err := e.Ask(ctx, http.MethodGet, path, nil, &resp)
 			switch {
-			case missing(err) && len(args) == 1:
-				return e.noJob(ctx, args[0])
+			case isNotFound(err) && len(args) == 1:
+				return e.unknownJobError(ctx, args[0])
 			case err != nil:
 				return err
-			case *raw:
-				return PrintJSON(c.OutOrStdout(), answer)
+			case *asJSON:
+				return PrintJSON(c.OutOrStdout(), resp)
 			}
-			table, err := rows(answer)
+			table, err := rows(resp)
 			if err != nil {
 				return fmt.Errorf("reading the jobs: %w", err)
 			}
 			if len(table) == 1 {
-				fmt.Fprintln(c.OutOrStdout(), called(c.Root(), "There are none yet. docs/jobs.md shows how to make a job, `slimfaas run JOB` runs it."))
+				fmt.Fprintln(c.OutOrStdout(), withProgramName(c.Root(), "There are none yet. docs/jobs.md shows how to make a job, `slimfaas run JOB` runs it."))
 				return nil
 			}
 			return Table(c.OutOrStdout(), table)
@@ -175,8 +175,8 @@ func (a asker) jobs() *cobra.Command {
 	return c
 }
 
-// explainJob says in words why the runs of a job wait.
-func explainJob(out io.Writer, answer []byte) error {
+// explainJob prints the response of /explain/job, which says why a job's runs are waiting.
+func explainJob(out io.Writer, resp []byte) error {
 	var x struct {
 		Job               string   `json:"Job"`
 		Reason            string   `json:"Reason"`
@@ -192,11 +192,11 @@ func explainJob(out io.Writer, answer []byte) error {
 			Why   string `json:"Why"`
 		} `json:"Runs"`
 	}
-	if err := json.Unmarshal(answer, &x); err != nil {
+	if err := json.Unmarshal(resp, &x); err != nil {
 		return fmt.Errorf("reading the explanation: %w", err)
 	}
 	fmt.Fprintf(out, "%s: %s.\n", x.Job, printable.Escape(x.Reason))
-	rows := [][]string{{"  runs", counts("running", x.Running, "waiting", x.Queued)}, {"  at once", strconv.Itoa(x.NumberParallelJob) + " (NumberParallelJob)"}}
+	rows := [][]string{{"  runs", formatCounts("running", x.Running, "waiting", x.Queued)}, {"  at once", strconv.Itoa(x.NumberParallelJob) + " (NumberParallelJob)"}}
 	for _, function := range x.Awaited {
 		rows = append(rows, []string{"  waits for", function})
 	}
@@ -211,9 +211,9 @@ func explainJob(out io.Writer, answer []byte) error {
 	return Table(out, rows)
 }
 
-func jobRows(answer []byte) ([][]string, error) {
+func jobRows(resp []byte) ([][]string, error) {
 	var all []jobStatus
-	err := json.Unmarshal(answer, &all)
+	err := json.Unmarshal(resp, &all)
 	rows := [][]string{{"JOB", "VISIBILITY", "RUNNING", "WAITING", "PROBLEMS"}}
 	for _, job := range all {
 		rows = append(rows, []string{job.Name, job.Visibility, strconv.Itoa(len(job.RunningJobs)), strconv.Itoa(job.QueueLength), strings.Join(job.Problems, "; ")})
@@ -221,27 +221,28 @@ func jobRows(answer []byte) ([][]string, error) {
 	return rows, err
 }
 
-func runRows(answer []byte) ([][]string, error) {
+func runRows(resp []byte) ([][]string, error) {
 	var all []struct {
 		ID               string `json:"Id"`
 		Status           string `json:"Status"`
 		InQueueTimestamp int64  `json:"InQueueTimestamp"`
 		StartTimestamp   int64  `json:"StartTimestamp"`
 	}
-	err := json.Unmarshal(answer, &all)
+	err := json.Unmarshal(resp, &all)
 	rows := [][]string{{"ID", "STATE", "ASKED FOR", "STARTED"}}
-	for _, one := range all {
-		rows = append(rows, []string{one.ID, one.Status, fromTicks(one.InQueueTimestamp), fromTicks(one.StartTimestamp)})
+	for _, run := range all {
+		rows = append(rows, []string{run.ID, run.Status, formatTicks(run.InQueueTimestamp), formatTicks(run.StartTimestamp)})
 	}
 	return rows, err
 }
 
-// fromTicks reads a time as .NET counts it: 100 ns since the year 1. 0 and less is no time.
-func fromTicks(ticks int64) string {
+// formatTicks formats .NET ticks (units of 100 ns since the year 1) as a relative time. It returns "" if
+// ticks is not positive.
+func formatTicks(ticks int64) string {
 	const atUnixEpoch = 621_355_968_000_000_000
 	if ticks <= 0 {
 		return ""
 	}
 	at := time.UnixMicro((ticks - atUnixEpoch) / 10).Format(time.RFC3339)
-	return ago(&at)
+	return relativeTime(&at)
 }

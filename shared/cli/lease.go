@@ -26,33 +26,36 @@ const (
 
 var errLockLost = errors.New("the lock has expired, or was deleted or replaced")
 
-// lease is one holder's claim to a value in /data that serves as a lock. It is not safe for concurrent use.
+// lease is one holder's claim on a value in /data that serves as a lock. It is not safe for concurrent use.
 //
-// The value is a text that is unique to the holder. After a write with an unknown outcome, the lease reads the
-// value to find out whether the lock is its own. It never uses the ETag of a 412, which may be another holder's.
+// The value is a string unique to the holder. After a write with an unknown outcome, the lease reads the
+// value to find out whether it holds the lock. It never uses the ETag of a 412, which may be another
+// holder's.
 type lease struct {
 	edge   *Edge
-	place  dataPlace
+	scope  dataScope
 	name   string
 	holder string
 	ttl    time.Duration
 
-	etag      string    // of the last version known to be ours; empty if there is none
-	renewedAt time.Time // when the last successful write was sent; zero if the lock is not held
-	unsure    bool      // a write had an unknown outcome
+	etag           string    // of the last version known to be ours; empty if there is none
+	renewedAt      time.Time // when the last successful write was sent; zero if the lock is not held
+	outcomeUnknown bool      // a write had an unknown outcome
 }
 
-func newLease(e *Edge, place dataPlace, name string, ttl time.Duration) *lease {
-	host, _ := os.Hostname() // only for people
-	return &lease{edge: e, place: place, name: name, ttl: ttl, holder: fmt.Sprintf("%s pid %d %s", host, os.Getpid(), rand.Text())}
+func newLease(e *Edge, scope dataScope, name string, ttl time.Duration) *lease {
+	host, _ := os.Hostname() // informational only
+	return &lease{edge: e, scope: scope, name: name, ttl: ttl, holder: fmt.Sprintf("%s pid %d %s", host, os.Getpid(), rand.Text())}
 }
 
-// renewAt, terminateAt and killAt divide the TTL. They count from when the write was sent, so they are never late.
+// renewAt, terminateAt and killAt return when to renew the lease, and when to send SIGTERM and SIGKILL to the
+// command if renewal fails. They count from when the last write was sent, so they are never late.
 func (l *lease) renewAt() time.Time     { return l.renewedAt.Add(l.ttl / 3) }
 func (l *lease) terminateAt() time.Time { return l.renewedAt.Add(l.ttl / 3 * 2) }
 func (l *lease) killAt() time.Time      { return l.renewedAt.Add(l.ttl / 10 * 9) }
 
-// acquire waits for the lock, until giveUpAt unless that is zero. It reports to log whom it waits for.
+// acquire waits for the lock, until giveUpAt unless that is zero. While waiting, it writes the current holder
+// to log.
 func (l *lease) acquire(ctx context.Context, giveUpAt time.Time, log io.Writer) error {
 	reachedEdge, lastHolder := false, ""
 	for {
@@ -100,14 +103,15 @@ func describeHolder(value string) string {
 	return printable.Escape(value[:min(len(value), maxLength)])
 }
 
-// awaitChange waits for at most d until the lock has another version than etag, and reports whether it could wait.
+// awaitChange long-polls for at most d until the lock's ETag differs from etag. It reports whether the poll
+// succeeded.
 func (l *lease) awaitChange(ctx context.Context, etag string, d time.Duration) bool {
 	if etag == "" {
 		return false
 	}
 	query := url.Values{"wait": {fmt.Sprintf("%dms", d.Milliseconds()+1)}}
-	_, _, err := l.request(ctx, d+askTimeout, http.MethodGet, query, http.Header{"If-None-Match": {etag}})
-	return err == nil || missing(err)
+	_, _, err := l.request(ctx, d+requestTimeout, http.MethodGet, query, http.Header{"If-None-Match": {etag}})
+	return err == nil || isNotFound(err)
 }
 
 // keepAlive renews the lock until ctx ends, and then returns nil. It returns an error at terminateAt at the latest
@@ -130,8 +134,8 @@ func (l *lease) renew(ctx context.Context) error {
 		if statusOf(err) == http.StatusPreconditionFailed {
 			var holder string
 			holder, _, err = l.read(ctx)
-			if missing(err) || err == nil && holder != l.holder {
-				l.renewedAt = time.Time{} // there is no time left for the command
+			if isNotFound(err) || err == nil && holder != l.holder {
+				l.renewedAt = time.Time{} // kill the command without a grace period
 				return errLockLost
 			}
 			if err == nil {
@@ -151,8 +155,8 @@ func (l *lease) renew(ctx context.Context) error {
 func (l *lease) release(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, releaseTimeout)
 	defer cancel()
-	if l.unsure {
-		if _, _, err := l.read(ctx); err != nil && !missing(err) {
+	if l.outcomeUnknown {
+		if _, _, err := l.read(ctx); err != nil && !isNotFound(err) {
 			return err
 		}
 	}
@@ -163,7 +167,7 @@ func (l *lease) release(ctx context.Context) error {
 		} else if err == nil {
 			return nil
 		}
-		if err != nil && !missing(err) && (!isTransient(err) || !notify.Pause(ctx, leaseRetryInterval)) {
+		if err != nil && !isNotFound(err) && (!isTransient(err) || !notify.Pause(ctx, leaseRetryInterval)) {
 			return err
 		}
 	}
@@ -182,7 +186,7 @@ func (l *lease) write(ctx context.Context, timeout time.Duration) error {
 		err = fmt.Errorf("the response of %s has no ETag", l.edge.url)
 	}
 	if err != nil {
-		l.unsure = l.unsure || isTransient(err)
+		l.outcomeUnknown = l.outcomeUnknown || isTransient(err)
 		return err
 	}
 	l.etag, l.renewedAt = etag, sent
@@ -195,7 +199,7 @@ func (l *lease) read(ctx context.Context) (holder, etag string, err error) {
 	switch {
 	case err == nil && holder == l.holder:
 		l.etag = etag
-	case err == nil, missing(err):
+	case err == nil, isNotFound(err):
 		l.etag = ""
 	}
 	return holder, etag, err
@@ -210,16 +214,16 @@ func (l *lease) request(
 	if method == http.MethodPost {
 		body = strings.NewReader(l.holder)
 	}
-	response, err := l.edge.send(ctx, method, l.place.path(l.name, query), header, body)
+	response, err := l.edge.send(ctx, method, l.scope.path(l.name, query), header, body)
 	if err != nil {
 		return "", "", err
 	}
 	defer response.Body.Close()
-	if err := refusal(response); err != nil {
+	if err := checkResponse(response); err != nil {
 		return "", "", err
 	}
 	if response.StatusCode >= http.StatusMultipleChoices && response.StatusCode != http.StatusNotModified {
-		return "", "", &refused{status: response.StatusCode, says: "the answer is " + response.Status}
+		return "", "", &responseError{status: response.StatusCode, message: "the answer is " + response.Status}
 	}
 	text, err := io.ReadAll(io.LimitReader(response.Body, 1<<10))
 	if err != nil {
@@ -228,9 +232,9 @@ func (l *lease) request(
 	return string(text), strings.TrimPrefix(response.Header.Get("ETag"), "W/"), nil // proxies that compress add W/
 }
 
-// statusOf returns the HTTP status of a refusal, or 0 for any other error.
+// statusOf returns the HTTP status of a responseError, or 0 for any other error.
 func statusOf(err error) int {
-	if r, ok := errors.AsType[*refused](err); ok {
+	if r, ok := errors.AsType[*responseError](err); ok {
 		return r.status
 	}
 	return 0

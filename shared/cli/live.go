@@ -14,35 +14,36 @@ import (
 	"time"
 )
 
-// silentFor is how long the stream of /live may be silent. An edge says something each second.
-const silentFor = 3 * time.Second
+// liveIdleTimeout is how long the /live stream may be silent. A healthy edge sends a message every second.
+const liveIdleTimeout = 3 * time.Second
 
-var errSilent = errors.New("the edge is silent")
+var errStreamIdle = errors.New("the edge is silent")
 
-// scene is what the stream of /live has told. Its messages have the same members. Nobody changes a scene.
-type scene struct {
+// liveState is the dashboard state accumulated from the /live stream. Each message of the stream has the same
+// fields and holds only what changed. A liveState is immutable.
+type liveState struct {
 	Now       int64          `json:"Now"`
 	System    *liveSystem    `json:"System"`
-	Troubles  []trouble      `json:"Troubles"` // nil: an older edge does not tell them
+	Issues    []healthIssue  `json:"Troubles"` // nil if the edge is too old to report issues
 	Functions []liveFunction `json:"Functions"`
-	Gone      []string       `json:"Gone"`
+	Removed   []string       `json:"Gone"`
 }
 
 type liveSystem struct {
-	Asked bool `json:"Asked"` // the edge has asked the queue, so no trouble is missing
+	QueueQueried bool `json:"Asked"` // true once the issues include the queue's
 }
 
 type liveFunction struct {
-	Name        string `json:"Name"`
-	State       string `json:"State"`
-	Why         string `json:"Why"`
-	TroubleText string `json:"TroubleText"`
+	Name      string `json:"Name"`
+	State     string `json:"State"`
+	Why       string `json:"Why"`
+	IssueText string `json:"TroubleText"`
 
 	SleepsAt int64 `json:"SleepsAt"`
 	Running  int64 `json:"Running"`
 	Wanted   int64 `json:"Wanted"`
 	InFlight int64 `json:"InFlight"`
-	Parked   int64 `json:"Parked"`
+	Pending  int64 `json:"Parked"`
 	Queued   int64 `json:"Queued"`
 
 	Calls  float64 `json:"Calls"`
@@ -51,58 +52,59 @@ type liveFunction struct {
 	Paused bool `json:"Paused"`
 }
 
-// after is the scene with a change.
-func (s scene) after(change scene) scene {
+// apply returns a copy of s with change merged in.
+func (s liveState) apply(change liveState) liveState {
 	s.Now, s.System = change.Now, cmp.Or(change.System, s.System)
-	if change.Troubles != nil {
-		s.Troubles = change.Troubles
+	if change.Issues != nil {
+		s.Issues = change.Issues
 	}
-	old := map[string]bool{}
-	for _, name := range change.Gone {
-		old[name] = true
+	replaced := map[string]bool{}
+	for _, name := range change.Removed {
+		replaced[name] = true
 	}
 	for _, f := range change.Functions {
-		old[f.Name] = true
+		replaced[f.Name] = true
 	}
-	s.Functions = slices.DeleteFunc(slices.Clone(s.Functions), func(f liveFunction) bool { return old[f.Name] })
+	s.Functions = slices.DeleteFunc(slices.Clone(s.Functions), func(f liveFunction) bool { return replaced[f.Name] })
 	s.Functions = append(s.Functions, change.Functions...)
 	return s
 }
 
-// followLive gives see the scene after each message, from the first complete one on. Nil: see has returned false.
-func (e *Edge) followLive(ctx context.Context, see func(scene) bool) error {
+// followLive reads the /live stream and calls onUpdate after each message, starting with the first complete
+// state. It returns nil when onUpdate returns false.
+func (e *Edge) followLive(ctx context.Context, onUpdate func(liveState) bool) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	silence := time.AfterFunc(askTimeout, func() { cancel(errSilent) })
-	defer silence.Stop()
-	answer, err := e.send(ctx, http.MethodGet, "/live", nil, nil)
+	idleTimer := time.AfterFunc(requestTimeout, func() { cancel(errStreamIdle) })
+	defer idleTimer.Stop()
+	resp, err := e.send(ctx, http.MethodGet, "/live", nil, nil)
 	if err != nil {
 		return err
 	}
-	defer answer.Body.Close()
-	if err := refusal(answer); missing(err) {
-		return fmt.Errorf("%w; with EDGE_FRONT=false it tells nobody. `slimfaas ls --watch` works", e.noOperator())
+	defer resp.Body.Close()
+	if err := checkResponse(resp); isNotFound(err) {
+		return fmt.Errorf("%w; with EDGE_FRONT=false it tells nobody. `slimfaas ls --watch` works", e.operatorOnlyError())
 	} else if err != nil {
 		return err
 	}
-	var seen scene
-	lines := bufio.NewScanner(answer.Body)
-	lines.Buffer(nil, maxAnswer)
+	var state liveState
+	lines := bufio.NewScanner(resp.Body)
+	lines.Buffer(nil, maxResponseBytes)
 	for lines.Scan() {
-		silence.Reset(silentFor)
+		idleTimer.Reset(liveIdleTimeout)
 		if string(lines.Bytes()) == "event: whole" {
-			seen = scene{}
+			state = liveState{}
 		}
-		data, is := bytes.CutPrefix(lines.Bytes(), []byte("data: "))
-		if !is {
+		data, ok := bytes.CutPrefix(lines.Bytes(), []byte("data: "))
+		if !ok {
 			continue
 		}
-		var change scene
+		var change liveState
 		if err := json.Unmarshal(data, &change); err != nil {
 			return fmt.Errorf("the answer of %s is not that of an edge: %w", e.url, err)
 		}
-		seen = seen.after(change)
-		if seen.System != nil && seen.System.Asked && !see(seen) {
+		state = state.apply(change)
+		if state.System != nil && state.System.QueueQueried && !onUpdate(state) {
 			return nil
 		}
 	}

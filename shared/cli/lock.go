@@ -15,7 +15,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/program"
 )
 
-// Exit statuses of the lock command, beside those of the command that it runs.
+// Exit statuses of the lock command itself. Otherwise it exits with the status of the command that it runs.
 const (
 	exitLockTaken = 75  // EX_TEMPFAIL of sysexits.h
 	exitCannotRun = 127 // as in a shell
@@ -30,9 +30,9 @@ type exitError struct {
 // ExitStatus implements program.Failure.
 func (e exitError) ExitStatus() int { return e.status }
 
-func (a asker) lock() *cobra.Command {
+func (a commandSet) lockCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "lock NAME -- COMMAND [ARGUMENT...]", Short: "Run a command while holding a lock", GroupID: stored,
+		Use: "lock NAME -- COMMAND [ARGUMENT...]", Short: "Run a command while holding a lock", GroupID: groupStored,
 		Long: `Wait for the lock NAME, run COMMAND, renew the lock while it runs, and release the lock afterwards.
 
 COMMAND gets the lock's number in SLIMFAAS_LOCK_NUMBER. Each holder has a higher number than the one before.
@@ -50,8 +50,8 @@ The exit status is COMMAND's, 75 if the lock is still taken after --wait, and 1 
 			return nil
 		},
 	}
-	var place dataPlace
-	c.Flags().StringVar(&place.namespace, "of", "", "the namespace of the functions whose private data is meant")
+	var scope dataScope
+	c.Flags().StringVar(&scope.namespace, "of", "", "the namespace of the functions whose private data is meant")
 	ttl := c.Flags().Duration("ttl", 30*time.Second, "how long the lock lasts without renewal")
 	wait := c.Flags().Duration("wait", 0, "give up if the lock is taken for this long; without: wait indefinitely")
 	c.RunE = func(c *cobra.Command, args []string) error {
@@ -61,18 +61,18 @@ The exit status is COMMAND's, 75 if the lock is still taken after --wait, and 1 
 		if _, err := exec.LookPath(args[1]); err != nil {
 			return exitError{err, exitCannotRun}
 		}
-		return a.with(c, func(ctx context.Context, e *Edge) error {
+		return a.withEdge(c, func(ctx context.Context, e *Edge) error {
 			var giveUpAt time.Time
 			if c.Flags().Changed("wait") {
 				giveUpAt = time.Now().Add(*wait)
 			}
-			l := newLease(e, place, args[0], *ttl)
+			l := newLease(e, scope, args[0], *ttl)
 			err := l.acquire(ctx, giveUpAt, c.ErrOrStderr())
 			if err == nil {
 				err = runLocked(ctx, c, l, args[1:])
 			}
 			if releaseErr := l.release(context.WithoutCancel(ctx)); releaseErr != nil && l.etag != "" {
-				fmt.Fprintf(c.ErrOrStderr(), "lock %s was not released, and expires within %s: %v\n", args[0], short(*ttl), releaseErr)
+				fmt.Fprintf(c.ErrOrStderr(), "lock %s was not released, and expires within %s: %v\n", args[0], formatDuration(*ttl), releaseErr)
 			}
 			return err
 		})
@@ -136,7 +136,7 @@ func runLocked(ctx context.Context, c *cobra.Command, l *lease, argv []string) e
 func awaitGroup(group *processGroup, l *lease, renewalEnded <-chan struct{}) {
 	const pollInterval = 10 * time.Millisecond
 	deadline := time.Now().Add(l.ttl)
-	for group.alive() && time.Now().Before(deadline) {
+	for group.isAlive() && time.Now().Before(deadline) {
 		select {
 		case <-renewalEnded:
 			renewalEnded, deadline = nil, l.killAt()

@@ -8,16 +8,18 @@ import (
 	"github.com/slimfaas/slimfaas/shared/typed"
 )
 
-// NoSuch is the error of a name that no function has. It names the nearest function of those that the edge lists for this caller.
-func (e *Edge) NoSuch(ctx context.Context, name string) error {
+// UnknownFunctionError returns the error for a function that does not exist. It suggests the most similar
+// name among the functions that this caller may see.
+func (e *Edge) NoSuch /*→UnknownFunctionError*/ (ctx context.Context, name string) error {
 	return fmt.Errorf("there is no function %q here%s; `slimfaas ls` lists them", name, didYouMean(name, e.functionNames(ctx)))
 }
 
-func (e *Edge) noJob(ctx context.Context, name string) error {
+func (e *Edge) unknownJobError(ctx context.Context, name string) error {
 	return fmt.Errorf("there is no job %q here%s; `slimfaas jobs` lists them", name, didYouMean(name, e.jobNames(ctx)))
 }
 
-// functionNames that this caller may see; none where the edge does not say, because another error is being told.
+// functionNames returns the names of the functions that this caller may see. It ignores errors, because the
+// names only serve to improve another error message.
 func (e *Edge) functionNames(ctx context.Context) (names []string) {
 	all, _ := e.Functions(ctx)
 	for _, f := range all {
@@ -26,7 +28,7 @@ func (e *Edge) functionNames(ctx context.Context) (names []string) {
 	return names
 }
 
-// jobNames are the same of jobs.
+// jobNames is like functionNames, but for jobs.
 func (e *Edge) jobNames(ctx context.Context) (names []string) {
 	var all []jobStatus
 	_ = e.Ask(ctx, http.MethodGet, "/jobs/status", nil, &all)
@@ -36,7 +38,7 @@ func (e *Edge) jobNames(ctx context.Context) (names []string) {
 	return names
 }
 
-// didYouMean is a question that goes behind "there is no …"; empty: no name is near.
+// didYouMean returns a suggestion to append to an error message, or "" if none of names is similar to name.
 func didYouMean(name string, names []string) string {
 	if near := typed.Nearest(name, names); near != "" && near != name {
 		return " (did you mean " + near + "?)"

@@ -22,25 +22,25 @@ const defaultPauseWait = 6 * time.Minute
 
 // IsPaused reports whether an edge refused a request because the function, or one that it depends on, is paused.
 func IsPaused(err error) bool {
-	var r *refused
-	return errors.As(err, &r) && r.kind == problem.TypePaused
+	var r *responseError
+	return errors.As(err, &r) && r.problemType == problem.TypePaused
 }
 
-func (a asker) pause() *cobra.Command {
+func (a commandSet) pauseCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "pause FUNCTION", Short: "Hold a function at zero replicas for maintenance, until it is resumed", GroupID: functions,
+		Use: "pause FUNCTION", Short: "Hold a function at zero replicas for maintenance, until it is resumed", GroupID: groupFunctions,
 		Long: `Hold a function at zero replicas for maintenance, until it is resumed.
 
 Running calls may finish first. New sync calls get a 503, and async calls wait. Nothing wakes the function, and the
 pause survives restarts of SlimFaas. The command returns when the last replica has stopped.`,
-		Example: "  slimfaas pause fibonacci1", ValidArgsFunction: a.names, Args: Words(1, 1, nameOne),
+		Example: "  slimfaas pause fibonacci1", ValidArgsFunction: a.completeFunctionNames, Args: Words(1, 1, missingFunctionMessage),
 	}
 	wait := c.Flags().Duration("wait", defaultPauseWait, "how long to wait until its replicas have stopped; 0 does not wait")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if *wait < 0 {
 			return program.Misusef("--wait %s is negative", *wait)
 		}
-		return a.with(c, func(ctx context.Context, e *Edge) error {
+		return a.withEdge(c, func(ctx context.Context, e *Edge) error {
 			name := args[0]
 			err := e.setPaused(ctx, http.MethodPut, name)
 			if err != nil {
@@ -50,7 +50,7 @@ pause survives restarts of SlimFaas. The command returns when the last replica h
 				err = e.waitUntilStopped(ctx, c, name, *wait)
 			}
 			if err == nil {
-				fmt.Fprintf(c.OutOrStdout(), called(c.Root(), "%s is paused; `slimfaas resume %[1]s` ends that\n"), name)
+				fmt.Fprintf(c.OutOrStdout(), withProgramName(c.Root(), "%s is paused; `slimfaas resume %[1]s` ends that\n"), name)
 			}
 			return err
 		})
@@ -58,12 +58,12 @@ pause survives restarts of SlimFaas. The command returns when the last replica h
 	return c
 }
 
-func (a asker) resume() *cobra.Command {
+func (a commandSet) resumeCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "resume FUNCTION", Short: "End the pause of a function", GroupID: functions,
-		Example: "  slimfaas resume fibonacci1", ValidArgsFunction: a.names, Args: Words(1, 1, nameOne),
+		Use: "resume FUNCTION", Short: "End the pause of a function", GroupID: groupFunctions,
+		Example: "  slimfaas resume fibonacci1", ValidArgsFunction: a.completeFunctionNames, Args: Words(1, 1, missingFunctionMessage),
 		RunE: func(c *cobra.Command, args []string) error {
-			return a.with(c, func(ctx context.Context, e *Edge) error {
+			return a.withEdge(c, func(ctx context.Context, e *Edge) error {
 				err := e.setPaused(ctx, http.MethodDelete, args[0])
 				if err == nil {
 					fmt.Fprintln(c.OutOrStdout(), args[0]+" is resumed; calls wake it again")
@@ -77,10 +77,10 @@ func (a asker) resume() *cobra.Command {
 func (e *Edge) setPaused(ctx context.Context, method, name string) error {
 	err := e.Ask(ctx, method, "/pause/"+url.PathEscape(name), nil, nil)
 	switch {
-	case !missing(err):
+	case !isNotFound(err):
 		return err
-	case e.knows(ctx, name):
-		return e.noOperatorOrOlder()
+	case e.hasFunction(ctx, name):
+		return e.operatorOnlyOrOutdatedError()
 	}
 	return e.NoSuch(ctx, name)
 }
@@ -94,7 +94,7 @@ func (e *Edge) waitUntilStopped(ctx context.Context, c *cobra.Command, name stri
 		var state explanation
 		err := e.Ask(ctx, http.MethodGet, "/explain/"+url.PathEscape(name), nil, &state)
 		switch {
-		case err != nil: // the next leading scaler goes on with the pause
+		case err != nil: // the pause survives a change of the leading scaler
 		case state.Pause == nil:
 			return fmt.Errorf("somebody resumed %s before its replicas had stopped", name)
 		case state.Pause.Stopped:

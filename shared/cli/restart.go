@@ -13,48 +13,48 @@ import (
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
-// restartPause is the time between two questions whether a restart has ended.
-const restartPause = 50 * time.Millisecond
+// restartPollInterval is how often the restart command checks whether the restart has finished.
+const restartPollInterval = 50 * time.Millisecond
 
-func (a asker) restart() *cobra.Command {
+func (a commandSet) restartCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "restart FUNCTION", GroupID: functions,
+		Use: "restart FUNCTION", GroupID: groupFunctions,
 		Short: "Replace all replicas of a function by new ones, as after a change of its code",
 		Long: `Replace all replicas of a function by new ones. Calls that run may end first.
 
 With several replicas a quarter goes at a time, while the others answer. Calls of a single one wait for its successor.
 The command ends when no call reaches an old replica any more.`,
-		Example: "  slimfaas restart fibonacci1", ValidArgsFunction: a.names,
-		Args: Words(1, 1, nameOne),
+		Example: "  slimfaas restart fibonacci1", ValidArgsFunction: a.completeFunctionNames,
+		Args: Words(1, 1, missingFunctionMessage),
 	}
 	c.RunE = func(c *cobra.Command, args []string) error {
-		return a.with(c, func(ctx context.Context, e *Edge) error {
+		return a.withEdge(c, func(ctx context.Context, e *Edge) error {
 			name := args[0]
-			var now struct {
+			var state struct {
 				explanation
 				Restarting bool `json:"Restarting"`
 			}
-			err := e.Ask(ctx, http.MethodPost, "/restart/"+url.PathEscape(name), nil, &now)
+			err := e.Ask(ctx, http.MethodPost, "/restart/"+url.PathEscape(name), nil, &state)
 			switch {
-			case missing(err):
-				return e.noFunction(ctx, name)
+			case isNotFound(err):
+				return e.explainFunctionNotFound(ctx, name)
 			case err != nil:
 				return err
-			case !now.Restarting && now.Replicas.Wanted == 0:
+			case !state.Restarting && state.Replicas.Wanted == 0:
 				fmt.Fprintln(c.OutOrStdout(), name+" sleeps; its next call starts a new replica")
 				return nil
 			}
-			waits := ""
-			for now.Restarting {
-				if text := strings.Join(now.Awaited, ", "); strings.Contains(text, " open on ") && text != waits {
+			reported := ""
+			for state.Restarting {
+				if text := strings.Join(state.Awaited, ", "); strings.Contains(text, " open on ") && text != reported {
 					fmt.Fprintln(c.ErrOrStderr(), "waits for calls that run: "+text)
-					waits = text
+					reported = text
 				}
-				if !notify.Pause(ctx, restartPause) {
+				if !notify.Pause(ctx, restartPollInterval) {
 					return fmt.Errorf("the restart of %s goes on: %w", name, ctx.Err())
 				}
-				now.Restarting, now.Awaited = false, nil
-				if err := e.Ask(ctx, http.MethodGet, "/explain/"+url.PathEscape(name), nil, &now); err != nil {
+				state.Restarting, state.Awaited = false, nil
+				if err := e.Ask(ctx, http.MethodGet, "/explain/"+url.PathEscape(name), nil, &state); err != nil {
 					return fmt.Errorf("the restart of %s has begun, and whether it has ended is not known: %w", name, err)
 				}
 			}

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/term"
 )
 
-// style of a line, as the parameters of ECMA-48's "select graphic rendition". Empty: plain.
+// style holds the ANSI SGR (select graphic rendition) parameters for a line. The empty style is plain text.
 type style string
 
 const (
@@ -21,44 +21,45 @@ const (
 	yellow style = "1;33"
 )
 
-// styled is a line without control characters.
-type styled struct {
+// styledLine is a line of text without control characters, and its style.
+type styledLine struct {
 	text  string
 	style style
 }
 
 const (
-	// enterScreen switches to the second screen, without a cursor and without breaks in long lines.
+	// enterScreen switches to the alternate screen, hides the cursor and disables line wrapping.
 	enterScreen = "\x1b[?1049h\x1b[?25l\x1b[?7l"
 	leaveScreen = "\x1b[?7h\x1b[?25h\x1b[?1049l"
 	// quitKeys are q, Ctrl-C and Ctrl-D.
 	quitKeys = "qQ\x03\x04"
 )
 
-// terminal is the terminal that a stream is, if it is one.
-func terminal(stream any) (*os.File, bool) {
-	file, is := stream.(*os.File)
-	return file, is && term.IsTerminal(int(file.Fd()))
+// asTerminal returns stream as a file, and reports whether it is a terminal.
+func asTerminal(stream any) (*os.File, bool) {
+	file, ok := stream.(*os.File)
+	return file, ok && term.IsTerminal(int(file.Fd()))
 }
 
-// screen is the whole window of a terminal.
+// screen draws a full-screen display in a terminal.
 type screen struct {
-	out   *os.File
-	undo  []func()
-	drawn string
+	out       *os.File
+	cleanups  []func()
+	lastFrame string
 }
 
-// openScreen takes the window until close, and calls quit when the person presses one of quitKeys.
+// openScreen takes over the terminal until close is called. It calls quit when the user presses one of
+// quitKeys.
 func openScreen(in io.Reader, out *os.File, quit func()) (*screen, error) {
 	s := &screen{out: out}
-	if keys, is := terminal(in); is {
+	if keys, ok := asTerminal(in); ok {
 		fd := int(keys.Fd())
 		before, err := term.MakeRaw(fd)
 		if err != nil {
 			return nil, fmt.Errorf("reading single keys of the terminal: %w; `slimfaas ls --watch` needs none", err)
 		}
-		s.undo = append(s.undo, func() { _ = term.Restore(fd, before) }) // fails when the terminal is gone
-		// Nothing can cancel the read of a terminal. After a signal, this goroutine ends with the process.
+		s.cleanups = append(s.cleanups, func() { _ = term.Restore(fd, before) }) // fails when the terminal is gone
+		// A terminal read cannot be canceled. After a signal, this goroutine ends with the process.
 		go func() {
 			defer quit()
 			for pressed := make([]byte, 64); ; {
@@ -68,33 +69,33 @@ func openScreen(in io.Reader, out *os.File, quit func()) (*screen, error) {
 			}
 		}()
 	}
-	s.undo = append(s.undo, obeyEscapes(out))
+	s.cleanups = append(s.cleanups, enableANSIEscapes(out))
 	fmt.Fprint(out, enterScreen)
 	return s, nil
 }
 
-// draw the lines that fit the window, unless they are there already.
-func (s *screen) draw(lines func(width, height int) []styled) {
+// draw renders a frame for the current window size and writes it, unless it equals the previous frame.
+func (s *screen) draw(lines func(width, height int) []styledLine) {
 	width, height, err := term.GetSize(int(s.out.Fd()))
 	if err != nil || width < 1 || height < 1 {
 		width, height = 80, 24
 	}
-	rows := make([]styled, height)
+	rows := make([]styledLine, height)
 	copy(rows, lines(width, height))
 	var frame strings.Builder
 	for i, row := range rows {
-		fmt.Fprintf(&frame, "\x1b[%d;1H\x1b[K\x1b[%sm%s\x1b[m", i+1, row.style, row.text) // go there, clear, write
+		fmt.Fprintf(&frame, "\x1b[%d;1H\x1b[K\x1b[%sm%s\x1b[m", i+1, row.style, row.text) // move, clear, write
 	}
-	if frame.String() != s.drawn {
-		s.drawn = frame.String()
-		fmt.Fprint(s.out, s.drawn)
+	if frame.String() != s.lastFrame {
+		s.lastFrame = frame.String()
+		fmt.Fprint(s.out, s.lastFrame)
 	}
 }
 
-// close leaves the terminal as it was.
+// close restores the terminal's original state.
 func (s *screen) close() {
 	fmt.Fprint(s.out, leaveScreen)
-	for _, undo := range s.undo {
+	for _, undo := range s.cleanups {
 		undo()
 	}
 }

@@ -23,16 +23,16 @@ const (
 	sleepPollInterval = 100 * time.Millisecond
 )
 
-func (a asker) sleep() *cobra.Command {
+func (a commandSet) sleepCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "sleep FUNCTION", Aliases: []string{"stop"}, Short: "Send a function to sleep; its next call wakes it", GroupID: functions,
+		Use: "sleep FUNCTION", Aliases: []string{"stop"}, Short: "Send a function to sleep; its next call wakes it", GroupID: groupFunctions,
 		Long: `Send a function to sleep; its next call wakes it.
 
 Work is never interrupted. If calls, streams, a schedule or another function keep it awake, the command says so.`,
-		Example: "  slimfaas sleep fibonacci1", ValidArgsFunction: a.names,
-		Args: Words(1, 1, nameOne),
+		Example: "  slimfaas sleep fibonacci1", ValidArgsFunction: a.completeFunctionNames,
+		Args: Words(1, 1, missingFunctionMessage),
 		RunE: func(c *cobra.Command, args []string) error {
-			return a.with(c, func(ctx context.Context, e *Edge) error { return e.putToSleep(ctx, c.OutOrStdout(), args[0]) })
+			return a.withEdge(c, func(ctx context.Context, e *Edge) error { return e.putToSleep(ctx, c.OutOrStdout(), args[0]) })
 		},
 	}
 }
@@ -42,13 +42,13 @@ func (e *Edge) putToSleep(ctx context.Context, out io.Writer, name string) error
 	var state sleepState
 	err := e.Ask(ctx, http.MethodPut, "/scale/"+url.PathEscape(name), map[string]any{"Replicas": 0, "ForSeconds": sleepSeconds}, &state)
 	switch {
-	case missing(err):
-		return e.noFunction(ctx, name)
+	case isNotFound(err):
+		return e.explainFunctionNotFound(ctx, name)
 	case err != nil:
 		return err
 	}
 	began := time.Now()
-	for !state.settled() && time.Since(began) < sleepWait {
+	for !state.isFinal() && time.Since(began) < sleepWait {
 		if !notify.Pause(ctx, sleepPollInterval) {
 			return ctx.Err()
 		}
@@ -74,17 +74,17 @@ const operatorPrefix = "an operator asked for 0"
 
 func (s *sleepState) staysAwake() bool { return s.Decision != nil && *s.Decision > 0 }
 
-// settled reports whether waiting cannot change the outcome. While a drain waits for the edges, a call that has just
-// begun may still cancel it.
-func (s *sleepState) settled() bool {
+// isFinal reports whether further waiting cannot change the outcome. While a drain waits for the edges, a
+// call that has just begun may still cancel it.
+func (s *sleepState) isFinal() bool {
 	if s.staysAwake() {
 		return !strings.HasPrefix(s.Reason, operatorPrefix)
 	}
 	return len(s.Awaited) == 0
 }
 
-// cause says what keeps the function awake.
-func (s *sleepState) cause() string {
+// awakeReason describes what keeps the function awake.
+func (s *sleepState) awakeReason() string {
 	cause := printable.Escape(strings.TrimPrefix(s.Reason, operatorPrefix+", but "))
 	f := &s.Facts
 	var work []string
@@ -94,7 +94,7 @@ func (s *sleepState) cause() string {
 	}{
 		{f.InFlight - f.Streams, "open call", "open calls"},
 		{f.Streams, "open stream or WebSocket", "open streams or WebSockets"},
-		{f.Parked, "call waiting for a replica", "calls waiting for a replica"},
+		{f.Pending, "call waiting for a replica", "calls waiting for a replica"},
 		{f.Queued + f.Running + f.Awaiting, "unfinished async call", "unfinished async calls"},
 	} {
 		switch {
@@ -116,14 +116,14 @@ func (s *sleepState) print(out io.Writer, name string, left time.Duration) {
 	case s.Decision == nil:
 		fmt.Fprintf(out, "%s may stay awake: the request is recorded, but no scaler has confirmed it\n", name)
 	case s.staysAwake():
-		fmt.Fprintf(out, "%s stays awake: %s\n", name, s.cause())
-		if !s.settled() && left >= time.Second {
-			fmt.Fprintf(out, "It goes to sleep if that ends within %s, and otherwise after its idle time.\n", short(left))
+		fmt.Fprintf(out, "%s stays awake: %s\n", name, s.awakeReason())
+		if !s.isFinal() && left >= time.Second {
+			fmt.Fprintf(out, "It goes to sleep if that ends within %s, and otherwise after its idle time.\n", formatDuration(left))
 		}
 	case len(s.Awaited) > 0:
 		fmt.Fprintf(out, "%s is not asleep yet; waiting for: %s\n", name, printable.Escape(strings.Join(s.Awaited, ", ")))
 	case s.Facts.NextTryInMs != nil:
-		fmt.Fprintf(out, "%s goes to sleep, and wakes in %s for a waiting async call\n", name, short(time.Duration(*s.Facts.NextTryInMs)*time.Millisecond))
+		fmt.Fprintf(out, "%s goes to sleep, and wakes in %s for a waiting async call\n", name, formatDuration(time.Duration(*s.Facts.NextTryInMs)*time.Millisecond))
 	default:
 		fmt.Fprintln(out, name+" goes to sleep")
 	}

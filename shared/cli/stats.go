@@ -20,46 +20,47 @@ import (
 	"github.com/slimfaas/slimfaas/shared/stats"
 )
 
-// statsCommand asks the route of its own name, for one function or for all, and shows the answer.
-func statsCommand[T any](a asker, c *cobra.Command, usual string, show func(io.Writer, T) error) *cobra.Command {
-	c.GroupID, c.Args, c.ValidArgsFunction = stored, Words(0, 1, ""), a.names
-	raw, within := JSONFlag(c), c.Flags().String("range", usual, "hour or week")
+// statsCommand completes c as a command that fetches the route named like c, for one function or for all, and
+// passes the response to show.
+func statsCommand[T any](a commandSet, c *cobra.Command, defaultRange string, show func(io.Writer, T) error) *cobra.Command {
+	c.GroupID, c.Args, c.ValidArgsFunction = groupStored, Words(0, 1, ""), a.completeFunctionNames
+	asJSON, period := JSONFlag(c), c.Flags().String("range", defaultRange, "hour or week")
 	c.RunE = func(c *cobra.Command, args []string) error {
-		if *within != "hour" && *within != "week" {
-			return program.Misusef("--range is hour or week, and not %q", *within)
+		if *period != "hour" && *period != "week" {
+			return program.Misusef("--range is hour or week, and not %q", *period)
 		}
 		path := "/" + c.Name()
 		if len(args) > 0 {
 			path += "/" + url.PathEscape(args[0])
 		}
-		return a.with(c, func(ctx context.Context, e *Edge) error {
-			var answer T
-			switch err := e.Ask(ctx, http.MethodGet, path+"?range="+*within, nil, &answer); {
-			case missing(err):
-				return e.noStats(ctx, args)
+		return a.withEdge(c, func(ctx context.Context, e *Edge) error {
+			var resp T
+			switch err := e.Ask(ctx, http.MethodGet, path+"?range="+*period, nil, &resp); {
+			case isNotFound(err):
+				return e.explainMissingStats(ctx, args)
 			case err != nil:
 				return err
-			case *raw:
-				return PrintJSON(c.OutOrStdout(), answer)
+			case *asJSON:
+				return PrintJSON(c.OutOrStdout(), resp)
 			}
-			return show(c.OutOrStdout(), answer)
+			return show(c.OutOrStdout(), resp)
 		})
 	}
 	return c
 }
 
-// noStats finds out why the answer was 404.
-func (e *Edge) noStats(ctx context.Context, names []string) error {
+// explainMissingStats returns an error that explains a 404 from a statistics route.
+func (e *Edge) explainMissingStats(ctx context.Context, names []string) error {
 	switch {
 	case len(names) > 0 && !slices.Contains(e.functionNames(ctx), names[0]):
 		return e.NoSuch(ctx, names[0])
-	case missing(e.Ask(ctx, http.MethodGet, "/cluster", nil, nil)):
-		return e.noOperator()
+	case isNotFound(e.Ask(ctx, http.MethodGet, "/cluster", nil, nil)):
+		return e.operatorOnlyError()
 	}
 	return errors.New("there are no statistics yet: edges and scalers of an older release keep none, and a scaler must lead")
 }
 
-func (a asker) history() *cobra.Command {
+func (a commandSet) historyCommand() *cobra.Command {
 	return statsCommand(a, &cobra.Command{
 		Use: "history [FUNCTION]", Short: "Show calls, errors, replicas and wakes of the last hour or week",
 		Example: "  slimfaas history\n  slimfaas history fibonacci1 --range week",
@@ -79,7 +80,7 @@ func showHistory(out io.Writer, h stats.History) error {
 	})
 }
 
-// sparkline draws the steps from the first on. Where steps share a character, it shows the highest.
+// sparkline draws steps[first:] as a bar chart. If several steps share a character, it shows their maximum.
 func sparkline[N uint64 | float64](steps []N, first int) string {
 	const width = 48
 	if first < 0 || first >= len(steps) {
@@ -98,15 +99,15 @@ func sparkline[N uint64 | float64](steps []N, first int) string {
 	return line.String()
 }
 
-func (a asker) savings() *cobra.Command {
+func (a commandSet) savingsCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "savings [FUNCTION]", Short: "Show what sleep has saved, by function and by namespace",
 		Example: "  slimfaas savings\n  slimfaas savings --csv > savings.csv",
 	}
-	sheet := c.Flags().Bool("csv", false, "print a line for each function, for a spreadsheet")
+	asCSV := c.Flags().Bool("csv", false, "print a line for each function, for a spreadsheet")
 	return statsCommand(a, c, "week", func(out io.Writer, s stats.Savings) error {
-		if *sheet {
-			return savingsSheet(out, s)
+		if *asCSV {
+			return writeSavingsCSV(out, s)
 		}
 		return showSavings(out, s)
 	})
@@ -129,7 +130,7 @@ func showSavings(out io.Writer, s stats.Savings) error {
 	return nil
 }
 
-// savingRows have the largest saving first.
+// savingRows returns the table rows for the savings, largest first.
 func savingRows(title string, lines []stats.Saving) [][]string {
 	slices.SortStableFunc(lines, func(a, b stats.Saving) int { return cmp.Compare(b.Memory, a.Memory) })
 	rows := [][]string{{title, "ASLEEP", "REPLICAS", "FREE MEMORY", "FREE CORES", "SOURCE"}}
@@ -144,7 +145,7 @@ func savingRows(title string, lines []stats.Saving) [][]string {
 	return rows
 }
 
-func savingsSheet(out io.Writer, s stats.Savings) error {
+func writeSavingsCSV(out io.Writer, s stats.Savings) error {
 	number := func(n float64) string { return strconv.FormatFloat(n, 'f', 4, 64) }
 	hours := s.Total.Seconds / 3600
 	rows := [][]string{{"namespace", "function", "hours", "asleep", "saved_gb_hours", "saved_core_hours", "source"}}

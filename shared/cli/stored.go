@@ -18,14 +18,14 @@ import (
 	"github.com/slimfaas/slimfaas/shared/program"
 )
 
-// element is the form of the id of a call or a run. No function can have such a name.
-var element = regexp.MustCompile(`^[0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}$`)
+// uuidPattern matches the ID of a call or run. No function can have such a name.
+var uuidPattern = regexp.MustCompile(`^[0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}$`)
 
-// longestWait is how long an edge holds one request that waits for an end.
-const longestWait = time.Minute
+// maxLongPoll is the longest time for which an edge holds a request with a wait parameter.
+const maxLongPoll = time.Minute
 
-// storedCall is a call that the queue keeps.
-type storedCall struct {
+// asyncCall is the status of an async call as the API returns it.
+type asyncCall struct {
 	ID         string  `json:"Id"`
 	Function   string  `json:"Function"`
 	State      string  `json:"State"`
@@ -38,7 +38,7 @@ type storedCall struct {
 	LastStatus *int    `json:"LastStatus"`
 }
 
-func (s *storedCall) row() []string {
+func (s *asyncCall) tableRow() []string {
 	problem := ""
 	if s.LastStatus != nil {
 		problem = strconv.Itoa(*s.LastStatus)
@@ -46,15 +46,15 @@ func (s *storedCall) row() []string {
 	if s.LastError != nil {
 		problem = *s.LastError
 	}
-	return []string{s.ID, s.Function, s.State, fmt.Sprintf("%d of %d", s.Tries, s.MaxTries), ago(s.EnqueuedAt), ago(cmp.Or(s.FinishedAt, s.NextTryAt)), problem}
+	return []string{s.ID, s.Function, s.State, fmt.Sprintf("%d of %d", s.Tries, s.MaxTries), relativeTime(s.EnqueuedAt), relativeTime(cmp.Or(s.FinishedAt, s.NextTryAt)), problem}
 }
 
-func titles(last string) []string {
+func callTableHeader(last string) []string {
 	return []string{"ID", "FUNCTION", "STATE", "TRIES", "SENT", last, "LAST ANSWER"}
 }
 
-// ago says how far a time is from now. Empty: there is no time.
-func ago(at *string) string {
+// relativeTime formats an RFC 3339 time as "in 5s" or "5s ago". It returns "" for nil.
+func relativeTime(at *string) string {
 	if at == nil {
 		return ""
 	}
@@ -63,24 +63,24 @@ func ago(at *string) string {
 		return *at
 	}
 	if left := time.Until(t); left > 0 {
-		return "in " + short(left)
+		return "in " + formatDuration(left)
 	}
-	return short(time.Since(t)) + " ago"
+	return formatDuration(time.Since(t)) + " ago"
 }
 
-// printCalls prints a page of calls, and says where there may be more.
-func printCalls(c *cobra.Command, answer []byte, titles []string, limit int, none string) error {
-	var all []storedCall
-	if err := json.Unmarshal(answer, &all); err != nil {
+// printCalls prints a JSON array of calls as a table, with a hint if the limit may have cut the list short.
+func printCalls(c *cobra.Command, resp []byte, header []string, limit int, emptyMessage string) error {
+	var all []asyncCall
+	if err := json.Unmarshal(resp, &all); err != nil {
 		return fmt.Errorf("reading the calls: %w", err)
 	}
 	if len(all) == 0 {
-		fmt.Fprintln(c.OutOrStdout(), none)
+		fmt.Fprintln(c.OutOrStdout(), emptyMessage)
 		return nil
 	}
-	rows := [][]string{titles}
+	rows := [][]string{header}
 	for i := range all {
-		rows = append(rows, all[i].row())
+		rows = append(rows, all[i].tableRow())
 	}
 	if err := Table(c.OutOrStdout(), rows); err != nil {
 		return err
@@ -95,28 +95,28 @@ func limitFlag(c *cobra.Command) *int {
 	return c.Flags().Int("limit", 100, "the most calls to list, up to 1000")
 }
 
-func (a asker) calls() *cobra.Command {
+func (a commandSet) callsCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "calls [FUNCTION | ID]", Short: "List async calls that have not ended, or follow one", GroupID: stored,
+		Use: "calls [FUNCTION | ID]", Short: "List async calls that have not ended, or follow one", GroupID: groupStored,
 		Example: "  slimfaas calls fibonacci1 --state waiting\n  slimfaas calls 0193e0a8-… --wait\n  slimfaas calls fibonacci1 --cancel",
-		Args:    Words(0, 1, ""), ValidArgsFunction: a.names,
+		Args:    Words(0, 1, ""), ValidArgsFunction: a.completeFunctionNames,
 	}
 	state := c.Flags().String("state", "", "only those that are queued, running or waiting (for their time, or another try)")
 	limit := limitFlag(c)
 	wait := c.Flags().Bool("wait", false, "wait until the call with this id has ended")
 	cancel := c.Flags().Bool("cancel", false, "cancel the call, or all calls of the function that no replica has")
-	raw := JSONFlag(c)
+	asJSON := JSONFlag(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
-		one := len(args) == 1 && element.MatchString(args[0])
+		isID := len(args) == 1 && uuidPattern.MatchString(args[0])
 		switch {
-		case *wait && !one:
+		case *wait && !isID:
 			return program.Misusef("--wait needs the id of a call, as `slimfaas call --async` prints it")
 		case *cancel && len(args) == 0:
 			return program.Misusef("--cancel needs the name of a function, or the id of a call")
 		}
-		return a.with(c, func(ctx context.Context, e *Edge) error {
-			if one {
-				return e.oneCall(ctx, c, args[0], *wait, *cancel, *raw)
+		return a.withEdge(c, func(ctx context.Context, e *Edge) error {
+			if isID {
+				return e.showOrCancelCall(ctx, c, args[0], *wait, *cancel, *asJSON)
 			}
 			query := url.Values{}
 			if len(args) == 1 {
@@ -126,54 +126,55 @@ func (a asker) calls() *cobra.Command {
 				query.Set("state", *state)
 			}
 			if *cancel {
-				return e.cancelCalls(ctx, c, args[0], query, *raw)
+				return e.cancelCalls(ctx, c, args[0], query, *asJSON)
 			}
 			query.Set("limit", strconv.Itoa(*limit))
-			var answer json.RawMessage
-			err := e.Ask(ctx, http.MethodGet, "/async-calls?"+query.Encode(), nil, &answer)
+			var resp json.RawMessage
+			err := e.Ask(ctx, http.MethodGet, "/async-calls?"+query.Encode(), nil, &resp)
 			switch {
-			case missing(err):
-				return e.noOperator()
+			case isNotFound(err):
+				return e.operatorOnlyError()
 			case err != nil:
 				return err
-			case *raw:
-				return PrintJSON(c.OutOrStdout(), answer)
-			case len(args) == 1 && string(answer) == "[]" && !e.knows(ctx, args[0]):
+			case *asJSON:
+				return PrintJSON(c.OutOrStdout(), resp)
+			case len(args) == 1 && string(resp) == "[]" && !e.hasFunction(ctx, args[0]):
 				return e.NoSuch(ctx, args[0])
 			}
-			return printCalls(c, answer, titles("NEXT TRY"), *limit, "No call waits or runs.")
+			return printCalls(c, resp, callTableHeader("NEXT TRY"), *limit, "No call waits or runs.")
 		})
 	}
 	return c
 }
 
-func (e *Edge) cancelCalls(ctx context.Context, c *cobra.Command, function string, query url.Values, raw bool) error {
-	var answer struct {
+func (e *Edge) cancelCalls(ctx context.Context, c *cobra.Command, function string, query url.Values, asJSON bool) error {
+	var resp struct {
 		Cancelled int `json:"Cancelled"`
 	}
-	ctx, done := context.WithTimeout(ctx, longestWait)
+	ctx, done := context.WithTimeout(ctx, maxLongPoll)
 	defer done()
-	err := e.ask(ctx, http.MethodDelete, "/async-calls?"+query.Encode(), nil, &answer)
+	err := e.doJSONNoTimeout(ctx, http.MethodDelete, "/async-calls?"+query.Encode(), nil, &resp)
 	switch {
-	case missing(err):
-		return e.noOperator()
+	case isNotFound(err):
+		return e.operatorOnlyError()
 	case err != nil:
 		return err
-	case raw:
-		return PrintJSON(c.OutOrStdout(), answer)
-	case answer.Cancelled == 0 && !e.knows(ctx, function):
+	case asJSON:
+		return PrintJSON(c.OutOrStdout(), resp)
+	case resp.Cancelled == 0 && !e.hasFunction(ctx, function):
 		return e.NoSuch(ctx, function)
 	}
-	fmt.Fprintf(c.OutOrStdout(), "%s of %s cancelled\n", count(answer.Cancelled, "call"), function)
+	fmt.Fprintf(c.OutOrStdout(), "%s of %s cancelled\n", pluralize(resp.Cancelled, "call"), function)
 	return nil
 }
 
-// oneCall shows, follows or cancels one call.
-func (e *Edge) oneCall(ctx context.Context, c *cobra.Command, id string, wait, cancel, raw bool) error {
+// showOrCancelCall cancels the call with the given ID or prints its status, optionally after waiting for it
+// to finish.
+func (e *Edge) showOrCancelCall(ctx context.Context, c *cobra.Command, id string, wait, cancel, asJSON bool) error {
 	unknown := fmt.Errorf("there is no call %s (any more)", id)
 	if cancel {
 		err := e.Ask(ctx, http.MethodDelete, "/async-calls/"+id, nil, nil)
-		if missing(err) {
+		if isNotFound(err) {
 			return unknown
 		}
 		if err == nil {
@@ -181,176 +182,179 @@ func (e *Edge) oneCall(ctx context.Context, c *cobra.Command, id string, wait, c
 		}
 		return err
 	}
-	answer, err := e.follow(ctx, "/async-calls/"+id, wait)
+	resp, err := e.fetchStatus(ctx, "/async-calls/"+id, wait)
 	switch {
-	case missing(err):
+	case isNotFound(err):
 		return unknown
 	case err != nil:
 		return err
-	case raw:
-		return PrintJSON(c.OutOrStdout(), answer)
+	case asJSON:
+		return PrintJSON(c.OutOrStdout(), resp)
 	}
-	return printCalls(c, append(append([]byte{'['}, answer...), ']'), titles("END"), 0, "")
+	return printCalls(c, append(append([]byte{'['}, resp...), ']'), callTableHeader("END"), 0, "")
 }
 
-// follow reads the state of a call or a run, and with wait asks again until it has ended.
-func (e *Edge) follow(ctx context.Context, path string, wait bool) (answer json.RawMessage, err error) {
+// fetchStatus returns the status of a call or run. If wait is true, it long-polls until the call or run has
+// finished.
+func (e *Edge) fetchStatus(ctx context.Context, path string, wait bool) (resp json.RawMessage, err error) {
 	for {
 		var end struct {
 			FinishedAt *string `json:"FinishedAt"`
 		}
 		if !wait {
-			return answer, e.Ask(ctx, http.MethodGet, path, nil, &answer)
+			return resp, e.Ask(ctx, http.MethodGet, path, nil, &resp)
 		}
-		bounded, cancel := context.WithTimeout(ctx, longestWait+askTimeout)
-		err := e.ask(bounded, http.MethodGet, path+"?wait="+longestWait.String(), nil, &answer)
+		bounded, cancel := context.WithTimeout(ctx, maxLongPoll+requestTimeout)
+		err := e.doJSONNoTimeout(bounded, http.MethodGet, path+"?wait="+maxLongPoll.String(), nil, &resp)
 		cancel()
 		if err != nil {
 			return nil, err
 		}
-		if err := json.Unmarshal(answer, &end); err != nil || end.FinishedAt != nil {
-			return answer, err
+		if err := json.Unmarshal(resp, &end); err != nil || end.FinishedAt != nil {
+			return resp, err
 		}
 		select {
-		case <-time.After(time.Second): // an edge that holds too many such requests answers at once
+		case <-time.After(time.Second): // an edge with too many long polls responds immediately
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}
 	}
 }
 
-func (a asker) deadLetters() *cobra.Command {
-	c := Group(&cobra.Command{Use: "dead-letters", Short: "Async calls that failed for good: list them, send them again, forget them", GroupID: stored})
-	c.AddCommand(a.listDead(), a.redrive(), a.purge())
+func (a commandSet) deadLettersCommand() *cobra.Command {
+	c := Group(&cobra.Command{Use: "dead-letters", Short: "Async calls that failed for good: list them, send them again, forget them", GroupID: groupStored})
+	c.AddCommand(a.listDeadLettersCommand(), a.redriveCommand(), a.purgeCommand())
 	return c
 }
 
-func (a asker) listDead() *cobra.Command {
+func (a commandSet) listDeadLettersCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "list [FUNCTION]", Short: "List the dead letters of one function, or of all", Args: Words(0, 1, ""), ValidArgsFunction: a.names,
+		Use: "list [FUNCTION]", Short: "List the dead letters of one function, or of all", Args: Words(0, 1, ""), ValidArgsFunction: a.completeFunctionNames,
 	}
 	limit := limitFlag(c)
-	raw := JSONFlag(c)
+	asJSON := JSONFlag(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
-		return a.with(c, func(ctx context.Context, e *Edge) error {
-			all, err := e.dead(ctx, args, *limit)
+		return a.withEdge(c, func(ctx context.Context, e *Edge) error {
+			all, err := e.listDeadLetters(ctx, args, *limit)
 			if err != nil {
 				return err
 			}
-			answer, err := json.Marshal(all)
+			resp, err := json.Marshal(all)
 			switch {
 			case err != nil:
 				return fmt.Errorf("putting the calls together: %w", err)
-			case *raw:
+			case *asJSON:
 				return PrintJSON(c.OutOrStdout(), all)
-			case len(args) == 1 && len(all) == 0 && !e.knows(ctx, args[0]):
+			case len(args) == 1 && len(all) == 0 && !e.hasFunction(ctx, args[0]):
 				return e.NoSuch(ctx, args[0])
 			}
-			return printCalls(c, answer, titles("DEAD"), *limit, "There are no dead letters.")
+			return printCalls(c, resp, callTableHeader("DEAD"), *limit, "There are no dead letters.")
 		})
 	}
 	return c
 }
 
-// dead lists up to limit dead letters: of the functions named, or else of all that there are.
-func (e *Edge) dead(ctx context.Context, of []string, limit int) ([]json.RawMessage, error) {
-	if len(of) == 0 {
+// listDeadLetters returns up to limit dead letters of the named functions, or of all functions if names is
+// empty.
+func (e *Edge) listDeadLetters(ctx context.Context, names []string, limit int) ([]json.RawMessage, error) {
+	if len(names) == 0 {
 		functions, err := e.Functions(ctx)
 		if err != nil {
 			return nil, err
 		}
 		for _, f := range functions {
-			of = append(of, f.Name)
+			names = append(names, f.Name)
 		}
 	}
 	all := []json.RawMessage{}
-	for _, name := range of {
+	for _, name := range names {
 		if limit > 0 && len(all) >= limit {
 			break
 		}
-		var some []json.RawMessage
-		err := e.Ask(ctx, http.MethodGet, deadPath(name)+"?limit="+strconv.Itoa(limit-len(all)), nil, &some)
-		if missing(err) {
-			return nil, e.noOperator()
+		var page []json.RawMessage
+		err := e.Ask(ctx, http.MethodGet, deadLettersPath(name)+"?limit="+strconv.Itoa(limit-len(all)), nil, &page)
+		if isNotFound(err) {
+			return nil, e.operatorOnlyError()
 		}
 		if err != nil {
 			return nil, err
 		}
-		all = append(all, some...)
+		all = append(all, page...)
 	}
 	return all, nil
 }
 
-func deadPath(function string) string { return "/dead-letters/" + url.PathEscape(function) }
+func deadLettersPath(function string) string { return "/dead-letters/" + url.PathEscape(function) }
 
-func (a asker) redrive() *cobra.Command {
+func (a commandSet) redriveCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "redrive FUNCTION [ID]", Short: "Send dead letters again: one, or all of a function", ValidArgsFunction: a.names,
+		Use: "redrive FUNCTION [ID]", Short: "Send dead letters again: one, or all of a function", ValidArgsFunction: a.completeFunctionNames,
 		Args: Words(1, 2, "name the function whose dead letters to send again; `slimfaas dead-letters list` shows them"),
 	}
-	raw := JSONFlag(c)
+	asJSON := JSONFlag(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
-		return a.deal(c, args, *raw, http.MethodPost, "/redrive", func(out io.Writer, n int) {
-			fmt.Fprintf(out, "%s of %s will be delivered again\n", count(n, "dead letter"), args[0])
+		return a.changeDeadLetters(c, args, *asJSON, http.MethodPost, "/redrive", func(out io.Writer, n int) {
+			fmt.Fprintf(out, "%s of %s will be delivered again\n", pluralize(n, "dead letter"), args[0])
 		})
 	}
 	return c
 }
 
-func (a asker) purge() *cobra.Command {
+func (a commandSet) purgeCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "purge FUNCTION (ID | --all)", Short: "Forget dead letters, with their requests", ValidArgsFunction: a.names,
+		Use: "purge FUNCTION (ID | --all)", Short: "Forget dead letters, with their requests", ValidArgsFunction: a.completeFunctionNames,
 		Args: Words(1, 2, "name the function whose dead letters to forget, and an id or --all"),
 	}
 	all := c.Flags().Bool("all", false, "forget all of the function")
-	raw := JSONFlag(c)
+	asJSON := JSONFlag(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if *all == (len(args) == 2) {
 			return program.Misusef("write either the id of one dead letter or --all")
 		}
-		return a.deal(c, args, *raw, http.MethodDelete, "", func(out io.Writer, n int) {
-			fmt.Fprintf(out, "%s of %s forgotten\n", count(n, "dead letter"), args[0])
+		return a.changeDeadLetters(c, args, *asJSON, http.MethodDelete, "", func(out io.Writer, n int) {
+			fmt.Fprintf(out, "%s of %s forgotten\n", pluralize(n, "dead letter"), args[0])
 		})
 	}
 	return c
 }
 
-// deal does something to the dead letters of a function, args[0], or to the one with the id args[1].
-func (a asker) deal(c *cobra.Command, args []string, raw bool, method, path string, tell func(out io.Writer, n int)) error {
-	path = deadPath(args[0]) + path
+// changeDeadLetters redrives or purges the dead letters of the function args[0], or only the one with the ID
+// args[1]. It passes the number of affected calls to printResult.
+func (a commandSet) changeDeadLetters(c *cobra.Command, args []string, asJSON bool, method, path string, printResult func(out io.Writer, n int)) error {
+	path = deadLettersPath(args[0]) + path
 	if len(args) == 2 {
-		if !element.MatchString(args[1]) {
+		if !uuidPattern.MatchString(args[1]) {
 			return program.Misusef("%q is no id; `slimfaas dead-letters list %s` shows them", args[1], args[0])
 		}
 		path += "?id=" + args[1]
 	}
-	return a.with(c, func(ctx context.Context, e *Edge) error {
-		ctx, cancel := context.WithTimeout(ctx, longestWait+askTimeout)
+	return a.withEdge(c, func(ctx context.Context, e *Edge) error {
+		ctx, cancel := context.WithTimeout(ctx, maxLongPoll+requestTimeout)
 		defer cancel()
 		var done struct {
 			Redriven int `json:"Redriven"`
 			Purged   int `json:"Purged"`
 		}
-		var answer json.RawMessage
-		err := e.ask(ctx, method, path, nil, &answer)
-		if missing(err) {
-			return e.noOperator()
+		var resp json.RawMessage
+		err := e.doJSONNoTimeout(ctx, method, path, nil, &resp)
+		if isNotFound(err) {
+			return e.operatorOnlyError()
 		}
 		if err == nil {
-			err = json.Unmarshal(answer, &done)
+			err = json.Unmarshal(resp, &done)
 		}
 		n := done.Redriven + done.Purged
 		switch {
 		case err != nil:
 			return err
-		case raw:
-			return PrintJSON(c.OutOrStdout(), answer)
+		case asJSON:
+			return PrintJSON(c.OutOrStdout(), resp)
 		case n == 0 && len(args) == 2:
 			return errors.New("there is no such dead letter (any more)")
-		case n == 0 && !e.knows(ctx, args[0]):
+		case n == 0 && !e.hasFunction(ctx, args[0]):
 			return e.NoSuch(ctx, args[0])
 		}
-		tell(c.OutOrStdout(), n)
+		printResult(c.OutOrStdout(), n)
 		return nil
 	})
 }

@@ -14,31 +14,31 @@ import (
 )
 
 const (
-	// againAfter is the pause before an edge that was lost is looked for again.
-	againAfter = time.Second
-	// measureEvery is how often the window is measured. Windows has no signal for a new size.
-	measureEvery = 250 * time.Millisecond
+	// reconnectDelay is the wait before reconnecting after the connection to the edge is lost.
+	reconnectDelay = time.Second
+	// resizePollInterval is how often the window size is checked, because Windows has no resize signal.
+	resizePollInterval = 250 * time.Millisecond
 )
 
-func (a asker) top() *cobra.Command {
+func (a commandSet) topCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "top", Short: "Show what the functions do and what is wrong, until q", GroupID: functions,
+		Use: "top", Short: "Show what the functions do and what is wrong, until q", GroupID: groupFunctions,
 		Long: "Show what the functions do and what is wrong, until q or Ctrl-C. Without a terminal, print it once.",
 		Args: Words(0, 0, ""),
 		RunE: func(c *cobra.Command, _ []string) error {
-			if out, is := terminal(c.OutOrStdout()); is {
-				return a.stayOpen(c, out)
+			if out, ok := asTerminal(c.OutOrStdout()); ok {
+				return a.runInteractiveTop(c, out)
 			}
-			return a.with(c, func(ctx context.Context, e *Edge) error {
+			return a.withEdge(c, func(ctx context.Context, e *Edge) error {
 				var first int64
-				return e.followLive(ctx, func(s scene) bool {
+				return e.followLive(ctx, func(s liveState) bool {
 					if first == 0 {
 						first = s.Now
 					}
-					if s.Now-first < time.Second.Milliseconds() { // the edge counts calls a second from now on
+					if s.Now-first < time.Second.Milliseconds() { // rates are available after one second
 						return true
 					}
-					for _, l := range (view{scene: s}).lines(math.MaxInt, math.MaxInt) {
+					for _, l := range (view{liveState: s}).render(math.MaxInt, math.MaxInt) {
 						fmt.Fprintln(c.OutOrStdout(), l.text)
 					}
 					return false
@@ -48,38 +48,39 @@ func (a asker) top() *cobra.Command {
 	}
 }
 
-// stayOpen draws one view after another, until the person ends it. Only the first edge must be there.
-func (a asker) stayOpen(c *cobra.Command, out *os.File) error {
+// runInteractiveTop redraws the screen on every update until the user quits. It fails if the first connection
+// fails; later failures are shown on the screen.
+func (a commandSet) runInteractiveTop(c *cobra.Command, out *os.File) error {
 	ctx, quit := context.WithCancel(c.Context())
 	views := make(chan view)
 	var following sync.WaitGroup
 	defer following.Wait()
 	defer quit()
-	following.Go(func() { a.views(ctx, views) })
+	following.Go(func() { a.streamViews(ctx, views) })
 	shown, ok := <-views
-	if !ok || shown.lost != nil {
-		return shown.lost
+	if !ok || shown.connErr != nil {
+		return shown.connErr
 	}
 	s, err := openScreen(c.InOrStdin(), out, quit)
 	if err != nil {
 		return err
 	}
 	defer s.close()
-	measure := time.NewTicker(measureEvery)
-	defer measure.Stop()
+	resizeTicker := time.NewTicker(resizePollInterval)
+	defer resizeTicker.Stop()
 	for ok {
-		s.draw(shown.lines)
+		s.draw(shown.render)
 		select {
 		case shown, ok = <-views:
-		case <-measure.C:
+		case <-resizeTicker.C:
 		}
 	}
 	return nil
 }
 
-// views sends what there is to see, and closes the channel when ctx ends. It finds a lost edge anew, because a tunnel
-// into Kubernetes ends with its edge.
-func (a asker) views(ctx context.Context, to chan<- view) {
+// streamViews sends a view for each update or connection failure, and closes the channel when ctx is done.
+// After a failure it locates the edge again, because a Kubernetes tunnel dies with the edge that it leads to.
+func (a commandSet) streamViews(ctx context.Context, to chan<- view) {
 	defer close(to)
 	var v view
 	send := func() bool {
@@ -93,14 +94,14 @@ func (a asker) views(ctx context.Context, to chan<- view) {
 	for {
 		edge, err := a.connect(ctx)
 		if err == nil {
-			err = edge.followLive(ctx, func(s scene) bool {
-				v = view{scene: s, address: edge.url}
+			err = edge.followLive(ctx, func(s liveState) bool {
+				v = view{liveState: s, address: edge.url}
 				return send()
 			})
 			edge.Close()
 		}
-		v.lost = err
-		if ctx.Err() != nil || !send() || !notify.Pause(ctx, againAfter) {
+		v.connErr = err
+		if ctx.Err() != nil || !send() || !notify.Pause(ctx, reconnectDelay) {
 			return
 		}
 	}

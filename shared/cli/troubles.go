@@ -7,34 +7,35 @@ import (
 	"github.com/slimfaas/slimfaas/shared/printable"
 )
 
-// withTroubles asks for the list of functions and for what is not well. An older edge answers the list alone, and so
-// does every edge to somebody who is no operator.
-const withTroubles = "/?troubles"
+// overviewPath requests the functions together with the current health issues. The issues are omitted by
+// older edges and for callers that are not operators.
+const overviewPath = "/?troubles"
 
-// trouble is something that is not well, in the edge's sentences.
-type trouble struct {
-	Tone string `json:"Tone"`
-	Text string `json:"Text"`
-	Why  string `json:"Why"`
-	Do   string `json:"Do"`
+// healthIssue is a problem that the edge has detected, described for users.
+type healthIssue struct {
+	Severity string `json:"Tone"`
+	Text     string `json:"Text"`
+	Cause    string `json:"Why"`
+	Remedy   string `json:"Do"`
 }
 
-// overview is the answer to withTroubles.
+// overview is the response to a GET of overviewPath.
 type overview struct {
-	Functions []Function `json:"Functions"`
-	Troubles  []trouble  `json:"Troubles"`
+	Functions []Function    `json:"Functions"`
+	Issues    []healthIssue `json:"Troubles"`
 }
 
-// print the table, and the troubles below it, where they stay in sight however long the table is.
+// print writes the table of functions and then the health issues, which stay visible however long the table
+// is.
 func (o *overview) print(out io.Writer) error {
 	if len(o.Functions) == 0 {
 		fmt.Fprintln(out, `There is no function yet. The annotation SlimFaas/Function: "true" makes one.`)
 	} else if err := Table(out, functionRows(o.Functions)); err != nil {
 		return err
 	}
-	for _, t := range o.Troubles {
+	for _, t := range o.Issues {
 		fmt.Fprintf(out, "\n%s\n  %s\n  %s\n",
-			printable.Escape(t.Text), printable.Escape(t.Why), printable.Escape(t.Do))
+			printable.Escape(t.Text), printable.Escape(t.Cause), printable.Escape(t.Remedy))
 	}
 	return nil
 }

@@ -15,14 +15,14 @@ import (
 	"github.com/slimfaas/slimfaas/shared/program"
 )
 
-// DefaultWakeAllTimeout is how long waking every function may take unless the operator says otherwise.
+// DefaultWakeAllTimeout is the default time limit for waking all functions.
 const DefaultWakeAllTimeout = 90 * time.Second
 
 const wakeAllPollInterval = 250 * time.Millisecond
 
-func (a asker) wakeAll() *cobra.Command {
+func (a commandSet) wakeAllCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "wake-all", Short: "Wake every function and keep it awake, before SlimFaas is uninstalled", GroupID: functions,
+		Use: "wake-all", Short: "Wake every function and keep it awake, before SlimFaas is uninstalled", GroupID: groupFunctions,
 		Long: `Wake every function and keep it awake, before SlimFaas is uninstalled.
 
 Functions start after their dependencies. After two thirds of the timeout, the remaining ones start regardless.
@@ -36,15 +36,15 @@ have been stopped at the same time, as by an uninstall.`,
 		if *timeout < time.Second {
 			return program.Misusef("--timeout %s is less than a second", *timeout)
 		}
-		return a.with(c, func(ctx context.Context, e *Edge) error {
+		return a.withEdge(c, func(ctx context.Context, e *Edge) error {
 			method, body := http.MethodPut, any(map[string]any{"TimeoutSeconds": int64(*timeout / time.Second)})
 			if *undo {
 				method, body = http.MethodDelete, nil
 			}
 			err := e.Ask(ctx, method, "/keep-awake", body, nil)
 			switch {
-			case missing(err):
-				return e.noOperatorOrOlder()
+			case isNotFound(err):
+				return e.operatorOnlyOrOutdatedError()
 			case err != nil:
 				return err
 			case *undo:
@@ -63,9 +63,9 @@ have been stopped at the same time, as by an uninstall.`,
 	return c
 }
 
-// noOperatorOrOlder explains a 404 from a route that earlier releases lack.
-func (e *Edge) noOperatorOrOlder() error {
-	return fmt.Errorf("%w. If you are an operator, the edge is of an earlier release: upgrade it", e.noOperator())
+// operatorOnlyOrOutdatedError explains a 404 from a route that earlier releases lack.
+func (e *Edge) operatorOnlyOrOutdatedError() error {
+	return fmt.Errorf("%w. If you are an operator, the edge is of an earlier release: upgrade it", e.operatorOnlyError())
 }
 
 // WaitUntilAwake polls until no function is pending or ctx ends, and prints the functions that are not awake.
@@ -92,8 +92,8 @@ func WaitUntilAwake(ctx context.Context, out io.Writer, poll func(context.Contex
 		fmt.Fprintf(out, "%s %s: %s\n", f.Name, state, printable.Escape(f.Reason))
 	}
 	if n := len(progress.Pending); n > 0 {
-		return fmt.Errorf("%s did not become ready in time; the request stays in effect", count(n, "function"))
+		return fmt.Errorf("%s did not become ready in time; the request stays in effect", pluralize(n, "function"))
 	}
-	fmt.Fprintf(out, "%s ready and kept awake\n", count(progress.Ready, "function"))
+	fmt.Fprintf(out, "%s ready and kept awake\n", pluralize(progress.Ready, "function"))
 	return nil
 }

@@ -15,13 +15,13 @@ import (
 	"github.com/slimfaas/slimfaas/shared/program"
 )
 
-// TestAListThatGoesOn is printed again when something has changed, and only then. Ctrl-C is no error.
-func TestAListThatGoesOn(t *testing.T) {
+// `ls --watch` prints the list again only when it has changed, and exits with status 0 on Ctrl-C.
+func TestListWatchPrintsOnlyChanges(t *testing.T) {
 	t.Parallel()
-	var asked atomic.Int32
+	var requests atomic.Int32
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		state := "Asleep"
-		if asked.Add(1) > 2 {
+		if requests.Add(1) > 2 {
 			state = "Ready"
 		}
 		fmt.Fprintf(w, `{"Functions":[{"Name":"fib","State":%q}]}`, state)
@@ -36,16 +36,16 @@ func TestAListThatGoesOn(t *testing.T) {
 		status <- cli.Main(ctx, root, []string{"ls", "-w"}, program.Terminal{Out: write, Err: write})
 		_ = write.Close()
 	}()
-	var told []string
+	var states []string
 	for lines := bufio.NewScanner(read); lines.Scan(); {
 		if fields := strings.Fields(lines.Text()); len(fields) > 1 && fields[0] == "fib" {
-			told = append(told, fields[1])
-			if len(told) == 2 {
+			states = append(states, fields[1])
+			if len(states) == 2 {
 				stop()
 			}
 		}
 	}
-	if got := strings.Join(told, " "); got != "Asleep Ready" || <-status != 0 {
-		t.Errorf("told %s", got)
+	if got := strings.Join(states, " "); got != "Asleep Ready" || <-status != 0 {
+		t.Errorf("printed states %q, want \"Asleep Ready\" and exit status 0", got)
 	}
 }

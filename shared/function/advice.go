@@ -34,7 +34,7 @@ func DependentServiceWarning(service string) string {
 // IsSlimFaasImage reports whether an image is that of SlimFaas itself. Its containers may depend on functions.
 func IsSlimFaasImage(image string) bool {
 	image, _, _ = strings.Cut(image, "@")
-	folder, name := path.Split(image)
+	repository, name := path.Split(image)
 	name, _, _ = strings.Cut(name, ":")
-	return name == "slimfaas" || path.Base(folder) == "slimfaas" && slices.Contains([]string{"edge", "queue", "scaler", "allinone"}, name)
+	return name == "slimfaas" || path.Base(repository) == "slimfaas" && slices.Contains([]string{"edge", "queue", "scaler", "allinone"}, name)
 }

@@ -28,7 +28,7 @@ const (
 	AnnotationConfiguration                     = "SlimFaas/Configuration"
 	AnnotationSchedule                          = "SlimFaas/Schedule"
 	AnnotationScale                             = "SlimFaas/Scale"
-	// Ours.
+	// Extensions that SlimFaas for .NET does not have.
 	AnnotationHealth           = "SlimFaas/Health"
 	AnnotationProbeEarly       = "SlimFaas/ProbeEarly"
 	AnnotationStreamIdle       = "SlimFaas/StreamIdleTimeout"
@@ -48,12 +48,12 @@ const (
 	AnnotationMaxBodySize      = "SlimFaas/MaxBodySize"
 	AnnotationSessionAffinity  = "SlimFaas/SessionAffinity"
 	AnnotationCallerIdle       = "SlimFaas/CallerIdleTimeout"
-	// Ours, read under `slimfaas up`.
+	// Extensions for `slimfaas up`.
 	AnnotationOwnHosts        = "SlimFaas/OwnHosts"
 	AnnotationCorsAllowOrigin = "SlimFaas/CorsAllowOrigin"
-	// Ours, read where Kubernetes runs the functions.
+	// Extensions for Kubernetes.
 	AnnotationAllowVolumeDeletion = "SlimFaas/AllowVolumeDeletion"
-	// Ours, read where Docker runs the functions.
+	// Extensions for Docker.
 	AnnotationSleepMode          = "SlimFaas/SleepMode"
 	AnnotationStopTimeoutSeconds = "SlimFaas/StopTimeoutSeconds"
 	AnnotationCloneSharedVolumes = "SlimFaas/CloneSharedVolumes"
@@ -64,7 +64,8 @@ const (
 	annotationPrefix = "SlimFaas/"
 )
 
-// functionKeys can be meant by a key that is not known; otherKeys are read elsewhere (jobs, Docker) and no reason to warn.
+// functionKeys are the annotations of a function, which are suggested for an unknown key. otherKeys are read
+// by other code (jobs, Docker) and cause no warning.
 var (
 	functionKeys = []string{
 		AnnotationFunction, AnnotationReplicasMin, AnnotationReplicasAtStart, AnnotationTimeoutSecondBeforeSetReplicasMin,
@@ -78,9 +79,9 @@ var (
 		AnnotationAllowVolumeDeletion,
 		AnnotationCallerIdle, AnnotationOwnHosts, AnnotationCorsAllowOrigin,
 	}
-	// notBuilt are the original's, of its durable streams.
-	notBuilt  = []string{"SlimFaas/SubscribeStream", "SlimFaas/StreamMaxLength", "SlimFaas/StreamMaxAge"}
-	otherKeys = []string{
+	// unsupportedKeys configure durable streams in SlimFaas for .NET, which are not implemented here.
+	unsupportedKeys = []string{"SlimFaas/SubscribeStream", "SlimFaas/StreamMaxLength", "SlimFaas/StreamMaxAge"}
+	otherKeys       = []string{
 		"SlimFaas/Job", "SlimFaas/JobImagesWhitelist", "SlimFaas/NumberParallelJob", "SlimFaas/Schedules",
 		AnnotationSleepMode, AnnotationStopTimeoutSeconds, AnnotationCloneSharedVolumes,
 		"SlimFaas/Namespace", "SlimFaas/template", "SlimFaas/PublishedPorts", "SlimFaas/TtlSecondsAfterFinished", "SlimFaas/Autoscaler",
@@ -93,13 +94,14 @@ func IsFunction(annotations map[string]string) bool {
 	return is
 }
 
-// Unclear says why annotations make no function though somebody seems to have meant one. "": they do, or nobody did.
-func Unclear(annotations map[string]string) string {
+// DiagnoseFunctionAnnotation explains why the annotations do not declare a function although they seem meant
+// to: SlimFaas/Function has an invalid value or the wrong case. Otherwise it returns "".
+func Unclear /*→DiagnoseFunctionAnnotation*/ (annotations map[string]string) string {
 	if text, given := annotations[AnnotationFunction]; given {
-		if _, clear := typed.Truth(text); clear {
+		if _, valid := typed.Truth(text); valid {
 			return ""
 		}
-		return fmt.Sprintf(`%s=%q is neither "true" nor "false"`, AnnotationFunction, shorten(text))
+		return fmt.Sprintf(`%s=%q is neither "true" nor "false"`, AnnotationFunction, truncate(text))
 	}
 	for _, key := range slices.Sorted(maps.Keys(annotations)) {
 		if strings.EqualFold(key, AnnotationFunction) {
@@ -109,42 +111,43 @@ func Unclear(annotations map[string]string) string {
 	return ""
 }
 
-// Parse reads every annotation of the function called name and reports all problems at once. The specification is usable even
-// then: what cannot be read has its default, except that an unreadable visibility is Private and an unreadable trust is
-// Untrusted: a typo must not open a door. Keys that are no annotation of ours are ignored (see Warnings).
+// Parse parses the annotations of the named function and reports all problems at once. The specification is
+// usable even with problems: an invalid value is replaced by its default, except that visibility falls back
+// to Private and trust to Untrusted, so that a typo never grants access. Unknown keys are ignored; see
+// Warnings.
 func Parse(name string, annotations map[string]string) (Specification, Problems) {
-	var r report
-	spec := read(name, annotations, &r)
-	return spec, r.all()
+	var r diagnostics
+	spec := parseSpecification(name, annotations, &r)
+	return spec, r.allProblems()
 }
 
-// Warnings is what is odd about the annotations of the function called name and stops nothing, one line each: keys and members
-// that are not known (with the one that was probably meant) and removed ones.
+// Warnings returns one line for each non-fatal mistake in the annotations of the named function, such as a
+// removed key or an unknown key or field, for which it suggests the closest match.
 func Warnings(name string, annotations map[string]string) []string {
-	var r report
-	read(name, annotations, &r)
+	var r diagnostics
+	parseSpecification(name, annotations, &r)
 	for _, key := range slices.Sorted(maps.Keys(annotations)) {
 		switch {
 		case len(key) < len(annotationPrefix) || !strings.EqualFold(key[:len(annotationPrefix)], annotationPrefix):
 		case slices.Contains(functionKeys, key) || slices.Contains(otherKeys, key):
-		case slices.Contains(notBuilt, key):
-			r.warn("%s is ignored: durable streams are not built yet; %s hears events that are not stored", key, AnnotationSubscribeEvents)
+		case slices.Contains(unsupportedKeys, key):
+			r.addWarning("%s is ignored: durable streams are not built yet; %s hears events that are not stored", key, AnnotationSubscribeEvents)
 		case key == "SlimFaas/ExcludeDeploymentsFromVisibilityPrivate":
-			r.warn("%s was removed from SlimFaas and is ignored; put %s: Untrusted on the deployments it lists", key, AnnotationDefaultTrust)
+			r.addWarning("%s was removed from SlimFaas and is ignored; put %s: Untrusted on the deployments it lists", key, AnnotationDefaultTrust)
 		default:
 			if near := typed.Nearest(key, functionKeys); near != "" {
-				r.warn("%s is not known and ignored; did you mean %s?", shorten(key), near)
+				r.addWarning("%s is not known and ignored; did you mean %s?", truncate(key), near)
 			} else {
-				r.warn("%s is not known and ignored", shorten(key))
+				r.addWarning("%s is not known and ignored", truncate(key))
 			}
 		}
 	}
 	return r.warnings
 }
 
-func read(name string, annotations map[string]string, r *report) Specification {
+func parseSpecification(name string, annotations map[string]string, r *diagnostics) Specification {
 	if !ValidName(name) {
-		r.problem("name", name, "lower-case letters, digits, '_', '.' and '-', beginning and ending with a letter, digit or '_', at most 253 characters; on Docker, add a label app with such a name")
+		r.addProblem("name", name, "lower-case letters, digits, '_', '.' and '-', beginning and ending with a letter, digit or '_', at most 253 characters; on Docker, add a label app with such a name")
 	}
 	a := annotationSet{annotations, r}
 	spec := Default()
@@ -156,55 +159,55 @@ func read(name string, annotations map[string]string, r *report) Specification {
 	spec.NumberParallelRequestSync = a.whole(AnnotationNumberParallelRequestSync, 0, atLeast(0, ""))
 	spec.NumberParallelRequestPerPodSync = a.whole(AnnotationNumberParallelRequestPerPodSync, 0, atLeast(0, ""))
 	spec.ReplicasStartAsSoonAsOneFunctionRetrieveARequest = a.boolean(AnnotationReplicasStartAsSoonAsOne, false)
-	spec.DependsOn = a.names(AnnotationDependsOn)
+	spec.DependsOn = a.stringList(AnnotationDependsOn)
 	spec.DefaultVisibility = Visibility(a.word(AnnotationDefaultVisibility, int(Public), int(Private), "Public", "Private"))
 	spec.DefaultTrust = Trust(a.word(AnnotationDefaultTrust, int(Trusted), int(Untrusted), "Trusted", "Untrusted"))
-	spec.SubscribeEvents = a.subscriptions(spec.DefaultVisibility)
-	var whole bool
-	spec.PathsStartWithVisibility, whole = a.pathRules()
-	if !whole {
+	spec.SubscribeEvents = a.readSubscriptions(spec.DefaultVisibility)
+	var complete bool
+	spec.PathsStartWithVisibility, complete = a.pathRules()
+	if !complete {
 		spec.DefaultVisibility = Private
 	}
 	spec.ProbeEarly = a.boolean(AnnotationProbeEarly, true)
 	if text, ok := a.text(AnnotationHealth); ok {
-		if root, ok := document(AnnotationHealth, text, r); ok {
+		if root, ok := parseDocument(AnnotationHealth, text, r); ok {
 			health := readHealth(root)
 			spec.Health = &health
 		}
 	}
 	spec.Port = a.whole(AnnotationPort, 0, bounds{1, 65535, ""})
 	spec.WaitingPage = a.boolean(AnnotationWaitingPage, false)
-	spec.NoWakePaths = a.quietPaths()
-	spec.NoWakeUserAgents, spec.NoWakeStatuses = a.agents()
-	spec.Hosts = a.hosts()
-	spec.OwnHosts = a.ownHosts()
-	spec.CorsAllowOrigin = strings.Join(a.names(AnnotationCorsAllowOrigin), ",")
+	spec.NoWakePaths = a.readNoWakePaths()
+	spec.NoWakeUserAgents, spec.NoWakeStatuses = a.readNoWakeUserAgents()
+	spec.Hosts = a.readHosts()
+	spec.OwnHosts = a.readOwnHosts()
+	spec.CorsAllowOrigin = strings.Join(a.stringList(AnnotationCorsAllowOrigin), ",")
 	spec.PreserveHost = a.boolean(AnnotationPreserveHost, false)
 	spec.KeepPrefix = a.boolean(AnnotationKeepPrefix, false)
 	spec.FixPaths = a.boolean(AnnotationFixPaths, false)
 	if spec.KeepPrefix && spec.FixPaths {
-		a.report.warn("%s is without effect beside %s: the function is sent whole paths, and answers with them", AnnotationFixPaths, AnnotationKeepPrefix)
+		a.report.addWarning("%s is without effect beside %s: the function is sent whole paths, and answers with them", AnnotationFixPaths, AnnotationKeepPrefix)
 	}
-	spec.AsyncPaths, spec.AsyncStatuses = a.asyncPaths()
+	spec.AsyncPaths, spec.AsyncStatuses = a.readAsyncPaths()
 	if len(spec.AsyncPaths) > 0 && len(spec.Hosts) == 0 {
-		a.report.warn("%s is for calls by a host name of the function's own, and there is none (%s)", AnnotationAsyncPaths, AnnotationHost)
+		a.report.addWarning("%s is for calls by a host name of the function's own, and there is none (%s)", AnnotationAsyncPaths, AnnotationHost)
 	}
-	spec.AsyncExcept = a.filters(AnnotationAsyncExcept)
+	spec.AsyncExcept = a.readFilters(AnnotationAsyncExcept)
 	if len(spec.AsyncExcept) > 0 && len(spec.AsyncPaths) == 0 {
-		a.report.warn("%s names exceptions of %s, which names no path", AnnotationAsyncExcept, AnnotationAsyncPaths)
+		a.report.addWarning("%s names exceptions of %s, which names no path", AnnotationAsyncExcept, AnnotationAsyncPaths)
 	}
-	spec.MaxBodySize = a.size(AnnotationMaxBodySize)
-	spec.SessionAffinity = a.affinity()
-	spec.StreamIdleTimeout = a.duration(AnnotationStreamIdle)
+	spec.MaxBodySize = a.readSize(AnnotationMaxBodySize)
+	spec.SessionAffinity = a.readSessionAffinity()
+	spec.StreamIdleTimeout = a.readDuration(AnnotationStreamIdle)
 	if d, ok := typed.Duration(a.values[AnnotationCallerIdle], time.Second); ok && d == 0 {
 		spec.CallerIdleTimeout = Never
 	} else {
-		spec.CallerIdleTimeout = a.duration(AnnotationCallerIdle)
+		spec.CallerIdleTimeout = a.readDuration(AnnotationCallerIdle)
 	}
 	spec.EventsWake = a.boolean(AnnotationEventsWake, false)
 	spec.WakeOnDeploy = a.boolean(AnnotationWakeOnDeploy, false)
 	spec.AllowVolumeDeletion = a.boolean(AnnotationAllowVolumeDeletion, false)
-	spec.RequireKey, spec.KeyHolders = a.requireKey()
+	spec.RequireKey, spec.KeyHolders = a.readRequireKey()
 	if text, ok := a.text(AnnotationConfiguration); ok {
 		spec.Configuration = readConfiguration(text, r)
 	}
@@ -214,16 +217,16 @@ func read(name string, annotations map[string]string, r *report) Specification {
 	if text, ok := a.text(AnnotationScale); ok {
 		spec.Scale = readScale(text, r)
 		if scale := spec.Scale; scale != nil && scale.Target != nil && scale.ReplicaMax != nil && *scale.ReplicaMax < max(spec.ReplicasMin, 1) {
-			r.problem(AnnotationScale+".ReplicaMax", strconv.Itoa(*scale.ReplicaMax), "at least 1 and %s, which is %d", AnnotationReplicasMin, spec.ReplicasMin)
+			r.addProblem(AnnotationScale+".ReplicaMax", strconv.Itoa(*scale.ReplicaMax), "at least 1 and %s, which is %d", AnnotationReplicasMin, spec.ReplicasMin)
 		}
 	}
 	return spec
 }
 
-// annotationSet reads single values. A blank value is an absent one.
+// annotationSet reads individual annotations and reports invalid ones. A blank value counts as absent.
 type annotationSet struct {
 	values map[string]string
-	report *report
+	report *diagnostics
 }
 
 func (a annotationSet) text(key string) (string, bool) {
@@ -231,7 +234,8 @@ func (a annotationSet) text(key string) (string, bool) {
 	return value, value != ""
 }
 
-// whole reads as .NET does: blanks around and a sign are allowed, 32 bits. A time may also have a unit.
+// whole returns a 32-bit integer annotation, or def. As in .NET, surrounding whitespace and a sign are
+// allowed. A duration may also have a unit.
 func (a annotationSet) whole(key string, def int, b bounds) int {
 	text, ok := a.text(key)
 	if !ok {
@@ -239,7 +243,7 @@ func (a annotationSet) whole(key string, def int, b bounds) int {
 	}
 	n, ok := b.parse(text)
 	if !ok {
-		a.report.problem(key, text, "%v", b)
+		a.report.addProblem(key, text, "%v", b)
 		return def
 	}
 	return n
@@ -252,27 +256,29 @@ func (a annotationSet) boolean(key string, def bool) bool {
 	}
 	value, ok := typed.Truth(text)
 	if !ok {
-		a.report.problem(key, text, "true or false")
+		a.report.addProblem(key, text, "true or false")
 		return def
 	}
 	return value
 }
 
-// word is the index of the word, or of the number, that the annotation gives. One that is neither closes, and breaks nothing.
-func (a annotationSet) word(key string, def, closed int, words ...string) int {
+// word returns the index in words of an enum annotation, or def if it is absent. An invalid value causes only
+// a warning, and yields the index restrictive.
+func (a annotationSet) word(key string, def, restrictive int, words ...string) int {
 	text, ok := a.text(key)
 	if !ok {
 		return def
 	}
-	if i := wordIndex(text, words...); i >= 0 {
+	if i := enumIndex(text, words...); i >= 0 {
 		return i
 	}
-	a.report.warn("%s=%q is taken for %s: expected %s", key, shorten(text), words[closed], strings.Join(words, " or "))
-	return closed
+	a.report.addWarning("%s=%q is taken for %s: expected %s", key, truncate(text), words[restrictive], strings.Join(words, " or "))
+	return restrictive
 }
 
-// wordIndex matches without case, or a number as the original's enums do; -1: neither.
-func wordIndex(text string, words ...string) int {
+// enumIndex returns the index of text in words, ignoring case, or -1. Like a .NET enum, it also accepts the
+// index itself.
+func enumIndex(text string, words ...string) int {
 	text = strings.TrimSpace(text)
 	for i, word := range words {
 		if strings.EqualFold(text, word) {
@@ -285,28 +291,29 @@ func wordIndex(text string, words ...string) int {
 	return -1
 }
 
-// items are those of a list, however people part them. False: there were too many, and some are left out.
-func (a annotationSet) items(key string) ([]string, bool) {
+// listItems splits a list annotation into its items. It returns false if the list was too long and has been
+// truncated.
+func (a annotationSet) listItems(key string) ([]string, bool) {
 	text, _ := a.text(key)
-	items := typed.List(text, itemWithSemicolon[key])
+	items := typed.List(text, semicolonExceptions[key])
 	if len(items) > maxItems {
-		a.report.problem(key, text, "at most %d items", maxItems)
+		a.report.addProblem(key, text, "at most %d items", maxItems)
 		return items[:maxItems], false
 	}
 	return items, true
 }
 
-// itemWithSemicolon says for lists whose items may have a semicolon whether a text is one item: the parameters of a path, as in
-// /orders;v=2, and any name of an event.
-var itemWithSemicolon = map[string]func(string) bool{
-	AnnotationPathsStartWithVisibility: withParameters,
-	AnnotationNoWakePaths:              withParameters,
-	AnnotationAsyncPaths:               withParameters,
-	AnnotationAsyncExcept:              withParameters,
+// semicolonExceptions holds, for each list whose items may contain a semicolon, a function that reports
+// whether a string is a single item. This covers path parameters, as in /orders;v=2, and event names.
+var semicolonExceptions = map[string]func(string) bool{
+	AnnotationPathsStartWithVisibility: hasPathParameters,
+	AnnotationNoWakePaths:              hasPathParameters,
+	AnnotationAsyncPaths:               hasPathParameters,
+	AnnotationAsyncExcept:              hasPathParameters,
 	AnnotationSubscribeEvents:          func(string) bool { return true },
 }
 
-func withParameters(item string) bool {
+func hasPathParameters(item string) bool {
 	_, rest, _ := strings.Cut(item, ";")
 	for parameter := range strings.SplitSeq(rest, ";") {
 		if name, _, ok := strings.Cut(parameter, "="); !ok || name == "" || strings.ContainsAny(parameter, ":/") {
@@ -316,37 +323,39 @@ func withParameters(item string) bool {
 	return true
 }
 
-func (a annotationSet) names(key string) []string {
-	names, _ := a.items(key)
+func (a annotationSet) stringList(key string) []string {
+	names, _ := a.listItems(key)
 	if len(names) > 0 && strings.HasPrefix(names[0], "[") {
-		a.report.warn("%s is a list, and no JSON array of texts: write name,name", key)
+		a.report.addWarning("%s is a list, and no JSON array of texts: write name,name", key)
 	}
 	return names
 }
 
-// prefixed takes the visibility off an item `Public:rest` or `Private:rest`. False: the item begins with neither.
-func prefixed(item string) (rest string, v Visibility, ok bool) {
+// cutVisibility splits an item of the form `Public:rest` or `Private:rest`. It returns false for any other
+// item.
+func cutVisibility(item string) (rest string, v Visibility, ok bool) {
 	prefix, rest, found := strings.Cut(item, ":")
 	if !found {
 		return "", 0, false
 	}
-	i := wordIndex(prefix, "Public", "Private")
+	i := enumIndex(prefix, "Public", "Private")
 	return strings.TrimSpace(rest), Visibility(i), i >= 0
 }
 
-// subscriptions differs from upstream in one way: a prefix that is no visibility belongs to the event's name, where upstream drops
-// it. Events of S3 (`s3:ObjectCreated:Put`), URNs and Redis' keyspace all have names with colons.
-func (a annotationSet) subscriptions(def Visibility) []Subscription {
-	items, _ := a.items(AnnotationSubscribeEvents)
+// readSubscriptions reads SlimFaas/SubscribeEvents. A prefix that is not a visibility stays part of the
+// event's name, whereas SlimFaas for .NET drops it. S3 events (`s3:ObjectCreated:Put`), URNs and Redis
+// keyspace events all contain colons.
+func (a annotationSet) readSubscriptions(def Visibility) []Subscription {
+	items, _ := a.listItems(AnnotationSubscribeEvents)
 	var all []Subscription
 	for _, item := range items {
-		name, v, ok := prefixed(item)
+		name, v, ok := cutVisibility(item)
 		if !ok {
 			name, v = item, def
-			a.misspelt(item)
+			a.warnMisspelledVisibility(item)
 		}
 		if name == "" {
-			a.report.warn("%s: %q names no event", AnnotationSubscribeEvents, shorten(item))
+			a.report.addWarning("%s: %q names no event", AnnotationSubscribeEvents, truncate(item))
 			continue
 		}
 		all = append(all, Subscription{Name: name, Visibility: v})
@@ -354,30 +363,31 @@ func (a annotationSet) subscriptions(def Visibility) []Subscription {
 	return all
 }
 
-// misspelt warns of a subscription such as `Privat:news`: its writer probably meant a visibility.
-func (a annotationSet) misspelt(subscription string) {
+// warnMisspelledVisibility warns about a subscription such as `Privat:news`, whose prefix resembles a
+// visibility.
+func (a annotationSet) warnMisspelledVisibility(subscription string) {
 	prefix, rest, found := strings.Cut(subscription, ":")
 	if !found {
 		return
 	}
 	if near := typed.Nearest(strings.TrimSpace(prefix), []string{"Public", "Private"}); near != "" {
-		a.report.warn("%s: %q is read as the whole name of the event, because %q is neither Public nor Private; did you mean %s:%s?",
-			AnnotationSubscribeEvents, shorten(subscription), prefix, near, shorten(strings.TrimSpace(rest)))
+		a.report.addWarning("%s: %q is read as the whole name of the event, because %q is neither Public nor Private; did you mean %s:%s?",
+			AnnotationSubscribeEvents, truncate(subscription), prefix, near, truncate(strings.TrimSpace(rest)))
 	}
 }
 
-// hosts are kept as they are compared: in lower case. A name that cannot be used is left out; the function works by
-// the others.
-func (a annotationSet) hosts() []string {
+// readHosts reads SlimFaas/Host and returns the names in lower case. Invalid names are skipped with a
+// warning.
+func (a annotationSet) readHosts() []string {
 	var hosts []string
-	for _, item := range a.names(AnnotationHost) {
+	for _, item := range a.stringList(AnnotationHost) {
 		host, ok := typed.Host(item)
 		if !ok {
-			a.ignoredHost(item, "host names, as in app.example.com or *.example.com")
+			a.warnIgnoredHost(item, "host names, as in app.example.com or *.example.com")
 			continue
 		}
 		if ReservedHost(host) {
-			a.ignoredHost(item, "a name that is nobody else's: no address, no single label, "+
+			a.warnIgnoredHost(item, "a name that is nobody else's: no address, no single label, "+
 				"and none in a cluster (*.svc, *.cluster.local)")
 			continue
 		}
@@ -388,14 +398,14 @@ func (a annotationSet) hosts() []string {
 	return hosts
 }
 
-// ownHosts reads SlimFaas/OwnHosts. Invalid names are skipped with a warning.
-func (a annotationSet) ownHosts() []string {
+// readOwnHosts reads SlimFaas/OwnHosts. Invalid names are skipped with a warning.
+func (a annotationSet) readOwnHosts() []string {
 	var hosts []string
-	for _, item := range a.names(AnnotationOwnHosts) {
+	for _, item := range a.stringList(AnnotationOwnHosts) {
 		host, ok := ParseOwnHost(item)
 		if !ok {
-			a.report.warn("%s: the name %q is ignored: expected host names without wildcards, as in faas.example.com",
-				AnnotationOwnHosts, shorten(item))
+			a.report.addWarning("%s: the name %q is ignored: expected host names without wildcards, as in faas.example.com",
+				AnnotationOwnHosts, truncate(item))
 			continue
 		}
 		hosts = append(hosts, host)
@@ -403,13 +413,14 @@ func (a annotationSet) ownHosts() []string {
 	return hosts
 }
 
-func (a annotationSet) ignoredHost(name, want string) {
-	a.report.warn("%s: the name %q is ignored: expected %s", AnnotationHost, shorten(name), want)
+func (a annotationSet) warnIgnoredHost(name, want string) {
+	a.report.addWarning("%s: the name %q is ignored: expected %s", AnnotationHost, truncate(name), want)
 }
 
-// requireKey is true, false, or the names of those whose keys open the function. What cannot be read closes it.
-func (a annotationSet) requireKey() (required bool, holders []string) {
-	holders = a.names(AnnotationRequireKey)
+// readRequireKey reads SlimFaas/RequireKey, which is a boolean or a list of key holders. To fail closed, only
+// the exact word "false" disables the requirement.
+func (a annotationSet) readRequireKey() (required bool, holders []string) {
+	holders = a.stringList(AnnotationRequireKey)
 	if len(holders) != 1 {
 		return len(holders) > 0, holders
 	}
@@ -420,62 +431,66 @@ func (a annotationSet) requireKey() (required bool, holders []string) {
 	case strings.EqualFold(holders[0], "false"):
 		return false, nil
 	default:
-		a.report.warn("%s: %q is taken for the name of a holder, and nobody else may call; to ask for no key, write false", AnnotationRequireKey, holders[0])
+		a.report.addWarning("%s: %q is taken for the name of a holder, and nobody else may call; to ask for no key, write false", AnnotationRequireKey, holders[0])
 	}
 	return true, holders
 }
 
-// quietPaths are starts of paths, kept as they are compared: normalised. They may have a kind of requests before them.
-func (a annotationSet) quietPaths() []string {
+// readNoWakePaths reads SlimFaas/NoWakePaths as normalized path prefixes, each with its request kind if it
+// has one.
+func (a annotationSet) readNoWakePaths() []string {
 	const key = AnnotationNoWakePaths
 	var paths []string
-	for _, item := range a.names(key) {
+	for _, item := range a.stringList(key) {
 		kind := ""
-		if isKind(item) {
+		if hasKindPrefix(item) {
 			cut := strings.IndexByte(item, ':') + 1
 			kind, item = item[:cut], item[cut:]
 		}
-		if path := a.path(key, item); path != "" || item == "/" {
+		if path := a.pathPrefix(key, item); path != "" || item == "/" {
 			paths = append(paths, kind+path)
 		}
 	}
 	return paths
 }
 
-// path is the start of a path as it is compared. Empty: it is every path, or none, which gets a warning.
-func (a annotationSet) path(key, item string) string {
+// pathPrefix normalizes a path prefix. The result is empty for "/", which matches every path, and for an item
+// without a path, which causes a warning.
+func (a annotationSet) pathPrefix(key, item string) string {
 	path := NormalizePath(item)
 	if path == "" && item != "/" {
-		a.report.warn("%s: %q names no path; \"/\" is every path", key, shorten(item))
+		a.report.addWarning("%s: %q names no path; \"/\" is every path", key, truncate(item))
 	}
 	return path
 }
 
-// asyncPaths are starts of paths, normalised, some with the status that their callers read.
-func (a annotationSet) asyncPaths() (paths []string, statuses map[string]int) {
-	for _, item := range a.names(AnnotationAsyncPaths) {
-		item, status := a.status(AnnotationAsyncPaths, item)
-		path := a.path(AnnotationAsyncPaths, item)
+// readAsyncPaths reads SlimFaas/AsyncPaths as normalized path prefixes, and the response statuses given for
+// them.
+func (a annotationSet) readAsyncPaths() (paths []string, statuses map[string]int) {
+	for _, item := range a.stringList(AnnotationAsyncPaths) {
+		item, status := a.cutStatus(AnnotationAsyncPaths, item)
+		path := a.pathPrefix(AnnotationAsyncPaths, item)
 		if path == "" && item != "/" {
 			continue
 		}
 		paths = append(paths, path)
-		statuses = with(statuses, path, status)
+		statuses = addStatus(statuses, path, status)
 	}
 	return paths, statuses
 }
 
-// agents are parts of User-Agent headers, some with the status that they read while the function sleeps.
-func (a annotationSet) agents() (parts []string, statuses map[string]int) {
-	for _, item := range a.names(AnnotationNoWakeUserAgents) {
-		part, status := a.status(AnnotationNoWakeUserAgents, item)
+// readNoWakeUserAgents reads SlimFaas/NoWakeUserAgents as User-Agent substrings, and the statuses that they
+// get while the function sleeps.
+func (a annotationSet) readNoWakeUserAgents() (parts []string, statuses map[string]int) {
+	for _, item := range a.stringList(AnnotationNoWakeUserAgents) {
+		part, status := a.cutStatus(AnnotationNoWakeUserAgents, item)
 		parts = append(parts, part)
-		statuses = with(statuses, part, status)
+		statuses = addStatus(statuses, part, status)
 	}
 	return parts, statuses
 }
 
-func with(statuses map[string]int, name string, status int) map[string]int {
+func addStatus(statuses map[string]int, name string, status int) map[string]int {
 	if status == 0 {
 		return statuses
 	}
@@ -486,9 +501,9 @@ func with(statuses map[string]int, name string, status int) map[string]int {
 	return statuses
 }
 
-// status takes the status off an item such as /hooks=200: what a caller reads. 0: there is none. Only one that says
-// yes can be one.
-func (a annotationSet) status(key, item string) (rest string, status int) {
+// cutStatus splits the response status off an item such as /hooks=200. Only a 2xx status is recognized;
+// without one, status is 0.
+func (a annotationSet) cutStatus(key, item string) (rest string, status int) {
 	i := strings.LastIndexByte(item, '=')
 	if i < 1 || len(item)-i != 4 {
 		return item, 0
@@ -498,17 +513,18 @@ func (a annotationSet) status(key, item string) (rest string, status int) {
 	case err != nil:
 		return item, 0
 	case status < 200 || status > 299:
-		a.report.warn("%s: %q is read as a whole, because only a status from 200 to 299 has a meaning behind =",
-			key, shorten(item))
+		a.report.addWarning("%s: %q is read as a whole, because only a status from 200 to 299 has a meaning behind =",
+			key, truncate(item))
 		return item, 0
 	}
 	return strings.TrimSpace(item[:i]), status
 }
 
-// filters are written as /path, ?parameter, ?parameter=value, /path?parameter or header:name=value.
-func (a annotationSet) filters(key string) []RequestFilter {
+// readFilters reads a list of filters of the form /path, ?parameter, ?parameter=value, /path?parameter or
+// header:name=value.
+func (a annotationSet) readFilters(key string) []RequestFilter {
 	var all []RequestFilter
-	for _, item := range a.names(key) {
+	for _, item := range a.stringList(key) {
 		var f RequestFilter
 		kind, rest, named := strings.Cut(item, ":")
 		if named && strings.EqualFold(strings.TrimSpace(kind), "header") {
@@ -520,7 +536,7 @@ func (a annotationSet) filters(key string) []RequestFilter {
 		}
 		f.Header, f.Value = strings.TrimSpace(f.Header), strings.TrimSpace(f.Value)
 		if f.Path+f.Query+f.Header == "" {
-			a.report.problem(key, item, "a path, a parameter of the query or a header, "+
+			a.report.addProblem(key, item, "a path, a parameter of the query or a header, "+
 				"as in /hooks/check, ?validationToken or header:aeg-event-type=SubscriptionValidation")
 			continue
 		}
@@ -529,8 +545,8 @@ func (a annotationSet) filters(key string) []RequestFilter {
 	return all
 }
 
-// affinity is cookie, client, or header: and the name of a header.
-func (a annotationSet) affinity() string {
+// readSessionAffinity reads SlimFaas/SessionAffinity, which is "cookie", "client" or "header:NAME".
+func (a annotationSet) readSessionAffinity() string {
 	text, ok := a.text(AnnotationSessionAffinity)
 	if !ok {
 		return ""
@@ -543,32 +559,34 @@ func (a annotationSet) affinity() string {
 	case kind == "header" && header != "" && strings.Trim(strings.ToLower(header), "abcdefghijklmnopqrstuvwxyz0123456789-") == "":
 		return kind + ":" + header
 	}
-	a.report.problem(AnnotationSessionAffinity, text, "cookie, client, or header: and the name of a header, as in header:Mcp-Session-Id")
+	a.report.addProblem(AnnotationSessionAffinity, text, "cookie, client, or header: and the name of a header, as in header:Mcp-Session-Id")
 	return ""
 }
 
-// size in bytes, written as Kubernetes writes quantities: 500000, 64Mi, 2Gi, 1.5G. 0: the annotation is absent or unreadable.
-func (a annotationSet) size(key string) int64 {
+// readSize reads a size in bytes, such as 500000, 64Mi or 1.5G. It returns 0 if the annotation is absent or
+// invalid.
+func (a annotationSet) readSize(key string) int64 {
 	text, ok := a.text(key)
 	if !ok {
 		return 0
 	}
 	size, ok := typed.Size(text)
 	if !ok || size == 0 {
-		a.report.problem(key, text, "a size above 0 in bytes, as in 500000, 64Mi or 2Gi")
+		a.report.addProblem(key, text, "a size above 0 in bytes, as in 500000, 64Mi or 2Gi")
 	}
 	return size
 }
 
-// duration is written as in 90s, 10m or 1h30m, or as a number of seconds. 0: the annotation is absent or unreadable.
-func (a annotationSet) duration(key string) time.Duration {
+// readDuration reads a duration such as 90s or 1h30m, or a number of seconds. It returns 0 if the annotation
+// is absent or invalid.
+func (a annotationSet) readDuration(key string) time.Duration {
 	text, ok := a.text(key)
 	if !ok {
 		return 0
 	}
 	d, ok := typed.Duration(text, time.Second)
 	if !ok || d < time.Second {
-		a.report.problem(key, text, "a time of a second or more, as in 90s, 10m or 1h30m")
+		a.report.addProblem(key, text, "a time of a second or more, as in 90s, 10m or 1h30m")
 		return 0
 	}
 	return d

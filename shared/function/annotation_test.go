@@ -42,7 +42,7 @@ func TestScalarAnnotations(t *testing.T) {
 		key, value string
 		get        func(specification) any
 		want       any
-		problem    string // part of the one problem; empty: none
+		problem    string // substring of the only expected problem; empty if none is expected
 	}{
 		{"Host", "https://App.example.com/; b.example:443\napp.example.com", func(s specification) any { return strings.Join(s.Hosts, " ") }, "app.example.com b.example", ""},
 		{"Host", "App.example.com, b.example", func(s specification) any { return strings.Join(s.Hosts, " ") }, "app.example.com b.example", ""},
@@ -137,7 +137,7 @@ func checkProblem(t *testing.T, problems function.Problems, want string) {
 
 func TestEventsAndPaths(t *testing.T) {
 	t.Parallel()
-	spec := withRules(t, "DefaultVisibility", "Private", "SubscribeEvents", "Private:event-one,event-two, public : three ,"+
+	spec := mustParse(t, "DefaultVisibility", "Private", "SubscribeEvents", "Private:event-one,event-two, public : three ,"+
 		"s3:ObjectCreated:Put,:odd,Public:s3:ObjectRemoved,1:one,event-one,Privat:near")
 	want := []function.Subscription{
 		{Name: "event-one", Visibility: function.Private}, {Name: "event-two", Visibility: function.Private},
@@ -153,10 +153,10 @@ func TestEventsAndPaths(t *testing.T) {
 		t.Errorf("three: %v %v", s, ok)
 	}
 	if _, ok := spec.Subscription("Three"); ok {
-		t.Error("event names are told apart by case")
+		t.Error("event names must be case-sensitive")
 	}
 
-	spec = withRules(t, "DefaultVisibility", "Private", "PathsStartWithVisibility", "Private:/admin,/public, 0:/zero,Privat:/typo,/v1/items:batch,Public:")
+	spec = mustParse(t, "DefaultVisibility", "Private", "PathsStartWithVisibility", "Private:/admin,/public, 0:/zero,Privat:/typo,/v1/items:batch,Public:")
 	rules := []function.PathRule{
 		{Path: "/admin", Visibility: function.Private}, {Path: "/public"}, {Path: "/zero"}, {Path: "/typo", Visibility: function.Private}, {Path: "/v1/items:batch"},
 	}
@@ -165,15 +165,15 @@ func TestEventsAndPaths(t *testing.T) {
 	}
 }
 
-func TestTheFirstSubscriptionOfANameDecides(t *testing.T) {
+func TestFirstSubscriptionWins(t *testing.T) {
 	t.Parallel()
-	spec := withRules(t, "SubscribeEvents", "Private:e,Public:e")
+	spec := mustParse(t, "SubscribeEvents", "Private:e,Public:e")
 	if s, _ := spec.Subscription("e"); s.Visibility != function.Private {
 		t.Errorf("e is %v", s.Visibility)
 	}
 }
 
-func TestAllProblemsAtOnce(t *testing.T) {
+func TestParseReportsAllProblems(t *testing.T) {
 	t.Parallel()
 	spec, problems := function.Parse("Bad Name", map[string]string{
 		"SlimFaas/ReplicasMin":       "many",
@@ -211,7 +211,7 @@ func TestManyAndLongProblemsStaySmall(t *testing.T) {
 	}
 }
 
-func TestTooManyPathRulesCloseTheFunction(t *testing.T) {
+func TestTooManyPathRulesMakeFunctionPrivate(t *testing.T) {
 	t.Parallel()
 	spec, problems := function.Parse("f", map[string]string{"SlimFaas/PathsStartWithVisibility": strings.Repeat("/b,", 1001) + "Private:/admin"})
 	if problems.Err() == nil || spec.PathVisibility("/admin") != function.Private {
@@ -266,8 +266,8 @@ func TestWarnings(t *testing.T) {
 	}
 }
 
-// A function with one bad host name among good ones works by the good ones, as it did before names were checked.
-func TestABadHostNameCostsThatNameOnly(t *testing.T) {
+// An invalid host name causes a warning, and the function stays reachable by its valid ones.
+func TestInvalidHostIsSkipped(t *testing.T) {
 	t.Parallel()
 	for bad, why := range map[string]string{
 		"-a.example": "host names", "a.*.example.com": "host names", "*": "host names", "*.team-b.svc.cluster.local": "cluster",

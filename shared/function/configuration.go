@@ -10,7 +10,7 @@ import (
 	"unicode/utf8"
 )
 
-// Default is the specification of a function without annotations.
+// Default returns the specification of a function without annotations.
 func Default() Specification {
 	return Specification{
 		ReplicasAtStart:                   1,
@@ -36,39 +36,39 @@ func defaultRetries() RetryConfiguration {
 	return RetryConfiguration{HttpTimeout: defaultHTTPTimeout, TimeoutRetries: []int{2, 4, 8}, HttpStatusRetries: []int{500, 502, 503, 504}}
 }
 
-func readConfiguration(text string, r *report) Configuration {
+func readConfiguration(text string, r *diagnostics) Configuration {
 	c := Default().Configuration
-	root, ok := document(AnnotationConfiguration, text, r)
+	root, ok := parseDocument(AnnotationConfiguration, text, r)
 	if !ok {
 		return c
 	}
 	if s, ok := root.section("DefaultSync"); ok {
 		c.DefaultSync.HttpTimeout = s.whole("HttpTimeout", defaultHTTPTimeout, atLeast(1, "seconds"))
-		s.asked["TimeoutRetries"], s.asked["HttpStatusRetries"] = true, true // accepted and ignored: sync calls are not retried
-		s.done()
+		s.used["TimeoutRetries"], s.used["HttpStatusRetries"] = true, true // accepted and ignored: sync calls are not retried
+		s.warnUnknownFields()
 	}
 	if s, ok := root.section("DefaultAsync"); ok {
 		c.DefaultAsync = readRetries(s)
 		c.DefaultAsync.NoCallback = !s.boolean("WaitForCallback", true)
-		s.asked["DeadLetterQueue"] = true // accepted and ignored: dead calls are always kept, and the queue's settings say how long
-		s.done()
+		s.used["DeadLetterQueue"] = true // ignored: the queue's settings control dead letter retention
+		s.warnUnknownFields()
 	}
 	if s, ok := root.section("DefaultPublish"); ok {
 		c.DefaultPublish = readRetries(s)
-		s.done()
+		s.warnUnknownFields()
 	}
-	root.done()
+	root.warnUnknownFields()
 	return c
 }
 
 func readRetries(s section) RetryConfiguration {
 	c := defaultRetries()
 	c.HttpTimeout = s.whole("HttpTimeout", c.HttpTimeout, atLeast(1, "seconds"))
-	if own := s.wholes("TimeoutRetries", nil, atLeast(0, "seconds")); own != nil {
-		c.TimeoutRetries, c.OwnTimeouts = own, true
+	if custom := s.wholes("TimeoutRetries", nil, atLeast(0, "seconds")); custom != nil {
+		c.TimeoutRetries, c.OwnTimeouts = custom, true
 	}
-	if own := s.wholes("HttpStatusRetries", nil, bounds{100, 999, ""}); own != nil {
-		c.HttpStatusRetries, c.OwnStatuses = own, true
+	if custom := s.wholes("HttpStatusRetries", nil, bounds{100, 999, ""}); custom != nil {
+		c.HttpStatusRetries, c.OwnStatuses = custom, true
 	}
 	c.HttpStatusSuccess = s.wholes("HttpStatusSuccess", nil, bounds{100, 999, ""})
 	return c
@@ -80,8 +80,8 @@ const (
 	maxScrapeInterval = 300_000
 )
 
-func readScale(text string, r *report) *Scale {
-	root, ok := document(AnnotationScale, text, r)
+func readScale(text string, r *diagnostics) *Scale {
+	root, ok := parseDocument(AnnotationScale, text, r)
 	if !ok {
 		return nil
 	}
@@ -101,43 +101,47 @@ func readScale(text string, r *report) *Scale {
 			Source:     s.text("Source", ""),
 		}
 		if trigger.Query == "" || trigger.Threshold <= 0 {
-			r.warn("%s is without effect: it needs a Query and a Threshold above 0", s.at)
+			r.addWarning("%s is without effect: it needs a Query and a Threshold above 0", s.path)
 		}
 		if trigger.Source != "" && !slices.ContainsFunc(scale.Sources, func(source Source) bool { return source.Name == trigger.Source }) {
-			s.wrong("Source", trigger.Source, "the Name of one of Sources")
+			s.reportInvalid("Source", trigger.Source, "the Name of one of Sources")
 		}
-		s.done()
+		s.warnUnknownFields()
 		scale.Triggers = append(scale.Triggers, trigger)
 	}
 	scale.Target = readTarget(root)
 	scale.Suggest = root.word("Mode", "Act", "Suggest") == "Suggest"
 	up := ScaleDirection{Policies: []Policy{{Type: "Percent", Value: 100, PeriodSeconds: 15}, {Type: "Pods", Value: 4, PeriodSeconds: 15}}}
 	down := ScaleDirection{StabilizationWindowSeconds: 300, Policies: []Policy{{Type: "Percent", Value: 100, PeriodSeconds: 15}}}
-	missing := 0 // the window of a direction that is written without one, whatever the default says
+	fallbackWindow := 0 // used instead of the default if ScaleDown is given without a window
 	if scale.Target != nil && len(scale.Triggers) == 0 {
-		up, down = ScaleDirection{}, ScaleDirection{StabilizationWindowSeconds: targetWindow}
-		missing = targetWindow
+		up, down = ScaleDirection{}, ScaleDirection{StabilizationWindowSeconds: targetWindowSeconds}
+		fallbackWindow = targetWindowSeconds
 	}
 	behavior, _ := root.section("Behavior")
 	scale.Behavior.ScaleUp = readDirection(behavior, "ScaleUp", up, 0)
-	scale.Behavior.ScaleDown = readDirection(behavior, "ScaleDown", down, missing)
-	behavior.done()
-	root.done()
+	scale.Behavior.ScaleDown = readDirection(behavior, "ScaleDown", down, fallbackWindow)
+	behavior.warnUnknownFields()
+	root.warnUnknownFields()
 	return &scale
 }
 
-// targetWindow is for how many seconds a function with a Target keeps the replicas that it needed.
-const targetWindow = 60
+// targetWindowSeconds is the default scale-down stabilization window of a function with a Target.
+const targetWindowSeconds = 60
 
 func readTarget(scale section) *Target {
 	s, ok := scale.section("Target")
 	if !ok {
 		return nil
 	}
-	target := Target{Concurrency: s.positive("Concurrency"), RequestsPerSecond: s.positive("RequestsPerSecond"), QueueSeconds: s.positiveSeconds("QueueSeconds")}
-	s.done()
+	target := Target{
+		Concurrency:       s.positive("Concurrency", ""),
+		RequestsPerSecond: s.positive("RequestsPerSecond", ""),
+		QueueSeconds:      s.positive("QueueSeconds", "seconds"),
+	}
+	s.warnUnknownFields()
 	if target == (Target{}) {
-		scale.report.warn("%s is without effect: it needs Concurrency, RequestsPerSecond or QueueSeconds", s.at)
+		scale.report.addWarning("%s is without effect: it needs Concurrency, RequestsPerSecond or QueueSeconds", s.path)
 		return nil
 	}
 	return &target
@@ -150,14 +154,14 @@ func readSources(scale section) []Source {
 	var sources []Source
 	for _, s := range scale.sections("Sources") {
 		source := Source{Name: s.text("Name", ""), URL: s.text("Url", "")}
-		s.done()
+		s.warnUnknownFields()
 		taken := slices.ContainsFunc(sources, func(other Source) bool { return other.Name == source.Name })
 		if source.Name == "" || utf8.RuneCountInString(source.Name) > maxSourceName || taken {
-			s.wrong("Name", source.Name, "a name of its own, of at most %d characters", maxSourceName)
+			s.reportInvalid("Name", source.Name, "a name of its own, of at most %d characters", maxSourceName)
 			continue
 		}
 		if u, err := url.Parse(source.URL); err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.User != nil || u.Fragment != "" {
-			s.wrong("Url", "…", "an http or https address without credentials and fragment") // its text may hold a password
+			s.reportInvalid("Url", "…", "an http or https address without credentials and fragment") // its text may hold a password
 			continue
 		}
 		sources = append(sources, source)
@@ -165,7 +169,8 @@ func readSources(scale section) []Source {
 	return sources
 }
 
-// readDirection: window is that of a section which is present and has none.
+// readDirection reads ScaleUp or ScaleDown, or returns def if it is absent. window is the stabilization
+// window in seconds to use if the object is present but does not set one.
 func readDirection(behavior section, name string, def ScaleDirection, window int) ScaleDirection {
 	s, ok := behavior.section(name)
 	if !ok {
@@ -177,7 +182,7 @@ func readDirection(behavior section, name string, def ScaleDirection, window int
 	}
 	direction.Tolerance = s.decimal("Tolerance")
 	if direction.Tolerance < 0 {
-		s.wrong("Tolerance", direction.Tolerance, "a number, at least 0")
+		s.reportInvalid("Tolerance", direction.Tolerance, "a number, at least 0")
 		direction.Tolerance = 0
 	}
 	for _, p := range s.sections("Policies") {
@@ -186,16 +191,16 @@ func readDirection(behavior section, name string, def ScaleDirection, window int
 			Value:         p.whole("Value", 100, atLeast(0, "")),
 			PeriodSeconds: p.whole("PeriodSeconds", 15, bounds{1, math.MaxInt32, "seconds"}),
 		})
-		p.done()
+		p.warnUnknownFields()
 	}
 	if len(direction.Policies) == 0 {
 		direction.Policies = def.Policies
 	}
-	s.done()
+	s.warnUnknownFields()
 	return direction
 }
 
-// Subscription is the one that decides for the event called name, whose case counts: the first.
+// Subscription returns the first subscription to the named event. Names are case-sensitive.
 func (s Specification) Subscription(name string) (Subscription, bool) {
 	for _, subscription := range s.SubscribeEvents {
 		if subscription.Name == name {
@@ -205,68 +210,69 @@ func (s Specification) Subscription(name string) (Subscription, bool) {
 	return Subscription{}, false
 }
 
-// MaxTries is how often an async call is tried at most.
+// MaxTries returns the maximum number of attempts of an async call.
 func (s Specification) MaxTries() int { return s.Configuration.DefaultAsync.MaxTries() }
 
-// MaxTries is how often one call or delivery is tried at most.
+// MaxTries returns the maximum number of attempts of one call or event delivery.
 func (c RetryConfiguration) MaxTries() int { return 1 + len(c.TimeoutRetries) }
 
-// Timeout of one try.
+// Timeout returns the time limit of one attempt.
 func (c RetryConfiguration) Timeout() time.Duration {
 	return time.Duration(c.HttpTimeout) * time.Second
 }
 
-// Wait is how long to wait before the next try after tries tries; false when there is none.
-func (c RetryConfiguration) Wait(tries int) (time.Duration, bool) {
-	if tries < 1 || tries > len(c.TimeoutRetries) {
+// Wait returns the delay before the next retry after the given number of attempts, or false if no retry is
+// left.
+func (c RetryConfiguration) Wait(attempts int) (time.Duration, bool) {
+	if attempts < 1 || attempts > len(c.TimeoutRetries) {
 		return 0, false
 	}
-	return time.Duration(c.TimeoutRetries[tries-1]) * time.Second, true
+	return time.Duration(c.TimeoutRetries[attempts-1]) * time.Second, true
 }
 
-// Retries reports whether an answer with this status is tried again.
+// Retries reports whether a response with this status is retried.
 func (c RetryConfiguration) Retries(status int) bool {
 	return slices.Contains(c.HttpStatusRetries, status)
 }
 
-// unavailable is the status 503.
-const unavailable = 503
+const statusServiceUnavailable = 503
 
-// OwnRetries reports whether the user has said how an answer with this status is tried again, which else means that the
-// function is busy: by naming it, or for 503 by writing TimeoutRetries. An older scaler does not tell who wrote a list,
-// but one that is not the default is the user's.
-func (c RetryConfiguration) OwnRetries(status int) bool {
+// HasCustomRetries reports whether the user configured retries for this status, which would otherwise mean
+// that the function is busy. That is so if HttpStatusRetries was set and lists it or, for 503, if
+// TimeoutRetries was set. Older scalers do not send OwnTimeouts and OwnStatuses, so a list that differs from
+// the default also counts as set.
+func (c RetryConfiguration) OwnRetries /*→HasCustomRetries*/ (status int) bool {
 	def := defaultRetries()
 	timeouts := c.OwnTimeouts || !slices.Equal(c.TimeoutRetries, def.TimeoutRetries)
 	statuses := c.OwnStatuses || !slices.Equal(c.HttpStatusRetries, def.HttpStatusRetries)
-	return timeouts && status == unavailable || statuses && c.Retries(status)
+	return timeouts && status == statusServiceUnavailable || statuses && c.Retries(status)
 }
 
-// Done reports whether an answer with this status says that the work was done. 304 means that there was
-// nothing to do, unless HttpStatusRetries lists it.
-func (c RetryConfiguration) Done(status int) bool {
+// IsSuccess reports whether a response with this status means that the work was done. 304 means that there
+// was nothing to do, unless HttpStatusRetries lists it.
+func (c RetryConfiguration) Done /*→IsSuccess*/ (status int) bool {
 	const notModified = 304
 	return status >= 200 && status < 300 || status == notModified && !c.Retries(status) || slices.Contains(c.HttpStatusSuccess, status)
 }
 
-// Undone says why an answer below 400 does not count as done, and what would change that. place is where it redirected
-// to; empty: nowhere. section is the member of SlimFaas/Configuration that decides.
-func Undone(section string, status int, place string) string {
-	if place != "" {
-		place = ", redirected to " + place
+// ExplainUnsuccessfulStatus explains why a status below 400 does not count as success, and how to change
+// that. section is the relevant field of SlimFaas/Configuration, and location is the redirect target, if any.
+func Undone /*→ExplainUnsuccessfulStatus*/ (section string, status int, location string) string {
+	if location != "" {
+		location = ", redirected to " + location
 	}
 	return fmt.Sprintf(
 		"status %d%s: the work counts as done with 2xx, and with what %s.HttpStatusSuccess of SlimFaas/Configuration names",
-		status, place, section,
+		status, location, section,
 	)
 }
 
-// Timeout until response headers, and for the wait of a cold call.
+// Timeout returns the time limit for the response header, and for a cold start.
 func (c SyncConfiguration) Timeout() time.Duration {
 	return time.Duration(c.HttpTimeout) * time.Second
 }
 
-// String is the word users write.
+// String returns the value as it is written in annotations.
 func (v Visibility) String() string {
 	if v == Public {
 		return "Public"
@@ -274,7 +280,7 @@ func (v Visibility) String() string {
 	return "Private"
 }
 
-// String is the word users write.
+// String returns the value as it is written in annotations.
 func (t Trust) String() string {
 	if t == Trusted {
 		return "Trusted"
@@ -282,21 +288,22 @@ func (t Trust) String() string {
 	return "Untrusted"
 }
 
-// Encode is the specification as it travels in table records.
+// Encode returns the JSON form of s that is stored in the function table.
 func Encode(s Specification) []byte {
 	b, err := json.Marshal(s)
 	if err != nil {
-		panic("encoding a specification: " + err.Error()) // only a NaN threshold could: Parse and Decode let none through
+		panic("encoding a specification: " + err.Error()) // only for NaN, which Parse and Decode reject
 	}
 	return b
 }
 
-// Decode reads what Encode wrote, also by another version: unknown fields are ignored, missing ones have their default.
+// Decode parses the output of Encode, also that of another release. Unknown fields are ignored, and missing
+// ones get their default.
 func Decode(encoded []byte) (Specification, error) {
 	s := Default()
 	if err := json.Unmarshal(encoded, &s); err != nil {
 		return Default(), fmt.Errorf("decoding a specification: %w", err)
 	}
-	s.Schedule = s.Schedule.located()
+	s.Schedule = s.Schedule.withLocation()
 	return s, nil
 }

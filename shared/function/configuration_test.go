@@ -31,22 +31,22 @@ func TestConfiguration(t *testing.T) {
 				DefaultAsync:   retry{HttpTimeout: 2, TimeoutRetries: []int{0}, HttpStatusRetries: []int{404}, OwnTimeouts: true, OwnStatuses: true},
 				DefaultPublish: retry{HttpTimeout: 3, TimeoutRetries: def.TimeoutRetries, HttpStatusRetries: def.HttpStatusRetries},
 			}, ""},
-		{"202 is the end", `{"DefaultAsync":{"WaitForCallback":false}}`, function.Configuration{
+		{"202 completes the call", `{"DefaultAsync":{"WaitForCallback":false}}`, function.Configuration{
 			DefaultSync: sync{120}, DefaultPublish: def,
 			DefaultAsync: retry{HttpTimeout: 120, TimeoutRetries: def.TimeoutRetries, HttpStatusRetries: def.HttpStatusRetries, NoCallback: true},
 		}, ""},
-		{"more statuses that mean done", `{"DefaultAsync":{"HttpStatusSuccess":[302,303]},"DefaultPublish":{"HttpStatusSuccess":[99]}}`, function.Configuration{
+		{"additional success statuses", `{"DefaultAsync":{"HttpStatusSuccess":[302,303]},"DefaultPublish":{"HttpStatusSuccess":[99]}}`, function.Configuration{
 			DefaultSync: sync{120}, DefaultPublish: def,
 			DefaultAsync: retry{HttpTimeout: 120, TimeoutRetries: def.TimeoutRetries, HttpStatusRetries: def.HttpStatusRetries, HttpStatusSuccess: []int{302, 303}},
 		}, "from 100 to 999"},
-		{"202 awaits a callback, in words", `{"DefaultAsync":{"WaitForCallback":true}}`, function.Configuration{DefaultSync: sync{120}, DefaultAsync: def, DefaultPublish: def}, ""},
-		{"a text instead of a truth", `{"DefaultAsync":{"WaitForCallback":"false"}}`, function.Configuration{DefaultSync: sync{120}, DefaultAsync: def, DefaultPublish: def}, "true or false, without quotes"},
+		{"explicit WaitForCallback", `{"DefaultAsync":{"WaitForCallback":true}}`, function.Configuration{DefaultSync: sync{120}, DefaultAsync: def, DefaultPublish: def}, ""},
+		{"string instead of a boolean", `{"DefaultAsync":{"WaitForCallback":"false"}}`, function.Configuration{DefaultSync: sync{120}, DefaultAsync: def, DefaultPublish: def}, "true or false, without quotes"},
 		{"names in another case are unknown", `{"defaultsync":{"HttpTimeout":1},"DefaultSync":{"httpTimeout":2}}`, function.Configuration{DefaultSync: sync{120}, DefaultAsync: def, DefaultPublish: def}, ""},
-		{"the last of two", `{"DefaultSync":{"HttpTimeout":1},"DefaultSync":{"HttpTimeout":2}}`, function.Configuration{DefaultSync: sync{2}, DefaultAsync: def, DefaultPublish: def}, ""},
+		{"duplicate field", `{"DefaultSync":{"HttpTimeout":1},"DefaultSync":{"HttpTimeout":2}}`, function.Configuration{DefaultSync: sync{2}, DefaultAsync: def, DefaultPublish: def}, ""},
 		{"comment", `{/*x*/}`, function.Configuration{DefaultSync: sync{120}, DefaultAsync: def, DefaultPublish: def}, "expected JSON without comments"},
 		{"trailing comma", `{"DefaultSync":{},}`, function.Configuration{DefaultSync: sync{120}, DefaultAsync: def, DefaultPublish: def}, "trailing commas"},
-		{"something behind", `{} {}`, function.Configuration{DefaultSync: sync{120}, DefaultAsync: def, DefaultPublish: def}, "something follows"},
-		{"cut", `{"DefaultSync":`, function.Configuration{DefaultSync: sync{120}, DefaultAsync: def, DefaultPublish: def}, "ends too early"},
+		{"trailing data", `{} {}`, function.Configuration{DefaultSync: sync{120}, DefaultAsync: def, DefaultPublish: def}, "something follows"},
+		{"truncated", `{"DefaultSync":`, function.Configuration{DefaultSync: sync{120}, DefaultAsync: def, DefaultPublish: def}, "ends too early"},
 		{"not an object", `[1]`, function.Configuration{DefaultSync: sync{120}, DefaultAsync: def, DefaultPublish: def}, "a JSON object"},
 		{"section of another type", `{"DefaultSync":7}`, function.Configuration{DefaultSync: sync{120}, DefaultAsync: def, DefaultPublish: def}, `SlimFaas/Configuration.DefaultSync="7": expected a JSON object`},
 		{"number in quotes", `{"DefaultSync":{"HttpTimeout":"7"}}`, function.Configuration{DefaultSync: sync{120}, DefaultAsync: def, DefaultPublish: def}, `HttpTimeout="\"7\"": expected a whole number of seconds, at least 1`},
@@ -68,9 +68,9 @@ func TestConfiguration(t *testing.T) {
 	}
 }
 
-func TestTries(t *testing.T) {
+func TestRetrySchedule(t *testing.T) {
 	t.Parallel()
-	spec := withRules(t, "Configuration", `{"DefaultAsync":{"HttpTimeout":3,"TimeoutRetries":[5,7]}}`)
+	spec := mustParse(t, "Configuration", `{"DefaultAsync":{"HttpTimeout":3,"TimeoutRetries":[5,7]}}`)
 	async := spec.Configuration.DefaultAsync
 	if spec.MaxTries() != 3 || async.Timeout() != 3*time.Second || !async.Retries(504) || async.Retries(501) {
 		t.Errorf("async %+v", async)
@@ -82,25 +82,26 @@ func TestTries(t *testing.T) {
 	}
 }
 
-// An answer that says "later" is tried again as the user has written, if the user has written anything about it.
-func TestOwnRetries(t *testing.T) {
+// A 429 or 503 response follows the user's retry settings only if the user has written settings that cover
+// it.
+func TestHasCustomRetries(t *testing.T) {
 	t.Parallel()
-	for text, want := range map[string][2]bool{ // of 429 and 503
+	for text, want := range map[string][2]bool{ // results for 429 and 503
 		`{}`:                              {false, false},
 		`{"HttpTimeout":5}`:               {false, false},
-		`{"TimeoutRetries":[2,4,8]}`:      {false, true}, // the default, and yet the user's
+		`{"TimeoutRetries":[2,4,8]}`:      {false, true}, // equal to the default, but set explicitly
 		`{"TimeoutRetries":[]}`:           {false, true},
 		`{"HttpStatusRetries":[429]}`:     {true, false},
 		`{"HttpStatusRetries":[500,503]}`: {false, true},
 		`{"HttpStatusRetries":[500]}`:     {false, false},
 		`{"TimeoutRetries":[1],"HttpStatusRetries":[500,429]}`: {true, true},
 	} {
-		spec := withRules(t, "Configuration", `{"DefaultAsync":`+text+`}`)
+		spec := mustParse(t, "Configuration", `{"DefaultAsync":`+text+`}`)
 		c := spec.Configuration.DefaultAsync
 		if got := [2]bool{c.OwnRetries(429), c.OwnRetries(503)}; got != want {
 			t.Errorf("%s: %v, want %v", text, got, want)
 		}
-		c.OwnTimeouts, c.OwnStatuses = false, false // as an older scaler says it
+		c.OwnTimeouts, c.OwnStatuses = false, false // as sent by an older scaler
 		if got := [2]bool{c.OwnRetries(429), c.OwnRetries(503)}; got != want && text != `{"TimeoutRetries":[2,4,8]}` {
 			t.Errorf("%s of an older scaler: %v, want %v", text, got, want)
 		}
@@ -126,12 +127,12 @@ func TestScale(t *testing.T) {
 		{"H6: interval too short", `{"ScrapeIntervalMilliseconds":999}`, &function.Scale{Triggers: none, Behavior: behavior}, "milliseconds from 1000 to 300000"},
 		{"H6: interval too long", `{"ScrapeIntervalMilliseconds":300001}`, &function.Scale{Triggers: none, Behavior: behavior}, "milliseconds from 1000 to 300000"},
 		{"H7: no JSON", `{"Triggers":[`, nil, "ends too early"},
-		{"H8: words in another case, and numbers", `{"Triggers":[{"MetricType":"VALUE","MetricName":"rps","Query":"q","Threshold":1.5},{"MetricType":0,"Query":"q","Threshold":2},{"MetricType":1,"Query":"q","Threshold":2}]}`,
+		{"case-insensitive and numeric enum values", `{"Triggers":[{"MetricType":"VALUE","MetricName":"rps","Query":"q","Threshold":1.5},{"MetricType":0,"Query":"q","Threshold":2},{"MetricType":1,"Query":"q","Threshold":2}]}`,
 			&function.Scale{Triggers: []function.Trigger{
 				{MetricType: "Value", MetricName: "rps", Query: "q", Threshold: 1.5}, {MetricType: "AverageValue", Query: "q", Threshold: 2},
 				{MetricType: "Value", Query: "q", Threshold: 2},
 			}, Behavior: behavior}, ""},
-		{"unknown word", `{"Triggers":[{"MetricType":"Total","Query":"q","Threshold":1}]}`, &function.Scale{Triggers: []function.Trigger{{MetricType: "AverageValue", Query: "q", Threshold: 1}}, Behavior: behavior}, "AverageValue or Value"},
+		{"unknown enum value", `{"Triggers":[{"MetricType":"Total","Query":"q","Threshold":1}]}`, &function.Scale{Triggers: []function.Trigger{{MetricType: "AverageValue", Query: "q", Threshold: 1}}, Behavior: behavior}, "AverageValue or Value"},
 		{"defaults of a trigger", `{"Triggers":[{}]}`, &function.Scale{Triggers: []function.Trigger{{MetricType: "AverageValue"}}, Behavior: behavior}, ""},
 		{"threshold too large", `{"Triggers":[{"Query":"q","Threshold":1e999}]}`, &function.Scale{Triggers: []function.Trigger{{MetricType: "AverageValue", Query: "q"}}, Behavior: behavior}, "a number"},
 		{"metrics from elsewhere", `{"ScaleFromZero":true,"Sources":[{"Name":"mq","Url":"https://mq:9/metrics"}],"Triggers":[{"Query":"q","Threshold":1,"Source":"mq"}]}`,
@@ -155,7 +156,7 @@ func TestScale(t *testing.T) {
 			}, ""},
 		{"a target of 0", `{"Target":{"Concurrency":0}}`, &function.Scale{Triggers: none, Behavior: behavior}, "Target.Concurrency"},
 		{"a target below 0", `{"Target":{"QueueSeconds":-1}}`, &function.Scale{Triggers: none, Behavior: behavior}, "a number above 0"},
-		{"a target and no room for it", `{"ReplicaMax":0,"Target":{"Concurrency":1}}`,
+		{"target with ReplicaMax 0", `{"ReplicaMax":0,"Target":{"Concurrency":1}}`,
 			&function.Scale{ReplicaMax: new(int), Target: &function.Target{Concurrency: 1}, Triggers: none, Behavior: function.Behavior{ScaleDown: function.ScaleDirection{StabilizationWindowSeconds: 60}}}, "ReplicaMax"},
 		{"policy without a period", `{"Behavior":{"ScaleUp":{"Policies":[{"PeriodSeconds":0}]}}}`,
 			&function.Scale{Triggers: none, Behavior: function.Behavior{ScaleUp: function.ScaleDirection{Policies: []function.Policy{{"Percent", 100, 15}}}, ScaleDown: down}}, "Behavior.ScaleUp.Policies[0].PeriodSeconds"},
@@ -185,7 +186,8 @@ func TestDecodeOfAnOlderOrNewerRecord(t *testing.T) {
 	}
 }
 
-// FuzzParse: no annotation makes Parse or Warnings panic, what Parse returns is within bounds, and it survives the table.
+// FuzzParse checks that no annotation makes Parse or Warnings panic, and that the result is within bounds and
+// survives Encode and Decode.
 func FuzzParse(f *testing.F) {
 	f.Add("f", "1", "Private:/a,b", `{"DefaultAsync":{"TimeoutRetries":[1]}}`, `{"TimeZoneID":"Europe/Paris","Default":{"WakeUp":["07:00"],"ScaleDownTimeout":[{"Time":"7:5","Value":1}]}}`, `{"ReplicaMax":1,"Triggers":[{"Query":"q","Threshold":1}]}`)
 	f.Add("", "-", ":,:", `null`, `{"Default":{"WakeUp":[null,7,"25:00"]}}`, `{"Behavior":{"ScaleUp":{"Policies":[{}]}}}`)

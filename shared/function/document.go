@@ -15,22 +15,26 @@ import (
 	"github.com/slimfaas/slimfaas/shared/typed"
 )
 
-// maxItems bounds every list of an annotation.
+// maxItems is the maximum length of any list in an annotation.
 const maxItems = 1000
 
-// section reads one JSON object by the rules of the original: member names are PascalCase and case-sensitive (encoding/json
-// matches them without case, so it only makes the tree here), the last of a doubled name counts, unknown ones are ignored with
-// a warning, null is absent for sections, lists and texts, and a number is a JSON number. Times may also be strings with a unit.
+// section reads the fields of one JSON object by the rules of SlimFaas for .NET. Names are case-sensitive, so
+// encoding/json, which ignores case, only builds the generic tree. The last of duplicate names wins, and
+// unknown names cause a warning. A null object, array or string counts as absent. Numbers must be JSON
+// numbers, but durations may also be strings with a unit.
+//
+// The accessors report an invalid value as a problem and return the default.
 type section struct {
-	at      string // annotation and path, for problems
-	members map[string]any
-	asked   map[string]bool
-	report  *report
+	path   string // the annotation and field path, for messages
+	fields map[string]any
+	used   map[string]bool
+	report *diagnostics
 }
 
-// document parses the text of a JSON annotation. False: absent, null, or not an object, which is then reported.
-func document(key, text string, r *report) (section, bool) {
-	s := section{at: key, asked: map[string]bool{}, report: r}
+// parseDocument parses the value of a JSON annotation. It returns false if the value is null, or if it is not
+// a JSON object, which is reported as a problem.
+func parseDocument(key, text string, r *diagnostics) (section, bool) {
+	s := section{path: key, used: map[string]bool{}, report: r}
 	decoder := json.NewDecoder(strings.NewReader(text))
 	decoder.UseNumber()
 	var tree any
@@ -43,22 +47,22 @@ func document(key, text string, r *report) (section, bool) {
 		}
 	}
 	if err != nil {
-		r.problem(key, text, "JSON without comments and trailing commas (%s)", cause(err))
+		r.addProblem(key, text, "JSON without comments and trailing commas (%s)", describeJSONError(err))
 		return s, false
 	}
 	if tree == nil {
 		return s, false
 	}
-	members, ok := tree.(map[string]any)
+	fields, ok := tree.(map[string]any)
 	if !ok {
-		r.problem(key, text, "a JSON object")
+		r.addProblem(key, text, "a JSON object")
 		return s, false
 	}
-	s.members = members
+	s.fields = fields
 	return s, true
 }
 
-func cause(err error) string {
+func describeJSONError(err error) string {
 	var syntax *json.SyntaxError
 	if errors.As(err, &syntax) {
 		return fmt.Sprintf("%v, byte %d", err, syntax.Offset)
@@ -69,50 +73,51 @@ func cause(err error) string {
 	return err.Error()
 }
 
+// get returns a field's raw value and marks the field as known.
 func (s section) get(name string) (any, bool) {
-	s.asked[name] = true
-	value, ok := s.members[name]
+	s.used[name] = true
+	value, ok := s.fields[name]
 	return value, ok
 }
 
-// done warns about members nobody asked for.
-func (s section) done() {
-	known := slices.Sorted(maps.Keys(s.asked))
-	for _, name := range slices.Sorted(maps.Keys(s.members)) {
-		if s.asked[name] {
+// warnUnknownFields warns about each field that no accessor has read.
+func (s section) warnUnknownFields() {
+	known := slices.Sorted(maps.Keys(s.used))
+	for _, name := range slices.Sorted(maps.Keys(s.fields)) {
+		if s.used[name] {
 			continue
 		}
 		if near := typed.Nearest(name, known); near != "" {
-			s.report.warn("%s.%s is not known and ignored; did you mean %s?", s.at, shorten(name), near)
+			s.report.addWarning("%s.%s is not known and ignored; did you mean %s?", s.path, truncate(name), near)
 		} else {
-			s.report.warn("%s.%s is not known and ignored", s.at, shorten(name))
+			s.report.addWarning("%s.%s is not known and ignored", s.path, truncate(name))
 		}
 	}
 }
 
-func (s section) wrong(name string, value any, want string, args ...any) {
+func (s section) reportInvalid(name string, value any, want string, args ...any) {
 	text, err := json.Marshal(value)
 	if err != nil {
 		text = fmt.Append(nil, value)
 	}
-	s.report.problem(s.at+"."+name, string(text), want, args...)
+	s.report.addProblem(s.path+"."+name, string(text), want, args...)
 }
 
-// section is the object under name, empty when it is absent or null.
+// section returns the object in the named field, or an empty section and false if it is absent or null.
 func (s section) section(name string) (section, bool) {
-	inner := section{at: s.at + "." + name, asked: map[string]bool{}, report: s.report}
+	inner := section{path: s.path + "." + name, used: map[string]bool{}, report: s.report}
 	value, ok := s.get(name)
 	if !ok || value == nil {
 		return inner, false
 	}
-	if inner.members, ok = value.(map[string]any); !ok {
-		s.wrong(name, value, "a JSON object")
+	if inner.fields, ok = value.(map[string]any); !ok {
+		s.reportInvalid(name, value, "a JSON object")
 		return inner, false
 	}
 	return inner, true
 }
 
-// list is the array under name; nil when it is absent or null.
+// list returns the array in the named field, or nil and false if it is absent or null.
 func (s section) list(name string) ([]any, bool) {
 	value, ok := s.get(name)
 	if !ok || value == nil {
@@ -120,36 +125,36 @@ func (s section) list(name string) ([]any, bool) {
 	}
 	items, ok := value.([]any)
 	if !ok {
-		s.wrong(name, value, "a JSON array")
+		s.reportInvalid(name, value, "a JSON array")
 		return nil, false
 	}
 	if len(items) > maxItems {
-		s.report.problem(s.at+"."+name, fmt.Sprintf("%d items", len(items)), "at most %d items", maxItems)
+		s.report.addProblem(s.path+"."+name, fmt.Sprintf("%d items", len(items)), "at most %d items", maxItems)
 		items = items[:maxItems]
 	}
 	return items, true
 }
 
-// sections are the objects of the array under name.
+// sections returns the objects of the array in the named field.
 func (s section) sections(name string) []section {
 	items, _ := s.list(name)
 	var objects []section
 	for i, item := range items {
 		at := fmt.Sprintf("%s[%d]", name, i)
-		members, ok := item.(map[string]any)
+		fields, ok := item.(map[string]any)
 		if !ok {
-			s.wrong(at, item, "a JSON object")
+			s.reportInvalid(at, item, "a JSON object")
 			continue
 		}
-		objects = append(objects, section{at: s.at + "." + at, members: members, asked: map[string]bool{}, report: s.report})
+		objects = append(objects, section{path: s.path + "." + at, fields: fields, used: map[string]bool{}, report: s.report})
 	}
 	return objects
 }
 
-// bounds of a whole number, both included, with what it counts.
+// bounds is the inclusive range of an integer, and its unit.
 type bounds struct {
-	least, most int
-	unit        string
+	min, max int
+	unit     string
 }
 
 func (b bounds) String() string {
@@ -157,10 +162,10 @@ func (b bounds) String() string {
 	if b.unit != "" {
 		what += " of " + b.unit
 	}
-	if b.most == math.MaxInt32 {
-		what += fmt.Sprintf(", at least %d", b.least)
+	if b.max == math.MaxInt32 {
+		what += fmt.Sprintf(", at least %d", b.min)
 	} else {
-		what += fmt.Sprintf(" from %d to %d", b.least, b.most)
+		what += fmt.Sprintf(" from %d to %d", b.min, b.max)
 	}
 	if timeUnits[b.unit] != 0 {
 		what += `, or a time such as "90s" or "5m"`
@@ -171,32 +176,33 @@ func (b bounds) String() string {
 // timeUnits are the units of bounds whose values may also be written as times.
 var timeUnits = map[string]time.Duration{"seconds": time.Second, "milliseconds": time.Millisecond}
 
-// parse reads a whole number, or a time if b counts one, and reports whether it is within b.
+// parse parses an integer, or a duration if b has a time unit, and reports whether it is valid and within b.
 func (b bounds) parse(text string) (int, bool) {
 	if unit := timeUnits[b.unit]; unit != 0 {
 		n, ok := typed.WholeUnits(text, unit)
-		return n, ok && b.hold(n)
+		return n, ok && b.contains(n)
 	}
 	n, err := strconv.ParseInt(text, 10, 32)
-	return int(n), err == nil && b.hold(int(n))
+	return int(n), err == nil && b.contains(int(n))
 }
 
-func (b bounds) hold(n int) bool { return n >= b.least && n <= b.most }
+func (b bounds) contains(n int) bool { return n >= b.min && n <= b.max }
 
-func atLeast(least int, unit string) bounds { return bounds{least, math.MaxInt32, unit} }
+func atLeast(minimum int, unit string) bounds { return bounds{minimum, math.MaxInt32, unit} }
 
-func wholeOf(value any, b bounds) (int, bool) {
+func parseIntValue(value any, b bounds) (int, bool) {
 	if number, ok := value.(json.Number); ok {
 		return b.parse(number.String())
 	}
-	if _, ok := timeOf(value); !ok {
+	if _, ok := parseDurationValue(value); !ok {
 		return 0, false
 	}
 	return b.parse(fmt.Sprint(value))
 }
 
-// timeOf reads a JSON string that holds a time with a unit. A plain number must be a JSON number.
-func timeOf(value any) (time.Duration, bool) {
+// parseDurationValue parses a JSON string that holds a duration with a unit. A plain number must be a JSON
+// number.
+func parseDurationValue(value any) (time.Duration, bool) {
 	text, ok := value.(string)
 	if !ok || typed.Text(text) == "0" {
 		return 0, false
@@ -204,49 +210,51 @@ func timeOf(value any) (time.Duration, bool) {
 	return typed.Duration(text, 0)
 }
 
+// whole returns the integer in the named field, or def if it is absent.
 func (s section) whole(name string, def int, b bounds) int {
 	value, ok := s.get(name)
 	if !ok {
 		return def
 	}
-	n, ok := wholeOf(value, b)
+	n, ok := parseIntValue(value, b)
 	if !ok {
-		s.wrong(name, value, "%v", b)
+		s.reportInvalid(name, value, "%v", b)
 		return def
 	}
 	return n
 }
 
-// optionalWhole is nil when the member is absent or null.
+// optionalWhole returns the integer in the named field, or nil if it is absent or null.
 func (s section) optionalWhole(name string, b bounds) *int {
 	value, ok := s.get(name)
 	if !ok || value == nil {
 		return nil
 	}
-	n, ok := wholeOf(value, b)
+	n, ok := parseIntValue(value, b)
 	if !ok {
-		s.wrong(name, value, "%v, or null", b)
+		s.reportInvalid(name, value, "%v, or null", b)
 		return nil
 	}
 	return &n
 }
 
-// wholes is def when the member is absent, null or not entirely right.
+// wholes returns the array of integers in the named field, or def if it is absent, null or has an invalid
+// element.
 func (s section) wholes(name string, def []int, b bounds) []int {
 	items, ok := s.list(name)
 	if !ok {
 		return def
 	}
-	numbers, right := make([]int, 0, len(items)), true
+	numbers, valid := make([]int, 0, len(items)), true
 	for i, item := range items {
-		n, ok := wholeOf(item, b)
+		n, ok := parseIntValue(item, b)
 		if !ok {
-			s.wrong(fmt.Sprintf("%s[%d]", name, i), item, "%v", b)
-			right = false
+			s.reportInvalid(fmt.Sprintf("%s[%d]", name, i), item, "%v", b)
+			valid = false
 		}
 		numbers = append(numbers, n)
 	}
-	if !right {
+	if !valid {
 		return def
 	}
 	return numbers
@@ -259,7 +267,7 @@ func (s section) boolean(name string, def bool) bool {
 	}
 	b, ok := value.(bool)
 	if !ok {
-		s.wrong(name, value, "true or false, without quotes")
+		s.reportInvalid(name, value, "true or false, without quotes")
 		return def
 	}
 	return b
@@ -276,32 +284,27 @@ func (s section) decimal(name string) float64 {
 			return f
 		}
 	}
-	s.wrong(name, value, "a number")
+	s.reportInvalid(name, value, "a number")
 	return 0
 }
 
-// positive is 0 when the member is absent, null or wrong.
-func (s section) positive(name string) float64 {
+// positive returns the positive number in the named field, or 0 if it is absent, null or invalid. If unit is a time
+// unit as in bounds, the field may also hold a duration such as "500ms", which is converted to that unit.
+func (s section) positive(name, unit string) float64 {
 	given, ok := s.get(name)
 	if !ok || given == nil {
 		return 0
+	}
+	if d, ok := parseDurationValue(given); ok && d > 0 && timeUnits[unit] != 0 {
+		return d.Seconds() / timeUnits[unit].Seconds()
 	}
 	if number, ok := given.(json.Number); ok {
 		if f, err := number.Float64(); err == nil && f > 0 {
 			return f
 		}
 	}
-	s.wrong(name, given, "a number above 0")
+	s.reportInvalid(name, given, "a number above 0")
 	return 0
-}
-
-// positiveSeconds is like positive, and also reads a time such as "500ms".
-func (s section) positiveSeconds(name string) float64 {
-	given, _ := s.get(name)
-	if d, ok := timeOf(given); ok && d > 0 {
-		return d.Seconds()
-	}
-	return s.positive(name)
 }
 
 func (s section) text(name, def string) string {
@@ -311,13 +314,14 @@ func (s section) text(name, def string) string {
 	}
 	text, ok := value.(string)
 	if !ok {
-		s.wrong(name, value, "a text in quotes")
+		s.reportInvalid(name, value, "a text in quotes")
 		return def
 	}
 	return text
 }
 
-// word is one of words, by name without case or by number; the first is the default.
+// word returns the enum value in the named field, given by case-insensitive name or by index in words. The
+// first of words is the default.
 func (s section) word(name string, words ...string) string {
 	value, ok := s.get(name)
 	if !ok {
@@ -335,6 +339,6 @@ func (s section) word(name string, words ...string) string {
 			return word
 		}
 	}
-	s.wrong(name, value, "%s", strings.Join(words, " or "))
+	s.reportInvalid(name, value, "%s", strings.Join(words, " or "))
 	return words[0]
 }

@@ -7,23 +7,25 @@ import (
 	"time"
 )
 
-// Health says how a replica is asked whether it is ready: in local manifests `health:`, elsewhere the annotation SlimFaas/Health. Probes of
-// Kubernetes and health checks of containers are stated as one, too.
+// Health describes a readiness probe. It comes from `health:` in a local manifest or from the annotation
+// SlimFaas/Health. Kubernetes probes and container health checks are converted to it as well.
 type Health struct {
-	// Path is asked with GET, and an answer from 200 to 399 is a good one. Empty: a port that takes connections is enough.
+	// Path is requested with GET, and a status from 200 to 399 is a success. If it is empty, a TCP connection
+	// suffices.
 	Path    string            `json:"Path,omitempty"`
 	Headers map[string]string `json:"Headers,omitempty"`
-	// Contains is a text that the answer's body must have in its first 64 KiB. Empty: any body will do.
+	// Contains, if set, must occur in the first 64 KiB of the response body.
 	Contains string `json:"Contains,omitempty"`
-	// Port that is asked. 0: the one that calls go to.
+	// Port is the port to probe. Zero selects the port that receives calls.
 	Port int `json:"Port,omitempty"`
-	// None: nothing is asked, and the replica is ready when it runs.
+	// None disables probing: a replica is ready as soon as it runs.
 	None bool `json:"None,omitempty"`
-	// SuccessThreshold is how many good answers in a row, one each Period, make a replica ready. 0 is as 1.
+	// SuccessThreshold is the number of consecutive successes, one per Period, that make a replica ready.
+	// Zero means 1.
 	SuccessThreshold int           `json:"SuccessThreshold,omitempty"`
-	Period           time.Duration `json:"Period,omitempty"`  // between two questions once ready
-	Timeout          time.Duration `json:"Timeout,omitempty"` // of one question
-	// StartupTimeout is how long a process of a local stack may be without readiness before it is replaced.
+	Period           time.Duration `json:"Period,omitempty"`  // between probes once the replica is ready
+	Timeout          time.Duration `json:"Timeout,omitempty"` // of one probe
+	// StartupTimeout is how long a process of a local stack may take to become ready before it is replaced.
 	StartupTimeout time.Duration `json:"StartupTimeout,omitempty"`
 }
 
@@ -33,57 +35,58 @@ const (
 	defaultHealthPeriod   = 1   // seconds
 	defaultHealthTimeout  = 2   // seconds
 	defaultStartupTimeout = 120 // seconds
-	mostHealthSeconds     = 24 * 60 * 60
-	mostSuccesses         = 1000
+	maxHealthSeconds      = 24 * 60 * 60
+	maxSuccessThreshold   = 1000
 )
 
-// DefaultHealth is asked for where nothing is said.
+// DefaultHealth returns the probe that applies if none is configured.
 func DefaultHealth() Health {
 	health, _ := ReadHealth(nil)
 	return health
 }
 
-// ReadHealth reads the members that users write, in YAML or in JSON: texts, bools, maps of texts, and numbers as json.Number. The keys of
-// problems are names of members.
-func ReadHealth(members map[string]any) (Health, Problems) {
-	var r report
-	health := readHealth(section{members: members, asked: map[string]bool{}, report: &r})
+// ReadHealth parses a probe from its decoded YAML or JSON fields, whose values are strings, bools, maps of
+// strings, or json.Numbers. The keys of the returned problems are field names.
+func ReadHealth(fields map[string]any) (Health, Problems) {
+	var r diagnostics
+	health := readHealth(section{fields: fields, used: map[string]bool{}, report: &r})
 	for i := range r.problems {
 		r.problems[i].Key = strings.TrimPrefix(r.problems[i].Key, ".")
 	}
-	return health, r.all()
+	return health, r.allProblems()
 }
 
 func readHealth(s section) Health {
-	seconds := func(name string, absent int) time.Duration {
-		return time.Duration(s.whole(name, absent, bounds{1, mostHealthSeconds, "seconds"})) * time.Second
+	seconds := func(name string, def int) time.Duration {
+		return time.Duration(s.whole(name, def, bounds{1, maxHealthSeconds, "seconds"})) * time.Second
 	}
 	h := Health{
 		Path: s.text("path", ""), Headers: s.texts("headers"), Contains: s.text("contains", ""),
 		Port: s.whole("port", 0, bounds{1, 65535, ""}), None: s.boolean("none", false),
-		SuccessThreshold: s.whole("successThreshold", 1, bounds{1, mostSuccesses, ""}),
+		SuccessThreshold: s.whole("successThreshold", 1, bounds{1, maxSuccessThreshold, ""}),
 		Period:           seconds("periodSeconds", defaultHealthPeriod), Timeout: seconds("timeoutSeconds", defaultHealthTimeout),
 		StartupTimeout: seconds("startupTimeoutSeconds", defaultStartupTimeout),
 	}
 	if h.Path != "" && (!strings.HasPrefix(h.Path, "/") || strings.HasPrefix(h.Path, "//") || strings.ContainsFunc(h.Path, func(r rune) bool { return r <= ' ' || r == 0x7f })) {
-		s.wrong("path", h.Path, "a path that starts with /")
+		s.reportInvalid("path", h.Path, "a path that starts with /")
 	}
-	tcp := s.tcp(&h)
-	asksHTTP := h.Path != "" || len(h.Headers) > 0 || h.Contains != ""
+	tcp := s.readTCPProbe(&h)
+	usesHTTP := h.Path != "" || len(h.Headers) > 0 || h.Contains != ""
 	switch {
-	case h.None && (tcp || asksHTTP || h.Port > 0 || h.SuccessThreshold > 1):
-		s.wrong("none", true, "nothing else beside it that would be asked")
-	case tcp && asksHTTP:
-		s.wrong("tcp", true, "no path, headers or contains beside it: these ask by HTTP")
+	case h.None && (tcp || usesHTTP || h.Port > 0 || h.SuccessThreshold > 1):
+		s.reportInvalid("none", true, "nothing else beside it that would be asked")
+	case tcp && usesHTTP:
+		s.reportInvalid("tcp", true, "no path, headers or contains beside it: these ask by HTTP")
 	case !tcp && !h.None && h.Path == "":
 		h.Path = DefaultHealthPath
 	}
-	s.done()
+	s.warnUnknownFields()
 	return h
 }
 
-// tcp is true, false, or the port that is asked.
-func (s section) tcp(h *Health) bool {
+// readTCPProbe reports whether the field "tcp" selects a TCP probe. The field is a bool or a port, which is
+// stored in h.
+func (s section) readTCPProbe(h *Health) bool {
 	value, ok := s.get("tcp")
 	if !ok || value == nil {
 		return false
@@ -91,29 +94,30 @@ func (s section) tcp(h *Health) bool {
 	if yes, ok := value.(bool); ok {
 		return yes
 	}
-	port, ok := wholeOf(value, bounds{1, 65535, ""})
+	port, ok := parseIntValue(value, bounds{1, 65535, ""})
 	if !ok {
-		s.wrong("tcp", value, "true, or a port from 1 to 65535")
+		s.reportInvalid("tcp", value, "true, or a port from 1 to 65535")
 		return false
 	}
 	h.Port = port
 	return true
 }
 
-// texts is an object of texts; numbers and bools count as what is written.
+// texts returns the object of HTTP header names and values in the named field. Numbers are converted to
+// strings.
 func (s section) texts(name string) map[string]string {
 	inner, ok := s.section(name)
 	if !ok {
 		return nil
 	}
-	all := make(map[string]string, len(inner.members))
-	for key, value := range inner.members {
+	all := make(map[string]string, len(inner.fields))
+	for key, value := range inner.fields {
 		text, ok := value.(string)
 		if number, isNumber := value.(json.Number); isNumber {
 			text, ok = number.String(), true
 		}
-		if !ok || strings.ContainsAny(text, "\r\n\x00") || !validHeader(key) {
-			inner.wrong(key, value, "a name of a header and its value, a text on one line")
+		if !ok || strings.ContainsAny(text, "\r\n\x00") || !isValidHeaderName(key) {
+			inner.reportInvalid(key, value, "a name of a header and its value, a text on one line")
 			continue
 		}
 		all[key] = text
@@ -121,8 +125,8 @@ func (s section) texts(name string) map[string]string {
 	return all
 }
 
-// validHeader: a token of RFC 9110.
-func validHeader(name string) bool {
+// isValidHeaderName reports whether name is a token as defined by RFC 9110.
+func isValidHeaderName(name string) bool {
 	const others = "!#$%&'*+-.^_`|~"
 	return name != "" && !slices.ContainsFunc([]byte(name), func(c byte) bool {
 		return !(c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9' || strings.IndexByte(others, c) >= 0)

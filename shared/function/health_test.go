@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-func TestHealthOfLabels(t *testing.T) {
+func TestHealthAnnotation(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]struct {
 		health  Health

@@ -9,7 +9,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/typed"
 )
 
-// HostName is the name in a Host header as names are compared: without port and final dot, in lower case.
+// HostName normalizes a Host header for comparison: it removes the port and a trailing dot, and converts to
+// lower case.
 func HostName(host string) string {
 	if colon := strings.LastIndexByte(host, ':'); colon >= 0 && !strings.HasSuffix(host, "]") {
 		host = host[:colon]
@@ -32,27 +33,28 @@ func (s *Specification) OwnsHost(host string) bool {
 	return slices.ContainsFunc(s.Hosts, func(own string) bool { return own == host || HostCovers(own, host) })
 }
 
-// HostCovers says whether a host with a wildcard, such as *.example.com, has a name below it, or another wildcard.
+// HostCovers reports whether a wildcard such as *.example.com matches host, which may itself be a wildcard.
 // The star stands for one or more labels.
 func HostCovers(wildcard, host string) bool {
 	suffix, star := strings.CutPrefix(wildcard, "*")
 	return star && len(host) > len(suffix) && strings.HasSuffix(host, suffix)
 }
 
-// StatusAccepted is what the caller of an async call reads, unless the function says otherwise.
+// StatusAccepted is the default response status for an accepted async call.
 const StatusAccepted = 202
 
-// AsyncStatus says what a request by a host name of the function's own reads because it is an async call
-// (SlimFaas/AsyncPaths); 0: it is none. path is given as for NormalizePath. GET, HEAD and OPTIONS never are: senders
-// of webhooks verify an address by them, and wait for the answer. Those that verify it by POST are in
-// SlimFaas/AsyncExcept.
+// AsyncStatus returns the status to respond with if SlimFaas/AsyncPaths makes a request on one of the
+// function's hosts an async call, and 0 otherwise. path is given as for NormalizePath.
+//
+// GET, HEAD and OPTIONS are never async, because webhook senders use them to verify an address and need the
+// response. Senders that verify with POST are covered by SlimFaas/AsyncExcept.
 func (s *Specification) AsyncStatus(method, path, query string, header map[string][]string) int {
 	if len(s.AsyncPaths) == 0 || method == "GET" || method == "HEAD" || method == "OPTIONS" {
 		return 0
 	}
 	path = NormalizePath(path)
-	i := slices.IndexFunc(s.AsyncPaths, func(start string) bool { return below(path, start) })
-	if i < 0 || slices.ContainsFunc(s.AsyncExcept, func(f RequestFilter) bool { return f.fits(path, query, header) }) {
+	i := slices.IndexFunc(s.AsyncPaths, func(start string) bool { return isUnderPath(path, start) })
+	if i < 0 || slices.ContainsFunc(s.AsyncExcept, func(f RequestFilter) bool { return f.matches(path, query, header) }) {
 		return 0
 	}
 	if status := s.AsyncStatuses[s.AsyncPaths[i]]; status != 0 {
@@ -61,36 +63,37 @@ func (s *Specification) AsyncStatus(method, path, query string, header map[strin
 	return StatusAccepted
 }
 
-// fits says whether a request is one of those that the filter picks. path is normalised. Capitals make no difference.
-func (f *RequestFilter) fits(path, query string, header map[string][]string) bool {
-	if !below(path, f.Path) {
+// matches reports whether a request matches the filter, ignoring case. path must be normalized.
+func (f *RequestFilter) matches(path, query string, header map[string][]string) bool {
+	if !isUnderPath(path, f.Path) {
 		return false
 	}
-	named, all := f.Header, header
+	key, all := f.Header, header
 	if f.Query != "" {
-		named = f.Query
-		all, _ = url.ParseQuery(query) // what can be read of it
+		key = f.Query
+		all, _ = url.ParseQuery(query) // on error, use the part that was parsed
 	}
-	if named == "" {
+	if key == "" {
 		return true
 	}
 	wanted := func(value string) bool { return f.Value == "" || strings.EqualFold(value, f.Value) }
 	for name, values := range all {
-		if strings.EqualFold(name, named) && slices.ContainsFunc(values, wanted) {
+		if strings.EqualFold(name, key) && slices.ContainsFunc(values, wanted) {
 			return true
 		}
 	}
 	return false
 }
 
-// below says whether a path is place, or lies below it. Both are normalised; an empty place has every path.
-func below(path, place string) bool {
-	rest, ok := strings.CutPrefix(path, place)
-	return ok && (place == "" || rest == "" || rest[0] == '/' || strings.HasSuffix(place, "/"))
+// isUnderPath reports whether path equals prefix or lies below it. Both must be normalized. An empty prefix
+// matches every path.
+func isUnderPath(path, prefix string) bool {
+	rest, ok := strings.CutPrefix(path, prefix)
+	return ok && (prefix == "" || rest == "" || rest[0] == '/' || strings.HasSuffix(prefix, "/"))
 }
 
-// ReservedHost says whether a name, as HostName gives it, can never be a function's own: an address, a single label, or a name in a
-// cluster. Requests by such a name are for the edge itself, or for somebody's Service.
+// ReservedHost reports whether a name normalized by HostName can never belong to a function: an IP address, a
+// single label, or a cluster-internal name. Such names address the edge itself or a Kubernetes Service.
 func ReservedHost(name string) bool {
 	if _, err := netip.ParseAddr(strings.Trim(name, "[]")); err == nil {
 		return true

@@ -7,66 +7,69 @@ import (
 	"unicode/utf8"
 )
 
-// NormalizePath is the one reading of a path for comparing it with a rule, for sync, async and callback alike: percent-decoded
-// once, slashes collapsed, dot segments resolved, without leading slashes, in lower case. It takes the path as it stands in the
-// request line, after the function's name, without the query. It is for comparing only; what is forwarded stays as it came.
+// NormalizePath returns the canonical form in which a path is compared with rules, for sync calls, async
+// calls and callbacks alike: percent-decoded once, with slashes collapsed, dot segments resolved, leading
+// slashes removed, and in lower case. path is the raw request path after the function's name, without the
+// query. The result is only for comparison; requests are forwarded unchanged.
 func NormalizePath(path string) string {
-	if plain(path) {
+	if isUnambiguous(path) {
 		return strings.TrimLeft(path, "/")
 	}
-	decoded, _ := decode(path, false)
-	return trim(resolve(collapse(fold(decoded)), false))
+	decoded, _ := percentDecode(path, false)
+	return trimLeadingSlashes(resolveDotSegments(collapseSlashes(foldCase(decoded)), false))
 }
 
-// PathVisibility is who may call path, given as for NormalizePath: the first rule the path starts with decides, else the
-// function's default. A path that the function could read in more than one way is Private when it is in any of them: servers
-// disagree about encoded slashes, backslashes, dot segments between doubled slashes, `;` parameters and second decodings, and
-// each of these has opened a door somewhere (for one, istio/istio#27409).
+// PathVisibility returns who may call path, which is given as for NormalizePath. The first rule whose prefix
+// matches applies, and otherwise the function's default.
+//
+// An ambiguous path is Private if any interpretation of it is. Servers disagree about encoded slashes,
+// backslashes, dot segments between doubled slashes, `;` parameters and double decoding, and each of these
+// has caused an authorization bypass somewhere (for example istio/istio#27409).
 func (s *Specification) PathVisibility(path string) Visibility {
-	if !s.hasPrivate() {
+	if !s.hasPrivatePaths() {
 		return Public
 	}
 	if len(s.PathsStartWithVisibility) == 0 {
 		return Private
 	}
-	if plain(path) {
-		if s.match(strings.TrimLeft(path, "/")) != Public {
+	if isUnambiguous(path) {
+		if s.matchRules(strings.TrimLeft(path, "/")) != Public {
 			return Private
 		}
 		return Public
 	}
-	readings, ok := readingsOf(path)
+	variants, ok := pathVariants(path)
 	if !ok {
 		return Private
 	}
-	for _, reading := range readings {
-		if s.match(reading) != Public {
+	for _, variant := range variants {
+		if s.matchRules(variant) != Public {
 			return Private
 		}
 	}
 	return Public
 }
 
-// KindWebSocket is the kind of requests that ask for a WebSocket, or for another protocol, in place of their method.
+// KindWebSocket is the request kind used instead of the method for upgrades to WebSocket or another protocol.
 const KindWebSocket = "WS"
 
-// Wakes says whether a request wakes the function and keeps it awake. kind is its method or KindWebSocket, path is given as for
-// NormalizePath.
+// Wakes reports whether a request wakes the function and keeps it awake. kind is the request's method or
+// KindWebSocket, and path is given as for NormalizePath.
 func (s *Specification) Wakes(kind, path, userAgent string) bool {
 	if len(s.NoWakePaths) > 0 {
 		path = NormalizePath(path)
-		if slices.ContainsFunc(s.NoWakePaths, func(quiet string) bool {
-			start, ofKind := strings.CutPrefix(quiet, kind+":") // a normalised path has no capitals, so it is never taken for a kind
-			return strings.HasPrefix(path, start) && (ofKind || !isKind(quiet))
+		if slices.ContainsFunc(s.NoWakePaths, func(entry string) bool {
+			start, sameKind := strings.CutPrefix(entry, kind+":") // a normalized path is lower case, unlike a kind
+			return strings.HasPrefix(path, start) && (sameKind || !hasKindPrefix(entry))
 		}) {
 			return false
 		}
 	}
-	return len(s.NoWakeUserAgents) == 0 || s.quietAgent(userAgent) == ""
+	return len(s.NoWakeUserAgents) == 0 || s.matchNoWakeUserAgent(userAgent) == ""
 }
 
-// quietAgent is the first item of NoWakeUserAgents that the agent fits; empty: it fits none.
-func (s *Specification) quietAgent(userAgent string) string {
+// matchNoWakeUserAgent returns the first entry of NoWakeUserAgents that userAgent contains, or "".
+func (s *Specification) matchNoWakeUserAgent(userAgent string) string {
 	userAgent = strings.ToLower(userAgent)
 	for _, part := range s.NoWakeUserAgents {
 		if strings.Contains(userAgent, strings.ToLower(part)) {
@@ -76,22 +79,22 @@ func (s *Specification) quietAgent(userAgent string) string {
 	return ""
 }
 
-// AsleepStatus is what a request that does not wake the function reads while it sleeps and is well; 0: what everybody
-// reads.
+// AsleepStatus returns the status configured for a non-waking request while the function is asleep and
+// healthy, or 0 if the default response applies.
 func (s *Specification) AsleepStatus(method, userAgent string) int {
 	if len(s.NoWakeStatuses) == 0 || method != "GET" && method != "HEAD" {
 		return 0
 	}
-	return s.NoWakeStatuses[s.quietAgent(userAgent)]
+	return s.NoWakeStatuses[s.matchNoWakeUserAgent(userAgent)]
 }
 
-// isKind says whether an item of NoWakePaths begins with a kind of requests, as in GET:mcp.
-func isKind(item string) bool {
+// hasKindPrefix reports whether an entry of NoWakePaths starts with a request kind, as in GET:mcp.
+func hasKindPrefix(item string) bool {
 	kind, _, ok := strings.Cut(item, ":")
 	return ok && kind != "" && strings.Trim(kind, "ABCDEFGHIJKLMNOPQRSTUVWXYZ") == ""
 }
 
-func (s *Specification) hasPrivate() bool {
+func (s *Specification) hasPrivatePaths() bool {
 	if s.DefaultVisibility != Public {
 		return true
 	}
@@ -103,9 +106,9 @@ func (s *Specification) hasPrivate() bool {
 	return false
 }
 
-// match compares a normalised path with the rules. A Private rule for `admin/` holds for `admin` too: many servers take them
-// for the same.
-func (s *Specification) match(path string) Visibility {
+// matchRules returns the visibility of a normalized path. A Private rule for `admin/` also covers `admin`,
+// because many servers treat the two alike.
+func (s *Specification) matchRules(path string) Visibility {
 	for i := range s.PathsStartWithVisibility {
 		rule := &s.PathsStartWithVisibility[i]
 		prefix := NormalizePath(rule.Path)
@@ -119,9 +122,10 @@ func (s *Specification) match(path string) Visibility {
 	return s.DefaultVisibility
 }
 
-// plain reports whether every server reads the path the same way: lower-case ASCII that needs no decoding, one slash at a time
-// (several lead in nobody's reading), no segment that begins or ends with a dot, no parameters. Then it costs nothing.
-func plain(path string) bool {
+// isUnambiguous reports whether every server interprets path the same way, which allows a fast path without
+// allocations. Such a path is lower-case ASCII without escapes or parameters, has no repeated slashes except
+// at the start, and has no segment that begins or ends with a dot.
+func isUnambiguous(path string) bool {
 	path = strings.TrimLeft(path, "/")
 	previous := byte('/')
 	for i := range len(path) {
@@ -141,51 +145,52 @@ func plain(path string) bool {
 	return previous != '.'
 }
 
-// maxReadings and maxReadingBytes bound how many ways to read one path are followed, so that a strange path costs little; one
-// with more is refused.
+// Limits on the interpretations of one path, which keep a crafted path cheap. A path that exceeds them is
+// Private.
 const (
-	maxReadings     = 64
-	maxReadingBytes = 32 << 10 // over all readings of one path
+	maxVariants     = 64
+	maxVariantBytes = 32 << 10 // total size of all variants
 )
 
-// readingsOf lists how servers may read the path, each collapsed and trimmed: everything that comes of the rewrites below in
-// any order. False: the path has a broken escape, or too many readings to say.
-func readingsOf(path string) ([]string, bool) {
-	start, ok := decode(path, true)
+// pathVariants returns the ways in which servers may interpret path: the results of applying serverRewrites
+// in any order, with slashes collapsed and leading slashes removed. It returns false if path has an invalid
+// escape or too many variants.
+func pathVariants(path string) ([]string, bool) {
+	start, ok := percentDecode(path, true)
 	if !ok {
 		return nil, false
 	}
-	found := []string{fold(start)}
+	found := []string{foldCase(start)}
 	size := len(start)
 	for i := 0; i < len(found); i++ {
-		for _, rewrite := range rewrites {
+		for _, rewrite := range serverRewrites {
 			next := rewrite(found[i])
 			if slices.Contains(found, next) {
 				continue
 			}
 			size += len(next)
-			if len(found) == maxReadings || size > maxReadingBytes {
+			if len(found) == maxVariants || size > maxVariantBytes {
 				return nil, false
 			}
 			found = append(found, next)
 		}
 	}
 	for i := range found {
-		found[i] = trim(collapse(found[i]))
+		found[i] = trimLeadingSlashes(collapseSlashes(found[i]))
 	}
 	return found, true
 }
 
-// rewrites are what some server does to a path before it routes.
-var rewrites = []func(string) string{
-	func(s string) string { s, _ = decode(s, false); return fold(s) },
+// serverRewrites are the transformations that various servers apply to a path before routing.
+var serverRewrites = []func(string) string{
+	func(s string) string { s, _ = percentDecode(s, false); return foldCase(s) },
 	func(s string) string { return strings.ReplaceAll(s, `\`, "/") },
-	func(s string) string { return resolve(s, true) },
-	func(s string) string { return resolve(collapse(s), false) },
+	func(s string) string { return resolveDotSegments(s, true) },
+	func(s string) string { return resolveDotSegments(collapseSlashes(s), false) },
 	withoutParameters,
 	withoutControls,
-	withoutTails,
-	lookAlikes,
+	trimSegmentEnds,
+	mapLookAlikes,
 	func(s string) string {
 		if i := strings.IndexAny(s, "?#\x00"); i >= 0 {
 			return s[:i]
@@ -194,9 +199,9 @@ var rewrites = []func(string) string{
 	},
 }
 
-// decode undoes percent-encoding once. keepSeparators leaves encoded slashes and backslashes as they are, in lower case. False:
-// there is an escape that is none; it stays as it is.
-func decode(s string, keepSeparators bool) (string, bool) {
+// percentDecode decodes s once. If keepSeparators is true, encoded slashes and backslashes stay encoded, in
+// lower case. An invalid escape is left unchanged and makes the second result false.
+func percentDecode(s string, keepSeparators bool) (string, bool) {
 	if strings.IndexByte(s, '%') < 0 {
 		return s, true
 	}
@@ -234,27 +239,27 @@ func unhex(c byte) byte {
 	return (c | 0x20) - 'a' + 10
 }
 
-// collapse makes one slash of several.
-func collapse(s string) string {
+// collapseSlashes replaces each run of slashes with a single one.
+func collapseSlashes(s string) string {
 	for strings.Contains(s, "//") {
 		s = strings.ReplaceAll(s, "//", "/")
 	}
 	return s
 }
 
-func trim(s string) string { return strings.TrimLeft(s, "/") }
+func trimLeadingSlashes(s string) string { return strings.TrimLeft(s, "/") }
 
-// resolve takes out `.` and `..` segments; `..` at the top goes nowhere. keepEmpty counts the empty segment between two slashes
-// as one that `..` takes away (RFC 3986), else it is no segment.
-func resolve(s string, keepEmpty bool) string {
+// resolveDotSegments removes `.` and `..` segments; `..` at the root is dropped. If keepEmpty is true, `..`
+// can remove the empty segment between two slashes, as in RFC 3986.
+func resolveDotSegments(s string, keepEmpty bool) string {
 	if !strings.Contains(s, ".") {
 		return s
 	}
-	s = trim(s)
+	s = trimLeadingSlashes(s)
 	var kept []string
-	ended := false // by a dot segment: then a slash remains
+	endsWithDots := false // a final dot segment leaves a trailing slash
 	for segment := range strings.SplitSeq(s, "/") {
-		ended = segment == "." || segment == ".."
+		endsWithDots = segment == "." || segment == ".."
 		switch {
 		case segment == ".":
 		case segment == "..":
@@ -265,7 +270,7 @@ func resolve(s string, keepEmpty bool) string {
 		}
 	}
 	resolved := strings.Join(kept, "/")
-	if ended && resolved != "" && !strings.HasSuffix(resolved, "/") {
+	if endsWithDots && resolved != "" && !strings.HasSuffix(resolved, "/") {
 		resolved += "/"
 	}
 	return resolved
@@ -293,8 +298,8 @@ func withoutControls(s string) string {
 	}, s)
 }
 
-// withoutTails drops dots and blanks at the end of segments, as Windows does with file names.
-func withoutTails(s string) string {
+// trimSegmentEnds drops trailing dots and spaces from each segment, as Windows does with file names.
+func trimSegmentEnds(s string) string {
 	segments := strings.Split(s, "/")
 	for i, segment := range segments {
 		segment = strings.TrimRight(segment, " ")
@@ -306,9 +311,9 @@ func withoutTails(s string) string {
 	return strings.Join(segments, "/")
 }
 
-// lookAlikes reads characters written in too many bytes (%c0%af), and the full-width and fraction forms that compatibility
-// mappings turn into ASCII.
-func lookAlikes(s string) string {
+// mapLookAlikes converts overlong UTF-8 encodings (%c0%af), and the full-width and fraction forms that
+// Unicode compatibility mappings turn into ASCII, to those ASCII characters.
+func mapLookAlikes(s string) string {
 	if isASCII(s) {
 		return s
 	}
@@ -316,7 +321,7 @@ func lookAlikes(s string) string {
 	for i := 0; i < len(s); {
 		r, size := utf8.DecodeRuneInString(s[i:])
 		if r == utf8.RuneError && size == 1 {
-			if c, n := overlong(s[i:]); n > 0 {
+			if c, n := decodeOverlong(s[i:]); n > 0 {
 				b.WriteByte(c)
 				i += n
 				continue
@@ -336,25 +341,27 @@ func lookAlikes(s string) string {
 		}
 		b.WriteRune(r)
 	}
-	return fold(b.String())
+	return foldCase(b.String())
 }
 
-// overlong reads an ASCII character in two to four bytes; 0: there is none.
-func overlong(s string) (byte, int) {
-	follows := func(i int) bool { return i < len(s) && s[i]&0xC0 == 0x80 }
+// decodeOverlong decodes an ASCII character encoded in two to four bytes at the start of s, and returns it
+// with its length. The length is 0 if there is none.
+func decodeOverlong(s string) (byte, int) {
+	isContinuation := func(i int) bool { return i < len(s) && s[i]&0xC0 == 0x80 }
 	switch {
-	case s[0]&0xFE == 0xC0 && follows(1):
+	case s[0]&0xFE == 0xC0 && isContinuation(1):
 		return (s[0]&1)<<6 | s[1]&0x3F, 2
-	case s[0] == 0xE0 && follows(1) && follows(2) && s[1] <= 0x81:
+	case s[0] == 0xE0 && isContinuation(1) && isContinuation(2) && s[1] <= 0x81:
 		return (s[1]&1)<<6 | s[2]&0x3F, 3
-	case s[0] == 0xF0 && follows(1) && follows(2) && follows(3) && s[1] == 0x80 && s[2] <= 0x81:
+	case s[0] == 0xF0 && isContinuation(1) && isContinuation(2) && isContinuation(3) && s[1] == 0x80 && s[2] <= 0x81:
 		return (s[2]&1)<<6 | s[3]&0x3F, 4
 	}
 	return 0, 0
 }
 
-// fold makes spellings that differ in case equal, also where Unicode has more than two of a letter (the Kelvin sign is a k).
-func fold(s string) string {
+// foldCase maps all case variants of a letter to the same rune, even if there are more than two (the Kelvin
+// sign becomes k).
+func foldCase(s string) string {
 	if isASCII(s) {
 		return strings.ToLower(s)
 	}
@@ -362,16 +369,16 @@ func fold(s string) string {
 	for i := 0; i < len(s); {
 		r, size := utf8.DecodeRuneInString(s[i:])
 		if r == utf8.RuneError && size == 1 {
-			b.WriteByte(s[i]) // not text; it must stay what it is
+			b.WriteByte(s[i]) // invalid UTF-8 is kept as it is
 			i++
 			continue
 		}
 		i += size
-		least := r
+		lowest := r
 		for other := unicode.SimpleFold(r); other != r; other = unicode.SimpleFold(other) {
-			least = min(least, other)
+			lowest = min(lowest, other)
 		}
-		b.WriteRune(unicode.ToLower(least))
+		b.WriteRune(unicode.ToLower(lowest))
 	}
 	return b.String()
 }

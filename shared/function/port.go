@@ -2,10 +2,10 @@ package function
 
 import "fmt"
 
-// PortLine is the line that names another port than the one at which nobody listens, as an example for people.
-func PortLine(nobodyAt int) string {
+// PortLine returns an example SlimFaas/Port annotation for error messages, with a port other than failedPort.
+func PortLine(failedPort int) string {
 	other := 8080
-	if nobodyAt == other {
+	if failedPort == other {
 		other = 3000
 	}
 	return fmt.Sprintf(`%s: "%d"`, AnnotationPort, other)

@@ -7,25 +7,25 @@ import (
 	"github.com/slimfaas/slimfaas/shared/printable"
 )
 
-// maxProblems bounds what is reported of one function; the rest is counted.
+// maxProblems limits the problems listed for one function. Further ones are only counted.
 const maxProblems = 32
 
-// Problem is one value of one annotation that cannot be used.
+// Problem describes an invalid annotation value.
 type Problem struct {
-	Key   string // the annotation; a member of a JSON annotation follows after a dot
+	Key   string // the annotation, followed by ".Field" for a field of a JSON annotation
 	Value string // as written, shortened
 	Want  string // what was expected, in words
 }
 
-// String is the problem as one line.
+// String formats the problem as one line.
 func (p Problem) String() string {
 	return fmt.Sprintf("%s=%q: expected %s", printable.Escape(p.Key), p.Value, p.Want)
 }
 
-// Problems are all that is wrong with one function. Nil: nothing is.
+// Problems lists all problems of one function.
 type Problems []Problem
 
-// Strings is one line per problem.
+// Strings returns one line per problem.
 func (p Problems) Strings() []string {
 	lines := make([]string, len(p))
 	for i, problem := range p {
@@ -39,7 +39,7 @@ func (p Problems) Error() string {
 	return strings.Join(p.Strings(), "; ")
 }
 
-// Err is the problems as an error; nil when there are none.
+// Err returns p as an error, or nil if p is empty.
 func (p Problems) Err() error {
 	if len(p) == 0 {
 		return nil
@@ -47,36 +47,36 @@ func (p Problems) Err() error {
 	return p
 }
 
-// report gathers while one function is parsed.
-type report struct {
+// diagnostics collects the problems and warnings found while parsing one function.
+type diagnostics struct {
 	problems Problems
-	more     int // problems over maxProblems
+	omitted  int // problems over maxProblems
 	warnings []string
 }
 
-func (r *report) problem(key, value, want string, args ...any) {
+func (r *diagnostics) addProblem(key, value, want string, args ...any) {
 	if len(r.problems) >= maxProblems {
-		r.more++
+		r.omitted++
 		return
 	}
-	r.problems = append(r.problems, Problem{Key: key, Value: shorten(value), Want: fmt.Sprintf(want, args...)})
+	r.problems = append(r.problems, Problem{Key: key, Value: truncate(value), Want: fmt.Sprintf(want, args...)})
 }
 
-func (r *report) warn(text string, args ...any) {
+func (r *diagnostics) addWarning(text string, args ...any) {
 	if len(r.warnings) < maxProblems {
 		r.warnings = append(r.warnings, printable.Escape(fmt.Sprintf(text, args...)))
 	}
 }
 
-func (r *report) all() Problems {
-	if r.more > 0 {
-		return append(r.problems, Problem{Key: "SlimFaas/*", Value: fmt.Sprintf("%d more", r.more), Want: "fewer problems than can be listed"})
+func (r *diagnostics) allProblems() Problems {
+	if r.omitted > 0 {
+		return append(r.problems, Problem{Key: "SlimFaas/*", Value: fmt.Sprintf("%d more", r.omitted), Want: "fewer problems than can be listed"})
 	}
 	return r.problems
 }
 
-// shorten keeps a value readable in a log line and small in a table record.
-func shorten(value string) string {
+// truncate limits a value to 80 runes, to keep log lines readable and table records small.
+func truncate(value string) string {
 	const limit = 80
 	runes := 0
 	for i := range value {

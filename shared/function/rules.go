@@ -18,26 +18,26 @@ import (
 // A path without a keyword is public. A segment must not look like a router's parameter or pattern, and a path must not
 // contain a keyword next to ":" or "=". Everything else is invalid, and is handled in rules_invalid.go.
 
-// writtenRule is one item of the list, split into keyword and path.
-type writtenRule struct {
+// parsedRule is one item of the list, split into keyword and path.
+type parsedRule struct {
 	item       string
 	path       string
 	visibility Visibility
-	bare       bool   // there is no keyword
+	noKeyword  bool   // there is no keyword
 	problem    string // why the rule is invalid; empty if it is valid
-	rejoined   string // the private path that it names together with the next item, if one of the two is invalid
+	joinedPath string // set if this item and the next look like one private rule split by mistake
 }
 
 // pathRules parses the rules. It returns false if paths without a rule must be private, because rules are missing or
 // an invalid rule may be about any path.
 func (a annotationSet) pathRules() ([]PathRule, bool) {
 	const key = AnnotationPathsStartWithVisibility
-	items, whole := a.items(key)
+	items, complete := a.listItems(key)
 	var rules []PathRule
 	invalid := 0
 	for _, r := range parseRules(items) {
-		if r.rejoined != "" {
-			rules = append(rules, PathRule{Path: r.rejoined, Visibility: Private})
+		if r.joinedPath != "" {
+			rules = append(rules, PathRule{Path: r.joinedPath, Visibility: Private})
 		}
 		if r.problem == "" {
 			rules = append(rules, PathRule{Path: trimWildcard(r.path), Visibility: r.visibility})
@@ -46,7 +46,7 @@ func (a annotationSet) pathRules() ([]PathRule, bool) {
 		invalid++
 		prefixes, certain := []string{"/"}, false
 		if invalid <= maxProblems && len(r.item) <= maxInvalidRuleLength {
-			prefixes, certain = r.closedPrefixes()
+			prefixes, certain = r.privatePrefixes()
 		}
 		for _, prefix := range prefixes {
 			rules = append(rules, PathRule{Path: prefix, Visibility: Private})
@@ -54,27 +54,27 @@ func (a annotationSet) pathRules() ([]PathRule, bool) {
 		effect := "the rule is ignored"
 		switch {
 		case !certain:
-			whole = false
+			complete = false
 			effect = "every path without a valid rule is made Private"
 		case len(prefixes) > 0:
-			effect = "made Private: " + shorten(strings.Join(prefixes, " "))
+			effect = "made Private: " + truncate(strings.Join(prefixes, " "))
 		}
-		a.report.warn("%s: %q is invalid: %s; %s; expected literal path prefixes such as Private:/admin,Public:/docs",
-			key, shorten(r.item), r.problem, effect)
+		a.report.addWarning("%s: %q is invalid: %s; %s; expected literal path prefixes such as Private:/admin,Public:/docs",
+			key, truncate(r.item), r.problem, effect)
 	}
-	return rules, whole
+	return rules, complete
 }
 
 // parseRules parses the items of the list. Bare paths that a separator has cut off an invalid rule are invalid too,
 // so that neither `Private:[/a,/b,/c]` nor `Private:,/b` makes /b public.
-func parseRules(items []string) []writtenRule {
-	var rules []writtenRule
+func parseRules(items []string) []parsedRule {
+	var rules []parsedRule
 	for _, item := range items {
 		r := parseRule(item)
 		if len(rules) > 0 {
 			previous := &rules[len(rules)-1]
-			checkSplit(previous, &r)
-			if r.continues(*previous) {
+			detectSplitRule(previous, &r)
+			if r.isContinuationOf(*previous) {
 				previous.item += "," + r.item
 				previous.path += "," + r.item
 				continue
@@ -86,15 +86,15 @@ func parseRules(items []string) []writtenRule {
 }
 
 // parseRule splits an item and checks it against the grammar.
-func parseRule(item string) writtenRule {
-	r := writtenRule{item: item}
+func parseRule(item string) parsedRule {
+	r := parsedRule{item: item}
 	var ok bool
-	r.path, r.visibility, ok = prefixed(item)
+	r.path, r.visibility, ok = cutVisibility(item)
 	if !ok {
 		word, rest := typed.Rule(item, "Public", "Private")
-		name, behind, found := strings.Cut(rest, ":")
+		name, after, found := strings.Cut(rest, ":")
 		if (!found || strings.Contains(name, "/")) && !strings.ContainsAny(rest, forbiddenInPath) {
-			name, behind, found = strings.Cut(rest, "=")
+			name, after, found = strings.Cut(rest, "=")
 		}
 		switch {
 		case word >= 0:
@@ -102,24 +102,24 @@ func parseRule(item string) writtenRule {
 		case typed.Word(strings.Trim(rest, ":="), "Public", "Private") >= 0:
 			r.path, r.visibility = "", Private
 		case found && name != "" && !strings.Contains(name, "/"):
-			r.path, r.visibility = behind, Private
+			r.path, r.visibility = after, Private
 			r.problem = "its first word is neither Public nor Private"
 		default:
-			r.path, r.visibility, r.bare = rest, Public, true
+			r.path, r.visibility, r.noKeyword = rest, Public, true
 		}
 	}
 	r.path = typed.Text(r.path)
 	if r.problem == "" {
 		r.problem = checkRulePath(trimWildcard(r.path))
 	}
-	if r.problem == "" && r.bare && hasGarbledKeyword(r.path) {
+	if r.problem == "" && r.noKeyword && hasGarbledKeyword(r.path) {
 		r.problem = "Private is misspelt or lacks its colon"
 	}
 	return r
 }
 
-// trimWildcard removes a final "*" or "/**", which says what every rule means anyway. The ".*" of a regular
-// expression stays.
+// trimWildcard removes a trailing "*" or "/**", which is redundant because rules match by prefix. The ".*" of
+// a regular expression is kept.
 func trimWildcard(path string) string {
 	switch {
 	case strings.HasSuffix(path, "/**"):
@@ -161,7 +161,7 @@ func checkRulePath(path string) string {
 }
 
 func isLiteralSegment(segment string) bool {
-	_, escapesValid := decode(segment, false)
+	_, escapesValid := percentDecode(segment, false)
 	invalidRune := func(r rune) bool { return !isWordRune(r) && !strings.ContainsRune("%!$&'()+,;=:@", r) }
 	return escapesValid && !strings.ContainsFunc(segment, invalidRune) &&
 		strings.Count(segment, "(") == strings.Count(segment, ")") &&

@@ -18,7 +18,7 @@ func parseRules(defaultVisibility, rules string) (spec function.Specification, r
 	return spec, len(function.Warnings("f", annotations)) > 0
 }
 
-func TestInvalidPrivateRulesClose(t *testing.T) {
+func TestInvalidPrivateRulesFailClosed(t *testing.T) {
 	t.Parallel()
 	const admin, both, all = "/admin/x", "/admin/x /secret", "/admin/x /secret /other"
 	for want, values := range map[string][]string{
@@ -43,16 +43,16 @@ func TestInvalidPrivateRulesClose(t *testing.T) {
 		"": {"Public:/admin/{id}", "/admin/{id}", "Public:https://shop.example.com/admin"},
 	} {
 		for _, value := range values {
-			_, got := closed(value)
+			_, got := privatePaths(value)
 			_, reported := parseRules("Public", value)
 			if got != want || !reported {
-				t.Errorf("%q closes %q, want %q; reported: %t", value, got, want, reported)
+				t.Errorf("%q makes %q private, want %q; reported: %t", value, got, want, reported)
 			}
 		}
 	}
 }
 
-func TestInvalidRulesOpenNothingAndValidOnesStay(t *testing.T) {
+func TestInvalidRuleGrantsNoAccessAndKeepsValidRules(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ defaultVisibility, rules, private, public string }{
 		{"Private", "Public:/docs/{id},Public:/help", "/docs/%7Bid%7D", "/help"},
@@ -121,7 +121,7 @@ func TestInsertedCharacterNeverOpensAPathWhenReported(t *testing.T) {
 		invalid++
 		for _, request := range []string{path, path + "/x", "/secret", "/other", "/docs", "/api"} {
 			if before.PathVisibility(request) == function.Private && after.PathVisibility(request) != function.Private {
-				t.Fatalf("%q opens %s: %+v", mutated, request, after.PathsStartWithVisibility)
+				t.Fatalf("%q makes %s public: %+v", mutated, request, after.PathsStartWithVisibility)
 			}
 		}
 	}

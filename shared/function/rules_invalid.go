@@ -10,12 +10,14 @@ import (
 	"github.com/slimfaas/slimfaas/shared/typed"
 )
 
-// This file decides what an invalid path rule closes. It never opens anything.
+// This file decides which paths an invalid path rule makes private. An invalid rule never makes a path
+// public, so that a typo fails closed.
 
 // forbiddenInPath are characters that no request path contains unescaped.
 const forbiddenInPath = " \t*^|\\\"<>`"
 
-// maxInvalidRuleLength bounds the work on an invalid rule, in bytes. A longer one closes every path.
+// maxInvalidRuleLength limits the work spent on an invalid rule, in bytes. A longer one makes every path
+// private.
 const maxInvalidRuleLength = 512
 
 var (
@@ -26,32 +28,32 @@ var (
 	patternTail = regexp.MustCompile(`(\.[*+]|\*+)?\$?$`)
 )
 
-// mayBePrivate reports whether the rule is invalid and may have been meant to close a path.
-func (r writtenRule) mayBePrivate() bool {
+// mayBePrivate reports whether the rule is invalid and may have been meant to make a path private.
+func (r parsedRule) mayBePrivate() bool {
 	switch {
 	case r.problem == "":
 		return false
 	case r.visibility == Private:
 		return true
-	case r.bare:
+	case r.noKeyword:
 		return !strings.HasPrefix(r.path, "/") || strings.ContainsAny(r.path, ":=") || strings.Contains(strings.ToLower(r.path), "priv")
 	}
 	return embeddedKeyword.MatchString(r.path) || unknownKeyword.MatchString(r.path)
 }
 
-// checkSplit handles two neighbours that may be one rule with a stray separator in it.
-func checkSplit(first, second *writtenRule) {
+// detectSplitRule updates two adjacent rules if they may be a single rule with a stray separator in it.
+func detectSplitRule(first, second *parsedRule) {
 	if first.problem == "" && second.problem == "" || len(first.item)+len(second.item) > maxInvalidRuleLength {
 		return
 	}
 	joined := parseRule(first.item + second.item)
 	if joined.problem == "" && joined.visibility == Private {
-		first.rejoined = trimWildcard(joined.path)
+		first.joinedPath = trimWildcard(joined.path)
 	}
-	for _, pair := range [][2]*writtenRule{{first, second}, {second, first}} {
+	for _, pair := range [][2]*parsedRule{{first, second}, {second, first}} {
 		r, other := pair[0], pair[1]
 		switch {
-		case !r.bare:
+		case !r.noKeyword:
 		case other.path == "" && other.mayBePrivate():
 			r.visibility, r.problem = Private, "it may belong to the keyword next to it"
 		case r.problem == "" && joined.problem == "":
@@ -60,9 +62,9 @@ func checkSplit(first, second *writtenRule) {
 	}
 }
 
-// continues reports whether r is the rest of the previous rule, which was split at a separator within brackets or quotes.
-func (r writtenRule) continues(previous writtenRule) bool {
-	return r.bare && (strings.HasPrefix(r.path, "/") || !strings.ContainsAny(r.path, forbiddenInPath)) &&
+// isContinuationOf reports whether r is the rest of the previous rule, which was split at a separator within brackets or quotes.
+func (r parsedRule) isContinuationOf(previous parsedRule) bool {
+	return r.noKeyword && (strings.HasPrefix(r.path, "/") || !strings.ContainsAny(r.path, forbiddenInPath)) &&
 		previous.path != "" && previous.mayBePrivate() && isUnclosed(previous.item)
 }
 
@@ -76,9 +78,9 @@ func isUnclosed(text string) bool {
 	return strings.Count(text, `"`)%2 == 1 || strings.Count(text, "'")%2 == 1
 }
 
-// closedPrefixes returns the prefixes that an invalid rule makes private. If certain is false, the rule may be about
+// privatePrefixes returns the prefixes that an invalid rule makes private. If certain is false, the rule may be about
 // other paths as well. The prefixes still matter then, because they take precedence over later public rules.
-func (r writtenRule) closedPrefixes() (prefixes []string, certain bool) {
+func (r parsedRule) privatePrefixes() (prefixes []string, certain bool) {
 	certain = true
 	path := trimWildcard(r.path)
 	if r.mayBePrivate() {
@@ -93,7 +95,7 @@ func (r writtenRule) closedPrefixes() (prefixes []string, certain bool) {
 			prefixes = append(prefixes, path)
 		}
 	}
-	// Whatever its keyword, a rule with a forbidden character closes the paths between these characters.
+	// Whatever its keyword, a rule with forbidden characters makes the paths between them private.
 	if strings.ContainsAny(path, forbiddenInPath) {
 		parts := strings.FieldsFunc(path, func(c rune) bool { return strings.ContainsRune(forbiddenInPath, c) })
 		parts = slices.DeleteFunc(parts, func(part string) bool { return part[0] != '/' })
@@ -103,8 +105,8 @@ func (r writtenRule) closedPrefixes() (prefixes []string, certain bool) {
 	return withoutCovered(append(prefixes, r.repairedPaths()...)), certain
 }
 
-// repairedPaths returns the paths that the rule would close without one stray character.
-func (r writtenRule) repairedPaths() []string {
+// repairedPaths returns the paths that the rule would make private if one stray character were removed.
+func (r parsedRule) repairedPaths() []string {
 	var paths []string
 	for at, c := range r.item {
 		repaired := parseRule(typed.Text(r.item[:at] + r.item[at+utf8.RuneLen(c):]))

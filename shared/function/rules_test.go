@@ -8,8 +8,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
-// closed says who of /admin/x, /secret and /other is closed to strangers by a value of SlimFaas/PathsStartWithVisibility.
-func closed(value string) (spec function.Specification, paths string) {
+// privatePaths parses a value of SlimFaas/PathsStartWithVisibility and returns which of /admin/x, /secret and
+// /other it makes private.
+func privatePaths(value string) (spec function.Specification, paths string) {
 	spec, _ = function.Parse("f", map[string]string{function.AnnotationPathsStartWithVisibility: value})
 	for _, path := range []string{"/admin/x", "/secret", "/other"} {
 		if spec.PathVisibility(path) == function.Private {
@@ -19,12 +20,12 @@ func closed(value string) (spec function.Specification, paths string) {
 	return spec, strings.TrimSpace(paths)
 }
 
-func TestRulesAsPeopleTypeThem(t *testing.T) {
+func TestPathRuleSpellings(t *testing.T) {
 	t.Parallel()
 	const admin, both, all = "/admin/x", "/admin/x /secret", "/admin/x /secret /other"
 	for value, want := range map[string]struct {
-		closed string
-		warns  bool
+		private string
+		warns   bool
 	}{
 		"Private:/admin,Private:/secret":     {both, false},
 		"Private:/admin/*":                   {admin, false},
@@ -52,16 +53,15 @@ func TestRulesAsPeopleTypeThem(t *testing.T) {
 		"/admin,Public:":                     {"", true},
 		"Private:/admin;v=1":                 {"", false},
 	} {
-		_, got := closed(value)
+		_, got := privatePaths(value)
 		warned := len(function.Warnings("f", map[string]string{function.AnnotationPathsStartWithVisibility: value})) > 0
-		if got != want.closed || warned != want.warns {
-			t.Errorf("%q closes %q, warns: %t; expected %q, %t", value, got, warned, want.closed, want.warns)
+		if got != want.private || warned != want.warns {
+			t.Errorf("%q makes %q private, warns: %t; want %q, %t", value, got, warned, want.private, want.warns)
 		}
 	}
 }
 
-// A list that closes /admin closes it however it is written.
-func TestNoWayOfWritingARuleOpensIt(t *testing.T) {
+func TestPrivateRuleAppliesInEverySpelling(t *testing.T) {
 	t.Parallel()
 	random := rand.New(rand.NewPCG(1, 39))
 	pick := func(all ...string) string { return all[random.IntN(len(all))] }
@@ -72,13 +72,13 @@ func TestNoWayOfWritingARuleOpensIt(t *testing.T) {
 			quote := pick("", "", `"`, "'")
 			item := quote + word + pick(":", ":", " : ", "=", ": ") + rule + pick("", "", "/", "*", "/*") + quote
 			if !strings.HasPrefix(word, "P") && !strings.HasPrefix(word, "p") || strings.HasPrefix(word, "Prv") || word == "Privat" {
-				item = quote + word + ":" + rule + quote // other marks make another word of it
+				item = quote + word + ":" + rule + quote // numbers and misspelled keywords are recognized only before a colon
 			}
 			items = append(items, item)
 		}
 		value := pick("", "\ufeff", " ", "\n") + strings.Join(items, pick(",", ", ", ";", "; ", "\n", "\r\n", " ,\n")) + pick("", ",", "\r\n", ";")
-		if _, paths := closed(value); !strings.Contains(paths, "/admin/x") {
-			t.Fatalf("%q leaves /admin open: %q", value, paths)
+		if _, paths := privatePaths(value); !strings.Contains(paths, "/admin/x") {
+			t.Fatalf("%q leaves /admin public; private paths: %q", value, paths)
 		}
 	}
 }
@@ -86,8 +86,8 @@ func TestNoWayOfWritingARuleOpensIt(t *testing.T) {
 func FuzzPathRules(f *testing.F) {
 	f.Add("Private:/admin,Public:/x")
 	f.Fuzz(func(t *testing.T, value string) {
-		if spec, _ := closed("Private:/admin," + value); spec.PathVisibility("/admin/x") != function.Private {
-			t.Errorf("%q opens what the first rule closes", value)
+		if spec, _ := privatePaths("Private:/admin," + value); spec.PathVisibility("/admin/x") != function.Private {
+			t.Errorf("%q overrides the first, private rule", value)
 		}
 	})
 }

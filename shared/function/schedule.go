@@ -8,9 +8,9 @@ import (
 	_ "time/tzdata" // images have no zone files, and a laptop's may differ
 )
 
-func readSchedule(text string, r *report) Schedule {
+func readSchedule(text string, r *diagnostics) Schedule {
 	schedule := Default().Schedule
-	root, ok := document(AnnotationSchedule, text, r)
+	root, ok := parseDocument(AnnotationSchedule, text, r)
 	if !ok {
 		return schedule
 	}
@@ -18,7 +18,7 @@ func readSchedule(text string, r *report) Schedule {
 		schedule.TimeZoneID = zone
 	}
 	if _, err := loadZone(schedule.TimeZoneID); err != nil {
-		r.problem(AnnotationSchedule+".TimeZoneID", schedule.TimeZoneID, "a time zone of the IANA database, such as Europe/Paris")
+		r.addProblem(AnnotationSchedule+".TimeZoneID", schedule.TimeZoneID, "a time zone of the IANA database, such as Europe/Paris")
 		schedule.TimeZoneID = defaultZone
 	}
 	rules, _ := root.section("Default")
@@ -26,30 +26,30 @@ func readSchedule(text string, r *report) Schedule {
 	for i, item := range wakeUps {
 		at := fmt.Sprintf("WakeUp[%d]", i)
 		if word, ok := item.(string); !ok {
-			rules.wrong(at, item, "a local time HH:mm in quotes")
+			rules.reportInvalid(at, item, "a local time HH:mm in quotes")
 		} else if minute, ok := minuteOfDay(word); !ok {
-			rules.wrong(at, item, "a local time from 00:00 to 23:59")
+			rules.reportInvalid(at, item, "a local time from 00:00 to 23:59")
 		} else {
-			schedule.Default.WakeUp = append(schedule.Default.WakeUp, clock(minute))
+			schedule.Default.WakeUp = append(schedule.Default.WakeUp, formatTimeOfDay(minute))
 		}
 	}
 	for _, s := range rules.sections("ScaleDownTimeout") {
 		word := s.text("Time", "00:00")
 		value := s.whole("Value", 0, atLeast(0, "seconds"))
-		s.done()
+		s.warnUnknownFields()
 		minute, ok := minuteOfDay(word)
 		if !ok {
-			s.wrong("Time", word, "a local time from 00:00 to 23:59")
+			s.reportInvalid("Time", word, "a local time from 00:00 to 23:59")
 			continue
 		}
-		schedule.Default.ScaleDownTimeout = append(schedule.Default.ScaleDownTimeout, ScaleDownTimeout{Time: clock(minute), Value: value})
+		schedule.Default.ScaleDownTimeout = append(schedule.Default.ScaleDownTimeout, ScaleDownTimeout{Time: formatTimeOfDay(minute), Value: value})
 	}
-	rules.done()
-	root.done()
-	return schedule.located()
+	rules.warnUnknownFields()
+	root.warnUnknownFields()
+	return schedule.withLocation()
 }
 
-// minuteOfDay reads H:mm, blanks allowed around both numbers.
+// minuteOfDay parses H:mm into minutes since midnight. Whitespace around either number is allowed.
 func minuteOfDay(text string) (int, bool) {
 	hours, minutes, ok := strings.Cut(text, ":")
 	h, errH := strconv.ParseUint(strings.TrimSpace(hours), 10, 8)
@@ -60,18 +60,18 @@ func minuteOfDay(text string) (int, bool) {
 	return int(h)*60 + int(m), true
 }
 
-func clock(minute int) string { return fmt.Sprintf("%02d:%02d", minute/60, minute%60) }
+func formatTimeOfDay(minute int) string { return fmt.Sprintf("%02d:%02d", minute/60, minute%60) }
 
-// loadZone refuses "Local", which differs from machine to machine.
+// loadZone loads an IANA time zone. It rejects "Local", which differs between machines.
 func loadZone(id string) (*time.Location, error) {
 	if id == "Local" || id == "" {
-		return nil, fmt.Errorf("zone %q is not a place", id)
+		return nil, fmt.Errorf("zone %q is not an IANA time zone", id)
 	}
 	return time.LoadLocation(id)
 }
 
-// located has the zone at hand; without it every question would load it again.
-func (s Schedule) located() Schedule {
+// withLocation returns s with its time zone loaded, so that later queries need not load it again.
+func (s Schedule) withLocation() Schedule {
 	s.zone = nil
 	if len(s.Default.WakeUp) > 0 || len(s.Default.ScaleDownTimeout) > 0 {
 		s.zone, _ = loadZone(s.TimeZoneID)
@@ -79,7 +79,7 @@ func (s Schedule) located() Schedule {
 	return s
 }
 
-// location is UTC for a zone this machine does not know, which Parse would have refused.
+// location returns the schedule's time zone, or UTC if it is unknown, which Parse would have rejected.
 func (s Schedule) location() *time.Location {
 	if s.zone != nil && s.zone.String() == s.TimeZoneID {
 		return s.zone
@@ -90,7 +90,7 @@ func (s Schedule) location() *time.Location {
 	return time.UTC
 }
 
-// LastWake is the latest scheduled wake at or before now; false when none is scheduled.
+// LastWake returns the latest scheduled wake at or before now, or false if none is scheduled.
 func (s Specification) LastWake(now time.Time) (time.Time, bool) {
 	rules := s.Schedule.Default.WakeUp
 	if len(rules) == 0 {
@@ -99,7 +99,7 @@ func (s Specification) LastWake(now time.Time) (time.Time, bool) {
 	var last time.Time
 	zone := s.Schedule.location()
 	for _, rule := range rules {
-		for _, at := range around(now, rule, zone) {
+		for _, at := range nearbyOccurrences(now, rule, zone) {
 			if !at.After(now) && at.After(last) {
 				last = at
 			}
@@ -108,8 +108,9 @@ func (s Specification) LastWake(now time.Time) (time.Time, bool) {
 	return last, !last.IsZero()
 }
 
-// IdleTimeout is how long the function may be idle before it goes to ReplicasMin, at this time of day. A single
-// ScaleDownTimeout holds from its time until midnight; of several, each holds until the next one, over midnight too.
+// IdleTimeout returns how long the function may be idle at this time of day before it scales down to
+// ReplicasMin. A single ScaleDownTimeout applies from its time until midnight. If there are several, each
+// applies until the next one, even across midnight.
 func (s Specification) IdleTimeout(now time.Time) time.Duration {
 	value := s.TimeoutSecondBeforeSetReplicasMin
 	rules := s.Schedule.Default.ScaleDownTimeout
@@ -117,7 +118,7 @@ func (s Specification) IdleTimeout(now time.Time) time.Duration {
 		zone := s.Schedule.location()
 		var last time.Time
 		for _, rule := range rules {
-			for _, at := range around(now, rule.Time, zone) {
+			for _, at := range nearbyOccurrences(now, rule.Time, zone) {
 				today := sameDay(at, now, zone)
 				if at.Before(now) && at.After(last) && (today || len(rules) > 1) {
 					last, value = at, rule.Value
@@ -128,12 +129,13 @@ func (s Specification) IdleTimeout(now time.Time) time.Duration {
 	return time.Duration(value) * time.Second
 }
 
-// NextScheduled is the first instant after now at which LastWake or IdleTimeout may answer differently; false: never.
+// NextScheduled returns the first instant after now at which the result of LastWake or IdleTimeout may
+// change, or false if there is none.
 func (s Specification) NextScheduled(now time.Time) (time.Time, bool) {
 	var next time.Time
 	zone := s.Schedule.location()
 	consider := func(rule string, after time.Duration) {
-		for _, at := range around(now, rule, zone) {
+		for _, at := range nearbyOccurrences(now, rule, zone) {
 			at = at.Add(after)
 			if at.After(now) && (next.IsZero() || at.Before(next)) {
 				next = at
@@ -145,7 +147,7 @@ func (s Specification) NextScheduled(now time.Time) (time.Time, bool) {
 	}
 	timeouts := s.Schedule.Default.ScaleDownTimeout
 	for _, rule := range timeouts {
-		consider(rule.Time, 1) // it holds after its time, not at it
+		consider(rule.Time, 1) // a rule applies strictly after its time
 	}
 	if len(timeouts) == 1 {
 		consider("00:00", 0)
@@ -159,9 +161,10 @@ func sameDay(a, b time.Time, zone *time.Location) bool {
 	return ya == yb && ma == mb && da == db
 }
 
-// around lists the instants of a local time on the local calendar days near now: two back, because a clock change can make a
-// day's instant fall on the next, and one ahead. Upstream takes the UTC day, which is wrong around midnight far from Greenwich.
-func around(now time.Time, rule string, zone *time.Location) []time.Time {
+// nearbyOccurrences returns the instants of the local time rule from two local days before now until one day
+// after. It goes two days back because a clock change can move an occurrence to the next day. SlimFaas for
+// .NET uses the UTC day instead, which is wrong around midnight in zones far from UTC.
+func nearbyOccurrences(now time.Time, rule string, zone *time.Location) []time.Time {
 	minute, ok := minuteOfDay(rule)
 	if !ok {
 		return nil
@@ -169,27 +172,28 @@ func around(now time.Time, rule string, zone *time.Location) []time.Time {
 	year, month, day := now.In(zone).Date()
 	instants := make([]time.Time, 0, 4)
 	for offset := -2; offset <= 1; offset++ {
-		instants = append(instants, lenient(year, month, day+offset, minute, zone))
+		instants = append(instants, resolveLocalTime(year, month, day+offset, minute, zone))
 	}
 	return instants
 }
 
-// lenient turns a local time into an instant: of a doubled local time the earlier, a skipped one moves forward by the gap.
-// time.Date leaves open which it takes.
-func lenient(year int, month time.Month, day, minute int, zone *time.Location) time.Time {
+// resolveLocalTime converts a local time to an instant. For an ambiguous time it picks the earlier instant,
+// and a skipped time moves forward by the gap. time.Date leaves both choices unspecified.
+func resolveLocalTime(year int, month time.Month, day, minute int, zone *time.Location) time.Time {
 	wall := time.Date(year, month, day, minute/60, minute%60, 0, 0, time.UTC)
 	_, before := wall.AddDate(0, 0, -1).In(zone).Zone()
 	_, after := wall.AddDate(0, 0, 1).In(zone).Zone()
 	first := wall.Add(-time.Duration(before) * time.Second)
 	second := wall.Add(-time.Duration(after) * time.Second)
-	if shows(first, wall, zone) || !shows(second, wall, zone) {
+	if matchesWallClock(first, wall, zone) || !matchesWallClock(second, wall, zone) {
 		return first
 	}
 	return second
 }
 
-// shows reports whether a clock on the zone's wall reads wall at that instant.
-func shows(instant, wall time.Time, zone *time.Location) bool {
+// matchesWallClock reports whether the local time in zone at instant equals wall, which is written as if it
+// were UTC.
+func matchesWallClock(instant, wall time.Time, zone *time.Location) bool {
 	_, offset := instant.In(zone).Zone()
 	return instant.Add(time.Duration(offset) * time.Second).Equal(wall)
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
-func TestScheduleIsChecked(t *testing.T) {
+func TestScheduleValidation(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
 		name, text string
@@ -17,7 +17,7 @@ func TestScheduleIsChecked(t *testing.T) {
 		timeouts   []function.ScaleDownTimeout
 		problem    string
 	}{
-		{"example of the contract", `{"TimeZoneID":"Europe/Paris","Default":{"WakeUp":["07:00","21:00"],"ScaleDownTimeout":[{"Time":"07:00","Value":20},{"Time":"21:00","Value":10}]}}`,
+		{"complete example", `{"TimeZoneID":"Europe/Paris","Default":{"WakeUp":["07:00","21:00"],"ScaleDownTimeout":[{"Time":"07:00","Value":20},{"Time":"21:00","Value":10}]}}`,
 			"Europe/Paris", []string{"07:00", "21:00"}, []function.ScaleDownTimeout{{"07:00", 20}, {"21:00", 10}}, ""},
 		{"default zone", `{"Default":{"WakeUp":["7:5"," 08 : 00 "]}}`, "GB", []string{"07:05", "08:00"}, nil, ""},
 		{"nulls", `{"TimeZoneID":null,"Default":null}`, "GB", nil, nil, ""},
@@ -45,7 +45,7 @@ func TestScheduleIsChecked(t *testing.T) {
 	}
 }
 
-func at(t testing.TB, text string) time.Time {
+func mustParseTime(t testing.TB, text string) time.Time {
 	t.Helper()
 	instant, err := time.Parse("2006-01-02 15:04Z07:00", text)
 	if err != nil {
@@ -74,16 +74,16 @@ func TestLastWake(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			spec := withRules(t, "Schedule", tt.schedule)
-			last, ok := spec.LastWake(at(t, tt.now))
-			if ok != (tt.want != "") || ok && !last.Equal(at(t, tt.want)) {
+			spec := mustParse(t, "Schedule", tt.schedule)
+			last, ok := spec.LastWake(mustParseTime(t, tt.now))
+			if ok != (tt.want != "") || ok && !last.Equal(mustParseTime(t, tt.want)) {
 				t.Errorf("LastWake = %v, %v; want %q", last.UTC(), ok, tt.want)
 			}
 			decoded, err := function.Decode(function.Encode(spec))
 			if err != nil {
 				t.Fatal(err)
 			}
-			if again, _ := decoded.LastWake(at(t, tt.now)); !again.Equal(last) {
+			if again, _ := decoded.LastWake(mustParseTime(t, tt.now)); !again.Equal(last) {
 				t.Errorf("after Decode it is %v", again)
 			}
 		})
@@ -111,15 +111,15 @@ func TestIdleTimeout(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			spec := withRules(t, "Schedule", tt.schedule, "TimeoutSecondBeforeSetReplicasMin", "77")
-			if got := spec.IdleTimeout(at(t, tt.now)); got != tt.want {
+			spec := mustParse(t, "Schedule", tt.schedule, "TimeoutSecondBeforeSetReplicasMin", "77")
+			if got := spec.IdleTimeout(mustParseTime(t, tt.now)); got != tt.want {
 				t.Errorf("IdleTimeout = %v, want %v", got, tt.want)
 			}
 		})
 	}
 }
 
-// Between now and NextScheduled nothing changes; walking from one to the next therefore sees every change.
+// LastWake and IdleTimeout must not change before the time that NextScheduled returns.
 func TestNextScheduledMissesNoChange(t *testing.T) {
 	t.Parallel()
 	for _, schedule := range []string{
@@ -127,9 +127,9 @@ func TestNextScheduledMissesNoChange(t *testing.T) {
 		`{"TimeZoneID":"Pacific/Auckland","Default":{"ScaleDownTimeout":[{"Time":"8:00","Value":60}]}}`,
 		`{"TimeZoneID":"America/Santiago","Default":{"WakeUp":["00:00"]}}`,
 	} {
-		spec := withRules(t, "Schedule", schedule)
+		spec := mustParse(t, "Schedule", schedule)
 		for _, start := range []string{"2026-03-27 00:00Z", "2026-10-23 00:00Z", "2026-09-04 00:00Z"} {
-			now := at(t, start)
+			now := mustParseTime(t, start)
 			next, _ := spec.NextScheduled(now)
 			for range 4 * 24 * 60 {
 				later := now.Add(time.Minute)
@@ -152,8 +152,8 @@ func TestNextScheduledMissesNoChange(t *testing.T) {
 }
 
 func BenchmarkLastWake(b *testing.B) {
-	spec := withRules(b, "Schedule", `{"TimeZoneID":"Europe/Paris","Default":{"WakeUp":["07:00","21:00"]}}`)
-	now := at(b, "2026-06-10 09:30Z")
+	spec := mustParse(b, "Schedule", `{"TimeZoneID":"Europe/Paris","Default":{"WakeUp":["07:00","21:00"]}}`)
+	now := mustParseTime(b, "2026-06-10 09:30Z")
 	for b.Loop() {
 		spec.LastWake(now)
 	}

@@ -1,23 +1,32 @@
-// Package function turns `SlimFaas/*` annotations into a specification. It is the one parser for every source: pod
-// templates, container labels, local manifests. Pure: values in, values out.
+// Package function parses a function's `SlimFaas/*` annotations into a [Specification]. It is the only parser
+// for them, whether they come from pod templates, container labels or local manifests. It has no side
+// effects.
+//
+// A problem is an annotation value that cannot be used; a warning is something suspicious that does not stop
+// the function. Fields marked "(extension)" do not exist in SlimFaas for .NET.
 package function
 
 import "time"
 
-// Specification is what a function asks of SlimFaas: every `SlimFaas/*` annotation with its default applied. It travels
-// as JSON in table records, so a field keeps its name for ever and its zero value must be harmless to an older reader.
+// Specification holds every `SlimFaas/*` annotation of a function, with defaults applied. It is sent as JSON
+// in the function table, so fields must never be renamed, and their zero values must be harmless to older
+// readers.
 type Specification struct {
 	ReplicasMin     int `json:"ReplicasMin"`
 	ReplicasAtStart int `json:"ReplicasAtStart"`
-	// TimeoutSecondBeforeSetReplicasMin is the idle time, in seconds, after which the function goes to ReplicasMin. 0: at once.
+	// TimeoutSecondBeforeSetReplicasMin is the idle time in seconds after which the function scales down to
+	// ReplicasMin. Zero means immediately.
 	TimeoutSecondBeforeSetReplicasMin int `json:"TimeoutSecondBeforeSetReplicasMin"`
-	// NumberParallelRequest and NumberParallelRequestPerPod cap async tries at one time, over the function and per replica.
+	// NumberParallelRequest and NumberParallelRequestPerPod limit concurrent async attempts, in total and per
+	// replica.
 	NumberParallelRequest       int `json:"NumberParallelRequest"`
 	NumberParallelRequestPerPod int `json:"NumberParallelRequestPerPod"`
-	// NumberParallelRequestSync and NumberParallelRequestPerPodSync (ours) cap sync calls at one time, over all edges. 0: no cap.
+	// NumberParallelRequestSync and NumberParallelRequestPerPodSync (extension) limit concurrent sync calls
+	// across all edges. Zero means no limit.
 	NumberParallelRequestSync       int `json:"NumberParallelRequestSync,omitempty"`
 	NumberParallelRequestPerPodSync int `json:"NumberParallelRequestPerPodSync,omitempty"`
-	// ReplicasStartAsSoonAsOneFunctionRetrieveARequest: any function's activity is this one's too.
+	// ReplicasStartAsSoonAsOneFunctionRetrieveARequest makes activity of any function count as activity of
+	// this one.
 	ReplicasStartAsSoonAsOneFunctionRetrieveARequest bool           `json:"ReplicasStartAsSoonAsOneFunctionRetrieveARequest"`
 	DependsOn                                        []string       `json:"DependsOn,omitempty"`
 	SubscribeEvents                                  []Subscription `json:"SubscribeEvents,omitempty"`
@@ -28,74 +37,87 @@ type Specification struct {
 	Schedule                                         Schedule       `json:"Schedule"`
 	// Scale is nil without the annotation.
 	Scale *Scale `json:"Scale,omitempty"`
-	// Health (ours) is how a replica is asked whether it is ready. Nil: as the orchestrator's own probes say.
+	// Health (extension) is the readiness probe. If it is nil, the orchestrator's own probes apply.
 	Health *Health `json:"Health,omitempty"`
-	// ProbeEarly (ours): edges may probe a starting replica themselves instead of waiting for the orchestrator's word.
+	// ProbeEarly (extension) lets edges probe a starting replica instead of waiting for the orchestrator to
+	// report it ready.
 	ProbeEarly bool `json:"ProbeEarly"`
-	// Port (ours) is where calls go; 0: the orchestrator's rule decides.
+	// Port (extension) is the port that receives calls. If it is zero, the orchestrator chooses.
 	Port int `json:"Port,omitempty"`
-	// Hosts (ours): requests for these host names are for the function, whose root is theirs. Lower case.
+	// Hosts (extension) are lower-case host names whose requests are routed to the function, at the root
+	// path.
 	Hosts []string `json:"Hosts,omitempty"`
 	// OwnHosts and CorsAllowOrigin (ours) replace the edge's settings of the same names for this function's routes.
 	// Only an edge with EDGE_STRICT_ORIGINS reads them.
 	OwnHosts        []string `json:"OwnHosts,omitempty"`
 	CorsAllowOrigin string   `json:"CorsAllowOrigin,omitempty"`
-	// PreserveHost (ours): the function sees the caller's Host under /function/NAME too, and not its replica's address.
+	// PreserveHost (extension) forwards the caller's Host header instead of the replica's address under
+	// /function/NAME too.
 	PreserveHost bool `json:"PreserveHost,omitempty"`
-	// KeepPrefix (ours): the function is sent whole paths, /function/NAME included.
+	// KeepPrefix (extension) forwards the full path, including /function/NAME.
 	KeepPrefix bool `json:"KeepPrefix,omitempty"`
-	// FixPaths (ours): redirects and cookies of the function, which name paths from its own root, get /function/NAME before them.
+	// FixPaths (extension) prepends /function/NAME to the absolute paths in the function's redirects and
+	// cookies.
 	FixPaths bool `json:"FixPaths,omitempty"`
-	// SessionAffinity (ours) keeps a caller with its replica: cookie, client, or header: and a header's name. Empty: it is not kept.
+	// SessionAffinity (extension) pins a caller to a replica. It is "cookie", "client", "header:NAME", or
+	// empty for none.
 	SessionAffinity string `json:"SessionAffinity,omitempty"`
-	// StreamIdleTimeout (ours) is after how long a stream in which nothing moves no longer keeps the function awake. 0: never.
+	// StreamIdleTimeout (extension) is how long an idle stream keeps the function awake. Zero means
+	// indefinitely.
 	StreamIdleTimeout time.Duration `json:"StreamIdleTimeout,omitempty"`
-	// CallerIdleTimeout (ours) is how long a caller may pause while it sends a body or takes an answer. 0: as the
-	// edge says; Never.
+	// CallerIdleTimeout (extension) is how long a caller may stall while sending a body or reading a
+	// response. Zero selects the edge's setting, and NoTimeout disables the limit.
 	CallerIdleTimeout time.Duration `json:"CallerIdleTimeout,omitempty"`
-	// AsyncPaths (ours): by a host name of the function's own, requests for these starts of paths (as NormalizePath leaves them)
-	// are async calls, but for GET, HEAD and OPTIONS.
+	// AsyncPaths (extension) are normalized path prefixes. Requests for them on one of Hosts become async
+	// calls, except for GET, HEAD and OPTIONS.
 	AsyncPaths []string `json:"AsyncPaths,omitempty"`
-	// AsyncStatuses (ours) are what callers of some AsyncPaths read in place of 202. AsyncExcept are requests for
-	// AsyncPaths that stay calls.
+	// AsyncStatuses (extension) maps entries of AsyncPaths to the status that is returned instead of 202.
+	// Requests that match AsyncExcept remain sync calls.
 	AsyncStatuses map[string]int  `json:"AsyncStatuses,omitempty"`
 	AsyncExcept   []RequestFilter `json:"AsyncExcept,omitempty"`
-	// MaxBodySize (ours) is the largest body of a sync call in bytes. 0: the edge's own limit.
+	// MaxBodySize (extension) is the largest body of a sync call in bytes. Zero selects the edge's limit.
 	MaxBodySize int64 `json:"MaxBodySize,omitempty"`
-	// MaxMessage (ours) is the largest message that all workers of the function take, in bytes. 0: it has no workers.
+	// MaxMessage (extension) is the largest message in bytes that all of the function's workers accept, or
+	// zero if it has no workers.
 	MaxMessage int64 `json:"MaxMessage,omitempty"`
-	// RequireKey (ours): callers that are not internal need a key; KeyHolders are the names of those whose keys do, none: any key.
+	// RequireKey (extension) requires an API key from external callers. KeyHolders names the holders whose
+	// keys are accepted; if it is empty, any valid key is.
 	RequireKey bool     `json:"RequireKey,omitempty"`
 	KeyHolders []string `json:"KeyHolders,omitempty"`
-	// EventsWake (ours): an event wakes the function where no replica is ready, and is then delivered.
+	// EventsWake (extension) lets an event wake the function if no replica is ready. The event is delivered
+	// afterwards.
 	EventsWake bool `json:"EventsWake,omitempty"`
 	// WakeOnDeploy (ours): a changed pod template starts one replica of the sleeping function.
 	WakeOnDeploy bool `json:"WakeOnDeploy,omitempty"`
 	// AllowVolumeDeletion (ours) lets SlimFaas scale down a StatefulSet whose volumes Kubernetes then deletes.
 	AllowVolumeDeletion bool `json:"AllowVolumeDeletion,omitempty"`
-	// WaitingPage (ours): a browser that asks for a page of a function that sleeps gets one that loads again by itself.
+	// WaitingPage (extension) serves browsers a self-refreshing page while the function wakes.
 	WaitingPage bool `json:"WaitingPage,omitempty"`
-	// NoWakePaths and NoWakeUserAgents (ours) are what neither wakes the function nor keeps it awake: starts of paths, as
-	// NormalizePath leaves them (empty: every path), some with a kind of requests before them (GET:mcp, WS:), and parts of User-Agent headers, in any case.
+	// NoWakePaths and NoWakeUserAgents (extension) select non-waking requests, which neither wake the
+	// function nor keep it awake. NoWakePaths are normalized path prefixes ("" matches all), optionally
+	// preceded by a request kind, as in "GET:mcp" or "WS:". NoWakeUserAgents are case-insensitive substrings
+	// of the User-Agent header.
 	NoWakePaths      []string `json:"NoWakePaths,omitempty"`
 	NoWakeUserAgents []string `json:"NoWakeUserAgents,omitempty"`
-	// NoWakeStatuses (ours) are what some NoWakeUserAgents read while the function sleeps and is well.
+	// NoWakeStatuses (extension) maps entries of NoWakeUserAgents to the status that they get while the
+	// function is asleep and healthy.
 	NoWakeStatuses map[string]int `json:"NoWakeStatuses,omitempty"`
 }
 
-// RequestFilter picks requests: by the start of their path, and by a parameter of the query or a header field. What
-// is empty fits all.
+// RequestFilter matches requests by path prefix and by a query parameter or header field. Empty fields match
+// anything.
 type RequestFilter struct {
-	Path   string `json:"Path,omitempty"`   // as NormalizePath leaves it
+	Path   string `json:"Path,omitempty"`   // normalized with NormalizePath
 	Query  string `json:"Query,omitempty"`  // name of a parameter
 	Header string `json:"Header,omitempty"` // name of a field
-	Value  string `json:"Value,omitempty"`  // of that parameter or field; empty: any
+	Value  string `json:"Value,omitempty"`  // required value of the parameter or field
 }
 
-// Never is a time that does not end.
-const Never time.Duration = -1
+// NoTimeout as the value of CallerIdleTimeout disables the timeout.
+const Never /*→NoTimeout*/ time.Duration = -1
 
-// Visibility says who may call: everybody, or internal callers only. The numbers are upstream's.
+// Visibility determines who may call: everybody, or internal callers only. The values match SlimFaas for
+// .NET.
 type Visibility int
 
 // Values of Visibility.
@@ -104,7 +126,7 @@ const (
 	Private Visibility = 1
 )
 
-// Trust says whether a function's replicas count as internal callers.
+// Trust determines whether a function's replicas count as internal callers.
 type Trust int
 
 // Values of Trust.
@@ -113,7 +135,8 @@ const (
 	Untrusted Trust = 1
 )
 
-// Subscription to an event; Visibility is about the publisher. The first of a name decides.
+// Subscription subscribes a function to an event. Visibility restricts who may publish it. If a name occurs
+// twice, the first subscription applies.
 type Subscription struct {
 	Name       string     `json:"Name"`
 	Visibility Visibility `json:"Visibility"`
@@ -132,24 +155,25 @@ type Configuration struct {
 	DefaultPublish RetryConfiguration `json:"DefaultPublish"`
 }
 
-// SyncConfiguration of sync calls, which are never retried after a byte was sent.
+// SyncConfiguration configures sync calls, which are never retried after a byte was sent.
 type SyncConfiguration struct {
-	HttpTimeout int `json:"HttpTimeout"` // seconds until response headers, and for the wait of a cold call
+	HttpTimeout int `json:"HttpTimeout"` // seconds to wait for the response header, and for a cold start
 }
 
-// RetryConfiguration of async calls and events. MaxTries = 1 + len(TimeoutRetries).
+// RetryConfiguration configures the attempts of async calls and events. There are at most
+// 1+len(TimeoutRetries).
 type RetryConfiguration struct {
-	HttpTimeout       int   `json:"HttpTimeout"`       // seconds for one try
-	TimeoutRetries    []int `json:"TimeoutRetries"`    // seconds to wait before the 2nd, 3rd, … try; empty: a single try
-	HttpStatusRetries []int `json:"HttpStatusRetries"` // statuses that are tried again
-	// HttpStatusSuccess (ours) are statuses beyond 2xx which say that the work was done.
+	HttpTimeout       int   `json:"HttpTimeout"`       // seconds per attempt
+	TimeoutRetries    []int `json:"TimeoutRetries"`    // seconds to wait before each retry; empty disables retries
+	HttpStatusRetries []int `json:"HttpStatusRetries"` // statuses that are retried
+	// HttpStatusSuccess (extension) lists statuses besides 2xx that count as success.
 	HttpStatusSuccess []int `json:"HttpStatusSuccess,omitempty"`
-	// OwnTimeouts and OwnStatuses (ours) say that TimeoutRetries and HttpStatusRetries are the user's own words, and no
-	// defaults.
+	// OwnTimeouts and OwnStatuses (extension) are true if the user set TimeoutRetries and HttpStatusRetries
+	// explicitly.
 	OwnTimeouts bool `json:"OwnTimeouts,omitempty"`
 	OwnStatuses bool `json:"OwnStatuses,omitempty"`
-	// NoCallback (ours, async calls only): a 202 of the function ends the call. Otherwise a 202 means that a callback will end it.
-	// Users write it as WaitForCallback: false.
+	// NoCallback (extension, async calls only) makes a 202 response complete the call. Otherwise a 202 means
+	// that the result follows in a callback. Users write it as WaitForCallback: false.
 	NoCallback bool `json:"NoCallback,omitempty"`
 }
 
@@ -158,16 +182,16 @@ type Schedule struct {
 	TimeZoneID string        `json:"TimeZoneID"`
 	Default    ScheduleRules `json:"Default"`
 
-	zone *time.Location // of TimeZoneID, loaded once; nil: load when asked
+	zone *time.Location // caches TimeZoneID's location; if nil, it is loaded on demand
 }
 
-// ScheduleRules of one zone.
+// ScheduleRules are the daily rules of a Schedule, in its time zone.
 type ScheduleRules struct {
 	WakeUp           []string           `json:"WakeUp,omitempty"` // "HH:mm"
 	ScaleDownTimeout []ScaleDownTimeout `json:"ScaleDownTimeout,omitempty"`
 }
 
-// ScaleDownTimeout says that from Time ("HH:mm") on, the idle timeout is Value seconds.
+// ScaleDownTimeout sets the idle timeout to Value seconds from Time ("HH:mm") on.
 type ScaleDownTimeout struct {
 	Time  string `json:"Time"`
 	Value int    `json:"Value"`
@@ -182,17 +206,17 @@ type Scale struct {
 	Sources       []Source  `json:"Sources,omitempty"`
 	Triggers      []Trigger `json:"Triggers"`
 	Behavior      Behavior  `json:"Behavior"`
-	// Target is what one replica should have to do; nil: the number of replicas does not follow the calls.
+	// Target is the desired load per replica. If it is nil, the replica count does not follow the load.
 	Target *Target `json:"Target,omitempty"`
-	// Suggest says that the number is decided and explained, and nothing is changed.
+	// Suggest selects a dry run: the replica count is computed and explained, but not applied.
 	Suggest bool `json:"Suggest,omitempty"`
 }
 
-// Target is what one replica should have to do at most. A value of 0 is not given.
+// Target is the highest desired load per replica. Zero values are unset.
 type Target struct {
-	Concurrency       float64 `json:"Concurrency,omitempty"` // calls and streams open at one time, on average
+	Concurrency       float64 `json:"Concurrency,omitempty"` // average number of open calls and streams
 	RequestsPerSecond float64 `json:"RequestsPerSecond,omitempty"`
-	QueueSeconds      float64 `json:"QueueSeconds,omitempty"` // how long a queued call that is due may wait
+	QueueSeconds      float64 `json:"QueueSeconds,omitempty"` // how long a runnable async call may wait
 }
 
 // Source is an endpoint with metrics that do not come from the function's replicas.
@@ -220,13 +244,14 @@ type Behavior struct {
 type ScaleDirection struct {
 	StabilizationWindowSeconds int      `json:"StabilizationWindowSeconds"`
 	Policies                   []Policy `json:"Policies"`
-	// SelectPolicy is Max, Min or Disabled. Empty: up the largest change of all policies counts, down the smallest.
+	// SelectPolicy is Max, Min or Disabled. If it is empty, scaling up uses the policy that allows the
+	// largest change, and scaling down the one that allows the smallest.
 	SelectPolicy string `json:"SelectPolicy,omitempty"`
-	// Tolerance is how far from its target a value may be without a change; 0.1 is a tenth.
+	// Tolerance is the relative deviation from the target that causes no scaling; 0.1 means 10 %.
 	Tolerance float64 `json:"Tolerance,omitempty"`
 }
 
-// Policy bounds one change.
+// Policy limits how much the replica count may change within a period.
 type Policy struct {
 	Type          string `json:"Type"` // Percent or Pods
 	Value         int    `json:"Value"`

@@ -3,7 +3,7 @@ package function
 // VolumeProtection returns why SlimFaas never scales down a StatefulSet that has whenScaled: Delete and these
 // annotations. It returns "" if the annotations allow scaling down.
 func VolumeProtection(annotations map[string]string) string {
-	set := annotationSet{annotations, &report{}}
+	set := annotationSet{annotations, &diagnostics{}}
 	if set.boolean(AnnotationAllowVolumeDeletion, false) {
 		return ""
 	}

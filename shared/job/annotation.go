@@ -11,7 +11,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/typed"
 )
 
-// Annotations of whatever a job is made from: a CronJob of Kubernetes, a container, a job of the local manifest. Names are case-sensitive.
+// Annotations that define a job on a Kubernetes CronJob, a container or an entry of the local manifest. Names
+// are case-sensitive.
 const (
 	AnnotationJob               = "SlimFaas/Job"
 	AnnotationImagesWhitelist   = "SlimFaas/JobImagesWhitelist"
@@ -23,55 +24,56 @@ const (
 	AnnotationActiveDeadline    = "SlimFaas/ActiveDeadlineSeconds"
 )
 
-// Annotated says whether annotations make a job of what carries them.
+// Annotated reports whether the annotations declare a job.
 func Annotated(annotations map[string]string) bool {
 	is, _ := typed.Truth(annotations[AnnotationJob])
 	return is
 }
 
-// With is the configuration with what the annotations say, complete. base has what does not stand in annotations:
-// image, environment, resources, retries; and a deadline, which an annotation replaces. The errors say what could not
-// be used; it is as if it were absent.
+// With applies annotations to c and returns the completed configuration. c supplies what annotations cannot
+// express (image, environment, resources, retries), and a deadline that an annotation may override. Invalid
+// annotations are returned as errors and otherwise treated as absent.
 func (c Configuration) With(annotations map[string]string) (Configuration, []error) {
-	var faults []error
-	c.ImagesWhitelist = typed.List(cmp.Or(annotations[AnnotationImagesWhitelist], c.Image), nil) // without one, the original lists the job's own image
+	var errs []error
+	// As in SlimFaas for .NET, the whitelist defaults to the job's own image.
+	c.ImagesWhitelist = typed.List(cmp.Or(annotations[AnnotationImagesWhitelist], c.Image), nil)
 	c.DependsOn = typed.List(annotations[AnnotationDependsOn], nil)
 	c.Visibility = Visibility(strings.TrimSpace(annotations[AnnotationVisibility]))
 	c.JobCallbackFunction = strings.TrimSpace(annotations[AnnotationCallbackFunction])
 	if text, ok := annotations[AnnotationNumberParallelJob]; ok {
 		n, err := strconv.Atoi(strings.TrimSpace(text))
 		if err != nil {
-			faults = append(faults, wrong(AnnotationNumberParallelJob, text, "a number from 1 to %d", MaxParallel))
+			errs = append(errs, invalidField(AnnotationNumberParallelJob, text, "a number from 1 to %d", MaxParallel))
 		}
 		c.NumberParallelJob = n
 	}
 	if text, ok := annotations[AnnotationActiveDeadline]; ok {
 		n, valid := typed.WholeUnits(text, time.Second)
 		if !valid || checkDeadline(n) != nil {
-			faults = append(faults, wrong(AnnotationActiveDeadline, text, wantDeadline, MaxActiveDeadline))
+			errs = append(errs, invalidField(AnnotationActiveDeadline, text, wantDeadline, MaxActiveDeadline))
 		} else {
 			c.ActiveDeadlineSeconds = &n
 		}
 	}
 	if text := annotations[AnnotationSchedules]; strings.TrimSpace(text) != "" {
-		// One schedule that cannot be read costs only itself.
-		var written []json.RawMessage
-		if err := decode([]byte(timesToSeconds(text)), &written); err != nil {
+		// Schedules are parsed one by one, so that an invalid one does not discard the others.
+		var rawSchedules []json.RawMessage
+		if err := decodeJSON([]byte(timesToSeconds(text)), &rawSchedules); err != nil {
 			err = fmt.Errorf("%s: %w", AnnotationSchedules, err)
 			if !strings.HasPrefix(strings.TrimSpace(text), "[") {
-				err = wrong(AnnotationSchedules, text, `a JSON array of schedules, as in [{"Schedule":"0 8 * * *"}]`)
+				err = invalidField(AnnotationSchedules, text, `a JSON array of schedules, as in [{"Schedule":"0 8 * * *"}]`)
 			}
-			faults = append(faults, err)
+			errs = append(errs, err)
 		}
-		for i, one := range written {
-			schedule, err := ParseSchedule(one)
+		for i, raw := range rawSchedules {
+			schedule, err := ParseSchedule(raw)
 			if err != nil {
-				faults = append(faults, fmt.Errorf("%s[%d]: %w", AnnotationSchedules, i, err))
+				errs = append(errs, fmt.Errorf("%s[%d]: %w", AnnotationSchedules, i, err))
 				continue
 			}
 			c.Schedules = append(c.Schedules, schedule)
 		}
 	}
 	complete, more := c.Complete()
-	return complete, append(faults, more...)
+	return complete, append(errs, more...)
 }

@@ -12,16 +12,17 @@ import (
 	"github.com/slimfaas/slimfaas/shared/typed"
 )
 
-// Visibility says who may start a job.
+// Visibility determines who may start a job.
 type Visibility string
 
 // Values of Visibility.
 const (
 	Public  Visibility = "Public"
-	Private Visibility = "Private" // internal callers and holders of keys only; to all others the job does not exist
+	Private Visibility = "Private" // only for internal callers and API key holders; hidden from others
 )
 
-// RestartPolicy says what a failed run starts again: the whole run anew, or its container in place.
+// RestartPolicy determines whether a failed run is retried from scratch or by restarting its container in
+// place.
 type RestartPolicy string
 
 // Values of RestartPolicy, as Kubernetes has them.
@@ -58,46 +59,48 @@ type ResourceFieldRef struct {
 	Divisor       string `json:"Divisor"`
 }
 
-// plain: the value stands in the variable itself.
-func (v Variable) plain() bool { return v.sources() == 0 || v.Value != "" }
+// isLiteral reports whether the variable has a literal value rather than a reference.
+func (v Variable) isLiteral() bool { return v.countSources() == 0 || v.Value != "" }
 
-// sources counts where the value comes from; an empty value counts as none.
-func (v Variable) sources() int {
+// countSources returns how many of the value and reference fields are set.
+func (v Variable) countSources() int {
 	n := 0
-	for _, is := range []bool{v.Value != "", v.SecretRef != nil, v.ConfigMapRef != nil, v.FieldRef != nil, v.ResourceFieldRef != nil} {
-		if is {
+	for _, isSet := range []bool{v.Value != "", v.SecretRef != nil, v.ConfigMapRef != nil, v.FieldRef != nil, v.ResourceFieldRef != nil} {
+		if isSet {
 			n++
 		}
 	}
 	return n
 }
 
-// Configuration is what runs of a job are made of, and within which limits. It travels as JSON in the function table, so a field keeps its
-// name for ever.
+// Configuration holds the defaults and limits for the runs of a job. It is sent as JSON in the function
+// table, so fields must never be renamed.
 type Configuration struct {
 	Image           string     `json:"Image"`
-	ImagesWhitelist []string   `json:"ImagesWhitelist"` // images that a request may name instead; `*` stands for any text. Image itself is always allowed
+	ImagesWhitelist []string   `json:"ImagesWhitelist"` // images allowed besides Image; `*` is a wildcard
 	Visibility      Visibility `json:"Visibility"`
-	// NumberParallelJob is how many runs there are at the same time, those that start, retry or end included. 0: 1.
+	// NumberParallelJob limits concurrent runs, including those that are starting, retrying or stopping. Zero
+	// means 1.
 	NumberParallelJob int `json:"NumberParallelJob"`
-	// BackoffLimit is how often a failed run is tried again.
+	// BackoffLimit is the number of retries of a failed run.
 	BackoffLimit *int `json:"BackoffLimit"`
-	// TtlSecondsAfterFinished is how long what is left of a run (its pod, its container) stays after its end, in seconds.
+	// TtlSecondsAfterFinished is how long the pod or container of a finished run is kept.
 	TtlSecondsAfterFinished *int          `json:"TtlSecondsAfterFinished"`
 	RestartPolicy           RestartPolicy `json:"RestartPolicy"`
-	// ActiveDeadlineSeconds (ours) is how long a run may take at most, all its attempts and the pauses between them
-	// together. Nil: as long as it wants.
+	// ActiveDeadlineSeconds (extension) limits the total duration of a run, including all attempts and the
+	// delays between them. Nil means no limit.
 	ActiveDeadlineSeconds *int `json:"ActiveDeadlineSeconds,omitempty"`
-	// Resources are the most that a request may ask for, and what a run has without one.
+	// Resources is both the default for a run and the maximum that a request may ask for.
 	Resources    *Resources `json:"Resources"`
-	DependsOn    []string   `json:"DependsOn"` // functions that are awake and ready before a run starts, and stay so while it runs
+	DependsOn    []string   `json:"DependsOn"` // functions kept ready before and during a run
 	Environments []Variable `json:"Environments,omitempty"`
 	Schedules    []Schedule `json:"Schedules,omitempty"`
-	// JobCallbackFunction (ours) is called with the result of each run. Empty: nobody is.
+	// JobCallbackFunction (extension), if set, names the function that receives the result of each run.
 	JobCallbackFunction string `json:"JobCallbackFunction,omitempty"`
 }
 
-// WithoutValues is the configuration for those who only check requests: the values of its variables are secrets to them.
+// WithoutValues returns a copy of c without the values of its environment variables, which may be secret, for
+// components that only validate requests.
 func (c Configuration) WithoutValues() Configuration {
 	c.Environments = slices.Clone(c.Environments)
 	for i := range c.Environments {
@@ -106,45 +109,45 @@ func (c Configuration) WithoutValues() Configuration {
 	return c
 }
 
-// Complete fills in what a configuration leaves open, and says what is wrong with it. What is wrong is replaced by its default, so that one
-// mistake costs a job one setting and not its life.
+// Complete fills in defaults and validates c. An invalid setting is returned as an error and replaced by its
+// default, so that one mistake does not disable the whole job.
 func (c Configuration) Complete() (Configuration, []error) {
-	var faults []error
-	fault := func(err error) { faults = append(faults, err) }
-	c.DependsOn = names(c.DependsOn)
-	c.ImagesWhitelist = names(c.ImagesWhitelist)
+	var errs []error
+	report := func(err error) { errs = append(errs, err) }
+	c.DependsOn = trimNames(c.DependsOn)
+	c.ImagesWhitelist = trimNames(c.ImagesWhitelist)
 	switch typed.Word(string(c.Visibility), string(Public), string(Private), "") {
 	case 0:
 		c.Visibility = Public
 	case 1, 2:
 		c.Visibility = Private
 	default:
-		fault(wrong("Visibility", string(c.Visibility), "Public or Private"))
+		report(invalidField("Visibility", string(c.Visibility), "Public or Private"))
 		c.Visibility = Private
 	}
 	if c.NumberParallelJob < 1 || c.NumberParallelJob > MaxParallel {
 		if c.NumberParallelJob != 0 {
-			fault(wrong("NumberParallelJob", fmt.Sprint(c.NumberParallelJob), "a number from 1 to %d", MaxParallel))
+			report(invalidField("NumberParallelJob", fmt.Sprint(c.NumberParallelJob), "a number from 1 to %d", MaxParallel))
 		}
 		c.NumberParallelJob = 1
 	}
-	c.BackoffLimit = within(c.BackoffLimit, "BackoffLimit", MaxBackoffLimit, 1, fault)
-	c.TtlSecondsAfterFinished = within(c.TtlSecondsAfterFinished, "TtlSecondsAfterFinished", MaxTTL, 60, fault)
+	c.BackoffLimit = rangeOrDefault(c.BackoffLimit, "BackoffLimit", MaxBackoffLimit, 1, report)
+	c.TtlSecondsAfterFinished = rangeOrDefault(c.TtlSecondsAfterFinished, "TtlSecondsAfterFinished", MaxTTL, 60, report)
 	if c.ActiveDeadlineSeconds != nil {
 		if err := checkDeadline(*c.ActiveDeadlineSeconds); err != nil {
-			fault(err)
+			report(err)
 			c.ActiveDeadlineSeconds = nil
 		}
 	}
 	if c.RestartPolicy != RestartNever && c.RestartPolicy != RestartOnFailure {
 		if c.RestartPolicy != "" {
-			fault(wrong("RestartPolicy", string(c.RestartPolicy), "Never or OnFailure"))
+			report(invalidField("RestartPolicy", string(c.RestartPolicy), "Never or OnFailure"))
 		}
 		c.RestartPolicy = RestartNever
 	}
 	if c.Resources != nil {
-		if err := c.Resources.check(); err != nil {
-			fault(err)
+		if err := c.Resources.validate(); err != nil {
+			report(err)
 			c.Resources = nil
 		}
 	}
@@ -155,27 +158,28 @@ func (c Configuration) Complete() (Configuration, []error) {
 	c.Schedules = nil
 	for i, schedule := range schedules {
 		if _, err := schedule.Check(); err != nil {
-			fault(fmt.Errorf("schedule %d of Schedules never runs: %w", i, err))
+			report(fmt.Errorf("schedule %d of Schedules never runs: %w", i, err))
 			continue
 		}
 		c.Schedules = append(c.Schedules, schedule)
 	}
-	return c, faults
+	return c, errs
 }
 
-// within is a number from 0 to most; otherwise, where it is given, a fault and the default.
-func within(n *int, field string, most, fallback int, fault func(error)) *int {
+// rangeOrDefault returns n if it is between 0 and limit, and otherwise fallback. A value that is set but out
+// of range is passed to report as an error.
+func rangeOrDefault(n *int, field string, limit, fallback int, report func(error)) *int {
 	if n != nil {
-		if *n >= 0 && *n <= most {
+		if *n >= 0 && *n <= limit {
 			return n
 		}
-		fault(wrong(field, fmt.Sprint(*n), "a number from 0 to %d", most))
+		report(invalidField(field, fmt.Sprint(*n), "a number from 0 to %d", limit))
 	}
 	return &fallback
 }
 
-// names are the items of a list without blanks around them, and without empty ones.
-func names(list []string) []string {
+// trimNames trims whitespace from each item and drops empty ones.
+func trimNames(list []string) []string {
 	var trimmed []string
 	for _, item := range list {
 		item = strings.TrimSpace(item)
@@ -186,11 +190,11 @@ func names(list []string) []string {
 	return trimmed
 }
 
-// Configurations are all jobs by name, in lower case.
+// Configurations maps lower-case job names to their configurations.
 type Configurations map[string]Configuration
 
-// ParseConfigurations reads the text of SlimFaas__JobsConfiguration. The configurations are complete; a name that cannot be used, and each
-// fault of a configuration, is an error that names the job.
+// ParseConfigurations parses the value of SlimFaas__JobsConfiguration into completed configurations. It
+// returns an error, which names the job, for each invalid name or setting.
 func ParseConfigurations(text string) (Configurations, []error) {
 	var document struct {
 		Configurations map[string]Configuration `json:"Configurations"`
@@ -199,41 +203,41 @@ func ParseConfigurations(text string) (Configurations, []error) {
 	if strings.TrimSpace(text) == "" {
 		return Configurations{}, nil
 	}
-	if err := decode([]byte(timesToSeconds(text)), &document); err != nil {
+	if err := decodeJSON([]byte(timesToSeconds(text)), &document); err != nil {
 		return Configurations{}, []error{err}
 	}
 	all := Configurations{}
-	var faults []error
-	for _, written := range slices.Sorted(maps.Keys(document.Configurations)) {
-		name, err := ParseName(written)
+	var errs []error
+	for _, rawName := range slices.Sorted(maps.Keys(document.Configurations)) {
+		name, err := ParseName(rawName)
 		if err != nil {
-			faults = append(faults, err)
+			errs = append(errs, err)
 			continue
 		}
-		all[name] = document.Configurations[written]
+		all[name] = document.Configurations[rawName]
 	}
-	for _, written := range slices.Sorted(maps.Keys(document.Schedules)) {
-		name := strings.ToLower(written)
+	for _, rawName := range slices.Sorted(maps.Keys(document.Schedules)) {
+		name := strings.ToLower(rawName)
 		configuration, ok := all[name]
 		if !ok {
-			faults = append(faults, fmt.Errorf("schedules of %q: there is no configuration of this name", shorten(written)))
+			errs = append(errs, fmt.Errorf("schedules of %q: there is no configuration of this name", truncate(rawName)))
 			continue
 		}
-		configuration.Schedules = append(configuration.Schedules, document.Schedules[written]...)
+		configuration.Schedules = append(configuration.Schedules, document.Schedules[rawName]...)
 		all[name] = configuration
 	}
 	for name, configuration := range all {
-		complete, wrong := configuration.Complete()
+		complete, invalid := configuration.Complete()
 		all[name] = complete
-		for _, err := range wrong {
-			faults = append(faults, fmt.Errorf("job %s: %w", name, err))
+		for _, err := range invalid {
+			errs = append(errs, fmt.Errorf("job %s: %w", name, err))
 		}
 	}
-	return all, faults
+	return all, errs
 }
 
-// decode reads one JSON value, and says where a value of another type stands.
-func decode(text []byte, into any) error {
+// decodeJSON decodes exactly one JSON value. A type mismatch is returned as a *FieldError.
+func decodeJSON(text []byte, into any) error {
 	decoder := json.NewDecoder(strings.NewReader(string(text)))
 	err := decoder.Decode(into)
 	if err == nil {
@@ -242,15 +246,15 @@ func decode(text []byte, into any) error {
 		}
 		return fmt.Errorf("read the JSON: something follows its end at byte %d", decoder.InputOffset())
 	}
-	var kind *json.UnmarshalTypeError
-	if errors.As(err, &kind) && kind.Field != "" {
-		return wrong(kind.Field, kind.Value, "%s", kindOf(kind.Type.Kind().String()))
+	var typeErr *json.UnmarshalTypeError
+	if errors.As(err, &typeErr) && typeErr.Field != "" {
+		return invalidField(typeErr.Field, typeErr.Value, "%s", jsonTypeName(typeErr.Type.Kind().String()))
 	}
 	return fmt.Errorf("read the JSON: %w", err)
 }
 
-// kindOf is a kind of Go in the words of JSON.
-func kindOf(kind string) string {
+// jsonTypeName describes the JSON type that corresponds to the name of a reflect.Kind.
+func jsonTypeName(kind string) string {
 	switch {
 	case kind == "slice":
 		return "an array"

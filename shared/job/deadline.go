@@ -5,33 +5,34 @@ import (
 	"time"
 )
 
-// PastDeadline is why a run has failed that took longer than it may.
+// PastDeadline is the failure reason of a run that exceeded its deadline.
 const PastDeadline = "it ran longer than ActiveDeadlineSeconds allows"
 
 const wantDeadline = "whole seconds from 1 to %d"
 
 func checkDeadline(seconds int) error {
 	if seconds < 1 || seconds > MaxActiveDeadline {
-		return wrong("ActiveDeadlineSeconds", fmt.Sprint(seconds), wantDeadline, MaxActiveDeadline)
+		return invalidField("ActiveDeadlineSeconds", fmt.Sprint(seconds), wantDeadline, MaxActiveDeadline)
 	}
 	return nil
 }
 
-// deadline is what a request asks for. It can make a run's time shorter, and not longer than the configuration says.
-func (c Configuration) deadline(asked *int, caller Caller) (seconds int, err error) {
-	if asked == nil {
+// requestedDeadline validates the deadline of a request, and returns 0 if it has none. Only the Owner may
+// exceed the configured deadline.
+func (c Configuration) requestedDeadline(requested *int, caller Caller) (seconds int, err error) {
+	if requested == nil {
 		return 0, nil
 	}
-	if err := checkDeadline(*asked); err != nil {
+	if err := checkDeadline(*requested); err != nil {
 		return 0, err
 	}
-	if most := c.ActiveDeadlineSeconds; most != nil && *asked > *most && caller != Owner {
-		return 0, wrong("ActiveDeadlineSeconds", fmt.Sprint(*asked), "at most %d, as the job's configuration says", *most)
+	if limit := c.ActiveDeadlineSeconds; limit != nil && *requested > *limit && caller != Owner {
+		return 0, invalidField("ActiveDeadlineSeconds", fmt.Sprint(*requested), "at most %d, as the job's configuration says", *limit)
 	}
-	return *asked, nil
+	return *requested, nil
 }
 
-// Deadline is how long a run may take, by its request or else by the configuration; 0: as long as it wants.
+// Deadline returns the time limit of a run: its own, or else the configured one. Zero means no limit.
 func (c Configuration) Deadline(run Run) time.Duration {
 	seconds := run.ActiveDeadlineSeconds
 	if seconds == 0 && c.ActiveDeadlineSeconds != nil {

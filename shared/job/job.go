@@ -1,5 +1,9 @@
-// Package job says what a job is: its configuration, what a request may ask of it, and the run that follows from both. Edges, scalers and
-// whoever runs jobs read configurations and requests by these rules alone. Pure: values in, values out.
+// Package job defines jobs and validates requests to run them. A job's [Configuration] sets defaults and
+// limits, a [Request] asks for one execution, and the resulting [Run] is what an agent or Kubernetes
+// executes. A [Schedule] issues a request at cron times.
+//
+// Edges, scalers and agents all use these rules. The package has no side effects. Fields marked "(extension)"
+// do not exist in SlimFaas for .NET.
 package job
 
 import (
@@ -12,7 +16,7 @@ import (
 	"strings"
 )
 
-// Bounds of what a person writes.
+// Limits on configurations and requests.
 const (
 	MaxRequest      = 256 << 10 // bytes of the JSON of one run
 	MaxBackoffLimit = 100
@@ -22,39 +26,40 @@ const (
 	MaxActiveDeadline = math.MaxInt32 // seconds
 )
 
-// Default is the configuration of every name that has none of its own.
+// Default is the name of the configuration that applies to jobs without one of their own.
 const Default = "default"
 
-// TablePrefix stands before a job's name in the function table, where no function's name has a slash.
+// TablePrefix precedes a job's name in the function table. Function names cannot contain a slash.
 const TablePrefix = "job/"
 
-// Infix stands between a job's name and the eight characters that tell its runs apart.
+// Infix separates the job's name from the eight-character suffix in the name of a run.
 const Infix = "-slimfaas-job-"
 
 var namePattern = regexp.MustCompile(`^[a-z0-9_-]{3,30}$`)
 
-// ParseName reads the name of a job in a request: any case, 3 to 30 letters, digits, `_` and `-`.
+// ParseName validates a job name (3 to 30 letters, digits, `_` and `-`) and returns it in lower case.
 func ParseName(text string) (string, error) {
 	name := strings.ToLower(text)
 	if !namePattern.MatchString(name) {
-		return "", fmt.Errorf("job name %q: expected 3 to 30 of a-z, 0-9, _ and -", shorten(text))
+		return "", fmt.Errorf("job name %q: expected 3 to 30 of a-z, 0-9, _ and -", truncate(text))
 	}
 	return name, nil
 }
 
-var suffixes = base32.NewEncoding("0123456789abcdefghijklmnopqrstuv").WithPadding(base32.NoPadding)
+var runSuffixEncoding = base32.NewEncoding("0123456789abcdefghijklmnopqrstuv").WithPadding(base32.NoPadding)
 
-// RunName is the name of the run with this id wherever it runs: that of a Kubernetes Job, a container or a process. It fits into a label of
-// Kubernetes: a long job name is cut to 32 characters and a hash. The id is a UUID, whose last bytes are random.
+// RunName returns the name of the Kubernetes Job, container or process for a run. So that it fits into a
+// Kubernetes label, a long job name is shortened to 32 characters and a hash. The suffix comes from the last,
+// random bytes of the UUID id.
 func RunName(job string, id [16]byte) string {
 	if len(job) > 41 {
 		sum := sha256.Sum256([]byte(job))
 		job = job[:32] + "-" + hex.EncodeToString(sum[:4])
 	}
-	return strings.ReplaceAll(job, "_", "-") + Infix + suffixes.EncodeToString(id[11:])
+	return strings.ReplaceAll(job, "_", "-") + Infix + runSuffixEncoding.EncodeToString(id[11:])
 }
 
-// FieldError is a value that cannot be used.
+// FieldError describes an invalid field value.
 type FieldError struct {
 	Field string // such as Resources.Limits.cpu
 	Value string // as written, shortened
@@ -65,12 +70,12 @@ func (e *FieldError) Error() string {
 	return fmt.Sprintf("%s %q: expected %s", e.Field, e.Value, e.Want)
 }
 
-func wrong(field, value, want string, args ...any) error {
-	return &FieldError{Field: field, Value: shorten(value), Want: fmt.Sprintf(want, args...)}
+func invalidField(field, value, want string, args ...any) error {
+	return &FieldError{Field: field, Value: truncate(value), Want: fmt.Sprintf(want, args...)}
 }
 
-// shorten keeps a value readable in an answer and in the log.
-func shorten(value string) string {
+// truncate limits a value to 80 runes, to keep responses and logs readable.
+func truncate(value string) string {
 	const limit = 80
 	if runes := []rune(value); len(runes) > limit {
 		return string(runes[:limit]) + "…"

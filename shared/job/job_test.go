@@ -11,19 +11,19 @@ import (
 	"time"
 )
 
-func configured(t *testing.T, text string) Configuration {
+func mustParseConfiguration(t *testing.T, text string) Configuration {
 	t.Helper()
-	all, faults := ParseConfigurations(`{"Configurations":{"daisy":` + text + `}}`)
-	if len(faults) > 0 {
-		t.Fatal(faults)
+	all, errs := ParseConfigurations(`{"Configurations":{"daisy":` + text + `}}`)
+	if len(errs) > 0 {
+		t.Fatal(errs)
 	}
 	return all["daisy"]
 }
 
-func TestNamesOfJobs(t *testing.T) {
+func TestParseName(t *testing.T) {
 	for _, name := range []string{"ab", "abcdefghijklmnopqrstuvwxyz12345", "test.func", "test func", "test@func", "../secrets", ""} {
 		if _, err := ParseName(name); err == nil {
-			t.Errorf("%q was taken", name)
+			t.Errorf("%q was accepted", name)
 		}
 	}
 	if name, err := ParseName("My_Job-1"); name != "my_job-1" || err != nil {
@@ -31,7 +31,7 @@ func TestNamesOfJobs(t *testing.T) {
 	}
 }
 
-func TestNamesOfRunsFitIntoALabel(t *testing.T) {
+func TestRunNameFitsIntoLabel(t *testing.T) {
 	id := [16]byte{15: 31}
 	if got := RunName("fibonacci", id); got != "fibonacci-slimfaas-job-0000000v" {
 		t.Error(got)
@@ -42,36 +42,35 @@ func TestNamesOfRunsFitIntoALabel(t *testing.T) {
 	}
 }
 
-func TestAConfigurationLeavesMostOpen(t *testing.T) {
-	c := configured(t, `{"Image":"img:1"}`)
+func TestConfigurationDefaults(t *testing.T) {
+	c := mustParseConfiguration(t, `{"Image":"img:1"}`)
 	if c.Visibility != Private || c.NumberParallelJob != 1 || *c.BackoffLimit != 1 || *c.TtlSecondsAfterFinished != 60 || c.RestartPolicy != RestartNever || c.Resources.Limits["memory"] != "100Mi" {
 		t.Errorf("%+v", c)
 	}
 }
 
-func TestAMistakeCostsOneSettingAndNotTheJob(t *testing.T) {
-	all, faults := ParseConfigurations(`{"Configurations":{"a.b":{},"daisy":{"Visibility":"open","BackoffLimit":-1,"Resources":{"Limits":{"cpu":"500k$"}}}},
+func TestInvalidSettingFallsBackToDefault(t *testing.T) {
+	all, errs := ParseConfigurations(`{"Configurations":{"a.b":{},"daisy":{"Visibility":"open","BackoffLimit":-1,"Resources":{"Limits":{"cpu":"500k$"}}}},
 		"Schedules":{"daisy":[{"Schedule":"0 0 31 2 *"},{"Schedule":"0 0 * * *","Args":["42"]}],"other":[]}}`)
 	if c := all["daisy"]; len(all) != 1 || c.Visibility != Private || *c.BackoffLimit != 1 || len(c.Schedules) != 1 || c.Schedules[0].Args[0] != "42" {
 		t.Errorf("%+v", all)
 	}
 	for _, want := range []string{"a.b", "Visibility", "BackoffLimit", "Resources.Limits.cpu", "schedule 0 of Schedules", "other"} {
 		found := false
-		for _, fault := range faults {
-			found = found || strings.Contains(fault.Error(), want)
+		for _, err := range errs {
+			found = found || strings.Contains(err.Error(), want)
 		}
 		if !found {
-			t.Errorf("nobody is told about %s: %v", want, faults)
+			t.Errorf("no error mentions %s: %v", want, errs)
 		}
 	}
 }
 
-// Cases E7, E8, E11 and E12 are among these.
-func TestWhatARequestMayAskFor(t *testing.T) {
+func TestRequestPermissionsByCaller(t *testing.T) {
 	const configuration = `{"Visibility":"Public","Image":"img:1","ImagesWhitelist":["pattern-img:*","exact-img"," */team/*:v1 "],"DependsOn":["db"],
 		"Environments":[{"Name":"A","Value":"1"},{"Name":"S","SecretRef":{"Name":"keys","Key":"k"}}]}`
-	c := configured(t, configuration)
-	for _, test := range []struct{ body, outside, internal string }{ // the field that is refused; empty: taken
+	c := mustParseConfiguration(t, configuration)
+	for _, test := range []struct{ body, outside, internal string }{ // the rejected field by caller; empty if accepted
 		{`{}`, "", ""},
 		{`{"Args":null,"Image":null}`, "", ""},
 		{`{"Image":"img:1"}`, "", ""},
@@ -105,7 +104,7 @@ func TestWhatARequestMayAskFor(t *testing.T) {
 			_, err := c.Run(request, Caller(caller))
 			var field *FieldError
 			if want == "" && err != nil || want != "" && (!errors.As(err, &field) || field.Field != want) {
-				t.Errorf("%s by caller %d: %v, want a fault of %q", test.body, caller, err, want)
+				t.Errorf("%s by caller %d: %v, want an error for field %q", test.body, caller, err, want)
 			}
 		}
 	}
@@ -117,14 +116,13 @@ func TestWhatARequestMayAskFor(t *testing.T) {
 	if c.Environments[0].Value != "1" {
 		t.Error("a request changed the configuration")
 	}
-	if _, err := configured(t, `{}`).Run(Request{}, Outside); !errors.Is(err, ErrPrivate) {
+	if _, err := mustParseConfiguration(t, `{}`).Run(Request{}, Outside); !errors.Is(err, ErrPrivate) {
 		t.Errorf("private: %v", err)
 	}
 }
 
-// Cases E16 to E18.
-func TestResourcesAreCutToTheConfigurations(t *testing.T) {
-	asked := func(requestCPU, requestMemory, limitCPU, limitMemory string) *Resources {
+func TestResourcesAreCappedByConfiguration(t *testing.T) {
+	resources := func(requestCPU, requestMemory, limitCPU, limitMemory string) *Resources {
 		r := &Resources{Requests: map[string]string{}, Limits: map[string]string{}}
 		for _, q := range []struct {
 			in          map[string]string
@@ -136,25 +134,25 @@ func TestResourcesAreCutToTheConfigurations(t *testing.T) {
 		}
 		return r
 	}
-	for _, test := range []struct{ most, asked, want *Resources }{
-		{asked("500m", "1Gi", "1000m", "2Gi"), asked("600m", "2Gi", "1500m", "3Gi"), asked("500m", "1Gi", "1000m", "2Gi")},
-		{asked("500m", "1Gi", "1000m", "2Gi"), asked("", "", "800m", ""), asked("500m", "1Gi", "800m", "2Gi")},
-		{asked("1000m", "2Gi", "2000m", "4Gi"), asked("1", "2048Mi", "2500m", "5Gi"), asked("1", "2048Mi", "2000m", "4Gi")},
-		{asked("1", "", "", ""), &Resources{Requests: map[string]string{"nvidia.com/gpu": "8"}}, asked("1", "", "", "")},
+	for _, test := range []struct{ limit, requested, want *Resources }{
+		{resources("500m", "1Gi", "1000m", "2Gi"), resources("600m", "2Gi", "1500m", "3Gi"), resources("500m", "1Gi", "1000m", "2Gi")},
+		{resources("500m", "1Gi", "1000m", "2Gi"), resources("", "", "800m", ""), resources("500m", "1Gi", "800m", "2Gi")},
+		{resources("1000m", "2Gi", "2000m", "4Gi"), resources("1", "2048Mi", "2500m", "5Gi"), resources("1", "2048Mi", "2000m", "4Gi")},
+		{resources("1", "", "", ""), &Resources{Requests: map[string]string{"nvidia.com/gpu": "8"}}, resources("1", "", "", "")},
 	} {
-		c := Configuration{Visibility: Public, Resources: test.most}
-		c, faults := c.Complete()
-		run, err := c.Run(Request{Resources: test.asked}, Outside)
-		if err != nil || len(faults) > 0 || !reflect.DeepEqual(run.Resources, test.want) {
-			t.Errorf("asked %+v of %+v: %+v, %v %v", test.asked, test.most, run.Resources, err, faults)
+		c := Configuration{Visibility: Public, Resources: test.limit}
+		c, errs := c.Complete()
+		run, err := c.Run(Request{Resources: test.requested}, Outside)
+		if err != nil || len(errs) > 0 || !reflect.DeepEqual(run.Resources, test.want) {
+			t.Errorf("asked %+v of %+v: %+v, %v %v", test.requested, test.limit, run.Resources, err, errs)
 		}
 	}
 }
 
-func TestTheTimeOfARun(t *testing.T) {
+func TestRunDeadline(t *testing.T) {
 	for _, c := range []struct {
 		configured string
-		asked      int // 0: not at all
+		requested  int // 0 if the request sets no deadline
 		caller     Caller
 		want       time.Duration
 		refused    bool
@@ -169,33 +167,33 @@ func TestTheTimeOfARun(t *testing.T) {
 		{`{}`, -1, Owner, 0, true},
 		{`{}`, MaxActiveDeadline + 1, Owner, 0, true},
 	} {
-		configuration, request := configured(t, c.configured), Request{}
+		configuration, request := mustParseConfiguration(t, c.configured), Request{}
 		configuration.Visibility = Public
-		if c.asked != 0 {
-			request.ActiveDeadlineSeconds = &c.asked
+		if c.requested != 0 {
+			request.ActiveDeadlineSeconds = &c.requested
 		}
 		run, err := configuration.Run(request, c.caller)
 		var field *FieldError
 		refused := errors.As(err, &field) && field.Field == "ActiveDeadlineSeconds"
 		got := configuration.Deadline(run)
 		if refused != c.refused || !refused && (err != nil || got != c.want) {
-			t.Errorf("%s, asked for %d by caller %d: %v, %v; want %v", c.configured, c.asked, c.caller, got, err, c.want)
+			t.Errorf("%s, asked for %d by caller %d: %v, %v; want %v", c.configured, c.requested, c.caller, got, err, c.want)
 		}
 	}
 	ten := 10
 	for text, want := range map[string]int{"7": 7, " 7 ": 7, "0": 10, "soon": 10, "-1": 10} {
-		c, faults := Configuration{ActiveDeadlineSeconds: &ten}.With(map[string]string{AnnotationActiveDeadline: text})
-		wrong := len(faults) == 1 && strings.Contains(faults[0].Error(), AnnotationActiveDeadline)
+		c, errs := Configuration{ActiveDeadlineSeconds: &ten}.With(map[string]string{AnnotationActiveDeadline: text})
+		wrong := len(errs) == 1 && strings.Contains(errs[0].Error(), AnnotationActiveDeadline)
 		if *c.ActiveDeadlineSeconds != want || (want == 10) != wrong {
-			t.Errorf("annotated with %q: %d, %v", text, *c.ActiveDeadlineSeconds, faults)
+			t.Errorf("annotated with %q: %d, %v", text, *c.ActiveDeadlineSeconds, errs)
 		}
 	}
-	if _, faults := ParseConfigurations(`{"Configurations":{"daisy":{"ActiveDeadlineSeconds":0}}}`); len(faults) != 1 {
-		t.Errorf("a time of 0 s: %v", faults)
+	if _, errs := ParseConfigurations(`{"Configurations":{"daisy":{"ActiveDeadlineSeconds":0}}}`); len(errs) != 1 {
+		t.Errorf("a time of 0 s: %v", errs)
 	}
 }
 
-func TestBadJSONIsSaidWithItsField(t *testing.T) {
+func TestParseRequestErrorNamesField(t *testing.T) {
 	for body, want := range map[string]string{
 		``: "EOF", `null`: "null", `[]`: "array", `{"Args":"42"}`: "Args", `{"Args":[1]}`: "Args", `{"BackoffLimit":"1"}`: "BackoffLimit", `{} {}`: "something follows",
 		`{"Args":` + strings.Repeat("[", 100) + strings.Repeat("]", 100) + `}`: "Args",
@@ -206,8 +204,8 @@ func TestBadJSONIsSaidWithItsField(t *testing.T) {
 	}
 }
 
-func TestWhatIsListedCanBePostedBack(t *testing.T) {
-	c := configured(t, `{"BackoffLimit":3,"DependsOn":["db"]}`)
+func TestListedScheduleRoundTrips(t *testing.T) {
+	c := mustParseConfiguration(t, `{"BackoffLimit":3,"DependsOn":["db"]}`)
 	for _, written := range []string{
 		`{"Schedule":"0 8 * * 1-5"}`,
 		`{"Schedule":"0 8 * * 1-5","TimeZone":"Europe/Paris","Args":["10"],"Image":"","BackoffLimit":2,"RestartPolicy":"OnFailure","ConcurrencyPolicy":"Forbid"}`,
@@ -232,35 +230,34 @@ func TestWhatIsListedCanBePostedBack(t *testing.T) {
 	}
 }
 
-func TestTheConfigurationsOwnSchedulesMayNameAnything(t *testing.T) {
-	c := configured(t, `{"Image":"img:1"}`)
+func TestOwnerMayUseAnyImageAndSecret(t *testing.T) {
+	c := mustParseConfiguration(t, `{"Image":"img:1"}`)
 	request := Request{Image: "other:2", Environments: []Variable{{Name: "S", SecretRef: &KeyRef{Name: "keys", Key: "k"}}}}
 	if _, err := c.Run(request, Internal); err == nil {
-		t.Error("an internal caller may")
+		t.Error("an internal caller was allowed another image and Secret")
 	}
 	if run, err := c.Run(request, Owner); err != nil || run.Image != "other:2" {
 		t.Errorf("%+v, %v", run, err)
 	}
 }
 
-// Cases F1, F3 to F5 and F7 to F9.
-func TestTheVisibilityOfAJobInAnyCase(t *testing.T) {
+func TestVisibilityIsCaseInsensitive(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]Visibility{"public": Public, " PUBLIC ": Public, `"Public"`: Public, "private": Private, "": Private, "open": Private} {
-		c, faults := Configuration{Image: "a:1"}.With(map[string]string{AnnotationVisibility: text})
-		if c.Visibility != want || (len(faults) > 0) != (text == "open") {
-			t.Errorf("%q is %s, %v", text, c.Visibility, faults)
+		c, errs := Configuration{Image: "a:1"}.With(map[string]string{AnnotationVisibility: text})
+		if c.Visibility != want || (len(errs) > 0) != (text == "open") {
+			t.Errorf("%q is %s, %v", text, c.Visibility, errs)
 		}
 	}
 }
 
-func TestSchedulesThatAreNoList(t *testing.T) {
+func TestSchedulesAnnotationMustBeArray(t *testing.T) {
 	t.Parallel()
 	for _, text := range []string{"0 8 * * *", "@daily", `{"Schedule":"0 8 * * *"}`} {
-		_, faults := Configuration{Image: "a:1"}.With(map[string]string{AnnotationSchedules: text})
+		_, errs := Configuration{Image: "a:1"}.With(map[string]string{AnnotationSchedules: text})
 		want := fmt.Sprintf(`SlimFaas/Schedules %q: expected a JSON array of schedules, as in [{"Schedule":"0 8 * * *"}]`, text)
-		if len(faults) != 1 || faults[0].Error() != want {
-			t.Errorf("%s: %v", text, faults)
+		if len(errs) != 1 || errs[0].Error() != want {
+			t.Errorf("%s: %v", text, errs)
 		}
 	}
 }
@@ -273,12 +270,12 @@ func TestAnnotationsMakeAJob(t *testing.T) {
 	}
 	two, hour := 2, 3600
 	base := Configuration{Image: "img1:latest", BackoffLimit: &two, TtlSecondsAfterFinished: &hour, RestartPolicy: RestartOnFailure}
-	c, faults := base.With(map[string]string{
+	c, errs := base.With(map[string]string{
 		AnnotationImagesWhitelist: "img1:latest, img2:v2, img3:v3", AnnotationDependsOn: "jobA, jobB", AnnotationNumberParallelJob: "5",
 		AnnotationVisibility: "Public", AnnotationSchedules: `[{"Schedule":"0 0 * * *","Args":["42","43"]},{"Schedule":1},{"Schedule":"0 0 * * *","Image":"override:v2"}]`,
 	})
-	if len(faults) != 1 || !strings.Contains(faults[0].Error(), "Schedules[1]") {
-		t.Errorf("faults: %v", faults)
+	if len(errs) != 1 || !strings.Contains(errs[0].Error(), "Schedules[1]") {
+		t.Errorf("errors: %v", errs)
 	}
 	if !reflect.DeepEqual(c.ImagesWhitelist, []string{"img1:latest", "img2:v2", "img3:v3"}) || !reflect.DeepEqual(c.DependsOn, []string{"jobA", "jobB"}) ||
 		c.NumberParallelJob != 5 || c.Visibility != Public || len(c.Schedules) != 2 {
@@ -293,9 +290,9 @@ func TestAnnotationsMakeAJob(t *testing.T) {
 		t.Errorf("a scheduled run is %+v, %v", run, err)
 	}
 	for text, schedules := range map[string]int{"": 0, "[]": 0, "not json": 0} {
-		c, faults := Configuration{}.With(map[string]string{AnnotationSchedules: text})
-		if len(c.Schedules) != schedules || (text == "not json") != (len(faults) == 1) {
-			t.Errorf("schedules %q: %+v, %v", text, c.Schedules, faults)
+		c, errs := Configuration{}.With(map[string]string{AnnotationSchedules: text})
+		if len(c.Schedules) != schedules || (text == "not json") != (len(errs) == 1) {
+			t.Errorf("schedules %q: %+v, %v", text, c.Schedules, errs)
 		}
 	}
 	if c, _ := base.With(nil); !slices.Equal(c.ImagesWhitelist, []string{"img1:latest"}) {

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestNamesThatNoJobHas(t *testing.T) {
+func TestWarningsForUnknownAnnotations(t *testing.T) {
 	t.Parallel()
 	for key, want := range map[string]string{
 		"SlimFaas/Schedule":         "did you mean SlimFaas/Schedules?",
@@ -22,11 +22,11 @@ func TestNamesThatNoJobHas(t *testing.T) {
 	}
 }
 
-func TestASchedulesMisspeltMemberIsRefused(t *testing.T) {
+func TestMisspelledScheduleFieldIsRejected(t *testing.T) {
 	t.Parallel()
 	for body, want := range map[string]string{
 		`{"Schedule":"0 3 * * *","TimeZon":"Europe/Paris"}`:                   "did you mean TimeZone?",
-		`{"Schedule":"0 3 * * *","Arguments":["x"],"timezone":"Europe/Rome"}`: "", // nearly nothing, and any case will do
+		`{"Schedule":"0 3 * * *","Arguments":["x"],"timezone":"Europe/Rome"}`: "", // no similar field; case is ignored
 		`{"Schedule":"@daily","Arg":["x"]}`:                                   "did you mean Args?",
 	} {
 		schedule, err := ParseSchedule([]byte(body))

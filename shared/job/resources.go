@@ -8,7 +8,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 )
 
-// Resources are quantities as Kubernetes writes them, such as cpu 100m and memory 100Mi.
+// Resources holds Kubernetes resource quantities, such as cpu 100m and memory 100Mi.
 type Resources struct {
 	Requests map[string]string `json:"Requests,omitempty"`
 	Limits   map[string]string `json:"Limits,omitempty"`
@@ -18,7 +18,7 @@ func defaultResources() *Resources {
 	return &Resources{Requests: map[string]string{"cpu": "100m", "memory": "100Mi"}, Limits: map[string]string{"cpu": "100m", "memory": "100Mi"}}
 }
 
-func (r *Resources) check() error {
+func (r *Resources) validate() error {
 	for _, part := range []struct {
 		name       string
 		quantities map[string]string
@@ -26,14 +26,15 @@ func (r *Resources) check() error {
 		for _, name := range slices.Sorted(maps.Keys(part.quantities)) {
 			quantity, err := resource.ParseQuantity(part.quantities[name])
 			if err != nil || quantity.Sign() < 0 {
-				return wrong("Resources."+part.name+"."+name, part.quantities[name], "a quantity of Kubernetes, such as 500m or 256Mi")
+				return invalidField("Resources."+part.name+"."+name, part.quantities[name], "a quantity of Kubernetes, such as 500m or 256Mi")
 			}
 		}
 	}
 	return nil
 }
 
-// Bounds are the limits of memory in bytes and of processors in billionths of one, as Docker counts them; 0: no limit. A nil r has none.
+// Bounds returns the memory limit in bytes and the CPU limit in billionths of a core, as Docker expects them.
+// Zero means no limit, as does a nil r.
 func (r *Resources) Bounds() (memory, nanoCPUs int64, err error) {
 	if r == nil {
 		return 0, 0, nil
@@ -53,16 +54,17 @@ func (r *Resources) Bounds() (memory, nanoCPUs int64, err error) {
 	return memory, nanoCPUs, nil
 }
 
-// cut is what was asked for, each part of it at most what the configuration has. What the configuration does not name cannot be asked for.
-func (r *Resources) cut(asked *Resources) *Resources {
-	return &Resources{Requests: least(r.Requests, asked.Requests), Limits: least(r.Limits, asked.Limits)}
+// clamp returns the requested resources, each capped at its value in r. Resources that r does not name are
+// dropped.
+func (r *Resources) clamp(requested *Resources) *Resources {
+	return &Resources{Requests: clampQuantities(r.Requests, requested.Requests), Limits: clampQuantities(r.Limits, requested.Limits)}
 }
 
-func least(most, asked map[string]string) map[string]string {
-	result := maps.Clone(most)
-	for name, bound := range most {
-		if want, ok := asked[name]; ok {
-			quantity, limit := resource.MustParse(want), resource.MustParse(bound) // both were checked
+func clampQuantities(limits, requested map[string]string) map[string]string {
+	result := maps.Clone(limits)
+	for name, bound := range limits {
+		if want, ok := requested[name]; ok {
+			quantity, limit := resource.MustParse(want), resource.MustParse(bound) // both were validated
 			if quantity.Cmp(limit) <= 0 {
 				result[name] = want
 			}

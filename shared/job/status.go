@@ -7,10 +7,11 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Status is a run as callers see it: the object of /job/{name}/{id}, and the body of the call to a JobCallbackFunction.
+// Status is the public view of a run: the response of /job/{name}/{id}, and the body sent to a
+// JobCallbackFunction.
 type Status struct {
 	ID         string  `json:"Id"`
-	Name       string  `json:"Name"` // that of the process, container or Kubernetes Job
+	Name       string  `json:"Name"` // name of the process, container or Kubernetes Job
 	Job        string  `json:"Job"`
 	State      string  `json:"State"`
 	Attempts   uint32  `json:"Attempts"`
@@ -22,13 +23,13 @@ type Status struct {
 	Output     *string `json:"Output,omitempty"` // for operators and the job's own function
 }
 
-// StatusOf is a run's status, with its output.
+// StatusOf returns the status of a run, including its output.
 func StatusOf(run *wire.JobRun) Status {
 	var id [16]byte
 	copy(id[:], run.GetId())
 	status := Status{
 		ID: fmt.Sprintf("%x-%x-%x-%x-%x", id[:4], id[4:6], id[6:8], id[8:10], id[10:]), Name: RunName(run.GetJob(), id), Job: run.GetJob(), State: StateOf(run), Attempts: run.GetAttempts(),
-		QueuedAt: instant(run.GetQueuedUnixMs()), StartedAt: instant(run.GetBegunUnixMs()), FinishedAt: instant(run.GetEndedUnixMs()),
+		QueuedAt: formatTime(run.GetQueuedUnixMs()), StartedAt: formatTime(run.GetBegunUnixMs()), FinishedAt: formatTime(run.GetEndedUnixMs()),
 	}
 	if run.GetDetail() != "" {
 		status.Reason = new(run.GetDetail())
@@ -42,14 +43,14 @@ func StatusOf(run *wire.JobRun) Status {
 	return status
 }
 
-func instant(unixMs int64) *string {
+func formatTime(unixMs int64) *string {
 	if unixMs == 0 {
 		return nil
 	}
 	return new(time.UnixMilli(unixMs).UTC().Format("2006-01-02T15:04:05.000Z07:00"))
 }
 
-// StateOf is a run's state in the original's words.
+// StateOf returns the name that SlimFaas for .NET uses for the run's state.
 func StateOf(run *wire.JobRun) string {
 	switch run.GetState() {
 	case wire.JobRunState_JOB_RUN_STATE_BEGUN:

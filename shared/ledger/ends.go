@@ -13,77 +13,83 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// A runner may end before the queue has heard how a run has ended. The queue would then begin the run again. So the
-// runner leaves the end on disk for the next runner, in one of two forms.
+// An agent may exit before the queue has learned a run's result, and the queue would then start the run
+// again. To prevent that, the agent stores results on disk for its successor, in one of two forms.
 
-// EndsFolder is the path of a folder with a file for each run that has ended. The form suits processes: a process
-// leaves no trace, so the runner keeps each end before any watcher hears of the end.
-type EndsFolder string
+// ResultDir is the path of a directory with one file per finished run. It suits processes: they leave no
+// trace, so the agent saves each result before it notifies any watcher.
+type EndsFolder /*→ResultDir*/ string
 
 func (f EndsFolder) path(name string) string { return filepath.Join(string(f), name+".json") }
 
-// Keep writes the end of a run.
-func (f EndsFolder) Keep(end wire.LocalRun) error { return write(f.path(end.Name), end) }
+// Save writes the result of a finished run.
+func (f EndsFolder) Keep /*→Save*/ (result wire.LocalRun) error {
+	return writeJSONFile(f.path(result.Name), result)
+}
 
-// Forget removes the end of a run. A missing end is a success.
-func (f EndsFolder) Forget(name string) error {
+// Remove deletes the result of a run. It succeeds if there is none.
+func (f EndsFolder) Forget /*→Remove*/ (name string) error {
 	if err := os.Remove(f.path(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("removing the end of a run: %w", err)
+		return fmt.Errorf("removing run result: %w", err)
 	}
 	return nil
 }
 
-// Read returns the ends that can be read. The error names the other files. A missing folder has no ends.
-func (f EndsFolder) Read() (ends []wire.LocalRun, err error) {
+// Read returns all readable results, and an error that names the files it could not read. A missing directory
+// has no results.
+func (f EndsFolder) Read() (results []wire.LocalRun, err error) {
 	files, err := os.ReadDir(string(f))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
 	for _, file := range files {
-		name, isEnd := strings.CutSuffix(file.Name(), ".json")
-		if !isEnd {
+		name, isJSON := strings.CutSuffix(file.Name(), ".json")
+		if !isJSON {
 			continue
 		}
-		var end wire.LocalRun
-		switch unread := read(f.path(name), &end); {
-		case unread != nil:
-			err = errors.Join(err, unread)
-		case end.Name != name || !end.Ended():
-			err = errors.Join(err, fmt.Errorf("%s does not have the end of run %s", f.path(name), name))
+		var result wire.LocalRun
+		switch readErr := readJSONFile(f.path(name), &result); {
+		case readErr != nil:
+			err = errors.Join(err, readErr)
+		case result.Name != name || !result.Ended():
+			err = errors.Join(err, fmt.Errorf("%s does not hold the result of run %s", f.path(name), name))
 		default:
-			ends = append(ends, end)
+			results = append(results, result)
 		}
 	}
-	return ends, err
+	return results, err
 }
 
-// EndsFile is the path of a file with all runs that have ended. The form suits containers: the engine remembers each
-// end, so the runner keeps the ends only before the runner removes the containers.
-type EndsFile string
+// ResultFile is the path of a single file with all finished runs. It suits containers: the engine remembers
+// their results, so the agent only has to save them before it removes the containers.
+type EndsFile /*→ResultFile*/ string
 
-// Keep replaces all ends.
-func (f EndsFile) Keep(ends []wire.LocalRun) error { return write(string(f), ends) }
+// Save replaces the file's contents with results.
+func (f EndsFile) Keep /*→Save*/ (results []wire.LocalRun) error {
+	return writeJSONFile(string(f), results)
+}
 
-// Read returns the ends that can be read, also with an error. A missing file has no ends.
+// Read returns the finished runs that it could decode, even if it also returns an error. A missing file has
+// no results.
 func (f EndsFile) Read() ([]wire.LocalRun, error) {
 	var runs []wire.LocalRun
-	err := read(string(f), &runs)
+	err := readJSONFile(string(f), &runs)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
-	return onlyEnded(runs), err
+	return filterFinished(runs), err
 }
 
-func onlyEnded(runs []wire.LocalRun) (ends []wire.LocalRun) {
+func filterFinished(runs []wire.LocalRun) (results []wire.LocalRun) {
 	for _, run := range runs {
 		if run.Ended() {
-			ends = append(ends, run)
+			results = append(results, run)
 		}
 	}
-	return ends
+	return results
 }
 
-func write(path string, value any) error {
+func writeJSONFile(path string, value any) error {
 	text, err := json.Marshal(value)
 	if err != nil {
 		return fmt.Errorf("encoding %s: %w", path, err)
@@ -91,10 +97,10 @@ func write(path string, value any) error {
 	return atomicfile.Write(path, text)
 }
 
-func read(path string, into any) error {
+func readJSONFile(path string, into any) error {
 	text, err := os.ReadFile(path)
 	if err != nil {
-		return err // names the step and the file
+		return err // already names the operation and the file
 	}
 	if err := json.Unmarshal(text, into); err != nil {
 		return fmt.Errorf("decoding %s: %w", path, err)

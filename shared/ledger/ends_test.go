@@ -16,28 +16,28 @@ var (
 	failed    = wire.LocalRun{Name: "b", State: wire.LocalRunFailed, EndedUnixMs: 2, ExitCode: 3}
 )
 
-func reads(t *testing.T, read func() ([]wire.LocalRun, error), want ...wire.LocalRun) {
+func expectResults(t *testing.T, read func() ([]wire.LocalRun, error), want ...wire.LocalRun) {
 	t.Helper()
 	if got, err := read(); err != nil || !slices.Equal(got, want) {
-		t.Errorf("the ends are %+v, %v; want %+v", got, err, want)
+		t.Errorf("got results %+v, %v; want %+v", got, err, want)
 	}
 }
 
-func TestAFolderKeepsAnEndUntilTheEndIsForgotten(t *testing.T) {
+func TestResultDirSaveReadRemove(t *testing.T) {
 	t.Parallel()
-	folder := EndsFolder(filepath.Join(t.TempDir(), "shop [old]")) // a path is no pattern
-	reads(t, folder.Read)
-	if err := errors.Join(os.Mkdir(string(folder), 0o700), folder.Keep(failed), folder.Keep(succeeded)); err != nil {
+	dir := EndsFolder(filepath.Join(t.TempDir(), "shop [old]")) // the path must not be treated as a glob
+	expectResults(t, dir.Read)
+	if err := errors.Join(os.Mkdir(string(dir), 0o700), dir.Keep(failed), dir.Keep(succeeded)); err != nil {
 		t.Fatal(err)
 	}
-	reads(t, folder.Read, succeeded, failed)
-	if err := errors.Join(folder.Forget("a"), folder.Forget("a")); err != nil {
+	expectResults(t, dir.Read, succeeded, failed)
+	if err := errors.Join(dir.Forget("a"), dir.Forget("a")); err != nil {
 		t.Error(err)
 	}
-	reads(t, folder.Read, failed)
+	expectResults(t, dir.Read, failed)
 }
 
-func TestADamagedFileInAFolderCostsOnlyOneEnd(t *testing.T) {
+func TestResultDirSkipsCorruptFiles(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	damaged := map[string]string{
@@ -52,9 +52,9 @@ func TestADamagedFileInAFolderCostsOnlyOneEnd(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ends, err := EndsFolder(dir).Read()
-	if !slices.Equal(ends, []wire.LocalRun{succeeded}) || err == nil || strings.Contains(err.Error(), "c.json") {
-		t.Fatalf("the ends are %+v, %v", ends, err)
+	results, err := EndsFolder(dir).Read()
+	if !slices.Equal(results, []wire.LocalRun{succeeded}) || err == nil || strings.Contains(err.Error(), "c.json") {
+		t.Fatalf("got results %+v, %v", results, err)
 	}
 	for name := range damaged {
 		if !strings.Contains(err.Error(), name) {
@@ -63,22 +63,22 @@ func TestADamagedFileInAFolderCostsOnlyOneEnd(t *testing.T) {
 	}
 }
 
-func TestAFileHasTheEndsThatWereKeptLast(t *testing.T) {
+func TestResultFileHoldsLastSavedResults(t *testing.T) {
 	t.Parallel()
 	file := EndsFile(filepath.Join(t.TempDir(), "ends.json"))
-	reads(t, file.Read)
+	expectResults(t, file.Read)
 	if err := file.Keep([]wire.LocalRun{succeeded, {Name: "running"}, failed}); err != nil {
 		t.Fatal(err)
 	}
-	reads(t, file.Read, succeeded, failed)
-	if err := file.Keep(NewRuns(quiet).Ended()); err != nil {
+	expectResults(t, file.Read, succeeded, failed)
+	if err := file.Keep(NewRuns(discardLog).Ended()); err != nil {
 		t.Fatal(err)
 	}
-	reads(t, file.Read)
+	expectResults(t, file.Read)
 	if err := os.WriteFile(string(file), []byte(`[{"name":`), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if ends, err := file.Read(); len(ends) > 0 || err == nil {
-		t.Errorf("a torn file has the ends %+v, %v", ends, err)
+	if results, err := file.Read(); len(results) > 0 || err == nil {
+		t.Errorf("truncated file: got results %+v, %v", results, err)
 	}
 }

@@ -9,28 +9,28 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// maxReplicas is the most that one request may ask for.
+// maxReplicas is the largest replica count that a request may ask for.
 const maxReplicas = 1024
 
-// Functions has the published state of a runner's functions, and of SlimFaas' own processes.
+// Functions holds the published state of an agent's functions and of the SlimFaas components that it runs.
 type Functions struct {
-	book
+	eventLog
 	workloads  map[string]wire.LocalWorkload
 	components map[string]wire.LocalComponent
 }
 
-// NewFunctions makes an empty ledger. The first event has the revision that follows lastRevision.
+// NewFunctions returns an empty ledger. Its first event has revision lastRevision+1.
 func NewFunctions(log *slog.Logger, lastRevision uint64) *Functions {
 	return &Functions{
-		book:       newBook(log, lastRevision),
+		eventLog:   newEventLog(log, lastRevision),
 		workloads:  map[string]wire.LocalWorkload{},
 		components: map[string]wire.LocalComponent{},
 	}
 }
 
-// Publish records the whole state of a function, and reports whether the state is new. Watchers hear only of a new
-// state. The ledger sets Revision: the revision of the event that last changed Wanted. The caller must not change
-// the state's maps and slices afterwards.
+// Publish records the complete state of a function and reports whether it changed. Watchers are notified only
+// of changes. Publish sets state.Revision to the revision of the event that last changed Wanted. The caller
+// must not modify the state's maps and slices afterwards.
 func (f *Functions) Publish(state wire.LocalWorkload) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -42,17 +42,17 @@ func (f *Functions) Publish(state wire.LocalWorkload) bool {
 		return false
 	}
 	f.workloads[state.Name] = state
-	f.send(workloadEvent(state))
+	f.broadcast(workloadEvent(state))
 	return true
 }
 
-// Delete forgets a function. Watchers hear only of a function that was published.
+// Delete removes a function and notifies watchers. It does nothing if the function is unknown.
 func (f *Functions) Delete(name string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if _, known := f.workloads[name]; known {
 		delete(f.workloads, name)
-		f.send(wire.LocalEvent{Type: wire.LocalEventDeleted, Name: name})
+		f.broadcast(wire.LocalEvent{Type: wire.LocalEventDeleted, Name: name})
 	}
 }
 
@@ -61,7 +61,7 @@ func (f *Functions) PublishComponent(state wire.LocalComponent) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.components[state.Name] = state
-	f.send(componentEvent(state))
+	f.broadcast(componentEvent(state))
 }
 
 // Workload returns the published state of a function, or the zero value.
@@ -71,28 +71,29 @@ func (f *Functions) Workload(name string) wire.LocalWorkload {
 	return f.workloads[name]
 }
 
-// Workloads lists the published functions by name.
+// Workloads returns the published functions, sorted by name.
 func (f *Functions) Workloads() []wire.LocalWorkload {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return byName(f.workloads)
+	return sortedByKey(f.workloads)
 }
 
-// Components lists the published components by name.
+// Components returns the published components, sorted by name.
 func (f *Functions) Components() []wire.LocalComponent {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return byName(f.components)
+	return sortedByKey(f.components)
 }
 
-// Scaled is the answer to a request to scale or wake a function. The answer goes with a refusal, too.
+// Scaled returns the response to a scale or wake request for a function. It is also sent if the request is
+// rejected.
 func (f *Functions) Scaled(name string) wire.LocalScaled {
 	state := f.Workload(name)
 	return wire.LocalScaled{Wanted: state.Wanted, Revision: state.Revision}
 }
 
-// AdmitScale checks a request against the epoch and the function's revision. change is true if the runner must
-// change the number of replicas.
+// AdmitScale checks a scale request against the epoch and the function's revision. change reports whether the
+// agent must change the replica count.
 func (f *Functions) AdmitScale(s wire.LocalScale) (change bool, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -100,7 +101,7 @@ func (f *Functions) AdmitScale(s wire.LocalScale) (change bool, err error) {
 	if !known {
 		return false, fmt.Errorf("scaling %q: %w", s.Function, localapi.ErrUnknown)
 	}
-	if err := f.admit("scaling", s.Function, s.Epoch); err != nil {
+	if err := f.checkEpoch("scaling", s.Function, s.Epoch); err != nil {
 		return false, err
 	}
 	switch {
@@ -111,14 +112,14 @@ func (f *Functions) AdmitScale(s wire.LocalScale) (change bool, err error) {
 		return false, fmt.Errorf("scaling %s: %w: debugUrl gives it one replica that is never scaled",
 			s.Function, localapi.ErrInvalid)
 	case s.IfRevision != state.Revision:
-		return false, conflict("scaling", state, s.IfRevision)
+		return false, conflictError("scaling", state, s.IfRevision)
 	}
 	return s.Replicas != state.Wanted, nil
 }
 
-// AdmitWake checks a request against the function's revision. sleeps is true if the runner must start replicas.
-// A wake of a function with replicas succeeds under every revision.
-func (f *Functions) AdmitWake(s wire.LocalWake) (sleeps bool, err error) {
+// AdmitWake checks a wake request against the function's revision. asleep reports whether the agent must
+// start replicas. Waking a function that has replicas succeeds whatever the revision.
+func (f *Functions) AdmitWake(s wire.LocalWake) (asleep bool, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	state, known := f.workloads[s.Function]
@@ -128,28 +129,28 @@ func (f *Functions) AdmitWake(s wire.LocalWake) (sleeps bool, err error) {
 	case state.Wanted > 0:
 		return false, nil
 	case s.IfRevision != 0 && s.IfRevision != state.Revision:
-		return false, conflict("waking", state, s.IfRevision)
+		return false, conflictError("waking", state, s.IfRevision)
 	}
 	return true, nil
 }
 
-func conflict(action string, state wire.LocalWorkload, asked uint64) error {
+func conflictError(action string, state wire.LocalWorkload, expected uint64) error {
 	return fmt.Errorf("%s %s if its revision is %d: %w (%d)",
-		action, state.Name, asked, localapi.ErrConflict, state.Revision)
+		action, state.Name, expected, localapi.ErrConflict, state.Revision)
 }
 
-// Watch begins a watch of functions and components. Unwatch ends the watch.
+// Watch starts a watch of functions and components. Call Unwatch to end it.
 func (f *Functions) Watch() *localapi.Watcher {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	var all []wire.LocalEvent
-	for _, state := range byName(f.workloads) {
+	for _, state := range sortedByKey(f.workloads) {
 		all = append(all, workloadEvent(state))
 	}
-	for _, state := range byName(f.components) {
+	for _, state := range sortedByKey(f.components) {
 		all = append(all, componentEvent(state))
 	}
-	return f.watch(all)
+	return f.addWatcher(all)
 }
 
 func workloadEvent(state wire.LocalWorkload) wire.LocalEvent {

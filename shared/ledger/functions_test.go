@@ -8,34 +8,34 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-func TestAWatchListsFunctionsAndComponentsAndThenOnlyWhatIsNew(t *testing.T) {
+func TestFunctionsWatchSendsStateThenChanges(t *testing.T) {
 	t.Parallel()
-	f := NewFunctions(quiet, 100)
+	f := NewFunctions(discardLog, 100)
 	f.PublishComponent(wire.LocalComponent{Name: "edge-0"})
 	f.Publish(wire.LocalWorkload{Name: "b"})
 	f.Publish(wire.LocalWorkload{Name: "a"})
 	w := f.Watch()
-	hears(t, w, "103 workload a", "103 workload b", "103 part", "103 synced")
+	expectEvents(t, w, "103 workload a", "103 workload b", "103 part", "103 synced")
 	if f.Publish(wire.LocalWorkload{Name: "a"}) || !f.Publish(wire.LocalWorkload{Name: "a", Finished: true}) {
-		t.Error("Publish does not tell a new state from the same state")
+		t.Error("Publish must report true only for a changed state")
 	}
 	f.Delete("b")
 	f.Delete("b")
-	hears(t, w, "104 workload a", "105 deleted b")
+	expectEvents(t, w, "104 workload a", "105 deleted b")
 	if all := f.Workloads(); len(all) != 1 || !all[0].Finished || len(f.Components()) != 1 || f.Revision() != 105 {
 		t.Errorf("at revision %d the ledger has %+v and %+v", f.Revision(), all, f.Components())
 	}
 }
 
-func TestAFunctionsRevisionMovesOnlyWithTheWantedNumber(t *testing.T) {
+func TestFunctionRevisionChangesOnlyWithWanted(t *testing.T) {
 	t.Parallel()
-	f := NewFunctions(quiet, 0)
+	f := NewFunctions(discardLog, 0)
 	publish := func(state wire.LocalWorkload, revision uint64) {
 		t.Helper()
 		state.Name = "a"
 		f.Publish(state)
 		if got := f.Scaled("a"); got != (wire.LocalScaled{Wanted: state.Wanted, Revision: revision}) {
-			t.Errorf("after %+v the answer is %+v, want revision %d", state, got, revision)
+			t.Errorf("after %+v: got %+v, want revision %d", state, got, revision)
 		}
 	}
 	publish(wire.LocalWorkload{}, 1)
@@ -43,19 +43,19 @@ func TestAFunctionsRevisionMovesOnlyWithTheWantedNumber(t *testing.T) {
 	publish(wire.LocalWorkload{Wanted: 1, Replicas: []wire.LocalReplica{{Name: "a-0"}}}, 2)
 	publish(wire.LocalWorkload{}, 4)
 	f.Delete("a")
-	publish(wire.LocalWorkload{}, 6) // a request for the deleted function must not fit the new function
+	publish(wire.LocalWorkload{}, 6) // a request for the deleted function must not match the new one
 }
 
-// threeFunctions has the functions asleep, awake and fixed, at the revisions 1, 2 and 3.
+// threeFunctions returns a ledger with the functions "asleep", "awake" and "fixed" at revisions 1, 2 and 3.
 func threeFunctions() *Functions {
-	f := NewFunctions(quiet, 0)
+	f := NewFunctions(discardLog, 0)
 	f.Publish(wire.LocalWorkload{Name: "asleep"})
 	f.Publish(wire.LocalWorkload{Name: "awake", Wanted: 2})
 	f.Publish(wire.LocalWorkload{Name: "fixed", Wanted: 1, Fixed: true})
 	return f
 }
 
-func TestScalingNeedsTheNewestEpochAndTheFunctionsRevision(t *testing.T) {
+func TestAdmitScaleChecksEpochAndRevision(t *testing.T) {
 	t.Parallel()
 	f := threeFunctions()
 	for _, step := range []struct {
@@ -86,11 +86,11 @@ func TestScalingNeedsTheNewestEpochAndTheFunctionsRevision(t *testing.T) {
 	}
 }
 
-func TestAWakeRaisesOnlyZero(t *testing.T) {
+func TestAdmitWakeStartsOnlySleepingFunctions(t *testing.T) {
 	t.Parallel()
 	f := threeFunctions()
 	for request, want := range map[wire.LocalWake]struct {
-		sleeps bool
+		asleep bool
 		err    error
 	}{
 		{Function: "asleep"}:                {true, nil},
@@ -99,8 +99,8 @@ func TestAWakeRaisesOnlyZero(t *testing.T) {
 		{Function: "awake", IfRevision: 1}:  {false, nil},
 		{Function: "nobody"}:                {false, localapi.ErrUnknown},
 	} {
-		if sleeps, err := f.AdmitWake(request); sleeps != want.sleeps || !errors.Is(err, want.err) {
-			t.Errorf("%+v: %v, %v; want %v, %v", request, sleeps, err, want.sleeps, want.err)
+		if asleep, err := f.AdmitWake(request); asleep != want.asleep || !errors.Is(err, want.err) {
+			t.Errorf("%+v: %v, %v; want %v, %v", request, asleep, err, want.asleep, want.err)
 		}
 	}
 }

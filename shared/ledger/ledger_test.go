@@ -13,10 +13,10 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-var quiet = slog.New(slog.DiscardHandler)
+var discardLog = slog.New(slog.DiscardHandler)
 
-// heard takes the events that wait for a watcher.
-func heard(t *testing.T, w *localapi.Watcher) (events []wire.LocalEvent) {
+// drainEvents returns the events that are buffered for w, without blocking.
+func drainEvents(t *testing.T, w *localapi.Watcher) (events []wire.LocalEvent) {
 	t.Helper()
 	lines := w.First
 	for w.First = nil; len(w.Next) > 0; {
@@ -32,22 +32,23 @@ func heard(t *testing.T, w *localapi.Watcher) (events []wire.LocalEvent) {
 	return events
 }
 
-// hears checks the events that wait for a watcher. Each event is written as revision, type and name.
-func hears(t *testing.T, w *localapi.Watcher, want ...string) {
+// expectEvents checks the events buffered for w. Each wanted event has the form "revision type name".
+func expectEvents(t *testing.T, w *localapi.Watcher, want ...string) {
 	t.Helper()
 	var got []string
-	for _, e := range heard(t, w) {
+	for _, e := range drainEvents(t, w) {
 		got = append(got, strings.TrimSpace(fmt.Sprintf("%d %s %s", e.Revision, e.Type, e.Name)))
 	}
 	if !slices.Equal(got, want) {
-		t.Errorf("the watcher hears %q, want %q", got, want)
+		t.Errorf("got events %q, want %q", got, want)
 	}
 }
 
-func TestASlowWatcherIsCutAndNobodyWaitsForIt(t *testing.T) {
+func TestSlowWatcherIsDroppedWithoutBlocking(t *testing.T) {
 	t.Parallel()
-	f := NewFunctions(quiet, 1)
+	f := NewFunctions(discardLog, 1)
 	slow := f.Watch()
+	const watchBuffer = 1024 // the events that a localapi.Feed buffers per watcher
 	for range watchBuffer + 1 {
 		f.PublishComponent(wire.LocalComponent{Name: "edge-0", Alive: true})
 	}
@@ -59,27 +60,27 @@ func TestASlowWatcherIsCutAndNobodyWaitsForIt(t *testing.T) {
 		t.Errorf("%d events were kept, want %d", n, watchBuffer)
 	}
 	if left := f.Watchers(); left != 0 {
-		t.Errorf("%d watch after the only one was cut", left)
+		t.Errorf("%d watchers remain after the only one was dropped", left)
 	}
-	f.Unwatch(slow) // again: nothing happens
+	f.Unwatch(slow) // must be harmless after the drop
 }
 
 func TestUnwatchEndsOnlyOneWatch(t *testing.T) {
 	t.Parallel()
-	r := NewRuns(quiet)
-	leaves, stays := r.Watch(), r.Watch()
-	r.Unwatch(leaves)
+	r := NewRuns(discardLog)
+	removed, kept := r.Watch(), r.Watch()
+	r.Unwatch(removed)
 	r.Publish(wire.LocalRun{Name: "a"})
-	if _, open := <-leaves.Next; open || r.Watchers() != 1 {
-		t.Errorf("the ended watch is open: %v; %d watch", open, r.Watchers())
+	if _, open := <-removed.Next; open || r.Watchers() != 1 {
+		t.Errorf("after Unwatch: channel open: %v, watchers: %d", open, r.Watchers())
 	}
-	hears(t, stays, "0 synced", "1 run a")
+	expectEvents(t, kept, "0 synced", "1 run a")
 }
 
-func TestAWatchThatBeginsAmidChangesGetsEachLaterChangeOnce(t *testing.T) {
+func TestConcurrentWatchGetsEachChangeOnce(t *testing.T) {
 	t.Parallel()
 	const changes = 500
-	r := NewRuns(quiet)
+	r := NewRuns(discardLog)
 	r.Publish(wire.LocalRun{Name: "a", Attempts: 1})
 	var work sync.WaitGroup
 	work.Go(func() {
@@ -93,7 +94,7 @@ func TestAWatchThatBeginsAmidChangesGetsEachLaterChangeOnce(t *testing.T) {
 	}
 	work.Wait()
 	for _, w := range watchers {
-		events := slices.DeleteFunc(heard(t, w), func(e wire.LocalEvent) bool { return e.Run == nil })
+		events := slices.DeleteFunc(drainEvents(t, w), func(e wire.LocalEvent) bool { return e.Run == nil })
 		for i, e := range events {
 			if want := changes - len(events) + 1 + i; e.Run.Attempts != want || e.Revision != uint64(want) {
 				t.Fatalf("change %d has revision %d, want change %d", e.Run.Attempts, e.Revision, want)

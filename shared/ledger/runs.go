@@ -8,17 +8,17 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Runs has the published state of a runner's jobs and runs.
+// Runs holds the published state of an agent's jobs and runs.
 type Runs struct {
-	book
+	eventLog
 	jobs map[string]wire.LocalJob
 	runs map[string]wire.LocalRun
 }
 
-// NewRuns makes a ledger with the jobs that a runner knows from the start. No request depends on a revision of runs,
-// so the first event always has revision 1.
+// NewRuns returns a ledger with the jobs that the agent knows at startup. No request depends on the revision
+// of a run, so the first event always has revision 1.
 func NewRuns(log *slog.Logger, jobs ...wire.LocalJob) *Runs {
-	r := &Runs{book: newBook(log, 0), jobs: map[string]wire.LocalJob{}, runs: map[string]wire.LocalRun{}}
+	r := &Runs{eventLog: newEventLog(log, 0), jobs: map[string]wire.LocalJob{}, runs: map[string]wire.LocalRun{}}
 	for _, state := range jobs {
 		r.jobs[state.Name] = state
 	}
@@ -29,67 +29,68 @@ func NewRuns(log *slog.Logger, jobs ...wire.LocalJob) *Runs {
 func (r *Runs) AdmitStart(name string, epoch uint64) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.admit("starting", name, epoch)
+	return r.checkEpoch("starting", name, epoch)
 }
 
 // AdmitDrop checks the epoch of a request to drop a run.
 func (r *Runs) AdmitDrop(name string, epoch uint64) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.admit("dropping", name, epoch)
+	return r.checkEpoch("dropping", name, epoch)
 }
 
-// PublishJob records the whole configuration of a job. Watchers hear only of a new configuration.
+// PublishJob records the complete configuration of a job, and notifies watchers if it changed.
 func (r *Runs) PublishJob(state wire.LocalJob) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if before, known := r.jobs[state.Name]; !known || !reflect.DeepEqual(state, before) {
 		r.jobs[state.Name] = state
-		r.send(jobEvent(state))
+		r.broadcast(jobEvent(state))
 	}
 }
 
-// DeleteJob forgets a job, but not the job's runs. Watchers hear only of a job that was published.
+// DeleteJob removes a job, but not its runs, and notifies watchers. It does nothing if the job is unknown.
 func (r *Runs) DeleteJob(name string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if _, known := r.jobs[name]; known {
 		delete(r.jobs, name)
-		r.send(wire.LocalEvent{Type: wire.LocalEventJobDeleted, Name: name})
+		r.broadcast(wire.LocalEvent{Type: wire.LocalEventJobDeleted, Name: name})
 	}
 }
 
-// Jobs lists the published jobs by name.
+// Jobs returns the published jobs, sorted by name.
 func (r *Runs) Jobs() []wire.LocalJob {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return byName(r.jobs)
+	return sortedByKey(r.jobs)
 }
 
-// Publish records the whole state of a run. Watchers hear only of a new state.
+// Publish records the complete state of a run, and notifies watchers if it changed.
 func (r *Runs) Publish(state wire.LocalRun) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if before, known := r.runs[state.Name]; !known || state != before {
 		r.runs[state.Name] = state
-		r.send(runEvent(state))
+		r.broadcast(runEvent(state))
 	}
 }
 
-// Adopt records a run of an earlier program without an event. Only watches that begin later list the run.
+// Adopt records a run inherited from an earlier agent process without sending an event. Only watches that
+// start later see the run.
 func (r *Runs) Adopt(state wire.LocalRun) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.runs[state.Name] = state
 }
 
-// Delete forgets a run. Watchers hear only of a run that was recorded.
+// Delete removes a run and notifies watchers. It does nothing if the run is unknown.
 func (r *Runs) Delete(name string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if _, known := r.runs[name]; known {
 		delete(r.runs, name)
-		r.send(wire.LocalEvent{Type: wire.LocalEventRunDeleted, Name: name})
+		r.broadcast(wire.LocalEvent{Type: wire.LocalEventRunDeleted, Name: name})
 	}
 }
 
@@ -100,25 +101,25 @@ func (r *Runs) Run(name string) wire.LocalRun {
 	return r.runs[name]
 }
 
-// Ended lists the runs that have ended, by name.
+// Ended returns the finished runs, sorted by name.
 func (r *Runs) Ended() []wire.LocalRun {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return onlyEnded(byName(r.runs))
+	return filterFinished(sortedByKey(r.runs))
 }
 
-// Watch begins a watch of jobs and runs. Unwatch ends the watch.
+// Watch starts a watch of jobs and runs. Call Unwatch to end it.
 func (r *Runs) Watch() *localapi.Watcher {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	var all []wire.LocalEvent
-	for _, state := range byName(r.jobs) {
+	for _, state := range sortedByKey(r.jobs) {
 		all = append(all, jobEvent(state))
 	}
-	for _, state := range byName(r.runs) {
+	for _, state := range sortedByKey(r.runs) {
 		all = append(all, runEvent(state))
 	}
-	return r.watch(all)
+	return r.addWatcher(all)
 }
 
 func jobEvent(state wire.LocalJob) wire.LocalEvent {

@@ -9,27 +9,27 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-func TestAWatchListsJobsAndRunsAndThenOnlyWhatIsNew(t *testing.T) {
+func TestRunsWatchSendsStateThenChanges(t *testing.T) {
 	t.Parallel()
-	r := NewRuns(quiet)
+	r := NewRuns(discardLog)
 	r.Publish(wire.LocalRun{Name: "b"})
 	r.Publish(wire.LocalRun{Name: "a"})
 	r.PublishJob(wire.LocalJob{Name: "report", Configuration: []byte(`{}`)})
 	w := r.Watch()
-	hears(t, w, "3 job report", "3 run a", "3 run b", "3 synced")
+	expectEvents(t, w, "3 job report", "3 run a", "3 run b", "3 synced")
 	ended := wire.LocalRun{Name: "a", EndedUnixMs: 1}
 	for range 2 {
 		r.Publish(ended)
 		r.PublishJob(wire.LocalJob{Name: "report", Configuration: []byte(`{"Image":"new"}`)})
 	}
 	if got := r.Ended(); !slices.Equal(got, []wire.LocalRun{ended}) || len(r.Jobs()) != 1 {
-		t.Errorf("ended are %+v, and the jobs are %+v", got, r.Jobs())
+		t.Errorf("got finished runs %+v and jobs %+v", got, r.Jobs())
 	}
 	for range 2 {
 		r.DeleteJob("report")
 		r.Delete("b")
 	}
-	hears(t, w, "4 run a", "5 job report", "6 jobDeleted report", "7 runDeleted b")
+	expectEvents(t, w, "4 run a", "5 job report", "6 jobDeleted report", "7 runDeleted b")
 	if r.Run("a") != ended || r.Run("b") != (wire.LocalRun{}) {
 		t.Errorf("the runs are %+v and %+v", r.Run("a"), r.Run("b"))
 	}
@@ -37,26 +37,26 @@ func TestAWatchListsJobsAndRunsAndThenOnlyWhatIsNew(t *testing.T) {
 
 func TestOnlyLaterWatchesListAnAdoptedRun(t *testing.T) {
 	t.Parallel()
-	r := NewRuns(quiet, wire.LocalJob{Name: "report"})
+	r := NewRuns(discardLog, wire.LocalJob{Name: "report"})
 	earlier := r.Watch()
 	r.Adopt(wire.LocalRun{Name: "a"})
-	hears(t, earlier, "0 job report", "0 synced")
-	hears(t, r.Watch(), "0 job report", "0 run a", "0 synced")
+	expectEvents(t, earlier, "0 job report", "0 synced")
+	expectEvents(t, r.Watch(), "0 job report", "0 run a", "0 synced")
 }
 
 func TestStartsAndDropsShareOneEpoch(t *testing.T) {
 	t.Parallel()
-	r := NewRuns(quiet)
+	r := NewRuns(discardLog)
 	if err := errors.Join(r.AdmitStart("a", 5), r.AdmitDrop("a", 5)); err != nil {
 		t.Error(err)
 	}
 	if err := r.AdmitDrop("a", 4); !errors.Is(err, localapi.ErrEpoch) {
-		t.Errorf("a deposed leader drops a run: %v", err)
+		t.Errorf("AdmitDrop with a stale epoch: got %v, want ErrEpoch", err)
 	}
 	if err := r.AdmitDrop("a", 6); err != nil {
 		t.Error(err)
 	}
 	if err := r.AdmitStart("b", 5); !errors.Is(err, localapi.ErrEpoch) {
-		t.Errorf("a deposed leader starts a run: %v", err)
+		t.Errorf("AdmitStart with a stale epoch: got %v, want ErrEpoch", err)
 	}
 }

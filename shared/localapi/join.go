@@ -13,76 +13,78 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// maxJoin bounds what somebody brings: a manifest of a mebibyte, and the environment of a shell.
-const maxJoin = 8 << 20
+// maxJoinBytes limits a join request, which holds a manifest of up to 1 MiB and a shell's environment.
+const maxJoinBytes = 8 << 20
 
-// Joins takes in what others bring.
+// Joins lets a client, such as a second `slimfaas up`, add its apps to a running stack.
 type Joins interface {
-	// Join has what was brought until ctx ends, and returns when that is taken away. tell sends a line to the caller, one at a time. Its errors are
-	// those of Backend; after the first line they are told in the last.
-	Join(ctx context.Context, brought wire.LocalJoin, tell func(wire.LocalJoined)) error
+	// Join runs the requested apps until ctx is done, and returns when they have been removed. send writes a
+	// message to the client and must not be called concurrently. Join returns the same errors as Backend.
+	// After the first message, an error reaches the client as the last message instead of as an HTTP status.
+	Join(ctx context.Context, request wire.LocalJoin, send func(wire.LocalJoined)) error
 }
 
-func (s *Server) join(w http.ResponseWriter, r *http.Request) {
-	var brought wire.LocalJoin
-	// A deadline of reading would end the connection later, and the sender is a program of the same user.
-	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxJoin)).Decode(&brought); err != nil {
-		answer(w, http.StatusBadRequest, wire.LocalJoined{Type: wire.LocalJoinedError, Error: "the body is not what it must be: " + err.Error()})
+func (s *Server) handleJoin(w http.ResponseWriter, r *http.Request) {
+	var request wire.LocalJoin
+	// No read deadline is set: it would later close the long-lived connection, and the client runs as the
+	// same user.
+	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxJoinBytes)).Decode(&request); err != nil {
+		writeJSON(w, http.StatusBadRequest, wire.LocalJoined{Type: wire.LocalJoinedError, Error: "the body is not what it must be: " + err.Error()})
 		return
 	}
-	_, _ = io.Copy(io.Discard, r.Body) // the end of the connection is noticed only behind the body
-	ctx, gone := context.WithCancel(r.Context())
-	defer gone()
-	lines := &joined{w: w, control: http.NewResponseController(w), gone: gone}
-	err := s.o.Joins.Join(ctx, brought, lines.tell)
+	_, _ = io.Copy(io.Discard, r.Body) // net/http detects a disconnect only after the body is read
+	ctx, cancel := context.WithCancel(r.Context())
+	defer cancel()
+	stream := &joinStream{w: w, control: http.NewResponseController(w), cancel: cancel}
+	err := s.opts.Joins.Join(ctx, request, stream.send)
 	if err == nil {
 		return
 	}
-	s.o.Log.Debug("somebody could not join or stay", "folder", brought.Folder, "err", err)
+	s.opts.Log.Debug("join rejected or ended", "folder", request.Folder, "err", err)
 	last := wire.LocalJoined{Type: wire.LocalJoinedError, Error: err.Error()}
-	if lines.begun {
-		lines.tell(last)
+	if stream.started {
+		stream.send(last)
 		return
 	}
-	answer(w, code(err), last)
+	writeJSON(w, statusCode(err), last)
 }
 
-// joined are the lines of one answer.
-type joined struct {
+// joinStream writes the messages of a join response, one line of JSON each.
+type joinStream struct {
 	w       http.ResponseWriter
 	control *http.ResponseController
-	gone    func() // called when the caller takes no line any more
-	begun   bool
+	cancel  func() // called when a write fails
+	started bool
 }
 
-func (j *joined) tell(line wire.LocalJoined) {
+func (j *joinStream) send(line wire.LocalJoined) {
 	text, err := json.Marshal(line)
-	if err != nil { // plain strings: cannot be
+	if err != nil { // cannot happen: the message holds only strings
 		return
 	}
-	if !j.begun {
-		j.begun = true
+	if !j.started {
+		j.started = true
 		j.w.Header().Set("Content-Type", "application/x-ndjson")
 	}
-	if err = j.control.SetWriteDeadline(time.Now().Add(sendWithin)); err == nil {
+	if err = j.control.SetWriteDeadline(time.Now().Add(writeTimeout)); err == nil {
 		_, err = j.w.Write(append(text, '\n'))
 	}
 	if err == nil {
 		err = j.control.Flush()
 	}
 	if err != nil {
-		j.gone()
+		j.cancel()
 	}
 }
 
-// Reasons why somebody cannot join, or does not stay.
+// Errors returned by Client.Join.
 var (
-	ErrNoJoin = errors.New("the stack that runs is of an older release, and takes nothing in")
-	ErrLost   = errors.New("the supervisor has ended")
-	ErrAway   = errors.New("the supervisor takes nothing any more")
+	ErrNoJoin = /*→ErrJoinUnsupported*/ errors.New("the stack that runs is of an older release, and takes nothing in")
+	ErrLost   = /*→ErrSupervisorExited*/ errors.New("the supervisor has ended")
+	ErrAway   = /*→ErrSupervisorUnavailable*/ errors.New("the supervisor takes nothing any more")
 )
 
-// Refused is what a supervisor says to who cannot join.
+// Refused is the error with which the supervisor rejects or ends a join.
 type Refused struct {
 	Status int
 	Reason string
@@ -90,32 +92,33 @@ type Refused struct {
 
 func (r *Refused) Error() string { return r.Reason }
 
-// Join brings something to the stack, and calls each with every line of the answer. It returns when ctx ends or the supervisor does.
-func (c *Client) Join(ctx context.Context, brought wire.LocalJoin, each func(wire.LocalJoined)) error {
-	body, err := json.Marshal(brought)
+// Join adds apps to the running stack and calls onMessage for each message of the response. The apps stay
+// until Join returns, which it does when ctx is done or the supervisor exits.
+func (c *Client) Join(ctx context.Context, request wire.LocalJoin, onMessage func(wire.LocalJoined)) error {
+	body, err := json.Marshal(request)
 	if err != nil {
-		return fmt.Errorf("encoding what joins: %w", err)
+		return fmt.Errorf("encoding the join request: %w", err)
 	}
-	res, err := c.do(ctx, http.MethodPost, wire.LocalPathJoin, body)
+	resp, err := c.do(ctx, http.MethodPost, wire.LocalPathJoin, body)
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrAway, err)
 	}
-	defer res.Body.Close()
-	switch res.StatusCode {
+	defer resp.Body.Close()
+	switch resp.StatusCode {
 	case http.StatusOK:
 	case http.StatusNotFound:
 		return ErrNoJoin
 	case http.StatusServiceUnavailable:
 		return ErrAway
 	default:
-		var said wire.LocalJoined
-		text, _ := io.ReadAll(io.LimitReader(res.Body, maxBody)) // for people
-		if json.Unmarshal(text, &said) != nil || said.Error == "" {
-			said.Error = fmt.Sprintf("it answered %s: %s", res.Status, bytes.TrimSpace(text))
+		var failure wire.LocalJoined
+		text, _ := io.ReadAll(io.LimitReader(resp.Body, maxBodyBytes)) // only for the error message
+		if json.Unmarshal(text, &failure) != nil || failure.Error == "" {
+			failure.Error = fmt.Sprintf("it answered %s: %s", resp.Status, bytes.TrimSpace(text))
 		}
-		return &Refused{Status: res.StatusCode, Reason: said.Error}
+		return &Refused{Status: resp.StatusCode, Reason: failure.Error}
 	}
-	for decoder := json.NewDecoder(res.Body); ; {
+	for decoder := json.NewDecoder(resp.Body); ; {
 		var line wire.LocalJoined
 		err := decoder.Decode(&line)
 		switch {
@@ -126,6 +129,6 @@ func (c *Client) Join(ctx context.Context, brought wire.LocalJoin, each func(wir
 		case line.Type == wire.LocalJoinedError:
 			return &Refused{Status: http.StatusOK, Reason: line.Error}
 		}
-		each(line)
+		onMessage(line)
 	}
 }

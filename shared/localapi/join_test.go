@@ -12,78 +12,79 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// door lets everybody in whose folder is none of a refusal, and tells when they have gone.
-type door struct {
-	gone chan string
-	lost chan struct{} // closed: the supervisor ends
+// fakeJoins accepts every join except for the directory /busy, and sends a client's directory to left when it
+// disconnects.
+type fakeJoins struct {
+	left     chan string
+	shutdown chan struct{} // closed to simulate the supervisor's exit
 }
 
-func (d *door) Join(ctx context.Context, brought wire.LocalJoin, tell func(wire.LocalJoined)) error {
-	if brought.Folder == "/busy" {
+func (d *fakeJoins) Join(ctx context.Context, request wire.LocalJoin, send func(wire.LocalJoined)) error {
+	if request.Folder == "/busy" {
 		return ErrRuns
 	}
-	tell(wire.LocalJoined{Type: wire.LocalJoinedHere, Names: map[string]string{"shop": brought.Folder}})
+	send(wire.LocalJoined{Type: wire.LocalJoinedHere, Names: map[string]string{"shop": request.Folder}})
 	select {
 	case <-ctx.Done():
-	case <-d.lost:
+	case <-d.shutdown:
 		return errors.New("the stack ends")
 	}
-	d.gone <- brought.Folder
+	d.left <- request.Folder
 	return nil
 }
 
-// TestJoining: a guest stays as long as the connection is open. Members of other releases do not matter.
-func TestJoining(t *testing.T) {
+// The test also checks that unknown fields, as another release may send them, are ignored.
+func TestJoinLastsWhileConnectionIsOpen(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	listener, err := Listen(dir, 0o600)
 	if err != nil {
 		t.Fatal(err)
 	}
-	d := &door{gone: make(chan string, 1), lost: make(chan struct{})}
-	server := New(Options{Backend: nobody{}, Joins: d, Token: "key", Log: testkit.Log(t)})
+	d := &fakeJoins{left: make(chan string, 1), shutdown: make(chan struct{})}
+	server := New(Options{Backend: unusedBackend{}, Joins: d, Token: "key", Log: testkit.Log(t)})
 	ctx, stop := context.WithCancel(t.Context())
-	ended := make(chan error, 1)
-	go func() { ended <- server.Run(ctx, listener) }()
+	runErr := make(chan error, 1)
+	go func() { runErr <- server.Run(ctx, listener) }()
 
 	client := NewClient(dir, "key")
-	here, leave := context.WithCancel(t.Context())
-	err = client.Join(here, wire.LocalJoin{Folder: "/one"}, func(line wire.LocalJoined) {
+	joinCtx, leave := context.WithCancel(t.Context())
+	err = client.Join(joinCtx, wire.LocalJoin{Folder: "/one"}, func(line wire.LocalJoined) {
 		if line.Names["shop"] != "/one" {
-			t.Errorf("told %+v", line)
+			t.Errorf("got message %+v", line)
 		}
 		leave()
 	})
-	if !errors.Is(err, context.Canceled) || <-d.gone != "/one" {
-		t.Errorf("a guest that left: %v", err)
+	if !errors.Is(err, context.Canceled) || <-d.left != "/one" {
+		t.Errorf("after the client left: %v", err)
 	}
 	var refused *Refused
 	if err := client.Join(t.Context(), wire.LocalJoin{Folder: "/busy"}, nil); !errors.As(err, &refused) || refused.Status != http.StatusConflict || refused.Reason != "runs already" {
-		t.Errorf("a refusal: %v", err)
+		t.Errorf("rejected join: %v", err)
 	}
 	body, err := json.Marshal(map[string]any{"folder": "/busy", "of": "a later release"})
 	if err != nil {
 		t.Fatal(err)
 	}
-	answer, err := client.do(t.Context(), http.MethodPost, wire.LocalPathJoin, body)
+	resp, err := client.do(t.Context(), http.MethodPost, wire.LocalPathJoin, body)
 	if err != nil {
 		t.Fatal(err)
 	}
-	_ = answer.Body.Close()
-	if answer.StatusCode != http.StatusConflict {
-		t.Errorf("with a member that is not known: %s", answer.Status)
+	_ = resp.Body.Close()
+	if resp.StatusCode != http.StatusConflict {
+		t.Errorf("with an unknown field: %s", resp.Status)
 	}
-	if err := client.Join(t.Context(), wire.LocalJoin{Folder: "/two"}, func(wire.LocalJoined) { close(d.lost) }); err == nil || !strings.Contains(err.Error(), "the stack ends") {
-		t.Errorf("sent away: %v", err)
+	if err := client.Join(t.Context(), wire.LocalJoin{Folder: "/two"}, func(wire.LocalJoined) { close(d.shutdown) }); err == nil || !strings.Contains(err.Error(), "the stack ends") {
+		t.Errorf("join ended by the supervisor: %v", err)
 	}
 	stop()
-	if err := <-ended; err != nil {
+	if err := <-runErr; err != nil {
 		t.Error(err)
 	}
 	if err := client.Join(t.Context(), wire.LocalJoin{}, nil); !errors.Is(err, ErrAway) {
-		t.Errorf("nobody answers: %v", err)
+		t.Errorf("after the server stopped: %v", err)
 	}
 }
 
-// nobody is a backend that none of this asks.
-type nobody struct{ Backend }
+// unusedBackend is a Backend whose methods must not be called.
+type unusedBackend struct{ Backend }

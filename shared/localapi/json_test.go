@@ -13,8 +13,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// A scaler of one release talks to a runner of another release. The file has each message twice: empty and full.
-func TestTheJSONOfMessagesStays(t *testing.T) {
+// A scaler may talk to an agent of another release, so the encoding must not change. The golden file has each
+// message twice: as its zero value and with every field set.
+func TestMessageJSONIsStable(t *testing.T) {
 	t.Parallel()
 	replica := wire.LocalReplica{
 		Name: "fn-shop-0", Instance: "1-42", PID: 42, Host: "127.0.0.1", Port: 8080, PortReason: "why",
@@ -52,16 +53,16 @@ func TestTheJSONOfMessagesStays(t *testing.T) {
 		},
 		wire.LocalRunStart{Name: "report-1", Job: "report", ID: "1", Epoch: 3, Run: []byte(`{}`)},
 	} {
-		back := reflect.New(reflect.TypeOf(full))
-		empty, emptyErr := json.Marshal(back.Interface())
+		decoded := reflect.New(reflect.TypeOf(full))
+		empty, emptyErr := json.Marshal(decoded.Interface())
 		text, err := json.Marshal(full)
 		if emptyErr != nil || err != nil {
 			t.Fatal(emptyErr, err)
 		}
 		fmt.Fprintf(&all, "%T\n%s\n%s\n", full, empty, text)
-		err = json.Unmarshal(text, back.Interface())
-		if err != nil || !reflect.DeepEqual(back.Elem().Interface(), full) {
-			t.Errorf("%s is read as %+v, %v", text, back.Elem(), err)
+		err = json.Unmarshal(text, decoded.Interface())
+		if err != nil || !reflect.DeepEqual(decoded.Elem().Interface(), full) {
+			t.Errorf("%s is read as %+v, %v", text, decoded.Elem(), err)
 		}
 	}
 	fmt.Fprintln(&all, "events:", wire.LocalEventWorkload, wire.LocalEventDeleted, wire.LocalEventComponent,
@@ -71,6 +72,6 @@ func TestTheJSONOfMessagesStays(t *testing.T) {
 		wire.LocalStarting, wire.LocalReady, wire.LocalNotReady, wire.LocalStopping, wire.LocalBackoff)
 	fmt.Fprintln(&all, "runs:",
 		wire.LocalRunPending, wire.LocalRunRunning, wire.LocalRunRetrying, wire.LocalRunSucceeded, wire.LocalRunFailed)
-	all.Write(ping(7))
+	all.Write(pingLine(7))
 	testkit.Pinned(t, "messages.txt", all.String())
 }

@@ -10,97 +10,99 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Runs runs jobs to their end. Its methods are called from many goroutines; all but Output return at once. Its errors are those of Backend.
+// Runs runs jobs to completion. Its methods must be safe for concurrent use and, except for Output, return
+// immediately. They return the same errors as Backend.
 type Runs interface {
-	// StartRun begins a run, or finds the one that has this name already.
+	// StartRun starts a run, or returns the existing run with the same name.
 	StartRun(request wire.LocalRunStart) (wire.LocalRun, error)
-	// DropRun ends a run where it runs, and forgets it. One that is not there is a success.
+	// DropRun stops a run if it is still running, and forgets it. It succeeds if the run does not exist.
 	DropRun(name string, epoch uint64) error
-	// WatchRuns begins a watch of jobs and runs, UnwatchRuns ends it.
+	// WatchRuns starts a watch of jobs and runs, and UnwatchRuns ends it.
 	WatchRuns() *Watcher
 	UnwatchRuns(watcher *Watcher)
-	// Output writes the last lines that a run has printed, and with follow what it prints from then on, until it ends or ctx does.
+	// Output writes the last lines of a run's output to w. If follow is true, it goes on streaming until the
+	// run ends or ctx is done.
 	Output(ctx context.Context, w io.Writer, name string, lines int, follow bool) error
 }
 
-// maxLines bounds what one reader of output is given to begin with.
-const maxLines = 10_000
+// maxTailLines is the largest value of the tail parameter.
+const maxTailLines = 10_000
 
-func (s *Server) handleRuns(mux *http.ServeMux) {
-	mux.HandleFunc("GET "+wire.LocalPathRuns, s.watch(s.o.Runs.WatchRuns, s.o.Runs.UnwatchRuns))
+func (s *Server) registerRunRoutes(mux *http.ServeMux) {
+	mux.HandleFunc("GET "+wire.LocalPathRuns, s.watchHandler(s.opts.Runs.WatchRuns, s.opts.Runs.UnwatchRuns))
 	mux.HandleFunc("POST "+wire.LocalPathRuns, func(w http.ResponseWriter, r *http.Request) {
 		var request wire.LocalRunStart
-		if !s.read(w, r, &request) {
+		if !s.decodeRequest(w, r, &request) {
 			return
 		}
-		run, err := s.o.Runs.StartRun(request)
+		run, err := s.opts.Runs.StartRun(request)
 		if err != nil {
-			s.refuse(w, r, err)
+			s.writeError(w, r, err)
 			return
 		}
-		answer(w, http.StatusOK, run)
+		writeJSON(w, http.StatusOK, run)
 	})
 	mux.HandleFunc("DELETE "+wire.LocalPathRun, func(w http.ResponseWriter, r *http.Request) {
 		epoch, err := strconv.ParseUint(r.FormValue("epoch"), 10, 64)
 		if err != nil {
-			answer(w, http.StatusBadRequest, wire.LocalScaled{Error: "epoch is missing or no number"})
+			writeJSON(w, http.StatusBadRequest, wire.LocalScaled{Error: "epoch is missing or no number"})
 			return
 		}
-		if err := s.o.Runs.DropRun(r.PathValue("name"), epoch); err != nil {
-			s.refuse(w, r, err)
+		if err := s.opts.Runs.DropRun(r.PathValue("name"), epoch); err != nil {
+			s.writeError(w, r, err)
 			return
 		}
 		w.WriteHeader(http.StatusNoContent)
 	})
-	mux.HandleFunc("GET "+wire.LocalPathRunOutput, s.output(func(r *http.Request, w io.Writer, lines int, follow bool) error {
-		return s.o.Runs.Output(r.Context(), w, r.PathValue("name"), lines, follow)
+	mux.HandleFunc("GET "+wire.LocalPathRunOutput, s.outputHandler(func(r *http.Request, w io.Writer, lines int, follow bool) error {
+		return s.opts.Runs.Output(r.Context(), w, r.PathValue("name"), lines, follow)
 	}))
 }
 
-// output answers with what copyTo copies.
-func (s *Server) output(copyTo func(r *http.Request, w io.Writer, lines int, follow bool) error) http.HandlerFunc {
+// outputHandler returns a handler that streams the log lines that copyTo writes.
+func (s *Server) outputHandler(copyTo func(r *http.Request, w io.Writer, lines int, follow bool) error) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		lines, err := strconv.Atoi(r.FormValue("tail"))
-		if err != nil || lines < 0 || lines > maxLines {
-			answer(w, http.StatusBadRequest, wire.LocalScaled{Error: "tail is no number from 0 to " + strconv.Itoa(maxLines)})
+		if err != nil || lines < 0 || lines > maxTailLines {
+			writeJSON(w, http.StatusBadRequest, wire.LocalScaled{Error: "tail is no number from 0 to " + strconv.Itoa(maxTailLines)})
 			return
 		}
-		out := &output{w: w, control: http.NewResponseController(w)}
+		out := &flushWriter{w: w, control: http.NewResponseController(w)}
 		err = copyTo(r, out, lines, r.FormValue("follow") == "true")
 		switch {
-		case err != nil && !out.begun:
-			s.refuse(w, r, err)
+		case err != nil && !out.started:
+			s.writeError(w, r, err)
 		case err != nil:
-			panic(http.ErrAbortHandler) // the reader learns that this is not all
-		case !out.begun:
-			w.WriteHeader(http.StatusOK) // it has printed nothing
+			panic(http.ErrAbortHandler) // so the client sees that the output is incomplete
+		case !out.started:
+			w.WriteHeader(http.StatusOK) // there is no output
 		}
 	}
 }
 
-// output sends each piece at once, and gives up on a reader that takes none.
-type output struct {
+// flushWriter flushes each write to the client, and fails if the client stops reading.
+type flushWriter struct {
 	w       http.ResponseWriter
 	control *http.ResponseController
-	begun   bool
+	started bool
 }
 
-func (o *output) Write(piece []byte) (int, error) {
-	if !o.begun {
-		o.begun = true
+func (o *flushWriter) Write(p []byte) (int, error) {
+	if !o.started {
+		o.started = true
 		o.w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	}
-	if err := o.control.SetWriteDeadline(time.Now().Add(sendWithin)); err != nil {
+	if err := o.control.SetWriteDeadline(time.Now().Add(writeTimeout)); err != nil {
 		return 0, err
 	}
-	n, err := o.w.Write(piece)
+	n, err := o.w.Write(p)
 	if err == nil {
 		err = o.control.Flush()
 	}
 	return n, err
 }
 
-func (s *Server) refuse(w http.ResponseWriter, r *http.Request, err error) {
-	s.o.Log.Debug("a request was refused", "path", r.URL.Path, "err", err)
-	answer(w, code(err), wire.LocalScaled{Error: err.Error()})
+func (s *Server) writeError(w http.ResponseWriter, r *http.Request, err error) {
+	s.opts.Log.Debug("request rejected", "path", r.URL.Path, "err", err)
+	writeJSON(w, statusCode(err), wire.LocalScaled{Error: err.Error()})
 }

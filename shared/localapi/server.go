@@ -1,5 +1,10 @@
-// Package localapi is both ends of the API in shared/wire/local.go: watch, scale, wake and status over a unix socket. Whoever
-// owns the functions of one machine serves it: bin/local for processes, `scaler docker-driver` for containers.
+// Package localapi implements the server and the client of the agent API, whose messages are defined in
+// shared/wire/local.go. Over a Unix socket, a scaler uses it to watch, scale and wake functions and to run
+// jobs.
+//
+// An agent is the process that starts the replicas on one machine: the local supervisor (bin/local) for
+// processes, or `scaler docker-driver` for containers. An epoch numbers the terms of leading scalers, so that
+// an agent can reject a deposed leader. A revision numbers an agent's events, and makes a change conditional.
 package localapi
 
 import (
@@ -19,110 +24,115 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Limits of one request and of a watch.
+// Limits for requests and watches.
 const (
-	maxBody    = 512 << 10 // a run with its arguments
-	readWithin = 5 * time.Second
-	sendWithin = 5 * time.Second // one event to one watcher
-	pingEvery  = 2 * time.Second
+	maxBodyBytes = 512 << 10 // enough for a run with its arguments
+	readTimeout  = 5 * time.Second
+	writeTimeout = 5 * time.Second // for each write of a streamed response
+	pingInterval = 2 * time.Second
 )
 
-// Reasons why a Backend changes nothing. Each has a status of its own.
+// Errors with which a Backend rejects a request. The comments give the resulting HTTP status.
 var (
-	ErrUnknown  = errors.New("no such function")                  // 404
-	ErrEpoch    = errors.New("an epoch above this one was seen")  // 412
-	ErrConflict = errors.New("the workload has another revision") // 409
-	ErrRuns     = errors.New("runs already")                      // 409
-	ErrInvalid  = errors.New("cannot be asked for")               // 400
-	ErrStopping = errors.New("the supervisor is stopping")        // 503
+	ErrUnknown  = errors.New("no such function")                    // 404
+	ErrEpoch    = errors.New("an epoch above this one was seen")    // 412
+	ErrConflict = errors.New("the workload has another revision")   // 409
+	ErrRuns     = /*→ErrAlreadyRunning*/ errors.New("runs already") // 409
+	ErrInvalid  = errors.New("cannot be asked for")                 // 400
+	ErrStopping = errors.New("the supervisor is stopping")          // 503
 )
 
-// Backend runs the functions. Its methods are called from many goroutines, and all but Output do not wait for what they set off.
+// Backend runs the functions. Its methods must be safe for concurrent use. Except for Output, they return
+// without waiting for the work that they start.
 type Backend interface {
-	// Scale sets a number of replicas under an epoch and a revision. The state there is now goes with an error, too.
+	// Scale sets the replica count if the request's epoch and revision are current. It returns the current
+	// state even with an error.
 	Scale(request wire.LocalScale) (wire.LocalScaled, error)
-	// Wake raises 0 to ReplicasAtStart, at least 1. A function that has replicas already is a success.
+	// Wake scales a function from 0 to ReplicasAtStart, and to at least 1. It succeeds if the function
+	// already has replicas.
 	Wake(request wire.LocalWake) (wire.LocalScaled, error)
-	// Status lists everything there is.
+	// Status lists all components and functions.
 	Status() ([]wire.LocalComponent, []wire.LocalWorkload)
-	// Watch begins a watch, Unwatch ends it.
+	// Watch starts a watch, and Unwatch ends it.
 	Watch() *Watcher
 	Unwatch(watcher *Watcher)
-	// Revision is that of the last event.
+	// Revision returns the revision of the last event.
 	Revision() uint64
-	// Output is as that of Runs, of a replica. An empty name means the newest replica that there is or was.
+	// Output is like Runs.Output, but for a replica. An empty replica name selects the newest one, even if it
+	// has exited.
 	Output(ctx context.Context, w io.Writer, function, replica string, lines int, follow bool) error
 }
 
-// Watcher receives events as lines of JSON. Package ledger makes watchers.
+// Watcher receives events as lines of JSON. Watchers are created by a Feed or by package ledger.
 type Watcher struct {
-	// First is the state at the start of the watch, ending with `synced`.
+	// First holds the state at the start of the watch, and ends with a `synced` event.
 	First [][]byte
 	// Next carries the later changes. The channel is closed when the watcher was too slow, or the watch has ended.
 	Next chan []byte
 }
 
-// Options of a Server. All are required but Runs, Joins, Consumers, Restart and URL.
+// Options configures a Server. Runs, Joins, Consumers, Restart and URL are optional.
 type Options struct {
 	Backend Backend
-	Runs    Runs   // nil: jobs are not run here
-	Joins   Joins  // nil: nobody can bring anything
-	Token   string // what callers must present
-	Name    string // of the stack, told in its status
-	URL     string // of the stack's entry, told in its status; empty: the backend does not know it
+	Runs    Runs   // nil if this agent runs no jobs
+	Joins   Joins  // nil if clients cannot add apps to the stack
+	Token   string // the bearer token that callers must present
+	Name    string // the stack's name, reported in its status
+	URL     string // the stack's entry URL, reported in its status; empty if unknown
 	Log     *slog.Logger
 
-	// Consumers lists what is to be measured now. Nil: nothing is measured here.
+	// Consumers lists the processes whose resource usage is measured. If it is nil, the usage route is
+	// absent.
 	Consumers func(ctx context.Context) []Consumer
 	// Restart serves wire.LocalPathRestart, and returns the errors of Backend. If it is nil, the route is absent.
 	Restart func(request wire.LocalRestart) error
 }
 
-// Server is the API.
+// Server serves the agent API.
 type Server struct {
-	o     Options
+	opts  Options
 	http  *http.Server
-	meter meter
+	meter usageMeter
 }
 
-// New makes a server.
+// New returns a server with the given options.
 func New(o Options) *Server {
-	s := &Server{o: o}
+	s := &Server{opts: o}
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET "+wire.LocalPathWatch, s.watch(o.Backend.Watch, o.Backend.Unwatch))
+	mux.HandleFunc("GET "+wire.LocalPathWatch, s.watchHandler(o.Backend.Watch, o.Backend.Unwatch))
 	mux.HandleFunc("POST "+wire.LocalPathScale, func(w http.ResponseWriter, r *http.Request) {
-		change(s, func(asked wire.LocalScale) (wire.LocalScaled, error) {
-			asked.End = r.URL.Query().Get("end") == "true"
-			return o.Backend.Scale(asked)
+		changeHandler(s, func(request wire.LocalScale) (wire.LocalScaled, error) {
+			request.End = r.URL.Query().Get("end") == "true"
+			return o.Backend.Scale(request)
 		})(w, r)
 	})
-	mux.HandleFunc("POST "+wire.LocalPathWake, change(s, o.Backend.Wake))
-	mux.HandleFunc("GET "+wire.LocalPathStatus, s.status)
-	mux.HandleFunc("GET "+wire.LocalPathOutput, s.output(func(r *http.Request, w io.Writer, lines int, follow bool) error {
+	mux.HandleFunc("POST "+wire.LocalPathWake, changeHandler(s, o.Backend.Wake))
+	mux.HandleFunc("GET "+wire.LocalPathStatus, s.handleStatus)
+	mux.HandleFunc("GET "+wire.LocalPathOutput, s.outputHandler(func(r *http.Request, w io.Writer, lines int, follow bool) error {
 		return o.Backend.Output(r.Context(), w, r.FormValue("function"), r.FormValue("replica"), lines, follow)
 	}))
 	if o.Runs != nil {
-		s.handleRuns(mux)
+		s.registerRunRoutes(mux)
 	}
 	if o.Consumers != nil {
-		mux.HandleFunc("GET "+wire.LocalPathUsage, s.usage)
+		mux.HandleFunc("GET "+wire.LocalPathUsage, s.handleUsage)
 	}
 	if o.Restart != nil {
-		mux.HandleFunc("POST "+wire.LocalPathRestart, change(s, func(request wire.LocalRestart) (wire.LocalScaled, error) {
+		mux.HandleFunc("POST "+wire.LocalPathRestart, changeHandler(s, func(request wire.LocalRestart) (wire.LocalScaled, error) {
 			return wire.LocalScaled{}, o.Restart(request)
 		}))
 	}
 	if o.Joins != nil {
-		mux.HandleFunc("POST "+wire.LocalPathJoin, s.join)
+		mux.HandleFunc("POST "+wire.LocalPathJoin, s.handleJoin)
 	}
 	s.http = &http.Server{
-		Handler: s.authorized(mux), ReadHeaderTimeout: readWithin, IdleTimeout: time.Minute, MaxHeaderBytes: 16 << 10,
+		Handler: s.requireToken(mux), ReadHeaderTimeout: readTimeout, IdleTimeout: time.Minute, MaxHeaderBytes: 16 << 10,
 		ErrorLog: slog.NewLogLogger(o.Log.Handler(), slog.LevelDebug),
 	}
 	return s
 }
 
-// Run serves until ctx ends; then watches are cut.
+// Run serves until ctx is done, and then closes all connections, including open watches.
 func (s *Server) Run(ctx context.Context, listener net.Listener) error {
 	s.http.BaseContext = func(net.Listener) context.Context { return ctx }
 	stop := context.AfterFunc(ctx, func() { _ = s.http.Close() }) // its listener may be closed already
@@ -133,50 +143,50 @@ func (s *Server) Run(ctx context.Context, listener net.Listener) error {
 	return nil
 }
 
-func (s *Server) authorized(next http.Handler) http.Handler {
-	want := []byte("Bearer " + s.o.Token)
+func (s *Server) requireToken(next http.Handler) http.Handler {
+	want := []byte("Bearer " + s.opts.Token)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if subtle.ConstantTimeCompare([]byte(r.Header.Get("Authorization")), want) != 1 {
-			answer(w, http.StatusUnauthorized, wire.LocalScaled{Error: "the token is missing or wrong"})
+			writeJSON(w, http.StatusUnauthorized, wire.LocalScaled{Error: "the token is missing or wrong"})
 			return
 		}
 		next.ServeHTTP(w, r)
 	})
 }
 
-// change decodes a request, applies it and answers with the state there is now.
-func change[T any](s *Server, apply func(T) (wire.LocalScaled, error)) http.HandlerFunc {
+// changeHandler returns a handler that decodes a request, applies it, and responds with the resulting state.
+func changeHandler[T any](s *Server, apply func(T) (wire.LocalScaled, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		var request T
-		if !s.read(w, r, &request) {
+		if !s.decodeRequest(w, r, &request) {
 			return
 		}
 		scaled, err := apply(request)
 		if err != nil {
 			scaled.Error = err.Error()
-			s.o.Log.Debug("a request was refused", "path", r.URL.Path, "err", err)
+			s.opts.Log.Debug("request rejected", "path", r.URL.Path, "err", err)
 		}
-		answer(w, code(err), scaled)
+		writeJSON(w, statusCode(err), scaled)
 	}
 }
 
-// read decodes the body of a request; false: it could not, and the caller has been told.
-func (s *Server) read(w http.ResponseWriter, r *http.Request, into any) bool {
-	// Not the server's ReadTimeout: that would end watches too.
-	if err := http.NewResponseController(w).SetReadDeadline(time.Now().Add(readWithin)); err != nil {
-		s.o.Log.Error("a read deadline cannot be set", "err", err)
+// decodeRequest decodes the JSON body into into. If that fails, it responds with 400 and returns false.
+func (s *Server) decodeRequest(w http.ResponseWriter, r *http.Request, into any) bool {
+	// The server's ReadTimeout is not used, because it would also end watches.
+	if err := http.NewResponseController(w).SetReadDeadline(time.Now().Add(readTimeout)); err != nil {
+		s.opts.Log.Error("failed to set read deadline", "err", err)
 	}
-	decoder := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxBody))
+	decoder := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxBodyBytes))
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(into); err != nil {
-		answer(w, http.StatusBadRequest, wire.LocalScaled{Error: "the body is not what it must be: " + err.Error()})
+		writeJSON(w, http.StatusBadRequest, wire.LocalScaled{Error: "the body is not what it must be: " + err.Error()})
 		return false
 	}
 	return true
 }
 
-// code is the status of a refusal.
-func code(err error) int {
+// statusCode returns the HTTP status for an error from the Backend.
+func statusCode(err error) int {
 	switch {
 	case err == nil:
 		return http.StatusOK
@@ -194,33 +204,34 @@ func code(err error) int {
 	return http.StatusInternalServerError
 }
 
-func (s *Server) status(w http.ResponseWriter, _ *http.Request) {
-	components, workloads := s.o.Backend.Status()
-	answer(w, http.StatusOK, wire.LocalStatus{
-		Name: s.o.Name, URL: s.o.URL, Components: append([]wire.LocalComponent{}, components...),
+func (s *Server) handleStatus(w http.ResponseWriter, _ *http.Request) {
+	components, workloads := s.opts.Backend.Status()
+	writeJSON(w, http.StatusOK, wire.LocalStatus{
+		Name: s.opts.Name, URL: s.opts.URL, Components: append([]wire.LocalComponent{}, components...),
 		Workloads: append([]wire.LocalWorkload{}, workloads...),
 	})
 }
 
-func answer(w http.ResponseWriter, status int, body any) {
+func writeJSON(w http.ResponseWriter, status int, body any) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(status)
-	_ = json.NewEncoder(w).Encode(body) // a caller that has gone needs no answer
+	_ = json.NewEncoder(w).Encode(body) // fails only if the client has disconnected
 }
 
-// watch sends the state and then every change, one line each, until the caller goes, falls behind, or the server ends.
-func (s *Server) watch(begin func() *Watcher, end func(*Watcher)) http.HandlerFunc {
+// watchHandler returns a handler that streams the current state and then every change, one event per line,
+// until the client disconnects or falls behind, or the server stops.
+func (s *Server) watchHandler(begin func() *Watcher, end func(*Watcher)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		watcher := begin()
 		defer end(watcher)
-		s.send(w, r, watcher)
+		s.streamEvents(w, r, watcher)
 	}
 }
 
-func (s *Server) send(w http.ResponseWriter, r *http.Request, watcher *Watcher) {
+func (s *Server) streamEvents(w http.ResponseWriter, r *http.Request, watcher *Watcher) {
 	control := http.NewResponseController(w)
 	send := func(lines ...[]byte) error {
-		if err := control.SetWriteDeadline(time.Now().Add(sendWithin)); err != nil {
+		if err := control.SetWriteDeadline(time.Now().Add(writeTimeout)); err != nil {
 			return fmt.Errorf("setting the deadline: %w", err)
 		}
 		if _, err := io.Copy(w, bytes.NewReader(bytes.Join(lines, nil))); err != nil {
@@ -233,8 +244,8 @@ func (s *Server) send(w http.ResponseWriter, r *http.Request, watcher *Watcher) 
 		return
 	}
 	watcher.First = nil
-	quiet := time.NewTimer(pingEvery)
-	defer quiet.Stop()
+	pingTimer := time.NewTimer(pingInterval)
+	defer pingTimer.Stop()
 	for {
 		var line []byte
 		select {
@@ -245,17 +256,17 @@ func (s *Server) send(w http.ResponseWriter, r *http.Request, watcher *Watcher) 
 				return
 			}
 			line = next
-		case <-quiet.C:
-			line = ping(s.o.Backend.Revision())
+		case <-pingTimer.C:
+			line = pingLine(s.opts.Backend.Revision())
 		}
 		if send(line) != nil {
 			return
 		}
-		quiet.Reset(time.Until(notify.Due(pingEvery)))
+		pingTimer.Reset(time.Until(notify.Due(pingInterval)))
 	}
 }
 
-// ping is the line that says nothing but that the watch lives.
-func ping(revision uint64) []byte {
+// pingLine returns the keep-alive event that is sent on an idle watch.
+func pingLine(revision uint64) []byte {
 	return fmt.Appendf(nil, `{"type":%q,"revision":%d}`+"\n", wire.LocalEventPing, revision)
 }

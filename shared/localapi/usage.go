@@ -10,94 +10,95 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Bounds of one measurement. Where more runs than mostReadings, the consumers take turns, and the others count with
-// their last reading.
+// Limits of one measurement. If there are more than maxReadingsPerRound consumers, they are read in rotation,
+// and the others contribute their previous reading.
 const (
-	mostReadings  = 32
-	measureWithin = 3 * time.Second
+	maxReadingsPerRound = 32
+	measureTimeout      = 3 * time.Second
 )
 
-// Consumer is a ready replica, or a program of SlimFaas.
+// Consumer is a process or container whose resource usage is measured: a ready replica, or a SlimFaas
+// component.
 type Consumer struct {
-	ID          string // differs between two lives
-	Function    string // empty: a program of SlimFaas
+	ID          string // changes when the consumer restarts
+	Function    string // empty for a SlimFaas component
 	KeepsMemory bool   // as in wire.LocalUse
-	// Read is called beside the Read of other consumers.
+	// Read returns the current usage. It is called concurrently with the Read of other consumers.
 	Read func(ctx context.Context) (Reading, error)
 }
 
-// Reading is what a Consumer uses at one moment.
+// Reading is a Consumer's resource usage at one moment.
 type Reading struct {
 	At        time.Time
 	Memory    int64         // in bytes
-	Processor time.Duration // since the consumer began
+	Processor time.Duration // CPU time used since the consumer started
 }
 
-// meter turns readings into uses. It does nothing unless somebody asks.
-type meter struct {
-	mu       sync.Mutex // held during a measurement
-	round    int
-	accounts map[string]*account // by the ID of the consumer
+// usageMeter computes memory and CPU usage from successive readings. It measures only on request.
+type usageMeter struct {
+	mu        sync.Mutex // held during a measurement
+	round     int
+	consumers map[string]*consumerState // by the ID of the consumer
 }
 
-// account is what is known of one consumer.
-type account struct {
-	round int     // in which it had its last turn
-	last  Reading // zero: there is none
-	cores float64 // between the last two readings; below 0: not known
+// consumerState holds the latest measurements of one consumer.
+type consumerState struct {
+	lastRound int     // the round in which it was last read
+	last      Reading // zero before the first reading
+	cores     float64 // CPU usage between the last two readings; negative if unknown
 }
 
-func (s *Server) usage(w http.ResponseWriter, r *http.Request) {
-	ctx, cancel := context.WithTimeout(r.Context(), measureWithin)
+func (s *Server) handleUsage(w http.ResponseWriter, r *http.Request) {
+	ctx, cancel := context.WithTimeout(r.Context(), measureTimeout)
 	defer cancel()
-	answer(w, http.StatusOK, s.meter.measure(ctx, s.o.Consumers(ctx)))
+	writeJSON(w, http.StatusOK, s.meter.measure(ctx, s.opts.Consumers(ctx)))
 }
 
-// measure reads the consumers that have waited longest, and forgets those that are gone.
-func (m *meter) measure(ctx context.Context, all []Consumer) wire.LocalUsage {
+// measure reads the least recently read consumers, forgets those that no longer exist, and returns the usage.
+func (m *usageMeter) measure(ctx context.Context, all []Consumer) wire.LocalUsage {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.round++
-	accounts := make(map[string]*account, len(all))
+	states := make(map[string]*consumerState, len(all))
 	for _, c := range all {
-		accounts[c.ID] = m.accounts[c.ID]
-		if accounts[c.ID] == nil {
-			accounts[c.ID] = &account{cores: -1}
+		states[c.ID] = m.consumers[c.ID]
+		if states[c.ID] == nil {
+			states[c.ID] = &consumerState{cores: -1}
 		}
 	}
-	m.accounts = accounts
-	slices.SortStableFunc(all, func(a, b Consumer) int { return accounts[a.ID].round - accounts[b.ID].round })
-	var reading sync.WaitGroup
-	for _, c := range all[:min(len(all), mostReadings)] {
-		a := accounts[c.ID]
-		a.round = m.round
-		reading.Go(func() {
-			// A consumer may have ended this moment, and some systems tell nothing: neither is a fault.
+	m.consumers = states
+	slices.SortStableFunc(all, func(a, b Consumer) int { return states[a.ID].lastRound - states[b.ID].lastRound })
+	var wg sync.WaitGroup
+	for _, c := range all[:min(len(all), maxReadingsPerRound)] {
+		a := states[c.ID]
+		a.lastRound = m.round
+		wg.Go(func() {
+			// Failures are expected: the consumer may just have exited, and some systems report no usage.
 			if now, err := c.Read(ctx); err == nil && now.Memory > 0 {
-				a.take(now)
+				a.record(now)
 			}
 		})
 	}
-	reading.Wait()
-	return m.sum(all)
+	wg.Wait()
+	return m.aggregate(all)
 }
 
-func (a *account) take(now Reading) {
-	// The time of the processor falls when a process ends that nobody of its family has waited for.
+func (a *consumerState) record(now Reading) {
+	// CPU time can decrease, when a process exits without being reaped by one of the consumer's processes.
 	if !a.last.At.IsZero() && now.At.After(a.last.At) && now.Processor >= a.last.Processor {
 		a.cores = float64(now.Processor-a.last.Processor) / float64(now.At.Sub(a.last.At))
 	}
 	a.last = now
 }
 
-// total adds accounts up.
-type total struct {
+// usageTotal sums the usage of several consumers, and counts how many of them have each value.
+type usageTotal struct {
 	wire.LocalUse
-	all, withMemory, withCores int
+	count, withMemory, withCores int
 }
 
-func (t *total) add(a *account) {
-	t.all++
+func (t *usageTotal) add(a *consumerState) {
+	t.count++
 	if a.last.Memory > 0 {
 		t.Memory += a.last.Memory
 		t.withMemory++
@@ -108,22 +109,22 @@ func (t *total) add(a *account) {
 	}
 }
 
-// sum is the mean of the replicas of each function, and the sum of our own programs. A sum that lacks a part is not
-// told.
-func (m *meter) sum(all []Consumer) wire.LocalUsage {
-	totals := map[string]total{}
+// aggregate returns the mean usage per replica of each function, and the total of the SlimFaas components.
+// The total is reported only if it covers every component.
+func (m *usageMeter) aggregate(all []Consumer) wire.LocalUsage {
+	totals := map[string]usageTotal{}
 	for _, c := range all {
 		t := totals[c.Function]
-		t.add(m.accounts[c.ID])
+		t.add(m.consumers[c.ID])
 		t.KeepsMemory = c.KeepsMemory
 		totals[c.Function] = t
 	}
 	usage := wire.LocalUsage{Replicas: map[string]wire.LocalUse{}}
 	for function, t := range totals {
 		switch {
-		case function == "" && t.withCores == t.all:
+		case function == "" && t.withCores == t.count:
 			usage.Own = t.LocalUse
-		case function == "" && t.withMemory == t.all:
+		case function == "" && t.withMemory == t.count:
 			usage.Own = wire.LocalUse{Memory: t.Memory, Cores: -1}
 		case function != "" && t.withMemory > 0:
 			mean := wire.LocalUse{Memory: t.Memory / int64(t.withMemory), Cores: -1, KeepsMemory: t.KeepsMemory}

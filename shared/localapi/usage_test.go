@@ -12,8 +12,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// steady is a consumer of which each reading is a second later than the one before.
-func steady(id, function string, memory int64, cores float64) Consumer {
+// steadyConsumer returns a consumer with constant usage, whose readings are one second apart.
+func steadyConsumer(id, function string, memory int64, cores float64) Consumer {
 	now := Reading{At: time.Unix(1, 0), Memory: memory, Processor: time.Hour}
 	return Consumer{ID: id, Function: function, Read: func(context.Context) (Reading, error) {
 		now.At, now.Processor = now.At.Add(time.Second), now.Processor+time.Duration(cores*float64(time.Second))
@@ -21,18 +21,18 @@ func steady(id, function string, memory int64, cores float64) Consumer {
 	}}
 }
 
-func silent(id, function string) Consumer {
+func failingConsumer(id, function string) Consumer {
 	return Consumer{ID: id, Function: function, Read: func(context.Context) (Reading, error) {
 		return Reading{}, errors.New("it has ended")
 	}}
 }
 
-func TestReplicasAreAveragedAndOurProgramsAddedUp(t *testing.T) {
+func TestUsageAveragesReplicasAndSumsComponents(t *testing.T) {
 	t.Parallel()
-	var m meter
+	var m usageMeter
 	all := []Consumer{
-		steady("a", "shop", 100, 1), steady("b", "shop", 300, 0.5), silent("c", "shop"), silent("d", "blog"),
-		steady("edge", "", 10, 0.25), steady("queue", "", 20, 0.25),
+		steadyConsumer("a", "shop", 100, 1), steadyConsumer("b", "shop", 300, 0.5), failingConsumer("c", "shop"), failingConsumer("d", "blog"),
+		steadyConsumer("edge", "", 10, 0.25), steadyConsumer("queue", "", 20, 0.25),
 	}
 	expect := func(when string, shop, own wire.LocalUse) {
 		t.Helper()
@@ -43,20 +43,20 @@ func TestReplicasAreAveragedAndOurProgramsAddedUp(t *testing.T) {
 	}
 	expect("at first", wire.LocalUse{Memory: 200, Cores: -1}, wire.LocalUse{Memory: 30, Cores: -1})
 	expect("then", wire.LocalUse{Memory: 200, Cores: 0.75}, wire.LocalUse{Memory: 30, Cores: 0.5})
-	all = append(all, steady("e", "shop", 500, 2), silent("scaler", ""))
-	expect("with a new replica and a silent program", wire.LocalUse{Memory: 300, Cores: 0.75}, wire.LocalUse{})
-	if got := m.measure(t.Context(), nil); len(got.Replicas) > 0 || len(m.accounts) > 0 {
-		t.Errorf("nothing runs, and there are %+v and %d accounts", got, len(m.accounts))
+	all = append(all, steadyConsumer("e", "shop", 500, 2), failingConsumer("scaler", ""))
+	expect("with a new replica and an unreadable component", wire.LocalUse{Memory: 300, Cores: 0.75}, wire.LocalUse{})
+	if got := m.measure(t.Context(), nil); len(got.Replicas) > 0 || len(m.consumers) > 0 {
+		t.Errorf("without consumers: got usage %+v and %d remembered consumers", got, len(m.consumers))
 	}
 }
 
-func TestManyReplicasTakeTurns(t *testing.T) {
+func TestManyConsumersAreReadInRotation(t *testing.T) {
 	t.Parallel()
-	var m meter
+	var m usageMeter
 	var readings atomic.Int64
 	for round := 1; round <= 3; round++ {
 		var all []Consumer
-		for i := range 3 * mostReadings {
+		for i := range 3 * maxReadingsPerRound {
 			name := strconv.Itoa(i)
 			all = append(all, Consumer{ID: name, Function: name, Read: func(context.Context) (Reading, error) {
 				readings.Add(1)
@@ -64,7 +64,7 @@ func TestManyReplicasTakeTurns(t *testing.T) {
 			}})
 		}
 		known := len(m.measure(t.Context(), all).Replicas)
-		if read := readings.Swap(0); read != mostReadings || known != round*mostReadings {
+		if read := readings.Swap(0); read != maxReadingsPerRound || known != round*maxReadingsPerRound {
 			t.Errorf("round %d: %d readings, and %d functions are known", round, read, known)
 		}
 	}

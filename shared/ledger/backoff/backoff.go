@@ -1,27 +1,30 @@
-// Package backoff says how long a runner pauses after a crash or a failure. The package is pure.
+// Package backoff computes how long an agent waits before it retries after a crash or failure. It has no side
+// effects.
 package backoff
 
 import "time"
 
 const (
-	// Settled is how long a replica must live until the earlier crashes are forgotten.
-	Settled = 10 * time.Second
-	// longest bounds a pause, as in the original SlimFaas.
-	longest = 30 * time.Second
+	// ResetAfter is how long a replica must stay up for its earlier crashes to be forgotten.
+	Settled = /*→ResetAfter*/ 10 * time.Second
+	// maxDelay caps the delay, as in SlimFaas for .NET.
+	maxDelay = 30 * time.Second
 )
 
-// Pause is the wait after so many failures in a row: none after 0, then 1 s, doubling to half a minute.
-func Pause(failures int) time.Duration {
+// Delay returns the wait after the given number of consecutive failures: none after 0, then 1 s, doubling up
+// to 30 s.
+func Pause /*→Delay*/ (failures int) time.Duration {
 	if failures <= 0 {
 		return 0
 	}
-	return min(longest, time.Second<<min(failures-1, 10))
+	return min(maxDelay, time.Second<<min(failures-1, 10))
 }
 
-// Crashes counts one more crash of a replica that has lived so long. The result is the number of crashes in a row.
-func Crashes(before int, lived time.Duration) int {
-	if lived > Settled {
+// Crashes returns the number of consecutive crashes, given the previous number and the uptime of the replica
+// that has just crashed.
+func Crashes(previous int, uptime time.Duration) int {
+	if uptime > Settled {
 		return 1
 	}
-	return before + 1
+	return previous + 1
 }

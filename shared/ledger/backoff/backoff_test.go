@@ -16,11 +16,11 @@ func TestBackoffDoublesToHalfAMinute(t *testing.T) {
 	}
 }
 
-func TestALifeOfMoreThanTenSecondsForgetsEarlierCrashes(t *testing.T) {
+func TestCrashCountResetsAfterTenSecondsOfUptime(t *testing.T) {
 	t.Parallel()
-	for lived, want := range map[time.Duration]int{0: 4, 10 * time.Second: 4, 10*time.Second + 1: 1} {
-		if got := backoff.Crashes(3, lived); got != want {
-			t.Errorf("the crash after a life of %v has the number %d, want %d", lived, got, want)
+	for uptime, want := range map[time.Duration]int{0: 4, 10 * time.Second: 4, 10*time.Second + 1: 1} {
+		if got := backoff.Crashes(3, uptime); got != want {
+			t.Errorf("crash count after an uptime of %v = %d, want %d", uptime, got, want)
 		}
 	}
 }
