@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestParseTakesTheCanonicalFormOnly(t *testing.T) {
+func TestParseAcceptsOnlyCanonicalForm(t *testing.T) {
 	t.Parallel()
 	id, err := New()
 	if err != nil {
@@ -17,12 +17,12 @@ func TestParseTakesTheCanonicalFormOnly(t *testing.T) {
 		}
 	}
 	if id.String() != strings.ToLower(id.String()) || id[6]>>4 != 7 {
-		t.Errorf("%s is no lower-case UUIDv7", id)
+		t.Errorf("%s is not a lower-case UUIDv7", id)
 	}
 	for _, text := range []string{"", "x", strings.ReplaceAll(id.String(), "-", ""), "{" + id.String() + "}",
 		"urn:uuid:" + id.String(), id.String()[:35] + "g"} {
 		if _, err := Parse(text); err == nil {
-			t.Errorf("%q was taken for an id", text)
+			t.Errorf("Parse(%q) succeeded, want an error", text)
 		}
 	}
 }

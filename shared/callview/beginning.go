@@ -4,19 +4,19 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// Numbers of the fields in wire.StoredRequest, which stand in this order.
+// Protobuf field numbers of wire.StoredRequest. The fields are encoded in this order.
 const (
-	numberMethod = 1
-	numberPath   = 2
-	numberQuery  = 3
+	fieldMethod = 1
+	fieldPath   = 2
+	fieldQuery  = 3
 )
 
-// Beginning reads the method and the path with its query from the first bytes of a stored request. A path that goes on behind them ends
-// in "…". Both are empty if there is nothing to read.
-func Beginning(stored []byte) (method, path string) {
+// ParseRequestPrefix extracts the method and the path with its query from the first bytes of an encoded
+// wire.StoredRequest. A truncated path ends in "…". Both results are empty if stored cannot be parsed.
+func Beginning /*→ParseRequestPrefix*/ (stored []byte) (method, path string) {
 	for len(stored) > 0 {
-		number, kind, n := protowire.ConsumeTag(stored)
-		if n < 0 || kind != protowire.BytesType || number > numberQuery {
+		number, wireType, n := protowire.ConsumeTag(stored)
+		if n < 0 || wireType != protowire.BytesType || number > fieldQuery {
 			break
 		}
 		stored = stored[n:]
@@ -25,18 +25,18 @@ func Beginning(stored []byte) (method, path string) {
 			break
 		}
 		stored = stored[n:]
-		cut := size > uint64(len(stored))
+		truncated := size > uint64(len(stored))
 		text := string(stored[:min(size, uint64(len(stored)))])
 		stored = stored[len(text):]
-		if cut {
+		if truncated {
 			text += "…"
 		}
 		switch number {
-		case numberMethod:
+		case fieldMethod:
 			method = text
-		case numberPath:
+		case fieldPath:
 			path = text
-		case numberQuery:
+		case fieldQuery:
 			path += "?" + text
 		}
 	}

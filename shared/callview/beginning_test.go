@@ -10,7 +10,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-func TestBeginningOfAStoredRequest(t *testing.T) {
+func TestParseRequestPrefix(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		request      *wire.StoredRequest
@@ -30,6 +30,6 @@ func TestBeginningOfAStoredRequest(t *testing.T) {
 		}
 	}
 	if method, path := callview.Beginning([]byte{0x0a, 0xff}); method != "" || path != "" {
-		t.Errorf("of nonsense: %q %q", method, path)
+		t.Errorf("malformed input: got %q %q, want empty strings", method, path)
 	}
 }

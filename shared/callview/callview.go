@@ -1,4 +1,5 @@
-// Package callview is an async call as callers and operators read it in JSON. Edges and the queue answer with it.
+// Package callview defines the JSON representation of an async call, which both the edge and the queue return
+// to callers and operators.
 package callview
 
 import (
@@ -8,7 +9,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Status is the object of /async-calls; null is unknown.
+// Status is the state of a call as returned by /async-calls. Unknown values are null. Tries counts attempts.
 type Status struct {
 	ID         string  `json:"Id"`
 	Function   string  `json:"Function"`
@@ -23,7 +24,7 @@ type Status struct {
 	LastError  *string `json:"LastError"`
 }
 
-// States are the names that people read.
+// States maps call states to their names in the API.
 var States = map[wire.CallState]string{
 	wire.CallState_CALL_STATE_QUEUED:    "Queued",
 	wire.CallState_CALL_STATE_RUNNING:   "Running",
@@ -34,24 +35,24 @@ var States = map[wire.CallState]string{
 	wire.CallState_CALL_STATE_CANCELLED: "Cancelled",
 }
 
-// Line is a call as operators see it.
+// Line is an entry in the list of calls that operators see. It adds details of the request to Status.
 type Line struct {
 	Status
-	// Method and Path are those of the request; empty: it is not kept any more.
+	// Method and Path are empty if the request is no longer stored.
 	Method  string `json:"Method"`
 	Path    string `json:"Path"`
-	Size    uint64 `json:"Size"`    // of the request in bytes, with its headers
-	Replica string `json:"Replica"` // that has the call now; empty: none
+	Size    uint64 `json:"Size"`    // size of the request in bytes, including its header
+	Replica string `json:"Replica"` // the replica that is processing the call, if any
 }
 
-// LineOf a call that the queue has described.
+// LineOf converts the queue's description of a call to a Line.
 func LineOf(id callid.ID, c *wire.Call) Line {
 	line := Line{Status: StatusOf(id, c), Size: c.GetSize(), Replica: c.GetReplica()}
 	line.Method, line.Path = Beginning(c.GetBeginning())
 	return line
 }
 
-// StatusOf a call that the queue has described.
+// StatusOf converts the queue's description of a call to a Status.
 func StatusOf(id callid.ID, c *wire.Call) Status {
 	s := Status{
 		ID: id.String(), Function: c.GetFunction(), State: States[c.GetState()],
@@ -68,8 +69,8 @@ func StatusOf(id callid.ID, c *wire.Call) Status {
 	return s
 }
 
-// Instant is RFC 3339 in UTC with milliseconds; nil for 0.
-func Instant(unixMs int64) *string {
+// FormatTime formats Unix milliseconds as RFC 3339 in UTC. It returns nil for 0.
+func Instant /*→FormatTime*/ (unixMs int64) *string {
 	if unixMs == 0 {
 		return nil
 	}

@@ -1,13 +1,15 @@
-// Package cron says when a schedule of five fields is due, in a time zone whose clocks change.
+// Package cron parses five-field cron expressions and computes when they fire, taking daylight saving time
+// into account.
 //
-// The fields are minute, hour, day of the month, month and day of the week. The grammar is the one that existing schedules are written
-// in: lists of `*`, `a` and `a-b`, each with an optional `/n`. Months and days of the week have names, too (JAN, MON-FRI), `?` is a `*`
-// for a day, and @hourly, @daily, @weekly, @monthly and @yearly are whole schedules. Where both days are restricted, either one is enough,
-// as in Kubernetes; Vixie's cron wants both where one of them begins with *.
+// The fields are minute, hour, day of month, month and day of week. Each is a list of `*`, `a` and `a-b`,
+// each with an optional `/n`. Months and days of the week may be given by name (JAN, MON-FRI), `?` means `*`
+// in a day field, and @hourly, @daily, @weekly, @monthly and @yearly replace the whole expression. If both
+// day fields are restricted, a match of either is enough, as in Kubernetes; Vixie cron requires both if one
+// of them starts with `*`.
 //
-// Clocks change twice a year in many zones. A schedule that names its hours (`30 2 * * *`) is due once a day all the same: a time that the
-// clocks skip is due right after the gap, and one that comes twice is due the first time. A schedule whose hour field begins with `*` is
-// due in every real hour.
+// A schedule with fixed hours (`30 2 * * *`) fires once a day even when the clocks change: a skipped time
+// fires right after the gap, and a repeated time fires on its first occurrence. A schedule whose hour field
+// starts with `*` fires in every hour that really passes.
 package cron
 
 import (
@@ -22,20 +24,21 @@ import (
 	"github.com/robfig/cron/v3"
 )
 
-// everyValue marks a field that is exactly `*` for the library: such a day does not make the other day optional.
-const everyValue = 1 << 63
+// starBit tells the cron library that a field is exactly `*`. If one day field has it, only the other day
+// field is considered.
+const starBit = 1 << 63
 
-// Schedule is a parsed schedule. The zero value is never due; use Parse.
+// Schedule is a parsed cron expression with its time zone. The zero value never fires; use Parse.
 type Schedule struct {
-	wall      cron.SpecSchedule // over wall clocks, written as if they were UTC
-	zone      *time.Location
-	everyHour bool // the hour field begins with `*`
+	spec   cron.SpecSchedule // evaluated on local times, written as if they were UTC
+	zone   *time.Location
+	hourly bool // the hour field begins with `*`
 }
 
-// ErrNever is the error of a schedule that has no instant, such as 31 February.
+// ErrNever is returned for a schedule that never fires, such as one for 31 February.
 var ErrNever = errors.New("no date matches")
 
-// FieldError says which field cannot be used, and why.
+// FieldError describes an invalid field of a cron expression.
 type FieldError struct {
 	Field string // such as "hour"
 	Text  string // as written
@@ -46,27 +49,28 @@ func (e *FieldError) Error() string {
 	return fmt.Sprintf("%s %q: expected %s", e.Field, e.Text, e.Want)
 }
 
-// ZoneError is the error of a zone that is not in the IANA database.
+// ZoneError is returned for a time zone that is not in the IANA database.
 type ZoneError struct{ Zone string }
 
 func (e *ZoneError) Error() string {
 	return fmt.Sprintf("time zone %q: expected a name of the IANA database, such as Europe/Paris", e.Zone)
 }
 
-// Parse reads five fields and the name of a time zone; an empty zone means UTC. The errors are a *FieldError, a *ZoneError, ErrNever, or
-// say that there are not five fields.
+// Parse parses a cron expression for the named time zone; an empty zone means UTC. The error is a *FieldError
+// or a *ZoneError, wraps ErrNever, or reports a wrong number of fields.
 func Parse(fields, zone string) (Schedule, error) {
 	texts := strings.Fields(fields)
-	if len(texts) == 1 && named[strings.ToLower(texts[0])] != "" {
-		texts = strings.Fields(named[strings.ToLower(texts[0])])
+	if len(texts) == 1 && macros[strings.ToLower(texts[0])] != "" {
+		texts = strings.Fields(macros[strings.ToLower(texts[0])])
 	}
-	if len(texts) != len(grammar) {
+	if len(texts) != len(fieldSpecs) {
 		return Schedule{}, fmt.Errorf("schedule %q has %d fields: expected 5, minute hour day-of-month month day-of-week, or @daily and the like", fields, len(texts))
 	}
-	var bits [len(grammar)]uint64
+	var bits [len(fieldSpecs)]uint64
 	for i, text := range texts {
 		var err error
-		if bits[i], err = grammar[i].parse(text); err != nil {
+		bits[i], err = fieldSpecs[i].parse(text)
+		if err != nil {
 			return Schedule{}, err
 		}
 	}
@@ -75,93 +79,94 @@ func Parse(fields, zone string) (Schedule, error) {
 		return Schedule{}, err
 	}
 	schedule := Schedule{
-		wall:      cron.SpecSchedule{Second: 1, Minute: bits[0], Hour: bits[1], Dom: bits[2], Month: bits[3], Dow: bits[4], Location: time.UTC},
-		zone:      location,
-		everyHour: strings.HasPrefix(texts[1], "*"),
+		spec:   cron.SpecSchedule{Second: 1, Minute: bits[0], Hour: bits[1], Dom: bits[2], Month: bits[3], Dow: bits[4], Location: time.UTC},
+		zone:   location,
+		hourly: strings.HasPrefix(texts[1], "*"),
 	}
 	// The library gives up after five years. 29 February may be eight years away, but only once a century.
-	if schedule.wall.Next(time.Date(2024, 1, 1, 0, 0, 0, 0, time.UTC)).IsZero() {
+	if schedule.spec.Next(time.Date(2024, 1, 1, 0, 0, 0, 0, time.UTC)).IsZero() {
 		return Schedule{}, fmt.Errorf("schedule %q is never due: %w", fields, ErrNever)
 	}
 	return schedule, nil
 }
 
-// zones that were loaded, by name. Reading one takes longer than all the rest of a schedule.
-var zones = struct {
+// zoneCache holds the loaded time zones by name, because loading one takes longer than the rest of parsing.
+var zoneCache = struct {
 	sync.Mutex
 
 	loaded map[string]*time.Location
 }{loaded: map[string]*time.Location{}}
 
-// maxZones are kept: more than there are, for a zone can be written in several ways.
-const maxZones = 1_000
+// maxCachedZones bounds zoneCache. It exceeds the number of zones, because a zone's name can be spelled in
+// several ways.
+const maxCachedZones = 1_000
 
 func loadZone(name string) (*time.Location, error) {
 	if name == "" {
 		return time.UTC, nil
 	}
-	zones.Lock()
-	defer zones.Unlock()
-	if known := zones.loaded[name]; known != nil {
+	zoneCache.Lock()
+	defer zoneCache.Unlock()
+	if known := zoneCache.loaded[name]; known != nil {
 		return known, nil
 	}
-	// "Local" differs from machine to machine, and LoadLocation takes no part of a path for a zone.
+	// "Local" is rejected because it differs between machines. LoadLocation itself rejects path traversal.
 	location, err := time.LoadLocation(name)
 	if err != nil || name == "Local" {
 		return nil, &ZoneError{Zone: name}
 	}
-	if len(zones.loaded) < maxZones {
-		zones.loaded[name] = location
+	if len(zoneCache.loaded) < maxCachedZones {
+		zoneCache.loaded[name] = location
 	}
 	return location, nil
 }
 
-// named are the schedules that have a name, as in a CronJob.
-var named = map[string]string{
+// macros maps the predefined schedules of a Kubernetes CronJob to their expressions.
+var macros = map[string]string{
 	"@yearly": "0 0 1 1 *", "@annually": "0 0 1 1 *", "@monthly": "0 0 1 * *", "@weekly": "0 0 * * 0",
 	"@daily": "0 0 * * *", "@midnight": "0 0 * * *", "@hourly": "0 * * * *",
 }
 
-// field is the range of one of the five fields, and the names of its values.
+// field describes one of the five cron fields: its range and the names of its values.
 type field struct {
-	name        string
-	least, most int
-	names       string // of three letters each, from least on
+	name     string
+	min, max int
+	names    string // concatenated three-letter names, starting with that of min
 }
 
-var grammar = [5]field{
+var fieldSpecs = [5]field{
 	{"minute", 0, 59, ""}, {"hour", 0, 23, ""}, {"day of month", 1, 31, ""},
 	{"month", 1, 12, "JANFEBMARAPRMAYJUNJULAUGSEPOCTNOVDEC"}, {"day of week", 0, 7, "SUNMONTUEWEDTHUFRISAT"},
 }
 
-// day says whether the field is one of the two for days, of which `?` leaves one open.
-func (f field) day() bool { return f.weekday() || f.most == 31 }
+// isDay reports whether f is the day of month or the day of week, in which `?` is allowed.
+func (f field) isDay() bool { return f.isWeekday() || f.max == 31 }
 
-// value reads a number, or a name.
-func (f field) value(text string) (int, bool) {
+// parseValue parses a number or a three-letter name.
+func (f field) parseValue(text string) (int, bool) {
 	if len(text) == 3 {
 		if at := strings.Index(f.names, strings.ToUpper(text)); at >= 0 && at%3 == 0 {
-			return f.least + at/3, true
+			return f.min + at/3, true
 		}
 	}
-	return digits(text)
+	return parseDigits(text)
 }
 
-func (f field) weekday() bool { return f.most == 7 }
+func (f field) isWeekday() bool { return f.max == 7 }
 
-// parse returns a bit for each value that the field allows.
+// parse returns a bit set of the values that text selects.
 func (f field) parse(text string) (uint64, error) {
-	if text == "?" && f.day() {
+	if text == "?" && f.isDay() {
 		text = "*"
 	}
 	var bits uint64
 	for part := range strings.SplitSeq(text, ",") {
-		first, last, step, ok := f.values(part)
+		first, last, step, ok := f.parseRange(part)
 		if !ok {
-			return 0, &FieldError{Field: f.name, Text: text, Want: f.want()}
+			return 0, &FieldError{Field: f.name, Text: text, Want: f.describeSyntax()}
 		}
 		for value := first; value <= last; value += step {
-			if f.weekday() {
+			if f.isWeekday() {
 				bits |= 1 << (value % 7) // 0 and 7 are both Sunday
 			} else {
 				bits |= 1 << value
@@ -169,60 +174,62 @@ func (f field) parse(text string) (uint64, error) {
 		}
 	}
 	if text == "*" {
-		bits |= everyValue
+		bits |= starBit
 	}
 	return bits, nil
 }
 
-func (f field) want() string {
-	days := ""
-	if f.weekday() {
-		days = " (0 and 7 are Sunday) or names such as MON"
+func (f field) describeSyntax() string {
+	names := ""
+	if f.isWeekday() {
+		names = " (0 and 7 are Sunday) or names such as MON"
 	} else if f.names != "" {
-		days = " or names such as JAN"
+		names = " or names such as JAN"
 	}
-	return fmt.Sprintf("numbers from %d to %d%s, as *, a or a-b, each with an optional /n, parted by commas", f.least, f.most, days)
+	return fmt.Sprintf("numbers from %d to %d%s, as *, a or a-b, each with an optional /n, parted by commas", f.min, f.max, names)
 }
 
-// values reads one part of the list: `*`, `a` or `a-b`, with or without `/n`.
-func (f field) values(part string) (first, last, step int, ok bool) {
-	values, every, stepped := strings.Cut(part, "/")
+// parseRange parses one list element: `*`, `a` or `a-b`, with an optional `/n`.
+func (f field) parseRange(part string) (first, last, step int, ok bool) {
+	values, stepText, stepped := strings.Cut(part, "/")
 	step = 1
 	if stepped {
-		if step, ok = digits(every); !ok || step < 1 {
+		step, ok = parseDigits(stepText)
+		if !ok || step < 1 {
 			return 0, 0, 0, false
 		}
 	}
-	last = f.most
-	if f.weekday() {
+	last = f.max
+	if f.isWeekday() {
 		last = 6 // `*` and `a/n` end on Saturday
 	}
 	if values == "*" {
-		return f.least, last, step, true
+		return f.min, last, step, true
 	}
 	from, to, isRange := strings.Cut(values, "-")
-	if first, ok = f.value(from); !ok || first > f.most {
+	first, ok = f.parseValue(from)
+	if !ok || first > f.max {
 		return 0, 0, 0, false
 	}
 	switch {
 	case isRange:
-		last, ok = f.value(to)
-		if last == 0 && f.weekday() && first > 0 {
+		last, ok = f.parseValue(to)
+		if last == 0 && f.isWeekday() && first > 0 {
 			last = 7 // FRI-SUN
 		}
-		if !ok || last > f.most || last < first {
+		if !ok || last > f.max || last < first {
 			return 0, 0, 0, false
 		}
 	case !stepped:
 		last = first
 	case first == 0:
-		first = f.least // `0/n` means `*/n`, also where the field begins at 1
+		first = f.min // `0/n` means `*/n`, also where the field begins at 1
 	}
-	return first, last, step, first >= f.least && first <= last
+	return first, last, step, first >= f.min && first <= last
 }
 
-// digits reads a number without a sign. More than four digits are more than any field holds.
-func digits(text string) (int, bool) {
+// parseDigits parses an unsigned number of at most four digits, which is more than any field needs.
+func parseDigits(text string) (int, bool) {
 	if text == "" || len(text) > 4 || strings.Trim(text, "0123456789") != "" {
 		return 0, false
 	}

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-func at(t *testing.T, text string) time.Time {
+func mustParseTime(t *testing.T, text string) time.Time {
 	t.Helper()
 	instant, err := time.Parse(time.RFC3339, text)
 	if err != nil {
@@ -16,7 +16,7 @@ func at(t *testing.T, text string) time.Time {
 	return instant
 }
 
-func parsed(t *testing.T, fields, zone string) Schedule {
+func mustParse(t *testing.T, fields, zone string) Schedule {
 	t.Helper()
 	schedule, err := Parse(fields, zone)
 	if err != nil {
@@ -25,8 +25,8 @@ func parsed(t *testing.T, fields, zone string) Schedule {
 	return schedule
 }
 
-func TestTheGrammarOfExistingSchedules(t *testing.T) {
-	start := at(t, "2026-01-01T00:00:00Z") // a Thursday
+func TestGrammar(t *testing.T) {
+	start := mustParseTime(t, "2026-01-01T00:00:00Z") // a Thursday
 	for fields, want := range map[string]string{
 		"5/15 * * * *":      "01T00:05 01T00:20 01T00:35 01T00:50 01T01:05",
 		"0/20 * * * *":      "01T00:20 01T00:40 01T01:00",
@@ -36,7 +36,7 @@ func TestTheGrammarOfExistingSchedules(t *testing.T) {
 		"0 0 * * 0":         "04T00:00 11T00:00",
 		"0 0 * * 7":         "04T00:00 11T00:00",
 		"0 0 10 * 5":        "02T00:00 09T00:00 10T00:00", // either day is enough
-		"0 0 10 * */1":      "02T00:00 03T00:00",          // `*/1` restricts the day as far as that rule goes
+		"0 0 10 * */1":      "02T00:00 03T00:00",          // unlike `*`, `*/1` counts as a restricted day field
 		"1,3-4 0 * * *":     "01T00:01 01T00:03 01T00:04 02T00:01",
 		"  0  12 * * * ":    "01T12:00 02T12:00",
 		"0 8 * * MON-FRI":   "01T08:00 02T08:00 05T08:00",
@@ -45,7 +45,7 @@ func TestTheGrammarOfExistingSchedules(t *testing.T) {
 		"@Daily":            "02T00:00 03T00:00",
 		"@hourly":           "01T01:00 01T02:00",
 	} {
-		schedule, from := parsed(t, fields, ""), start
+		schedule, from := mustParse(t, fields, ""), start
 		for _, next := range strings.Fields(want) {
 			from = schedule.Next(from)
 			if from.Format("02T15:04") != next {
@@ -56,34 +56,34 @@ func TestTheGrammarOfExistingSchedules(t *testing.T) {
 	}
 }
 
-func TestWhatIsNoScheduleIsRefusedByField(t *testing.T) {
+func TestParseErrorNamesInvalidField(t *testing.T) {
 	for fields, field := range map[string]string{
 		"*/0 * * * *": "minute", "60 * * * *": "minute", "5-1 * * * *": "minute", "1,,2 * * * *": "minute", "+5 * * * *": "minute", "-5 * * * *": "minute",
 		"99999999999999999999 * * * *": "minute", "1/ * * * *": "minute", "* 24 * * *": "hour", "* * 0 * *": "day of month", "? * * * *": "minute",
 		"* * 32 * *": "day of month", "* * * JANU *": "month", "* * * ANF *": "month", "* * * 13 *": "month", "* * * * MONDAY": "day of week", "* * * * 8": "day of week", "* * * * 7/1": "day of week",
 	} {
-		var wrong *FieldError
-		if _, err := Parse(fields, ""); !errors.As(err, &wrong) || wrong.Field != field {
-			t.Errorf("%q: %v, want a fault of the field %q", fields, err, field)
+		var fieldErr *FieldError
+		if _, err := Parse(fields, ""); !errors.As(err, &fieldErr) || fieldErr.Field != field {
+			t.Errorf("%q: got %v, want an error for field %q", fields, err, field)
 		}
 	}
 	for _, fields := range []string{"", "@reboot", "@daily x", "* * * *", "* * * * * *"} {
 		if _, err := Parse(fields, ""); err == nil {
-			t.Errorf("%q was taken", fields)
+			t.Errorf("%q was accepted", fields)
 		}
 	}
 	if _, err := Parse("0 0 31 2 *", ""); !errors.Is(err, ErrNever) {
 		t.Errorf("31 February: %v", err)
 	}
 	for _, zone := range []string{"europe/paris", "+01:00", "CET+1", " ", "Local", "../etc/passwd", "Mars/Base"} {
-		var wrong *ZoneError
-		if _, err := Parse("0 0 * * *", zone); !errors.As(err, &wrong) || wrong.Zone != zone {
+		var zoneErr *ZoneError
+		if _, err := Parse("0 0 * * *", zone); !errors.As(err, &zoneErr) || zoneErr.Zone != zone {
 			t.Errorf("zone %q: %v", zone, err)
 		}
 	}
 }
 
-func TestTheLatestInstant(t *testing.T) {
+func TestLatest(t *testing.T) {
 	for _, c := range []struct{ fields, now, want string }{
 		{"0 0 * * *", "2024-06-09T12:34:56Z", "2024-06-09T00:00:00Z"},
 		{"0 12 * * *", "2024-06-09T12:00:00Z", "2024-06-09T12:00:00Z"},
@@ -95,17 +95,17 @@ func TestTheLatestInstant(t *testing.T) {
 		{"0 * * * *", "2024-03-31T01:59:00Z", "2024-03-31T01:00:00Z"},
 		{"0 0 29 2 *", "2027-03-01T00:00:00Z", "2024-02-29T00:00:00Z"},
 	} {
-		schedule, now := parsed(t, c.fields, ""), at(t, c.now)
-		if got := schedule.Latest(time.Time{}, now); !got.Equal(at(t, c.want)) {
+		schedule, now := mustParse(t, c.fields, ""), mustParseTime(t, c.now)
+		if got := schedule.Latest(time.Time{}, now); !got.Equal(mustParseTime(t, c.want)) {
 			t.Errorf("%q at %s: %s, want %s", c.fields, c.now, got, c.want)
 		}
-		if got := schedule.Latest(at(t, c.want), now); !got.IsZero() {
+		if got := schedule.Latest(mustParseTime(t, c.want), now); !got.IsZero() {
 			t.Errorf("%q at %s, known to be run at %s: %s", c.fields, c.now, c.want, got)
 		}
 	}
 }
 
-func TestTheNextInstant(t *testing.T) {
+func TestNext(t *testing.T) {
 	for _, c := range []struct{ fields, zone, now, want string }{
 		{"45 * * * *", "", "2026-01-15T12:30:00Z", "2026-01-15T12:45:00Z"},
 		{"15 * * * *", "", "2026-01-15T12:50:00Z", "2026-01-15T13:15:00Z"},
@@ -137,14 +137,15 @@ func TestTheNextInstant(t *testing.T) {
 		// Apia left out the whole of 30 December 2011.
 		{"0 9 30 12 *", "Pacific/Apia", "2011-12-30T00:00:00Z", "2011-12-30T10:00:00Z"},
 	} {
-		if got := parsed(t, c.fields, c.zone).Next(at(t, c.now)); !got.Equal(at(t, c.want)) {
+		if got := mustParse(t, c.fields, c.zone).Next(mustParseTime(t, c.now)); !got.Equal(mustParseTime(t, c.want)) {
 			t.Errorf("%q in %q after %s: %s, want %s", c.fields, c.zone, c.now, got.UTC().Format(time.RFC3339), c.want)
 		}
 	}
 }
 
-// A schedule that names its hours is due once a day, whatever the clocks do; one of every hour is due in each minute whose clock says so.
-func TestAYearInZonesWhoseClocksChange(t *testing.T) {
+// A schedule with fixed hours fires exactly once a day. One whose hour field starts with `*` fires in every
+// minute whose local time matches.
+func TestFullYearAcrossDSTTransitions(t *testing.T) {
 	for _, zone := range []string{"UTC", "Europe/Paris", "America/New_York", "Australia/Lord_Howe", "America/Sao_Paulo", "Africa/Casablanca"} {
 		location, err := time.LoadLocation(zone)
 		if err != nil {
@@ -154,14 +155,14 @@ func TestAYearInZonesWhoseClocksChange(t *testing.T) {
 		end := start.AddDate(1, 0, 0)
 		for _, fields := range []string{"30 0 * * *", "30 1 * * *", "15 2 * * *", "0 3 * * *"} {
 			days := 0
-			for due := parsed(t, fields, zone).Next(start); due.Before(end); due = parsed(t, fields, zone).Next(due) {
+			for due := mustParse(t, fields, zone).Next(start); due.Before(end); due = mustParse(t, fields, zone).Next(due) {
 				days++
 			}
 			if days != 365 {
 				t.Errorf("%q in %s: %d times in 365 days", fields, zone, days)
 			}
 		}
-		schedule := parsed(t, "0,30 */2 * * *", zone)
+		schedule := mustParse(t, "0,30 */2 * * *", zone)
 		due := schedule.Next(start)
 		for minute := start.Add(time.Minute); minute.Before(end); minute = minute.Add(time.Minute) {
 			if local := minute.In(location); local.Hour()%2 != 0 || local.Minute()%30 != 0 {

@@ -2,66 +2,69 @@ package cron
 
 import "time"
 
-// Next is the first instant after t at which the schedule is due, in UTC. It is zero where none comes within five years.
+// Next returns the first time after t at which the schedule fires, in UTC, or the zero time if there is none
+// within five years.
 func (s Schedule) Next(t time.Time) time.Time {
 	if s.zone == nil {
 		return time.Time{}
 	}
-	if s.everyHour {
-		return s.nextOfEveryHour(t)
+	if s.hourly {
+		return s.nextHourly(t)
 	}
 	for wall := wallClock(t.In(s.zone)); ; {
-		wall = s.wall.Next(wall)
+		wall = s.spec.Next(wall)
 		if wall.IsZero() {
 			return time.Time{}
 		}
-		// In the hour that comes twice the first instant may be before t: it was due then.
-		if due := firstAt(wall, s.zone); due.After(t) {
-			return due
+		// In a repeated hour, the first occurrence may be before t. The schedule has then fired already.
+		if next := firstInstantAt(wall, s.zone); next.After(t) {
+			return next
 		}
 	}
 }
 
-// nextOfEveryHour judges each real minute by the wall clock: between two changes of the clocks, wall clock and time differ by a constant.
-func (s Schedule) nextOfEveryHour(t time.Time) time.Time {
+// nextHourly implements Next for a schedule whose hour field starts with `*`, which fires in repeated hours
+// too. It searches one zone period at a time, because the UTC offset is constant between two transitions.
+func (s Schedule) nextHourly(t time.Time) time.Time {
 	for {
 		local := t.In(s.zone)
-		wall := s.wall.Next(wallClock(local))
+		wall := s.spec.Next(wallClock(local))
 		if wall.IsZero() {
 			return time.Time{}
 		}
 		_, offset := local.Zone()
-		due := wall.Add(-time.Duration(offset) * time.Second)
-		_, change := local.ZoneBounds()
-		if change.IsZero() || due.Before(change) {
-			return due
+		next := wall.Add(-time.Duration(offset) * time.Second)
+		_, transition := local.ZoneBounds()
+		if transition.IsZero() || next.Before(transition) {
+			return next
 		}
-		// The clocks change first. The instant of the change itself may be due: begin just before it, by the new clock.
-		local = change.In(s.zone)
-		if s.dueAt(local) {
-			return change.UTC()
+		// A zone transition comes first. The schedule may fire at the transition itself, by the new offset.
+		local = transition.In(s.zone)
+		if s.firesAt(local) {
+			return transition.UTC()
 		}
-		t = change
+		t = transition
 	}
 }
 
-// dueAt says whether the schedule is due at exactly this minute of the wall clock.
-func (s Schedule) dueAt(local time.Time) bool {
+// firesAt reports whether the schedule matches exactly this local time.
+func (s Schedule) firesAt(local time.Time) bool {
 	wall := wallClock(local)
-	return s.wall.Next(wall.Add(-time.Second)).Equal(wall)
+	return s.spec.Next(wall.Add(-time.Second)).Equal(wall)
 }
 
-// Latest is the last instant at which the schedule was due, after `after` and not later than now. It is zero where there was none.
+// Latest returns the last time in the interval (after, now] at which the schedule fired, or the zero time if
+// there is none.
 func (s Schedule) Latest(after, now time.Time) time.Time {
 	const day = 24 * time.Hour
-	for _, back := range []time.Duration{time.Hour, day, 32 * day, 366 * day, 5 * 366 * day} {
-		from := now.Add(-back)
+	for _, lookback := range []time.Duration{time.Hour, day, 32 * day, 366 * day, 5 * 366 * day} {
+		from := now.Add(-lookback)
 		if from.Before(after) {
 			from = after
 		}
 		var latest time.Time
-		for due := s.Next(from); !due.IsZero() && !due.After(now); due = s.Next(due) {
-			latest = due
+		for next := s.Next(from); !next.IsZero() && !next.After(now); next = s.Next(next) {
+			latest = next
 		}
 		if !latest.IsZero() || from.Equal(after) {
 			return latest
@@ -70,25 +73,26 @@ func (s Schedule) Latest(after, now time.Time) time.Time {
 	return time.Time{}
 }
 
-// wallClock is what a clock on the wall shows, written as if it were UTC.
+// wallClock returns the local date and time of day, written as if they were UTC.
 func wallClock(local time.Time) time.Time {
 	return time.Date(local.Year(), local.Month(), local.Day(), local.Hour(), local.Minute(), local.Second(), local.Nanosecond(), time.UTC)
 }
 
-// firstAt is the first instant at which the clocks of the zone show wall or, where they skip it, the end of the gap.
-func firstAt(wall time.Time, zone *time.Location) time.Time {
+// firstInstantAt returns the first instant whose local time in zone is wall. If a transition skips that time,
+// it returns the end of the gap.
+func firstInstantAt(wall time.Time, zone *time.Location) time.Time {
 	// No zone is further from UTC than 15 hours, and none changes its clocks twice within two days.
-	early := wall.Add(-24 * time.Hour).In(zone)
+	cursor := wall.Add(-24 * time.Hour).In(zone)
 	for {
-		_, offset := early.Zone()
+		_, offset := cursor.Zone()
 		at := wall.Add(-time.Duration(offset) * time.Second)
-		_, change := early.ZoneBounds()
-		if change.IsZero() || at.Before(change) {
+		_, transition := cursor.ZoneBounds()
+		if transition.IsZero() || at.Before(transition) {
 			return at
 		}
-		early = change.In(zone)
-		if !wallClock(early).Before(wall) {
-			return change.UTC()
+		cursor = transition.In(zone)
+		if !wallClock(cursor).Before(wall) {
+			return transition.UTC()
 		}
 	}
 }

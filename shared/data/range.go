@@ -11,8 +11,9 @@ import (
 // Range is a part of a file, in bytes.
 type Range struct{ Offset, Length uint64 }
 
-// SelectRange returns which bytes of a file a GET with this header gets, and the status: 200 for the whole file, 206
-// for a part, or 416. As RFC 9110 allows, it ignores a malformed Range and one with several ranges.
+// SelectRange returns the bytes of a file that a GET with this header selects, and the response status: 200
+// for the whole file, 206 for a part, or 416. As RFC 9110 allows, it ignores a malformed Range and one with
+// several ranges.
 func SelectRange(header http.Header, etag string, size uint64) (Range, int) {
 	whole := Range{Length: size}
 	unit, spec, _ := strings.Cut(strings.Join(header["Range"], ","), "=")
@@ -26,7 +27,7 @@ func SelectRange(header http.Header, etag string, size uint64) (Range, int) {
 	first, hasFirst := parsePosition(from)
 	last, hasLast := parsePosition(to)
 	switch {
-	case from == "" && hasLast: // the last bytes
+	case from == "" && hasLast: // a suffix range
 		first, last = size-min(last, size), size-1
 	case hasFirst && found && to == "":
 		last = size - 1

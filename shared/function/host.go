@@ -24,7 +24,7 @@ func ParseOwnHost(text string) (host string, ok bool) {
 	return host, ok && !strings.HasPrefix(host, "*")
 }
 
-// OwnsHost says whether a Host header names one of the function's own hosts (SlimFaas/Host).
+// OwnsHost reports whether a Host header names one of the function's own hosts (SlimFaas/Host).
 func (s *Specification) OwnsHost(host string) bool {
 	if len(s.Hosts) == 0 {
 		return false

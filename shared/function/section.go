@@ -40,7 +40,8 @@ func parseDocument(key, text string, r *diagnostics) (section, bool) {
 	var tree any
 	err := decoder.Decode(&tree)
 	if err == nil {
-		if _, err = decoder.Token(); err == nil {
+		_, err = decoder.Token()
+		if err == nil {
 			err = fmt.Errorf("something follows the JSON value at byte %d", decoder.InputOffset())
 		} else if errors.Is(err, io.EOF) {
 			err = nil
@@ -110,7 +111,8 @@ func (s section) section(name string) (section, bool) {
 	if !ok || value == nil {
 		return inner, false
 	}
-	if inner.fields, ok = value.(map[string]any); !ok {
+	inner.fields, ok = value.(map[string]any)
+	if !ok {
 		s.reportInvalid(name, value, "a JSON object")
 		return inner, false
 	}

@@ -1,6 +1,7 @@
-// Package hold encodes an operator's open-ended instructions, pausing a function and keeping all functions awake, as
-// scale overrides. They are stored under reserved names that no function can have, so they need no Raft command or
-// record format of their own.
+// Package hold encodes two open-ended operator instructions, pausing a function and keeping all functions
+// awake, as scale overrides. A scale override is a replica count with an expiry time that the queue stores
+// under a function's name. The instructions use reserved names that no function can have, so they need no
+// Raft command or record format of their own.
 package hold
 
 import (
@@ -12,8 +13,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Reserved override names. An override stores only its end, so each kind has a fixed lifetime from which the time of
-// writing follows. The names and lifetimes are part of the stored format.
+// Reserved override names. An override stores only its expiry time, so each kind has a fixed lifetime, from
+// which its creation time can be derived. The names and lifetimes are part of the stored format.
 const (
 	pausedPrefix  = "paused/"     // + subject
 	resumedPrefix = "resumed/"    // + subject + "/" + start of the pause, in Unix milliseconds

@@ -7,7 +7,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Progress says how far waking every function has come. It is the JSON of /keep-awake.
+// Progress reports how many functions are awake after a request to wake them all. It is the response of
+// /keep-awake.
 type Progress struct {
 	Ready   int        `json:"Ready"`
 	Pending []Function `json:"Pending"` // not ready yet

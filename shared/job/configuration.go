@@ -241,7 +241,8 @@ func decodeJSON(text []byte, into any) error {
 	decoder := json.NewDecoder(strings.NewReader(string(text)))
 	err := decoder.Decode(into)
 	if err == nil {
-		if _, err = decoder.Token(); errors.Is(err, io.EOF) {
+		_, err = decoder.Token()
+		if errors.Is(err, io.EOF) {
 			return nil
 		}
 		return fmt.Errorf("read the JSON: something follows its end at byte %d", decoder.InputOffset())

@@ -192,7 +192,7 @@ func (c Configuration) Allows(image string) bool {
 	return c.permitsRequestedImage(image) || slices.ContainsFunc(c.Schedules, func(s Schedule) bool { return s.Image == image })
 }
 
-// permitsRequestedImage says whether a request may name the image.
+// permitsRequestedImage reports whether a request may name the image.
 func (c Configuration) permitsRequestedImage(image string) bool {
 	return image == c.Image || slices.ContainsFunc(c.ImagesWhitelist, func(pattern string) bool { return matchWildcard(pattern, image) })
 }

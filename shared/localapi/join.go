@@ -66,7 +66,8 @@ func (j *joinStream) send(line wire.LocalJoined) {
 		j.started = true
 		j.w.Header().Set("Content-Type", "application/x-ndjson")
 	}
-	if err = j.control.SetWriteDeadline(time.Now().Add(writeTimeout)); err == nil {
+	err = j.control.SetWriteDeadline(time.Now().Add(writeTimeout))
+	if err == nil {
 		_, err = j.w.Write(append(text, '\n'))
 	}
 	if err == nil {

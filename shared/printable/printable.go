@@ -1,4 +1,6 @@
-// Package printable makes what programs have printed safe to show: a terminal obeys control characters, and anybody may have sent them.
+// Package printable sanitizes untrusted text, such as a program's output, before it is shown in a terminal,
+// which would otherwise act on its control characters. It also finds the most informative line in the output
+// of a crash.
 package printable
 
 import (
@@ -9,45 +11,45 @@ import (
 	"unicode/utf8"
 )
 
-// Writer passes text on without escape sequences and control characters. Line feeds and tabs stay. Marks that turn the direction of
-// writing, under which gnp.exe reads as exe.png, are shown as \u202e and the like. A piece may end within a letter or a
-// sequence: the next piece goes on there.
+// Writer forwards text to W without escape sequences and control characters, except for line feeds and tabs.
+// Bidirectional control characters, which can make gnp.exe read as exe.png, are written as escapes such as
+// \u202e. A rune or escape sequence may be split across writes.
 type Writer struct {
 	W io.Writer
 
-	rest  []byte // the beginning of a letter
-	state state
+	partial []byte // an incomplete UTF-8 sequence from the previous write
+	state   parserState
 }
 
-// state says what the letters before have begun.
-type state int
+// parserState is the state of the escape sequence parser.
+type parserState int
 
 const (
-	plain    state = iota
-	escape         // ESC came
-	sequence       // ESC [ came: parameters follow, and one letter ends them
-	command        // ESC ] or the like came: text follows, up to BEL or ESC \
-	carriage       // a carriage return came
+	stateText          parserState = iota
+	stateEscape                    // after ESC
+	stateCSI                       // after ESC [: parameters follow, up to a final character
+	stateControlString             // after ESC ] or similar: text follows, up to BEL or ESC \
+	stateAfterCR                   // after a carriage return
 )
 
-// String is a text without escape sequences and control characters.
+// String returns text without escape sequences and control characters, as Writer would write it.
 func String(text string) string {
 	var out strings.Builder
 	w := Writer{W: &out}
-	_, _ = w.Write([]byte(text)) // a Builder takes everything
+	_, _ = w.Write([]byte(text)) // writing to a strings.Builder cannot fail
 	return out.String()
 }
 
-// Escape shows each control character and each mark that turns the direction of writing as Go writes it, such as \x1b and \u202e. The
-// result is one line. It is for names and values that stand within a message.
+// Escape replaces control characters, including bidirectional ones, with Go escapes such as \x1b and \u202e.
+// The result is a single line. Use it for names and values inside a message.
 func Escape(text string) string {
-	if !strings.ContainsFunc(text, hidden) {
+	if !strings.ContainsFunc(text, needsEscape) {
 		return text
 	}
 	var out strings.Builder
 	for _, r := range text {
-		if hidden(r) {
-			out.WriteString(escaped(r))
+		if needsEscape(r) {
+			out.WriteString(escapeRune(r))
 		} else {
 			out.WriteRune(r)
 		}
@@ -55,28 +57,28 @@ func Escape(text string) string {
 	return out.String()
 }
 
-func hidden(r rune) bool { return unicode.IsControl(r) || turns(r) }
+func needsEscape(r rune) bool { return unicode.IsControl(r) || isBidiControl(r) }
 
-// turns says of a mark whether it turns the direction of what follows.
-func turns(r rune) bool { return unicode.Is(unicode.Bidi_Control, r) }
+// isBidiControl reports whether r changes the direction of the text that follows.
+func isBidiControl(r rune) bool { return unicode.Is(unicode.Bidi_Control, r) }
 
-func escaped(r rune) string { return strings.Trim(strconv.QuoteRuneToASCII(r), "'") }
+func escapeRune(r rune) string { return strings.Trim(strconv.QuoteRuneToASCII(r), "'") }
 
-// LastLine returns the last line of a text that is not blank. It leaves out escape sequences, and cuts the line to most bytes.
-func LastLine(text string, most int) string {
+// LastLine returns the last non-blank line of text, without escape sequences and truncated to maxBytes.
+func LastLine(text string, maxBytes int) string {
 	text = strings.TrimSpace(String(text))
 	line := strings.TrimSpace(text[strings.LastIndexByte(text, '\n')+1:])
-	return strings.ToValidUTF8(line[:min(len(line), most)], "") // half a letter would spoil what is made of it
+	return strings.ToValidUTF8(line[:min(len(line), maxBytes)], "") // drop a rune that was cut in half
 }
 
 // Write implements io.Writer.
 func (w *Writer) Write(text []byte) (int, error) {
-	w.rest = append(w.rest, text...)
-	out := make([]byte, 0, len(w.rest))
-	for utf8.FullRune(w.rest) {
-		r, size := utf8.DecodeRune(w.rest)
-		w.rest = w.rest[size:]
-		out = w.next(out, r)
+	w.partial = append(w.partial, text...)
+	out := make([]byte, 0, len(w.partial))
+	for utf8.FullRune(w.partial) {
+		r, size := utf8.DecodeRune(w.partial)
+		w.partial = w.partial[size:]
+		out = w.appendRune(out, r)
 	}
 	if len(out) > 0 {
 		if _, err := w.W.Write(out); err != nil {
@@ -86,54 +88,54 @@ func (w *Writer) Write(text []byte) (int, error) {
 	return len(text), nil
 }
 
-// next appends what is shown of a letter.
-func (w *Writer) next(out []byte, r rune) []byte {
+// appendRune advances the parser by r and appends the visible output, if any, to out.
+func (w *Writer) appendRune(out []byte, r rune) []byte {
 	before := w.state
-	w.state = plain
+	w.state = stateText
 	switch before {
-	case escape:
+	case stateEscape:
 		switch {
 		case r == '[':
-			w.state = sequence
+			w.state = stateCSI
 			return out
 		case strings.ContainsRune("]PX^_", r):
-			w.state = command
+			w.state = stateControlString
 			return out
-		case r >= ' ' && r <= '/': // the last letter is still to come
-			w.state = escape
+		case r >= ' ' && r <= '/': // an intermediate character; the final one follows
+			w.state = stateEscape
 			return out
 		case r > '/' && r <= '~':
 			return out
 		}
-	case sequence:
+	case stateCSI:
 		switch {
 		case r >= ' ' && r <= '?':
-			w.state = sequence
+			w.state = stateCSI
 			return out
 		case r > '?' && r <= '~':
 			return out
 		}
-	case command:
+	case stateControlString:
 		switch r {
 		case '\a':
 			return out
-		case '\x1b', '\n': // \ follows; or it has no end, and must not hide all that comes
+		case '\x1b', '\n': // ESC \ ends it; so does a newline, lest an unterminated string hide everything
 		default:
-			w.state = command
+			w.state = stateControlString
 			return out
 		}
-	case carriage:
+	case stateAfterCR:
 		if r != '\n' {
-			out = append(out, '\n') // such as a progress bar, which writes one line again and again
+			out = append(out, '\n') // a progress bar's updates become separate lines
 		}
 	}
 	switch {
 	case r == '\x1b':
-		w.state = escape
+		w.state = stateEscape
 	case r == '\r':
-		w.state = carriage
-	case turns(r):
-		out = append(out, escaped(r)...)
+		w.state = stateAfterCR
+	case isBidiControl(r):
+		out = append(out, escapeRune(r)...)
 	case r == '\n', r == '\t', !unicode.IsControl(r):
 		out = utf8.AppendRune(out, r)
 	}

@@ -8,7 +8,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/printable"
 )
 
-func TestWhatATerminalWouldObeyIsLeftOut(t *testing.T) {
+func TestStringRemovesControlSequences(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]string{
 		"plain\ttext, größer\n":                    "plain\ttext, größer\n",
@@ -55,7 +55,7 @@ func TestLastLine(t *testing.T) {
 	}
 }
 
-// FuzzWriter: nothing that a terminal obeys comes out, however the text is cut.
+// FuzzWriter checks that no control character gets through, wherever the input is split into two writes.
 func FuzzWriter(f *testing.F) {
 	f.Add("a\x1b[31mb\x1b]0;t\ac\rd", 3)
 	f.Fuzz(func(t *testing.T, text string, cut int) {

@@ -1,5 +1,6 @@
-// Package probe asks a replica whether it is ready. The kubelet's rules hold: answers from 200 to 399 are good ones, a redirect to the same
-// host is followed, one to another host is a good answer, and each question has a connection of its own.
+// Package probe checks whether a replica is ready. It follows the kubelet's rules: a status from 200 to 399
+// is a success, a redirect to the same host is followed, a redirect to another host is a success, and each
+// probe uses a new connection.
 package probe
 
 import (
@@ -21,22 +22,23 @@ import (
 )
 
 const (
-	// maxRead is how much of an answer is read, with its body, so that the server sees an orderly end.
-	maxRead = 16 << 10
-	// maxSearched is how much is read of one that must contain a text.
-	maxSearched = 64 << 10
+	// maxResponseBytes is how much of a response is read. The body is drained so that the server sees an
+	// orderly close.
+	maxResponseBytes = 16 << 10
+	// maxSearchBytes is how much of a body is searched for Health.Contains.
+	maxSearchBytes = 64 << 10
 )
 
-// Asker asks. The zero value connects as the system does.
-type Asker struct {
+// Prober sends readiness probes. The zero value uses the default dialer.
+type Asker /*→Prober*/ struct {
 	UserAgent string
 	Dial      func(ctx context.Context, network, address string) (net.Conn, error)
-	Connect   time.Duration // bounds connecting; 0: the context alone does
-	// Stays takes every redirect for a good answer, as curl does without -L.
+	Connect   time.Duration // the dial timeout; if 0, only the context applies
+	// Stays disables following redirects: every redirect counts as a success, as with curl without -L.
 	Stays bool
 }
 
-// StatusError is an answer by HTTP that is no good one.
+// StatusError is returned for an HTTP response whose status is not a success.
 type StatusError struct {
 	Method, Path string
 	Code         int
@@ -46,59 +48,62 @@ func (e *StatusError) Error() string {
 	return fmt.Sprintf("%s %s answered %d", e.Method, e.Path, e.Code)
 }
 
-// Missing says whether an error of Ask means that the server answers, and does not have the path (yet).
-func Missing(err error) bool {
+// IsNotFound reports whether an error from Probe is a 404: the server responds, but does not serve the path
+// (yet).
+func Missing /*→IsNotFound*/ (err error) bool {
 	var status *StatusError
 	return errors.As(err, &status) && status.Code == http.StatusNotFound
 }
 
-// maxAgain is the longest pause between questions for a path that is missing.
-const maxAgain = time.Second
+// maxNotFoundDelay caps the backoff for a path that responds with 404.
+const maxNotFoundDelay = time.Second
 
-// Again is when to ask once more for a path that has been missing for some time: after a quarter of that time, and
-// not before pause. So a server that puts its paths up late is ready soon after that, and the log of one without the
-// path has few lines about it.
-func Again(missing, pause time.Duration) time.Duration {
-	return max(pause, min(missing/4, maxAgain))
+// NotFoundRetryDelay returns how long to wait before probing again a path that has responded with 404 for
+// missingFor: a quarter of that time up to one second, but at least minDelay. A server that registers its
+// routes late is then found ready quickly, while one that lacks the path logs few requests.
+func Again /*→NotFoundRetryDelay*/ (missingFor, minDelay time.Duration) time.Duration {
+	return max(minDelay, min(missingFor/4, maxNotFoundDelay))
 }
 
-// Ask puts one question to the replica at host, whose calls go to port. Nil: it gave a good answer. Errors: *StatusError, one that wraps
-// syscall.ECONNREFUSED, ErrNotHTTP or ErrClosed, and others that say what was wrong.
-func (a Asker) Ask(ctx context.Context, host string, port int, how *function.Health) error {
-	if how.None {
+// Probe probes the replica at host once, and returns nil if it is ready. port is the replica's port for
+// calls, which health.Port overrides. An error may be a *StatusError, or wrap syscall.ECONNREFUSED,
+// ErrNotHTTP or ErrClosed.
+func (a Asker) Ask /*→Probe*/ (ctx context.Context, host string, port int, health *function.Health) error {
+	if health.None {
 		return nil
 	}
-	if how.Port > 0 {
-		port = how.Port
+	if health.Port > 0 {
+		port = health.Port
 	}
-	at, err := url.Parse("http://" + net.JoinHostPort(host, strconv.Itoa(port)) + "/" + strings.TrimPrefix(how.Path, "/"))
+	target, err := url.Parse("http://" + net.JoinHostPort(host, strconv.Itoa(port)) + "/" + strings.TrimPrefix(health.Path, "/"))
 	if err != nil {
-		return fmt.Errorf("asking GET %s: %w", how.Path, err)
+		return fmt.Errorf("asking GET %s: %w", health.Path, err)
 	}
 	for range maxRedirects {
-		next, err := a.question(ctx, at, how)
+		next, err := a.probeOnce(ctx, target, health)
 		if err != nil || next == nil {
 			return err
 		}
-		at = next
+		target = next
 	}
-	return fmt.Errorf("GET %s leads from one redirect to the next, %d times", how.Path, maxRedirects)
+	return fmt.Errorf("GET %s leads from one redirect to the next, %d times", health.Path, maxRedirects)
 }
 
-// maxRedirects are followed, as by the kubelet.
+// maxRedirects is the kubelet's limit on redirects.
 const maxRedirects = 10
 
-// question puts a question at one address. next is where the same host sends who asks; nil: this was the answer.
-func (a Asker) question(ctx context.Context, at *url.URL, how *function.Health) (next *url.URL, err error) {
-	conn, err := a.dial(ctx, at.Host)
+// probeOnce probes a single URL. It returns the next URL if the response is a redirect to follow, and nil if
+// the result is final.
+func (a Asker) probeOnce(ctx context.Context, target *url.URL, health *function.Health) (next *url.URL, err error) {
+	conn, err := a.dial(ctx, target.Host)
 	if err != nil {
 		return nil, err
 	}
 	defer conn.Close()
-	if how.Path == "" {
+	if health.Path == "" {
 		return nil, nil
 	}
-	return a.get(ctx, conn, at, how)
+	return a.get(ctx, conn, target, health)
 }
 
 func (a Asker) dial(ctx context.Context, address string) (net.Conn, error) {
@@ -118,51 +123,52 @@ func (a Asker) dial(ctx context.Context, address string) (net.Conn, error) {
 	return conn, nil
 }
 
-func (a Asker) get(ctx context.Context, conn net.Conn, at *url.URL, how *function.Health) (next *url.URL, err error) {
+func (a Asker) get(ctx context.Context, conn net.Conn, target *url.URL, health *function.Health) (next *url.URL, err error) {
 	defer context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })()
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, at.String(), nil)
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, target.String(), nil)
 	if err != nil {
-		return nil, fmt.Errorf("asking GET %s: %w", at.Path, err)
+		return nil, fmt.Errorf("asking GET %s: %w", target.Path, err)
 	}
 	request.Close = true
 	request.Header.Set("User-Agent", a.UserAgent)
-	for name, value := range how.Headers {
+	for name, value := range health.Headers {
 		if strings.EqualFold(name, "Host") {
 			request.Host = value
 			continue
 		}
 		request.Header.Set(name, value)
 	}
-	// A server that speaks first may have closed already. Its bytes can still be read.
+	// A server that sends a greeting may have closed the connection already. Its bytes can still be read.
 	if err := request.Write(conn); err != nil && !isClosed(err) {
-		return nil, silent(ctx, how, err)
+		return nil, noResponseError(ctx, health, err)
 	}
-	most := int64(maxRead)
-	if how.Contains != "" {
-		most += maxSearched
+	limit := int64(maxResponseBytes)
+	if health.Contains != "" {
+		limit += maxSearchBytes
 	}
-	in := bufio.NewReader(io.LimitReader(conn, most))
+	in := bufio.NewReader(io.LimitReader(conn, limit))
 	if err := expectHTTP(in); err != nil {
-		return nil, silent(ctx, how, err)
+		return nil, noResponseError(ctx, health, err)
 	}
 	for {
 		response, err := http.ReadResponse(in, request)
 		switch {
 		case err != nil:
-			return nil, silent(ctx, how, err)
+			return nil, noResponseError(ctx, health, err)
 		case response.StatusCode < 200 && response.StatusCode != http.StatusSwitchingProtocols:
-			continue // and the answer follows
+			continue // an informational response; the final one follows
 		}
-		if next := sameHost(at, response); next != nil && !a.Stays {
+		if next := sameHostRedirect(target, response); next != nil && !a.Stays {
 			_ = response.Body.Close()
 			return next, nil
 		}
-		return nil, judge(ctx, response, how)
+		return nil, checkResponse(ctx, response, health)
 	}
 }
 
-// sameHost is where a redirect leads, if that is a place of the same host that can be asked. Nil: it is an answer by itself.
-func sameHost(from *url.URL, response *http.Response) *url.URL {
+// sameHostRedirect returns the target of a redirect to the same scheme and host, or nil for any other
+// response.
+func sameHostRedirect(from *url.URL, response *http.Response) *url.URL {
 	location := response.Header.Get("Location")
 	if response.StatusCode < 301 || response.StatusCode > 308 || response.StatusCode == http.StatusNotModified || location == "" {
 		return nil
@@ -177,50 +183,51 @@ func sameHost(from *url.URL, response *http.Response) *url.URL {
 	return to
 }
 
-func judge(ctx context.Context, response *http.Response, how *function.Health) error {
+func checkResponse(ctx context.Context, response *http.Response, health *function.Health) error {
 	defer response.Body.Close()
 	if response.StatusCode < 200 || response.StatusCode > 399 {
-		_, _ = io.Copy(io.Discard, response.Body) // the answer is its status
-		return &StatusError{Method: http.MethodGet, Path: how.Path, Code: response.StatusCode}
+		_, _ = io.Copy(io.Discard, response.Body) // only the status matters
+		return &StatusError{Method: http.MethodGet, Path: health.Path, Code: response.StatusCode}
 	}
-	if how.Contains == "" {
+	if health.Contains == "" {
 		_, _ = io.Copy(io.Discard, response.Body)
 		return nil
 	}
-	body, err := io.ReadAll(io.LimitReader(response.Body, maxSearched))
+	body, err := io.ReadAll(io.LimitReader(response.Body, maxSearchBytes))
 	switch {
-	case bytes.Contains(body, []byte(how.Contains)):
+	case bytes.Contains(body, []byte(health.Contains)):
 		return nil
 	case err != nil && !errors.Is(err, io.ErrUnexpectedEOF):
-		return silent(ctx, how, err)
+		return noResponseError(ctx, health, err)
 	}
-	return fmt.Errorf("GET %s answered %d without %q", how.Path, response.StatusCode, how.Contains)
+	return fmt.Errorf("GET %s answered %d without %q", health.Path, response.StatusCode, health.Contains)
 }
 
-// silent words the error of a question that got no whole answer.
-func silent(ctx context.Context, how *function.Health, err error) error {
+// noResponseError returns the error for a probe that got no complete response.
+func noResponseError(ctx context.Context, health *function.Health, err error) error {
 	if ctx.Err() != nil {
-		err = ctx.Err() // the deadline that follows from it says less
+		err = ctx.Err() // more informative than the I/O timeout that it caused
 	}
-	return fmt.Errorf("GET %s was not answered: %w", how.Path, err)
+	return fmt.Errorf("GET %s was not answered: %w", health.Path, err)
 }
 
-// ToWire states how edges may ask. Nil: they may not, and wait for the orchestrator's word. Several good answers in a row are counted by
-// the orchestrator alone.
-func ToWire(how *function.Health) *wire.Probe {
+// ToWire converts a probe to the form that edges receive. Its kind is NONE if edges must wait for the
+// orchestrator instead, which includes any SuccessThreshold above 1, because only the orchestrator counts
+// consecutive successes.
+func ToWire(health *function.Health) *wire.Probe {
 	switch {
-	case how == nil || how.None || how.SuccessThreshold > 1:
+	case health == nil || health.None || health.SuccessThreshold > 1:
 		return &wire.Probe{Kind: wire.ProbeKind_PROBE_KIND_NONE}
-	case how.Path == "":
-		return &wire.Probe{Kind: wire.ProbeKind_PROBE_KIND_TCP, Port: uint32(how.Port)} //nolint:gosec // 0–65535
+	case health.Path == "":
+		return &wire.Probe{Kind: wire.ProbeKind_PROBE_KIND_TCP, Port: uint32(health.Port)} //nolint:gosec // 0–65535
 	}
 	return &wire.Probe{
-		Kind: wire.ProbeKind_PROBE_KIND_HTTP, Path: how.Path, Port: uint32(how.Port), //nolint:gosec // 0–65535
-		Headers: how.Headers, Contains: how.Contains,
+		Kind: wire.ProbeKind_PROBE_KIND_HTTP, Path: health.Path, Port: uint32(health.Port), //nolint:gosec // 0–65535
+		Headers: health.Headers, Contains: health.Contains,
 	}
 }
 
-// FromWire is the way back.
+// FromWire converts a TCP or HTTP probe from ToWire back.
 func FromWire(p *wire.Probe) *function.Health {
 	return &function.Health{Path: p.GetPath(), Port: int(p.GetPort()), Headers: p.GetHeaders(), Contains: p.GetContains()}
 }

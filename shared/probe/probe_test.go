@@ -14,14 +14,14 @@ import (
 )
 
 // The rules are those of Kubernetes' page "Configure Liveness, Readiness and Startup Probes" and of its pkg/probe/http (RedirectChecker).
-func TestAskTakesWhatAKubeletTakes(t *testing.T) {
+func TestProbeFollowsKubeletRules(t *testing.T) {
 	t.Parallel()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
 		case "/login":
 			w.Header().Set("Location", "http://192.0.2.1/")
 			w.WriteHeader(http.StatusFound)
-		case "/health": // as Django and Spring have it
+		case "/health": // a trailing-slash redirect, as in Django and Spring
 			w.Header().Set("Location", "/health/")
 			w.WriteHeader(http.StatusMovedPermanently)
 		case "/health/":
@@ -40,19 +40,19 @@ func TestAskTakesWhatAKubeletTakes(t *testing.T) {
 	defer server.Close()
 	address := server.Listener.Addr().(*net.TCPAddr)
 	for name, test := range map[string]struct {
-		how  function.Health
-		want string // in the error; empty: it is ready
+		health function.Health
+		want   string // substring of the error; empty if the probe succeeds
 	}{
-		"a port":                {function.Health{}, ""},
-		"nothing":               {function.Health{None: true, Port: 1}, ""},
-		"a redirect elsewhere":  {function.Health{Path: "/login"}, ""},
-		"a redirect":            {function.Health{Path: "/health"}, "GET /health answered 503"},
-		"a redirect to itself":  {function.Health{Path: "round"}, "from one redirect to the next"},
-		"an error":              {function.Health{Path: "/broken"}, "GET /broken answered 500"},
-		"a text and headers":    {function.Health{Path: "/host", Contains: "for app.test, text/html", Headers: map[string]string{"host": "app.test", "Accept": "text/html"}}, ""},
-		"a text that is not in": {function.Health{Path: "/host", Contains: "ready"}, `answered 200 without "ready"`},
+		"TCP probe":                        {function.Health{}, ""},
+		"probing disabled":                 {function.Health{None: true, Port: 1}, ""},
+		"a redirect elsewhere":             {function.Health{Path: "/login"}, ""},
+		"a redirect":                       {function.Health{Path: "/health"}, "GET /health answered 503"},
+		"a redirect to itself":             {function.Health{Path: "round"}, "from one redirect to the next"},
+		"an error":                         {function.Health{Path: "/broken"}, "GET /broken answered 500"},
+		"expected text and custom headers": {function.Health{Path: "/host", Contains: "for app.test, text/html", Headers: map[string]string{"host": "app.test", "Accept": "text/html"}}, ""},
+		"expected text is missing":         {function.Health{Path: "/host", Contains: "ready"}, `answered 200 without "ready"`},
 	} {
-		err := Asker{}.Ask(t.Context(), "127.0.0.1", address.Port, &test.how)
+		err := Asker{}.Ask(t.Context(), "127.0.0.1", address.Port, &test.health)
 		if test.want == "" && err != nil || test.want != "" && (err == nil || !strings.Contains(err.Error(), test.want)) {
 			t.Errorf("%s: %v, want %q", name, err, test.want)
 		}

@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// Errors of Ask that suggest a server with another protocol than HTTP/1.
+// Errors from Probe which suggest that the server speaks a protocol other than HTTP/1.
 var (
 	// ErrNotHTTP means that the server sent bytes that do not begin an HTTP/1 response.
 	ErrNotHTTP = errors.New("the server does not speak HTTP/1")

@@ -41,7 +41,7 @@ func sendAndWait(text string) func(net.Conn) {
 	}
 }
 
-func TestAskRecognizesOtherProtocols(t *testing.T) {
+func TestProbeRecognizesOtherProtocols(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		handle func(net.Conn)
@@ -64,7 +64,7 @@ func TestAskRecognizesOtherProtocols(t *testing.T) {
 	}
 }
 
-func TestAskReportsSlowServerAsTimeout(t *testing.T) {
+func TestProbeReportsSlowServerAsTimeout(t *testing.T) {
 	t.Parallel()
 	for _, sent := range []string{"", "HT", "HTTP/1.1 200 OK\r\n"} {
 		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)

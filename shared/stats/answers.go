@@ -6,18 +6,20 @@ import (
 	"strconv"
 )
 
-// Period that an answer is about. Times are Unix milliseconds.
+// Period is the time span that a response covers. Times are Unix milliseconds.
 type Period struct {
 	Range string `json:"Range"` // hour or week
 	Now   int64  `json:"Now"`
-	Since int64  `json:"Since"` // nothing is known before this time
+	Since int64  `json:"Since"` // there is no data before this time
 }
 
-// History is the answer of GET /history. Each list has one number for each step, and the last step is under way.
+// History is the response of GET /history. Each slice has one value per time step; the last step is still in
+// progress.
 type History struct {
 	Period
+	// From is the start of the first step, and Step is the length of each, in milliseconds.
 	From     int64     `json:"From"`
-	Step     int64     `json:"Step"` // when the first step begins, and how long each is
+	Step     int64     `json:"Step"`
 	Calls    []uint64  `json:"Calls"`
 	Errors   []uint64  `json:"Errors"`
 	Wakes    []uint64  `json:"Wakes"`
@@ -27,7 +29,8 @@ type History struct {
 	Total    Figures   `json:"Total"`
 }
 
-// Figures of some time: three counts and three means. A mean of nothing is 0.
+// Figures holds the counts (Calls, Errors, Wakes) and means (the rest) for a time span. A mean without
+// samples is 0.
 type Figures struct {
 	Calls    uint64  `json:"Calls"`
 	Errors   uint64  `json:"Errors"`
@@ -37,10 +40,10 @@ type Figures struct {
 	WakeMs   float64 `json:"WakeMs"`
 }
 
-// Savings is the answer of GET /savings.
+// Savings is the response of GET /savings.
 type Savings struct {
 	Period
-	// Text is Total in a sentence, and Basis says where its figures come from.
+	// Text summarizes Total in a sentence, and Basis explains how the figures were obtained.
 	Text       string    `json:"Text"`
 	Basis      string    `json:"Basis"`
 	Total      Saving    `json:"Total"`
@@ -49,36 +52,37 @@ type Savings struct {
 	Functions  []Saving  `json:"Functions"`
 }
 
-// Saving of one function, or of several together.
+// Saving describes what scaling to zero has saved for one function or a group of functions.
 type Saving struct {
 	Name            string  `json:"Name"`
 	Namespace       string  `json:"Namespace"`
-	Seconds         float64 `json:"Seconds"`  // for which it existed while SlimFaas ran
-	Asleep          float64 `json:"Asleep"`   // share of that time, from 0 to 1
+	Seconds         float64 `json:"Seconds"`  // how long it existed while SlimFaas was running
+	Asleep          float64 `json:"Asleep"`   // the fraction of that time spent asleep, from 0 to 1
 	Replicas        float64 `json:"Replicas"` // on average
 	ReplicasAtStart int64   `json:"ReplicasAtStart"`
 	// ReplicaMemory and ReplicaCores are those of one replica; 0 for several functions.
 	ReplicaMemory int64   `json:"ReplicaMemory"`
 	ReplicaCores  float64 `json:"ReplicaCores"`
-	// Resources were free on average. They are below 0 where more than ReplicasAtStart replicas ran on average.
+	// Resources is the average amount saved. It is negative if more than ReplicasAtStart replicas ran on
+	// average.
 	Resources
 }
 
-// Resources are memory in bytes, and processors.
+// Resources is an amount of memory in bytes and of CPU in cores.
 type Resources struct {
 	Memory int64   `json:"Memory"`
 	Cores  float64 `json:"Cores"`
-	Source string  `json:"Source"` // Measured, Requests or Mixed; empty: not known
+	Source string  `json:"Source"` // Measured, Requests or Mixed; empty if unknown
 }
 
-// Sources of Resources.
+// Values of Resources.Source. Requests means the containers' declared resource requests.
 const (
 	Measured = "measured"
 	Requests = "requests"
 	Mixed    = "mixed"
 )
 
-// Bytes as people read them: "3.1 GB".
+// Bytes formats a size in decimal units, such as "3.1 GB".
 func Bytes(n int64) string {
 	value, units := float64(n)/1e6, []string{"MB", "GB", "TB"}
 	for math.Abs(value) >= 999.5 && len(units) > 1 {
@@ -87,7 +91,7 @@ func Bytes(n int64) string {
 	return Number(value) + " " + units[0]
 }
 
-// Number with as many decimals as people need: "240", "2.4", "0.02".
+// Number formats n with fewer decimals the larger it is: "0.02", "2.4", "240".
 func Number(n float64) string {
 	scale := 1.0
 	switch size := math.Abs(n); {
@@ -101,7 +105,7 @@ func Number(n float64) string {
 	return strconv.FormatFloat(math.Round(n*scale)/scale, 'f', -1, 64)
 }
 
-// Percent of a share. Only the whole is "100 %".
+// Percent formats a fraction as a percentage. A value below 1 is never rounded up to "100 %".
 func Percent(share float64) string {
 	if share < 1 {
 		share = min(share, 0.99)
@@ -109,8 +113,9 @@ func Percent(share float64) string {
 	return fmt.Sprintf("%.0f %%", share*100)
 }
 
-// Words names the period: "the last week", or "the last 5 minutes" where no more is known.
-func (p Period) Words() string {
+// Describe returns the period in words, such as "the last week", or "the last 5 minutes" if there is no older
+// data.
+func (p Period) Words /*→Describe*/ () string {
 	seconds := float64(p.Now-p.Since) / 1000
 	switch {
 	case seconds >= 6.5*86400:

@@ -1,5 +1,6 @@
-// Package stats has both ends of the statistics that the queue keeps: how edges and scalers hand in their sums, and what
-// people are answered.
+// Package stats holds both ends of the usage statistics that the queue stores: the [Outbox] through which
+// edges and scalers submit their counts, and the responses of /history and /savings with helpers to format
+// them.
 package stats
 
 import (
@@ -16,46 +17,49 @@ import (
 )
 
 const (
-	// handInEvery is the time between two reports while nobody reads the statistics.
-	handInEvery = time.Minute
-	// lastWithin bounds the last report of a program that stops.
-	lastWithin = time.Second
-	// maxEntries wait while the queue takes none.
+	// reportInterval is the time between reports while nobody reads the statistics.
+	reportInterval = time.Minute
+	// finalReportTimeout limits the last report at shutdown.
+	finalReportTimeout = time.Second
+	// maxEntries limits the entries buffered while the queue is unavailable. At the limit, all of them are
+	// discarded.
 	maxEntries = 50_000
-	// maxAsks wait for a report. Further readers get what the queue has.
-	maxAsks = 16
+	// maxPendingFlushes limits the readers that wait for a report. Further readers get what the queue already
+	// has.
+	maxPendingFlushes = 16
 )
 
-// Bus is what an Outbox needs of the bus.
+// Bus is the part of the bus client that an Outbox uses.
 type Bus interface {
 	Subscribe(subject string, handle func(message []byte, reply string)) (stop func(), err error)
 	Respond(reply string, m proto.Message) error
 	Connected() bool
 }
 
-// HandIn gives a report to the queue. The times of its entries count from zero.
-type HandIn func(ctx context.Context, report *wire.StatsReport, zero time.Time) (*wire.StatsReceipt, error)
+// SubmitFunc sends a report to the queue. The times of its entries are relative to baseTime.
+type HandIn /*→SubmitFunc*/ func(ctx context.Context, report *wire.StatsReport, baseTime time.Time) (*wire.StatsReceipt, error)
 
-// Outbox keeps entries until the queue has them. Safe for concurrent use.
+// Outbox buffers statistics entries until the queue has acknowledged them. It is safe for concurrent use.
 type Outbox struct {
-	handIn HandIn
-	bus    Bus
-	log    *slog.Logger
-	zero   time.Time
-	lost   atomic.Bool
-	// report is sent again, unchanged, until the queue confirms it. Only Run touches it.
-	report *wire.StatsReport
+	submit   HandIn
+	bus      Bus
+	log      *slog.Logger
+	baseTime time.Time
+	lost     atomic.Bool
+	// pending is resent unchanged until the queue acknowledges it. Only Run accesses it.
+	pending *wire.StatsReport
 
 	mu      sync.Mutex // guards entries
 	entries []*wire.StatsEntry
 }
 
-// NewOutbox makes the outbox of one life of an edge, or of one term of a scaler.
-func NewOutbox(handIn HandIn, bus Bus, log *slog.Logger) *Outbox {
-	return &Outbox{handIn: handIn, bus: bus, log: log, zero: time.Now(), report: &wire.StatsReport{Sender: rand.Uint64()}}
+// NewOutbox returns an outbox with a new sender ID. Use one per edge process, or per leadership term of a
+// scaler.
+func NewOutbox(submit HandIn, bus Bus, log *slog.Logger) *Outbox {
+	return &Outbox{submit: submit, bus: bus, log: log, baseTime: time.Now(), pending: &wire.StatsReport{Sender: rand.Uint64()}}
 }
 
-// Add an entry about this time.
+// Add buffers an entry with the timestamp at.
 func (o *Outbox) Add(at time.Time, entry *wire.StatsEntry) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -63,72 +67,73 @@ func (o *Outbox) Add(at time.Time, entry *wire.StatsEntry) {
 		o.entries = nil
 		o.lost.Store(true)
 	}
-	entry.AtMs = at.Sub(o.zero).Milliseconds()
+	entry.AtMs = at.Sub(o.baseTime).Milliseconds()
 	o.entries = append(o.entries, entry)
 }
 
-// Lost says once that the queue lacks earlier entries.
+// Lost reports whether the queue has lost or missed earlier entries since the previous call.
 func (o *Outbox) Lost() bool { return o.lost.Swap(false) }
 
-// Run hands in once a minute, when somebody reads the statistics, and a last time when ctx ends. Each time it first
-// lets collect add the newest entries. Without entries it sends nothing.
+// Run submits the buffered entries once a minute, whenever someone reads the statistics, and a final time
+// when ctx is done. Before each report it calls collect, which may add the latest entries. Empty reports are
+// not sent.
 func (o *Outbox) Run(ctx context.Context, collect func(now time.Time, last bool)) {
-	asks := make(chan string, maxAsks)
+	flushRequests := make(chan string, maxPendingFlushes)
 	if stop, err := o.bus.Subscribe(wire.SubjectStatsAsk, func(_ []byte, reply string) {
 		select {
-		case asks <- reply:
+		case flushRequests <- reply:
 		default:
 		}
-	}); err == nil { // only a closed bus fails
+	}); err == nil { // fails only if the bus is closed
 		defer stop()
 	}
-	tick := time.NewTicker(handInEvery)
+	tick := time.NewTicker(reportInterval)
 	defer tick.Stop()
 	for {
 		select {
 		case <-tick.C:
 			collect(time.Now(), false)
-			o.send(ctx)
-		case reply := <-asks:
+			o.flush(ctx)
+		case reply := <-flushRequests:
 			collect(time.Now(), false)
-			o.send(ctx)
-			_ = o.bus.Respond(reply, &wire.StatsAsk{}) // the reader waits for a short time only
+			o.flush(ctx)
+			_ = o.bus.Respond(reply, &wire.StatsAsk{}) // best effort: the reader waits only briefly
 		case <-ctx.Done():
 			if o.bus.Connected() { // otherwise the queue has stopped first
-				last, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastWithin)
+				finalCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), finalReportTimeout)
 				defer cancel()
 				collect(time.Now(), true)
-				o.send(last)
+				o.flush(finalCtx)
 			}
 			return
 		}
 	}
 }
 
-// send reports until no entry waits, or one report fails.
-func (o *Outbox) send(ctx context.Context) {
+// flush submits reports until the buffer is empty or a report fails.
+func (o *Outbox) flush(ctx context.Context) {
 	for more := true; more; {
-		if len(o.report.Entries) == 0 {
-			o.report.Entries, more = o.take()
-			if len(o.report.Entries) == 0 {
+		if len(o.pending.Entries) == 0 {
+			o.pending.Entries, more = o.takeBatch()
+			if len(o.pending.Entries) == 0 {
 				return
 			}
-			o.report.Sequence++
+			o.pending.Sequence++
 		}
-		receipt, err := o.handIn(ctx, o.report, o.zero)
+		receipt, err := o.submit(ctx, o.pending, o.baseTime)
 		if err != nil {
-			o.log.Debug("the queue did not take the statistics; they are sent again later", "err", err)
+			o.log.Debug("statistics report failed, will retry", "err", err)
 			return
 		}
-		o.report.Entries = nil
+		o.pending.Entries = nil
 		if receipt.GetBeginAnew() {
 			o.lost.Store(true)
 		}
 	}
 }
 
-// take the oldest entries, as many as fit into one report.
-func (o *Outbox) take() (entries []*wire.StatsEntry, more bool) {
+// takeBatch removes and returns the oldest entries that fit into one report, and reports whether more remain.
+func (o *Outbox) takeBatch() (entries []*wire.StatsEntry, more bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	n := 0

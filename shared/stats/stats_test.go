@@ -16,37 +16,37 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// quietBus is connected, and nobody asks on it.
-type quietBus struct{}
+// idleBus is a connected Bus that never delivers a message.
+type idleBus struct{}
 
-func (quietBus) Subscribe(string, func([]byte, string)) (func(), error) { return func() {}, nil }
-func (quietBus) Respond(string, proto.Message) error                    { return nil }
-func (quietBus) Connected() bool                                        { return true }
+func (idleBus) Subscribe(string, func([]byte, string)) (func(), error) { return func() {}, nil }
+func (idleBus) Respond(string, proto.Message) error                    { return nil }
+func (idleBus) Connected() bool                                        { return true }
 
-func TestOneReportAMinuteAndNoneWhileNothingHappens(t *testing.T) {
+func TestOutboxReportsEachMinuteRetriesAndSkipsEmptyReports(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var sent []string
-		var away atomic.Bool
-		o := NewOutbox(func(_ context.Context, r *wire.StatsReport, zero time.Time) (*wire.StatsReceipt, error) {
-			sent = append(sent, fmt.Sprintf("%v: number %d has %d", time.Since(zero), r.GetSequence(), len(r.GetEntries())))
-			if away.Swap(false) {
-				return nil, errors.New("no answer")
+		var failNext atomic.Bool
+		o := NewOutbox(func(_ context.Context, r *wire.StatsReport, baseTime time.Time) (*wire.StatsReceipt, error) {
+			sent = append(sent, fmt.Sprintf("%v: number %d has %d", time.Since(baseTime), r.GetSequence(), len(r.GetEntries())))
+			if failNext.Swap(false) {
+				return nil, errors.New("queue unavailable")
 			}
 			return &wire.StatsReceipt{}, nil
-		}, quietBus{}, slog.New(slog.DiscardHandler))
+		}, idleBus{}, slog.New(slog.DiscardHandler))
 		ctx, stop := context.WithCancel(t.Context())
 		go o.Run(ctx, func(time.Time, bool) {})
-		happen := func(entries int, then time.Duration) {
+		addAndWait := func(entries int, wait time.Duration) {
 			for range entries {
 				o.Add(time.Now(), &wire.StatsEntry{Function: "f"})
 			}
-			<-time.After(then)
+			<-time.After(wait)
 		}
-		happen(100, time.Hour+time.Second)
-		away.Store(true)
-		happen(2, time.Minute)
-		happen(3, time.Minute)
-		happen(4, time.Second)
+		addAndWait(100, time.Hour+time.Second)
+		failNext.Store(true)
+		addAndWait(2, time.Minute)
+		addAndWait(3, time.Minute)
+		addAndWait(4, time.Second)
 		stop()
 		synctest.Wait()
 		want := []string{
@@ -59,20 +59,20 @@ func TestOneReportAMinuteAndNoneWhileNothingHappens(t *testing.T) {
 	})
 }
 
-func TestEntriesThatWaitAreBounded(t *testing.T) {
-	o := NewOutbox(nil, quietBus{}, nil)
+func TestOutboxBufferIsBounded(t *testing.T) {
+	o := NewOutbox(nil, idleBus{}, nil)
 	for range 2*maxEntries - 1 {
 		o.Add(time.Now(), &wire.StatsEntry{Function: "a-function-with-a-name"})
 	}
 	if len(o.entries) > maxEntries || !o.Lost() || o.Lost() {
-		t.Errorf("%d entries wait, or their loss is not told once", len(o.entries))
+		t.Errorf("%d entries are buffered; want at most maxEntries, and Lost to be true exactly once", len(o.entries))
 	}
-	if entries, more := o.take(); !more || proto.Size(&wire.StatsReport{Entries: entries}) > wire.MaxBatchBytes {
+	if entries, more := o.takeBatch(); !more || proto.Size(&wire.StatsReport{Entries: entries}) > wire.MaxBatchBytes {
 		t.Errorf("one report has %d entries", len(entries))
 	}
 }
 
-func TestWords(t *testing.T) {
+func TestFormatting(t *testing.T) {
 	for _, c := range [][2]string{
 		{Bytes(3_140_000_000), "3.1 GB"}, {Bytes(999_700_000), "1 GB"}, {Bytes(-204_000_000), "-204 MB"},
 		{Number(-0.001), "0"}, {Number(0.024), "0.02"}, {Percent(0.998), "99 %"}, {Percent(1), "100 %"},

@@ -1,6 +1,7 @@
-// Package surface puts what a program offers to people and to programs of others into words, one fact a line: the name of the fact,
-// and behind " | " what else is promised about it. The hidden command `surface` of each program prints its facts, and
-// integration/surface keeps the list of all.
+// Package surface describes a program's public interface as lines of text, so that tests can detect
+// incompatible changes. Each line names one element, such as a JSON field, followed by " | " and its
+// guaranteed properties. The hidden `surface` command of each program prints its lines, and
+// integration/surface holds the combined list.
 package surface
 
 import (
@@ -12,7 +13,7 @@ import (
 	"time"
 )
 
-// Types of members. Behind one stands Null where a member may be null, and Sometimes where an object may lack it.
+// Names of JSON types. Null is appended for a nullable field, and Sometimes for an optional one.
 const (
 	Text      = "text"
 	Number    = "number"
@@ -24,68 +25,71 @@ const (
 	Sometimes = ", sometimes"
 )
 
-// JSON lists the members of a JSON object as encoding/json writes the type of value. what names the object, such as `json GET /cluster`.
-// A member inside an array stands behind [], and one inside a map behind {}.
+// JSON returns one line for each field that encoding/json writes for the type of value. Each line starts with
+// what, such as `json GET /cluster`. In a field's path, [] stands for an array element and {} for a map
+// value.
 func JSON(what string, value any) []string {
-	w := walker{what: what}
+	w := walker{prefix: what}
 	t := reflect.TypeOf(value)
 	for t.Kind() == reflect.Pointer {
 		t = t.Elem()
 	}
-	w.inside("", t)
-	return w.facts
+	w.walkChildren("", t)
+	return w.lines
 }
 
+// walker collects the lines for a type by reflection.
 type walker struct {
-	what  string
-	facts []string
-	open  []reflect.Type // structs that the walk is in: a type may have itself inside
+	prefix   string
+	lines    []string
+	visiting []reflect.Type // the enclosing struct types, to stop at recursive types
 }
 
-// member adds the fact about one member, and those about what is in it.
-func (w *walker) member(path string, t reflect.Type, more string) {
+// addField adds the line for one field, and the lines for everything nested in it.
+func (w *walker) addField(path string, t reflect.Type, suffix string) {
 	null := ""
 	for t.Kind() == reflect.Pointer {
 		t, null = t.Elem(), Null
 	}
-	w.facts = append(w.facts, w.what+" "+path+" | "+typeName(t)+null+more)
-	w.inside(path, t)
+	w.lines = append(w.lines, w.prefix+" "+path+" | "+typeName(t)+null+suffix)
+	w.walkChildren(path, t)
 }
 
-func (w *walker) inside(path string, t reflect.Type) {
+func (w *walker) walkChildren(path string, t reflect.Type) {
 	for t.Kind() == reflect.Pointer {
 		t = t.Elem()
 	}
 	switch typeName(t) {
 	case Array:
-		w.element(path+"[]", t.Elem())
+		w.walkElement(path+"[]", t.Elem())
 	case Object:
 		if t.Kind() == reflect.Map {
-			w.element(path+"{}", t.Elem())
+			w.walkElement(path+"{}", t.Elem())
 			return
 		}
-		if slices.Contains(w.open, t) {
+		if slices.Contains(w.visiting, t) {
 			return
 		}
-		w.open = append(w.open, t)
-		w.fields(path, t)
-		w.open = w.open[:len(w.open)-1]
+		w.visiting = append(w.visiting, t)
+		w.walkFields(path, t)
+		w.visiting = w.visiting[:len(w.visiting)-1]
 	}
 }
 
-// element of an array or a map. Of an object its members say enough.
-func (w *walker) element(path string, t reflect.Type) {
+// walkElement describes the element type of an array or map. A struct gets no line of its own, only its
+// fields do.
+func (w *walker) walkElement(path string, t reflect.Type) {
 	for t.Kind() == reflect.Pointer {
 		t = t.Elem()
 	}
 	if typeName(t) != Object || t.Kind() == reflect.Map {
-		w.member(path, t, "")
+		w.addField(path, t, "")
 		return
 	}
-	w.inside(path, t)
+	w.walkChildren(path, t)
 }
 
-func (w *walker) fields(path string, t reflect.Type) {
+func (w *walker) walkFields(path string, t reflect.Type) {
 	if path != "" {
 		path += "."
 	}
@@ -99,25 +103,25 @@ func (w *walker) fields(path string, t reflect.Type) {
 			if inner.Kind() == reflect.Pointer {
 				inner = inner.Elem()
 			}
-			w.fields(strings.TrimSuffix(path, "."), inner)
+			w.walkFields(strings.TrimSuffix(path, "."), inner)
 		default:
 			name := f.Name
 			if tag != "" {
 				name = tag
 			}
-			more := ""
+			suffix := ""
 			if strings.Contains(options, "omit") {
-				more = Sometimes
-				if f.Type.Kind() == reflect.Pointer { // it is left out instead
+				suffix = Sometimes
+				if f.Type.Kind() == reflect.Pointer { // nil is omitted rather than written as null
 					f.Type = f.Type.Elem()
 				}
 			}
-			w.member(path+name, f.Type, more)
+			w.addField(path+name, f.Type, suffix)
 		}
 	}
 }
 
-// typeName is what the type is in JSON.
+// typeName returns the name of the JSON type that t is encoded as.
 func typeName(t reflect.Type) string {
 	switch {
 	case t == reflect.TypeFor[json.RawMessage]():

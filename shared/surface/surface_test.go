@@ -11,12 +11,12 @@ import (
 
 type inner struct {
 	Count  int `json:",omitempty"`
-	Parent *answer
+	Parent *response
 }
 
 type common struct{ Name string }
 
-type answer struct {
+type response struct {
 	common
 	ID     string `json:"id"`
 	Since  *time.Time
@@ -28,9 +28,9 @@ type answer struct {
 	secret int
 }
 
-func TestMembersAreNamedAsTheyAreWritten(t *testing.T) {
+func TestJSONListsFieldsAsEncoded(t *testing.T) {
 	t.Parallel()
-	facts := surface.JSON("json GET /x", []answer{{secret: 1}})
+	lines := surface.JSON("json GET /x", []response{{secret: 1}})
 	want := []string{
 		"json GET /x [].Name | text",
 		"json GET /x [].id | text",
@@ -43,7 +43,7 @@ func TestMembersAreNamedAsTheyAreWritten(t *testing.T) {
 		"json GET /x [].Labels{} | text",
 		"json GET /x [].Raw | anything",
 	}
-	if !slices.Equal(facts, want) {
-		t.Errorf("got\n%q\nwant\n%q", facts, want)
+	if !slices.Equal(lines, want) {
+		t.Errorf("got\n%q\nwant\n%q", lines, want)
 	}
 }

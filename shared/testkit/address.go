@@ -8,24 +8,26 @@ import (
 	"testing"
 )
 
-// Ports that tests choose: below the range the kernel hands out by itself, where a connection of anybody could take a port between
-// the choosing and the listening.
-const firstPort, ports = 10000, 9000
+// The range of ports for tests. It lies below the ephemeral range, where an outgoing connection could take a
+// port after it was chosen and before the test listens on it.
+const firstPort, portCount = 10000, 9000
 
-// nextPort counts on from a place that is far from those of the test processes that run side by side, whose pids are near.
+// nextPort starts at a hash of the PID, so that concurrent test processes, whose PIDs are close, use distant
+// ports.
 var nextPort atomic.Uint32
 
 func init() { nextPort.Store(uint32(os.Getpid()) * 2654435761) }
 
-// FreeAddresses gives n loopback addresses nobody listens on. None is given twice by one process before all were.
+// FreeAddresses returns n unused loopback addresses. A process gets no address twice until it has used the
+// whole range.
 func FreeAddresses(t testing.TB, n int) []string {
 	t.Helper()
 	addresses := make([]string, 0, n)
-	for range ports {
+	for range portCount {
 		if len(addresses) == n {
 			return addresses
 		}
-		port := firstPort + int(nextPort.Add(1)%ports)
+		port := firstPort + int(nextPort.Add(1)%portCount)
 		l, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(port)))
 		if err != nil {
 			continue

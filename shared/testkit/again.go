@@ -6,16 +6,16 @@ import (
 	"testing"
 )
 
-// Again runs all tests of a package a second time, in a process of its own where the variable is set to 1. skip is a pattern of tests that
-// are left out there; empty: none.
-func Again(t *testing.T, variable, skip string) {
+// RerunWithEnv runs the package's tests again in a child process in which the given environment variable is
+// set to 1. Tests that match the pattern skip, if it is not empty, are left out.
+func Again /*→RerunWithEnv*/ (t *testing.T, variable, skip string) {
 	t.Helper()
 	if os.Getenv(variable) != "" {
-		return // this is the second time
+		return // already in the child process
 	}
-	again := exec.CommandContext(t.Context(), os.Args[0], "-test.skip", skip) //nolint:gosec // this very program
-	again.Env = append(os.Environ(), variable+"=1")
-	if output, err := again.CombinedOutput(); err != nil {
+	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.skip", skip) //nolint:gosec // this very program
+	cmd.Env = append(os.Environ(), variable+"=1")
+	if output, err := cmd.CombinedOutput(); err != nil {
 		t.Errorf("with %s: %v\n%s", variable, err, output)
 	}
 }

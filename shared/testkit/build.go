@@ -7,8 +7,8 @@ import (
 	"os/exec"
 )
 
-// Build builds the program of a package into a file. The flags are those of `make build`, so the packages which the
-// program imports are in Go's cache already.
+// Build compiles the main package pkg to file. It uses the flags of `make build`, so that the build cache is
+// shared.
 func Build(file, pkg string) error {
 	build := exec.CommandContext(context.Background(), "go", "build", "-trimpath", "-ldflags=-s -w", "-o", file, pkg)
 	build.Env = append(os.Environ(), "CGO_ENABLED=0")

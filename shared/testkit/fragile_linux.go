@@ -12,17 +12,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// FragileDisk is a file system on a disk which fails on command. Writes during a failure are lost. An fsync reports
-// the loss once, and the kernel takes the data for written all the same.
+// FragileDisk is a file system whose disk can be made to fail. Writes during a failure are lost. An fsync
+// reports the loss once, after which the kernel treats the data as written.
 type FragileDisk struct {
-	t     testing.TB
-	at    string   // the mount point
-	image *os.File // while the image is immutable, each write to the disk is an I/O error
-	flags int      // of the image, while the disk works
+	t          testing.TB
+	mountPoint string
+	image      *os.File // while it is immutable, every disk write fails with an I/O error
+	flags      int      // the image's original inode flags
 }
 
-// NewFragileDisk mounts an empty ext4 until the test ends.
-func NewFragileDisk(t testing.TB, at string) *FragileDisk {
+// NewFragileDisk mounts an empty ext4 file system at mountPoint for the duration of the test.
+func NewFragileDisk(t testing.TB, mountPoint string) *FragileDisk {
 	t.Helper()
 	NeedRoot(t, "mkfs.ext4", "mount", "umount")
 	image, err := os.Create(filepath.Join(t.TempDir(), "disk"))
@@ -30,12 +30,13 @@ func NewFragileDisk(t testing.TB, at string) *FragileDisk {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = image.Close() })
-	if err := errors.Join(image.Truncate(1<<30), os.MkdirAll(at, 0o700)); err != nil {
+	if err := errors.Join(image.Truncate(1<<30), os.MkdirAll(mountPoint, 0o700)); err != nil {
 		t.Fatal(err)
 	}
-	d := &FragileDisk{t: t, at: at, image: image}
-	if d.flags, err = unix.IoctlGetInt(int(image.Fd()), unix.FS_IOC_GETFLAGS); err == nil {
-		err = d.immutable(true)
+	d := &FragileDisk{t: t, mountPoint: mountPoint, image: image}
+	d.flags, err = unix.IoctlGetInt(int(image.Fd()), unix.FS_IOC_GETFLAGS)
+	if err == nil {
+		err = d.setImmutable(true)
 	}
 	if err != nil {
 		t.Skipf("the file system of TMPDIR cannot make a file immutable: %v", err)
@@ -52,26 +53,27 @@ func NewFragileDisk(t testing.TB, at string) *FragileDisk {
 	return d
 }
 
-// Fail lets the disk fail until Work is called. The file system writes its own records before, because a damaged file
-// system is not what is tested.
+// Fail makes disk writes fail until Recover is called. It syncs the file system first, because corrupt file
+// system metadata is not what is being tested.
 func (d *FragileDisk) Fail() {
 	d.t.Helper()
-	_ = d.run("sync", "-f", d.at) // which may report an earlier failure
-	if err := d.immutable(true); err != nil {
+	_ = d.run("sync", "-f", d.mountPoint) // may report an earlier failure
+	if err := d.setImmutable(true); err != nil {
 		d.t.Fatal(err)
 	}
 }
 
-// Work ends a failure.
-func (d *FragileDisk) Work() {
+// Recover makes disk writes succeed again.
+func (d *FragileDisk) Work /*→Recover*/ () {
 	d.t.Helper()
-	if err := d.immutable(false); err != nil {
+	if err := d.setImmutable(false); err != nil {
 		d.t.Fatal(err)
 	}
 }
 
-// Forget drops what only the kernel's cache has, as a power cut does.
-func (d *FragileDisk) Forget() {
+// DropCache remounts the file system, which loses data that exists only in the page cache, as a power failure
+// does.
+func (d *FragileDisk) Forget /*→DropCache*/ () {
 	d.t.Helper()
 	d.unmount()
 	d.mount()
@@ -79,28 +81,29 @@ func (d *FragileDisk) Forget() {
 
 func (d *FragileDisk) mount() {
 	d.t.Helper()
-	if err := d.run("mount", "-o", "loop", d.image.Name(), d.at); err != nil {
-		cannotRun(d.t, "this machine mounts no loop devices: "+err.Error())
+	if err := d.run("mount", "-o", "loop", d.image.Name(), d.mountPoint); err != nil {
+		skipUnlessCI(d.t, "this machine mounts no loop devices: "+err.Error())
 	}
 }
 
 func (d *FragileDisk) unmount() {
 	d.t.Helper()
-	if err := d.run("umount", d.at); err != nil {
+	if err := d.run("umount", d.mountPoint); err != nil {
 		d.t.Error(err)
 	}
 }
 
-func (d *FragileDisk) immutable(yes bool) error {
+func (d *FragileDisk) setImmutable(on bool) error {
 	const immutable = 0x10 // FS_IMMUTABLE_FL
 	flags := d.flags
-	if yes {
+	if on {
 		flags |= immutable
 	}
 	return unix.IoctlSetPointerInt(int(d.image.Fd()), unix.FS_IOC_SETFLAGS, flags)
 }
 
-// run outlives the test's context, because that context ends before the cleanup unmounts.
+// run runs a command. It ignores the cancellation of the test's context, which happens before the cleanup
+// unmounts.
 func (d *FragileDisk) run(name string, args ...string) error {
 	ctx := context.WithoutCancel(d.t.Context())
 	if out, err := exec.CommandContext(ctx, name, args...).CombinedOutput(); err != nil {

@@ -7,8 +7,9 @@ import (
 	"time"
 )
 
-// FullListener listens on loopback with a full queue: further connections are not refused, their packets are dropped, as those
-// of a machine that is far too busy. free gives it a queue of the usual length; call it at most once.
+// FullListener returns a loopback listener whose accept backlog is full. New connections are not refused;
+// their packets are dropped, as by an overloaded machine. free restores a normal backlog and must be called
+// at most once.
 func FullListener(t testing.TB) (l net.Listener, free func()) {
 	t.Helper()
 	l, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")
@@ -19,27 +20,27 @@ func FullListener(t testing.TB) (l net.Listener, free func()) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	queue := func(length int) {
-		var failed error
-		if err := raw.Control(func(fd uintptr) { failed = syscall.Listen(int(fd), length) }); err != nil || failed != nil {
-			t.Errorf("setting the length of the queue: %v, %v", err, failed)
+	setBacklog := func(length int) {
+		var listenErr error
+		if err := raw.Control(func(fd uintptr) { listenErr = syscall.Listen(int(fd), length) }); err != nil || listenErr != nil {
+			t.Errorf("setting the backlog: %v, %v", err, listenErr)
 		}
 	}
-	queue(0)
-	var filling []net.Conn
+	setBacklog(0)
+	var fillers []net.Conn
 	t.Cleanup(func() {
 		_ = l.Close()
-		for _, c := range filling {
+		for _, c := range fillers {
 			_ = c.Close()
 		}
 	})
 	for range 8 {
 		c, err := (&net.Dialer{Timeout: 300 * time.Millisecond}).DialContext(t.Context(), "tcp", l.Addr().String())
 		if err != nil {
-			return l, func() { queue(128) }
+			return l, func() { setBacklog(128) }
 		}
-		filling = append(filling, c)
+		fillers = append(fillers, c)
 	}
-	t.Fatal("the queue does not fill up")
+	t.Fatal("the accept backlog did not fill up")
 	return nil, nil
 }

@@ -7,12 +7,13 @@ import (
 	"testing"
 )
 
-// keptLog is how many bytes of a test's log are kept, the newest.
-const keptLog = 64 << 10
+// logTailBytes is roughly how much of the end of a test's log is kept.
+const logTailBytes = 64 << 10
 
-// Log is a logger whose newest lines are shown if the test fails, so that a failure that comes once in fifty runs says why.
+// Log returns a logger whose most recent lines are printed if the test fails, which helps to diagnose rare
+// failures.
 func Log(t testing.TB) *slog.Logger {
-	lines := &tail{}
+	lines := &tailBuffer{}
 	t.Cleanup(func() {
 		if t.Failed() {
 			t.Logf("the end of the log:\n%s", lines)
@@ -21,26 +22,26 @@ func Log(t testing.TB) *slog.Logger {
 	return slog.New(slog.NewTextHandler(lines, nil))
 }
 
-// tail keeps the newest lines of what is written.
-type tail struct {
-	mu   sync.Mutex
-	kept []byte
+// tailBuffer is a writer that keeps only the most recent lines.
+type tailBuffer struct {
+	mu  sync.Mutex
+	buf []byte
 }
 
-func (w *tail) Write(line []byte) (int, error) {
+func (w *tailBuffer) Write(line []byte) (int, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if len(w.kept)+len(line) > 2*keptLog {
-		cut := max(0, len(w.kept)-keptLog)
-		cut += bytes.IndexByte(w.kept[cut:], '\n') + 1
-		w.kept = append(w.kept[:0], w.kept[cut:]...)
+	if len(w.buf)+len(line) > 2*logTailBytes {
+		cut := max(0, len(w.buf)-logTailBytes)
+		cut += bytes.IndexByte(w.buf[cut:], '\n') + 1
+		w.buf = append(w.buf[:0], w.buf[cut:]...)
 	}
-	w.kept = append(w.kept, line...)
+	w.buf = append(w.buf, line...)
 	return len(line), nil
 }
 
-func (w *tail) String() string {
+func (w *tailBuffer) String() string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return string(w.kept)
+	return string(w.buf)
 }

@@ -8,9 +8,10 @@ import (
 	"testing"
 )
 
-// Pinned compares a text with a file in testdata. Such a file holds what other releases read or write, so no flag
-// renews the file. A missing file is written, and the test fails once.
-func Pinned(t testing.TB, name, got string) {
+// CompareGolden compares got with the named golden file in testdata. These files hold formats that other
+// releases read or write, so there is deliberately no flag to update them. A missing file is created, and the
+// test fails once.
+func Pinned /*→CompareGolden*/ (t testing.TB, name, got string) {
 	t.Helper()
 	path := filepath.Join("testdata", name)
 	want, err := os.ReadFile(path)
@@ -19,7 +20,7 @@ func Pinned(t testing.TB, name, got string) {
 		if err := errors.Join(os.MkdirAll("testdata", 0o755), os.WriteFile(path, []byte(got), 0o644)); err != nil {
 			t.Fatal(err)
 		}
-		t.Errorf("%s was missing and is written now: read the file, and commit the file", path)
+		t.Errorf("created the missing golden file %s: review and commit it", path)
 	case err != nil:
 		t.Fatal(err)
 	case got != string(want):

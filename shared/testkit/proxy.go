@@ -11,64 +11,65 @@ import (
 	"time"
 )
 
-// Proxy forwards TCP to a target and does harm on request. Its address stays the same from beginning to end.
+// Proxy is a TCP proxy that injects network faults on request. Its address never changes.
 type Proxy struct {
 	addr   string
 	target string
 	wg     sync.WaitGroup
-	life   context.Context
-	end    context.CancelFunc
+	ctx    context.Context
+	cancel context.CancelFunc
 
 	mu       sync.Mutex // guards the fields below
 	listener net.Listener
-	pairs    map[*pair]struct{}
-	paused   chan struct{} // closed while bytes may flow
+	conns    map[*connPair]struct{}
+	resumed  chan struct{} // closed unless the proxy is paused
 	faults   Faults
 }
 
-// Faults that apply to every chunk of bytes from now on. The zero value does no harm.
+// Faults describes what happens to each forwarded chunk of bytes. The zero value injects no faults.
 type Faults struct {
 	Delay  time.Duration // before each chunk is passed on, each way
 	Jitter time.Duration // added to or taken from Delay at random
-	// CutAfter closes the connection when this many bytes have come from the client; 0: never.
+	// CutAfter resets the connection after this many bytes from the client. Zero means never.
 	CutAfter int64
-	// DropUp and DropDown let bytes vanish towards the target or the client, as a one-way cut does.
+	// DropUp and DropDown silently discard bytes sent to the target and to the client, like a one-way
+	// partition.
 	DropUp, DropDown bool
 }
 
-type pair struct {
+type connPair struct {
 	client, server net.Conn
-	up             int64 // bytes from the client; one goroutine
+	clientBytes    int64 // bytes received from the client; used by one goroutine only
 }
 
-// NewProxy listens on a free loopback port and ends with the test.
+// NewProxy starts a proxy to target on a free loopback port. It stops when the test ends.
 func NewProxy(t testing.TB, target string) *Proxy {
 	t.Helper()
-	life, end := context.WithCancel(context.Background())
-	p := &Proxy{addr: "127.0.0.1:0", target: target, life: life, end: end, pairs: map[*pair]struct{}{}, paused: make(chan struct{})}
-	close(p.paused)
+	ctx, cancel := context.WithCancel(context.Background())
+	p := &Proxy{addr: "127.0.0.1:0", target: target, ctx: ctx, cancel: cancel, conns: map[*connPair]struct{}{}, resumed: make(chan struct{})}
+	close(p.resumed)
 	p.Accept(t)
 	t.Cleanup(func() {
 		p.Refuse()
 		p.Resume()
-		p.end()
+		p.cancel()
 		p.Cut()
 		p.wg.Wait()
 	})
 	return p
 }
 
-// Addr is host:port of the proxy.
+// Addr returns the proxy's host:port.
 func (p *Proxy) Addr() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.addr
 }
 
-// Accept takes connections again after Refuse.
+// Accept resumes accepting connections after Refuse.
 func (p *Proxy) Accept(t testing.TB) {
 	t.Helper()
-	l, err := (&net.ListenConfig{}).Listen(p.life, "tcp", p.Addr())
+	l, err := (&net.ListenConfig{}).Listen(p.ctx, "tcp", p.Addr())
 	if err != nil {
 		t.Fatalf("listening for the proxy: %v", err)
 	}
@@ -86,7 +87,7 @@ func (p *Proxy) Accept(t testing.TB) {
 	})
 }
 
-// Refuse closes the listener: new connections are refused. Open ones go on; see Cut.
+// Refuse closes the listener, so that new connections are refused. Open connections are unaffected; see Cut.
 func (p *Proxy) Refuse() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -97,31 +98,31 @@ func (p *Proxy) Refuse() {
 func (p *Proxy) Cut() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for c := range p.pairs {
-		c.cut()
+	for c := range p.conns {
+		c.reset()
 	}
 }
 
-// Pause lets no byte through, in either direction, and closes nothing: what SIGSTOP looks like from outside. New connections are
-// accepted.
+// Pause stops forwarding in both directions without closing anything, as if the target had received SIGSTOP.
+// New connections are still accepted.
 func (p *Proxy) Pause() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	select {
-	case <-p.paused:
-		p.paused = make(chan struct{})
+	case <-p.resumed:
+		p.resumed = make(chan struct{})
 	default:
 	}
 }
 
-// Resume ends Pause; what was held back goes on.
+// Resume ends a pause and forwards the bytes that were held back.
 func (p *Proxy) Resume() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	select {
-	case <-p.paused:
+	case <-p.resumed:
 	default:
-		close(p.paused)
+		close(p.resumed)
 	}
 }
 
@@ -132,8 +133,8 @@ func (p *Proxy) Set(f Faults) {
 	p.faults = f
 }
 
-// cut resets both ends.
-func (c *pair) cut() {
+// reset closes both connections with a TCP RST.
+func (c *connPair) reset() {
 	for _, conn := range []net.Conn{c.client, c.server} {
 		if tcp, ok := conn.(*net.TCPConn); ok {
 			_ = tcp.SetLinger(0)
@@ -145,34 +146,34 @@ func (c *pair) cut() {
 }
 
 func (p *Proxy) forward(client net.Conn) {
-	server, err := (&net.Dialer{Timeout: 5 * time.Second}).DialContext(p.life, "tcp", p.target)
+	server, err := (&net.Dialer{Timeout: 5 * time.Second}).DialContext(p.ctx, "tcp", p.target)
 	if err != nil {
-		(&pair{client: client}).cut()
+		(&connPair{client: client}).reset()
 		return
 	}
-	c := &pair{client: client, server: server}
+	c := &connPair{client: client, server: server}
 	p.mu.Lock()
-	p.pairs[c] = struct{}{}
+	p.conns[c] = struct{}{}
 	p.mu.Unlock()
-	if p.life.Err() != nil { // Cut may have come before we were in the list
-		c.cut()
+	if p.ctx.Err() != nil { // the final Cut may have run before c was registered
+		c.reset()
 	}
 	var both sync.WaitGroup
-	both.Go(func() { p.copy(c, client, server, true) })
-	both.Go(func() { p.copy(c, server, client, false) })
+	both.Go(func() { p.relay(c, client, server, true) })
+	both.Go(func() { p.relay(c, server, client, false) })
 	both.Wait()
 	_ = client.Close()
 	_ = server.Close()
 	p.mu.Lock()
-	delete(p.pairs, c)
+	delete(p.conns, c)
 	p.mu.Unlock()
 }
 
-func (p *Proxy) copy(c *pair, from, to net.Conn, up bool) {
+func (p *Proxy) relay(c *connPair, from, to net.Conn, fromClient bool) {
 	buffer := make([]byte, 32<<10)
 	for {
 		n, err := from.Read(buffer)
-		if n > 0 && !p.pass(c, to, buffer[:n], up) {
+		if n > 0 && !p.writeChunk(c, to, buffer[:n], fromClient) {
 			return
 		}
 		if errors.Is(err, io.EOF) {
@@ -182,38 +183,39 @@ func (p *Proxy) copy(c *pair, from, to net.Conn, up bool) {
 			return
 		}
 		if err != nil {
-			c.cut()
+			c.reset()
 			return
 		}
 	}
 }
 
-// pass writes one chunk with the faults of this moment.
-func (p *Proxy) pass(c *pair, to net.Conn, chunk []byte, up bool) bool {
+// writeChunk forwards one chunk with the current faults applied, and reports whether forwarding should
+// continue.
+func (p *Proxy) writeChunk(c *connPair, to net.Conn, chunk []byte, fromClient bool) bool {
 	p.mu.Lock()
-	faults, flow := p.faults, p.paused
+	faults, resumed := p.faults, p.resumed
 	p.mu.Unlock()
 	select {
-	case <-flow:
-	case <-p.life.Done():
+	case <-resumed:
+	case <-p.ctx.Done():
 		return false
 	}
 	if delay := faults.Delay + time.Duration((2*rand.Float64()-1)*float64(faults.Jitter)); delay > 0 {
 		select {
 		case <-time.After(delay):
-		case <-p.life.Done():
+		case <-p.ctx.Done():
 			return false
 		}
 	}
-	if up {
-		if left := faults.CutAfter - c.up; faults.CutAfter > 0 && int64(len(chunk)) >= left {
+	if fromClient {
+		if left := faults.CutAfter - c.clientBytes; faults.CutAfter > 0 && int64(len(chunk)) >= left {
 			_, _ = to.Write(chunk[:max(left, 0)])
-			c.cut()
+			c.reset()
 			return false
 		}
-		c.up += int64(len(chunk))
+		c.clientBytes += int64(len(chunk))
 	}
-	if up && faults.DropUp || !up && faults.DropDown {
+	if fromClient && faults.DropUp || !fromClient && faults.DropDown {
 		return true
 	}
 	_, err := to.Write(chunk)

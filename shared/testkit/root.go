@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// NeedRoot skips a test which mounts file systems, unless root runs the test and has the tools. Under CI=true the test
-// fails instead.
+// NeedRoot skips the test unless it runs as root and the given tools are installed. With CI=true it fails the
+// test instead.
 func NeedRoot(t testing.TB, tools ...string) {
 	t.Helper()
 	why := ""
@@ -20,12 +20,12 @@ func NeedRoot(t testing.TB, tools ...string) {
 		}
 	}
 	if why != "" {
-		cannotRun(t, why)
+		skipUnlessCI(t, why)
 	}
 }
 
-// cannotRun skips a test, or fails the test under CI=true.
-func cannotRun(t testing.TB, why string) {
+// skipUnlessCI skips the test, or fails it if CI=true.
+func skipUnlessCI(t testing.TB, why string) {
 	t.Helper()
 	if os.Getenv("CI") == "true" {
 		t.Fatal(why)

@@ -2,9 +2,9 @@ package testkit
 
 import "testing"
 
-// Sequential marks a test which computes much and does one thing at a time. The race detector would find nothing and
-// take many times as long, so the test is skipped there. `make unit` finds the packages which call Sequential, and
-// runs their tests once more without the detector.
+// Sequential marks a CPU-heavy test without concurrency, and skips it under the race detector, which would
+// find nothing and be many times slower. `make unit` finds the packages that call Sequential and runs their
+// tests again without the detector.
 func Sequential(t testing.TB) {
 	t.Helper()
 	if raceDetector {

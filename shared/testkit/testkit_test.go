@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// echo answers line by line what it gets.
-func echo(t *testing.T) string {
+// startEchoServer starts a TCP echo server and returns its address.
+func startEchoServer(t *testing.T) string {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -37,7 +37,8 @@ func echo(t *testing.T) string {
 	return l.Addr().String()
 }
 
-func dial(t *testing.T, p *Proxy) (conn net.Conn, say func(within time.Duration) error) {
+// dialProxy connects to p. roundTrip sends a line on the connection and waits for the echo.
+func dialProxy(t *testing.T, p *Proxy) (conn net.Conn, roundTrip func(timeout time.Duration) error) {
 	t.Helper()
 	conn, err := net.Dial("tcp", p.Addr())
 	if err != nil {
@@ -45,8 +46,8 @@ func dial(t *testing.T, p *Proxy) (conn net.Conn, say func(within time.Duration)
 	}
 	t.Cleanup(func() { conn.Close() })
 	in := bufio.NewReader(conn)
-	return conn, func(within time.Duration) error {
-		_ = conn.SetDeadline(time.Now().Add(within))
+	return conn, func(timeout time.Duration) error {
+		_ = conn.SetDeadline(time.Now().Add(timeout))
 		if _, err := conn.Write([]byte("hello\n")); err != nil {
 			return err
 		}
@@ -55,12 +56,12 @@ func dial(t *testing.T, p *Proxy) (conn net.Conn, say func(within time.Duration)
 	}
 }
 
-func TestProxyDoesNoHarmUntilTold(t *testing.T) {
+func TestProxyForwardsWithoutFaults(t *testing.T) {
 	t.Parallel()
-	p := NewProxy(t, echo(t))
-	_, say := dial(t, p)
+	p := NewProxy(t, startEchoServer(t))
+	_, roundTrip := dialProxy(t, p)
 	for range 100 {
-		if err := say(5 * time.Second); err != nil {
+		if err := roundTrip(5 * time.Second); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -68,10 +69,10 @@ func TestProxyDoesNoHarmUntilTold(t *testing.T) {
 
 func TestPauseHoldsBytesBackAndClosesNothing(t *testing.T) {
 	t.Parallel()
-	p := NewProxy(t, echo(t))
-	conn, say := dial(t, p)
+	p := NewProxy(t, startEchoServer(t))
+	conn, roundTrip := dialProxy(t, p)
 	p.Pause()
-	if err := say(50 * time.Millisecond); !errors.Is(err, os.ErrDeadlineExceeded) {
+	if err := roundTrip(50 * time.Millisecond); !errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Fatalf("while paused: %v", err)
 	}
 	p.Resume()
@@ -83,17 +84,17 @@ func TestPauseHoldsBytesBackAndClosesNothing(t *testing.T) {
 
 func TestCutRefuseAndAccept(t *testing.T) {
 	t.Parallel()
-	p := NewProxy(t, echo(t))
-	_, say := dial(t, p)
-	if err := say(5 * time.Second); err != nil {
+	p := NewProxy(t, startEchoServer(t))
+	_, roundTrip := dialProxy(t, p)
+	if err := roundTrip(5 * time.Second); err != nil {
 		t.Fatal(err)
 	}
 	p.Refuse()
-	if err := say(5 * time.Second); err != nil {
+	if err := roundTrip(5 * time.Second); err != nil {
 		t.Errorf("an open connection after Refuse: %v", err)
 	}
 	p.Cut()
-	if err := say(5 * time.Second); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
+	if err := roundTrip(5 * time.Second); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Errorf("after Cut: %v", err)
 	}
 	if conn, err := net.Dial("tcp", p.Addr()); err == nil {
@@ -101,38 +102,38 @@ func TestCutRefuseAndAccept(t *testing.T) {
 		t.Error("a new connection is accepted after Refuse")
 	}
 	p.Accept(t)
-	_, say = dial(t, p)
-	if err := say(5 * time.Second); err != nil {
+	_, roundTrip = dialProxy(t, p)
+	if err := roundTrip(5 * time.Second); err != nil {
 		t.Errorf("after Accept: %v", err)
 	}
 }
 
 func TestFaults(t *testing.T) {
 	t.Parallel()
-	p := NewProxy(t, echo(t))
-	_, say := dial(t, p)
+	p := NewProxy(t, startEchoServer(t))
+	_, roundTrip := dialProxy(t, p)
 	p.Set(Faults{Delay: 20 * time.Millisecond, Jitter: 5 * time.Millisecond})
 	began := time.Now()
-	if err := say(5 * time.Second); err != nil || time.Since(began) < 30*time.Millisecond {
+	if err := roundTrip(5 * time.Second); err != nil || time.Since(began) < 30*time.Millisecond {
 		t.Errorf("delayed: %v after %v", err, time.Since(began))
 	}
 	p.Set(Faults{DropDown: true})
-	if err := say(50 * time.Millisecond); !errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Errorf("answers dropped: %v", err)
+	if err := roundTrip(50 * time.Millisecond); !errors.Is(err, os.ErrDeadlineExceeded) {
+		t.Errorf("responses dropped: %v", err)
 	}
 	p.Set(Faults{CutAfter: 10})
-	_, say = dial(t, p)
-	if err := say(5 * time.Second); err != nil {
+	_, roundTrip = dialProxy(t, p)
+	if err := roundTrip(5 * time.Second); err != nil {
 		t.Errorf("before the cut: %v", err)
 	}
-	if err := say(5 * time.Second); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
+	if err := roundTrip(5 * time.Second); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Errorf("after 10 bytes: %v", err)
 	}
 }
 
-func TestEventuallyAndStays(t *testing.T) {
+func TestEventuallyAndConsistently(t *testing.T) {
 	t.Parallel()
 	n := 0
-	Eventually(t, 5*time.Second, "three looks", func() bool { n++; return n == 3 })
+	Eventually(t, 5*time.Second, "the third poll", func() bool { n++; return n == 3 })
 	Stays(t, 20*time.Millisecond, "true", func() bool { return true })
 }

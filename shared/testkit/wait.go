@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// Every is the interval at which Eventually and Stays poll.
-const Every = 2 * time.Millisecond
+// PollInterval is the interval at which Eventually and Consistently poll.
+const Every = /*→PollInterval*/ 2 * time.Millisecond
 
 // Poll calls check until it returns nil, the timeout passes or ctx is done, and returns the last error.
 //
@@ -37,31 +37,31 @@ func Poll(ctx context.Context, timeout, interval time.Duration, check func() err
 
 var errNotYet = errors.New("the condition is false")
 
-// Eventually polls until holds returns true, and fails the test if that takes longer than within. what describes
-// the condition, such as "the edge is ready".
-func Eventually(t testing.TB, within time.Duration, what string, holds func() bool) {
+// Eventually polls until condition returns true, and fails the test if that takes longer than timeout. what
+// describes the condition, such as "the edge is ready".
+func Eventually(t testing.TB, timeout time.Duration, what string, condition func() bool) {
 	t.Helper()
-	err := Poll(t.Context(), within, Every, func() error {
-		if !holds() {
+	err := Poll(t.Context(), timeout, Every, func() error {
+		if !condition() {
 			return errNotYet
 		}
 		return nil
 	})
 	if err != nil {
-		t.Fatalf("not within %v: %s", within, what)
+		t.Fatalf("timed out after %v waiting until: %s", timeout, what)
 	}
 }
 
-// Stays polls for the whole time and fails the test as soon as holds answers false.
-func Stays(t testing.TB, during time.Duration, what string, holds func() bool) {
+// Consistently polls for the given duration, and fails the test as soon as condition returns false.
+func Stays /*→Consistently*/ (t testing.TB, duration time.Duration, what string, condition func() bool) {
 	t.Helper()
-	deadline := time.NewTimer(during)
+	deadline := time.NewTimer(duration)
 	defer deadline.Stop()
 	tick := time.NewTicker(Every)
 	defer tick.Stop()
 	for {
-		if !holds() {
-			t.Fatalf("no longer: %s", what)
+		if !condition() {
+			t.Fatalf("condition no longer holds: %s", what)
 		}
 		select {
 		case <-tick.C:

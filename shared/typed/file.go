@@ -7,9 +7,9 @@ import (
 	"unicode/utf8"
 )
 
-// File is the content of a text file in the form in which programs expect it, however an editor or a shell has saved it: without a byte
-// order mark, in UTF-8 where the mark says UTF-16 (as Windows PowerShell writes), and with line feeds alone between lines.
-func File(content string) string {
+// NormalizeFile converts the content of a text file to UTF-8 with LF line endings and no byte order mark. It
+// decodes UTF-16, as written by Windows PowerShell, if there is a byte order mark.
+func File /*→NormalizeFile*/ (content string) string {
 	switch {
 	case strings.HasPrefix(content, "\xff\xfe"):
 		content = fromUTF16(content, binary.LittleEndian)
@@ -32,15 +32,16 @@ func fromUTF16(content string, order binary.ByteOrder) string {
 	return string(utf16.Decode(units))
 }
 
-// Unreadable finds why a file of YAML cannot be read, where parsers say it badly: a line with letters that are not UTF-8, a fence of
-// Markdown, a tab or a no-break space that stands for a blank. "": it is something else.
-func Unreadable(content string) (first int, why string) {
+// DiagnoseYAML looks for common causes of YAML errors that parsers explain badly: invalid UTF-8, a Markdown
+// code fence, or a tab or no-break space in place of a space. It returns the line number and an explanation,
+// or 0 and "" if it finds none.
+func Unreadable /*→DiagnoseYAML*/ (content string) (line int, why string) {
 	if strings.HasPrefix(content, "\xff\xfe") || strings.HasPrefix(content, "\xfe\xff") {
-		return 0, "" // UTF-16, which the parsers take
+		return 0, "" // YAML parsers accept UTF-16
 	}
-	maybe := func(at int, what string) {
-		if first == 0 {
-			first, why = at, what
+	noteFirst := func(at int, what string) {
+		if line == 0 {
+			line, why = at, what
 		}
 	}
 	number := 0
@@ -52,12 +53,12 @@ func Unreadable(content string) (first int, why string) {
 		inner := strings.TrimLeft(text, " \t")
 		switch {
 		case strings.HasPrefix(inner, "```"):
-			maybe(number, "is a fence of Markdown and no YAML: leave it out")
+			noteFirst(number, "is a fence of Markdown and no YAML: leave it out")
 		case strings.Contains(text[:len(text)-len(inner)], "\t") && strings.TrimSpace(text) != "":
-			maybe(number, "is indented with a tab: YAML takes blanks only")
+			noteFirst(number, "is indented with a tab: YAML takes blanks only")
 		case strings.HasPrefix(inner, "\u00a0") || strings.Contains(inner, ":\u00a0"):
-			maybe(number, "has a no-break space, as web pages do, where YAML needs a blank")
+			noteFirst(number, "has a no-break space, as web pages do, where YAML needs a blank")
 		}
 	}
-	return first, why
+	return line, why
 }

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestFile(t *testing.T) {
+func TestNormalizeFile(t *testing.T) {
 	t.Parallel()
 	for content, want := range map[string]string{
 		"a\nb": "a\nb", "\ufeffa\r\nb\r\n": "a\nb\n", "a\rb\r": "a\nb\n", "10%\r20%\n": "10%\r20%\n", "": "", "\ufeff": "",
@@ -17,7 +17,7 @@ func TestFile(t *testing.T) {
 	}
 }
 
-func TestUnreadable(t *testing.T) {
+func TestDiagnoseYAML(t *testing.T) {
 	t.Parallel()
 	for content, want := range map[string]struct {
 		line int

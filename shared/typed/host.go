@@ -5,8 +5,9 @@ import (
 	"strings"
 )
 
-// Host is the name of a host, in lower case, without what people copy with it from a browser: scheme, port, path, and the
-// dot at the end. A star may stand for the first labels (*.example.com). False: it is no name.
+// Host extracts a lower-case host name from text, which may be copied from a browser with a scheme, a port,
+// or a trailing slash or dot. A leading wildcard (*.example.com) is allowed. It reports whether the name is
+// valid.
 func Host(text string) (string, bool) {
 	text = strings.ToLower(Text(text))
 	if _, rest, ok := strings.Cut(text, "://"); ok {
@@ -21,11 +22,12 @@ func Host(text string) (string, bool) {
 		text = host
 	}
 	text = strings.TrimSuffix(text, ".")
-	return text, hostName(strings.TrimPrefix(text, "*."))
+	return text, isValidHostName(strings.TrimPrefix(text, "*."))
 }
 
-// hostName: labels of letters, digits and inner hyphens, at most 63 bytes each and 253 together (RFC 1123).
-func hostName(host string) bool {
+// isValidHostName reports whether host follows RFC 1123: labels of letters, digits and inner hyphens, with at
+// most 63 bytes each and 253 in total.
+func isValidHostName(host string) bool {
 	if len(host) > 253 {
 		return false
 	}

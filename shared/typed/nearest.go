@@ -2,21 +2,22 @@ package typed
 
 import "strings"
 
-// Nearest returns the word at the smallest edit distance from name, without case, if that is at most a third of the name's
-// length; the first of equals; "" when none is near. What stands before a slash is a prefix that all have, and does not count.
-// It turns a typo in a key into a question.
+// Nearest returns the entry of words with the smallest case-insensitive edit distance from name, for a "did
+// you mean" hint. On a tie, the first wins. It returns "" if the distance exceeds a third of the name's
+// length, not counting a prefix up to the last slash, which all words are assumed to share.
 func Nearest(name string, words []string) string {
 	best, limit := "", len(name[strings.LastIndexByte(name, '/')+1:])/3
 	for _, word := range words {
-		if d := distance(strings.ToLower(name), strings.ToLower(word), limit); d <= limit {
+		if d := editDistance(strings.ToLower(name), strings.ToLower(word), limit); d <= limit {
 			best, limit = word, d-1
 		}
 	}
 	return best
 }
 
-// distance is Levenshtein's, over bytes; something over limit when it is over limit.
-func distance(a, b string, limit int) int {
+// editDistance returns the Levenshtein distance between the bytes of a and b. If it exceeds limit, the result
+// may be any value above limit.
+func editDistance(a, b string, limit int) int {
 	if d := len(a) - len(b); d > limit || -d > limit {
 		return limit + 1
 	}

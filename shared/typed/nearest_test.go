@@ -13,7 +13,7 @@ func TestNearest(t *testing.T) {
 		{"entirely different", ""},
 		{"ax", ""},
 		{"SlimFaas/ReplicasSin", "SlimFaas/ReplicasMin"},
-		{"SlimFaas/Entirely", ""}, // the prefix makes no names alike
+		{"SlimFaas/Entirely", ""}, // a shared prefix does not make names similar
 		{"", ""},
 	} {
 		if got := Nearest(tt.name, words); got != tt.want {

@@ -7,15 +7,15 @@ import (
 	"time"
 )
 
-// units of time beside those of Go, as people write them behind a number.
-var units = map[string]string{
+// durationUnits maps the unit names that time.ParseDuration does not know to their length.
+var durationUnits = map[string]string{
 	"": "", "d": "24h", "day": "24h", "days": "24h", "hour": "1h", "hours": "1h", "hr": "1h", "hrs": "1h",
 	"min": "1m", "mins": "1m", "minute": "1m", "minutes": "1m", "sec": "1s", "secs": "1s", "second": "1s", "seconds": "1s",
 	"msec": "1ms", "millisecond": "1ms", "milliseconds": "1ms",
 }
 
-// Duration reads 90s, 1h30m, 10 minutes, 2d, 00:05:00, and a number alone, which counts the given unit. A unit of 0: a number
-// needs one of its own, unless it is 0.
+// Duration parses a duration such as 90s, 1h30m, 10 minutes, 2d or 00:05:00. A bare number is multiplied by
+// unit. If unit is 0, the only valid bare number is 0.
 func Duration(text string, unit time.Duration) (time.Duration, bool) {
 	text = strings.ToLower(Text(text))
 	if d, err := time.ParseDuration(text); err == nil && (text != "0" || unit == 0) {
@@ -35,8 +35,8 @@ func Duration(text string, unit time.Duration) (time.Duration, bool) {
 		return 0, false
 	}
 	name := strings.TrimSpace(text[at:])
-	if one, known := units[name]; known && name != "" {
-		unit, _ = time.ParseDuration(one)
+	if length, known := durationUnits[name]; known && name != "" {
+		unit, _ = time.ParseDuration(length)
 	} else if d, err := time.ParseDuration("1" + name); name != "" && err == nil {
 		unit = d
 	} else if name != "" || unit == 0 {
@@ -48,13 +48,13 @@ func Duration(text string, unit time.Duration) (time.Duration, bool) {
 	return 0, false
 }
 
-// sizeUnits are the suffixes of sizes in lower case: those of Kubernetes, with and without a B.
+// sizeUnits maps Kubernetes size suffixes, in lower case, to bytes.
 var sizeUnits = map[string]float64{
 	"": 1, "b": 1, "k": 1e3, "m": 1e6, "g": 1e9, "t": 1e12, "ki": 1 << 10, "mi": 1 << 20, "gi": 1 << 30, "ti": 1 << 40,
 }
 
-// Size reads a number of bytes, 0 or more: 500000, 64Mi, 2Gi, 1.5G, 64 MiB. A small m would be a thousandth to Kubernetes;
-// nobody means that, nor is it clear what else: it is no size.
+// Size parses a non-negative number of bytes, such as 500000, 64Mi, 1.5G or 64 MiB. The suffix "m" is
+// rejected as ambiguous: in Kubernetes it means a thousandth, which nobody intends.
 func Size(text string) (int64, bool) {
 	text = Text(text)
 	at := strings.IndexFunc(text, func(r rune) bool { return r != '.' && (r < '0' || r > '9') })

@@ -1,8 +1,9 @@
-// Package typed reads what people type: one function for each kind of value. Each takes the ordinary spellings that can
-// mean one thing only, and answers false for a text that is no value of its kind. Pure: text in, value out.
+// Package typed leniently parses values that users type, such as booleans, lists, durations, sizes and host
+// names. Each parser accepts the common unambiguous spellings and reports failure for anything else. The
+// package has no side effects.
 //
-// The code that knows what a value is for (annotations, settings, key files, requests) calls these functions, and says
-// what was expected where one of them answers false.
+// The parsers return no errors, because only the caller knows what a value is for (an annotation, a setting,
+// a key file, a request) and can say what was expected.
 package typed
 
 import (
@@ -13,11 +14,11 @@ import (
 // byteOrderMark is what some editors put before the first character of a file.
 const byteOrderMark = "\ufeff"
 
-// quotes are the pairs that people, shells and word processors put around a value.
+// quotes lists the pairs of quotation marks that users, shells and word processors put around a value.
 var quotes = []struct{ open, close string }{{`"`, `"`}, {"'", "'"}, {"“", "”"}, {"„", "“"}, {"‘", "’"}, {"«", "»"}, {"`", "`"}}
 
-// Text is a value without what was only put around it: a byte order mark, blanks and line breaks at both ends, and one
-// pair of quotes. Quotes of which more stand inside belong to the value.
+// Text strips a byte order mark, surrounding whitespace and one pair of enclosing quotes from text. The
+// quotes are kept if the same kind also occurs inside.
 func Text(text string) string {
 	text = strings.TrimSpace(strings.TrimPrefix(strings.TrimSpace(text), byteOrderMark))
 	for _, pair := range quotes {
@@ -25,50 +26,53 @@ func Text(text string) string {
 		if !ok {
 			continue
 		}
-		if inner, ok = strings.CutSuffix(inner, pair.close); ok && !strings.Contains(inner, pair.open) && !strings.Contains(inner, pair.close) {
+		inner, ok = strings.CutSuffix(inner, pair.close)
+		if ok && !strings.Contains(inner, pair.open) && !strings.Contains(inner, pair.close) {
 			return strings.TrimSpace(inner)
 		}
 	}
 	return text
 }
 
-// List gives the items of a list, each as Text gives it, without empty ones. Commas, line breaks and semicolons part
-// items; a JSON array of texts is read as what it is. whole says of a text with a semicolon inside that it is one item
-// all the same; nil: none is. A semicolon before a blank always parts.
-func List(text string, whole func(item string) bool) []string {
+// List splits text into items, cleans each with Text, and drops empty ones. Items are separated by commas,
+// line breaks or semicolons; a JSON array of strings is also accepted.
+//
+// If isSingleItem is not nil and returns true for a string with a semicolon, that string is not split, unless
+// the semicolon is followed by whitespace.
+func List(text string, isSingleItem func(item string) bool) []string {
 	text = Text(text)
 	if strings.HasPrefix(text, "[") {
 		var given []string
 		if json.Unmarshal([]byte(text), &given) == nil {
-			return items(given)
+			return cleanItems(given)
 		}
 	}
 	var all []string
 	for part := range strings.FieldsFuncSeq(text, func(r rune) bool { return r == ',' || r == '\n' || r == '\r' }) {
 		for part != "" {
-			at := separator(part, whole)
+			at := separatorIndex(part, isSingleItem)
 			all = append(all, part[:at])
 			part = part[min(at+1, len(part)):]
 		}
 	}
-	return items(all)
+	return cleanItems(all)
 }
 
-// separator is the place of the first semicolon that parts items, or the length of the text.
-func separator(text string, whole func(string) bool) int {
+// separatorIndex returns the index of the first semicolon that separates items, or len(text).
+func separatorIndex(text string, isSingleItem func(string) bool) int {
 	for at := range len(text) {
 		if text[at] != ';' {
 			continue
 		}
 		blank := at+1 == len(text) || text[at+1] == ' ' || text[at+1] == '\t'
-		if blank || whole == nil || !whole(Text(text)) {
+		if blank || isSingleItem == nil || !isSingleItem(Text(text)) {
 			return at
 		}
 	}
 	return len(text)
 }
 
-func items(given []string) []string {
+func cleanItems(given []string) []string {
 	var all []string
 	for _, item := range given {
 		item = Text(item)
@@ -79,8 +83,8 @@ func items(given []string) []string {
 	return all
 }
 
-// Truth reads true and false as people write them: yes, no, on, off, 1 and 0 in any case.
-func Truth(text string) (value, ok bool) {
+// Bool parses a boolean in any case: true, yes, on, 1, t or y, and false, no, off, 0, f or n.
+func Truth /*→Bool*/ (text string) (value, ok bool) {
 	switch strings.ToLower(Text(text)) {
 	case "true", "yes", "on", "1", "t", "y":
 		return true, true
@@ -90,8 +94,8 @@ func Truth(text string) (value, ok bool) {
 	return false, false
 }
 
-// Word is the index of the word that a text is, in any case; -1: it is none of them.
-func Word(text string, words ...string) int {
+// Enum returns the index of text in words, ignoring case, or -1.
+func Word /*→Enum*/ (text string, words ...string) int {
 	text = Text(text)
 	for i, word := range words {
 		if strings.EqualFold(text, word) {
@@ -101,9 +105,9 @@ func Word(text string, words ...string) int {
 	return -1
 }
 
-// Rule parts an item such as Private:/admin into its first word, which has to be one of words, and the rest. It also takes
-// an equals sign or a blank, and the word behind the rest (/admin:Private). -1: none of the words is there, and rest is the
-// whole item.
+// Rule splits an item such as Private:/admin into a keyword, which it returns as an index into words, and the
+// rest. The separator may also be an equals sign or whitespace, and the keyword may come last
+// (/admin:Private). Without a keyword, it returns -1 and the whole item.
 func Rule(item string, words ...string) (word int, rest string) {
 	item = Text(item)
 	if at := strings.IndexAny(item, ":= \t"); at > 0 {

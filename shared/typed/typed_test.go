@@ -9,37 +9,37 @@ import (
 )
 
 func TestText(t *testing.T) {
-	for written, want := range map[string]string{
+	for input, want := range map[string]string{
 		"a": "a", " a\r\n": "a", "\ufeffa": "a", `"a b"`: "a b", `' a '`: "a", "“a”": "a",
 		`"a","b"`: `"a","b"`, `"a`: `"a`, `it's`: `it's`, `""`: "", `"`: `"`, "": "",
 	} {
-		if got := Text(written); got != want {
-			t.Errorf("Text(%q) = %q, expected %q", written, got, want)
+		if got := Text(input); got != want {
+			t.Errorf("Text(%q) = %q, expected %q", input, got, want)
 		}
 	}
 }
 
 func TestList(t *testing.T) {
-	for written, want := range map[string][]string{
+	for input, want := range map[string][]string{
 		"a": {"a"}, "a,b": {"a", "b"}, " a , ,b, ": {"a", "b"}, "a;b": {"a", "b"}, "a; b": {"a", "b"},
 		"a\nb\n": {"a", "b"}, "a,\r\nb": {"a", "b"}, `"a,b"`: {"a", "b"}, `"a","b"`: {"a", "b"}, `["a", "b"]`: {"a", "b"},
 		"[a,b]": {"[a", "b]"}, "\ufeffa;b;": {"a", "b"}, "": nil, " , ;": nil, `""`: nil,
 	} {
-		if got := List(written, nil); !slices.Equal(got, want) {
-			t.Errorf("List(%q) = %q, expected %q", written, got, want)
+		if got := List(input, nil); !slices.Equal(got, want) {
+			t.Errorf("List(%q) = %q, expected %q", input, got, want)
 		}
 	}
-	matrix := func(item string) bool { return strings.HasPrefix(item, "/") && !strings.Contains(item, ";/") }
-	for written, want := range map[string][]string{
+	hasPathParameter := func(item string) bool { return strings.HasPrefix(item, "/") && !strings.Contains(item, ";/") }
+	for input, want := range map[string][]string{
 		"/a;v=1,/b": {"/a;v=1", "/b"}, "/a;/b": {"/a", "/b"}, "/a; /b": {"/a", "/b"},
 	} {
-		if got := List(written, matrix); !slices.Equal(got, want) {
-			t.Errorf("List(%q) of paths = %q, expected %q", written, got, want)
+		if got := List(input, hasPathParameter); !slices.Equal(got, want) {
+			t.Errorf("List(%q) of paths = %q, expected %q", input, got, want)
 		}
 	}
 }
 
-func TestTruth(t *testing.T) {
+func TestBool(t *testing.T) {
 	for text, want := range map[string][2]bool{
 		"true": {true, true}, "True": {true, true}, "YES": {true, true}, "on": {true, true}, "1": {true, true}, `"true"`: {true, true},
 		"false": {false, true}, "No": {false, true}, "off": {false, true}, "0": {false, true}, "": {}, "2": {}, "enabled!": {},
@@ -81,7 +81,7 @@ func TestDuration(t *testing.T) {
 		}
 	}
 	if _, ok := Duration("10", 0); ok {
-		t.Error("10 without a unit was taken")
+		t.Error("10 without a unit was accepted")
 	}
 }
 
@@ -116,16 +116,16 @@ func TestHost(t *testing.T) {
 	}
 }
 
-// Whoever writes a list in another way means the same list.
-func TestAListInAnyWay(t *testing.T) {
-	same := func(numbers []uint8, way uint8) bool {
+// The same items result whichever separator, quoting or padding is used.
+func TestListAcceptsAnySeparator(t *testing.T) {
+	same := func(numbers []uint8, variant uint8) bool {
 		want := make([]string, 0, len(numbers))
 		for _, n := range numbers {
 			want = append(want, "/p"+strings.Repeat("x", int(n%5)))
 		}
-		ways := []string{",", ", ", ";", "; ", "\n", "\r\n", ",\n", " , ", ";\r\n"}
-		text := strings.Join(want, ways[int(way)%len(ways)])
-		switch way % 4 {
+		separators := []string{",", ", ", ";", "; ", "\n", "\r\n", ",\n", " , ", ";\r\n"}
+		text := strings.Join(want, separators[int(variant)%len(separators)])
+		switch variant % 4 {
 		case 1:
 			text = `"` + text + `"`
 		case 2:

@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// WholeUnits reads a time as a whole number of units that fits 32 bits. The text is an integer, which
-// counts units, or a time as Duration reads it: with a unit of one second, 300 and 5m both give 300.
-// A time that would have to be rounded, such as 1500ms, is not valid.
+// WholeUnits parses a duration as a 32-bit number of units. The text is either an integer, which counts
+// units, or a duration as for Duration: with a unit of one second, both 300 and 5m yield 300. A duration that
+// would have to be rounded, such as 1500ms, is invalid.
 func WholeUnits(text string, unit time.Duration) (int, bool) {
 	text = Text(text)
 	if n, err := strconv.ParseInt(text, 10, 32); err == nil {
