@@ -30,7 +30,7 @@ func startGroup(command *exec.Cmd) (*processGroup, error) {
 	if in, ok := command.Stdin.(*os.File); ok && isForeground(in) {
 		g.terminal = in
 		command.SysProcAttr.Foreground, command.SysProcAttr.Ctty = true, int(in.Fd())
-		signal.Ignore(syscall.SIGTSTP) // inherited: the shell would not notice that the group is suspended
+		signal.Ignore(syscall.SIGTSTP) // inherited by the group, whose suspension the shell would not notice
 	}
 	err := command.Start()
 	if g.terminal != nil {

@@ -60,7 +60,7 @@ func (a commandSet) runCommand() *cobra.Command {
 			path := "/job/" + url.PathEscape(args[0])
 			err := e.Ask(ctx, http.MethodPost, path, body, &resp)
 			if isNotFound(err) {
-				if c.ArgsLenAtDash() == 0 { // run -- npm start
+				if c.ArgsLenAtDash() == 0 { // as in `slimfaas run -- npm start`
 					return fmt.Errorf("`slimfaas run` runs a job, and there is no job %q; to run the application of this folder, type `slimfaas up -- %s`",
 						args[0], strings.Join(args, " "))
 				}
@@ -93,14 +93,14 @@ func (a commandSet) runCommand() *cobra.Command {
 			if !*asJSON && !*logs {
 				fmt.Fprint(c.OutOrStdout(), printable.String(finished.Output))
 			}
-			return finished.err()
+			return finished.resultError()
 		})
 	}
 	return c
 }
 
-// err returns an error that describes how the run ended, or nil if it succeeded.
-func (r *jobRun) err() error {
+// resultError returns an error that describes how the run ended, or nil if it succeeded.
+func (r *jobRun) resultError() error {
 	if r.State == "Succeeded" {
 		return nil
 	}

@@ -19,9 +19,9 @@ import (
 
 const (
 	leaseRetryInterval = 100 * time.Millisecond
-	// leaseWatchTime is how long one request waits for a change of the lock.
-	leaseWatchTime = 5 * time.Second
-	releaseTimeout = 3 * time.Second
+	// leasePollTimeout is how long one long poll waits for the lock to change.
+	leasePollTimeout = 5 * time.Second
+	releaseTimeout   = 3 * time.Second
 )
 
 var errLockLost = errors.New("the lock has expired, or was deleted or replaced")
@@ -75,7 +75,7 @@ func (l *lease) acquire(ctx context.Context, giveUpAt time.Time, log io.Writer) 
 			}
 			err = exitError{fmt.Errorf("%s is held by %s", l.name, describeHolder(holder)), exitLockTaken}
 		}
-		watch := leaseWatchTime
+		watch := leasePollTimeout
 		if !giveUpAt.IsZero() {
 			watch = min(watch, time.Until(giveUpAt))
 		}

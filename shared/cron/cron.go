@@ -19,7 +19,7 @@ import (
 	"strings"
 	"sync"
 	"time"
-	_ "time/tzdata" // images have no zone files, and a laptop's may differ
+	_ "time/tzdata" // container images have no zone files, and a host's may be outdated
 
 	"github.com/robfig/cron/v3"
 )
@@ -83,7 +83,7 @@ func Parse(fields, zone string) (Schedule, error) {
 		zone:   location,
 		hourly: strings.HasPrefix(texts[1], "*"),
 	}
-	// The library gives up after five years. 29 February may be eight years away, but only once a century.
+	// The library searches only five years ahead, so start in a leap year to find 29 February.
 	if schedule.spec.Next(time.Date(2024, 1, 1, 0, 0, 0, 0, time.UTC)).IsZero() {
 		return Schedule{}, fmt.Errorf("schedule %q is never due: %w", fields, ErrNever)
 	}

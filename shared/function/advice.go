@@ -25,7 +25,7 @@ func UnscalableWarning(owner string) string {
 		"Deployments and StatefulSets of apps/v1"
 }
 
-// DependentServiceWarning is for a function on which the named Compose service depends, which is no function itself.
+// DependentServiceWarning is for a function on which the named Compose service depends, which is not a function.
 func DependentServiceWarning(service string) string {
 	return "service " + service + " depends on it but is no function, so its connections neither wake the function nor " +
 		"keep it awake; make " + service + " a function, or set " + AnnotationReplicasMin + `: "1" here`

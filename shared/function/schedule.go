@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
-	_ "time/tzdata" // images have no zone files, and a laptop's may differ
+	_ "time/tzdata" // container images have no zone files, and a host's may be outdated
 )
 
 func readSchedule(text string, r *diagnostics) Schedule {

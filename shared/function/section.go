@@ -96,6 +96,7 @@ func (s section) warnUnknownFields() {
 	}
 }
 
+// reportInvalid records a problem with the named field. want is a format string that describes a valid value.
 func (s section) reportInvalid(name string, value any, want string, args ...any) {
 	text, err := json.Marshal(value)
 	if err != nil {
@@ -275,6 +276,7 @@ func (s section) boolean(name string, def bool) bool {
 	return b
 }
 
+// decimal returns the number in the named field, or 0 if it is absent or invalid.
 func (s section) decimal(name string) float64 {
 	value, ok := s.get(name)
 	if !ok {

@@ -47,7 +47,7 @@ type Specification struct {
 	// Hosts (extension) are lower-case host names whose requests are routed to the function, at the root
 	// path.
 	Hosts []string `json:"Hosts,omitempty"`
-	// OwnHosts and CorsAllowOrigin (ours) replace the edge's settings of the same names for this function's routes.
+	// OwnHosts and CorsAllowOrigin (extension) replace the edge's settings of the same names for this function's routes.
 	// Only an edge with EDGE_STRICT_ORIGINS reads them.
 	OwnHosts        []string `json:"OwnHosts,omitempty"`
 	CorsAllowOrigin string   `json:"CorsAllowOrigin,omitempty"`
@@ -87,9 +87,9 @@ type Specification struct {
 	// EventsWake (extension) lets an event wake the function if no replica is ready. The event is delivered
 	// afterwards.
 	EventsWake bool `json:"EventsWake,omitempty"`
-	// WakeOnDeploy (ours): a changed pod template starts one replica of the sleeping function.
+	// WakeOnDeploy (extension) starts one replica of a sleeping function when its pod template changes.
 	WakeOnDeploy bool `json:"WakeOnDeploy,omitempty"`
-	// AllowVolumeDeletion (ours) lets SlimFaas scale down a StatefulSet whose volumes Kubernetes then deletes.
+	// AllowVolumeDeletion (extension) lets SlimFaas scale down a StatefulSet whose volumes Kubernetes then deletes.
 	AllowVolumeDeletion bool `json:"AllowVolumeDeletion,omitempty"`
 	// WaitingPage (extension) serves browsers a self-refreshing page while the function wakes.
 	WaitingPage bool `json:"WaitingPage,omitempty"`

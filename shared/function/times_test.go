@@ -10,8 +10,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
-// TestEveryTimeTakesUnits writes every time-valued annotation and field with a unit and as a number.
-func TestEveryTimeTakesUnits(t *testing.T) {
+// Every annotation and field that holds a duration gives the same result with a unit as with a plain number.
+func TestAllDurationsAcceptUnits(t *testing.T) {
 	t.Parallel()
 	parse := func(plain, seconds, milliseconds string) function.Specification {
 		t.Helper()
@@ -68,7 +68,7 @@ func TestZeroWithUnitDisablesCallerIdleTimeout(t *testing.T) {
 }
 
 // Local manifests pass every unquoted YAML scalar as a json.Number.
-func TestHealthOfManifestTakesUnits(t *testing.T) {
+func TestManifestHealthAcceptsUnits(t *testing.T) {
 	t.Parallel()
 	health, problems := function.ReadHealth(map[string]any{"startupTimeoutSeconds": json.Number("10m")})
 	if len(problems) > 0 || health.StartupTimeout != 10*time.Minute {

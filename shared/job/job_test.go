@@ -209,7 +209,7 @@ func TestListedScheduleRoundTrips(t *testing.T) {
 	for _, written := range []string{
 		`{"Schedule":"0 8 * * 1-5"}`,
 		`{"Schedule":"0 8 * * 1-5","TimeZone":"Europe/Paris","Args":["10"],"Image":"","BackoffLimit":2,"RestartPolicy":"OnFailure","ConcurrencyPolicy":"Forbid"}`,
-		`{"Schedule":"0 8 * * 1-5","BackoffLimit":3,"DependsOn":[]}`, // what equals the configuration follows it
+		`{"Schedule":"0 8 * * 1-5","BackoffLimit":3,"DependsOn":[]}`, // values equal to the configuration are not stored
 	} {
 		schedule, err := ParseSchedule([]byte(written))
 		if err != nil {

@@ -47,7 +47,7 @@ const (
 	Outside Caller = iota
 	// Internal callers may also add literal variables and dependencies.
 	Internal
-	// Owner is the configuration itself, with its schedules: they may name any image, Secret and ConfigMap.
+	// Owner is the level of the schedules in the configuration itself. They may name any image, Secret and ConfigMap.
 	Owner
 )
 

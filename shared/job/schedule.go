@@ -23,7 +23,7 @@ type Schedule struct {
 	Request
 	Schedule string `json:"Schedule"`           // five fields, see package cron
 	TimeZone string `json:"TimeZone,omitempty"` // an IANA zone; empty means UTC
-	// ConcurrencyPolicy and StartingDeadlineSeconds (ours) mean what they mean for a CronJob of Kubernetes.
+	// ConcurrencyPolicy and StartingDeadlineSeconds (extension) work as in a Kubernetes CronJob.
 	ConcurrencyPolicy       ConcurrencyPolicy `json:"ConcurrencyPolicy,omitempty"`
 	StartingDeadlineSeconds *int              `json:"StartingDeadlineSeconds,omitempty"` // 0 or nil means no deadline
 	// Since (extension) is the schedule's start time in RFC 3339 format. If it is empty, the schedule starts

@@ -22,7 +22,7 @@ const (
 type Consumer struct {
 	ID          string // changes when the consumer restarts
 	Function    string // empty for a SlimFaas component
-	KeepsMemory bool   // as in wire.LocalUse
+	KeepsMemory bool   // the replica sleeps paused, so sleeping frees no memory
 	// Read returns the current usage. It is called concurrently with the Read of other consumers.
 	Read func(ctx context.Context) (Reading, error)
 }

@@ -13,7 +13,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
-// The rules are those of Kubernetes' page "Configure Liveness, Readiness and Startup Probes" and of its pkg/probe/http (RedirectChecker).
+// The rules come from the Kubernetes page "Configure Liveness, Readiness and Startup Probes" and from RedirectChecker
+// in its package pkg/probe/http.
 func TestProbeFollowsKubeletRules(t *testing.T) {
 	t.Parallel()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

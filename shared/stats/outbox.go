@@ -99,7 +99,7 @@ func (o *Outbox) Run(ctx context.Context, collect func(now time.Time, last bool)
 			o.flush(ctx)
 			_ = o.bus.Respond(reply, &wire.StatsAsk{}) // best effort: the reader waits only briefly
 		case <-ctx.Done():
-			if o.bus.Connected() { // otherwise the queue has stopped first
+			if o.bus.Connected() { // otherwise the queue has already stopped
 				finalCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), finalReportTimeout)
 				defer cancel()
 				collect(time.Now(), true)

@@ -1,0 +1,154 @@
+package cli
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	"github.com/slimfaas/slimfaas/shared/program"
+)
+
+func (a commandSet) deadLettersCommand() *cobra.Command {
+	c := Group(&cobra.Command{Use: "dead-letters", Short: "Async calls that failed for good: list them, send them again, forget them", GroupID: groupStored})
+	c.AddCommand(a.listDeadLettersCommand(), a.redriveCommand(), a.purgeCommand())
+	return c
+}
+
+func (a commandSet) listDeadLettersCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use: "list [FUNCTION]", Short: "List the dead letters of one function, or of all", Args: Words(0, 1, ""), ValidArgsFunction: a.completeFunctionNames,
+	}
+	limit := limitFlag(c)
+	asJSON := JSONFlag(c)
+	c.RunE = func(c *cobra.Command, args []string) error {
+		return a.withEdge(c, func(ctx context.Context, e *Edge) error {
+			all, err := e.listDeadLetters(ctx, args, *limit)
+			if err != nil {
+				return err
+			}
+			resp, err := json.Marshal(all)
+			switch {
+			case err != nil:
+				return fmt.Errorf("putting the calls together: %w", err)
+			case *asJSON:
+				return PrintJSON(c.OutOrStdout(), all)
+			case len(args) == 1 && len(all) == 0 && !e.hasFunction(ctx, args[0]):
+				return e.NoSuch(ctx, args[0])
+			}
+			return printCalls(c, resp, callTableHeader("DEAD"), *limit, "There are no dead letters.")
+		})
+	}
+	return c
+}
+
+// listDeadLetters returns up to limit dead letters of the named functions, or of all functions if names is
+// empty.
+func (e *Edge) listDeadLetters(ctx context.Context, names []string, limit int) ([]json.RawMessage, error) {
+	if len(names) == 0 {
+		functions, err := e.Functions(ctx)
+		if err != nil {
+			return nil, err
+		}
+		for _, f := range functions {
+			names = append(names, f.Name)
+		}
+	}
+	all := []json.RawMessage{}
+	for _, name := range names {
+		if limit > 0 && len(all) >= limit {
+			break
+		}
+		var page []json.RawMessage
+		err := e.Ask(ctx, http.MethodGet, deadLettersPath(name)+"?limit="+strconv.Itoa(limit-len(all)), nil, &page)
+		if isNotFound(err) {
+			return nil, e.operatorOnlyError()
+		}
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, page...)
+	}
+	return all, nil
+}
+
+func deadLettersPath(function string) string { return "/dead-letters/" + url.PathEscape(function) }
+
+func (a commandSet) redriveCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use: "redrive FUNCTION [ID]", Short: "Send dead letters again: one, or all of a function", ValidArgsFunction: a.completeFunctionNames,
+		Args: Words(1, 2, "name the function whose dead letters to send again; `slimfaas dead-letters list` shows them"),
+	}
+	asJSON := JSONFlag(c)
+	c.RunE = func(c *cobra.Command, args []string) error {
+		return a.changeDeadLetters(c, args, *asJSON, http.MethodPost, "/redrive", func(out io.Writer, n int) {
+			fmt.Fprintf(out, "%s of %s will be delivered again\n", pluralize(n, "dead letter"), args[0])
+		})
+	}
+	return c
+}
+
+func (a commandSet) purgeCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use: "purge FUNCTION (ID | --all)", Short: "Forget dead letters, with their requests", ValidArgsFunction: a.completeFunctionNames,
+		Args: Words(1, 2, "name the function whose dead letters to forget, and an id or --all"),
+	}
+	all := c.Flags().Bool("all", false, "forget all of the function")
+	asJSON := JSONFlag(c)
+	c.RunE = func(c *cobra.Command, args []string) error {
+		if *all == (len(args) == 2) {
+			return program.Misusef("write either the id of one dead letter or --all")
+		}
+		return a.changeDeadLetters(c, args, *asJSON, http.MethodDelete, "", func(out io.Writer, n int) {
+			fmt.Fprintf(out, "%s of %s forgotten\n", pluralize(n, "dead letter"), args[0])
+		})
+	}
+	return c
+}
+
+// changeDeadLetters redrives or purges the dead letters of the function args[0], or only the one with the ID
+// args[1]. It passes the number of affected calls to printResult.
+func (a commandSet) changeDeadLetters(c *cobra.Command, args []string, asJSON bool, method, path string, printResult func(out io.Writer, n int)) error {
+	path = deadLettersPath(args[0]) + path
+	if len(args) == 2 {
+		if !uuidPattern.MatchString(args[1]) {
+			return program.Misusef("%q is no id; `slimfaas dead-letters list %s` shows them", args[1], args[0])
+		}
+		path += "?id=" + args[1]
+	}
+	return a.withEdge(c, func(ctx context.Context, e *Edge) error {
+		ctx, cancel := context.WithTimeout(ctx, maxLongPoll+requestTimeout)
+		defer cancel()
+		var done struct {
+			Redriven int `json:"Redriven"`
+			Purged   int `json:"Purged"`
+		}
+		var resp json.RawMessage
+		err := e.doJSONNoTimeout(ctx, method, path, nil, &resp)
+		if isNotFound(err) {
+			return e.operatorOnlyError()
+		}
+		if err == nil {
+			err = json.Unmarshal(resp, &done)
+		}
+		n := done.Redriven + done.Purged
+		switch {
+		case err != nil:
+			return err
+		case asJSON:
+			return PrintJSON(c.OutOrStdout(), resp)
+		case n == 0 && len(args) == 2:
+			return errors.New("there is no such dead letter (any more)")
+		case n == 0 && !e.hasFunction(ctx, args[0]):
+			return e.NoSuch(ctx, args[0])
+		}
+		printResult(c.OutOrStdout(), n)
+		return nil
+	})
+}

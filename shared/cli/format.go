@@ -1,0 +1,42 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"time"
+)
+
+// formatCounts formats alternating labels and numbers as "2 ready, 1 starting", omitting zeros.
+func formatCounts(pairs ...any) string {
+	var all []string
+	for i := 0; i+1 < len(pairs); i += 2 {
+		if pairs[i+1] != 0 {
+			all = append(all, fmt.Sprint(pairs[i+1], " ", pairs[i]))
+		}
+	}
+	return cmp.Or(strings.Join(all, ", "), "none")
+}
+
+// pluralize returns n followed by noun, in the plural unless n is 1.
+func pluralize[N ~int | ~uint64](n N, noun string) string {
+	if n == 1 {
+		return "1 " + noun
+	}
+	return fmt.Sprintf("%d %ss", n, noun)
+}
+
+// formatDuration rounds d to its largest one or two units, as in "3d" or "1h30m".
+func formatDuration(d time.Duration) string {
+	switch {
+	case d >= 48*time.Hour:
+		return fmt.Sprintf("%dd", d/(24*time.Hour))
+	case d >= time.Hour:
+		d = d.Round(time.Minute)
+		return fmt.Sprintf("%dh%dm", d/time.Hour, d%time.Hour/time.Minute)
+	case d >= time.Second:
+		return d.Round(time.Second).String()
+	default:
+		return d.Round(time.Millisecond).String()
+	}
+}

@@ -1,0 +1,380 @@
+package function
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/slimfaas/slimfaas/shared/typed"
+)
+
+// annotationSet reads individual annotations and reports invalid ones. A blank value counts as absent.
+type annotationSet struct {
+	values map[string]string
+	report *diagnostics
+}
+
+// text returns the trimmed value of an annotation, and false if it is absent or blank.
+func (a annotationSet) text(key string) (string, bool) {
+	value := typed.Text(strings.ToValidUTF8(a.values[key], "\uFFFD"))
+	return value, value != ""
+}
+
+// whole returns a 32-bit integer annotation, or def. As in .NET, surrounding whitespace and a sign are
+// allowed. A duration may also have a unit.
+func (a annotationSet) whole(key string, def int, b bounds) int {
+	text, ok := a.text(key)
+	if !ok {
+		return def
+	}
+	n, ok := b.parse(text)
+	if !ok {
+		a.report.addProblem(key, text, "%v", b)
+		return def
+	}
+	return n
+}
+
+func (a annotationSet) boolean(key string, def bool) bool {
+	text, ok := a.text(key)
+	if !ok {
+		return def
+	}
+	value, ok := typed.Truth(text)
+	if !ok {
+		a.report.addProblem(key, text, "true or false")
+		return def
+	}
+	return value
+}
+
+// word returns the index in words of an enum annotation, or def if it is absent. An invalid value causes only
+// a warning, and yields the index restrictive.
+func (a annotationSet) word(key string, def, restrictive int, words ...string) int {
+	text, ok := a.text(key)
+	if !ok {
+		return def
+	}
+	if i := enumIndex(text, words...); i >= 0 {
+		return i
+	}
+	a.report.addWarning("%s=%q is taken for %s: expected %s", key, truncate(text), words[restrictive], strings.Join(words, " or "))
+	return restrictive
+}
+
+// enumIndex returns the index of text in words, ignoring case, or -1. Like a .NET enum, it also accepts the
+// index itself.
+func enumIndex(text string, words ...string) int {
+	text = strings.TrimSpace(text)
+	for i, word := range words {
+		if strings.EqualFold(text, word) {
+			return i
+		}
+	}
+	if n, err := strconv.ParseInt(text, 10, 32); err == nil && n >= 0 && int(n) < len(words) {
+		return int(n)
+	}
+	return -1
+}
+
+// listItems splits a list annotation into its items. It returns false if the list was too long and has been
+// truncated.
+func (a annotationSet) listItems(key string) ([]string, bool) {
+	text, _ := a.text(key)
+	items := typed.List(text, semicolonExceptions[key])
+	if len(items) > maxItems {
+		a.report.addProblem(key, text, "at most %d items", maxItems)
+		return items[:maxItems], false
+	}
+	return items, true
+}
+
+// semicolonExceptions holds, for each list whose items may contain a semicolon, a function that reports
+// whether a string is a single item. This covers path parameters, as in /orders;v=2, and event names.
+var semicolonExceptions = map[string]func(string) bool{
+	AnnotationPathsStartWithVisibility: hasPathParameters,
+	AnnotationNoWakePaths:              hasPathParameters,
+	AnnotationAsyncPaths:               hasPathParameters,
+	AnnotationAsyncExcept:              hasPathParameters,
+	AnnotationSubscribeEvents:          func(string) bool { return true },
+}
+
+func hasPathParameters(item string) bool {
+	_, rest, _ := strings.Cut(item, ";")
+	for parameter := range strings.SplitSeq(rest, ";") {
+		if name, _, ok := strings.Cut(parameter, "="); !ok || name == "" || strings.ContainsAny(parameter, ":/") {
+			return false
+		}
+	}
+	return true
+}
+
+func (a annotationSet) stringList(key string) []string {
+	names, _ := a.listItems(key)
+	if len(names) > 0 && strings.HasPrefix(names[0], "[") {
+		a.report.addWarning("%s is a list, and no JSON array of texts: write name,name", key)
+	}
+	return names
+}
+
+// cutVisibility splits an item of the form `Public:rest` or `Private:rest`. It returns false for any other
+// item.
+func cutVisibility(item string) (rest string, v Visibility, ok bool) {
+	prefix, rest, found := strings.Cut(item, ":")
+	if !found {
+		return "", 0, false
+	}
+	i := enumIndex(prefix, "Public", "Private")
+	return strings.TrimSpace(rest), Visibility(i), i >= 0
+}
+
+// readSubscriptions reads SlimFaas/SubscribeEvents. A prefix that is not a visibility stays part of the
+// event's name, whereas SlimFaas for .NET drops it. S3 events (`s3:ObjectCreated:Put`), URNs and Redis
+// keyspace events all contain colons.
+func (a annotationSet) readSubscriptions(def Visibility) []Subscription {
+	items, _ := a.listItems(AnnotationSubscribeEvents)
+	var all []Subscription
+	for _, item := range items {
+		name, v, ok := cutVisibility(item)
+		if !ok {
+			name, v = item, def
+			a.warnMisspelledVisibility(item)
+		}
+		if name == "" {
+			a.report.addWarning("%s: %q names no event", AnnotationSubscribeEvents, truncate(item))
+			continue
+		}
+		all = append(all, Subscription{Name: name, Visibility: v})
+	}
+	return all
+}
+
+// warnMisspelledVisibility warns about a subscription such as `Privat:news`, whose prefix resembles a
+// visibility.
+func (a annotationSet) warnMisspelledVisibility(subscription string) {
+	prefix, rest, found := strings.Cut(subscription, ":")
+	if !found {
+		return
+	}
+	if near := typed.Nearest(strings.TrimSpace(prefix), []string{"Public", "Private"}); near != "" {
+		a.report.addWarning("%s: %q is read as the whole name of the event, because %q is neither Public nor Private; did you mean %s:%s?",
+			AnnotationSubscribeEvents, truncate(subscription), prefix, near, truncate(strings.TrimSpace(rest)))
+	}
+}
+
+// readHosts reads SlimFaas/Host and returns the names in lower case. Invalid names are skipped with a
+// warning.
+func (a annotationSet) readHosts() []string {
+	var hosts []string
+	for _, item := range a.stringList(AnnotationHost) {
+		host, ok := typed.Host(item)
+		if !ok {
+			a.warnIgnoredHost(item, "host names, as in app.example.com or *.example.com")
+			continue
+		}
+		if ReservedHost(host) {
+			a.warnIgnoredHost(item, "a name that is nobody else's: no address, no single label, "+
+				"and none in a cluster (*.svc, *.cluster.local)")
+			continue
+		}
+		if !slices.Contains(hosts, host) {
+			hosts = append(hosts, host)
+		}
+	}
+	return hosts
+}
+
+// readOwnHosts reads SlimFaas/OwnHosts. Invalid names are skipped with a warning.
+func (a annotationSet) readOwnHosts() []string {
+	var hosts []string
+	for _, item := range a.stringList(AnnotationOwnHosts) {
+		host, ok := ParseOwnHost(item)
+		if !ok {
+			a.report.addWarning("%s: the name %q is ignored: expected host names without wildcards, as in faas.example.com",
+				AnnotationOwnHosts, truncate(item))
+			continue
+		}
+		hosts = append(hosts, host)
+	}
+	return hosts
+}
+
+func (a annotationSet) warnIgnoredHost(name, want string) {
+	a.report.addWarning("%s: the name %q is ignored: expected %s", AnnotationHost, truncate(name), want)
+}
+
+// readRequireKey reads SlimFaas/RequireKey, which is a boolean or a list of key holders. To fail closed, only
+// the exact word "false" disables the requirement.
+func (a annotationSet) readRequireKey() (required bool, holders []string) {
+	holders = a.stringList(AnnotationRequireKey)
+	if len(holders) != 1 {
+		return len(holders) > 0, holders
+	}
+	switch value, ok := typed.Truth(holders[0]); {
+	case !ok:
+	case value:
+		return true, nil
+	case strings.EqualFold(holders[0], "false"):
+		return false, nil
+	default:
+		a.report.addWarning("%s: %q is taken for the name of a holder, and nobody else may call; to ask for no key, write false", AnnotationRequireKey, holders[0])
+	}
+	return true, holders
+}
+
+// readNoWakePaths reads SlimFaas/NoWakePaths as normalized path prefixes, each with its request kind if it
+// has one.
+func (a annotationSet) readNoWakePaths() []string {
+	const key = AnnotationNoWakePaths
+	var paths []string
+	for _, item := range a.stringList(key) {
+		kind := ""
+		if hasKindPrefix(item) {
+			cut := strings.IndexByte(item, ':') + 1
+			kind, item = item[:cut], item[cut:]
+		}
+		if path := a.pathPrefix(key, item); path != "" || item == "/" {
+			paths = append(paths, kind+path)
+		}
+	}
+	return paths
+}
+
+// pathPrefix normalizes a path prefix. The result is empty for "/", which matches every path, and for an item
+// without a path, which causes a warning.
+func (a annotationSet) pathPrefix(key, item string) string {
+	path := NormalizePath(item)
+	if path == "" && item != "/" {
+		a.report.addWarning("%s: %q names no path; \"/\" is every path", key, truncate(item))
+	}
+	return path
+}
+
+// readAsyncPaths reads SlimFaas/AsyncPaths as normalized path prefixes, and the response statuses given for
+// them.
+func (a annotationSet) readAsyncPaths() (paths []string, statuses map[string]int) {
+	for _, item := range a.stringList(AnnotationAsyncPaths) {
+		item, status := a.cutStatus(AnnotationAsyncPaths, item)
+		path := a.pathPrefix(AnnotationAsyncPaths, item)
+		if path == "" && item != "/" {
+			continue
+		}
+		paths = append(paths, path)
+		statuses = addStatus(statuses, path, status)
+	}
+	return paths, statuses
+}
+
+// readNoWakeUserAgents reads SlimFaas/NoWakeUserAgents as User-Agent substrings, and the statuses that they
+// get while the function sleeps.
+func (a annotationSet) readNoWakeUserAgents() (parts []string, statuses map[string]int) {
+	for _, item := range a.stringList(AnnotationNoWakeUserAgents) {
+		part, status := a.cutStatus(AnnotationNoWakeUserAgents, item)
+		parts = append(parts, part)
+		statuses = addStatus(statuses, part, status)
+	}
+	return parts, statuses
+}
+
+func addStatus(statuses map[string]int, name string, status int) map[string]int {
+	if status == 0 {
+		return statuses
+	}
+	if statuses == nil {
+		statuses = map[string]int{}
+	}
+	statuses[name] = status
+	return statuses
+}
+
+// cutStatus splits the response status off an item such as /hooks=200. Only a 2xx status is recognized;
+// without one, status is 0.
+func (a annotationSet) cutStatus(key, item string) (rest string, status int) {
+	i := strings.LastIndexByte(item, '=')
+	if i < 1 || len(item)-i != 4 {
+		return item, 0
+	}
+	status, err := strconv.Atoi(item[i+1:])
+	switch {
+	case err != nil:
+		return item, 0
+	case status < 200 || status > 299:
+		a.report.addWarning("%s: %q is read as a whole, because only a status from 200 to 299 has a meaning behind =",
+			key, truncate(item))
+		return item, 0
+	}
+	return strings.TrimSpace(item[:i]), status
+}
+
+// readFilters reads a list of filters of the form /path, ?parameter, ?parameter=value, /path?parameter or
+// header:name=value.
+func (a annotationSet) readFilters(key string) []RequestFilter {
+	var all []RequestFilter
+	for _, item := range a.stringList(key) {
+		var f RequestFilter
+		kind, rest, named := strings.Cut(item, ":")
+		if named && strings.EqualFold(strings.TrimSpace(kind), "header") {
+			f.Header, f.Value, _ = strings.Cut(rest, "=")
+		} else {
+			path, query, _ := strings.Cut(item, "?")
+			f.Path = NormalizePath(path)
+			f.Query, f.Value, _ = strings.Cut(query, "=")
+		}
+		f.Header, f.Value = strings.TrimSpace(f.Header), strings.TrimSpace(f.Value)
+		if f.Path+f.Query+f.Header == "" {
+			a.report.addProblem(key, item, "a path, a parameter of the query or a header, "+
+				"as in /hooks/check, ?validationToken or header:aeg-event-type=SubscriptionValidation")
+			continue
+		}
+		all = append(all, f)
+	}
+	return all
+}
+
+// readSessionAffinity reads SlimFaas/SessionAffinity, which is "cookie", "client" or "header:NAME".
+func (a annotationSet) readSessionAffinity() string {
+	text, ok := a.text(AnnotationSessionAffinity)
+	if !ok {
+		return ""
+	}
+	kind, header, named := strings.Cut(strings.TrimSpace(text), ":")
+	kind, header = strings.ToLower(kind), strings.TrimSpace(header)
+	switch {
+	case !named && (kind == "cookie" || kind == "client"):
+		return kind
+	case kind == "header" && header != "" && strings.Trim(strings.ToLower(header), "abcdefghijklmnopqrstuvwxyz0123456789-") == "":
+		return kind + ":" + header
+	}
+	a.report.addProblem(AnnotationSessionAffinity, text, "cookie, client, or header: and the name of a header, as in header:Mcp-Session-Id")
+	return ""
+}
+
+// readSize reads a size in bytes, such as 500000, 64Mi or 1.5G. It returns 0 if the annotation is absent or
+// invalid.
+func (a annotationSet) readSize(key string) int64 {
+	text, ok := a.text(key)
+	if !ok {
+		return 0
+	}
+	size, ok := typed.Size(text)
+	if !ok || size == 0 {
+		a.report.addProblem(key, text, "a size above 0 in bytes, as in 500000, 64Mi or 2Gi")
+	}
+	return size
+}
+
+// readDuration reads a duration such as 90s or 1h30m, or a number of seconds. It returns 0 if the annotation
+// is absent or invalid.
+func (a annotationSet) readDuration(key string) time.Duration {
+	text, ok := a.text(key)
+	if !ok {
+		return 0
+	}
+	d, ok := typed.Duration(text, time.Second)
+	if !ok || d < time.Second {
+		a.report.addProblem(key, text, "a time of a second or more, as in 90s, 10m or 1h30m")
+		return 0
+	}
+	return d
+}
