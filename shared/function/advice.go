@@ -25,7 +25,7 @@ func UnscalableWarning(owner string) string {
 		"Deployments and StatefulSets of apps/v1"
 }
 
-// DependentServiceWarning is for a function on which the named Compose service depends, which is no function itself.
+// DependentServiceWarning is for a function on which the named Compose service depends, which is not a function.
 func DependentServiceWarning(service string) string {
 	return "service " + service + " depends on it but is no function, so its connections neither wake the function nor " +
 		"keep it awake; make " + service + " a function, or set " + AnnotationReplicasMin + `: "1" here`
@@ -34,7 +34,7 @@ func DependentServiceWarning(service string) string {
 // IsSlimFaasImage reports whether an image is that of SlimFaas itself. Its containers may depend on functions.
 func IsSlimFaasImage(image string) bool {
 	image, _, _ = strings.Cut(image, "@")
-	folder, name := path.Split(image)
+	repository, name := path.Split(image)
 	name, _, _ = strings.Cut(name, ":")
-	return name == "slimfaas" || path.Base(folder) == "slimfaas" && slices.Contains([]string{"edge", "queue", "scaler", "allinone"}, name)
+	return name == "slimfaas" || path.Base(repository) == "slimfaas" && slices.Contains([]string{"edge", "queue", "scaler", "allinone"}, name)
 }

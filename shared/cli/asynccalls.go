@@ -1,0 +1,220 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/url"
+	"regexp"
+	"strconv"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/slimfaas/slimfaas/shared/program"
+)
+
+// uuidPattern matches the ID of a call or run. No function can have such a name.
+var uuidPattern = regexp.MustCompile(`^[0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}$`)
+
+// maxLongPoll is the longest time for which an edge holds a request with a wait parameter.
+const maxLongPoll = time.Minute
+
+// asyncCall is the status of an async call as the API returns it.
+type asyncCall struct {
+	ID         string  `json:"Id"`
+	Function   string  `json:"Function"`
+	State      string  `json:"State"`
+	Tries      int     `json:"Tries"`
+	MaxTries   int     `json:"MaxTries"`
+	EnqueuedAt *string `json:"EnqueuedAt"`
+	NextTryAt  *string `json:"NextTryAt"`
+	FinishedAt *string `json:"FinishedAt"`
+	LastError  *string `json:"LastError"`
+	LastStatus *int    `json:"LastStatus"`
+}
+
+func (s *asyncCall) tableRow() []string {
+	problem := ""
+	if s.LastStatus != nil {
+		problem = strconv.Itoa(*s.LastStatus)
+	}
+	if s.LastError != nil {
+		problem = *s.LastError
+	}
+	return []string{s.ID, s.Function, s.State, fmt.Sprintf("%d of %d", s.Tries, s.MaxTries), relativeTime(s.EnqueuedAt), relativeTime(cmp.Or(s.FinishedAt, s.NextTryAt)), problem}
+}
+
+func callTableHeader(last string) []string {
+	return []string{"ID", "FUNCTION", "STATE", "TRIES", "SENT", last, "LAST ANSWER"}
+}
+
+// relativeTime formats an RFC 3339 time as "in 5s" or "5s ago". It returns "" for nil.
+func relativeTime(at *string) string {
+	if at == nil {
+		return ""
+	}
+	t, err := time.Parse(time.RFC3339, *at)
+	if err != nil {
+		return *at
+	}
+	if left := time.Until(t); left > 0 {
+		return "in " + formatDuration(left)
+	}
+	return formatDuration(time.Since(t)) + " ago"
+}
+
+// printCalls prints a JSON array of calls as a table, with a hint if the limit may have cut the list short.
+func printCalls(c *cobra.Command, resp []byte, header []string, limit int, emptyMessage string) error {
+	var all []asyncCall
+	if err := json.Unmarshal(resp, &all); err != nil {
+		return fmt.Errorf("reading the calls: %w", err)
+	}
+	if len(all) == 0 {
+		fmt.Fprintln(c.OutOrStdout(), emptyMessage)
+		return nil
+	}
+	rows := [][]string{header}
+	for i := range all {
+		rows = append(rows, all[i].tableRow())
+	}
+	if err := Table(c.OutOrStdout(), rows); err != nil {
+		return err
+	}
+	if len(all) == limit {
+		fmt.Fprintf(c.ErrOrStderr(), "These are the first %d; --limit shows more.\n", limit)
+	}
+	return nil
+}
+
+func limitFlag(c *cobra.Command) *int {
+	return c.Flags().Int("limit", 100, "the most calls to list, up to 1000")
+}
+
+func (a commandSet) callsCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use: "calls [FUNCTION | ID]", Short: "List async calls that have not ended, or follow one", GroupID: groupStored,
+		Example: "  slimfaas calls fibonacci1 --state waiting\n  slimfaas calls 0193e0a8-… --wait\n  slimfaas calls fibonacci1 --cancel",
+		Args:    Words(0, 1, ""), ValidArgsFunction: a.completeFunctionNames,
+	}
+	state := c.Flags().String("state", "", "only those that are queued, running or waiting (for their time, or another try)")
+	limit := limitFlag(c)
+	wait := c.Flags().Bool("wait", false, "wait until the call with this id has ended")
+	cancel := c.Flags().Bool("cancel", false, "cancel the call, or all calls of the function that no replica has")
+	asJSON := JSONFlag(c)
+	c.RunE = func(c *cobra.Command, args []string) error {
+		isID := len(args) == 1 && uuidPattern.MatchString(args[0])
+		switch {
+		case *wait && !isID:
+			return program.Misusef("--wait needs the id of a call, as `slimfaas call --async` prints it")
+		case *cancel && len(args) == 0:
+			return program.Misusef("--cancel needs the name of a function, or the id of a call")
+		}
+		return a.withEdge(c, func(ctx context.Context, e *Edge) error {
+			if isID {
+				return e.showOrCancelCall(ctx, c, args[0], *wait, *cancel, *asJSON)
+			}
+			query := url.Values{}
+			if len(args) == 1 {
+				query.Set("function", args[0])
+			}
+			if *state != "" {
+				query.Set("state", *state)
+			}
+			if *cancel {
+				return e.cancelCalls(ctx, c, args[0], query, *asJSON)
+			}
+			query.Set("limit", strconv.Itoa(*limit))
+			var resp json.RawMessage
+			err := e.Ask(ctx, http.MethodGet, "/async-calls?"+query.Encode(), nil, &resp)
+			switch {
+			case isNotFound(err):
+				return e.operatorOnlyError()
+			case err != nil:
+				return err
+			case *asJSON:
+				return PrintJSON(c.OutOrStdout(), resp)
+			case len(args) == 1 && string(resp) == "[]" && !e.hasFunction(ctx, args[0]):
+				return e.NoSuch(ctx, args[0])
+			}
+			return printCalls(c, resp, callTableHeader("NEXT TRY"), *limit, "No call waits or runs.")
+		})
+	}
+	return c
+}
+
+func (e *Edge) cancelCalls(ctx context.Context, c *cobra.Command, function string, query url.Values, asJSON bool) error {
+	var resp struct {
+		Cancelled int `json:"Cancelled"`
+	}
+	ctx, done := context.WithTimeout(ctx, maxLongPoll)
+	defer done()
+	err := e.doJSONNoTimeout(ctx, http.MethodDelete, "/async-calls?"+query.Encode(), nil, &resp)
+	switch {
+	case isNotFound(err):
+		return e.operatorOnlyError()
+	case err != nil:
+		return err
+	case asJSON:
+		return PrintJSON(c.OutOrStdout(), resp)
+	case resp.Cancelled == 0 && !e.hasFunction(ctx, function):
+		return e.NoSuch(ctx, function)
+	}
+	fmt.Fprintf(c.OutOrStdout(), "%s of %s cancelled\n", pluralize(resp.Cancelled, "call"), function)
+	return nil
+}
+
+// showOrCancelCall cancels the call with the given ID or prints its status, optionally after waiting for it
+// to finish.
+func (e *Edge) showOrCancelCall(ctx context.Context, c *cobra.Command, id string, wait, cancel, asJSON bool) error {
+	unknown := fmt.Errorf("there is no call %s (any more)", id)
+	if cancel {
+		err := e.Ask(ctx, http.MethodDelete, "/async-calls/"+id, nil, nil)
+		if isNotFound(err) {
+			return unknown
+		}
+		if err == nil {
+			fmt.Fprintf(c.OutOrStdout(), "%s is cancelled\n", id)
+		}
+		return err
+	}
+	resp, err := e.fetchStatus(ctx, "/async-calls/"+id, wait)
+	switch {
+	case isNotFound(err):
+		return unknown
+	case err != nil:
+		return err
+	case asJSON:
+		return PrintJSON(c.OutOrStdout(), resp)
+	}
+	return printCalls(c, append(append([]byte{'['}, resp...), ']'), callTableHeader("END"), 0, "")
+}
+
+// fetchStatus returns the status of a call or run. If wait is true, it long-polls until the call or run has
+// finished.
+func (e *Edge) fetchStatus(ctx context.Context, path string, wait bool) (resp json.RawMessage, err error) {
+	for {
+		var end struct {
+			FinishedAt *string `json:"FinishedAt"`
+		}
+		if !wait {
+			return resp, e.Ask(ctx, http.MethodGet, path, nil, &resp)
+		}
+		bounded, cancel := context.WithTimeout(ctx, maxLongPoll+requestTimeout)
+		err := e.doJSONNoTimeout(bounded, http.MethodGet, path+"?wait="+maxLongPoll.String(), nil, &resp)
+		cancel()
+		if err != nil {
+			return nil, err
+		}
+		if err := json.Unmarshal(resp, &end); err != nil || end.FinishedAt != nil {
+			return resp, err
+		}
+		select {
+		case <-time.After(time.Second): // an edge with too many long polls responds immediately
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
+}

@@ -1,0 +1,41 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+
+	"github.com/slimfaas/slimfaas/shared/printable"
+)
+
+// overviewPath requests the functions together with the current health issues. The issues are omitted by
+// older edges and for callers that are not operators.
+const overviewPath = "/?troubles"
+
+// healthIssue is a problem that the edge has detected, described for users.
+type healthIssue struct {
+	Severity string `json:"Tone"`
+	Text     string `json:"Text"`
+	Cause    string `json:"Why"`
+	Remedy   string `json:"Do"`
+}
+
+// overview is the response to a GET of overviewPath.
+type overview struct {
+	Functions []Function    `json:"Functions"`
+	Issues    []healthIssue `json:"Troubles"`
+}
+
+// print writes the table of functions and then the health issues, which stay visible however long the table
+// is.
+func (o *overview) print(out io.Writer) error {
+	if len(o.Functions) == 0 {
+		fmt.Fprintln(out, `There is no function yet. The annotation SlimFaas/Function: "true" makes one.`)
+	} else if err := Table(out, functionRows(o.Functions)); err != nil {
+		return err
+	}
+	for _, t := range o.Issues {
+		fmt.Fprintf(out, "\n%s\n  %s\n  %s\n",
+			printable.Escape(t.Text), printable.Escape(t.Cause), printable.Escape(t.Remedy))
+	}
+	return nil
+}

@@ -1,0 +1,348 @@
+package function
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/slimfaas/slimfaas/shared/typed"
+)
+
+// maxItems is the maximum length of any list in an annotation.
+const maxItems = 1000
+
+// section reads the fields of one JSON object by the rules of SlimFaas for .NET. Names are case-sensitive, so
+// encoding/json, which ignores case, only builds the generic tree. The last of duplicate names wins, and
+// unknown names cause a warning. A null object, array or string counts as absent. Numbers must be JSON
+// numbers, but durations may also be strings with a unit.
+//
+// The accessors report an invalid value as a problem and return the default.
+type section struct {
+	path   string // the annotation and field path, for messages
+	fields map[string]any
+	used   map[string]bool
+	report *diagnostics
+}
+
+// parseDocument parses the value of a JSON annotation. It returns false if the value is null, or if it is not
+// a JSON object, which is reported as a problem.
+func parseDocument(key, text string, r *diagnostics) (section, bool) {
+	s := section{path: key, used: map[string]bool{}, report: r}
+	decoder := json.NewDecoder(strings.NewReader(text))
+	decoder.UseNumber()
+	var tree any
+	err := decoder.Decode(&tree)
+	if err == nil {
+		_, err = decoder.Token()
+		if err == nil {
+			err = fmt.Errorf("something follows the JSON value at byte %d", decoder.InputOffset())
+		} else if errors.Is(err, io.EOF) {
+			err = nil
+		}
+	}
+	if err != nil {
+		r.addProblem(key, text, "JSON without comments and trailing commas (%s)", describeJSONError(err))
+		return s, false
+	}
+	if tree == nil {
+		return s, false
+	}
+	fields, ok := tree.(map[string]any)
+	if !ok {
+		r.addProblem(key, text, "a JSON object")
+		return s, false
+	}
+	s.fields = fields
+	return s, true
+}
+
+func describeJSONError(err error) string {
+	var syntax *json.SyntaxError
+	if errors.As(err, &syntax) {
+		return fmt.Sprintf("%v, byte %d", err, syntax.Offset)
+	}
+	if errors.Is(err, io.ErrUnexpectedEOF) {
+		return "it ends too early"
+	}
+	return err.Error()
+}
+
+// get returns a field's raw value and marks the field as known.
+func (s section) get(name string) (any, bool) {
+	s.used[name] = true
+	value, ok := s.fields[name]
+	return value, ok
+}
+
+// warnUnknownFields warns about each field that no accessor has read.
+func (s section) warnUnknownFields() {
+	known := slices.Sorted(maps.Keys(s.used))
+	for _, name := range slices.Sorted(maps.Keys(s.fields)) {
+		if s.used[name] {
+			continue
+		}
+		if near := typed.Nearest(name, known); near != "" {
+			s.report.addWarning("%s.%s is not known and ignored; did you mean %s?", s.path, truncate(name), near)
+		} else {
+			s.report.addWarning("%s.%s is not known and ignored", s.path, truncate(name))
+		}
+	}
+}
+
+// reportInvalid records a problem with the named field. want is a format string that describes a valid value.
+func (s section) reportInvalid(name string, value any, want string, args ...any) {
+	text, err := json.Marshal(value)
+	if err != nil {
+		text = fmt.Append(nil, value)
+	}
+	s.report.addProblem(s.path+"."+name, string(text), want, args...)
+}
+
+// section returns the object in the named field, or an empty section and false if it is absent or null.
+func (s section) section(name string) (section, bool) {
+	inner := section{path: s.path + "." + name, used: map[string]bool{}, report: s.report}
+	value, ok := s.get(name)
+	if !ok || value == nil {
+		return inner, false
+	}
+	inner.fields, ok = value.(map[string]any)
+	if !ok {
+		s.reportInvalid(name, value, "a JSON object")
+		return inner, false
+	}
+	return inner, true
+}
+
+// list returns the array in the named field, or nil and false if it is absent or null.
+func (s section) list(name string) ([]any, bool) {
+	value, ok := s.get(name)
+	if !ok || value == nil {
+		return nil, false
+	}
+	items, ok := value.([]any)
+	if !ok {
+		s.reportInvalid(name, value, "a JSON array")
+		return nil, false
+	}
+	if len(items) > maxItems {
+		s.report.addProblem(s.path+"."+name, fmt.Sprintf("%d items", len(items)), "at most %d items", maxItems)
+		items = items[:maxItems]
+	}
+	return items, true
+}
+
+// sections returns the objects of the array in the named field.
+func (s section) sections(name string) []section {
+	items, _ := s.list(name)
+	var objects []section
+	for i, item := range items {
+		at := fmt.Sprintf("%s[%d]", name, i)
+		fields, ok := item.(map[string]any)
+		if !ok {
+			s.reportInvalid(at, item, "a JSON object")
+			continue
+		}
+		objects = append(objects, section{path: s.path + "." + at, fields: fields, used: map[string]bool{}, report: s.report})
+	}
+	return objects
+}
+
+// bounds is the inclusive range of an integer, and its unit.
+type bounds struct {
+	min, max int
+	unit     string
+}
+
+func (b bounds) String() string {
+	what := "a whole number"
+	if b.unit != "" {
+		what += " of " + b.unit
+	}
+	if b.max == math.MaxInt32 {
+		what += fmt.Sprintf(", at least %d", b.min)
+	} else {
+		what += fmt.Sprintf(" from %d to %d", b.min, b.max)
+	}
+	if timeUnits[b.unit] != 0 {
+		what += `, or a time such as "90s" or "5m"`
+	}
+	return what
+}
+
+// timeUnits are the units of bounds whose values may also be written as times.
+var timeUnits = map[string]time.Duration{"seconds": time.Second, "milliseconds": time.Millisecond}
+
+// parse parses an integer, or a duration if b has a time unit, and reports whether it is valid and within b.
+func (b bounds) parse(text string) (int, bool) {
+	if unit := timeUnits[b.unit]; unit != 0 {
+		n, ok := typed.WholeUnits(text, unit)
+		return n, ok && b.contains(n)
+	}
+	n, err := strconv.ParseInt(text, 10, 32)
+	return int(n), err == nil && b.contains(int(n))
+}
+
+func (b bounds) contains(n int) bool { return n >= b.min && n <= b.max }
+
+func atLeast(minimum int, unit string) bounds { return bounds{minimum, math.MaxInt32, unit} }
+
+func parseIntValue(value any, b bounds) (int, bool) {
+	if number, ok := value.(json.Number); ok {
+		return b.parse(number.String())
+	}
+	if _, ok := parseDurationValue(value); !ok {
+		return 0, false
+	}
+	return b.parse(fmt.Sprint(value))
+}
+
+// parseDurationValue parses a JSON string that holds a duration with a unit. A plain number must be a JSON
+// number.
+func parseDurationValue(value any) (time.Duration, bool) {
+	text, ok := value.(string)
+	if !ok || typed.Text(text) == "0" {
+		return 0, false
+	}
+	return typed.Duration(text, 0)
+}
+
+// whole returns the integer in the named field, or def if it is absent.
+func (s section) whole(name string, def int, b bounds) int {
+	value, ok := s.get(name)
+	if !ok {
+		return def
+	}
+	n, ok := parseIntValue(value, b)
+	if !ok {
+		s.reportInvalid(name, value, "%v", b)
+		return def
+	}
+	return n
+}
+
+// optionalWhole returns the integer in the named field, or nil if it is absent or null.
+func (s section) optionalWhole(name string, b bounds) *int {
+	value, ok := s.get(name)
+	if !ok || value == nil {
+		return nil
+	}
+	n, ok := parseIntValue(value, b)
+	if !ok {
+		s.reportInvalid(name, value, "%v, or null", b)
+		return nil
+	}
+	return &n
+}
+
+// wholes returns the array of integers in the named field, or def if it is absent, null or has an invalid
+// element.
+func (s section) wholes(name string, def []int, b bounds) []int {
+	items, ok := s.list(name)
+	if !ok {
+		return def
+	}
+	numbers, valid := make([]int, 0, len(items)), true
+	for i, item := range items {
+		n, ok := parseIntValue(item, b)
+		if !ok {
+			s.reportInvalid(fmt.Sprintf("%s[%d]", name, i), item, "%v", b)
+			valid = false
+		}
+		numbers = append(numbers, n)
+	}
+	if !valid {
+		return def
+	}
+	return numbers
+}
+
+func (s section) boolean(name string, def bool) bool {
+	value, ok := s.get(name)
+	if !ok {
+		return def
+	}
+	b, ok := value.(bool)
+	if !ok {
+		s.reportInvalid(name, value, "true or false, without quotes")
+		return def
+	}
+	return b
+}
+
+// decimal returns the number in the named field, or 0 if it is absent or invalid.
+func (s section) decimal(name string) float64 {
+	value, ok := s.get(name)
+	if !ok {
+		return 0
+	}
+	number, ok := value.(json.Number)
+	if ok {
+		if f, err := number.Float64(); err == nil {
+			return f
+		}
+	}
+	s.reportInvalid(name, value, "a number")
+	return 0
+}
+
+// positive returns the positive number in the named field, or 0 if it is absent, null or invalid. If unit is a time
+// unit as in bounds, the field may also hold a duration such as "500ms", which is converted to that unit.
+func (s section) positive(name, unit string) float64 {
+	given, ok := s.get(name)
+	if !ok || given == nil {
+		return 0
+	}
+	if d, ok := parseDurationValue(given); ok && d > 0 && timeUnits[unit] != 0 {
+		return d.Seconds() / timeUnits[unit].Seconds()
+	}
+	if number, ok := given.(json.Number); ok {
+		if f, err := number.Float64(); err == nil && f > 0 {
+			return f
+		}
+	}
+	s.reportInvalid(name, given, "a number above 0")
+	return 0
+}
+
+func (s section) text(name, def string) string {
+	value, ok := s.get(name)
+	if !ok || value == nil {
+		return def
+	}
+	text, ok := value.(string)
+	if !ok {
+		s.reportInvalid(name, value, "a text in quotes")
+		return def
+	}
+	return text
+}
+
+// word returns the enum value in the named field, given by case-insensitive name or by index in words. The
+// first of words is the default.
+func (s section) word(name string, words ...string) string {
+	value, ok := s.get(name)
+	if !ok {
+		return words[0]
+	}
+	given := ""
+	switch v := value.(type) {
+	case string:
+		given = v
+	case json.Number:
+		given = v.String()
+	}
+	for i, word := range words {
+		if strings.EqualFold(strings.TrimSpace(given), word) || given == strconv.Itoa(i) {
+			return word
+		}
+	}
+	s.reportInvalid(name, value, "%s", strings.Join(words, " or "))
+	return words[0]
+}

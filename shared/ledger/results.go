@@ -1,0 +1,109 @@
+package ledger
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/slimfaas/slimfaas/shared/atomicfile"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// An agent may exit before the queue has learned a run's result, and the queue would then start the run
+// again. To prevent that, the agent stores results on disk for its successor, in one of two forms.
+
+// ResultDir is the path of a directory with one file per finished run. It suits processes: they leave no
+// trace, so the agent saves each result before it notifies any watcher.
+type EndsFolder /*→ResultDir*/ string
+
+func (f EndsFolder) path(name string) string { return filepath.Join(string(f), name+".json") }
+
+// Save writes the result of a finished run.
+func (f EndsFolder) Keep /*→Save*/ (result wire.LocalRun) error {
+	return writeJSONFile(f.path(result.Name), result)
+}
+
+// Remove deletes the result of a run. It succeeds if there is none.
+func (f EndsFolder) Forget /*→Remove*/ (name string) error {
+	if err := os.Remove(f.path(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("removing run result: %w", err)
+	}
+	return nil
+}
+
+// Read returns all readable results, and an error that names the files it could not read. A missing directory
+// has no results.
+func (f EndsFolder) Read() (results []wire.LocalRun, err error) {
+	files, err := os.ReadDir(string(f))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	for _, file := range files {
+		name, isJSON := strings.CutSuffix(file.Name(), ".json")
+		if !isJSON {
+			continue
+		}
+		var result wire.LocalRun
+		switch readErr := readJSONFile(f.path(name), &result); {
+		case readErr != nil:
+			err = errors.Join(err, readErr)
+		case result.Name != name || !result.Ended():
+			err = errors.Join(err, fmt.Errorf("%s does not hold the result of run %s", f.path(name), name))
+		default:
+			results = append(results, result)
+		}
+	}
+	return results, err
+}
+
+// ResultFile is the path of a single file with all finished runs. It suits containers: the engine remembers
+// their results, so the agent only has to save them before it removes the containers.
+type EndsFile /*→ResultFile*/ string
+
+// Save replaces the file's contents with results.
+func (f EndsFile) Keep /*→Save*/ (results []wire.LocalRun) error {
+	return writeJSONFile(string(f), results)
+}
+
+// Read returns the finished runs that it could decode, even if it also returns an error. A missing file has
+// no results.
+func (f EndsFile) Read() ([]wire.LocalRun, error) {
+	var runs []wire.LocalRun
+	err := readJSONFile(string(f), &runs)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	return filterFinished(runs), err
+}
+
+func filterFinished(runs []wire.LocalRun) (results []wire.LocalRun) {
+	for _, run := range runs {
+		if run.Ended() {
+			results = append(results, run)
+		}
+	}
+	return results
+}
+
+func writeJSONFile(path string, value any) error {
+	text, err := json.Marshal(value)
+	if err != nil {
+		return fmt.Errorf("encoding %s: %w", path, err)
+	}
+	return atomicfile.Write(path, text)
+}
+
+func readJSONFile(path string, into any) error {
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return err // already names the operation and the file
+	}
+	if err := json.Unmarshal(text, into); err != nil {
+		return fmt.Errorf("decoding %s: %w", path, err)
+	}
+	return nil
+}
