@@ -88,7 +88,7 @@ func TestChaosUnknownLoadCausesNoScaleDown(t *testing.T) {
 		return err
 	})
 	harness.WaitForReplicas(c, function, func(n int) bool { return n > 10 })
-	electedAt, scaledAt := firstScalerLogTime(t, c, killed, "stating the table"), firstScalerLogTime(t, c, killed, "fn="+function+" from=")
+	electedAt, scaledAt := firstScalerLogTime(t, c, killed, "publishing the function table"), firstScalerLogTime(t, c, killed, "fn="+function+" from=")
 	chaos.CheckDuration(t, "from a new leader to more replicas", scaledAt.Sub(electedAt), 3*time.Second)
 	holdFault(0)
 

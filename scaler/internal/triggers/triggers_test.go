@@ -204,7 +204,7 @@ func TestBadMetricsAffectOnlyTheirFunction(t *testing.T) {
 			}
 		}, "m", "does not say its metrics"},
 		"an endless line":      {respondWith("m{a=\"" + strings.Repeat("x", 1<<17) + "\"} 1\n"), "m", "a line of more than 65536 bytes"},
-		"a redirect":           {http.RedirectHandler("http://169.254.169.254/", http.StatusFound).ServeHTTP, "m", "redirects are not followed"},
+		"a redirect":           {http.RedirectHandler("/elsewhere", http.StatusFound).ServeHTTP, "m", "redirects are not followed"},
 		"a truncated response": {respondWith("m 1\nm{a=\"b\"} 1"), "m", "ends in the middle"},
 		"nonsense":             {respondWith("m one\n"), "m", "cannot be read"},
 		"too many series":      {func(rw http.ResponseWriter, _ *http.Request) { writeSeries(rw, 10_001) }, "m", "more than 10000 of its series"},
@@ -285,10 +285,15 @@ func TestLoopbackAndLinkLocalAreNotScraped(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for i, host := range []string{"127.0.0.1", "localhost", "0.0.0.0", "[::1]", "[::ffff:127.0.0.1]", "169.254.169.254", "[fe80::1]"} {
+	for i, host := range []string{"127.0.0.1", "localhost", "0.0.0.0", "[::1]", "[::ffff:127.0.0.1]"} {
 		name := fmt.Sprintf("f%d", i)
 		w.setFunction(name, `{`+everySecond+`"Sources":[{"Name":"s","Url":"http://`+host+`:`+port+`/"}],
 			"Triggers":[{"Query":"m","Threshold":1,"Source":"s"}]}`, 1)
 		w.waitForReading(name, host, func(r scale.Reading) bool { return strings.Contains(r.Unknown, "metrics are not read from") })
+	}
+	for _, address := range []string{"169.254.169.254:80", "[fe80::1]:80", "[fd00:ec2::254]:80"} {
+		if err := checkScrapeAddress(address, true); err == nil {
+			t.Errorf("%s may be scraped", address)
+		}
 	}
 }
