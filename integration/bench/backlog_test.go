@@ -18,18 +18,21 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
 const (
-	// backlog calls wait for a function that sleeps; backlogCallers put them there.
-	backlog, backlogCallers = 1_000_000, 512
-	// asked of the waiting calls by id, one after the other.
-	asked = 1000
+	// backlogCalls is the number of calls queued for a function that is not ready. backlogCallers is the
+	// number of concurrent callers that submit them.
+	backlogCalls, backlogCallers = 1_000_000, 512
+	// statusLookups is the number of queued calls whose status is looked up by ID.
+	statusLookups = 1000
 )
 
-// TestBenchBacklog: what a million waiting calls of 1 KiB cost: memory, accepts, status by id, restarts; then all are delivered.
+// TestBenchBacklog measures how a million queued 1 KiB calls affect memory, accept rate, status lookups and
+// restart time. It then checks that all of them are delivered.
 func TestBenchBacklog(t *testing.T) {
-	o := startOurs(t, "QUEUE_MAX_UNFINISHED=2000000")
+	o := startStack(t, "QUEUE_MAX_UNFINISHED=2000000")
 	var mu sync.Mutex
 	var ids []uuid.UUID // guarded by mu
 	total := 0          // guarded by mu
@@ -37,40 +40,39 @@ func TestBenchBacklog(t *testing.T) {
 		mu.Lock()
 		defer mu.Unlock()
 		total++
-		if total%(backlog/asked) == 0 {
+		if total%(backlogCalls/statusLookups) == 0 {
 			ids = append(ids, id)
 		}
 	}
-	empty := o.submitTo(t, "later", backlogCallers, warmUp, *length, accepted)
+	empty := o.measureClientFor(t, "later", backlogCallers, warmUp, *intervalLength, accepted)
 	began := time.Now()
-	for total < backlog {
-		o.submitTo(t, "later", backlogCallers, 0, *length, accepted)
+	for total < backlogCalls {
+		o.measureClientFor(t, "later", backlogCallers, 0, *intervalLength, accepted)
 	}
 	t.Logf("%d calls wait after %.0f s more", total, time.Since(began).Seconds())
-	full := o.submitTo(t, "later", backlogCallers, warmUp, *length, accepted)
+	full := o.measureClientFor(t, "later", backlogCallers, warmUp, *intervalLength, accepted)
 	memory := 0.0
 	for _, name := range o.Queues() {
-		mib := ownMemory(t, o.PID(name))
+		mib := privateMemoryMiB(t, o.PID(name))
 		t.Logf("%s (leader: %t) has %.0f MiB", name, name == o.QueueLeader(0), mib)
 		memory = max(memory, mib)
 	}
 	took := make([]float64, 0, len(ids))
 	for _, id := range ids {
-		asked := time.Now()
+		start := time.Now()
 		status, body, err := o.Get(0, "/async-calls/"+id.String())
 		if err != nil || status != http.StatusOK {
 			t.Fatalf("status of %s: %d %s %v", id, status, body, err)
 		}
-		took = append(took, millis(time.Since(asked)))
+		took = append(took, millis(time.Since(start)))
 	}
-	slices.Sort(took)
 
 	followers := o.Queues()
 	followers = slices.DeleteFunc(followers, func(name string) bool { return name == o.QueueLeader(0) })
-	one := o.restarted(t, followers[0])
-	all := o.restarted(t, o.Queues()...)
+	one := o.restartQueueNodes(t, followers[0])
+	all := o.restartQueueNodes(t, o.Queues()...)
 
-	if err := os.WriteFile(o.gate, nil, 0o600); err != nil {
+	if err := os.WriteFile(o.readyFile, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	began = time.Now()
@@ -90,28 +92,28 @@ func TestBenchBacklog(t *testing.T) {
 	for _, c := range o.Agreed(30 * time.Second) {
 		f := c.Functions["later"]
 		if !f.Holds() || f.Succeeded < float64(total) || f.Succeeded != f.Accepted {
-			t.Errorf("%s, told of %d accepts, counts %+v", c.Node, total, f)
+			t.Errorf("%s: callers saw %d accepts, but the counters are %+v", c.Node, total, f)
 		}
 	}
 	fmt.Printf("\nA backlog of %d calls of 1 KiB (delivered in %.0f s in the end)\n", total, drained.Seconds())
-	table([][]string{
+	printTable([][]string{
 		{"", "accepted/s", "servers µs/call", "fsyncs/call", "entries/call"},
-		{"empty", fmt.Sprintf("%.0f", empty.rate), us(empty.servers), fmt.Sprintf("%.4f", empty.fsyncs), fmt.Sprintf("%.4f", empty.entries)},
-		{"full", fmt.Sprintf("%.0f", full.rate), us(full.servers), fmt.Sprintf("%.4f", full.fsyncs), fmt.Sprintf("%.4f", full.entries)},
+		{"empty", fmt.Sprintf("%.0f", empty.rate), formatMicros(empty.serverCPU), fmt.Sprintf("%.4f", empty.fsyncs), fmt.Sprintf("%.4f", empty.entries)},
+		{"full", fmt.Sprintf("%.0f", full.rate), formatMicros(full.serverCPU), fmt.Sprintf("%.4f", full.fsyncs), fmt.Sprintf("%.4f", full.entries)},
 	})
-	atMost("backlog_memory_mib", "limit", memory, 300, 1)
-	atLeast("backlog_accepts", "empty", full.rate, empty.rate, 0.7)
-	atMost("backlog_cpu_us", "empty", float64(full.servers)/1e3, float64(empty.servers)/1e3, 1.5)
-	atMost("backlog_fsyncs_per_call", "empty", full.fsyncs, empty.fsyncs, 1.5)
-	atMost("backlog_entries_per_call", "empty", full.entries, empty.entries, 1.5)
-	atMost("backlog_status_by_id_p50_ms", "limit", quantile(took, 0.5), 5, 1)
-	atMost("backlog_status_by_id_p99_ms", "limit", quantile(took, 0.99), 5, 1)
-	atMost("backlog_restart_one_s", "limit", one.Seconds(), 20, 1)
-	atMost("backlog_restart_all_s", "limit", all.Seconds(), 60, 1)
+	reportAtMost("backlog_memory_mib", "limit", memory, 300, 1)
+	reportAtLeast("backlog_accepts", "empty", full.rate, empty.rate, 0.7)
+	reportAtMost("backlog_cpu_us", "empty", float64(full.serverCPU)/1e3, float64(empty.serverCPU)/1e3, 1.5)
+	reportAtMost("backlog_fsyncs_per_call", "empty", full.fsyncs, empty.fsyncs, 1.5)
+	reportAtMost("backlog_entries_per_call", "empty", full.entries, empty.entries, 1.5)
+	reportAtMost("backlog_status_by_id_p50_ms", "limit", testkit.Percentile(took, 50), 5, 1)
+	reportAtMost("backlog_status_by_id_p99_ms", "limit", testkit.Percentile(took, 99), 5, 1)
+	reportAtMost("backlog_restart_one_s", "limit", one.Seconds(), 20, 1)
+	reportAtMost("backlog_restart_all_s", "limit", all.Seconds(), 60, 1)
 }
 
-// restarted kills queue nodes and waits until all are ready again.
-func (o *ours) restarted(t *testing.T, names ...string) time.Duration {
+// restartQueueNodes kills the named nodes and returns how long they take to become ready again.
+func (o *localStack) restartQueueNodes(t *testing.T, names ...string) time.Duration {
 	t.Helper()
 	began := time.Now()
 	before := map[string]int{}
@@ -139,8 +141,8 @@ func (o *ours) restarted(t *testing.T, names ...string) time.Duration {
 	return time.Since(began)
 }
 
-// ownMemory of a process, in MiB: what no other can share and no file backs.
-func ownMemory(t *testing.T, pid int) float64 {
+// privateMemoryMiB returns the resident memory of a process that is not file-backed (RssAnon plus RssShmem).
+func privateMemoryMiB(t *testing.T, pid int) float64 {
 	t.Helper()
 	file, err := os.Open(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {

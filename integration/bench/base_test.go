@@ -11,49 +11,53 @@ import (
 	"github.com/slimfaas/slimfaas/integration/figures"
 )
 
-// versions that a comparison with -against runs in turns: ours and those of the other commit, with the directory of their programs.
-func versions() map[string]string { return map[string]string{slimfaas: "", base: *against} }
-
-// compareEdges measures warm small calls and events through our edge and that of -against. Callers and functions are the same.
-func compareEdges(t *testing.T) {
-	t.Helper()
-	b := edgeBench{order: []string{slimfaas, base}, open: map[string]func(*testing.T, string) *front{}}
-	for who, dir := range versions() {
-		b.open[who] = func(t *testing.T, backend string) *front { return edgeOf(t, dir, backend, 1) }
-	}
-	if !b.measure(t, edgeWays[0], edgeWays[1], event) {
-		return
-	}
-	ours, others := b.got[slimfaas], b.got[base]
-	againstBase("edge_small_32", figures.Larger, ours["small_32"], others["small_32"], rate)
-	againstBase("edge_small_32_p50_us", figures.Smaller, ours["small_32"], others["small_32"], p50)
-	againstBase("edge_small_1", figures.Larger, ours["small_1"], others["small_1"], rate)
-	againstBase("edge_event_32", figures.Larger, ours["event_32"], others["event_32"], rate)
+// binDirsByContender returns the directories of the two builds that -against compares. An empty directory
+// selects the build under test.
+func binDirsByContender() map[string]string {
+	return map[string]string{slimfaas: "", base: *baseBinDir}
 }
 
-// compareQueues measures what our queue and that of -against accept and deliver. Both run during the whole round, and take turns
-// for each way of calling: what the machine has to do besides then befalls both. An idle stack costs next to nothing.
+// compareEdges measures small warm calls and events through the edge under test and the -against edge.
+func compareEdges(t *testing.T) {
+	t.Helper()
+	b := edgeBench{order: []string{slimfaas, base}, starters: map[string]func(*testing.T, string) *proxyTarget{}}
+	for contender, dir := range binDirsByContender() {
+		b.starters[contender] = func(t *testing.T, backend string) *proxyTarget { return startEdge(t, dir, backend, 1) }
+	}
+	if !b.measure(t, edgeCases[0], edgeCases[1], eventCase) {
+		return
+	}
+	ours, others := b.results[slimfaas], b.results[base]
+	reportAgainstBase("edge_small_32", figures.Larger, ours["small_32"], others["small_32"], rateOf)
+	reportAgainstBase("edge_small_32_p50_us", figures.Smaller, ours["small_32"], others["small_32"], p50Micros)
+	reportAgainstBase("edge_small_1", figures.Larger, ours["small_1"], others["small_1"], rateOf)
+	reportAgainstBase("edge_event_32", figures.Larger, ours["event_32"], others["event_32"], rateOf)
+}
+
+// compareQueues measures the accept and delivery rates of the queue under test and the -against queue. Both
+// stacks run for the whole round and alternate on each case, so background load affects both equally. The
+// idle stack uses almost no CPU.
 func compareQueues(t *testing.T) {
 	t.Helper()
-	got := map[key]samples{}
-	ways := []key{{way: "client", callers: 64}, {way: "client", callers: 512}, {way: "http", callers: 64}, {way: "delivered", callers: saturation}}
+	got := map[queueCase]samples{}
+	cases := []queueCase{{mode: "client", callers: 64}, {mode: "client", callers: 512}, {mode: "http", callers: 64}, {mode: "delivered", callers: saturatingCallers}}
 	for round := range *rounds {
 		t.Run(fmt.Sprintf("round-%d", round+1), func(t *testing.T) {
-			stacks := map[string]*ours{}
-			for who, dir := range versions() {
-				stacks[who] = startFrom(t, dir)
-				stacks[who].wake(t, "reads")
+			stacks := map[string]*localStack{}
+			for contender, dir := range binDirsByContender() {
+				stacks[contender] = startStackFrom(t, dir)
+				stacks[contender].wakeFunction(t, "reads")
 			}
 			order := []string{slimfaas, base}
 			if round%2 == 1 {
 				slices.Reverse(order)
 			}
-			for _, k := range ways {
-				for _, who := range order {
-					k.who = who
-					s := stacks[who].by(t, k)
+			for _, k := range cases {
+				for _, contender := range order {
+					k.contender = contender
+					s := stacks[contender].measureCase(t, k)
 					got[k] = append(got[k], s)
-					t.Logf("%-9s %3d callers %-8s %6.0f/s p50 %v", k.way, k.callers, who, s.rate, s.p50)
+					t.Logf("%-9s %3d callers %-8s %6.0f/s p50 %v", k.mode, k.callers, contender, s.rate, s.p50)
 				}
 				slices.Reverse(order)
 			}
@@ -62,36 +66,37 @@ func compareQueues(t *testing.T) {
 			t.FailNow()
 		}
 	}
-	fmt.Printf("\nThe queue, %d alternating rounds of %v; three nodes on this machine, 1 KiB random bytes\n", *rounds, *length)
-	for _, k := range ways {
+	fmt.Printf("\nThe queue, %d alternating rounds of %v; three nodes on this machine, 1 KiB random bytes\n", *rounds, *intervalLength)
+	for _, k := range cases {
 		ours, others := k, k
-		ours.who, others.who = slimfaas, base
-		againstBase(fmt.Sprintf("queue_%s_%d", k.way, k.callers), figures.Larger, got[ours], got[others], rate)
+		ours.contender, others.contender = slimfaas, base
+		reportAgainstBase(fmt.Sprintf("queue_%s_%d", k.mode, k.callers), figures.Larger, got[ours], got[others], rateOf)
 	}
 }
 
-// by measures one way of calling.
-func (o *ours) by(t *testing.T, k key) sample {
+// measureCase runs the load that k describes.
+func (o *localStack) measureCase(t *testing.T, k queueCase) sample {
 	t.Helper()
-	switch k.way {
+	switch k.mode {
 	case "client":
-		return o.submit(t, k.callers, warmUp, *length)
+		return o.measureClient(t, k.callers, warmUp, *intervalLength)
 	case "http":
-		return o.http(t, k.callers, warmUp, *length)
+		return o.measureHTTP(t, k.callers, warmUp, *intervalLength)
 	default:
 		return sample{rate: o.deliveryRate(t)}
 	}
 }
 
-func rate(s sample) float64 { return s.rate }
+func rateOf(s sample) float64 { return s.rate }
 
-func p50(s sample) float64 { return float64(s.p50) / 1e3 }
+func p50Micros(s sample) float64 { return float64(s.p50) / 1e3 }
 
-// againstBase prints the line of a figure, of which every round has a sample.
-func againstBase(name string, better figures.Better, ours, others samples, of func(sample) float64) {
+// reportAgainstBase prints a figure line that compares metric between the two builds, given one sample per
+// round.
+func reportAgainstBase(name string, better figures.Better, ours, others samples, metric func(sample) float64) {
 	values := func(s samples) (all []float64) {
 		for _, one := range s {
-			all = append(all, of(one))
+			all = append(all, metric(one))
 		}
 		return all
 	}

@@ -3,46 +3,32 @@
 package bench
 
 import (
-	"bytes"
-	"fmt"
 	"os"
-	"strconv"
 	"time"
+
+	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
-// tick of the kernel's clock that /proc counts in.
-const tick = 10 * time.Millisecond
-
-// processorTime these processes have used so far, those that are gone not counted.
-func processorTime(pids []int) (used time.Duration) {
-	for _, pid := range pids {
-		raw, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-		if err != nil {
-			continue
-		}
-		fields := bytes.Fields(raw[bytes.LastIndexByte(raw, ')')+1:])
-		for _, f := range fields[11:13] { // user, system
-			ticks, err := strconv.ParseInt(string(f), 10, 64)
-			if err == nil {
-				used += time.Duration(ticks) * tick
-			}
-		}
-	}
+// totalCPUTime returns the CPU time that the processes have used so far, ignoring those that have exited.
+func totalCPUTime(pids []int) time.Duration {
+	used, _ := testkit.CPUTime(pids...) //nolint:errcheck // the sum leaves out processes that have exited
 	return used
 }
 
-// weighed measures and adds what the processes that took the calls, and the generator with its client, used of the processors,
-// per answered call. The warm-up's share is in it and counted in proportion.
-func weighed(pids []int, part float64, measure func() sample) sample {
+// measureWithCPU runs measure and adds to its sample the CPU time per successful call of the servers (pids)
+// and of the load generator. The CPU time includes the warm-up, so it is scaled by fraction.
+func measureWithCPU(pids []int, fraction float64, measure func() sample) sample {
 	own := []int{os.Getpid()}
-	before, ownBefore := processorTime(pids), processorTime(own)
+	before, ownBefore := totalCPUTime(pids), totalCPUTime(own)
 	s := measure()
 	if s.calls > 0 {
-		s.servers = time.Duration(float64(processorTime(pids)-before) * part / float64(s.calls))
-		s.client = time.Duration(float64(processorTime(own)-ownBefore) * part / float64(s.calls))
+		s.serverCPU = time.Duration(float64(totalCPUTime(pids)-before) * fraction / float64(s.calls))
+		s.clientCPU = time.Duration(float64(totalCPUTime(own)-ownBefore) * fraction / float64(s.calls))
 	}
 	return s
 }
 
-// share of the measured interval in the whole.
-func share(warm, length time.Duration) float64 { return float64(length) / float64(warm+length) }
+// measuredFraction returns the part of a run that is not warm-up.
+func measuredFraction(warm, length time.Duration) float64 {
+	return float64(length) / float64(warm+length)
+}

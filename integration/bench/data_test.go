@@ -10,53 +10,53 @@ import (
 	"testing"
 )
 
-// TestBenchQueueData: values of 1 KiB written and read per second by 64 callers, beside async calls of the same size.
-// Each round has a new stack, on which the three take turns.
+// TestBenchQueueData measures how many 1 KiB values 64 callers write and read per second, compared with async
+// calls of the same size. Each round starts a new stack and runs the three operations in turn.
 func TestBenchQueueData(t *testing.T) {
-	if *against != "" {
-		t.Skip("the other commit may keep no data")
+	if *baseBinDir != "" {
+		t.Skip("the base commit may not have the data API")
 	}
 	const callers, ids = 64, 100_000
 	got := map[string]samples{}
 	for round := range *rounds {
 		t.Run(fmt.Sprint("round-", round+1), func(t *testing.T) {
-			o := startOurs(t)
-			ways := map[string]func(c *wire1, caller, n int) error{
-				"accept": func(c *wire1, _, n int) error { return c.post("/async-function/sink/x", payload(n)) },
-				"write": func(c *wire1, caller, n int) error {
+			o := startStack(t)
+			operations := map[string]func(c *rawHTTPConn, caller, n int) error{
+				"accept": func(c *rawHTTPConn, _, n int) error { return c.postAsync("/async-function/sink/x", payloadFor(n)) },
+				"write": func(c *rawHTTPConn, caller, n int) error {
 					id := strconv.Itoa((n*callers + caller) % ids)
-					return c.exchange(http.MethodPost, "/data/sets/"+id, payload(n), http.StatusOK)
+					return c.roundTrip(http.MethodPost, "/data/sets/"+id, payloadFor(n), http.StatusOK)
 				},
-				"read": func(c *wire1, _, _ int) error {
-					return c.exchange(http.MethodGet, "/data/sets/one", nil, http.StatusOK)
+				"read": func(c *rawHTTPConn, _, _ int) error {
+					return c.roundTrip(http.MethodGet, "/data/sets/one", nil, http.StatusOK)
 				},
 			}
-			if status, _, err := o.Do(0, http.MethodPost, "/data/sets/one", nil, payload(0)); status != http.StatusOK {
+			if status, _, err := o.Do(0, http.MethodPost, "/data/sets/one", nil, payloadFor(0)); status != http.StatusOK {
 				t.Fatal(status, err)
 			}
 			order := []string{"accept", "write", "read"}
 			if round%2 == 1 {
 				order = []string{"read", "write", "accept"}
 			}
-			for _, way := range order {
-				got[way] = append(got[way], o.measureData(t, callers, ways[way]))
+			for _, operation := range order {
+				got[operation] = append(got[operation], o.measureData(t, callers, operations[operation]))
 			}
 		})
 	}
 	rows := [][]string{{"what", "a second", "p50 ms", "p99 ms", "servers µs/call"}}
-	for _, way := range []string{"accept", "write", "read"} {
-		m := got[way].middle()
-		rows = append(rows, []string{way, fmt.Sprintf("%.0f", m.rate), ms(m.p50), ms(m.p99), us(m.servers)})
+	for _, operation := range []string{"accept", "write", "read"} {
+		m := got[operation].medianByRate()
+		rows = append(rows, []string{operation, fmt.Sprintf("%.0f", m.rate), formatMillis(m.p50), formatMillis(m.p99), formatMicros(m.serverCPU)})
 	}
-	table(rows)
-	roundsAtLeast("data_writes_64", "async-accepts", got["write"], got["accept"], 0.5)
+	printTable(rows)
+	reportRoundsAtLeast("data_writes_64", "async-accepts", got["write"], got["accept"], 0.5)
 }
 
-func (o *ours) measureData(t *testing.T, callers int, call func(c *wire1, caller, n int) error) sample {
+func (o *localStack) measureData(t *testing.T, callers int, call func(c *rawHTTPConn, caller, n int) error) sample {
 	t.Helper()
-	return o.counted(t, share(warmUp, *length), func() sample {
-		return drive(t, callers, warmUp, *length, func(number int) (caller, func()) {
-			c := dial(t, o.edge)
+	return o.measureWithLogStats(t, measuredFraction(warmUp, *intervalLength), func() sample {
+		return generateLoad(t, callers, warmUp, *intervalLength, func(number int) (callFunc, func()) {
+			c := dial(t, o.edgeAddr)
 			return func(_ context.Context, n int) error { return call(c, number, n) }, c.close
 		})
 	})

@@ -1,4 +1,9 @@
-// Package bench measures SlimFaas beside its peers on one machine, in one run. Real processes of both get the same load from
-// the same generator, in rounds that alternate. `make bench` runs it; docs/develop/testing.md says how to read it. Everything but
-// the programs it starts is in test files behind the build tag `bench`.
+// Package bench benchmarks SlimFaas against comparable software on one machine.
+//
+// A contender is a system being measured, and a peer is a contender other than SlimFaas, such as nginx or
+// NATS JetStream. All contenders run as real processes and get the same load in alternating rounds. Each
+// result is printed as a "figure" line that shows the ratio to a peer and whether it meets its threshold.
+//
+// Run the suite with `make bench`; docs/develop/testing.md explains the output. The tests need the build tag
+// "bench".
 package bench

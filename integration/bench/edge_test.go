@@ -20,261 +20,270 @@ import (
 	"github.com/slimfaas/slimfaas/integration/proxies"
 )
 
-// Contenders of the edge's benchmark, all in front of the same backend.
+// The contenders in the edge benchmarks. All of them serve the same backend.
 const (
-	direct       = "direct"
-	reverseProxy = "reverseproxy"
-	nginx        = "nginx"
-	haproxy      = "haproxy"
-	manyOurs     = "slimfaas-10000-functions"
-	watched      = "slimfaas-5-viewers"
-	base         = "base"
+	direct        = "direct"
+	reverseProxy  = "reverseproxy"
+	nginx         = "nginx"
+	haproxy       = "haproxy"
+	manyFunctions = "slimfaas-10000-functions"
+	withViewers   = "slimfaas-5-viewers"
+	base          = "base"
 )
 
-// pieces of an interval. The contenders take turns piece by piece: what the machine's neighbours do lasts for seconds, and would else
-// befall one of them.
-const pieces = 6
+// slicesPerInterval is the number of parts into which a measured interval is split. Contenders alternate on
+// each part, because noise from other tenants of the machine lasts for seconds and would otherwise hit only
+// one of them.
+const slicesPerInterval = 6
 
-// front is a proxy that is running, or the backend itself.
-type front struct {
-	where string // host:port
-	path  string // what goes before small and large
-	pids  []int
-	admin string // host:port of ours
-	page  string // host:port of ours, where the live page is
+// proxyTarget is the server that receives the load: a running proxy, or the backend itself.
+type proxyTarget struct {
+	addr          string // host:port
+	pathPrefix    string // precedes "small" or "large" in the URL path
+	pids          []int
+	adminAddr     string // host:port; SlimFaas only
+	dashboardAddr string // host:port; SlimFaas only
 }
 
-// edgeWay is a way of calling.
-type edgeWay struct {
+// edgeCase is a benchmark case: one kind of request, sent by a number of concurrent callers.
+type edgeCase struct {
 	name    string
 	callers int
-	call    func(c *wire1, path string) error
+	call    func(c *rawHTTPConn, path string) error
 }
 
-// event is published for one function, in a way of calling that only an edge of ours knows.
-var event = edgeWay{"event_32", 32, func(c *wire1, _ string) error { return c.exchange("POST", "/publish-event/bench/small", nil, 204) }}
+// eventCase publishes an event that has one subscriber. Only SlimFaas supports it.
+var eventCase = edgeCase{"event_32", 32, func(c *rawHTTPConn, _ string) error {
+	return c.roundTrip("POST", "/publish-event/bench/small", nil, 204)
+}}
 
-var edgeWays = []edgeWay{
-	{"small_32", 32, func(c *wire1, path string) error { return c.exchange("GET", path+"small", nil, 200) }},
-	{"small_1", 1, func(c *wire1, path string) error { return c.exchange("GET", path+"small", nil, 200) }},
-	{"down_1MiB_8", 8, func(c *wire1, path string) error { return c.exchange("GET", path+"large", nil, 200) }},
-	{"small_256", 256, func(c *wire1, path string) error { return c.exchange("GET", path+"small", nil, 200) }},
-	{"up_1MiB_8", 8, func(c *wire1, path string) error { return c.exchange("POST", path+"small", noise, 200) }},
+var edgeCases = []edgeCase{
+	{"small_32", 32, func(c *rawHTTPConn, path string) error { return c.roundTrip("GET", path+"small", nil, 200) }},
+	{"small_1", 1, func(c *rawHTTPConn, path string) error { return c.roundTrip("GET", path+"small", nil, 200) }},
+	{"down_1MiB_8", 8, func(c *rawHTTPConn, path string) error { return c.roundTrip("GET", path+"large", nil, 200) }},
+	{"small_256", 256, func(c *rawHTTPConn, path string) error { return c.roundTrip("GET", path+"small", nil, 200) }},
+	{"up_1MiB_8", 8, func(c *rawHTTPConn, path string) error { return c.roundTrip("POST", path+"small", randomBytes, 200) }},
 }
 
-// edgeBench is what was measured, by contender and way of calling.
+// edgeBench runs benchmark cases against several contenders. results is indexed by contender, then by case
+// name.
 type edgeBench struct {
-	order []string
-	open  map[string]func(t *testing.T, backend string) *front // nil: it cannot be had here
-	got   map[string]map[string]samples
+	order    []string
+	starters map[string]func(t *testing.T, backend string) *proxyTarget // each returns nil if not installed
+	results  map[string]map[string]samples
 }
 
-// TestBenchEdge: warm sync calls through the edge, against the proxies that people know, in rounds that alternate. The processors are
-// shared with the generator and the backend, which are the same for all.
+// TestBenchEdge compares warm sync calls through the edge with well-known proxies. Each contender shares the
+// CPUs with the same load generator and backend.
 func TestBenchEdge(t *testing.T) {
-	if *against != "" {
+	if *baseBinDir != "" {
 		compareEdges(t)
 		return
 	}
-	one := func(t *testing.T, backend string) *front { return edgeOf(t, "", backend, 1) }
+	startSingle := func(t *testing.T, backend string) *proxyTarget { return startEdge(t, "", backend, 1) }
 	order := []string{slimfaas, nginx, haproxy, reverseProxy, direct}
-	b := edgeBench{order: order, open: map[string]func(*testing.T, string) *front{
-		direct:   func(_ *testing.T, backend string) *front { return &front{where: backend, path: "/"} },
-		slimfaas: one, reverseProxy: plainProxy, nginx: nginxProxy, haproxy: haProxy,
+	b := edgeBench{order: order, starters: map[string]func(*testing.T, string) *proxyTarget{
+		direct:   func(_ *testing.T, backend string) *proxyTarget { return &proxyTarget{addr: backend, pathPrefix: "/"} },
+		slimfaas: startSingle, reverseProxy: startReverseProxy, nginx: startNginx, haproxy: startHAProxy,
 	}}
-	if !b.measure(t, edgeWays...) {
+	if !b.measure(t, edgeCases...) {
 		return
 	}
-	b.atLeast("edge_small_32", slimfaas, reverseProxy, "small_32", 1.6)
-	atMost("edge_added_p50_us", reverseProxy, b.p50(slimfaas)-b.p50(direct), b.p50(reverseProxy)-b.p50(direct), 1)
-	if len(b.got[nginx]) == 0 {
+	b.reportRateAtLeast("edge_small_32", slimfaas, reverseProxy, "small_32", 1.6)
+	reportAtMost("edge_added_p50_us", reverseProxy, b.singleCallerP50Micros(slimfaas)-b.singleCallerP50Micros(direct), b.singleCallerP50Micros(reverseProxy)-b.singleCallerP50Micros(direct), 1)
+	if len(b.results[nginx]) == 0 {
 		fmt.Println("nginx is not installed (apt-get install nginx-light): its figures are left out")
 		return
 	}
-	for _, way := range []string{"small_1", "small_32", "small_256"} {
-		b.atLeast("edge_"+way, slimfaas, nginx, way, 1)
-		b.noDearer("edge_"+way+"_cpu_us", nginx, way)
+	for _, callCase := range []string{"small_1", "small_32", "small_256"} {
+		b.reportRateAtLeast("edge_"+callCase, slimfaas, nginx, callCase, 1)
+		b.reportCPUAtMost("edge_"+callCase+"_cpu_us", nginx, callCase)
 	}
-	atMost("edge_small_1_p50_us", "nginx+30", b.p50(slimfaas), b.p50(nginx)+30, 1)
-	b.atLeast("edge_down_1MiB", slimfaas, nginx, "down_1MiB_8", 0.9)
-	b.atLeast("edge_up_1MiB", slimfaas, nginx, "up_1MiB_8", 0.9)
+	reportAtMost("edge_small_1_p50_us", "nginx+30", b.singleCallerP50Micros(slimfaas), b.singleCallerP50Micros(nginx)+30, 1)
+	b.reportRateAtLeast("edge_down_1MiB", slimfaas, nginx, "down_1MiB_8", 0.9)
+	b.reportRateAtLeast("edge_up_1MiB", slimfaas, nginx, "up_1MiB_8", 0.9)
 }
 
-// TestBenchEdgeManyFunctions: the same edge with one function and with 10,000 in its table.
+// TestBenchEdgeManyFunctions compares an edge that has 10,000 functions in its table with one that has one.
 func TestBenchEdgeManyFunctions(t *testing.T) {
-	if *against != "" {
+	if *baseBinDir != "" {
 		return
 	}
-	b := edgeBench{order: []string{slimfaas, manyOurs}, open: map[string]func(*testing.T, string) *front{
-		slimfaas: func(t *testing.T, backend string) *front { return edgeOf(t, "", backend, 1) },
-		manyOurs: func(t *testing.T, backend string) *front { return edgeOf(t, "", backend, *many) },
+	b := edgeBench{order: []string{slimfaas, manyFunctions}, starters: map[string]func(*testing.T, string) *proxyTarget{
+		slimfaas:      func(t *testing.T, backend string) *proxyTarget { return startEdge(t, "", backend, 1) },
+		manyFunctions: func(t *testing.T, backend string) *proxyTarget { return startEdge(t, "", backend, *manyFunctionsCount) },
 	}}
-	if b.measure(t, edgeWays[:2]...) {
-		b.atLeast("edge_10000_functions", manyOurs, slimfaas, "small_32", 0.9)
-		atMost("edge_10000_functions_p50_us", "one-function", b.p50(manyOurs), b.p50(slimfaas), 1.1)
+	if b.measure(t, edgeCases[:2]...) {
+		b.reportRateAtLeast("edge_10000_functions", manyFunctions, slimfaas, "small_32", 0.9)
+		reportAtMost("edge_10000_functions_p50_us", "one-function", b.singleCallerP50Micros(manyFunctions), b.singleCallerP50Micros(slimfaas), 1.1)
 	}
 }
 
-// TestBenchEdgeWatched: the same edge while nobody has the live page open, and while five people have.
-func TestBenchEdgeWatched(t *testing.T) {
-	if *against != "" {
+// TestBenchEdgeWithDashboardViewers compares an edge that serves five open dashboards with one that serves
+// none.
+func TestBenchEdgeWithDashboardViewers(t *testing.T) {
+	if *baseBinDir != "" {
 		return
 	}
-	b := edgeBench{order: []string{slimfaas, watched}, open: map[string]func(*testing.T, string) *front{
-		slimfaas: func(t *testing.T, backend string) *front { return edgeOf(t, "", backend, 1) },
-		watched: func(t *testing.T, backend string) *front {
-			f := edgeOf(t, "", backend, 1)
+	b := edgeBench{order: []string{slimfaas, withViewers}, starters: map[string]func(*testing.T, string) *proxyTarget{
+		slimfaas: func(t *testing.T, backend string) *proxyTarget { return startEdge(t, "", backend, 1) },
+		withViewers: func(t *testing.T, backend string) *proxyTarget {
+			f := startEdge(t, "", backend, 1)
 			for range 5 {
-				f.view(t)
+				f.openDashboardStream(t)
 			}
 			return f
 		},
 	}}
-	if b.measure(t, edgeWays[0]) {
-		b.atLeast("edge_5_viewers", watched, slimfaas, "small_32", 0.95)
+	if b.measure(t, edgeCases[0]) {
+		b.reportRateAtLeast("edge_5_viewers", withViewers, slimfaas, "small_32", 0.95)
 	}
 }
 
-// view the functions as the live page does, until the test ends.
-func (f *front) view(t *testing.T) {
+// openDashboardStream reads the dashboard's update stream until the test ends.
+func (f *proxyTarget) openDashboardStream(t *testing.T) {
 	t.Helper()
-	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+f.page+"/live", http.NoBody)
+	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+f.dashboardAddr+"/live", http.NoBody)
 	if err != nil {
 		t.Fatal(err)
 	}
-	answer, err := http.DefaultTransport.RoundTrip(request)
+	resp, err := http.DefaultTransport.RoundTrip(request)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if answer.StatusCode != http.StatusOK {
-		t.Fatalf("GET /live: %s", answer.Status)
+	if resp.StatusCode != http.StatusOK {
+		t.Fatalf("GET /live: %s", resp.Status)
 	}
 	go func() {
-		defer answer.Body.Close()
-		_, _ = io.Copy(io.Discard, answer.Body)
+		defer resp.Body.Close()
+		_, _ = io.Copy(io.Discard, resp.Body)
 	}()
 }
 
 func startBackend(t *testing.T) string {
 	t.Helper()
 	backend := "127.0.0.1:" + freePorts(t, 1)[0]
-	_, wait := start(t, "backend", backend)
+	_, wait := startProgram(t, "backend", backend)
 	wait()
 	return backend
 }
 
-// measure ways of calling in alternating rounds and print the table; false: one contender only, for work on it.
-func (b *edgeBench) measure(t *testing.T, ways ...edgeWay) bool {
+// measure runs the cases in alternating rounds and prints a table. It returns false if -only selected a
+// single contender, which leaves nothing to compare.
+func (b *edgeBench) measure(t *testing.T, cases ...edgeCase) bool {
 	t.Helper()
-	b.got = map[string]map[string]samples{}
+	b.results = map[string]map[string]samples{}
 	for round := range *rounds {
-		t.Run(fmt.Sprint("round ", round+1), func(t *testing.T) { b.round(t, round, ways) })
+		t.Run(fmt.Sprint("round ", round+1), func(t *testing.T) { b.runRound(t, round, cases) })
 	}
-	if *only != "" {
+	if *onlyContender != "" {
 		return false
 	}
-	fmt.Printf("\nWarm sync calls, %d alternating rounds of %v, medians; one backend, two processors for everything\n", *rounds, *length)
+	fmt.Printf("\nWarm sync calls, %d alternating rounds of %v, medians; one backend, two processors for everything\n", *rounds, *intervalLength)
 	rows := [][]string{{"calls", "who", "calls/s", "p50 µs", "p99 µs", "proxy µs/call"}}
-	for _, way := range ways {
-		for _, who := range b.order {
-			if of := b.got[who][way.name]; len(of) > 0 {
-				m := of.middle()
-				rows = append(rows, []string{way.name, who, fmt.Sprintf("%.0f", m.rate), us(m.p50), us(m.p99), us(m.servers)})
+	for _, callCase := range cases {
+		for _, contender := range b.order {
+			if of := b.results[contender][callCase.name]; len(of) > 0 {
+				m := of.medianByRate()
+				rows = append(rows, []string{callCase.name, contender, fmt.Sprintf("%.0f", m.rate), formatMicros(m.p50), formatMicros(m.p99), formatMicros(m.serverCPU)})
 			}
 		}
 	}
-	table(rows)
+	printTable(rows)
 	return true
 }
 
-// round of all contenders, with processes of its own: where a process's memory happens to lie makes a difference of some per cent, which
-// stays as long as the process does.
-func (b *edgeBench) round(t *testing.T, round int, ways []edgeWay) {
+// runRound measures every contender once, in new processes. The memory layout of a process changes its speed
+// by a few percent for its whole lifetime, so reusing processes would bias all rounds.
+func (b *edgeBench) runRound(t *testing.T, round int, cases []edgeCase) {
 	t.Helper()
 	backend := startBackend(t)
-	fronts := map[string]*front{}
-	starts := slices.Clone(b.order)
+	targets := map[string]*proxyTarget{}
+	startOrder := slices.Clone(b.order)
 	if round%2 == 1 {
-		slices.Reverse(starts) // who was started last may still be settling
+		slices.Reverse(startOrder) // the contender started last may still be settling
 	}
-	for _, who := range starts {
-		if *only == "" || *only == who {
-			fronts[who] = b.open[who](t, backend)
+	for _, contender := range startOrder {
+		if *onlyContender == "" || *onlyContender == contender {
+			targets[contender] = b.starters[contender](t, backend)
 		}
 	}
-	cut := pieces
-	if *profiles != "" {
-		cut = 1
+	sliceCount := slicesPerInterval
+	if *profileDir != "" {
+		sliceCount = 1
 	}
-	for _, way := range ways {
+	for _, callCase := range cases {
 		got := map[string]samples{}
-		for piece := range cut {
+		for slice := range sliceCount {
 			for i := range b.order {
-				who := b.order[i]
-				if (round+piece)%2 == 1 {
-					who = b.order[len(b.order)-1-i]
+				contender := b.order[i]
+				if (round+slice)%2 == 1 {
+					contender = b.order[len(b.order)-1-i]
 				}
-				f := fronts[who]
+				f := targets[contender]
 				if f == nil {
 					continue
 				}
-				profiled := profileEdge(t, f, who, way.name)
-				got[who] = append(got[who], f.weigh(t, way.callers, *length/time.Duration(cut), way.call))
-				profiled()
+				waitForProfile := profileEdge(t, f, contender, callCase.name)
+				got[contender] = append(got[contender], f.measureLoad(t, callCase.callers, *intervalLength/time.Duration(sliceCount), callCase.call))
+				waitForProfile()
 			}
 		}
-		for _, who := range b.order {
-			if len(got[who]) == 0 {
+		for _, contender := range b.order {
+			if len(got[contender]) == 0 {
 				continue
 			}
-			s := got[who].joined()
-			if b.got[who] == nil {
-				b.got[who] = map[string]samples{}
+			s := got[contender].mergeSlices()
+			if b.results[contender] == nil {
+				b.results[contender] = map[string]samples{}
 			}
-			b.got[who][way.name] = append(b.got[who][way.name], s)
+			b.results[contender][callCase.name] = append(b.results[contender][callCase.name], s)
 			t.Logf("round %d %-12s %-24s %6.0f/s p50 %v p99 %v servers %v client %v failed %d",
-				round+1, way.name, who, s.rate, s.p50, s.p99, s.servers, s.client, s.failed)
+				round+1, callCase.name, contender, s.rate, s.p50, s.p99, s.serverCPU, s.clientCPU, s.failed)
 			if s.failed > 0 {
-				t.Errorf("%s: %d calls failed", who, s.failed)
+				t.Errorf("%s: %d calls failed", contender, s.failed)
 			}
 		}
 	}
 }
 
-// weigh a front for length, with so many callers.
-func (f *front) weigh(t *testing.T, callers int, length time.Duration, call func(*wire1, string) error) sample {
+// measureLoad loads the target from concurrent callers for the given length, after a short warm-up.
+func (f *proxyTarget) measureLoad(t *testing.T, callers int, length time.Duration, call func(*rawHTTPConn, string) error) sample {
 	t.Helper()
 	warm := min(warmUp, length/4)
-	return weighed(f.pids, share(warm, length), func() sample {
-		return drive(t, callers, warm, length, func(int) (caller, func()) {
-			c := dial(t, f.where)
-			return func(context.Context, int) error { return call(c, f.path) }, c.close
+	return measureWithCPU(f.pids, measuredFraction(warm, length), func() sample {
+		return generateLoad(t, callers, warm, length, func(int) (callFunc, func()) {
+			c := dial(t, f.addr)
+			return func(context.Context, int) error { return call(c, f.pathPrefix) }, c.close
 		})
 	})
 }
 
-// atLeast prints the line of two contenders' calls per second.
-func (b *edgeBench) atLeast(name, ours, peer, way string, bar float64) {
-	roundsAtLeast(name, peer, b.got[ours][way], b.got[peer][way], bar)
+// reportRateAtLeast prints a figure line that compares the request rates of two contenders.
+func (b *edgeBench) reportRateAtLeast(name, ours, peer, callCase string, minRatio float64) {
+	reportRoundsAtLeast(name, peer, b.results[ours][callCase], b.results[peer][callCase], minRatio)
 }
 
-// noDearer prints the line of the processor time of a call. The ratio is the median of the rounds' own.
-func (b *edgeBench) noDearer(name, peer, way string) {
+// reportCPUAtMost prints a figure line that requires SlimFaas to use no more CPU time per call than peer. The
+// ratio is the median of the per-round ratios.
+func (b *edgeBench) reportCPUAtMost(name, peer, callCase string) {
 	var ours, peers, ratios []float64
-	for i, s := range b.got[slimfaas][way] {
-		ours, peers = append(ours, float64(s.servers)/1e3), append(peers, float64(b.got[peer][way][i].servers)/1e3)
+	for i, s := range b.results[slimfaas][callCase] {
+		ours, peers = append(ours, float64(s.serverCPU)/1e3), append(peers, float64(b.results[peer][callCase][i].serverCPU)/1e3)
 		ratios = append(ratios, ours[i]/peers[i])
 	}
 	ratio := figures.Median(ratios)
-	figure(name, peer, figures.Median(ours), figures.Median(peers), ratio, "<=1.00", ratio <= 1)
+	printFigure(name, peer, figures.Median(ours), figures.Median(peers), ratio, "<=1.00", ratio <= 1)
 }
 
-// p50 of one caller alone, in µs.
-func (b *edgeBench) p50(who string) float64 { return float64(b.got[who]["small_1"].middle().p50) / 1e3 }
+// singleCallerP50Micros returns the contender's median latency with one caller.
+func (b *edgeBench) singleCallerP50Micros(contender string) float64 {
+	return float64(b.results[contender]["small_1"].medianByRate().p50) / 1e3
+}
 
-// edgeOf is a local stack with so many functions, the first of which is the backend. Its programs are those of a directory, the
-// ones under test where that is empty.
-func edgeOf(t *testing.T, dir, backend string, functions int, settings ...string) *front {
+// startEdge starts a local stack with the given number of functions, the first of which is backend. It runs
+// the binaries in dir, or those under test if dir is empty.
+func startEdge(t *testing.T, dir, backend string, functions int, settings ...string) *proxyTarget {
 	t.Helper()
 	var manifest strings.Builder
 	fmt.Fprintf(&manifest, `  bench:
@@ -288,23 +297,23 @@ func edgeOf(t *testing.T, dir, backend string, functions int, settings ...string
 		Programs: dir, Ports: max(200, functions), Functions: manifest.String(),
 		Env: append([]string{"LOG_LEVEL=warn", "EDGE_PROFILE=true"}, settings...),
 	})
-	f := &front{where: strings.TrimPrefix(c.URL(0), "http://"), path: "/function/bench/", pids: []int{c.PID("edge-0")}}
-	f.admin = fmt.Sprintf("127.0.0.1:%d", c.Ports()["edge-0"]["admin"])
-	f.page = fmt.Sprintf("127.0.0.1:%d", c.Ports()["edge-0"]["internal"])
-	warm := dial(t, f.where)
+	f := &proxyTarget{addr: strings.TrimPrefix(c.URL(0), "http://"), pathPrefix: "/function/bench/", pids: []int{c.PID("edge-0")}}
+	f.adminAddr = fmt.Sprintf("127.0.0.1:%d", c.Ports()["edge-0"]["admin"])
+	f.dashboardAddr = fmt.Sprintf("127.0.0.1:%d", c.Ports()["edge-0"]["internal"])
+	warm := dial(t, f.addr)
 	defer warm.close()
-	if err := warm.exchange("GET", f.path+"small", nil, 200); err != nil { // wakes it
+	if err := warm.roundTrip("GET", f.pathPrefix+"small", nil, 200); err != nil { // wakes it
 		t.Fatal(err)
 	}
 	return f
 }
 
-func plainProxy(t *testing.T, backend string) *front {
+func startReverseProxy(t *testing.T, backend string) *proxyTarget {
 	t.Helper()
-	where := "127.0.0.1:" + freePorts(t, 1)[0]
-	pid, wait := start(t, "proxy", where, "http://"+backend)
+	addr := "127.0.0.1:" + freePorts(t, 1)[0]
+	pid, wait := startProgram(t, "proxy", addr, "http://"+backend)
 	wait()
-	return &front{where: where, path: "/", pids: []int{pid}}
+	return &proxyTarget{addr: addr, pathPrefix: "/", pids: []int{pid}}
 }
 
 const nginxConf = `daemon off;
@@ -337,26 +346,27 @@ http {
 }
 `
 
-// nginxProxy is Debian's nginx as it comes, with keep-alive to the backend. Nil: it is not installed.
-func nginxProxy(t *testing.T, backend string) *front {
+// startNginx starts the installed nginx with keep-alive to the backend. It returns nil if nginx is not
+// installed.
+func startNginx(t *testing.T, backend string) *proxyTarget {
 	t.Helper()
 	binary := proxies.Find("nginx")
 	if binary == "" {
 		return nil
 	}
 	dir := t.TempDir()
-	where := "127.0.0.1:" + freePorts(t, 1)[0]
+	addr := "127.0.0.1:" + freePorts(t, 1)[0]
 	conf := filepath.Join(dir, "nginx.conf")
-	if err := os.WriteFile(conf, fmt.Appendf(nil, nginxConf, dir, where, backend), 0o600); err != nil {
+	if err := os.WriteFile(conf, fmt.Appendf(nil, nginxConf, dir, addr, backend), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	pid := proxies.Start(t, binary, "-c", conf, "-p", dir)
-	c := dial(t, where)
+	c := dial(t, addr)
 	defer c.close()
-	if err := c.exchange("GET", "/small", nil, 200); err != nil {
+	if err := c.roundTrip("GET", "/small", nil, 200); err != nil {
 		t.Fatalf("nginx: %v", err)
 	}
-	return &front{where: where, path: "/", pids: append(children(t, pid), pid)}
+	return &proxyTarget{addr: addr, pathPrefix: "/", pids: append(childPIDs(t, pid), pid)}
 }
 
 const haproxyConf = `global
@@ -375,32 +385,33 @@ listen bench
   server backend %s
 `
 
-// haProxy is Debian's haproxy, with the fields that nginx sets. Nil: it is not installed.
-func haProxy(t *testing.T, backend string) *front {
+// startHAProxy starts the installed HAProxy, setting the same headers as nginx. It returns nil if HAProxy is
+// not installed.
+func startHAProxy(t *testing.T, backend string) *proxyTarget {
 	t.Helper()
 	binary := proxies.Find("haproxy")
 	if binary == "" {
 		return nil
 	}
-	where, conf := "127.0.0.1:"+freePorts(t, 1)[0], filepath.Join(t.TempDir(), "haproxy.cfg")
-	if err := os.WriteFile(conf, fmt.Appendf(nil, haproxyConf, where, backend), 0o600); err != nil {
+	addr, conf := "127.0.0.1:"+freePorts(t, 1)[0], filepath.Join(t.TempDir(), "haproxy.cfg")
+	if err := os.WriteFile(conf, fmt.Appendf(nil, haproxyConf, addr, backend), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	pid := proxies.Start(t, binary, "-db", "-f", conf)
-	c := dial(t, where)
+	c := dial(t, addr)
 	defer c.close()
-	if err := c.exchange("GET", "/small", nil, 200); err != nil {
+	if err := c.roundTrip("GET", "/small", nil, 200); err != nil {
 		t.Fatalf("haproxy: %v", err)
 	}
-	return &front{where: where, path: "/", pids: []int{pid}}
+	return &proxyTarget{addr: addr, pathPrefix: "/", pids: []int{pid}}
 }
 
-// children of a process, by /proc.
-func children(t *testing.T, pid int) (pids []int) {
+// childPIDs returns the direct children of a process.
+func childPIDs(t *testing.T, pid int) (pids []int) {
 	t.Helper()
 	raw, err := os.ReadFile(fmt.Sprintf("/proc/%d/task/%d/children", pid, pid))
 	if err != nil {
-		t.Logf("the workers' processor time is not counted: %v", err)
+		t.Logf("CPU time of the worker processes is not counted: %v", err)
 		return nil
 	}
 	for _, field := range strings.Fields(string(raw)) {
@@ -412,19 +423,19 @@ func children(t *testing.T, pid int) (pids []int) {
 	return pids
 }
 
-// profileEdge asks the edge for a profile of the interval, when -profiles is given.
-func profileEdge(t *testing.T, f *front, who, way string) (wait func()) {
+// profileEdge collects CPU and allocation profiles of the edge in the background if -profiles is set.
+func profileEdge(t *testing.T, f *proxyTarget, contender, callCase string) (wait func()) {
 	t.Helper()
-	if *profiles == "" || who != slimfaas || f.admin == "" {
+	if *profileDir == "" || contender != slimfaas || f.adminAddr == "" {
 		return func() {}
 	}
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		seconds := int((*length + warmUp) / time.Second)
-		file := filepath.Join(*profiles, "edge-"+way+".pprof")
-		err := errors.Join(fetch(t.Context(), fmt.Sprintf("http://%s/debug/pprof/profile?seconds=%d", f.admin, seconds), file),
-			fetch(t.Context(), fmt.Sprintf("http://%s/debug/pprof/allocs", f.admin), file+".allocs"))
+		seconds := int((*intervalLength + warmUp) / time.Second)
+		file := filepath.Join(*profileDir, "edge-"+callCase+".pprof")
+		err := errors.Join(downloadFile(t.Context(), fmt.Sprintf("http://%s/debug/pprof/profile?seconds=%d", f.adminAddr, seconds), file),
+			downloadFile(t.Context(), fmt.Sprintf("http://%s/debug/pprof/allocs", f.adminAddr), file+".allocs"))
 		if err != nil {
 			t.Errorf("profiling: %v", err)
 		}

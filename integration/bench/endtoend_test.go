@@ -16,112 +16,115 @@ import (
 )
 
 const (
-	// pacedConnections carry paced arrivals: more than are ever open at once on a queue that keeps up.
+	// pacedConnections is the number of connections for fixed-rate load. It exceeds the calls ever in flight
+	// while the queue keeps up.
 	pacedConnections = 512
-	// saturation is how many callers find out what can be delivered.
-	saturation = 64
-	// burstCalls at burstCallers.
+	// saturatingCallers is the concurrency used to find the maximum delivery rate.
+	saturatingCallers = 64
+	// A burst is burstCalls calls from burstCallers concurrent callers.
 	burstCalls, burstCallers = 1000, 64
-	// drainWithin bounds the wait for calls that were accepted.
-	drainWithin = 60 * time.Second
+	// drainTimeout limits the wait for accepted calls to be delivered.
+	drainTimeout = 60 * time.Second
 )
 
-// read is one request as the function read it.
-type read struct{ AtNs, TookNs int64 }
+// delivery records when the function read a call (Unix nanoseconds) and how long after it was sent.
+type delivery struct{ AtNs, TookNs int64 }
 
-// TestBenchQueueEndToEnd: from sending a request to the function reading it, at half of what can be delivered, against what an
-// accept takes in the same interval; and a burst.
+// TestBenchQueueEndToEnd measures the time from sending an async call until the function reads it, at half
+// the maximum delivery rate, and compares it with the accept latency. It also measures a burst.
 func TestBenchQueueEndToEnd(t *testing.T) {
-	if *against != "" {
+	if *baseBinDir != "" {
 		return // TestBenchQueueAccept compares the deliveries, too
 	}
-	var fractions, ends, accepts, rates, silences, slowest, drains []float64
+	var fractions, endToEndMs, accepts, rates, longestGaps, slowest, drains []float64
 	for round := range *rounds {
 		ok := t.Run(fmt.Sprintf("round-%d", round+1), func(t *testing.T) {
-			o := startOurs(t)
+			o := startStack(t)
 			for _, name := range []string{"reads", "burst"} {
-				o.wake(t, name)
+				o.wakeFunction(t, name)
 			}
 			rate := o.deliveryRate(t)
-			accept, end := o.paced(t, rate/2)
-			accepts, ends, rates = append(accepts, accept), append(ends, end), append(rates, rate)
-			fractions = append(fractions, end/accept)
-			silence, slow, drained := o.burst(t)
-			silences, slowest, drains = append(silences, silence), append(slowest, slow), append(drains, drained)
+			accept, endToEnd := o.measureAtRate(t, rate/2)
+			accepts, endToEndMs, rates = append(accepts, accept), append(endToEndMs, endToEnd), append(rates, rate)
+			fractions = append(fractions, endToEnd/accept)
+			longestGap, slowestAccept, drained := o.measureBurst(t)
+			longestGaps, slowest, drains = append(longestGaps, longestGap), append(slowest, slowestAccept), append(drains, drained)
 			t.Logf("delivered %.0f/s at most; at half of it accept p50 %.2f ms, read by the function p50 %.2f ms; burst drained in %.0f ms, longest silence %.1f ms, slowest accept %.1f ms",
-				rate, accept, end, drained, silence, slow)
+				rate, accept, endToEnd, drained, longestGap, slowestAccept)
 		})
 		if !ok {
 			t.FailNow()
 		}
 	}
 	fmt.Printf("\nEnd to end, %d rounds, medians; one edge, one replica, NumberParallelRequest 256\n", *rounds)
-	table([][]string{
+	printTable([][]string{
 		{"delivered/s at most", "accept p50 ms at half", "read by the function p50 ms", "burst of 1,000 at 64 drained ms", "longest silence ms", "slowest accept ms"},
 		{
-			fmt.Sprintf("%.0f", figures.Median(rates)), fmt.Sprintf("%.2f", figures.Median(accepts)), fmt.Sprintf("%.2f", figures.Median(ends)),
-			fmt.Sprintf("%.0f", figures.Median(drains)), fmt.Sprintf("%.1f", figures.Median(silences)), fmt.Sprintf("%.1f", figures.Median(slowest)),
+			fmt.Sprintf("%.0f", figures.Median(rates)), fmt.Sprintf("%.2f", figures.Median(accepts)), fmt.Sprintf("%.2f", figures.Median(endToEndMs)),
+			fmt.Sprintf("%.0f", figures.Median(drains)), fmt.Sprintf("%.1f", figures.Median(longestGaps)), fmt.Sprintf("%.1f", figures.Median(slowest)),
 		},
 	})
-	atMost("end_to_end_half_rate_ms", "accept-p50", figures.Median(ends), figures.Median(accepts), 3)
-	// A call that waited for a poll (a second) would show as a silence; one that waited for the disk shows in the accepts too.
-	atMost("burst_longest_silence_ms", "slowest-accept", figures.Median(silences), figures.Median(slowest), 3)
+	reportAtMost("end_to_end_half_rate_ms", "accept-p50", figures.Median(endToEndMs), figures.Median(accepts), 3)
+	// A call that waited for the one-second poll would show only as a gap between deliveries. A wait for the
+	// disk would slow the accepts too.
+	reportAtMost("burst_longest_silence_ms", "slowest-accept", figures.Median(longestGaps), figures.Median(slowest), 3)
 }
 
-// wake a function and forget what it has read.
-func (o *ours) wake(t *testing.T, name string) {
+// wakeFunction wakes a function and discards its recorded deliveries.
+func (o *localStack) wakeFunction(t *testing.T, name string) {
 	t.Helper()
 	o.Eventually(30*time.Second, name+" is awake", func() error {
-		_, err := o.read(name)
+		_, err := o.takeDeliveries(name)
 		return err
 	})
 }
 
-// read takes what a function has read since the last time.
-func (o *ours) read(name string) ([]read, error) {
+// takeDeliveries returns the deliveries that a function has recorded since the previous call.
+func (o *localStack) takeDeliveries(name string) ([]delivery, error) {
 	status, body, err := o.Get(0, "/function/"+name+"/stats")
 	if err != nil {
 		return nil, err
 	}
-	var answer struct{ Reads []read }
+	var stats struct{ Reads []delivery }
 	if status != 200 {
 		return nil, fmt.Errorf("%s answered %d", name, status)
 	}
-	return answer.Reads, json.Unmarshal(body, &answer)
+	return stats.Reads, json.Unmarshal(body, &stats)
 }
 
-// drained waits until the function has read so many and gives them in the order they were read.
-func (o *ours) drained(t *testing.T, name string, calls int) []read {
+// waitForDeliveries waits until the function has read the given number of calls and returns them in order.
+func (o *localStack) waitForDeliveries(t *testing.T, name string, calls int) []delivery {
 	t.Helper()
-	var all []read
-	o.Eventually(drainWithin, fmt.Sprintf("%s has read %d calls", name, calls), func() error {
-		more, err := o.read(name)
+	var all []delivery
+	o.Eventually(drainTimeout, fmt.Sprintf("%s has read %d calls", name, calls), func() error {
+		more, err := o.takeDeliveries(name)
 		all = append(all, more...)
 		if err == nil && len(all) < calls {
 			err = fmt.Errorf("%d so far", len(all))
 		}
 		return err
 	})
-	slices.SortFunc(all, func(a, b read) int { return int(a.AtNs - b.AtNs) })
+	slices.SortFunc(all, func(a, b delivery) int { return int(a.AtNs - b.AtNs) })
 	return all
 }
 
-// stamped is a payload that begins with the time.
-func stamped(n int) []byte {
-	body := slices.Clone(payload(n))
+// timestampedPayload returns a payload whose first eight bytes hold the current time.
+func timestampedPayload(n int) []byte {
+	body := slices.Clone(payloadFor(n))
 	binary.BigEndian.PutUint64(body, uint64(time.Now().UnixNano()))
 	return body
 }
 
-// deliveryRate is what the function reads per second while callers send as fast as they are answered and until all is drained.
-func (o *ours) deliveryRate(t *testing.T) float64 {
+// deliveryRate returns the calls delivered per second under saturating load, measured until the queue is
+// empty.
+func (o *localStack) deliveryRate(t *testing.T) float64 {
 	t.Helper()
 	var mu sync.Mutex
 	accepted := 0
-	drive(t, saturation, 0, *length, func(int) (caller, func()) {
-		c := dial(t, o.edge)
+	generateLoad(t, saturatingCallers, 0, *intervalLength, func(int) (callFunc, func()) {
+		c := dial(t, o.edgeAddr)
 		return func(_ context.Context, n int) error {
-			err := c.post("/async-function/reads/x", stamped(n))
+			err := c.postAsync("/async-function/reads/x", timestampedPayload(n))
 			if err == nil {
 				mu.Lock()
 				accepted++
@@ -130,48 +133,49 @@ func (o *ours) deliveryRate(t *testing.T) float64 {
 			return err
 		}, c.close
 	})
-	reads := o.drained(t, "reads", accepted)
+	reads := o.waitForDeliveries(t, "reads", accepted)
 	first, last := reads[0].AtNs, reads[len(reads)-1].AtNs
 	return float64(len(reads)) / time.Duration(last-first).Seconds()
 }
 
-// paced sends at an even rate, whatever the answers do, and gives the medians of accept and of the function's reading, in ms.
-func (o *ours) paced(t *testing.T, rate float64) (accept, end float64) {
+// measureAtRate submits calls at a fixed rate and returns the median accept and end-to-end latencies in ms.
+func (o *localStack) measureAtRate(t *testing.T, rate float64) (accept, endToEnd float64) {
 	t.Helper()
-	all := o.pace(t, "reads", rate, int(rate*length.Seconds()))
-	ends := tooks(o.drained(t, "reads", len(all)))
-	return figures.Median(all), figures.Median(ends)
+	all := o.submitAtRate(t, "reads", rate, int(rate*intervalLength.Seconds()))
+	endToEndMs := deliveryLatenciesMs(o.waitForDeliveries(t, "reads", len(all)))
+	return figures.Median(all), figures.Median(endToEndMs)
 }
 
-// tooks is how long each call took from its sending to the function's reading it, in ms.
-func tooks(reads []read) []float64 {
-	ends := make([]float64, len(reads))
+// deliveryLatenciesMs returns the end-to-end latency of each delivery.
+func deliveryLatenciesMs(reads []delivery) []float64 {
+	endToEndMs := make([]float64, len(reads))
 	for i, r := range reads {
-		ends[i] = millis(time.Duration(r.TookNs))
+		endToEndMs[i] = millis(time.Duration(r.TookNs))
 	}
-	return ends
+	return endToEndMs
 }
 
-// pace sends so many calls to a function at an even rate, whatever the answers do, and gives how long each accept took, in ms.
-func (o *ours) pace(t *testing.T, function string, rate float64, total int) []float64 {
+// submitAtRate submits total calls at a fixed rate, regardless of response times. It returns the accept
+// latencies in ms.
+func (o *localStack) submitAtRate(t *testing.T, function string, rate float64, total int) []float64 {
 	t.Helper()
-	turns := make(chan int, total)
+	callNumbers := make(chan int, total)
 	var senders sync.WaitGroup
 	took := make([][]float64, min(pacedConnections, total))
 	for i := range took {
 		senders.Go(func() {
-			var c *wire1
+			var c *rawHTTPConn
 			defer func() {
 				if c != nil {
 					c.close()
 				}
 			}()
-			for n := range turns {
-				if c == nil { // not before: a connection without a request is closed after five seconds
-					c = dial(t, o.edge)
+			for n := range callNumbers {
+				if c == nil { // dial late: the edge closes a connection that sends no request for five seconds
+					c = dial(t, o.edgeAddr)
 				}
 				began := time.Now()
-				if err := c.post("/async-function/"+function+"/x", stamped(n)); err != nil {
+				if err := c.postAsync("/async-function/"+function+"/x", timestampedPayload(n)); err != nil {
 					t.Errorf("paced call of %s: %v", function, err)
 					return
 				}
@@ -184,34 +188,34 @@ func (o *ours) pace(t *testing.T, function string, rate float64, total int) []fl
 	began := time.Now()
 	for sent := 0; sent < total; {
 		<-tick.C
-		for due := min(total, int(time.Since(began).Seconds()*rate)); sent < due; sent++ {
-			turns <- sent
+		for target := min(total, int(time.Since(began).Seconds()*rate)); sent < target; sent++ {
+			callNumbers <- sent
 		}
 	}
-	close(turns)
+	close(callNumbers)
 	senders.Wait()
 	return slices.Concat(took...)
 }
 
-// burst sends many at once and gives the longest time in which the function read none of those that waited, the slowest accept,
-// and how long all took, in ms.
-func (o *ours) burst(t *testing.T) (silence, slow, drained float64) {
+// measureBurst submits a burst. It returns the longest gap between deliveries, the slowest accept and the
+// time until the last delivery, all in ms.
+func (o *localStack) measureBurst(t *testing.T) (longestGap, slowestAccept, drained float64) {
 	t.Helper()
-	turns := make(chan int, burstCalls)
+	callNumbers := make(chan int, burstCalls)
 	for n := range burstCalls {
-		turns <- n
+		callNumbers <- n
 	}
-	close(turns)
+	close(callNumbers)
 	var senders sync.WaitGroup
 	worst := make([]float64, burstCallers)
 	began := time.Now()
 	for i := range burstCallers {
 		senders.Go(func() {
-			c := dial(t, o.edge)
+			c := dial(t, o.edgeAddr)
 			defer c.close()
-			for n := range turns {
+			for n := range callNumbers {
 				sent := time.Now()
-				if err := c.post("/async-function/burst/x", stamped(n)); err != nil {
+				if err := c.postAsync("/async-function/burst/x", timestampedPayload(n)); err != nil {
 					t.Errorf("call of the burst: %v", err)
 					return
 				}
@@ -220,13 +224,13 @@ func (o *ours) burst(t *testing.T) (silence, slow, drained float64) {
 		})
 	}
 	senders.Wait()
-	reads := o.drained(t, "burst", burstCalls)
+	reads := o.waitForDeliveries(t, "burst", burstCalls)
 	last := began.UnixNano()
 	for _, r := range reads {
-		silence = max(silence, millis(time.Duration(r.AtNs-last)))
+		longestGap = max(longestGap, millis(time.Duration(r.AtNs-last)))
 		last = r.AtNs
 	}
-	return silence, slices.Max(worst), millis(time.Duration(last - began.UnixNano()))
+	return longestGap, slices.Max(worst), millis(time.Duration(last - began.UnixNano()))
 }
 
 func millis(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }

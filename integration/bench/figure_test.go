@@ -13,23 +13,23 @@ import (
 	"github.com/slimfaas/slimfaas/integration/figures"
 )
 
-// sample is one measured interval.
+// sample is the result of one measured interval.
 type sample struct {
-	calls    int           // answered with a yes
-	failed   int           // answered otherwise
-	rate     float64       // yes per second
-	p50, p99 time.Duration // of the yes
-	servers  time.Duration // processor time per call, of all processes that took it
-	client   time.Duration // the same of the generator and the client in it
-	fsyncs   float64       // of the leader's log, per call; ours only
-	entries  float64       // Raft entries per call; ours only
+	calls     int // successful calls
+	failed    int
+	rate      float64       // successful calls per second
+	p50, p99  time.Duration // latency of successful calls
+	serverCPU time.Duration // per call, summed over the server processes
+	clientCPU time.Duration // per call, of the load generator and its client library
+	fsyncs    float64       // per call, of the leader's log; SlimFaas only
+	entries   float64       // Raft entries per call; SlimFaas only
 }
 
-// samples of one thing, a sample a round.
+// samples holds repeated measurements of one case, usually one per round.
 type samples []sample
 
-// middle is the sample with the median rate.
-func (s samples) middle() sample {
+// medianByRate returns the sample with the median rate.
+func (s samples) medianByRate() sample {
 	sorted := slices.Clone(s)
 	slices.SortFunc(sorted, func(a, b sample) int {
 		if a.rate < b.rate {
@@ -40,66 +40,60 @@ func (s samples) middle() sample {
 	return sorted[len(sorted)/2]
 }
 
-// joined makes one sample of the pieces of an interval, all of the same length: the quantiles are the medians of theirs.
-func (s samples) joined() (all sample) {
+// mergeSlices combines the samples of equally long parts of an interval. Each resulting percentile is the
+// median of that percentile over the parts.
+func (s samples) mergeSlices() (all sample) {
 	var p50s, p99s, servers, client []time.Duration
-	for _, piece := range s {
-		all.calls += piece.calls
-		all.failed += piece.failed
-		all.rate += piece.rate / float64(len(s))
-		p50s, p99s = append(p50s, piece.p50), append(p99s, piece.p99)
-		servers, client = append(servers, piece.servers*time.Duration(piece.calls)), append(client, piece.client*time.Duration(piece.calls))
+	for _, slice := range s {
+		all.calls += slice.calls
+		all.failed += slice.failed
+		all.rate += slice.rate / float64(len(s))
+		p50s, p99s = append(p50s, slice.p50), append(p99s, slice.p99)
+		servers, client = append(servers, slice.serverCPU*time.Duration(slice.calls)), append(client, slice.clientCPU*time.Duration(slice.calls))
 	}
 	all.p50, all.p99 = figures.Median(p50s), figures.Median(p99s)
 	if all.calls > 0 {
-		all.servers, all.client = sum(servers)/time.Duration(all.calls), sum(client)/time.Duration(all.calls)
+		all.serverCPU, all.clientCPU = sumDurations(servers)/time.Duration(all.calls), sumDurations(client)/time.Duration(all.calls)
 	}
 	return all
 }
 
-func sum(of []time.Duration) (all time.Duration) {
-	for _, d := range of {
+func sumDurations(durations []time.Duration) (all time.Duration) {
+	for _, d := range durations {
 		all += d
 	}
 	return all
 }
 
-// quantile of sorted values, 0 for none.
-func quantile[T ~int64 | ~float64](sorted []T, q float64) T {
-	if len(sorted) == 0 {
-		return 0
-	}
-	return sorted[min(len(sorted)-1, int(float64(len(sorted))*q))]
+// reportAtLeast prints a figure line that passes if ours/peer is at least threshold.
+func reportAtLeast(name, peerName string, ours, peer, threshold float64) {
+	printFigure(name, peerName, ours, peer, ours/peer, fmt.Sprintf(">=%.2f", threshold), ours/peer >= threshold)
 }
 
-// atLeast prints the line of a figure that should be large.
-func atLeast(name, peerName string, ours, peer, bar float64) {
-	figure(name, peerName, ours, peer, ours/peer, fmt.Sprintf(">=%.2f", bar), ours/peer >= bar)
-}
-
-// roundsAtLeast prints the line of a rate that should be large. Its ratio is the median of the rounds' own: from round to round the
-// machine's neighbours take as much as a third of it, and from both alike.
-func roundsAtLeast(name, peerName string, ours, peer samples, bar float64) {
+// reportRoundsAtLeast prints a figure line that passes if the median of the per-round rate ratios is at least
+// threshold. It compares within rounds because other tenants take up to a third of the machine in some
+// rounds, from both contenders alike.
+func reportRoundsAtLeast(name, peerName string, ours, peer samples, threshold float64) {
 	var ratios []float64
 	for i := range min(len(ours), len(peer)) {
 		ratios = append(ratios, ours[i].rate/peer[i].rate)
 	}
 	ratio := figures.Median(ratios)
-	figure(name, peerName, ours.middle().rate, peer.middle().rate, ratio, fmt.Sprintf(">=%.2f", bar), ratio >= bar)
+	printFigure(name, peerName, ours.medianByRate().rate, peer.medianByRate().rate, ratio, fmt.Sprintf(">=%.2f", threshold), ratio >= threshold)
 	fmt.Printf("       by round %.2f\n", ratios)
 }
 
-// atMost prints the line of a figure that should be small.
-func atMost(name, peerName string, ours, peer, bar float64) {
-	figure(name, peerName, ours, peer, ours/peer, fmt.Sprintf("<=%.2f", bar), ours/peer <= bar)
+// reportAtMost prints a figure line that passes if ours/peer is at most threshold.
+func reportAtMost(name, peerName string, ours, peer, threshold float64) {
+	printFigure(name, peerName, ours, peer, ours/peer, fmt.Sprintf("<=%.2f", threshold), ours/peer <= threshold)
 }
 
-func figure(name, peerName string, ours, peer, ratio float64, bar string, ok bool) {
-	figures.Line(os.Stdout, name, peerName, ours, peer, ratio, bar, ok)
+func printFigure(name, peerName string, ours, peer, ratio float64, threshold string, ok bool) {
+	figures.Line(os.Stdout, name, peerName, ours, peer, ratio, threshold, ok)
 }
 
-// table prints rows for people, the first one as the head.
-func table(rows [][]string) {
+// printTable prints rows in aligned columns. The first row is the heading.
+func printTable(rows [][]string) {
 	w := tabwriter.NewWriter(os.Stdout, 0, 0, 2, ' ', tabwriter.AlignRight)
 	for _, r := range rows {
 		fmt.Fprintln(w, strings.Join(r, "\t")+"\t")

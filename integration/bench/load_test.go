@@ -15,30 +15,32 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
-// payloadSize of every call, in bytes.
+// payloadSize is the body size of every call, in bytes.
 const payloadSize = 1024
 
-// noise is what payloads are cut from: random, so that nothing compresses it.
-var noise = func() []byte {
+// randomBytes is the source of all payloads. It is random so that they cannot be compressed.
+var randomBytes = func() []byte {
 	b := make([]byte, 1<<20)
 	_, _ = rand.Read(b)
 	return b
 }()
 
-// payload n of a caller. Nobody writes to it.
-func payload(n int) []byte {
-	at := n * 7919 % (len(noise) - payloadSize)
-	return noise[at : at+payloadSize]
+// payloadFor returns the body of the n-th call. The result is shared and must not be modified.
+func payloadFor(n int) []byte {
+	at := n * 7919 % (len(randomBytes) - payloadSize)
+	return randomBytes[at : at+payloadSize]
 }
 
-// caller makes one call and waits for its answer; n counts all calls of this caller.
-type caller func(ctx context.Context, n int) error
+// callFunc makes one call and waits for the response. n increases with each call of the same caller.
+type callFunc func(ctx context.Context, n int) error
 
-// drive lets so many callers call as fast as they are answered, for warm-up and then for length. Each gets a caller of its own
-// from open. Calls that begin in the warm-up or end after the interval count for nothing.
-func drive(t testing.TB, callers int, warm, length time.Duration, open func(i int) (caller, func())) sample {
+// generateLoad runs closed-loop callers for warm and then for length. newCaller returns each caller's call
+// and cleanup functions. Calls that start during the warm-up or finish after the interval are not counted.
+func generateLoad(t testing.TB, callers int, warm, length time.Duration, newCaller func(i int) (callFunc, func())) sample {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -51,7 +53,7 @@ func drive(t testing.TB, callers int, warm, length time.Duration, open func(i in
 	for i := range callers {
 		prepared.Add(1)
 		all.Go(func() {
-			call, done := open(i)
+			call, done := newCaller(i)
 			defer done()
 			prepared.Done()
 			<-start
@@ -78,60 +80,61 @@ func drive(t testing.TB, callers int, warm, length time.Duration, open func(i in
 	to = from.Add(length)
 	close(start)
 	all.Wait()
-	sorted := slices.Concat(took...)
-	slices.Sort(sorted)
+	latencies := slices.Concat(took...)
 	if err := firstErr.Load(); err != nil {
 		t.Logf("%d calls failed, the first: %v", failed.Load(), *err)
 	}
 	return sample{
-		calls: len(sorted), failed: int(failed.Load()), rate: float64(len(sorted)) / length.Seconds(),
-		p50: quantile(sorted, 0.5), p99: quantile(sorted, 0.99),
+		calls: len(latencies), failed: int(failed.Load()), rate: float64(len(latencies)) / length.Seconds(),
+		p50: testkit.Percentile(latencies, 50), p99: testkit.Percentile(latencies, 99),
 	}
 }
 
-// wire1 is one HTTP/1.1 connection with no more between us and the server than a buffer: the generator shares the processors
-// with what it measures.
-type wire1 struct {
-	conn  net.Conn
-	in    *bufio.Reader
-	out   []byte
-	where string // host:port
-	// fields are further lines of the next requests, each with its line end.
-	fields string
+// rawHTTPConn is a minimal HTTP/1.1 client connection. It avoids net/http because the load generator shares
+// the CPUs with the servers that it measures.
+type rawHTTPConn struct {
+	conn net.Conn
+	in   *bufio.Reader
+	out  []byte
+	addr string // host:port
+	// extraHeaders is added to subsequent requests. Each line ends with CRLF.
+	extraHeaders string
 }
 
-func dial(t testing.TB, where string) *wire1 {
+func dial(t testing.TB, addr string) *rawHTTPConn {
 	t.Helper()
 	var conn net.Conn
-	var err error
-	for range 100 {
-		if conn, err = (&net.Dialer{Timeout: 2 * time.Second}).DialContext(t.Context(), "tcp", where); err == nil {
-			return &wire1{conn: conn, in: bufio.NewReaderSize(conn, 4096), where: where}
-		}
-		<-time.After(20 * time.Millisecond)
+	err := testkit.Poll(t.Context(), 2*time.Second, 20*time.Millisecond, func() (err error) {
+		conn, err = (&net.Dialer{Timeout: 2 * time.Second}).DialContext(t.Context(), "tcp", addr)
+		return err
+	})
+	if err != nil {
+		t.Errorf("dialing %s: %v", addr, err)
+		return &rawHTTPConn{addr: addr}
 	}
-	t.Errorf("dialling %s: %v", where, err)
-	return &wire1{where: where}
+	return &rawHTTPConn{conn: conn, in: bufio.NewReaderSize(conn, 4096), addr: addr}
 }
 
-func (c *wire1) close() {
+func (c *rawHTTPConn) close() {
 	if c.conn != nil {
 		_ = c.conn.Close()
 	}
 }
 
-// post sends a body and wants 202.
-func (c *wire1) post(path string, body []byte) error { return c.exchange("POST", path, body, 202) }
+// postAsync posts body and returns an error unless the status is 202.
+func (c *rawHTTPConn) postAsync(path string, body []byte) error {
+	return c.roundTrip("POST", path, body, 202)
+}
 
-// exchange sends a request and wants the status.
-func (c *wire1) exchange(method, path string, body []byte, want int) error {
+// roundTrip sends a request, discards the response body and returns an error unless the status is want.
+func (c *rawHTTPConn) roundTrip(method, path string, body []byte, want int) error {
 	if c.conn == nil {
-		return fmt.Errorf("not connected to %s", c.where)
+		return fmt.Errorf("not connected to %s", c.addr)
 	}
 	c.out = append(c.out[:0], method...)
 	c.out = append(append(c.out, ' '), path...)
-	c.out = append(append(c.out, " HTTP/1.1\r\nHost: "...), c.where...)
-	c.out = append(append(c.out, "\r\n"...), c.fields...)
+	c.out = append(append(c.out, " HTTP/1.1\r\nHost: "...), c.addr...)
+	c.out = append(append(c.out, "\r\n"...), c.extraHeaders...)
 	if body != nil {
 		c.out = append(c.out, "Content-Type: application/octet-stream\r\nContent-Length: "...)
 		c.out = strconv.AppendInt(c.out, int64(len(body)), 10)
@@ -172,7 +175,7 @@ func (c *wire1) exchange(method, path string, body []byte, want int) error {
 		return err
 	}
 	if status != want {
-		return fmt.Errorf("answered %d", status)
+		return fmt.Errorf("unexpected status %d", status)
 	}
 	return nil
 }

@@ -12,27 +12,27 @@ import (
 	"github.com/slimfaas/slimfaas/integration/figures"
 )
 
-var waiting = flag.Int64("waiting", 1_000_000, "calls that wait while memory is compared with that of -against")
+var queuedCalls = flag.Int64("waiting", 1_000_000, "calls that wait while memory is compared with that of -against")
 
-// TestBenchMemory compares how much memory a queue node needs for the same number of waiting calls, with the programs of -against: in nodes
-// that began empty, and in nodes that were restarted when half of the calls waited.
+// TestBenchMemory compares the memory that a queue node needs for a backlog with that of the -against build.
+// It measures nodes that started empty and nodes that were restarted with half of the backlog queued.
 func TestBenchMemory(t *testing.T) {
-	if *against == "" {
+	if *baseBinDir == "" {
 		t.Skip("BASE=REF names the commit to compare with")
 	}
-	empty, restarted := map[string]float64{}, map[string]float64{} // MiB of the node that needs most
-	for who, dir := range versions() {
-		t.Run(who+"/empty", func(t *testing.T) {
-			o := startFrom(t, dir, "QUEUE_MAX_UNFINISHED=2000000")
-			o.fill(t, *waiting)
-			empty[who] = o.mostMemory(t)
+	empty, restarted := map[string]float64{}, map[string]float64{} // MiB of the largest node
+	for contender, dir := range binDirsByContender() {
+		t.Run(contender+"/empty", func(t *testing.T) {
+			o := startStackFrom(t, dir, "QUEUE_MAX_UNFINISHED=2000000")
+			o.fillQueue(t, *queuedCalls)
+			empty[contender] = o.maxNodeMemoryMiB(t)
 		})
-		t.Run(who+"/restarted", func(t *testing.T) {
-			o := startFrom(t, dir, "QUEUE_MAX_UNFINISHED=2000000")
-			o.fill(t, *waiting/2)
-			o.restarted(t, o.Queues()...)
-			o.fill(t, *waiting-*waiting/2)
-			restarted[who] = o.mostMemory(t)
+		t.Run(contender+"/restarted", func(t *testing.T) {
+			o := startStackFrom(t, dir, "QUEUE_MAX_UNFINISHED=2000000")
+			o.fillQueue(t, *queuedCalls/2)
+			o.restartQueueNodes(t, o.Queues()...)
+			o.fillQueue(t, *queuedCalls-*queuedCalls/2)
+			restarted[contender] = o.maxNodeMemoryMiB(t)
 		})
 	}
 	if t.Failed() {
@@ -42,13 +42,13 @@ func TestBenchMemory(t *testing.T) {
 		figures.AgainstBase(os.Stdout, name, figures.Smaller, []float64{got[slimfaas]}, []float64{got[base]})
 	}
 	ratio := restarted[slimfaas] / empty[slimfaas]
-	figure("backlog_restarted_mib", "began-empty", restarted[slimfaas], empty[slimfaas], ratio, "0.90..1.10", ratio >= 0.9 && ratio <= 1.1)
+	printFigure("backlog_restarted_mib", "began-empty", restarted[slimfaas], empty[slimfaas], ratio, "0.90..1.10", ratio >= 0.9 && ratio <= 1.1)
 }
 
-// fill the queue with so many more calls that wait.
-func (o *ours) fill(t *testing.T, calls int64) {
+// fillQueue adds calls for a function that is not ready, so that they stay queued.
+func (o *localStack) fillQueue(t *testing.T, calls int64) {
 	t.Helper()
-	client := o.client(t)
+	client := o.newQueueClient(t)
 	defer client.Close()
 	var left atomic.Int64
 	left.Store(calls)
@@ -56,7 +56,7 @@ func (o *ours) fill(t *testing.T, calls int64) {
 	for range backlogCallers {
 		callers.Go(func() {
 			for n := 0; left.Add(-1) >= 0; n++ {
-				if _, err := accept(t.Context(), client, "later", n); err != nil {
+				if _, err := submitCall(t.Context(), client, "later", n); err != nil {
 					t.Errorf("call %d of a caller: %v", n, err)
 					return
 				}
@@ -66,12 +66,12 @@ func (o *ours) fill(t *testing.T, calls int64) {
 	callers.Wait()
 }
 
-// mostMemory is that of the queue node that needs most, in MiB.
-func (o *ours) mostMemory(t *testing.T) (most float64) {
+// maxNodeMemoryMiB returns the private memory of the largest queue node.
+func (o *localStack) maxNodeMemoryMiB(t *testing.T) (peak float64) {
 	t.Helper()
 	for _, name := range o.Queues() {
-		most = max(most, ownMemory(t, o.PID(name)))
+		peak = max(peak, privateMemoryMiB(t, o.PID(name)))
 	}
-	t.Logf("the node that needs most has %.0f MiB", most)
-	return most
+	t.Logf("the largest node uses %.0f MiB", peak)
+	return peak
 }

@@ -24,9 +24,10 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// sink is a function that never becomes ready: its calls stay in the queue. The others are the reader: reads and burst read as fast
-// as they can, slow takes a second a call and ten at a time, later is not ready before it is opened.
-const functions = `  sink:
+// functionsManifest declares the functions of the queue benchmarks. "sink" never becomes ready, so its calls
+// stay queued. The others run the reader command: "reads" and "burst" respond at once, "slow" takes a second
+// per call and ten calls at a time, and "later" is not ready until its ready file exists.
+const functionsManifest = `  sink:
     command: ["sleep", "1000000"]
     annotations:
       SlimFaas/Function: "true"
@@ -72,47 +73,48 @@ const functions = `  sink:
       path: /health
 `
 
-// ours is the local stack: three queue nodes, an edge, a scaler.
-type ours struct {
+// localStack is a running SlimFaas with three queue nodes, an edge and a scaler.
+type localStack struct {
 	*cluster.Cluster
-	edge string // host:port
-	gate string // a file that makes the function later ready
+	edgeAddr  string // host:port
+	readyFile string // creating it makes the function "later" ready
 }
 
-func startOurs(t *testing.T, env ...string) *ours {
+func startStack(t *testing.T, env ...string) *localStack {
 	t.Helper()
-	return startFrom(t, "", env...)
+	return startStackFrom(t, "", env...)
 }
 
-// startFrom starts the programs of a directory, the ones under test where that is empty.
-func startFrom(t *testing.T, dir string, env ...string) *ours {
+// startStackFrom starts a stack from the binaries in dir, or from those under test if dir is empty.
+func startStackFrom(t *testing.T, dir string, env ...string) *localStack {
 	t.Helper()
-	gate := filepath.Join(t.TempDir(), "open")
+	readyFile := filepath.Join(t.TempDir(), "open")
 	c := cluster.Start(t, cluster.Options{
 		Programs:  dir,
-		Functions: fmt.Sprintf(functions, filepath.Join(programs, "reader"), gate),
-		Env:       append([]string{"LOG_LEVEL=warn", fmt.Sprintf("QUEUE_PROFILE=%t", *profiles != ""), fmt.Sprintf("EDGE_PROFILE=%t", *profiles != "")}, env...),
+		Functions: fmt.Sprintf(functionsManifest, filepath.Join(programDir, "reader"), readyFile),
+		Env:       append([]string{"LOG_LEVEL=warn", fmt.Sprintf("QUEUE_PROFILE=%t", *profileDir != ""), fmt.Sprintf("EDGE_PROFILE=%t", *profileDir != "")}, env...),
 	})
-	return &ours{c, strings.TrimPrefix(c.URL(0), "http://"), gate}
+	return &localStack{c, strings.TrimPrefix(c.URL(0), "http://"), readyFile}
 }
 
-// submit measures the queue's own client.
-func (o *ours) submit(t *testing.T, callers int, warm, length time.Duration) sample {
+// measureClient measures the accept rate through the queue's own client, bypassing the edge.
+func (o *localStack) measureClient(t *testing.T, callers int, warm, length time.Duration) sample {
 	t.Helper()
-	return o.submitTo(t, "sink", callers, warm, length, func(uuid.UUID) {})
+	return o.measureClientFor(t, "sink", callers, warm, length, func(uuid.UUID) {})
 }
 
-// submitTo is submit for calls of one function; accepted is told of each that was, by many callers at once.
-func (o *ours) submitTo(t *testing.T, function string, callers int, warm, length time.Duration, accepted func(uuid.UUID)) sample {
+// measureClientFor is like measureClient for the given function. It calls onAccept concurrently for each
+// accepted call.
+func (o *localStack) measureClientFor(t *testing.T, function string, callers int, warm, length time.Duration, onAccept func(uuid.UUID)) sample {
 	t.Helper()
-	client := o.client(t)
+	client := o.newQueueClient(t)
 	defer client.Close()
-	return o.counted(t, share(warm, length), func() sample {
-		return drive(t, callers, warm, length, func(int) (caller, func()) {
+	return o.measureWithLogStats(t, measuredFraction(warm, length), func() sample {
+		return generateLoad(t, callers, warm, length, func(int) (callFunc, func()) {
 			return func(ctx context.Context, n int) error {
-				id, err := accept(ctx, client, function, n)
+				id, err := submitCall(ctx, client, function, n)
 				if err == nil {
-					accepted(id)
+					onAccept(id)
 				}
 				return err
 			}, func() {}
@@ -120,8 +122,8 @@ func (o *ours) submitTo(t *testing.T, function string, callers int, warm, length
 	})
 }
 
-// client of the queue, as edges have it.
-func (o *ours) client(t *testing.T) *queueclient.Client {
+// newQueueClient returns a client that authenticates as an edge.
+func (o *localStack) newQueueClient(t *testing.T) *queueclient.Client {
 	t.Helper()
 	token, err := os.ReadFile(filepath.Join(o.State, "secrets", "token-edge"))
 	if err != nil {
@@ -136,21 +138,22 @@ func (o *ours) client(t *testing.T) *queueclient.Client {
 	return queueclient.New(queueclient.Options{Endpoints: endpoints, Token: strings.TrimSpace(string(token)), Name: "bench"})
 }
 
-// accept gives the queue the n-th call of a caller.
-func accept(ctx context.Context, client *queueclient.Client, function string, n int) (uuid.UUID, error) {
+// submitCall submits a caller's n-th call to the queue.
+func submitCall(ctx context.Context, client *queueclient.Client, function string, n int) (uuid.UUID, error) {
 	id := uuid.Must(uuid.NewV7())
-	result, err := client.Do(ctx, &wire.Op{Op: &wire.Op_Accept{Accept: &wire.Accept{Id: id[:], Function: function, Payload: stored(n)}}})
+	result, err := client.Do(ctx, &wire.Op{Op: &wire.Op_Accept{Accept: &wire.Accept{Id: id[:], Function: function, Payload: encodedRequest(n)}}})
 	if err == nil && result.GetCode() != wire.Code_CODE_OK {
 		err = fmt.Errorf("%v: %s", result.GetCode(), result.GetDetail())
 	}
 	return id, err
 }
 
-// requests of one payload each as an edge stores them. The peers' publishers have nothing to encode either.
-var requests = sync.OnceValue(func() [][]byte {
+// encodedRequests returns requests in the form in which an edge stores them. They are encoded in advance
+// because the peers' publishers have nothing to encode either.
+var encodedRequests = sync.OnceValue(func() [][]byte {
 	all := make([][]byte, 256)
 	for i := range all {
-		raw, err := proto.Marshal(&wire.StoredRequest{Method: http.MethodPost, Path: "/", Body: payload(i)})
+		raw, err := proto.Marshal(&wire.StoredRequest{Method: http.MethodPost, Path: "/", Body: payloadFor(i)})
 		if err != nil {
 			panic(err)
 		}
@@ -159,42 +162,43 @@ var requests = sync.OnceValue(func() [][]byte {
 	return all
 })
 
-// stored request n of a caller. Nobody writes to it.
-func stored(n int) []byte {
-	all := requests()
+// encodedRequest returns a caller's n-th request. The result is shared and must not be modified.
+func encodedRequest(n int) []byte {
+	all := encodedRequests()
 	return all[n%len(all)]
 }
 
-// http measures the edge.
-func (o *ours) http(t *testing.T, callers int, warm, length time.Duration) sample {
+// measureHTTP measures the accept rate through the edge.
+func (o *localStack) measureHTTP(t *testing.T, callers int, warm, length time.Duration) sample {
 	t.Helper()
-	return o.counted(t, share(warm, length), func() sample { return overHTTP(t, o.edge, callers, warm, length) })
+	return o.measureWithLogStats(t, measuredFraction(warm, length), func() sample { return generateAsyncHTTPLoad(t, o.edgeAddr, callers, warm, length) })
 }
 
-// counted adds what the leader's log says about the calls, those of the warm-up included.
-func (o *ours) counted(t *testing.T, part float64, measure func() sample) sample {
+// measureWithLogStats is like measureWithCPU, and also records the leader's fsyncs and Raft entries per call,
+// warm-up included.
+func (o *localStack) measureWithLogStats(t *testing.T, fraction float64, measure func() sample) sample {
 	t.Helper()
 	leader := o.QueueLeader(0)
-	before := o.metrics(t, leader)
-	wait := o.profile(t)
+	before := o.scrapeMetrics(t, leader)
+	wait := o.startProfiling(t)
 	var pids []int
 	for _, name := range append(o.Names("queue-"), "edge-0", "scaler-0") {
 		pids = append(pids, o.PID(name))
 	}
-	s := weighed(pids, part, measure)
+	s := measureWithCPU(pids, fraction, measure)
 	wait()
-	after := o.metrics(t, leader)
+	after := o.scrapeMetrics(t, leader)
 	calls := after["slimfaas_async_accepted_total"] - before["slimfaas_async_accepted_total"]
 	s.fsyncs = (after["slimfaas_raft_log_fsyncs_total"] - before["slimfaas_raft_log_fsyncs_total"]) / calls
 	s.entries = (after["slimfaas_raft_log_entries_total"] - before["slimfaas_raft_log_entries_total"]) / calls
 	return s
 }
 
-// profile asks every queue node and the edge for profiles of processor time and allocations in the measured interval, when -profiles is given.
-func (o *ours) profile(t *testing.T) (wait func()) {
+// startProfiling collects CPU and allocation profiles from the queue nodes and the edge if -profiles is set.
+func (o *localStack) startProfiling(t *testing.T) (wait func()) {
 	t.Helper()
 	var all sync.WaitGroup
-	if *profiles == "" {
+	if *profileDir == "" {
 		return all.Wait
 	}
 	leader := o.QueueLeader(0)
@@ -203,11 +207,11 @@ func (o *ours) profile(t *testing.T) (wait func()) {
 		if role == "" {
 			role = "follower"
 		}
-		file := filepath.Join(*profiles, fmt.Sprintf("%s-%s.%d.pprof", role, name, time.Now().UnixMilli()))
+		file := filepath.Join(*profileDir, fmt.Sprintf("%s-%s.%d.pprof", role, name, time.Now().UnixMilli()))
 		for what, suffix := range map[string]string{"profile": "", "allocs": ".allocs"} {
-			url := fmt.Sprintf("http://127.0.0.1:%d/debug/pprof/%s?seconds=%d", o.Ports()[name]["admin"], what, int((*length + warmUp).Seconds()))
+			url := fmt.Sprintf("http://127.0.0.1:%d/debug/pprof/%s?seconds=%d", o.Ports()[name]["admin"], what, int((*intervalLength + warmUp).Seconds()))
 			all.Go(func() {
-				if err := fetch(t.Context(), url, file+suffix); err != nil {
+				if err := downloadFile(t.Context(), url, file+suffix); err != nil {
 					t.Errorf("profiling %s: %v", name, err)
 				}
 			})
@@ -216,7 +220,7 @@ func (o *ours) profile(t *testing.T) (wait func()) {
 	return all.Wait
 }
 
-func fetch(ctx context.Context, url, file string) error {
+func downloadFile(ctx context.Context, url, file string) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return err
@@ -236,8 +240,8 @@ func fetch(ctx context.Context, url, file string) error {
 	return os.WriteFile(file, raw, 0o600)
 }
 
-// metrics of a process by name, summed over labels.
-func (o *ours) metrics(t *testing.T, name string) map[string]float64 {
+// scrapeMetrics returns the named process's metrics, each summed over its labels.
+func (o *localStack) scrapeMetrics(t *testing.T, name string) map[string]float64 {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, fmt.Sprintf("http://127.0.0.1:%d/metrics", o.Ports()[name]["admin"]), nil)
 	if err != nil {

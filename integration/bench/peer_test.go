@@ -16,30 +16,33 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
+
+	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
-const peerMembers = 3
+const peerNodes = 3
 
-// peer is a JetStream cluster of three processes with one stream of three replicas on files, and a gateway in front of it.
-type peer struct {
-	leaderURL string // of the member that leads the stream
+// jetStreamPeer is a three-node JetStream cluster with one replicated, file-backed stream and an HTTP
+// gateway.
+type jetStreamPeer struct {
+	leaderURL string // URL of the node that leads the stream
 	gateway   string // host:port
 	pids      []int
 }
 
-// startPeer starts it; the test's cleanup stops it. sync is "always" or "default".
-func startPeer(t *testing.T, sync string) *peer {
+// startPeer runs a jetStreamPeer until the test ends. sync is the fsync policy, "always" or "default".
+func startPeer(t *testing.T, sync string) *jetStreamPeer {
 	t.Helper()
 	dir := t.TempDir()
-	ports := freePorts(t, 2*peerMembers+1)
-	clients, routes, gateway := ports[:peerMembers], ports[peerMembers:2*peerMembers], ports[2*peerMembers]
-	p := &peer{gateway: "127.0.0.1:" + gateway}
+	ports := freePorts(t, 2*peerNodes+1)
+	clients, routes, gateway := ports[:peerNodes], ports[peerNodes:2*peerNodes], ports[2*peerNodes]
+	p := &jetStreamPeer{gateway: "127.0.0.1:" + gateway}
 	var waits []func()
 	launch := func(args ...string) {
-		pid, wait := start(t, "peer", args...)
+		pid, wait := startProgram(t, "peer", args...)
 		p.pids, waits = append(p.pids, pid), append(waits, wait)
 	}
-	for i := range peerMembers {
+	for i := range peerNodes {
 		launch("server", fmt.Sprintf("n%d", i), filepath.Join(dir, fmt.Sprintf("n%d", i)), clients[i], routes[i], strings.Join(routes, ","), sync)
 	}
 	for _, wait := range waits {
@@ -47,12 +50,12 @@ func startPeer(t *testing.T, sync string) *peer {
 	}
 	p.leaderURL = createStream(t, clients)
 	launch("gateway", p.gateway, p.leaderURL)
-	waits[peerMembers]()
+	waits[peerNodes]()
 	return p
 }
 
-// createStream makes the stream as soon as the cluster can, and tells where its leader answers: what is published there takes
-// one hop less.
+// createStream creates the stream once the cluster is up and returns the URL of its leader. Publishing to the
+// leader saves a hop.
 func createStream(t *testing.T, clients []string) string {
 	t.Helper()
 	conn, err := nats.Connect("nats://127.0.0.1:" + clients[0])
@@ -64,26 +67,31 @@ func createStream(t *testing.T, clients []string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	config := &nats.StreamConfig{Name: "CALLS", Subjects: []string{"calls.>"}, Storage: nats.FileStorage, Replicas: peerMembers}
-	limit := time.Now().Add(30 * time.Second)
-	for {
-		_, err := js.AddStream(config)
-		if err == nil {
-			info, infoErr := js.StreamInfo("CALLS")
-			if infoErr == nil && info.Cluster != nil && len(info.Cluster.Replicas) == peerMembers-1 && strings.HasPrefix(info.Cluster.Leader, "n") {
-				return "nats://127.0.0.1:" + clients[info.Cluster.Leader[1]-'0']
-			}
-			err = infoErr
+	config := &nats.StreamConfig{Name: "CALLS", Subjects: []string{"calls.>"}, Storage: nats.FileStorage, Replicas: peerNodes}
+	var leaderURL string
+	err = testkit.Poll(t.Context(), 30*time.Second, 100*time.Millisecond, func() error {
+		if _, err := js.AddStream(config); err != nil {
+			return err
 		}
-		if time.Now().After(limit) {
-			t.Fatalf("the peer's stream is not there after 30 s: %v", err)
+		info, err := js.StreamInfo("CALLS")
+		if err != nil {
+			return err
 		}
-		<-time.After(100 * time.Millisecond)
+		group := info.Cluster
+		if group == nil || len(group.Replicas) != peerNodes-1 || !strings.HasPrefix(group.Leader, "n") {
+			return fmt.Errorf("no leader or missing replicas: %+v", group)
+		}
+		leaderURL = "nats://127.0.0.1:" + clients[group.Leader[1]-'0']
+		return nil
+	})
+	if err != nil {
+		t.Fatalf("the peer's stream is not ready after 30 s: %v", err)
 	}
+	return leaderURL
 }
 
-// publish measures its own client: synchronous publishers on one connection.
-func (p *peer) publish(t *testing.T, callers int, warm, length time.Duration) sample {
+// measureClient measures synchronous publishers that share one NATS connection.
+func (p *jetStreamPeer) measureClient(t *testing.T, callers int, warm, length time.Duration) sample {
 	t.Helper()
 	conn, err := nats.Connect(p.leaderURL)
 	if err != nil {
@@ -94,34 +102,34 @@ func (p *peer) publish(t *testing.T, callers int, warm, length time.Duration) sa
 	if err != nil {
 		t.Fatal(err)
 	}
-	return weighed(p.pids, share(warm, length), func() sample {
-		return drive(t, callers, warm, length, func(int) (caller, func()) {
+	return measureWithCPU(p.pids, measuredFraction(warm, length), func() sample {
+		return generateLoad(t, callers, warm, length, func(int) (callFunc, func()) {
 			return func(_ context.Context, n int) error {
-				_, err := js.PublishMsg(&nats.Msg{Subject: "calls.sink", Data: payload(n)})
+				_, err := js.PublishMsg(&nats.Msg{Subject: "calls.sink", Data: payloadFor(n)})
 				return err
 			}, func() {}
 		})
 	})
 }
 
-// http measures its gateway.
-func (p *peer) http(t *testing.T, callers int, warm, length time.Duration) sample {
+// measureHTTP measures the accept rate through the gateway.
+func (p *jetStreamPeer) measureHTTP(t *testing.T, callers int, warm, length time.Duration) sample {
 	t.Helper()
-	return weighed(p.pids, share(warm, length), func() sample { return overHTTP(t, p.gateway, callers, warm, length) })
+	return measureWithCPU(p.pids, measuredFraction(warm, length), func() sample { return generateAsyncHTTPLoad(t, p.gateway, callers, warm, length) })
 }
 
-func overHTTP(t *testing.T, where string, callers int, warm, length time.Duration) sample {
+func generateAsyncHTTPLoad(t *testing.T, addr string, callers int, warm, length time.Duration) sample {
 	t.Helper()
-	return drive(t, callers, warm, length, func(int) (caller, func()) {
-		c := dial(t, where)
-		return func(_ context.Context, n int) error { return c.post("/async-function/sink/x", payload(n)) }, c.close
+	return generateLoad(t, callers, warm, length, func(int) (callFunc, func()) {
+		c := dial(t, addr)
+		return func(_ context.Context, n int) error { return c.postAsync("/async-function/sink/x", payloadFor(n)) }, c.close
 	})
 }
 
-// start a program of bench and give its pid and a function that waits until it has printed "ready". The cleanup stops it.
-func start(t *testing.T, program string, args ...string) (pid int, wait func()) {
+// startProgram runs one of this package's commands until the test ends. wait blocks until it prints "ready".
+func startProgram(t *testing.T, program string, args ...string) (pid int, wait func()) {
 	t.Helper()
-	cmd := exec.Command(filepath.Join(programs, program), args...)
+	cmd := exec.Command(filepath.Join(programDir, program), args...)
 	cmd.Stderr = os.Stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	out, err := cmd.StdoutPipe()
@@ -145,7 +153,7 @@ func start(t *testing.T, program string, args ...string) (pid int, wait func()) 
 	}
 }
 
-// freePorts nobody listens on at this moment.
+// freePorts returns n ports that are currently unused.
 func freePorts(t *testing.T, n int) []string {
 	t.Helper()
 	var ports []string

@@ -12,19 +12,19 @@ import (
 )
 
 var (
-	rounds   = flag.Int("rounds", 5, "alternating rounds")
-	profiles = flag.String("profiles", "", "absolute `directory` for profiles of the queue nodes in each measured interval")
-	only     = flag.String("only", "", "measure one `contender` only, for work on it")
-	row      = flag.String("row", "", "measure one `way/callers` only, as client/512, for work on it")
-	against  = flag.String("against", "", "compare with the programs of another commit in this `directory`, and with nothing else")
-	many     = flag.Int("functions", 10000, "in the table of the edge that has many")
-	length   = flag.Duration("length", 3*time.Second, "of one measured interval")
+	rounds             = flag.Int("rounds", 5, "alternating rounds")
+	profileDir         = flag.String("profiles", "", "absolute `directory` for profiles of the queue nodes in each measured interval")
+	onlyContender      = flag.String("only", "", "measure one `contender` only, for work on it")
+	onlyCase           = flag.String("row", "", "measure one `way/callers` only, as client/512, for work on it")
+	baseBinDir         = flag.String("against", "", "compare with the programs of another commit in this `directory`, and with nothing else")
+	manyFunctionsCount = flag.Int("functions", 10000, "in the table of the edge that has many")
+	intervalLength     = flag.Duration("length", 3*time.Second, "of one measured interval")
 )
 
 const warmUp = 500 * time.Millisecond
 
-// programs is the directory of the built peers, reader and backend.
-var programs string
+// programDir holds the helper commands that TestMain builds.
+var programDir string
 
 func TestMain(m *testing.M) {
 	flag.Parse()
@@ -33,7 +33,7 @@ func TestMain(m *testing.M) {
 		fmt.Fprintln(os.Stderr, "making a directory for the programs:", err)
 		os.Exit(1)
 	}
-	programs = dir
+	programDir = dir
 	build := exec.Command("go", "build", "-o", dir+"/", "./peer", "./reader", "./backend", "./proxy")
 	build.Stderr = os.Stderr
 	code := 1
@@ -46,65 +46,67 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// Names of what is measured.
+// The contenders in the queue benchmarks.
 const (
-	slimfaas  = "slimfaas"
-	always    = "jetstream-sync-always"
-	byDefault = "jetstream-default"
+	slimfaas            = "slimfaas"
+	jetStreamSyncAlways = "jetstream-sync-always"
+	jetStreamDefault    = "jetstream-default"
 )
 
-var bars = []struct {
-	name    string
-	peer    string
-	way     string
-	callers int
-	bar     float64
-}{
-	{"client_sync_64", always, "client", 64, 1.1},
-	{"client_sync_512", always, "client", 512, 1.3},
-	{"client_default_64", byDefault, "client", 64, 0.5},
-	{"client_default_512", byDefault, "client", 512, 1.2},
-	{"http_sync_64", always, "http", 64, 1.0},
-	{"http_default_64", byDefault, "http", 64, 0.6},
-	{"http_default_512", byDefault, "http", 512, 1.0},
-}
-
-// key of a row of the table.
-type key struct {
-	who, way string
+// acceptThresholds lists the minimum ratios of SlimFaas's accept rate to that of a peer.
+var acceptThresholds = []struct {
+	name     string
+	peer     string
+	mode     string
 	callers  int
+	minRatio float64
+}{
+	{"client_sync_64", jetStreamSyncAlways, "client", 64, 1.1},
+	{"client_sync_512", jetStreamSyncAlways, "client", 512, 1.3},
+	{"client_default_64", jetStreamDefault, "client", 64, 0.5},
+	{"client_default_512", jetStreamDefault, "client", 512, 1.2},
+	{"http_sync_64", jetStreamSyncAlways, "http", 64, 1.0},
+	{"http_default_64", jetStreamDefault, "http", 64, 0.6},
+	{"http_default_512", jetStreamDefault, "http", 512, 1.0},
 }
 
-// TestBenchQueueAccept: calls accepted per second, three nodes each, 1 KiB of random bytes. Every contender starts anew in
-// every round, on empty files, and is alone while it is measured.
+// queueCase identifies a row of the results. mode is "client" (the queue's client library), "http" (through
+// the edge or gateway) or "delivered" (the delivery rate).
+type queueCase struct {
+	contender, mode string
+	callers         int
+}
+
+// TestBenchQueueAccept measures how many 1 KiB calls per second three nodes accept. In every round each
+// contender starts with empty storage and runs alone.
 func TestBenchQueueAccept(t *testing.T) {
-	if *against != "" {
+	if *baseBinDir != "" {
 		compareQueues(t)
 		return
 	}
-	got := map[key]samples{}
+	got := map[queueCase]samples{}
 	for round := range *rounds {
-		order := []string{slimfaas, always, byDefault}
+		order := []string{slimfaas, jetStreamSyncAlways, jetStreamDefault}
 		if round%2 == 1 {
-			order = []string{byDefault, always, slimfaas}
+			order = []string{jetStreamDefault, jetStreamSyncAlways, slimfaas}
 		}
-		for _, who := range order {
-			if *only != "" && *only != who {
+		for _, contender := range order {
+			if *onlyContender != "" && *onlyContender != contender {
 				continue
 			}
-			ok := t.Run(fmt.Sprintf("round-%d-%s", round+1, who), func(t *testing.T) {
-				client, http := contend(t, who)
+			ok := t.Run(fmt.Sprintf("round-%d-%s", round+1, contender), func(t *testing.T) {
+				client, http := startContender(t, contender)
 				for _, callers := range []int{64, 512} {
-					for _, way := range []string{"client", "http"} {
-						if *row != "" && *row != fmt.Sprintf("%s/%d", way, callers) {
+					for _, mode := range []string{"client", "http"} {
+						if *onlyCase != "" && *onlyCase != fmt.Sprintf("%s/%d", mode, callers) {
 							continue
 						}
-						run := map[string]measure{"client": client, "http": http}[way]
-						s := run(t, callers, warmUp, *length)
-						k := key{who, way, callers}
+						run := map[string]measureFunc{"client": client, "http": http}[mode]
+						s := run(t, callers, warmUp, *intervalLength)
+						k := queueCase{contender, mode, callers}
 						got[k] = append(got[k], s)
 						t.Logf("%-22s %-6s %3d callers: %6.0f/s p50 %v p99 %v servers %v client %v failed %d",
-							who, way, callers, s.rate, s.p50, s.p99, s.servers, s.client, s.failed)
+							contender, mode, callers, s.rate, s.p50, s.p99, s.serverCPU, s.clientCPU, s.failed)
 					}
 				}
 			})
@@ -113,42 +115,46 @@ func TestBenchQueueAccept(t *testing.T) {
 			}
 		}
 	}
-	if *only != "" || *row != "" {
+	if *onlyContender != "" || *onlyCase != "" {
 		return
 	}
-	fmt.Printf("\nCalls accepted, %d alternating rounds of %v, medians; three nodes on this machine, 1 KiB random bytes\n", *rounds, *length)
+	fmt.Printf("\nCalls accepted, %d alternating rounds of %v, medians; three nodes on this machine, 1 KiB random bytes\n", *rounds, *intervalLength)
 	rows := [][]string{{"way", "callers", "who", "accepted/s", "p50 ms", "p99 ms", "servers µs/call", "client µs/call", "fsyncs/call", "entries/call"}}
-	for _, way := range []string{"client", "http"} {
+	for _, mode := range []string{"client", "http"} {
 		for _, callers := range []int{64, 512} {
-			for _, who := range []string{slimfaas, always, byDefault} {
-				m := got[key{who, way, callers}].middle()
-				row := []string{way, fmt.Sprint(callers), who, fmt.Sprintf("%.0f", m.rate), ms(m.p50), ms(m.p99), us(m.servers), us(m.client), "", ""}
-				if who == slimfaas {
+			for _, contender := range []string{slimfaas, jetStreamSyncAlways, jetStreamDefault} {
+				m := got[queueCase{contender, mode, callers}].medianByRate()
+				row := []string{mode, fmt.Sprint(callers), contender, fmt.Sprintf("%.0f", m.rate), formatMillis(m.p50), formatMillis(m.p99), formatMicros(m.serverCPU), formatMicros(m.clientCPU), "", ""}
+				if contender == slimfaas {
 					row[8], row[9] = fmt.Sprintf("%.4f", m.fsyncs), fmt.Sprintf("%.4f", m.entries)
 				}
 				rows = append(rows, row)
 			}
 		}
 	}
-	table(rows)
-	for _, b := range bars {
-		roundsAtLeast(b.name, b.peer, got[key{slimfaas, b.way, b.callers}], got[key{b.peer, b.way, b.callers}], b.bar)
+	printTable(rows)
+	for _, b := range acceptThresholds {
+		reportRoundsAtLeast(b.name, b.peer, got[queueCase{slimfaas, b.mode, b.callers}], got[queueCase{b.peer, b.mode, b.callers}], b.minRatio)
 	}
 }
 
-// measure one way of calling.
-type measure func(t *testing.T, callers int, warm, length time.Duration) sample
+// measureFunc measures a contender under load from concurrent callers.
+type measureFunc func(t *testing.T, callers int, warm, length time.Duration) sample
 
-func contend(t *testing.T, who string) (client, http measure) {
+func startContender(t *testing.T, contender string) (client, http measureFunc) {
 	t.Helper()
-	if who == slimfaas {
-		o := startOurs(t)
-		return o.submit, o.http
+	if contender == slimfaas {
+		o := startStack(t)
+		return o.measureClient, o.measureHTTP
 	}
-	p := startPeer(t, map[string]string{always: "always", byDefault: "default"}[who])
-	return p.publish, p.http
+	p := startPeer(t, map[string]string{jetStreamSyncAlways: "always", jetStreamDefault: "default"}[contender])
+	return p.measureClient, p.measureHTTP
 }
 
-func ms(d time.Duration) string { return fmt.Sprintf("%.2f", float64(d)/float64(time.Millisecond)) }
+func formatMillis(d time.Duration) string {
+	return fmt.Sprintf("%.2f", float64(d)/float64(time.Millisecond))
+}
 
-func us(d time.Duration) string { return fmt.Sprintf("%.0f", float64(d)/float64(time.Microsecond)) }
+func formatMicros(d time.Duration) string {
+	return fmt.Sprintf("%.0f", float64(d)/float64(time.Microsecond))
+}

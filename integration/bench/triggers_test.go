@@ -25,45 +25,46 @@ import (
 )
 
 const (
-	triggered         = 1000 // functions with a trigger
-	triggeredReplicas = 3    // of each of them
-	sleepers          = 40   // functions that are woken in each round
-	wakeEvery         = 250 * time.Millisecond
-	scrapeEvery       = 5 * time.Second
+	triggeredFunctions  = 1000
+	replicasPerFunction = 3  // replicas of each triggered function
+	sleepingFunctions   = 40 // woken in each round
+	wakeInterval        = 250 * time.Millisecond
+	scrapeInterval      = 5 * time.Second
 )
 
-// TestBenchTriggers: what 1,000 triggers over 3,000 replicas cost the leading scaler, and the calls that wake a function meanwhile. The
-// triggers come and go in turns, so that what else happens on the machine befalls both.
+// TestBenchTriggers measures the CPU time that 1,000 triggers over 3,000 replicas cost the leading scaler,
+// and their effect on cold starts. It alternates between having triggers and not, so that background load
+// affects both equally.
 func TestBenchTriggers(t *testing.T) {
-	crowd := newCrowd(t)
+	fleet := newFakeFleet(t)
 	var functions strings.Builder
-	for i := range sleepers {
+	for i := range sleepingFunctions {
 		fmt.Fprintf(&functions, `  sleeper%d:
     command: [%q]
     annotations: {SlimFaas/Function: "true", SlimFaas/TimeoutSecondBeforeSetReplicasMin: "2"}
     health: {path: /health}
-`, i, filepath.Join(programs, "reader"))
+`, i, filepath.Join(programDir, "reader"))
 	}
 	c := cluster.New(t, cluster.Options{
 		Functions: functions.String(), Env: []string{"LOG_LEVEL=warn"},
-		Prelude: map[string]string{"scaler": "SCALER_PROCESS_SOCKET=" + crowd.socket + "; export SCALER_PROCESS_SOCKET"},
+		Prelude: map[string]string{"scaler": "SCALER_PROCESS_SOCKET=" + fleet.socket + "; export SCALER_PROCESS_SOCKET"},
 	})
-	crowd.owner = filepath.Join(c.State, wire.LocalSocket)
+	fleet.agentSocket = filepath.Join(c.State, wire.LocalSocket)
 	c.Run()
 	c.Eventually(2*time.Minute, "the edge knows all functions", func() error {
 		status, body, err := c.Get(0, "/status-functions")
-		if n := strings.Count(string(body), `"sleeper`); err == nil && n < sleepers {
-			err = fmt.Errorf("%d: %d of %d", status, n, sleepers)
+		if n := strings.Count(string(body), `"sleeper`); err == nil && n < sleepingFunctions {
+			err = fmt.Errorf("%d: %d of %d", status, n, sleepingFunctions)
 		}
 		return err
 	})
 
-	shares, wakes := map[bool][]float64{}, map[bool][]float64{}
+	cpuPercents, wakes := map[bool][]float64{}, map[bool][]float64{}
 	for range *rounds {
-		for _, with := range []bool{false, true} {
-			crowd.triggers <- with
-			c.Eventually(2*time.Minute, "the scaler has read what there is to read", func() error { return crowd.known(c, with) })
-			for i := range sleepers {
+		for _, withTriggers := range []bool{false, true} {
+			fleet.setTriggers <- withTriggers
+			c.Eventually(2*time.Minute, "the scaler has the expected series", func() error { return fleet.checkSeriesCount(c, withTriggers) })
+			for i := range sleepingFunctions {
 				c.Eventually(time.Minute, "all functions sleep", func() error {
 					if n := c.Replicas(fmt.Sprintf("sleeper%d", i)); n > 0 {
 						return fmt.Errorf("sleeper%d has %d replicas", i, n)
@@ -72,45 +73,46 @@ func TestBenchTriggers(t *testing.T) {
 				})
 			}
 			scaler := []int{c.PID("scaler-0")}
-			began, before, read := time.Now(), processorTime(scaler), crowd.pages.Load()
-			next := time.NewTicker(wakeEvery)
-			for i := range sleepers {
+			began, before, scrapesBefore := time.Now(), totalCPUTime(scaler), fleet.scrapes.Load()
+			next := time.NewTicker(wakeInterval)
+			for i := range sleepingFunctions {
 				<-next.C
-				asked := time.Now()
+				start := time.Now()
 				status, body, err := c.Get(0, fmt.Sprintf("/function/sleeper%d/stats", i))
 				if err != nil || status != http.StatusOK {
 					t.Fatalf("waking sleeper%d: %d %s %v", i, status, body, err)
 				}
-				wakes[with] = append(wakes[with], millis(time.Since(asked)))
+				wakes[withTriggers] = append(wakes[withTriggers], millis(time.Since(start)))
 			}
 			next.Stop()
 			took := time.Since(began).Seconds()
-			shares[with] = append(shares[with], 100*(processorTime(scaler)-before).Seconds()/took)
-			t.Logf("triggers %t: the scaler used %.1f %% of a core and read %.0f pages a second", with,
-				shares[with][len(shares[with])-1], float64(crowd.pages.Load()-read)/took)
+			cpuPercents[withTriggers] = append(cpuPercents[withTriggers], 100*(totalCPUTime(scaler)-before).Seconds()/took)
+			t.Logf("triggers %t: the scaler used %.1f %% of a core and read %.0f pages a second", withTriggers,
+				cpuPercents[withTriggers][len(cpuPercents[withTriggers])-1], float64(fleet.scrapes.Load()-scrapesBefore)/took)
 		}
 	}
-	with, without := figures.Median(shares[true]), figures.Median(shares[false])
-	figure("triggers_percent_of_a_core", "without-triggers", with, without, with-without, "<=25", with-without <= 25)
-	atMost("triggers_wake_ms", "without-triggers", figures.Median(wakes[true]), figures.Median(wakes[false]), 1.1)
+	with, without := figures.Median(cpuPercents[true]), figures.Median(cpuPercents[false])
+	printFigure("triggers_percent_of_a_core", "without-triggers", with, without, with-without, "<=25", with-without <= 25)
+	reportAtMost("triggers_wake_ms", "without-triggers", figures.Median(wakes[true]), figures.Median(wakes[false]), 1.1)
 }
 
-// crowd stands between a scaler and bin/local. The scaler sees more functions than run: of those only the replicas' metrics are real.
-type crowd struct {
-	socket, owner string // the scaler's end, and that of bin/local
-	port          int
-	pages         atomic.Int64 // that were read
-	triggers      chan bool    // whether the functions have them from now on
+// fakeFleet is a proxy between the scaler and the local agent (bin/local). It adds fake functions to the
+// agent's watch stream and serves the metrics of their replicas.
+type fakeFleet struct {
+	socket, agentSocket string // the socket that the scaler dials, and the real agent's
+	port                int
+	scrapes             atomic.Int64 // metrics responses served
+	setTriggers         chan bool    // adds or removes the fake functions' triggers
 }
 
-func newCrowd(t *testing.T) *crowd {
+func newFakeFleet(t *testing.T) *fakeFleet {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "crowd-") //nolint:usetesting // t.TempDir is long, and a unix socket's path has at most 107 bytes
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	c := &crowd{socket: filepath.Join(dir, "s"), triggers: make(chan bool)}
+	c := &fakeFleet{socket: filepath.Join(dir, "s"), setTriggers: make(chan bool)}
 	listen := func(network, address string) net.Listener {
 		l, err := (&net.ListenConfig{}).Listen(t.Context(), network, address)
 		if err != nil {
@@ -127,19 +129,19 @@ func newCrowd(t *testing.T) *crowd {
 			if err != nil {
 				return
 			}
-			go c.answer(conn)
+			go c.serveMetrics(conn)
 		}
 	}()
 
-	owner := &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-		return (&net.Dialer{}).DialContext(ctx, "unix", c.owner)
+	agent := &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+		return (&net.Dialer{}).DialContext(ctx, "unix", c.agentSocket)
 	}}
-	t.Cleanup(owner.CloseIdleConnections)
-	others := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: "local"})
-	others.Transport, others.FlushInterval = owner, -1
+	t.Cleanup(agent.CloseIdleConnections)
+	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: "local"})
+	proxy.Transport, proxy.FlushInterval = agent, -1
 	mux := http.NewServeMux()
-	mux.Handle("/", others)
-	mux.HandleFunc(wire.LocalPathWatch, func(w http.ResponseWriter, r *http.Request) { c.watch(w, r, owner) })
+	mux.Handle("/", proxy)
+	mux.HandleFunc(wire.LocalPathWatch, func(w http.ResponseWriter, r *http.Request) { c.proxyWatch(w, r, agent) })
 	server := &http.Server{Handler: mux, ReadHeaderTimeout: time.Minute}
 	l := listen("unix", c.socket)
 	go func() { _ = server.Serve(l) }() // ends with Close
@@ -147,11 +149,12 @@ func newCrowd(t *testing.T) *crowd {
 	return c
 }
 
-// otherMetrics is what a page has beside what a trigger asks for.
+// otherMetrics pads each metrics response with series that no trigger queries.
 var otherMetrics = bytes.Repeat([]byte("go_other_metric{with=\"a label\"} 12345\n"), 200)
 
-// answer says the metrics of one replica, again and again. It does as little as can be: what 3,000 replicas need is not the scaler's.
-func (c *crowd) answer(conn net.Conn) {
+// serveMetrics responds to the scrapes of one fake replica. It does minimal work so that 3,000 replicas do
+// not take CPU time from the scaler.
+func (c *fakeFleet) serveMetrics(conn net.Conn) {
 	defer conn.Close()
 	for request := bufio.NewReaderSize(conn, 512); ; {
 		for line := []byte("GET"); len(line) > 2; { // to the empty line
@@ -165,24 +168,24 @@ func (c *crowd) answer(conn net.Conn) {
 		if _, err := (&net.Buffers{[]byte(head), []byte(page), otherMetrics}).WriteTo(conn); err != nil {
 			return
 		}
-		c.pages.Add(1)
+		c.scrapes.Add(1)
 	}
 }
 
-// watch passes the events of bin/local on, after those of the crowd.
-func (c *crowd) watch(w http.ResponseWriter, r *http.Request, owner http.RoundTripper) {
+// proxyWatch sends the fake functions, then forwards the agent's watch events.
+func (c *fakeFleet) proxyWatch(w http.ResponseWriter, r *http.Request, agent http.RoundTripper) {
 	request := r.Clone(r.Context())
 	request.URL.Scheme, request.URL.Host, request.RequestURI = "http", "local", ""
-	answer, err := owner.RoundTrip(request)
+	resp, err := agent.RoundTrip(request)
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadGateway)
 		return
 	}
-	defer answer.Body.Close()
+	defer resp.Body.Close()
 	lines := make(chan string)
 	go func() {
 		defer close(lines)
-		for from := bufio.NewScanner(answer.Body); from.Scan(); {
+		for from := bufio.NewScanner(resp.Body); from.Scan(); {
 			select {
 			case lines <- from.Text():
 			case <-r.Context().Done():
@@ -190,8 +193,8 @@ func (c *crowd) watch(w http.ResponseWriter, r *http.Request, owner http.RoundTr
 			}
 		}
 	}()
-	w.WriteHeader(answer.StatusCode)
-	c.tell(w, false)
+	w.WriteHeader(resp.StatusCode)
+	c.writeWorkloads(w, false)
 	for {
 		select {
 		case line, more := <-lines:
@@ -199,39 +202,39 @@ func (c *crowd) watch(w http.ResponseWriter, r *http.Request, owner http.RoundTr
 				return
 			}
 			fmt.Fprintln(w, line)
-		case with := <-c.triggers:
-			c.tell(w, with)
+		case withTriggers := <-c.setTriggers:
+			c.writeWorkloads(w, withTriggers)
 		}
 		_ = http.NewResponseController(w).Flush()
 	}
 }
 
-// tell the scaler of the crowd.
-func (c *crowd) tell(w http.ResponseWriter, withTriggers bool) {
-	annotations := map[string]string{"SlimFaas/Function": "true", "SlimFaas/ReplicasMin": fmt.Sprint(triggeredReplicas), "prometheus.io/scrape": "true"}
+// writeWorkloads writes a watch event for each fake function.
+func (c *fakeFleet) writeWorkloads(w http.ResponseWriter, withTriggers bool) {
+	annotations := map[string]string{"SlimFaas/Function": "true", "SlimFaas/ReplicasMin": fmt.Sprint(replicasPerFunction), "prometheus.io/scrape": "true"}
 	if withTriggers {
 		annotations["SlimFaas/Scale"] = fmt.Sprintf(`{"ReplicaMax":%d,"ScrapeIntervalMilliseconds":%d,
-			"Triggers":[{"Query":"sum(rate(requests_total[1m]))","Threshold":10}]}`, triggeredReplicas, scrapeEvery.Milliseconds())
+			"Triggers":[{"Query":"sum(rate(requests_total[1m]))","Threshold":10}]}`, replicasPerFunction, scrapeInterval.Milliseconds())
 	}
 	out := json.NewEncoder(w)
-	for i := range triggered {
-		one := &wire.LocalWorkload{
-			Name: fmt.Sprintf("crowd%d", i), Namespace: "default", Annotations: annotations, Wanted: triggeredReplicas, Revision: 1,
+	for i := range triggeredFunctions {
+		workload := &wire.LocalWorkload{
+			Name: fmt.Sprintf("crowd%d", i), Namespace: "default", Annotations: annotations, Wanted: replicasPerFunction, Revision: 1,
 		}
-		for k := range triggeredReplicas {
-			n := i*triggeredReplicas + k
-			one.Replicas = append(one.Replicas, wire.LocalReplica{
-				Name: fmt.Sprintf("%s-%d", one.Name, k), Instance: "1", Port: c.port, State: wire.LocalReady,
-				Host: fmt.Sprintf("127.1.%d.%d", n/250, 1+n%250), // an address of its own, and so a connection, as a pod has
+		for k := range replicasPerFunction {
+			n := i*replicasPerFunction + k
+			workload.Replicas = append(workload.Replicas, wire.LocalReplica{
+				Name: fmt.Sprintf("%s-%d", workload.Name, k), Instance: "1", Port: c.port, State: wire.LocalReady,
+				Host: fmt.Sprintf("127.1.%d.%d", n/250, 1+n%250), // a distinct address forces a connection per replica, as with pods
 			})
 		}
-		_ = out.Encode(wire.LocalEvent{Type: wire.LocalEventWorkload, Revision: 1, Workload: one})
+		_ = out.Encode(wire.LocalEvent{Type: wire.LocalEventWorkload, Revision: 1, Workload: workload})
 	}
 }
 
-// known says whether the scaler has read all that it should by now.
-func (c *crowd) known(of *cluster.Cluster, withTriggers bool) error {
-	status, body, err := of.Get(0, "/debug/store")
+// checkSeriesCount returns an error unless the scaler stores exactly the series that the triggers need.
+func (c *fakeFleet) checkSeriesCount(stack *cluster.Cluster, withTriggers bool) error {
+	status, body, err := stack.Get(0, "/debug/store")
 	if err != nil {
 		return err
 	}
@@ -240,14 +243,14 @@ func (c *crowd) known(of *cluster.Cluster, withTriggers bool) error {
 	}
 	want := 0
 	if withTriggers {
-		want = 2 * triggered * triggeredReplicas
+		want = 2 * triggeredFunctions * replicasPerFunction
 	}
-	var kept struct{ SeriesCount int }
-	if err := json.Unmarshal(body, &kept); err != nil {
+	var store struct{ SeriesCount int }
+	if err := json.Unmarshal(body, &store); err != nil {
 		return err
 	}
-	if kept.SeriesCount != want {
-		return fmt.Errorf("the scaler has %d series, want %d", kept.SeriesCount, want)
+	if store.SeriesCount != want {
+		return fmt.Errorf("the scaler has %d series, want %d", store.SeriesCount, want)
 	}
 	return nil
 }

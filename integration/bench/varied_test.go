@@ -16,141 +16,143 @@ import (
 
 const benchKey = "a-key-for-the-benchmark-0123456789"
 
-// people are the fields that a proxy sends for each of 100 callers.
-var people = func() (all [100]string) {
+// proxiedHeaders holds the headers that a load balancer would forward for each of 100 browsers.
+var proxiedHeaders = func() (all [100]string) {
 	for i := range all {
 		all[i] = fmt.Sprintf("X-Forwarded-For: 203.0.113.%d\r\nX-Forwarded-Proto: https\r\n"+
 			"User-Agent: Mozilla/5.0 (X11; Linux x86_64) AppleWebKit/537.36 (KHTML, like Gecko) Chrome/%d.0.0.0\r\n"+
 			"Accept: application/json\r\nAccept-Encoding: gzip, br\r\nCookie: session=%x; theme=dark\r\n",
-			i+1, 100+i, payload(i)[:16])
+			i+1, 100+i, payloadFor(i)[:16])
 	}
 	return all
 }()
 
 var requestNumber atomic.Uint64
 
-// variedWays are calls as applications get them, and the ratio to nginx that each is to reach.
-var variedWays = []struct {
-	edgeWay
-	bar float64
+// variedCases are realistic requests, each with the minimum ratio of the edge's rate to nginx's.
+var variedCases = []struct {
+	edgeCase
+	minRatio float64
 }{
-	{edgeWay{"paths_32", 32, func(c *wire1, path string) error {
+	{edgeCase{"paths_32", 32, func(c *rawHTTPConn, path string) error {
 		n := strconv.FormatUint(requestNumber.Add(1), 10)
-		c.fields = "X-Request-Id: 5f9f1c3e-5f2b-4a7e-" + n + "\r\n"
-		return c.exchange("GET", path+"items/"+n+"?page="+n[len(n)-1:], nil, 200)
+		c.extraHeaders = "X-Request-Id: 5f9f1c3e-5f2b-4a7e-" + n + "\r\n"
+		return c.roundTrip("GET", path+"items/"+n+"?page="+n[len(n)-1:], nil, 200)
 	}}, 0.9},
-	{edgeWay{"key_32", 32, func(c *wire1, path string) error {
-		c.fields = "Authorization: Bearer " + benchKey + "\r\n"
-		return c.exchange("GET", path+"small", nil, 200)
+	{edgeCase{"key_32", 32, func(c *rawHTTPConn, path string) error {
+		c.extraHeaders = "Authorization: Bearer " + benchKey + "\r\n"
+		return c.roundTrip("GET", path+"small", nil, 200)
 	}}, 0.9},
-	{edgeWay{"post_1KiB_32", 32, func(c *wire1, path string) error {
-		return c.exchange("POST", path+"small", payload(0), 200)
+	{edgeCase{"post_1KiB_32", 32, func(c *rawHTTPConn, path string) error {
+		return c.roundTrip("POST", path+"small", payloadFor(0), 200)
 	}}, 0.9},
-	{edgeWay{"proxied_32", 32, func(c *wire1, path string) error {
-		c.fields = people[requestNumber.Add(1)%uint64(len(people))]
-		return c.exchange("GET", path+"small", nil, 200)
+	{edgeCase{"proxied_32", 32, func(c *rawHTTPConn, path string) error {
+		c.extraHeaders = proxiedHeaders[requestNumber.Add(1)%uint64(len(proxiedHeaders))]
+		return c.roundTrip("GET", path+"small", nil, 200)
 	}}, 0.8},
 }
 
-// TestBenchEdgeVariedCalls: an edge with API keys and a trusted proxy, against nginx and haproxy.
+// TestBenchEdgeVariedCalls compares an edge that checks API keys and trusts a proxy with nginx and HAProxy.
 func TestBenchEdgeVariedCalls(t *testing.T) {
-	if *against != "" {
+	if *baseBinDir != "" {
 		return
 	}
 	keys := filepath.Join(t.TempDir(), "keys")
 	if err := os.WriteFile(keys, []byte("bench "+benchKey+"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	b := edgeBench{order: []string{slimfaas, nginx, haproxy}, open: map[string]func(*testing.T, string) *front{
-		nginx: nginxProxy, haproxy: haProxy,
-		slimfaas: func(t *testing.T, backend string) *front {
-			return edgeOf(t, "", backend, 1, "EDGE_API_KEYS_FILE="+keys, "EDGE_TRUSTED_PROXIES=127.0.0.1")
+	b := edgeBench{order: []string{slimfaas, nginx, haproxy}, starters: map[string]func(*testing.T, string) *proxyTarget{
+		nginx: startNginx, haproxy: startHAProxy,
+		slimfaas: func(t *testing.T, backend string) *proxyTarget {
+			return startEdge(t, "", backend, 1, "EDGE_API_KEYS_FILE="+keys, "EDGE_TRUSTED_PROXIES=127.0.0.1")
 		},
 	}}
-	var ways []edgeWay
-	for _, way := range variedWays {
-		ways = append(ways, way.edgeWay)
+	var cases []edgeCase
+	for _, callCase := range variedCases {
+		cases = append(cases, callCase.edgeCase)
 	}
-	if !b.measure(t, ways...) || len(b.got[nginx]) == 0 {
+	if !b.measure(t, cases...) || len(b.results[nginx]) == 0 {
 		return
 	}
-	for _, way := range variedWays {
-		b.atLeast("edge_"+way.name, slimfaas, nginx, way.name, way.bar)
+	for _, callCase := range variedCases {
+		b.reportRateAtLeast("edge_"+callCase.name, slimfaas, nginx, callCase.name, callCase.minRatio)
 	}
 }
 
-// TestBenchEdgeIdleConnections: the memory of 10,000 connections after a call, with the event loop and without.
+// TestBenchEdgeIdleConnections measures the memory of 10,000 idle keep-alive connections with and without the
+// event loop.
 func TestBenchEdgeIdleConnections(t *testing.T) {
-	if *against != "" {
+	if *baseBinDir != "" {
 		return
 	}
-	const connections, less = 10_000, 60
+	const connections, minSavingMiB = 10_000, 60
 	backend := startBackend(t)
 	mib := map[bool]float64{}
 	for _, loop := range []bool{false, true} {
 		t.Run(fmt.Sprint("loop ", loop), func(t *testing.T) {
-			f := edgeOf(t, "", backend, 1, fmt.Sprint("EDGE_EVENT_LOOP=", loop), "EDGE_MAX_CONNECTIONS=0")
-			before := ownMemory(t, f.pids[0])
+			f := startEdge(t, "", backend, 1, fmt.Sprint("EDGE_EVENT_LOOP=", loop), "EDGE_MAX_CONNECTIONS=0")
+			before := privateMemoryMiB(t, f.pids[0])
 			for range connections {
-				c := dial(t, f.where)
+				c := dial(t, f.addr)
 				defer c.close()
-				if err := c.exchange("GET", f.path+"small", nil, 200); err != nil {
+				if err := c.roundTrip("GET", f.pathPrefix+"small", nil, 200); err != nil {
 					t.Fatal(err)
 				}
 			}
-			mib[loop] = ownMemory(t, f.pids[0]) - before
+			mib[loop] = privateMemoryMiB(t, f.pids[0]) - before
 		})
 	}
-	atMost("edge_10000_idle_mib", "goroutines-60", mib[true], mib[false]-less, 1)
+	reportAtMost("edge_10000_idle_mib", "goroutines-60", mib[true], mib[false]-minSavingMiB, 1)
 }
 
-// TestBenchEdgeSlowReaders: the p99 of 900 callers, with and without 100 callers who read large answers slowly.
+// TestBenchEdgeSlowReaders measures the p99 latency of 900 callers with and without 100 others that read
+// large responses slowly.
 func TestBenchEdgeSlowReaders(t *testing.T) {
-	if *against != "" {
+	if *baseBinDir != "" {
 		return
 	}
-	f := edgeOf(t, "", startBackend(t), 1)
+	f := startEdge(t, "", startBackend(t), 1)
 	var ratios []float64
-	var p99 [2][]float64 // without and beside, in µs
+	var p99 [2][]float64 // in µs; index 0 without slow readers, 1 with them
 	for round := range *rounds {
 		for i := range 2 {
-			beside := (round + i) % 2
-			t.Run(fmt.Sprint("round ", round+1, " slow ", 100*beside), func(t *testing.T) {
-				for range 100 * beside {
+			withSlowReaders := (round + i) % 2
+			t.Run(fmt.Sprint("round ", round+1, " slow ", 100*withSlowReaders), func(t *testing.T) {
+				for range 100 * withSlowReaders {
 					f.readSlowly(t)
 				}
-				s := f.weigh(t, 900, *length, edgeWays[0].call)
+				s := f.measureLoad(t, 900, *intervalLength, edgeCases[0].call)
 				if s.failed > 0 {
 					t.Errorf("%d calls failed", s.failed)
 				}
-				p99[beside] = append(p99[beside], float64(s.p99)/1e3)
+				p99[withSlowReaders] = append(p99[withSlowReaders], float64(s.p99)/1e3)
 			})
 		}
 		ratios = append(ratios, p99[1][round]/p99[0][round])
 	}
 	ratio := figures.Median(ratios)
-	figure("edge_slow_readers_p99_us", "without", figures.Median(p99[1]), figures.Median(p99[0]),
+	printFigure("edge_slow_readers_p99_us", "without", figures.Median(p99[1]), figures.Median(p99[0]),
 		ratio, "<=1.20", ratio <= 1.2)
 }
 
-// readSlowly asks for more than sockets hold on a connection of the event loop, and reads 40 KB a second until the test
-// ends.
-func (f *front) readSlowly(t *testing.T) {
+// readSlowly requests more data than the socket buffers hold, on a connection that the event loop serves. It
+// then reads 40 KB per second until the test ends.
+func (f *proxyTarget) readSlowly(t *testing.T) {
 	t.Helper()
-	c := dial(t, f.where)
-	if err := c.exchange("GET", f.path+"small", nil, 200); err != nil {
+	c := dial(t, f.addr)
+	if err := c.roundTrip("GET", f.pathPrefix+"small", nil, 200); err != nil {
 		t.Fatal(err)
 	}
-	ended := make(chan struct{})
-	t.Cleanup(func() { c.close(); <-ended })
+	done := make(chan struct{})
+	t.Cleanup(func() { c.close(); <-done })
 	go func() {
-		defer close(ended)
+		defer close(done)
 		for range 16 {
-			_, _ = fmt.Fprintf(c.conn, "GET %slarge HTTP/1.1\r\nHost: %s\r\n\r\n", f.path, f.where)
+			_, _ = fmt.Fprintf(c.conn, "GET %slarge HTTP/1.1\r\nHost: %s\r\n\r\n", f.pathPrefix, f.addr)
 		}
-		piece := make([]byte, 4<<10)
+		buf := make([]byte, 4<<10)
 		for tick := time.Tick(100 * time.Millisecond); ; <-tick {
-			if _, err := c.conn.Read(piece); err != nil {
+			if _, err := c.conn.Read(buf); err != nil {
 				return
 			}
 		}

@@ -12,7 +12,8 @@ import (
 	"time"
 )
 
-// TestCompose starts the installation once, for starting it is what takes the time. Each step leaves it whole.
+// TestCompose runs all scenarios on one installation, because starting it is slow. Each scenario must leave
+// the installation healthy.
 func TestCompose(t *testing.T) {
 	s := &stack{socket: newRecordingSocket(t)}
 	if s.docker(t, "network", "ls", "-q", "--filter", "name=^slimfaas$") != "" {
@@ -29,32 +30,32 @@ func TestCompose(t *testing.T) {
 	})
 	began := time.Now()
 	s.up(t)
-	eventually(t, "a function answers", func() error { return hello("fibonacci1") })
+	eventually(t, "a function answers", func() error { return callHello("fibonacci1") })
 	took := time.Since(began)
 	t.Logf("figure from up to the first answer: %s (bar 15 s)", took.Round(time.Millisecond))
-	if full() && took > 15*time.Second {
+	if isFullRun() && took > 15*time.Second {
 		t.Errorf("up took %s", took)
 	}
 	for _, step := range []struct {
 		name string
 		do   func(*testing.T, *stack)
 	}{
-		{"README", readme},
-		{"Rights", rights},
-		{"Idle", idle},
-		{"Savings", savings},
-		{"Mistakes", mistakes},
-		{"Wake", wakes},
-		{"Replaced", restarts},
-		{"Streams", streams},
-		{"Jobs", jobs},
-		{"Stored", stored},
-		{"Deaths", deaths},
-		{"Partition", partition},
-		{"Users", users},
-		{"EngineRestart", engineRestarts},
-		{"Update", update},
-		{"Sweep", sweep},
+		{"README", testReadmeExamples},
+		{"Rights", testPrivileges},
+		{"Idle", testIdleCost},
+		{"Savings", testSavings},
+		{"Mistakes", testMisconfiguredContainers},
+		{"Wake", testWakeLatency},
+		{"Replaced", testOperatorRestart},
+		{"Streams", testWebSocketKeepsAwake},
+		{"Jobs", testJobsExample},
+		{"Stored", testOldStateFiles},
+		{"Deaths", testComponentCrashes},
+		{"Partition", testQueuePartition},
+		{"Users", testRandomUserActions},
+		{"EngineRestart", testEngineRestart},
+		{"Update", testImageUpdate},
+		{"Sweep", testSweep},
 	} {
 		t.Run(step.name, func(t *testing.T) {
 			began := time.Now()
@@ -62,120 +63,121 @@ func TestCompose(t *testing.T) {
 			t.Logf("took %s", time.Since(began).Round(time.Second))
 		})
 	}
-	// With a clone running: it is docker-driver that has to remove it.
-	s.awake(t, "fibonacci3", 2)
+	// Leave a clone running, to check that docker-driver removes it on shutdown.
+	s.wakeReplicas(t, "fibonacci3", 2)
 }
 
-// awake wakes a function of the installation and waits for its replicas.
-func (s *stack) awake(t *testing.T, function string, replicas int) (ids []string) {
+// wakeReplicas wakes a function, waits for the given number of replicas and returns their container IDs.
+func (s *stack) wakeReplicas(t *testing.T, function string, replicas int) (ids []string) {
 	t.Helper()
-	if status, answer, _ := ask(http.MethodPost, entry+"/wake-function/"+function, ""); status != http.StatusNoContent {
-		t.Fatalf("waking %s: %d %s", function, status, answer)
+	if status, respBody, _ := sendOrZero(http.MethodPost, edgeURL+"/wake-function/"+function, ""); status != http.StatusNoContent {
+		t.Fatalf("waking %s: %d %s", function, status, respBody)
 	}
 	eventually(t, function+" has its replicas", func() error {
 		var all struct{ NumberReady int }
-		_, answer, _ := ask(http.MethodGet, entry+"/status-function/"+function, "")
-		ids = s.containers(t, function, "running")
-		if err := json.Unmarshal([]byte(answer), &all); err != nil || all.NumberReady != replicas || len(ids) != replicas {
-			return fmt.Errorf("%d run; %s %v", len(ids), answer, err)
+		_, respBody, _ := sendOrZero(http.MethodGet, edgeURL+"/status-function/"+function, "")
+		ids = s.listContainers(t, function, "running")
+		if err := json.Unmarshal([]byte(respBody), &all); err != nil || all.NumberReady != replicas || len(ids) != replicas {
+			return fmt.Errorf("%d run; %s %v", len(ids), respBody, err)
 		}
 		return nil
 	})
 	return ids
 }
 
-// readme does what README.md and docs/compose.md show.
-func readme(t *testing.T, s *stack) {
+// testReadmeExamples checks the behavior that README.md and docs/compose.md show.
+func testReadmeExamples(t *testing.T, s *stack) {
 	t.Run("sleeps and wakes", func(t *testing.T) {
 		eventually(t, "the container stops", func() error {
-			if ids := s.containers(t, "fibonacci1", "running"); len(ids) != 0 {
+			if ids := s.listContainers(t, "fibonacci1", "running"); len(ids) != 0 {
 				return fmt.Errorf("%d run", len(ids))
 			}
 			return nil
 		})
 		called := time.Now()
 		body := strings.Repeat("held over the wake ", 5<<20/19) // 5 MiB
-		status, answer, _ := ask(http.MethodPost, entry+"/function/fibonacci1/echo", body)
+		status, respBody, _ := sendOrZero(http.MethodPost, edgeURL+"/function/fibonacci1/echo", body)
 		var echo struct{ Body string }
-		if err := json.Unmarshal([]byte(answer), &echo); status != http.StatusOK || err != nil || echo.Body != body {
+		if err := json.Unmarshal([]byte(respBody), &echo); status != http.StatusOK || err != nil || echo.Body != body {
 			t.Errorf("the call that woke it: %d, %v, %d of %d bytes", status, err, len(echo.Body), len(body))
 		}
 		t.Logf("figure a cold call with 5 MiB: %s", time.Since(called).Round(time.Millisecond))
 	})
 	t.Run("async", func(t *testing.T) {
-		status, answer, header := ask(http.MethodPost, entry+"/async-function/fibonacci2/hello/later", "")
+		status, respBody, header := sendOrZero(http.MethodPost, edgeURL+"/async-function/fibonacci2/hello/later", "")
 		if status != http.StatusAccepted {
-			t.Fatalf("%d %s", status, answer)
+			t.Fatalf("%d %s", status, respBody)
 		}
-		if err := succeeded(header.Get("SlimFaas-Element-Id")); err != nil {
+		if err := waitForCallSuccess(header.Get("SlimFaas-Element-Id")); err != nil {
 			t.Error(err)
 		}
 	})
 	t.Run("an event reaches two replicas, one of them a clone", func(t *testing.T) {
-		s.awake(t, "fibonacci3", 2)
+		s.wakeReplicas(t, "fibonacci3", 2)
 		eventually(t, "both replicas get the event", func() error {
-			_, answer, _ := ask(http.MethodPost, entry+"/publish-event/fibo-public/events", `{"a":1}`, "Prefer", "return=representation")
+			_, respBody, _ := sendOrZero(http.MethodPost, edgeURL+"/publish-event/fibo-public/events", `{"a":1}`, "Prefer", "return=representation")
 			var deliveries []struct{ Status int }
-			if err := json.Unmarshal([]byte(answer), &deliveries); err != nil || len(deliveries) != 2 {
-				return fmt.Errorf("%v: %s", err, answer)
+			if err := json.Unmarshal([]byte(respBody), &deliveries); err != nil || len(deliveries) != 2 {
+				return fmt.Errorf("%v: %s", err, respBody)
 			}
 			return nil
 		})
 	})
-	t.Run("private is private, and operators ask from this machine", func(t *testing.T) {
-		if status, _, _ := ask(http.MethodGet, entry+"/function/fibonacci4/hello/x", ""); status != http.StatusNotFound {
+	t.Run("private functions and operator routes are hidden on the public port", func(t *testing.T) {
+		if status, _, _ := sendOrZero(http.MethodGet, edgeURL+"/function/fibonacci4/hello/x", ""); status != http.StatusNotFound {
 			t.Errorf("a private function: %d", status)
 		}
-		if status, _, _ := ask(http.MethodGet, entry+"/explain/fibonacci4", ""); status != http.StatusNotFound {
+		if status, _, _ := sendOrZero(http.MethodGet, edgeURL+"/explain/fibonacci4", ""); status != http.StatusNotFound {
 			t.Errorf("explain on the public port: %d", status)
 		}
 		s.explain(t, "fibonacci4")
 	})
-	t.Run("the port of the functions leads to the live page", func(t *testing.T) {
-		_, page, _ := ask(http.MethodGet, operators, "", "Accept", "text/html")
-		for _, edge := range []string{entry, second} {
-			status, led, _ := ask(http.MethodGet, edge, "", "Accept", "text/html")
-			if status != http.StatusOK || led != page {
-				t.Errorf("%s: %d %s", edge, status, led)
+	t.Run("the public port redirects browsers to the dashboard", func(t *testing.T) {
+		_, page, _ := sendOrZero(http.MethodGet, operatorURL, "", "Accept", "text/html")
+		for _, edge := range []string{edgeURL, secondEdgeURL} {
+			status, redirected, _ := sendOrZero(http.MethodGet, edge, "", "Accept", "text/html")
+			if status != http.StatusOK || redirected != page {
+				t.Errorf("%s: %d %s", edge, status, redirected)
 			}
 		}
-		_, answer, _ := ask(http.MethodGet, operators+"/activity/fibonacci1", "")
-		if !strings.Contains(answer, `"Public":{"Port":30021}`) {
-			t.Errorf("the page does not know the port that people use: %s", answer)
+		_, respBody, _ := sendOrZero(http.MethodGet, operatorURL+"/activity/fibonacci1", "")
+		if !strings.Contains(respBody, `"Public":{"Port":30021}`) {
+			t.Errorf("the dashboard does not report the published port: %s", respBody)
 		}
 	})
-	t.Run("up again leaves what runs alone", func(t *testing.T) {
-		before := s.awake(t, "fibonacci3", 2)
+	t.Run("a second up keeps running replicas", func(t *testing.T) {
+		before := s.wakeReplicas(t, "fibonacci3", 2)
 		s.up(t)
-		if after := s.containers(t, "fibonacci3", "running"); !slices.Equal(after, before) {
+		if after := s.listContainers(t, "fibonacci3", "running"); !slices.Equal(after, before) {
 			t.Errorf("before: %s, after: %s", before, after)
 		}
 	})
 }
 
-// succeeded waits for the end of an async call.
-func succeeded(id string) error {
+// waitForCallSuccess waits for an async call to finish and returns an error unless it succeeded.
+func waitForCallSuccess(id string) error {
 	var call struct{ State string }
-	_, answer, _, err := send(http.MethodGet, entry+"/async-calls/"+id+"?wait=50s", "")
+	_, respBody, _, err := send(http.MethodGet, edgeURL+"/async-calls/"+id+"?wait=50s", "")
 	if err == nil {
-		err = json.Unmarshal([]byte(answer), &call)
+		err = json.Unmarshal([]byte(respBody), &call)
 	}
 	if err == nil && call.State != "Succeeded" {
-		err = fmt.Errorf("async call %s: %s", id, answer)
+		err = fmt.Errorf("async call %s: %s", id, respBody)
 	}
 	return err
 }
 
-// update gives the installation new images. Replicas that run go on, clones too.
-func update(t *testing.T, s *stack) {
-	before := s.awake(t, "fibonacci3", 2)
-	lives := func() (all []string) {
+// testImageUpdate checks that replicas, clones included, keep running while SlimFaas is updated to new
+// images.
+func testImageUpdate(t *testing.T, s *stack) {
+	before := s.wakeReplicas(t, "fibonacci3", 2)
+	startTimes := func() (all []string) {
 		for _, id := range before {
 			all = append(all, s.inspect(t, id).State.StartedAt)
 		}
 		return all
 	}
-	born := lives()
+	startedBefore := startTimes()
 	for _, program := range []string{"edge", "queue", "scaler"} {
 		image := "slimfaas/" + program + ":dev"
 		old := s.docker(t, "image", "inspect", "-f", "{{.Id}}", image)
@@ -186,34 +188,35 @@ func update(t *testing.T, s *stack) {
 	}
 	began := time.Now()
 	s.up(t)
-	eventually(t, "the new edges answer", func() error { return hello("fibonacci3") })
+	eventually(t, "the new edges answer", func() error { return callHello("fibonacci3") })
 	t.Logf("figure from up with new images to the first answer: %s", time.Since(began).Round(time.Millisecond))
-	s.whole(t)
-	if after := s.awake(t, "fibonacci3", 2); !slices.Equal(after, before) || !slices.Equal(lives(), born) {
+	s.waitUntilHealthy(t)
+	if after := s.wakeReplicas(t, "fibonacci3", 2); !slices.Equal(after, before) || !slices.Equal(startTimes(), startedBefore) {
 		t.Errorf("before: %s, after: %s", before, after)
 	}
 }
 
-// sweep kills the whole installation, and then what nobody looks after any more is removed by hand.
-func sweep(t *testing.T, s *stack) {
+// testSweep checks that `docker-driver sweep` removes orphaned clones only after the installation has been
+// killed.
+func testSweep(t *testing.T, s *stack) {
 	clones := func() []string {
 		return strings.Fields(s.docker(t, "ps", "-aq", "--filter", "label=slimfaas.io/clone-of"))
 	}
-	s.awake(t, "fibonacci3", 2)
-	sweeper := []string{"run", "--rm", "--no-deps", "docker-driver", "docker-driver", "sweep"}
-	if said := s.compose(t, sweeper...); !strings.Contains(said, "removed 0 ") {
-		t.Errorf("docker-driver runs and looks after the clone, and sweep says: %s", said)
+	s.wakeReplicas(t, "fibonacci3", 2)
+	sweepArgs := []string{"run", "--rm", "--no-deps", "docker-driver", "docker-driver", "sweep"}
+	if output := s.compose(t, sweepArgs...); !strings.Contains(output, "removed 0 ") {
+		t.Errorf("sweep removed a clone that a running docker-driver manages: %s", output)
 	}
 	s.compose(t, "kill")
 	if left := clones(); len(left) != 1 {
 		t.Fatalf("clones: %s", left)
 	}
-	if said := s.compose(t, sweeper...); !strings.Contains(said, "removed 1 ") {
-		t.Errorf("sweep says: %s", said)
+	if output := s.compose(t, sweepArgs...); !strings.Contains(output, "removed 1 ") {
+		t.Errorf("sweep says: %s", output)
 	}
 	if left := clones(); len(left) != 0 {
 		t.Errorf("left: %s", left)
 	}
 	s.up(t)
-	eventually(t, "a function answers", func() error { return hello("fibonacci1") })
+	eventually(t, "a function answers", func() error { return callHello("fibonacci1") })
 }

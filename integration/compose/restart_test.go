@@ -9,19 +9,20 @@ import (
 	"testing"
 )
 
-// restarts are an operator's: the container gets a new process, also where it sleeps paused.
-func restarts(t *testing.T, s *stack) {
-	for name, alter := range map[string]func(*spec){
+// testOperatorRestart checks that POST /restart gives a container a new process, including in the pause sleep
+// mode.
+func testOperatorRestart(t *testing.T, s *stack) {
+	for name, alter := range map[string]func(*containerSpec){
 		"renewed":        nil,
-		"renewed-paused": func(c *spec) { c.Labels["SlimFaas/SleepMode"] = "pause" },
+		"renewed-paused": func(c *containerSpec) { c.Labels["SlimFaas/SleepMode"] = "pause" },
 	} {
-		id := s.function(t, name, alter)
-		known(t, name)
-		if err := hello(name); err != nil {
+		id := s.createFunction(t, name, alter)
+		waitUntilDiscovered(t, name)
+		if err := callHello(name); err != nil {
 			t.Fatal(err)
 		}
 		before := s.inspect(t, id).State
-		if status, text, _ := ask(http.MethodPost, operators+"/restart/"+name, ""); status != http.StatusOK {
+		if status, text, _ := sendOrZero(http.MethodPost, operatorURL+"/restart/"+name, ""); status != http.StatusOK {
 			t.Fatalf("restart %s: %d %s", name, status, text)
 		}
 		eventually(t, name+" is restarted", func() error {
@@ -30,7 +31,7 @@ func restarts(t *testing.T, s *stack) {
 			}
 			return nil
 		})
-		if err := hello(name); err != nil {
+		if err := callHello(name); err != nil {
 			t.Error(err)
 		}
 		if after := s.inspect(t, id).State; after.Pid == before.Pid || after.Status != "running" {

@@ -19,14 +19,14 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// rights looks at who could do harm: which container has the engine's socket, a capability or root, and what docker-driver does for somebody who
-// has stolen a scaler's token.
-func rights(t *testing.T, s *stack) {
-	t.Run("one container has the socket, and nobody reaches it", func(t *testing.T) { onlyDriverHasTheSocket(t, s) })
-	t.Run("with a stolen token", func(t *testing.T) { stolenToken(t, s) })
+// testPrivileges checks which containers have the engine's socket, capabilities or root, and how little
+// docker-driver allows a caller who holds a scaler's token.
+func testPrivileges(t *testing.T, s *stack) {
+	t.Run("only docker-driver has the socket, and it listens on no port", func(t *testing.T) { testOnlyDriverHasSocket(t, s) })
+	t.Run("with a stolen token", func(t *testing.T) { testStolenScalerToken(t, s) })
 }
 
-func onlyDriverHasTheSocket(t *testing.T, s *stack) {
+func testOnlyDriverHasSocket(t *testing.T, s *stack) {
 	var all []struct {
 		Name   string
 		State  struct{ Pid int }
@@ -60,7 +60,7 @@ func onlyDriverHasTheSocket(t *testing.T, s *stack) {
 			continue
 		}
 		for _, file := range []string{"tcp", "tcp6"} {
-			for _, address := range listeners(t, c.State.Pid, file) {
+			for _, address := range listeningAddresses(t, c.State.Pid, file) {
 				t.Errorf("docker-driver listens on %s", address)
 			}
 		}
@@ -84,9 +84,9 @@ func processStatus(t *testing.T, pid int) map[string]string {
 	return status
 }
 
-// listeners are the addresses, in the kernel's notation, on which anything listens in the network of a process. The engine's own name server is
-// left out: it is in each container.
-func listeners(t *testing.T, pid int, file string) (all []string) {
+// listeningAddresses returns the listening sockets in a process's network namespace, in the notation of
+// /proc/net/<file>. It omits the engine's DNS server, which every container has.
+func listeningAddresses(t *testing.T, pid int, file string) (all []string) {
 	t.Helper()
 	raw, err := os.ReadFile(fmt.Sprintf("/proc/%d/net/%s", pid, file))
 	if err != nil {
@@ -101,17 +101,18 @@ func listeners(t *testing.T, pid int, file string) (all []string) {
 	return all
 }
 
-// stolenToken asks docker-driver as a scaler would that somebody else has taken over.
-func stolenToken(t *testing.T, s *stack) {
-	stranger := s.function(t, "stranger-e2e", func(c *spec) { c.Labels = nil })
-	s.docker(t, "start", stranger)
+// testStolenScalerToken calls docker-driver as a compromised scaler would, and checks that only functions can
+// be affected.
+func testStolenScalerToken(t *testing.T, s *stack) {
+	unrelated := s.createFunction(t, "stranger-e2e", func(c *containerSpec) { c.Labels = nil })
+	s.docker(t, "start", unrelated)
 	const pair = "pair-e2e" // a function with a clone
-	s.function(t, pair, func(c *spec) { c.Labels["SlimFaas/ReplicasAtStart"] = "2" })
-	known(t, pair)
-	if status, answer, _ := ask(http.MethodPost, entry+"/wake-function/"+pair, ""); status != http.StatusNoContent {
-		t.Fatalf("waking %s: %d %s", pair, status, answer)
+	s.createFunction(t, pair, func(c *containerSpec) { c.Labels["SlimFaas/ReplicasAtStart"] = "2" })
+	waitUntilDiscovered(t, pair)
+	if status, respBody, _ := sendOrZero(http.MethodPost, edgeURL+"/wake-function/"+pair, ""); status != http.StatusNoContent {
+		t.Fatalf("waking %s: %d %s", pair, status, respBody)
 	}
-	runs := func(n int) func() error {
+	hasReplicas := func(n int) func() error {
 		return func() error {
 			if ids := strings.Fields(s.docker(t, "ps", "-q", "--filter", "name=^"+pair)); len(ids) != n {
 				return fmt.Errorf("%q run", ids)
@@ -119,15 +120,15 @@ func stolenToken(t *testing.T, s *stack) {
 			return nil
 		}
 	}
-	eventually(t, "it has two replicas", runs(2))
+	eventually(t, "it has two replicas", hasReplicas(2))
 	began := time.Now()
 
-	root := fmt.Sprintf("/proc/%d/root", s.inspect(t, s.containers(t, "scaler", "running")[0]).State.Pid)
+	root := fmt.Sprintf("/proc/%d/root", s.inspect(t, s.listContainers(t, "scaler", "running")[0]).State.Pid)
 	token, err := os.ReadFile(filepath.Join(root, "secrets/token-local"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	driver := &http.Client{Timeout: patience, Transport: &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+	driver := &http.Client{Timeout: waitTimeout, Transport: &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return (&net.Dialer{}).DialContext(ctx, "unix", filepath.Join(root, "run/slimfaas", wire.LocalSocket))
 	}}}
 	request := func(method, path, token string, body any) (int, string) {
@@ -145,66 +146,67 @@ func stolenToken(t *testing.T, s *stack) {
 			t.Fatal(err)
 		}
 		defer response.Body.Close()
-		answer, err := io.ReadAll(response.Body)
+		respBody, err := io.ReadAll(response.Body)
 		if err != nil {
 			t.Fatal(err)
 		}
-		return response.StatusCode, string(answer)
+		return response.StatusCode, string(respBody)
 	}
 	key := strings.TrimSpace(string(token))
 
 	if status, _ := request(http.MethodGet, wire.LocalPathStatus, "guessed", nil); status != http.StatusUnauthorized {
 		t.Errorf("without the token: %d", status)
 	}
-	for _, path := range []string{"/containers/json", "/v1.41/containers/json", "/v1.41/containers/" + stranger + "/start", "/v1/create", "/v1/../containers/json"} {
+	for _, path := range []string{"/containers/json", "/v1.41/containers/json", "/v1.41/containers/" + unrelated + "/start", "/v1/create", "/v1/../containers/json"} {
 		for _, method := range []string{http.MethodGet, http.MethodPost} {
-			if status, answer := request(method, path, key, nil); status == http.StatusOK {
-				t.Errorf("%s %s: %d %s", method, path, status, answer)
+			if status, respBody := request(method, path, key, nil); status == http.StatusOK {
+				t.Errorf("%s %s: %d %s", method, path, status, respBody)
 			}
 		}
 	}
-	for _, name := range []string{stranger, stranger[:12], "stranger-e2e", "edge", "queue-0", "docker-driver", "../containers/" + stranger, ""} {
+	for _, name := range []string{unrelated, unrelated[:12], "stranger-e2e", "edge", "queue-0", "docker-driver", "../containers/" + unrelated, ""} {
 		for _, replicas := range []int{0, 3} {
-			if status, answer := request(http.MethodPost, wire.LocalPathScale, key, wire.LocalScale{Function: name, Replicas: replicas, Epoch: 1 << 40}); status != http.StatusNotFound {
-				t.Errorf("scaling %q to %d: %d %s", name, replicas, status, answer)
+			if status, respBody := request(http.MethodPost, wire.LocalPathScale, key, wire.LocalScale{Function: name, Replicas: replicas, Epoch: 1 << 40}); status != http.StatusNotFound {
+				t.Errorf("scaling %q to %d: %d %s", name, replicas, status, respBody)
 			}
 		}
-		if status, answer := request(http.MethodPost, wire.LocalPathWake, key, wire.LocalWake{Function: name}); status != http.StatusNotFound {
-			t.Errorf("waking %q: %d %s", name, status, answer)
+		if status, respBody := request(http.MethodPost, wire.LocalPathWake, key, wire.LocalWake{Function: name}); status != http.StatusNotFound {
+			t.Errorf("waking %q: %d %s", name, status, respBody)
 		}
 	}
-	edges := s.containers(t, "edge", "running")
-	status, answer := request(http.MethodGet, wire.LocalPathStatus, key, nil)
-	var told wire.LocalStatus
-	if err := json.Unmarshal([]byte(answer), &told); err != nil {
-		t.Fatalf("%d %s: %v", status, answer, err)
+	edges := s.listContainers(t, "edge", "running")
+	status, respBody := request(http.MethodGet, wire.LocalPathStatus, key, nil)
+	var agentStatus wire.LocalStatus
+	if err := json.Unmarshal([]byte(respBody), &agentStatus); err != nil {
+		t.Fatalf("%d %s: %v", status, respBody, err)
 	}
-	// The victims of a real function are chosen among its own replicas, whoever is named.
+	// A scale-down stops only the function's own replicas, whichever containers the request names as victims.
 	text := s.explain(t, pair)
 	var leader struct{ Epoch uint64 }
 	if err := json.Unmarshal([]byte(text), &leader); err != nil {
 		t.Fatal(err)
 	}
-	for _, w := range told.Workloads {
+	for _, w := range agentStatus.Workloads {
 		if w.Name != pair {
 			continue
 		}
-		status, answer = request(http.MethodPost, wire.LocalPathScale, key, wire.LocalScale{
-			Function: w.Name, Replicas: 1, Victims: append([]string{stranger, "stranger-e2e"}, edges...), Epoch: leader.Epoch, IfRevision: w.Revision,
+		status, respBody = request(http.MethodPost, wire.LocalPathScale, key, wire.LocalScale{
+			Function: w.Name, Replicas: 1, Victims: append([]string{unrelated, "stranger-e2e"}, edges...), Epoch: leader.Epoch, IfRevision: w.Revision,
 		})
 		if status != http.StatusOK {
-			t.Errorf("scaling a function: %d %s", status, answer)
+			t.Errorf("scaling a function: %d %s", status, respBody)
 		}
 	}
-	eventually(t, "it has one replica less", runs(1))
-	if now := s.containers(t, "edge", "running"); !slices.Equal(now, edges) || s.inspect(t, stranger).State.Status != "running" {
-		t.Errorf("edges %q became %q, the stranger is %s", edges, now, s.inspect(t, stranger).State.Status)
+	eventually(t, "it has one replica less", hasReplicas(1))
+	if now := s.listContainers(t, "edge", "running"); !slices.Equal(now, edges) || s.inspect(t, unrelated).State.Status != "running" {
+		t.Errorf("edges %q became %q, the unrelated container is %s", edges, now, s.inspect(t, unrelated).State.Status)
 	}
-	onlyFunctionsWereTouched(t, s, began)
+	checkOnlyFunctionsChanged(t, s, began)
 }
 
-// onlyFunctionsWereTouched reads the engine's own record.
-func onlyFunctionsWereTouched(t *testing.T, s *stack, since time.Time) {
+// checkOnlyFunctionsChanged checks in the engine's event log that only function containers have changed since
+// the given time.
+func checkOnlyFunctionsChanged(t *testing.T, s *stack, since time.Time) {
 	t.Helper()
 	args := []string{"events", "--since", fmt.Sprintf("%d.%09d", since.Unix(), since.Nanosecond()), "--until", fmt.Sprint(time.Now().Unix() + 1), "--format", "{{json .}}"}
 	for _, event := range []string{"create", "start", "stop", "kill", "die", "destroy", "pause", "unpause", "rename", "update"} {

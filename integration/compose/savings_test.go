@@ -14,56 +14,58 @@ import (
 	"github.com/slimfaas/slimfaas/shared/stats"
 )
 
-// savings lets a function that holds 200 MB sleep, wake and sleep. The engine's socket tells when it was wanted.
-func savings(t *testing.T, s *stack) {
-	const name, held = "heavy-e2e", 200e6
-	s.whole(t)
-	id := s.function(t, name, func(c *spec) {
+// testSavings checks the reported savings of a function that holds 200 MB and is woken once. The start and
+// stop requests on the engine's socket give the true time awake.
+func testSavings(t *testing.T, s *stack) {
+	const name, heldBytes = "heavy-e2e", 200e6
+	s.waitUntilHealthy(t)
+	id := s.createFunction(t, name, func(c *containerSpec) {
 		c.Env, c.Labels["SlimFaas/TimeoutSecondBeforeSetReplicasMin"] = []string{"HOLD_MB=200"}, "8"
 	})
-	born := time.Now()
-	known(t, name)
-	started, stopped := s.socket.expect(id), s.socket.expect(id, "stop")
-	if err := hello(name); err != nil {
+	created := time.Now()
+	waitUntilDiscovered(t, name)
+	started, stopped := s.socket.nextRequestTime(id), s.socket.nextRequestTime(id, "stop")
+	if err := callHello(name); err != nil {
 		t.Fatal(err)
 	}
 	var awake time.Duration
 	select {
 	case at := <-stopped:
 		awake = at.Sub(<-started)
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		t.Fatal("the function does not go to sleep")
 	}
-	var told stats.Savings
-	eventually(t, "the function has slept for four tenths of its life", func() error {
-		if time.Since(born) < awake*10/6 {
+	var reported stats.Savings
+	eventually(t, "the function has been asleep for 40 percent of its lifetime", func() error {
+		if time.Since(created) < awake*10/6 {
 			return errNotYet
 		}
-		status, answer, _ := ask(http.MethodGet, operators+"/savings/"+name, "")
+		status, body, _ := sendOrZero(http.MethodGet, operatorURL+"/savings/"+name, "")
 		if status != http.StatusOK {
-			return fmt.Errorf("%d %s", status, answer)
+			return fmt.Errorf("%d %s", status, body)
 		}
-		return json.Unmarshal([]byte(answer), &told)
+		return json.Unmarshal([]byte(body), &reported)
 	})
-	got, asleep := told.Total, 1-float64(awake)/float64(time.UnixMilli(told.Now).Sub(born))
+	got, asleep := reported.Total, 1-float64(awake)/float64(time.UnixMilli(reported.Now).Sub(created))
 	t.Logf("figure asleep %.1f %%, told %.1f %%; a replica has %.1f MB; %s %s",
-		100*asleep, 100*got.Asleep, float64(got.ReplicaMemory)/1e6, told.Text, told.Basis)
+		100*asleep, 100*got.Asleep, float64(got.ReplicaMemory)/1e6, reported.Text, reported.Basis)
 	if math.Abs(got.Asleep-asleep) > 0.02 || got.Source != stats.Measured ||
-		math.Abs(float64(got.ReplicaMemory)/held-1) > 0.1 || math.Abs(float64(got.Memory)/(held*asleep)-1) > 0.1 {
+		math.Abs(float64(got.ReplicaMemory)/heldBytes-1) > 0.1 || math.Abs(float64(got.Memory)/(heldBytes*asleep)-1) > 0.1 {
 		t.Errorf("it holds 200 MB and slept %.3f of its life: %+v", asleep, got)
 	}
-	// What is told is a mean since the start, and what the engine shows is of this moment.
-	if own, shown := told.Own, s.shown(t); own.Source != stats.Measured || math.Abs(float64(own.Memory)/shown-1) > 0.3 {
-		t.Errorf("SlimFaas itself: %+v, and docker stats shows %.0f", own, shown)
+	// The tolerance is wide because SlimFaas reports a mean since it started, while docker stats shows the
+	// current value.
+	if own, observed := reported.Own, s.dockerStatsMemory(t); own.Source != stats.Measured || math.Abs(float64(own.Memory)/observed-1) > 0.3 {
+		t.Errorf("SlimFaas itself: %+v, and docker stats shows %.0f", own, observed)
 	}
 }
 
-// shown is the memory of the installation's own containers by `docker stats`, in bytes.
-func (s *stack) shown(t *testing.T) (all float64) {
+// dockerStatsMemory returns the bytes that SlimFaas's own containers use according to `docker stats`.
+func (s *stack) dockerStatsMemory(t *testing.T) (all float64) {
 	t.Helper()
 	args := []string{"stats", "--no-stream", "--format", "{{.MemUsage}}"}
 	for _, service := range []string{"queue-0", "queue-1", "queue-2", "docker-driver", "scaler", "edge"} {
-		args = append(args, s.containers(t, service, "running")...)
+		args = append(args, s.listContainers(t, service, "running")...)
 	}
 	for line := range strings.Lines(s.docker(t, args...)) {
 		var mebibytes float64

@@ -18,22 +18,23 @@ import (
 	"time"
 )
 
-// waiting is somebody who wants to know when the engine is asked to do something with a container.
-type waiting struct {
+// requestWaiter receives the time of the next engine request that applies one of verbs to container id.
+type requestWaiter struct {
 	id    string
 	verbs []string
 	at    chan time.Time
 }
 
-// recordingSocket stands between docker-driver and the engine. It passes everything on, and notes when the engine is asked for something.
+// recordingSocket is a proxy between docker-driver and the engine. It lets tests observe when requests are
+// made, and simulate an engine outage.
 type recordingSocket struct {
 	path   string
-	engine *http.Client // the engine itself, past this socket
+	engine *http.Client // talks to the engine directly, bypassing the proxy
 
-	mu    sync.Mutex
-	waits []waiting
-	gone  bool // the engine does not answer
-	conns map[net.Conn]bool
+	mu          sync.Mutex
+	waiters     []requestWaiter
+	unreachable bool // all connections are dropped
+	conns       map[net.Conn]bool
 }
 
 func newRecordingSocket(t *testing.T) *recordingSocket {
@@ -49,26 +50,26 @@ func newRecordingSocket(t *testing.T) *recordingSocket {
 		return (&net.Dialer{}).DialContext(ctx, "unix", engine)
 	}}
 	s := &recordingSocket{
-		path: filepath.Join(t.TempDir(), "engine.sock"), engine: &http.Client{Transport: transport, Timeout: patience},
+		path: filepath.Join(t.TempDir(), "engine.sock"), engine: &http.Client{Transport: transport, Timeout: waitTimeout},
 		conns: map[net.Conn]bool{},
 	}
 	listener, err := (&net.ListenConfig{}).Listen(t.Context(), "unix", s.path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	// docker-driver is root without capabilities: it opens what everybody may open.
+	// docker-driver runs as root without capabilities, so the socket must be world-accessible.
 	if err := errors.Join(os.Chmod(s.path, 0o666), os.Chmod(filepath.Dir(s.path), 0o755)); err != nil {
 		t.Fatal(err)
 	}
 	proxy := &httputil.ReverseProxy{
 		Rewrite: func(r *httputil.ProxyRequest) { r.Out.URL.Scheme, r.Out.URL.Host = "http", "docker" },
-		// Events are a stream.
+		// Flush at once, because the events endpoint streams.
 		Transport: transport, FlushInterval: -1,
 		ErrorHandler: func(w http.ResponseWriter, _ *http.Request, _ error) { w.WriteHeader(http.StatusBadGateway) },
 	}
-	server := &http.Server{ReadHeaderTimeout: patience, ConnState: s.note, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	server := &http.Server{ReadHeaderTimeout: waitTimeout, ConnState: s.trackConn, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodPost {
-			s.asked(path.Base(path.Dir(r.URL.Path)), path.Base(r.URL.Path))
+			s.notifyWaiters(path.Base(path.Dir(r.URL.Path)), path.Base(r.URL.Path))
 		}
 		proxy.ServeHTTP(w, r)
 	})}
@@ -77,8 +78,8 @@ func newRecordingSocket(t *testing.T) *recordingSocket {
 	return s
 }
 
-// note keeps track of connections; while the engine is gone there are none.
-func (s *recordingSocket) note(conn net.Conn, state http.ConnState) {
+// trackConn records open connections, and closes them while the engine is unreachable.
+func (s *recordingSocket) trackConn(conn net.Conn, state http.ConnState) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch state {
@@ -86,40 +87,41 @@ func (s *recordingSocket) note(conn net.Conn, state http.ConnState) {
 		delete(s.conns, conn)
 	case http.StateNew, http.StateActive, http.StateIdle:
 		s.conns[conn] = true
-		if s.gone {
+		if s.unreachable {
 			_ = conn.Close()
 		}
 	}
 }
 
-// leave makes the engine disappear for docker-driver, or come back.
-func (s *recordingSocket) leave(gone bool) {
+// setUnreachable starts or ends a simulated engine outage.
+func (s *recordingSocket) setUnreachable(unreachable bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.gone = gone
+	s.unreachable = unreachable
 	for conn := range s.conns {
-		if gone {
+		if unreachable {
 			_ = conn.Close()
 		}
 	}
 }
 
-// expect gives the time when the engine is next asked to do one of these things with a container; start or unpause where none are named.
-func (s *recordingSocket) expect(id string, verbs ...string) <-chan time.Time {
+// nextRequestTime returns a channel that receives the time of the next request to apply one of verbs to the
+// container. The default verbs are "start" and "unpause".
+func (s *recordingSocket) nextRequestTime(id string, verbs ...string) <-chan time.Time {
 	if len(verbs) == 0 {
 		verbs = []string{"start", "unpause"}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	w := waiting{id: id, verbs: verbs, at: make(chan time.Time, 1)}
-	s.waits = append(s.waits, w)
+	w := requestWaiter{id: id, verbs: verbs, at: make(chan time.Time, 1)}
+	s.waiters = append(s.waiters, w)
 	return w.at
 }
 
-func (s *recordingSocket) asked(id, verb string) {
+func (s *recordingSocket) notifyWaiters(id, verb string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.waits = slices.DeleteFunc(s.waits, func(w waiting) bool {
+	s.waiters = slices.DeleteFunc(s.waiters, func(w requestWaiter) bool {
 		if w.id != id || !slices.Contains(w.verbs, verb) {
 			return false
 		}

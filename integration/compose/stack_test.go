@@ -20,57 +20,59 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/cluster"
+	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
 const (
-	entry     = "http://127.0.0.1:30021"
-	second    = "http://127.0.0.1:30022" // there are two edges, and the engine decides which of them has which port
-	operators = "http://127.0.0.1:30031"
-	patience  = time.Minute // of everything that is waited for; the figures are logged
-	project   = "slimfaas-e2e"
-	demo      = "slimfaas/demo-function:dev"
+	edgeURL       = "http://127.0.0.1:30021"
+	secondEdgeURL = "http://127.0.0.1:30022" // the engine decides which edge gets which port
+	operatorURL   = "http://127.0.0.1:30031"
+	waitTimeout   = time.Minute // applies to every wait; actual durations are logged
+	project       = "slimfaas-e2e"
+	demoImage     = "slimfaas/demo-function:dev"
 )
 
-// full says that the sizes of docs/compose.md are asked for, and not those of CI.
-func full() bool { return os.Getenv("SLIMFAAS_FULL") != "" }
+// isFullRun reports whether to use the sizes quoted in docs/compose.md rather than the smaller CI sizes.
+func isFullRun() bool { return os.Getenv("SLIMFAAS_FULL") != "" }
 
-// sized is a size for CI, or the full one.
-func sized(ci, whole int) int {
-	if full() {
-		return whole
+// sizeForRun returns full in a full run and ci otherwise.
+func sizeForRun(ci, full int) int {
+	if isFullRun() {
+		return full
 	}
 	return ci
 }
 
-// stack is docker-compose.yaml with two edges, on an engine whose socket is watched.
+// stack is an installation of docker-compose.yaml with two edges. It reaches the engine through a
+// recordingSocket.
 type stack struct{ socket *recordingSocket }
 
-// try carries out a command and gives what it wrote.
-func (s *stack) try(env []string, name string, args ...string) (string, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), 3*patience) // also while a test is cleaned up
+// runCommand runs a command in the repository root and returns its standard output.
+func (s *stack) runCommand(env []string, name string, args ...string) (string, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), 3*waitTimeout) // must also work during cleanup
 	defer cancel()
 	command := exec.CommandContext(ctx, name, args...)
 	command.Dir = "../.."
 	command.Env = append(os.Environ(), env...)
-	var complaint bytes.Buffer
-	command.Stderr = &complaint
+	var stderr bytes.Buffer
+	command.Stderr = &stderr
 	out, err := command.Output()
 	if err != nil {
-		return "", fmt.Errorf("%s %s: %w\n%s", name, strings.Join(args, " "), err, complaint.String())
+		return "", fmt.Errorf("%s %s: %w\n%s", name, strings.Join(args, " "), err, stderr.String())
 	}
 	return strings.TrimSpace(string(out)), nil
 }
 
 func (s *stack) docker(t *testing.T, args ...string) string {
 	t.Helper()
-	out, err := s.try(nil, "docker", args...)
+	out, err := s.runCommand(nil, "docker", args...)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return out
 }
 
-// compose is `docker compose` or docker-compose, as the Makefile found out.
+// compose runs the Compose command that the Makefile put in $COMPOSE.
 func (s *stack) compose(t *testing.T, args ...string) string {
 	t.Helper()
 	out, err := s.composeWith(nil, args...)
@@ -81,19 +83,20 @@ func (s *stack) compose(t *testing.T, args ...string) string {
 }
 
 func (s *stack) composeWith(env []string, args ...string) (string, error) {
-	words := append(strings.Fields(os.Getenv("COMPOSE")), "-p", project)
+	argv := append(strings.Fields(os.Getenv("COMPOSE")), "-p", project)
 	env = append([]string{"DOCKER_SOCKET_PATH=" + s.socket.path, "EDGE_PORTS=30021-30022", "EDGE_OPERATOR_PORTS=30031-30032"}, env...)
-	return s.try(env, words[0], append(words[1:], args...)...)
+	return s.runCommand(env, argv[0], append(argv[1:], args...)...)
 }
 
-// up is what `make up EDGES=2` does with images that are there.
+// up is like `make up EDGES=2` but uses the existing images.
 func (s *stack) up(t *testing.T) {
 	t.Helper()
 	s.compose(t, "up", "-d", "--no-build", "--scale", "edge=2")
 }
 
-// containers lists the ids of the containers of a service in a state, clones included; an empty state means all.
-func (s *stack) containers(t *testing.T, service, state string) []string {
+// listContainers returns the sorted IDs of a service's containers, clones included. An empty state matches
+// all.
+func (s *stack) listContainers(t *testing.T, service, state string) []string {
 	t.Helper()
 	args := []string{"ps", "-aq", "--no-trunc", "--filter", "label=com.docker.compose.project=" + project, "--filter", "label=com.docker.compose.service=" + service}
 	if state != "" {
@@ -104,13 +107,13 @@ func (s *stack) containers(t *testing.T, service, state string) []string {
 	return ids
 }
 
-// healthy lists the running containers whose health check passes, by the beginning of their names.
-func (s *stack) healthy(t *testing.T, prefix string) []string {
+// listHealthy returns the IDs of the healthy containers whose names contain prefix.
+func (s *stack) listHealthy(t *testing.T, prefix string) []string {
 	t.Helper()
 	return strings.Fields(s.docker(t, "ps", "-q", "--filter", "health=healthy", "--filter", "name="+prefix))
 }
 
-// container is what `docker inspect` says, as far as tests read it.
+// container is the part of the `docker inspect` output that the tests use.
 type container struct {
 	ID    string `json:"Id"`
 	Name  string
@@ -134,11 +137,12 @@ func (s *stack) inspect(t *testing.T, id string) container {
 	return all[0]
 }
 
-// kill ends the process of a container from the host, as a crash would: after `docker kill` the engine starts it no more.
-func (s *stack) kill(t *testing.T, id string) {
+// killProcess simulates a crash by killing the container's process from the host. `docker kill` would not do,
+// because it suppresses the restart policy.
+func (s *stack) killProcess(t *testing.T, id string) {
 	t.Helper()
 	pid := s.inspect(t, id).State.Pid
-	if pid == 0 { // a signal to 0 would end this test and its make
+	if pid == 0 { // pid 0 would signal our own process group
 		t.Fatalf("container %s does not run", id)
 	}
 	if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
@@ -146,8 +150,8 @@ func (s *stack) kill(t *testing.T, id string) {
 	}
 }
 
-// spec is a container to create, in the words of the engine's API, as far as tests write them.
-type spec struct {
+// containerSpec is the part of the engine's create-container request that the tests use.
+type containerSpec struct {
 	Image        string
 	Entrypoint   []string            `json:",omitempty"`
 	Cmd          []string            `json:",omitempty"`
@@ -155,25 +159,25 @@ type spec struct {
 	Labels       map[string]string   `json:",omitempty"`
 	ExposedPorts map[string]struct{} `json:",omitempty"`
 	StopSignal   string              `json:",omitempty"`
-	Healthcheck  *check              `json:",omitempty"`
+	Healthcheck  *healthCheck        `json:",omitempty"`
 	HostConfig   struct {
 		NetworkMode string
 		Binds       []string `json:",omitempty"`
-		// RestartPolicy has the member Name.
+		// RestartPolicy has the single key "Name".
 		RestartPolicy map[string]string `json:",omitempty"`
 	}
 }
 
-type check struct {
+type healthCheck struct {
 	Test     []string
 	Interval time.Duration
 }
 
-// function makes a container beside the stack, as a user of another project would. It was never started, so it sleeps. alter may change
-// it; nil: nothing.
-func (s *stack) function(t *testing.T, name string, alter func(*spec)) (id string) {
+// createFunction creates a function container outside the Compose project. It is not started, so the function
+// is asleep. If alter is not nil, it may modify the spec first.
+func (s *stack) createFunction(t *testing.T, name string, alter func(*containerSpec)) (id string) {
 	t.Helper()
-	c := &spec{Image: demo, Labels: map[string]string{"SlimFaas/Function": "true", "SlimFaas/TimeoutSecondBeforeSetReplicasMin": "600"}}
+	c := &containerSpec{Image: demoImage, Labels: map[string]string{"SlimFaas/Function": "true", "SlimFaas/TimeoutSecondBeforeSetReplicasMin": "600"}}
 	c.HostConfig.NetworkMode = "slimfaas"
 	if alter != nil {
 		alter(c)
@@ -187,33 +191,33 @@ func (s *stack) function(t *testing.T, name string, alter func(*spec)) (id strin
 		t.Fatal(err)
 	}
 	defer response.Body.Close()
-	var made struct {
+	var created struct {
 		ID      string `json:"Id"`
 		Message string
 	}
-	if err := json.NewDecoder(response.Body).Decode(&made); err != nil || made.ID == "" {
-		t.Fatalf("creating %s: %v %s", name, err, made.Message)
+	if err := json.NewDecoder(response.Body).Decode(&created); err != nil || created.ID == "" {
+		t.Fatalf("creating %s: %v %s", name, err, created.Message)
 	}
 	t.Cleanup(func() {
-		if _, err := s.try(nil, "docker", "rm", "-f", "-v", made.ID); err != nil {
+		if _, err := s.runCommand(nil, "docker", "rm", "-f", "-v", created.ID); err != nil {
 			t.Error(err)
 		}
 	})
-	return made.ID
+	return created.ID
 }
 
 // eventually polls a condition until it holds.
 func eventually(t *testing.T, what string, check func() error) {
 	t.Helper()
-	if err := cluster.Poll(t.Context(), patience, check); err != nil {
-		t.Fatalf("%s did not hold within %v: %v", what, patience, err)
+	if err := cluster.Poll(t.Context(), waitTimeout, check); err != nil {
+		t.Fatalf("%s did not hold within %v: %v", what, waitTimeout, err)
 	}
 }
 
-var client = &http.Client{Timeout: patience, Transport: &http.Transport{MaxIdleConnsPerHost: 64}}
+var client = &http.Client{Timeout: waitTimeout, Transport: &http.Transport{MaxIdleConnsPerHost: 64}}
 
-// send sends one request and reads the whole answer. Headers are names and values in turns.
-func send(method, url, body string, headers ...string) (status int, answer string, header http.Header, err error) {
+// send sends a request and reads the response. headers alternates names and values.
+func send(method, url, body string, headers ...string) (status int, respBody string, header http.Header, err error) {
 	request, err := http.NewRequestWithContext(context.Background(), method, url, strings.NewReader(body))
 	if err != nil {
 		return 0, "", nil, err
@@ -230,33 +234,33 @@ func send(method, url, body string, headers ...string) (status int, answer strin
 	return response.StatusCode, string(text), response.Header, err
 }
 
-// ask is send where an error counts as an answer with status 0.
-func ask(method, url, body string, headers ...string) (status int, answer string, header http.Header) {
-	status, answer, header, err := send(method, url, body, headers...)
+// sendOrZero is like send but reports an error as status 0, with the error text as the body.
+func sendOrZero(method, url, body string, headers ...string) (status int, respBody string, header http.Header) {
+	status, respBody, header, err := send(method, url, body, headers...)
 	if err != nil {
 		return 0, err.Error(), nil
 	}
-	return status, answer, header
+	return status, respBody, header
 }
 
-// hello calls a function, and says what was wrong with its answer.
-func hello(function string) error {
-	status, answer, _, err := send(http.MethodGet, entry+"/function/"+function+"/hello/x", "")
-	if err == nil && (status != http.StatusOK || answer != "Hello x\n") {
-		err = fmt.Errorf("%s answers %d %s", function, status, answer)
+// callHello calls a demo function and verifies its response.
+func callHello(function string) error {
+	status, respBody, _, err := send(http.MethodGet, edgeURL+"/function/"+function+"/hello/x", "")
+	if err == nil && (status != http.StatusOK || respBody != "Hello x\n") {
+		err = fmt.Errorf("%s answers %d %s", function, status, respBody)
 	}
 	return err
 }
 
-// known waits until the edges know functions.
-func known(t *testing.T, names ...string) {
+// waitUntilDiscovered waits until both edges know the named functions.
+func waitUntilDiscovered(t *testing.T, names ...string) {
 	t.Helper()
 	for _, name := range names {
-		for _, edge := range []string{entry, second} {
+		for _, edge := range []string{edgeURL, secondEdgeURL} {
 			eventually(t, "an edge knows "+name, func() error {
-				status, answer, _, err := send(http.MethodGet, edge+"/status-function/"+name, "")
+				status, respBody, _, err := send(http.MethodGet, edge+"/status-function/"+name, "")
 				if err == nil && status != http.StatusOK {
-					err = fmt.Errorf("%d %s", status, answer)
+					err = fmt.Errorf("%d %s", status, respBody)
 				}
 				return err
 			})
@@ -266,21 +270,21 @@ func known(t *testing.T, names ...string) {
 
 func (s *stack) explain(t *testing.T, function string) string {
 	t.Helper()
-	status, text, _ := ask(http.MethodGet, operators+"/explain/"+function, "")
+	status, text, _ := sendOrZero(http.MethodGet, operatorURL+"/explain/"+function, "")
 	if status != http.StatusOK {
 		t.Fatalf("explain %s: %d %s", function, status, text)
 	}
 	return text
 }
 
-// down ends the installation and looks for what it left.
+// down removes the installation and checks that it left no container, network or volume behind.
 func (s *stack) down(t *testing.T) {
 	t.Helper()
 	if _, err := s.composeWith(nil, "down", "-v"); err != nil {
 		t.Error(err)
 	}
 	for _, kind := range [][]string{{"container", "ls", "-aq"}, {"network", "ls", "-q"}, {"volume", "ls", "-q"}} {
-		left, err := s.try(nil, "docker", append(kind, "--filter", "label=com.docker.compose.project="+project)...)
+		left, err := s.runCommand(nil, "docker", append(kind, "--filter", "label=com.docker.compose.project="+project)...)
 		if err != nil || left != "" {
 			t.Errorf("down left a %s: %s %v", kind[0], left, err)
 		}
@@ -289,24 +293,19 @@ func (s *stack) down(t *testing.T) {
 
 var errNotYet = errors.New("not yet")
 
-// cpu is the processor time that a process has used.
-func cpu(t *testing.T, pid int) time.Duration {
+// processCPUTime returns the CPU time that a process has used.
+func processCPUTime(t *testing.T, pid int) time.Duration {
 	t.Helper()
-	raw, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+	used, err := testkit.CPUTime(pid)
 	if err != nil {
 		t.Fatal(err)
 	}
-	fields := strings.Fields(string(raw[bytes.LastIndexByte(raw, ')')+1:]))
-	user, err1 := strconv.Atoi(fields[11])
-	system, err2 := strconv.Atoi(fields[12])
-	if err := errors.Join(err1, err2); err != nil {
-		t.Fatal(err)
-	}
-	return time.Duration(user+system) * 10 * time.Millisecond // a tick is a hundredth of a second on every Linux that Go knows
+	return used
 }
 
-// memory is what a process holds, in bytes. Of what it shares with others, the text of its program for instance, it holds a share.
-func memory(t *testing.T, pid int) int {
+// processPSS returns a process's proportional set size in bytes, which divides shared pages among their
+// users.
+func processPSS(t *testing.T, pid int) int {
 	t.Helper()
 	raw, err := os.ReadFile(fmt.Sprintf("/proc/%d/smaps_rollup", pid))
 	if err != nil {

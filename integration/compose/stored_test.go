@@ -12,71 +12,72 @@ import (
 	"time"
 )
 
-// The files in which docker-driver keeps what the engine cannot tell again, in its volume. testdata/driver has them as
-// 175a176 wrote them.
+// docker-driver keeps state that the engine cannot provide in these files in its volume. testdata/driver has
+// copies written by commit 175a176.
 const (
-	driverVolume = "/run/slimfaas"
-	restFile     = "stopped.json" // which containers the user has stopped, and which of the others are servers
-	endsFile     = "ends.json"    // how runs have ended of which the queue has not heard
+	driverVolume   = "/run/slimfaas"
+	stoppedFile    = "stopped.json" // containers that the user stopped, and those known to be servers
+	runResultsFile = "ends.json"    // results of job runs that the queue has not received yet
 )
 
-// stored gives docker-driver the files that an earlier release has written, with the names of containers and a run of
-// today in the place of those of that time. UPDATE=1 writes the files anew.
+// testOldStateFiles checks that docker-driver reads the state files of an earlier release. It replaces the
+// container and run IDs in the fixtures with current ones. UPDATE=1 rewrites the fixtures.
 //
-// Without the files docker-driver would do the opposite: start the function that its restart policy wants to run, and
-// let the other one rest, which ended with exit code 0 when nobody watched.
-func stored(t *testing.T, s *stack) {
-	always := func(c *spec) { c.Labels["SlimFaas/ReplicasMin"] = "1" }
-	wanted := s.function(t, "wanted", always)
-	resting := s.function(t, "resting", func(c *spec) {
-		always(c)
+// Without the files docker-driver would do the opposite of what the test expects. It would start the
+// user-stopped function because of its restart policy, and leave the other one stopped because it exited with
+// code 0 while docker-driver was down.
+func testOldStateFiles(t *testing.T, s *stack) {
+	alwaysOn := func(c *containerSpec) { c.Labels["SlimFaas/ReplicasMin"] = "1" }
+	wanted := s.createFunction(t, "wanted", alwaysOn)
+	userStopped := s.createFunction(t, "resting", func(c *containerSpec) {
+		alwaysOn(c)
 		c.HostConfig.RestartPolicy = map[string]string{"Name": "unless-stopped"}
 	})
-	s.function(t, "nap", func(c *spec) {
+	s.createFunction(t, "nap", func(c *containerSpec) {
 		c.Entrypoint = []string{"/demo-function", "sleep", "10s"}
 		c.Labels = map[string]string{"SlimFaas/Job": "true", "SlimFaas/DefaultVisibility": "Public"}
 	})
-	for _, id := range []string{resting, wanted} {
-		eventually(t, "a function that always has a replica runs", func() error { return s.is(t, id, "running") })
+	for _, id := range []string{userStopped, wanted} {
+		eventually(t, "a function that always has a replica runs", func() error { return s.checkState(t, id, "running") })
 	}
-	s.docker(t, "stop", resting)
-	driver := s.containers(t, "docker-driver", "running")[0]
+	s.docker(t, "stop", userStopped)
+	driver := s.listContainers(t, "docker-driver", "running")[0]
 	eventually(t, "docker-driver has written who stopped the function", func() error {
-		if text := s.kept(t, driver, restFile); !strings.Contains(text, resting) {
-			return fmt.Errorf("%s: %s", restFile, text)
+		if text := s.readDriverFile(t, driver, stoppedFile); !strings.Contains(text, userStopped) {
+			return fmt.Errorf("%s: %s", stoppedFile, text)
 		}
 		return nil
 	})
 
-	nap := startJob(t, "nap", `{}`)
-	run := untilJob(t, "nap", nap, "Running")
-	s.compose(t, "stop", "scaler") // so the queue does not hear of the end
-	eventually(t, "the run ends", func() error { return s.is(t, run.Name, "exited") })
+	runID := startJob(t, "nap", `{}`)
+	run := waitForJobState(t, "nap", runID, "Running")
+	s.compose(t, "stop", "scaler") // keeps the run's result from reaching the queue
+	eventually(t, "the run ends", func() error { return s.checkState(t, run.Name, "exited") })
 	s.compose(t, "stop", "docker-driver")
-	life := s.inspect(t, wanted).State.StartedAt
+	startedAt := s.inspect(t, wanted).State.StartedAt
 	s.docker(t, "stop", wanted)
 	if os.Getenv("UPDATE") != "" {
-		for _, name := range []string{restFile, endsFile} {
-			if err := os.WriteFile(filepath.Join("testdata/driver", name), []byte(s.kept(t, driver, name)), 0o600); err != nil {
+		for _, name := range []string{stoppedFile, runResultsFile} {
+			if err := os.WriteFile(filepath.Join("testdata/driver", name), []byte(s.readDriverFile(t, driver, name)), 0o600); err != nil {
 				t.Fatal(err)
 			}
 		}
 	}
 
-	var rest map[string]any
-	var ends []map[string]any
-	recorded(t, restFile, &rest)
-	recorded(t, endsFile, &ends)
-	by, _ := rest["stoppedByUser"].([]any)
-	if lives, _ := rest["lives"].(map[string]any); len(by) != 1 || len(lives) == 0 || len(ends) != 1 {
-		t.Fatalf("the recorded files lack a stopped container, a server or a run: %v %v", rest, ends)
+	var stoppedState map[string]any
+	var runResults []map[string]any
+	readFixture(t, stoppedFile, &stoppedState)
+	readFixture(t, runResultsFile, &runResults)
+	stoppedByUser, _ := stoppedState["stoppedByUser"].([]any)
+	if lives, _ := stoppedState["lives"].(map[string]any); len(stoppedByUser) != 1 || len(lives) == 0 || len(runResults) != 1 {
+		t.Fatalf("the recorded files lack a stopped container, a server or a run: %v %v", stoppedState, runResults)
 	}
-	rest["stoppedByUser"], rest["lives"] = []string{resting}, map[string]string{wanted: life}
+	stoppedState["stoppedByUser"], stoppedState["lives"] = []string{userStopped}, map[string]string{wanted: startedAt}
 	const output = "told by the file"
-	ends[0]["name"], ends[0]["id"], ends[0]["output"] = run.Name, nap, output
-	ends[0]["endedUnixMs"] = time.Now().UnixMilli() // how a run ended is kept for a week
+	runResults[0]["name"], runResults[0]["id"], runResults[0]["output"] = run.Name, runID, output
+	runResults[0]["endedUnixMs"] = time.Now().UnixMilli() // results expire after a week
 	dir := t.TempDir()
-	for name, content := range map[string]any{restFile: rest, endsFile: ends} {
+	for name, content := range map[string]any{stoppedFile: stoppedState, runResultsFile: runResults} {
 		text, err := json.Marshal(content)
 		if err == nil {
 			err = os.WriteFile(filepath.Join(dir, name), text, 0o600)
@@ -88,28 +89,28 @@ func stored(t *testing.T, s *stack) {
 	}
 
 	s.compose(t, "start", "docker-driver", "scaler")
-	ended := untilJob(t, "nap", nap, "Succeeded", "Failed", "Cancelled")
+	ended := waitForJobState(t, "nap", runID, "Succeeded", "Failed", "Cancelled")
 	if ended.State != "Succeeded" || ended.Output != output {
 		t.Errorf("the run that had ended is %+v", ended)
 	}
-	eventually(t, "the server runs again that no user has stopped", func() error { return s.is(t, wanted, "running") })
-	if err := s.is(t, resting, "exited"); err != nil {
+	eventually(t, "the server that no user stopped runs again", func() error { return s.checkState(t, wanted, "running") })
+	if err := s.checkState(t, userStopped, "exited"); err != nil {
 		t.Errorf("the function that the user had stopped: %v", err)
 	}
-	s.whole(t)
+	s.waitUntilHealthy(t)
 }
 
-// kept is a file in docker-driver's volume.
-func (s *stack) kept(t *testing.T, driver, name string) string {
+// readDriverFile returns the contents of a file in docker-driver's volume, or the error text.
+func (s *stack) readDriverFile(t *testing.T, driver, name string) string {
 	t.Helper()
-	text, err := s.try(nil, "sh", "-c", `docker cp "$0" - | tar -xO`, driver+":"+driverVolume+"/"+name)
+	text, err := s.runCommand(nil, "sh", "-c", `docker cp "$0" - | tar -xO`, driver+":"+driverVolume+"/"+name)
 	if err != nil {
 		return err.Error()
 	}
 	return text + "\n"
 }
 
-func recorded(t *testing.T, name string, into any) {
+func readFixture(t *testing.T, name string, into any) {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join("testdata/driver", name))
 	if err == nil {
@@ -120,8 +121,8 @@ func recorded(t *testing.T, name string, into any) {
 	}
 }
 
-// is says that a container is in another state.
-func (s *stack) is(t *testing.T, id, state string) error {
+// checkState returns an error unless the container is in the given state.
+func (s *stack) checkState(t *testing.T, id, state string) error {
 	t.Helper()
 	if now := s.inspect(t, id).State.Status; now != state {
 		return fmt.Errorf("%s is %s", id, now)

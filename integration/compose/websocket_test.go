@@ -12,37 +12,38 @@ import (
 	"golang.org/x/net/websocket"
 )
 
-// serveVariable makes this program a function with a WebSocket instead of running tests: a container gets it mounted.
-const serveVariable = "SLIMFAAS_E2E_SERVE"
+// echoServerEnv names the variable that makes the test binary run a WebSocket echo server instead of the
+// tests. The binary is mounted into a container to act as a function.
+const echoServerEnv = "SLIMFAAS_E2E_SERVE"
 
 func TestMain(m *testing.M) {
-	if os.Getenv(serveVariable) == "" {
+	if os.Getenv(echoServerEnv) == "" {
 		os.Exit(m.Run())
 	}
-	server := &http.Server{Addr: ":8080", ReadHeaderTimeout: patience, Handler: websocket.Handler(func(conn *websocket.Conn) { _, _ = io.Copy(conn, conn) })}
+	server := &http.Server{Addr: ":8080", ReadHeaderTimeout: waitTimeout, Handler: websocket.Handler(func(conn *websocket.Conn) { _, _ = io.Copy(conn, conn) })}
 	_, _ = io.WriteString(os.Stderr, server.ListenAndServe().Error())
 	os.Exit(1)
 }
 
-// streams: a connection that stays open for longer than the sleep timeout keeps its container awake.
-func streams(t *testing.T, s *stack) {
+// testWebSocketKeepsAwake checks that an open connection keeps a container running beyond its idle timeout.
+func testWebSocketKeepsAwake(t *testing.T, s *stack) {
 	program, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
 	}
-	id := s.function(t, "open", func(c *spec) {
+	id := s.createFunction(t, "open", func(c *containerSpec) {
 		c.Labels["SlimFaas/TimeoutSecondBeforeSetReplicasMin"] = "2"
-		c.Entrypoint, c.Env, c.HostConfig.Binds = []string{"/serve"}, []string{serveVariable + "=yes"}, []string{program + ":/serve:ro"}
+		c.Entrypoint, c.Env, c.HostConfig.Binds = []string{"/serve"}, []string{echoServerEnv + "=yes"}, []string{program + ":/serve:ro"}
 	})
-	known(t, "open")
-	stopped := s.socket.expect(id, "stop")
-	conn, err := websocket.Dial("ws"+entry[len("http"):]+"/function/open/", "", entry)
+	waitUntilDiscovered(t, "open")
+	stopped := s.socket.nextRequestTime(id, "stop")
+	conn, err := websocket.Dial("ws"+edgeURL[len("http"):]+"/function/open/", "", edgeURL)
 	if err != nil {
 		t.Fatal(err)
 	}
 	next := time.NewTicker(100 * time.Millisecond)
 	defer next.Stop()
-	for began := time.Now(); time.Since(began) < 6*time.Second; { // three times as long as it may idle
+	for began := time.Now(); time.Since(began) < 6*time.Second; { // three times the idle timeout
 		select {
 		case <-stopped:
 			t.Fatalf("it was stopped under an open WebSocket, after %v", time.Since(began))
@@ -59,7 +60,7 @@ func streams(t *testing.T, s *stack) {
 	_ = conn.Close()
 	select {
 	case <-stopped:
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		t.Error("it is not stopped after the WebSocket was closed")
 	}
 }

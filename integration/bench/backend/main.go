@@ -1,9 +1,8 @@
-// Command backend is the HTTP server behind the edge and its peers in the benchmark of proxies. It does as little as a server can, so that
-// what is measured is the proxy: no net/http, one goroutine a connection, answers from memory.
+// Command backend is the HTTP server behind every proxy in the edge benchmarks. It does as little work as
+// possible so that the proxy dominates the measurement: it avoids net/http, runs one goroutine per connection
+// and serves prebuilt responses.
 //
-//	GET  …/small   64 bytes
-//	GET  …/large   1 MiB
-//	POST …         reads the body, 64 bytes
+// GET …/large returns 1 MiB. Any other request has its body discarded and returns 64 bytes.
 package main
 
 import (
@@ -19,13 +18,13 @@ import (
 )
 
 var (
-	small = answer(64)
-	large = answer(1 << 20)
+	small = buildResponse(64)
+	large = buildResponse(1 << 20)
 )
 
-func answer(size int) []byte {
-	head := fmt.Sprintf("HTTP/1.1 200 OK\r\nContent-Type: application/octet-stream\r\nContent-Length: %d\r\n\r\n", size)
-	return append([]byte(head), bytes.Repeat([]byte("slimfaas"), size/8)...)
+func buildResponse(size int) []byte {
+	header := fmt.Sprintf("HTTP/1.1 200 OK\r\nContent-Type: application/octet-stream\r\nContent-Length: %d\r\n\r\n", size)
+	return append([]byte(header), bytes.Repeat([]byte("slimfaas"), size/8)...)
 }
 
 func main() {
@@ -80,7 +79,7 @@ func serve(conn net.Conn) error {
 			}
 		}
 		if chunked {
-			return fmt.Errorf("a body in chunks is nothing this benchmark sends")
+			return fmt.Errorf("chunked request bodies are not supported")
 		}
 		if length > 0 {
 			if _, err := io.CopyN(io.Discard, in, int64(length)); err != nil {

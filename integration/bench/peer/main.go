@@ -1,10 +1,10 @@
-// Command peer is the peer in the benchmark of the queue. It is one process of a NATS cluster with JetStream on files, or a plain
-// net/http server that publishes what it receives to a stream (as OpenFaaS's gateway does).
+// Command peer is the system that the queue is benchmarked against. It runs either one node of a NATS JetStream
+// cluster with file storage, or a net/http gateway that publishes requests to a stream, as the OpenFaaS gateway does.
 //
 //	peer server  NAME DIR CLIENT-PORT ROUTE-PORT ALL-ROUTE-PORTS always|default
 //	peer gateway ADDRESS NATS-URL
 //
-// It prints "ready" when it serves and ends on SIGTERM.
+// It prints "ready" once it is serving and exits on SIGTERM.
 package main
 
 import (
@@ -34,17 +34,17 @@ func main() {
 	err := errors.New("usage: peer server|gateway …")
 	switch {
 	case len(os.Args) == 8 && os.Args[1] == "server":
-		err = serve(ctx, os.Args[2:])
+		err = runServer(ctx, os.Args[2:])
 	case len(os.Args) == 4 && os.Args[1] == "gateway":
-		err = gateway(ctx, os.Args[2], os.Args[3])
+		err = runGateway(ctx, os.Args[2], os.Args[3])
 	}
 	if err != nil {
 		log.Fatal(err)
 	}
 }
 
-// serve runs one member until ctx ends.
-func serve(ctx context.Context, args []string) error {
+// runServer runs one JetStream node until ctx is done.
+func runServer(ctx context.Context, args []string) error {
 	clientPort, err := strconv.Atoi(args[2])
 	if err != nil {
 		return fmt.Errorf("reading the client port: %w", err)
@@ -76,9 +76,9 @@ func serve(ctx context.Context, args []string) error {
 	return nil
 }
 
-// gateway takes POST /async-function/NAME/…, publishes method, path, query, headers and body to calls.NAME, and answers 202 when
-// the stream has acknowledged it.
-func gateway(ctx context.Context, address, natsURL string) error {
+// runGateway serves POST /async-function/NAME/…. It publishes each request to the subject calls.NAME and
+// responds with 202 once the stream has acknowledged it.
+func runGateway(ctx context.Context, address, natsURL string) error {
 	conn, err := nats.Connect(natsURL, nats.MaxReconnects(-1))
 	if err != nil {
 		return fmt.Errorf("connecting to NATS: %w", err)
@@ -114,7 +114,7 @@ func gateway(ctx context.Context, address, natsURL string) error {
 	s := &http.Server{Addr: address, Handler: handler, ReadHeaderTimeout: 5 * time.Second}
 	failed := make(chan error, 1)
 	go func() { failed <- s.ListenAndServe() }()
-	fmt.Println("ready") // whoever dials retries for a moment
+	fmt.Println("ready") // clients retry until the listener is up
 	select {
 	case err := <-failed:
 		return err

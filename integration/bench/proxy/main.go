@@ -1,5 +1,5 @@
-// Command proxy is the proxy that Go's users would write, as a peer for the edge's benchmark. It has net/http in front, a
-// plain httputil.ReverseProxy behind it, and as many idle connections as there are callers.
+// Command proxy is a typical Go reverse proxy, used as a peer in the edge benchmarks. It combines net/http with
+// httputil.ReverseProxy and keeps an idle backend connection for every caller.
 //
 //	proxy 127.0.0.1:8080 http://127.0.0.1:9000
 package main

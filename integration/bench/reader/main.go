@@ -1,10 +1,10 @@
-// Command reader is the function of the queue's benchmark, and measures how long calls took to reach it. The body of each
-// request begins with the time it was sent at (nanoseconds, big endian).
+// Command reader is the function in the queue benchmarks. It records how long each call took to reach it. A request
+// body starts with the time at which it was sent, in big-endian Unix nanoseconds.
 //
-//	POST /        a call
-//	GET  /stats   {"Reads":[{"AtNs":…,"TookNs":…}]} since the last such request
+//	POST /        records a call
+//	GET  /stats   returns and clears the records: {"Reads":[{"AtNs":…,"TookNs":…}]}
 //
-// TAKES is how long a call takes after that; with READY_FILE it is not ready before that file is there.
+// The variable TAKES delays each response. If READY_FILE is set, the health check fails until that file exists.
 package main
 
 import (
@@ -21,14 +21,14 @@ import (
 	"time"
 )
 
-// Read is one request that was read.
+// Read records when a call was read (Unix nanoseconds) and how long after it was sent.
 type Read struct{ AtNs, TookNs int64 }
 
 type reader struct {
-	takes     time.Duration
-	readyFile string
-	mu        sync.Mutex
-	reads     []Read // guarded by mu
+	callDuration time.Duration
+	readyFile    string
+	mu           sync.Mutex
+	reads        []Read // guarded by mu
 }
 
 func (r *reader) ServeHTTP(w http.ResponseWriter, req *http.Request) {
@@ -44,7 +44,7 @@ func (r *reader) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 		r.reads = append(r.reads, Read{now, now - sent})
 		r.mu.Unlock()
 		select {
-		case <-time.After(r.takes):
+		case <-time.After(r.callDuration):
 		case <-req.Context().Done():
 		}
 		return
@@ -70,11 +70,11 @@ func (r *reader) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 func main() {
 	signals := make(chan os.Signal, 1)
 	signal.Notify(signals, syscall.SIGTERM, syscall.SIGINT)
-	takes, err := time.ParseDuration(cmp.Or(os.Getenv("TAKES"), "0s"))
+	callDuration, err := time.ParseDuration(cmp.Or(os.Getenv("TAKES"), "0s"))
 	if err != nil {
 		log.Fatal("TAKES: ", err)
 	}
-	handler := &reader{takes: takes, readyFile: os.Getenv("READY_FILE")}
+	handler := &reader{callDuration: callDuration, readyFile: os.Getenv("READY_FILE")}
 	s := &http.Server{Addr: "127.0.0.1:" + os.Getenv("PORT"), Handler: handler, ReadHeaderTimeout: 5 * time.Second}
 	go func() {
 		<-signals

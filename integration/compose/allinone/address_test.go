@@ -13,52 +13,53 @@ import (
 	"github.com/slimfaas/slimfaas/shared/stats"
 )
 
-const page = "http://127.0.0.1:30031"
+const dashboardURL = "http://127.0.0.1:30031"
 
-// browse asks as a browser does, and says the status and to where the answer leads.
-func browse(t *testing.T, url string) string {
+// getAsBrowser requests url as HTML and returns the status code and any redirect target.
+func getAsBrowser(t *testing.T, url string) string {
 	t.Helper()
-	const told = "%{http_code} %{redirect_url}"
-	return run(t, "", "curl", "-sS", "-o", "/dev/null", "-H", "Accept: text/html", "-w", told, url)
+	const format = "%{http_code} %{redirect_url}"
+	return run(t, "", "curl", "-sS", "-o", "/dev/null", "-H", "Accept: text/html", "-w", format, url)
 }
 
-// internal is the address of the internal listener on the network of a container.
-func internal(t *testing.T, container string) string {
+// internalURL returns the URL of the internal listener on the container's own network.
+func internalURL(t *testing.T, container string) string {
 	t.Helper()
 	const address = "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}"
 	return "http://" + docker(t, "inspect", "-f", address, container) + ":5001"
 }
 
-// hasThePage checks a container that was started as docs/compose.md says, beside a function that is called.
-func hasThePage(t *testing.T, container, name string) {
+// checkDashboard checks the dashboard of a container that was started as in docs/compose.md. name is a
+// function that has already been called.
+func checkDashboard(t *testing.T, container, name string) {
 	t.Helper()
 	for url, want := range map[string]string{
-		entry: "307 " + page + "/", "http://localhost:30021": "307 http://localhost:30031/",
-		page + "/live?once": "200", entry + "/live?once": "404",
+		publicURL: "307 " + dashboardURL + "/", "http://localhost:30021": "307 http://localhost:30031/",
+		dashboardURL + "/live?once": "200", publicURL + "/live?once": "404",
 	} {
-		if got := browse(t, url); got != want {
+		if got := getAsBrowser(t, url); got != want {
 			t.Errorf("%s: %s, expected %s", url, got, want)
 		}
 	}
-	if said := run(t, "", "curl", "-sS", page+"/activity/"+name); !strings.Contains(said, `"Public":{"Port":30021}`) {
-		t.Errorf("the page does not know the port that people use: %s", said)
+	if body := run(t, "", "curl", "-sS", dashboardURL+"/activity/"+name); !strings.Contains(body, `"Public":{"Port":30021}`) {
+		t.Errorf("the dashboard does not report the published port: %s", body)
 	}
 	network := docker(t, "inspect", "-f", "{{range $name, $_ := .NetworkSettings.Networks}}{{$name}}{{end}}", container)
-	neighbor := exec.CommandContext(t.Context(), "docker", "run", "--rm", "--network", network, function,
-		"health", internal(t, container)+"/cluster")
+	neighbor := exec.CommandContext(t.Context(), "docker", "run", "--rm", "--network", network, demoImage,
+		"health", internalURL(t, container)+"/cluster")
 	// Podman forgets the exit code of a container that it removes.
 	if out, err := neighbor.CombinedOutput(); !strings.Contains(string(out), "answers 404") {
-		t.Errorf("another container asks as an operator: %v %s", err, out)
+		t.Errorf("another container was not refused the operator API: %v %s", err, out)
 	}
-	var told stats.Savings
+	var savings stats.Savings
 	eventually(t, "the function and SlimFaas are measured", func() error {
-		ask(t, http.MethodPost, "/wake-function/"+name)
-		said := run(t, "", "curl", "-sS", page+"/savings/"+name)
-		if json.Unmarshal([]byte(said), &told) != nil || told.Total.ReplicaMemory == 0 || told.Own.Memory == 0 {
-			return fmt.Errorf("the savings are %s", said)
+		sendRequest(t, http.MethodPost, "/wake-function/"+name)
+		body := run(t, "", "curl", "-sS", dashboardURL+"/savings/"+name)
+		if json.Unmarshal([]byte(body), &savings) != nil || savings.Total.ReplicaMemory == 0 || savings.Own.Memory == 0 {
+			return fmt.Errorf("the savings are %s", body)
 		}
 		return nil
 	})
-	t.Logf("figure the container uses %s, a replica %s", stats.Bytes(told.Own.Memory),
-		stats.Bytes(told.Total.ReplicaMemory))
+	t.Logf("figure the container uses %s, a replica %s", stats.Bytes(savings.Own.Memory),
+		stats.Bytes(savings.Total.ReplicaMemory))
 }

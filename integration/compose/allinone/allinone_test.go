@@ -20,33 +20,33 @@ import (
 )
 
 const (
-	entry    = "http://127.0.0.1:30021"
-	patience = time.Minute // of everything that is waited for; the figures are logged
-	system   = "slimfaas/slimfaas:dev"
-	function = "slimfaas/demo-function:dev"
-	nobody   = 65532
+	publicURL     = "http://127.0.0.1:30021"
+	waitTimeout   = time.Minute // applies to every wait; actual durations are logged
+	allInOneImage = "slimfaas/slimfaas:dev"
+	demoImage     = "slimfaas/demo-function:dev"
+	nonrootUID    = 65532
 )
 
-// socket is the engine's, on this machine.
-func socket() string {
+// engineSocket returns the path of the container engine's socket on the host.
+func engineSocket() string {
 	if path, ok := strings.CutPrefix(os.Getenv("DOCKER_HOST"), "unix://"); ok {
 		return path
 	}
 	return "/var/run/docker.sock"
 }
 
-// run carries out a command in a folder and gives what it wrote.
+// run runs a command in dir and returns its standard output.
 func run(t *testing.T, dir, name string, args ...string) string {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(t.Context()), 3*patience) // also while a test is cleaned up
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(t.Context()), 3*waitTimeout) // must also work during cleanup
 	defer cancel()
 	command := exec.CommandContext(ctx, name, args...)
 	command.Dir = dir
-	var complaint bytes.Buffer
-	command.Stderr = &complaint
+	var stderr bytes.Buffer
+	command.Stderr = &stderr
 	out, err := command.Output()
 	if err != nil {
-		t.Fatalf("%s %s: %v\n%s", name, strings.Join(args, " "), err, complaint.String())
+		t.Fatalf("%s %s: %v\n%s", name, strings.Join(args, " "), err, stderr.String())
 	}
 	return strings.TrimSpace(string(out))
 }
@@ -56,8 +56,8 @@ func docker(t *testing.T, args ...string) string {
 	return run(t, "", "docker", args...)
 }
 
-// start runs a container until the end of the test.
-func start(t *testing.T, name string, args ...string) {
+// startContainer runs a container until the test ends.
+func startContainer(t *testing.T, name string, args ...string) {
 	t.Helper()
 	docker(t, append([]string{"run", "-d", "--name", name}, args...)...)
 	t.Cleanup(func() {
@@ -69,24 +69,24 @@ func start(t *testing.T, name string, args ...string) {
 	})
 }
 
-// eventually polls a condition until it holds, and says how long that took.
+// eventually polls check until it succeeds and returns how long that took.
 func eventually(t *testing.T, what string, check func() error) time.Duration {
 	t.Helper()
 	began := time.Now()
-	if err := cluster.Poll(t.Context(), patience, check); err != nil {
-		t.Fatalf("%s did not hold within %v: %v", what, patience, err)
+	if err := cluster.Poll(t.Context(), waitTimeout, check); err != nil {
+		t.Fatalf("%s did not hold within %v: %v", what, waitTimeout, err)
 	}
 	return time.Since(began).Round(time.Millisecond)
 }
 
-// ask sends one request. Without an answer the status is 0.
-func ask(t *testing.T, method, path string) (status int, answer string, header http.Header) {
+// sendRequest sends a request to the public port. If it fails, status is 0 and body is the error.
+func sendRequest(t *testing.T, method, path string) (status int, body string, header http.Header) {
 	t.Helper()
-	request, err := http.NewRequestWithContext(t.Context(), method, entry+path, nil)
+	request, err := http.NewRequestWithContext(t.Context(), method, publicURL+path, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	response, err := (&http.Client{Timeout: patience}).Do(request)
+	response, err := (&http.Client{Timeout: waitTimeout}).Do(request)
 	if err != nil {
 		return 0, err.Error(), nil
 	}
@@ -98,116 +98,118 @@ func ask(t *testing.T, method, path string) (status int, answer string, header h
 	return response.StatusCode, string(text), response.Header
 }
 
-// hello says what is wrong with a function's answer.
-func hello(t *testing.T, name string) func() error {
+// helloCheck returns a check that calls the named demo function and verifies its response.
+func helloCheck(t *testing.T, name string) func() error {
 	return func() error {
-		if status, answer, _ := ask(t, http.MethodGet, "/function/"+name+"/hello/x"); status != http.StatusOK || answer != "Hello x\n" {
-			return fmt.Errorf("%s answers %d %s", name, status, answer)
+		if status, body, _ := sendRequest(t, http.MethodGet, "/function/"+name+"/hello/x"); status != http.StatusOK || body != "Hello x\n" {
+			return fmt.Errorf("%s answers %d %s", name, status, body)
 		}
 		return nil
 	}
 }
 
-// accepted makes an async call and waits until it has succeeded.
-func accepted(t *testing.T, name string) (id string) {
+// runAsyncCall makes an async call and waits for it to succeed.
+func runAsyncCall(t *testing.T, name string) (id string) {
 	t.Helper()
-	status, answer, header := ask(t, http.MethodPost, "/async-function/"+name+"/hello/later")
+	status, body, header := sendRequest(t, http.MethodPost, "/async-function/"+name+"/hello/later")
 	id = header.Get("SlimFaas-Element-Id")
 	if status != http.StatusAccepted || id == "" {
-		t.Fatalf("an async call: %d %s", status, answer)
+		t.Fatalf("an async call: %d %s", status, body)
 	}
-	succeeded(t, id)
+	expectCallSucceeded(t, id)
 	return id
 }
 
-func succeeded(t *testing.T, id string) {
+func expectCallSucceeded(t *testing.T, id string) {
 	t.Helper()
 	var call struct{ State string }
-	status, answer, _ := ask(t, http.MethodGet, "/async-calls/"+id+"?wait=30s")
-	if err := json.Unmarshal([]byte(answer), &call); err != nil || call.State != "Succeeded" {
-		t.Errorf("call %s: %d %s, %v", id, status, answer, err)
+	status, body, _ := sendRequest(t, http.MethodGet, "/async-calls/"+id+"?wait=30s")
+	if err := json.Unmarshal([]byte(body), &call); err != nil || call.State != "Succeeded" {
+		t.Errorf("call %s: %d %s, %v", id, status, body, err)
 	}
 }
 
-// state is where the engine says that a container is; "" where there is none.
-func state(t *testing.T, name string) string {
+// containerState returns the engine's state of a container, or "" if it does not exist.
+func containerState(t *testing.T, name string) string {
 	t.Helper()
 	return docker(t, "ps", "-a", "--filter", "name=^"+name+"$", "--format", "{{.State}}")
 }
 
-func clones(t *testing.T) []string {
+// listClones returns the IDs of the containers that SlimFaas copied from a user's container to add replicas.
+func listClones(t *testing.T) []string {
 	t.Helper()
 	return strings.Fields(docker(t, "ps", "-aq", "--filter", "label=slimfaas.io/clone-of"))
 }
 
-func TestOneContainerIsTheWholeSystem(t *testing.T) {
+func TestAllInOneContainerLifecycle(t *testing.T) {
 	began := time.Now()
 	docker(t, "volume", "create", "slimfaas-e2e")
 	t.Cleanup(func() { docker(t, "volume", "rm", "slimfaas-e2e") })
-	start(t, "slimfaas-e2e", "-v", socket()+":/var/run/docker.sock", "-v", "slimfaas-e2e:/data", "-p", "30021:5000", system)
-	start(t, "hello-e2e", "--label", "SlimFaas/Function=true", "--label", "SlimFaas/ReplicasAtStart=2",
-		"--label", "SlimFaas/TimeoutSecondBeforeSetReplicasMin=3", function)
-	eventually(t, "the function answers", hello(t, "hello-e2e"))
+	startContainer(t, "slimfaas-e2e", "-v", engineSocket()+":/var/run/docker.sock", "-v", "slimfaas-e2e:/data", "-p", "30021:5000", allInOneImage)
+	startContainer(t, "hello-e2e", "--label", "SlimFaas/Function=true", "--label", "SlimFaas/ReplicasAtStart=2",
+		"--label", "SlimFaas/TimeoutSecondBeforeSetReplicasMin=3", demoImage)
+	eventually(t, "the function answers", helloCheck(t, "hello-e2e"))
 	t.Logf("figure from docker run to the first answer: %s", time.Since(began).Round(time.Millisecond))
-	call := accepted(t, "hello-e2e")
+	call := runAsyncCall(t, "hello-e2e")
 
-	t.Run("the host is no operator unless somebody says so", func(t *testing.T) {
-		home, live := browse(t, entry), browse(t, internal(t, "slimfaas-e2e")+"/live?once")
+	t.Run("the host has no operator access by default", func(t *testing.T) {
+		home, live := getAsBrowser(t, publicURL), getAsBrowser(t, internalURL(t, "slimfaas-e2e")+"/live?once")
 		if home != "200" || live != "404" {
 			t.Errorf("/ answers %s, and /live %s", home, live)
 		}
 	})
-	t.Run("only docker-driver is root", func(t *testing.T) { onlyDriverIsRoot(t, "slimfaas-e2e") })
+	t.Run("only docker-driver is root", func(t *testing.T) { checkOnlyDriverIsRoot(t, "slimfaas-e2e") })
 	eventually(t, "the function sleeps", func() error {
-		if now := state(t, "hello-e2e"); now != "exited" || len(clones(t)) > 0 {
-			return fmt.Errorf("it is %s, with the clones %q", now, clones(t))
+		if now := containerState(t, "hello-e2e"); now != "exited" || len(listClones(t)) > 0 {
+			return fmt.Errorf("it is %s, with the clones %q", now, listClones(t))
 		}
 		return nil
 	})
-	t.Run("it costs little while functions sleep", func(t *testing.T) { idles(t, "slimfaas-e2e") })
-	t.Logf("figure cold call: %s", eventually(t, "a call wakes it", hello(t, "hello-e2e")))
+	t.Run("idle CPU usage is low", func(t *testing.T) { checkIdleCPU(t, "slimfaas-e2e") })
+	t.Logf("figure cold call: %s", eventually(t, "a call wakes it", helloCheck(t, "hello-e2e")))
 	eventually(t, "a clone runs", func() error {
-		if found := clones(t); len(found) != 1 {
+		if found := listClones(t); len(found) != 1 {
 			return fmt.Errorf("clones: %q", found)
 		}
 		return nil
 	})
 
-	clone := clones(t)[0]
-	t.Run("kill -9 leaves the clones to the next start, and loses no call", func(t *testing.T) {
+	clone := listClones(t)[0]
+	t.Run("clones and calls survive kill -9", func(t *testing.T) {
 		docker(t, "kill", "slimfaas-e2e")
 		docker(t, "start", "slimfaas-e2e")
-		eventually(t, "the function answers", hello(t, "hello-e2e"))
-		if now := clones(t); len(now) != 1 || now[0] != clone {
+		eventually(t, "the function answers", helloCheck(t, "hello-e2e"))
+		if now := listClones(t); len(now) != 1 || now[0] != clone {
 			t.Errorf("clone %s became %q", clone, now)
 		}
-		succeeded(t, call)
+		expectCallSucceeded(t, call)
 	})
 	t.Run("docker stop removes the clones", func(t *testing.T) {
 		began := time.Now()
 		docker(t, "stop", "slimfaas-e2e")
 		took := time.Since(began)
 		t.Logf("figure docker stop: %s", took.Round(time.Millisecond))
-		if left := clones(t); len(left) > 0 {
+		if left := listClones(t); len(left) > 0 {
 			t.Errorf("clones are left: %q", left)
 		}
 		if code := docker(t, "inspect", "-f", "{{.State.ExitCode}}", "slimfaas-e2e"); code != "0" {
 			t.Errorf("it ended with code %s", code)
 		}
-		if state(t, "hello-e2e") != "running" {
+		if containerState(t, "hello-e2e") != "running" {
 			t.Error("the user's own container was stopped, too")
 		}
 	})
 	t.Run("a volume keeps the calls", func(t *testing.T) {
 		docker(t, "rm", "slimfaas-e2e")
-		docker(t, "run", "-d", "--name", "slimfaas-e2e", "-v", socket()+":/var/run/docker.sock", "-v", "slimfaas-e2e:/data", "-p", "30021:5000", system)
-		eventually(t, "the function answers", hello(t, "hello-e2e"))
-		succeeded(t, call)
+		docker(t, "run", "-d", "--name", "slimfaas-e2e", "-v", engineSocket()+":/var/run/docker.sock", "-v", "slimfaas-e2e:/data", "-p", "30021:5000", allInOneImage)
+		eventually(t, "the function answers", helloCheck(t, "hello-e2e"))
+		expectCallSucceeded(t, call)
 	})
 }
 
-// onlyDriverIsRoot looks at every process of the container, and tries to open the engine's socket as the user of the others.
-func onlyDriverIsRoot(t *testing.T, name string) {
+// checkOnlyDriverIsRoot checks that all processes except docker-driver are unprivileged, and that their user
+// cannot open the engine's socket.
+func checkOnlyDriverIsRoot(t *testing.T, name string) {
 	seen := 0
 	for line := range strings.Lines(docker(t, "top", name, "-eo", "pid,args")) {
 		pid, command, _ := strings.Cut(strings.TrimSpace(line), " ")
@@ -227,7 +229,7 @@ func onlyDriverIsRoot(t *testing.T, name string) {
 			continue // the engine runs the health check as the container's user
 		}
 		seen++
-		user := fmt.Sprint(nobody, nobody, nobody, nobody)
+		user := fmt.Sprint(nonrootUID, nonrootUID, nonrootUID, nonrootUID)
 		if status["Uid"] != user || status["Gid"] != user || status["Groups"] != "" || strings.Trim(status["CapEff"]+status["CapPrm"]+status["CapAmb"], "0") != "" {
 			t.Errorf("%s runs as user %s, groups %s %s, with the capabilities %s", command, status["Uid"], status["Gid"], status["Groups"], status["CapPrm"])
 		}
@@ -235,9 +237,9 @@ func onlyDriverIsRoot(t *testing.T, name string) {
 	if seen != 4 {
 		t.Errorf("%d processes beside docker-driver, expected the supervisor, queue, edge and scaler", seen)
 	}
-	stranger := exec.CommandContext(t.Context(), "docker", "ps")
-	stranger.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: nobody, Gid: nobody}}
-	if out, err := stranger.CombinedOutput(); err == nil || !strings.Contains(string(out), "permission denied") {
-		t.Errorf("user %d asks the engine: %v %s", nobody, err, out)
+	unprivileged := exec.CommandContext(t.Context(), "docker", "ps")
+	unprivileged.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: nonrootUID, Gid: nonrootUID}}
+	if out, err := unprivileged.CombinedOutput(); err == nil || !strings.Contains(string(out), "permission denied") {
+		t.Errorf("user %d was not denied access to the engine: %v %s", nonrootUID, err, out)
 	}
 }

@@ -1,3 +1,4 @@
-// Package allinone runs the image with everything in it on a real engine: alone, and in the compose file of the original.
-// `make e2e-compose` starts it.
+// Package allinone tests the image that runs all of SlimFaas in one container, on a real container engine. It
+// covers `docker run`, the examples in docs/compose.md and the compose file of SlimFaas for .NET. Run it with
+// `make e2e-compose`.
 package allinone

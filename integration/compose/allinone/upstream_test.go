@@ -13,26 +13,28 @@ import (
 	"time"
 )
 
-// project is what compose calls the installation.
+// project is the Compose project name.
 const project = "upstream-e2e"
 
-// ours changes the original's compose file as docs/compose.md says: the image of its service slimfaas, and no build for it.
-func ours(t *testing.T, text string) string {
+// useAllInOneImage edits the compose file of SlimFaas for .NET as docs/compose.md describes: the slimfaas
+// service uses our image instead of being built.
+func useAllInOneImage(t *testing.T, text string) string {
 	t.Helper()
-	const theirs = "    #image: axaguildev/slimfaas:latest\n    build:\n      context: .\n      dockerfile: ./Dockerfile\n"
-	if strings.Count(text, theirs) != 1 {
-		t.Fatalf("the compose file has another service slimfaas than this test knows")
+	const dotNetBuild = "    #image: axaguildev/slimfaas:latest\n    build:\n      context: .\n      dockerfile: ./Dockerfile\n"
+	if strings.Count(text, dotNetBuild) != 1 {
+		t.Fatalf("the slimfaas service in the compose file has an unexpected definition")
 	}
-	return strings.Replace(text, theirs, "    image: "+system+"\n", 1)
+	return strings.Replace(text, dotNetBuild, "    image: "+allInOneImage+"\n", 1)
 }
 
-// standIn makes an image that answers as our demo function under another name. The health checks in the file call wget and a script of Kafka's.
-func standIn(t *testing.T, port string, names ...string) {
+// buildStubImage builds an image of the demo function and tags it with names. It includes stubs for wget and
+// a Kafka script, which the compose file's health checks call.
+func buildStubImage(t *testing.T, port string, names ...string) {
 	t.Helper()
 	dir := t.TempDir()
 	for file, text := range map[string]string{
-		"Dockerfile": `FROM ` + function + ` AS function
-FROM ` + system + ` AS system
+		"Dockerfile": `FROM ` + demoImage + ` AS function
+FROM ` + allInOneImage + ` AS system
 FROM scratch
 COPY --from=function /demo-function /
 COPY --from=system /allinone /bin/wget
@@ -55,35 +57,35 @@ ENTRYPOINT ["/demo-function"]
 	docker(t, append(args, dir)...)
 }
 
-func TestTheComposeFileOfTheOriginal(t *testing.T) {
+func TestDotNetComposeFile(t *testing.T) {
 	demo := os.Getenv("UPSTREAM_DEMO")
 	if demo == "" {
 		t.Skip("UPSTREAM_DEMO does not name the folder of upstream's manifests")
 	}
-	t.Setenv("DOCKER_SOCKET_PATH", socket())
+	t.Setenv("DOCKER_SOCKET_PATH", engineSocket())
 	text, err := os.ReadFile(filepath.Join(demo, "docker-compose.yml"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	dir := t.TempDir()
-	if err := os.WriteFile(filepath.Join(dir, "docker-compose.yml"), []byte(ours(t, string(text))), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, "docker-compose.yml"), []byte(useAllInOneImage(t, string(text))), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	for _, found := range regexp.MustCompile(`context: (\S+)`).FindAllStringSubmatch(string(text), -1) {
-		if err := os.MkdirAll(filepath.Join(dir, found[1]), 0o755); err != nil { // docker-compose 1.29 wants to see them
+		if err := os.MkdirAll(filepath.Join(dir, found[1]), 0o755); err != nil { // docker-compose 1.29 requires build contexts to exist
 			t.Fatal(err)
 		}
 	}
-	standIn(t, "5000", "axaguildev/fibonacci:dev")
+	buildStubImage(t, "5000", "axaguildev/fibonacci:dev")
 	others := []string{"apache/kafka:latest", "jaegertracing/all-in-one:latest"}
 	for _, service := range []string{"slimfaas-kafka", "fibonacci-kafka-producer", "fibonacci-kafka-listener"} {
-		others = append(others, project+"_"+service, project+"-"+service) // what 1.29 and v2 call an image without a name
+		others = append(others, project+"_"+service, project+"-"+service) // default image names in Compose 1.29 and v2
 	}
-	standIn(t, "8080", others...)
+	buildStubImage(t, "8080", others...)
 
 	compose := func(args ...string) string {
-		words := append(strings.Fields(os.Getenv("COMPOSE")), "-p", project)
-		return run(t, dir, words[0], append(words[1:], args...)...)
+		argv := append(strings.Fields(os.Getenv("COMPOSE")), "-p", project)
+		return run(t, dir, argv[0], append(argv[1:], args...)...)
 	}
 	t.Cleanup(func() {
 		if t.Failed() {
@@ -98,7 +100,7 @@ func TestTheComposeFileOfTheOriginal(t *testing.T) {
 	})
 	began := time.Now()
 	compose("up", "-d", "--no-build")
-	eventually(t, "fibonacci1 answers", hello(t, "fibonacci1"))
+	eventually(t, "fibonacci1 answers", helloCheck(t, "fibonacci1"))
 	t.Logf("figure from up to the first answer: %s", time.Since(began).Round(time.Millisecond))
 	eventually(t, "their health check of slimfaas passes", func() error {
 		if health := docker(t, "inspect", "-f", "{{.State.Health.Status}}", "slimfaas-1"); health != "healthy" {
@@ -107,21 +109,21 @@ func TestTheComposeFileOfTheOriginal(t *testing.T) {
 		return nil
 	})
 	for _, function := range []string{"fibonacci-kafka-listener", "slimfaas-kafka"} {
-		eventually(t, function+" answers", hello(t, function))
+		eventually(t, function+" answers", helloCheck(t, function))
 	}
-	accepted(t, "fibonacci1")
+	runAsyncCall(t, "fibonacci1")
 	eventually(t, "fibonacci1 sleeps", func() error {
 		if left := docker(t, "ps", "-q", "--filter", "label=app=fibonacci1"); left != "" {
 			return fmt.Errorf("%s runs", left)
 		}
 		return nil
 	})
-	t.Logf("figure cold call: %s", eventually(t, "fibonacci1 wakes", hello(t, "fibonacci1")))
-	if status, answer, _ := ask(t, http.MethodPost, "/publish-event/fibo-public/hello/x"); status != http.StatusNoContent {
-		t.Errorf("an event: %d %s", status, answer)
+	t.Logf("figure cold call: %s", eventually(t, "fibonacci1 wakes", helloCheck(t, "fibonacci1")))
+	if status, body, _ := sendRequest(t, http.MethodPost, "/publish-event/fibo-public/hello/x"); status != http.StatusNoContent {
+		t.Errorf("an event: %d %s", status, body)
 	}
 	warnings := strings.Count(compose("logs", "slimfaas"), "SlimFaas__BaseSlimDataUrl is set")
 	if warnings != 1 {
-		t.Errorf("a setting without a meaning here is logged %d times", warnings)
+		t.Errorf("the warning about an ignored setting was logged %d times, want 1", warnings)
 	}
 }
