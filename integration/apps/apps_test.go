@@ -18,14 +18,14 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-// need skips the test unless these programs are installed. Each is a name, or name=package where Debian's package is called
-// otherwise.
-func need(t *testing.T, programs ...string) {
+// requirePrograms skips the test unless the programs are installed. Each is given as "name", or as
+// "name=package" if its Debian package has another name.
+func requirePrograms(t *testing.T, programs ...string) {
 	t.Helper()
 	var missing []string
 	for _, p := range programs {
-		name, pkg, other := strings.Cut(p, "=")
-		if !other {
+		name, pkg, hasPackage := strings.Cut(p, "=")
+		if !hasPackage {
 			pkg = name
 		}
 		if _, err := exec.LookPath(name); err != nil {
@@ -37,28 +37,29 @@ func need(t *testing.T, programs ...string) {
 	}
 }
 
-// needName skips the test unless ordinary programs find *.localhost on this machine, as browsers and curl always do.
-func needName(t *testing.T) {
+// requireLocalhostSubdomains skips the test unless the system resolver resolves *.localhost. Browsers and
+// curl do so by themselves, but other clients do not.
+func requireLocalhostSubdomains(t *testing.T) {
 	t.Helper()
-	need(t, "getent=libc-bin")
+	requirePrograms(t, "getent=libc-bin")
 	if err := exec.CommandContext(t.Context(), "getent", "ahosts", "any.localhost").Run(); err != nil {
 		t.Skip("any.localhost is not found: apt-get install libnss-myhostname")
 	}
 }
 
-// example is a copy of a folder of docs/examples, which ends with the test.
-func example(t *testing.T, name string) string {
+// copyExample copies a directory of docs/examples to a temporary directory and returns its path.
+func copyExample(t *testing.T, name string) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "slimfaas-app-") //nolint:usetesting // t.TempDir is long, and a unix socket's path has at most 107 bytes
 	if err != nil {
-		t.Fatalf("making a folder for %s: %v", name, err)
+		t.Fatalf("creating a directory for %s: %v", name, err)
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
 	if err := os.Chmod(dir, 0o755); err != nil { //nolint:gosec // servers started by root read it as another user
 		t.Fatal(err)
 	}
 	examples := "../../docs/examples"
-	ignored, err := os.ReadFile(filepath.Join(examples, ".gitignore")) // what somebody who tried the example has there
+	ignored, err := os.ReadFile(filepath.Join(examples, ".gitignore")) // skip files left by running the example
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -68,17 +69,17 @@ func example(t *testing.T, name string) string {
 	}
 	for _, file := range files {
 		if slices.ContainsFunc(strings.Fields(string(ignored)), func(pattern string) bool {
-			is, _ := filepath.Match(pattern, file.Name())
-			return is
+			matched, _ := filepath.Match(pattern, file.Name())
+			return matched
 		}) {
 			continue
 		}
-		run(t, dir, "cp", "-R", filepath.Join(absolute(t, examples), name, file.Name()), ".")
+		run(t, dir, "cp", "-R", filepath.Join(absPath(t, examples), name, file.Name()), ".")
 	}
 	return dir
 }
 
-func absolute(t *testing.T, path string) string {
+func absPath(t *testing.T, path string) string {
 	t.Helper()
 	path, err := filepath.Abs(path)
 	if err != nil {
@@ -87,20 +88,20 @@ func absolute(t *testing.T, path string) string {
 	return path
 }
 
-// exists says whether a file is there.
-func exists(path string) bool {
+// fileExists reports whether path exists.
+func fileExists(path string) bool {
 	_, err := os.Stat(path)
 	return err == nil
 }
 
-// run runs a command of an installation guide or a client in dir and returns what it printed. Its failure ends the test.
+// run runs a command in dir and returns its output. It fails the test if the command fails.
 func run(t *testing.T, dir string, command ...string) string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
 	cmd.Dir = dir
-	cmd.Env = append(os.Environ(), "HOME="+dir) // no settings of the person who runs the test
+	cmd.Env = append(os.Environ(), "HOME="+dir) // ignore the user's own configuration
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		t.Fatalf("%s: %v\n%s", strings.Join(command, " "), err, out)
@@ -108,9 +109,9 @@ func run(t *testing.T, dir string, command ...string) string {
 	return string(out)
 }
 
-// install builds a program from the Go module proxy, unless it is on the PATH, and puts it there for this test. Where the
-// proxy cannot be reached the test is skipped.
-func install(t *testing.T, module string) {
+// goInstall builds a program from the Go module proxy and adds it to PATH for this test, unless it is already
+// there. It skips the test if the build fails, as it does without a network.
+func goInstall(t *testing.T, module string) {
 	t.Helper()
 	path, _, _ := strings.Cut(module, "@")
 	if _, err := exec.LookPath(filepath.Base(path)); err == nil {
@@ -125,19 +126,19 @@ func install(t *testing.T, module string) {
 	t.Setenv("PATH", bin+string(os.PathListSeparator)+os.Getenv("PATH"))
 }
 
-// app is an example behind a running stack.
-type app struct {
+// exampleApp is an example application behind a running stack.
+type exampleApp struct {
 	*cluster.Cluster
 	t    *testing.T
 	port string
 }
 
-// start runs the stack with the example's manifest. Only the ports differ from what a person has, and the idle times of the
-// functions, in seconds, which are a minute and more there.
-func start(t *testing.T, dir string, idle map[string]int) *app {
+// startExample runs a stack with the example's manifest. It changes only the ports and the idle timeouts,
+// which are a minute or more in the examples.
+func startExample(t *testing.T, dir string, idleSeconds map[string]int) *exampleApp {
 	t.Helper()
 	var overlay strings.Builder
-	for f, seconds := range idle {
+	for f, seconds := range idleSeconds {
 		fmt.Fprintf(&overlay, "  %s: {annotations: {SlimFaas/TimeoutSecondBeforeSetReplicasMin: \"%d\"}}\n", f, seconds)
 	}
 	c := cluster.Start(t, cluster.Options{
@@ -147,11 +148,11 @@ func start(t *testing.T, dir string, idle map[string]int) *app {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &app{c, t, u.Port()}
+	return &exampleApp{c, t, u.Port()}
 }
 
-// asleep waits until none of the functions has a replica.
-func (a *app) asleep(functions ...string) {
+// waitUntilAsleep waits until none of the functions has a replica.
+func (a *exampleApp) waitUntilAsleep(functions ...string) {
 	a.t.Helper()
 	a.Eventually(90*time.Second, strings.Join(functions, " and ")+" sleep", func() error {
 		for _, f := range functions {
@@ -163,11 +164,11 @@ func (a *app) asleep(functions ...string) {
 	})
 }
 
-// at is an address of the stack under a host name.
-func (a *app) at(host, path string) string { return "http://" + host + ":" + a.port + path }
+// urlFor returns a URL for the stack's public port under the given host name.
+func (a *exampleApp) urlFor(host, path string) string { return "http://" + host + ":" + a.port + path }
 
-// toLoopback connects to loopback whatever the host's name is: Go's own resolver does not ask libnss-myhostname.
-var toLoopback = &http.Transport{DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
+// loopbackTransport dials loopback for every host name, because Go's resolver does not use libnss-myhostname.
+var loopbackTransport = &http.Transport{DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
 	_, port, err := net.SplitHostPort(address)
 	if err != nil {
 		return nil, err
@@ -175,8 +176,8 @@ var toLoopback = &http.Transport{DialContext: func(ctx context.Context, network,
 	return (&net.Dialer{}).DialContext(ctx, network, net.JoinHostPort("127.0.0.1", port))
 }}
 
-// contains fails the test unless every one of these is in text.
-func contains(t *testing.T, what, text string, want ...string) {
+// expectContains fails the test unless text contains every string in want.
+func expectContains(t *testing.T, what, text string, want ...string) {
 	t.Helper()
 	for _, w := range want {
 		if !strings.Contains(text, w) {
@@ -185,16 +186,15 @@ func contains(t *testing.T, what, text string, want ...string) {
 	}
 }
 
-// write makes a file in dir with this content.
-func write(t *testing.T, dir, name string, content []byte) {
+func writeFile(t *testing.T, dir, name string, content []byte) {
 	t.Helper()
 	if err := os.WriteFile(filepath.Join(dir, name), content, 0o600); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// same fails the test unless the file has this content.
-func same(t *testing.T, dir, name string, want []byte) {
+// expectFileContent fails the test unless the file's content is want.
+func expectFileContent(t *testing.T, dir, name string, want []byte) {
 	t.Helper()
 	got, err := os.ReadFile(filepath.Join(dir, name))
 	if err != nil {

@@ -16,13 +16,14 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-// browser is one tab of headless Chromium. It finds *.localhost on this machine by itself.
+// browser is one tab of headless Chromium, which resolves *.localhost by itself.
 type browser struct {
 	t   *testing.T
 	ctx context.Context //nolint:containedctx // chromedp keeps the tab in it
 }
 
-// openBrowser starts a browser that knows nothing: no cookies, no cache. With APPS_SCREENSHOTS=folder its last page is kept there.
+// openBrowser starts a browser with an empty profile. If APPS_SCREENSHOTS names a directory, a screenshot of
+// the last page is saved there.
 func openBrowser(t *testing.T) *browser {
 	t.Helper()
 	options := append(chromedp.DefaultExecAllocatorOptions[:], //nolint:gocritic // the array stays as it is: its capacity is its length
@@ -54,52 +55,51 @@ func openBrowser(t *testing.T) *browser {
 	return b
 }
 
-// patience is how long a page may take: WordPress' editor loads a hundred scripts.
-const patience = 2 * time.Minute
+// pageTimeout is long because the WordPress editor loads a hundred scripts.
+const pageTimeout = 2 * time.Minute
 
-// do runs steps one after another.
-func (b *browser) do(what string, steps ...chromedp.Action[chromedp.Void]) {
+// runActions runs steps in order. what describes them in a failure message.
+func (b *browser) runActions(what string, steps ...chromedp.Action[chromedp.Void]) {
 	b.t.Helper()
 	for _, step := range steps {
-		ctx, cancel := context.WithTimeout(b.ctx, patience)
+		ctx, cancel := context.WithTimeout(b.ctx, pageTimeout)
 		err := chromedp.Do(ctx, step)
 		cancel()
 		if err != nil {
-			b.t.Fatalf("%s: %v\n%s", what, err, b.page())
+			b.t.Fatalf("%s: %v\n%s", what, err, b.describePage())
 		}
 	}
 }
 
-// open goes to an address.
-func (b *browser) open(address string) {
+func (b *browser) navigate(address string) {
 	b.t.Helper()
-	b.do("opening "+address, chromedp.Navigate(address))
+	b.runActions("opening "+address, chromedp.Navigate(address))
 }
 
 // click clicks the first element that the selector finds.
 func (b *browser) click(selector string) {
 	b.t.Helper()
-	b.do("clicking "+selector, chromedp.Click(chromedp.CSS(selector)))
+	b.runActions("clicking "+selector, chromedp.Click(chromedp.CSS(selector)))
 }
 
-// fill sets a form field to this text. It does not type: pages move the focus when they are ready, and what is typed then goes
-// elsewhere.
-func (b *browser) fill(selector, text string) {
+// fillField sets a form field's value. It does not simulate typing, because pages move the focus when they
+// finish loading and keystrokes would go elsewhere.
+func (b *browser) fillField(selector, text string) {
 	b.t.Helper()
-	b.do("waiting for "+selector, chromedp.WaitVisible(chromedp.CSS(selector)))
-	b.becomes(fmt.Sprintf(`(field => {
+	b.runActions("waiting for "+selector, chromedp.WaitVisible(chromedp.CSS(selector)))
+	b.waitForJS(fmt.Sprintf(`(field => {
 		field.value = %s
 		field.dispatchEvent(new Event('input', {bubbles: true}))
 		field.dispatchEvent(new Event('change', {bubbles: true}))
 		return true
-	})(document.querySelector(%s))`, quoted(text), quoted(selector)))
+	})(document.querySelector(%s))`, jsString(text), jsString(selector)))
 }
 
-// reads waits until the element shows this text. Reloads and redirects in between are fine.
-func (b *browser) reads(selector, want string) {
+// waitForText waits until the element contains want. It tolerates reloads and redirects.
+func (b *browser) waitForText(selector, want string) {
 	b.t.Helper()
-	expression := fmt.Sprintf("document.querySelector(%s)?.innerText ?? ''", quoted(selector))
-	err := cluster.Poll(b.ctx, patience, func() error {
+	expression := fmt.Sprintf("document.querySelector(%s)?.innerText ?? ''", jsString(selector))
+	err := cluster.Poll(b.ctx, pageTimeout, func() error {
 		got, err := evaluate[string](b, expression)
 		if err == nil && !strings.Contains(got, want) {
 			err = fmt.Errorf("%s reads %q", selector, got)
@@ -107,35 +107,35 @@ func (b *browser) reads(selector, want string) {
 		return err
 	})
 	if err != nil {
-		b.t.Fatalf("waiting for %q: %v\n%s", want, err, b.page())
+		b.t.Fatalf("waiting for %q: %v\n%s", want, err, b.describePage())
 	}
 }
 
-// becomes waits until a JavaScript expression is true.
-func (b *browser) becomes(expression string) {
+// waitForJS waits until a JavaScript expression is true.
+func (b *browser) waitForJS(expression string) {
 	b.t.Helper()
-	err := cluster.Poll(b.ctx, patience, func() error {
-		is, err := evaluate[bool](b, expression)
-		if err == nil && !is {
+	err := cluster.Poll(b.ctx, pageTimeout, func() error {
+		holds, err := evaluate[bool](b, expression)
+		if err == nil && !holds {
 			err = errors.New("it is false")
 		}
 		return err
 	})
 	if err != nil {
-		b.t.Fatalf("waiting for %s: %v\n%s", expression, err, b.page())
+		b.t.Fatalf("waiting for %s: %v\n%s", expression, err, b.describePage())
 	}
 }
 
-// isAt fails the test unless the address bar has this.
-func (b *browser) isAt(want string) {
+// expectURL fails the test unless the browser's current URL is want.
+func (b *browser) expectURL(want string) {
 	b.t.Helper()
 	if got, err := evaluate[string](b, "location.href"); err != nil || got != want {
 		b.t.Errorf("the browser is at %s (%v), want %s", got, err, want)
 	}
 }
 
-// page is what a person would see, for messages.
-func (b *browser) page() string {
+// describePage returns the page's URL and text for failure messages.
+func (b *browser) describePage() string {
 	text, err := evaluate[string](b, "location.href + ' shows:\\n' + document.body?.innerText")
 	if err != nil {
 		return fmt.Sprintf("what the browser shows is unknown: %v", err)
@@ -143,15 +143,15 @@ func (b *browser) page() string {
 	return "the browser at " + text
 }
 
-// evaluate is the value of a JavaScript expression in the page.
+// evaluate returns the value of a JavaScript expression in the page.
 func evaluate[T any](b *browser, expression string) (T, error) {
 	ctx, cancel := context.WithTimeout(b.ctx, 10*time.Second)
 	defer cancel()
 	return chromedp.Run(ctx, chromedp.Evaluate[T](expression))
 }
 
-// quoted is text as a JavaScript string.
-func quoted(text string) string {
-	out, _ := json.Marshal(text) // a string always has one
+// jsString quotes text as a JavaScript string literal.
+func jsString(text string) string {
+	out, _ := json.Marshal(text) // cannot fail for a string
 	return string(out)
 }

@@ -1,5 +1,7 @@
-// Package apps runs applications that nobody here wrote behind the real stack, and uses them as people do: in a browser or
-// with their own clients, awake and asleep. The manifests are those of docs/examples, which docs/apps.md explains.
+// Package apps runs third-party applications behind a real SlimFaas stack. It uses them through a browser or
+// their own clients, both while they are running and after they have scaled to zero. The manifests are those
+// in docs/examples, which docs/apps.md explains.
 //
-// What a test needs and the machine lacks is named in its skip. `make apps` runs them all.
+// Run the tests with `make apps`. A test whose prerequisites are missing is skipped with a message that names
+// them.
 package apps

@@ -11,18 +11,18 @@ import (
 	"time"
 )
 
-// client keeps cookies and finds every name on this machine.
-func client(t *testing.T) *http.Client {
+// newCookieClient returns a client that keeps cookies and sends every request to loopback.
+func newCookieClient(t *testing.T) *http.Client {
 	t.Helper()
 	jar, err := cookiejar.New(nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &http.Client{Transport: toLoopback, Jar: jar, Timeout: patience}
+	return &http.Client{Transport: loopbackTransport, Jar: jar, Timeout: pageTimeout}
 }
 
-// says sends a request and returns the answer's body. Anything but a status below 300 ends the test.
-func says(t *testing.T, c *http.Client, method, address, body string, header ...string) string {
+// fetchBody sends a request and returns the response body. It fails the test on a status of 300 or above.
+func fetchBody(t *testing.T, c *http.Client, method, address, body string, header ...string) string {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), method, address, strings.NewReader(body))
 	if err != nil {
@@ -37,32 +37,32 @@ func says(t *testing.T, c *http.Client, method, address, body string, header ...
 		t.Fatal(err)
 	}
 	defer res.Body.Close()
-	answer, err := io.ReadAll(res.Body)
+	respBody, err := io.ReadAll(res.Body)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if res.StatusCode >= http.StatusMultipleChoices {
-		t.Fatalf("%s %s answered %d after %v: %s", method, address, res.StatusCode, time.Since(began), answer)
+		t.Fatalf("%s %s answered %d after %v: %s", method, address, res.StatusCode, time.Since(began), respBody)
 	}
 	t.Logf("%s %s: %d after %v", method, address, res.StatusCode, time.Since(began).Round(time.Millisecond))
-	return string(answer)
+	return string(respBody)
 }
 
-// TestNodeRED makes a flow that answers HTTP calls, and calls it awake and asleep.
+// TestNodeRED deploys a flow that serves HTTP and checks that it still responds after scaling to zero.
 func TestNodeRED(t *testing.T) {
-	need(t, "npm")
-	dir := example(t, "node-red")
+	requirePrograms(t, "npm")
+	dir := copyExample(t, "node-red")
 	run(t, dir, "npm", "install", "--no-audit", "--no-fund", "--prefer-offline")
-	a := start(t, dir, map[string]int{"nodered": 5})
-	c := client(t)
-	contains(t, "the editor", says(t, c, http.MethodGet, a.at("nodered.localhost", "/"), ""), "Node-RED")
-	says(t, c, http.MethodPost, a.at("nodered.localhost", "/flows"), `[
+	a := startExample(t, dir, map[string]int{"nodered": 5})
+	c := newCookieClient(t)
+	expectContains(t, "the editor", fetchBody(t, c, http.MethodGet, a.urlFor("nodered.localhost", "/"), ""), "Node-RED")
+	fetchBody(t, c, http.MethodPost, a.urlFor("nodered.localhost", "/flows"), `[
 		{"id": "tab", "type": "tab", "label": "Hello"},
 		{"id": "in", "z": "tab", "type": "http in", "url": "/hello", "method": "get", "wires": [["say"]]},
 		{"id": "say", "z": "tab", "type": "function", "func": "msg.payload = 'Hello from a flow'; return msg;", "outputs": 1, "wires": [["out"]]},
 		{"id": "out", "z": "tab", "type": "http response", "wires": []}]`, "Content-Type", "application/json")
 	a.Eventually(30*time.Second, "the flow is deployed", func() error {
-		res, err := c.Get(a.at("nodered.localhost", "/hello"))
+		res, err := c.Get(a.urlFor("nodered.localhost", "/hello"))
 		if err != nil {
 			return err
 		}
@@ -73,45 +73,46 @@ func TestNodeRED(t *testing.T) {
 		return nil
 	})
 	for range 3 {
-		a.asleep("nodered")
-		contains(t, "the flow", says(t, c, http.MethodGet, a.at("nodered.localhost", "/hello"), ""), "Hello from a flow")
+		a.waitUntilAsleep("nodered")
+		expectContains(t, "the flow", fetchBody(t, c, http.MethodGet, a.urlFor("nodered.localhost", "/hello"), ""), "Hello from a flow")
 	}
 }
 
 // TestFlask calls the first example of Flask's guide.
 func TestFlask(t *testing.T) {
-	need(t, "gunicorn")
-	a := start(t, example(t, "python"), map[string]int{"hello": 2})
+	requirePrograms(t, "gunicorn")
+	a := startExample(t, copyExample(t, "python"), map[string]int{"hello": 2})
 	for range 2 {
-		contains(t, "Flask", says(t, client(t), http.MethodGet, a.at("localhost", "/function/hello/"), ""), "<p>Hello, World!</p>")
-		a.asleep("hello")
+		expectContains(t, "Flask", fetchBody(t, newCookieClient(t), http.MethodGet, a.urlFor("localhost", "/function/hello/"), ""), "<p>Hello, World!</p>")
+		a.waitUntilAsleep("hello")
 	}
 }
 
-// TestTomcat keeps something in a session of Tomcat's own example. The session outlives a sleep.
+// TestTomcat checks that a session in Tomcat's example servlet survives scaling to zero.
 func TestTomcat(t *testing.T) {
-	need(t, "java=default-jre-headless")
-	if !exists("/usr/share/tomcat10/bin/catalina.sh") || !exists("/usr/share/tomcat10-examples/examples") {
+	requirePrograms(t, "java=default-jre-headless")
+	if !fileExists("/usr/share/tomcat10/bin/catalina.sh") || !fileExists("/usr/share/tomcat10-examples/examples") {
 		t.Skip("not installed: apt-get install --no-install-recommends tomcat10 tomcat10-examples")
 	}
-	dir := example(t, "java")
+	dir := copyExample(t, "java")
 	run(t, dir, "./install.sh")
-	a := start(t, dir, map[string]int{"tomcat": 5})
-	c := client(t)
-	session := a.at("tomcat.localhost", "/examples/servlets/servlet/SessionExample")
+	a := startExample(t, dir, map[string]int{"tomcat": 5})
+	c := newCookieClient(t)
+	session := a.urlFor("tomcat.localhost", "/examples/servlets/servlet/SessionExample")
 	otter := url.Values{"dataname": {"pet"}, "datavalue": {"an otter"}}
-	contains(t, "the session", says(t, c, http.MethodGet, session+"?"+otter.Encode(), ""), "pet = an otter")
-	a.asleep("tomcat")
-	contains(t, "the session after a sleep", says(t, c, http.MethodGet, session, ""), "pet = an otter")
+	expectContains(t, "the session", fetchBody(t, c, http.MethodGet, session+"?"+otter.Encode(), ""), "pet = an otter")
+	a.waitUntilAsleep("tomcat")
+	expectContains(t, "the session after a sleep", fetchBody(t, c, http.MethodGet, session, ""), "pet = an otter")
 }
 
-// TestAnMCPServer runs twelve clients at once against two replicas. Each has a session, which one of the replicas knows.
-func TestAnMCPServer(t *testing.T) {
-	need(t, "npm", "node=nodejs")
-	needName(t)
-	dir := example(t, "mcp")
+// TestMCPServer runs twelve concurrent clients against two replicas. Each client's session exists on only one
+// replica.
+func TestMCPServer(t *testing.T) {
+	requirePrograms(t, "npm", "node=nodejs")
+	requireLocalhostSubdomains(t)
+	dir := copyExample(t, "mcp")
 	run(t, dir, "npm", "install", "--no-audit", "--no-fund", "--prefer-offline")
-	write(t, dir, "clients.mjs", []byte(`
+	writeFile(t, dir, "clients.mjs", []byte(`
 import { Client } from "@modelcontextprotocol/sdk/client/index.js";
 import { StreamableHTTPClientTransport } from "@modelcontextprotocol/sdk/client/streamableHttp.js";
 await Promise.all(Array.from({ length: 12 }, async (_, i) => {
@@ -124,14 +125,14 @@ await Promise.all(Array.from({ length: 12 }, async (_, i) => {
   await client.close();
 }));
 `))
-	a := start(t, dir, map[string]int{"mcp": 5})
+	a := startExample(t, dir, map[string]int{"mcp": 5})
 	for range 2 {
-		said := run(t, dir, "node", "clients.mjs", a.at("mcp.localhost", "/mcp"))
+		output := run(t, dir, "node", "clients.mjs", a.urlFor("mcp.localhost", "/mcp"))
 		for i := range 12 {
 			for n := range 10 {
-				contains(t, "what the clients heard", said, fmt.Sprintf("%d/%d\n", i, n))
+				expectContains(t, "the clients' output", output, fmt.Sprintf("%d/%d\n", i, n))
 			}
 		}
-		a.asleep("mcp")
+		a.waitUntilAsleep("mcp")
 	}
 }

@@ -13,27 +13,28 @@ import (
 	"testing"
 )
 
-// TestARegistry pushes an image and pulls it again after a sleep, with skopeo, which speaks to registries as docker does.
-func TestARegistry(t *testing.T) {
-	need(t, "docker-registry", "skopeo")
-	needName(t)
-	dir := example(t, "registry")
-	layer := image(t, filepath.Join(dir, "pushed"))
-	a := start(t, dir, map[string]int{"registry": 3})
+// TestContainerRegistry pushes an image and pulls it after the registry has scaled to zero. It uses skopeo,
+// which speaks the same protocol as docker.
+func TestContainerRegistry(t *testing.T) {
+	requirePrograms(t, "docker-registry", "skopeo")
+	requireLocalhostSubdomains(t)
+	dir := copyExample(t, "registry")
+	layer := writeOCIImage(t, filepath.Join(dir, "pushed"))
+	a := startExample(t, dir, map[string]int{"registry": 3})
 	name := "docker://reg.localhost:" + a.port + "/team/hello:1"
 	run(t, dir, "skopeo", "copy", "--insecure-policy", "--dest-tls-verify=false", "oci:pushed", name)
-	a.asleep("registry")
+	a.waitUntilAsleep("registry")
 	run(t, dir, "skopeo", "copy", "--insecure-policy", "--src-tls-verify=false", name, "oci:pulled")
-	if !exists(filepath.Join(dir, "pulled", "blobs", "sha256", layer)) {
+	if !fileExists(filepath.Join(dir, "pulled", "blobs", "sha256", layer)) {
 		t.Errorf("the image that was pulled lacks its layer %s", layer)
 	}
-	a.asleep("registry")
+	a.waitUntilAsleep("registry")
 	tags := run(t, dir, "skopeo", "list-tags", "--tls-verify=false", "docker://reg.localhost:"+a.port+"/team/hello")
-	contains(t, "the list of tags", tags, `"1"`)
+	expectContains(t, "the list of tags", tags, `"1"`)
 }
 
-// image writes an OCI image with one layer of 20 MB and returns that layer's digest.
-func image(t *testing.T, dir string) (layer string) {
+// writeOCIImage writes an OCI image with one layer of 20 MB and returns that layer's digest.
+func writeOCIImage(t *testing.T, dir string) (layer string) {
 	t.Helper()
 	blobs := filepath.Join(dir, "blobs", "sha256")
 	if err := os.MkdirAll(blobs, 0o700); err != nil {
@@ -41,7 +42,7 @@ func image(t *testing.T, dir string) (layer string) {
 	}
 	store := func(kind string, content []byte) map[string]any {
 		sum := fmt.Sprintf("%x", sha256.Sum256(content))
-		write(t, blobs, sum, content)
+		writeFile(t, blobs, sum, content)
 		return map[string]any{"mediaType": "application/vnd.oci.image." + kind, "digest": "sha256:" + sum, "size": len(content)}
 	}
 	encode := func(v any) []byte {
@@ -66,8 +67,8 @@ func image(t *testing.T, dir string) (layer string) {
 	if err := files.Close(); err != nil {
 		t.Fatal(err)
 	}
-	var packed bytes.Buffer // skopeo would pack one that is not, and its digest would be another
-	zip := gzip.NewWriter(&packed)
+	var compressed bytes.Buffer // skopeo would compress an uncompressed layer, changing its digest
+	zip := gzip.NewWriter(&compressed)
 	if _, err := zip.Write(archive.Bytes()); err != nil {
 		t.Fatal(err)
 	}
@@ -80,9 +81,9 @@ func image(t *testing.T, dir string) (layer string) {
 	}))
 	manifest := store("manifest.v1+json", encode(map[string]any{
 		"schemaVersion": 2, "mediaType": "application/vnd.oci.image.manifest.v1+json",
-		"config": config, "layers": []any{store("layer.v1.tar+gzip", packed.Bytes())},
+		"config": config, "layers": []any{store("layer.v1.tar+gzip", compressed.Bytes())},
 	}))
-	write(t, dir, "index.json", encode(map[string]any{"schemaVersion": 2, "manifests": []any{manifest}}))
-	write(t, dir, "oci-layout", []byte(`{"imageLayoutVersion": "1.0.0"}`))
-	return fmt.Sprintf("%x", sha256.Sum256(packed.Bytes()))
+	writeFile(t, dir, "index.json", encode(map[string]any{"schemaVersion": 2, "manifests": []any{manifest}}))
+	writeFile(t, dir, "oci-layout", []byte(`{"imageLayoutVersion": "1.0.0"}`))
+	return fmt.Sprintf("%x", sha256.Sum256(compressed.Bytes()))
 }

@@ -15,13 +15,13 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 )
 
-// TestAnS3Store stores, lists and fetches with s3cmd and with MinIO's client, small and in parts, and hands out addresses that
-// are signed. The store checks each signature, and Host, path and query are part of it.
-func TestAnS3Store(t *testing.T) {
-	need(t, "s3cmd")
-	needName(t)
-	dir := example(t, "s3")
-	install(t, "github.com/versity/versitygw/cmd/versitygw@v1.8.0")
+// TestS3Server covers simple and multipart transfers with s3cmd and the MinIO client, and presigned URLs. The
+// server verifies each signature, which covers the Host header, path and query.
+func TestS3Server(t *testing.T) {
+	requirePrograms(t, "s3cmd")
+	requireLocalhostSubdomains(t)
+	dir := copyExample(t, "s3")
+	goInstall(t, "github.com/versity/versitygw/cmd/versitygw@v1.8.0")
 	if err := os.Mkdir(filepath.Join(dir, "buckets"), 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -29,12 +29,12 @@ func TestAnS3Store(t *testing.T) {
 	if _, err := rand.Read(large); err != nil {
 		t.Fatal(err)
 	}
-	write(t, dir, "small", small)
-	write(t, dir, "large", large)
-	a := start(t, dir, map[string]int{"store": 5})
+	writeFile(t, dir, "small", small)
+	writeFile(t, dir, "large", large)
+	a := startExample(t, dir, map[string]int{"store": 5})
 
 	t.Run("s3cmd", func(t *testing.T) {
-		write(t, dir, ".s3cfg", []byte("[default]\naccess_key = example\nsecret_key = example-secret\nuse_https = False\n"+
+		writeFile(t, dir, ".s3cfg", []byte("[default]\naccess_key = example\nsecret_key = example-secret\nuse_https = False\n"+
 			"host_base = s3.localhost:"+a.port+"\nhost_bucket = s3.localhost:"+a.port+"\nmultipart_chunk_size_mb = 5\n"))
 		s3 := func(args ...string) string {
 			t.Helper()
@@ -42,20 +42,20 @@ func TestAnS3Store(t *testing.T) {
 		}
 		s3("mb", "s3://first")
 		s3("put", "small", "s3://first/a folder/small & söft+1.txt")
-		a.asleep("store")
+		a.waitUntilAsleep("store")
 		s3("put", "large", "s3://first/large") // in three parts
-		contains(t, "the list", s3("ls", "--recursive", "s3://first"), "s3://first/a folder/small & söft+1.txt", "12582912  s3://first/large")
-		a.asleep("store")
+		expectContains(t, "the list", s3("ls", "--recursive", "s3://first"), "s3://first/a folder/small & söft+1.txt", "12582912  s3://first/large")
+		a.waitUntilAsleep("store")
 		s3("get", "s3://first/large", "large-back")
-		same(t, dir, "large-back", large)
+		expectFileContent(t, dir, "large-back", large)
 		s3("get", "s3://first/a folder/small & söft+1.txt", "small-back")
-		same(t, dir, "small-back", small)
+		expectFileContent(t, dir, "small-back", small)
 		s3("rb", "--recursive", "s3://first")
 	})
 
 	t.Run("MinIO's client", func(t *testing.T) {
 		client, err := minio.New("s3.localhost:"+a.port, &minio.Options{
-			Creds: credentials.NewStaticV4("example", "example-secret", ""), Transport: toLoopback, BucketLookup: minio.BucketLookupPath,
+			Creds: credentials.NewStaticV4("example", "example-secret", ""), Transport: loopbackTransport, BucketLookup: minio.BucketLookupPath,
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -64,7 +64,7 @@ func TestAnS3Store(t *testing.T) {
 		if err := client.MakeBucket(ctx, "second", minio.MakeBucketOptions{}); err != nil {
 			t.Fatalf("making a bucket: %v", err)
 		}
-		a.asleep("store")
+		a.waitUntilAsleep("store")
 		info, err := client.PutObject(ctx, "second", "large", bytes.NewReader(large), int64(len(large)), minio.PutObjectOptions{PartSize: 5 << 20})
 		if err != nil || info.Size != int64(len(large)) {
 			t.Fatalf("storing in parts: %d bytes, %v", info.Size, err)
@@ -89,27 +89,27 @@ func TestAnS3Store(t *testing.T) {
 		if err != nil {
 			t.Fatalf("signing an address: %v", err)
 		}
-		a.asleep("store")
-		if status, body := browse(t, http.MethodPut, put.String(), "content"); status != http.StatusOK {
+		a.waitUntilAsleep("store")
+		if status, body := sendAnonymous(t, http.MethodPut, put.String(), "content"); status != http.StatusOK {
 			t.Errorf("PUT to a signed address answered %d: %s", status, body)
 		}
-		if status, body := browse(t, http.MethodGet, get.String(), ""); status != http.StatusOK || body != "content" {
+		if status, body := sendAnonymous(t, http.MethodGet, get.String(), ""); status != http.StatusOK || body != "content" {
 			t.Errorf("GET from a signed address answered %d: %s", status, body)
 		}
-		if status, _ := browse(t, http.MethodGet, strings.Replace(get.String(), "by%20address", "other", 1), ""); status != http.StatusForbidden {
+		if status, _ := sendAnonymous(t, http.MethodGet, strings.Replace(get.String(), "by%20address", "other", 1), ""); status != http.StatusForbidden {
 			t.Errorf("GET from an address with a signature for another answered %d, want 403", status)
 		}
 	})
 }
 
-// browse asks an address as somebody who knows nothing but the address.
-func browse(t *testing.T, method, address, body string) (status int, answer string) {
+// sendAnonymous sends a request without credentials.
+func sendAnonymous(t *testing.T, method, address, body string) (status int, respBody string) {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), method, address, strings.NewReader(body))
 	if err != nil {
 		t.Fatal(err)
 	}
-	res, err := toLoopback.RoundTrip(req)
+	res, err := loopbackTransport.RoundTrip(req)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,31 +9,31 @@ import (
 	"github.com/chromedp/chromedp"
 )
 
-// TestASinglePageApp clicks through a Vite app with React Router, reloads a deep link, and edits its source: the page shows
-// the change without a reload, by the development server's WebSocket.
-func TestASinglePageApp(t *testing.T) {
-	need(t, "npm", "chromium")
-	dir := example(t, "spa")
+// TestSinglePageApp navigates a Vite app that uses React Router and reloads a deep link. It then edits the
+// source and checks that hot module replacement works over the development server's WebSocket.
+func TestSinglePageApp(t *testing.T) {
+	requirePrograms(t, "npm", "chromium")
+	dir := copyExample(t, "spa")
 	run(t, dir, "npm", "ci", "--no-audit", "--no-fund")
 	run(t, dir, "npm", "run", "build")
-	a := start(t, dir, map[string]int{"shop": 5, "shop-path": 5, "shop-built": 5})
+	a := startExample(t, dir, map[string]int{"shop": 5, "shop-path": 5, "shop-built": 5})
 	for _, c := range []struct {
-		name, home string
-		edit       bool
+		name, baseURL string
+		edit          bool
 	}{
-		{"under a name of its own", a.at("shop.localhost", "/"), true},
-		{"under a path", a.at("localhost", "/function/shop-path/"), true},
-		{"built, under a path", a.at("localhost", "/function/shop-built/"), false},
+		{"on its own host name", a.urlFor("shop.localhost", "/"), true},
+		{"under a path", a.urlFor("localhost", "/function/shop-path/"), true},
+		{"built, under a path", a.urlFor("localhost", "/function/shop-built/"), false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			b := openBrowser(t)
-			b.open(c.home)
-			b.reads("h1", "Welcome")
+			b.navigate(c.baseURL)
+			b.waitForText("h1", "Welcome")
 			b.click("a:nth-of-type(2)")
-			b.reads("h1", "Item 42")
-			b.isAt(c.home + "items/42")
-			b.do("reloading the deep link", chromedp.Reload())
-			b.reads("h1", "Item 42")
+			b.waitForText("h1", "Item 42")
+			b.expectURL(c.baseURL + "items/42")
+			b.runActions("reloading the deep link", chromedp.Reload())
+			b.waitForText("h1", "Item 42")
 			if !c.edit {
 				return
 			}
@@ -50,7 +50,7 @@ func TestASinglePageApp(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer func() { _ = os.WriteFile(file, source, 0o600) }()
-			b.reads("h1", "Article 42")
+			b.waitForText("h1", "Article 42")
 			if marked, err := evaluate[bool](b, "window.marked === true"); err != nil || !marked {
 				t.Error("the page was loaded again; want the change in place")
 			}

@@ -9,7 +9,8 @@ import (
 	"time"
 )
 
-// signWebhook prints the headers of both senders for the body and the Unix time in its arguments.
+// signWebhook is a script that prints the Stripe and Standard Webhooks signature headers for the body and
+// Unix time in its arguments.
 const signWebhook = `
 const [body, time] = process.argv.slice(1), timestamp = Number(time)
 console.log(JSON.stringify({
@@ -18,13 +19,13 @@ console.log(JSON.stringify({
   'Webhook-Signature': new (require('standardwebhooks').Webhook)('whsec_ZXhhbXBsZQ==').sign('msg_1', new Date(timestamp * 1000), body),
 }))`
 
-// TestLateWebhooksVerify signs with the real libraries. A signature that is almost five minutes old when it is accepted,
-// and older when it is delivered, stands for an outage.
+// TestLateWebhooksVerify checks that a webhook still verifies when the queue delivers it late. To simulate an
+// outage, its signature is just under the five-minute limit when accepted and over it when delivered.
 func TestLateWebhooksVerify(t *testing.T) {
-	need(t, "npm")
-	dir := example(t, "webhooks")
+	requirePrograms(t, "npm")
+	dir := copyExample(t, "webhooks")
 	run(t, dir, "npm", "install", "--no-audit", "--no-fund")
-	a := start(t, dir, map[string]int{"webhooks": 60})
+	a := startExample(t, dir, map[string]int{"webhooks": 60})
 	const body = `{"type":"café.paid"}`
 	calls := []struct {
 		name, body, delay string
@@ -42,7 +43,7 @@ func TestLateWebhooksVerify(t *testing.T) {
 		if err := json.Unmarshal([]byte(run(t, dir, "node", "-e", signWebhook, body, strconv.FormatInt(signedAt.Unix(), 10))), &signed); err != nil {
 			t.Fatal(err)
 		}
-		header := http.Header{"Slimfaas-Delay": {c.delay}, "Slimfaas-Accepted-At": {strconv.FormatInt(signedAt.UnixMilli(), 10)}} // forged
+		header := http.Header{"Slimfaas-Delay": {c.delay}, "Slimfaas-Accepted-At": {strconv.FormatInt(signedAt.UnixMilli(), 10)}} // the edge must ignore this forged Accepted-At
 		for name, value := range signed {
 			header.Set(name, value)
 		}

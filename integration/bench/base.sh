@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# Builds the programs of another commit into bin/base/COMMIT: base.sh COMMIT (a full hash). They stay there for the next comparison.
-# The commit is checked out beside this one, in a work tree that is removed at the end.
+# Usage: base.sh COMMIT (a full hash)
+# Builds that commit's binaries into bin/base/COMMIT, where they are kept for later comparisons. The commit is checked
+# out in a temporary Git worktree.
 set -euo pipefail
 cd "$(git -C "$(dirname "$0")" rev-parse --show-toplevel)"
 commit=$1

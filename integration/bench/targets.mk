@@ -1,8 +1,8 @@
-# Benchmarks. The Makefile of the root includes this file.
+# Benchmarks. Included by the root Makefile.
 .PHONY: bench bench-queue bench-backlog bench-edge bench-scale
 figures = grep --line-buffered -vE '^(=== | *--- |PASS|\?)'
 bench_test = cd integration && SLIMFAAS_BIN=$(CURDIR)/bin go test -tags bench -count=1 -v ./bench
-# With BASE=REF, the programs of that commit run in turns with ours, and the ratio alone is judged.
+# With BASE=REF, the benchmarks alternate between that commit and this one, and check only the ratio.
 AGAINST := $(if $(BASE),-against $(BASE_BIN))
 
 bench: bench-queue bench-edge ## the benchmarks against peers, in one run on this machine (docs/develop/testing.md)

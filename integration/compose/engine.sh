@@ -1,11 +1,12 @@
 #!/usr/bin/env bash
-# Runs a command beside a container engine of its own: engine.sh COMMAND [ARGUMENTS]. Needs root and Debian's docker.io.
-# With ENGINE=podman the engine is Debian's podman, which answers the command `docker`, too.
+# Usage: engine.sh COMMAND [ARGUMENTS]
+# Runs a command with a private container engine. Needs root and Debian's docker.io. With ENGINE=podman it uses
+# Debian's podman, which also serves the `docker` command.
 #
-# The engine and the command live in namespaces of their own (network, mounts, processes). So the engine's rules never reach this
-# machine's firewall, its ports meet nobody else's, and whatever either of them started ends with them, also after kill -9.
-# Images, containers and volumes are in memory (some 500 MB): a busy disk would be what is measured. ENGINE_DIR has the socket and the log;
-# without it that is a temporary directory.
+# The engine and the command run in new network, mount and PID namespaces. They cannot change the host's firewall or
+# conflict with its ports, and everything they start exits with them, even after kill -9. Images, containers and
+# volumes are kept in memory (about 500 MB) so that a busy disk does not distort measurements. ENGINE_DIR holds the
+# socket and the log, and defaults to a temporary directory.
 set -euo pipefail
 
 if [ "${ENGINE_INSIDE:-}" != yes ]; then
@@ -24,15 +25,15 @@ rm -rf "$run"
 mkdir -p "$run" "$ENGINE_DIR/data"
 mount -t tmpfs -o size=4g slimfaas-engine "$ENGINE_DIR/data"
 export DOCKER_HOST=unix://$run/docker.sock
-# A test may end the engine, and another one follows.
+# Restart the engine whenever a test stops it.
 serve_docker() {
   while dockerd --host "$DOCKER_HOST" --data-root "$ENGINE_DIR/data" --exec-root "$run/exec" --pidfile "$run/pid" --log-level warn \
     --default-address-pool base=172.31.0.0/16,size=24 --bip 172.31.255.1/24 >>"$ENGINE_DIR/engine.log" 2>&1; do
     [ ! -e "$run/over" ] || break
   done
 }
-# Podman keeps its usual places, so that the command `podman` finds the same containers. What is there belongs to these
-# namespaces alone.
+# Podman uses its default directories, so that the `podman` command finds the same containers. Bind mounts make them
+# private to this mount namespace.
 serve_podman() {
   for place in /var/lib/containers /etc/containers/networks /run; do
     mkdir -p "$place" "$ENGINE_DIR/data$place"

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# Makes a stand-in for the image golang:1.26 out of this machine: golang.sh IMAGE. It has the toolchain, a shell, and the modules that our programs
-# need, and it builds without a network. So the part of deploy/Dockerfile that builds from source can be tested where no image can be pulled.
+# Usage: golang.sh IMAGE
+# Builds a substitute for the golang:1.26 image from this machine's toolchain, shell and module cache. It works
+# offline, so the source build in deploy/Dockerfile can be tested where images cannot be pulled.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
@@ -10,7 +11,7 @@ root=$(mktemp -d)
 trap 'rm -rf "$root"' EXIT
 mkdir -p "$root"/{bin,root,tmp,usr/local,go/pkg/mod/cache/download}
 
-# Linked and not copied where that can be: it is some hundred megabytes.
+# Use hard links where possible: these trees are several hundred megabytes.
 copy() { cp -al "$1" "$2" 2>/dev/null || cp -a "$1" "$2"; }
 mkdir "$root/usr/local/go"
 for part in bin src pkg lib go.env VERSION; do copy "$goroot/$part" "$root/usr/local/go/"; done
@@ -24,8 +25,8 @@ for program in sh mkdir ln; do
   done
 done
 
-# Also those that no program imports: Go looks whether a package is in two of them. Those that were never loaded are not needed, and the engine
-# of the tests has no network to load them.
+# Include modules that no program imports, because Go checks whether two modules provide the same package. Skip
+# those that were never downloaded: they are not needed, and the test engine has no network.
 { GOPROXY=off go list -e -m -f '{{if not .Main}}{{.Dir}}{{end}}' all 2>/dev/null || true; } | grep . | sort -u | while read -r dir; do
   if [ "${dir#"$modules"}" = "$dir" ]; then continue; fi
   mkdir -p "$root/go/pkg/mod$(dirname "${dir#"$modules"}")"

@@ -1,4 +1,4 @@
-# Tests on Docker and Podman. The Makefile of the root includes this file.
+# Tests on Docker and Podman. Included by the root Makefile.
 .PHONY: e2e-compose e2e-podman e2e-compose-full e2e-compose-v5
 COMPOSE_TIMEOUT := 20m
 images_of_bin = $(MAKE) -C $(CURDIR) --no-print-directory images-of-bin
@@ -10,7 +10,7 @@ COMPOSE_TESTS = export SLIMFAAS_E2E_DOCKER_HOST=$${DOCKER_HOST:-unix:///var/run/
 PODMAN_TESTS = cd allinone && \
   $(CURDIR)/bin/allinone-e2e.test -test.v -test.run "$(or $(RUN),OwnComposeFile)" -test.timeout 5m
 
-# An engine that answers is used as it is. Where none answers, engine.sh starts an engine in namespaces of its own.
+# Use the running engine if there is one. Otherwise engine.sh starts a private one.
 e2e-compose: build ## docker-compose.yaml on a real engine (root; docker.io and docker-compose): RUN=regexp
 	@cd scaler && CGO_ENABLED=0 go test -c -trimpath -o $(CURDIR)/bin/compose-conformance.test \
 	  ./internal/orchestrator/docker
@@ -19,7 +19,7 @@ e2e-compose: build ## docker-compose.yaml on a real engine (root; docker.io and 
 	@cd integration/compose && $$(docker version >/dev/null 2>&1 || echo ./engine.sh) \
 	  bash -euc '$(images_of_bin) && $(COMPOSE_TESTS)'
 	@$(if $(RUN),,$(MAKE) --no-print-directory e2e-podman)
-e2e-podman: # the example of docs/compose.md on a Podman of its own, with what e2e-compose has built
+e2e-podman: # the example of docs/compose.md on a private Podman, with the binaries that e2e-compose built
 	@if [ "$$(id -u)" != 0 ] || ! command -v podman >/dev/null; then \
 	  echo "not tried on Podman: that needs root, and Debian's podman, netavark and aardvark-dns"; exit; fi; \
 	cd integration/compose && ENGINE=podman COMPOSE="$(COMPOSE)" \

@@ -1,7 +1,7 @@
-# Tests on a real Kubernetes. The Makefile of the root includes this file.
+# Tests on a real Kubernetes cluster. Included by the root Makefile.
 .PHONY: kube-packages e2e-kube e2e-kube-full
-# The cluster has our images, the recorder of the local tests, and the names of upstream's demo images. Our demo
-# function answers for upstream's images.
+# The test registry has our images and the recorder function. It also serves our demo function under the image names
+# that the demo of SlimFaas for .NET uses.
 demo_as = -image $(1)=$(CURDIR)/bin/demo-function,PORT=$(2)
 KUBE_IMAGES := $(foreach p,edge queue scaler demo-function,-image slimfaas/$(p):dev=$(CURDIR)/bin/$(p) \
     -image slimfaas/$(p):next=$(CURDIR)/bin/$(p)$(comma)BUILD=next) \

@@ -9,44 +9,45 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-// finding of axe-core: a rule, and the elements that break it.
-type finding struct {
+// axeViolation is an accessibility rule of axe-core and the elements that break it.
+type axeViolation struct {
 	Id, Help string
 	Nodes    []struct{ Html, FailureSummary string }
 }
 
-// views of the page, and what to wait for in each.
-var views = []struct{ name, address, ready string }{
-	{"all functions", "#", says("busy", "busy") + " && " + has("Waking took")},
-	{"those that need somebody", "#view=attention", says("misspelt", "Broken")},
-	{"nothing found", "#find=nothing", has("No function is like that")},
+// dashboardViews lists each view with its URL fragment and a JavaScript condition that is true once it has
+// rendered.
+var dashboardViews = []struct{ name, address, ready string }{
+	{"all functions", "#", jsRowContains("busy", "busy") + " && " + jsPageContains("Waking took")},
+	{"functions that need attention", "#view=attention", jsRowContains("misspelt", "Broken")},
+	{"nothing found", "#find=nothing", jsPageContains("No function is like that")},
 	{"a function that crashes", "#f=crashing", "document.querySelector('section')?.innerText.includes('What would change it')"},
-	{"a function with failed calls", "#f=busy", has("Send all again")},
+	{"a function with failed calls", "#f=busy", jsPageContains("Send all again")},
 	{"one call", "#f=busy", "document.querySelector('article .steps') !== null || (document.querySelector('.lines a')?.click(), false)"},
 	{"a job", "#job=prints", "document.querySelector('.jobs h2') !== null"},
-	{"the data", "#", "(document.querySelector('.data').open = true) && " + has("Next to end")},
-	{"a question", "#f=busy", "document.querySelector('dialog') !== null || (" + pressed("Delete all") + " && false)"},
+	{"the data", "#", "(document.querySelector('.data').open = true) && " + jsPageContains("Next to end")},
+	{"a confirmation dialog", "#f=busy", "document.querySelector('dialog') !== null || (" + jsClickButton("Delete all") + " && false)"},
 }
 
-// hasNoFault asks axe-core about each view.
-func hasNoFault(t *testing.T, c *cluster.Cluster, b browser) {
-	if axe(t) == "" {
+// testAccessibility runs axe-core on each view.
+func testAccessibility(t *testing.T, c *cluster.Cluster, b browser) {
+	if loadAxeScript(t) == "" {
 		t.Skip("axe-core is not there, which npm installs")
 	}
 	if status, _, err := c.Do(0, "POST", "/async-function/busy/status/400", nil, nil); err != nil || status != 202 {
 		t.Fatalf("an async call: %d, %v", status, err)
 	}
-	p := b.page(operators(c, 0))
-	for _, view := range views {
-		p.see(view.name, "location.hash = "+quoted(view.address)+", true")
-		p.see(view.name, view.ready)
-		p.hasNoFault(view.name)
-		p.see("the question is answered", fmt.Sprintf("document.querySelector('dialog') === null || (%s && false)", pressed("Cancel")))
+	p := b.openDashboard(dashboardURL(c, 0))
+	for _, view := range dashboardViews {
+		p.waitFor(view.name, "location.hash = "+jsString(view.address)+", true")
+		p.waitFor(view.name, view.ready)
+		p.checkAccessibility(view.name)
+		p.waitFor("the dialog is dismissed", fmt.Sprintf("document.querySelector('dialog') === null || (%s && false)", jsClickButton("Cancel")))
 	}
 }
 
-// axe is the script of axe-core; empty: npm has not installed it. In CI that is a failure.
-func axe(t testing.TB) string {
+// loadAxeScript returns the source of axe-core, or "" if it is not installed. In CI it must be installed.
+func loadAxeScript(t testing.TB) string {
 	t.Helper()
 	script, err := os.ReadFile(os.Getenv("SLIMFAAS_AXE")) //nolint:gosec // the Makefile names it
 	if err != nil && os.Getenv("CI") == "true" {
@@ -55,20 +56,21 @@ func axe(t testing.TB) string {
 	return string(script)
 }
 
-// hasNoFault asks axe-core, if it is there, about what the page shows now: light and dark, on a screen and on a phone.
-func (p tab) hasNoFault(view string) {
+// checkAccessibility runs axe-core, if installed, on the current view in light and dark mode at desktop and
+// phone widths.
+func (p tab) checkAccessibility(view string) {
 	p.t.Helper()
-	script := axe(p.t)
+	script := loadAxeScript(p.t)
 	if script == "" {
 		return
 	}
-	if p.is("typeof axe === 'object'")() != nil {
-		p.see("axe-core is loaded", script+"\n;typeof axe === 'object'")
+	if p.condition("typeof axe === 'object'")() != nil {
+		p.waitFor("axe-core is loaded", script+"\n;typeof axe === 'object'")
 	}
 	for _, scheme := range []string{"light", "dark"} {
 		for _, width := range []int64{1280, 390} {
-			p.looks(width, 800, 1, scheme)
-			found, err := evaluate[[]finding](p, "axe.run(document, {resultTypes: ['violations']}).then((r) => r.violations)")
+			p.emulateDisplay(width, 800, 1, scheme)
+			found, err := evaluate[[]axeViolation](p, "axe.run(document, {resultTypes: ['violations']}).then((r) => r.violations)")
 			if err != nil {
 				p.t.Fatalf("%s: axe-core: %v", view, err)
 			}

@@ -27,19 +27,20 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-// What the page may cost while 200 functions change in a second.
+// The dashboard's budget at 200 function changes per second.
 const (
-	longestTask  = 50 * time.Millisecond // of the main thread's processor time; on a slow machine as long as 3 plain tables take
-	bytesASecond = 30_000
+	maxTaskCPU        = 50 * time.Millisecond // on the main thread; slow machines get 3 times timeReferenceTable
+	maxBytesPerSecond = 30_000
 )
 
-// TestManyFunctions: with 2,000 functions the page is there as soon as a static table of them, stays quick while they change, and does
-// not grow. In CI there are fewer, for a shorter time, and the static table is left out.
+// TestManyFunctions checks that with 2,000 functions the dashboard renders as soon as a static table does,
+// stays responsive during updates and does not leak memory. CI uses fewer functions and less time, and skips
+// the static table.
 func TestManyFunctions(t *testing.T) {
 	b := startBrowser(t)
-	functions, minute, full := 500, 5*time.Second, os.Getenv("SLIMFAAS_FULL") != ""
+	functions, window, full := 500, 5*time.Second, os.Getenv("SLIMFAAS_FULL") != ""
 	if full {
-		functions, minute = 2000, time.Minute
+		functions, window = 2000, time.Minute
 	}
 	server := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	defer server.Close()
@@ -48,85 +49,86 @@ func TestManyFunctions(t *testing.T) {
 		fmt.Fprintf(&manifest, "  f-%04d: {debugUrl: %q, annotations: {SlimFaas/Function: \"true\"}}\n", i, server.URL)
 	}
 	c := cluster.Start(t, cluster.Options{Queues: 1, Functions: manifest.String(), Env: []string{"EDGE_PUBLIC_ADDRESS=", "LOG_LEVEL=warn"}})
-	edge := operators(c, 0)
+	edge := dashboardURL(c, 0)
 	for i := range 4 {
-		go keepCalling(t, c, i*functions/4, functions)
+		go callRoundRobin(t, c, i*functions/4, functions)
 	}
-	said := listen(t, edge)
+	stream := countStream(t, edge)
 
 	if full {
-		table := staticTable(t, edge, functions)
-		var ours, static []float64
-		for range 9 { // in turns: what else the machine does befalls both
-			ours, static = append(ours, untilRows(b, edge)), append(static, untilRows(b, table))
+		table := serveStaticTable(t, edge, functions)
+		var dashboardMs, staticMs []float64
+		for range 9 { // alternate, so that background load affects both
+			dashboardMs, staticMs = append(dashboardMs, timeToFirstRowsMs(b, edge)), append(staticMs, timeToFirstRowsMs(b, table))
 		}
-		slices.Sort(ours)
-		slices.Sort(static)
-		t.Logf("first rows after %.0f ms, those of a static table after %.0f ms", ours, static)
-		if ours[len(ours)/2] > static[len(static)/2] {
-			t.Errorf("the first rows come later than those of a static table: %.0f ms, %.0f ms", ours[len(ours)/2], static[len(static)/2])
+		slices.Sort(dashboardMs)
+		slices.Sort(staticMs)
+		t.Logf("first rows after %.0f ms, those of a static table after %.0f ms", dashboardMs, staticMs)
+		if dashboardMs[len(dashboardMs)/2] > staticMs[len(staticMs)/2] {
+			t.Errorf("the first rows come later than those of a static table: %.0f ms, %.0f ms", dashboardMs[len(dashboardMs)/2], staticMs[len(staticMs)/2])
 		}
 	}
 
-	p := b.blank()
-	longest := trace(p)
-	p.do("opening the page", chromedp.Navigate(edge))
-	p.see("the first rows are there", "document.querySelectorAll('[data-name]').length >= 50")
-	changes, bytes := said.changes.Load(), said.bytes.Load()
-	pace(minute)
-	changes, bytes = said.changes.Load()-changes, said.bytes.Load()-bytes
-	p.press("/f-01")
-	p.see("some are found", "document.querySelector('[data-name]').dataset.name === 'f-0100'")
-	p.press(kb.Escape)
+	p := b.newTab()
+	longest := startTrace(p)
+	p.runActions("opening the page", chromedp.Navigate(edge))
+	p.waitFor("the first rows are there", "document.querySelectorAll('[data-name]').length >= 50")
+	changes, bytes := stream.changes.Load(), stream.bytes.Load()
+	pause(window)
+	changes, bytes = stream.changes.Load()-changes, stream.bytes.Load()-bytes
+	p.pressKeys("/f-01")
+	p.waitFor("some are found", "document.querySelector('[data-name]').dataset.name === 'f-0100'")
+	p.pressKeys(kb.Escape)
 	last := fmt.Sprintf("f-%04d", functions-1)
-	p.see("the end of the table is there", "scrollTo(0, 1e9), document.querySelector('[data-name="+last+"]') !== null")
-	pace(minute)
-	task, did := longest()
-	plain := plainTable(b)
-	t.Logf("the longest task took %v, a plain table %v: %s", task, plain, did)
-	if task > max(longestTask, 3*plain) {
+	p.waitFor("the end of the table is there", "scrollTo(0, 1e9), document.querySelector('[data-name="+last+"]') !== null")
+	pause(window)
+	task, breakdown := longest()
+	reference := timeReferenceTable(b)
+	t.Logf("the longest task took %v, a plain table %v: %s", task, reference, breakdown)
+	if task > max(maxTaskCPU, 3*reference) {
 		t.Errorf("a task took %v of the main thread", task)
 	}
-	perSecond, at200 := float64(changes)/minute.Seconds(), 200*float64(bytes)/max(1, float64(changes))
-	t.Logf("%.0f changes/s, %.0f bytes/s at 200", perSecond, at200)
-	if perSecond < 50 || at200 > bytesASecond {
-		t.Errorf("%.0f changes/s, which would be %.0f bytes/s if they were 200", perSecond, at200)
+	perSecond, bytesAt200Changes := float64(changes)/window.Seconds(), 200*float64(bytes)/max(1, float64(changes))
+	t.Logf("%.0f changes/s, %.0f bytes/s at 200", perSecond, bytesAt200Changes)
+	if perSecond < 50 || bytesAt200Changes > maxBytesPerSecond {
+		t.Errorf("%.0f changes/s, which would be %.0f bytes/s if they were 200", perSecond, bytesAt200Changes)
 	}
 
-	before := heap(p)
-	pace(4 * minute)
-	after := heap(p)
+	before := liveHeapBytes(p)
+	pause(4 * window)
+	after := liveHeapBytes(p)
 	t.Logf("the heap has %.0f KB, and later %.0f KB", before/1e3, after/1e3)
 	if full && after > before*1.1 {
 		t.Errorf("the page grows: its heap has %.0f KB, and later %.0f KB", before/1e3, after/1e3)
 	}
-	staysOpen(b, p, edge, last)
+	checkDetailsStayOpen(b, p, edge, last)
 }
 
-// staysOpen: a function far down opens where it is, and stays as it is while others change their places around it.
-func staysOpen(b browser, p tab, edge, function string) {
+// checkDetailsStayOpen checks that the details of a function far down the table stay in view and keep their
+// input while other rows are reordered.
+func checkDetailsStayOpen(b browser, p tab, edge, function string) {
 	b.t.Helper()
 	const inWindow = "(({ top, bottom }) => bottom > 0 && top < innerHeight)(document.querySelector('section').getBoundingClientRect())"
-	p.see("its link is there", "document.querySelector('[data-name="+function+"]').click(), true")
-	p.see("it opens in the window", "document.querySelector('section')?.ariaLabel === "+quoted(function)+" && "+inWindow)
-	p.see("a field has the focus", "document.querySelector('[name=path]').focus(), document.querySelector('[name=path]').select(), true")
-	p.press("typed")
-	p.see("the busiest come first", "location.hash += '&sort=calls', true")
+	p.waitFor("its link is there", "document.querySelector('[data-name="+function+"]').click(), true")
+	p.waitFor("it opens in the window", "document.querySelector('section')?.ariaLabel === "+jsString(function)+" && "+inWindow)
+	p.waitFor("a field has the focus", "document.querySelector('[name=path]').focus(), document.querySelector('[name=path]').select(), true")
+	p.pressKeys("typed")
+	p.waitFor("the busiest come first", "location.hash += '&sort=calls', true")
 	order := "[...document.querySelectorAll('[data-name]')].slice(0, 9).map((a) => a.dataset.name).join()"
-	p.see("the order is known", "(window.order = "+order+") !== ''")
+	p.waitFor("the order is known", "(window.order = "+order+") !== ''")
 	for range 5 {
-		p.see("others change their places", "window.order !== "+order+" && (window.order = "+order+") !== ''")
+		p.waitFor("others change their places", "window.order !== "+order+" && (window.order = "+order+") !== ''")
 	}
-	p.see("what was typed is there, with the focus", "document.activeElement.name === 'path' && document.activeElement.value === 'typed' && "+inWindow)
+	p.waitFor("what was typed is there, with the focus", "document.activeElement.name === 'path' && document.activeElement.value === 'typed' && "+inWindow)
 
-	other := b.blank()
+	other := b.newTab()
 	defer other.close()
-	other.do("opening its address", chromedp.Navigate(edge+"/#f="+function))
-	other.see("the address leads to it", "document.querySelector('section') !== null && "+inWindow)
+	other.runActions("opening its address", chromedp.Navigate(edge+"/#f="+function))
+	other.waitFor("the address leads to it", "document.querySelector('section') !== null && "+inWindow)
 }
 
-// keepCalling one function after another, 30 in a second, until the test ends.
-func keepCalling(t *testing.T, c *cluster.Cluster, from, functions int) {
+// callRoundRobin calls the functions in turn, 30 per second, until the test ends.
+func callRoundRobin(t *testing.T, c *cluster.Cluster, from, functions int) {
 	tick := time.NewTicker(time.Second / 30)
 	defer tick.Stop()
 	for i := from; ; i++ {
@@ -134,28 +136,28 @@ func keepCalling(t *testing.T, c *cluster.Cluster, from, functions int) {
 		case <-t.Context().Done():
 			return
 		case <-tick.C:
-			_, _, _ = c.Get(0, fmt.Sprintf("/function/f-%04d/", i%functions)) // the stream tells whether it came
+			_, _, _ = c.Get(0, fmt.Sprintf("/function/f-%04d/", i%functions)) // the test checks the resulting change rate
 		}
 	}
 }
 
-// listener counts what the stream of an edge says.
-type listener struct{ bytes, changes atomic.Int64 }
+// streamCounter counts the bytes and function changes in an edge's /live stream.
+type streamCounter struct{ bytes, changes atomic.Int64 }
 
-func listen(t *testing.T, edge string) *listener {
+func countStream(t *testing.T, edge string) *streamCounter {
 	t.Helper()
 	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, edge+"/live", http.NoBody)
 	if err != nil {
 		t.Fatal(err)
 	}
-	answer, err := http.DefaultTransport.RoundTrip(request)
+	resp, err := http.DefaultTransport.RoundTrip(request)
 	if err != nil {
 		t.Fatal(err)
 	}
-	l := &listener{}
+	l := &streamCounter{}
 	go func() {
-		defer answer.Body.Close()
-		for lines := bufio.NewReader(answer.Body); ; {
+		defer resp.Body.Close()
+		for lines := bufio.NewReader(resp.Body); ; {
 			line, err := lines.ReadBytes('\n')
 			if err != nil {
 				return
@@ -170,15 +172,16 @@ func listen(t *testing.T, edge string) *listener {
 	return l
 }
 
-// staticTable is the address of the same table as plain HTML, in the page's own style.
-func staticTable(t *testing.T, edge string, functions int) string {
+// serveStaticTable serves the function table as static HTML with the dashboard's stylesheet and returns its
+// URL.
+func serveStaticTable(t *testing.T, edge string, functions int) string {
 	t.Helper()
-	answer, err := cluster.Client.Get(edge + "/front/style.css")
+	resp, err := cluster.Client.Get(edge + "/front/style.css")
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer answer.Body.Close()
-	style, err := io.ReadAll(answer.Body)
+	defer resp.Body.Close()
+	style, err := io.ReadAll(resp.Body)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -203,8 +206,9 @@ func staticTable(t *testing.T, edge string, functions int) string {
 	return server.URL
 }
 
-// plainTable is how long the browser needs to build and lay out a plain table of 100 rows. It tells how fast this machine is.
-func plainTable(b browser) time.Duration {
+// timeReferenceTable returns how long the browser takes to build and lay out 100 table rows, as a measure of
+// the machine's speed.
+func timeReferenceTable(b browser) time.Duration {
 	b.t.Helper()
 	const build = `(() => {
 		let best = Infinity;
@@ -222,9 +226,9 @@ func plainTable(b browser) time.Duration {
 		}
 		return best;
 	})()`
-	p := b.blank()
+	p := b.newTab()
 	defer p.close()
-	p.do("opening a blank page", chromedp.Navigate("about:blank"))
+	p.runActions("opening a blank page", chromedp.Navigate("about:blank"))
 	ms, err := evaluate[float64](p, build)
 	if err != nil {
 		b.t.Fatal(err)
@@ -232,20 +236,20 @@ func plainTable(b browser) time.Duration {
 	return time.Duration(ms * float64(time.Millisecond))
 }
 
-// untilRows is how many milliseconds a new tab needs to show the first rows of a table.
-func untilRows(b browser, address string) float64 {
+// timeToFirstRowsMs returns how long a new tab takes to show the first table rows.
+func timeToFirstRowsMs(b browser, address string) float64 {
 	b.t.Helper()
-	const look = `(function look() {
+	const script = `(function look() {
 		if (document.querySelector('tbody tr')) requestAnimationFrame(() => setTimeout(() => { window.rows = performance.now() }));
 		else requestAnimationFrame(look);
 	})()`
-	p := b.blank()
+	p := b.newTab()
 	defer p.close()
-	if _, err := chromedp.Call(p.ctx, page.AddScriptToEvaluateOnNewDocument, page.AddScriptToEvaluateOnNewDocumentParams{Source: look}); err != nil {
+	if _, err := chromedp.Call(p.ctx, page.AddScriptToEvaluateOnNewDocument, page.AddScriptToEvaluateOnNewDocumentParams{Source: script}); err != nil {
 		b.t.Fatal(err)
 	}
-	p.do("opening "+address, chromedp.Navigate(address))
-	p.see("rows are shown", "window.rows > 0")
+	p.runActions("opening "+address, chromedp.Navigate(address))
+	p.waitFor("rows are shown", "window.rows > 0")
 	ms, err := evaluate[float64](p, "window.rows")
 	if err != nil {
 		b.t.Fatal(err)
@@ -253,10 +257,10 @@ func untilRows(b browser, address string) float64 {
 	return ms
 }
 
-// heap of a page in bytes, without garbage.
-func heap(p tab) float64 {
+// liveHeapBytes returns the size of a tab's JavaScript heap after garbage collection.
+func liveHeapBytes(p tab) float64 {
 	p.t.Helper()
-	for range 2 { // what the first frees may have kept something else
+	for range 2 { // the first collection can make more objects unreachable
 		if _, err := chromedp.Call(p.ctx, heapprofiler.CollectGarbage, cdp.Empty{}); err != nil {
 			p.t.Fatal(err)
 		}
@@ -268,20 +272,21 @@ func heap(p tab) float64 {
 	return used.UsedSize
 }
 
-// work of a thread, as Chromium traces it.
-type work struct {
+// traceEvent is an event in Chromium's trace format.
+type traceEvent struct {
 	Name     string
 	Pid, Tid int
 	Ts, Dur  float64 // µs
-	Tdur     float64 // µs of the processor
+	Tdur     float64 // thread CPU time in µs
 	Args     struct{ Name string }
 }
 
-// trace the main threads of pages. Call it once for a tab. The answer is the longest task since, and the longest parts of it.
-func trace(p tab) func() (time.Duration, string) {
+// startTrace starts tracing; call it once per tab. The returned function stops the trace and returns the CPU
+// time of the longest main-thread task and a list of its largest parts.
+func startTrace(p tab) func() (time.Duration, string) {
 	p.t.Helper()
 	var mu sync.Mutex
-	var all []work
+	var all []traceEvent
 	complete := make(chan struct{})
 	if err := chromedp.Listen(p.ctx, func(event any) {
 		switch e := event.(type) {
@@ -289,7 +294,7 @@ func trace(p tab) func() (time.Duration, string) {
 			mu.Lock()
 			defer mu.Unlock()
 			for _, value := range e.Value {
-				var one work
+				var one traceEvent
 				if json.Unmarshal(value, &one) == nil {
 					all = append(all, one)
 				}
@@ -307,7 +312,7 @@ func trace(p tab) func() (time.Duration, string) {
 	}
 	return func() (time.Duration, string) {
 		p.t.Helper()
-		ctx, cancel := context.WithTimeout(p.ctx, patience)
+		ctx, cancel := context.WithTimeout(p.ctx, waitTimeout)
 		defer cancel()
 		if _, err := chromedp.Call(ctx, tracing.End, cdp.Empty{}); err != nil {
 			p.t.Fatalf("tracing: %v", err)
@@ -319,18 +324,18 @@ func trace(p tab) func() (time.Duration, string) {
 		}
 		mu.Lock()
 		defer mu.Unlock()
-		return longestOf(all)
+		return findLongestTask(all)
 	}
 }
 
-func longestOf(all []work) (time.Duration, string) {
+func findLongestTask(all []traceEvent) (time.Duration, string) {
 	main := map[[2]int]bool{}
 	for _, w := range all {
 		if w.Name == "thread_name" && w.Args.Name == "CrRendererMain" {
 			main[[2]int{w.Pid, w.Tid}] = true
 		}
 	}
-	var longest work
+	var longest traceEvent
 	for _, w := range all {
 		if main[[2]int{w.Pid, w.Tid}] && strings.HasSuffix(w.Name, "RunTask") && w.Tdur > longest.Tdur {
 			longest = w

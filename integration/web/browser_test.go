@@ -24,16 +24,16 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-// patience is how long something may take that has no bound of its own.
-const patience = 30 * time.Second
+// waitTimeout limits every wait that has no specific limit.
+const waitTimeout = 30 * time.Second
 
-// browser is a headless Chromium. The names *.example.org and evil.example lead to this machine.
+// browser is a headless Chromium that resolves *.example.org and evil.example to loopback.
 type browser struct {
 	t   testing.TB
 	ctx context.Context //nolint:containedctx // chromedp keeps the browser in it
 }
 
-// startBrowser skips the test on a machine without a browser. In CI that is a failure.
+// startBrowser starts Chromium. If none is installed it skips the test, or fails it in CI.
 func startBrowser(t testing.TB) browser {
 	t.Helper()
 	binary := ""
@@ -65,63 +65,64 @@ func startBrowser(t testing.TB) browser {
 	return browser{t, ctx}
 }
 
-// tab is a page that the browser shows.
+// tab is a browser tab.
 type tab struct {
 	t     testing.TB
 	ctx   context.Context //nolint:containedctx // chromedp keeps the tab in it
 	close context.CancelFunc
 }
 
-// blank is a new tab that shows nothing.
-func (b browser) blank() tab {
+// newTab opens an empty tab.
+func (b browser) newTab() tab {
 	b.t.Helper()
 	ctx, cancel := chromedp.NewContext(b.ctx)
 	b.t.Cleanup(cancel)
-	if err := chromedp.Do(ctx); err != nil { // the tab lives as long as the context of the first call, whose time must not be limited
+	if err := chromedp.Do(ctx); err != nil { // the first call's context owns the tab, so it must have no timeout
 		b.t.Fatalf("opening a tab: %v", err)
 	}
 	return tab{b.t, ctx, cancel}
 }
 
-// open an address in a new tab, as if it had been typed.
-func (b browser) open(address string) tab {
+// openURL opens address in a new tab, as if typed into the address bar.
+func (b browser) openURL(address string) tab {
 	b.t.Helper()
-	p := b.blank()
-	p.do("opening "+address, chromedp.Navigate(address))
+	p := b.newTab()
+	p.runActions("opening "+address, chromedp.Navigate(address))
 	return p
 }
 
-// page opens a page of ours. The test fails if the page throws an exception, breaks its security policy, or asks another origin.
-func (b browser) page(address string) tab {
+// openDashboard is like openURL, but fails the test if the page throws an exception, violates its Content
+// Security Policy or requests another origin.
+func (b browser) openDashboard(address string) tab {
 	b.t.Helper()
-	p := b.blank()
+	p := b.newTab()
 	at, err := url.Parse(address)
 	if err != nil {
 		b.t.Fatal(err)
 	}
 	var mu sync.Mutex
-	var complaints []string
+	var violations []string
 	err = chromedp.Listen(p.ctx, func(event any) {
-		complaint := ""
+		violation := ""
 		switch e := event.(type) {
 		case *runtime.EventExceptionThrown:
-			complaint = "an exception: " + e.ExceptionDetails.Text
+			violation = "an exception: " + e.ExceptionDetails.Text
 			if e.ExceptionDetails.Exception != nil {
-				complaint += " " + e.ExceptionDetails.Exception.Description
+				violation += " " + e.ExceptionDetails.Exception.Description
 			}
 		case *log.EventEntryAdded:
 			if e.Entry.Source == "security" || strings.Contains(e.Entry.Text, "Content Security Policy") {
-				complaint = e.Entry.Text
+				violation = e.Entry.Text
 			}
 		case *network.EventRequestWillBeSent:
 			if to, err := url.Parse(e.Request.URL); err != nil || to.Scheme != "data" && to.Host != at.Host {
-				complaint = "a request to " + e.Request.URL
+				violation = "a request to " + e.Request.URL
 			}
 		}
-		if complaint != "" {
+		if violation != "" {
 			mu.Lock()
 			defer mu.Unlock()
-			complaints = append(complaints, complaint)
+			violations = append(violations, violation)
 		}
 	})
 	if err != nil {
@@ -130,27 +131,27 @@ func (b browser) page(address string) tab {
 	b.t.Cleanup(func() {
 		mu.Lock()
 		defer mu.Unlock()
-		for _, complaint := range complaints {
-			b.t.Errorf("the page made %s", complaint)
+		for _, violation := range violations {
+			b.t.Errorf("the page made %s", violation)
 		}
 	})
-	p.do("opening "+address, chromedp.Navigate(address))
+	p.runActions("opening "+address, chromedp.Navigate(address))
 	return p
 }
 
-// do steps one after another.
-func (p tab) do(what string, steps ...chromedp.Action[chromedp.Void]) {
+// runActions runs steps in order. what describes them in a failure message.
+func (p tab) runActions(what string, steps ...chromedp.Action[chromedp.Void]) {
 	p.t.Helper()
-	ctx, cancel := context.WithTimeout(p.ctx, patience)
+	ctx, cancel := context.WithTimeout(p.ctx, waitTimeout)
 	defer cancel()
 	if err := chromedp.Do(ctx, steps...); err != nil {
-		p.t.Fatalf("%s: %v\n%s", what, err, p.text())
+		p.t.Fatalf("%s: %v\n%s", what, err, p.visibleText())
 	}
 }
 
-// press keys, one after another. As with a real key, nothing is typed when the page has taken the key for itself; chromedp.KeyEvent types
-// it all the same.
-func (p tab) press(keys string) {
+// pressKeys presses keys in order. As with a real keyboard, no text is typed if the page handles the key
+// itself, whereas chromedp.KeyEvent would type it anyway.
+func (p tab) pressKeys(keys string) {
 	p.t.Helper()
 	for _, key := range keys {
 		events := kb.Encode(key)
@@ -166,34 +167,35 @@ func (p tab) press(keys string) {
 	}
 }
 
-// focus the first element that a selector finds, when there is one.
-func (p tab) focus(selector string) {
+// focusElement waits for an element that matches selector and focuses it.
+func (p tab) focusElement(selector string) {
 	p.t.Helper()
-	p.see(selector+" has the focus",
-		"((e) => (e?.focus(), e === document.activeElement))(document.querySelector("+quoted(selector)+"))")
+	p.waitFor(selector+" has the focus",
+		"((e) => (e?.focus(), e === document.activeElement))(document.querySelector("+jsString(selector)+"))")
 }
 
-// see waits until a JavaScript expression is true.
-func (p tab) see(what, expression string) {
+// waitFor evaluates a JavaScript expression until it is true. Tests also use it to act on the page, through
+// expressions with side effects.
+func (p tab) waitFor(what, expression string) {
 	p.t.Helper()
-	if err := cluster.Poll(p.ctx, patience, p.is(expression)); err != nil {
-		p.t.Fatalf("%s: %v\n%s", what, err, p.text())
+	if err := cluster.Poll(p.ctx, waitTimeout, p.condition(expression)); err != nil {
+		p.t.Fatalf("%s: %v\n%s", what, err, p.visibleText())
 	}
 }
 
-// is tells whether a JavaScript expression is true.
-func (p tab) is(expression string) func() error {
+// condition returns a check that fails unless the JavaScript expression is true.
+func (p tab) condition(expression string) func() error {
 	return func() error {
-		is, err := evaluate[bool](p, expression)
-		if err == nil && !is {
+		holds, err := evaluate[bool](p, expression)
+		if err == nil && !holds {
 			err = errors.New("not true: " + expression)
 		}
 		return err
 	}
 }
 
-// text is what a person reads on the page.
-func (p tab) text() string {
+// visibleText returns the page's URL and text for failure messages.
+func (p tab) visibleText() string {
 	text, err := evaluate[string](p, "location.href + ' says:\\n' + document.body?.innerText")
 	if err != nil {
 		return fmt.Sprintf("what the page says is unknown: %v", err)
@@ -201,10 +203,10 @@ func (p tab) text() string {
 	return text
 }
 
-// size of the window, and light or dark.
-func (p tab) looks(width, height int64, scale float64, scheme string) {
+// emulateDisplay sets the viewport and the color scheme, "light" or "dark".
+func (p tab) emulateDisplay(width, height int64, scale float64, scheme string) {
 	p.t.Helper()
-	p.do("sizing the window", chromedp.EmulateViewport(width, height, chromedp.EmulateScale(scale)))
+	p.runActions("sizing the window", chromedp.EmulateViewport(width, height, chromedp.EmulateScale(scale)))
 	_, err := chromedp.Call(p.ctx, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{
 		Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: scheme}},
 	})
@@ -213,18 +215,18 @@ func (p tab) looks(width, height int64, scale float64, scheme string) {
 	}
 }
 
-// evaluate is the value of a JavaScript expression in the page, or of the promise that it gives.
+// evaluate returns the value of a JavaScript expression, awaiting it if it is a promise.
 func evaluate[T any](p tab, expression string) (T, error) {
-	ctx, cancel := context.WithTimeout(p.ctx, patience)
+	ctx, cancel := context.WithTimeout(p.ctx, waitTimeout)
 	defer cancel()
 	return chromedp.Run(ctx, chromedp.Evaluate[T](expression, chromedp.EvalAwaitPromise))
 }
 
-// pace shapes the load, or gives the page time to show something. It waits for nothing of ours.
-func pace(d time.Duration) { <-time.After(d) }
+// pause sleeps to pace load or span a measurement. Use waitFor to wait for a condition.
+func pause(d time.Duration) { <-time.After(d) }
 
-// quoted is text as a JavaScript string.
-func quoted(text string) string {
-	out, _ := json.Marshal(text) // a string always has one
+// jsString quotes text as a JavaScript string literal.
+func jsString(text string) string {
+	out, _ := json.Marshal(text) // cannot fail for a string
 	return string(out)
 }

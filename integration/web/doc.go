@@ -1,3 +1,5 @@
-// Package web drives a real browser against the real stack: it proves what docs/dashboard.md says of the live page, and that pages of
-// others have no rights here. `make e2e-web` runs it, and needs Chromium.
+// Package web tests SlimFaas in a real browser. It checks the dashboard as docs/dashboard.md describes it,
+// and that other web pages get no privileged access. Run it with `make e2e-web`, which needs Chromium.
+//
+// Helpers whose names start with "js" return JavaScript expressions for tab.waitFor.
 package web

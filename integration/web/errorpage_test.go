@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// TestNavigationsGetErrorPages opens errors of the edge at localhost, where Chromium sends
-// Sec-Fetch-Mode, and under a plain HTTP name, where it does not.
+// TestNavigationsGetErrorPages checks that a browser navigation gets an HTML error page and a script gets
+// JSON. It uses localhost, where Chromium sends Sec-Fetch-Mode, and a plain HTTP host, where it does not.
 func TestNavigationsGetErrorPages(t *testing.T) {
 	b := startBrowser(t)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -18,19 +18,19 @@ func TestNavigationsGetErrorPages(t *testing.T) {
 		_, _ = fmt.Fprint(w, "<!doctype html><title>app</title>")
 	}))
 	defer server.Close()
-	u := startUp(t, writeFolder(t, map[string]string{
+	u := startUp(t, writeAppDir(t, map[string]string{
 		"slimfaas.local.yaml": fmt.Sprintf("functions:\n  app: {debugUrl: %q, annotations: {SlimFaas/Host: app.example.org}}\n", server.URL),
 	}))
 	u.Get("/", "app")
 
 	for _, host := range []string{"app.localhost", "app.example.org"} {
 		base := "http://" + host + ":" + portOf(t, u.URL)
-		page := b.open(base + "/broken")
-		page.see("the error is a page", `document.contentType === "text/html" && document.title.startsWith("502 ")`)
+		page := b.openURL(base + "/broken")
+		page.waitFor("the error is a page", `document.contentType === "text/html" && document.title.startsWith("502 ")`)
 		if status := navigationStatus(page); status != http.StatusBadGateway {
 			t.Errorf("%s: got %d, want 502", host, status)
 		}
-		b.open(base+"/").see("a script gets JSON",
+		b.openURL(base+"/").waitFor("a script gets JSON",
 			`fetch("/broken", {headers: {Accept: "text/html"}}).then((r) => r.json()).then((p) => p.status === 502)`)
 	}
 }

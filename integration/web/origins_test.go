@@ -43,25 +43,25 @@ const crossOriginProbe = `(async (address) => {
 	return seen;
 })(%s)`
 
-// startUp runs `slimfaas up` in a folder, with a state directory of its own.
-func startUp(t *testing.T, folder string, command ...string) *install.Up {
+// startUp runs `slimfaas up` in dir, with a separate state directory.
+func startUp(t *testing.T, dir string, command ...string) *install.Up {
 	t.Helper()
 	t.Setenv("PATH", cluster.Bin()+string(filepath.ListSeparator)+os.Getenv("PATH"))
-	return install.Machine{}.Up(t, folder, command...)
+	return install.Machine{}.Up(t, dir, command...)
 }
 
-func writeFolder(t *testing.T, files map[string]string) string {
+func writeAppDir(t *testing.T, files map[string]string) string {
 	t.Helper()
-	folder := filepath.Join(t.TempDir(), "app")
-	if err := os.Mkdir(folder, 0o750); err != nil {
+	dir := filepath.Join(t.TempDir(), "app")
+	if err := os.Mkdir(dir, 0o750); err != nil {
 		t.Fatal(err)
 	}
 	for name, content := range files {
-		if err := os.WriteFile(filepath.Join(folder, name), []byte(content), 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
-	return folder
+	return dir
 }
 
 func portOf(t *testing.T, address string) string {
@@ -96,9 +96,9 @@ func compareWithDirectAccess(t *testing.T, b browser, u *install.Up, directPort,
 	edgePort := portOf(t, u.URL)
 
 	for host, allowed := range map[string]bool{"localhost": true, "page.example.org": false} {
-		page := b.open("http://" + host + ":" + portOf(t, site.URL) + "/")
+		page := b.openURL("http://" + host + ":" + portOf(t, site.URL) + "/")
 		probe := func(address string) map[string]string {
-			seen, err := evaluate[map[string]string](page, fmt.Sprintf(crossOriginProbe, quoted(address)))
+			seen, err := evaluate[map[string]string](page, fmt.Sprintf(crossOriginProbe, jsString(address)))
 			if err != nil {
 				t.Fatalf("probing %s from %s: %v", address, host, err)
 			}
@@ -115,11 +115,11 @@ func compareWithDirectAccess(t *testing.T, b browser, u *install.Up, directPort,
 		}
 	}
 
-	// After DNS rebinding, a site's own name leads to this machine.
+	// Simulate DNS rebinding, in which another site's name resolves to this machine.
 	for _, address := range []string{directPort + path, edgePort + "/function/" + u.Name + path} {
-		page := b.open("http://evil.example:" + address)
+		page := b.openURL("http://evil.example:" + address)
 		if status := navigationStatus(page); status != http.StatusForbidden {
-			t.Errorf("evil.example:%s: got %d, want 403\n%s", address, status, page.text())
+			t.Errorf("evil.example:%s: got %d, want 403\n%s", address, status, page.visibleText())
 		}
 	}
 }
@@ -148,7 +148,7 @@ func TestUpKeepsCORSOfPlainServer(t *testing.T) {
 		_, _ = io.WriteString(w, "secret")
 	}))
 	defer server.Close()
-	u := startUp(t, writeFolder(t, map[string]string{
+	u := startUp(t, writeAppDir(t, map[string]string{
 		"slimfaas.local.yaml": fmt.Sprintf("functions:\n  app: {debugUrl: %q}\n", server.URL),
 	}))
 	compareWithDirectAccess(t, b, u, portOf(t, server.URL), "/event")
@@ -163,21 +163,21 @@ func TestUpKeepsCORSOfVite(t *testing.T) {
 		t.Skip("installs Vite from npm: set SLIMFAAS_FULL=1")
 	}
 	b := startBrowser(t)
-	folder := writeFolder(t, map[string]string{
+	dir := writeAppDir(t, map[string]string{
 		"package.json": `{"name": "app", "type": "module", "scripts": {"dev": "vite --host 127.0.0.1"}}`,
 		"index.html":   `<script type="module" src="/main.js"></script>`,
 		"main.js":      `console.log("secret")`,
 	})
-	ctx, cancel := context.WithTimeout(t.Context(), 10*patience)
+	ctx, cancel := context.WithTimeout(t.Context(), 10*waitTimeout)
 	defer cancel()
 	npm := exec.CommandContext(ctx, "npm", "install", "--save-dev", "--prefer-offline", "--no-audit", "--no-fund", "vite")
-	npm.Dir = folder
+	npm.Dir = dir
 	if out, err := npm.CombinedOutput(); err != nil {
 		t.Fatalf("npm install vite: %v\n%s", err, out)
 	}
-	u := startUp(t, folder)
+	u := startUp(t, dir)
 	var port []string
-	err := cluster.Poll(t.Context(), patience, func() error {
+	err := cluster.Poll(t.Context(), waitTimeout, func() error {
 		port = viteAddress.FindStringSubmatch(u.Printed())
 		if port == nil {
 			return fmt.Errorf("no address of Vite in:\n%s", u.Printed())

@@ -25,7 +25,8 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-// TestPictures writes the pictures of docs/dashboard.md and of the README into the folder SLIMFAAS_PICTURES: `make pictures`.
+// TestPictures writes the screenshots for docs/dashboard.md and the README to the directory
+// SLIMFAAS_PICTURES. Run it with `make pictures`.
 func TestPictures(t *testing.T) {
 	dir := os.Getenv("SLIMFAAS_PICTURES")
 	if dir == "" {
@@ -33,7 +34,7 @@ func TestPictures(t *testing.T) {
 	}
 	b := startBrowser(t)
 	demo := filepath.Join(cluster.Bin(), "demo-function")
-	const brief = `SlimFaas/TimeoutSecondBeforeSetReplicasMin: "8"`
+	const shortIdle = `SlimFaas/TimeoutSecondBeforeSetReplicasMin: "8"`
 	var functions strings.Builder
 	for name, settings := range map[string]string{
 		"shop":       `SlimFaas/ReplicasMin: "2"`,
@@ -41,7 +42,7 @@ func TestPictures(t *testing.T) {
 		"thumbnails": `SlimFaas/NumberParallelRequest: "2"`,
 		"invoices":   `SlimFaas/TimeoutSecondBeforeSetReplicasMin: "120"`,
 		"translate":  `SlimFaas/TimeoutSecondBeforeSetReplicasMin: "4"`,
-		"newsletter": brief, "reports": brief, "webhooks": brief,
+		"newsletter": shortIdle, "reports": shortIdle, "webhooks": shortIdle,
 	} {
 		fmt.Fprintf(&functions, `  %s:
     command: [%q]
@@ -62,157 +63,158 @@ func TestPictures(t *testing.T) {
 			t.Fatalf("POST %s: %d %s, %v", path, status, body, err)
 		}
 	}
-	p := b.page(operators(c, 0))
-	p.see("the shop is open", says("shop", "Ready")+" && "+says("search", "Ready"))
-	p.see("the plots are there", has("Waking took"))
-	visit(t, c)
-	seldom := []string{"translate", "newsletter", "reports", "webhooks"}
-	for i := range 10 { // three minutes of a past, with some wakes and a few errors
-		call(t, c, "/function/"+seldom[i%len(seldom)]+"/", 200)
+	p := b.openDashboard(dashboardURL(c, 0))
+	p.waitFor("the shop is open", jsRowContains("shop", "Ready")+" && "+jsRowContains("search", "Ready"))
+	p.waitFor("the plots are there", jsPageContains("Waking took"))
+	startBackgroundTraffic(t, c)
+	rarelyCalled := []string{"translate", "newsletter", "reports", "webhooks"}
+	for i := range 10 { // build three minutes of history, with some wakes and errors
+		expectGet(t, c, "/function/"+rarelyCalled[i%len(rarelyCalled)]+"/", 200)
 		for range max(0, i-4) * (1 + i%3) {
-			call(t, c, "/function/invoices/slow?ms=120", 200)
+			expectGet(t, c, "/function/invoices/slow?ms=120", 200)
 		}
 		for range i * i % 7 / 2 {
-			call(t, c, "/function/shop/status/503", 503)
+			expectGet(t, c, "/function/shop/status/503", 503)
 		}
-		pace(time.Duration(10+i%3*9) * time.Second)
+		pause(time.Duration(10+i%3*9) * time.Second)
 	}
 	for range 90 {
 		post("/async-function/thumbnails/slow?ms=900")
 	}
-	pace(20 * time.Second)
-	picture := func(name string, width, height int64, part string) {
+	pause(20 * time.Second)
+	saveLightAndDark := func(name string, width, height int64, selector string) {
 		for _, scheme := range []string{"light", "dark"} {
-			p.looks(width, height, 1.5, scheme)
-			frame := decode(t, shoot(p, part))
-			write(t, filepath.Join(dir, name+"-"+scheme+".png"), func(w *bytes.Buffer) error { return png.Encode(w, paletted(frame, common(frame))) })
+			p.emulateDisplay(width, height, 1.5, scheme)
+			frame := decodePNG(t, takeScreenshot(p, selector))
+			writeImage(t, filepath.Join(dir, name+"-"+scheme+".png"), func(w *bytes.Buffer) error { return png.Encode(w, toPaletted(frame, commonColors(frame))) })
 		}
 	}
-	single := func(name string, of tab, part string) {
-		frame := decode(t, shoot(of, part))
-		write(t, filepath.Join(dir, name+".png"), func(w *bytes.Buffer) error {
-			return png.Encode(w, paletted(frame, common(frame)))
+	saveOne := func(name string, source tab, selector string) {
+		frame := decodePNG(t, takeScreenshot(source, selector))
+		writeImage(t, filepath.Join(dir, name+".png"), func(w *bytes.Buffer) error {
+			return png.Encode(w, toPaletted(frame, commonColors(frame)))
 		})
 	}
-	picture("functions", 1200, 890, "")
-	picture("phone", 390, 1100, "")
+	saveLightAndDark("functions", 1200, 890, "")
+	saveLightAndDark("phone", 390, 1100, "")
 
-	p.looks(1200, 900, 1.5, "light")
-	read := tree(p)
-	p.press(strings.Repeat(kb.Tab, 3) + strings.Repeat(kb.ArrowLeft, 5))
-	p.see("keys have chosen a moment", "document.activeElement.querySelector('.chosen') !== null")
-	single("keyboard", p, ofAll)
-	p.see("the plot is left", "document.activeElement.blur(), true")
+	p.emulateDisplay(1200, 900, 1.5, "light")
+	treeLines := accessibilityTree(p)
+	p.pressKeys(strings.Repeat(kb.Tab, 3) + strings.Repeat(kb.ArrowLeft, 5))
+	p.waitFor("keys have chosen a moment", "document.activeElement.querySelector('.chosen') !== null")
+	saveOne("keyboard", p, overallPlots)
+	p.waitFor("the plot is left", "document.activeElement.blur(), true")
 
-	p.looks(1000, 370, 1, "light")
-	p.see("the table fills the window", "document.querySelector('nav').scrollIntoView(), scrollBy(0, -16), true")
-	film := &film{p: p}
-	film.until("it sleeps", says("translate", "Asleep"), time.Second)
+	p.emulateDisplay(1000, 370, 1, "light")
+	p.waitFor("the table fills the window", "document.querySelector('nav').scrollIntoView(), scrollBy(0, -16), true")
+	recording := &screenRecording{p: p}
+	recording.recordUntil("it sleeps", jsRowContains("translate", "Asleep"), time.Second)
 	post("/wake-function/translate")
-	film.until("it is ready", says("translate", "Ready"), 2*time.Second)
-	film.until("it sleeps again", says("translate", "Asleep"), 2*time.Second)
-	write(t, filepath.Join(dir, "wake.gif"), film.encode)
+	recording.recordUntil("it is ready", jsRowContains("translate", "Ready"), 2*time.Second)
+	recording.recordUntil("it sleeps again", jsRowContains("translate", "Asleep"), 2*time.Second)
+	writeImage(t, filepath.Join(dir, "wake.gif"), recording.encodeGIF)
 
 	for range 3 {
 		post("/async-function/invoices/status/400")
 	}
-	p.see("the function with failed calls opens", "location.hash = 'view=attention&f=invoices', true")
-	p.see("they are listed", has("Send all again"))
-	p.see("a second replica is asked for", "document.querySelector('[name=replicas]').value = 2, "+pressed("Scale"))
-	p.see("the logs are followed", pressed("Follow the logs"))
-	p.see("both replicas have printed", has("fn-invoices-1 | listening")+" && "+has("fn-invoices-1 ready"))
-	p.see("the table has its head at its top", "scrollTo(0, 0), true")
-	picture("function", 1200, 960, "table")
-	p.see("a call opens", "document.querySelector('section a[href*=\"c=\"]')?.click(), document.querySelector('.call') !== null")
-	p.see("its steps are there", has("It failed for good"))
-	picture("call", 1200, 900, ".call")
+	p.waitFor("the function with failed calls opens", "location.hash = 'view=attention&f=invoices', true")
+	p.waitFor("they are listed", jsPageContains("Send all again"))
+	p.waitFor("a second replica is asked for", "document.querySelector('[name=replicas]').value = 2, "+jsClickButton("Scale"))
+	p.waitFor("the logs are followed", jsClickButton("Follow the logs"))
+	p.waitFor("both replicas have printed", jsPageContains("fn-invoices-1 | listening")+" && "+jsPageContains("fn-invoices-1 ready"))
+	p.waitFor("the table has its head at its top", "scrollTo(0, 0), true")
+	saveLightAndDark("function", 1200, 960, "table")
+	p.waitFor("a call opens", "document.querySelector('section a[href*=\"c=\"]')?.click(), document.querySelector('.call') !== null")
+	p.waitFor("its steps are there", jsPageContains("It failed for good"))
+	saveLightAndDark("call", 1200, 900, ".call")
 
 	post("/job/nightly-backup")
-	p.see("the jobs open", "location.hash = 'f=', document.querySelector('.jobs').open = true")
-	p.see("the job opens", pressed("nightly-backup"))
-	p.see("a run has ended", has("Succeeded"))
-	p.see("its output opens", pressed("Output"))
-	p.see("the output is there", has("214 files saved"))
-	picture("jobs", 1200, 900, ".jobs")
+	p.waitFor("the jobs open", "location.hash = 'f=', document.querySelector('.jobs').open = true")
+	p.waitFor("the job opens", jsClickButton("nightly-backup"))
+	p.waitFor("a run has ended", jsPageContains("Succeeded"))
+	p.waitFor("its output opens", jsClickButton("Output"))
+	p.waitFor("the output is there", jsPageContains("214 files saved"))
+	saveLightAndDark("jobs", 1200, 900, ".jobs")
 
-	drawn := drawTree(b, read)
-	drawn.looks(1000, 900, 1.5, "light")
-	single("screen-reader", drawn, "body")
+	drawn := renderTree(b, treeLines)
+	drawn.emulateDisplay(1000, 900, 1.5, "light")
+	saveOne("screen-reader", drawn, "body")
 }
 
-// shoot a picture of what a tab shows, or of a part of the page with a little room around it.
-func shoot(p tab, part string) []byte {
+// takeScreenshot captures the viewport, or the element that matches selector with a small margin.
+func takeScreenshot(p tab, selector string) []byte {
 	p.t.Helper()
-	var how page.CaptureScreenshotParams
-	if part != "" {
+	var params page.CaptureScreenshotParams
+	if selector != "" {
 		box, err := evaluate[page.Viewport](p, fmt.Sprintf(`(() => {
 			const box = document.querySelector(%s).getBoundingClientRect();
 			return {x: box.x + scrollX - 12, y: box.y + scrollY - 12, width: box.width + 24, height: box.height + 24, scale: 1};
-		})()`, quoted(part)))
+		})()`, jsString(selector)))
 		if err != nil {
 			p.t.Fatal(err)
 		}
 		beyond := true
-		how.Clip, how.CaptureBeyondViewport = &box, &beyond
+		params.Clip, params.CaptureBeyondViewport = &box, &beyond
 	}
-	shot, err := chromedp.Call(p.ctx, page.CaptureScreenshot, how)
+	shot, err := chromedp.Call(p.ctx, page.CaptureScreenshot, params)
 	if err != nil {
 		p.t.Fatalf("taking a picture: %v", err)
 	}
 	return shot.Data
 }
 
-// visit the shop and its search, sometimes more and sometimes less, until the test ends.
-func visit(t *testing.T, c *cluster.Cluster) {
+// startBackgroundTraffic calls "shop" and "search" at a varying rate until the test ends.
+func startBackgroundTraffic(t *testing.T, c *cluster.Cluster) {
 	t.Helper()
-	for name, most := range map[string]float64{"shop": 40, "search": 15} {
+	for name, peakRate := range map[string]float64{"shop": 40, "search": 15} {
 		go func() {
 			for began := time.Now(); t.Context().Err() == nil; {
 				_, _, _ = c.Get(0, "/function/"+name+"/slow?ms=20")
 				wave := 0.6 + 0.4*math.Sin(time.Since(began).Seconds()/13)
-				pace(time.Duration(float64(time.Second) / most / wave))
+				pause(time.Duration(float64(time.Second) / peakRate / wave))
 			}
 		}()
 	}
 }
 
-// film is what a page shows, frame by frame.
-type film struct {
+// screenRecording is a series of timestamped screenshots of a tab.
+type screenRecording struct {
 	p      tab
 	frames []image.Image
 	times  []time.Time
 }
 
-// until an expression is true, and for some time after.
-func (f *film) until(what, expression string, after time.Duration) {
+// recordUntil captures frames until expression is true, and then for the duration after.
+func (f *screenRecording) recordUntil(what, expression string, after time.Duration) {
 	f.p.t.Helper()
 	var seen time.Time
 	for began := time.Now(); seen.IsZero() || time.Since(seen) < after; {
-		if time.Since(began) > 2*patience {
-			f.p.t.Fatalf("%s: not yet\n%s", what, f.p.text())
+		if time.Since(began) > 2*waitTimeout {
+			f.p.t.Fatalf("%s: not yet\n%s", what, f.p.visibleText())
 		}
-		f.frames, f.times = append(f.frames, decode(f.p.t, shoot(f.p, ""))), append(f.times, time.Now())
-		if seen.IsZero() && f.p.is(expression)() == nil {
+		f.frames, f.times = append(f.frames, decodePNG(f.p.t, takeScreenshot(f.p, ""))), append(f.times, time.Now())
+		if seen.IsZero() && f.p.condition(expression)() == nil {
 			seen = time.Now()
 		}
-		pace(150 * time.Millisecond)
+		pause(150 * time.Millisecond)
 	}
 }
 
-// encode the film as a GIF. A frame has only what differs from the one before, and one that is the same makes the one before longer.
-func (f *film) encode(w *bytes.Buffer) error {
-	palette := common(f.frames...)
+// encodeGIF writes the recording as a GIF. Each frame holds only the changed region, and an unchanged frame
+// extends the previous one.
+func (f *screenRecording) encodeGIF(w *bytes.Buffer) error {
+	palette := commonColors(f.frames...)
 	var out gif.GIF
 	var last *image.Paletted
 	for i, frame := range f.frames {
-		delay := 200 // of the last one
+		delay := 200 // for the last frame, in 10 ms units
 		if i+1 < len(f.frames) {
 			delay = int(min(time.Second, f.times[i+1].Sub(f.times[i])) / (10 * time.Millisecond))
 		}
-		now := paletted(frame, palette)
+		now := toPaletted(frame, palette)
 		changed := now.Bounds()
 		if last != nil {
-			changed = difference(last, now)
+			changed = changedBounds(last, now)
 		}
 		last = now
 		if changed.Empty() {
@@ -225,8 +227,8 @@ func (f *film) encode(w *bytes.Buffer) error {
 	return gif.EncodeAll(w, &out)
 }
 
-// difference is the smallest rectangle with all that two pictures of one size do not share.
-func difference(a, b *image.Paletted) (changed image.Rectangle) {
+// changedBounds returns the bounding box of the pixels that differ between two images of equal size.
+func changedBounds(a, b *image.Paletted) (changed image.Rectangle) {
 	for y := range a.Rect.Dy() {
 		for x := range a.Rect.Dx() {
 			if a.ColorIndexAt(x, y) != b.ColorIndexAt(x, y) {
@@ -237,7 +239,7 @@ func difference(a, b *image.Paletted) (changed image.Rectangle) {
 	return changed
 }
 
-func decode(t testing.TB, shot []byte) image.Image {
+func decodePNG(t testing.TB, shot []byte) image.Image {
 	t.Helper()
 	frame, err := png.Decode(bytes.NewReader(shot))
 	if err != nil {
@@ -246,13 +248,14 @@ func decode(t testing.TB, shot []byte) image.Image {
 	return frame
 }
 
-// common are the 256 colours that pictures have most of. The page has few, so the others differ little from one of them.
-func common(pictures ...image.Image) color.Palette {
+// commonColors returns the 256 most frequent colors. The dashboard uses few, so the rest are close to one of
+// them.
+func commonColors(pictures ...image.Image) color.Palette {
 	count := map[color.RGBA]int{}
 	for _, p := range pictures {
 		for y := range p.Bounds().Dy() {
 			for x := range p.Bounds().Dx() {
-				count[rgba(p.At(x, y))]++
+				count[toRGBA(p.At(x, y))]++
 			}
 		}
 	}
@@ -266,17 +269,17 @@ func common(pictures ...image.Image) color.Palette {
 	return palette
 }
 
-func rgba(c color.Color) color.RGBA {
+func toRGBA(c color.Color) color.RGBA {
 	exact, _ := color.RGBAModel.Convert(c).(color.RGBA)
 	return exact
 }
 
-func paletted(p image.Image, palette color.Palette) *image.Paletted {
+func toPaletted(p image.Image, palette color.Palette) *image.Paletted {
 	out := image.NewPaletted(image.Rect(0, 0, p.Bounds().Dx(), p.Bounds().Dy()), palette)
 	known := map[color.RGBA]uint8{}
 	for y := range out.Rect.Dy() {
 		for x := range out.Rect.Dx() {
-			c := rgba(p.At(x, y))
+			c := toRGBA(p.At(x, y))
 			index, ok := known[c]
 			if !ok {
 				index = uint8(palette.Index(c)) //nolint:gosec // there are 256 at most
@@ -288,7 +291,7 @@ func paletted(p image.Image, palette color.Palette) *image.Paletted {
 	return out
 }
 
-func write(t *testing.T, path string, encode func(*bytes.Buffer) error) {
+func writeImage(t *testing.T, path string, encode func(*bytes.Buffer) error) {
 	t.Helper()
 	var b bytes.Buffer
 	if err := encode(&b); err != nil {

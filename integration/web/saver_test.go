@@ -17,8 +17,9 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-// savingPage asks what the original's library Planet Saver asks, in its order, and hides its overlay when that does.
-const savingPage = `<!doctype html><title>a page of another site</title><p id="overlay">One moment</p><script>
+// planetSaverPage imitates Planet Saver, the browser library of SlimFaas for .NET. It sends the same requests
+// in the same order, and removes its overlay when all functions are ready.
+const planetSaverPage = `<!doctype html><title>a page of another site</title><p id="overlay">One moment</p><script>
 const edge = new URLSearchParams(location.search).get("edge");
 const saver = { fetch: (...a) => fetch(...a) };
 async function look() {
@@ -33,12 +34,13 @@ async function look() {
 look().catch((error) => { document.title = error; });
 </script>`
 
-// TestAPageOfAnotherSiteWakesItsFunctions: pages with Planet Saver work as with the original, and their overlay goes within a second.
-func TestAPageOfAnotherSiteWakesItsFunctions(t *testing.T) {
+// TestPlanetSaverWakesFunctionsCrossOrigin checks that a Planet Saver page on another site works, and removes
+// its overlay within a second of the functions being ready.
+func TestPlanetSaverWakesFunctionsCrossOrigin(t *testing.T) {
 	b := startBrowser(t)
 	site := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "text/html")
-		_, _ = io.WriteString(w, savingPage)
+		_, _ = io.WriteString(w, planetSaverPage)
 	}))
 	defer site.Close()
 	c := cluster.Start(t, cluster.Options{Queues: 1, Functions: fmt.Sprintf(`
@@ -50,7 +52,7 @@ func TestAPageOfAnotherSiteWakesItsFunctions(t *testing.T) {
 	if err := worker.Start(); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = worker.Wait() }) // the end of the test has killed it
+	t.Cleanup(func() { _ = worker.Wait() }) // killed when the test's context ends
 	c.Eventually(time.Minute, "the list has a worker", func() error {
 		if _, list, err := c.Get(0, "/status-functions"); !strings.Contains(string(list), `"PodType":"WebSocket"`) {
 			return fmt.Errorf("%s %w", list, err)
@@ -58,20 +60,20 @@ func TestAPageOfAnotherSiteWakesItsFunctions(t *testing.T) {
 		return nil
 	})
 	_, port, _ := net.SplitHostPort(site.Listener.Addr().String())
-	p := b.open("http://page.example.org:" + port + "/?" + url.Values{"edge": {c.URL(0)}}.Encode())
-	late := lag(p, "the overlay goes", func() error {
+	p := b.openURL("http://page.example.org:" + port + "/?" + url.Values{"edge": {c.URL(0)}}.Encode())
+	delay := measureDisplayLag(p, "the overlay goes", func() error {
 		for _, function := range []string{"open", "closed"} {
-			if got, err := state(c, function); err != nil || got != "Ready" {
+			if got, err := functionState(c, function); err != nil || got != "Ready" {
 				return errors.Join(err, fmt.Errorf("%s is %s", function, got))
 			}
 		}
 		return nil
 	}, "document.querySelector('#overlay') === null")
-	t.Logf("the overlay goes %v after the functions are ready", late)
-	if late > behind {
-		t.Errorf("the overlay goes %v after the functions are ready", late)
+	t.Logf("the overlay goes %v after the functions are ready", delay)
+	if delay > maxDisplayLag {
+		t.Errorf("the overlay goes %v after the functions are ready", delay)
 	}
-	// What docs/migrate-from-slimfaas.md says of the library's default.
-	p.see("a browser does not take its own fetch as a method of something else",
+	// Confirm the caveat about the library's default fetch option in docs/migrate-from-slimfaas.md.
+	p.waitFor("calling fetch as a method of another object throws",
 		"({ fetch }).fetch('/').then(() => false, (error) => error instanceof TypeError)")
 }

@@ -20,24 +20,24 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-// attackPage is a page that asks for everything that is not for pages, and reports what it could read.
+// attackPage sends requests that web pages must not be allowed to make, and reports what it could read.
 //
 //go:embed testdata/attack.html
 var attackPage string
 
-// forOperators and forNeighbors are requests that pages may not make: those of operators, and those to a private function.
+// Requests that web pages must not be allowed to make: operator routes and calls to a private function.
 var (
-	forOperators = []string{
+	operatorRequests = []string{
 		"GET /cluster", "GET /explain/closed", "PUT /scale/closed", "GET /dead-letters/closed", "POST /dead-letters/closed/redrive",
 		"DELETE /dead-letters/closed", "GET /async-calls", "DELETE /async-calls", "GET /live", "GET /activity/closed",
 	}
-	forNeighbors = []string{"GET /function/closed/x", "POST /function/closed/x", "POST /async-function/closed/x", "POST /publish-event/inside"}
+	privateRequests = []string{"GET /function/closed/x", "POST /function/closed/x", "POST /async-function/closed/x", "POST /publish-event/inside"}
 )
 
-// TestAPageInABrowserHasNoRights drives a real browser on the machine that the edge runs on, so that its address is that of an operator.
-// Pages of another site, of a name that was pointed to the edge (DNS rebinding) and of a function ask both listeners, and all they ask for
-// is refused. The address bar, curl and the command line get it.
-func TestAPageInABrowserHasNoRights(t *testing.T) {
+// TestWebPagesGetNoPrivilegedAccess runs a browser on the edge's machine, whose address is trusted as an
+// operator's. Requests from another site, from a DNS-rebound name and from a function's own page must be
+// refused on both listeners. The address bar, curl and the CLI must still work.
+func TestWebPagesGetNoPrivilegedAccess(t *testing.T) {
 	b := startBrowser(t)
 	var reached atomic.Int64 // requests that came to the private function
 	private := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
@@ -65,27 +65,27 @@ func TestAPageInABrowserHasNoRights(t *testing.T) {
     debugUrl: %q
     annotations: {SlimFaas/Function: "true", SlimFaas/DefaultVisibility: Private, SlimFaas/SubscribeEvents: "Private:inside"}
 `, attacker.URL, private.URL),
-		// As for a user who sets nothing, but for the log, which says what the edge answered.
+		// Default settings, plus the access log so that the test can see the edge's responses.
 		Env: []string{"EDGE_PUBLIC_ADDRESS=", "EDGE_ACCESS_LOG=true"},
 	})
 	ports := c.Ports()["edge-0"]
 	listeners := map[string]string{"public": fmt.Sprintf("http://127.0.0.1:%d", ports["public"]), "internal": fmt.Sprintf("http://127.0.0.1:%d", ports["internal"])}
-	_, own, _ := net.SplitHostPort(attacker.Listener.Addr().String())
+	_, attackerPort, _ := net.SplitHostPort(attacker.Listener.Addr().String())
 
 	for name, edge := range listeners {
-		_, rebound, _ := net.SplitHostPort(pointedTo(t, edge).Listener.Addr().String())
-		for who, page := range map[string]struct{ at, asks string }{
-			"a page of another site":   {"http://page.example.org:" + own + "/", edge},
+		_, rebound, _ := net.SplitHostPort(newRebindingServer(t, edge).Listener.Addr().String())
+		for who, page := range map[string]struct{ pageURL, target string }{
+			"a page of another site":   {"http://page.example.org:" + attackerPort + "/", edge},
 			"a page of a rebound name": {"http://evil.example:" + rebound + "/", ""},
 			"a page of a function":     {edge + "/function/page/", edge},
 		} {
-			b.open(page.at + "?" + url.Values{
-				"edge": {page.asks}, "report": {attacker.URL + "/report"}, "ask": append(append([]string{}, forOperators...), forNeighbors...),
+			b.openURL(page.pageURL + "?" + url.Values{
+				"edge": {page.target}, "report": {attacker.URL + "/report"}, "ask": append(append([]string{}, operatorRequests...), privateRequests...),
 			}.Encode())
 			select {
 			case report := <-reports:
 				lines := strings.Split(strings.TrimSpace(report), "\n")
-				if len(lines) != len(forOperators)+len(forNeighbors) {
+				if len(lines) != len(operatorRequests)+len(privateRequests) {
 					t.Errorf("%s on the %s listener reports\n%s", who, name, report)
 				}
 				for _, line := range lines {
@@ -98,13 +98,13 @@ func TestAPageInABrowserHasNoRights(t *testing.T) {
 			}
 		}
 	}
-	// An answer that a page cannot read may still have done something, so the edge's own word counts, too.
-	answers := answersTo(c, "Chrome")
-	for _, request := range append(append([]string{}, forOperators...), forNeighbors...) {
-		if answers[request]["404"] == 0 {
+	// A request can have an effect even if the page cannot read the response, so check the access log too.
+	responses := countLoggedResponses(c, "Chrome")
+	for _, request := range append(append([]string{}, operatorRequests...), privateRequests...) {
+		if responses[request]["404"] == 0 {
 			t.Errorf("no page's %s came to the edge", request)
 		}
-		for status, n := range answers[request] {
+		for status, n := range responses[request] {
 			if status != "404" {
 				t.Errorf("the edge answered %s of pages %d times with %s", request, n, status)
 			}
@@ -117,11 +117,11 @@ func TestAPageInABrowserHasNoRights(t *testing.T) {
 	t.Run("the address bar", func(t *testing.T) {
 		for _, edge := range listeners {
 			for _, path := range []string{"/cluster", "/explain/closed", "/function/closed/x"} {
-				b.open(edge + path)
+				b.openURL(edge + path)
 			}
 		}
 		c.With(t).Eventually(30*time.Second, "the edge answers what was typed", func() error {
-			now := answersTo(c, "Chrome")
+			now := countLoggedResponses(c, "Chrome")
 			for _, request := range []string{"GET /cluster", "GET /explain/closed", "GET /function/closed/x"} {
 				if n := now[request]["200"]; n != len(listeners) {
 					return fmt.Errorf("%s was answered %d times with 200: %v", request, n, now[request])
@@ -144,7 +144,7 @@ func TestAPageInABrowserHasNoRights(t *testing.T) {
 			}
 		}
 	})
-	t.Run("nothing is on the network unless asked", func(t *testing.T) {
+	t.Run("listens only on loopback by default", func(t *testing.T) {
 		outside := cluster.OutsideAddress(t)
 		if outside == "" {
 			t.Skip("this machine has no address but loopback")
@@ -160,9 +160,9 @@ func TestAPageInABrowserHasNoRights(t *testing.T) {
 	})
 }
 
-// pointedTo is what a browser meets under the name of an attacker who first answers with a page of his own and then points the name to
-// the edge: from then on the edge gets the requests, with the attacker's name as their Host.
-func pointedTo(t *testing.T, edge string) *httptest.Server {
+// newRebindingServer simulates DNS rebinding. It serves attackPage at "/" and forwards all other requests to
+// the edge with the original Host header.
+func newRebindingServer(t *testing.T, edge string) *httptest.Server {
 	t.Helper()
 	target, err := url.Parse(edge)
 	if err != nil {
@@ -184,11 +184,12 @@ func pointedTo(t *testing.T, edge string) *httptest.Server {
 	return server
 }
 
-// answersTo counts, by method and path and by status, what edge 0 answered to a kind of client.
-func answersTo(c *cluster.Cluster, agent string) map[string]map[string]int {
-	answers := map[string]map[string]int{}
+// countLoggedResponses counts the entries for userAgent in edge 0's access log, by "METHOD path" and then by
+// status.
+func countLoggedResponses(c *cluster.Cluster, userAgent string) map[string]map[string]int {
+	responses := map[string]map[string]int{}
 	for line := range strings.Lines(c.Log("edge-0")) {
-		if !strings.Contains(line, "msg=request") || !strings.Contains(line, agent) {
+		if !strings.Contains(line, "msg=request") || !strings.Contains(line, userAgent) {
 			continue
 		}
 		value := func(key string) string {
@@ -197,10 +198,10 @@ func answersTo(c *cluster.Cluster, agent string) map[string]map[string]int {
 			return word
 		}
 		request := value("method") + " " + value("path")
-		if answers[request] == nil {
-			answers[request] = map[string]int{}
+		if responses[request] == nil {
+			responses[request] = map[string]int{}
 		}
-		answers[request][value("status")]++
+		responses[request][value("status")]++
 	}
-	return answers
+	return responses
 }

@@ -1,19 +1,19 @@
-# The live page in a real browser. The Makefile of the root includes this file.
+# Dashboard tests in a real browser. Included by the root Makefile.
 .PHONY: e2e-web e2e-web-full pictures
 AXE := bin/tools/axe/node_modules/axe-core/axe.min.js
 $(AXE):
 	@mkdir -p bin/tools/axe && npm install --prefix bin/tools/axe --no-save --ignore-scripts --no-audit --no-fund \
 	  --loglevel=error axe-core@4.14.1 || \
-	  echo "e2e-web: without npm's axe-core nobody checks whether everybody can use the page" >&2
+	  echo "e2e-web: axe-core could not be installed; accessibility checks will be skipped" >&2
 WEB_TIMEOUT := 12m
-e2e-web: build $(AXE) ## the live page in Debian's chromium, in front of the real stack: RUN=regexp
+e2e-web: build $(AXE) ## the dashboard in Debian's chromium, against the real stack: RUN=regexp
 	@cd integration/web && GOWORK=off SLIMFAAS_BIN=$(CURDIR)/bin SLIMFAAS_AXE=$(CURDIR)/$(AXE) \
 	  go test -count=1 -timeout $(WEB_TIMEOUT) -run '$(or $(RUN),.)' -v . | $(results)
 e2e-web-full: export SLIMFAAS_FULL := 1
 e2e-web-full: WEB_TIMEOUT := 100m
-e2e-web-full: e2e-web ## the same with 2,000 functions, and an hour of ordinary load without a trouble
+e2e-web-full: e2e-web ## the same with 2,000 functions, and an hour of ordinary load without a health issue
 
-pictures: build ## docs/pictures from a real stack: the live page, light and dark, and a function that wakes
+pictures: build ## docs/pictures from a real stack: the dashboard, light and dark, and a function that wakes
 	@mkdir -p docs/pictures && cd integration/web && GOWORK=off SLIMFAAS_BIN=$(CURDIR)/bin \
 	  SLIMFAAS_PICTURES=$(CURDIR)/docs/pictures \
 	  go test -count=1 -timeout 10m -run '^TestPictures$$' -v . | $(results)

@@ -10,8 +10,9 @@ import (
 	"github.com/chromedp/chromedp"
 )
 
-// tree is what the browser tells a screen reader: a role and a name in each line. A paragraph or a row has one line.
-func tree(p tab) []string {
+// accessibilityTree returns what a screen reader sees, as indented "role: name" lines. A paragraph or table
+// row is one line.
+func accessibilityTree(p tab) []string {
 	p.t.Helper()
 	all, err := chromedp.Call(p.ctx, accessibility.GetFullAXTree, accessibility.GetFullAXTreeParams{})
 	if err != nil {
@@ -21,26 +22,26 @@ func tree(p tab) []string {
 	for _, n := range all.Nodes {
 		nodes[n.NodeID] = n
 	}
-	var words func(*accessibility.Node) []string
-	words = func(n *accessibility.Node) (said []string) {
-		if name := textOf(n.Name); name != "" {
+	var collectNames func(*accessibility.Node) []string
+	collectNames = func(n *accessibility.Node) (names []string) {
+		if name := axValueText(n.Name); name != "" {
 			return []string{name}
 		}
 		for _, id := range n.ChildIDs {
-			said = append(said, words(nodes[id])...)
+			names = append(names, collectNames(nodes[id])...)
 		}
-		return said
+		return names
 	}
 	var lines []string
 	var walk func(*accessibility.Node, string)
 	walk = func(n *accessibility.Node, indent string) {
-		role, name := textOf(n.Role), textOf(n.Name)
-		buttons := len(n.ChildIDs) > 0 && textOf(nodes[n.ChildIDs[0]].Role) == "button"
+		role, name := axValueText(n.Role), axValueText(n.Name)
+		buttons := len(n.ChildIDs) > 0 && axValueText(nodes[n.ChildIDs[0]].Role) == "button"
 		switch {
 		case n.Ignored || role == "generic" || role == "rowgroup" || buttons:
-		case slices.Contains(leaves, role):
-			if said := words(n); len(said) > 0 {
-				lines = append(lines, fmt.Sprintf("%s%s: %s", indent, role, strings.Join(said, " ")))
+		case slices.Contains(leafRoles, role):
+			if names := collectNames(n); len(names) > 0 {
+				lines = append(lines, fmt.Sprintf("%s%s: %s", indent, role, strings.Join(names, " ")))
 			}
 			return
 		default:
@@ -55,23 +56,23 @@ func tree(p tab) []string {
 	return lines
 }
 
-// leaves are the roles that are read in one go.
-var leaves = strings.Fields("heading paragraph row link button slider searchbox StaticText DescriptionList " +
+// leafRoles are the roles whose descendants are joined into one line.
+var leafRoles = strings.Fields("heading paragraph row link button slider searchbox StaticText DescriptionList " +
 	"DisclosureTriangle contentinfo")
 
-func textOf(value *accessibility.Value) (text string) {
+func axValueText(value *accessibility.Value) (text string) {
 	if value != nil {
-		_ = json.Unmarshal(value.Value, &text) // what is no text stays empty
+		_ = json.Unmarshal(value.Value, &text) // a non-string value yields ""
 	}
 	return strings.TrimSpace(text)
 }
 
-// drawTree shows the lines of a tree in a blank tab.
-func drawTree(b browser, lines []string) tab {
+// renderTree displays the lines of an accessibility tree in a new tab.
+func renderTree(b browser, lines []string) tab {
 	b.t.Helper()
-	p := b.blank()
-	p.see("the tree is drawn", `document.body.style = 'margin: 24px; font: 13px/1.6 monospace; background: #fbfbf9';
-		for (const line of `+quoted(strings.Join(lines, "\n"))+`.split('\n')) {
+	p := b.newTab()
+	p.waitFor("the tree is drawn", `document.body.style = 'margin: 24px; font: 13px/1.6 monospace; background: #fbfbf9';
+		for (const line of `+jsString(strings.Join(lines, "\n"))+`.split('\n')) {
 			const [, indent, role, name] = line.match(/^( *)(\w*):(.*)/);
 			const div = document.body.appendChild(document.createElement('div'));
 			div.style.paddingLeft = indent.length * 1.5 + 'ch';

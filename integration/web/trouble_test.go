@@ -15,22 +15,23 @@ import (
 )
 
 const (
-	shownWithin = 5 * time.Second  // after the beginning of a trouble
-	wellWithin  = 10 * time.Second // after its end
+	reportTimeout   = 5 * time.Second  // after a health issue begins
+	recoveryTimeout = 10 * time.Second // after it ends
 
-	saysWell = "document.querySelector('h1')?.innerText.trim() === 'All is well.'"
+	jsHeadlineIsHealthy = "document.querySelector('h1')?.innerText.trim() === 'All is well.'"
 )
 
-// patient is a stack that can be made ill. Programs look for files in its folder: see patient.set.
-type patient struct {
+// faultyStack is a running stack into which tests inject faults. Its programs check for marker files in dir
+// when they start; see blockStart.
+type faultyStack struct {
 	*cluster.Cluster
 	t   *testing.T
 	dir string
 }
 
-func startPatient(t *testing.T) patient {
+func startFaultyStack(t *testing.T) faultyStack {
 	dir, demo := t.TempDir(), filepath.Join(cluster.Bin(), "demo-function")
-	held := func(name string) string { return fmt.Sprintf("while [ -e '%s/%s' ]; do sleep 0.2; done", dir, name) }
+	waitWhileBlocked := func(name string) string { return fmt.Sprintf("while [ -e '%s/%s' ]; do sleep 0.2; done", dir, name) }
 	functions := fmt.Sprintf(`  shop:
     command: [%[1]q]
     annotations: {SlimFaas/Function: "true"}
@@ -49,7 +50,7 @@ func startPatient(t *testing.T) patient {
   frail:
     command: [sh, -c, "[ -e '%[2]s/frail' ] && exec '%[1]s' fail no-database; exec '%[1]s'"]
     annotations: {SlimFaas/Function: "true", SlimFaas/TimeoutSecondBeforeSetReplicasMin: "1"}
-`, demo, dir, held("napper"), held("newcomer"))
+`, demo, dir, waitWhileBlocked("napper"), waitWhileBlocked("newcomer"))
 	jobs := fmt.Sprintf(`jobs:
   report:
     command: [%[1]q, echo, done]
@@ -58,125 +59,127 @@ func startPatient(t *testing.T) patient {
     command: [%[1]q, fail, no-disk]
     annotations: {SlimFaas/Job: "true"}
 `, demo)
-	return patient{t: t, dir: dir, Cluster: cluster.Start(t, cluster.Options{
+	return faultyStack{t: t, dir: dir, Cluster: cluster.Start(t, cluster.Options{
 		Edges: 2, Functions: functions, Extra: jobs,
-		Prelude: map[string]string{"queue": held("queue"), "scaler": held("scaler")},
+		Prelude: map[string]string{"queue": waitWhileBlocked("queue"), "scaler": waitWhileBlocked("scaler")},
 	})}
 }
 
-func (s patient) in(t *testing.T) patient { return patient{s.With(t), t, s.dir} }
+func (s faultyStack) withTest(t *testing.T) faultyStack { return faultyStack{s.With(t), t, s.dir} }
 
-// set makes the starts of a program hang, or those of frail fail, until unset.
-func (s patient) set(name string) (unset func()) {
+// blockStart makes the named program hang on start until unblock is called. The function "frail" crashes
+// instead.
+func (s faultyStack) blockStart(name string) (unblock func()) {
 	path := filepath.Join(s.dir, name)
 	if err := os.WriteFile(path, nil, 0o600); err != nil {
 		s.t.Fatal(err)
 	}
-	unset = func() { _ = os.Remove(path) }
-	s.t.Cleanup(unset)
-	return unset
+	unblock = func() { _ = os.Remove(path) }
+	s.t.Cleanup(unblock)
+	return unblock
 }
 
-// ask an edge, and expect a status.
-func (s patient) ask(edge int, request, body string, want int) []byte {
+// expectStatus sends request ("METHOD path") to an edge, checks the status and returns the body.
+func (s faultyStack) expectStatus(edge int, request, body string, want int) []byte {
 	s.t.Helper()
 	method, path, _ := strings.Cut(request, " ")
-	status, answer, err := s.Do(edge, method, path, http.Header{"Content-Type": {"application/json"}}, []byte(body))
+	status, respBody, err := s.Do(edge, method, path, http.Header{"Content-Type": {"application/json"}}, []byte(body))
 	if err != nil || status != want {
-		s.t.Errorf("%s: %d %s, %v; want %d", request, status, answer, err, want)
+		s.t.Errorf("%s: %d %s, %v; want %d", request, status, respBody, err, want)
 	}
-	return answer
+	return respBody
 }
 
-// types a command, with the address as people write it.
-func (s patient) types(edge int, words ...string) string {
+// runCLI runs the slimfaas command against an edge. It omits the URL scheme, as users often do.
+func (s faultyStack) runCLI(edge int, args ...string) string {
 	s.t.Helper()
-	command := exec.CommandContext(s.t.Context(), filepath.Join(cluster.Bin(), "slimfaas"), words...)
+	command := exec.CommandContext(s.t.Context(), filepath.Join(cluster.Bin(), "slimfaas"), args...)
 	command.Env = []string{"SLIMFAAS_URL=" + strings.TrimPrefix(s.URL(edge), "http://")}
 	out, err := command.CombinedOutput()
 	if err != nil {
-		s.t.Errorf("slimfaas %v: %v\n%s", words, err, out)
+		s.t.Errorf("slimfaas %v: %v\n%s", args, err, out)
 	}
 	return string(out)
 }
 
-// tells says whether the metrics and `slimfaas ls` have these troubles. Without any, both must have none. They come
-// from the edge whose page nobody has open.
-func (s patient) tells(ills ...illness) error {
-	metrics := string(s.ask(1, "GET /metrics", "", http.StatusOK))
-	_, first, some := strings.Cut(metrics, "\nslimfaas_edge_trouble{")
-	if len(ills) == 0 && (some || !strings.Contains(metrics, `slimfaas_edge_troubles{kind="failing"} 0`)) {
+// checkReported returns an error unless the metrics and `slimfaas ls` report the given faults, or no issue if
+// there are none. It queries edge 1, which has no dashboard open.
+func (s faultyStack) checkReported(faults ...healthFault) error {
+	metrics := string(s.expectStatus(1, "GET /metrics", "", http.StatusOK))
+	_, first, found := strings.Cut(metrics, "\nslimfaas_edge_trouble{")
+	if len(faults) == 0 && (found || !strings.Contains(metrics, `slimfaas_edge_troubles{kind="failing"} 0`)) {
 		return fmt.Errorf("the metrics do not say that all is well: %.100s", first)
 	}
-	for _, ill := range ills {
-		series := fmt.Sprintf("slimfaas_edge_trouble{function=%q,kind=%q} 1", ill.function, ill.kind)
+	for _, fault := range faults {
+		series := fmt.Sprintf("slimfaas_edge_trouble{function=%q,kind=%q} 1", fault.function, fault.kind)
 		if !strings.Contains(metrics, series) {
 			return fmt.Errorf("the metrics lack %s", series)
 		}
 	}
-	_, troubles, some := strings.Cut(s.types(1, "ls"), "\n\n")
-	if len(ills) == 0 && some {
-		return fmt.Errorf("ls says %s", troubles)
+	_, issues, found := strings.Cut(s.runCLI(1, "ls"), "\n\n")
+	if len(faults) == 0 && found {
+		return fmt.Errorf("ls says %s", issues)
 	}
-	for _, ill := range ills {
-		if !strings.Contains(troubles, ill.text) {
-			return fmt.Errorf("ls lacks %q: %s", ill.text, troubles)
+	for _, fault := range faults {
+		if !strings.Contains(issues, fault.text) {
+			return fmt.Errorf("ls lacks %q: %s", fault.text, issues)
 		}
 	}
 	return nil
 }
 
-// TestTheFirstSentenceIsTrue makes each trouble in a real stack, and ends it. Troubles that do not hide one another
-// come together, to save time. At full size each comes alone.
-func TestTheFirstSentenceIsTrue(t *testing.T) {
-	b, s := startBrowser(t), startPatient(t)
-	page := b.page(operators(s.Cluster, 0))
-	run := func(name string, part func(patient, tab)) {
+// TestHeadlineReportsHealthIssues injects each fault into a real stack and then removes it. Faults that do
+// not mask each other run together to save time, except in a full run.
+func TestHeadlineReportsHealthIssues(t *testing.T) {
+	b, s := startBrowser(t), startFaultyStack(t)
+	page := b.openDashboard(dashboardURL(s.Cluster, 0))
+	run := func(name string, part func(faultyStack, tab)) {
 		t.Run(name, func(t *testing.T) {
 			p := page
 			p.t = t
-			p.see("all is well at first", saysWell)
-			part(s.in(t), p)
+			p.waitFor("all is well at first", jsHeadlineIsHealthy)
+			part(s.withTest(t), p)
 		})
 	}
-	run("soak", soak)
-	for i, wave := range illnesses {
+	run("soak", testNoFalseAlarms)
+	for i, wave := range faultWaves {
 		if os.Getenv("SLIMFAAS_FULL") == "" {
-			run(fmt.Sprint("wave ", i+1), func(s patient, p tab) { s.suffers(p, wave...) })
+			run(fmt.Sprint("wave ", i+1), func(s faultyStack, p tab) { s.injectAndVerify(p, wave...) })
 			continue
 		}
-		for _, ill := range wave {
-			run(ill.kind, func(s patient, p tab) { s.suffers(p, ill) })
+		for _, fault := range wave {
+			run(fault.kind, func(s faultyStack, p tab) { s.injectAndVerify(p, fault) })
 		}
 	}
 }
 
-// suffers begins illnesses, sees them everywhere, and ends them.
-func (s patient) suffers(p tab, ills ...illness) {
+// injectAndVerify injects faults and checks that the dashboard, CLI and metrics report them. It then undoes
+// them and checks that the reports clear.
+func (s faultyStack) injectAndVerify(p tab, faults ...healthFault) {
 	within := func(limit time.Duration, from time.Time, what, expression string) {
-		if err := cluster.Poll(p.ctx, time.Until(from.Add(limit)), p.is(expression)); err != nil {
-			s.t.Errorf("%s: not within %s: %v\n%s", what, limit, err, p.text())
+		if err := cluster.Poll(p.ctx, time.Until(from.Add(limit)), p.condition(expression)); err != nil {
+			s.t.Errorf("%s: not within %s: %v\n%s", what, limit, err, p.visibleText())
 		}
 		s.t.Logf("%s after %.1f s", what, time.Since(from).Seconds())
 	}
-	var looking sync.WaitGroup
-	defer looking.Wait()
-	ends := make([]func(), len(ills))
-	for i, ill := range ills {
-		ends[i] = ill.begin(s)
-		began, shown := time.Now().Add(ill.after), has(ill.text)+" && !("+saysWell+")"
-		looking.Go(func() {
-			pace(ill.after)
-			within(shownWithin, began, ill.kind+" is shown", shown)
+	var watchers sync.WaitGroup
+	defer watchers.Wait()
+	undos := make([]func(), len(faults))
+	for i, fault := range faults {
+		undos[i] = fault.inject(s)
+		began, shown := time.Now().Add(fault.threshold), jsPageContains(fault.text)+" && !("+jsHeadlineIsHealthy+")"
+		watchers.Go(func() {
+			pause(fault.threshold)
+			within(reportTimeout, began, fault.kind+" is shown", shown)
 		})
 	}
-	looking.Wait()
-	s.Eventually(shownWithin, "ls and the metrics have the troubles", func() error { return s.tells(ills...) })
-	for i, ill := range ills {
-		ends[i]()
+	watchers.Wait()
+	s.Eventually(reportTimeout, "ls and the metrics report the issues", func() error { return s.checkReported(faults...) })
+	for i, fault := range faults {
+		undos[i]()
 		ended := time.Now()
-		looking.Go(func() { within(wellWithin, ended, ill.kind+" is gone", "!"+has(ill.text)) })
+		watchers.Go(func() { within(recoveryTimeout, ended, fault.kind+" is gone", "!"+jsPageContains(fault.text)) })
 	}
-	within(wellWithin, time.Now(), "all is well", saysWell)
-	s.Eventually(shownWithin, "ls and the metrics have no trouble", func() error { return s.tells() })
+	within(recoveryTimeout, time.Now(), "all is well", jsHeadlineIsHealthy)
+	s.Eventually(reportTimeout, "ls and the metrics report no issue", func() error { return s.checkReported() })
 }

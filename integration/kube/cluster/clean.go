@@ -11,58 +11,58 @@ import (
 	"time"
 )
 
-// clean ends what runs from this folder, now or since an earlier run, and undoes what it did to the machine: pods first, by the
-// kubelet itself, then what is left by force. Only processes whose pid and start time were recorded, and shims that carry this
-// containerd's socket, are signalled.
-func (c *Cluster) clean(ctx context.Context) {
-	all := c.recorded()
-	end := func(patience time.Duration, names ...string) {
+// cleanUp stops everything that this or an earlier run started from the cluster's directory, and reverts its
+// changes to the host. It lets the kubelet stop the pods, then removes the rest by force. It signals only
+// processes whose PID and start time were recorded, and shims that use this containerd's socket.
+func (c *Cluster) cleanUp(ctx context.Context) {
+	all := c.readPIDFiles()
+	stop := func(timeout time.Duration, names ...string) {
 		for _, name := range names {
-			all[name].end(patience)
+			all[name].stop(timeout)
 		}
 	}
-	end(2*time.Second, "kcm", "scheduler", "kwok")
-	if all["kubelet"].alive() && all["apiserver"].alive() {
+	stop(2*time.Second, "kcm", "scheduler", "kwok")
+	if all["kubelet"].isAlive() && all["apiserver"].isAlive() {
 		bounded, cancel := context.WithTimeout(ctx, 20*time.Second)
 		_ = c.Kubectl(bounded, "delete", "pods", "--all-namespaces", "--field-selector", "spec.nodeName="+nodeName, "--grace-period=1", "--wait")
 		cancel()
 	}
-	end(10*time.Second, "kubelet")
-	if all["containerd"].alive() {
-		c.endContainers(ctx)
+	stop(10*time.Second, "kubelet")
+	if all["containerd"].isAlive() {
+		c.removeContainers(ctx)
 	}
-	c.endShims()
-	end(5*time.Second, "containerd", "proxy", "apiserver", "dns", "etcd")
-	if bin := c.bin; bin != "" && all["proxy"].began != 0 {
-		_ = command(ctx, filepath.Join(bin, "kube-proxy"), "--cleanup")
+	c.stopShims()
+	stop(5*time.Second, "containerd", "proxy", "apiserver", "dns", "etcd")
+	if bin := c.binDir; bin != "" && all["proxy"].startTicks != 0 {
+		_ = runCommand(ctx, filepath.Join(bin, "kube-proxy"), "--cleanup")
 	}
-	c.restore(ctx)
+	c.restoreHost(ctx)
 	for name := range all {
 		_ = os.Remove(c.pidFile(name))
 	}
 	_ = os.RemoveAll(c.dir)
 }
 
-func (c *Cluster) ctr(ctx context.Context, args ...string) string {
-	return output(ctx, "ctr", append([]string{"--address", c.socket(), "-n", "k8s.io"}, args...)...)
+func (c *Cluster) runCtr(ctx context.Context, args ...string) string {
+	return commandOutput(ctx, "ctr", append([]string{"--address", c.containerdSocket(), "-n", "k8s.io"}, args...)...)
 }
 
-func (c *Cluster) endContainers(ctx context.Context) {
-	for id := range strings.FieldsSeq(c.ctr(ctx, "tasks", "ls", "-q")) {
-		c.ctr(ctx, "tasks", "kill", "-s", "SIGKILL", id)
+func (c *Cluster) removeContainers(ctx context.Context) {
+	for id := range strings.FieldsSeq(c.runCtr(ctx, "tasks", "ls", "-q")) {
+		c.runCtr(ctx, "tasks", "kill", "-s", "SIGKILL", id)
 	}
-	until(5*time.Second, func() bool { return !strings.Contains(c.ctr(ctx, "tasks", "ls"), "RUNNING") })
-	for id := range strings.FieldsSeq(c.ctr(ctx, "containers", "ls", "-q")) {
-		c.ctr(ctx, "tasks", "rm", "-f", id)
-		c.ctr(ctx, "containers", "rm", id)
+	Poll(5*time.Second, func() bool { return !strings.Contains(c.runCtr(ctx, "tasks", "ls"), "RUNNING") })
+	for id := range strings.FieldsSeq(c.runCtr(ctx, "containers", "ls", "-q")) {
+		c.runCtr(ctx, "tasks", "rm", "-f", id)
+		c.runCtr(ctx, "containers", "rm", id)
 	}
 }
 
-func (c *Cluster) endShims() {
+func (c *Cluster) stopShims() {
 	commands, _ := filepath.Glob("/proc/[0-9]*/cmdline") //nolint:errcheck // a constant pattern
 	for _, path := range commands {
 		raw, err := os.ReadFile(path)
-		if err != nil || !strings.Contains(string(raw), "containerd-shim") || !strings.Contains(string(raw), c.socket()) {
+		if err != nil || !strings.Contains(string(raw), "containerd-shim") || !strings.Contains(string(raw), c.containerdSocket()) {
 			continue
 		}
 		var pid int
@@ -72,9 +72,9 @@ func (c *Cluster) endShims() {
 	}
 }
 
-// restore undoes mounts, network namespaces, rules, the bridge and kernel settings.
-func (c *Cluster) restore(ctx context.Context) {
-	raw, _ := os.ReadFile("/proc/mounts") //nolint:errcheck // none then
+// restoreHost reverts the mounts, network namespaces, iptables rules, bridge, cgroups and sysctls.
+func (c *Cluster) restoreHost(ctx context.Context) {
+	raw, _ := os.ReadFile("/proc/mounts") //nolint:errcheck // on error there is nothing to unmount
 	var mounts []string
 	for line := range strings.Lines(string(raw)) {
 		if fields := strings.Fields(line); len(fields) > 1 && strings.HasPrefix(fields[1], c.dir+"/") {
@@ -82,38 +82,38 @@ func (c *Cluster) restore(ctx context.Context) {
 		}
 	}
 	slices.Sort(mounts)
-	for _, at := range slices.Backward(mounts) {
-		if syscall.Unmount(at, 0) != nil {
-			_ = syscall.Unmount(at, syscall.MNT_DETACH)
+	for _, mountPoint := range slices.Backward(mounts) {
+		if syscall.Unmount(mountPoint, 0) != nil {
+			_ = syscall.Unmount(mountPoint, syscall.MNT_DETACH)
 		}
 	}
-	for line := range strings.Lines(output(ctx, "ip", "netns", "ls")) {
+	for line := range strings.Lines(commandOutput(ctx, "ip", "netns", "ls")) {
 		if name, _, _ := strings.Cut(strings.TrimSpace(line), " "); strings.HasPrefix(name, "cni-") {
-			_ = command(ctx, "ip", "netns", "del", name)
+			_ = runCommand(ctx, "ip", "netns", "del", name)
 		}
 	}
 	for _, direction := range []string{"-i", "-o"} {
-		for command(ctx, "iptables", "-D", "FORWARD", direction, bridge, "-m", "comment", "--comment", "slimfaas-e2e", "-j", "ACCEPT") == nil { //nolint:revive // until there is none
+		for runCommand(ctx, "iptables", "-D", "FORWARD", direction, bridge, "-m", "comment", "--comment", "slimfaas-e2e", "-j", "ACCEPT") == nil { //nolint:revive // repeats until no such rule is left
 		}
 	}
 	for _, tool := range []string{"iptables", "ip6tables"} {
 		for _, table := range []string{"mangle", "nat", "filter"} {
 			for _, hook := range []string{"INPUT", "OUTPUT"} {
-				_ = command(ctx, tool, "-t", table, "-D", hook, "-j", "KUBE-FIREWALL")
+				_ = runCommand(ctx, tool, "-t", table, "-D", hook, "-j", "KUBE-FIREWALL")
 			}
 			for _, chain := range []string{"KUBE-FIREWALL", "KUBE-IPTABLES-HINT", "KUBE-KUBELET-CANARY", "KUBE-PROXY-CANARY"} {
-				if command(ctx, tool, "-t", table, "-F", chain) == nil {
-					_ = command(ctx, tool, "-t", table, "-X", chain)
+				if runCommand(ctx, tool, "-t", table, "-F", chain) == nil {
+					_ = runCommand(ctx, tool, "-t", table, "-X", chain)
 				}
 			}
 		}
 	}
-	_ = command(ctx, "ip", "link", "del", bridge)
+	_ = runCommand(ctx, "ip", "link", "del", bridge)
 	groups, _ := filepath.Glob("/sys/fs/cgroup/*/kubepods") //nolint:errcheck // a constant pattern
 	for _, group := range groups {
-		removeGroups(group)
+		removeCgroupTree(group)
 	}
-	c.unshare()
+	c.removeCPUGroups()
 	links, _ := filepath.Glob("/var/log/containers/*") //nolint:errcheck // a constant pattern
 	for _, link := range links {
 		if to, err := os.Readlink(link); err == nil && strings.HasPrefix(to, c.dir) {
@@ -127,7 +127,7 @@ func (c *Cluster) restore(ctx context.Context) {
 	}
 	_ = os.Remove("/var/lib/kubelet/device-plugins/kubelet.sock")
 	for _, dir := range []string{"/var/log/containers", "/var/lib/cni/results", "/var/lib/cni", "/var/lib/kubelet/device-plugins", "/var/lib/kubelet"} {
-		_ = os.Remove(dir) // where empty
+		_ = os.Remove(dir) // succeeds only if empty
 	}
 	saved, _ := os.ReadFile(filepath.Join(c.dir, "sysctl")) //nolint:errcheck // nothing was set
 	for line := range strings.Lines(string(saved)) {
@@ -137,12 +137,12 @@ func (c *Cluster) restore(ctx context.Context) {
 	}
 }
 
-// removeGroups removes a control group with those below it.
-func removeGroups(dir string) {
-	entries, _ := os.ReadDir(dir) //nolint:errcheck // none
+// removeCgroupTree removes a cgroup and its descendants.
+func removeCgroupTree(dir string) {
+	entries, _ := os.ReadDir(dir) //nolint:errcheck // a missing cgroup has no children
 	for _, entry := range entries {
 		if entry.IsDir() {
-			removeGroups(filepath.Join(dir, entry.Name()))
+			removeCgroupTree(filepath.Join(dir, entry.Name()))
 		}
 	}
 	_ = syscall.Rmdir(dir)

@@ -1,6 +1,9 @@
-// Package cluster runs a real Kubernetes of one node on this machine: etcd, API server, controllers, scheduler, kubelet, containerd,
-// kube-proxy, cluster DNS, an image registry in memory and, if asked for, kwok with simulated nodes. Everything is built through the
-// Go module proxy; only containerd, runc, iptables and the CNI plugins are the distribution's. It needs root.
+// Package cluster runs a real single-node Kubernetes cluster on this machine for end-to-end tests.
+//
+// Its components are etcd, the API server, the controller manager, the scheduler, the kubelet, containerd,
+// kube-proxy, cluster DNS, an in-memory image registry and, optionally, kwok for simulated nodes. They are
+// built from the Go module proxy, except for containerd, runc, iptables and the CNI plugins, which come from
+// the distribution. It requires root.
 package cluster
 
 import (
@@ -18,11 +21,11 @@ import (
 	"time"
 )
 
-// Where things are. The bridge and its addresses are those of one cluster: two do not run beside each other.
+// The bridge and its addresses are fixed, so only one cluster can run at a time.
 const (
-	// Address is this machine as pods and the API server see it; NodePorts are reached here.
+	// Address is the host's address as seen by pods and the API server. NodePorts listen on it.
 	Address = "10.244.0.1"
-	// Registry is where images are pushed to; pods name them as if they came from Docker Hub.
+	// Registry is the address to push images to. Pods refer to them by their Docker Hub names.
 	Registry = Address + ":5050"
 
 	bridge         = "kube0"
@@ -30,52 +33,52 @@ const (
 	serviceCIDR    = "10.96.0.0/16"
 	serviceAddress = "10.96.0.1"
 	nodeName       = "node1"
-	cni            = "/usr/lib/cni"
+	cniBinDir      = "/usr/lib/cni"
 )
 
-// Options of a cluster.
+// Options configures a cluster.
 type Options struct {
-	// Dir holds everything of a run and is removed at its end.
+	// Dir holds the state of a run and is removed when the run ends.
 	Dir string
-	// Cache holds the built components; they are kept.
+	// Cache is the directory that keeps built components between runs.
 	Cache string
-	// Source is the folder of the components' modules.
+	// Source is the directory of the components' Go modules.
 	Source string
 	// Kwok simulates nodes that carry the annotation kwok.x-k8s.io/node: fake.
 	Kwok bool
-	// StockLimits leaves the controllers' 20 requests a second as they are.
+	// StockLimits keeps the controllers' default limit of 20 API requests per second.
 	StockLimits bool
-	// Progress gets a line for each step; nil: nobody.
+	// Progress receives a line for each step. It may be nil.
 	Progress io.Writer
 }
 
-// Cluster runs until Down.
+// Cluster is a running cluster. Call Down to stop it.
 type Cluster struct {
 	Options
-	dir, bin string
-	began    time.Time
-	reap     sync.WaitGroup
-	registry *http.Server
+	dir, binDir string
+	began       time.Time
+	background  sync.WaitGroup
+	registry    *http.Server
 
-	mu      sync.Mutex
-	running []process
-	home    string   // the control group this process was started in; empty: it has not left it
-	lock    *os.File // held while the folder is this process's
+	mu             sync.Mutex
+	running        []process
+	originalCgroup string   // the cgroup this process started in; empty while it is still there
+	lock           *os.File // held while this process owns the directory
 }
 
-func (c *Cluster) log(name string) string        { return filepath.Join(c.dir, "log", name+".log") }
-func (c *Cluster) kubeconfig(name string) string { return filepath.Join(c.dir, name+".kubeconfig") }
+func (c *Cluster) logPath(name string) string        { return filepath.Join(c.dir, "log", name+".log") }
+func (c *Cluster) kubeconfigPath(name string) string { return filepath.Join(c.dir, name+".kubeconfig") }
 
-// Kubeconfig is the path of the administrator's.
-func (c *Cluster) Kubeconfig() string { return c.kubeconfig("admin") }
+// Kubeconfig returns the path of the administrator's kubeconfig.
+func (c *Cluster) Kubeconfig() string { return c.kubeconfigPath("admin") }
 
-func (c *Cluster) say(format string, args ...any) {
+func (c *Cluster) logProgress(format string, args ...any) {
 	if c.Progress != nil {
 		fmt.Fprintf(c.Progress, "%6.1fs %s\n", time.Since(c.began).Seconds(), fmt.Sprintf(format, args...))
 	}
 }
 
-// Missing says what this machine lacks, and the command that installs it; nil: nothing.
+// Missing returns an error that names the prerequisites this machine lacks and how to install them, or nil.
 func Missing() error {
 	if os.Geteuid() != 0 {
 		return errors.New("a cluster needs root: containers, a bridge and iptables are made")
@@ -87,39 +90,41 @@ func Missing() error {
 	return nil
 }
 
-// MissingPackages are Debian's names for what this machine lacks. A program on PATH is there, whoever packaged it: Debian's
-// kubernetes-client cannot be installed beside the kubectl of Google's or Kubernetes' own packages.
+// MissingPackages returns the Debian packages that still need to be installed. Any program on PATH counts as
+// installed, because Debian's kubernetes-client conflicts with the kubectl packages from Google and
+// Kubernetes.
 func MissingPackages() []string {
 	var packages []string
-	for _, need := range []struct{ program, in string }{
+	for _, need := range []struct{ program, debianPackage string }{
 		{"containerd", "containerd"}, {"runc", "runc"}, {"iptables", "iptables"}, {"ip", "iproute2"}, {"kubectl", "kubernetes-client"},
 	} {
 		if _, err := exec.LookPath(need.program); err != nil {
-			packages = append(packages, need.in)
+			packages = append(packages, need.debianPackage)
 		}
 	}
-	if _, err := os.Stat(filepath.Join(cni, "bridge")); err != nil {
+	if _, err := os.Stat(filepath.Join(cniBinDir, "bridge")); err != nil {
 		packages = append(packages, "containernetworking-plugins")
 	}
 	return packages
 }
 
-// Up starts a cluster; what an earlier run left in the same folder is ended first. While one runs there, it is an error.
+// Up starts a cluster, after cleaning up what an earlier run left in the same directory. It fails if another
+// cluster is running there.
 func Up(ctx context.Context, options Options) (up *Cluster, err error) {
 	if err := Missing(); err != nil {
 		return nil, err
 	}
 	c := &Cluster{Options: options, dir: options.Dir, began: time.Now()}
-	if c.bin, err = c.build(ctx); err != nil {
+	if c.binDir, err = c.buildComponents(ctx); err != nil {
 		return nil, err
 	}
-	if err := c.own(); err != nil {
+	if err := c.lockDir(); err != nil {
 		return nil, err
 	}
-	c.clean(ctx)
+	c.cleanUp(ctx)
 	for _, dir := range []string{"pid", "log", "etcd"} {
 		if err := os.MkdirAll(filepath.Join(c.dir, dir), 0o755); err != nil { //nolint:gosec // the kubelet's pods read below it
-			return nil, fmt.Errorf("make the cluster's folder: %w", err)
+			return nil, fmt.Errorf("create the cluster directory: %w", err)
 		}
 	}
 	defer func() {
@@ -127,51 +132,52 @@ func Up(ctx context.Context, options Options) (up *Cluster, err error) {
 			err = errors.Join(err, c.Down(context.WithoutCancel(ctx)))
 		}
 	}()
-	c.share()
-	for _, step := range []func(context.Context) error{c.network, c.serveImages, c.controlPlane, c.node, c.storage} {
+	c.createCPUGroups()
+	for _, step := range []func(context.Context) error{c.createBridge, c.serveImages, c.startControlPlane, c.startNode, c.createStorage} {
 		if err := step(ctx); err != nil {
 			return nil, err
 		}
 	}
-	c.say("up")
+	c.logProgress("up")
 	return c, nil
 }
 
-// own keeps other harnesses out of the folder for as long as this process lives.
-func (c *Cluster) own() error {
+// lockDir takes an exclusive lock on the cluster's directory. It is released by Down or when the process
+// exits.
+func (c *Cluster) lockDir() error {
 	f, err := os.OpenFile(c.dir+".lock", os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
-		return fmt.Errorf("open the lock of the cluster's folder: %w", err)
+		return fmt.Errorf("open the cluster's lock file: %w", err)
 	}
 	if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil { //nolint:gosec // a descriptor is a small number
-		return errors.Join(fmt.Errorf("a cluster runs in %s; end it first: %w", c.dir, err), f.Close())
+		return errors.Join(fmt.Errorf("a cluster is already running in %s; stop it first: %w", c.dir, err), f.Close())
 	}
 	c.lock = f
 	return nil
 }
 
-// Down ends everything and leaves the machine as it was.
+// Down stops the cluster and reverts its changes to the host.
 func (c *Cluster) Down(ctx context.Context) error {
 	defer func() {
 		_ = os.Remove(c.lock.Name())
 		_ = c.lock.Close()
 	}()
-	c.clean(ctx)
+	c.cleanUp(ctx)
 	if c.registry != nil {
 		_ = c.registry.Close()
 	}
-	c.reap.Wait()
-	c.say("down")
+	c.background.Wait()
+	c.logProgress("down")
 	if err := os.RemoveAll(c.dir); err != nil {
-		return fmt.Errorf("remove the cluster's folder: %w", err)
+		return fmt.Errorf("remove the cluster directory: %w", err)
 	}
 	return nil
 }
 
-// Logs gives the end of each part's log, for people.
+// Logs returns up to the given number of bytes from the end of each component's log.
 func (c *Cluster) Logs(bytes int) string {
 	var b strings.Builder
-	entries, _ := os.ReadDir(filepath.Join(c.dir, "log")) //nolint:errcheck // none
+	entries, _ := os.ReadDir(filepath.Join(c.dir, "log")) //nolint:errcheck // a missing directory has no logs
 	for _, entry := range entries {
 		raw, err := os.ReadFile(filepath.Join(c.dir, "log", entry.Name()))
 		if err == nil {
@@ -181,16 +187,17 @@ func (c *Cluster) Logs(bytes int) string {
 	return b.String()
 }
 
-// network makes the bridge: API server, registry and kubelet listen on its address, pods hang on it.
-func (c *Cluster) network(ctx context.Context) error {
-	_ = command(ctx, "ip", "link", "del", bridge) // of an earlier run
+// createBridge creates the pod network. The API server, the registry and the kubelet listen on the bridge's
+// address.
+func (c *Cluster) createBridge(ctx context.Context) error {
+	_ = runCommand(ctx, "ip", "link", "del", bridge) // left by an earlier run
 	for _, args := range [][]string{
 		{"ip", "link", "add", bridge, "type", "bridge"}, {"ip", "addr", "add", Address + "/24", "dev", bridge}, {"ip", "link", "set", bridge, "up"},
-		// dockerd, where there is one, drops what is forwarded.
+		// If dockerd is running, it drops forwarded packets by default.
 		{"iptables", "-I", "FORWARD", "-i", bridge, "-m", "comment", "--comment", "slimfaas-e2e", "-j", "ACCEPT"},
 		{"iptables", "-I", "FORWARD", "-o", bridge, "-m", "comment", "--comment", "slimfaas-e2e", "-j", "ACCEPT"},
 	} {
-		if err := command(ctx, args[0], args[1:]...); err != nil {
+		if err := runCommand(ctx, args[0], args[1:]...); err != nil {
 			return err
 		}
 	}

@@ -13,71 +13,71 @@ import (
 	"strings"
 )
 
-// Versions of what is built.
+// The Kubernetes version that the components are built from.
 const (
-	kubernetes = "1.34.4"
-	minor      = "34"
+	kubernetesVersion = "1.34.4"
+	kubernetesMinor   = "34"
 )
 
-// names the multi-call binary answers to.
-var names = []string{"etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler", "kubelet", "kube-proxy"}
+// multiCallNames are the components in the kubeall binary, which selects one by the name it is invoked as.
+var multiCallNames = []string{"etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler", "kubelet", "kube-proxy"}
 
-// build makes the components' binaries, or takes those of the same sources from the cache, and gives their folder.
-func (c *Cluster) build(ctx context.Context) (string, error) {
-	sum, err := digest(c.Source)
+// buildComponents builds the binaries that are not yet cached for these sources and returns their directory.
+func (c *Cluster) buildComponents(ctx context.Context) (string, error) {
+	sum, err := hashDir(c.Source)
 	if err != nil {
 		return "", fmt.Errorf("read the components' modules: %w", err)
 	}
-	to := filepath.Join(c.Cache, sum[:16])
-	if err := os.MkdirAll(to, 0o755); err != nil { //nolint:gosec // binaries
+	cacheDir := filepath.Join(c.Cache, sum[:16])
+	if err := os.MkdirAll(cacheDir, 0o755); err != nil { //nolint:gosec // binaries
 		return "", fmt.Errorf("make the cache of components: %w", err)
 	}
-	fresh, err := os.MkdirTemp(to, "build") // of its own: another cluster may be building the same
+	tempDir, err := os.MkdirTemp(cacheDir, "build") // another cluster may be building concurrently
 	if err != nil {
-		return "", fmt.Errorf("make a directory for what is built: %w", err)
+		return "", fmt.Errorf("create the build directory: %w", err)
 	}
-	defer func() { _ = os.RemoveAll(fresh) }()
+	defer func() { _ = os.RemoveAll(tempDir) }()
 	version := "k8s.io/component-base/version"
-	for _, one := range []struct{ name, dir, pkg, ldflags string }{
+	for _, component := range []struct{ name, dir, pkg, ldflags string }{
 		{"pause", "pause", ".", "-s -w"},
 		{"dns", "dns", ".", "-s -w"},
 		{"kwok", "kwok", "sigs.k8s.io/kwok/cmd/kwok", "-s -w"},
 		{"kubeall", "kubeall", ".", strings.Join([]string{
-			"-s -w -X " + version + ".gitVersion=v" + kubernetes, version + ".gitMajor=1", version + ".gitMinor=" + minor,
+			"-s -w -X " + version + ".gitVersion=v" + kubernetesVersion, version + ".gitMajor=1", version + ".gitMinor=" + kubernetesMinor,
 			version + ".gitTreeState=clean", version + ".gitCommit=goproxy", version + ".buildDate=1970-01-01T00:00:00Z",
 		}, " -X ")},
 	} {
-		if one.name == "kwok" && !c.Kwok {
+		if component.name == "kwok" && !c.Kwok {
 			continue
 		}
-		binary := filepath.Join(to, one.name)
+		binary := filepath.Join(cacheDir, component.name)
 		if _, err := os.Stat(binary); err == nil {
 			continue
 		}
-		c.say("building %s (once; the cluster's own components take some minutes)", one.name)
-		build := exec.CommandContext(ctx, "go", "build", "-tags", "grpcnotrace", "-ldflags", one.ldflags, "-o", filepath.Join(fresh, one.name), one.pkg)
-		build.Dir = filepath.Join(c.Source, one.dir)
+		c.logProgress("building %s (once; the cluster's own components take some minutes)", component.name)
+		build := exec.CommandContext(ctx, "go", "build", "-tags", "grpcnotrace", "-ldflags", component.ldflags, "-o", filepath.Join(tempDir, component.name), component.pkg)
+		build.Dir = filepath.Join(c.Source, component.dir)
 		build.Env = append(os.Environ(), "GOWORK=off", "GOFLAGS=-buildvcs=false -mod=mod", "CGO_ENABLED=0")
 		if out, err := build.CombinedOutput(); err != nil {
-			return "", fmt.Errorf("build %s: %w: %s", one.name, err, out)
+			return "", fmt.Errorf("build %s: %w: %s", component.name, err, out)
 		}
-		if err := os.Rename(filepath.Join(fresh, one.name), binary); err != nil {
-			return "", fmt.Errorf("keep %s: %w", one.name, err)
+		if err := os.Rename(filepath.Join(tempDir, component.name), binary); err != nil {
+			return "", fmt.Errorf("move %s into the cache: %w", component.name, err)
 		}
 	}
-	for _, name := range names {
-		link := filepath.Join(to, name)
+	for _, name := range multiCallNames {
+		link := filepath.Join(cacheDir, name)
 		if _, err := os.Lstat(link); err != nil {
 			if err := os.Symlink("kubeall", link); err != nil && !errors.Is(err, os.ErrExist) {
-				return "", fmt.Errorf("name the multi-call binary %s: %w", name, err)
+				return "", fmt.Errorf("link %s to the multi-call binary: %w", name, err)
 			}
 		}
 	}
-	return to, nil
+	return cacheDir, nil
 }
 
-// digest of all files of a folder.
-func digest(dir string) (string, error) {
+// hashDir returns a SHA-256 hash of the names and contents of all files under dir.
+func hashDir(dir string) (string, error) {
 	sum := sha256.New()
 	err := filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
 		if err != nil || entry.IsDir() {

@@ -25,36 +25,37 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/tarball"
 )
 
-// serveImages serves the registry, with the image of the pods' sandboxes in it.
+// serveImages starts the registry and pushes the pause image that pod sandboxes use.
 func (c *Cluster) serveImages(ctx context.Context) error {
 	listener, err := (&net.ListenConfig{}).Listen(ctx, "tcp", Registry)
 	if err != nil {
 		return fmt.Errorf("serve the registry: %w", err)
 	}
 	c.registry = &http.Server{Handler: registry.New(registry.Logger(log.New(io.Discard, "", 0))), ReadHeaderTimeout: 10 * time.Second}
-	c.reap.Go(func() { _ = c.registry.Serve(listener) })
-	return Push(ctx, "slimfaas/pause:1", c.path("pause"))
+	c.background.Go(func() { _ = c.registry.Serve(listener) })
+	return Push(ctx, "slimfaas/pause:1", c.binaryPath("pause"))
 }
 
-// Push makes an image FROM scratch with one static binary as its entrypoint, /edge of slimfaas/edge:dev, which runs as nobody of
-// importance (65532), and puts it into the registry. env are its variables, NAME=value.
-func Push(ctx context.Context, as, binary string, env ...string) error {
-	program, _, _ := strings.Cut(path.Base(as), ":")
-	image, err := image(binary, program, env)
+// Push builds a FROM scratch image around one static binary and pushes it to the registry. The entrypoint is
+// named after the image, such as /edge for slimfaas/edge:dev, and runs as the unprivileged user 65532. env
+// holds NAME=value pairs.
+func Push(ctx context.Context, imageName, binary string, env ...string) error {
+	program, _, _ := strings.Cut(path.Base(imageName), ":")
+	image, err := buildImage(binary, program, env)
 	if err != nil {
-		return fmt.Errorf("make the image %s: %w", as, err)
+		return fmt.Errorf("make the image %s: %w", imageName, err)
 	}
-	reference, err := name.ParseReference(Registry+"/"+as, name.Insecure)
+	reference, err := name.ParseReference(Registry+"/"+imageName, name.Insecure)
 	if err != nil {
 		return fmt.Errorf("name the image: %w", err)
 	}
 	if err := remote.Write(reference, image, remote.WithContext(ctx)); err != nil {
-		return fmt.Errorf("push %s: %w", as, err)
+		return fmt.Errorf("push %s: %w", imageName, err)
 	}
 	return nil
 }
 
-func image(binary, program string, env []string) (v1.Image, error) {
+func buildImage(binary, program string, env []string) (v1.Image, error) {
 	raw, err := os.ReadFile(binary)
 	if err != nil {
 		return nil, err
@@ -62,15 +63,15 @@ func image(binary, program string, env []string) (v1.Image, error) {
 	var files bytes.Buffer
 	archive := tar.NewWriter(&files)
 	const owner = 65532
-	for _, one := range []tar.Header{
+	for _, header := range []tar.Header{
 		{Typeflag: tar.TypeReg, Name: program, Mode: 0o755, Size: int64(len(raw))},
 		{Typeflag: tar.TypeDir, Name: "tmp/", Mode: 0o1777},
 		{Typeflag: tar.TypeDir, Name: "data/", Mode: 0o700, Uid: owner, Gid: owner},
 	} {
-		if err := archive.WriteHeader(&one); err != nil {
+		if err := archive.WriteHeader(&header); err != nil {
 			return nil, err
 		}
-		if one.Typeflag == tar.TypeReg {
+		if header.Typeflag == tar.TypeReg {
 			if _, err := archive.Write(raw); err != nil {
 				return nil, err
 			}
@@ -80,7 +81,7 @@ func image(binary, program string, env []string) (v1.Image, error) {
 		return nil, err
 	}
 	layer, err := tarball.LayerFromOpener(func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(files.Bytes())), nil },
-		tarball.WithCompressionLevel(gzip.BestSpeed)) // it goes no farther than this machine
+		tarball.WithCompressionLevel(gzip.BestSpeed)) // the image never leaves this machine
 	if err != nil {
 		return nil, err
 	}

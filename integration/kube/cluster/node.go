@@ -10,18 +10,18 @@ import (
 	"time"
 )
 
-func (c *Cluster) socket() string { return filepath.Join(c.dir, "containerd", "c.sock") }
+func (c *Cluster) containerdSocket() string { return filepath.Join(c.dir, "containerd", "c.sock") }
 
-// node starts containerd, the kubelet, kube-proxy and cluster DNS, and waits until the node is ready.
-func (c *Cluster) node(ctx context.Context) error {
+// startNode starts containerd, the kubelet, kube-proxy and cluster DNS, and waits until the node is ready.
+func (c *Cluster) startNode(ctx context.Context) error {
 	mirror := fmt.Sprintf("server = \"http://%[1]s\"\n[host.\"http://%[1]s\"]\n  capabilities = [\"pull\", \"resolve\"]\n", Registry)
 	files := map[string]string{
 		"cni/10-bridge.conflist": fmt.Sprintf(`{"cniVersion":"0.4.0","name":"%[1]s","plugins":[
  {"type":"bridge","bridge":"%[1]s","isGateway":true,"ipMasq":false,"hairpinMode":true,
   "ipam":{"type":"host-local","ranges":[[{"subnet":"%[2]s","rangeStart":"10.244.0.10"}]],"routes":[{"dst":"0.0.0.0/0"}],"dataDir":"%[3]s/cni-data"}}]}
 `, bridge, podCIDR, c.dir),
-		// Every image of Docker Hub, and of the registry of our releases, comes from ours: pull policies, tags and pull failures are as real
-		// as anywhere.
+		// Our registry mirrors Docker Hub and ghcr.io, so pull policies, tags and pull failures behave as in
+		// production.
 		"certs.d/docker.io/hosts.toml": mirror,
 		"certs.d/ghcr.io/hosts.toml":   mirror,
 		"containerd/config.toml": fmt.Sprintf(`version = 2
@@ -49,7 +49,7 @@ disabled_plugins = ["io.containerd.snapshotter.v1.aufs","io.containerd.snapshott
       runtime_type = "io.containerd.runc.v2"
       [plugins."io.containerd.grpc.v1.cri".containerd.runtimes.runc.options]
         SystemdCgroup = false
-`, c.dir, c.socket(), cni),
+`, c.dir, c.containerdSocket(), cniBinDir),
 		"kubelet.yaml": fmt.Sprintf(`apiVersion: kubelet.config.k8s.io/v1beta1
 kind: KubeletConfiguration
 address: %[2]s
@@ -73,7 +73,7 @@ makeIPTablesUtilChains: false
 registryPullQPS: 0
 eventRecordQPS: 0
 maxPods: 200
-`, c.dir, Address, c.socket()),
+`, c.dir, Address, c.containerdSocket()),
 		"proxy.yaml": fmt.Sprintf(`apiVersion: kubeproxy.config.k8s.io/v1alpha1
 kind: KubeProxyConfiguration
 bindAddress: %[2]s
@@ -86,7 +86,7 @@ mode: iptables
 conntrack: {maxPerCore: 0, min: 0, tcpEstablishedTimeout: 0s, tcpCloseWaitTimeout: 0s}
 iptables: {minSyncPeriod: 10ms, syncPeriod: 30s}
 nodePortAddresses: ["%[2]s/32"]
-`, c.kubeconfig("proxy"), Address, nodeName, podCIDR),
+`, c.kubeconfigPath("proxy"), Address, nodeName, podCIDR),
 		"Corefile": fmt.Sprintf(`.:53 {
   bind %s
   errors
@@ -98,36 +98,36 @@ nodePortAddresses: ["%[2]s/32"]
 }
 `, Address, c.Kubeconfig()),
 	}
-	resolve, _ := os.ReadFile("/etc/resolv.conf") //nolint:errcheck // an empty one will do
-	files["resolv.conf"] = string(resolve)
+	resolvConf, _ := os.ReadFile("/etc/resolv.conf") //nolint:errcheck // an empty one will do
+	files["resolv.conf"] = string(resolvConf)
 	for name, content := range files {
 		path := filepath.Join(c.dir, name)
 		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil { //nolint:gosec // containerd and CNI read it
-			return fmt.Errorf("make the node's folders: %w", err)
+			return fmt.Errorf("create the node's directories: %w", err)
 		}
 		if err := os.WriteFile(path, []byte(content), 0o644); err != nil { //nolint:gosec // no secret
 			return fmt.Errorf("write %s: %w", name, err)
 		}
 	}
 	c.saveSysctls()
-	if err := c.start("containerd", "containerd", "--config", filepath.Join(c.dir, "containerd", "config.toml")); err != nil {
+	if err := c.startComponent("containerd", "containerd", "--config", filepath.Join(c.dir, "containerd", "config.toml")); err != nil {
 		return err
 	}
-	if err := c.await(ctx, 20*time.Second, "containerd answers", func(ctx context.Context) error {
-		return command(ctx, "ctr", "--address", c.socket(), "version")
+	if err := c.waitFor(ctx, 20*time.Second, "containerd answers", func(ctx context.Context) error {
+		return runCommand(ctx, "ctr", "--address", c.containerdSocket(), "version")
 	}); err != nil {
 		return err
 	}
 	if err := c.StartKubelet(); err != nil {
 		return err
 	}
-	if err := c.start("proxy", c.path("kube-proxy"), "--config="+filepath.Join(c.dir, "proxy.yaml")); err != nil {
+	if err := c.startComponent("proxy", c.binaryPath("kube-proxy"), "--config="+filepath.Join(c.dir, "proxy.yaml")); err != nil {
 		return err
 	}
-	if err := c.start("dns", c.path("dns"), "-conf", filepath.Join(c.dir, "Corefile")); err != nil {
+	if err := c.startComponent("dns", c.binaryPath("dns"), "-conf", filepath.Join(c.dir, "Corefile")); err != nil {
 		return err
 	}
-	return c.await(ctx, 90*time.Second, "the node is ready", func(ctx context.Context) error {
+	return c.waitFor(ctx, 90*time.Second, "the node is ready", func(ctx context.Context) error {
 		out, err := exec.CommandContext(ctx, "kubectl", "--kubeconfig", c.Kubeconfig(), "get", "node", nodeName, "-o", `jsonpath={.status.conditions[?(@.type=="Ready")].status}`).CombinedOutput()
 		if err != nil || string(out) != "True" {
 			return fmt.Errorf("%w: %s", errUnhealthy, out)
@@ -136,13 +136,13 @@ nodePortAddresses: ["%[2]s/32"]
 	})
 }
 
-// StartKubelet starts it, also again after it was stopped.
+// StartKubelet starts the kubelet, or restarts it after Stop.
 func (c *Cluster) StartKubelet() error {
-	return c.start("kubelet", c.path("kubelet"), "--config="+filepath.Join(c.dir, "kubelet.yaml"), "--kubeconfig="+c.kubeconfig("kubelet"),
+	return c.startComponent("kubelet", c.binaryPath("kubelet"), "--config="+filepath.Join(c.dir, "kubelet.yaml"), "--kubeconfig="+c.kubeconfigPath("kubelet"),
 		"--root-dir="+filepath.Join(c.dir, "kubelet"), "--cert-dir="+filepath.Join(c.dir, "kubelet", "pki"), "--hostname-override="+nodeName, "--node-ip="+Address)
 }
 
-// sysctls are those the kubelet sets; Down puts the old values back.
+// sysctls lists the kernel settings that the kubelet changes. Down restores them.
 var sysctls = []string{"vm.overcommit_memory", "vm.panic_on_oom", "kernel.panic", "kernel.panic_on_oops", "kernel.keys.root_maxkeys", "kernel.keys.root_maxbytes"}
 
 func sysctlFile(key string) string {

@@ -15,17 +15,17 @@ import (
 	"time"
 )
 
-// authority signs the certificates of one cluster.
-type authority struct {
+// certAuthority signs the certificates of one cluster.
+type certAuthority struct {
 	dir  string
 	cert *x509.Certificate
 	key  *ecdsa.PrivateKey
 }
 
-func newAuthority(dir string) (*authority, error) {
+func newCertAuthority(dir string) (*certAuthority, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
-		return nil, fmt.Errorf("make the cluster's authority: %w", err)
+		return nil, fmt.Errorf("generate the CA key: %w", err)
 	}
 	template := &x509.Certificate{
 		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "kube-ca"}, NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(30 * 24 * time.Hour),
@@ -33,17 +33,17 @@ func newAuthority(dir string) (*authority, error) {
 	}
 	raw, err := x509.CreateCertificate(rand.Reader, template, template, &key.PublicKey, key)
 	if err != nil {
-		return nil, fmt.Errorf("make the cluster's authority: %w", err)
+		return nil, fmt.Errorf("create the CA certificate: %w", err)
 	}
-	a := &authority{dir: dir, key: key}
+	a := &certAuthority{dir: dir, key: key}
 	if a.cert, err = x509.ParseCertificate(raw); err != nil {
-		return nil, fmt.Errorf("read the cluster's authority: %w", err)
+		return nil, fmt.Errorf("parse the CA certificate: %w", err)
 	}
-	return a, write(filepath.Join(dir, "ca.crt"), "CERTIFICATE", raw)
+	return a, writePEM(filepath.Join(dir, "ca.crt"), "CERTIFICATE", raw)
 }
 
-// issue writes name.crt and name.key.
-func (a *authority) issue(name string, subject pkix.Name, names []string, addresses ...net.IP) error {
+// issueCertificate writes name.crt and name.key.
+func (a *certAuthority) issueCertificate(name string, subject pkix.Name, names []string, addresses ...net.IP) error {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return fmt.Errorf("make the certificate %s: %w", name, err)
@@ -56,7 +56,7 @@ func (a *authority) issue(name string, subject pkix.Name, names []string, addres
 	if err != nil {
 		return fmt.Errorf("make the certificate %s: %w", name, err)
 	}
-	if err := write(filepath.Join(a.dir, name+".crt"), "CERTIFICATE", raw); err != nil {
+	if err := writePEM(filepath.Join(a.dir, name+".crt"), "CERTIFICATE", raw); err != nil {
 		return err
 	}
 	return writeKey(filepath.Join(a.dir, name+".key"), key)
@@ -67,32 +67,33 @@ func writeKey(path string, key *ecdsa.PrivateKey) error {
 	if err != nil {
 		return fmt.Errorf("encode the key %s: %w", path, err)
 	}
-	return write(path, "EC PRIVATE KEY", raw)
+	return writePEM(path, "EC PRIVATE KEY", raw)
 }
 
-func write(path, kind string, raw []byte) error {
+func writePEM(path, kind string, raw []byte) error {
 	return os.WriteFile(path, pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: raw}), 0o600)
 }
 
-// pki makes all certificates, the key of service accounts, and a kubeconfig with a token for each user.
-func (c *Cluster) pki() error {
+// writeCredentials creates all certificates, the service account signing key, and a token and kubeconfig for
+// each user.
+func (c *Cluster) writeCredentials() error {
 	dir := filepath.Join(c.dir, "pki")
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return fmt.Errorf("make the folder of certificates: %w", err)
+		return fmt.Errorf("create the certificate directory: %w", err)
 	}
-	ca, err := newAuthority(dir)
+	ca, err := newCertAuthority(dir)
 	if err != nil {
 		return err
 	}
-	own, service := net.ParseIP(Address), net.ParseIP(serviceAddress)
-	if err := ca.issue("apiserver", pkix.Name{CommonName: "kube-apiserver"},
-		[]string{"localhost", "kubernetes", "kubernetes.default", "kubernetes.default.svc", "kubernetes.default.svc.cluster.local"}, net.IPv4(127, 0, 0, 1), own, service); err != nil {
+	hostIP, service := net.ParseIP(Address), net.ParseIP(serviceAddress)
+	if err := ca.issueCertificate("apiserver", pkix.Name{CommonName: "kube-apiserver"},
+		[]string{"localhost", "kubernetes", "kubernetes.default", "kubernetes.default.svc", "kubernetes.default.svc.cluster.local"}, net.IPv4(127, 0, 0, 1), hostIP, service); err != nil {
 		return err
 	}
-	if err := ca.issue("kubelet-client", pkix.Name{Organization: []string{"system:masters"}, CommonName: "kube-apiserver-kubelet-client"}, nil); err != nil {
+	if err := ca.issueCertificate("kubelet-client", pkix.Name{Organization: []string{"system:masters"}, CommonName: "kube-apiserver-kubelet-client"}, nil); err != nil {
 		return err
 	}
-	if err := ca.issue("kubelet", pkix.Name{Organization: []string{"system:nodes"}, CommonName: "system:node:" + nodeName}, []string{nodeName}, own); err != nil {
+	if err := ca.issueCertificate("kubelet", pkix.Name{Organization: []string{"system:nodes"}, CommonName: "system:node:" + nodeName}, []string{nodeName}, hostIP); err != nil {
 		return err
 	}
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -103,19 +104,19 @@ func (c *Cluster) pki() error {
 	if err != nil {
 		return fmt.Errorf("encode the key of service accounts: %w", err)
 	}
-	if err := write(filepath.Join(dir, "sa.pub"), "PUBLIC KEY", public); err != nil {
+	if err := writePEM(filepath.Join(dir, "sa.pub"), "PUBLIC KEY", public); err != nil {
 		return err
 	}
 	if err := writeKey(filepath.Join(dir, "sa.key"), key); err != nil {
 		return err
 	}
 	var tokens []byte
-	for name, who := range map[string][2]string{
+	for name, userAndGroup := range map[string][2]string{
 		"admin": {"kubernetes-admin", "system:masters"}, "kcm": {"system:kube-controller-manager", ""}, "scheduler": {"system:kube-scheduler", ""},
 		"kubelet": {"system:node:" + nodeName, "system:nodes"}, "proxy": {"system:kube-proxy", ""}, "kwok": {"kwok", "system:masters"},
 	} {
 		token := rand.Text()
-		tokens = fmt.Appendf(tokens, "%s,%s,%s,%q\n", token, who[0], name, who[1])
+		tokens = fmt.Appendf(tokens, "%s,%s,%s,%q\n", token, userAndGroup[0], name, userAndGroup[1])
 		config := fmt.Sprintf(`apiVersion: v1
 kind: Config
 clusters: [{name: k, cluster: {server: "https://%s:6443", certificate-authority: %s/ca.crt}}]
@@ -123,7 +124,7 @@ users: [{name: u, user: {token: %s}}]
 contexts: [{name: c, context: {cluster: k, user: u}}]
 current-context: c
 `, Address, dir, token)
-		if err := os.WriteFile(c.kubeconfig(name), []byte(config), 0o600); err != nil {
+		if err := os.WriteFile(c.kubeconfigPath(name), []byte(config), 0o600); err != nil {
 			return fmt.Errorf("write the kubeconfig of %s: %w", name, err)
 		}
 	}

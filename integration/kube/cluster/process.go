@@ -14,40 +14,40 @@ import (
 	"time"
 )
 
-// process is one part of the cluster. Its pid and its start time are kept in a file, so that a later run can tell what an earlier
-// one has left behind, and signals nobody else.
+// process is a running cluster component. Its PID and start time are saved to a file, so that a later run can
+// stop leftover processes without signalling an unrelated one that reused the PID.
 type process struct {
-	name  string
-	pid   int
-	began uint64 // clock ticks since boot, as the kernel has it
+	name       string
+	pid        int
+	startTicks uint64 // start time in clock ticks since boot
 }
 
 func (c *Cluster) pidFile(name string) string { return filepath.Join(c.dir, "pid", name) }
 
-// start runs a part with its output in a log, in a session of its own.
-func (c *Cluster) start(name, binary string, args ...string) error {
-	log, err := os.OpenFile(c.log(name), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+// startComponent starts a component in a new session, with its output going to a log file.
+func (c *Cluster) startComponent(name, binary string, args ...string) error {
+	log, err := os.OpenFile(c.logPath(name), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return fmt.Errorf("start %s: %w", name, err)
 	}
 	defer log.Close() //nolint:errcheck // the child has its own
 	cmd := exec.Command(binary, args...)
 	cmd.Stdout, cmd.Stderr = log, log
-	cmd.Env = append(os.Environ(), "PATH="+c.bin+":"+os.Getenv("PATH"))
+	cmd.Env = append(os.Environ(), "PATH="+c.binDir+":"+os.Getenv("PATH"))
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("start %s: %w", name, err)
 	}
-	c.join(cmd.Process.Pid, groupOf(name))
-	p := process{name: name, pid: cmd.Process.Pid, began: startTime(cmd.Process.Pid)}
-	c.reap.Go(func() { _ = cmd.Wait() })
+	c.moveToCgroup(cmd.Process.Pid, cgroupForComponent(name))
+	p := process{name: name, pid: cmd.Process.Pid, startTicks: startTime(cmd.Process.Pid)}
+	c.background.Go(func() { _ = cmd.Wait() })
 	c.mu.Lock()
 	c.running = append(c.running, p)
 	c.mu.Unlock()
-	return os.WriteFile(c.pidFile(name), fmt.Appendf(nil, "%d %d\n", p.pid, p.began), 0o600)
+	return os.WriteFile(c.pidFile(name), fmt.Appendf(nil, "%d %d\n", p.pid, p.startTicks), 0o600)
 }
 
-// startTime of a process; 0: there is none, or it has ended and nobody has asked how.
+// startTime returns a process's start time in clock ticks, or 0 if it does not exist or is a zombie.
 func startTime(pid int) uint64 {
 	raw, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
@@ -62,53 +62,54 @@ func startTime(pid int) uint64 {
 	return n
 }
 
-func (p process) alive() bool { return p.began != 0 && startTime(p.pid) == p.began }
+func (p process) isAlive() bool { return p.startTicks != 0 && startTime(p.pid) == p.startTicks }
 
-// PID of a part; 0: it does not run.
+// PID returns the process ID of the named component, or 0 if it is not running.
 func (c *Cluster) PID(name string) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, p := range slices.Backward(c.running) {
-		if p.name == name && p.alive() {
+		if p.name == name && p.isAlive() {
 			return p.pid
 		}
 	}
 	return 0
 }
 
-// end stops a part: a signal, and SIGKILL when it has not ended in time.
-func (p process) end(patience time.Duration) {
-	if !p.alive() {
+// stop sends SIGTERM, then SIGKILL if the process has not exited within timeout.
+func (p process) stop(timeout time.Duration) {
+	if !p.isAlive() {
 		return
 	}
 	_ = syscall.Kill(p.pid, syscall.SIGCONT) // it may be stopped
 	_ = syscall.Kill(p.pid, syscall.SIGTERM)
-	if !until(patience, func() bool { return !p.alive() }) {
+	if !Poll(timeout, func() bool { return !p.isAlive() }) {
 		_ = syscall.Kill(p.pid, syscall.SIGKILL)
-		until(patience, func() bool { return !p.alive() })
+		Poll(timeout, func() bool { return !p.isAlive() })
 	}
 }
 
-// recorded lists what the files of pids say, this run's or an earlier one's.
-func (c *Cluster) recorded() map[string]process {
+// readPIDFiles returns the processes recorded by this or an earlier run, by component name.
+func (c *Cluster) readPIDFiles() map[string]process {
 	all := map[string]process{}
-	entries, _ := os.ReadDir(filepath.Join(c.dir, "pid")) //nolint:errcheck // none
+	entries, _ := os.ReadDir(filepath.Join(c.dir, "pid")) //nolint:errcheck // a missing directory has no PID files
 	for _, entry := range entries {
 		raw, err := os.ReadFile(c.pidFile(entry.Name()))
 		if err != nil {
 			continue
 		}
 		p := process{name: entry.Name()}
-		if n, _ := fmt.Sscan(string(raw), &p.pid, &p.began); n == 2 { //nolint:errcheck // n says it
+		if n, _ := fmt.Sscan(string(raw), &p.pid, &p.startTicks); n == 2 { //nolint:errcheck // n is checked instead
 			all[entry.Name()] = p
 		}
 	}
 	return all
 }
 
-// until asks every 20 ms whether something holds.
-func until(patience time.Duration, holds func() bool) bool {
-	for deadline := time.Now().Add(patience); ; time.Sleep(20 * time.Millisecond) {
+// Poll calls holds every 20 ms until it returns true, and reports whether that happened within timeout. The
+// interval is fixed because some tests measure latencies by polling.
+func Poll(timeout time.Duration, holds func() bool) bool {
+	for deadline := time.Now().Add(timeout); ; time.Sleep(20 * time.Millisecond) {
 		if holds() {
 			return true
 		}
@@ -118,25 +119,25 @@ func until(patience time.Duration, holds func() bool) bool {
 	}
 }
 
-// await asks until something succeeds, and says why it did not.
-func (c *Cluster) await(ctx context.Context, patience time.Duration, what string, try func(ctx context.Context) error) error {
+// waitFor retries check until it succeeds. After timeout it returns the last error.
+func (c *Cluster) waitFor(ctx context.Context, timeout time.Duration, what string, check func(ctx context.Context) error) error {
 	began := time.Now()
 	var last error
-	ok := until(patience, func() bool {
-		one, cancel := context.WithTimeout(ctx, 2*time.Second)
+	ok := Poll(timeout, func() bool {
+		attemptCtx, cancel := context.WithTimeout(ctx, 2*time.Second)
 		defer cancel()
-		last = try(one)
+		last = check(attemptCtx)
 		return last == nil || ctx.Err() != nil
 	})
 	if !ok || ctx.Err() != nil {
-		return fmt.Errorf("wait %v for %s: %w", patience, what, errors.Join(last, ctx.Err()))
+		return fmt.Errorf("wait %v for %s: %w", timeout, what, errors.Join(last, ctx.Err()))
 	}
-	c.say("%s after %v", what, time.Since(began).Round(10*time.Millisecond))
+	c.logProgress("%s after %v", what, time.Since(began).Round(10*time.Millisecond))
 	return nil
 }
 
-// command runs a program to its end.
-func command(ctx context.Context, name string, args ...string) error {
+// runCommand runs a program and includes its output in any error.
+func runCommand(ctx context.Context, name string, args ...string) error {
 	out, err := exec.CommandContext(ctx, name, args...).CombinedOutput()
 	if err != nil {
 		return fmt.Errorf("%s %s: %w: %s", name, strings.Join(args, " "), err, strings.TrimSpace(string(out)))
@@ -144,7 +145,7 @@ func command(ctx context.Context, name string, args ...string) error {
 	return nil
 }
 
-func output(ctx context.Context, name string, args ...string) string {
-	out, _ := exec.CommandContext(ctx, name, args...).Output() //nolint:errcheck // nothing then
+func commandOutput(ctx context.Context, name string, args ...string) string {
+	out, _ := exec.CommandContext(ctx, name, args...).Output() //nolint:errcheck // callers treat a failure as empty output
 	return string(out)
 }

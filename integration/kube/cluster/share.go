@@ -9,54 +9,58 @@ import (
 	"strings"
 )
 
-// A share is a control group that shares the processors with others of the root by weight, as cpu.shares count.
-type share struct {
-	name   string
-	shares int
-	parts  []string // of the cluster; the rest of what this process starts is the user's
+// cpuGroup is a top-level cgroup with a CPU weight in units of cpu.shares.
+type cpuGroup struct {
+	name       string
+	cpuShares  int
+	components []string // anything not listed in a group runs in userGroup
 }
 
-// Processors are shared as on machines that are somebody's: systemd gives the programs of a node 1024 (system.slice), its users'
-// 1024 (user.slice), and the kubelet gives all pods 1024 for each processor; the control plane, which has machines of its own elsewhere,
-// gets as much as pods. With everything in the root group each thread of runc weighs as much as all our pods together: 20 pods that
-// start within five seconds then make a request of the API server last 160 to 900 ms.
-var shares = []share{
-	{name: "slimfaas-e2e-control", shares: 2048, parts: []string{"etcd", "apiserver", "kcm", "scheduler", "kwok"}},
-	{name: "slimfaas-e2e-node", shares: 1024, parts: []string{"containerd", "kubelet", "proxy", "dns"}},
-	{name: user, shares: 1024},
+// cpuGroups divides the CPU as on a production node. There systemd gives 1024 shares each to system.slice and
+// user.slice, and the kubelet gives all pods 1024 per CPU. The control plane, which normally has its own
+// machines, gets as much as the pods.
+//
+// With everything in the root cgroup, each runc thread weighs as much as all pods together. Starting 20 pods
+// within five seconds then delays API requests by 160 to 900 ms.
+var cpuGroups = []cpuGroup{
+	{name: "slimfaas-e2e-control", cpuShares: 2048, components: []string{"etcd", "apiserver", "kcm", "scheduler", "kwok"}},
+	{name: "slimfaas-e2e-node", cpuShares: 1024, components: []string{"containerd", "kubelet", "proxy", "dns"}},
+	{name: userGroup, cpuShares: 1024},
 }
 
-const user = "slimfaas-e2e-user"
+const userGroup = "slimfaas-e2e-user"
 
-// hierarchy is the root of the groups that share processors, and how a weight is written there.
-func hierarchy() (root, file string, weight func(shares int) int) {
-	const one, two = "/sys/fs/cgroup/cpu", "/sys/fs/cgroup"
-	if _, err := os.Stat(filepath.Join(one, "cpu.shares")); err == nil {
-		return one, "cpu.shares", func(shares int) int { return shares }
+// cpuHierarchy returns the root of the CPU controller, the name of its weight file, and a function that
+// converts shares to that file's unit. It supports cgroup v1 and v2.
+func cpuHierarchy() (root, file string, weight func(shares int) int) {
+	const v1Root, v2Root = "/sys/fs/cgroup/cpu", "/sys/fs/cgroup"
+	if _, err := os.Stat(filepath.Join(v1Root, "cpu.shares")); err == nil {
+		return v1Root, "cpu.shares", func(shares int) int { return shares }
 	}
-	return two, "cpu.weight", func(shares int) int { return 1 + (shares-2)*9999/262142 } // as the kubelet does
+	return v2Root, "cpu.weight", func(shares int) int { return 1 + (shares-2)*9999/262142 } // as the kubelet does
 }
 
-// share makes the groups, and puts this process into the users'. Where that cannot be done everything shares as one.
-func (c *Cluster) share() {
-	root, file, weight := hierarchy()
+// createCPUGroups creates cpuGroups and moves this process into userGroup. If that fails, the cluster runs
+// without CPU weights.
+func (c *Cluster) createCPUGroups() {
+	root, file, weight := cpuHierarchy()
 	if file == "cpu.weight" {
-		_ = os.WriteFile(filepath.Join(root, "cgroup.subtree_control"), []byte("+cpu"), 0) // else the first group has no weight, and that is said
+		_ = os.WriteFile(filepath.Join(root, "cgroup.subtree_control"), []byte("+cpu"), 0) // a failure is reported when the weight is written below
 	}
-	for _, s := range shares {
+	for _, s := range cpuGroups {
 		dir := filepath.Join(root, s.name)
 		err := os.MkdirAll(dir, 0o755) //nolint:gosec // the kernel sets the modes of what is in a control group; everybody may look
-		if err = errors.Join(err, os.WriteFile(filepath.Join(dir, file), strconv.AppendInt(nil, int64(weight(s.shares)), 10), 0)); err != nil {
-			c.say("everything shares the processors as one: %v", err)
+		if err = errors.Join(err, os.WriteFile(filepath.Join(dir, file), strconv.AppendInt(nil, int64(weight(s.cpuShares)), 10), 0)); err != nil {
+			c.logProgress("running without CPU weights: %v", err)
 			return
 		}
 	}
-	c.home = filepath.Join(root, own(file == "cpu.weight"))
-	c.join(os.Getpid(), user)
+	c.originalCgroup = filepath.Join(root, currentCgroup(file == "cpu.weight"))
+	c.moveToCgroup(os.Getpid(), userGroup)
 }
 
-// own is the group this process was started in, below the root.
-func own(unified bool) string {
+// currentCgroup returns this process's cgroup relative to the root. unified selects cgroup v2.
+func currentCgroup(unified bool) string {
 	raw, _ := os.ReadFile("/proc/self/cgroup") //nolint:errcheck // where it cannot be read this process goes back to the root group
 	for line := range strings.Lines(string(raw)) {
 		fields := strings.SplitN(strings.TrimSpace(line), ":", 3)
@@ -67,37 +71,38 @@ func own(unified bool) string {
 	return "/"
 }
 
-// join puts a process into a group.
-func (c *Cluster) join(pid int, name string) {
-	if c.home == "" {
+// moveToCgroup moves a process into the named group, if the groups were created.
+func (c *Cluster) moveToCgroup(pid int, name string) {
+	if c.originalCgroup == "" {
 		return
 	}
-	root, _, _ := hierarchy()
+	root, _, _ := cpuHierarchy()
 	if err := os.WriteFile(filepath.Join(root, name, "cgroup.procs"), fmt.Appendln(nil, pid), 0); err != nil {
-		c.say("process %d shares as it did: %v", pid, err)
+		c.logProgress("process %d stays in its cgroup: %v", pid, err)
 	}
 }
 
-// unshare puts this process back where it was, and removes the groups, also those of an earlier run.
-func (c *Cluster) unshare() {
-	if c.home != "" {
-		_ = os.WriteFile(filepath.Join(c.home, "cgroup.procs"), fmt.Appendln(nil, os.Getpid()), 0)
-		c.home = ""
+// removeCPUGroups moves this process back to its original cgroup and removes the groups, including those of
+// an earlier run.
+func (c *Cluster) removeCPUGroups() {
+	if c.originalCgroup != "" {
+		_ = os.WriteFile(filepath.Join(c.originalCgroup, "cgroup.procs"), fmt.Appendln(nil, os.Getpid()), 0)
+		c.originalCgroup = ""
 	}
-	root, _, _ := hierarchy()
-	for _, s := range shares {
-		removeGroups(filepath.Join(root, s.name))
+	root, _, _ := cpuHierarchy()
+	for _, s := range cpuGroups {
+		removeCgroupTree(filepath.Join(root, s.name))
 	}
 }
 
-// groupOf a part of the cluster.
-func groupOf(part string) string {
-	for _, s := range shares {
-		for _, p := range s.parts {
-			if p == part {
+// cgroupForComponent returns the name of the group that a component runs in.
+func cgroupForComponent(component string) string {
+	for _, s := range cpuGroups {
+		for _, p := range s.components {
+			if p == component {
 				return s.name
 			}
 		}
 	}
-	return user
+	return userGroup
 }

@@ -9,12 +9,12 @@ import (
 	"strings"
 )
 
-// volumes of the pool.
-const volumes = 40
+// volumeCount is the number of PersistentVolumes available to tests.
+const volumeCount = 40
 
-// storage makes a default StorageClass and a pool of local volumes: a hostPath would ignore fsGroup, and a queue that is not root
-// could not write.
-func (c *Cluster) storage(ctx context.Context) error {
+// createStorage creates a default StorageClass and a pool of local volumes. hostPath volumes ignore fsGroup,
+// so the non-root queue could not write to them.
+func (c *Cluster) createStorage(ctx context.Context) error {
 	var manifest strings.Builder
 	manifest.WriteString(`apiVersion: storage.k8s.io/v1
 kind: StorageClass
@@ -22,7 +22,7 @@ metadata: {name: local, annotations: {storageclass.kubernetes.io/is-default-clas
 provisioner: kubernetes.io/no-provisioner
 volumeBindingMode: WaitForFirstConsumer
 `)
-	for i := range volumes {
+	for i := range volumeCount {
 		dir := filepath.Join(c.dir, "volumes", fmt.Sprint(i))
 		if err := os.MkdirAll(dir, 0o777); err != nil { //nolint:gosec // fsGroup sets its group
 			return fmt.Errorf("make a volume: %w", err)

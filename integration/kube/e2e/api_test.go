@@ -21,14 +21,14 @@ import (
 	"time"
 )
 
-// api asks the API server past kubectl, where milliseconds count.
-type api struct {
+// apiClient calls the API server directly, for measurements that kubectl is too slow for.
+type apiClient struct {
 	server string
 	token  string
 	client *http.Client
 }
 
-func newAPI(t *testing.T) *api {
+func newAPIClient(t *testing.T) *apiClient {
 	t.Helper()
 	var config struct {
 		Clusters []struct {
@@ -48,7 +48,7 @@ func newAPI(t *testing.T) *api {
 	if err := json.Unmarshal([]byte(kubectl(t, "config", "view", "--raw", "--minify", "--flatten", "-o", "json")), &config); err != nil || len(config.Clusters) == 0 || len(config.Users) == 0 {
 		t.Fatalf("read the kubeconfig: %v", err)
 	}
-	bytes := func(from string) []byte {
+	decode := func(from string) []byte {
 		raw, err := base64.StdEncoding.DecodeString(from)
 		if err != nil {
 			t.Fatal(err)
@@ -56,23 +56,23 @@ func newAPI(t *testing.T) *api {
 		return raw
 	}
 	roots := x509.NewCertPool()
-	roots.AppendCertsFromPEM(bytes(config.Clusters[0].Cluster.CA))
-	own := &tls.Config{RootCAs: roots}
+	roots.AppendCertsFromPEM(decode(config.Clusters[0].Cluster.CA))
+	tlsConfig := &tls.Config{RootCAs: roots}
 	if config.Users[0].User.Cert != "" {
-		pair, err := tls.X509KeyPair(bytes(config.Users[0].User.Cert), bytes(config.Users[0].User.Key))
+		pair, err := tls.X509KeyPair(decode(config.Users[0].User.Cert), decode(config.Users[0].User.Key))
 		if err != nil {
 			t.Fatal(err)
 		}
-		own.Certificates = []tls.Certificate{pair}
+		tlsConfig.Certificates = []tls.Certificate{pair}
 	}
-	return &api{
+	return &apiClient{
 		server: config.Clusters[0].Cluster.Server, token: config.Users[0].User.Token,
-		client: &http.Client{Transport: &http.Transport{TLSClientConfig: own, ForceAttemptHTTP2: true}},
+		client: &http.Client{Transport: &http.Transport{TLSClientConfig: tlsConfig, ForceAttemptHTTP2: true}},
 	}
 }
 
-// watch follows objects of a path until the test ends, and calls seen for each event with when it came.
-func (a *api) watch(t *testing.T, path string, seen func(at time.Time, kind string, object json.RawMessage)) {
+// watch streams the watch at path until the test ends, and calls onEvent with the arrival time of each event.
+func (a *apiClient) watch(t *testing.T, path string, onEvent func(at time.Time, kind string, object json.RawMessage)) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, a.server+path, nil)
@@ -82,14 +82,14 @@ func (a *api) watch(t *testing.T, path string, seen func(at time.Time, kind stri
 	if a.token != "" {
 		request.Header.Set("Authorization", "Bearer "+a.token)
 	}
-	answer, err := a.client.Do(request)
-	if err != nil || answer.StatusCode != http.StatusOK {
-		t.Fatalf("watch %s: %v %+v", path, err, answer)
+	resp, err := a.client.Do(request)
+	if err != nil || resp.StatusCode != http.StatusOK {
+		t.Fatalf("watch %s: %v %+v", path, err, resp)
 	}
 	var work sync.WaitGroup
 	work.Go(func() {
-		defer answer.Body.Close()
-		lines := bufio.NewScanner(answer.Body)
+		defer resp.Body.Close()
+		lines := bufio.NewScanner(resp.Body)
 		lines.Buffer(nil, 1<<20)
 		for lines.Scan() {
 			at := time.Now()
@@ -98,15 +98,15 @@ func (a *api) watch(t *testing.T, path string, seen func(at time.Time, kind stri
 				Object json.RawMessage
 			}
 			if json.Unmarshal(lines.Bytes(), &event) == nil {
-				seen(at, event.Type, event.Object)
+				onEvent(at, event.Type, event.Object)
 			}
 		}
 	})
 	t.Cleanup(func() { cancel(); work.Wait() })
 }
 
-// patch merges body into what path names.
-func (a *api) patch(ctx context.Context, path, body string) error {
+// patch applies a JSON merge patch to the object at path.
+func (a *apiClient) patch(ctx context.Context, path, body string) error {
 	request, err := http.NewRequestWithContext(ctx, http.MethodPatch, a.server+path, strings.NewReader(body))
 	if err != nil {
 		return err
@@ -115,50 +115,52 @@ func (a *api) patch(ctx context.Context, path, body string) error {
 	if a.token != "" {
 		request.Header.Set("Authorization", "Bearer "+a.token)
 	}
-	answer, err := a.client.Do(request)
+	resp, err := a.client.Do(request)
 	if err != nil {
 		return err
 	}
-	defer answer.Body.Close()
-	if answer.StatusCode != http.StatusOK {
-		return fmt.Errorf("patch %s: %s", path, answer.Status)
+	defer resp.Body.Close()
+	if resp.StatusCode != http.StatusOK {
+		return fmt.Errorf("patch %s: %s", path, resp.Status)
 	}
 	return nil
 }
 
-// holder is the scaler that holds the Lease: its pod's name, and what differs between two processes in it.
-func holder(t *testing.T) (identity string, err error) {
+// leaseHolder returns the identity in the scalers' Lease: the pod name, "_" and a suffix that is unique per
+// process.
+func leaseHolder(t *testing.T) (identity string, err error) {
 	t.Helper()
-	identity, err = try(t.Context(), "", "get", "lease", "slimfaas-scaler", "-n", namespace, "-o", "jsonpath={.spec.holderIdentity}")
+	identity, err = tryKubectl(t.Context(), "", "get", "lease", "slimfaas-scaler", "-n", namespace, "-o", "jsonpath={.spec.holderIdentity}")
 	if err == nil && identity == "" {
-		err = errors.New("nobody leads")
+		err = errors.New("the Lease has no holder")
 	}
 	return identity, err
 }
 
-// leader is the pod of the holder.
-func leader(t *testing.T) (pod string, err error) {
+// leaderPod returns the name of the leading scaler's pod.
+func leaderPod(t *testing.T) (pod string, err error) {
 	t.Helper()
-	identity, err := holder(t)
+	identity, err := leaseHolder(t)
 	pod, _, _ = strings.Cut(identity, "_")
 	return pod, err
 }
 
-var errElsewhere = errors.New("its process cannot be reached from here")
+var errProcessUnreachable = errors.New("the pod's process is not on this machine")
 
-// pidOf is the process of a pod's container, as the node has it: nothing in Kubernetes knows what is done with it.
-func pidOf(t *testing.T, pod string) (int, error) {
+// podPID returns the host PID of a pod's container, so that tests can signal it without Kubernetes being
+// involved.
+func podPID(t *testing.T, pod string) (int, error) {
 	t.Helper()
-	return pidIn(t, namespace, pod)
+	return podPIDInNamespace(t, namespace, pod)
 }
 
-func pidIn(t *testing.T, namespace, pod string) (int, error) {
+func podPIDInNamespace(t *testing.T, namespace, pod string) (int, error) {
 	t.Helper()
 	dir := os.Getenv("E2E_CLUSTER_DIR")
 	if dir == "" {
-		return 0, errElsewhere
+		return 0, errProcessUnreachable
 	}
-	id, err := try(t.Context(), "", "get", "pod", pod, "-n", namespace, "-o", "jsonpath={.status.containerStatuses[0].containerID}")
+	id, err := tryKubectl(t.Context(), "", "get", "pod", pod, "-n", namespace, "-o", "jsonpath={.status.containerStatuses[0].containerID}")
 	if err != nil {
 		return 0, err
 	}
@@ -172,24 +174,24 @@ func pidIn(t *testing.T, namespace, pod string) (int, error) {
 			return strconv.Atoi(fields[1])
 		}
 	}
-	return 0, fmt.Errorf("%w: %s is not among %s", errElsewhere, id, out)
+	return 0, fmt.Errorf("%w: %s is not among %s", errProcessUnreachable, id, out)
 }
 
-// signal sends a signal to the container of a pod.
-func signal(t *testing.T, pod string, what syscall.Signal) error {
+// signalPod sends sig to a pod's container.
+func signalPod(t *testing.T, pod string, sig syscall.Signal) error {
 	t.Helper()
-	pid, err := pidOf(t, pod)
+	pid, err := podPID(t, pod)
 	if err != nil {
 		return err
 	}
-	return syscall.Kill(pid, what)
+	return syscall.Kill(pid, sig)
 }
 
-// kill ends the process of a pod with SIGKILL.
-func kill(t *testing.T, pod string) {
+// killPod sends SIGKILL to a pod's container. On an external cluster it force-deletes the pod instead.
+func killPod(t *testing.T, pod string) {
 	t.Helper()
-	err := signal(t, pod, syscall.SIGKILL)
-	if errors.Is(err, errElsewhere) {
+	err := signalPod(t, pod, syscall.SIGKILL)
+	if errors.Is(err, errProcessUnreachable) {
 		kubectl(t, "delete", "pod", pod, "-n", namespace, "--grace-period=0", "--force")
 		return
 	}

@@ -10,13 +10,14 @@ import (
 	"time"
 )
 
-// TestBesideAnAutoscaler: a HorizontalPodAutoscaler has its minimum from the first moment, and stands aside while the function sleeps.
-// While the function is awake, the number is the autoscaler's alone, although SlimFaas/Scale asks for one replica for each call.
-func TestBesideAnAutoscaler(t *testing.T) {
-	needsCluster(t)
+// TestCoexistsWithHPA checks that a function with a HorizontalPodAutoscaler wakes to the HPA's minimum, and
+// that the HPA is inactive while it sleeps. While it is awake only the HPA sets the replica count, even
+// though SlimFaas/Scale asks for one replica per call.
+func TestCoexistsWithHPA(t *testing.T) {
+	requireCluster(t)
 	t.Parallel()
-	installed(t)
-	apply(t, fn("Deployment", "auto", "TimeoutSecondBeforeSetReplicasMin", "10",
+	ensureInstalled(t)
+	applyManifest(t, functionManifest("Deployment", "auto", "TimeoutSecondBeforeSetReplicasMin", "10",
 		"Scale", `{"Target":{"Concurrency":1},"Behavior":{"ScaleDown":{"StabilizationWindowSeconds":0}}}`)+`---
 apiVersion: autoscaling/v2
 kind: HorizontalPodAutoscaler
@@ -28,38 +29,38 @@ spec:
   metrics: [{type: Resource, resource: {name: cpu, target: {type: AverageValue, averageValue: 500m}}}]
 `)
 	eventually(t, 20*time.Second, "explain knows the autoscaler", func() error {
-		if out := explained(t, "auto"); !strings.Contains(out, "HorizontalPodAutoscaler auto") {
+		if out := explainJSON(t, "auto"); !strings.Contains(out, "HorizontalPodAutoscaler auto") {
 			return fmt.Errorf("%w: %s", errNotYet, out)
 		}
 		return nil
 	})
-	numbers := follow(t, "auto")
-	numbers.until(t, 10*time.Second, 0)
-	if err := get("/function/auto/hello/x"); err != nil {
+	replicaWatch := watchReplicas(t, "auto")
+	replicaWatch.waitForCount(t, 10*time.Second, 0)
+	if err := getOK("/function/auto/hello/x"); err != nil {
 		t.Fatal(err)
 	}
-	if woken := numbers.next(t, 10*time.Second); woken.replicas != 2 {
+	if woken := replicaWatch.waitForNext(t, 10*time.Second); woken.replicas != 2 {
 		t.Errorf("woken with %d replicas, its autoscaler's minimum is 2", woken.replicas)
 	}
-	// While so many calls of 10 s are open, nobody changes the number.
-	keeps := func(calls int) {
+	// The replica count must not change while the given number of 10 s calls are in flight.
+	expectNoScalingUnder := func(calls int) {
 		t.Helper()
 		var wait sync.WaitGroup
 		for range calls {
 			wait.Go(func() {
-				if err := get("/function/auto/slow?ms=10000"); err != nil {
+				if err := getOK("/function/auto/slow?ms=10000"); err != nil {
 					t.Error(err)
 				}
 			})
 		}
 		wait.Wait()
-		numbers.unchanged(t, fmt.Sprintf("SlimFaas, with %d calls open", calls))
+		replicaWatch.expectUnchanged(t, fmt.Sprintf("SlimFaas, with %d calls open", calls))
 	}
-	keeps(8)
+	expectNoScalingUnder(8)
 	kubectl(t, "scale", "-n", namespace, "deployment/auto", "--replicas=4") // within the bounds of the autoscaler, which reads no metrics here
-	numbers.until(t, 10*time.Second, 4)
-	keeps(1)
-	numbers.until(t, 60*time.Second, 0)
+	replicaWatch.waitForCount(t, 10*time.Second, 4)
+	expectNoScalingUnder(1)
+	replicaWatch.waitForCount(t, 60*time.Second, 0)
 	eventually(t, time.Minute, "the autoscaler has seen that it sleeps", func() error {
 		reasons := kubectl(t, "get", "hpa", "auto", "-n", namespace, "-o", "jsonpath={.status.conditions[*].reason}")
 		if !strings.Contains(reasons, "ScalingDisabled") {
@@ -67,15 +68,16 @@ spec:
 		}
 		return nil
 	})
-	numbers.unchanged(t, "the autoscaler, while the function sleeps")
+	replicaWatch.expectUnchanged(t, "the autoscaler, while the function sleeps")
 }
 
-// TestAnAutoscalerThatGoesToZeroIsAlone: it would stop what a call has just woken, so it alone scales the function.
-func TestAnAutoscalerThatGoesToZeroIsAlone(t *testing.T) {
-	needsCluster(t)
+// TestDefersToScaleToZeroHPA checks that SlimFaas leaves scaling to an HPA with minReplicas 0, which would
+// otherwise stop a function that a call has just woken.
+func TestDefersToScaleToZeroHPA(t *testing.T) {
+	requireCluster(t)
 	t.Parallel()
-	installed(t)
-	apply(t, fn("Deployment", "consumer", "TimeoutSecondBeforeSetReplicasMin", "2")+`---
+	ensureInstalled(t)
+	applyManifest(t, functionManifest("Deployment", "consumer", "TimeoutSecondBeforeSetReplicasMin", "2")+`---
 apiVersion: autoscaling/v2
 kind: HorizontalPodAutoscaler
 metadata: {name: consumer}
@@ -86,22 +88,23 @@ spec:
   metrics: [{type: External, external: {metric: {name: queue}, target: {type: Value, value: "1"}}}]
 `)
 	eventually(t, 20*time.Second, "explain says who scales it", func() error {
-		if out := explained(t, "consumer"); !strings.Contains(out, "scales to 0 itself") {
+		if out := explainJSON(t, "consumer"); !strings.Contains(out, "scales to 0 itself") {
 			return fmt.Errorf("%w: %s", errNotYet, out)
 		}
 		return nil
 	})
 }
 
-// TestAChangedTargetCountsAtOnce: six calls are open on a function with one replica. Its target is written on the Deployment itself. When it is
-// halved, a second replica is asked for within a second, and the first one stays.
-func TestAChangedTargetCountsAtOnce(t *testing.T) {
-	needsCluster(t)
+// TestTargetChangeAppliesImmediately halves the concurrency target on a Deployment that has one replica and
+// six calls in flight. A second replica must be requested within a second, and the first must not be
+// replaced.
+func TestTargetChangeAppliesImmediately(t *testing.T) {
+	requireCluster(t)
 	t.Parallel()
-	installed(t)
+	ensureInstalled(t)
 	const name, calls, before, after = "target", 6, `{"Target":{"Concurrency":8}}`, `{"Target":{"Concurrency":4}}`
-	apply(t, strings.Replace(fn("Deployment", name, "ReplicasMin", "1"), "{name: "+name+"}", "{name: "+name+", annotations: {SlimFaas/Scale: '"+before+"'}}", 1))
-	ready(t, name, 1)
+	applyManifest(t, strings.Replace(functionManifest("Deployment", name, "ReplicasMin", "1"), "{name: "+name+"}", "{name: "+name+", annotations: {SlimFaas/Scale: '"+before+"'}}", 1))
+	waitForReplicas(t, name, 1)
 	pod := kubectl(t, "get", "pods", "-n", namespace, "-l", "app="+name, "-o", "name")
 
 	ctx, cancel := context.WithCancel(t.Context())
@@ -111,17 +114,17 @@ func TestAChangedTargetCountsAtOnce(t *testing.T) {
 	for range calls {
 		callers.Go(func() {
 			for ctx.Err() == nil {
-				if err := get("/function/" + name + "/slow?ms=500"); err != nil {
+				if err := getOK("/function/" + name + "/slow?ms=500"); err != nil {
 					t.Error(err)
 					return
 				}
 			}
 		})
 	}
-	counted(t, name, calls)
+	waitForConcurrency(t, name, calls)
 	var mu sync.Mutex
 	var changed, scaled time.Time
-	newAPI(t).watch(t, "/apis/apps/v1/namespaces/"+namespace+"/deployments?watch=1&fieldSelector=metadata.name%3D"+name, func(at time.Time, _ string, raw json.RawMessage) {
+	newAPIClient(t).watch(t, "/apis/apps/v1/namespaces/"+namespace+"/deployments?watch=1&fieldSelector=metadata.name%3D"+name, func(at time.Time, _ string, raw json.RawMessage) {
 		var d struct {
 			Metadata struct{ Annotations map[string]string }
 			Spec     struct{ Replicas int }
@@ -150,8 +153,8 @@ func TestAChangedTargetCountsAtOnce(t *testing.T) {
 	if scaled.Before(changed) {
 		t.Errorf("it got a second replica before its target was changed")
 	}
-	figure(t, "changed target → spec.replicas", scaled.Sub(changed).Round(time.Millisecond), time.Second)
-	ready(t, name, 2)
+	reportFigure(t, "changed target → spec.replicas", scaled.Sub(changed).Round(time.Millisecond), time.Second)
+	waitForReplicas(t, name, 2)
 	if pods := kubectl(t, "get", "pods", "-n", namespace, "-l", "app="+name, "-o", "name"); !strings.Contains(pods, strings.TrimSpace(pod)) {
 		t.Errorf("%s was replaced by %s", pod, pods)
 	}

@@ -18,27 +18,28 @@ import (
 	"time"
 )
 
-const repository = "../../.."
+const repoRoot = "../../.."
 
-// page is a page of the documentation, of which every command line has to be run, or said why not.
-type page struct {
-	path     string
-	text     string
-	dir      string          // the reader's working directory, with deploy and bin as in the repository
-	commands map[string]bool // true: run
-	words    *strings.Replacer
+// docPage is a documentation page under test. Each of its commands must be either run or explicitly skipped.
+type docPage struct {
+	path         string
+	text         string
+	dir          string          // the reader's working directory, with deploy and bin as in the repository
+	covered      map[string]bool // by command line: whether it was run or skipped
+	placeholders *strings.Replacer
 }
 
 var (
-	inBlock = regexp.MustCompile(`(?m)^ {4,}((?:\(umask|kubectl|curl|helm|make|bin/slimfaas|deploy/\S+\.sh) .*)$`)
-	inLine  = regexp.MustCompile("`((?:kubectl|helm) [^` ]+ [^`]+)`")
-	comment = regexp.MustCompile(`\s+#.*$`)
+	blockCommand  = regexp.MustCompile(`(?m)^ {4,}((?:\(umask|kubectl|curl|helm|make|bin/slimfaas|deploy/\S+\.sh) .*)$`)
+	inlineCommand = regexp.MustCompile("`((?:kubectl|helm) [^` ]+ [^`]+)`")
+	shellComment  = regexp.MustCompile(`\s+#.*$`)
 )
 
-// open reads a page. The words are what a reader replaces: placeholders, and names of images that are not here.
-func open(t *testing.T, path, from, to string, words ...string) *page {
+// openDocPage reads the part of a page between from and to, or all of it if from is empty. replacements holds
+// old/new pairs for the placeholders and image names that a reader would substitute.
+func openDocPage(t *testing.T, path, from, to string, replacements ...string) *docPage {
 	t.Helper()
-	raw, err := os.ReadFile(filepath.Join(repository, path))
+	raw, err := os.ReadFile(filepath.Join(repoRoot, path))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -47,10 +48,10 @@ func open(t *testing.T, path, from, to string, words ...string) *page {
 		_, text, _ = strings.Cut(text, from)
 		text, _, _ = strings.Cut(text, to)
 	}
-	p := &page{path: path, text: text, commands: map[string]bool{}, words: strings.NewReplacer(append([]string{"http://<node>:30021", entry()}, words...)...)}
+	p := &docPage{path: path, text: text, covered: map[string]bool{}, placeholders: strings.NewReplacer(append([]string{"http://<node>:30021", publicURL()}, replacements...)...)}
 	p.dir = t.TempDir()
 	for _, name := range []string{"deploy", "bin"} {
-		target, err := filepath.Abs(filepath.Join(repository, name))
+		target, err := filepath.Abs(filepath.Join(repoRoot, name))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -58,32 +59,32 @@ func open(t *testing.T, path, from, to string, words ...string) *page {
 			t.Fatal(err)
 		}
 	}
-	for _, found := range append(inBlock.FindAllStringSubmatch(text, -1), inLine.FindAllStringSubmatch(text, -1)...) {
-		p.commands[comment.ReplaceAllString(found[1], "")] = false
+	for _, found := range append(blockCommand.FindAllStringSubmatch(text, -1), inlineCommand.FindAllStringSubmatch(text, -1)...) {
+		p.covered[shellComment.ReplaceAllString(found[1], "")] = false
 	}
 	return p
 }
 
-// run types a line of the page.
-func (p *page) run(t *testing.T, line string) string {
+// runLine runs a command that must appear on the page, and fails the test if it fails.
+func (p *docPage) runLine(t *testing.T, line string) string {
 	t.Helper()
-	out, err := p.try(t, line)
+	out, err := p.tryLine(t, line)
 	if err != nil {
-		explain(t)
+		dumpDiagnostics(t)
 		t.Fatalf("%s: %s: %v\n%s", p.path, line, err, out)
 	}
 	return out
 }
 
-func (p *page) try(t *testing.T, line string) (string, error) {
+func (p *docPage) tryLine(t *testing.T, line string) (string, error) {
 	t.Helper()
-	if _, known := p.commands[line]; !known {
+	if _, known := p.covered[line]; !known {
 		t.Fatalf("%s has no line %q", p.path, line)
 	}
-	p.commands[line] = true
+	p.covered[line] = true
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
-	command := exec.CommandContext(ctx, "bash", "-c", p.words.Replace(line))
+	command := exec.CommandContext(ctx, "bash", "-c", p.placeholders.Replace(line))
 	command.Dir, command.Env = p.dir, append(os.Environ(), "KUBECONFIG="+os.Getenv("KUBECONFIG_E2E"))
 	var out bytes.Buffer
 	command.Stdout, command.Stderr = &out, &out
@@ -91,11 +92,11 @@ func (p *page) try(t *testing.T, line string) (string, error) {
 	return out.String(), err
 }
 
-// says runs a line until its output has a text.
-func (p *page) says(t *testing.T, line, text string) {
+// waitForOutput reruns a command until its output contains text.
+func (p *docPage) waitForOutput(t *testing.T, line, text string) {
 	t.Helper()
 	eventually(t, 60*time.Second, fmt.Sprintf("%q says %q", line, text), func() error {
-		out, err := p.try(t, line)
+		out, err := p.tryLine(t, line)
 		if err == nil && !strings.Contains(out, text) {
 			err = errNotYet
 		}
@@ -106,11 +107,12 @@ func (p *page) says(t *testing.T, line, text string) {
 	})
 }
 
-// leave marks a line that another test runs, or that cannot be run here.
-func (p *page) leave(line, _ string) { p.commands[line] = true }
+// skipLine marks a command that another test covers or that cannot run here. The second argument documents
+// why.
+func (p *docPage) skipLine(line, _ string) { p.covered[line] = true }
 
-// block is the first block of the page that contains a text, without its indentation.
-func (p *page) block(t *testing.T, contains string) string {
+// findBlock returns the first indented code block that contains the given text, without its indentation.
+func (p *docPage) findBlock(t *testing.T, contains string) string {
 	t.Helper()
 	for block := range strings.SplitSeq(p.text, "\n\n") {
 		if strings.HasPrefix(block, "    ") && strings.Contains(block, contains) {
@@ -125,28 +127,28 @@ func (p *page) block(t *testing.T, contains string) string {
 	return ""
 }
 
-// runBlock types every line of the first block that contains a text.
-func (p *page) runBlock(t *testing.T, contains string) {
+// runBlock runs every line of the first code block that contains the given text.
+func (p *docPage) runBlock(t *testing.T, contains string) {
 	t.Helper()
-	for line := range strings.Lines(strings.TrimSpace(p.block(t, contains))) {
-		p.run(t, comment.ReplaceAllString(strings.TrimSpace(line), ""))
+	for line := range strings.Lines(strings.TrimSpace(p.findBlock(t, contains))) {
+		p.runLine(t, shellComment.ReplaceAllString(strings.TrimSpace(line), ""))
 	}
 }
 
 // writeFile saves the block that starts with the comment "# name" under that name.
-func (p *page) writeFile(t *testing.T, name string) {
+func (p *docPage) writeFile(t *testing.T, name string) {
 	t.Helper()
 	path := filepath.Join(p.dir, name)
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(path, []byte(p.words.Replace(p.block(t, "# "+name))), 0o600); err != nil {
+	if err := os.WriteFile(path, []byte(p.placeholders.Replace(p.findBlock(t, "# "+name))), 0o600); err != nil {
 		t.Fatal(err)
 	}
 }
 
 // editOverlay changes the reader's kustomization.yaml.
-func (p *page) editOverlay(t *testing.T, edit func(string) string) {
+func (p *docPage) editOverlay(t *testing.T, edit func(string) string) {
 	t.Helper()
 	path := filepath.Join(p.dir, "my-overlay", "kustomization.yaml")
 	text, err := os.ReadFile(path)
@@ -161,7 +163,7 @@ func (p *page) editOverlay(t *testing.T, edit func(string) string) {
 var yamlList = regexp.MustCompile(`(?m)^(\w+:\n)((?:  .*\n)+)`)
 
 // addToOverlay adds the items of each list in snippet to the list of that name in the reader's kustomization.yaml.
-func (p *page) addToOverlay(t *testing.T, snippet string) {
+func (p *docPage) addToOverlay(t *testing.T, snippet string) {
 	t.Helper()
 	p.editOverlay(t, func(text string) string {
 		for _, list := range yamlList.FindAllStringSubmatch(snippet, -1) {
@@ -176,72 +178,73 @@ func (p *page) addToOverlay(t *testing.T, snippet string) {
 	})
 }
 
-// done fails the test for each line that was not run.
-func (p *page) done(t *testing.T) {
+// checkAllCovered fails the test for each command that was neither run nor skipped.
+func (p *docPage) checkAllCovered(t *testing.T) {
 	t.Helper()
-	for _, line := range slices.Sorted(maps.Keys(p.commands)) {
-		if !p.commands[line] {
-			t.Errorf("%s: nobody has tried %q", p.path, line)
+	for _, line := range slices.Sorted(maps.Keys(p.covered)) {
+		if !p.covered[line] {
+			t.Errorf("%s: command not covered: %q", p.path, line)
 		}
 	}
 }
 
-// TestReadmeLineByLine runs the README's section.
-func TestReadmeLineByLine(t *testing.T) {
-	needsCluster(t)
-	p := open(t, "README.md", "## On Kubernetes\n", "\n## ")
-	p.run(t, "kubectl apply -k deploy/kubernetes/overlays/demo")
-	p.run(t, "kubectl -n slimfaas-demo rollout status deployment/slimfaas-edge")
-	p.run(t, "kubectl apply -f deploy/kubernetes/examples/functions.yaml")
-	p.says(t, "curl http://<node>:30021/function/hello/hello/world", "Hello world")
-	p.says(t, "curl -i -X POST http://<node>:30021/async-function/hello/hello/world", "202 Accepted")
+// TestReadmeCommands runs the commands in the README's Kubernetes section.
+func TestReadmeCommands(t *testing.T) {
+	requireCluster(t)
+	p := openDocPage(t, "README.md", "## On Kubernetes\n", "\n## ")
+	p.runLine(t, "kubectl apply -k deploy/kubernetes/overlays/demo")
+	p.runLine(t, "kubectl -n slimfaas-demo rollout status deployment/slimfaas-edge")
+	p.runLine(t, "kubectl apply -f deploy/kubernetes/examples/functions.yaml")
+	p.waitForOutput(t, "curl http://<node>:30021/function/hello/hello/world", "Hello world")
+	p.waitForOutput(t, "curl -i -X POST http://<node>:30021/async-function/hello/hello/world", "202 Accepted")
 	for function, pods := range map[string]int{"reader-a": 2, "reader-b": 1, "reader-c": 2} {
-		ready(t, function, pods)
+		waitForReplicas(t, function, pods)
 	}
-	p.says(t, `curl -i -X POST http://<node>:30021/publish-event/news/events -d '{"a":1}'`, "204 No Content")
-	var heard int
+	p.waitForOutput(t, `curl -i -X POST http://<node>:30021/publish-event/news/events -d '{"a":1}'`, "204 No Content")
+	var received int
 	for ip := range strings.FieldsSeq(kubectl(t, "get", "pods", "-n", namespace, "-l", "app in (reader-a, reader-b, reader-c)", "-o", "jsonpath={.items[*].status.podIP}")) {
-		eventually(t, 10*time.Second, "the pod has heard the event", func() error {
-			answer, err := client.Get("http://" + ip + ":8080/events")
+		eventually(t, 10*time.Second, "the pod has received the event", func() error {
+			resp, err := client.Get("http://" + ip + ":8080/events")
 			if err != nil {
 				return err
 			}
-			defer answer.Body.Close()
-			body, err := io.ReadAll(answer.Body)
+			defer resp.Body.Close()
+			body, err := io.ReadAll(resp.Body)
 			if err == nil && !strings.Contains(string(body), `{\"a\":1}`) {
 				err = fmt.Errorf("%w: %s", errNotYet, body)
 			}
 			return err
 		})
-		heard++
+		received++
 	}
-	if heard != 5 {
-		t.Errorf("%d pods have heard the event, want 5", heard)
+	if received != 5 {
+		t.Errorf("%d pods received the event, want 5", received)
 	}
-	p.says(t, "curl -i http://<node>:30021/function/secret/hello/world", "404 Not Found")
-	p.says(t, "bin/slimfaas -n slimfaas-demo ls", "reader-c")
-	p.says(t, "kubectl -n slimfaas-demo get deployment hello", "0/0")
-	p.says(t, "bin/slimfaas -n slimfaas-demo wake hello", "hello wakes")
+	p.waitForOutput(t, "curl -i http://<node>:30021/function/secret/hello/world", "404 Not Found")
+	p.waitForOutput(t, "bin/slimfaas -n slimfaas-demo ls", "reader-c")
+	p.waitForOutput(t, "kubectl -n slimfaas-demo get deployment hello", "0/0")
+	p.waitForOutput(t, "bin/slimfaas -n slimfaas-demo wake hello", "hello wakes")
 	eventually(t, 5*time.Second, "hello is woken", func() error {
-		if wanted, _ := replicas(t, "deployment", "hello"); wanted != 1 {
+		if wanted, _ := replicaCounts(t, "deployment", "hello"); wanted != 1 {
 			return errNotYet
 		}
 		return nil
 	})
-	p.done(t)
+	p.checkAllCovered(t)
 }
 
-// TestMigrationLineByLine: an upstream SlimFaas is replaced beside its functions.
-func TestMigrationLineByLine(t *testing.T) {
-	needsCluster(t)
-	if !full() {
+// TestMigrationGuideCommands replaces SlimFaas for .NET while its functions stay deployed.
+func TestMigrationGuideCommands(t *testing.T) {
+	requireCluster(t)
+	if !isFullRun() {
 		t.Skip("installs again and again: make e2e-kube-full has it")
 	}
-	p := open(t, "docs/migrate-from-slimfaas.md", "", "")
-	removeOurs(t, overlay)
+	p := openDocPage(t, "docs/migrate-from-slimfaas.md", "", "")
+	uninstallOverlay(t, overlay)
 	kubectl(t, "create", "namespace", namespace)
-	// Upstream's own, of which only the names matter: its image is not here.
-	apply(t, `---
+	// Stand-ins for the objects of SlimFaas for .NET. Only their names matter; the image is not available
+	// here.
+	applyManifest(t, `---
 apiVersion: v1
 kind: Service
 metadata: {name: slimfaas}
@@ -251,32 +254,32 @@ apiVersion: v1
 kind: Service
 metadata: {name: slimfaas-nodeport}
 spec: {type: NodePort, selector: {app: slimfaas}, ports: [{name: http, port: 5000, targetPort: 5000, nodePort: 30021}]}
-`+strings.Replace(strings.Replace(fn("StatefulSet", "slimfaas"), "slimfaas/demo-function:dev", "axaguildev/slimfaas:latest", 1), `SlimFaas/Function: "true"`, `x: "y"`, 1)+
-		fn("Deployment", "asleep", "TimeoutSecondBeforeSetReplicasMin", "600")+strings.Replace(fn("Deployment", "awake", "TimeoutSecondBeforeSetReplicasMin", "600"), "replicas: 0", "replicas: 1", 1))
-	p.run(t, "kubectl -n slimfaas-demo delete statefulset slimfaas")
-	p.run(t, "kubectl -n slimfaas-demo delete service slimfaas")
+`+strings.Replace(strings.Replace(functionManifest("StatefulSet", "slimfaas"), "slimfaas/demo-function:dev", "axaguildev/slimfaas:latest", 1), `SlimFaas/Function: "true"`, `x: "y"`, 1)+
+		functionManifest("Deployment", "asleep", "TimeoutSecondBeforeSetReplicasMin", "600")+strings.Replace(functionManifest("Deployment", "awake", "TimeoutSecondBeforeSetReplicasMin", "600"), "replicas: 0", "replicas: 1", 1))
+	p.runLine(t, "kubectl -n slimfaas-demo delete statefulset slimfaas")
+	p.runLine(t, "kubectl -n slimfaas-demo delete service slimfaas")
 	p.writeFile(t, "my-overlay/kustomization.yaml")
-	p.run(t, "kubectl apply -k my-overlay")
-	rolledOutIn(t, namespace, 3)
+	p.runLine(t, "kubectl apply -k my-overlay")
+	waitForInstallation(t, namespace, 3)
 	for function, want := range map[string]int{"awake": 1, "asleep": 0} {
-		if got, _ := replicas(t, "deployment", function); got != want {
+		if got, _ := replicaCounts(t, "deployment", function); got != want {
 			t.Errorf("%s has %d replicas", function, got)
 		}
-		eventually(t, 30*time.Second, function+" answers", func() error { return get("/function/" + function + "/hello/x") })
+		eventually(t, 30*time.Second, function+" answers", func() error { return getOK("/function/" + function + "/hello/x") })
 	}
-	p.done(t)
+	p.checkAllCovered(t)
 }
 
-// removeOurs takes an installation away, and waits until its namespace is gone.
-func removeOurs(t *testing.T, path string) {
+// uninstallOverlay deletes an installation and waits until its namespace is gone.
+func uninstallOverlay(t *testing.T, path string) {
 	t.Helper()
 	kubectl(t, "delete", "-k", path, "--ignore-not-found", "--timeout=120s")
 }
 
 // openKubernetesPage opens docs/kubernetes.md and writes the reader's overlay. Only placeholders are replaced.
-func openKubernetesPage(t *testing.T) *page {
+func openKubernetesPage(t *testing.T) *docPage {
 	t.Helper()
-	p := open(t, "docs/kubernetes.md", "", "", "your/http-server", "slimfaas/demo-function:dev", "registry.example.com/slimfaas/", "slimfaas/", "your-tag", "next")
+	p := openDocPage(t, "docs/kubernetes.md", "", "", "your/http-server", "slimfaas/demo-function:dev", "registry.example.com/slimfaas/", "slimfaas/", "your-tag", "next")
 	p.writeFile(t, "my-overlay/kustomization.yaml")
 	return p
 }
@@ -286,7 +289,7 @@ func TestDocumentedOverlaysBuild(t *testing.T) {
 	if _, err := exec.LookPath("kubectl"); err != nil {
 		t.Skip("needs kubectl")
 	}
-	build := func(p *page, want ...string) string {
+	build := func(p *docPage, want ...string) string {
 		t.Helper()
 		out, err := exec.CommandContext(t.Context(), "kubectl", "kustomize", filepath.Join(p.dir, "my-overlay")).CombinedOutput()
 		if err != nil {
@@ -298,19 +301,19 @@ func TestDocumentedOverlaysBuild(t *testing.T) {
 			}
 		}
 		if strings.Contains(string(out), "EDGE_WORKERS_OPEN") || strings.Contains(string(out), "Data__DefaultVisibility") {
-			t.Errorf("the overlay of %s opens what the demo opens", p.path)
+			t.Errorf("the overlay of %s has the demo's insecure settings", p.path)
 		}
 		return string(out)
 	}
-	migration := open(t, "docs/migrate-from-slimfaas.md", "", "")
+	migration := openDocPage(t, "docs/migrate-from-slimfaas.md", "", "")
 	migration.writeFile(t, "my-overlay/kustomization.yaml")
 	build(migration, "name: slimfaas-jobs")
 
 	p := openKubernetesPage(t)
 	build(p, "image: slimfaas/edge:next", "name: slimfaas-certs-next", "EDGE_TRUSTED_PROXIES")
 	p.writeFile(t, "my-overlay/shop/kustomization.yaml")
-	p.addToOverlay(t, p.block(t, "components/selected-namespaces"))
-	p.addToOverlay(t, p.block(t, "components/five-queue-nodes"))
+	p.addToOverlay(t, p.findBlock(t, "components/selected-namespaces"))
+	p.addToOverlay(t, p.findBlock(t, "components/five-queue-nodes"))
 	out := build(p, "replicas: 5", "slimfaas-queue-4=", "QUEUE_JOIN", "value: shop\n", "namespace: shop\n")
 	for document := range strings.SplitSeq(out, "\n---\n") {
 		if strings.Contains(document, "\nkind: ClusterRoleBinding\n") && strings.Contains(document, "ServiceAccount") {
@@ -319,45 +322,45 @@ func TestDocumentedOverlaysBuild(t *testing.T) {
 	}
 }
 
-// TestKubernetesPageLineByLine types the commands of docs/kubernetes.md, and the procedures of docs/operations.md, with kustomize.
-// TestHelmInProduction in ../helm does the same with the chart.
-func TestKubernetesPageLineByLine(t *testing.T) {
-	needsCluster(t)
-	if !full() {
+// TestKubernetesGuideCommands runs the commands of docs/kubernetes.md and the procedures of
+// docs/operations.md with kustomize. TestHelmInProduction in ../helm does the same with the chart.
+func TestKubernetesGuideCommands(t *testing.T) {
+	requireCluster(t)
+	if !isFullRun() {
 		t.Skip("installs again and again: make e2e-kube-full has it")
 	}
 	const system, status = "slimfaas-system", "kubectl -n slimfaas-system exec slimfaas-queue-0 -- /queue status"
 	p := openKubernetesPage(t)
-	for line := range p.commands {
+	for line := range p.covered {
 		if strings.HasPrefix(line, "helm ") || strings.Contains(line, " create secret ") || strings.HasPrefix(line, "kubectl create namespace ") {
-			p.leave(line, "TestHelmInProduction has it")
+			p.skipLine(line, "TestHelmInProduction has it")
 		}
 	}
 	for _, line := range []string{"kubectl delete pod", "kubectl set env", "kubectl delete -k"} {
-		p.leave(line, "prose")
+		p.skipLine(line, "prose")
 	}
-	p.leave("kubectl apply edit-last-applied deployment/NAME", "it opens an editor")
-	p.leave("kubectl drain <node> --ignore-daemonsets --delete-emptydir-data", "the only node cannot be drained")
-	removeOurs(t, overlay)
+	p.skipLine("kubectl apply edit-last-applied deployment/NAME", "it opens an editor")
+	p.skipLine("kubectl drain <node> --ignore-daemonsets --delete-emptydir-data", "the only node cannot be drained")
+	uninstallOverlay(t, overlay)
 
-	// One installation after the other: two scalers over the same functions would fight.
-	singleNode := filepath.Join(repository, "deploy/kubernetes/overlays/single-node")
+	// Install one at a time, because two installations would compete for the same functions.
+	singleNode := filepath.Join(repoRoot, "deploy/kubernetes/overlays/single-node")
 	t.Cleanup(func() {
-		removeOurs(t, singleNode)
-		removeOurs(t, filepath.Join(p.dir, "my-overlay"))
+		uninstallOverlay(t, singleNode)
+		uninstallOverlay(t, filepath.Join(p.dir, "my-overlay"))
 		kubectl(t, "delete", "namespace", "shop", "--ignore-not-found")
 	})
 	kubectl(t, "apply", "-k", singleNode)
-	rolledOutIn(t, "slimfaas", 1)
-	removeOurs(t, singleNode)
+	waitForInstallation(t, "slimfaas", 1)
+	uninstallOverlay(t, singleNode)
 
 	// This cluster has one node for all queue nodes.
 	p.addToOverlay(t, "patches:\n  - {target: {kind: StatefulSet}, patch: '[{op: remove, path: /spec/template/spec/affinity}]'}\n")
 	applyOverlay := func(queueNodes int) {
 		t.Helper()
-		p.run(t, "kubectl apply -k my-overlay")
+		p.runLine(t, "kubectl apply -k my-overlay")
 		p.runBlock(t, "rollout status deployment/slimfaas-scaler")
-		rolledOutIn(t, system, queueNodes)
+		waitForInstallation(t, system, queueNodes)
 	}
 	callHello := func() {
 		t.Helper()
@@ -375,21 +378,21 @@ func TestKubernetesPageLineByLine(t *testing.T) {
 		})
 	}
 	applyOverlay(3)
-	p.run(t, "kubectl create namespace shop")
-	p.run(t, "kubectl label namespace shop slimfaas.io/functions=true")
+	p.runLine(t, "kubectl create namespace shop")
+	p.runLine(t, "kubectl label namespace shop slimfaas.io/functions=true")
 	p.runBlock(t, "create deployment hello")
 	callHello()
 
-	p.says(t, "bin/slimfaas -n slimfaas-system explain hello.shop", "hello.shop ")
+	p.waitForOutput(t, "bin/slimfaas -n slimfaas-system explain hello.shop", "hello.shop ")
 	p.runBlock(t, "get lease slimfaas-scaler")
-	p.run(t, "kubectl -n slimfaas-system create job --from=cronjob/slimfaas-certs-renew renew-now")
+	p.runLine(t, "kubectl -n slimfaas-system create job --from=cronjob/slimfaas-certs-renew renew-now")
 	kubectl(t, "wait", "-n", system, "--for=condition=complete", "--timeout=60s", "job/renew-now")
 
 	// Leaving out replicas, as "GitOps" advises, keeps the current number.
-	manifest := strings.Replace(fn("Deployment", "gitops", "TimeoutSecondBeforeSetReplicasMin", "600"), "\n  replicas: 0", "", 1)
+	manifest := strings.Replace(functionManifest("Deployment", "gitops", "TimeoutSecondBeforeSetReplicasMin", "600"), "\n  replicas: 0", "", 1)
 	applyInShop := func(manifest string, flags ...string) {
 		t.Helper()
-		if _, err := try(t.Context(), manifest, append([]string{"apply", "-n", "shop", "-f", "-"}, flags...)...); err != nil {
+		if _, err := tryKubectl(t.Context(), manifest, append([]string{"apply", "-n", "shop", "-f", "-"}, flags...)...); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -401,25 +404,25 @@ func TestKubernetesPageLineByLine(t *testing.T) {
 		t.Errorf("%s replicas after it was applied again", got)
 	}
 
-	operations := open(t, "docs/operations.md", "## On Kubernetes\n", "\n## ")
-	operations.words = strings.NewReplacer("<installation id>", strings.Fields(operations.run(t, status))[1])
+	operations := openDocPage(t, "docs/operations.md", "## On Kubernetes\n", "\n## ")
+	operations.placeholders = strings.NewReplacer("<installation id>", strings.Fields(operations.runLine(t, status))[1])
 	operations.runBlock(t, "/queue backup")
 	operations.runBlock(t, "create configmap slimfaas-queue-rejoin")
-	operations.says(t, status, "leader")
+	operations.waitForOutput(t, status, "leader")
 	operations.runBlock(t, "restore-queue.sh")
-	operations.says(t, status, "leader")
-	operations.done(t)
+	operations.waitForOutput(t, status, "leader")
+	operations.checkAllCovered(t)
 
 	// Both changes must survive the next apply.
 	p.writeFile(t, "my-overlay/shop/kustomization.yaml")
-	p.addToOverlay(t, p.block(t, "components/selected-namespaces"))
-	p.addToOverlay(t, p.block(t, "components/five-queue-nodes"))
-	p.run(t, "kubectl apply -k my-overlay")
+	p.addToOverlay(t, p.findBlock(t, "components/selected-namespaces"))
+	p.addToOverlay(t, p.findBlock(t, "components/five-queue-nodes"))
+	p.runLine(t, "kubectl apply -k my-overlay")
 	p.runBlock(t, "/queue add")
 	applyOverlay(5)
-	p.says(t, status, "slimfaas-queue-4")
+	p.waitForOutput(t, status, "slimfaas-queue-4")
 	for ns, want := range map[string]string{"shop": "yes", "default": "no"} {
-		got, _ := try(t.Context(), "", "auth", "can-i", "list", "pods", "-n", ns, "--as=system:serviceaccount:"+system+":slimfaas-scaler") // "no" is exit status 1
+		got, _ := tryKubectl(t.Context(), "", "auth", "can-i", "list", "pods", "-n", ns, "--as=system:serviceaccount:"+system+":slimfaas-scaler") // "no" is exit status 1
 		if strings.TrimSpace(got) != want {
 			t.Errorf("may the scaler list pods in %s? %q, want %s", ns, got, want)
 		}
@@ -433,13 +436,13 @@ func TestKubernetesPageLineByLine(t *testing.T) {
 	})
 	applyOverlay(3)
 	p.runBlock(t, "delete pvc")
-	if out := p.run(t, status); strings.Contains(out, "slimfaas-queue-4") {
+	if out := p.runLine(t, status); strings.Contains(out, "slimfaas-queue-4") {
 		t.Errorf("still a member: %s", out)
 	}
 
 	kubectl(t, "scale", "-n", "shop", "deployment/hello", "--replicas=0")
 	p.runBlock(t, "/edge wake-all")
-	p.run(t, "kubectl delete -k my-overlay --ignore-not-found -l 'app.kubernetes.io/component!=namespace'")
+	p.runLine(t, "kubectl delete -k my-overlay --ignore-not-found -l 'app.kubernetes.io/component!=namespace'")
 	if got := kubectl(t, "get", "-n", "shop", "deployment/hello", "-o", "jsonpath={.status.readyReplicas}"); got != "1" {
 		t.Errorf("hello has %q ready replicas after the removal", got)
 	}
@@ -447,16 +450,16 @@ func TestKubernetesPageLineByLine(t *testing.T) {
 	if left := kubectl(t, "get", kinds, "-n", system, "-o", "name"); strings.Contains(left, "slimfaas") {
 		t.Errorf("removed, yet there is %s", left)
 	}
-	applyOverlay(3) // on the Secrets and volumes that stayed
+	applyOverlay(3) // reuses the remaining Secrets and volumes
 	callHello()
-	p.run(t, "kubectl delete -k my-overlay --ignore-not-found")
-	p.done(t)
+	p.runLine(t, "kubectl delete -k my-overlay --ignore-not-found")
+	p.checkAllCovered(t)
 }
 
-func rolledOutIn(t *testing.T, ns string, nodes int) {
+func waitForInstallation(t *testing.T, ns string, nodes int) {
 	t.Helper()
 	for _, part := range []string{"statefulset/slimfaas-queue", "deployment/slimfaas-scaler", "deployment/slimfaas-edge"} {
-		if _, err := try(t.Context(), "", "rollout", "status", "-n", ns, part, "--timeout=120s"); err != nil {
+		if _, err := tryKubectl(t.Context(), "", "rollout", "status", "-n", ns, part, "--timeout=120s"); err != nil {
 			t.Log(kubectl(t, "get", "pods,events", "-n", ns))
 			t.Fatal(err)
 		}

@@ -5,18 +5,18 @@ import (
 	"testing"
 )
 
-// TestTheExamplesAreObjects: the API server takes the objects of docs/examples, and the Ingress for workers, as
-// they are. Nothing is made.
-func TestTheExamplesAreObjects(t *testing.T) {
-	needsCluster(t)
+// TestExampleManifestsAreValid submits the manifests in docs/examples and the Ingress for workers as a
+// server-side dry run.
+func TestExampleManifestsAreValid(t *testing.T) {
+	requireCluster(t)
 	t.Parallel()
-	installed(t)
+	ensureInstalled(t)
 	files, err := filepath.Glob("../../../docs/examples/*/kubernetes.yaml")
 	if err != nil || len(files) == 0 {
 		t.Fatalf("%d examples, %v", len(files), err)
 	}
 	for _, file := range append(files, "../../../deploy/kubernetes/examples/workers-ingress.yaml") {
-		if _, err := try(t.Context(), "", "apply", "-n", namespace, "--dry-run=server", "-f", file); err != nil {
+		if _, err := tryKubectl(t.Context(), "", "apply", "-n", namespace, "--dry-run=server", "-f", file); err != nil {
 			t.Error(err)
 		}
 	}

@@ -11,126 +11,129 @@ import (
 	"time"
 )
 
-// asked is a number of replicas that a Deployment was asked for, and when a watch told of it.
-type asked struct {
+// replicaChange is a value of a Deployment's spec.replicas and the time at which the watch reported it.
+type replicaChange struct {
 	replicas int
 	at       time.Time
 }
 
-// numbers are what spec.replicas of a Deployment is, and then each change of it.
-type numbers <-chan asked
+// replicaChanges delivers the initial spec.replicas of a Deployment and then each change.
+type replicaChanges <-chan replicaChange
 
-// follow watches spec.replicas of a Deployment until the test ends.
-func follow(t *testing.T, deployment string) numbers {
+// watchReplicas watches spec.replicas of a Deployment until the test ends.
+func watchReplicas(t *testing.T, deployment string) replicaChanges {
 	t.Helper()
-	changes, last := make(chan asked, 1000), -1
-	newAPI(t).watch(t, "/apis/apps/v1/namespaces/"+namespace+"/deployments?watch=1&fieldSelector=metadata.name%3D"+deployment, func(at time.Time, _ string, raw json.RawMessage) {
+	changes, last := make(chan replicaChange, 1000), -1
+	newAPIClient(t).watch(t, "/apis/apps/v1/namespaces/"+namespace+"/deployments?watch=1&fieldSelector=metadata.name%3D"+deployment, func(at time.Time, _ string, raw json.RawMessage) {
 		var d struct{ Spec struct{ Replicas int } }
 		if json.Unmarshal(raw, &d) != nil || d.Spec.Replicas == last {
 			return
 		}
 		last = d.Spec.Replicas
 		select {
-		case changes <- asked{last, at}:
+		case changes <- replicaChange{last, at}:
 		case <-t.Context().Done():
 		}
 	})
 	return changes
 }
 
-// next waits for the next number.
-func (n numbers) next(t *testing.T, patience time.Duration) asked {
+// waitForNext returns the next change.
+func (n replicaChanges) waitForNext(t *testing.T, timeout time.Duration) replicaChange {
 	t.Helper()
 	select {
 	case now := <-n:
 		return now
-	case <-time.After(patience):
-		explain(t)
-		t.Fatalf("spec.replicas has not changed for %v", patience)
-		return asked{}
+	case <-time.After(timeout):
+		dumpDiagnostics(t)
+		t.Fatalf("spec.replicas has not changed for %v", timeout)
+		return replicaChange{}
 	}
 }
 
-// until waits for one number, whatever comes before it.
-func (n numbers) until(t *testing.T, patience time.Duration, replicas int) asked {
+// waitForCount skips changes until spec.replicas has the given value.
+func (n replicaChanges) waitForCount(t *testing.T, timeout time.Duration, replicas int) replicaChange {
 	t.Helper()
-	for deadline := time.Now().Add(patience); ; {
-		if now := n.next(t, time.Until(deadline)); now.replicas == replicas {
+	for deadline := time.Now().Add(timeout); ; {
+		if now := n.waitForNext(t, time.Until(deadline)); now.replicas == replicas {
 			return now
 		}
 	}
 }
 
-// unchanged fails if the number has changed since it was last looked at. by is whom the test suspects.
-func (n numbers) unchanged(t *testing.T, by string) {
+// expectUnchanged fails the test if an unread change is pending. suspect names the likely cause in the
+// message.
+func (n replicaChanges) expectUnchanged(t *testing.T, suspect string) {
 	t.Helper()
 	select {
 	case now := <-n:
-		t.Fatalf("%s changed spec.replicas to %d", by, now.replicas)
+		t.Fatalf("%s changed spec.replicas to %d", suspect, now.replicas)
 	default:
 	}
 }
 
-// scaling is what explain says of a function whose only target is Concurrency.
-type scaling struct {
-	Replicas int // that it is to have
+// scalingStatus is the part of the explain output for a function that scales on concurrency alone.
+type scalingStatus struct {
+	Replicas int // desired count
 	Signals  []struct {
-		Value   float64 // calls open on average
-		Unknown string  // why there is no Value, or only a part of it
+		Value   float64 // average calls in flight
+		Unknown string  // why Value is missing or incomplete
 	}
 }
 
-func scalingOf(t *testing.T, function string) (scaling, error) {
+func readScalingStatus(t *testing.T, function string) (scalingStatus, error) {
 	t.Helper()
-	var is struct{ Scaling scaling }
-	out := explained(t, function)
-	if err := json.Unmarshal([]byte(out), &is); err != nil || len(is.Scaling.Signals) != 1 {
-		return is.Scaling, fmt.Errorf("%w: %s", errNotYet, out)
+	var status struct{ Scaling scalingStatus }
+	out := explainJSON(t, function)
+	if err := json.Unmarshal([]byte(out), &status); err != nil || len(status.Scaling.Signals) != 1 {
+		return status.Scaling, fmt.Errorf("%w: %s", errNotYet, out)
 	}
-	return is.Scaling, nil
+	return status.Scaling, nil
 }
 
-// counted waits until the scaler knows how many calls a function has open on average, within a third.
-func counted(t *testing.T, function string, calls int) {
+// waitForConcurrency waits until the scaler's measured concurrency is within a third of calls.
+func waitForConcurrency(t *testing.T, function string, calls int) {
 	t.Helper()
 	eventually(t, 60*time.Second, fmt.Sprintf("%d calls of %s are counted", calls, function), func() error {
-		is, err := scalingOf(t, function)
-		if err == nil && (is.Signals[0].Unknown != "" || math.Abs(is.Signals[0].Value-float64(calls)) > float64(calls)/3) {
-			err = fmt.Errorf("%w: %+v", errNotYet, is)
+		status, err := readScalingStatus(t, function)
+		if err == nil && (status.Signals[0].Unknown != "" || math.Abs(status.Signals[0].Value-float64(calls)) > float64(calls)/3) {
+			err = fmt.Errorf("%w: %+v", errNotYet, status)
 		}
 		return err
 	})
 }
 
-// crowd keeps a number of calls open at one time: each caller calls again when its call has ended.
-type crowd struct {
-	what  string
-	call  func(caller int) error
-	stops []chan struct{}
-	work  sync.WaitGroup
+// callerPool keeps a fixed number of calls in flight. Each caller starts a new call when its last one
+// returns.
+type callerPool struct {
+	description string
+	call        func(caller int) error
+	stops       []chan struct{}
+	work        sync.WaitGroup
 
 	mu           sync.Mutex // guards the fields below
 	calls, fails int
-	first        error
+	firstErr     error
 }
 
-// gather makes a crowd of nobody yet. When the test ends, none of its calls may have failed.
-func gather(t *testing.T, what string, call func(caller int) error) *crowd {
+// newCallerPool returns a pool with no callers. The test fails if any of the pool's calls has failed by its
+// end.
+func newCallerPool(t *testing.T, what string, call func(caller int) error) *callerPool {
 	t.Helper()
-	c := &crowd{what: what, call: call}
+	c := &callerPool{description: what, call: call}
 	t.Cleanup(func() {
-		c.are(0)
+		c.resize(0)
 		c.work.Wait()
 		if c.fails > 0 {
-			t.Errorf("%s: %d of %d failed, the first: %v", c.what, c.fails, c.calls, c.first)
+			t.Errorf("%s: %d of %d failed, the first: %v", c.description, c.fails, c.calls, c.firstErr)
 		}
-		t.Logf("figure %s: %d, %d failed", c.what, c.calls, c.fails)
+		t.Logf("figure %s: %d, %d failed", c.description, c.calls, c.fails)
 	})
 	return c
 }
 
-// are sets how many callers there are. Those who go finish their call.
-func (c *crowd) are(n int) {
+// resize sets the number of callers. Removed callers finish their current call.
+func (c *callerPool) resize(n int) {
 	for len(c.stops) > n {
 		last := len(c.stops) - 1
 		close(c.stops[last])
@@ -151,8 +154,8 @@ func (c *crowd) are(n int) {
 				c.calls++
 				if err != nil {
 					c.fails++
-					if c.first == nil {
-						c.first = fmt.Errorf("at %s: %w", time.Now().Format(time.TimeOnly), err)
+					if c.firstErr == nil {
+						c.firstErr = fmt.Errorf("at %s: %w", time.Now().Format(time.TimeOnly), err)
 					}
 				}
 				c.mu.Unlock()
@@ -161,19 +164,19 @@ func (c *crowd) are(n int) {
 	}
 }
 
-// patient has no limit of time for a whole call, and keeps connections for a crowd.
-var patient = &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 100}}
+// noTimeoutClient allows calls of any length and keeps enough idle connections for a callerPool.
+var noTimeoutClient = &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 100}}
 
-// fetch reads a whole answer, which must be a 200.
-func fetch(url string) error {
-	answer, err := patient.Get(url)
+// getURL reads a whole response and returns an error unless the status is 200.
+func getURL(url string) error {
+	resp, err := noTimeoutClient.Get(url)
 	if err != nil {
 		return err
 	}
-	defer answer.Body.Close()
-	body, err := io.ReadAll(answer.Body)
-	if err == nil && answer.StatusCode != http.StatusOK {
-		err = fmt.Errorf("GET %s: %s %.200s", url, answer.Status, body)
+	defer resp.Body.Close()
+	body, err := io.ReadAll(resp.Body)
+	if err == nil && resp.StatusCode != http.StatusOK {
+		err = fmt.Errorf("GET %s: %s %.200s", url, resp.Status, body)
 	}
 	return err
 }

@@ -15,35 +15,35 @@ import (
 	"time"
 )
 
-// gatewayAPI has the kinds of the Gateway API, which no cluster has by itself.
-const gatewayAPI = "sigs.k8s.io/gateway-api@v1.5.1"
+// gatewayAPIModule contains the Gateway API CRDs, which clusters do not have by default.
+const gatewayAPIModule = "sigs.k8s.io/gateway-api@v1.5.1"
 
-// TestTheGatewayExample: deploy/proxies/gateway.yaml leads to functions by Traefik, which runs on the node as its
-// comment says.
-func TestTheGatewayExample(t *testing.T) {
-	needsCluster(t)
+// TestGatewayExample checks that deploy/proxies/gateway.yaml routes to functions through Traefik. Traefik
+// runs on the node with the flags in that file's comment.
+func TestGatewayExample(t *testing.T) {
+	requireCluster(t)
 	binary, err := exec.LookPath("traefik")
 	if err != nil {
 		t.Skip("Traefik is not installed (conda-forge has it)")
 	}
-	out, err := exec.CommandContext(t.Context(), "go", "mod", "download", "-json", gatewayAPI).Output()
+	out, err := exec.CommandContext(t.Context(), "go", "mod", "download", "-json", gatewayAPIModule).Output()
 	var module struct{ Dir string }
 	if err != nil || json.Unmarshal(out, &module) != nil {
-		t.Skipf("%s cannot be had: %v %s", gatewayAPI, err, out)
+		t.Skipf("%s cannot be had: %v %s", gatewayAPIModule, err, out)
 	}
-	kinds := filepath.Join(module.Dir, "config/crd/standard")
-	t.Cleanup(func() { kubectl(t, "delete", "--ignore-not-found", "-f", kinds) }) // and all objects of these kinds
-	kubectl(t, "apply", "--server-side", "-f", kinds)
-	installed(t)
+	crdDir := filepath.Join(module.Dir, "config/crd/standard")
+	t.Cleanup(func() { kubectl(t, "delete", "--ignore-not-found", "-f", crdDir) }) // and all objects of these kinds
+	kubectl(t, "apply", "--server-side", "-f", crdDir)
+	ensureInstalled(t)
 	t.Cleanup(func() {
 		kubectl(t, "set", "env", "deployment/slimfaas-edge", "-n", namespace, "EDGE_TRUSTED_PROXIES-")
-		rolledOut(t, "deployment/slimfaas-edge")
+		waitForRollout(t, "deployment/slimfaas-edge")
 	})
 	const node = "10.244.0.1" // as pods see it
 	kubectl(t, "set", "env", "deployment/slimfaas-edge", "-n", namespace, "EDGE_TRUSTED_PROXIES="+node+"/32")
-	rolledOut(t, "deployment/slimfaas-edge")
-	apply(t, fn("Deployment", "behind", "ReplicasMin", "1")+
-		fn("Deployment", "hidden", "DefaultVisibility", "Private", "ReplicasMin", "1"))
+	waitForRollout(t, "deployment/slimfaas-edge")
+	applyManifest(t, functionManifest("Deployment", "behind", "ReplicasMin", "1")+
+		functionManifest("Deployment", "hidden", "DefaultVisibility", "Private", "ReplicasMin", "1"))
 
 	raw, err := os.ReadFile("../../../deploy/proxies/gateway.yaml")
 	if err != nil {
@@ -51,7 +51,7 @@ func TestTheGatewayExample(t *testing.T) {
 	}
 	port := freePort(t)
 	example := strings.Replace(string(raw), "port: 8000", "port: "+port, 1)
-	apply(t, `apiVersion: gateway.networking.k8s.io/v1
+	applyManifest(t, `apiVersion: gateway.networking.k8s.io/v1
 kind: GatewayClass
 metadata: {name: traefik}
 spec: {controllerName: traefik.io/gateway-controller}
@@ -65,8 +65,8 @@ spec: {controllerName: traefik.io/gateway-controller}
 	}
 	traefik := exec.Command(binary, arguments...)
 	traefik.Env = append(os.Environ(), "KUBECONFIG="+os.Getenv("KUBECONFIG_E2E"))
-	var said strings.Builder
-	traefik.Stdout, traefik.Stderr = &said, &said
+	var output strings.Builder
+	traefik.Stdout, traefik.Stderr = &output, &output
 	if err := traefik.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -74,53 +74,53 @@ spec: {controllerName: traefik.io/gateway-controller}
 		_ = traefik.Process.Kill()
 		_ = traefik.Wait()
 		if t.Failed() {
-			t.Logf("Traefik said %s", &said)
+			t.Logf("Traefik said %s", &output)
 		}
 	})
 
-	ask := func(path string, header ...string) (int, string, error) {
+	getViaGateway := func(path string, forgedHeaders ...string) (int, string, error) {
 		r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://127.0.0.1:"+port, nil)
 		if err != nil {
 			return 0, "", err
 		}
 		r.Host, r.URL.Opaque = "app.example.com", path
-		for _, name := range header {
+		for _, name := range forgedHeaders {
 			r.Header.Set(name, "forged")
 		}
-		answer, err := client.Do(r)
+		resp, err := client.Do(r)
 		if err != nil {
 			return 0, "", err
 		}
-		defer answer.Body.Close()
-		body, err := io.ReadAll(answer.Body)
-		return answer.StatusCode, string(body), err
+		defer resp.Body.Close()
+		body, err := io.ReadAll(resp.Body)
+		return resp.StatusCode, string(body), err
 	}
-	eventually(t, 60*time.Second, "the private function is known", func() error { return get("/status-function/hidden") })
-	var saw string // the function prints the request that it sees
+	eventually(t, 60*time.Second, "the private function is known", func() error { return getOK("/status-function/hidden") })
+	var echoed string // the function prints the request that it sees
 	eventually(t, 60*time.Second, "the route leads to the function", func() error {
-		status, body, err := ask("/function/behind/echo//a%2Fb", "Forwarded", "X-Real-Ip", "X-Forwarded-For",
+		status, body, err := getViaGateway("/function/behind/echo//a%2Fb", "Forwarded", "X-Real-Ip", "X-Forwarded-For",
 			"X-Forwarded-Host", "X-Forwarded-Port", "X-Forwarded-Prefix", "X-Forwarded-Proto", "X-Forwarded-Server",
 			"X-Forwarded-Ssl", "X-Forwarded-Scheme", "X-Forwarded-Protocol", "X-Forwarded-User")
-		if err == nil && status != http.StatusOK { // Traefik has not read the route yet, or an edge the function
+		if err == nil && status != http.StatusOK { // Traefik or an edge has not caught up yet
 			err = fmt.Errorf("%d %s", status, body)
 		}
-		saw = body
+		echoed = body
 		return err
 	})
-	if strings.Contains(saw, "forged") || !strings.Contains(saw, "127.0.0.1, "+node) ||
-		!strings.Contains(saw, `"/echo//a%2Fb"`) {
-		t.Errorf("the function sees %s", saw)
+	if strings.Contains(echoed, "forged") || !strings.Contains(echoed, "127.0.0.1, "+node) ||
+		!strings.Contains(echoed, `"/echo//a%2Fb"`) {
+		t.Errorf("the function sees %s", echoed)
 	}
-	if status, body, err := ask("/function/hidden/"); err != nil || status != http.StatusNotFound {
-		t.Errorf("a private function answers a stranger: %d %s, %v", status, body, err)
+	if status, body, err := getViaGateway("/function/hidden/"); err != nil || status != http.StatusNotFound {
+		t.Errorf("an external caller reached a private function: %d %s, %v", status, body, err)
 	}
-	if full() {
-		apply(t, strings.Replace(fn("Deployment", "lasting", "ReplicasMin", "1", "MaxBodySize", "1Gi"),
+	if isFullRun() {
+		applyManifest(t, strings.Replace(functionManifest("Deployment", "lasting", "ReplicasMin", "1", "MaxBodySize", "1Gi"),
 			"demo-function:dev", "recorder:dev\n          env: [{name: RECORD, value: /dev/stdout}]", 1))
-		eventually(t, time.Minute, "the recorder answers", func() error { return get("/function/lasting/") })
-		lasting{url: "http://127.0.0.1:" + port + "/function/lasting", record: func() (string, error) {
-			return try(t.Context(), "", "logs", "-n", namespace, "deployment/lasting")
-		}}.all(t)
+		eventually(t, time.Minute, "the recorder answers", func() error { return getOK("/function/lasting/") })
+		longCallChecker{url: "http://127.0.0.1:" + port + "/function/lasting", readRecording: func() (string, error) {
+			return tryKubectl(t.Context(), "", "logs", "-n", namespace, "deployment/lasting")
+		}}.checkAll(t)
 	}
 }
 

@@ -13,29 +13,31 @@ import (
 	"time"
 )
 
-// lasting makes calls of 70 s to a recorder behind a proxy. Many proxies allow 60 s.
-type lasting struct {
-	url    string
-	record func() (string, error) // what the recorder has written
+// longCallChecker makes 70 s calls through a proxy to the recorder, a function that logs the requests it
+// receives. Many proxies time out after 60 s by default.
+type longCallChecker struct {
+	url           string
+	readRecording func() (string, error) // returns the recorder's log
 }
 
-func (l lasting) all(t *testing.T) {
+// checkAll checks an aborted stream, an idle WebSocket and event stream, a slow response and a slow upload.
+func (l longCallChecker) checkAll(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
-	leaving, leave := context.WithCancel(ctx)
-	defer leave()
-	wantLine(t, bufio.NewReader(l.ask(leaving, t, "/leaves?stream=2&every=600000", nil)), "data: 0\n")
-	leave()
-	l.recorded(t, `/leaves.*"Aborted":true`)
+	abortCtx, abort := context.WithCancel(ctx)
+	defer abort()
+	wantLine(t, bufio.NewReader(l.openResponse(abortCtx, t, "/leaves?stream=2&every=600000", nil)), "data: 0\n")
+	abort()
+	l.waitForRecording(t, `/leaves.*"Aborted":true`)
 
 	// The socket and the stream are silent during the long call.
-	socket, upgraded := l.ask(ctx, t, "/", nil, "Connection", "Upgrade", "Upgrade", "websocket").(io.ReadWriteCloser)
+	socket, upgraded := l.openResponse(ctx, t, "/", nil, "Connection", "Upgrade", "Upgrade", "websocket").(io.ReadWriteCloser)
 	if !upgraded {
 		t.Fatal("there is no WebSocket")
 	}
 	context.AfterFunc(ctx, func() { _ = socket.Close() })
-	events := bufio.NewReader(l.ask(ctx, t, "/?stream=2&every=70000", nil))
-	l.ask(ctx, t, "/?ms=70000", nil)
+	events := bufio.NewReader(l.openResponse(ctx, t, "/?stream=2&every=70000", nil))
+	l.openResponse(ctx, t, "/?ms=70000", nil)
 	for _, line := range []string{"data: 0\n", "\n", "data: 1\n"} {
 		wantLine(t, events, line)
 	}
@@ -43,12 +45,12 @@ func (l lasting) all(t *testing.T) {
 	wantLine(t, bufio.NewReader(socket), "still there\n")
 
 	upload := make([]byte, 200<<20)
-	l.ask(ctx, t, "/?hash=1&every=350", upload)
-	l.recorded(t, fmt.Sprintf("%x %d", sha256.Sum256(upload), len(upload)))
+	l.openResponse(ctx, t, "/?hash=1&every=350", upload)
+	l.waitForRecording(t, fmt.Sprintf("%x %d", sha256.Sum256(upload), len(upload)))
 }
 
-// ask gives the body of a good answer as it begins.
-func (l lasting) ask(ctx context.Context, t *testing.T, target string, body []byte, header ...string) io.Reader {
+// openResponse sends a request and returns the unread response body. It fails the test on a status above 200.
+func (l longCallChecker) openResponse(ctx context.Context, t *testing.T, target string, body []byte, header ...string) io.Reader {
 	t.Helper()
 	method := http.MethodGet
 	if body != nil {
@@ -62,21 +64,21 @@ func (l lasting) ask(ctx context.Context, t *testing.T, target string, body []by
 	for i := 0; i+1 < len(header); i += 2 {
 		r.Header.Set(header[i], header[i+1])
 	}
-	answer, err := http.DefaultClient.Do(r)
+	resp, err := http.DefaultClient.Do(r)
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = answer.Body.Close() })
-	if answer.StatusCode > http.StatusOK {
-		t.Fatalf("%s answers %s", target, answer.Status)
+	t.Cleanup(func() { _ = resp.Body.Close() })
+	if resp.StatusCode > http.StatusOK {
+		t.Fatalf("%s answers %s", target, resp.Status)
 	}
-	return answer.Body
+	return resp.Body
 }
 
-func (l lasting) recorded(t *testing.T, pattern string) {
+func (l longCallChecker) waitForRecording(t *testing.T, pattern string) {
 	t.Helper()
 	eventually(t, 30*time.Second, "the function has seen "+pattern, func() error {
-		text, err := l.record()
+		text, err := l.readRecording()
 		if err == nil && !regexp.MustCompile(pattern).MatchString(text) {
 			err = fmt.Errorf("it has seen %s", text)
 		}

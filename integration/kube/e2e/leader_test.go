@@ -9,25 +9,25 @@ import (
 	"time"
 )
 
-// TestLeadersComeAndGo: the leading scaler is killed again and again while functions are awake, asleep and pinned. Another leads soon,
-// and no scale changes, least of all back and forth.
-func TestLeadersComeAndGo(t *testing.T) {
-	needsCluster(t)
-	_ = part(t, "apiserver") // the harness's own cluster
-	installed(t)
-	kills := 1 // TestWakeWithoutALeader has another
-	if full() {
+// TestLeaderFailoverKeepsReplicaCounts repeatedly kills the leading scaler. Another must take over quickly,
+// without changing the replica count of any awake or sleeping function.
+func TestLeaderFailoverKeepsReplicaCounts(t *testing.T) {
+	requireCluster(t)
+	_ = componentPID(t, "apiserver") // skips the test on an external cluster
+	ensureInstalled(t)
+	kills := 1 // TestWakeWithoutALeader covers one more
+	if isFullRun() {
 		kills = 50
 	}
 	const prefix = "steady"
-	apply(t, fn("Deployment", prefix+"-awake", "ReplicasMin", "2")+fn("Deployment", prefix+"-asleep", "TimeoutSecondBeforeSetReplicasMin", "600")+
-		fn("StatefulSet", prefix+"-set", "ReplicasMin", "1"))
-	ready(t, prefix+"-awake", 2)
-	ready(t, prefix+"-set", 1)
+	applyManifest(t, functionManifest("Deployment", prefix+"-awake", "ReplicasMin", "2")+functionManifest("Deployment", prefix+"-asleep", "TimeoutSecondBeforeSetReplicasMin", "600")+
+		functionManifest("StatefulSet", prefix+"-set", "ReplicasMin", "1"))
+	waitForReplicas(t, prefix+"-awake", 2)
+	waitForReplicas(t, prefix+"-set", 1)
 	var mu sync.Mutex
 	scales := map[string]int{}
 	var changes []string
-	a := newAPI(t)
+	a := newAPIClient(t)
 	for _, kind := range []string{"deployments", "statefulsets"} {
 		a.watch(t, "/apis/apps/v1/namespaces/"+namespace+"/"+kind+"?watch=1", func(at time.Time, _ string, raw json.RawMessage) {
 			var o struct {
@@ -49,16 +49,16 @@ func TestLeadersComeAndGo(t *testing.T) {
 	for range kills {
 		var old string
 		eventually(t, 40*time.Second, "a scaler leads", func() (err error) {
-			old, err = holder(t)
+			old, err = leaseHolder(t)
 			return err
 		})
 		pod, _, _ := strings.Cut(old, "_")
-		kill(t, pod)
-		if full() { // a container that dies again and again is started ever later; a new pod is not
+		killPod(t, pod)
+		if isFullRun() { // delete the pod to avoid the kubelet's crash-loop backoff
 			kubectl(t, "delete", "pod", pod, "-n", namespace, "--force", "--grace-period=0", "--wait=false")
 		}
 		took := eventually(t, 40*time.Second, "another leads", func() error {
-			now, err := holder(t)
+			now, err := leaseHolder(t)
 			if err == nil && now == old {
 				err = errNotYet
 			}
@@ -72,7 +72,7 @@ func TestLeadersComeAndGo(t *testing.T) {
 	mu.Lock()
 	defer mu.Unlock()
 	if len(changes) > 0 {
-		t.Errorf("nobody called, yet: %s", strings.Join(changes, ", "))
+		t.Errorf("replica counts changed without any calls: %s", strings.Join(changes, ", "))
 	}
 	t.Logf("figure takeovers: another leads %v after the kill in the median, %v at most, n=%d; %d changes of a scale", percentile(takeovers, 50).Round(100*time.Millisecond),
 		percentile(takeovers, 100).Round(100*time.Millisecond), len(takeovers), len(changes))

@@ -13,129 +13,132 @@ import (
 	"time"
 )
 
-const most, least = 8, 2 // replicas, between which the functions of these tests go
+const maxReplicas, minReplicas = 8, 2 // the range in which these tests scale
 
-// follower is a Deployment of the recorder whose replicas follow its calls: one for each 8 that are open.
-func follower(t *testing.T, name string) {
+// deployAutoscaled deploys the recorder function with a target of 8 concurrent calls per replica.
+func deployAutoscaled(t *testing.T, name string) {
 	t.Helper()
-	apply(t, strings.Replace(fn("Deployment", name, "ReplicasMin", "1",
+	applyManifest(t, strings.Replace(functionManifest("Deployment", name, "ReplicasMin", "1",
 		"Scale", `{"ReplicaMax":8,"Target":{"Concurrency":8},"Behavior":{"ScaleDown":{"StabilizationWindowSeconds":3}}}`),
 		"slimfaas/demo-function:dev", "slimfaas/recorder:dev", 1))
 	t.Cleanup(func() { kubectl(t, "delete", "deployment", "-n", namespace, "--wait=false", name) })
-	ready(t, name, 1)
+	waitForReplicas(t, name, 1)
 }
 
-// TestGrowthIsAskedForSoon: on two edges a function has 4 calls open at one time, and then 40. How long until spec.replicas has changed?
-func TestGrowthIsAskedForSoon(t *testing.T) {
-	needsCluster(t)
-	growths := 2
-	if full() {
-		growths = 10
+// TestScaleUpLatency measures how long spec.replicas takes to change after concurrency rises from 4 to 40
+// across two edges.
+func TestScaleUpLatency(t *testing.T) {
+	requireCluster(t)
+	rounds := 2
+	if isFullRun() {
+		rounds = 10
 	} else {
 		t.Parallel()
 	}
-	installed(t)
+	ensureInstalled(t)
 	const name, few, many = "grows", 4, 40
-	follower(t, name)
-	through := edges(t)
-	crowd := gather(t, "calls of a function that grows", func(caller int) error {
-		return fetch(through[caller%len(through)] + "/function/" + name + "/?ms=500")
+	deployAutoscaled(t, name)
+	edgeAddrs := edgeURLs(t)
+	callers := newCallerPool(t, "calls of a function that grows", func(caller int) error {
+		return getURL(edgeAddrs[caller%len(edgeAddrs)] + "/function/" + name + "/?ms=500")
 	})
-	numbers := follow(t, name)
+	replicaWatch := watchReplicas(t, name)
 	var took []time.Duration
-	for range growths {
-		crowd.are(few)
-		numbers.until(t, time.Minute, 1)
-		counted(t, name, few)
-		numbers.unchanged(t, "somebody")
+	for range rounds {
+		callers.resize(few)
+		replicaWatch.waitForCount(t, time.Minute, 1)
+		waitForConcurrency(t, name, few)
+		replicaWatch.expectUnchanged(t, "somebody")
 		began := time.Now()
-		crowd.are(many)
-		took = append(took, numbers.next(t, 20*time.Second).at.Sub(began))
+		callers.resize(many)
+		took = append(took, replicaWatch.waitForNext(t, 20*time.Second).at.Sub(began))
 	}
-	t.Logf("from %d to %d calls at once, on %d edges: %v", few, many, len(through), took)
-	figure(t, fmt.Sprintf("from %d to %d calls → spec.replicas, median of %d", few, many, growths), percentile(took, 50).Round(time.Millisecond), 2*time.Second)
+	t.Logf("from %d to %d calls at once, on %d edges: %v", few, many, len(edgeAddrs), took)
+	reportFigure(t, fmt.Sprintf("from %d to %d calls → spec.replicas, median of %d", few, many, rounds), percentile(took, 50).Round(time.Millisecond), 2*time.Second)
 }
 
-// TestShrinkingCutsNothing: functions go from 8 replicas to 2 because their load falls. No call fails, and no WebSocket breaks. A call that
-// goes on all the time keeps no other replica.
-func TestShrinkingCutsNothing(t *testing.T) {
-	needsCluster(t)
+// TestScaleDownDropsNoCalls lowers the load so that functions scale from 8 replicas to 2. No call or
+// WebSocket may fail, and one very long call must not keep the other replicas alive.
+func TestScaleDownDropsNoCalls(t *testing.T) {
+	requireCluster(t)
 	rounds, longest := 1, 4*time.Second
-	if full() {
+	if isFullRun() {
 		rounds, longest = 5, 20*time.Second
 	} else {
 		t.Parallel()
 	}
-	installed(t)
-	through := edges(t)
+	ensureInstalled(t)
+	edgeAddrs := edgeURLs(t)
 	url := func(caller int, function, query string) string {
-		return through[caller%len(through)] + "/function/" + function + "/" + query
+		return edgeAddrs[caller%len(edgeAddrs)] + "/function/" + function + "/" + query
 	}
-	lasts := func() time.Duration { return longest/4 + rand.N(longest*3/4) }
+	randomDuration := func() time.Duration { return longest/4 + rand.N(longest*3/4) }
 
 	t.Run("long calls and sockets", func(t *testing.T) {
 		t.Parallel()
 		const name, long = "shrinks", 6
-		follower(t, name)
-		numbers := follow(t, name)
-		short := gather(t, "short calls", func(caller int) error { return fetch(url(caller, name, "?ms=500")) })
-		gather(t, "long calls", func(caller int) error {
-			return fetch(url(caller, name, fmt.Sprintf("?ms=%d", lasts().Milliseconds())))
-		}).are(long / 2)
-		gather(t, "WebSockets", func(caller int) error { return talk(through[caller%len(through)], name, lasts()) }).are(long / 2)
+		deployAutoscaled(t, name)
+		replicaWatch := watchReplicas(t, name)
+		short := newCallerPool(t, "short calls", func(caller int) error { return getURL(url(caller, name, "?ms=500")) })
+		newCallerPool(t, "long calls", func(caller int) error {
+			return getURL(url(caller, name, fmt.Sprintf("?ms=%d", randomDuration().Milliseconds())))
+		}).resize(long / 2)
+		newCallerPool(t, "WebSockets", func(caller int) error {
+			return echoOverWebSocket(edgeAddrs[caller%len(edgeAddrs)], name, randomDuration())
+		}).resize(long / 2)
 		for range rounds {
-			short.are(most*8 - long)
-			numbers.until(t, time.Minute, most)
-			ready(t, name, most)
-			short.are(4)
-			numbers.until(t, 2*time.Minute, least)
+			short.resize(maxReplicas*8 - long)
+			replicaWatch.waitForCount(t, time.Minute, maxReplicas)
+			waitForReplicas(t, name, maxReplicas)
+			short.resize(4)
+			replicaWatch.waitForCount(t, 2*time.Minute, minReplicas)
 		}
 	})
 	t.Run("one very long call", func(t *testing.T) {
-		if !full() {
+		if !isFullRun() {
 			t.Skip("runs with make e2e-kube-full")
 		}
 		t.Parallel()
 		const name, seconds = "single", 75
-		follower(t, name)
-		numbers := follow(t, name)
-		short := gather(t, "calls beside a very long one", func(caller int) error { return fetch(url(caller, name, "?ms=200")) })
+		deployAutoscaled(t, name)
+		replicaWatch := watchReplicas(t, name)
+		short := newCallerPool(t, "calls beside a very long one", func(caller int) error { return getURL(url(caller, name, "?ms=200")) })
 		var worst time.Duration
 		for range rounds {
-			short.are(most * 8)
-			numbers.until(t, time.Minute, most)
-			ready(t, name, most)
-			over := make(chan error, 1)
-			go func() { over <- fetch(url(1, name, fmt.Sprintf("?stream=%d&every=1000", seconds))) }()
-			short.are(12)         // with the long one they need two replicas, and each has a call all the time
-			decided := time.Now() // at the latest look that knew nothing of it
+			short.resize(maxReplicas * 8)
+			replicaWatch.waitForCount(t, time.Minute, maxReplicas)
+			waitForReplicas(t, name, maxReplicas)
+			longCallDone := make(chan error, 1)
+			go func() { longCallDone <- getURL(url(1, name, fmt.Sprintf("?stream=%d&every=1000", seconds))) }()
+			short.resize(12)      // with the long call this needs two replicas, both always busy
+			decided := time.Now() // the last poll before the scale-down decision
 			eventually(t, time.Minute, "fewer replicas are enough", func() error {
-				looked := time.Now()
-				is, err := scalingOf(t, name)
-				if err == nil && is.Replicas == most {
-					err = fmt.Errorf("%w: %+v", errNotYet, is)
+				polledAt := time.Now()
+				status, err := readScalingStatus(t, name)
+				if err == nil && status.Replicas == maxReplicas {
+					err = fmt.Errorf("%w: %+v", errNotYet, status)
 				}
 				if err != nil {
-					decided = looked
+					decided = polledAt
 				}
 				return err
 			})
-			worst = max(worst, numbers.until(t, time.Minute, least).at.Sub(decided))
+			worst = max(worst, replicaWatch.waitForCount(t, time.Minute, minReplicas).at.Sub(decided))
 			select {
-			case err := <-over:
+			case err := <-longCallDone:
 				t.Errorf("the long call ended before the others had gone: %v", err)
 			default:
-				if err := <-over; err != nil {
+				if err := <-longCallDone; err != nil {
 					t.Errorf("the long call: %v", err)
 				}
 			}
 		}
-		figure(t, fmt.Sprintf("from %d to %d replicas beside a call that lasts, worst of %d", most, least, rounds), worst.Round(10*time.Millisecond), 15*time.Second)
+		reportFigure(t, fmt.Sprintf("from %d to %d replicas beside a call that lasts, worst of %d", maxReplicas, minReplicas, rounds), worst.Round(10*time.Millisecond), 15*time.Second)
 	})
 }
 
-// talk opens a WebSocket, and sends and gets something back again and again for a time.
-func talk(edge, function string, during time.Duration) error {
+// echoOverWebSocket upgrades a connection and exchanges data on it for the given duration.
+func echoOverWebSocket(edge, function string, duration time.Duration) error {
 	conn, err := net.Dial("tcp", strings.TrimPrefix(edge, "http://"))
 	if err != nil {
 		return fmt.Errorf("open a socket: %w", err)
@@ -143,16 +146,16 @@ func talk(edge, function string, during time.Duration) error {
 	defer conn.Close()
 	fmt.Fprintf(conn, "GET /function/%s/socket HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n", function)
 	from := bufio.NewReader(conn)
-	answer, err := http.ReadResponse(from, nil)
-	if err == nil && answer.StatusCode != http.StatusSwitchingProtocols {
-		err = errors.New(answer.Status)
+	resp, err := http.ReadResponse(from, nil)
+	if err == nil && resp.StatusCode != http.StatusSwitchingProtocols {
+		err = errors.New(resp.Status)
 	}
 	if err != nil {
 		return fmt.Errorf("open a socket: %w", err)
 	}
-	again := time.NewTicker(100 * time.Millisecond)
-	defer again.Stop()
-	for began := time.Now(); time.Since(began) < during; <-again.C {
+	ticker := time.NewTicker(100 * time.Millisecond)
+	defer ticker.Stop()
+	for began := time.Now(); time.Since(began) < duration; <-ticker.C {
 		const word = "hello"
 		_, err := io.WriteString(conn, word)
 		if err == nil {

@@ -1,4 +1,5 @@
-// Package e2e holds the tests on a real Kubernetes: make e2e-kube starts one, KUBECONFIG_E2E names another.
+// Package e2e tests SlimFaas on a real Kubernetes cluster. `make e2e-kube` starts a local one; set
+// KUBECONFIG_E2E to use an external cluster instead. Log lines that start with "figure" report measurements.
 package e2e
 
 import (
@@ -14,6 +15,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/slimfaas/slimfaas/integration/kube/cluster"
 )
 
 const (
@@ -21,8 +24,8 @@ const (
 	overlay   = "../../../deploy/kubernetes/overlays/demo"
 )
 
-// entry is the NodePort of the demo overlay.
-func entry() string {
+// publicURL returns the URL of the demo overlay's NodePort.
+func publicURL() string {
 	if url := os.Getenv("SLIMFAAS_URL_E2E"); url != "" {
 		return url
 	}
@@ -31,59 +34,58 @@ func entry() string {
 
 var client = &http.Client{Timeout: 60 * time.Second}
 
-func needsCluster(t *testing.T) {
+func requireCluster(t *testing.T) {
 	t.Helper()
 	if os.Getenv("KUBECONFIG_E2E") == "" {
 		t.Skip("needs a real cluster: make e2e-kube starts one, KUBECONFIG_E2E names another")
 	}
 }
 
-func try(ctx context.Context, input string, args ...string) (string, error) {
+func tryKubectl(ctx context.Context, input string, args ...string) (string, error) {
 	command := exec.CommandContext(ctx, "kubectl", append([]string{"--kubeconfig", os.Getenv("KUBECONFIG_E2E")}, args...)...)
 	command.Stdin = strings.NewReader(input)
-	var out, said bytes.Buffer
-	command.Stdout, command.Stderr = &out, &said
+	var out, stderr bytes.Buffer
+	command.Stdout, command.Stderr = &out, &stderr
 	if err := command.Run(); err != nil {
-		return out.String(), fmt.Errorf("kubectl %s: %w: %s", strings.Join(args, " "), err, said.String())
+		return out.String(), fmt.Errorf("kubectl %s: %w: %s", strings.Join(args, " "), err, stderr.String())
 	}
 	return out.String(), nil
 }
 
 func kubectl(t *testing.T, args ...string) string {
 	t.Helper()
-	out, err := try(context.WithoutCancel(t.Context()), "", args...) // also in a Cleanup
+	out, err := tryKubectl(context.WithoutCancel(t.Context()), "", args...) // must also work during cleanup
 	if err != nil {
 		t.Fatal(err)
 	}
 	return out
 }
 
-func apply(t *testing.T, manifest string) {
+func applyManifest(t *testing.T, manifest string) {
 	t.Helper()
-	if _, err := try(t.Context(), manifest, "apply", "-n", namespace, "-f", "-"); err != nil {
+	if _, err := tryKubectl(t.Context(), manifest, "apply", "-n", namespace, "-f", "-"); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// eventually asks every 20 ms until something holds, and says at the end why it does not.
-func eventually(t *testing.T, patience time.Duration, what string, holds func() error) time.Duration {
+// eventually polls check until it succeeds and returns how long that took. After timeout it fails the test
+// with diagnostics.
+func eventually(t *testing.T, timeout time.Duration, what string, check func() error) time.Duration {
 	t.Helper()
 	began := time.Now()
-	for {
-		err := holds()
-		if err == nil {
-			return time.Since(began)
-		}
-		if time.Since(began) > patience {
-			explain(t)
-			t.Fatalf("waited %v in vain for: %s: %v", patience, what, err)
-		}
-		time.Sleep(20 * time.Millisecond)
+	var err error
+	if !cluster.Poll(timeout, func() bool {
+		err = check()
+		return err == nil
+	}) {
+		dumpDiagnostics(t)
+		t.Fatalf("timed out after %v waiting until %s: %v", timeout, what, err)
 	}
+	return time.Since(began)
 }
 
-// explain logs what the cluster says of itself, once something has gone wrong.
-func explain(t *testing.T) {
+// dumpDiagnostics logs the workloads, events and recent logs of the installation.
+func dumpDiagnostics(t *testing.T) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(t.Context()), 30*time.Second)
 	defer cancel()
@@ -95,38 +97,38 @@ func explain(t *testing.T) {
 		{"logs", "-n", namespace, "-l", "app.kubernetes.io/component=queue", "--tail=20", "--prefix"},
 		{"logs", "-n", namespace, "-l", "app.kubernetes.io/component=certs", "--tail=20", "--prefix"},
 	} {
-		out, err := try(ctx, "", args...)
+		out, err := tryKubectl(ctx, "", args...)
 		t.Logf("kubectl %s: %v\n%s", strings.Join(args, " "), err, out[max(len(out)-6000, 0):])
 	}
 }
 
-func do(method, path string, header http.Header, body string) (int, string, http.Header, error) {
-	request, err := http.NewRequest(method, entry()+path, strings.NewReader(body))
+func sendRequest(method, path string, header http.Header, body string) (int, string, http.Header, error) {
+	request, err := http.NewRequest(method, publicURL()+path, strings.NewReader(body))
 	if err != nil {
 		return 0, "", nil, err
 	}
 	for key, values := range header {
 		request.Header[key] = values
 	}
-	answer, err := client.Do(request)
+	resp, err := client.Do(request)
 	if err != nil {
 		return 0, "", nil, err
 	}
-	defer answer.Body.Close()
-	raw, err := io.ReadAll(answer.Body)
-	return answer.StatusCode, string(raw), answer.Header, err
+	defer resp.Body.Close()
+	raw, err := io.ReadAll(resp.Body)
+	return resp.StatusCode, string(raw), resp.Header, err
 }
 
-func get(path string) error {
-	status, body, _, err := do(http.MethodGet, path, nil, "")
+func getOK(path string) error {
+	status, body, _, err := sendRequest(http.MethodGet, path, nil, "")
 	if err == nil && status != http.StatusOK {
 		err = fmt.Errorf("GET %s: %d %s", path, status, body)
 	}
 	return err
 }
 
-// replicas of a function as the API server has them.
-func replicas(t *testing.T, kind, name string) (wanted, pods int) {
+// replicaCounts returns a workload's spec.replicas and the number of its pods.
+func replicaCounts(t *testing.T, kind, name string) (wanted, pods int) {
 	t.Helper()
 	var o struct{ Spec struct{ Replicas int } }
 	if err := json.Unmarshal([]byte(kubectl(t, "get", kind, name, "-n", namespace, "-o", "json")), &o); err != nil {

@@ -11,8 +11,8 @@ import (
 	"testing"
 )
 
-// render gives what an overlay makes; it needs kubectl, and no cluster.
-func render(t *testing.T, name string) string {
+// renderOverlay returns the output of kubectl kustomize for an overlay. It needs no cluster.
+func renderOverlay(t *testing.T, name string) string {
 	t.Helper()
 	if _, err := exec.LookPath("kubectl"); err != nil {
 		t.Skip("needs a kubectl on PATH, of whatever package")
@@ -24,11 +24,12 @@ func render(t *testing.T, name string) string {
 	return string(out)
 }
 
-// TestWhatIsInstalledIsWhatWasReviewed: every object of every overlay, permissions above all. UPDATE=1 writes the files anew.
-func TestWhatIsInstalledIsWhatWasReviewed(t *testing.T) {
+// TestOverlaysMatchGoldenFiles makes every change to the installed objects, especially permissions, visible
+// in review. UPDATE=1 rewrites the golden files.
+func TestOverlaysMatchGoldenFiles(t *testing.T) {
 	for _, overlay := range []string{"demo", "production", "single-node"} {
 		t.Run(overlay, func(t *testing.T) {
-			got := render(t, overlay)
+			got := renderOverlay(t, overlay)
 			golden := filepath.Join("testdata", overlay+".yaml")
 			if os.Getenv("UPDATE") != "" {
 				if err := os.WriteFile(golden, []byte(got), 0o644); err != nil {
@@ -52,13 +53,14 @@ func TestWhatIsInstalledIsWhatWasReviewed(t *testing.T) {
 	}
 }
 
-// TestTheIngressLeadsToOurService: each example of an Ingress names a Service and a port that an installation has.
-func TestTheIngressLeadsToOurService(t *testing.T) {
-	leadsToOurService(t, "../../../deploy/proxies/ingress-nginx.yaml")
-	leadsToOurService(t, "../../../deploy/kubernetes/examples/workers-ingress.yaml")
+// TestIngressExamplesMatchService checks that each example Ingress names a Service and port that an
+// installation has.
+func TestIngressExamplesMatchService(t *testing.T) {
+	checkIngressBackend(t, "../../../deploy/proxies/ingress-nginx.yaml")
+	checkIngressBackend(t, "../../../deploy/kubernetes/examples/workers-ingress.yaml")
 }
 
-func leadsToOurService(t *testing.T, file string) {
+func checkIngressBackend(t *testing.T, file string) {
 	t.Helper()
 	example, err := os.ReadFile(file)
 	if err != nil {
@@ -68,7 +70,7 @@ func leadsToOurService(t *testing.T, file string) {
 	if backend == nil {
 		t.Fatalf("the example names no Service:\n%s", example)
 	}
-	for document := range strings.SplitSeq(render(t, "demo"), "\n---\n") {
+	for document := range strings.SplitSeq(renderOverlay(t, "demo"), "\n---\n") {
 		if strings.Contains(document, "kind: Service\n") && strings.Contains(document, "\n  name: "+string(backend[1])+"\n") &&
 			strings.Contains(document, "- name: "+string(backend[2])+"\n") {
 			return
@@ -77,12 +79,12 @@ func leadsToOurService(t *testing.T, file string) {
 	t.Errorf("no Service %s of the installation has a port %s", backend[1], backend[2])
 }
 
-// TestOurPodsMayDoLittle: on the cluster, as the API server sees it.
-func TestOurPodsMayDoLittle(t *testing.T) {
-	needsCluster(t)
-	installed(t)
-	may := func(account, verb, resource string) bool {
-		out, err := try(t.Context(), "", "auth", "can-i", verb, resource, "-n", namespace, "--as=system:serviceaccount:"+namespace+":"+account)
+// TestLeastPrivilege asks the API server what SlimFaas's service accounts may do.
+func TestLeastPrivilege(t *testing.T) {
+	requireCluster(t)
+	ensureInstalled(t)
+	isAllowed := func(account, verb, resource string) bool {
+		out, err := tryKubectl(t.Context(), "", "auth", "can-i", verb, resource, "-n", namespace, "--as=system:serviceaccount:"+namespace+":"+account)
 		return err == nil && strings.TrimSpace(out) == "yes"
 	}
 	for _, allowed := range []string{
@@ -92,22 +94,22 @@ func TestOurPodsMayDoLittle(t *testing.T) {
 		verb, resource, _ := strings.Cut(allowed, " ")
 		if verb == "patch" {
 			resource, sub, _ := strings.Cut(resource, "/")
-			if out, err := try(t.Context(), "", "auth", "can-i", verb, resource, "--subresource="+sub, "-n", namespace, "--as=system:serviceaccount:"+namespace+":slimfaas-scaler"); err != nil {
+			if out, err := tryKubectl(t.Context(), "", "auth", "can-i", verb, resource, "--subresource="+sub, "-n", namespace, "--as=system:serviceaccount:"+namespace+":slimfaas-scaler"); err != nil {
 				t.Errorf("the scaler may not %s: %s %v", allowed, out, err)
 			}
 			continue
 		}
-		if !may("slimfaas-scaler", verb, resource) {
+		if !isAllowed("slimfaas-scaler", verb, resource) {
 			t.Errorf("the scaler may not %s", allowed)
 		}
 	}
 	for _, denied := range []string{"get secrets", "list secrets", "create pods", "patch services", "patch deployments.apps", "delete pods", "update deployments.apps", "create deployments.apps"} {
 		verb, resource, _ := strings.Cut(denied, " ")
-		if may("slimfaas-scaler", verb, resource) {
+		if isAllowed("slimfaas-scaler", verb, resource) {
 			t.Errorf("the scaler may %s", denied)
 		}
 	}
-	if may("slimfaas-certs", "list", "secrets") || may("slimfaas-certs", "get", "secrets") || may("slimfaas-certs", "get", "secrets/other") || !may("slimfaas-certs", "get", "secrets/slimfaas-tls") {
+	if isAllowed("slimfaas-certs", "list", "secrets") || isAllowed("slimfaas-certs", "get", "secrets") || isAllowed("slimfaas-certs", "get", "secrets/other") || !isAllowed("slimfaas-certs", "get", "secrets/slimfaas-tls") {
 		t.Error("slimfaas-certs may not do exactly what it needs with Secrets")
 	}
 	var pods struct {
@@ -124,23 +126,23 @@ func TestOurPodsMayDoLittle(t *testing.T) {
 	if err := json.Unmarshal([]byte(kubectl(t, "get", "pods", "-n", namespace, "-l", "app.kubernetes.io/part-of=slimfaas", "-o", "json")), &pods); err != nil {
 		t.Fatal(err)
 	}
-	// The right to patch pods is one to change a single annotation.
+	// The permission to patch pods is limited to a single annotation.
 	scaler := "--as=system:serviceaccount:" + namespace + ":slimfaas-scaler"
-	if out, err := try(t.Context(), "", "label", "pod", pods.Items[0].Metadata.Name, "-n", namespace, scaler, "changed=true"); err == nil || !strings.Contains(out+err.Error(), "may not change") {
+	if out, err := tryKubectl(t.Context(), "", "label", "pod", pods.Items[0].Metadata.Name, "-n", namespace, scaler, "changed=true"); err == nil || !strings.Contains(out+err.Error(), "may not change") {
 		t.Errorf("the scaler may change a pod's labels: %s %v", out, err)
 	}
-	// A pod whose owners are all gone is deleted.
+	// Setting a nonexistent owner would make the garbage collector delete the pod.
 	orphaned := `{"metadata":{"ownerReferences":[{"apiVersion":"v1","kind":"ConfigMap","name":"gone","uid":"00000000-0000-4000-8000-000000000000"}]}}`
-	if out, err := try(t.Context(), "", "patch", "pod", pods.Items[0].Metadata.Name, "-n", namespace, scaler, "--type=merge", "-p", orphaned); err == nil ||
+	if out, err := tryKubectl(t.Context(), "", "patch", "pod", pods.Items[0].Metadata.Name, "-n", namespace, scaler, "--type=merge", "-p", orphaned); err == nil ||
 		!strings.Contains(out+err.Error(), "may not change a pod's owners") {
 		t.Errorf("the scaler may have a pod deleted: %s %v", out, err)
 	}
-	if out, err := try(t.Context(), "", "patch", "pod", pods.Items[0].Metadata.Name, "-n", namespace, scaler,
+	if out, err := tryKubectl(t.Context(), "", "patch", "pod", pods.Items[0].Metadata.Name, "-n", namespace, scaler,
 		"--dry-run=server", "--type=merge", "-p", `{"metadata":{"finalizers":["example.com/stay"]}}`); err == nil ||
 		!strings.Contains(out+err.Error(), "may not change a pod's finalizers") {
 		t.Errorf("the scaler may keep a pod from its deletion: %s %v", out, err)
 	}
-	if out, err := try(t.Context(), "", "annotate", "pod", pods.Items[0].Metadata.Name, "-n", namespace, scaler, "controller.kubernetes.io/pod-deletion-cost=0"); err != nil {
+	if out, err := tryKubectl(t.Context(), "", "annotate", "pod", pods.Items[0].Metadata.Name, "-n", namespace, scaler, "controller.kubernetes.io/pod-deletion-cost=0"); err != nil {
 		t.Errorf("the scaler may not mark a pod: %s %v", out, err)
 	}
 	for _, pod := range pods.Items {
@@ -152,16 +154,17 @@ func TestOurPodsMayDoLittle(t *testing.T) {
 	}
 }
 
-// TestOursMeetsRestricted: a namespace that enforces it takes all of our pods.
-func TestOursMeetsRestricted(t *testing.T) {
-	needsCluster(t)
+// TestMeetsRestrictedPodSecurity checks that all SlimFaas pods satisfy the "restricted" Pod Security
+// Standard.
+func TestMeetsRestrictedPodSecurity(t *testing.T) {
+	requireCluster(t)
 	const strict = "strict-e2e"
-	if _, err := try(t.Context(), `{"apiVersion":"v1","kind":"Namespace","metadata":{"name":"`+strict+`","labels":{"pod-security.kubernetes.io/enforce":"restricted","pod-security.kubernetes.io/warn":"restricted"}}}`,
+	if _, err := tryKubectl(t.Context(), `{"apiVersion":"v1","kind":"Namespace","metadata":{"name":"`+strict+`","labels":{"pod-security.kubernetes.io/enforce":"restricted","pod-security.kubernetes.io/warn":"restricted"}}}`,
 		"apply", "-f", "-"); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { kubectl(t, "delete", "namespace", strict, "--wait=false") })
-	manifest := strings.ReplaceAll(render(t, "demo"), "namespace: "+namespace, "namespace: "+strict)
+	manifest := strings.ReplaceAll(renderOverlay(t, "demo"), "namespace: "+namespace, "namespace: "+strict)
 	for document := range strings.SplitSeq(manifest, "\n---\n") {
 		if strings.Contains(document, "kind: Namespace\n") || strings.Contains(document, "nodePort: ") {
 			continue

@@ -14,27 +14,27 @@ import (
 	"time"
 )
 
-// Two teams have a namespace each. neighborC is not labelled for functions.
-const neighborA, neighborB, neighborC = "neighbor-a", "neighbor-b", "neighbor-c"
+// The tenants' namespaces. tenantC lacks the label that allows SlimFaas to scale in it.
+const tenantA, tenantB, tenantC = "neighbor-a", "neighbor-b", "neighbor-c"
 
-// neighbor is a team with its namespace.
-type neighbor struct {
+// tenant is a team that owns one namespace.
+type tenant struct {
 	t         *testing.T
 	namespace string
 }
 
-func (n neighbor) apply(manifest string) {
+func (n tenant) applyManifest(manifest string) {
 	n.t.Helper()
-	if _, err := try(n.t.Context(), manifest, "apply", "-n", n.namespace, "-f", "-"); err != nil {
+	if _, err := tryKubectl(n.t.Context(), manifest, "apply", "-n", n.namespace, "-f", "-"); err != nil {
 		n.t.Fatal(err)
 	}
 }
 
-// pod of a function: its name and its address, once it is ready.
-func (n neighbor) pod(function string) (name, address string) {
+// waitForPod waits for a function's pod to be ready and returns its name and IP address.
+func (n tenant) waitForPod(function string) (name, address string) {
 	n.t.Helper()
 	eventually(n.t, 90*time.Second, function+" has a pod in "+n.namespace, func() error {
-		out, err := try(n.t.Context(), "", "get", "pods", "-n", n.namespace, "-l", "app="+function, "-o",
+		out, err := tryKubectl(n.t.Context(), "", "get", "pods", "-n", n.namespace, "-l", "app="+function, "-o",
 			`jsonpath={range .items[?(@.status.containerStatuses[0].ready==true)]}{.metadata.name} {.status.podIP}{"\n"}{end}`)
 		if fields := strings.Fields(out); err == nil && len(fields) == 2 {
 			name, address = fields[0], fields[1]
@@ -45,20 +45,21 @@ func (n neighbor) pod(function string) (name, address string) {
 	return name, address
 }
 
-// curl asks from within a pod of a function, whose address the request then has.
-func (n neighbor) curl(function, url string, args ...string) (status, body string) {
+// curlFromPod runs curl in the network namespace of a function's pod, so that the request has the pod's
+// source address.
+func (n tenant) curlFromPod(function, url string, args ...string) (status, body string) {
 	n.t.Helper()
-	pod, _ := n.pod(function)
-	pid, err := pidIn(n.t, n.namespace, pod)
+	pod, _ := n.waitForPod(function)
+	pid, err := podPIDInNamespace(n.t, n.namespace, pod)
 	if err != nil {
 		n.t.Fatal(err)
 	}
 	return curl(n.t, []string{"nsenter", "--net=/proc/" + fmt.Sprint(pid) + "/ns/net"}, url, args...)
 }
 
-func curl(t *testing.T, in []string, url string, args ...string) (status, body string) {
+func curl(t *testing.T, commandPrefix []string, url string, args ...string) (status, body string) {
 	t.Helper()
-	line := append(append(in, "curl", "-sS", "--max-time", "20", "-w", "\n%{http_code}", url), args...)
+	line := append(append(commandPrefix, "curl", "-sS", "--max-time", "20", "-w", "\n%{http_code}", url), args...)
 	out, err := exec.CommandContext(t.Context(), line[0], line[1:]...).CombinedOutput()
 	if err != nil {
 		t.Fatalf("%v: %v: %s", line, err, out)
@@ -67,48 +68,48 @@ func curl(t *testing.T, in []string, url string, args ...string) (status, body s
 	return string(out[end+1:]), string(out[:end])
 }
 
-// heard says how many events came to a pod of a function.
-func (n neighbor) heard(function string) int {
+// eventCount returns the number of events that a function's pod has received.
+func (n tenant) eventCount(function string) int {
 	n.t.Helper()
-	_, address := n.pod(function)
-	answer, err := client.Get("http://" + address + ":8080/events")
+	_, address := n.waitForPod(function)
+	resp, err := client.Get("http://" + address + ":8080/events")
 	if err != nil {
 		n.t.Fatal(err)
 	}
-	defer answer.Body.Close()
+	defer resp.Body.Close()
 	var events struct{ Total int }
-	if err := json.NewDecoder(answer.Body).Decode(&events); err != nil {
+	if err := json.NewDecoder(resp.Body).Decode(&events); err != nil {
 		n.t.Fatal(err)
 	}
 	return events.Total
 }
 
-// forTeams lets the installation have functions in every namespace that is labelled, as the overlay "production" with the component
-// "labelled-namespaces" does, and gives one host name to a team.
-func forTeams(t *testing.T) {
+// configureMultiTenancy lets the installation manage functions in all labelled namespaces, as the
+// "production" overlay does with the "labelled-namespaces" component. It also assigns a host name to tenantA.
+func configureMultiTenancy(t *testing.T) {
 	t.Helper()
-	permission, err := os.ReadFile(filepath.Join(repository, "deploy/kubernetes/overlays/production/functions.yaml"))
+	permission, err := os.ReadFile(filepath.Join(repoRoot, "deploy/kubernetes/overlays/production/functions.yaml"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	with(t, "scale-policy", "labelled-namespaces")
-	apply(t, strings.ReplaceAll(string(permission), "slimfaas-system", namespace))
-	kubectl(t, "set", "env", "-n", namespace, "deployment/slimfaas-scaler", "SCALER_NAMESPACES=*", "SCALER_HOSTS="+neighborA+"=shop.example.com")
-	// The data stays private afterwards: no other test uses data, and new edges take time.
+	applyOverlayWith(t, "scale-policy", "labelled-namespaces")
+	applyManifest(t, strings.ReplaceAll(string(permission), "slimfaas-system", namespace))
+	kubectl(t, "set", "env", "-n", namespace, "deployment/slimfaas-scaler", "SCALER_NAMESPACES=*", "SCALER_HOSTS="+tenantA+"=shop.example.com")
+	// This setting is not reverted, because restarting the edges is slow and no other test uses the data API.
 	kubectl(t, "set", "env", "-n", namespace, "deployment/slimfaas-edge", "EDGE_DATA_VISIBILITY=Private")
 	t.Cleanup(func() {
 		kubectl(t, "set", "env", "-n", namespace, "deployment/slimfaas-scaler", "SCALER_NAMESPACES-", "SCALER_HOSTS-")
 		kubectl(t, "delete", "validatingadmissionpolicy/slimfaas-scale", "validatingadmissionpolicybinding/slimfaas-scale-kubernetes",
 			"validatingadmissionpolicybinding/slimfaas-scale-labelled", "clusterrole/slimfaas-functions", "clusterrolebinding/slimfaas-functions")
-		kubectl(t, "delete", "namespace", neighborA, neighborB, neighborC, "--wait=false", "--ignore-not-found")
-		rolledOut(t, "deployment/slimfaas-scaler")
+		kubectl(t, "delete", "namespace", tenantA, tenantB, tenantC, "--wait=false", "--ignore-not-found")
+		waitForRollout(t, "deployment/slimfaas-scaler")
 	})
-	for _, one := range []string{neighborA, neighborB, neighborC} {
+	for _, one := range []string{tenantA, tenantB, tenantC} {
 		kubectl(t, "create", "namespace", one)
 	}
-	kubectl(t, "label", "namespace", neighborA, neighborB, "slimfaas.io/functions=true")
-	rolledOut(t, "deployment/slimfaas-scaler")
-	rolledOut(t, "deployment/slimfaas-edge")
+	kubectl(t, "label", "namespace", tenantA, tenantB, "slimfaas.io/functions=true")
+	waitForRollout(t, "deployment/slimfaas-scaler")
+	waitForRollout(t, "deployment/slimfaas-edge")
 	eventually(t, 90*time.Second, "the old edges have gone", func() error {
 		ending := kubectl(t, "get", "pods", "-n", namespace, "-l", "app.kubernetes.io/component=edge", "-o",
 			"jsonpath={.items[*].metadata.deletionTimestamp}")
@@ -119,8 +120,8 @@ func forTeams(t *testing.T) {
 	})
 }
 
-// dataIsItsNamespaces: both teams use one id, and each finds its own value.
-func dataIsItsNamespaces(t *testing.T, edge string, a, b neighbor) {
+// testDataIsolation checks that two tenants who use the same data ID each see only their own value.
+func testDataIsolation(t *testing.T, edge string, a, b tenant) {
 	url := edge + "/data/sets/salaries"
 	want := func(who string, status, body, wanted string) {
 		t.Helper()
@@ -128,63 +129,64 @@ func dataIsItsNamespaces(t *testing.T, edge string, a, b neighbor) {
 			t.Errorf("%s: %s %s, want %s", who, status, body, wanted)
 		}
 	}
-	status, body := a.curl("shop", url, "-d", "of a")
+	status, body := a.curlFromPod("shop", url, "-d", "of a")
 	want("a writes", status, body, "200")
-	status, body = b.curl("thief", url)
+	status, body = b.curlFromPod("thief", url)
 	want("the other team reads", status, body, "404")
-	status, body = b.curl("thief", url+"?namespace="+neighborA)
+	status, body = b.curlFromPod("thief", url+"?namespace="+tenantA)
 	want("the other team names the namespace", status, body, "404")
-	status, body = b.curl("thief", url, "-d", "of b")
+	status, body = b.curlFromPod("thief", url, "-d", "of b")
 	want("the other team writes", status, body, "200")
-	status, body = a.curl("vault", url)
+	status, body = a.curlFromPod("vault", url)
 	want("a neighbor in the same namespace reads", status, body, "200 of a")
 	status, body = curl(t, nil, url)
 	want("the node reads", status, body, "404")
 	get := []string{"exec", "-n", namespace, "deployment/slimfaas-edge", "--", "/edge", "data", "get", "salaries"}
-	if got := kubectl(t, append(get, "--of", neighborB)...); strings.TrimSpace(got) != "of b" {
+	if got := kubectl(t, append(get, "--of", tenantB)...); strings.TrimSpace(got) != "of b" {
 		t.Errorf("an operator reads %q", got)
 	}
 }
 
-// TestNeighborsAreStrangers: of two teams in one installation neither can take the other's traffic, events, dead letters, replicas or
-// private functions, whatever it writes into its annotations and whatever pods it makes.
-func TestNeighborsAreStrangers(t *testing.T) {
-	needsCluster(t)
+// TestNamespaceIsolation checks that no annotation or pod lets one tenant access another's traffic, events,
+// dead letters, replicas or private functions.
+func TestNamespaceIsolation(t *testing.T) {
+	requireCluster(t)
 	if os.Getenv("E2E_CLUSTER_DIR") == "" {
 		t.Skip("asks from within pods, whose processes are on this machine with make e2e-kube only")
 	}
-	installed(t)
-	forTeams(t)
-	public := edges(t)[0]
+	ensureInstalled(t)
+	configureMultiTenancy(t)
+	public := edgeURLs(t)[0]
 	internal := strings.Replace(public, ":5000", ":5001", 1)
-	a, b := neighbor{t, neighborA}, neighbor{t, neighborB}
-	// The other's function is older, so that age gives it every name that the operator gives to nobody.
+	a, b := tenant{t, tenantA}, tenant{t, tenantB}
+	// Tenant B's function is created first, so it would win any unassigned host name, which goes to the
+	// oldest claimant.
 	address := func(url string) string { return strings.Split(strings.TrimPrefix(url, "http://"), ":")[0] }
 	names := []string{
-		"slimfaas", "slimfaas." + namespace, "slimfaas." + namespace + ".svc", "slimfaas-internal." + namespace + ".svc.cluster.local", address(entry()), address(public),
+		"slimfaas", "slimfaas." + namespace, "slimfaas." + namespace + ".svc", "slimfaas-internal." + namespace + ".svc.cluster.local", address(publicURL()), address(public),
 		"127.0.0.1", "localhost", "shop.example.com",
 	}
-	b.apply(strings.Replace( // its number of pods is its own affair: annotations with problems are not acted on
-		fn("Deployment", "thief", "Host", strings.Join(names, ","), "SubscribeEvents", "salaries"), "replicas: 0", "replicas: 1", 1))
-	b.apply(strings.NewReplacer(
+	b.applyManifest(strings.Replace( // set replicas directly: SlimFaas does not scale a function with invalid annotations
+		functionManifest("Deployment", "thief", "Host", strings.Join(names, ","), "SubscribeEvents", "salaries"), "replicas: 0", "replicas: 1", 1))
+	b.applyManifest(strings.NewReplacer(
 		"    spec:\n", "    spec:\n      hostNetwork: true\n", "containerPort: 8080", "containerPort: 18080", "port: 8080", "port: 18080",
 		"          ports:", "          env: [{name: PORT, value: \"18080\"}]\n          ports:",
-	).Replace(fn("Deployment", "squatter", "ReplicasMin", "1")))
-	a.apply(fn("Deployment", "shop", "ReplicasMin", "1", "Host", "shop.example.com", "SubscribeEvents", "salaries") +
-		fn("Deployment", "vault", "ReplicasMin", "1", "DefaultVisibility", "Private", "SubscribeEvents", "Private:salaries"))
-	neighbor{t, neighborC}.apply(fn("Deployment", "unlabelled"))
-	for _, function := range []string{"squatter." + neighborB, "shop." + neighborA, "vault." + neighborA} {
-		ready(t, function, 1)
+	).Replace(functionManifest("Deployment", "squatter", "ReplicasMin", "1")))
+	a.applyManifest(functionManifest("Deployment", "shop", "ReplicasMin", "1", "Host", "shop.example.com", "SubscribeEvents", "salaries") +
+		functionManifest("Deployment", "vault", "ReplicasMin", "1", "DefaultVisibility", "Private", "SubscribeEvents", "Private:salaries"))
+	tenant{t, tenantC}.applyManifest(functionManifest("Deployment", "unlabelled"))
+	for _, function := range []string{"squatter." + tenantB, "shop." + tenantA, "vault." + tenantA} {
+		waitForReplicas(t, function, 1)
 	}
-	shop, _ := a.pod("shop")
+	shop, _ := a.waitForPod("shop")
 
 	t.Run("traffic", func(t *testing.T) {
 		for _, name := range names {
 			for _, listener := range []string{public, internal} {
-				for _, path := range []string{"/function/shop." + neighborA + "/echo", "/async-function/shop." + neighborA + "/events", "/health", "/status-functions"} {
+				for _, path := range []string{"/function/shop." + tenantA + "/echo", "/async-function/shop." + tenantA + "/events", "/health", "/status-functions"} {
 					status, body := curl(t, nil, listener+path, "-H", "Host: "+name, "-d", "card=4111")
 					if name == "shop.example.com" && listener == public {
-						continue // everything by this name is for the shop, which has only some of these
+						continue // this host routes every path to the shop, which serves only some of them
 					}
 					if strings.Contains(body, "thief-") || status == "404" && strings.HasPrefix(path, "/function") {
 						t.Errorf("%s as %s: %s %s", path, name, status, body)
@@ -198,21 +200,21 @@ func TestNeighborsAreStrangers(t *testing.T) {
 			}
 			return nil
 		})
-		if n := b.heard("thief"); n != 0 {
+		if n := b.eventCount("thief"); n != 0 {
 			t.Errorf("%d requests for others came to the thief", n)
 		}
-		if out := explained(t, "thief."+neighborB); !strings.Contains(out, "SCALER_HOSTS") {
-			t.Errorf("nobody is told why the thief has no host: %s", out)
+		if out := explainJSON(t, "thief."+tenantB); !strings.Contains(out, "SCALER_HOSTS") {
+			t.Errorf("explain does not say why the host names were refused: %s", out)
 		}
 	})
 
 	t.Run("private functions", func(t *testing.T) {
 		for _, listener := range []string{public, internal} {
-			for _, path := range []string{"/function/vault." + neighborA + "/echo", "/async-function/vault." + neighborA + "/echo"} {
-				if status, _ := a.curl("shop", listener+path); !strings.HasPrefix(status, "20") {
+			for _, path := range []string{"/function/vault." + tenantA + "/echo", "/async-function/vault." + tenantA + "/echo"} {
+				if status, _ := a.curlFromPod("shop", listener+path); !strings.HasPrefix(status, "20") {
 					t.Errorf("a neighbor in the same namespace: %s on %s", status, path)
 				}
-				if status, body := b.curl("thief", listener+path); status != "404" {
+				if status, body := b.curlFromPod("thief", listener+path); status != "404" {
 					t.Errorf("the other team's pod: %s %s on %s%s", status, body, listener, path)
 				}
 				if status, body := curl(t, nil, listener+path); status != "404" {
@@ -222,18 +224,18 @@ func TestNeighborsAreStrangers(t *testing.T) {
 		}
 	})
 
-	t.Run("data", func(t *testing.T) { dataIsItsNamespaces(t, public, a, b) })
+	t.Run("data", func(t *testing.T) { testDataIsolation(t, public, a, b) })
 
-	t.Run("jobs", func(t *testing.T) { jobsAreTheirNamespaces(t, public, a) })
+	t.Run("jobs", func(t *testing.T) { testJobIsolation(t, public, a) })
 
 	t.Run("what operators do", func(t *testing.T) {
 		for _, request := range []string{
-			"GET /cluster", "GET /explain/shop." + neighborA, "PUT /scale/shop." + neighborA, "GET /dead-letters/shop." + neighborA,
-			"POST /dead-letters/shop." + neighborA + "/redrive", "DELETE /dead-letters/shop." + neighborA, "GET /async-calls", "DELETE /async-calls?function=shop." + neighborA,
+			"GET /cluster", "GET /explain/shop." + tenantA, "PUT /scale/shop." + tenantA, "GET /dead-letters/shop." + tenantA,
+			"POST /dead-letters/shop." + tenantA + "/redrive", "DELETE /dead-letters/shop." + tenantA, "GET /async-calls", "DELETE /async-calls?function=shop." + tenantA,
 		} {
 			method, path, _ := strings.Cut(request, " ")
 			for _, listener := range []string{public, internal} {
-				if status, body := b.curl("thief", listener+path, "-X", method, "-d", `{"Replicas":7,"ForSeconds":600}`); status != "404" {
+				if status, body := b.curlFromPod("thief", listener+path, "-X", method, "-d", `{"Replicas":7,"ForSeconds":600}`); status != "404" {
 					t.Errorf("%s on %s: %s %s", request, listener, status, body)
 				}
 			}
@@ -241,52 +243,52 @@ func TestNeighborsAreStrangers(t *testing.T) {
 	})
 
 	t.Run("events", func(t *testing.T) {
-		if status, body := curl(t, nil, public+"/publish-event/salaries/events", "-d", "{}"); status != "204" || b.heard("thief") != 1 {
-			t.Errorf("what anybody publishes is for all subscribers: %s %s, the thief heard %d", status, body, b.heard("thief"))
+		if status, body := curl(t, nil, public+"/publish-event/salaries/events", "-d", "{}"); status != "204" || b.eventCount("thief") != 1 {
+			t.Errorf("what anybody publishes is for all subscribers: %s %s, the thief heard %d", status, body, b.eventCount("thief"))
 		}
-		before, shops, vaults := b.heard("thief"), a.heard("shop"), a.heard("vault")
-		if status, body := a.curl("shop", internal+"/publish-event/salaries/events", "-d", "{}"); status != "204" {
+		before, shops, vaults := b.eventCount("thief"), a.eventCount("shop"), a.eventCount("vault")
+		if status, body := a.curlFromPod("shop", internal+"/publish-event/salaries/events", "-d", "{}"); status != "204" {
 			t.Fatalf("publishing: %s %s", status, body)
 		}
-		if a.heard("shop") != shops+1 || a.heard("vault") != vaults+1 || b.heard("thief") != before {
-			t.Errorf("an event of a team came to its own %d and %d times, and to the other %d times", a.heard("shop")-shops, a.heard("vault")-vaults, b.heard("thief")-before)
+		if a.eventCount("shop") != shops+1 || a.eventCount("vault") != vaults+1 || b.eventCount("thief") != before {
+			t.Errorf("an event of a team came to its own %d and %d times, and to the other %d times", a.eventCount("shop")-shops, a.eventCount("vault")-vaults, b.eventCount("thief")-before)
 		}
-		b.curl("thief", internal+"/publish-event/salaries/events", "-d", "{}")
-		if a.heard("vault") != vaults+1 {
+		b.curlFromPod("thief", internal+"/publish-event/salaries/events", "-d", "{}")
+		if a.eventCount("vault") != vaults+1 {
 			t.Error("the other team's event came to a private subscriber")
 		}
 	})
 
 	t.Run("the address of a pod that has ended", func(t *testing.T) {
-		name, address := a.pod("shop")
-		// What an eviction leaves: a pod that has ended, and keeps its address in its status.
-		kubectl(t, "patch", "pod", name, "-n", neighborA, "--type=merge", "-p", `{"spec":{"activeDeadlineSeconds":1}}`)
+		name, address := a.waitForPod("shop")
+		// Reproduce the result of an eviction: a terminated pod whose status still has an IP address.
+		kubectl(t, "patch", "pod", name, "-n", tenantA, "--type=merge", "-p", `{"spec":{"activeDeadlineSeconds":1}}`)
 		eventually(t, 60*time.Second, "the pod has ended and keeps its address", func() error {
-			out := kubectl(t, "get", "pod", name, "-n", neighborA, "-o", "jsonpath={.status.phase} {.status.podIP}")
-			if pid, err := pidIn(t, neighborA, name); out != "Failed "+address || err == nil {
+			out := kubectl(t, "get", "pod", name, "-n", tenantA, "-o", "jsonpath={.status.phase} {.status.podIP}")
+			if pid, err := podPIDInNamespace(t, tenantA, name); out != "Failed "+address || err == nil {
 				return fmt.Errorf("%w: %s, process %d", errNotYet, out, pid)
 			}
 			return nil
 		})
-		// The network gives the address to somebody else: to the node, here.
+		// Simulate reuse of the address by assigning it to the node.
 		if out, err := exec.CommandContext(t.Context(), "ip", "addr", "add", address+"/32", "dev", "kube0").CombinedOutput(); err != nil {
 			t.Fatalf("%v: %s", err, out)
 		}
 		defer func() { _ = exec.Command("ip", "addr", "del", address+"/32", "dev", "kube0").Run() }() //nolint:noctx // also where the test has ended
 		for pod := range strings.FieldsSeq(kubectl(t, "get", "pods", "-n", namespace, "-l", "app.kubernetes.io/component=edge", "-o", "jsonpath={.items[*].metadata.name}")) {
-			pid, err := pidIn(t, namespace, pod)
+			pid, err := podPIDInNamespace(t, namespace, pod)
 			if err != nil {
 				t.Fatal(err)
 			}
-			// Otherwise the edge sends its answers to the hardware address of the pod that has ended, for most of a minute.
+			// Otherwise the edge sends its responses to the terminated pod's MAC address for up to a minute.
 			line := []string{"--net=/proc/" + fmt.Sprint(pid) + "/ns/net", "ip", "neigh", "flush", "to", address}
 			if out, err := exec.CommandContext(t.Context(), "nsenter", line...).CombinedOutput(); err != nil {
 				t.Fatalf("%v: %s", err, out)
 			}
 		}
-		eventually(t, 60*time.Second, "whoever has its address is a stranger", func() error {
+		eventually(t, 60*time.Second, "the new owner of the address is an external caller", func() error {
 			out, err := exec.CommandContext(t.Context(), "curl", "-sS", "--max-time", "3", "-o", "/dev/null", "-w", "%{http_code}", "--interface", address,
-				public+"/function/vault."+neighborA+"/echo").CombinedOutput()
+				public+"/function/vault."+tenantA+"/echo").CombinedOutput()
 			if err != nil || string(out) != "404" {
 				return fmt.Errorf("%w: %s %w", errNotYet, out, err)
 			}
@@ -294,24 +296,25 @@ func TestNeighborsAreStrangers(t *testing.T) {
 		})
 	})
 
-	t.Run("replicas", func(t *testing.T) { scalesOnlyWhereItMay(t, a) })
-	if now := kubectl(t, "get", "deployment", "shop", "-n", neighborA, "-o", "jsonpath={.spec.replicas}"); now != "1" {
+	t.Run("replicas", func(t *testing.T) { testScaleAdmissionPolicy(t, a) })
+	if now := kubectl(t, "get", "deployment", "shop", "-n", tenantA, "-o", "jsonpath={.spec.replicas}"); now != "1" {
 		t.Errorf("%s replicas are wanted of the shop, whose first pod was %s", now, shop)
 	}
 }
 
-// scalesOnlyWhereItMay: the admission policy lets whoever has the scaler's account scale where functions are, and nowhere else.
-func scalesOnlyWhereItMay(t *testing.T, labelled neighbor) {
+// testScaleAdmissionPolicy checks that the scaler's service account can scale workloads only in labelled
+// namespaces.
+func testScaleAdmissionPolicy(t *testing.T, labelled tenant) {
 	const system = "kube-system"
-	idle := strings.Replace(fn("Deployment", "idle"), `SlimFaas/Function: "true"`, `x: "y"`, 1)
-	neighbor{t, system}.apply(idle)
+	idle := strings.Replace(functionManifest("Deployment", "idle"), `SlimFaas/Function: "true"`, `x: "y"`, 1)
+	tenant{t, system}.applyManifest(idle)
 	t.Cleanup(func() { kubectl(t, "delete", "deployment", "idle", "-n", system) })
 	scale := func(where, what string) error {
-		_, err := try(t.Context(), "", "patch", "deployment", what, "-n", where, "--subresource=scale", "--type=merge", "-p", `{"spec":{"replicas":0}}`,
+		_, err := tryKubectl(t.Context(), "", "patch", "deployment", what, "-n", where, "--subresource=scale", "--type=merge", "-p", `{"spec":{"replicas":0}}`,
 			"--as=system:serviceaccount:"+namespace+":slimfaas-scaler")
 		return err
 	}
-	for where, what := range map[string]string{system: "idle", neighborC: "unlabelled", namespace: "slimfaas-edge"} {
+	for where, what := range map[string]string{system: "idle", tenantC: "unlabelled", namespace: "slimfaas-edge"} {
 		if err := scale(where, what); err == nil || !strings.Contains(err.Error(), "SlimFaas may not scale in this namespace") {
 			t.Errorf("the scaler's account scales %s in %s: %v", what, where, err)
 		}
@@ -319,41 +322,42 @@ func scalesOnlyWhereItMay(t *testing.T, labelled neighbor) {
 	if err := scale(labelled.namespace, "vault"); err != nil {
 		t.Errorf("the scaler's account in a labelled namespace: %v", err)
 	}
-	if status, body, _, err := do(http.MethodPost, "/wake-function/unlabelled."+neighborC, nil, ""); err != nil || status/100 != 2 {
+	if status, body, _, err := sendRequest(http.MethodPost, "/wake-function/unlabelled."+tenantC, nil, ""); err != nil || status/100 != 2 {
 		t.Fatalf("waking: %d %s %v", status, body, err)
 	}
 	eventually(t, 30*time.Second, "explain says why a function of another namespace is not woken", func() error {
-		if out := explained(t, "unlabelled."+neighborC); !strings.Contains(out, "label the namespace") {
+		if out := explainJSON(t, "unlabelled."+tenantC); !strings.Contains(out, "label the namespace") {
 			return fmt.Errorf("%w: %s", errNotYet, out)
 		}
 		return nil
 	})
-	kubectl(t, "label", "namespace", neighborC, "slimfaas.io/functions=true")
-	eventually(t, 60*time.Second, "with the label it is woken", func() error { return get("/function/unlabelled." + neighborC + "/hello/x") })
+	kubectl(t, "label", "namespace", tenantC, "slimfaas.io/functions=true")
+	eventually(t, 60*time.Second, "with the label it is woken", func() error { return getOK("/function/unlabelled." + tenantC + "/hello/x") })
 }
 
-// jobsAreTheirNamespaces: functions start private jobs of their own namespace, with any variable. To jobs of another one they are strangers.
-func jobsAreTheirNamespaces(t *testing.T, edge string, stranger neighbor) {
-	own := neighbor{t, namespace}
-	office := strings.Replace(fn("Deployment", "office", "ReplicasMin", "1"), "replicas: 0", "replicas: 1", 1) // the scaler may not scale here
-	own.apply(office + jobOf("newsletter", 1, "[echo, news]") +
-		strings.Replace(jobOf("payroll", 1, "[echo, paid]"), `, SlimFaas/DefaultVisibility: Public`, "", 1))
+// testJobIsolation checks that a function can start private jobs in its own namespace, with any environment
+// variable, but counts as an external caller for jobs in other namespaces.
+func testJobIsolation(t *testing.T, edge string, otherTenant tenant) {
+	own := tenant{t, namespace}
+	office := strings.Replace(functionManifest("Deployment", "office", "ReplicasMin", "1"), "replicas: 0", "replicas: 1", 1) // the scaler may not scale here
+	own.applyManifest(office + jobManifest("newsletter", 1, "[echo, news]") +
+		strings.Replace(jobManifest("payroll", 1, "[echo, paid]"), `, SlimFaas/DefaultVisibility: Public`, "", 1))
 	t.Cleanup(func() {
 		kubectl(t, "delete", "deployment/office", "cronjob/newsletter", "cronjob/payroll", "-n", namespace)
 	})
-	const code = `{"Environments":[{"Name":"LD_PRELOAD","Value":"/tmp/x.so"}]}`
-	start := func(from neighbor, function, job, body string) (status, answer string) {
-		return from.curl(function, edge+"/job/"+job, "-H", "Content-Type: application/json", "-d", body)
+	const withEnvOverride = `{"Environments":[{"Name":"LD_PRELOAD","Value":"/tmp/x.so"}]}`
+	start := func(from tenant, function, job, body string) (status, resp string) {
+		return from.curlFromPod(function, edge+"/job/"+job, "-H", "Content-Type: application/json", "-d", body)
 	}
 	eventually(t, 60*time.Second, "a function starts a private job of its namespace", func() error {
-		if status, answer := start(own, "office", "payroll", code); status != "202" {
-			return fmt.Errorf("%w: %s %s", errNotYet, status, answer)
+		if status, resp := start(own, "office", "payroll", withEnvOverride); status != "202" {
+			return fmt.Errorf("%w: %s %s", errNotYet, status, resp)
 		}
 		return nil
 	})
-	for _, c := range []struct{ job, body, want string }{{"payroll", "{}", "404"}, {"newsletter", code, "400"}, {"newsletter", "{}", "202"}} {
-		if status, answer := start(stranger, "shop", c.job, c.body); status != c.want {
-			t.Errorf("a function of another namespace starts %s with %s: %s %s, want %s", c.job, c.body, status, answer, c.want)
+	for _, c := range []struct{ job, body, want string }{{"payroll", "{}", "404"}, {"newsletter", withEnvOverride, "400"}, {"newsletter", "{}", "202"}} {
+		if status, resp := start(otherTenant, "shop", c.job, c.body); status != c.want {
+			t.Errorf("a function of another namespace starts %s with %s: %s %s, want %s", c.job, c.body, status, resp, c.want)
 		}
 	}
 }

@@ -11,12 +11,13 @@ import (
 	"time"
 )
 
-// part gives the pid of one of the harness's own parts.
-func part(t *testing.T, name string) int {
+// componentPID returns the PID of a component of the local test cluster. It skips the test on an external
+// cluster.
+func componentPID(t *testing.T, name string) int {
 	t.Helper()
 	dir := os.Getenv("E2E_CLUSTER_DIR")
 	if dir == "" {
-		t.Skip("needs the harness's own cluster: nobody stops the API server of somebody else's")
+		t.Skip("needs the local test cluster, because it stops cluster components")
 	}
 	raw, err := os.ReadFile(filepath.Join(dir, "pid", name))
 	if err != nil {
@@ -29,101 +30,105 @@ func part(t *testing.T, name string) int {
 	return pid
 }
 
-// TestWithoutTheAPIServer: it hangs, the worst way of being gone: warm calls and queued calls of running functions go on, nothing is
-// scaled on what is not known, and waking works again within seconds.
+// TestWithoutTheAPIServer freezes the API server, which is harder to handle than a crash. Sync and async
+// calls to running functions must continue, nothing may be scaled on stale data, and waking must work within
+// seconds of recovery.
 func TestWithoutTheAPIServer(t *testing.T) {
-	needsCluster(t)
-	pid := part(t, "apiserver")
-	installed(t)
+	requireCluster(t)
+	pid := componentPID(t, "apiserver")
+	ensureInstalled(t)
 	outage := 15 * time.Second
-	if full() {
+	if isFullRun() {
 		outage = 5 * time.Minute
 	}
-	apply(t, fn("Deployment", "warm", "ReplicasMin", "2", "NumberParallelRequest", "100")+fn("Deployment", "cold", "TimeoutSecondBeforeSetReplicasMin", "600")+
-		fn("Deployment", "idle", "TimeoutSecondBeforeSetReplicasMin", "10"))
-	ready(t, "warm", 2)
-	eventually(t, 30*time.Second, "idle is awake", func() error { return get("/function/idle/hello/x") })
-	// Past the Service: after 40 s Kubernetes itself takes the node for dead, and its pods out of every Service for a moment.
-	t.Setenv("SLIMFAAS_URL_E2E", edges(t)[0])
+	applyManifest(t, functionManifest("Deployment", "warm", "ReplicasMin", "2", "NumberParallelRequest", "100")+functionManifest("Deployment", "cold", "TimeoutSecondBeforeSetReplicasMin", "600")+
+		functionManifest("Deployment", "idle", "TimeoutSecondBeforeSetReplicasMin", "10"))
+	waitForReplicas(t, "warm", 2)
+	eventually(t, 30*time.Second, "idle is awake", func() error { return getOK("/function/idle/hello/x") })
+	// Bypass the Service: after 40 s Kubernetes considers the node dead and briefly removes its pods from all
+	// Services.
+	t.Setenv("SLIMFAAS_URL_E2E", edgeURLs(t)[0])
 	l := startLoad("warm", 50)
 	if err := syscall.Kill(pid, syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
 	resume := func() { _ = syscall.Kill(pid, syscall.SIGCONT) }
 	t.Cleanup(resume)
-	time.Sleep(outage) // that is the test
+	time.Sleep(outage) // the outage itself
 	resume()
-	answered := make(chan time.Duration, 1)
+	recoveryTime := make(chan time.Duration, 1)
 	ended := time.Now()
 	l.work.Go(func() {
 		for time.Since(ended) < 2*time.Minute {
-			if status, _, _, err := do(http.MethodGet, "/function/cold/hello/x", nil, ""); err == nil && status == http.StatusOK {
-				answered <- time.Since(ended)
+			if status, _, _, err := sendRequest(http.MethodGet, "/function/cold/hello/x", nil, ""); err == nil && status == http.StatusOK {
+				recoveryTime <- time.Since(ended)
 				return
 			}
-			time.Sleep(50 * time.Millisecond) // the caller's pace
+			time.Sleep(50 * time.Millisecond) // pause between retries
 		}
 		t.Error("a sleeping function does not answer again")
-		answered <- 0
+		recoveryTime <- 0
 	})
-	raised := eventually(t, time.Minute, "a sleeping function is raised again", func() error {
-		if wanted, _ := replicas(t, "deployment", "cold"); wanted != 1 {
+	scaleUpTime := eventually(t, time.Minute, "a sleeping function is raised again", func() error {
+		if wanted, _ := replicaCounts(t, "deployment", "cold"); wanted != 1 {
 			return errNotYet
 		}
 		return nil
 	})
-	figure(t, fmt.Sprintf("recovery from an outage of %v: a sleeping function is raised after", outage), raised.Round(10*time.Millisecond), 5*time.Second)
-	// The rest is Kubernetes': its controllers wait up to half a minute between tries once an API server has been away for long.
-	t.Logf("figure outage of %v: its call is answered after %v (a pod's start of about 1.5 s in it)", outage, (<-answered).Round(10*time.Millisecond))
-	l.end(t, "outage of the API server", 0)
-	if wanted, _ := replicas(t, "deployment", "warm"); wanted != 2 {
+	reportFigure(t, fmt.Sprintf("recovery from an outage of %v: a sleeping function is raised after", outage), scaleUpTime.Round(10*time.Millisecond), 5*time.Second)
+	// The remaining delay is not limited, because Kubernetes controllers back off for up to 30 s after a long
+	// outage.
+	t.Logf("figure outage of %v: its call is answered after %v (a pod's start of about 1.5 s in it)", outage, (<-recoveryTime).Round(10*time.Millisecond))
+	l.stopAndVerify(t, "outage of the API server", 0)
+	if wanted, _ := replicaCounts(t, "deployment", "warm"); wanted != 2 {
 		t.Errorf("warm has %d replicas", wanted)
 	}
 }
 
-// TestAStoppedLeaderWritesNothingLate: the leading scaler is frozen for longer than its Lease lives, and another has taken over when it
-// goes on.
-func TestAStoppedLeaderWritesNothingLate(t *testing.T) {
-	needsCluster(t)
-	_ = part(t, "apiserver") // the harness's own cluster
-	installed(t)
+// TestFrozenLeaderMakesNoStaleWrites freezes the leading scaler until another has taken its Lease, and checks
+// that it does not scale anything when it resumes.
+func TestFrozenLeaderMakesNoStaleWrites(t *testing.T) {
+	requireCluster(t)
+	_ = componentPID(t, "apiserver") // skips the test on an external cluster
+	ensureInstalled(t)
 	timeout, frozen, after := 15*time.Second, 22*time.Second, 5*time.Second
-	if full() {
+	if isFullRun() {
 		timeout, frozen, after = 25*time.Second, time.Minute, 10*time.Second
 	}
-	apply(t, fn("Deployment", "kept", "TimeoutSecondBeforeSetReplicasMin", strconv.Itoa(int(timeout.Seconds()))))
-	eventually(t, 30*time.Second, "kept is awake", func() error { return get("/function/kept/hello/x") })
-	old, err := leader(t)
+	applyManifest(t, functionManifest("Deployment", "kept", "TimeoutSecondBeforeSetReplicasMin", strconv.Itoa(int(timeout.Seconds()))))
+	eventually(t, 30*time.Second, "kept is awake", func() error { return getOK("/function/kept/hello/x") })
+	old, err := leaderPod(t)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := signal(t, old, syscall.SIGSTOP); err != nil {
+	if err := signalPod(t, old, syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
-	thaw := func() { _ = signal(t, old, syscall.SIGCONT) }
+	thaw := func() { _ = signalPod(t, old, syscall.SIGCONT) }
 	defer thaw()
 	began := time.Now()
 	eventually(t, 25*time.Second, "another leads", func() error {
-		now, err := leader(t)
+		now, err := leaderPod(t)
 		if err == nil && now == old {
 			err = errNotYet
 		}
 		return err
 	})
 	t.Logf("figure takeover: another leads %v after the leader froze (bar 20 s)", time.Since(began).Round(100*time.Millisecond))
-	// The frozen one would put "kept" to sleep by what it knew; calls that it never heard of keep it awake.
+	// Keep the function awake with calls that the frozen scaler does not see. By its stale state the function
+	// is idle.
 	for time.Since(began) < frozen {
-		if err := get("/function/kept/hello/x"); err != nil {
+		if err := getOK("/function/kept/hello/x"); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(200 * time.Millisecond) // the caller's pace
+		time.Sleep(200 * time.Millisecond) // pause between calls
 	}
 	thaw()
 	for until := time.Now().Add(after); time.Now().Before(until); time.Sleep(100 * time.Millisecond) {
-		if err := get("/function/kept/hello/x"); err != nil {
+		if err := getOK("/function/kept/hello/x"); err != nil {
 			t.Fatal(err)
 		}
-		if wanted, _ := replicas(t, "deployment", "kept"); wanted != 1 {
+		if wanted, _ := replicaCounts(t, "deployment", "kept"); wanted != 1 {
 			t.Fatalf("%d replicas after the old leader went on", wanted)
 		}
 	}

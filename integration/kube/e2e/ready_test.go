@@ -10,37 +10,38 @@ import (
 	"time"
 )
 
-// late is a function whose /health is good from the start, and whose routes come up two seconds later. probes are lines of its container.
-func late(name, annotation, probes string) string {
-	manifest := fn("Deployment", name, "TimeoutSecondBeforeSetReplicasMin", "1", "ProbeEarly", annotation)
+// lateRoutesManifest returns a function whose /health succeeds at once but whose other routes appear two
+// seconds later. probes is YAML to append to its container.
+func lateRoutesManifest(name, probeEarly, probes string) string {
+	manifest := functionManifest("Deployment", name, "TimeoutSecondBeforeSetReplicasMin", "1", "ProbeEarly", probeEarly)
 	container, _, _ := strings.Cut(manifest, "          readinessProbe:")
 	return container + "          env: [{name: ROUTES_DELAY_MS, value: \"2000\"}]\n" + probes
 }
 
-// TestColdCalls: pods may be well before their routes are up. Whoever says so in the pod's probes loses no call that wakes it.
-func TestColdCalls(t *testing.T) {
-	needsCluster(t)
-	if !full() {
+// TestColdCallsRespectProbes checks that no cold call fails if the pod's probes account for its late routes.
+func TestColdCallsRespectProbes(t *testing.T) {
+	requireCluster(t)
+	if !isFullRun() {
 		t.Skip("runs with make e2e-kube-full")
 	}
-	installed(t)
+	ensureInstalled(t)
 	const rounds = 17
 	const health = "httpGet: {path: /health, port: 8080}"
-	apply(t, late("delayed", "false", "          readinessProbe: {"+health+", initialDelaySeconds: 4, periodSeconds: 1}\n")+
-		late("counted", "true", "          readinessProbe: {"+health+", successThreshold: 5, periodSeconds: 1}\n")+
-		late("started", "true", "          readinessProbe: {"+health+"}\n          startupProbe: {httpGet: {path: /hello/x, port: 8080}, periodSeconds: 1, failureThreshold: 60}\n"))
+	applyManifest(t, lateRoutesManifest("delayed", "false", "          readinessProbe: {"+health+", initialDelaySeconds: 4, periodSeconds: 1}\n")+
+		lateRoutesManifest("counted", "true", "          readinessProbe: {"+health+", successThreshold: 5, periodSeconds: 1}\n")+
+		lateRoutesManifest("started", "true", "          readinessProbe: {"+health+"}\n          startupProbe: {httpGet: {path: /hello/x, port: 8080}, periodSeconds: 1, failureThreshold: 60}\n"))
 	var callers sync.WaitGroup
 	for _, name := range []string{"delayed", "counted", "started"} {
 		t.Cleanup(func() { kubectl(t, "delete", "deployment", "-n", namespace, "--wait=false", name) })
 		callers.Go(func() {
 			for round := range rounds {
 				eventually(t, time.Minute, name+" sleeps", func() error {
-					if status, body, _, err := do(http.MethodGet, "/status-function/"+name, nil, ""); err != nil || status != 200 || !strings.Contains(body, `"NumberRequested":0`) {
+					if status, body, _, err := sendRequest(http.MethodGet, "/status-function/"+name, nil, ""); err != nil || status != 200 || !strings.Contains(body, `"NumberRequested":0`) {
 						return fmt.Errorf("%d %s, %w", status, body, err)
 					}
 					return nil
 				})
-				if err := get("/function/" + name + "/hello/x"); err != nil {
+				if err := getOK("/function/" + name + "/hello/x"); err != nil {
 					t.Errorf("round %d: %v", round, err)
 				}
 			}
@@ -49,38 +50,38 @@ func TestColdCalls(t *testing.T) {
 	callers.Wait()
 }
 
-// TestSlowStart: a pod whose init container takes longer than the function may idle is started once, for a caller who comes again when
-// Retry-After says.
+// TestSlowStart checks that a pod is started only once when its init container outlasts the idle timeout and
+// the caller retries according to Retry-After.
 func TestSlowStart(t *testing.T) {
-	needsCluster(t)
-	if !full() {
+	requireCluster(t)
+	if !isFullRun() {
 		t.Skip("runs with make e2e-kube-full")
 	}
-	installed(t)
+	ensureInstalled(t)
 	const slow = 12
-	apply(t, fn("Deployment", "prepared", "TimeoutSecondBeforeSetReplicasMin", "3")+fmt.Sprintf(`      initContainers:
+	applyManifest(t, functionManifest("Deployment", "prepared", "TimeoutSecondBeforeSetReplicasMin", "3")+fmt.Sprintf(`      initContainers:
         - {name: prepare, image: "slimfaas/demo-function:dev", args: [sleep, %ds]}
 `, slow))
 	t.Cleanup(func() { kubectl(t, "delete", "deployment", "-n", namespace, "--wait=false", "prepared") })
 	began := time.Now()
 	for {
-		status, body, head, err := do(http.MethodGet, "/function/prepared/hello/x", http.Header{"Prefer": {"wait=1"}}, "")
+		status, body, header, err := sendRequest(http.MethodGet, "/function/prepared/hello/x", http.Header{"Prefer": {"wait=1"}}, "")
 		if err == nil && status == http.StatusOK {
 			break
 		}
 		if time.Since(began) > 90*time.Second {
-			explain(t)
+			dumpDiagnostics(t)
 			t.Fatalf("not answered in %v: %d %s, %v", time.Since(began), status, body, err)
 		}
-		again, _ := strconv.Atoi(head.Get("Retry-After"))
-		time.Sleep(time.Duration(max(again, 1)) * time.Second) // as a client does that obeys Retry-After
+		retryAfter, _ := strconv.Atoi(header.Get("Retry-After"))
+		time.Sleep(time.Duration(max(retryAfter, 1)) * time.Second) // as a client does that obeys Retry-After
 	}
 	answered := time.Now()
 	if pods := strings.Fields(kubectl(t, "get", "pods", "-n", namespace, "-l", "app=prepared", "-o", "name")); len(pods) != 1 {
 		t.Errorf("it took the pods %v", pods)
 	}
 	eventually(t, 30*time.Second, "it sleeps", func() error {
-		if wanted, _ := replicas(t, "deployment", "prepared"); wanted > 0 {
+		if wanted, _ := replicaCounts(t, "deployment", "prepared"); wanted > 0 {
 			return errNotYet
 		}
 		return nil
@@ -88,22 +89,22 @@ func TestSlowStart(t *testing.T) {
 	t.Logf("figure slow start: answered after %v, put to sleep %v later", answered.Sub(began).Round(time.Second/10), time.Since(answered).Round(time.Second/10))
 }
 
-// TestAContainerThatEnds: the only container of a function ends under ten calls a second, and none of them is a 503. The first end of a
-// container has no back-off of the kubelet's, so each end has a function of its own.
-func TestAContainerThatEnds(t *testing.T) {
-	needsCluster(t)
-	if !full() {
+// TestContainerCrashCausesNo503 kills a function's only container under ten calls per second. Each crash uses
+// a new function, because the kubelet restarts without backoff only the first time.
+func TestContainerCrashCausesNo503(t *testing.T) {
+	requireCluster(t)
+	if !isFullRun() {
 		t.Skip("runs with make e2e-kube-full")
 	}
-	installed(t)
-	const ends = 10
+	ensureInstalled(t)
+	const crashes = 10
 	calls, failed := 0, 0
-	for i := range ends {
+	for i := range crashes {
 		name := fmt.Sprintf("ending%d", i)
-		apply(t, fn("Deployment", name, "ReplicasMin", "1"))
+		applyManifest(t, functionManifest("Deployment", name, "ReplicasMin", "1"))
 		t.Cleanup(func() { kubectl(t, "delete", "deployment", "-n", namespace, "--wait=false", name) })
-		eventually(t, time.Minute, name+" answers", func() error { return get("/function/" + name + "/hello/x") })
-		rolledOut(t, "deployment/"+name)
+		eventually(t, time.Minute, name+" answers", func() error { return getOK("/function/" + name + "/hello/x") })
+		waitForRollout(t, "deployment/"+name)
 		pod := kubectl(t, "get", "pods", "-n", namespace, "-l", "app="+name, "-o", "jsonpath={.items[0].metadata.name}")
 		var callers sync.WaitGroup
 		var mu sync.Mutex
@@ -111,10 +112,10 @@ func TestAContainerThatEnds(t *testing.T) {
 		for n := range 50 {
 			<-tenASecond.C
 			if n == 10 {
-				kill(t, pod)
+				killPod(t, pod)
 			}
 			callers.Go(func() {
-				status, body, _, err := do(http.MethodGet, "/function/"+name+"/hello/x", nil, "")
+				status, body, _, err := sendRequest(http.MethodGet, "/function/"+name+"/hello/x", nil, "")
 				mu.Lock()
 				defer mu.Unlock()
 				calls++
@@ -127,37 +128,38 @@ func TestAContainerThatEnds(t *testing.T) {
 		tenASecond.Stop()
 		callers.Wait()
 	}
-	t.Logf("figure ends of containers: %d of %d calls failed over %d ends", failed, calls, ends)
+	t.Logf("figure ends of containers: %d of %d calls failed over %d ends", failed, calls, crashes)
 }
 
-// TestADatabaseOutlivesItsApplication: an application and the database it depends on sleep and wake, and the database has a pod for as long as
-// the application has one, though its own idle time is the shorter one.
-func TestADatabaseOutlivesItsApplication(t *testing.T) {
-	needsCluster(t)
+// TestDependencyStopsAfterDependent checks that a database keeps its pod for as long as the application that
+// depends on it has one, although the database has the shorter idle timeout.
+func TestDependencyStopsAfterDependent(t *testing.T) {
+	requireCluster(t)
 	t.Parallel()
-	installed(t)
+	ensureInstalled(t)
 	rounds := 1
-	if full() {
+	if isFullRun() {
 		rounds = 10
 	}
-	apply(t, fn("Deployment", "ledger", "TimeoutSecondBeforeSetReplicasMin", "1")+
-		fn("Deployment", "office", "TimeoutSecondBeforeSetReplicasMin", "3", "DependsOn", "ledger"))
+	applyManifest(t, functionManifest("Deployment", "ledger", "TimeoutSecondBeforeSetReplicasMin", "1")+
+		functionManifest("Deployment", "office", "TimeoutSecondBeforeSetReplicasMin", "3", "DependsOn", "ledger"))
 	t.Cleanup(func() { kubectl(t, "delete", "deployment", "-n", namespace, "--wait=false", "office", "ledger") })
-	eventually(t, time.Minute, "the application answers", func() error { return get("/function/office/hello/x") })
+	eventually(t, time.Minute, "the application answers", func() error { return getOK("/function/office/hello/x") })
 	for round := range rounds {
-		if err := get("/function/office/hello/x"); err != nil {
+		if err := getOK("/function/office/hello/x"); err != nil {
 			t.Errorf("round %d: %v", round, err)
 		}
 		eventually(t, time.Minute, "both sleep", func() error {
-			// Of the application every pod whose container runs counts, of the database those that are not told to end.
+			// An application pod counts while its container runs. A database pod counts only until it is
+			// terminating.
 			pods := kubectl(t, "get", "pods", "-n", namespace, "-l", "app in (office, ledger)", "-o",
 				`jsonpath={range .items[*]}{.metadata.labels.app} until={.metadata.deletionTimestamp} runs={.status.containerStatuses[0].state.running.startedAt}{"\n"}{end}`)
-			lives, kept := false, false
+			appRunning, databaseKept := false, false
 			for pod := range strings.Lines(pods) {
-				lives = lives || strings.HasPrefix(pod, "office") && !strings.HasSuffix(pod, "runs=\n")
-				kept = kept || strings.HasPrefix(pod, "ledger until= ")
+				appRunning = appRunning || strings.HasPrefix(pod, "office") && !strings.HasSuffix(pod, "runs=\n")
+				databaseKept = databaseKept || strings.HasPrefix(pod, "ledger until= ")
 			}
-			if lives && !kept {
+			if appRunning && !databaseKept {
 				t.Errorf("round %d: the database ends before its application:\n%s", round, pods)
 				return nil
 			}

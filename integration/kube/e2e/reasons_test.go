@@ -8,46 +8,47 @@ import (
 	"time"
 )
 
-// TestWhoeverKnowsAReasonPassesItOn: each of these functions gets no replica that takes calls, and only the API server, or only the edges,
-// know why. Explain says it within two seconds, with what to write, and so does the 503 of a caller inside the cluster.
-func TestWhoeverKnowsAReasonPassesItOn(t *testing.T) {
-	needsCluster(t)
+// TestExplainReportsWhyNoReplicaIsReady uses functions that get no usable replica, for a reason known only to
+// the API server or only to the edges. Explain must report the fix, and the 503 sent to an external caller
+// must not reveal it.
+func TestExplainReportsWhyNoReplicaIsReady(t *testing.T) {
+	requireCluster(t)
 	t.Parallel()
-	installed(t)
-	ghost := func(kind, name string) string {
-		return strings.Replace(fn(kind, name), "      containers:\n", "      serviceAccountName: ghost\n      containers:\n", 1)
+	ensureInstalled(t)
+	withMissingAccount := func(kind, name string) string {
+		return strings.Replace(functionManifest(kind, name), "      containers:\n", "      serviceAccountName: ghost\n      containers:\n", 1)
 	}
-	apply(t, ghost("Deployment", "unaccounted")+ghost("StatefulSet", "unaccounted-set")+
-		fn("Deployment", "elsewhere", "ReplicasMin", "1", "Port", "8099"))
+	applyManifest(t, withMissingAccount("Deployment", "unaccounted")+withMissingAccount("StatefulSet", "unaccounted-set")+
+		functionManifest("Deployment", "elsewhere", "ReplicasMin", "1", "Port", "8099"))
 	t.Cleanup(func() {
 		kubectl(t, "delete", "-n", namespace, "--wait=false", "deployment/unaccounted", "statefulset/unaccounted-set", "deployment/elsewhere")
 	})
 	for _, name := range []string{"unaccounted", "unaccounted-set", "elsewhere"} {
-		eventually(t, 20*time.Second, name+" is known", func() error { return get("/status-function/" + name) })
+		eventually(t, 20*time.Second, name+" is known", func() error { return getOK("/status-function/" + name) })
 	}
-	ready(t, "elsewhere", 1)
-	for name, says := range map[string]string{
+	waitForReplicas(t, "elsewhere", 1)
+	for name, wantHint := range map[string]string{
 		"unaccounted":     "kubectl -n " + namespace + " create serviceaccount ghost",
 		"unaccounted-set": "kubectl -n " + namespace + " create serviceaccount ghost",
 		"elsewhere":       "SlimFaas/Port",
 	} {
 		t.Run(name, func(t *testing.T) {
-			answered := make(chan error, 1)
+			callErr := make(chan error, 1)
 			go func() {
-				status, body, _, err := do(http.MethodGet, "/function/"+name+"/hello/x", http.Header{"Prefer": {"wait=2"}}, "")
-				if err == nil && (status != http.StatusServiceUnavailable || strings.Contains(body, says)) {
+				status, body, _, err := sendRequest(http.MethodGet, "/function/"+name+"/hello/x", http.Header{"Prefer": {"wait=2"}}, "")
+				if err == nil && (status != http.StatusServiceUnavailable || strings.Contains(body, wantHint)) {
 					err = fmt.Errorf("a caller from outside gets %d %s", status, body)
 				}
-				answered <- err
+				callErr <- err
 			}()
 			took := eventually(t, 10*time.Second, "explain says why", func() error {
-				if out := explained(t, name); !strings.Contains(out, says) {
-					return fmt.Errorf("%q is not in %s", says, out)
+				if out := explainJSON(t, name); !strings.Contains(out, wantHint) {
+					return fmt.Errorf("%q is not in %s", wantHint, out)
 				}
 				return nil
 			})
 			t.Logf("explained after %v", took)
-			if err := <-answered; err != nil {
+			if err := <-callErr; err != nil {
 				t.Error(err)
 			}
 		})

@@ -10,14 +10,15 @@ import (
 	"time"
 )
 
-// TestUpstreamsDemoRunsBesideOurs: its files, byte for byte. Its images' names are in the harness's registry.
-func TestUpstreamsDemoRunsBesideOurs(t *testing.T) {
-	needsCluster(t)
+// TestDotNetDemoManifests runs the unmodified demo manifests of SlimFaas for .NET. The test registry serves
+// the demo function under their image names.
+func TestDotNetDemoManifests(t *testing.T) {
+	requireCluster(t)
 	demo := os.Getenv("UPSTREAM_DEMO")
 	if demo == "" {
 		t.Skip("UPSTREAM_DEMO names the folder of upstream's demo files")
 	}
-	installed(t)
+	ensureInstalled(t)
 	for _, file := range []string{
 		"service-account-slimfaas.yml", "deployment-mysql.yml", "deployment-functions.yml", "deployment-cron.yaml", "slimfaas-ingress.yml", "slimfaas-nodeport.yml",
 	} {
@@ -27,27 +28,28 @@ func TestUpstreamsDemoRunsBesideOurs(t *testing.T) {
 		t.Log("the NodePort service changes hands:", out)
 	}
 	for _, f := range []string{"fibonacci1", "fibonacci2", "fibonacci3"} {
-		took := eventually(t, 120*time.Second, f+" answers", func() error { return get("/function/" + f + "/hello/guillaume") })
+		took := eventually(t, 120*time.Second, f+" answers", func() error { return getOK("/function/" + f + "/hello/guillaume") })
 		t.Logf("%s answers after %v", f, took.Round(100*time.Millisecond))
 	}
-	if status, body, _, err := do(http.MethodGet, "/function/fibonacci4/hello/x", nil, ""); err != nil || status != http.StatusNotFound {
+	if status, body, _, err := sendRequest(http.MethodGet, "/function/fibonacci4/hello/x", nil, ""); err != nil || status != http.StatusNotFound {
 		t.Errorf("fibonacci4 from outside: %d %s %v", status, body, err)
 	}
-	explained, err := try(t.Context(), "", "exec", "-n", namespace, "deploy/slimfaas-edge", "--", "/edge", "explain", "--json", "mysql")
-	if err != nil || strings.Contains(explained, "broken") {
-		t.Errorf("mysql: %s %v", explained, err)
+	explanation, err := tryKubectl(t.Context(), "", "exec", "-n", namespace, "deploy/slimfaas-edge", "--", "/edge", "explain", "--json", "mysql")
+	if err != nil || strings.Contains(explanation, "broken") {
+		t.Errorf("mysql: %s %v", explanation, err)
 	}
-	// First deployed awake, as upstream's have no replicas written: mysql sleeps with those that depend on it, and wakes with them.
+	// The manifests omit replicas, so everything starts awake. mysql must sleep and wake with the functions
+	// that depend on it.
 	eventually(t, 120*time.Second, "mysql sleeps with its dependants", func() error {
-		if wanted, _ := replicas(t, "statefulset", "mysql"); wanted > 0 {
+		if wanted, _ := replicaCounts(t, "statefulset", "mysql"); wanted > 0 {
 			return fmt.Errorf("%d replicas", wanted)
 		}
 		return nil
 	})
-	if err := get("/function/fibonacci2/hello/again"); err != nil {
+	if err := getOK("/function/fibonacci2/hello/again"); err != nil {
 		t.Error(err)
 	}
-	if wanted, _ := replicas(t, "statefulset", "mysql"); wanted != 1 {
+	if wanted, _ := replicaCounts(t, "statefulset", "mysql"); wanted != 1 {
 		t.Errorf("fibonacci2 answered with %d replicas of mysql", wanted)
 	}
 }

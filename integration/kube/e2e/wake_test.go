@@ -18,31 +18,32 @@ import (
 	"time"
 )
 
-// sights are what independent observers saw of one wake. Zero: nothing yet.
-type sights struct {
-	sent, firstByte      time.Time // the caller
-	scaled, ip, answered time.Time // the watches of the Deployment and of the pod, the prober
-	changes              int       // of spec.replicas
-	timing               string    // Server-Timing of the answer
+// wakeTimeline holds the times of one cold start, observed from outside SlimFaas. A zero time has not
+// happened yet.
+type wakeTimeline struct {
+	sent, firstByte                    time.Time // seen by the caller
+	scaled, ipAssigned, probeSucceeded time.Time // seen by the Deployment watch, the pod watch and the prober
+	changes                            int       // of spec.replicas
+	serverTiming                       string    // the response's Server-Timing header
 }
 
-// observer watches Deployments and pods of functions, and probes each new pod every 5 ms.
-type observer struct {
-	t   *testing.T
-	api *api
-	mu  sync.Mutex
-	all map[string]*sights
-	ips map[string]bool
-	job sync.WaitGroup
-	// again is what the edges had sent again when the observer began.
-	again int
+// wakeObserver records wake timelines. It watches Deployments and pods, and probes each new pod every 5 ms.
+type wakeObserver struct {
+	t         *testing.T
+	api       *apiClient
+	mu        sync.Mutex
+	timelines map[string]*wakeTimeline
+	probedIPs map[string]bool
+	probes    sync.WaitGroup
+	// initialRetransmits is the edges' TCP retransmission count when the observer was created.
+	initialRetransmits int
 }
 
-func observe(t *testing.T, prefixes ...string) *observer {
+func newWakeObserver(t *testing.T, prefixes ...string) *wakeObserver {
 	t.Helper()
-	a := newAPI(t)
-	o := &observer{t: t, api: a, all: map[string]*sights{}, ips: map[string]bool{}, again: sentAgain(t)}
-	ours := func(name string) bool {
+	a := newAPIClient(t)
+	o := &wakeObserver{t: t, api: a, timelines: map[string]*wakeTimeline{}, probedIPs: map[string]bool{}, initialRetransmits: edgeRetransmits(t)}
+	isObserved := func(name string) bool {
 		return slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
 	}
 	wanted := map[string]int{}
@@ -51,14 +52,14 @@ func observe(t *testing.T, prefixes ...string) *observer {
 			Metadata struct{ Name string }
 			Spec     struct{ Replicas int }
 		}
-		if json.Unmarshal(raw, &d) != nil || !ours(d.Metadata.Name) {
+		if json.Unmarshal(raw, &d) != nil || !isObserved(d.Metadata.Name) {
 			return
 		}
 		o.mu.Lock()
 		defer o.mu.Unlock()
 		old, known := wanted[d.Metadata.Name]
 		wanted[d.Metadata.Name] = d.Spec.Replicas
-		if s := o.all[d.Metadata.Name]; s != nil && known && old != d.Spec.Replicas {
+		if s := o.timelines[d.Metadata.Name]; s != nil && known && old != d.Spec.Replicas {
 			s.changes++
 			if s.scaled.IsZero() && d.Spec.Replicas > 0 {
 				s.scaled = at
@@ -70,89 +71,90 @@ func observe(t *testing.T, prefixes ...string) *observer {
 			Metadata struct{ Labels map[string]string }
 			Status   struct{ PodIP string }
 		}
-		if json.Unmarshal(raw, &p) != nil || p.Status.PodIP == "" || !ours(p.Metadata.Labels["app"]) {
+		if json.Unmarshal(raw, &p) != nil || p.Status.PodIP == "" || !isObserved(p.Metadata.Labels["app"]) {
 			return
 		}
 		o.mu.Lock()
 		defer o.mu.Unlock()
-		s := o.all[p.Metadata.Labels["app"]]
-		if s == nil || o.ips[p.Status.PodIP] || !s.ip.IsZero() {
+		s := o.timelines[p.Metadata.Labels["app"]]
+		if s == nil || o.probedIPs[p.Status.PodIP] || !s.ipAssigned.IsZero() {
 			return
 		}
-		o.ips[p.Status.PodIP], s.ip = true, at
-		o.job.Go(func() { o.probe(s, p.Status.PodIP) })
+		o.probedIPs[p.Status.PodIP], s.ipAssigned = true, at
+		o.probes.Go(func() { o.probeUntilHealthy(s, p.Status.PodIP) })
 	})
-	t.Cleanup(o.job.Wait)
+	t.Cleanup(o.probes.Wait)
 	return o
 }
 
-func (o *observer) probe(s *sights, ip string) {
+func (o *wakeObserver) probeUntilHealthy(s *wakeTimeline, ip string) {
 	prober := &http.Client{Timeout: 50 * time.Millisecond}
 	for deadline := time.Now().Add(30 * time.Second); time.Now().Before(deadline); time.Sleep(5 * time.Millisecond) {
-		// Most tries find nobody, and twenty probers of HTTP would take a third of a processor from those they watch.
+		// Try a bare connection first. Most attempts fail, and twenty HTTP probers would use a third of a
+		// CPU.
 		conn, err := net.DialTimeout("tcp", ip+":8080", 50*time.Millisecond)
 		if err != nil {
 			continue
 		}
 		_ = conn.Close()
-		answer, err := prober.Get("http://" + ip + ":8080/health")
+		resp, err := prober.Get("http://" + ip + ":8080/health")
 		if err != nil {
 			continue
 		}
-		_, _ = io.Copy(io.Discard, answer.Body)
-		_ = answer.Body.Close()
-		if answer.StatusCode == http.StatusOK {
+		_, _ = io.Copy(io.Discard, resp.Body)
+		_ = resp.Body.Close()
+		if resp.StatusCode == http.StatusOK {
 			o.mu.Lock()
-			s.answered = time.Now()
+			s.probeSucceeded = time.Now()
 			o.mu.Unlock()
 			return
 		}
 	}
 }
 
-// wake calls a sleeping function and gives what everybody saw.
-func (o *observer) wake(function string) (*sights, error) {
-	s := &sights{}
+// measureWake calls a sleeping function and returns its timeline.
+func (o *wakeObserver) measureWake(function string) (*wakeTimeline, error) {
+	s := &wakeTimeline{}
 	o.mu.Lock()
-	o.all[function] = s
+	o.timelines[function] = s
 	o.mu.Unlock()
 	trace := httptrace.WithClientTrace(context.Background(), &httptrace.ClientTrace{
 		WroteHeaders:         func() { o.mu.Lock(); s.sent = time.Now(); o.mu.Unlock() },
 		GotFirstResponseByte: func() { o.mu.Lock(); s.firstByte = time.Now(); o.mu.Unlock() },
 	})
-	request, err := http.NewRequestWithContext(trace, http.MethodGet, entry()+"/function/"+function+"/hello/x", nil)
+	request, err := http.NewRequestWithContext(trace, http.MethodGet, publicURL()+"/function/"+function+"/hello/x", nil)
 	if err != nil {
 		return nil, err
 	}
-	answer, err := client.Do(request)
+	resp, err := client.Do(request)
 	if err != nil {
 		return nil, err
 	}
-	_, _ = io.Copy(io.Discard, answer.Body)
-	_ = answer.Body.Close()
-	if answer.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("%s answers %d", function, answer.StatusCode)
+	_, _ = io.Copy(io.Discard, resp.Body)
+	_ = resp.Body.Close()
+	if resp.StatusCode != http.StatusOK {
+		return nil, fmt.Errorf("%s answers %d", function, resp.StatusCode)
 	}
-	s.timing = answer.Header.Get("Server-Timing")
+	s.serverTiming = resp.Header.Get("Server-Timing")
 	return s, nil
 }
 
-// sleeping makes functions that sleep, and waits until the edge knows them.
-func sleeping(t *testing.T, prefix string, n int) (names []string) {
+// createSleepingFunctions deploys n functions with zero replicas and waits until an edge knows them.
+func createSleepingFunctions(t *testing.T, prefix string, n int) (names []string) {
 	t.Helper()
 	var manifest strings.Builder
 	for i := range n {
 		name := fmt.Sprintf("%s%d", prefix, i)
 		names = append(names, name)
-		manifest.WriteString(fn("Deployment", name, "TimeoutSecondBeforeSetReplicasMin", "600"))
+		manifest.WriteString(functionManifest("Deployment", name, "TimeoutSecondBeforeSetReplicasMin", "600"))
 	}
-	apply(t, manifest.String())
+	applyManifest(t, manifest.String())
 	t.Cleanup(func() {
-		_, _ = try(context.WithoutCancel(t.Context()), "", append([]string{"delete", "deployment", "-n", namespace, "--wait=false"}, names...)...)
+		_, _ = tryKubectl(context.WithoutCancel(t.Context()), "", append([]string{"delete", "deployment", "-n", namespace, "--wait=false"}, names...)...)
 	})
 	for _, name := range names {
 		eventually(t, 10*time.Second, name+" is known", func() error {
-			status, body, _, err := do(http.MethodGet, "/status-function/"+name, nil, "")
+			status, body, _, err := sendRequest(http.MethodGet, "/status-function/"+name, nil, "")
 			if err == nil && status != http.StatusOK {
 				err = fmt.Errorf("%d %s", status, body)
 			}
@@ -162,8 +164,8 @@ func sleeping(t *testing.T, prefix string, n int) (names []string) {
 	return names
 }
 
-// placed is a Deployment of nobody's whose pod fits no node: what a change of its scale costs without us.
-func placed(name string) string {
+// unschedulableManifest returns an ordinary Deployment whose pods fit no node.
+func unschedulableManifest(name string) string {
 	return fmt.Sprintf(`---
 apiVersion: apps/v1
 kind: Deployment
@@ -179,26 +181,28 @@ spec:
 `, name)
 }
 
-// peers are Deployments that the test itself scales, right after each wake, to know what the API server takes for it at that time.
-func peers(t *testing.T, prefix string, n int) (names []string) {
+// createBaselineDeployments creates Deployments that the test scales itself after each wake, to measure the
+// API server's latency at that moment.
+func createBaselineDeployments(t *testing.T, prefix string, n int) (names []string) {
 	t.Helper()
 	var manifest strings.Builder
 	for i := range n {
 		names = append(names, fmt.Sprintf("%s%d", prefix, i))
-		manifest.WriteString(placed(names[i]))
+		manifest.WriteString(unschedulableManifest(names[i]))
 	}
-	apply(t, manifest.String())
+	applyManifest(t, manifest.String())
 	t.Cleanup(func() {
-		_, _ = try(context.WithoutCancel(t.Context()), "", append([]string{"delete", "deployment", "-n", namespace, "--wait=false"}, names...)...)
+		_, _ = tryKubectl(context.WithoutCancel(t.Context()), "", append([]string{"delete", "deployment", "-n", namespace, "--wait=false"}, names...)...)
 	})
 	return names
 }
 
-// scale is the same request as the scaler's, sent by the test.
-func (o *observer) scale(deployment string) (*sights, error) {
-	s := &sights{sent: time.Now()}
+// measureDirectScale sends the scale request that the scaler would send, and waits until the watch reports
+// it.
+func (o *wakeObserver) measureDirectScale(deployment string) (*wakeTimeline, error) {
+	s := &wakeTimeline{sent: time.Now()}
 	o.mu.Lock()
-	o.all[deployment] = s
+	o.timelines[deployment] = s
 	o.mu.Unlock()
 	err := o.api.patch(o.t.Context(), "/apis/apps/v1/namespaces/"+namespace+"/deployments/"+deployment+"/scale", `{"spec":{"replicas":1}}`)
 	if err != nil {
@@ -215,111 +219,115 @@ func (o *observer) scale(deployment string) (*sights, error) {
 	return s, nil
 }
 
-// percentile by nearest rank: the smallest value that p of a hundred are not above.
+// percentile returns the p-th percentile by the nearest-rank method. This module avoids depending on testkit,
+// which has the same function.
 func percentile(all []time.Duration, p int) time.Duration {
 	sorted := slices.Sorted(slices.Values(all))
 	return sorted[max((len(sorted)*p+99)/100-1, 0)]
 }
 
-// Of one machine that is everything at once, the API server's own time is most of a wake: at CI's size a wake is held against the
-// same change sent by the test in the same run, at full size against the bars too.
+// On a single machine the API server accounts for most of the time to scale up. A wake may therefore take
+// maxRatio times as long as a direct scale request, plus ratioSlack. Full runs also enforce absolute limits.
 const (
-	ratioBar  = 4
-	ratioRoom = 10 * time.Millisecond
+	maxRatio   = 4
+	ratioSlack = 10 * time.Millisecond
 )
 
-// judge prints the figures of wakes, and holds them against the bars and against changes that the test made itself; nil: none.
-func (o *observer) judge(t *testing.T, what string, all, byTest []*sights) {
+// checkLatencies logs the latencies of the wakes and checks them against their limits and against baseline,
+// which may be nil.
+func (o *wakeObserver) checkLatencies(t *testing.T, what string, all, baseline []*wakeTimeline) {
 	t.Helper()
-	for _, s := range all { // the caller had its answer before the watches, at times
+	for _, s := range all { // the response can arrive before the watch events
 		eventually(t, 10*time.Second, what+": the watches have seen it", func() error {
 			o.mu.Lock()
 			defer o.mu.Unlock()
-			if s.scaled.IsZero() || s.ip.IsZero() {
+			if s.scaled.IsZero() || s.ipAssigned.IsZero() {
 				return errNotYet
 			}
 			return nil
 		})
 	}
-	o.job.Wait()
-	var toScale, toUsable, toAnswer, whole, direct []time.Duration
-	for _, s := range byTest {
+	o.probes.Wait()
+	var toScale, toUsable, toResponse, total, direct []time.Duration
+	for _, s := range baseline {
 		direct = append(direct, s.scaled.Sub(s.sent))
 	}
 	for _, s := range all {
 		toScale = append(toScale, s.scaled.Sub(s.sent))
-		reachable := s.ip
-		if s.answered.After(reachable) {
-			reachable = s.answered
+		reachable := s.ipAssigned
+		if s.probeSucceeded.After(reachable) {
+			reachable = s.probeSucceeded
 		}
-		waited, err := edgeWaited(s.timing)
+		waited, err := parseEdgeWait(s.serverTiming)
 		if err != nil {
 			t.Fatal(err)
 		}
 		toUsable = append(toUsable, max(s.sent.Add(waited).Sub(reachable), 0))
-		toAnswer = append(toAnswer, max(s.firstByte.Sub(reachable), 0))
-		whole = append(whole, s.firstByte.Sub(s.sent))
+		toResponse = append(toResponse, max(s.firstByte.Sub(reachable), 0))
+		total = append(total, s.firstByte.Sub(s.sent))
 		if s.changes != 1 {
 			t.Errorf("%s: spec.replicas changed %d times in one wake", what, s.changes)
 		}
 	}
-	// Of a few calls the 95th percentile is the slowest one, and a network loses a packet of some hundred answers beside pods that come
-	// and go; the next one follows after 210 ms. As many are excused as the edges' kernels say that they sent again.
-	lost := sentAgain(t) - o.again
-	t.Logf("figure %s: the edges sent %d packets again", what, lost)
+	// With few samples the p95 is the slowest call. While pods come and go, the network drops a packet in
+	// every few hundred responses, which adds 210 ms. One outlier is therefore excused for each
+	// retransmission by the edges.
+	retransmits := edgeRetransmits(t) - o.initialRetransmits
+	t.Logf("figure %s: the edges sent %d packets again", what, retransmits)
 	for _, figure := range []struct {
-		name         string
-		all          []time.Duration
-		median, p95  time.Duration
-		judged, tail bool // the median; the p95, too
+		name                  string
+		all                   []time.Duration
+		median, p95           time.Duration
+		checkMedian, checkP95 bool // which limits to enforce; checkP95 needs checkMedian
 	}{
-		{"request → spec.replicas", toScale, 15 * time.Millisecond, 50 * time.Millisecond, full(), true},
+		{"request → spec.replicas", toScale, 15 * time.Millisecond, 50 * time.Millisecond, isFullRun(), true},
 		{"the same change sent by the test → spec.replicas", direct, 0, 0, false, false},
 		{"reachable → released by the edge", toUsable, 25 * time.Millisecond, 70 * time.Millisecond, true, true},
-		{"reachable → first byte", toAnswer, 25 * time.Millisecond, 70 * time.Millisecond, true, full()},
-		{"reachable → first byte, without those sent again", but(toAnswer, lost, 70*time.Millisecond), 25 * time.Millisecond, 70 * time.Millisecond, true, true},
-		{"whole wake, the kubelet's part included", whole, 0, 0, false, false},
+		{"reachable → first byte", toResponse, 25 * time.Millisecond, 70 * time.Millisecond, true, isFullRun()},
+		{"reachable → first byte, without those sent again", dropOutliers(toResponse, retransmits, 70*time.Millisecond), 25 * time.Millisecond, 70 * time.Millisecond, true, true},
+		{"whole wake, the kubelet's part included", total, 0, 0, false, false},
 	} {
 		if len(figure.all) == 0 {
 			continue
 		}
 		median, p95 := percentile(figure.all, 50), percentile(figure.all, 95)
 		t.Logf("figure %s, %s: median %v, p95 %v, n=%d (bars %v, %v)", what, figure.name, median.Round(100*time.Microsecond), p95.Round(100*time.Microsecond), len(figure.all), figure.median, figure.p95)
-		if full() && len(figure.all) <= 20 {
+		if isFullRun() && len(figure.all) <= 20 {
 			t.Logf("%s, %s, in the order of the answers: %v", what, figure.name, figure.all)
 		}
-		if figure.judged && (median > figure.median || figure.tail && p95 > figure.p95) {
+		if figure.checkMedian && (median > figure.median || figure.checkP95 && p95 > figure.p95) {
 			t.Errorf("%s, %s: median %v, p95 %v", what, figure.name, median, p95)
 			for _, s := range all {
 				t.Logf("sent %v, then: scaled %v, address %v, reached %v, first byte %v; %s", s.sent.Format(time.StampMilli),
-					s.scaled.Sub(s.sent), s.ip.Sub(s.sent), s.answered.Sub(s.sent), s.firstByte.Sub(s.sent), s.timing)
+					s.scaled.Sub(s.sent), s.ipAssigned.Sub(s.sent), s.probeSucceeded.Sub(s.sent), s.firstByte.Sub(s.sent), s.serverTiming)
 			}
 		}
 	}
 	if len(direct) > 0 {
-		ours, theirs := percentile(toScale, 50), percentile(direct, 50)
-		t.Logf("figure %s: a wake takes %.1f times what the change alone does", what, float64(ours)/float64(theirs))
-		if ours > ratioBar*theirs+ratioRoom {
-			t.Errorf("%s: request → spec.replicas %v, the change alone %v", what, ours, theirs)
+		wakeMedian, baselineMedian := percentile(toScale, 50), percentile(direct, 50)
+		t.Logf("figure %s: a wake takes %.1f times what the change alone does", what, float64(wakeMedian)/float64(baselineMedian))
+		if wakeMedian > maxRatio*baselineMedian+ratioSlack {
+			t.Errorf("%s: request → spec.replicas %v, the change alone %v", what, wakeMedian, baselineMedian)
 		}
 	}
 }
 
-// but gives durations without the longest n, as far as those are over the bar.
-func but(all []time.Duration, n int, bar time.Duration) []time.Duration {
+// dropOutliers returns the sorted durations without up to n of the longest that exceed limit.
+func dropOutliers(all []time.Duration, n int, limit time.Duration) []time.Duration {
 	left := slices.Sorted(slices.Values(all))
-	for ; n > 0 && len(left) > 1 && left[len(left)-1] > bar; n-- {
+	for ; n > 0 && len(left) > 1 && left[len(left)-1] > limit; n-- {
 		left = left[:len(left)-1]
 	}
 	return left
 }
 
-// sentAgain counts the TCP segments that the edges' kernels have sent again; 0 where their processes cannot be reached.
-func sentAgain(t *testing.T) (all int) {
+// edgeRetransmits returns the TCP segments that the edge pods have retransmitted, or 0 on an external
+// cluster.
+func edgeRetransmits(t *testing.T) (all int) {
 	t.Helper()
 	for pod := range strings.FieldsSeq(kubectl(t, "get", "pods", "-n", namespace, "-l", "app.kubernetes.io/component=edge", "-o", "jsonpath={.items[*].metadata.name}")) {
-		pid, err := pidOf(t, pod)
-		if errors.Is(err, errElsewhere) {
+		pid, err := podPID(t, pod)
+		if errors.Is(err, errProcessUnreachable) {
 			return 0
 		}
 		if err != nil {
@@ -349,8 +357,8 @@ func sentAgain(t *testing.T) (all int) {
 	return all
 }
 
-// edgeWaited is how long a call waited in the edge, by its Server-Timing.
-func edgeWaited(timing string) (all time.Duration, err error) {
+// parseEdgeWait returns how long a call waited in the edge, according to its Server-Timing header.
+func parseEdgeWait(timing string) (all time.Duration, err error) {
 	for part := range strings.SplitSeq(timing, ", ") {
 		_, ms, _ := strings.Cut(part, ";dur=")
 		n, err := strconv.ParseFloat(ms, 64)
@@ -362,62 +370,63 @@ func edgeWaited(timing string) (all time.Duration, err error) {
 	return all, nil
 }
 
-// pace is a caller's, between wakes that are measured alone: after its first answer a pod goes on costing everybody for about a second.
-const pace = 1500 * time.Millisecond
+// wakeSpacing separates the measured wakes, because a new pod keeps the machine busy for about a second after
+// its first response.
+const wakeSpacing = 1500 * time.Millisecond
 
-// TestWake: what we add to a wake, measured within it by others: the scale is asked for at once, and the answer follows as soon as
-// the pod can be reached, with a readiness probe every 10 s.
+// TestWake measures the overhead of SlimFaas in a cold start. The scale-up must be requested at once, and the
+// response must follow as soon as the pod is reachable, although its readiness probe runs only every 10 s.
 func TestWake(t *testing.T) {
-	needsCluster(t)
-	installed(t)
+	requireCluster(t)
+	ensureInstalled(t)
 	n := 6
-	if full() {
+	if isFullRun() {
 		n = 30
 	}
-	names, others := sleeping(t, "wake", n), peers(t, "direct", n)
-	o := observe(t, "wake", "direct")
-	var all, direct []*sights
+	names, others := createSleepingFunctions(t, "wake", n), createBaselineDeployments(t, "direct", n)
+	o := newWakeObserver(t, "wake", "direct")
+	var all, direct []*wakeTimeline
 	for i, name := range names {
-		time.Sleep(pace)
-		s, err := o.wake(name)
+		time.Sleep(wakeSpacing)
+		s, err := o.measureWake(name)
 		if err != nil {
-			explain(t)
+			dumpDiagnostics(t)
 			t.Fatal(err)
 		}
 		all = append(all, s)
-		time.Sleep(pace)
-		if s, err = o.scale(others[i]); err != nil {
+		time.Sleep(wakeSpacing)
+		if s, err = o.measureDirectScale(others[i]); err != nil {
 			t.Fatal(err)
 		}
 		direct = append(direct, s)
 	}
-	o.judge(t, "wake", all, direct)
+	o.checkLatencies(t, "wake", all, direct)
 }
 
-// TestWakeWithoutALeader: the leading scaler is killed, and functions are woken within the next seconds.
+// TestWakeWithoutALeader wakes functions in the seconds after the leading scaler was killed.
 func TestWakeWithoutALeader(t *testing.T) {
-	needsCluster(t)
-	installed(t)
+	requireCluster(t)
+	ensureInstalled(t)
 	n := 8
-	if full() {
+	if isFullRun() {
 		n = 20
 	}
-	names := sleeping(t, "orphan", n)
-	o := observe(t, "orphan")
-	old, err := holder(t)
+	names := createSleepingFunctions(t, "orphan", n)
+	o := newWakeObserver(t, "orphan")
+	old, err := leaseHolder(t)
 	if err != nil {
 		t.Fatal(err)
 	}
 	pod, _, _ := strings.Cut(old, "_")
-	kill(t, pod)
+	killPod(t, pod)
 	killed := time.Now()
-	var all []*sights
+	var all []*wakeTimeline
 	var mu sync.Mutex
 	var calls sync.WaitGroup
 	for i, name := range names {
 		calls.Go(func() {
 			time.Sleep(time.Duration(i) * 5 * time.Second / time.Duration(n)) // spread over five seconds
-			s, err := o.wake(name)
+			s, err := o.measureWake(name)
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {
@@ -429,12 +438,12 @@ func TestWakeWithoutALeader(t *testing.T) {
 	}
 	calls.Wait()
 	if t.Failed() {
-		explain(t)
+		dumpDiagnostics(t)
 		return
 	}
-	o.judge(t, "without a leader", all, nil)
+	o.checkLatencies(t, "without a leader", all, nil)
 	eventually(t, 40*time.Second, "another scaler leads", func() error {
-		now, err := holder(t)
+		now, err := leaseHolder(t)
 		if err == nil && now == old {
 			err = errNotYet
 		}

@@ -8,13 +8,13 @@ import (
 	"time"
 )
 
-// TestAWorkerIsCalledThroughEveryEdge: a pod dials in at the Service. The other edge finds the worker's edge by an
-// address which nobody has configured, and passes the check of certificates.
-func TestAWorkerIsCalledThroughEveryEdge(t *testing.T) {
-	needsCluster(t)
+// TestWorkerIsReachableThroughEveryEdge connects a worker to one edge through the Service. The other edge
+// must reach that edge without a configured peer address, and pass certificate verification.
+func TestWorkerIsReachableThroughEveryEdge(t *testing.T) {
+	requireCluster(t)
 	t.Parallel()
-	installed(t)
-	apply(t, `apiVersion: v1
+	ensureInstalled(t)
+	applyManifest(t, `apiVersion: v1
 kind: Pod
 metadata: {name: dials-in}
 spec:
@@ -24,7 +24,7 @@ spec:
       args: [--ws-mode, --function-name, dialled]
 `)
 	t.Cleanup(func() { kubectl(t, "delete", "pod", "dials-in", "-n", namespace, "--wait=false") })
-	all := edges(t)
+	all := edgeURLs(t)
 	if len(all) < 2 {
 		t.Fatalf("the edges are %v", all)
 	}
@@ -37,12 +37,12 @@ spec:
 			return nil
 		})
 	}
-	status, body, header, err := do(http.MethodPost, "/async-function/dialled/", nil, "10")
+	status, body, header, err := sendRequest(http.MethodPost, "/async-function/dialled/", nil, "10")
 	if err != nil || status != http.StatusAccepted {
 		t.Fatalf("an async call: %d %s %v", status, body, err)
 	}
 	eventually(t, time.Minute, "the async call has succeeded", func() error {
-		_, body, _, err := do(http.MethodGet, "/async-calls/"+header.Get("SlimFaas-Element-Id"), nil, "")
+		_, body, _, err := sendRequest(http.MethodGet, "/async-calls/"+header.Get("SlimFaas-Element-Id"), nil, "")
 		if err != nil || !strings.Contains(body, "Succeeded") {
 			return fmt.Errorf("%s %w", body, err)
 		}

@@ -1,5 +1,6 @@
-// Package helm holds the chart against the kustomize overlay, object by object, with Helm's own engine. A module of its own: the engine
-// is large.
+// Package helm tests the Helm chart. It compares the rendered objects with the kustomize overlays, and
+// installs the chart on a real cluster. It is a separate module because Helm's rendering engine is a large
+// dependency.
 package helm
 
 import (
@@ -24,9 +25,9 @@ const (
 
 var certsJobHash = regexp.MustCompile(`^(Job slimfaas-certs-.*)-[0-9a-f]{8}$`)
 
-// objects parses a manifest. The keys are "Kind name", followed by " in NAMESPACE" for objects outside the release's namespace.
+// parseObjects parses a manifest. The keys are "Kind name", followed by " in NAMESPACE" for objects outside the release's namespace.
 // The hash in the name of the certificate Job is left out.
-func objects(t *testing.T, manifest string) map[string]map[string]any {
+func parseObjects(t *testing.T, manifest string) map[string]map[string]any {
 	t.Helper()
 	all := map[string]map[string]any{}
 	for document := range strings.SplitSeq("\n"+manifest, "\n---") {
@@ -54,28 +55,28 @@ func objects(t *testing.T, manifest string) map[string]map[string]any {
 	return all
 }
 
-func rendered(t *testing.T, values map[string]any) map[string]map[string]any {
+func renderObjects(t *testing.T, values map[string]any) map[string]map[string]any {
 	t.Helper()
-	return objects(t, manifest(t, namespace, values))
+	return parseObjects(t, renderManifest(t, namespace, values))
 }
 
-func manifest(t *testing.T, namespace string, values map[string]any) string {
+func renderManifest(t *testing.T, namespace string, values map[string]any) string {
 	t.Helper()
-	ours, err := loader.Load("../../../deploy/helm/slimfaas")
+	slimfaasChart, err := loader.Load("../../../deploy/helm/slimfaas")
 	if err != nil {
 		t.Fatal(err)
 	}
-	return render(t, ours, namespace, values)
+	return renderChart(t, slimfaasChart, namespace, values)
 }
 
-// render a chart as Helm does.
-func render(t *testing.T, c *chart.Chart, namespace string, values map[string]any) string {
+// renderChart renders a chart with Helm's engine.
+func renderChart(t *testing.T, c *chart.Chart, namespace string, values map[string]any) string {
 	t.Helper()
-	return renderFor(t, "v1.34.0", c, namespace, values)
+	return renderChartForVersion(t, "v1.34.0", c, namespace, values)
 }
 
-// renderFor renders a chart for a version of Kubernetes.
-func renderFor(t *testing.T, version string, c *chart.Chart, namespace string, values map[string]any) string {
+// renderChartForVersion renders a chart for a version of Kubernetes.
+func renderChartForVersion(t *testing.T, version string, c *chart.Chart, namespace string, values map[string]any) string {
 	t.Helper()
 	cluster := chartutil.DefaultCapabilities.Copy()
 	cluster.KubeVersion.Version = version
@@ -97,10 +98,11 @@ func renderFor(t *testing.T, version string, c *chart.Chart, namespace string, v
 	return manifest.String()
 }
 
-// Two releases share no object that belongs to no namespace: Helm would refuse the second, and removing one would harm the other.
+// Two releases must not share a cluster-scoped object. Helm would refuse the second, and uninstalling one
+// would break the other.
 func TestTwoReleasesShareNothing(t *testing.T) {
 	all := func(namespace string) map[string]map[string]any {
-		return objects(t, manifest(t, namespace, parseValues(t, `{jobs: true, watchNamespaces: ["*"], scalePolicy: {labelledNamespaces: true}}`)))
+		return parseObjects(t, renderManifest(t, namespace, parseValues(t, `{jobs: true, watchNamespaces: ["*"], scalePolicy: {labelledNamespaces: true}}`)))
 	}
 	other := all("other")
 	for name := range all(namespace) {
@@ -110,8 +112,8 @@ func TestTwoReleasesShareNothing(t *testing.T) {
 	}
 }
 
-func TestValuesOfTheChart(t *testing.T) {
-	got := rendered(t, map[string]any{
+func TestBasicValues(t *testing.T) {
+	got := renderObjects(t, map[string]any{
 		"registry": "registry.example/x", "tag": "1.2.3",
 		"edge":  map[string]any{"autoscaled": true, "env": []any{map[string]any{"name": "EDGE_ACCESS_LOG", "value": "true"}}},
 		"queue": map[string]any{"storage": "1Ti"}, "scaler": map[string]any{"replicas": 3},
@@ -135,18 +137,18 @@ func TestValuesOfTheChart(t *testing.T) {
 			}
 		}
 	}
-	// Tags may have what names of objects may not.
-	if rendered(t, map[string]any{"tag": "PR_12." + strings.Repeat("x", 60)})["Job slimfaas-certs-pr-12."+strings.Repeat("x", 33)] == nil {
+	// Image tags allow characters and lengths that object names do not.
+	if renderObjects(t, map[string]any{"tag": "PR_12." + strings.Repeat("x", 60)})["Job slimfaas-certs-pr-12."+strings.Repeat("x", 33)] == nil {
 		t.Error("the Job that makes the certificates has a name that Kubernetes refuses")
 	}
 	if strings.Contains(text("Deployment slimfaas-edge"), "replicas:") || got["Service slimfaas-nodeport"] != nil {
-		t.Error("an autoscaled edge has a number of replicas, or there is a NodePort nobody asked for")
+		t.Error("an autoscaled edge has a fixed replica count, or there is an unrequested NodePort")
 	}
 }
 
-// TestValuesForAClusterOfOthers: its registry wants to know who pulls, its nodes differ, and it has an Ingress.
-func TestValuesForAClusterOfOthers(t *testing.T) {
-	got := rendered(t, map[string]any{
+// TestPullSecretsNodeSelectorAndIngress covers a cluster with a private registry, mixed nodes and an Ingress.
+func TestPullSecretsNodeSelectorAndIngress(t *testing.T) {
+	got := renderObjects(t, map[string]any{
 		"imagePullSecrets": []any{map[string]any{"name": "mine"}}, "nodeSelector": map[string]any{"kubernetes.io/arch": "arm64"},
 		"queue": map[string]any{"resources": map[string]any{"limits": map[string]any{"memory": "3Gi"}}},
 		"ingress": map[string]any{
@@ -177,7 +179,7 @@ func TestValuesForAClusterOfOthers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, part := range []string{"memory: 3Gi", "memory: 64Mi", "value: 2600MiB"} { // the request stays, and Go keeps to its share
+	for _, part := range []string{"memory: 3Gi", "memory: 64Mi", "value: 2600MiB"} { // the request is unchanged, and GOMEMLIMIT follows the limit
 		if !strings.Contains(string(raw), part) {
 			t.Errorf("the queue lacks %s:\n%s", part, raw)
 		}
@@ -192,13 +194,14 @@ func TestValuesForAClusterOfOthers(t *testing.T) {
 	}
 }
 
-// TestValuesOfAnEarlierChart, which `helm upgrade --reuse-values` keeps, install the same.
-func TestValuesOfAnEarlierChart(t *testing.T) {
-	got := rendered(t, map[string]any{
+// TestReusedValuesFromEarlierChart checks that the values kept by `helm upgrade --reuse-values` render the
+// same objects.
+func TestReusedValuesFromEarlierChart(t *testing.T) {
+	got := renderObjects(t, map[string]any{
 		"ingress": nil, "imagePullSecrets": nil, "nodeSelector": nil,
 		"edge": map[string]any{"resources": nil}, "queue": map[string]any{"resources": nil}, "scaler": map[string]any{"resources": nil},
 	})
-	compareObjects(t, got, rendered(t, nil))
+	compareObjects(t, got, renderObjects(t, nil))
 
 	earlier, err := loader.Load("../../../deploy/helm/slimfaas")
 	if err != nil {
@@ -208,11 +211,11 @@ func TestValuesOfAnEarlierChart(t *testing.T) {
 	earlier.Values["edge"].(map[string]any)["resources"] = nil
 	earlier.Values["queue"].(map[string]any)["resources"] = nil
 	earlier.Values["scaler"].(map[string]any)["resources"] = nil
-	compareObjects(t, objects(t, render(t, earlier, namespace, nil)), rendered(t, earlier.Values))
+	compareObjects(t, parseObjects(t, renderChart(t, earlier, namespace, nil)), renderObjects(t, earlier.Values))
 }
 
-// A value of a wrong type is refused with its name. One that the chart does not know is named after the install.
-func TestValuesThatPeopleMistype(t *testing.T) {
+// A value of the wrong type must be rejected by name. An unknown value must be named in the release notes.
+func TestMistypedValues(t *testing.T) {
 	chart, err := loader.Load("../../../deploy/helm/slimfaas")
 	if err != nil {
 		t.Fatal(err)
@@ -255,7 +258,7 @@ func TestValuesThatPeopleMistype(t *testing.T) {
 	} {
 		notes, err := render(values)
 		if err != nil || strings.Contains(notes, "WARNING") != (unknown != "") || !strings.Contains(notes, unknown) {
-			t.Errorf("%v: %v, expected a word about %q in\n%s", values, err, unknown, notes)
+			t.Errorf("%v: %v, expected a warning about %q in\n%s", values, err, unknown, notes)
 		}
 	}
 	for key, value := range chart.Values { // all defaults are known
@@ -269,15 +272,16 @@ func TestValuesThatPeopleMistype(t *testing.T) {
 	}
 }
 
-// Admission policies came with Kubernetes 1.30. Without its policy the scaler gets no right to change pods.
-func TestTheDefaultsFitAnOlderKubernetes(t *testing.T) {
-	ours, err := loader.Load("../../../deploy/helm/slimfaas")
+// Admission policies require Kubernetes 1.30. Without its policy the scaler must not get permission to patch
+// pods.
+func TestDefaultsSupportOlderKubernetes(t *testing.T) {
+	slimfaasChart, err := loader.Load("../../../deploy/helm/slimfaas")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for version, policy := range map[string]bool{"v1.28.0": false, "v1.29.9-eks-1": false, "v1.30.0-gke.1": true} {
-		got := objects(t, renderFor(t, version, ours, namespace, nil))
-		if !reflect.DeepEqual(got, rendered(t, map[string]any{"deletionCost": policy})) {
+		got := parseObjects(t, renderChartForVersion(t, version, slimfaasChart, namespace, nil))
+		if !reflect.DeepEqual(got, renderObjects(t, map[string]any{"deletionCost": policy})) {
 			t.Errorf("%s: the objects are not those of deletionCost: %v", version, policy)
 		}
 	}

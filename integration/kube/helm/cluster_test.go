@@ -15,12 +15,12 @@ import (
 )
 
 const (
-	release   = "slimfaas"
-	installed = "slimfaas-helm" // the namespace
+	release       = "slimfaas"
+	helmNamespace = "slimfaas-helm"
 )
 
-// sleeper is a function of the chart's own namespace.
-const sleeper = `
+// sleepingFunction is the manifest of a function with zero replicas.
+const sleepingFunction = `
 apiVersion: apps/v1
 kind: Deployment
 metadata: {name: hello}
@@ -37,6 +37,17 @@ spec:
           ports: [{containerPort: 8080}]
 `
 
+// poll calls check every interval until it returns nil or timeout has passed, and returns the last result.
+func poll(timeout, interval time.Duration, check func() error) error {
+	ticker := time.NewTicker(interval)
+	defer ticker.Stop()
+	for deadline := time.Now().Add(timeout); ; <-ticker.C {
+		if err := check(); err == nil || time.Now().After(deadline) {
+			return err
+		}
+	}
+}
+
 func run(ctx context.Context, input, program string, args ...string) (string, error) {
 	command := exec.CommandContext(ctx, program, args...)
 	command.Env = append(os.Environ(), "KUBECONFIG="+os.Getenv("KUBECONFIG_E2E"))
@@ -48,7 +59,8 @@ func run(ctx context.Context, input, program string, args ...string) (string, er
 	return string(out), err
 }
 
-// TestHelmInstallsUpgradesAndRollsBack: what its users type, on a cluster; the function answers after each step.
+// TestHelmInstallsUpgradesAndRollsBack runs the helm commands on a cluster and checks that a function
+// responds after each.
 func TestHelmInstallsUpgradesAndRollsBack(t *testing.T) {
 	program := os.Getenv("HELM")
 	if os.Getenv("KUBECONFIG_E2E") == "" || program == "" {
@@ -58,12 +70,12 @@ func TestHelmInstallsUpgradesAndRollsBack(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	must := func(name string, args ...string) string {
+	mustRun := func(name string, args ...string) string {
 		t.Helper()
 		began := time.Now()
-		out, err := run(context.WithoutCancel(t.Context()), sleeper, name, args...)
+		out, err := run(context.WithoutCancel(t.Context()), sleepingFunction, name, args...)
 		if err != nil {
-			pods, _ := run(context.WithoutCancel(t.Context()), "", "kubectl", "get", "pods,jobs,events", "-n", installed, "-o", "wide")
+			pods, _ := run(context.WithoutCancel(t.Context()), "", "kubectl", "get", "pods,jobs,events", "-n", helmNamespace, "-o", "wide")
 			t.Fatalf("%v\n%s", err, pods)
 		}
 		if name == program {
@@ -71,51 +83,49 @@ func TestHelmInstallsUpgradesAndRollsBack(t *testing.T) {
 		}
 		return out
 	}
-	t.Cleanup(func() { must("kubectl", "delete", "namespace", installed, "--wait=false", "--ignore-not-found") })
-	answers := func(image string) {
+	t.Cleanup(func() { mustRun("kubectl", "delete", "namespace", helmNamespace, "--wait=false", "--ignore-not-found") })
+	checkServing := func(image string) {
 		t.Helper()
-		if got := must("kubectl", "get", "pods", "-n", installed, "-l", "app.kubernetes.io/component=edge", "-o", "jsonpath={.items[*].spec.containers[0].image}"); !strings.Contains(got, image) {
+		if got := mustRun("kubectl", "get", "pods", "-n", helmNamespace, "-l", "app.kubernetes.io/component=edge", "-o", "jsonpath={.items[*].spec.containers[0].image}"); !strings.Contains(got, image) {
 			t.Errorf("the edges run %s, want %s", got, image)
 		}
 		client := &http.Client{Timeout: 30 * time.Second}
 		defer client.CloseIdleConnections()
-		var last error
-		for began := time.Now(); time.Since(began) < 30*time.Second; time.Sleep(100 * time.Millisecond) {
-			ip, _, _ := strings.Cut(must("kubectl", "get", "pods", "-n", installed, "-l", "app.kubernetes.io/component=edge", "--field-selector=status.phase=Running", "-o", "jsonpath={.items[*].status.podIP}"), " ")
-			last = hello(client, "http://"+ip+":5000/function/hello/hello/x")
-			if last == nil {
-				return
-			}
+		err := poll(30*time.Second, 100*time.Millisecond, func() error {
+			ip, _, _ := strings.Cut(mustRun("kubectl", "get", "pods", "-n", helmNamespace, "-l", "app.kubernetes.io/component=edge", "--field-selector=status.phase=Running", "-o", "jsonpath={.items[*].status.podIP}"), " ")
+			return callHello(client, "http://"+ip+":5000/function/hello/hello/x")
+		})
+		if err != nil {
+			t.Fatal(err)
 		}
-		t.Fatal(last)
 	}
-	must(program, "install", release, chart, "-n", installed, "--create-namespace", "--set", "tag=dev", "--wait", "--timeout", "2m")
-	must("kubectl", "apply", "-n", installed, "-f", "-")
-	answers("slimfaas/edge:dev")
-	must(program, "upgrade", release, chart, "-n", installed, "--set", "tag=next", "--wait", "--timeout", "3m")
-	answers("slimfaas/edge:next")
-	must(program, "rollback", release, "1", "-n", installed, "--wait", "--timeout", "3m")
-	answers("slimfaas/edge:dev")
-	must(program, "uninstall", release, "-n", installed, "--wait", "--timeout", "2m")
-	if left := must("kubectl", "get", "deployments,statefulsets", "-n", installed, "-l", "app.kubernetes.io/part-of=slimfaas", "-o", "name"); strings.TrimSpace(left) != "" {
+	mustRun(program, "install", release, chart, "-n", helmNamespace, "--create-namespace", "--set", "tag=dev", "--wait", "--timeout", "2m")
+	mustRun("kubectl", "apply", "-n", helmNamespace, "-f", "-")
+	checkServing("slimfaas/edge:dev")
+	mustRun(program, "upgrade", release, chart, "-n", helmNamespace, "--set", "tag=next", "--wait", "--timeout", "3m")
+	checkServing("slimfaas/edge:next")
+	mustRun(program, "rollback", release, "1", "-n", helmNamespace, "--wait", "--timeout", "3m")
+	checkServing("slimfaas/edge:dev")
+	mustRun(program, "uninstall", release, "-n", helmNamespace, "--wait", "--timeout", "2m")
+	if left := mustRun("kubectl", "get", "deployments,statefulsets", "-n", helmNamespace, "-l", "app.kubernetes.io/part-of=slimfaas", "-o", "name"); strings.TrimSpace(left) != "" {
 		t.Errorf("uninstalled, yet there is %s", left)
 	}
-	if left := must("kubectl", "get", "deployment", "hello", "-n", installed, "-o", "name"); left == "" {
-		t.Error("the function is gone with us")
+	if left := mustRun("kubectl", "get", "deployment", "hello", "-n", helmNamespace, "-o", "name"); left == "" {
+		t.Error("uninstalling SlimFaas removed the function")
 	}
 }
 
-var errOther = errors.New("another answer than the function's")
+var errUnexpectedResponse = errors.New("unexpected response")
 
-func hello(client *http.Client, url string) error {
-	answer, err := client.Get(url)
+func callHello(client *http.Client, url string) error {
+	resp, err := client.Get(url)
 	if err != nil {
 		return err
 	}
-	defer answer.Body.Close()
-	body, err := io.ReadAll(answer.Body)
-	if err == nil && (answer.StatusCode != http.StatusOK || !strings.HasPrefix(string(body), "Hello")) {
-		err = fmt.Errorf("%w: %s %s", errOther, answer.Status, body)
+	defer resp.Body.Close()
+	body, err := io.ReadAll(resp.Body)
+	if err == nil && (resp.StatusCode != http.StatusOK || !strings.HasPrefix(string(body), "Hello")) {
+		err = fmt.Errorf("%w: %s %s", errUnexpectedResponse, resp.Status, body)
 	}
 	return err
 }

@@ -38,22 +38,22 @@ certManager: {enabled: true}
 scalePolicy: {labelledNamespaces: true}`},
 	} {
 		t.Run(name, func(t *testing.T) {
-			want := objects(t, kustomize(t, c.namespace, c.overlay, strings.Fields(c.components)))
+			want := parseObjects(t, kustomize(t, c.namespace, c.overlay, strings.Fields(c.components)))
 			delete(want, "Namespace "+c.namespace)
 
 			// The chart's cluster-wide objects are per release, so they have its namespace in their names and conditions.
-			text := manifest(t, c.namespace, parseValues(t, c.values+"\nuninstallHook: {enabled: false}"))
-			got := objects(t, strings.NewReplacer(
+			text := renderManifest(t, c.namespace, parseValues(t, c.values+"\nuninstallHook: {enabled: false}"))
+			got := parseObjects(t, strings.NewReplacer(
 				"slimfaas-scaler."+c.namespace, "slimfaas-functions", "."+c.namespace, "", "serviceaccount:"+c.namespace+":", "serviceaccount:",
 			).Replace(text))
 			for _, all := range []map[string]map[string]any{got, want} {
 				for key, object := range all {
 					if strings.HasSuffix(key, " slimfaas-functions") {
-						delete(field(object, "metadata"), "labels")
+						delete(objectAt(object, "metadata"), "labels")
 					}
 					if strings.HasPrefix(key, "Deployment ") || strings.HasPrefix(key, "StatefulSet ") {
-						slices.SortFunc(container(object)["env"].([]any), func(a, b any) int {
-							return strings.Compare(field(a)["name"].(string), field(b)["name"].(string))
+						slices.SortFunc(firstContainer(object)["env"].([]any), func(a, b any) int {
+							return strings.Compare(objectAt(a)["name"].(string), objectAt(b)["name"].(string))
 						})
 					}
 				}
@@ -65,19 +65,19 @@ scalePolicy: {labelledNamespaces: true}`},
 
 // TestEarlierValuesRenderTheSameObjects compares with the output of an earlier chart, to which it applies every intended change.
 func TestEarlierValuesRenderTheSameObjects(t *testing.T) {
-	want := objects(t, strings.NewReplacer(
+	want := parseObjects(t, strings.NewReplacer(
 		"value: 30s", "value: 125s", // EDGE_DRAIN
 		"terminationGracePeriodSeconds: 80", "terminationGracePeriodSeconds: 270",
 		"  - events\n  verbs:\n  - list\n", "  - events\n  verbs:\n  - list\n  - create\n",
 	).Replace(readFile(t, "testdata/e8beddc9/objects.yaml")))
-	queue := container(want["StatefulSet slimfaas-queue"])
+	queue := firstContainer(want["StatefulSet slimfaas-queue"])
 	queue["env"] = append(queue["env"].([]any),
 		parseValues(t, "{name: QUEUE_REJOIN, valueFrom: {configMapKeyRef: {name: slimfaas-queue-rejoin, key: installation, optional: true}}}"))
 	role := want["Role slimfaas-scaler-own"]
 	role["rules"] = slices.Insert(role["rules"].([]any), 2,
 		any(parseValues(t, `{apiGroups: [""], resources: [configmaps], resourceNames: [slimfaas-sleeping], verbs: [get, patch]}`)))
 
-	got := rendered(t, parseValues(t, readFile(t, "testdata/e8beddc9/values.yaml")))
+	got := renderObjects(t, parseValues(t, readFile(t, "testdata/e8beddc9/values.yaml")))
 	for _, added := range []string{"PodDisruptionBudget slimfaas-scaler", "ConfigMap slimfaas-sleeping", "Job slimfaas-uninstall", "NetworkPolicy slimfaas-uninstall"} {
 		if got[added] == nil {
 			t.Errorf("%s is missing", added)
@@ -91,11 +91,11 @@ func TestEarlierValuesRenderTheSameObjects(t *testing.T) {
 func kustomize(t *testing.T, namespace, overlay string, components []string) string {
 	t.Helper()
 	dir := t.TempDir()
-	ours, err := filepath.Abs("../../../deploy/kubernetes")
+	deployDir, err := filepath.Abs("../../../deploy/kubernetes")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Symlink(ours, filepath.Join(dir, "ours")); err != nil {
+	if err := os.Symlink(deployDir, filepath.Join(dir, "ours")); err != nil {
 		t.Fatal(err)
 	}
 	text := "namespace: " + namespace + "\nresources: [ours/overlays/" + overlay + "]\ncomponents:\n"
@@ -126,8 +126,8 @@ func compareObjects(t *testing.T, got, want map[string]map[string]any) {
 	}
 }
 
-// field returns the object at a path of field names, or nil.
-func field(value any, path ...string) map[string]any {
+// objectAt returns the object at a path of field names, or nil.
+func objectAt(value any, path ...string) map[string]any {
 	object, _ := value.(map[string]any)
 	for _, name := range path {
 		object, _ = object[name].(map[string]any)
@@ -135,9 +135,9 @@ func field(value any, path ...string) map[string]any {
 	return object
 }
 
-// container returns the first container of a workload.
-func container(workload map[string]any) map[string]any {
-	return field(field(workload, "spec", "template", "spec")["containers"].([]any)[0])
+// firstContainer returns the first container of a workload.
+func firstContainer(workload map[string]any) map[string]any {
+	return objectAt(objectAt(workload, "spec", "template", "spec")["containers"].([]any)[0])
 }
 
 func toJSON(t *testing.T, value any) string {

@@ -39,12 +39,12 @@ func TestHelmInProduction(t *testing.T) {
 	op.writeFile("operator-keys.txt", "admin test-key-of-an-operator\n")
 	roots := op.writeCertificate()
 	op.editValues("{registry: slimfaas, tag: dev, queue: {podAntiAffinityPreset: soft}}") // this cluster has one node
-	op.follow(kubernetesPage, "helm install")
-	op.sh("kubectl label namespace slimfaas-system pod-security.kubernetes.io/enforce=restricted")
-	op.sh("kubectl apply -f " + op.repository + "/integration/kube/helm/testdata/shop.yaml")
+	op.runDocBlock(kubernetesPage, "helm install")
+	op.runShell("kubectl label namespace slimfaas-system pod-security.kubernetes.io/enforce=restricted")
+	op.runShell("kubectl apply -f " + op.repository + "/integration/kube/helm/testdata/shop.yaml")
 
 	edge := &edgeClient{
-		url: "https://" + op.sh(inSystem+"get service slimfaas -o jsonpath={.spec.clusterIP}") + ":5000",
+		url: "https://" + op.runShell(inSystem+"get service slimfaas -o jsonpath={.spec.clusterIP}") + ":5000",
 		client: &http.Client{Timeout: 2 * time.Minute, Transport: &http.Transport{
 			DisableKeepAlives: true, TLSClientConfig: &tls.Config{RootCAs: roots, ServerName: edgeHost},
 		}},
@@ -58,44 +58,44 @@ func TestHelmInProduction(t *testing.T) {
 	if _, err := edge.call(http.MethodGet, "/function/frontend.shop/", apiKey, http.StatusOK); err != nil {
 		t.Fatalf("cold call: %v", err)
 	}
-	if running := op.sh("kubectl -n shop get pods -o name"); strings.Count(running, "pod/") != 3 {
+	if running := op.runShell("kubectl -n shop get pods -o name"); strings.Count(running, "pod/") != 3 {
 		t.Fatalf("the cold call did not start all three tiers:\n%s", running)
 	}
 
 	load := startLoad(t, edge)
 	op.editValues("tag: next")
-	op.upgrade()
+	op.upgradeRelease()
 	op.editValues("nodeSelector: {kubernetes.io/os: linux}") // changes the pod of the Job that the first upgrade has just created
-	op.upgrade()
-	op.follow(kubernetesPage, "rollout status deployment/slimfaas-scaler")
+	op.upgradeRelease()
+	op.runDocBlock(kubernetesPage, "rollout status deployment/slimfaas-scaler")
 
 	const healthyNodes = inSystem + "get pods slimfaas-queue-0 slimfaas-queue-2 -o jsonpath={.items[*].status.containerStatuses[0].containerID}"
 	const volumeName = inSystem + "get pvc data-slimfaas-queue-1 -o jsonpath={.spec.volumeName}"
-	containers, oldVolume := op.sh(healthyNodes), op.sh(volumeName)
-	op.placeholders = strings.NewReplacer("<installation id>", strings.Fields(op.sh(queueStatus))[1])
-	op.follow(operationsPage, "create configmap slimfaas-queue-rejoin")
+	containers, oldVolume := op.runShell(healthyNodes), op.runShell(volumeName)
+	op.placeholders = strings.NewReplacer("<installation id>", strings.Fields(op.runShell(queueStatus))[1])
+	op.runDocBlock(operationsPage, "create configmap slimfaas-queue-rejoin")
 	op.waitForQueue(3)
-	if op.sh(healthyNodes) != containers {
+	if op.runShell(healthyNodes) != containers {
 		t.Error("replacing one volume restarted another node")
 	}
-	if op.sh(volumeName) == oldVolume {
+	if op.runShell(volumeName) == oldVolume {
 		t.Error("the node still has its old volume")
 	}
 	op.waitForOutput("kubectl get pv "+oldVolume+" -o jsonpath={.status.phase}", "Released")
 
 	op.editValues("queue: {replicas: 5}")
-	if _, err := op.try(op.upgradeCommand()); err == nil || !strings.Contains(err.Error(), "queue.join") {
+	if _, err := op.tryShell(op.upgradeCommand()); err == nil || !strings.Contains(err.Error(), "queue.join") {
 		t.Fatalf("growing without queue.join: %v", err)
 	}
-	op.editValues(op.block(kubernetesPage, "# change in my-values.yaml"))
-	op.upgrade()
-	op.follow(kubernetesPage, "/queue add")
-	op.upgrade() // must keep the five nodes
+	op.editValues(op.findBlock(kubernetesPage, "# change in my-values.yaml"))
+	op.upgradeRelease()
+	op.runDocBlock(kubernetesPage, "/queue add")
+	op.upgradeRelease() // must keep the five nodes
 	op.waitForQueue(5)
 	load.stopAndCheck(op)
 
 	began := time.Now()
-	op.sh(inSystem + "delete --timeout=30s $(" + inSystem + "get pods -l app.kubernetes.io/component=edge -o name | head -1)")
+	op.runShell(inSystem + "delete --timeout=30s $(" + inSystem + "get pods -l app.kubernetes.io/component=edge -o name | head -1)")
 	t.Logf("figure an idle edge exits after %v", time.Since(began).Round(100*time.Millisecond))
 
 	enqueueDelayed := func() string {
@@ -106,9 +106,9 @@ func TestHelmInProduction(t *testing.T) {
 		return "/async-calls/" + header.Get("SlimFaas-Element-Id")
 	}
 	inBackup := enqueueDelayed()
-	op.follow(operationsPage, "/queue backup")
+	op.runDocBlock(operationsPage, "/queue backup")
 	afterBackup := enqueueDelayed()
-	op.follow(operationsPage, "restore-queue.sh")
+	op.runDocBlock(operationsPage, "restore-queue.sh")
 	op.waitForQueue(5)
 	for path, status := range map[string]int{inBackup: http.StatusOK, afterBackup: http.StatusNotFound} {
 		op.waitFor("the queue has the calls of the backup", func() error {
@@ -118,17 +118,18 @@ func TestHelmInProduction(t *testing.T) {
 	}
 
 	op.waitForOutput("kubectl -n shop get deployments,statefulsets -o jsonpath={.items[*].spec.replicas}", "0 0 0")
-	op.follow(kubernetesPage, "helm uninstall")
+	op.runDocBlock(kubernetesPage, "helm uninstall")
 	op.waitForOutput(inSystem+"get deployments,statefulsets,jobs,configmaps -l app.kubernetes.io/part-of=slimfaas -o name", "")
 	op.waitForOutput(inSystem+"get pods -l app.kubernetes.io/component=scaler -o name", "")
 	op.waitForOutput(readyTiers, "1 1 1")
 	op.waitForOutput("kubectl -n blog get deployment blog -o jsonpath={.status.readyReplicas}", "2")
-	if left := op.sh("kubectl get roles,rolebindings,validatingadmissionpolicies -A -o name"); strings.Contains(left, ".slimfaas-system") {
+	if left := op.runShell("kubectl get roles,rolebindings,validatingadmissionpolicies -A -o name"); strings.Contains(left, ".slimfaas-system") {
 		t.Errorf("the uninstall left permissions behind:\n%s", left)
 	}
 }
 
-// operator types commands in a directory that has deploy/ as the repository does, and my-values.yaml.
+// operator runs shell commands as a cluster operator would, in a directory that contains deploy/ and
+// my-values.yaml.
 type operator struct {
 	t               *testing.T
 	dir, repository string
@@ -154,34 +155,34 @@ func newOperator(t *testing.T) *operator {
 	}
 	t.Cleanup(func() {
 		if t.Failed() {
-			out, err := op.try(`kubectl get pods,pvc,jobs -A; kubectl get events -A --field-selector type=Warning | tail -30
+			out, err := op.tryShell(`kubectl get pods,pvc,jobs -A; kubectl get events -A --field-selector type=Warning | tail -30
 				kubectl -n slimfaas-system logs -l app.kubernetes.io/part-of=slimfaas --prefix --tail=15`)
 			t.Log(out, err)
 		}
-		op.sh("helm uninstall slimfaas -n slimfaas-system --no-hooks --ignore-not-found")
-		op.sh("kubectl delete namespace slimfaas-system shop blog --ignore-not-found --wait=false")
+		op.runShell("helm uninstall slimfaas -n slimfaas-system --no-hooks --ignore-not-found")
+		op.runShell("kubectl delete namespace slimfaas-system shop blog --ignore-not-found --wait=false")
 	})
 	return op
 }
 
-func (op *operator) try(command string) (string, error) {
+func (op *operator) tryShell(command string) (string, error) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(op.t.Context()), 6*time.Minute)
 	defer cancel()
 	out, err := run(ctx, "", "bash", "-ec", `cd "$0"; PATH=$0:$PATH; `+command, op.dir)
 	return strings.TrimSpace(out), err
 }
 
-func (op *operator) sh(command string) string {
+func (op *operator) runShell(command string) string {
 	op.t.Helper()
-	out, err := op.try(command)
+	out, err := op.tryShell(command)
 	if err != nil {
 		op.t.Fatal(err)
 	}
 	return out
 }
 
-// block returns the first code block of a page that contains a text.
-func (op *operator) block(page, contains string) string {
+// findBlock returns the first code block of a page that contains a text.
+func (op *operator) findBlock(page, contains string) string {
 	op.t.Helper()
 	text, err := os.ReadFile(filepath.Join(op.repository, page))
 	if err != nil {
@@ -196,22 +197,22 @@ func (op *operator) block(page, contains string) string {
 	return ""
 }
 
-// follow types a block of commands from a page.
-func (op *operator) follow(page, contains string) {
+// runDocBlock runs the first code block of a page that contains the given text.
+func (op *operator) runDocBlock(page, contains string) {
 	op.t.Helper()
 	began := time.Now()
-	out := op.sh(op.placeholders.Replace(op.block(page, contains)))
+	out := op.runShell(op.placeholders.Replace(op.findBlock(page, contains)))
 	op.t.Logf("figure %s: %v\n%s", contains, time.Since(began).Round(100*time.Millisecond), out)
 }
 
 func (op *operator) upgradeCommand() string {
-	line, _, _ := strings.Cut(op.block(kubernetesPage, "helm upgrade"), "\n")
+	line, _, _ := strings.Cut(op.findBlock(kubernetesPage, "helm upgrade"), "\n")
 	return line
 }
 
-func (op *operator) upgrade() {
+func (op *operator) upgradeRelease() {
 	op.t.Helper()
-	op.sh(op.upgradeCommand())
+	op.runShell(op.upgradeCommand())
 }
 
 func (op *operator) writeFile(name, content string) {
@@ -258,23 +259,15 @@ func (op *operator) writeCertificate() *x509.CertPool {
 
 func (op *operator) waitFor(what string, check func() error) {
 	op.t.Helper()
-	poll := time.NewTicker(500 * time.Millisecond)
-	defer poll.Stop()
-	for deadline := time.Now().Add(2 * time.Minute); ; <-poll.C {
-		err := check()
-		if err == nil {
-			return
-		}
-		if time.Now().After(deadline) {
-			op.t.Fatalf("timed out waiting until %s: %v", what, err)
-		}
+	if err := poll(2*time.Minute, 500*time.Millisecond, check); err != nil {
+		op.t.Fatalf("timed out waiting until %s: %v", what, err)
 	}
 }
 
 func (op *operator) waitForOutput(command, want string) {
 	op.t.Helper()
 	op.waitFor(fmt.Sprintf("`%s` prints %q", command, want), func() error {
-		out, err := op.try(command)
+		out, err := op.tryShell(command)
 		if err == nil && out != want {
 			err = fmt.Errorf("it prints %q", out)
 		}
@@ -282,7 +275,7 @@ func (op *operator) waitForOutput(command, want string) {
 	})
 }
 
-// waitForQueue waits until `queue status` reports a healthy cluster of so many members.
+// waitForQueue waits until `queue status` reports a healthy cluster with the given number of members.
 func (op *operator) waitForQueue(members int) {
 	op.t.Helper()
 	op.waitForOutput("set -o pipefail; "+queueStatus+" | grep -c ^slimfaas-queue-", fmt.Sprint(members))

@@ -12,9 +12,9 @@ import (
 	"helm.sh/helm/v3/pkg/chart/loader"
 )
 
-// TestAReleaseStartsOnACluster: its single file as it is, and its chart. The images come from the registry that they
-// name.
-func TestAReleaseStartsOnACluster(t *testing.T) {
+// TestReleaseStartsOnCluster installs a release from its single manifest and from its chart. Images are
+// pulled from the registry that those name.
+func TestReleaseStartsOnCluster(t *testing.T) {
 	dist := os.Getenv("SLIMFAAS_DIST")
 	if os.Getenv("KUBECONFIG_E2E") == "" || dist == "" {
 		t.Skip("`make e2e-release` makes a release and starts a cluster first")
@@ -35,39 +35,34 @@ func TestAReleaseStartsOnACluster(t *testing.T) {
 		}
 		return out
 	}
-	for _, way := range []struct {
+	for _, method := range []struct {
 		name, namespace string
 		install         func(namespace string)
 	}{
 		{"file", "slimfaas-demo", func(string) { kubectl("", "apply", "-f", filepath.Join(dist, "slimfaas-kubernetes.yaml")) }},
 		{"chart", "slimfaas-chart", func(namespace string) {
 			kubectl("", "create", "namespace", namespace)
-			kubectl(render(t, released, namespace, nil), "apply", "-n", namespace, "-f", "-")
+			kubectl(renderChart(t, released, namespace, nil), "apply", "-n", namespace, "-f", "-")
 		}},
 	} {
-		t.Run(way.name, func(t *testing.T) {
+		t.Run(method.name, func(t *testing.T) {
 			began := time.Now()
-			way.install(way.namespace)
-			t.Cleanup(func() { kubectl("", "delete", "namespace", way.namespace, "--wait=false") })
+			method.install(method.namespace)
+			t.Cleanup(func() { kubectl("", "delete", "namespace", method.namespace, "--wait=false") })
 			image := released.Values["registry"].(string) + "/demo-function:" + released.Metadata.AppVersion
-			function := strings.Replace(sleeper, "slimfaas/demo-function:dev", image, 1)
-			kubectl(function, "apply", "-n", way.namespace, "-f", "-")
-			kubectl("", "rollout", "status", "deployment/slimfaas-edge", "-n", way.namespace, "--timeout=3m")
+			function := strings.Replace(sleepingFunction, "slimfaas/demo-function:dev", image, 1)
+			kubectl(function, "apply", "-n", method.namespace, "-f", "-")
+			kubectl("", "rollout", "status", "deployment/slimfaas-edge", "-n", method.namespace, "--timeout=3m")
 			client := &http.Client{Timeout: 30 * time.Second}
 			defer client.CloseIdleConnections()
-			tick := time.NewTicker(100 * time.Millisecond)
-			defer tick.Stop()
-			for end := time.Now().Add(time.Minute); ; <-tick.C {
-				service := kubectl("", "get", "service", "slimfaas", "-n", way.namespace, "-o", "jsonpath={.spec.clusterIP}")
-				err := hello(client, "http://"+service+":5000/function/hello/hello/x")
-				if err == nil {
-					t.Logf("figure from apply to the first answer: %s", time.Since(began).Round(100*time.Millisecond))
-					return
-				}
-				if time.Now().After(end) {
-					t.Fatalf("%v\n%s", err, kubectl("", "get", "pods,jobs,events", "-n", way.namespace, "-o", "wide"))
-				}
+			err := poll(time.Minute, 100*time.Millisecond, func() error {
+				service := kubectl("", "get", "service", "slimfaas", "-n", method.namespace, "-o", "jsonpath={.spec.clusterIP}")
+				return callHello(client, "http://"+service+":5000/function/hello/hello/x")
+			})
+			if err != nil {
+				t.Fatalf("%v\n%s", err, kubectl("", "get", "pods,jobs,events", "-n", method.namespace, "-o", "wide"))
 			}
+			t.Logf("figure from apply to the first answer: %s", time.Since(began).Round(100*time.Millisecond))
 		})
 	}
 }

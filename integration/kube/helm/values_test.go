@@ -14,13 +14,13 @@ const (
 )
 
 func TestEnvOverridesEveryBuiltInVariable(t *testing.T) {
-	defaults := rendered(t, nil)
+	defaults := renderObjects(t, nil)
 	for component, key := range map[string]string{"edge": edgeKey, "queue": queueKey, "scaler": scalerKey} {
 		var env []any
-		for _, variable := range container(defaults[key])["env"].([]any) {
-			env = append(env, map[string]any{"name": field(variable)["name"], "value": "mine"})
+		for _, variable := range firstContainer(defaults[key])["env"].([]any) {
+			env = append(env, map[string]any{"name": objectAt(variable)["name"], "value": "mine"})
 		}
-		got := container(rendered(t, map[string]any{component: map[string]any{"env": env}})[key])["env"]
+		got := firstContainer(renderObjects(t, map[string]any{component: map[string]any{"env": env}})[key])["env"]
 		if toJSON(t, got) != toJSON(t, env) {
 			t.Errorf("%s has %v, want %v", key, got, env)
 		}
@@ -28,7 +28,7 @@ func TestEnvOverridesEveryBuiltInVariable(t *testing.T) {
 }
 
 func TestWatchedNamespacesGetRolesOfTheirOwn(t *testing.T) {
-	got := rendered(t, parseValues(t, "{jobs: true, watchNamespaces: [shop, '123', "+namespace+"]}"))
+	got := renderObjects(t, parseValues(t, "{jobs: true, watchNamespaces: [shop, '123', "+namespace+"]}"))
 	wantFields(t, got, scalerKey, "{name: SCALER_NAMESPACES, value: 'shop,123,"+namespace+"'}")
 	for _, watched := range []string{"shop", "123"} {
 		for _, role := range []string{"slimfaas-scaler", "slimfaas-jobs", "slimfaas-deletion-cost"} {
@@ -45,7 +45,7 @@ func TestWatchedNamespacesGetRolesOfTheirOwn(t *testing.T) {
 }
 
 func TestValuesReachTheirObjects(t *testing.T) {
-	got := rendered(t, parseValues(t, `
+	got := renderObjects(t, parseValues(t, `
 tolerations: [{key: all, operator: Exists}]
 priorityClassName: high
 podAnnotations: {a: all, b: all}
@@ -98,7 +98,7 @@ func TestCertsJobIsRenamedWhenItsPodChanges(t *testing.T) {
 	for _, values := range []string{
 		"{}", "registry: other", "nodeSelector: {a: b}", "imagePullSecrets: [{name: a}]", "tolerations: [{key: a}]", "podLabels: {a: b}", "podAnnotations: {a: b}",
 	} {
-		name := jobName.FindString(manifest(t, namespace, parseValues(t, values)))
+		name := jobName.FindString(renderManifest(t, namespace, parseValues(t, values)))
 		if other, ok := seen[name]; ok {
 			t.Errorf("%s and %s both name the Job %q", other, values, name)
 		}
@@ -108,5 +108,5 @@ func TestCertsJobIsRenamedWhenItsPodChanges(t *testing.T) {
 
 // `helm template | kubectl apply` creates hooks like any other object. That must not keep every function awake.
 func TestUninstallHookDoesNothingWhenRenderedWithoutCluster(t *testing.T) {
-	wantFields(t, rendered(t, nil), hookKey, "completions: 0")
+	wantFields(t, renderObjects(t, nil), hookKey, "completions: 0")
 }

@@ -1,4 +1,5 @@
-// kubecluster runs a command beside a real Kubernetes of one node, and leaves nothing behind.
+// Command kubecluster starts a single-node Kubernetes cluster, runs a command with KUBECONFIG pointing to it, and
+// then removes the cluster.
 //
 //	kubecluster [-kwok] [-image name=binary[,VARIABLE=value]…]… -- command…
 package main
