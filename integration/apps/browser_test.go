@@ -26,7 +26,7 @@ type browser struct {
 // the last page is saved there.
 func openBrowser(t *testing.T) *browser {
 	t.Helper()
-	options := append(chromedp.DefaultExecAllocatorOptions[:], //nolint:gocritic // the array stays as it is: its capacity is its length
+	options := append(chromedp.DefaultExecAllocatorOptions[:], //nolint:gocritic // append copies, because the slice has no spare capacity
 		chromedp.ExecPath("chromium"), chromedp.Flag("disable-quic", true), chromedp.Flag("disable-component-update", true),
 		chromedp.Flag("window-size", "1200,900"),
 	)

@@ -94,7 +94,7 @@ func checkCadaver(t *testing.T, dir, baseURL string) {
 	writeFile(t, dir, "cadaverrc", []byte("put hand.ics\nmove hand.ics moved.ics\nls\nget moved.ics back.ics\ndelete moved.ics\n"))
 	out := run(t, dir, "sh", "-c", "echo quit | cadaver --rcfile=cadaverrc "+baseURL+"ada/work/")
 	if strings.Contains(out, "failed") {
-		t.Errorf("the shell says:\n%s", out)
+		t.Errorf("cadaver reported a failure:\n%s", out)
 	}
 	back, err := os.ReadFile(filepath.Join(dir, "back.ics")) // the server reorders the lines
 	if err != nil {

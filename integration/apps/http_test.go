@@ -42,7 +42,7 @@ func fetchBody(t *testing.T, c *http.Client, method, address, body string, heade
 		t.Fatal(err)
 	}
 	if res.StatusCode >= http.StatusMultipleChoices {
-		t.Fatalf("%s %s answered %d after %v: %s", method, address, res.StatusCode, time.Since(began), respBody)
+		t.Fatalf("%s %s returned %d after %v: %s", method, address, res.StatusCode, time.Since(began), respBody)
 	}
 	t.Logf("%s %s: %d after %v", method, address, res.StatusCode, time.Since(began).Round(time.Millisecond))
 	return string(respBody)

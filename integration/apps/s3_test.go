@@ -83,21 +83,21 @@ func TestS3Server(t *testing.T) {
 
 		put, err := client.PresignedPutObject(ctx, "second", "by address", time.Minute*5)
 		if err != nil {
-			t.Fatalf("signing an address: %v", err)
+			t.Fatalf("presigning a URL: %v", err)
 		}
 		get, err := client.PresignedGetObject(ctx, "second", "by address", time.Minute*5, nil)
 		if err != nil {
-			t.Fatalf("signing an address: %v", err)
+			t.Fatalf("presigning a URL: %v", err)
 		}
 		a.waitUntilAsleep("store")
 		if status, body := sendAnonymous(t, http.MethodPut, put.String(), "content"); status != http.StatusOK {
-			t.Errorf("PUT to a signed address answered %d: %s", status, body)
+			t.Errorf("PUT to a presigned URL returned %d: %s", status, body)
 		}
 		if status, body := sendAnonymous(t, http.MethodGet, get.String(), ""); status != http.StatusOK || body != "content" {
-			t.Errorf("GET from a signed address answered %d: %s", status, body)
+			t.Errorf("GET from a presigned URL returned %d: %s", status, body)
 		}
 		if status, _ := sendAnonymous(t, http.MethodGet, strings.Replace(get.String(), "by%20address", "other", 1), ""); status != http.StatusForbidden {
-			t.Errorf("GET from an address with a signature for another answered %d, want 403", status)
+			t.Errorf("GET from a URL signed for another object returned %d, want 403", status)
 		}
 	})
 }

@@ -64,7 +64,7 @@ func TestBenchBacklog(t *testing.T) {
 		if err != nil || status != http.StatusOK {
 			t.Fatalf("status of %s: %d %s %v", id, status, body, err)
 		}
-		took = append(took, millis(time.Since(start)))
+		took = append(took, toMillis(time.Since(start)))
 	}
 
 	followers := o.Queues()
@@ -132,7 +132,7 @@ func (o *localStack) restartQueueNodes(t *testing.T, names ...string) time.Durat
 			}
 			_ = res.Body.Close()
 			if res.StatusCode != http.StatusOK {
-				return fmt.Errorf("%s answers %d", name, res.StatusCode)
+				return fmt.Errorf("%s returned %d", name, res.StatusCode)
 			}
 		}
 		return nil

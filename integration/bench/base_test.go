@@ -14,20 +14,20 @@ import (
 // binDirsByContender returns the directories of the two builds that -against compares. An empty directory
 // selects the build under test.
 func binDirsByContender() map[string]string {
-	return map[string]string{slimfaas: "", base: *baseBinDir}
+	return map[string]string{slimFaasContender: "", baseContender: *baseBinDir}
 }
 
 // compareEdges measures small warm calls and events through the edge under test and the -against edge.
 func compareEdges(t *testing.T) {
 	t.Helper()
-	b := edgeBench{order: []string{slimfaas, base}, starters: map[string]func(*testing.T, string) *proxyTarget{}}
+	b := edgeBench{order: []string{slimFaasContender, baseContender}, starters: map[string]func(*testing.T, string) *proxyTarget{}}
 	for contender, dir := range binDirsByContender() {
 		b.starters[contender] = func(t *testing.T, backend string) *proxyTarget { return startEdge(t, dir, backend, 1) }
 	}
-	if !b.measure(t, edgeCases[0], edgeCases[1], eventCase) {
+	if !b.runCases(t, edgeCases[0], edgeCases[1], eventCase) {
 		return
 	}
-	ours, others := b.results[slimfaas], b.results[base]
+	ours, others := b.results[slimFaasContender], b.results[baseContender]
 	reportAgainstBase("edge_small_32", figures.Larger, ours["small_32"], others["small_32"], rateOf)
 	reportAgainstBase("edge_small_32_p50_us", figures.Smaller, ours["small_32"], others["small_32"], p50Micros)
 	reportAgainstBase("edge_small_1", figures.Larger, ours["small_1"], others["small_1"], rateOf)
@@ -48,7 +48,7 @@ func compareQueues(t *testing.T) {
 				stacks[contender] = startStackFrom(t, dir)
 				stacks[contender].wakeFunction(t, "reads")
 			}
-			order := []string{slimfaas, base}
+			order := []string{slimFaasContender, baseContender}
 			if round%2 == 1 {
 				slices.Reverse(order)
 			}
@@ -69,7 +69,7 @@ func compareQueues(t *testing.T) {
 	fmt.Printf("\nThe queue, %d alternating rounds of %v; three nodes on this machine, 1 KiB random bytes\n", *rounds, *intervalLength)
 	for _, k := range cases {
 		ours, others := k, k
-		ours.contender, others.contender = slimfaas, base
+		ours.contender, others.contender = slimFaasContender, baseContender
 		reportAgainstBase(fmt.Sprintf("queue_%s_%d", k.mode, k.callers), figures.Larger, got[ours], got[others], rateOf)
 	}
 }

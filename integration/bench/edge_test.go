@@ -22,13 +22,13 @@ import (
 
 // The contenders in the edge benchmarks. All of them serve the same backend.
 const (
-	direct        = "direct"
+	noProxy       = "direct"
 	reverseProxy  = "reverseproxy"
 	nginx         = "nginx"
 	haproxy       = "haproxy"
 	manyFunctions = "slimfaas-10000-functions"
 	withViewers   = "slimfaas-5-viewers"
-	base          = "base"
+	baseContender = "base"
 )
 
 // slicesPerInterval is the number of parts into which a measured interval is split. Contenders alternate on
@@ -81,27 +81,27 @@ func TestBenchEdge(t *testing.T) {
 		return
 	}
 	startSingle := func(t *testing.T, backend string) *proxyTarget { return startEdge(t, "", backend, 1) }
-	order := []string{slimfaas, nginx, haproxy, reverseProxy, direct}
+	order := []string{slimFaasContender, nginx, haproxy, reverseProxy, noProxy}
 	b := edgeBench{order: order, starters: map[string]func(*testing.T, string) *proxyTarget{
-		direct:   func(_ *testing.T, backend string) *proxyTarget { return &proxyTarget{addr: backend, pathPrefix: "/"} },
-		slimfaas: startSingle, reverseProxy: startReverseProxy, nginx: startNginx, haproxy: startHAProxy,
+		noProxy:           func(_ *testing.T, backend string) *proxyTarget { return &proxyTarget{addr: backend, pathPrefix: "/"} },
+		slimFaasContender: startSingle, reverseProxy: startReverseProxy, nginx: startNginx, haproxy: startHAProxy,
 	}}
-	if !b.measure(t, edgeCases...) {
+	if !b.runCases(t, edgeCases...) {
 		return
 	}
-	b.reportRateAtLeast("edge_small_32", slimfaas, reverseProxy, "small_32", 1.6)
-	reportAtMost("edge_added_p50_us", reverseProxy, b.singleCallerP50Micros(slimfaas)-b.singleCallerP50Micros(direct), b.singleCallerP50Micros(reverseProxy)-b.singleCallerP50Micros(direct), 1)
+	b.reportRateAtLeast("edge_small_32", slimFaasContender, reverseProxy, "small_32", 1.6)
+	reportAtMost("edge_added_p50_us", reverseProxy, b.singleCallerP50Micros(slimFaasContender)-b.singleCallerP50Micros(noProxy), b.singleCallerP50Micros(reverseProxy)-b.singleCallerP50Micros(noProxy), 1)
 	if len(b.results[nginx]) == 0 {
 		fmt.Println("nginx is not installed (apt-get install nginx-light): its figures are left out")
 		return
 	}
 	for _, callCase := range []string{"small_1", "small_32", "small_256"} {
-		b.reportRateAtLeast("edge_"+callCase, slimfaas, nginx, callCase, 1)
+		b.reportRateAtLeast("edge_"+callCase, slimFaasContender, nginx, callCase, 1)
 		b.reportCPUAtMost("edge_"+callCase+"_cpu_us", nginx, callCase)
 	}
-	reportAtMost("edge_small_1_p50_us", "nginx+30", b.singleCallerP50Micros(slimfaas), b.singleCallerP50Micros(nginx)+30, 1)
-	b.reportRateAtLeast("edge_down_1MiB", slimfaas, nginx, "down_1MiB_8", 0.9)
-	b.reportRateAtLeast("edge_up_1MiB", slimfaas, nginx, "up_1MiB_8", 0.9)
+	reportAtMost("edge_small_1_p50_us", "nginx+30", b.singleCallerP50Micros(slimFaasContender), b.singleCallerP50Micros(nginx)+30, 1)
+	b.reportRateAtLeast("edge_down_1MiB", slimFaasContender, nginx, "down_1MiB_8", 0.9)
+	b.reportRateAtLeast("edge_up_1MiB", slimFaasContender, nginx, "up_1MiB_8", 0.9)
 }
 
 // TestBenchEdgeManyFunctions compares an edge that has 10,000 functions in its table with one that has one.
@@ -109,13 +109,13 @@ func TestBenchEdgeManyFunctions(t *testing.T) {
 	if *baseBinDir != "" {
 		return
 	}
-	b := edgeBench{order: []string{slimfaas, manyFunctions}, starters: map[string]func(*testing.T, string) *proxyTarget{
-		slimfaas:      func(t *testing.T, backend string) *proxyTarget { return startEdge(t, "", backend, 1) },
-		manyFunctions: func(t *testing.T, backend string) *proxyTarget { return startEdge(t, "", backend, *manyFunctionsCount) },
+	b := edgeBench{order: []string{slimFaasContender, manyFunctions}, starters: map[string]func(*testing.T, string) *proxyTarget{
+		slimFaasContender: func(t *testing.T, backend string) *proxyTarget { return startEdge(t, "", backend, 1) },
+		manyFunctions:     func(t *testing.T, backend string) *proxyTarget { return startEdge(t, "", backend, *manyFunctionsCount) },
 	}}
-	if b.measure(t, edgeCases[:2]...) {
-		b.reportRateAtLeast("edge_10000_functions", manyFunctions, slimfaas, "small_32", 0.9)
-		reportAtMost("edge_10000_functions_p50_us", "one-function", b.singleCallerP50Micros(manyFunctions), b.singleCallerP50Micros(slimfaas), 1.1)
+	if b.runCases(t, edgeCases[:2]...) {
+		b.reportRateAtLeast("edge_10000_functions", manyFunctions, slimFaasContender, "small_32", 0.9)
+		reportAtMost("edge_10000_functions_p50_us", "one-function", b.singleCallerP50Micros(manyFunctions), b.singleCallerP50Micros(slimFaasContender), 1.1)
 	}
 }
 
@@ -125,8 +125,8 @@ func TestBenchEdgeWithDashboardViewers(t *testing.T) {
 	if *baseBinDir != "" {
 		return
 	}
-	b := edgeBench{order: []string{slimfaas, withViewers}, starters: map[string]func(*testing.T, string) *proxyTarget{
-		slimfaas: func(t *testing.T, backend string) *proxyTarget { return startEdge(t, "", backend, 1) },
+	b := edgeBench{order: []string{slimFaasContender, withViewers}, starters: map[string]func(*testing.T, string) *proxyTarget{
+		slimFaasContender: func(t *testing.T, backend string) *proxyTarget { return startEdge(t, "", backend, 1) },
 		withViewers: func(t *testing.T, backend string) *proxyTarget {
 			f := startEdge(t, "", backend, 1)
 			for range 5 {
@@ -135,8 +135,8 @@ func TestBenchEdgeWithDashboardViewers(t *testing.T) {
 			return f
 		},
 	}}
-	if b.measure(t, edgeCases[0]) {
-		b.reportRateAtLeast("edge_5_viewers", withViewers, slimfaas, "small_32", 0.95)
+	if b.runCases(t, edgeCases[0]) {
+		b.reportRateAtLeast("edge_5_viewers", withViewers, slimFaasContender, "small_32", 0.95)
 	}
 }
 
@@ -168,9 +168,9 @@ func startBackend(t *testing.T) string {
 	return backend
 }
 
-// measure runs the cases in alternating rounds and prints a table. It returns false if -only selected a
+// runCases runs the cases in alternating rounds and prints a table. It returns false if -only selected a
 // single contender, which leaves nothing to compare.
-func (b *edgeBench) measure(t *testing.T, cases ...edgeCase) bool {
+func (b *edgeBench) runCases(t *testing.T, cases ...edgeCase) bool {
 	t.Helper()
 	b.results = map[string]map[string]samples{}
 	for round := range *rounds {
@@ -268,7 +268,7 @@ func (b *edgeBench) reportRateAtLeast(name, ours, peer, callCase string, minRati
 // ratio is the median of the per-round ratios.
 func (b *edgeBench) reportCPUAtMost(name, peer, callCase string) {
 	var ours, peers, ratios []float64
-	for i, s := range b.results[slimfaas][callCase] {
+	for i, s := range b.results[slimFaasContender][callCase] {
 		ours, peers = append(ours, float64(s.serverCPU)/1e3), append(peers, float64(b.results[peer][callCase][i].serverCPU)/1e3)
 		ratios = append(ratios, ours[i]/peers[i])
 	}
@@ -302,7 +302,7 @@ func startEdge(t *testing.T, dir, backend string, functions int, settings ...str
 	f.dashboardAddr = fmt.Sprintf("127.0.0.1:%d", c.Ports()["edge-0"]["internal"])
 	warm := dial(t, f.addr)
 	defer warm.close()
-	if err := warm.roundTrip("GET", f.pathPrefix+"small", nil, 200); err != nil { // wakes it
+	if err := warm.roundTrip("GET", f.pathPrefix+"small", nil, 200); err != nil { // wakes the function
 		t.Fatal(err)
 	}
 	return f
@@ -426,7 +426,7 @@ func childPIDs(t *testing.T, pid int) (pids []int) {
 // profileEdge collects CPU and allocation profiles of the edge in the background if -profiles is set.
 func profileEdge(t *testing.T, f *proxyTarget, contender, callCase string) (wait func()) {
 	t.Helper()
-	if *profileDir == "" || contender != slimfaas || f.adminAddr == "" {
+	if *profileDir == "" || contender != slimFaasContender || f.adminAddr == "" {
 		return func() {}
 	}
 	done := make(chan struct{})

@@ -36,7 +36,7 @@ func TestBenchQueueEndToEnd(t *testing.T) {
 	if *baseBinDir != "" {
 		return // TestBenchQueueAccept compares the deliveries, too
 	}
-	var fractions, endToEndMs, accepts, rates, longestGaps, slowest, drains []float64
+	var fractions, endToEndMs, acceptMs, rates, longestGaps, slowest, drains []float64
 	for round := range *rounds {
 		ok := t.Run(fmt.Sprintf("round-%d", round+1), func(t *testing.T) {
 			o := startStack(t)
@@ -45,7 +45,7 @@ func TestBenchQueueEndToEnd(t *testing.T) {
 			}
 			rate := o.deliveryRate(t)
 			accept, endToEnd := o.measureAtRate(t, rate/2)
-			accepts, endToEndMs, rates = append(accepts, accept), append(endToEndMs, endToEnd), append(rates, rate)
+			acceptMs, endToEndMs, rates = append(acceptMs, accept), append(endToEndMs, endToEnd), append(rates, rate)
 			fractions = append(fractions, endToEnd/accept)
 			longestGap, slowestAccept, drained := o.measureBurst(t)
 			longestGaps, slowest, drains = append(longestGaps, longestGap), append(slowest, slowestAccept), append(drains, drained)
@@ -60,11 +60,11 @@ func TestBenchQueueEndToEnd(t *testing.T) {
 	printTable([][]string{
 		{"delivered/s at most", "accept p50 ms at half", "read by the function p50 ms", "burst of 1,000 at 64 drained ms", "longest silence ms", "slowest accept ms"},
 		{
-			fmt.Sprintf("%.0f", figures.Median(rates)), fmt.Sprintf("%.2f", figures.Median(accepts)), fmt.Sprintf("%.2f", figures.Median(endToEndMs)),
+			fmt.Sprintf("%.0f", figures.Median(rates)), fmt.Sprintf("%.2f", figures.Median(acceptMs)), fmt.Sprintf("%.2f", figures.Median(endToEndMs)),
 			fmt.Sprintf("%.0f", figures.Median(drains)), fmt.Sprintf("%.1f", figures.Median(longestGaps)), fmt.Sprintf("%.1f", figures.Median(slowest)),
 		},
 	})
-	reportAtMost("end_to_end_half_rate_ms", "accept-p50", figures.Median(endToEndMs), figures.Median(accepts), 3)
+	reportAtMost("end_to_end_half_rate_ms", "accept-p50", figures.Median(endToEndMs), figures.Median(acceptMs), 3)
 	// A call that waited for the one-second poll would show only as a gap between deliveries. A wait for the
 	// disk would slow the accepts too.
 	reportAtMost("burst_longest_silence_ms", "slowest-accept", figures.Median(longestGaps), figures.Median(slowest), 3)
@@ -87,7 +87,7 @@ func (o *localStack) takeDeliveries(name string) ([]delivery, error) {
 	}
 	var stats struct{ Reads []delivery }
 	if status != 200 {
-		return nil, fmt.Errorf("%s answered %d", name, status)
+		return nil, fmt.Errorf("%s returned %d", name, status)
 	}
 	return stats.Reads, json.Unmarshal(body, &stats)
 }
@@ -150,7 +150,7 @@ func (o *localStack) measureAtRate(t *testing.T, rate float64) (accept, endToEnd
 func deliveryLatenciesMs(reads []delivery) []float64 {
 	endToEndMs := make([]float64, len(reads))
 	for i, r := range reads {
-		endToEndMs[i] = millis(time.Duration(r.TookNs))
+		endToEndMs[i] = toMillis(time.Duration(r.TookNs))
 	}
 	return endToEndMs
 }
@@ -179,7 +179,7 @@ func (o *localStack) submitAtRate(t *testing.T, function string, rate float64, t
 					t.Errorf("paced call of %s: %v", function, err)
 					return
 				}
-				took[i] = append(took[i], millis(time.Since(began)))
+				took[i] = append(took[i], toMillis(time.Since(began)))
 			}
 		})
 	}
@@ -219,7 +219,7 @@ func (o *localStack) measureBurst(t *testing.T) (longestGap, slowestAccept, drai
 					t.Errorf("call of the burst: %v", err)
 					return
 				}
-				worst[i] = max(worst[i], millis(time.Since(sent)))
+				worst[i] = max(worst[i], toMillis(time.Since(sent)))
 			}
 		})
 	}
@@ -227,10 +227,10 @@ func (o *localStack) measureBurst(t *testing.T) (longestGap, slowestAccept, drai
 	reads := o.waitForDeliveries(t, "burst", burstCalls)
 	last := began.UnixNano()
 	for _, r := range reads {
-		longestGap = max(longestGap, millis(time.Duration(r.AtNs-last)))
+		longestGap = max(longestGap, toMillis(time.Duration(r.AtNs-last)))
 		last = r.AtNs
 	}
-	return longestGap, slices.Max(worst), millis(time.Duration(last - began.UnixNano()))
+	return longestGap, slices.Max(worst), toMillis(time.Duration(last - began.UnixNano()))
 }
 
-func millis(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }
+func toMillis(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }

@@ -39,10 +39,10 @@ func TestBenchMemory(t *testing.T) {
 		t.FailNow()
 	}
 	for name, got := range map[string]map[string]float64{"backlog_memory_mib": empty, "backlog_memory_restarted_mib": restarted} {
-		figures.AgainstBase(os.Stdout, name, figures.Smaller, []float64{got[slimfaas]}, []float64{got[base]})
+		figures.AgainstBase(os.Stdout, name, figures.Smaller, []float64{got[slimFaasContender]}, []float64{got[baseContender]})
 	}
-	ratio := restarted[slimfaas] / empty[slimfaas]
-	printFigure("backlog_restarted_mib", "began-empty", restarted[slimfaas], empty[slimfaas], ratio, "0.90..1.10", ratio >= 0.9 && ratio <= 1.1)
+	ratio := restarted[slimFaasContender] / empty[slimFaasContender]
+	printFigure("backlog_restarted_mib", "began-empty", restarted[slimFaasContender], empty[slimFaasContender], ratio, "0.90..1.10", ratio >= 0.9 && ratio <= 1.1)
 }
 
 // fillQueue adds calls for a function that is not ready, so that they stay queued.

@@ -48,7 +48,7 @@ func TestMain(m *testing.M) {
 
 // The contenders in the queue benchmarks.
 const (
-	slimfaas            = "slimfaas"
+	slimFaasContender   = "slimfaas"
 	jetStreamSyncAlways = "jetstream-sync-always"
 	jetStreamDefault    = "jetstream-default"
 )
@@ -86,9 +86,9 @@ func TestBenchQueueAccept(t *testing.T) {
 	}
 	got := map[queueCase]samples{}
 	for round := range *rounds {
-		order := []string{slimfaas, jetStreamSyncAlways, jetStreamDefault}
+		order := []string{slimFaasContender, jetStreamSyncAlways, jetStreamDefault}
 		if round%2 == 1 {
-			order = []string{jetStreamDefault, jetStreamSyncAlways, slimfaas}
+			order = []string{jetStreamDefault, jetStreamSyncAlways, slimFaasContender}
 		}
 		for _, contender := range order {
 			if *onlyContender != "" && *onlyContender != contender {
@@ -122,10 +122,10 @@ func TestBenchQueueAccept(t *testing.T) {
 	rows := [][]string{{"way", "callers", "who", "accepted/s", "p50 ms", "p99 ms", "servers µs/call", "client µs/call", "fsyncs/call", "entries/call"}}
 	for _, mode := range []string{"client", "http"} {
 		for _, callers := range []int{64, 512} {
-			for _, contender := range []string{slimfaas, jetStreamSyncAlways, jetStreamDefault} {
+			for _, contender := range []string{slimFaasContender, jetStreamSyncAlways, jetStreamDefault} {
 				m := got[queueCase{contender, mode, callers}].medianByRate()
 				row := []string{mode, fmt.Sprint(callers), contender, fmt.Sprintf("%.0f", m.rate), formatMillis(m.p50), formatMillis(m.p99), formatMicros(m.serverCPU), formatMicros(m.clientCPU), "", ""}
-				if contender == slimfaas {
+				if contender == slimFaasContender {
 					row[8], row[9] = fmt.Sprintf("%.4f", m.fsyncs), fmt.Sprintf("%.4f", m.entries)
 				}
 				rows = append(rows, row)
@@ -134,7 +134,7 @@ func TestBenchQueueAccept(t *testing.T) {
 	}
 	printTable(rows)
 	for _, b := range acceptThresholds {
-		reportRoundsAtLeast(b.name, b.peer, got[queueCase{slimfaas, b.mode, b.callers}], got[queueCase{b.peer, b.mode, b.callers}], b.minRatio)
+		reportRoundsAtLeast(b.name, b.peer, got[queueCase{slimFaasContender, b.mode, b.callers}], got[queueCase{b.peer, b.mode, b.callers}], b.minRatio)
 	}
 }
 
@@ -143,7 +143,7 @@ type measureFunc func(t *testing.T, callers int, warm, length time.Duration) sam
 
 func startContender(t *testing.T, contender string) (client, http measureFunc) {
 	t.Helper()
-	if contender == slimfaas {
+	if contender == slimFaasContender {
 		o := startStack(t)
 		return o.measureClient, o.measureHTTP
 	}

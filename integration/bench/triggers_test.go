@@ -82,7 +82,7 @@ func TestBenchTriggers(t *testing.T) {
 				if err != nil || status != http.StatusOK {
 					t.Fatalf("waking sleeper%d: %d %s %v", i, status, body, err)
 				}
-				wakes[withTriggers] = append(wakes[withTriggers], millis(time.Since(start)))
+				wakes[withTriggers] = append(wakes[withTriggers], toMillis(time.Since(start)))
 			}
 			next.Stop()
 			took := time.Since(began).Seconds()
@@ -122,7 +122,7 @@ func newFakeFleet(t *testing.T) *fakeFleet {
 	}
 	replicas := listen("tcp", "0.0.0.0:0")
 	t.Cleanup(func() { _ = replicas.Close() })
-	c.port = replicas.Addr().(*net.TCPAddr).Port //nolint:errcheck,forcetypeassert // it is one
+	c.port = replicas.Addr().(*net.TCPAddr).Port //nolint:errcheck,forcetypeassert // a TCP listener has a TCP address
 	go func() {
 		for {
 			conn, err := replicas.Accept()
@@ -157,7 +157,7 @@ var otherMetrics = bytes.Repeat([]byte("go_other_metric{with=\"a label\"} 12345\
 func (c *fakeFleet) serveMetrics(conn net.Conn) {
 	defer conn.Close()
 	for request := bufio.NewReaderSize(conn, 512); ; {
-		for line := []byte("GET"); len(line) > 2; { // to the empty line
+		for line := []byte("GET"); len(line) > 2; { // skip the request header
 			var err error
 			if line, err = request.ReadSlice('\n'); err != nil {
 				return

@@ -61,9 +61,9 @@ func TestBenchEdgeVariedCalls(t *testing.T) {
 	if err := os.WriteFile(keys, []byte("bench "+benchKey+"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	b := edgeBench{order: []string{slimfaas, nginx, haproxy}, starters: map[string]func(*testing.T, string) *proxyTarget{
+	b := edgeBench{order: []string{slimFaasContender, nginx, haproxy}, starters: map[string]func(*testing.T, string) *proxyTarget{
 		nginx: startNginx, haproxy: startHAProxy,
-		slimfaas: func(t *testing.T, backend string) *proxyTarget {
+		slimFaasContender: func(t *testing.T, backend string) *proxyTarget {
 			return startEdge(t, "", backend, 1, "EDGE_API_KEYS_FILE="+keys, "EDGE_TRUSTED_PROXIES=127.0.0.1")
 		},
 	}}
@@ -71,11 +71,11 @@ func TestBenchEdgeVariedCalls(t *testing.T) {
 	for _, callCase := range variedCases {
 		cases = append(cases, callCase.edgeCase)
 	}
-	if !b.measure(t, cases...) || len(b.results[nginx]) == 0 {
+	if !b.runCases(t, cases...) || len(b.results[nginx]) == 0 {
 		return
 	}
 	for _, callCase := range variedCases {
-		b.reportRateAtLeast("edge_"+callCase.name, slimfaas, nginx, callCase.name, callCase.minRatio)
+		b.reportRateAtLeast("edge_"+callCase.name, slimFaasContender, nginx, callCase.name, callCase.minRatio)
 	}
 }
 

@@ -30,7 +30,7 @@ func TestCompose(t *testing.T) {
 	})
 	began := time.Now()
 	s.up(t)
-	eventually(t, "a function answers", func() error { return callHello("fibonacci1") })
+	eventually(t, "a function responds", func() error { return callHello("fibonacci1") })
 	took := time.Since(began)
 	t.Logf("figure from up to the first answer: %s (bar 15 s)", took.Round(time.Millisecond))
 	if isFullRun() && took > 15*time.Second {
@@ -130,7 +130,7 @@ func testReadmeExamples(t *testing.T, s *stack) {
 		if status, _, _ := sendOrZero(http.MethodGet, edgeURL+"/explain/fibonacci4", ""); status != http.StatusNotFound {
 			t.Errorf("explain on the public port: %d", status)
 		}
-		s.explain(t, "fibonacci4")
+		s.explainJSON(t, "fibonacci4")
 	})
 	t.Run("the public port redirects browsers to the dashboard", func(t *testing.T) {
 		_, page, _ := sendOrZero(http.MethodGet, operatorURL, "", "Accept", "text/html")
@@ -157,7 +157,7 @@ func testReadmeExamples(t *testing.T, s *stack) {
 // waitForCallSuccess waits for an async call to finish and returns an error unless it succeeded.
 func waitForCallSuccess(id string) error {
 	var call struct{ State string }
-	_, respBody, _, err := send(http.MethodGet, edgeURL+"/async-calls/"+id+"?wait=50s", "")
+	_, respBody, _, err := sendRequest(http.MethodGet, edgeURL+"/async-calls/"+id+"?wait=50s", "")
 	if err == nil {
 		err = json.Unmarshal([]byte(respBody), &call)
 	}
@@ -188,7 +188,7 @@ func testImageUpdate(t *testing.T, s *stack) {
 	}
 	began := time.Now()
 	s.up(t)
-	eventually(t, "the new edges answer", func() error { return callHello("fibonacci3") })
+	eventually(t, "the new edges respond", func() error { return callHello("fibonacci3") })
 	t.Logf("figure from up with new images to the first answer: %s", time.Since(began).Round(time.Millisecond))
 	s.waitUntilHealthy(t)
 	if after := s.wakeReplicas(t, "fibonacci3", 2); !slices.Equal(after, before) || !slices.Equal(startTimes(), startedBefore) {
@@ -212,11 +212,11 @@ func testSweep(t *testing.T, s *stack) {
 		t.Fatalf("clones: %s", left)
 	}
 	if output := s.compose(t, sweepArgs...); !strings.Contains(output, "removed 1 ") {
-		t.Errorf("sweep says: %s", output)
+		t.Errorf("sweep printed: %s", output)
 	}
 	if left := clones(); len(left) != 0 {
 		t.Errorf("left: %s", left)
 	}
 	s.up(t)
-	eventually(t, "a function answers", func() error { return callHello("fibonacci1") })
+	eventually(t, "a function responds", func() error { return callHello("fibonacci1") })
 }

@@ -29,12 +29,12 @@ func (s *stack) waitUntilHealthy(t *testing.T) (i clusterInfo) {
 	t.Helper()
 	eventually(t, "the installation is healthy", func() error {
 		for _, edge := range []string{edgeURL, secondEdgeURL} {
-			if status, body, _, err := send(http.MethodGet, edge+"/ready", ""); err != nil || status != http.StatusOK {
+			if status, body, _, err := sendRequest(http.MethodGet, edge+"/ready", ""); err != nil || status != http.StatusOK {
 				return fmt.Errorf("an edge is not ready: %d %s %w", status, body, err)
 			}
 		}
 		i = clusterInfo{}
-		_, body, _, err := send(http.MethodGet, operatorURL+"/cluster", "")
+		_, body, _, err := sendRequest(http.MethodGet, operatorURL+"/cluster", "")
 		if err == nil {
 			err = json.Unmarshal([]byte(body), &i)
 		}
@@ -73,9 +73,9 @@ func startLoad(function string, asyncCalls int) *backgroundLoad {
 				case <-time.After(5 * time.Millisecond):
 				}
 				l.syncSent.Add(1)
-				status, body, _, err := send(http.MethodGet, edges[i%2]+"/function/"+function+"/hello/x", "")
+				status, body, _, err := sendRequest(http.MethodGet, edges[i%2]+"/function/"+function+"/hello/x", "")
 				if err != nil {
-					status, body, _, err = send(http.MethodGet, edges[(i+1)%2]+"/function/"+function+"/hello/x", "")
+					status, body, _, err = sendRequest(http.MethodGet, edges[(i+1)%2]+"/function/"+function+"/hello/x", "")
 				}
 				if err != nil || status != http.StatusOK {
 					l.mu.Lock()
@@ -88,7 +88,7 @@ func startLoad(function string, asyncCalls int) *backgroundLoad {
 	for caller := range 8 {
 		l.callers.Go(func() {
 			for i := caller; l.asyncAccepted.Load() < int64(asyncCalls); i++ {
-				status, _, header, err := send(http.MethodPost, []string{edgeURL, secondEdgeURL}[i%2]+"/async-function/"+function+"/hello/x", "")
+				status, _, header, err := sendRequest(http.MethodPost, []string{edgeURL, secondEdgeURL}[i%2]+"/async-function/"+function+"/hello/x", "")
 				if err != nil || status != http.StatusAccepted {
 					l.refused.Add(1)
 					time.Sleep(20 * time.Millisecond) // back off before retrying, as a client would
@@ -178,7 +178,7 @@ func testComponentCrashes(t *testing.T, s *stack) {
 			l.waitForAccepted(t, calls/3)
 			s.killProcess(t, id)
 			l.waitForAccepted(t, calls)
-			s.waitUntilHealthy(t) // the results are read through an edge, which may be the one that is restarting
+			s.waitUntilHealthy(t) // the edge that serves the results may be restarting
 			l.stopAndVerify(t, "kill -9 of "+victim.name)
 		})
 	}

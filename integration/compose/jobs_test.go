@@ -25,7 +25,7 @@ type jobRun struct {
 func startJob(t *testing.T, job, body string) (id string) {
 	t.Helper()
 	eventually(t, "a run of "+job+" is accepted", func() error {
-		status, respBody, _, err := send(http.MethodPost, edgeURL+"/job/"+job, body, "Content-Type", "application/json")
+		status, respBody, _, err := sendRequest(http.MethodPost, edgeURL+"/job/"+job, body, "Content-Type", "application/json")
 		var accepted struct {
 			ID string `json:"Id"`
 		}
@@ -42,7 +42,7 @@ func startJob(t *testing.T, job, body string) (id string) {
 func waitForJobState(t *testing.T, job, id string, states ...string) (run jobRun) {
 	t.Helper()
 	eventually(t, fmt.Sprintf("run %s of %s is %v", id, job, states), func() error {
-		status, respBody, _, err := send(http.MethodGet, operatorURL+"/job/"+job+"/"+id+"?wait=2s", "")
+		status, respBody, _, err := sendRequest(http.MethodGet, operatorURL+"/job/"+job+"/"+id+"?wait=2s", "")
 		run = jobRun{}
 		if err == nil && (json.Unmarshal([]byte(respBody), &run) != nil || !slices.Contains(states, run.State)) {
 			err = fmt.Errorf("%d %s", status, respBody)
@@ -87,7 +87,7 @@ func testJobsExample(t *testing.T, s *stack) {
 		}
 		if run, ok := strings.CutPrefix(command, "docker compose exec slimfaas "); ok {
 			if out := s.compose(t, append([]string{"exec", "-T", "edge"}, strings.Fields(run)...)...); out != want {
-				t.Errorf("%s says %q", command, out)
+				t.Errorf("%s printed %q", command, out)
 			}
 			continue
 		}
@@ -97,21 +97,21 @@ func testJobsExample(t *testing.T, s *stack) {
 			id, _, _ = strings.Cut(rest, `"`)
 		}
 		if status, _, _ := strings.Cut(want, " "); err != nil || !strings.Contains(string(out), status) {
-			t.Errorf("%s says %s %v, want %s", command, out, err, want)
+			t.Errorf("%s printed %s %v, want %s", command, out, err, want)
 		}
 	}
 	if commandsRun != 4 {
 		t.Errorf("ran %d documented commands, want 4", commandsRun)
 	}
 	if run := waitForJobState(t, "greet", id, "Succeeded"); run.Output != "hello world\n" || run.Attempts != 1 {
-		t.Errorf("it ended as %+v", run)
+		t.Errorf("unexpected run result: %+v", run)
 	}
 	missing := startJob(t, "greet", `{"Image":"127.0.0.1:9/nowhere:1"}`)
 	if run := waitForJobState(t, "greet", missing, "Queued"); run.Reason != "" && !strings.Contains(run.Reason, "127.0.0.1:9/nowhere:1") {
 		t.Errorf("without an image it is %+v", run)
 	}
 	if out := s.compose(t, "exec", "-T", "edge", "/edge", "run", "greet", "again", "--wait"); out != "hello again" {
-		t.Errorf("the command says %q", out)
+		t.Errorf("the command printed %q", out)
 	}
 	run := waitForJobState(t, "greet", missing, "Queued")
 	if !strings.Contains(run.Reason, "127.0.0.1:9/nowhere:1") {

@@ -61,7 +61,7 @@ func testMisconfiguredContainers(t *testing.T, s *stack) {
 				}
 			}
 			eventually(t, "explain says "+c.wantHint, func() error {
-				if text := s.explain(t, function); !strings.Contains(text, c.wantHint) {
+				if text := s.explainJSON(t, function); !strings.Contains(text, c.wantHint) {
 					return fmt.Errorf("%s", text)
 				}
 				return nil

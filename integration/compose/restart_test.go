@@ -26,7 +26,7 @@ func testOperatorRestart(t *testing.T, s *stack) {
 			t.Fatalf("restart %s: %d %s", name, status, text)
 		}
 		eventually(t, name+" is restarted", func() error {
-			if text := s.explain(t, name); strings.Contains(text, `"Restarting":true`) {
+			if text := s.explainJSON(t, name); strings.Contains(text, `"Restarting":true`) {
 				return fmt.Errorf("%w: %s", errNotYet, text)
 			}
 			return nil

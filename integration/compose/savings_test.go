@@ -51,7 +51,7 @@ func testSavings(t *testing.T, s *stack) {
 		100*asleep, 100*got.Asleep, float64(got.ReplicaMemory)/1e6, reported.Text, reported.Basis)
 	if math.Abs(got.Asleep-asleep) > 0.02 || got.Source != stats.Measured ||
 		math.Abs(float64(got.ReplicaMemory)/heldBytes-1) > 0.1 || math.Abs(float64(got.Memory)/(heldBytes*asleep)-1) > 0.1 {
-		t.Errorf("it holds 200 MB and slept %.3f of its life: %+v", asleep, got)
+		t.Errorf("it holds 200 MB and slept %.3f of its lifetime: %+v", asleep, got)
 	}
 	// The tolerance is wide because SlimFaas reports a mean since it started, while docker stats shows the
 	// current value.

@@ -216,8 +216,8 @@ func eventually(t *testing.T, what string, check func() error) {
 
 var client = &http.Client{Timeout: waitTimeout, Transport: &http.Transport{MaxIdleConnsPerHost: 64}}
 
-// send sends a request and reads the response. headers alternates names and values.
-func send(method, url, body string, headers ...string) (status int, respBody string, header http.Header, err error) {
+// sendRequest sends a request and reads the response. headers alternates names and values.
+func sendRequest(method, url, body string, headers ...string) (status int, respBody string, header http.Header, err error) {
 	request, err := http.NewRequestWithContext(context.Background(), method, url, strings.NewReader(body))
 	if err != nil {
 		return 0, "", nil, err
@@ -236,7 +236,7 @@ func send(method, url, body string, headers ...string) (status int, respBody str
 
 // sendOrZero is like send but reports an error as status 0, with the error text as the body.
 func sendOrZero(method, url, body string, headers ...string) (status int, respBody string, header http.Header) {
-	status, respBody, header, err := send(method, url, body, headers...)
+	status, respBody, header, err := sendRequest(method, url, body, headers...)
 	if err != nil {
 		return 0, err.Error(), nil
 	}
@@ -245,9 +245,9 @@ func sendOrZero(method, url, body string, headers ...string) (status int, respBo
 
 // callHello calls a demo function and verifies its response.
 func callHello(function string) error {
-	status, respBody, _, err := send(http.MethodGet, edgeURL+"/function/"+function+"/hello/x", "")
+	status, respBody, _, err := sendRequest(http.MethodGet, edgeURL+"/function/"+function+"/hello/x", "")
 	if err == nil && (status != http.StatusOK || respBody != "Hello x\n") {
-		err = fmt.Errorf("%s answers %d %s", function, status, respBody)
+		err = fmt.Errorf("%s returned %d %s", function, status, respBody)
 	}
 	return err
 }
@@ -258,7 +258,7 @@ func waitUntilDiscovered(t *testing.T, names ...string) {
 	for _, name := range names {
 		for _, edge := range []string{edgeURL, secondEdgeURL} {
 			eventually(t, "an edge knows "+name, func() error {
-				status, respBody, _, err := send(http.MethodGet, edge+"/status-function/"+name, "")
+				status, respBody, _, err := sendRequest(http.MethodGet, edge+"/status-function/"+name, "")
 				if err == nil && status != http.StatusOK {
 					err = fmt.Errorf("%d %s", status, respBody)
 				}
@@ -268,7 +268,7 @@ func waitUntilDiscovered(t *testing.T, names ...string) {
 	}
 }
 
-func (s *stack) explain(t *testing.T, function string) string {
+func (s *stack) explainJSON(t *testing.T, function string) string {
 	t.Helper()
 	status, text, _ := sendOrZero(http.MethodGet, operatorURL+"/explain/"+function, "")
 	if status != http.StatusOK {

@@ -69,7 +69,7 @@ func testOldStateFiles(t *testing.T, s *stack) {
 	readFixture(t, stoppedFile, &stoppedState)
 	readFixture(t, runResultsFile, &runResults)
 	stoppedByUser, _ := stoppedState["stoppedByUser"].([]any)
-	if lives, _ := stoppedState["lives"].(map[string]any); len(stoppedByUser) != 1 || len(lives) == 0 || len(runResults) != 1 {
+	if serverStarts, _ := stoppedState["lives"].(map[string]any); len(stoppedByUser) != 1 || len(serverStarts) == 0 || len(runResults) != 1 {
 		t.Fatalf("the recorded files lack a stopped container, a server or a run: %v %v", stoppedState, runResults)
 	}
 	stoppedState["stoppedByUser"], stoppedState["lives"] = []string{userStopped}, map[string]string{wanted: startedAt}
@@ -91,7 +91,7 @@ func testOldStateFiles(t *testing.T, s *stack) {
 	s.compose(t, "start", "docker-driver", "scaler")
 	ended := waitForJobState(t, "nap", runID, "Succeeded", "Failed", "Cancelled")
 	if ended.State != "Succeeded" || ended.Output != output {
-		t.Errorf("the run that had ended is %+v", ended)
+		t.Errorf("the finished run is %+v", ended)
 	}
 	eventually(t, "the server that no user stopped runs again", func() error { return s.checkState(t, wanted, "running") })
 	if err := s.checkState(t, userStopped, "exited"); err != nil {

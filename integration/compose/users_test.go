@@ -99,7 +99,7 @@ func testRandomUserActions(t *testing.T, s *stack) {
 		t.Fatal(err)
 	}
 
-	seed := uint64(time.Now().UnixNano()) //nolint:gosec // any will do
+	seed := uint64(time.Now().UnixNano()) //nolint:gosec // any seed is fine
 	if text := os.Getenv("SEED"); text != "" {
 		var err error
 		if seed, err = strconv.ParseUint(text, 10, 64); err != nil {
@@ -107,7 +107,7 @@ func testRandomUserActions(t *testing.T, s *stack) {
 		}
 	}
 	t.Logf("reproduce with SEED=%d", seed)
-	random := rand.New(rand.NewPCG(seed, 0)) //nolint:gosec // a test
+	random := rand.New(rand.NewPCG(seed, 0)) //nolint:gosec // not used for security
 	l := startLoad("steady", 0)
 	var slowest time.Duration
 	actions := map[string]func(id, service string){
@@ -143,7 +143,7 @@ func testRandomUserActions(t *testing.T, s *stack) {
 	for began := time.Now(); time.Since(began) < time.Duration(sizeForRun(30, 300))*time.Second; done++ {
 		service, name := []string{"shop", "pair"}[random.IntN(2)], names[random.IntN(len(names))]
 		own, _ := shop.listOwnAndClones(t, service, true)
-		if len(own) == 0 { // the user has stopped or paused it, and a clone answers
+		if len(own) == 0 { // the user has stopped or paused it, and a clone is serving
 			own, _ = shop.listOwnAndClones(t, service, false)
 			name = "rm and up"
 		}
@@ -196,7 +196,7 @@ func testEngineRestart(t *testing.T, s *stack) {
 	if err := syscall.Kill(pid, syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "another engine answers", func() error {
+	eventually(t, "the engine has restarted", func() error {
 		if now, err := os.ReadFile(file); err != nil || string(now) == string(text) {
 			return fmt.Errorf("%w: %w", errNotYet, err)
 		}
@@ -204,7 +204,7 @@ func testEngineRestart(t *testing.T, s *stack) {
 		return err
 	})
 	back := time.Now()
-	eventually(t, "functions answer again", func() error { return callHello("steady") })
+	eventually(t, "functions respond again", func() error { return callHello("steady") })
 	s.waitUntilHealthy(t)
 	t.Logf("figure the engine restarts: it answers after %v, and functions %v later", back.Sub(began).Round(time.Millisecond), time.Since(back).Round(time.Millisecond))
 	run := waitForJobState(t, "nap", runID, "Succeeded", "Failed", "Cancelled")

@@ -54,7 +54,7 @@ func (s *stack) measureWake(function, id string) (*wakeTimeline, error) {
 	}
 	defer resp.Body.Close()
 	if text, err := io.ReadAll(resp.Body); err != nil || resp.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("%s answers %d %s %w", function, resp.StatusCode, text, err)
+		return nil, fmt.Errorf("%s returned %d %s %w", function, resp.StatusCode, text, err)
 	}
 	timeline.sent, timeline.firstByte, timeline.serverTiming = sent, first, resp.Header.Get("Server-Timing")
 	return timeline, <-probed
@@ -84,7 +84,7 @@ func (s *stack) probeUntilHealthy(id string) (time.Time, error) {
 			return time.Now(), nil
 		}
 	}
-	return time.Time{}, fmt.Errorf("container %s never answered the prober", id)
+	return time.Time{}, fmt.Errorf("container %s never passed the probe", id)
 }
 
 // containerIP returns the container's address on the slimfaas network, or "" if it has none yet.
@@ -165,7 +165,7 @@ func testWakeLatency(t *testing.T, s *stack) {
 				toEngine = append(toEngine, timeline.engineRequested.Sub(timeline.sent))
 				toResponse = append(toResponse, max(timeline.firstByte.Sub(timeline.probeSucceeded), 0))
 				total = append(total, timeline.firstByte.Sub(timeline.sent))
-				t.Logf("%s: the engine is asked after %v, the container answers after %v, the caller has it after %v; %s", name,
+				t.Logf("%s: start requested after %v, container healthy after %v, first byte after %v; %s", name,
 					timeline.engineRequested.Sub(timeline.sent), timeline.probeSucceeded.Sub(timeline.sent), timeline.firstByte.Sub(timeline.sent), timeline.serverTiming)
 			}
 			reportLatency(t, kind.name+", request → the engine is asked", toEngine, 15*time.Millisecond, 40*time.Millisecond)

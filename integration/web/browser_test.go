@@ -48,7 +48,7 @@ func startBrowser(t testing.TB) browser {
 		}
 		t.Skip("there is no browser (apt-get install chromium)")
 	}
-	options := append(chromedp.DefaultExecAllocatorOptions[:], //nolint:gocritic // the array stays as it is: its capacity is its length
+	options := append(chromedp.DefaultExecAllocatorOptions[:], //nolint:gocritic // append copies, because the slice has no spare capacity
 		chromedp.ExecPath(binary), chromedp.Flag("disable-quic", true), chromedp.Flag("disable-component-update", true),
 		chromedp.Flag("host-resolver-rules", "MAP evil.example 127.0.0.1, MAP *.example.org 127.0.0.1"), chromedp.WindowSize(1280, 900),
 	)
@@ -198,7 +198,7 @@ func (p tab) condition(expression string) func() error {
 func (p tab) visibleText() string {
 	text, err := evaluate[string](p, "location.href + ' says:\\n' + document.body?.innerText")
 	if err != nil {
-		return fmt.Sprintf("what the page says is unknown: %v", err)
+		return fmt.Sprintf("cannot read the page: %v", err)
 	}
 	return text
 }

@@ -31,7 +31,7 @@ func testFunctionControls(t *testing.T, c *cluster.Cluster, b browser) {
 	p.waitFor("the first replica is in the log", jsLogHasStartLine(c, "fn-handled-0"))
 
 	p.waitFor("it is called", "document.querySelector('[name=path]').value = '/hello/page', "+jsClickButton("Call"))
-	p.waitFor("the answer is there", jsPageContains("200 after")+" && "+jsPageContains("Hello page"))
+	p.waitFor("the response is shown", jsPageContains("200 after")+" && "+jsPageContains("Hello page"))
 
 	p.waitFor("it is scaled", "document.querySelector('[name=replicas]').value = 2, "+jsClickButton("Scale"))
 	p.waitFor("there are two", jsPageContains("An operator asked for 2 replicas.")+" && "+jsPageContains("fn-handled-1 ready"))
@@ -97,7 +97,7 @@ func testLinksUsePublicPort(t *testing.T, c *cluster.Cluster, b browser) {
 	}
 	other := b.openURL(dashboardURL(c, 0) + "/#f=handled") // this tab may leave for another origin
 	other.waitFor("the link is followed", "((a) => (a.target = '', a.click(), true))(document.querySelector('.hands a'))")
-	other.waitFor("the function answers", "document.body.innerText.trim() === 'Hello'")
+	other.waitFor("the function responds", "document.body.innerText.trim() === 'Hello'")
 }
 
 // testDataSummary checks that the dashboard counts values and files, lists what expires next and updates

@@ -140,7 +140,7 @@ func functionState(c *cluster.Cluster, function string) (string, error) {
 			return f.State, err
 		}
 	}
-	return "", errors.Join(err, fmt.Errorf("GET / answers %d without %s", status, function))
+	return "", errors.Join(err, fmt.Errorf("GET / returned %d without %s", status, function))
 }
 
 // measureDisplayLag returns how long after the api check succeeds the expression page becomes true.
@@ -211,7 +211,7 @@ func testLiveUpdates(t *testing.T, c *cluster.Cluster, b browser) {
 	} {
 		step.do()
 		delay := measureDisplayLag(p, step.what, step.api, step.page)
-		t.Logf("%s: shown %v after the API's answer", step.what, delay.Round(time.Millisecond))
+		t.Logf("%s: shown %v after the API", step.what, delay.Round(time.Millisecond))
 		if delay > maxDisplayLag {
 			t.Errorf("%s: the page shows it %v after the API", step.what, delay)
 		}
@@ -255,7 +255,7 @@ func testEscapesHTML(t *testing.T, c *cluster.Cluster, b browser) {
 	p.waitFor("the crash is shown", jsRowContains("crashing", "Crashing"))
 	for _, function := range []string{"odd", "misspelt", "crashing", "busy"} {
 		p.waitFor(function+" opens", fmt.Sprintf("location.hash = '#f=%s', document.querySelector('section') !== null", function))
-		p.waitFor("it tells of "+function, "document.querySelector('section').innerText.includes('What would change it')")
+		p.waitFor("the details explain "+function, "document.querySelector('section').innerText.includes('What would change it')")
 	}
 	p.waitFor("the subscriptions of busy are shown", "document.querySelector('section').innerText.includes("+jsString("It hears "+xssPayload)+")")
 	p.waitFor("a call opens", "document.querySelector('article .steps') !== null || (document.querySelector('.lines a')?.click(), false)")
@@ -402,11 +402,11 @@ func testReconnects(t *testing.T, c *cluster.Cluster, b browser) {
 		begin, end func()
 	}{
 		{"it hangs", func() { c.Signal("edge-0", syscall.SIGSTOP) }, func() {
-			pages["directly"].checkAccessibility("a page that is old")
+			pages["directly"].checkAccessibility("a stale dashboard")
 			c.Signal("edge-0", syscall.SIGCONT)
 		}},
 		{"it is killed", func() { c.Signal("edge-0", syscall.SIGKILL) }, func() {
-			c.Eventually(waitTimeout, "the edge answers again", func() error {
+			c.Eventually(waitTimeout, "the edge is ready again", func() error {
 				resp, err := cluster.Client.Get(edge + "/ready")
 				if err != nil {
 					return err
@@ -422,7 +422,7 @@ func testReconnects(t *testing.T, c *cluster.Cluster, b browser) {
 		began := time.Now()
 		fault.begin()
 		for how, p := range pages {
-			p.waitFor("the page says that the edge is away", showsStale)
+			p.waitFor("the dashboard reports the lost connection", showsStale)
 			t.Logf("%s: known %s after %v", fault.name, how, time.Since(began).Round(time.Millisecond))
 			if delay := time.Since(began); delay > maxStaleNotice {
 				t.Errorf("%s: known %s after %v", fault.name, how, delay)

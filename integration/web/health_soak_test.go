@@ -73,7 +73,7 @@ func testNoFalseAlarms(s faultyStack, p tab) {
 func (s faultyStack) checkHeadlineStayedHealthy(p tab) {
 	const take = `{ sentences.delete('All is well.'); const all = [...sentences].join('; '); sentences.clear(); all }`
 	if others, err := evaluate[string](p, take); err != nil || others != "" {
-		s.t.Errorf("the page has said: %s (%v)", others, err)
+		s.t.Errorf("unexpected headlines: %s (%v)", others, err)
 	}
 }
 

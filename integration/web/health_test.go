@@ -118,7 +118,7 @@ func (s faultyStack) checkReported(faults ...healthFault) error {
 	}
 	_, issues, found := strings.Cut(s.runCLI(1, "ls"), "\n\n")
 	if len(faults) == 0 && found {
-		return fmt.Errorf("ls says %s", issues)
+		return fmt.Errorf("ls printed %s", issues)
 	}
 	for _, fault := range faults {
 		if !strings.Contains(issues, fault.text) {
@@ -156,7 +156,7 @@ func TestHeadlineReportsHealthIssues(t *testing.T) {
 // injectAndVerify injects faults and checks that the dashboard, CLI and metrics report them. It then undoes
 // them and checks that the reports clear.
 func (s faultyStack) injectAndVerify(p tab, faults ...healthFault) {
-	within := func(limit time.Duration, from time.Time, what, expression string) {
+	expectWithin := func(limit time.Duration, from time.Time, what, expression string) {
 		if err := cluster.Poll(p.ctx, time.Until(from.Add(limit)), p.condition(expression)); err != nil {
 			s.t.Errorf("%s: not within %s: %v\n%s", what, limit, err, p.visibleText())
 		}
@@ -170,7 +170,7 @@ func (s faultyStack) injectAndVerify(p tab, faults ...healthFault) {
 		began, shown := time.Now().Add(fault.threshold), jsPageContains(fault.text)+" && !("+jsHeadlineIsHealthy+")"
 		watchers.Go(func() {
 			pause(fault.threshold)
-			within(reportTimeout, began, fault.kind+" is shown", shown)
+			expectWithin(reportTimeout, began, fault.kind+" is shown", shown)
 		})
 	}
 	watchers.Wait()
@@ -178,8 +178,8 @@ func (s faultyStack) injectAndVerify(p tab, faults ...healthFault) {
 	for i, fault := range faults {
 		undos[i]()
 		ended := time.Now()
-		watchers.Go(func() { within(recoveryTimeout, ended, fault.kind+" is gone", "!"+jsPageContains(fault.text)) })
+		watchers.Go(func() { expectWithin(recoveryTimeout, ended, fault.kind+" is gone", "!"+jsPageContains(fault.text)) })
 	}
-	within(recoveryTimeout, time.Now(), "all is well", jsHeadlineIsHealthy)
+	expectWithin(recoveryTimeout, time.Now(), "all is well", jsHeadlineIsHealthy)
 	s.Eventually(reportTimeout, "ls and the metrics report no issue", func() error { return s.checkReported() })
 }

@@ -30,7 +30,7 @@ import (
 func TestPictures(t *testing.T) {
 	dir := os.Getenv("SLIMFAAS_PICTURES")
 	if dir == "" {
-		t.Skip("SLIMFAAS_PICTURES names no folder")
+		t.Skip("SLIMFAAS_PICTURES is not set")
 	}
 	b := startBrowser(t)
 	demo := filepath.Join(cluster.Bin(), "demo-function")
@@ -297,7 +297,7 @@ func writeImage(t *testing.T, path string, encode func(*bytes.Buffer) error) {
 	if err := encode(&b); err != nil {
 		t.Fatalf("%s: %v", path, err)
 	}
-	if err := os.WriteFile(path, b.Bytes(), 0o644); err != nil { //nolint:gosec // a picture for everybody
+	if err := os.WriteFile(path, b.Bytes(), 0o644); err != nil { //nolint:gosec // documentation images are public
 		t.Fatal(err)
 	}
 	t.Logf("%s has %d KB", path, b.Len()/1000)

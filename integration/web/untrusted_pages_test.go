@@ -106,7 +106,7 @@ func TestWebPagesGetNoPrivilegedAccess(t *testing.T) {
 		}
 		for status, n := range responses[request] {
 			if status != "404" {
-				t.Errorf("the edge answered %s of pages %d times with %s", request, n, status)
+				t.Errorf("the edge responded to %s from pages %d times with %s", request, n, status)
 			}
 		}
 	}
@@ -120,11 +120,11 @@ func TestWebPagesGetNoPrivilegedAccess(t *testing.T) {
 				b.openURL(edge + path)
 			}
 		}
-		c.With(t).Eventually(30*time.Second, "the edge answers what was typed", func() error {
+		c.With(t).Eventually(30*time.Second, "the edge serves the typed URLs", func() error {
 			now := countLoggedResponses(c, "Chrome")
 			for _, request := range []string{"GET /cluster", "GET /explain/closed", "GET /function/closed/x"} {
 				if n := now[request]["200"]; n != len(listeners) {
-					return fmt.Errorf("%s was answered %d times with 200: %v", request, n, now[request])
+					return fmt.Errorf("%s returned 200 %d times: %v", request, n, now[request])
 				}
 			}
 			return nil

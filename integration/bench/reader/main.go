@@ -49,7 +49,7 @@ func (r *reader) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 		}
 		return
 	}
-	if req.URL.Path != "/stats" { // health
+	if req.URL.Path != "/stats" { // any other path is the health check
 		if r.readyFile != "" {
 			if _, err := os.Stat(r.readyFile); err != nil {
 				w.WriteHeader(http.StatusServiceUnavailable)

@@ -102,7 +102,7 @@ func sendRequest(t *testing.T, method, path string) (status int, body string, he
 func helloCheck(t *testing.T, name string) func() error {
 	return func() error {
 		if status, body, _ := sendRequest(t, http.MethodGet, "/function/"+name+"/hello/x"); status != http.StatusOK || body != "Hello x\n" {
-			return fmt.Errorf("%s answers %d %s", name, status, body)
+			return fmt.Errorf("%s returned %d %s", name, status, body)
 		}
 		return nil
 	}
@@ -148,14 +148,14 @@ func TestAllInOneContainerLifecycle(t *testing.T) {
 	startContainer(t, "slimfaas-e2e", "-v", engineSocket()+":/var/run/docker.sock", "-v", "slimfaas-e2e:/data", "-p", "30021:5000", allInOneImage)
 	startContainer(t, "hello-e2e", "--label", "SlimFaas/Function=true", "--label", "SlimFaas/ReplicasAtStart=2",
 		"--label", "SlimFaas/TimeoutSecondBeforeSetReplicasMin=3", demoImage)
-	eventually(t, "the function answers", helloCheck(t, "hello-e2e"))
+	eventually(t, "the function responds", helloCheck(t, "hello-e2e"))
 	t.Logf("figure from docker run to the first answer: %s", time.Since(began).Round(time.Millisecond))
 	call := runAsyncCall(t, "hello-e2e")
 
 	t.Run("the host has no operator access by default", func(t *testing.T) {
 		home, live := getAsBrowser(t, publicURL), getAsBrowser(t, internalURL(t, "slimfaas-e2e")+"/live?once")
 		if home != "200" || live != "404" {
-			t.Errorf("/ answers %s, and /live %s", home, live)
+			t.Errorf("/ returned %s, and /live %s", home, live)
 		}
 	})
 	t.Run("only docker-driver is root", func(t *testing.T) { checkOnlyDriverIsRoot(t, "slimfaas-e2e") })
@@ -178,7 +178,7 @@ func TestAllInOneContainerLifecycle(t *testing.T) {
 	t.Run("clones and calls survive kill -9", func(t *testing.T) {
 		docker(t, "kill", "slimfaas-e2e")
 		docker(t, "start", "slimfaas-e2e")
-		eventually(t, "the function answers", helloCheck(t, "hello-e2e"))
+		eventually(t, "the function responds", helloCheck(t, "hello-e2e"))
 		if now := listClones(t); len(now) != 1 || now[0] != clone {
 			t.Errorf("clone %s became %q", clone, now)
 		}
@@ -193,7 +193,7 @@ func TestAllInOneContainerLifecycle(t *testing.T) {
 			t.Errorf("clones are left: %q", left)
 		}
 		if code := docker(t, "inspect", "-f", "{{.State.ExitCode}}", "slimfaas-e2e"); code != "0" {
-			t.Errorf("it ended with code %s", code)
+			t.Errorf("it exited with code %s", code)
 		}
 		if containerState(t, "hello-e2e") != "running" {
 			t.Error("the user's own container was stopped, too")
@@ -202,7 +202,7 @@ func TestAllInOneContainerLifecycle(t *testing.T) {
 	t.Run("a volume keeps the calls", func(t *testing.T) {
 		docker(t, "rm", "slimfaas-e2e")
 		docker(t, "run", "-d", "--name", "slimfaas-e2e", "-v", engineSocket()+":/var/run/docker.sock", "-v", "slimfaas-e2e:/data", "-p", "30021:5000", allInOneImage)
-		eventually(t, "the function answers", helloCheck(t, "hello-e2e"))
+		eventually(t, "the function responds", helloCheck(t, "hello-e2e"))
 		expectCallSucceeded(t, call)
 	})
 }

@@ -119,7 +119,7 @@ func TestDocsExampleWithoutComposeFile(t *testing.T) {
 	})
 	outputs := runDocumentedCommands(t, t.TempDir(), readDocsSection(t, "### Without a compose file"))
 	if body := outputs["curl http://localhost:30021/function/hello/hello/world"]; body != "Hello world\n" {
-		t.Errorf("the function answers %q", body)
+		t.Errorf("the function returned %q", body)
 	}
 	checkDashboard(t, "slimfaas", "hello")
 }

@@ -60,7 +60,7 @@ ENTRYPOINT ["/demo-function"]
 func TestDotNetComposeFile(t *testing.T) {
 	demo := os.Getenv("UPSTREAM_DEMO")
 	if demo == "" {
-		t.Skip("UPSTREAM_DEMO does not name the folder of upstream's manifests")
+		t.Skip("UPSTREAM_DEMO must name the demo directory of SlimFaas for .NET")
 	}
 	t.Setenv("DOCKER_SOCKET_PATH", engineSocket())
 	text, err := os.ReadFile(filepath.Join(demo, "docker-compose.yml"))
@@ -100,7 +100,7 @@ func TestDotNetComposeFile(t *testing.T) {
 	})
 	began := time.Now()
 	compose("up", "-d", "--no-build")
-	eventually(t, "fibonacci1 answers", helloCheck(t, "fibonacci1"))
+	eventually(t, "fibonacci1 responds", helloCheck(t, "fibonacci1"))
 	t.Logf("figure from up to the first answer: %s", time.Since(began).Round(time.Millisecond))
 	eventually(t, "their health check of slimfaas passes", func() error {
 		if health := docker(t, "inspect", "-f", "{{.State.Health.Status}}", "slimfaas-1"); health != "healthy" {
@@ -109,7 +109,7 @@ func TestDotNetComposeFile(t *testing.T) {
 		return nil
 	})
 	for _, function := range []string{"fibonacci-kafka-listener", "slimfaas-kafka"} {
-		eventually(t, function+" answers", helloCheck(t, function))
+		eventually(t, function+" responds", helloCheck(t, function))
 	}
 	runAsyncCall(t, "fibonacci1")
 	eventually(t, "fibonacci1 sleeps", func() error {

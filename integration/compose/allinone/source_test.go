@@ -40,7 +40,7 @@ func TestUpBuildsFromSource(t *testing.T) {
 	began := time.Now()
 	runWithoutTimeout(t, dir, append(compose, "up", "-d")...)
 	t.Logf("figure up from source: %s", time.Since(began).Round(time.Second))
-	eventually(t, "a function answers", helloCheck(t, "fibonacci1"))
+	eventually(t, "a function responds", helloCheck(t, "fibonacci1"))
 
 	// Compose does not build the all-in-one image, but its build stages are now cached.
 	runWithoutTimeout(t, dir, "docker", "build", "-q", "-f", "deploy/Dockerfile", "--target", "slimfaas", "-t", "slimfaas/slimfaas:source", ".")

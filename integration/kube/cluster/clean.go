@@ -129,7 +129,7 @@ func (c *Cluster) restoreHost(ctx context.Context) {
 	for _, dir := range []string{"/var/log/containers", "/var/lib/cni/results", "/var/lib/cni", "/var/lib/kubelet/device-plugins", "/var/lib/kubelet"} {
 		_ = os.Remove(dir) // succeeds only if empty
 	}
-	saved, _ := os.ReadFile(filepath.Join(c.dir, "sysctl")) //nolint:errcheck // nothing was set
+	saved, _ := os.ReadFile(filepath.Join(c.dir, "sysctl")) //nolint:errcheck // no file means no sysctl was changed
 	for line := range strings.Lines(string(saved)) {
 		if key, value, found := strings.Cut(strings.TrimSpace(line), "="); found && slices.Contains(sysctls, key) {
 			_ = os.WriteFile(sysctlFile(key), []byte(value), 0)

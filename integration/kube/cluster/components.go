@@ -29,7 +29,7 @@ func (c *Cluster) buildComponents(ctx context.Context) (string, error) {
 		return "", fmt.Errorf("read the components' modules: %w", err)
 	}
 	cacheDir := filepath.Join(c.Cache, sum[:16])
-	if err := os.MkdirAll(cacheDir, 0o755); err != nil { //nolint:gosec // binaries
+	if err := os.MkdirAll(cacheDir, 0o755); err != nil { //nolint:gosec // holds only public binaries
 		return "", fmt.Errorf("make the cache of components: %w", err)
 	}
 	tempDir, err := os.MkdirTemp(cacheDir, "build") // another cluster may be building concurrently

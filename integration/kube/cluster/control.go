@@ -23,7 +23,7 @@ func (c *Cluster) startControlPlane(ctx context.Context) error {
 		"--listen-peer-urls=http://127.0.0.1:2380", "--initial-advertise-peer-urls=http://127.0.0.1:2380", "--initial-cluster=e=http://127.0.0.1:2380"); err != nil {
 		return err
 	}
-	if err := c.waitFor(ctx, 30*time.Second, "etcd answers", httpHealthCheck("http://127.0.0.1:2379/health")); err != nil {
+	if err := c.waitFor(ctx, 30*time.Second, "etcd is healthy", httpHealthCheck("http://127.0.0.1:2379/health")); err != nil {
 		return err
 	}
 	if err := c.StartAPIServer(ctx); err != nil {

@@ -113,7 +113,7 @@ nodePortAddresses: ["%[2]s/32"]
 	if err := c.startComponent("containerd", "containerd", "--config", filepath.Join(c.dir, "containerd", "config.toml")); err != nil {
 		return err
 	}
-	if err := c.waitFor(ctx, 20*time.Second, "containerd answers", func(ctx context.Context) error {
+	if err := c.waitFor(ctx, 20*time.Second, "containerd responds", func(ctx context.Context) error {
 		return runCommand(ctx, "ctr", "--address", c.containerdSocket(), "version")
 	}); err != nil {
 		return err

@@ -30,7 +30,7 @@ func (c *Cluster) startComponent(name, binary string, args ...string) error {
 	if err != nil {
 		return fmt.Errorf("start %s: %w", name, err)
 	}
-	defer log.Close() //nolint:errcheck // the child has its own
+	defer log.Close() //nolint:errcheck // the child has its own descriptor
 	cmd := exec.Command(binary, args...)
 	cmd.Stdout, cmd.Stderr = log, log
 	cmd.Env = append(os.Environ(), "PATH="+c.binDir+":"+os.Getenv("PATH"))
@@ -58,7 +58,7 @@ func startTime(pid int) uint64 {
 	if len(fields) < 20 || fields[0] == "Z" {
 		return 0
 	}
-	n, _ := strconv.ParseUint(fields[19], 10, 64) //nolint:errcheck // 0 is none
+	n, _ := strconv.ParseUint(fields[19], 10, 64) //nolint:errcheck // on error n is 0, meaning no process
 	return n
 }
 
@@ -81,7 +81,7 @@ func (p process) stop(timeout time.Duration) {
 	if !p.isAlive() {
 		return
 	}
-	_ = syscall.Kill(p.pid, syscall.SIGCONT) // it may be stopped
+	_ = syscall.Kill(p.pid, syscall.SIGCONT) // a test may have frozen it
 	_ = syscall.Kill(p.pid, syscall.SIGTERM)
 	if !Poll(timeout, func() bool { return !p.isAlive() }) {
 		_ = syscall.Kill(p.pid, syscall.SIGKILL)

@@ -57,7 +57,7 @@ spec:
 		replicaWatch.expectUnchanged(t, fmt.Sprintf("SlimFaas, with %d calls open", calls))
 	}
 	expectNoScalingUnder(8)
-	kubectl(t, "scale", "-n", namespace, "deployment/auto", "--replicas=4") // within the bounds of the autoscaler, which reads no metrics here
+	kubectl(t, "scale", "-n", namespace, "deployment/auto", "--replicas=4") // in range; the HPA has no metrics here
 	replicaWatch.waitForCount(t, 10*time.Second, 4)
 	expectNoScalingUnder(1)
 	replicaWatch.waitForCount(t, 60*time.Second, 0)

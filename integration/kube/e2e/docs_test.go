@@ -24,7 +24,7 @@ const repoRoot = "../../.."
 type docPage struct {
 	path         string
 	text         string
-	dir          string          // the reader's working directory, with deploy and bin as in the repository
+	dir          string          // where commands run; links to the repository's deploy and bin
 	covered      map[string]bool // by command line: whether it was run or skipped
 	placeholders *strings.Replacer
 }
@@ -95,7 +95,7 @@ func (p *docPage) tryLine(t *testing.T, line string) (string, error) {
 // waitForOutput reruns a command until its output contains text.
 func (p *docPage) waitForOutput(t *testing.T, line, text string) {
 	t.Helper()
-	eventually(t, 60*time.Second, fmt.Sprintf("%q says %q", line, text), func() error {
+	eventually(t, 60*time.Second, fmt.Sprintf("%q prints %q", line, text), func() error {
 		out, err := p.tryLine(t, line)
 		if err == nil && !strings.Contains(out, text) {
 			err = errNotYet
@@ -147,7 +147,7 @@ func (p *docPage) writeFile(t *testing.T, name string) {
 	}
 }
 
-// editOverlay changes the reader's kustomization.yaml.
+// editOverlay changes the example kustomization.yaml.
 func (p *docPage) editOverlay(t *testing.T, edit func(string) string) {
 	t.Helper()
 	path := filepath.Join(p.dir, "my-overlay", "kustomization.yaml")
@@ -162,7 +162,7 @@ func (p *docPage) editOverlay(t *testing.T, edit func(string) string) {
 
 var yamlList = regexp.MustCompile(`(?m)^(\w+:\n)((?:  .*\n)+)`)
 
-// addToOverlay adds the items of each list in snippet to the list of that name in the reader's kustomization.yaml.
+// addToOverlay adds the items of each list in snippet to the list of that name in the example overlay.
 func (p *docPage) addToOverlay(t *testing.T, snippet string) {
 	t.Helper()
 	p.editOverlay(t, func(text string) string {
@@ -265,7 +265,7 @@ spec: {type: NodePort, selector: {app: slimfaas}, ports: [{name: http, port: 500
 		if got, _ := replicaCounts(t, "deployment", function); got != want {
 			t.Errorf("%s has %d replicas", function, got)
 		}
-		eventually(t, 30*time.Second, function+" answers", func() error { return getOK("/function/" + function + "/hello/x") })
+		eventually(t, 30*time.Second, function+" responds", func() error { return getOK("/function/" + function + "/hello/x") })
 	}
 	p.checkAllCovered(t)
 }
@@ -276,7 +276,7 @@ func uninstallOverlay(t *testing.T, path string) {
 	kubectl(t, "delete", "-k", path, "--ignore-not-found", "--timeout=120s")
 }
 
-// openKubernetesPage opens docs/kubernetes.md and writes the reader's overlay. Only placeholders are replaced.
+// openKubernetesPage opens docs/kubernetes.md and writes its example overlay. Only placeholders are replaced.
 func openKubernetesPage(t *testing.T) *docPage {
 	t.Helper()
 	p := openDocPage(t, "docs/kubernetes.md", "", "", "your/http-server", "slimfaas/demo-function:dev", "registry.example.com/slimfaas/", "slimfaas/", "your-tag", "next")
@@ -388,7 +388,7 @@ func TestKubernetesGuideCommands(t *testing.T) {
 	p.runLine(t, "kubectl -n slimfaas-system create job --from=cronjob/slimfaas-certs-renew renew-now")
 	kubectl(t, "wait", "-n", system, "--for=condition=complete", "--timeout=60s", "job/renew-now")
 
-	// Leaving out replicas, as "GitOps" advises, keeps the current number.
+	// Leaving out replicas, as the GitOps section advises, keeps the current number.
 	manifest := strings.Replace(functionManifest("Deployment", "gitops", "TimeoutSecondBeforeSetReplicasMin", "600"), "\n  replicas: 0", "", 1)
 	applyInShop := func(manifest string, flags ...string) {
 		t.Helper()

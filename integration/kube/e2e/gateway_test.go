@@ -39,7 +39,7 @@ func TestGatewayExample(t *testing.T) {
 		kubectl(t, "set", "env", "deployment/slimfaas-edge", "-n", namespace, "EDGE_TRUSTED_PROXIES-")
 		waitForRollout(t, "deployment/slimfaas-edge")
 	})
-	const node = "10.244.0.1" // as pods see it
+	const node = "10.244.0.1" // the node's address as pods see it
 	kubectl(t, "set", "env", "deployment/slimfaas-edge", "-n", namespace, "EDGE_TRUSTED_PROXIES="+node+"/32")
 	waitForRollout(t, "deployment/slimfaas-edge")
 	applyManifest(t, functionManifest("Deployment", "behind", "ReplicasMin", "1")+
@@ -74,7 +74,7 @@ spec: {controllerName: traefik.io/gateway-controller}
 		_ = traefik.Process.Kill()
 		_ = traefik.Wait()
 		if t.Failed() {
-			t.Logf("Traefik said %s", &output)
+			t.Logf("Traefik output: %s", &output)
 		}
 	})
 
@@ -117,7 +117,7 @@ spec: {controllerName: traefik.io/gateway-controller}
 	if isFullRun() {
 		applyManifest(t, strings.Replace(functionManifest("Deployment", "lasting", "ReplicasMin", "1", "MaxBodySize", "1Gi"),
 			"demo-function:dev", "recorder:dev\n          env: [{name: RECORD, value: /dev/stdout}]", 1))
-		eventually(t, time.Minute, "the recorder answers", func() error { return getOK("/function/lasting/") })
+		eventually(t, time.Minute, "the recorder responds", func() error { return getOK("/function/lasting/") })
 		longCallChecker{url: "http://127.0.0.1:" + port + "/function/lasting", readRecording: func() (string, error) {
 			return tryKubectl(t.Context(), "", "logs", "-n", namespace, "deployment/lasting")
 		}}.checkAll(t)

@@ -94,7 +94,7 @@ func forwardOperatorPort(t *testing.T) string {
 	line, err := bufio.NewReader(stdout).ReadString('\n') // Forwarding from 127.0.0.1:41263 -> 5001
 	fields := strings.Fields(line)
 	if err != nil || len(fields) < 3 {
-		t.Fatalf("kubectl port-forward said %q: %v", line, err)
+		t.Fatalf("kubectl port-forward printed %q: %v", line, err)
 	}
 	return "http://" + fields[2]
 }
@@ -113,7 +113,7 @@ func TestJobsReportResults(t *testing.T) {
 	id := startJob(t, "talks", `{"Args":["echo","$(HOME)","a b"]}`)
 	run := waitForJobState(t, operator, "talks", id, "Succeeded")
 	if run.Output != "$(HOME) a b\n" || run.Attempts != 1 || run.Reason != "" || *run.ExitCode != 0 {
-		t.Errorf("it ended as %+v", run)
+		t.Errorf("unexpected run result: %+v", run)
 	}
 	t.Logf("figure job: its end and its output are known %v after it was asked for", time.Since(began).Round(100*time.Millisecond))
 	if public := waitForJobState(t, publicURL(), "talks", id, "Succeeded"); public.Output != "" {
@@ -128,7 +128,7 @@ func TestJobsReportResults(t *testing.T) {
 
 	failing, missing, privileged := startJob(t, "fails", `{}`), startJob(t, "nowhere", `{}`), startJob(t, "mighty", `{}`)
 	if run := waitForJobState(t, operator, "mighty", privileged, "Failed"); !strings.Contains(run.Reason, "may not use hostNetwork, hostPID or hostIPC") {
-		t.Errorf("it ended as %+v", run)
+		t.Errorf("unexpected run result: %+v", run)
 	}
 
 	// Cancelling a run removes its pod before the next run starts.
@@ -146,7 +146,7 @@ func TestJobsReportResults(t *testing.T) {
 	timedOut := startJob(t, "endless", `{"ActiveDeadlineSeconds":5}`)
 
 	if run := waitForJobState(t, operator, "fails", failing, "Failed"); run.Output != "demo-function: no such book\n" || run.Attempts != 2 || *run.ExitCode != 1 || run.Reason != "exit status 1" {
-		t.Errorf("it ended as %+v", run)
+		t.Errorf("unexpected run result: %+v", run)
 	}
 	if run := waitForJobState(t, operator, "nowhere", missing, "Queued"); !strings.Contains(run.Reason, "slimfaas/nowhere:dev") {
 		t.Errorf("without an image it is %+v", run)
@@ -252,7 +252,7 @@ func TestJobsGuideCommands(t *testing.T) {
 	p.waitForOutput(t, `curl "http://<node>:30021/job/greet/<that id>?wait=30s"`, `"State":"Succeeded"`)
 	p.waitForOutput(t, "bin/slimfaas -n slimfaas-demo logs greet", "hello world")
 	if out := p.runLine(t, "bin/slimfaas -n slimfaas-demo run greet world --logs"); out != "hello world\n" {
-		t.Errorf("the command says %q", out)
+		t.Errorf("the command printed %q", out)
 	}
 	p.checkAllCovered(t)
 	kubectl(t, "delete", "cronjob", "-n", namespace, "greet")
@@ -264,7 +264,7 @@ func TestJobsFromDotNetDemo(t *testing.T) {
 	requireCluster(t)
 	demo := os.Getenv("UPSTREAM_DEMO")
 	if demo == "" {
-		t.Skip("UPSTREAM_DEMO names the folder of upstream's demo files")
+		t.Skip("UPSTREAM_DEMO must name the demo directory of SlimFaas for .NET")
 	}
 	ensureInstalled(t)
 	for _, file := range []string{"deployment-mysql.yml", "deployment-functions.yml", "deployment-cron.yaml"} {
@@ -273,7 +273,7 @@ func TestJobsFromDotNetDemo(t *testing.T) {
 	id := startJob(t, "fibonacci5", `{"Args":["39"]}`)
 	run := waitForJobState(t, forwardOperatorPort(t), "fibonacci5", id, "Succeeded")
 	if run.Output != "fibonacci 39 is 63245986\n" {
-		t.Errorf("it ended as %+v", run)
+		t.Errorf("unexpected run result: %+v", run)
 	}
 	for _, function := range []string{"fibonacci1", "fibonacci2"} {
 		if wanted, _ := replicaCounts(t, "deployment", function); wanted == 0 {

@@ -48,7 +48,7 @@ func TestScaleUpLatency(t *testing.T) {
 		callers.resize(few)
 		replicaWatch.waitForCount(t, time.Minute, 1)
 		waitForConcurrency(t, name, few)
-		replicaWatch.expectUnchanged(t, "somebody")
+		replicaWatch.expectUnchanged(t, "something")
 		began := time.Now()
 		callers.resize(many)
 		took = append(took, replicaWatch.waitForNext(t, 20*time.Second).at.Sub(began))

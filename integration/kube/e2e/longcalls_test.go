@@ -70,7 +70,7 @@ func (l longCallChecker) openResponse(ctx context.Context, t *testing.T, target 
 	}
 	t.Cleanup(func() { _ = resp.Body.Close() })
 	if resp.StatusCode > http.StatusOK {
-		t.Fatalf("%s answers %s", target, resp.Status)
+		t.Fatalf("%s returned %s", target, resp.Status)
 	}
 	return resp.Body
 }

@@ -244,7 +244,7 @@ func TestNamespaceIsolation(t *testing.T) {
 
 	t.Run("events", func(t *testing.T) {
 		if status, body := curl(t, nil, public+"/publish-event/salaries/events", "-d", "{}"); status != "204" || b.eventCount("thief") != 1 {
-			t.Errorf("what anybody publishes is for all subscribers: %s %s, the thief heard %d", status, body, b.eventCount("thief"))
+			t.Errorf("an external event must reach all subscribers: %s %s, the thief received %d", status, body, b.eventCount("thief"))
 		}
 		before, shops, vaults := b.eventCount("thief"), a.eventCount("shop"), a.eventCount("vault")
 		if status, body := a.curlFromPod("shop", internal+"/publish-event/salaries/events", "-d", "{}"); status != "204" {
@@ -259,11 +259,11 @@ func TestNamespaceIsolation(t *testing.T) {
 		}
 	})
 
-	t.Run("the address of a pod that has ended", func(t *testing.T) {
+	t.Run("the address of a terminated pod", func(t *testing.T) {
 		name, address := a.waitForPod("shop")
 		// Reproduce the result of an eviction: a terminated pod whose status still has an IP address.
 		kubectl(t, "patch", "pod", name, "-n", tenantA, "--type=merge", "-p", `{"spec":{"activeDeadlineSeconds":1}}`)
-		eventually(t, 60*time.Second, "the pod has ended and keeps its address", func() error {
+		eventually(t, 60*time.Second, "the pod has terminated and keeps its address", func() error {
 			out := kubectl(t, "get", "pod", name, "-n", tenantA, "-o", "jsonpath={.status.phase} {.status.podIP}")
 			if pid, err := podPIDInNamespace(t, tenantA, name); out != "Failed "+address || err == nil {
 				return fmt.Errorf("%w: %s, process %d", errNotYet, out, pid)
@@ -274,7 +274,7 @@ func TestNamespaceIsolation(t *testing.T) {
 		if out, err := exec.CommandContext(t.Context(), "ip", "addr", "add", address+"/32", "dev", "kube0").CombinedOutput(); err != nil {
 			t.Fatalf("%v: %s", err, out)
 		}
-		defer func() { _ = exec.Command("ip", "addr", "del", address+"/32", "dev", "kube0").Run() }() //nolint:noctx // also where the test has ended
+		defer func() { _ = exec.Command("ip", "addr", "del", address+"/32", "dev", "kube0").Run() }() //nolint:noctx // must run even if the test's context is done
 		for pod := range strings.FieldsSeq(kubectl(t, "get", "pods", "-n", namespace, "-l", "app.kubernetes.io/component=edge", "-o", "jsonpath={.items[*].metadata.name}")) {
 			pid, err := podPIDInNamespace(t, namespace, pod)
 			if err != nil {

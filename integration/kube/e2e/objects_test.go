@@ -49,7 +49,7 @@ spec: {selector: {app: %[1]s}, ports: [{name: metrics, port: 9090, targetPort: 9
 	for function, wantText := range map[string]string{
 		"silent": "8080 (port web of Service silent)", "stale": "8080 (port web of Service stale)", "meshed": "8080 (port web of container demo)",
 	} {
-		eventually(t, 60*time.Second, function+" answers", func() error { return getOK("/function/" + function + "/hello/x") })
+		eventually(t, 60*time.Second, function+" responds", func() error { return getOK("/function/" + function + "/hello/x") })
 		if out := explainJSON(t, function); !strings.Contains(out, wantText) {
 			t.Errorf("%q is not in %s", wantText, out)
 		}
@@ -85,14 +85,14 @@ func TestInvalidWorkloadsDoNotAffectOthers(t *testing.T) {
 		})
 	}
 	for _, function := range []string{"sidecar", long} {
-		eventually(t, 60*time.Second, function+" answers", func() error { return getOK("/function/" + function + "/hello/x") })
+		eventually(t, 60*time.Second, function+" responds", func() error { return getOK("/function/" + function + "/hello/x") })
 	}
 	if dir := os.Getenv("E2E_CLUSTER_DIR"); dir != "" {
 		t.Run("an image that comes later", func(t *testing.T) {
 			if err := cluster.Push(t.Context(), "slimfaas/comes-later:1", filepath.Join("..", "..", "..", "bin", "demo-function")); err != nil {
 				t.Fatal(err)
 			}
-			eventually(t, 120*time.Second, "unpulled answers", func() error { return getOK("/function/unpulled/hello/x") })
+			eventually(t, 120*time.Second, "unpulled responds", func() error { return getOK("/function/unpulled/hello/x") })
 		})
 	}
 	t.Run("deleted while a call waits", func(t *testing.T) {
@@ -117,7 +117,7 @@ func TestInvalidWorkloadsDoNotAffectOthers(t *testing.T) {
 				t.Errorf("the waiting call got %s", got)
 			}
 		case <-time.After(60 * time.Second):
-			t.Error("the waiting call got no answer")
+			t.Error("the waiting call got no response")
 		}
 	})
 	t.Run("SlimFaas for .NET in the same namespace", func(t *testing.T) {

@@ -66,10 +66,10 @@ func TestWithoutTheAPIServer(t *testing.T) {
 			}
 			time.Sleep(50 * time.Millisecond) // pause between retries
 		}
-		t.Error("a sleeping function does not answer again")
+		t.Error("a sleeping function did not recover")
 		recoveryTime <- 0
 	})
-	scaleUpTime := eventually(t, time.Minute, "a sleeping function is raised again", func() error {
+	scaleUpTime := eventually(t, time.Minute, "a sleeping function is scaled up again", func() error {
 		if wanted, _ := replicaCounts(t, "deployment", "cold"); wanted != 1 {
 			return errNotYet
 		}

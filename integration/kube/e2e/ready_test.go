@@ -71,12 +71,12 @@ func TestSlowStart(t *testing.T) {
 		}
 		if time.Since(began) > 90*time.Second {
 			dumpDiagnostics(t)
-			t.Fatalf("not answered in %v: %d %s, %v", time.Since(began), status, body, err)
+			t.Fatalf("no success in %v: %d %s, %v", time.Since(began), status, body, err)
 		}
 		retryAfter, _ := strconv.Atoi(header.Get("Retry-After"))
-		time.Sleep(time.Duration(max(retryAfter, 1)) * time.Second) // as a client does that obeys Retry-After
+		time.Sleep(time.Duration(max(retryAfter, 1)) * time.Second) // obey Retry-After
 	}
-	answered := time.Now()
+	respondedAt := time.Now()
 	if pods := strings.Fields(kubectl(t, "get", "pods", "-n", namespace, "-l", "app=prepared", "-o", "name")); len(pods) != 1 {
 		t.Errorf("it took the pods %v", pods)
 	}
@@ -86,7 +86,7 @@ func TestSlowStart(t *testing.T) {
 		}
 		return nil
 	})
-	t.Logf("figure slow start: answered after %v, put to sleep %v later", answered.Sub(began).Round(time.Second/10), time.Since(answered).Round(time.Second/10))
+	t.Logf("figure slow start: answered after %v, put to sleep %v later", respondedAt.Sub(began).Round(time.Second/10), time.Since(respondedAt).Round(time.Second/10))
 }
 
 // TestContainerCrashCausesNo503 kills a function's only container under ten calls per second. Each crash uses
@@ -103,7 +103,7 @@ func TestContainerCrashCausesNo503(t *testing.T) {
 		name := fmt.Sprintf("ending%d", i)
 		applyManifest(t, functionManifest("Deployment", name, "ReplicasMin", "1"))
 		t.Cleanup(func() { kubectl(t, "delete", "deployment", "-n", namespace, "--wait=false", name) })
-		eventually(t, time.Minute, name+" answers", func() error { return getOK("/function/" + name + "/hello/x") })
+		eventually(t, time.Minute, name+" responds", func() error { return getOK("/function/" + name + "/hello/x") })
 		waitForRollout(t, "deployment/"+name)
 		pod := kubectl(t, "get", "pods", "-n", namespace, "-l", "app="+name, "-o", "jsonpath={.items[0].metadata.name}")
 		var callers sync.WaitGroup
@@ -144,7 +144,7 @@ func TestDependencyStopsAfterDependent(t *testing.T) {
 	applyManifest(t, functionManifest("Deployment", "ledger", "TimeoutSecondBeforeSetReplicasMin", "1")+
 		functionManifest("Deployment", "office", "TimeoutSecondBeforeSetReplicasMin", "3", "DependsOn", "ledger"))
 	t.Cleanup(func() { kubectl(t, "delete", "deployment", "-n", namespace, "--wait=false", "office", "ledger") })
-	eventually(t, time.Minute, "the application answers", func() error { return getOK("/function/office/hello/x") })
+	eventually(t, time.Minute, "the application responds", func() error { return getOK("/function/office/hello/x") })
 	for round := range rounds {
 		if err := getOK("/function/office/hello/x"); err != nil {
 			t.Errorf("round %d: %v", round, err)

@@ -40,8 +40,8 @@ func TestSavingsComeFromRequests(t *testing.T) {
 		"          env: [{name: HOLD_MB, value: \"200\"}]\n"+
 		"          resources: {requests: {memory: 200M, cpu: 10m}}\n")
 	t.Cleanup(func() { kubectl(t, "delete", "-n", namespace, "--wait=false", "deployment/"+name) })
-	eventually(t, 2*time.Minute, name+" answers", func() error { return getOK("/function/" + name + "/hello/x") })
-	eventually(t, 3*time.Minute, name+" has slept for four tenths of its life", func() error {
+	eventually(t, 2*time.Minute, name+" responds", func() error { return getOK("/function/" + name + "/hello/x") })
+	eventually(t, 3*time.Minute, name+" has been asleep for 40 percent of its lifetime", func() error {
 		mu.Lock()
 		defer mu.Unlock()
 		if awake == 0 || !woken.IsZero() || time.Since(created) < awake*10/6 {
@@ -67,7 +67,7 @@ func TestSavingsComeFromRequests(t *testing.T) {
 	t.Logf("figure asleep %.1f %%, told %.1f %%; %.1f MB free", 100*asleep, 100*got.Asleep, got.Memory/1e6)
 	if math.Abs(got.Asleep-asleep) > 0.02 || math.Abs(got.Memory/(heldBytes*asleep)-1) > 0.1 ||
 		got.Source != "requests" || got.ReplicaMemory != heldBytes || got.ReplicaCores != 0.01 {
-		t.Errorf("it requests 200 MB and slept %.3f of its life: %+v", asleep, got)
+		t.Errorf("it requests 200 MB and slept %.3f of its lifetime: %+v", asleep, got)
 	}
 	if reported.Own.Source != "requests" || reported.Own.Memory == 0 {
 		t.Errorf("SlimFaas itself: %+v", reported.Own)

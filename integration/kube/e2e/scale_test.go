@@ -326,7 +326,7 @@ func TestManyFunctions(t *testing.T) {
 			})
 		}
 		work.Wait()
-		eventually(t, 2*time.Minute, "all are raised", func() error {
+		eventually(t, 2*time.Minute, "all are scaled up", func() error {
 			n, err := countScaledUp("storm")
 			if err == nil && n < woken {
 				err = fmt.Errorf("%d of %d", n, woken)
@@ -354,7 +354,7 @@ func TestManyFunctions(t *testing.T) {
 		if isFullRun() {
 			idleWindow = 20 * time.Second
 		}
-		time.Sleep(idleWindow) // a steady state
+		time.Sleep(idleWindow) // measure the steady state
 		reportFigure(t, fmt.Sprintf("listings in %v at rest", idleWindow), readMetric(t, now, "slimfaas_scaler_orchestrator_lists_total")-before, 0)
 		reportFigure(t, "the same under the name of before",
 			readMetric(t, now, "slimfaas_scaler_orchestrator_listingtotal")-before, 0)

@@ -16,7 +16,7 @@ func TestDotNetDemoManifests(t *testing.T) {
 	requireCluster(t)
 	demo := os.Getenv("UPSTREAM_DEMO")
 	if demo == "" {
-		t.Skip("UPSTREAM_DEMO names the folder of upstream's demo files")
+		t.Skip("UPSTREAM_DEMO must name the demo directory of SlimFaas for .NET")
 	}
 	ensureInstalled(t)
 	for _, file := range []string{
@@ -28,8 +28,8 @@ func TestDotNetDemoManifests(t *testing.T) {
 		t.Log("the NodePort service changes hands:", out)
 	}
 	for _, f := range []string{"fibonacci1", "fibonacci2", "fibonacci3"} {
-		took := eventually(t, 120*time.Second, f+" answers", func() error { return getOK("/function/" + f + "/hello/guillaume") })
-		t.Logf("%s answers after %v", f, took.Round(100*time.Millisecond))
+		took := eventually(t, 120*time.Second, f+" responds", func() error { return getOK("/function/" + f + "/hello/guillaume") })
+		t.Logf("%s responded after %v", f, took.Round(100*time.Millisecond))
 	}
 	if status, body, _, err := sendRequest(http.MethodGet, "/function/fibonacci4/hello/x", nil, ""); err != nil || status != http.StatusNotFound {
 		t.Errorf("fibonacci4 from outside: %d %s %v", status, body, err)
@@ -50,6 +50,6 @@ func TestDotNetDemoManifests(t *testing.T) {
 		t.Error(err)
 	}
 	if wanted, _ := replicaCounts(t, "statefulset", "mysql"); wanted != 1 {
-		t.Errorf("fibonacci2 answered with %d replicas of mysql", wanted)
+		t.Errorf("fibonacci2 responded with %d replicas of mysql", wanted)
 	}
 }

@@ -23,7 +23,7 @@ import (
 type wakeTimeline struct {
 	sent, firstByte                    time.Time // seen by the caller
 	scaled, ipAssigned, probeSucceeded time.Time // seen by the Deployment watch, the pod watch and the prober
-	changes                            int       // of spec.replicas
+	changes                            int       // number of changes to spec.replicas
 	serverTiming                       string    // the response's Server-Timing header
 }
 
@@ -133,7 +133,7 @@ func (o *wakeObserver) measureWake(function string) (*wakeTimeline, error) {
 	_, _ = io.Copy(io.Discard, resp.Body)
 	_ = resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("%s answers %d", function, resp.StatusCode)
+		return nil, fmt.Errorf("%s returned %d", function, resp.StatusCode)
 	}
 	s.serverTiming = resp.Header.Get("Server-Timing")
 	return s, nil
@@ -293,7 +293,7 @@ func (o *wakeObserver) checkLatencies(t *testing.T, what string, all, baseline [
 		median, p95 := percentile(figure.all, 50), percentile(figure.all, 95)
 		t.Logf("figure %s, %s: median %v, p95 %v, n=%d (bars %v, %v)", what, figure.name, median.Round(100*time.Microsecond), p95.Round(100*time.Microsecond), len(figure.all), figure.median, figure.p95)
 		if isFullRun() && len(figure.all) <= 20 {
-			t.Logf("%s, %s, in the order of the answers: %v", what, figure.name, figure.all)
+			t.Logf("%s, %s, in response order: %v", what, figure.name, figure.all)
 		}
 		if figure.checkMedian && (median > figure.median || figure.checkP95 && p95 > figure.p95) {
 			t.Errorf("%s, %s: median %v, p95 %v", what, figure.name, median, p95)

@@ -29,7 +29,7 @@ spec:
 		t.Fatalf("the edges are %v", all)
 	}
 	for _, edge := range all {
-		eventually(t, time.Minute, "the worker answers through "+edge, func() error {
+		eventually(t, time.Minute, "the worker responds through "+edge, func() error {
 			status, body := curl(t, nil, edge+"/function/dialled/", "-d", "10")
 			if status != "200" || !strings.Contains(body, `"fibonacci":55`) {
 				return fmt.Errorf("%s %s", status, body)

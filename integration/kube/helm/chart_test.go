@@ -207,7 +207,7 @@ func TestReusedValuesFromEarlierChart(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	earlier.Values = parseValues(t, readFile(t, "testdata/e8beddc9/values.yaml")) // instead of today's defaults
+	earlier.Values = parseValues(t, readFile(t, "testdata/e8beddc9/values.yaml")) // replaces the current defaults
 	earlier.Values["edge"].(map[string]any)["resources"] = nil
 	earlier.Values["queue"].(map[string]any)["resources"] = nil
 	earlier.Values["scaler"].(map[string]any)["resources"] = nil
@@ -261,7 +261,7 @@ func TestMistypedValues(t *testing.T) {
 			t.Errorf("%v: %v, expected a warning about %q in\n%s", values, err, unknown, notes)
 		}
 	}
-	for key, value := range chart.Values { // all defaults are known
+	for key, value := range chart.Values { // no default value may cause a warning
 		if inner, ok := value.(map[string]any); ok {
 			for name := range inner {
 				if notes, err := render(map[string]any{key: map[string]any{name: inner[name]}}); err != nil || strings.Contains(notes, "WARNING") {

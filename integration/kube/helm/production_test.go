@@ -23,13 +23,14 @@ import (
 const (
 	kubernetesPage = "docs/kubernetes.md"
 	operationsPage = "docs/operations.md"
-	inSystem       = "kubectl -n slimfaas-system "
-	queueStatus    = inSystem + "exec slimfaas-queue-0 -- /queue status"
+	kubectlSystem  = "kubectl -n slimfaas-system "
+	queueStatus    = kubectlSystem + "exec slimfaas-queue-0 -- /queue status"
 	apiKey         = "test-key-of-a-caller"
 	edgeHost       = "functions.example.com"
 )
 
-// TestHelmInProduction follows the docs through the life of a production installation, with a three-tier application under load.
+// TestHelmInProduction follows the docs through the lifecycle of a production installation,
+// with a three-tier application under load.
 func TestHelmInProduction(t *testing.T) {
 	if os.Getenv("KUBECONFIG_E2E") == "" || os.Getenv("HELM") == "" {
 		t.Skip("needs a cluster (KUBECONFIG_E2E) and helm (HELM): make e2e-kube-full has both")
@@ -44,7 +45,7 @@ func TestHelmInProduction(t *testing.T) {
 	op.runShell("kubectl apply -f " + op.repository + "/integration/kube/helm/testdata/shop.yaml")
 
 	edge := &edgeClient{
-		url: "https://" + op.runShell(inSystem+"get service slimfaas -o jsonpath={.spec.clusterIP}") + ":5000",
+		url: "https://" + op.runShell(kubectlSystem+"get service slimfaas -o jsonpath={.spec.clusterIP}") + ":5000",
 		client: &http.Client{Timeout: 2 * time.Minute, Transport: &http.Transport{
 			DisableKeepAlives: true, TLSClientConfig: &tls.Config{RootCAs: roots, ServerName: edgeHost},
 		}},
@@ -69,8 +70,8 @@ func TestHelmInProduction(t *testing.T) {
 	op.upgradeRelease()
 	op.runDocBlock(kubernetesPage, "rollout status deployment/slimfaas-scaler")
 
-	const healthyNodes = inSystem + "get pods slimfaas-queue-0 slimfaas-queue-2 -o jsonpath={.items[*].status.containerStatuses[0].containerID}"
-	const volumeName = inSystem + "get pvc data-slimfaas-queue-1 -o jsonpath={.spec.volumeName}"
+	const healthyNodes = kubectlSystem + "get pods slimfaas-queue-0 slimfaas-queue-2 -o jsonpath={.items[*].status.containerStatuses[0].containerID}"
+	const volumeName = kubectlSystem + "get pvc data-slimfaas-queue-1 -o jsonpath={.spec.volumeName}"
 	containers, oldVolume := op.runShell(healthyNodes), op.runShell(volumeName)
 	op.placeholders = strings.NewReplacer("<installation id>", strings.Fields(op.runShell(queueStatus))[1])
 	op.runDocBlock(operationsPage, "create configmap slimfaas-queue-rejoin")
@@ -95,7 +96,7 @@ func TestHelmInProduction(t *testing.T) {
 	load.stopAndCheck(op)
 
 	began := time.Now()
-	op.runShell(inSystem + "delete --timeout=30s $(" + inSystem + "get pods -l app.kubernetes.io/component=edge -o name | head -1)")
+	op.runShell(kubectlSystem + "delete --timeout=30s $(" + kubectlSystem + "get pods -l app.kubernetes.io/component=edge -o name | head -1)")
 	t.Logf("figure an idle edge exits after %v", time.Since(began).Round(100*time.Millisecond))
 
 	enqueueDelayed := func() string {
@@ -119,8 +120,8 @@ func TestHelmInProduction(t *testing.T) {
 
 	op.waitForOutput("kubectl -n shop get deployments,statefulsets -o jsonpath={.items[*].spec.replicas}", "0 0 0")
 	op.runDocBlock(kubernetesPage, "helm uninstall")
-	op.waitForOutput(inSystem+"get deployments,statefulsets,jobs,configmaps -l app.kubernetes.io/part-of=slimfaas -o name", "")
-	op.waitForOutput(inSystem+"get pods -l app.kubernetes.io/component=scaler -o name", "")
+	op.waitForOutput(kubectlSystem+"get deployments,statefulsets,jobs,configmaps -l app.kubernetes.io/part-of=slimfaas -o name", "")
+	op.waitForOutput(kubectlSystem+"get pods -l app.kubernetes.io/component=scaler -o name", "")
 	op.waitForOutput(readyTiers, "1 1 1")
 	op.waitForOutput("kubectl -n blog get deployment blog -o jsonpath={.status.readyReplicas}", "2")
 	if left := op.runShell("kubectl get roles,rolebindings,validatingadmissionpolicies -A -o name"); strings.Contains(left, ".slimfaas-system") {

@@ -39,9 +39,9 @@ func run(ctx context.Context) (err error) {
 		return fmt.Errorf("find the cache: %w", err)
 	}
 	options := cluster.Options{Progress: os.Stderr}
-	flag.StringVar(&options.Dir, "dir", filepath.Join(os.TempDir(), "slimfaas-e2e"), "folder of the run; one cluster at a time")
-	flag.StringVar(&options.Cache, "cache", filepath.Join(cache, "slimfaas-e2e"), "folder of the built components")
-	flag.StringVar(&options.Source, "components", "components", "folder of the components' modules")
+	flag.StringVar(&options.Dir, "dir", filepath.Join(os.TempDir(), "slimfaas-e2e"), "directory of the run; one cluster at a time")
+	flag.StringVar(&options.Cache, "cache", filepath.Join(cache, "slimfaas-e2e"), "directory of the built components")
+	flag.StringVar(&options.Source, "components", "components", "directory of the components' modules")
 	flag.BoolVar(&options.Kwok, "kwok", false, "simulate nodes")
 	flag.BoolVar(&options.StockLimits, "stock-limits", false, "leave the controllers' 20 requests a second")
 	logs := flag.Int("logs", 0, "bytes of each part's log to print when the command fails")
@@ -70,7 +70,7 @@ func run(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	command := exec.CommandContext(ctx, flag.Arg(0), flag.Args()[1:]...) //nolint:gosec // that is what this is for
+	command := exec.CommandContext(ctx, flag.Arg(0), flag.Args()[1:]...) //nolint:gosec // running the user's command is the purpose
 	command.Cancel = func() error { return command.Process.Signal(syscall.SIGTERM) }
 	command.Stdin, command.Stdout, command.Stderr = os.Stdin, os.Stdout, os.Stderr
 	command.Env = append(os.Environ(), "KUBECONFIG="+c.Kubeconfig(), "KUBECONFIG_E2E="+c.Kubeconfig(), "E2E_CLUSTER_DIR="+options.Dir)
