@@ -1,0 +1,182 @@
+package e2e
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"math"
+	"net/http"
+	"sync"
+	"testing"
+	"time"
+)
+
+// replicaChange is a value of a Deployment's spec.replicas and the time at which the watch reported it.
+type replicaChange struct {
+	replicas int
+	at       time.Time
+}
+
+// replicaChanges delivers the initial spec.replicas of a Deployment and then each change.
+type replicaChanges <-chan replicaChange
+
+// watchReplicas watches spec.replicas of a Deployment until the test ends.
+func watchReplicas(t *testing.T, deployment string) replicaChanges {
+	t.Helper()
+	changes, last := make(chan replicaChange, 1000), -1
+	newAPIClient(t).watch(t, "/apis/apps/v1/namespaces/"+namespace+"/deployments?watch=1&fieldSelector=metadata.name%3D"+deployment, func(at time.Time, _ string, raw json.RawMessage) {
+		var d struct{ Spec struct{ Replicas int } }
+		if json.Unmarshal(raw, &d) != nil || d.Spec.Replicas == last {
+			return
+		}
+		last = d.Spec.Replicas
+		select {
+		case changes <- replicaChange{last, at}:
+		case <-t.Context().Done():
+		}
+	})
+	return changes
+}
+
+// waitForNext returns the next change.
+func (n replicaChanges) waitForNext(t *testing.T, timeout time.Duration) replicaChange {
+	t.Helper()
+	select {
+	case now := <-n:
+		return now
+	case <-time.After(timeout):
+		dumpDiagnostics(t)
+		t.Fatalf("spec.replicas has not changed for %v", timeout)
+		return replicaChange{}
+	}
+}
+
+// waitForCount skips changes until spec.replicas has the given value.
+func (n replicaChanges) waitForCount(t *testing.T, timeout time.Duration, replicas int) replicaChange {
+	t.Helper()
+	for deadline := time.Now().Add(timeout); ; {
+		if now := n.waitForNext(t, time.Until(deadline)); now.replicas == replicas {
+			return now
+		}
+	}
+}
+
+// expectUnchanged fails the test if an unread change is pending. suspect names the likely cause in the
+// message.
+func (n replicaChanges) expectUnchanged(t *testing.T, suspect string) {
+	t.Helper()
+	select {
+	case now := <-n:
+		t.Fatalf("%s changed spec.replicas to %d", suspect, now.replicas)
+	default:
+	}
+}
+
+// scalingStatus is the part of the explain output for a function that scales on concurrency alone.
+type scalingStatus struct {
+	Replicas int // desired count
+	Signals  []struct {
+		Value   float64 // average calls in flight
+		Unknown string  // why Value is missing or incomplete
+	}
+}
+
+func readScalingStatus(t *testing.T, function string) (scalingStatus, error) {
+	t.Helper()
+	var status struct{ Scaling scalingStatus }
+	out := explainJSON(t, function)
+	if err := json.Unmarshal([]byte(out), &status); err != nil || len(status.Scaling.Signals) != 1 {
+		return status.Scaling, fmt.Errorf("%w: %s", errNotYet, out)
+	}
+	return status.Scaling, nil
+}
+
+// waitForConcurrency waits until the scaler's measured concurrency is within a third of calls.
+func waitForConcurrency(t *testing.T, function string, calls int) {
+	t.Helper()
+	eventually(t, 60*time.Second, fmt.Sprintf("%d calls of %s are counted", calls, function), func() error {
+		status, err := readScalingStatus(t, function)
+		if err == nil && (status.Signals[0].Unknown != "" || math.Abs(status.Signals[0].Value-float64(calls)) > float64(calls)/3) {
+			err = fmt.Errorf("%w: %+v", errNotYet, status)
+		}
+		return err
+	})
+}
+
+// callerPool keeps a fixed number of calls in flight. Each caller starts a new call when its last one
+// returns.
+type callerPool struct {
+	description string
+	call        func(caller int) error
+	stops       []chan struct{}
+	work        sync.WaitGroup
+
+	mu           sync.Mutex // guards the fields below
+	calls, fails int
+	firstErr     error
+}
+
+// newCallerPool returns a pool with no callers. The test fails if any of the pool's calls has failed by its
+// end.
+func newCallerPool(t *testing.T, what string, call func(caller int) error) *callerPool {
+	t.Helper()
+	c := &callerPool{description: what, call: call}
+	t.Cleanup(func() {
+		c.resize(0)
+		c.work.Wait()
+		if c.fails > 0 {
+			t.Errorf("%s: %d of %d failed, the first: %v", c.description, c.fails, c.calls, c.firstErr)
+		}
+		t.Logf("figure %s: %d, %d failed", c.description, c.calls, c.fails)
+	})
+	return c
+}
+
+// resize sets the number of callers. Removed callers finish their current call.
+func (c *callerPool) resize(n int) {
+	for len(c.stops) > n {
+		last := len(c.stops) - 1
+		close(c.stops[last])
+		c.stops = c.stops[:last]
+	}
+	for len(c.stops) < n {
+		caller, stop := len(c.stops), make(chan struct{})
+		c.stops = append(c.stops, stop)
+		c.work.Go(func() {
+			for {
+				select {
+				case <-stop:
+					return
+				default:
+				}
+				err := c.call(caller)
+				c.mu.Lock()
+				c.calls++
+				if err != nil {
+					c.fails++
+					if c.firstErr == nil {
+						c.firstErr = fmt.Errorf("at %s: %w", time.Now().Format(time.TimeOnly), err)
+					}
+				}
+				c.mu.Unlock()
+			}
+		})
+	}
+}
+
+// noTimeoutClient allows calls of any length and keeps enough idle connections for a callerPool.
+var noTimeoutClient = &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 100}}
+
+// getURL reads a whole response and returns an error unless the status is 200.
+func getURL(url string) error {
+	resp, err := noTimeoutClient.Get(url)
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	body, err := io.ReadAll(resp.Body)
+	if err == nil && resp.StatusCode != http.StatusOK {
+		err = fmt.Errorf("GET %s: %s %.200s", url, resp.Status, body)
+	}
+	return err
+}

@@ -1,0 +1,119 @@
+package web
+
+import (
+	"fmt"
+	"net/url"
+	"testing"
+
+	"github.com/chromedp/cdproto/input"
+	"github.com/chromedp/chromedp"
+	"github.com/chromedp/chromedp/kb"
+
+	"github.com/slimfaas/slimfaas/integration/cluster"
+)
+
+// jsLogHasStartLine returns an expression that is true if the log view contains the start line of the
+// replica's current process exactly once.
+func jsLogHasStartLine(c *cluster.Cluster, replica string) string {
+	return fmt.Sprintf(`document.querySelector('.log')?.innerText.match(/^%s \| listening .* pid %d,/gm)?.length === 1`,
+		replica, c.PID(replica))
+}
+
+// testFunctionControls uses the buttons to wake, call, scale, restart and sleep a function, while one log
+// view keeps following it.
+func testFunctionControls(t *testing.T, c *cluster.Cluster, b browser) {
+	p := b.openDashboard(dashboardURL(c, 0) + "/#f=handled")
+	p.waitFor("the logs are followed", jsClickButton("Follow the logs"))
+	p.waitFor("there is no replica to read", jsPageContains("handled sleeps. Its lines come"))
+
+	p.waitFor("it is woken", jsClickButton("Wake"))
+	p.waitFor("it is ready", jsRowContains("handled", "Ready"))
+	p.waitFor("the first replica is in the log", jsLogHasStartLine(c, "fn-handled-0"))
+
+	p.waitFor("it is called", "document.querySelector('[name=path]').value = '/hello/page', "+jsClickButton("Call"))
+	p.waitFor("the response is shown", jsPageContains("200 after")+" && "+jsPageContains("Hello page"))
+
+	p.waitFor("it is scaled", "document.querySelector('[name=replicas]').value = 2, "+jsClickButton("Scale"))
+	p.waitFor("there are two", jsPageContains("An operator asked for 2 replicas.")+" && "+jsPageContains("fn-handled-1 ready"))
+	before := jsLogHasStartLine(c, "fn-handled-0") + " && " + jsLogHasStartLine(c, "fn-handled-1")
+	p.waitFor("both are in the log", before)
+
+	old := map[int]bool{c.PID("fn-handled-0"): true, c.PID("fn-handled-1"): true}
+	p.waitFor("it is restarted", jsClickButton("Restart"))
+	p.waitFor("the restart has ended", jsPageContains("handled is restarted."))
+	c.Eventually(waitTimeout, "two new replicas run", func() error {
+		names := c.Names("fn-handled-")
+		if len(names) != 2 || old[c.PID(names[0])] || old[c.PID(names[1])] {
+			return fmt.Errorf("there are %v, and the old processes were %v", names, old)
+		}
+		return nil
+	})
+	for _, replica := range c.Names("fn-handled-") {
+		p.waitFor("the log shows the new processes after the old ones", jsLogHasStartLine(c, replica)+" && "+before)
+	}
+	p.checkAccessibility("a function whose logs are followed")
+
+	p.waitFor("it is sent to sleep", jsClickButton("Sleep now"))
+	p.waitFor("it sleeps, and the manual scale is cleared", jsRowContains("handled", "Asleep")+" && !"+jsPageContains("End that"))
+	p.waitFor("it is woken at once", jsClickButton("Wake"))
+	p.waitFor("it stays awake for its idle time", jsRowContains("handled", "sleeps in"))
+}
+
+// testLogsInManyTabs follows logs in enough tabs to exhaust the browser's connections, and checks that the
+// last tab still works.
+func testLogsInManyTabs(t *testing.T, c *cluster.Cluster, b browser) {
+	expectGet(t, c, "/function/handled/", 200)
+	var tabs []tab
+	for range 6 {
+		p := b.openDashboard(dashboardURL(c, 0) + "/#f=handled")
+		p.waitFor("the logs are followed", jsClickButton("Follow the logs"))
+		p.waitFor("lines come", jsPageContains("| listening on"))
+		tabs = append(tabs, p)
+	}
+	tabs[0].waitFor("the first tab says why it has stopped", jsPageContains("3 other tabs follow logs"))
+}
+
+// testLinksUsePublicPort checks that the link and the sample commands use the public port and can be copied.
+func testLinksUsePublicPort(t *testing.T, c *cluster.Cluster, b browser) {
+	p := b.openDashboard(dashboardURL(c, 0) + "/#f=handled")
+	p.waitFor("there is a link", "document.querySelector('.hands a') !== null")
+	link, err := evaluate[string](p, "document.querySelector('.hands a').href")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if to, err := url.Parse(link); err != nil || "http://127.0.0.1:"+to.Port() != c.URL(0) {
+		t.Fatalf("the link leads to %s, and the functions are at %s: %v", link, c.URL(0), err)
+	}
+	for _, text := range []string{link, "slimfaas call handled /", "curl -i " + c.URL(0) + "/function/handled/"} {
+		p.focusElement(fmt.Sprintf("[aria-label=%q]", "Copy "+text))
+		p.pressKeys(kb.Enter)
+		p.waitFor("the button says that it has copied", jsFocusedText("Copied"))
+		p.focusElement("[name=path]")
+		paste := input.DispatchKeyEventParams{Type: "keyDown", Commands: []string{"selectAll", "paste"}}
+		if _, err := chromedp.Call(p.ctx, input.DispatchKeyEvent, paste); err != nil {
+			t.Fatal(err)
+		}
+		p.waitFor("the text is pasted", "document.activeElement.value === "+jsString(text))
+	}
+	other := b.openURL(dashboardURL(c, 0) + "/#f=handled") // this tab may leave for another origin
+	other.waitFor("the link is followed", "((a) => (a.target = '', a.click(), true))(document.querySelector('.hands a'))")
+	other.waitFor("the function responds", "document.body.innerText.trim() === 'Hello'")
+}
+
+// testDataSummary checks that the dashboard counts values and files, lists what expires next and updates
+// live.
+func testDataSummary(t *testing.T, c *cluster.Cluster, b browser) {
+	store := func(path string, size int) {
+		if status, body, err := c.Do(0, "POST", "/data/"+path, nil, make([]byte, size)); err != nil || status != 200 {
+			t.Fatalf("%s: %d %s %v", path, status, body, err)
+		}
+	}
+	store("sets/kept", 5)
+	store("sets/session-1?ttl=3000000", 7)
+	p := b.openDashboard(dashboardURL(c, 0))
+	p.waitFor("the part is opened", "document.querySelector('.data') && (document.querySelector('.data').open = true)")
+	p.waitFor("the values are counted", jsPageContains("2 values with 12 bytes, 0 hashsets with 0 bytes, 0 files with 0 bytes."))
+	store("files?id=report&ttl=1800000", 3<<19)
+	p.waitFor("the file is counted", jsPageContains("1 file with 1.5 MiB. Data takes 1.5 MiB of 1 GiB."))
+	p.waitFor("the file expires first", `/files\/report\s+1.5 MiB, ends in 30 min\s+sets\/session-1/.test(document.body.innerText)`)
+}

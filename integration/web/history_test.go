@@ -1,0 +1,142 @@
+package web
+
+import (
+	"encoding/json"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/chromedp/cdproto/input"
+	"github.com/chromedp/chromedp"
+	"github.com/chromedp/chromedp/kb"
+
+	"github.com/slimfaas/slimfaas/integration/cluster"
+)
+
+// CSS selectors for the history plots of all functions and of the open function.
+const (
+	overallPlots  = "main > .past"
+	functionPlots = "section .past"
+)
+
+// jsPlotText returns an expression for the text of one part of a plot.
+func jsPlotText(container, plot, part string) string {
+	return fmt.Sprintf("document.querySelector('%s [data-plot=%s] %s')?.innerText", container, plot, part)
+}
+
+// expectGet requests path from the first edge and checks the status.
+func expectGet(t *testing.T, c *cluster.Cluster, path string, want int) {
+	t.Helper()
+	if status, body, err := c.Get(0, path); err != nil || status != want {
+		t.Fatalf("GET %s: %d %s, %v", path, status, body, err)
+	}
+}
+
+// testHistoryPlots checks that a dashboard opened after some calls shows their totals. It must run before any
+// other call is made.
+func testHistoryPlots(t *testing.T, c *cluster.Cluster, b browser) {
+	for range 3 {
+		expectGet(t, c, "/function/counted/status/500", 500)
+	}
+	for i := range 27 {
+		if status, _, err := c.Get(i%2, "/function/counted/slow?ms=20"); err != nil || status != 200 {
+			t.Fatalf("a call through edge %d: %d, %v", i%2, status, err)
+		}
+	}
+	for range 5 {
+		expectGet(t, c, "/function/calm/", 200)
+	}
+	c.Eventually(waitTimeout, "the history has the calls", func() error {
+		_, body, err := c.Get(0, "/history?range=hour")
+		var history struct {
+			Total struct{ Calls, Wakes float64 }
+		}
+		if err == nil && (json.Unmarshal(body, &history) != nil || history.Total.Calls != 35 || history.Total.Wakes != 2) {
+			err = fmt.Errorf("it has %+v: %.200s", history.Total, body)
+		}
+		return err
+	})
+	p := b.openDashboard(dashboardURL(c, 0) + "/#f=counted")
+	checkTotals := func(step string) {
+		for _, want := range []struct{ container, calls, share, wakes string }{
+			{overallPlots, "35", "8.6 %", "2 wakes"}, {functionPlots, "30", "10 %", "1 wake"},
+		} {
+			p.waitFor("the steps", jsPlotText(want.container, "Calls", ".scale")+".endsWith("+jsString(step)+")")
+			p.waitFor("the calls", jsPlotText(want.container, "Calls", "strong")+" === "+jsString(want.calls))
+			p.waitFor("the errors", jsPlotText(want.container, "Errors", "strong")+" === '3'")
+			p.waitFor("their share", jsPlotText(want.container, "Errors", "small")+" === "+jsString(want.share))
+			p.waitFor("the wakes", jsPlotText(want.container, "WakeMs", "small")+" === "+jsString(want.wakes))
+			p.waitFor("the savings", "/\\d %/.test(document.querySelector('"+want.container+" .saved').innerText)")
+			p.waitFor("their basis", "document.querySelector('"+want.container+" .basis').innerText !== ''")
+		}
+		p.waitFor("how long calls took", "parseFloat("+jsPlotText(functionPlots, "CallMs", "strong")+") >= 18")
+	}
+	checkTotals("in 10 s")
+	spoken := strings.Join(accessibilityTree(p), "\n")
+	for _, want := range []string{"paragraph: Calls 35\n", "slider: Calls, all functions, over time"} {
+		if !strings.Contains(spoken, want) {
+			t.Errorf("the accessibility tree lacks %q:\n%s", want, spoken)
+		}
+	}
+	if sum := sumColumnsByKeyboard(p, functionPlots+" [data-plot=Calls] [role=slider]"); sum != 30 {
+		t.Errorf("the columns' accessible values sum to %d calls, want 30", sum)
+	}
+
+	p.focusElement(overallPlots + " [role=slider]")
+	box, err := evaluate[struct{ Right, Top float64 }](p,
+		"(({ right, top }) => ({ Right: right, Top: top }))(document.activeElement.getBoundingClientRect())")
+	if err != nil {
+		t.Fatal(err)
+	}
+	p.moveMouse(box.Right-2, box.Top+5)
+	p.waitFor("the pointer chooses a moment in all plots", `/^[\d:]+ to [\d:]+$/.test(`+jsPlotText(overallPlots, "Errors", ".scale")+")")
+	p.moveMouse(0, 0)
+
+	p.waitFor("the week is chosen", jsClickButton("Week")+" && location.hash.includes('range=week')")
+	checkTotals("in 10 min")
+	p = b.openDashboard(dashboardURL(c, 1) + "/#f=counted&range=week")
+	checkTotals("in 10 min")
+	p.waitFor("the columns of a whole week keep sums, and weigh means", jsWeekAggregationIsCorrect)
+}
+
+// jsWeekAggregationIsCorrect checks that merging a week of samples into columns sums the counts and weights
+// the means. The samples alternate between one call of 100 ms and three calls of 20 ms.
+const jsWeekAggregationIsCorrect = `import('/front/columns.js').then(({ columns }) => {
+	const turns = (a, b) => Array.from({ length: 1008 }, (_, i) => i % 2 ? a : b);
+	const { all } = columns({
+		From: 0, Since: 0, Step: 600000, Now: 1008 * 600000 - 1, Calls: turns(1, 3), CallMs: turns(100, 20),
+		Errors: turns(0, 1), Replicas: turns(0, 3), Wakes: turns(0, 1), WakeMs: turns(0, 700),
+	});
+	return all.length === 56 &&
+		all.every((c) => [c.Calls, c.CallMs, c.Errors, c.Replicas, c.Wakes, c.WakeMs].join() === '36,40,9,1.5,9,700');
+})`
+
+// sumColumnsByKeyboard steps through a plot with the arrow keys and sums the values announced to a screen
+// reader.
+func sumColumnsByKeyboard(p tab, plot string) (sum int) {
+	p.t.Helper()
+	p.focusElement(plot)
+	p.pressKeys(kb.Home)
+	for range 61 {
+		n, err := evaluate[int](p, "parseInt(document.activeElement.ariaValueText)")
+		if err != nil {
+			p.t.Fatal(err)
+		}
+		sum += n
+		if p.condition("document.activeElement.ariaValueNow === document.activeElement.ariaValueMax")() == nil {
+			return sum
+		}
+		p.pressKeys(kb.ArrowRight)
+	}
+	p.t.Fatal("the arrow key does not reach the last column")
+	return 0
+}
+
+// moveMouse moves the pointer to a position in the window.
+func (p tab) moveMouse(x, y float64) {
+	p.t.Helper()
+	move := input.DispatchMouseEventParams{Type: "mouseMoved", X: x, Y: y}
+	if _, err := chromedp.Call(p.ctx, input.DispatchMouseEvent, move); err != nil {
+		p.t.Fatal(err)
+	}
+}
