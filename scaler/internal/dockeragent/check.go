@@ -19,154 +19,156 @@ import (
 	"github.com/slimfaas/slimfaas/shared/printable"
 )
 
-// Paces of a health check that is a command. The engine runs the first one after its whole interval; here it runs as
-// soon as the container does. Each time costs the engine a process, so the pauses grow with the time that has passed: a
-// function waits for at most a tenth of its start.
+// Timing of health checks that are commands. The engine runs the first check only after a full interval, so
+// the agent runs it as soon as the container starts. Each check costs the engine a process, so the delay
+// between checks grows with the elapsed time: it adds at most a tenth to a function's start time.
 const (
-	checkEarly   = 50 * time.Millisecond
-	checkTenth   = 10
-	checkWithin  = 30 * time.Second // the engine's own, for a check that does not say
-	killWithin   = 5 * time.Second
-	checksAtOnce = 8 // of all containers
-	stillRuns    = 10 * time.Millisecond
+	minCheckInterval    = 50 * time.Millisecond
+	checkBackoffDivisor = 10
+	defaultCheckTimeout = 30 * time.Second // the engine's default
+	killTimeout         = 5 * time.Second
+	maxConcurrentChecks = 8 // across all containers
+	execPollInterval    = 10 * time.Millisecond
 )
 
-// command is a health check that only a process in the container can carry out.
-type command struct {
-	argv   []string
-	within time.Duration
+// checkCommand is a health check that must be executed inside the container.
+type checkCommand struct {
+	argv    []string
+	timeout time.Duration
 }
 
-// commandOf is a container's health check as the engine runs it; without argv there is none.
-func commandOf(c *container.Config) (check command) {
+// checkCommandOf returns a container's health check as the engine would run it. argv is empty if there is
+// none.
+func checkCommandOf(c *container.Config) (check checkCommand) {
 	if c.Healthcheck == nil || len(c.Healthcheck.Test) < 2 {
 		return check
 	}
-	check.within = cmp.Or(c.Healthcheck.Timeout, checkWithin)
-	switch words := c.Healthcheck.Test[1:]; c.Healthcheck.Test[0] {
+	check.timeout = cmp.Or(c.Healthcheck.Timeout, defaultCheckTimeout)
+	switch args := c.Healthcheck.Test[1:]; c.Healthcheck.Test[0] {
 	case "CMD":
-		check.argv = words
+		check.argv = args
 	case "CMD-SHELL":
 		shell := c.Shell
 		if len(shell) == 0 {
 			shell = []string{"/bin/sh", "-c"}
 		}
-		check.argv = slices.Concat(shell, words)
+		check.argv = slices.Concat(shell, args)
 	}
 	return check
 }
 
-// pauseAfter is the pause before the next check of a container that has been asked for so long. every is the engine's
-// own interval.
-func pauseAfter(asked, every time.Duration) time.Duration {
-	return min(max(asked/checkTenth, checkEarly), every)
+// nextCheckDelay returns the delay before the next check of a container that has been checked for elapsed so
+// far. It never exceeds the engine's own interval.
+func nextCheckDelay(elapsed, engineInterval time.Duration) time.Duration {
+	return min(max(elapsed/checkBackoffDivisor, minCheckInterval), engineInterval)
 }
 
-// check runs the health check of a starting container until it passes. Whoever has the engine's own word first ends
-// ctx.
-func (d *Driver) check(ctx context.Context, w *workload, r *readiness, f *facts) {
+// checkUntilReady runs a starting container's health check until it passes. ctx is canceled if the engine
+// reports the container's health first.
+func (d *Driver) checkUntilReady(ctx context.Context, w *workload, r *readiness, f *containerInfo) {
 	for began := time.Now(); ; {
 		select {
-		case d.checks <- struct{}{}:
+		case d.checkSlots <- struct{}{}:
 		case <-ctx.Done():
 			return
 		}
-		said, err := d.engine.check(ctx, f.plan.ID, f.command)
-		<-d.checks
+		lastLine, err := d.engine.runHealthCheck(ctx, f.plan.ID, f.healthCommand)
+		<-d.checkSlots
 		switch {
 		case ctx.Err() != nil:
 			return
 		case err == nil:
-			d.answered(ctx, w, r, f)
+			d.markReady(ctx, w, r, f)
 			return
-		case errors.Is(err, errLeft), errdefs.IsPermissionDenied(err), errdefs.IsUnauthorized(err),
+		case errors.Is(err, errCheckUnkillable), errdefs.IsPermissionDenied(err), errdefs.IsUnauthorized(err),
 			errdefs.IsNotFound(err), errdefs.IsNotImplemented(err):
-			d.o.Log.Info("a health check is left to the engine, which runs it after its interval",
+			d.opts.Log.Info("cannot run the health check early, waiting for the engine to run it",
 				"container", f.plan.Name, "err", err)
 			return
-		case errors.Is(err, errCheck) && time.Since(began) > quietFor:
-			d.complain(ctx, w, r, f, "its health check fails: "+cmp.Or(said, err.Error()))
+		case errors.Is(err, errCheckFailed) && time.Since(began) > notReadyReportDelay:
+			d.reportNotReady(ctx, w, r, f, "its health check fails: "+cmp.Or(lastLine, err.Error()))
 		}
-		if !notify.Pause(ctx, pauseAfter(time.Since(began), f.healthEvery)) {
+		if !notify.Pause(ctx, nextCheckDelay(time.Since(began), f.healthInterval)) {
 			return
 		}
 	}
 }
 
-// errCheck says that a check was carried out, and failed; errLeft that it hangs, and nobody can end it. Then there is
-// no second one.
+// errCheckFailed means that a check ran and failed. errCheckUnkillable means that it hangs and cannot be
+// killed, in which case no further check is started.
 var (
-	errCheck = errors.New("the check failed")
-	errLeft  = errors.New("the check hangs, and there is no /bin/sh to end it with")
+	errCheckFailed     = errors.New("the check failed")
+	errCheckUnkillable = errors.New("the check hangs, and there is no /bin/sh to kill it with")
 )
 
-// checkVariable marks the processes of one check.
-const checkVariable = "SLIMFAAS_CHECK"
+// checkMarkerEnv is the environment variable whose random value identifies the processes of one check.
+const checkMarkerEnv = "SLIMFAAS_CHECK"
 
-// check runs a container's health check once, as the engine does. said is the last line of what a failed one has
-// printed.
-func (e *engine) check(ctx context.Context, id string, what command) (said string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, what.within)
+// runHealthCheck runs a container's health check once, as the engine does. lastLine is the last line of a
+// failed check's output.
+func (e *engine) runHealthCheck(ctx context.Context, id string, check checkCommand) (lastLine string, err error) {
+	ctx, cancel := context.WithTimeout(ctx, check.timeout)
 	defer cancel()
-	mark := checkVariable + "=" + rand.Text()
-	output, code, err := e.run(ctx, id, client.ExecCreateOptions{Cmd: what.argv, Env: []string{mark}})
+	mark := checkMarkerEnv + "=" + rand.Text()
+	output, code, err := e.execCommand(ctx, id, client.ExecCreateOptions{Cmd: check.argv, Env: []string{mark}})
 	switch {
-	case ctx.Err() != nil && !e.killMarked(ctx, id, mark):
-		return "", errLeft
+	case ctx.Err() != nil && !e.killCheckProcesses(ctx, id, mark):
+		return "", errCheckUnkillable
 	case ctx.Err() != nil:
-		return "", fmt.Errorf("%w: it took longer than %v", errCheck, what.within)
+		return "", fmt.Errorf("%w: it took longer than %v", errCheckFailed, check.timeout)
 	case err != nil:
 		return "", err
 	case code != 0:
-		return printable.LastLine(output, mostOfHealth), fmt.Errorf("%w: exit status %d", errCheck, code)
+		return printable.LastLine(output, maxHealthOutputBytes), fmt.Errorf("%w: exit status %d", errCheckFailed, code)
 	}
 	return "", nil
 }
 
-// killMarked ends what is left of a check. The engine has no request for that, so a shell in the container does it;
-// only the words that every shell has are used. Without a shell the check ends by itself, or with its container.
-func (e *engine) killMarked(ctx context.Context, id, mark string) (done bool) {
+// killCheckProcesses kills the processes that have mark in their environment, and reports whether it
+// succeeded. The engine has no API for this, so it runs a script of shell builtins in the container. Without
+// a shell, the check runs until it exits or the container stops.
+func (e *engine) killCheckProcesses(ctx context.Context, id, mark string) (done bool) {
 	const script = `for p in /proc/[0-9]*; do
   while IFS= read -r line || [ -n "$line" ]; do
     case $line in *"$0"*) kill -9 "${p#/proc/}";; esac
   done <"$p/environ"
 done 2>/dev/null
 exit 0`
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), killWithin)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), killTimeout)
 	defer cancel()
-	_, code, err := e.run(ctx, id, client.ExecCreateOptions{Cmd: []string{"/bin/sh", "-c", script, mark}})
+	_, code, err := e.execCommand(ctx, id, client.ExecCreateOptions{Cmd: []string{"/bin/sh", "-c", script, mark}})
 	return err == nil && code == 0
 }
 
-// run carries out a command in a container, with the container's own user, variables and folder. The end of what it
-// prints is kept.
-func (e *engine) run(
-	ctx context.Context, id string, what client.ExecCreateOptions,
+// execCommand runs a command in a container, with the container's user, environment and working directory. It
+// returns the tail of the output and the exit code.
+func (e *engine) execCommand(
+	ctx context.Context, id string, options client.ExecCreateOptions,
 ) (output string, code int, err error) {
-	what.AttachStdout, what.AttachStderr = true, true
-	made, err := e.api().ExecCreate(ctx, id, what)
+	options.AttachStdout, options.AttachStderr = true, true
+	created, err := e.api().ExecCreate(ctx, id, options)
 	if err != nil {
-		return "", 0, fmt.Errorf("preparing a command in container %s: %w", short(id), err)
+		return "", 0, fmt.Errorf("preparing a command in container %s: %w", shortID(id), err)
 	}
-	stream, err := e.api().ExecAttach(ctx, made.ID, client.ExecAttachOptions{})
+	stream, err := e.api().ExecAttach(ctx, created.ID, client.ExecAttachOptions{})
 	if err != nil {
-		return "", 0, fmt.Errorf("starting a command in container %s: %w", short(id), err)
+		return "", 0, fmt.Errorf("starting a command in container %s: %w", shortID(id), err)
 	}
 	defer stream.Close()
 	defer context.AfterFunc(ctx, func() { _ = stream.Conn.SetDeadline(time.Now()) })()
-	var end lastBytes
-	if _, err := stdcopy.StdCopy(&end, &end, stream.Reader); err != nil && !errors.Is(err, io.EOF) {
-		return "", 0, fmt.Errorf("reading from a command in container %s: %w", short(id), err)
+	var tail tailBuffer
+	if _, err := stdcopy.StdCopy(&tail, &tail, stream.Reader); err != nil && !errors.Is(err, io.EOF) {
+		return "", 0, fmt.Errorf("reading from a command in container %s: %w", shortID(id), err)
 	}
-	for { // the engine may learn of the end after the stream has ended
-		found, err := e.api().ExecInspect(ctx, made.ID, client.ExecInspectOptions{})
+	for { // the engine may record the exit after the stream has ended
+		found, err := e.api().ExecInspect(ctx, created.ID, client.ExecInspectOptions{})
 		if err != nil {
-			return "", 0, fmt.Errorf("reading how a command in container %s has ended: %w", short(id), err)
+			return "", 0, fmt.Errorf("reading the exit code of a command in container %s: %w", shortID(id), err)
 		}
 		if !found.Running {
-			return string(end), found.ExitCode, nil
+			return string(tail), found.ExitCode, nil
 		}
-		if !notify.Pause(ctx, stillRuns) {
+		if !notify.Pause(ctx, execPollInterval) {
 			return "", 0, ctx.Err()
 		}
 	}

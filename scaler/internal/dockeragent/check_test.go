@@ -28,18 +28,18 @@ func TestTheWordsOfAHealthCheck(t *testing.T) {
 		{[]string{"CMD-SHELL", "x"}, []string{"/bin/bash", "-ec"}, 0, "/bin/bash|-ec|x", 30 * time.Second},
 	} {
 		check := &container.HealthConfig{Test: c.test, Timeout: c.timeout}
-		got := commandOf(&container.Config{Shell: c.shell, Healthcheck: check})
-		if strings.Join(got.argv, "|") != c.want || got.within != c.within {
-			t.Errorf("%q: %q within %v", c.test, got.argv, got.within)
+		got := checkCommandOf(&container.Config{Shell: c.shell, Healthcheck: check})
+		if strings.Join(got.argv, "|") != c.want || got.timeout != c.within {
+			t.Errorf("%q: %q within %v", c.test, got.argv, got.timeout)
 		}
 	}
-	if got := commandOf(&container.Config{}); got.argv != nil {
+	if got := checkCommandOf(&container.Config{}); got.argv != nil {
 		t.Errorf("without a health check: %q", got.argv)
 	}
 	for asked, want := range map[time.Duration]time.Duration{
-		0: checkEarly, 3 * time.Second: 300 * time.Millisecond, time.Hour: 5 * time.Second,
+		0: minCheckInterval, 3 * time.Second: 300 * time.Millisecond, time.Hour: 5 * time.Second,
 	} {
-		if got := pauseAfter(asked, 5*time.Second); got != want {
+		if got := nextCheckDelay(asked, 5*time.Second); got != want {
 			t.Errorf("after %v it pauses %v, want %v", asked, got, want)
 		}
 	}

@@ -19,24 +19,24 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
-// firstCompose is the compose number of the first clone: far above those that compose gives itself.
-const firstCompose = 1000
+// composeNumberBase is added to a clone's Compose container number, to keep it far above those that Compose
+// assigns.
+const composeNumberBase = 1000
 
-// clone is a further container of a function, as one of the user's own is: image, environment, command, mounts, limits, networks,
-// capabilities. Left out is what two containers cannot share: its name, its address, its published ports, its host name.
-type clone struct {
-	options   client.ContainerCreateOptions
-	endpoints map[string]*network.EndpointSettings
-	further   []string // networks to connect after it was made: engines before API 1.44 take one at creation
+// containerSpec describes a container to create: a clone or the container of a run.
+type containerSpec struct {
+	options       client.ContainerCreateOptions
+	endpoints     map[string]*network.EndpointSettings
+	extraNetworks []string // connected after creation, which takes only one network before API 1.44
 }
 
-// unclonable says why a container can have no clones; empty: it can.
-func (f *facts) unclonable() string {
+// unclonableReason returns why a container cannot be cloned, or "" if it can.
+func (f *containerInfo) unclonableReason() string {
 	if strings.EqualFold(strings.TrimSpace(f.labels[function.AnnotationCloneSharedVolumes]), "true") {
 		return ""
 	}
 	for _, m := range f.inspected.Mounts {
-		if m.RW && (m.Type == mount.TypeBind || m.Type == mount.TypeVolume && !anonymous(m)) {
+		if m.RW && (m.Type == mount.TypeBind || m.Type == mount.TypeVolume && !isAnonymousVolume(m)) {
 			return fmt.Sprintf("it stays at the replicas its user started, for they would all write to %s; if they may, add to its labels: %s: \"true\"",
 				cmp.Or(m.Name, m.Source), function.AnnotationCloneSharedVolumes)
 		}
@@ -44,31 +44,34 @@ func (f *facts) unclonable() string {
 	return ""
 }
 
-// anonymous says of a volume that it has no name of its own. Such volumes are made for one container, and a clone gets its own.
-func anonymous(m container.MountPoint) bool {
+// isAnonymousVolume reports whether m is an unnamed volume. Such a volume belongs to one container, so a
+// clone gets its own.
+func isAnonymousVolume(m container.MountPoint) bool {
 	_, err := hex.DecodeString(m.Name)
 	return m.Type == mount.TypeVolume && err == nil && len(m.Name) == 64
 }
 
-// cloned says how to make a clone; name and number are its own.
-func (f *facts) cloned(name string, number int) *clone {
-	made := copied(f.inspected, name)
-	labels := made.options.Config.Labels
+// cloneSpec returns the spec for a clone of the container, with the given name and replica number.
+func (f *containerInfo) cloneSpec(name string, number int) *containerSpec {
+	spec := copySpec(f.inspected, name)
+	labels := spec.options.Config.Labels
 	labels[labelCloneOf], labels[labelNumber] = f.function, strconv.Itoa(number)
-	if f.project != "" { // compose leaves it alone; version 1 also shows it as one of the project's
+	if f.project != "" { // Compose ignores one-off containers; v1 still lists them under the project
 		labels[composeProject], labels[composeService] = f.project, f.labels[composeService]
-		labels[composeOneOff], labels[composeNumber] = "True", strconv.Itoa(firstCompose+number)
+		labels[composeOneOff], labels[composeNumber] = "True", strconv.Itoa(composeNumberBase+number)
 	}
-	labels[labelHash] = made.hash()
-	return made
+	labels[labelHash] = spec.settingsHash()
+	return spec
 }
 
-// copied is a container as another one is, with a name of its own. It has the other's labels but for those of compose.
-func copied(c *container.InspectResponse, name string) *clone {
+// copySpec returns a spec with c's image, environment, command, mounts, limits, networks, capabilities and
+// labels. It omits Compose's labels and what two containers cannot share: name, address, published ports and
+// host name.
+func copySpec(c *container.InspectResponse, name string) *containerSpec {
 	config, host := *c.Config, *c.HostConfig
-	config.Image = c.Image                   // by id: the name may stand for another image by now
-	ownName := "HOSTNAME=" + config.Hostname // Podman's
-	config.Env = slices.DeleteFunc(slices.Clone(config.Env), func(line string) bool { return line == ownName })
+	config.Image = c.Image                       // by ID, because the tag may have moved
+	hostnameEnv := "HOSTNAME=" + config.Hostname // set by Podman
+	config.Env = slices.DeleteFunc(slices.Clone(config.Env), func(line string) bool { return line == hostnameEnv })
 	config.Hostname, config.Domainname = "", ""
 	config.Labels = map[string]string{}
 	for key, value := range c.Config.Labels {
@@ -78,14 +81,14 @@ func copied(c *container.InspectResponse, name string) *clone {
 	}
 	host.PortBindings, host.PublishAllPorts, host.ContainerIDFile = nil, false, ""
 	host.AutoRemove, host.RestartPolicy = false, container.RestartPolicy{Name: container.RestartPolicyDisabled}
-	if host.NanoCPUs > 0 { // Podman tells the same limit twice, and takes it once
+	if host.NanoCPUs > 0 { // Podman reports the limit in both forms, but accepts only one
 		host.CPUPeriod, host.CPUQuota = 0, 0
 	}
-	// Version 1 of compose writes anonymous volumes as binds after a recreate, and Podman always.
+	// Podman reports anonymous volumes as binds, and so does Compose v1 after a recreate.
 	config.Volumes = maps.Clone(config.Volumes)
 	host.Binds = slices.DeleteFunc(slices.Clone(host.Binds), func(bind string) bool {
 		for _, m := range c.Mounts {
-			if anonymous(m) && strings.HasPrefix(bind, m.Name+":") {
+			if isAnonymousVolume(m) && strings.HasPrefix(bind, m.Name+":") {
 				if config.Volumes == nil {
 					config.Volumes = map[string]struct{}{}
 				}
@@ -96,54 +99,55 @@ func copied(c *container.InspectResponse, name string) *clone {
 		return false
 	})
 
-	// After a recreate compose gives the anonymous volume of the old container to the new one, by its name.
+	// After a recreate, Compose mounts the old container's anonymous volume in the new one by name.
 	host.Mounts = slices.Clone(host.Mounts)
 	for i := range host.Mounts {
-		if m := &host.Mounts[i]; anonymous(container.MountPoint{Type: m.Type, Name: m.Source}) {
+		if m := &host.Mounts[i]; isAnonymousVolume(container.MountPoint{Type: m.Type, Name: m.Source}) {
 			m.Source = ""
 		}
 	}
 
-	made := &clone{endpoints: map[string]*network.EndpointSettings{}}
-	id := short(c.ID)
-	for on, endpoint := range c.NetworkSettings.Networks {
+	spec := &containerSpec{endpoints: map[string]*network.EndpointSettings{}}
+	id := shortID(c.ID)
+	for networkName, endpoint := range c.NetworkSettings.Networks {
 		settings := &network.EndpointSettings{Links: endpoint.Links, DriverOpts: endpoint.DriverOpts, GwPriority: endpoint.GwPriority}
 		for _, alias := range endpoint.Aliases {
-			// At its first start the engine gives a container some names of its own as aliases. Compose gives it that of its service.
+			// On first start, the engine adds aliases that are specific to the container. Drop them, but keep
+			// the service name that Compose adds.
 			own := alias == id || alias == strings.TrimPrefix(c.Name, "/") || alias == c.Config.Hostname
 			if (!own || alias == c.Config.Labels[composeService]) && !slices.Contains(settings.Aliases, alias) {
 				settings.Aliases = append(settings.Aliases, alias)
 			}
 		}
-		made.endpoints[on] = settings
+		spec.endpoints[networkName] = settings
 	}
-	networks := slices.Sorted(maps.Keys(made.endpoints))
+	networks := slices.Sorted(maps.Keys(spec.endpoints))
 	main := string(host.NetworkMode)
-	if made.endpoints[main] == nil && len(networks) > 0 {
+	if spec.endpoints[main] == nil && len(networks) > 0 {
 		main = networks[0]
 	}
-	made.further = slices.DeleteFunc(networks, func(name string) bool { return name == main })
-	made.options = client.ContainerCreateOptions{Name: name, Config: &config, HostConfig: &host}
-	if endpoint := made.endpoints[main]; endpoint != nil && main != "bridge" && main != "default" {
-		made.options.NetworkingConfig = &network.NetworkingConfig{EndpointsConfig: map[string]*network.EndpointSettings{main: endpoint}}
+	spec.extraNetworks = slices.DeleteFunc(networks, func(name string) bool { return name == main })
+	spec.options = client.ContainerCreateOptions{Name: name, Config: &config, HostConfig: &host}
+	if endpoint := spec.endpoints[main]; endpoint != nil && main != "bridge" && main != "default" {
+		spec.options.NetworkingConfig = &network.NetworkingConfig{EndpointsConfig: map[string]*network.EndpointSettings{main: endpoint}}
 	}
-	return made
+	return spec
 }
 
-// hash tells settings apart, not the clones made from the same ones.
-func (c *clone) hash() string {
+// settingsHash returns a hash that is equal for all clones made from the same settings.
+func (c *containerSpec) settingsHash() string {
 	config := *c.options.Config
 	config.Labels = maps.Clone(config.Labels)
 	for _, own := range []string{labelHash, labelNumber, composeNumber} {
 		delete(config.Labels, own)
 	}
-	if slices.Contains(config.Env, "container=podman") { // it adds a home once a container has run
+	if slices.Contains(config.Env, "container=podman") { // Podman adds HOME once a container has run
 		config.Env = slices.DeleteFunc(slices.Clone(config.Env), func(line string) bool {
 			return strings.HasPrefix(line, "HOME=")
 		})
 	}
 	text, err := json.Marshal([]any{config, c.options.HostConfig, c.endpoints})
-	if err != nil { // plain values: cannot be
+	if err != nil { // cannot happen with these types
 		return "unknown"
 	}
 	sum := sha256.Sum256(text)

@@ -11,13 +11,14 @@ import (
 	"github.com/slimfaas/slimfaas/shared/job"
 )
 
-// dependent is a Compose service that has depends_on and is neither a function nor a job.
+// dependent is a Compose service that has depends_on and is neither a function nor a job. It is tracked only
+// to warn that a function it depends on may sleep.
 type dependent struct {
 	project, service string
-	dependsOn        []string // names of services
+	dependsOn        []string // service names
 }
 
-// readDependent reads a container's labels. ok is false if the container is no dependent.
+// readDependent reads a container's labels. ok is false if the container is not a dependent.
 func readDependent(image string, labels map[string]string) (found dependent, ok bool) {
 	if labels[composeDepends] == "" || labels[composeOneOff] == "True" ||
 		isFunction(labels) || job.Annotated(labels) || function.IsSlimFaasImage(image) {
@@ -31,11 +32,12 @@ func readDependent(image string, labels map[string]string) (found dependent, ok 
 	return found, true
 }
 
-// listDependents replaces the known dependents with those that the engine lists. A failure only costs a warning.
+// listDependents replaces the known dependents with those that the engine lists. If that fails, only the
+// warnings about them are affected.
 func (d *Driver) listDependents(ctx context.Context) {
-	list, err := d.engine.labelled(ctx, composeDepends)
+	list, err := d.engine.listByLabels(ctx, composeDepends)
 	if err != nil {
-		d.o.Log.Debug("services with depends_on not listed", "err", err)
+		d.opts.Log.Debug("services with depends_on not listed", "err", err)
 		return
 	}
 	d.mu.Lock()
@@ -48,7 +50,7 @@ func (d *Driver) listDependents(ctx context.Context) {
 	}
 }
 
-// trackDependent follows the creation and removal of dependents between two listings. The lock is held.
+// trackDependent follows the creation and removal of dependents between two listings. The caller holds d.mu.
 func (d *Driver) trackDependent(e *events.Message) {
 	found, ok := readDependent(e.Actor.Attributes["image"], e.Actor.Attributes)
 	switch {
@@ -61,26 +63,27 @@ func (d *Driver) trackDependent(e *events.Message) {
 	}
 	for _, w := range d.workloads {
 		if w.project == found.project {
-			d.publish(w)
+			d.publishWorkload(w)
 		}
 	}
 }
 
-// dependentWarnings names the services that lose a function whenever it sleeps. The lock is held.
+// dependentWarnings returns a warning for each service that depends on w and would break while it sleeps. The
+// caller holds d.mu.
 func (d *Driver) dependentWarnings(w *workload) (all []string) {
-	first := w.original()
-	if first == nil {
+	primary := w.primaryContainer()
+	if primary == nil {
 		return nil
 	}
-	for _, one := range d.dependents {
-		if one.project == w.project && slices.Contains(one.dependsOn, first.labels[composeService]) {
-			all = append(all, function.DependentServiceWarning(one.service))
+	for _, dep := range d.dependents {
+		if dep.project == w.project && slices.Contains(dep.dependsOn, primary.labels[composeService]) {
+			all = append(all, function.DependentServiceWarning(dep.service))
 		}
 	}
 	if len(all) == 0 {
 		return nil
 	}
-	spec, _ := function.Parse(w.name, first.labels)
+	spec, _ := function.Parse(w.name, primary.labels)
 	if spec.ReplicasMin > 0 {
 		return nil
 	}

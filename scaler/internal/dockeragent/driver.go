@@ -1,7 +1,14 @@
-// Package dockeragent runs functions in containers. It is the only part of SlimFaas that reaches the Docker engine, and it offers
-// scalers the API that bin/local offers them on a laptop (ADR 33).
+// Package dockeragent implements the Docker agent, the server behind `scaler docker-driver`. It runs
+// functions and jobs in containers, and is the only part of SlimFaas that talks to the engine (Docker or
+// Podman). Scalers use it through the same API as the local supervisor, bin/local (ADR 33).
 //
-// Package plan decides; this package reads the engine, carries out, and tells whoever watches.
+// A function's originals are the containers that its user created. The agent starts and stops them, but never
+// creates or removes them. The first original is the primary, whose labels configure the function. For more
+// replicas, the agent creates clones of the primary. The ledger is the state that the agent publishes to
+// scalers.
+//
+// Package plan decides what to do with a function's containers. This package observes the engine, executes
+// the decisions and publishes the result.
 package dockeragent
 
 import (
@@ -26,93 +33,100 @@ import (
 
 const (
 	defaultNamespace = "default"
-	// atOnce bounds the requests that change something on the engine at one time. More make none of them faster.
-	atOnce = 16
+	// maxConcurrentRequests limits concurrent mutating requests to the engine, which gets no faster with
+	// more.
+	maxConcurrentRequests = 16
 )
 
-// Options of a Driver. Only Log is required.
+// Options configures a Driver. Only Log is required.
 type Options struct {
-	Host      string             // of the engine, as in DOCKER_HOST; empty: that variable, else the usual socket
-	Namespace string             // functions whose label SlimFaas/Namespace says so; empty: default
-	Networks  []string           // the edges are on them too, the best first; empty: those of the container this runs in, else all
-	StateDir  string             // where the names of what the user stopped are kept; empty: nowhere
-	Jobs      job.Configurations // those that no container describes
-	Log       *slog.Logger
+	// Host is the engine's address, as in DOCKER_HOST. It defaults to that variable, and then to the standard socket.
+	Host string
+	// Namespace selects containers by their SlimFaas/Namespace label. It defaults to "default".
+	Namespace string
+	// Networks are those that the edges are on, in order of preference. The default is the networks of the agent's
+	// own container, or all networks outside a container.
+	Networks []string
+	// StateDir holds the socket and the state files. If it is empty, no state is saved.
+	StateDir string
+	// Jobs are the configured jobs, in addition to those defined by containers.
+	Jobs job.Configurations
+	Log  *slog.Logger
 }
 
 // Driver runs the functions of one engine. It implements localapi.Backend.
 type Driver struct {
-	o        Options
-	engine   *engine
-	ledger   *ledger.Functions // written only under mu
-	runs     *runs
-	networks []string      // nil: all are reached
-	project  string        // of compose, that this program runs in; empty: none
-	self     string        // the id of the container that this program runs in; empty: none
-	first    chan struct{} // closed once everything was looked at
-	work     sync.WaitGroup
-	slots    chan struct{} // requests under way that change something
-	checks   chan struct{} // health checks that run
+	opts         Options
+	engine       *engine
+	ledger       *ledger.Functions // written only under mu
+	runs         *runManager
+	networks     []string      // networks shared with the edges; nil means all
+	project      string        // the agent's own Compose project, if any
+	selfID       string        // ID of the agent's own container, if any
+	initialSync  chan struct{} // closed after the first full sync
+	work         sync.WaitGroup
+	requestSlots chan struct{} // semaphore for mutating engine requests
+	checkSlots   chan struct{} // semaphore for health checks
 
-	mu         sync.Mutex // guards what follows; never held while waiting
-	root       context.Context
-	synced     bool // everything was looked at once
-	away       bool // the engine does not answer: nothing is asked of it
-	stopping   bool
-	stops      stops
-	workloads  map[key]*workload
-	by         map[string]*workload // by container
-	names      map[string]*workload // the one that counts of each name
-	looks      map[string]*look
-	dependents map[string]dependent  // by container
-	causes     map[string]plan.Cause // who ended containers, as remembered from the last run
-	saved      map[string]plan.Cause
-	lives      map[string]time.Time // of servers, by container: the beginning of the life that was saved last
+	mu              sync.Mutex // guards the fields below; never held while blocking
+	rootCtx         context.Context
+	synced          bool // the first full sync is complete
+	disconnected    bool // the engine is unreachable, so no actions are started
+	stopping        bool
+	stops           stopHistory
+	workloads       map[workloadKey]*workload
+	byContainer     map[string]*workload // by container ID
+	byName          map[string]*workload // the active workload for each function name
+	refreshLocks    map[string]*refreshLock
+	dependents      map[string]dependent  // by container ID
+	restoredCauses  map[string]plan.Cause // exit causes loaded from the state file, by container ID
+	savedCauses     map[string]plan.Cause
+	savedStartTimes map[string]time.Time // start times of servers in the state file, by container ID
 }
 
-// key of a workload: two projects may use one name.
-type key struct{ project, name string }
+// workloadKey identifies a workload. Two Compose projects may use the same function name.
+type workloadKey struct{ project, name string }
 
-// workload is one function: the containers, and what is to become of the containers.
+// workload holds one function's containers and the plan for them.
 type workload struct {
-	key
-	plan     plan.Function
-	facts    map[string]*facts
-	ready    map[string]*readiness
-	timer    *time.Timer
-	reported string // problems and warnings last logged
+	workloadKey
+	plan       plan.Function
+	containers map[string]*containerInfo
+	readiness  map[string]*readiness
+	timer      *time.Timer
+	reported   string // problems and warnings last logged
 }
 
-// New makes a driver; Run does the work.
+// New returns a Driver. It does not contact the engine until Run or Serve is called.
 func New(o Options) (*Driver, error) {
 	o.Namespace = cmp.Or(o.Namespace, defaultNamespace)
-	engine, err := connect(o.Host)
+	engine, err := newEngine(o.Host)
 	if err != nil {
 		return nil, err
 	}
-	// Scalers remember revisions over a restart of this program, so no revision may be given twice.
+	// Scalers remember revisions across a restart of the agent, so a revision must never be reused.
 	lastRevision := uint64(time.Now().UnixMicro()) //nolint:gosec // positive until the year 294247
 	d := &Driver{
-		o: o, engine: engine, ledger: ledger.NewFunctions(o.Log, lastRevision), first: make(chan struct{}),
-		slots: make(chan struct{}, atOnce), checks: make(chan struct{}, checksAtOnce),
-		away:       true,
-		stops:      stops{},
-		dependents: map[string]dependent{},
-		workloads:  map[key]*workload{}, by: map[string]*workload{}, names: map[string]*workload{}, looks: map[string]*look{},
+		opts: o, engine: engine, ledger: ledger.NewFunctions(o.Log, lastRevision), initialSync: make(chan struct{}),
+		requestSlots: make(chan struct{}, maxConcurrentRequests), checkSlots: make(chan struct{}, maxConcurrentChecks),
+		disconnected: true,
+		stops:        stopHistory{},
+		dependents:   map[string]dependent{},
+		workloads:    map[workloadKey]*workload{}, byContainer: map[string]*workload{}, byName: map[string]*workload{}, refreshLocks: map[string]*refreshLock{},
 	}
-	d.runs = newRuns(o, engine, func() (string, []string) {
+	d.runs = newRunManager(o, engine, func() (string, []string) {
 		d.mu.Lock()
 		defer d.mu.Unlock()
 		return d.project, d.networks
 	})
-	d.runs.dependedOn = func(ctx context.Context, project, label string) []string {
+	d.runs.functionDependencies = func(ctx context.Context, project, label string) []string {
 		select {
-		case <-d.first: // before, no function is known
+		case <-d.initialSync: // no function is known before the first sync
 		case <-ctx.Done():
 		}
 		d.mu.Lock()
 		defer d.mu.Unlock()
-		return d.dependedOn(project, label)
+		return d.functionDependencies(project, label)
 	}
 	return d, nil
 }
@@ -121,18 +135,18 @@ func New(o Options) (*Driver, error) {
 func (d *Driver) Scale(s wire.LocalScale) (wire.LocalScaled, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	w, err := d.find(s.Function)
+	w, err := d.findScalable(s.Function)
 	before := d.ledger.Scaled(s.Function)
 	if err != nil {
 		return before, fmt.Errorf("scaling %q: %w", s.Function, err)
 	}
 	change, err := d.ledger.AdmitScale(s)
 	if change {
-		d.o.Log.Info("a function is scaled",
+		d.opts.Log.Info("scaling function",
 			"fn", s.Function, "from", before.Wanted, "to", s.Replicas, "epoch", s.Epoch)
 		w.plan.Scale(time.Now(), s.Replicas, s.Victims)
 		if s.End {
-			w.plan.End()
+			w.plan.ForceStop()
 		}
 		d.reconcile(w)
 	}
@@ -143,7 +157,7 @@ func (d *Driver) Scale(s wire.LocalScale) (wire.LocalScaled, error) {
 func (d *Driver) Wake(s wire.LocalWake) (wire.LocalScaled, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	w, err := d.find(s.Function)
+	w, err := d.findScalable(s.Function)
 	before := d.ledger.Scaled(s.Function)
 	if err != nil {
 		return before, fmt.Errorf("waking %q: %w", s.Function, err)
@@ -151,8 +165,8 @@ func (d *Driver) Wake(s wire.LocalWake) (wire.LocalScaled, error) {
 	if sleeps, err := d.ledger.AdmitWake(s); !sleeps {
 		return before, err
 	}
-	n := w.atStart()
-	d.o.Log.Info("a function is woken", "fn", s.Function, "to", n)
+	n := w.replicasAtStart()
+	d.opts.Log.Info("waking function", "fn", s.Function, "to", n)
 	w.plan.Scale(time.Now(), n, nil)
 	d.reconcile(w)
 	after := d.ledger.Scaled(s.Function)
@@ -166,15 +180,15 @@ func (d *Driver) Wake(s wire.LocalWake) (wire.LocalScaled, error) {
 	return after, fmt.Errorf("waking %s: %w: %s", s.Function, localapi.ErrInvalid, why)
 }
 
-// find is the workload that may be changed. The lock is held.
-func (d *Driver) find(name string) (*workload, error) {
-	w := d.names[name]
+// findScalable returns the named workload, and an error if it cannot be scaled now. The caller holds d.mu.
+func (d *Driver) findScalable(name string) (*workload, error) {
+	w := d.byName[name]
 	switch {
 	case w == nil || w.plan.Orphaned():
 		return nil, localapi.ErrUnknown
 	case d.stopping:
 		return w, localapi.ErrStopping
-	case d.away:
+	case d.disconnected:
 		return w, fmt.Errorf("%w: the Docker engine does not answer", localapi.ErrStopping)
 	}
 	if problems := w.problems(); len(problems) > 0 {
@@ -183,81 +197,82 @@ func (d *Driver) find(name string) (*workload, error) {
 	return w, nil
 }
 
-// atStart is how many replicas the function has when it wakes.
-func (w *workload) atStart() int {
+// replicasAtStart returns how many replicas the function gets when it wakes.
+func (w *workload) replicasAtStart() int {
 	spec, _ := function.Parse(w.name, w.annotations())
 	return max(1, spec.ReplicasAtStart, spec.ReplicasMin)
 }
 
-// reconcile carries out what follows from a change of a workload, and tells of it. The lock is held.
+// reconcile starts the actions that w's plan calls for, schedules the next pass, and publishes w. The caller
+// holds d.mu.
 func (d *Driver) reconcile(w *workload) {
 	if w.timer != nil {
 		w.timer.Stop()
 	}
 	if w.plan.Empty() {
-		d.forget(w)
+		d.removeWorkload(w)
 		return
 	}
 	w.plan.Podman = d.engine.podman.Load()
-	if first := w.original(); first != nil {
-		w.plan.Pauses = first.pauses()
-		w.plan.Unclonable = first.unclonable()
-		w.plan.Hash = first.cloned("", 0).options.Config.Labels[labelHash]
+	if primary := w.primaryContainer(); primary != nil {
+		w.plan.Pauses = primary.sleepsPaused()
+		w.plan.UnclonableReason = primary.unclonableReason()
+		w.plan.Hash = primary.cloneSpec("", 0).options.Config.Labels[labelHash]
 	}
-	if !d.away && !d.stopping && d.synced && d.names[w.name] == w && len(w.problems()) == 0 {
+	if !d.disconnected && !d.stopping && d.synced && d.byName[w.name] == w && len(w.problems()) == 0 {
 		actions, next := w.plan.Act(time.Now())
 		for _, a := range actions {
-			d.do(w, a)
+			d.startAction(w, a)
 		}
 		if !next.IsZero() {
 			w.timer = time.AfterFunc(time.Until(next), func() {
 				d.mu.Lock()
 				defer d.mu.Unlock()
-				if d.workloads[w.key] == w {
+				if d.workloads[w.workloadKey] == w {
 					d.reconcile(w)
 				}
 			})
 		}
 	}
-	d.publish(w)
+	d.publishWorkload(w)
 }
 
-// do carries out one action beside everything else. The lock is held.
-func (d *Driver) do(w *workload, a plan.Action) {
-	var made *clone
-	target := w.facts[a.ID]
+// startAction executes an action in the background, and reconciles w when it is done. The caller holds d.mu.
+func (d *Driver) startAction(w *workload, a plan.Action) {
+	var spec *containerSpec
+	target := w.containers[a.ID]
 	if a.Kind == plan.Clone {
-		first := w.original()
-		if first == nil {
+		primary := w.primaryContainer()
+		if primary == nil {
 			w.plan.Done(time.Now(), a, "there is no container to make it from")
 			return
 		}
-		made = first.cloned(w.plan.CloneName(a.Number), a.Number)
+		spec = primary.cloneSpec(w.plan.CloneName(a.Number), a.Number)
 	}
-	ctx := d.root
+	ctx := d.rootCtx
 	d.work.Go(func() {
 		select {
-		case d.slots <- struct{}{}:
+		case d.requestSlots <- struct{}{}:
 		case <-ctx.Done():
 			return
 		}
 		began := time.Now()
-		id, err := d.act(ctx, a, target, made)
-		<-d.slots
+		id, err := d.executeAction(ctx, a, target, spec)
+		<-d.requestSlots
 		if ctx.Err() != nil {
 			return
 		}
-		log := d.o.Log.With("fn", w.name, "container", short(cmp.Or(id, a.ID)), "took", time.Since(began))
+		log := d.opts.Log.With("fn", w.name, "container", shortID(cmp.Or(id, a.ID)), "took", time.Since(began))
 		failure := ""
 		if err != nil {
 			failure = fmt.Sprintf("the engine would not %v it: %v", a.Kind, err)
-			log.Warn("an action failed", "action", a.Kind.String(), "err", err)
+			log.Warn("container action failed", "action", a.Kind.String(), "err", err)
 		} else {
-			log.Info("done", "action", a.Kind.String())
+			log.Info("container action completed", "action", a.Kind.String())
 		}
 		done := func() { w.plan.Done(time.Now(), a, failure) }
 		if id != "" {
-			d.look(ctx, id, false, done)
+			d.refreshContainer(ctx, id, false, done)
 			return
 		}
 		d.mu.Lock()
@@ -267,61 +282,62 @@ func (d *Driver) do(w *workload, a plan.Action) {
 	})
 }
 
-// act asks the engine for one thing and answers which container it was about.
-func (d *Driver) act(ctx context.Context, a plan.Action, target *facts, made *clone) (id string, err error) {
+// executeAction sends one action to the engine, and returns the ID of the affected container.
+func (d *Driver) executeAction(ctx context.Context, a plan.Action, target *containerInfo, spec *containerSpec) (id string, err error) {
 	if a.Kind == plan.Clone {
-		return d.engine.create(ctx, made)
+		return d.engine.createContainer(ctx, spec)
 	}
-	// The API names functions, and never a container; this is the last word on what may be touched.
+	// As a last safeguard, touch only containers of functions, and remove only clones.
 	if target == nil || !isFunction(target.labels) || a.Kind == plan.Remove && !target.plan.Clone {
-		return a.ID, errors.New("it is none of ours")
+		return a.ID, errors.New("the container is not managed by SlimFaas")
 	}
 	switch a.Kind {
 	case plan.Start:
-		return a.ID, d.engine.start(ctx, a.ID)
+		return a.ID, d.engine.startContainer(ctx, a.ID)
 	case plan.Stop:
-		return a.ID, d.engine.stop(ctx, a.ID, target.inspected.Config)
+		return a.ID, d.engine.stopContainer(ctx, a.ID, target.inspected.Config)
 	case plan.Kill:
-		return a.ID, d.engine.kill(ctx, a.ID)
+		return a.ID, d.engine.killContainer(ctx, a.ID)
 	case plan.Pause:
-		return a.ID, d.engine.pause(ctx, a.ID)
+		return a.ID, d.engine.pauseContainer(ctx, a.ID)
 	case plan.Unpause:
-		return a.ID, d.engine.unpause(ctx, a.ID)
+		return a.ID, d.engine.unpauseContainer(ctx, a.ID)
 	case plan.Remove:
-		return a.ID, d.engine.remove(ctx, a.ID)
+		return a.ID, d.engine.removeContainer(ctx, a.ID)
 	case plan.Clone:
 	}
 	return a.ID, errors.New("no such action")
 }
 
-// original is the first of the user's own containers; its labels are the function's. nil: there is none.
-func (w *workload) original() *facts {
-	var first *facts
-	for _, f := range w.facts {
+// primaryContainer returns the first of the user's containers, whose labels configure the function, or nil.
+func (w *workload) primaryContainer() *containerInfo {
+	var primary *containerInfo
+	for _, f := range w.containers {
 		if f.plan.Clone || f.plan.Status == plan.Removing {
 			continue
 		}
-		if first == nil || precedes(f, first) {
-			first = f
+		if primary == nil || precedes(f, primary) {
+			primary = f
 		}
 	}
-	return first
+	return primary
 }
 
-func precedes(a, b *facts) bool {
+// precedes reports whether a is a better primary container than b.
+func precedes(a, b *containerInfo) bool {
 	if a.plan.Replacing != b.plan.Replacing {
 		return !a.plan.Replacing
 	}
 	if a.plan.Number != b.plan.Number {
 		return a.plan.Number < b.plan.Number
 	}
-	return a.created.After(b.created) // the newer of one place
+	return a.created.After(b.created) // of two with the same number, prefer the newer
 }
 
 func (w *workload) annotations() map[string]string {
 	annotations := map[string]string{}
-	if first := w.original(); first != nil {
-		for name, value := range first.labels {
+	if primary := w.primaryContainer(); primary != nil {
+		for name, value := range primary.labels {
 			if strings.HasPrefix(strings.ToLower(name), "slimfaas/") {
 				annotations[name] = value
 			}
@@ -331,31 +347,31 @@ func (w *workload) annotations() map[string]string {
 	return annotations
 }
 
-// dependencies adds what compose says a function depends on, where its user wrote no SlimFaas/DependsOn: those services that are functions
-// themselves. The others run anyway. The lock is held.
-func (d *Driver) dependencies(w *workload, annotations map[string]string) {
+// addComposeDependencies derives SlimFaas/DependsOn from Compose's depends_on, unless the user has set it.
+// Services that are not functions are omitted, because they always run. The caller holds d.mu.
+func (d *Driver) addComposeDependencies(w *workload, annotations map[string]string) {
 	for name := range annotations {
 		if strings.EqualFold(name, function.AnnotationDependsOn) {
 			return
 		}
 	}
-	first := w.original()
-	if first == nil {
+	primary := w.primaryContainer()
+	if primary == nil {
 		return
 	}
-	names := slices.DeleteFunc(d.dependedOn(w.project, first.labels[composeDepends]), func(name string) bool { return name == w.name })
+	names := slices.DeleteFunc(d.functionDependencies(w.project, primary.labels[composeDepends]), func(name string) bool { return name == w.name })
 	if len(names) > 0 {
 		annotations[function.AnnotationDependsOn] = strings.Join(names, ",")
 	}
 }
 
-// dependedOn are the functions of a compose project among those services that a container depends on, as compose has written them into its
-// label. The lock is held.
-func (d *Driver) dependedOn(project, label string) (names []string) {
+// functionDependencies returns the functions of a Compose project that the value of a depends_on label names.
+// The caller holds d.mu.
+func (d *Driver) functionDependencies(project, label string) (names []string) {
 	for entry := range strings.SplitSeq(label, ",") {
 		service, _, _ := strings.Cut(entry, ":")
 		for _, other := range d.workloads {
-			if on := other.original(); service != "" && on != nil && other.project == project && on.labels[composeService] == service {
+			if primary := other.primaryContainer(); service != "" && primary != nil && other.project == project && primary.labels[composeService] == service {
 				names = append(names, other.name)
 			}
 		}
@@ -364,65 +380,65 @@ func (d *Driver) dependedOn(project, label string) (names []string) {
 	return names
 }
 
-// siblings tells the functions and jobs of a compose project anew: a function has come or gone, and others may depend on it. The lock is
-// held.
-func (d *Driver) siblings(w *workload) {
+// republishProject publishes the other functions and the jobs of w's Compose project again after w was added
+// or removed, because they may depend on it. The caller holds d.mu.
+func (d *Driver) republishProject(w *workload) {
 	if w.project == "" || !d.synced {
 		return
 	}
 	for _, other := range d.workloads {
 		if other != w && other.project == w.project {
-			d.publish(other)
+			d.publishWorkload(other)
 		}
 	}
-	d.runs.functions.Send()
+	d.runs.functionsChanged.Send()
 }
 
 func (w *workload) problems() []string {
-	if first := w.original(); first != nil {
-		return first.problems
+	if primary := w.primaryContainer(); primary != nil {
+		return primary.problems
 	}
 	return nil
 }
 
-// forget ends a workload without containers. The lock is held.
-func (d *Driver) forget(w *workload) {
-	delete(d.workloads, w.key)
-	d.siblings(w)
-	if d.names[w.name] != w {
+// removeWorkload deletes a workload that has no containers left. The caller holds d.mu.
+func (d *Driver) removeWorkload(w *workload) {
+	delete(d.workloads, w.workloadKey)
+	d.republishProject(w)
+	if d.byName[w.name] != w {
 		return
 	}
 	d.ledger.Delete(w.name)
-	delete(d.names, w.name)
-	d.elect(w.name)
+	delete(d.byName, w.name)
+	d.resolveNameConflict(w.name)
 }
 
-// elect finds the workload that counts for a name: this program's own project's, else the one whose container is the oldest. One that
-// counts already goes on. The lock is held.
-func (d *Driver) elect(name string) {
-	if d.names[name] != nil {
+// resolveNameConflict chooses the active workload for a function name, unless there already is one. It
+// prefers the agent's own Compose project, and then the oldest container. The caller holds d.mu.
+func (d *Driver) resolveNameConflict(name string) {
+	if d.byName[name] != nil {
 		return
 	}
-	rivals := slices.DeleteFunc(slices.Collect(maps.Values(d.workloads)), func(w *workload) bool { return w.name != name })
-	if len(rivals) == 0 {
+	candidates := slices.DeleteFunc(slices.Collect(maps.Values(d.workloads)), func(w *workload) bool { return w.name != name })
+	if len(candidates) == 0 {
 		return
 	}
-	winner := slices.MinFunc(rivals, func(a, b *workload) int {
+	winner := slices.MinFunc(candidates, func(a, b *workload) int {
 		if mine := a.project == d.project; mine != (b.project == d.project) {
 			if mine {
 				return -1
 			}
 			return 1
 		}
-		return a.since().Compare(b.since())
+		return a.oldestCreationTime().Compare(b.oldestCreationTime())
 	})
-	d.names[name] = winner
+	d.byName[name] = winner
 	d.reconcile(winner)
 }
 
-func (w *workload) since() time.Time {
+func (w *workload) oldestCreationTime() time.Time {
 	oldest := time.Now()
-	for _, f := range w.facts {
+	for _, f := range w.containers {
 		if f.created.Before(oldest) {
 			oldest = f.created
 		}

@@ -46,7 +46,7 @@ func ready(n int) func(orchestrator.Workload) bool {
 
 func (g *ground) inspect(id string) *container.InspectResponse {
 	g.t.Helper()
-	found, err := g.engine.inspect(g.t.Context(), id)
+	found, err := g.engine.inspectContainer(g.t.Context(), id)
 	if err != nil || found == nil {
 		g.t.Fatalf("container %s: %v", id, err)
 	}
@@ -217,13 +217,15 @@ func TestClonesAreFaithful(t *testing.T) {
 		h.PortBindings = network.PortMap{port: {{HostIP: netip.MustParseAddr("127.0.0.1"), HostPort: "0"}}}
 	})
 	t.Cleanup(func() {
-		_ = g.engine.remove(context.Background(), id)
+		_ = g.engine.removeContainer(context.Background(), id)
 		if _, err := g.engine.api().VolumeRemove(context.Background(), inherited,
 			client.VolumeRemoveOptions{}); err != nil {
 			t.Error(err)
 		}
 	})
-	hash := func() string { return read(g.inspect(id), nil).cloned("", 0).options.Config.Labels[labelHash] }
+	hash := func() string {
+		return newContainerInfo(g.inspect(id), nil).cloneSpec("", 0).options.Config.Labels[labelHash]
+	}
 	created := hash()
 	g.drive()
 	scaler, _ := g.scaler()

@@ -7,42 +7,46 @@ import (
 	"github.com/slimfaas/slimfaas/shared/ledger"
 )
 
-// endsFile has how runs have ended whose containers were removed when SlimFaas was stopped. The queue may not have heard of it, and would let
-// them begin again.
-const endsFile = "ends.json"
+// resultsFileName is the file with the results of runs whose containers were removed at shutdown. The queue
+// may not have received those results yet, and would otherwise start the runs again.
+const resultsFileName = "ends.json"
 
-func (r *runs) ends() ledger.EndsFile { return ledger.EndsFile(filepath.Join(r.stateDir, endsFile)) }
-
-// keepEnds writes how runs have ended, and gives their names: their containers are needed no more.
-func (r *runs) keepEnds() (kept map[string]bool, err error) {
-	kept = map[string]bool{}
-	if r.stateDir == "" {
-		return kept, nil
-	}
-	ends := r.ledger.Ended()
-	if err := r.ends().Keep(ends); err != nil {
-		return nil, fmt.Errorf("writing how runs have ended: %w", err)
-	}
-	for _, end := range ends {
-		kept[end.Name] = true
-	}
-	return kept, nil
+func (r *runManager) resultsFile() ledger.EndsFile {
+	return ledger.EndsFile(filepath.Join(r.stateDir, resultsFileName))
 }
 
-// recall knows again what the last driver has kept. Scalers drop what the queue has heard of.
-func (r *runs) recall() {
+// saveResults writes the results of ended runs to disk. It returns the names of those runs, whose containers
+// can now be removed.
+func (r *runManager) saveResults() (saved map[string]bool, err error) {
+	saved = map[string]bool{}
+	if r.stateDir == "" {
+		return saved, nil
+	}
+	results := r.ledger.Ended()
+	if err := r.resultsFile().Keep(results); err != nil {
+		return nil, fmt.Errorf("writing run results: %w", err)
+	}
+	for _, result := range results {
+		saved[result.Name] = true
+	}
+	return saved, nil
+}
+
+// restoreResults loads the results that the previous agent saved. Scalers drop the runs whose results the
+// queue has.
+func (r *runManager) restoreResults() {
 	if r.stateDir == "" {
 		return
 	}
-	ends, err := r.ends().Read()
+	results, err := r.resultsFile().Read()
 	if err != nil {
-		r.log.Warn("how runs have ended cannot be read; those of which the queue has not heard begin again", "err", err)
+		r.log.Warn("cannot read saved run results; runs whose result the queue lacks will start again", "err", err)
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, end := range ends {
-		if r.runs[end.Name] == nil {
-			r.adopt(end).known()
+	for _, result := range results {
+		if r.runs[result.Name] == nil {
+			r.adoptRun(result).signalFirstState()
 		}
 	}
 }

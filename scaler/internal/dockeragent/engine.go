@@ -22,43 +22,45 @@ import (
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
-// Bounds of requests to the engine.
+// Timeouts for requests to the engine.
 const (
-	askWithin   = 10 * time.Second
-	startWithin = time.Minute      // a start waits for volumes and networks
-	stopsWithin = time.Hour        // a container whose own setting says how long it may take
-	stopMargin  = 10 * time.Second // beyond the container's own grace
-	pullWithin  = 30 * time.Minute // a large image over a slow line
+	requestTimeout = 10 * time.Second
+	startTimeout   = time.Minute      // a start waits for volumes and networks
+	maxStopTimeout = time.Hour        // when the engine decides the grace period
+	stopMargin     = 10 * time.Second // added to a known grace period
+	pullTimeout    = 30 * time.Minute // allows for a large image on a slow link
 )
 
-// engine is the part of the Docker engine that the driver uses. It acts only on what the driver names, and the driver names only
-// containers with our labels.
+// engine wraps the calls to the Docker API that the agent makes. It does not check ownership: callers must
+// modify only containers with SlimFaas labels.
 type engine struct {
 	options []client.Opt
 	client  atomic.Pointer[client.Client]
-	podman  atomic.Bool // it is Podman, which answers as Docker does, with some differences
+	podman  atomic.Bool // the engine is Podman, whose Docker API differs in details
 }
 
-// connect makes a client of the engine that DOCKER_HOST names, or of the usual socket. Nothing is dialled yet.
-func connect(host string) (*engine, error) {
+// newEngine returns a client for the engine at host, which defaults to DOCKER_HOST and then to the standard
+// socket. It does not connect yet.
+func newEngine(host string) (*engine, error) {
 	e := &engine{options: []client.Opt{client.FromEnv}}
 	if host != "" {
 		e.options = append(e.options, client.WithHost(host))
 	}
-	if err := e.renew(); err != nil {
+	if err := e.resetClient(); err != nil {
 		return nil, err
 	}
 	return e, nil
 }
 
-// renew makes a new client. A client agrees on a version of the API only once, and the next engine may be older.
-func (e *engine) renew() error {
+// resetClient replaces the API client. A client negotiates the API version only once, and a restarted engine
+// may be older.
+func (e *engine) resetClient() error {
 	api, err := client.New(e.options...)
 	if err != nil {
 		return fmt.Errorf("making a client of the Docker engine: %w", err)
 	}
 	if old := e.client.Swap(api); old != nil {
-		_ = old.Close() // its requests go on
+		_ = old.Close() // requests in flight continue
 	}
 	return nil
 }
@@ -67,13 +69,13 @@ func (e *engine) api() *client.Client { return e.client.Load() }
 
 func (e *engine) close() { _ = e.api().Close() }
 
-// recognise finds out whether the engine is Podman.
-func (e *engine) recognise(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, askWithin)
+// detectPodman asks the engine for its version, and records whether it is Podman.
+func (e *engine) detectPodman(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	version, err := e.api().ServerVersion(ctx, client.ServerVersionOptions{})
 	if err != nil {
-		return errors.Join(fmt.Errorf("asking the engine for its version: %w", err), e.renew())
+		return errors.Join(fmt.Errorf("asking the engine for its version: %w", err), e.resetClient())
 	}
 	e.podman.Store(slices.ContainsFunc(version.Components, func(c system.ComponentVersion) bool {
 		return c.Name == "Podman Engine"
@@ -81,9 +83,9 @@ func (e *engine) recognise(ctx context.Context) error {
 	return nil
 }
 
-// labelled lists all containers with all of some labels, running or not.
-func (e *engine) labelled(ctx context.Context, labels ...string) ([]container.Summary, error) {
-	ctx, cancel := context.WithTimeout(ctx, askWithin)
+// listByLabels lists the containers, running or not, that have all the given labels.
+func (e *engine) listByLabels(ctx context.Context, labels ...string) ([]container.Summary, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	list, err := e.api().ContainerList(ctx, client.ContainerListOptions{
 		All: true, Filters: client.Filters{}.Add("label", labels...),
@@ -94,86 +96,87 @@ func (e *engine) labelled(ctx context.Context, labels ...string) ([]container.Su
 	return list.Items, nil
 }
 
-// inspect reads a container; nil: it does not exist.
-func (e *engine) inspect(ctx context.Context, id string) (*container.InspectResponse, error) {
-	ctx, cancel := context.WithTimeout(ctx, startWithin) // the engine answers only after a start that is under way
+// inspectContainer returns a container's details, or nil if it does not exist.
+func (e *engine) inspectContainer(ctx context.Context, id string) (*container.InspectResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, startTimeout) // the engine blocks while the container is starting
 	defer cancel()
 	found, err := e.api().ContainerInspect(ctx, id, client.ContainerInspectOptions{})
 	if errdefs.IsNotFound(err) {
 		return nil, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("inspecting container %s: %w", short(id), err)
+		return nil, fmt.Errorf("inspecting container %s: %w", shortID(id), err)
 	}
 	if e.podman.Load() {
-		asDocker(&found.Container)
+		normalizePodmanInspect(&found.Container)
 	}
 	return &found.Container, nil
 }
 
-// asDocker writes what Podman says of a container in Docker's words. Version 5 does so itself for the states.
-func asDocker(c *container.InspectResponse) {
+// normalizePodmanInspect rewrites Podman's values to Docker's. Podman 5 already does this for the states.
+func normalizePodmanInspect(c *container.InspectResponse) {
 	switch c.State.Status {
-	case "initialized": // an instant before it runs
+	case "initialized": // just before it runs
 		c.State.Status = container.StateCreated
 	case "stopping":
 		c.State.Status = container.StateRunning
-	case "stopped": // an instant before it is cleaned up
+	case "stopped": // just before it is cleaned up
 		c.State.Status = container.StateExited
 	}
-	if timeout := c.Config.StopTimeout; timeout != nil && *timeout == 0 { // where Docker's API has made it, and nothing was said
+	// Podman reports 0 for a container that was created through the Docker API without a stop timeout.
+	if timeout := c.Config.StopTimeout; timeout != nil && *timeout == 0 {
 		c.Config.StopTimeout = nil
 	}
 }
 
-func (e *engine) start(ctx context.Context, id string) error {
-	ctx, cancel := context.WithTimeout(ctx, startWithin)
+func (e *engine) startContainer(ctx context.Context, id string) error {
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	_, err := e.api().ContainerStart(ctx, id, client.ContainerStartOptions{})
 	return err
 }
 
-// stop ends a container. How long it may take is said only where its labels do: else the engine knows, by the container's own setting
-// (-1: for ever) or by its default-stop-timeout.
-func (e *engine) stop(ctx context.Context, id string, config *container.Config) error {
-	within, options := stopsWithin, client.ContainerStopOptions{}
-	if grace, said := labelledGrace(config); said {
-		seconds := int(grace / time.Second) // 0 is the engine's way of saying at once
-		within, options.Timeout = grace+stopMargin, &seconds
+// stopContainer stops a container. It passes a grace period only if a label sets one. Otherwise the engine
+// uses the container's own setting (-1 waits forever) or its default-stop-timeout.
+func (e *engine) stopContainer(ctx context.Context, id string, config *container.Config) error {
+	timeout, options := maxStopTimeout, client.ContainerStopOptions{}
+	if grace, ok := gracePeriodFromLabel(config); ok {
+		seconds := int(grace / time.Second) // 0 kills immediately
+		timeout, options.Timeout = grace+stopMargin, &seconds
 	} else if e.podman.Load() && config.StopTimeout == nil { // Podman would kill it at once
 		seconds := int(defaultGrace / time.Second)
 		options.Timeout = &seconds
 	}
-	ctx, cancel := context.WithTimeout(ctx, within)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	_, err := e.api().ContainerStop(ctx, id, options)
 	return err
 }
 
-func (e *engine) kill(ctx context.Context, id string) error {
-	ctx, cancel := context.WithTimeout(ctx, askWithin)
+func (e *engine) killContainer(ctx context.Context, id string) error {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	_, err := e.api().ContainerKill(ctx, id, client.ContainerKillOptions{Signal: "SIGKILL"})
 	return err
 }
 
-func (e *engine) pause(ctx context.Context, id string) error {
-	ctx, cancel := context.WithTimeout(ctx, askWithin)
+func (e *engine) pauseContainer(ctx context.Context, id string) error {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	_, err := e.api().ContainerPause(ctx, id, client.ContainerPauseOptions{})
 	return err
 }
 
-func (e *engine) unpause(ctx context.Context, id string) error {
-	ctx, cancel := context.WithTimeout(ctx, askWithin)
+func (e *engine) unpauseContainer(ctx context.Context, id string) error {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	_, err := e.api().ContainerUnpause(ctx, id, client.ContainerUnpauseOptions{})
 	return err
 }
 
-// remove removes a container of ours with its anonymous volumes, running or not.
-func (e *engine) remove(ctx context.Context, id string) error {
-	ctx, cancel := context.WithTimeout(ctx, askWithin)
+// removeContainer force-removes a container and its anonymous volumes. A missing container is not an error.
+func (e *engine) removeContainer(ctx context.Context, id string) error {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	_, err := e.api().ContainerRemove(ctx, id, client.ContainerRemoveOptions{Force: true, RemoveVolumes: true})
 	if errdefs.IsNotFound(err) {
@@ -182,28 +185,28 @@ func (e *engine) remove(ctx context.Context, id string) error {
 	return err
 }
 
-// create makes a clone and connects it to its networks; it does not start it. It goes on when ctx ends: the engine would, too, and nobody
-// would know of the clone.
-func (e *engine) create(ctx context.Context, c *clone) (string, error) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), startWithin)
+// createContainer creates a container and connects it to its networks, without starting it. It ignores the
+// cancellation of ctx, because the engine would still create the container, which would then be leaked.
+func (e *engine) createContainer(ctx context.Context, c *containerSpec) (string, error) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), startTimeout)
 	defer cancel()
-	made, err := e.api().ContainerCreate(ctx, c.options)
+	created, err := e.api().ContainerCreate(ctx, c.options)
 	if err != nil {
 		return "", err
 	}
-	for _, name := range c.further {
-		options := client.NetworkConnectOptions{Container: made.ID, EndpointConfig: c.endpoints[name]}
+	for _, name := range c.extraNetworks {
+		options := client.NetworkConnectOptions{Container: created.ID, EndpointConfig: c.endpoints[name]}
 		if _, err := e.api().NetworkConnect(ctx, name, options); err != nil {
-			return "", errors.Join(fmt.Errorf("connecting it to the network %s: %w", name, err), e.remove(ctx, made.ID))
+			return "", errors.Join(fmt.Errorf("connecting it to the network %s: %w", name, err), e.removeContainer(ctx, created.ID))
 		}
 	}
-	return made.ID, nil
+	return created.ID, nil
 }
 
-// events follows what happens to containers until ctx ends or the connection does; about tells which of them concern the
-// caller. The engine filters by kind: each of its health checks alone is three events. It is not asked for labels, for Podman
-// finds a label only with its value.
-func (e *engine) events(ctx context.Context, since time.Time) client.EventsResult {
+// subscribeEvents streams container and network events until ctx is done or the connection ends. It filters
+// by action, because each health check alone causes three events. It cannot filter by label, because Podman
+// matches labels only together with their values, so callers use isContainerEventWithLabel.
+func (e *engine) subscribeEvents(ctx context.Context, since time.Time) client.EventsResult {
 	filters := client.Filters{}
 	filters.Add("type", string(events.ContainerEventType), string(events.NetworkEventType)).Add("event",
 		string(events.ActionCreate), string(events.ActionStart), string(events.ActionKill), string(events.ActionDie), string(events.ActionStop),
@@ -213,21 +216,21 @@ func (e *engine) events(ctx context.Context, since time.Time) client.EventsResul
 	return e.api().Events(ctx, client.EventsListOptions{Filters: filters, Since: strconv.FormatInt(since.Unix(), 10)})
 }
 
-// Events of Podman alone. It tells of an end as "die", and wants to be asked for "died".
+// Podman-specific event filters. Podman reports an exit as "die", but its filter for that is "died".
 const (
 	podmanDied    = "died"
 	podmanCleanup = "cleanup"
 )
 
-// about says whether an event is about a container with a label.
-func about(e *events.Message, label string) bool {
+// isContainerEventWithLabel reports whether e concerns a container that has label.
+func isContainerEventWithLabel(e *events.Message, label string) bool {
 	_, labelled := e.Actor.Attributes[label]
 	return labelled && e.Type == events.ContainerEventType
 }
 
-// image reads an image that is on this machine; nil: it is not.
-func (e *engine) image(ctx context.Context, name string) (*image.InspectResponse, error) {
-	ctx, cancel := context.WithTimeout(ctx, askWithin)
+// inspectImage returns the details of a local image, or nil if it is not present.
+func (e *engine) inspectImage(ctx context.Context, name string) (*image.InspectResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	found, err := e.api().ImageInspect(ctx, name)
 	if errdefs.IsNotFound(err) {
@@ -239,9 +242,9 @@ func (e *engine) image(ctx context.Context, name string) (*image.InspectResponse
 	return &found.InspectResponse, nil
 }
 
-// pull gets an image from its registry, as somebody without an account there.
-func (e *engine) pull(ctx context.Context, name string) error {
-	ctx, cancel := context.WithTimeout(ctx, pullWithin)
+// pullImage pulls an image from its registry, without credentials.
+func (e *engine) pullImage(ctx context.Context, name string) error {
+	ctx, cancel := context.WithTimeout(ctx, pullTimeout)
 	defer cancel()
 	progress, err := e.api().ImagePull(ctx, name, client.ImagePullOptions{})
 	if err != nil {
@@ -250,49 +253,49 @@ func (e *engine) pull(ctx context.Context, name string) error {
 	return progress.Wait(ctx)
 }
 
-// output copies what a container has printed, and with follow what it prints until it ends.
-func (e *engine) output(ctx context.Context, w io.Writer, c *container.InspectResponse, what client.ContainerLogsOptions) error {
-	what.ShowStdout, what.ShowStderr = true, true
-	text, err := e.api().ContainerLogs(ctx, c.ID, what)
+// copyLogs copies a container's stdout and stderr to w.
+func (e *engine) copyLogs(ctx context.Context, w io.Writer, c *container.InspectResponse, options client.ContainerLogsOptions) error {
+	options.ShowStdout, options.ShowStderr = true, true
+	stream, err := e.api().ContainerLogs(ctx, c.ID, options)
 	if err != nil {
 		return err
 	}
-	defer text.Close()
+	defer stream.Close()
 	if c.Config.Tty {
-		_, err = io.Copy(w, text)
+		_, err = io.Copy(w, stream)
 	} else {
-		_, err = stdcopy.StdCopy(w, w, text)
+		_, err = stdcopy.StdCopy(w, w, stream)
 	}
 	return err
 }
 
-// lookAgain is how soon the output of a container is read on after one of its lives has ended.
-const lookAgain = 200 * time.Millisecond
+// logReopenDelay is the wait before a followed log is reopened after the container has exited.
+const logReopenDelay = 200 * time.Millisecond
 
-// lives copies the last lines of a container's output, and goes on with what it prints while more says so of it. The engine ends a log with
-// each life of a container.
-func (e *engine) lives(ctx context.Context, w io.Writer, name string, lines int, more func(*container.InspectResponse) bool) error {
-	what := client.ContainerLogsOptions{Tail: strconv.Itoa(lines)}
+// streamLogs copies the last lines of a container's output to w, and keeps following it while shouldFollow
+// returns true. The engine closes the log each time the container exits, so streamLogs reopens it.
+func (e *engine) streamLogs(ctx context.Context, w io.Writer, name string, lines int, shouldFollow func(*container.InspectResponse) bool) error {
+	options := client.ContainerLogsOptions{Tail: strconv.Itoa(lines)}
 	for {
-		found, err := e.inspect(ctx, name)
+		found, err := e.inspectContainer(ctx, name)
 		if err != nil {
 			return err
 		}
 		if found == nil {
 			return fmt.Errorf("reading the output of %q: %w", name, localapi.ErrUnknown)
 		}
-		what.Follow = more(found)
-		if err := e.output(ctx, w, found, what); err != nil {
+		options.Follow = shouldFollow(found)
+		if err := e.copyLogs(ctx, w, found, options); err != nil {
 			return fmt.Errorf("reading the output of %s: %w", name, err)
 		}
-		if !what.Follow {
+		if !options.Follow {
 			return nil
 		}
-		what.Tail, what.Since = "all", time.Now().Format(time.RFC3339Nano)
-		if !notify.Pause(ctx, lookAgain) {
+		options.Tail, options.Since = "all", time.Now().Format(time.RFC3339Nano)
+		if !notify.Pause(ctx, logReopenDelay) {
 			return ctx.Err()
 		}
 	}
 }
 
-func short(id string) string { return id[:min(len(id), 12)] }
+func shortID(id string) string { return id[:min(len(id), 12)] }

@@ -44,7 +44,7 @@ func newGround(t *testing.T) *ground {
 	if host == "" {
 		t.Skipf("no Docker engine: set %s", engineVariable)
 	}
-	e, err := connect(host)
+	e, err := newEngine(host)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -58,7 +58,7 @@ func newGround(t *testing.T) *ground {
 			t.Error(err)
 		}
 		for i := range left.Items {
-			if err := e.remove(context.Background(), left.Items[i].ID); err != nil {
+			if err := e.removeContainer(context.Background(), left.Items[i].ID); err != nil {
 				t.Error(err)
 			}
 		}
@@ -122,12 +122,12 @@ func (g *ground) scaler() (*agentclient.Driver, *orchestratortest.Relay) {
 }
 
 func TestConformance(t *testing.T) {
-	orchestratortest.Run(t, func(t *testing.T) orchestratortest.World {
+	orchestratortest.Run(t, func(t *testing.T) orchestratortest.Fixture {
 		g := newGround(t)
 		g.create("single", map[string]string{"SlimFaas/ReplicasMin": "0", "SlimFaas/ReplicasAtStart": "1"}, nil)
 		g.create("pair", map[string]string{"SlimFaas/ReplicasMin": "0", "SlimFaas/ReplicasAtStart": "2"}, nil)
 		g.drive()
 		scaler, relay := g.scaler()
-		return orchestratortest.World{Orchestrator: scaler, Single: "single", Pair: "pair", Interrupt: func() { relay.Cut(0) }}
+		return orchestratortest.Fixture{Orchestrator: scaler, Single: "single", Pair: "pair", Interrupt: func() { relay.Cut(0) }}
 	})
 }

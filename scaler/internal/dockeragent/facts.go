@@ -21,64 +21,66 @@ import (
 	"github.com/slimfaas/slimfaas/shared/typed"
 )
 
-// defaultGrace is how long the engine waits for a container to end by itself where nothing is written.
+// defaultGrace is the engine's default wait between the stop signal and the kill.
 const defaultGrace = 10 * time.Second
 
-// defaultInterval is how often the engine runs a health check that does not say.
-const defaultInterval = 30 * time.Second
+// defaultHealthInterval is the engine's default interval between health checks.
+const defaultHealthInterval = 30 * time.Second
 
-// health of a container in the engine's words.
-type health int
+// healthStatus is a container's health as the engine reports it.
+type healthStatus int
 
 const (
-	noCheck  health = iota // it has no health check: running is all the engine knows
-	checking               // no check has passed yet
+	noHealthCheck  healthStatus = iota // the engine knows only whether it is running
+	healthStarting                     // no check has passed yet
 	healthy
 	unhealthy
 )
 
-// facts are what the driver reads from one container.
-type facts struct {
+// containerInfo is what the agent derives from inspecting one container.
+type containerInfo struct {
 	plan      plan.Container
-	project   string // of compose; empty: started by hand
+	project   string // Compose project; empty if not started by Compose
 	function  string
 	namespace string
 	labels    map[string]string
 	created   time.Time
 
-	address string // on a network that edges are on too; empty: it does not run, or there is none
-	port    int    // where calls go; 0: none is known
-	health  health
-	// healthSaid is what its last check said, where it failed, and healthEvery how often the engine checks.
-	healthSaid  string
-	healthEvery time.Duration
-	// ask is how to find out that it is ready: what SlimFaas/Health says, else the URL in its health check, where that is at the function's
-	// port. Nil: only its health check can tell, which is command.
-	ask     *function.Health
-	command command
-	// asked: SlimFaas/Health says how, so the engine's health check does not make it ready.
-	asked bool
-	early bool // SlimFaas/ProbeEarly
-	stays bool // its health check follows no redirect
+	address string // on a network shared with the edges; empty if there is none, or it is not running
+	port    int    // receives the calls; 0 if unknown
+	health  healthStatus
+	// healthOutput is the last line of output of the latest health check, if that check failed.
+	healthOutput   string
+	healthInterval time.Duration
+	// probe detects readiness over the network. It comes from SlimFaas/Health, or else from a URL in the
+	// health check that uses the function's port. If it is nil, only healthCommand can detect readiness.
+	probe         *function.Health
+	healthCommand checkCommand
+	// probeFromLabel means that probe comes from SlimFaas/Health. The engine's health check then cannot make
+	// the container ready.
+	probeFromLabel bool
+	probeEarly     bool // SlimFaas/ProbeEarly
+	noRedirects    bool // the health check does not follow redirects
 
 	problems []string // why it cannot be a function
-	warnings []string // what is odd about it, with the line that ends it
+	warnings []string // likely misconfigurations, each with its fix
 
-	inspected *container.InspectResponse // what clones are made from
+	inspected *container.InspectResponse // the source for clones
 }
 
-// read makes facts of a container. networks are those that edges are on, in order of preference; nil: all are reached.
-func read(c *container.InspectResponse, networks []string) *facts {
+// newContainerInfo derives a containerInfo from c. networks are those that the edges are on, in order of
+// preference; nil means all.
+func newContainerInfo(c *container.InspectResponse, networks []string) *containerInfo {
 	labels := c.Config.Labels
 	name := strings.TrimPrefix(c.Name, "/")
-	f := &facts{
+	f := &containerInfo{
 		project: labels[composeProject], function: functionName(labels, name), namespace: cmp.Or(labels[labelNamespace], defaultNamespace),
-		labels: labels, created: moment(c.Created), inspected: c,
+		labels: labels, created: parseEngineTime(c.Created), inspected: c,
 	}
 	f.plan = plan.Container{
-		ID: c.ID, Name: name, Clone: labels[labelCloneOf] != "", Hash: labels[labelHash], Status: status(c.State),
-		Started: moment(c.State.StartedAt), Ended: moment(c.State.FinishedAt), ExitCode: c.State.ExitCode,
-		Replacing: labels[composeProject] != "" && replacing(name), Grace: grace(c.Config),
+		ID: c.ID, Name: name, Clone: labels[labelCloneOf] != "", Hash: labels[labelHash], Status: planStatus(c.State),
+		Started: parseEngineTime(c.State.StartedAt), Ended: parseEngineTime(c.State.FinishedAt), ExitCode: c.State.ExitCode,
+		Replacing: labels[composeProject] != "" && isBeingReplaced(name), Grace: gracePeriod(c.Config),
 	}
 	f.plan.Number, _ = strconv.Atoi(cmp.Or(labels[labelNumber], labels[composeNumber], "1"))
 	if policy := c.HostConfig.RestartPolicy; policy.IsAlways() || policy.IsUnlessStopped() {
@@ -87,13 +89,13 @@ func read(c *container.InspectResponse, networks []string) *facts {
 	f.choosePort()
 	f.readHealth()
 	f.findAddress(networks)
-	if c.HostConfig.AutoRemove && !f.pauses() {
+	if c.HostConfig.AutoRemove && !f.sleepsPaused() {
 		f.problems = append(f.problems, "the engine removes it when it stops, so it could never wake again; start it without --rm")
 	}
 	return f
 }
 
-func status(state *container.State) plan.Status {
+func planStatus(state *container.State) plan.Status {
 	switch state.Status {
 	case container.StateCreated:
 		return plan.Created
@@ -111,8 +113,8 @@ func status(state *container.State) plan.Status {
 	return plan.Removing
 }
 
-// moment reads a time of the engine, which writes year 1 for never.
-func moment(text string) time.Time {
+// parseEngineTime parses a timestamp. It returns the zero time for year 1, which the engine uses for "never".
+func parseEngineTime(text string) time.Time {
 	t, err := time.Parse(time.RFC3339Nano, text)
 	if err != nil || t.Year() <= 1 {
 		return time.Time{}
@@ -120,25 +122,27 @@ func moment(text string) time.Time {
 	return t
 }
 
-// labelledGrace is what SlimFaas/StopTimeoutSeconds says.
-func labelledGrace(c *container.Config) (grace time.Duration, said bool) {
+// gracePeriodFromLabel returns the value of SlimFaas/StopTimeoutSeconds, if it is set and valid.
+func gracePeriodFromLabel(c *container.Config) (grace time.Duration, found bool) {
 	seconds, ok := typed.WholeUnits(c.Labels[function.AnnotationStopTimeoutSeconds], time.Second)
 	return time.Duration(seconds) * time.Second, ok && seconds >= 0
 }
 
-// grace is how long a container may take to end, as far as that is known here.
-func grace(c *container.Config) time.Duration {
-	if labelled, said := labelledGrace(c); said {
+// gracePeriod returns how long a container may take to stop before it is killed, as far as its configuration
+// shows.
+func gracePeriod(c *container.Config) time.Duration {
+	if labelled, found := gracePeriodFromLabel(c); found {
 		return labelled
 	}
-	if c.StopTimeout != nil { // -1: it is never to be killed
+	if c.StopTimeout != nil { // -1 means that it is never killed
 		return time.Duration(max(*c.StopTimeout, 0)) * time.Second
 	}
 	return defaultGrace
 }
 
-// choosePort takes SlimFaas/Port, else the highest of the exposed and published TCP ports, as the .NET program does.
-func (f *facts) choosePort() {
+// choosePort uses SlimFaas/Port, or else the highest exposed or published TCP port, as SlimFaas for .NET
+// does.
+func (f *containerInfo) choosePort() {
 	bindings := f.inspected.HostConfig.PortBindings
 	var ports, published []int
 	for _, port := range slices.Concat(slices.Collect(maps.Keys(f.inspected.Config.ExposedPorts)), slices.Collect(maps.Keys(bindings))) {
@@ -151,26 +155,26 @@ func (f *facts) choosePort() {
 	}
 	slices.Sort(ports)
 	slices.Sort(published)
-	written, err := strconv.Atoi(strings.TrimSpace(f.labels[function.AnnotationPort]))
+	labelPort, err := strconv.Atoi(strings.TrimSpace(f.labels[function.AnnotationPort]))
 	switch {
-	case err == nil && written > 0 && written < 1<<16:
-		f.port = written
+	case err == nil && labelPort > 0 && labelPort < 1<<16:
+		f.port = labelPort
 	case len(ports) == 0:
-		f.warn(`it exposes no port, so nobody can call it; add to its service: expose: ["8080"]`)
+		f.addWarning(`it exposes no port, so nobody can call it; add to its service: expose: ["8080"]`)
 	default:
 		f.port = ports[len(ports)-1]
 		if len(ports) > 1 {
-			f.warn("it exposes the ports %s, and calls go to the highest; to choose, add to its labels: %s: %q",
-				join(ports), function.AnnotationPort, strconv.Itoa(ports[0]))
+			f.addWarning("it exposes the ports %s, and calls go to the highest; to choose, add to its labels: %s: %q",
+				joinPorts(ports), function.AnnotationPort, strconv.Itoa(ports[0]))
 		}
 	}
 	if len(published) > 0 && !f.plan.Clone {
-		f.warn("it publishes its port %s on the host, where nobody answers while it sleeps; call it through SlimFaas and remove ports: from its service",
-			join(published))
+		f.addWarning("it publishes its port %s on the host, where nobody answers while it sleeps; call it through SlimFaas and remove ports: from its service",
+			joinPorts(published))
 	}
 }
 
-func join(ports []int) string {
+func joinPorts(ports []int) string {
 	words := make([]string, 0, len(ports))
 	for _, port := range ports {
 		words = append(words, strconv.Itoa(port))
@@ -178,26 +182,26 @@ func join(ports []int) string {
 	return strings.Join(words, ", ")
 }
 
-// readHealth takes the engine's word, and from the check what an edge could ask before the engine's first check, which comes only after
-// its interval.
-func (f *facts) readHealth() {
+// readHealth reads the engine's health status. It also derives a probe from the health check, so that
+// readiness can be detected before the engine's first check, which runs only after a full interval.
+func (f *containerInfo) readHealth() {
 	spec, _ := function.Parse(f.function, f.labels)
-	f.early = spec.ProbeEarly
+	f.probeEarly = spec.ProbeEarly
 	if spec.Health != nil {
-		f.ask, f.asked = spec.Health, true
+		f.probe, f.probeFromLabel = spec.Health, true
 	}
 	check := f.inspected.Config.Healthcheck
 	if check == nil || len(check.Test) == 0 || check.Test[0] == "NONE" {
-		if !f.asked {
-			f.ask = &function.Health{Period: time.Second}
+		if !f.probeFromLabel {
+			f.probe = &function.Health{Period: time.Second}
 		}
 		return
 	}
-	f.health = checking
-	f.healthEvery = cmp.Or(check.Interval, defaultInterval)
+	f.health = healthStarting
+	f.healthInterval = cmp.Or(check.Interval, defaultHealthInterval)
 	if state := f.inspected.State.Health; state != nil {
 		if n := len(state.Log); n > 0 && state.Log[n-1].ExitCode != 0 {
-			f.healthSaid = printable.LastLine(state.Log[n-1].Output, mostOfHealth)
+			f.healthOutput = printable.LastLine(state.Log[n-1].Output, maxHealthOutputBytes)
 		}
 		switch state.Status {
 		case container.Healthy:
@@ -207,99 +211,101 @@ func (f *facts) readHealth() {
 		case container.Starting, container.NoHealthcheck:
 		}
 	}
-	if f.asked {
+	if f.probeFromLabel {
 		return
 	}
-	f.command = commandOf(f.inspected.Config)
+	f.healthCommand = checkCommandOf(f.inspected.Config)
 	words := strings.FieldsFunc(strings.Join(check.Test, " "), func(r rune) bool {
 		return strings.ContainsRune(" \t\n'\"|;&()", r)
 	})
-	f.stays = slices.ContainsFunc(words, curl.MatchString) && !slices.ContainsFunc(words, curlFollows.MatchString)
+	f.noRedirects = slices.ContainsFunc(words, curlPattern.MatchString) && !slices.ContainsFunc(words, curlRedirectFlag.MatchString)
 	for _, word := range words {
 		u, err := url.Parse(word)
 		if err != nil || u.Scheme != "http" || u.Host == "" {
 			continue
 		}
 		if port := cmp.Or(u.Port(), "80"); port == strconv.Itoa(f.port) {
-			f.ask = &function.Health{Path: cmp.Or(u.EscapedPath(), "/")}
+			f.probe = &function.Health{Path: cmp.Or(u.EscapedPath(), "/")}
 			if u.RawQuery != "" {
-				f.ask.Path += "?" + u.RawQuery
+				f.probe.Path += "?" + u.RawQuery
 			}
 		}
 		return
 	}
 }
 
-// curl follows a redirect only where a flag says so.
+// These patterns detect a curl command, and the flags without which it does not follow redirects.
 var (
-	curl        = regexp.MustCompile(`(^|/)curl$`)
-	curlFollows = regexp.MustCompile(`^(-[a-zA-Z0-9]*L|--location|--follow)`)
+	curlPattern      = regexp.MustCompile(`(^|/)curl$`)
+	curlRedirectFlag = regexp.MustCompile(`^(-[a-zA-Z0-9]*L|--location|--follow)`)
 )
 
-// mostOfHealth is how much is kept of what a health check has said, in bytes.
-const mostOfHealth = 200
+// maxHealthOutputBytes is how much of a health check's output is kept.
+const maxHealthOutputBytes = 200
 
-// findAddress takes the address on the first network that edges are on too.
-func (f *facts) findAddress(networks []string) {
-	address, common := addressOn(f.inspected, networks)
+// findAddress sets the address from the first network shared with the edges, or records a problem if there is
+// none.
+func (f *containerInfo) findAddress(networks []string) {
+	address, shared := addressOn(f.inspected, networks)
 	if f.plan.Status == plan.Running {
 		f.address = address
 	}
-	line := "networks: [" + cmp.Or(first(networks), "slimfaas") + "]"
+	line := "networks: [" + cmp.Or(firstOrEmpty(networks), "slimfaas") + "]"
 	if mode := f.inspected.HostConfig.NetworkMode; mode.IsHost() || mode.IsContainer() {
 		f.problems = append(f.problems, fmt.Sprintf("it has no address of its own to be called at; remove network_mode: from its service, and add: %s", line))
-	} else if !common {
+	} else if !shared {
 		f.problems = append(f.problems, fmt.Sprintf("it is on none of the networks that SlimFaas is on; add to its service: %s, and below networks: that network with external: true, where another project made it", line))
 	}
 }
 
-// addressOn is a container's address on the first of some networks where it has one; nil: all of its own. common: it is on one of them.
-func addressOn(c *container.InspectResponse, networks []string) (address string, common bool) {
-	on := c.NetworkSettings.Networks
+// addressOn returns a container's address on the first of networks where it has one; nil means all its
+// networks. shared reports whether it is attached to any of them.
+func addressOn(c *container.InspectResponse, networks []string) (address string, shared bool) {
+	attached := c.NetworkSettings.Networks
 	if networks == nil {
-		networks = slices.Sorted(maps.Keys(on))
+		networks = slices.Sorted(maps.Keys(attached))
 	}
 	for _, name := range networks {
-		endpoint := on[name]
+		endpoint := attached[name]
 		if endpoint == nil || name == "host" || name == "none" {
 			continue
 		}
-		common = true
-		for _, ip := range []netip.Addr{endpoint.IPAddress, endpoint.GlobalIPv6Address} { // a network may have one kind only
+		shared = true
+		for _, ip := range []netip.Addr{endpoint.IPAddress, endpoint.GlobalIPv6Address} { // a network may be IPv4-only or IPv6-only
 			if ip.IsValid() {
 				return ip.String(), true
 			}
 		}
 	}
-	return "", common
+	return "", shared
 }
 
-// pauses says that it sleeps paused instead of stopped.
-func (f *facts) pauses() bool {
+// sleepsPaused reports whether the container is paused rather than stopped when it sleeps.
+func (f *containerInfo) sleepsPaused() bool {
 	return strings.EqualFold(strings.TrimSpace(f.labels[function.AnnotationSleepMode]), "pause")
 }
 
-func first(names []string) string {
+func firstOrEmpty(names []string) string {
 	if len(names) == 0 {
 		return ""
 	}
 	return names[0]
 }
 
-func (f *facts) warn(format string, args ...any) {
+func (f *containerInfo) addWarning(format string, args ...any) {
 	f.warnings = append(f.warnings, fmt.Sprintf(format, args...))
 }
 
-// instance differs between two lives of a container.
-func (f *facts) instance() string {
+// instanceID returns an ID that changes each time the container starts.
+func (f *containerInfo) instanceID() string {
 	if f.plan.Started.IsZero() {
-		return short(f.plan.ID)
+		return shortID(f.plan.ID)
 	}
-	return short(f.plan.ID) + "-" + strconv.FormatInt(f.plan.Started.UnixNano(), 36)
+	return shortID(f.plan.ID) + "-" + strconv.FormatInt(f.plan.Started.UnixNano(), 36)
 }
 
-// idle is how long the function runs at least before it is put to sleep.
-func (f *facts) idle() time.Duration {
+// idleTimeout returns the minimum time for which the function runs before it is put to sleep.
+func (f *containerInfo) idleTimeout() time.Duration {
 	spec, _ := function.Parse(f.function, f.labels)
 	return time.Duration(spec.TimeoutSecondBeforeSetReplicasMin) * time.Second
 }

@@ -20,37 +20,37 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// task is a job that can be run here.
-type task struct {
+// jobTemplate is a job together with the container from which its runs are copied.
+type jobTemplate struct {
 	name          string
-	configuration job.Configuration // complete
+	configuration job.Configuration // with defaults filled in
 	problems      []string
-	from          *container.InspectResponse // what its runs are copies of; nil: there is its configuration alone
-	image         *image.InspectResponse     // of that container; nil: it is gone
+	source        *container.InspectResponse // nil for a job that has only a configuration
+	image         *image.InspectResponse     // the image of source; nil if it was removed
 }
 
-// taskOf reads a job from a container, which is there for its settings and its labels. A request may change only variables that the user has
-// written, and none that come with the image.
-func taskOf(c *container.InspectResponse, from *image.InspectResponse) (*task, error) {
+// jobFromContainer defines a job from a container's settings and labels. A request may override only the
+// variables that the user has set, and not those that come from the image.
+func jobFromContainer(c *container.InspectResponse, sourceImage *image.InspectResponse) (*jobTemplate, error) {
 	name, err := job.ParseName(functionName(c.Config.Labels, strings.TrimPrefix(c.Name, "/")))
 	if err != nil {
 		return nil, err
 	}
-	t := &task{name: name, from: c, image: from}
-	base := job.Configuration{Image: c.Config.Image, Resources: limitsOf(c.HostConfig)}
+	t := &jobTemplate{name: name, source: c, image: sourceImage}
+	base := job.Configuration{Image: c.Config.Image, Resources: resourceLimits(c.HostConfig)}
 	if policy := c.HostConfig.RestartPolicy; policy.IsOnFailure() && policy.MaximumRetryCount > 0 {
 		base.BackoffLimit = &policy.MaximumRetryCount
 	}
 	for _, line := range c.Config.Env {
-		if variable, value, _ := strings.Cut(line, "="); from != nil && from.Config != nil && !slices.Contains(from.Config.Env, line) {
+		if variable, value, _ := strings.Cut(line, "="); sourceImage != nil && sourceImage.Config != nil && !slices.Contains(sourceImage.Config.Env, line) {
 			base.Environments = append(base.Environments, job.Variable{Name: variable, Value: value})
 		}
 	}
 	t.problems = append(t.problems, job.Warnings(c.Config.Labels)...)
-	configuration, faults := base.With(c.Config.Labels)
+	configuration, errs := base.With(c.Config.Labels)
 	t.configuration = configuration
-	for _, fault := range faults {
-		t.problems = append(t.problems, fault.Error())
+	for _, err := range errs {
+		t.problems = append(t.problems, err.Error())
 	}
 	if c.State.Status != container.StateCreated {
 		t.problems = append(t.problems, "its own container was started, which is no run of the job: add to its service: profiles: [jobs], and make it with: docker compose up --no-start "+cmp.Or(c.Config.Labels[composeService], name))
@@ -58,8 +58,9 @@ func taskOf(c *container.InspectResponse, from *image.InspectResponse) (*task, e
 	return t, nil
 }
 
-// limitsOf are a container's limits. One without limits has runs without limits, and nobody can ask for some.
-func limitsOf(host *container.HostConfig) *job.Resources {
+// resourceLimits returns a container's limits. If it has none, its runs have none, and requests cannot set
+// any.
+func resourceLimits(host *container.HostConfig) *job.Resources {
 	limits := map[string]string{}
 	if host.NanoCPUs > 0 {
 		limits["cpu"] = strconv.FormatInt(host.NanoCPUs, 10) + "n"
@@ -70,8 +71,8 @@ func limitsOf(host *container.HostConfig) *job.Resources {
 	return &job.Resources{Limits: limits}
 }
 
-// published is the job as scalers are told. They need no value of a variable.
-func (t *task) published(namespace string) (*wire.LocalJob, error) {
+// toWire returns the job as it is published to scalers, which do not need the values of its variables.
+func (t *jobTemplate) toWire(namespace string) (*wire.LocalJob, error) {
 	text, err := json.Marshal(t.configuration.WithoutValues())
 	if err != nil {
 		return nil, fmt.Errorf("encoding the configuration of job %s: %w", t.name, err)
@@ -79,81 +80,83 @@ func (t *task) published(namespace string) (*wire.LocalJob, error) {
 	return &wire.LocalJob{Name: t.name, Namespace: namespace, Configuration: text, Problems: t.problems}, nil
 }
 
-// container says how to make the container of a run. What a scaler may ask for is checked here again, by the rules for requests: arguments,
-// plain values, an image that the job's configuration allows, and less than its limits. networks are those that SlimFaas is on.
-func (t *task) container(name, id, namespace, project string, asked job.Run, networks []string) (*clone, error) {
+// runSpec returns the container spec for a run. It validates the scaler's request again, and allows only
+// arguments, literal variables, an image that the job permits, and resources within the job's limits.
+// networks are those that SlimFaas is on.
+func (t *jobTemplate) runSpec(name, id, namespace, project string, requested job.Run, networks []string) (*containerSpec, error) {
 	request := job.Request{
-		Args: asked.Args, BackoffLimit: &asked.BackoffLimit, RestartPolicy: asked.RestartPolicy, Resources: asked.Resources, Environments: asked.Environments,
+		Args: requested.Args, BackoffLimit: &requested.BackoffLimit, RestartPolicy: requested.RestartPolicy, Resources: requested.Resources, Environments: requested.Environments,
 	}
-	if asked.ActiveDeadlineSeconds != 0 {
-		request.ActiveDeadlineSeconds = &asked.ActiveDeadlineSeconds
+	if requested.ActiveDeadlineSeconds != 0 {
+		request.ActiveDeadlineSeconds = &requested.ActiveDeadlineSeconds
 	}
-	what, err := t.configuration.Run(request, job.Owner)
+	resolved, err := t.configuration.Run(request, job.Owner)
 	if err != nil {
 		return nil, err
 	}
-	if asked.Image != "" && !t.configuration.Allows(asked.Image) {
-		return nil, fmt.Errorf("the image %q is neither the job's own nor in its ImagesWhitelist", asked.Image)
+	if requested.Image != "" && !t.configuration.Allows(requested.Image) {
+		return nil, fmt.Errorf("the image %q is neither the job's own nor in its ImagesWhitelist", requested.Image)
 	}
-	var made *clone
-	if t.from != nil {
-		made = copied(t.from, name)
+	var spec *containerSpec
+	if t.source != nil {
+		spec = copySpec(t.source, name)
 	} else {
-		made = plain(name, t.configuration.Image, networks)
-		what = t.configuration.Fill(what)
+		spec = minimalSpec(name, t.configuration.Image, networks)
+		resolved = t.configuration.Fill(resolved)
 	}
-	config, host := made.options.Config, made.options.HostConfig
-	if asked.Image != "" && asked.Image != t.configuration.Image {
-		config.Image = asked.Image
-		t.withoutImage(config)
+	config, host := spec.options.Config, spec.options.HostConfig
+	if requested.Image != "" && requested.Image != t.configuration.Image {
+		config.Image = requested.Image
+		t.stripImageDefaults(config)
 	}
 	if config.Image == "" {
 		return nil, errors.New("neither the job's configuration nor the request names an image")
 	}
-	if len(what.Args) > 0 {
-		config.Cmd = what.Args
+	if len(resolved.Args) > 0 {
+		config.Cmd = resolved.Args
 	}
-	for _, variable := range what.Environments {
+	for _, variable := range resolved.Environments {
 		if variable.SecretRef != nil || variable.ConfigMapRef != nil || variable.FieldRef != nil || variable.ResourceFieldRef != nil {
 			return nil, fmt.Errorf("the variable %s refers to an object of Kubernetes", variable.Name)
 		}
 		config.Env = slices.DeleteFunc(slices.Clone(config.Env), func(line string) bool { return strings.HasPrefix(line, variable.Name+"=") })
 		config.Env = append(config.Env, variable.Name+"="+variable.Value)
 	}
-	memory, processors, err := what.Resources.Bounds() // Docker has nothing for its requests
+	memory, nanoCPUs, err := resolved.Resources.Bounds() // Docker has no equivalent of resource requests
 	if err != nil {
 		return nil, err
 	}
-	host.Memory, host.NanoCPUs = cmp.Or(memory, host.Memory), cmp.Or(processors, host.NanoCPUs)
-	if what.BackoffLimit > 0 { // 0 would be: for ever
-		host.RestartPolicy = container.RestartPolicy{Name: container.RestartPolicyOnFailure, MaximumRetryCount: what.BackoffLimit}
+	host.Memory, host.NanoCPUs = cmp.Or(memory, host.Memory), cmp.Or(nanoCPUs, host.NanoCPUs)
+	if resolved.BackoffLimit > 0 { // a retry count of 0 would mean unlimited
+		host.RestartPolicy = container.RestartPolicy{Name: container.RestartPolicyOnFailure, MaximumRetryCount: resolved.BackoffLimit}
 	}
 	if host.LogConfig.Type == "json-file" && len(host.LogConfig.Config) == 0 {
 		host.LogConfig.Config = map[string]string{"max-size": "10m", "max-file": "2"}
 	}
 	for label := range config.Labels {
 		if strings.HasPrefix(strings.ToLower(label), "slimfaas/") {
-			delete(config.Labels, label) // they are about the job
+			delete(config.Labels, label) // they describe the job, not the run
 		}
 	}
 	config.Labels[job.AnnotationJob], config.Labels[labelNamespace] = "true", namespace
-	config.Labels[labelRun], config.Labels[labelRunOf] = id, t.name
-	if most := t.configuration.Deadline(what); most > 0 {
-		config.Labels[labelLasts] = strconv.Itoa(int(most / time.Second))
+	config.Labels[labelRun], config.Labels[labelJob] = id, t.name
+	if limit := t.configuration.Deadline(resolved); limit > 0 {
+		config.Labels[labelDeadline] = strconv.Itoa(int(limit / time.Second))
 	}
 	service := t.name
-	if t.from != nil {
-		project, service = t.from.Config.Labels[composeProject], t.from.Config.Labels[composeService]
+	if t.source != nil {
+		project, service = t.source.Config.Labels[composeProject], t.source.Config.Labels[composeService]
 	}
-	if project != "" { // as for clones
+	if project != "" { // label it as a one-off container, like a clone
 		config.Labels[composeProject], config.Labels[composeService] = project, service
-		config.Labels[composeOneOff], config.Labels[composeNumber] = "True", strconv.Itoa(firstCompose)
+		config.Labels[composeOneOff], config.Labels[composeNumber] = "True", strconv.Itoa(composeNumberBase)
 	}
-	return made, nil
+	return spec, nil
 }
 
-// withoutImage takes out what a container has from the job's own image: it is to have another one.
-func (t *task) withoutImage(config *container.Config) {
+// stripImageDefaults removes the settings that config inherited from the job's image, for a run that uses
+// another image.
+func (t *jobTemplate) stripImageDefaults(config *container.Config) {
 	if t.image == nil || t.image.Config == nil {
 		return
 	}
@@ -173,59 +176,60 @@ func (t *task) withoutImage(config *container.Config) {
 	}
 }
 
-// plain is a container with an image and nothing else, on the networks that SlimFaas is on.
-func plain(name, from string, networks []string) *clone {
-	made := &clone{endpoints: map[string]*network.EndpointSettings{}}
+// minimalSpec returns a spec with only an image and the given networks.
+func minimalSpec(name, imageName string, networks []string) *containerSpec {
+	spec := &containerSpec{endpoints: map[string]*network.EndpointSettings{}}
 	host := &container.HostConfig{LogConfig: container.LogConfig{Type: "json-file"}}
 	if len(networks) > 0 {
-		host.NetworkMode, made.further = container.NetworkMode(networks[0]), networks[1:]
+		host.NetworkMode, spec.extraNetworks = container.NetworkMode(networks[0]), networks[1:]
 	}
-	for _, on := range made.further {
-		made.endpoints[on] = &network.EndpointSettings{}
+	for _, networkName := range spec.extraNetworks {
+		spec.endpoints[networkName] = &network.EndpointSettings{}
 	}
-	made.options = client.ContainerCreateOptions{Name: name, Config: &container.Config{Image: from, Labels: map[string]string{}}, HostConfig: host}
-	return made
+	spec.options = client.ContainerCreateOptions{Name: name, Config: &container.Config{Image: imageName, Labels: map[string]string{}}, HostConfig: host}
+	return spec
 }
 
-// deadline is when a run has had its time: all its attempts together, from the moment at which its container was made.
-// Zero: never.
-func deadline(c *container.InspectResponse) time.Time {
-	seconds, err := strconv.Atoi(c.Config.Labels[labelLasts])
+// runDeadline returns the deadline for all attempts of a run, counted from the creation of its container. It
+// is zero if there is none.
+func runDeadline(c *container.InspectResponse) time.Time {
+	seconds, err := strconv.Atoi(c.Config.Labels[labelDeadline])
 	if err != nil || seconds <= 0 {
 		return time.Time{}
 	}
-	return moment(c.Created).Add(time.Duration(seconds) * time.Second)
+	return parseEngineTime(c.Created).Add(time.Duration(seconds) * time.Second)
 }
 
-// overdue says whether a run has to be stopped now. after: else it is to be asked again then; 0: it has no deadline, or
-// has ended.
-func overdue(c *container.InspectResponse) (now bool, after time.Duration) {
-	at := deadline(c)
+// checkDeadline reports whether a run has passed its deadline and must be stopped, or else the time
+// remaining. Both are zero if the run has no deadline or is not running.
+func checkDeadline(c *container.InspectResponse) (expired bool, remaining time.Duration) {
+	at := runDeadline(c)
 	if at.IsZero() || !c.State.Running && !c.State.Restarting && !c.State.Paused {
 		return false, 0
 	}
-	after = time.Until(at)
-	return after <= 0, max(after, 0)
+	remaining = time.Until(at)
+	return remaining <= 0, max(remaining, 0)
 }
 
-// stateOf reads how far a run is from its container. Where wait is not 0 its end is not certain yet, and is read again after that time.
-func stateOf(c *container.InspectResponse, networks []string) (published wire.LocalRun, wait time.Duration) {
+// runStateOf derives a run's state from its container. A non-zero wait means that it is unclear whether the
+// run has ended, and the container should be inspected again after that time.
+func runStateOf(c *container.InspectResponse, networks []string) (published wire.LocalRun, wait time.Duration) {
 	state := c.State
 	published = wire.LocalRun{State: wire.LocalRunPending, ExitCode: state.ExitCode}
 	if state.Status == container.StateCreated && state.Error == "" {
 		return published, 0
 	}
 	published.Attempts = c.RestartCount + 1
-	created, ended := moment(c.Created).UnixMilli(), moment(state.FinishedAt)
+	created, ended := parseEngineTime(c.Created).UnixMilli(), parseEngineTime(state.FinishedAt)
 	if state.Running && c.RestartCount == 0 && !ended.IsZero() {
-		published.Attempts = 2 // an engine that has ended has interrupted the first; the next one counts anew
+		published.Attempts = 2 // an engine restart interrupted the first attempt and reset the count
 	}
 	if state.Status == container.StateCreated {
 		published.State, published.Detail, published.EndedUnixMs = wire.LocalRunFailed,
 			"the engine could not start it: "+state.Error, created
 		return published, 0
 	}
-	// The container was made right before its first attempt, of which the engine remembers nothing else.
+	// The engine does not keep the start of the first attempt, but the container was created just before it.
 	published.StartedUnixMs = created
 	switch state.Status { //nolint:exhaustive // the others have ended
 	case container.StateRunning, container.StatePaused, container.StateRemoving:
@@ -234,24 +238,24 @@ func stateOf(c *container.InspectResponse, networks []string) (published wire.Lo
 		return published, 0
 	case container.StateRestarting:
 		published.State, published.Attempts = wire.LocalRunRetrying, c.RestartCount
-		published.Detail = fmt.Sprintf("%s; attempt %d, it will be tried again", how(state), published.Attempts)
+		published.Detail = fmt.Sprintf("%s; attempt %d, it will be tried again", describeExit(state), published.Attempts)
 		return published, 0
 	}
-	most, policy := deadline(c), c.HostConfig.RestartPolicy
-	again := state.ExitCode != 0 && policy.IsOnFailure() && c.RestartCount < policy.MaximumRetryCount
-	if !most.IsZero() && (!ended.Before(most) || again && !time.Now().Before(most)) {
+	deadline, policy := runDeadline(c), c.HostConfig.RestartPolicy
+	retriesLeft := state.ExitCode != 0 && policy.IsOnFailure() && c.RestartCount < policy.MaximumRetryCount
+	if !deadline.IsZero() && (!ended.Before(deadline) || retriesLeft && !time.Now().Before(deadline)) {
 		published.State, published.EndedUnixMs = wire.LocalRunFailed, ended.UnixMilli()
-		published.Detail = job.PastDeadline + "; " + how(state)
+		published.Detail = job.PastDeadline + "; " + describeExit(state)
 		return published, 0
 	}
 	if state.ExitCode == 0 {
 		published.State, published.EndedUnixMs = wire.LocalRunSucceeded, ended.UnixMilli()
 		return published, 0
 	}
-	published.Detail = how(state)
-	if again {
-		// Somebody has stopped it, or the engine that ends: then the next engine starts it again.
-		wait = engineEnds - time.Since(ended)
+	published.Detail = describeExit(state)
+	if retriesLeft {
+		// Either a user stopped it, or the engine is shutting down and will restart it when it is back.
+		wait = engineShutdownWindow - time.Since(ended)
 		if wait > 0 {
 			published.State = wire.LocalRunRetrying
 			return published, wait
@@ -261,8 +265,8 @@ func stateOf(c *container.InspectResponse, networks []string) (published wire.Lo
 	return published, 0
 }
 
-// how an attempt ended, in the words that the laptop has.
-func how(state *container.State) string {
+// describeExit describes how an attempt ended, in the same words as the local supervisor.
+func describeExit(state *container.State) string {
 	const killed = 128
 	code := state.ExitCode
 	switch {

@@ -62,7 +62,7 @@ func TestWhatAContainerSaysOfARun(t *testing.T) {
 			Config:     &container.Config{},
 			HostConfig: &container.HostConfig{RestartPolicy: container.RestartPolicy{Name: container.RestartPolicyOnFailure, MaximumRetryCount: 2}},
 		}
-		if got, wait := stateOf(c, nil); got != test.want || (wait > 0) != test.waits {
+		if got, wait := runStateOf(c, nil); got != test.want || (wait > 0) != test.waits {
 			t.Errorf("%s: %+v, again in %v\nwant %+v", name, got, wait, test.want)
 		}
 	}
@@ -98,13 +98,13 @@ func TestTheTimeOfARun(t *testing.T) {
 	} {
 		found := &container.InspectResponse{
 			Created: at(time.Minute), State: &c.state, NetworkSettings: &container.NetworkSettings{},
-			Config: &container.Config{Labels: map[string]string{labelLasts: c.seconds}},
+			Config: &container.Config{Labels: map[string]string{labelDeadline: c.seconds}},
 			HostConfig: &container.HostConfig{RestartPolicy: container.RestartPolicy{
 				Name: container.RestartPolicyOnFailure, MaximumRetryCount: 2,
 			}},
 		}
-		stop, after := overdue(found)
-		told, _ := stateOf(found, nil)
+		stop, after := checkDeadline(found)
+		told, _ := runStateOf(found, nil)
 		late := strings.HasPrefix(told.Detail, job.PastDeadline)
 		if stop != c.stop || (after > 0) != c.again || told.State != c.want || late != c.late {
 			t.Errorf("%s: stop %t, again in %v, %+v", name, stop, after, told)

@@ -26,20 +26,20 @@ func withoutEngine(t *testing.T) *Driver {
 	d := beforeStandIn(t, http.NotFound)
 	over, cancel := context.WithCancel(t.Context())
 	cancel()
-	d.root, d.runs.root, d.away = over, over, false
+	d.rootCtx, d.runs.rootCtx, d.disconnected = over, over, false
 	t.Cleanup(d.work.Wait)
 	t.Cleanup(d.runs.work.Wait)
 	return d
 }
 
 // exited is what the driver reads of a function whose container has ended.
-func exited(name string) *facts {
+func exited(name string) *containerInfo {
 	c := runningShop()
 	c.ID, c.Name, c.Config.Labels[function.AnnotationPort] = name, "/"+name, "8080"
 	c.State = &container.State{
 		Status: container.StateExited, StartedAt: "2026-01-02T03:04:05Z", FinishedAt: "2026-01-02T04:04:05Z",
 	}
-	f := read(c, nil)
+	f := newContainerInfo(c, nil)
 	f.problems = nil // the container has no network
 	return f
 }
@@ -50,7 +50,7 @@ func TestTheJSONOfFunctionsStays(t *testing.T) {
 	d := withoutEngine(t)
 	before := d.Revision()
 	d.synced = true
-	d.learn("shop", exited("shop"), true)
+	d.updateContainer("shop", exited("shop"), true)
 	watch := d.Watch()
 	defer d.Unwatch(watch)
 	all := bytes.NewBuffer(bytes.Join(watch.First, nil))
@@ -66,15 +66,15 @@ func TestTheJSONOfFunctionsStays(t *testing.T) {
 	answer(d.Wake(wire.LocalWake{Function: "shop", IfRevision: 9}))
 	answer(d.Wake(wire.LocalWake{Function: "shop", IfRevision: before + 1}))
 	answer(d.Wake(wire.LocalWake{Function: "shop", IfRevision: before + 1}))
-	d.lost()
+	d.handleDisconnect()
 	answer(d.Scale(wire.LocalScale{Function: "shop", Epoch: 5}))
 	components, workloads := d.Status()
 	status, _ := json.Marshal(workloads)
 	fmt.Fprintf(all, "status: %d components, %s\n", len(components), status)
 	d.work.Wait()
-	shop := d.by["shop"]
+	shop := d.byContainer["shop"]
 	d.reconcile(shop) // nothing is new
-	d.learn("shop", nil, true)
+	d.updateContainer("shop", nil, true)
 	d.reconcile(shop)
 	for len(watch.Next) > 0 {
 		all.Write(<-watch.Next)
@@ -94,11 +94,11 @@ func TestTheJSONOfRunsStays(t *testing.T) {
 	t.Parallel()
 	r := withoutEngine(t).runs
 	r.stateDir = "testdata/state"
-	r.recall()
+	r.restoreResults()
 	configuration, _ := job.Configuration{Image: "image"}.Complete()
 	learn := func(jobs job.Configurations) {
 		r.configured = jobs
-		if err := r.learn(t.Context(), nil); err != nil {
+		if err := r.loadJobs(t.Context(), nil); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -115,13 +115,13 @@ func TestTheJSONOfRunsStays(t *testing.T) {
 	}
 	r.work.Wait()
 	for range 2 {
-		r.tell(r.runs[name], wire.LocalRun{State: wire.LocalRunRunning, Attempts: 2, Host: "10.0.0.2"})
+		r.publishRun(r.runs[name], wire.LocalRun{State: wire.LocalRunRunning, Attempts: 2, Host: "10.0.0.2"})
 	}
-	r.tell(r.runs[name], wire.LocalRun{State: wire.LocalRunSucceeded, Attempts: 1, EndedUnixMs: 3000})
+	r.publishRun(r.runs[name], wire.LocalRun{State: wire.LocalRunSucceeded, Attempts: 1, EndedUnixMs: 3000})
 	again, err := r.StartRun(request)
 	text, _ := json.Marshal(again)
 	fmt.Fprintf(all, "%s %v\n", text, err)
-	r.forget(r.runs[name])
+	r.deleteRun(r.runs[name])
 	learn(nil)
 	for len(watch.Next) > 0 {
 		all.Write(<-watch.Next)
@@ -133,16 +133,16 @@ func TestTheJSONOfRunsStays(t *testing.T) {
 func TestTheJSONInFilesStays(t *testing.T) {
 	t.Parallel()
 	d := withoutEngine(t)
-	d.o.StateDir, d.runs.stateDir = "testdata/state", "testdata/state"
-	d.causes, _ = d.remember()
-	d.runs.recall()
+	d.opts.StateDir, d.runs.stateDir = "testdata/state", "testdata/state"
+	d.restoredCauses, _ = d.loadState()
+	d.runs.restoreResults()
 	for _, name := range []string{"shop", "task", "web"} {
-		d.learn(name, exited(name), true)
+		d.updateContainer(name, exited(name), true)
 	}
 	state := t.TempDir()
-	d.o.StateDir, d.runs.stateDir = state, state
-	d.save(time.Now())
-	if kept, err := d.runs.keepEnds(); err != nil || len(kept) != 1 || !kept["report-1"] {
+	d.opts.StateDir, d.runs.stateDir = state, state
+	d.saveState(time.Now())
+	if kept, err := d.runs.saveResults(); err != nil || len(kept) != 1 || !kept["report-1"] {
 		t.Errorf("kept are %v, %v", kept, err)
 	}
 	for _, name := range []string{"ends.json", "stopped.json"} {

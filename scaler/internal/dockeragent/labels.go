@@ -7,19 +7,20 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
-// Labels on containers. Those that begin with SlimFaas/ are the user's, those with slimfaas.io/ are ours, on clones and on runs of jobs.
+// Container labels. Users set those that begin with SlimFaas/. The agent sets those that begin with
+// slimfaas.io/ on clones and on the containers of runs.
 const (
 	labelFunction  = function.AnnotationFunction
 	labelNamespace = "SlimFaas/Namespace"
-	labelTemplate  = "SlimFaas/template" // on the stopped containers that the .NET program keeps; not ours to run
+	labelTemplate  = "SlimFaas/template" // marks the template containers of SlimFaas for .NET, which are ignored
 	labelApp       = "app"
 
-	labelCloneOf = "slimfaas.io/clone-of" // name of the function
-	labelHash    = "slimfaas.io/spec-hash"
-	labelNumber  = "slimfaas.io/number"
-	labelRun     = "slimfaas.io/run" // id of the run in the queue
-	labelRunOf   = "slimfaas.io/job" // name of the job
-	labelLasts   = "slimfaas.io/active-deadline-seconds"
+	labelCloneOf  = "slimfaas.io/clone-of" // name of the function
+	labelHash     = "slimfaas.io/spec-hash"
+	labelNumber   = "slimfaas.io/number"
+	labelRun      = "slimfaas.io/run" // id of the run in the queue
+	labelJob      = "slimfaas.io/job" // name of the job
+	labelDeadline = "slimfaas.io/active-deadline-seconds"
 
 	composeProject  = "com.docker.compose.project"
 	composeService  = "com.docker.compose.service"
@@ -29,10 +30,12 @@ const (
 	composeReplaces = "com.docker.compose.replace"    // Compose v2, on a container that is to replace another
 )
 
-// isFunction reads the label as the annotation, and so takes all words for true that the .NET program takes.
+// isFunction reports whether the labels declare a function. It accepts the same spellings of true as SlimFaas
+// for .NET.
 func isFunction(labels map[string]string) bool { return function.IsFunction(labels) }
 
-// functionName is what a container's function is called: its label app, its compose service, its own name.
+// functionName returns the name of a container's function: the function that it is a clone of, its app label,
+// its Compose service or its own name, in that order.
 func functionName(labels map[string]string, container string) string {
 	for _, label := range []string{labelCloneOf, labelApp, composeService} {
 		if name := strings.TrimSpace(labels[label]); name != "" {
@@ -42,9 +45,9 @@ func functionName(labels map[string]string, container string) string {
 	return container
 }
 
-// replacing says whether compose is about to put another container in this one's place, or it in another's: until that is done its name
-// begins with twelve hexadecimal digits.
-func replacing(name string) bool {
+// isBeingReplaced reports whether name is a temporary one, with a prefix of twelve hexadecimal digits.
+// Compose gives such a name to the old or the new container while it recreates a service.
+func isBeingReplaced(name string) bool {
 	id, rest, found := strings.Cut(name, "_")
 	if !found || rest == "" || len(id) != 12 {
 		return false

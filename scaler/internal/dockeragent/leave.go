@@ -18,52 +18,56 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// leaveWithin bounds the removal of clones at the end: compose waits 10 s where nothing else is written.
-const leaveWithin = 8 * time.Second
+// cleanupTimeout bounds the removal of containers at shutdown. By default, Compose kills the agent after 10
+// s.
+const cleanupTimeout = 8 * time.Second
 
-// leave ends the driver's part after Run has ended. Where no scaler watches, the whole installation goes, and with it the clones and the runs
-// that have not ended, which begin anew next time: compose stops scalers before this program. Otherwise a successor is on its way and takes
-// them over.
-func (d *Driver) leave(watchers int) error {
-	d.save(time.Now().Add(-engineEnds))
+// cleanUpOnExit saves the state after Run has returned. watchers is the number of connected scalers.
+//
+// Compose stops the scalers before the agent, so no watchers means that the whole installation is shutting
+// down. Clones and runs are then removed, and unfinished runs start again next time. Otherwise the agent is
+// being replaced, and its successor adopts them.
+func (d *Driver) cleanUpOnExit(watchers int) error {
+	d.saveState(time.Now().Add(-engineShutdownWindow))
 	if watchers > 0 {
-		d.o.Log.Info("scalers run, so clones and runs of jobs are left to the next docker-driver")
+		d.opts.Log.Info("scalers are still running, leaving clones and job runs to the next docker-driver")
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), leaveWithin)
+	ctx, cancel := context.WithTimeout(context.Background(), cleanupTimeout)
 	defer cancel()
-	// Asked of the engine: one may have been made a moment ago.
-	clones, err := d.engine.labelled(ctx, labelCloneOf)
+	// Ask the engine, because a clone may have been created a moment ago.
+	clones, err := d.engine.listByLabels(ctx, labelCloneOf)
 	if err != nil {
 		return err
 	}
-	runs, err := d.engine.labelled(ctx, labelRun)
+	runs, err := d.engine.listByLabels(ctx, labelRun)
 	if err != nil {
 		return err
 	}
-	kept, err := d.runs.keepEnds()
+	saved, err := d.runs.saveResults()
 	if err != nil {
-		d.o.Log.Warn("the containers of runs that have ended stay until the next start", "err", err)
+		d.opts.Log.Warn("keeping the containers of ended runs until the next start", "err", err)
 	}
 	runs = slices.DeleteFunc(runs, func(run container.Summary) bool {
-		return ended(run) && !slices.ContainsFunc(run.Names, func(name string) bool { return kept[name[1:]] })
+		return hasExited(run) && !slices.ContainsFunc(run.Names, func(name string) bool { return saved[name[1:]] })
 	})
 	var ours []string
 	for _, c := range append(clones, runs...) {
-		if isOurs(c.Labels, d.o.Namespace) {
+		if inNamespace(c.Labels, d.opts.Namespace) {
 			ours = append(ours, c.ID)
 		}
 	}
 	removed, err := removeAll(ctx, d.engine, ours)
-	d.o.Log.Info("no scaler runs any more: clones and runs of jobs are removed", "removed", removed)
+	d.opts.Log.Info("no scaler is running, removed clones and job runs", "removed", removed)
 	if err != nil {
 		return fmt.Errorf("clones are left, and `scaler docker-driver sweep` removes them: %w", err)
 	}
 	return nil
 }
 
-// ended says whether a run is over. Its container stays then, unless its end is written elsewhere: the queue may not know yet how it ended.
-func ended(run container.Summary) bool {
+// hasExited reports whether a run's container has exited. Such a container is kept unless its result has been
+// saved, because the queue may not have the result yet.
+func hasExited(run container.Summary) bool {
 	return run.State == container.StateExited || run.State == container.StateDead
 }
 
@@ -72,11 +76,11 @@ func removeAll(ctx context.Context, e *engine, ids []string) (removed int, err e
 	var mu sync.Mutex
 	for _, id := range ids {
 		wait.Go(func() {
-			failed := e.remove(ctx, id)
+			failed := e.removeContainer(ctx, id)
 			mu.Lock()
 			defer mu.Unlock()
 			if failed != nil {
-				err = errors.Join(err, fmt.Errorf("removing container %s: %w", short(id), failed))
+				err = errors.Join(err, fmt.Errorf("removing container %s: %w", shortID(id), failed))
 				return
 			}
 			removed++
@@ -86,41 +90,42 @@ func removeAll(ctx context.Context, e *engine, ids []string) (removed int, err e
 	return removed, err
 }
 
-// Sweep removes the clones that nobody looks after, and says what it did. Those are the clones without their original. Where the socket in
-// StateDir shows that its docker-driver was killed, they are all clones of the installation, and its runs of jobs that have not ended. all
-// removes every clone and every run on the engine. Of the options Host, Namespace and StateDir count.
+// Sweep removes orphaned clones, whose originals no longer exist, and prints the count to out. If the socket
+// in StateDir shows that the agent was killed, it also removes the installation's other clones and its
+// unfinished runs. With all, it removes every clone and run on the engine. It uses only the options Host,
+// Namespace and StateDir.
 func Sweep(ctx context.Context, o Options, all bool, out io.Writer) error {
-	e, err := connect(o.Host)
+	e, err := newEngine(o.Host)
 	if err != nil {
 		return err
 	}
 	defer e.close()
-	functions, err := e.labelled(ctx, labelFunction)
+	functions, err := e.listByLabels(ctx, labelFunction)
 	if err != nil {
 		return err
 	}
-	runs, err := e.labelled(ctx, labelRun)
+	runs, err := e.listByLabels(ctx, labelRun)
 	if err != nil {
 		return err
 	}
-	originals := map[key]bool{}
+	originals := map[workloadKey]bool{}
 	for _, c := range functions {
 		if c.Labels[labelCloneOf] == "" && len(c.Names) > 0 {
-			originals[key{c.Labels[composeProject], functionName(c.Labels, c.Names[0][1:])}] = true
+			originals[workloadKey{c.Labels[composeProject], functionName(c.Labels, c.Names[0][1:])}] = true
 		}
 	}
-	dead := killed(ctx, o.StateDir)
-	left := func(c container.Summary) bool {
-		return all || dead && isOurs(c.Labels, cmp.Or(o.Namespace, defaultNamespace))
+	dead := agentWasKilled(ctx, o.StateDir)
+	shouldRemove := func(c container.Summary) bool {
+		return all || dead && inNamespace(c.Labels, cmp.Or(o.Namespace, defaultNamespace))
 	}
 	var ids []string
 	for _, c := range functions {
-		if of := c.Labels[labelCloneOf]; of != "" && (left(c) || !originals[key{c.Labels[composeProject], of}]) {
+		if of := c.Labels[labelCloneOf]; of != "" && (shouldRemove(c) || !originals[workloadKey{c.Labels[composeProject], of}]) {
 			ids = append(ids, c.ID)
 		}
 	}
 	for _, c := range runs {
-		if left(c) && (all || !ended(c)) {
+		if shouldRemove(c) && (all || !hasExited(c)) {
 			ids = append(ids, c.ID)
 		}
 	}
@@ -129,8 +134,9 @@ func Sweep(ctx context.Context, o Options, all bool, out io.Writer) error {
 	return err
 }
 
-// killed says whether a docker-driver has served in a folder and ended without clearing up: its socket is there, and nobody listens.
-func killed(ctx context.Context, dir string) bool {
+// agentWasKilled reports whether dir holds a socket on which nothing listens, left by an agent that did not
+// shut down.
+func agentWasKilled(ctx context.Context, dir string) bool {
 	conn, err := (&net.Dialer{}).DialContext(ctx, "unix", filepath.Join(dir, wire.LocalSocket))
 	if err == nil {
 		_ = conn.Close()

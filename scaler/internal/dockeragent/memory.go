@@ -16,64 +16,66 @@ import (
 )
 
 const (
-	// memoryFile has the only thing that the engine cannot tell again.
-	memoryFile = "stopped.json"
-	// saveEvery paces the writing of what has changed.
-	saveEvery = 5 * time.Second
+	// stateFile holds the only state of functions that cannot be recovered from the engine.
+	stateFile = "stopped.json"
+	// saveInterval is how often changed state is written.
+	saveInterval = 5 * time.Second
 )
 
-// memory is what memoryFile holds: ids of containers that rest, and why, and of those that are servers with the beginning of the life in
-// which they were seen last.
-type memory struct {
+// savedState is the content of stateFile. It lists the IDs of containers that must stay stopped, by reason.
+// StartTimes has the last seen start time of each container that is known to be a server.
+type savedState struct {
 	StoppedByUser []string             `json:"stoppedByUser"`
 	Finished      []string             `json:"finished"`
-	Lives         map[string]time.Time `json:"lives"`
+	StartTimes    map[string]time.Time `json:"lives"`
 }
 
-// remember reads who ended containers, and which lives of servers were seen; without a file nobody is known.
-func (d *Driver) remember() (causes map[string]plan.Cause, lives map[string]time.Time) {
+// loadState reads the exit causes and the servers' start times from stateFile. Both are empty if it does not
+// exist.
+func (d *Driver) loadState() (causes map[string]plan.Cause, startTimes map[string]time.Time) {
 	causes = map[string]plan.Cause{}
-	if d.o.StateDir == "" {
+	if d.opts.StateDir == "" {
 		return causes, nil
 	}
-	text, err := os.ReadFile(filepath.Join(d.o.StateDir, memoryFile))
+	text, err := os.ReadFile(filepath.Join(d.opts.StateDir, stateFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return causes, nil
 	}
-	var m memory
+	var state savedState
 	if err == nil {
-		err = json.Unmarshal(text, &m)
+		err = json.Unmarshal(text, &state)
 	}
 	if err != nil {
-		d.o.Log.Warn("what the user stopped cannot be read; a function with SlimFaas/ReplicasMin is started again", "err", err)
+		d.opts.Log.Warn("cannot read the state file; user-stopped functions with SlimFaas/ReplicasMin will be restarted", "err", err)
 	}
-	for _, id := range m.StoppedByUser {
+	for _, id := range state.StoppedByUser {
 		causes[id] = plan.User
 	}
-	for _, id := range m.Finished {
-		causes[id] = plan.Itself
+	for _, id := range state.Finished {
+		causes[id] = plan.Completed
 	}
-	for id := range m.Lives {
+	for id := range state.StartTimes {
 		causes[id] = plan.Server
 	}
-	return causes, m.Lives
+	return causes, state.StartTimes
 }
 
-// save writes who ended containers, where that has changed. Of the user's stops it keeps those before a time.
-func (d *Driver) save(before time.Time) {
+// saveState writes stateFile if its content has changed. It includes only the user stops that happened before
+// the given time, because later ones may turn out to be an engine shutdown.
+func (d *Driver) saveState(before time.Time) {
 	d.mu.Lock()
-	causes, lives := map[string]plan.Cause{}, map[string]time.Time{}
+	causes, startTimes := map[string]plan.Cause{}, map[string]time.Time{}
 	for _, w := range d.workloads {
 		for id, cause := range w.plan.Causes(before) {
 			causes[id] = cause
 			if cause == plan.Server {
-				lives[id] = w.facts[id].plan.Started
+				startTimes[id] = w.containers[id].plan.Started
 			}
 		}
 	}
-	same := maps.Equal(causes, d.saved) && maps.EqualFunc(lives, d.lives, time.Time.Equal)
+	same := maps.Equal(causes, d.savedCauses) && maps.EqualFunc(startTimes, d.savedStartTimes, time.Time.Equal)
 	d.mu.Unlock()
-	if d.o.StateDir == "" || same {
+	if d.opts.StateDir == "" || same {
 		return
 	}
 	list := func(cause plan.Cause) []string {
@@ -85,16 +87,16 @@ func (d *Driver) save(before time.Time) {
 			}
 		})
 	}
-	m := memory{StoppedByUser: list(plan.User), Finished: list(plan.Itself), Lives: lives}
-	text, err := json.Marshal(m)
+	state := savedState{StoppedByUser: list(plan.User), Finished: list(plan.Completed), StartTimes: startTimes}
+	text, err := json.Marshal(state)
 	if err == nil {
-		err = atomicfile.Write(filepath.Join(d.o.StateDir, memoryFile), text)
+		err = atomicfile.Write(filepath.Join(d.opts.StateDir, stateFile), text)
 	}
 	if err != nil {
-		d.o.Log.Warn("what the user stopped cannot be written", "err", fmt.Errorf("writing %s: %w", memoryFile, err))
+		d.opts.Log.Warn("cannot write the state file", "err", fmt.Errorf("writing %s: %w", stateFile, err))
 		return
 	}
 	d.mu.Lock()
-	d.saved, d.lives = causes, lives
+	d.savedCauses, d.savedStartTimes = causes, startTimes
 	d.mu.Unlock()
 }

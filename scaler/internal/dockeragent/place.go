@@ -10,25 +10,26 @@ import (
 	"github.com/moby/moby/api/types/container"
 )
 
-// containerID finds the id of the container this runs in, in the lines of /proc/self/mountinfo that tell where the engine keeps its
-// /etc/hostname. The host name would do only where nobody has set one.
-var containerID = regexp.MustCompile(`containers/([0-9a-f]{64})/`)
+// containerIDPattern finds the agent's own container ID in /proc/self/mountinfo, in the path where the engine
+// keeps /etc/hostname. The host name itself is not reliable, because users can override it.
+var containerIDPattern = regexp.MustCompile(`containers/([0-9a-f]{64})/`)
 
-// self is the container that this program runs in. Nil: it runs in none, or in one of another engine.
-func (e *engine) self(ctx context.Context) (*container.InspectResponse, error) {
-	mounts, _ := os.ReadFile("/proc/self/mountinfo") // absent where there is no Linux: no container then
-	found := containerID.FindSubmatch(mounts)
+// inspectSelf returns the agent's own container, or nil if the agent does not run in a container of this
+// engine.
+func (e *engine) inspectSelf(ctx context.Context) (*container.InspectResponse, error) {
+	mounts, _ := os.ReadFile("/proc/self/mountinfo") // absent outside Linux, which means no container
+	found := containerIDPattern.FindSubmatch(mounts)
 	if found == nil {
 		return nil, nil
 	}
-	return e.inspect(ctx, string(found[1]))
+	return e.inspectContainer(ctx, string(found[1]))
 }
 
-// place finds out where this program runs: its compose project, and the networks that functions have to be on. Outside of a container
-// every network is reached.
-func (d *Driver) place(ctx context.Context) error {
-	networks, project, id := d.o.Networks, "", ""
-	self, err := d.engine.self(ctx)
+// discoverSelf finds the agent's own container, its Compose project, and the networks that functions must be
+// on. Outside a container, every network counts as reachable.
+func (d *Driver) discoverSelf(ctx context.Context) error {
+	networks, project, id := d.opts.Networks, "", ""
+	self, err := d.engine.inspectSelf(ctx)
 	if err != nil {
 		return err
 	}
@@ -45,8 +46,8 @@ func (d *Driver) place(ctx context.Context) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if !slices.Equal(d.networks, networks) || d.project != project {
-		d.o.Log.Info("found its place", "project", project, "networks", networks)
+		d.opts.Log.Info("discovered own project and networks", "project", project, "networks", networks)
 	}
-	d.networks, d.project, d.self = networks, project, id
+	d.networks, d.project, d.selfID = networks, project, id
 	return nil
 }

@@ -8,10 +8,10 @@ import (
 	"github.com/moby/moby/api/types/network"
 )
 
-// Published lists the ports of this program's container that people reach at 127.0.0.1 of their machine, in the form
-// 30021:5000. Outside of a container there are none.
+// Published returns the TCP ports of the agent's container that are reachable at the host's 127.0.0.1, each
+// in the form host:container, such as 30021:5000. Outside a container there are none.
 func (d *Driver) Published(ctx context.Context) (all []string, err error) {
-	self, err := d.engine.self(ctx)
+	self, err := d.engine.inspectSelf(ctx)
 	if self == nil {
 		return nil, err
 	}

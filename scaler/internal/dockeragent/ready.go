@@ -13,40 +13,43 @@ import (
 	"github.com/slimfaas/slimfaas/shared/probe"
 )
 
-// Paces of the questions to a starting container: soon at first, seldom when it takes long.
+// Timing of the probes of a starting container. They are frequent for fastProbePeriod, and slower afterwards.
 const (
-	askEarly    = 25 * time.Millisecond
-	earlyFor    = 3 * time.Second
-	askLater    = 250 * time.Millisecond
-	answerAfter = 2 * time.Second // bounds one question
-	quietFor    = time.Second     // most functions are ready by then; after it the last answer is told
+	fastProbeInterval   = 25 * time.Millisecond
+	fastProbePeriod     = 3 * time.Second
+	slowProbeInterval   = 250 * time.Millisecond
+	defaultProbeTimeout = 2 * time.Second
+	notReadyReportDelay = time.Second // most functions are ready by then; later failures are reported
 
-	// settledIn is how long a container runs before it is taken to be ready without having been asked.
-	settledIn = 10 * time.Second
+	// assumeReadyAfter is the uptime after which a container found at the agent's start counts as ready
+	// without a probe.
+	assumeReadyAfter = 10 * time.Second
 )
 
-// readiness is what is known of one life of a container.
+// readiness is the readiness state of a container since its last start.
 type readiness struct {
 	instance string
 	ready    bool
-	was      bool
-	cancel   context.CancelFunc // of the questions; nil: nobody asks
-	detail   string             // what its last answer lacked, once it has not been ready for quietFor
+	wasReady bool
+	cancel   context.CancelFunc // stops the probe or check loop; nil if none is running
+	detail   string             // why the last probe failed; set after notReadyReportDelay
 }
 
-// judge says whether a container is ready. Its health check decides once it has passed or failed. Before that, and
-// where there is none, it is ready when it first answers, or when the same check passes here: the engine runs the first
-// one only after its interval. The lock is held.
-func (d *Driver) judge(w *workload, f *facts) {
+// updateReadiness decides whether a container is ready, and starts or stops probing it. Once the engine's
+// health check has passed or failed, it decides. The engine runs the first check only after a full interval,
+// so until then, or without a health check, the container is ready when the agent's own probe or check
+// succeeds. The caller holds d.mu.
+func (d *Driver) updateReadiness(w *workload, f *containerInfo) {
 	id := f.plan.ID
-	r := w.ready[id]
-	if r == nil || r.instance != f.instance() {
+	r := w.readiness[id]
+	if r == nil || r.instance != f.instanceID() {
 		if r != nil && r.cancel != nil {
 			r.cancel()
 		}
-		// What ran before this program did is taken to be ready: calls to it go on while this program is replaced.
-		r = &readiness{instance: f.instance(), was: !d.synced && f.health != checking && time.Since(f.plan.Started) > settledIn}
-		w.ready[id] = r
+		// A container that ran before the agent started counts as ready, so that calls continue while the
+		// agent is replaced.
+		r = &readiness{instance: f.instanceID(), wasReady: !d.synced && f.health != healthStarting && time.Since(f.plan.Started) > assumeReadyAfter}
+		w.readiness[id] = r
 	}
 	running := f.plan.Status == plan.Running
 	switch {
@@ -54,93 +57,93 @@ func (d *Driver) judge(w *workload, f *facts) {
 		r.ready = false
 	case f.health == unhealthy:
 		r.ready = false
-	case f.health == healthy && (r.was || !f.asked):
+	case f.health == healthy && (r.wasReady || !f.probeFromLabel):
 		r.ready = true
-	case f.health == noCheck && (f.port == 0 || f.address == "") || f.asked && f.ask.None:
-		r.ready = true // there is nothing to ask
-	case r.was:
+	case f.health == noHealthCheck && (f.port == 0 || f.address == "") || f.probeFromLabel && f.probe.None:
+		r.ready = true // there is nothing to probe
+	case r.wasReady:
 		r.ready = true // it was paused, or its health check has not run yet
-	case r.cancel == nil && f.address != "" && f.ask != nil && (f.asked || f.health == noCheck || f.early):
+	case r.cancel == nil && f.address != "" && f.probe != nil && (f.probeFromLabel || f.health == noHealthCheck || f.probeEarly):
 		var ctx context.Context
-		ctx, r.cancel = context.WithCancel(d.root)
-		d.work.Go(func() { d.ask(ctx, w, r, f) })
+		ctx, r.cancel = context.WithCancel(d.rootCtx)
+		d.work.Go(func() { d.probeUntilReady(ctx, w, r, f) })
 		return
-	case r.cancel == nil && f.health == checking && f.ask == nil && f.early && len(f.command.argv) > 0:
+	case r.cancel == nil && f.health == healthStarting && f.probe == nil && f.probeEarly && len(f.healthCommand.argv) > 0:
 		var ctx context.Context
-		ctx, r.cancel = context.WithCancel(d.root)
-		d.work.Go(func() { d.check(ctx, w, r, f) })
+		ctx, r.cancel = context.WithCancel(d.rootCtx)
+		d.work.Go(func() { d.checkUntilReady(ctx, w, r, f) })
 		return
 	}
-	r.was = r.was || r.ready
-	if r.cancel != nil && (r.was || !running || f.health == unhealthy && f.ask == nil) {
+	r.wasReady = r.wasReady || r.ready
+	if r.cancel != nil && (r.wasReady || !running || f.health == unhealthy && f.probe == nil) {
 		r.cancel()
 		r.cancel = nil
 	}
 }
 
-// ask asks a starting container until it has given as many good answers in a row as it takes.
-func (d *Driver) ask(ctx context.Context, w *workload, r *readiness, f *facts) {
-	began, good := time.Now(), 0
-	for pause := time.Duration(0); good < max(f.ask.SuccessThreshold, 1); {
-		if !f.early { // one question each period, as a kubelet does
-			pause = f.ask.Period
+// probeUntilReady probes a starting container until it has succeeded SuccessThreshold times in a row.
+func (d *Driver) probeUntilReady(ctx context.Context, w *workload, r *readiness, f *containerInfo) {
+	began, successes := time.Now(), 0
+	for pause := time.Duration(0); successes < max(f.probe.SuccessThreshold, 1); {
+		if !f.probeEarly { // one probe per period, like a kubelet
+			pause = f.probe.Period
 		}
 		select {
 		case <-ctx.Done():
 			return
 		case <-time.After(pause):
 		}
-		question, cancel := context.WithTimeout(ctx, cmp.Or(f.ask.Timeout, answerAfter))
-		err := f.asker().Ask(question, f.address, f.port, f.ask)
+		probeCtx, cancel := context.WithTimeout(ctx, cmp.Or(f.probe.Timeout, defaultProbeTimeout))
+		err := f.newProber().Ask(probeCtx, f.address, f.port, f.probe)
 		cancel()
-		if err != nil && time.Since(began) > quietFor {
-			d.complain(ctx, w, r, f, f.lacks(err))
+		if err != nil && time.Since(began) > notReadyReportDelay {
+			d.reportNotReady(ctx, w, r, f, f.explainProbeError(err))
 		}
 		switch {
 		case err == nil:
-			good++
-			pause = f.ask.Period
-		case time.Since(began) > earlyFor:
-			good, pause = 0, askLater
+			successes++
+			pause = f.probe.Period
+		case time.Since(began) > fastProbePeriod:
+			successes, pause = 0, slowProbeInterval
 		default:
-			good, pause = 0, askEarly
+			successes, pause = 0, fastProbeInterval
 		}
 	}
-	d.answered(ctx, w, r, f)
+	d.markReady(ctx, w, r, f)
 }
 
-// answered says that a starting container is ready.
-func (d *Driver) answered(ctx context.Context, w *workload, r *readiness, f *facts) {
+// markReady records that a starting container is ready, unless it has restarted in the meantime.
+func (d *Driver) markReady(ctx context.Context, w *workload, r *readiness, f *containerInfo) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if ctx.Err() != nil || w.ready[f.plan.ID] != r {
+	if ctx.Err() != nil || w.readiness[f.plan.ID] != r {
 		return
 	}
-	r.ready, r.was, r.detail = true, true, ""
+	r.ready, r.wasReady, r.detail = true, true, ""
 	r.cancel()
 	r.cancel = nil
-	if known := w.facts[f.plan.ID]; known != nil {
-		known.plan.Served = true
+	if known := w.containers[f.plan.ID]; known != nil {
+		known.plan.WasReady = true
 	}
 	d.reconcile(w)
 }
 
-// complain tells why a container is not ready yet.
-func (d *Driver) complain(ctx context.Context, w *workload, r *readiness, f *facts, text string) {
+// reportNotReady publishes why a container is not ready yet, and logs the first reason.
+func (d *Driver) reportNotReady(ctx context.Context, w *workload, r *readiness, f *containerInfo, text string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if ctx.Err() != nil || w.ready[f.plan.ID] != r || r.detail == text {
+	if ctx.Err() != nil || w.readiness[f.plan.ID] != r || r.detail == text {
 		return
 	}
 	if r.detail == "" {
-		d.o.Log.Warn("a function is not ready yet", "fn", w.name, "container", f.plan.Name, "reason", text)
+		d.opts.Log.Warn("function is not ready yet", "fn", w.name, "container", f.plan.Name, "reason", text)
 	}
 	r.detail = text
-	d.publish(w)
+	d.publishWorkload(w)
 }
 
-// lacks says what a container has to do to be ready, by how it answered.
-func (f *facts) lacks(err error) string {
+// explainProbeError describes a failed probe to the user, with a fix for the common causes.
+func (f *containerInfo) explainProbeError(err error) string {
 	if errors.Is(err, syscall.ECONNREFUSED) {
 		return fmt.Sprintf(`nothing takes connections on its port %d: if it listens on another, add to its labels: %s; `+
 			`if it listens on 127.0.0.1 only, let it listen on 0.0.0.0`,
@@ -152,6 +155,6 @@ func (f *facts) lacks(err error) string {
 	return err.Error()
 }
 
-func (f *facts) asker() probe.Asker {
-	return probe.Asker{UserAgent: "slimfaas-docker-driver", Stays: f.stays}
+func (f *containerInfo) newProber() probe.Asker {
+	return probe.Asker{UserAgent: "slimfaas-docker-driver", Stays: f.noRedirects}
 }

@@ -16,260 +16,262 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// run is one run of a job. What has no guard belongs to the goroutine of live.
+// run is one run of a job. Its mutable fields belong to the goroutine that superviseRun starts.
 type run struct {
-	name, id, job string // never change
+	name, id, job string // immutable
 
-	news   notify.Signal   // something has happened to its container, or to the engine, or it was dropped
-	wanted context.Context // ends when it is dropped
-	drop   context.CancelFunc
-	seen   chan struct{} // closed once told is true
+	wakeup     notify.Signal   // its container or the engine changed, or it was dropped
+	ctx        context.Context // canceled by drop
+	drop       context.CancelFunc
+	firstState chan struct{} // closed once its state has been read from the engine
 
-	made    *clone // its container, where that is not there yet
-	settled bool   // nothing more will happen to it, until it is dropped
+	spec    *containerSpec // the container to create; nil once it exists
+	settled bool           // nothing more happens until it is dropped
 }
 
-// retry is the pause after a request that the engine did not answer.
-const retry = time.Second
+// retryDelay is the wait after a failed engine request.
+const retryDelay = time.Second
 
-// adopt looks after a run that an earlier driver has begun. The lock is held.
-func (r *runs) adopt(state wire.LocalRun) *run {
+// adoptRun takes over a run that an earlier agent started. The caller holds r.mu.
+func (r *runManager) adoptRun(state wire.LocalRun) *run {
 	r.ledger.Adopt(state)
-	return r.begin(state, nil)
+	return r.superviseRun(state, nil)
 }
 
-// begin looks after a run of the ledger from now on. The lock is held.
-func (r *runs) begin(published wire.LocalRun, made *clone) *run {
-	begun := &run{
-		name:    published.Name,
-		id:      published.ID,
-		job:     published.Job,
-		news:    notify.New(),
-		seen:    make(chan struct{}),
-		made:    made,
-		settled: published.Ended(),
+// superviseRun starts the goroutine that drives a published run until it is dropped. The caller holds r.mu.
+func (r *runManager) superviseRun(published wire.LocalRun, spec *containerSpec) *run {
+	tracked := &run{
+		name:       published.Name,
+		id:         published.ID,
+		job:        published.Job,
+		wakeup:     notify.New(),
+		firstState: make(chan struct{}),
+		spec:       spec,
+		settled:    published.Ended(),
 	}
-	begun.wanted, begun.drop = context.WithCancel(r.root)
-	r.runs[published.Name] = begun
-	ctx := r.root
+	tracked.ctx, tracked.drop = context.WithCancel(r.rootCtx)
+	r.runs[published.Name] = tracked
+	ctx := r.rootCtx
 	r.work.Go(func() {
-		defer begun.drop()
+		defer tracked.drop()
 		for {
-			pause, over := r.step(ctx, begun)
-			if over || ctx.Err() != nil {
+			pause, done := r.advanceRun(ctx, tracked)
+			if done || ctx.Err() != nil {
 				return
 			}
-			var later <-chan time.Time
+			var timer <-chan time.Time
 			if pause > 0 {
-				later = time.After(pause)
+				timer = time.After(pause)
 			}
 			select {
 			case <-ctx.Done():
 				return
-			case <-later:
-			case <-begun.news:
+			case <-timer:
+			case <-tracked.wakeup:
 			}
 		}
 	})
-	return begun
+	return tracked
 }
 
-// step looks at the container of a run and does what is next. Then it waits for news, or for pause where that is not 0. over: the run is
-// forgotten.
-func (r *runs) step(ctx context.Context, one *run) (pause time.Duration, over bool) {
-	name := one.name
-	if one.settled && one.wanted.Err() == nil {
+// advanceRun inspects a run's container and takes the next step. The caller then waits for a wakeup, or at
+// most for pause if that is not 0. done means that the run has been deleted.
+func (r *runManager) advanceRun(ctx context.Context, tracked *run) (pause time.Duration, done bool) {
+	name := tracked.name
+	if tracked.settled && tracked.ctx.Err() == nil {
 		return 0, false
 	}
-	found, err := r.inspect(ctx, name)
+	found, err := r.inspectContainer(ctx, name)
 	if err != nil {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		if r.away { // there is news for every run when it is back
+		if r.disconnected { // every run gets a wakeup on reconnect
 			return 0, false
 		}
-		r.log.Warn("the container of a run cannot be read", "run", name, "err", err)
-		return retry, false
+		r.log.Warn("cannot inspect the container of a run", "run", name, "err", err)
+		return retryDelay, false
 	}
-	ours := found != nil && found.Config.Labels[labelRun] == one.id
+	ours := found != nil && found.Config.Labels[labelRun] == tracked.id
 	switch {
-	case one.wanted.Err() != nil:
+	case tracked.ctx.Err() != nil:
 		if !ours {
-			r.forget(one)
+			r.deleteRun(tracked)
 			return 0, true
 		}
-		if err := r.end(ctx, found); err != nil {
-			r.log.Warn("the container of a run cannot be removed", "run", name, "err", err)
-			return retry, false
+		if err := r.stopAndRemove(ctx, found); err != nil {
+			r.log.Warn("cannot remove the container of a run", "run", name, "err", err)
+			return retryDelay, false
 		}
-		r.forget(one)
+		r.deleteRun(tracked)
 		return 0, true
-	case found == nil && one.made == nil: // somebody has removed it
-		r.forget(one)
+	case found == nil && tracked.spec == nil: // the container was removed externally
+		r.deleteRun(tracked)
 		return 0, true
 	case found == nil:
-		return r.prepare(ctx, one), false
+		return r.createRunContainer(ctx, tracked), false
 	case !ours:
-		return r.publishOutcome(one, wire.LocalRun{
+		return r.publishOutcome(tracked, wire.LocalRun{
 			State:       wire.LocalRunFailed,
 			Detail:      "another container has its name",
 			EndedUnixMs: time.Now().UnixMilli(),
 		}), false
 	}
-	one.made = nil
+	tracked.spec = nil
 	if found.State.Status == container.StateCreated && found.State.Error == "" {
-		r.tell(one, wire.LocalRun{State: wire.LocalRunPending, Arriving: true})
-		if err := r.start(ctx, found.ID); err != nil {
-			r.log.Warn("the container of a run did not start", "run", name, "err", err)
+		r.publishRun(tracked, wire.LocalRun{State: wire.LocalRunPending, Arriving: true})
+		if err := r.startContainer(ctx, found.ID); err != nil {
+			r.log.Warn("cannot start the container of a run", "run", name, "err", err)
 			refused := ctx.Err() == nil && !client.IsErrConnectionFailed(err) && !errdefs.IsDeadlineExceeded(err)
-			if refused && r.engine.podman.Load() { // Docker keeps the reason with the container; Podman tells it once
-				return r.publishOutcome(one, wire.LocalRun{
+			if refused && r.engine.podman.Load() { // Docker stores the error in the container; Podman does not
+				return r.publishOutcome(tracked, wire.LocalRun{
 					State: wire.LocalRunFailed, EndedUnixMs: time.Now().UnixMilli(),
 					Detail: "the engine could not start it: " + err.Error(),
 				}), false
 			}
-			return retry, false
+			return retryDelay, false
 		}
-		one.news.Send()
+		tracked.wakeup.Send()
 		return 0, false
 	}
-	_, networks := r.place()
-	now, wait := stateOf(found, networks)
-	if now.EndedUnixMs == 0 {
-		r.tell(one, now)
-		late, after := overdue(found)
-		if !late {
-			return cmp.Or(wait, after), false
+	_, networks := r.location()
+	state, wait := runStateOf(found, networks)
+	if state.EndedUnixMs == 0 {
+		r.publishRun(tracked, state)
+		expired, remaining := checkDeadline(found)
+		if !expired {
+			return cmp.Or(wait, remaining), false
 		}
-		if err := r.engine.stop(ctx, found.ID, found.Config); err != nil && ctx.Err() == nil {
-			r.log.Warn("the container of a run that has had its time does not stop", "run", name, "err", err)
-			return retry, false
+		if err := r.engine.stopContainer(ctx, found.ID, found.Config); err != nil && ctx.Err() == nil {
+			r.log.Warn("cannot stop a run that exceeded its deadline", "run", name, "err", err)
+			return retryDelay, false
 		}
-		one.news.Send()
+		tracked.wakeup.Send()
 		return 0, false
 	}
-	var end lastBytes
-	if err := r.engine.output(ctx, &end, found, client.ContainerLogsOptions{Tail: strconv.Itoa(wire.LocalRunOutput)}); err != nil { // so many lines have as many bytes
+	var tail tailBuffer
+	// N lines are at least N bytes, so this tail is long enough to fill the buffer.
+	if err := r.engine.copyLogs(ctx, &tail, found, client.ContainerLogsOptions{Tail: strconv.Itoa(wire.LocalRunOutput)}); err != nil {
 		if ctx.Err() != nil {
 			return 0, false
 		}
-		r.log.Warn("the output of a run cannot be read", "run", name, "err", err)
+		r.log.Warn("cannot read the output of a run", "run", name, "err", err)
 	}
-	now.Output = strings.ToValidUTF8(string(end), "\uFFFD")
-	return r.publishOutcome(one, now), false
+	state.Output = strings.ToValidUTF8(string(tail), "\uFFFD")
+	return r.publishOutcome(tracked, state), false
 }
 
-// prepare makes the container of a run, and gets its image where that is missing.
-func (r *runs) prepare(ctx context.Context, one *run) (pause time.Duration) {
-	name, image := one.name, one.made.options.Config.Image
-	r.slots <- struct{}{}
-	_, err := r.engine.create(ctx, one.made)
-	<-r.slots
+// createRunContainer creates a run's container, pulling its image if necessary. It returns the delay before a
+// retry, or 0.
+func (r *runManager) createRunContainer(ctx context.Context, tracked *run) (pause time.Duration) {
+	name, image := tracked.name, tracked.spec.options.Config.Image
+	r.requestSlots <- struct{}{}
+	_, err := r.engine.createContainer(ctx, tracked.spec)
+	<-r.requestSlots
 	switch {
 	case err == nil:
-		one.news.Send()
+		tracked.wakeup.Send()
 		return 0
 	case ctx.Err() != nil, errdefs.IsConflict(err), client.IsErrConnectionFailed(err), errdefs.IsDeadlineExceeded(err):
-		r.log.Warn("the container of a run could not be made, trying again", "run", name, "err", err)
-		return retry
+		r.log.Warn("cannot create the container of a run, retrying", "run", name, "err", err)
+		return retryDelay
 	case errdefs.IsNotFound(err):
-		there, unknown := r.engine.image(ctx, image)
-		if unknown != nil {
-			return retry
+		localImage, inspectErr := r.engine.inspectImage(ctx, image)
+		if inspectErr != nil {
+			return retryDelay
 		}
-		if there != nil {
-			break // it was something else: a network
+		if localImage != nil {
+			break // something else is missing, such as a network
 		}
 		detail := "its image " + image +
 			" is not on this machine any more: make the job's container anew, with: docker compose up --no-start " +
-			one.job
+			tracked.job
 		if !strings.HasPrefix(image, "sha256:") {
-			r.tell(one, wire.LocalRun{State: wire.LocalRunPending, Detail: "the engine pulls its image " + image})
-			err := r.engine.pull(one.wanted, image)
+			r.publishRun(tracked, wire.LocalRun{State: wire.LocalRunPending, Detail: "the engine pulls its image " + image})
+			err := r.engine.pullImage(tracked.ctx, image)
 			if err == nil {
-				one.news.Send()
+				tracked.wakeup.Send()
 				return 0
 			}
 			detail = "the engine cannot pull its image " + image + ": " + err.Error()
 		}
-		if one.wanted.Err() != nil {
-			return retry
+		if tracked.ctx.Err() != nil {
+			return retryDelay
 		}
-		return r.publishOutcome(one, wire.LocalRun{State: wire.LocalRunPending, NoImage: true, Detail: detail})
+		return r.publishOutcome(tracked, wire.LocalRun{State: wire.LocalRunPending, NoImage: true, Detail: detail})
 	}
-	return r.publishOutcome(one, wire.LocalRun{
+	return r.publishOutcome(tracked, wire.LocalRun{
 		State:       wire.LocalRunFailed,
 		Detail:      "the engine would not make its container: " + err.Error(),
 		EndedUnixMs: time.Now().UnixMilli(),
 	})
 }
 
-func (r *runs) inspect(ctx context.Context, name string) (*container.InspectResponse, error) {
-	r.slots <- struct{}{}
-	defer func() { <-r.slots }()
-	return r.engine.inspect(ctx, name)
+func (r *runManager) inspectContainer(ctx context.Context, name string) (*container.InspectResponse, error) {
+	r.requestSlots <- struct{}{}
+	defer func() { <-r.requestSlots }()
+	return r.engine.inspectContainer(ctx, name)
 }
 
-func (r *runs) start(ctx context.Context, id string) error {
-	r.slots <- struct{}{}
-	defer func() { <-r.slots }()
-	return r.engine.start(ctx, id)
+func (r *runManager) startContainer(ctx context.Context, id string) error {
+	r.requestSlots <- struct{}{}
+	defer func() { <-r.requestSlots }()
+	return r.engine.startContainer(ctx, id)
 }
 
-// end removes a run's container. One that runs has its time to end by itself.
-func (r *runs) end(ctx context.Context, c *container.InspectResponse) error {
-	var stopped error
+// stopAndRemove stops a run's container gracefully if it is running, and removes it.
+func (r *runManager) stopAndRemove(ctx context.Context, c *container.InspectResponse) error {
+	var stopErr error
 	if c.State.Running || c.State.Restarting {
-		stopped = r.engine.stop(ctx, c.ID, c.Config)
+		stopErr = r.engine.stopContainer(ctx, c.ID, c.Config)
 	}
-	if err := r.engine.remove(ctx, c.ID); err != nil { // it kills what would not stop
-		return errors.Join(stopped, err)
+	if err := r.engine.removeContainer(ctx, c.ID); err != nil { // also kills it if the stop failed
+		return errors.Join(stopErr, err)
 	}
 	return nil
 }
 
-// publishOutcome tells how a run has ended, or that it waits for its image:
-// there is nothing more to do until it is dropped.
-func (r *runs) publishOutcome(one *run, now wire.LocalRun) (pause time.Duration) {
-	one.settled = true
-	r.tell(one, now)
+// publishOutcome publishes a run's result, or that its image is unavailable. Either way, nothing more happens
+// until the run is dropped.
+func (r *runManager) publishOutcome(tracked *run, state wire.LocalRun) (pause time.Duration) {
+	tracked.settled = true
+	r.publishRun(tracked, state)
 	return 0
 }
 
-// tell tells how a run is, where that is new.
-func (r *runs) tell(one *run, now wire.LocalRun) {
+// publishRun writes a run's state to the ledger.
+func (r *runManager) publishRun(tracked *run, state wire.LocalRun) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	now.Name, now.ID, now.Job = one.name, one.id, one.job
-	now.Attempts = max(now.Attempts, r.ledger.Run(one.name).Attempts) // another engine counts anew
-	r.ledger.Publish(now)
-	one.known()
+	state.Name, state.ID, state.Job = tracked.name, tracked.id, tracked.job
+	state.Attempts = max(state.Attempts, r.ledger.Run(tracked.name).Attempts) // an engine restart resets the count
+	r.ledger.Publish(state)
+	tracked.signalFirstState()
 }
 
-// known ends the wait for the first true word. The lock of runs is held.
-func (one *run) known() {
+// signalFirstState closes firstState if it is still open. The caller holds the mutex of runs.
+func (tracked *run) signalFirstState() {
 	select {
-	case <-one.seen:
+	case <-tracked.firstState:
 	default:
-		close(one.seen)
+		close(tracked.firstState)
 	}
 }
 
-func (r *runs) forget(one *run) {
+func (r *runManager) deleteRun(tracked *run) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	one.known()
-	delete(r.runs, one.name)
-	r.ledger.Delete(one.name)
+	tracked.signalFirstState()
+	delete(r.runs, tracked.name)
+	r.ledger.Delete(tracked.name)
 }
 
-// lastBytes keeps the end of what is written to it.
-type lastBytes []byte
+// tailBuffer is a writer that keeps the last wire.LocalRunOutput bytes written to it.
+type tailBuffer []byte
 
-func (l *lastBytes) Write(p []byte) (int, error) {
+func (l *tailBuffer) Write(p []byte) (int, error) {
 	*l = append(*l, p...)
-	if over := len(*l) - wire.LocalRunOutput; over > 0 {
-		*l = append((*l)[:0], (*l)[over:]...)
+	if excess := len(*l) - wire.LocalRunOutput; excess > 0 {
+		*l = append((*l)[:0], (*l)[excess:]...)
 	}
 	return len(p), nil
 }

@@ -258,11 +258,11 @@ func TestRunsOutliveTheDriver(t *testing.T) {
 	stop()
 	lives := g.inspect(endless).State.StartedAt
 	half := request("brief", job.Run{})
-	made, err := g.driver.runs.tasks["brief"].container(half.Name, half.ID, g.space, "", half.Run, nil)
+	made, err := g.driver.runs.templates["brief"].runSpec(half.Name, half.ID, g.space, "", half.Run, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := g.engine.create(t.Context(), made); err != nil {
+	if _, err := g.engine.createContainer(t.Context(), made); err != nil {
 		t.Fatal(err)
 	}
 	g.await(brief)
@@ -288,7 +288,7 @@ func TestEndsOutliveTheirContainers(t *testing.T) {
 	brief := g.begin(scaler, "brief", job.Run{})
 	following(t, scaler).until(t, brief, "over", hasEnded)
 	stop()
-	if left, err := g.engine.inspect(t.Context(), brief); err != nil || left != nil {
+	if left, err := g.engine.inspectContainer(t.Context(), brief); err != nil || left != nil {
 		t.Errorf("left is %+v, %v", left, err)
 	}
 	g.drive()

@@ -9,11 +9,11 @@ import (
 	"github.com/slimfaas/slimfaas/shared/localapi"
 )
 
-// Serve runs the driver and its API until ctx ends. The socket is made in the state directory, open to every user: who may ask is the
-// token's to say, for scalers run as another user than this program.
+// Serve runs the driver and its API until ctx is done. The socket in the state directory is open to all
+// users, because scalers run as a different user. The token controls access.
 func (d *Driver) Serve(ctx context.Context, token string) error {
-	if err := os.MkdirAll(d.o.StateDir, 0o755); err != nil {
-		return fmt.Errorf("making the folder of the socket: %w", err)
+	if err := os.MkdirAll(d.opts.StateDir, 0o755); err != nil {
+		return fmt.Errorf("creating the socket directory: %w", err)
 	}
 	running, stop := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer stop(nil)
@@ -21,21 +21,22 @@ func (d *Driver) Serve(ctx context.Context, token string) error {
 	wait.Go(func() { stop(d.Run(running)) })
 	wait.Go(func() { stop(d.runs.Run(running)) })
 	wait.Go(func() {
-		for _, first := range []chan struct{}{d.first, d.runs.first} { // a scaler that saw half of the functions would believe that the others are gone
+		// Serve only after the first sync, or a scaler would take the functions not yet seen as deleted.
+		for _, synced := range []chan struct{}{d.initialSync, d.runs.initialSync} {
 			select {
-			case <-first:
+			case <-synced:
 			case <-running.Done():
 				return
 			}
 		}
-		listener, err := localapi.Listen(d.o.StateDir, 0o666)
+		listener, err := localapi.Listen(d.opts.StateDir, 0o666)
 		if err != nil {
 			stop(err)
 			return
 		}
-		d.o.Log.Info("serving scalers", "socket", listener.Addr().String())
+		d.opts.Log.Info("serving scalers", "socket", listener.Addr().String())
 		server := localapi.New(localapi.Options{
-			Backend: d, Runs: d.runs, Consumers: d.consumers, Token: token, Name: "docker", Log: d.o.Log,
+			Backend: d, Runs: d.runs, Consumers: d.listConsumers, Token: token, Name: "docker", Log: d.opts.Log,
 		})
 		if err := server.Run(running, listener); err != nil {
 			stop(err)
@@ -45,7 +46,7 @@ func (d *Driver) Serve(ctx context.Context, token string) error {
 	case <-ctx.Done():
 	case <-running.Done():
 	}
-	watchers := d.ledger.Watchers() // before they are cut
+	watchers := d.ledger.Watchers() // count them before they are disconnected
 	d.mu.Lock()
 	d.stopping = true
 	d.mu.Unlock()
@@ -54,5 +55,5 @@ func (d *Driver) Serve(ctx context.Context, token string) error {
 	if err := context.Cause(running); ctx.Err() == nil {
 		return err
 	}
-	return d.leave(watchers)
+	return d.cleanUpOnExit(watchers)
 }

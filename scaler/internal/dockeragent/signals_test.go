@@ -22,8 +22,8 @@ func TestWhichSignalsEndAContainer(t *testing.T) {
 		{"37", "SIGRTMIN+3", true}, // systemd
 		{"1", "", false}, {"10", "SIGWINCH", false}, {"", "", false}, {"", "nonsense", false},
 	} {
-		f := &facts{inspected: &container.InspectResponse{Config: &container.Config{StopSignal: c.stopSignal}}}
-		if got := ends(c.sent, f); got != c.ends {
+		f := &containerInfo{inspected: &container.InspectResponse{Config: &container.Config{StopSignal: c.stopSignal}}}
+		if got := isTerminationSignal(c.sent, f); got != c.ends {
 			t.Errorf("signal %q to a container whose image says %q ends it: %v", c.sent, c.stopSignal, got)
 		}
 	}
@@ -40,7 +40,7 @@ func TestAClonesVolumeIsItsOwnAfterARecreate(t *testing.T) {
 		ID: volume, Name: "/redis-1", Config: &container.Config{}, HostConfig: host, NetworkSettings: &container.NetworkSettings{},
 		Mounts: []container.MountPoint{{Type: mount.TypeVolume, Name: volume, Destination: "/data", RW: true}},
 	}
-	mounts := copied(from, "redis-2").options.HostConfig.Mounts
+	mounts := copySpec(from, "redis-2").options.HostConfig.Mounts
 	if mounts[0].Source != "" || mounts[1].Source != "/etc" || host.Mounts[0].Source != volume {
 		t.Errorf("the clone has %+v, its original %+v", mounts, host.Mounts)
 	}
@@ -54,8 +54,8 @@ func TestPodmansStates(t *testing.T) {
 		"stopped": plan.Exited, "exited": plan.Exited, "paused": plan.Paused, "removing": plan.Removing,
 	} {
 		c := &container.InspectResponse{State: &container.State{Status: said}, Config: &container.Config{}}
-		asDocker(c)
-		if got := status(c.State); got != means {
+		normalizePodmanInspect(c)
+		if got := planStatus(c.State); got != means {
 			t.Errorf("%s is taken for %d, expected %d", said, got, means)
 		}
 	}

@@ -8,37 +8,39 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// signalsWithin is how long an engine that ends may take to signal all of its containers.
-const signalsWithin = 2 * time.Second
+// shutdownSignalSpread is how long an engine that is shutting down may take to signal all its containers.
+const shutdownSignalSpread = 2 * time.Second
 
-// stops has the last stop of each container of the engine, by id. An engine that ends signals all containers at once,
-// and waits for the slowest. So that one tells when the engine began to end, also if it is no function.
-type stops map[string]stop
+// stopHistory holds the last stop of every container on the engine, by ID. An engine that shuts down signals
+// all containers at once and waits for the slowest. That container, even if it is not a function, thus shows
+// when the shutdown began.
+type stopHistory map[string]stopSpan
 
-// stop has the engine's times. ended is zero until the engine has said that the signal was that of a stop.
-type stop struct{ began, ended time.Time }
+// stopSpan is the duration of a stop, in engine time. ended is zero until a stop event follows the signal.
+type stopSpan struct{ began, ended time.Time }
 
-// take notes an event.
-func (all stops) take(e *events.Message) {
+// recordEvent updates the history from a kill, stop or start event.
+func (h stopHistory) recordEvent(e *events.Message) {
 	id, at := e.Actor.ID, time.Unix(0, e.TimeNano)
-	s, known := all[id]
+	s, known := h[id]
 	switch {
 	case e.Action == events.ActionKill && signalNumber(e.Actor.Attributes["signal"]) != unix.SIGKILL:
-		maps.DeleteFunc(all, func(_ string, old stop) bool { return at.Sub(old.began) > stopsWithin })
-		all[id] = stop{began: at}
+		maps.DeleteFunc(h, func(_ string, old stopSpan) bool { return at.Sub(old.began) > maxStopTimeout })
+		h[id] = stopSpan{began: at}
 	case e.Action == events.ActionStop && known:
-		all[id] = stop{began: s.began, ended: at}
+		h[id] = stopSpan{began: s.began, ended: at}
 	case e.Action == events.ActionStart:
-		delete(all, id)
+		delete(h, id)
 	}
 }
 
-// endBegan says since when an engine that is gone now may have stopped containers by itself.
-func (all stops) endBegan(now time.Time) time.Time {
-	lately := now.Add(-engineEnds)
-	since := lately
-	for _, s := range all {
-		if began := s.began.Add(-signalsWithin); s.ended.After(lately) && began.Before(since) {
+// shutdownStart estimates when the engine, which became unreachable at now, began to shut down. Stops since
+// then may have been the engine's own.
+func (h stopHistory) shutdownStart(now time.Time) time.Time {
+	recent := now.Add(-engineShutdownWindow)
+	since := recent
+	for _, s := range h {
+		if began := s.began.Add(-shutdownSignalSpread); s.ended.After(recent) && began.Before(since) {
 			since = began
 		}
 	}

@@ -54,7 +54,7 @@ func TestWhatItsUserStopsRests(t *testing.T) {
 		"always": g.create("always", nil, asApache(t, container.RestartPolicyAlways)),
 		"pair":   g.create("pair", map[string]string{"SlimFaas/ReplicasAtStart": "2"}, nil),
 	}
-	if err := g.engine.recognise(t.Context()); err != nil {
+	if err := g.engine.detectPodman(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if !g.engine.podman.Load() { // Podman has no pause between two starts

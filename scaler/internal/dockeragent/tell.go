@@ -29,12 +29,13 @@ func (d *Driver) Status() ([]wire.LocalComponent, []wire.LocalWorkload) {
 	return d.ledger.Components(), d.ledger.Workloads()
 }
 
-// Output implements localapi.Backend. A container that is stopped keeps its output, so who follows it sees a function sleep and wake.
+// Output implements localapi.Backend. A stopped container keeps its log, so following continues across sleep
+// and wake.
 func (d *Driver) Output(ctx context.Context, w io.Writer, function, replica string, lines int, follow bool) error {
 	d.mu.Lock()
-	var chosen *facts
-	if of := d.names[function]; of != nil {
-		for _, f := range of.facts {
+	var chosen *containerInfo
+	if active := d.byName[function]; active != nil {
+		for _, f := range active.containers {
 			if f.plan.Name == replica || replica == "" && (chosen == nil || f.plan.Started.After(chosen.plan.Started)) {
 				chosen = f
 			}
@@ -44,122 +45,123 @@ func (d *Driver) Output(ctx context.Context, w io.Writer, function, replica stri
 	if chosen == nil {
 		return fmt.Errorf("%w: %s has no container %q", localapi.ErrUnknown, function, replica)
 	}
-	return d.engine.lives(ctx, w, chosen.plan.ID, lines, func(*container.InspectResponse) bool { return follow })
+	return d.engine.streamLogs(ctx, w, chosen.plan.ID, lines, func(*container.InspectResponse) bool { return follow })
 }
 
-// publish writes a workload's state into the ledger, and logs new troubles. The lock is held.
-func (d *Driver) publish(w *workload) {
-	if d.names[w.name] != w {
+// publishWorkload writes a workload's state to the ledger, and logs new problems and warnings. The caller
+// holds d.mu.
+func (d *Driver) publishWorkload(w *workload) {
+	if d.byName[w.name] != w {
 		return
 	}
 	if w.plan.Orphaned() {
 		d.ledger.Delete(w.name)
 		return
 	}
-	before, now := d.ledger.Workload(w.name), w.state()
-	d.dependencies(w, now.Annotations)
-	now.Warnings = append(now.Warnings, d.rivals(w)...)
-	now.Warnings = append(now.Warnings, d.dependentWarnings(w)...)
-	if !d.ledger.Publish(now) {
+	before, current := d.ledger.Workload(w.name), w.toWire()
+	d.addComposeDependencies(w, current.Annotations)
+	current.Warnings = append(current.Warnings, d.nameConflictWarnings(w)...)
+	current.Warnings = append(current.Warnings, d.dependentWarnings(w)...)
+	if !d.ledger.Publish(current) {
 		return
 	}
-	for _, r := range now.Replicas {
+	for _, r := range current.Replicas {
 		logged := slices.ContainsFunc(before.Replicas, func(old wire.LocalReplica) bool {
 			return old.Name == r.Name && old.Detail == r.Detail
 		})
 		if r.State == wire.LocalBackoff && r.Detail != "" && !logged {
-			d.o.Log.Warn("a replica does not run", "fn", w.name, "replica", r.Name, "detail", r.Detail)
+			d.opts.Log.Warn("replica is not running", "fn", w.name, "replica", r.Name, "detail", r.Detail)
 		}
 	}
-	if reported := strings.Join(slices.Concat(now.Problems, now.Warnings), "\n"); reported != w.reported {
+	if reported := strings.Join(slices.Concat(current.Problems, current.Warnings), "\n"); reported != w.reported {
 		w.reported = reported
-		for _, problem := range now.Problems {
-			d.o.Log.Error("a function is broken and left alone", "fn", w.name, "problem", problem)
+		for _, problem := range current.Problems {
+			d.opts.Log.Error("function is misconfigured and will not be scaled", "fn", w.name, "problem", problem)
 		}
-		for _, warning := range now.Warnings {
-			d.o.Log.Warn("about a function", "fn", w.name, "warning", warning)
+		for _, warning := range current.Warnings {
+			d.opts.Log.Warn("function configuration warning", "fn", w.name, "warning", warning)
 		}
 	}
 }
 
-// rivals says which other functions have the same name. The lock is held.
-func (d *Driver) rivals(w *workload) []string {
+// nameConflictWarnings returns a warning for each other workload with w's name. The caller holds d.mu.
+func (d *Driver) nameConflictWarnings(w *workload) []string {
 	var all []string
 	for _, other := range d.workloads {
-		if first := other.original(); other != w && other.name == w.name && first != nil {
+		if primary := other.primaryContainer(); other != w && other.name == w.name && primary != nil {
 			all = append(all, fmt.Sprintf("container %s of project %q has this name, too, and is left alone; give it one of its own, in its labels: %s: %q",
-				first.plan.Name, other.project, labelApp, other.name+"-2"))
+				primary.plan.Name, other.project, labelApp, other.name+"-2"))
 		}
 	}
 	slices.Sort(all)
 	return all
 }
 
-// state is the workload as scalers are told.
-func (w *workload) state() wire.LocalWorkload {
+// toWire returns the workload as it is published to scalers.
+func (w *workload) toWire() wire.LocalWorkload {
 	state := wire.LocalWorkload{
 		Name: w.name, Annotations: w.annotations(), Wanted: w.plan.Wanted(), Replicas: []wire.LocalReplica{},
 		StoppedByUser: w.plan.StoppedByUser(), Finished: w.plan.Finished(), Problems: w.problems(),
 	}
-	if first := w.original(); first != nil {
-		state.Namespace = first.namespace
-		state.Warnings = slices.Clone(first.warnings)
+	if primary := w.primaryContainer(); primary != nil {
+		state.Namespace = primary.namespace
+		state.Warnings = slices.Clone(primary.warnings)
 	}
 	for _, r := range w.plan.Replicas() {
-		state.Replicas = append(state.Replicas, w.replica(r))
+		state.Replicas = append(state.Replicas, w.replicaToWire(r))
 	}
 	return state
 }
 
-func (w *workload) replica(r plan.Replica) wire.LocalReplica {
+func (w *workload) replicaToWire(r plan.Replica) wire.LocalReplica {
 	published := wire.LocalReplica{
 		Name:     r.Name,
 		Instance: r.Name,
 		State:    wire.LocalBackoff,
 		Detail:   r.Detail,
-		Unplaced: r.Phase == plan.Short,
+		Unplaced: r.Phase == plan.Unavailable,
 	}
-	f := w.facts[r.ID]
+	f := w.containers[r.ID]
 	if f == nil {
 		return published
 	}
-	published.Instance = f.instance()
-	if r.Life > 0 {
-		published.Instance += "-" + strconv.Itoa(r.Life)
+	published.Instance = f.instanceID()
+	if r.PauseCount > 0 {
+		published.Instance += "-" + strconv.Itoa(r.PauseCount)
 	}
-	published.Host, published.Port, published.Health = f.address, f.port, f.ask
+	published.Host, published.Port, published.Health = f.address, f.port, f.probe
 	switch r.Phase {
 	case plan.Up:
-		known := w.ready[r.ID]
-		published.WasReady = known.was
+		known := w.readiness[r.ID]
+		published.WasReady = known.wasReady
 		switch {
 		case known.ready:
 			published.State = wire.LocalReady
-		case known.was:
-			published.State, published.Detail = wire.LocalNotReady, f.unhealthy()
+		case known.wasReady:
+			published.State, published.Detail = wire.LocalNotReady, f.healthDetail()
 		default:
 			published.State, published.Detail = wire.LocalStarting, known.detail
-			if known.detail == "" && f.health != noCheck && f.ask == nil {
-				published.Detail = f.unhealthy()
+			if known.detail == "" && f.health != noHealthCheck && f.probe == nil {
+				published.Detail = f.healthDetail()
 			}
 		}
 	case plan.Leaving:
 		published.State = wire.LocalStopping
-	case plan.Waiting, plan.Short:
+	case plan.Waiting, plan.Unavailable:
 		published.Host, published.Port = "", 0
 	}
 	return published
 }
 
-// unhealthy says what a container's health check lacks.
-func (f *facts) unhealthy() string {
+// healthDetail describes to the user why the container's health check is not passing.
+func (f *containerInfo) healthDetail() string {
 	switch {
-	case f.healthSaid != "":
-		return "its health check fails: " + f.healthSaid
-	case f.health == checking && f.early && len(f.command.argv) > 0:
+	case f.healthOutput != "":
+		return "its health check fails: " + f.healthOutput
+	case f.health == healthStarting && f.probeEarly && len(f.healthCommand.argv) > 0:
 		return "its health check has not passed yet"
-	case f.health == checking:
-		return fmt.Sprintf("its health check has not passed yet; the engine runs it every %v (healthcheck: interval)", f.healthEvery)
+	case f.health == healthStarting:
+		return fmt.Sprintf("its health check has not passed yet; the engine runs it every %v (healthcheck: interval)", f.healthInterval)
 	}
 	return "its health check fails"
 }

@@ -17,60 +17,61 @@ import (
 	"github.com/slimfaas/slimfaas/shared/localapi"
 )
 
-// Every image of SlimFaas has this label, and so has each container of it (deploy/Dockerfile).
+// Every SlimFaas image has this label, and its containers inherit it (deploy/Dockerfile).
 const labelTitle, ourTitle = "org.opencontainers.image.title", "SlimFaas"
 
-// ourPrograms are the entry points of those images that are parts of an installation.
+// ourPrograms are the entry points of the images that make up an installation.
 var ourPrograms = []string{"/edge", "/queue", "/scaler"}
 
-// maxStats is the largest answer of the engine about one container, in bytes.
-const maxStats = 1 << 20
+// maxStatsBytes limits the engine's stats response for one container.
+const maxStatsBytes = 1 << 20
 
-// consumers lists the containers of SlimFaas itself, and the ready replicas.
-func (d *Driver) consumers(ctx context.Context) (all []localapi.Consumer) {
+// listConsumers returns the containers whose resource usage is measured: SlimFaas's own, and the ready
+// replicas.
+func (d *Driver) listConsumers(ctx context.Context) (all []localapi.Consumer) {
 	add := func(id string, c localapi.Consumer) {
-		c.Read = func(ctx context.Context) (localapi.Reading, error) { return d.engine.stats(ctx, id) }
+		c.Read = func(ctx context.Context) (localapi.Reading, error) { return d.engine.readStats(ctx, id) }
 		all = append(all, c)
 	}
-	for _, id := range d.own(ctx) {
+	for _, id := range d.ownContainerIDs(ctx) {
 		add(id, localapi.Consumer{ID: id})
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.away {
+	if d.disconnected {
 		return nil
 	}
-	for name, w := range d.names {
+	for name, w := range d.byName {
 		for _, r := range w.plan.Replicas() {
-			if r.Phase == plan.Up && w.facts[r.ID] != nil && w.ready[r.ID].ready {
-				add(r.ID, localapi.Consumer{ID: w.replica(r).Instance, Function: name, KeepsMemory: w.plan.Pauses})
+			if r.Phase == plan.Up && w.containers[r.ID] != nil && w.readiness[r.ID].ready {
+				add(r.ID, localapi.Consumer{ID: w.replicaToWire(r).Instance, Function: name, KeepsMemory: w.plan.Pauses})
 			}
 		}
 	}
 	return all
 }
 
-// own lists the containers of this installation: the one that this program runs in, and the edges, queue nodes and
-// scalers of its compose project. Nil: they are not known.
-func (d *Driver) own(ctx context.Context) []string {
+// ownContainerIDs returns the agent's container and the edges, queue nodes and scalers of its Compose
+// project. It returns nil if they are unknown.
+func (d *Driver) ownContainerIDs(ctx context.Context) []string {
 	d.mu.Lock()
-	self, project, away := d.self, d.project, d.away
+	self, project, disconnected := d.selfID, d.project, d.disconnected
 	d.mu.Unlock()
-	if self == "" || away {
+	if self == "" || disconnected {
 		return nil
 	}
 	labels := []string{labelTitle + "=" + ourTitle}
 	if project != "" {
 		labels = append(labels, composeProject+"="+project)
 	}
-	list, err := d.engine.labelled(ctx, labels...)
+	list, err := d.engine.listByLabels(ctx, labels...)
 	if err != nil {
-		return nil // who follows the engine says that it does not answer
+		return nil // the event loop already logs an unreachable engine
 	}
 	ids := []string{self}
 	for i := range list {
 		c := &list[i]
-		// Podman tells the arguments without the entry point, so the name of the service counts, too.
+		// Podman reports the command without the entry point, so match the service name as well.
 		program, _, _ := strings.Cut(c.Command, " ")
 		service, _, _ := strings.Cut(c.Labels[composeService], "-")
 		ours := slices.Contains(ourPrograms, program) || slices.Contains(ourPrograms, "/"+service)
@@ -81,25 +82,25 @@ func (d *Driver) own(ctx context.Context) []string {
 	return ids
 }
 
-// stats reads what a container uses. Docker 20.10 takes up to a second for it.
-func (e *engine) stats(ctx context.Context, id string) (localapi.Reading, error) {
-	answer, err := e.api().ContainerStats(ctx, id, client.ContainerStatsOptions{})
+// readStats returns a container's resource usage. Docker 20.10 takes up to a second to respond.
+func (e *engine) readStats(ctx context.Context, id string) (localapi.Reading, error) {
+	response, err := e.api().ContainerStats(ctx, id, client.ContainerStatsOptions{})
 	if err != nil {
-		return localapi.Reading{}, fmt.Errorf("asking what container %s uses: %w", short(id), err)
+		return localapi.Reading{}, fmt.Errorf("getting stats of container %s: %w", shortID(id), err)
 	}
-	defer answer.Body.Close()
+	defer response.Body.Close()
 	var stats container.StatsResponse
-	if err := json.NewDecoder(io.LimitReader(answer.Body, maxStats)).Decode(&stats); err != nil {
-		return localapi.Reading{}, fmt.Errorf("reading what container %s uses: %w", short(id), err)
+	if err := json.NewDecoder(io.LimitReader(response.Body, maxStatsBytes)).Decode(&stats); err != nil {
+		return localapi.Reading{}, fmt.Errorf("decoding stats of container %s: %w", shortID(id), err)
 	}
 	return localapi.Reading{
-		At: stats.Read, Memory: held(&stats.MemoryStats), Processor: time.Duration(stats.CPUStats.CPUUsage.TotalUsage),
+		At: stats.Read, Memory: workingSetBytes(&stats.MemoryStats), Processor: time.Duration(stats.CPUStats.CPUUsage.TotalUsage),
 	}, nil
 }
 
-// held is the memory that `docker stats` shows: without the files in the cache that nobody has used lately. Versions
-// 1 and 2 of cgroups each have a name for those.
-func held(m *container.MemoryStats) int64 {
+// workingSetBytes returns the memory that `docker stats` shows, which excludes the inactive page cache.
+// cgroups v1 and v2 use different names for that cache.
+func workingSetBytes(m *container.MemoryStats) int64 {
 	if cached := cmp.Or(m.Stats["total_inactive_file"], m.Stats["inactive_file"]); cached < m.Usage {
 		return int64(m.Usage - cached)
 	}

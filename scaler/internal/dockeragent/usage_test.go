@@ -15,7 +15,7 @@ func TestFilesInTheCacheAreNoMemoryOfAContainer(t *testing.T) {
 	for want, stats := range map[int64]map[string]uint64{
 		60: {"total_inactive_file": 40, "inactive_file": 1}, 70: {"inactive_file": 30}, 100: {"inactive_file": 101},
 	} {
-		if got := held(&container.MemoryStats{Usage: 100, Stats: stats}); got != want {
+		if got := workingSetBytes(&container.MemoryStats{Usage: 100, Stats: stats}); got != want {
 			t.Errorf("100 bytes with %v: %d, expected %d", stats, got, want)
 		}
 	}

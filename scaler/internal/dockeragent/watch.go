@@ -23,67 +23,68 @@ import (
 )
 
 const (
-	// wholeEvery paces the full look behind the events.
-	wholeEvery = 30 * time.Second
-	// lookers bounds the containers that are inspected at one time in a full look.
-	lookers = 8
+	// fullSyncInterval is the time between full syncs, which catch anything that events missed.
+	fullSyncInterval = 30 * time.Second
+	// maxConcurrentInspects limits concurrent inspections during a full sync.
+	maxConcurrentInspects = 8
 
-	firstPause = 50 * time.Millisecond
-	maxPause   = time.Second
+	minBackoff = 50 * time.Millisecond
+	maxBackoff = time.Second
 
-	// engineEnds is how long an engine takes to end, unless a container takes longer (see stops). Stops just before it
-	// went away were its own, and not the user's.
-	engineEnds = 15 * time.Second
+	// engineShutdownWindow is how long an engine takes to shut down, unless a container takes longer (see
+	// stopHistory). Stops within this time before a disconnect are attributed to the engine, not to the user.
+	engineShutdownWindow = 15 * time.Second
 )
 
-// look serialises what is read of one container, so that an old answer never comes after a newer one.
-type look struct {
-	mu      sync.Mutex // held while the engine is asked and the answer is taken
-	waiting bool       // somebody waits for mu and will ask anew; guarded by Driver.mu
+// refreshLock serializes the inspections of one container, so that an old response never overwrites a newer
+// one.
+type refreshLock struct {
+	mu     sync.Mutex // held while inspecting the container and applying the result
+	queued bool       // another refresh is already waiting for mu; guarded by Driver.mu
 }
 
-// Run follows the engine until ctx ends.
+// Run follows the engine's events, reconnecting as needed, until ctx is done.
 func (d *Driver) Run(ctx context.Context) error {
 	d.mu.Lock()
-	d.root = ctx
-	d.causes, d.lives = d.remember()
+	d.rootCtx = ctx
+	d.restoredCauses, d.savedStartTimes = d.loadState()
 	d.mu.Unlock()
 	defer d.work.Wait()
-	return again(ctx, d.o.Log, d.follow, d.lost)
+	return followWithReconnect(ctx, d.opts.Log, d.followEvents, d.handleDisconnect)
 }
 
-// again follows the engine until ctx ends: each time that the connection ends, lost is called, and follow again after a pause. follow says
-// whether it got as far as having seen everything.
-func again(ctx context.Context, log *slog.Logger, follow func(context.Context) (synced bool, err error), lost func()) error {
-	pause := firstPause
+// followWithReconnect calls follow until ctx is done. Each time follow returns, it calls onDisconnect and
+// backs off. The backoff is reset if follow reports that it had synced.
+func followWithReconnect(ctx context.Context, log *slog.Logger, follow func(context.Context) (synced bool, err error), onDisconnect func()) error {
+	pause := minBackoff
 	for {
 		synced, err := follow(ctx)
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
 		if synced {
-			pause = firstPause
+			pause = minBackoff
 		}
-		if pause < maxPause { // the same again each second says nothing new
-			log.Warn("the Docker engine does not answer, asking again", "err", err, "pause", pause)
+		if pause < maxBackoff { // stop logging once the backoff is at its maximum
+			log.Warn("Docker engine is unreachable, retrying", "err", err, "pause", pause)
 		}
-		lost()
+		onDisconnect()
 		if !notify.Pause(ctx, pause) {
 			return ctx.Err()
 		}
-		pause = min(2*pause, maxPause)
+		pause = min(2*pause, maxBackoff)
 	}
 }
 
-// lost takes that the engine is gone.
-func (d *Driver) lost() {
+// handleDisconnect suspends actions, and marks containers that the engine's shutdown stopped as wanted again.
+func (d *Driver) handleDisconnect() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.away {
+	if d.disconnected {
 		return
 	}
-	d.away = true
-	since := d.stops.endBegan(time.Now())
+	d.disconnected = true
+	since := d.stops.shutdownStart(time.Now())
 	for _, w := range d.workloads {
 		w.plan.Interrupted(since)
 	}
@@ -91,64 +92,65 @@ func (d *Driver) lost() {
 
 var errStreamEnded = errors.New("the engine ended the stream of events")
 
-// follow looks at everything and then follows events, until the connection ends. synced says whether it got as far as that.
-func (d *Driver) follow(ctx context.Context) (synced bool, err error) {
+// followEvents syncs all containers, and then handles events until the connection ends. synced reports
+// whether the first sync completed.
+func (d *Driver) followEvents(ctx context.Context) (synced bool, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	// Events first: what happens during the look is not missed.
-	if err := d.engine.recognise(ctx); err != nil {
+	// Subscribe to events before the sync, so that nothing is missed in between.
+	if err := d.engine.detectPodman(ctx); err != nil {
 		return false, err
 	}
-	stream := d.engine.events(ctx, time.Now())
-	if err := d.place(ctx); err != nil {
+	stream := d.engine.subscribeEvents(ctx, time.Now())
+	if err := d.discoverSelf(ctx); err != nil {
 		return false, err
 	}
-	if err := d.whole(ctx, true); err != nil {
+	if err := d.syncAll(ctx, true); err != nil {
 		return false, err
 	}
-	ticker := time.NewTicker(wholeEvery)
+	ticker := time.NewTicker(fullSyncInterval)
 	defer ticker.Stop()
-	saving := time.NewTicker(saveEvery)
+	saving := time.NewTicker(saveInterval)
 	defer saving.Stop()
 	for {
 		select {
 		case e := <-stream.Messages:
-			d.take(ctx, e)
+			d.handleEvent(ctx, e)
 		case err := <-stream.Err:
 			return true, fmt.Errorf("following the engine's events: %w", errors.Join(err, errStreamEnded))
 		case <-ticker.C:
-			if err := d.whole(ctx, false); err != nil {
+			if err := d.syncAll(ctx, false); err != nil {
 				return true, err
 			}
 		case <-saving.C:
-			d.save(time.Now().Add(-engineEnds))
+			d.saveState(time.Now().Add(-engineShutdownWindow))
 		}
 	}
 }
 
-// take notes an event and looks at its container.
-func (d *Driver) take(ctx context.Context, e events.Message) {
+// handleEvent records an engine event, and schedules a refresh of its container.
+func (d *Driver) handleEvent(ctx context.Context, e events.Message) {
 	id, at := e.Actor.ID, time.Unix(0, e.TimeNano)
 	d.mu.Lock()
-	d.stops.take(&e)
+	d.stops.recordEvent(&e)
 	d.trackDependent(&e)
 	if e.Type == events.NetworkEventType {
 		id = e.Actor.Attributes["container"]
-		// Each start connects a container. Only a remedy is news.
-		if w := d.by[id]; w == nil || len(w.facts[id].problems) == 0 {
+		// Every start causes a network event. It matters only if it may fix one of the container's problems.
+		if w := d.byContainer[id]; w == nil || len(w.containers[id].problems) == 0 {
 			d.mu.Unlock()
 			return
 		}
-	} else if !about(&e, labelFunction) {
+	} else if !isContainerEventWithLabel(&e, labelFunction) {
 		d.mu.Unlock()
 		return
 	}
-	if w := d.by[id]; w != nil {
-		switch e.Action { //nolint:exhaustive // the others only say that something changed
+	if w := d.byContainer[id]; w != nil {
+		switch e.Action { //nolint:exhaustive // the others only trigger a refresh
 		case events.ActionKill:
-			if signal, said := e.Actor.Attributes["signal"]; !said { // Podman
+			if signal, ok := e.Actor.Attributes["signal"]; !ok { // Podman
 				w.plan.Killed(id, at)
-			} else if ends(signal, w.facts[id]) {
+			} else if isTerminationSignal(signal, w.containers[id]) {
 				w.plan.Signalled(id, at)
 			}
 		case podmanCleanup:
@@ -159,17 +161,18 @@ func (d *Driver) take(ctx context.Context, e events.Message) {
 			w.plan.Died(id, at)
 		}
 	}
-	l := d.lookAt(id)
-	again := l.waiting
-	l.waiting = true
+	l := d.refreshLockFor(id)
+	alreadyQueued := l.queued
+	l.queued = true
 	d.mu.Unlock()
-	if !again {
-		d.work.Go(func() { d.look(ctx, id, false, nil) })
+	if !alreadyQueued {
+		d.work.Go(func() { d.refreshContainer(ctx, id, false, nil) })
 	}
 }
 
-// ends says whether a signal is one that ends a container: reloads use others. The event has a number, and the image mostly a name.
-func ends(signal string, f *facts) bool {
+// isTerminationSignal reports whether signal stops the container, as opposed to, say, reloading it. Events
+// give signals by number, while an image's StopSignal is usually a name.
+func isTerminationSignal(signal string, f *containerInfo) bool {
 	switch sent := signalNumber(signal); sent {
 	case 0:
 		return false
@@ -180,140 +183,145 @@ func ends(signal string, f *facts) bool {
 	}
 }
 
-// signalNumber reads a signal as the engine takes it: 28, SIGWINCH, WINCH, SIGRTMIN+3. 0: it is none.
+// signalNumber parses a signal in the forms that the engine accepts: 28, SIGWINCH, WINCH or SIGRTMIN+3. It
+// returns 0 for anything else.
 func signalNumber(text string) unix.Signal {
 	const firstRealTime = 34 // SIGRTMIN as programs see it
 	if n, err := strconv.Atoi(text); err == nil && n > 0 {
 		return unix.Signal(n)
 	}
 	name := "SIG" + strings.TrimPrefix(strings.ToUpper(text), "SIG")
-	if behind, ok := strings.CutPrefix(name, "SIGRTMIN"); ok {
-		n, _ := strconv.Atoi(behind) // none: SIGRTMIN itself
+	if offset, ok := strings.CutPrefix(name, "SIGRTMIN"); ok {
+		n, _ := strconv.Atoi(offset) // 0 for SIGRTMIN itself
 		return firstRealTime + unix.Signal(n)
 	}
 	return unix.SignalNum(name)
 }
 
-// lookAt is the look of a container. The lock is held.
-func (d *Driver) lookAt(id string) *look {
-	l := d.looks[id]
+// refreshLockFor returns a container's refreshLock, creating it if necessary. The caller holds d.mu.
+func (d *Driver) refreshLockFor(id string) *refreshLock {
+	l := d.refreshLocks[id]
 	if l == nil {
-		l = &look{}
-		d.looks[id] = l
+		l = &refreshLock{}
+		d.refreshLocks[id] = l
 	}
 	return l
 }
 
-// look asks the engine about a container and takes the answer; then, if any, is called with the lock held before anything follows from it.
-func (d *Driver) look(ctx context.Context, id string, whole bool, then func()) {
+// refreshContainer inspects a container, applies the result and reconciles its workload. afterUpdate, if not
+// nil, is called with d.mu held just before reconciling.
+func (d *Driver) refreshContainer(ctx context.Context, id string, fullSync bool, afterUpdate func()) {
 	d.mu.Lock()
-	l := d.lookAt(id)
+	l := d.refreshLockFor(id)
 	d.mu.Unlock()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	d.mu.Lock()
-	l.waiting = false
+	l.queued = false
 	d.mu.Unlock()
 
-	found, err := d.engine.inspect(ctx, id)
+	found, err := d.engine.inspectContainer(ctx, id)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if ctx.Err() != nil {
 		return
 	}
-	before := d.by[id]
+	before := d.byContainer[id]
 	switch {
 	case err != nil:
-		d.o.Log.Warn("a container cannot be read", "container", short(id), "err", err)
+		d.opts.Log.Warn("cannot inspect container", "container", shortID(id), "err", err)
 	case found == nil:
-		d.learn(id, nil, whole)
+		d.updateContainer(id, nil, fullSync)
 	default:
-		d.learn(id, read(found, d.networks), whole)
+		d.updateContainer(id, newContainerInfo(found, d.networks), fullSync)
 	}
-	if then != nil {
-		then()
+	if afterUpdate != nil {
+		afterUpdate()
 	}
-	for _, w := range []*workload{before, d.by[id]} {
+	for _, w := range []*workload{before, d.byContainer[id]} {
 		if w != nil {
 			d.reconcile(w)
 		}
 	}
 }
 
-// learn takes what a container is now; nil: it does not exist. The lock is held.
-func (d *Driver) learn(id string, f *facts, whole bool) {
-	if f != nil && !d.ours(f) {
-		if why := function.Unclear(f.labels); why != "" && !(whole && d.synced) {
-			d.o.Log.Warn("a container is no function", "container", f.function, "reason", why)
+// updateContainer stores a container's current state. f is nil if the container no longer exists. The caller
+// holds d.mu.
+func (d *Driver) updateContainer(id string, f *containerInfo, fullSync bool) {
+	if f != nil && !d.isManagedFunction(f) {
+		if why := function.Unclear(f.labels); why != "" && !(fullSync && d.synced) {
+			d.opts.Log.Warn("container is not a function", "container", f.function, "reason", why)
 		}
 		f = nil
 	}
-	if old := d.by[id]; old != nil && (f == nil || old.key != f.key()) {
-		old.plan.Gone(id)
-		if r := old.ready[id]; r != nil && r.cancel != nil {
+	if old := d.byContainer[id]; old != nil && (f == nil || old.workloadKey != f.key()) {
+		old.plan.Forget(id)
+		if r := old.readiness[id]; r != nil && r.cancel != nil {
 			r.cancel()
 		}
-		delete(old.facts, id)
-		delete(old.ready, id)
-		delete(d.by, id)
+		delete(old.containers, id)
+		delete(old.readiness, id)
+		delete(d.byContainer, id)
 	}
 	if f == nil {
-		delete(d.looks, id)
+		delete(d.refreshLocks, id)
 		return
 	}
 	w := d.workloads[f.key()]
-	met := w == nil
-	if met {
-		w = &workload{key: f.key(), facts: map[string]*facts{}, ready: map[string]*readiness{}}
-		d.workloads[w.key] = w
+	isNewWorkload := w == nil
+	if isNewWorkload {
+		w = &workload{workloadKey: f.key(), containers: map[string]*containerInfo{}, readiness: map[string]*readiness{}}
+		d.workloads[w.workloadKey] = w
 	}
-	old := w.facts[id]
-	d.by[id], w.facts[id] = w, f
-	d.judge(w, f)
-	f.plan.Served = w.ready[id].was
-	w.plan.Idle = f.idle()
+	old := w.containers[id]
+	d.byContainer[id], w.containers[id] = w, f
+	d.updateReadiness(w, f)
+	f.plan.WasReady = w.readiness[id].wasReady
+	w.plan.IdleTimeout = f.idleTimeout()
 	before := w.plan.Wanted()
-	w.plan.Observe(time.Now(), f.plan, d.causes[id], whole)
+	w.plan.Observe(time.Now(), f.plan, d.restoredCauses[id], fullSync)
 	if !d.synced {
 		return
 	}
 	if !f.plan.Clone {
-		w.plan.Accompany(time.Now(), before, w.atStart(), old == nil || old.plan.Started.IsZero())
+		w.plan.AdjustAfterUserStart(time.Now(), before, w.replicasAtStart(), old == nil || old.plan.Started.IsZero())
 	}
-	if met {
-		d.siblings(w)
+	if isNewWorkload {
+		d.republishProject(w)
 	}
-	d.elect(w.name)
-	if winner := d.names[w.name]; winner != w {
-		d.reconcile(winner) // it has a rival to tell of
+	d.resolveNameConflict(w.name)
+	if winner := d.byName[w.name]; winner != w {
+		d.reconcile(winner) // to publish the warning about the name conflict
 	}
 }
 
-func (f *facts) key() key { return key{f.project, f.function} }
+func (f *containerInfo) key() workloadKey { return workloadKey{f.project, f.function} }
 
-// ours says whether a container is a function of this installation. One-off containers of compose (`run`) copy the labels of their
-// service and are none; clones are marked as one-off, and are.
-func (d *Driver) ours(f *facts) bool {
+// isManagedFunction reports whether a container is a function of this installation. One-off containers from
+// `compose run` inherit their service's labels, but are not functions. Clones are, although they are also
+// marked as one-off.
+func (d *Driver) isManagedFunction(f *containerInfo) bool {
 	oneOff := f.labels[composeOneOff] == "True" && !f.plan.Clone
-	return isFunction(f.labels) && f.namespace == d.o.Namespace && !oneOff && f.labels[labelTemplate] == ""
+	return isFunction(f.labels) && f.namespace == d.opts.Namespace && !oneOff && f.labels[labelTemplate] == ""
 }
 
-// whole looks at every function. first: after a connection was made.
-func (d *Driver) whole(ctx context.Context, first bool) error {
-	list, err := d.engine.labelled(ctx, labelFunction)
+// syncAll lists all function containers and refreshes those that may have changed. afterConnect is true for
+// the first sync of a connection.
+func (d *Driver) syncAll(ctx context.Context, afterConnect bool) error {
+	list, err := d.engine.listByLabels(ctx, labelFunction)
 	if err != nil {
 		return err
 	}
 	d.listDependents(ctx)
 	d.mu.Lock()
-	ids := d.unsure(list, first)
+	ids := d.containersToInspect(list, afterConnect)
 	d.mu.Unlock()
 	next := make(chan string)
 	var wait sync.WaitGroup
-	for range min(lookers, len(ids)) {
+	for range min(maxConcurrentInspects, len(ids)) {
 		wait.Go(func() {
 			for id := range next {
-				d.look(ctx, id, true, nil)
+				d.refreshContainer(ctx, id, true, nil)
 			}
 		})
 	}
@@ -327,46 +335,47 @@ func (d *Driver) whole(ctx context.Context, first bool) error {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if !first {
+	if !afterConnect {
 		for _, w := range d.workloads {
-			d.publish(w) // what is said of a sleeper depends on other functions, too
+			d.publishWorkload(w) // a sleeping function's published state also depends on other functions
 		}
 		return nil
 	}
 	if !d.synced {
 		for _, w := range d.workloads {
-			if d.isNew(w) { // `up` has started it beside this program, or before it
-				w.plan.Accompany(time.Now(), 0, w.atStart(), false)
+			if d.isNewlyStarted(w) { // `compose up` started it along with the agent, or earlier
+				w.plan.AdjustAfterUserStart(time.Now(), 0, w.replicasAtStart(), false)
 			}
 		}
-		close(d.first)
+		close(d.initialSync)
 	}
-	d.away, d.synced = false, true
-	d.causes = map[string]plan.Cause{}
+	d.disconnected, d.synced = false, true
+	d.restoredCauses = map[string]plan.Cause{}
 	for _, w := range d.workloads {
 		w.plan.Resumed()
-		d.elect(w.name)
+		d.resolveNameConflict(w.name)
 	}
 	for _, w := range d.workloads {
 		d.reconcile(w)
 	}
-	d.o.Log.Info("every container was looked at", "functions", len(d.names), "containers", len(d.by))
+	d.opts.Log.Info("containers synced", "functions", len(d.byName), "containers", len(d.byContainer))
 	return nil
 }
 
-// unsure returns the containers that a full look must inspect: those of the engine's list, and those that the list
-// lacks. Inspecting sleepers would be most of an idle driver's work. So a sleeper is left out if the list agrees with
-// what is known. After a new connection (first), events may be lost, and nothing is left out. The lock is held.
-func (d *Driver) unsure(list []container.Summary, first bool) (ids []string) {
+// containersToInspect returns the containers that a full sync must inspect: the listed ones, and known ones
+// that are no longer listed. Inspecting sleeping containers would be most of an idle agent's work, so they
+// are skipped if the listing matches what is known. After a reconnect, events may have been lost, and nothing
+// is skipped. The caller holds d.mu.
+func (d *Driver) containersToInspect(list []container.Summary, afterConnect bool) (ids []string) {
 	listed := make(map[string]bool, len(list))
 	for i := range list {
 		id := list[i].ID
 		listed[id] = true
-		if w := d.by[id]; first || w == nil || !w.plan.Asleep(id) || !w.facts[id].agree(&list[i]) {
+		if w := d.byContainer[id]; afterConnect || w == nil || !w.plan.Asleep(id) || !w.containers[id].matchesListing(&list[i]) {
 			ids = append(ids, id)
 		}
 	}
-	for id := range d.by {
+	for id := range d.byContainer {
 		if !listed[id] {
 			ids = append(ids, id)
 		}
@@ -374,8 +383,9 @@ func (d *Driver) unsure(list []container.Summary, first bool) (ids []string) {
 	return ids
 }
 
-// agree says that a container has no problem, and that the engine's list shows the known state, name and networks.
-func (f *facts) agree(listed *container.Summary) bool {
+// matchesListing reports whether the container has no problems, and listed shows its known state, name and
+// networks.
+func (f *containerInfo) matchesListing(listed *container.Summary) bool {
 	known := f.inspected
 	if len(f.problems) > 0 || listed.NetworkSettings == nil || known.NetworkSettings == nil {
 		return false
@@ -385,10 +395,11 @@ func (f *facts) agree(listed *container.Summary) bool {
 	return sameNetworks && listed.State == known.State.Status && slices.Contains(listed.Names, known.Name)
 }
 
-// isNew says that a function runs, and no driver before this one has seen it answer since its start. The lock is held.
-func (d *Driver) isNew(w *workload) bool {
-	for id, f := range w.facts {
-		if !f.plan.Clone && f.plan.Status == plan.Running && !f.plan.Started.Equal(d.lives[id]) {
+// isNewlyStarted reports whether w has a running original that no earlier agent saw ready since it started.
+// The caller holds d.mu.
+func (d *Driver) isNewlyStarted(w *workload) bool {
+	for id, f := range w.containers {
+		if !f.plan.Clone && f.plan.Status == plan.Running && !f.plan.Started.Equal(d.savedStartTimes[id]) {
 			return true
 		}
 	}

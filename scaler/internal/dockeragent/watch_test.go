@@ -12,32 +12,32 @@ func TestAFullLookLeavesOutOnlyUnchangedSleepers(t *testing.T) {
 	t.Parallel()
 	type entry = container.Summary
 	for what, x := range map[string]struct {
-		change  func(*entry, *facts)
+		change  func(*entry, *containerInfo)
 		first   bool
 		inspect []string
 	}{
-		"nothing is new":   {func(*entry, *facts) {}, false, nil},
-		"a new connection": {func(*entry, *facts) {}, true, []string{"shop"}},
-		"started":          {func(e *entry, _ *facts) { e.State = container.StateRunning }, false, []string{"shop"}},
-		"renamed":          {func(e *entry, _ *facts) { e.Names = []string{"/store"} }, false, []string{"shop"}},
-		"replaced":         {func(e *entry, _ *facts) { e.ID = "other" }, false, []string{"other", "shop"}},
-		"disconnected":     {func(e *entry, _ *facts) { clear(e.NetworkSettings.Networks) }, false, []string{"shop"}},
-		"networks unknown": {func(e *entry, _ *facts) { e.NetworkSettings = nil }, false, []string{"shop"}},
-		"broken":           {func(_ *entry, f *facts) { f.problems = []string{"no port"} }, false, []string{"shop"}},
+		"nothing is new":   {func(*entry, *containerInfo) {}, false, nil},
+		"a new connection": {func(*entry, *containerInfo) {}, true, []string{"shop"}},
+		"started":          {func(e *entry, _ *containerInfo) { e.State = container.StateRunning }, false, []string{"shop"}},
+		"renamed":          {func(e *entry, _ *containerInfo) { e.Names = []string{"/store"} }, false, []string{"shop"}},
+		"replaced":         {func(e *entry, _ *containerInfo) { e.ID = "other" }, false, []string{"other", "shop"}},
+		"disconnected":     {func(e *entry, _ *containerInfo) { clear(e.NetworkSettings.Networks) }, false, []string{"shop"}},
+		"networks unknown": {func(e *entry, _ *containerInfo) { e.NetworkSettings = nil }, false, []string{"shop"}},
+		"broken":           {func(_ *entry, f *containerInfo) { f.problems = []string{"no port"} }, false, []string{"shop"}},
 	} {
 		networks := func() map[string]*network.EndpointSettings {
 			return map[string]*network.EndpointSettings{"front": {}}
 		}
 		d, known := withoutEngine(t), exited("shop")
-		known.namespace, known.inspected.NetworkSettings.Networks = d.o.Namespace, networks()
+		known.namespace, known.inspected.NetworkSettings.Networks = d.opts.Namespace, networks()
 		listed := entry{
 			ID: "shop", Names: []string{"/shop"}, State: container.StateExited,
 			NetworkSettings: &container.NetworkSettingsSummary{Networks: networks()},
 		}
 		x.change(&listed, known)
 		d.mu.Lock()
-		d.learn("shop", known, true)
-		got := d.unsure([]entry{listed}, x.first)
+		d.updateContainer("shop", known, true)
+		got := d.containersToInspect([]entry{listed}, x.first)
 		d.mu.Unlock()
 		if !slices.Equal(got, x.inspect) {
 			t.Errorf("%s: %q are inspected, want %q", what, got, x.inspect)

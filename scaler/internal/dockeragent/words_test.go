@@ -53,8 +53,8 @@ type hearing struct {
 func newHearing(t *testing.T) hearing {
 	t.Helper()
 	h := hearing{beforeStandIn(t, http.NotFound), runningShop()}
-	h.away = false
-	h.learn("shop", read(h.shop, nil), true)
+	h.disconnected = false
+	h.updateContainer("shop", newContainerInfo(h.shop, nil), true)
 	return h
 }
 
@@ -72,14 +72,14 @@ func (h hearing) hear(id string, ago time.Duration, words string) {
 		if id == "shop" {
 			attributes[labelFunction] = "true"
 		}
-		h.take(over, events.Message{
+		h.handleEvent(over, events.Message{
 			Type: events.ContainerEventType, Action: events.Action(action), TimeNano: at.UnixNano(),
 			Actor: events.Actor{ID: id, Attributes: attributes},
 		})
 		h.work.Wait()
 		if id == "shop" && action == "die" {
 			h.shop.State.Status, h.shop.State.FinishedAt = container.StateExited, at.Format(time.RFC3339Nano)
-			h.learn(id, read(h.shop, nil), false)
+			h.updateContainer(id, newContainerInfo(h.shop, nil), false)
 		}
 	}
 }
@@ -109,7 +109,7 @@ func TestTheEnginesEventsSayWhoEndedAContainer(t *testing.T) {
 		h := newHearing(t)
 		h.shop.State.ExitCode = c.code
 		h.hear("shop", 0, c.events)
-		if got := h.by["shop"].plan.StoppedByUser(); got != c.user {
+		if got := h.byContainer["shop"].plan.StoppedByUser(); got != c.user {
 			t.Errorf("%s: its user has stopped it: %v", name, got)
 		}
 	}
@@ -131,8 +131,8 @@ func TestAnEngineMayTakeLongToEnd(t *testing.T) {
 		h.hear("shop", c.shop, "kill=28 die stop")
 		h.hear("slow", c.slowBegins, "kill=15")
 		h.hear("slow", c.slowEnds, "kill=9 die stop")
-		h.lost()
-		if got := h.by["shop"].plan.StoppedByUser(); got != c.user {
+		h.handleDisconnect()
+		if got := h.byContainer["shop"].plan.StoppedByUser(); got != c.user {
 			t.Errorf("%s: the shop rests: %v", name, got)
 		}
 	}
@@ -152,12 +152,12 @@ func TestAnOlderEngineMayComeBack(t *testing.T) {
 		fmt.Fprint(w, "{}")
 	})
 	minor.Store(47)
-	if err := d.engine.recognise(t.Context()); err != nil {
+	if err := d.engine.detectPodman(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	minor.Store(44)
-	_ = d.engine.recognise(t.Context()) // the driver asks again after a failure
-	if err := d.engine.recognise(t.Context()); err != nil {
+	_ = d.engine.detectPodman(t.Context()) // the driver asks again after a failure
+	if err := d.engine.detectPodman(t.Context()); err != nil {
 		t.Error(err)
 	}
 }
@@ -184,7 +184,7 @@ func TestAStopNamesATimeOnlyWhereALabelDoes(t *testing.T) {
 		"Podman has no default": {podman: true, want: "10"},
 	} {
 		d.engine.podman.Store(c.podman)
-		if err := d.engine.stop(t.Context(), "shop", &c.config); err != nil {
+		if err := d.engine.stopContainer(t.Context(), "shop", &c.config); err != nil {
 			t.Fatal(err)
 		}
 		if got := <-asked; got != c.want {
@@ -202,7 +202,7 @@ func TestTheEngineIsAskedForRemediesAndRemovals(t *testing.T) {
 			asked <- r.URL.Query().Get("filters")
 		}
 	})
-	d.engine.events(t.Context(), time.Now())
+	d.engine.subscribeEvents(t.Context(), time.Now())
 	filters := <-asked
 	for _, word := range []string{"update", "network", "connect", "destroy", "remove"} {
 		if !strings.Contains(filters, strconv.Quote(word)) {
@@ -217,7 +217,7 @@ func TestANetworkMayHaveIPv6Alone(t *testing.T) {
 	shop.NetworkSettings.Networks = map[string]*network.EndpointSettings{
 		"six": {GlobalIPv6Address: netip.MustParseAddr("fd00::5")},
 	}
-	if got := read(shop, nil).address; got != "fd00::5" {
+	if got := newContainerInfo(shop, nil).address; got != "fd00::5" {
 		t.Errorf("it is called at %q", got)
 	}
 }
@@ -240,8 +240,8 @@ func TestARedirectIsFollowedWhereTheCheckFollowsIt(t *testing.T) {
 		shop := runningShop()
 		shop.Config.Labels[function.AnnotationPort] = strconv.Itoa(port)
 		shop.Config.Healthcheck = &container.HealthConfig{Test: []string{"CMD-SHELL", check + " " + server.URL}}
-		f := read(shop, nil)
-		if err := f.asker().Ask(t.Context(), "127.0.0.1", port, f.ask); (err == nil) != passes {
+		f := newContainerInfo(shop, nil)
+		if err := f.newProber().Ask(t.Context(), "127.0.0.1", port, f.probe); (err == nil) != passes {
 			t.Errorf("%s: %v", check, err)
 		}
 	}

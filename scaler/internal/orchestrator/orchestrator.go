@@ -1,6 +1,10 @@
-// Package orchestrator says what the scaler needs of whatever runs the functions: bin/local, the Docker engine or
-// Kubernetes. The interface belongs to the scaler; the drivers below this folder implement it, and all of them pass
-// the suite of orchestratortest.
+// Package orchestrator defines what the scaler needs from the system that runs functions: the local
+// supervisor (bin/local), the Docker engine or Kubernetes. The drivers in the subdirectories implement the
+// interfaces, and all of them pass the conformance suite in orchestratortest.
+//
+// A workload is the orchestrator's object behind one function, such as a Deployment. A replica is one
+// process, container or pod of a workload. A component is one of SlimFaas's own processes. An epoch is the
+// fencing token of a leading scaler; it grows with each change of leader.
 package orchestrator
 
 import (
@@ -12,16 +16,17 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
-// Orchestrator runs functions. Its methods may be called from many goroutines.
+// Orchestrator runs functions. Its methods are safe for concurrent use.
 type Orchestrator interface {
-	// Watch tells sink the whole state and then every change, until ctx ends; it reconnects by itself and returns only
-	// the reason of ctx's end, or an error that no later try could mend.
+	// Watch sends sink a full snapshot and then every change, until ctx is done. It reconnects by itself, and
+	// returns only ctx's error or an error that no retry could fix.
 	Watch(ctx context.Context, sink Sink) error
-	// Scale asks for a number of replicas. Errors: *Conflict, ErrStaleEpoch, ErrNotFound, ErrUnreachable.
+	// Scale sets a function's replica count. It fails with *Conflict, ErrStaleEpoch, ErrNotFound or
+	// ErrUnreachable.
 	Scale(ctx context.Context, request Request) (Scaled, error)
-	// Wake raises a function from 0 to replicasAtStart and does nothing to one that has replicas already, which is a
-	// success. It needs no epoch: raising is monotone. A non-empty ifRevision that is not the current one answers
-	// *Conflict, unless the function has replicas by now.
+	// Wake scales a function from 0 to replicasAtStart. If the function already has replicas, Wake succeeds
+	// and changes nothing. It needs no epoch, because it never lowers the count. If the function is at 0 and
+	// ifRevision is neither empty nor current, Wake fails with *Conflict.
 	Wake(ctx context.Context, function string, ifRevision Revision, replicasAtStart int) (Scaled, error)
 }
 
@@ -31,97 +36,108 @@ type Maintainer interface {
 	Maintain(ctx context.Context, isHeld func(name, namespace string) bool)
 }
 
-// Diagnoser is an Orchestrator that may know why something that was meant to be a function is none.
+// Diagnoser is an Orchestrator that can explain why a workload was not recognized as a function.
 type Diagnoser interface {
-	// WhyNoFunction returns the reason for people, or "" if none is known.
+	// WhyNoFunction returns a human-readable reason, or "" if none is known.
 	WhyNoFunction(name string) string
 }
 
 // Sink receives what Watch sees, from one goroutine at a time. None of its methods may block.
 type Sink interface {
-	// Reset states everything there is: what is not listed does not exist.
+	// Reset replaces the sink's state with a full snapshot. Anything that is not listed does not exist.
 	Reset(workloads []Workload, components []Component)
-	// Workload states the whole new state of one workload.
+	// Workload delivers the complete new state of one workload.
 	Workload(Workload)
-	// Deleted says that a workload is gone.
+	// Deleted reports that the workload with the given Key was deleted.
 	Deleted(key string)
-	// Component states one of our own processes.
+	// Component delivers the new state of one of SlimFaas's own processes.
 	Component(Component)
-	// Lost says that the view is of the past from now on, until the next Reset.
+	// Lost reports that the watch broke. The sink's state is stale until the next Reset.
 	Lost(err error)
 }
 
-// Revision is the orchestrator's own version of a workload's scale; equal or not is all it says. Empty: whatever it is.
+// Revision is an opaque version of a workload's scale, and can only be compared for equality. As a
+// precondition, the empty Revision matches any version.
 type Revision string
 
-// Workload is one function as the orchestrator runs it. Values are never changed after they were given to a Sink.
+// Workload is one function as the orchestrator runs it. It is immutable once it has been passed to a Sink.
 type Workload struct {
 	Key          string // unique among all workloads; the name where names are unique
 	Name         string
 	Namespace    string
 	Kind         string // Deployment or StatefulSet, as /status-function shows it
 	Annotations  map[string]string
-	Created      time.Time // when its object was made; zero: not known
-	Wanted       int       // replicas last asked for
+	Created      time.Time // creation time of the object; zero if unknown
+	Wanted       int       // desired replica count
 	Revision     Revision
-	TemplateHash string // changes with the pod template; empty: the driver does not tell
-	Fixed        bool   // never scaled: something else owns its replicas
-	FixedBy      string // what does, in words; empty: its debugUrl
-	// Autoscaler changes its replicas between AutoscalerMin and more, and stands aside at 0; empty: nothing does. It is scaled to 0
-	// and from 0 only.
+	TemplateHash string // changes with the pod template; empty if the driver has none
+	Fixed        bool   // never scaled, because something else owns its replica count
+	FixedBy      string // describes that owner; empty if a debugUrl makes it Fixed
+	// Autoscaler names an external autoscaler, or is empty. That autoscaler keeps the count at AutoscalerMin
+	// or above and is inactive at 0, so SlimFaas scales such a workload only to and from 0.
 	Autoscaler    string
 	AutoscalerMin int
-	// NoScaleDown says why its replicas must never be lowered; the driver refuses such requests. Empty: they may be.
+	// NoScaleDown is the reason why the replica count must never be lowered, or empty if it may be. The
+	// driver refuses such requests.
 	NoScaleDown string
-	// StoppedByUser: somebody stopped it past SlimFaas. It stays down until a call, a wake or its user starts it.
+	// StoppedByUser means that the workload was stopped outside SlimFaas. It stays down until a call, a wake
+	// or its user starts it.
 	StoppedByUser bool
-	// Finished: it ended by itself and is to rest. It counts as ready for what depends on it, and is never started.
+	// Finished means that the workload ran to completion. It counts as ready for its dependents and is never
+	// started.
 	Finished bool
-	// StartsWithin is how long its replicas may take to become ready before it counts as one that does not start. 0: nothing is said.
-	StartsWithin time.Duration
-	// Problems are why the orchestrator cannot run it as a function, each with what to write instead: it is left alone.
+	// StartTimeout is how long replicas may take to become ready before the start counts as failed; 0 if
+	// unspecified.
+	StartsWithin/*→StartTimeout*/ time.Duration
+	// Problems explain why the workload cannot run as a function, each with a fix. A workload with problems
+	// is not scaled.
 	Problems []string
-	// Refusal is why no replica of it can be made, with what ends that, for people; empty: nothing is known to refuse one.
+	// Refusal explains why the orchestrator refuses to create replicas and how to fix that; empty if no
+	// refusal is known.
 	Refusal string
-	// Notes is what the orchestrator could not find out about it, or finds odd, one sentence each, for people.
+	// Notes are human-readable warnings of one sentence each.
 	Notes []string
 
 	Replicas []Replica
 }
 
-// Phase of a replica.
+// Phase is the lifecycle state of a replica.
 type Phase int
 
-// Phases. The zero value is never routed to.
+// Replica phases. Calls are never routed to the zero value.
 const (
-	Gone     Phase = iota // terminating or failed for good
-	Pending               // no address yet, or waiting to be started again
-	Starting              // has an address, has not been ready in this life
-	NotReady              // was ready, is not now
+	Gone     Phase = iota // terminating or failed permanently
+	Pending               // no address yet, or waiting to be restarted
+	Starting              // has an address, but has not been ready since it started
+	NotReady              // was ready, but is not now
 	Ready
 )
 
 // Replica is one process, container or pod of a workload.
 type Replica struct {
 	Name     string
-	Instance string // differs between two lives of one name
-	Host     string // address without port; empty: none yet, or it has ended
-	// SharedAddress: others have the same address (a pod on its node's network), so it does not tell who calls.
+	Instance string // changes when a replica of the same name restarts
+	Host     string // address without port; empty before it is assigned and after termination
+	// SharedAddress means that Host does not identify the replica as a caller, as for a pod on the host
+	// network.
 	SharedAddress bool
 	Ports         []uint32
-	// PortReason is what named the first of Ports, for people; empty: there was nothing to choose.
+	// PortReason describes how Ports[0], which receives the calls, was chosen; empty if there was no choice.
 	PortReason string
 	Phase      Phase
-	Detail     string // why it is not ready, for people
-	// Health is what an edge may ask to find out early that it is ready. Nil: readiness is decided by something that an edge cannot repeat
-	// (exec, gRPC, a readiness gate), so that the orchestrator's word is awaited.
+	Detail     string // human-readable reason why it is not ready
+	// Health is a probe that an edge may run to detect readiness before the orchestrator does. It is nil if
+	// an edge cannot reproduce the readiness check (exec, gRPC, a readiness gate) and must wait for the
+	// orchestrator.
 	Health *function.Health
-	// Startup is asked before Health, until it has succeeded once. Nil: nothing is.
+	// Startup, if not nil, is a probe that must succeed once before Health is run.
 	Startup  *function.Health
 	WasReady bool
-	// Unplaced: there is no room for it (quota, scheduling). Asking for more would not help.
-	Unplaced bool
-	// Worker is set for a replica that has dialled in. No orchestrator runs such a replica, and it has no address.
+	// Unschedulable means that a quota or the scheduler has no capacity for the replica, so scaling up would
+	// not help.
+	Unplaced/*→Unschedulable*/ bool
+	// Worker is set for a replica that connected to an edge by itself. No orchestrator runs it, and it has no
+	// address.
 	Worker *Worker
 }
 
@@ -131,7 +147,7 @@ type Worker struct {
 	Session uint64
 }
 
-// Component is one of our own processes as the orchestrator sees it: edge-0, queue-1, scaler-0.
+// Component is one of SlimFaas's own processes, such as edge-0, queue-1 or scaler-0.
 type Component struct {
 	Name  string
 	Alive bool
@@ -141,25 +157,25 @@ type Component struct {
 type Request struct {
 	Function string
 	Replicas int
-	// Victims are the replicas to stop first when shrinking; a driver that cannot choose ignores them.
+	// Victims are the replicas to stop first when scaling down. A driver that cannot choose ignores them.
 	Victims []string
-	// End says that replicas that go are to end, also where the orchestrator would pause them.
-	End bool
-	// Reason says why the replicas change, for people.
+	// ForceStop stops the removed replicas even if the orchestrator would normally pause them.
+	End/*→ForceStop*/ bool
+	// Reason is a human-readable explanation of the change.
 	Reason string
-	// Epoch of the asking leader: lower than one seen before is refused.
+	// Epoch is that of the requesting leader. A request with a lower epoch than one seen before is refused.
 	Epoch uint64
-	// IfRevision is the state the decision was made from.
+	// IfRevision is the revision on which the decision was based. The request conflicts if it is not current.
 	IfRevision Revision
 }
 
-// Scaled is the state after a request.
+// Scaled is a workload's desired replica count and revision after a request.
 type Scaled struct {
 	Wanted   int
 	Revision Revision
 }
 
-// Conflict says that the workload is not what the request expected, and what it is.
+// Conflict is the error for a request whose revision is out of date. It carries the workload's current state.
 type Conflict struct {
 	Function string
 	Current  Scaled
@@ -169,14 +185,14 @@ func (c *Conflict) Error() string {
 	return fmt.Sprintf("%s was changed by another: it has %d replicas at revision %s", c.Function, c.Current.Wanted, c.Current.Revision)
 }
 
-// What callers branch on.
+// Errors that callers test for with errors.Is.
 var (
-	// ErrStaleEpoch: another leader with a higher epoch has spoken; stop leading.
+	// ErrStaleEpoch means that a leader with a higher epoch has made a request. The caller must stop leading.
 	ErrStaleEpoch = errors.New("a newer leader has spoken to the orchestrator")
-	// ErrNotFound: there is no such workload.
+	// ErrNotFound means that there is no such workload.
 	ErrNotFound = errors.New("the orchestrator has no such workload")
-	// ErrUnreachable: no answer. Whether the request was carried out is not known.
+	// ErrUnreachable means that no response arrived. The request may or may not have been applied.
 	ErrUnreachable = errors.New("the orchestrator did not answer")
-	// ErrRefused: it answered and will not do it; the text says why.
+	// ErrRefused means that the orchestrator rejected the request. The wrapping error says why.
 	ErrRefused = errors.New("the orchestrator refused")
 )

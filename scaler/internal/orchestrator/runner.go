@@ -8,43 +8,48 @@ import (
 	"github.com/slimfaas/slimfaas/shared/job"
 )
 
-// Runner runs jobs to their end. An Orchestrator that implements it can run jobs. Its methods may be called from many goroutines.
+// Runner is implemented by orchestrators that can run jobs. A job is a configured task, and a run is one
+// execution of it. The methods are safe for concurrent use.
 type Runner interface {
-	// WatchRuns tells sink all jobs and runs and then every change, until ctx ends; it reconnects by itself, and returns as Watch does.
+	// WatchRuns sends sink all jobs and runs and then every change, until ctx is done. It reconnects and
+	// returns in the same way as Orchestrator.Watch.
 	WatchRuns(ctx context.Context, sink RunSink) error
-	// StartRun begins a run. One that there is already under this name is left as it is, and is a success. Errors: ErrStaleEpoch,
-	// ErrNotFound (no such job), ErrUnreachable, ErrRefused (it can never start like this).
+	// StartRun starts a run. If a run of that name exists, StartRun succeeds and changes nothing. It fails
+	// with ErrStaleEpoch, ErrNotFound (no such job), ErrUnreachable or ErrRefused (retrying would not help).
 	StartRun(ctx context.Context, request RunRequest) error
-	// DropRun ends a run where it still runs, and forgets it. One that is not there is a success.
+	// DropRun stops a run if it is still running, and deletes it. Dropping an unknown run succeeds.
 	DropRun(ctx context.Context, name string, epoch uint64) error
-	// Output copies to w the last lines that a run has printed, and with follow what it prints from then on.
+	// Output copies the last lines of a run's output to w. With follow, it keeps streaming new output.
 	Output(ctx context.Context, w io.Writer, name string, lines int, follow bool) error
 }
 
-// Printer is an Orchestrator that keeps what replicas print. Its method may be called from many goroutines.
-type Printer interface {
-	// ReplicaOutput copies to w the last lines that a replica has printed, and with follow what it prints from then on, until it is gone.
-	// replica empty: the newest of the function that there is or was. Errors: ErrNotFound (nothing is left of it), ErrUnreachable, ErrRefused.
+// OutputReader is implemented by orchestrators that keep the output of replicas. It is safe for concurrent
+// use.
+type Printer /*→OutputReader*/ interface {
+	// ReplicaOutput copies the last lines of a replica's output to w. With follow, it keeps streaming until
+	// the replica is removed. An empty replica selects the function's newest one, running or not. It fails
+	// with ErrNotFound (no output is left), ErrUnreachable or ErrRefused.
 	ReplicaOutput(ctx context.Context, w io.Writer, function, replica string, lines int, follow bool) error
 }
 
 // RunSink receives what WatchRuns sees, from one goroutine at a time. None of its methods may block.
 type RunSink interface {
-	// ResetRuns states everything there is: what is not listed does not exist.
+	// ResetRuns replaces the sink's state with a full snapshot. Anything that is not listed does not exist.
 	ResetRuns(jobs []Job, runs []Run)
-	// Job states the whole new configuration of one job; JobDeleted says that it is gone.
+	// Job delivers the complete new configuration of one job, and JobDeleted reports its deletion.
 	Job(Job)
 	JobDeleted(name string)
-	// Run states the whole new state of one run; RunDeleted says that it is gone.
+	// Run delivers the complete new state of one run, and RunDeleted reports its deletion.
 	Run(Run)
 	RunDeleted(name string)
-	// RunsLost says that the view is of the past from now on, until the next ResetRuns. A *CannotRun says why there may never be one.
+	// RunsLost reports that the watch broke. The sink's state is stale until the next ResetRuns. If err is a
+	// *CannotRun, there will be none until the setup is fixed.
 	RunsLost(err error)
 }
 
-// CannotRun is the error of an orchestrator that may not run jobs as it is set up.
+// CannotRun is the error of an orchestrator that lacks the setup or permissions to run jobs.
 type CannotRun struct {
-	Remedy string // for callers and operators: what is missing, and what to do about it
+	Remedy string // what is missing and how to fix it, for callers and operators
 }
 
 func (e *CannotRun) Error() string { return e.Remedy }
@@ -53,8 +58,8 @@ func (e *CannotRun) Error() string { return e.Remedy }
 type Job struct {
 	Name          string // lower case
 	Namespace     string
-	Configuration job.Configuration // complete
-	Problems      []string          // of the configuration, for people; they cost it some settings at most
+	Configuration job.Configuration // with defaults filled in
+	Problems      []string          // configuration errors; the job still runs, without the affected settings
 }
 
 // RunRequest asks for a run.
@@ -63,37 +68,37 @@ type RunRequest struct {
 	Job   string
 	ID    string // of the run in the queue, for labels
 	Run   job.Run
-	Epoch uint64 // of the asking leader: lower than one seen before is refused
+	Epoch uint64 // of the requesting leader; refused if lower than one seen before
 }
 
-// RunPhase is how far a run is.
+// RunPhase is the lifecycle state of a run.
 type RunPhase int
 
 // Phases of a run.
 const (
 	RunPending   RunPhase = iota // about to start
-	RunRunning                   // a process, container or pod of it lives
-	RunRetrying                  // failed, and will be tried again
-	RunSucceeded                 // the end
-	RunFailed                    // the end
+	RunRunning                   // a process, container or pod is running
+	RunRetrying                  // an attempt failed, and another will follow
+	RunSucceeded                 // terminal
+	RunFailed                    // terminal
 )
 
-// Ended says whether the run is over.
+// Ended reports whether p is a terminal phase.
 func (p RunPhase) Ended() bool { return p >= RunSucceeded }
 
-// Run is one run as the orchestrator has it.
+// Run is the orchestrator's state of one run.
 type Run struct {
 	Name     string
 	ID       string // as in its RunRequest
 	Job      string
 	Phase    RunPhase
-	Attempts int    // begun so far
+	Attempts int    // attempts started so far
 	ExitCode int    // of the last attempt that ended
-	Detail   string // why it failed, or what it waits for, for people
-	// NoImage: its image cannot be had at the moment. Detail says why.
-	NoImage        bool
-	Host           string // its address until it has ended; empty: none of its own, or not known yet
-	Arriving       bool   // it is about to have an address, and may use it before it is known
-	Started, Ended time.Time
-	Output         string // the end of what it printed, once it has ended
+	Detail   string // human-readable reason why it failed or is waiting
+	// NoImage means that the image is currently unavailable. Detail says why.
+	NoImage                          bool
+	Host                             string // address while it runs; empty if shared or not yet known
+	Arriving/*→AddressPending*/ bool // Host is not reported yet, but the run may already be using it
+	Started, Ended                   time.Time
+	Output                           string // tail of its output, set once it has ended
 }

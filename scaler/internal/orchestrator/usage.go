@@ -2,28 +2,29 @@ package orchestrator
 
 import "context"
 
-// Meter is an orchestrator that can say what replicas use.
+// Meter is implemented by orchestrators that can measure the resource usage of replicas.
 type Meter interface {
-	// Usage measures now. One goroutine asks, at most every few seconds.
+	// Usage takes a measurement. It is called from one goroutine, at most every few seconds.
 	Usage(ctx context.Context) (Usage, error)
 }
 
 // Usage is one measurement.
 type Usage struct {
-	// Replicas has what one ready replica uses on average, by the Key of its workload. A workload of which nothing is
-	// known is left out.
+	// Replicas holds the average usage of one ready replica, by workload Key. Workloads without data are
+	// omitted.
 	Replicas map[string]Use
-	// Own is what all programs of SlimFaas use together. The zero value: not known.
+	// Own is the total usage of SlimFaas's own programs, or the zero value if unknown.
 	Own Use
 }
 
-// Use of memory and processors.
-type Use struct {
+// Resources is an amount of memory and CPU.
+type Use /*→Resources*/ struct {
 	Memory int64 // in bytes
-	// Cores is the mean since the measurement before. Below 0: not known, as at the first measurement.
+	// Cores is the mean CPU usage since the previous measurement. It is negative if unknown, as in the first
+	// one.
 	Cores float64
-	// Requested says that the figures are what the replica asks for, and not what it uses.
+	// Requested means that the figures are resource requests rather than measured usage.
 	Requested bool
-	// KeepsMemory says that sleep frees no memory: the replica is paused, and does not end.
+	// KeepsMemory means that sleeping frees no memory, because the replica is paused rather than stopped.
 	KeepsMemory bool
 }

@@ -9,42 +9,43 @@ import (
 )
 
 const (
-	// patience is what a container that stops has left for ending by itself once it is wanted again.
-	patience = 500 * time.Millisecond
-	// worthKilling: with less of its grace left a container is not killed; the engine does it in a moment.
-	worthKilling = time.Second
+	// killDelay is how long a stopping container may take to exit after it is wanted again. It is then
+	// killed, so that it can restart sooner.
+	killDelay = 500 * time.Millisecond
+	// minGraceToKill is the remaining grace period below which that kill is left to the engine.
+	minGraceToKill = time.Second
 )
 
-// Act says what to ask of the engine now, and when to ask again at the latest (zero: no time is known). Each action counts as under way
-// until Done.
+// Act returns the actions to send to the engine now, and the latest time at which to call Act again, or zero
+// if there is none. Each action counts as in progress until it is passed to Done.
 func (f *Function) Act(now time.Time) (actions []Action, next time.Time) {
-	f.replaceStale()
+	f.replaceStaleClones()
 	for _, m := range f.originals() {
-		if heir := f.heir(m); heir != nil && m.want { // compose removes it, and would fail if it ran
-			m.want, heir.want = false, true
+		if successor := f.successorOf(m); successor != nil && m.wanted { // Compose is about to remove m, which fails if m runs
+			m.wanted, successor.wanted = false, true
 		}
 	}
-	for _, m := range f.sorted(func(m *member) bool { return f.heir(m) == nil }) {
-		kind, at, any := f.step(m)
+	for _, m := range f.sortedContainers(func(m *trackedContainer) bool { return f.successorOf(m) == nil }) {
+		kind, at, ok := f.nextAction(m)
 		switch {
-		case !any:
+		case !ok:
 		case now.Before(at):
-			next = sooner(next, at)
+			next = earlierDeadline(next, at)
 		default:
 			if kind == Kill {
-				m.hurried = true
+				m.killSent = true
 			} else {
-				m.busy, m.action, m.since = true, kind, now
+				m.busy, m.action, m.actionStarted = true, kind, now
 			}
 			actions = append(actions, Action{Kind: kind, ID: m.ID, Number: m.Number})
 		}
 	}
-	for _, n := range slices.Sorted(maps.Keys(f.slots)) {
-		s := f.slots[n]
+	for _, n := range slices.Sorted(maps.Keys(f.pendingClones)) {
+		s := f.pendingClones[n]
 		switch {
 		case s.busy:
-		case now.Before(s.next):
-			next = sooner(next, s.next)
+		case now.Before(s.notBefore):
+			next = earlierDeadline(next, s.notBefore)
 		default:
 			s.busy = true
 			actions = append(actions, Action{Kind: Clone, Number: n})
@@ -53,91 +54,96 @@ func (f *Function) Act(now time.Time) (actions []Action, next time.Time) {
 	return actions, next
 }
 
-func sooner(a, b time.Time) time.Time {
+// earlierDeadline returns the earlier of a and b. A zero a means no deadline.
+func earlierDeadline(a, b time.Time) time.Time {
 	if a.IsZero() || b.Before(a) {
 		return b
 	}
 	return a
 }
 
-func later(a, b time.Time) time.Time {
+func laterTime(a, b time.Time) time.Time {
 	if b.After(a) {
 		return b
 	}
 	return a
 }
 
-// replaceStale gives up clones that were made from settings the function does not have any more, and those of a function that is gone.
-func (f *Function) replaceStale() {
+// replaceStaleClones schedules the replacement of clones with outdated settings, and the removal of orphaned
+// clones.
+func (f *Function) replaceStaleClones() {
 	if f.Orphaned() {
-		clear(f.slots)
+		clear(f.pendingClones)
 	}
-	for _, m := range f.sorted(func(m *member) bool { return m.Clone && m.want }) {
+	for _, m := range f.sortedContainers(func(m *trackedContainer) bool { return m.Clone && m.wanted }) {
 		if f.Orphaned() {
-			m.want = false
+			m.wanted = false
 		} else if m.Hash != f.Hash {
-			m.want = false
-			if f.Unclonable == "" {
-				f.slots[f.free()] = &slot{}
+			m.wanted = false
+			if f.UnclonableReason == "" {
+				f.pendingClones[f.nextFreeNumber()] = &pendingClone{}
 			}
 		}
 	}
 }
 
-// step is the next action for a container and the time it is due; any is false when there is nothing to do.
-func (f *Function) step(m *member) (kind Kind, at time.Time, any bool) {
+// nextAction returns the next action for a container and its earliest time. ok is false if there is nothing
+// to do.
+func (f *Function) nextAction(m *trackedContainer) (kind Kind, at time.Time, ok bool) {
 	if m.busy {
-		// The engine ignores a start while it stops the container. Nothing is in flight on it, so it may be killed to come back soon.
-		at := m.wanted.Add(patience)
-		ends := m.since.Add(m.Grace)
-		return Kill, at, m.action == Stop && m.want && !m.hurried && ends.Sub(at) > worthKilling
+		// The engine ignores a start while it is stopping the container. No calls are in flight on it, so it
+		// may be killed to restart sooner.
+		at := m.wantedAt.Add(killDelay)
+		graceEnd := m.actionStarted.Add(m.Grace)
+		return Kill, at, m.action == Stop && m.wanted && !m.killSent && graceEnd.Sub(at) > minGraceToKill
 	}
 	switch {
 	case m.Status == Removing:
 		return 0, at, false
-	case m.want && m.Status == Paused:
-		return Unpause, m.next, true
-	case m.want && !m.up():
-		return Start, later(m.next, m.place), true
-	case m.want:
+	case m.wanted && m.Status == Paused:
+		return Unpause, m.notBefore, true
+	case m.wanted && !m.isUp():
+		return Start, laterTime(m.notBefore, m.replacingUntil), true
+	case m.wanted:
 		return 0, at, false
-	case m.Clone && !m.up():
-		return Remove, m.next, true
-	case m.Status == Running && f.Pauses && !m.Clone && !m.ends:
-		return Pause, m.next, true
-	case m.up():
-		return Stop, m.next, true
+	case m.Clone && !m.isUp():
+		return Remove, m.notBefore, true
+	case m.Status == Running && f.Pauses && !m.Clone && !m.forceStop:
+		return Pause, m.notBefore, true
+	case m.isUp():
+		return Stop, m.notBefore, true
 	}
 	return 0, at, false
 }
 
-// Done takes the end of an action, after the container was observed once more. failure says why it failed; empty: it succeeded.
+// Done records the completion of an action. Call it after observing the container again. failure is the error
+// text, or empty on success.
 func (f *Function) Done(now time.Time, a Action, failure string) {
 	if a.Kind == Clone {
-		f.cloned(now, a, failure)
+		f.finishClone(now, a, failure)
 		return
 	}
-	m := f.members[a.ID]
+	m := f.containers[a.ID]
 	if m == nil || a.Kind == Kill {
 		return
 	}
-	m.busy, m.hurried = false, false
+	m.busy, m.killSent = false, false
 	if failure == "" {
-		m.failed, m.failure = 0, ""
+		m.failures, m.failure = 0, ""
 		return
 	}
-	m.failed++
-	m.failure, m.next = failure, now.Add(backoff.Pause(m.failed))
+	m.failures++
+	m.failure, m.notBefore = failure, now.Add(backoff.Pause(m.failures))
 }
 
-func (f *Function) cloned(now time.Time, a Action, failure string) {
-	s := f.slots[a.Number]
+func (f *Function) finishClone(now time.Time, a Action, failure string) {
+	s := f.pendingClones[a.Number]
 	if s == nil {
-		return // it is there, or nobody wants it any more
+		return // the clone has been observed, or is no longer wanted
 	}
 	s.busy = false
 	if failure != "" {
-		s.failed++
-		s.failure, s.next = failure, now.Add(backoff.Pause(s.failed))
+		s.failures++
+		s.failure, s.notBefore = failure, now.Add(backoff.Pause(s.failures))
 	}
 }

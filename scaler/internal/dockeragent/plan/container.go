@@ -1,13 +1,17 @@
-// Package plan says what has to be done to the containers of one function, from what runs, what is wanted and what the user did.
+// Package plan decides how to start, stop and clone the containers of one function.
 //
-// Docker keeps no wanted number of replicas. The package keeps it, one wish for each container, and reads from the engine's events
-// who ended or started a container: this program, the container itself, or somebody else, who is then called the user and whose word
-// counts. Pure: no I/O, and the time comes with each call.
+// Docker has no desired replica count, so this package tracks for each container whether it is wanted, that
+// is, whether it should run. From the engine's events it infers who stopped or started a container: the
+// Docker agent, the container itself, or anyone else. The last is called the user, whose actions take
+// precedence.
+//
+// Originals are the containers that the user created, and clones are the copies that the agent creates for
+// additional replicas. The package is pure: it does no I/O, and callers pass in the time.
 package plan
 
 import "time"
 
-// Status of a container, in the engine's words.
+// Status is a container's state as the engine reports it.
 type Status int
 
 // Values of Status.
@@ -15,53 +19,57 @@ const (
 	Created Status = iota // never started
 	Running
 	Paused
-	Restarting // it ended, and the engine starts it again by the container's own restart policy
+	Restarting // exited, and being restarted by its restart policy
 	Exited
 	Removing // also "dead": the engine could not remove it
 )
 
-// Container is what the engine says of one container.
+// Container is the observed state of one container.
 type Container struct {
 	ID   string
 	Name string
-	// Clone: this program made it. Everything else is the user's own: started and stopped, never created or removed.
+	// Clone means that the agent created the container. All others are originals, which the agent starts and
+	// stops but never creates or removes.
 	Clone bool
-	// Number orders the containers of a function: compose's for the user's own, ours for clones.
+	// Number orders a function's containers. Compose assigns it for originals, and the agent for clones.
 	Number int
-	// Hash of the settings a clone was made from.
+	// Hash identifies the settings that a clone was created from.
 	Hash   string
 	Status Status
-	// Started and Ended are the engine's times of the last life. Zero: never.
+	// Started and Ended are the engine's times of the last start and exit, or zero if there was none.
 	Started, Ended time.Time
 	ExitCode       int
-	// Restarts: the engine starts it again whatever its exit code is.
+	// Restarts means that the restart policy restarts the container regardless of its exit code.
 	Restarts bool
-	// Replacing: compose is about to put another container in its place, or it in the place of another. Compose starts and removes it.
+	// Replacing means that this is the old or new container of a service that Compose is recreating. Compose
+	// starts and removes it.
 	Replacing bool
-	// Served: it has been ready in this life, so it is a server and nothing that finishes.
-	Served bool
-	// Grace is how long a stop waits until the engine kills the container. 0: nobody needs to kill it, or nobody may.
+	// WasReady means that the container has been ready since its last start, so it is a server rather than a
+	// task that runs to completion.
+	WasReady bool
+	// Grace is how long a stop waits before the engine kills the container. If it is 0, the agent never kills
+	// it: either the engine does so immediately, or killing is not allowed.
 	Grace time.Duration
 }
 
-func (c *Container) up() bool    { return c.Status == Running || c.Status == Restarting }
-func (c *Container) ended() bool { return c.Status == Exited }
+func (c *Container) isUp() bool      { return c.Status == Running || c.Status == Restarting }
+func (c *Container) hasExited() bool { return c.Status == Exited }
 
-// Cause says who ended the last life of a container.
+// Cause identifies who or what last stopped a container.
 type Cause int
 
 // Values of Cause.
 const (
-	Unknown  Cause = iota
-	Us             // this program, on behalf of a scaler
-	User           // somebody else stopped, killed or paused it
-	Itself         // it ended with exit code 0, and its restart policy lets it rest: it has finished
-	Presumed       // as Itself, but nobody watched: a call may start it again
+	Unknown           Cause = iota
+	Agent                   // the Docker agent, on behalf of a scaler
+	User                    // someone else stopped, killed or paused it
+	Completed               // it exited with code 0, and its restart policy leaves it stopped
+	PresumedCompleted       // like Completed, but the exit was not observed; a call may restart it
 	Crash
-	Server // nobody knows, but it has answered once: nothing that finishes
+	Server // unknown, but it has been ready before, so it does not run to completion
 )
 
-// Kind of an Action.
+// Kind is the type of an Action.
 type Kind int
 
 // Kinds of actions. Remove and Clone are for clones only.
@@ -79,10 +87,10 @@ func (k Kind) String() string {
 	return [...]string{"start", "stop", "kill", "pause", "unpause", "remove", "clone"}[k]
 }
 
-// Action is one thing to ask of the engine. Each has to be answered by Function.Done.
+// Action is one request to the engine. Its outcome must be passed to Function.Done.
 type Action struct {
 	Kind Kind
 	ID   string // of the container; empty for Clone
-	// Number of the clone to make.
+	// Number is the number of the clone to create.
 	Number int
 }

@@ -11,138 +11,142 @@ import (
 )
 
 const (
-	// userHold is how long a call waits before it starts what somebody has just stopped: compose stops a container an instant before it
-	// removes it, and fails when the container runs again.
-	userHold = time.Second
-	// wordWithin is how long the engine may take to say that a stop was asked for, after it has said that the container ended.
-	wordWithin = 250 * time.Millisecond
-	// podmanWithin is the same for Podman, where programs that have to be started first tell of a stop.
-	podmanWithin = 2 * time.Second
-	// replaceWithin is how long compose may take to put one container in another's place. What has its working name for longer was left so
-	// by a compose that failed, and may be started.
-	replaceWithin = time.Minute
+	// userStopHold delays restarting a container that the user has just stopped. Compose stops a container
+	// just before removing it, and fails if it is running again.
+	userStopHold = time.Second
+	// stopEventDelay is how long after a container's die event the engine may send the stop event, which
+	// shows that the exit was requested.
+	stopEventDelay = 250 * time.Millisecond
+	// podmanStopEventDelay is the same for Podman, where separately started programs report the stop.
+	podmanStopEventDelay = 2 * time.Second
+	// replaceTimeout is how long Compose may take to recreate a container. One that keeps its temporary name
+	// for longer was left by a failed Compose command, and may be started.
+	replaceTimeout = time.Minute
 )
 
-// Function is the containers of one function. The zero value of every exported field is harmless.
+// Function tracks the containers of one function. The zero value is ready to use.
 type Function struct {
-	// Pauses: it sleeps paused instead of stopped.
+	// Pauses means that the function sleeps paused rather than stopped.
 	Pauses bool
-	// Hash of the settings that clones must have been made from.
+	// Hash identifies the current settings. Clones with another hash are replaced.
 	Hash string
-	// Unclonable says why there can be no clones; empty: there can.
-	Unclonable string
-	// Idle is how long the function runs at least before a scaler puts it to sleep. It tells what was put to sleep from what finished
-	// while nobody watched.
-	Idle time.Duration
-	// Podman: the engine is Podman, whose word comes later.
+	// UnclonableReason is why the function cannot have clones, or empty if it can.
+	UnclonableReason string
+	// IdleTimeout is the minimum time for which the function runs before a scaler puts it to sleep. A
+	// container that exited sooner while the agent was down is presumed to have completed.
+	IdleTimeout time.Duration
+	// Podman means that the engine is Podman, which reports stops later.
 	Podman bool
 
-	members map[string]*member
-	slots   map[int]*slot // clones that are wanted and not there yet, by number
-	short   bool          // more were asked for than there can be
+	containers    map[string]*trackedContainer
+	pendingClones map[int]*pendingClone // clones that are wanted but not yet created, by number
+	capped        bool                  // the last Scale asked for more replicas than are possible
 }
 
-// member is a container and what is known beyond the engine's words.
-type member struct {
+// trackedContainer is a container's observed state together with its desired state and history.
+type trackedContainer struct {
 	Container
-	want   bool      // it shall run
-	ends   bool      // it is to stop, and not to be paused
-	serves bool      // it has been ready once, in any life: it is a server
-	place  time.Time // until then compose may be putting another in its place, or it in another's
-	cause  Cause
-	judge  time.Time // end of the last life that was judged
+	wanted         bool      // it should be running
+	forceStop      bool      // stop it even if the function sleeps paused
+	isServer       bool      // it has been ready at some time, even before a restart
+	replacingUntil time.Time // Compose may be recreating it until then
+	cause          Cause
+	classifiedExit time.Time // time of the last exit that classifyExit handled
 
-	// lingers delays the removal of a clone that stops along with the user's containers. `docker-compose down` may be
+	// delayRemoval delays the removal of a clone that stops along with the user's containers. `docker-compose down` may be
 	// about to remove it, and fails if it disappears first.
-	lingers bool
+	delayRemoval bool
 
-	busy    bool // an action is under way
-	action  Kind
-	since   time.Time // beginning of the action
-	wanted  time.Time // when it became wanted again while it was being stopped
-	hurried bool      // it was killed for that
+	busy          bool // an action is in progress
+	action        Kind
+	actionStarted time.Time
+	wantedAt      time.Time // when it was last made wanted, possibly during a stop
+	killSent      bool      // it was killed to cut that stop short
 
-	signal time.Time // engine's time of the last signal to end that somebody else sent
-	died   time.Time // engine's time of the last event that told its end
-	killed time.Time // engine's time of the last signal of which nobody says what it was
-	tidied bool      // Podman has cleaned up after the last end
+	signaledAt      time.Time // engine time of the last termination signal from someone else
+	diedAt          time.Time // engine time of the last die event
+	unknownSignalAt time.Time // engine time of the last signal whose number Podman did not report
+	cleanedUp       bool      // Podman has cleaned up after the last exit
 
-	pauses  int
-	crashes int
-	failed  int       // actions that failed in a row
-	failure string    // of the last one
-	next    time.Time // no action before
+	pauses    int
+	crashes   int
+	failures  int       // consecutive failed actions
+	failure   string    // error text of the last one
+	notBefore time.Time // earliest time of the next action
 }
 
-// ending says that this program is ending it at this moment: no call may go there, also if it is wanted again.
-func (m *member) ending() bool {
+// isStopping reports whether the agent is stopping or removing the container. It must then receive no calls,
+// even if it is wanted again.
+func (m *trackedContainer) isStopping() bool {
 	return m.busy && (m.action == Stop || m.action == Kill || m.action == Remove)
 }
 
-// slot is a clone to be.
-type slot struct {
-	busy    bool
-	failed  int
-	failure string
-	next    time.Time
+// pendingClone is a clone that has yet to be created. Its fields mean the same as in trackedContainer.
+type pendingClone struct {
+	busy      bool
+	failures  int
+	failure   string
+	notBefore time.Time
 }
 
-// Wanted is how many replicas there shall be.
+// Wanted returns the desired number of replicas.
 func (f *Function) Wanted() int {
-	n := len(f.slots)
-	for _, m := range f.members {
-		if m.want {
+	n := len(f.pendingClones)
+	for _, m := range f.containers {
+		if m.wanted {
 			n++
 		}
 	}
 	return n
 }
 
-// Known says whether the container is one of the function's.
-func (f *Function) Known(id string) bool { return f.members[id] != nil }
+// Known reports whether the container belongs to the function.
+func (f *Function) Known(id string) bool { return f.containers[id] != nil }
 
-// Empty says that no container is left.
-func (f *Function) Empty() bool { return len(f.members) == 0 }
+// Empty reports whether no container is left.
+func (f *Function) Empty() bool { return len(f.containers) == 0 }
 
-// Orphaned says that the user's own containers are all gone: there is no function any more, only clones to remove.
+// Orphaned reports whether all originals are gone. The function then no longer exists, and its clones must be
+// removed.
 func (f *Function) Orphaned() bool { return len(f.originals()) == 0 }
 
-// StoppedByUser says that somebody stopped one of the function's containers and has not started it since.
+// StoppedByUser reports whether the user stopped one of the originals and has not started it since.
 func (f *Function) StoppedByUser() bool {
-	return slices.ContainsFunc(f.originals(), func(m *member) bool { return !m.want && m.cause == User })
+	return slices.ContainsFunc(f.originals(), func(m *trackedContainer) bool { return !m.wanted && m.cause == User })
 }
 
-// Finished says that the function ended by itself and is to rest: all of its containers exited with 0.
+// Finished reports whether the function ran to completion, that is, all its originals exited with code 0.
 func (f *Function) Finished() bool {
 	originals := f.originals()
 	return f.Wanted() == 0 && len(originals) > 0 &&
-		!slices.ContainsFunc(originals, func(m *member) bool { return m.cause != Itself && m.cause != Presumed })
+		!slices.ContainsFunc(originals, func(m *trackedContainer) bool { return m.cause != Completed && m.cause != PresumedCompleted })
 }
 
-// Causes lists who ended containers that rest, by id, and which of the others are servers: what this package cannot learn again from the
-// engine. Of stops by the user only those before the given time of the engine.
+// Causes returns the state that cannot be recovered from the engine, by container ID: which originals
+// completed or were stopped by the user, and which others are servers. It includes only user stops before the
+// given engine time.
 func (f *Function) Causes(before time.Time) map[string]Cause {
 	causes := map[string]Cause{}
-	for id, m := range f.members {
+	for id, m := range f.containers {
 		switch {
 		case m.Clone:
-		case !m.want && (m.cause == Itself || m.cause == User && m.signal.Before(before)):
+		case !m.wanted && (m.cause == Completed || m.cause == User && m.signaledAt.Before(before)):
 			causes[id] = m.cause
-		case m.serves:
+		case m.isServer:
 			causes[id] = Server
 		}
 	}
 	return causes
 }
 
-// originals are the user's own containers in order; of two of one number the newer counts first.
-func (f *Function) originals() []*member {
-	return f.sorted(func(m *member) bool { return !m.Clone && m.Status != Removing })
+// originals returns the user's containers in order, except those that are being removed.
+func (f *Function) originals() []*trackedContainer {
+	return f.sortedContainers(func(m *trackedContainer) bool { return !m.Clone && m.Status != Removing })
 }
 
-// heir is the container that stands in the place of one that compose is replacing, or that it was meant to replace. nil: there is none, and
-// the container still counts.
-func (f *Function) heir(m *member) *member {
+// successorOf returns the container that holds the regular name while Compose is recreating m. If it returns
+// nil, m still counts as a replica.
+func (f *Function) successorOf(m *trackedContainer) *trackedContainer {
 	if !m.Replacing || m.Clone {
 		return nil
 	}
@@ -154,14 +158,16 @@ func (f *Function) heir(m *member) *member {
 	return nil
 }
 
-func (f *Function) sorted(which func(*member) bool) []*member {
-	var some []*member
-	for _, m := range f.members {
-		if which(m) {
+// sortedContainers returns the containers for which keep returns true: originals before clones, those being
+// replaced last within each group, and otherwise by number and name.
+func (f *Function) sortedContainers(keep func(*trackedContainer) bool) []*trackedContainer {
+	var some []*trackedContainer
+	for _, m := range f.containers {
+		if keep(m) {
 			some = append(some, m)
 		}
 	}
-	slices.SortFunc(some, func(a, b *member) int {
+	slices.SortFunc(some, func(a, b *trackedContainer) int {
 		if a.Clone != b.Clone {
 			return cmp.Compare(btoi(a.Clone), btoi(b.Clone))
 		}
@@ -177,258 +183,262 @@ func btoi(b bool) int {
 	return 0
 }
 
-// Observe takes what the engine says of a container now. cause is who ended it, where that is remembered and the container is new
-// here. whole says that this is a look at everything: no event will come to explain it.
-func (f *Function) Observe(now time.Time, c Container, cause Cause, whole bool) {
-	m := f.members[c.ID]
+// Observe records a container's current state. cause is its saved exit cause, and is used only if the
+// container is new. fullSync means that the state comes from a full sync, so no event will follow to explain
+// it.
+func (f *Function) Observe(now time.Time, c Container, cause Cause, fullSync bool) {
+	m := f.containers[c.ID]
 	if m == nil {
-		f.meet(now, c, cause)
+		f.addContainer(now, c, cause)
 		return
 	}
 	old := m.Container
-	m.serves = m.serves || c.Served
-	over := c.ended() && !c.Ended.Equal(m.judge)
-	// Somebody started it, and it ended before anybody looked.
-	missed := over && !m.want && !m.busy && !whole && !c.Started.Equal(old.Started)
-	if over && (m.want || missed) && !m.busy && !whole && !m.died.After(c.Started) {
-		return // its events will tell who ended it, and bring another look
+	m.isServer = m.isServer || c.WasReady
+	newExit := c.hasExited() && !c.Ended.Equal(m.classifiedExit)
+	// The user started it, and it exited before it was observed running.
+	missed := newExit && !m.wanted && !m.busy && !fullSync && !c.Started.Equal(old.Started)
+	if newExit && (m.wanted || missed) && !m.busy && !fullSync && !m.diedAt.After(c.Started) {
+		return // its events will show who stopped it, and trigger another Observe
 	}
 	m.Container = c
 	if c.Replacing && !old.Replacing {
-		m.place = now.Add(replaceWithin)
+		m.replacingUntil = now.Add(replaceTimeout)
 	} else if !c.Replacing {
-		m.place = time.Time{}
+		m.replacingUntil = time.Time{}
 	}
 	switch {
-	case over:
-		m.judge, m.want = c.Ended, m.want || missed
-		f.judgeEnd(now, m, whole && !m.died.After(c.Started))
+	case newExit:
+		m.classifiedExit, m.wanted = c.Ended, m.wanted || missed
+		f.classifyExit(now, m, fullSync && !m.diedAt.After(c.Started))
 	case c.Status == Paused && old.Status != Paused:
 		m.pauses++
-		if m.want && !(m.busy && m.action == Pause) {
-			m.want, m.cause = false, User
+		if m.wanted && !(m.busy && m.action == Pause) {
+			m.wanted, m.cause = false, User
 		}
-	case c.up() && (!old.up() || !c.Started.Equal(old.Started)):
-		if !m.want && !m.busy {
-			m.want, m.next = true, time.Time{} // somebody started it
+	case c.isUp() && (!old.isUp() || !c.Started.Equal(old.Started)):
+		if !m.wanted && !m.busy {
+			m.wanted, m.notBefore = true, time.Time{} // the user started it
 		}
-		m.cause, m.failed, m.failure = Unknown, 0, ""
+		m.cause, m.failures, m.failure = Unknown, 0, ""
 	}
 }
 
-// Asleep says that a container is stopped or paused, that this state is wanted, and that its last end is judged.
+// Asleep reports whether a container is stopped or paused as intended, with its last exit already classified.
 func (f *Function) Asleep(id string) bool {
-	m := f.members[id]
-	return m != nil && !m.want && !m.busy && (m.Status == Paused || m.ended() && m.Ended.Equal(m.judge))
+	m := f.containers[id]
+	return m != nil && !m.wanted && !m.busy && (m.Status == Paused || m.hasExited() && m.Ended.Equal(m.classifiedExit))
 }
 
-// meet takes a container that was not known. What runs is what is wanted.
-func (f *Function) meet(now time.Time, c Container, cause Cause) {
-	m := &member{Container: c, want: c.up(), cause: cause, judge: c.Ended, serves: c.Served || cause == Server}
-	if f.members == nil {
-		f.members, f.slots = map[string]*member{}, map[int]*slot{}
+// addContainer starts tracking a container. It is wanted if it is running.
+func (f *Function) addContainer(now time.Time, c Container, cause Cause) {
+	m := &trackedContainer{Container: c, wanted: c.isUp(), cause: cause, classifiedExit: c.Ended, isServer: c.WasReady || cause == Server}
+	if f.containers == nil {
+		f.containers, f.pendingClones = map[string]*trackedContainer{}, map[int]*pendingClone{}
 	}
-	f.members[c.ID] = m
+	f.containers[c.ID] = m
 	if c.Replacing {
-		m.place = now.Add(replaceWithin)
+		m.replacingUntil = now.Add(replaceTimeout)
 	}
 	switch {
-	case c.Clone && f.slots[c.Number] != nil:
-		delete(f.slots, c.Number)
-		m.want = true
-	case m.want:
+	case c.Clone && f.pendingClones[c.Number] != nil:
+		delete(f.pendingClones, c.Number)
+		m.wanted = true
+	case m.wanted:
 		m.cause = Unknown
-	case c.ended() && cause == Unknown && c.ExitCode == 0 && !c.Restarts && c.Ended.Sub(c.Started) < f.Idle:
-		m.cause = Presumed
+	case c.hasExited() && cause == Unknown && c.ExitCode == 0 && !c.Restarts && c.Ended.Sub(c.Started) < f.IdleTimeout:
+		m.cause = PresumedCompleted
 	}
 }
 
-// judgeEnd says who ended a container and what follows. unseen: no event told of it, because the engine or the connection to it was
-// gone; then a server is to run again, as before.
-func (f *Function) judgeEnd(now time.Time, m *member, unseen bool) {
+// classifyExit determines why a container exited, and whether and when to restart it. unseen means that no
+// event reported the exit because the engine was unreachable; a server is then restarted even after exit code
+// 0.
+func (f *Function) classifyExit(now time.Time, m *trackedContainer, unseen bool) {
 	switch {
-	case m.busy && m.action != Start && m.action != Unpause, !m.want:
-		m.cause = Us
-		if m.lingers {
-			m.next = now.Add(userHold)
+	case m.busy && m.action != Start && m.action != Unpause, !m.wanted:
+		m.cause = Agent
+		if m.delayRemoval {
+			m.notBefore = now.Add(userStopHold)
 		}
-	case m.signal.After(m.Started), m.killed.After(m.Started) && m.Ended.Sub(m.killed) < m.Grace:
-		f.stoppedByUser(now, m)
-	case m.ExitCode == 0 && !m.Restarts && !(unseen && m.Served):
-		m.want, m.cause = false, Itself
+	case m.signaledAt.After(m.Started), m.unknownSignalAt.After(m.Started) && m.Ended.Sub(m.unknownSignalAt) < m.Grace:
+		f.markStoppedByUser(now, m)
+	case m.ExitCode == 0 && !m.Restarts && !(unseen && m.WasReady):
+		m.wanted, m.cause = false, Completed
 	default:
 		m.crashes = backoff.Crashes(m.crashes, m.Ended.Sub(m.Started))
-		word := wordWithin
+		eventDelay := stopEventDelay
 		if f.Podman {
-			word = podmanWithin
+			eventDelay = podmanStopEventDelay
 		}
-		// After the first crash, the container waits only for the engine's word that a user has stopped the container.
-		m.cause, m.next = Crash, now.Add(max(word, backoff.Pause(m.crashes-1)))
+		// After a first crash, wait only for a stop event that would show that the user stopped the
+		// container.
+		m.cause, m.notBefore = Crash, now.Add(max(eventDelay, backoff.Pause(m.crashes-1)))
 	}
 }
 
-// Signalled notes that somebody else sent a container a signal that ends it, at the engine's time.
+// Signalled records that someone else sent the container a termination signal at the given engine time.
 func (f *Function) Signalled(id string, at time.Time) {
-	if m := f.members[id]; m != nil && !m.ending() {
-		m.signal = at
+	if m := f.containers[id]; m != nil && !m.isStopping() {
+		m.signaledAt = at
 	}
 }
 
-// Killed notes that somebody sent a container a signal, and that the engine, Podman, does not say which one. If the container
-// ends soon, it was one to end.
+// Killed records a signal whose number the engine (Podman) does not report. It counts as a termination signal
+// if the container exits within its grace period.
 func (f *Function) Killed(id string, at time.Time) {
-	if m := f.members[id]; m != nil {
-		m.killed = at
+	if m := f.containers[id]; m != nil {
+		m.unknownSignalAt = at
 	}
 }
 
-// CleanedUp takes Podman's word that it has cleaned up after a container. It does so after each end, and once more for each
-// stop that was asked for. Its event for the stop itself is mostly missing: it is written only if the stop ends before the
-// first cleaning begins.
+// CleanedUp records Podman's cleanup event. Podman sends one after each exit, and a second one for a
+// requested stop. The second stands in for the stop event, which Podman sends only if the stop finishes
+// before the first cleanup begins.
 func (f *Function) CleanedUp(now time.Time, id string, at time.Time) {
-	m := f.members[id]
+	m := f.containers[id]
 	switch {
 	case m == nil:
-	case m.tidied:
+	case m.cleanedUp:
 		f.Stopped(now, id, at)
 	default:
-		m.tidied = true
+		m.cleanedUp = true
 	}
 }
 
-// Stopped takes the engine's word that it has carried out a stop, at its time. It comes after the end, and is all that is told where the
-// container was between two starts. Our own stops are told in the same way.
+// Stopped records the engine's stop event. It follows the exit, and is the only event if the container was
+// between two restarts. The agent's own stops also cause it, and are ignored.
 func (f *Function) Stopped(now time.Time, id string, at time.Time) {
-	m := f.members[id]
-	if m == nil || m.ending() || m.cause == Us || at.Before(m.Started) {
+	m := f.containers[id]
+	if m == nil || m.isStopping() || m.cause == Agent || at.Before(m.Started) {
 		return
 	}
-	m.signal = at
-	if m.cause == Crash || m.cause == Itself || m.cause == Presumed { // that was a guess
-		f.stoppedByUser(now, m)
+	m.signaledAt = at
+	if m.cause == Crash || m.cause == Completed || m.cause == PresumedCompleted { // the earlier classification was wrong
+		f.markStoppedByUser(now, m)
 	}
 }
 
-// stoppedByUser lets a container rest that somebody has stopped. With the last of the user's own containers the clones go, too: compose
-// shows them to nobody.
-func (f *Function) stoppedByUser(now time.Time, m *member) {
-	m.want, m.cause, m.next = false, User, now.Add(userHold)
-	if m.Clone || slices.ContainsFunc(f.originals(), func(o *member) bool { return o.want }) {
+// markStoppedByUser keeps a container stopped that the user has stopped. If it was the last wanted original,
+// the clones are stopped too, because Compose does not show them to the user.
+func (f *Function) markStoppedByUser(now time.Time, m *trackedContainer) {
+	m.wanted, m.cause, m.notBefore = false, User, now.Add(userStopHold)
+	if m.Clone || slices.ContainsFunc(f.originals(), func(o *trackedContainer) bool { return o.wanted }) {
 		return
 	}
-	clear(f.slots)
-	for _, c := range f.members {
-		if c.Clone && c.want {
-			c.want, c.cause, c.lingers = false, Us, true
+	clear(f.pendingClones)
+	for _, c := range f.containers {
+		if c.Clone && c.wanted {
+			c.wanted, c.cause, c.delayRemoval = false, Agent, true
 		}
 	}
 }
 
-// Died notes the event that told a container's end, at the engine's time.
+// Died records a container's die event at the given engine time.
 func (f *Function) Died(id string, at time.Time) {
-	if m := f.members[id]; m != nil {
-		m.died, m.tidied = at, false
+	if m := f.containers[id]; m != nil {
+		m.diedAt, m.cleanedUp = at, false
 	}
 }
 
-// Interrupted takes that the connection to the engine was lost. An engine that ends stops every container first, and that looks as if
-// the user did: what was stopped after the given time of the engine is wanted again.
+// Interrupted records that the connection to the engine was lost. An engine that shuts down first stops every
+// container, which looks like a user's stop, so containers stopped after since become wanted again.
 func (f *Function) Interrupted(since time.Time) {
-	for _, m := range f.members {
-		if !m.want && m.cause == User && m.signal.After(since) {
-			m.want, m.cause = true, Crash
+	for _, m := range f.containers {
+		if !m.wanted && m.cause == User && m.signaledAt.After(since) {
+			m.wanted, m.cause = true, Crash
 		}
 	}
 }
 
-// Resumed takes that the engine answers again: what failed meanwhile is tried anew at once.
+// Resumed records that the engine is reachable again, so that failed actions are retried immediately.
 func (f *Function) Resumed() {
-	for _, m := range f.members {
-		m.failed, m.failure, m.next = 0, "", time.Time{}
+	for _, m := range f.containers {
+		m.failures, m.failure, m.notBefore = 0, "", time.Time{}
 	}
-	for _, s := range f.slots {
-		s.failed, s.failure, s.next = 0, "", time.Time{}
+	for _, s := range f.pendingClones {
+		s.failures, s.failure, s.notBefore = 0, "", time.Time{}
 	}
 }
 
-// Gone takes that a container does not exist any more.
-func (f *Function) Gone(id string) { delete(f.members, id) }
+// Forget removes a container that no longer exists.
+func (f *Function) Forget(id string) { delete(f.containers, id) }
 
-// Scale sets how many replicas there shall be. Those named in victims go first, then clones, then the user's own from the last one on;
-// the user's own come back first.
+// Scale sets the desired number of replicas. Scaling down removes victims first, then clones, then originals
+// in reverse order. Scaling up starts originals before it creates clones.
 func (f *Function) Scale(now time.Time, n int, victims []string) {
-	f.short = false
+	f.capped = false
 	for surplus := f.Wanted() - n; surplus > 0; surplus-- {
-		f.drop(victims)
+		f.removeReplica(victims)
 	}
 	for missing := n - f.Wanted(); missing > 0; missing-- {
-		if !f.add(now) {
-			f.short = true
+		if !f.addReplica(now) {
+			f.capped = true
 			return
 		}
 	}
 }
 
-// End lets those that do not run any more stop, where they would be paused.
-func (f *Function) End() {
-	for _, m := range f.members {
-		m.ends = !m.want
+// ForceStop makes the containers that are not wanted stop, even if the function sleeps paused.
+func (f *Function) ForceStop() {
+	for _, m := range f.containers {
+		m.forceStop = !m.wanted
 	}
 }
 
-// Accompany follows a look at one of the user's own containers, before which so many replicas were wanted. A function that its user has
-// started gets as many replicas as a wake gives it. Where they are there already, a further container of the user's takes the place of a clone
-// at its first start.
-func (f *Function) Accompany(now time.Time, before, atStart int, first bool) {
-	wanted, clones := f.Wanted(), len(f.slots)+len(f.sorted(func(m *member) bool { return m.want && m.Clone }))
+// AdjustAfterUserStart corrects the replica count after an original has been observed. before is the desired
+// count before that observation. If the user has started a sleeping function, it gets atStart replicas, as
+// after a wake. If it already has that many, an additional original replaces a clone on its first start.
+func (f *Function) AdjustAfterUserStart(now time.Time, before, atStart int, firstStart bool) {
+	wanted, clones := f.Wanted(), len(f.pendingClones)+len(f.sortedContainers(func(m *trackedContainer) bool { return m.wanted && m.Clone }))
 	switch {
 	case wanted <= before:
 	case before == 0 && wanted < atStart:
 		f.Scale(now, atStart, nil)
-	case first && wanted > atStart && clones > 0:
+	case firstStart && wanted > atStart && clones > 0:
 		f.Scale(now, wanted-1, nil)
 	}
 }
 
-func (f *Function) drop(victims []string) {
-	if len(f.slots) > 0 {
-		delete(f.slots, slices.Max(slices.Collect(maps.Keys(f.slots))))
+func (f *Function) removeReplica(victims []string) {
+	if len(f.pendingClones) > 0 {
+		delete(f.pendingClones, slices.Max(slices.Collect(maps.Keys(f.pendingClones))))
 		return
 	}
-	wanted := f.sorted(func(m *member) bool { return m.want })
-	out := wanted[len(wanted)-1]
+	wanted := f.sortedContainers(func(m *trackedContainer) bool { return m.wanted })
+	victim := wanted[len(wanted)-1]
 	for _, m := range wanted {
 		if slices.Contains(victims, m.Name) {
-			out = m
+			victim = m
 			break
 		}
 	}
-	out.want, out.cause, out.crashes = false, Us, 0
+	victim.wanted, victim.cause, victim.crashes = false, Agent, 0
 }
 
-func (f *Function) add(now time.Time) bool {
+func (f *Function) addReplica(now time.Time) bool {
 	for _, m := range f.originals() {
-		if m.want || m.cause == Itself || f.heir(m) != nil {
+		if m.wanted || m.cause == Completed || f.successorOf(m) != nil {
 			continue
 		}
-		if now.Before(m.place) {
-			return false // there will be another in a moment, or this one again
+		if now.Before(m.replacingUntil) {
+			return false // Compose is about to provide a successor or restore this one
 		}
-		m.want, m.ends, m.wanted, m.hurried = true, false, now, false
+		m.wanted, m.forceStop, m.wantedAt, m.killSent = true, false, now, false
 		return true
 	}
-	if f.Unclonable != "" || f.Orphaned() || f.Finished() {
+	if f.UnclonableReason != "" || f.Orphaned() || f.Finished() {
 		return false
 	}
-	f.slots[f.free()] = &slot{}
+	f.pendingClones[f.nextFreeNumber()] = &pendingClone{}
 	return true
 }
 
-// free is the lowest number that no container and no clone to be has, 2 or higher: a clone is the second replica at least.
-func (f *Function) free() int {
+// nextFreeNumber returns the lowest unused container number. It starts at 2, because a clone is never the
+// first replica.
+func (f *Function) nextFreeNumber() int {
 	for n := 2; ; n++ {
-		taken := f.slots[n] != nil
-		for _, m := range f.members {
+		taken := f.pendingClones[n] != nil
+		for _, m := range f.containers {
 			taken = taken || m.Number == n
 		}
 		if !taken {
@@ -437,52 +447,53 @@ func (f *Function) free() int {
 	}
 }
 
-// Phase of a replica.
+// Phase is the lifecycle state of a replica.
 type Phase int
 
 // Phases of replicas.
 const (
-	Waiting Phase = iota // wanted, and does not run yet
+	Waiting Phase = iota // wanted, but not running yet
 	Up
-	Leaving // runs, and is being ended
-	Short   // wanted, and there cannot be one
+	Leaving     // running, but being stopped
+	Unavailable // requested, but cannot be created
 )
 
-// Replica is one replica as it is to be told.
+// Replica is the state of one replica, for publishing.
 type Replica struct {
-	ID   string // of the container; empty: there is none yet
+	ID   string // container ID; empty if the container does not exist yet
 	Name string
-	// Life counts how often it was seen paused: the engine does not call what follows another life.
-	Life   int
-	Phase  Phase
-	Detail string // why it does not run, for people
+	// PauseCount is how often the container was seen paused. Unpausing does not change the engine's start
+	// time, so the count distinguishes the instances.
+	PauseCount int
+	Phase      Phase
+	Detail     string // human-readable reason why it is not running
 }
 
-// Replicas lists what runs or shall run, in order.
+// Replicas returns the replicas that are running or wanted, in order.
 func (f *Function) Replicas() []Replica {
 	var all []Replica
-	for _, m := range f.sorted(func(m *member) bool { return m.want || m.up() }) {
-		r := Replica{ID: m.ID, Name: m.Name, Life: m.pauses}
+	for _, m := range f.sortedContainers(func(m *trackedContainer) bool { return m.wanted || m.isUp() }) {
+		r := Replica{ID: m.ID, Name: m.Name, PauseCount: m.pauses}
 		switch {
-		case m.up() && m.want && m.Status == Running && !m.signal.After(m.Started) && !m.ending():
+		case m.isUp() && m.wanted && m.Status == Running && !m.signaledAt.After(m.Started) && !m.isStopping():
 			r.Phase = Up
-		case m.up() && (!m.want || m.Status == Running):
+		case m.isUp() && (!m.wanted || m.Status == Running):
 			r.Phase = Leaving
 		default:
-			r.Phase, r.Detail = Waiting, m.why()
+			r.Phase, r.Detail = Waiting, m.waitingReason()
 		}
 		all = append(all, r)
 	}
-	for _, n := range slices.Sorted(maps.Keys(f.slots)) {
-		all = append(all, Replica{Name: f.CloneName(n), Phase: Waiting, Detail: f.slots[n].failure})
+	for _, n := range slices.Sorted(maps.Keys(f.pendingClones)) {
+		all = append(all, Replica{Name: f.CloneName(n), Phase: Waiting, Detail: f.pendingClones[n].failure})
 	}
-	if f.short && f.Wanted() > 0 {
-		all = append(all, Replica{Name: f.CloneName(f.free()), Phase: Short, Detail: f.Unclonable})
+	if f.capped && f.Wanted() > 0 {
+		all = append(all, Replica{Name: f.CloneName(f.nextFreeNumber()), Phase: Unavailable, Detail: f.UnclonableReason})
 	}
 	return all
 }
 
-// CloneName is the name of a clone: that of the first of the user's own containers, and the number.
+// CloneName returns the name for a clone: the first original's name followed by number.
 func (f *Function) CloneName(number int) string {
 	if originals := f.originals(); len(originals) > 0 {
 		return fmt.Sprintf("%s-%d", originals[0].Name, number)
@@ -490,7 +501,7 @@ func (f *Function) CloneName(number int) string {
 	return fmt.Sprintf("clone-%d", number)
 }
 
-func (m *member) why() string {
+func (m *trackedContainer) waitingReason() string {
 	switch {
 	case m.failure != "":
 		return m.failure

@@ -25,7 +25,7 @@ type world struct {
 }
 
 func newWorld(t *testing.T) *world {
-	return &world{t: t, f: Function{Idle: 5 * time.Minute, Hash: "h"}, now: epoch, c: map[string]*Container{}}
+	return &world{t: t, f: Function{IdleTimeout: 5 * time.Minute, Hash: "h"}, now: epoch, c: map[string]*Container{}}
 }
 
 // up creates a container of the user and starts it, as `docker-compose up` does.
@@ -68,7 +68,7 @@ func (w *world) stopped(id string) *world {
 
 func (w *world) remove(id string) *world {
 	delete(w.c, id)
-	w.f.Gone(id)
+	w.f.Forget(id)
 	return w
 }
 
@@ -159,12 +159,12 @@ func TestClonesComeAfterTheUsersOwnAndGoFirst(t *testing.T) {
 func TestWhatTheUserStartsGetsItsFurtherReplicas(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t).up("a")
-	w.f.Accompany(w.now, 0, 2, true)
+	w.f.AdjustAfterUserStart(w.now, 0, 2, true)
 	w.run(0).expect(2, "clone", "start clone2")
 	w.up("b")
-	w.f.Accompany(w.now, 2, 2, true)
+	w.f.AdjustAfterUserStart(w.now, 2, 2, true)
 	w.run(0).expect(2, "stop clone2", "remove clone2")
-	w.f.Accompany(w.now, 2, 3, false) // nobody started anything
+	w.f.AdjustAfterUserStart(w.now, 2, 3, false) // nobody started anything
 	w.run(0).expect(2)
 }
 
@@ -175,10 +175,10 @@ func TestAPausedFunctionIsPausedAndItsClonesAreRemoved(t *testing.T) {
 	w.up("a").scale(2).run(0).expect(2, "clone", "start clone2")
 	w.scale(0).run(0).expect(0, "pause a", "stop clone2", "remove clone2")
 	w.scale(1).run(0).expect(1, "unpause a")
-	if life := w.f.Replicas()[0].Life; life != 1 {
+	if life := w.f.Replicas()[0].PauseCount; life != 1 {
 		t.Errorf("life %d after one pause", life)
 	}
-	w.scale(0).f.End()
+	w.scale(0).f.ForceStop()
 	w.run(0).expect(0, "stop a")
 	w.scale(1).run(0).expect(1, "start a")
 	w.scale(0).run(0).expect(0, "pause a")
@@ -234,14 +234,14 @@ func TestWhatTheUserDoesCounts(t *testing.T) {
 func TestWhatTheUserStopsTakesItsClonesAlong(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t).up("a").scale(2).run(0).expect(2, "clone", "start clone2")
-	w.end("a", 0, true).run(userHold-time.Millisecond).expect(0, "stop clone2") // compose may be about to remove it
+	w.end("a", 0, true).run(userStopHold-time.Millisecond).expect(0, "stop clone2") // compose may be about to remove it
 	w.run(time.Second).expect(0, "remove clone2")
 }
 
 func TestACallStartsWhatTheUserStoppedAMomentLater(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t).up("a").end("a", 0, true)
-	w.scale(1).run(userHold - time.Millisecond).expect(1) // compose may be about to remove it
+	w.scale(1).run(userStopHold - time.Millisecond).expect(1) // compose may be about to remove it
 	w.run(time.Millisecond).expect(1, "start a")
 	if w.f.StoppedByUser() {
 		t.Error("the mark is still there")
@@ -261,13 +261,13 @@ func TestWhatEndsByItselfHasFinishedOrCrashed(t *testing.T) {
 	if replicas := w.f.Replicas(); len(replicas) != 1 || !strings.Contains(replicas[0].Detail, "exit code 1") {
 		t.Errorf("%+v", replicas)
 	}
-	w.run(wordWithin).expect(1, "start a")          // the first crash costs the moment in which the engine may say that it was a stop
-	w.end("a", 1, false).run(wordWithin).expect(1)  // the second a second
-	w.run(time.Second).expect(1, "start a")         //
-	w.end("a", 1, false).run(time.Second).expect(1) // the third two
+	w.run(stopEventDelay).expect(1, "start a")         // the first crash costs the moment in which the engine may say that it was a stop
+	w.end("a", 1, false).run(stopEventDelay).expect(1) // the second a second
+	w.run(time.Second).expect(1, "start a")            //
+	w.end("a", 1, false).run(time.Second).expect(1)    // the third two
 	w.run(time.Second).expect(1, "start a")
 	w.now = w.now.Add(backoff.Settled) // it ran well for a while
-	w.end("a", 1, false).run(wordWithin).expect(1, "start a")
+	w.end("a", 1, false).run(stopEventDelay).expect(1, "start a")
 }
 
 func TestWhatEndedWhileNobodyWatched(t *testing.T) {
@@ -284,13 +284,13 @@ func TestWhatEndedWhileNobodyWatched(t *testing.T) {
 		"a migration ended soon":                {container: ended(time.Second), finished: true, starts: true},
 		"a server was put to sleep":             {container: ended(time.Hour), starts: true},
 		"a server ended soon":                   {container: ended(time.Second), cause: Server, starts: true},
-		"a migration that was seen to finish":   {container: ended(time.Hour), cause: Itself, finished: true},
+		"a migration that was seen to finish":   {container: ended(time.Hour), cause: Completed, finished: true},
 		"what the user stopped":                 {container: ended(time.Second), cause: User, starts: true},
 		"a server that always runs, but now no": {container: func() Container { c := ended(time.Second); c.Restarts = true; return c }(), starts: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			f := Function{Idle: 5 * time.Minute}
+			f := Function{IdleTimeout: 5 * time.Minute}
 			f.Observe(epoch, test.container, test.cause, true)
 			if f.Finished() != test.finished || f.StoppedByUser() != (test.cause == User) || f.Wanted() != 0 {
 				t.Errorf("finished %v, stopped by its user %v, wanted %d", f.Finished(), f.StoppedByUser(), f.Wanted())
@@ -312,10 +312,10 @@ func TestAnEngineThatWentAwayBringsServersBack(t *testing.T) {
 	w.run(0).expect(1, "start a")
 	// It told of nothing.
 	w = newWorld(t).up("a")
-	w.c["a"].Served, w.deaf = true, true
+	w.c["a"].WasReady, w.deaf = true, true
 	w.end("a", 0, true)
 	w.f.Observe(w.now, *w.c["a"], Unknown, true)
-	w.run(wordWithin).expect(1, "start a")
+	w.run(stopEventDelay).expect(1, "start a")
 }
 
 func TestACallDuringTheStopKillsWhatIsSlowToEnd(t *testing.T) {
@@ -327,10 +327,10 @@ func TestACallDuringTheStopKillsWhatIsSlowToEnd(t *testing.T) {
 	}
 	w.now = w.now.Add(2 * time.Second)
 	w.scale(1)
-	if early, next := w.f.Act(w.now); len(early) != 0 || !next.Equal(w.now.Add(patience)) {
+	if early, next := w.f.Act(w.now); len(early) != 0 || !next.Equal(w.now.Add(killDelay)) {
 		t.Fatalf("%v, next at %v", early, next)
 	}
-	w.now = w.now.Add(patience)
+	w.now = w.now.Add(killDelay)
 	if kill, _ := w.f.Act(w.now); len(kill) != 1 || kill[0].Kind != Kill {
 		t.Fatal(kill)
 	}
@@ -357,9 +357,9 @@ func TestClonesOfOtherSettingsAreReplacedAndOrphansGo(t *testing.T) {
 func TestWhatCannotBeClonedSaysSo(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t).up("a")
-	w.f.Unclonable = "it writes to a volume"
+	w.f.UnclonableReason = "it writes to a volume"
 	w.scale(3).run(time.Hour).expect(1)
-	if r := w.f.Replicas(); len(r) != 2 || r[1].Phase != Short || r[1].Detail != w.f.Unclonable {
+	if r := w.f.Replicas(); len(r) != 2 || r[1].Phase != Unavailable || r[1].Detail != w.f.UnclonableReason {
 		t.Errorf("%+v", r)
 	}
 }
@@ -397,7 +397,7 @@ func TestComposeMayPutAnotherInItsPlace(t *testing.T) {
 	w = newWorld(t).up("a").end("a", 0, true)
 	w.c["a"].Replacing = true
 	w.see("a")
-	w.run(replaceWithin).scale(1).run(0).expect(1, "start a") // compose has failed
+	w.run(replaceTimeout).scale(1).run(0).expect(1, "start a") // compose has failed
 }
 
 // Podman says that it cleans up after each end, and says so once more for a stop that was asked for.
@@ -419,7 +419,7 @@ func TestPodmansWordForAStop(t *testing.T) {
 		if asked {
 			f.CleanedUp(end.Add(time.Second), "a", end.Add(time.Second))
 		}
-		if actions, _ := f.Act(end.Add(podmanWithin)); f.StoppedByUser() != asked || (len(actions) == 0) != asked {
+		if actions, _ := f.Act(end.Add(podmanStopEventDelay)); f.StoppedByUser() != asked || (len(actions) == 0) != asked {
 			t.Errorf("asked to stop: %v; taken for that: %v, then %+v", asked, f.StoppedByUser(), actions)
 		}
 	}

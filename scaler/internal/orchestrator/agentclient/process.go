@@ -1,5 +1,6 @@
-// Package agentclient is the orchestrator driver for the local stack. It is a client of bin/local, which owns every process as the
-// kubelet would (ADR 6).
+// Package agentclient is the orchestrator driver for the local stack and for Docker. It is an HTTP client of
+// an agent: the process that starts and stops replicas as a kubelet would (ADR 6). The agent is either the
+// local supervisor (bin/local) or the Docker agent (package dockeragent), and listens on a Unix socket.
 package agentclient
 
 import (
@@ -20,16 +21,16 @@ import (
 )
 
 const (
-	// callTimeout bounds one scale or wake; the supervisor answers in milliseconds.
+	// callTimeout bounds one non-streaming request. The agent normally responds in milliseconds.
 	callTimeout = 5 * time.Second
-	// maxAnswer is the largest answer to scale or wake, in bytes.
-	maxAnswer = 64 << 10
+	// maxResponseBytes limits the response to such a request.
+	maxResponseBytes = 64 << 10
 )
 
-// Options of the driver. All are required but Log.
+// Options configures a Driver. All fields except Log are required.
 type Options struct {
-	Socket string // path of the supervisor's unix socket
-	Token  string // bearer token of that socket
+	Socket string // path of the agent's Unix socket
+	Token  string // bearer token for the agent's API
 	Log    *slog.Logger
 }
 
@@ -42,7 +43,7 @@ type Driver struct {
 
 var _ orchestrator.Orchestrator = (*Driver)(nil)
 
-// New makes a driver; it dials at the first use.
+// New returns a Driver. It does not connect until first used.
 func New(options Options) *Driver {
 	log := options.Log
 	if log == nil {
@@ -60,12 +61,12 @@ func New(options Options) *Driver {
 	return &Driver{token: options.Token, log: log, client: &http.Client{Transport: transport}}
 }
 
-// Close ends idle connections. Calls in progress end with their contexts.
+// Close closes idle connections. Requests in progress end with their contexts.
 func (d *Driver) Close() { d.client.CloseIdleConnections() }
 
 // Scale implements orchestrator.Orchestrator.
 func (d *Driver) Scale(ctx context.Context, request orchestrator.Request) (orchestrator.Scaled, error) {
-	revision, err := number(request.IfRevision)
+	revision, err := parseRevision(request.IfRevision)
 	if err != nil {
 		return orchestrator.Scaled{}, fmt.Errorf("scale %s: %w", request.Function, err)
 	}
@@ -73,29 +74,32 @@ func (d *Driver) Scale(ctx context.Context, request orchestrator.Request) (orche
 	if request.End {
 		path += "?end=true"
 	}
-	return d.post(ctx, path, request.Function, wire.LocalScale{
+	return d.postScale(ctx, path, request.Function, wire.LocalScale{
 		Function: request.Function, Replicas: request.Replicas, Victims: request.Victims,
 		Epoch: request.Epoch, IfRevision: revision,
 	})
 }
 
-// Wake implements orchestrator.Orchestrator. The supervisor reads ReplicasAtStart itself, from the same annotations.
+// Wake implements orchestrator.Orchestrator. It ignores the count, because the agent reads ReplicasAtStart
+// from the same annotations.
 func (d *Driver) Wake(ctx context.Context, function string, ifRevision orchestrator.Revision, _ int) (orchestrator.Scaled, error) {
-	revision, err := number(ifRevision)
+	revision, err := parseRevision(ifRevision)
 	if err != nil {
 		return orchestrator.Scaled{}, fmt.Errorf("wake %s: %w", function, err)
 	}
-	return d.post(ctx, wire.LocalPathWake, function, wire.LocalWake{Function: function, IfRevision: revision})
+	return d.postScale(ctx, wire.LocalPathWake, function, wire.LocalWake{Function: function, IfRevision: revision})
 }
 
-func (d *Driver) post(ctx context.Context, path, function string, body any) (orchestrator.Scaled, error) {
+// postScale sends a scale or wake request, and maps the response status to the errors of package
+// orchestrator.
+func (d *Driver) postScale(ctx context.Context, path, function string, body any) (orchestrator.Scaled, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	encoded, err := json.Marshal(body)
 	if err != nil {
 		return orchestrator.Scaled{}, fmt.Errorf("encode the request for %s: %w", function, err)
 	}
-	request, err := d.request(ctx, http.MethodPost, path, bytes.NewReader(encoded))
+	request, err := d.newRequest(ctx, http.MethodPost, path, bytes.NewReader(encoded))
 	if err != nil {
 		return orchestrator.Scaled{}, err
 	}
@@ -104,17 +108,17 @@ func (d *Driver) post(ctx context.Context, path, function string, body any) (orc
 		return orchestrator.Scaled{}, fmt.Errorf("%s %s: %w: %w", path, function, orchestrator.ErrUnreachable, err)
 	}
 	defer response.Body.Close() //nolint:errcheck // a body that was only read
-	answer, err := io.ReadAll(io.LimitReader(response.Body, maxAnswer))
+	raw, err := io.ReadAll(io.LimitReader(response.Body, maxResponseBytes))
 	if err != nil {
-		return orchestrator.Scaled{}, fmt.Errorf("%s %s: read the answer: %w: %w", path, function, orchestrator.ErrUnreachable, err)
+		return orchestrator.Scaled{}, fmt.Errorf("%s %s: read response: %w: %w", path, function, orchestrator.ErrUnreachable, err)
 	}
 	var scaled wire.LocalScaled
-	decodeErr := json.Unmarshal(answer, &scaled)
-	state := orchestrator.Scaled{Wanted: scaled.Wanted, Revision: text(scaled.Revision)}
+	decodeErr := json.Unmarshal(raw, &scaled)
+	state := orchestrator.Scaled{Wanted: scaled.Wanted, Revision: formatRevision(scaled.Revision)}
 	switch response.StatusCode {
 	case http.StatusOK:
 		if decodeErr != nil {
-			return orchestrator.Scaled{}, fmt.Errorf("%s %s: decode the answer: %w: %w", path, function, orchestrator.ErrUnreachable, decodeErr)
+			return orchestrator.Scaled{}, fmt.Errorf("%s %s: decode response: %w: %w", path, function, orchestrator.ErrUnreachable, decodeErr)
 		}
 		return state, nil
 	case http.StatusConflict:
@@ -124,14 +128,14 @@ func (d *Driver) post(ctx context.Context, path, function string, body any) (orc
 	case http.StatusNotFound:
 		return state, fmt.Errorf("%s %s: %w", path, function, orchestrator.ErrNotFound)
 	default:
-		return state, fmt.Errorf("%s %s: %w: status %d: %s", path, function, orchestrator.ErrRefused, response.StatusCode, reason(scaled.Error, answer))
+		return state, fmt.Errorf("%s %s: %w: status %d: %s", path, function, orchestrator.ErrRefused, response.StatusCode, errorMessage(scaled.Error, raw))
 	}
 }
 
-func (d *Driver) request(ctx context.Context, method, path string, body io.Reader) (*http.Request, error) {
+func (d *Driver) newRequest(ctx context.Context, method, path string, body io.Reader) (*http.Request, error) {
 	request, err := http.NewRequestWithContext(ctx, method, "http://local"+path, body)
 	if err != nil {
-		return nil, fmt.Errorf("make the request %s: %w", path, err)
+		return nil, fmt.Errorf("create request %s: %w", path, err)
 	}
 	request.Header.Set("Authorization", "Bearer "+d.token)
 	if body != nil {
@@ -140,17 +144,19 @@ func (d *Driver) request(ctx context.Context, method, path string, body io.Reade
 	return request, nil
 }
 
-func reason(said string, answer []byte) string {
-	if said != "" {
-		return said
+// errorMessage returns the agent's error message, or the start of the raw response body if there is none.
+func errorMessage(message string, raw []byte) string {
+	if message != "" {
+		return message
 	}
 	const shown = 200
-	return string(answer[:min(len(answer), shown)])
+	return string(raw[:min(len(raw), shown)])
 }
 
-var errRevision = errors.New("the revision is none of this orchestrator")
+var errRevision = errors.New("revision was not issued by this orchestrator")
 
-func number(revision orchestrator.Revision) (uint64, error) {
+// parseRevision converts a revision to the agent's numeric form, in which 0 matches any revision.
+func parseRevision(revision orchestrator.Revision) (uint64, error) {
 	if revision == "" {
 		return 0, nil
 	}
@@ -161,6 +167,6 @@ func number(revision orchestrator.Revision) (uint64, error) {
 	return n, nil
 }
 
-func text(revision uint64) orchestrator.Revision {
+func formatRevision(revision uint64) orchestrator.Revision {
 	return orchestrator.Revision(strconv.FormatUint(revision, 10))
 }

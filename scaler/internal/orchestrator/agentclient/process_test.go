@@ -133,10 +133,10 @@ func TestConformance(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts real processes")
 	}
-	orchestratortest.Run(t, func(t *testing.T) orchestratortest.World {
+	orchestratortest.Run(t, func(t *testing.T) orchestratortest.Fixture {
 		state := supervisor(t)
 		relay := orchestratortest.NewRelay(t, "unix", filepath.Join(state, wire.LocalSocket))
-		return orchestratortest.World{
+		return orchestratortest.Fixture{
 			Orchestrator: driver(t, relay.Address, token(t, state)),
 			Single:       "single", Pair: "pair", Component: "edge-0", Interrupt: func() { relay.Cut(0) },
 		}

@@ -25,41 +25,41 @@ var (
 
 // StartRun implements orchestrator.Runner.
 func (d *Driver) StartRun(ctx context.Context, request orchestrator.RunRequest) error {
-	what, err := json.Marshal(request.Run)
+	encodedRun, err := json.Marshal(request.Run)
 	if err != nil {
 		return fmt.Errorf("encode the run %s: %w", request.Name, err)
 	}
-	body, err := json.Marshal(wire.LocalRunStart{Name: request.Name, Job: request.Job, ID: request.ID, Epoch: request.Epoch, Run: what})
+	body, err := json.Marshal(wire.LocalRunStart{Name: request.Name, Job: request.Job, ID: request.ID, Epoch: request.Epoch, Run: encodedRun})
 	if err != nil {
 		return fmt.Errorf("encode the request for %s: %w", request.Name, err)
 	}
-	return d.ask(ctx, http.MethodPost, wire.LocalPathRuns, "start run "+request.Name, bytes.NewReader(body))
+	return d.sendCommand(ctx, http.MethodPost, wire.LocalPathRuns, "start run "+request.Name, bytes.NewReader(body))
 }
 
 // DropRun implements orchestrator.Runner.
 func (d *Driver) DropRun(ctx context.Context, name string, epoch uint64) error {
 	path := runPath(wire.LocalPathRun, name) + "?epoch=" + strconv.FormatUint(epoch, 10)
-	return d.ask(ctx, http.MethodDelete, path, "drop run "+name, nil)
+	return d.sendCommand(ctx, http.MethodDelete, path, "drop run "+name, nil)
 }
 
 func runPath(pattern, name string) string {
 	return strings.Replace(pattern, "{name}", url.PathEscape(name), 1)
 }
 
-// ask sends a request whose answer is that it was done, or why not.
-func (d *Driver) ask(ctx context.Context, method, path, what string, body io.Reader) error {
+// sendCommand sends a request whose response carries only success or an error. operation prefixes the error.
+func (d *Driver) sendCommand(ctx context.Context, method, path, operation string, body io.Reader) error {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	response, err := d.do(ctx, method, path, body)
 	if err != nil {
-		return fmt.Errorf("%s: %w", what, err)
+		return fmt.Errorf("%s: %w", operation, err)
 	}
 	defer response.Body.Close() //nolint:errcheck // a body that was only read
-	return refusal(response, what)
+	return responseError(response, operation)
 }
 
 func (d *Driver) do(ctx context.Context, method, path string, body io.Reader) (*http.Response, error) {
-	request, err := d.request(ctx, method, path, body)
+	request, err := d.newRequest(ctx, method, path, body)
 	if err != nil {
 		return nil, err
 	}
@@ -70,57 +70,58 @@ func (d *Driver) do(ctx context.Context, method, path string, body io.Reader) (*
 	return response, nil
 }
 
-// refusal is the error of an answer that is none of success.
-func refusal(response *http.Response, what string) error {
+// responseError converts an error response to one of the errors of package orchestrator. It returns nil on
+// success.
+func responseError(response *http.Response, operation string) error {
 	if response.StatusCode < 300 {
 		return nil
 	}
-	answer, _ := io.ReadAll(io.LimitReader(response.Body, maxAnswer)) //nolint:errcheck // for people
-	var said wire.LocalScaled
-	_ = json.Unmarshal(answer, &said) // what is no JSON is shown as it is
-	because := orchestrator.ErrRefused
+	raw, _ := io.ReadAll(io.LimitReader(response.Body, maxResponseBytes)) //nolint:errcheck // only used in the error message
+	var decoded wire.LocalScaled
+	_ = json.Unmarshal(raw, &decoded) // a body that is not JSON is shown as is
+	sentinel := orchestrator.ErrRefused
 	switch response.StatusCode {
 	case http.StatusPreconditionFailed:
-		because = orchestrator.ErrStaleEpoch
+		sentinel = orchestrator.ErrStaleEpoch
 	case http.StatusNotFound:
-		because = orchestrator.ErrNotFound
+		sentinel = orchestrator.ErrNotFound
 	case http.StatusServiceUnavailable:
-		because = orchestrator.ErrUnreachable
+		sentinel = orchestrator.ErrUnreachable
 	}
-	return fmt.Errorf("%s: %w: %s", what, because, reason(said.Error, answer))
+	return fmt.Errorf("%s: %w: %s", operation, sentinel, errorMessage(decoded.Error, raw))
 }
 
 // Output implements orchestrator.Runner.
 func (d *Driver) Output(ctx context.Context, w io.Writer, name string, lines int, follow bool) error {
-	return d.output(ctx, w, runPath(wire.LocalPathRunOutput, name), url.Values{}, name, lines, follow)
+	return d.copyOutput(ctx, w, runPath(wire.LocalPathRunOutput, name), url.Values{}, name, lines, follow)
 }
 
 // ReplicaOutput implements orchestrator.Printer.
 func (d *Driver) ReplicaOutput(ctx context.Context, w io.Writer, function, replica string, lines int, follow bool) error {
-	return d.output(ctx, w, wire.LocalPathOutput, url.Values{"function": {function}, "replica": {replica}}, function, lines, follow)
+	return d.copyOutput(ctx, w, wire.LocalPathOutput, url.Values{"function": {function}, "replica": {replica}}, function, lines, follow)
 }
 
-func (d *Driver) output(ctx context.Context, w io.Writer, path string, query url.Values, of string, lines int, follow bool) error {
+func (d *Driver) copyOutput(ctx context.Context, w io.Writer, path string, query url.Values, subject string, lines int, follow bool) error {
 	query.Set("tail", strconv.Itoa(lines))
 	query.Set("follow", strconv.FormatBool(follow))
 	response, err := d.do(ctx, http.MethodGet, path+"?"+query.Encode(), nil)
 	if err != nil {
-		return fmt.Errorf("read the output of %s: %w", of, err)
+		return fmt.Errorf("read the output of %s: %w", subject, err)
 	}
 	defer response.Body.Close() //nolint:errcheck // a body that was only read
-	if err := refusal(response, "read the output of "+of); err != nil {
+	if err := responseError(response, "read the output of "+subject); err != nil {
 		return err
 	}
 	if _, err := io.Copy(w, response.Body); err != nil {
-		return fmt.Errorf("read the output of %s: %w", of, err)
+		return fmt.Errorf("read the output of %s: %w", subject, err)
 	}
 	return nil
 }
 
 // WatchRuns implements orchestrator.Runner.
 func (d *Driver) WatchRuns(ctx context.Context, sink orchestrator.RunSink) error {
-	err := d.watch(ctx, wire.LocalPathRuns, func() listener {
-		return &runs{driver: d, sink: sink, jobs: map[string]orchestrator.Job{}, runs: map[string]orchestrator.Run{}}
+	err := d.watch(ctx, wire.LocalPathRuns, func() eventHandler {
+		return &runEventHandler{driver: d, sink: sink, jobs: map[string]orchestrator.Job{}, runs: map[string]orchestrator.Run{}}
 	}, sink.RunsLost)
 	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 		return ctx.Err()
@@ -128,30 +129,31 @@ func (d *Driver) WatchRuns(ctx context.Context, sink orchestrator.RunSink) error
 	return err
 }
 
-// runs tells a sink of jobs and runs.
-type runs struct {
+// runEventHandler forwards job and run events to a sink. It buffers them until the initial snapshot is
+// complete.
+type runEventHandler struct {
 	driver *Driver
 	sink   orchestrator.RunSink
 	synced bool
-	jobs   map[string]orchestrator.Job // until then
+	jobs   map[string]orchestrator.Job // jobs and runs buffer the snapshot until synced
 	runs   map[string]orchestrator.Run
 }
 
-func (r *runs) take(event wire.LocalEvent) int {
+func (r *runEventHandler) handleEvent(event wire.LocalEvent) int {
 	switch event.Type {
 	case wire.LocalEventJob:
 		if event.Job == nil {
 			break
 		}
-		told, err := jobOf(event.Job)
+		decoded, err := jobFromWire(event.Job)
 		if err != nil {
-			r.driver.log.Warn("a job's configuration cannot be read", "job", event.Name, "err", err)
+			r.driver.log.Warn("invalid job configuration", "job", event.Name, "err", err)
 			break
 		}
 		if r.synced {
-			r.sink.Job(told)
+			r.sink.Job(decoded)
 		} else {
-			r.jobs[told.Name] = told
+			r.jobs[decoded.Name] = decoded
 		}
 	case wire.LocalEventJobDeleted:
 		if r.synced {
@@ -161,10 +163,10 @@ func (r *runs) take(event wire.LocalEvent) int {
 		if event.Run == nil {
 			break
 		}
-		if told := runOf(event.Run); r.synced {
-			r.sink.Run(told)
+		if run := runFromWire(event.Run); r.synced {
+			r.sink.Run(run)
 		} else {
-			r.runs[told.Name] = told
+			r.runs[run.Name] = run
 		}
 	case wire.LocalEventRunDeleted:
 		if r.synced {
@@ -172,35 +174,35 @@ func (r *runs) take(event wire.LocalEvent) int {
 		}
 	case wire.LocalEventSynced:
 		r.synced = true
-		r.sink.ResetRuns(values(r.jobs), values(r.runs))
+		r.sink.ResetRuns(mapValues(r.jobs), mapValues(r.runs))
 		r.jobs, r.runs = nil, nil
 	}
 	return len(r.jobs) + len(r.runs)
 }
 
-func jobOf(from *wire.LocalJob) (orchestrator.Job, error) {
-	told := orchestrator.Job{Name: from.Name, Namespace: from.Namespace, Problems: from.Problems}
+func jobFromWire(from *wire.LocalJob) (orchestrator.Job, error) {
+	decoded := orchestrator.Job{Name: from.Name, Namespace: from.Namespace, Problems: from.Problems}
 	var configuration job.Configuration
 	if err := json.Unmarshal(from.Configuration, &configuration); err != nil {
-		return told, fmt.Errorf("decode the configuration: %w", err)
+		return decoded, fmt.Errorf("decode the configuration: %w", err)
 	}
-	told.Configuration, _ = configuration.Complete() // it was complete when it was sent
-	return told, nil
+	decoded.Configuration, _ = configuration.Complete() // the agent sends it already validated
+	return decoded, nil
 }
 
-var phases = map[string]orchestrator.RunPhase{
+var runPhases = map[string]orchestrator.RunPhase{
 	wire.LocalRunPending: orchestrator.RunPending, wire.LocalRunRunning: orchestrator.RunRunning, wire.LocalRunRetrying: orchestrator.RunRetrying,
 	wire.LocalRunSucceeded: orchestrator.RunSucceeded, wire.LocalRunFailed: orchestrator.RunFailed,
 }
 
-func runOf(from *wire.LocalRun) orchestrator.Run {
+func runFromWire(from *wire.LocalRun) orchestrator.Run {
 	return orchestrator.Run{
-		Name: from.Name, ID: from.ID, Job: from.Job, Phase: phases[from.State], Attempts: from.Attempts, ExitCode: from.ExitCode, Detail: from.Detail,
-		NoImage: from.NoImage, Host: from.Host, Arriving: from.Arriving, Started: moment(from.StartedUnixMs), Ended: moment(from.EndedUnixMs), Output: from.Output,
+		Name: from.Name, ID: from.ID, Job: from.Job, Phase: runPhases[from.State], Attempts: from.Attempts, ExitCode: from.ExitCode, Detail: from.Detail,
+		NoImage: from.NoImage, Host: from.Host, Arriving: from.Arriving, Started: timeFromUnixMs(from.StartedUnixMs), Ended: timeFromUnixMs(from.EndedUnixMs), Output: from.Output,
 	}
 }
 
-func moment(unixMs int64) time.Time {
+func timeFromUnixMs(unixMs int64) time.Time {
 	if unixMs == 0 {
 		return time.Time{}
 	}

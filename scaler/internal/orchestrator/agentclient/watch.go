@@ -17,82 +17,85 @@ import (
 )
 
 const (
-	// silence: the supervisor pings each 2 s; three missed pings are a dead watch.
-	silence = 6 * time.Second
-	// maxLine is the largest event, in bytes.
-	maxLine = 4 << 20
-	// maxKnown bounds the first listing, in workloads and components.
-	maxKnown = 100_000
+	// idleTimeout is how long a watch may be silent before it counts as dead: three of the agent's 2 s pings.
+	idleTimeout = 6 * time.Second
+	// maxEventBytes limits the size of one event.
+	maxEventBytes = 4 << 20
+	// maxSnapshotItems limits the number of objects in the initial snapshot.
+	maxSnapshotItems = 100_000
 
-	// A try on a socket of this machine costs next to nothing, and calls wait for what is behind it.
-	firstPause = 50 * time.Millisecond
-	maxPause   = 200 * time.Millisecond
+	// The reconnect backoff is short, because dialing a local socket is cheap and calls may be waiting for a
+	// wake.
+	minBackoff = 50 * time.Millisecond
+	maxBackoff = 200 * time.Millisecond
 )
 
 // Watch implements orchestrator.Orchestrator.
 func (d *Driver) Watch(ctx context.Context, sink orchestrator.Sink) error {
-	return d.watch(ctx, wire.LocalPathWatch, func() listener { return &workloads{sink: sink} }, sink.Lost)
+	return d.watch(ctx, wire.LocalPathWatch, func() eventHandler { return &workloadEventHandler{sink: sink} }, sink.Lost)
 }
 
-// listener takes the events of one watch.
-type listener interface {
-	// take takes one event, and says how many things it has gathered for the first state; 0 once that is told.
-	take(event wire.LocalEvent) int
+// eventHandler consumes the events of one watch connection.
+type eventHandler interface {
+	// handleEvent processes an event. It returns the number of objects buffered for the initial snapshot,
+	// which is 0 once the snapshot has been delivered.
+	handleEvent(event wire.LocalEvent) int
 }
 
-// watch follows a path of the supervisor, again and again. Each try has a new listener.
-func (d *Driver) watch(ctx context.Context, path string, begin func() listener, lost func(error)) error {
-	pause := firstPause
+// watch streams events from path and reconnects until ctx is done. Each connection gets a new handler.
+func (d *Driver) watch(ctx context.Context, path string, newHandler func() eventHandler, onLost func(error)) error {
+	backoff := minBackoff
 	for {
-		synced, err := d.watchOnce(ctx, path, begin())
+		synced, err := d.watchOnce(ctx, path, newHandler())
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		lost(err)
+		onLost(err)
 		if synced {
-			pause = firstPause
+			backoff = minBackoff
 		}
-		if pause < maxPause { // the same again and again says nothing new
-			d.log.Warn("watch of the supervisor ended, watching again", "err", err, "pause", pause)
+		if backoff < maxBackoff { // stop logging once the backoff is at its maximum
+			d.log.Warn("agent watch ended, reconnecting", "err", err, "pause", backoff)
 		}
-		if !notify.Pause(ctx, pause+rand.N(pause/4)) { //nolint:gosec // jitter
+		if !notify.Pause(ctx, backoff+rand.N(backoff/4)) { //nolint:gosec // jitter
 			return ctx.Err()
 		}
-		pause = min(2*pause, maxPause)
+		backoff = min(2*backoff, maxBackoff)
 	}
 }
 
 var (
-	errSilent   = errors.New("the supervisor was silent for too long")
-	errTooMany  = errors.New("the supervisor lists more workloads than can be")
-	errLineSize = errors.New("an event of the supervisor is too large")
+	errIdleTimeout      = errors.New("agent watch timed out")
+	errSnapshotTooLarge = errors.New("agent snapshot has too many objects")
+	errEventTooLarge    = errors.New("agent event is too large")
 )
 
-// watchOnce follows one watch to its end; synced says whether it got as far as the whole state.
-func (d *Driver) watchOnce(ctx context.Context, path string, to listener) (synced bool, err error) {
+// watchOnce reads one watch connection until it ends. synced reports whether the initial snapshot was
+// received.
+func (d *Driver) watchOnce(ctx context.Context, path string, handler eventHandler) (synced bool, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	quiet := time.AfterFunc(silence, func() { cancel(errSilent) })
-	defer quiet.Stop()
+	idleTimer := time.AfterFunc(idleTimeout, func() { cancel(errIdleTimeout) })
+	defer idleTimer.Stop()
 
-	request, err := d.request(ctx, http.MethodGet, path, nil)
+	request, err := d.newRequest(ctx, http.MethodGet, path, nil)
 	if err != nil {
 		return false, err
 	}
 	response, err := d.client.Do(request)
 	if err != nil {
-		return false, fmt.Errorf("open the watch: %w", because(ctx, err))
+		return false, fmt.Errorf("open the watch: %w", preferCancelCause(ctx, err))
 	}
 	defer response.Body.Close() //nolint:errcheck // a body that was only read
 	if response.StatusCode != http.StatusOK {
-		text, _ := io.ReadAll(io.LimitReader(response.Body, 200)) //nolint:errcheck // for people
+		text, _ := io.ReadAll(io.LimitReader(response.Body, 200)) //nolint:errcheck // only used in the error message
 		return false, fmt.Errorf("open the watch: %w: status %d: %s", orchestrator.ErrRefused, response.StatusCode, text)
 	}
 
 	lines := bufio.NewScanner(response.Body)
-	lines.Buffer(make([]byte, 0, 64<<10), maxLine)
+	lines.Buffer(make([]byte, 0, 64<<10), maxEventBytes)
 	for lines.Scan() {
-		quiet.Reset(silence)
+		idleTimer.Reset(idleTimeout)
 		if len(lines.Bytes()) == 0 {
 			continue
 		}
@@ -101,67 +104,68 @@ func (d *Driver) watchOnce(ctx context.Context, path string, to listener) (synce
 			return synced, fmt.Errorf("decode an event of the watch: %w", err)
 		}
 		synced = synced || event.Type == wire.LocalEventSynced
-		if to.take(event) > maxKnown {
-			return synced, errTooMany
+		if handler.handleEvent(event) > maxSnapshotItems {
+			return synced, errSnapshotTooLarge
 		}
 	}
 	if errors.Is(lines.Err(), bufio.ErrTooLong) {
-		return synced, errLineSize
+		return synced, errEventTooLarge
 	}
 	if err := lines.Err(); err != nil {
-		return synced, fmt.Errorf("read the watch: %w", because(ctx, err))
+		return synced, fmt.Errorf("read the watch: %w", preferCancelCause(ctx, err))
 	}
 	return synced, fmt.Errorf("read the watch: %w", io.ErrUnexpectedEOF)
 }
 
-// because prefers the reason a context was cancelled for over the error that followed from it.
-func because(ctx context.Context, err error) error {
+// preferCancelCause returns ctx's cancellation cause if there is one, and otherwise err.
+func preferCancelCause(ctx context.Context, err error) error {
 	if cause := context.Cause(ctx); cause != nil {
 		return cause
 	}
 	return err
 }
 
-// workloads tells a sink of functions and of our own processes.
-type workloads struct {
+// workloadEventHandler forwards workload and component events to a sink. It buffers them until the initial
+// snapshot is complete.
+type workloadEventHandler struct {
 	sink       orchestrator.Sink
 	synced     bool
-	known      map[string]orchestrator.Workload // until then
+	workloads  map[string]orchestrator.Workload // workloads and components buffer the snapshot until synced
 	components map[string]orchestrator.Component
 }
 
-func (w *workloads) take(event wire.LocalEvent) int {
+func (w *workloadEventHandler) handleEvent(event wire.LocalEvent) int {
 	switch {
 	case w.synced:
-		tell(w.sink, event)
+		forwardEvent(w.sink, event)
 		return 0
-	case w.known == nil:
-		w.known, w.components = map[string]orchestrator.Workload{}, map[string]orchestrator.Component{}
+	case w.workloads == nil:
+		w.workloads, w.components = map[string]orchestrator.Workload{}, map[string]orchestrator.Component{}
 	}
 	switch event.Type {
 	case wire.LocalEventWorkload:
 		if event.Workload != nil {
-			w.known[event.Workload.Name] = workload(event.Workload)
+			w.workloads[event.Workload.Name] = workloadFromWire(event.Workload)
 		}
 	case wire.LocalEventDeleted:
-		delete(w.known, event.Name)
+		delete(w.workloads, event.Name)
 	case wire.LocalEventComponent:
 		if event.Component != nil {
 			w.components[event.Component.Name] = orchestrator.Component{Name: event.Component.Name, Alive: event.Component.Alive}
 		}
 	case wire.LocalEventSynced:
 		w.synced = true
-		w.sink.Reset(values(w.known), values(w.components))
-		w.known, w.components = nil, nil
+		w.sink.Reset(mapValues(w.workloads), mapValues(w.components))
+		w.workloads, w.components = nil, nil
 	}
-	return len(w.known) + len(w.components)
+	return len(w.workloads) + len(w.components)
 }
 
-func tell(sink orchestrator.Sink, event wire.LocalEvent) {
+func forwardEvent(sink orchestrator.Sink, event wire.LocalEvent) {
 	switch event.Type {
 	case wire.LocalEventWorkload:
 		if event.Workload != nil {
-			sink.Workload(workload(event.Workload))
+			sink.Workload(workloadFromWire(event.Workload))
 		}
 	case wire.LocalEventDeleted:
 		sink.Deleted(event.Name)
@@ -172,7 +176,7 @@ func tell(sink orchestrator.Sink, event wire.LocalEvent) {
 	}
 }
 
-func values[V any](from map[string]V) []V {
+func mapValues[V any](from map[string]V) []V {
 	out := make([]V, 0, len(from))
 	for _, v := range from {
 		out = append(out, v)
@@ -180,20 +184,20 @@ func values[V any](from map[string]V) []V {
 	return out
 }
 
-func workload(from *wire.LocalWorkload) orchestrator.Workload {
+func workloadFromWire(from *wire.LocalWorkload) orchestrator.Workload {
 	out := orchestrator.Workload{
 		Key: from.Name, Name: from.Name, Namespace: from.Namespace, Kind: "Deployment",
-		Annotations: from.Annotations, Wanted: from.Wanted, Revision: text(from.Revision), Fixed: from.Fixed,
+		Annotations: from.Annotations, Wanted: from.Wanted, Revision: formatRevision(from.Revision), Fixed: from.Fixed,
 		StoppedByUser: from.StoppedByUser, Finished: from.Finished, Problems: from.Problems, Notes: from.Warnings,
 		Replicas: make([]orchestrator.Replica, 0, len(from.Replicas)),
 	}
 	for i := range from.Replicas {
-		out.Replicas = append(out.Replicas, replica(&from.Replicas[i]))
+		out.Replicas = append(out.Replicas, replicaFromWire(&from.Replicas[i]))
 	}
 	return out
 }
 
-func replica(from *wire.LocalReplica) orchestrator.Replica {
+func replicaFromWire(from *wire.LocalReplica) orchestrator.Replica {
 	out := orchestrator.Replica{
 		Name: from.Name, Instance: from.Instance, Host: from.Host, Detail: from.Detail,
 		Health: from.Health, WasReady: from.WasReady, Unplaced: from.Unplaced, PortReason: from.PortReason,
@@ -205,7 +209,9 @@ func replica(from *wire.LocalReplica) orchestrator.Replica {
 	switch {
 	case from.State == wire.LocalStopping:
 		out.Phase = orchestrator.Gone
-	case from.State == wire.LocalBackoff || !addressed && from.State != wire.LocalReady: // ready without an address: a worker nobody calls
+	// A replica that is ready without an address is a background process that receives no calls, and is not
+	// Pending.
+	case from.State == wire.LocalBackoff || !addressed && from.State != wire.LocalReady:
 		out.Phase = orchestrator.Pending
 	case from.State == wire.LocalReady:
 		out.Phase, out.WasReady = orchestrator.Ready, true

@@ -59,8 +59,8 @@ func TestAWatchThatIsPutOffListsNothingAgain(t *testing.T) {
 	var work sync.WaitGroup
 	defer work.Wait()
 	defer cancel(errors.New("the test is over"))
-	_, err = d.inform(ctx, &work, followed{
-		source: source{client: d.client.core, resource: "services", namespace: "ns"}, object: &corev1.Service{}, trim: trimMeta,
+	_, err = d.startInformer(ctx, &work, informerSpec{
+		resourceClient: resourceClient{client: d.client.core, resource: "services", namespace: "ns"}, object: &corev1.Service{}, trim: trimMeta,
 	}, cancel, func(any) {}, func(string, string) {})
 	if err != nil {
 		t.Fatal(err)
@@ -83,10 +83,10 @@ func TestAServerThatIsBehindBreaksNoSession(t *testing.T) {
 	t.Parallel()
 	err := apierrors.NewTimeoutError("Too large resource version: 9, current: 7", 1)
 	err.ErrStatus.Details.Causes = []metav1.StatusCause{{Type: metav1.CauseTypeResourceVersionTooLarge}}
-	if !expected(err) {
+	if !isRecoverableWatchError(err) {
 		t.Error("everything is listed again")
 	}
-	if expected(apierrors.NewTimeoutError("no answer", 1)) {
+	if isRecoverableWatchError(apierrors.NewTimeoutError("no answer", 1)) {
 		t.Error("the session goes on after any timeout")
 	}
 }

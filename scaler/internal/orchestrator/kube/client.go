@@ -23,12 +23,12 @@ import (
 	"k8s.io/client-go/util/flowcontrol"
 )
 
-// The scheme holds what is used here. client-go's clientset knows every group of Kubernetes, which costs four times the packages
-// to compile and half of this program's size (ADR 23).
+// The scheme registers only the API groups used here. client-go's clientset includes every group, which would
+// quadruple the packages to compile and account for half of the binary (ADR 23).
 var (
-	scheme     = newScheme()
-	codecs     = serializer.NewCodecFactory(scheme)
-	parameters = runtime.NewParameterCodec(scheme)
+	scheme         = newScheme()
+	codecs         = serializer.NewCodecFactory(scheme)
+	parameterCodec = runtime.NewParameterCodec(scheme)
 )
 
 func newScheme() *runtime.Scheme {
@@ -42,10 +42,10 @@ func newScheme() *runtime.Scheme {
 	return s
 }
 
-// client of the groups that are used, with one limit over all of them.
+// client holds a REST client for each API group in use. They share one rate limiter.
 type client struct{ apps, core, autoscaling, batch, coordination rest.Interface }
 
-// newClient makes one. timeout bounds each of its requests; 0: none does, it watches.
+// newClient returns a client whose requests are bounded by timeout. Clients that watch pass 0 for no timeout.
 func newClient(config *rest.Config, qps float32, burst int, timeout time.Duration) (*client, error) {
 	shared := rest.CopyConfig(config)
 	shared.UserAgent, shared.Timeout = userAgent, timeout
@@ -55,7 +55,7 @@ func newClient(config *rest.Config, qps float32, burst int, timeout time.Duratio
 	shared.NegotiatedSerializer = codecs.WithoutConversion()
 	transport, err := rest.HTTPClientFor(shared)
 	if err != nil {
-		return nil, fmt.Errorf("make a client of the API server: %w", err)
+		return nil, fmt.Errorf("create API server client: %w", err)
 	}
 	c := &client{}
 	for _, group := range []struct {
@@ -68,48 +68,48 @@ func newClient(config *rest.Config, qps float32, burst int, timeout time.Duratio
 		{batchv1.SchemeGroupVersion, &c.batch},
 		{coordinationv1.SchemeGroupVersion, &c.coordination},
 	} {
-		one := rest.CopyConfig(shared)
-		one.GroupVersion, one.APIPath = &group.version, "/apis"
+		groupConfig := rest.CopyConfig(shared)
+		groupConfig.GroupVersion, groupConfig.APIPath = &group.version, "/apis"
 		if group.version.Group == "" {
-			one.APIPath = "/api"
+			groupConfig.APIPath = "/api"
 		}
-		made, err := rest.RESTClientForConfigAndClient(one, transport)
+		restClient, err := rest.RESTClientForConfigAndClient(groupConfig, transport)
 		if err != nil {
-			return nil, fmt.Errorf("make a client of %s: %w", group.version, err)
+			return nil, fmt.Errorf("create client for %s: %w", group.version, err)
 		}
-		*group.into = made
+		*group.into = restClient
 	}
 	return c, nil
 }
 
 var (
-	emptyWatch  = reflect.TypeOf(watch.NewEmptyWatch())
-	errNoAnswer = errors.New("the connection ended before the API server had answered")
+	emptyWatchType = reflect.TypeOf(watch.NewEmptyWatch())
+	errNoResponse  = errors.New("connection closed before the API server responded")
 )
 
-// source of the objects of one resource in one namespace; empty: all.
-type source struct {
+// resourceClient lists and watches one resource type in one namespace, or in all if namespace is empty.
+type resourceClient struct {
 	client              rest.Interface
 	resource, namespace string
-	selector            string // of labels; empty: every one
+	selector            string // label selector; empty selects everything
 }
 
-func (s source) request(o metav1.ListOptions) *rest.Request {
+func (s resourceClient) request(o metav1.ListOptions) *rest.Request {
 	o.LabelSelector = s.selector
-	return s.client.Get().NamespaceIfScoped(s.namespace, s.namespace != "").Resource(s.resource).VersionedParams(&o, parameters)
+	return s.client.Get().NamespaceIfScoped(s.namespace, s.namespace != "").Resource(s.resource).VersionedParams(&o, parameterCodec)
 }
 
-func (s source) list(ctx context.Context, o metav1.ListOptions) (runtime.Object, error) {
+func (s resourceClient) list(ctx context.Context, o metav1.ListOptions) (runtime.Object, error) {
 	return s.request(o).Do(ctx).Get()
 }
 
-func (s source) watch(ctx context.Context, o metav1.ListOptions) (watch.Interface, error) {
+func (s resourceClient) watch(ctx context.Context, o metav1.ListOptions) (watch.Interface, error) {
 	o.Watch = true
-	// A watch that cannot be opened is told: client-go would try again in silence for ten seconds, and calls a connection that was closed
-	// or timed out before the answer a watch that saw nothing.
+	// Report a watch that cannot be opened. By default client-go retries silently for ten seconds, and
+	// returns an empty watch instead of an error if the connection closes or times out before the response.
 	events, err := s.request(o).MaxRetries(0).Watch(ctx)
-	if err == nil && reflect.TypeOf(events) == emptyWatch {
-		return nil, errNoAnswer
+	if err == nil && reflect.TypeOf(events) == emptyWatchType {
+		return nil, errNoResponse
 	}
 	return events, err
 }
@@ -118,8 +118,8 @@ func (c *client) get(ctx context.Context, from rest.Interface, namespace, resour
 	return from.Get().Namespace(namespace).Resource(resource).Name(name).Do(ctx).Into(into)
 }
 
-// answers says whether the API server answers at all.
-func (c *client) answers(ctx context.Context) error {
+// ping checks that the API server responds.
+func (c *client) ping(ctx context.Context) error {
 	_, err := c.core.Get().AbsPath("/version").DoRaw(ctx)
 	return err
 }

@@ -78,7 +78,7 @@ func settle(t *testing.T) (namespace string, config *clientcmdapi.Config) {
 }
 
 // world is a namespace with functions, and a driver that reaches the API server through a relay.
-func world(t *testing.T) (w orchestratortest.World, namespace string) {
+func world(t *testing.T) (w orchestratortest.Fixture, namespace string) {
 	t.Helper()
 	namespace, config := settle(t)
 	for _, c := range config.Clusters {
@@ -120,7 +120,7 @@ func kubectl(t *testing.T, input string, args ...string) string {
 }
 
 func TestConformance(t *testing.T) {
-	orchestratortest.Run(t, func(t *testing.T) orchestratortest.World {
+	orchestratortest.Run(t, func(t *testing.T) orchestratortest.Fixture {
 		w, _ := world(t)
 		return w
 	})

@@ -14,54 +14,57 @@ import (
 )
 
 const (
-	// costAnnotation tells the ReplicaSet controller whom to stop first; it is a hint.
+	// costAnnotation is a hint to the ReplicaSet controller about which pods to delete first.
 	costAnnotation = "controller.kubernetes.io/pod-deletion-cost"
-	// marked is how long a pod that was to go may take to, before it is unmarked.
-	marked = 5 * time.Second
+	// unmarkDelay is how long a marked pod may survive a scale-down before its mark is removed.
+	unmarkDelay = 5 * time.Second
 )
 
-// prefer marks the pods of a Deployment that are drained, so that the controller stops those. Without the permission
-// (deploy/kubernetes/components/deletion-cost) the controller chooses, and the watch tells whom.
-func (d *Driver) prefer(ctx context.Context, o *object, victims []string) {
+// markVictims gives a Deployment's drained pods a low deletion cost, so that the controller deletes those.
+// Without the permission (deploy/kubernetes/components/deletion-cost) the controller chooses, and the watch
+// shows which.
+func (d *Driver) markVictims(ctx context.Context, o *object, victims []string) {
 	d.mu.Lock()
-	unmarked := d.view == nil || d.view.mayNotMark(o.namespace)
+	denied := d.view == nil || d.view.isMarkingForbidden(o.namespace)
 	d.mu.Unlock()
-	if unmarked || o.kind != deployment {
+	if denied || o.kind != deployment {
 		return
 	}
 	for _, name := range victims {
-		err := d.cost(ctx, o.namespace, name, `"-1000000"`)
+		err := d.patchDeletionCost(ctx, o.namespace, name, `"-1000000"`)
 		switch {
-		case forbidden(err):
-			d.log.Warn("Kubernetes chooses which pods of a Deployment go, for the scaler may not mark them", "namespace", o.namespace, "err", err)
+		case isForbidden(err):
+			d.log.Warn("no permission to set pod deletion cost, so Kubernetes chooses which pods to delete", "namespace", o.namespace, "err", err)
 			return
 		case err == nil:
 			d.mu.Lock()
-			d.marks[o.namespace+"/"+name] = time.Now()
+			d.markedPods[o.namespace+"/"+name] = time.Now()
 			d.mu.Unlock()
 		}
 	}
 }
 
-// mayMark asks whether the scaler may mark pods of a namespace, by a pod that cannot exist: who may not is refused first.
-func (d *Driver) mayMark(ctx context.Context, namespace string) error {
-	ctx, cancel := context.WithTimeout(ctx, reachableTimeout)
+// checkMarkPermission returns an error if the scaler may not patch pods in namespace. It patches a pod name
+// that cannot exist, which works because authorization is checked before the lookup.
+func (d *Driver) checkMarkPermission(ctx context.Context, namespace string) error {
+	ctx, cancel := context.WithTimeout(ctx, shortRequestTimeout)
 	defer cancel()
-	if err := d.cost(ctx, cmp.Or(namespace, metav1.NamespaceDefault), "-", "null"); forbidden(err) {
+	if err := d.patchDeletionCost(ctx, cmp.Or(namespace, metav1.NamespaceDefault), "-", "null"); isForbidden(err) {
 		return err
 	}
 	return nil
 }
 
-func (d *Driver) cost(ctx context.Context, namespace, pod, value string) error {
+// patchDeletionCost sets a pod's deletion cost to a JSON value. "null" removes the annotation.
+func (d *Driver) patchDeletionCost(ctx context.Context, namespace, pod, value string) error {
 	body := fmt.Appendf(nil, `{"metadata":{"annotations":{%q:%s}}}`, costAnnotation, value)
 	return d.client.core.Patch(types.MergePatchType).Namespace(namespace).Resource("pods").Name(pod).
 		Param("fieldManager", userAgent).Body(body).Do(ctx).Error()
 }
 
-// unmark gives pods back that were marked and spared, until ctx ends.
-func (s *session) unmark(ctx context.Context) {
-	ticker := time.NewTicker(marked)
+// unmarkLoop periodically removes the deletion cost from pods that survived a scale-down, until ctx is done.
+func (s *session) unmarkLoop(ctx context.Context) {
+	ticker := time.NewTicker(unmarkDelay)
 	defer ticker.Stop()
 	for {
 		select {
@@ -69,30 +72,31 @@ func (s *session) unmark(ctx context.Context) {
 			return
 		case <-ticker.C:
 		}
-		for _, one := range s.spared(time.Now()) {
-			bounded, cancel := context.WithTimeout(ctx, reachableTimeout)
-			err := s.cost(bounded, one.namespace, one.name, "null")
+		for _, pod := range s.survivingVictims(time.Now()) {
+			bounded, cancel := context.WithTimeout(ctx, shortRequestTimeout)
+			err := s.patchDeletionCost(bounded, pod.namespace, pod.name, "null")
 			cancel()
-			if err == nil || apierrors.IsNotFound(err) || forbidden(err) {
+			if err == nil || apierrors.IsNotFound(err) || isForbidden(err) {
 				s.mu.Lock()
-				delete(s.marks, one.namespace+"/"+one.name)
+				delete(s.markedPods, pod.namespace+"/"+pod.name)
 				s.mu.Unlock()
 			}
 		}
 	}
 }
 
-// spared lists the pods that were marked a while ago and are not on their way out; those that are gone are forgotten.
-func (s *session) spared(now time.Time) (all []ref) {
+// survivingVictims returns the pods that were marked at least unmarkDelay ago and are not terminating. It
+// forgets the marks of pods that are terminating or deleted.
+func (s *session) survivingVictims(now time.Time) (all []ref) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for key, at := range s.marks {
-		one := s.view.lives[key]
+	for key, markedAt := range s.markedPods {
+		tracked := s.view.pods[key]
 		switch {
-		case one == nil || s.view.replica(one).Phase == orchestrator.Gone:
-			delete(s.marks, key)
-		case now.Sub(at) >= marked:
-			all = append(all, ref{namespace: one.pod.Namespace, name: one.pod.Name})
+		case tracked == nil || s.view.replicaOf(tracked).Phase == orchestrator.Gone:
+			delete(s.markedPods, key)
+		case now.Sub(markedAt) >= unmarkDelay:
+			all = append(all, ref{namespace: tracked.pod.Namespace, name: tracked.pod.Name})
 		}
 	}
 	return all

@@ -12,7 +12,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// Events are written here and not by client-go's recorder, which would link in 44 more packages (ADR 23).
+// This file writes Kubernetes Events directly, because client-go's recorder would link in 44 more packages
+// (ADR 23).
 
 // Reasons of the Events that the scaler records on workloads.
 const (
@@ -78,17 +79,17 @@ func (d *Driver) recordEvent(o *object, eventType, reason, message string) {
 	}
 }
 
-// recordScaleEvent records that the scaler has put a workload to sleep or woken it. Other changes of the replicas are
-// left to the Events of Kubernetes' own controllers.
-func (d *Driver) recordScaleEvent(before *object, replicas int, why string) {
-	if why != "" {
-		why = ": " + why
+// recordScaleEvent records that the scaler has put a workload to sleep or woken it. Kubernetes' own
+// controllers record the other changes of the replica count.
+func (d *Driver) recordScaleEvent(before *object, replicas int, reason string) {
+	if reason != "" {
+		reason = ": " + reason
 	}
 	switch {
 	case replicas == 0:
-		d.recordEvent(before, corev1.EventTypeNormal, reasonSleep, fmt.Sprintf("Scaled from %d to 0%s", before.replicas, why))
+		d.recordEvent(before, corev1.EventTypeNormal, reasonSleep, fmt.Sprintf("Scaled from %d to 0%s", before.replicas, reason))
 	case before.replicas == 0:
-		d.recordEvent(before, corev1.EventTypeNormal, reasonWake, fmt.Sprintf("Scaled from 0 to %d%s", replicas, why))
+		d.recordEvent(before, corev1.EventTypeNormal, reasonWake, fmt.Sprintf("Scaled from 0 to %d%s", replicas, reason))
 	}
 }
 
@@ -114,7 +115,7 @@ func (d *Driver) sendEvents(ctx context.Context) {
 }
 
 func (d *Driver) sendEvent(ctx context.Context, event *corev1.Event) {
-	err := d.events.core.Post().Namespace(event.Namespace).Resource("events").Body(event).Do(ctx).Error()
+	err := d.eventClient.core.Post().Namespace(event.Namespace).Resource("events").Body(event).Do(ctx).Error()
 	if err == nil || ctx.Err() != nil {
 		return
 	}

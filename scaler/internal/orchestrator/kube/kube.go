@@ -1,5 +1,9 @@
-// Package kube is the orchestrator driver for Kubernetes. It watches Deployments, StatefulSets, their pods and their
-// autoscalers, and changes nothing of them but the scale subresource (ADR 23). Where it may, it also records Events and runs jobs.
+// Package kube is the orchestrator driver for Kubernetes. It watches Deployments, StatefulSets, their pods,
+// Services and autoscalers, and modifies workloads only through the scale subresource (ADR 23). Given the
+// permissions, it also records Events and runs jobs.
+//
+// A session is one list-and-watch of all resources, which lasts until a watch fails. The view is the
+// in-memory state that a session builds, and from which orchestrator.Workload values are derived.
 package kube
 
 import (
@@ -24,116 +28,120 @@ import (
 )
 
 const (
-	// ScaleQPS is how many requests about replicas the API server gets in a second at most: client-go's 5 would stretch the wake of 500
-	// functions over 100 s.
+	// ScaleQPS limits the requests per second for scaling. At client-go's default of 5, waking 500 functions
+	// would take 100 s.
 	ScaleQPS = 200
-	// ScaleBurst is how many of them may come at once after a pause.
+	// ScaleBurst is the burst size that goes with ScaleQPS.
 	ScaleBurst = 400
-	// leaseQPS and leaseBurst are the Lease's own, so that a storm of wakes cannot cost the leadership.
+	// Lease requests have their own rate limit, so that a burst of wakes cannot cost the leadership.
 	leaseQPS, leaseBurst = 10, 20
-	// jobQPS and jobBurst are those of jobs, so that a thousand runs delay no wake.
+	// Job requests have their own rate limit, so that a thousand runs do not delay a wake.
 	jobQPS, jobBurst = 50, 100
-	// requestTimeout bounds one request that is no watch.
+	// requestTimeout bounds every request except watches.
 	requestTimeout = 10 * time.Second
 
 	userAgent = "slimfaas-scaler"
-	// everywhere is how SCALER_NAMESPACES writes all namespaces.
-	everywhere = "*"
+	// allNamespaces is the wildcard in SCALER_NAMESPACES.
+	allNamespaces = "*"
 	// namespaceFile is where a pod reads its own namespace.
 	namespaceFile = "/var/run/secrets/kubernetes.io/serviceaccount/namespace" //nolint:gosec // a path
 )
 
-// Options of the driver.
+// Options configures a Driver.
 type Options struct {
-	// Kubeconfig is the path of a kubeconfig file; empty: the service account of the pod this runs in, else what kubectl would use.
+	// Kubeconfig is the path of a kubeconfig file. If it is empty, the driver uses the pod's service account,
+	// or outside a cluster kubectl's default configuration.
 	Kubeconfig string
-	// Own is the namespace this scaler runs in, where its Lease and its neighbours' pods are; empty: the pod's, else the kubeconfig's.
+	// Own is the namespace of the SlimFaas installation, which holds its Lease and its pods. It defaults to
+	// the pod's namespace, or else the kubeconfig's.
 	Own string
-	// Namespaces are those of the functions; empty: Own; "*": all.
+	// Namespaces are watched for functions. The default is Own, and "*" means all namespaces.
 	Namespaces []string
-	// Jobs are those that no CronJob describes.
+	// Jobs are the configured jobs, in addition to those defined by CronJobs.
 	Jobs job.Configurations
-	Log  *slog.Logger // nil: silent
+	Log  *slog.Logger // nil discards logs
 }
 
 // Driver implements orchestrator.Orchestrator.
 type Driver struct {
-	own        string
-	namespaces []string // one empty one: all
-	client     *client
-	lease      *client
-	work       *client // of jobs
-	events     *client
-	configured job.Configurations
-	log        *slog.Logger
-	lists      atomic.Uint64
+	ownNamespace   string
+	namespaces     []string // a single empty string means all namespaces
+	client         *client
+	leaseAPI       *client
+	jobClient      *client
+	eventClient    *client
+	configuredJobs job.Configurations
+	log            *slog.Logger
+	listCount      atomic.Uint64
 
-	mu           sync.Mutex
-	view         *view    // nil: nothing was listed yet
-	session      *session // of the watch that runs; nil: none has the whole state
-	published    map[ref]bool
-	epoch        uint64 // highest that was heard
-	hinted       map[string]bool
-	grantedEvery time.Duration        // or grantedEvery, which tests shorten
-	refused      map[string]time.Time // namespaces that were seen, and since when that is refused; zero: it is not. The watch's own.
-	marks        map[string]time.Time // pods that were marked to go first, by namespace/name
-	sleeping     sleepRecords
-	reported     map[ref]reportedProblems // nil: this scaler does not lead
+	mu                     sync.Mutex
+	view                   *view    // nil until the first listing completes
+	session                *session // nil unless a session is synced
+	published              map[ref]bool
+	epoch                  uint64 // highest leader epoch seen
+	loggedPermissions      map[string]bool
+	permissionPollInterval time.Duration // overridden by tests
+	// forbiddenSince has an entry for each namespace that was once readable: the time since which listing it
+	// has been forbidden, or zero. Only the Watch goroutine uses it.
+	forbiddenSince map[string]time.Time
+	markedPods     map[string]time.Time // when each pod got a low deletion cost, by namespace/name
+	sleeping       sleepRecords
+	reported       map[ref]reportedProblems // nil unless this scaler leads
 
 	sleepChanged  notify.Signal // a sleep record may need saving, or its workload restoring
 	pendingEvents chan *corev1.Event
 
-	runMu sync.Mutex
-	runs  *runSession // what is watched of jobs; nil: none has the whole state
+	runMu            sync.Mutex
+	activeRunSession *runSession // nil unless a run session is synced
 }
 
 var _ orchestrator.Orchestrator = (*Driver)(nil)
 
-// New makes a driver. It asks nothing of the API server yet.
+// New returns a Driver. It does not contact the API server.
 func New(options Options) (*Driver, error) {
 	log := options.Log
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
 	}
 	klog.SetSlogLogger(log.With("from", "client-go"))
-	config, own, err := load(options)
+	config, own, err := loadConfig(options)
 	if err != nil {
 		return nil, err
 	}
 	d := &Driver{
-		own:           own,
-		log:           log,
-		configured:    options.Jobs,
-		grantedEvery:  grantedEvery,
-		published:     map[ref]bool{},
-		hinted:        map[string]bool{},
-		refused:       map[string]time.Time{},
-		marks:         map[string]time.Time{},
-		sleeping:      sleepRecords{},
-		sleepChanged:  notify.New(),
-		pendingEvents: make(chan *corev1.Event, maxPendingEvents),
+		ownNamespace:           own,
+		log:                    log,
+		configuredJobs:         options.Jobs,
+		permissionPollInterval: defaultPermissionPollInterval,
+		published:              map[ref]bool{},
+		loggedPermissions:      map[string]bool{},
+		forbiddenSince:         map[string]time.Time{},
+		markedPods:             map[string]time.Time{},
+		sleeping:               sleepRecords{},
+		sleepChanged:           notify.New(),
+		pendingEvents:          make(chan *corev1.Event, maxPendingEvents),
 	}
-	if d.namespaces, err = namespaces(options.Namespaces, own); err != nil {
+	if d.namespaces, err = parseNamespaces(options.Namespaces, own); err != nil {
 		return nil, err
 	}
 	if d.client, err = newClient(config, ScaleQPS, ScaleBurst, 0); err != nil {
 		return nil, err
 	}
-	if d.work, err = newClient(config, jobQPS, jobBurst, 0); err != nil {
+	if d.jobClient, err = newClient(config, jobQPS, jobBurst, 0); err != nil {
 		return nil, err
 	}
-	d.events, err = newClient(config, eventQPS, eventQPS, requestTimeout)
+	d.eventClient, err = newClient(config, eventQPS, eventQPS, requestTimeout)
 	if err != nil {
 		return nil, err
 	}
-	if d.lease, err = newClient(config, leaseQPS, leaseBurst, leaseTimeout); err != nil {
+	if d.leaseAPI, err = newClient(config, leaseQPS, leaseBurst, leaseTimeout); err != nil {
 		return nil, err
 	}
 	return d, nil
 }
 
-// load finds the API server, and the namespace this scaler runs in.
-func load(options Options) (config *rest.Config, own string, err error) {
+// loadConfig returns the client configuration and the namespace that this scaler runs in.
+func loadConfig(options Options) (config *rest.Config, own string, err error) {
 	own = options.Own
 	if options.Kubeconfig == "" {
 		config, err = rest.InClusterConfig()
@@ -165,41 +173,43 @@ func load(options Options) (config *rest.Config, own string, err error) {
 	return config, own, nil
 }
 
-func namespaces(wanted []string, own string) ([]string, error) {
+// parseNamespaces trims and deduplicates the namespaces to watch. It returns own for none, and a single empty
+// string for the wildcard.
+func parseNamespaces(wanted []string, own string) ([]string, error) {
 	var all []string
-	for _, one := range wanted {
-		one = strings.TrimSpace(one)
-		if one != "" && !slices.Contains(all, one) {
-			all = append(all, one)
+	for _, name := range wanted {
+		name = strings.TrimSpace(name)
+		if name != "" && !slices.Contains(all, name) {
+			all = append(all, name)
 		}
 	}
 	switch {
 	case len(all) == 0:
 		return []string{own}, nil
-	case slices.Contains(all, everywhere) && len(all) > 1:
-		return nil, fmt.Errorf("namespaces %s: %q stands for all of them and goes with no other", strings.Join(all, ","), everywhere)
-	case all[0] == everywhere:
+	case slices.Contains(all, allNamespaces) && len(all) > 1:
+		return nil, fmt.Errorf("namespaces %s: %q stands for all of them and goes with no other", strings.Join(all, ","), allNamespaces)
+	case all[0] == allNamespaces:
 		return []string{""}, nil
 	}
 	return all, nil
 }
 
-// Namespace is the one this scaler runs in.
-func (d *Driver) Namespace() string { return d.own }
+// Namespace returns the namespace that this scaler runs in.
+func (d *Driver) Namespace() string { return d.ownNamespace }
 
 // Watched returns the namespaces of the functions, or "*" for all.
 func (d *Driver) Watched() []string {
 	if len(d.namespaces) == 1 && d.namespaces[0] == "" {
-		return []string{everywhere}
+		return []string{allNamespaces}
 	}
 	return d.namespaces
 }
 
-// Lists counts the listings of all objects of a resource that were asked of the API server.
-func (d *Driver) Lists() uint64 { return d.lists.Load() }
+// Lists returns the number of full listings requested from the API server so far.
+func (d *Driver) Lists() uint64 { return d.listCount.Load() }
 
-// single is the only namespace that is watched; empty: several are.
-func (d *Driver) single() string {
+// singleNamespace returns the watched namespace if there is exactly one, and otherwise "".
+func (d *Driver) singleNamespace() string {
 	if len(d.namespaces) == 1 {
 		return d.namespaces[0]
 	}

@@ -14,10 +14,10 @@ import (
 const (
 	// repeatWarningsInterval is shorter than the hour for which Kubernetes keeps an Event.
 	repeatWarningsInterval = 30 * time.Minute
-	// maintenanceGap is the least time between two passes, so that many sleeps share one write.
-	maintenanceGap = 500 * time.Millisecond
-	// maintenanceRetry is the time until a failed pass is repeated.
-	maintenanceRetry = 5 * time.Second
+	// minMaintenanceInterval spaces maintenance passes, so that many sleep records share one write.
+	minMaintenanceInterval = 500 * time.Millisecond
+	// maintenanceRetryDelay is the time until a failed pass is repeated.
+	maintenanceRetryDelay = 5 * time.Second
 )
 
 var _ orchestrator.Maintainer = (*Driver)(nil)
@@ -29,7 +29,7 @@ func (d *Driver) Maintain(ctx context.Context, isHeld func(name, namespace strin
 	defer d.setLeading(false)
 	repeat := time.NewTicker(repeatWarningsInterval)
 	defer repeat.Stop()
-	var stored sleepRecords // nil: not loaded yet
+	var stored sleepRecords // nil until loaded
 	var logged string
 	for ctx.Err() == nil {
 		// Workloads are restored from memory even if the ConfigMap cannot be used.
@@ -47,17 +47,17 @@ func (d *Driver) Maintain(ctx context.Context, isHeld func(name, namespace strin
 		switch {
 		case !postponed && err == nil:
 			logged = ""
-		case !postponed && (forbidden(err) || apierrors.IsNotFound(err)):
-			retry = time.After(d.grantedEvery)
+		case !postponed && (isForbidden(err) || apierrors.IsNotFound(err)):
+			retry = time.After(d.permissionPollInterval)
 		default:
-			retry = time.After(maintenanceRetry)
+			retry = time.After(maintenanceRetryDelay)
 		}
 		if err != nil && err.Error() != logged && ctx.Err() == nil {
 			logged = err.Error()
 			d.log.Warn("a sleeping workload that stops being a function may stay at 0 replicas", "err", err,
 				"hint", "check that the scaler's Roles and the ConfigMap "+sleepingConfigMap+" are those of this release")
 		}
-		notify.Pause(ctx, maintenanceGap)
+		notify.Pause(ctx, minMaintenanceInterval)
 		select {
 		case <-ctx.Done():
 		case <-d.sleepChanged:
@@ -81,7 +81,7 @@ func (d *Driver) setLeading(leading bool) {
 	if leading {
 		d.reported = map[ref]reportedProblems{}
 		if d.view != nil {
-			clear(d.view.changes) // a standby cannot tell the leader's sleeps from a user's
+			clear(d.view.changes) // as a standby, it could not tell the leader's scale-downs from a user's
 		}
 	}
 	d.mu.Unlock()
@@ -102,6 +102,6 @@ func (d *Driver) repeatWarnings() {
 		d.reportProblems(r)
 	}
 	for r := range d.view.changes {
-		d.session.tell([]ref{r})
+		d.session.publishWorkloads([]ref{r})
 	}
 }

@@ -17,106 +17,111 @@ import (
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
-// The Lease of the scalers, with the semantics of client-go's leader election (ADR 23): another leads at most
-// leaseDuration + retryEvery·1.2 after the leader's last renewal.
+// These settings follow client-go's leader election (ADR 23). Another scaler takes over at most leaseDuration
+// + 1.2 × retryPeriod after the leader's last renewal.
 const (
 	leaseName     = "slimfaas-scaler"
 	leaseDuration = 15 * time.Second
 	renewDeadline = 10 * time.Second
-	retryEvery    = 2 * time.Second
-	// fenceMargin: no write begins or goes on later than the last renewal + renewDeadline − fenceMargin.
+	retryPeriod   = 2 * time.Second
+	// fenceMargin makes the leader stop writing this long before renewDeadline expires.
 	fenceMargin = 2 * time.Second
 	// leaseTimeout bounds one request about the Lease.
 	leaseTimeout = 4 * time.Second
 )
 
-// leases is what an election needs of the API server.
-type leases interface {
+// leaseStore reads and writes the Lease. Tests replace it.
+type leaseStore interface {
 	get(ctx context.Context) (*coordinationv1.Lease, error)
 	create(ctx context.Context, lease *coordinationv1.Lease) (*coordinationv1.Lease, error)
 	update(ctx context.Context, lease *coordinationv1.Lease) (*coordinationv1.Lease, error)
 }
 
-// Elector makes one of the scalers of a namespace the leader, by a Lease. Run may be called once.
+// Elector elects one leader among the scalers of a namespace, using a Lease. Run may be called only once.
 type Elector struct {
-	leases   leases
+	leases   leaseStore
 	identity string
 	log      *slog.Logger
 
-	observed string    // resourceVersion of the Lease that was seen last
-	since    time.Time // when it was first seen, by this process's own clock: no other's is trusted
-	held     *coordinationv1.Lease
+	observedVersion string    // resourceVersion of the Lease when last read
+	observedAt      time.Time // when that version was first seen; only the local clock is trusted
+	held            *coordinationv1.Lease
 
-	mu      sync.Mutex
-	renewed time.Time // when the request that renewed it last was sent
+	mu        sync.Mutex
+	renewedAt time.Time // when the last successful renewal was sent
 }
 
-// Elector makes an elector; identity is that of this process, and differs from every other's.
+// Elector returns an Elector for this process. identity must be unique among the scalers.
 func (d *Driver) Elector(identity string) *Elector {
 	return &Elector{leases: &leaseClient{d}, identity: identity, log: d.log}
 }
 
-// Run takes part in elections until ctx ends, and calls lead for each term. The context of a term ends when the Lease may be lost, or with
-// ctx; lead must have stopped every effect when it returns. Only then is the Lease given back.
+// Run takes part in elections until ctx is done, and calls lead for each term that it wins. The term's
+// context is canceled with ctx, or when the Lease may be lost. lead must have stopped all its effects when it
+// returns, because the Lease is then released.
 func (e *Elector) Run(ctx context.Context, lead func(ctx context.Context, term election.Term) error) error {
 	for ctx.Err() == nil {
-		got, err := e.attempt(ctx)
+		acquired, err := e.tryAcquireOrRenew(ctx)
 		if err != nil && ctx.Err() == nil {
-			e.log.Warn("no answer about the lease", "lease", leaseName, "err", err)
+			e.log.Warn("lease request failed", "lease", leaseName, "err", err)
 		}
-		if got {
-			e.term(ctx, lead)
+		if acquired {
+			e.runTerm(ctx, lead)
 		}
-		notify.Pause(ctx, retryEvery+rand.N(retryEvery/5)) //nolint:gosec // jitter
+		notify.Pause(ctx, retryPeriod+rand.N(retryPeriod/5)) //nolint:gosec // jitter
 	}
 	return ctx.Err()
 }
 
-// attempt takes or renews the Lease once; false without an error: another holds it.
-func (e *Elector) attempt(ctx context.Context) (bool, error) {
+// tryAcquireOrRenew makes one attempt to acquire or renew the Lease. It returns false and no error if another
+// scaler holds it.
+func (e *Elector) tryAcquireOrRenew(ctx context.Context) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, leaseTimeout)
 	defer cancel()
 	sent := time.Now()
 	lease := e.held
 	if lease == nil {
 		var err error
-		if lease, err = e.leases.get(ctx); apierrors.IsNotFound(err) {
-			lease, err = e.leases.create(ctx, claim(nil, e.identity, sent))
-			return e.took(lease, sent, err)
-		} else if err != nil {
+		lease, err = e.leases.get(ctx)
+		if apierrors.IsNotFound(err) {
+			lease, err = e.leases.create(ctx, claimLease(nil, e.identity, sent))
+			return e.recordLeaseWrite(lease, sent, err)
+		}
+		if err != nil {
 			return false, fmt.Errorf("read the lease: %w", err)
 		}
-		if lease.ResourceVersion != e.observed {
-			e.observed, e.since = lease.ResourceVersion, sent
+		if lease.ResourceVersion != e.observedVersion {
+			e.observedVersion, e.observedAt = lease.ResourceVersion, sent
 		}
-		if !free(lease, e.identity, e.since, sent) {
+		if !isAcquirable(lease, e.identity, e.observedAt, sent) {
 			return false, nil
 		}
 	}
-	updated, err := e.leases.update(ctx, claim(lease, e.identity, sent))
-	return e.took(updated, sent, err)
+	updated, err := e.leases.update(ctx, claimLease(lease, e.identity, sent))
+	return e.recordLeaseWrite(updated, sent, err)
 }
 
-// free says whether the Lease may be taken: nobody's, ours, or not renewed for as long as its holder said.
-func free(lease *coordinationv1.Lease, identity string, since, now time.Time) bool {
-	holder := value(lease.Spec.HolderIdentity)
-	duration := time.Duration(value(lease.Spec.LeaseDurationSeconds)) * time.Second
+// isAcquirable reports whether the Lease has no holder, is held by identity, or has expired. since is when
+// its current version was first seen.
+func isAcquirable(lease *coordinationv1.Lease, identity string, since, now time.Time) bool {
+	holder := derefOrZero(lease.Spec.HolderIdentity)
+	duration := time.Duration(derefOrZero(lease.Spec.LeaseDurationSeconds)) * time.Second
 	return holder == "" || holder == identity || !now.Before(since.Add(duration))
 }
 
-// claim is the Lease with us as its holder; nil: a new one.
-func claim(lease *coordinationv1.Lease, identity string, now time.Time) *coordinationv1.Lease {
+// claimLease returns a copy of lease with identity as its holder, or a new Lease if lease is nil.
+func claimLease(lease *coordinationv1.Lease, identity string, now time.Time) *coordinationv1.Lease {
 	next := &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: leaseName, Labels: map[string]string{
 		"app.kubernetes.io/part-of": "slimfaas", "app.kubernetes.io/component": "scaler",
 	}}}
 	transitions := int32(0)
 	if lease != nil {
 		next = lease.DeepCopy()
-		transitions = value(lease.Spec.LeaseTransitions)
+		transitions = derefOrZero(lease.Spec.LeaseTransitions)
 	}
 	at := metav1.NewMicroTime(now)
 	seconds := int32(leaseDuration / time.Second)
-	if value(next.Spec.HolderIdentity) != identity {
+	if derefOrZero(next.Spec.HolderIdentity) != identity {
 		if lease != nil {
 			transitions++
 		}
@@ -126,51 +131,53 @@ func claim(lease *coordinationv1.Lease, identity string, now time.Time) *coordin
 	return next
 }
 
-func value[T any](of *T) (v T) {
-	if of != nil {
-		v = *of
+func derefOrZero[T any](p *T) (v T) {
+	if p != nil {
+		v = *p
 	}
 	return v
 }
 
-func (e *Elector) took(lease *coordinationv1.Lease, sent time.Time, err error) (bool, error) {
+// recordLeaseWrite updates the elector after a create or update, and reports whether the write won the Lease.
+func (e *Elector) recordLeaseWrite(lease *coordinationv1.Lease, sent time.Time, err error) (bool, error) {
 	if err != nil {
-		e.held = nil // read it again: it may be another's, or ours without our knowing
+		e.held = nil // reread it next time: the write may or may not have been applied
 		if apierrors.IsConflict(err) || apierrors.IsAlreadyExists(err) {
 			return false, nil
 		}
 		return false, fmt.Errorf("write the lease: %w", err)
 	}
-	e.held, e.observed, e.since = lease, lease.ResourceVersion, sent
+	e.held, e.observedVersion, e.observedAt = lease, lease.ResourceVersion, sent
 	e.mu.Lock()
-	e.renewed = sent
+	e.renewedAt = sent
 	e.mu.Unlock()
 	return true, nil
 }
 
-func (e *Elector) until() time.Time {
+// leadDeadline returns the time at which the leader must stop writing unless it renews the Lease.
+func (e *Elector) leadDeadline() time.Time {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	return e.renewed.Add(renewDeadline - fenceMargin)
+	return e.renewedAt.Add(renewDeadline - fenceMargin)
 }
 
 var (
-	errLate = fmt.Errorf("the lease was not renewed for %s: it may be lost", renewDeadline-fenceMargin)
-	errLost = errors.New("another has taken the lease")
+	errRenewDeadline = fmt.Errorf("the lease was not renewed for %s: it may be lost", renewDeadline-fenceMargin)
+	errLeaseLost     = errors.New("the lease was acquired by another scaler")
 )
 
-// term leads until lead returns, renewing meanwhile, and gives the Lease back.
-func (e *Elector) term(ctx context.Context, lead func(context.Context, election.Term) error) {
-	token := uint64(value(e.held.Spec.LeaseTransitions)) + 1 //nolint:gosec // counts from 0
-	held, end := context.WithCancelCause(ctx)
-	defer end(nil)
+// runTerm calls lead, renews the Lease until lead returns, and then releases it.
+func (e *Elector) runTerm(ctx context.Context, lead func(context.Context, election.Term) error) {
+	token := uint64(derefOrZero(e.held.Spec.LeaseTransitions)) + 1 //nolint:gosec // counts from 0
+	termCtx, endTerm := context.WithCancelCause(ctx)
+	defer endTerm(nil)
 	e.log.Info("leading", "token", token, "lease", leaseName)
 	returned := make(chan error, 1)
 	go func() {
-		returned <- lead(held, election.NewTerm(0, token, func() bool { return held.Err() == nil && time.Now().Before(e.until()) }))
+		returned <- lead(termCtx, election.NewTerm(0, token, func() bool { return termCtx.Err() == nil && time.Now().Before(e.leadDeadline()) }))
 	}()
-	err := e.renew(ctx, end, returned)
-	reason := context.Cause(held)
+	err := e.renewLoop(ctx, endTerm, returned)
+	reason := context.Cause(termCtx)
 	if reason == nil {
 		reason = err
 	}
@@ -178,75 +185,76 @@ func (e *Elector) term(ctx context.Context, lead func(context.Context, election.
 	e.release(ctx)
 }
 
-// renew keeps the Lease, also while a term comes to its end, until lead has returned.
-func (e *Elector) renew(ctx context.Context, end context.CancelCauseFunc, returned <-chan error) error {
-	ticker := time.NewTicker(retryEvery)
+// renewLoop renews the Lease until lead has returned, including while the term is shutting down.
+func (e *Elector) renewLoop(ctx context.Context, endTerm context.CancelCauseFunc, returned <-chan error) error {
+	ticker := time.NewTicker(retryPeriod)
 	defer ticker.Stop()
-	late := time.NewTimer(time.Until(e.until()))
-	defer late.Stop()
+	deadline := time.NewTimer(time.Until(e.leadDeadline()))
+	defer deadline.Stop()
 	var lost bool
 	for {
 		select {
 		case err := <-returned:
 			return err
-		case <-late.C:
-			if left := time.Until(e.until()); left > 0 {
-				late.Reset(left)
+		case <-deadline.C:
+			if left := time.Until(e.leadDeadline()); left > 0 {
+				deadline.Reset(left)
 				continue
 			}
-			end(errLate)
+			endTerm(errRenewDeadline)
 			lost = true
 		case <-ticker.C:
 			if lost {
 				continue
 			}
-			// Beside the loop's own deadline: a request that hangs must not hide it.
-			asked := make(chan bool, 1)
+			// Renew in a goroutine, so that a hanging request cannot delay the deadline.
+			result := make(chan bool, 1)
 			go func() {
-				ok, err := e.attempt(context.WithoutCancel(ctx))
+				ok, err := e.tryAcquireOrRenew(context.WithoutCancel(ctx))
 				if err != nil {
-					e.log.Warn("the lease could not be renewed", "err", err)
+					e.log.Warn("lease renewal failed", "err", err)
 				}
-				asked <- ok || err != nil
+				result <- ok || err != nil
 			}()
 			select {
-			case still := <-asked:
-				if !still && !e.ours(ctx) {
-					end(errLost)
+			case mayHold := <-result:
+				if !mayHold && !e.mayStillHold(ctx) {
+					endTerm(errLeaseLost)
 					lost = true
 				}
-			case <-late.C:
-				if time.Until(e.until()) <= 0 {
-					end(errLate)
+			case <-deadline.C:
+				if time.Until(e.leadDeadline()) <= 0 {
+					endTerm(errRenewDeadline)
 					lost = true
 				}
-				<-asked // bounded by leaseTimeout
+				<-result // bounded by leaseTimeout
 			}
-			late.Reset(max(time.Until(e.until()), 0))
+			deadline.Reset(max(time.Until(e.leadDeadline()), 0))
 		}
 	}
 }
 
-// ours settles a conflict: the write before may have been ours, its answer lost.
-func (e *Elector) ours(ctx context.Context) bool {
-	ok, err := e.attempt(context.WithoutCancel(ctx))
+// mayStillHold rereads the Lease after a conflict, and returns false only if another scaler holds it. The
+// conflict may stem from our own earlier write, whose response was lost.
+func (e *Elector) mayStillHold(ctx context.Context) bool {
+	ok, err := e.tryAcquireOrRenew(context.WithoutCancel(ctx))
 	return ok || err != nil
 }
 
-// release gives the Lease back, so that another leads at once.
+// release gives up the Lease, so that another scaler can take over immediately.
 func (e *Elector) release(ctx context.Context) {
 	bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), leaseTimeout)
 	defer cancel()
 	lease, err := e.leases.get(bounded)
 	e.held = nil
-	if err == nil && value(lease.Spec.HolderIdentity) == e.identity {
+	if err == nil && derefOrZero(lease.Spec.HolderIdentity) == e.identity {
 		nobody, second := "", int32(1)
 		next := lease.DeepCopy()
 		next.Spec.HolderIdentity, next.Spec.LeaseDurationSeconds = &nobody, &second
 		_, err = e.leases.update(bounded, next)
 	}
 	if err != nil {
-		e.log.Warn("the lease could not be given back, it will expire", "err", err)
+		e.log.Warn("lease not released, it will expire", "err", err)
 	}
 }
 
@@ -255,25 +263,25 @@ type leaseClient struct{ *Driver }
 
 func (c *leaseClient) get(ctx context.Context) (*coordinationv1.Lease, error) {
 	var lease coordinationv1.Lease
-	err := c.lease.get(ctx, c.lease.coordination, c.own, "leases", leaseName, &lease)
-	return &lease, c.noted(err)
+	err := c.leaseAPI.get(ctx, c.leaseAPI.coordination, c.ownNamespace, "leases", leaseName, &lease)
+	return &lease, c.logIfForbidden(err)
 }
 
 func (c *leaseClient) create(ctx context.Context, lease *coordinationv1.Lease) (*coordinationv1.Lease, error) {
-	var made coordinationv1.Lease
-	err := c.lease.coordination.Post().Namespace(c.own).Resource("leases").Body(lease).Do(ctx).Into(&made)
-	return &made, c.noted(err)
+	var created coordinationv1.Lease
+	err := c.leaseAPI.coordination.Post().Namespace(c.ownNamespace).Resource("leases").Body(lease).Do(ctx).Into(&created)
+	return &created, c.logIfForbidden(err)
 }
 
 func (c *leaseClient) update(ctx context.Context, lease *coordinationv1.Lease) (*coordinationv1.Lease, error) {
 	var after coordinationv1.Lease
-	err := c.lease.coordination.Put().Namespace(c.own).Resource("leases").Name(leaseName).Body(lease).Do(ctx).Into(&after)
-	return &after, c.noted(err)
+	err := c.leaseAPI.coordination.Put().Namespace(c.ownNamespace).Resource("leases").Name(leaseName).Body(lease).Do(ctx).Into(&after)
+	return &after, c.logIfForbidden(err)
 }
 
-func (c *leaseClient) noted(err error) error {
-	if forbidden(err) {
-		c.hint("leases", "coordination.k8s.io", c.own, "get, create, update", "no scaler leads: nothing is put to sleep, and queued calls wake nobody")
+func (c *leaseClient) logIfForbidden(err error) error {
+	if isForbidden(err) {
+		c.logMissingPermission("leases", "coordination.k8s.io", c.ownNamespace, "get, create, update", "no scaler leads: nothing is put to sleep, and queued calls wake no function")
 	}
 	return err
 }

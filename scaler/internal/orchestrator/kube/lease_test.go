@@ -163,7 +163,7 @@ func TestWithoutTheAPIServerATermEndsBeforeAnotherMayBegin(t *testing.T) {
 				began := time.Now()
 				on.fail(fault)
 				ended := <-a.ended
-				if took := ended.Sub(began); took > renewDeadline-fenceMargin || took < renewDeadline-fenceMargin-2*retryEvery {
+				if took := ended.Sub(began); took > renewDeadline-fenceMargin || took < renewDeadline-fenceMargin-2*retryPeriod {
 					t.Errorf("the term ended %v after the last word", took)
 				}
 				if term.Valid() {

@@ -10,44 +10,44 @@ import (
 )
 
 const (
-	// maxOutput is how much of a run's output is kept, in bytes.
-	maxOutput = 8 << 10
-	// outputLines are asked of the kubelet, which counts by lines alone.
-	outputLines = 1000
+	// maxOutputBytes is how much of a run's output is kept.
+	maxOutputBytes = 8 << 10
+	// maxOutputLines is how many lines are requested, because the kubelet can only tail by lines.
+	maxOutputLines = 1000
 )
 
-// tail is the end of what an attempt printed.
-func (s *runSession) tail(ctx context.Context, what readOutput) (string, error) {
-	var end lastBytes
-	err := s.copyLog(ctx, &end, what.namespace, what.pod, &corev1.PodLogOptions{Container: what.container, Previous: what.previous, TailLines: new(int64(outputLines))})
-	if strings.HasPrefix(string(end.kept), noLog) {
-		return "", err // the container never began
+// readOutputTail returns the last maxOutputBytes of an attempt's output.
+func (s *runSession) readOutputTail(ctx context.Context, request outputRequest) (string, error) {
+	var tail tailBuffer
+	err := s.copyLog(ctx, &tail, request.namespace, request.pod, &corev1.PodLogOptions{Container: request.container, Previous: request.previous, TailLines: new(int64(maxOutputLines))})
+	if strings.HasPrefix(string(tail.kept), noLogPrefix) {
+		return "", err // the container never started
 	}
-	return strings.ToValidUTF8(string(end.kept), "�"), err
+	return strings.ToValidUTF8(string(tail.kept), "�"), err
 }
 
-// noLog is how a kubelet answers, with status 200, where there is no log.
-const noLog = "unable to retrieve container logs for "
+// noLogPrefix starts the kubelet's response, sent with status 200, when a container has no log.
+const noLogPrefix = "unable to retrieve container logs for "
 
 func (d *Driver) copyLog(ctx context.Context, w io.Writer, namespace, pod string, options *corev1.PodLogOptions) error {
-	text, err := d.work.core.Get().Namespace(namespace).Resource("pods").Name(pod).SubResource("log").VersionedParams(options, parameters).Stream(ctx)
+	stream, err := d.jobClient.core.Get().Namespace(namespace).Resource("pods").Name(pod).SubResource("log").VersionedParams(options, parameterCodec).Stream(ctx)
 	if err != nil {
 		return err
 	}
-	defer text.Close() //nolint:errcheck // a body that was only read
-	if _, err := io.Copy(w, text); err != nil {
+	defer stream.Close() //nolint:errcheck // a body that was only read
+	if _, err := io.Copy(w, stream); err != nil {
 		return fmt.Errorf("read the log of pod %s: %w", pod, err)
 	}
 	return nil
 }
 
-// lastBytes keeps the last maxOutput bytes that are written to it.
-type lastBytes struct{ kept []byte }
+// tailBuffer is a writer that keeps the last maxOutputBytes written to it.
+type tailBuffer struct{ kept []byte }
 
-func (l *lastBytes) Write(p []byte) (int, error) {
+func (l *tailBuffer) Write(p []byte) (int, error) {
 	l.kept = append(l.kept, p...)
-	if over := len(l.kept) - maxOutput; over > 0 {
-		l.kept = append(l.kept[:0], l.kept[over:]...)
+	if excess := len(l.kept) - maxOutputBytes; excess > 0 {
+		l.kept = append(l.kept[:0], l.kept[excess:]...)
 	}
 	return len(p), nil
 }

@@ -47,7 +47,7 @@ func TestANamespaceThatMayNotBeSeenCostsOnlyItself(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	driver.grantedEvery = time.Second
+	driver.permissionPollInterval = time.Second
 	ctx, cancel := context.WithCancel(t.Context())
 	var work sync.WaitGroup
 	defer work.Wait()

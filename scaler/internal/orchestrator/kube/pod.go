@@ -17,59 +17,63 @@ import (
 	"github.com/slimfaas/slimfaas/shared/printable"
 )
 
-// hashLabel is what the Deployment controller marks the pods of one ReplicaSet with; the ReplicaSet's name ends in it.
+// hashLabel is the label that the Deployment controller puts on the pods of a ReplicaSet. Its value is also
+// the suffix of the ReplicaSet's name.
 const hashLabel = "pod-template-hash"
 
-// owner says which workload a pod belongs to: the StatefulSet that owns it, or the Deployment whose ReplicaSet does. The name of the
-// ReplicaSet is exactly <deployment>-<hash>, so no ReplicaSet is watched and no prefix guessed (ADR 23).
-func owner(pod *corev1.Pod) (ref, bool) {
-	by := metav1.GetControllerOfNoCopy(pod)
-	if by == nil {
+// podOwner returns the StatefulSet or Deployment that a pod belongs to. A ReplicaSet is named exactly
+// <deployment>-<hash>, so the Deployment is found without watching ReplicaSets (ADR 23).
+func podOwner(pod *corev1.Pod) (ref, bool) {
+	controller := metav1.GetControllerOfNoCopy(pod)
+	if controller == nil {
 		return ref{}, false
 	}
-	switch by.Kind {
+	switch controller.Kind {
 	case statefulSet:
-		return ref{pod.Namespace, statefulSet, by.Name}, true
+		return ref{pod.Namespace, statefulSet, controller.Name}, true
 	case "ReplicaSet":
 		hash := pod.Labels[hashLabel]
-		if name, found := strings.CutSuffix(by.Name, "-"+hash); found && hash != "" {
+		if name, found := strings.CutSuffix(controller.Name, "-"+hash); found && hash != "" {
 			return ref{pod.Namespace, deployment, name}, true
 		}
 	}
 	return ref{}, false
 }
 
-// replica states a pod as the scaler sees it, whose calls go to the target. wasReady: this life of it was seen ready before.
-func replica(pod *corev1.Pod, to target, wasReady bool) orchestrator.Replica {
-	status := containerStatus(pod, to.container)
+// replicaFromPod converts a pod to a Replica whose calls go to target. wasReady means that the pod has been
+// seen ready since its serving container last started.
+func replicaFromPod(pod *corev1.Pod, target callTarget, wasReady bool) orchestrator.Replica {
+	status := containerStatus(pod, target.container)
 	r := orchestrator.Replica{
-		Name: pod.Name, Instance: instance(pod, status), Host: address(pod), SharedAddress: pod.Spec.HostNetwork,
-		Ports: portsOf(pod, to.port), PortReason: to.reason, WasReady: wasReady || readyOnce(pod, status),
+		Name: pod.Name, Instance: instanceID(pod, status), Host: podAddress(pod), SharedAddress: pod.Spec.HostNetwork,
+		Ports: podPorts(pod, target.port), PortReason: target.reason, WasReady: wasReady || wasReadySinceStart(pod, status),
 	}
 	switch {
-	case to.container == nil:
+	case target.container == nil:
 		r.Health = &function.Health{}
-	case readyByMore(pod, to.container):
+	case hasOtherReadinessConditions(pod, target.container):
 	default:
-		r.Health, r.Startup = probes(to.container, status, to.port)
+		r.Health, r.Startup = edgeProbes(target.container, status, target.port)
 	}
-	r.Phase, r.Detail, r.Unplaced = phase(pod, status, r.WasReady)
+	r.Phase, r.Detail, r.Unplaced = podPhase(pod, status, r.WasReady)
 	if r.Phase == orchestrator.Ready {
 		r.WasReady = true
 	}
 	return r
 }
 
-// address of a pod. One that has ended keeps it in its status, but the network may have given it to another by now.
-func address(pod *corev1.Pod) string {
+// podAddress returns a pod's IP, or "" if the pod has terminated: the IP stays in its status, but may have
+// been reassigned.
+func podAddress(pod *corev1.Pod) string {
 	if pod.Status.Phase == corev1.PodFailed || pod.Status.Phase == corev1.PodSucceeded {
 		return ""
 	}
 	return pod.Status.PodIP
 }
 
-// instance differs between two pods of one name (a StatefulSet's) and between two lives of one pod's container.
-func instance(pod *corev1.Pod, status *corev1.ContainerStatus) string {
+// instanceID returns an ID that changes when a pod is recreated under the same name, or its container
+// restarts.
+func instanceID(pod *corev1.Pod, status *corev1.ContainerStatus) string {
 	restarts := int32(0)
 	if status != nil {
 		restarts = status.RestartCount
@@ -77,32 +81,35 @@ func instance(pod *corev1.Pod, status *corev1.ContainerStatus) string {
 	return string(pod.UID) + "/" + strconv.Itoa(int(restarts))
 }
 
-// readyByMore says whether a pod waits for more than its serving container before it is ready: a readiness gate (a load balancer, an
-// operator), or a probe of another container (a database proxy beside it).
-func readyByMore(pod *corev1.Pod, serving *corev1.Container) bool {
+// hasOtherReadinessConditions reports whether a pod's readiness depends on more than its serving container:
+// on a readiness gate, or on a probe of another container such as a database proxy.
+func hasOtherReadinessConditions(pod *corev1.Pod, serving *corev1.Container) bool {
 	probed := func(c corev1.Container) bool {
 		return (c.ReadinessProbe != nil || c.StartupProbe != nil) && c.Name != serving.Name
 	}
 	return len(pod.Spec.ReadinessGates) > 0 || slices.ContainsFunc(pod.Spec.Containers, probed) ||
-		slices.ContainsFunc(pod.Spec.InitContainers, probed) // only one that stays may have a probe
+		slices.ContainsFunc(pod.Spec.InitContainers, probed) // among init containers, only sidecars can have probes
 }
 
-// probes says what an edge may ask to find out early that a container is ready, and what before that, as the kubelet does: its startup
-// probe until that has succeeded, then its readiness probe. Nil: only the kubelet can tell. initialDelaySeconds is not awaited: most charts
-// have it out of habit, and whoever needs it writes SlimFaas/ProbeEarly: "false".
-func probes(c *corev1.Container, status *corev1.ContainerStatus, port uint32) (ready, startup *function.Health) {
-	begins := c.StartupProbe
+// edgeProbes returns the probes with which an edge can detect a container's readiness early. Like the
+// kubelet, the edge runs startup until it has succeeded, and then ready. Both are nil if only the kubelet can
+// decide.
+//
+// initialDelaySeconds is ignored, because most charts set it without need. A function that depends on it sets
+// SlimFaas/ProbeEarly: "false".
+func edgeProbes(c *corev1.Container, status *corev1.ContainerStatus, port uint32) (ready, startup *function.Health) {
+	startupProbe := c.StartupProbe
 	switch started := status != nil && status.Started != nil && *status.Started; {
 	case started:
-		begins = nil // the kubelet has asked it
+		startupProbe = nil // it has already succeeded for the kubelet
 	case c.Lifecycle != nil && c.Lifecycle.PostStart != nil:
-		return nil, nil // the container serves before its hook is done, and is not ready then
+		return nil, nil // the container accepts connections before its hook is done, but is not ready
 	}
-	ready = health(c, c.ReadinessProbe, port)
-	if begins == nil || ready == nil {
+	ready = probeToHealth(c, c.ReadinessProbe, port)
+	if startupProbe == nil || ready == nil {
 		return ready, nil
 	}
-	startup = health(c, begins, port)
+	startup = probeToHealth(c, startupProbe, port)
 	switch {
 	case startup == nil || c.ReadinessProbe == nil:
 		return startup, nil
@@ -112,61 +119,62 @@ func probes(c *corev1.Container, status *corev1.ContainerStatus, port uint32) (r
 	return ready, startup
 }
 
-// health states a probe as a question that an edge can put, which has to go to the port that is called. Without a probe a TCP connect will
-// do. Nil: an edge cannot ask.
-func health(c *corev1.Container, probe *corev1.Probe, port uint32) *function.Health {
+// probeToHealth converts a Kubernetes probe to one that an edge can run, or returns nil if it cannot. The
+// probe must use port, which receives the calls. A nil probe becomes a TCP connect.
+func probeToHealth(c *corev1.Container, probe *corev1.Probe, port uint32) *function.Health {
 	if probe == nil {
 		return &function.Health{}
 	}
 	get, tcp := probe.HTTPGet, probe.TCPSocket
 	switch {
 	case probe.SuccessThreshold > 1:
-		return nil // the kubelet counts
+		return nil // leave counting successes to the kubelet
 	case get != nil && portNumber(c, get.Port) == port && port != 0 && get.Host == "" && (get.Scheme == "" || get.Scheme == corev1.URISchemeHTTP):
-		how := &function.Health{Path: "/" + strings.TrimPrefix(get.Path, "/")}
+		check := &function.Health{Path: "/" + strings.TrimPrefix(get.Path, "/")}
 		for _, h := range get.HTTPHeaders {
-			if how.Headers == nil {
-				how.Headers = map[string]string{}
+			if check.Headers == nil {
+				check.Headers = map[string]string{}
 			}
-			if before, repeated := how.Headers[h.Name]; !repeated {
-				how.Headers[h.Name] = h.Value
+			if before, repeated := check.Headers[h.Name]; !repeated {
+				check.Headers[h.Name] = h.Value
 			} else if !strings.EqualFold(h.Name, "Host") {
-				how.Headers[h.Name] = before + ", " + h.Value
+				check.Headers[h.Name] = before + ", " + h.Value
 			}
 		}
-		return how
+		return check
 	case tcp != nil && portNumber(c, tcp.Port) == port && tcp.Host == "":
 		return &function.Health{}
 	}
 	return nil
 }
 
-func portNumber(c *corev1.Container, of intstr.IntOrString) uint32 {
-	if of.Type == intstr.Int {
-		return uint32(max(of.IntVal, 0)) //nolint:gosec // not negative
+// portNumber resolves a numeric or named port of a container. It returns 0 if there is no such port.
+func portNumber(c *corev1.Container, port intstr.IntOrString) uint32 {
+	if port.Type == intstr.Int {
+		return uint32(max(port.IntVal, 0)) //nolint:gosec // not negative
 	}
 	for _, p := range c.Ports {
-		if p.Name == of.StrVal {
+		if p.Name == port.StrVal {
 			return uint32(max(p.ContainerPort, 0)) //nolint:gosec // not negative
 		}
 	}
-	n, _ := strconv.ParseUint(of.StrVal, 10, 16) //nolint:errcheck // 0 is no port
+	n, _ := strconv.ParseUint(port.StrVal, 10, 16) //nolint:errcheck // 0 is no port
 	return uint32(n)
 }
 
-func containerStatus(pod *corev1.Pod, of *corev1.Container) *corev1.ContainerStatus {
-	if of == nil {
+func containerStatus(pod *corev1.Pod, container *corev1.Container) *corev1.ContainerStatus {
+	if container == nil {
 		return nil
 	}
 	for i := range pod.Status.ContainerStatuses {
-		if pod.Status.ContainerStatuses[i].Name == of.Name {
+		if pod.Status.ContainerStatuses[i].Name == container.Name {
 			return &pod.Status.ContainerStatuses[i]
 		}
 	}
 	return nil
 }
 
-func condition(pod *corev1.Pod, kind corev1.PodConditionType) *corev1.PodCondition {
+func podCondition(pod *corev1.Pod, kind corev1.PodConditionType) *corev1.PodCondition {
 	for i := range pod.Status.Conditions {
 		if pod.Status.Conditions[i].Type == kind {
 			return &pod.Status.Conditions[i]
@@ -175,16 +183,18 @@ func condition(pod *corev1.Pod, kind corev1.PodConditionType) *corev1.PodConditi
 	return nil
 }
 
-// readyOnce says whether a pod that is not ready now was so in this life, from its own words: it turned to not ready after its
-// container started. For a scaler that has just started; one that watches remembers.
-func readyOnce(pod *corev1.Pod, status *corev1.ContainerStatus) bool {
-	ready := condition(pod, corev1.PodReady)
+// wasReadySinceStart reports whether an unready pod was ready earlier, judging by its Ready condition having
+// turned false after its container started. A newly started scaler needs this, because it has not seen the
+// pod's history.
+func wasReadySinceStart(pod *corev1.Pod, status *corev1.ContainerStatus) bool {
+	ready := podCondition(pod, corev1.PodReady)
 	return ready != nil && ready.Status == corev1.ConditionFalse && status != nil && status.State.Running != nil &&
 		ready.LastTransitionTime.After(status.State.Running.StartedAt.Time)
 }
 
-// phase of a pod, why it is not ready, and whether there is no room for it.
-func phase(pod *corev1.Pod, status *corev1.ContainerStatus, wasReady bool) (p orchestrator.Phase, detail string, unplaced bool) {
+// podPhase returns a pod's phase, the reason why it is not ready, and whether the scheduler has no capacity
+// for it.
+func podPhase(pod *corev1.Pod, status *corev1.ContainerStatus, wasReady bool) (p orchestrator.Phase, detail string, unschedulable bool) {
 	switch {
 	case pod.DeletionTimestamp != nil:
 		return orchestrator.Gone, "terminating", false
@@ -193,61 +203,63 @@ func phase(pod *corev1.Pod, status *corev1.ContainerStatus, wasReady bool) (p or
 	case pod.Status.Phase == corev1.PodSucceeded:
 		return orchestrator.Gone, "its containers ended", false
 	}
-	if scheduled := condition(pod, corev1.PodScheduled); scheduled != nil && scheduled.Status == corev1.ConditionFalse {
+	if scheduled := podCondition(pod, corev1.PodScheduled); scheduled != nil && scheduled.Status == corev1.ConditionFalse {
 		return orchestrator.Pending, fmt.Sprintf("%s: %s", scheduled.Reason, scheduled.Message), scheduled.Reason == corev1.PodReasonUnschedulable
 	}
-	// The first container that cannot run explains the pod; the serving one decides about calls.
-	detail = stuck(pod)
+	// The detail comes from the first container that cannot run. The serving container decides whether calls
+	// are routed.
+	detail = stuckReason(pod)
 	switch {
 	case status != nil && (status.State.Waiting != nil && pod.Status.PodIP != "" && status.RestartCount > 0 || status.State.Terminated != nil):
 		return orchestrator.Pending, cmp.Or(detail, "its container ended and will be started again"), false
 	case pod.Status.PodIP == "":
 		return orchestrator.Pending, detail, false
 	}
-	ready := condition(pod, corev1.PodReady)
+	ready := podCondition(pod, corev1.PodReady)
 	switch {
 	case ready != nil && ready.Status == corev1.ConditionTrue:
 		return orchestrator.Ready, "", false
 	case detail != "":
 		return orchestrator.Pending, detail, false
 	case wasReady:
-		return orchestrator.NotReady, notReady(ready), false
+		return orchestrator.NotReady, notReadyDetail(ready), false
 	default:
-		return orchestrator.Starting, notReady(ready), false
+		return orchestrator.Starting, notReadyDetail(ready), false
 	}
 }
 
-func notReady(ready *corev1.PodCondition) string {
+func notReadyDetail(ready *corev1.PodCondition) string {
 	if ready == nil {
 		return "not ready yet"
 	}
 	return cmp.Or(ready.Message, ready.Reason, "not ready yet")
 }
 
-// maxDetail bounds what a container runtime says, in bytes.
-const maxDetail = 300
+// maxDetailBytes limits messages from the container runtime.
+const maxDetailBytes = 300
 
-// stuck says why a container of a pod cannot run: an image that cannot be pulled, a crash, a missing ConfigMap. Empty: none is stuck.
-func stuck(pod *corev1.Pod) string {
+// stuckReason returns why a container of the pod cannot run, such as a failed image pull, a crash or a
+// missing ConfigMap. It returns "" if no container is stuck.
+func stuckReason(pod *corev1.Pod) string {
 	for _, all := range [][]corev1.ContainerStatus{pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses} {
 		for i := range all {
-			one := &all[i]
-			waiting := one.State.Waiting
+			status := &all[i]
+			waiting := status.State.Waiting
 			if waiting == nil || waiting.Reason == "ContainerCreating" || waiting.Reason == "PodInitializing" || waiting.Reason == "" {
 				continue
 			}
-			text := fmt.Sprintf("container %s: %s", one.Name, waiting.Reason)
-			if ended := one.LastTerminationState.Terminated; ended != nil {
+			text := fmt.Sprintf("container %s: %s", status.Name, waiting.Reason)
+			if ended := status.LastTerminationState.Terminated; ended != nil {
 				text += fmt.Sprintf(" (it ended with exit code %d", ended.ExitCode)
-				if said := printable.ErrorLine(ended.Message, maxDetail/2); said != "" {
-					text += " after " + strconv.Quote(said)
+				if line := printable.ErrorLine(ended.Message, maxDetailBytes/2); line != "" {
+					text += " after " + strconv.Quote(line)
 				}
 				text += ")"
 			}
 			if waiting.Message != "" {
 				text += ": " + waiting.Message
 			}
-			return strings.ToValidUTF8(text[:min(len(text), maxDetail)], "") // half a letter would spoil the whole record
+			return strings.ToValidUTF8(text[:min(len(text), maxDetailBytes)], "") // a split rune would make the record invalid
 		}
 	}
 	return ""

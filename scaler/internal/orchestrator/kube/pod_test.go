@@ -55,7 +55,9 @@ func waiting(reason, message string, restarts int32) func(*corev1.Pod) {
 }
 
 // alone states a pod of which nothing else is known.
-func alone(pod *corev1.Pod) orchestrator.Replica { return replica(pod, hints{}.find(pod), false) }
+func alone(pod *corev1.Pod) orchestrator.Replica {
+	return replicaFromPod(pod, portHints{}.chooseTarget(pod), false)
+}
 
 func TestPhaseOfAPod(t *testing.T) {
 	t.Parallel()
@@ -247,7 +249,7 @@ func TestOwner(t *testing.T) {
 			p.OwnerReferences = []metav1.OwnerReference{{Kind: statefulSet, Name: "db", Controller: &controller}}
 		}), ref{"ns", statefulSet, "db"}},
 	} {
-		if got, _ := owner(test.pod); got != test.want {
+		if got, _ := podOwner(test.pod); got != test.want {
 			t.Errorf("%s: %+v, want %+v", name, got, test.want)
 		}
 	}
@@ -261,13 +263,13 @@ func TestTrimmingLosesNothingThatIsRead(t *testing.T) {
 		"gated": at(gated), "has a sidecar": at(sidecar),
 	} {
 		want := alone(pod)
-		wantOwner, _ := owner(pod)
+		wantOwner, _ := podOwner(pod)
 		trimmed, err := trimPod(pod.DeepCopy())
 		if err != nil {
 			t.Fatal(err)
 		}
 		got := trimmed.(*corev1.Pod)
-		gotOwner, _ := owner(got)
+		gotOwner, _ := podOwner(got)
 		if r := alone(got); r.Phase != want.Phase || r.Detail != want.Detail || r.Instance != want.Instance || !reflect.DeepEqual(r.Health, want.Health) || !reflect.DeepEqual(r.Startup, want.Startup) || r.WasReady != want.WasReady || gotOwner != wantOwner {
 			t.Errorf("%s: %+v, want %+v", name, r, want)
 		}

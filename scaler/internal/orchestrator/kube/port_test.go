@@ -119,13 +119,13 @@ func TestWhichPortIsCalled(t *testing.T) {
 			}
 			v := newView("ns")
 			o := deploymentOf("web", 1, 1, map[string]string{"SlimFaas/Port": test.annotation})
-			o.labels, o.containers = map[string]string{"app": "web", "pod": "x"}, test.template
-			v.put(o)
+			o.podLabels, o.containers = map[string]string{"app": "web", "pod": "x"}, test.template
+			v.putObject(o)
 			for _, s := range test.services {
 				v.putService(s)
 			}
 			v.putPod(at(func(p *corev1.Pod) { p.Spec.Containers = test.containers }))
-			w, _ := v.workload(o.ref)
+			w, _ := v.buildWorkload(o.ref)
 			r := w.Replicas[0]
 			if got := slices.Concat(r.Ports, []uint32{0})[0]; got != test.port || r.PortReason != test.reason {
 				t.Errorf("%d because of %q, want %d because of %q", got, r.PortReason, test.port, test.reason)
@@ -141,10 +141,10 @@ func TestServicesThatMayNotBeReadAreMissedAloud(t *testing.T) {
 		notes            int
 	}{{"ns", "", 1}, {"", "", 1}, {"other", "", 0}, {"ns", "8080", 0}} {
 		v := newView("ns")
-		v.unserviced[test.unserviced] = true
-		v.put(deploymentOf("web", 1, 1, map[string]string{"SlimFaas/Port": test.port}))
+		v.servicesForbidden[test.unserviced] = true
+		v.putObject(deploymentOf("web", 1, 1, map[string]string{"SlimFaas/Port": test.port}))
 		v.putPod(at())
-		w, _ := v.workload(ref{"ns", deployment, "web"})
+		w, _ := v.buildWorkload(ref{"ns", deployment, "web"})
 		if len(w.Notes) != test.notes || test.notes > 0 && !strings.Contains(w.Notes[0], "may not read Services") || w.Replicas[0].Ports[0] != 8080 {
 			t.Errorf("%+v: %+v", test, w)
 		}
@@ -155,24 +155,24 @@ func TestThePortFollowsItsServices(t *testing.T) {
 	t.Parallel()
 	v := newView("ns")
 	o := deploymentOf("web", 1, 1, nil)
-	o.labels, o.containers = map[string]string{"app": "web"}, []string{"web"}
-	v.put(o)
-	v.put(deploymentOf("other", 1, 1, nil))
+	o.podLabels, o.containers = map[string]string{"app": "web"}, []string{"web"}
+	v.putObject(o)
+	v.putObject(deploymentOf("other", 1, 1, nil))
 	v.putPod(at())
 	called := func() uint32 {
-		w, _ := v.workload(o.ref)
+		w, _ := v.buildWorkload(o.ref)
 		return w.Replicas[0].Ports[0]
 	}
-	if changed := v.selected(v.putService(selecting("a", port("", 80, 1)))); !slices.Equal(changed, []ref{o.ref}) || called() != 1 {
+	if changed := v.workloadsSelectedBy(v.putService(selecting("a", port("", 80, 1)))); !slices.Equal(changed, []ref{o.ref}) || called() != 1 {
 		t.Errorf("made: %v, %d is called", changed, called())
 	}
 	elsewhere := selecting("a", port("", 80, 1))
 	elsewhere.Spec.Selector = map[string]string{"app": "other"}
-	if changed := v.selected(v.putService(elsewhere)); !slices.Contains(changed, o.ref) || called() != 8080 {
+	if changed := v.workloadsSelectedBy(v.putService(elsewhere)); !slices.Contains(changed, o.ref) || called() != 8080 {
 		t.Errorf("turned to others: %v, %d is called", changed, called())
 	}
 	v.putService(selecting("a", port("", 80, 2)))
-	if changed := v.selected(v.removeService("ns", "a")); !slices.Contains(changed, o.ref) || called() != 8080 || len(v.selectors) != 0 {
-		t.Errorf("removed: %v, %d is called, %v is left", changed, called(), v.selectors)
+	if changed := v.workloadsSelectedBy(v.removeService("ns", "a")); !slices.Contains(changed, o.ref) || called() != 8080 || len(v.servicesByLabel) != 0 {
+		t.Errorf("removed: %v, %d is called, %v is left", changed, called(), v.servicesByLabel)
 	}
 }

@@ -34,7 +34,7 @@ func (d *Driver) reportProblems(r ref) {
 		before = reportedProblems{}
 	}
 	if !maps.Equal(before.annotations, o.annotations) {
-		if problems := annotationProblems(d.view.name(r), o.annotations); problems != "" {
+		if problems := annotationProblems(d.view.functionName(r), o.annotations); problems != "" {
 			d.recordEvent(o, corev1.EventTypeWarning, reasonInvalidAnnotations, problems)
 		}
 	}
@@ -63,11 +63,11 @@ func (v *view) startFailure(o *object) string {
 	if refusal := cmp.Or(o.refusal, v.refusals[o.ref]); refusal != "" {
 		return refusal
 	}
-	members := v.members[o.ref]
+	members := v.podsByOwner[o.ref]
 	for _, name := range slices.Sorted(maps.Keys(members)) {
 		pod := members[name].pod
-		state, detail, unplaced := phase(pod, nil, false)
-		if state == orchestrator.Pending && (unplaced || stuck(pod) != "") {
+		state, detail, unschedulable := podPhase(pod, nil, false)
+		if state == orchestrator.Pending && (unschedulable || stuckReason(pod) != "") {
 			return "Pod " + name + ": " + detail
 		}
 	}

@@ -164,7 +164,7 @@ func TestConformanceOfWarnings(t *testing.T) {
 	d, _ := p.lead()
 	notes := func(name string) func() string {
 		return func() string {
-			w, _, _ := d.known(name)
+			w, _, _ := d.lookupFunction(name)
 			return fmt.Sprint(w.Wanted, w.Notes)
 		}
 	}

@@ -22,7 +22,7 @@ func offlineDriver() *Driver {
 		log: slog.New(slog.DiscardHandler), view: newView("ns"), published: map[ref]bool{}, sleeping: sleepRecords{},
 		sleepChanged: notify.New(), pendingEvents: make(chan *corev1.Event, maxPendingEvents),
 	}
-	d.session = &session{Driver: d, sink: &seen{wanted: map[string]orchestrator.Scaled{}}, finding: map[ref]bool{}, find: func(ref) {}}
+	d.session = &session{Driver: d, sink: &seen{wanted: map[string]orchestrator.Scaled{}}, pollingRefusal: map[ref]bool{}, startRefusalPoll: func(ref) {}}
 	return d
 }
 
@@ -50,8 +50,8 @@ func TestStatefulSetThatDeletesVolumesIsNotScaledDown(t *testing.T) {
 			t.Fatal(err)
 		}
 		d := offlineDriver()
-		d.learn(ofStatefulSet(set))
-		if w, _, _ := d.known("db"); (w.NoScaleDown != "") != protected {
+		d.applyToView(objectFromStatefulSet(set))
+		if w, _, _ := d.lookupFunction("db"); (w.NoScaleDown != "") != protected {
 			t.Fatalf("AllowVolumeDeletion %q: NoScaleDown = %q", allow, w.NoScaleDown)
 		}
 		for replicas := 0; protected && replicas < 3; replicas++ {
@@ -91,10 +91,10 @@ func TestOnlyWorkloadsThatSlimFaasPutToSleepAreRestored(t *testing.T) {
 		"recreated":               {[]*object{recreated}, 0, ""},
 	} {
 		d := offlineDriver()
-		d.learn(awake(1, 3))
-		d.noteSleep(awake(1, 3))
+		d.applyToView(awake(1, 3))
+		d.recordSleep(awake(1, 3))
 		for _, o := range c.seen {
-			d.learn(o)
+			d.applyToView(o)
 		}
 		got := 0
 		for _, replicas := range d.findAbandoned() {
@@ -109,8 +109,8 @@ func TestOnlyWorkloadsThatSlimFaasPutToSleepAreRestored(t *testing.T) {
 func TestPausedWorkloadIsNotRestored(t *testing.T) {
 	t.Parallel()
 	d := offlineDriver()
-	d.noteSleep(deploymentOf("web", 1, 1, nil))
-	d.learn(deploymentOf("web", 3, 0, map[string]string{"SlimFaas/Function": "false"}))
+	d.recordSleep(deploymentOf("web", 1, 1, nil))
+	d.applyToView(deploymentOf("web", 3, 0, map[string]string{"SlimFaas/Function": "false"}))
 	postponed, err := d.restoreWorkloads(t.Context(), func(name, namespace string) bool { return name == "web" && namespace == "ns" })
 	if !postponed || err != nil {
 		t.Errorf("postponed = %v, err = %v", postponed, err)
@@ -147,20 +147,20 @@ func TestLeaderRecordsEachProblemOnce(t *testing.T) {
 		}
 	}
 	invalid := map[string]string{"SlimFaas/ReplicasMin": "many"}
-	d.learn(deploymentOf("web", 1, 1, invalid))
+	d.applyToView(deploymentOf("web", 1, 1, invalid))
 	expect("as a standby", "")
 	d.setLeading(true)
 	expect("as the new leader", reasonInvalidAnnotations)
-	d.learn(deploymentOf("web", 2, 1, invalid))
+	d.applyToView(deploymentOf("web", 2, 1, invalid))
 	expect("with the same annotations", "")
-	d.learn(deploymentOf("web", 3, 1, nil))
+	d.applyToView(deploymentOf("web", 3, 1, nil))
 	expect("with valid annotations", "")
 	for _, reason := range []string{"ContainerCreating", "ImagePullBackOff", "ImagePullBackOff"} {
 		pod := at()
 		pod.Status = corev1.PodStatus{ContainerStatuses: []corev1.ContainerStatus{
 			{Name: "app", State: corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{Reason: reason}}},
 		}}
-		d.session.tell(d.view.putPod(pod))
+		d.session.publishWorkloads(d.view.putPod(pod))
 	}
 	expect("without its image", reasonFailedStart)
 }
@@ -178,16 +178,16 @@ func TestResetsAreWarnedAbout(t *testing.T) {
 		"woken by a standby": {userAgent, 2, 20, false},
 	} {
 		d := offlineDriver()
-		d.learn(deploymentOf("web", 0, c.replicas, nil))
+		d.applyToView(deploymentOf("web", 0, c.replicas, nil))
 		for round := range int64(c.rounds) {
-			_, before, _ := d.known("web")
-			d.learn(deploymentOf("web", 2*round+1, 0, nil)) // the watch is faster than the response
-			d.learnScale(before, 0, "")
+			_, before, _ := d.lookupFunction("web")
+			d.applyToView(deploymentOf("web", 2*round+1, 0, nil)) // the watch is faster than the response
+			d.applyScaleToView(before, 0, "")
 			reset := deploymentOf("web", 2*round+2, c.replicas, nil)
 			reset.ownership.manager = c.manager
-			d.learn(reset)
+			d.applyToView(reset)
 		}
-		w, o, _ := d.known("web")
+		w, o, _ := d.lookupFunction("web")
 		if strings.Contains(fmt.Sprint(w.Notes), c.manager+`") keeps resetting its replicas to 2`) != c.warned {
 			t.Errorf("%s: notes %q", name, w.Notes)
 		}

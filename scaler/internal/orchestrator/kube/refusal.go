@@ -18,29 +18,31 @@ import (
 )
 
 const (
-	// lacksFor is how long a StatefulSet may be without a pod that it should have before its events are read, and again after.
-	lacksFor = time.Second
-	// eventsAgain paces later readings of the same events.
-	eventsAgain = 5 * time.Second
-	// maxRefusal bounds what the API server says of a pod that it refuses, in bytes: Pod Security lists every line that is missing.
-	maxRefusal = 700
+	// missingPodDelay is how long a StatefulSet may be missing a pod before its Events are first read.
+	missingPodDelay = time.Second
+	// eventPollInterval is the time between later reads of those Events.
+	eventPollInterval = 5 * time.Second
+	// maxRefusalBytes limits the API server's message about a refused pod. Pod Security lists every
+	// violation.
+	maxRefusalBytes = 700
 )
 
-// refusalOf reads from a Deployment's status why the API server refuses its pods: a quota, Pod Security, a webhook, a missing service
-// account. Empty: it does not.
-func refusalOf(d *appsv1.Deployment) string {
+// deploymentRefusal returns why the API server refuses to create a Deployment's pods, or "" if it does not.
+// Typical causes are a quota, Pod Security, a webhook or a missing service account.
+func deploymentRefusal(d *appsv1.Deployment) string {
 	for i := range d.Status.Conditions {
 		if c := &d.Status.Conditions[i]; c.Type == appsv1.DeploymentReplicaFailure && c.Status == corev1.ConditionTrue {
-			return refused(d.Namespace, cmp.Or(c.Message, c.Reason))
+			return describeRefusal(d.Namespace, cmp.Or(c.Message, c.Reason))
 		}
 	}
 	return ""
 }
 
-// remedies say what ends a refusal, by what the API server says. The namespace and the group are put in.
+// remedies maps the API server's messages to suggested fixes. Each remedy is a format string that takes the
+// namespace and the pattern's submatch.
 var remedies = []struct {
-	says   *regexp.Regexp
-	remedy string
+	pattern *regexp.Regexp
+	remedy  string
 }{
 	{regexp.MustCompile(`serviceaccount "([^"]+)" not found`),
 		"make it: kubectl -n %[1]s create serviceaccount %[2]s; or take serviceAccountName out of the pod template"},
@@ -48,35 +50,36 @@ var remedies = []struct {
 	{regexp.MustCompile(`failed calling webhook "([^"]+)"`), "the webhook %[2]s does not answer: repair it, or remove its configuration"},
 }
 
-// refused says why there is no pod, and what to write so that there is one.
-func refused(namespace, message string) string {
-	text := "no pod can be made: " + strings.ToValidUTF8(message[:min(len(message), maxRefusal)], "")
-	for _, one := range remedies {
-		if found := one.says.FindStringSubmatch(message); found != nil {
-			return text + "; " + fmt.Sprintf(one.remedy, namespace, found[1])
+// describeRefusal turns the API server's message into text for users, with a remedy if one is known.
+func describeRefusal(namespace, message string) string {
+	text := "no pod can be made: " + strings.ToValidUTF8(message[:min(len(message), maxRefusalBytes)], "")
+	for _, known := range remedies {
+		if found := known.pattern.FindStringSubmatch(message); found != nil {
+			return text + "; " + fmt.Sprintf(known.remedy, namespace, found[1])
 		}
 	}
 	return text
 }
 
-// lacks says whether a StatefulSet should have one more pod at this moment. Its status does not say why it has none; its events do.
-func (v *view) lacks(r ref) bool {
+// isMissingPod reports whether r is a StatefulSet whose controller should have created another pod by now.
+// The reason appears only in its Events, not in its status.
+func (v *view) isMissingPod(r ref) bool {
 	o := v.objects[r]
 	if o == nil || r.kind != statefulSet || !function.IsFunction(o.annotations) {
 		return false
 	}
-	for _, one := range v.members[r] {
-		phase := v.replica(one).Phase
+	for _, tracked := range v.podsByOwner[r] {
+		phase := v.replicaOf(tracked).Phase
 		if phase == orchestrator.Gone || o.ordered && phase != orchestrator.Ready {
 			return false // the next pod waits for this one
 		}
 	}
-	return len(v.members[r]) < o.replicas
+	return len(v.podsByOwner[r]) < o.replicas
 }
 
-// findReason reads the events of a StatefulSet for as long as it lacks a pod.
-func (s *session) findReason(ctx context.Context, r ref) {
-	for wait := lacksFor; ; wait = eventsAgain {
+// pollRefusal reads a StatefulSet's Events for as long as it is missing a pod, and publishes the reason.
+func (s *session) pollRefusal(ctx context.Context, r ref) {
+	for wait := missingPodDelay; ; wait = eventPollInterval {
 		timer := time.NewTimer(wait)
 		select {
 		case <-ctx.Done():
@@ -84,13 +87,13 @@ func (s *session) findReason(ctx context.Context, r ref) {
 			return
 		case <-timer.C:
 		}
-		if !s.stillLacks(r) {
+		if !s.recheckMissingPod(r) {
 			return
 		}
 		text, err := s.lastRefusal(ctx, r)
 		switch {
-		case forbidden(err):
-			s.hint("events", "", r.namespace, "list", "nobody is told why a StatefulSet gets no pods")
+		case isForbidden(err):
+			s.logMissingPermission("events", "", r.namespace, "list", "the reason why a StatefulSet gets no pods is not reported")
 			text = fmt.Sprintf(`no pod is made, and the scaler may not read why; `+
 				`add to its Role: {apiGroups: [""], resources: [events], verbs: [list]}, `+
 				"or see kubectl -n %s describe statefulset %s", r.namespace, r.name)
@@ -100,42 +103,44 @@ func (s *session) findReason(ctx context.Context, r ref) {
 		s.mu.Lock()
 		if s.view.refusals[r] != text {
 			s.view.refusals[r] = text
-			s.tell([]ref{r})
+			s.publishWorkloads([]ref{r})
 		}
 		s.mu.Unlock()
 	}
 }
 
-// stillLacks forgets the reason, and who looks for it, once the StatefulSet has its pods.
-func (s *session) stillLacks(r ref) bool {
+// recheckMissingPod reports whether the StatefulSet is still missing a pod. If not, it clears the recorded
+// refusal and the note that pollRefusal is running.
+func (s *session) recheckMissingPod(r ref) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.view.lacks(r) {
+	if s.view.isMissingPod(r) {
 		return true
 	}
-	delete(s.finding, r)
+	delete(s.pollingRefusal, r)
 	if s.view.refusals[r] != "" {
 		delete(s.view.refusals, r)
-		s.tell([]ref{r})
+		s.publishWorkloads([]ref{r})
 	}
 	return false
 }
 
-// lastRefusal is what the newest event says of a pod of a StatefulSet or Job that could not be made; empty: there is none.
+// lastRefusal describes the newest FailedCreate Event of a StatefulSet or Job. It returns "" if there is
+// none.
 func (d *Driver) lastRefusal(ctx context.Context, r ref) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, reachableTimeout)
+	ctx, cancel := context.WithTimeout(ctx, shortRequestTimeout)
 	defer cancel()
 	var events corev1.EventList
-	by := fields.Set{"involvedObject.kind": r.kind, "involvedObject.name": r.name, "reason": "FailedCreate"}
+	selector := fields.Set{"involvedObject.kind": r.kind, "involvedObject.name": r.name, "reason": "FailedCreate"}
 	err := d.client.core.Get().Namespace(r.namespace).Resource("events").
-		VersionedParams(&metav1.ListOptions{FieldSelector: by.String()}, parameters).Do(ctx).Into(&events)
+		VersionedParams(&metav1.ListOptions{FieldSelector: selector.String()}, parameterCodec).Do(ctx).Into(&events)
 	if err != nil {
 		return "", fmt.Errorf("list the events of %s %s: %w", r.kind, r.name, err)
 	}
 	var last *corev1.Event
 	for i := range events.Items {
-		if one := &events.Items[i]; last == nil || one.LastTimestamp.After(last.LastTimestamp.Time) {
-			last = one
+		if event := &events.Items[i]; last == nil || event.LastTimestamp.After(last.LastTimestamp.Time) {
+			last = event
 		}
 	}
 	if last == nil {
@@ -145,5 +150,5 @@ func (d *Driver) lastRefusal(ctx context.Context, r ref) (string, error) {
 	if !found {
 		message = strings.TrimPrefix(last.Message, "Error creating: ")
 	}
-	return refused(r.namespace, message), nil
+	return describeRefusal(r.namespace, message), nil
 }

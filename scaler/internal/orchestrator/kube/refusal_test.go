@@ -33,8 +33,8 @@ func TestARefusalSaysWhatEndsIt(t *testing.T) {
 			t.Fatal(err)
 		}
 		v := newView("ns")
-		v.put(ofDeployment(d))
-		w, _ := v.workload(ref{"ns", deployment, "web"})
+		v.putObject(objectFromDeployment(d))
+		w, _ := v.buildWorkload(ref{"ns", deployment, "web"})
 		if !strings.Contains(w.Refusal, message) || !strings.Contains(w.Refusal, remedy) {
 			t.Errorf("%s\nlacks %q", w.Refusal, remedy)
 		}
@@ -46,14 +46,14 @@ func TestAStatefulSetLacksAPodWhenItsNextOneMayBeMade(t *testing.T) {
 	v := newView("ns")
 	o := setOf("db", "postgres:16")
 	o.replicas = 1
-	v.put(o)
-	if !v.lacks(o.ref) {
+	v.putObject(o)
+	if !v.isMissingPod(o.ref) {
 		t.Error("it has none of its pods, and lacks none")
 	}
 	asleep := *o
 	asleep.replicas = 0
-	v.put(&asleep)
-	if v.lacks(o.ref) {
+	v.putObject(&asleep)
+	if v.isMissingPod(o.ref) {
 		t.Error("it sleeps, and lacks a pod")
 	}
 }

@@ -18,54 +18,57 @@ import (
 	"github.com/slimfaas/slimfaas/shared/job"
 )
 
-// Labels of the Jobs that the scaler makes, and of their pods.
+// Labels on the Jobs that the scaler creates, and on their pods.
 const (
-	// labelRunsOf names the installation that a run belongs to, by its namespace: another one of the same cluster leaves it alone.
-	labelRunsOf = "slimfaas.io/runs-of"
-	labelJob    = "slimfaas.io/job"
-	labelRun    = "slimfaas.io/run" // the run's id in the queue
+	// labelInstallation holds the namespace of the installation that owns a run, so that other installations
+	// in the cluster ignore it.
+	labelInstallation = "slimfaas.io/runs-of"
+	labelJob          = "slimfaas.io/job"
+	labelRun          = "slimfaas.io/run" // the run's id in the queue
 )
 
-// leftFor is how long after its time Kubernetes removes a Job that no scaler has removed: until then one that was away learns the result.
-const leftFor = time.Hour
+// cleanupGrace is added to a Job's TTL. Kubernetes thus deletes a Job only if no scaler did, and a scaler
+// that was down for less than this still sees the result.
+const cleanupGrace = time.Hour
 
-// configurationOf reads a job from a CronJob, which is there for its pod template and its annotations. Its own schedule is none of ours.
-func configurationOf(c *batchv1.CronJob) (configuration job.Configuration, problems []string) {
+// configurationFromCronJob reads a job's configuration from a CronJob's template and annotations. The
+// CronJob's own schedule is ignored.
+func configurationFromCronJob(c *batchv1.CronJob) (configuration job.Configuration, problems []string) {
 	if c.Spec.Suspend == nil || !*c.Spec.Suspend {
 		problems = append(problems, "the CronJob is not suspended, so Kubernetes runs it by its own schedule, too: write suspend: true")
 	}
 	template := &c.Spec.JobTemplate.Spec
 	base := job.Configuration{
-		BackoffLimit: number(template.BackoffLimit), TtlSecondsAfterFinished: number(template.TTLSecondsAfterFinished),
+		BackoffLimit: intPointer(template.BackoffLimit), TtlSecondsAfterFinished: intPointer(template.TTLSecondsAfterFinished),
 		RestartPolicy: job.RestartPolicy(template.Template.Spec.RestartPolicy),
 	}
-	// A limit that is no number for us stays in the template, from which runs have it, too.
-	if most := template.ActiveDeadlineSeconds; most != nil && *most > 0 && *most <= job.MaxActiveDeadline {
-		base.ActiveDeadlineSeconds = new(int(*most))
+	// A deadline outside the supported range stays in the template, so it still applies to runs.
+	if limit := template.ActiveDeadlineSeconds; limit != nil && *limit > 0 && *limit <= job.MaxActiveDeadline {
+		base.ActiveDeadlineSeconds = new(int(*limit))
 	}
-	if len(template.Template.Spec.Containers) > 0 { // always, on an API server
+	if len(template.Template.Spec.Containers) > 0 { // the API server guarantees this
 		main := &template.Template.Spec.Containers[0]
-		base.Image, base.Resources = main.Image, resourcesOf(main.Resources)
+		base.Image, base.Resources = main.Image, resourcesFromKube(main.Resources)
 		for i := range main.Env {
-			base.Environments = append(base.Environments, variableOf(&main.Env[i]))
+			base.Environments = append(base.Environments, variableFromKube(&main.Env[i]))
 		}
 	}
 	problems = append(problems, job.Warnings(c.Annotations)...)
-	configuration, faults := base.With(c.Annotations)
-	for _, fault := range faults {
-		problems = append(problems, fault.Error())
+	configuration, errs := base.With(c.Annotations)
+	for _, err := range errs {
+		problems = append(problems, err.Error())
 	}
 	return configuration, problems
 }
 
-func number(n *int32) *int {
+func intPointer(n *int32) *int {
 	if n == nil {
 		return nil
 	}
 	return new(int(*n))
 }
 
-func resourcesOf(r corev1.ResourceRequirements) *job.Resources {
+func resourcesFromKube(r corev1.ResourceRequirements) *job.Resources {
 	if len(r.Requests) == 0 && len(r.Limits) == 0 {
 		return nil
 	}
@@ -79,7 +82,7 @@ func resourcesOf(r corev1.ResourceRequirements) *job.Resources {
 	return &job.Resources{Requests: texts(r.Requests), Limits: texts(r.Limits)}
 }
 
-func variableOf(e *corev1.EnvVar) job.Variable {
+func variableFromKube(e *corev1.EnvVar) job.Variable {
 	v := job.Variable{Name: e.Name, Value: e.Value}
 	switch from := e.ValueFrom; {
 	case from == nil:
@@ -97,89 +100,90 @@ func variableOf(e *corev1.EnvVar) job.Variable {
 	return v
 }
 
-// templateOf is the template of a job that has a configuration and no CronJob.
-func templateOf(name string, c job.Configuration) (*batchv1.JobTemplateSpec, error) {
+// templateFromConfiguration builds the template for a configured job that has no CronJob.
+func templateFromConfiguration(name string, c job.Configuration) (*batchv1.JobTemplateSpec, error) {
 	main := corev1.Container{Name: strings.Trim(strings.ReplaceAll(name, "_", "-"), "-"), Image: c.Image}
 	for _, variable := range c.Environments {
-		one, err := envOf(variable)
+		env, err := variableToKube(variable)
 		if err != nil {
 			return nil, err
 		}
-		main.Env = append(main.Env, one)
+		main.Env = append(main.Env, env)
 	}
 	return &batchv1.JobTemplateSpec{Spec: batchv1.JobSpec{Template: corev1.PodTemplateSpec{Spec: corev1.PodSpec{Containers: []corev1.Container{main}}}}}, nil
 }
 
-// jobOf is the Job of a run: the template with what the run asks for.
-func jobOf(template *batchv1.JobTemplateSpec, c job.Configuration, request orchestrator.RunRequest, own string) (*batchv1.Job, error) {
+// buildJob returns the Kubernetes Job for a run: the template with the request's overrides applied.
+func buildJob(template *batchv1.JobTemplateSpec, c job.Configuration, request orchestrator.RunRequest, ownNamespace string) (*batchv1.Job, error) {
 	t := template.DeepCopy()
-	what := request.Run
-	t.Labels, t.Spec.Template.Labels = labelled(t.Labels, request, own), labelled(t.Spec.Template.Labels, request, own)
-	made := &batchv1.Job{ObjectMeta: metav1.ObjectMeta{Name: request.Name, Labels: t.Labels, Annotations: t.Annotations}, Spec: t.Spec}
-	made.Spec.Selector, made.Spec.ManualSelector, made.Spec.Suspend = nil, nil, nil
-	made.Spec.BackoffLimit = new(int32(what.BackoffLimit))                                                //nolint:gosec // at most job.MaxBackoffLimit
-	made.Spec.TTLSecondsAfterFinished = new(int32(what.TtlSecondsAfterFinished + int(leftFor.Seconds()))) //nolint:gosec // at most job.MaxTTL and an hour
-	made.Spec.PodReplacementPolicy = new(batchv1.Failed)                                                  // never two pods at the same time
-	if most := c.Deadline(what); most > 0 {
-		made.Spec.ActiveDeadlineSeconds = new(int64(most / time.Second))
+	run := request.Run
+	t.Labels, t.Spec.Template.Labels = withRunLabels(t.Labels, request, ownNamespace), withRunLabels(t.Spec.Template.Labels, request, ownNamespace)
+	built := &batchv1.Job{ObjectMeta: metav1.ObjectMeta{Name: request.Name, Labels: t.Labels, Annotations: t.Annotations}, Spec: t.Spec}
+	built.Spec.Selector, built.Spec.ManualSelector, built.Spec.Suspend = nil, nil, nil
+	built.Spec.BackoffLimit = new(int32(run.BackoffLimit))                                                     //nolint:gosec // at most job.MaxBackoffLimit
+	built.Spec.TTLSecondsAfterFinished = new(int32(run.TtlSecondsAfterFinished + int(cleanupGrace.Seconds()))) //nolint:gosec // at most job.MaxTTL and an hour
+	built.Spec.PodReplacementPolicy = new(batchv1.Failed)                                                      // never two pods at the same time
+	if limit := c.Deadline(run); limit > 0 {
+		built.Spec.ActiveDeadlineSeconds = new(int64(limit / time.Second))
 	}
-	pod := &made.Spec.Template.Spec
-	pod.RestartPolicy = corev1.RestartPolicy(what.RestartPolicy)
+	pod := &built.Spec.Template.Spec
+	pod.RestartPolicy = corev1.RestartPolicy(run.RestartPolicy)
 	if len(pod.Containers) == 0 {
 		return nil, fmt.Errorf("%w: its pod template has no container", orchestrator.ErrRefused)
 	}
 	main := &pod.Containers[0]
-	main.Image = cmp.Or(what.Image, main.Image)
+	main.Image = cmp.Or(run.Image, main.Image)
 	if main.Image == "" {
 		return nil, fmt.Errorf("%w: neither the job's configuration nor the request names an image", orchestrator.ErrRefused)
 	}
-	if len(what.Args) > 0 {
+	if len(run.Args) > 0 {
 		main.Args = nil
-		for _, arg := range what.Args {
-			main.Args = append(main.Args, literal(arg))
+		for _, arg := range run.Args {
+			main.Args = append(main.Args, escapeVariableRefs(arg))
 		}
 	}
-	for _, variable := range what.Environments {
-		one, err := envOf(variable)
+	for _, variable := range run.Environments {
+		env, err := variableToKube(variable)
 		if err != nil {
 			return nil, err
 		}
-		one.Value = literal(one.Value)
-		if at := slices.IndexFunc(main.Env, func(e corev1.EnvVar) bool { return e.Name == one.Name }); at >= 0 {
-			main.Env[at] = one
+		env.Value = escapeVariableRefs(env.Value)
+		if at := slices.IndexFunc(main.Env, func(e corev1.EnvVar) bool { return e.Name == env.Name }); at >= 0 {
+			main.Env[at] = env
 		} else {
-			main.Env = append(main.Env, one)
+			main.Env = append(main.Env, env)
 		}
 	}
-	wanted := what.Resources
+	wanted := run.Resources
 	if wanted == nil {
 		wanted = c.Resources
 	}
 	if wanted != nil {
 		var err error
-		if main.Resources.Requests, err = quantities(wanted.Requests); err != nil {
+		if main.Resources.Requests, err = parseQuantities(wanted.Requests); err != nil {
 			return nil, err
 		}
-		if main.Resources.Limits, err = quantities(wanted.Limits); err != nil {
+		if main.Resources.Limits, err = parseQuantities(wanted.Limits); err != nil {
 			return nil, err
 		}
 	}
-	return made, nil
+	return built, nil
 }
 
-func labelled(labels map[string]string, request orchestrator.RunRequest, own string) map[string]string {
+func withRunLabels(labels map[string]string, request orchestrator.RunRequest, ownNamespace string) map[string]string {
 	all := maps.Clone(labels)
 	if all == nil {
 		all = map[string]string{}
 	}
-	all[labelRunsOf], all[labelJob], all[labelRun] = own, request.Job, request.ID
+	all[labelInstallation], all[labelJob], all[labelRun] = ownNamespace, request.Job, request.ID
 	return all
 }
 
-// literal is a text that Kubernetes hands on as it is. It would put the value of a variable, perhaps a secret one, in the place of $(NAME).
-func literal(text string) string { return strings.ReplaceAll(text, "$", "$$") }
+// escapeVariableRefs escapes text so that Kubernetes does not expand $(NAME) in it, which could leak a
+// secret.
+func escapeVariableRefs(text string) string { return strings.ReplaceAll(text, "$", "$$") }
 
-func envOf(v job.Variable) (corev1.EnvVar, error) {
+func variableToKube(v job.Variable) (corev1.EnvVar, error) {
 	e := corev1.EnvVar{Name: v.Name, Value: v.Value}
 	switch {
 	case v.SecretRef != nil:
@@ -200,7 +204,7 @@ func envOf(v job.Variable) (corev1.EnvVar, error) {
 	return e, nil
 }
 
-func quantities(texts map[string]string) (corev1.ResourceList, error) {
+func parseQuantities(texts map[string]string) (corev1.ResourceList, error) {
 	list := corev1.ResourceList{}
 	for name, text := range texts {
 		parsed, err := quantity.ParseQuantity(text)
@@ -212,64 +216,66 @@ func quantities(texts map[string]string) (corev1.ResourceList, error) {
 	return list, nil
 }
 
-// ended is an attempt that is over: one life of the main container of a pod.
-type ended struct {
+// endedAttempt is one terminated execution of a pod's main container.
+type endedAttempt struct {
 	pod      string
-	previous bool // its container has been started again since
+	previous bool // the container has restarted since
 	corev1.ContainerStateTerminated
 }
 
-// mainOf is the name of the container that a run is about: the first one of its Job. An injector may have put another before it in the pod.
-func mainOf(j *batchv1.Job) string {
+// mainContainerName returns the name of a Job's first container. The pod's first container may be an injected
+// one.
+func mainContainerName(j *batchv1.Job) string {
 	if len(j.Spec.Template.Spec.Containers) == 0 {
 		return ""
 	}
 	return j.Spec.Template.Spec.Containers[0].Name
 }
 
-// lastEnded is the last attempt of a run that is over; nil: none is.
-func lastEnded(j *batchv1.Job, pods map[string]*corev1.Pod) (last *ended) {
+// lastEndedAttempt returns the attempt of a run that terminated last, or nil if none has.
+func lastEndedAttempt(j *batchv1.Job, pods map[string]*corev1.Pod) (last *endedAttempt) {
 	for _, pod := range pods {
-		status := containerStatus(pod, &corev1.Container{Name: mainOf(j)})
+		status := containerStatus(pod, &corev1.Container{Name: mainContainerName(j)})
 		if status == nil {
 			continue
 		}
-		one := &ended{pod: pod.Name}
+		attempt := &endedAttempt{pod: pod.Name}
 		switch {
 		case status.State.Terminated != nil:
-			one.ContainerStateTerminated = *status.State.Terminated
+			attempt.ContainerStateTerminated = *status.State.Terminated
 		case status.LastTerminationState.Terminated != nil:
-			one.ContainerStateTerminated, one.previous = *status.LastTerminationState.Terminated, status.State.Running != nil
+			attempt.ContainerStateTerminated, attempt.previous = *status.LastTerminationState.Terminated, status.State.Running != nil
 		default:
 			continue
 		}
-		if last == nil || last.FinishedAt.Before(&one.FinishedAt) || last.FinishedAt.Equal(&one.FinishedAt) && last.pod < one.pod {
-			last = one
+		if last == nil || last.FinishedAt.Before(&attempt.FinishedAt) || last.FinishedAt.Equal(&attempt.FinishedAt) && last.pod < attempt.pod {
+			last = attempt
 		}
 	}
 	return last
 }
 
-func scheduled(pod *corev1.Pod) bool {
-	on := condition(pod, corev1.PodScheduled)
+func isScheduled(pod *corev1.Pod) bool {
+	on := podCondition(pod, corev1.PodScheduled)
 	return on != nil && on.Status == corev1.ConditionTrue
 }
 
-// runOf states a run: its Job and the pods of it. What it printed is not in there.
-func runOf(j *batchv1.Job, pods map[string]*corev1.Pod) orchestrator.Run {
+// runFromJob derives the state of a run from its Job and pods. It does not set Output.
+func runFromJob(j *batchv1.Job, pods map[string]*corev1.Pod) orchestrator.Run {
 	run := orchestrator.Run{Name: j.Name, ID: j.Labels[labelRun], Job: j.Labels[labelJob]}
 	var running, restarted bool
 	for _, name := range slices.Sorted(maps.Keys(pods)) {
 		pod := pods[name]
-		status := containerStatus(pod, &corev1.Container{Name: mainOf(j)})
-		over := pod.Status.Phase == corev1.PodFailed || pod.Status.Phase == corev1.PodSucceeded
-		if !pod.Spec.HostNetwork && !over { // on its node's network it has the address of others
-			run.Host = cmp.Or(address(pod), run.Host)
-			run.Arriving = run.Host == "" && scheduled(pod) // a kubelet tells the address up to a second after the program has begun
+		status := containerStatus(pod, &corev1.Container{Name: mainContainerName(j)})
+		terminated := pod.Status.Phase == corev1.PodFailed || pod.Status.Phase == corev1.PodSucceeded
+		if !pod.Spec.HostNetwork && !terminated { // a pod on the host network shares its address
+			run.Host = cmp.Or(podAddress(pod), run.Host)
+			// The kubelet reports the address up to a second after the program has started.
+			run.Arriving = run.Host == "" && isScheduled(pod)
 		}
-		begun := 0
+		attempts := 0
 		if status != nil {
-			begun = int(status.RestartCount)
+			attempts = int(status.RestartCount)
 			began := time.Time{}
 			if state := status.State; state.Running != nil {
 				began, running = state.Running.StartedAt.Time, true
@@ -277,55 +283,55 @@ func runOf(j *batchv1.Job, pods map[string]*corev1.Pod) orchestrator.Run {
 				began = state.Terminated.StartedAt.Time
 			}
 			if !began.IsZero() || status.State.Terminated != nil || status.LastTerminationState.Terminated != nil {
-				begun++
+				attempts++
 			}
 			if !began.IsZero() && (run.Started.IsZero() || began.Before(run.Started)) {
 				run.Started = began
 			}
 			restarted = restarted || status.RestartCount > 0
 		}
-		if over {
-			begun = max(begun, 1) // evicted before it began, or the node was lost
-		} else if detail, image := waitsFor(pod); detail != "" && run.Detail == "" {
-			run.Detail, run.NoImage = detail, image
+		if terminated {
+			attempts = max(attempts, 1) // evicted before it started, or the node was lost
+		} else if detail, isImageError := pendingReason(pod); detail != "" && run.Detail == "" {
+			run.Detail, run.NoImage = detail, isImageError
 		}
-		run.Attempts += begun
+		run.Attempts += attempts
 	}
-	run.Attempts = max(run.Attempts, int(j.Status.Failed+j.Status.Succeeded)) // a pod of it may have been removed
+	run.Attempts = max(run.Attempts, int(j.Status.Failed+j.Status.Succeeded)) // pods may have been deleted
 	if (restarted || run.Started.IsZero() && run.Attempts > 0) && j.Status.StartTime != nil {
-		run.Started = j.Status.StartTime.Time // of the first attempt nothing else is known any more
+		run.Started = j.Status.StartTime.Time // the first attempt's own start time is lost
 	}
-	last := lastEnded(j, pods)
+	last := lastEndedAttempt(j, pods)
 	if last != nil {
 		run.ExitCode = int(last.ExitCode)
 	}
 	run.NoImage = run.NoImage && run.Attempts == 0
-	switch success, failure := conditionOf(j, batchv1.JobComplete), conditionOf(j, batchv1.JobFailed); {
+	switch success, failure := trueJobCondition(j, batchv1.JobComplete), trueJobCondition(j, batchv1.JobFailed); {
 	case success != nil:
 		run.Phase, run.Detail, run.Ended, run.Host = orchestrator.RunSucceeded, "", success.LastTransitionTime.Time, ""
 		if j.Status.CompletionTime != nil {
 			run.Ended = j.Status.CompletionTime.Time
 		}
 	case failure != nil:
-		run.Phase, run.Detail, run.Ended, run.Host = orchestrator.RunFailed, whyFailed(failure, last, pods), failure.LastTransitionTime.Time, ""
-	case j.DeletionTimestamp != nil: // it holds its place until its pods have ended
+		run.Phase, run.Detail, run.Ended, run.Host = orchestrator.RunFailed, describeFailure(failure, last, pods), failure.LastTransitionTime.Time, ""
+	case j.DeletionTimestamp != nil: // it keeps its concurrency slot until its pods have terminated
 		run.Phase, run.Detail, run.NoImage = orchestrator.RunRunning, "it is being stopped", false
 	case running, last != nil && last.ExitCode == 0:
 		run.Phase, run.Detail = orchestrator.RunRunning, ""
-	case conditionOf(j, batchv1.JobFailureTarget) != nil: // it has failed, and says so when its pods have ended
+	case trueJobCondition(j, batchv1.JobFailureTarget) != nil: // JobFailed follows once its pods have terminated
 		run.Phase, run.Detail = orchestrator.RunRunning, "it has failed, and its pods are being ended"
-	case conditionOf(j, batchv1.JobSuspended) != nil:
+	case trueJobCondition(j, batchv1.JobSuspended) != nil:
 		run.Detail = "its Job is suspended (spec.suspend), as by a queue manager"
 	case run.Attempts > 0:
 		run.Phase = orchestrator.RunRetrying
 		if last != nil {
-			run.Detail = fmt.Sprintf("%s; attempt %d, it will be tried again", how(last), run.Attempts)
+			run.Detail = fmt.Sprintf("%s; attempt %d, it will be tried again", describeExit(last), run.Attempts)
 		}
 	}
 	return run
 }
 
-func conditionOf(j *batchv1.Job, kind batchv1.JobConditionType) *batchv1.JobCondition {
+func trueJobCondition(j *batchv1.Job, kind batchv1.JobConditionType) *batchv1.JobCondition {
 	for i := range j.Status.Conditions {
 		if c := &j.Status.Conditions[i]; c.Type == kind && c.Status == corev1.ConditionTrue {
 			return c
@@ -334,40 +340,40 @@ func conditionOf(j *batchv1.Job, kind batchv1.JobConditionType) *batchv1.JobCond
 	return nil
 }
 
-// noImage are the reasons for which a container waits for its image.
-var noImage = []string{"ErrImagePull", "ImagePullBackOff", "InvalidImageName", "ErrImageNeverPull", "ImageInspectError", "RegistryUnavailable"}
+// imageErrorReasons are the waiting reasons which mean that a container's image is unavailable.
+var imageErrorReasons = []string{"ErrImagePull", "ImagePullBackOff", "InvalidImageName", "ErrImageNeverPull", "ImageInspectError", "RegistryUnavailable"}
 
-// waitsFor says what keeps a pod from running, and whether that is an image. Empty: nothing does.
-func waitsFor(pod *corev1.Pod) (detail string, image bool) {
+// pendingReason returns what keeps a pod from running, or "", and whether the cause is an unavailable image.
+func pendingReason(pod *corev1.Pod) (detail string, isImageError bool) {
 	for _, all := range [][]corev1.ContainerStatus{pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses} {
 		for i := range all {
-			if waiting := all[i].State.Waiting; waiting != nil && slices.Contains(noImage, waiting.Reason) {
-				image = true
+			if waiting := all[i].State.Waiting; waiting != nil && slices.Contains(imageErrorReasons, waiting.Reason) {
+				isImageError = true
 			}
 		}
 	}
-	detail = stuck(pod)
+	detail = stuckReason(pod)
 	if detail != "" {
-		return detail, image
+		return detail, isImageError
 	}
-	if scheduled := condition(pod, corev1.PodScheduled); scheduled != nil && scheduled.Status == corev1.ConditionFalse {
+	if scheduled := podCondition(pod, corev1.PodScheduled); scheduled != nil && scheduled.Status == corev1.ConditionFalse {
 		return scheduled.Reason + ": " + scheduled.Message, false
 	}
 	return "", false
 }
 
-// whyFailed says why a run has failed, with how its last attempt ended.
-func whyFailed(failure *batchv1.JobCondition, last *ended, pods map[string]*corev1.Pod) string {
+// describeFailure explains why a run failed, including how its last attempt ended.
+func describeFailure(failure *batchv1.JobCondition, last *endedAttempt, pods map[string]*corev1.Pod) string {
 	var reasons []string
 	switch failure.Reason {
-	case batchv1.JobReasonBackoffLimitExceeded: // that it was tried often enough stands in its attempts
+	case batchv1.JobReasonBackoffLimitExceeded: // evident from the run's attempt count
 	case batchv1.JobReasonDeadlineExceeded:
 		reasons = append(reasons, job.PastDeadline)
 	default:
 		reasons = append(reasons, cmp.Or(failure.Message, failure.Reason))
 	}
 	if last != nil {
-		reasons = append(reasons, how(last))
+		reasons = append(reasons, describeExit(last))
 	} else {
 		for _, name := range slices.Sorted(maps.Keys(pods)) {
 			if pod := pods[name]; pod.Status.Reason != "" || pod.Status.Message != "" {
@@ -382,8 +388,8 @@ func whyFailed(failure *batchv1.JobCondition, last *ended, pods map[string]*core
 	return strings.Join(reasons, "; ")
 }
 
-// how an attempt ended, in the words that the laptop has.
-func how(e *ended) string {
+// describeExit describes how an attempt ended, in the same words as the local supervisor.
+func describeExit(e *endedAttempt) string {
 	text := fmt.Sprintf("exit status %d", e.ExitCode)
 	switch {
 	case e.Reason == "OOMKilled":
@@ -394,25 +400,25 @@ func how(e *ended) string {
 		text += " (signal: " + syscall.Signal(e.ExitCode-128).String() + ")"
 	}
 	if e.Message != "" {
-		text += ": " + strings.ToValidUTF8(e.Message[:min(len(e.Message), maxDetail)], "")
+		text += ": " + strings.ToValidUTF8(e.Message[:min(len(e.Message), maxDetailBytes)], "")
 	}
 	return text
 }
 
 func trimCronJob(object any) (any, error) {
-	if c, is := object.(*batchv1.CronJob); is {
+	if c, ok := object.(*batchv1.CronJob); ok {
 		c.Status = batchv1.CronJobStatus{}
 		if !job.Annotated(c.Annotations) {
 			c.Spec = batchv1.CronJobSpec{}
 		}
-		c.Annotations = annotationsOf(c.Annotations, nil)
+		c.Annotations = relevantAnnotations(c.Annotations, nil)
 	}
 	return trimMeta(object)
 }
 
 func trimJob(object any) (any, error) {
-	if j, is := object.(*batchv1.Job); is {
-		j.Spec = batchv1.JobSpec{Template: corev1.PodTemplateSpec{Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: mainOf(j)}}}}}
+	if j, ok := object.(*batchv1.Job); ok {
+		j.Spec = batchv1.JobSpec{Template: corev1.PodTemplateSpec{Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: mainContainerName(j)}}}}}
 		j.Annotations = nil
 	}
 	return trimMeta(object)

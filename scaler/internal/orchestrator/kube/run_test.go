@@ -43,7 +43,7 @@ func aCronJob() *batchv1.CronJob {
 
 func TestACronJobIsAJobWithAllOfItsPodTemplate(t *testing.T) {
 	cron := aCronJob()
-	configuration, problems := configurationOf(cron)
+	configuration, problems := configurationFromCronJob(cron)
 	if len(problems) > 0 || configuration.Image != "report:1" || configuration.Visibility != job.Public || *configuration.BackoffLimit != 2 || *configuration.TtlSecondsAfterFinished != 60 ||
 		!slices.Equal(configuration.DependsOn, []string{"store"}) || configuration.Resources.Limits["memory"] != "1Gi" || configuration.Environments[1].SecretRef.Name != "keys" {
 		t.Fatalf("%+v %v", configuration, problems)
@@ -53,7 +53,7 @@ func TestACronJobIsAJobWithAllOfItsPodTemplate(t *testing.T) {
 		t.Fatal(err)
 	}
 	before := cron.DeepCopy()
-	made, err := jobOf(&cron.Spec.JobTemplate, configuration, orchestrator.RunRequest{Name: "report-slimfaas-job-1", Job: "report", ID: "an-id", Run: run}, "home")
+	made, err := buildJob(&cron.Spec.JobTemplate, configuration, orchestrator.RunRequest{Name: "report-slimfaas-job-1", Job: "report", ID: "an-id", Run: run}, "home")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -67,8 +67,8 @@ func TestACronJobIsAJobWithAllOfItsPodTemplate(t *testing.T) {
 	if got := made.Spec.Template.Spec; !reflect.DeepEqual(got, want) {
 		t.Errorf("the pod is\n%+v, want\n%+v", got, want)
 	}
-	labels := map[string]string{"team": "sales", labelRunsOf: "home", labelJob: "report", labelRun: "an-id"}
-	if !reflect.DeepEqual(made.Spec.Template.Labels, labels) || made.Labels[labelRunsOf] != "home" || made.Name != "report-slimfaas-job-1" {
+	labels := map[string]string{"team": "sales", labelInstallation: "home", labelJob: "report", labelRun: "an-id"}
+	if !reflect.DeepEqual(made.Spec.Template.Labels, labels) || made.Labels[labelInstallation] != "home" || made.Name != "report-slimfaas-job-1" {
 		t.Errorf("labelled %v and %v", made.Labels, made.Spec.Template.Labels)
 	}
 	if *made.Spec.BackoffLimit != 2 || *made.Spec.TTLSecondsAfterFinished != 3660 || *made.Spec.PodReplacementPolicy != batchv1.Failed || *made.Spec.ActiveDeadlineSeconds != 60 {
@@ -77,14 +77,14 @@ func TestACronJobIsAJobWithAllOfItsPodTemplate(t *testing.T) {
 
 	for asked, want := range map[int]int64{0: 60, 5: 5} { // 0: a run that was accepted when requests knew no deadline
 		run.ActiveDeadlineSeconds = asked
-		made, err := jobOf(&cron.Spec.JobTemplate, configuration, orchestrator.RunRequest{Run: run}, "home")
+		made, err := buildJob(&cron.Spec.JobTemplate, configuration, orchestrator.RunRequest{Run: run}, "home")
 		if err != nil || *made.Spec.ActiveDeadlineSeconds != want {
 			t.Errorf("asked for %d s it may run %v s, %v; want %d", asked, made.Spec.ActiveDeadlineSeconds, err, want)
 		}
 	}
 
 	cron.Spec.Suspend = nil
-	if _, problems := configurationOf(cron); len(problems) != 1 || !strings.Contains(problems[0], "suspend: true") {
+	if _, problems := configurationFromCronJob(cron); len(problems) != 1 || !strings.Contains(problems[0], "suspend: true") {
 		t.Errorf("not suspended: %v", problems)
 	}
 }
@@ -95,7 +95,7 @@ func TestAJobWithoutACronJob(t *testing.T) {
 		t.Fatal(faults)
 	}
 	run := func(name string) (*batchv1.Job, error) {
-		template, err := templateOf(name, all[name])
+		template, err := templateFromConfiguration(name, all[name])
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -103,7 +103,7 @@ func TestAJobWithoutACronJob(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		return jobOf(template, all[name], orchestrator.RunRequest{Name: "x", Job: name, Run: what}, "home")
+		return buildJob(template, all[name], orchestrator.RunRequest{Name: "x", Job: name, Run: what}, "home")
 	}
 	made, err := run("make_it")
 	if err != nil {
@@ -124,9 +124,9 @@ func TestCronJobsStandBesideConfiguredJobs(t *testing.T) {
 	if len(faults) > 0 {
 		t.Fatal(faults)
 	}
-	s := &runSession{Driver: &Driver{own: "shop", namespaces: []string{"shop"}, configured: configured}, crons: map[string]*batchv1.CronJob{"shop/report": aCronJob()}}
+	s := &runSession{Driver: &Driver{ownNamespace: "shop", namespaces: []string{"shop"}, configuredJobs: configured}, cronJobs: map[string]*batchv1.CronJob{"shop/report": aCronJob()}}
 	for name, image := range map[string]string{"make_it": "make:1", "report": "report:1"} {
-		if found, known := s.job(name); !known || found.Configuration.Image != image {
+		if found, known := s.lookupJob(name); !known || found.Configuration.Image != image {
 			t.Errorf("%s is %+v, want the image %s", name, found.Job, image)
 		}
 	}
@@ -214,7 +214,7 @@ func TestWhatAJobAndItsPodsSayOfARun(t *testing.T) {
 				pods[pod.Name] = pod
 			}
 			test.want.Name, test.want.ID, test.want.Job = "run", "id", "report"
-			if got := runOf(j, pods); !reflect.DeepEqual(got, test.want) {
+			if got := runFromJob(j, pods); !reflect.DeepEqual(got, test.want) {
 				t.Errorf("%+v\nwant %+v", got, test.want)
 			}
 		})
@@ -242,20 +242,20 @@ func TestARunArrivesBeforeItsAddressIsKnown(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if run := runOf(&batchv1.Job{}, map[string]*corev1.Pod{"p": kept.(*corev1.Pod)}); run.Arriving != c.arriving || run.Host != c.host {
+		if run := runFromJob(&batchv1.Job{}, map[string]*corev1.Pod{"p": kept.(*corev1.Pod)}); run.Arriving != c.arriving || run.Host != c.host {
 			t.Errorf("%s: %+v", name, run)
 		}
 	}
 }
 
 func TestTheLastBytesAreKept(t *testing.T) {
-	var end lastBytes
+	var end tailBuffer
 	for range 3 {
-		if _, err := end.Write([]byte(strings.Repeat("a", maxOutput/2) + "b")); err != nil {
+		if _, err := end.Write([]byte(strings.Repeat("a", maxOutputBytes/2) + "b")); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if len(end.kept) != maxOutput || end.kept[maxOutput-1] != 'b' {
+	if len(end.kept) != maxOutputBytes || end.kept[maxOutputBytes-1] != 'b' {
 		t.Errorf("%d bytes are kept", len(end.kept))
 	}
 }

@@ -20,124 +20,127 @@ import (
 
 // StartRun implements orchestrator.Runner.
 func (d *Driver) StartRun(ctx context.Context, request orchestrator.RunRequest) error {
-	failed := func(err error) error { return fmt.Errorf("start run %s: %w", request.Name, err) }
-	if d.stale(request.Epoch) {
-		return failed(orchestrator.ErrStaleEpoch)
+	wrap := func(err error) error { return fmt.Errorf("start run %s: %w", request.Name, err) }
+	if d.checkStaleEpoch(request.Epoch) {
+		return wrap(orchestrator.ErrStaleEpoch)
 	}
 	d.runMu.Lock()
-	s := d.runs
+	s := d.activeRunSession
 	if s == nil {
 		d.runMu.Unlock()
-		return failed(fmt.Errorf("%w: the jobs are not listed yet", orchestrator.ErrUnreachable))
+		return wrap(fmt.Errorf("%w: the jobs are not listed yet", orchestrator.ErrUnreachable))
 	}
-	found, known := s.job(request.Job)
+	found, known := s.lookupJob(request.Job)
 	d.runMu.Unlock()
 	if !known {
-		return failed(fmt.Errorf("%w: there is no job %s", orchestrator.ErrNotFound, request.Job))
+		return wrap(fmt.Errorf("%w: there is no job %s", orchestrator.ErrNotFound, request.Job))
 	}
-	made, err := jobOf(found.template, found.Configuration, request, d.own)
+	built, err := buildJob(found.template, found.Configuration, request, d.ownNamespace)
 	if err != nil {
-		return failed(err)
+		return wrap(err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	err = d.work.batch.Post().Namespace(found.Namespace).Resource("jobs").Param("fieldManager", userAgent).Body(made).Do(ctx).Error()
+	err = d.jobClient.batch.Post().Namespace(found.Namespace).Resource("jobs").Param("fieldManager", userAgent).Body(built).Do(ctx).Error()
 	if err != nil && !apierrors.IsAlreadyExists(err) {
-		return failed(d.classifyRun(err, found.Namespace))
+		return wrap(d.classifyStartError(err, found.Namespace))
 	}
-	s.untilShown(ctx, request.Name)
+	s.waitForJobInCache(ctx, request.Name)
 	return nil
 }
 
-// untilShown waits a moment until the watch shows a Job that was made. Until then the run looks as if it were not there, and would be asked
-// for again.
-func (s *runSession) untilShown(ctx context.Context, name string) {
+// waitForJobInCache waits briefly until the watch delivers a newly created Job. Until then the run would
+// appear to be missing, and the caller would start it again.
+func (s *runSession) waitForJobInCache(ctx context.Context, name string) {
 	s.runMu.Lock()
 	if s.jobs[name] != nil {
 		s.runMu.Unlock()
 		return
 	}
-	shown := make(chan struct{})
-	s.shown[name] = shown
+	observed := make(chan struct{})
+	s.jobWaiters[name] = observed
 	s.runMu.Unlock()
-	timer := time.NewTimer(shownWithin)
+	timer := time.NewTimer(jobCacheTimeout)
 	defer timer.Stop()
 	select {
-	case <-shown:
+	case <-observed:
 	case <-timer.C:
 	case <-ctx.Done():
 	}
 	s.runMu.Lock()
 	defer s.runMu.Unlock()
-	if s.shown[name] == shown {
-		delete(s.shown, name)
+	if s.jobWaiters[name] == observed {
+		delete(s.jobWaiters, name)
 	}
 }
 
-// classifyRun says what an error of the API server means to a run that was to begin. What somebody has to permit first costs no run its life.
-func (d *Driver) classifyRun(err error, namespace string) error {
+// classifyStartError wraps an error from creating a Job in the matching error of package orchestrator. A
+// missing permission or an exhausted quota counts as ErrUnreachable, so that the run is retried instead of
+// failed.
+func (d *Driver) classifyStartError(err error, namespace string) error {
 	switch {
 	case apierrors.IsNotFound(err):
 		return fmt.Errorf("%w: %w", orchestrator.ErrNotFound, err)
-	case forbidden(err) && byRole(err.Error()):
-		d.hint("jobs", "batch", namespace, "get, list, watch, create, delete", "jobs are not run")
+	case isForbidden(err) && isRBACDenial(err.Error()):
+		d.logMissingPermission("jobs", "batch", namespace, "get, list, watch, create, delete", "jobs are not run")
 		return fmt.Errorf("%w: %w", orchestrator.ErrUnreachable, err)
-	case forbidden(err) && !strings.Contains(err.Error(), "exceeded quota"), apierrors.IsInvalid(err), apierrors.IsBadRequest(err):
+	case isForbidden(err) && !strings.Contains(err.Error(), "exceeded quota"), apierrors.IsInvalid(err), apierrors.IsBadRequest(err):
 		return fmt.Errorf("%w: %w", orchestrator.ErrRefused, err)
 	}
 	return fmt.Errorf("%w: %w", orchestrator.ErrUnreachable, err)
 }
 
-// byRole says whether a refusal is for want of a permission: `User "…" cannot create resource …`. The words of an admission webhook are its
-// own, and stand behind `denied the request`.
-func byRole(refusal string) bool {
-	_, who, found := strings.Cut(refusal, `User "`)
-	return found && strings.Contains(who, `" cannot `) && !strings.Contains(refusal, "denied the request")
+// isRBACDenial reports whether a Forbidden message comes from RBAC (`User "…" cannot create resource …`)
+// and not from an admission webhook, whose arbitrary text follows `denied the request`.
+func isRBACDenial(message string) bool {
+	_, who, found := strings.Cut(message, `User "`)
+	return found && strings.Contains(who, `" cannot `) && !strings.Contains(message, "denied the request")
 }
 
-// DropRun implements orchestrator.Runner. The Job stays until its pods have ended, so that a run that is being stopped still counts.
+// DropRun implements orchestrator.Runner. It uses foreground deletion, so that a run still counts while its
+// pods are terminating.
 func (d *Driver) DropRun(ctx context.Context, name string, epoch uint64) error {
-	failed := func(err error) error { return fmt.Errorf("drop run %s: %w", name, err) }
-	if d.stale(epoch) {
-		return failed(orchestrator.ErrStaleEpoch)
+	wrap := func(err error) error { return fmt.Errorf("drop run %s: %w", name, err) }
+	if d.checkStaleEpoch(epoch) {
+		return wrap(orchestrator.ErrStaleEpoch)
 	}
-	j, _, err := d.knownRun(name)
+	j, _, err := d.lookupRun(name)
 	if errors.Is(err, orchestrator.ErrNotFound) {
 		return nil
 	}
 	if err != nil {
-		return failed(err)
+		return wrap(err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	options := &metav1.DeleteOptions{PropagationPolicy: new(metav1.DeletePropagationForeground), Preconditions: &metav1.Preconditions{UID: &j.UID}}
-	err = d.work.batch.Delete().Namespace(j.Namespace).Resource("jobs").Name(name).Body(options).Do(ctx).Error()
+	err = d.jobClient.batch.Delete().Namespace(j.Namespace).Resource("jobs").Name(name).Body(options).Do(ctx).Error()
 	switch {
 	case err == nil, apierrors.IsNotFound(err), apierrors.IsConflict(err):
 		return nil
-	case forbidden(err):
-		return failed(fmt.Errorf("%w: %w", orchestrator.ErrRefused, err))
+	case isForbidden(err):
+		return wrap(fmt.Errorf("%w: %w", orchestrator.ErrRefused, err))
 	}
-	return failed(fmt.Errorf("%w: %w", orchestrator.ErrUnreachable, err))
+	return wrap(fmt.Errorf("%w: %w", orchestrator.ErrUnreachable, err))
 }
 
-// knownRun is a run as it is known now.
-func (d *Driver) knownRun(name string) (*batchv1.Job, map[string]*corev1.Pod, error) {
+// lookupRun returns the cached Job of a run and its pods.
+func (d *Driver) lookupRun(name string) (*batchv1.Job, map[string]*corev1.Pod, error) {
 	d.runMu.Lock()
 	defer d.runMu.Unlock()
-	if d.runs == nil {
+	if d.activeRunSession == nil {
 		return nil, nil, fmt.Errorf("%w: the jobs are not listed yet", orchestrator.ErrUnreachable)
 	}
-	j := d.runs.jobs[name]
+	j := d.activeRunSession.jobs[name]
 	if j == nil {
 		return nil, nil, fmt.Errorf("%w: there is no such run", orchestrator.ErrNotFound)
 	}
-	return j, maps.Clone(d.runs.pods[name]), nil
+	return j, maps.Clone(d.activeRunSession.pods[name]), nil
 }
 
-// Output implements orchestrator.Runner. It is that of the newest pod, which is followed to its end.
+// Output implements orchestrator.Runner. It reads the log of the run's newest pod.
 func (d *Driver) Output(ctx context.Context, w io.Writer, name string, lines int, follow bool) error {
-	j, pods, err := d.knownRun(name)
+	j, pods, err := d.lookupRun(name)
 	if err != nil {
 		return fmt.Errorf("read the output of %s: %w", name, err)
 	}
@@ -148,49 +151,50 @@ func (d *Driver) Output(ctx context.Context, w io.Writer, name string, lines int
 		}
 	}
 	if newest == nil {
-		return nil // nothing has begun yet
+		return nil // no pod has been created yet
 	}
-	options := &corev1.PodLogOptions{Container: mainOf(j), TailLines: new(int64(lines)), Follow: follow}
-	return d.output(ctx, w, name, j.Namespace, newest.Name, options)
+	options := &corev1.PodLogOptions{Container: mainContainerName(j), TailLines: new(int64(lines)), Follow: follow}
+	return d.copyOutput(ctx, w, name, j.Namespace, newest.Name, options)
 }
 
-// output copies the log of a pod's container. of is whose that is, for people.
-func (d *Driver) output(ctx context.Context, w io.Writer, of, namespace, pod string, options *corev1.PodLogOptions) error {
+// copyOutput copies the log of a pod's container to w. subject names the run or function in errors.
+func (d *Driver) copyOutput(ctx context.Context, w io.Writer, subject, namespace, pod string, options *corev1.PodLogOptions) error {
 	err := d.copyLog(ctx, w, namespace, pod, options)
 	switch {
-	case err == nil, apierrors.IsBadRequest(err): // its container has not begun
+	case err == nil, apierrors.IsBadRequest(err): // BadRequest means that the container has not started
 		return nil
 	case apierrors.IsNotFound(err):
-		return fmt.Errorf("read the output of %s: %w: its pod is gone", of, orchestrator.ErrNotFound)
-	case forbidden(err):
-		return fmt.Errorf("read the output of %s: %w: add to the scaler's Role in %s: %s", of, orchestrator.ErrRefused, namespace, outputPermission)
+		return fmt.Errorf("read the output of %s: %w: its pod is gone", subject, orchestrator.ErrNotFound)
+	case isForbidden(err):
+		return fmt.Errorf("read the output of %s: %w: add to the scaler's Role in %s: %s", subject, orchestrator.ErrRefused, namespace, outputPermission)
 	}
-	return fmt.Errorf("read the output of %s: %w: %w", of, orchestrator.ErrUnreachable, err)
+	return fmt.Errorf("read the output of %s: %w: %w", subject, orchestrator.ErrUnreachable, err)
 }
 
-// ReplicaOutput implements orchestrator.Printer. It is that of the first container in the function's own template.
+// ReplicaOutput implements orchestrator.OutputReader. It reads the log of the first container in the
+// function's template.
 func (d *Driver) ReplicaOutput(ctx context.Context, w io.Writer, function, replica string, lines int, follow bool) error {
-	_, o, err := d.known(function)
+	_, o, err := d.lookupFunction(function)
 	if err != nil {
 		return fmt.Errorf("read the output of %s: %w", function, err)
 	}
 	var pod *corev1.Pod
 	d.mu.Lock()
-	for _, life := range d.view.members[o.ref] {
-		if life.pod.Name == replica || replica == "" && (pod == nil || pod.CreationTimestamp.Before(&life.pod.CreationTimestamp)) {
-			pod = life.pod
+	for _, tracked := range d.view.podsByOwner[o.ref] {
+		if tracked.pod.Name == replica || replica == "" && (pod == nil || pod.CreationTimestamp.Before(&tracked.pod.CreationTimestamp)) {
+			pod = tracked.pod
 		}
 	}
 	d.mu.Unlock()
 	if pod == nil {
 		return fmt.Errorf("%w: %s has no such pod now, and Kubernetes keeps no output of pods that are gone", orchestrator.ErrNotFound, function)
 	}
-	var main string // the API server asks for a name where there are several
+	var main string // the API server requires a name if the pod has several containers
 	for _, name := range slices.Backward(o.containers) {
 		if slices.ContainsFunc(pod.Spec.Containers, func(c corev1.Container) bool { return c.Name == name }) {
 			main = name
 		}
 	}
 	options := &corev1.PodLogOptions{Container: main, TailLines: new(int64(lines)), Follow: follow}
-	return d.output(ctx, w, function, pod.Namespace, pod.Name, options)
+	return d.copyOutput(ctx, w, function, pod.Namespace, pod.Name, options)
 }

@@ -22,58 +22,58 @@ import (
 )
 
 const (
-	// shownWithin is how long the watch may take to show a Job that was made.
-	shownWithin = 2 * time.Second
-	// maxReaders read the output of runs that have ended at the same time.
-	maxReaders = 8
-	// podlessEvery paces looks for the reason why a Job has no pod.
-	podlessEvery = 2 * time.Second
+	// jobCacheTimeout is how long StartRun waits for the watch to deliver a newly created Job.
+	jobCacheTimeout = 2 * time.Second
+	// maxOutputReaders limits concurrent reads of the output of ended attempts.
+	maxOutputReaders = 8
+	// podlessPollInterval is the time between checks of why a Job has no pod.
+	podlessPollInterval = 2 * time.Second
 
 	kindJob = "Job"
 )
 
-// permissions are what jobs need of the scaler's Role, as lines of YAML.
+// The RBAC rules, as YAML, that the scaler's Role needs to run jobs.
 const (
-	permissions = `- {apiGroups: [batch], resources: [cronjobs], verbs: [get, list, watch]}, ` +
+	jobPermissions = `- {apiGroups: [batch], resources: [cronjobs], verbs: [get, list, watch]}, ` +
 		`- {apiGroups: [batch], resources: [jobs], verbs: [get, list, watch, create, delete]} and ` + outputPermission
 	outputPermission = `- {apiGroups: [""], resources: [pods/log], verbs: [get]}`
 )
 
 var _ orchestrator.Runner = (*Driver)(nil)
 
-// runSession is one watch of jobs and runs, from its listing to its break.
+// runSession is one list-and-watch of jobs and runs. It lasts until a watch fails.
 type runSession struct {
 	*Driver
-	sink orchestrator.RunSink
-	read func(readOutput) // begins to read what an attempt printed
+	sink            orchestrator.RunSink
+	startOutputRead func(outputRequest) // runs fetchOutput in the background
 
 	// Guarded by Driver.runMu:
-	synced  bool                              // the sink has the whole state
-	crons   map[string]*batchv1.CronJob       // those that are jobs, by namespace/name
-	jobs    map[string]*batchv1.Job           // by name, which no other run has
-	pods    map[string]map[string]*corev1.Pod // by name of the run and of the pod
-	outputs map[string]*output                // by name of the run
-	podless map[string]string                 // why a run gets no pod
-	shown   map[string]chan struct{}          // closed when the watch shows the Job of this name
+	synced         bool                              // the sink has received the snapshot
+	cronJobs       map[string]*batchv1.CronJob       // those that define jobs, by namespace/name
+	jobs           map[string]*batchv1.Job           // by run name, which is unique across namespaces
+	pods           map[string]map[string]*corev1.Pod // by run name, then pod name
+	outputs        map[string]*attemptOutput         // by run name
+	podlessReasons map[string]string                 // why a run has no pod, by run name
+	jobWaiters     map[string]chan struct{}          // closed when the watch delivers the named Job
 }
 
-// readOutput is what to read.
-type readOutput struct {
+// outputRequest identifies the attempt whose output is to be read.
+type outputRequest struct {
 	run, namespace, container string
-	*ended
+	*endedAttempt
 }
 
-// output is the end of what the last attempt of a run printed.
-type output struct {
-	attempt string // id of the container
-	read    bool   // otherwise it is being read
-	text    string
-	missing string // why there is none, for people
+// attemptOutput is the tail of the output of a run's last ended attempt.
+type attemptOutput struct {
+	containerID   string // identifies the attempt
+	done          bool   // false while the output is being read
+	text          string
+	missingReason string // why the output could not be read
 }
 
 // WatchRuns implements orchestrator.Runner.
 func (d *Driver) WatchRuns(ctx context.Context, sink orchestrator.RunSink) error {
-	var seen time.Time // when the jobs were last seen; zero: never
+	var lastSynced time.Time // when the last synced session ended; zero if there was none
 	for {
 		began := time.Now()
 		synced, err := d.watchRunsOnce(ctx, sink)
@@ -81,120 +81,122 @@ func (d *Driver) WatchRuns(ctx context.Context, sink orchestrator.RunSink) error
 			return ctx.Err()
 		}
 		if synced {
-			seen = time.Now()
+			lastSynced = time.Now()
 		}
 		refused := errors.As(err, new(*orchestrator.CannotRun))
-		if refused && time.Since(seen) < leftOutAfter { // an API server that has just begun refuses everything for a moment
-			refused, err = false, fmt.Errorf("%w: what was permitted is refused", orchestrator.ErrUnreachable)
+		// An API server that has just started briefly forbids everything.
+		if refused && time.Since(lastSynced) < forbiddenGrace {
+			refused, err = false, fmt.Errorf("%w: previously granted permission was denied", orchestrator.ErrUnreachable)
 		}
 		sink.RunsLost(err)
 		if refused {
 			d.log.Info("jobs cannot be run", "reason", err)
-			if !d.untilMayRun(ctx) {
+			if !d.waitForJobPermission(ctx) {
 				return ctx.Err()
 			}
 			continue
 		}
-		d.log.Warn("the watch of jobs ended, watching again", "err", err)
-		if time.Since(began) < short {
-			if err := pause(ctx); err != nil {
+		d.log.Warn("job watch ended, restarting it", "err", err)
+		if time.Since(began) < minHealthyWatch {
+			if err := sleepWithJitter(ctx); err != nil {
 				return err
 			}
 		}
-		if err := d.reachable(ctx); err != nil {
+		if err := d.waitForAPIServer(ctx); err != nil {
 			return err
 		}
 	}
 }
 
-// watched is what jobs need to see in a namespace; the pods come without their own permission, as functions need it, too.
-func (d *Driver) watched(namespace string) (cronJobs, jobs, pods source) {
-	ours := labelRunsOf + "=" + d.own
-	return source{client: d.work.batch, resource: "cronjobs", namespace: namespace},
-		source{client: d.work.batch, resource: "jobs", namespace: namespace, selector: ours},
-		source{client: d.work.core, resource: "pods", namespace: namespace, selector: ours}
+// jobResources returns the resources to watch for jobs in a namespace. Pods need no additional permission,
+// because functions already require it.
+func (d *Driver) jobResources(namespace string) (cronJobs, jobs, pods resourceClient) {
+	ours := labelInstallation + "=" + d.ownNamespace
+	return resourceClient{client: d.jobClient.batch, resource: "cronjobs", namespace: namespace},
+		resourceClient{client: d.jobClient.batch, resource: "jobs", namespace: namespace, selector: ours},
+		resourceClient{client: d.jobClient.core, resource: "pods", namespace: namespace, selector: ours}
 }
 
-// mayRun lists the namespaces in which jobs may be run, and the others. A scaler that looks after functions everywhere may have jobs in its
-// own namespace alone.
-func (d *Driver) mayRun(ctx context.Context) (in, notIn []string, err error) {
+// jobNamespaces splits the watched namespaces by whether the scaler may run jobs in them. A scaler that
+// watches all namespaces but has no cluster-wide permission for jobs falls back to its own namespace.
+func (d *Driver) jobNamespaces(ctx context.Context) (allowed, denied []string, err error) {
 	for _, namespace := range d.namespaces {
-		may, err := d.mayRunIn(ctx, namespace)
+		ok, err := d.canRunJobsIn(ctx, namespace)
 		switch {
 		case err != nil:
 			return nil, nil, err
-		case may:
-			in = append(in, namespace)
+		case ok:
+			allowed = append(allowed, namespace)
 		default:
-			notIn = append(notIn, namespace)
+			denied = append(denied, namespace)
 		}
 	}
-	if len(in) == 0 && d.namespaces[0] == "" {
-		may, err := d.mayRunIn(ctx, d.own)
+	if len(allowed) == 0 && d.namespaces[0] == "" {
+		ok, err := d.canRunJobsIn(ctx, d.ownNamespace)
 		if err != nil {
 			return nil, nil, err
 		}
-		if may {
-			in = []string{d.own}
+		if ok {
+			allowed = []string{d.ownNamespace}
 		}
 	}
-	return in, notIn, nil
+	return allowed, denied, nil
 }
 
-func (d *Driver) mayRunIn(ctx context.Context, namespace string) (bool, error) {
-	cronJobs, jobs, pods := d.watched(namespace)
-	for _, one := range []source{cronJobs, jobs, pods} {
-		err := d.allowed(ctx, one)
-		if forbidden(err) {
+func (d *Driver) canRunJobsIn(ctx context.Context, namespace string) (bool, error) {
+	cronJobs, jobs, pods := d.jobResources(namespace)
+	for _, resource := range []resourceClient{cronJobs, jobs, pods} {
+		err := d.checkListPermission(ctx, resource)
+		if isForbidden(err) {
 			return false, nil
 		}
 		if err != nil {
-			return false, fmt.Errorf("list %s: %w: %w", one.resource, orchestrator.ErrUnreachable, err)
+			return false, fmt.Errorf("list %s: %w: %w", resource.resource, orchestrator.ErrUnreachable, err)
 		}
 	}
 	return true, nil
 }
 
-// untilMayRun waits until jobs may be run somewhere. False: ctx has ended.
-func (d *Driver) untilMayRun(ctx context.Context) bool {
-	for notify.Pause(ctx, d.grantedEvery) {
-		if in, _, err := d.mayRun(ctx); err == nil && len(in) > 0 {
+// waitForJobPermission waits until jobs may be run in some namespace. It returns false if ctx is done first.
+func (d *Driver) waitForJobPermission(ctx context.Context) bool {
+	for notify.Pause(ctx, d.permissionPollInterval) {
+		if allowed, _, err := d.jobNamespaces(ctx); err == nil && len(allowed) > 0 {
 			return true
 		}
 	}
 	return false
 }
 
-// watchRunsOnce follows one watch to its end; synced says whether it got as far as the whole state.
+// watchRunsOnce runs one runSession until it fails. synced reports whether it delivered a snapshot.
 func (d *Driver) watchRunsOnce(ctx context.Context, sink orchestrator.RunSink) (synced bool, err error) {
-	in, notIn, err := d.mayRun(ctx)
+	allowed, denied, err := d.jobNamespaces(ctx)
 	switch {
 	case err != nil:
 		return false, err
-	case len(in) == 0:
-		return false, &orchestrator.CannotRun{Remedy: "the scaler may not run jobs: add the component deploy/kubernetes/components/jobs to the overlay, or to the scaler's Role the rules " + permissions}
+	case len(allowed) == 0:
+		return false, &orchestrator.CannotRun{Remedy: "the scaler may not run jobs: add the component deploy/kubernetes/components/jobs to the overlay, or to the scaler's Role the rules " + jobPermissions}
 	}
-	ctx, broken := context.WithCancelCause(ctx)
-	defer broken(nil)
+	ctx, abort := context.WithCancelCause(ctx)
+	defer abort(nil)
 	s := &runSession{
-		Driver: d, sink: sink, crons: map[string]*batchv1.CronJob{}, jobs: map[string]*batchv1.Job{}, pods: map[string]map[string]*corev1.Pod{},
-		outputs: map[string]*output{}, podless: map[string]string{}, shown: map[string]chan struct{}{},
+		Driver: d, sink: sink, cronJobs: map[string]*batchv1.CronJob{}, jobs: map[string]*batchv1.Job{}, pods: map[string]map[string]*corev1.Pod{},
+		outputs: map[string]*attemptOutput{}, podlessReasons: map[string]string{}, jobWaiters: map[string]chan struct{}{},
 	}
 	var work sync.WaitGroup
 	defer work.Wait()
-	defer broken(nil)
-	readers := make(chan struct{}, maxReaders)
-	s.read = func(what readOutput) {
+	defer abort(nil)
+	readers := make(chan struct{}, maxOutputReaders)
+	s.startOutputRead = func(request outputRequest) {
 		work.Go(func() {
 			select {
 			case readers <- struct{}{}:
-				s.keepOutput(ctx, what)
+				s.fetchOutput(ctx, request)
 				<-readers
 			case <-ctx.Done():
 			}
 		})
 	}
-	listed, err := s.informers(ctx, &work, broken, in)
+	listed, err := s.startInformers(ctx, &work, abort, allowed)
 	if err != nil {
 		return false, err
 	}
@@ -204,17 +206,17 @@ func (d *Driver) watchRunsOnce(ctx context.Context, sink orchestrator.RunSink) (
 		if cause := context.Cause(ctx); cause != nil {
 			return false, cause
 		}
-		return false, fmt.Errorf("list the jobs: not done after %s", syncTimeout)
+		return false, fmt.Errorf("list jobs: timed out after %s", syncTimeout)
 	}
-	s.begin()
-	defer s.end()
-	work.Go(func() { s.explainPodless(ctx) })
-	if len(notIn) > 0 {
-		d.log.Warn("jobs are not run in some namespaces", "namespaces", notIn, "add to the scaler's Role in them", permissions)
+	s.publishSnapshot()
+	defer s.deactivate()
+	work.Go(func() { s.pollPodlessJobs(ctx) })
+	if len(denied) > 0 {
+		d.log.Warn("jobs are not run in some namespaces", "namespaces", denied, "add to the scaler's Role in them", jobPermissions)
 		work.Go(func() {
-			for notify.Pause(ctx, d.grantedEvery) {
-				if now, _, err := d.mayRun(ctx); err == nil && !slices.Equal(now, in) {
-					broken(errGranted)
+			for notify.Pause(ctx, d.permissionPollInterval) {
+				if current, _, err := d.jobNamespaces(ctx); err == nil && !slices.Equal(current, allowed) {
+					abort(errPermissionGranted)
 				}
 			}
 		})
@@ -223,21 +225,21 @@ func (d *Driver) watchRunsOnce(ctx context.Context, sink orchestrator.RunSink) (
 	return true, context.Cause(ctx)
 }
 
-func (s *runSession) informers(ctx context.Context, work *sync.WaitGroup, broken context.CancelCauseFunc, namespaces []string) (synced []cache.InformerSynced, err error) {
+func (s *runSession) startInformers(ctx context.Context, work *sync.WaitGroup, abort context.CancelCauseFunc, namespaces []string) (synced []cache.InformerSynced, err error) {
 	for _, namespace := range namespaces {
-		cronJobs, jobs, pods := s.watched(namespace)
-		for _, one := range []struct {
-			followed
+		cronJobs, jobs, pods := s.jobResources(namespace)
+		for _, resource := range []struct {
+			informerSpec
 			put    func(any)
 			remove func(namespace, name string)
 		}{
-			{followed{cronJobs, &batchv1.CronJob{}, trimCronJob}, func(o any) { s.putCronJob(o.(*batchv1.CronJob)) }, s.removeCronJob},
-			{followed{jobs, &batchv1.Job{}, trimJob}, func(o any) { s.putJob(o.(*batchv1.Job)) }, s.removeJob},
-			{followed{pods, &corev1.Pod{}, trimPod}, func(o any) { s.putPod(o.(*corev1.Pod), false) }, func(namespace, name string) {
+			{informerSpec{cronJobs, &batchv1.CronJob{}, trimCronJob}, func(o any) { s.putCronJob(o.(*batchv1.CronJob)) }, s.removeCronJob},
+			{informerSpec{jobs, &batchv1.Job{}, trimJob}, func(o any) { s.putJob(o.(*batchv1.Job)) }, s.removeJob},
+			{informerSpec{pods, &corev1.Pod{}, trimPod}, func(o any) { s.putPod(o.(*corev1.Pod), false) }, func(namespace, name string) {
 				s.putPod(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name}}, true)
 			}},
 		} {
-			hasSynced, err := s.inform(ctx, work, one.followed, broken, one.put, one.remove)
+			hasSynced, err := s.startInformer(ctx, work, resource.informerSpec, abort, resource.put, resource.remove)
 			if err != nil {
 				return nil, err
 			}
@@ -247,66 +249,67 @@ func (s *runSession) informers(ctx context.Context, work *sync.WaitGroup, broken
 	return synced, nil
 }
 
-// begin tells the whole state; from now on changes are told.
-func (s *runSession) begin() {
+// publishSnapshot sends the sink all jobs and runs, and starts the publishing of changes.
+func (s *runSession) publishSnapshot() {
 	s.runMu.Lock()
 	defer s.runMu.Unlock()
 	names := map[string]bool{}
-	for name := range s.configured {
+	for name := range s.configuredJobs {
 		names[name] = true
 	}
-	for _, c := range s.crons {
+	for _, c := range s.cronJobs {
 		names[c.Name] = true
 	}
 	var jobs []orchestrator.Job
 	for name := range names {
-		if found, known := s.job(name); known {
+		if found, known := s.lookupJob(name); known {
 			jobs = append(jobs, found.Job)
 		}
 	}
 	runs := make([]orchestrator.Run, 0, len(s.jobs))
 	for name := range s.jobs {
-		runs = append(runs, s.run(name))
+		runs = append(runs, s.runState(name))
 	}
-	s.synced, s.runs = true, s
+	s.synced, s.activeRunSession = true, s
 	s.sink.ResetRuns(jobs, runs)
 }
 
-func (s *runSession) end() {
+func (s *runSession) deactivate() {
 	s.runMu.Lock()
 	defer s.runMu.Unlock()
-	s.synced, s.runs = false, nil
+	s.synced, s.activeRunSession = false, nil
 }
 
-// described is a job with what its runs are made from.
-type described struct {
+// jobDefinition is a job together with the template for its runs.
+type jobDefinition struct {
 	orchestrator.Job
 	template *batchv1.JobTemplateSpec
 }
 
-// job finds a job by name: a CronJob of this installation's own namespace, then of the first other one, then what is configured. The
-// caller holds runMu.
-func (s *runSession) job(name string) (described, bool) {
+// lookupJob finds a job by name. A CronJob in the scaler's own namespace takes precedence, then one in the
+// alphabetically first other namespace, then the configured job. The default job is always the configured
+// one, if there is one. The caller holds runMu.
+func (s *runSession) lookupJob(name string) (jobDefinition, bool) {
 	var best *batchv1.CronJob
 	others := 0
-	for _, c := range s.crons {
+	for _, c := range s.cronJobs {
 		if c.Name != name {
 			continue
 		}
 		if best != nil {
 			others++
 		}
-		if best == nil || c.Namespace == s.own || best.Namespace != s.own && c.Namespace < best.Namespace {
+		if best == nil || c.Namespace == s.ownNamespace || best.Namespace != s.ownNamespace && c.Namespace < best.Namespace {
 			best = c
 		}
 	}
-	configuration, configured := s.configured[name]
+	configuration, configured := s.configuredJobs[name]
 	switch {
 	case best == nil && !configured:
-		return described{}, false
+		return jobDefinition{}, false
 	case best == nil || configured && name == job.Default:
-		found := described{Job: orchestrator.Job{Name: name, Namespace: s.home(), Configuration: configuration}}
-		template, err := templateOf(name, configuration)
+		found := jobDefinition{Job: orchestrator.Job{Name: name, Namespace: s.defaultJobNamespace(), Configuration: configuration}}
+		template, err := templateFromConfiguration(name, configuration)
 		if err != nil {
 			found.Problems = append(found.Problems, err.Error())
 			template = &batchv1.JobTemplateSpec{}
@@ -314,50 +317,52 @@ func (s *runSession) job(name string) (described, bool) {
 		found.template = template
 		return found, true
 	}
-	found := described{Job: orchestrator.Job{Name: name, Namespace: best.Namespace}, template: &best.Spec.JobTemplate}
-	found.Configuration, found.Problems = configurationOf(best)
+	found := jobDefinition{Job: orchestrator.Job{Name: name, Namespace: best.Namespace}, template: &best.Spec.JobTemplate}
+	found.Configuration, found.Problems = configurationFromCronJob(best)
 	if others > 0 {
 		found.Problems = append(found.Problems, fmt.Sprintf("%d more CronJobs of this name are in other namespaces and are not used: the one of %s is", others, best.Namespace))
 	}
 	return found, true
 }
 
-// home is the namespace of jobs that no CronJob describes: this scaler's own, if it looks after functions there.
-func (d *Driver) home() string {
-	if d.namespaces[0] == "" || slices.Contains(d.namespaces, d.own) {
-		return d.own
+// defaultJobNamespace returns the namespace for jobs without a CronJob: the scaler's own if it is watched,
+// and otherwise the first watched one.
+func (d *Driver) defaultJobNamespace() string {
+	if d.namespaces[0] == "" || slices.Contains(d.namespaces, d.ownNamespace) {
+		return d.ownNamespace
 	}
 	return d.namespaces[0]
 }
 
-// run states a run, with its output once it has ended. The caller holds runMu.
-func (s *runSession) run(name string) orchestrator.Run {
+// runState returns the state of a run, with its output if it has ended. It starts reading the output of a
+// newly ended attempt. The caller holds runMu.
+func (s *runSession) runState(name string) orchestrator.Run {
 	j := s.jobs[name]
-	run := runOf(j, s.pods[name])
+	run := runFromJob(j, s.pods[name])
 	if run.Detail == "" && run.Phase == orchestrator.RunPending {
-		run.Detail = s.podless[name]
+		run.Detail = s.podlessReasons[name]
 	}
-	last, kept := lastEnded(j, s.pods[name]), s.outputs[name]
-	if last != nil && (kept == nil || kept.attempt != last.ContainerID) {
-		kept = &output{attempt: last.ContainerID}
-		s.outputs[name] = kept
-		s.read(readOutput{run: name, namespace: j.Namespace, container: mainOf(j), ended: last})
+	last, cached := lastEndedAttempt(j, s.pods[name]), s.outputs[name]
+	if last != nil && (cached == nil || cached.containerID != last.ContainerID) {
+		cached = &attemptOutput{containerID: last.ContainerID}
+		s.outputs[name] = cached
+		s.startOutputRead(outputRequest{run: name, namespace: j.Namespace, container: mainContainerName(j), endedAttempt: last})
 	}
 	switch {
-	case !run.Phase.Ended() || kept == nil:
-	case !kept.read:
-		run.Phase, run.Ended = orchestrator.RunRunning, time.Time{} // its end is told with its output
+	case !run.Phase.Ended() || cached == nil:
+	case !cached.done:
+		run.Phase, run.Ended = orchestrator.RunRunning, time.Time{} // report the end only once the output is read
 	default:
-		run.Output = kept.text
-		if kept.missing != "" {
-			run.Detail = strings.TrimPrefix(run.Detail+"; "+kept.missing, "; ")
+		run.Output = cached.text
+		if cached.missingReason != "" {
+			run.Detail = strings.TrimPrefix(run.Detail+"; "+cached.missingReason, "; ")
 		}
 	}
 	return run
 }
 
-// tellRun states a run as it is now, or that it is gone. The caller holds runMu.
-func (s *runSession) tellRun(name string) {
+// publishRun sends the sink a run's current state or its deletion. The caller holds runMu.
+func (s *runSession) publishRun(name string) {
 	if !s.synced {
 		return
 	}
@@ -365,15 +370,15 @@ func (s *runSession) tellRun(name string) {
 		s.sink.RunDeleted(name)
 		return
 	}
-	s.sink.Run(s.run(name))
+	s.sink.Run(s.runState(name))
 }
 
-// tellJob states a job as it is now, or that it is gone. The caller holds runMu.
-func (s *runSession) tellJob(name string) {
+// publishJob sends the sink a job's current configuration or its deletion. The caller holds runMu.
+func (s *runSession) publishJob(name string) {
 	if !s.synced {
 		return
 	}
-	if found, known := s.job(name); known {
+	if found, known := s.lookupJob(name); known {
 		s.sink.Job(found.Job)
 	} else {
 		s.sink.JobDeleted(name)
@@ -384,34 +389,34 @@ func (s *runSession) putCronJob(c *batchv1.CronJob) {
 	key := c.Namespace + "/" + c.Name
 	s.runMu.Lock()
 	defer s.runMu.Unlock()
-	old := s.crons[key]
-	is := job.Annotated(c.Annotations)
-	if _, err := job.ParseName(c.Name); is && err != nil {
+	old := s.cronJobs[key]
+	isJob := job.Annotated(c.Annotations)
+	if _, err := job.ParseName(c.Name); isJob && err != nil {
 		if old == nil {
-			s.log.Warn("a CronJob is no job, as nobody could ask for it by its name", "namespace", c.Namespace, "err", err)
+			s.log.Warn("CronJob ignored: its name is not a valid job name", "namespace", c.Namespace, "err", err)
 		}
-		is = false
+		isJob = false
 	}
 	switch {
-	case is:
-		s.crons[key] = c
+	case isJob:
+		s.cronJobs[key] = c
 		if old != nil && old.Generation == c.Generation && maps.Equal(old.Annotations, c.Annotations) {
-			return // its status has changed
+			return // only its status changed
 		}
 	case old == nil:
 		return
 	default:
-		delete(s.crons, key)
+		delete(s.cronJobs, key)
 	}
-	s.tellJob(c.Name)
+	s.publishJob(c.Name)
 }
 
 func (s *runSession) removeCronJob(namespace, name string) {
 	s.runMu.Lock()
 	defer s.runMu.Unlock()
-	if key := namespace + "/" + name; s.crons[key] != nil {
-		delete(s.crons, key)
-		s.tellJob(name)
+	if key := namespace + "/" + name; s.cronJobs[key] != nil {
+		delete(s.cronJobs, key)
+		s.publishJob(name)
 	}
 }
 
@@ -419,11 +424,11 @@ func (s *runSession) putJob(j *batchv1.Job) {
 	s.runMu.Lock()
 	defer s.runMu.Unlock()
 	s.jobs[j.Name] = j
-	if waits := s.shown[j.Name]; waits != nil {
-		close(waits)
-		delete(s.shown, j.Name)
+	if waiter := s.jobWaiters[j.Name]; waiter != nil {
+		close(waiter)
+		delete(s.jobWaiters, j.Name)
 	}
-	s.tellRun(j.Name)
+	s.publishRun(j.Name)
 }
 
 func (s *runSession) removeJob(_, name string) {
@@ -431,19 +436,19 @@ func (s *runSession) removeJob(_, name string) {
 	defer s.runMu.Unlock()
 	delete(s.jobs, name)
 	delete(s.outputs, name)
-	delete(s.podless, name)
-	s.tellRun(name)
+	delete(s.podlessReasons, name)
+	s.publishRun(name)
 }
 
-// putPod takes a pod over, or lets it go.
-func (s *runSession) putPod(pod *corev1.Pod, gone bool) {
+// putPod adds or updates a run's pod, or removes it if deleted is true.
+func (s *runSession) putPod(pod *corev1.Pod, deleted bool) {
 	s.runMu.Lock()
 	defer s.runMu.Unlock()
 	run := ""
-	if by := metav1.GetControllerOfNoCopy(pod); by != nil && by.Kind == kindJob {
-		run = by.Name
+	if controller := metav1.GetControllerOfNoCopy(pod); controller != nil && controller.Kind == kindJob {
+		run = controller.Name
 	}
-	if gone {
+	if deleted {
 		for name, pods := range s.pods {
 			if pods[pod.Name] != nil && pods[pod.Name].Namespace == pod.Namespace {
 				run = name
@@ -459,27 +464,27 @@ func (s *runSession) putPod(pod *corev1.Pod, gone bool) {
 			s.pods[run] = map[string]*corev1.Pod{}
 		}
 		s.pods[run][pod.Name] = pod
-		delete(s.podless, run)
+		delete(s.podlessReasons, run)
 	}
 	if s.jobs[run] != nil {
-		s.tellRun(run)
+		s.publishRun(run)
 	}
 }
 
-// keepOutput reads what an attempt printed, and tells its run.
-func (s *runSession) keepOutput(ctx context.Context, what readOutput) {
+// fetchOutput reads and caches the output of an attempt, and then publishes its run.
+func (s *runSession) fetchOutput(ctx context.Context, request outputRequest) {
 	bounded, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	text, err := s.tail(bounded, what)
-	for err != nil && !forbidden(err) && !apierrors.IsNotFound(err) && notify.Pause(bounded, reachableEvery) {
-		text, err = s.tail(bounded, what)
+	text, err := s.readOutputTail(bounded, request)
+	for err != nil && !isForbidden(err) && !apierrors.IsNotFound(err) && notify.Pause(bounded, reconnectInterval) {
+		text, err = s.readOutputTail(bounded, request)
 	}
 	if ctx.Err() != nil {
 		return
 	}
 	missing := ""
 	switch {
-	case forbidden(err):
+	case isForbidden(err):
 		missing = "the scaler may not read its output: add to its Role " + outputPermission
 	case apierrors.IsNotFound(err):
 		missing = "its pod was gone before its output was read"
@@ -488,32 +493,33 @@ func (s *runSession) keepOutput(ctx context.Context, what readOutput) {
 	}
 	s.runMu.Lock()
 	defer s.runMu.Unlock()
-	if kept := s.outputs[what.run]; kept != nil && kept.attempt == what.ContainerID {
-		kept.read, kept.text, kept.missing = true, text, missing
-		s.tellRun(what.run)
+	if cached := s.outputs[request.run]; cached != nil && cached.containerID == request.ContainerID {
+		cached.done, cached.text, cached.missingReason = true, text, missing
+		s.publishRun(request.run)
 	}
 }
 
-// explainPodless says now and then why a Job has no pod: a quota, a missing service account, Pod Security. Its events alone tell.
-func (s *runSession) explainPodless(ctx context.Context) {
-	for notify.Pause(ctx, podlessEvery) {
-		var without []ref
+// pollPodlessJobs periodically publishes why Jobs have no pod, for example a quota, a missing service account
+// or Pod Security. The reason appears only in their Events.
+func (s *runSession) pollPodlessJobs(ctx context.Context) {
+	for notify.Pause(ctx, podlessPollInterval) {
+		var podless []ref
 		s.runMu.Lock()
 		for name, j := range s.jobs {
-			if len(s.pods[name]) == 0 && len(j.Status.Conditions) == 0 && j.DeletionTimestamp == nil && time.Since(j.CreationTimestamp.Time) > podlessEvery {
-				without = append(without, ref{namespace: j.Namespace, kind: kindJob, name: name})
+			if len(s.pods[name]) == 0 && len(j.Status.Conditions) == 0 && j.DeletionTimestamp == nil && time.Since(j.CreationTimestamp.Time) > podlessPollInterval {
+				podless = append(podless, ref{namespace: j.Namespace, kind: kindJob, name: name})
 			}
 		}
 		s.runMu.Unlock()
-		for _, r := range without {
+		for _, r := range podless {
 			text, err := s.lastRefusal(ctx, r)
-			if forbidden(err) {
+			if isForbidden(err) {
 				text = `no pod is made, and the scaler may not read why; add to its Role: {apiGroups: [""], resources: [events], verbs: [list]}`
 			}
 			s.runMu.Lock()
-			if s.jobs[r.name] != nil && len(s.pods[r.name]) == 0 && text != "" && s.podless[r.name] != text {
-				s.podless[r.name] = text
-				s.tellRun(r.name)
+			if s.jobs[r.name] != nil && len(s.pods[r.name]) == 0 && text != "" && s.podlessReasons[r.name] != text {
+				s.podlessReasons[r.name] = text
+				s.publishRun(r.name)
 			}
 			s.runMu.Unlock()
 		}

@@ -14,20 +14,23 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 )
 
-// maxTries bounds the tries of one request against changes of an object's status.
-const maxTries = 5
+// maxScaleAttempts limits how often a scale request is sent when it conflicts with updates of the object's
+// status.
+const maxScaleAttempts = 5
 
-// Scale implements orchestrator.Orchestrator. Which pods of a Deployment go is the ReplicaSet controller's choice, with victims as a
-// hint where that is allowed, and of a StatefulSet those with the highest ordinals do: the watch tells.
+// Scale implements orchestrator.Orchestrator. Kubernetes chooses which pods to delete, and the watch reports
+// the result. For a Deployment, the victims are passed as a hint if the scaler has the permission. A
+// StatefulSet always loses its highest ordinals.
 func (d *Driver) Scale(ctx context.Context, request orchestrator.Request) (orchestrator.Scaled, error) {
-	if d.stale(request.Epoch) {
+	if d.checkStaleEpoch(request.Epoch) {
 		return orchestrator.Scaled{}, fmt.Errorf("scale %s: %w", request.Function, orchestrator.ErrStaleEpoch)
 	}
-	return d.set(ctx, request.Function, request.IfRevision, request.Victims, request.Reason, func(orchestrator.Workload, *object) int { return request.Replicas })
+	return d.setReplicas(ctx, request.Function, request.IfRevision, request.Victims, request.Reason, func(orchestrator.Workload, *object) int { return request.Replicas })
 }
 
-// stale says whether a leader of a higher epoch has spoken through this driver.
-func (d *Driver) stale(epoch uint64) bool {
+// checkStaleEpoch reports whether this driver has seen a higher epoch, and records epoch if it is the highest
+// so far.
+func (d *Driver) checkStaleEpoch(epoch uint64) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	stale := epoch < d.epoch
@@ -35,10 +38,10 @@ func (d *Driver) stale(epoch uint64) bool {
 	return stale
 }
 
-// Wake implements orchestrator.Orchestrator. Where an autoscaler would raise the function to its minimum twelve seconds later, it is
-// started with that many.
+// Wake implements orchestrator.Orchestrator. A function with an autoscaler starts with at least the
+// autoscaler's minimum, to which it would otherwise be raised about twelve seconds later.
 func (d *Driver) Wake(ctx context.Context, function string, ifRevision orchestrator.Revision, replicasAtStart int) (orchestrator.Scaled, error) {
-	return d.set(ctx, function, ifRevision, nil, "it was called, or is needed by a schedule, a dependent or ReplicasMin", func(w orchestrator.Workload, o *object) int {
+	return d.setReplicas(ctx, function, ifRevision, nil, "it was called, or is needed by a schedule, a dependent or ReplicasMin", func(w orchestrator.Workload, o *object) int {
 		if o.replicas > 0 {
 			return o.replicas
 		}
@@ -46,126 +49,129 @@ func (d *Driver) Wake(ctx context.Context, function string, ifRevision orchestra
 	})
 }
 
-// known is a function as it is known now.
-func (d *Driver) known(function string) (w orchestrator.Workload, o *object, err error) {
+// lookupFunction returns the function's workload and object from the view.
+func (d *Driver) lookupFunction(function string) (w orchestrator.Workload, o *object, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.view == nil {
 		return w, nil, fmt.Errorf("%w: nothing is listed yet", orchestrator.ErrUnreachable)
 	}
-	o = d.view.find(function)
+	o = d.view.findFunction(function)
 	if o == nil {
 		return w, nil, orchestrator.ErrNotFound
 	}
-	w, _ = d.view.workload(o.ref)
+	w, _ = d.view.buildWorkload(o.ref)
 	return w, o, nil
 }
 
-// set brings a function to a number of replicas, if its revision is what was expected. reason is for the Event.
-func (d *Driver) set(ctx context.Context, function string, ifRevision orchestrator.Revision, victims []string, reason string, target func(orchestrator.Workload, *object) int) (orchestrator.Scaled, error) {
+// setReplicas scales a function to the count that target returns, provided that ifRevision matches. reason
+// goes into the Event.
+func (d *Driver) setReplicas(ctx context.Context, function string, ifRevision orchestrator.Revision, victims []string, reason string, target func(orchestrator.Workload, *object) int) (orchestrator.Scaled, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	for range maxTries {
-		w, o, err := d.known(function)
+	for range maxScaleAttempts {
+		w, o, err := d.lookupFunction(function)
 		if err != nil {
 			return orchestrator.Scaled{}, fmt.Errorf("scale %s: %w", function, err)
 		}
 		if w.Fixed {
-			return o.scaled(), fmt.Errorf("scale %s: %w: %s", function, orchestrator.ErrRefused, w.FixedBy)
+			return o.scaleState(), fmt.Errorf("scale %s: %w: %s", function, orchestrator.ErrRefused, w.FixedBy)
 		}
 		replicas := target(w, o)
 		if replicas == o.replicas {
-			return o.scaled(), nil
+			return o.scaleState(), nil
 		}
 		if ifRevision != "" && ifRevision != o.revision() {
-			return o.scaled(), fmt.Errorf("scale %s: %w", function, &orchestrator.Conflict{Function: function, Current: o.scaled()})
+			return o.scaleState(), fmt.Errorf("scale %s: %w", function, &orchestrator.Conflict{Function: function, Current: o.scaleState()})
 		}
 		if replicas > 0 && replicas < o.replicas {
-			d.prefer(ctx, o, victims)
+			d.markVictims(ctx, o, victims)
 		}
-		resource, err := d.patch(ctx, o, replicas)
+		resourceVersion, err := d.patchScale(ctx, o, replicas)
 		switch {
 		case err == nil:
-			after := d.learnScale(o, replicas, resource)
+			after := d.applyScaleToView(o, replicas, resourceVersion)
 			if replicas == 0 {
-				d.noteSleep(o)
+				d.recordSleep(o)
 			}
 			d.recordScaleEvent(o, replicas, reason)
-			return after.scaled(), nil
+			return after.scaleState(), nil
 		case !apierrors.IsConflict(err):
-			err = d.classify(err, o)
+			err = d.classifyScaleError(err, o)
 			if replicas == 0 && errors.Is(err, orchestrator.ErrUnreachable) {
-				d.noteSleep(o) // the request may have been carried out
+				d.recordSleep(o) // the request may have been applied
 			}
-			return o.scaled(), fmt.Errorf("scale %s to %d: %w", function, replicas, err)
+			return o.scaleState(), fmt.Errorf("scale %s to %d: %w", function, replicas, err)
 		}
-		// Its status has changed, or its specification: look at the object itself and decide again.
-		current, err := d.read(ctx, o.ref)
+		// The object's status or spec changed. Read it from the API server and decide again.
+		current, err := d.fetchObject(ctx, o.ref)
 		if err != nil {
-			return o.scaled(), fmt.Errorf("read %s after a conflict: %w", function, d.classify(err, o))
+			return o.scaleState(), fmt.Errorf("read %s after a conflict: %w", function, d.classifyScaleError(err, o))
 		}
-		d.learn(current)
+		d.applyToView(current)
 	}
-	_, o, err := d.known(function)
+	_, o, err := d.lookupFunction(function)
 	if err != nil {
 		return orchestrator.Scaled{}, fmt.Errorf("scale %s: %w", function, err)
 	}
-	return o.scaled(), fmt.Errorf("scale %s: %w: it changed %d times meanwhile", function, orchestrator.ErrRefused, maxTries)
+	return o.scaleState(), fmt.Errorf("scale %s: %w: it changed %d times meanwhile", function, orchestrator.ErrRefused, maxScaleAttempts)
 }
 
-// patch asks for replicas of exactly the object that is known. The body is written by hand: a marshalled Scale leaves out a 0.
+// patchScale sets the replicas of exactly this version of o, and returns the new resourceVersion. The body is
+// written by hand, because a marshaled Scale omits a 0.
 //
-// Every change of replicas goes through patch, so this is where volumes are protected. The resourceVersion
-// precondition ensures that the retention policy checked here is still the current one.
-func (d *Driver) patch(ctx context.Context, o *object, replicas int) (resource string, err error) {
-	if why := o.noScaleDown(); why != "" && replicas < o.replicas {
+// Every change of replicas goes through patchScale, so this is where volumes are protected. The
+// resourceVersion precondition ensures that the retention policy checked here is still the current one.
+func (d *Driver) patchScale(ctx context.Context, o *object, replicas int) (resourceVersion string, err error) {
+	if why := o.noScaleDownReason(); why != "" && replicas < o.replicas {
 		return "", fmt.Errorf("%w: %s", orchestrator.ErrRefused, why)
 	}
-	body := fmt.Appendf(nil, `{"metadata":{"resourceVersion":%q},"spec":{"replicas":%d}}`, o.resource, replicas)
+	body := fmt.Appendf(nil, `{"metadata":{"resourceVersion":%q},"spec":{"replicas":%d}}`, o.resourceVersion, replicas)
 	var after autoscalingv1.Scale
-	err = d.client.apps.Patch(types.MergePatchType).Namespace(o.namespace).Resource(plural(o.kind)).Name(o.name).SubResource("scale").
+	err = d.client.apps.Patch(types.MergePatchType).Namespace(o.namespace).Resource(resourceName(o.kind)).Name(o.name).SubResource("scale").
 		Param("fieldManager", userAgent).Body(body).Do(ctx).Into(&after)
 	return after.ResourceVersion, err
 }
 
-// read gets an object itself, past the watch.
-func (d *Driver) read(ctx context.Context, r ref) (*object, error) {
+// fetchObject reads a workload from the API server, bypassing the view.
+func (d *Driver) fetchObject(ctx context.Context, r ref) (*object, error) {
 	if r.kind == statefulSet {
 		var set appsv1.StatefulSet
-		if err := d.client.get(ctx, d.client.apps, r.namespace, plural(r.kind), r.name, &set); err != nil {
+		if err := d.client.get(ctx, d.client.apps, r.namespace, resourceName(r.kind), r.name, &set); err != nil {
 			return nil, err
 		}
-		return ofStatefulSet(&set), nil
+		return objectFromStatefulSet(&set), nil
 	}
-	var one appsv1.Deployment
-	if err := d.client.get(ctx, d.client.apps, r.namespace, plural(r.kind), r.name, &one); err != nil {
+	var workload appsv1.Deployment
+	if err := d.client.get(ctx, d.client.apps, r.namespace, resourceName(r.kind), r.name, &workload); err != nil {
 		return nil, err
 	}
-	return ofDeployment(&one), nil
+	return objectFromDeployment(&workload), nil
 }
 
-// learnScale updates the view after a successful patch of o, and returns the changed object.
-func (d *Driver) learnScale(o *object, replicas int, resource string) *object {
+// applyScaleToView updates the view after a successful patch of o, and returns the changed object.
+func (d *Driver) applyScaleToView(o *object, replicas int, resourceVersion string) *object {
 	after := *o
-	after.replicas, after.resource, after.generation = replicas, resource, o.generation+1
+	after.replicas, after.resourceVersion, after.generation = replicas, resourceVersion, o.generation+1
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.view.put(&after)
+	d.view.putObject(&after)
 	d.view.claimReplicaChange(o.ref, after.generation)
 	if d.session != nil {
-		d.session.tell([]ref{o.ref})
+		d.session.publishWorkloads([]ref{o.ref})
 	}
 	return &after
 }
 
-// learn takes over what a request has shown, before the watch does, and tells it.
-func (d *Driver) learn(o *object) {
+// applyToView stores and publishes an object that a request returned, without waiting for the watch.
+func (d *Driver) applyToView(o *object) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	changed := d.view.put(o)
+	changed := d.view.putObject(o)
 	if d.session != nil {
-		d.session.tell(changed)
+		d.session.publishWorkloads(changed)
 	}
 }
 
-func plural(kind string) string { return strings.ToLower(kind) + "s" }
+// resourceName returns the API resource of a kind, such as "deployments".
+func resourceName(kind string) string { return strings.ToLower(kind) + "s" }

@@ -27,8 +27,8 @@ func TestAServiceMayLeadToASidecar(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := service{name: "web", port: port("", 80, "proxy")}
-	if got, _ := s.leadsTo(pod.(*corev1.Pod)); got != 4180 {
+	s := servicePort{name: "web", port: port("", 80, "proxy")}
+	if got, _ := s.resolveTargetPort(pod.(*corev1.Pod)); got != 4180 {
 		t.Errorf("calls go to port %d, and kube-proxy sends them to 4180", got)
 	}
 }
@@ -44,10 +44,10 @@ func TestAContainerIsNotAskedBeforeItsHookIsDone(t *testing.T) {
 	}
 	kept := &pod.(*corev1.Pod).Spec.Containers[0]
 	started := true
-	if ready, _ := probes(kept, &corev1.ContainerStatus{}, 8080); ready != nil {
+	if ready, _ := edgeProbes(kept, &corev1.ContainerStatus{}, 8080); ready != nil {
 		t.Errorf("it is asked during its hook: %+v", ready)
 	}
-	if ready, _ := probes(kept, &corev1.ContainerStatus{Started: &started}, 8080); ready == nil {
+	if ready, _ := edgeProbes(kept, &corev1.ContainerStatus{Started: &started}, 8080); ready == nil {
 		t.Error("it is not asked after its hook")
 	}
 }
@@ -57,14 +57,14 @@ func TestARunThatAWebhookRefusesFails(t *testing.T) {
 	d := &Driver{}
 	webhook := apierrors.NewForbidden(schema.GroupResource{Group: "batch", Resource: "jobs"}, "r",
 		errors.New(`admission webhook "policy.example.com" denied the request: containers cannot run as root`))
-	if err := d.classifyRun(webhook, "ns"); !errors.Is(err, orchestrator.ErrRefused) {
+	if err := d.classifyStartError(webhook, "ns"); !errors.Is(err, orchestrator.ErrRefused) {
 		t.Errorf("it is asked for again: %v", err)
 	}
 	for text, want := range map[string]bool{
 		`jobs.batch is forbidden: User "system:serviceaccount:slimfaas:scaler" cannot create resource "jobs" in API group "batch"`: true,
 		`jobs.batch "r" is forbidden: admission webhook "x" denied the request: User "a" cannot do that`:                           false,
 	} {
-		if byRole(text) != want {
+		if isRBACDenial(text) != want {
 			t.Errorf("for want of a permission %v: %s", !want, text)
 		}
 	}
@@ -77,7 +77,7 @@ func TestAProbeMayRepeatAHeader(t *testing.T) {
 		{Name: "Accept", Value: "text/html"}, {Name: "Accept", Value: "text/plain"},
 		{Name: "Host", Value: "a.test"}, {Name: "Host", Value: "b.test"},
 	}}
-	got := health(&corev1.Container{}, &corev1.Probe{ProbeHandler: corev1.ProbeHandler{HTTPGet: get}}, 8080).Headers
+	got := probeToHealth(&corev1.Container{}, &corev1.Probe{ProbeHandler: corev1.ProbeHandler{HTTPGet: get}}, 8080).Headers
 	if got["Accept"] != "text/html, text/plain" || got["Host"] != "a.test" {
 		t.Errorf("an edge asks with %v", got)
 	}

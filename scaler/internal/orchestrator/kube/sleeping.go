@@ -17,12 +17,14 @@ import (
 // the permission to patch workloads, which also allows changing their images.
 const sleepingConfigMap = "slimfaas-sleeping"
 
-// sleepRecord says that SlimFaas scaled a workload to zero, and that it has stayed there.
+// sleepRecord records that SlimFaas scaled a workload to zero and that nothing has scaled it since. If the
+// workload stops being a function, the scaler uses the record to start it again.
 type sleepRecord struct {
 	Namespace string `json:"namespace"`
 	Kind      string `json:"kind"`
 	Name      string `json:"name"`
-	// Generation is the last one at which the zero was known to be ours.
+	// Generation is the workload's last generation at which SlimFaas was known to be responsible for the
+	// zero.
 	Generation int64 `json:"generation"`
 	// Replicas is the number to restore, kept because the annotations may all be removed together.
 	Replicas int `json:"replicas"`
@@ -33,8 +35,8 @@ type sleepRecords map[string]sleepRecord
 
 func (r sleepRecord) ref() ref { return ref{r.Namespace, r.Kind, r.Name} }
 
-// startCount returns the number of replicas with which a workload wakes. Without SlimFaas/ReplicasAtStart, a workload
-// that is no function any more gets the number that it had as a function.
+// startCount returns the number of replicas with which a workload wakes. A former function without
+// SlimFaas/ReplicasAtStart gets asFunction, the number that it had as a function.
 func startCount(o *object, asFunction int) int {
 	if !function.IsFunction(o.annotations) && o.annotations[function.AnnotationReplicasAtStart] == "" {
 		return asFunction
@@ -43,18 +45,18 @@ func startCount(o *object, asFunction int) int {
 	return max(spec.ReplicasAtStart, spec.ReplicasMin, 1)
 }
 
-// noteSleep records that the scaler has asked for zero replicas of o.
-func (d *Driver) noteSleep(o *object) {
+// recordSleep records that the scaler has asked for zero replicas of o.
+func (d *Driver) recordSleep(o *object) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.sleeping[o.uid] = sleepRecord{
 		Namespace: o.namespace, Kind: o.kind, Name: o.name, Generation: o.generation + 1, Replicas: startCount(o, 1),
 	}
-	d.trackSleep(o.ref)
+	d.updateSleepRecord(o.ref)
 }
 
-// trackSleep brings the record of a workload up to date with the view. The caller holds mu.
-func (d *Driver) trackSleep(r ref) {
+// updateSleepRecord brings the record of a workload up to date with the view. The caller holds mu.
+func (d *Driver) updateSleepRecord(r ref) {
 	o := d.view.objects[r]
 	if o == nil {
 		d.sleepChanged.Send()
@@ -84,19 +86,19 @@ func (d *Driver) trackSleep(r ref) {
 	}
 }
 
-// restoreWorkloads starts the workloads that SlimFaas put to sleep and that are no functions any more.
+// restoreWorkloads starts the workloads that SlimFaas put to sleep and that are no longer functions.
 // postponed is true if one of them has to wait because it is held at zero.
 func (d *Driver) restoreWorkloads(ctx context.Context, isHeld func(name, namespace string) bool) (postponed bool, err error) {
 	for o, replicas := range d.findAbandoned() {
 		d.mu.Lock()
-		name := d.view.name(o.ref)
+		name := d.view.functionName(o.ref)
 		d.mu.Unlock()
 		if isHeld(name, o.namespace) {
 			postponed = true
 			continue
 		}
 		bounded, cancel := context.WithTimeout(ctx, requestTimeout)
-		resource, failure := d.patch(bounded, o, replicas)
+		resourceVersion, failure := d.patchScale(bounded, o, replicas)
 		cancel()
 		if apierrors.IsConflict(failure) {
 			continue // the watch is about to show the newer object, which starts another pass
@@ -105,15 +107,16 @@ func (d *Driver) restoreWorkloads(ctx context.Context, isHeld func(name, namespa
 			err = fmt.Errorf("restore %s: %w", o.key(), failure)
 			continue
 		}
-		d.learnScale(o, replicas, resource)
-		d.log.Info("restored a sleeping workload that is no function any more", "workload", o.key(), "replicas", replicas)
+		d.applyScaleToView(o, replicas, resourceVersion)
+		d.log.Info("restored a sleeping workload that is no longer a function", "workload", o.key(), "replicas", replicas)
 		d.recordEvent(o, corev1.EventTypeNormal, reasonRestored,
 			fmt.Sprintf("Scaled from 0 to %d: SlimFaas had put it to sleep, and it is no function any more", replicas))
 	}
 	return postponed, err
 }
 
-// findAbandoned returns the workloads to restore with their replicas, and drops the records of deleted workloads.
+// findAbandoned returns the sleeping workloads that are no longer functions, each with the replica count to
+// restore. It also drops the records of deleted workloads.
 func (d *Driver) findAbandoned() map[*object]int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -138,7 +141,7 @@ func (d *Driver) loadSleepRecords(ctx context.Context) (sleepRecords, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	var configMap corev1.ConfigMap
-	err := d.client.get(ctx, d.client.core, d.own, "configmaps", sleepingConfigMap, &configMap)
+	err := d.client.get(ctx, d.client.core, d.ownNamespace, "configmaps", sleepingConfigMap, &configMap)
 	if err != nil {
 		return nil, fmt.Errorf("read ConfigMap %s: %w", sleepingConfigMap, err)
 	}
@@ -152,7 +155,7 @@ func (d *Driver) loadSleepRecords(ctx context.Context) (sleepRecords, error) {
 		if err == nil && record.Replicas > 0 && record.Generation > d.sleeping[uid].Generation {
 			d.sleeping[uid] = record
 			if d.session != nil {
-				d.trackSleep(record.ref())
+				d.updateSleepRecord(record.ref())
 			}
 		}
 	}
@@ -187,9 +190,9 @@ func (d *Driver) saveSleepRecords(ctx context.Context, stored sleepRecords) (sle
 	if err != nil {
 		return stored, fmt.Errorf("encode a patch: %w", err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, reachableTimeout)
+	ctx, cancel := context.WithTimeout(ctx, shortRequestTimeout)
 	defer cancel()
-	err = d.client.core.Patch(types.MergePatchType).Namespace(d.own).Resource("configmaps").Name(sleepingConfigMap).
+	err = d.client.core.Patch(types.MergePatchType).Namespace(d.ownNamespace).Resource("configmaps").Name(sleepingConfigMap).
 		Param("fieldManager", userAgent).Body(body).Do(ctx).Error()
 	if err != nil {
 		return stored, fmt.Errorf("write ConfigMap %s: %w", sleepingConfigMap, err)

@@ -10,20 +10,22 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
-// The informers keep what is read here and nothing else: 6,000 whole pods alone would need more memory than this program may take.
+// The functions in this file are informer transforms that drop every field the driver does not read.
+// Untrimmed, 6,000 pods alone would exceed the scaler's memory budget.
 
 func trimDeployment(object any) (any, error) {
-	if d, is := object.(*appsv1.Deployment); is {
+	if d, ok := object.(*appsv1.Deployment); ok {
 		d.Spec = appsv1.DeploymentSpec{Replicas: d.Spec.Replicas, ProgressDeadlineSeconds: d.Spec.ProgressDeadlineSeconds, Template: trimTemplate(&d.Spec.Template)}
-		d.Status = appsv1.DeploymentStatus{Conditions: failures(d.Status.Conditions)}
+		d.Status = appsv1.DeploymentStatus{Conditions: trimDeploymentConditions(d.Status.Conditions)}
 		trimWorkloadMeta(&d.ObjectMeta, d.Spec.Template.Annotations)
 		return d, nil
 	}
 	return trimMeta(object)
 }
 
-// failures keeps why the pods of a Deployment are refused. Its other conditions change with every pod.
-func failures(all []appsv1.DeploymentCondition) (kept []appsv1.DeploymentCondition) {
+// trimDeploymentConditions keeps only ReplicaFailure, which explains refused pods. The other conditions
+// change with every pod.
+func trimDeploymentConditions(all []appsv1.DeploymentCondition) (kept []appsv1.DeploymentCondition) {
 	for i := range all {
 		if all[i].Type == appsv1.DeploymentReplicaFailure {
 			kept = append(kept, all[i])
@@ -33,7 +35,7 @@ func failures(all []appsv1.DeploymentCondition) (kept []appsv1.DeploymentConditi
 }
 
 func trimStatefulSet(object any) (any, error) {
-	if s, is := object.(*appsv1.StatefulSet); is {
+	if s, ok := object.(*appsv1.StatefulSet); ok {
 		s.Spec = appsv1.StatefulSetSpec{
 			Replicas: s.Spec.Replicas, PodManagementPolicy: s.Spec.PodManagementPolicy, Template: trimTemplate(&s.Spec.Template),
 			PersistentVolumeClaimRetentionPolicy: s.Spec.PersistentVolumeClaimRetentionPolicy,
@@ -50,16 +52,16 @@ func trimTemplate(t *corev1.PodTemplateSpec) corev1.PodTemplateSpec {
 	for i := range t.Spec.Containers {
 		containers = append(containers, corev1.Container{Name: t.Spec.Containers[i].Name, Image: t.Spec.Containers[i].Image})
 	}
-	annotations := annotationsOf(nil, t.Annotations)
+	annotations := relevantAnnotations(nil, t.Annotations)
 	annotations[templateHashKey] = templateHash(t)
 	return corev1.PodTemplateSpec{
 		ObjectMeta: metav1.ObjectMeta{Annotations: annotations, Labels: t.Labels},
-		Spec:       corev1.PodSpec{Containers: containers, Resources: requests(&t.Spec)},
+		Spec:       corev1.PodSpec{Containers: containers, Resources: sumRequests(&t.Spec)},
 	}
 }
 
 func trimService(object any) (any, error) {
-	if s, is := object.(*corev1.Service); is {
+	if s, ok := object.(*corev1.Service); ok {
 		s.Spec = corev1.ServiceSpec{Type: s.Spec.Type, Selector: s.Spec.Selector, Ports: s.Spec.Ports}
 		s.Status = corev1.ServiceStatus{}
 	}
@@ -67,8 +69,8 @@ func trimService(object any) (any, error) {
 }
 
 func trimPod(object any) (any, error) {
-	p, is := object.(*corev1.Pod)
-	if !is {
+	p, ok := object.(*corev1.Pod)
+	if !ok {
 		return object, nil
 	}
 	containers := make([]corev1.Container, 0, len(p.Spec.Containers))
@@ -76,21 +78,21 @@ func trimPod(object any) (any, error) {
 		c := &p.Spec.Containers[i]
 		kept := corev1.Container{Name: c.Name, Ports: c.Ports, ReadinessProbe: c.ReadinessProbe, StartupProbe: c.StartupProbe}
 		if c.Lifecycle != nil && c.Lifecycle.PostStart != nil {
-			kept.Lifecycle = &corev1.Lifecycle{PostStart: &corev1.LifecycleHandler{}} // that there is one
+			kept.Lifecycle = &corev1.Lifecycle{PostStart: &corev1.LifecycleHandler{}} // only its presence matters
 		}
 		containers = append(containers, kept)
 	}
-	var sidecars []corev1.Container // those that the pod's readiness waits for, or that calls may go to
+	var sidecars []corev1.Container // those that affect readiness or may receive calls
 	for i := range p.Spec.InitContainers {
 		c := &p.Spec.InitContainers[i]
-		if c.ReadinessProbe != nil || c.StartupProbe != nil || stays(c) && len(c.Ports) > 0 {
+		if c.ReadinessProbe != nil || c.StartupProbe != nil || isSidecar(c) && len(c.Ports) > 0 {
 			sidecars = append(sidecars, corev1.Container{Name: c.Name, Ports: c.Ports, ReadinessProbe: c.ReadinessProbe, StartupProbe: c.StartupProbe})
 		}
 	}
 	p.Spec = corev1.PodSpec{HostNetwork: p.Spec.HostNetwork, Containers: containers, InitContainers: sidecars, ReadinessGates: p.Spec.ReadinessGates}
 	p.Status = corev1.PodStatus{
 		Phase: p.Status.Phase, PodIP: p.Status.PodIP, Reason: p.Status.Reason, Message: p.Status.Message,
-		Conditions: conditions(p.Status.Conditions), ContainerStatuses: statuses(p.Status.ContainerStatuses), InitContainerStatuses: statuses(p.Status.InitContainerStatuses),
+		Conditions: trimPodConditions(p.Status.Conditions), ContainerStatuses: trimContainerStatuses(p.Status.ContainerStatuses), InitContainerStatuses: trimContainerStatuses(p.Status.InitContainerStatuses),
 	}
 	if hash := p.Labels[hashLabel]; hash != "" {
 		p.Labels = map[string]string{hashLabel: hash}
@@ -102,24 +104,24 @@ func trimPod(object any) (any, error) {
 	return trimMeta(object)
 }
 
-// stays says whether an init container is a sidecar.
-func stays(c *corev1.Container) bool {
+// isSidecar reports whether an init container keeps running beside the main containers.
+func isSidecar(c *corev1.Container) bool {
 	return c.RestartPolicy != nil && *c.RestartPolicy == corev1.ContainerRestartPolicyAlways
 }
 
-// trimOwnPod also keeps what a pod of SlimFaas requests.
+// trimOwnPod is trimPod for SlimFaas's own pods, whose resource requests are kept as well.
 func trimOwnPod(object any) (any, error) {
-	p, is := object.(*corev1.Pod)
-	if !is {
+	p, ok := object.(*corev1.Pod)
+	if !ok {
 		return object, nil
 	}
-	requested := requests(&p.Spec)
+	requested := sumRequests(&p.Spec)
 	_, err := trimPod(p)
 	p.Spec.Resources = requested
 	return p, err
 }
 
-func conditions(all []corev1.PodCondition) (kept []corev1.PodCondition) {
+func trimPodConditions(all []corev1.PodCondition) (kept []corev1.PodCondition) {
 	for i := range all {
 		if all[i].Type == corev1.PodReady || all[i].Type == corev1.PodScheduled {
 			kept = append(kept, all[i])
@@ -128,7 +130,7 @@ func conditions(all []corev1.PodCondition) (kept []corev1.PodCondition) {
 	return kept
 }
 
-func statuses(all []corev1.ContainerStatus) []corev1.ContainerStatus {
+func trimContainerStatuses(all []corev1.ContainerStatus) []corev1.ContainerStatus {
 	kept := make([]corev1.ContainerStatus, 0, len(all))
 	for i := range all {
 		kept = append(kept, corev1.ContainerStatus{
@@ -142,9 +144,9 @@ func statuses(all []corev1.ContainerStatus) []corev1.ContainerStatus {
 var functionPodAnnotations = map[string]string{function.AnnotationFunction: "true"}
 
 func trimMeta(object any) (any, error) {
-	meta, is := object.(metav1.Object)
-	if !is {
-		return object, nil // a tombstone of an informer
+	meta, ok := object.(metav1.Object)
+	if !ok {
+		return object, nil // an informer's tombstone
 	}
 	meta.SetManagedFields(nil)
 	switch object.(type) {

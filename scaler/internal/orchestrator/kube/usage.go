@@ -11,8 +11,9 @@ import (
 
 var _ orchestrator.Meter = (*Driver)(nil)
 
-// Usage implements orchestrator.Meter with what pods request: that is the room which they take from others, and the
-// watches have it already. Functions that sleep are known, too. Those that request nothing are left out.
+// Usage implements orchestrator.Meter. It reports resource requests, because they are the capacity that pods
+// reserve and the watches already have them. Sleeping functions are included, and functions without requests
+// are omitted.
 func (d *Driver) Usage(context.Context) (orchestrator.Usage, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -25,55 +26,55 @@ func (d *Driver) Usage(context.Context) (orchestrator.Usage, error) {
 func (v *view) usage() orchestrator.Usage {
 	usage := orchestrator.Usage{Replicas: map[string]orchestrator.Use{}}
 	for r, o := range v.objects {
-		if o.room != (room{}) && function.IsFunction(o.annotations) {
-			usage.Replicas[r.key()] = o.room.use()
+		if o.requests != (podRequests{}) && function.IsFunction(o.annotations) {
+			usage.Replicas[r.key()] = o.requests.toResources()
 		}
 	}
-	var own room
-	for _, one := range v.own {
-		own.bytes, own.millicores = own.bytes+one.bytes, own.millicores+one.millicores
+	var own podRequests
+	for _, requested := range v.ownRequests {
+		own.bytes, own.millicores = own.bytes+requested.bytes, own.millicores+requested.millicores
 	}
-	if own != (room{}) {
-		usage.Own = own.use()
+	if own != (podRequests{}) {
+		usage.Own = own.toResources()
 	}
 	return usage
 }
 
-// putOwn notes what one of our own pods requests, as long as it runs.
-func (v *view) putOwn(pod *corev1.Pod) {
-	delete(v.own, pod.Name)
+// putOwnPod records the requests of one of SlimFaas's own pods while it is running.
+func (v *view) putOwnPod(pod *corev1.Pod) {
+	delete(v.ownRequests, pod.Name)
 	if pod.Status.Phase == corev1.PodRunning {
-		v.own[pod.Name] = roomOf(&pod.Spec)
+		v.ownRequests[pod.Name] = requestsOf(&pod.Spec)
 	}
 }
 
-// room is what a pod requests.
-type room struct{ bytes, millicores int64 }
+// podRequests is the memory and CPU that a pod requests.
+type podRequests struct{ bytes, millicores int64 }
 
-func (r room) use() orchestrator.Use {
+func (r podRequests) toResources() orchestrator.Use {
 	return orchestrator.Use{Memory: r.bytes, Cores: float64(r.millicores) / 1000, Requested: true}
 }
 
-func roomOf(pod *corev1.PodSpec) room {
-	all := requests(pod)
+func requestsOf(pod *corev1.PodSpec) podRequests {
+	all := sumRequests(pod)
 	if all == nil {
-		return room{}
+		return podRequests{}
 	}
-	return room{bytes: all.Requests.Memory().Value(), millicores: all.Requests.Cpu().MilliValue()}
+	return podRequests{bytes: all.Requests.Memory().Value(), millicores: all.Requests.Cpu().MilliValue()}
 }
 
-// requests are those of a pod that runs, written as requests of the whole pod: its containers and its sidecars
-// together, unless the pod names its own. A limit without a request counts, for the API server makes a request of it.
-// Nil: there are none.
-func requests(pod *corev1.PodSpec) *corev1.ResourceRequirements {
+// sumRequests returns a running pod's requests in the form of pod-level requests, or nil if it has none.
+// Unless the pod sets pod-level requests, they are the sum over its containers and sidecars. A limit without
+// a request counts as a request, as it does for the API server.
+func sumRequests(pod *corev1.PodSpec) *corev1.ResourceRequirements {
 	sum := corev1.ResourceList{}
 	for _, name := range []corev1.ResourceName{corev1.ResourceMemory, corev1.ResourceCPU} {
-		add := func(of *corev1.ResourceRequirements) {
-			amount, said := of.Requests[name]
-			if !said {
-				amount, said = of.Limits[name]
+		add := func(resources *corev1.ResourceRequirements) {
+			amount, ok := resources.Requests[name]
+			if !ok {
+				amount, ok = resources.Limits[name]
 			}
-			if said {
+			if ok {
 				total := sum[name]
 				total.Add(amount)
 				sum[name] = total
@@ -83,15 +84,15 @@ func requests(pod *corev1.PodSpec) *corev1.ResourceRequirements {
 			add(&pod.Containers[i].Resources)
 		}
 		for i := range pod.InitContainers {
-			if c := &pod.InitContainers[i]; stays(c) {
+			if c := &pod.InitContainers[i]; isSidecar(c) {
 				add(&c.Resources)
 			}
 		}
-		if whole := pod.Resources; whole != nil {
-			if amount, said := whole.Requests[name]; said {
+		if podLevel := pod.Resources; podLevel != nil {
+			if amount, ok := podLevel.Requests[name]; ok {
 				sum[name] = amount
-			} else if _, said := sum[name]; !said {
-				add(whole)
+			} else if _, ok := sum[name]; !ok {
+				add(podLevel)
 			}
 		}
 	}

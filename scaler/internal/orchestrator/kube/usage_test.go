@@ -33,7 +33,7 @@ func trimmed[T any](t *testing.T, trim func(any) (any, error), text string) *T {
 func TestAFunctionThatSleepsIsKnownByItsRequests(t *testing.T) {
 	t.Parallel()
 	const one = `"containers": [` + requesting + `]`
-	for pod, want := range map[string]room{
+	for pod, want := range map[string]podRequests{
 		`"containers": [{}]`: {},
 		one:                  {200e6, 250},
 		`"containers": [` + requesting + `,` + requesting + `]`:                       {400e6, 500},
@@ -44,10 +44,10 @@ func TestAFunctionThatSleepsIsKnownByItsRequests(t *testing.T) {
 		text := `{"metadata": {"namespace": "ns", "name": "web", "annotations": {"SlimFaas/Function": "true"}},
 			"spec": {"replicas": 0, "template": {"spec": {` + pod + `}}}}`
 		v := newView("ns")
-		v.put(ofDeployment(trimmed[appsv1.Deployment](t, trimDeployment, text)))
-		v.put(ofStatefulSet(trimmed[appsv1.StatefulSet](t, trimStatefulSet, text)))
+		v.putObject(objectFromDeployment(trimmed[appsv1.Deployment](t, trimDeployment, text)))
+		v.putObject(objectFromStatefulSet(trimmed[appsv1.StatefulSet](t, trimStatefulSet, text)))
 		for _, key := range []string{"ns/Deployment/web", "ns/StatefulSet/web"} {
-			if got, known := v.usage().Replicas[key]; known != (want != room{}) || known && got != want.use() {
+			if got, known := v.usage().Replicas[key]; known != (want != podRequests{}) || known && got != want.toResources() {
 				t.Errorf("%s with %s: %+v, expected %+v", key, pod, got, want)
 			}
 		}
@@ -59,7 +59,7 @@ func TestOurOwnPodsCountWhileTheyRun(t *testing.T) {
 	v := newView("ns")
 	lives := [][2]string{{"edge", "Running"}, {"queue", "Running"}, {"certs", "Running"}, {"certs", "Succeeded"}}
 	for _, pod := range lives {
-		v.putOwn(trimmed[corev1.Pod](t, trimOwnPod, `{"metadata": {"name": "`+pod[0]+`"},
+		v.putOwnPod(trimmed[corev1.Pod](t, trimOwnPod, `{"metadata": {"name": "`+pod[0]+`"},
 			"spec": {"containers": [`+requesting+`]}, "status": {"phase": "`+pod[1]+`"}}`))
 	}
 	if got := v.usage().Own; got != (orchestrator.Use{Memory: 400e6, Cores: 0.5, Requested: true}) {

@@ -18,14 +18,14 @@ func deploymentOf(name string, generation int64, replicas int32, annotations map
 	for k, v := range annotations {
 		all[k] = v
 	}
-	return ofDeployment(&appsv1.Deployment{
+	return objectFromDeployment(&appsv1.Deployment{
 		ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: name, UID: "0123456789", Generation: generation, ResourceVersion: "7"},
 		Spec:       appsv1.DeploymentSpec{Replicas: &replicas, Template: corev1.PodTemplateSpec{ObjectMeta: metav1.ObjectMeta{Annotations: all}}},
 	})
 }
 
 func setOf(name, image string) *object {
-	return ofStatefulSet(&appsv1.StatefulSet{
+	return objectFromStatefulSet(&appsv1.StatefulSet{
 		ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: name, UID: "s"},
 		Spec: appsv1.StatefulSetSpec{Template: corev1.PodTemplateSpec{
 			ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{"SlimFaas/Function": "true"}},
@@ -38,22 +38,22 @@ func TestAWorkloadIsToldWholeWhateverCameFirst(t *testing.T) {
 	t.Parallel()
 	v := newView("ns")
 	v.putPod(at())
-	if changed := v.put(deploymentOf("web", 3, 1, nil)); !slices.Equal(changed, []ref{{"ns", deployment, "web"}}) {
+	if changed := v.putObject(deploymentOf("web", 3, 1, nil)); !slices.Equal(changed, []ref{{"ns", deployment, "web"}}) {
 		t.Errorf("changed %v", changed)
 	}
-	w, ok := v.workload(ref{"ns", deployment, "web"})
+	w, ok := v.buildWorkload(ref{"ns", deployment, "web"})
 	if !ok || w.Key != "ns/Deployment/web" || w.Name != "web" || w.Wanted != 1 || w.Revision != "01234567.3" || len(w.Replicas) != 1 || len(w.Annotations) != 2 { // not that of others
 		t.Errorf("%v %+v", ok, w)
 	}
 	if changed := v.removePod("ns", "web-5d9f-abcde"); len(changed) != 1 {
 		t.Errorf("changed %v", changed)
 	}
-	w, _ = v.workload(ref{"ns", deployment, "web"})
+	w, _ = v.buildWorkload(ref{"ns", deployment, "web"})
 	if len(w.Replicas) != 0 {
 		t.Errorf("%+v", w.Replicas)
 	}
-	v.remove(ref{"ns", deployment, "web"})
-	if _, ok = v.workload(ref{"ns", deployment, "web"}); ok || v.find("web") != nil {
+	v.removeObject(ref{"ns", deployment, "web"})
+	if _, ok = v.buildWorkload(ref{"ns", deployment, "web"}); ok || v.findFunction("web") != nil {
 		t.Error("a deleted one is still there")
 	}
 }
@@ -61,14 +61,14 @@ func TestAWorkloadIsToldWholeWhateverCameFirst(t *testing.T) {
 func TestWhatIsNoFunctionIsNotTold(t *testing.T) {
 	t.Parallel()
 	v := newView("ns")
-	v.put(deploymentOf("web", 1, 1, map[string]string{"SlimFaas/Function": "false"}))
-	if _, ok := v.workload(ref{"ns", deployment, "web"}); ok || len(v.workloads()) != 0 || v.find("web") != nil {
+	v.putObject(deploymentOf("web", 1, 1, map[string]string{"SlimFaas/Function": "false"}))
+	if _, ok := v.buildWorkload(ref{"ns", deployment, "web"}); ok || len(v.buildWorkloads()) != 0 || v.findFunction("web") != nil {
 		t.Error("it is told")
 	}
 	var told []string
-	v.odd = func(r ref, why string) { told = append(told, r.name+": "+why) }
+	v.onMisannotated = func(r ref, why string) { told = append(told, r.name+": "+why) }
 	for range 2 { // its status changes
-		v.put(deploymentOf("shop", 1, 1, map[string]string{"SlimFaas/Function": "perhaps"}))
+		v.putObject(deploymentOf("shop", 1, 1, map[string]string{"SlimFaas/Function": "perhaps"}))
 	}
 	if len(told) != 1 || !strings.Contains(told[0], `SlimFaas/Function="perhaps" is neither`) {
 		t.Errorf("of an unclear one is told %q", told)
@@ -78,18 +78,18 @@ func TestWhatIsNoFunctionIsNotTold(t *testing.T) {
 func TestAnAnswerThatIsNewerThanTheWatchIsKept(t *testing.T) {
 	t.Parallel()
 	v := newView("ns")
-	v.put(deploymentOf("web", 4, 2, nil))
-	if changed := v.put(deploymentOf("web", 3, 0, nil)); changed != nil {
+	v.putObject(deploymentOf("web", 4, 2, nil))
+	if changed := v.putObject(deploymentOf("web", 3, 0, nil)); changed != nil {
 		t.Errorf("an older one changed %v", changed)
 	}
-	if w, _ := v.workload(ref{"ns", deployment, "web"}); w.Wanted != 2 {
+	if w, _ := v.buildWorkload(ref{"ns", deployment, "web"}); w.Wanted != 2 {
 		t.Errorf("%+v", w)
 	}
 }
 
 func TestTheTemplatesAnnotationsWin(t *testing.T) {
 	t.Parallel()
-	got := annotationsOf(map[string]string{"SlimFaas/ReplicasMin": "1", "SlimFaas/Port": "1", "x": "y"}, map[string]string{"SlimFaas/ReplicasMin": "2"})
+	got := relevantAnnotations(map[string]string{"SlimFaas/ReplicasMin": "1", "SlimFaas/Port": "1", "x": "y"}, map[string]string{"SlimFaas/ReplicasMin": "2"})
 	if len(got) != 2 || got["SlimFaas/ReplicasMin"] != "2" || got["SlimFaas/Port"] != "1" {
 		t.Errorf("%v", got)
 	}
@@ -98,12 +98,12 @@ func TestTheTemplatesAnnotationsWin(t *testing.T) {
 func TestOfOneNameTheDeploymentCounts(t *testing.T) {
 	t.Parallel()
 	v := newView("ns")
-	v.put(setOf("web", "x"))
-	if o := v.find("web"); o == nil || o.kind != statefulSet {
+	v.putObject(setOf("web", "x"))
+	if o := v.findFunction("web"); o == nil || o.kind != statefulSet {
 		t.Errorf("%+v", o)
 	}
-	v.put(deploymentOf("web", 1, 1, nil))
-	if o := v.find("web"); o == nil || o.kind != deployment {
+	v.putObject(deploymentOf("web", 1, 1, nil))
+	if o := v.findFunction("web"); o == nil || o.kind != deployment {
 		t.Errorf("%+v", o)
 	}
 }
@@ -111,11 +111,11 @@ func TestOfOneNameTheDeploymentCounts(t *testing.T) {
 func TestOverSeveralNamespacesNamesCarryTheirs(t *testing.T) {
 	t.Parallel()
 	v := newView("")
-	v.put(deploymentOf("web", 1, 1, nil))
-	if v.find("web") != nil || v.find("web.other") != nil || v.find("web.ns") == nil {
+	v.putObject(deploymentOf("web", 1, 1, nil))
+	if v.findFunction("web") != nil || v.findFunction("web.other") != nil || v.findFunction("web.ns") == nil {
 		t.Error("found by another name than its own")
 	}
-	if w, _ := v.workload(ref{"ns", deployment, "web"}); w.Name != "web.ns" {
+	if w, _ := v.buildWorkload(ref{"ns", deployment, "web"}); w.Name != "web.ns" {
 		t.Errorf("%+v", w)
 	}
 }
@@ -125,12 +125,12 @@ func TestAPodWithoutAPortSaysWhatToAdd(t *testing.T) {
 	web := ref{"ns", deployment, "web"}
 	v := newView("ns")
 	v.putPod(at(func(p *corev1.Pod) { p.Spec.Containers[0] = corev1.Container{Name: "web"} }))
-	v.put(deploymentOf("web", 1, 1, nil))
-	if w, _ := v.workload(web); w.Replicas[0].Phase != orchestrator.Pending || !strings.Contains(w.Replicas[0].Detail, "SlimFaas/Port") {
+	v.putObject(deploymentOf("web", 1, 1, nil))
+	if w, _ := v.buildWorkload(web); w.Replicas[0].Phase != orchestrator.Pending || !strings.Contains(w.Replicas[0].Detail, "SlimFaas/Port") {
 		t.Errorf("%+v", w.Replicas[0])
 	}
-	v.put(deploymentOf("web", 2, 1, map[string]string{"SlimFaas/Port": "80"}))
-	if w, _ := v.workload(web); w.Replicas[0].Phase != orchestrator.Ready {
+	v.putObject(deploymentOf("web", 2, 1, map[string]string{"SlimFaas/Port": "80"}))
+	if w, _ := v.buildWorkload(web); w.Replicas[0].Phase != orchestrator.Ready {
 		t.Errorf("%+v", w.Replicas[0])
 	}
 }
@@ -144,41 +144,41 @@ func hpaOf(keda bool) *autoscaler {
 	if keda {
 		h.OwnerReferences = []metav1.OwnerReference{{Kind: "ScaledObject", Name: "web"}}
 	}
-	return ofAutoscaler(h)
+	return autoscalerFromHPA(h)
 }
 
 func TestAutoscalers(t *testing.T) {
 	t.Parallel()
 	web := ref{"ns", deployment, "web"}
 	v := newView("ns")
-	v.put(deploymentOf("web", 1, 1, nil))
+	v.putObject(deploymentOf("web", 1, 1, nil))
 	if changed := v.putAutoscaler("ns", hpaOf(false)); !slices.Equal(changed, []ref{web}) {
 		t.Errorf("changed %v", changed)
 	}
-	if w, _ := v.workload(web); w.Fixed || w.AutoscalerMin != 2 || !strings.Contains(w.Autoscaler, "HorizontalPodAutoscaler h") {
+	if w, _ := v.buildWorkload(web); w.Fixed || w.AutoscalerMin != 2 || !strings.Contains(w.Autoscaler, "HorizontalPodAutoscaler h") {
 		t.Errorf("%+v", w)
 	}
 	v.putAutoscaler("ns", hpaOf(true))
-	if w, _ := v.workload(web); !w.Fixed || !strings.Contains(w.FixedBy, "KEDA") {
+	if w, _ := v.buildWorkload(web); !w.Fixed || !strings.Contains(w.FixedBy, "KEDA") {
 		t.Errorf("%+v", w)
 	}
-	v.put(deploymentOf("web", 2, 1, map[string]string{"SlimFaas/Autoscaler": "slimfaas"}))
-	if w, _ := v.workload(web); w.Fixed {
+	v.putObject(deploymentOf("web", 2, 1, map[string]string{"SlimFaas/Autoscaler": "slimfaas"}))
+	if w, _ := v.buildWorkload(web); w.Fixed {
 		t.Errorf("%+v", w)
 	}
 	// From Kubernetes 1.37 on an autoscaler may go to 0 by itself, also just after a call has woken the function.
 	alone := hpaOf(false)
-	alone.least = 0
+	alone.minReplicas = 0
 	v.putAutoscaler("ns", alone)
-	if w, _ := v.workload(web); w.Fixed {
+	if w, _ := v.buildWorkload(web); w.Fixed {
 		t.Errorf("SlimFaas/Autoscaler: slimfaas does not count: %+v", w)
 	}
-	v.put(deploymentOf("web", 3, 1, nil))
-	if w, _ := v.workload(web); !w.Fixed || !strings.Contains(w.FixedBy, "scales to 0 itself") {
+	v.putObject(deploymentOf("web", 3, 1, nil))
+	if w, _ := v.buildWorkload(web); !w.Fixed || !strings.Contains(w.FixedBy, "scales to 0 itself") {
 		t.Errorf("%+v", w)
 	}
 	v.removeAutoscaler("ns", "h")
-	if w, _ := v.workload(web); w.Fixed || w.Autoscaler != "" {
+	if w, _ := v.buildWorkload(web); w.Fixed || w.Autoscaler != "" {
 		t.Errorf("%+v", w)
 	}
 }
@@ -187,19 +187,19 @@ func TestBesideAnUpstreamSlimFaasNothingIsScaled(t *testing.T) {
 	t.Parallel()
 	web := ref{"ns", deployment, "web"}
 	v := newView("ns")
-	v.put(deploymentOf("web", 1, 1, nil))
+	v.putObject(deploymentOf("web", 1, 1, nil))
 	for image, upstream := range map[string]bool{
 		"axaguildev/slimfaas:latest": true, "docker.io/axaguildev/slimfaas@sha256:ab": true, "localhost:5000/axaguildev/slimfaas:1": true,
 		"axaguildev/slimfaas-mcp:1": false, "slimfaas/queue:dev": false,
 	} {
-		changed := v.put(setOf("slimfaas", image))
-		if w, _ := v.workload(web); w.Fixed != upstream || upstream && !strings.Contains(w.FixedBy, "StatefulSet slimfaas") {
+		changed := v.putObject(setOf("slimfaas", image))
+		if w, _ := v.buildWorkload(web); w.Fixed != upstream || upstream && !strings.Contains(w.FixedBy, "StatefulSet slimfaas") {
 			t.Errorf("%s: %+v", image, w)
 		}
 		if upstream && !slices.Contains(changed, web) {
 			t.Errorf("%s: the others are not told: %v", image, changed)
 		}
-		changed = v.remove(ref{"ns", statefulSet, "slimfaas"})
+		changed = v.removeObject(ref{"ns", statefulSet, "slimfaas"})
 		if upstream && !slices.Contains(changed, web) {
 			t.Errorf("%s: the end is not told: %v", image, changed)
 		}
@@ -209,12 +209,12 @@ func TestBesideAnUpstreamSlimFaasNothingIsScaled(t *testing.T) {
 func TestNamespaces(t *testing.T) {
 	t.Parallel()
 	for wanted, want := range map[string]string{"": "own", "a, b,a": "a b", "*": ""} {
-		got, err := namespaces(strings.Split(wanted, ","), "own")
+		got, err := parseNamespaces(strings.Split(wanted, ","), "own")
 		if err != nil || strings.Join(got, " ") != want {
 			t.Errorf("%q: %v %v", wanted, got, err)
 		}
 	}
-	if _, err := namespaces([]string{"a", "*"}, "own"); err == nil {
+	if _, err := parseNamespaces([]string{"a", "*"}, "own"); err == nil {
 		t.Error("* beside another is taken")
 	}
 }
@@ -226,9 +226,9 @@ func TestWhoeverShrinksWithoutMarksIsTold(t *testing.T) {
 		notes           int
 	}{{"ns", `{}`, 1}, {"", `{}`, 1}, {"other", `{}`, 0}, {"ns", "", 0}} {
 		v := newView("ns")
-		v.unmarked[test.unmarked] = true
-		v.put(deploymentOf("web", 1, 1, map[string]string{"SlimFaas/Scale": test.scale}))
-		if w, _ := v.workload(ref{"ns", deployment, "web"}); len(w.Notes) != test.notes {
+		v.markingForbidden[test.unmarked] = true
+		v.putObject(deploymentOf("web", 1, 1, map[string]string{"SlimFaas/Scale": test.scale}))
+		if w, _ := v.buildWorkload(ref{"ns", deployment, "web"}); len(w.Notes) != test.notes {
 			t.Errorf("%+v: %q", test, w.Notes)
 		}
 	}

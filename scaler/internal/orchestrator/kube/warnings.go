@@ -31,10 +31,10 @@ type replicaChange struct {
 	at         time.Time
 	generation int64
 	from, to   int
-	manager    string // the field manager that made it; empty: unknown
+	manager    string // the field manager that made it, or empty if unknown
 }
 
-// replicasOwnership says who sets the replicas of a workload, as far as its metadata shows.
+// replicasOwnership describes who sets the replicas of a workload, as far as its metadata shows.
 type replicasOwnership struct {
 	manager    string // a field manager of spec.replicas; there is none after a scale to 0
 	inManifest bool   // an applied manifest has the field
@@ -75,9 +75,9 @@ func lastAppliedHasReplicas(annotations map[string]string) bool {
 
 // trimWorkloadMeta keeps the annotations that concern SlimFaas and, of a function, what readReplicasOwnership needs.
 func trimWorkloadMeta(meta *metav1.ObjectMeta, template map[string]string) {
-	annotations, managed := annotationsOf(meta.Annotations, nil), meta.ManagedFields
+	annotations, managed := relevantAnnotations(meta.Annotations, nil), meta.ManagedFields
 	meta.Labels, meta.ManagedFields = nil, nil
-	if function.IsFunction(annotationsOf(annotations, template)) {
+	if function.IsFunction(relevantAnnotations(annotations, template)) {
 		meta.ManagedFields = replicasManagers(managed)
 		if lastAppliedHasReplicas(meta.Annotations) {
 			annotations[corev1.LastAppliedConfigAnnotation] = `{"spec":{"replicas":0}}`
@@ -140,8 +140,9 @@ func resetWarning(changes []replicaChange, now time.Time) string {
 		"make that controller or GitOps tool ignore spec.replicas", who, last.to, resets)
 }
 
-// warnings lists what works against the scaling of a function.
-func (v *view) warnings(o *object, services []*service) (all []string) {
+// scalingWarnings returns warnings about Services, manifests and controllers that interfere with scaling a
+// function.
+func (v *view) scalingWarnings(o *object, services []*servicePort) (all []string) {
 	var names []string
 	for _, s := range services {
 		names = append(names, s.name)
@@ -167,16 +168,16 @@ func (v *view) noteUnscalable(pod *corev1.Pod) {
 		return
 	}
 	top := ref{pod.Namespace, "Pod", pod.Name}
-	if by := metav1.GetControllerOfNoCopy(pod); by != nil {
-		top.kind, top.name = by.Kind, by.Name
-		if _, scalable := owner(pod); scalable {
-			if by.APIVersion == "apps/v1" {
+	if controller := metav1.GetControllerOfNoCopy(pod); controller != nil {
+		top.kind, top.name = controller.Kind, controller.Name
+		if _, scalable := podOwner(pod); scalable {
+			if controller.APIVersion == "apps/v1" {
 				return
 			}
-			top.kind += " (" + by.APIVersion + ")" // such as OpenKruise's StatefulSet
+			top.kind += " (" + controller.APIVersion + ")" // such as OpenKruise's StatefulSet
 		}
-		if hash := pod.Labels[rolloutHashLabel]; hash != "" && by.Kind == "ReplicaSet" {
-			top.kind, top.name = "Rollout", strings.TrimSuffix(by.Name, "-"+hash)
+		if hash := pod.Labels[rolloutHashLabel]; hash != "" && controller.Kind == "ReplicaSet" {
+			top.kind, top.name = "Rollout", strings.TrimSuffix(controller.Name, "-"+hash)
 		}
 	}
 	v.unscalable[key] = top

@@ -21,25 +21,26 @@ import (
 )
 
 const (
-	// reachableEvery paces attempts at an API server that does not answer.
-	reachableEvery = time.Second
-	// short is a watch that ended about as soon as it began.
-	short = 10 * time.Second
-	// reachableTimeout bounds one such attempt.
-	reachableTimeout = 3 * time.Second
-	// syncTimeout bounds the first listing of everything.
+	// reconnectInterval is the mean time between attempts to reach an unresponsive API server.
+	reconnectInterval = time.Second
+	// minHealthyWatch is how long a session must have lasted to be restarted without a delay.
+	minHealthyWatch = 10 * time.Second
+	// shortRequestTimeout bounds pings, permission checks and other auxiliary requests.
+	shortRequestTimeout = 3 * time.Second
+	// syncTimeout bounds the initial listing of all resources.
 	syncTimeout = time.Minute
-	// leftOutAfter: a namespace that was seen is left out after it was refused for this long.
-	leftOutAfter = 30 * time.Second
-	// grantedEvery paces looks whether a permission that was missing has been given.
-	grantedEvery = 30 * time.Second
+	// forbiddenGrace is how long a previously readable namespace must stay forbidden before it is skipped.
+	forbiddenGrace = 30 * time.Second
+	// defaultPermissionPollInterval is the time between checks of whether a missing permission has been
+	// granted.
+	defaultPermissionPollInterval = 30 * time.Second
 )
 
-// errGranted ends a watch that is to be begun again because something more may be watched now.
-var errGranted = errors.New("a permission that was missing has been given")
+// errPermissionGranted ends a session so that the next one can use a newly granted permission.
+var errPermissionGranted = errors.New("a missing permission was granted")
 
-// Watch implements orchestrator.Orchestrator. A watch that breaks is begun again with a listing of everything: what was missed is
-// never guessed. The API server's own end of a watch after some minutes is no break.
+// Watch implements orchestrator.Orchestrator. After a watch fails, it lists everything again, so no change is
+// missed. The API server's routine closing of a watch after some minutes is not a failure.
 func (d *Driver) Watch(ctx context.Context, sink orchestrator.Sink) error {
 	var sender sync.WaitGroup
 	defer sender.Wait()
@@ -51,21 +52,21 @@ func (d *Driver) Watch(ctx context.Context, sink orchestrator.Sink) error {
 			return ctx.Err()
 		}
 		sink.Lost(err)
-		d.log.Warn("the watch of the API server ended, watching again", "err", err)
-		if time.Since(began) < short { // refused, perhaps: asking at once would only be refused again
-			if err := pause(ctx); err != nil {
+		d.log.Warn("API server watch ended, restarting it", "err", err)
+		if time.Since(began) < minHealthyWatch { // probably refused, and an immediate retry would be too
+			if err := sleepWithJitter(ctx); err != nil {
 				return err
 			}
 		}
-		if err := d.reachable(ctx); err != nil {
+		if err := d.waitForAPIServer(ctx); err != nil {
 			return err
 		}
 	}
 }
 
-// pause for reachableEvery, more or less.
-func pause(ctx context.Context) error {
-	timer := time.NewTimer(reachableEvery/2 + rand.N(reachableEvery)) //nolint:gosec // jitter
+// sleepWithJitter waits for reconnectInterval ± 50 %, or until ctx is done.
+func sleepWithJitter(ctx context.Context) error {
+	timer := time.NewTimer(reconnectInterval/2 + rand.N(reconnectInterval)) //nolint:gosec // jitter
 	defer timer.Stop()
 	select {
 	case <-ctx.Done():
@@ -75,48 +76,49 @@ func pause(ctx context.Context) error {
 	}
 }
 
-// reachable waits until the API server answers again.
-func (d *Driver) reachable(ctx context.Context) error {
+// waitForAPIServer waits until the API server responds.
+func (d *Driver) waitForAPIServer(ctx context.Context) error {
 	for {
-		one, cancel := context.WithTimeout(ctx, reachableTimeout)
-		err := d.client.answers(one)
+		pingCtx, cancel := context.WithTimeout(ctx, shortRequestTimeout)
+		err := d.client.ping(pingCtx)
 		cancel()
 		if err == nil {
 			return nil
 		}
-		if err := pause(ctx); err != nil {
+		if err := sleepWithJitter(ctx); err != nil {
 			return err
 		}
 	}
 }
 
-// session is one watch of everything, from its listing to its break.
+// session is one list-and-watch of all resources. It lasts until a watch fails.
 type session struct {
 	*Driver
-	sink   orchestrator.Sink
-	broken context.CancelCauseFunc
+	sink  orchestrator.Sink
+	abort context.CancelCauseFunc
 
 	// Guarded by Driver.mu:
-	fresh      *view // what was listed; the driver's once it is whole
-	synced     bool  // the sink has the whole state
-	components map[string]orchestrator.Component
-	// finding has the StatefulSets that lack a pod; find looks for the reason of one, until it has its pods.
-	finding map[ref]bool
-	find    func(ref)
+	sessionView *view // becomes Driver.view once the listing is complete
+	synced      bool  // the sink has received the snapshot
+	components  map[string]orchestrator.Component
+	// pollingRefusal holds the StatefulSets for which pollRefusal is running. startRefusalPoll runs it in the
+	// background.
+	pollingRefusal   map[ref]bool
+	startRefusalPoll func(ref)
 }
 
 func (d *Driver) watchOnce(ctx context.Context, sink orchestrator.Sink) error {
-	ctx, broken := context.WithCancelCause(ctx)
-	defer broken(nil)
-	s := &session{Driver: d, sink: sink, broken: broken, components: map[string]orchestrator.Component{}, finding: map[ref]bool{}}
-	s.fresh = newView(d.single())
-	s.fresh.odd = func(r ref, why string) { d.log.Warn("a workload is no function", "workload", r.key(), "reason", why) }
+	ctx, abort := context.WithCancelCause(ctx)
+	defer abort(nil)
+	s := &session{Driver: d, sink: sink, abort: abort, components: map[string]orchestrator.Component{}, pollingRefusal: map[ref]bool{}}
+	s.sessionView = newView(d.singleNamespace())
+	s.sessionView.onMisannotated = func(r ref, why string) { d.log.Warn("workload is not a function", "workload", r.key(), "reason", why) }
 
 	var work sync.WaitGroup
 	defer work.Wait()
-	defer broken(nil)
-	s.find = func(r ref) { work.Go(func() { s.findReason(ctx, r) }) }
-	registrations, lacks, err := s.informers(ctx, &work)
+	defer abort(nil)
+	s.startRefusalPoll = func(r ref) { work.Go(func() { s.pollRefusal(ctx, r) }) }
+	registrations, missing, err := s.startInformers(ctx, &work)
 	if err != nil {
 		return err
 	}
@@ -126,118 +128,128 @@ func (d *Driver) watchOnce(ctx context.Context, sink orchestrator.Sink) error {
 		if cause := context.Cause(ctx); cause != nil {
 			return cause
 		}
-		return fmt.Errorf("list the workloads: not done after %s", syncTimeout)
+		return fmt.Errorf("list workloads: timed out after %s", syncTimeout)
 	}
-	s.begin()
-	defer s.end()
+	s.publishSnapshot()
+	defer s.deactivate()
 
-	work.Go(func() { s.unmark(ctx) })
-	if len(lacks) > 0 {
-		work.Go(func() { s.awaitGrant(ctx, lacks) })
+	work.Go(func() { s.unmarkLoop(ctx) })
+	if len(missing) > 0 {
+		work.Go(func() { s.pollPermissions(ctx, missing) })
 	}
 	<-ctx.Done()
 	return context.Cause(ctx)
 }
 
-// begin tells the whole state; from now on changes are told.
-func (s *session) begin() {
+// publishSnapshot installs the session's view, sends the sink all workloads, and starts the publishing of
+// changes.
+func (s *session) publishSnapshot() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	components := make([]orchestrator.Component, 0, len(s.components))
-	for _, one := range s.components {
-		components = append(components, one)
+	for _, component := range s.components {
+		components = append(components, component)
 	}
-	s.view = s.fresh
-	workloads := s.view.workloads()
+	s.view = s.sessionView
+	workloads := s.view.buildWorkloads()
 	clear(s.published)
 	for r := range s.view.objects {
 		s.published[r] = true
-		s.trackSleep(r)
+		s.updateSleepRecord(r)
 		s.reportProblems(r)
-		if s.view.lacks(r) {
-			s.finding[r] = true
-			s.find(r)
+		if s.view.isMissingPod(r) {
+			s.pollingRefusal[r] = true
+			s.startRefusalPoll(r)
 		}
 	}
 	s.Driver.session, s.synced = s, true
 	s.sink.Reset(workloads, components)
 }
 
-// end says that nothing is told any more.
-func (s *session) end() {
+// deactivate stops the publishing of changes.
+func (s *session) deactivate() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.Driver.session, s.synced = nil, false
 }
 
-// resource is something that is watched in a namespace.
-type resource struct {
-	source
+// watchedResource describes how one resource type is watched in one namespace.
+type watchedResource struct {
+	resourceClient
 	group string
-	// needed: without it nothing works in its namespace, and it comes first of it. Otherwise costs says what a missing permission costs.
-	needed bool
-	costs  string
-	object runtime.Object
-	trim   cache.TransformFunc
-	put    func(s *session, object any) []ref
-	remove func(s *session, namespace, name string) []ref
-	// without notes that it may not be read in a namespace; nil: nobody has to know.
-	without func(s *session, namespace string)
+	// required means that nothing in the namespace works without this resource, which is therefore listed
+	// first. For other resources, impact describes the effect of a missing permission.
+	required bool
+	impact   string
+	object   runtime.Object
+	trim     cache.TransformFunc
+	put      func(s *session, object any) []ref
+	remove   func(s *session, namespace, name string) []ref
+	// onForbidden, if not nil, is called when the resource may not be listed in a namespace.
+	onForbidden func(s *session, namespace string)
 }
 
-// resources lists what is watched.
-func (d *Driver) resources() (all []resource) {
+// watchedResources returns the resources to watch in all namespaces.
+func (d *Driver) watchedResources() (all []watchedResource) {
 	for _, ns := range d.namespaces {
 		all = append(all,
-			resource{
-				source: source{client: d.client.core, resource: "pods", namespace: ns}, needed: true, object: &corev1.Pod{}, trim: trimPod,
-				put:    func(s *session, o any) []ref { return s.fresh.putPod(o.(*corev1.Pod)) },
-				remove: func(s *session, ns, name string) []ref { return s.fresh.removePod(ns, name) },
+			watchedResource{
+				resourceClient: resourceClient{client: d.client.core, resource: "pods", namespace: ns}, required: true, object: &corev1.Pod{}, trim: trimPod,
+				put:    func(s *session, o any) []ref { return s.sessionView.putPod(o.(*corev1.Pod)) },
+				remove: func(s *session, ns, name string) []ref { return s.sessionView.removePod(ns, name) },
 			},
-			resource{
-				source: source{client: d.client.apps, resource: "deployments", namespace: ns}, group: "apps",
-				costs: "functions that are Deployments are not seen", object: &appsv1.Deployment{}, trim: trimDeployment,
-				put:    func(s *session, o any) []ref { return s.fresh.put(ofDeployment(o.(*appsv1.Deployment))) },
-				remove: func(s *session, ns, name string) []ref { return s.fresh.remove(ref{ns, deployment, name}) },
+			watchedResource{
+				resourceClient: resourceClient{client: d.client.apps, resource: "deployments", namespace: ns}, group: "apps",
+				impact: "functions that are Deployments are not seen", object: &appsv1.Deployment{}, trim: trimDeployment,
+				put: func(s *session, o any) []ref {
+					return s.sessionView.putObject(objectFromDeployment(o.(*appsv1.Deployment)))
+				},
+				remove: func(s *session, ns, name string) []ref { return s.sessionView.removeObject(ref{ns, deployment, name}) },
 			},
-			resource{
-				source: source{client: d.client.apps, resource: "statefulsets", namespace: ns}, group: "apps",
-				costs: "functions that are StatefulSets are not seen", object: &appsv1.StatefulSet{}, trim: trimStatefulSet,
-				put:    func(s *session, o any) []ref { return s.fresh.put(ofStatefulSet(o.(*appsv1.StatefulSet))) },
-				remove: func(s *session, ns, name string) []ref { return s.fresh.remove(ref{ns, statefulSet, name}) },
+			watchedResource{
+				resourceClient: resourceClient{client: d.client.apps, resource: "statefulsets", namespace: ns}, group: "apps",
+				impact: "functions that are StatefulSets are not seen", object: &appsv1.StatefulSet{}, trim: trimStatefulSet,
+				put: func(s *session, o any) []ref {
+					return s.sessionView.putObject(objectFromStatefulSet(o.(*appsv1.StatefulSet)))
+				},
+				remove: func(s *session, ns, name string) []ref { return s.sessionView.removeObject(ref{ns, statefulSet, name}) },
 			},
-			resource{
-				source: source{client: d.client.autoscaling, resource: "horizontalpodautoscalers", namespace: ns}, group: "autoscaling",
-				costs: "functions with a HorizontalPodAutoscaler or KEDA are scaled as if they had none", object: &autoscalingv2.HorizontalPodAutoscaler{}, trim: trimMeta,
+			watchedResource{
+				resourceClient: resourceClient{client: d.client.autoscaling, resource: "horizontalpodautoscalers", namespace: ns}, group: "autoscaling",
+				impact: "functions with a HorizontalPodAutoscaler or KEDA are scaled as if they had none", object: &autoscalingv2.HorizontalPodAutoscaler{}, trim: trimMeta,
 				put: func(s *session, o any) []ref {
 					h := o.(*autoscalingv2.HorizontalPodAutoscaler)
-					return s.fresh.putAutoscaler(h.Namespace, ofAutoscaler(h))
+					return s.sessionView.putAutoscaler(h.Namespace, autoscalerFromHPA(h))
 				},
-				remove: func(s *session, ns, name string) []ref { return s.fresh.removeAutoscaler(ns, name) },
+				remove: func(s *session, ns, name string) []ref { return s.sessionView.removeAutoscaler(ns, name) },
 			},
-			resource{
-				source: source{client: d.client.core, resource: "services", namespace: ns},
-				costs:  "functions are called on the ports that their pods name, and not on those of their Services",
-				object: &corev1.Service{}, trim: trimService,
-				put:     func(s *session, o any) []ref { return s.selected(s.fresh.putService(o.(*corev1.Service))) },
-				remove:  func(s *session, ns, name string) []ref { return s.selected(s.fresh.removeService(ns, name)) },
-				without: func(s *session, ns string) { s.fresh.unserviced[ns] = true },
+			watchedResource{
+				resourceClient: resourceClient{client: d.client.core, resource: "services", namespace: ns},
+				impact:         "functions are called on the ports that their pods name, and not on those of their Services",
+				object:         &corev1.Service{}, trim: trimService,
+				put: func(s *session, o any) []ref {
+					return s.workloadsSelectedBy(s.sessionView.putService(o.(*corev1.Service)))
+				},
+				remove: func(s *session, ns, name string) []ref {
+					return s.workloadsSelectedBy(s.sessionView.removeService(ns, name))
+				},
+				onForbidden: func(s *session, ns string) { s.sessionView.servicesForbidden[ns] = true },
 			},
 		)
 	}
-	if d.own != "" {
-		all = append(all, resource{
-			source: source{client: d.client.core, resource: "pods", namespace: d.own, selector: componentsSelector},
-			costs:  "an edge that vanished without a word hinders shrinking longer",
-			object: &corev1.Pod{}, trim: trimOwnPod,
+	if d.ownNamespace != "" {
+		all = append(all, watchedResource{
+			resourceClient: resourceClient{client: d.client.core, resource: "pods", namespace: d.ownNamespace, selector: componentsSelector},
+			impact:         "an edge that crashes delays scale-down for longer",
+			object:         &corev1.Pod{}, trim: trimOwnPod,
 			put: func(s *session, o any) []ref {
-				s.fresh.putOwn(o.(*corev1.Pod))
-				s.component(component(o.(*corev1.Pod)))
+				s.sessionView.putOwnPod(o.(*corev1.Pod))
+				s.putComponent(componentFromPod(o.(*corev1.Pod)))
 				return nil
 			},
 			remove: func(s *session, _, name string) []ref {
-				delete(s.fresh.own, name)
-				s.component(orchestrator.Component{Name: name})
+				delete(s.sessionView.ownRequests, name)
+				s.putComponent(orchestrator.Component{Name: name})
 				return nil
 			},
 		})
@@ -245,81 +257,84 @@ func (d *Driver) resources() (all []resource) {
 	return all
 }
 
-// componentsSelector finds our own pods.
+// componentsSelector selects SlimFaas's own pods.
 const componentsSelector = "app.kubernetes.io/part-of=slimfaas"
 
-// missing asks for a permission that is not given; nil: it is given by now.
-type missing func(context.Context) error
+// permissionCheck tests a permission that was missing, and returns nil once it has been granted.
+type permissionCheck func(context.Context) error
 
-// informers starts an informer for each resource that may be watched, and says what is missing.
-func (s *session) informers(ctx context.Context, work *sync.WaitGroup) (synced []cache.InformerSynced, lacks []missing, err error) {
-	leftOut := map[string]bool{} // namespaces
-	for _, r := range s.resources() {
-		if leftOut[r.namespace] && !r.needed && r.selector == "" {
+// startInformers starts an informer for each resource that may be watched. It also returns a check for each
+// missing permission.
+func (s *session) startInformers(ctx context.Context, work *sync.WaitGroup) (synced []cache.InformerSynced, missing []permissionCheck, err error) {
+	skipped := map[string]bool{} // namespaces
+	for _, r := range s.watchedResources() {
+		if skipped[r.namespace] && !r.required && r.selector == "" {
 			continue
 		}
-		switch err := s.allowed(ctx, r.source); {
-		case forbidden(err) && r.needed && !s.mayLeaveOut(r.namespace, len(leftOut)+1):
-			s.explainForbidden(r)
+		switch err := s.checkListPermission(ctx, r.resourceClient); {
+		case isForbidden(err) && r.required && !s.canSkipNamespace(r.namespace, len(skipped)+1):
+			s.logWatchForbidden(r)
 			return nil, nil, fmt.Errorf("list %s: %w: %w", r.resource, orchestrator.ErrRefused, err)
-		case forbidden(err):
-			leftOut[r.namespace] = leftOut[r.namespace] || r.needed
-			s.explainForbidden(r)
-			lacks = append(lacks, func(ctx context.Context) error { return s.allowed(ctx, r.source) })
-			if r.without != nil {
-				r.without(s, r.namespace)
+		case isForbidden(err):
+			skipped[r.namespace] = skipped[r.namespace] || r.required
+			s.logWatchForbidden(r)
+			missing = append(missing, func(ctx context.Context) error { return s.checkListPermission(ctx, r.resourceClient) })
+			if r.onForbidden != nil {
+				r.onForbidden(s, r.namespace)
 			}
 			continue
 		case err != nil:
 			return nil, nil, fmt.Errorf("list %s: %w: %w", r.resource, orchestrator.ErrUnreachable, err)
-		case r.needed:
-			s.refused[r.namespace] = time.Time{}
+		case r.required:
+			s.forbiddenSince[r.namespace] = time.Time{}
 		}
-		hasSynced, err := s.inform(ctx, work, followed{r.source, r.object, r.trim}, s.broken,
-			func(o any) { s.change(func() []ref { return r.put(s, o) }) },
-			func(namespace, name string) { s.change(func() []ref { return r.remove(s, namespace, name) }) })
+		hasSynced, err := s.startInformer(ctx, work, informerSpec{r.resourceClient, r.object, r.trim}, s.abort,
+			func(o any) { s.applyChange(func() []ref { return r.put(s, o) }) },
+			func(namespace, name string) { s.applyChange(func() []ref { return r.remove(s, namespace, name) }) })
 		if err != nil {
 			return nil, nil, err
 		}
 		synced = append(synced, hasSynced)
 	}
 	for _, ns := range s.namespaces {
-		if !leftOut[ns] && s.mayMark(ctx, ns) != nil {
-			s.fresh.unmarked[ns] = true
-			lacks = append(lacks, func(ctx context.Context) error { return s.mayMark(ctx, ns) })
+		if !skipped[ns] && s.checkMarkPermission(ctx, ns) != nil {
+			s.sessionView.markingForbidden[ns] = true
+			missing = append(missing, func(ctx context.Context) error { return s.checkMarkPermission(ctx, ns) })
 		}
 	}
-	return synced, lacks, nil
+	return synced, missing, nil
 }
 
-// mayLeaveOut says whether the others can go on without a namespace of which nothing may be seen: one of several, that never was
-// seen, or not for leftOutAfter, as an API server that has just begun refuses everything for a moment. n counts it among those left out.
-func (s *session) mayLeaveOut(namespace string, n int) bool {
-	if n >= len(s.namespaces) {
+// canSkipNamespace reports whether the session may continue without a forbidden namespace. At least one
+// namespace must remain; skipCount includes this one. A previously readable namespace is skipped only after
+// forbiddenGrace, because an API server that has just started briefly forbids everything.
+func (s *session) canSkipNamespace(namespace string, skipCount int) bool {
+	if skipCount >= len(s.namespaces) {
 		return false
 	}
-	since, seen := s.refused[namespace]
+	since, seen := s.forbiddenSince[namespace]
 	if !seen {
 		return true
 	}
 	if since.IsZero() {
-		s.refused[namespace] = time.Now()
+		s.forbiddenSince[namespace] = time.Now()
 		return false
 	}
-	return time.Since(since) > leftOutAfter
+	return time.Since(since) > forbiddenGrace
 }
 
-// allowed asks for one object of a resource: the cheapest way to know whether all may be listed.
-func (d *Driver) allowed(ctx context.Context, r source) error {
-	ctx, cancel := context.WithTimeout(ctx, reachableTimeout)
+// checkListPermission lists a single object, which is the cheapest test of the list permission.
+func (d *Driver) checkListPermission(ctx context.Context, r resourceClient) error {
+	ctx, cancel := context.WithTimeout(ctx, shortRequestTimeout)
 	defer cancel()
 	_, err := r.list(ctx, metav1.ListOptions{Limit: 1})
 	return err
 }
 
-// awaitGrant looks now and then whether what is missing was granted, and then ends the watch, to begin it anew with more.
-func (s *session) awaitGrant(ctx context.Context, lacks []missing) {
-	ticker := time.NewTicker(s.grantedEvery)
+// pollPermissions ends the session as soon as one of the missing permissions is granted, so that it is
+// restarted.
+func (s *session) pollPermissions(ctx context.Context, missing []permissionCheck) {
+	ticker := time.NewTicker(s.permissionPollInterval)
 	defer ticker.Stop()
 	for {
 		select {
@@ -327,27 +342,28 @@ func (s *session) awaitGrant(ctx context.Context, lacks []missing) {
 			return
 		case <-ticker.C:
 		}
-		for _, granted := range lacks {
-			if granted(ctx) == nil {
-				s.broken(errGranted)
+		for _, check := range missing {
+			if check(ctx) == nil {
+				s.abort(errPermissionGranted)
 				return
 			}
 		}
 	}
 }
 
-// followed are objects that an informer follows, and keeps as trim leaves them.
-type followed struct {
-	source
+// informerSpec describes what an informer watches, and how objects are trimmed before they are cached.
+type informerSpec struct {
+	resourceClient
 	object runtime.Object
 	trim   cache.TransformFunc
 }
 
-// inform starts an informer, until ctx ends. put and remove are called from one goroutine of it.
-func (d *Driver) inform(ctx context.Context, work *sync.WaitGroup, of followed, broken context.CancelCauseFunc, put func(any), remove func(namespace, name string)) (cache.InformerSynced, error) {
-	informer := cache.NewSharedIndexInformer(d.from(ctx, of.source, broken), of.object, 0, cache.Indexers{})
-	if err := informer.SetTransform(of.trim); err != nil {
-		return nil, fmt.Errorf("watch %s: %w", of.resource, err)
+// startInformer starts an informer that runs until ctx is done. put and remove are called from a single
+// goroutine.
+func (d *Driver) startInformer(ctx context.Context, work *sync.WaitGroup, spec informerSpec, abort context.CancelCauseFunc, put func(any), remove func(namespace, name string)) (cache.InformerSynced, error) {
+	informer := cache.NewSharedIndexInformer(d.newListWatch(ctx, spec.resourceClient, abort), spec.object, 0, cache.Indexers{})
+	if err := informer.SetTransform(spec.trim); err != nil {
+		return nil, fmt.Errorf("watch %s: %w", spec.resource, err)
 	}
 	registration, err := informer.AddEventHandler(cache.ResourceEventHandlerFuncs{
 		AddFunc:    put,
@@ -356,85 +372,86 @@ func (d *Driver) inform(ctx context.Context, work *sync.WaitGroup, of followed, 
 			if last, unknown := o.(cache.DeletedFinalStateUnknown); unknown {
 				o = last.Obj
 			}
-			if gone, is := o.(metav1.Object); is {
-				remove(gone.GetNamespace(), gone.GetName())
+			if deleted, ok := o.(metav1.Object); ok {
+				remove(deleted.GetNamespace(), deleted.GetName())
 			}
 		},
 	})
 	if err != nil {
-		return nil, fmt.Errorf("watch %s: %w", of.resource, err)
+		return nil, fmt.Errorf("watch %s: %w", spec.resource, err)
 	}
 	work.Go(func() { informer.RunWithContext(ctx) })
 	return registration.HasSynced, nil
 }
 
-// watchesLater is how long an API server that has too much to do may put a watch off. The informer asks again by itself and misses nothing;
-// to list everything anew would be more work for that server, not less.
-const watchesLater = 10 * time.Second
+// maxThrottleDuration is how long the API server may reject a watch with 429 before the session fails. The
+// informer retries without missing anything, whereas a full relist would add to the server's load.
+const maxThrottleDuration = 10 * time.Second
 
-// from lists and watches a resource, and breaks the session when the API server refuses to: the informer would go on by itself,
-// but nobody could tell how old its view is.
-func (d *Driver) from(ctx context.Context, r source, broken context.CancelCauseFunc) cache.ListerWatcher {
-	failed := func(what string, err error) {
-		if err != nil && ctx.Err() == nil && !expected(err) {
-			broken(fmt.Errorf("%s %s: %w", what, r.resource, err))
+// newListWatch returns a ListerWatcher that aborts the session when a request fails. The informer would retry
+// by itself, but the scaler would not know that its view is stale.
+func (d *Driver) newListWatch(ctx context.Context, r resourceClient, abort context.CancelCauseFunc) cache.ListerWatcher {
+	abortOnError := func(verb string, err error) {
+		if err != nil && ctx.Err() == nil && !isRecoverableWatchError(err) {
+			abort(fmt.Errorf("%s %s: %w", verb, r.resource, err))
 		}
 	}
-	var mu sync.Mutex    // guards putOff
-	var putOff time.Time // since when the API server has not let this watch begin; zero: it has
-	patient := func(err error) bool {
+	var mu sync.Mutex            // guards throttledSince
+	var throttledSince time.Time // zero unless the last watch request got a 429
+	tolerateThrottling := func(err error) bool {
 		mu.Lock()
 		defer mu.Unlock()
 		if !apierrors.IsTooManyRequests(err) {
-			putOff = time.Time{}
+			throttledSince = time.Time{}
 			return false
 		}
-		if putOff.IsZero() {
-			putOff = time.Now()
+		if throttledSince.IsZero() {
+			throttledSince = time.Now()
 		}
-		return time.Since(putOff) < watchesLater
+		return time.Since(throttledSince) < maxThrottleDuration
 	}
 	return &cache.ListWatch{
 		ListWithContextFunc: func(ctx context.Context, o metav1.ListOptions) (runtime.Object, error) {
-			d.lists.Add(1)
+			d.listCount.Add(1)
 			list, err := r.list(ctx, o)
-			failed("list", err)
+			abortOnError("list", err)
 			return list, err
 		},
 		WatchFuncWithContext: func(ctx context.Context, o metav1.ListOptions) (watch.Interface, error) {
 			if o.SendInitialEvents != nil && *o.SendInitialEvents {
-				d.lists.Add(1) // a listing, streamed
+				d.listCount.Add(1) // a streaming list
 			}
 			events, err := r.watch(ctx, o)
-			if !patient(err) {
-				failed("watch", err)
+			if !tolerateThrottling(err) {
+				abortOnError("watch", err)
 			}
 			return events, err
 		},
 	}
 }
 
-// change carries a change out and tells the sink what looks different now.
-func (s *session) change(apply func() []ref) {
+// applyChange calls apply with mu held, and publishes the workloads that it returns.
+func (s *session) applyChange(apply func() []ref) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	changed := apply()
 	if !s.synced {
 		return
 	}
-	s.tell(changed)
+	s.publishWorkloads(changed)
 }
 
-// tell states workloads. The caller holds mu.
-func (s *session) tell(changed []ref) {
+// publishWorkloads sends the sink the current state or deletion of each changed workload. The caller holds
+// mu.
+func (s *session) publishWorkloads(changed []ref) {
 	for _, r := range changed {
-		s.trackSleep(r)
+		s.updateSleepRecord(r)
 		s.reportProblems(r)
-		if !s.finding[r] && s.view.lacks(r) {
-			s.finding[r] = true
-			s.find(r)
+		if !s.pollingRefusal[r] && s.view.isMissingPod(r) {
+			s.pollingRefusal[r] = true
+			s.startRefusalPoll(r)
 		}
-		if w, ok := s.view.workload(r); ok {
+		if w, ok := s.view.buildWorkload(r); ok {
 			s.published[r] = true
 			s.sink.Workload(w)
 		} else if s.published[r] {
@@ -444,17 +461,19 @@ func (s *session) tell(changed []ref) {
 	}
 }
 
-// selected are the workloads that Services select; none while nothing is told: then nobody asks, and with thousands of both it would
-// take long. The caller holds mu.
-func (s *session) selected(by []*service) []ref {
-	if !s.synced || len(by) == 0 {
+// workloadsSelectedBy returns the workloads that the Services select. It returns nil during the initial
+// listing, when the result is unused and would be slow to compute for thousands of Services. The caller holds
+// mu.
+func (s *session) workloadsSelectedBy(services []*servicePort) []ref {
+	if !s.synced || len(services) == 0 {
 		return nil
 	}
-	return s.fresh.selected(by)
+	return s.sessionView.workloadsSelectedBy(services)
 }
 
-// component takes one of our own processes over. The caller holds mu.
-func (s *session) component(p orchestrator.Component) {
+// putComponent stores the state of one of SlimFaas's own pods, and publishes it if it changed. The caller
+// holds mu.
+func (s *session) putComponent(p orchestrator.Component) {
 	if old, known := s.components[p.Name]; known && old == p {
 		return
 	}

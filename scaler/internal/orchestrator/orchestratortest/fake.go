@@ -13,16 +13,18 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
-// Fake is an orchestrator in memory. It passes the suite, and can be told to misbehave.
+// Fake is an in-memory orchestrator. It passes the conformance suite, and can inject delays and failures.
 type Fake struct {
 	// StartTime is how long a replica takes to be ready.
 	StartTime time.Duration
-	// AnswerTime is how long the answer to a scale takes after it was carried out: the watch and others are faster.
-	AnswerTime time.Duration
-	// WakeTime is how long a wake takes until it is carried out.
+	// ScaleResponseDelay delays the response to Scale after the change is applied, so that the watch reports
+	// it first.
+	AnswerTime/*→ScaleResponseDelay*/ time.Duration
+	// WakeTime delays a wake before it is applied.
 	WakeTime time.Duration
-	// Choosy: the newest replicas go, whatever the victims are, as on a Kubernetes where pods may not be marked.
-	Choosy bool
+	// IgnoreVictims stops the newest replicas instead of the victims, like Kubernetes without the pod
+	// deletion cost.
+	Choosy/*→IgnoreVictims*/ bool
 
 	mu         sync.Mutex
 	workloads  map[string]*orchestrator.Workload
@@ -31,14 +33,14 @@ type Fake struct {
 	revision   uint64
 	instance   int
 	epoch      uint64
-	fail       func(what string, carriedOut bool) error
+	fail       func(request string, applied bool) error
 	log        []string
 	stopped    []string // replicas that were stopped, in order
 }
 
 var _ orchestrator.Orchestrator = (*Fake)(nil)
 
-// NewFake makes an orchestrator without functions.
+// NewFake returns an orchestrator without functions.
 func NewFake() *Fake {
 	return &Fake{
 		workloads: map[string]*orchestrator.Workload{}, components: map[string]bool{}, sinks: map[orchestrator.Sink]chan struct{}{}, revision: 1,
@@ -47,24 +49,24 @@ func NewFake() *Fake {
 
 // Add adds a function, or changes its annotations. SlimFaas/Function is added to them.
 func (f *Fake) Add(name string, annotations map[string]string) {
-	f.change(func() {
+	f.withLock(func() {
 		all := map[string]string{"SlimFaas/Function": "true"}
 		for key, value := range annotations {
 			all[key] = value
 		}
 		w := f.workloads[name]
 		if w == nil {
-			w = &orchestrator.Workload{Key: name, Name: name, Namespace: "test", Kind: "Deployment", Revision: f.next()}
+			w = &orchestrator.Workload{Key: name, Name: name, Namespace: "test", Kind: "Deployment", Revision: f.nextRevision()}
 			f.workloads[name] = w
 		}
 		w.Annotations = all
-		f.tell(w)
+		f.publishWorkload(w)
 	})
 }
 
 // Remove removes a function with its replicas.
 func (f *Fake) Remove(name string) {
-	f.change(func() {
+	f.withLock(func() {
 		delete(f.workloads, name)
 		for sink := range f.sinks {
 			sink.Deleted(name)
@@ -72,17 +74,17 @@ func (f *Fake) Remove(name string) {
 	})
 }
 
-// Edit changes a workload in any way and tells it.
+// Edit applies edit to a workload and publishes the result.
 func (f *Fake) Edit(name string, edit func(*orchestrator.Workload)) {
-	f.change(func() {
+	f.withLock(func() {
 		edit(f.workloads[name])
-		f.tell(f.workloads[name])
+		f.publishWorkload(f.workloads[name])
 	})
 }
 
-// SetComponent says whether one of our own processes lives.
+// SetComponent sets and publishes whether one of SlimFaas's own processes is alive.
 func (f *Fake) SetComponent(name string, alive bool) {
-	f.change(func() {
+	f.withLock(func() {
 		f.components[name] = alive
 		for sink := range f.sinks {
 			sink.Component(orchestrator.Component{Name: name, Alive: alive})
@@ -90,10 +92,10 @@ func (f *Fake) SetComponent(name string, alive bool) {
 	})
 }
 
-// Fail makes requests fail for as long as fail returns an error. It is asked before a request is carried out and after: an error
-// then is an answer that got lost.
-func (f *Fake) Fail(fail func(what string, carriedOut bool) error) {
-	f.change(func() { f.fail = fail })
+// Fail installs a hook whose error makes a request fail. The hook is called before and after the request is
+// applied; an error from the second call simulates a lost response.
+func (f *Fake) Fail(fail func(request string, applied bool) error) {
+	f.withLock(func() { f.fail = fail })
 }
 
 // Log lists the requests that changed something: "wake f 1", "scale f 0 [f-0]".
@@ -103,16 +105,16 @@ func (f *Fake) Log() []string {
 	return slices.Clone(f.log)
 }
 
-// Get is a workload as it is now.
+// Get returns a copy of a workload's current state.
 func (f *Fake) Get(name string) orchestrator.Workload {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return clone(f.workloads[name])
+	return cloneWorkload(f.workloads[name])
 }
 
 // Interrupt breaks every watch.
 func (f *Fake) Interrupt() {
-	f.change(func() {
+	f.withLock(func() {
 		for _, broken := range f.sinks {
 			close(broken)
 		}
@@ -120,26 +122,26 @@ func (f *Fake) Interrupt() {
 	})
 }
 
-func (f *Fake) change(apply func()) {
+func (f *Fake) withLock(apply func()) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	apply()
 }
 
-func (f *Fake) next() orchestrator.Revision {
+func (f *Fake) nextRevision() orchestrator.Revision {
 	f.revision++
 	return orchestrator.Revision(strconv.FormatUint(f.revision, 10))
 }
 
-func clone(w *orchestrator.Workload) orchestrator.Workload {
+func cloneWorkload(w *orchestrator.Workload) orchestrator.Workload {
 	copied := *w
 	copied.Replicas = slices.Clone(w.Replicas)
 	return copied
 }
 
-func (f *Fake) tell(w *orchestrator.Workload) {
+func (f *Fake) publishWorkload(w *orchestrator.Workload) {
 	for sink := range f.sinks {
-		sink.Workload(clone(w))
+		sink.Workload(cloneWorkload(w))
 	}
 }
 
@@ -149,10 +151,10 @@ var errBroken = errors.New("the watch was broken")
 func (f *Fake) Watch(ctx context.Context, sink orchestrator.Sink) error {
 	for {
 		broken := make(chan struct{})
-		f.change(func() {
+		f.withLock(func() {
 			var workloads []orchestrator.Workload
 			for _, w := range f.workloads {
-				workloads = append(workloads, clone(w))
+				workloads = append(workloads, cloneWorkload(w))
 			}
 			var components []orchestrator.Component
 			for name, alive := range f.components {
@@ -163,7 +165,7 @@ func (f *Fake) Watch(ctx context.Context, sink orchestrator.Sink) error {
 		})
 		select {
 		case <-ctx.Done():
-			f.change(func() { delete(f.sinks, sink) })
+			f.withLock(func() { delete(f.sinks, sink) })
 			return ctx.Err()
 		case <-broken:
 			sink.Lost(errBroken)
@@ -182,7 +184,7 @@ func (f *Fake) Wake(ctx context.Context, function string, ifRevision orchestrato
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if err := f.failure("wake "+function, false); err != nil {
+	if err := f.injectedError("wake "+function, false); err != nil {
 		return orchestrator.Scaled{}, err
 	}
 	w := f.workloads[function]
@@ -190,18 +192,18 @@ func (f *Fake) Wake(ctx context.Context, function string, ifRevision orchestrato
 	case w == nil:
 		return orchestrator.Scaled{}, orchestrator.ErrNotFound
 	case w.Wanted > 0:
-		return state(w), nil
+		return scaleState(w), nil
 	case ifRevision != "" && ifRevision != w.Revision:
-		return state(w), &orchestrator.Conflict{Function: function, Current: state(w)}
+		return scaleState(w), &orchestrator.Conflict{Function: function, Current: scaleState(w)}
 	}
 	f.log = append(f.log, fmt.Sprintf("wake %s %d", function, replicasAtStart))
-	f.set(w, replicasAtStart, nil)
-	return state(w), f.failure("wake "+function, true)
+	f.setReplicas(w, replicasAtStart, nil)
+	return scaleState(w), f.injectedError("wake "+function, true)
 }
 
 // Scale implements orchestrator.Orchestrator.
 func (f *Fake) Scale(ctx context.Context, request orchestrator.Request) (orchestrator.Scaled, error) {
-	scaled, err := f.scale(request)
+	scaled, err := f.applyScale(request)
 	if f.AnswerTime > 0 {
 		select {
 		case <-time.After(f.AnswerTime):
@@ -211,10 +213,10 @@ func (f *Fake) Scale(ctx context.Context, request orchestrator.Request) (orchest
 	return scaled, err
 }
 
-func (f *Fake) scale(request orchestrator.Request) (orchestrator.Scaled, error) {
+func (f *Fake) applyScale(request orchestrator.Request) (orchestrator.Scaled, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if err := f.failure("scale "+request.Function, false); err != nil {
+	if err := f.injectedError("scale "+request.Function, false); err != nil {
 		return orchestrator.Scaled{}, err
 	}
 	w := f.workloads[request.Function]
@@ -222,32 +224,32 @@ func (f *Fake) scale(request orchestrator.Request) (orchestrator.Scaled, error) 
 	case w == nil:
 		return orchestrator.Scaled{}, orchestrator.ErrNotFound
 	case request.Epoch < f.epoch:
-		return state(w), orchestrator.ErrStaleEpoch
+		return scaleState(w), orchestrator.ErrStaleEpoch
 	case request.IfRevision != w.Revision:
-		return state(w), &orchestrator.Conflict{Function: request.Function, Current: state(w)}
+		return scaleState(w), &orchestrator.Conflict{Function: request.Function, Current: scaleState(w)}
 	}
 	f.epoch = request.Epoch
 	if request.Replicas != w.Wanted {
 		f.log = append(f.log, fmt.Sprintf("scale %s %d %v", request.Function, request.Replicas, request.Victims))
-		f.set(w, request.Replicas, request.Victims)
+		f.setReplicas(w, request.Replicas, request.Victims)
 	}
-	return state(w), f.failure("scale "+request.Function, true)
+	return scaleState(w), f.injectedError("scale "+request.Function, true)
 }
 
-func (f *Fake) failure(what string, carriedOut bool) error {
+func (f *Fake) injectedError(request string, applied bool) error {
 	if f.fail == nil {
 		return nil
 	}
-	return f.fail(what, carriedOut)
+	return f.fail(request, applied)
 }
 
-func state(w *orchestrator.Workload) orchestrator.Scaled {
+func scaleState(w *orchestrator.Workload) orchestrator.Scaled {
 	return orchestrator.Scaled{Wanted: w.Wanted, Revision: w.Revision}
 }
 
-// set starts or stops replicas at once. The caller holds mu.
-func (f *Fake) set(w *orchestrator.Workload, wanted int, victims []string) {
-	w.Wanted, w.Revision = wanted, f.next()
+// setReplicas starts or stops replicas immediately. The caller holds mu.
+func (f *Fake) setReplicas(w *orchestrator.Workload, wanted int, victims []string) {
+	w.Wanted, w.Revision = wanted, f.nextRevision()
 	for len(w.Replicas) > wanted {
 		i := slices.IndexFunc(w.Replicas, func(r orchestrator.Replica) bool { return slices.Contains(victims, r.Name) })
 		if i < 0 || f.Choosy {
@@ -267,12 +269,12 @@ func (f *Fake) set(w *orchestrator.Workload, wanted int, victims []string) {
 			Name: name, Instance: instance, Host: "127.0.0.1", Ports: []uint32{uint32(40000 + f.instance%20000)}, //nolint:gosec // a port
 			Phase: orchestrator.Starting, Health: &function.Health{Path: "/health"},
 		})
-		time.AfterFunc(f.StartTime, func() { f.ready(w.Name, instance) })
+		time.AfterFunc(f.StartTime, func() { f.markReady(w.Name, instance) })
 	}
-	f.tell(w)
+	f.publishWorkload(w)
 }
 
-func (f *Fake) ready(name, instance string) {
+func (f *Fake) markReady(name, instance string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	w := f.workloads[name]
@@ -283,7 +285,7 @@ func (f *Fake) ready(name, instance string) {
 		if w.Replicas[i].Instance == instance {
 			w.Replicas = slices.Clone(w.Replicas)
 			w.Replicas[i].Phase, w.Replicas[i].WasReady = orchestrator.Ready, true
-			f.tell(w)
+			f.publishWorkload(w)
 		}
 	}
 }

@@ -9,12 +9,12 @@ import (
 
 func TestTheFakeConforms(t *testing.T) {
 	t.Parallel()
-	orchestratortest.Run(t, func(*testing.T) orchestratortest.World {
+	orchestratortest.Run(t, func(*testing.T) orchestratortest.Fixture {
 		fake := orchestratortest.NewFake()
 		fake.StartTime = time.Millisecond
 		fake.Add("single", nil)
 		fake.Add("pair", map[string]string{"SlimFaas/ReplicasAtStart": "2"})
 		fake.SetComponent("edge-0", true)
-		return orchestratortest.World{Orchestrator: fake, Single: "single", Pair: "pair", Component: "edge-0", Interrupt: fake.Interrupt}
+		return orchestratortest.Fixture{Orchestrator: fake, Single: "single", Pair: "pair", Component: "edge-0", Interrupt: fake.Interrupt}
 	})
 }

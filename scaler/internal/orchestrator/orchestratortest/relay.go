@@ -9,25 +9,25 @@ import (
 	"time"
 )
 
-// Relay passes connections on to an orchestrator, until it is told to cut them.
+// Relay is a proxy in front of an orchestrator's API that lets a test cut the connections.
 type Relay struct {
-	// Address is where it listens: of the network it was made for.
+	// Address is the relay's listen address, on the same network as its target.
 	Address string
 
-	mu     sync.Mutex
-	open   map[net.Conn]bool
-	closed time.Time // no connection is taken before
+	mu          sync.Mutex
+	open        map[net.Conn]bool
+	refuseUntil time.Time // new connections are closed until then
 }
 
-// NewRelay starts a relay to an address of a network, unix or tcp, for as long as the test runs.
+// NewRelay starts a relay to the address to on network "unix" or "tcp". It stops when the test ends.
 func NewRelay(t *testing.T, network, to string) *Relay {
 	t.Helper()
 	r := &Relay{open: map[net.Conn]bool{}}
-	at := "127.0.0.1:0"
+	address := "127.0.0.1:0"
 	if network == "unix" {
-		at = filepath.Join(t.TempDir(), "relay.sock")
+		address = filepath.Join(t.TempDir(), "relay.sock")
 	}
-	listener, err := (&net.ListenConfig{}).Listen(t.Context(), network, at)
+	listener, err := (&net.ListenConfig{}).Listen(t.Context(), network, address)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -40,34 +40,34 @@ func NewRelay(t *testing.T, network, to string) *Relay {
 			if err != nil {
 				return
 			}
-			wait.Go(func() { r.pass(t.Context(), from, network, to) })
+			wait.Go(func() { r.proxyConn(t.Context(), from, network, to) })
 		}
 	})
 	return r
 }
 
-func (r *Relay) pass(ctx context.Context, from net.Conn, network, to string) {
-	there, err := (&net.Dialer{}).DialContext(ctx, network, to)
+func (r *Relay) proxyConn(ctx context.Context, from net.Conn, network, to string) {
+	upstream, err := (&net.Dialer{}).DialContext(ctx, network, to)
 	r.mu.Lock()
-	refused := err != nil || time.Now().Before(r.closed)
+	refused := err != nil || time.Now().Before(r.refuseUntil)
 	if !refused {
-		r.open[from], r.open[there] = true, true
+		r.open[from], r.open[upstream] = true, true
 	}
 	r.mu.Unlock()
 	if refused {
 		from.Close() //nolint:errcheck // that is the point
 		if err == nil {
-			there.Close() //nolint:errcheck // nothing was said on it
+			upstream.Close() //nolint:errcheck // never used
 		}
 		return
 	}
 	var wait sync.WaitGroup
-	wait.Go(func() { copyAndClose(there, from) })
-	wait.Go(func() { copyAndClose(from, there) })
+	wait.Go(func() { copyAndClose(upstream, from) })
+	wait.Go(func() { copyAndClose(from, upstream) })
 	wait.Wait()
 	r.mu.Lock()
 	delete(r.open, from)
-	delete(r.open, there)
+	delete(r.open, upstream)
 	r.mu.Unlock()
 }
 
@@ -88,11 +88,11 @@ func copyAndClose(to, from net.Conn) {
 	from.Close() //nolint:errcheck // both ends are done
 }
 
-// Cut closes every connection, and takes no new one for a while.
+// Cut closes every connection, and rejects new ones for the duration refuse.
 func (r *Relay) Cut(refuse time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.closed = time.Now().Add(refuse)
+	r.refuseUntil = time.Now().Add(refuse)
 	for conn := range r.open {
 		conn.Close() //nolint:errcheck // that is the point
 	}

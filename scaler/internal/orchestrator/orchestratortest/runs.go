@@ -14,23 +14,24 @@ import (
 	"github.com/slimfaas/slimfaas/shared/job"
 )
 
-// Jobs is one orchestrator with jobs in it that nobody else touches.
+// Jobs is the fixture for RunJobs: a Runner with three jobs reserved for the test.
 type Jobs struct {
 	Runner orchestrator.Runner
-	// Echoes prints the arguments of its run and ends. Fails prints "no such book" and fails. Endless runs for minutes.
+	// These are job names. Echoes prints its arguments and exits. Fails prints "no such book" and fails.
+	// Endless runs for minutes.
 	Echoes, Fails, Endless string
 }
 
-// RunJobs runs the suite of orchestrators that run jobs.
+// RunJobs runs the conformance suite for orchestrator.Runner.
 func RunJobs(t *testing.T, jobs Jobs) {
 	t.Helper()
-	book := &runBook{news: make(chan struct{}, 1), jobs: map[string]orchestrator.Job{}, runs: map[string]orchestrator.Run{}}
+	recorder := &runRecorder{changed: make(chan struct{}, 1), jobs: map[string]orchestrator.Job{}, runs: map[string]orchestrator.Run{}}
 	ctx, cancel := context.WithCancel(t.Context())
 	var work sync.WaitGroup
 	t.Cleanup(func() { cancel(); work.Wait() })
-	work.Go(func() { _ = jobs.Runner.WatchRuns(ctx, book) })
+	work.Go(func() { _ = jobs.Runner.WatchRuns(ctx, recorder) })
 	for _, name := range []string{jobs.Echoes, jobs.Fails, jobs.Endless} {
-		book.until(t, "job "+name+" is told", func() bool { return book.jobs[name].Configuration.NumberParallelJob == 1 })
+		recorder.waitUntil(t, "job "+name+" is published", func() bool { return recorder.jobs[name].Configuration.NumberParallelJob == 1 })
 	}
 	request := func(name string, args ...string) orchestrator.RunRequest {
 		id := uuid.New()
@@ -47,43 +48,43 @@ func RunJobs(t *testing.T, jobs Jobs) {
 	}
 
 	failing := request(jobs.Fails)
-	start(t, failing) // Kubernetes waits ten seconds before it tries again
+	start(t, failing) // started early, because Kubernetes waits ten seconds before a retry
 
-	t.Run("a run ends with its output, and begins once", func(t *testing.T) {
+	t.Run("a run starts once and reports its output", func(t *testing.T) {
 		r := request(jobs.Echoes, "a b", "c")
 		start(t, r)
 		start(t, r)
-		run := book.ended(t, r.Name)
+		run := recorder.waitForEnd(t, r.Name)
 		if run.Phase != orchestrator.RunSucceeded || run.ID != r.ID || run.Job != r.Job || run.Attempts != 1 || run.Output != "a b c\n" || run.Started.IsZero() || run.Ended.Before(run.Started) {
-			t.Errorf("it is told as %+v", run)
+			t.Errorf("published run = %+v", run)
 		}
-		start(t, r) // a new leader that does not know of its end yet
+		start(t, r) // as a new leader would that has not yet seen the run end
 		var log strings.Builder
 		if err := jobs.Runner.Output(t.Context(), &log, r.Name, 10, false); err != nil || !strings.Contains(log.String(), "a b c\n") {
 			t.Errorf("its output is %q, %v", log.String(), err)
 		}
-		if again := book.ended(t, r.Name); again != run {
-			t.Errorf("it began again: %+v", again)
+		if again := recorder.waitForEnd(t, r.Name); again != run {
+			t.Errorf("run was started again: %+v", again)
 		}
-		book.drop(t, jobs.Runner, r)
+		recorder.dropAndWait(t, jobs.Runner, r)
 	})
-	t.Run("a run can be ended", func(t *testing.T) {
+	t.Run("a running run can be dropped", func(t *testing.T) {
 		r := request(jobs.Endless)
 		start(t, r)
-		book.until(t, "it runs", func() bool { return book.runs[r.Name].Phase == orchestrator.RunRunning })
-		book.drop(t, jobs.Runner, r)
+		recorder.waitUntil(t, "it runs", func() bool { return recorder.runs[r.Name].Phase == orchestrator.RunRunning })
+		recorder.dropAndWait(t, jobs.Runner, r)
 		if err := jobs.Runner.DropRun(t.Context(), r.Name, r.Epoch); err != nil {
 			t.Errorf("dropping it again: %v", err)
 		}
 	})
-	t.Run("a run that fails is tried again and says why", func(t *testing.T) {
-		run := book.ended(t, failing.Name)
+	t.Run("a failing run is retried and reports the reason", func(t *testing.T) {
+		run := recorder.waitForEnd(t, failing.Name)
 		if run.Phase != orchestrator.RunFailed || run.Attempts != 2 || run.ExitCode != 1 || run.Detail != "exit status 1" || !strings.Contains(run.Output, "no such book") {
-			t.Errorf("it is told as %+v", run)
+			t.Errorf("published run = %+v", run)
 		}
-		book.drop(t, jobs.Runner, failing)
+		recorder.dropAndWait(t, jobs.Runner, failing)
 	})
-	t.Run("what cannot be is refused", func(t *testing.T) {
+	t.Run("unknown jobs and stale epochs are refused", func(t *testing.T) {
 		if err := jobs.Runner.StartRun(t.Context(), request("unheard-of")); !errors.Is(err, orchestrator.ErrNotFound) {
 			t.Errorf("an unknown job: %v", err)
 		}
@@ -98,27 +99,27 @@ func RunJobs(t *testing.T, jobs Jobs) {
 	})
 }
 
-// runBook keeps what a Runner tells.
-type runBook struct {
-	news chan struct{}
+// runRecorder is a RunSink that records the current jobs and runs.
+type runRecorder struct {
+	changed chan struct{}
 
 	mu   sync.Mutex
 	jobs map[string]orchestrator.Job
 	runs map[string]orchestrator.Run
 }
 
-func (b *runBook) note(change func()) {
+func (b *runRecorder) applyChange(change func()) {
 	b.mu.Lock()
 	change()
 	b.mu.Unlock()
 	select {
-	case b.news <- struct{}{}:
+	case b.changed <- struct{}{}:
 	default:
 	}
 }
 
-func (b *runBook) ResetRuns(jobs []orchestrator.Job, runs []orchestrator.Run) {
-	b.note(func() {
+func (b *runRecorder) ResetRuns(jobs []orchestrator.Job, runs []orchestrator.Run) {
+	b.applyChange(func() {
 		clear(b.jobs)
 		clear(b.runs)
 		for _, job := range jobs {
@@ -129,45 +130,45 @@ func (b *runBook) ResetRuns(jobs []orchestrator.Job, runs []orchestrator.Run) {
 		}
 	})
 }
-func (b *runBook) Job(job orchestrator.Job) { b.note(func() { b.jobs[job.Name] = job }) }
-func (b *runBook) JobDeleted(name string)   { b.note(func() { delete(b.jobs, name) }) }
-func (b *runBook) Run(run orchestrator.Run) { b.note(func() { b.runs[run.Name] = run }) }
-func (b *runBook) RunDeleted(name string)   { b.note(func() { delete(b.runs, name) }) }
-func (b *runBook) RunsLost(error)           {}
+func (b *runRecorder) Job(job orchestrator.Job) { b.applyChange(func() { b.jobs[job.Name] = job }) }
+func (b *runRecorder) JobDeleted(name string)   { b.applyChange(func() { delete(b.jobs, name) }) }
+func (b *runRecorder) Run(run orchestrator.Run) { b.applyChange(func() { b.runs[run.Name] = run }) }
+func (b *runRecorder) RunDeleted(name string)   { b.applyChange(func() { delete(b.runs, name) }) }
+func (b *runRecorder) RunsLost(error)           {}
 
-// until waits until something holds of what is told.
-func (b *runBook) until(t *testing.T, what string, holds func() bool) {
+// waitUntil waits until condition, which is called with mu held after each change, returns true.
+func (b *runRecorder) waitUntil(t *testing.T, what string, condition func() bool) {
 	t.Helper()
-	for late := time.After(patience); ; {
+	for timeout := time.After(waitTimeout); ; {
 		b.mu.Lock()
-		done := holds()
+		done := condition()
 		b.mu.Unlock()
 		if done {
 			return
 		}
 		select {
-		case <-b.news:
-		case <-late:
+		case <-b.changed:
+		case <-timeout:
 			b.mu.Lock()
 			defer b.mu.Unlock()
-			t.Fatalf("waited %v in vain until %s: %+v", patience, what, b.runs)
+			t.Fatalf("timed out after %v waiting until %s: %+v", waitTimeout, what, b.runs)
 		}
 	}
 }
 
-func (b *runBook) ended(t *testing.T, name string) (run orchestrator.Run) {
+func (b *runRecorder) waitForEnd(t *testing.T, name string) (run orchestrator.Run) {
 	t.Helper()
-	b.until(t, name+" has ended", func() bool {
+	b.waitUntil(t, name+" has ended", func() bool {
 		run = b.runs[name]
 		return run.Phase.Ended()
 	})
 	return run
 }
 
-func (b *runBook) drop(t *testing.T, runner orchestrator.Runner, r orchestrator.RunRequest) {
+func (b *runRecorder) dropAndWait(t *testing.T, runner orchestrator.Runner, r orchestrator.RunRequest) {
 	t.Helper()
 	if err := runner.DropRun(t.Context(), r.Name, r.Epoch); err != nil {
 		t.Fatal(err)
 	}
-	b.until(t, r.Name+" is forgotten", func() bool { _, there := b.runs[r.Name]; return !there })
+	b.waitUntil(t, r.Name+" is deleted", func() bool { _, exists := b.runs[r.Name]; return !exists })
 }
