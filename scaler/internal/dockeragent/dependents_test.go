@@ -11,25 +11,25 @@ import (
 )
 
 func TestServiceThatDependsOnFunctionIsWarnedAbout(t *testing.T) {
-	g := newGround(t)
-	g.create("redis", map[string]string{composeProject: g.space, composeService: "redis"}, nil)
-	dependent := func(service string) string {
-		return g.create(service, map[string]string{
-			labelFunction: "false", composeProject: g.space, composeService: service, composeDepends: "redis:service_started:false",
+	env := newEngineEnv(t)
+	env.createFunction("redis", map[string]string{composeProject: env.namespace, composeService: "redis"}, nil)
+	createDependent := func(service string) string {
+		return env.createFunction(service, map[string]string{
+			labelFunction: "false", composeProject: env.namespace, composeService: service, composeDepends: "redis:service_started:false",
 		}, nil)
 	}
-	warnsOf := func(service string) func(orchestrator.Workload) bool {
+	warnsAbout := func(service string) func(orchestrator.Workload) bool {
 		return func(w orchestrator.Workload) bool {
 			return strings.Contains(strings.Join(w.Notes, "\n"), "service "+service+" depends on it")
 		}
 	}
-	early := dependent("early")
-	g.drive()
-	scaler, _ := g.scaler()
-	seen := orchestratortest.Watch(t, scaler)
-	seen.Wait(t, "redis", "a warning about a listed service", warnsOf("early"))
-	dependent("late")
-	seen.Wait(t, "redis", "a warning about a new service", warnsOf("late"))
-	must[client.ContainerRemoveResult](t)(g.engine.api().ContainerRemove(t.Context(), early, client.ContainerRemoveOptions{}))
-	seen.Wait(t, "redis", "no warning about a removed service", func(w orchestrator.Workload) bool { return !warnsOf("early")(w) })
+	early := createDependent("early")
+	env.startAgent()
+	scaler, _ := env.connectScaler()
+	recorder := orchestratortest.Watch(t, scaler)
+	recorder.Wait(t, "redis", "a warning about a listed service", warnsAbout("early"))
+	createDependent("late")
+	recorder.Wait(t, "redis", "a warning about a new service", warnsAbout("late"))
+	must[client.ContainerRemoveResult](t)(env.engine.api().ContainerRemove(t.Context(), early, client.ContainerRemoveOptions{}))
+	recorder.Wait(t, "redis", "no warning about a removed service", func(w orchestrator.Workload) bool { return !warnsAbout("early")(w) })
 }

@@ -80,8 +80,8 @@ type Driver struct {
 	refreshLocks    map[string]*refreshLock
 	dependents      map[string]dependent  // by container ID
 	restoredCauses  map[string]plan.Cause // exit causes loaded from the state file, by container ID
-	savedCauses     map[string]plan.Cause
-	savedStartTimes map[string]time.Time // start times of servers in the state file, by container ID
+	savedCauses     map[string]plan.Cause // exit causes last written to the state file
+	savedStartTimes map[string]time.Time  // start times of servers in the state file, by container ID
 }
 
 // workloadKey identifies a workload. Two Compose projects may use the same function name.

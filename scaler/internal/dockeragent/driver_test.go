@@ -19,9 +19,10 @@ import (
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/orchestratortest"
+	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
-// must fails the test where the engine refuses.
+// must returns a function that unwraps a call's result, and fails the test on an error.
 func must[T any](t *testing.T) func(T, error) T {
 	return func(v T, err error) T {
 		t.Helper()
@@ -32,7 +33,8 @@ func must[T any](t *testing.T) func(T, error) T {
 	}
 }
 
-func ready(n int) func(orchestrator.Workload) bool {
+// hasReadyReplicas matches a workload that wants n replicas and has exactly n, all ready.
+func hasReadyReplicas(n int) func(orchestrator.Workload) bool {
 	return func(w orchestrator.Workload) bool {
 		have := 0
 		for _, r := range w.Replicas {
@@ -44,37 +46,37 @@ func ready(n int) func(orchestrator.Workload) bool {
 	}
 }
 
-func (g *ground) inspect(id string) *container.InspectResponse {
-	g.t.Helper()
-	found, err := g.engine.inspectContainer(g.t.Context(), id)
+func (env *engineEnv) inspect(id string) *container.InspectResponse {
+	env.t.Helper()
+	found, err := env.engine.inspectContainer(env.t.Context(), id)
 	if err != nil || found == nil {
-		g.t.Fatalf("container %s: %v", id, err)
+		env.t.Fatalf("container %s: %v", id, err)
 	}
 	return found
 }
 
-// untilRemoved waits until the engine has removed a container.
-func (g *ground) untilRemoved(id string) {
-	g.t.Helper()
-	ctx, cancel := context.WithTimeout(g.t.Context(), 20*time.Second)
+// waitRemoved waits until the engine has removed a container.
+func (env *engineEnv) waitRemoved(id string) {
+	env.t.Helper()
+	ctx, cancel := context.WithTimeout(env.t.Context(), 20*time.Second)
 	defer cancel()
-	wait := g.engine.api().ContainerWait(ctx, id,
+	wait := env.engine.api().ContainerWait(ctx, id,
 		client.ContainerWaitOptions{Condition: container.WaitConditionRemoved})
 	select {
 	case <-wait.Result:
 	case err := <-wait.Error:
-		if !errdefs.IsNotFound(err) { // it went before it was asked for
-			g.t.Fatalf("container %s is not removed: %v", id, err)
+		if !errdefs.IsNotFound(err) { // NotFound means that it was already removed
+			env.t.Fatalf("container %s is not removed: %v", id, err)
 		}
 	}
 }
 
-// clones lists the ids of all clones of this test.
-func (g *ground) clones() []string {
-	g.t.Helper()
-	list := must[client.ContainerListResult](g.t)(
-		g.engine.api().ContainerList(g.t.Context(), client.ContainerListOptions{
-			All: true, Filters: client.Filters{}.Add("label", labelNamespace+"="+g.space, labelCloneOf),
+// cloneIDs returns the sorted IDs of this test's clones.
+func (env *engineEnv) cloneIDs() []string {
+	env.t.Helper()
+	list := must[client.ContainerListResult](env.t)(
+		env.engine.api().ContainerList(env.t.Context(), client.ContainerListOptions{
+			All: true, Filters: client.Filters{}.Add("label", labelNamespace+"="+env.namespace, labelCloneOf),
 		}))
 	var ids []string
 	for i := range list.Items {
@@ -84,107 +86,109 @@ func (g *ground) clones() []string {
 	return ids
 }
 
-func wake(t *testing.T, o orchestrator.Orchestrator, name string) {
+func mustWake(t *testing.T, o orchestrator.Orchestrator, name string) {
 	t.Helper()
 	if _, err := o.Wake(t.Context(), name, "", 1); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// What the user does with docker counts, and is told to scalers.
-func TestTheUsersOwnActions(t *testing.T) {
-	g := newGround(t)
-	id := g.create("web", nil, nil)
-	g.drive()
-	scaler, _ := g.scaler()
-	seen := orchestratortest.Watch(t, scaler)
-	docker := g.engine.api()
+// The user's own docker commands take effect, and are reported to scalers.
+func TestUserDockerCommandsAreReported(t *testing.T) {
+	env := newEngineEnv(t)
+	id := env.createFunction("web", nil, nil)
+	env.startAgent()
+	scaler, _ := env.connectScaler()
+	recorder := orchestratortest.Watch(t, scaler)
+	docker := env.engine.api()
 
 	must[client.ContainerStartResult](t)(docker.ContainerStart(t.Context(), id, client.ContainerStartOptions{}))
-	seen.Wait(t, "web", "to be awake after `docker start`", ready(1))
+	recorder.Wait(t, "web", "to be awake after `docker start`", hasReadyReplicas(1))
 	must[client.ContainerStopResult](t)(docker.ContainerStop(t.Context(), id, client.ContainerStopOptions{}))
-	seen.Wait(t, "web", "to be stopped by its user", func(w orchestrator.Workload) bool { return w.StoppedByUser && ready(0)(w) })
-	wake(t, scaler, "web")
-	seen.Wait(t, "web", "to be awake after a call", func(w orchestrator.Workload) bool { return !w.StoppedByUser && ready(1)(w) })
-	first := seen.Get(t, "web").Replicas[0].Instance
+	recorder.Wait(t, "web", "to be stopped by its user", func(w orchestrator.Workload) bool { return w.StoppedByUser && hasReadyReplicas(0)(w) })
+	mustWake(t, scaler, "web")
+	recorder.Wait(t, "web", "to be awake after a call", func(w orchestrator.Workload) bool { return !w.StoppedByUser && hasReadyReplicas(1)(w) })
+	first := recorder.Get(t, "web").Replicas[0].Instance
 	must[client.ContainerRestartResult](t)(docker.ContainerRestart(t.Context(), id, client.ContainerRestartOptions{}))
-	seen.Wait(t, "web", "another life after `docker restart`", func(w orchestrator.Workload) bool { return ready(1)(w) && w.Replicas[0].Instance != first })
+	recorder.Wait(t, "web", "a new instance after `docker restart`", func(w orchestrator.Workload) bool { return hasReadyReplicas(1)(w) && w.Replicas[0].Instance != first })
 	must[client.ContainerPauseResult](t)(docker.ContainerPause(t.Context(), id, client.ContainerPauseOptions{}))
-	seen.Wait(t, "web", "to be paused by its user", func(w orchestrator.Workload) bool { return w.StoppedByUser && ready(0)(w) })
+	recorder.Wait(t, "web", "to be paused by its user", func(w orchestrator.Workload) bool { return w.StoppedByUser && hasReadyReplicas(0)(w) })
 	must[client.ContainerUnpauseResult](t)(docker.ContainerUnpause(t.Context(), id, client.ContainerUnpauseOptions{}))
-	seen.Wait(t, "web", "to be awake after `docker unpause`", ready(1))
+	recorder.Wait(t, "web", "to be awake after `docker unpause`", hasReadyReplicas(1))
 	must[client.ContainerRemoveResult](t)(docker.ContainerRemove(t.Context(), id, client.ContainerRemoveOptions{Force: true}))
-	seen.WaitGone(t, "web")
+	recorder.WaitGone(t, "web")
 }
 
-// A function that its user starts has as many replicas as one that a call wakes, and not more because its user starts some himself.
-func TestTheUserStartsAFunctionOfSeveralReplicas(t *testing.T) {
-	g := newGround(t)
+// A function that the user starts gets ReplicasAtStart replicas, as after a wake. Further containers that the
+// user starts replace clones.
+func TestUserStartScalesToReplicasAtStart(t *testing.T) {
+	env := newEngineEnv(t)
 	pair := map[string]string{"SlimFaas/ReplicasAtStart": "2"}
 	start := func(id string) {
 		must[client.ContainerStartResult](t)(
-			g.engine.api().ContainerStart(t.Context(), id, client.ContainerStartOptions{}))
+			env.engine.api().ContainerStart(t.Context(), id, client.ContainerStartOptions{}))
 	}
-	early := g.create("early", pair, nil)
-	start(early) // `up` starts functions and docker-driver side by side
-	stop := g.drive()
-	scaler, _ := g.scaler()
-	seen := orchestratortest.Watch(t, scaler)
-	seen.Wait(t, "early", "a replica beside the one that ran before the driver did", ready(2))
-	before := seen.Get(t, "early").Replicas
+	early := env.createFunction("early", pair, nil)
+	start(early) // `compose up` starts functions and the agent concurrently
+	stop := env.startAgent()
+	scaler, _ := env.connectScaler()
+	recorder := orchestratortest.Watch(t, scaler)
+	recorder.Wait(t, "early", "a clone beside the container that was running before the agent", hasReadyReplicas(2))
+	before := recorder.Get(t, "early").Replicas
 	stop()
-	for _, clone := range g.clones() { // as after `docker compose kill`, `docker-driver sweep` and `up`
+	for _, clone := range env.cloneIDs() { // as after `docker compose kill`, `docker-driver sweep` and `up`
 		must[client.ContainerRemoveResult](t)(
-			g.engine.api().ContainerRemove(t.Context(), clone, client.ContainerRemoveOptions{Force: true}))
+			env.engine.api().ContainerRemove(t.Context(), clone, client.ContainerRemoveOptions{Force: true}))
 	}
 	must[client.ContainerRestartResult](t)(
-		g.engine.api().ContainerRestart(t.Context(), early, client.ContainerRestartOptions{}))
-	g.drive()
-	seen.Wait(t, "early", "a replica beside the one that began another life while there was no driver", func(w orchestrator.Workload) bool {
-		return ready(2)(w) && !slices.ContainsFunc(w.Replicas, func(r orchestrator.Replica) bool {
+		env.engine.api().ContainerRestart(t.Context(), early, client.ContainerRestartOptions{}))
+	env.startAgent()
+	recorder.Wait(t, "early", "a clone beside the container that restarted while the agent was down", func(w orchestrator.Workload) bool {
+		return hasReadyReplicas(2)(w) && !slices.ContainsFunc(w.Replicas, func(r orchestrator.Replica) bool {
 			return slices.ContainsFunc(before, func(old orchestrator.Replica) bool { return old.Instance == r.Instance })
 		})
 	})
-	if _, err := scaler.Scale(t.Context(), orchestrator.Request{Function: "early", Epoch: 1, IfRevision: seen.Get(t, "early").Revision}); err != nil {
+	if _, err := scaler.Scale(t.Context(), orchestrator.Request{Function: "early", Epoch: 1, IfRevision: recorder.Get(t, "early").Revision}); err != nil {
 		t.Fatal(err)
 	}
-	seen.Wait(t, "early", "to sleep, so that the clones left are those of pair", func(w orchestrator.Workload) bool { return w.Wanted == 0 && len(w.Replicas) == 0 })
-	start(g.create("pair", pair, nil))
-	seen.Wait(t, "pair", "a replica beside the one that was started", ready(2))
-	start(g.create("further", map[string]string{"SlimFaas/ReplicasAtStart": "2", labelApp: "pair", labelNumber: "7"}, nil))
-	seen.Wait(t, "pair", "the user's two", func(w orchestrator.Workload) bool {
-		return ready(2)(w) && slices.ContainsFunc(w.Replicas, func(r orchestrator.Replica) bool { return strings.HasPrefix(r.Name, "further-") })
+	recorder.Wait(t, "early", "to sleep, so that the clones left are those of pair", func(w orchestrator.Workload) bool { return w.Wanted == 0 && len(w.Replicas) == 0 })
+	start(env.createFunction("pair", pair, nil))
+	recorder.Wait(t, "pair", "a replica beside the one that was started", hasReadyReplicas(2))
+	start(env.createFunction("further", map[string]string{"SlimFaas/ReplicasAtStart": "2", labelApp: "pair", labelNumber: "7"}, nil))
+	recorder.Wait(t, "pair", "two originals and no clone", func(w orchestrator.Workload) bool {
+		return hasReadyReplicas(2)(w) && slices.ContainsFunc(w.Replicas, func(r orchestrator.Replica) bool { return strings.HasPrefix(r.Name, "further-") })
 	})
-	for _, clone := range g.clones() { // its end is told when it begins; the engine needs a moment to remove it
-		g.untilRemoved(clone)
+	for _, clone := range env.cloneIDs() { // a clone disappears from the state before the engine has removed it
+		env.waitRemoved(clone)
 	}
-	if left := g.clones(); len(left) > 0 {
+	if left := env.cloneIDs(); len(left) > 0 {
 		t.Errorf("clones are left beside the user's two: %s", left)
 	}
 }
 
-// A task that ends without an error has finished; a process that is killed from the host is started again.
-func TestEndsThatNobodyAskedFor(t *testing.T) {
-	g := newGround(t)
-	task := g.create("task", nil, nil)
-	crash := g.create("crash", nil, func(c *container.Config, _ *container.HostConfig) { c.Env = []string{"PORT=none"} })
-	g.drive()
-	scaler, _ := g.scaler()
-	seen := orchestratortest.Watch(t, scaler)
-	wake(t, scaler, "task")
-	seen.Wait(t, "task", "to run", ready(1))
-	// Past the engine, and the demo function ends without an error: nobody but itself ended it.
-	if err := syscall.Kill(g.inspect(task).State.Pid, syscall.SIGTERM); err != nil {
+// A container that exits with code 0 has finished. One that crashes is restarted.
+func TestUnrequestedExitIsCompletionOrCrash(t *testing.T) {
+	env := newEngineEnv(t)
+	task := env.createFunction("task", nil, nil)
+	crash := env.createFunction("crash", nil, func(c *container.Config, _ *container.HostConfig) { c.Env = []string{"PORT=none"} })
+	env.startAgent()
+	scaler, _ := env.connectScaler()
+	recorder := orchestratortest.Watch(t, scaler)
+	mustWake(t, scaler, "task")
+	recorder.Wait(t, "task", "to run", hasReadyReplicas(1))
+	// Signal the process directly, so that the engine sees it exit by itself. The demo function then exits
+	// with code 0.
+	if err := syscall.Kill(env.inspect(task).State.Pid, syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
-	seen.Wait(t, "task", "to have finished", func(w orchestrator.Workload) bool { return w.Finished && ready(0)(w) })
+	recorder.Wait(t, "task", "to have finished", func(w orchestrator.Workload) bool { return w.Finished && hasReadyReplicas(0)(w) })
 	if _, err := scaler.Wake(t.Context(), "task", "", 1); !errors.Is(err, orchestrator.ErrRefused) || !strings.Contains(err.Error(), "restart: unless-stopped") {
-		t.Errorf("a call starts what has finished: %v", err)
+		t.Errorf("waking a finished function: %v, want ErrRefused with a hint", err)
 	}
 
 	must[client.ContainerStartResult](t)(
-		g.engine.api().ContainerStart(t.Context(), crash, client.ContainerStartOptions{}))
-	w := seen.Wait(t, "crash", "to be told as crashing", func(w orchestrator.Workload) bool {
+		env.engine.api().ContainerStart(t.Context(), crash, client.ContainerStartOptions{}))
+	w := recorder.Wait(t, "crash", "to be reported as crashing", func(w orchestrator.Workload) bool {
 		return w.Wanted == 1 && len(w.Replicas) == 1 && strings.Contains(w.Replicas[0].Detail, "exit code 1") && strings.Contains(w.Replicas[0].Detail, "crash 2")
 	})
 	if w.Replicas[0].Phase != orchestrator.Pending {
@@ -192,20 +196,20 @@ func TestEndsThatNobodyAskedFor(t *testing.T) {
 	}
 }
 
-// A clone is as the container it was made from, without what two cannot share.
-func TestClonesAreFaithful(t *testing.T) {
-	g := newGround(t)
-	name := "net-" + g.space
-	must[client.NetworkCreateResult](t)(g.engine.api().NetworkCreate(t.Context(), name, client.NetworkCreateOptions{}))
-	t.Cleanup(func() { _, _ = g.engine.api().NetworkRemove(t.Context(), name, client.NetworkRemoveOptions{}) })
-	// So compose gives the anonymous volume of the container that it replaces to the new one.
-	inherited := strings.Repeat(hex.EncodeToString([]byte(g.space)), 4)
-	if _, err := g.engine.api().VolumeCreate(t.Context(), client.VolumeCreateOptions{Name: inherited}); err != nil {
+// A clone has its original's settings, except those that two containers cannot share.
+func TestCloneCopiesSettings(t *testing.T) {
+	env := newEngineEnv(t)
+	name := "net-" + env.namespace
+	must[client.NetworkCreateResult](t)(env.engine.api().NetworkCreate(t.Context(), name, client.NetworkCreateOptions{}))
+	t.Cleanup(func() { _, _ = env.engine.api().NetworkRemove(t.Context(), name, client.NetworkRemoveOptions{}) })
+	// Mount an anonymous volume by name, as Compose does when it recreates a container.
+	inherited := strings.Repeat(hex.EncodeToString([]byte(env.namespace)), 4)
+	if _, err := env.engine.api().VolumeCreate(t.Context(), client.VolumeCreateOptions{Name: inherited}); err != nil {
 		t.Fatal(err)
 	}
 	grace := 3
 	port := network.MustParsePort("8080/tcp")
-	id := g.create("web", map[string]string{"mine": "1"}, func(c *container.Config, h *container.HostConfig) {
+	id := env.createFunction("web", map[string]string{"mine": "1"}, func(c *container.Config, h *container.HostConfig) {
 		c.Env, c.User, c.Hostname, c.StopTimeout = []string{"A=b"}, "65532", "fixed", &grace
 		c.Healthcheck = &container.HealthConfig{Test: []string{"CMD", "/demo-function", "http://localhost:8080/health"}, Interval: time.Hour}
 		h.NetworkMode = container.NetworkMode(name)
@@ -217,42 +221,42 @@ func TestClonesAreFaithful(t *testing.T) {
 		h.PortBindings = network.PortMap{port: {{HostIP: netip.MustParseAddr("127.0.0.1"), HostPort: "0"}}}
 	})
 	t.Cleanup(func() {
-		_ = g.engine.removeContainer(context.Background(), id)
-		if _, err := g.engine.api().VolumeRemove(context.Background(), inherited,
+		_ = env.engine.removeContainer(context.Background(), id)
+		if _, err := env.engine.api().VolumeRemove(context.Background(), inherited,
 			client.VolumeRemoveOptions{}); err != nil {
 			t.Error(err)
 		}
 	})
 	hash := func() string {
-		return newContainerInfo(g.inspect(id), nil).cloneSpec("", 0).options.Config.Labels[labelHash]
+		return newContainerInfo(env.inspect(id), nil).cloneSpec("", 0).options.Config.Labels[labelHash]
 	}
 	created := hash()
-	g.drive()
-	scaler, _ := g.scaler()
-	seen := orchestratortest.Watch(t, scaler)
-	if _, err := scaler.Scale(t.Context(), orchestrator.Request{Function: "web", Replicas: 2, Epoch: 1, IfRevision: seen.Get(t, "web").Revision}); err != nil {
+	env.startAgent()
+	scaler, _ := env.connectScaler()
+	recorder := orchestratortest.Watch(t, scaler)
+	if _, err := scaler.Scale(t.Context(), orchestrator.Request{Function: "web", Replicas: 2, Epoch: 1, IfRevision: recorder.Get(t, "web").Revision}); err != nil {
 		t.Fatal(err)
 	}
-	seen.Wait(t, "web", "two ready replicas, long before the first health check", ready(2))
-	clones := g.clones()
+	recorder.Wait(t, "web", "two ready replicas, long before the first health check", hasReadyReplicas(2))
+	clones := env.cloneIDs()
 	if len(clones) != 1 {
 		t.Fatalf("clones: %q", clones)
 	}
 	if started := hash(); started != created {
 		t.Errorf("the first start of the container alone changed the settings of its clones: %s, then %s", created, started)
 	}
-	from, made := g.inspect(id), g.inspect(clones[0])
-	if made.Image != from.Image || made.Config.User != "65532" || !slices.Contains(made.Config.Env, "A=b") || made.Config.Labels["mine"] != "1" ||
-		made.Config.Healthcheck == nil || *made.Config.StopTimeout != grace {
-		t.Errorf("settings: %+v", made.Config)
+	original, clone := env.inspect(id), env.inspect(clones[0])
+	if clone.Image != original.Image || clone.Config.User != "65532" || !slices.Contains(clone.Config.Env, "A=b") || clone.Config.Labels["mine"] != "1" ||
+		clone.Config.Healthcheck == nil || *clone.Config.StopTimeout != grace {
+		t.Errorf("settings: %+v", clone.Config)
 	}
-	if made.HostConfig.Memory != 64<<20 || !slices.Equal(made.HostConfig.CapDrop, from.HostConfig.CapDrop) ||
-		!made.HostConfig.ReadonlyRootfs {
-		t.Errorf("limits: %+v", made.HostConfig)
+	if clone.HostConfig.Memory != 64<<20 || !slices.Equal(clone.HostConfig.CapDrop, original.HostConfig.CapDrop) ||
+		!clone.HostConfig.ReadonlyRootfs {
+		t.Errorf("limits: %+v", clone.HostConfig)
 	}
-	if made.NetworkSettings.Networks[name] == nil || len(made.HostConfig.PortBindings[port]) != 0 ||
-		made.Config.Hostname == "fixed" {
-		t.Errorf("network: %+v, ports %v, host name %s", made.NetworkSettings.Networks, made.HostConfig.PortBindings, made.Config.Hostname)
+	if clone.NetworkSettings.Networks[name] == nil || len(clone.HostConfig.PortBindings[port]) != 0 ||
+		clone.Config.Hostname == "fixed" {
+		t.Errorf("network: %+v, ports %v, host name %s", clone.NetworkSettings.Networks, clone.HostConfig.PortBindings, clone.Config.Hostname)
 	}
 	volumes := func(c *container.InspectResponse) (names []string) {
 		for _, m := range c.Mounts {
@@ -262,85 +266,84 @@ func TestClonesAreFaithful(t *testing.T) {
 		}
 		return names
 	}
-	own := volumes(made)
-	shared := slices.ContainsFunc(volumes(from), func(name string) bool { return slices.Contains(own, name) })
-	if len(made.Mounts) != 3 || len(own) != 2 || shared {
-		t.Errorf("mounts: %+v, of the original %+v", made.Mounts, from.Mounts)
+	own := volumes(clone)
+	shared := slices.ContainsFunc(volumes(original), func(name string) bool { return slices.Contains(own, name) })
+	if len(clone.Mounts) != 3 || len(own) != 2 || shared {
+		t.Errorf("mounts: %+v, of the original %+v", clone.Mounts, original.Mounts)
 	}
 }
 
-// A successor takes clones over; the last to go removes them.
-func TestClonesOutliveTheDriverOnlyWhileScalersRun(t *testing.T) {
-	g := newGround(t)
-	g.create("web", nil, nil)
-	stop := g.drive()
-	scaler, _ := g.scaler()
+// While scalers run, the next agent adopts the clones. Without scalers, the agent removes them on exit.
+func TestClonesOutliveAgentOnlyWhileScalersRun(t *testing.T) {
+	env := newEngineEnv(t)
+	env.createFunction("web", nil, nil)
+	stop := env.startAgent()
+	scaler, _ := env.connectScaler()
 	t.Run("while a scaler watches", func(t *testing.T) {
-		seen := orchestratortest.Watch(t, scaler)
-		if _, err := scaler.Scale(t.Context(), orchestrator.Request{Function: "web", Replicas: 2, Epoch: 1, IfRevision: seen.Get(t, "web").Revision}); err != nil {
+		recorder := orchestratortest.Watch(t, scaler)
+		if _, err := scaler.Scale(t.Context(), orchestrator.Request{Function: "web", Replicas: 2, Epoch: 1, IfRevision: recorder.Get(t, "web").Revision}); err != nil {
 			t.Fatal(err)
 		}
-		seen.Wait(t, "web", "two ready replicas", ready(2))
-		before := g.clones()
+		recorder.Wait(t, "web", "two ready replicas", hasReadyReplicas(2))
+		before := env.cloneIDs()
 		stop()
-		resets := seen.Resets()
-		stop = g.drive()
-		seen.WaitReset(t, resets)
-		seen.Wait(t, "web", "two ready replicas", ready(2))
-		if after := g.clones(); len(before) != 1 || !slices.Equal(before, after) {
+		resets := recorder.Resets()
+		stop = env.startAgent()
+		recorder.WaitReset(t, resets)
+		recorder.Wait(t, "web", "two ready replicas", hasReadyReplicas(2))
+		if after := env.cloneIDs(); len(before) != 1 || !slices.Equal(before, after) {
 			t.Errorf("clones before %q, after %q", before, after)
 		}
 	})
-	deadline := time.Now().Add(10 * time.Second)
-	for g.driver.ledger.Watchers() > 0 && time.Now().Before(deadline) {
-		time.Sleep(10 * time.Millisecond)
-	}
+	testkit.Eventually(t, 10*time.Second, "the scaler's watch has ended", func() bool {
+		return env.driver.ledger.Watchers() == 0
+	})
 	stop()
-	if left := g.clones(); len(left) != 0 {
+	if left := env.cloneIDs(); len(left) != 0 {
 		t.Errorf("left: %q", left)
 	}
 }
 
-// What cannot work is said with the line to add, and hurts nobody else.
-func TestMistakesAreSaidWithTheLineToAdd(t *testing.T) {
-	g := newGround(t)
-	g.create("offline", nil, func(_ *container.Config, h *container.HostConfig) { h.NetworkMode = "none" })
-	g.create("host", nil, func(_ *container.Config, h *container.HostConfig) { h.NetworkMode = "host" })
-	g.create("fleeting", nil, func(_ *container.Config, h *container.HostConfig) { h.AutoRemove = true })
-	g.create("many", nil, func(c *container.Config, _ *container.HostConfig) {
+// A misconfigured container is reported with the line that fixes it, and does not affect other functions.
+func TestMisconfigurationIsReportedWithFix(t *testing.T) {
+	env := newEngineEnv(t)
+	env.createFunction("offline", nil, func(_ *container.Config, h *container.HostConfig) { h.NetworkMode = "none" })
+	env.createFunction("host", nil, func(_ *container.Config, h *container.HostConfig) { h.NetworkMode = "host" })
+	env.createFunction("fleeting", nil, func(_ *container.Config, h *container.HostConfig) { h.AutoRemove = true })
+	env.createFunction("many", nil, func(c *container.Config, _ *container.HostConfig) {
 		c.ExposedPorts = network.PortSet{network.MustParsePort("80/tcp"): {}}
 	})
-	g.create("shared", nil, func(_ *container.Config, h *container.HostConfig) {
+	env.createFunction("shared", nil, func(_ *container.Config, h *container.HostConfig) {
 		h.Mounts = []mount.Mount{{Type: mount.TypeBind, Source: t.TempDir(), Target: "/data"}}
 	})
-	g.create("twice", map[string]string{composeProject: "one"}, nil)
-	g.create("twin", map[string]string{labelApp: "twice", composeProject: "two"}, nil)
-	g.drive()
-	scaler, _ := g.scaler()
-	seen := orchestratortest.Watch(t, scaler)
+	env.createFunction("twice", map[string]string{composeProject: "one"}, nil)
+	env.createFunction("twin", map[string]string{labelApp: "twice", composeProject: "two"}, nil)
+	env.startAgent()
+	scaler, _ := env.connectScaler()
+	recorder := orchestratortest.Watch(t, scaler)
 
-	if p := seen.Get(t, "offline").Problems; len(p) != 1 || !strings.Contains(p[0], "networks: [") {
+	if p := recorder.Get(t, "offline").Problems; len(p) != 1 || !strings.Contains(p[0], "networks: [") {
 		t.Errorf("offline: %q", p)
 	}
-	if p := seen.Get(t, "host").Problems; len(p) != 1 || !strings.Contains(p[0], "remove network_mode:") {
+	if p := recorder.Get(t, "host").Problems; len(p) != 1 || !strings.Contains(p[0], "remove network_mode:") {
 		t.Errorf("host: %q", p)
 	}
-	if p := seen.Get(t, "fleeting").Problems; len(p) != 1 || !strings.Contains(p[0], "--rm") {
+	if p := recorder.Get(t, "fleeting").Problems; len(p) != 1 || !strings.Contains(p[0], "--rm") {
 		t.Errorf("fleeting: %q", p)
 	}
 	if _, err := scaler.Wake(t.Context(), "offline", "", 1); !errors.Is(err, orchestrator.ErrRefused) {
-		t.Errorf("waking what cannot be reached: %v", err)
+		t.Errorf("waking an unreachable function: %v, want ErrRefused", err)
 	}
-	if w := seen.Get(t, "many").Notes; len(w) != 1 || !strings.Contains(w[0], `SlimFaas/Port: "80"`) {
+	if w := recorder.Get(t, "many").Notes; len(w) != 1 || !strings.Contains(w[0], `SlimFaas/Port: "80"`) {
 		t.Errorf("many: %q", w)
 	}
-	if w := seen.Get(t, "twice").Notes; len(w) != 1 || !strings.Contains(w[0], `app: "twice-2"`) || !strings.Contains(w[0], "twin-") {
+	if w := recorder.Get(t, "twice").Notes; len(w) != 1 || !strings.Contains(w[0], `app: "twice-2"`) || !strings.Contains(w[0], "twin-") {
 		t.Errorf("twice: %q", w)
 	}
-	if _, err := scaler.Scale(t.Context(), orchestrator.Request{Function: "shared", Replicas: 2, Epoch: 1, IfRevision: seen.Get(t, "shared").Revision}); err != nil {
+	if _, err := scaler.Scale(t.Context(), orchestrator.Request{Function: "shared", Replicas: 2, Epoch: 1, IfRevision: recorder.Get(t, "shared").Revision}); err != nil {
 		t.Fatal(err)
 	}
-	w := seen.Wait(t, "shared", "one ready replica", func(w orchestrator.Workload) bool {
+	w := recorder.Wait(t, "shared", "one ready replica", func(w orchestrator.Workload) bool {
 		return slices.ContainsFunc(w.Replicas, func(r orchestrator.Replica) bool { return r.Phase == orchestrator.Ready })
 	})
 	if w.Wanted != 1 || !slices.ContainsFunc(w.Replicas, func(r orchestrator.Replica) bool {
@@ -350,65 +353,66 @@ func TestMistakesAreSaidWithTheLineToAdd(t *testing.T) {
 	}
 }
 
-// Why a container is not ready is told within two seconds, with the line to add: what the engine knows, and what the container answers.
-func TestWhatIsNotReadySaysWhy(t *testing.T) {
-	g := newGround(t)
-	check := func(words ...string) func(*container.Config, *container.HostConfig) {
+// The reason why a container is not ready is published, whether it comes from the engine or from a probe.
+func TestUnreadyReplicaReportsReason(t *testing.T) {
+	env := newEngineEnv(t)
+	check := func(argv ...string) func(*container.Config, *container.HostConfig) {
 		return func(c *container.Config, _ *container.HostConfig) {
-			c.Healthcheck = &container.HealthConfig{Test: append([]string{"CMD"}, words...), Interval: time.Second, Retries: 1}
+			c.Healthcheck = &container.HealthConfig{Test: append([]string{"CMD"}, argv...), Interval: time.Second, Retries: 1}
 		}
 	}
-	g.create("elsewhere", map[string]string{"SlimFaas/Port": "8099"}, nil)
-	g.create("lost", nil, check("wget", "http://127.0.0.1:8080/no-such-path"))
-	g.create("unhealthy", nil, check("/no-such-program"))
-	g.create("crashes", nil, func(c *container.Config, _ *container.HostConfig) { c.Env = []string{"PORT=none"} })
-	g.drive()
-	scaler, _ := g.scaler()
-	seen := orchestratortest.Watch(t, scaler)
-	for name, says := range map[string]string{
+	env.createFunction("elsewhere", map[string]string{"SlimFaas/Port": "8099"}, nil)
+	env.createFunction("lost", nil, check("wget", "http://127.0.0.1:8080/no-such-path"))
+	env.createFunction("unhealthy", nil, check("/no-such-program"))
+	env.createFunction("crashes", nil, func(c *container.Config, _ *container.HostConfig) { c.Env = []string{"PORT=none"} })
+	env.startAgent()
+	scaler, _ := env.connectScaler()
+	recorder := orchestratortest.Watch(t, scaler)
+	for name, wantDetail := range map[string]string{
 		"elsewhere": `SlimFaas/Port: "8080"`, "lost": "answered 404", "unhealthy": "no such file", "crashes": "docker logs crashes-",
 	} {
-		wake(t, scaler, name)
+		mustWake(t, scaler, name)
 		began := time.Now()
-		seen.Wait(t, name, "a detail with "+says, func(w orchestrator.Workload) bool {
-			return slices.ContainsFunc(w.Replicas, func(r orchestrator.Replica) bool { return strings.Contains(r.Detail, says) })
+		recorder.Wait(t, name, "a detail with "+wantDetail, func(w orchestrator.Workload) bool {
+			return slices.ContainsFunc(w.Replicas, func(r orchestrator.Replica) bool { return strings.Contains(r.Detail, wantDetail) })
 		})
-		t.Logf("%s: told after %v", name, time.Since(began))
+		t.Logf("%s: reported after %v", name, time.Since(began))
 	}
 }
 
-// What compose starts in order wakes in order, without another label. Services that are no functions are left out.
-func TestFunctionsDependOnWhatComposeSays(t *testing.T) {
-	g := newGround(t)
+// Compose's depends_on becomes SlimFaas/DependsOn without an extra label. Services that are not functions are
+// omitted.
+func TestDependsOnIsDerivedFromCompose(t *testing.T) {
+	env := newEngineEnv(t)
 	service := func(name string, labels map[string]string) map[string]string {
-		labels[composeProject], labels[composeService] = g.space, name
+		labels[composeProject], labels[composeService] = env.namespace, name
 		return labels
 	}
-	g.create("shop", service("shop", map[string]string{composeDepends: "db:service_healthy:false,proxy:service_started:true"}), nil)
-	g.create("own", service("own", map[string]string{composeDepends: "db:service_healthy:false", "SlimFaas/DependsOn": "shop"}), nil)
-	g.drive()
-	scaler, _ := g.scaler()
-	seen := orchestratortest.Watch(t, scaler)
-	on := func(names string) func(orchestrator.Workload) bool {
+	env.createFunction("shop", service("shop", map[string]string{composeDepends: "db:service_healthy:false,proxy:service_started:true"}), nil)
+	env.createFunction("own", service("own", map[string]string{composeDepends: "db:service_healthy:false", "SlimFaas/DependsOn": "shop"}), nil)
+	env.startAgent()
+	scaler, _ := env.connectScaler()
+	recorder := orchestratortest.Watch(t, scaler)
+	dependsOn := func(names string) func(orchestrator.Workload) bool {
 		return func(w orchestrator.Workload) bool { return w.Annotations["SlimFaas/DependsOn"] == names }
 	}
-	seen.Wait(t, "shop", "to depend on nothing that is there", on(""))
-	id := g.create("database", service("db", map[string]string{}), nil)
-	seen.Wait(t, "shop", "to depend on the database", on("database"))
-	seen.Wait(t, "own", "to depend on what its user wrote", on("shop"))
+	recorder.Wait(t, "shop", "to have no dependency while the database does not exist", dependsOn(""))
+	id := env.createFunction("database", service("db", map[string]string{}), nil)
+	recorder.Wait(t, "shop", "to depend on the database", dependsOn("database"))
+	recorder.Wait(t, "own", "to keep its explicit SlimFaas/DependsOn", dependsOn("shop"))
 	must[client.ContainerRemoveResult](t)(
-		g.engine.api().ContainerRemove(t.Context(), id, client.ContainerRemoveOptions{}))
-	seen.Wait(t, "shop", "to depend on nothing again", on(""))
+		env.engine.api().ContainerRemove(t.Context(), id, client.ContainerRemoveOptions{}))
+	recorder.Wait(t, "shop", "to depend on nothing again", dependsOn(""))
 }
 
-// The API reaches functions only, whatever name it is given.
-func TestNobodyReachesAnotherContainerThroughTheAPI(t *testing.T) {
-	g := newGround(t)
-	id := g.create("private", map[string]string{labelFunction: "false"}, nil)
-	g.drive()
-	scaler, _ := g.scaler()
-	seen := orchestratortest.Watch(t, scaler)
-	for _, name := range []string{"private", "private-" + g.space, id, id[:12], "/private-" + g.space, "../containers/" + id} {
+// The API can act only on functions, whatever name it is given.
+func TestAPICannotReachOtherContainers(t *testing.T) {
+	env := newEngineEnv(t)
+	id := env.createFunction("private", map[string]string{labelFunction: "false"}, nil)
+	env.startAgent()
+	scaler, _ := env.connectScaler()
+	recorder := orchestratortest.Watch(t, scaler)
+	for _, name := range []string{"private", "private-" + env.namespace, id, id[:12], "/private-" + env.namespace, "../containers/" + id} {
 		if _, err := scaler.Wake(t.Context(), name, "", 1); !errors.Is(err, orchestrator.ErrNotFound) {
 			t.Errorf("wake %q: %v", name, err)
 		}
@@ -416,8 +420,8 @@ func TestNobodyReachesAnotherContainerThroughTheAPI(t *testing.T) {
 			t.Errorf("scale %q: %v", name, err)
 		}
 	}
-	if status := g.inspect(id).State.Status; status != container.StateCreated {
-		t.Errorf("it is %s", status)
+	if status := env.inspect(id).State.Status; status != container.StateCreated {
+		t.Errorf("container status = %s, want created", status)
 	}
-	_ = seen
+	_ = recorder
 }

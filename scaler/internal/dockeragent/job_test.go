@@ -11,103 +11,103 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-func TestWhatAContainerSaysOfARun(t *testing.T) {
+func TestRunStateFromContainer(t *testing.T) {
 	t.Parallel()
-	made := time.Now().Add(-time.Hour).UTC().Truncate(time.Millisecond)
-	ended := made.Add(time.Minute)
-	at := func(t time.Time) string { return t.Format(time.RFC3339Nano) }
-	over := func(code int, when time.Time) container.State {
-		return container.State{Status: container.StateExited, ExitCode: code, StartedAt: at(made), FinishedAt: at(when)}
+	created := time.Now().Add(-time.Hour).UTC().Truncate(time.Millisecond)
+	ended := created.Add(time.Minute)
+	format := func(t time.Time) string { return t.Format(time.RFC3339Nano) }
+	exitedState := func(code int, when time.Time) container.State {
+		return container.State{Status: container.StateExited, ExitCode: code, StartedAt: format(created), FinishedAt: format(when)}
 	}
-	oom := over(137, ended)
+	oom := exitedState(137, ended)
 	oom.OOMKilled = true
 	for name, test := range map[string]struct {
 		state    container.State
 		restarts int
 		want     wire.LocalRun
-		waits    bool
+		wantWait bool
 	}{
-		"made":    {container.State{Status: container.StateCreated}, 0, wire.LocalRun{State: wire.LocalRunPending}, false},
-		"running": {container.State{Status: container.StateRunning, Running: true}, 1, wire.LocalRun{State: wire.LocalRunRunning, Attempts: 2, StartedUnixMs: made.UnixMilli()}, false},
-		"running with another engine": {
-			container.State{Status: container.StateRunning, Running: true, StartedAt: at(ended), FinishedAt: at(ended)}, 0,
-			wire.LocalRun{State: wire.LocalRunRunning, Attempts: 2, StartedUnixMs: made.UnixMilli()}, false,
+		"created": {container.State{Status: container.StateCreated}, 0, wire.LocalRun{State: wire.LocalRunPending}, false},
+		"running": {container.State{Status: container.StateRunning, Running: true}, 1, wire.LocalRun{State: wire.LocalRunRunning, Attempts: 2, StartedUnixMs: created.UnixMilli()}, false},
+		"running after an engine restart": {
+			container.State{Status: container.StateRunning, Running: true, StartedAt: format(ended), FinishedAt: format(ended)}, 0,
+			wire.LocalRun{State: wire.LocalRunRunning, Attempts: 2, StartedUnixMs: created.UnixMilli()}, false,
 		},
 		"cannot start": {
 			container.State{Status: container.StateCreated, ExitCode: 127, Error: "no such file"}, 0,
-			wire.LocalRun{State: wire.LocalRunFailed, Attempts: 1, ExitCode: 127, Detail: "the engine could not start it: no such file", EndedUnixMs: made.UnixMilli()}, false,
+			wire.LocalRun{State: wire.LocalRunFailed, Attempts: 1, ExitCode: 127, Detail: "the engine could not start it: no such file", EndedUnixMs: created.UnixMilli()}, false,
 		},
 		"between two attempts": {
 			container.State{Status: container.StateRestarting, Running: true, Restarting: true, ExitCode: 3}, 1,
-			wire.LocalRun{State: wire.LocalRunRetrying, Attempts: 1, ExitCode: 3, Detail: "exit status 3; attempt 1, it will be tried again", StartedUnixMs: made.UnixMilli()}, false,
+			wire.LocalRun{State: wire.LocalRunRetrying, Attempts: 1, ExitCode: 3, Detail: "exit status 3; attempt 1, it will be tried again", StartedUnixMs: created.UnixMilli()}, false,
 		},
-		"succeeded": {over(0, ended), 1, wire.LocalRun{State: wire.LocalRunSucceeded, Attempts: 2, StartedUnixMs: made.UnixMilli(), EndedUnixMs: ended.UnixMilli()}, false},
+		"succeeded": {exitedState(0, ended), 1, wire.LocalRun{State: wire.LocalRunSucceeded, Attempts: 2, StartedUnixMs: created.UnixMilli(), EndedUnixMs: ended.UnixMilli()}, false},
 		"failed too often": {
 			oom, 2, wire.LocalRun{
 				State: wire.LocalRunFailed, Attempts: 3, ExitCode: 137, Detail: "killed: it needed more memory than its limit (OOMKilled)",
-				StartedUnixMs: made.UnixMilli(), EndedUnixMs: ended.UnixMilli(),
+				StartedUnixMs: created.UnixMilli(), EndedUnixMs: ended.UnixMilli(),
 			}, false,
 		},
-		"stopped by somebody": {
-			over(143, ended), 0, wire.LocalRun{
-				State: wire.LocalRunFailed, Attempts: 1, ExitCode: 143, Detail: "exit status 143 (signal: terminated)", StartedUnixMs: made.UnixMilli(), EndedUnixMs: ended.UnixMilli(),
+		"stopped by the user": {
+			exitedState(143, ended), 0, wire.LocalRun{
+				State: wire.LocalRunFailed, Attempts: 1, ExitCode: 143, Detail: "exit status 143 (signal: terminated)", StartedUnixMs: created.UnixMilli(), EndedUnixMs: ended.UnixMilli(),
 			}, false,
 		},
-		"stopped just now, perhaps by an engine that ends": {
-			over(143, time.Now()), 0, wire.LocalRun{State: wire.LocalRunRetrying, Attempts: 1, ExitCode: 143, Detail: "exit status 143 (signal: terminated)", StartedUnixMs: made.UnixMilli()}, true,
+		"stopped just now, perhaps by an engine shutdown": {
+			exitedState(143, time.Now()), 0, wire.LocalRun{State: wire.LocalRunRetrying, Attempts: 1, ExitCode: 143, Detail: "exit status 143 (signal: terminated)", StartedUnixMs: created.UnixMilli()}, true,
 		},
 	} {
 		c := &container.InspectResponse{
-			Created: at(made), State: &test.state, RestartCount: test.restarts, NetworkSettings: &container.NetworkSettings{},
+			Created: format(created), State: &test.state, RestartCount: test.restarts, NetworkSettings: &container.NetworkSettings{},
 			Config:     &container.Config{},
 			HostConfig: &container.HostConfig{RestartPolicy: container.RestartPolicy{Name: container.RestartPolicyOnFailure, MaximumRetryCount: 2}},
 		}
-		if got, wait := runStateOf(c, nil); got != test.want || (wait > 0) != test.waits {
-			t.Errorf("%s: %+v, again in %v\nwant %+v", name, got, wait, test.want)
+		if got, wait := runStateOf(c, nil); got != test.want || (wait > 0) != test.wantWait {
+			t.Errorf("%s: %+v, wait %v\nwant %+v", name, got, wait, test.want)
 		}
 	}
 }
 
-// All attempts of a run together have its time. What the engine knows of its container tells whether that is over,
-// whoever asks and when.
-func TestTheTimeOfARun(t *testing.T) {
+// The deadline covers all attempts of a run, and is derived from the container alone, so any agent can
+// enforce it.
+func TestRunDeadline(t *testing.T) {
 	t.Parallel()
 	running := container.State{Status: container.StateRunning, Running: true}
 	restarting := container.State{Status: container.StateRestarting, Running: true, Restarting: true}
-	at := func(ago time.Duration) string { return time.Now().Add(-ago).UTC().Format(time.RFC3339Nano) }
-	over := func(code int, ago time.Duration) container.State {
-		return container.State{Status: container.StateExited, ExitCode: code, FinishedAt: at(ago)}
+	format := func(ago time.Duration) string { return time.Now().Add(-ago).UTC().Format(time.RFC3339Nano) }
+	exitedState := func(code int, ago time.Duration) container.State {
+		return container.State{Status: container.StateExited, ExitCode: code, FinishedAt: format(ago)}
 	}
 	for name, c := range map[string]struct {
-		state   container.State
-		seconds string // of its time, a minute after it began
-		stop    bool   // it has to be stopped now
-		again   bool   // it is asked again when its time is over
-		want    string // its state
-		late    bool   // because it had no more time
+		state            container.State
+		deadlineSeconds  string // the container was created a minute ago
+		wantStop         bool   // the run must be stopped now
+		wantRecheck      bool   // the run must be checked again at its deadline
+		want             string // the run's state
+		wantPastDeadline bool   // the detail names the deadline
 	}{
-		"without a deadline":                    {running, "", false, false, wire.LocalRunRunning, false},
-		"in time":                               {running, "90", false, true, wire.LocalRunRunning, false},
-		"too late":                              {running, "50", true, false, wire.LocalRunRunning, false},
-		"too late between two attempts":         {restarting, "50", true, false, wire.LocalRunRetrying, false},
-		"stopped":                               {over(137, 0), "50", false, false, wire.LocalRunFailed, true},
-		"stopped, and it made the best of that": {over(0, 0), "50", false, false, wire.LocalRunFailed, true},
-		"done in time":                          {over(0, 20*time.Second), "50", false, false, wire.LocalRunSucceeded, false},
-		"failed in time, and no more for another": {over(3, 20*time.Second), "50", false, false, wire.LocalRunFailed, true},
-		"failed in time, and tried again":         {over(3, time.Second), "90", false, false, wire.LocalRunRetrying, false},
+		"without a deadline":                   {running, "", false, false, wire.LocalRunRunning, false},
+		"in time":                              {running, "90", false, true, wire.LocalRunRunning, false},
+		"too late":                             {running, "50", true, false, wire.LocalRunRunning, false},
+		"too late between two attempts":        {restarting, "50", true, false, wire.LocalRunRetrying, false},
+		"stopped":                              {exitedState(137, 0), "50", false, false, wire.LocalRunFailed, true},
+		"stopped at the deadline, exit code 0": {exitedState(0, 0), "50", false, false, wire.LocalRunFailed, true},
+		"done in time":                         {exitedState(0, 20*time.Second), "50", false, false, wire.LocalRunSucceeded, false},
+		"failed in time, no time left for a retry": {exitedState(3, 20*time.Second), "50", false, false, wire.LocalRunFailed, true},
+		"failed in time, and retried":              {exitedState(3, time.Second), "90", false, false, wire.LocalRunRetrying, false},
 	} {
 		found := &container.InspectResponse{
-			Created: at(time.Minute), State: &c.state, NetworkSettings: &container.NetworkSettings{},
-			Config: &container.Config{Labels: map[string]string{labelDeadline: c.seconds}},
+			Created: format(time.Minute), State: &c.state, NetworkSettings: &container.NetworkSettings{},
+			Config: &container.Config{Labels: map[string]string{labelDeadline: c.deadlineSeconds}},
 			HostConfig: &container.HostConfig{RestartPolicy: container.RestartPolicy{
 				Name: container.RestartPolicyOnFailure, MaximumRetryCount: 2,
 			}},
 		}
 		stop, after := checkDeadline(found)
-		told, _ := runStateOf(found, nil)
-		late := strings.HasPrefix(told.Detail, job.PastDeadline)
-		if stop != c.stop || (after > 0) != c.again || told.State != c.want || late != c.late {
-			t.Errorf("%s: stop %t, again in %v, %+v", name, stop, after, told)
+		state, _ := runStateOf(found, nil)
+		pastDeadline := strings.HasPrefix(state.Detail, job.PastDeadline)
+		if stop != c.wantStop || (after > 0) != c.wantRecheck || state.State != c.want || pastDeadline != c.wantPastDeadline {
+			t.Errorf("%s: stop %t, again in %v, %+v", name, stop, after, state)
 		}
 	}
 }

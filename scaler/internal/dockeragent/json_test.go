@@ -20,20 +20,20 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// withoutEngine makes a driver that carries nothing out, because the driver's context has ended.
-func withoutEngine(t *testing.T) *Driver {
+// newInertDriver returns a driver that sends nothing to the engine, because its context is already canceled.
+func newInertDriver(t *testing.T) *Driver {
 	t.Helper()
-	d := beforeStandIn(t, http.NotFound)
-	over, cancel := context.WithCancel(t.Context())
+	d := newDriverWithFakeEngine(t, http.NotFound)
+	canceled, cancel := context.WithCancel(t.Context())
 	cancel()
-	d.rootCtx, d.runs.rootCtx, d.disconnected = over, over, false
+	d.rootCtx, d.runs.rootCtx, d.disconnected = canceled, canceled, false
 	t.Cleanup(d.work.Wait)
 	t.Cleanup(d.runs.work.Wait)
 	return d
 }
 
-// exited is what the driver reads of a function whose container has ended.
-func exited(name string) *containerInfo {
+// exitedContainer returns the containerInfo of a function whose container has exited.
+func exitedContainer(name string) *containerInfo {
 	c := runningShop()
 	c.ID, c.Name, c.Config.Labels[function.AnnotationPort] = name, "/"+name, "8080"
 	c.State = &container.State{
@@ -44,45 +44,45 @@ func exited(name string) *containerInfo {
 	return f
 }
 
-// Scalers of other releases read these events and answers.
-func TestTheJSONOfFunctionsStays(t *testing.T) {
+// Scalers of other releases read these events and responses.
+func TestFunctionJSONIsStable(t *testing.T) {
 	t.Parallel()
-	d := withoutEngine(t)
+	d := newInertDriver(t)
 	before := d.Revision()
 	d.synced = true
-	d.updateContainer("shop", exited("shop"), true)
+	d.updateContainer("shop", exitedContainer("shop"), true)
 	watch := d.Watch()
 	defer d.Unwatch(watch)
-	all := bytes.NewBuffer(bytes.Join(watch.First, nil))
-	answer := func(scaled wire.LocalScaled, err error) {
+	transcript := bytes.NewBuffer(bytes.Join(watch.First, nil))
+	recordResponse := func(scaled wire.LocalScaled, err error) {
 		text, _ := json.Marshal(scaled)
-		fmt.Fprintf(all, "%s %v\n", text, err)
+		fmt.Fprintf(transcript, "%s %v\n", text, err)
 	}
-	answer(d.Scale(wire.LocalScale{Function: "shop", Epoch: 5, IfRevision: before + 1}))
-	answer(d.Scale(wire.LocalScale{Function: "shop", Epoch: 4, IfRevision: before + 1}))
-	answer(d.Scale(wire.LocalScale{Function: "shop", Epoch: 5, IfRevision: 9}))
-	answer(d.Scale(wire.LocalScale{Function: "shop", Epoch: 5, IfRevision: before + 1, Replicas: 1025}))
-	answer(d.Scale(wire.LocalScale{Function: "nobody", Epoch: 5}))
-	answer(d.Wake(wire.LocalWake{Function: "shop", IfRevision: 9}))
-	answer(d.Wake(wire.LocalWake{Function: "shop", IfRevision: before + 1}))
-	answer(d.Wake(wire.LocalWake{Function: "shop", IfRevision: before + 1}))
+	recordResponse(d.Scale(wire.LocalScale{Function: "shop", Epoch: 5, IfRevision: before + 1}))
+	recordResponse(d.Scale(wire.LocalScale{Function: "shop", Epoch: 4, IfRevision: before + 1}))
+	recordResponse(d.Scale(wire.LocalScale{Function: "shop", Epoch: 5, IfRevision: 9}))
+	recordResponse(d.Scale(wire.LocalScale{Function: "shop", Epoch: 5, IfRevision: before + 1, Replicas: 1025}))
+	recordResponse(d.Scale(wire.LocalScale{Function: "nobody", Epoch: 5}))
+	recordResponse(d.Wake(wire.LocalWake{Function: "shop", IfRevision: 9}))
+	recordResponse(d.Wake(wire.LocalWake{Function: "shop", IfRevision: before + 1}))
+	recordResponse(d.Wake(wire.LocalWake{Function: "shop", IfRevision: before + 1}))
 	d.handleDisconnect()
-	answer(d.Scale(wire.LocalScale{Function: "shop", Epoch: 5}))
+	recordResponse(d.Scale(wire.LocalScale{Function: "shop", Epoch: 5}))
 	components, workloads := d.Status()
 	status, _ := json.Marshal(workloads)
-	fmt.Fprintf(all, "status: %d components, %s\n", len(components), status)
+	fmt.Fprintf(transcript, "status: %d components, %s\n", len(components), status)
 	d.work.Wait()
 	shop := d.byContainer["shop"]
-	d.reconcile(shop) // nothing is new
+	d.reconcile(shop) // no change, so no event
 	d.updateContainer("shop", nil, true)
 	d.reconcile(shop)
 	for len(watch.Next) > 0 {
-		all.Write(<-watch.Next)
+		transcript.Write(<-watch.Next)
 	}
 	if began := time.UnixMicro(int64(before)); time.Since(began).Abs() > time.Hour {
-		t.Errorf("revisions begin at %d, so the next driver may give one again", before)
+		t.Errorf("revisions start at %d, so the next agent may reuse one", before)
 	}
-	text := all.Bytes()
+	text := transcript.Bytes()
 	for i := range uint64(4) {
 		text = bytes.ReplaceAll(text, fmt.Append(nil, before+i), fmt.Appendf(nil, "START+%d", i))
 	}
@@ -90,23 +90,23 @@ func TestTheJSONOfFunctionsStays(t *testing.T) {
 }
 
 // Scalers of other releases read these events.
-func TestTheJSONOfRunsStays(t *testing.T) {
+func TestRunJSONIsStable(t *testing.T) {
 	t.Parallel()
-	r := withoutEngine(t).runs
+	r := newInertDriver(t).runs
 	r.stateDir = "testdata/state"
 	r.restoreResults()
 	configuration, _ := job.Configuration{Image: "image"}.Complete()
-	learn := func(jobs job.Configurations) {
+	setJobs := func(jobs job.Configurations) {
 		r.configured = jobs
 		if err := r.loadJobs(t.Context(), nil); err != nil {
 			t.Fatal(err)
 		}
 	}
-	learn(job.Configurations{"report": configuration})
+	setJobs(job.Configurations{"report": configuration})
 	watch := r.WatchRuns()
 	defer r.UnwatchRuns(watch)
-	all := bytes.NewBuffer(bytes.Join(watch.First, nil))
-	learn(r.configured) // nothing is new
+	transcript := bytes.NewBuffer(bytes.Join(watch.First, nil))
+	setJobs(r.configured) // no change, so no event
 	id := uuid.MustParse("01234567-89ab-7def-8123-456789abcdef")
 	name := job.RunName("report", id)
 	request := wire.LocalRunStart{Name: name, ID: id.String(), Job: "report", Epoch: 5, Run: []byte(`{}`)}
@@ -120,30 +120,30 @@ func TestTheJSONOfRunsStays(t *testing.T) {
 	r.publishRun(r.runs[name], wire.LocalRun{State: wire.LocalRunSucceeded, Attempts: 1, EndedUnixMs: 3000})
 	again, err := r.StartRun(request)
 	text, _ := json.Marshal(again)
-	fmt.Fprintf(all, "%s %v\n", text, err)
+	fmt.Fprintf(transcript, "%s %v\n", text, err)
 	r.deleteRun(r.runs[name])
-	learn(nil)
+	setJobs(nil)
 	for len(watch.Next) > 0 {
-		all.Write(<-watch.Next)
+		transcript.Write(<-watch.Next)
 	}
-	testkit.Pinned(t, "runs.txt", all.String())
+	testkit.Pinned(t, "runs.txt", transcript.String())
 }
 
-// Other releases write and read these files. The driver reads the files, and writes the same bytes again.
-func TestTheJSONInFilesStays(t *testing.T) {
+// Other releases write and read these files. Loading and saving them must reproduce the same bytes.
+func TestStateFileJSONIsStable(t *testing.T) {
 	t.Parallel()
-	d := withoutEngine(t)
+	d := newInertDriver(t)
 	d.opts.StateDir, d.runs.stateDir = "testdata/state", "testdata/state"
 	d.restoredCauses, _ = d.loadState()
 	d.runs.restoreResults()
 	for _, name := range []string{"shop", "task", "web"} {
-		d.updateContainer(name, exited(name), true)
+		d.updateContainer(name, exitedContainer(name), true)
 	}
 	state := t.TempDir()
 	d.opts.StateDir, d.runs.stateDir = state, state
 	d.saveState(time.Now())
 	if kept, err := d.runs.saveResults(); err != nil || len(kept) != 1 || !kept["report-1"] {
-		t.Errorf("kept are %v, %v", kept, err)
+		t.Errorf("saveResults() = %v, %v", kept, err)
 	}
 	for _, name := range []string{"ends.json", "stopped.json"} {
 		written, err := os.ReadFile(filepath.Join(state, name))

@@ -20,43 +20,43 @@ import (
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
-// job makes a container that is a job, as `docker compose create` does. words are what the demo function is to do.
-func (g *ground) job(name string, words ...string) (id string) {
-	g.t.Helper()
-	return g.create(name, map[string]string{labelFunction: "", job.AnnotationJob: "true"}, func(c *container.Config, _ *container.HostConfig) {
-		c.Entrypoint = append([]string{"/demo-function"}, words...)
+// createJob creates a job's container, as `docker compose create` does. args are passed to the demo function.
+func (env *engineEnv) createJob(name string, args ...string) (id string) {
+	env.t.Helper()
+	return env.createFunction(name, map[string]string{labelFunction: "", job.AnnotationJob: "true"}, func(c *container.Config, _ *container.HostConfig) {
+		c.Entrypoint = append([]string{"/demo-function"}, args...)
 		c.Env = []string{"PLACE=here"}
 	})
 }
 
 func TestConformanceOfJobs(t *testing.T) {
-	g := newGround(t)
-	g.job("echoes", "echo")
-	g.job("fails", "fail", "no such book")
-	g.job("endless", "sleep", "10m")
-	g.drive()
-	scaler, _ := g.scaler()
+	env := newEngineEnv(t)
+	env.createJob("echoes", "echo")
+	env.createJob("fails", "fail", "no such book")
+	env.createJob("endless", "sleep", "10m")
+	env.startAgent()
+	scaler, _ := env.connectScaler()
 	orchestratortest.RunJobs(t, orchestratortest.Jobs{Runner: scaler, Echoes: "echoes", Fails: "fails", Endless: "endless"})
 }
 
-// follower keeps what is told of runs, for one test that waits.
-type follower struct {
-	news notify.Signal
+// runRecorder is a RunSink that records the current jobs and runs. Only one goroutine may wait on it.
+type runRecorder struct {
+	changed notify.Signal
 
 	mu   sync.Mutex
 	runs map[string]orchestrator.Run
 	jobs map[string]orchestrator.Job
 }
 
-func (f *follower) note(change func()) {
+func (f *runRecorder) applyChange(change func()) {
 	f.mu.Lock()
 	change()
 	f.mu.Unlock()
-	f.news.Send()
+	f.changed.Send()
 }
 
-func (f *follower) ResetRuns(jobs []orchestrator.Job, runs []orchestrator.Run) {
-	f.note(func() {
+func (f *runRecorder) ResetRuns(jobs []orchestrator.Job, runs []orchestrator.Run) {
+	f.applyChange(func() {
 		f.runs, f.jobs = map[string]orchestrator.Run{}, map[string]orchestrator.Job{}
 		for _, run := range runs {
 			f.runs[run.Name] = run
@@ -66,54 +66,54 @@ func (f *follower) ResetRuns(jobs []orchestrator.Job, runs []orchestrator.Run) {
 		}
 	})
 }
-func (f *follower) Job(job orchestrator.Job) { f.note(func() { f.jobs[job.Name] = job }) }
-func (f *follower) JobDeleted(name string)   { f.note(func() { delete(f.jobs, name) }) }
-func (f *follower) Run(run orchestrator.Run) { f.note(func() { f.runs[run.Name] = run }) }
-func (f *follower) RunDeleted(name string)   { f.note(func() { delete(f.runs, name) }) }
-func (f *follower) RunsLost(error)           {}
+func (f *runRecorder) Job(job orchestrator.Job) { f.applyChange(func() { f.jobs[job.Name] = job }) }
+func (f *runRecorder) JobDeleted(name string)   { f.applyChange(func() { delete(f.jobs, name) }) }
+func (f *runRecorder) Run(run orchestrator.Run) { f.applyChange(func() { f.runs[run.Name] = run }) }
+func (f *runRecorder) RunDeleted(name string)   { f.applyChange(func() { delete(f.runs, name) }) }
+func (f *runRecorder) RunsLost(error)           {}
 
-// until waits until a run is as wanted.
-func (f *follower) until(t *testing.T, name, what string, holds func(orchestrator.Run) bool) orchestrator.Run {
+// waitForRun waits until the named run satisfies match, and returns it.
+func (f *runRecorder) waitForRun(t *testing.T, name, what string, match func(orchestrator.Run) bool) orchestrator.Run {
 	t.Helper()
-	for late := time.After(time.Minute); ; {
+	for timeout := time.After(time.Minute); ; {
 		f.mu.Lock()
-		run, there := f.runs[name]
+		run, exists := f.runs[name]
 		f.mu.Unlock()
-		if there && holds(run) {
+		if exists && match(run) {
 			return run
 		}
 		select {
-		case <-f.news:
-		case <-late:
+		case <-f.changed:
+		case <-timeout:
 			t.Fatalf("run %s is not %s: %+v", name, what, run)
 		}
 	}
 }
 
-// untilGone waits until a run is forgotten.
-func (f *follower) untilGone(t *testing.T, name string) {
+// waitForDeletion waits until the named run has been deleted.
+func (f *runRecorder) waitForDeletion(t *testing.T, name string) {
 	t.Helper()
-	for late := time.After(time.Minute); ; {
+	for timeout := time.After(time.Minute); ; {
 		f.mu.Lock()
-		_, there := f.runs[name]
+		_, exists := f.runs[name]
 		f.mu.Unlock()
-		if !there {
+		if !exists {
 			return
 		}
 		select {
-		case <-f.news:
-		case <-late:
-			t.Fatalf("run %s is not forgotten", name)
+		case <-f.changed:
+		case <-timeout:
+			t.Fatalf("run %s was not deleted", name)
 		}
 	}
 }
 
 func hasEnded(run orchestrator.Run) bool { return run.Phase.Ended() }
 
-// following begins to follow the runs that a scaler sees.
-func following(t *testing.T, scaler orchestrator.Runner) *follower {
+// recordRuns watches a scaler's jobs and runs until the test ends.
+func recordRuns(t *testing.T, scaler orchestrator.Runner) *runRecorder {
 	t.Helper()
-	f := &follower{news: notify.New()}
+	f := &runRecorder{changed: notify.New()}
 	ctx, cancel := context.WithCancel(t.Context())
 	var work sync.WaitGroup
 	work.Go(func() { _ = scaler.WatchRuns(ctx, f) })
@@ -121,239 +121,241 @@ func following(t *testing.T, scaler orchestrator.Runner) *follower {
 	return f
 }
 
-func request(of string, what job.Run) orchestrator.RunRequest {
+func newRunRequest(jobName string, run job.Run) orchestrator.RunRequest {
 	id := uuid.New()
-	return orchestrator.RunRequest{Name: job.RunName(of, id), Job: of, ID: id.String(), Run: what, Epoch: 1}
+	return orchestrator.RunRequest{Name: job.RunName(jobName, id), Job: jobName, ID: id.String(), Run: run, Epoch: 1}
 }
 
-func (g *ground) begin(scaler orchestrator.Runner, of string, what job.Run) (name string) {
-	g.t.Helper()
-	r := request(of, what)
-	if err := scaler.StartRun(g.t.Context(), r); err != nil {
-		g.t.Fatal(err)
+func (env *engineEnv) startRun(scaler orchestrator.Runner, jobName string, run job.Run) (name string) {
+	env.t.Helper()
+	r := newRunRequest(jobName, run)
+	if err := scaler.StartRun(env.t.Context(), r); err != nil {
+		env.t.Fatal(err)
 	}
 	return r.Name
 }
 
-// A run is as the job's own container is, with what was asked for and may be asked for.
-func TestARunIsMadeLikeTheJobsContainer(t *testing.T) {
-	g := newGround(t)
-	from := g.inspect(g.create("report", map[string]string{labelFunction: "", job.AnnotationJob: "true", "mine": "1", job.AnnotationImagesWhitelist: "elsewhere/*"},
+// A run has the settings of the job's container, plus the request's overrides as far as they are allowed.
+func TestRunCopiesJobContainer(t *testing.T) {
+	env := newEngineEnv(t)
+	template := env.inspect(env.createFunction("report", map[string]string{labelFunction: "", job.AnnotationJob: "true", "mine": "1", job.AnnotationImagesWhitelist: "elsewhere/*"},
 		func(c *container.Config, h *container.HostConfig) {
 			c.Entrypoint, c.Cmd, c.Env, c.User = []string{"/demo-function", "echo"}, []string{"nobody"}, []string{"PLACE=here", "KEPT=yes"}, "65532"
 			h.Memory, h.NanoCPUs, h.CapDrop, h.ReadonlyRootfs = 64<<20, 5e8, []string{"ALL"}, true
 			h.RestartPolicy = container.RestartPolicy{Name: container.RestartPolicyOnFailure, MaximumRetryCount: 3}
 		}))
-	g.drive()
-	scaler, _ := g.scaler()
-	seen := following(t, scaler)
-	name := g.begin(scaler, "report", job.Run{
+	env.startAgent()
+	scaler, _ := env.connectScaler()
+	recorder := recordRuns(t, scaler)
+	name := env.startRun(scaler, "report", job.Run{
 		Args: []string{"$HOME", "a b"}, BackoffLimit: 2, RestartPolicy: job.RestartNever, Environments: []job.Variable{{Name: "PLACE", Value: "there"}},
 		Resources: &job.Resources{Limits: map[string]string{"memory": "1Ti", "cpu": "100m"}},
 	})
-	if run := seen.until(t, name, "over", hasEnded); run.Output != "$HOME a b\n" {
+	if run := recorder.waitForRun(t, name, "over", hasEnded); run.Output != "$HOME a b\n" {
 		t.Errorf("it ended as %+v", run)
 	}
-	made := g.inspect(name)
-	if made.Image != from.Image || made.Config.User != "65532" || made.Config.Labels["mine"] != "1" || !slices.Equal(made.HostConfig.CapDrop, []string{"ALL"}) || !made.HostConfig.ReadonlyRootfs {
-		t.Errorf("its container is %+v %+v", made.Config, made.HostConfig)
+	runContainer := env.inspect(name)
+	if runContainer.Image != template.Image || runContainer.Config.User != "65532" || runContainer.Config.Labels["mine"] != "1" || !slices.Equal(runContainer.HostConfig.CapDrop, []string{"ALL"}) || !runContainer.HostConfig.ReadonlyRootfs {
+		t.Errorf("its container is %+v %+v", runContainer.Config, runContainer.HostConfig)
 	}
-	if env := made.Config.Env; !slices.Contains(env, "PLACE=there") || slices.Contains(env, "PLACE=here") || !slices.Contains(env, "KEPT=yes") {
+	if env := runContainer.Config.Env; !slices.Contains(env, "PLACE=there") || slices.Contains(env, "PLACE=here") || !slices.Contains(env, "KEPT=yes") {
 		t.Errorf("its variables are %q", env)
 	}
-	if h := made.HostConfig; h.Memory != 64<<20 || h.NanoCPUs != 1e8 || h.RestartPolicy.MaximumRetryCount != 2 {
+	if h := runContainer.HostConfig; h.Memory != 64<<20 || h.NanoCPUs != 1e8 || h.RestartPolicy.MaximumRetryCount != 2 {
 		t.Errorf("its limits are %d bytes, %d cores/10⁹, %+v", h.Memory, h.NanoCPUs, h.RestartPolicy)
 	}
-	configuration := seen.jobs["report"].Configuration
+	configuration := recorder.jobs["report"].Configuration
 	if *configuration.BackoffLimit != 3 || len(configuration.Environments) != 2 || configuration.Environments[0] != (job.Variable{Name: "PLACE"}) {
-		t.Errorf("its configuration is told as %+v", configuration)
+		t.Errorf("published configuration = %+v", configuration)
 	}
 	for what, bad := range map[string]job.Run{
 		"another image":         {Image: "private/thing:1"},
 		"a secret":              {Environments: []job.Variable{{Name: "A", SecretRef: &job.KeyRef{Name: "s", Key: "k"}}}},
-		"too many more tries":   {BackoffLimit: job.MaxBackoffLimit + 1},
+		"too many retries":      {BackoffLimit: job.MaxBackoffLimit + 1},
 		"a variable with a NUL": {Environments: []job.Variable{{Name: "A", Value: "\x00"}}},
 	} {
-		if err := scaler.StartRun(t.Context(), request("report", bad)); !errors.Is(err, orchestrator.ErrRefused) {
+		if err := scaler.StartRun(t.Context(), newRunRequest("report", bad)); !errors.Is(err, orchestrator.ErrRefused) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
-	other := request("report", job.Run{})
-	other.Name = "report-" + g.space // the job's own container
+	other := newRunRequest("report", job.Run{})
+	other.Name = "report-" + env.namespace // the job's own container
 	if err := scaler.StartRun(t.Context(), other); !errors.Is(err, orchestrator.ErrRefused) {
-		t.Errorf("a name of its own choice: %v", err)
+		t.Errorf("a run name that does not match its ID: %v", err)
 	}
-	if err := scaler.DropRun(t.Context(), other.Name, 1); err != nil || g.inspect(other.Name) == nil {
-		t.Errorf("dropping what is no run: %v", err)
+	if err := scaler.DropRun(t.Context(), other.Name, 1); err != nil || env.inspect(other.Name) == nil {
+		t.Errorf("dropping a container that is not a run: %v", err)
 	}
 }
 
-// A run that has had its time is stopped, also by a driver that has begun meanwhile.
-func TestARunHasItsTime(t *testing.T) {
-	g := newGround(t)
-	g.job("endless", "sleep", "10m")
-	stop := g.drive()
-	scaler, _ := g.scaler()
-	seen := following(t, scaler)
-	late := func(of string) {
+// A run is stopped at its deadline, even by an agent that started after it.
+func TestRunIsStoppedAtDeadline(t *testing.T) {
+	env := newEngineEnv(t)
+	env.createJob("endless", "sleep", "10m")
+	stop := env.startAgent()
+	scaler, _ := env.connectScaler()
+	recorder := recordRuns(t, scaler)
+	expectDeadlineFailure := func(name string) {
 		t.Helper()
-		run := seen.until(t, of, "over", hasEnded)
-		took, says := run.Ended.Sub(run.Started), strings.HasPrefix(run.Detail, job.PastDeadline)
-		if run.Phase != orchestrator.RunFailed || !says || took < 2*time.Second {
+		run := recorder.waitForRun(t, name, "over", hasEnded)
+		took, namesDeadline := run.Ended.Sub(run.Started), strings.HasPrefix(run.Detail, job.PastDeadline)
+		if run.Phase != orchestrator.RunFailed || !namesDeadline || took < 2*time.Second {
 			t.Errorf("after %v it ended as %+v", took, run)
 		}
 	}
-	late(g.begin(scaler, "endless", job.Run{BackoffLimit: 3, ActiveDeadlineSeconds: 2}))
-	left := g.begin(scaler, "endless", job.Run{ActiveDeadlineSeconds: 4})
-	seen.until(t, left, "running", func(r orchestrator.Run) bool { return r.Phase == orchestrator.RunRunning })
+	expectDeadlineFailure(env.startRun(scaler, "endless", job.Run{BackoffLimit: 3, ActiveDeadlineSeconds: 2}))
+	adopted := env.startRun(scaler, "endless", job.Run{ActiveDeadlineSeconds: 4})
+	recorder.waitForRun(t, adopted, "running", func(r orchestrator.Run) bool { return r.Phase == orchestrator.RunRunning })
 	watches := orchestratortest.Watch(t, scaler) // so that the driver leaves the run to its successor
 	watches.WaitReset(t, 0)
 	stop()
-	g.drive()
-	late(left)
+	env.startAgent()
+	expectDeadlineFailure(adopted)
 }
 
-// What a run lacks holds back that run alone, and is said.
-func TestRunsThatCannotBegin(t *testing.T) {
-	g := newGround(t)
-	g.jobs = job.Configurations{}
+// A run that cannot start reports why, and does not hold back other runs.
+func TestUnstartableRunsReportReason(t *testing.T) {
+	env := newEngineEnv(t)
+	env.jobs = job.Configurations{}
 	for name, image := range map[string]string{"fine": testImage, "imageless": "127.0.0.1:9/nowhere:1"} {
 		complete, _ := job.Configuration{Image: image}.Complete()
-		g.jobs[name] = complete
+		env.jobs[name] = complete
 	}
-	g.create("wordless", map[string]string{labelFunction: "", job.AnnotationJob: "true"}, func(c *container.Config, _ *container.HostConfig) {
+	env.createFunction("wordless", map[string]string{labelFunction: "", job.AnnotationJob: "true"}, func(c *container.Config, _ *container.HostConfig) {
 		c.Entrypoint = []string{"/no-such-program"}
 	})
-	g.drive()
-	scaler, _ := g.scaler()
-	seen := following(t, scaler)
-	imageless, wordless := g.begin(scaler, "imageless", job.Run{}), g.begin(scaler, "wordless", job.Run{})
-	if run := seen.until(t, g.begin(scaler, "fine", job.Run{Args: []string{"echo", "fine"}}), "over", hasEnded); run.Output != "fine\n" {
+	env.startAgent()
+	scaler, _ := env.connectScaler()
+	recorder := recordRuns(t, scaler)
+	imageless, programless := env.startRun(scaler, "imageless", job.Run{}), env.startRun(scaler, "wordless", job.Run{})
+	if run := recorder.waitForRun(t, env.startRun(scaler, "fine", job.Run{Args: []string{"echo", "fine"}}), "over", hasEnded); run.Output != "fine\n" {
 		t.Errorf("it ended as %+v", run)
 	}
-	run := seen.until(t, imageless, "without an image", func(r orchestrator.Run) bool { return r.NoImage })
+	run := recorder.waitForRun(t, imageless, "without an image", func(r orchestrator.Run) bool { return r.NoImage })
 	if run.Phase != orchestrator.RunPending || !strings.Contains(run.Detail, "127.0.0.1:9/nowhere:1") {
 		t.Errorf("without an image it is %+v", run)
 	}
-	if run := seen.until(t, wordless, "over", hasEnded); run.Phase != orchestrator.RunFailed || !strings.Contains(run.Detail, "no-such-program") {
+	if run := recorder.waitForRun(t, programless, "over", hasEnded); run.Phase != orchestrator.RunFailed || !strings.Contains(run.Detail, "no-such-program") {
 		t.Errorf("without a program it is %+v", run)
 	}
 }
 
-// A run goes on while docker-driver is replaced. How it ended meanwhile is known afterwards, and a container that the last one has made and
-// not started begins.
-func TestRunsOutliveTheDriver(t *testing.T) {
-	g := newGround(t)
-	g.job("brief", "sleep", "1s")
-	g.job("endless", "sleep", "10m")
-	stop := g.drive()
-	scaler, _ := g.scaler()
-	seen := following(t, scaler)
-	brief, endless := g.begin(scaler, "brief", job.Run{}), g.begin(scaler, "endless", job.Run{})
+// A run continues while the agent is replaced. The new agent learns the results of runs that ended in
+// between, and starts containers that the old one had only created.
+func TestRunsOutliveAgent(t *testing.T) {
+	env := newEngineEnv(t)
+	env.createJob("brief", "sleep", "1s")
+	env.createJob("endless", "sleep", "10m")
+	stop := env.startAgent()
+	scaler, _ := env.connectScaler()
+	recorder := recordRuns(t, scaler)
+	brief, endless := env.startRun(scaler, "brief", job.Run{}), env.startRun(scaler, "endless", job.Run{})
 	running := func(r orchestrator.Run) bool { return r.Phase == orchestrator.RunRunning }
-	seen.until(t, brief, "running", running)
-	seen.until(t, endless, "running", running)
+	recorder.waitForRun(t, brief, "running", running)
+	recorder.waitForRun(t, endless, "running", running)
 	watches := orchestratortest.Watch(t, scaler) // so that the driver leaves the runs to its successor
 	watches.WaitReset(t, 0)
 	stop()
-	lives := g.inspect(endless).State.StartedAt
-	half := request("brief", job.Run{})
-	made, err := g.driver.runs.templates["brief"].runSpec(half.Name, half.ID, g.space, "", half.Run, nil)
+	startedAt := env.inspect(endless).State.StartedAt
+	unstarted := newRunRequest("brief", job.Run{})
+	spec, err := env.driver.runs.templates["brief"].runSpec(unstarted.Name, unstarted.ID, env.namespace, "", unstarted.Run, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := g.engine.createContainer(t.Context(), made); err != nil {
+	if _, err := env.engine.createContainer(t.Context(), spec); err != nil {
 		t.Fatal(err)
 	}
-	g.await(brief)
-	g.drive()
-	if run := seen.until(t, brief, "over", hasEnded); run.Phase != orchestrator.RunSucceeded || run.Attempts != 1 {
+	env.waitExited(brief)
+	env.startAgent()
+	if run := recorder.waitForRun(t, brief, "over", hasEnded); run.Phase != orchestrator.RunSucceeded || run.Attempts != 1 {
 		t.Errorf("it ended as %+v", run)
 	}
-	if run := seen.until(t, half.Name, "over", hasEnded); run.Phase != orchestrator.RunSucceeded {
+	if run := recorder.waitForRun(t, unstarted.Name, "over", hasEnded); run.Phase != orchestrator.RunSucceeded {
 		t.Errorf("it ended as %+v", run)
 	}
-	seen.until(t, endless, "running", running)
-	if now := g.inspect(endless).State.StartedAt; now != lives {
-		t.Errorf("it began at %s, and again at %s", lives, now)
+	recorder.waitForRun(t, endless, "running", running)
+	if now := env.inspect(endless).State.StartedAt; now != startedAt {
+		t.Errorf("it began at %s, and again at %s", startedAt, now)
 	}
 }
 
-// When SlimFaas is stopped, no container of a run stays. The next driver still knows how the runs have ended, for the queue may not.
-func TestEndsOutliveTheirContainers(t *testing.T) {
-	g := newGround(t)
-	g.job("brief", "echo", "done")
-	stop := g.drive()
-	scaler, _ := g.scaler()
-	brief := g.begin(scaler, "brief", job.Run{})
-	following(t, scaler).until(t, brief, "over", hasEnded)
+// Stopping SlimFaas removes the containers of all runs. The next agent still knows their results, which the
+// queue may not have received.
+func TestRunResultsOutliveContainers(t *testing.T) {
+	env := newEngineEnv(t)
+	env.createJob("brief", "echo", "done")
+	stop := env.startAgent()
+	scaler, _ := env.connectScaler()
+	brief := env.startRun(scaler, "brief", job.Run{})
+	recordRuns(t, scaler).waitForRun(t, brief, "over", hasEnded)
 	stop()
-	if left, err := g.engine.inspectContainer(t.Context(), brief); err != nil || left != nil {
-		t.Errorf("left is %+v, %v", left, err)
+	if left, err := env.engine.inspectContainer(t.Context(), brief); err != nil || left != nil {
+		t.Errorf("container after shutdown = %+v, %v; want none", left, err)
 	}
-	g.drive()
-	scaler, _ = g.scaler()
-	seen := following(t, scaler)
-	if run := seen.until(t, brief, "over", hasEnded); run.Phase != orchestrator.RunSucceeded || run.Output == "" {
+	env.startAgent()
+	scaler, _ = env.connectScaler()
+	recorder := recordRuns(t, scaler)
+	if run := recorder.waitForRun(t, brief, "over", hasEnded); run.Phase != orchestrator.RunSucceeded || run.Output == "" {
 		t.Errorf("it ended as %+v", run)
 	}
 	if err := scaler.DropRun(t.Context(), brief, 1); err != nil {
 		t.Error(err)
 	}
-	seen.untilGone(t, brief)
+	recorder.waitForDeletion(t, brief)
 }
 
-// await waits until a container has ended.
-func (g *ground) await(name string) {
-	g.t.Helper()
-	ended := g.engine.api().ContainerWait(g.t.Context(), name,
+// waitExited waits until a container is no longer running.
+func (env *engineEnv) waitExited(name string) {
+	env.t.Helper()
+	ended := env.engine.api().ContainerWait(env.t.Context(), name,
 		client.ContainerWaitOptions{Condition: container.WaitConditionNotRunning})
 	select {
 	case <-ended.Result:
 	case err := <-ended.Error:
-		g.t.Fatal(err)
+		env.t.Fatal(err)
 	}
 }
 
-// The functions among the services in depends_on are those that a run needs, unless its user names others.
-func TestAJobDependsOnTheFunctionsOfItsServices(t *testing.T) {
-	g := newGround(t)
-	of := func(service string, more map[string]string) map[string]string {
-		labels := map[string]string{composeProject: "shop-" + g.space, composeService: service}
+// A job depends on the functions among the services in its depends_on, unless SlimFaas/DependsOn overrides
+// that.
+func TestJobDependsOnIsDerivedFromCompose(t *testing.T) {
+	env := newEngineEnv(t)
+	serviceLabels := func(service string, more map[string]string) map[string]string {
+		labels := map[string]string{composeProject: "shop-" + env.namespace, composeService: service}
 		maps.Copy(labels, more)
 		return labels
 	}
-	g.create("library", of("books", nil), nil)
-	needs := map[string]string{
+	env.createFunction("library", serviceLabels("books", nil), nil)
+	jobLabels := map[string]string{
 		labelFunction: "", job.AnnotationJob: "true",
 		composeDepends: "books:service_started:false,database:service_healthy:false,paper:service_started:false",
 	}
-	g.create("report", of("report", needs), nil)
-	needs[job.AnnotationDependsOn] = "another"
-	g.create("picky", of("picky", needs), nil)
-	g.drive()
-	scaler, _ := g.scaler()
-	seen := following(t, scaler)
-	seen.untilJobNeeds(t, "report", "library")
-	seen.untilJobNeeds(t, "picky", "another")
-	g.create("printer", of("paper", nil), nil) // after the job was read
-	seen.untilJobNeeds(t, "report", "library", "printer")
+	env.createFunction("report", serviceLabels("report", jobLabels), nil)
+	jobLabels[job.AnnotationDependsOn] = "another"
+	env.createFunction("picky", serviceLabels("picky", jobLabels), nil)
+	env.startAgent()
+	scaler, _ := env.connectScaler()
+	recorder := recordRuns(t, scaler)
+	recorder.waitForJobDependencies(t, "report", "library")
+	recorder.waitForJobDependencies(t, "picky", "another")
+	env.createFunction("printer", serviceLabels("paper", nil), nil) // after the job was read
+	recorder.waitForJobDependencies(t, "report", "library", "printer")
 }
 
-// untilJobNeeds waits until a job depends on these functions, and on no others.
-func (f *follower) untilJobNeeds(t *testing.T, name string, functions ...string) {
+// waitForJobDependencies waits until a job depends on exactly these functions.
+func (f *runRecorder) waitForJobDependencies(t *testing.T, name string, functions ...string) {
 	t.Helper()
-	for late := time.After(10 * time.Second); ; { // before the next look at everything
+	for timeout := time.After(10 * time.Second); ; { // shorter than fullSyncInterval
 		f.mu.Lock()
-		one, there := f.jobs[name]
+		published, exists := f.jobs[name]
 		f.mu.Unlock()
-		if there && slices.Equal(one.Configuration.DependsOn, functions) {
+		if exists && slices.Equal(published.Configuration.DependsOn, functions) {
 			return
 		}
 		select {
-		case <-f.news:
-		case <-late:
-			t.Fatalf("job %s is told as %+v, and not with the dependencies %v", name, one, functions)
+		case <-f.changed:
+		case <-timeout:
+			t.Fatalf("job %s = %+v, want the dependencies %v", name, published, functions)
 		}
 	}
 }

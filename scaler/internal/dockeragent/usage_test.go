@@ -10,7 +10,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
-func TestFilesInTheCacheAreNoMemoryOfAContainer(t *testing.T) {
+func TestWorkingSetExcludesInactiveCache(t *testing.T) {
 	t.Parallel()
 	for want, stats := range map[int64]map[string]uint64{
 		60: {"total_inactive_file": 40, "inactive_file": 1}, 70: {"inactive_file": 30}, 100: {"inactive_file": 101},
@@ -21,14 +21,14 @@ func TestFilesInTheCacheAreNoMemoryOfAContainer(t *testing.T) {
 	}
 }
 
-func TestUsageIsThatOfReadyContainers(t *testing.T) {
-	g := newGround(t)
-	holds := func(c *container.Config, _ *container.HostConfig) { c.Env = []string{"HOLD_MB=100"} }
-	g.create("stops", nil, holds)
-	g.create("pauses", map[string]string{"SlimFaas/SleepMode": "pause"}, holds)
-	g.create("sleeps", nil, holds)
-	g.drive()
-	scaler, _ := g.scaler()
+func TestUsageCoversOnlyReadyContainers(t *testing.T) {
+	env := newEngineEnv(t)
+	allocate100MB := func(c *container.Config, _ *container.HostConfig) { c.Env = []string{"HOLD_MB=100"} }
+	env.createFunction("stops", nil, allocate100MB)
+	env.createFunction("pauses", map[string]string{"SlimFaas/SleepMode": "pause"}, allocate100MB)
+	env.createFunction("sleeps", nil, allocate100MB)
+	env.startAgent()
+	scaler, _ := env.connectScaler()
 	for _, name := range []string{"stops", "pauses"} {
 		if _, err := scaler.Wake(t.Context(), name, "", 1); err != nil {
 			t.Fatal(err)

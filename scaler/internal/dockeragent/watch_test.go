@@ -8,15 +8,15 @@ import (
 	"github.com/moby/moby/api/types/network"
 )
 
-func TestAFullLookLeavesOutOnlyUnchangedSleepers(t *testing.T) {
+func TestFullSyncSkipsOnlyUnchangedSleepingContainers(t *testing.T) {
 	t.Parallel()
 	type entry = container.Summary
-	for what, x := range map[string]struct {
-		change  func(*entry, *containerInfo)
-		first   bool
-		inspect []string
+	for name, test := range map[string]struct {
+		change        func(*entry, *containerInfo)
+		afterConnect  bool
+		wantInspected []string
 	}{
-		"nothing is new":   {func(*entry, *containerInfo) {}, false, nil},
+		"nothing changed":  {func(*entry, *containerInfo) {}, false, nil},
 		"a new connection": {func(*entry, *containerInfo) {}, true, []string{"shop"}},
 		"started":          {func(e *entry, _ *containerInfo) { e.State = container.StateRunning }, false, []string{"shop"}},
 		"renamed":          {func(e *entry, _ *containerInfo) { e.Names = []string{"/store"} }, false, []string{"shop"}},
@@ -28,19 +28,19 @@ func TestAFullLookLeavesOutOnlyUnchangedSleepers(t *testing.T) {
 		networks := func() map[string]*network.EndpointSettings {
 			return map[string]*network.EndpointSettings{"front": {}}
 		}
-		d, known := withoutEngine(t), exited("shop")
+		d, known := newInertDriver(t), exitedContainer("shop")
 		known.namespace, known.inspected.NetworkSettings.Networks = d.opts.Namespace, networks()
 		listed := entry{
 			ID: "shop", Names: []string{"/shop"}, State: container.StateExited,
 			NetworkSettings: &container.NetworkSettingsSummary{Networks: networks()},
 		}
-		x.change(&listed, known)
+		test.change(&listed, known)
 		d.mu.Lock()
 		d.updateContainer("shop", known, true)
-		got := d.containersToInspect([]entry{listed}, x.first)
+		got := d.containersToInspect([]entry{listed}, test.afterConnect)
 		d.mu.Unlock()
-		if !slices.Equal(got, x.inspect) {
-			t.Errorf("%s: %q are inspected, want %q", what, got, x.inspect)
+		if !slices.Equal(got, test.wantInspected) {
+			t.Errorf("%s: %q are inspected, want %q", name, got, test.wantInspected)
 		}
 	}
 }

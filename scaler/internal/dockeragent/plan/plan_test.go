@@ -10,400 +10,403 @@ import (
 	"github.com/slimfaas/slimfaas/shared/ledger/backoff"
 )
 
-// epoch is the beginning of every script; the engine's clock and ours agree.
-var epoch = time.Unix(1_000_000, 0)
+// startTime is when every simulation begins. The engine and the agent share one clock.
+var startTime = time.Unix(1_000_000, 0)
 
-// world is an engine of one function: it carries out what is asked as Docker would, and tells of it as the driver does.
-type world struct {
-	t    *testing.T
-	f    Function
-	now  time.Time
-	c    map[string]*Container
-	did  []string // what was asked of the engine
-	deaf bool     // events are lost
-	next time.Time
+// simulation stands in for the engine and the agent around one Function. It executes actions as Docker would,
+// and reports the results as the agent does.
+type simulation struct {
+	t          *testing.T
+	f          Function
+	now        time.Time
+	containers map[string]*Container
+	actions    []string // executed since the last expect
+	dropEvents bool     // simulates lost engine events
+	next       time.Time
 }
 
-func newWorld(t *testing.T) *world {
-	return &world{t: t, f: Function{IdleTimeout: 5 * time.Minute, Hash: "h"}, now: epoch, c: map[string]*Container{}}
+func newSimulation(t *testing.T) *simulation {
+	return &simulation{t: t, f: Function{IdleTimeout: 5 * time.Minute, Hash: "h"}, now: startTime, containers: map[string]*Container{}}
 }
 
-// up creates a container of the user and starts it, as `docker-compose up` does.
-func (w *world) up(id string) *world {
-	w.c[id] = &Container{ID: id, Name: id, Number: len(w.c) + 1, Status: Created, Grace: 10 * time.Second}
-	w.see(id)
-	return w.start(id)
+// createAndStart creates an original and starts it, as `docker-compose up` does.
+func (sim *simulation) createAndStart(id string) *simulation {
+	sim.containers[id] = &Container{ID: id, Name: id, Number: len(sim.containers) + 1, Status: Created, Grace: 10 * time.Second}
+	sim.observe(id)
+	return sim.start(id)
 }
 
-func (w *world) see(id string) { w.f.Observe(w.now, *w.c[id], Unknown, false) }
-
-func (w *world) start(id string) *world {
-	w.now = w.now.Add(time.Second)
-	w.c[id].Status, w.c[id].Started = Running, w.now
-	w.see(id)
-	return w
+func (sim *simulation) observe(id string) {
+	sim.f.Observe(sim.now, *sim.containers[id], Unknown, false)
 }
 
-// end ends a container's process; signalled: somebody sent it a signal.
-func (w *world) end(id string, code int, signalled bool) *world {
-	w.now = w.now.Add(time.Second)
-	if signalled && !w.deaf {
-		w.f.Signalled(id, w.now)
+func (sim *simulation) start(id string) *simulation {
+	sim.now = sim.now.Add(time.Second)
+	sim.containers[id].Status, sim.containers[id].Started = Running, sim.now
+	sim.observe(id)
+	return sim
+}
+
+// exit makes a container's process exit with code. signalled means that the user sent it a signal first.
+func (sim *simulation) exit(id string, code int, signalled bool) *simulation {
+	sim.now = sim.now.Add(time.Second)
+	if signalled && !sim.dropEvents {
+		sim.f.Signalled(id, sim.now)
 	}
-	c := w.c[id]
-	c.Status, c.ExitCode, c.Ended = Exited, code, w.now.Add(time.Millisecond)
-	w.see(id) // a look may come before the event
-	if !w.deaf {
-		w.f.Died(id, c.Ended)
-		w.see(id)
+	c := sim.containers[id]
+	c.Status, c.ExitCode, c.Ended = Exited, code, sim.now.Add(time.Millisecond)
+	sim.observe(id) // an inspection may precede the event
+	if !sim.dropEvents {
+		sim.f.Died(id, c.Ended)
+		sim.observe(id)
 	}
-	return w
+	return sim
 }
 
-// stopped is the engine's word that it has carried out somebody's stop.
-func (w *world) stopped(id string) *world {
-	w.f.Stopped(w.now, id, w.now)
-	return w
+// sendStopEvent delivers the engine's event for a completed stop.
+func (sim *simulation) sendStopEvent(id string) *simulation {
+	sim.f.Stopped(sim.now, id, sim.now)
+	return sim
 }
 
-func (w *world) remove(id string) *world {
-	delete(w.c, id)
-	w.f.Forget(id)
-	return w
+func (sim *simulation) remove(id string) *simulation {
+	delete(sim.containers, id)
+	sim.f.Forget(id)
+	return sim
 }
 
-// run lets time pass and carries out what the function asks for.
-func (w *world) run(d time.Duration) *world {
-	until := w.now.Add(d)
+// advance moves the clock forward by d, and executes the actions that become due.
+func (sim *simulation) advance(d time.Duration) *simulation {
+	until := sim.now.Add(d)
 	for {
-		actions, next := w.f.Act(w.now)
+		actions, next := sim.f.Act(sim.now)
 		for _, a := range actions {
-			w.do(a)
+			sim.execute(a)
 		}
 		if len(actions) > 0 {
 			continue
 		}
 		if next.IsZero() || next.After(until) {
-			w.now, w.next = until, next
-			return w
+			sim.now, sim.next = until, next
+			return sim
 		}
-		w.now = next
+		sim.now = next
 	}
 }
 
-func (w *world) do(a Action) {
-	w.did = append(w.did, strings.TrimSpace(fmt.Sprintf("%v %s", a.Kind, a.ID)))
+func (sim *simulation) execute(a Action) {
+	sim.actions = append(sim.actions, strings.TrimSpace(fmt.Sprintf("%v %s", a.Kind, a.ID)))
 	if a.Kind == Clone {
 		id := fmt.Sprintf("clone%d", a.Number)
-		w.c[id] = &Container{ID: id, Name: w.f.CloneName(a.Number), Clone: true, Number: a.Number, Hash: w.f.Hash, Status: Created}
-		w.see(id)
-		w.f.Done(w.now, a, "")
+		sim.containers[id] = &Container{ID: id, Name: sim.f.CloneName(a.Number), Clone: true, Number: a.Number, Hash: sim.f.Hash, Status: Created}
+		sim.observe(id)
+		sim.f.Done(sim.now, a, "")
 		return
 	}
-	c := w.c[a.ID]
-	w.now = w.now.Add(time.Millisecond)
+	c := sim.containers[a.ID]
+	sim.now = sim.now.Add(time.Millisecond)
 	switch a.Kind {
 	case Start:
-		c.Status, c.Started = Running, w.now
+		c.Status, c.Started = Running, sim.now
 	case Stop, Kill:
-		c.Status, c.Ended, c.ExitCode = Exited, w.now, 0
+		c.Status, c.Ended, c.ExitCode = Exited, sim.now, 0
 	case Pause:
 		c.Status = Paused
 	case Unpause:
 		c.Status = Running
 	case Remove:
-		w.remove(a.ID)
+		sim.remove(a.ID)
 		return
 	case Clone:
 	}
-	w.see(a.ID)
-	w.f.Done(w.now, a, "")
+	sim.observe(a.ID)
+	sim.f.Done(sim.now, a, "")
 }
 
-// expect says what the engine was asked for since the last time, and how many replicas are wanted.
-func (w *world) expect(wanted int, did ...string) *world {
-	w.t.Helper()
-	if !slices.Equal(w.did, did) {
-		w.t.Errorf("asked the engine for %q, want %q", w.did, did)
+// expect checks the desired replica count, and the actions executed since the last call.
+func (sim *simulation) expect(wanted int, actions ...string) *simulation {
+	sim.t.Helper()
+	if !slices.Equal(sim.actions, actions) {
+		sim.t.Errorf("asked the engine for %q, want %q", sim.actions, actions)
 	}
-	if got := w.f.Wanted(); got != wanted {
-		w.t.Errorf("%d replicas are wanted, want %d", got, wanted)
+	if got := sim.f.Wanted(); got != wanted {
+		sim.t.Errorf("%d replicas are wanted, want %d", got, wanted)
 	}
-	w.did = nil
-	return w
+	sim.actions = nil
+	return sim
 }
 
-func (w *world) scale(n int, victims ...string) *world {
-	w.f.Scale(w.now, n, victims)
-	return w
+func (sim *simulation) scale(n int, victims ...string) *simulation {
+	sim.f.Scale(sim.now, n, victims)
+	return sim
 }
 
-func TestWhatRunsIsWantedAndScaledByStarting(t *testing.T) {
+func TestScaleStopsAndStartsOriginal(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t).up("a").run(time.Minute).expect(1)
-	w.scale(0).run(0).expect(0, "stop a")
-	w.scale(1).run(0).expect(1, "start a")
-	if w.f.StoppedByUser() || w.f.Finished() {
-		t.Error("what this program stopped is taken for something else")
+	sim := newSimulation(t).createAndStart("a").advance(time.Minute).expect(1)
+	sim.scale(0).advance(0).expect(0, "stop a")
+	sim.scale(1).advance(0).expect(1, "start a")
+	if sim.f.StoppedByUser() || sim.f.Finished() {
+		t.Error("a stop by the agent was taken for a user stop or a completion")
 	}
 }
 
-func TestClonesComeAfterTheUsersOwnAndGoFirst(t *testing.T) {
+func TestClonesStartLastAndStopFirst(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t).up("a").up("b").scale(0).run(0).expect(0, "stop a", "stop b")
-	w.scale(3).run(0).expect(3, "start a", "start b", "clone", "start clone3")
-	w.scale(2).run(0).expect(2, "stop clone3", "remove clone3")
-	w.scale(1, "a").run(0).expect(1, "stop a")
+	sim := newSimulation(t).createAndStart("a").createAndStart("b").scale(0).advance(0).expect(0, "stop a", "stop b")
+	sim.scale(3).advance(0).expect(3, "start a", "start b", "clone", "start clone3")
+	sim.scale(2).advance(0).expect(2, "stop clone3", "remove clone3")
+	sim.scale(1, "a").advance(0).expect(1, "stop a")
 }
 
-func TestWhatTheUserStartsGetsItsFurtherReplicas(t *testing.T) {
+func TestUserStartAddsReplicas(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t).up("a")
-	w.f.AdjustAfterUserStart(w.now, 0, 2, true)
-	w.run(0).expect(2, "clone", "start clone2")
-	w.up("b")
-	w.f.AdjustAfterUserStart(w.now, 2, 2, true)
-	w.run(0).expect(2, "stop clone2", "remove clone2")
-	w.f.AdjustAfterUserStart(w.now, 2, 3, false) // nobody started anything
-	w.run(0).expect(2)
+	sim := newSimulation(t).createAndStart("a")
+	sim.f.AdjustAfterUserStart(sim.now, 0, 2, true)
+	sim.advance(0).expect(2, "clone", "start clone2")
+	sim.createAndStart("b")
+	sim.f.AdjustAfterUserStart(sim.now, 2, 2, true)
+	sim.advance(0).expect(2, "stop clone2", "remove clone2")
+	sim.f.AdjustAfterUserStart(sim.now, 2, 3, false) // nobody started anything
+	sim.advance(0).expect(2)
 }
 
-func TestAPausedFunctionIsPausedAndItsClonesAreRemoved(t *testing.T) {
+func TestPauseModePausesOriginalAndRemovesClones(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t)
-	w.f.Pauses = true
-	w.up("a").scale(2).run(0).expect(2, "clone", "start clone2")
-	w.scale(0).run(0).expect(0, "pause a", "stop clone2", "remove clone2")
-	w.scale(1).run(0).expect(1, "unpause a")
-	if life := w.f.Replicas()[0].PauseCount; life != 1 {
-		t.Errorf("life %d after one pause", life)
+	sim := newSimulation(t)
+	sim.f.Pauses = true
+	sim.createAndStart("a").scale(2).advance(0).expect(2, "clone", "start clone2")
+	sim.scale(0).advance(0).expect(0, "pause a", "stop clone2", "remove clone2")
+	sim.scale(1).advance(0).expect(1, "unpause a")
+	if pauses := sim.f.Replicas()[0].PauseCount; pauses != 1 {
+		t.Errorf("PauseCount = %d after one pause", pauses)
 	}
-	w.scale(0).f.ForceStop()
-	w.run(0).expect(0, "stop a")
-	w.scale(1).run(0).expect(1, "start a")
-	w.scale(0).run(0).expect(0, "pause a")
+	sim.scale(0).f.ForceStop()
+	sim.advance(0).expect(0, "stop a")
+	sim.scale(1).advance(0).expect(1, "start a")
+	sim.scale(0).advance(0).expect(0, "pause a")
 }
 
-func TestWhatTheUserDoesCounts(t *testing.T) {
+func TestUserActionsTakePrecedence(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {
-		does    func(*world)
-		wanted  int
-		did     []string
-		stopped bool
+		userAction   func(*simulation)
+		wanted       int
+		wantActions  []string
+		wantUserStop bool
 	}{
-		"stops": {does: func(w *world) { w.end("a", 0, true) }, stopped: true},
-		"kills": {does: func(w *world) { w.end("a", 137, true) }, stopped: true},
-		"stops, and only the engine's own word tells of it": {does: func(w *world) { w.end("a", 0, false).stopped("a") }, stopped: true},
-		"stops it with a status of its own":                 {does: func(w *world) { w.end("a", 143, false).stopped("a") }, stopped: true},
-		"restarts, and the word on the stop is late": {wanted: 1, does: func(w *world) {
-			w.end("a", 0, true)
-			at := w.now
-			w.start("a")
-			w.f.Stopped(w.now, "a", at)
+		"stops":                            {userAction: func(sim *simulation) { sim.exit("a", 0, true) }, wantUserStop: true},
+		"kills":                            {userAction: func(sim *simulation) { sim.exit("a", 137, true) }, wantUserStop: true},
+		"stops, with only a stop event":    {userAction: func(sim *simulation) { sim.exit("a", 0, false).sendStopEvent("a") }, wantUserStop: true},
+		"stops, with a non-zero exit code": {userAction: func(sim *simulation) { sim.exit("a", 143, false).sendStopEvent("a") }, wantUserStop: true},
+		"restarts, and the stop event is late": {wanted: 1, userAction: func(sim *simulation) {
+			sim.exit("a", 0, true)
+			at := sim.now
+			sim.start("a")
+			sim.f.Stopped(sim.now, "a", at)
 		}},
-		"stops and starts": {does: func(w *world) { w.end("a", 0, true).start("a") }, wanted: 1},
-		"restarts, and nobody looks between": {wanted: 1, does: func(w *world) {
-			w.f.Signalled("a", w.now.Add(time.Second))
-			w.f.Died("a", w.now.Add(time.Second))
-			w.start("a")
+		"stops and starts": {userAction: func(sim *simulation) { sim.exit("a", 0, true).start("a") }, wanted: 1},
+		"restarts, and the exit is not observed": {wanted: 1, userAction: func(sim *simulation) {
+			sim.f.Signalled("a", sim.now.Add(time.Second))
+			sim.f.Died("a", sim.now.Add(time.Second))
+			sim.start("a")
 		}},
-		"removes": {does: func(w *world) { w.end("a", 137, true).remove("a") }},
-		"pauses":  {does: func(w *world) { w.c["a"].Status = Paused; w.see("a") }, stopped: true},
-		"pauses and unpauses": {wanted: 1, does: func(w *world) {
-			w.c["a"].Status = Paused
-			w.see("a")
-			w.c["a"].Status = Running
-			w.see("a")
+		"removes": {userAction: func(sim *simulation) { sim.exit("a", 137, true).remove("a") }},
+		"pauses":  {userAction: func(sim *simulation) { sim.containers["a"].Status = Paused; sim.observe("a") }, wantUserStop: true},
+		"pauses and unpauses": {wanted: 1, userAction: func(sim *simulation) {
+			sim.containers["a"].Status = Paused
+			sim.observe("a")
+			sim.containers["a"].Status = Running
+			sim.observe("a")
 		}},
-		"starts what sleeps": {wanted: 1, does: func(w *world) { w.scale(0).run(0).start("a") }, did: []string{"stop a"}},
+		"starts a sleeping container": {wanted: 1, userAction: func(sim *simulation) { sim.scale(0).advance(0).start("a") }, wantActions: []string{"stop a"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			w := newWorld(t).up("a")
-			test.does(w)
-			w.run(time.Minute).expect(test.wanted, test.did...)
-			if got := w.f.StoppedByUser(); got != test.stopped {
+			sim := newSimulation(t).createAndStart("a")
+			test.userAction(sim)
+			sim.advance(time.Minute).expect(test.wanted, test.wantActions...)
+			if got := sim.f.StoppedByUser(); got != test.wantUserStop {
 				t.Errorf("stopped by its user: %v", got)
 			}
 		})
 	}
 }
 
-// compose does not see clones, so a stop of the service is a stop of its own containers only.
-func TestWhatTheUserStopsTakesItsClonesAlong(t *testing.T) {
+// Compose does not know about clones, so stopping a service stops only its originals.
+func TestUserStopAlsoStopsClones(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t).up("a").scale(2).run(0).expect(2, "clone", "start clone2")
-	w.end("a", 0, true).run(userStopHold-time.Millisecond).expect(0, "stop clone2") // compose may be about to remove it
-	w.run(time.Second).expect(0, "remove clone2")
+	sim := newSimulation(t).createAndStart("a").scale(2).advance(0).expect(2, "clone", "start clone2")
+	sim.exit("a", 0, true).advance(userStopHold-time.Millisecond).expect(0, "stop clone2") // compose may be about to remove it
+	sim.advance(time.Second).expect(0, "remove clone2")
 }
 
-func TestACallStartsWhatTheUserStoppedAMomentLater(t *testing.T) {
+func TestWakeAfterUserStopIsDelayed(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t).up("a").end("a", 0, true)
-	w.scale(1).run(userStopHold - time.Millisecond).expect(1) // compose may be about to remove it
-	w.run(time.Millisecond).expect(1, "start a")
-	if w.f.StoppedByUser() {
-		t.Error("the mark is still there")
+	sim := newSimulation(t).createAndStart("a").exit("a", 0, true)
+	sim.scale(1).advance(userStopHold - time.Millisecond).expect(1) // compose may be about to remove it
+	sim.advance(time.Millisecond).expect(1, "start a")
+	if sim.f.StoppedByUser() {
+		t.Error("StoppedByUser is still true")
 	}
 }
 
-func TestWhatEndsByItselfHasFinishedOrCrashed(t *testing.T) {
+func TestUnrequestedExitIsCompletionOrCrash(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t).up("a").end("a", 0, false).run(time.Hour).expect(0)
-	if !w.f.Finished() {
+	sim := newSimulation(t).createAndStart("a").exit("a", 0, false).advance(time.Hour).expect(0)
+	if !sim.f.Finished() {
 		t.Error("exit code 0 and no restart policy: it has finished")
 	}
-	w.scale(1).run(time.Hour).expect(0) // nor does a call start it
-	w.start("a").run(time.Minute).expect(1)
+	sim.scale(1).advance(time.Hour).expect(0) // nor does a call start it
+	sim.start("a").advance(time.Minute).expect(1)
 
-	w = newWorld(t).up("a").end("a", 1, false)
-	if replicas := w.f.Replicas(); len(replicas) != 1 || !strings.Contains(replicas[0].Detail, "exit code 1") {
+	sim = newSimulation(t).createAndStart("a").exit("a", 1, false)
+	if replicas := sim.f.Replicas(); len(replicas) != 1 || !strings.Contains(replicas[0].Detail, "exit code 1") {
 		t.Errorf("%+v", replicas)
 	}
-	w.run(stopEventDelay).expect(1, "start a")         // the first crash costs the moment in which the engine may say that it was a stop
-	w.end("a", 1, false).run(stopEventDelay).expect(1) // the second a second
-	w.run(time.Second).expect(1, "start a")            //
-	w.end("a", 1, false).run(time.Second).expect(1)    // the third two
-	w.run(time.Second).expect(1, "start a")
-	w.now = w.now.Add(backoff.Settled) // it ran well for a while
-	w.end("a", 1, false).run(stopEventDelay).expect(1, "start a")
+	sim.advance(stopEventDelay).expect(1, "start a")          // the first crash waits only for a possible stop event
+	sim.exit("a", 1, false).advance(stopEventDelay).expect(1) // the second waits one second
+	sim.advance(time.Second).expect(1, "start a")
+	sim.exit("a", 1, false).advance(time.Second).expect(1) // the third waits two seconds
+	sim.advance(time.Second).expect(1, "start a")
+	sim.now = sim.now.Add(backoff.Settled) // it ran well for a while
+	sim.exit("a", 1, false).advance(stopEventDelay).expect(1, "start a")
 }
 
-func TestWhatEndedWhileNobodyWatched(t *testing.T) {
+func TestExitWhileAgentWasDown(t *testing.T) {
 	t.Parallel()
 	ended := func(after time.Duration) Container {
-		return Container{ID: "a", Name: "a", Status: Exited, Started: epoch, Ended: epoch.Add(after)}
+		return Container{ID: "a", Name: "a", Status: Exited, Started: startTime, Ended: startTime.Add(after)}
 	}
 	for name, test := range map[string]struct {
-		container Container
-		cause     Cause
-		finished  bool
-		starts    bool // at a call
+		container    Container
+		cause        Cause
+		finished     bool
+		startsOnWake bool // a wake starts it
 	}{
-		"a migration ended soon":                {container: ended(time.Second), finished: true, starts: true},
-		"a server was put to sleep":             {container: ended(time.Hour), starts: true},
-		"a server ended soon":                   {container: ended(time.Second), cause: Server, starts: true},
-		"a migration that was seen to finish":   {container: ended(time.Hour), cause: Completed, finished: true},
-		"what the user stopped":                 {container: ended(time.Second), cause: User, starts: true},
-		"a server that always runs, but now no": {container: func() Container { c := ended(time.Second); c.Restarts = true; return c }(), starts: true},
+		"a migration exited early":            {container: ended(time.Second), finished: true, startsOnWake: true},
+		"a server was put to sleep":           {container: ended(time.Hour), startsOnWake: true},
+		"a server exited early":               {container: ended(time.Second), cause: Server, startsOnWake: true},
+		"a migration that was seen to finish": {container: ended(time.Hour), cause: Completed, finished: true},
+		"stopped by the user":                 {container: ended(time.Second), cause: User, startsOnWake: true},
+		"a server with restart: always":       {container: func() Container { c := ended(time.Second); c.Restarts = true; return c }(), startsOnWake: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			f := Function{IdleTimeout: 5 * time.Minute}
-			f.Observe(epoch, test.container, test.cause, true)
+			f.Observe(startTime, test.container, test.cause, true)
 			if f.Finished() != test.finished || f.StoppedByUser() != (test.cause == User) || f.Wanted() != 0 {
 				t.Errorf("finished %v, stopped by its user %v, wanted %d", f.Finished(), f.StoppedByUser(), f.Wanted())
 			}
-			f.Scale(epoch, 1, nil)
-			if (f.Wanted() == 1) != test.starts {
-				t.Errorf("a call starts it: %v", !test.starts)
+			f.Scale(startTime, 1, nil)
+			if (f.Wanted() == 1) != test.startsOnWake {
+				t.Errorf("a call starts it: %v", !test.startsOnWake)
 			}
 		})
 	}
 }
 
-func TestAnEngineThatWentAwayBringsServersBack(t *testing.T) {
+func TestServersRestartAfterEngineRestart(t *testing.T) {
 	t.Parallel()
-	// It told of the stops at its own end.
-	w := newWorld(t).up("a").end("a", 0, true)
-	w.f.Interrupted(w.now.Add(-time.Minute))
-	w.f.Resumed()
-	w.run(0).expect(1, "start a")
-	// It told of nothing.
-	w = newWorld(t).up("a")
-	w.c["a"].WasReady, w.deaf = true, true
-	w.end("a", 0, true)
-	w.f.Observe(w.now, *w.c["a"], Unknown, true)
-	w.run(stopEventDelay).expect(1, "start a")
+	// The engine sent events for the stops during its shutdown.
+	sim := newSimulation(t).createAndStart("a").exit("a", 0, true)
+	sim.f.Interrupted(sim.now.Add(-time.Minute))
+	sim.f.Resumed()
+	sim.advance(0).expect(1, "start a")
+	// The engine sent no events.
+	sim = newSimulation(t).createAndStart("a")
+	sim.containers["a"].WasReady, sim.dropEvents = true, true
+	sim.exit("a", 0, true)
+	sim.f.Observe(sim.now, *sim.containers["a"], Unknown, true)
+	sim.advance(stopEventDelay).expect(1, "start a")
 }
 
-func TestACallDuringTheStopKillsWhatIsSlowToEnd(t *testing.T) {
+func TestWakeDuringSlowStopKillsContainer(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t).up("a").scale(0)
-	actions, _ := w.f.Act(w.now)
+	sim := newSimulation(t).createAndStart("a").scale(0)
+	actions, _ := sim.f.Act(sim.now)
 	if len(actions) != 1 || actions[0].Kind != Stop {
 		t.Fatal(actions)
 	}
-	w.now = w.now.Add(2 * time.Second)
-	w.scale(1)
-	if early, next := w.f.Act(w.now); len(early) != 0 || !next.Equal(w.now.Add(killDelay)) {
+	sim.now = sim.now.Add(2 * time.Second)
+	sim.scale(1)
+	if early, next := sim.f.Act(sim.now); len(early) != 0 || !next.Equal(sim.now.Add(killDelay)) {
 		t.Fatalf("%v, next at %v", early, next)
 	}
-	w.now = w.now.Add(killDelay)
-	if kill, _ := w.f.Act(w.now); len(kill) != 1 || kill[0].Kind != Kill {
+	sim.now = sim.now.Add(killDelay)
+	if kill, _ := sim.f.Act(sim.now); len(kill) != 1 || kill[0].Kind != Kill {
 		t.Fatal(kill)
 	}
-	if again, _ := w.f.Act(w.now.Add(time.Second)); len(again) != 0 {
+	if again, _ := sim.f.Act(sim.now.Add(time.Second)); len(again) != 0 {
 		t.Fatal(again)
 	}
-	w.c["a"].Status, w.c["a"].Ended, w.c["a"].ExitCode = Exited, w.now, 137
-	w.see("a")
-	w.f.Done(w.now, actions[0], "")
-	w.run(0).expect(1, "start a")
+	sim.containers["a"].Status, sim.containers["a"].Ended, sim.containers["a"].ExitCode = Exited, sim.now, 137
+	sim.observe("a")
+	sim.f.Done(sim.now, actions[0], "")
+	sim.advance(0).expect(1, "start a")
 }
 
-func TestClonesOfOtherSettingsAreReplacedAndOrphansGo(t *testing.T) {
+func TestStaleClonesAreReplacedAndOrphansRemoved(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t).up("a").scale(2).run(0).expect(2, "clone", "start clone2")
-	w.f.Hash = "new"
-	w.run(0).expect(2, "stop clone2", "clone", "remove clone2", "start clone3")
-	w.remove("a").run(0).expect(0, "stop clone3", "remove clone3")
-	if !w.f.Empty() {
+	sim := newSimulation(t).createAndStart("a").scale(2).advance(0).expect(2, "clone", "start clone2")
+	sim.f.Hash = "new"
+	sim.advance(0).expect(2, "stop clone2", "clone", "remove clone2", "start clone3")
+	sim.remove("a").advance(0).expect(0, "stop clone3", "remove clone3")
+	if !sim.f.Empty() {
 		t.Error("something is left")
 	}
 }
 
-func TestWhatCannotBeClonedSaysSo(t *testing.T) {
+func TestUnclonableFunctionReportsReason(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t).up("a")
-	w.f.UnclonableReason = "it writes to a volume"
-	w.scale(3).run(time.Hour).expect(1)
-	if r := w.f.Replicas(); len(r) != 2 || r[1].Phase != Unavailable || r[1].Detail != w.f.UnclonableReason {
+	sim := newSimulation(t).createAndStart("a")
+	sim.f.UnclonableReason = "it writes to a volume"
+	sim.scale(3).advance(time.Hour).expect(1)
+	if r := sim.f.Replicas(); len(r) != 2 || r[1].Phase != Unavailable || r[1].Detail != sim.f.UnclonableReason {
 		t.Errorf("%+v", r)
 	}
 }
 
-func TestAFailedActionIsRepeatedLaterAndSaysWhy(t *testing.T) {
+func TestFailedActionIsReportedAndRetried(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t).up("a").scale(0).run(0).expect(0, "stop a").scale(1)
-	actions, _ := w.f.Act(w.now)
-	w.f.Done(w.now, actions[0], "port is already allocated")
-	if r := w.f.Replicas(); r[0].Phase != Waiting || r[0].Detail != "port is already allocated" {
+	sim := newSimulation(t).createAndStart("a").scale(0).advance(0).expect(0, "stop a").scale(1)
+	actions, _ := sim.f.Act(sim.now)
+	sim.f.Done(sim.now, actions[0], "port is already allocated")
+	if r := sim.f.Replicas(); r[0].Phase != Waiting || r[0].Detail != "port is already allocated" {
 		t.Errorf("%+v", r)
 	}
-	w.run(time.Second-1).expect(1).run(1).expect(1, "start a")
+	sim.advance(time.Second-1).expect(1).advance(1).expect(1, "start a")
 }
 
-func TestComposeMayPutAnotherInItsPlace(t *testing.T) {
+func TestComposeRecreatesContainer(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t).up("a").end("a", 0, true)
-	w.c["a"].Replacing = true
-	w.see("a")
-	w.scale(1).run(time.Second).expect(0) // compose would fail if it ran again
-	w.c["b"] = &Container{ID: "b", Name: "a", Number: 1}
-	w.see("b")
-	w.start("b").remove("a").run(time.Hour).expect(1)
+	sim := newSimulation(t).createAndStart("a").exit("a", 0, true)
+	sim.containers["a"].Replacing = true
+	sim.observe("a")
+	sim.scale(1).advance(time.Second).expect(0) // compose would fail if it ran again
+	sim.containers["b"] = &Container{ID: "b", Name: "a", Number: 1}
+	sim.observe("b")
+	sim.start("b").remove("a").advance(time.Hour).expect(1)
 
-	// A call came in between: it is the new one's.
-	w = newWorld(t).up("a").end("a", 0, true).scale(1)
-	w.c["a"].Replacing = true
-	w.see("a")
-	w.c["b"] = &Container{ID: "b", Name: "a", Number: 1}
-	w.see("b")
-	w.run(time.Hour).expect(1, "start b")
-	w.remove("a").run(time.Hour).expect(1)
+	// A wake during the recreate goes to the new container.
+	sim = newSimulation(t).createAndStart("a").exit("a", 0, true).scale(1)
+	sim.containers["a"].Replacing = true
+	sim.observe("a")
+	sim.containers["b"] = &Container{ID: "b", Name: "a", Number: 1}
+	sim.observe("b")
+	sim.advance(time.Hour).expect(1, "start b")
+	sim.remove("a").advance(time.Hour).expect(1)
 
-	w = newWorld(t).up("a").end("a", 0, true)
-	w.c["a"].Replacing = true
-	w.see("a")
-	w.run(replaceTimeout).scale(1).run(0).expect(1, "start a") // compose has failed
+	sim = newSimulation(t).createAndStart("a").exit("a", 0, true)
+	sim.containers["a"].Replacing = true
+	sim.observe("a")
+	sim.advance(replaceTimeout).scale(1).advance(0).expect(1, "start a") // compose has failed
 }
 
-// Podman says that it cleans up after each end, and says so once more for a stop that was asked for.
-func TestPodmansWordForAStop(t *testing.T) {
+// Podman sends a cleanup event after each exit, and a second one for a requested stop.
+func TestSecondPodmanCleanupMeansStop(t *testing.T) {
 	t.Parallel()
-	for _, asked := range []bool{true, false} {
+	for _, stopRequested := range []bool{true, false} {
 		at := time.Unix(1000, 0)
 		f := &Function{Podman: true}
 		c := Container{ID: "a", Name: "a", Status: Running, Started: at, Grace: time.Second}
@@ -414,19 +417,20 @@ func TestPodmansWordForAStop(t *testing.T) {
 		f.Observe(end, c, Unknown, false)
 		f.CleanedUp(end, "a", end.Add(time.Millisecond))
 		if actions, _ := f.Act(end.Add(time.Second)); len(actions) > 0 {
-			t.Errorf("it does not wait for Podman's word: %+v", actions)
+			t.Errorf("did not wait for the second cleanup event: %+v", actions)
 		}
-		if asked {
+		if stopRequested {
 			f.CleanedUp(end.Add(time.Second), "a", end.Add(time.Second))
 		}
-		if actions, _ := f.Act(end.Add(podmanStopEventDelay)); f.StoppedByUser() != asked || (len(actions) == 0) != asked {
-			t.Errorf("asked to stop: %v; taken for that: %v, then %+v", asked, f.StoppedByUser(), actions)
+		if actions, _ := f.Act(end.Add(podmanStopEventDelay)); f.StoppedByUser() != stopRequested || (len(actions) == 0) != stopRequested {
+			t.Errorf("stop requested: %v; StoppedByUser: %v; actions: %+v", stopRequested, f.StoppedByUser(), actions)
 		}
 	}
 }
 
-// What crashes at once after its user has started it is started again, also if nobody has seen it run.
-func TestACrashThatNobodySawRunning(t *testing.T) {
+// A container that crashes right after the user started it is restarted, even if it was never observed
+// running.
+func TestCrashBeforeFirstObservationIsRestarted(t *testing.T) {
 	t.Parallel()
 	at := time.Unix(1000, 0)
 	f := &Function{}
@@ -436,12 +440,12 @@ func TestACrashThatNobodySawRunning(t *testing.T) {
 	f.Died("a", c.Ended)
 	f.Observe(at, c, Unknown, false)
 	if actions, _ := f.Act(at.Add(time.Second)); len(actions) != 1 || actions[0].Kind != Start {
-		t.Errorf("what follows is %+v", actions)
+		t.Errorf("actions = %+v, want one start", actions)
 	}
 }
 
-// A call that comes while a container is being stopped waits for its next life.
-func TestNobodyCallsWhatIsBeingStopped(t *testing.T) {
+// A call that arrives while a container is being stopped waits for its restart.
+func TestStoppingContainerGetsNoCalls(t *testing.T) {
 	t.Parallel()
 	at := time.Unix(1000, 0)
 	f := &Function{}
@@ -452,28 +456,28 @@ func TestNobodyCallsWhatIsBeingStopped(t *testing.T) {
 	}
 	f.Scale(at, 1, nil)
 	if replicas := f.Replicas(); len(replicas) != 1 || replicas[0].Phase != Leaving {
-		t.Errorf("while it is being stopped, it is told as %+v", replicas)
+		t.Errorf("replicas during the stop = %+v, want one that is Leaving", replicas)
 	}
 }
 
-func TestOnlyAContainerWhoseEndIsSettledIsAsleep(t *testing.T) {
+func TestAsleepRequiresClassifiedExit(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t).up("a").run(time.Minute)
-	want := func(when string, asleep bool) {
+	sim := newSimulation(t).createAndStart("a").advance(time.Minute)
+	expectAsleep := func(when string, asleep bool) {
 		t.Helper()
-		if got := w.f.Asleep("a"); got != asleep {
+		if got := sim.f.Asleep("a"); got != asleep {
 			t.Errorf("%s: asleep %v, want %v", when, got, asleep)
 		}
 	}
-	want("running", false)
-	w.scale(0).run(0)
-	want("stopped", true)
-	w.scale(1)
-	want("wanted again", false)
-	w.run(0)
-	w.deaf = true
-	w.end("a", 1, false)
-	want("ended, and no event has told why", false)
-	w.remove("a")
-	want("removed", false)
+	expectAsleep("running", false)
+	sim.scale(0).advance(0)
+	expectAsleep("stopped", true)
+	sim.scale(1)
+	expectAsleep("wanted again", false)
+	sim.advance(0)
+	sim.dropEvents = true
+	sim.exit("a", 1, false)
+	expectAsleep("exited without an event", false)
+	sim.remove("a")
+	expectAsleep("removed", false)
 }

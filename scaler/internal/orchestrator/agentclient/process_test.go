@@ -16,31 +16,31 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
-	agentclient "github.com/slimfaas/slimfaas/scaler/internal/orchestrator/agentclient"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/agentclient"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/orchestratortest"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// binaries is where TestMain has built the supervisor and the demo function.
-var binaries string
+// binDir is where TestMain has built the supervisor and the demo function.
+var binDir string
 
-func TestMain(m *testing.M) { os.Exit(build(m)) }
+func TestMain(m *testing.M) { os.Exit(buildAndRun(m)) }
 
-func build(m *testing.M) int {
+func buildAndRun(m *testing.M) int {
 	dir, err := os.MkdirTemp("", "process-driver")
 	if err != nil {
 		panic(err)
 	}
-	defer os.RemoveAll(dir) //nolint:errcheck // a temporary folder
-	binaries = dir
+	defer os.RemoveAll(dir) //nolint:errcheck // a temporary directory
+	binDir = dir
 	for binary, source := range map[string]string{"local": "local", "demo-function": "local/demo-function"} {
 		if err := testkit.Build(filepath.Join(dir, binary), "../../../../deploy/"+source); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			return 1
 		}
 	}
-	// The driver's world needs no queue, edge or scaler: something that stays alive stands in for them.
+	// These tests need no queue, edge or scaler, so a script that sleeps stands in for each.
 	for _, program := range []string{"queue", "edge", "scaler"} {
 		if err := os.WriteFile(filepath.Join(dir, program), []byte("#!/bin/sh\nexec sleep 600\n"), 0o700); err != nil {
 			panic(err)
@@ -67,23 +67,23 @@ jobs:
   endless: {command: [%[2]s/demo-function, sleep, 10m], annotations: {SlimFaas/Job: "true"}}
 `
 
-// supervisor runs bin/local with a manifest of two functions and returns its state directory.
-func supervisor(t *testing.T) string {
+// startSupervisor runs bin/local with manifest until the test ends, and returns its state directory.
+func startSupervisor(t *testing.T) string {
 	t.Helper()
 	free, err := net.Listen("tcp", ":0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	port := free.Addr().(*net.TCPAddr).Port
-	free.Close() //nolint:errcheck // only its number was wanted
-	state := t.TempDir()
+	free.Close() //nolint:errcheck // only needed to find a free port
+	stateDir := t.TempDir()
 	file := filepath.Join(t.TempDir(), "manifest.yaml")
-	if err := os.WriteFile(file, fmt.Appendf(nil, manifest, port, binaries), 0o600); err != nil {
+	if err := os.WriteFile(file, fmt.Appendf(nil, manifest, port, binDir), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	local := exec.Command(filepath.Join(binaries, "local"), "-f", file, "--state", state, "--no-restart")
-	var said strings.Builder
-	local.Stdout, local.Stderr = &said, &said
+	local := exec.Command(filepath.Join(binDir, "local"), "-f", file, "--state", stateDir, "--no-restart")
+	var output strings.Builder
+	local.Stdout, local.Stderr = &output, &output
 	if err := local.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -93,36 +93,35 @@ func supervisor(t *testing.T) string {
 		_ = local.Process.Signal(syscall.SIGTERM)
 		<-ended
 		if t.Failed() {
-			t.Log(said.String())
+			t.Log(output.String())
 		}
 	})
-	deadline := time.Now().Add(30 * time.Second)
-	for {
-		if conn, err := net.Dial("unix", filepath.Join(state, wire.LocalSocket)); err == nil {
-			conn.Close() //nolint:errcheck // only asked
-			return state
-		}
+	testkit.Eventually(t, 30*time.Second, "bin/local listens on its socket", func() bool {
 		select {
 		case <-ended:
-			t.Fatalf("bin/local ended: %s", said.String())
-		case <-time.After(20 * time.Millisecond):
+			t.Fatalf("bin/local exited: %s", output.String())
+		default:
 		}
-		if time.Now().After(deadline) {
-			t.Fatalf("bin/local has no socket yet: %s", said.String())
+		conn, err := net.Dial("unix", filepath.Join(stateDir, wire.LocalSocket))
+		if err != nil {
+			return false
 		}
-	}
+		conn.Close() //nolint:errcheck // only a probe
+		return true
+	})
+	return stateDir
 }
 
-func driver(t *testing.T, socket, token string) *agentclient.Driver {
+func newDriver(t *testing.T, socket, token string) *agentclient.Driver {
 	t.Helper()
 	d := agentclient.New(agentclient.Options{Socket: socket, Token: token})
 	t.Cleanup(d.Close)
 	return d
 }
 
-func token(t *testing.T, state string) string {
+func readToken(t *testing.T, stateDir string) string {
 	t.Helper()
-	token, err := os.ReadFile(filepath.Join(state, "secrets", "token-local"))
+	token, err := os.ReadFile(filepath.Join(stateDir, "secrets", "token-local"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -134,10 +133,10 @@ func TestConformance(t *testing.T) {
 		t.Skip("starts real processes")
 	}
 	orchestratortest.Run(t, func(t *testing.T) orchestratortest.Fixture {
-		state := supervisor(t)
-		relay := orchestratortest.NewRelay(t, "unix", filepath.Join(state, wire.LocalSocket))
+		stateDir := startSupervisor(t)
+		relay := orchestratortest.NewRelay(t, "unix", filepath.Join(stateDir, wire.LocalSocket))
 		return orchestratortest.Fixture{
-			Orchestrator: driver(t, relay.Address, token(t, state)),
+			Orchestrator: newDriver(t, relay.Address, readToken(t, stateDir)),
 			Single:       "single", Pair: "pair", Component: "edge-0", Interrupt: func() { relay.Cut(0) },
 		}
 	})
@@ -147,33 +146,34 @@ func TestConformanceOfJobs(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts real processes")
 	}
-	state := supervisor(t)
+	stateDir := startSupervisor(t)
 	orchestratortest.RunJobs(t, orchestratortest.Jobs{
-		Runner: driver(t, filepath.Join(state, wire.LocalSocket), token(t, state)), Echoes: "echoes", Fails: "fails", Endless: "endless",
+		Runner: newDriver(t, filepath.Join(stateDir, wire.LocalSocket), readToken(t, stateDir)), Echoes: "echoes", Fails: "fails", Endless: "endless",
 	})
 }
 
-func TestAWrongTokenIsRefused(t *testing.T) {
+func TestWrongTokenIsRefused(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts real processes")
 	}
-	state := supervisor(t)
-	d := driver(t, filepath.Join(state, wire.LocalSocket), "wrong")
+	stateDir := startSupervisor(t)
+	d := newDriver(t, filepath.Join(stateDir, wire.LocalSocket), "wrong")
 	if _, err := d.Wake(t.Context(), "single", "", 1); !errors.Is(err, orchestrator.ErrRefused) {
 		t.Errorf("got %v, want ErrRefused", err)
 	}
 }
 
-func TestNobodyThereIsUnreachable(t *testing.T) {
+func TestMissingSocketIsUnreachable(t *testing.T) {
 	t.Parallel()
-	d := driver(t, filepath.Join(t.TempDir(), "no.sock"), "")
+	d := newDriver(t, filepath.Join(t.TempDir(), "no.sock"), "")
 	if _, err := d.Wake(t.Context(), "single", "", 1); !errors.Is(err, orchestrator.ErrUnreachable) {
 		t.Errorf("got %v, want ErrUnreachable", err)
 	}
 }
 
-// Whether a request whose answer was cut was carried out is not known, and is told so.
-func TestACutAnswerIsUnreachable(t *testing.T) {
+// After a truncated response it is unknown whether the request was applied, which is what ErrUnreachable
+// means.
+func TestTruncatedResponseIsUnreachable(t *testing.T) {
 	t.Parallel()
 	socket := filepath.Join(t.TempDir(), "cut.sock")
 	listener, err := net.Listen("unix", socket)
@@ -188,19 +188,19 @@ func TestACutAnswerIsUnreachable(t *testing.T) {
 	var wait sync.WaitGroup
 	wait.Go(func() { _ = server.Serve(listener) })
 	t.Cleanup(func() { _ = server.Close(); wait.Wait() })
-	_, err = driver(t, socket, "").Scale(t.Context(), orchestrator.Request{Function: "f", Replicas: 1})
+	_, err = newDriver(t, socket, "").Scale(t.Context(), orchestrator.Request{Function: "f", Replicas: 1})
 	if !errors.Is(err, orchestrator.ErrUnreachable) {
 		t.Errorf("got %v, want ErrUnreachable", err)
 	}
 }
 
-func TestUsageIsThatOfReadyReplicasAndOfOurPrograms(t *testing.T) {
+func TestUsageCoversReadyReplicasAndOwnPrograms(t *testing.T) {
 	if testing.Short() || runtime.GOOS != "linux" {
 		t.Skip("starts real processes, and measures them as Linux does")
 	}
 	t.Setenv("HOLD_MB", "100")
-	state := supervisor(t)
-	d := driver(t, filepath.Join(state, wire.LocalSocket), token(t, state))
+	stateDir := startSupervisor(t)
+	d := newDriver(t, filepath.Join(stateDir, wire.LocalSocket), readToken(t, stateDir))
 	_, err := d.Wake(t.Context(), "pair", "", 2)
 	var usage orchestrator.Usage
 	testkit.Eventually(t, time.Minute, "the function was measured twice", func() bool {
@@ -210,13 +210,13 @@ func TestUsageIsThatOfReadyReplicasAndOfOurPrograms(t *testing.T) {
 		usage, err = d.Usage(t.Context())
 		return len(usage.Replicas) > 0 && usage.Replicas["pair"].Cores >= 0 && usage.Own.Memory > 0
 	})
-	one := usage.Replicas["pair"].Memory
-	if len(usage.Replicas) != 1 || one < 100e6 || one > 120e6 || usage.Own.Memory > 100e6 {
+	perReplica := usage.Replicas["pair"].Memory
+	if len(usage.Replicas) != 1 || perReplica < 100e6 || perReplica > 120e6 || usage.Own.Memory > 100e6 {
 		t.Errorf("each replica of pair holds 100 MB: %+v", usage)
 	}
 }
 
-func TestAnOlderSupervisorKnowsNoUsage(t *testing.T) {
+func TestUsageIsEmptyForOlderAgent(t *testing.T) {
 	t.Parallel()
 	socket := filepath.Join(t.TempDir(), "old.sock")
 	listener, err := net.Listen("unix", socket)
@@ -227,7 +227,7 @@ func TestAnOlderSupervisorKnowsNoUsage(t *testing.T) {
 	var wait sync.WaitGroup
 	wait.Go(func() { _ = server.Serve(listener) })
 	t.Cleanup(func() { _ = server.Close(); wait.Wait() })
-	if usage, err := driver(t, socket, "").Usage(t.Context()); err != nil || len(usage.Replicas) > 0 {
+	if usage, err := newDriver(t, socket, "").Usage(t.Context()); err != nil || len(usage.Replicas) > 0 {
 		t.Errorf("%+v, %v", usage, err)
 	}
 }

@@ -19,16 +19,16 @@ import (
 	clientcmdapi "k8s.io/client-go/tools/clientcmd/api"
 )
 
-// An API server that has too much to do puts a watch off. Listing everything again would be more work for it.
-func TestAWatchThatIsPutOffListsNothingAgain(t *testing.T) {
+// An overloaded API server rejects a watch with 429. Relisting everything would only add to its load.
+func TestThrottledWatchDoesNotRelist(t *testing.T) {
 	t.Parallel()
 	status := metav1.TypeMeta{Kind: "Status", APIVersion: "v1"}
 	var lists, watches atomic.Int64
-	again := make(chan struct{})
+	watchRetried := make(chan struct{})
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
 		switch {
-		case r.URL.Query().Get("sendInitialEvents") != "": // it cannot stream a listing
+		case r.URL.Query().Get("sendInitialEvents") != "": // streaming lists are not supported
 			w.WriteHeader(http.StatusUnprocessableEntity)
 			_ = json.NewEncoder(w).Encode(metav1.Status{TypeMeta: status, Status: metav1.StatusFailure, Reason: metav1.StatusReasonInvalid, Code: http.StatusUnprocessableEntity})
 		case r.URL.Query().Get("watch") == "":
@@ -40,7 +40,7 @@ func TestAWatchThatIsPutOffListsNothingAgain(t *testing.T) {
 			_ = json.NewEncoder(w).Encode(metav1.Status{TypeMeta: status, Status: metav1.StatusFailure, Reason: metav1.StatusReasonTooManyRequests, Code: http.StatusTooManyRequests})
 		default:
 			_ = http.NewResponseController(w).Flush()
-			close(again)
+			close(watchRetried)
 			<-r.Context().Done()
 		}
 	}))
@@ -66,27 +66,27 @@ func TestAWatchThatIsPutOffListsNothingAgain(t *testing.T) {
 		t.Fatal(err)
 	}
 	select {
-	case <-again:
+	case <-watchRetried:
 	case <-ctx.Done():
 		t.Fatalf("the watch broke the session: %v", context.Cause(ctx))
 	case <-time.After(30 * time.Second):
-		t.Fatal("nobody watches")
+		t.Fatal("the watch was not retried")
 	}
 	if n := lists.Load(); n != 1 {
 		t.Errorf("everything was listed %d times", n)
 	}
 }
 
-// One of several API servers may not have a version yet. The informer then asks for the newest one by itself
-// (client-go, tools/cache/reflector.go).
-func TestAServerThatIsBehindBreaksNoSession(t *testing.T) {
+// One of several API servers may not have a resource version yet. The informer then requests the newest one
+// by itself (client-go, tools/cache/reflector.go).
+func TestLaggingAPIServerIsRecoverable(t *testing.T) {
 	t.Parallel()
 	err := apierrors.NewTimeoutError("Too large resource version: 9, current: 7", 1)
 	err.ErrStatus.Details.Causes = []metav1.StatusCause{{Type: metav1.CauseTypeResourceVersionTooLarge}}
 	if !isRecoverableWatchError(err) {
-		t.Error("everything is listed again")
+		t.Error("a resource version that is too large must be recoverable")
 	}
 	if isRecoverableWatchError(apierrors.NewTimeoutError("no answer", 1)) {
-		t.Error("the session goes on after any timeout")
+		t.Error("other timeouts must not be recoverable")
 	}
 }

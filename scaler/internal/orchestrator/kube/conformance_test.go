@@ -17,8 +17,9 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/orchestratortest"
 )
 
-// The place of a world, with one of our own processes; and a function in it.
-const place = `
+// namespaceManifest defines a test namespace with a pod that stands in for an edge. It takes the namespace's
+// name.
+const namespaceManifest = `
 apiVersion: v1
 kind: Namespace
 metadata: {name: %[1]s}
@@ -31,7 +32,9 @@ spec:
   containers: [{name: edge, image: "slimfaas/demo-function:dev", imagePullPolicy: IfNotPresent}]
 `
 
-const sleeper = `---
+// deploymentManifest defines a sleeping function. It takes the namespace, name, ReplicasAtStart and readiness
+// gates.
+const deploymentManifest = `---
 apiVersion: apps/v1
 kind: Deployment
 metadata: {name: %[2]s, namespace: %[1]s}
@@ -51,36 +54,37 @@ spec:
           readinessProbe: {httpGet: {path: /health, port: 8080}, periodSeconds: 1}
 `
 
-// gate is a condition that holds pods back from being ready until somebody sets it.
-const gate = "slimfaas.dev/admitted"
+// readinessGate is a pod condition that keeps pods unready until the test sets it.
+const readinessGate = "slimfaas.dev/admitted"
 
-// settle makes a namespace with functions on the cluster of KUBECONFIG_E2E.
-func settle(t *testing.T) (namespace string, config *clientcmdapi.Config) {
+// createTestNamespace creates a namespace with the functions single, pair and held on the cluster of
+// KUBECONFIG_E2E. It skips the test if that variable is not set.
+func createTestNamespace(t *testing.T) (namespace string, config *clientcmdapi.Config) {
 	t.Helper()
-	real := os.Getenv("KUBECONFIG_E2E")
-	if real == "" {
+	kubeconfig := os.Getenv("KUBECONFIG_E2E")
+	if kubeconfig == "" {
 		t.Skip("needs a real cluster: make e2e-kube starts one, KUBECONFIG_E2E names another")
 	}
 	namespace = "e2e-" + strings.ToLower(rand.Text()[:8])
-	kubectl(t, fmt.Sprintf(place, namespace)+fmt.Sprintf(sleeper, namespace, "single", 1, "")+fmt.Sprintf(sleeper, namespace, "pair", 2, "")+
-		fmt.Sprintf(sleeper, namespace, "held", 2, "{conditionType: "+gate+"}"), "apply", "-f", "-")
+	kubectl(t, fmt.Sprintf(namespaceManifest, namespace)+fmt.Sprintf(deploymentManifest, namespace, "single", 1, "")+fmt.Sprintf(deploymentManifest, namespace, "pair", 2, "")+
+		fmt.Sprintf(deploymentManifest, namespace, "held", 2, "{conditionType: "+readinessGate+"}"), "apply", "-f", "-")
 	t.Cleanup(func() {
-		out, err := exec.Command("kubectl", "--kubeconfig", real, "delete", "namespace", namespace, "--wait=false").CombinedOutput()
+		out, err := exec.Command("kubectl", "--kubeconfig", kubeconfig, "delete", "namespace", namespace, "--wait=false").CombinedOutput()
 		if err != nil {
 			t.Errorf("remove the namespace: %v: %s", err, out)
 		}
 	})
-	config, err := clientcmd.LoadFromFile(real)
+	config, err := clientcmd.LoadFromFile(kubeconfig)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return namespace, config
 }
 
-// world is a namespace with functions, and a driver that reaches the API server through a relay.
-func world(t *testing.T) (w orchestratortest.Fixture, namespace string) {
+// newClusterFixture returns a test namespace, and a driver that reaches the API server through a relay.
+func newClusterFixture(t *testing.T) (fixture orchestratortest.Fixture, namespace string) {
 	t.Helper()
-	namespace, config := settle(t)
+	namespace, config := createTestNamespace(t)
 	for _, c := range config.Clusters {
 		server, err := url.Parse(c.Server)
 		if err != nil {
@@ -88,7 +92,7 @@ func world(t *testing.T) (w orchestratortest.Fixture, namespace string) {
 		}
 		relay := orchestratortest.NewRelay(t, "tcp", server.Host)
 		c.Server, c.TLSServerName = "https://"+relay.Address, server.Hostname()
-		w.Interrupt = func() { relay.Cut(1500 * time.Millisecond) }
+		fixture.Interrupt = func() { relay.Cut(1500 * time.Millisecond) }
 	}
 	relayed := filepath.Join(t.TempDir(), "kubeconfig")
 	if err := clientcmd.WriteToFile(*config, relayed); err != nil {
@@ -98,14 +102,14 @@ func world(t *testing.T) (w orchestratortest.Fixture, namespace string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	w.Orchestrator, w.Single, w.Pair, w.Component, w.VictimsAreHints = driver, "single", "pair", "edge-0", true
-	w.Held, w.Admit = "held", func(t *testing.T) {
+	fixture.Orchestrator, fixture.Single, fixture.Pair, fixture.Component, fixture.VictimsAreHints = driver, "single", "pair", "edge-0", true
+	fixture.Held, fixture.Admit = "held", func(t *testing.T) {
 		pods := strings.Fields(kubectl(t, "", "-n", namespace, "get", "pods", "-l", "app=held", "-o", "name"))
 		for _, pod := range pods {
-			kubectl(t, "", "-n", namespace, "patch", pod, "--subresource=status", "-p", `{"status":{"conditions":[{"type":"`+gate+`","status":"True"}]}}`)
+			kubectl(t, "", "-n", namespace, "patch", pod, "--subresource=status", "-p", `{"status":{"conditions":[{"type":"`+readinessGate+`","status":"True"}]}}`)
 		}
 	}
-	return w, namespace
+	return fixture, namespace
 }
 
 func kubectl(t *testing.T, input string, args ...string) string {
@@ -121,13 +125,13 @@ func kubectl(t *testing.T, input string, args ...string) string {
 
 func TestConformance(t *testing.T) {
 	orchestratortest.Run(t, func(t *testing.T) orchestratortest.Fixture {
-		w, _ := world(t)
-		return w
+		fixture, _ := newClusterFixture(t)
+		return fixture
 	})
 }
 
-// task is a CronJob that is a job; its image has no shell.
-const task = `---
+// cronJobManifest defines a job. It takes the namespace, the name and the demo function's arguments.
+const cronJobManifest = `---
 apiVersion: batch/v1
 kind: CronJob
 metadata: {name: %[2]s, namespace: %[1]s, annotations: {SlimFaas/Job: "true"}}
@@ -144,8 +148,8 @@ spec:
 `
 
 func TestConformanceOfJobs(t *testing.T) {
-	namespace, config := settle(t)
-	kubectl(t, fmt.Sprintf(task, namespace, "echoes", "echo")+fmt.Sprintf(task, namespace, "fails", "fail, no such book")+fmt.Sprintf(task, namespace, "endless", "sleep, 10m"), "apply", "-f", "-")
+	namespace, config := createTestNamespace(t)
+	kubectl(t, fmt.Sprintf(cronJobManifest, namespace, "echoes", "echo")+fmt.Sprintf(cronJobManifest, namespace, "fails", "fail, no such book")+fmt.Sprintf(cronJobManifest, namespace, "endless", "sleep, 10m"), "apply", "-f", "-")
 	file := filepath.Join(t.TempDir(), "kubeconfig")
 	if err := clientcmd.WriteToFile(*config, file); err != nil {
 		t.Fatal(err)

@@ -160,10 +160,12 @@ func buildJob(template *batchv1.JobTemplateSpec, c job.Configuration, request or
 	}
 	if wanted != nil {
 		var err error
-		if main.Resources.Requests, err = parseQuantities(wanted.Requests); err != nil {
+		main.Resources.Requests, err = parseQuantities(wanted.Requests)
+		if err != nil {
 			return nil, err
 		}
-		if main.Resources.Limits, err = parseQuantities(wanted.Limits); err != nil {
+		main.Resources.Limits, err = parseQuantities(wanted.Limits)
+		if err != nil {
 			return nil, err
 		}
 	}

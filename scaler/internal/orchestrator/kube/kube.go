@@ -75,12 +75,12 @@ type Driver struct {
 	listCount      atomic.Uint64
 
 	mu                     sync.Mutex
-	view                   *view    // nil until the first listing completes
-	session                *session // nil unless a session is synced
-	published              map[ref]bool
-	epoch                  uint64 // highest leader epoch seen
-	loggedPermissions      map[string]bool
-	permissionPollInterval time.Duration // overridden by tests
+	view                   *view           // nil until the first listing completes
+	session                *session        // nil unless a session is synced
+	published              map[ref]bool    // workloads that the sink may know
+	epoch                  uint64          // highest leader epoch seen
+	loggedPermissions      map[string]bool // see logMissingPermission
+	permissionPollInterval time.Duration   // overridden by tests
 	// forbiddenSince has an entry for each namespace that was once readable: the time since which listing it
 	// has been forbidden, or zero. Only the Watch goroutine uses it.
 	forbiddenSince map[string]time.Time
@@ -121,20 +121,24 @@ func New(options Options) (*Driver, error) {
 		sleepChanged:           notify.New(),
 		pendingEvents:          make(chan *corev1.Event, maxPendingEvents),
 	}
-	if d.namespaces, err = parseNamespaces(options.Namespaces, own); err != nil {
+	d.namespaces, err = parseNamespaces(options.Namespaces, own)
+	if err != nil {
 		return nil, err
 	}
-	if d.client, err = newClient(config, ScaleQPS, ScaleBurst, 0); err != nil {
+	d.client, err = newClient(config, ScaleQPS, ScaleBurst, 0)
+	if err != nil {
 		return nil, err
 	}
-	if d.jobClient, err = newClient(config, jobQPS, jobBurst, 0); err != nil {
+	d.jobClient, err = newClient(config, jobQPS, jobBurst, 0)
+	if err != nil {
 		return nil, err
 	}
 	d.eventClient, err = newClient(config, eventQPS, eventQPS, requestTimeout)
 	if err != nil {
 		return nil, err
 	}
-	if d.leaseAPI, err = newClient(config, leaseQPS, leaseBurst, leaseTimeout); err != nil {
+	d.leaseAPI, err = newClient(config, leaseQPS, leaseBurst, leaseTimeout)
+	if err != nil {
 		return nil, err
 	}
 	return d, nil
@@ -162,11 +166,13 @@ func loadConfig(options Options) (config *rest.Config, own string, err error) {
 	rules := clientcmd.NewDefaultClientConfigLoadingRules()
 	rules.ExplicitPath = options.Kubeconfig
 	loader := clientcmd.NewNonInteractiveDeferredLoadingClientConfig(rules, &clientcmd.ConfigOverrides{})
-	if config, err = loader.ClientConfig(); err != nil {
+	config, err = loader.ClientConfig()
+	if err != nil {
 		return nil, "", fmt.Errorf("find the API server: neither a pod's service account nor a kubeconfig: %w", err)
 	}
 	if own == "" {
-		if own, _, err = loader.Namespace(); err != nil {
+		own, _, err = loader.Namespace()
+		if err != nil {
 			return nil, "", fmt.Errorf("read the namespace of the kubeconfig: %w", err)
 		}
 	}

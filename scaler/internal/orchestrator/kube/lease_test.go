@@ -17,8 +17,8 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/election"
 )
 
-// shelf holds one Lease, with the API server's rules.
-type shelf struct {
+// fakeLeaseServer stores one Lease, with the API server's optimistic concurrency.
+type fakeLeaseServer struct {
 	mu      sync.Mutex
 	lease   *coordinationv1.Lease
 	version int
@@ -26,40 +26,43 @@ type shelf struct {
 
 var leaseResource = schema.GroupResource{Group: "coordination.k8s.io", Resource: "leases"}
 
-// way is one candidate's way to the shelf, which may be broken.
-type way struct {
-	to    *shelf
-	mu    sync.Mutex
-	fault func(ctx context.Context) error // nil: none
+// fakeLeaseClient is a leaseStore backed by a fakeLeaseServer, into which a test can inject faults.
+type fakeLeaseClient struct {
+	server *fakeLeaseServer
+	mu     sync.Mutex
+	fault  func(ctx context.Context) error // if not nil, called before each request
 }
 
-func (w *way) fail(fault func(context.Context) error) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.fault = fault
+func (c *fakeLeaseClient) setFault(fault func(context.Context) error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.fault = fault
 }
 
-func (w *way) do(ctx context.Context, put *coordinationv1.Lease) (*coordinationv1.Lease, error) {
-	w.mu.Lock()
-	fault := w.fault
-	w.mu.Unlock()
+func (c *fakeLeaseClient) roundTrip(ctx context.Context, put *coordinationv1.Lease) (*coordinationv1.Lease, error) {
+	c.mu.Lock()
+	fault := c.fault
+	c.mu.Unlock()
 	if fault != nil {
 		if err := fault(ctx); err != nil {
 			return nil, err
 		}
 	}
-	return w.to.do(put)
+	return c.server.getOrPut(put)
 }
 
-func (w *way) get(ctx context.Context) (*coordinationv1.Lease, error) { return w.do(ctx, nil) }
-func (w *way) create(ctx context.Context, l *coordinationv1.Lease) (*coordinationv1.Lease, error) {
-	return w.do(ctx, l)
+func (c *fakeLeaseClient) get(ctx context.Context) (*coordinationv1.Lease, error) {
+	return c.roundTrip(ctx, nil)
 }
-func (w *way) update(ctx context.Context, l *coordinationv1.Lease) (*coordinationv1.Lease, error) {
-	return w.do(ctx, l)
+func (c *fakeLeaseClient) create(ctx context.Context, l *coordinationv1.Lease) (*coordinationv1.Lease, error) {
+	return c.roundTrip(ctx, l)
+}
+func (c *fakeLeaseClient) update(ctx context.Context, l *coordinationv1.Lease) (*coordinationv1.Lease, error) {
+	return c.roundTrip(ctx, l)
 }
 
-func (s *shelf) do(put *coordinationv1.Lease) (*coordinationv1.Lease, error) {
+// getOrPut stores put, or only reads the Lease if put is nil.
+func (s *fakeLeaseServer) getOrPut(put *coordinationv1.Lease) (*coordinationv1.Lease, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
@@ -78,23 +81,23 @@ func (s *shelf) do(put *coordinationv1.Lease) (*coordinationv1.Lease, error) {
 	return s.lease.DeepCopy(), nil
 }
 
-// candidate takes part in elections on a shelf until the test's bubble is over, and says when it leads.
+// candidate is an Elector that runs until the test ends, and reports its terms.
 type candidate struct {
 	*Elector
-	terms chan election.Term // each term, at its beginning
-	ended chan time.Time     // when the context of a term ended
-	stay  time.Duration      // how long lead needs to end
-	stop  context.CancelFunc
-	done  chan struct{}
+	terms        chan election.Term // receives each term when it begins
+	ended        chan time.Time     // when the context of a term ended
+	shutdownTime time.Duration      // how long lead takes to return after its term has ended
+	stop         context.CancelFunc
+	done         chan struct{}
 }
 
-// run starts one; stay is how long its work needs to end.
-func run(t *testing.T, name string, on *way, stay time.Duration) *candidate {
+// startCandidate starts a candidate with the given identity.
+func startCandidate(t *testing.T, name string, client *fakeLeaseClient, stay time.Duration) *candidate {
 	t.Helper()
 	ctx, stop := context.WithCancel(t.Context())
 	c := &candidate{
-		Elector: &Elector{leases: on, identity: name, log: slog.New(slog.DiscardHandler)},
-		terms:   make(chan election.Term, 10), ended: make(chan time.Time, 10), stop: stop, done: make(chan struct{}), stay: stay,
+		Elector: &Elector{leases: client, identity: name, log: slog.New(slog.DiscardHandler)},
+		terms:   make(chan election.Term, 10), ended: make(chan time.Time, 10), stop: stop, done: make(chan struct{}), shutdownTime: stay,
 	}
 	go func() {
 		defer close(c.done)
@@ -102,7 +105,7 @@ func run(t *testing.T, name string, on *way, stay time.Duration) *candidate {
 			c.terms <- term
 			<-ctx.Done()
 			c.ended <- time.Now()
-			time.Sleep(c.stay)
+			time.Sleep(c.shutdownTime)
 			return ctx.Err()
 		})
 	}()
@@ -110,13 +113,13 @@ func run(t *testing.T, name string, on *way, stay time.Duration) *candidate {
 	return c
 }
 
-func TestTheLeaseHasOneHolder(t *testing.T) {
+func TestLeaseHasOneHolder(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		on := &way{to: &shelf{}}
-		a := run(t, "a", on, 0)
+		client := &fakeLeaseClient{server: &fakeLeaseServer{}}
+		a := startCandidate(t, "a", client, 0)
 		first := <-a.terms
-		b := run(t, "b", on, 0)
+		b := startCandidate(t, "b", client, 0)
 		time.Sleep(time.Minute)
 		if len(b.terms) != 0 || len(a.ended) != 0 || !first.Valid() {
 			t.Errorf("two lead, or none: %d %d %v", len(b.terms), len(a.ended), first.Valid())
@@ -127,18 +130,18 @@ func TestTheLeaseHasOneHolder(t *testing.T) {
 	})
 }
 
-func TestALeaderThatStopsGivesTheLeaseBackAfterItsWork(t *testing.T) {
+func TestLeaseIsReleasedAfterLeaderShutsDown(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		on := &way{to: &shelf{}}
-		a := run(t, "a", on, 5*time.Second)
+		client := &fakeLeaseClient{server: &fakeLeaseServer{}}
+		a := startCandidate(t, "a", client, 5*time.Second)
 		<-a.terms
-		b := run(t, "b", on, 0)
+		b := startCandidate(t, "b", client, 0)
 		time.Sleep(10 * time.Second)
 		began := time.Now()
 		a.stop()
 		second := <-b.terms
-		if took := time.Since(began); took < a.stay || took > a.stay+3*time.Second {
+		if took := time.Since(began); took < a.shutdownTime || took > a.shutdownTime+3*time.Second {
 			t.Errorf("the next leads after %v", took)
 		}
 		if second.Token <= 1 {
@@ -147,7 +150,7 @@ func TestALeaderThatStopsGivesTheLeaseBackAfterItsWork(t *testing.T) {
 	})
 }
 
-func TestWithoutTheAPIServerATermEndsBeforeAnotherMayBegin(t *testing.T) {
+func TestTermEndsBeforeLeaseExpiresWhenAPIServerFails(t *testing.T) {
 	t.Parallel()
 	for name, fault := range map[string]func(context.Context) error{
 		"refused": func(context.Context) error { return errors.New("connection refused") },
@@ -156,20 +159,20 @@ func TestWithoutTheAPIServerATermEndsBeforeAnotherMayBegin(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				on := &way{to: &shelf{}}
-				a := run(t, "a", on, 0)
+				client := &fakeLeaseClient{server: &fakeLeaseServer{}}
+				a := startCandidate(t, "a", client, 0)
 				term := <-a.terms
 				time.Sleep(30*time.Second + 500*time.Millisecond)
 				began := time.Now()
-				on.fail(fault)
+				client.setFault(fault)
 				ended := <-a.ended
 				if took := ended.Sub(began); took > renewDeadline-fenceMargin || took < renewDeadline-fenceMargin-2*retryPeriod {
-					t.Errorf("the term ended %v after the last word", took)
+					t.Errorf("the term ended %v after the API server failed", took)
 				}
 				if term.Valid() {
 					t.Error("a term that ended is valid")
 				}
-				on.fail(nil)
+				client.setFault(nil)
 				if again := <-a.terms; again.Token < term.Token {
 					t.Errorf("token %d after %d", again.Token, term.Token)
 				}
@@ -178,18 +181,18 @@ func TestWithoutTheAPIServerATermEndsBeforeAnotherMayBegin(t *testing.T) {
 	}
 }
 
-func TestADeadLeaderIsFollowedInTime(t *testing.T) {
+func TestDeadLeaderIsReplacedInTime(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		on := &shelf{}
-		cut := &way{to: on}
-		a := run(t, "a", cut, 0)
+		server := &fakeLeaseServer{}
+		partitioned := &fakeLeaseClient{server: server}
+		a := startCandidate(t, "a", partitioned, 0)
 		<-a.terms
 		time.Sleep(10 * time.Second)
-		b := run(t, "b", &way{to: on}, 0)
+		b := startCandidate(t, "b", &fakeLeaseClient{server: server}, 0)
 		time.Sleep(10 * time.Second)
-		// What a killed leader looks like to b: it does not renew.
-		cut.fail(func(context.Context) error { return errors.New("no route to host") })
+		// To b, this looks like a killed leader: the Lease is no longer renewed.
+		partitioned.setFault(func(context.Context) error { return errors.New("no route to host") })
 		began := time.Now()
 		second := <-b.terms
 		if took := time.Since(began); took > 20*time.Second {

@@ -13,8 +13,8 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 )
 
-// bound lets a user of that name see functions of a namespace.
-const bound = `
+// readerRoleManifest lets the user %[2]s watch the functions of the namespace %[1]s.
+const readerRoleManifest = `
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata: {name: functions, namespace: %[1]s}
@@ -29,13 +29,13 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: functions}
 subjects: [{apiGroup: rbac.authorization.k8s.io, kind: User, name: %[2]s}]
 `
 
-// TestANamespaceThatMayNotBeSeenCostsOnlyItself: the others are seen, and it is once the permission is given.
-func TestANamespaceThatMayNotBeSeenCostsOnlyItself(t *testing.T) {
+// A forbidden namespace does not hide the others, and becomes visible once the permission is granted.
+func TestConformanceOfForbiddenNamespace(t *testing.T) {
 	t.Parallel()
-	open, config := settle(t)
-	closed, _ := settle(t)
-	user := "reader-" + open
-	kubectl(t, fmt.Sprintf(bound, open, user), "apply", "-f", "-")
+	allowed, config := createTestNamespace(t)
+	forbidden, _ := createTestNamespace(t)
+	user := "reader-" + allowed
+	kubectl(t, fmt.Sprintf(readerRoleManifest, allowed, user), "apply", "-f", "-")
 	for _, auth := range config.AuthInfos {
 		auth.Impersonate = user
 	}
@@ -43,7 +43,7 @@ func TestANamespaceThatMayNotBeSeenCostsOnlyItself(t *testing.T) {
 	if err := clientcmd.WriteToFile(*config, file); err != nil {
 		t.Fatal(err)
 	}
-	driver, err := New(Options{Kubeconfig: file, Own: open, Namespaces: []string{closed, open}})
+	driver, err := New(Options{Kubeconfig: file, Own: allowed, Namespaces: []string{forbidden, allowed}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -52,10 +52,10 @@ func TestANamespaceThatMayNotBeSeenCostsOnlyItself(t *testing.T) {
 	var work sync.WaitGroup
 	defer work.Wait()
 	defer cancel()
-	s := &seen{wanted: map[string]orchestrator.Scaled{}, news: make(chan struct{}, 1)}
-	work.Go(func() { _ = driver.Watch(ctx, s) })
-	s.of(t, "single."+open)
+	recorder := &scaleRecorder{scales: map[string]orchestrator.Scaled{}, changed: make(chan struct{}, 1)}
+	work.Go(func() { _ = driver.Watch(ctx, recorder) })
+	recorder.waitForFunction(t, "single."+allowed)
 
-	kubectl(t, fmt.Sprintf(bound, closed, user), "apply", "-f", "-")
-	s.of(t, "single."+closed)
+	kubectl(t, fmt.Sprintf(readerRoleManifest, forbidden, user), "apply", "-f", "-")
+	recorder.waitForFunction(t, "single."+forbidden)
 }

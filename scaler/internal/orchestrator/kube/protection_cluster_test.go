@@ -40,7 +40,8 @@ const optionalRules = `
   - {apiGroups: [""], resources: [events], verbs: [create]}
   - {apiGroups: [""], resources: [configmaps], resourceNames: [slimfaas-sleeping], verbs: [get, patch]}`
 
-// protectionTest is a namespace with the functions of settle, and a user with which drivers run in it.
+// protectionTest is a namespace from createTestNamespace, and a kubeconfig for a user with limited
+// permissions in it.
 type protectionTest struct {
 	t                     *testing.T
 	namespace, kubeconfig string
@@ -48,7 +49,7 @@ type protectionTest struct {
 
 func newProtectionTest(t *testing.T, rules string) *protectionTest {
 	t.Helper()
-	namespace, config := settle(t)
+	namespace, config := createTestNamespace(t)
 	p := &protectionTest{t: t, namespace: namespace, kubeconfig: filepath.Join(t.TempDir(), "kubeconfig")}
 	kubectl(t, fmt.Sprintf(minimalRole, namespace, rules), "-n", namespace, "apply", "-f", "-")
 	for _, auth := range config.AuthInfos {
@@ -65,8 +66,8 @@ func (p *protectionTest) kubectl(args ...string) string {
 	return kubectl(p.t, "", append([]string{"-n", p.namespace}, args...)...)
 }
 
-// lead runs a leading driver until stop is called or the test ends.
-func (p *protectionTest) lead() (d *Driver, stop func()) {
+// startLeader runs a leading driver until stop is called or the test ends.
+func (p *protectionTest) startLeader() (d *Driver, stop func()) {
 	p.t.Helper()
 	d, err := New(Options{Kubeconfig: p.kubeconfig, Own: p.namespace})
 	if err != nil {
@@ -79,9 +80,9 @@ func (p *protectionTest) lead() (d *Driver, stop func()) {
 		work.Wait()
 	}
 	p.t.Cleanup(stop)
-	s := &seen{wanted: map[string]orchestrator.Scaled{}, news: make(chan struct{}, 1)}
-	work.Go(func() { _ = d.Watch(ctx, s) })
-	s.of(p.t, "single")
+	recorder := &scaleRecorder{scales: map[string]orchestrator.Scaled{}, changed: make(chan struct{}, 1)}
+	work.Go(func() { _ = d.Watch(ctx, recorder) })
+	recorder.waitForFunction(p.t, "single")
 	work.Go(func() { d.Maintain(ctx, func(string, string) bool { return false }) })
 	return d, stop
 }
@@ -126,7 +127,7 @@ func (p *protectionTest) replicas() string {
 func TestConformanceOfRestoreWhileNoScalerRuns(t *testing.T) {
 	t.Parallel()
 	p := newProtectionTest(t, optionalRules)
-	d, stop := p.lead()
+	d, stop := p.startLeader()
 	for _, name := range []string{"held", "single", "pair"} {
 		p.wakeAndSleep(d, name)
 	}
@@ -142,7 +143,7 @@ func TestConformanceOfRestoreWhileNoScalerRuns(t *testing.T) {
 	p.annotate("held", `{}`)
 	p.annotate("pair", `{}`)
 	p.annotate("single", `{"SlimFaas/Function":"true","SlimFaas/ReplicasMin":"many"}`)
-	p.lead()
+	p.startLeader()
 	p.waitFor("held=0 pair=2 single=0", p.replicas)
 	p.waitFor(reasonNotRestored, describe("held"))
 	p.waitFor(reasonInvalidAnnotations, describe("single"))
@@ -151,7 +152,7 @@ func TestConformanceOfRestoreWhileNoScalerRuns(t *testing.T) {
 func TestConformanceOfRestoreWithoutOptionalPermissions(t *testing.T) {
 	t.Parallel()
 	p := newProtectionTest(t, "")
-	d, _ := p.lead()
+	d, _ := p.startLeader()
 	p.wakeAndSleep(d, "pair")
 	p.annotate("held", `{}`) // its 0 is from the manifest
 	p.annotate("pair", `{"SlimFaas/Function":"false"}`)
@@ -161,7 +162,7 @@ func TestConformanceOfRestoreWithoutOptionalPermissions(t *testing.T) {
 func TestConformanceOfWarnings(t *testing.T) {
 	t.Parallel()
 	p := newProtectionTest(t, "")
-	d, _ := p.lead()
+	d, _ := p.startLeader()
 	notes := func(name string) func() string {
 		return func() string {
 			w, _, _ := d.lookupFunction(name)
@@ -169,9 +170,9 @@ func TestConformanceOfWarnings(t *testing.T) {
 		}
 	}
 	p.waitFor("sets spec.replicas", notes("single"))
-	kubectl(t, fmt.Sprintf(sleeper, p.namespace, "applied", 1, ""), "apply", "--server-side", "-f", "-")
+	kubectl(t, fmt.Sprintf(deploymentManifest, p.namespace, "applied", 1, ""), "apply", "--server-side", "-f", "-")
 	p.waitFor("sets spec.replicas", notes("applied"))
-	kubectl(t, strings.Replace(fmt.Sprintf(sleeper, p.namespace, "clean", 1, ""), "replicas: 0", "", 1), "apply", "-f", "-")
+	kubectl(t, strings.Replace(fmt.Sprintf(deploymentManifest, p.namespace, "clean", 1, ""), "replicas: 0", "", 1), "apply", "-f", "-")
 	p.waitFor("1 []", notes("clean"))
 
 	p.kubectl("expose", "deployment", "clean", "--port=8080")

@@ -22,7 +22,7 @@ func offlineDriver() *Driver {
 		log: slog.New(slog.DiscardHandler), view: newView("ns"), published: map[ref]bool{}, sleeping: sleepRecords{},
 		sleepChanged: notify.New(), pendingEvents: make(chan *corev1.Event, maxPendingEvents),
 	}
-	d.session = &session{Driver: d, sink: &seen{wanted: map[string]orchestrator.Scaled{}}, pollingRefusal: map[ref]bool{}, startRefusalPoll: func(ref) {}}
+	d.session = &session{Driver: d, sink: &scaleRecorder{scales: map[string]orchestrator.Scaled{}}, pollingRefusal: map[ref]bool{}, startRefusalPoll: func(ref) {}}
 	return d
 }
 
@@ -65,35 +65,35 @@ func TestStatefulSetThatDeletesVolumesIsNotScaledDown(t *testing.T) {
 
 func TestOnlyWorkloadsThatSlimFaasPutToSleepAreRestored(t *testing.T) {
 	t.Parallel()
-	awake := func(generation int64, replicas int32) *object {
-		return deploymentOf("web", generation, replicas, map[string]string{"SlimFaas/ReplicasAtStart": "3"})
+	asFunction := func(generation int64, replicas int32) *object {
+		return testDeployment("web", generation, replicas, map[string]string{"SlimFaas/ReplicasAtStart": "3"})
 	}
-	plain := func(generation int64, replicas int32) *object {
-		o := deploymentOf("web", generation, replicas, nil)
+	asNonFunction := func(generation int64, replicas int32) *object {
+		o := testDeployment("web", generation, replicas, nil)
 		o.annotations = nil
 		return o
 	}
-	recreated := plain(2, 0)
+	recreated := asNonFunction(2, 0)
 	recreated.uid = "another"
 	for name, c := range map[string]struct {
-		seen   []*object // after the sleep, which is generation 2
-		want   int
-		events string
+		observed []*object // after the sleep, which is generation 2
+		want     int
+		events   string
 	}{
-		"still a function":        {[]*object{awake(2, 0), awake(3, 0)}, 0, ""},
-		"annotations removed":     {[]*object{awake(2, 0), plain(3, 0)}, 3, ""},
-		"no new generation":       {[]*object{plain(2, 0)}, 3, ""},
-		"after several rollouts":  {[]*object{awake(3, 0), awake(4, 0), plain(5, 0)}, 3, ""},
-		"false with another size": {[]*object{deploymentOf("web", 3, 0, map[string]string{"SlimFaas/Function": "false", "SlimFaas/ReplicasAtStart": "2"})}, 2, ""},
-		"scaled up by its user":   {[]*object{plain(3, 5)}, 0, ""},
-		"scaled to 0 by its user": {[]*object{awake(3, 1), awake(4, 0), plain(5, 0)}, 0, ""},
-		"changed unseen":          {[]*object{plain(4, 0)}, 0, reasonNotRestored},
-		"recreated":               {[]*object{recreated}, 0, ""},
+		"still a function":                      {[]*object{asFunction(2, 0), asFunction(3, 0)}, 0, ""},
+		"annotations removed":                   {[]*object{asFunction(2, 0), asNonFunction(3, 0)}, 3, ""},
+		"no new generation":                     {[]*object{asNonFunction(2, 0)}, 3, ""},
+		"after several rollouts":                {[]*object{asFunction(3, 0), asFunction(4, 0), asNonFunction(5, 0)}, 3, ""},
+		"false with another size":               {[]*object{testDeployment("web", 3, 0, map[string]string{"SlimFaas/Function": "false", "SlimFaas/ReplicasAtStart": "2"})}, 2, ""},
+		"scaled up by its user":                 {[]*object{asNonFunction(3, 5)}, 0, ""},
+		"scaled to 0 by its user":               {[]*object{asFunction(3, 1), asFunction(4, 0), asNonFunction(5, 0)}, 0, ""},
+		"changed twice while no scaler watched": {[]*object{asNonFunction(4, 0)}, 0, reasonNotRestored},
+		"recreated":                             {[]*object{recreated}, 0, ""},
 	} {
 		d := offlineDriver()
-		d.applyToView(awake(1, 3))
-		d.recordSleep(awake(1, 3))
-		for _, o := range c.seen {
+		d.applyToView(asFunction(1, 3))
+		d.recordSleep(asFunction(1, 3))
+		for _, o := range c.observed {
 			d.applyToView(o)
 		}
 		got := 0
@@ -109,8 +109,8 @@ func TestOnlyWorkloadsThatSlimFaasPutToSleepAreRestored(t *testing.T) {
 func TestPausedWorkloadIsNotRestored(t *testing.T) {
 	t.Parallel()
 	d := offlineDriver()
-	d.recordSleep(deploymentOf("web", 1, 1, nil))
-	d.applyToView(deploymentOf("web", 3, 0, map[string]string{"SlimFaas/Function": "false"}))
+	d.recordSleep(testDeployment("web", 1, 1, nil))
+	d.applyToView(testDeployment("web", 3, 0, map[string]string{"SlimFaas/Function": "false"}))
 	postponed, err := d.restoreWorkloads(t.Context(), func(name, namespace string) bool { return name == "web" && namespace == "ns" })
 	if !postponed || err != nil {
 		t.Errorf("postponed = %v, err = %v", postponed, err)
@@ -147,16 +147,16 @@ func TestLeaderRecordsEachProblemOnce(t *testing.T) {
 		}
 	}
 	invalid := map[string]string{"SlimFaas/ReplicasMin": "many"}
-	d.applyToView(deploymentOf("web", 1, 1, invalid))
+	d.applyToView(testDeployment("web", 1, 1, invalid))
 	expect("as a standby", "")
 	d.setLeading(true)
 	expect("as the new leader", reasonInvalidAnnotations)
-	d.applyToView(deploymentOf("web", 2, 1, invalid))
+	d.applyToView(testDeployment("web", 2, 1, invalid))
 	expect("with the same annotations", "")
-	d.applyToView(deploymentOf("web", 3, 1, nil))
+	d.applyToView(testDeployment("web", 3, 1, nil))
 	expect("with valid annotations", "")
 	for _, reason := range []string{"ContainerCreating", "ImagePullBackOff", "ImagePullBackOff"} {
-		pod := at()
+		pod := testPod()
 		pod.Status = corev1.PodStatus{ContainerStatuses: []corev1.ContainerStatus{
 			{Name: "app", State: corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{Reason: reason}}},
 		}}
@@ -178,12 +178,12 @@ func TestResetsAreWarnedAbout(t *testing.T) {
 		"woken by a standby": {userAgent, 2, 20, false},
 	} {
 		d := offlineDriver()
-		d.applyToView(deploymentOf("web", 0, c.replicas, nil))
+		d.applyToView(testDeployment("web", 0, c.replicas, nil))
 		for round := range int64(c.rounds) {
 			_, before, _ := d.lookupFunction("web")
-			d.applyToView(deploymentOf("web", 2*round+1, 0, nil)) // the watch is faster than the response
+			d.applyToView(testDeployment("web", 2*round+1, 0, nil)) // the watch is faster than the response
 			d.applyScaleToView(before, 0, "")
-			reset := deploymentOf("web", 2*round+2, c.replicas, nil)
+			reset := testDeployment("web", 2*round+2, c.replicas, nil)
 			reset.ownership.manager = c.manager
 			d.applyToView(reset)
 		}

@@ -9,8 +9,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// TestARefusalSaysWhatEndsIt: what the API server says of pods it refuses is kept through the trimming, with what to write.
-func TestARefusalSaysWhatEndsIt(t *testing.T) {
+// The API server's reason for refusing pods survives trimming, and is published together with a remedy.
+func TestRefusalIncludesRemedy(t *testing.T) {
 	t.Parallel()
 	for message, remedy := range map[string]string{
 		`pods "web-1" is forbidden: error looking up service account ns/ghost: serviceaccount "ghost" not found`: "kubectl -n ns create serviceaccount ghost",
@@ -41,19 +41,19 @@ func TestARefusalSaysWhatEndsIt(t *testing.T) {
 	}
 }
 
-func TestAStatefulSetLacksAPodWhenItsNextOneMayBeMade(t *testing.T) {
+func TestStatefulSetIsMissingPod(t *testing.T) {
 	t.Parallel()
 	v := newView("ns")
-	o := setOf("db", "postgres:16")
+	o := testStatefulSet("db", "postgres:16")
 	o.replicas = 1
 	v.putObject(o)
 	if !v.isMissingPod(o.ref) {
-		t.Error("it has none of its pods, and lacks none")
+		t.Error("isMissingPod = false with 0 of 1 pods")
 	}
 	asleep := *o
 	asleep.replicas = 0
 	v.putObject(&asleep)
 	if v.isMissingPod(o.ref) {
-		t.Error("it sleeps, and lacks a pod")
+		t.Error("isMissingPod = true with 0 replicas")
 	}
 }

@@ -19,77 +19,79 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 )
 
-// seen keeps the functions that a driver tells of.
-type seen struct {
-	mu     sync.Mutex
-	wanted map[string]orchestrator.Scaled
-	lost   int
-	news   chan struct{}
+// scaleRecorder is a Sink that records the replica count and revision of each function.
+type scaleRecorder struct {
+	mu        sync.Mutex
+	scales    map[string]orchestrator.Scaled
+	lostCount int
+	changed   chan struct{}
 }
 
-func (s *seen) note(all ...orchestrator.Workload) {
+func (s *scaleRecorder) record(all ...orchestrator.Workload) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for i := range all {
-		s.wanted[all[i].Name] = orchestrator.Scaled{Wanted: all[i].Wanted, Revision: all[i].Revision}
+		s.scales[all[i].Name] = orchestrator.Scaled{Wanted: all[i].Wanted, Revision: all[i].Revision}
 	}
 	select {
-	case s.news <- struct{}{}:
+	case s.changed <- struct{}{}:
 	default:
 	}
 }
 
-func (s *seen) Reset(all []orchestrator.Workload, _ []orchestrator.Component) { s.note(all...) }
-func (s *seen) Workload(w orchestrator.Workload)                              { s.note(w) }
-func (s *seen) Deleted(string)                                                {}
-func (s *seen) Component(orchestrator.Component)                              {}
-func (s *seen) Lost(error) {
+func (s *scaleRecorder) Reset(all []orchestrator.Workload, _ []orchestrator.Component) {
+	s.record(all...)
+}
+func (s *scaleRecorder) Workload(w orchestrator.Workload) { s.record(w) }
+func (s *scaleRecorder) Deleted(string)                   {}
+func (s *scaleRecorder) Component(orchestrator.Component) {}
+func (s *scaleRecorder) Lost(error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.lost++
+	s.lostCount++
 }
 
-// of waits until a function is known.
-func (s *seen) of(t *testing.T, function string) orchestrator.Scaled {
+// waitForFunction waits until a function has been published, and returns its state.
+func (s *scaleRecorder) waitForFunction(t *testing.T, function string) orchestrator.Scaled {
 	t.Helper()
-	for patience := time.After(20 * time.Second); ; {
+	for timeout := time.After(20 * time.Second); ; {
 		s.mu.Lock()
-		scaled, known := s.wanted[function]
+		scaled, known := s.scales[function]
 		s.mu.Unlock()
 		if known {
 			return scaled
 		}
 		select {
-		case <-s.news:
-		case <-patience:
+		case <-s.changed:
+		case <-timeout:
 			t.Fatalf("%s is not known", function)
 		}
 	}
 }
 
-// TestAnAPIServerThatSaysTooManyIsAskedLess: for three seconds every request that is no watch gets 429 with Retry-After. The wake is
-// carried out once they end, the watch goes on, and the server is not asked in a storm.
-func TestAnAPIServerThatSaysTooManyIsAskedLess(t *testing.T) {
+// For three seconds, every request except watches gets a 429 with Retry-After. The driver must back off, keep
+// its watch, and complete the wake once the throttling ends.
+func TestConformanceOfThrottledAPIServer(t *testing.T) {
 	t.Parallel()
-	namespace, config := settle(t)
-	real, err := clientcmd.NewDefaultClientConfig(*config, nil).ClientConfig()
+	namespace, config := createTestNamespace(t)
+	clusterConfig, err := clientcmd.NewDefaultClientConfig(*config, nil).ClientConfig()
 	if err != nil {
 		t.Fatal(err)
 	}
-	through, err := rest.TransportFor(real)
+	transport, err := rest.TransportFor(clusterConfig)
 	if err != nil {
 		t.Fatal(err)
 	}
-	target, err := url.Parse(real.Host)
+	target, err := url.Parse(clusterConfig.Host)
 	if err != nil {
 		t.Fatal(err)
 	}
 	var busy atomic.Bool
 	var refused atomic.Int64
 	proxy := &httputil.ReverseProxy{
-		Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(target) }, Transport: through, FlushInterval: -1,
+		Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(target) }, Transport: transport, FlushInterval: -1,
 	}
-	front := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	throttler := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if busy.Load() && r.URL.Query().Get("watch") == "" {
 			refused.Add(1)
 			w.Header().Set("Retry-After", "1")
@@ -98,11 +100,11 @@ func TestAnAPIServerThatSaysTooManyIsAskedLess(t *testing.T) {
 		}
 		proxy.ServeHTTP(w, r)
 	}))
-	t.Cleanup(front.Close)
-	direct := clientcmdapi.NewConfig()
-	direct.Clusters["c"], direct.Contexts["c"], direct.CurrentContext = &clientcmdapi.Cluster{Server: front.URL}, &clientcmdapi.Context{Cluster: "c"}, "c"
+	t.Cleanup(throttler.Close)
+	throttledConfig := clientcmdapi.NewConfig()
+	throttledConfig.Clusters["c"], throttledConfig.Contexts["c"], throttledConfig.CurrentContext = &clientcmdapi.Cluster{Server: throttler.URL}, &clientcmdapi.Context{Cluster: "c"}, "c"
 	file := filepath.Join(t.TempDir(), "kubeconfig")
-	if err := clientcmd.WriteToFile(*direct, file); err != nil {
+	if err := clientcmd.WriteToFile(*throttledConfig, file); err != nil {
 		t.Fatal(err)
 	}
 	driver, err := New(Options{Kubeconfig: file, Own: namespace})
@@ -113,9 +115,9 @@ func TestAnAPIServerThatSaysTooManyIsAskedLess(t *testing.T) {
 	var work sync.WaitGroup
 	defer work.Wait()
 	defer cancel()
-	s := &seen{wanted: map[string]orchestrator.Scaled{}, news: make(chan struct{}, 1)}
-	work.Go(func() { _ = driver.Watch(ctx, s) })
-	before := s.of(t, "single")
+	recorder := &scaleRecorder{scales: map[string]orchestrator.Scaled{}, changed: make(chan struct{}, 1)}
+	work.Go(func() { _ = driver.Watch(ctx, recorder) })
+	before := recorder.waitForFunction(t, "single")
 
 	busy.Store(true)
 	const outage = 3 * time.Second
@@ -127,14 +129,14 @@ func TestAnAPIServerThatSaysTooManyIsAskedLess(t *testing.T) {
 		t.Fatalf("%+v %v", scaled, err)
 	}
 	if took := time.Since(began); took < outage || took > outage+3*time.Second {
-		t.Errorf("carried out after %v", took)
+		t.Errorf("the wake took %v", took)
 	}
 	if n := refused.Load(); n == 0 || n > 6 {
 		t.Errorf("%d requests were refused in %v", n, outage)
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.lost > 0 {
-		t.Errorf("the watch was lost %d times", s.lost)
+	recorder.mu.Lock()
+	defer recorder.mu.Unlock()
+	if recorder.lostCount > 0 {
+		t.Errorf("the watch was lost %d times", recorder.lostCount)
 	}
 }

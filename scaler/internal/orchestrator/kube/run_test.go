@@ -17,7 +17,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/job"
 )
 
-func aCronJob() *batchv1.CronJob {
+func testCronJob() *batchv1.CronJob {
 	c := &batchv1.CronJob{ObjectMeta: metav1.ObjectMeta{Name: "report", Namespace: "shop", Annotations: map[string]string{
 		job.AnnotationJob: "true", job.AnnotationVisibility: "Public", job.AnnotationDependsOn: "store",
 	}}}
@@ -41,8 +41,8 @@ func aCronJob() *batchv1.CronJob {
 	return c
 }
 
-func TestACronJobIsAJobWithAllOfItsPodTemplate(t *testing.T) {
-	cron := aCronJob()
+func TestRunInheritsCronJobTemplate(t *testing.T) {
+	cron := testCronJob()
 	configuration, problems := configurationFromCronJob(cron)
 	if len(problems) > 0 || configuration.Image != "report:1" || configuration.Visibility != job.Public || *configuration.BackoffLimit != 2 || *configuration.TtlSecondsAfterFinished != 60 ||
 		!slices.Equal(configuration.DependsOn, []string{"store"}) || configuration.Resources.Limits["memory"] != "1Gi" || configuration.Environments[1].SecretRef.Name != "keys" {
@@ -53,7 +53,7 @@ func TestACronJobIsAJobWithAllOfItsPodTemplate(t *testing.T) {
 		t.Fatal(err)
 	}
 	before := cron.DeepCopy()
-	made, err := buildJob(&cron.Spec.JobTemplate, configuration, orchestrator.RunRequest{Name: "report-slimfaas-job-1", Job: "report", ID: "an-id", Run: run}, "home")
+	built, err := buildJob(&cron.Spec.JobTemplate, configuration, orchestrator.RunRequest{Name: "report-slimfaas-job-1", Job: "report", ID: "an-id", Run: run}, "home")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -61,25 +61,25 @@ func TestACronJobIsAJobWithAllOfItsPodTemplate(t *testing.T) {
 		t.Error("the template was changed")
 	}
 	want := before.Spec.JobTemplate.Spec.Template.Spec
-	want.Containers[0].Args = []string{"--for", "$$(TOKEN)"} // nobody learns a secret through an argument
+	want.Containers[0].Args = []string{"--for", "$$(TOKEN)"} // escaped, so that an argument cannot reveal a secret
 	want.Containers[0].Env[0].Value = "a$$b"
 	want.Containers[0].Resources.Requests = corev1.ResourceList{}
-	if got := made.Spec.Template.Spec; !reflect.DeepEqual(got, want) {
+	if got := built.Spec.Template.Spec; !reflect.DeepEqual(got, want) {
 		t.Errorf("the pod is\n%+v, want\n%+v", got, want)
 	}
 	labels := map[string]string{"team": "sales", labelInstallation: "home", labelJob: "report", labelRun: "an-id"}
-	if !reflect.DeepEqual(made.Spec.Template.Labels, labels) || made.Labels[labelInstallation] != "home" || made.Name != "report-slimfaas-job-1" {
-		t.Errorf("labelled %v and %v", made.Labels, made.Spec.Template.Labels)
+	if !reflect.DeepEqual(built.Spec.Template.Labels, labels) || built.Labels[labelInstallation] != "home" || built.Name != "report-slimfaas-job-1" {
+		t.Errorf("labelled %v and %v", built.Labels, built.Spec.Template.Labels)
 	}
-	if *made.Spec.BackoffLimit != 2 || *made.Spec.TTLSecondsAfterFinished != 3660 || *made.Spec.PodReplacementPolicy != batchv1.Failed || *made.Spec.ActiveDeadlineSeconds != 60 {
-		t.Errorf("its specification is %+v", made.Spec)
+	if *built.Spec.BackoffLimit != 2 || *built.Spec.TTLSecondsAfterFinished != 3660 || *built.Spec.PodReplacementPolicy != batchv1.Failed || *built.Spec.ActiveDeadlineSeconds != 60 {
+		t.Errorf("its specification is %+v", built.Spec)
 	}
 
-	for asked, want := range map[int]int64{0: 60, 5: 5} { // 0: a run that was accepted when requests knew no deadline
-		run.ActiveDeadlineSeconds = asked
-		made, err := buildJob(&cron.Spec.JobTemplate, configuration, orchestrator.RunRequest{Run: run}, "home")
-		if err != nil || *made.Spec.ActiveDeadlineSeconds != want {
-			t.Errorf("asked for %d s it may run %v s, %v; want %d", asked, made.Spec.ActiveDeadlineSeconds, err, want)
+	for requested, want := range map[int]int64{0: 60, 5: 5} { // 0: a run accepted by a release without request deadlines
+		run.ActiveDeadlineSeconds = requested
+		built, err := buildJob(&cron.Spec.JobTemplate, configuration, orchestrator.RunRequest{Run: run}, "home")
+		if err != nil || *built.Spec.ActiveDeadlineSeconds != want {
+			t.Errorf("asked for %d s it may run %v s, %v; want %d", requested, built.Spec.ActiveDeadlineSeconds, err, want)
 		}
 	}
 
@@ -89,27 +89,27 @@ func TestACronJobIsAJobWithAllOfItsPodTemplate(t *testing.T) {
 	}
 }
 
-func TestAJobWithoutACronJob(t *testing.T) {
-	all, faults := job.ParseConfigurations(`{"Configurations":{"Make_It":{"Image":"make:1","Environments":[{"Name":"K","SecretRef":{"Name":"s","Key":"k"}}]},"default":{}}}`)
-	if len(faults) > 0 {
-		t.Fatal(faults)
+func TestConfiguredJobWithoutCronJob(t *testing.T) {
+	all, errs := job.ParseConfigurations(`{"Configurations":{"Make_It":{"Image":"make:1","Environments":[{"Name":"K","SecretRef":{"Name":"s","Key":"k"}}]},"default":{}}}`)
+	if len(errs) > 0 {
+		t.Fatal(errs)
 	}
 	run := func(name string) (*batchv1.Job, error) {
 		template, err := templateFromConfiguration(name, all[name])
 		if err != nil {
 			t.Fatal(err)
 		}
-		what, err := all[name].Run(job.Request{}, job.Internal)
+		resolved, err := all[name].Run(job.Request{}, job.Internal)
 		if err != nil {
 			t.Fatal(err)
 		}
-		return buildJob(template, all[name], orchestrator.RunRequest{Name: "x", Job: name, Run: what}, "home")
+		return buildJob(template, all[name], orchestrator.RunRequest{Name: "x", Job: name, Run: resolved}, "home")
 	}
-	made, err := run("make_it")
+	built, err := run("make_it")
 	if err != nil {
 		t.Fatal(err)
 	}
-	main := made.Spec.Template.Spec.Containers[0]
+	main := built.Spec.Template.Spec.Containers[0]
 	if main.Name != "make-it" || main.Image != "make:1" || main.Env[0].ValueFrom.SecretKeyRef.Name != "s" || main.Resources.Limits.Memory().String() != "100Mi" {
 		t.Errorf("its container is %+v", main)
 	}
@@ -118,13 +118,13 @@ func TestAJobWithoutACronJob(t *testing.T) {
 	}
 }
 
-// A CronJob takes nothing away from the jobs that are configured without one.
-func TestCronJobsStandBesideConfiguredJobs(t *testing.T) {
-	configured, faults := job.ParseConfigurations(`{"Configurations":{"make_it":{"Image":"make:1"},"report":{"Image":"other:1"}}}`)
-	if len(faults) > 0 {
-		t.Fatal(faults)
+// A CronJob takes precedence over the configured job of the same name, and leaves the others available.
+func TestCronJobOverridesOnlySameNamedJob(t *testing.T) {
+	configured, errs := job.ParseConfigurations(`{"Configurations":{"make_it":{"Image":"make:1"},"report":{"Image":"other:1"}}}`)
+	if len(errs) > 0 {
+		t.Fatal(errs)
 	}
-	s := &runSession{Driver: &Driver{ownNamespace: "shop", namespaces: []string{"shop"}, configuredJobs: configured}, cronJobs: map[string]*batchv1.CronJob{"shop/report": aCronJob()}}
+	s := &runSession{Driver: &Driver{ownNamespace: "shop", namespaces: []string{"shop"}, configuredJobs: configured}, cronJobs: map[string]*batchv1.CronJob{"shop/report": testCronJob()}}
 	for name, image := range map[string]string{"make_it": "make:1", "report": "report:1"} {
 		if found, known := s.lookupJob(name); !known || found.Configuration.Image != image {
 			t.Errorf("%s is %+v, want the image %s", name, found.Job, image)
@@ -132,7 +132,7 @@ func TestCronJobsStandBesideConfiguredJobs(t *testing.T) {
 	}
 }
 
-func TestWhatAJobAndItsPodsSayOfARun(t *testing.T) {
+func TestRunFromJob(t *testing.T) {
 	at := func(s int) metav1.Time { return metav1.NewTime(time.Unix(int64(s), 0)) }
 	pod := func(name string, phase corev1.PodPhase, restarts int32, state, last corev1.ContainerState) *corev1.Pod {
 		return &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: name}, Status: corev1.PodStatus{Phase: phase, PodIP: "10.0.0." + name, ContainerStatuses: []corev1.ContainerStatus{
@@ -163,7 +163,7 @@ func TestWhatAJobAndItsPodsSayOfARun(t *testing.T) {
 			pods: []*corev1.Pod{pod("1", corev1.PodFailed, 0, ended(5, 3, "Error"), none)},
 			want: orchestrator.Run{Phase: orchestrator.RunRetrying, Attempts: 1, ExitCode: 3, Started: at(5).Time, Detail: "exit status 3; attempt 1, it will be tried again"},
 		},
-		"again, without an image": { // it has run: that it may not run once more is no reason to begin anew
+		"retry without an image": { // NoImage stays false, because the run has already had an attempt
 			pods: []*corev1.Pod{pod("1", corev1.PodFailed, 0, ended(5, 3, "Error"), none), pod("2", corev1.PodPending, 0, waiting("ErrImagePull"), none)},
 			want: orchestrator.Run{Phase: orchestrator.RunRetrying, Attempts: 1, ExitCode: 3, Started: at(5).Time, Detail: "exit status 3; attempt 1, it will be tried again", Host: "10.0.0.2"},
 		},
@@ -179,11 +179,11 @@ func TestWhatAJobAndItsPodsSayOfARun(t *testing.T) {
 			status: condition(batchv1.JobSuspended, "JobSuspended"),
 			want:   orchestrator.Run{Detail: "its Job is suspended (spec.suspend), as by a queue manager"},
 		},
-		"in place": {
+		"restarted in the same pod": {
 			status: batchv1.JobStatus{StartTime: new(at(1))}, pods: []*corev1.Pod{pod("1", corev1.PodRunning, 2, running, ended(5, 3, "Error"))},
 			want: orchestrator.Run{Phase: orchestrator.RunRunning, Attempts: 3, ExitCode: 3, Started: at(1).Time, Host: "10.0.0.1"},
 		},
-		"done, and not yet counted": {
+		"pod succeeded, Job not yet complete": {
 			pods: []*corev1.Pod{pod("1", corev1.PodSucceeded, 0, ended(5, 0, "Completed"), none)},
 			want: orchestrator.Run{Phase: orchestrator.RunRunning, Attempts: 1, Started: at(5).Time},
 		},
@@ -198,7 +198,7 @@ func TestWhatAJobAndItsPodsSayOfARun(t *testing.T) {
 				Phase: orchestrator.RunFailed, Attempts: 2, ExitCode: 137, Started: at(5).Time, Ended: at(99).Time, Detail: "killed: it needed more memory than its limit (OOMKilled)",
 			},
 		},
-		"killed, too late": {
+		"killed at the deadline": {
 			status: condition(batchv1.JobFailed, batchv1.JobReasonDeadlineExceeded), pods: []*corev1.Pod{pod("1", corev1.PodFailed, 0, ended(5, 137, "Error"), none)},
 			want: orchestrator.Run{
 				Phase: orchestrator.RunFailed, Attempts: 1, ExitCode: 137, Started: at(5).Time, Ended: at(99).Time,
@@ -221,41 +221,41 @@ func TestWhatAJobAndItsPodsSayOfARun(t *testing.T) {
 	}
 }
 
-// The program of a pod may begin before its address is known, once the pod has a node.
-func TestARunArrivesBeforeItsAddressIsKnown(t *testing.T) {
+// Once a pod is scheduled, its program may start before its address is reported.
+func TestScheduledRunHasPendingAddress(t *testing.T) {
 	for name, c := range map[string]struct {
-		on       corev1.ConditionStatus
-		status   corev1.PodStatus
-		node     bool // it is on its node's network
-		arriving bool
-		host     string
+		scheduled      corev1.ConditionStatus
+		status         corev1.PodStatus
+		hostNetwork    bool
+		addressPending bool
+		host           string
 	}{
-		"without a node":        {on: corev1.ConditionFalse},
-		"with a node":           {on: corev1.ConditionTrue, arriving: true},
-		"with an address":       {on: corev1.ConditionTrue, status: corev1.PodStatus{PodIP: "10.0.0.1"}, host: "10.0.0.1"},
-		"ended":                 {on: corev1.ConditionTrue, status: corev1.PodStatus{PodIP: "10.0.0.1", Phase: corev1.PodFailed}},
-		"on its node's network": {on: corev1.ConditionTrue, node: true},
+		"without a node":        {scheduled: corev1.ConditionFalse},
+		"with a node":           {scheduled: corev1.ConditionTrue, addressPending: true},
+		"with an address":       {scheduled: corev1.ConditionTrue, status: corev1.PodStatus{PodIP: "10.0.0.1"}, host: "10.0.0.1"},
+		"ended":                 {scheduled: corev1.ConditionTrue, status: corev1.PodStatus{PodIP: "10.0.0.1", Phase: corev1.PodFailed}},
+		"on its node's network": {scheduled: corev1.ConditionTrue, hostNetwork: true},
 	} {
-		pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "p"}, Spec: corev1.PodSpec{HostNetwork: c.node, NodeName: "n"}, Status: c.status}
-		pod.Status.Conditions = []corev1.PodCondition{{Type: corev1.PodScheduled, Status: c.on}}
+		pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "p"}, Spec: corev1.PodSpec{HostNetwork: c.hostNetwork, NodeName: "n"}, Status: c.status}
+		pod.Status.Conditions = []corev1.PodCondition{{Type: corev1.PodScheduled, Status: c.scheduled}}
 		kept, err := trimPod(pod)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if run := runFromJob(&batchv1.Job{}, map[string]*corev1.Pod{"p": kept.(*corev1.Pod)}); run.Arriving != c.arriving || run.Host != c.host {
+		if run := runFromJob(&batchv1.Job{}, map[string]*corev1.Pod{"p": kept.(*corev1.Pod)}); run.Arriving != c.addressPending || run.Host != c.host {
 			t.Errorf("%s: %+v", name, run)
 		}
 	}
 }
 
-func TestTheLastBytesAreKept(t *testing.T) {
-	var end tailBuffer
+func TestTailBufferKeepsLastBytes(t *testing.T) {
+	var tail tailBuffer
 	for range 3 {
-		if _, err := end.Write([]byte(strings.Repeat("a", maxOutputBytes/2) + "b")); err != nil {
+		if _, err := tail.Write([]byte(strings.Repeat("a", maxOutputBytes/2) + "b")); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if len(end.kept) != maxOutputBytes || end.kept[maxOutputBytes-1] != 'b' {
-		t.Errorf("%d bytes are kept", len(end.kept))
+	if len(tail.kept) != maxOutputBytes || tail.kept[maxOutputBytes-1] != 'b' {
+		t.Errorf("%d bytes are kept", len(tail.kept))
 	}
 }

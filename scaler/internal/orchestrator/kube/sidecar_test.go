@@ -13,30 +13,31 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 )
 
-// A Service may lead to a login proxy that is a sidecar: calls that went to the application would arrive without a login. These are the
-// rules of FindPort in Kubernetes' endpointslice package.
-func TestAServiceMayLeadToASidecar(t *testing.T) {
+// A Service may target an authenticating proxy in a sidecar, which calls sent straight to the application
+// would bypass. The rules are those of FindPort in Kubernetes' endpointslice package.
+func TestServiceTargetPortMayBeInSidecar(t *testing.T) {
 	t.Parallel()
 	always := corev1.ContainerRestartPolicyAlways
-	proxy := container("oauth2-proxy", intstr.IntOrString{}, "proxy", 4180)
+	proxy := testContainer("oauth2-proxy", intstr.IntOrString{}, "proxy", 4180)
 	proxy.RestartPolicy = &always
-	migration := container("migrate", intstr.IntOrString{}, "proxy", 1)
-	app := container("app", intstr.IntOrString{}, "http", 8080)
+	migration := testContainer("migrate", intstr.IntOrString{}, "proxy", 1)
+	app := testContainer("app", intstr.IntOrString{}, "http", 8080)
 	app.Ports = append(app.Ports, corev1.ContainerPort{Name: "proxy", ContainerPort: 53, Protocol: corev1.ProtocolUDP})
 	pod, err := trimPod(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "web"}, Spec: corev1.PodSpec{InitContainers: []corev1.Container{migration, proxy}, Containers: []corev1.Container{app}}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := servicePort{name: "web", port: port("", 80, "proxy")}
+	s := servicePort{name: "web", port: testServicePort("", 80, "proxy")}
 	if got, _ := s.resolveTargetPort(pod.(*corev1.Pod)); got != 4180 {
 		t.Errorf("calls go to port %d, and kube-proxy sends them to 4180", got)
 	}
 }
 
-// A container with a postStart hook serves before the hook is done, and the kubelet calls it started after that only.
-func TestAContainerIsNotAskedBeforeItsHookIsDone(t *testing.T) {
+// A container with a postStart hook accepts connections before the hook is done, but the kubelet marks it as
+// started only afterwards.
+func TestNoProbeDuringPostStartHook(t *testing.T) {
 	t.Parallel()
-	c := container("app", intstr.IntOrString{}, "http", 8080)
+	c := testContainer("app", intstr.IntOrString{}, "http", 8080)
 	c.Lifecycle = &corev1.Lifecycle{PostStart: &corev1.LifecycleHandler{Exec: &corev1.ExecAction{Command: []string{"warm-up"}}}}
 	pod, err := trimPod(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "web"}, Spec: corev1.PodSpec{Containers: []corev1.Container{c}}})
 	if err != nil {
@@ -45,33 +46,33 @@ func TestAContainerIsNotAskedBeforeItsHookIsDone(t *testing.T) {
 	kept := &pod.(*corev1.Pod).Spec.Containers[0]
 	started := true
 	if ready, _ := edgeProbes(kept, &corev1.ContainerStatus{}, 8080); ready != nil {
-		t.Errorf("it is asked during its hook: %+v", ready)
+		t.Errorf("probe during the hook = %+v, want none", ready)
 	}
 	if ready, _ := edgeProbes(kept, &corev1.ContainerStatus{Started: &started}, 8080); ready == nil {
-		t.Error("it is not asked after its hook")
+		t.Error("no probe after the hook")
 	}
 }
 
-func TestARunThatAWebhookRefusesFails(t *testing.T) {
+func TestWebhookDenialFailsRun(t *testing.T) {
 	t.Parallel()
 	d := &Driver{}
 	webhook := apierrors.NewForbidden(schema.GroupResource{Group: "batch", Resource: "jobs"}, "r",
 		errors.New(`admission webhook "policy.example.com" denied the request: containers cannot run as root`))
 	if err := d.classifyStartError(webhook, "ns"); !errors.Is(err, orchestrator.ErrRefused) {
-		t.Errorf("it is asked for again: %v", err)
+		t.Errorf("got %v, want ErrRefused", err)
 	}
 	for text, want := range map[string]bool{
 		`jobs.batch is forbidden: User "system:serviceaccount:slimfaas:scaler" cannot create resource "jobs" in API group "batch"`: true,
 		`jobs.batch "r" is forbidden: admission webhook "x" denied the request: User "a" cannot do that`:                           false,
 	} {
 		if isRBACDenial(text) != want {
-			t.Errorf("for want of a permission %v: %s", !want, text)
+			t.Errorf("isRBACDenial = %v for %s", !want, text)
 		}
 	}
 }
 
 // The kubelet sends every value of a header that a probe repeats, and the first Host.
-func TestAProbeMayRepeatAHeader(t *testing.T) {
+func TestRepeatedProbeHeaders(t *testing.T) {
 	t.Parallel()
 	get := &corev1.HTTPGetAction{Port: intstr.FromInt32(8080), HTTPHeaders: []corev1.HTTPHeader{
 		{Name: "Accept", Value: "text/html"}, {Name: "Accept", Value: "text/plain"},
@@ -79,6 +80,6 @@ func TestAProbeMayRepeatAHeader(t *testing.T) {
 	}}
 	got := probeToHealth(&corev1.Container{}, &corev1.Probe{ProbeHandler: corev1.ProbeHandler{HTTPGet: get}}, 8080).Headers
 	if got["Accept"] != "text/html, text/plain" || got["Host"] != "a.test" {
-		t.Errorf("an edge asks with %v", got)
+		t.Errorf("probe headers = %v", got)
 	}
 }

@@ -8,14 +8,14 @@ import (
 
 func TestTemplateHashCoversFieldsThatAreTrimmed(t *testing.T) {
 	t.Parallel()
-	whole := corev1.PodTemplateSpec{Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "app", Image: "app:1"}}}}
-	once := trimTemplate(&whole)
+	full := corev1.PodTemplateSpec{Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "app", Image: "app:1"}}}}
+	once := trimTemplate(&full)
 	twice := trimTemplate(&once)
-	if want := templateHash(&whole); templateHash(&once) != want || templateHash(&twice) != want {
+	if want := templateHash(&full); templateHash(&once) != want || templateHash(&twice) != want {
 		t.Error("trimming changes the hash")
 	}
-	whole.Spec.Containers[0].Env = []corev1.EnvVar{{Name: "MODE", Value: "new"}}
-	if changed := trimTemplate(&whole); templateHash(&changed) == templateHash(&once) {
+	full.Spec.Containers[0].Env = []corev1.EnvVar{{Name: "MODE", Value: "new"}}
+	if changed := trimTemplate(&full); templateHash(&changed) == templateHash(&once) {
 		t.Error("a new environment variable does not change the hash")
 	}
 }

@@ -11,12 +11,12 @@ import (
 )
 
 const (
-	requesting = `{"resources": {"requests": {"memory": "200M", "cpu": "250m"}, "limits": {"memory": "1G"}}}`
-	limited    = `{"resources": {"limits": {"memory": "50M", "cpu": "1"}}, "restartPolicy": "Always"}`
+	containerWithRequests = `{"resources": {"requests": {"memory": "200M", "cpu": "250m"}, "limits": {"memory": "1G"}}}`
+	sidecarWithLimits     = `{"resources": {"limits": {"memory": "50M", "cpu": "1"}}, "restartPolicy": "Always"}`
 )
 
-// trimmed is an object as an informer keeps it, which may trim more than once.
-func trimmed[T any](t *testing.T, trim func(any) (any, error), text string) *T {
+// decodeAndTrim decodes an object from JSON and trims it twice, because an informer may do so.
+func decodeAndTrim[T any](t *testing.T, trim func(any) (any, error), text string) *T {
 	t.Helper()
 	object := new(T)
 	if err := json.Unmarshal([]byte(text), object); err != nil {
@@ -30,22 +30,22 @@ func trimmed[T any](t *testing.T, trim func(any) (any, error), text string) *T {
 	return object
 }
 
-func TestAFunctionThatSleepsIsKnownByItsRequests(t *testing.T) {
+func TestUsageOfSleepingFunctionIsItsRequests(t *testing.T) {
 	t.Parallel()
-	const one = `"containers": [` + requesting + `]`
+	const oneContainer = `"containers": [` + containerWithRequests + `]`
 	for pod, want := range map[string]podRequests{
 		`"containers": [{}]`: {},
-		one:                  {200e6, 250},
-		`"containers": [` + requesting + `,` + requesting + `]`:                       {400e6, 500},
-		one + `, "initContainers": [` + requesting + `,` + limited + `]`:              {250e6, 1250},
-		one + `, "resources": {"requests": {"memory": "1G"}, "limits": {"cpu": "4"}}`: {1e9, 250},
-		`"containers": [{}], "resources": {"limits": {"cpu": "4"}}`:                   {0, 4000},
+		oneContainer:         {200e6, 250},
+		`"containers": [` + containerWithRequests + `,` + containerWithRequests + `]`:                  {400e6, 500},
+		oneContainer + `, "initContainers": [` + containerWithRequests + `,` + sidecarWithLimits + `]`: {250e6, 1250},
+		oneContainer + `, "resources": {"requests": {"memory": "1G"}, "limits": {"cpu": "4"}}`:         {1e9, 250},
+		`"containers": [{}], "resources": {"limits": {"cpu": "4"}}`:                                    {0, 4000},
 	} {
 		text := `{"metadata": {"namespace": "ns", "name": "web", "annotations": {"SlimFaas/Function": "true"}},
 			"spec": {"replicas": 0, "template": {"spec": {` + pod + `}}}}`
 		v := newView("ns")
-		v.putObject(objectFromDeployment(trimmed[appsv1.Deployment](t, trimDeployment, text)))
-		v.putObject(objectFromStatefulSet(trimmed[appsv1.StatefulSet](t, trimStatefulSet, text)))
+		v.putObject(objectFromDeployment(decodeAndTrim[appsv1.Deployment](t, trimDeployment, text)))
+		v.putObject(objectFromStatefulSet(decodeAndTrim[appsv1.StatefulSet](t, trimStatefulSet, text)))
 		for _, key := range []string{"ns/Deployment/web", "ns/StatefulSet/web"} {
 			if got, known := v.usage().Replicas[key]; known != (want != podRequests{}) || known && got != want.toResources() {
 				t.Errorf("%s with %s: %+v, expected %+v", key, pod, got, want)
@@ -54,13 +54,13 @@ func TestAFunctionThatSleepsIsKnownByItsRequests(t *testing.T) {
 	}
 }
 
-func TestOurOwnPodsCountWhileTheyRun(t *testing.T) {
+func TestOwnUsageCountsOnlyRunningPods(t *testing.T) {
 	t.Parallel()
 	v := newView("ns")
-	lives := [][2]string{{"edge", "Running"}, {"queue", "Running"}, {"certs", "Running"}, {"certs", "Succeeded"}}
-	for _, pod := range lives {
-		v.putOwnPod(trimmed[corev1.Pod](t, trimOwnPod, `{"metadata": {"name": "`+pod[0]+`"},
-			"spec": {"containers": [`+requesting+`]}, "status": {"phase": "`+pod[1]+`"}}`))
+	updates := [][2]string{{"edge", "Running"}, {"queue", "Running"}, {"certs", "Running"}, {"certs", "Succeeded"}}
+	for _, pod := range updates {
+		v.putOwnPod(decodeAndTrim[corev1.Pod](t, trimOwnPod, `{"metadata": {"name": "`+pod[0]+`"},
+			"spec": {"containers": [`+containerWithRequests+`]}, "status": {"phase": "`+pod[1]+`"}}`))
 	}
 	if got := v.usage().Own; got != (orchestrator.Use{Memory: 400e6, Cores: 0.5, Requested: true}) {
 		t.Errorf("two pods run: %+v", got)

@@ -44,7 +44,7 @@ type object struct {
 	// deletesVolumes is true for a StatefulSet whose claims Kubernetes deletes when it is scaled down.
 	deletesVolumes bool
 	ownership      replicasOwnership
-	dotnetImage    string
+	dotnetImage    string // set if the workload is SlimFaas for .NET
 	podLabels      map[string]string
 	requests       podRequests // of one pod
 	refusal        string      // see deploymentRefusal; always empty for a StatefulSet

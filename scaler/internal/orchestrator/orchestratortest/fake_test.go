@@ -7,7 +7,7 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/orchestratortest"
 )
 
-func TestTheFakeConforms(t *testing.T) {
+func TestFakeConformance(t *testing.T) {
 	t.Parallel()
 	orchestratortest.Run(t, func(*testing.T) orchestratortest.Fixture {
 		fake := orchestratortest.NewFake()
