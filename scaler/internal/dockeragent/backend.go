@@ -35,9 +35,9 @@ func (d *Driver) Output(ctx context.Context, w io.Writer, function, replica stri
 	d.mu.Lock()
 	var chosen *containerInfo
 	if active := d.byName[function]; active != nil {
-		for _, f := range active.containers {
-			if f.plan.Name == replica || replica == "" && (chosen == nil || f.plan.Started.After(chosen.plan.Started)) {
-				chosen = f
+		for _, info := range active.containers {
+			if info.plan.Name == replica || replica == "" && (chosen == nil || info.plan.Started.After(chosen.plan.Started)) {
+				chosen = info
 			}
 		}
 	}
@@ -121,15 +121,15 @@ func (w *workload) replicaToWire(r plan.Replica) wire.LocalReplica {
 		Detail:   r.Detail,
 		Unplaced: r.Phase == plan.Unavailable,
 	}
-	f := w.containers[r.ID]
-	if f == nil {
+	info := w.containers[r.ID]
+	if info == nil {
 		return published
 	}
-	published.Instance = f.instanceID()
+	published.Instance = info.instanceID()
 	if r.PauseCount > 0 {
 		published.Instance += "-" + strconv.Itoa(r.PauseCount)
 	}
-	published.Host, published.Port, published.Health = f.address, f.port, f.probe
+	published.Host, published.Port, published.Health = info.address, info.port, info.probe
 	switch r.Phase {
 	case plan.Up:
 		known := w.readiness[r.ID]
@@ -138,11 +138,11 @@ func (w *workload) replicaToWire(r plan.Replica) wire.LocalReplica {
 		case known.ready:
 			published.State = wire.LocalReady
 		case known.wasReady:
-			published.State, published.Detail = wire.LocalNotReady, f.healthDetail()
+			published.State, published.Detail = wire.LocalNotReady, info.healthDetail()
 		default:
 			published.State, published.Detail = wire.LocalStarting, known.detail
-			if known.detail == "" && f.health != noHealthCheck && f.probe == nil {
-				published.Detail = f.healthDetail()
+			if known.detail == "" && info.health != noHealthCheck && info.probe == nil {
+				published.Detail = info.healthDetail()
 			}
 		}
 	case plan.Leaving:
@@ -154,14 +154,14 @@ func (w *workload) replicaToWire(r plan.Replica) wire.LocalReplica {
 }
 
 // healthDetail describes to the user why the container's health check is not passing.
-func (f *containerInfo) healthDetail() string {
+func (info *containerInfo) healthDetail() string {
 	switch {
-	case f.healthOutput != "":
-		return "its health check fails: " + f.healthOutput
-	case f.health == healthStarting && f.probeEarly && len(f.healthCommand.argv) > 0:
+	case info.healthOutput != "":
+		return "its health check fails: " + info.healthOutput
+	case info.health == healthStarting && info.probeEarly && len(info.healthCommand.argv) > 0:
 		return "its health check has not passed yet"
-	case f.health == healthStarting:
-		return fmt.Sprintf("its health check has not passed yet; the engine runs it every %v (healthcheck: interval)", f.healthInterval)
+	case info.health == healthStarting:
+		return fmt.Sprintf("its health check has not passed yet; the engine runs it every %v (healthcheck: interval)", info.healthInterval)
 	}
 	return "its health check fails"
 }

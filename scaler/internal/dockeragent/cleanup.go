@@ -71,6 +71,7 @@ func hasExited(run container.Summary) bool {
 	return run.State == container.StateExited || run.State == container.StateDead
 }
 
+// removeAll removes containers concurrently, and returns how many it removed.
 func removeAll(ctx context.Context, e *engine, ids []string) (removed int, err error) {
 	var wait sync.WaitGroup
 	var mu sync.Mutex

@@ -31,11 +31,11 @@ type containerSpec struct {
 }
 
 // unclonableReason returns why a container cannot be cloned, or "" if it can.
-func (f *containerInfo) unclonableReason() string {
-	if strings.EqualFold(strings.TrimSpace(f.labels[function.AnnotationCloneSharedVolumes]), "true") {
+func (info *containerInfo) unclonableReason() string {
+	if strings.EqualFold(strings.TrimSpace(info.labels[function.AnnotationCloneSharedVolumes]), "true") {
 		return ""
 	}
-	for _, m := range f.inspected.Mounts {
+	for _, m := range info.inspected.Mounts {
 		if m.RW && (m.Type == mount.TypeBind || m.Type == mount.TypeVolume && !isAnonymousVolume(m)) {
 			return fmt.Sprintf("it stays at the replicas its user started, for they would all write to %s; if they may, add to its labels: %s: \"true\"",
 				cmp.Or(m.Name, m.Source), function.AnnotationCloneSharedVolumes)
@@ -52,12 +52,12 @@ func isAnonymousVolume(m container.MountPoint) bool {
 }
 
 // cloneSpec returns the spec for a clone of the container, with the given name and replica number.
-func (f *containerInfo) cloneSpec(name string, number int) *containerSpec {
-	spec := copySpec(f.inspected, name)
+func (info *containerInfo) cloneSpec(name string, number int) *containerSpec {
+	spec := copySpec(info.inspected, name)
 	labels := spec.options.Config.Labels
-	labels[labelCloneOf], labels[labelNumber] = f.function, strconv.Itoa(number)
-	if f.project != "" { // Compose ignores one-off containers; v1 still lists them under the project
-		labels[composeProject], labels[composeService] = f.project, f.labels[composeService]
+	labels[labelCloneOf], labels[labelNumber] = info.function, strconv.Itoa(number)
+	if info.project != "" { // Compose ignores one-off containers; v1 still lists them under the project
+		labels[composeProject], labels[composeService] = info.project, info.labels[composeService]
 		labels[composeOneOff], labels[composeNumber] = "True", strconv.Itoa(composeNumberBase+number)
 	}
 	labels[labelHash] = spec.settingsHash()

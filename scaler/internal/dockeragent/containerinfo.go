@@ -73,26 +73,26 @@ type containerInfo struct {
 func newContainerInfo(c *container.InspectResponse, networks []string) *containerInfo {
 	labels := c.Config.Labels
 	name := strings.TrimPrefix(c.Name, "/")
-	f := &containerInfo{
+	info := &containerInfo{
 		project: labels[composeProject], function: functionName(labels, name), namespace: cmp.Or(labels[labelNamespace], defaultNamespace),
 		labels: labels, created: parseEngineTime(c.Created), inspected: c,
 	}
-	f.plan = plan.Container{
+	info.plan = plan.Container{
 		ID: c.ID, Name: name, Clone: labels[labelCloneOf] != "", Hash: labels[labelHash], Status: planStatus(c.State),
 		Started: parseEngineTime(c.State.StartedAt), Ended: parseEngineTime(c.State.FinishedAt), ExitCode: c.State.ExitCode,
 		Replacing: labels[composeProject] != "" && isBeingReplaced(name), Grace: gracePeriod(c.Config),
 	}
-	f.plan.Number, _ = strconv.Atoi(cmp.Or(labels[labelNumber], labels[composeNumber], "1"))
+	info.plan.Number, _ = strconv.Atoi(cmp.Or(labels[labelNumber], labels[composeNumber], "1"))
 	if policy := c.HostConfig.RestartPolicy; policy.IsAlways() || policy.IsUnlessStopped() {
-		f.plan.Restarts = true
+		info.plan.Restarts = true
 	}
-	f.choosePort()
-	f.readHealth()
-	f.findAddress(networks)
-	if c.HostConfig.AutoRemove && !f.sleepsPaused() {
-		f.problems = append(f.problems, "the engine removes it when it stops, so it could never wake again; start it without --rm")
+	info.choosePort()
+	info.readHealth()
+	info.findAddress(networks)
+	if c.HostConfig.AutoRemove && !info.sleepsPaused() {
+		info.problems = append(info.problems, "the engine removes it when it stops, so it could never wake again; start it without --rm")
 	}
-	return f
+	return info
 }
 
 func planStatus(state *container.State) plan.Status {
@@ -142,10 +142,10 @@ func gracePeriod(c *container.Config) time.Duration {
 
 // choosePort uses SlimFaas/Port, or else the highest exposed or published TCP port, as SlimFaas for .NET
 // does.
-func (f *containerInfo) choosePort() {
-	bindings := f.inspected.HostConfig.PortBindings
+func (info *containerInfo) choosePort() {
+	bindings := info.inspected.HostConfig.PortBindings
 	var ports, published []int
-	for _, port := range slices.Concat(slices.Collect(maps.Keys(f.inspected.Config.ExposedPorts)), slices.Collect(maps.Keys(bindings))) {
+	for _, port := range slices.Concat(slices.Collect(maps.Keys(info.inspected.Config.ExposedPorts)), slices.Collect(maps.Keys(bindings))) {
 		if port.Proto() == network.TCP && !slices.Contains(ports, int(port.Num())) {
 			ports = append(ports, int(port.Num()))
 			if len(bindings[port]) > 0 {
@@ -155,79 +155,79 @@ func (f *containerInfo) choosePort() {
 	}
 	slices.Sort(ports)
 	slices.Sort(published)
-	labelPort, err := strconv.Atoi(strings.TrimSpace(f.labels[function.AnnotationPort]))
+	labelPort, err := strconv.Atoi(strings.TrimSpace(info.labels[function.AnnotationPort]))
 	switch {
 	case err == nil && labelPort > 0 && labelPort < 1<<16:
-		f.port = labelPort
+		info.port = labelPort
 	case len(ports) == 0:
-		f.addWarning(`it exposes no port, so nobody can call it; add to its service: expose: ["8080"]`)
+		info.addWarning(`it exposes no port, so nobody can call it; add to its service: expose: ["8080"]`)
 	default:
-		f.port = ports[len(ports)-1]
+		info.port = ports[len(ports)-1]
 		if len(ports) > 1 {
-			f.addWarning("it exposes the ports %s, and calls go to the highest; to choose, add to its labels: %s: %q",
+			info.addWarning("it exposes the ports %s, and calls go to the highest; to choose, add to its labels: %s: %q",
 				joinPorts(ports), function.AnnotationPort, strconv.Itoa(ports[0]))
 		}
 	}
-	if len(published) > 0 && !f.plan.Clone {
-		f.addWarning("it publishes its port %s on the host, where nobody answers while it sleeps; call it through SlimFaas and remove ports: from its service",
+	if len(published) > 0 && !info.plan.Clone {
+		info.addWarning("it publishes its port %s on the host, where nobody answers while it sleeps; call it through SlimFaas and remove ports: from its service",
 			joinPorts(published))
 	}
 }
 
 func joinPorts(ports []int) string {
-	words := make([]string, 0, len(ports))
+	fields := make([]string, 0, len(ports))
 	for _, port := range ports {
-		words = append(words, strconv.Itoa(port))
+		fields = append(fields, strconv.Itoa(port))
 	}
-	return strings.Join(words, ", ")
+	return strings.Join(fields, ", ")
 }
 
 // readHealth reads the engine's health status. It also derives a probe from the health check, so that
 // readiness can be detected before the engine's first check, which runs only after a full interval.
-func (f *containerInfo) readHealth() {
-	spec, _ := function.Parse(f.function, f.labels)
-	f.probeEarly = spec.ProbeEarly
+func (info *containerInfo) readHealth() {
+	spec, _ := function.Parse(info.function, info.labels)
+	info.probeEarly = spec.ProbeEarly
 	if spec.Health != nil {
-		f.probe, f.probeFromLabel = spec.Health, true
+		info.probe, info.probeFromLabel = spec.Health, true
 	}
-	check := f.inspected.Config.Healthcheck
+	check := info.inspected.Config.Healthcheck
 	if check == nil || len(check.Test) == 0 || check.Test[0] == "NONE" {
-		if !f.probeFromLabel {
-			f.probe = &function.Health{Period: time.Second}
+		if !info.probeFromLabel {
+			info.probe = &function.Health{Period: time.Second}
 		}
 		return
 	}
-	f.health = healthStarting
-	f.healthInterval = cmp.Or(check.Interval, defaultHealthInterval)
-	if state := f.inspected.State.Health; state != nil {
+	info.health = healthStarting
+	info.healthInterval = cmp.Or(check.Interval, defaultHealthInterval)
+	if state := info.inspected.State.Health; state != nil {
 		if n := len(state.Log); n > 0 && state.Log[n-1].ExitCode != 0 {
-			f.healthOutput = printable.LastLine(state.Log[n-1].Output, maxHealthOutputBytes)
+			info.healthOutput = printable.LastLine(state.Log[n-1].Output, maxHealthOutputBytes)
 		}
 		switch state.Status {
 		case container.Healthy:
-			f.health = healthy
+			info.health = healthy
 		case container.Unhealthy:
-			f.health = unhealthy
+			info.health = unhealthy
 		case container.Starting, container.NoHealthcheck:
 		}
 	}
-	if f.probeFromLabel {
+	if info.probeFromLabel {
 		return
 	}
-	f.healthCommand = checkCommandOf(f.inspected.Config)
-	words := strings.FieldsFunc(strings.Join(check.Test, " "), func(r rune) bool {
+	info.healthCommand = checkCommandOf(info.inspected.Config)
+	fields := strings.FieldsFunc(strings.Join(check.Test, " "), func(r rune) bool {
 		return strings.ContainsRune(" \t\n'\"|;&()", r)
 	})
-	f.noRedirects = slices.ContainsFunc(words, curlPattern.MatchString) && !slices.ContainsFunc(words, curlRedirectFlag.MatchString)
-	for _, word := range words {
-		u, err := url.Parse(word)
+	info.noRedirects = slices.ContainsFunc(fields, curlPattern.MatchString) && !slices.ContainsFunc(fields, curlRedirectFlag.MatchString)
+	for _, field := range fields {
+		u, err := url.Parse(field)
 		if err != nil || u.Scheme != "http" || u.Host == "" {
 			continue
 		}
-		if port := cmp.Or(u.Port(), "80"); port == strconv.Itoa(f.port) {
-			f.probe = &function.Health{Path: cmp.Or(u.EscapedPath(), "/")}
+		if port := cmp.Or(u.Port(), "80"); port == strconv.Itoa(info.port) {
+			info.probe = &function.Health{Path: cmp.Or(u.EscapedPath(), "/")}
 			if u.RawQuery != "" {
-				f.probe.Path += "?" + u.RawQuery
+				info.probe.Path += "?" + u.RawQuery
 			}
 		}
 		return
@@ -245,16 +245,16 @@ const maxHealthOutputBytes = 200
 
 // findAddress sets the address from the first network shared with the edges, or records a problem if there is
 // none.
-func (f *containerInfo) findAddress(networks []string) {
-	address, shared := addressOn(f.inspected, networks)
-	if f.plan.Status == plan.Running {
-		f.address = address
+func (info *containerInfo) findAddress(networks []string) {
+	address, shared := addressOn(info.inspected, networks)
+	if info.plan.Status == plan.Running {
+		info.address = address
 	}
 	line := "networks: [" + cmp.Or(firstOrEmpty(networks), "slimfaas") + "]"
-	if mode := f.inspected.HostConfig.NetworkMode; mode.IsHost() || mode.IsContainer() {
-		f.problems = append(f.problems, fmt.Sprintf("it has no address of its own to be called at; remove network_mode: from its service, and add: %s", line))
+	if mode := info.inspected.HostConfig.NetworkMode; mode.IsHost() || mode.IsContainer() {
+		info.problems = append(info.problems, fmt.Sprintf("it has no address of its own to be called at; remove network_mode: from its service, and add: %s", line))
 	} else if !shared {
-		f.problems = append(f.problems, fmt.Sprintf("it is on none of the networks that SlimFaas is on; add to its service: %s, and below networks: that network with external: true, where another project made it", line))
+		info.problems = append(info.problems, fmt.Sprintf("it is on none of the networks that SlimFaas is on; add to its service: %s, and below networks: that network with external: true, where another project made it", line))
 	}
 }
 
@@ -271,7 +271,8 @@ func addressOn(c *container.InspectResponse, networks []string) (address string,
 			continue
 		}
 		shared = true
-		for _, ip := range []netip.Addr{endpoint.IPAddress, endpoint.GlobalIPv6Address} { // a network may be IPv4-only or IPv6-only
+		// A network may be IPv4-only or IPv6-only.
+		for _, ip := range []netip.Addr{endpoint.IPAddress, endpoint.GlobalIPv6Address} {
 			if ip.IsValid() {
 				return ip.String(), true
 			}
@@ -281,8 +282,8 @@ func addressOn(c *container.InspectResponse, networks []string) (address string,
 }
 
 // sleepsPaused reports whether the container is paused rather than stopped when it sleeps.
-func (f *containerInfo) sleepsPaused() bool {
-	return strings.EqualFold(strings.TrimSpace(f.labels[function.AnnotationSleepMode]), "pause")
+func (info *containerInfo) sleepsPaused() bool {
+	return strings.EqualFold(strings.TrimSpace(info.labels[function.AnnotationSleepMode]), "pause")
 }
 
 func firstOrEmpty(names []string) string {
@@ -292,20 +293,20 @@ func firstOrEmpty(names []string) string {
 	return names[0]
 }
 
-func (f *containerInfo) addWarning(format string, args ...any) {
-	f.warnings = append(f.warnings, fmt.Sprintf(format, args...))
+func (info *containerInfo) addWarning(format string, args ...any) {
+	info.warnings = append(info.warnings, fmt.Sprintf(format, args...))
 }
 
 // instanceID returns an ID that changes each time the container starts.
-func (f *containerInfo) instanceID() string {
-	if f.plan.Started.IsZero() {
-		return shortID(f.plan.ID)
+func (info *containerInfo) instanceID() string {
+	if info.plan.Started.IsZero() {
+		return shortID(info.plan.ID)
 	}
-	return shortID(f.plan.ID) + "-" + strconv.FormatInt(f.plan.Started.UnixNano(), 36)
+	return shortID(info.plan.ID) + "-" + strconv.FormatInt(info.plan.Started.UnixNano(), 36)
 }
 
 // idleTimeout returns the minimum time for which the function runs before it is put to sleep.
-func (f *containerInfo) idleTimeout() time.Duration {
-	spec, _ := function.Parse(f.function, f.labels)
+func (info *containerInfo) idleTimeout() time.Duration {
+	spec, _ := function.Parse(info.function, info.labels)
 	return time.Duration(spec.TimeoutSecondBeforeSetReplicasMin) * time.Second
 }

@@ -312,12 +312,12 @@ func (d *Driver) executeAction(ctx context.Context, a plan.Action, target *conta
 // primaryContainer returns the first of the user's containers, whose labels configure the function, or nil.
 func (w *workload) primaryContainer() *containerInfo {
 	var primary *containerInfo
-	for _, f := range w.containers {
-		if f.plan.Clone || f.plan.Status == plan.Removing {
+	for _, info := range w.containers {
+		if info.plan.Clone || info.plan.Status == plan.Removing {
 			continue
 		}
-		if primary == nil || precedes(f, primary) {
-			primary = f
+		if primary == nil || precedes(info, primary) {
+			primary = info
 		}
 	}
 	return primary
@@ -334,6 +334,7 @@ func precedes(a, b *containerInfo) bool {
 	return a.created.After(b.created) // of two with the same number, prefer the newer
 }
 
+// annotations returns the SlimFaas/ labels of the primary container, which serve as the function's annotations.
 func (w *workload) annotations() map[string]string {
 	annotations := map[string]string{}
 	if primary := w.primaryContainer(); primary != nil {
@@ -394,6 +395,7 @@ func (d *Driver) republishProject(w *workload) {
 	d.runs.functionsChanged.Send()
 }
 
+// problems returns the reasons why the primary container cannot run as a function.
 func (w *workload) problems() []string {
 	if primary := w.primaryContainer(); primary != nil {
 		return primary.problems
@@ -438,9 +440,9 @@ func (d *Driver) resolveNameConflict(name string) {
 
 func (w *workload) oldestCreationTime() time.Time {
 	oldest := time.Now()
-	for _, f := range w.containers {
-		if f.created.Before(oldest) {
-			oldest = f.created
+	for _, info := range w.containers {
+		if info.created.Before(oldest) {
+			oldest = info.created
 		}
 	}
 	return oldest

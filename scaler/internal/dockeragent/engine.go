@@ -65,6 +65,7 @@ func (e *engine) resetClient() error {
 	return nil
 }
 
+// api returns the current API client.
 func (e *engine) api() *client.Client { return e.client.Load() }
 
 func (e *engine) close() { _ = e.api().Close() }

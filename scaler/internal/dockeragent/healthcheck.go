@@ -65,30 +65,30 @@ func nextCheckDelay(elapsed, engineInterval time.Duration) time.Duration {
 
 // checkUntilReady runs a starting container's health check until it passes. ctx is canceled if the engine
 // reports the container's health first.
-func (d *Driver) checkUntilReady(ctx context.Context, w *workload, r *readiness, f *containerInfo) {
+func (d *Driver) checkUntilReady(ctx context.Context, w *workload, r *readiness, info *containerInfo) {
 	for began := time.Now(); ; {
 		select {
 		case d.checkSlots <- struct{}{}:
 		case <-ctx.Done():
 			return
 		}
-		lastLine, err := d.engine.runHealthCheck(ctx, f.plan.ID, f.healthCommand)
+		lastLine, err := d.engine.runHealthCheck(ctx, info.plan.ID, info.healthCommand)
 		<-d.checkSlots
 		switch {
 		case ctx.Err() != nil:
 			return
 		case err == nil:
-			d.markReady(ctx, w, r, f)
+			d.markReady(ctx, w, r, info)
 			return
 		case errors.Is(err, errCheckUnkillable), errdefs.IsPermissionDenied(err), errdefs.IsUnauthorized(err),
 			errdefs.IsNotFound(err), errdefs.IsNotImplemented(err):
 			d.opts.Log.Info("cannot run the health check early, waiting for the engine to run it",
-				"container", f.plan.Name, "err", err)
+				"container", info.plan.Name, "err", err)
 			return
 		case errors.Is(err, errCheckFailed) && time.Since(began) > notReadyReportDelay:
-			d.reportNotReady(ctx, w, r, f, "its health check fails: "+cmp.Or(lastLine, err.Error()))
+			d.reportNotReady(ctx, w, r, info, "its health check fails: "+cmp.Or(lastLine, err.Error()))
 		}
-		if !notify.Pause(ctx, nextCheckDelay(time.Since(began), f.healthInterval)) {
+		if !notify.Pause(ctx, nextCheckDelay(time.Since(began), info.healthInterval)) {
 			return
 		}
 	}

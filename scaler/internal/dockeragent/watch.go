@@ -161,9 +161,9 @@ func (d *Driver) handleEvent(ctx context.Context, e events.Message) {
 			w.plan.Died(id, at)
 		}
 	}
-	l := d.refreshLockFor(id)
-	alreadyQueued := l.queued
-	l.queued = true
+	lock := d.refreshLockFor(id)
+	alreadyQueued := lock.queued
+	lock.queued = true
 	d.mu.Unlock()
 	if !alreadyQueued {
 		d.work.Go(func() { d.refreshContainer(ctx, id, false, nil) })
@@ -172,14 +172,14 @@ func (d *Driver) handleEvent(ctx context.Context, e events.Message) {
 
 // isTerminationSignal reports whether signal stops the container, as opposed to, say, reloading it. Events
 // give signals by number, while an image's StopSignal is usually a name.
-func isTerminationSignal(signal string, f *containerInfo) bool {
+func isTerminationSignal(signal string, info *containerInfo) bool {
 	switch sent := signalNumber(signal); sent {
 	case 0:
 		return false
 	case unix.SIGINT, unix.SIGQUIT, unix.SIGABRT, unix.SIGKILL, unix.SIGTERM:
 		return true
 	default:
-		return f != nil && sent == signalNumber(f.inspected.Config.StopSignal)
+		return info != nil && sent == signalNumber(info.inspected.Config.StopSignal)
 	}
 }
 
@@ -200,24 +200,24 @@ func signalNumber(text string) unix.Signal {
 
 // refreshLockFor returns a container's refreshLock, creating it if necessary. The caller holds d.mu.
 func (d *Driver) refreshLockFor(id string) *refreshLock {
-	l := d.refreshLocks[id]
-	if l == nil {
-		l = &refreshLock{}
-		d.refreshLocks[id] = l
+	lock := d.refreshLocks[id]
+	if lock == nil {
+		lock = &refreshLock{}
+		d.refreshLocks[id] = lock
 	}
-	return l
+	return lock
 }
 
 // refreshContainer inspects a container, applies the result and reconciles its workload. afterUpdate, if not
 // nil, is called with d.mu held just before reconciling.
 func (d *Driver) refreshContainer(ctx context.Context, id string, fullSync bool, afterUpdate func()) {
 	d.mu.Lock()
-	l := d.refreshLockFor(id)
+	lock := d.refreshLockFor(id)
 	d.mu.Unlock()
-	l.mu.Lock()
-	defer l.mu.Unlock()
+	lock.mu.Lock()
+	defer lock.mu.Unlock()
 	d.mu.Lock()
-	l.queued = false
+	lock.queued = false
 	d.mu.Unlock()
 
 	found, err := d.engine.inspectContainer(ctx, id)
@@ -245,16 +245,16 @@ func (d *Driver) refreshContainer(ctx context.Context, id string, fullSync bool,
 	}
 }
 
-// updateContainer stores a container's current state. f is nil if the container no longer exists. The caller
+// updateContainer stores a container's current state. info is nil if the container no longer exists. The caller
 // holds d.mu.
-func (d *Driver) updateContainer(id string, f *containerInfo, fullSync bool) {
-	if f != nil && !d.isManagedFunction(f) {
-		if why := function.Unclear(f.labels); why != "" && !(fullSync && d.synced) {
-			d.opts.Log.Warn("container is not a function", "container", f.function, "reason", why)
+func (d *Driver) updateContainer(id string, info *containerInfo, fullSync bool) {
+	if info != nil && !d.isManagedFunction(info) {
+		if why := function.Unclear(info.labels); why != "" && !(fullSync && d.synced) {
+			d.opts.Log.Warn("container is not a function", "container", info.function, "reason", why)
 		}
-		f = nil
+		info = nil
 	}
-	if old := d.byContainer[id]; old != nil && (f == nil || old.workloadKey != f.key()) {
+	if old := d.byContainer[id]; old != nil && (info == nil || old.workloadKey != info.key()) {
 		old.plan.Forget(id)
 		if r := old.readiness[id]; r != nil && r.cancel != nil {
 			r.cancel()
@@ -263,27 +263,27 @@ func (d *Driver) updateContainer(id string, f *containerInfo, fullSync bool) {
 		delete(old.readiness, id)
 		delete(d.byContainer, id)
 	}
-	if f == nil {
+	if info == nil {
 		delete(d.refreshLocks, id)
 		return
 	}
-	w := d.workloads[f.key()]
+	w := d.workloads[info.key()]
 	isNewWorkload := w == nil
 	if isNewWorkload {
-		w = &workload{workloadKey: f.key(), containers: map[string]*containerInfo{}, readiness: map[string]*readiness{}}
+		w = &workload{workloadKey: info.key(), containers: map[string]*containerInfo{}, readiness: map[string]*readiness{}}
 		d.workloads[w.workloadKey] = w
 	}
 	old := w.containers[id]
-	d.byContainer[id], w.containers[id] = w, f
-	d.updateReadiness(w, f)
-	f.plan.WasReady = w.readiness[id].wasReady
-	w.plan.IdleTimeout = f.idleTimeout()
+	d.byContainer[id], w.containers[id] = w, info
+	d.updateReadiness(w, info)
+	info.plan.WasReady = w.readiness[id].wasReady
+	w.plan.IdleTimeout = info.idleTimeout()
 	before := w.plan.Wanted()
-	w.plan.Observe(time.Now(), f.plan, d.restoredCauses[id], fullSync)
+	w.plan.Observe(time.Now(), info.plan, d.restoredCauses[id], fullSync)
 	if !d.synced {
 		return
 	}
-	if !f.plan.Clone {
+	if !info.plan.Clone {
 		w.plan.AdjustAfterUserStart(time.Now(), before, w.replicasAtStart(), old == nil || old.plan.Started.IsZero())
 	}
 	if isNewWorkload {
@@ -295,14 +295,14 @@ func (d *Driver) updateContainer(id string, f *containerInfo, fullSync bool) {
 	}
 }
 
-func (f *containerInfo) key() workloadKey { return workloadKey{f.project, f.function} }
+func (info *containerInfo) key() workloadKey { return workloadKey{info.project, info.function} }
 
 // isManagedFunction reports whether a container is a function of this installation. One-off containers from
 // `compose run` inherit their service's labels, but are not functions. Clones are, although they are also
 // marked as one-off.
-func (d *Driver) isManagedFunction(f *containerInfo) bool {
-	oneOff := f.labels[composeOneOff] == "True" && !f.plan.Clone
-	return isFunction(f.labels) && f.namespace == d.opts.Namespace && !oneOff && f.labels[labelTemplate] == ""
+func (d *Driver) isManagedFunction(info *containerInfo) bool {
+	oneOff := info.labels[composeOneOff] == "True" && !info.plan.Clone
+	return isFunction(info.labels) && info.namespace == d.opts.Namespace && !oneOff && info.labels[labelTemplate] == ""
 }
 
 // syncAll lists all function containers and refreshes those that may have changed. afterConnect is true for
@@ -385,9 +385,9 @@ func (d *Driver) containersToInspect(list []container.Summary, afterConnect bool
 
 // matchesListing reports whether the container has no problems, and listed shows its known state, name and
 // networks.
-func (f *containerInfo) matchesListing(listed *container.Summary) bool {
-	known := f.inspected
-	if len(f.problems) > 0 || listed.NetworkSettings == nil || known.NetworkSettings == nil {
+func (info *containerInfo) matchesListing(listed *container.Summary) bool {
+	known := info.inspected
+	if len(info.problems) > 0 || listed.NetworkSettings == nil || known.NetworkSettings == nil {
 		return false
 	}
 	sameNetworks := maps.EqualFunc(listed.NetworkSettings.Networks, known.NetworkSettings.Networks,
@@ -398,8 +398,8 @@ func (f *containerInfo) matchesListing(listed *container.Summary) bool {
 // isNewlyStarted reports whether w has a running original that no earlier agent saw ready since it started.
 // The caller holds d.mu.
 func (d *Driver) isNewlyStarted(w *workload) bool {
-	for id, f := range w.containers {
-		if !f.plan.Clone && f.plan.Status == plan.Running && !f.plan.Started.Equal(d.savedStartTimes[id]) {
+	for id, info := range w.containers {
+		if !info.plan.Clone && info.plan.Status == plan.Running && !info.plan.Started.Equal(d.savedStartTimes[id]) {
 			return true
 		}
 	}

@@ -20,34 +20,35 @@ const (
 // if there is none. Each action counts as in progress until it is passed to Done.
 func (f *Function) Act(now time.Time) (actions []Action, next time.Time) {
 	f.replaceStaleClones()
-	for _, m := range f.originals() {
-		if successor := f.successorOf(m); successor != nil && m.wanted { // Compose is about to remove m, which fails if m runs
-			m.wanted, successor.wanted = false, true
+	for _, ctr := range f.originals() {
+		// Compose is about to remove this container, which fails if it is running.
+		if successor := f.successorOf(ctr); successor != nil && ctr.wanted {
+			ctr.wanted, successor.wanted = false, true
 		}
 	}
-	for _, m := range f.sortedContainers(func(m *trackedContainer) bool { return f.successorOf(m) == nil }) {
-		kind, at, ok := f.nextAction(m)
+	for _, ctr := range f.sortedContainers(func(ctr *trackedContainer) bool { return f.successorOf(ctr) == nil }) {
+		kind, at, ok := f.nextAction(ctr)
 		switch {
 		case !ok:
 		case now.Before(at):
 			next = earlierDeadline(next, at)
 		default:
 			if kind == Kill {
-				m.killSent = true
+				ctr.killSent = true
 			} else {
-				m.busy, m.action, m.actionStarted = true, kind, now
+				ctr.busy, ctr.action, ctr.actionStarted = true, kind, now
 			}
-			actions = append(actions, Action{Kind: kind, ID: m.ID, Number: m.Number})
+			actions = append(actions, Action{Kind: kind, ID: ctr.ID, Number: ctr.Number})
 		}
 	}
 	for _, n := range slices.Sorted(maps.Keys(f.pendingClones)) {
-		s := f.pendingClones[n]
+		pending := f.pendingClones[n]
 		switch {
-		case s.busy:
-		case now.Before(s.notBefore):
-			next = earlierDeadline(next, s.notBefore)
+		case pending.busy:
+		case now.Before(pending.notBefore):
+			next = earlierDeadline(next, pending.notBefore)
 		default:
-			s.busy = true
+			pending.busy = true
 			actions = append(actions, Action{Kind: Clone, Number: n})
 		}
 	}
@@ -75,11 +76,11 @@ func (f *Function) replaceStaleClones() {
 	if f.Orphaned() {
 		clear(f.pendingClones)
 	}
-	for _, m := range f.sortedContainers(func(m *trackedContainer) bool { return m.Clone && m.wanted }) {
+	for _, ctr := range f.sortedContainers(func(ctr *trackedContainer) bool { return ctr.Clone && ctr.wanted }) {
 		if f.Orphaned() {
-			m.wanted = false
-		} else if m.Hash != f.Hash {
-			m.wanted = false
+			ctr.wanted = false
+		} else if ctr.Hash != f.Hash {
+			ctr.wanted = false
 			if f.UnclonableReason == "" {
 				f.pendingClones[f.nextFreeNumber()] = &pendingClone{}
 			}
@@ -89,29 +90,29 @@ func (f *Function) replaceStaleClones() {
 
 // nextAction returns the next action for a container and its earliest time. ok is false if there is nothing
 // to do.
-func (f *Function) nextAction(m *trackedContainer) (kind Kind, at time.Time, ok bool) {
-	if m.busy {
+func (f *Function) nextAction(ctr *trackedContainer) (kind Kind, at time.Time, ok bool) {
+	if ctr.busy {
 		// The engine ignores a start while it is stopping the container. No calls are in flight on it, so it
 		// may be killed to restart sooner.
-		at := m.wantedAt.Add(killDelay)
-		graceEnd := m.actionStarted.Add(m.Grace)
-		return Kill, at, m.action == Stop && m.wanted && !m.killSent && graceEnd.Sub(at) > minGraceToKill
+		at := ctr.wantedAt.Add(killDelay)
+		graceEnd := ctr.actionStarted.Add(ctr.Grace)
+		return Kill, at, ctr.action == Stop && ctr.wanted && !ctr.killSent && graceEnd.Sub(at) > minGraceToKill
 	}
 	switch {
-	case m.Status == Removing:
+	case ctr.Status == Removing:
 		return 0, at, false
-	case m.wanted && m.Status == Paused:
-		return Unpause, m.notBefore, true
-	case m.wanted && !m.isUp():
-		return Start, laterTime(m.notBefore, m.replacingUntil), true
-	case m.wanted:
+	case ctr.wanted && ctr.Status == Paused:
+		return Unpause, ctr.notBefore, true
+	case ctr.wanted && !ctr.isUp():
+		return Start, laterTime(ctr.notBefore, ctr.replacingUntil), true
+	case ctr.wanted:
 		return 0, at, false
-	case m.Clone && !m.isUp():
-		return Remove, m.notBefore, true
-	case m.Status == Running && f.Pauses && !m.Clone && !m.forceStop:
-		return Pause, m.notBefore, true
-	case m.isUp():
-		return Stop, m.notBefore, true
+	case ctr.Clone && !ctr.isUp():
+		return Remove, ctr.notBefore, true
+	case ctr.Status == Running && f.Pauses && !ctr.Clone && !ctr.forceStop:
+		return Pause, ctr.notBefore, true
+	case ctr.isUp():
+		return Stop, ctr.notBefore, true
 	}
 	return 0, at, false
 }
@@ -123,27 +124,28 @@ func (f *Function) Done(now time.Time, a Action, failure string) {
 		f.finishClone(now, a, failure)
 		return
 	}
-	m := f.containers[a.ID]
-	if m == nil || a.Kind == Kill {
+	ctr := f.containers[a.ID]
+	if ctr == nil || a.Kind == Kill {
 		return
 	}
-	m.busy, m.killSent = false, false
+	ctr.busy, ctr.killSent = false, false
 	if failure == "" {
-		m.failures, m.failure = 0, ""
+		ctr.failures, ctr.failure = 0, ""
 		return
 	}
-	m.failures++
-	m.failure, m.notBefore = failure, now.Add(backoff.Pause(m.failures))
+	ctr.failures++
+	ctr.failure, ctr.notBefore = failure, now.Add(backoff.Pause(ctr.failures))
 }
 
+// finishClone records the outcome of a Clone action, and schedules a retry if it failed.
 func (f *Function) finishClone(now time.Time, a Action, failure string) {
-	s := f.pendingClones[a.Number]
-	if s == nil {
+	pending := f.pendingClones[a.Number]
+	if pending == nil {
 		return // the clone has been observed, or is no longer wanted
 	}
-	s.busy = false
+	pending.busy = false
 	if failure != "" {
-		s.failures++
-		s.failure, s.notBefore = failure, now.Add(backoff.Pause(s.failures))
+		pending.failures++
+		pending.failure, pending.notBefore = failure, now.Add(backoff.Pause(pending.failures))
 	}
 }

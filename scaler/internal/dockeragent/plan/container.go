@@ -52,6 +52,7 @@ type Container struct {
 	Grace time.Duration
 }
 
+// isUp reports whether the container is running or about to be restarted by the engine.
 func (c *Container) isUp() bool      { return c.Status == Running || c.Status == Restarting }
 func (c *Container) hasExited() bool { return c.Status == Exited }
 

@@ -53,8 +53,8 @@ type trackedContainer struct {
 	cause          Cause
 	classifiedExit time.Time // time of the last exit that classifyExit handled
 
-	// delayRemoval delays the removal of a clone that stops along with the user's containers. `docker-compose down` may be
-	// about to remove it, and fails if it disappears first.
+	// delayRemoval delays the removal of a clone that stops along with the user's containers. `docker-compose down`
+	// may be about to remove it, and fails if it disappears first.
 	delayRemoval bool
 
 	busy          bool // an action is in progress
@@ -77,8 +77,8 @@ type trackedContainer struct {
 
 // isStopping reports whether the agent is stopping or removing the container. It must then receive no calls,
 // even if it is wanted again.
-func (m *trackedContainer) isStopping() bool {
-	return m.busy && (m.action == Stop || m.action == Kill || m.action == Remove)
+func (ctr *trackedContainer) isStopping() bool {
+	return ctr.busy && (ctr.action == Stop || ctr.action == Kill || ctr.action == Remove)
 }
 
 // pendingClone is a clone that has yet to be created. Its fields mean the same as in trackedContainer.
@@ -92,8 +92,8 @@ type pendingClone struct {
 // Wanted returns the desired number of replicas.
 func (f *Function) Wanted() int {
 	n := len(f.pendingClones)
-	for _, m := range f.containers {
-		if m.wanted {
+	for _, ctr := range f.containers {
+		if ctr.wanted {
 			n++
 		}
 	}
@@ -112,14 +112,14 @@ func (f *Function) Orphaned() bool { return len(f.originals()) == 0 }
 
 // StoppedByUser reports whether the user stopped one of the originals and has not started it since.
 func (f *Function) StoppedByUser() bool {
-	return slices.ContainsFunc(f.originals(), func(m *trackedContainer) bool { return !m.wanted && m.cause == User })
+	return slices.ContainsFunc(f.originals(), func(ctr *trackedContainer) bool { return !ctr.wanted && ctr.cause == User })
 }
 
 // Finished reports whether the function ran to completion, that is, all its originals exited with code 0.
 func (f *Function) Finished() bool {
 	originals := f.originals()
 	return f.Wanted() == 0 && len(originals) > 0 &&
-		!slices.ContainsFunc(originals, func(m *trackedContainer) bool { return m.cause != Completed && m.cause != PresumedCompleted })
+		!slices.ContainsFunc(originals, func(ctr *trackedContainer) bool { return ctr.cause != Completed && ctr.cause != PresumedCompleted })
 }
 
 // Causes returns the state that cannot be recovered from the engine, by container ID: which originals
@@ -127,12 +127,12 @@ func (f *Function) Finished() bool {
 // given engine time.
 func (f *Function) Causes(before time.Time) map[string]Cause {
 	causes := map[string]Cause{}
-	for id, m := range f.containers {
+	for id, ctr := range f.containers {
 		switch {
-		case m.Clone:
-		case !m.wanted && (m.cause == Completed || m.cause == User && m.signaledAt.Before(before)):
-			causes[id] = m.cause
-		case m.isServer:
+		case ctr.Clone:
+		case !ctr.wanted && (ctr.cause == Completed || ctr.cause == User && ctr.signaledAt.Before(before)):
+			causes[id] = ctr.cause
+		case ctr.isServer:
 			causes[id] = Server
 		}
 	}
@@ -141,17 +141,17 @@ func (f *Function) Causes(before time.Time) map[string]Cause {
 
 // originals returns the user's containers in order, except those that are being removed.
 func (f *Function) originals() []*trackedContainer {
-	return f.sortedContainers(func(m *trackedContainer) bool { return !m.Clone && m.Status != Removing })
+	return f.sortedContainers(func(ctr *trackedContainer) bool { return !ctr.Clone && ctr.Status != Removing })
 }
 
-// successorOf returns the container that holds the regular name while Compose is recreating m. If it returns
-// nil, m still counts as a replica.
-func (f *Function) successorOf(m *trackedContainer) *trackedContainer {
-	if !m.Replacing || m.Clone {
+// successorOf returns the container that holds the regular name while Compose is recreating ctr. If it returns
+// nil, ctr still counts as a replica.
+func (f *Function) successorOf(ctr *trackedContainer) *trackedContainer {
+	if !ctr.Replacing || ctr.Clone {
 		return nil
 	}
 	for _, other := range f.originals() {
-		if other != m && !other.Replacing && other.Number == m.Number {
+		if other != ctr && !other.Replacing && other.Number == ctr.Number {
 			return other
 		}
 	}
@@ -162,9 +162,9 @@ func (f *Function) successorOf(m *trackedContainer) *trackedContainer {
 // replaced last within each group, and otherwise by number and name.
 func (f *Function) sortedContainers(keep func(*trackedContainer) bool) []*trackedContainer {
 	var some []*trackedContainer
-	for _, m := range f.containers {
-		if keep(m) {
-			some = append(some, m)
+	for _, ctr := range f.containers {
+		if keep(ctr) {
+			some = append(some, ctr)
 		}
 	}
 	slices.SortFunc(some, func(a, b *trackedContainer) int {
@@ -187,107 +187,107 @@ func btoi(b bool) int {
 // container is new. fullSync means that the state comes from a full sync, so no event will follow to explain
 // it.
 func (f *Function) Observe(now time.Time, c Container, cause Cause, fullSync bool) {
-	m := f.containers[c.ID]
-	if m == nil {
+	ctr := f.containers[c.ID]
+	if ctr == nil {
 		f.addContainer(now, c, cause)
 		return
 	}
-	old := m.Container
-	m.isServer = m.isServer || c.WasReady
-	newExit := c.hasExited() && !c.Ended.Equal(m.classifiedExit)
+	old := ctr.Container
+	ctr.isServer = ctr.isServer || c.WasReady
+	newExit := c.hasExited() && !c.Ended.Equal(ctr.classifiedExit)
 	// The user started it, and it exited before it was observed running.
-	missed := newExit && !m.wanted && !m.busy && !fullSync && !c.Started.Equal(old.Started)
-	if newExit && (m.wanted || missed) && !m.busy && !fullSync && !m.diedAt.After(c.Started) {
+	missed := newExit && !ctr.wanted && !ctr.busy && !fullSync && !c.Started.Equal(old.Started)
+	if newExit && (ctr.wanted || missed) && !ctr.busy && !fullSync && !ctr.diedAt.After(c.Started) {
 		return // its events will show who stopped it, and trigger another Observe
 	}
-	m.Container = c
+	ctr.Container = c
 	if c.Replacing && !old.Replacing {
-		m.replacingUntil = now.Add(replaceTimeout)
+		ctr.replacingUntil = now.Add(replaceTimeout)
 	} else if !c.Replacing {
-		m.replacingUntil = time.Time{}
+		ctr.replacingUntil = time.Time{}
 	}
 	switch {
 	case newExit:
-		m.classifiedExit, m.wanted = c.Ended, m.wanted || missed
-		f.classifyExit(now, m, fullSync && !m.diedAt.After(c.Started))
+		ctr.classifiedExit, ctr.wanted = c.Ended, ctr.wanted || missed
+		f.classifyExit(now, ctr, fullSync && !ctr.diedAt.After(c.Started))
 	case c.Status == Paused && old.Status != Paused:
-		m.pauses++
-		if m.wanted && !(m.busy && m.action == Pause) {
-			m.wanted, m.cause = false, User
+		ctr.pauses++
+		if ctr.wanted && !(ctr.busy && ctr.action == Pause) {
+			ctr.wanted, ctr.cause = false, User
 		}
 	case c.isUp() && (!old.isUp() || !c.Started.Equal(old.Started)):
-		if !m.wanted && !m.busy {
-			m.wanted, m.notBefore = true, time.Time{} // the user started it
+		if !ctr.wanted && !ctr.busy {
+			ctr.wanted, ctr.notBefore = true, time.Time{} // the user started it
 		}
-		m.cause, m.failures, m.failure = Unknown, 0, ""
+		ctr.cause, ctr.failures, ctr.failure = Unknown, 0, ""
 	}
 }
 
 // Asleep reports whether a container is stopped or paused as intended, with its last exit already classified.
 func (f *Function) Asleep(id string) bool {
-	m := f.containers[id]
-	return m != nil && !m.wanted && !m.busy && (m.Status == Paused || m.hasExited() && m.Ended.Equal(m.classifiedExit))
+	ctr := f.containers[id]
+	return ctr != nil && !ctr.wanted && !ctr.busy && (ctr.Status == Paused || ctr.hasExited() && ctr.Ended.Equal(ctr.classifiedExit))
 }
 
 // addContainer starts tracking a container. It is wanted if it is running.
 func (f *Function) addContainer(now time.Time, c Container, cause Cause) {
-	m := &trackedContainer{Container: c, wanted: c.isUp(), cause: cause, classifiedExit: c.Ended, isServer: c.WasReady || cause == Server}
+	ctr := &trackedContainer{Container: c, wanted: c.isUp(), cause: cause, classifiedExit: c.Ended, isServer: c.WasReady || cause == Server}
 	if f.containers == nil {
 		f.containers, f.pendingClones = map[string]*trackedContainer{}, map[int]*pendingClone{}
 	}
-	f.containers[c.ID] = m
+	f.containers[c.ID] = ctr
 	if c.Replacing {
-		m.replacingUntil = now.Add(replaceTimeout)
+		ctr.replacingUntil = now.Add(replaceTimeout)
 	}
 	switch {
 	case c.Clone && f.pendingClones[c.Number] != nil:
 		delete(f.pendingClones, c.Number)
-		m.wanted = true
-	case m.wanted:
-		m.cause = Unknown
+		ctr.wanted = true
+	case ctr.wanted:
+		ctr.cause = Unknown
 	case c.hasExited() && cause == Unknown && c.ExitCode == 0 && !c.Restarts && c.Ended.Sub(c.Started) < f.IdleTimeout:
-		m.cause = PresumedCompleted
+		ctr.cause = PresumedCompleted
 	}
 }
 
 // classifyExit determines why a container exited, and whether and when to restart it. unseen means that no
 // event reported the exit because the engine was unreachable; a server is then restarted even after exit code
 // 0.
-func (f *Function) classifyExit(now time.Time, m *trackedContainer, unseen bool) {
+func (f *Function) classifyExit(now time.Time, ctr *trackedContainer, unseen bool) {
 	switch {
-	case m.busy && m.action != Start && m.action != Unpause, !m.wanted:
-		m.cause = Agent
-		if m.delayRemoval {
-			m.notBefore = now.Add(userStopHold)
+	case ctr.busy && ctr.action != Start && ctr.action != Unpause, !ctr.wanted:
+		ctr.cause = Agent
+		if ctr.delayRemoval {
+			ctr.notBefore = now.Add(userStopHold)
 		}
-	case m.signaledAt.After(m.Started), m.unknownSignalAt.After(m.Started) && m.Ended.Sub(m.unknownSignalAt) < m.Grace:
-		f.markStoppedByUser(now, m)
-	case m.ExitCode == 0 && !m.Restarts && !(unseen && m.WasReady):
-		m.wanted, m.cause = false, Completed
+	case ctr.signaledAt.After(ctr.Started), ctr.unknownSignalAt.After(ctr.Started) && ctr.Ended.Sub(ctr.unknownSignalAt) < ctr.Grace:
+		f.markStoppedByUser(now, ctr)
+	case ctr.ExitCode == 0 && !ctr.Restarts && !(unseen && ctr.WasReady):
+		ctr.wanted, ctr.cause = false, Completed
 	default:
-		m.crashes = backoff.Crashes(m.crashes, m.Ended.Sub(m.Started))
+		ctr.crashes = backoff.Crashes(ctr.crashes, ctr.Ended.Sub(ctr.Started))
 		eventDelay := stopEventDelay
 		if f.Podman {
 			eventDelay = podmanStopEventDelay
 		}
 		// After a first crash, wait only for a stop event that would show that the user stopped the
 		// container.
-		m.cause, m.notBefore = Crash, now.Add(max(eventDelay, backoff.Pause(m.crashes-1)))
+		ctr.cause, ctr.notBefore = Crash, now.Add(max(eventDelay, backoff.Pause(ctr.crashes-1)))
 	}
 }
 
 // Signalled records that someone else sent the container a termination signal at the given engine time.
 func (f *Function) Signalled(id string, at time.Time) {
-	if m := f.containers[id]; m != nil && !m.isStopping() {
-		m.signaledAt = at
+	if ctr := f.containers[id]; ctr != nil && !ctr.isStopping() {
+		ctr.signaledAt = at
 	}
 }
 
 // Killed records a signal whose number the engine (Podman) does not report. It counts as a termination signal
 // if the container exits within its grace period.
 func (f *Function) Killed(id string, at time.Time) {
-	if m := f.containers[id]; m != nil {
-		m.unknownSignalAt = at
+	if ctr := f.containers[id]; ctr != nil {
+		ctr.unknownSignalAt = at
 	}
 }
 
@@ -295,34 +295,35 @@ func (f *Function) Killed(id string, at time.Time) {
 // requested stop. The second stands in for the stop event, which Podman sends only if the stop finishes
 // before the first cleanup begins.
 func (f *Function) CleanedUp(now time.Time, id string, at time.Time) {
-	m := f.containers[id]
+	ctr := f.containers[id]
 	switch {
-	case m == nil:
-	case m.cleanedUp:
+	case ctr == nil:
+	case ctr.cleanedUp:
 		f.Stopped(now, id, at)
 	default:
-		m.cleanedUp = true
+		ctr.cleanedUp = true
 	}
 }
 
 // Stopped records the engine's stop event. It follows the exit, and is the only event if the container was
 // between two restarts. The agent's own stops also cause it, and are ignored.
 func (f *Function) Stopped(now time.Time, id string, at time.Time) {
-	m := f.containers[id]
-	if m == nil || m.isStopping() || m.cause == Agent || at.Before(m.Started) {
+	ctr := f.containers[id]
+	if ctr == nil || ctr.isStopping() || ctr.cause == Agent || at.Before(ctr.Started) {
 		return
 	}
-	m.signaledAt = at
-	if m.cause == Crash || m.cause == Completed || m.cause == PresumedCompleted { // the earlier classification was wrong
-		f.markStoppedByUser(now, m)
+	ctr.signaledAt = at
+	// These causes were only guesses, which the stop event corrects.
+	if ctr.cause == Crash || ctr.cause == Completed || ctr.cause == PresumedCompleted {
+		f.markStoppedByUser(now, ctr)
 	}
 }
 
 // markStoppedByUser keeps a container stopped that the user has stopped. If it was the last wanted original,
 // the clones are stopped too, because Compose does not show them to the user.
-func (f *Function) markStoppedByUser(now time.Time, m *trackedContainer) {
-	m.wanted, m.cause, m.notBefore = false, User, now.Add(userStopHold)
-	if m.Clone || slices.ContainsFunc(f.originals(), func(o *trackedContainer) bool { return o.wanted }) {
+func (f *Function) markStoppedByUser(now time.Time, ctr *trackedContainer) {
+	ctr.wanted, ctr.cause, ctr.notBefore = false, User, now.Add(userStopHold)
+	if ctr.Clone || slices.ContainsFunc(f.originals(), func(o *trackedContainer) bool { return o.wanted }) {
 		return
 	}
 	clear(f.pendingClones)
@@ -335,25 +336,25 @@ func (f *Function) markStoppedByUser(now time.Time, m *trackedContainer) {
 
 // Died records a container's die event at the given engine time.
 func (f *Function) Died(id string, at time.Time) {
-	if m := f.containers[id]; m != nil {
-		m.diedAt, m.cleanedUp = at, false
+	if ctr := f.containers[id]; ctr != nil {
+		ctr.diedAt, ctr.cleanedUp = at, false
 	}
 }
 
 // Interrupted records that the connection to the engine was lost. An engine that shuts down first stops every
 // container, which looks like a user's stop, so containers stopped after since become wanted again.
 func (f *Function) Interrupted(since time.Time) {
-	for _, m := range f.containers {
-		if !m.wanted && m.cause == User && m.signaledAt.After(since) {
-			m.wanted, m.cause = true, Crash
+	for _, ctr := range f.containers {
+		if !ctr.wanted && ctr.cause == User && ctr.signaledAt.After(since) {
+			ctr.wanted, ctr.cause = true, Crash
 		}
 	}
 }
 
 // Resumed records that the engine is reachable again, so that failed actions are retried immediately.
 func (f *Function) Resumed() {
-	for _, m := range f.containers {
-		m.failures, m.failure, m.notBefore = 0, "", time.Time{}
+	for _, ctr := range f.containers {
+		ctr.failures, ctr.failure, ctr.notBefore = 0, "", time.Time{}
 	}
 	for _, s := range f.pendingClones {
 		s.failures, s.failure, s.notBefore = 0, "", time.Time{}
@@ -380,8 +381,8 @@ func (f *Function) Scale(now time.Time, n int, victims []string) {
 
 // ForceStop makes the containers that are not wanted stop, even if the function sleeps paused.
 func (f *Function) ForceStop() {
-	for _, m := range f.containers {
-		m.forceStop = !m.wanted
+	for _, ctr := range f.containers {
+		ctr.forceStop = !ctr.wanted
 	}
 }
 
@@ -389,7 +390,7 @@ func (f *Function) ForceStop() {
 // count before that observation. If the user has started a sleeping function, it gets atStart replicas, as
 // after a wake. If it already has that many, an additional original replaces a clone on its first start.
 func (f *Function) AdjustAfterUserStart(now time.Time, before, atStart int, firstStart bool) {
-	wanted, clones := f.Wanted(), len(f.pendingClones)+len(f.sortedContainers(func(m *trackedContainer) bool { return m.wanted && m.Clone }))
+	wanted, clones := f.Wanted(), len(f.pendingClones)+len(f.sortedContainers(func(ctr *trackedContainer) bool { return ctr.wanted && ctr.Clone }))
 	switch {
 	case wanted <= before:
 	case before == 0 && wanted < atStart:
@@ -399,31 +400,35 @@ func (f *Function) AdjustAfterUserStart(now time.Time, before, atStart int, firs
 	}
 }
 
+// removeReplica lowers the desired count by one. It cancels a pending clone if there is one, and otherwise
+// chooses a victim or the last wanted container.
 func (f *Function) removeReplica(victims []string) {
 	if len(f.pendingClones) > 0 {
 		delete(f.pendingClones, slices.Max(slices.Collect(maps.Keys(f.pendingClones))))
 		return
 	}
-	wanted := f.sortedContainers(func(m *trackedContainer) bool { return m.wanted })
+	wanted := f.sortedContainers(func(ctr *trackedContainer) bool { return ctr.wanted })
 	victim := wanted[len(wanted)-1]
-	for _, m := range wanted {
-		if slices.Contains(victims, m.Name) {
-			victim = m
+	for _, ctr := range wanted {
+		if slices.Contains(victims, ctr.Name) {
+			victim = ctr
 			break
 		}
 	}
 	victim.wanted, victim.cause, victim.crashes = false, Agent, 0
 }
 
+// addReplica raises the desired count by one, preferring a stopped original to a new clone. It reports whether
+// that was possible.
 func (f *Function) addReplica(now time.Time) bool {
-	for _, m := range f.originals() {
-		if m.wanted || m.cause == Completed || f.successorOf(m) != nil {
+	for _, ctr := range f.originals() {
+		if ctr.wanted || ctr.cause == Completed || f.successorOf(ctr) != nil {
 			continue
 		}
-		if now.Before(m.replacingUntil) {
+		if now.Before(ctr.replacingUntil) {
 			return false // Compose is about to provide a successor or restore this one
 		}
-		m.wanted, m.forceStop, m.wantedAt, m.killSent = true, false, now, false
+		ctr.wanted, ctr.forceStop, ctr.wantedAt, ctr.killSent = true, false, now, false
 		return true
 	}
 	if f.UnclonableReason != "" || f.Orphaned() || f.Finished() {
@@ -438,8 +443,8 @@ func (f *Function) addReplica(now time.Time) bool {
 func (f *Function) nextFreeNumber() int {
 	for n := 2; ; n++ {
 		taken := f.pendingClones[n] != nil
-		for _, m := range f.containers {
-			taken = taken || m.Number == n
+		for _, ctr := range f.containers {
+			taken = taken || ctr.Number == n
 		}
 		if !taken {
 			return n
@@ -472,15 +477,15 @@ type Replica struct {
 // Replicas returns the replicas that are running or wanted, in order.
 func (f *Function) Replicas() []Replica {
 	var all []Replica
-	for _, m := range f.sortedContainers(func(m *trackedContainer) bool { return m.wanted || m.isUp() }) {
-		r := Replica{ID: m.ID, Name: m.Name, PauseCount: m.pauses}
+	for _, ctr := range f.sortedContainers(func(ctr *trackedContainer) bool { return ctr.wanted || ctr.isUp() }) {
+		r := Replica{ID: ctr.ID, Name: ctr.Name, PauseCount: ctr.pauses}
 		switch {
-		case m.isUp() && m.wanted && m.Status == Running && !m.signaledAt.After(m.Started) && !m.isStopping():
+		case ctr.isUp() && ctr.wanted && ctr.Status == Running && !ctr.signaledAt.After(ctr.Started) && !ctr.isStopping():
 			r.Phase = Up
-		case m.isUp() && (!m.wanted || m.Status == Running):
+		case ctr.isUp() && (!ctr.wanted || ctr.Status == Running):
 			r.Phase = Leaving
 		default:
-			r.Phase, r.Detail = Waiting, m.waitingReason()
+			r.Phase, r.Detail = Waiting, ctr.waitingReason()
 		}
 		all = append(all, r)
 	}
@@ -501,12 +506,12 @@ func (f *Function) CloneName(number int) string {
 	return fmt.Sprintf("clone-%d", number)
 }
 
-func (m *trackedContainer) waitingReason() string {
+func (ctr *trackedContainer) waitingReason() string {
 	switch {
-	case m.failure != "":
-		return m.failure
-	case m.Status == Restarting, m.cause == Crash:
-		return fmt.Sprintf("it ended with exit code %d and is started again; crash %d; docker logs %s says why", m.ExitCode, max(m.crashes, 1), m.Name)
+	case ctr.failure != "":
+		return ctr.failure
+	case ctr.Status == Restarting, ctr.cause == Crash:
+		return fmt.Sprintf("it ended with exit code %d and is started again; crash %d; docker logs %s says why", ctr.ExitCode, max(ctr.crashes, 1), ctr.Name)
 	}
 	return ""
 }

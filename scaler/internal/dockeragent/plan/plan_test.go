@@ -237,7 +237,8 @@ func TestUserActionsTakePrecedence(t *testing.T) {
 func TestUserStopAlsoStopsClones(t *testing.T) {
 	t.Parallel()
 	sim := newSimulation(t).createAndStart("a").scale(2).advance(0).expect(2, "clone", "start clone2")
-	sim.exit("a", 0, true).advance(userStopHold-time.Millisecond).expect(0, "stop clone2") // compose may be about to remove it
+	// Compose may be about to remove it.
+	sim.exit("a", 0, true).advance(userStopHold-time.Millisecond).expect(0, "stop clone2")
 	sim.advance(time.Second).expect(0, "remove clone2")
 }
 

@@ -122,7 +122,8 @@ func buildJob(template *batchv1.JobTemplateSpec, c job.Configuration, request or
 	built.Spec.Selector, built.Spec.ManualSelector, built.Spec.Suspend = nil, nil, nil
 	built.Spec.BackoffLimit = new(int32(run.BackoffLimit))                                                     //nolint:gosec // at most job.MaxBackoffLimit
 	built.Spec.TTLSecondsAfterFinished = new(int32(run.TtlSecondsAfterFinished + int(cleanupGrace.Seconds()))) //nolint:gosec // at most job.MaxTTL and an hour
-	built.Spec.PodReplacementPolicy = new(batchv1.Failed)                                                      // never two pods at the same time
+	// A run must never have two pods at the same time.
+	built.Spec.PodReplacementPolicy = new(batchv1.Failed)
 	if limit := c.Deadline(run); limit > 0 {
 		built.Spec.ActiveDeadlineSeconds = new(int64(limit / time.Second))
 	}
@@ -407,6 +408,7 @@ func describeExit(e *endedAttempt) string {
 	return text
 }
 
+// trimCronJob and trimJob are informer transforms that drop the fields the driver does not read.
 func trimCronJob(object any) (any, error) {
 	if c, ok := object.(*batchv1.CronJob); ok {
 		c.Status = batchv1.CronJobStatus{}

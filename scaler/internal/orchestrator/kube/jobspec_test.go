@@ -75,7 +75,8 @@ func TestRunInheritsCronJobTemplate(t *testing.T) {
 		t.Errorf("its specification is %+v", built.Spec)
 	}
 
-	for requested, want := range map[int]int64{0: 60, 5: 5} { // 0: a run accepted by a release without request deadlines
+	// 0: a run accepted by a release without request deadlines.
+	for requested, want := range map[int]int64{0: 60, 5: 5} {
 		run.ActiveDeadlineSeconds = requested
 		built, err := buildJob(&cron.Spec.JobTemplate, configuration, orchestrator.RunRequest{Run: run}, "home")
 		if err != nil || *built.Spec.ActiveDeadlineSeconds != want {

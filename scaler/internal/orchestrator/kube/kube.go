@@ -66,8 +66,8 @@ type Options struct {
 type Driver struct {
 	ownNamespace   string
 	namespaces     []string // a single empty string means all namespaces
-	client         *client
-	leaseAPI       *client
+	client         *client  // for watches and scaling
+	leaseAPI       *client  // for the Lease and Secrets
 	jobClient      *client
 	eventClient    *client
 	configuredJobs job.Configurations

@@ -248,9 +248,9 @@ func (e *Elector) release(ctx context.Context) {
 	lease, err := e.leases.get(bounded)
 	e.held = nil
 	if err == nil && derefOrZero(lease.Spec.HolderIdentity) == e.identity {
-		nobody, second := "", int32(1)
+		noHolder, oneSecond := "", int32(1)
 		next := lease.DeepCopy()
-		next.Spec.HolderIdentity, next.Spec.LeaseDurationSeconds = &nobody, &second
+		next.Spec.HolderIdentity, next.Spec.LeaseDurationSeconds = &noHolder, &oneSecond
 		_, err = e.leases.update(bounded, next)
 	}
 	if err != nil {

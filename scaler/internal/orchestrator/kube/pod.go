@@ -259,7 +259,8 @@ func stuckReason(pod *corev1.Pod) string {
 			if waiting.Message != "" {
 				text += ": " + waiting.Message
 			}
-			return strings.ToValidUTF8(text[:min(len(text), maxDetailBytes)], "") // a split rune would make the record invalid
+			// A split rune would make the record invalid.
+			return strings.ToValidUTF8(text[:min(len(text), maxDetailBytes)], "")
 		}
 	}
 	return ""

@@ -94,6 +94,8 @@ func containerForPort(pod *corev1.Pod, own []*corev1.Container, port uint32) *co
 	return own[0]
 }
 
+// portByName, portByNamePrefix, portByProbe and firstPort are the container rules of chooseTarget. Each returns a
+// port and a description of its source, or 0.
 func portByName(c *corev1.Container) (uint32, string) {
 	return findNamedPort(c, func(name string) bool { return name == "http" || name == "web" })
 }

@@ -143,6 +143,7 @@ func trimContainerStatuses(all []corev1.ContainerStatus) []corev1.ContainerStatu
 // functionPodAnnotations is shared by all pods that are annotated as a function. It is never changed.
 var functionPodAnnotations = map[string]string{function.AnnotationFunction: "true"}
 
+// trimMeta drops an object's managed fields, and the unused metadata of pods and Services.
 func trimMeta(object any) (any, error) {
 	meta, ok := object.(metav1.Object)
 	if !ok {

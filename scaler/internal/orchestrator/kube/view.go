@@ -105,8 +105,9 @@ type view struct {
 	markingForbidden   map[string]bool           // likewise for setting the pod deletion cost
 	ownRequests        map[string]podRequests    // of SlimFaas's own running pods, by name
 	changes            map[ref][]replicaChange   // the last changes of each function's replicas, oldest first
-	unscalable         map[string]ref            // owners that cannot be scaled, by namespace/name of their annotated pods
-	onMisannotated     func(r ref, why string)   // optional; called if SlimFaas/Function looks mistyped
+	// unscalable holds owners that cannot be scaled, by namespace/name of their annotated pods.
+	unscalable     map[string]ref
+	onMisannotated func(r ref, why string) // optional; called if SlimFaas/Function looks mistyped
 }
 
 func newView(namespace string) *view {

@@ -42,7 +42,8 @@ func TestWorkloadIncludesPodSeenBeforeIt(t *testing.T) {
 		t.Errorf("changed %v", changed)
 	}
 	w, ok := v.buildWorkload(ref{"ns", deployment, "web"})
-	if !ok || w.Key != "ns/Deployment/web" || w.Name != "web" || w.Wanted != 1 || w.Revision != "01234567.3" || len(w.Replicas) != 1 || len(w.Annotations) != 2 { // example.org/team is dropped
+	// example.org/team is dropped.
+	if !ok || w.Key != "ns/Deployment/web" || w.Name != "web" || w.Wanted != 1 || w.Revision != "01234567.3" || len(w.Replicas) != 1 || len(w.Annotations) != 2 {
 		t.Errorf("%v %+v", ok, w)
 	}
 	if changed := v.removePod("ns", "web-5d9f-abcde"); len(changed) != 1 {
