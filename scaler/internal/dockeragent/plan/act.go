@@ -9,135 +9,143 @@ import (
 )
 
 const (
-	// patience is what a container that stops has left for ending by itself once it is wanted again.
-	patience = 500 * time.Millisecond
-	// worthKilling: with less of its grace left a container is not killed; the engine does it in a moment.
-	worthKilling = time.Second
+	// killDelay is how long a stopping container may take to exit after it is wanted again. It is then
+	// killed, so that it can restart sooner.
+	killDelay = 500 * time.Millisecond
+	// minGraceToKill is the remaining grace period below which that kill is left to the engine.
+	minGraceToKill = time.Second
 )
 
-// Act says what to ask of the engine now, and when to ask again at the latest (zero: no time is known). Each action counts as under way
-// until Done.
+// Act returns the actions to send to the engine now, and the latest time at which to call Act again, or zero
+// if there is none. Each action counts as in progress until it is passed to Done.
 func (f *Function) Act(now time.Time) (actions []Action, next time.Time) {
-	f.replaceStale()
-	for _, m := range f.originals() {
-		if heir := f.heir(m); heir != nil && m.want { // compose removes it, and would fail if it ran
-			m.want, heir.want = false, true
+	f.replaceStaleClones()
+	for _, ctr := range f.originals() {
+		// Compose is about to remove this container, which fails if it is running.
+		if successor := f.successorOf(ctr); successor != nil && ctr.wanted {
+			ctr.wanted, successor.wanted = false, true
 		}
 	}
-	for _, m := range f.sorted(func(m *member) bool { return f.heir(m) == nil }) {
-		kind, at, any := f.step(m)
+	for _, ctr := range f.sortedContainers(func(ctr *trackedContainer) bool { return f.successorOf(ctr) == nil }) {
+		kind, at, ok := f.nextAction(ctr)
 		switch {
-		case !any:
+		case !ok:
 		case now.Before(at):
-			next = sooner(next, at)
+			next = earlierDeadline(next, at)
 		default:
 			if kind == Kill {
-				m.hurried = true
+				ctr.killSent = true
 			} else {
-				m.busy, m.action, m.since = true, kind, now
+				ctr.busy, ctr.action, ctr.actionStarted = true, kind, now
 			}
-			actions = append(actions, Action{Kind: kind, ID: m.ID, Number: m.Number})
+			actions = append(actions, Action{Kind: kind, ID: ctr.ID, Number: ctr.Number})
 		}
 	}
-	for _, n := range slices.Sorted(maps.Keys(f.slots)) {
-		s := f.slots[n]
+	for _, n := range slices.Sorted(maps.Keys(f.pendingClones)) {
+		pending := f.pendingClones[n]
 		switch {
-		case s.busy:
-		case now.Before(s.next):
-			next = sooner(next, s.next)
+		case pending.busy:
+		case now.Before(pending.notBefore):
+			next = earlierDeadline(next, pending.notBefore)
 		default:
-			s.busy = true
+			pending.busy = true
 			actions = append(actions, Action{Kind: Clone, Number: n})
 		}
 	}
 	return actions, next
 }
 
-func sooner(a, b time.Time) time.Time {
+// earlierDeadline returns the earlier of a and b. A zero a means no deadline.
+func earlierDeadline(a, b time.Time) time.Time {
 	if a.IsZero() || b.Before(a) {
 		return b
 	}
 	return a
 }
 
-func later(a, b time.Time) time.Time {
+func laterTime(a, b time.Time) time.Time {
 	if b.After(a) {
 		return b
 	}
 	return a
 }
 
-// replaceStale gives up clones that were made from settings the function does not have any more, and those of a function that is gone.
-func (f *Function) replaceStale() {
+// replaceStaleClones schedules the replacement of clones with outdated settings, and the removal of orphaned
+// clones.
+func (f *Function) replaceStaleClones() {
 	if f.Orphaned() {
-		clear(f.slots)
+		clear(f.pendingClones)
 	}
-	for _, m := range f.sorted(func(m *member) bool { return m.Clone && m.want }) {
+	for _, ctr := range f.sortedContainers(func(ctr *trackedContainer) bool { return ctr.Clone && ctr.wanted }) {
 		if f.Orphaned() {
-			m.want = false
-		} else if m.Hash != f.Hash {
-			m.want = false
-			if f.Unclonable == "" {
-				f.slots[f.free()] = &slot{}
+			ctr.wanted = false
+		} else if ctr.Hash != f.Hash {
+			ctr.wanted = false
+			if f.UnclonableReason == "" {
+				f.pendingClones[f.nextFreeNumber()] = &pendingClone{}
 			}
 		}
 	}
 }
 
-// step is the next action for a container and the time it is due; any is false when there is nothing to do.
-func (f *Function) step(m *member) (kind Kind, at time.Time, any bool) {
-	if m.busy {
-		// The engine ignores a start while it stops the container. Nothing is in flight on it, so it may be killed to come back soon.
-		at := m.wanted.Add(patience)
-		ends := m.since.Add(m.Grace)
-		return Kill, at, m.action == Stop && m.want && !m.hurried && ends.Sub(at) > worthKilling
+// nextAction returns the next action for a container and its earliest time. ok is false if there is nothing
+// to do.
+func (f *Function) nextAction(ctr *trackedContainer) (kind Kind, at time.Time, ok bool) {
+	if ctr.busy {
+		// The engine ignores a start while it is stopping the container. No calls are in flight on it, so it
+		// may be killed to restart sooner.
+		at := ctr.wantedAt.Add(killDelay)
+		graceEnd := ctr.actionStarted.Add(ctr.Grace)
+		return Kill, at, ctr.action == Stop && ctr.wanted && !ctr.killSent && graceEnd.Sub(at) > minGraceToKill
 	}
 	switch {
-	case m.Status == Removing:
+	case ctr.Status == Removing:
 		return 0, at, false
-	case m.want && m.Status == Paused:
-		return Unpause, m.next, true
-	case m.want && !m.up():
-		return Start, later(m.next, m.place), true
-	case m.want:
+	case ctr.wanted && ctr.Status == Paused:
+		return Unpause, ctr.notBefore, true
+	case ctr.wanted && !ctr.isUp():
+		return Start, laterTime(ctr.notBefore, ctr.replacingUntil), true
+	case ctr.wanted:
 		return 0, at, false
-	case m.Clone && !m.up():
-		return Remove, m.next, true
-	case m.Status == Running && f.Pauses && !m.Clone && !m.ends:
-		return Pause, m.next, true
-	case m.up():
-		return Stop, m.next, true
+	case ctr.Clone && !ctr.isUp():
+		return Remove, ctr.notBefore, true
+	case ctr.Status == Running && f.Pauses && !ctr.Clone && !ctr.forceStop:
+		return Pause, ctr.notBefore, true
+	case ctr.isUp():
+		return Stop, ctr.notBefore, true
 	}
 	return 0, at, false
 }
 
-// Done takes the end of an action, after the container was observed once more. failure says why it failed; empty: it succeeded.
+// Done records the completion of an action. Call it after observing the container again. failure is the error
+// text, or empty on success.
 func (f *Function) Done(now time.Time, a Action, failure string) {
 	if a.Kind == Clone {
-		f.cloned(now, a, failure)
+		f.finishClone(now, a, failure)
 		return
 	}
-	m := f.members[a.ID]
-	if m == nil || a.Kind == Kill {
+	ctr := f.containers[a.ID]
+	if ctr == nil || a.Kind == Kill {
 		return
 	}
-	m.busy, m.hurried = false, false
+	ctr.busy, ctr.killSent = false, false
 	if failure == "" {
-		m.failed, m.failure = 0, ""
+		ctr.failures, ctr.failure = 0, ""
 		return
 	}
-	m.failed++
-	m.failure, m.next = failure, now.Add(backoff.Pause(m.failed))
+	ctr.failures++
+	ctr.failure, ctr.notBefore = failure, now.Add(backoff.Pause(ctr.failures))
 }
 
-func (f *Function) cloned(now time.Time, a Action, failure string) {
-	s := f.slots[a.Number]
-	if s == nil {
-		return // it is there, or nobody wants it any more
+// finishClone records the outcome of a Clone action, and schedules a retry if it failed.
+func (f *Function) finishClone(now time.Time, a Action, failure string) {
+	pending := f.pendingClones[a.Number]
+	if pending == nil {
+		return // the clone has been observed, or is no longer wanted
 	}
-	s.busy = false
+	pending.busy = false
 	if failure != "" {
-		s.failed++
-		s.failure, s.next = failure, now.Add(backoff.Pause(s.failed))
+		pending.failures++
+		pending.failure, pending.notBefore = failure, now.Add(backoff.Pause(pending.failures))
 	}
 }

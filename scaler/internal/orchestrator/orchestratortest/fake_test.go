@@ -7,14 +7,14 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/orchestratortest"
 )
 
-func TestTheFakeConforms(t *testing.T) {
+func TestFakeConformance(t *testing.T) {
 	t.Parallel()
-	orchestratortest.Run(t, func(*testing.T) orchestratortest.World {
+	orchestratortest.Run(t, func(*testing.T) orchestratortest.Fixture {
 		fake := orchestratortest.NewFake()
 		fake.StartTime = time.Millisecond
 		fake.Add("single", nil)
 		fake.Add("pair", map[string]string{"SlimFaas/ReplicasAtStart": "2"})
 		fake.SetComponent("edge-0", true)
-		return orchestratortest.World{Orchestrator: fake, Single: "single", Pair: "pair", Component: "edge-0", Interrupt: fake.Interrupt}
+		return orchestratortest.Fixture{Orchestrator: fake, Single: "single", Pair: "pair", Component: "edge-0", Interrupt: fake.Interrupt}
 	})
 }

@@ -1,0 +1,92 @@
+package dockeragent
+
+import (
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/moby/moby/api/types/container"
+	"github.com/moby/moby/client"
+
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/orchestratortest"
+)
+
+func TestCheckCommandAndDelay(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		test, shell []string
+		timeout     time.Duration
+		want        string // argv joined with |
+		wantTimeout time.Duration
+	}{
+		{nil, nil, 0, "", 0},
+		{[]string{"NONE"}, nil, 0, "", 0},
+		{[]string{"CMD", "pg_isready", "-U", "a b"}, nil, 0, "pg_isready|-U|a b", 30 * time.Second},
+		{[]string{"CMD-SHELL", "pg_isready || exit 1"}, nil, time.Second, "/bin/sh|-c|pg_isready || exit 1", time.Second},
+		{[]string{"CMD-SHELL", "x"}, []string{"/bin/bash", "-ec"}, 0, "/bin/bash|-ec|x", 30 * time.Second},
+	} {
+		check := &container.HealthConfig{Test: c.test, Timeout: c.timeout}
+		got := checkCommandOf(&container.Config{Shell: c.shell, Healthcheck: check})
+		if strings.Join(got.argv, "|") != c.want || got.timeout != c.wantTimeout {
+			t.Errorf("%q: argv %q, timeout %v", c.test, got.argv, got.timeout)
+		}
+	}
+	if got := checkCommandOf(&container.Config{}); got.argv != nil {
+		t.Errorf("without a health check: %q", got.argv)
+	}
+	for elapsed, want := range map[time.Duration]time.Duration{
+		0: minCheckInterval, 3 * time.Second: 300 * time.Millisecond, time.Hour: 5 * time.Second,
+	} {
+		if got := nextCheckDelay(elapsed, 5*time.Second); got != want {
+			t.Errorf("delay after %v = %v, want %v", elapsed, got, want)
+		}
+	}
+}
+
+// A command health check makes a container ready long before the engine first runs it, and leaves no process
+// behind.
+func TestCommandHealthCheckRunsEarly(t *testing.T) {
+	env := newEngineEnv(t)
+	withHealthCheck := func(interval time.Duration, test ...string) func(*container.Config, *container.HostConfig) {
+		return func(c *container.Config, h *container.HostConfig) {
+			c.Env, c.User = []string{"START_DELAY_MS=300"}, "0"
+			c.Healthcheck = &container.HealthConfig{Test: test, Interval: interval, Timeout: time.Second}
+			for _, dir := range []string{"/bin", "/usr", "/lib", "/lib64"} { // the image has no shell
+				if _, err := os.Stat(dir); err == nil {
+					h.Binds = append(h.Binds, dir+":"+dir+":ro")
+				}
+			}
+		}
+	}
+	// The leading zero hides the function's port from the agent, so it must run the command instead of
+	// probing the URL.
+	passingCheck := []string{"CMD", "/demo-function", "health", "http://localhost:08080/health"}
+	env.createFunction("quick", nil, withHealthCheck(time.Hour, passingCheck...))
+	hangs := env.createFunction("hangs", nil, withHealthCheck(time.Hour, "CMD-SHELL", "test -e /once || { : >/once; sleep 600; }"))
+	env.createFunction("patient", map[string]string{"SlimFaas/ProbeEarly": "false"}, withHealthCheck(4*time.Second, passingCheck...))
+	env.startAgent()
+	scaler, _ := env.connectScaler()
+	recorder := orchestratortest.Watch(t, scaler)
+	for _, c := range []struct {
+		name             string
+		minTime, maxTime time.Duration
+	}{
+		{"quick", 300 * time.Millisecond, 20 * time.Second}, {"hangs", time.Second, 20 * time.Second},
+		{"patient", 4 * time.Second, time.Minute},
+	} {
+		began := time.Now()
+		mustWake(t, scaler, c.name)
+		recorder.Wait(t, c.name, "to be ready", hasReadyReplicas(1))
+		took := time.Since(began)
+		t.Logf("%s: ready after %v", c.name, took)
+		if took < c.minTime || took > c.maxTime {
+			t.Errorf("%s is ready after %v, want %v to %v", c.name, took, c.minTime, c.maxTime)
+		}
+	}
+	top, err := env.engine.api().ContainerTop(t.Context(), hangs, client.ContainerTopOptions{})
+	if err != nil || len(top.Processes) != 1 || !slices.Contains(top.Processes[0], "/demo-function") {
+		t.Errorf("processes in the container: %q, %v", top.Processes, err)
+	}
+}

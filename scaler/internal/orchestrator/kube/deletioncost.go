@@ -1,0 +1,103 @@
+package kube
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+)
+
+const (
+	// costAnnotation is a hint to the ReplicaSet controller about which pods to delete first.
+	costAnnotation = "controller.kubernetes.io/pod-deletion-cost"
+	// unmarkDelay is how long a marked pod may survive a scale-down before its mark is removed.
+	unmarkDelay = 5 * time.Second
+)
+
+// markVictims gives a Deployment's drained pods a low deletion cost, so that the controller deletes those.
+// Without the permission (deploy/kubernetes/components/deletion-cost) the controller chooses, and the watch
+// shows which.
+func (d *Driver) markVictims(ctx context.Context, o *object, victims []string) {
+	d.mu.Lock()
+	denied := d.view == nil || d.view.isMarkingForbidden(o.namespace)
+	d.mu.Unlock()
+	if denied || o.kind != deployment {
+		return
+	}
+	for _, name := range victims {
+		err := d.patchDeletionCost(ctx, o.namespace, name, `"-1000000"`)
+		switch {
+		case isForbidden(err):
+			d.log.Warn("no permission to set pod deletion cost, so Kubernetes chooses which pods to delete", "namespace", o.namespace, "err", err)
+			return
+		case err == nil:
+			d.mu.Lock()
+			d.markedPods[o.namespace+"/"+name] = time.Now()
+			d.mu.Unlock()
+		}
+	}
+}
+
+// checkMarkPermission returns an error if the scaler may not patch pods in namespace. It patches a pod name
+// that cannot exist, which works because authorization is checked before the lookup.
+func (d *Driver) checkMarkPermission(ctx context.Context, namespace string) error {
+	ctx, cancel := context.WithTimeout(ctx, shortRequestTimeout)
+	defer cancel()
+	if err := d.patchDeletionCost(ctx, cmp.Or(namespace, metav1.NamespaceDefault), "-", "null"); isForbidden(err) {
+		return err
+	}
+	return nil
+}
+
+// patchDeletionCost sets a pod's deletion cost to a JSON value. "null" removes the annotation.
+func (d *Driver) patchDeletionCost(ctx context.Context, namespace, pod, value string) error {
+	body := fmt.Appendf(nil, `{"metadata":{"annotations":{%q:%s}}}`, costAnnotation, value)
+	return d.client.core.Patch(types.MergePatchType).Namespace(namespace).Resource("pods").Name(pod).
+		Param("fieldManager", userAgent).Body(body).Do(ctx).Error()
+}
+
+// unmarkLoop periodically removes the deletion cost from pods that survived a scale-down, until ctx is done.
+func (s *session) unmarkLoop(ctx context.Context) {
+	ticker := time.NewTicker(unmarkDelay)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-ticker.C:
+		}
+		for _, pod := range s.survivingVictims(time.Now()) {
+			bounded, cancel := context.WithTimeout(ctx, shortRequestTimeout)
+			err := s.patchDeletionCost(bounded, pod.namespace, pod.name, "null")
+			cancel()
+			if err == nil || apierrors.IsNotFound(err) || isForbidden(err) {
+				s.mu.Lock()
+				delete(s.markedPods, pod.namespace+"/"+pod.name)
+				s.mu.Unlock()
+			}
+		}
+	}
+}
+
+// survivingVictims returns the pods that were marked at least unmarkDelay ago and are not terminating. It
+// forgets the marks of pods that are terminating or deleted.
+func (s *session) survivingVictims(now time.Time) (all []ref) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for key, markedAt := range s.markedPods {
+		tracked := s.view.pods[key]
+		switch {
+		case tracked == nil || s.view.replicaOf(tracked).Phase == orchestrator.Gone:
+			delete(s.markedPods, key)
+		case now.Sub(markedAt) >= unmarkDelay:
+			all = append(all, ref{namespace: tracked.pod.Namespace, name: tracked.pod.Name})
+		}
+	}
+	return all
+}

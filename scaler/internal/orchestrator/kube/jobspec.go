@@ -1,0 +1,429 @@
+package kube
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	batchv1 "k8s.io/api/batch/v1"
+	corev1 "k8s.io/api/core/v1"
+	quantity "k8s.io/apimachinery/pkg/api/resource"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/shared/job"
+)
+
+// Labels on the Jobs that the scaler creates, and on their pods.
+const (
+	// labelInstallation holds the namespace of the installation that owns a run, so that other installations
+	// in the cluster ignore it.
+	labelInstallation = "slimfaas.io/runs-of"
+	labelJob          = "slimfaas.io/job"
+	labelRun          = "slimfaas.io/run" // the run's id in the queue
+)
+
+// cleanupGrace is added to a Job's TTL. Kubernetes thus deletes a Job only if no scaler did, and a scaler
+// that was down for less than this still sees the result.
+const cleanupGrace = time.Hour
+
+// configurationFromCronJob reads a job's configuration from a CronJob's template and annotations. The
+// CronJob's own schedule is ignored.
+func configurationFromCronJob(c *batchv1.CronJob) (configuration job.Configuration, problems []string) {
+	if c.Spec.Suspend == nil || !*c.Spec.Suspend {
+		problems = append(problems, "the CronJob is not suspended, so Kubernetes runs it by its own schedule, too: write suspend: true")
+	}
+	template := &c.Spec.JobTemplate.Spec
+	base := job.Configuration{
+		BackoffLimit: intPointer(template.BackoffLimit), TtlSecondsAfterFinished: intPointer(template.TTLSecondsAfterFinished),
+		RestartPolicy: job.RestartPolicy(template.Template.Spec.RestartPolicy),
+	}
+	// A deadline outside the supported range stays in the template, so it still applies to runs.
+	if limit := template.ActiveDeadlineSeconds; limit != nil && *limit > 0 && *limit <= job.MaxActiveDeadline {
+		base.ActiveDeadlineSeconds = new(int(*limit))
+	}
+	if len(template.Template.Spec.Containers) > 0 { // the API server guarantees this
+		main := &template.Template.Spec.Containers[0]
+		base.Image, base.Resources = main.Image, resourcesFromKube(main.Resources)
+		for i := range main.Env {
+			base.Environments = append(base.Environments, variableFromKube(&main.Env[i]))
+		}
+	}
+	problems = append(problems, job.Warnings(c.Annotations)...)
+	configuration, errs := base.With(c.Annotations)
+	for _, err := range errs {
+		problems = append(problems, err.Error())
+	}
+	return configuration, problems
+}
+
+func intPointer(n *int32) *int {
+	if n == nil {
+		return nil
+	}
+	return new(int(*n))
+}
+
+func resourcesFromKube(r corev1.ResourceRequirements) *job.Resources {
+	if len(r.Requests) == 0 && len(r.Limits) == 0 {
+		return nil
+	}
+	texts := func(list corev1.ResourceList) map[string]string {
+		all := map[string]string{}
+		for name, amount := range list {
+			all[string(name)] = amount.String()
+		}
+		return all
+	}
+	return &job.Resources{Requests: texts(r.Requests), Limits: texts(r.Limits)}
+}
+
+func variableFromKube(e *corev1.EnvVar) job.Variable {
+	v := job.Variable{Name: e.Name, Value: e.Value}
+	switch from := e.ValueFrom; {
+	case from == nil:
+	case from.SecretKeyRef != nil:
+		v.SecretRef = &job.KeyRef{Name: from.SecretKeyRef.Name, Key: from.SecretKeyRef.Key}
+	case from.ConfigMapKeyRef != nil:
+		v.ConfigMapRef = &job.KeyRef{Name: from.ConfigMapKeyRef.Name, Key: from.ConfigMapKeyRef.Key}
+	case from.FieldRef != nil:
+		v.FieldRef = &job.FieldRef{FieldPath: from.FieldRef.FieldPath}
+	case from.ResourceFieldRef != nil:
+		v.ResourceFieldRef = &job.ResourceFieldRef{
+			ContainerName: from.ResourceFieldRef.ContainerName, Resource: from.ResourceFieldRef.Resource, Divisor: from.ResourceFieldRef.Divisor.String(),
+		}
+	}
+	return v
+}
+
+// templateFromConfiguration builds the template for a configured job that has no CronJob.
+func templateFromConfiguration(name string, c job.Configuration) (*batchv1.JobTemplateSpec, error) {
+	main := corev1.Container{Name: strings.Trim(strings.ReplaceAll(name, "_", "-"), "-"), Image: c.Image}
+	for _, variable := range c.Environments {
+		env, err := variableToKube(variable)
+		if err != nil {
+			return nil, err
+		}
+		main.Env = append(main.Env, env)
+	}
+	return &batchv1.JobTemplateSpec{Spec: batchv1.JobSpec{Template: corev1.PodTemplateSpec{Spec: corev1.PodSpec{Containers: []corev1.Container{main}}}}}, nil
+}
+
+// buildJob returns the Kubernetes Job for a run: the template with the request's overrides applied.
+func buildJob(template *batchv1.JobTemplateSpec, c job.Configuration, request orchestrator.RunRequest, ownNamespace string) (*batchv1.Job, error) {
+	t := template.DeepCopy()
+	run := request.Run
+	t.Labels, t.Spec.Template.Labels = withRunLabels(t.Labels, request, ownNamespace), withRunLabels(t.Spec.Template.Labels, request, ownNamespace)
+	built := &batchv1.Job{ObjectMeta: metav1.ObjectMeta{Name: request.Name, Labels: t.Labels, Annotations: t.Annotations}, Spec: t.Spec}
+	built.Spec.Selector, built.Spec.ManualSelector, built.Spec.Suspend = nil, nil, nil
+	built.Spec.BackoffLimit = new(int32(run.BackoffLimit))                                                     //nolint:gosec // at most job.MaxBackoffLimit
+	built.Spec.TTLSecondsAfterFinished = new(int32(run.TtlSecondsAfterFinished + int(cleanupGrace.Seconds()))) //nolint:gosec // at most job.MaxTTL and an hour
+	// A run must never have two pods at the same time.
+	built.Spec.PodReplacementPolicy = new(batchv1.Failed)
+	if limit := c.Deadline(run); limit > 0 {
+		built.Spec.ActiveDeadlineSeconds = new(int64(limit / time.Second))
+	}
+	pod := &built.Spec.Template.Spec
+	pod.RestartPolicy = corev1.RestartPolicy(run.RestartPolicy)
+	if len(pod.Containers) == 0 {
+		return nil, fmt.Errorf("%w: its pod template has no container", orchestrator.ErrRefused)
+	}
+	main := &pod.Containers[0]
+	main.Image = cmp.Or(run.Image, main.Image)
+	if main.Image == "" {
+		return nil, fmt.Errorf("%w: neither the job's configuration nor the request names an image", orchestrator.ErrRefused)
+	}
+	if len(run.Args) > 0 {
+		main.Args = nil
+		for _, arg := range run.Args {
+			main.Args = append(main.Args, escapeVariableRefs(arg))
+		}
+	}
+	for _, variable := range run.Environments {
+		env, err := variableToKube(variable)
+		if err != nil {
+			return nil, err
+		}
+		env.Value = escapeVariableRefs(env.Value)
+		if at := slices.IndexFunc(main.Env, func(e corev1.EnvVar) bool { return e.Name == env.Name }); at >= 0 {
+			main.Env[at] = env
+		} else {
+			main.Env = append(main.Env, env)
+		}
+	}
+	wanted := run.Resources
+	if wanted == nil {
+		wanted = c.Resources
+	}
+	if wanted != nil {
+		var err error
+		main.Resources.Requests, err = parseQuantities(wanted.Requests)
+		if err != nil {
+			return nil, err
+		}
+		main.Resources.Limits, err = parseQuantities(wanted.Limits)
+		if err != nil {
+			return nil, err
+		}
+	}
+	return built, nil
+}
+
+func withRunLabels(labels map[string]string, request orchestrator.RunRequest, ownNamespace string) map[string]string {
+	all := maps.Clone(labels)
+	if all == nil {
+		all = map[string]string{}
+	}
+	all[labelInstallation], all[labelJob], all[labelRun] = ownNamespace, request.Job, request.ID
+	return all
+}
+
+// escapeVariableRefs escapes text so that Kubernetes does not expand $(NAME) in it, which could leak a
+// secret.
+func escapeVariableRefs(text string) string { return strings.ReplaceAll(text, "$", "$$") }
+
+func variableToKube(v job.Variable) (corev1.EnvVar, error) {
+	e := corev1.EnvVar{Name: v.Name, Value: v.Value}
+	switch {
+	case v.SecretRef != nil:
+		e.ValueFrom = &corev1.EnvVarSource{SecretKeyRef: &corev1.SecretKeySelector{LocalObjectReference: corev1.LocalObjectReference{Name: v.SecretRef.Name}, Key: v.SecretRef.Key}}
+	case v.ConfigMapRef != nil:
+		e.ValueFrom = &corev1.EnvVarSource{ConfigMapKeyRef: &corev1.ConfigMapKeySelector{LocalObjectReference: corev1.LocalObjectReference{Name: v.ConfigMapRef.Name}, Key: v.ConfigMapRef.Key}}
+	case v.FieldRef != nil:
+		e.ValueFrom = &corev1.EnvVarSource{FieldRef: &corev1.ObjectFieldSelector{FieldPath: v.FieldRef.FieldPath}}
+	case v.ResourceFieldRef != nil:
+		divisor, err := quantity.ParseQuantity(cmp.Or(v.ResourceFieldRef.Divisor, "0"))
+		if err != nil {
+			return e, fmt.Errorf("%w: the divisor %q of variable %s is no quantity", orchestrator.ErrRefused, v.ResourceFieldRef.Divisor, v.Name)
+		}
+		e.ValueFrom = &corev1.EnvVarSource{ResourceFieldRef: &corev1.ResourceFieldSelector{
+			ContainerName: v.ResourceFieldRef.ContainerName, Resource: v.ResourceFieldRef.Resource, Divisor: divisor,
+		}}
+	}
+	return e, nil
+}
+
+func parseQuantities(texts map[string]string) (corev1.ResourceList, error) {
+	list := corev1.ResourceList{}
+	for name, text := range texts {
+		parsed, err := quantity.ParseQuantity(text)
+		if err != nil {
+			return nil, fmt.Errorf("%w: %s %q is no quantity", orchestrator.ErrRefused, name, text)
+		}
+		list[corev1.ResourceName(name)] = parsed
+	}
+	return list, nil
+}
+
+// endedAttempt is one terminated execution of a pod's main container.
+type endedAttempt struct {
+	pod      string
+	previous bool // the container has restarted since
+	corev1.ContainerStateTerminated
+}
+
+// mainContainerName returns the name of a Job's first container. The pod's first container may be an injected
+// one.
+func mainContainerName(j *batchv1.Job) string {
+	if len(j.Spec.Template.Spec.Containers) == 0 {
+		return ""
+	}
+	return j.Spec.Template.Spec.Containers[0].Name
+}
+
+// lastEndedAttempt returns the attempt of a run that terminated last, or nil if none has.
+func lastEndedAttempt(j *batchv1.Job, pods map[string]*corev1.Pod) (last *endedAttempt) {
+	for _, pod := range pods {
+		status := containerStatus(pod, &corev1.Container{Name: mainContainerName(j)})
+		if status == nil {
+			continue
+		}
+		attempt := &endedAttempt{pod: pod.Name}
+		switch {
+		case status.State.Terminated != nil:
+			attempt.ContainerStateTerminated = *status.State.Terminated
+		case status.LastTerminationState.Terminated != nil:
+			attempt.ContainerStateTerminated, attempt.previous = *status.LastTerminationState.Terminated, status.State.Running != nil
+		default:
+			continue
+		}
+		if last == nil || last.FinishedAt.Before(&attempt.FinishedAt) || last.FinishedAt.Equal(&attempt.FinishedAt) && last.pod < attempt.pod {
+			last = attempt
+		}
+	}
+	return last
+}
+
+func isScheduled(pod *corev1.Pod) bool {
+	on := podCondition(pod, corev1.PodScheduled)
+	return on != nil && on.Status == corev1.ConditionTrue
+}
+
+// runFromJob derives the state of a run from its Job and pods. It does not set Output.
+func runFromJob(j *batchv1.Job, pods map[string]*corev1.Pod) orchestrator.Run {
+	run := orchestrator.Run{Name: j.Name, ID: j.Labels[labelRun], Job: j.Labels[labelJob]}
+	var running, restarted bool
+	for _, name := range slices.Sorted(maps.Keys(pods)) {
+		pod := pods[name]
+		status := containerStatus(pod, &corev1.Container{Name: mainContainerName(j)})
+		terminated := pod.Status.Phase == corev1.PodFailed || pod.Status.Phase == corev1.PodSucceeded
+		if !pod.Spec.HostNetwork && !terminated { // a pod on the host network shares its address
+			run.Host = cmp.Or(podAddress(pod), run.Host)
+			// The kubelet reports the address up to a second after the program has started.
+			run.Arriving = run.Host == "" && isScheduled(pod)
+		}
+		attempts := 0
+		if status != nil {
+			attempts = int(status.RestartCount)
+			began := time.Time{}
+			if state := status.State; state.Running != nil {
+				began, running = state.Running.StartedAt.Time, true
+			} else if state.Terminated != nil {
+				began = state.Terminated.StartedAt.Time
+			}
+			if !began.IsZero() || status.State.Terminated != nil || status.LastTerminationState.Terminated != nil {
+				attempts++
+			}
+			if !began.IsZero() && (run.Started.IsZero() || began.Before(run.Started)) {
+				run.Started = began
+			}
+			restarted = restarted || status.RestartCount > 0
+		}
+		if terminated {
+			attempts = max(attempts, 1) // evicted before it started, or the node was lost
+		} else if detail, isImageError := pendingReason(pod); detail != "" && run.Detail == "" {
+			run.Detail, run.NoImage = detail, isImageError
+		}
+		run.Attempts += attempts
+	}
+	run.Attempts = max(run.Attempts, int(j.Status.Failed+j.Status.Succeeded)) // pods may have been deleted
+	if (restarted || run.Started.IsZero() && run.Attempts > 0) && j.Status.StartTime != nil {
+		run.Started = j.Status.StartTime.Time // the first attempt's own start time is lost
+	}
+	last := lastEndedAttempt(j, pods)
+	if last != nil {
+		run.ExitCode = int(last.ExitCode)
+	}
+	run.NoImage = run.NoImage && run.Attempts == 0
+	switch success, failure := trueJobCondition(j, batchv1.JobComplete), trueJobCondition(j, batchv1.JobFailed); {
+	case success != nil:
+		run.Phase, run.Detail, run.Ended, run.Host = orchestrator.RunSucceeded, "", success.LastTransitionTime.Time, ""
+		if j.Status.CompletionTime != nil {
+			run.Ended = j.Status.CompletionTime.Time
+		}
+	case failure != nil:
+		run.Phase, run.Detail, run.Ended, run.Host = orchestrator.RunFailed, describeFailure(failure, last, pods), failure.LastTransitionTime.Time, ""
+	case j.DeletionTimestamp != nil: // it keeps its concurrency slot until its pods have terminated
+		run.Phase, run.Detail, run.NoImage = orchestrator.RunRunning, "it is being stopped", false
+	case running, last != nil && last.ExitCode == 0:
+		run.Phase, run.Detail = orchestrator.RunRunning, ""
+	case trueJobCondition(j, batchv1.JobFailureTarget) != nil: // JobFailed follows once its pods have terminated
+		run.Phase, run.Detail = orchestrator.RunRunning, "it has failed, and its pods are being ended"
+	case trueJobCondition(j, batchv1.JobSuspended) != nil:
+		run.Detail = "its Job is suspended (spec.suspend), as by a queue manager"
+	case run.Attempts > 0:
+		run.Phase = orchestrator.RunRetrying
+		if last != nil {
+			run.Detail = fmt.Sprintf("%s; attempt %d, it will be tried again", describeExit(last), run.Attempts)
+		}
+	}
+	return run
+}
+
+func trueJobCondition(j *batchv1.Job, kind batchv1.JobConditionType) *batchv1.JobCondition {
+	for i := range j.Status.Conditions {
+		if c := &j.Status.Conditions[i]; c.Type == kind && c.Status == corev1.ConditionTrue {
+			return c
+		}
+	}
+	return nil
+}
+
+// imageErrorReasons are the waiting reasons which mean that a container's image is unavailable.
+var imageErrorReasons = []string{"ErrImagePull", "ImagePullBackOff", "InvalidImageName", "ErrImageNeverPull", "ImageInspectError", "RegistryUnavailable"}
+
+// pendingReason returns what keeps a pod from running, or "", and whether the cause is an unavailable image.
+func pendingReason(pod *corev1.Pod) (detail string, isImageError bool) {
+	for _, all := range [][]corev1.ContainerStatus{pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses} {
+		for i := range all {
+			if waiting := all[i].State.Waiting; waiting != nil && slices.Contains(imageErrorReasons, waiting.Reason) {
+				isImageError = true
+			}
+		}
+	}
+	detail = stuckReason(pod)
+	if detail != "" {
+		return detail, isImageError
+	}
+	if scheduled := podCondition(pod, corev1.PodScheduled); scheduled != nil && scheduled.Status == corev1.ConditionFalse {
+		return scheduled.Reason + ": " + scheduled.Message, false
+	}
+	return "", false
+}
+
+// describeFailure explains why a run failed, including how its last attempt ended.
+func describeFailure(failure *batchv1.JobCondition, last *endedAttempt, pods map[string]*corev1.Pod) string {
+	var reasons []string
+	switch failure.Reason {
+	case batchv1.JobReasonBackoffLimitExceeded: // evident from the run's attempt count
+	case batchv1.JobReasonDeadlineExceeded:
+		reasons = append(reasons, job.PastDeadline)
+	default:
+		reasons = append(reasons, cmp.Or(failure.Message, failure.Reason))
+	}
+	if last != nil {
+		reasons = append(reasons, describeExit(last))
+	} else {
+		for _, name := range slices.Sorted(maps.Keys(pods)) {
+			if pod := pods[name]; pod.Status.Reason != "" || pod.Status.Message != "" {
+				reasons = append(reasons, strings.TrimPrefix(pod.Status.Reason+": "+pod.Status.Message, ": "))
+				break
+			}
+		}
+	}
+	if len(reasons) == 0 {
+		return cmp.Or(failure.Message, failure.Reason)
+	}
+	return strings.Join(reasons, "; ")
+}
+
+// describeExit describes how an attempt ended, in the same words as the local supervisor.
+func describeExit(e *endedAttempt) string {
+	text := fmt.Sprintf("exit status %d", e.ExitCode)
+	switch {
+	case e.Reason == "OOMKilled":
+		text = "killed: it needed more memory than its limit (OOMKilled)"
+	case e.Signal > 0:
+		text = "killed by signal: " + syscall.Signal(e.Signal).String()
+	case e.ExitCode > 128 && e.ExitCode <= 128+31:
+		text += " (signal: " + syscall.Signal(e.ExitCode-128).String() + ")"
+	}
+	if e.Message != "" {
+		text += ": " + strings.ToValidUTF8(e.Message[:min(len(e.Message), maxDetailBytes)], "")
+	}
+	return text
+}
+
+// trimCronJob and trimJob are informer transforms that drop the fields the driver does not read.
+func trimCronJob(object any) (any, error) {
+	if c, ok := object.(*batchv1.CronJob); ok {
+		c.Status = batchv1.CronJobStatus{}
+		if !job.Annotated(c.Annotations) {
+			c.Spec = batchv1.CronJobSpec{}
+		}
+		c.Annotations = relevantAnnotations(c.Annotations, nil)
+	}
+	return trimMeta(object)
+}
+
+func trimJob(object any) (any, error) {
+	if j, ok := object.(*batchv1.Job); ok {
+		j.Spec = batchv1.JobSpec{Template: corev1.PodTemplateSpec{Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: mainContainerName(j)}}}}}
+		j.Annotations = nil
+	}
+	return trimMeta(object)
+}

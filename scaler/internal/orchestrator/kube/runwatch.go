@@ -1,0 +1,527 @@
+package kube
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	batchv1 "k8s.io/api/batch/v1"
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/tools/cache"
+
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/shared/job"
+	"github.com/slimfaas/slimfaas/shared/notify"
+)
+
+const (
+	// jobCacheTimeout is how long StartRun waits for the watch to deliver a newly created Job.
+	jobCacheTimeout = 2 * time.Second
+	// maxOutputReaders limits concurrent reads of the output of ended attempts.
+	maxOutputReaders = 8
+	// podlessPollInterval is the time between checks of why a Job has no pod.
+	podlessPollInterval = 2 * time.Second
+
+	kindJob = "Job"
+)
+
+// The RBAC rules, as YAML, that the scaler's Role needs to run jobs.
+const (
+	jobPermissions = `- {apiGroups: [batch], resources: [cronjobs], verbs: [get, list, watch]}, ` +
+		`- {apiGroups: [batch], resources: [jobs], verbs: [get, list, watch, create, delete]} and ` + outputPermission
+	outputPermission = `- {apiGroups: [""], resources: [pods/log], verbs: [get]}`
+)
+
+var _ orchestrator.Runner = (*Driver)(nil)
+
+// runSession is one list-and-watch of jobs and runs. It lasts until a watch fails.
+type runSession struct {
+	*Driver
+	sink            orchestrator.RunSink
+	startOutputRead func(outputRequest) // runs fetchOutput in the background
+
+	// Guarded by Driver.runMu:
+	synced         bool                              // the sink has received the snapshot
+	cronJobs       map[string]*batchv1.CronJob       // those that define jobs, by namespace/name
+	jobs           map[string]*batchv1.Job           // by run name, which is unique across namespaces
+	pods           map[string]map[string]*corev1.Pod // by run name, then pod name
+	outputs        map[string]*attemptOutput         // by run name
+	podlessReasons map[string]string                 // why a run has no pod, by run name
+	jobWaiters     map[string]chan struct{}          // closed when the watch delivers the named Job
+}
+
+// outputRequest identifies the attempt whose output is to be read.
+type outputRequest struct {
+	run, namespace, container string
+	*endedAttempt
+}
+
+// attemptOutput is the tail of the output of a run's last ended attempt.
+type attemptOutput struct {
+	containerID   string // identifies the attempt
+	done          bool   // false while the output is being read
+	text          string
+	missingReason string // why the output could not be read
+}
+
+// WatchRuns implements orchestrator.Runner.
+func (d *Driver) WatchRuns(ctx context.Context, sink orchestrator.RunSink) error {
+	var lastSynced time.Time // when the last synced session ended; zero if there was none
+	for {
+		began := time.Now()
+		synced, err := d.watchRunsOnce(ctx, sink)
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+		if synced {
+			lastSynced = time.Now()
+		}
+		refused := errors.As(err, new(*orchestrator.CannotRun))
+		// An API server that has just started briefly forbids everything.
+		if refused && time.Since(lastSynced) < forbiddenGrace {
+			refused, err = false, fmt.Errorf("%w: previously granted permission was denied", orchestrator.ErrUnreachable)
+		}
+		sink.RunsLost(err)
+		if refused {
+			d.log.Info("jobs cannot be run", "reason", err)
+			if !d.waitForJobPermission(ctx) {
+				return ctx.Err()
+			}
+			continue
+		}
+		d.log.Warn("job watch ended, restarting it", "err", err)
+		if time.Since(began) < minHealthyWatch {
+			if err := sleepWithJitter(ctx); err != nil {
+				return err
+			}
+		}
+		if err := d.waitForAPIServer(ctx); err != nil {
+			return err
+		}
+	}
+}
+
+// jobResources returns the resources to watch for jobs in a namespace. Pods need no additional permission,
+// because functions already require it.
+func (d *Driver) jobResources(namespace string) (cronJobs, jobs, pods resourceClient) {
+	ours := labelInstallation + "=" + d.ownNamespace
+	return resourceClient{client: d.jobClient.batch, resource: "cronjobs", namespace: namespace},
+		resourceClient{client: d.jobClient.batch, resource: "jobs", namespace: namespace, selector: ours},
+		resourceClient{client: d.jobClient.core, resource: "pods", namespace: namespace, selector: ours}
+}
+
+// jobNamespaces splits the watched namespaces by whether the scaler may run jobs in them. A scaler that
+// watches all namespaces but has no cluster-wide permission for jobs falls back to its own namespace.
+func (d *Driver) jobNamespaces(ctx context.Context) (allowed, denied []string, err error) {
+	for _, namespace := range d.namespaces {
+		ok, err := d.canRunJobsIn(ctx, namespace)
+		switch {
+		case err != nil:
+			return nil, nil, err
+		case ok:
+			allowed = append(allowed, namespace)
+		default:
+			denied = append(denied, namespace)
+		}
+	}
+	if len(allowed) == 0 && d.namespaces[0] == "" {
+		ok, err := d.canRunJobsIn(ctx, d.ownNamespace)
+		if err != nil {
+			return nil, nil, err
+		}
+		if ok {
+			allowed = []string{d.ownNamespace}
+		}
+	}
+	return allowed, denied, nil
+}
+
+func (d *Driver) canRunJobsIn(ctx context.Context, namespace string) (bool, error) {
+	cronJobs, jobs, pods := d.jobResources(namespace)
+	for _, resource := range []resourceClient{cronJobs, jobs, pods} {
+		err := d.checkListPermission(ctx, resource)
+		if isForbidden(err) {
+			return false, nil
+		}
+		if err != nil {
+			return false, fmt.Errorf("list %s: %w: %w", resource.resource, orchestrator.ErrUnreachable, err)
+		}
+	}
+	return true, nil
+}
+
+// waitForJobPermission waits until jobs may be run in some namespace. It returns false if ctx is done first.
+func (d *Driver) waitForJobPermission(ctx context.Context) bool {
+	for notify.Pause(ctx, d.permissionPollInterval) {
+		if allowed, _, err := d.jobNamespaces(ctx); err == nil && len(allowed) > 0 {
+			return true
+		}
+	}
+	return false
+}
+
+// watchRunsOnce runs one runSession until it fails. synced reports whether it delivered a snapshot.
+func (d *Driver) watchRunsOnce(ctx context.Context, sink orchestrator.RunSink) (synced bool, err error) {
+	allowed, denied, err := d.jobNamespaces(ctx)
+	switch {
+	case err != nil:
+		return false, err
+	case len(allowed) == 0:
+		return false, &orchestrator.CannotRun{Remedy: "the scaler may not run jobs: add the component deploy/kubernetes/components/jobs to the overlay, or to the scaler's Role the rules " + jobPermissions}
+	}
+	ctx, abort := context.WithCancelCause(ctx)
+	defer abort(nil)
+	s := &runSession{
+		Driver: d, sink: sink, cronJobs: map[string]*batchv1.CronJob{}, jobs: map[string]*batchv1.Job{}, pods: map[string]map[string]*corev1.Pod{},
+		outputs: map[string]*attemptOutput{}, podlessReasons: map[string]string{}, jobWaiters: map[string]chan struct{}{},
+	}
+	var work sync.WaitGroup
+	defer work.Wait()
+	defer abort(nil)
+	readers := make(chan struct{}, maxOutputReaders)
+	s.startOutputRead = func(request outputRequest) {
+		work.Go(func() {
+			select {
+			case readers <- struct{}{}:
+				s.fetchOutput(ctx, request)
+				<-readers
+			case <-ctx.Done():
+			}
+		})
+	}
+	listed, err := s.startInformers(ctx, &work, abort, allowed)
+	if err != nil {
+		return false, err
+	}
+	bounded, cancel := context.WithTimeout(ctx, syncTimeout)
+	defer cancel()
+	if !cache.WaitForCacheSync(bounded.Done(), listed...) {
+		if cause := context.Cause(ctx); cause != nil {
+			return false, cause
+		}
+		return false, fmt.Errorf("list jobs: timed out after %s", syncTimeout)
+	}
+	s.publishSnapshot()
+	defer s.deactivate()
+	work.Go(func() { s.pollPodlessJobs(ctx) })
+	if len(denied) > 0 {
+		d.log.Warn("jobs are not run in some namespaces", "namespaces", denied, "add to the scaler's Role in them", jobPermissions)
+		work.Go(func() {
+			for notify.Pause(ctx, d.permissionPollInterval) {
+				if current, _, err := d.jobNamespaces(ctx); err == nil && !slices.Equal(current, allowed) {
+					abort(errPermissionGranted)
+				}
+			}
+		})
+	}
+	<-ctx.Done()
+	return true, context.Cause(ctx)
+}
+
+func (s *runSession) startInformers(ctx context.Context, work *sync.WaitGroup, abort context.CancelCauseFunc, namespaces []string) (synced []cache.InformerSynced, err error) {
+	for _, namespace := range namespaces {
+		cronJobs, jobs, pods := s.jobResources(namespace)
+		for _, resource := range []struct {
+			informerSpec
+			put    func(any)
+			remove func(namespace, name string)
+		}{
+			{informerSpec{cronJobs, &batchv1.CronJob{}, trimCronJob}, func(o any) { s.putCronJob(o.(*batchv1.CronJob)) }, s.removeCronJob},
+			{informerSpec{jobs, &batchv1.Job{}, trimJob}, func(o any) { s.putJob(o.(*batchv1.Job)) }, s.removeJob},
+			{informerSpec{pods, &corev1.Pod{}, trimPod}, func(o any) { s.putPod(o.(*corev1.Pod), false) }, func(namespace, name string) {
+				s.putPod(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name}}, true)
+			}},
+		} {
+			hasSynced, err := s.startInformer(ctx, work, resource.informerSpec, abort, resource.put, resource.remove)
+			if err != nil {
+				return nil, err
+			}
+			synced = append(synced, hasSynced)
+		}
+	}
+	return synced, nil
+}
+
+// publishSnapshot sends the sink all jobs and runs, and starts the publishing of changes.
+func (s *runSession) publishSnapshot() {
+	s.runMu.Lock()
+	defer s.runMu.Unlock()
+	names := map[string]bool{}
+	for name := range s.configuredJobs {
+		names[name] = true
+	}
+	for _, c := range s.cronJobs {
+		names[c.Name] = true
+	}
+	var jobs []orchestrator.Job
+	for name := range names {
+		if found, known := s.lookupJob(name); known {
+			jobs = append(jobs, found.Job)
+		}
+	}
+	runs := make([]orchestrator.Run, 0, len(s.jobs))
+	for name := range s.jobs {
+		runs = append(runs, s.runState(name))
+	}
+	s.synced, s.activeRunSession = true, s
+	s.sink.ResetRuns(jobs, runs)
+}
+
+func (s *runSession) deactivate() {
+	s.runMu.Lock()
+	defer s.runMu.Unlock()
+	s.synced, s.activeRunSession = false, nil
+}
+
+// jobDefinition is a job together with the template for its runs.
+type jobDefinition struct {
+	orchestrator.Job
+	template *batchv1.JobTemplateSpec
+}
+
+// lookupJob finds a job by name. A CronJob in the scaler's own namespace takes precedence, then one in the
+// alphabetically first other namespace, then the configured job. The default job is always the configured
+// one, if there is one. The caller holds runMu.
+func (s *runSession) lookupJob(name string) (jobDefinition, bool) {
+	var best *batchv1.CronJob
+	others := 0
+	for _, c := range s.cronJobs {
+		if c.Name != name {
+			continue
+		}
+		if best != nil {
+			others++
+		}
+		if best == nil || c.Namespace == s.ownNamespace || best.Namespace != s.ownNamespace && c.Namespace < best.Namespace {
+			best = c
+		}
+	}
+	configuration, configured := s.configuredJobs[name]
+	switch {
+	case best == nil && !configured:
+		return jobDefinition{}, false
+	case best == nil || configured && name == job.Default:
+		found := jobDefinition{Job: orchestrator.Job{Name: name, Namespace: s.defaultJobNamespace(), Configuration: configuration}}
+		template, err := templateFromConfiguration(name, configuration)
+		if err != nil {
+			found.Problems = append(found.Problems, err.Error())
+			template = &batchv1.JobTemplateSpec{}
+		}
+		found.template = template
+		return found, true
+	}
+	found := jobDefinition{Job: orchestrator.Job{Name: name, Namespace: best.Namespace}, template: &best.Spec.JobTemplate}
+	found.Configuration, found.Problems = configurationFromCronJob(best)
+	if others > 0 {
+		found.Problems = append(found.Problems, fmt.Sprintf("%d more CronJobs of this name are in other namespaces and are not used: the one of %s is", others, best.Namespace))
+	}
+	return found, true
+}
+
+// defaultJobNamespace returns the namespace for jobs without a CronJob: the scaler's own if it is watched,
+// and otherwise the first watched one.
+func (d *Driver) defaultJobNamespace() string {
+	if d.namespaces[0] == "" || slices.Contains(d.namespaces, d.ownNamespace) {
+		return d.ownNamespace
+	}
+	return d.namespaces[0]
+}
+
+// runState returns the state of a run, with its output if it has ended. It starts reading the output of a
+// newly ended attempt. The caller holds runMu.
+func (s *runSession) runState(name string) orchestrator.Run {
+	j := s.jobs[name]
+	run := runFromJob(j, s.pods[name])
+	if run.Detail == "" && run.Phase == orchestrator.RunPending {
+		run.Detail = s.podlessReasons[name]
+	}
+	last, cached := lastEndedAttempt(j, s.pods[name]), s.outputs[name]
+	if last != nil && (cached == nil || cached.containerID != last.ContainerID) {
+		cached = &attemptOutput{containerID: last.ContainerID}
+		s.outputs[name] = cached
+		s.startOutputRead(outputRequest{run: name, namespace: j.Namespace, container: mainContainerName(j), endedAttempt: last})
+	}
+	switch {
+	case !run.Phase.Ended() || cached == nil:
+	case !cached.done:
+		run.Phase, run.Ended = orchestrator.RunRunning, time.Time{} // report the end only once the output is read
+	default:
+		run.Output = cached.text
+		if cached.missingReason != "" {
+			run.Detail = strings.TrimPrefix(run.Detail+"; "+cached.missingReason, "; ")
+		}
+	}
+	return run
+}
+
+// publishRun sends the sink a run's current state or its deletion. The caller holds runMu.
+func (s *runSession) publishRun(name string) {
+	if !s.synced {
+		return
+	}
+	if s.jobs[name] == nil {
+		s.sink.RunDeleted(name)
+		return
+	}
+	s.sink.Run(s.runState(name))
+}
+
+// publishJob sends the sink a job's current configuration or its deletion. The caller holds runMu.
+func (s *runSession) publishJob(name string) {
+	if !s.synced {
+		return
+	}
+	if found, known := s.lookupJob(name); known {
+		s.sink.Job(found.Job)
+	} else {
+		s.sink.JobDeleted(name)
+	}
+}
+
+func (s *runSession) putCronJob(c *batchv1.CronJob) {
+	key := c.Namespace + "/" + c.Name
+	s.runMu.Lock()
+	defer s.runMu.Unlock()
+	old := s.cronJobs[key]
+	isJob := job.Annotated(c.Annotations)
+	if _, err := job.ParseName(c.Name); isJob && err != nil {
+		if old == nil {
+			s.log.Warn("CronJob ignored: its name is not a valid job name", "namespace", c.Namespace, "err", err)
+		}
+		isJob = false
+	}
+	switch {
+	case isJob:
+		s.cronJobs[key] = c
+		if old != nil && old.Generation == c.Generation && maps.Equal(old.Annotations, c.Annotations) {
+			return // only its status changed
+		}
+	case old == nil:
+		return
+	default:
+		delete(s.cronJobs, key)
+	}
+	s.publishJob(c.Name)
+}
+
+func (s *runSession) removeCronJob(namespace, name string) {
+	s.runMu.Lock()
+	defer s.runMu.Unlock()
+	if key := namespace + "/" + name; s.cronJobs[key] != nil {
+		delete(s.cronJobs, key)
+		s.publishJob(name)
+	}
+}
+
+func (s *runSession) putJob(j *batchv1.Job) {
+	s.runMu.Lock()
+	defer s.runMu.Unlock()
+	s.jobs[j.Name] = j
+	if waiter := s.jobWaiters[j.Name]; waiter != nil {
+		close(waiter)
+		delete(s.jobWaiters, j.Name)
+	}
+	s.publishRun(j.Name)
+}
+
+func (s *runSession) removeJob(_, name string) {
+	s.runMu.Lock()
+	defer s.runMu.Unlock()
+	delete(s.jobs, name)
+	delete(s.outputs, name)
+	delete(s.podlessReasons, name)
+	s.publishRun(name)
+}
+
+// putPod adds or updates a run's pod, or removes it if deleted is true.
+func (s *runSession) putPod(pod *corev1.Pod, deleted bool) {
+	s.runMu.Lock()
+	defer s.runMu.Unlock()
+	run := ""
+	if controller := metav1.GetControllerOfNoCopy(pod); controller != nil && controller.Kind == kindJob {
+		run = controller.Name
+	}
+	if deleted {
+		for name, pods := range s.pods {
+			if pods[pod.Name] != nil && pods[pod.Name].Namespace == pod.Namespace {
+				run = name
+				break
+			}
+		}
+		delete(s.pods[run], pod.Name)
+		if len(s.pods[run]) == 0 {
+			delete(s.pods, run)
+		}
+	} else if run != "" {
+		if s.pods[run] == nil {
+			s.pods[run] = map[string]*corev1.Pod{}
+		}
+		s.pods[run][pod.Name] = pod
+		delete(s.podlessReasons, run)
+	}
+	if s.jobs[run] != nil {
+		s.publishRun(run)
+	}
+}
+
+// fetchOutput reads and caches the output of an attempt, and then publishes its run.
+func (s *runSession) fetchOutput(ctx context.Context, request outputRequest) {
+	bounded, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	text, err := s.readOutputTail(bounded, request)
+	for err != nil && !isForbidden(err) && !apierrors.IsNotFound(err) && notify.Pause(bounded, reconnectInterval) {
+		text, err = s.readOutputTail(bounded, request)
+	}
+	if ctx.Err() != nil {
+		return
+	}
+	missing := ""
+	switch {
+	case isForbidden(err):
+		missing = "the scaler may not read its output: add to its Role " + outputPermission
+	case apierrors.IsNotFound(err):
+		missing = "its pod was gone before its output was read"
+	case err != nil:
+		missing = "its output could not be read: " + err.Error()
+	}
+	s.runMu.Lock()
+	defer s.runMu.Unlock()
+	if cached := s.outputs[request.run]; cached != nil && cached.containerID == request.ContainerID {
+		cached.done, cached.text, cached.missingReason = true, text, missing
+		s.publishRun(request.run)
+	}
+}
+
+// pollPodlessJobs periodically publishes why Jobs have no pod, for example a quota, a missing service account
+// or Pod Security. The reason appears only in their Events.
+func (s *runSession) pollPodlessJobs(ctx context.Context) {
+	for notify.Pause(ctx, podlessPollInterval) {
+		var podless []ref
+		s.runMu.Lock()
+		for name, j := range s.jobs {
+			if len(s.pods[name]) == 0 && len(j.Status.Conditions) == 0 && j.DeletionTimestamp == nil && time.Since(j.CreationTimestamp.Time) > podlessPollInterval {
+				podless = append(podless, ref{namespace: j.Namespace, kind: kindJob, name: name})
+			}
+		}
+		s.runMu.Unlock()
+		for _, r := range podless {
+			text, err := s.lastRefusal(ctx, r)
+			if isForbidden(err) {
+				text = `no pod is made, and the scaler may not read why; add to its Role: {apiGroups: [""], resources: [events], verbs: [list]}`
+			}
+			s.runMu.Lock()
+			if s.jobs[r.name] != nil && len(s.pods[r.name]) == 0 && text != "" && s.podlessReasons[r.name] != text {
+				s.podlessReasons[r.name] = text
+				s.publishRun(r.name)
+			}
+			s.runMu.Unlock()
+		}
+	}
+}

@@ -1,0 +1,142 @@
+package kube
+
+import (
+	"context"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"k8s.io/client-go/rest"
+	"k8s.io/client-go/tools/clientcmd"
+	clientcmdapi "k8s.io/client-go/tools/clientcmd/api"
+
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+)
+
+// scaleRecorder is a Sink that records the replica count and revision of each function.
+type scaleRecorder struct {
+	mu        sync.Mutex
+	scales    map[string]orchestrator.Scaled
+	lostCount int
+	changed   chan struct{}
+}
+
+func (s *scaleRecorder) record(all ...orchestrator.Workload) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for i := range all {
+		s.scales[all[i].Name] = orchestrator.Scaled{Wanted: all[i].Wanted, Revision: all[i].Revision}
+	}
+	select {
+	case s.changed <- struct{}{}:
+	default:
+	}
+}
+
+func (s *scaleRecorder) Reset(all []orchestrator.Workload, _ []orchestrator.Component) {
+	s.record(all...)
+}
+func (s *scaleRecorder) Workload(w orchestrator.Workload) { s.record(w) }
+func (s *scaleRecorder) Deleted(string)                   {}
+func (s *scaleRecorder) Component(orchestrator.Component) {}
+func (s *scaleRecorder) Lost(error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.lostCount++
+}
+
+// waitForFunction waits until a function has been published, and returns its state.
+func (s *scaleRecorder) waitForFunction(t *testing.T, function string) orchestrator.Scaled {
+	t.Helper()
+	for timeout := time.After(20 * time.Second); ; {
+		s.mu.Lock()
+		scaled, known := s.scales[function]
+		s.mu.Unlock()
+		if known {
+			return scaled
+		}
+		select {
+		case <-s.changed:
+		case <-timeout:
+			t.Fatalf("%s is not known", function)
+		}
+	}
+}
+
+// For three seconds, every request except watches gets a 429 with Retry-After. The driver must back off, keep
+// its watch, and complete the wake once the throttling ends.
+func TestConformanceOfThrottledAPIServer(t *testing.T) {
+	t.Parallel()
+	namespace, config := createTestNamespace(t)
+	clusterConfig, err := clientcmd.NewDefaultClientConfig(*config, nil).ClientConfig()
+	if err != nil {
+		t.Fatal(err)
+	}
+	transport, err := rest.TransportFor(clusterConfig)
+	if err != nil {
+		t.Fatal(err)
+	}
+	target, err := url.Parse(clusterConfig.Host)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var busy atomic.Bool
+	var refused atomic.Int64
+	proxy := &httputil.ReverseProxy{
+		Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(target) }, Transport: transport, FlushInterval: -1,
+	}
+	throttler := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if busy.Load() && r.URL.Query().Get("watch") == "" {
+			refused.Add(1)
+			w.Header().Set("Retry-After", "1")
+			w.WriteHeader(http.StatusTooManyRequests)
+			return
+		}
+		proxy.ServeHTTP(w, r)
+	}))
+	t.Cleanup(throttler.Close)
+	throttledConfig := clientcmdapi.NewConfig()
+	throttledConfig.Clusters["c"], throttledConfig.Contexts["c"], throttledConfig.CurrentContext = &clientcmdapi.Cluster{Server: throttler.URL}, &clientcmdapi.Context{Cluster: "c"}, "c"
+	file := filepath.Join(t.TempDir(), "kubeconfig")
+	if err := clientcmd.WriteToFile(*throttledConfig, file); err != nil {
+		t.Fatal(err)
+	}
+	driver, err := New(Options{Kubeconfig: file, Own: namespace})
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	var work sync.WaitGroup
+	defer work.Wait()
+	defer cancel()
+	recorder := &scaleRecorder{scales: map[string]orchestrator.Scaled{}, changed: make(chan struct{}, 1)}
+	work.Go(func() { _ = driver.Watch(ctx, recorder) })
+	before := recorder.waitForFunction(t, "single")
+
+	busy.Store(true)
+	const outage = 3 * time.Second
+	end := time.AfterFunc(outage, func() { busy.Store(false) })
+	defer end.Stop()
+	began := time.Now()
+	scaled, err := driver.Wake(ctx, "single", before.Revision, 1)
+	if err != nil || scaled.Wanted != 1 {
+		t.Fatalf("%+v %v", scaled, err)
+	}
+	if took := time.Since(began); took < outage || took > outage+3*time.Second {
+		t.Errorf("the wake took %v", took)
+	}
+	if n := refused.Load(); n == 0 || n > 6 {
+		t.Errorf("%d requests were refused in %v", n, outage)
+	}
+	recorder.mu.Lock()
+	defer recorder.mu.Unlock()
+	if recorder.lostCount > 0 {
+		t.Errorf("the watch was lost %d times", recorder.lostCount)
+	}
+}
