@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	local "github.com/slimfaas/slimfaas/deploy/internal/cli/local"
+	"github.com/slimfaas/slimfaas/deploy/internal/cli/local"
 	"github.com/slimfaas/slimfaas/shared/cli"
 )
 
@@ -40,7 +40,7 @@ type edgeLocator struct {
 // connect returns a client for an edge. In order, it uses the namespace, SLIMFAAS_URL, the local stack of the
 // working directory, and the default ports.
 func (p *edgeLocator) connect(ctx context.Context) (*cli.Edge, error) {
-	address, key := cli.Variables(p.environ)
+	address, key := cli.EdgeFromEnv(p.environ)
 	if p.namespace != "" {
 		address, closed, stop, err := openTunnel(ctx, p.namespace)
 		if err != nil {

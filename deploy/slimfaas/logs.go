@@ -29,7 +29,7 @@ func (p *edgeLocator) extendLogsCommand(c *cobra.Command) {
 		var edgeErr error
 		if !componentName.MatchString(args[0]) {
 			edgeErr = runViaEdge(c, args)
-			if !cli.Elsewhere(edgeErr) || len(args) > 1 {
+			if !cli.IsLogsUnavailable(edgeErr) || len(args) > 1 {
 				return edgeErr
 			}
 		}
@@ -116,7 +116,7 @@ func (p *edgeLocator) kubectlTarget(ctx context.Context, name string) ([]string,
 			return []string{"-n", namespace, strings.ToLower(f.PodType) + "/" + short}, nil
 		}
 	}
-	return nil, edge.NoSuch(ctx, name)
+	return nil, edge.UnknownFunctionError(ctx, name)
 }
 
 // logFiles returns the log files of a local stack for a name. For example, "edge" finds edge-0.log, and

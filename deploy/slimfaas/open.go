@@ -19,7 +19,7 @@ import (
 func (p *edgeLocator) openCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "open", Short: "Open the live page in your browser", GroupID: cli.System,
-		Args: cli.Words(0, 0, ""), ValidArgsFunction: cobra.NoFileCompletions,
+		Args: cli.ArgsBetween(0, 0, ""), ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(c *cobra.Command, _ []string) error {
 			edge, err := p.connect(c.Context())
 			if err != nil {

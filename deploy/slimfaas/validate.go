@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	local "github.com/slimfaas/slimfaas/deploy/internal/cli/local"
+	"github.com/slimfaas/slimfaas/deploy/internal/cli/local"
 	check "github.com/slimfaas/slimfaas/deploy/internal/cli/validate"
 	"github.com/slimfaas/slimfaas/shared/cli"
 	"github.com/slimfaas/slimfaas/shared/printable"
@@ -22,7 +22,7 @@ func validateCommand(environ []string) *cobra.Command {
 		Use: "validate FILE…", Short: "Check the annotations in local manifests, compose files, Kubernetes objects and chart values",
 		Long: `Say what SlimFaas makes of files before anything runs: local manifests, compose files, objects of Kubernetes, and values of the Helm chart.
 FILE - is the standard input. The command ends with 0 if everything can be used, and with 2 if something is wrong.`,
-		GroupID: cli.System, Args: cli.Words(1, math.MaxInt, "name the files to check"),
+		GroupID: cli.System, Args: cli.ArgsBetween(1, math.MaxInt, "name the files to check"),
 		RunE: func(c *cobra.Command, files []string) error {
 			broken := false
 			reports := make([]*check.Report, len(files))

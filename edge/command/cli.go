@@ -34,7 +34,7 @@ func clientCommands() map[string]func(context.Context, []string, program.Termina
 // defaultEdge returns a client for the edge at SLIMFAAS_URL, or else for the internal listener of the edge on
 // this machine, where loopback callers are operators.
 func defaultEdge(environ []string) (*cli.Edge, error) {
-	address, key := cli.Variables(environ)
+	address, key := cli.EdgeFromEnv(environ)
 	if address != "" {
 		return cli.NewEdge(address, key, nil)
 	}

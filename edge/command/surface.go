@@ -15,5 +15,5 @@ import (
 func listSurface() []string {
 	return slices.Concat(route.Surface(), httpapi.Surface(), dashboard.Surface(),
 		obs.Surface(obs.Registry("edge"), &metrics.Collector{}, metrics.NewWakes(),
-			metrics.Troubles(nil), metrics.Workers(nil)))
+			metrics.HealthCollector(nil), metrics.Workers(nil)))
 }

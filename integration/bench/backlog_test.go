@@ -89,9 +89,9 @@ func TestBenchBacklog(t *testing.T) {
 		return nil
 	})
 	drained := time.Since(began)
-	for _, c := range o.Agreed(30 * time.Second) {
+	for _, c := range o.WaitForAgreement(30 * time.Second) {
 		f := c.Functions["later"]
-		if !f.Holds() || f.Succeeded < float64(total) || f.Succeeded != f.Accepted {
+		if !f.IsConserved() || f.Succeeded < float64(total) || f.Succeeded != f.Accepted {
 			t.Errorf("%s: callers saw %d accepts, but the counters are %+v", c.Node, total, f)
 		}
 	}

@@ -62,7 +62,7 @@ func newFixture(t *testing.T) *fixture {
 		Queues: 1, Functions: manifest.String(), Env: []string{fmt.Sprint("EDGE_MAX_BODY_BYTES=", maxBodyBytes), "EDGE_API_KEYS_FILE=" + keys, "EDGE_TRUSTED_PROXIES=" + trustedProxy},
 	})
 	s.edgeAddress = strings.TrimPrefix(s.cluster.URL(0), "http://")
-	if address := cluster.OutsideAddress(t); address != "" {
+	if address := cluster.ExternalAddress(t); address != "" {
 		_, port, _ := net.SplitHostPort(s.edgeAddress)
 		s.externalAddress = net.JoinHostPort(address, port)
 	}

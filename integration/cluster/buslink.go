@@ -32,12 +32,12 @@ type BusLinks struct {
 	cluster *Cluster
 	cut     bool
 	pairs   map[net.Conn]net.Conn
-	faults  Hints
+	faults  MessageFaults
 }
 
 // MessageFaults gives the probability, from 0 to 1, that a message is dropped, duplicated or reordered. The
 // zero value injects no faults.
-type Hints /*→MessageFaults*/ struct{ Lose, Double, Reorder float64 }
+type MessageFaults struct{ Lose, Double, Reorder float64 }
 
 // NewBusLinks starts one proxy for the bus of each of the nodes queue-0 to queue-(nodes-1). Pass the result
 // of Prelude to the cluster's edge and scaler, and call Attach before running the cluster.
@@ -100,14 +100,14 @@ func (b *BusLinks) Cut() {
 }
 
 // Heal accepts connections again after Cut.
-func (b *BusLinks) Mend /*→Heal*/ () {
+func (b *BusLinks) Heal() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.cut = false
 }
 
 // InjectFaults applies h to all messages from now on.
-func (b *BusLinks) Harm /*→InjectFaults*/ (h Hints) {
+func (b *BusLinks) InjectFaults(h MessageFaults) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.faults = h

@@ -161,11 +161,11 @@ func (c *Cluster) Counters() ([]history.Counters, error) {
 
 // WaitForAgreement waits until all queue nodes are running, follow the same leader, and have the same state
 // at the same applied index. It returns their counters.
-func (c *Cluster) Agreed /*→WaitForAgreement*/ (limit time.Duration) []history.Counters {
+func (c *Cluster) WaitForAgreement(limit time.Duration) []history.Counters {
 	c.t.Helper()
 	var all []history.Counters
 	c.Eventually(limit, "all nodes agree at one index", func() error {
-		if _, err := c.Settled(); err != nil {
+		if _, err := c.LeaderView(); err != nil {
 			return err
 		}
 		var err error
@@ -173,14 +173,14 @@ func (c *Cluster) Agreed /*→WaitForAgreement*/ (limit time.Duration) []history
 		if err != nil {
 			return err
 		}
-		return history.Agree(all)
+		return history.CheckAgreement(all)
 	})
 	return all
 }
 
 // LeaderView returns the leader's view of the cluster. It returns an error unless all queue nodes are running
 // and report the same leader and term.
-func (c *Cluster) Settled /*→LeaderView*/ () (*wire.ClusterResponse, error) {
+func (c *Cluster) LeaderView() (*wire.ClusterResponse, error) {
 	var leaderView *wire.ClusterResponse
 	for _, name := range c.Queues() {
 		if c.PID(name) == 0 {

@@ -78,7 +78,7 @@ func reservePorts(t testing.TB, from, n int) {
 
 // ExternalAddress returns a non-loopback IPv4 address of this machine, or "" if there is none. An edge treats
 // a caller that connects through this address as external.
-func OutsideAddress /*→ExternalAddress*/ (t testing.TB) string {
+func ExternalAddress(t testing.TB) string {
 	t.Helper()
 	addresses, err := net.InterfaceAddrs()
 	if err != nil {

@@ -54,7 +54,7 @@ func (c *Cluster) binaryDir() string {
 }
 
 // RewriteEnv returns a prelude that rewrites an environment variable with sed expressions.
-func Redirect /*→RewriteEnv*/ (variable string, expressions ...string) string {
+func RewriteEnv(variable string, expressions ...string) string {
 	quoted := make([]string, 0, len(expressions))
 	for _, e := range expressions {
 		quoted = append(quoted, "-e '"+e+"'")

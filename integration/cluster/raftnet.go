@@ -67,7 +67,7 @@ func (r *RaftNet) Prelude() string {
 		_, port, _ := net.SplitHostPort(l.Addr().String())
 		expressions = append(expressions, fmt.Sprintf(`s/%s=127.0.0.1:[0-9]*:/%s=127.0.0.1:%s:/`, name, name, port))
 	}
-	return Redirect("QUEUE_MEMBERS", expressions...)
+	return RewriteEnv("QUEUE_MEMBERS", expressions...)
 }
 
 // Attach sets the cluster whose nodes the proxies forward to. Call it before the cluster runs.

@@ -27,7 +27,7 @@ var accessFunctions = []harness.Function{
 
 func TestPrivatePathsStayPrivateInEverySpelling(t *testing.T) {
 	runOnSharedCluster(t, accessFunctions, func(c *cluster.Cluster, rec harness.Records) {
-		outside := cluster.OutsideAddress(t)
+		outside := cluster.ExternalAddress(t)
 		if outside == "" {
 			t.Skip("this machine has no non-loopback address to act as an external caller")
 		}
@@ -84,7 +84,7 @@ func TestPrivatePathsStayPrivateInEverySpelling(t *testing.T) {
 }
 
 func TestTrustedProxyForwardsCallerAddress(t *testing.T) {
-	outside := cluster.OutsideAddress(t)
+	outside := cluster.ExternalAddress(t)
 	if outside == "" {
 		t.Skip("this machine has no non-loopback address to act as an external caller")
 	}

@@ -61,7 +61,7 @@ func TestETagsGrowAcrossRestoreAndRecovery(t *testing.T) {
 				file := harness.RandomContent(300_000)
 				lost = data.Want("PUT files/large", file, 200, "large").ETag()
 				data.Want("GET files/large", "", 200, file)
-				c.Agreed(30 * time.Second)
+				c.WaitForAgreement(30 * time.Second)
 			}
 		})
 	}

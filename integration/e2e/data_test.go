@@ -51,7 +51,7 @@ func TestData(t *testing.T) {
 	t.Run("large files", func(t *testing.T) { testLargeFiles(harness.DataClient{T: t, Cluster: c.With(t), Edge: 0}) })
 	t.Run("store capacity", func(t *testing.T) { testStoreCapacity(harness.DataClient{T: t, Cluster: c.With(t), Edge: 0}) })
 	t.Run("reads write nothing", func(t *testing.T) { testReadsWriteNoLogEntries(harness.DataClient{T: t, Cluster: c.With(t), Edge: 0}) })
-	c.Agreed(20 * time.Second)
+	c.WaitForAgreement(20 * time.Second)
 }
 
 // testDotNetTourScript sends the requests of the tour script of SlimFaas for .NET. It writes through one edge

@@ -54,7 +54,7 @@ func TestHostAnnotationRoutesAllPathsToFunction(t *testing.T) {
 		get("www.example.com", "/function/hosted/y", 200)
 		wantLastRequest("/y", "/function/hosted")
 		get("www.example.com", "/any", 404)
-		if outside := cluster.OutsideAddress(t); outside != "" { // needs a non-loopback address
+		if outside := cluster.ExternalAddress(t); outside != "" { // needs a non-loopback address
 			url = fmt.Sprintf("http://%s:%d", outside, c.Ports()["edge-0"]["public"])
 			get("app.example.com", "/admin/x", 404)
 			get("app.example.com", "/adm", 200)

@@ -146,7 +146,7 @@ func TestLargeBodies(t *testing.T) {
 		testLargeBodySurvivesLeaderKill(harness.LargeBodyClient{T: t, Cluster: c.With(t), Records: rec})
 	})
 	waitForUploadBytes(large, 10*time.Second, 0)
-	for _, node := range c.Agreed(20 * time.Second) {
+	for _, node := range c.WaitForAgreement(20 * time.Second) {
 		if n := node.Functions["large"]; n.Unfinished() != 0 || n.Dead != 0 || node.Hash == "" {
 			t.Errorf("%s: %+v, hash %q", node.Node, n, node.Hash)
 		}
@@ -334,7 +334,7 @@ func testLargeBodySurvivesLeaderKill(large harness.LargeBodyClient) {
 func waitForStableLeader(large harness.LargeBodyClient) {
 	large.T.Helper()
 	large.Cluster.Eventually(20*time.Second, "all nodes follow one leader", func() error {
-		_, err := large.Cluster.Settled()
+		_, err := large.Cluster.LeaderView()
 		return err
 	})
 }

@@ -36,7 +36,7 @@ func TestUnusualPathsReachOnlyTheNamedFunction(t *testing.T) {
 		{Name: "doors", Annotations: map[string]string{"ReplicasMin": "1", "PathsStartWithVisibility": "Private:/admin"}},
 		{Name: "vault", Annotations: map[string]string{"ReplicasMin": "1", "DefaultVisibility": "Private"}},
 	}, func(c *cluster.Cluster, rec harness.Records) {
-		outside := cluster.OutsideAddress(t)
+		outside := cluster.ExternalAddress(t)
 		if outside == "" {
 			t.Skip("this machine has no non-loopback address to act as an external caller")
 		}

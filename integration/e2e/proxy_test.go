@@ -179,7 +179,7 @@ var proxyHeaders = []string{
 // TestBehindProxies runs the examples of docs/behind-a-proxy.md. With SLIMFAAS_FULL=1, calls, uploads,
 // streams and sockets last 70 s, beyond the 60 s timeout of many proxies, and uploads are 200 MiB.
 func TestBehindProxies(t *testing.T) {
-	outside := cluster.OutsideAddress(t)
+	outside := cluster.ExternalAddress(t)
 	if outside == "" {
 		t.Skip("this machine has no non-loopback address to act as an external caller")
 	}

@@ -142,9 +142,9 @@ func TestChaosSoak(t *testing.T) {
 		}
 	}
 	t.Logf("calls made: %v", calls)
-	for _, counters := range c.Agreed(30 * time.Second) {
+	for _, counters := range c.WaitForAgreement(30 * time.Second) {
 		for function, f := range counters.Functions {
-			if !f.Holds() {
+			if !f.IsConserved() {
 				t.Errorf("%s: %s counts %+v", counters.Node, function, f)
 			}
 		}

@@ -106,7 +106,7 @@ func TestChaosB1BusOutage(t *testing.T) {
 	if chaos.Full { // outlast every session and digest timeout
 		harness.Sleep(time.Until(down.Add(5 * time.Minute * time.Duration(chaos.Size(100, 100)) / 100)))
 	}
-	links.Mend()
+	links.Heal()
 	harness.Sleep(2 * time.Second)
 	close(stop)
 	wg.Wait()
@@ -134,7 +134,7 @@ func TestChaosB2UnreliableBus(t *testing.T) {
 		harness.Function{Name: "work", Annotations: map[string]string{"TimeoutSecondBeforeSetReplicasMin": "2", "NumberParallelRequest": "16", "NumberParallelRequestPerPod": "16"}},
 		harness.Function{Name: "cold", Annotations: map[string]string{"TimeoutSecondBeforeSetReplicasMin": "2"}},
 	))
-	links.Harm(cluster.Hints{Lose: 0.3, Double: 0.3, Reorder: 0.3})
+	links.InjectFaults(cluster.MessageFaults{Lose: 0.3, Double: 0.3, Reorder: 0.3})
 	var ledger history.Ledger
 	for round := range chaos.Size(1, 20) {
 		for i := range 100 {

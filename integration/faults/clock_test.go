@@ -50,7 +50,7 @@ func TestSkewedQueueNodeIsReportedAndDoesNotLead(t *testing.T) {
 		}
 	}
 	data.Want("GET sets/week", "", http.StatusOK, "x")
-	c.Agreed(30 * time.Second)
+	c.WaitForAgreement(30 * time.Second)
 	if log := c.Log(skewed); !strings.Contains(log, "clocks of two nodes differ") || strings.Contains(log, "dispatching") {
 		t.Errorf("the skewed node should warn, and never dispatch:\n%s", log)
 	}

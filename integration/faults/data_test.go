@@ -41,7 +41,7 @@ func TestChaosData(t *testing.T) {
 		testNoStaleReadsWithoutQuorum(harness.DataClient{T: t, Cluster: c.With(t), Edge: 0})
 	})
 	t.Run("Kills", func(t *testing.T) { testDataSurvivesKillOfAllNodes(t, c.With(t)) })
-	c.Agreed(30 * time.Second)
+	c.WaitForAgreement(30 * time.Second)
 }
 
 // writeUntilCertain retries a write under one idempotency key until its outcome is known. done is false if
@@ -311,10 +311,10 @@ func testDataSurvivesKillOfAllNodes(t *testing.T, c *cluster.Cluster) {
 		}
 	}
 	harness.WaitForHealthyQueue(c, time.Minute)
-	before := c.Agreed(time.Minute)[0].Applied
+	before := c.WaitForAgreement(time.Minute)[0].Applied
 	harness.KillAll(t, c, c.Queues()...)
 	c.Eventually(time.Minute, "the queue is back", func() error {
-		if info, err := c.Settled(); err != nil || float64(info.GetCommitIndex()) <= before {
+		if info, err := c.LeaderView(); err != nil || float64(info.GetCommitIndex()) <= before {
 			return fmt.Errorf("%v: %w", info, harness.ErrNotYet)
 		}
 		return nil

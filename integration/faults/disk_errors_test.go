@@ -84,12 +84,12 @@ func TestChaosDiskDropsUnsyncedWrites(t *testing.T) {
 		if err != nil {
 			t.Fatal("the node did not notice the disk failure within 10 s")
 		}
-		disk.Work()
+		disk.Recover()
 		load.waitForAck(load.rec.Now(), 10*time.Second)
 		gaps = append(gaps, load.longestWriteGap(at, load.rec.Now()))
 		harness.Sleep(200 * time.Millisecond) // store more calls after the failure
 		c.Stop(syscall.SIGTERM)
-		disk.Forget()
+		disk.DropCache()
 		c.Run()
 	}
 	chaos.CheckDuration(t, "q9_write_gap_max", testkit.Percentile(gaps, 100), 5*time.Second)

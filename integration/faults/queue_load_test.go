@@ -208,7 +208,7 @@ func (l *queueLoad) writeRandom(client *queueclient.Client, clientID int) {
 	case err != nil && !errors.Is(err, queueclient.ErrUnknown):
 		return // nothing was submitted; stopAndVerify checks that this is true
 	case err != nil:
-		o.Seen = history.Perhaps
+		o.Seen = history.Indeterminate
 		if kind == history.Accept {
 			k.outcomeUnknown.Store(true)
 		}
@@ -292,7 +292,7 @@ func (l *queueLoad) stopAndVerify() {
 	l.t.Helper()
 	l.cancel()
 	l.wg.Wait()
-	nodes := l.c.Agreed(30 * time.Second)
+	nodes := l.c.WaitForAgreement(30 * time.Second)
 	var ledger history.Ledger
 	seen := map[string]int{}
 	var mu sync.Mutex // guards seen

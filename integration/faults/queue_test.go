@@ -355,7 +355,7 @@ func testRetryAfterUnknownOutcome(t *testing.T, c *cluster.Cluster) {
 		t.Logf("%d kills from term %d on", kills, before.GetTerm())
 		break
 	}
-	nodes := c.Agreed(30 * time.Second)
+	nodes := c.WaitForAgreement(30 * time.Second)
 	client := c.Client(queueclient.Options{Name: "check"})
 	seen := map[string]int{}
 	for _, a := range ledger.Attempts() {

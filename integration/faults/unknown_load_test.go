@@ -100,7 +100,7 @@ func TestChaosUnknownLoadCausesNoScaleDown(t *testing.T) {
 	c.Kill("scaler-0")
 	c.Kill("scaler-1")
 	holdFault(25 * time.Second) // until a scaler leads again and its grace period is over
-	links.Mend()
+	links.Heal()
 	holdFault(5 * time.Second)
 	close(stop)
 	watching.Wait()

@@ -180,7 +180,7 @@ func testWorkersSurviveKills(w harness.WorkerCluster, chaos harness.Chaos) {
 		}
 		return nil
 	})
-	w.Cluster.Agreed(harness.WorkerTimeout)
+	w.Cluster.WaitForAgreement(harness.WorkerTimeout)
 	w.WaitForReadyWorkers("tough", harness.Exactly(len(workers)))
 	mu.Lock()
 	defer mu.Unlock()

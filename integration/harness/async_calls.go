@@ -119,7 +119,7 @@ func (a AsyncClient) WaitForCounts(function string, want history.Counts) {
 			return err
 		}
 		for _, node := range nodes {
-			if got := node.Functions[function]; !got.Holds() || got != want {
+			if got := node.Functions[function]; !got.IsConserved() || got != want {
 				return fmt.Errorf("%s: %+v, want %+v", node.Node, got, want)
 			}
 		}

@@ -76,7 +76,7 @@ func WaitForEmptyQueue(c *cluster.Cluster, function string, limit time.Duration)
 		if counts.Unfinished() > 0 {
 			return fmt.Errorf("%+v", counts)
 		}
-		return history.Agree(nodes)
+		return history.CheckAgreement(nodes)
 	})
 	return counts
 }

@@ -43,7 +43,7 @@ func WaitForEdgeRestart(c *cluster.Cluster, n, before int) {
 func WaitForHealthyQueue(c *cluster.Cluster, limit time.Duration) *wire.ClusterResponse {
 	var info *wire.ClusterResponse
 	c.Eventually(limit, "all queue nodes run and follow one leader", func() (err error) {
-		info, err = c.Settled()
+		info, err = c.LeaderView()
 		return err
 	})
 	return info

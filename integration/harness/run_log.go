@@ -57,7 +57,7 @@ func (b RunLog) Read(t *testing.T) (starts map[string]int, maxConcurrent int) {
 // the queue nodes agree.
 func CheckAllRunsFinished(t *testing.T, c *cluster.Cluster, job string, runs int) {
 	t.Helper()
-	c.Agreed(30 * time.Second)
+	c.WaitForAgreement(30 * time.Second)
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
 	all, err := c.Client(queueclient.Options{Name: t.Name()}).ListJobs(ctx, &wire.ListJobsRequest{})

@@ -18,7 +18,7 @@ type Counts struct {
 
 // IsConserved reports whether the counters balance: every call that was accepted or redriven has either
 // finished or is still in the queue.
-func (c Counts) Holds /*→IsConserved*/ () bool {
+func (c Counts) IsConserved() bool {
 	return c.Accepted+c.Redriven == c.Succeeded+c.Dead+c.Cancelled+c.Queued+c.Running+c.Waiting
 }
 
@@ -112,20 +112,20 @@ func (c *Counts) fieldFor(metric string) *float64 {
 
 // ErrIndexMismatch means that the nodes have applied different indexes, so their counters cannot be compared
 // yet. The caller should read them again.
-var ErrApart = /*→ErrIndexMismatch*/ errors.New("the nodes are at different indexes")
+var ErrIndexMismatch = errors.New("the nodes are at different indexes")
 
 // CheckAgreement checks that all nodes are at the same applied index, that the counters of every function
 // balance, and that all nodes report the same counters and state hash.
-func Agree /*→CheckAgreement*/ (nodes []Counters) error {
+func CheckAgreement(nodes []Counters) error {
 	for _, n := range nodes {
 		if n.Applied != nodes[0].Applied {
-			return fmt.Errorf("%s at %.0f, %s at %.0f: %w", nodes[0].Node, nodes[0].Applied, n.Node, n.Applied, ErrApart)
+			return fmt.Errorf("%s at %.0f, %s at %.0f: %w", nodes[0].Node, nodes[0].Applied, n.Node, n.Applied, ErrIndexMismatch)
 		}
 	}
 	var errs []error
 	for _, n := range nodes {
 		for _, f := range slices.Sorted(maps.Keys(n.Functions)) {
-			if !n.Functions[f].Holds() {
+			if !n.Functions[f].IsConserved() {
 				errs = append(errs, fmt.Errorf("conservation of %s does not hold on %s at %.0f: %+v", f, n.Node, n.Applied, n.Functions[f]))
 			}
 		}

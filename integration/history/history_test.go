@@ -54,18 +54,18 @@ func TestAgreementComparesCountersOfNodes(t *testing.T) {
 	if a.Applied != 77 || a.Functions["work"].Accepted != 1.5e6 || a.Functions["work"].Unfinished() != 1 {
 		t.Fatalf("%+v", a)
 	}
-	if err := Agree([]Counters{a, b}); err != nil {
+	if err := CheckAgreement([]Counters{a, b}); err != nil {
 		t.Error(err)
 	}
 	for name, change := range map[string][2]string{
 		"counters do not balance": {`_dead_total{function="work"} 1`, `_dead_total{function="work"} 2`},
 		"another function":        {`function="other"`, `function="mother"`},
 	} {
-		if err := Agree([]Counters{a, read("b", strings.ReplaceAll(metrics, change[0], change[1]))}); err == nil || errors.Is(err, ErrApart) {
+		if err := CheckAgreement([]Counters{a, read("b", strings.ReplaceAll(metrics, change[0], change[1]))}); err == nil || errors.Is(err, ErrIndexMismatch) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	if err := Agree([]Counters{a, read("b", strings.Replace(metrics, "index 77", "index 78", 1))}); !errors.Is(err, ErrApart) {
+	if err := CheckAgreement([]Counters{a, read("b", strings.Replace(metrics, "index 77", "index 78", 1))}); !errors.Is(err, ErrIndexMismatch) {
 		t.Errorf("different indexes: %v", err)
 	}
 	if _, err := ParseCounters("c", strings.NewReader("slimfaas_async_queued{function=\"work\"} 1\n")); err == nil {
@@ -87,9 +87,9 @@ func TestRecorderChecksLinearizability(t *testing.T) {
 		"stale read after a cancel":      {[]Op{op(Accept, Done, 1, 2), op(Cancel, Done, 3, 4), op(Read, Queued, 5, 6)}, false},
 		"read concurrent with write":     {[]Op{op(Accept, Done, 1, 10), op(Read, Absent, 2, 3), op(Read, Queued, 4, 5)}, true},
 		"reads go back in time":          {[]Op{op(Accept, Done, 1, 10), op(Read, Queued, 2, 3), op(Read, Absent, 4, 5)}, false},
-		"unknown, done later":            {[]Op{op(Accept, Perhaps, 1, 2), op(Read, Absent, 3, 4), op(Read, Queued, 5, 6)}, true},
-		"unknown, never done":            {[]Op{op(Accept, Perhaps, 1, 2), op(Read, Absent, 3, 4), op(Read, Absent, 5, 6)}, true},
-		"unknown, done and undone":       {[]Op{op(Accept, Perhaps, 1, 2), op(Read, Queued, 3, 4), op(Read, Absent, 5, 6)}, false},
+		"unknown, done later":            {[]Op{op(Accept, Indeterminate, 1, 2), op(Read, Absent, 3, 4), op(Read, Queued, 5, 6)}, true},
+		"unknown, never done":            {[]Op{op(Accept, Indeterminate, 1, 2), op(Read, Absent, 3, 4), op(Read, Absent, 5, 6)}, true},
+		"unknown, done and undone":       {[]Op{op(Accept, Indeterminate, 1, 2), op(Read, Queued, 3, 4), op(Read, Absent, 5, 6)}, false},
 		"read of a call never submitted": {[]Op{op(Read, Queued, 1, 2)}, false},
 		"two cancels, both done":         {[]Op{op(Accept, Done, 1, 2), op(Cancel, Done, 3, 4), op(Cancel, Done, 5, 6)}, false},
 		"cancel finds it cancelled":      {[]Op{op(Accept, Done, 1, 2), op(Cancel, Done, 3, 4), op(Cancel, Cancelled, 5, 6)}, true},

@@ -32,7 +32,7 @@ const (
 	Done
 	// Indeterminate means that the outcome is unknown. The operation may take effect at any time after its
 	// invocation, or never.
-	Perhaps /*→Indeterminate*/
+	Indeterminate
 )
 
 // Op is one operation. Call and Return are the times of its invocation and return on the recorder's clock.
@@ -46,7 +46,7 @@ type Op struct {
 
 func (o Op) String() string {
 	kinds := map[Kind]string{Accept: "accept", Cancel: "cancel", Read: "read"}
-	seen := map[Seen]string{Absent: "absent", Queued: "queued", Cancelled: "cancelled", Done: "done", Perhaps: "?"}
+	seen := map[Seen]string{Absent: "absent", Queued: "queued", Cancelled: "cancelled", Done: "done", Indeterminate: "?"}
 	return fmt.Sprintf("%s → %s [client %d, %v to %v]", kinds[o.Kind], seen[o.Seen], o.Client, o.Call, o.Return)
 }
 
@@ -112,7 +112,7 @@ func checkKey(ops []Op) porcupine.CheckResult {
 	events := make([]porcupine.Operation, 0, len(ops))
 	for _, o := range ops {
 		e := porcupine.Operation{ClientId: o.Client, Input: o.Kind, Output: o.Seen, Call: int64(o.Call), Return: int64(o.Return)}
-		if o.Seen == Perhaps {
+		if o.Seen == Indeterminate {
 			e.Return = int64(end) + 1 // it may take effect after all others have returned
 		}
 		events = append(events, e)
@@ -133,9 +133,9 @@ var callModel = (&porcupine.NondeterministicModel{
 			to = Cancelled
 		}
 		switch kind := input.(Kind); {
-		case seen == Perhaps && to != from:
+		case seen == Indeterminate && to != from:
 			return []any{from, to}
-		case seen == Perhaps, kind == Accept && seen == Done:
+		case seen == Indeterminate, kind == Accept && seen == Done:
 			return []any{to}
 		case kind == Cancel && seen == Done && to != from, kind != Accept && seen == from && to == from:
 			return []any{to}

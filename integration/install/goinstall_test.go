@@ -38,7 +38,7 @@ func TestGoInstall(t *testing.T) {
 		t.Errorf("it calls itself %q, and not by its commit %s", version, commit)
 	}
 	command := localCommands(t)
-	MainJob(t, Machine{Command: func(ctx context.Context, dir string, argv ...string) *exec.Cmd {
+	RunSmokeTest(t, Machine{Command: func(ctx context.Context, dir string, argv ...string) *exec.Cmd {
 		cmd := command(ctx, dir, append([]string{filepath.Join(bin, argv[0])}, argv[1:]...)...)
 		cmd.Env = append(cmd.Env, "PATH="+bin+":/usr/bin:/bin")
 		return cmd

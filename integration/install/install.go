@@ -53,12 +53,12 @@ type Machine struct {
 // RunSmokeTest runs the basic workflow: up, a sync call, an async call, sleep, wake and Ctrl-C. It then
 // checks that no processes or files are left behind. dir holds a web application whose response to GET /
 // contains wantBody. command, if given, follows `--` on the command line.
-func MainJob /*→RunSmokeTest*/ (t testing.TB, m Machine, folder, wantBody string, command ...string) {
+func RunSmokeTest(t testing.TB, m Machine, folder, wantBody string, command ...string) {
 	t.Helper()
 	before := listFiles(t, filepath.Join(m.Root, folder))
 	u := m.Up(t, folder, command...)
 	u.Get("/", wantBody)
-	u.Async("/")
+	u.CallAsync("/")
 	u.Sleep()
 	u.Get("/", wantBody)
 	u.CtrlC()
@@ -235,7 +235,7 @@ func (u *Up) runCLI(args ...string) string {
 }
 
 // CallAsync submits an async call and waits until it has finished.
-func (u *Up) Async /*→CallAsync*/ (path string) {
+func (u *Up) CallAsync(path string) {
 	u.t.Helper()
 	id, _, _ := strings.Cut(u.runCLI("call", u.Name, path, "--async"), "\n")
 	u.runCLI("calls", id, "--wait")
@@ -245,11 +245,11 @@ func (u *Up) Async /*→CallAsync*/ (path string) {
 func (u *Up) Sleep() {
 	u.t.Helper()
 	u.runCLI("scale", u.Name, "0")
-	u.Asleep(waitTimeout)
+	u.WaitUntilAsleep(waitTimeout)
 }
 
 // WaitUntilAsleep waits until `slimfaas ls` reports the application as asleep.
-func (u *Up) Asleep /*→WaitUntilAsleep*/ (within time.Duration) {
+func (u *Up) WaitUntilAsleep(within time.Duration) {
 	u.t.Helper()
 	type function struct{ Name, State string }
 	if !waitUntil(within, func() bool {

@@ -95,7 +95,7 @@ func TestPackagesOnAnEmptyMachine(t *testing.T) {
 			if err := os.WriteFile(filepath.Join(site, "index.html"), []byte("<h1>Hello"), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			MainJob(t, m, "/home/me/my-site", "<h1>Hello")
+			RunSmokeTest(t, m, "/home/me/my-site", "<h1>Hello")
 			if p.remove == "" {
 				return
 			}

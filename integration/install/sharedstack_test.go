@@ -69,7 +69,7 @@ func TestDirectoriesShareOneStack(t *testing.T) {
 	third.envMarker = ""
 	waitForNotFound(t, third.URL+"/index.html")
 
-	first.Async("/")
+	first.CallAsync("/")
 	first.Sleep()
 	first.Get("/", "the shop")
 	leaveStack(t, first, syscall.SIGINT)

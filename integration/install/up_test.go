@@ -41,5 +41,5 @@ func TestBasicWorkflow(t *testing.T) {
 	if _, err := exec.LookPath("slimfaas"); err != nil {
 		t.Fatalf("run `make build` first: %v", err)
 	}
-	MainJob(t, Machine{}, writeApp(t, "my-site", map[string]string{"index.html": "<h1>Hello"}), "<h1>Hello")
+	RunSmokeTest(t, Machine{}, writeApp(t, "my-site", map[string]string{"index.html": "<h1>Hello"}), "<h1>Hello")
 }

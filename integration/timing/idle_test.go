@@ -65,7 +65,7 @@ func measureIdleCost(t *testing.T, c *cluster.Cluster, window time.Duration) (co
 	t.Helper()
 	committed := func() (index uint64) {
 		c.Eventually(20*time.Second, "all queue nodes follow one leader", func() error {
-			seen, err := c.Settled()
+			seen, err := c.LeaderView()
 			index = seen.GetCommitIndex()
 			return err
 		})

@@ -33,13 +33,13 @@ func TestClockRewindWaitsForUpgrade(t *testing.T) {
 		Prelude: map[string]string{"queue": programs.Prelude()}, Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "work"}),
 	})
 	before := harness.EnqueueWork(c, "1h", "")
-	c.Agreed(30 * time.Second)
+	c.WaitForAgreement(30 * time.Second)
 
 	programs.Use(base, old)
 	programs.Use("", "queue-1", "queue-2")
 	harness.KillAll(t, c, c.Queues()...)
 	c.Eventually(30*time.Second, "a new node leads", func() error {
-		info, err := c.Settled()
+		info, err := c.LeaderView()
 		if err == nil && info.GetLeader() == old {
 			harness.RestartNode(c, old)
 			return harness.ErrNotYet
@@ -47,7 +47,7 @@ func TestClockRewindWaitsForUpgrade(t *testing.T) {
 		return err
 	})
 	call := harness.CheckDelaysWork(t, c, "mixed")
-	c.Agreed(30 * time.Second)
+	c.WaitForAgreement(30 * time.Second)
 	if time.Until(call.EnqueuedAt) < time.Minute {
 		if strings.Contains(c.Log(old), "encoding version") {
 			t.Fatal("the time was set back although the old node cannot read that command")
@@ -67,7 +67,7 @@ func TestClockRewindWaitsForUpgrade(t *testing.T) {
 		t.Errorf("a call was accepted at %s", call.EnqueuedAt)
 	}
 	harness.WaitForCallState(c, before, "Waiting")
-	c.Agreed(30 * time.Second)
+	c.WaitForAgreement(30 * time.Second)
 }
 
 // In TestClocksOfOldNodesCountDuringUpgrade, an old and a new node form the majority with correct clocks. The
@@ -85,7 +85,7 @@ func TestClocksOfOldNodesCountDuringUpgrade(t *testing.T) {
 		if call := harness.CheckDelaysWork(t, c, fmt.Sprint("key-", i)); time.Until(call.EnqueuedAt) > time.Minute {
 			t.Fatalf("a call was accepted at %s", call.EnqueuedAt)
 		}
-		c.Agreed(30 * time.Second)
+		c.WaitForAgreement(30 * time.Second)
 	}
 	if out := harness.NewQueueAdmin(t, c).MustRun("status"); !strings.Contains(out, "clock is 720h0m0s ahead") {
 		t.Errorf("queue status does not name the skew:\n%s", out)

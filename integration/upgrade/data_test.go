@@ -58,14 +58,14 @@ func TestDataOptionsWaitForUpgrade(t *testing.T) {
 		data.WantEncoding("packed", packed, "")
 		harness.CheckFileRanges(data)
 		testRedirectsAndAcceptedAt(harness.AsyncClient{T: t, Cluster: c, Records: rec, Function: "work"}, leader)
-		c.Agreed(30 * time.Second)
+		c.WaitForAgreement(30 * time.Second)
 	}
 
 	for range 20 { // the new leader frees several versions in one entry
 		data.Want("PUT files/packed", packed, 200, "packed")
 	}
 	data.WaitForUsedBytes(30*time.Second, 0, 2<<20)
-	c.Agreed(30 * time.Second)
+	c.WaitForAgreement(30 * time.Second)
 
 	if err := os.WriteFile(upgraded, nil, 0o600); err != nil {
 		t.Fatal(err)
@@ -74,7 +74,7 @@ func TestDataOptionsWaitForUpgrade(t *testing.T) {
 	data.MustWrite(window, "")
 	putPacked()
 	data.WantEncoding("packed", packed, "gzip")
-	c.Agreed(30 * time.Second)
+	c.WaitForAgreement(30 * time.Second)
 }
 
 // testRedirectsAndAcceptedAt sends an async call that the function redirects with 303, which must not repeat it, and

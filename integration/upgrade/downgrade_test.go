@@ -31,7 +31,7 @@ while [ -e '%[1]s'/"hold-$QUEUE_NAME" ]; do sleep 0.1; done
 	setFlag := func(name string) { harness.Must(t, os.WriteFile(filepath.Join(flags, name), nil, 0o600)) }
 	calls := []string{harness.EnqueueWork(c, "1h", "default")}
 	waitForBodyContaining(c, "/history/work", `"Total"`)
-	c.Agreed(30 * time.Second)
+	c.WaitForAgreement(30 * time.Second)
 
 	setFlag("no-statistics")
 	setFlag("hold-" + lagging)
@@ -72,17 +72,17 @@ while [ -e '%[1]s'/"hold-$QUEUE_NAME" ]; do sleep 0.1; done
 		if refused() == nil {
 			return nil
 		}
-		_, err := c.Settled()
+		_, err := c.LeaderView()
 		return err
 	})
 	if refused() == nil { // otherwise the older release supports statistics
 		t.Log("the lagging node catches up with the newer program")
 		programs.Use("", lagging)
-		c.Agreed(60 * time.Second)
+		c.WaitForAgreement(60 * time.Second)
 		programs.Use(older, lagging)
 		harness.RestartNode(c, lagging)
 	}
-	c.Agreed(30 * time.Second)
+	c.WaitForAgreement(30 * time.Second)
 	for _, id := range calls {
 		harness.WaitForCallState(c, id, "Waiting")
 	}

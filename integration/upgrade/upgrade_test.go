@@ -211,7 +211,7 @@ func TestDataWaitsForUpgrade(t *testing.T) {
 		}
 		return nil
 	})
-	c.Agreed(30 * time.Second)
+	c.WaitForAgreement(30 * time.Second)
 }
 
 // While one queue node does not store idempotency keys of schedules, a repeated request creates no second

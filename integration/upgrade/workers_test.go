@@ -52,7 +52,7 @@ func TestWorkerNameRulesWorkDuringUpgrade(t *testing.T) {
 		t.Fatalf("storing a call of an absent workload: %v %v", result, err)
 	}
 	w.WantRejected(dialin.Config{URL: w.EdgeURLs(0), Name: "absent"}, "still stored")
-	u.c.Agreed(time.Minute)
+	u.c.WaitForAgreement(time.Minute)
 
 	// With the older node as leader, our scaler gets complete lists, and our edge's records have a field that
 	// the leader does not know.
@@ -60,11 +60,11 @@ func TestWorkerNameRulesWorkDuringUpgrade(t *testing.T) {
 	partner := w.WorkerURL(0) + "?key=" + harness.PartnerKey
 	w.StartWorker(dialin.Config{URL: func() string { return partner }, From: harness.ExternalIP, Name: "reports-late"}).Stop()
 	w.WaitForReadyWorkers("reports-late", harness.Exactly(0))
-	u.c.Agreed(time.Minute)
+	u.c.WaitForAgreement(time.Minute)
 
 	u.replace("queue", "queue-0")
 	w.WaitForDeparted("reports-late", "reports-live")
-	u.c.Agreed(time.Minute)
+	u.c.WaitForAgreement(time.Minute)
 }
 
 // While an edge or a queue node of a release without workers is running, workers are closed with code 1013

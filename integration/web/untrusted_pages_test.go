@@ -145,7 +145,7 @@ func TestWebPagesGetNoPrivilegedAccess(t *testing.T) {
 		}
 	})
 	t.Run("listens only on loopback by default", func(t *testing.T) {
-		outside := cluster.OutsideAddress(t)
+		outside := cluster.ExternalAddress(t)
 		if outside == "" {
 			t.Skip("this machine has no address but loopback")
 		}

@@ -13,7 +13,7 @@ type Config struct {
 	Log     settings.Log
 	Node    app.Node
 	Listen  app.Listen
-	Keep    app.Keep
-	Guard   app.Guard
+	Keep    app.Retention
+	Guard   app.Safety
 	Profile bool `env:"PROFILE" doc:"Serve /debug/pprof/ on the admin address."`
 }

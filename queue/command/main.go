@@ -71,7 +71,7 @@ func runRejoin(_ context.Context, args []string, t program.Terminal) error {
 	if err := c.Node.Complete(); err != nil {
 		return err
 	}
-	if err := raftnode.GiveUp(c.Node.DataDir, c.Node.Name, args[0]); err != nil {
+	if err := raftnode.PrepareRejoin(c.Node.DataDir, c.Node.Name, args[0]); err != nil {
 		return err
 	}
 	fmt.Fprintf(t.Out, "%s is given up; %s is filled by the leader when it starts\n", c.Node.DataDir, c.Node.Name)
@@ -83,7 +83,7 @@ func runNode(ctx context.Context, c *Config, log *slog.Logger) error {
 	if err := c.Node.Complete(); err != nil {
 		return err
 	}
-	a, err := app.New(ctx, app.Config{Node: c.Node, Listen: c.Listen, Keep: c.Keep, Guard: c.Guard, Profile: c.Profile, Log: log})
+	a, err := app.New(ctx, app.Config{Node: c.Node, Listen: c.Listen, Retention: c.Keep, Safety: c.Guard, Profile: c.Profile, Log: log})
 	if err != nil {
 		return fmt.Errorf("starting: %w", err)
 	}

@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/app"
-	agentclient "github.com/slimfaas/slimfaas/scaler/internal/orchestrator/agentclient"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/agentclient"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube"
 	"github.com/slimfaas/slimfaas/scaler/internal/workload"
 	"github.com/slimfaas/slimfaas/shared/job"

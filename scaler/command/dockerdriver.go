@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	dockeragent "github.com/slimfaas/slimfaas/scaler/internal/dockeragent"
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent"
 	"github.com/slimfaas/slimfaas/shared/keys"
 	"github.com/slimfaas/slimfaas/shared/localapi"
 	"github.com/slimfaas/slimfaas/shared/obs"

@@ -48,7 +48,7 @@ type Line struct {
 // LineOf converts the queue's description of a call to a Line.
 func LineOf(id callid.ID, c *wire.Call) Line {
 	line := Line{Status: StatusOf(id, c), Size: c.GetSize(), Replica: c.GetReplica()}
-	line.Method, line.Path = Beginning(c.GetBeginning())
+	line.Method, line.Path = ParseRequestPrefix(c.GetBeginning())
 	return line
 }
 
@@ -57,8 +57,8 @@ func StatusOf(id callid.ID, c *wire.Call) Status {
 	s := Status{
 		ID: id.String(), Function: c.GetFunction(), State: States[c.GetState()],
 		Tries: c.GetTries(), MaxTries: c.GetMaxTries(),
-		EnqueuedAt: Instant(c.GetEnqueuedUnixMs()), StartedAt: Instant(c.GetStartedUnixMs()),
-		NextTryAt: Instant(c.GetNextTryUnixMs()), FinishedAt: Instant(c.GetFinishedUnixMs()),
+		EnqueuedAt: FormatTime(c.GetEnqueuedUnixMs()), StartedAt: FormatTime(c.GetStartedUnixMs()),
+		NextTryAt: FormatTime(c.GetNextTryUnixMs()), FinishedAt: FormatTime(c.GetFinishedUnixMs()),
 	}
 	if status := c.GetLastStatus(); status != 0 {
 		s.LastStatus = &status
@@ -70,7 +70,7 @@ func StatusOf(id callid.ID, c *wire.Call) Status {
 }
 
 // FormatTime formats Unix milliseconds as RFC 3339 in UTC. It returns nil for 0.
-func Instant /*→FormatTime*/ (unixMs int64) *string {
+func FormatTime(unixMs int64) *string {
 	if unixMs == 0 {
 		return nil
 	}

@@ -13,7 +13,7 @@ const (
 
 // ParseRequestPrefix extracts the method and the path with its query from the first bytes of an encoded
 // wire.StoredRequest. A truncated path ends in "…". Both results are empty if stored cannot be parsed.
-func Beginning /*→ParseRequestPrefix*/ (stored []byte) (method, path string) {
+func ParseRequestPrefix(stored []byte) (method, path string) {
 	for len(stored) > 0 {
 		number, wireType, n := protowire.ConsumeTag(stored)
 		if n < 0 || wireType != protowire.BytesType || number > fieldQuery {

@@ -25,11 +25,11 @@ func TestParseRequestPrefix(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if method, path := callview.Beginning(stored[:min(len(stored), 64)]); method != c.method || path != c.path {
+		if method, path := callview.ParseRequestPrefix(stored[:min(len(stored), 64)]); method != c.method || path != c.path {
 			t.Errorf("%q %q, want %q %q", method, path, c.method, c.path)
 		}
 	}
-	if method, path := callview.Beginning([]byte{0x0a, 0xff}); method != "" || path != "" {
+	if method, path := callview.ParseRequestPrefix([]byte{0x0a, 0xff}); method != "" || path != "" {
 		t.Errorf("malformed input: got %q %q, want empty strings", method, path)
 	}
 }

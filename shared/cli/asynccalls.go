@@ -97,7 +97,7 @@ func (a commandSet) callsCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "calls [FUNCTION | ID]", Short: "List async calls that have not ended, or follow one", GroupID: groupStored,
 		Example: "  slimfaas calls fibonacci1 --state waiting\n  slimfaas calls 0193e0a8-… --wait\n  slimfaas calls fibonacci1 --cancel",
-		Args:    Words(0, 1, ""), ValidArgsFunction: a.completeFunctionNames,
+		Args:    ArgsBetween(0, 1, ""), ValidArgsFunction: a.completeFunctionNames,
 	}
 	state := c.Flags().String("state", "", "only those that are queued, running or waiting (for their time, or another try)")
 	limit := limitFlag(c)
@@ -128,7 +128,7 @@ func (a commandSet) callsCommand() *cobra.Command {
 			}
 			query.Set("limit", strconv.Itoa(*limit))
 			var resp json.RawMessage
-			err := e.Ask(ctx, http.MethodGet, "/async-calls?"+query.Encode(), nil, &resp)
+			err := e.DoJSON(ctx, http.MethodGet, "/async-calls?"+query.Encode(), nil, &resp)
 			switch {
 			case isNotFound(err):
 				return e.operatorOnlyError()
@@ -137,7 +137,7 @@ func (a commandSet) callsCommand() *cobra.Command {
 			case *asJSON:
 				return PrintJSON(c.OutOrStdout(), resp)
 			case len(args) == 1 && string(resp) == "[]" && !e.hasFunction(ctx, args[0]):
-				return e.NoSuch(ctx, args[0])
+				return e.UnknownFunctionError(ctx, args[0])
 			}
 			return printCalls(c, resp, callTableHeader("NEXT TRY"), *limit, "No call waits or runs.")
 		})
@@ -160,7 +160,7 @@ func (e *Edge) cancelCalls(ctx context.Context, c *cobra.Command, function strin
 	case asJSON:
 		return PrintJSON(c.OutOrStdout(), resp)
 	case resp.Cancelled == 0 && !e.hasFunction(ctx, function):
-		return e.NoSuch(ctx, function)
+		return e.UnknownFunctionError(ctx, function)
 	}
 	fmt.Fprintf(c.OutOrStdout(), "%s of %s cancelled\n", pluralize(resp.Cancelled, "call"), function)
 	return nil
@@ -171,7 +171,7 @@ func (e *Edge) cancelCalls(ctx context.Context, c *cobra.Command, function strin
 func (e *Edge) showOrCancelCall(ctx context.Context, c *cobra.Command, id string, wait, cancel, asJSON bool) error {
 	unknown := fmt.Errorf("there is no call %s (any more)", id)
 	if cancel {
-		err := e.Ask(ctx, http.MethodDelete, "/async-calls/"+id, nil, nil)
+		err := e.DoJSON(ctx, http.MethodDelete, "/async-calls/"+id, nil, nil)
 		if isNotFound(err) {
 			return unknown
 		}
@@ -200,7 +200,7 @@ func (e *Edge) fetchStatus(ctx context.Context, path string, wait bool) (resp js
 			FinishedAt *string `json:"FinishedAt"`
 		}
 		if !wait {
-			return resp, e.Ask(ctx, http.MethodGet, path, nil, &resp)
+			return resp, e.DoJSON(ctx, http.MethodGet, path, nil, &resp)
 		}
 		bounded, cancel := context.WithTimeout(ctx, maxLongPoll+requestTimeout)
 		err := e.doJSONNoTimeout(bounded, http.MethodGet, path+"?wait="+maxLongPoll.String(), nil, &resp)

@@ -80,7 +80,7 @@ func (a commandSet) callCommand() *cobra.Command {
 		Use: "call FUNCTION [PATH]", Short: "Call a function, and print its answer", GroupID: groupFunctions,
 		Example: "  slimfaas call fibonacci1 /hello/world\n  slimfaas call fibonacci1 /fibonacci -d '{\"input\":10}' -H 'Content-Type: application/json'\n" +
 			"  slimfaas call fibonacci1 /slow --async      # prints an id for `slimfaas calls ID`",
-		Args: Words(1, 2, missingFunctionMessage), ValidArgsFunction: a.completeFunctionNames,
+		Args: ArgsBetween(1, 2, missingFunctionMessage), ValidArgsFunction: a.completeFunctionNames,
 	}
 	options := addRequestFlags(c)
 	includeHeader := c.Flags().BoolP("include", "i", false, "print the status and the headers, too")
@@ -101,7 +101,7 @@ func (a commandSet) callCommand() *cobra.Command {
 			}
 			defer resp.Body.Close()
 			if resp.StatusCode == http.StatusNotFound && !e.hasFunction(ctx, args[0]) {
-				return e.NoSuch(ctx, args[0])
+				return e.UnknownFunctionError(ctx, args[0])
 			}
 			if err := edgeError(resp); err != nil {
 				return err
@@ -146,7 +146,7 @@ func (a commandSet) publishCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "publish EVENT [PATH]", Short: "Send an event to its subscribers, and list who got it", GroupID: groupFunctions,
 		Example: "  slimfaas publish fibo-public /events -d '{\"a\":1}'",
-		Args:    Words(1, 2, "name an event, as in `slimfaas publish fibo-public /events -d '{\"a\":1}'`"), ValidArgsFunction: cobra.NoFileCompletions,
+		Args:    ArgsBetween(1, 2, "name an event, as in `slimfaas publish fibo-public /events -d '{\"a\":1}'`"), ValidArgsFunction: cobra.NoFileCompletions,
 	}
 	options := addRequestFlags(c)
 	asJSON := JSONFlag(c)

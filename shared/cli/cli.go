@@ -74,14 +74,14 @@ func Group(c *cobra.Command) *cobra.Command {
 		if len(args) == 0 {
 			return c.Help()
 		}
-		return Unknown(c, args[0])
+		return UnknownCommandError(c, args[0])
 	}
 	return c
 }
 
 // UnknownCommandError returns the usage error for an unknown subcommand of c, with suggestions if there are
 // any.
-func Unknown /*→UnknownCommandError*/ (c *cobra.Command, word string) error {
+func UnknownCommandError(c *cobra.Command, word string) error {
 	c.SuggestionsMinimumDistance = 2 // maximum edit distance
 	if similar := c.SuggestionsFor(word); len(similar) > 0 {
 		// A command that is a prefix of the input is the likeliest match, so it is listed first.
@@ -130,7 +130,7 @@ func Main(ctx context.Context, root *cobra.Command, args []string, t program.Ter
 
 // ArgsBetween returns a validator that accepts minArgs to maxArgs positional arguments. If there are too few,
 // the error is tooFewMessage.
-func Words /*→ArgsBetween*/ (minArgs, maxArgs int, tooFewMessage string) cobra.PositionalArgs {
+func ArgsBetween(minArgs, maxArgs int, tooFewMessage string) cobra.PositionalArgs {
 	return func(c *cobra.Command, args []string) error {
 		switch {
 		case len(args) < minArgs:

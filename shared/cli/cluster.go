@@ -12,12 +12,12 @@ import (
 )
 
 func (a commandSet) clusterCommand() *cobra.Command {
-	c := &cobra.Command{Use: "cluster", Short: "Show which programs of SlimFaas there are, and who leads", GroupID: groupSystem, Args: Words(0, 0, "")}
+	c := &cobra.Command{Use: "cluster", Short: "Show which programs of SlimFaas there are, and who leads", GroupID: groupSystem, Args: ArgsBetween(0, 0, "")}
 	asJSON := JSONFlag(c)
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		return a.withEdge(c, func(ctx context.Context, e *Edge) error {
 			var resp json.RawMessage
-			err := e.Ask(ctx, http.MethodGet, "/cluster", nil, &resp)
+			err := e.DoJSON(ctx, http.MethodGet, "/cluster", nil, &resp)
 			switch {
 			case isNotFound(err):
 				return e.operatorOnlyError()

@@ -65,7 +65,7 @@ func (a commandSet) dataCommand() *cobra.Command {
 
 // dataIDArgs is like ArgsBetween, and also checks that the first argument is a valid data ID.
 func dataIDArgs(minArgs, maxArgs int, tooFewMessage string) cobra.PositionalArgs {
-	return cobra.MatchAll(Words(minArgs, maxArgs, tooFewMessage), func(_ *cobra.Command, args []string) error {
+	return cobra.MatchAll(ArgsBetween(minArgs, maxArgs, tooFewMessage), func(_ *cobra.Command, args []string) error {
 		if !data.ValidID(args[0]) {
 			return program.Misusef("%q is no id: an id has 1 to %d letters, digits, dots, _ and -", args[0], data.MaxID)
 		}
@@ -74,7 +74,7 @@ func dataIDArgs(minArgs, maxArgs int, tooFewMessage string) cobra.PositionalArgs
 }
 
 func (a commandSet) listDataCommand(scope *dataScope) *cobra.Command {
-	c := &cobra.Command{Use: "ls [PREFIX]", Short: "List ids, and when they end", Args: Words(0, 1, "")}
+	c := &cobra.Command{Use: "ls [PREFIX]", Short: "List ids, and when they end", Args: ArgsBetween(0, 1, "")}
 	limit := c.Flags().Int("limit", 100, "the most ids to list, up to 10000")
 	after := c.Flags().String("after", "", "only ids that sort behind this one")
 	asJSON := JSONFlag(c)
@@ -82,7 +82,7 @@ func (a commandSet) listDataCommand(scope *dataScope) *cobra.Command {
 		query := url.Values{"limit": {strconv.Itoa(*limit)}, "after": {*after}, "prefix": args}
 		return a.withEdge(c, func(ctx context.Context, e *Edge) error {
 			var all []data.Listed
-			if err := e.Ask(ctx, http.MethodGet, scope.path("", query), nil, &all); err != nil {
+			if err := e.DoJSON(ctx, http.MethodGet, scope.path("", query), nil, &all); err != nil {
 				return err
 			}
 			if *asJSON {
@@ -102,7 +102,7 @@ func printIDs(c *cobra.Command, all []data.Listed, limit int) error {
 	rows := [][]string{{"ID", "ENDS"}}
 	for _, item := range all {
 		ends := "never"
-		if end := item.End(); !end.IsZero() {
+		if end := item.ExpiresAt(); !end.IsZero() {
 			ends = "in " + formatDuration(max(time.Until(end), 0))
 		}
 		rows = append(rows, []string{item.ID, ends})
@@ -189,7 +189,7 @@ func (a commandSet) removeDataCommand(scope *dataScope) *cobra.Command {
 		Use: "rm ID", Short: "Delete a value or a file", Args: dataIDArgs(1, 1, "name an id; `slimfaas data ls` lists them"),
 		RunE: func(c *cobra.Command, args []string) error {
 			return a.withEdge(c, func(ctx context.Context, e *Edge) error {
-				return e.Ask(ctx, http.MethodDelete, scope.path(args[0], url.Values{}), nil, nil)
+				return e.DoJSON(ctx, http.MethodDelete, scope.path(args[0], url.Values{}), nil, nil)
 			})
 		},
 	}

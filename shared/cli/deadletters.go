@@ -23,7 +23,7 @@ func (a commandSet) deadLettersCommand() *cobra.Command {
 
 func (a commandSet) listDeadLettersCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "list [FUNCTION]", Short: "List the dead letters of one function, or of all", Args: Words(0, 1, ""), ValidArgsFunction: a.completeFunctionNames,
+		Use: "list [FUNCTION]", Short: "List the dead letters of one function, or of all", Args: ArgsBetween(0, 1, ""), ValidArgsFunction: a.completeFunctionNames,
 	}
 	limit := limitFlag(c)
 	asJSON := JSONFlag(c)
@@ -40,7 +40,7 @@ func (a commandSet) listDeadLettersCommand() *cobra.Command {
 			case *asJSON:
 				return PrintJSON(c.OutOrStdout(), all)
 			case len(args) == 1 && len(all) == 0 && !e.hasFunction(ctx, args[0]):
-				return e.NoSuch(ctx, args[0])
+				return e.UnknownFunctionError(ctx, args[0])
 			}
 			return printCalls(c, resp, callTableHeader("DEAD"), *limit, "There are no dead letters.")
 		})
@@ -66,7 +66,7 @@ func (e *Edge) listDeadLetters(ctx context.Context, names []string, limit int) (
 			break
 		}
 		var page []json.RawMessage
-		err := e.Ask(ctx, http.MethodGet, deadLettersPath(name)+"?limit="+strconv.Itoa(limit-len(all)), nil, &page)
+		err := e.DoJSON(ctx, http.MethodGet, deadLettersPath(name)+"?limit="+strconv.Itoa(limit-len(all)), nil, &page)
 		if isNotFound(err) {
 			return nil, e.operatorOnlyError()
 		}
@@ -83,7 +83,7 @@ func deadLettersPath(function string) string { return "/dead-letters/" + url.Pat
 func (a commandSet) redriveCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "redrive FUNCTION [ID]", Short: "Send dead letters again: one, or all of a function", ValidArgsFunction: a.completeFunctionNames,
-		Args: Words(1, 2, "name the function whose dead letters to send again; `slimfaas dead-letters list` shows them"),
+		Args: ArgsBetween(1, 2, "name the function whose dead letters to send again; `slimfaas dead-letters list` shows them"),
 	}
 	asJSON := JSONFlag(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
@@ -97,7 +97,7 @@ func (a commandSet) redriveCommand() *cobra.Command {
 func (a commandSet) purgeCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "purge FUNCTION (ID | --all)", Short: "Forget dead letters, with their requests", ValidArgsFunction: a.completeFunctionNames,
-		Args: Words(1, 2, "name the function whose dead letters to forget, and an id or --all"),
+		Args: ArgsBetween(1, 2, "name the function whose dead letters to forget, and an id or --all"),
 	}
 	all := c.Flags().Bool("all", false, "forget all of the function")
 	asJSON := JSONFlag(c)
@@ -146,7 +146,7 @@ func (a commandSet) changeDeadLetters(c *cobra.Command, args []string, asJSON bo
 		case n == 0 && len(args) == 2:
 			return errors.New("there is no such dead letter (any more)")
 		case n == 0 && !e.hasFunction(ctx, args[0]):
-			return e.NoSuch(ctx, args[0])
+			return e.UnknownFunctionError(ctx, args[0])
 		}
 		printResult(c.OutOrStdout(), n)
 		return nil

@@ -23,7 +23,7 @@ const (
 
 // EdgeFromEnv returns the values of SLIMFAAS_URL and SLIMFAAS_API_KEY in environ. An unset variable yields
 // "".
-func Variables /*→EdgeFromEnv*/ (environ []string) (address, key string) {
+func EdgeFromEnv(environ []string) (address, key string) {
 	for _, line := range environ {
 		switch name, value, _ := strings.Cut(line, "="); name {
 		case "SLIMFAAS_URL":
@@ -141,7 +141,7 @@ func checkResponse(resp *http.Response) error {
 
 // DoJSON sends a request with input as its JSON body and decodes the JSON response into into. Either may be
 // nil. header holds alternating names and values. The request times out after 10 seconds.
-func (e *Edge) Ask /*→DoJSON*/ (ctx context.Context, method, path string, input, into any, header ...string) error {
+func (e *Edge) DoJSON(ctx context.Context, method, path string, input, into any, header ...string) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	return e.doJSONNoTimeout(ctx, method, path, input, into, header...)

@@ -81,7 +81,7 @@ func (a commandSet) explainCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "explain FUNCTION", Short: "Say why a function sleeps or is awake, and what is wrong with it", GroupID: groupFunctions,
 		Example: "  slimfaas explain fibonacci1\n  slimfaas explain job/greet               # why the runs of a job wait",
-		Args:    Words(1, 1, missingFunctionMessage), ValidArgsFunction: a.completeFunctionNames,
+		Args:    ArgsBetween(1, 1, missingFunctionMessage), ValidArgsFunction: a.completeFunctionNames,
 	}
 	asJSON := JSONFlag(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
@@ -92,10 +92,10 @@ func (a commandSet) explainCommand() *cobra.Command {
 			if isJob {
 				path = "/explain/job/" + url.PathEscape(job)
 			}
-			err := e.Ask(ctx, http.MethodGet, path, nil, &resp)
+			err := e.DoJSON(ctx, http.MethodGet, path, nil, &resp)
 			switch {
 			case isNotFound(err) && isJob:
-				if e.Ask(ctx, http.MethodGet, "/job/"+url.PathEscape(job), nil, nil) == nil {
+				if e.DoJSON(ctx, http.MethodGet, "/job/"+url.PathEscape(job), nil, nil) == nil {
 					return e.operatorOnlyError()
 				}
 				return e.unknownJobError(ctx, job)

@@ -54,14 +54,14 @@ func (e *Edge) Functions(ctx context.Context) ([]Function, error) {
 	var home struct {
 		Functions []Function `json:"Functions"`
 	}
-	return home.Functions, e.Ask(ctx, http.MethodGet, "/", nil, &home)
+	return home.Functions, e.DoJSON(ctx, http.MethodGet, "/", nil, &home)
 }
 
 const missingFunctionMessage = "name a function; `slimfaas ls` lists them"
 
 // hasFunction reports whether the edge has a function with the given name.
 func (e *Edge) hasFunction(ctx context.Context, name string) bool {
-	return e.Ask(ctx, http.MethodGet, "/status-function/"+url.PathEscape(name), nil, nil) == nil
+	return e.DoJSON(ctx, http.MethodGet, "/status-function/"+url.PathEscape(name), nil, nil) == nil
 }
 
 // explainFunctionNotFound returns the error for a 404 from a route about a function. Operator-only routes
@@ -70,7 +70,7 @@ func (e *Edge) explainFunctionNotFound(ctx context.Context, name string) error {
 	if e.hasFunction(ctx, name) {
 		return e.operatorOnlyError()
 	}
-	return e.NoSuch(ctx, name)
+	return e.UnknownFunctionError(ctx, name)
 }
 
 func (e *Edge) operatorOnlyError() error {
@@ -94,7 +94,7 @@ func (a commandSet) completeFunctionNames(c *cobra.Command, args []string, _ str
 func (a commandSet) listCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "ls", Short: "List the functions: which are awake, why, and what is wrong", GroupID: groupFunctions,
-		Aliases: []string{"list", "status", "ps"}, Args: Words(0, 0, ""),
+		Aliases: []string{"list", "status", "ps"}, Args: ArgsBetween(0, 0, ""),
 	}
 	asJSON := JSONFlag(c)
 	watch := c.Flags().BoolP("watch", "w", false, "list them again when something changes, until Ctrl-C")
@@ -107,13 +107,13 @@ func (a commandSet) listCommand() *cobra.Command {
 				var home struct {
 					Functions json.RawMessage `json:"Functions"`
 				}
-				if err := e.Ask(ctx, http.MethodGet, overviewPath, nil, &home); err != nil {
+				if err := e.DoJSON(ctx, http.MethodGet, overviewPath, nil, &home); err != nil {
 					return err
 				}
 				return PrintJSON(c.OutOrStdout(), home.Functions)
 			}
 			var all overview
-			if err := e.Ask(ctx, http.MethodGet, overviewPath, nil, &all); err != nil {
+			if err := e.DoJSON(ctx, http.MethodGet, overviewPath, nil, &all); err != nil {
 				return err
 			}
 			return all.print(c.OutOrStdout())
@@ -151,7 +151,7 @@ func (e *Edge) watchFunctions(ctx context.Context, out io.Writer, asJSON bool) e
 	lastPrinted := ""
 	for {
 		var all overview
-		err := e.Ask(ctx, http.MethodGet, overviewPath, nil, &all)
+		err := e.DoJSON(ctx, http.MethodGet, overviewPath, nil, &all)
 		if ctx.Err() != nil {
 			return nil
 		}
@@ -184,7 +184,7 @@ func (a commandSet) wakeCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "wake FUNCTION", Short: "Wake a function that sleeps", GroupID: groupFunctions,
 		Example: "  slimfaas wake fibonacci1 --wait 30s", ValidArgsFunction: a.completeFunctionNames,
-		Args: Words(1, 1, missingFunctionMessage),
+		Args: ArgsBetween(1, 1, missingFunctionMessage),
 	}
 	wait := c.Flags().Duration("wait", 0, "wait until it is ready, for at most 1m")
 	c.RunE = func(c *cobra.Command, args []string) error {
@@ -215,7 +215,7 @@ func (a commandSet) scaleCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "scale FUNCTION REPLICAS", Short: "Give a function a number of replicas for a while", GroupID: groupFunctions,
 		Example: "  slimfaas scale fibonacci1 3 --for 10m", ValidArgsFunction: a.completeFunctionNames,
-		Args: Words(2, 2, "name a function and a number of replicas, as in `slimfaas scale fibonacci1 3`"),
+		Args: ArgsBetween(2, 2, "name a function and a number of replicas, as in `slimfaas scale fibonacci1 3`"),
 	}
 	duration := c.Flags().Duration("for", time.Minute, "how long; then SlimFaas decides again")
 	asJSON := JSONFlag(c)
@@ -230,7 +230,7 @@ func (a commandSet) scaleCommand() *cobra.Command {
 		return a.withEdge(c, func(ctx context.Context, e *Edge) error {
 			var resp json.RawMessage
 			body := map[string]any{"Replicas": replicas, "ForSeconds": int64(*duration / time.Second)}
-			err := e.Ask(ctx, http.MethodPut, "/scale/"+url.PathEscape(args[0]), body, &resp)
+			err := e.DoJSON(ctx, http.MethodPut, "/scale/"+url.PathEscape(args[0]), body, &resp)
 			switch {
 			case isNotFound(err):
 				return e.explainFunctionNotFound(ctx, args[0])

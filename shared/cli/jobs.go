@@ -31,7 +31,7 @@ func (a commandSet) runCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "run JOB [ARGUMENT]...", Short: "Run a job, with arguments", GroupID: groupStored,
 		Example: "  slimfaas run greet world --logs\n  slimfaas run greet -- --loud world      # what begins with a dash stands behind --",
-		Args:    Words(1, 1<<20, "name a job; `slimfaas jobs` lists them"), ValidArgsFunction: a.completeJobNames,
+		Args:    ArgsBetween(1, 1<<20, "name a job; `slimfaas jobs` lists them"), ValidArgsFunction: a.completeJobNames,
 	}
 	wait := c.Flags().Bool("wait", false, "wait for the end, and print what the job printed; a failed run ends with status 1")
 	logs := c.Flags().Bool("logs", false, "print what the job prints while it runs, and wait for its end as --wait does")
@@ -58,7 +58,7 @@ func (a commandSet) runCommand() *cobra.Command {
 			var resp json.RawMessage
 			var accepted jobRun
 			path := "/job/" + url.PathEscape(args[0])
-			err := e.Ask(ctx, http.MethodPost, path, body, &resp)
+			err := e.DoJSON(ctx, http.MethodPost, path, body, &resp)
 			if isNotFound(err) {
 				if c.ArgsLenAtDash() == 0 { // as in `slimfaas run -- npm start`
 					return fmt.Errorf("`slimfaas run` runs a job, and there is no job %q; to run the application of this folder, type `slimfaas up -- %s`",
@@ -130,7 +130,7 @@ func (a commandSet) completeJobNames(c *cobra.Command, args []string, _ string) 
 	if len(args) == 0 {
 		_ = a.withEdge(c, func(ctx context.Context, e *Edge) error { // completion ignores errors
 			var all []jobStatus
-			err := e.Ask(ctx, http.MethodGet, "/jobs/status", nil, &all)
+			err := e.DoJSON(ctx, http.MethodGet, "/jobs/status", nil, &all)
 			for _, job := range all {
 				names = append(names, job.Name)
 			}
@@ -142,7 +142,7 @@ func (a commandSet) completeJobNames(c *cobra.Command, args []string, _ string) 
 
 func (a commandSet) jobsCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "jobs [JOB]", Short: "List the jobs, or the runs of one", GroupID: groupStored, Args: Words(0, 1, ""), ValidArgsFunction: a.completeJobNames,
+		Use: "jobs [JOB]", Short: "List the jobs, or the runs of one", GroupID: groupStored, Args: ArgsBetween(0, 1, ""), ValidArgsFunction: a.completeJobNames,
 	}
 	asJSON := JSONFlag(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
@@ -152,7 +152,7 @@ func (a commandSet) jobsCommand() *cobra.Command {
 		}
 		return a.withEdge(c, func(ctx context.Context, e *Edge) error {
 			var resp json.RawMessage
-			err := e.Ask(ctx, http.MethodGet, path, nil, &resp)
+			err := e.DoJSON(ctx, http.MethodGet, path, nil, &resp)
 			switch {
 			case isNotFound(err) && len(args) == 1:
 				return e.unknownJobError(ctx, args[0])

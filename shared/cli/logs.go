@@ -26,7 +26,7 @@ func (a commandSet) logsCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "logs NAME [RUN]", Short: "Show what a function or a run of a job has printed", GroupID: groupSystem,
 		Example: "  slimfaas logs fibonacci1 --follow\n  slimfaas logs greet                      # the newest run of a job",
-		Args:    Words(1, 2, "name a function or a job"), ValidArgsFunction: cobra.NoFileCompletions,
+		Args:    ArgsBetween(1, 2, "name a function or a job"), ValidArgsFunction: cobra.NoFileCompletions,
 	}
 	var opts Logs
 	c.Flags().BoolVarP(&opts.Follow, "follow", "f", false, "go on until Ctrl-C, or until the run has ended")
@@ -50,7 +50,7 @@ func (n logsUnavailableError) Unwrap() error { return n.error }
 
 // IsLogsUnavailable reports whether an error from Edge.Logs means that no edge can serve the log, so that it
 // must be fetched from the process's supervisor or orchestrator.
-func Elsewhere /*→IsLogsUnavailable*/ (err error) bool {
+func IsLogsUnavailable(err error) bool {
 	var n logsUnavailableError
 	return errors.As(err, &n)
 }
@@ -72,7 +72,7 @@ func (e *Edge) Logs(ctx context.Context, out io.Writer, opts Logs) error {
 		var runs []struct {
 			ID string `json:"Id"`
 		}
-		err := e.Ask(ctx, http.MethodGet, job, nil, &runs)
+		err := e.DoJSON(ctx, http.MethodGet, job, nil, &runs)
 		var r *responseError
 		switch {
 		case isNotFound(err), errors.As(err, &r) && r.status == http.StatusBadRequest: // no job can have such a name
@@ -87,7 +87,7 @@ func (e *Edge) Logs(ctx context.Context, out io.Writer, opts Logs) error {
 	}
 	err := e.streamLogs(ctx, out, job+"/"+url.PathEscape(opts.Run)+"/logs?"+query.Encode())
 	if isNotFound(err) {
-		if e.Ask(ctx, http.MethodGet, job+"/"+url.PathEscape(opts.Run), nil, &json.RawMessage{}) == nil {
+		if e.DoJSON(ctx, http.MethodGet, job+"/"+url.PathEscape(opts.Run), nil, &json.RawMessage{}) == nil {
 			return e.operatorOnlyError()
 		}
 		return fmt.Errorf("there is no run %q of a job %q; `slimfaas jobs %s` lists them", opts.Run, opts.Name, opts.Name)

@@ -10,7 +10,7 @@ import (
 
 // UnknownFunctionError returns the error for a function that does not exist. It suggests the most similar
 // name among the functions that this caller may see.
-func (e *Edge) NoSuch /*→UnknownFunctionError*/ (ctx context.Context, name string) error {
+func (e *Edge) UnknownFunctionError(ctx context.Context, name string) error {
 	return fmt.Errorf("there is no function %q here%s; `slimfaas ls` lists them", name, didYouMean(name, e.functionNames(ctx)))
 }
 
@@ -31,7 +31,7 @@ func (e *Edge) functionNames(ctx context.Context) (names []string) {
 // jobNames is like functionNames, but for jobs.
 func (e *Edge) jobNames(ctx context.Context) (names []string) {
 	var all []jobStatus
-	_ = e.Ask(ctx, http.MethodGet, "/jobs/status", nil, &all)
+	_ = e.DoJSON(ctx, http.MethodGet, "/jobs/status", nil, &all)
 	for _, j := range all {
 		names = append(names, j.Name)
 	}

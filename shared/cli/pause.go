@@ -33,7 +33,7 @@ func (a commandSet) pauseCommand() *cobra.Command {
 
 Running calls may finish first. New sync calls get a 503, and async calls wait. Nothing wakes the function, and the
 pause survives restarts of SlimFaas. The command returns when the last replica has stopped.`,
-		Example: "  slimfaas pause fibonacci1", ValidArgsFunction: a.completeFunctionNames, Args: Words(1, 1, missingFunctionMessage),
+		Example: "  slimfaas pause fibonacci1", ValidArgsFunction: a.completeFunctionNames, Args: ArgsBetween(1, 1, missingFunctionMessage),
 	}
 	wait := c.Flags().Duration("wait", defaultPauseWait, "how long to wait until its replicas have stopped; 0 does not wait")
 	c.RunE = func(c *cobra.Command, args []string) error {
@@ -61,7 +61,7 @@ pause survives restarts of SlimFaas. The command returns when the last replica h
 func (a commandSet) resumeCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "resume FUNCTION", Short: "End the pause of a function", GroupID: groupFunctions,
-		Example: "  slimfaas resume fibonacci1", ValidArgsFunction: a.completeFunctionNames, Args: Words(1, 1, missingFunctionMessage),
+		Example: "  slimfaas resume fibonacci1", ValidArgsFunction: a.completeFunctionNames, Args: ArgsBetween(1, 1, missingFunctionMessage),
 		RunE: func(c *cobra.Command, args []string) error {
 			return a.withEdge(c, func(ctx context.Context, e *Edge) error {
 				err := e.setPaused(ctx, http.MethodDelete, args[0])
@@ -75,14 +75,14 @@ func (a commandSet) resumeCommand() *cobra.Command {
 }
 
 func (e *Edge) setPaused(ctx context.Context, method, name string) error {
-	err := e.Ask(ctx, method, "/pause/"+url.PathEscape(name), nil, nil)
+	err := e.DoJSON(ctx, method, "/pause/"+url.PathEscape(name), nil, nil)
 	switch {
 	case !isNotFound(err):
 		return err
 	case e.hasFunction(ctx, name):
 		return e.operatorOnlyOrOutdatedError()
 	}
-	return e.NoSuch(ctx, name)
+	return e.UnknownFunctionError(ctx, name)
 }
 
 // waitUntilStopped waits until a paused function has no replica left, not even a terminating one.
@@ -92,7 +92,7 @@ func (e *Edge) waitUntilStopped(ctx context.Context, c *cobra.Command, name stri
 	reported := ""
 	for {
 		var state explanation
-		err := e.Ask(ctx, http.MethodGet, "/explain/"+url.PathEscape(name), nil, &state)
+		err := e.DoJSON(ctx, http.MethodGet, "/explain/"+url.PathEscape(name), nil, &state)
 		switch {
 		case err != nil: // the pause survives a change of the leading scaler
 		case state.Pause == nil:

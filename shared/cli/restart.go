@@ -25,7 +25,7 @@ func (a commandSet) restartCommand() *cobra.Command {
 With several replicas a quarter goes at a time, while the others answer. Calls of a single one wait for its successor.
 The command ends when no call reaches an old replica any more.`,
 		Example: "  slimfaas restart fibonacci1", ValidArgsFunction: a.completeFunctionNames,
-		Args: Words(1, 1, missingFunctionMessage),
+		Args: ArgsBetween(1, 1, missingFunctionMessage),
 	}
 	c.RunE = func(c *cobra.Command, args []string) error {
 		return a.withEdge(c, func(ctx context.Context, e *Edge) error {
@@ -34,7 +34,7 @@ The command ends when no call reaches an old replica any more.`,
 				explanation
 				Restarting bool `json:"Restarting"`
 			}
-			err := e.Ask(ctx, http.MethodPost, "/restart/"+url.PathEscape(name), nil, &state)
+			err := e.DoJSON(ctx, http.MethodPost, "/restart/"+url.PathEscape(name), nil, &state)
 			switch {
 			case isNotFound(err):
 				return e.explainFunctionNotFound(ctx, name)
@@ -54,7 +54,7 @@ The command ends when no call reaches an old replica any more.`,
 					return fmt.Errorf("the restart of %s goes on: %w", name, ctx.Err())
 				}
 				state.Restarting, state.Awaited = false, nil
-				if err := e.Ask(ctx, http.MethodGet, "/explain/"+url.PathEscape(name), nil, &state); err != nil {
+				if err := e.DoJSON(ctx, http.MethodGet, "/explain/"+url.PathEscape(name), nil, &state); err != nil {
 					return fmt.Errorf("the restart of %s has begun, and whether it has ended is not known: %w", name, err)
 				}
 			}

@@ -30,7 +30,7 @@ func (a commandSet) sleepCommand() *cobra.Command {
 
 Work is never interrupted. If calls, streams, a schedule or another function keep it awake, the command says so.`,
 		Example: "  slimfaas sleep fibonacci1", ValidArgsFunction: a.completeFunctionNames,
-		Args: Words(1, 1, missingFunctionMessage),
+		Args: ArgsBetween(1, 1, missingFunctionMessage),
 		RunE: func(c *cobra.Command, args []string) error {
 			return a.withEdge(c, func(ctx context.Context, e *Edge) error { return e.putToSleep(ctx, c.OutOrStdout(), args[0]) })
 		},
@@ -40,7 +40,7 @@ Work is never interrupted. If calls, streams, a schedule or another function kee
 // putToSleep requests zero replicas and reports the outcome.
 func (e *Edge) putToSleep(ctx context.Context, out io.Writer, name string) error {
 	var state sleepState
-	err := e.Ask(ctx, http.MethodPut, "/scale/"+url.PathEscape(name), map[string]any{"Replicas": 0, "ForSeconds": sleepSeconds}, &state)
+	err := e.DoJSON(ctx, http.MethodPut, "/scale/"+url.PathEscape(name), map[string]any{"Replicas": 0, "ForSeconds": sleepSeconds}, &state)
 	switch {
 	case isNotFound(err):
 		return e.explainFunctionNotFound(ctx, name)
@@ -53,7 +53,7 @@ func (e *Edge) putToSleep(ctx context.Context, out io.Writer, name string) error
 			return ctx.Err()
 		}
 		var next sleepState
-		err := e.Ask(ctx, http.MethodGet, "/explain/"+url.PathEscape(name), nil, &next)
+		err := e.DoJSON(ctx, http.MethodGet, "/explain/"+url.PathEscape(name), nil, &next)
 		if err != nil {
 			break // the request is recorded, so report the last known state
 		}

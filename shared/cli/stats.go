@@ -23,7 +23,7 @@ import (
 // statsCommand completes c as a command that fetches the route named like c, for one function or for all, and
 // passes the response to show.
 func statsCommand[T any](a commandSet, c *cobra.Command, defaultRange string, show func(io.Writer, T) error) *cobra.Command {
-	c.GroupID, c.Args, c.ValidArgsFunction = groupStored, Words(0, 1, ""), a.completeFunctionNames
+	c.GroupID, c.Args, c.ValidArgsFunction = groupStored, ArgsBetween(0, 1, ""), a.completeFunctionNames
 	asJSON, period := JSONFlag(c), c.Flags().String("range", defaultRange, "hour or week")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if *period != "hour" && *period != "week" {
@@ -35,7 +35,7 @@ func statsCommand[T any](a commandSet, c *cobra.Command, defaultRange string, sh
 		}
 		return a.withEdge(c, func(ctx context.Context, e *Edge) error {
 			var resp T
-			switch err := e.Ask(ctx, http.MethodGet, path+"?range="+*period, nil, &resp); {
+			switch err := e.DoJSON(ctx, http.MethodGet, path+"?range="+*period, nil, &resp); {
 			case isNotFound(err):
 				return e.explainMissingStats(ctx, args)
 			case err != nil:
@@ -53,8 +53,8 @@ func statsCommand[T any](a commandSet, c *cobra.Command, defaultRange string, sh
 func (e *Edge) explainMissingStats(ctx context.Context, names []string) error {
 	switch {
 	case len(names) > 0 && !slices.Contains(e.functionNames(ctx), names[0]):
-		return e.NoSuch(ctx, names[0])
-	case isNotFound(e.Ask(ctx, http.MethodGet, "/cluster", nil, nil)):
+		return e.UnknownFunctionError(ctx, names[0])
+	case isNotFound(e.DoJSON(ctx, http.MethodGet, "/cluster", nil, nil)):
 		return e.operatorOnlyError()
 	}
 	return errors.New("there are no statistics yet: edges and scalers of an older release keep none, and a scaler must lead")
@@ -68,7 +68,7 @@ func (a commandSet) historyCommand() *cobra.Command {
 }
 
 func showHistory(out io.Writer, h stats.History) error {
-	fmt.Fprintf(out, "In %s:\n", h.Words())
+	fmt.Fprintf(out, "In %s:\n", h.Describe())
 	first := int((h.Since - h.From) / max(1, h.Step))
 	return Table(out, [][]string{
 		{"calls", fmt.Sprint(h.Total.Calls), sparkline(h.Calls, first)},

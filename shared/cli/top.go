@@ -24,7 +24,7 @@ func (a commandSet) topCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "top", Short: "Show what the functions do and what is wrong, until q", GroupID: groupFunctions,
 		Long: "Show what the functions do and what is wrong, until q or Ctrl-C. Without a terminal, print it once.",
-		Args: Words(0, 0, ""),
+		Args: ArgsBetween(0, 0, ""),
 		RunE: func(c *cobra.Command, _ []string) error {
 			if out, ok := asTerminal(c.OutOrStdout()); ok {
 				return a.runInteractiveTop(c, out)

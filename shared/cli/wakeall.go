@@ -28,7 +28,7 @@ func (a commandSet) wakeAllCommand() *cobra.Command {
 Functions start after their dependencies. After two thirds of the timeout, the remaining ones start regardless.
 Paused functions are skipped. Nothing goes to sleep until you undo the command, or until all programs of SlimFaas
 have been stopped at the same time, as by an uninstall.`,
-		Example: "  slimfaas wake-all\n  slimfaas wake-all --undo", Args: Words(0, 0, ""),
+		Example: "  slimfaas wake-all\n  slimfaas wake-all --undo", Args: ArgsBetween(0, 0, ""),
 	}
 	timeout := c.Flags().Duration("timeout", DefaultWakeAllTimeout, "how long to wait until all functions are ready")
 	undo := c.Flags().Bool("undo", false, "let functions go to sleep again")
@@ -41,7 +41,7 @@ have been stopped at the same time, as by an uninstall.`,
 			if *undo {
 				method, body = http.MethodDelete, nil
 			}
-			err := e.Ask(ctx, method, "/keep-awake", body, nil)
+			err := e.DoJSON(ctx, method, "/keep-awake", body, nil)
 			switch {
 			case isNotFound(err):
 				return e.operatorOnlyOrOutdatedError()
@@ -55,7 +55,7 @@ have been stopped at the same time, as by an uninstall.`,
 			defer cancel()
 			return WaitUntilAwake(ctx, c.OutOrStdout(), func(ctx context.Context) (hold.Progress, error) {
 				var progress hold.Progress
-				err := e.Ask(ctx, http.MethodGet, "/keep-awake", nil, &progress)
+				err := e.DoJSON(ctx, http.MethodGet, "/keep-awake", nil, &progress)
 				return progress, err
 			})
 		})

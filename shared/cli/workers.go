@@ -19,7 +19,7 @@ func (a commandSet) workersCommand() *cobra.Command {
 }
 
 func (a commandSet) listWorkersCommand() *cobra.Command {
-	c := &cobra.Command{Use: "list", Short: "List the names of connected and departed workers", Args: Words(0, 0, "")}
+	c := &cobra.Command{Use: "list", Short: "List the names of connected and departed workers", Args: ArgsBetween(0, 0, "")}
 	asJSON := JSONFlag(c)
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		return a.withEdge(c, func(ctx context.Context, e *Edge) error {
@@ -29,7 +29,7 @@ func (a commandSet) listWorkersCommand() *cobra.Command {
 				Workers  int    `json:"Workers"`
 				HasCalls bool   `json:"HasCalls"`
 			}
-			err := e.Ask(ctx, http.MethodGet, "/workers", nil, &names)
+			err := e.DoJSON(ctx, http.MethodGet, "/workers", nil, &names)
 			switch {
 			case err != nil:
 				return err
@@ -61,14 +61,14 @@ func (a commandSet) forgetWorkersCommand() *cobra.Command {
 Calls to a removed name get 404 until a worker registers it again.
 A name stays while it has connected workers, unfinished async calls or dead letters.`,
 		Example: "  slimfaas workers forget 'reports-*'",
-		Args:    Words(1, 1, "name what to forget, such as reports-7 or 'reports-*'"),
+		Args:    ArgsBetween(1, 1, "name what to forget, such as reports-7 or 'reports-*'"),
 		RunE: func(c *cobra.Command, args []string) error {
 			return a.withEdge(c, func(ctx context.Context, e *Edge) error {
 				var result struct {
 					Forgotten int `json:"Forgotten"`
 					Kept      int `json:"Kept"`
 				}
-				err := e.Ask(ctx, http.MethodDelete, "/workers/"+url.PathEscape(args[0]), nil, &result)
+				err := e.DoJSON(ctx, http.MethodDelete, "/workers/"+url.PathEscape(args[0]), nil, &result)
 				if err != nil {
 					return err
 				}

@@ -40,7 +40,7 @@ func WriteInvalidID(w http.ResponseWriter) {
 }
 
 // TableName returns a table's path segment: sets, hashsets or files.
-func Name /*→TableName*/ (t wire.DataTable) string {
+func TableName(t wire.DataTable) string {
 	return strings.ToLower(strings.TrimPrefix(t.String(), "DATA_TABLE_"))
 }
 
@@ -98,14 +98,14 @@ const (
 	ticksAt1970 = 621_355_968_000_000_000
 	// MaxExpiryUnixMs is the end of the year 9999. Clients of SlimFaas for .NET cannot represent a later
 	// time.
-	LastEnd = /*→MaxExpiryUnixMs*/ 253_402_300_799_999
+	MaxExpiryUnixMs = 253_402_300_799_999
 )
 
 // Ticks converts Unix milliseconds to .NET ticks.
 func Ticks(unixMs int64) int64 { return unixMs*ticksPerMs + ticksAt1970 }
 
 // ExpiresAt returns when the item expires, or the zero time if it never does.
-func (l Listed) End /*→ExpiresAt*/ () time.Time {
+func (l Listed) ExpiresAt() time.Time {
 	if l.Ticks == nil || *l.Ticks < 0 {
 		return time.Time{}
 	}
@@ -119,9 +119,9 @@ type Summary struct {
 	Files    Sum `json:"Files"`
 	// UsedBytes is the usage that counts against LimitBytes. Each item counts as at least 1 KiB, and files
 	// that are being written or deleted are included.
-	UsedBytes  uint64   `json:"UsedBytes"`
-	LimitBytes uint64   `json:"LimitBytes"`
-	EndingSoon []Ending `json:"EndingSoon"` // the next items to expire, across namespaces
+	UsedBytes  uint64         `json:"UsedBytes"`
+	LimitBytes uint64         `json:"LimitBytes"`
+	EndingSoon []ExpiringItem `json:"EndingSoon"` // the next items to expire, across namespaces
 }
 
 // Sum is the number and total size of the items in one table.
@@ -131,7 +131,7 @@ type Sum struct {
 }
 
 // ExpiringItem is an item with an expiry time.
-type Ending /*→ExpiringItem*/ struct {
+type ExpiringItem struct {
 	Table     string    `json:"Table"`
 	Namespace string    `json:"Namespace"` // empty for SlimFaas's own namespace
 	ID        string    `json:"Id"`
@@ -154,11 +154,11 @@ func Unavailable(why string) problem.Problem {
 }
 
 // ReasonOutdatedQueue is the reason to pass to Unavailable during an upgrade from a release without /data.
-const Older = /*→ReasonOutdatedQueue*/ "a queue node runs an older release, which keeps no data. Finish the upgrade of the queue nodes."
+const ReasonOutdatedQueue = "a queue node runs an older release, which keeps no data. Finish the upgrade of the queue nodes."
 
 // OutcomeUnknown returns the problem for a write that was submitted to the queue and may or may not have been
 // applied. keyed is whether the write had an Idempotency-Key.
-func Unknown /*→OutcomeUnknown*/ (keyed bool) problem.Problem {
+func OutcomeUnknown(keyed bool) problem.Problem {
 	advice := "Read the id, or send writes with an Idempotency-Key: such a write can be sent again."
 	if keyed {
 		advice = "Send the write again with the same Idempotency-Key: the write counts once."

@@ -90,15 +90,15 @@ var (
 
 // IsFunction reports whether the annotations declare a function at all.
 func IsFunction(annotations map[string]string) bool {
-	is, _ := typed.Truth(annotations[AnnotationFunction])
+	is, _ := typed.Bool(annotations[AnnotationFunction])
 	return is
 }
 
 // DiagnoseFunctionAnnotation explains why the annotations do not declare a function although they seem meant
 // to: SlimFaas/Function has an invalid value or the wrong case. Otherwise it returns "".
-func Unclear /*→DiagnoseFunctionAnnotation*/ (annotations map[string]string) string {
+func DiagnoseFunctionAnnotation(annotations map[string]string) string {
 	if text, given := annotations[AnnotationFunction]; given {
-		if _, valid := typed.Truth(text); valid {
+		if _, valid := typed.Bool(text); valid {
 			return ""
 		}
 		return fmt.Sprintf(`%s=%q is neither "true" nor "false"`, AnnotationFunction, truncate(text))
@@ -200,7 +200,7 @@ func parseSpecification(name string, annotations map[string]string, r *diagnosti
 	spec.SessionAffinity = a.readSessionAffinity()
 	spec.StreamIdleTimeout = a.readDuration(AnnotationStreamIdle)
 	if d, ok := typed.Duration(a.values[AnnotationCallerIdle], time.Second); ok && d == 0 {
-		spec.CallerIdleTimeout = Never
+		spec.CallerIdleTimeout = NoTimeout
 	} else {
 		spec.CallerIdleTimeout = a.readDuration(AnnotationCallerIdle)
 	}

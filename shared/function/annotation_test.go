@@ -47,7 +47,7 @@ func TestScalarAnnotations(t *testing.T) {
 		{"Host", "https://App.example.com/; b.example:443\napp.example.com", func(s specification) any { return strings.Join(s.Hosts, " ") }, "app.example.com b.example", ""},
 		{"Host", "App.example.com, b.example", func(s specification) any { return strings.Join(s.Hosts, " ") }, "app.example.com b.example", ""},
 		{"CallerIdleTimeout", "10m", func(s specification) any { return s.CallerIdleTimeout }, 10 * time.Minute, ""},
-		{"CallerIdleTimeout", " 0 ", func(s specification) any { return s.CallerIdleTimeout }, function.Never, ""},
+		{"CallerIdleTimeout", " 0 ", func(s specification) any { return s.CallerIdleTimeout }, function.NoTimeout, ""},
 		{"CallerIdleTimeout", "-1s", func(s specification) any { return s.CallerIdleTimeout }, time.Duration(0), "a time of a second or more"},
 		{"Host", "*.Shop.example.com", func(s specification) any { return strings.Join(s.Hosts, " ") }, "*.shop.example.com", ""},
 		{"Host", "*.lan", func(s specification) any { return strings.Join(s.Hosts, " ") }, "*.lan", ""},

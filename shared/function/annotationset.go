@@ -41,7 +41,7 @@ func (a annotationSet) boolean(key string, def bool) bool {
 	if !ok {
 		return def
 	}
-	value, ok := typed.Truth(text)
+	value, ok := typed.Bool(text)
 	if !ok {
 		a.report.addProblem(key, text, "true or false")
 		return def
@@ -211,7 +211,7 @@ func (a annotationSet) readRequireKey() (required bool, holders []string) {
 	if len(holders) != 1 {
 		return len(holders) > 0, holders
 	}
-	switch value, ok := typed.Truth(holders[0]); {
+	switch value, ok := typed.Bool(holders[0]); {
 	case !ok:
 	case value:
 		return true, nil

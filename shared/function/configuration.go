@@ -241,7 +241,7 @@ const statusServiceUnavailable = 503
 // that the function is busy. That is so if HttpStatusRetries was set and lists it or, for 503, if
 // TimeoutRetries was set. Older scalers do not send OwnTimeouts and OwnStatuses, so a list that differs from
 // the default also counts as set.
-func (c RetryConfiguration) OwnRetries /*→HasCustomRetries*/ (status int) bool {
+func (c RetryConfiguration) HasCustomRetries(status int) bool {
 	def := defaultRetries()
 	timeouts := c.OwnTimeouts || !slices.Equal(c.TimeoutRetries, def.TimeoutRetries)
 	statuses := c.OwnStatuses || !slices.Equal(c.HttpStatusRetries, def.HttpStatusRetries)
@@ -250,14 +250,14 @@ func (c RetryConfiguration) OwnRetries /*→HasCustomRetries*/ (status int) bool
 
 // IsSuccess reports whether a response with this status means that the work was done. 304 means that there
 // was nothing to do, unless HttpStatusRetries lists it.
-func (c RetryConfiguration) Done /*→IsSuccess*/ (status int) bool {
+func (c RetryConfiguration) IsSuccess(status int) bool {
 	const notModified = 304
 	return status >= 200 && status < 300 || status == notModified && !c.Retries(status) || slices.Contains(c.HttpStatusSuccess, status)
 }
 
 // ExplainUnsuccessfulStatus explains why a status below 400 does not count as success, and how to change
 // that. section is the relevant field of SlimFaas/Configuration, and location is the redirect target, if any.
-func Undone /*→ExplainUnsuccessfulStatus*/ (section string, status int, location string) string {
+func ExplainUnsuccessfulStatus(section string, status int, location string) string {
 	if location != "" {
 		location = ", redirected to " + location
 	}

@@ -98,11 +98,11 @@ func TestHasCustomRetries(t *testing.T) {
 	} {
 		spec := mustParse(t, "Configuration", `{"DefaultAsync":`+text+`}`)
 		c := spec.Configuration.DefaultAsync
-		if got := [2]bool{c.OwnRetries(429), c.OwnRetries(503)}; got != want {
+		if got := [2]bool{c.HasCustomRetries(429), c.HasCustomRetries(503)}; got != want {
 			t.Errorf("%s: %v, want %v", text, got, want)
 		}
 		c.OwnTimeouts, c.OwnStatuses = false, false // as sent by an older scaler
-		if got := [2]bool{c.OwnRetries(429), c.OwnRetries(503)}; got != want && text != `{"TimeoutRetries":[2,4,8]}` {
+		if got := [2]bool{c.HasCustomRetries(429), c.HasCustomRetries(503)}; got != want && text != `{"TimeoutRetries":[2,4,8]}` {
 			t.Errorf("%s of an older scaler: %v, want %v", text, got, want)
 		}
 	}

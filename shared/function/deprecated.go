@@ -21,3 +21,36 @@ func ParseSize(text string) (int64, bool) {
 func (s *Specification) TakesAsync(method, path string) bool {
 	return s.AsyncStatus(method, path, "", nil) != 0
 }
+
+// Unclear is the former name of [DiagnoseFunctionAnnotation].
+//
+// Deprecated: Use DiagnoseFunctionAnnotation.
+func Unclear(annotations map[string]string) string {
+	return DiagnoseFunctionAnnotation(annotations)
+}
+
+// OwnRetries is the former name of HasCustomRetries.
+//
+// Deprecated: Use HasCustomRetries.
+func (c RetryConfiguration) OwnRetries(status int) bool {
+	return c.HasCustomRetries(status)
+}
+
+// Done is the former name of IsSuccess.
+//
+// Deprecated: Use IsSuccess.
+func (c RetryConfiguration) Done(status int) bool {
+	return c.IsSuccess(status)
+}
+
+// Undone is the former name of [ExplainUnsuccessfulStatus].
+//
+// Deprecated: Use ExplainUnsuccessfulStatus.
+func Undone(section string, status int, location string) string {
+	return ExplainUnsuccessfulStatus(section, status, location)
+}
+
+// Never is the former name of [NoTimeout].
+//
+// Deprecated: Use NoTimeout.
+const Never = NoTimeout

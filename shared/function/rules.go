@@ -99,7 +99,7 @@ func parseRule(item string) parsedRule {
 		switch {
 		case word >= 0:
 			r.path, r.visibility = rest, Visibility(word)
-		case typed.Word(strings.Trim(rest, ":="), "Public", "Private") >= 0:
+		case typed.Enum(strings.Trim(rest, ":="), "Public", "Private") >= 0:
 			r.path, r.visibility = "", Private
 		case found && name != "" && !strings.Contains(name, "/"):
 			r.path, r.visibility = after, Private

@@ -114,7 +114,7 @@ type RequestFilter struct {
 }
 
 // NoTimeout as the value of CallerIdleTimeout disables the timeout.
-const Never /*→NoTimeout*/ time.Duration = -1
+const NoTimeout time.Duration = -1
 
 // Visibility determines who may call: everybody, or internal callers only. The values match SlimFaas for
 // .NET.

@@ -62,7 +62,7 @@ func TestInvalidTimesAreReported(t *testing.T) {
 func TestZeroWithUnitDisablesCallerIdleTimeout(t *testing.T) {
 	t.Parallel()
 	spec, problems := function.Parse("f", map[string]string{function.AnnotationCallerIdle: "0s"})
-	if len(problems) > 0 || spec.CallerIdleTimeout != function.Never {
+	if len(problems) > 0 || spec.CallerIdleTimeout != function.NoTimeout {
 		t.Errorf("got %v, %v", spec.CallerIdleTimeout, problems)
 	}
 }

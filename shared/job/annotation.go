@@ -26,7 +26,7 @@ const (
 
 // Annotated reports whether the annotations declare a job.
 func Annotated(annotations map[string]string) bool {
-	is, _ := typed.Truth(annotations[AnnotationJob])
+	is, _ := typed.Bool(annotations[AnnotationJob])
 	return is
 }
 

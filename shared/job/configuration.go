@@ -116,7 +116,7 @@ func (c Configuration) Complete() (Configuration, []error) {
 	report := func(err error) { errs = append(errs, err) }
 	c.DependsOn = trimNames(c.DependsOn)
 	c.ImagesWhitelist = trimNames(c.ImagesWhitelist)
-	switch typed.Word(string(c.Visibility), string(Public), string(Private), "") {
+	switch typed.Enum(string(c.Visibility), string(Public), string(Private), "") {
 	case 0:
 		c.Visibility = Public
 	case 1, 2:

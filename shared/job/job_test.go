@@ -215,17 +215,17 @@ func TestListedScheduleRoundTrips(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		stored := c.Kept(schedule)
-		listed, err := json.Marshal(c.Shown(stored))
+		stored := c.StripDefaults(schedule)
+		listed, err := json.Marshal(c.ExpandDefaults(stored))
 		if err != nil {
 			t.Fatal(err)
 		}
 		again, isList, err := ParseSchedules([]byte("[" + string(listed) + "]"))
-		if err != nil || !isList || !reflect.DeepEqual(c.Kept(again[0]), stored) {
+		if err != nil || !isList || !reflect.DeepEqual(c.StripDefaults(again[0]), stored) {
 			t.Errorf("%s is listed as %s, and posted back it is %+v, %v", written, listed, again, err)
 		}
 	}
-	if stored := c.Kept(Schedule{Request: Request{BackoffLimit: new(3), DependsOn: []string{}}}); stored.BackoffLimit != nil || stored.DependsOn != nil {
+	if stored := c.StripDefaults(Schedule{Request: Request{BackoffLimit: new(3), DependsOn: []string{}}}); stored.BackoffLimit != nil || stored.DependsOn != nil {
 		t.Errorf("stored is %+v", stored)
 	}
 }

@@ -64,7 +64,7 @@ func (s Schedule) Check() (cron.Schedule, error) {
 }
 
 // StartUnixMs returns Since in Unix milliseconds, or 0 if the schedule starts when it is first seen.
-func (s Schedule) Begins /*→StartUnixMs*/ () int64 {
+func (s Schedule) StartUnixMs() int64 {
 	since, err := time.Parse(time.RFC3339, s.Since)
 	if err != nil {
 		return 0
@@ -121,7 +121,7 @@ func ParseSchedules(body []byte) (all []Schedule, isList bool, err error) {
 // ExpandDefaults returns s as it is shown to callers, with unset fields taken from the configuration.
 // StripDefaults reverses this, so a schedule can be read and posted back and still follow later changes of
 // the configuration.
-func (c Configuration) Shown /*→ExpandDefaults*/ (s Schedule) Schedule {
+func (c Configuration) ExpandDefaults(s Schedule) Schedule {
 	if s.BackoffLimit == nil {
 		s.BackoffLimit = c.BackoffLimit
 	}
@@ -136,7 +136,7 @@ func (c Configuration) Shown /*→ExpandDefaults*/ (s Schedule) Schedule {
 
 // StripDefaults returns s as it is stored, with fields that equal the configuration's unset. See
 // ExpandDefaults.
-func (c Configuration) Kept /*→StripDefaults*/ (s Schedule) Schedule {
+func (c Configuration) StripDefaults(s Schedule) Schedule {
 	if s.BackoffLimit != nil && *s.BackoffLimit == *c.BackoffLimit {
 		s.BackoffLimit = nil
 	}

@@ -18,17 +18,17 @@ import (
 
 // ResultDir is the path of a directory with one file per finished run. It suits processes: they leave no
 // trace, so the agent saves each result before it notifies any watcher.
-type EndsFolder /*→ResultDir*/ string
+type ResultDir string
 
-func (f EndsFolder) path(name string) string { return filepath.Join(string(f), name+".json") }
+func (f ResultDir) path(name string) string { return filepath.Join(string(f), name+".json") }
 
 // Save writes the result of a finished run.
-func (f EndsFolder) Keep /*→Save*/ (result wire.LocalRun) error {
+func (f ResultDir) Save(result wire.LocalRun) error {
 	return writeJSONFile(f.path(result.Name), result)
 }
 
 // Remove deletes the result of a run. It succeeds if there is none.
-func (f EndsFolder) Forget /*→Remove*/ (name string) error {
+func (f ResultDir) Remove(name string) error {
 	if err := os.Remove(f.path(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("removing run result: %w", err)
 	}
@@ -37,7 +37,7 @@ func (f EndsFolder) Forget /*→Remove*/ (name string) error {
 
 // Read returns all readable results, and an error that names the files it could not read. A missing directory
 // has no results.
-func (f EndsFolder) Read() (results []wire.LocalRun, err error) {
+func (f ResultDir) Read() (results []wire.LocalRun, err error) {
 	files, err := os.ReadDir(string(f))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -62,16 +62,16 @@ func (f EndsFolder) Read() (results []wire.LocalRun, err error) {
 
 // ResultFile is the path of a single file with all finished runs. It suits containers: the engine remembers
 // their results, so the agent only has to save them before it removes the containers.
-type EndsFile /*→ResultFile*/ string
+type ResultFile string
 
 // Save replaces the file's contents with results.
-func (f EndsFile) Keep /*→Save*/ (results []wire.LocalRun) error {
+func (f ResultFile) Save(results []wire.LocalRun) error {
 	return writeJSONFile(string(f), results)
 }
 
 // Read returns the finished runs that it could decode, even if it also returns an error. A missing file has
 // no results.
-func (f EndsFile) Read() ([]wire.LocalRun, error) {
+func (f ResultFile) Read() ([]wire.LocalRun, error) {
 	var runs []wire.LocalRun
 	err := readJSONFile(string(f), &runs)
 	if errors.Is(err, fs.ErrNotExist) {

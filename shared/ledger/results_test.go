@@ -25,13 +25,13 @@ func expectResults(t *testing.T, read func() ([]wire.LocalRun, error), want ...w
 
 func TestResultDirSaveReadRemove(t *testing.T) {
 	t.Parallel()
-	dir := EndsFolder(filepath.Join(t.TempDir(), "shop [old]")) // the path must not be treated as a glob
+	dir := ResultDir(filepath.Join(t.TempDir(), "shop [old]")) // the path must not be treated as a glob
 	expectResults(t, dir.Read)
-	if err := errors.Join(os.Mkdir(string(dir), 0o700), dir.Keep(failed), dir.Keep(succeeded)); err != nil {
+	if err := errors.Join(os.Mkdir(string(dir), 0o700), dir.Save(failed), dir.Save(succeeded)); err != nil {
 		t.Fatal(err)
 	}
 	expectResults(t, dir.Read, succeeded, failed)
-	if err := errors.Join(dir.Forget("a"), dir.Forget("a")); err != nil {
+	if err := errors.Join(dir.Remove("a"), dir.Remove("a")); err != nil {
 		t.Error(err)
 	}
 	expectResults(t, dir.Read, failed)
@@ -45,14 +45,14 @@ func TestResultDirSkipsCorruptFiles(t *testing.T) {
 		"renamed.json": `{"name":"other","endedUnixMs":1}`,
 		"running.json": `{"name":"running","state":"running"}`,
 	}
-	err := errors.Join(EndsFolder(dir).Keep(succeeded), os.WriteFile(filepath.Join(dir, "c.json.new"), nil, 0o600))
+	err := errors.Join(ResultDir(dir).Save(succeeded), os.WriteFile(filepath.Join(dir, "c.json.new"), nil, 0o600))
 	for name, text := range damaged {
 		err = errors.Join(err, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	results, err := EndsFolder(dir).Read()
+	results, err := ResultDir(dir).Read()
 	if !slices.Equal(results, []wire.LocalRun{succeeded}) || err == nil || strings.Contains(err.Error(), "c.json") {
 		t.Fatalf("got results %+v, %v", results, err)
 	}
@@ -65,13 +65,13 @@ func TestResultDirSkipsCorruptFiles(t *testing.T) {
 
 func TestResultFileHoldsLastSavedResults(t *testing.T) {
 	t.Parallel()
-	file := EndsFile(filepath.Join(t.TempDir(), "ends.json"))
+	file := ResultFile(filepath.Join(t.TempDir(), "ends.json"))
 	expectResults(t, file.Read)
-	if err := file.Keep([]wire.LocalRun{succeeded, {Name: "running"}, failed}); err != nil {
+	if err := file.Save([]wire.LocalRun{succeeded, {Name: "running"}, failed}); err != nil {
 		t.Fatal(err)
 	}
 	expectResults(t, file.Read, succeeded, failed)
-	if err := file.Keep(NewRuns(discardLog).Ended()); err != nil {
+	if err := file.Save(NewRuns(discardLog).Ended()); err != nil {
 		t.Fatal(err)
 	}
 	expectResults(t, file.Read)

@@ -80,9 +80,9 @@ func (j *joinStream) send(line wire.LocalJoined) {
 
 // Errors returned by Client.Join.
 var (
-	ErrNoJoin = /*→ErrJoinUnsupported*/ errors.New("the stack that runs is of an older release, and takes nothing in")
-	ErrLost   = /*→ErrSupervisorExited*/ errors.New("the supervisor has ended")
-	ErrAway   = /*→ErrSupervisorUnavailable*/ errors.New("the supervisor takes nothing any more")
+	ErrJoinUnsupported       = errors.New("the stack that runs is of an older release, and takes nothing in")
+	ErrSupervisorExited      = errors.New("the supervisor has ended")
+	ErrSupervisorUnavailable = errors.New("the supervisor takes nothing any more")
 )
 
 // Refused is the error with which the supervisor rejects or ends a join.
@@ -102,15 +102,15 @@ func (c *Client) Join(ctx context.Context, request wire.LocalJoin, onMessage fun
 	}
 	resp, err := c.do(ctx, http.MethodPost, wire.LocalPathJoin, body)
 	if err != nil {
-		return fmt.Errorf("%w: %w", ErrAway, err)
+		return fmt.Errorf("%w: %w", ErrSupervisorUnavailable, err)
 	}
 	defer resp.Body.Close()
 	switch resp.StatusCode {
 	case http.StatusOK:
 	case http.StatusNotFound:
-		return ErrNoJoin
+		return ErrJoinUnsupported
 	case http.StatusServiceUnavailable:
-		return ErrAway
+		return ErrSupervisorUnavailable
 	default:
 		var failure wire.LocalJoined
 		text, _ := io.ReadAll(io.LimitReader(resp.Body, maxBodyBytes)) // only for the error message
@@ -126,7 +126,7 @@ func (c *Client) Join(ctx context.Context, request wire.LocalJoin, onMessage fun
 		case err != nil && ctx.Err() != nil:
 			return ctx.Err()
 		case err != nil:
-			return ErrLost
+			return ErrSupervisorExited
 		case line.Type == wire.LocalJoinedError:
 			return &Refused{Status: http.StatusOK, Reason: line.Error}
 		}

@@ -21,7 +21,7 @@ type fakeJoins struct {
 
 func (d *fakeJoins) Join(ctx context.Context, request wire.LocalJoin, send func(wire.LocalJoined)) error {
 	if request.Folder == "/busy" {
-		return ErrRuns
+		return ErrAlreadyRunning
 	}
 	send(wire.LocalJoined{Type: wire.LocalJoinedHere, Names: map[string]string{"shop": request.Folder}})
 	select {
@@ -81,7 +81,7 @@ func TestJoinLastsWhileConnectionIsOpen(t *testing.T) {
 	if err := <-runErr; err != nil {
 		t.Error(err)
 	}
-	if err := client.Join(t.Context(), wire.LocalJoin{}, nil); !errors.Is(err, ErrAway) {
+	if err := client.Join(t.Context(), wire.LocalJoin{}, nil); !errors.Is(err, ErrSupervisorUnavailable) {
 		t.Errorf("after the server stopped: %v", err)
 	}
 }

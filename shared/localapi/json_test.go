@@ -73,5 +73,5 @@ func TestMessageJSONIsStable(t *testing.T) {
 	fmt.Fprintln(&all, "runs:",
 		wire.LocalRunPending, wire.LocalRunRunning, wire.LocalRunRetrying, wire.LocalRunSucceeded, wire.LocalRunFailed)
 	all.Write(pingLine(7))
-	testkit.Pinned(t, "messages.txt", all.String())
+	testkit.CompareGolden(t, "messages.txt", all.String())
 }

@@ -34,12 +34,12 @@ const (
 
 // Errors with which a Backend rejects a request. The comments give the resulting HTTP status.
 var (
-	ErrUnknown  = errors.New("no such function")                    // 404
-	ErrEpoch    = errors.New("an epoch above this one was seen")    // 412
-	ErrConflict = errors.New("the workload has another revision")   // 409
-	ErrRuns     = /*→ErrAlreadyRunning*/ errors.New("runs already") // 409
-	ErrInvalid  = errors.New("cannot be asked for")                 // 400
-	ErrStopping = errors.New("the supervisor is stopping")          // 503
+	ErrUnknown        = errors.New("no such function")                  // 404
+	ErrEpoch          = errors.New("an epoch above this one was seen")  // 412
+	ErrConflict       = errors.New("the workload has another revision") // 409
+	ErrAlreadyRunning = errors.New("runs already")                      // 409
+	ErrInvalid        = errors.New("cannot be asked for")               // 400
+	ErrStopping       = errors.New("the supervisor is stopping")        // 503
 )
 
 // Backend runs the functions. Its methods must be safe for concurrent use. Except for Output, they return
@@ -194,7 +194,7 @@ func statusCode(err error) int {
 		return http.StatusNotFound
 	case errors.Is(err, ErrEpoch):
 		return http.StatusPreconditionFailed
-	case errors.Is(err, ErrConflict), errors.Is(err, ErrRuns):
+	case errors.Is(err, ErrConflict), errors.Is(err, ErrAlreadyRunning):
 		return http.StatusConflict
 	case errors.Is(err, ErrInvalid):
 		return http.StatusBadRequest
@@ -262,7 +262,7 @@ func (s *Server) streamEvents(w http.ResponseWriter, r *http.Request, watcher *W
 		if send(line) != nil {
 			return
 		}
-		pingTimer.Reset(time.Until(notify.Due(pingInterval)))
+		pingTimer.Reset(time.Until(notify.AlignedDeadline(pingInterval)))
 	}
 }
 

@@ -50,9 +50,9 @@ var (
 	// ErrTooLarge means that the message exceeds wire.MaxBusMessage and was not published.
 	ErrTooLarge = errors.New("message larger than the bus carries")
 	// ErrNoResponders means that the subject of a request has no subscriber.
-	ErrNobody = /*→ErrNoResponders*/ errors.New("nobody listens on the subject")
+	ErrNoResponders = errors.New("nobody listens on the subject")
 	// ErrDisconnected means that there is currently no connection to the bus, and nothing was published.
-	ErrAway = /*→ErrDisconnected*/ errors.New("no connection to the bus")
+	ErrDisconnected = errors.New("no connection to the bus")
 )
 
 // Options configures Connect.
@@ -225,7 +225,7 @@ func (b *Bus) Publish(subject string, m proto.Message) error {
 		return fmt.Errorf("publishing on %s: %w", subject, err)
 	}
 	if !b.Connected() { // the library would block while it dials
-		return fmt.Errorf("publishing on %s: %w", subject, ErrAway)
+		return fmt.Errorf("publishing on %s: %w", subject, ErrDisconnected)
 	}
 	if err := b.conn.Publish(subject, data); err != nil {
 		return fmt.Errorf("publishing on %s: %w", subject, translateError(err))
@@ -291,7 +291,7 @@ func (b *Bus) callWithoutBlocking(call func()) {
 // Flush waits up to 2 s until the server has processed everything sent so far, including subscriptions.
 func (b *Bus) Flush(ctx context.Context) error {
 	if !b.Connected() {
-		return fmt.Errorf("flushing: %w", ErrAway)
+		return fmt.Errorf("flushing: %w", ErrDisconnected)
 	}
 	ctx, cancel := context.WithTimeout(ctx, flushTimeout)
 	defer cancel()
@@ -309,7 +309,7 @@ func (b *Bus) Request(ctx context.Context, subject string, m proto.Message) ([]b
 		return nil, fmt.Errorf("requesting on %s: %w", subject, err)
 	}
 	if !b.Connected() {
-		return nil, fmt.Errorf("requesting on %s: %w", subject, ErrAway)
+		return nil, fmt.Errorf("requesting on %s: %w", subject, ErrDisconnected)
 	}
 	reply, err := b.conn.RequestWithContext(ctx, subject, data)
 	if err != nil {
@@ -326,7 +326,7 @@ func (b *Bus) RequestMany(ctx context.Context, subject string, m proto.Message, 
 		return nil, fmt.Errorf("requesting from all on %s: %w", subject, err)
 	}
 	if !b.Connected() {
-		return nil, fmt.Errorf("requesting from all on %s: %w", subject, ErrAway)
+		return nil, fmt.Errorf("requesting from all on %s: %w", subject, ErrDisconnected)
 	}
 	inbox := b.conn.NewInbox()
 	s, err := b.conn.SubscribeSync(inbox)
@@ -393,9 +393,9 @@ func encode(m proto.Message) ([]byte, error) {
 func translateError(err error) error {
 	switch {
 	case errors.Is(err, nats.ErrNoResponders):
-		return ErrNobody
+		return ErrNoResponders
 	case errors.Is(err, nats.ErrReconnectBufExceeded), errors.Is(err, nats.ErrConnectionClosed), errors.Is(err, nats.ErrDisconnected), errors.Is(err, nats.ErrConnectionReconnecting):
-		return fmt.Errorf("%w: %w", ErrAway, err)
+		return fmt.Errorf("%w: %w", ErrDisconnected, err)
 	}
 	return err
 }

@@ -76,7 +76,7 @@ func TestRepliesUseRoleInbox(t *testing.T) {
 	t.Parallel()
 	s := startServer(t)
 	requester := connect(t, s)
-	if _, err := requester.Request(t.Context(), wire.SubjectExplain, wakeMessage("f")); !errors.Is(err, ErrNobody) {
+	if _, err := requester.Request(t.Context(), wire.SubjectExplain, wakeMessage("f")); !errors.Is(err, ErrNoResponders) {
 		t.Errorf("without a subscriber: %v", err)
 	}
 	if replies, err := requester.RequestMany(t.Context(), wire.SubjectTableAsk, wakeMessage("f"), time.Minute); len(replies) != 0 || err != nil {
@@ -133,13 +133,13 @@ func TestDisconnectedBusFailsFastAndReconnects(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
 	testkit.Eventually(t, 20*time.Second, "the disconnect is noticed", func() bool { return !b.Connected() })
-	if err := b.Publish(wire.SubjectWake, wakeMessage("late")); !errors.Is(err, ErrAway) {
+	if err := b.Publish(wire.SubjectWake, wakeMessage("late")); !errors.Is(err, ErrDisconnected) {
 		t.Errorf("Publish while disconnected: %v", err)
 	}
-	if err := b.Flush(ctx); !errors.Is(err, ErrAway) {
+	if err := b.Flush(ctx); !errors.Is(err, ErrDisconnected) {
 		t.Errorf("Flush while disconnected: %v", err)
 	}
-	if _, err := b.Request(ctx, wire.SubjectExplain, wakeMessage("f")); !errors.Is(err, ErrAway) {
+	if _, err := b.Request(ctx, wire.SubjectExplain, wakeMessage("f")); !errors.Is(err, ErrDisconnected) {
 		t.Errorf("Request while disconnected: %v", err)
 	}
 	s.start(t)
@@ -185,7 +185,7 @@ func TestUnresponsiveServerDoesNotBlockCallers(t *testing.T) {
 		t.Fatal(err)
 	}
 	began := time.Now()
-	if err := b.Publish(wire.SubjectWake, wakeMessage("f")); !errors.Is(err, ErrAway) {
+	if err := b.Publish(wire.SubjectWake, wakeMessage("f")); !errors.Is(err, ErrDisconnected) {
 		t.Errorf("Publish while disconnected: %v", err)
 	}
 	for _, stop := range stops {

@@ -24,13 +24,13 @@ type replyStreams struct {
 // handled one at a time and in order, on a goroutine that all streams share. If the subject has no
 // subscriber, handle is called once with ErrNoResponders. A reply that is being delivered may still reach
 // handle after stop.
-func (b *Bus) Converse /*→RequestStream*/ (subject string, m proto.Message, handle func(reply []byte, err error)) (stop func(), err error) {
+func (b *Bus) RequestStream(subject string, m proto.Message, handle func(reply []byte, err error)) (stop func(), err error) {
 	data, err := encode(m)
 	if err != nil {
 		return nil, fmt.Errorf("requesting on %s: %w", subject, err)
 	}
 	if !b.Connected() {
-		return nil, fmt.Errorf("requesting on %s: %w", subject, ErrAway)
+		return nil, fmt.Errorf("requesting on %s: %w", subject, ErrDisconnected)
 	}
 	inbox, stop, err := b.openReplyStream(handle)
 	if err != nil {
@@ -73,7 +73,7 @@ func (b *Bus) dispatchReply(m *nats.Msg) {
 	switch {
 	case handle == nil: // the stream was stopped
 	case len(m.Data) == 0 && m.Header.Get("Status") == "503": // the server's "no responders" status
-		handle(nil, ErrNobody)
+		handle(nil, ErrNoResponders)
 	default:
 		handle(m.Data, nil)
 	}

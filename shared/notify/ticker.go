@@ -16,7 +16,7 @@ func Next(t time.Time, interval time.Duration) time.Time {
 
 // AlignedDeadline returns the last whole second that is at most d from now. If d is less than a second, it
 // returns the next multiple of d. See Next for why alignment helps.
-func Due /*→AlignedDeadline*/ (d time.Duration) time.Time {
+func AlignedDeadline(d time.Duration) time.Time {
 	step := min(d, time.Second)
 	return Next(time.Now().Add(d-step), step)
 }
@@ -32,7 +32,7 @@ type Ticker struct {
 // NewTicker starts a Ticker, which runs until Stop.
 func NewTicker(interval time.Duration) *Ticker {
 	ticks := make(chan time.Time, 1)
-	t, first := &Ticker{C: ticks}, Due(interval)
+	t, first := &Ticker{C: ticks}, AlignedDeadline(interval)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.timer = time.AfterFunc(time.Until(first), func() {

@@ -22,7 +22,7 @@ func TestAlignedDeadlineIsAlignedAndNeverLate(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			start := time.Now()
 			<-time.After(x.now)
-			if got := notify.Due(x.d).Sub(start); got != x.want {
+			if got := notify.AlignedDeadline(x.d).Sub(start); got != x.want {
 				t.Errorf("at %v, AlignedDeadline(%v) is %v, want %v", x.now, x.d, got, x.want)
 			}
 		})

@@ -16,7 +16,7 @@ const (
 // LogLimiter rate-limits log lines by kind. It writes the first line of a kind immediately, and then at most
 // one per second, with a count of the lines that were suppressed. The zero value is ready for use, and it is
 // safe for concurrent use.
-type Seldom /*→LogLimiter*/ struct {
+type LogLimiter struct {
 	mu    sync.Mutex // guards kinds and its values
 	kinds map[string]*logWindow
 }
@@ -29,7 +29,7 @@ type logWindow struct {
 
 // Write calls write now, or within a second on another goroutine, unless a newer line of the same kind
 // replaces it. repeated is the number of other lines that the written one stands for.
-func (s *Seldom) Write(kind string, write func(repeated int)) {
+func (s *LogLimiter) Write(kind string, write func(repeated int)) {
 	s.mu.Lock()
 	k := s.kinds[kind]
 	if k == nil && len(s.kinds) >= maxLogKinds {
@@ -53,7 +53,7 @@ func (s *Seldom) Write(kind string, write func(repeated int)) {
 
 // endWindow writes the newest suppressed line of a kind and starts a new window. If there is none, it forgets
 // the kind.
-func (s *Seldom) endWindow(kind string) {
+func (s *LogLimiter) endWindow(kind string) {
 	s.mu.Lock()
 	k := s.kinds[kind]
 	write, suppressed := k.write, k.suppressed

@@ -11,7 +11,7 @@ import (
 func TestLogLimiterWritesOneLinePerSecondWithCount(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		var s Seldom
+		var s LogLimiter
 		var mu sync.Mutex // write is called by timers, too
 		lines, counted := 0, 0
 		write := func(repeated int) {

@@ -30,7 +30,7 @@ const (
 )
 
 // Prober sends readiness probes. The zero value uses the default dialer.
-type Asker /*→Prober*/ struct {
+type Prober struct {
 	UserAgent string
 	Dial      func(ctx context.Context, network, address string) (net.Conn, error)
 	Connect   time.Duration // the dial timeout; if 0, only the context applies
@@ -50,7 +50,7 @@ func (e *StatusError) Error() string {
 
 // IsNotFound reports whether an error from Probe is a 404: the server responds, but does not serve the path
 // (yet).
-func Missing /*→IsNotFound*/ (err error) bool {
+func IsNotFound(err error) bool {
 	var status *StatusError
 	return errors.As(err, &status) && status.Code == http.StatusNotFound
 }
@@ -61,14 +61,14 @@ const maxNotFoundDelay = time.Second
 // NotFoundRetryDelay returns how long to wait before probing again a path that has responded with 404 for
 // missingFor: a quarter of that time up to one second, but at least minDelay. A server that registers its
 // routes late is then found ready quickly, while one that lacks the path logs few requests.
-func Again /*→NotFoundRetryDelay*/ (missingFor, minDelay time.Duration) time.Duration {
+func NotFoundRetryDelay(missingFor, minDelay time.Duration) time.Duration {
 	return max(minDelay, min(missingFor/4, maxNotFoundDelay))
 }
 
 // Probe probes the replica at host once, and returns nil if it is ready. port is the replica's port for
 // calls, which health.Port overrides. An error may be a *StatusError, or wrap syscall.ECONNREFUSED,
 // ErrNotHTTP or ErrClosed.
-func (a Asker) Ask /*→Probe*/ (ctx context.Context, host string, port int, health *function.Health) error {
+func (a Prober) Probe(ctx context.Context, host string, port int, health *function.Health) error {
 	if health.None {
 		return nil
 	}
@@ -94,7 +94,7 @@ const maxRedirects = 10
 
 // probeOnce probes a single URL. It returns the next URL if the response is a redirect to follow, and nil if
 // the result is final.
-func (a Asker) probeOnce(ctx context.Context, target *url.URL, health *function.Health) (next *url.URL, err error) {
+func (a Prober) probeOnce(ctx context.Context, target *url.URL, health *function.Health) (next *url.URL, err error) {
 	conn, err := a.dial(ctx, target.Host)
 	if err != nil {
 		return nil, err
@@ -106,7 +106,7 @@ func (a Asker) probeOnce(ctx context.Context, target *url.URL, health *function.
 	return a.get(ctx, conn, target, health)
 }
 
-func (a Asker) dial(ctx context.Context, address string) (net.Conn, error) {
+func (a Prober) dial(ctx context.Context, address string) (net.Conn, error) {
 	if a.Connect > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, a.Connect)
@@ -123,7 +123,7 @@ func (a Asker) dial(ctx context.Context, address string) (net.Conn, error) {
 	return conn, nil
 }
 
-func (a Asker) get(ctx context.Context, conn net.Conn, target *url.URL, health *function.Health) (next *url.URL, err error) {
+func (a Prober) get(ctx context.Context, conn net.Conn, target *url.URL, health *function.Health) (next *url.URL, err error) {
 	defer context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })()
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, target.String(), nil)
 	if err != nil {

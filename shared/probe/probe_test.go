@@ -53,13 +53,13 @@ func TestProbeFollowsKubeletRules(t *testing.T) {
 		"expected text and custom headers": {function.Health{Path: "/host", Contains: "for app.test, text/html", Headers: map[string]string{"host": "app.test", "Accept": "text/html"}}, ""},
 		"expected text is missing":         {function.Health{Path: "/host", Contains: "ready"}, `answered 200 without "ready"`},
 	} {
-		err := Asker{}.Ask(t.Context(), "127.0.0.1", address.Port, &test.health)
+		err := Prober{}.Probe(t.Context(), "127.0.0.1", address.Port, &test.health)
 		if test.want == "" && err != nil || test.want != "" && (err == nil || !strings.Contains(err.Error(), test.want)) {
 			t.Errorf("%s: %v, want %q", name, err, test.want)
 		}
 	}
 	server.Close()
-	if err := (Asker{}).Ask(t.Context(), "127.0.0.1", address.Port, &function.Health{}); !errors.Is(err, syscall.ECONNREFUSED) {
+	if err := (Prober{}).Probe(t.Context(), "127.0.0.1", address.Port, &function.Health{}); !errors.Is(err, syscall.ECONNREFUSED) {
 		t.Errorf("a closed port: %v", err)
 	}
 }

@@ -57,7 +57,7 @@ func TestProbeRecognizesOtherProtocols(t *testing.T) {
 		"reset":                              {func(c net.Conn) { _, _ = c.Read(make([]byte, 1)) }, ErrClosed},
 		"HTTP/1.0":                           {sendAndWait("HTTP/1.0 200 OK\r\nContent-Length: 0\r\n\r\n"), nil},
 	} {
-		err := Asker{}.Ask(t.Context(), "127.0.0.1", serveTCP(t, c.handle), &function.Health{Path: "/health"})
+		err := Prober{}.Probe(t.Context(), "127.0.0.1", serveTCP(t, c.handle), &function.Health{Path: "/health"})
 		if !errors.Is(err, c.want) {
 			t.Errorf("%s: got %v, want %v", name, err, c.want)
 		}
@@ -68,7 +68,7 @@ func TestProbeReportsSlowServerAsTimeout(t *testing.T) {
 	t.Parallel()
 	for _, sent := range []string{"", "HT", "HTTP/1.1 200 OK\r\n"} {
 		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
-		err := Asker{}.Ask(ctx, "127.0.0.1", serveTCP(t, sendAndWait(sent)), &function.Health{Path: "/health"})
+		err := Prober{}.Probe(ctx, "127.0.0.1", serveTCP(t, sendAndWait(sent)), &function.Health{Path: "/health"})
 		cancel()
 		if !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("after %q: got %v, want a timeout", sent, err)
@@ -87,7 +87,7 @@ func TestHold(t *testing.T) {
 		"server that speaks first":   {sendAndWait("220 mail\r\n"), time.Minute, nil},
 		"server that waits":          {sendAndWait(""), 10 * time.Millisecond, nil},
 	} {
-		err := Asker{}.Hold(t.Context(), "127.0.0.1", serveTCP(t, c.handle), c.hold)
+		err := Prober{}.Hold(t.Context(), "127.0.0.1", serveTCP(t, c.handle), c.hold)
 		if !errors.Is(err, c.want) {
 			t.Errorf("%s: got %v, want %v", name, err, c.want)
 		}

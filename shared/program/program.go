@@ -148,7 +148,7 @@ func (p *Program[C]) run(ctx context.Context, t Terminal) int {
 		log.Info("starting", append([]any{"version", obs.Version}, settings.Effective(&all)...)...)
 		socket.SetEnabled(all.Runtime.Tuning)
 		if all.Runtime.Tuning {
-			defer rest.Allow()()
+			defer rest.Start()()
 		}
 		err = p.Run(ctx, cfg, log)
 	}

@@ -46,7 +46,7 @@ func TestRuntimeTuningControlsGOMAXPROCSAndRawSyscalls(t *testing.T) {
 			var managedProcs, rawSyscalls bool
 			p := newProgram(func() {
 				moreProcs := runtime.GOMAXPROCS(0) + 1
-				rest.Need(moreProcs)
+				rest.EnsureProcs(moreProcs)
 				managedProcs = runtime.GOMAXPROCS(0) >= moreProcs
 				rawSyscalls = socket.Enabled()
 			})

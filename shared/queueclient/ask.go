@@ -23,7 +23,7 @@ func (c *Client) Ask(ctx context.Context, r *wire.AskRequest) (*wire.AskResponse
 }
 
 // SubmitStats sends a statistics report to the leader. The times in the report are relative to origin.
-func (c *Client) HandIn /*→SubmitStats*/ (ctx context.Context, r *wire.StatsReport, origin time.Time) (*wire.StatsReceipt, error) {
+func (c *Client) SubmitStats(ctx context.Context, r *wire.StatsReport, origin time.Time) (*wire.StatsReceipt, error) {
 	call := func(ctx context.Context, n *node) (*connect.Response[wire.StatsReceipt], error) {
 		r.NowMs = time.Since(origin).Milliseconds()
 		return n.stats.HandIn(ctx, connect.NewRequest(r))

@@ -28,7 +28,7 @@ var (
 	// ErrNotHandedOver means that the operation was not applied and never will be.
 	ErrNotHandedOver = errors.New("not handed over to the queue")
 	// ErrLeaderTooOld means that the leader runs an older release that does not support the operation.
-	ErrOlder = /*→ErrLeaderTooOld*/ fmt.Errorf("the leader of the queue runs an older release: %w", ErrNotHandedOver)
+	ErrLeaderTooOld = fmt.Errorf("the leader of the queue runs an older release: %w", ErrNotHandedOver)
 	// ErrUnknown means that the operation may have been applied, or may still be.
 	ErrUnknown = errors.New("handed over to the queue, outcome unknown")
 	// ErrNoLeader means that no leader was found within LeaderWait.

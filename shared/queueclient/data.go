@@ -36,7 +36,7 @@ func (c *Client) writeData(ctx context.Context, r *wire.DataRequest) (*wire.Data
 	case err != nil:
 		return nil, fmt.Errorf("writing data: %w", err)
 	case result.GetData() == nil: // the leader does not know the operation
-		return nil, fmt.Errorf("writing data: %w: %s", ErrOlder, result.GetDetail())
+		return nil, fmt.Errorf("writing data: %w: %s", ErrLeaderTooOld, result.GetDetail())
 	}
 	return result.GetData(), nil
 }

@@ -2,6 +2,7 @@ package queueclient
 
 import (
 	"context"
+	"time"
 
 	"connectrpc.com/connect"
 
@@ -56,4 +57,23 @@ func (c *Client) CancelCalls(ctx context.Context, r *wire.CancelCallsRequest) (*
 		return n.queue.CancelCalls(ctx, connect.NewRequest(r))
 	}
 	return callLeaderOnce(ctx, c, "cancelling calls", bulkOperationTimeout, call)
+}
+
+// HandIn is the former name of SubmitStats.
+//
+// Deprecated: Use SubmitStats.
+func (c *Client) HandIn(ctx context.Context, r *wire.StatsReport, origin time.Time) (*wire.StatsReceipt, error) {
+	return c.SubmitStats(ctx, r, origin)
+}
+
+// ErrOlder is the former name of [ErrLeaderTooOld].
+//
+// Deprecated: Use ErrLeaderTooOld.
+var ErrOlder = ErrLeaderTooOld
+
+// Trouble is the former name of DemandWithHealth.
+//
+// Deprecated: Use DemandWithHealth.
+func (c *Client) Trouble(ctx context.Context) (*wire.DemandReport, error) {
+	return c.DemandWithHealth(ctx)
 }

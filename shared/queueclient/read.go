@@ -48,7 +48,7 @@ func (c *Client) Demand(ctx context.Context) (*wire.DemandReport, error) {
 
 // DemandWithHealth is like Demand, and adds the data for health checks, such as the age of waiting calls and
 // the number of dead letters.
-func (c *Client) Trouble /*→DemandWithHealth*/ (ctx context.Context) (*wire.DemandReport, error) {
+func (c *Client) DemandWithHealth(ctx context.Context) (*wire.DemandReport, error) {
 	return callLeader(ctx, c, "reading the demand", 0, func(ctx context.Context, n *node) (*connect.Response[wire.DemandReport], error) {
 		return n.queue.Demand(ctx, connect.NewRequest(&wire.DemandRequest{WithTrouble: true}))
 	})
@@ -114,7 +114,7 @@ func callLeader[T any](ctx context.Context, c *Client, what string, extraTime ti
 				leaderlessSince = time.Now()
 			}
 			if connect.CodeOf(err) == connect.CodeUnimplemented {
-				return nil, fmt.Errorf("%s: %w: %w", what, ErrOlder, err)
+				return nil, fmt.Errorf("%s: %w: %w", what, ErrLeaderTooOld, err)
 			}
 			if isPermanentRejection(err) || isInvalidRequest(err) {
 				return nil, fmt.Errorf("%s: %w: %w", what, ErrNotHandedOver, err)

@@ -9,12 +9,12 @@ import (
 )
 
 // Interval is how often Watch polls.
-const Every = /*→Interval*/ 2 * time.Second
+const Interval = 2 * time.Second
 
 // Watch calls load every Interval until ctx is done. It passes an error to onError only if it differs from
 // the previous call's, so that a broken file is logged once.
 func Watch(ctx context.Context, load func() error, onError func(error)) {
-	tick := notify.NewTicker(Every)
+	tick := notify.NewTicker(Interval)
 	defer tick.Stop()
 	lastErr := ""
 	for {

@@ -41,14 +41,14 @@ func restoreProcs(minProcs int) {
 
 // MarkActive records that work is starting. If GOMAXPROCS was lowered, it is restored before MarkActive
 // returns. In a busy program, MarkActive only reads a flag. It is safe for concurrent use.
-func Work /*→MarkActive*/ () { process.markActive() }
+func MarkActive() { process.markActive() }
 
 // EnsureProcs keeps GOMAXPROCS at procs or more while the program is active, even on a machine with fewer
 // CPUs. It has no effect unless Start was called. It is safe for concurrent use.
-func Need /*→EnsureProcs*/ (procs int) { process.ensureProcs(procs) }
+func EnsureProcs(procs int) { process.ensureProcs(procs) }
 
 // Start manages GOMAXPROCS until stop is called. It does nothing if GOMAXPROCS is set in the environment.
-func Allow /*→Start*/ () (stop func()) {
+func Start() (stop func()) {
 	if os.Getenv("GOMAXPROCS") != "" {
 		return func() {}
 	}

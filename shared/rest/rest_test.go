@@ -84,7 +84,7 @@ func TestIdleProgramLowersProcsUnlessGOMAXPROCSIsSet(t *testing.T) {
 	for setting, idle := range map[string]int{"": 1, "7": all} {
 		t.Setenv("GOMAXPROCS", setting)
 		synctest.Test(t, func(t *testing.T) {
-			defer Allow()()
+			defer Start()()
 			for range 100 { // the CPU time is real, so some checks may find the process busy
 				<-time.After(checkInterval)
 				synctest.Wait()
@@ -95,7 +95,7 @@ func TestIdleProgramLowersProcsUnlessGOMAXPROCSIsSet(t *testing.T) {
 			if got := runtime.GOMAXPROCS(0); got != idle {
 				t.Errorf("GOMAXPROCS=%s: %d processors without work, want %d", setting, got, idle)
 			}
-			Work()
+			MarkActive()
 			if got := runtime.GOMAXPROCS(0); got != all {
 				t.Errorf("GOMAXPROCS=%s: %d processors at work, want %d", setting, got, all)
 			}
@@ -112,15 +112,15 @@ func TestEnsureProcsAppliesUnlessGOMAXPROCSIsSet(t *testing.T) {
 		need, want int
 	}{{"7", all + 1, all}, {"", 1, all}, {"", all + 1, all + 1}} {
 		t.Setenv("GOMAXPROCS", c.setting)
-		end := Allow()
-		Need(c.need)
+		end := Start()
+		EnsureProcs(c.need)
 		first := runtime.GOMAXPROCS(0)
 		for range idleChecks + 1 {
 			if c.setting == "" {
 				process.checkIdle()
 			}
 		}
-		Work()
+		MarkActive()
 		if again := runtime.GOMAXPROCS(0); first != c.want || again != c.want {
 			t.Errorf("%+v: GOMAXPROCS is %d, and %d after an idle period", c, first, again)
 		}

@@ -47,8 +47,8 @@ type conn struct {
 	cache            atomic.Value                       // see ConnCache
 	crlf             crlfSkipper                        // skips line ends between two fast path requests
 
-	detached   atomic.Pointer[Parked] // if set, the event loop has the socket, and a new conn will take it back
-	detachable bool                   // see MarkDetachable
+	detached   atomic.Pointer[DetachedConn] // if set, the event loop has the socket, and a new conn will take it back
+	detachable bool                         // see MarkDetachable
 	backoff    detachBackoff
 
 	// The remaining fields belong to connTracker and are guarded by its mutex.
@@ -161,7 +161,7 @@ func (c *conn) hasUnreadInput() (found bool) {
 
 // IsBroken reports whether the connection is closed or its socket has a pending error, such as a reset by the
 // peer. It returns false for a connection that was not accepted by a Server.
-func Gone /*→IsBroken*/ (c net.Conn) (broken bool) {
+func IsBroken(c net.Conn) (broken bool) {
 	tracked := unwrapConn(c)
 	if tracked == nil {
 		return false
@@ -188,7 +188,7 @@ func unwrapConn(c net.Conn) *conn {
 
 // ConnCache returns a per-connection value in which a handler can cache data for later requests on the same
 // connection. All stored values must have the same type. It returns nil if r was not received by a Server.
-func Memo /*→ConnCache*/ (r *http.Request) *atomic.Value {
+func ConnCache(r *http.Request) *atomic.Value {
 	if c := requestConn(r); c != nil {
 		return &c.cache
 	}

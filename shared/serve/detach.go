@@ -9,9 +9,9 @@ import (
 )
 
 // An EventLoop serves fast path connections without a goroutine for each. See Options.Parking.
-type Parking /*→EventLoop*/ interface {
+type EventLoop interface {
 	// Park takes ownership of an idle connection.
-	Park(*Parked)
+	Park(*DetachedConn)
 	// Recall gives all connections back to the server, and waits until that is done. Connections passed to
 	// Park afterwards are given back immediately.
 	Recall()
@@ -19,7 +19,7 @@ type Parking /*→EventLoop*/ interface {
 
 // MarkDetachable records that the server's EventLoop could have served r. The connection may then be moved to
 // the event loop after the response.
-func MayPark /*→MarkDetachable*/ (r *http.Request) {
+func MarkDetachable(r *http.Request) {
 	if c := requestConn(r); c != nil && c.onFastPath.Load() {
 		c.detachable = true
 	}
@@ -64,7 +64,7 @@ func (h *detachBackoff) afterStay(served int) detachBackoff {
 //
 // Only one goroutine at a time may use a DetachedConn. Its last call must be exactly one of Close, Return,
 // Continue and Finish.
-type Parked /*→DetachedConn*/ struct {
+type DetachedConn struct {
 	// FD is the non-blocking socket.
 	FD int
 	// Context and RemoteAddr are for the connection's requests.
@@ -86,7 +86,7 @@ func (p *fastPath) detach(ctx context.Context, c *conn, remote string) bool {
 	if err != nil {
 		return false
 	}
-	detached := &Parked{FD: fd, Context: ctx, RemoteAddr: remote, conn: c, fastPath: p}
+	detached := &DetachedConn{FD: fd, Context: ctx, RemoteAddr: remote, conn: c, fastPath: p}
 	c.detached.Store(detached)
 	_ = c.TCPConn.Close()
 	if c.closed.Load() { // closed just before it was detached
@@ -99,20 +99,20 @@ func (p *fastPath) detach(ctx context.Context, c *conn, remote string) bool {
 
 // Begin records that a request has started to arrive. It returns false if the server has closed the
 // connection.
-func (p *Parked) Begin() bool {
+func (p *DetachedConn) Begin() bool {
 	p.fastPath.server.conns.setState(p.conn, http.StateActive)
 	return !p.conn.closed.Load()
 }
 
 // End records that the response to a request with the given method is complete.
-func (p *Parked) End(method string) {
+func (p *DetachedConn) End(method string) {
 	p.served++
 	p.conn.crlf = crlfSkipperAfter(method)
 	p.fastPath.server.conns.setState(p.conn, http.StateIdle)
 }
 
 // Close closes the connection.
-func (p *Parked) Close() {
+func (p *DetachedConn) Close() {
 	p.mu.Lock()
 	p.released = true
 	closeSocket(p.FD)
@@ -123,7 +123,7 @@ func (p *Parked) Close() {
 
 // Return gives the connection back to a goroutine of the server. readAhead is what has already been read of
 // the next request.
-func (p *Parked) Return(readAhead []byte) {
+func (p *DetachedConn) Return(readAhead []byte) {
 	if len(readAhead) > 0 {
 		p.fastPath.server.conns.setState(p.conn, http.StateNew) // makes a shutdown wait for this request
 	}
@@ -132,7 +132,7 @@ func (p *Parked) Return(readAhead []byte) {
 
 // Continue gives the connection back in the middle of a request. handler serves r in place of the server's
 // handler, and is always called. No part of the response may have been written.
-func (p *Parked) Continue(r *http.Request, handler http.HandlerFunc) {
+func (p *DetachedConn) Continue(r *http.Request, handler http.HandlerFunc) {
 	p.conn.crlf = crlfSkipperAfter(r.Method)
 	go p.reattach(nil, func(ctx context.Context, c *conn) bool {
 		reqCtx := &requestContext{Context: ctx, conn: c}
@@ -142,7 +142,7 @@ func (p *Parked) Continue(r *http.Request, handler http.HandlerFunc) {
 
 // Finish gives the connection back together with the unwritten rest of a response. The caller must read the
 // rest within timeout; zero or less means no limit.
-func (p *Parked) Finish(method string, rest []byte, timeout time.Duration) {
+func (p *DetachedConn) Finish(method string, rest []byte, timeout time.Duration) {
 	p.conn.crlf = crlfSkipperAfter(method)
 	go p.reattach(nil, func(_ context.Context, c *conn) bool {
 		if timeout > 0 && c.SetWriteDeadline(time.Now().Add(timeout)) != nil {
@@ -154,7 +154,7 @@ func (p *Parked) Finish(method string, rest []byte, timeout time.Duration) {
 }
 
 // reattach returns the socket to Go's poller and serves the connection on the calling goroutine.
-func (p *Parked) reattach(readAhead []byte, finishRequest func(context.Context, *conn) (reusable bool)) {
+func (p *DetachedConn) reattach(readAhead []byte, finishRequest func(context.Context, *conn) (reusable bool)) {
 	defer p.fastPath.conns.Done()
 	p.mu.Lock()
 	p.released = true
@@ -176,7 +176,7 @@ func (p *Parked) reattach(readAhead []byte, finishRequest func(context.Context, 
 }
 
 // shutdown shuts the socket down, so that the event loop reads EOF.
-func (p *Parked) shutdown() {
+func (p *DetachedConn) shutdown() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !p.released {
@@ -186,7 +186,7 @@ func (p *Parked) shutdown() {
 
 // hasUnreadInput reports whether unread bytes have arrived, or the connection is being given back to a
 // goroutine.
-func (p *Parked) hasUnreadInput() bool {
+func (p *DetachedConn) hasUnreadInput() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.released {

@@ -16,7 +16,7 @@ import (
 
 // FastPathBufferSize is the size of a fast path connection's read buffer, in bytes. A request that is larger,
 // or whose header does not arrive in one read, is served by net/http.
-const PlainBuffer = /*→FastPathBufferSize*/ 4 << 10
+const FastPathBufferSize = 4 << 10
 
 // fastPath serves simple requests (see http1.ReadRequest) with the server's handler, bypassing net/http's
 // server. At its first other request, a connection is handed over to net/http for the rest of its lifetime,
@@ -34,7 +34,7 @@ type fastPath struct {
 }
 
 // readBuffers pools the read buffers of fast path connections.
-var readBuffers = sync.Pool{New: func() any { b := make([]byte, PlainBuffer); return &b }}
+var readBuffers = sync.Pool{New: func() any { b := make([]byte, FastPathBufferSize); return &b }}
 
 type acceptResult struct {
 	conn net.Conn
@@ -223,7 +223,7 @@ func (p *fastPath) awaitRequestStart(c *conn, input *[]byte) bool {
 // serveRequest calls handle for one request, and reports whether the connection can be reused.
 func (p *fastPath) serveRequest(c *conn, r *http.Request, reqCtx *requestContext, handle http.HandlerFunc) (reusable bool) {
 	defer reqCtx.finish()
-	w := http1.NewAnswer(c, &p.draining)
+	w := http1.NewResponseWriter(c, &p.draining)
 	completed := false
 	defer func() {
 		if !completed {

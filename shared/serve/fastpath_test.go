@@ -29,7 +29,7 @@ func newServer(o Options) *Server {
 // The fast path must be invisible to callers, so every test must also pass with it.
 func TestAllAgainWithFastPath(t *testing.T) {
 	t.Parallel()
-	testkit.Again(t, fastPathEnv, "NetHTTPReads")
+	testkit.RerunWithEnv(t, fastPathEnv, "NetHTTPReads")
 }
 
 // reportServingPath responds with "us" on the fast path, and with "net/http" otherwise.

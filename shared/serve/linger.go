@@ -102,7 +102,7 @@ func StopReading(r *http.Request) {
 // DiscardBody makes the server read and discard the rest of the request body, up to 256 KiB, after it has
 // sent the response. If the rest does not arrive within timeout, the connection is closed, so that late body
 // bytes are never parsed as a request. Call it last, when nothing reads the body any more.
-func LeaveRest /*→DiscardBody*/ (r *http.Request, timeout time.Duration) {
+func DiscardBody(r *http.Request, timeout time.Duration) {
 	c := requestConn(r)
 	if c == nil {
 		return
@@ -116,6 +116,6 @@ func LeaveRest /*→DiscardBody*/ (r *http.Request, timeout time.Duration) {
 
 // CanDiscardBody reports whether StopReading and DiscardBody work for r. They require a request that a Server
 // received over HTTP/1 without TLS, because a TLS read cannot be interrupted in this way.
-func CanLeaveRest /*→CanDiscardBody*/ (r *http.Request) bool {
+func CanDiscardBody(r *http.Request) bool {
 	return r.ProtoMajor == 1 && r.TLS == nil && requestConn(r) != nil
 }

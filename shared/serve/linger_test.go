@@ -67,7 +67,7 @@ func TestUnreadBodyIsNeverParsedAsRequest(t *testing.T) {
 			if r.URL.Path == "/late" {
 				timeout = 50 * time.Millisecond
 			}
-			LeaveRest(r, timeout)
+			DiscardBody(r, timeout)
 		}
 	})})
 	if err := s.Listen(t.Context(), "127.0.0.1:0"); err != nil {

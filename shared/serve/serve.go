@@ -75,7 +75,7 @@ type Options struct {
 	Plain bool
 	// Parking, if set, is the event loop that takes over fast path connections whose handler has called
 	// MarkDetachable. The server takes them back when it shuts down.
-	Parking Parking
+	Parking EventLoop
 	// TLS, if set, makes the server accept only TLS connections.
 	TLS *tls.Config
 	// ConnContext, when set, derives the context of each connection, as in http.Server.

@@ -41,7 +41,7 @@ func RequireToken(tokens map[string]string, next http.Handler) http.Handler {
 				found = role
 			}
 		}
-		if r.TLS != nil && !tlsconf.Carries(r.TLS, found) {
+		if r.TLS != nil && !tlsconf.PeerHasName(r.TLS, found) {
 			found = ""
 		}
 		if found == "" || !strings.EqualFold(scheme, "Bearer") {

@@ -114,7 +114,7 @@ func (c *conn) onReadError(err error) {
 
 // IgnoreDisconnect saves the cost of watching the connection during r. The request's context is then not
 // canceled if the caller disconnects. Use it only in handlers that block for a few seconds at most.
-func Forgo /*→IgnoreDisconnect*/ (r *http.Request) {
+func IgnoreDisconnect(r *http.Request) {
 	if c := requestConn(r); c != nil && r.ProtoMajor == 1 && r.TLS == nil {
 		c.ignoreDisconnect.Store(true)
 	}

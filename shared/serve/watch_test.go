@@ -200,7 +200,7 @@ func TestIgnoreDisconnectAppliesToOneRequest(t *testing.T) {
 	began, release, cancelled := make(chan struct{}), make(chan struct{}), make(chan bool)
 	s := newServer(Options{Name: "test", Log: slog.New(slog.DiscardHandler), Handler: http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/ignore" {
-			Forgo(r)
+			IgnoreDisconnect(r)
 		}
 		_, _ = io.Copy(io.Discard, r.Body)
 		began <- struct{}{}

@@ -65,7 +65,7 @@ func convertDuration(name, value string) string {
 // SharedEnvironment is the name of a variable that, if not empty, declares that several SlimFaas programs
 // share one environment. They then do not warn about unused SlimFaas for .NET settings, because another
 // program may read them. The launcher that sets the variable warns about those that no program reads.
-const Together = /*→SharedEnvironment*/ "SLIMFAAS_TOGETHER"
+const SharedEnvironment = "SLIMFAAS_TOGETHER"
 
 // unusedWarnings returns a warning for each variable that seems meant for this program but is not read:
 // unknown names with its prefix, and SlimFaas for .NET settings that have no effect here.
@@ -87,7 +87,7 @@ func (e environment) unusedWarnings(prefix string, groups []group, used map[stri
 				warning += fmt.Sprintf("; did you mean %s?", nearest)
 			}
 			warnings = append(warnings, warning)
-		case e.exact[Together] == "":
+		case e.exact[SharedEnvironment] == "":
 			if note, ok := dotnetNote(key, name); ok {
 				warnings = append(warnings, fmt.Sprintf("%s is set and has no meaning for this program: %s", name, note))
 			}

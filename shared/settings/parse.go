@@ -42,7 +42,7 @@ var byteSizeWords = []string{"BYTES", "BODY"}
 func (f field) parsers() map[reflect.Type]env.ParserFunc {
 	parsers := map[reflect.Type]env.ParserFunc{
 		reflect.TypeFor[bool](): func(text string) (any, error) {
-			value, ok := typed.Truth(text)
+			value, ok := typed.Bool(text)
 			return value, errorUnless(ok, "yes, no, on and off are taken, too")
 		},
 		reflect.TypeFor[time.Duration](): func(text string) (any, error) {

@@ -16,7 +16,7 @@ const maxRawWrite = 4 << 10
 // WithRawSyscalls returns a connection that behaves like c, but uses raw system calls for reads and short
 // writes. It returns c itself if c is not a TCP connection, or if raw system calls are turned off (see
 // SetEnabled).
-func Quiet /*→WithRawSyscalls*/ (c net.Conn) net.Conn {
+func WithRawSyscalls(c net.Conn) net.Conn {
 	tcp, ok := c.(*net.TCPConn)
 	if !ok || !Enabled() {
 		return c

@@ -53,7 +53,7 @@ func TestSetEnabledControlsRawSyscalls(t *testing.T) {
 	expectRaw := func(when string, want bool) {
 		t.Helper()
 		dialed, accepted := connPair(t, new(Dialer).Dial)
-		for name, c := range map[string]net.Conn{"dialed": dialed, "accepted": Quiet(accepted)} {
+		for name, c := range map[string]net.Conn{"dialed": dialed, "accepted": WithRawSyscalls(accepted)} {
 			if _, raw := c.(*rawConn); raw != want {
 				t.Errorf("%s: the %s connection is a %T", when, name, c)
 			}

@@ -5,4 +5,4 @@ package socket
 import "net"
 
 // WithRawSyscalls returns c, because raw system calls are used only on Linux.
-func Quiet(c net.Conn) net.Conn { return c }
+func WithRawSyscalls(c net.Conn) net.Conn { return c }

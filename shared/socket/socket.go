@@ -38,5 +38,5 @@ func (d *Dialer) DialContext(ctx context.Context, network, address string) (net.
 	if err != nil {
 		return nil, err
 	}
-	return Quiet(c), nil
+	return WithRawSyscalls(c), nil
 }

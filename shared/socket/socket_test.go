@@ -53,7 +53,7 @@ func TestAllBytesArriveInOrder(t *testing.T) {
 		}
 	}()
 	var got []byte
-	for reader, buffer := Quiet(far), make([]byte, 500); ; {
+	for reader, buffer := WithRawSyscalls(far), make([]byte, 500); ; {
 		n, err := reader.Read(buffer)
 		got = append(got, buffer[:n]...)
 		if errors.Is(err, io.EOF) {
@@ -111,7 +111,7 @@ func TestErrorsMatchOrdinaryConnection(t *testing.T) {
 
 func TestReadAndWriteDoNotAllocate(t *testing.T) {
 	near, far := connPair(t, new(Dialer).Dial)
-	reader, message := Quiet(far), make([]byte, 1)
+	reader, message := WithRawSyscalls(far), make([]byte, 1)
 	if allocations := testing.AllocsPerRun(100, func() {
 		near.Write(message)
 		reader.Read(message)

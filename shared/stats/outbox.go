@@ -37,11 +37,11 @@ type Bus interface {
 }
 
 // SubmitFunc sends a report to the queue. The times of its entries are relative to baseTime.
-type HandIn /*→SubmitFunc*/ func(ctx context.Context, report *wire.StatsReport, baseTime time.Time) (*wire.StatsReceipt, error)
+type SubmitFunc func(ctx context.Context, report *wire.StatsReport, baseTime time.Time) (*wire.StatsReceipt, error)
 
 // Outbox buffers statistics entries until the queue has acknowledged them. It is safe for concurrent use.
 type Outbox struct {
-	submit   HandIn
+	submit   SubmitFunc
 	bus      Bus
 	log      *slog.Logger
 	baseTime time.Time
@@ -55,7 +55,7 @@ type Outbox struct {
 
 // NewOutbox returns an outbox with a new sender ID. Use one per edge process, or per leadership term of a
 // scaler.
-func NewOutbox(submit HandIn, bus Bus, log *slog.Logger) *Outbox {
+func NewOutbox(submit SubmitFunc, bus Bus, log *slog.Logger) *Outbox {
 	return &Outbox{submit: submit, bus: bus, log: log, baseTime: time.Now(), pending: &wire.StatsReport{Sender: rand.Uint64()}}
 }
 

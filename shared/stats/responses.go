@@ -115,7 +115,7 @@ func Percent(share float64) string {
 
 // Describe returns the period in words, such as "the last week", or "the last 5 minutes" if there is no older
 // data.
-func (p Period) Words /*→Describe*/ () string {
+func (p Period) Describe() string {
 	seconds := float64(p.Now-p.Since) / 1000
 	switch {
 	case seconds >= 6.5*86400:

@@ -76,8 +76,8 @@ func TestFormatting(t *testing.T) {
 	for _, c := range [][2]string{
 		{Bytes(3_140_000_000), "3.1 GB"}, {Bytes(999_700_000), "1 GB"}, {Bytes(-204_000_000), "-204 MB"},
 		{Number(-0.001), "0"}, {Number(0.024), "0.02"}, {Percent(0.998), "99 %"}, {Percent(1), "100 %"},
-		{Period{Now: 3_592_000}.Words(), "the last hour"}, {Period{Now: 604_300_000}.Words(), "the last week"},
-		{Period{Now: 400_000, Since: 100_000}.Words(), "the last 5 minutes"},
+		{Period{Now: 3_592_000}.Describe(), "the last hour"}, {Period{Now: 604_300_000}.Describe(), "the last week"},
+		{Period{Now: 400_000, Since: 100_000}.Describe(), "the last 5 minutes"},
 	} {
 		if c[0] != c[1] {
 			t.Errorf("%q, want %q", c[0], c[1])

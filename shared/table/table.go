@@ -258,7 +258,7 @@ func newEntry(r *wire.FunctionRecord) *Entry {
 // OnChange calls f with the new entry after each change. For a removed function, Record.Deleted is set. Calls
 // are made one at a time, in order, and without holding a lock, so f may use the table, but it must return
 // quickly. stop unsubscribes without waiting for a call in progress.
-func (t *Table) Changed /*→OnChange*/ (f func(*Entry)) (stop func()) {
+func (t *Table) OnChange(f func(*Entry)) (stop func()) {
 	sub := &f
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -107,7 +107,7 @@ func TestReplaceAllRemovesWhatIsNotListedUnlessNewer(t *testing.T) {
 	t.Parallel()
 	table := New()
 	var notified []string
-	table.Changed(func(e *Entry) { notified = append(notified, fmt.Sprint(e.Record.Name, " ", e.Record.Deleted)) })
+	table.OnChange(func(e *Entry) { notified = append(notified, fmt.Sprint(e.Record.Name, " ", e.Record.Deleted)) })
 	table.Apply(record("old", 1, 1))
 	table.Apply(record("kept", 1, 2))
 	table.Apply(record("newer", 1, 9))
@@ -151,13 +151,13 @@ func TestSubscribersGetChangesInOrderAndMayWrite(t *testing.T) {
 	table := New()
 	seen := map[string]uint64{}
 	echoed := 0
-	table.Changed(func(e *Entry) { // calls never overlap, so no lock is needed
+	table.OnChange(func(e *Entry) { // calls never overlap, so no lock is needed
 		if e.Record.Version.Seq <= seen[e.Record.Name] {
 			t.Errorf("%s: %d after %d", e.Record.Name, e.Record.Version.Seq, seen[e.Record.Name])
 		}
 		seen[e.Record.Name] = e.Record.Version.Seq
 	})
-	stop := table.Changed(func(e *Entry) {
+	stop := table.OnChange(func(e *Entry) {
 		if e.Record.Name != "echo" {
 			table.Apply(record("echo", 1, table.Digest().Version.Seq+1))
 			echoed++

@@ -41,8 +41,8 @@ func NewFragileDisk(t testing.TB, mountPoint string) *FragileDisk {
 	if err != nil {
 		t.Skipf("the file system of TMPDIR cannot make a file immutable: %v", err)
 	}
-	t.Cleanup(d.Work)
-	d.Work()
+	t.Cleanup(d.Recover)
+	d.Recover()
 	// Without a journal, whose failure would make the file system read-only.
 	err = d.run("mkfs.ext4", "-q", "-F", "-m", "0", "-O", "^has_journal", "-E", "lazy_itable_init=0", image.Name())
 	if err != nil {
@@ -64,7 +64,7 @@ func (d *FragileDisk) Fail() {
 }
 
 // Recover makes disk writes succeed again.
-func (d *FragileDisk) Work /*→Recover*/ () {
+func (d *FragileDisk) Recover() {
 	d.t.Helper()
 	if err := d.setImmutable(false); err != nil {
 		d.t.Fatal(err)
@@ -73,7 +73,7 @@ func (d *FragileDisk) Work /*→Recover*/ () {
 
 // DropCache remounts the file system, which loses data that exists only in the page cache, as a power failure
 // does.
-func (d *FragileDisk) Forget /*→DropCache*/ () {
+func (d *FragileDisk) DropCache() {
 	d.t.Helper()
 	d.unmount()
 	d.mount()

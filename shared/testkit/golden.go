@@ -11,7 +11,7 @@ import (
 // CompareGolden compares got with the named golden file in testdata. These files hold formats that other
 // releases read or write, so there is deliberately no flag to update them. A missing file is created, and the
 // test fails once.
-func Pinned /*→CompareGolden*/ (t testing.TB, name, got string) {
+func CompareGolden(t testing.TB, name, got string) {
 	t.Helper()
 	path := filepath.Join("testdata", name)
 	want, err := os.ReadFile(path)

@@ -8,7 +8,7 @@ import (
 
 // RerunWithEnv runs the package's tests again in a child process in which the given environment variable is
 // set to 1. Tests that match the pattern skip, if it is not empty, are left out.
-func Again /*→RerunWithEnv*/ (t *testing.T, variable, skip string) {
+func RerunWithEnv(t *testing.T, variable, skip string) {
 	t.Helper()
 	if os.Getenv(variable) != "" {
 		return // already in the child process

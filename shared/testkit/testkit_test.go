@@ -135,5 +135,5 @@ func TestEventuallyAndConsistently(t *testing.T) {
 	t.Parallel()
 	n := 0
 	Eventually(t, 5*time.Second, "the third poll", func() bool { n++; return n == 3 })
-	Stays(t, 20*time.Millisecond, "true", func() bool { return true })
+	Consistently(t, 20*time.Millisecond, "true", func() bool { return true })
 }

@@ -10,7 +10,7 @@ import (
 )
 
 // PollInterval is the interval at which Eventually and Consistently poll.
-const Every = /*→PollInterval*/ 2 * time.Millisecond
+const PollInterval = 2 * time.Millisecond
 
 // Poll calls check until it returns nil, the timeout passes or ctx is done, and returns the last error.
 //
@@ -41,7 +41,7 @@ var errNotYet = errors.New("the condition is false")
 // describes the condition, such as "the edge is ready".
 func Eventually(t testing.TB, timeout time.Duration, what string, condition func() bool) {
 	t.Helper()
-	err := Poll(t.Context(), timeout, Every, func() error {
+	err := Poll(t.Context(), timeout, PollInterval, func() error {
 		if !condition() {
 			return errNotYet
 		}
@@ -53,11 +53,11 @@ func Eventually(t testing.TB, timeout time.Duration, what string, condition func
 }
 
 // Consistently polls for the given duration, and fails the test as soon as condition returns false.
-func Stays /*→Consistently*/ (t testing.TB, duration time.Duration, what string, condition func() bool) {
+func Consistently(t testing.TB, duration time.Duration, what string, condition func() bool) {
 	t.Helper()
 	deadline := time.NewTimer(duration)
 	defer deadline.Stop()
-	tick := time.NewTicker(Every)
+	tick := time.NewTicker(PollInterval)
 	defer tick.Stop()
 	for {
 		if !condition() {

@@ -280,6 +280,6 @@ func hasAnyName(leaf *x509.Certificate, names []string) bool {
 }
 
 // PeerHasName reports whether the peer of a connection presented a certificate with the DNS name.
-func Carries /*→PeerHasName*/ (s *tls.ConnectionState, name string) bool {
+func PeerHasName(s *tls.ConnectionState, name string) bool {
 	return s != nil && len(s.PeerCertificates) > 0 && hasAnyName(s.PeerCertificates[0], []string{name})
 }

@@ -57,12 +57,12 @@ func TestSiteReloadsValidFilesOnly(t *testing.T) {
 		if err := os.WriteFile(keyFile, []byte("half"), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(2 * reload.Every)
+		time.Sleep(2 * reload.Interval)
 		if got := s.servedNames(t); got != "one.example" {
 			t.Errorf("with a broken key: %s", got)
 		}
 		writeSite(t, a, dir, "two.example")
-		time.Sleep(2 * reload.Every)
+		time.Sleep(2 * reload.Interval)
 		if got := s.servedNames(t); got != "two.example" {
 			t.Errorf("after a change: %s", got)
 		}

@@ -9,7 +9,7 @@ import (
 
 // NormalizeFile converts the content of a text file to UTF-8 with LF line endings and no byte order mark. It
 // decodes UTF-16, as written by Windows PowerShell, if there is a byte order mark.
-func File /*→NormalizeFile*/ (content string) string {
+func NormalizeFile(content string) string {
 	switch {
 	case strings.HasPrefix(content, "\xff\xfe"):
 		content = fromUTF16(content, binary.LittleEndian)
@@ -35,7 +35,7 @@ func fromUTF16(content string, order binary.ByteOrder) string {
 // DiagnoseYAML looks for common causes of YAML errors that parsers explain badly: invalid UTF-8, a Markdown
 // code fence, or a tab or no-break space in place of a space. It returns the line number and an explanation,
 // or 0 and "" if it finds none.
-func Unreadable /*→DiagnoseYAML*/ (content string) (line int, why string) {
+func DiagnoseYAML(content string) (line int, why string) {
 	if strings.HasPrefix(content, "\xff\xfe") || strings.HasPrefix(content, "\xfe\xff") {
 		return 0, "" // YAML parsers accept UTF-16
 	}

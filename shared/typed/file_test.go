@@ -11,7 +11,7 @@ func TestNormalizeFile(t *testing.T) {
 		"a\nb": "a\nb", "\ufeffa\r\nb\r\n": "a\nb\n", "a\rb\r": "a\nb\n", "10%\r20%\n": "10%\r20%\n", "": "", "\ufeff": "",
 		"\xff\xfea\x00\r\x00\n\x00\xe9\x00": "a\né", "\xfe\xff\x00a\x00\n": "a\n", "\xff\xfea": "",
 	} {
-		if got := File(content); got != want {
+		if got := NormalizeFile(content); got != want {
 			t.Errorf("%q became %q, expected %q", content, got, want)
 		}
 	}
@@ -33,7 +33,7 @@ func TestDiagnoseYAML(t *testing.T) {
 		"\t\na: café\tx\n":             {0, ""},
 		"\xff\xfea\x00:\x00 \x00[":     {0, ""},
 	} {
-		if line, why := Unreadable(content); line != want.line || !strings.Contains(why, want.why) || (why == "") != (want.why == "") {
+		if line, why := DiagnoseYAML(content); line != want.line || !strings.Contains(why, want.why) || (why == "") != (want.why == "") {
 			t.Errorf("%q: line %d %s", content, line, why)
 		}
 	}

@@ -84,7 +84,7 @@ func cleanItems(given []string) []string {
 }
 
 // Bool parses a boolean in any case: true, yes, on, 1, t or y, and false, no, off, 0, f or n.
-func Truth /*→Bool*/ (text string) (value, ok bool) {
+func Bool(text string) (value, ok bool) {
 	switch strings.ToLower(Text(text)) {
 	case "true", "yes", "on", "1", "t", "y":
 		return true, true
@@ -95,7 +95,7 @@ func Truth /*→Bool*/ (text string) (value, ok bool) {
 }
 
 // Enum returns the index of text in words, ignoring case, or -1.
-func Word /*→Enum*/ (text string, words ...string) int {
+func Enum(text string, words ...string) int {
 	text = Text(text)
 	for i, word := range words {
 		if strings.EqualFold(text, word) {
@@ -111,13 +111,13 @@ func Word /*→Enum*/ (text string, words ...string) int {
 func Rule(item string, words ...string) (word int, rest string) {
 	item = Text(item)
 	if at := strings.IndexAny(item, ":= \t"); at > 0 {
-		word = Word(item[:at], words...)
+		word = Enum(item[:at], words...)
 		if word >= 0 {
 			return word, Text(strings.TrimLeft(item[at:], ":= \t"))
 		}
 	}
 	if at := strings.LastIndexAny(item, ": \t"); at > 0 {
-		word = Word(item[at+1:], words...)
+		word = Enum(item[at+1:], words...)
 		if word >= 0 {
 			return word, Text(strings.TrimRight(item[:at], ": \t"))
 		}

@@ -44,7 +44,7 @@ func TestBool(t *testing.T) {
 		"true": {true, true}, "True": {true, true}, "YES": {true, true}, "on": {true, true}, "1": {true, true}, `"true"`: {true, true},
 		"false": {false, true}, "No": {false, true}, "off": {false, true}, "0": {false, true}, "": {}, "2": {}, "enabled!": {},
 	} {
-		if value, ok := Truth(text); value != want[0] || ok != want[1] {
+		if value, ok := Bool(text); value != want[0] || ok != want[1] {
 			t.Errorf("Truth(%q) = %t, %t", text, value, ok)
 		}
 	}

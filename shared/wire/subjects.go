@@ -108,14 +108,14 @@ const (
 	FullReportEvery = 5 * time.Second
 	// HelloEvery is the interval of EdgeHello messages. An edge that sent none for EdgeHelloTTL gets no share
 	// of events.
-	HelloEvery    = time.Second
-	EdgeForgotten = /*→EdgeHelloTTL*/ 3500 * time.Millisecond
+	HelloEvery   = time.Second
+	EdgeHelloTTL = 3500 * time.Millisecond
 	// EventAckWithin is how long the publishing edge waits for a helper to acknowledge its share, and
 	// EventHelperTimeout is how long the helper may be silent afterwards. A helper waits at most half of
 	// EventHelperTimeout for the signal to begin, so it never starts calls that the publishing edge has taken
 	// back.
-	EventAckWithin = 200 * time.Millisecond
-	EventSilence   = /*→EventHelperTimeout*/ 2 * time.Second
+	EventAckWithin     = 200 * time.Millisecond
+	EventHelperTimeout = 2 * time.Second
 	// DigestEvery is the interval of table digests.
 	DigestEvery = time.Second
 	// DeletionKept is how long a deleted function's record stays in the table.

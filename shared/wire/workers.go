@@ -6,7 +6,7 @@ const (
 	KindWorker = "WebSocket"
 	// WorkerSupportSuffix ends the incarnation of an edge that can call workers. The queue stores
 	// incarnations, so every leader can tell whether an older edge is running.
-	KnowsWorkers = /*→WorkerSupportSuffix*/ "-w"
+	WorkerSupportSuffix = "-w"
 	// MaxWorkerChanges is how many workers may join in one request, and how many may leave.
 	MaxWorkerChanges = 512
 )

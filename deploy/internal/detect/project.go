@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	lookpath "github.com/slimfaas/slimfaas/deploy/internal/lookpath"
+	"github.com/slimfaas/slimfaas/deploy/internal/lookpath"
 	"github.com/slimfaas/slimfaas/shared/typed"
 )
 
@@ -49,7 +49,7 @@ func (f project) readFile(name string) string {
 	if err != nil {
 		return ""
 	}
-	return strings.ToValidUTF8(typed.File(string(content)), "\ufffd")
+	return strings.ToValidUTF8(typed.NormalizeFile(string(content)), "\ufffd")
 }
 
 // listFiles returns the sorted names of the non-hidden files in dir that end with suffix.

@@ -58,7 +58,7 @@ type invalidLine struct {
 func parseEnvFile(content string, overrides, defaults Variables) (Variables, []invalidLine) {
 	p := envParser{values: Variables{}, overrides: overrides, defaults: defaults}
 	var invalid []invalidLine
-	text := typed.File(content)
+	text := typed.NormalizeFile(content)
 	for line := 1; text != ""; {
 		rest, err := p.parseLine(text)
 		if err != nil {

@@ -121,7 +121,7 @@ func parse(path, content string) (*node, []Problem) {
 // addSyntaxError records a YAML error. It names causes that the parser's message hides, such as a tab or a
 // wrong encoding.
 func (l *loader) addSyntaxError(content string, err error) {
-	if line, why := typed.Unreadable(content); why != "" {
+	if line, why := typed.DiagnoseYAML(content); why != "" {
 		l.addProblem(line, "", "%s", why)
 		return
 	}

@@ -199,7 +199,7 @@ func (r *reader) addFunction(m *Manifest, f field) {
 	out.Annotations = r.readStringMap(n.get("annotations"), key+".annotations")
 	if given := n.get("annotations").get(function.AnnotationFunction); given != nil && !function.IsFunction(out.Annotations) {
 		r.addProblem(given, key+".annotations.SlimFaas/Function", `must be "true", found %s`, given.displayValue())
-	} else if unclear := function.Unclear(out.Annotations); given == nil && unclear != "" {
+	} else if unclear := function.DiagnoseFunctionAnnotation(out.Annotations); given == nil && unclear != "" {
 		r.addProblem(n, key+".annotations", "%s", unclear)
 	} else if given == nil { // the annotation is implied under `functions:`
 		out.Annotations[function.AnnotationFunction] = "true"

@@ -66,7 +66,7 @@ func (r *stack) commandsToDiscardCalls(ctx context.Context, name string, environ
 		{"/dead-letters/" + name + "?limit=1", "`slimfaas dead-letters purge " + name + " --all`"},
 	} {
 		var calls []json.RawMessage
-		if err := edge.Ask(ctx, http.MethodGet, store.path, nil, &calls); err != nil {
+		if err := edge.DoJSON(ctx, http.MethodGet, store.path, nil, &calls); err != nil {
 			return "", err
 		}
 		if len(calls) > 0 {

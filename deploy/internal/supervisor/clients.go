@@ -141,7 +141,7 @@ func (g *clientSet) tryAcquireNames(projectDir string, parts *manifest.Parts) (*
 			return nil, nil, nil
 		} else if other != nil {
 			return nil, nil, fmt.Errorf("the %s %s of %s %w: stop it with `slimfaas down`, or choose another name with --name",
-				o.Kind, o.Declared, projectDir, localapi.ErrRuns)
+				o.Kind, o.Declared, projectDir, localapi.ErrAlreadyRunning)
 		}
 	}
 	if err := g.names.write(); err != nil {

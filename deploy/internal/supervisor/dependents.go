@@ -20,7 +20,7 @@ func (r *stack) internalURL() string { return "http://" + r.plan.address(edgeNam
 
 // operatorClient returns a client for the operator API, with the API key from environ if there is one.
 func (r *stack) operatorClient(environ []string) (*cli.Edge, error) {
-	_, key := cli.Variables(environ)
+	_, key := cli.EdgeFromEnv(environ)
 	return cli.NewEdge(r.internalURL(), key, nil)
 }
 
@@ -60,7 +60,7 @@ func (r *stack) wakeViaEdge(ctx context.Context, name string, environ []string) 
 	ctx, cancel := context.WithTimeout(ctx, wakeTimeout)
 	defer cancel()
 	for {
-		err := edge.Ask(ctx, http.MethodPost, "/wake-function/"+name, nil, nil)
+		err := edge.DoJSON(ctx, http.MethodPost, "/wake-function/"+name, nil, nil)
 		if err == nil || cli.IsPaused(err) || !notify.Pause(ctx, pollInterval) {
 			return err
 		}

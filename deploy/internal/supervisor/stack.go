@@ -22,10 +22,10 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
-	jobs "github.com/slimfaas/slimfaas/deploy/internal/supervisor/jobs"
+	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/jobs"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
-	process "github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
-	replicas "github.com/slimfaas/slimfaas/deploy/internal/supervisor/replicas"
+	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
+	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/replicas"
 	"github.com/slimfaas/slimfaas/shared/keys"
 	"github.com/slimfaas/slimfaas/shared/localapi"
 	"github.com/slimfaas/slimfaas/shared/notify"

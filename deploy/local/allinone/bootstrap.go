@@ -66,7 +66,7 @@ func (c *config) childEnviron(environ []string, engine string, port int) []strin
 	if address == "" {
 		address = fmt.Sprintf(":%d", port)
 	}
-	return append(environ, settings.Together+"=true", envPrefix+"DATA_DIR="+c.DataDir, "EDGE_PUBLIC_ADDRESS="+address,
+	return append(environ, settings.SharedEnvironment+"=true", envPrefix+"DATA_DIR="+c.DataDir, "EDGE_PUBLIC_ADDRESS="+address,
 		"DOCKER_HOST="+engine, "SCALER_DOCKER_DIR="+c.dockerDir(), "SCALER_SECRETS_DIR="+c.secretsDir())
 }
 

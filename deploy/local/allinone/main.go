@@ -17,7 +17,7 @@ import (
 	"syscall"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
-	supervisor "github.com/slimfaas/slimfaas/deploy/internal/supervisor"
+	"github.com/slimfaas/slimfaas/deploy/internal/supervisor"
 	"github.com/slimfaas/slimfaas/shared/obs"
 	"github.com/slimfaas/slimfaas/shared/settings"
 )

@@ -56,7 +56,7 @@ type Caller struct {
 	ViaProxy bool
 	// FromWebPage is true if the request comes, or may come, from a web page. Its address then grants
 	// nothing, even if it is a replica's.
-	Page/*→FromWebPage*/ bool
+	FromWebPage bool
 	// Internal is true if the caller is internal to every function, either by configuration or as a loopback
 	// caller on the internal listener. Replicas are internal only to their own namespace, which package
 	// httpapi checks once the function is known.
@@ -76,8 +76,8 @@ func (r Rules) Identify(request Request) Caller {
 	c := r.resolveForwardedFor(request.Peer, request.ForwardedFor)
 	loopback, namesEdge := c.Addr.IsLoopback(), r.isTrustedHost(request.Host) && !r.imitatesClusterName(request, c.Addr)
 	operator := request.OnInternalListener && (loopback || anyPrefixContains(r.OperatorNetworks, c.Addr))
-	c.Page = isFromWebPage(request) || loopback && !namesEdge || IsUnattributedBrowser(request) && (!operator || isLoopbackAlias(request.Host))
-	if c.Page || !namesEdge || !c.Addr.IsValid() {
+	c.FromWebPage = isFromWebPage(request) || loopback && !namesEdge || IsUnattributedBrowser(request) && (!operator || isLoopbackAlias(request.Host))
+	if c.FromWebPage || !namesEdge || !c.Addr.IsValid() {
 		return c
 	}
 	configured := anyPrefixContains(r.InternalNetworks, c.Addr)

@@ -123,7 +123,7 @@ func TestLoopbackWithForeignHostCountsAsWebPage(t *testing.T) {
 		{"127.0.0.1", "localhost:30021", false},
 		{"10.244.1.7", "faas.example.com", false}, // a replica that calls through an ingress
 	} {
-		if got := (access.Rules{}).Identify(access.Request{Peer: netip.MustParseAddr(c.peer), Host: c.host}).Page; got != c.page {
+		if got := (access.Rules{}).Identify(access.Request{Peer: netip.MustParseAddr(c.peer), Host: c.host}).FromWebPage; got != c.page {
 			t.Errorf("%s as %s counts as a page: %v, want %v", c.peer, c.host, got, c.page)
 		}
 	}

@@ -98,7 +98,7 @@ func parse(content string) (all holdersByHash, notes lineNotes, err error) {
 	addError := func(text string, args ...any) {
 		errs = append(errs, fmt.Errorf("line %d: "+text, append([]any{n}, args...)...))
 	}
-	for line := range strings.Lines(typed.File(content)) {
+	for line := range strings.Lines(typed.NormalizeFile(content)) {
 		n++
 		fields := strings.Fields(line)
 		if len(fields) == 0 || strings.HasPrefix(fields[0], "#") {
@@ -148,7 +148,7 @@ func parse(content string) (all holdersByHash, notes lineNotes, err error) {
 // cutHashPrefix returns the text after a "sha256:" prefix, in any of its accepted spellings.
 func cutHashPrefix(key string) (digits string, ok bool) {
 	at := strings.IndexAny(key, ":=")
-	if at < 0 || typed.Word(key[:at], "sha256", "sha-256") < 0 {
+	if at < 0 || typed.Enum(key[:at], "sha256", "sha-256") < 0 {
 		return "", false
 	}
 	return key[at+1:], true

@@ -23,18 +23,18 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/apikey"
 	"github.com/slimfaas/slimfaas/edge/internal/async"
 	"github.com/slimfaas/slimfaas/edge/internal/call"
-	dashboard "github.com/slimfaas/slimfaas/edge/internal/dashboard"
+	"github.com/slimfaas/slimfaas/edge/internal/dashboard"
 	"github.com/slimfaas/slimfaas/edge/internal/events"
-	health "github.com/slimfaas/slimfaas/edge/internal/health"
+	"github.com/slimfaas/slimfaas/edge/internal/health"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/shed"
 	"github.com/slimfaas/slimfaas/edge/internal/load"
-	proxy "github.com/slimfaas/slimfaas/edge/internal/proxy"
+	"github.com/slimfaas/slimfaas/edge/internal/proxy"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/metrics"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/recent"
-	statsreport "github.com/slimfaas/slimfaas/edge/internal/telemetry/statsreport"
+	"github.com/slimfaas/slimfaas/edge/internal/telemetry/statsreport"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/tracing"
 	"github.com/slimfaas/slimfaas/edge/internal/wake"
 	"github.com/slimfaas/slimfaas/edge/internal/worker"
@@ -176,26 +176,26 @@ func New(ctx context.Context, o Options, log *slog.Logger) (*App, error) {
 		return nil, err
 	}
 	a.forwarder = proxy.New(transport, a.log)
-	a.forwarder.CallerIdle = o.Sync.callerIdleTimeout()
+	a.forwarder.CallerIdleTimeout = o.Sync.callerIdleTimeout()
 	a.wakes = metrics.NewWakes()
 	a.waker = wake.New(wake.Options{
 		Name: o.Name, Epoch: a.functions.Epoch, MaxPerFunction: o.Sync.MaxPendingPerFunction, MaxTotal: o.Sync.MaxPendingTotal, Rule: a.quotaRule(),
-		Publish: func(m *wire.Wake) error { return a.bus.Publish(wire.SubjectWake, m) }, Waited: a.wakes.Observe,
+		Publish: func(m *wire.Wake) error { return a.bus.Publish(wire.SubjectWake, m) }, OnWaited: a.wakes.Observe,
 	})
-	a.functions.Woken = a.waker.Look
+	a.functions.OnAvailable = a.waker.Recheck
 	a.deliverer = async.New(async.Options{
-		Name: o.Name, Address: o.Listen.Internal, MaxHeld: o.Async.deliveryLimit(), MaxBytes: o.Async.MaxDeliveryBytes, Drain: o.Drain.Timeout,
-		Open: a.openDeliveryStream, Do: a.submitOp, ReadBody: a.readBody, Replicas: a.functions, By: transport, Log: a.log,
+		Name: o.Name, Address: o.Listen.Internal, MaxHeld: o.Async.deliveryLimit(), MaxBytes: o.Async.MaxDeliveryBytes, DrainTimeout: o.Drain.Timeout,
+		Open: a.openDeliveryStream, Submit: a.submitOp, ReadBody: a.readBody, Replicas: a.functions, Transport: transport, Log: a.log,
 		Tracer: a.tracer, Recent: a.recentAttempts,
 	})
-	a.functions.SlotsChanged = a.deliverer.SlotsChanged
+	a.functions.SlotsChanged = a.deliverer.NotifySlotsChanged
 	a.roster = &events.Roster{
 		Edge: o.Name, Incarnation: a.deliverer.Incarnation(),
 		Publish: func(m *wire.EdgeHello) error { return a.bus.Publish(wire.SubjectEdgeHello, m) },
 	}
 	a.publisher = events.NewPublisher(events.Options{
-		Functions: a.functions, By: transport.ForEvents(), Awake: a.wakeAndWait, Concurrency: o.Async.EventConcurrency,
-		Bus: a.bus, Roster: a.roster, Drain: o.Drain.Timeout, Recent: a.recentAttempts, Log: a.log,
+		Functions: a.functions, Transport: transport.ForEvents(), Wake: a.wakeAndWait, Concurrency: o.Async.EventConcurrency,
+		Bus: a.bus, Roster: a.roster, DrainTimeout: o.Drain.Timeout, Recent: a.recentAttempts, Log: a.log,
 	})
 	a.reporter = &load.Reporter{
 		Tracker: a.loads, Edge: o.Name, Incarnation: a.deliverer.Incarnation(), Epoch: a.functions.Epoch,
@@ -231,19 +231,19 @@ func New(ctx context.Context, o Options, log *slog.Logger) (*App, error) {
 		},
 		Ended: func(name string) (all, failed uint64) {
 			if f, ok := a.functions.Get(name); ok {
-				return f.Calls.Ended()
+				return f.Calls.Totals()
 			}
 			return 0, 0
 		},
 		Outcomes: func(name string, now time.Time) health.Calls {
 			if f, ok := a.functions.Get(name); ok {
-				return f.Outcomes.Read(now)
+				return f.Outcomes.Snapshot(now)
 			}
 			return health.Calls{}
 		},
 		Publish: func(m *wire.LoadReport) error { return a.bus.Publish(wire.SubjectLoad, m) },
 	}
-	a.table.Changed(a.applyRecord)
+	a.table.OnChange(a.applyRecord)
 	a.follower = &table.Follower{Table: a.table, Bus: a.bus, Name: o.Name, Pull: a.client.PullTable, Log: a.log}
 	collector := a.newCollector()
 	a.checker = dashboard.NewChecker(a.newCollector())
@@ -257,7 +257,7 @@ func (a *App) newCollector() *dashboard.Collector {
 	o := a.options
 	return &dashboard.Collector{
 		Edge: o.Name, Version: obs.Version, Functions: a.functions, Synced: a.table.Synced, Digest: a.tableDigest,
-		OtherEdges: a.roster.Peers, Demand: a.client.Trouble, Cluster: a.client.Cluster, TypicalStart: a.waker.Typical,
+		OtherEdges: a.roster.Peers, Demand: a.client.DemandWithHealth, Cluster: a.client.Cluster, TypicalStart: a.waker.TypicalStart,
 		StartedAt: time.Now(),
 		SubscribeLoads: func(handle func(*wire.LoadReport)) (stop func()) {
 			return subscribe(a, wire.SubjectLoad, func(m *wire.LoadReport, _ string) { handle(m) })
@@ -282,14 +282,14 @@ func (a *App) wakeAndWait(ctx context.Context, f *replica.Function, timeout time
 func (a *App) applyRecord(e *table.Entry) {
 	before := a.functions.Epoch()
 	a.functions.Apply(e.Record, e.Spec)
-	a.deliverer.Changed(e.Record.GetName())
-	a.workers.Changed(e.Record)
+	a.deliverer.OnFunctionChanged(e.Record.GetName())
+	a.workers.OnRecordChanged(e.Record)
 	a.proxyCheck.checkRecord(e.Record)
 	if e.Err != nil {
 		a.log.Warn("invalid function specification; using defaults", "fn", e.Record.GetName(), "err", e.Err)
 	}
 	if a.functions.Epoch() != before {
-		a.loads.Now() // a new leading scaler waits for a report from every edge
+		a.loads.RequestFullReport() // a new leading scaler waits for a report from every edge
 	}
 }
 
@@ -356,7 +356,7 @@ func (a *App) Run(ctx context.Context) error {
 	}
 	supervise(&traffic, func() error { a.workers.Run(serving); return nil })
 	report.Go(func() error {
-		statsreport.Run(reporting, a.functions, stats.NewOutbox(a.client.HandIn, a.bus, a.log))
+		statsreport.Run(reporting, a.functions, stats.NewOutbox(a.client.SubmitStats, a.bus, a.log))
 		return nil
 	})
 	supervise(&report, func() error { a.reporter.Run(reporting); return nil })
@@ -398,11 +398,11 @@ func (a *App) Run(ctx context.Context) error {
 // stop unsubscribes.
 func (a *App) subscribeAll() (stop func()) {
 	stops := []func(){
-		subscribe(a, wire.SubjectReplicaHint, func(m *wire.ReplicaHint, _ string) { a.functions.Hint(m) }),
-		subscribe(a, wire.SubjectEdgeHello, func(m *wire.EdgeHello, _ string) { a.roster.Heard(m) }),
+		subscribe(a, wire.SubjectReplicaHint, func(m *wire.ReplicaHint, _ string) { a.functions.AddHint(m) }),
+		subscribe(a, wire.SubjectEdgeHello, func(m *wire.EdgeHello, _ string) { a.roster.HandleHello(m) }),
 		subscribe(a, wire.SubjectLoadAsk, func(m *wire.LoadAsk, _ string) {
 			if m.GetEdge() != a.options.Name {
-				a.loads.Now()
+				a.loads.RequestFullReport()
 			}
 		}),
 		subscribe(a, wire.SubjectAttempts, func(m *wire.AttemptsAsk, reply string) {
@@ -410,8 +410,8 @@ func (a *App) subscribeAll() (stop func()) {
 				_ = a.bus.Respond(reply, a.recentAttempts.Find(m)) // best effort
 			}
 		}),
-		subscribe(a, wire.SubjectEventShare+"."+a.roster.Incarnation, a.publisher.Help),
-		a.bus.OnReconnect(a.loads.Now), // scalers may have missed reports
+		subscribe(a, wire.SubjectEventShare+"."+a.roster.Incarnation, a.publisher.HandleShare),
+		a.bus.OnReconnect(a.loads.RequestFullReport), // scalers may have missed reports
 	}
 	return func() {
 		for _, stop := range stops {
@@ -463,7 +463,7 @@ func (a *App) openDeliveryStream(ctx context.Context) (async.Stream, string, err
 	return a.client.Deliver(ctx)
 }
 
-func (a *App) readBody(ctx context.Context, id []byte, fence, size uint64) async.Pieces {
+func (a *App) readBody(ctx context.Context, id []byte, fence, size uint64) async.ChunkReader {
 	return a.client.ReadBody(ctx, id, fence, size)
 }
 

@@ -11,19 +11,19 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/async"
 	"github.com/slimfaas/slimfaas/edge/internal/call"
-	dashboard "github.com/slimfaas/slimfaas/edge/internal/dashboard"
+	"github.com/slimfaas/slimfaas/edge/internal/dashboard"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/published"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/shed"
 	"github.com/slimfaas/slimfaas/edge/internal/message"
-	eventloop "github.com/slimfaas/slimfaas/edge/internal/proxy/eventloop"
+	"github.com/slimfaas/slimfaas/edge/internal/proxy/eventloop"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
-	validate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/accesslog"
-	counters "github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
+	"github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/metrics"
-	statsreport "github.com/slimfaas/slimfaas/edge/internal/telemetry/statsreport"
+	"github.com/slimfaas/slimfaas/edge/internal/telemetry/statsreport"
 	"github.com/slimfaas/slimfaas/shared/obs"
 	"github.com/slimfaas/slimfaas/shared/rest"
 	"github.com/slimfaas/slimfaas/shared/serve"
@@ -41,16 +41,16 @@ func (a *App) buildServers() {
 	registry := obs.Registry("edge")
 	registry.MustRegister(&metrics.Collector{
 		Functions: a.functions, BusConnected: a.bus.Connected, BusOverruns: a.bus.Overruns,
-		Delivery: func() (uint64, int) { s := a.deliverer.State(); return s.Session, s.Held },
-		Uploads:  uploads.Calls,
-		Conns:    func() (int, uint64) { return a.public.Conns() },
-		Looped:   func() uint64 { return loops.Made() },
-		Shed:     func() uint64 { return a.shed.Refused() },
-		Requests: requestCounts,
-		Events:   a.publisher.Published,
-		Shares:   a.publisher.Shares,
+		Delivery:       func() (uint64, int) { s := a.deliverer.State(); return s.Session, s.Held },
+		Uploads:        uploads.InFlight,
+		Conns:          func() (int, uint64) { return a.public.Conns() },
+		EventLoopCalls: func() uint64 { return loops.CompletedCalls() },
+		Shed:           func() uint64 { return a.shed.RejectedCount() },
+		Requests:       requestCounts,
+		Events:         a.publisher.EventCounts,
+		Shares:         a.publisher.ShareCounts,
 	})
-	registry.MustRegister(a.wakes, metrics.Troubles(a.checker.Issues), metrics.Workers(a.workers.Connected))
+	registry.MustRegister(a.wakes, metrics.HealthCollector(a.checker.Issues), metrics.Workers(a.workers.ConnCount))
 	metricsHandler := obs.Handler(registry, a.log)
 
 	if o.Traffic.ShedLoad {
@@ -84,12 +84,12 @@ func (a *App) buildServers() {
 		api.HandleDashboard(httpapi.Dashboard{Follow: a.feed.Follow, InternalAddr: func() net.Addr { return a.internal.Addr() }})
 	}
 	budget := message.NewBudget(o.Async.MaxSubmissions, o.Async.MaxSubmissionBytes, rule)
-	accepter := async.Accepter{Do: a.submitOp, Runs: a.deliverer}
+	accepter := async.Accepter{Submit: a.submitOp, Deliverer: a.deliverer}
 	uploader := async.NewUploader(a.submitOp, func(ctx context.Context) (uint64, error) { return a.deliverer.Session(ctx) })
 	polls := quota.NewPool("requests that wait for calls", int64(o.Listen.MaxPolls), rule)
 	api.HandleAsync(httpapi.Async{
 		Accept: accepter.Accept,
-		AcceptLarge: func(ctx context.Context, function string, request *wire.StoredRequest, body *message.Rest, o message.CallOptions) (string, error) {
+		AcceptLarge: func(ctx context.Context, function string, request *wire.StoredRequest, body *message.BodyStream, o message.CallOptions) (string, error) {
 			return uploader.Accept(ctx, function, request, body, o)
 		},
 		Do: a.submitOp, GetCall: a.client.GetCall, GetResult: a.client.GetResult,
@@ -102,10 +102,10 @@ func (a *App) buildServers() {
 			"set EDGE_DATA_VISIBILITY=Private to restrict it to internal callers", "keys", a.keys != nil)
 	}
 	api.HandleData(httpapi.Data{
-		Public: publicData, Ask: a.client.AskData, Upload: uploader.File,
+		Public: publicData, Ask: a.client.AskData, Upload: uploader.UploadFile,
 		DownloadRange: a.client.ReadFileRange,
 		Download: func(ctx context.Context, file *wire.StoredFile) io.ReadCloser {
-			return async.Checked(a.client.ReadFile(ctx, file), file.GetSize(), file.GetSum())
+			return async.NewChecksumReader(a.client.ReadFile(ctx, file), file.GetSize(), file.GetSum())
 		},
 		Values:    message.NewBudget(o.Async.MaxSubmissions, o.Async.MaxSubmissionBytes, rule),
 		Files:     message.NewBudget(o.Async.MaxSubmissions, o.Async.MaxSubmissionBytes, rule),
@@ -119,7 +119,7 @@ func (a *App) buildServers() {
 	})
 	api.HandleLogs(httpapi.Logs{Read: a.client.ReadLog, GetRun: a.client.GetJobRun, Polls: polls, Shutdown: a.shutdown, Log: a.log})
 	api.HandleEvents(httpapi.Events{
-		Publish: a.publisher.Publish, MaxMessage: a.publisher.MaxMessage,
+		Publish: a.publisher.Publish, MaxMessage: a.publisher.MaxWorkerMessage,
 		Budget: message.NewBudget(o.Async.MaxSubmissions, o.Async.MaxSubmissionBytes, rule), MaxBody: o.Async.EventMaxBody,
 	})
 	api.HandleOperator(httpapi.Operator{
@@ -131,7 +131,7 @@ func (a *App) buildServers() {
 		},
 	})
 	api.HandleQueue(httpapi.Queue{Ask: a.client.Ask, Log: a.log, FlushStats: func(ctx context.Context) {
-		statsreport.Freshen(ctx, a.bus, len(a.roster.Peers())+2) // plus this edge and the leading scaler
+		statsreport.FlushAll(ctx, a.bus, len(a.roster.Peers())+2) // plus this edge and the leading scaler
 	}})
 	if o.Listen.PublicMetrics {
 		api.HandleHealth(a.checkReady, metricsHandler)
@@ -148,7 +148,7 @@ func (a *App) buildServers() {
 		PeerSilence:    o.Sync.callerIdleTimeout(),
 	}
 	if o.Listen.MaxConnections > 0 {
-		public.MaxPerAddress, public.Unlimited = int(rule.Part(int64(o.Listen.MaxConnections))), o.Rules.IsSharedAddress
+		public.MaxPerAddress, public.Unlimited = int(rule.CallerLimit(int64(o.Listen.MaxConnections))), o.Rules.IsSharedAddress
 	}
 	internal := public
 	internal.Name, internal.Handler = "internal", markActive(api.Internal())
@@ -177,7 +177,7 @@ func (a *App) buildServers() {
 // markActive tells package rest on each request that the process is busy, which ends its idle mode.
 func markActive(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		rest.Work()
+		rest.MarkActive()
 		next.ServeHTTP(w, r)
 	})
 }

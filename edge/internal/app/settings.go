@@ -11,7 +11,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/shed"
-	validate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/typed"
 )
@@ -98,7 +98,7 @@ type Traffic struct {
 
 func (c *Traffic) shedRule() shed.Rule {
 	return shed.Rule{
-		High: c.CPUHigh, Low: c.CPULow, Every: time.Duration(c.IntervalMs) * time.Millisecond,
+		High: c.CPUHigh, Low: c.CPULow, Interval: time.Duration(c.IntervalMs) * time.Millisecond,
 		RetryAfter: time.Duration(c.RetryAfter) * time.Second, Excluded: c.Excluded,
 	}
 }
@@ -149,7 +149,7 @@ func (c *Data) Validate() error {
 
 // isPublic reports whether external callers may use /data. An invalid value means private, as in annotations.
 func (c *Data) isPublic(log *slog.Logger) bool {
-	index := typed.Word(c.Visibility, "Public", "0", "Private", "1") // SlimFaas for .NET accepts the numbers too
+	index := typed.Enum(c.Visibility, "Public", "0", "Private", "1") // SlimFaas for .NET accepts the numbers too
 	if index < 0 {
 		log.Warn("EDGE_DATA_VISIBILITY is neither Public nor Private, so data is private", "value", c.Visibility)
 	}
@@ -176,7 +176,7 @@ func (c *Sync) Validate() error {
 // callerIdleTimeout returns CallerIdle, or function.Never if it is zero.
 func (c *Sync) callerIdleTimeout() time.Duration {
 	if c.CallerIdle == 0 {
-		return function.Never
+		return function.NoTimeout
 	}
 	return c.CallerIdle
 }

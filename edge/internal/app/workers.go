@@ -60,7 +60,7 @@ const maxPeerHeaderBytes = 256 << 10
 
 // setUpWorkers creates the worker hub and the server for calls from other edges. It returns the transport
 // that reaches both workers and ordinary replicas.
-func (a *App) setUpWorkers(token string) (*worker.Carrier, error) {
+func (a *App) setUpWorkers(token string) (*worker.Transport, error) {
 	o := a.options
 	names, err := worker.ParseNames(o.Workers.Names)
 	if err != nil {
@@ -70,9 +70,9 @@ func (a *App) setUpWorkers(token string) (*worker.Carrier, error) {
 		a.log.Warn("EDGE_WORKERS_OPEN is set: anyone may register as a worker and receive the calls of an unused name")
 	}
 	a.workers = worker.NewHub(worker.Options{
-		Queue: a.client, Address: a.peerAddress, Names: names, Drain: o.Drain.Timeout, Log: a.log,
-		Places:  quota.NewPool("workers", int64(o.Workers.MaxWorkers), a.quotaRule()),
-		Session: func() (uint64, bool) { s := a.deliverer.State(); return s.Session, s.Node != "" },
+		Queue: a.client, Address: a.peerAddress, Names: names, DrainTimeout: o.Drain.Timeout, Log: a.log,
+		ConnLimit: quota.NewPool("workers", int64(o.Workers.MaxWorkers), a.quotaRule()),
+		Session:   func() (uint64, bool) { s := a.deliverer.State(); return s.Session, s.Node != "" },
 	})
 	serverOptions := serve.Options{
 		Name: "peers", Handler: a.workers.PeerHandler(token), Log: a.log, HTTP1Only: true, MaxHeaderBytes: maxPeerHeaderBytes,
@@ -82,7 +82,7 @@ func (a *App) setUpWorkers(token string) (*worker.Carrier, error) {
 		serverOptions.TLS, poolOptions.TLS = a.tlsFiles.Server(tlsconf.Names("edge")), a.tlsFiles.Client(tlsconf.Names("edge"))
 	}
 	a.peerServer, a.peerPool = serve.New(serverOptions), upstream.NewPool(poolOptions)
-	return &worker.Carrier{Hub: a.workers, Listening: a.upstream, Peers: a.peerPool, Token: token}, nil
+	return &worker.Transport{Hub: a.workers, Direct: a.upstream, Peers: a.peerPool, Token: token}, nil
 }
 
 // listenForPeers opens the listener for other edges. Without TLS it binds to loopback, unless EDGE_INSECURE

@@ -60,14 +60,14 @@ func (e *RefusedError) Reason() wire.Reason { return e.reason }
 
 // OutcomeUnknown reports whether the call was submitted and may have been committed. If not, it does not
 // exist.
-func (e *RefusedError) Unknown /*→OutcomeUnknown*/ () bool { return e.outcomeUnknown }
+func (e *RefusedError) OutcomeUnknown() bool { return e.outcomeUnknown }
 
 // Accepter stores async calls whose body fits into a single operation.
 type Accepter struct {
-	Do/*→Submit*/ SubmitFunc
+	Submit SubmitFunc
 	// Deliverer, if not nil, lets the queue return a call's first attempt in its response when the call need
 	// not wait. This edge then makes the attempt at once (ADR 17).
-	Runs/*→Deliverer*/ *Deliverer
+	Deliverer *Deliverer
 }
 
 // Accept stores a call in the queue and returns its ID once the call is durable. It waits at most
@@ -89,9 +89,9 @@ func (a Accepter) Accept(ctx context.Context, function string, request *wire.Sto
 		return refuse(wire.Code_CODE_TOO_LARGE, false, fmt.Errorf("the request with its headers takes %d bytes of at most %d", len(payload), wire.MaxPayload))
 	}
 	accept := newAccept(id, function, payload, o)
-	if o.Key != "" {
+	if o.IdempotencyKey != "" {
 		hash := message.Fingerprint(request)
-		accept.IdempotencyKey, accept.RequestHash, accept.Caller = o.Key, hash[:], o.Caller[:]
+		accept.IdempotencyKey, accept.RequestHash, accept.Caller = o.IdempotencyKey, hash[:], o.Caller[:]
 	}
 	return a.submitAccept(ctx, id, accept)
 }
@@ -109,25 +109,25 @@ func (a Accepter) submitAccept(ctx context.Context, id callid.ID, accept *wire.A
 	refuse := func(code wire.Code, unknown bool, err error) (string, error) {
 		return "", &RefusedError{id: id, code: code, outcomeUnknown: unknown, err: err}
 	}
-	if a.Runs != nil && accept.GetParts() == 0 && accept.GetDelayMs() == 0 {
-		accept.RunSession = a.Runs.ExpectFirstAttempt(id)
+	if a.Deliverer != nil && accept.GetParts() == 0 && accept.GetDelayMs() == 0 {
+		accept.RunSession = a.Deliverer.ExpectFirstAttempt(id)
 	}
 	if accept.GetRunSession() != 0 {
 		// Keep waiting even if the caller disconnects. The response may carry an attempt, and the queue would
 		// need two heartbeats to notice that it was lost.
-		ctx = a.Runs.acceptTimeouts.contextFor(AcceptTimeout)
+		ctx = a.Deliverer.acceptTimeouts.contextFor(AcceptTimeout)
 	} else {
 		bounded, cancel := context.WithTimeout(ctx, AcceptTimeout)
 		defer cancel()
 		ctx = bounded
 	}
-	result, err := a.Do(ctx, &wire.Op{Op: &wire.Op_Accept{Accept: accept}})
+	result, err := a.Submit(ctx, &wire.Op{Op: &wire.Op_Accept{Accept: accept}})
 	if session := accept.GetRunSession(); session != 0 {
 		attempt := result.GetRun()
 		if attempt != nil {
 			attempt.Payload, attempt.Size = accept.GetPayload(), uint64(len(accept.GetPayload()))
 		}
-		a.Runs.ResolveFirstAttempt(id, session, attempt)
+		a.Deliverer.ResolveFirstAttempt(id, session, attempt)
 	}
 	switch {
 	case errors.Is(err, queueclient.ErrFull):

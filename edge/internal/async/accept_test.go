@@ -33,7 +33,7 @@ func TestAcceptStoresCompleteRequest(t *testing.T) {
 	for _, size := range []int{0, 10, wire.MaxFrame, 1 << 20} {
 		frames = 0
 		request := &wire.StoredRequest{Method: "POST", Path: "/a%20b", Query: "x", Body: make([]byte, size), Headers: []*wire.Header{{Name: "A", Values: []string{"b"}}}}
-		text, err := Accepter{Do: q.newClient().Do}.Accept(t.Context(), "f", request, message.CallOptions{})
+		text, err := Accepter{Submit: q.newClient().Do}.Accept(t.Context(), "f", request, message.CallOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -55,12 +55,12 @@ func TestAcceptForwardsCallOptions(t *testing.T) {
 	t.Parallel()
 	var got *wire.Accept
 	first, _ := callid.New()
-	a := Accepter{Do: func(_ context.Context, op *wire.Op) (*wire.OpResult, error) {
+	a := Accepter{Submit: func(_ context.Context, op *wire.Op) (*wire.OpResult, error) {
 		got = op.GetAccept()
 		return &wire.OpResult{Code: wire.Code_CODE_OK, Repeated: true, Id: first[:]}, nil
 	}}
 	id, err := a.Accept(t.Context(), "f", postRequest("/"), message.CallOptions{
-		Delay: time.Nanosecond, MaxAge: time.Hour, KeepResult: 90 * time.Second, Key: "k",
+		Delay: time.Nanosecond, MaxAge: time.Hour, KeepResult: 90 * time.Second, IdempotencyKey: "k",
 	})
 	if err != nil || id != first.String() {
 		t.Errorf("id %s (%v), want that of the first call, %s", id, err, first)
@@ -101,19 +101,19 @@ func TestAcceptMapsFailuresToRefusedError(t *testing.T) {
 		"client: unknown":     {fail(fmt.Errorf("x: %w", queueclient.ErrUnknown)), wire.Code_CODE_UNKNOWN, true},
 		"client: other error": {fail(errFake), wire.Code_CODE_UNKNOWN, true},
 	} {
-		_, err := Accepter{Do: c.do}.Accept(t.Context(), "f", postRequest("/"), message.CallOptions{})
+		_, err := Accepter{Submit: c.do}.Accept(t.Context(), "f", postRequest("/"), message.CallOptions{})
 		var refused *RefusedError
 		if !errors.As(err, &refused) {
 			t.Errorf("%s: %v", name, err)
 			continue
 		}
-		if _, bad := callid.Parse(refused.ID()); refused.Code() != c.code || refused.Unknown() != c.unknown || bad != nil {
-			t.Errorf("%s: code %v, unknown %v, id %q", name, refused.Code(), refused.Unknown(), refused.ID())
+		if _, bad := callid.Parse(refused.ID()); refused.Code() != c.code || refused.OutcomeUnknown() != c.unknown || bad != nil {
+			t.Errorf("%s: code %v, unknown %v, id %q", name, refused.Code(), refused.OutcomeUnknown(), refused.ID())
 		}
 	}
-	_, err := Accepter{Do: respondWith(wire.Code_CODE_OK)}.Accept(t.Context(), "f", &wire.StoredRequest{Body: make([]byte, wire.MaxPayload+1)}, message.CallOptions{})
+	_, err := Accepter{Submit: respondWith(wire.Code_CODE_OK)}.Accept(t.Context(), "f", &wire.StoredRequest{Body: make([]byte, wire.MaxPayload+1)}, message.CallOptions{})
 	var refused *RefusedError
-	if !errors.As(err, &refused) || refused.Code() != wire.Code_CODE_TOO_LARGE || refused.Unknown() {
+	if !errors.As(err, &refused) || refused.Code() != wire.Code_CODE_TOO_LARGE || refused.OutcomeUnknown() {
 		t.Errorf("over the limit: %v", err)
 	}
 }

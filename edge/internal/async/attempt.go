@@ -34,8 +34,8 @@ type attempt struct {
 	// deadline is counted from the arrival of the grant. cancel is nil until the attempt starts.
 	deadline       time.Time
 	cancel         context.CancelFunc
-	result         *wire.TryResult // set once, and sent on every connection until it is acknowledged
-	responseMemory *message.Share  // accounts for the response in result; nil if none is kept
+	result         *wire.TryResult      // set once, and sent on every connection until it is acknowledged
+	responseMemory *message.Reservation // accounts for the response in result; nil if none is kept
 }
 
 // isAssembling reports whether frames of the payload are still missing.

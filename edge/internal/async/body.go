@@ -19,7 +19,7 @@ const streamedBodyMemory = 1 << 20
 var errChecksum = errors.New("the stored body does not match its checksum")
 
 // ChunkReader reads a stored body in chunks. queueclient.Body implements it.
-type Pieces /*→ChunkReader*/ interface {
+type ChunkReader interface {
 	// Next returns the next chunk, or io.EOF after the last.
 	Next() ([]byte, error)
 	// Close stops the reading. It may be called from any goroutine.
@@ -92,7 +92,7 @@ func (s *storedBody) readErr() error {
 
 // NewChecksumReader returns a reader for size bytes from chunks. If their CRC-32C is not sum, it returns an
 // error instead of the last chunk.
-func Checked /*→NewChecksumReader*/ (chunks Pieces, size uint64, sum uint32) io.ReadCloser {
+func NewChecksumReader(chunks ChunkReader, size uint64, sum uint32) io.ReadCloser {
 	return &checksumReader{body: &storedBody{}, chunks: chunks, remaining: size, wantSum: sum}
 }
 
@@ -100,7 +100,7 @@ func Checked /*→NewChecksumReader*/ (chunks Pieces, size uint64, sum uint32) i
 // reaches the function as a truncated request, never as a complete one.
 type checksumReader struct {
 	body      *storedBody
-	chunks    Pieces
+	chunks    ChunkReader
 	chunk     []byte
 	remaining uint64 // bytes not yet received from chunks
 	sum       uint32

@@ -57,20 +57,20 @@ type Options struct {
 	// the edge asks for no more attempts. Responses that are kept for callers may use the same amount again.
 	MaxBytes int64
 	// DrainTimeout is how long shutdown waits for running attempts.
-	Drain/*→DrainTimeout*/ time.Duration
+	DrainTimeout time.Duration
 	// Open opens a stream to the queue's leader and returns it with the node's name. It backs off when
 	// earlier streams ended without a welcome.
 	Open func(context.Context) (Stream, string, error)
 	// Submit submits an operation to the queue's leader.
-	Do/*→Submit*/ SubmitFunc
+	Submit SubmitFunc
 	// ReadBody streams the body of a call that was uploaded in parts from the queue's leader, until ctx is
 	// canceled.
-	ReadBody                          func(ctx context.Context, id []byte, fence, size uint64) Pieces
-	Replicas                          *replica.Set
-	By/*→Transport*/ upstream.Carrier // reaches the replicas
-	Log                               *slog.Logger
-	Tracer                            *tracing.Tracer // nil disables tracing
-	Recent                            *recent.Log     // records recent attempts
+	ReadBody  func(ctx context.Context, id []byte, fence, size uint64) ChunkReader
+	Replicas  *replica.Set
+	Transport upstream.Transport // reaches the replicas
+	Log       *slog.Logger
+	Tracer    *tracing.Tracer // nil disables tracing
+	Recent    *recent.Log     // records recent attempts
 }
 
 // Deliverer maintains this edge's session with the queue, and makes the attempts that the queue grants to it.
@@ -112,7 +112,7 @@ type connection struct {
 // New returns a Deliverer with a new incarnation.
 func New(opts Options) *Deliverer {
 	return &Deliverer{
-		opts: opts, incarnation: uuid.NewString() + wire.KnowsWorkers, transport: message.Transport{Upstream: opts.By},
+		opts: opts, incarnation: uuid.NewString() + wire.WorkerSupportSuffix, transport: message.Transport{Upstream: opts.Transport},
 		responseBudget: message.NewBudget(math.MaxInt64, opts.MaxBytes, quota.Rule{Percent: 100}),
 		sessionOpened:  make(chan struct{}), held: map[attemptKey]*attempt{}, expected: map[callid.ID]struct{}{}, recordWatchers: map[string]map[notify.Signal]struct{}{},
 	}
@@ -367,7 +367,7 @@ func (d *Deliverer) slotReport(c *connection, full bool) *wire.DeliverUp {
 }
 
 // NotifySlotsChanged schedules a report of the edge's concurrency slots.
-func (d *Deliverer) SlotsChanged /*→NotifySlotsChanged*/ () {
+func (d *Deliverer) NotifySlotsChanged() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.wakeWriterLocked()
@@ -417,8 +417,8 @@ func (d *Deliverer) drain(cancelAttempts func()) {
 		d.attempts.Wait()
 		close(idle)
 	})
-	if !waitForClose(idle, d.opts.Drain) {
-		d.opts.Log.Warn("drain timed out; canceling running attempts", "after", d.opts.Drain)
+	if !waitForClose(idle, d.opts.DrainTimeout) {
+		d.opts.Log.Warn("drain timed out; canceling running attempts", "after", d.opts.DrainTimeout)
 	}
 	cancelAttempts()
 	waiter.Wait()
@@ -437,7 +437,7 @@ func (d *Deliverer) closeSession(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, shutdownStepTimeout)
 	defer cancel()
-	_, err := d.opts.Do(ctx, &wire.Op{Op: &wire.Op_CloseSession{CloseSession: &wire.CloseSession{Session: session, Incarnation: d.incarnation}}})
+	_, err := d.opts.Submit(ctx, &wire.Op{Op: &wire.Op_CloseSession{CloseSession: &wire.CloseSession{Session: session, Incarnation: d.incarnation}}})
 	if err != nil {
 		d.opts.Log.Warn("closing the session with the queue", "session", session, "err", err)
 	}

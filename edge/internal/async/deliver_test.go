@@ -134,7 +134,7 @@ func TestResultReportsResponseStatusOrFailure(t *testing.T) {
 		status  uint32
 		reason  string
 	}{
-		{"/200", outcomeResponded, 200, ""}, {"/202", outcomeResponded, 202, ""}, {"/302", outcomeResponded, 302, function.Undone("DefaultAsync", 302, "/elsewhere")}, {"/404", outcomeResponded, 404, ""}, {"/500", outcomeResponded, 500, ""},
+		{"/200", outcomeResponded, 200, ""}, {"/202", outcomeResponded, 202, ""}, {"/302", outcomeResponded, 302, function.ExplainUnsuccessfulStatus("DefaultAsync", 302, "/elsewhere")}, {"/404", outcomeResponded, 404, ""}, {"/500", outcomeResponded, 500, ""},
 		{"/broken-body", outcomeResponded, 200, ""},
 		{"/cut", outcomeNoResponse, 0, "the function closed the connection without an answer"},
 		{"/hang", outcomeNoResponse, 0, "no answer within 300ms (DefaultAsync.HttpTimeout of SlimFaas/Configuration)"},
@@ -171,7 +171,7 @@ func TestAttemptIsReleasedWhenBusyReplicaBecomesUnready(t *testing.T) {
 	g := newGrant(t, 1, postRequest("/"))
 	s.sendGrant(g)
 	testkit.Eventually(t, 10*time.Second, "the attempt has its replica", func() bool {
-		return e.set.All()[0].Load().Figures().Deliveries == 1
+		return e.set.All()[0].Load().Counts().Deliveries == 1
 	})
 	e.setReplica(full.Addr().String(), wire.ReplicaState_REPLICA_STATE_STARTING)
 	checkResult(t, s.awaitResult(), g, outcomeReleased, 0, "the replica was busy, and ceased to be ready before it took the connection")
@@ -476,7 +476,7 @@ func TestDrainFinishesAttemptsThenClosesSession(t *testing.T) {
 func TestDrainCancelsAttemptsAfterTimeout(t *testing.T) {
 	t.Parallel()
 	q := newFakeQueue(t)
-	e := startEdge(t, q, func(o *Options) { o.Drain = 50 * time.Millisecond })
+	e := startEdge(t, q, func(o *Options) { o.DrainTimeout = 50 * time.Millisecond })
 	running := make(chan struct{}, 1)
 	e.startReplica(func(_ http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)

@@ -220,10 +220,10 @@ func startEdge(t *testing.T, q *fakeQueue, overrides ...func(*Options)) *testEdg
 	pool := upstream.New()
 	t.Cleanup(pool.Close)
 	o := Options{
-		Name: "edge-0", Address: "127.0.0.1:1", MaxHeld: 8, MaxBytes: 64 << 20, Drain: testTimeout, Replicas: set, By: pool, Log: discardLogger(),
-		Open: func(ctx context.Context) (Stream, string, error) { return client.Deliver(ctx) },
-		Do:   func(ctx context.Context, op *wire.Op) (*wire.OpResult, error) { return client.Do(ctx, op) },
-		ReadBody: func(ctx context.Context, id []byte, fence, size uint64) Pieces {
+		Name: "edge-0", Address: "127.0.0.1:1", MaxHeld: 8, MaxBytes: 64 << 20, DrainTimeout: testTimeout, Replicas: set, Transport: pool, Log: discardLogger(),
+		Open:   func(ctx context.Context) (Stream, string, error) { return client.Deliver(ctx) },
+		Submit: func(ctx context.Context, op *wire.Op) (*wire.OpResult, error) { return client.Do(ctx, op) },
+		ReadBody: func(ctx context.Context, id []byte, fence, size uint64) ChunkReader {
 			return client.ReadBody(ctx, id, fence, size)
 		},
 	}
@@ -265,7 +265,7 @@ func (e *testEdge) setReplica(address string, state wire.ReplicaState) {
 		Name: "f", Version: &wire.Version{Epoch: 1, Seq: e.seq}, Wanted: 1,
 		Replicas: []*wire.Replica{{Name: "r", Instance: "1", Host: host, Ports: []uint32{uint32(number)}, State: state}},
 	}, &function.Specification{})
-	e.Changed("f")
+	e.OnFunctionChanged("f")
 }
 
 func discardLogger() *slog.Logger { return slog.New(slog.DiscardHandler) }

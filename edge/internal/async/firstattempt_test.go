@@ -44,7 +44,7 @@ func TestFirstAttemptIsMadeFromMemory(t *testing.T) {
 	for _, body := range []int{4, wire.MaxFrame + 10} {
 		request := postRequest("/x")
 		request.Body = make([]byte, body)
-		id, err := Accepter{Do: q.newClient().Do, Runs: e.Deliverer}.Accept(t.Context(), "f", request, message.CallOptions{})
+		id, err := Accepter{Submit: q.newClient().Do, Deliverer: e.Deliverer}.Accept(t.Context(), "f", request, message.CallOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -107,7 +107,7 @@ func TestFirstAttemptIsRequestedOnlyWhenPossible(t *testing.T) {
 	e := startEdge(t, q, func(o *Options) { o.MaxHeld = 1 })
 	accept := func(o message.CallOptions) uint64 {
 		t.Helper()
-		if _, err := (Accepter{Do: q.newClient().Do, Runs: e.Deliverer}).Accept(t.Context(), "f", postRequest("/"), o); err != nil {
+		if _, err := (Accepter{Submit: q.newClient().Do, Deliverer: e.Deliverer}).Accept(t.Context(), "f", postRequest("/"), o); err != nil {
 			t.Fatal(err)
 		}
 		return mustReceive(t, "accept", accepts).GetRunSession()

@@ -26,7 +26,7 @@ func (d *Deliverer) handleMessage(c *connection, down *wire.DeliverDown) {
 		d.wakeWriterLocked()
 		d.mu.Unlock()
 	case *wire.DeliverDown_Slots:
-		d.opts.Replicas.ObeySlots(m.Slots)
+		d.opts.Replicas.ApplySlotOrder(m.Slots)
 		c.slotsVersion.Store(m.Slots.GetVersion())
 	case *wire.DeliverDown_Welcome:
 		d.handleWelcome(c, m.Welcome)
@@ -113,9 +113,9 @@ func (d *Deliverer) startLocked(a *attempt) {
 	a.cancel = cancel
 	d.attempts.Go(func() {
 		defer cancel()
-		var memory *message.Share
+		var memory *message.Reservation
 		if a.grant.GetKeepResult() {
-			memory, _ = d.responseBudget.Begin(quota.Caller{}) // cannot fail: the budget limits only bytes
+			memory, _ = d.responseBudget.Reserve(quota.Caller{}) // cannot fail: the budget limits only bytes
 		}
 		result := d.runAttempt(ctx, a, payload, memory)
 		d.mu.Lock()

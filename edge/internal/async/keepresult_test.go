@@ -77,8 +77,8 @@ func TestResultIncludesResponseWhenRequested(t *testing.T) {
 		s.sendAck(r, wire.Code_CODE_OK)
 	}
 	s.awaitHeartbeat(func(h *wire.HeldHeartbeat) bool { return h.GetCount() == 0 })
-	memory, err := e.responseBudget.Begin(quota.Caller{})
-	if err != nil || memory.Take(e.opts.MaxBytes) != nil {
+	memory, err := e.responseBudget.Reserve(quota.Caller{})
+	if err != nil || memory.Grow(e.opts.MaxBytes) != nil {
 		t.Error("the memory of kept responses was not released")
 	}
 }

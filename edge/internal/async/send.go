@@ -42,7 +42,7 @@ func attemptTimeout(g *wire.Grant) time.Duration {
 
 // runAttempt sends the call to its replica and returns the result. If memory is not nil, the result includes
 // the function's response, which is charged to memory.
-func (d *Deliverer) runAttempt(ctx context.Context, a *attempt, payload []byte, memory *message.Share) *wire.TryResult {
+func (d *Deliverer) runAttempt(ctx context.Context, a *attempt, payload []byte, memory *message.Reservation) *wire.TryResult {
 	g := a.grant
 	lease, ok := d.reserveReplica(ctx, g.GetFunction(), g.GetReplica())
 	if !ok {
@@ -67,14 +67,14 @@ func (d *Deliverer) runAttempt(ctx context.Context, a *attempt, payload []byte, 
 		message.HeaderTryNumber:  {strconv.FormatUint(uint64(number), 10)},
 		message.HeaderAcceptedAt: {strconv.FormatInt(a.id.Time().UnixMilli(), 10)},
 	}
-	traced, span := d.opts.Tracer.Attempt(ctx, &request, g.GetFunction(), g.GetReplica(), a.id.String(), number)
+	traced, span := d.opts.Tracer.StartAttempt(ctx, &request, g.GetFunction(), g.GetReplica(), a.id.String(), number)
 	maps.Copy(extra, traced)
 	began := time.Now()
 	result := d.sendRequest(ctx, a, lease, &request, extra, memory)
 	took := time.Since(began)
 	lease.Function.Calls.Count(counters.Async, counters.ClassOf(int(result.GetStatus())), took)
 	if !errors.Is(ctx.Err(), context.Canceled) { // canceled means withdrawn or shutting down
-		lease.Function.Outcomes.NoteAttempt(int(result.GetStatus()), took)
+		lease.Function.Outcomes.RecordAttempt(int(result.GetStatus()), took)
 	}
 	d.opts.Recent.Add(&wire.Attempt{
 		Function: g.GetFunction(), Call: slices.Clone(a.id[:]), Replica: g.GetReplica(), Number: number + 1, BeganUnixMs: began.UnixMilli(),
@@ -85,7 +85,7 @@ func (d *Deliverer) runAttempt(ctx context.Context, a *attempt, payload []byte, 
 }
 
 // sendRequest sends the request to the leased replica and converts the outcome to a result.
-func (d *Deliverer) sendRequest(ctx context.Context, a *attempt, lease *replica.Lease, request *wire.StoredRequest, extra http.Header, memory *message.Share) *wire.TryResult {
+func (d *Deliverer) sendRequest(ctx context.Context, a *attempt, lease *replica.Lease, request *wire.StoredRequest, extra http.Header, memory *message.Reservation) *wire.TryResult {
 	g := a.grant
 	body := d.newStoredBody(g)
 	resp, err := d.transport.SendCall(ctx, message.TargetOf(lease), request, body.upstreamBody(), extra, memory)
@@ -94,9 +94,9 @@ func (d *Deliverer) sendRequest(ctx context.Context, a *attempt, lease *replica.
 			return noResponseResult(a, reason)
 		}
 		if message.IsDialError(err) {
-			lease.Unreachable(errors.Is(err, syscall.ECONNREFUSED))
+			lease.MarkDialFailed(errors.Is(err, syscall.ECONNREFUSED))
 		}
-		if message.IsDialError(err) && lease.Function.OfWorkers() {
+		if message.IsDialError(err) && lease.Function.HasWorkers() {
 			return releasedResult(a, "the worker has left its edge, or cannot be reached")
 		}
 		if dialErr, ok := errors.AsType[*upstream.DialError](err); ok && dialErr.Timeout() && !lease.Usable() {
@@ -108,11 +108,11 @@ func (d *Deliverer) sendRequest(ctx context.Context, a *attempt, lease *replica.
 		}
 		return noResponseResult(a, message.DescribeError(err, attemptTimeout(g), "DefaultAsync"))
 	}
-	lease.Answered()
+	lease.MarkResponded()
 	result := newResult(a, wire.TryOutcome_TRY_OUTCOME_ANSWERED, "")
 	result.Status = uint32(resp.Status)
-	if resp.Status < 400 && !lease.Function.Spec().Configuration.DefaultAsync.Done(resp.Status) {
-		result.Error = function.Undone("DefaultAsync", resp.Status, resp.Redirect)
+	if resp.Status < 400 && !lease.Function.Spec().Configuration.DefaultAsync.IsSuccess(resp.Status) {
+		result.Error = function.ExplainUnsuccessfulStatus("DefaultAsync", resp.Status, resp.Redirect)
 	}
 	result.RetryAfterMs = uint64(parseRetryAfter(resp.RetryAfter, time.Now()) / time.Millisecond)
 	if resp.Stored != nil {
@@ -158,7 +158,7 @@ func isDrainingOrGone(f *replica.Function, name string) bool {
 }
 
 // OnFunctionChanged wakes the attempts that wait for a new record of the function. It never blocks.
-func (d *Deliverer) Changed /*→OnFunctionChanged*/ (function string) {
+func (d *Deliverer) OnFunctionChanged(function string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for c := range d.recordWatchers[function] {

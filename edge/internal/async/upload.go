@@ -81,7 +81,7 @@ func (u *Uploader) Accept(ctx context.Context, function string, request *wire.St
 		return "", &RefusedError{id: id, code: wire.Code_CODE_UNAVAILABLE, err: fmt.Errorf("this edge has no session with the queue yet: %w", err)}
 	}
 	x := &upload{Uploader: u, id: id, session: session, callerKind: o.From, sum: crc32.New(castagnoli)}
-	if o.Key != "" {
+	if o.IdempotencyKey != "" {
 		x.hash = sha256.New()
 	}
 	if err := x.sendParts(ctx, body); err != nil {
@@ -90,11 +90,11 @@ func (u *Uploader) Accept(ctx context.Context, function string, request *wire.St
 	}
 	accept := newAccept(id, function, payload, o)
 	accept.Parts, accept.BodySize, accept.BodySum = x.partCount, x.size, x.sum.Sum32()
-	if o.Key != "" {
+	if o.IdempotencyKey != "" {
 		hash := message.FingerprintStreamed(request, x.size, [sha256.Size]byte(x.hash.Sum(nil)))
-		accept.IdempotencyKey, accept.RequestHash, accept.Caller = o.Key, hash[:], o.Caller[:]
+		accept.IdempotencyKey, accept.RequestHash, accept.Caller = o.IdempotencyKey, hash[:], o.Caller[:]
 	}
-	callID, err := Accepter{Do: u.Submit}.submitAccept(ctx, id, accept)
+	callID, err := Accepter{Submit: u.Submit}.submitAccept(ctx, id, accept)
 	var refused *RefusedError
 	if errors.As(err, &refused) && !refused.outcomeUnknown {
 		x.abortUpload(ctx)
@@ -103,12 +103,12 @@ func (u *Uploader) Accept(ctx context.Context, function string, request *wire.St
 }
 
 // ErrQueueFull means that the queue has no space for the next part of a file.
-var ErrNoRoom = /*→ErrQueueFull*/ errors.New("the queue has no room for the file")
+var ErrQueueFull = errors.New("the queue has no room for the file")
 
 // UploadFile uploads body in parts and then calls finish, which must create the file from them. Parts that
 // finish has not used are dropped. If hashed is set, the upload includes the hash that an idempotency key
 // needs. The error is ErrQueueFull (with the size so far), a *RefusedError, or a read error.
-func (u *Uploader) File /*→UploadFile*/ (
+func (u *Uploader) UploadFile(
 	ctx context.Context, body Body, hashed bool, finish func(*wire.DataUpload),
 ) (size uint64, err error) {
 	id, err := callid.New()
@@ -122,7 +122,7 @@ func (u *Uploader) File /*→UploadFile*/ (
 	defer x.abortUpload(ctx)
 	err = x.sendParts(ctx, body)
 	if refused, ok := errors.AsType[*RefusedError](err); ok && refused.code == wire.Code_CODE_FULL {
-		return x.size, ErrNoRoom
+		return x.size, ErrQueueFull
 	} else if err != nil {
 		return x.size, err
 	}

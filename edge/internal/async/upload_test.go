@@ -89,7 +89,7 @@ func TestUploadStoresCompleteBody(t *testing.T) {
 		p := &fakeUploadQueue{}
 		sent := patternBytes(size)
 		request := &wire.StoredRequest{Method: "POST", Path: "/x"}
-		text, err := NewUploader(p.submit, fixedSession).Accept(t.Context(), "f", request, testBody{iotest.HalfReader(bytes.NewReader(sent))}, message.CallOptions{Key: "k", KeepResult: time.Hour})
+		text, err := NewUploader(p.submit, fixedSession).Accept(t.Context(), "f", request, testBody{iotest.HalfReader(bytes.NewReader(sent))}, message.CallOptions{IdempotencyKey: "k", KeepResult: time.Hour})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -204,7 +204,7 @@ func TestFailedUploadIsAborted(t *testing.T) {
 		_, err := NewUploader(p.submit, c.session).Accept(t.Context(), "f", postRequest("/"), testBody{c.body}, message.CallOptions{})
 		var refused *RefusedError
 		switch isRefused := errors.As(err, &refused); {
-		case c.code == 0 && (isRefused || !errors.Is(err, broken)), c.code != 0 && (!isRefused || refused.Code() != c.code || refused.Unknown()):
+		case c.code == 0 && (isRefused || !errors.Is(err, broken)), c.code != 0 && (!isRefused || refused.Code() != c.code || refused.OutcomeUnknown()):
 			t.Errorf("%s: %v", name, err)
 		}
 		if p.dropped != c.drops || p.accept != nil {
@@ -248,7 +248,7 @@ func TestUploadIsAbortedOnlyIfAcceptDefinitelyFailed(t *testing.T) {
 		}}
 		_, err := NewUploader(p.submit, fixedSession).Accept(t.Context(), "f", postRequest("/"), testBody{bytes.NewReader(patternBytes(10))}, message.CallOptions{})
 		var refused *RefusedError
-		if !errors.As(err, &refused) || refused.Unknown() != c.unknown || (p.dropped == 0) != c.unknown {
+		if !errors.As(err, &refused) || refused.OutcomeUnknown() != c.unknown || (p.dropped == 0) != c.unknown {
 			t.Errorf("%v %v: %v, %d drops", c.result, c.err, err, p.dropped)
 		}
 	}
@@ -342,7 +342,7 @@ func TestTruncatedBodyCreatesNeitherCallNorFile(t *testing.T) {
 	if _, err := u.Accept(t.Context(), "f", &wire.StoredRequest{}, broken(), message.CallOptions{}); err == nil {
 		t.Errorf("the call was accepted: %v", p.accept)
 	}
-	_, err := u.File(t.Context(), broken(), false, func(uploaded *wire.DataUpload) { t.Errorf("a file was created: %v", uploaded) })
+	_, err := u.UploadFile(t.Context(), broken(), false, func(uploaded *wire.DataUpload) { t.Errorf("a file was created: %v", uploaded) })
 	if !errors.Is(err, io.ErrUnexpectedEOF) || p.dropped != 2 {
 		t.Errorf("%d uploads were dropped: %v", p.dropped, err)
 	}

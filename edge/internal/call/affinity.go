@@ -12,7 +12,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/load"
-	header "github.com/slimfaas/slimfaas/edge/internal/proxy/header"
+	"github.com/slimfaas/slimfaas/edge/internal/proxy/header"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/notify"
@@ -31,7 +31,7 @@ const (
 // same token, so edges need no shared state.
 func replicaToken(f *replica.Function, r *replica.Replica) string {
 	sum := fnv.New64a()
-	_, _ = sum.Write([]byte(f.Name() + "\x00" + r.Life())) // a hash never fails
+	_, _ = sum.Write([]byte(f.Name() + "\x00" + r.IncarnationKey())) // a hash never fails
 	return hex.EncodeToString(sum.Sum(nil))
 }
 
@@ -102,7 +102,7 @@ func (a *affinity) leaseReplica(ctx context.Context, in *httpapi.Request, timeou
 	}
 	for began := time.Now(); ; {
 		target := a.pickReplica(in)
-		if target == nil || len(in.Function.Awaited()) > 0 {
+		if target == nil || len(in.Function.PendingDependencies()) > 0 {
 			return nil, false // the call waits like any other
 		}
 		if lease, ok := in.Function.Reserve(target.Name, load.Sync); ok {
@@ -125,7 +125,7 @@ func (a *affinity) responseHook(r *http.Request, in *httpapi.Request) func(*repl
 	}
 	// The cookie needs the function's path as the browser sees it, including any prefix added by a
 	// proxy.
-	proxyPrefix := (&header.Request{Header: r.Header, Proxied: in.Caller.ViaProxy}).PrefixBefore()
+	proxyPrefix := (&header.Request{Header: r.Header, Proxied: in.Caller.ViaProxy}).ProxyPrefix()
 	return func(responder *replica.Replica, response http.Header) {
 		token := replicaToken(in.Function, responder)
 		if a.kind == "header" {

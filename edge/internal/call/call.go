@@ -18,7 +18,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/load"
-	proxy "github.com/slimfaas/slimfaas/edge/internal/proxy"
+	"github.com/slimfaas/slimfaas/edge/internal/proxy"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/tracing"
 	"github.com/slimfaas/slimfaas/edge/internal/wake"
@@ -48,7 +48,7 @@ func (c *Handler) Serve(w http.ResponseWriter, r *http.Request, in *httpapi.Requ
 		if !c.acquireUpgradeSlot(w, in) {
 			return
 		}
-		defer c.Upgraded.Give(in.QuotaKey(), 1)
+		defer c.Upgraded.Release(in.QuotaKey(), 1)
 	}
 	timeout := callTimeout(in.Function.Spec())
 	if !shouldWake(r, in) {
@@ -61,7 +61,7 @@ func (c *Handler) Serve(w http.ResponseWriter, r *http.Request, in *httpapi.Requ
 // TryBegin is the non-blocking counterpart of Serve for the event loop. If a replica is available now and the
 // response can be relayed unchanged, it returns a call that holds a lease on that replica. Otherwise it
 // returns false, and the request must go to Serve.
-func (c *Handler) AtOnce /*→TryBegin*/ (r *http.Request, in *httpapi.Request) (proxy.Call, bool) {
+func (c *Handler) TryBegin(r *http.Request, in *httpapi.Request) (proxy.Call, bool) {
 	policy := waitPolicyFor(r, in, callTimeout(in.Function.Spec()))
 	if r.Header["Upgrade"] != nil || !shouldWake(r, in) || policy.showPage {
 		return proxy.Call{}, false
@@ -70,7 +70,7 @@ func (c *Handler) AtOnce /*→TryBegin*/ (r *http.Request, in *httpapi.Request) 
 	var ok bool
 	sticky := parseAffinity(r, in.Function.Spec())
 	if sticky == nil {
-		lease, ok = wake.AtOnce(in.Function)
+		lease, ok = wake.TryAcquire(in.Function)
 	} else {
 		in.MarkModified() // the affinity token may have been removed from the header
 		lease, ok = sticky.leaseReplica(r.Context(), in, 0)
@@ -78,7 +78,7 @@ func (c *Handler) AtOnce /*→TryBegin*/ (r *http.Request, in *httpapi.Request) 
 	if !ok {
 		return proxy.Call{}, false
 	}
-	return newProxyCall(r, in, in.Began, lease, policy.timeout, sticky), true
+	return newProxyCall(r, in, in.Start, lease, policy.timeout, sticky), true
 }
 
 // Continue finishes a call that TryBegin started, on a goroutine that may block.
@@ -151,19 +151,19 @@ func (c *Handler) serveAndWake(w http.ResponseWriter, r *http.Request, in *httpa
 	}
 	acquire := c.Waker.Acquire
 	if policy.explicitWait {
-		acquire = c.Waker.Insist
+		acquire = c.Waker.AcquireDespiteCrashLoop
 	}
 	lease, waited, err := acquire(r.Context(), in.Function, in.QuotaKey(), policy.maxWait)
 	if err != nil {
 		c.handleNoReplica(w, r, in, policy, err)
 		return
 	}
-	if waited != (replica.Waited{}) {
+	if waited != (replica.WaitTimes{}) {
 		w.Header().Set("Server-Timing", waited.ServerTiming())
-		tracing.Waited(r.Context(),
-			tracing.Phase{Name: "wake", Took: waited.Wake},
-			tracing.Phase{Name: "start", Took: waited.Start},
-			tracing.Phase{Name: "probe", Took: waited.Probe})
+		tracing.RecordWait(r.Context(),
+			tracing.Phase{Name: "wake", Duration: waited.Wake},
+			tracing.Phase{Name: "start", Duration: waited.Start},
+			tracing.Phase{Name: "probe", Duration: waited.Probe})
 	}
 	c.forwardCall(w, r, in, lease, load.Sync, policy.timeout, sticky)
 }
@@ -171,9 +171,9 @@ func (c *Handler) serveAndWake(w http.ResponseWriter, r *http.Request, in *httpa
 // handleNoReplica responds to a call that could not acquire a replica: it enqueues the call, shows the
 // waiting page, or reports the error.
 func (c *Handler) handleNoReplica(w http.ResponseWriter, r *http.Request, in *httpapi.Request, policy waitPolicy, err error) {
-	crashes := errors.Is(err, replica.ErrCrashes)
-	notReady := crashes || errors.Is(err, replica.ErrNotInTime)
-	if policy.respondAsync && (notReady || errors.Is(err, replica.ErrParkedFull) || errors.Is(err, replica.ErrPaused)) {
+	crashes := errors.Is(err, replica.ErrCrashLoop)
+	notReady := crashes || errors.Is(err, replica.ErrWaitTimeout)
+	if policy.respondAsync && (notReady || errors.Is(err, replica.ErrTooManyPending) || errors.Is(err, replica.ErrPaused)) {
 		// The edge has applied the preference. A function that saw the header might respond with 202 too,
 		// which for an async call would mean that a callback follows.
 		r.Header.Del("Prefer")
@@ -187,7 +187,7 @@ func (c *Handler) handleNoReplica(w http.ResponseWriter, r *http.Request, in *ht
 		in.ExpectedUnavailable = !crashes && len(in.Function.Ready()) == 0
 		c.Waker.Wake(in.Function) // keep starting the function, because the caller will retry
 	}
-	if policy.showPage && (returnsEarly || errors.Is(err, replica.ErrBroken)) {
+	if policy.showPage && (returnsEarly || errors.Is(err, replica.ErrInvalidConfig)) {
 		c.writeWaitingPage(w, in)
 		return
 	}
@@ -196,13 +196,13 @@ func (c *Handler) handleNoReplica(w http.ResponseWriter, r *http.Request, in *ht
 
 func (c *Handler) writeWaitingPage(w http.ResponseWriter, in *httpapi.Request) {
 	in.ExpectedUnavailable = true
-	c.WaitingPage.write(w, in.Function, c.Waker.Typical(in.Function), in.Caller.Internal)
+	c.WaitingPage.write(w, in.Function, c.Waker.TypicalStart(in.Function), in.Caller.Internal)
 }
 
 // Await responds with 204 once a replica of the function is ready, or with an error if wait expires first.
 func (c *Handler) Await(w http.ResponseWriter, r *http.Request, in *httpapi.Request, wait time.Duration) {
 	if len(in.Function.Ready()) == 0 {
-		lease, _, err := c.Waker.Insist(r.Context(), in.Function, in.QuotaKey(), wait)
+		lease, _, err := c.Waker.AcquireDespiteCrashLoop(r.Context(), in.Function, in.QuotaKey(), wait)
 		if err == nil {
 			lease.End()
 		} else if len(in.Function.Ready()) == 0 { // otherwise replicas are ready, but all busy
@@ -219,7 +219,7 @@ func (c *Handler) acquireUpgradeSlot(w http.ResponseWriter, in *httpapi.Request)
 	switch err := c.Upgraded.Take(in.QuotaKey(), 1); {
 	case err == nil:
 		return true
-	case errors.Is(err, quota.ErrShare):
+	case errors.Is(err, quota.ErrCallerLimit):
 		httpapi.RefuseOverQuota(w, "upgraded connections (WebSocket)")
 	default:
 		problem.Write(w, problem.Problem{
@@ -233,12 +233,12 @@ func (c *Handler) acquireUpgradeSlot(w http.ResponseWriter, in *httpapi.Request)
 
 // serveWithoutWake serves a non-waking request.
 func (c *Handler) serveWithoutWake(w http.ResponseWriter, r *http.Request, in *httpapi.Request, timeout time.Duration) {
-	lease, ok := in.Function.Choose(load.Quiet, nil)
+	lease, ok := in.Function.Choose(load.NonWaking, nil)
 	if !ok && in.Function.PausedBy() != "" {
 		c.writeNoReplicaError(w, in, 0, replica.ErrPaused)
 		return
 	}
-	if !ok && in.Function.Full() {
+	if !ok && in.Function.HasFullBacklog() {
 		lease, ok = c.awaitFreeReplica(r.Context(), in.Function)
 		if !ok {
 			problem.Write(w, proxy.DialTimedOut(in.Function))
@@ -254,7 +254,7 @@ func (c *Handler) serveWithoutWake(w http.ResponseWriter, r *http.Request, in *h
 		writeAsleep(w, r, in.Function)
 		return
 	}
-	c.forwardCall(w, r, in, lease, load.Quiet, timeout, nil)
+	c.forwardCall(w, r, in, lease, load.NonWaking, timeout, nil)
 }
 
 // forwardCall proxies the request, starting with the replica that is leased by first.
@@ -274,15 +274,15 @@ func newProxyCall(
 		retryTimeout = preferredWait(prefer, timeout)
 	}
 	return proxy.Call{
-		Path: in.Rest, Query: in.Query, Mark: in.Mark, Prefix: in.Prefix(),
-		Began: began, First: first,
-		Patience:      retryTimeout,
-		HeaderTimeout: timeout,
-		KeepForwarded: in.Caller.ViaProxy,
-		StreamIdle:    in.Function.Spec().StreamIdleTimeout,
-		Answered:      sticky.responseHook(r, in),
-		Internal:      in.Caller.Internal,
-		BrokeOff:      &in.ResponseAborted,
+		Path: in.Rest, Query: in.Query, ForceQuery: in.HasQuery, Prefix: in.Prefix(),
+		Start: began, First: first,
+		ConnectTimeout: retryTimeout,
+		HeaderTimeout:  timeout,
+		KeepForwarded:  in.Caller.ViaProxy,
+		StreamIdle:     in.Function.Spec().StreamIdleTimeout,
+		OnResponse:     sticky.responseHook(r, in),
+		Internal:       in.Caller.Internal,
+		Truncated:      &in.ResponseAborted,
 	}
 }
 
@@ -291,14 +291,14 @@ func newProxyCall(
 func (c *Handler) forwardWithFailover(
 	w http.ResponseWriter, r *http.Request, in *httpapi.Request, kind load.Kind, call proxy.Call,
 ) {
-	began, retryTimeout := call.Began, call.Patience
+	began, retryTimeout := call.Start, call.ConnectTimeout
 	next := func(tried func(*replica.Replica) bool) (*replica.Lease, bool) { return in.Function.Choose(kind, tried) }
 	wait := func() (*replica.Lease, bool) {
 		if kind != load.Sync {
 			return c.awaitFreeReplica(r.Context(), in.Function)
 		}
-		usable := len(in.Function.Awaited()) == 0 && slices.ContainsFunc(in.Function.Replicas(), (*replica.Replica).Usable)
-		if usable && (time.Since(began) >= retryTimeout || !in.Function.Full() && !c.waitForRestart(r.Context(), in)) {
+		usable := len(in.Function.PendingDependencies()) == 0 && slices.ContainsFunc(in.Function.Replicas(), (*replica.Replica).Usable)
+		if usable && (time.Since(began) >= retryTimeout || !in.Function.HasFullBacklog() && !c.waitForRestart(r.Context(), in)) {
 			return nil, false // all replicas were tried
 		}
 		// The replicas that refused the connection are gone or were never ready, or a replica is busy. Wait
@@ -319,8 +319,8 @@ const (
 // awaitFreeReplica polls for a replica on behalf of a non-waking request. The request is not counted as
 // pending, because pending requests wake the function.
 func (c *Handler) awaitFreeReplica(ctx context.Context, f *replica.Function) (*replica.Lease, bool) {
-	for began := time.Now(); f.Full() && time.Since(began) < nonWakingTimeout && notify.Pause(ctx, nonWakingPollInterval); {
-		if lease, ok := f.Choose(load.Quiet, nil); ok {
+	for began := time.Now(); f.HasFullBacklog() && time.Since(began) < nonWakingTimeout && notify.Pause(ctx, nonWakingPollInterval); {
+		if lease, ok := f.Choose(load.NonWaking, nil); ok {
 			return lease, true
 		}
 	}
@@ -334,10 +334,10 @@ const reconnectDelay = 100 * time.Millisecond
 // restarting. Nothing has been sent yet, so the call may wait as if the function were asleep. It returns
 // false if no restart is expected or too many requests are already pending.
 func (c *Handler) waitForRestart(ctx context.Context, in *httpapi.Request) bool {
-	if !in.Function.ComesBack() {
+	if !in.Function.MayBeRestarting() {
 		return false
 	}
-	release, err := c.Waker.Hold(in.QuotaKey())
+	release, err := c.Waker.ReservePending(in.QuotaKey())
 	if err != nil {
 		return false
 	}

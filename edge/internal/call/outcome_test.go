@@ -52,9 +52,9 @@ func TestCallerDisconnectIsNotAFailedCall(t *testing.T) {
 				}
 				f, _ := e.Functions.Get("app")
 				testkit.Eventually(t, 10*time.Second, "the outcome is recorded", func() bool {
-					return len(f.Outcomes.Read(time.Now()).Last) > 0
+					return len(f.Outcomes.Snapshot(time.Now()).Last) > 0
 				})
-				if last := f.Outcomes.Read(time.Now()).Last; len(last) != 1 || last[0].Failed != c.fails {
+				if last := f.Outcomes.Snapshot(time.Now()).Last; len(last) != 1 || last[0].Failed != c.fails {
 					t.Errorf("recorded %+v", last)
 				}
 			})

@@ -10,10 +10,10 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
-	proxy "github.com/slimfaas/slimfaas/edge/internal/proxy"
+	"github.com/slimfaas/slimfaas/edge/internal/proxy"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
-	validate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/problem"
 )
 
@@ -28,7 +28,7 @@ const crashRetryAfter = 30 * time.Second
 func (c *Handler) writeNoReplicaError(w http.ResponseWriter, in *httpapi.Request, waited time.Duration, err error) {
 	f := in.Function
 	p := problem.Problem{Status: http.StatusServiceUnavailable, Type: problem.TypeNoReplica, Title: "No replica is ready"}
-	remaining, known := c.Waker.Estimate(f)
+	remaining, known := c.Waker.EstimateRemaining(f)
 	retryAfter := func(fallback time.Duration) time.Duration {
 		if known {
 			return min(max(remaining, time.Second), maxRetryAfter)
@@ -41,28 +41,28 @@ func (c *Handler) writeNoReplicaError(w http.ResponseWriter, in *httpapi.Request
 	case errors.Is(err, replica.ErrGone):
 		httpapi.Refuse(w, validate.NotFound())
 		return
-	case errors.Is(err, quota.ErrShare):
+	case errors.Is(err, quota.ErrCallerLimit):
 		httpapi.RefuseOverQuota(w, "requests that wait for a replica")
 		return
-	case errors.Is(err, replica.ErrParkedFull):
+	case errors.Is(err, replica.ErrTooManyPending):
 		p.Type, p.Title, p.RetryAfter = problem.TypeFull, "Too many requests wait for this function", retryAfter(time.Second)
 		p.Detail = "As many requests as may wait for a replica of " + f.Name() + " do (EDGE_PARKED_PER_FUNCTION, EDGE_PARKED_TOTAL)."
 	case errors.Is(err, replica.ErrPaused):
 		in.ExpectedUnavailable = true
 		p = httpapi.PausedProblem(f, in)
-	case errors.Is(err, replica.ErrBroken):
+	case errors.Is(err, replica.ErrInvalidConfig):
 		p.Type, p.Title = "urn:slimfaas:broken-function", "The function is not started"
 		p.Detail = "The annotations of " + f.Name() + " are invalid, so it is not started. GET /explain/" + f.Name() + " names each key and what was expected."
-	case errors.Is(err, replica.ErrCrashes):
+	case errors.Is(err, replica.ErrCrashLoop):
 		p.Title, p.RetryAfter = "The function does not start", crashRetryAfter
 		p.Detail = f.Name() + " crashed or timed out at each of its last starts. SlimFaas keeps restarting it; " +
 			"send Prefer: wait=60 to wait for the next attempt. GET /explain/" + f.Name() + " shows the reason."
 		if in.Caller.Internal {
-			p.Detail += f.Known()
+			p.Detail += f.Diagnosis()
 		}
 	case hasConcurrencyLimit(f):
 		p = concurrencyLimitProblem(f)
-	case f.Full():
+	case f.HasFullBacklog():
 		p = proxy.DialTimedOut(f)
 	default:
 		p.RetryAfter = retryAfter(5 * time.Second)
@@ -72,8 +72,8 @@ func (c *Handler) writeNoReplicaError(w http.ResponseWriter, in *httpapi.Request
 		}
 		p.Detail = "No replica of " + f.Name() + " was ready within " + waited.String() + " (" + limit + "). GET /explain/" + f.Name() + " says what is awaited."
 		if in.Caller.Internal { // external callers get no details about the deployment
-			p.Detail += f.Known()
-			if awaited := f.Awaited(); len(awaited) > 0 {
+			p.Detail += f.Diagnosis()
+			if awaited := f.PendingDependencies(); len(awaited) > 0 {
 				p.Detail += " It depends on " + strings.Join(awaited, ", ") + ", not ready yet."
 			}
 		}
@@ -93,7 +93,7 @@ func writeAsleep(w http.ResponseWriter, r *http.Request, f *replica.Function) {
 	if f.Record().GetWanted() > 0 {
 		title, message = "The function is not ready yet", " is starting.\n"
 	}
-	if status == 0 || !f.Well() {
+	if status == 0 || !f.CanStart() {
 		problem.Write(w, problem.Problem{
 			Status: http.StatusServiceUnavailable, Type: "urn:slimfaas:asleep", Title: title,
 			Detail: "No replica of " + f.Name() + " is ready, and this request does not wake it " +
@@ -111,7 +111,7 @@ func writeAsleep(w http.ResponseWriter, r *http.Request, f *replica.Function) {
 }
 
 // hasConcurrencyLimit reports whether the function has ready replicas and limits their concurrent calls.
-func hasConcurrencyLimit(f *replica.Function) bool { return f.Limited() && len(f.Ready()) > 0 }
+func hasConcurrencyLimit(f *replica.Function) bool { return f.HasSyncLimit() && len(f.Ready()) > 0 }
 
 func concurrencyLimitProblem(f *replica.Function) problem.Problem {
 	return problem.Problem{

@@ -56,12 +56,12 @@ func (p WaitingPage) write(w http.ResponseWriter, f *replica.Function, typical t
 	h := w.Header()
 	h.Set("Retry-After", "1")
 	h.Set("Refresh", "1")
-	data := WaitingPageData{Function: f.Name(), Fails: f.Fails()}
+	data := WaitingPageData{Function: f.Name(), Fails: f.FailsToStart()}
 	if seconds := math.Round(typical.Seconds()); seconds > 1 && !data.Fails {
 		data.Seconds = int(seconds)
 	}
 	if data.Fails && showReason {
-		data.Reason = strings.TrimSpace(f.Known())
+		data.Reason = strings.TrimSpace(f.Diagnosis())
 	}
 	if p.custom != nil {
 		h.Set("Content-Security-Policy", "default-src 'none'; style-src 'unsafe-inline'; img-src data:; font-src data:; frame-ancestors 'none'")
@@ -110,7 +110,7 @@ func (b *startupErrorWriter) WriteHeader(status int) {
 		return
 	}
 	b.wroteHeader = true
-	b.replaced = (status == http.StatusNotFound || status >= http.StatusInternalServerError) && b.function.Woken(startupGracePeriod)
+	b.replaced = (status == http.StatusNotFound || status >= http.StatusInternalServerError) && b.function.WokeWithin(startupGracePeriod)
 	if !b.replaced {
 		b.ResponseWriter.WriteHeader(status)
 		return

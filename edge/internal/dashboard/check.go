@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	health "github.com/slimfaas/slimfaas/edge/internal/health"
+	"github.com/slimfaas/slimfaas/edge/internal/health"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -27,7 +27,7 @@ type Checker struct {
 	requested notify.Signal
 
 	mu        sync.Mutex // guards the fields below
-	issues    []health.Trouble
+	issues    []health.Issue
 	checkedAt time.Time
 	done      chan struct{} // closed when the running check ends; nil if none is running
 }
@@ -57,7 +57,7 @@ func (c *Checker) Run(ctx context.Context) {
 // Issues returns the current health issues, in the order of health.Find. If ctx is done before the check
 // finishes, it returns the previous result, and the check continues for the next caller. known is false if
 // there is no recent result.
-func (c *Checker) Issues(ctx context.Context) (issues []health.Trouble, known bool) {
+func (c *Checker) Issues(ctx context.Context) (issues []health.Issue, known bool) {
 	if done := c.startCheck(); done != nil {
 		select {
 		case <-done:

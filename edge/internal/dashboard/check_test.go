@@ -9,8 +9,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	dashboard "github.com/slimfaas/slimfaas/edge/internal/dashboard"
-	health "github.com/slimfaas/slimfaas/edge/internal/health"
+	"github.com/slimfaas/slimfaas/edge/internal/dashboard"
+	"github.com/slimfaas/slimfaas/edge/internal/health"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/metrics"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -30,7 +30,7 @@ func TestScrapeDoesNotWaitForHungQueue(t *testing.T) {
 		go checker.Run(t.Context())
 		scrape := func() (series int) {
 			all, began := make(chan prometheus.Metric, 100), time.Now()
-			metrics.Troubles(checker.Issues).Collect(all)
+			metrics.HealthCollector(checker.Issues).Collect(all)
 			if time.Since(began) > 250*time.Millisecond {
 				t.Errorf("a scrape took %s", time.Since(began))
 			}

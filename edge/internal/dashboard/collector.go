@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	health "github.com/slimfaas/slimfaas/edge/internal/health"
+	"github.com/slimfaas/slimfaas/edge/internal/health"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -175,7 +175,7 @@ func Describe(f *replica.Function) Function {
 	record := f.Record()
 	row := Function{Name: f.Name(), Wanted: record.GetWanted(), Reason: record.GetReason(), Paused: f.Paused()}
 	var starting, draining int
-	crashes := slices.ContainsFunc(record.GetObstacles(), replica.Crashes)
+	crashes := slices.ContainsFunc(record.GetObstacles(), replica.IsCrashDetail)
 	for _, r := range record.GetReplicas() {
 		switch r.GetState() {
 		case wire.ReplicaState_REPLICA_STATE_READY:
@@ -184,7 +184,7 @@ func Describe(f *replica.Function) Function {
 			draining++
 		case wire.ReplicaState_REPLICA_STATE_PENDING, wire.ReplicaState_REPLICA_STATE_STARTING:
 			starting++
-			crashes = crashes || replica.Crashes(r.GetDetail())
+			crashes = crashes || replica.IsCrashDetail(r.GetDetail())
 		}
 	}
 	switch {
@@ -231,13 +231,13 @@ func predictSleep(f *replica.Function, lastActive, now time.Time) time.Time {
 
 // localLoad returns the load of a function on this edge.
 func (l *Collector) localLoad(f *replica.Function, now time.Time) (s loadTotal) {
-	figures := f.Load().Figures()
-	s.inFlight, s.pending = figures.InFlight+figures.Deliveries, figures.Parked
-	s.outcomes, s.pendingSince = f.Outcomes.Read(now), f.Load().ParkedSince()
+	figures := f.Load().Counts()
+	s.inFlight, s.pending = figures.InFlight+figures.Deliveries, figures.Pending
+	s.outcomes, s.pendingSince = f.Outcomes.Snapshot(now), f.Load().PendingSince()
 	if c := l.callCounts[f.Name()]; c != nil {
 		s.calls, s.errors = c.rate()
 	}
-	if since, ok := f.Load().Resting(); ok {
+	if since, ok := f.Load().IdleFor(); ok {
 		s.lastActive = now.Add(-since)
 	}
 	return s
@@ -253,7 +253,7 @@ func (l *Collector) sampleCallCounts(all []*replica.Function, now time.Time) {
 	}
 	l.sampledAt = now
 	for _, f := range all {
-		n, failed := f.Calls.Ended()
+		n, failed := f.Calls.Totals()
 		c := l.callCounts[f.Name()]
 		if c == nil {
 			c = &counterHistory{}

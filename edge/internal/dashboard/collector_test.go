@@ -8,10 +8,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	dashboard "github.com/slimfaas/slimfaas/edge/internal/dashboard"
+	"github.com/slimfaas/slimfaas/edge/internal/dashboard"
 	"github.com/slimfaas/slimfaas/edge/internal/load"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
-	counters "github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
+	"github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -96,7 +96,7 @@ func TestCallRatesAndPredictedSleep(t *testing.T) {
 		f, _ := l.Functions.Get("f")
 		l.Collect(time.Now())
 		for i := range 50 {
-			end := f.Load().Park()
+			end := f.Load().BeginPending()
 			f.Calls.Count(counters.Sync, []counters.Class{counters.Successful, counters.ServerError}[i%2], time.Millisecond)
 			end()
 			time.Sleep(100 * time.Millisecond)

@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	dashboard "github.com/slimfaas/slimfaas/edge/internal/dashboard"
+	"github.com/slimfaas/slimfaas/edge/internal/dashboard"
 )
 
 // feedFixture is a feed whose functions the test controls.

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"time"
 
-	health "github.com/slimfaas/slimfaas/edge/internal/health"
+	"github.com/slimfaas/slimfaas/edge/internal/health"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -42,10 +42,10 @@ func (l *Collector) systemHealthInput(system System, demand *wire.DemandReport, 
 
 // functionHealthInput returns one function's input for health.Find.
 func functionHealthInput(f *replica.Function, total *loadTotal, async backlog, backlogIsCurrent bool) health.Function {
-	record, history := f.Record(), f.Course()
+	record, history := f.Record(), f.StartHistory()
 	input := health.Function{
 		Name: f.Name(), Problems: strings.Join(record.GetProblems(), "; "), Crash: history.Crash,
-		StartingSince: history.StartingSince, UsualStart: history.Usual, ReadySince: history.ReadySince,
+		StartingSince: history.StartingSince, UsualStart: history.TypicalStart, ReadySince: history.ReadySince,
 		StartSeen: history.StartSeen, Calls: total.outcomes, PendingSince: total.pendingSince,
 		Running: async.running, AwaitingCallback: async.awaiting, DeadLetters: async.dead,
 	}

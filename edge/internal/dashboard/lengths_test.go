@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	dashboard "github.com/slimfaas/slimfaas/edge/internal/dashboard"
+	"github.com/slimfaas/slimfaas/edge/internal/dashboard"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 

@@ -4,7 +4,7 @@ import (
 	"sync"
 	"time"
 
-	health "github.com/slimfaas/slimfaas/edge/internal/health"
+	"github.com/slimfaas/slimfaas/edge/internal/health"
 	"github.com/slimfaas/slimfaas/edge/internal/load"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -126,8 +126,8 @@ func (p *peerLoads) addTo(s *loadTotal, now time.Time, incarnations []string, fu
 		}
 		s.inFlight += int64(w.load.GetInFlight()) + int64(w.load.GetDeliveries())
 		s.pending += int64(w.load.GetParked())
-		s.outcomes.Add(load.Calls(w.load, w.receivedAt, now))
-		if at := load.ParkedSince(w.load, w.receivedAt); !at.IsZero() && (s.pendingSince.IsZero() || at.Before(s.pendingSince)) {
+		s.outcomes.Add(load.DecodeOutcomes(w.load, w.receivedAt, now))
+		if at := load.ReportedPendingSince(w.load, w.receivedAt); !at.IsZero() && (s.pendingSince.IsZero() || at.Before(s.pendingSince)) {
 			s.pendingSince = at
 		}
 		if now.Sub(w.receivedAt) < rateWindowSamples*sampleInterval { // edges stop reporting idle functions

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	health "github.com/slimfaas/slimfaas/edge/internal/health"
+	"github.com/slimfaas/slimfaas/edge/internal/health"
 )
 
 // State summarizes the state of a function.
@@ -71,12 +71,12 @@ type System struct {
 
 // Snapshot is the state of the installation at one moment. Functions is sorted by name.
 type Snapshot struct {
-	Now       int64            `json:"Now"` // Unix milliseconds, to correct the viewer's clock
-	System    System           `json:"System"`
-	Issues    []health.Trouble `json:"Troubles"` // one per kind, most severe first
-	Functions []Function       `json:"Functions"`
+	Now       int64          `json:"Now"` // Unix milliseconds, to correct the viewer's clock
+	System    System         `json:"System"`
+	Issues    []health.Issue `json:"Troubles"` // one per kind, most severe first
+	Functions []Function     `json:"Functions"`
 
-	allIssues []health.Trouble // before they are merged by kind
+	allIssues []health.Issue // before they are merged by kind
 }
 
 // delta is the difference between two snapshots.
@@ -86,7 +86,7 @@ type delta struct {
 	Functions []Function `json:"Functions,omitempty"` // added or changed
 	Removed   []string   `json:"Gone,omitempty"`
 	// Issues is the complete, possibly empty list if it has changed, and nil otherwise.
-	Issues []health.Trouble `json:"Troubles,omitzero"`
+	Issues []health.Issue `json:"Troubles,omitzero"`
 }
 
 // diff returns the changes since an earlier snapshot. changed is false if only the time differs.
@@ -96,7 +96,7 @@ func (s Snapshot) diff(last Snapshot) (c delta, changed bool) {
 		c.System = &s.System
 	}
 	if !slices.Equal(s.Issues, last.Issues) {
-		c.Issues = append([]health.Trouble{}, s.Issues...)
+		c.Issues = append([]health.Issue{}, s.Issues...)
 	}
 	old := last.Functions
 	for _, f := range s.Functions {

@@ -16,12 +16,12 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/load"
-	proxy "github.com/slimfaas/slimfaas/edge/internal/proxy"
-	eventloop "github.com/slimfaas/slimfaas/edge/internal/proxy/eventloop"
+	"github.com/slimfaas/slimfaas/edge/internal/proxy"
+	"github.com/slimfaas/slimfaas/edge/internal/proxy/eventloop"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
-	validate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
-	counters "github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
+	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	"github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
 	"github.com/slimfaas/slimfaas/edge/internal/wake"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/serve"
@@ -63,7 +63,7 @@ func Start(t testing.TB, config Config, replicas ...string) *Edge {
 	waker := wake.New(wake.Options{
 		Name: "edge-0", Epoch: e.Functions.Epoch, MaxPerFunction: 10, MaxTotal: 10, Rule: rule, Publish: func(*wire.Wake) error { return nil },
 	})
-	e.Functions.Woken = waker.Look
+	e.Functions.OnAvailable = waker.Recheck
 	pool := upstream.New()
 	apiOptions := httpapi.Options{
 		Functions: e.Functions, Cors: validate.NewCors("*"), Limits: validate.Limits{Header: 32 << 10, URI: 16 << 10}, MaxBody: 1 << 20, Synced: func() bool { return true },
@@ -80,7 +80,7 @@ func Start(t testing.TB, config Config, replicas ...string) *Edge {
 	api.HandleHealth(func() error { return nil }, nil)
 	options := serve.Options{Name: "public", Handler: api.Public(), Log: log, Plain: config.FastPath, MaxHeaderBytes: 48 << 10}
 	if config.FastPath {
-		e.Loops = eventloop.New(eventloop.Options{API: api, Calls: calls, Pool: pool, Log: log, BusyAbove: config.BusyAbove})
+		e.Loops = eventloop.New(eventloop.Options{API: api, Calls: calls, Pool: pool, Log: log, BusyThreshold: config.BusyAbove})
 	}
 	if e.Loops != nil {
 		options.Parking = e.Loops

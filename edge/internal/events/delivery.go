@@ -121,10 +121,10 @@ func (d *delivery) runAttempt(ctx context.Context) (retryable bool) {
 	// The status is 0 if there was no response.
 	d.fn.Calls.Count(counters.Event, counters.ClassOf(resp.Status), time.Since(began))
 	if !errors.Is(ctx.Err(), context.Canceled) {
-		d.fn.Outcomes.Note(resp.Status)
+		d.fn.Outcomes.Record(resp.Status)
 	}
 	if err == nil {
-		lease.Answered()
+		lease.MarkResponded()
 		d.recordResponse(&resp)
 		if lease.IsWorker() && resp.Status == message.StatusEventBacklogFull {
 			d.result.Error = "the worker answers no ping, and its backlog of events is full"
@@ -138,7 +138,7 @@ func (d *delivery) runAttempt(ctx context.Context) (retryable bool) {
 func (d *delivery) recordFailure(ctx context.Context, lease *replica.Lease, err error) (retryable bool) {
 	d.result.Status, d.result.Error = 0, message.DescribeError(err, d.retry.timeout, "DefaultPublish")
 	if message.IsDialError(err) {
-		lease.Unreachable(errors.Is(err, syscall.ECONNREFUSED))
+		lease.MarkDialFailed(errors.Is(err, syscall.ECONNREFUSED))
 		return true
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
@@ -151,9 +151,9 @@ func (d *delivery) recordFailure(ctx context.Context, lease *replica.Lease, err 
 func (d *delivery) recordResponse(resp *message.Response) {
 	d.result.Status, d.result.Error = uint32(resp.Status), ""
 	switch {
-	case d.fn.Spec().Configuration.DefaultPublish.Done(resp.Status):
+	case d.fn.Spec().Configuration.DefaultPublish.IsSuccess(resp.Status):
 	case resp.Status < 400:
-		d.result.Error = function.Undone("DefaultPublish", resp.Status, resp.Redirect)
+		d.result.Error = function.ExplainUnsuccessfulStatus("DefaultPublish", resp.Status, resp.Redirect)
 	default:
 		d.result.Error = "the function answered an error"
 	}

@@ -15,10 +15,10 @@ const (
 	maxRunningShares = 64
 	// offerTTL is how long an offer waits for its begin message. A later begin is ignored, because the origin
 	// may already have taken the share back.
-	offerTTL = wire.EventSilence / 2
+	offerTTL = wire.EventHelperTimeout / 2
 	// helperReportInterval is the longest time between two replies of a helper, which shows the origin that
 	// it is alive.
-	helperReportInterval = wire.EventSilence / 4
+	helperReportInterval = wire.EventHelperTimeout / 4
 	// resultsPerMessage keeps a reply below wire.MaxBusMessage, given names under 254 bytes and errors under
 	// 301.
 	resultsPerMessage = 64
@@ -33,7 +33,7 @@ type offer struct {
 
 // HandleShare handles a bus message from an edge that wants help with an event: either the offer of a share,
 // or the message to begin it. reply is the subject on which that edge listens. HandleShare does not block.
-func (p *Publisher) Help /*→HandleShare*/ (m *wire.EventShare, reply string) {
+func (p *Publisher) HandleShare(m *wire.EventShare, reply string) {
 	if m.GetBegin() {
 		p.startShare(string(m.GetId()))
 		return

@@ -30,9 +30,9 @@ import (
 type Options struct {
 	Functions *replica.Set
 	// Transport reaches the replicas.
-	By/*→Transport*/ upstream.Carrier
+	Transport upstream.Transport
 	// Wake wakes a function. It returns when a replica can be called, or with an error after timeout.
-	Awake/*→Wake*/ func(ctx context.Context, f *replica.Function, timeout time.Duration) error
+	Wake func(ctx context.Context, f *replica.Function, timeout time.Duration) error
 	// Concurrency limits the concurrent calls that this edge makes for one event or one share. A delivery
 	// that is waiting to retry does not count.
 	Concurrency int
@@ -40,9 +40,9 @@ type Options struct {
 	Bus    Bus
 	Roster *Roster
 	// DrainTimeout is how long Close waits for running deliveries.
-	Drain/*→DrainTimeout*/ time.Duration
-	Recent *recent.Log // records recent deliveries
-	Log    *slog.Logger
+	DrainTimeout time.Duration
+	Recent       *recent.Log // records recent deliveries
+	Log          *slog.Logger
 }
 
 // Publisher delivers events. It is safe for concurrent use, and must be closed.
@@ -63,19 +63,19 @@ type Publisher struct {
 
 // ShareCounts returns how many of this edge's shares a helper has completed, declined, or stopped reporting
 // on.
-func (p *Publisher) Shares /*→ShareCounts*/ () (helped, declined, silent uint64) {
+func (p *Publisher) ShareCounts() (helped, declined, silent uint64) {
 	return p.shares.completed.Load(), p.shares.declined.Load(), p.shares.timedOut.Load()
 }
 
 // EventCounts returns how many events were delivered to every replica, failed for at least one, or found no
 // ready replica.
-func (p *Publisher) Published /*→EventCounts*/ () (delivered, failed, noRecipients uint64) {
+func (p *Publisher) EventCounts() (delivered, failed, noRecipients uint64) {
 	return p.published.delivered.Load(), p.published.failed.Load(), p.published.noRecipients.Load()
 }
 
 // NewPublisher returns a Publisher.
 func NewPublisher(opts Options) *Publisher {
-	return &Publisher{opts: opts, transport: message.Transport{Upstream: opts.By}, cancels: map[uint64]context.CancelFunc{}, offers: map[string]offer{}}
+	return &Publisher{opts: opts, transport: message.Transport{Upstream: opts.Transport}, cancels: map[uint64]context.CancelFunc{}, offers: map[string]offer{}}
 }
 
 // errClosed means that the edge is shutting down and accepts no more events.
@@ -135,10 +135,10 @@ func (p *Publisher) Close() {
 	p.mu.Lock()
 	p.closed = true
 	p.mu.Unlock()
-	drainTimer := time.AfterFunc(p.opts.Drain, func() {
+	drainTimer := time.AfterFunc(p.opts.DrainTimeout, func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		p.opts.Log.Warn("drain timed out; canceling running events", "after", p.opts.Drain, "events", len(p.cancels))
+		p.opts.Log.Warn("drain timed out; canceling running events", "after", p.opts.DrainTimeout, "events", len(p.cancels))
 		for _, cancel := range p.cancels {
 			cancel()
 		}
@@ -151,8 +151,8 @@ func (p *Publisher) Close() {
 func (p *Publisher) permittedSubscribers(event string, from access.Caller) []*replica.Function {
 	return slices.DeleteFunc(slices.Clone(p.opts.Functions.Subscribers(event)), func(f *replica.Function) bool {
 		subscription, ok := f.Spec().Subscription(event)
-		return !ok || !f.Hears(from.Addr) ||
-			subscription.Visibility != function.Public && !from.Internal && (from.Page || !f.Trusts(from.Addr))
+		return !ok || !f.AcceptsEventsFrom(from.Addr) ||
+			subscription.Visibility != function.Public && !from.Internal && (from.FromWebPage || !f.Trusts(from.Addr))
 	})
 }
 
@@ -163,7 +163,7 @@ func (p *Publisher) credentialsFilter(from access.Caller, everywhere bool) func(
 	if everywhere || !p.opts.Functions.HasMultipleNamespaces() {
 		return func(*replica.Function) bool { return true }
 	}
-	return func(f *replica.Function) bool { return f.Neighbor(from.Addr) }
+	return func(f *replica.Function) bool { return f.SharesNamespaceWith(from.Addr) }
 }
 
 // deliverEvent calls every ready replica of the subscribers and waits for the results. A subscriber with
@@ -189,7 +189,7 @@ func (p *Publisher) deliverEvent(ctx context.Context, event string, subscribers 
 	}
 	var ready []*delivery
 	for i, f := range subscribers {
-		if f.OfWorkers() { // never shared: a share does not say whether the event is public
+		if f.HasWorkers() { // never shared: a share does not say whether the event is public
 			call(deliveries(i, f))
 			continue
 		}
@@ -200,7 +200,7 @@ func (p *Publisher) deliverEvent(ctx context.Context, event string, subscribers 
 		calls.Go(func() {
 			began := time.Now()
 			timeout := time.Duration(max(1, f.Spec().Configuration.DefaultPublish.HttpTimeout)) * time.Second
-			if err := p.opts.Awake(ctx, f, timeout); err != nil {
+			if err := p.opts.Wake(ctx, f, timeout); err != nil {
 				bySubscriber[i] = []*wire.EventResult{{Function: f.Name(), Error: err.Error(), DurationMs: uint64(time.Since(began).Milliseconds())}}
 				return
 			}
@@ -222,7 +222,7 @@ func (p *Publisher) deliverEvent(ctx context.Context, event string, subscribers 
 // recordOutcome counts a finished event. If deliveries failed, it logs one line with the details of the
 // first.
 func (p *Publisher) recordOutcome(event string, results []*wire.EventResult) {
-	p.opts.Recent.Event(event, time.Now().UnixMilli(), results)
+	p.opts.Recent.AddEvent(event, time.Now().UnixMilli(), results)
 	var failed []*wire.EventResult
 	for _, r := range results {
 		if r.Error != "" {

@@ -40,7 +40,7 @@ func newPool(t *testing.T) *upstream.Pool {
 func newFixture(t *testing.T, concurrency int) *fixture {
 	set := replica.NewSet(load.NewTracker())
 	b := &fixture{t: t, set: set, publisher: NewPublisher(Options{
-		Functions: set, By: newPool(t), Concurrency: concurrency, Drain: 5 * time.Second, Log: slog.New(slog.DiscardHandler),
+		Functions: set, Transport: newPool(t), Concurrency: concurrency, DrainTimeout: 5 * time.Second, Log: slog.New(slog.DiscardHandler),
 	})}
 	t.Cleanup(b.publisher.Close)
 	return b
@@ -191,7 +191,7 @@ func TestRetriesFollowDefaultPublish(t *testing.T) {
 	}{
 		{200, 2, ""}, {503, 3, "the function answered an error"}, {404, 1, "the function answered an error"},
 		{0, 3, "the function closed the connection without an answer"}, {0, 1, "no answer within 1s (DefaultPublish.HttpTimeout of SlimFaas/Configuration)"}, {200, 1, ""},
-		{302, 1, function.Undone("DefaultPublish", 302, "")}, {303, 1, ""}, {409, 1, ""},
+		{302, 1, function.ExplainUnsuccessfulStatus("DefaultPublish", 302, "")}, {303, 1, ""}, {409, 1, ""},
 	} {
 		if r := got[i]; r.Status != want.status || r.Tries != want.tries || r.Error != want.reason {
 			t.Errorf("replica %d: %v, want %v", i, r, want)
@@ -270,12 +270,12 @@ func TestSleepingSubscriberIsWokenOnlyWithEventsWake(t *testing.T) {
 	b.addFunction("asleep", spec)
 	b.addFunction("wakes", wakes)
 	b.addFunction("broken", wakes)
-	b.publisher.opts.Awake = func(_ context.Context, f *replica.Function, timeout time.Duration) error {
+	b.publisher.opts.Wake = func(_ context.Context, f *replica.Function, timeout time.Duration) error {
 		if timeout != 5*time.Second {
 			t.Errorf("wake timeout is %v", timeout)
 		}
 		if f.Name() == "broken" {
-			return replica.ErrBroken
+			return replica.ErrInvalidConfig
 		}
 		server := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { called.Add(1) }))
 		t.Cleanup(server.Close)
@@ -290,7 +290,7 @@ func TestSleepingSubscriberIsWokenOnlyWithEventsWake(t *testing.T) {
 		t.Fatal("not permitted")
 	}
 	results := <-report
-	if len(results) != 2 || results[0].Function != "broken" || results[0].Error != replica.ErrBroken.Error() ||
+	if len(results) != 2 || results[0].Function != "broken" || results[0].Error != replica.ErrInvalidConfig.Error() ||
 		results[1].Replica != "fn-wakes-0" || results[1].Status != 200 || called.Load() != 1 {
 		t.Errorf("%v, called %d times", results, called.Load())
 	}

@@ -41,7 +41,7 @@ func (r *Roster) Run(ctx context.Context) {
 }
 
 // HandleHello records a hello from the bus. It ignores this edge's own.
-func (r *Roster) Heard /*→HandleHello*/ (m *wire.EdgeHello) {
+func (r *Roster) HandleHello(m *wire.EdgeHello) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if m.GetLeaving() {
@@ -74,7 +74,7 @@ func (r *Roster) Peers() []string {
 
 func (r *Roster) expirePeersLocked() {
 	for p, lastSeen := range r.peers {
-		if time.Since(lastSeen) > wire.EdgeForgotten {
+		if time.Since(lastSeen) > wire.EdgeHelloTTL {
 			delete(r.peers, p)
 		}
 	}

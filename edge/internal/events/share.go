@@ -32,7 +32,7 @@ const (
 type Bus interface {
 	// Converse sends m as a request and passes each reply to handle, one at a time and in order, until stop
 	// is called.
-	Converse(subject string, m proto.Message, handle func(reply []byte, err error)) (stop func(), err error)
+	RequestStream(subject string, m proto.Message, handle func(reply []byte, err error)) (stop func(), err error)
 	Publish(subject string, m proto.Message) error
 	Respond(reply string, m proto.Message) error
 }
@@ -115,7 +115,7 @@ func (p *Publisher) delegateShare(ctx context.Context, s *share) (undelivered []
 	s.message.Id = make([]byte, 16)
 	_, _ = rand.Read(s.message.Id) // never fails (crypto/rand)
 	subject := wire.SubjectEventShare + "." + s.helper
-	stop, err := p.opts.Bus.Converse(subject, s.message, func(raw []byte, err error) {
+	stop, err := p.opts.Bus.RequestStream(subject, s.message, func(raw []byte, err error) {
 		select {
 		case replies <- busReply{raw, err}:
 		case <-done:
@@ -162,7 +162,7 @@ func (p *Publisher) delegateShare(ctx context.Context, s *share) (undelivered []
 		case <-ctx.Done():
 			return appendPending(undelivered, pending)
 		}
-		timeout.Reset(wire.EventSilence)
+		timeout.Reset(wire.EventHelperTimeout)
 		for _, r := range reply.GetResults() {
 			key := [2]string{r.GetFunction(), r.GetReplica()}
 			d, isPending := pending[key]

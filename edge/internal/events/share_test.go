@@ -40,7 +40,7 @@ func (x *fakeBus) routeToEdge(subject string, m proto.Message, reply string) {
 	to := x.edges[strings.TrimPrefix(subject, wire.SubjectEventShare+".")]
 	x.mu.Unlock()
 	if to != nil {
-		to.Help(proto.Clone(m).(*wire.EventShare), reply)
+		to.HandleShare(proto.Clone(m).(*wire.EventShare), reply)
 	}
 }
 
@@ -56,7 +56,7 @@ func (x *fakeBus) Respond(reply string, m proto.Message) error {
 	return nil
 }
 
-func (x *fakeBus) Converse(subject string, m proto.Message, handle func([]byte, error)) (func(), error) {
+func (x *fakeBus) RequestStream(subject string, m proto.Message, handle func([]byte, error)) (func(), error) {
 	x.mu.Lock()
 	x.next++
 	reply := fmt.Sprint(x.next)
@@ -107,12 +107,12 @@ func newTestCluster(t *testing.T, edges, replicas int) *testCluster {
 	}
 	for i := range edges {
 		for _, r := range rosters {
-			rosters[i].Heard(&wire.EdgeHello{Edge: r.Edge, Incarnation: r.Incarnation})
+			rosters[i].HandleHello(&wire.EdgeHello{Edge: r.Edge, Incarnation: r.Incarnation})
 		}
 		set := replica.NewSet(load.NewTracker())
 		set.Apply(&wire.FunctionRecord{Name: "f", Version: &wire.Version{Epoch: 1, Seq: 1}, Wanted: int32(replicas), Replicas: records}, &spec)
 		b := &fixture{t: t, set: set, publisher: NewPublisher(Options{
-			Functions: set, By: newPool(t), Concurrency: 16, Drain: 5 * time.Second, Log: slog.New(slog.DiscardHandler), Bus: x, Roster: rosters[i],
+			Functions: set, Transport: newPool(t), Concurrency: 16, DrainTimeout: 5 * time.Second, Log: slog.New(slog.DiscardHandler), Bus: x, Roster: rosters[i],
 		})}
 		t.Cleanup(b.publisher.Close)
 		c.edges = append(c.edges, b)
@@ -146,7 +146,7 @@ func TestLargeEventIsShared(t *testing.T) {
 	c := newTestCluster(t, 3, 100)
 	report, _ := c.edges[0].mustPublish("e", false)
 	c.checkDeliveredOnce(t, <-report)
-	if completed, declined, timedOut := c.edges[0].publisher.Shares(); completed != 2 || declined != 0 || timedOut != 0 {
+	if completed, declined, timedOut := c.edges[0].publisher.ShareCounts(); completed != 2 || declined != 0 || timedOut != 0 {
 		t.Errorf("shares: %d completed, %d declined, %d timed out", completed, declined, timedOut)
 	}
 	if n := c.sent.Load(); n != 4 { // two offers and two begin messages
@@ -210,7 +210,7 @@ func TestOnlyUnreportedCallsOfFailedHelperAreRepeated(t *testing.T) {
 			t.Errorf("replica %d was called %d times", i, n)
 		}
 	}
-	if _, _, timedOut := c.edges[0].publisher.Shares(); timedOut != 1 {
+	if _, _, timedOut := c.edges[0].publisher.ShareCounts(); timedOut != 1 {
 		t.Errorf("%d shares timed out, want 1", timedOut)
 	}
 }
@@ -220,7 +220,7 @@ func TestLateOrDuplicateBeginIsIgnored(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		set := replica.NewSet(load.NewTracker())
 		x := &fakeBus{edges: map[string]*Publisher{}, inboxes: map[string]chan []byte{"box": make(chan []byte, 100)}}
-		p := NewPublisher(Options{Functions: set, Concurrency: 1, Drain: time.Second, Log: slog.New(slog.DiscardHandler), Bus: x, Roster: &Roster{}})
+		p := NewPublisher(Options{Functions: set, Concurrency: 1, DrainTimeout: time.Second, Log: slog.New(slog.DiscardHandler), Bus: x, Roster: &Roster{}})
 		defer p.Close()
 		offer := &wire.EventShare{Id: []byte("1"), Targets: []*wire.EventTarget{{Function: "f", Replicas: []string{"a"}}}}
 		begin := &wire.EventShare{Id: []byte("1"), Begin: true}
@@ -231,18 +231,18 @@ func TestLateOrDuplicateBeginIsIgnored(t *testing.T) {
 				t.Errorf("%d replies, want %d", got, want)
 			}
 		}
-		p.Help(offer, "box")
+		p.HandleShare(offer, "box")
 		time.Sleep(offerTTL + time.Millisecond)
-		p.Help(begin, "")
+		p.HandleShare(begin, "")
 		checkReplies(1)
-		p.Help(offer, "box")
-		p.Help(begin, "")
+		p.HandleShare(offer, "box")
+		p.HandleShare(begin, "")
 		checkReplies(3) // a second acknowledgement and a result
-		p.Help(begin, "")
+		p.HandleShare(begin, "")
 		checkReplies(3)
 		for range maxPendingOffers + 1 {
 			offer.Id = append(offer.Id, 'x')
-			p.Help(proto.Clone(offer).(*wire.EventShare), "box")
+			p.HandleShare(proto.Clone(offer).(*wire.EventShare), "box")
 		}
 		checkReplies(3 + maxPendingOffers + 1)
 		if len(p.offers) != maxPendingOffers {
@@ -303,20 +303,20 @@ func TestRosterDropsExpiredAndLeavingPeers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &Roster{Edge: "edge-0", Incarnation: "a"}
 		for _, i := range []string{"a", "b", "c", ""} {
-			r.Heard(&wire.EdgeHello{Incarnation: i})
+			r.HandleHello(&wire.EdgeHello{Incarnation: i})
 		}
 		if n := len(r.Peers()); n != 2 {
 			t.Errorf("%d peers", n)
 		}
-		time.Sleep(wire.EdgeForgotten)
-		r.Heard(&wire.EdgeHello{Incarnation: "c"})
+		time.Sleep(wire.EdgeHelloTTL)
+		r.HandleHello(&wire.EdgeHello{Incarnation: "c"})
 		time.Sleep(time.Second)
 		if p := r.Peers(); len(p) != 1 || p[0] != "c" {
 			t.Errorf("peers %v", p)
 		}
-		r.Heard(&wire.EdgeHello{Incarnation: "c", Leaving: true})
+		r.HandleHello(&wire.EdgeHello{Incarnation: "c", Leaving: true})
 		for i := range maxPeers + 5 {
-			r.Heard(&wire.EdgeHello{Incarnation: fmt.Sprint(i)})
+			r.HandleHello(&wire.EdgeHello{Incarnation: fmt.Sprint(i)})
 		}
 		if n := len(r.Peers()); n != maxPeers {
 			t.Errorf("%d peers", n)

@@ -14,7 +14,7 @@ import (
 
 // MaxWorkerMessage returns the largest message size, in bytes, that all workers receiving this event accept.
 // It returns 0 if no worker receives it.
-func (p *Publisher) MaxMessage /*→MaxWorkerMessage*/ (event string, from access.Caller) (limit int64) {
+func (p *Publisher) MaxWorkerMessage(event string, from access.Caller) (limit int64) {
 	for _, f := range p.permittedSubscribers(event, from) {
 		if workerLimit := f.Spec().MaxMessage; workerLimit > 0 && (limit == 0 || workerLimit < limit) && len(f.EventTargets()) > 0 {
 			limit = workerLimit
@@ -52,5 +52,5 @@ func (p *Publisher) isWithheld(r *wire.EventResult) bool {
 		return false
 	}
 	f, ok := p.opts.Functions.Get(r.GetFunction())
-	return ok && f.OfWorkers()
+	return ok && f.HasWorkers()
 }

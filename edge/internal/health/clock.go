@@ -6,7 +6,7 @@ import (
 )
 
 // findClockSkew reports the queue nodes whose clocks the cluster does not trust.
-func findClockSkew(nodes []Node) []Trouble {
+func findClockSkew(nodes []Node) []Issue {
 	var names []string
 	var skew time.Duration
 	for _, n := range nodes {
@@ -25,7 +25,7 @@ func findClockSkew(nodes []Node) []Trouble {
 	if len(names) > 1 {
 		text = fmt.Sprintf("The clocks of the queue nodes %s differ from the others.", joinNames(names))
 	}
-	return []Trouble{{
+	return []Issue{{
 		Kind: ClockSkew, Severity: Warning, Text: text,
 		Reason: "Delays and TTLs follow the leader's clock, so a node with a different time does not lead.",
 		Remedy: "Synchronize the clocks of the queue's machines, for example with NTP. `queue status` shows the difference.",

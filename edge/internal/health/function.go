@@ -40,17 +40,17 @@ type Function struct {
 	DeadLetters      uint64
 }
 
-var functionChecks = []func(*Function, time.Time) (Trouble, bool){checkCrashing, checkInvalidAnnotations, checkFailingCalls, checkSlowStart, checkStuckCalls, checkDeadLetters}
+var functionChecks = []func(*Function, time.Time) (Issue, bool){checkCrashing, checkInvalidAnnotations, checkFailingCalls, checkSlowStart, checkStuckCalls, checkDeadLetters}
 
 func (f *Function) logsHint() string {
 	return fmt.Sprintf("`slimfaas logs %s` shows what the function has printed.", f.Name)
 }
 
-func checkCrashing(f *Function, _ time.Time) (Trouble, bool) {
+func checkCrashing(f *Function, _ time.Time) (Issue, bool) {
 	if f.Crash == "" {
-		return Trouble{}, false
+		return Issue{}, false
 	}
-	issue := Trouble{
+	issue := Issue{
 		Kind: Crashing, Severity: Critical, Text: f.Name + " crashes.",
 		Reason: quoteDetail("A replica failed: ", f.Crash), Remedy: f.logsHint(),
 	}
@@ -60,25 +60,25 @@ func checkCrashing(f *Function, _ time.Time) (Trouble, bool) {
 	return issue, true
 }
 
-func checkInvalidAnnotations(f *Function, _ time.Time) (Trouble, bool) {
+func checkInvalidAnnotations(f *Function, _ time.Time) (Issue, bool) {
 	if f.Problems == "" {
-		return Trouble{}, false
+		return Issue{}, false
 	}
-	return Trouble{
+	return Issue{
 		Kind: Broken, Severity: Critical, Text: f.Name + " has a mistake in its annotations.", Reason: quoteDetail("", f.Problems),
 		Remedy: fmt.Sprintf("Correct the annotations. `slimfaas explain %s` lists all mistakes.", f.Name),
 	}, true
 }
 
-func checkSlowStart(f *Function, now time.Time) (Trouble, bool) {
+func checkSlowStart(f *Function, now time.Time) (Issue, bool) {
 	limit := firstStartLimit
 	if f.UsualStart > 0 {
 		limit = f.UsualStart + max(f.UsualStart, startSlack)
 	}
 	if f.Crash != "" || f.Problems != "" || !isOlderThan(f.StartingSince, limit, now) {
-		return Trouble{}, false
+		return Issue{}, false
 	}
-	issue := Trouble{
+	issue := Issue{
 		Kind: SlowStart, Severity: Warning, Text: f.Name + " takes long to start.",
 		Reason: fmt.Sprintf("No replica is ready after %s.", formatDuration(limit)),
 		Remedy: fmt.Sprintf("`slimfaas explain %s` says what is awaited. %s", f.Name, f.logsHint()),
@@ -96,22 +96,22 @@ func checkSlowStart(f *Function, now time.Time) (Trouble, bool) {
 
 // checkStuckCalls detects waiting calls that make no progress. Calls that wait for a start are left to
 // checkSlowStart, and a long queue that is moving is healthy.
-func checkStuckCalls(f *Function, now time.Time) (Trouble, bool) {
+func checkStuckCalls(f *Function, now time.Time) (Issue, bool) {
 	if !f.StartingSince.IsZero() || f.Problems != "" {
-		return Trouble{}, false
+		return Issue{}, false
 	}
-	limit := max(stallThreshold, 2*f.Calls.AttemptTakes)
+	limit := max(stallThreshold, 2*f.Calls.AttemptDuration)
 	if f.AwaitingCallback > 0 {
 		limit = max(limit, callbackStallThreshold)
 	}
-	issue := Trouble{Kind: Stuck, Severity: Warning}
+	issue := Issue{Kind: Stuck, Severity: Warning}
 	switch {
 	case !f.PendingSince.IsZero() && isOlderThan(latest(f.PendingSince, f.ReadySince), stallThreshold, now):
 		issue.Severity, issue.Reason = Critical, fmt.Sprintf("No caller who waits has got a replica for %s.", formatDuration(stallThreshold))
-	case !f.DueSince.IsZero() && isOlderThan(latest(f.DueSince, f.ReadySince, f.Calls.Attempted), limit, now):
+	case !f.DueSince.IsZero() && isOlderThan(latest(f.DueSince, f.ReadySince, f.Calls.LastAttemptAt), limit, now):
 		issue.Reason = fmt.Sprintf("No async call has ended for %s.", formatDuration(limit))
 	default:
-		return Trouble{}, false
+		return Issue{}, false
 	}
 	var cause string
 	switch {
@@ -131,15 +131,15 @@ func checkStuckCalls(f *Function, now time.Time) (Trouble, bool) {
 	return issue, true
 }
 
-func checkDeadLetters(f *Function, _ time.Time) (Trouble, bool) {
+func checkDeadLetters(f *Function, _ time.Time) (Issue, bool) {
 	if f.DeadLetters == 0 {
-		return Trouble{}, false
+		return Issue{}, false
 	}
 	calls := "calls"
 	if f.DeadLetters == 1 {
 		calls = "call"
 	}
-	return Trouble{
+	return Issue{
 		Kind: DeadLetters, Severity: Warning, deadLetters: f.DeadLetters,
 		Text:   fmt.Sprintf("%d %s of %s failed for good.", f.DeadLetters, calls, f.Name),
 		Reason: fmt.Sprintf("The queue keeps the %s.", calls),

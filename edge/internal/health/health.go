@@ -47,7 +47,7 @@ const (
 
 // Issue is one health problem. Its texts contain no running timers, because a screen reader would announce
 // every change.
-type Trouble /*→Issue*/ struct {
+type Issue struct {
 	Kind     Kind     `json:"Kind"`
 	Severity Severity `json:"Tone"`
 	Function string   `json:"Function,omitempty"`
@@ -75,7 +75,7 @@ type Input struct {
 }
 
 // Find returns all issues, most severe first. A function or job has at most one issue of each kind.
-func Find(input Input, now time.Time) []Trouble {
+func Find(input Input, now time.Time) []Issue {
 	found := slices.Concat(findMissingComponents(input), findDownNodes(input.Nodes), findClockSkew(input.Nodes), findFailingSchedules(input.Schedules))
 	for i := range input.Functions {
 		f := &input.Functions[i]
@@ -88,11 +88,11 @@ func Find(input Input, now time.Time) []Trouble {
 	}
 	found = append(found, findFullStore(input.FullStore)...)
 	found = append(found, findUnwatched(input.Unwatched)...)
-	slices.SortStableFunc(found, func(a, b Trouble) int { return cmp.Compare(a.rank(), b.rank()) })
+	slices.SortStableFunc(found, func(a, b Issue) int { return cmp.Compare(a.rank(), b.rank()) })
 	return found
 }
 
-func (issue Trouble) rank() int {
+func (issue Issue) rank() int {
 	if issue.Severity == Critical {
 		return slices.Index(Kinds, issue.Kind)
 	}
@@ -101,8 +101,8 @@ func (issue Trouble) rank() int {
 
 // WorstByFunction returns the most severe issue of each function that has any. found must be in the order of
 // Find.
-func WorstByFunction(found []Trouble) map[string]Trouble {
-	worst := map[string]Trouble{}
+func WorstByFunction(found []Issue) map[string]Issue {
+	worst := map[string]Issue{}
 	for _, issue := range slices.Backward(found) {
 		if issue.Function != "" {
 			worst[issue.Function] = issue

@@ -9,12 +9,12 @@ type FullStore struct {
 	Refusing      bool // writes are refused already
 }
 
-func findFullStore(store *FullStore) []Trouble {
+func findFullStore(store *FullStore) []Issue {
 	if store == nil {
 		return nil
 	}
 	const free = "Delete values or files (`slimfaas data ls`), give them a TTL, or "
-	issue := Trouble{
+	issue := Issue{
 		Kind: StoreFull, Severity: Warning, Text: "The data store is nearly full.",
 		Reason: fmt.Sprintf("QUEUE_STORE_BYTES limits /data to %d bytes.", store.CapacityBytes),
 		Remedy: free + "raise QUEUE_STORE_BYTES.",
@@ -25,5 +25,5 @@ func findFullStore(store *FullStore) []Trouble {
 	if store.Refusing {
 		issue.Severity, issue.Text = Critical, "The data store is full and refuses writes."
 	}
-	return []Trouble{issue}
+	return []Issue{issue}
 }

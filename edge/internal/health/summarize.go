@@ -6,8 +6,8 @@ import (
 )
 
 // Summarize merges the issues from Find into one entry per kind, for display. The result is never nil.
-func Summarize(found []Trouble) []Trouble {
-	summary, byKind := []Trouble{}, map[Kind][]Trouble{}
+func Summarize(found []Issue) []Issue {
+	summary, byKind := []Issue{}, map[Kind][]Issue{}
 	for _, issue := range found {
 		if byKind[issue.Kind] == nil {
 			summary = append(summary, issue)
@@ -34,14 +34,14 @@ var pluralTexts = map[Kind]string{
 
 // mergeIssues merges several issues of one kind. The first, which is the most severe, provides the reason and
 // the remedy.
-func mergeIssues(all []Trouble) Trouble {
+func mergeIssues(all []Issue) Issue {
 	var names []string
 	var calls uint64
 	for _, issue := range all {
 		names, calls = append(names, cmp.Or(issue.Function, issue.Job)), calls+issue.deadLetters
 	}
 	first := all[0]
-	issue := Trouble{Kind: first.Kind, Severity: first.Severity, Remedy: first.Remedy}
+	issue := Issue{Kind: first.Kind, Severity: first.Severity, Remedy: first.Remedy}
 	issue.Reason = fmt.Sprintf("They are %s. %s %s", joinNames(names), first.Text, first.Reason)
 	if issue.Kind == DeadLetters {
 		issue.Text = fmt.Sprintf("%d calls of %d functions failed for good.", calls, len(all))

@@ -3,11 +3,11 @@ package health
 import "fmt"
 
 // findUnwatched reports the functions whose calls wait for a namespace that is not watched.
-func findUnwatched(functions []string) []Trouble {
+func findUnwatched(functions []string) []Issue {
 	if len(functions) == 0 {
 		return nil
 	}
-	return []Trouble{{
+	return []Issue{{
 		Kind: Unwatched, Severity: Warning,
 		Text:   fmt.Sprintf("Async calls of %s wait for a namespace that is not watched.", joinNames(functions)),
 		Reason: "The calls were accepted before the watched namespaces changed, and no other workload may get them.",

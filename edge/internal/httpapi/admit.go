@@ -15,7 +15,7 @@ import (
 // Continue. Otherwise it returns nil and has counted nothing: the caller discards what was written to w, and
 // passes the raw request to the Public handler.
 func (a *API) Admit(w http.ResponseWriter, r *http.Request, in *Request) *http.Request {
-	if !a.Synced() || a.Shed.Refusing() {
+	if !a.Synced() || a.Shed.IsShedding() {
 		return nil
 	}
 	r = a.beginRequest(w, r, in, false)
@@ -36,10 +36,10 @@ func (a *API) Admit(w http.ResponseWriter, r *http.Request, in *Request) *http.R
 // request on the same connection. It reuses the result of resolveRequest and only repeats authorize. If it
 // returns false, the caller must parse the request again and call Admit with a new writer.
 func (a *API) AdmitAgain(w http.ResponseWriter, r *http.Request, in *Request) bool {
-	if !in.reusable || a.Shed.Refusing() || in.inputs != a.currentInputs(r, in.inputs.identity, false) {
+	if !in.reusable || a.Shed.IsShedding() || in.inputs != a.currentInputs(r, in.inputs.identity, false) {
 		return false
 	}
-	in.Began, in.writer.ResponseWriter, in.writer.Status, in.writer.Bytes = time.Now(), w, 0, 0
+	in.Start, in.writer.ResponseWriter, in.writer.Status, in.writer.Bytes = time.Now(), w, 0, 0
 	return a.authorize(&in.writer, r, in) && in.Family == route.Function
 }
 

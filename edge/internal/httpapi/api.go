@@ -35,15 +35,15 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/apikey"
-	health "github.com/slimfaas/slimfaas/edge/internal/health"
+	"github.com/slimfaas/slimfaas/edge/internal/health"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/published"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/shed"
 	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
-	validate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/accesslog"
-	counters "github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
+	"github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/tracing"
 )
 
@@ -83,7 +83,7 @@ type Options struct {
 	Requests *counters.Requests
 	// HealthIssues returns the current health issues, waiting at most until ctx is done. If it is nil, none
 	// are reported.
-	HealthIssues func(ctx context.Context) (found []health.Trouble, known bool)
+	HealthIssues func(ctx context.Context) (found []health.Issue, known bool)
 	// InternalOnPublic serves the operator routes on the public listener too.
 	InternalOnPublic bool
 	// Synced reports whether the edge has received a complete function table. Until then, an unknown function

@@ -13,7 +13,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
-	validate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/callid"
 	"github.com/slimfaas/slimfaas/shared/callview"
 	"github.com/slimfaas/slimfaas/shared/problem"
@@ -37,7 +37,7 @@ type Async struct {
 	Accept func(ctx context.Context, function string, request *wire.StoredRequest, o message.CallOptions) (id string, err error)
 	// AcceptLarge is like Accept, but reads the request's body from body. It may also return the
 	// errors of message.Body.
-	AcceptLarge func(ctx context.Context, function string, request *wire.StoredRequest, body *message.Rest, o message.CallOptions) (id string, err error)
+	AcceptLarge func(ctx context.Context, function string, request *wire.StoredRequest, body *message.BodyStream, o message.CallOptions) (id string, err error)
 	// Do submits an operation to the queue's leader.
 	Do func(context.Context, *wire.Op) (*wire.OpResult, error)
 	// GetCall reads the state of a call, and GetResult reads the function's stored response.
@@ -80,7 +80,7 @@ type AcceptError interface {
 	ID() string
 	Code() wire.Code
 	// Unknown reports whether the call was handed to the queue and may have been committed.
-	Unknown() bool
+	OutcomeUnknown() bool
 }
 
 // HandleAsync registers /async-function, /async-function-callback and /async-calls/{id}.
@@ -108,7 +108,7 @@ func inlineBodyLimit(limits validate.Limits) int64 {
 
 // serveSubmit enqueues the request as an async call.
 func (o Async) serveSubmit(w http.ResponseWriter, r *http.Request, in *Request) {
-	options, err := message.OptionsFrom(r.Header)
+	options, err := message.ParseCallOptions(r.Header)
 	if err != nil {
 		badRequest(w, err.Error())
 		return
@@ -118,14 +118,14 @@ func (o Async) serveSubmit(w http.ResponseWriter, r *http.Request, in *Request) 
 	if !o.checkDelay(w, options) || !checkCallFitsWorkers(w, r, in) {
 		return
 	}
-	share, err := o.Budget.Begin(in.QuotaKey())
+	share, err := o.Budget.Reserve(in.QuotaKey())
 	if err != nil {
 		refuseBody(w, r, err, in.bodyLimit)
 		return
 	}
 	defer share.Release()
-	serve.Forgo(r) // a call sent to the queue is accepted even if the caller disconnects
-	body, rest, err := message.BodyOrRest(w, r, o.maxInlineBody, in.bodyLimit.Bytes, share)
+	serve.IgnoreDisconnect(r) // a call sent to the queue is accepted even if the caller disconnects
+	body, rest, err := message.ReadOrStreamBody(w, r, o.maxInlineBody, in.bodyLimit.Bytes, share)
 	switch {
 	case err != nil:
 		refuseBody(w, r, err, in.bodyLimit)
@@ -134,9 +134,9 @@ func (o Async) serveSubmit(w http.ResponseWriter, r *http.Request, in *Request) 
 		o.submitLargeBody(w, r, in, rest, options)
 		return
 	}
-	id, err := o.Accept(r.Context(), in.Function.Name(), message.From(r, in.Rest, in.Query, body, in.Prefix(), in.Caller.ViaProxy), options)
+	id, err := o.Accept(r.Context(), in.Function.Name(), message.NewStoredRequest(r, in.Rest, in.Query, body, in.Prefix(), in.Caller.ViaProxy), options)
 	if err != nil {
-		o.writeAcceptError(w, err, options.Key != "")
+		o.writeAcceptError(w, err, options.IdempotencyKey != "")
 		return
 	}
 	writeAccepted(w, in, id)
@@ -149,10 +149,10 @@ func writeAccepted(w http.ResponseWriter, in *Request, id string) {
 }
 
 // submitLargeBody enqueues a call whose body is streamed to the queue.
-func (o Async) submitLargeBody(w http.ResponseWriter, r *http.Request, in *Request, body *message.Rest, options message.CallOptions) {
+func (o Async) submitLargeBody(w http.ResponseWriter, r *http.Request, in *Request, body *message.BodyStream, options message.CallOptions) {
 	defer body.Close()
-	uploadSlot, err := o.Uploads.Begin(in.QuotaKey())
-	if errors.Is(err, message.ErrShare) {
+	uploadSlot, err := o.Uploads.Reserve(in.QuotaKey())
+	if errors.Is(err, message.ErrCallerQuota) {
 		body.Abandon()
 		RefuseOverQuota(w, "bodies over 1 MiB being taken")
 		return
@@ -166,14 +166,14 @@ func (o Async) submitLargeBody(w http.ResponseWriter, r *http.Request, in *Reque
 		return
 	}
 	defer uploadSlot.Release()
-	id, err := o.AcceptLarge(r.Context(), in.Function.Name(), message.From(r, in.Rest, in.Query, nil, in.Prefix(), in.Caller.ViaProxy), body, options)
+	id, err := o.AcceptLarge(r.Context(), in.Function.Name(), message.NewStoredRequest(r, in.Rest, in.Query, nil, in.Prefix(), in.Caller.ViaProxy), body, options)
 	var refusal AcceptError
 	switch {
 	case err == nil:
 		writeAccepted(w, in, id)
 	case errors.As(err, &refusal):
 		body.Abandon()
-		o.writeAcceptError(w, err, options.Key != "")
+		o.writeAcceptError(w, err, options.IdempotencyKey != "")
 	default:
 		body.Abandon()
 		refuseBody(w, r, err, in.bodyLimit)
@@ -192,7 +192,7 @@ func (o Async) writeAcceptError(w http.ResponseWriter, err error, keyed bool) {
 	code, outcome := refusal.Code(), "none"
 	detail := "Nothing was enqueued: the queue has no majority or cannot be reached. Send the call again."
 	switch {
-	case refusal.Unknown():
+	case refusal.OutcomeUnknown():
 		code, outcome = wire.Code_CODE_UNKNOWN, "unknown"
 		detail = "The call was handed to the queue, and whether it is enqueued is not known. GET /async-calls/" + refusal.ID() + " tells; sending it again may run it twice."
 		if keyed {

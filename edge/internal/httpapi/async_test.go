@@ -35,10 +35,10 @@ type fakeAcceptError struct {
 	unknown bool
 }
 
-func (r fakeAcceptError) Error() string   { return "made up" }
-func (r fakeAcceptError) ID() string      { return callID }
-func (r fakeAcceptError) Code() wire.Code { return r.code }
-func (r fakeAcceptError) Unknown() bool   { return r.unknown }
+func (r fakeAcceptError) Error() string        { return "made up" }
+func (r fakeAcceptError) ID() string           { return callID }
+func (r fakeAcceptError) Code() wire.Code      { return r.code }
+func (r fakeAcceptError) OutcomeUnknown() bool { return r.unknown }
 
 // asyncFixture is an API with a fake queue.
 type asyncFixture struct {
@@ -76,7 +76,7 @@ func setupAsync(t *testing.T) *asyncFixture {
 			b.names, b.accepted = append(b.names, function), append(b.accepted, request)
 			return callID, nil
 		},
-		AcceptLarge: func(_ context.Context, _ string, request *wire.StoredRequest, body *message.Rest, _ message.CallOptions) (string, error) {
+		AcceptLarge: func(_ context.Context, _ string, request *wire.StoredRequest, body *message.BodyStream, _ message.CallOptions) (string, error) {
 			if b.onAccept != nil {
 				b.onAccept()
 				return callID, nil
@@ -206,7 +206,7 @@ func TestAsyncOptionHeadersAreParsed(t *testing.T) {
 	b := setupAsync(t)
 	w := doRequest(b.api.Public(), externalPeer, "POST", "/async-function/fibonacci",
 		"Idempotency-Key: order 17", "SlimFaas-Delay: 90s", "slimfaas-max-age: 3600", "SlimFaas-Keep-Result: 1h30m")
-	want := message.CallOptions{Delay: 90 * time.Second, MaxAge: time.Hour, KeepResult: 90 * time.Minute, Key: "order 17"}
+	want := message.CallOptions{Delay: 90 * time.Second, MaxAge: time.Hour, KeepResult: 90 * time.Minute, IdempotencyKey: "order 17"}
 	b.options.From, b.options.Caller = 0, message.Caller{} // see TestCallerKindAndIDAreSentToQueue
 	if w.Code != 202 || b.options != want {
 		t.Errorf("%d, options %+v", w.Code, b.options)

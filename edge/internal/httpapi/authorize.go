@@ -9,7 +9,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/apikey"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
-	validate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/problem"
 )
@@ -75,7 +75,7 @@ func (a *API) Find(name string) (*replica.Function, bool) {
 	if f, ok := a.Functions.Get(name); ok {
 		return f, true
 	}
-	if f, ok := a.Functions.Get(strings.ToLower(name)); ok && f.OfWorkers() {
+	if f, ok := a.Functions.Get(strings.ToLower(name)); ok && f.HasWorkers() {
 		return f, true
 	}
 	if dot := strings.LastIndexByte(name, '.'); dot >= 0 {
@@ -101,13 +101,13 @@ func (a *API) isInternal(in *Request, f *replica.Function) bool {
 	if f != nil {
 		return in.isInternalTo(f)
 	}
-	return in.Caller.Internal || !in.Caller.Page && a.Functions.Trusts(in.Caller.Addr)
+	return in.Caller.Internal || !in.Caller.FromWebPage && a.Functions.Trusts(in.Caller.Addr)
 }
 
 // isInternalTo reports whether the caller is internal to the function, either by configuration or because it
 // is a replica that the function trusts.
 func (in *Request) isInternalTo(f *replica.Function) bool {
-	return in.Caller.Internal || !in.Caller.Page && f.Trusts(in.Caller.Addr)
+	return in.Caller.Internal || !in.Caller.FromWebPage && f.Trusts(in.Caller.Addr)
 }
 
 // A job run's address may reach the function table a second after its process has started, or several seconds
@@ -121,7 +121,7 @@ const (
 // function table yet, and reports whether it waited. The wait does not depend on whether the function exists,
 // so its duration reveals nothing to an external caller.
 func (a *API) awaitJobRunAddress(r *http.Request, in *Request) bool {
-	if in.Caller.Internal || in.Caller.Page || in.Caller.ViaProxy || !a.Functions.Arriving(in.Caller.Addr) {
+	if in.Caller.Internal || in.Caller.FromWebPage || in.Caller.ViaProxy || !a.Functions.MayBeNewRun(in.Caller.Addr) {
 		return false
 	}
 	defer a.jobRunWaiters.Add(-1)
@@ -130,7 +130,7 @@ func (a *API) awaitJobRunAddress(r *http.Request, in *Request) bool {
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), jobRunWaitTimeout)
 	defer cancel()
-	a.Functions.AwaitArrival(ctx, in.Caller.Addr)
+	a.Functions.WaitForRunAddress(ctx, in.Caller.Addr)
 	return true
 }
 

@@ -5,7 +5,7 @@ import (
 	"net/http"
 
 	"github.com/slimfaas/slimfaas/edge/internal/message"
-	validate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/problem"
 	"github.com/slimfaas/slimfaas/shared/serve/http1"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -18,7 +18,7 @@ func (a *API) limitBody(w http.ResponseWriter, r *http.Request, in *Request) boo
 	if in.Function != nil {
 		functionLimit = in.Function.Spec().MaxBodySize
 	}
-	in.bodyLimit = message.OfSync(functionLimit, a.MaxBody)
+	in.bodyLimit = message.SyncLimit(functionLimit, a.MaxBody)
 	if l, ok := a.bodyLimits[in.Family]; ok && l.Bytes < in.bodyLimit.Bytes {
 		in.bodyLimit = l
 	}
@@ -39,8 +39,8 @@ func (a *API) limitBody(w http.ResponseWriter, r *http.Request, in *Request) boo
 
 // readBody reads the request body, subject to limit and to the caller's share of the memory budget. On
 // failure it writes the error response and returns false.
-func readBody(w http.ResponseWriter, r *http.Request, limit message.Limit, share *message.Share) ([]byte, bool) {
-	body, err := message.Body(w, r, limit.Bytes, share)
+func readBody(w http.ResponseWriter, r *http.Request, limit message.Limit, share *message.Reservation) ([]byte, bool) {
+	body, err := message.ReadBody(w, r, limit.Bytes, share)
 	if err != nil {
 		refuseBody(w, r, err, limit)
 		return nil, false
@@ -55,7 +55,7 @@ func refuseBody(w http.ResponseWriter, r *http.Request, err error, limit message
 		problem.Write(w, limit.TooLarge())
 	case errors.Is(err, message.ErrFull):
 		refuseOverBudget(w)
-	case errors.Is(err, message.ErrShare):
+	case errors.Is(err, message.ErrCallerQuota):
 		RefuseOverQuota(w, "requests being taken")
 	case r.Context().Err() != nil:
 		panic(http.ErrAbortHandler) // the caller has gone

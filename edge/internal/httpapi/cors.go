@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/slimfaas/slimfaas/edge/internal/route"
-	validate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 )
 
 // handleCORS adds the CORS response headers. A preflight request for a function is forwarded like any call:

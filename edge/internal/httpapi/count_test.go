@@ -8,7 +8,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
-	counters "github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
+	"github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
 )
 
 // readCounts returns the request counts of the function fibonacci, and those of all routes.
@@ -16,15 +16,15 @@ func readCounts(t *testing.T, b *fixture, requests *counters.Requests) (function
 	t.Helper()
 	function, all = map[string]uint64{}, map[string]uint64{}
 	f, _ := b.functions.Get("fibonacci")
-	for kind, calls := range f.Calls.Called {
-		for _, figures := range calls.Figures() {
+	for kind, calls := range f.Calls.ByKind {
+		for _, figures := range calls.Stats() {
 			if figures.Count > 0 {
 				function[kind.String()+" "+figures.Class.String()] += figures.Count
 			}
 		}
 	}
 	for line := range requests.All {
-		for _, figures := range line.Calls.Figures() {
+		for _, figures := range line.Calls.Stats() {
 			if figures.Count > 0 {
 				all[line.Method+" "+line.Endpoint+" "+figures.Class.String()] += figures.Count
 			}

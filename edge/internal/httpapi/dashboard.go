@@ -8,9 +8,9 @@ import (
 	"strings"
 	"time"
 
-	assets "github.com/slimfaas/slimfaas/edge/internal/dashboard/assets"
+	"github.com/slimfaas/slimfaas/edge/internal/dashboard/assets"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
-	validate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 )
 
 // streamWriteTimeout is how long a write to a streaming response may block before the client, such as a

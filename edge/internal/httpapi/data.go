@@ -95,8 +95,8 @@ func (a *API) authorizeData(w http.ResponseWriter, r *http.Request, in *Request)
 		return false
 	}
 	known := true
-	if !a.dataIsPublic && !in.Caller.Page {
-		in.dataNamespace, known = a.Functions.DataOf(in.Caller.Addr)
+	if !a.dataIsPublic && !in.Caller.FromWebPage {
+		in.dataNamespace, known = a.Functions.DataNamespaceOf(in.Caller.Addr)
 	}
 	switch requested := data.ParseQuery(in.Query)["namespace"]; {
 	case requested == "":
@@ -108,7 +108,7 @@ func (a *API) authorizeData(w http.ResponseWriter, r *http.Request, in *Request)
 		badRequest(w, "namespace is the name of a namespace, such as team-a.")
 		return false
 	default:
-		in.dataNamespace, known = a.Functions.DataNamed(requested)
+		in.dataNamespace, known = a.Functions.ResolveDataNamespace(requested)
 	}
 	if !known {
 		data.WriteProblem(w, data.Unavailable("the function table does not tell the namespace of this request yet. "+
@@ -149,12 +149,12 @@ func parseDataRequest(w http.ResponseWriter, r *http.Request, in *Request) *wire
 		request.Id = []byte(id)
 	}
 	if keys := r.Header[message.HeaderIdempotencyKey]; keys != nil {
-		options, err := message.OptionsFrom(http.Header{message.HeaderIdempotencyKey: keys})
+		options, err := message.ParseCallOptions(http.Header{message.HeaderIdempotencyKey: keys})
 		if err != nil {
 			badRequest(w, err.Error()+".")
 			return nil
 		}
-		request.IdempotencyKey = options.Key
+		request.IdempotencyKey = options.IdempotencyKey
 	}
 	return request
 }
@@ -193,7 +193,7 @@ func (o Data) serve(w http.ResponseWriter, r *http.Request, in *Request) {
 	if in.Family == route.Files || r.Method == http.MethodPut {
 		budget = o.Files
 	}
-	share, err := budget.Begin(in.QuotaKey())
+	share, err := budget.Reserve(in.QuotaKey())
 	if err != nil {
 		refuseData(w, r, in, err)
 		return
@@ -207,8 +207,8 @@ func (o Data) serve(w http.ResponseWriter, r *http.Request, in *Request) {
 		o.putFile(w, r, in, request, share)
 		return
 	case r.Method == http.MethodPost && in.Family != route.Counter:
-		serve.Forgo(r) // a write sent to the queue is applied even if the caller disconnects
-		request.Body, err = message.Body(w, r, min(data.MaxValue, in.bodyLimit.Bytes), share)
+		serve.IgnoreDisconnect(r) // a write sent to the queue is applied even if the caller disconnects
+		request.Body, err = message.ReadBody(w, r, min(data.MaxValue, in.bodyLimit.Bytes), share)
 		if err != nil {
 			refuseData(w, r, in, err)
 			return
@@ -235,11 +235,11 @@ func (o Data) writeQueueError(w http.ResponseWriter, r *http.Request, request *w
 	p := data.Unavailable("the queue has no majority or cannot be reached. Ask again.")
 	switch {
 	case errors.Is(err, queueclient.ErrUnknown):
-		p = data.Unknown(request.GetIdempotencyKey() != "")
+		p = data.OutcomeUnknown(request.GetIdempotencyKey() != "")
 	case errors.Is(err, queueclient.ErrFull):
 		p = data.Busy("too many writes wait for the queue. Send the write again.", time.Second)
-	case errors.Is(err, queueclient.ErrOlder):
-		p = data.Unavailable(data.Older)
+	case errors.Is(err, queueclient.ErrLeaderTooOld):
+		p = data.Unavailable(data.ReasonOutdatedQueue)
 	}
 	if r.Context().Err() == nil {
 		o.warnings.warn(o.Log, "data request to the queue failed", err)
@@ -249,7 +249,7 @@ func (o Data) writeQueueError(w http.ResponseWriter, r *http.Request, request *w
 
 // writeResponse relays the leader's response. A large body is charged to share while the caller reads it.
 func (o Data) writeResponse(
-	w http.ResponseWriter, r *http.Request, in *Request, response *wire.DataResponse, share *message.Share,
+	w http.ResponseWriter, r *http.Request, in *Request, response *wire.DataResponse, share *message.Reservation,
 ) {
 	if response.GetFile() != nil {
 		share.Release()
@@ -261,7 +261,7 @@ func (o Data) writeResponse(
 	if size > maxUnbudgetedResponse {
 		if _, counted := o.largeResponses.LoadOrStore(reply, nil); !counted { // long polls share one response
 			defer o.largeResponses.Delete(reply)
-			if err := share.Take(int64(size)); err != nil {
+			if err := share.Grow(int64(size)); err != nil {
 				refuseData(w, r, in, err)
 				return
 			}

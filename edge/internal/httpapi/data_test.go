@@ -117,10 +117,10 @@ func TestFailedDataWriteReportsOutcome(t *testing.T) {
 		status          int
 		outcome, detail string
 	}{
-		queueclient.ErrUnknown:  {503, "unknown", "Idempotency-Key"},
-		queueclient.ErrNoLeader: {503, "none", "SlimData is unavailable"},
-		queueclient.ErrOlder:    {503, "none", "older release"},
-		queueclient.ErrFull:     {429, "none", "SlimData is busy"},
+		queueclient.ErrUnknown:      {503, "unknown", "Idempotency-Key"},
+		queueclient.ErrNoLeader:     {503, "none", "SlimData is unavailable"},
+		queueclient.ErrLeaderTooOld: {503, "none", "older release"},
+		queueclient.ErrFull:         {429, "none", "SlimData is busy"},
 	} {
 		b := setup(t)
 		b.handleData(true, failure)

@@ -4,7 +4,7 @@ import (
 	"net/http"
 	"strings"
 
-	validate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 )
 
 // publicDataCors returns the CORS policy for public data. The default of EDGE_CORS_ALLOW_ORIGIN does not

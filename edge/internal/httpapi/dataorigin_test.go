@@ -5,7 +5,7 @@ import (
 	"net/http/httptest"
 	"testing"
 
-	validate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 

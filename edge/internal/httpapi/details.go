@@ -9,7 +9,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	validate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/callid"
 	"github.com/slimfaas/slimfaas/shared/callview"
 	"github.com/slimfaas/slimfaas/shared/problem"
@@ -62,7 +62,7 @@ func (o Operator) listAttempts(ctx context.Context, query *wire.AttemptsAsk) []a
 	views := []attemptView{}
 	for _, a := range all {
 		line := attemptView{
-			Event: a.GetEvent(), Edge: a.GetEdge(), Replica: a.GetReplica(), Number: a.GetNumber(), At: callview.Instant(a.GetBeganUnixMs()),
+			Event: a.GetEvent(), Edge: a.GetEdge(), Replica: a.GetReplica(), Number: a.GetNumber(), At: callview.FormatTime(a.GetBeganUnixMs()),
 			DurationMs: a.GetTookMs(), Status: a.GetStatus(), Error: a.GetError(),
 		}
 		if id := a.GetCall(); len(id) == len(callid.ID{}) {

@@ -8,7 +8,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
-	validate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/problem"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -54,7 +54,7 @@ type eventResult struct {
 }
 
 func (o Events) servePublish(w http.ResponseWriter, r *http.Request, in *Request) {
-	share, err := o.Budget.Begin(in.QuotaKey())
+	share, err := o.Budget.Reserve(in.QuotaKey())
 	if err != nil {
 		refuseBody(w, r, err, in.bodyLimit)
 		return
@@ -64,7 +64,7 @@ func (o Events) servePublish(w http.ResponseWriter, r *http.Request, in *Request
 		share.Release()
 		return
 	}
-	request := message.From(r, in.Rest, in.Query, body, "", in.Caller.ViaProxy)
+	request := message.NewStoredRequest(r, in.Rest, in.Query, body, "", in.Caller.ViaProxy)
 	credentials := strings.EqualFold(r.Header.Get(headerForwardCredentials), "true")
 	report, permitted, err := o.Publish(r.Context(), in.Name, in.Caller, credentials, request, share.Release)
 	switch {

@@ -68,7 +68,7 @@ func (o Data) sendFile(w http.ResponseWriter, r *http.Request, in *Request, resp
 	if !acquireTransferSlot(w, in, o.Downloads) {
 		return
 	}
-	defer o.Downloads.Give(in.QuotaKey(), 1)
+	defer o.Downloads.Release(in.QuotaKey(), 1)
 	var file io.ReadCloser
 	if part.Length == stored.GetSize() {
 		file = o.Download(r.Context(), stored)

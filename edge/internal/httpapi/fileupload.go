@@ -25,11 +25,11 @@ func acquireTransferSlot(w http.ResponseWriter, in *Request, pool *quota.Pool) b
 }
 
 // putFile stores a file. A file that fits into one part is sent inline, like a value.
-func (o Data) putFile(w http.ResponseWriter, r *http.Request, in *Request, request *wire.DataRequest, share *message.Share) {
+func (o Data) putFile(w http.ResponseWriter, r *http.Request, in *Request, request *wire.DataRequest, share *message.Reservation) {
 	request.ContentType = []byte(r.Header.Get("Content-Type"))
 	request.ContentDisposition = []byte(r.Header.Get("Content-Disposition"))
 	request.ContentEncoding = []byte(strings.Join(r.Header.Values("Content-Encoding"), ", "))
-	body, rest, err := message.BodyOrRest(w, r, wire.PartSize, in.bodyLimit.Bytes, share)
+	body, rest, err := message.ReadOrStreamBody(w, r, wire.PartSize, in.bodyLimit.Bytes, share)
 	switch {
 	case err != nil:
 		refuseData(w, r, in, err)
@@ -39,7 +39,7 @@ func (o Data) putFile(w http.ResponseWriter, r *http.Request, in *Request, reque
 		closeConn := w.Header().Get("Connection") != ""
 		rest.Abandon()
 		if acquireTransferSlot(w, in, o.Uploads) {
-			defer o.Uploads.Give(in.QuotaKey(), 1)
+			defer o.Uploads.Release(in.QuotaKey(), 1)
 			o.streamUpload(w, r, in, request, rest, closeConn)
 		}
 	default:
@@ -53,7 +53,7 @@ func (o Data) putFile(w http.ResponseWriter, r *http.Request, in *Request, reque
 // streamUpload forwards a file to the queue while it is being received. closeConn is true if the connection
 // is to be closed even after a complete upload.
 func (o Data) streamUpload(
-	w http.ResponseWriter, r *http.Request, in *Request, request *wire.DataRequest, body *message.Rest, closeConn bool,
+	w http.ResponseWriter, r *http.Request, in *Request, request *wire.DataRequest, body *message.BodyStream, closeConn bool,
 ) {
 	if !o.checkUpload(w, r, request, uint64(max(r.ContentLength, wire.PartSize))) {
 		return
@@ -71,7 +71,7 @@ func (o Data) streamUpload(
 	_, refused := errors.AsType[AcceptError](err)
 	switch {
 	case err == nil:
-	case errors.Is(err, async.ErrNoRoom):
+	case errors.Is(err, async.ErrQueueFull):
 		if o.checkUpload(w, r, request, max(size, uint64(max(r.ContentLength, 0)))) { // other uploads used up the space
 			data.WriteProblem(w, data.Busy("other files took the room (QUEUE_STORE_BYTES). Send the file again.", time.Second))
 		}

@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"time"
 
-	health "github.com/slimfaas/slimfaas/edge/internal/health"
+	"github.com/slimfaas/slimfaas/edge/internal/health"
 )
 
 // healthCheckTimeout is long enough to detect that the queue is not responding.

@@ -5,14 +5,14 @@ import (
 	"strings"
 	"testing"
 
-	health "github.com/slimfaas/slimfaas/edge/internal/health"
+	"github.com/slimfaas/slimfaas/edge/internal/health"
 )
 
 func TestHealthIssuesAreShownOnlyToOperatorsOnRequest(t *testing.T) {
 	t.Parallel()
 	b := setupDashboard(t)
-	b.api.HealthIssues = func(context.Context) ([]health.Trouble, bool) {
-		return []health.Trouble{{Kind: health.Crashing, Function: "fibonacci", Text: "fibonacci crashes."}}, true
+	b.api.HealthIssues = func(context.Context) ([]health.Issue, bool) {
+		return []health.Issue{{Kind: health.Crashing, Function: "fibonacci", Text: "fibonacci crashes."}}, true
 	}
 	response := doRequest(b.api.Internal(), loopbackPeer, "GET", "/?troubles").Body.String()
 	if !strings.Contains(response, `"TroubleText":"fibonacci crashes."`) || !strings.Contains(response, `"Troubles":[{`) {

@@ -6,9 +6,9 @@ import (
 	"net/http"
 	"strings"
 
-	dashboard "github.com/slimfaas/slimfaas/edge/internal/dashboard"
-	assets "github.com/slimfaas/slimfaas/edge/internal/dashboard/assets"
-	health "github.com/slimfaas/slimfaas/edge/internal/health"
+	"github.com/slimfaas/slimfaas/edge/internal/dashboard"
+	"github.com/slimfaas/slimfaas/edge/internal/dashboard/assets"
+	"github.com/slimfaas/slimfaas/edge/internal/health"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -16,10 +16,10 @@ import (
 
 // homeResponse is the response of GET /.
 type homeResponse struct {
-	Version   string           `json:"Version,omitempty"`
-	Functions []homeFunction   `json:"Functions"`
-	Links     []homeLink       `json:"Links"`
-	Issues    []health.Trouble `json:"Troubles,omitzero"` // only for operators who pass ?troubles
+	Version   string         `json:"Version,omitempty"`
+	Functions []homeFunction `json:"Functions"`
+	Links     []homeLink     `json:"Links"`
+	Issues    []health.Issue `json:"Troubles,omitzero"` // only for operators who pass ?troubles
 }
 
 type homeFunction struct {

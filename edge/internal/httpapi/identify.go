@@ -31,7 +31,7 @@ func (a *API) identifyCaller(r *http.Request, in *Request) *callerIdentity {
 	if in.exception.host != "" { // valid for this request's route only, so it must not be cached
 		rules.OwnHosts, cacheable = []string{in.exception.host}, false
 	}
-	memo := serve.Memo(r)
+	memo := serve.ConnCache(r)
 	if cacheable && memo != nil {
 		if last, ok := memo.Load().(*callerIdentity); ok && last.host == r.Host {
 			return last

@@ -14,7 +14,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
-	validate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/callid"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/problem"
@@ -101,7 +101,7 @@ func (o Jobs) submitRun(w http.ResponseWriter, r *http.Request, in *Request, nam
 	if !ok {
 		return
 	}
-	options, err := message.OptionsFrom(r.Header)
+	options, err := message.ParseCallOptions(r.Header)
 	if err != nil || options.Delay != 0 || options.MaxAge != 0 || options.KeepResult != 0 {
 		badRequest(w, "Of the headers for async calls a job knows Idempotency-Key only, one value of at most 200 bytes.")
 		return
@@ -114,9 +114,9 @@ func (o Jobs) submitRun(w http.ResponseWriter, r *http.Request, in *Request, nam
 	submit := &wire.JobSubmit{Id: id[:], Job: name, Request: body}
 	kind, callerID := o.api.classifyCaller(r, in)
 	submit.CallerKind, submit.Neighbor = kind, o.api.namespaceTrust(in, kind)
-	if options.Key != "" {
+	if options.IdempotencyKey != "" {
 		hash := sha256.Sum256(body)
-		submit.IdempotencyKey, submit.RequestHash, submit.Caller = options.Key, hash[:wire.RequestHashSize], callerID[:]
+		submit.IdempotencyKey, submit.RequestHash, submit.Caller = options.IdempotencyKey, hash[:wire.RequestHashSize], callerID[:]
 	}
 	result, err := o.applyChange(r, &wire.JobChange{Change: &wire.JobChange_Submit{Submit: submit}})
 	switch {
@@ -160,7 +160,7 @@ func (o Jobs) applyChange(r *http.Request, change *wire.JobChange) (*wire.OpResu
 // have been accepted nevertheless, or empty.
 func (o Jobs) writeQueueError(w http.ResponseWriter, id string, err error) {
 	o.Log.Warn("job request to the queue failed", "err", err)
-	if errors.Is(err, queueclient.ErrOlder) {
+	if errors.Is(err, queueclient.ErrLeaderTooOld) {
 		problem.Write(w, problem.FromCode(wire.Code_CODE_UNAVAILABLE, "Nothing was done: a queue node runs an older release, which knows no jobs. They work when all queue nodes are upgraded."))
 		return
 	}

@@ -18,7 +18,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
-	validate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/callid"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/printable"
@@ -110,7 +110,7 @@ func (o Logs) serve(w http.ResponseWriter, r *http.Request, in *Request, read fu
 		RefuseOverQuota(w, "requests that wait for something")
 		return
 	}
-	defer o.Polls.Give(in.QuotaKey(), 1)
+	defer o.Polls.Release(in.QuotaKey(), 1)
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
 	out := &logStream{w: w, control: http.NewResponseController(w)}

@@ -23,13 +23,13 @@ func beginLongPoll(w http.ResponseWriter, in *Request, polls *quota.Pool, what s
 		return 0, func() {}, true
 	}
 	switch err := polls.Take(in.QuotaKey(), 1); {
-	case errors.Is(err, quota.ErrShare):
+	case errors.Is(err, quota.ErrCallerLimit):
 		RefuseOverQuota(w, "requests that wait for "+what)
 		return 0, nil, false
 	case err != nil:
 		return 0, func() {}, true // no free slot: respond at once, and the caller polls again
 	}
-	return wait, func() { polls.Give(in.QuotaKey(), 1) }, true
+	return wait, func() { polls.Release(in.QuotaKey(), 1) }, true
 }
 
 // parseWait parses ?wait=, which is a duration or a number of seconds. It returns zero if the parameter is

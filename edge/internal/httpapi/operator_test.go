@@ -194,7 +194,7 @@ func TestRoutesForwardedToQueue(t *testing.T) {
 	}{
 		{queueclient.ErrNoLeader, "GET", "unavailable", "Ask again"},
 		{queueclient.ErrNoLeader, "DELETE", "unavailable", "Nothing was done"},
-		{queueclient.ErrOlder, "GET", "unavailable", "older release"},
+		{queueclient.ErrLeaderTooOld, "GET", "unavailable", "older release"},
 		{queueclient.ErrUnknown, "DELETE", "outcome-unknown", "perhaps all"},
 	} {
 		b.askErr = c.err

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
-	header "github.com/slimfaas/slimfaas/edge/internal/proxy/header"
+	"github.com/slimfaas/slimfaas/edge/internal/proxy/header"
 )
 
 // untrustedProxyWarner logs one warning the first time that a forwarding header is stripped because its
@@ -23,7 +23,7 @@ func (u *untrustedProxyWarner) checkRequest(r *http.Request, caller *access.Call
 		return
 	}
 	for name := range r.Header {
-		if header.OfProxies(name) && u.warned.CompareAndSwap(false, true) {
+		if header.IsProxyOnly(name) && u.warned.CompareAndSwap(false, true) {
 			u.log.Warn("ignoring forwarding headers from an untrusted caller; if it is your proxy, "+
 				"add its address to EDGE_TRUSTED_PROXIES (logged once)", "header", name, "caller", caller.Addr.String())
 		}

@@ -84,7 +84,7 @@ func relayResponse(w http.ResponseWriter, response *wire.AskResponse) {
 func queueErrorProblem(err error, mutates bool) problem.Problem {
 	code, detail := wire.Code_CODE_UNAVAILABLE, "The queue did not answer. Ask again."
 	switch {
-	case errors.Is(err, queueclient.ErrOlder):
+	case errors.Is(err, queueclient.ErrLeaderTooOld):
 		detail = "Nothing was done: the leader of the queue runs an older release. Upgrade the queue nodes, and ask again."
 	case !mutates:
 	case errors.Is(err, queueclient.ErrNotHandedOver):

@@ -8,12 +8,12 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/route"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/accesslog"
-	counters "github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
+	"github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
 )
 
 // endRequest counts and logs a request, and ends its span. completed is false if the response was aborted.
 func (a *API) endRequest(r *http.Request, in *Request, completed bool) {
-	a.countRequest(r, in, time.Since(in.Began), completed)
+	a.countRequest(r, in, time.Since(in.Start), completed)
 	if a.AccessLog == nil && a.Tracer == nil {
 		return
 	}
@@ -61,7 +61,7 @@ func (a *API) logRequest(r *http.Request, in *Request, aborted bool) {
 		return
 	}
 	e := accesslog.Entry{
-		Began: in.Began, Method: r.Method, Agent: r.UserAgent(), Status: in.writer.Status, Bytes: in.writer.Bytes,
+		Start: in.Start, Method: r.Method, UserAgent: r.UserAgent(), Status: in.writer.Status, Bytes: in.writer.Bytes,
 		Aborted: aborted, Trace: accesslog.TraceID(r.Header.Get("Traceparent")),
 	}
 	e.Path, _, _ = strings.Cut(r.RequestURI, "?")
@@ -85,10 +85,10 @@ func (in *Request) recordOutcome(duration time.Duration, completed bool) {
 	switch {
 	case in.ExpectedUnavailable:
 	case in.ResponseAborted:
-		outcomes.Note(0)
+		outcomes.Record(0)
 	case completed || in.writer.Status != 0: // a caller that leaves a stream or WebSocket did get a response
-		outcomes.Note(cmp.Or(in.writer.Status, http.StatusOK))
+		outcomes.Record(cmp.Or(in.writer.Status, http.StatusOK))
 	case duration > abandonedCallThreshold:
-		outcomes.Note(0)
+		outcomes.Record(0)
 	}
 }

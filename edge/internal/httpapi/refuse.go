@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	validate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/problem"
 )
 

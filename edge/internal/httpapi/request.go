@@ -33,11 +33,11 @@ type Request struct {
 	// status.
 	ExpectedUnavailable, ResponseAborted bool
 	// Start is the time at which the request was read.
-	Began/*→Start*/ time.Time
+	Start time.Time
 
 	inputs    resolveInputs
 	reusable  bool // AdmitAgain may reuse the result of resolveRequest
-	span      tracing.Request
+	span      tracing.RequestSpan
 	bodyLimit message.Limit
 	writer    responseWriter // wraps the ResponseWriter; is a field to save an allocation
 	wasShed   bool           // the request was refused because of CPU overload

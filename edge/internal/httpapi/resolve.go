@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/apikey"
-	header "github.com/slimfaas/slimfaas/edge/internal/proxy/header"
+	"github.com/slimfaas/slimfaas/edge/internal/proxy/header"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
-	validate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/problem"
 )
 
@@ -31,7 +31,7 @@ func (a *API) currentInputs(r *http.Request, identity *callerIdentity, onInterna
 func (a *API) resolveRequest(w http.ResponseWriter, r *http.Request, in *Request) http.ResponseWriter {
 	onInternalListener := in.OnInternalListener
 	if offered := r.Header["Upgrade"]; offered != nil {
-		r.Header["Upgrade"] = header.Upgrades(offered)
+		r.Header["Upgrade"] = header.FilterUpgrades(offered)
 		if len(r.Header["Upgrade"]) == 0 {
 			delete(r.Header, "Upgrade")
 		}
@@ -78,7 +78,7 @@ func (a *API) resolveRequest(w http.ResponseWriter, r *http.Request, in *Request
 // matches that of SlimFaas for .NET.
 func (a *API) refuseIfOverloaded(w http.ResponseWriter, r *http.Request) bool {
 	path, _, _ := strings.Cut(r.RequestURI, "?")
-	after, refuses := a.Shed.Refuses(path)
+	after, refuses := a.Shed.ShouldReject(path)
 	if refuses {
 		problem.Write(w, problem.Problem{
 			Type: "urn:slimfaas:overloaded", Title: "Service temporarily overloaded. Please retry later.", Status: http.StatusTooManyRequests, RetryAfter: after,

@@ -11,7 +11,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
-	validate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/callid"
 	"github.com/slimfaas/slimfaas/shared/cron"
 	"github.com/slimfaas/slimfaas/shared/job"
@@ -63,13 +63,13 @@ func (o Jobs) putSchedules(w http.ResponseWriter, r *http.Request, in *Request, 
 		refuseSchedule(w, err)
 		return
 	}
-	options, err := message.OptionsFrom(http.Header{message.HeaderIdempotencyKey: r.Header[message.HeaderIdempotencyKey]})
+	options, err := message.ParseCallOptions(http.Header{message.HeaderIdempotencyKey: r.Header[message.HeaderIdempotencyKey]})
 	if err != nil {
 		badRequest(w, "Nothing was scheduled: "+err.Error()+".")
 		return
 	}
 	kind, _ := o.api.classifyCaller(r, in)
-	put, err := newJobPut(name, options.Key, schedules)
+	put, err := newJobPut(name, options.IdempotencyKey, schedules)
 	if err != nil {
 		o.writeQueueError(w, "", err)
 		return
@@ -92,7 +92,7 @@ func (o Jobs) putSchedules(w http.ResponseWriter, r *http.Request, in *Request, 
 	case result.GetCode() != wire.Code_CODE_OK:
 		problem.Write(w, problem.FromCode(result.GetCode(), "Nothing was scheduled: "+result.GetDetail()+"."))
 	default:
-		if first := put.GetSchedules()[0].GetId(); options.Key != "" && !bytes.Equal(result.GetId(), first) {
+		if first := put.GetSchedules()[0].GetId(); options.IdempotencyKey != "" && !bytes.Equal(result.GetId(), first) {
 			addWarning(w, "a queue node runs an older release, which does not keep the Idempotency-Key: "+
 				"with another body it makes one more schedule")
 		}

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
-	validate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -70,7 +70,7 @@ func (a *API) serveFunctionList(w http.ResponseWriter, _ *http.Request, in *Requ
 	// Omit functions whose workers have all disconnected: they cannot be woken, and pages wait until every
 	// listed function is ready.
 	all := slices.DeleteFunc(a.Functions.All(), func(f *replica.Function) bool {
-		return f.OfWorkers() && len(f.Replicas()) == 0
+		return f.HasWorkers() && len(f.Replicas()) == 0
 	})
 	list := make([]functionStatus, len(all)) // an empty list is [], never null
 	for i, f := range all {

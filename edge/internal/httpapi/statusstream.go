@@ -80,7 +80,7 @@ func (a *API) HandleStatusStream(s StatusStream) {
 			})
 			return
 		}
-		defer s.Viewers.Give(in.QuotaKey(), 1)
+		defer s.Viewers.Release(in.QuotaKey(), 1)
 		a.streamStates(r.Context(), w, in, s)
 	})
 }

@@ -7,7 +7,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
-	validate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
@@ -135,7 +135,7 @@ func (a *API) allowsCallOf(name string, in *Request) bool {
 // governingFunctions returns the functions whose annotations control access to the given ones. Workers have
 // no annotations and belong to no project, so all declared functions govern them.
 func (a *API) governingFunctions(functions ...*replica.Function) []*replica.Function {
-	if slices.ContainsFunc(functions, (*replica.Function).OfWorkers) {
+	if slices.ContainsFunc(functions, (*replica.Function).HasWorkers) {
 		return a.declaredFunctions()
 	}
 	return functions
@@ -143,7 +143,7 @@ func (a *API) governingFunctions(functions ...*replica.Function) []*replica.Func
 
 // declaredFunctions returns all functions except those of workers.
 func (a *API) declaredFunctions() []*replica.Function {
-	return slices.DeleteFunc(a.Functions.All(), (*replica.Function).OfWorkers)
+	return slices.DeleteFunc(a.Functions.All(), (*replica.Function).HasWorkers)
 }
 
 func (a *API) subscribersOf(event string) []*replica.Function {

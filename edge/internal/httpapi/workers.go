@@ -7,7 +7,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/message"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
-	validate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/edge/internal/worker"
 	"github.com/slimfaas/slimfaas/edge/internal/worker/protocol"
 	"github.com/slimfaas/slimfaas/shared/problem"
@@ -16,7 +16,7 @@ import (
 // Workers holds the dependencies of /ws, where workers connect.
 type Workers struct {
 	// Accept takes over the connection of an authorized worker.
-	Accept func(http.ResponseWriter, *http.Request, worker.Applicant)
+	Accept func(http.ResponseWriter, *http.Request, worker.Identity)
 	// Open lets anyone register any name. A worker that is admitted only by this setting counts as external.
 	Open bool
 	// OnPublic serves /ws on the public and internal listeners too.
@@ -49,7 +49,7 @@ func (a *API) HandleWorkers(o Workers) http.Handler {
 // serveWorkerConnect authenticates a worker and passes its connection to o.Accept. The check matters because
 // a worker receives the calls of the name that it registers, including the callers' credentials.
 func (a *API) serveWorkerConnect(o Workers, w http.ResponseWriter, r *http.Request, in *Request) {
-	if !worker.Asked(r) {
+	if !worker.IsUpgradeRequest(r) {
 		badRequest(w, "Expected a WebSocket request.")
 		return
 	}
@@ -61,21 +61,21 @@ func (a *API) serveWorkerConnect(o Workers, w http.ResponseWriter, r *http.Reque
 	}
 	caller := in.Caller
 	var namespaces []string
-	if !caller.Page {
+	if !caller.FromWebPage {
 		namespaces = a.Functions.TrustedIn(caller.Addr)
 	}
-	applicant, keysVersion := worker.Applicant{Counted: in.QuotaKey()}, in.inputs.keys
+	applicant, keysVersion := worker.Identity{QuotaCaller: in.QuotaKey()}, in.inputs.keys
 	switch {
 	case len(namespaces) > 0:
-		applicant = worker.Applicant{Namespace: namespaces[0]}
+		applicant = worker.Identity{Namespace: namespaces[0]}
 	case caller.Internal:
 	case in.KeyHolder != "":
-		applicant.Holder, applicant.Open = in.KeyHolder, o.Open
+		applicant.Holder, applicant.AllowExternal = in.KeyHolder, o.Open
 		applicant.Outdated = func() bool { return a.Keys.Version() != keysVersion }
 	case o.Open:
-		applicant.Open = true
+		applicant.AllowExternal = true
 		// A trusted replica can connect before the table has its address. It must not stay external.
-		applicant.Outdated = func() bool { return !caller.Page && a.Functions.Trusts(caller.Addr) }
+		applicant.Outdated = func() bool { return !caller.FromWebPage && a.Functions.Trusts(caller.Addr) }
 	case !a.Synced():
 		refuseNotSynced(w)
 		return
@@ -95,7 +95,7 @@ func (a *API) serveWorkerConnect(o Workers, w http.ResponseWriter, r *http.Reque
 // maxMessage bytes.
 func workerBodyLimit(maxMessage int64, r *http.Request) message.Limit {
 	return message.Limit{
-		Bytes: protocol.Room(maxMessage, r.Host, r.RequestURI, r.Header),
+		Bytes: protocol.MaxBodySize(maxMessage, r.Host, r.RequestURI, r.Header),
 		Setting: fmt.Sprintf("a worker takes messages of %d bytes; "+
 			"if its client takes more, say so with ?maxMessage=BYTES in the worker's URL", maxMessage),
 	}
@@ -121,7 +121,7 @@ func checkCallFitsWorkers(w http.ResponseWriter, r *http.Request, in *Request) b
 // checkEventFitsWorkers refuses an event that is too large for a subscribed worker, and returns false in that
 // case.
 func (o Events) checkEventFitsWorkers(w http.ResponseWriter, r *http.Request, in *Request, size int64) bool {
-	if size < protocol.LeastMessage/4 || o.MaxMessage == nil {
+	if size < protocol.MinMessageLimit/4 || o.MaxMessage == nil {
 		return true
 	}
 	maxMessage := o.MaxMessage(in.Name, in.Caller)

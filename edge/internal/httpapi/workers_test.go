@@ -14,7 +14,7 @@ import (
 
 func TestWorkerAuthentication(t *testing.T) {
 	t.Parallel()
-	accept := func(w http.ResponseWriter, _ *http.Request, who worker.Applicant) {
+	accept := func(w http.ResponseWriter, _ *http.Request, who worker.Identity) {
 		_, _ = fmt.Fprintf(w, "in %q", who.Namespace)
 	}
 	for _, c := range []struct {

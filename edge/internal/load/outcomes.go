@@ -18,7 +18,7 @@ func encodeOutcomes(calls health.Calls, now time.Time) *wire.Outcomes {
 	m := &wire.Outcomes{
 		AgesMs: make([]uint64, len(calls.Last)), Failures: make([]uint32, len(calls.Last)),
 		Ended: calls.Ended, Failed: calls.Failed,
-		AttemptAgeMs: ageMs(calls.Attempted, now), AttemptTakesMs: uint64(calls.AttemptTakes.Milliseconds()),
+		AttemptAgeMs: ageMs(calls.LastAttemptAt, now), AttemptTakesMs: uint64(calls.AttemptDuration.Milliseconds()),
 	}
 	for i, call := range calls.Last {
 		m.AgesMs[i] = ageMs(call.At, now)
@@ -30,16 +30,16 @@ func encodeOutcomes(calls health.Calls, now time.Time) *wire.Outcomes {
 }
 
 // DecodeOutcomes returns the recent call outcomes in another edge's report, which arrived at receivedAt.
-func Calls /*→DecodeOutcomes*/ (load *wire.FunctionLoad, receivedAt, now time.Time) health.Calls {
+func DecodeOutcomes(load *wire.FunctionLoad, receivedAt, now time.Time) health.Calls {
 	m := load.GetOutcomes()
 	if m == nil { // an older edge: assume that its last activity was an attempt
-		return health.Calls{Attempted: timeFromAge(receivedAt, load.GetAgeMs()+1)}
+		return health.Calls{LastAttemptAt: timeFromAge(receivedAt, load.GetAgeMs()+1)}
 	}
 	calls := health.Calls{
-		Attempted:    timeFromAge(receivedAt, m.GetAttemptAgeMs()),
-		AttemptTakes: time.Duration(m.GetAttemptTakesMs()) * time.Millisecond,
+		LastAttemptAt:   timeFromAge(receivedAt, m.GetAttemptAgeMs()),
+		AttemptDuration: time.Duration(m.GetAttemptTakesMs()) * time.Millisecond,
 	}
-	calls.Last = make([]health.Call, min(len(m.GetAgesMs()), len(m.GetFailures()), health.LastCalls))
+	calls.Last = make([]health.Call, min(len(m.GetAgesMs()), len(m.GetFailures()), health.RecentCallCount))
 	for i := range calls.Last {
 		call, failure := &calls.Last[i], m.GetFailures()[i]
 		call.At, call.Failed = timeFromAge(receivedAt, m.GetAgesMs()[i]), failure != codeSuccess
@@ -48,7 +48,7 @@ func Calls /*→DecodeOutcomes*/ (load *wire.FunctionLoad, receivedAt, now time.
 		}
 	}
 	// An edge stops reporting an idle function, so ignore totals that have become stale.
-	if n := len(calls.Last); n > 0 && now.Sub(calls.Last[n-1].At) < health.Lately {
+	if n := len(calls.Last); n > 0 && now.Sub(calls.Last[n-1].At) < health.RateWindow {
 		calls.Ended, calls.Failed = m.GetEnded(), m.GetFailed()
 	}
 	return calls
@@ -56,7 +56,7 @@ func Calls /*→DecodeOutcomes*/ (load *wire.FunctionLoad, receivedAt, now time.
 
 // ReportedPendingSince returns the value of Function.PendingSince on another edge, from its report that
 // arrived at receivedAt.
-func ParkedSince /*→ReportedPendingSince*/ (load *wire.FunctionLoad, receivedAt time.Time) time.Time {
+func ReportedPendingSince(load *wire.FunctionLoad, receivedAt time.Time) time.Time {
 	return timeFromAge(receivedAt, load.GetParkedStillMs())
 }
 

@@ -93,7 +93,7 @@ func (r *Reporter) Run(ctx context.Context) {
 
 // RequestFullReport triggers an immediate full report, for example after a bus reconnect or a new table
 // epoch.
-func (t *Tracker) Now /*→RequestFullReport*/ () {
+func (t *Tracker) RequestFullReport() {
 	t.fullReportDue.Store(true)
 	t.signalReporter()
 }
@@ -192,7 +192,7 @@ func (r *Reporter) measure(f *Function) (m *wire.FunctionLoad, end int64) {
 	}
 	if r.Outcomes != nil {
 		now := time.Now()
-		m.Outcomes, m.ParkedStillMs = encodeOutcomes(r.Outcomes(f.name, now), now), ageMs(f.ParkedSince(), now)
+		m.Outcomes, m.ParkedStillMs = encodeOutcomes(r.Outcomes(f.name, now), now), ageMs(f.PendingSince(), now)
 	}
 	if end != 0 {
 		m.ActiveBefore, m.AgeMs = true, uint64(max(0, f.tracker.nowNanos()-end))/uint64(time.Millisecond)

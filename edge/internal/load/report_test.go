@@ -174,7 +174,7 @@ func TestReports(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			s := startReporter(t)
 			s.epoch = 8
-			s.tracker.Now()
+			s.tracker.RequestFullReport()
 			if got := s.bus.takeReports(); len(got) != 1 || !got[0].Full || got[0].Epoch != 8 {
 				t.Fatalf("after the epoch changed: %v", got)
 			}
@@ -184,7 +184,7 @@ func TestReports(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			s := startReporter(t)
 			f := s.tracker.Function("fib")
-			end := f.Park()
+			end := f.BeginPending()
 			if got := s.bus.takeReports(); len(got) != 1 || got[0].Functions[0].Parked != 1 || s.tracker.Open() != 1 {
 				t.Fatalf("pending request not reported: %v", got)
 			}
@@ -218,7 +218,7 @@ func TestReports(t *testing.T) {
 			for i := range 2000 {
 				s.tracker.Function(fmt.Sprint(strings.Repeat("f", 100), i)).Touch()
 			}
-			s.tracker.Now()
+			s.tracker.RequestFullReport()
 			got := s.bus.takeReports()
 			seen := 0
 			for i, m := range got {

@@ -26,7 +26,7 @@ const (
 	Delivery
 	// NonWaking is a request that does not keep the function awake. It counts on its replica, which therefore
 	// is not stopped during the request, but not as activity of the function.
-	Quiet /*→NonWaking*/
+	NonWaking
 )
 
 // Tracker holds the counters of every function this edge has seen in the table. Safe for concurrent use.
@@ -132,10 +132,10 @@ type Function struct {
 // caller must check again that the replica is usable, and End the call at once if it is not. This order
 // guarantees that a draining replica gets no call after it was reported with zero open calls.
 func (f *Function) Begin(r *Replica, kind Kind) (call Call, open int64) {
-	rest.Work()
+	rest.MarkActive()
 	open = r.open.Add(1)
 	switch kind {
-	case Quiet:
+	case NonWaking:
 		return Call{f: f, r: r, kind: kind}, open
 	case Delivery:
 		f.deliveries.Add(1)
@@ -151,7 +151,7 @@ func (f *Function) Begin(r *Replica, kind Kind) (call Call, open int64) {
 }
 
 // BeginPending counts a request that waits for a replica. Call the returned function once when the wait ends.
-func (f *Function) Park /*→BeginPending*/ () (end func()) {
+func (f *Function) BeginPending() (end func()) {
 	if f.pending.Load() == 0 { // store the time first, so that readers of the count see it
 		f.pendingProgress.Store(f.tracker.nowNanos())
 	}
@@ -166,12 +166,12 @@ func (f *Function) Park /*→BeginPending*/ () (end func()) {
 
 // Counts is a snapshot of a function's counters. InFlight includes Streams.
 type Counts struct {
-	InFlight, Streams, Parked /*→Pending*/, Deliveries int64
+	InFlight, Streams, Pending, Deliveries int64
 }
 
 // Counts returns the current counts.
-func (f *Function) Figures /*→Counts*/ () Counts {
-	return Counts{InFlight: f.inFlight.Load(), Streams: f.streams.Load(), Parked: f.pending.Load(), Deliveries: f.deliveries.Load()}
+func (f *Function) Counts() Counts {
+	return Counts{InFlight: f.inFlight.Load(), Streams: f.streams.Load(), Pending: f.pending.Load(), Deliveries: f.deliveries.Load()}
 }
 
 // ActiveWithin reports whether the function is active now or was within the given window.
@@ -182,7 +182,7 @@ func (f *Function) ActiveWithin(window time.Duration) bool {
 
 // IdleFor returns how long the function has been idle. ok is false while it is active and before its first
 // call.
-func (f *Function) Resting /*→IdleFor*/ () (idle time.Duration, ok bool) {
+func (f *Function) IdleFor() (idle time.Duration, ok bool) {
 	last := f.lastEnd.Load()
 	if last == 0 || f.active.Load() != 0 {
 		return 0, false
@@ -195,7 +195,7 @@ func (f *Function) Pending() int64 { return f.pending.Load() }
 
 // PendingSince returns since when requests have been waiting without any of them making progress, or the zero
 // time if none is waiting.
-func (f *Function) ParkedSince /*→PendingSince*/ () time.Time {
+func (f *Function) PendingSince() time.Time {
 	if f.pending.Load() == 0 {
 		return time.Time{}
 	}
@@ -265,7 +265,7 @@ func (c *Call) MarkIdle() {
 	if c.f == nil || !c.stream || c.kind != Sync {
 		return
 	}
-	c.kind = Quiet
+	c.kind = NonWaking
 	c.f.streams.Add(-1)
 	c.f.inFlight.Add(-1)
 	c.f.syncTime.end(c.f.tracker.nowMicros())
@@ -274,7 +274,7 @@ func (c *Call) MarkIdle() {
 
 // MarkActive counts an idle stream as activity again.
 func (c *Call) MarkActive() {
-	if c.f == nil || !c.stream || c.kind != Quiet {
+	if c.f == nil || !c.stream || c.kind != NonWaking {
 		return
 	}
 	c.kind = Sync
@@ -295,7 +295,7 @@ func (c *Call) End() {
 		f.streams.Add(-1)
 	}
 	switch c.kind {
-	case Quiet:
+	case NonWaking:
 	case Delivery:
 		f.deliveries.Add(-1)
 		f.deliveryTime.end(f.tracker.nowMicros())
@@ -306,7 +306,7 @@ func (c *Call) End() {
 	if r.open.Add(-1) == 0 && r.draining.Load() {
 		f.MarkChanged()
 	}
-	if c.kind != Quiet {
+	if c.kind != NonWaking {
 		f.decActive()
 	}
 }

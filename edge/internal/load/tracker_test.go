@@ -8,14 +8,14 @@ func TestNonWakingCallIsNotActivity(t *testing.T) {
 	tracker := NewTracker()
 	f := tracker.Function("f")
 	var r Replica
-	call, open := f.Begin(&r, Quiet)
+	call, open := f.Begin(&r, NonWaking)
 	call.MarkStreaming()
-	if open != 1 || r.Open() != 1 || f.Figures() != (Counts{}) || tracker.Open() != 0 {
-		t.Errorf("open %d, %+v", open, f.Figures())
+	if open != 1 || r.Open() != 1 || f.Counts() != (Counts{}) || tracker.Open() != 0 {
+		t.Errorf("open %d, %+v", open, f.Counts())
 	}
 	call.End()
 	call.End()
-	if r.Open() != 0 || f.lastEnd.Load() != 0 || f.Figures() != (Counts{}) {
+	if r.Open() != 0 || f.lastEnd.Load() != 0 || f.Counts() != (Counts{}) {
 		t.Errorf("after its end: open %d, last end %d", r.Open(), f.lastEnd.Load())
 	}
 }
@@ -29,7 +29,7 @@ func TestIdleStreamIsNotActivity(t *testing.T) {
 	stream.MarkStreaming()
 	check := func(when string, counts Counts) {
 		t.Helper()
-		if got := f.Figures(); got != counts || r.Open() != 1 {
+		if got := f.Counts(); got != counts || r.Open() != 1 {
 			t.Errorf("%s: %+v, open on the replica %d", when, got, r.Open())
 		}
 	}
@@ -42,7 +42,7 @@ func TestIdleStreamIsNotActivity(t *testing.T) {
 	check("active again", Counts{InFlight: 1, Streams: 1})
 	stream.MarkIdle()
 	stream.End()
-	if got := f.Figures(); got != (Counts{}) || r.Open() != 0 {
+	if got := f.Counts(); got != (Counts{}) || r.Open() != 0 {
 		t.Errorf("at the end: %+v, open %d", got, r.Open())
 	}
 }

@@ -13,9 +13,9 @@ import (
 
 // Errors returned by ReadBody and by a Budget.
 var (
-	ErrTooLarge = errors.New("the request body is over the limit")
-	ErrFull     = errors.New("too many requests are being taken at this moment")
-	ErrShare    = /*→ErrCallerQuota*/ errors.New("this caller has as many requests being taken as one may")
+	ErrTooLarge    = errors.New("the request body is over the limit")
+	ErrFull        = errors.New("too many requests are being taken at this moment")
+	ErrCallerQuota = errors.New("this caller has as many requests being taken as one may")
 )
 
 // bodyIdleTimeout is how long a caller may pause in the middle of its body before the request fails.
@@ -38,11 +38,11 @@ func NewBudget(maxCalls, maxBytes int64, rule quota.Rule) *Budget {
 }
 
 // InFlight returns the number of requests that hold a Reservation.
-func (b *Budget) Calls /*→InFlight*/ () int64 { return b.calls.Held() }
+func (b *Budget) InFlight() int64 { return b.calls.Held() }
 
 // Reservation is the part of a Budget that one request uses. It must be released, and is not safe for
 // concurrent use.
-type Share /*→Reservation*/ struct {
+type Reservation struct {
 	budget *Budget
 	caller quota.Caller
 	bytes  int64
@@ -50,15 +50,15 @@ type Share /*→Reservation*/ struct {
 
 // Reserve admits one request. It returns ErrFull if the budget is exhausted, or ErrCallerQuota if the
 // caller's part is.
-func (b *Budget) Begin /*→Reserve*/ (caller quota.Caller) (*Share, error) {
+func (b *Budget) Reserve(caller quota.Caller) (*Reservation, error) {
 	if err := b.calls.Take(caller, 1); err != nil {
 		return nil, budgetError(err)
 	}
-	return &Share{budget: b, caller: caller}, nil
+	return &Reservation{budget: b, caller: caller}, nil
 }
 
 // Grow adds n bytes to the reservation. It fails with the same errors as Reserve, and then adds nothing.
-func (s *Share) Take /*→Grow*/ (n int64) error {
+func (s *Reservation) Grow(n int64) error {
 	if err := s.budget.bytes.Take(s.caller, n); err != nil {
 		return budgetError(err)
 	}
@@ -67,25 +67,25 @@ func (s *Share) Take /*→Grow*/ (n int64) error {
 }
 
 func budgetError(err error) error {
-	if errors.Is(err, quota.ErrShare) {
-		return ErrShare
+	if errors.Is(err, quota.ErrCallerLimit) {
+		return ErrCallerQuota
 	}
 	return ErrFull
 }
 
 // Release returns the reservation to its Budget. Further calls do nothing.
-func (s *Share) Release() {
+func (s *Reservation) Release() {
 	if s.budget == nil {
 		return
 	}
-	s.budget.bytes.Give(s.caller, s.bytes)
-	s.budget.calls.Give(s.caller, 1)
+	s.budget.bytes.Release(s.caller, s.bytes)
+	s.budget.calls.Release(s.caller, 1)
 	s.budget = nil
 }
 
 // ReadBody reads the whole body of r, up to limit bytes, and charges it to memory. After an error, the
 // connection is closed once the response is sent, so that the rest of the body is never read.
-func Body /*→ReadBody*/ (w http.ResponseWriter, r *http.Request, limit int64, memory *Share) ([]byte, error) {
+func ReadBody(w http.ResponseWriter, r *http.Request, limit int64, memory *Reservation) ([]byte, error) {
 	if r.Body == nil || r.Body == http.NoBody || r.ContentLength == 0 {
 		return nil, nil
 	}
@@ -102,9 +102,9 @@ func Body /*→ReadBody*/ (w http.ResponseWriter, r *http.Request, limit int64, 
 
 // ReadOrStreamBody is like ReadBody for a body of at most inline bytes. For a larger one, up to limit, it
 // returns a BodyStream that yields the body from its first byte.
-func BodyOrRest /*→ReadOrStreamBody*/ (w http.ResponseWriter, r *http.Request, inline, limit int64, memory *Share) ([]byte, *Rest, error) {
+func ReadOrStreamBody(w http.ResponseWriter, r *http.Request, inline, limit int64, memory *Reservation) ([]byte, *BodyStream, error) {
 	if inline >= limit || r.Body == nil || r.ContentLength >= 0 && r.ContentLength <= inline {
-		body, err := Body(w, r, limit, memory)
+		body, err := ReadBody(w, r, limit, memory)
 		return body, nil, err
 	}
 	if r.ContentLength > limit {
@@ -118,7 +118,7 @@ func BodyOrRest /*→ReadOrStreamBody*/ (w http.ResponseWriter, r *http.Request,
 	var body []byte
 	for int64(len(body)) <= inline {
 		if len(body) == cap(body) {
-			if err := memory.Take(readStep); err != nil {
+			if err := memory.Grow(readStep); err != nil {
 				stream.Close()
 				return nil, nil, stream.closeAfterResponse(err)
 			}
@@ -141,7 +141,7 @@ func BodyOrRest /*→ReadOrStreamBody*/ (w http.ResponseWriter, r *http.Request,
 
 // BodyStream reads a request body as it arrives. Read fails with ErrTooLarge over the limit, and with another
 // error if the body is truncated or arrives too slowly.
-type Rest /*→BodyStream*/ struct {
+type BodyStream struct {
 	w         http.ResponseWriter
 	control   *http.ResponseController
 	source    io.Reader
@@ -151,16 +151,16 @@ type Rest /*→BodyStream*/ struct {
 	bytesRead int64
 }
 
-func newBodyStream(w http.ResponseWriter, r *http.Request, limit int64) *Rest {
-	return &Rest{w: w, control: http.NewResponseController(w), source: http.MaxBytesReader(w, r.Body, limit), began: time.Now()}
+func newBodyStream(w http.ResponseWriter, r *http.Request, limit int64) *BodyStream {
+	return &BodyStream{w: w, control: http.NewResponseController(w), source: http.MaxBytesReader(w, r.Body, limit), began: time.Now()}
 }
 
 // SetReadTimeout limits the total time of the following reads, so that a caller that trickles its body cannot
 // hold resources forever.
-func (r *Rest) SetReadTimeout(t time.Duration) { r.deadline = time.Now().Add(t) }
+func (r *BodyStream) SetReadTimeout(t time.Duration) { r.deadline = time.Now().Add(t) }
 
 // Read implements io.Reader.
-func (r *Rest) Read(p []byte) (int, error) {
+func (r *BodyStream) Read(p []byte) (int, error) {
 	if len(r.buffered) > 0 {
 		n := copy(p, r.buffered)
 		r.buffered = r.buffered[n:]
@@ -169,7 +169,7 @@ func (r *Rest) Read(p []byte) (int, error) {
 		}
 		return n, nil
 	}
-	deadline := bodyrate.Due(r.began, time.Now(), r.bytesRead, bodyIdleTimeout)
+	deadline := bodyrate.Deadline(r.began, time.Now(), r.bytesRead, bodyIdleTimeout)
 	if !r.deadline.IsZero() && r.deadline.Before(deadline) {
 		deadline = r.deadline
 	}
@@ -189,18 +189,18 @@ func (r *Rest) Read(p []byte) (int, error) {
 
 // closeAfterResponse makes the server close the connection after the response instead of reading the rest of
 // the body. It returns err.
-func (r *Rest) closeAfterResponse(err error) error {
+func (r *BodyStream) closeAfterResponse(err error) error {
 	r.w.Header().Set("Connection", "close")
 	return err
 }
 
 // Abandon gives up on the rest of the body. The connection is closed after the response.
-func (r *Rest) Abandon() { _ = r.closeAfterResponse(nil) }
+func (r *BodyStream) Abandon() { _ = r.closeAfterResponse(nil) }
 
 // Close clears the read deadline, so that net/http can detect a disconnect of the caller again.
-func (r *Rest) Close() { _ = r.control.SetReadDeadline(time.Time{}) }
+func (r *BodyStream) Close() { _ = r.control.SetReadDeadline(time.Time{}) }
 
-func readAllWithinBudget(w http.ResponseWriter, r *http.Request, limit int64, memory *Share) ([]byte, error) {
+func readAllWithinBudget(w http.ResponseWriter, r *http.Request, limit int64, memory *Reservation) ([]byte, error) {
 	control := http.NewResponseController(w)
 	// Clear the deadline, so that net/http can detect a disconnect again. Test writers may not support
 	// deadlines.
@@ -213,12 +213,12 @@ func readAllWithinBudget(w http.ResponseWriter, r *http.Request, limit int64, me
 			if r.ContentLength > 0 { // one spare byte for the read that returns io.EOF
 				step = min(max(step, int64(cap(body))), r.ContentLength+1-int64(cap(body)))
 			}
-			if err := memory.Take(step); err != nil {
+			if err := memory.Grow(step); err != nil {
 				return nil, err
 			}
 			body = append(make([]byte, 0, int64(cap(body))+step), body...)
 		}
-		_ = control.SetReadDeadline(bodyrate.Due(began, time.Now(), int64(len(body)), bodyIdleTimeout))
+		_ = control.SetReadDeadline(bodyrate.Deadline(began, time.Now(), int64(len(body)), bodyIdleTimeout))
 		n, err := source.Read(body[len(body):cap(body)])
 		body = body[:len(body)+n]
 		var tooLarge *http.MaxBytesError

@@ -51,11 +51,11 @@ func TestBodyIsReadWithinItsLimit(t *testing.T) {
 				r.ContentLength = -1
 			}
 			budget := NewBudget(1, limit+2*readStep, noCallerLimit)
-			memory, err := budget.Begin(quota.Caller{})
+			memory, err := budget.Reserve(quota.Caller{})
 			if err != nil {
 				t.Fatal(err)
 			}
-			body, err := Body(httptest.NewRecorder(), r, limit, memory)
+			body, err := ReadBody(httptest.NewRecorder(), r, limit, memory)
 			if !errors.Is(err, c.want) || err == nil && !bytes.Equal(body, sent) {
 				t.Errorf("%s %s: %d bytes, %v; want %v", method, name, len(body), err, c.want)
 			}
@@ -98,9 +98,9 @@ func TestReadOrStreamBody(t *testing.T) {
 			r.ContentLength = -1
 		}
 		budget := NewBudget(1, inline+2*readStep, noCallerLimit)
-		memory, _ := budget.Begin(quota.Caller{})
+		memory, _ := budget.Reserve(quota.Caller{})
 		w := httptest.NewRecorder()
-		body, stream, err := BodyOrRest(w, r, inline, limit, memory)
+		body, stream, err := ReadOrStreamBody(w, r, inline, limit, memory)
 		if (stream != nil) != c.streamed {
 			t.Errorf("%s: streamed %v, %v", name, stream != nil, err)
 			continue
@@ -151,8 +151,8 @@ func TestBodyStopsReadingAtTheLimit(t *testing.T) {
 	from := &infiniteReader{}
 	r := httptest.NewRequest("POST", "/", from)
 	r.ContentLength = -1
-	memory, _ := NewBudget(1, 1<<30, noCallerLimit).Begin(quota.Caller{})
-	if _, err := Body(httptest.NewRecorder(), r, limit, memory); !errors.Is(err, ErrTooLarge) {
+	memory, _ := NewBudget(1, 1<<30, noCallerLimit).Reserve(quota.Caller{})
+	if _, err := ReadBody(httptest.NewRecorder(), r, limit, memory); !errors.Is(err, ErrTooLarge) {
 		t.Fatal(err)
 	}
 	if n := from.read.Load(); n > limit+64<<10 {
@@ -163,28 +163,28 @@ func TestBodyStopsReadingAtTheLimit(t *testing.T) {
 func TestBudgetIsShared(t *testing.T) {
 	t.Parallel()
 	budget := NewBudget(2, 100, noCallerLimit)
-	one, err := budget.Begin(quota.Caller{})
+	one, err := budget.Reserve(quota.Caller{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	two, err := budget.Begin(quota.Caller{})
+	two, err := budget.Reserve(quota.Caller{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := budget.Begin(quota.Caller{}); !errors.Is(err, ErrFull) {
+	if _, err := budget.Reserve(quota.Caller{}); !errors.Is(err, ErrFull) {
 		t.Errorf("third reservation with a limit of two: %v", err)
 	}
-	if err := one.Take(60); err != nil {
+	if err := one.Grow(60); err != nil {
 		t.Error(err)
 	}
 	r := httptest.NewRequest("POST", "/", bytes.NewReader(make([]byte, 50)))
-	if _, err := Body(httptest.NewRecorder(), r, 100, two); !errors.Is(err, ErrFull) {
+	if _, err := ReadBody(httptest.NewRecorder(), r, 100, two); !errors.Is(err, ErrFull) {
 		t.Errorf("110 bytes of 100: %v", err)
 	}
 	one.Release()
 	one.Release()
 	r = httptest.NewRequest("POST", "/", bytes.NewReader(make([]byte, 50)))
-	if _, err := Body(httptest.NewRecorder(), r, 100, two); err != nil {
+	if _, err := ReadBody(httptest.NewRecorder(), r, 100, two); err != nil {
 		t.Error(err)
 	}
 }
@@ -192,8 +192,8 @@ func TestBudgetIsShared(t *testing.T) {
 func TestReadBodyWorksWithoutDeadlineSupport(t *testing.T) {
 	t.Parallel()
 	w := httptest.NewRecorder() // has no SetReadDeadline
-	memory, _ := NewBudget(1, 10, noCallerLimit).Begin(quota.Caller{})
-	body, err := Body(w, httptest.NewRequest(http.MethodPost, "/", bytes.NewReader([]byte("x"))), 10, memory)
+	memory, _ := NewBudget(1, 10, noCallerLimit).Reserve(quota.Caller{})
+	body, err := ReadBody(w, httptest.NewRequest(http.MethodPost, "/", bytes.NewReader([]byte("x"))), 10, memory)
 	if err != nil || string(body) != "x" {
 		t.Errorf("%q %v", body, err)
 	}

@@ -15,7 +15,7 @@ type Limit struct {
 
 // SyncLimit returns the body limit of a sync call: the function's limit if it is positive, and otherwise the
 // edge's.
-func OfSync /*→SyncLimit*/ (function, edge int64) Limit {
+func SyncLimit(function, edge int64) Limit {
 	if function > 0 {
 		return Limit{function, "SlimFaas/MaxBodySize of this function"}
 	}

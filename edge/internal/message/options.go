@@ -24,10 +24,10 @@ const (
 
 // CallOptions are the options of an async call. The zero value selects the defaults.
 type CallOptions struct {
-	Delay      time.Duration // delay before the first attempt
-	MaxAge     time.Duration // age of the call after which no attempt starts
-	KeepResult time.Duration // how long the function's response is stored
-	Key/*→IdempotencyKey*/ string
+	Delay          time.Duration // delay before the first attempt
+	MaxAge         time.Duration // age of the call after which no attempt starts
+	KeepResult     time.Duration // how long the function's response is stored
+	IdempotencyKey string
 	// From selects the queue quota that the call counts against. Caller scopes IdempotencyKey to one caller.
 	From   wire.CallerKind
 	Caller Caller
@@ -40,7 +40,7 @@ type Caller [8]byte
 
 // ParseCallOptions reads the options from the headers of a call. The text of an error is meant for the
 // caller.
-func OptionsFrom /*→ParseCallOptions*/ (h http.Header) (o CallOptions, err error) {
+func ParseCallOptions(h http.Header) (o CallOptions, err error) {
 	var errs []error
 	for _, x := range []struct {
 		name, displayName string
@@ -62,8 +62,8 @@ func OptionsFrom /*→ParseCallOptions*/ (h http.Header) (o CallOptions, err err
 		*x.to = d
 	}
 	if values := h[HeaderIdempotencyKey]; len(values) > 0 {
-		o.Key = values[0]
-		if len(values) > 1 || o.Key == "" || len(o.Key) > wire.MaxIdempotencyKey || !utf8.ValidString(o.Key) {
+		o.IdempotencyKey = values[0]
+		if len(values) > 1 || o.IdempotencyKey == "" || len(o.IdempotencyKey) > wire.MaxIdempotencyKey || !utf8.ValidString(o.IdempotencyKey) {
 			errs = append(errs, fmt.Errorf("%s is one value of 1 to %d bytes of UTF-8", HeaderIdempotencyKey, wire.MaxIdempotencyKey))
 		}
 	}

@@ -41,7 +41,7 @@ const hostField = "Host"
 // after the function's name. The forwarding headers that describe the caller are fixed here, by the same
 // rules as for sync calls. The path and Host that the function sees are decided only when the request is
 // sent.
-func From /*→NewStoredRequest*/ (r *http.Request, path, query string, body []byte, prefix string, viaProxy bool) *wire.StoredRequest {
+func NewStoredRequest(r *http.Request, path, query string, body []byte, prefix string, viaProxy bool) *wire.StoredRequest {
 	peer, _, _ := net.SplitHostPort(r.RemoteAddr) // empty if the address is unknown
 	request := header.Request{Header: r.Header, Host: r.Host, Peer: peer, Secure: r.TLS != nil, Proxied: viaProxy, Prefix: prefix}
 	fields := newHeaderBuilder(len(r.Header) + maxAddedFields)
@@ -96,7 +96,7 @@ func (f *headerBuilder) sortedHeaders() []*wire.Header {
 func storableResponseHeaders(h http.Header) []*wire.Header {
 	var kept []*wire.Header
 	for _, name := range slices.Sorted(maps.Keys(h)) {
-		if !header.Hop(name) && !header.Ours(name) && !header.Listed(h["Connection"], name) && name != "Content-Length" {
+		if !header.IsHopByHop(name) && !header.IsReserved(name) && !header.ContainsToken(h["Connection"], name) && name != "Content-Length" {
 			kept = append(kept, &wire.Header{Name: name, Values: h[name]})
 		}
 	}
@@ -139,7 +139,7 @@ type requestView struct {
 	forwardedPrefix  string // X-Forwarded-Prefix; empty if there is none
 	forwardedHost    string // X-Forwarded-Host; empty if there is none
 	followedRedirect bool   // path is the result of a trailing-slash redirect
-	rewriter         header.Place
+	rewriter         header.LocationRewriter
 }
 
 // newView computes the view from the function's current annotations, not those at the time of the accept. A
@@ -155,11 +155,11 @@ func (to Target) newView(stored *wire.StoredRequest) *requestView {
 	if !strings.HasPrefix(s.path, "/") {
 		s.path = "/" + s.path
 	}
-	if seen, _ := header.Seen(to.Spec, to.Function, prefix, s.path); seen != s.path {
+	if seen, _ := header.UpstreamPath(to.Spec, to.Function, prefix, s.path); seen != s.path {
 		s.forwardedPrefix = strings.TrimSuffix(forwardedPrefix, seen[:len(seen)-len(s.path)])
 		s.path = seen
 	}
-	s.rewriter = header.Place{Replica: to.Address, Host: callerHost, FixPaths: to.Spec.FixPaths}
+	s.rewriter = header.LocationRewriter{Replica: to.Address, Host: callerHost, FixPaths: to.Spec.FixPaths}
 	if s.forwardedPrefix != header.Root {
 		s.rewriter.Prefix = s.forwardedPrefix
 	}
@@ -177,15 +177,15 @@ func headerValue(stored *wire.StoredRequest, name string) string {
 
 // buildHead returns the request line and header for the replica. Path and query are sent byte for byte.
 // Fields in extra override those of the stored request.
-func (s *requestView) buildHead(stored *wire.StoredRequest, extra http.Header) upstream.Head {
+func (s *requestView) buildHead(stored *wire.StoredRequest, extra http.Header) upstream.RequestHeader {
 	target := s.path
 	if query := stored.GetQuery(); query != "" {
 		target += "?" + query
 	}
-	return upstream.Head{Method: stored.GetMethod(), Target: target, Host: s.host, Fields: func(yield func(name, value string)) {
+	return upstream.RequestHeader{Method: stored.GetMethod(), Target: target, Host: s.host, Fields: func(yield func(name, value string)) {
 		for _, h := range stored.GetHeaders() {
 			name := textproto.CanonicalMIMEHeaderKey(h.GetName())
-			if header.Hop(name) || name == hostField || name == "Content-Length" || name == "X-Forwarded-Prefix" || extra[name] != nil {
+			if header.IsHopByHop(name) || name == hostField || name == "Content-Length" || name == "X-Forwarded-Prefix" || extra[name] != nil {
 				continue
 			}
 			for _, value := range h.GetValues() {

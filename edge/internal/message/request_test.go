@@ -38,7 +38,7 @@ func TestNewStoredRequestDropsHopByHopAndForgedHeaders(t *testing.T) {
 		"X-Forwarded-For": {"10.0.0.1"}, "X-Forwarded-Host": {"forged"}, "X-Forwarded-Proto": {"https"}, "Forwarded": {"for=x"},
 		"X-Forwarded-Prefix": {"/forged"},
 	}
-	stored := From(r, "/x%20y/", "a=%2F", []byte("body"), "/function/f", false)
+	stored := NewStoredRequest(r, "/x%20y/", "a=%2F", []byte("body"), "/function/f", false)
 	if stored.GetMethod() != "DELETE" || stored.GetPath() != "/x%20y/" || stored.GetQuery() != "a=%2F" || string(stored.GetBody()) != "body" {
 		t.Errorf("stored %v", stored)
 	}
@@ -59,7 +59,7 @@ func TestNewStoredRequestExtendsTrustedProxyHeaders(t *testing.T) {
 	r := httptest.NewRequest(http.MethodGet, "http://edge/x", nil)
 	r.RemoteAddr = "10.1.1.1:1"
 	r.Header = http.Header{"X-Forwarded-For": {"198.51.100.1", "10.9.9.9"}, "X-Forwarded-Host": {"shop.example"}, "X-Forwarded-Proto": {"https"}, "X-Forwarded-Prefix": {"/shop/"}}
-	got := headersOf(From(r, "/", "", nil, "/function/f", true))
+	got := headersOf(NewStoredRequest(r, "/", "", nil, "/function/f", true))
 	for name, want := range map[string]string{
 		"X-Forwarded-For": "198.51.100.1, 10.9.9.9, 10.1.1.1", "X-Forwarded-Host": "shop.example", "X-Forwarded-Proto": "https", "X-Forwarded-Prefix": "/shop/function/f",
 	} {

@@ -13,7 +13,7 @@ import (
 
 // toStoredResponse reads resp so that the caller can fetch it later. If the body cannot be stored completely,
 // it is omitted and Omitted gives the reason.
-func toStoredResponse(resp *http.Response, memory *Share) *wire.StoredAnswer {
+func toStoredResponse(resp *http.Response, memory *Reservation) *wire.StoredAnswer {
 	s := &wire.StoredAnswer{Status: uint32(resp.StatusCode), Headers: storableResponseHeaders(resp.Header)}
 	switch body, err := readResponseBody(resp, memory); {
 	case errors.Is(err, ErrTooLarge):
@@ -32,7 +32,7 @@ func toStoredResponse(resp *http.Response, memory *Share) *wire.StoredAnswer {
 }
 
 // readResponseBody reads at most wire.MaxAnswerBody bytes, and charges the buffer to memory as it grows.
-func readResponseBody(resp *http.Response, memory *Share) ([]byte, error) {
+func readResponseBody(resp *http.Response, memory *Reservation) ([]byte, error) {
 	if resp.ContentLength > wire.MaxAnswerBody && resp.Body != http.NoBody {
 		return nil, ErrTooLarge
 	}
@@ -43,7 +43,7 @@ func readResponseBody(resp *http.Response, memory *Share) ([]byte, error) {
 				return nil, ErrTooLarge
 			}
 			step := min(max(resp.ContentLength, readStep), wire.MaxAnswerBody-int64(len(body))) + 1
-			if err := memory.Take(step); err != nil {
+			if err := memory.Grow(step); err != nil {
 				return nil, err
 			}
 			body = append(make([]byte, 0, int64(len(body))+step), body...)

@@ -24,7 +24,7 @@ const maxDiscardBytes = 1 << 20
 // Transport sends stored requests to replicas. It never sends a request twice to the same path.
 type Transport struct {
 	// Upstream provides the connections to replicas.
-	Upstream upstream.Carrier
+	Upstream upstream.Transport
 }
 
 // Response summarizes a function's response.
@@ -55,7 +55,7 @@ func (t Transport) SendEvent(ctx context.Context, to Target, request *wire.Store
 // nil, it replaces the request's body. If memory is not nil, the response is stored with a body of up to
 // wire.MaxAnswerBody bytes, which stay charged to memory.
 func (t Transport) SendCall(
-	ctx context.Context, to Target, request *wire.StoredRequest, body *upstream.Body, extra http.Header, memory *Share,
+	ctx context.Context, to Target, request *wire.StoredRequest, body *upstream.Body, extra http.Header, memory *Reservation,
 ) (resp Response, err error) {
 	s := t.newSendState(&to, request, extra)
 	s.memory, s.successStatuses = memory, to.Spec.Configuration.DefaultAsync.HttpStatusSuccess
@@ -69,14 +69,14 @@ func (t Transport) SendCall(
 // sendState is the state of one request in flight. It lives on the heap because each call of an event runs in
 // a new goroutine, whose stack would otherwise have to grow once more.
 type sendState struct {
-	transport       upstream.Carrier
+	transport       upstream.Transport
 	spec            *function.Specification
 	peer            upstream.Peer
 	request         *wire.StoredRequest
 	extra           http.Header
-	head            upstream.Head
+	head            upstream.RequestHeader
 	body            upstream.Body
-	memory          *Share
+	memory          *Reservation
 	successStatuses []int        // statuses that mean the work is done; never followed as redirects
 	view            *requestView // the view being sent
 	response        Response
@@ -85,7 +85,7 @@ type sendState struct {
 
 func (t Transport) newSendState(to *Target, request *wire.StoredRequest, extra http.Header) *sendState {
 	return &sendState{
-		transport: t.Upstream, spec: to.Spec, peer: upstream.Peer{Address: to.Address, Known: to.Known, OnConnect: to.OnConnect},
+		transport: t.Upstream, spec: to.Spec, peer: upstream.Peer{Address: to.Address, Status: to.Known, OnConnect: to.OnConnect},
 		request: request, extra: extra,
 		body: upstream.Body{Size: int64(len(request.GetBody())), Bytes: request.GetBody()}, nextView: to.newView(request),
 	}
@@ -95,7 +95,7 @@ func (t Transport) newSendState(to *Target, request *wire.StoredRequest, extra h
 func (s *sendState) run(ctx context.Context) (err error) {
 	for err == nil && s.nextView != nil {
 		s.advanceView()
-		err = upstream.Once(ctx, s.transport, s.peer, s.head, s.body, s.handleResponse)
+		err = upstream.RoundTrip(ctx, s.transport, s.peer, s.head, s.body, s.handleResponse)
 	}
 	return err
 }
@@ -112,7 +112,7 @@ func (s *sendState) handleResponse(resp *http.Response) {
 		s.handleRedirect(resp)
 	}
 	if s.memory != nil && s.nextView == nil {
-		s.view.rewriter.Correct(resp.Header)
+		s.view.rewriter.Rewrite(resp.Header)
 		s.response.Stored = toStoredResponse(resp, s.memory)
 		return
 	}

@@ -96,7 +96,7 @@ func (p *bodyRateLimit) setReadDeadline(read int64) {
 	if p.stopped || now.Sub(p.deadlineSetAt) < min(time.Second, p.idleTimeout/4) { // avoid a deadline update per read
 		return
 	}
-	if p.control.SetReadDeadline(bodyrate.Due(p.windowStart, now, read-p.bytesBeforeWindow, p.idleTimeout)) == nil {
+	if p.control.SetReadDeadline(bodyrate.Deadline(p.windowStart, now, read-p.bytesBeforeWindow, p.idleTimeout)) == nil {
 		p.deadlineSetAt = now
 	}
 }
@@ -142,7 +142,7 @@ func (x *exchange) decideKeepAlive(status int) {
 	switch {
 	case x.bodyTooSlow.Load(), x.bodyUnreadable.Load(), remaining > maxDiscardBytes:
 	case x.bodyBytesRead.Load() == 0 && x.request.Header["Expect"] != nil: // the caller is waiting for 100 Continue
-	case x.inbound.ContentLength >= 0 && serve.CanLeaveRest(x.inbound):
+	case x.inbound.ContentLength >= 0 && serve.CanDiscardBody(x.inbound):
 		x.serverDiscardsBody = true
 		return
 	case x.drainBody(status):
@@ -204,7 +204,7 @@ func (x *exchange) finishBody() {
 	if x.serverDiscardsBody && !x.bodyComplete.Load() {
 		serve.StopReading(x.inbound)
 		if x.waitForBodyReader(readerStopTimeout) {
-			serve.LeaveRest(x.inbound, discardTimeout)
+			serve.DiscardBody(x.inbound, discardTimeout)
 			return
 		}
 	}

@@ -25,7 +25,7 @@ func TestStalledBodyGets408(t *testing.T) {
 		_, err := io.ReadAll(r.Body)
 		readErr <- err
 	}))
-	p.forwarder.CallerIdle = 200 * time.Millisecond
+	p.forwarder.CallerIdleTimeout = 200 * time.Millisecond
 	c, err := net.Dial("tcp", p.addr)
 	if err != nil {
 		t.Fatal(err)

@@ -96,13 +96,13 @@ func isDialTimeout(err error) bool {
 // is available now. Otherwise it redials the same replica if that one is merely busy, or waits for any
 // replica. It returns an error if none is found.
 func (x *exchange) failOver(cause error, backlogFull bool) error {
-	x.lease.Unreachable(!backlogFull)
-	current := x.lease.Life()
+	x.lease.MarkDialFailed(!backlogFull)
+	current := x.lease.IncarnationKey()
 	if !backlogFull && !slices.Contains(x.refused, current) { // a replica may refuse again after a wait
 		x.refused = append(x.refused, current)
 	}
 	next, ok := x.Next(func(r *replica.Replica) bool {
-		return r.Life() == current || slices.Contains(x.refused, r.Life())
+		return r.IncarnationKey() == current || slices.Contains(x.refused, r.IncarnationKey())
 	})
 	if ok {
 		x.lease.End()
@@ -117,7 +117,7 @@ func (x *exchange) failOver(cause error, backlogFull bool) error {
 	if backlogFull {
 		reason = errBusy
 	}
-	if backlogFull && time.Since(x.Began) < x.Patience && x.lease.TryRedial() {
+	if backlogFull && time.Since(x.Start) < x.ConnectTimeout && x.lease.TryRedial() {
 		x.dialTimeouts++
 		return nil
 	}
@@ -132,7 +132,7 @@ func (x *exchange) failOver(cause error, backlogFull bool) error {
 
 // restartHeaderTimeout restarts the response header timeout after the call has waited for a replica.
 func (x *exchange) restartHeaderTimeout() {
-	x.Began = time.Now()
+	x.Start = time.Now()
 	if x.timer != nil {
 		x.timer.Reset(x.HeaderTimeout)
 	}

@@ -63,7 +63,7 @@ func (f *Forwarder) writeError(w http.ResponseWriter, x *exchange, err error) {
 	}
 	switch {
 	case errors.As(err, &tooLarge):
-		p = message.OfSync(x.lease.Function.Spec().MaxBodySize, tooLarge.Limit).TooLarge()
+		p = message.SyncLimit(x.lease.Function.Spec().MaxBodySize, tooLarge.Limit).TooLarge()
 	case x.bodyTooSlow.Load():
 		w.Header().Set("Connection", "close")
 		p = problem.Problem{
@@ -92,9 +92,9 @@ func (f *Forwarder) writeError(w http.ResponseWriter, x *exchange, err error) {
 			Detail: "Every ready replica refused the connection, or did not take it in time; nothing was sent. GET /explain tells what is known of them.",
 		}
 		if x.Internal {
-			p.Detail += x.lease.Function.Known()
+			p.Detail += x.lease.Function.Diagnosis()
 		}
-	case errors.Is(err, upstream.ErrHeader): // the replica is alive, and a single caller may have caused this
+	case errors.Is(err, upstream.ErrInvalidResponse): // the replica is alive, and a single caller may have caused this
 		p.Title, p.Detail = "The function's answer is no valid HTTP", "The function has run, and what it answered cannot be passed on."
 		if x.Internal {
 			text := printable.String(err.Error())

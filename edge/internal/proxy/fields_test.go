@@ -41,7 +41,7 @@ func FuzzFields(f *testing.F) {
 		for name, values := range out.Header {
 			switch {
 			case name == "Te" && strings.Join(values, "") == "trailers":
-			case header.Hop(name) || header.Ours(name):
+			case header.IsHopByHop(name) || header.IsReserved(name):
 				t.Errorf("%q: %s reached the function", input, name)
 			case !strings.HasPrefix(name, "X-Forwarded-") && name != "Forwarded" && name != "Content-Length" && !slices.EqualFunc(values, in.Header[name], func(a, b string) bool { return a == strings.Trim(b, " \t") }):
 				t.Errorf("%q: %s is %q, was %q", input, name, values, in.Header[name])

@@ -33,17 +33,17 @@ type Forwarder struct {
 	// begun or while reading the response. A caller that stalls for longer, or sends less than 512 bytes per
 	// second, is disconnected because it occupies a replica. The annotation SlimFaas/CallerIdleTimeout takes
 	// precedence. Set the field before the first call.
-	CallerIdle/*→CallerIdleTimeout*/ time.Duration
+	CallerIdleTimeout time.Duration
 
-	transport upstream.Carrier
+	transport upstream.Transport
 	buffers   bufferPool
 	log       *slog.Logger
 }
 
 // New returns a Forwarder that reaches replicas through transport and logs the calls that get no response
 // from their function.
-func New(transport upstream.Carrier, log *slog.Logger) *Forwarder {
-	return &Forwarder{CallerIdle: time.Minute, transport: transport, log: log}
+func New(transport upstream.Transport, log *slog.Logger) *Forwarder {
+	return &Forwarder{CallerIdleTimeout: time.Minute, transport: transport, log: log}
 }
 
 // Call is one request to forward.
@@ -51,11 +51,11 @@ type Call struct {
 	// Path is the raw path after the function's name, and Query is the raw query. ForceQuery keeps the
 	// question mark of an empty query.
 	Path, Query string
-	Mark/*→ForceQuery*/ bool
+	ForceQuery  bool
 	// Prefix is the path under which the caller reached the function. See header.Request.
 	Prefix string
 	// Start is when the call began.
-	Began/*→Start*/ time.Time
+	Start time.Time
 	// First is the lease of the replica to use. Serve ends the lease.
 	First *replica.Lease
 	// Sent, if not nil, is an exchange on which the whole request was already sent to First. See SteppedCall.
@@ -66,35 +66,35 @@ type Call struct {
 	// lease in the meantime.
 	Wait func() (*replica.Lease, bool)
 	// ConnectTimeout limits how long after Start a busy replica is redialed.
-	Patience/*→ConnectTimeout*/ time.Duration
+	ConnectTimeout time.Duration
 	// HeaderTimeout limits the wait for the response header, counted from the last byte of the request body.
 	HeaderTimeout time.Duration
 	// StreamIdle is the idle time after which a stream stops keeping the function awake. 0: never.
 	StreamIdle time.Duration
 	// OnResponse, if not nil, is called with the replica and its response header before the header is sent to
 	// the caller.
-	Answered/*→OnResponse*/ func(*replica.Replica, http.Header)
+	OnResponse func(*replica.Replica, http.Header)
 	// Internal marks an internal caller, whose error responses include diagnostic details.
 	Internal bool
 	// KeepForwarded keeps the X-Forwarded-* headers of the peer, a trusted proxy.
 	KeepForwarded bool
 	// Truncated, if not nil, is set to true when the function, rather than the caller, cuts a response short.
-	BrokeOff/*→Truncated*/ *bool
+	Truncated *bool
 }
 
 // exchange holds the state of a Call in progress.
 type exchange struct {
 	Call
 	request            header.Request
-	rewriter           header.Place
+	rewriter           header.LocationRewriter
 	respHeader         http.Header // sent to the caller
 	lease              *replica.Lease
-	reuse              upstream.Connection // ReuseAny: may be retried; ReuseNever: is being retried
-	idleStream         *idleStream         // nil if the stream always counts as load
-	refused            []string            // incarnations of the replicas that refused the connection
-	waitedForReplica   bool                // the header timeout must restart after connecting
-	dialTimeouts       int                 // consecutive timeouts on the current replica
-	callerIdleTimeout  time.Duration       // function.Never disables it
+	reuse              upstream.ReusePolicy // ReuseAny: may be retried; ReuseNever: is being retried
+	idleStream         *idleStream          // nil if the stream always counts as load
+	refused            []string             // incarnations of the replicas that refused the connection
+	waitedForReplica   bool                 // the header timeout must restart after connecting
+	dialTimeouts       int                  // consecutive timeouts on the current replica
+	callerIdleTimeout  time.Duration        // function.Never disables it
 	inbound            *http.Request
 	trailer            http.Header              // request trailers to forward; see declaredTrailers
 	watch              serve.Watch              // detects a caller's disconnect, where possible
@@ -166,7 +166,7 @@ func (f *Forwarder) Serve(w http.ResponseWriter, r *http.Request, c Call) {
 
 // IdleTimeoutFor returns how long a caller of fn may stall. function.Never means no limit.
 func (f *Forwarder) IdleTimeoutFor(fn *replica.Function) time.Duration {
-	return cmp.Or(fn.Spec().CallerIdleTimeout, f.CallerIdle)
+	return cmp.Or(fn.Spec().CallerIdleTimeout, f.CallerIdleTimeout)
 }
 
 // errResponseTruncated marks an error in reading the response body.
@@ -175,9 +175,9 @@ var errResponseTruncated = errors.New("response truncated")
 // abortResponse aborts the caller's connection after relayResponse has failed. It does not blame the function
 // if the caller left or the replica is being stopped.
 func (x *exchange) abortResponse(err error) {
-	if x.BrokeOff != nil && errors.Is(err, errResponseTruncated) {
+	if x.Truncated != nil && errors.Is(err, errResponseTruncated) {
 		callerGone := x.inbound.Context().Err() != nil || x.watch.Gone() || x.bodyUnreadable.Load()
-		*x.BrokeOff = !callerGone && x.lease.Usable()
+		*x.Truncated = !callerGone && x.lease.Usable()
 	}
 	panic(http.ErrAbortHandler)
 }
@@ -186,13 +186,13 @@ func (x *exchange) abortResponse(err error) {
 func (x *exchange) initHeaderRules(r *http.Request) {
 	function := x.lease.Function
 	spec := function.Spec()
-	x.Path, x.Prefix = header.Seen(spec, function.Name(), x.Prefix, x.Path)
+	x.Path, x.Prefix = header.UpstreamPath(spec, function.Name(), x.Prefix, x.Path)
 	peer, _, _ := net.SplitHostPort(r.RemoteAddr) // empty if there is no peer address
 	x.request = header.Request{
 		Header: r.Header, Host: r.Host, Peer: peer, Secure: r.TLS != nil, Proxied: x.KeepForwarded, Prefix: x.Prefix,
 	}
 	x.trailer = x.declaredTrailers()
-	x.rewriter = header.Place{Host: r.Host, ProxyPrefix: x.request.PrefixBefore(), FixPaths: spec.FixPaths}
+	x.rewriter = header.LocationRewriter{Host: r.Host, ProxyPrefix: x.request.ProxyPrefix(), FixPaths: spec.FixPaths}
 	if x.Prefix != header.Root {
 		x.rewriter.Prefix, x.rewriter.SharedOrigin = x.Prefix, true
 	}
@@ -243,19 +243,19 @@ func (x *exchange) processResponseHeader(received http.Header) error {
 		x.timer.Stop()
 	}
 	x.bodyRate.stop()
-	x.lease.Answered()
+	x.lease.MarkResponded()
 	x.lease.MarkStreaming()
 	x.idleStream.start(x.lease)
 	for name := range received {
-		if header.Ours(name) || name == "Alt-Svc" {
+		if header.IsReserved(name) || name == "Alt-Svc" {
 			delete(received, name)
 		}
 	}
 	x.rewriter.Replica = x.lease.Address
-	x.rewriter.Correct(received)
+	x.rewriter.Rewrite(received)
 	header.ResolveCORS(received, x.respHeader)
-	if x.Answered != nil {
-		x.Answered(x.lease.Replica, received)
+	if x.OnResponse != nil {
+		x.OnResponse(x.lease.Replica, received)
 	}
 	return nil
 }

@@ -34,7 +34,7 @@ const fastPathEnv = "SLIMFAAS_TEST_PLAIN"
 
 func TestPackageAgainOnFastPath(t *testing.T) {
 	t.Parallel()
-	testkit.Again(t, fastPathEnv, "")
+	testkit.RerunWithEnv(t, fastPathEnv, "")
 }
 
 // testProxy is an HTTP server with only a Forwarder, in front of the replicas of the function "fib".
@@ -86,10 +86,10 @@ func startProxy(t *testing.T, addresses ...string) *testProxy {
 			return
 		}
 		f.Serve(w, r, proxy.Call{
-			Began: time.Now(),
-			Path:  rt.Rest, Query: rt.Query, Mark: rt.Mark, First: first, HeaderTimeout: p.timeout, KeepForwarded: p.trustedPeer, Internal: p.internal,
+			Start: time.Now(),
+			Path:  rt.Rest, Query: rt.Query, ForceQuery: rt.HasQuery, First: first, HeaderTimeout: p.timeout, KeepForwarded: p.trustedPeer, Internal: p.internal,
 			Next: func(tried func(*replica.Replica) bool) (*replica.Lease, bool) { return p.fn.Choose(load.Sync, tried) },
-			Wait: func() (*replica.Lease, bool) { return nil, false }, Patience: p.timeout,
+			Wait: func() (*replica.Lease, bool) { return nil, false }, ConnectTimeout: p.timeout,
 		})
 	})
 	srv := serve.New(serve.Options{Name: "test", Plain: os.Getenv(fastPathEnv) != "", Log: slog.New(slog.DiscardHandler), Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -338,7 +338,7 @@ func TestBusyReplicaGets503AfterConnectTimeout(t *testing.T) {
 	listener, _ := testkit.FullListener(t)
 	p := startProxy(t, listener.Addr().String())
 	earlier, _ := p.fn.Choose(load.Sync, nil)
-	earlier.Answered()
+	earlier.MarkResponded()
 	earlier.End()
 	p.timeout = 800 * time.Millisecond
 	start := time.Now()

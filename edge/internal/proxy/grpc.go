@@ -56,14 +56,14 @@ func (f *Forwarder) roundTripGRPC(ctx context.Context, r *http.Request, x *excha
 			path = "//" + x.lease.Address + path
 		}
 		out := (&http.Request{
-			Method: r.Method, URL: &url.URL{Scheme: "http", Host: x.lease.Address, Opaque: path, RawQuery: x.Query, ForceQuery: x.Mark}, Host: x.upstreamHost(),
+			Method: r.Method, URL: &url.URL{Scheme: "http", Host: x.lease.Address, Opaque: path, RawQuery: x.Query, ForceQuery: x.ForceQuery}, Host: x.upstreamHost(),
 			// Without a Body, net/http may send the request twice.
 			Proto: "HTTP/2.0", ProtoMajor: 2, Header: fields, ContentLength: r.ContentLength, Body: emptyBody{},
 		}).WithContext(ctx)
 		if x.body != nil {
 			out.Body = x.newBodyReader(r.Body)
 		}
-		resp, err := f.transport.GRPC(out)
+		resp, err := f.transport.RoundTripGRPC(out)
 		var dialErr *upstream.DialError
 		if err == nil || ctx.Err() != nil || !errors.As(err, &dialErr) || x.bodyBytesRead.Load() > 0 {
 			return resp, err //nolint:wrapcheck // writeError translates it for the caller

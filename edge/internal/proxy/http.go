@@ -49,8 +49,8 @@ func (f *Forwarder) attemptRequest(ctx context.Context, w http.ResponseWriter, r
 		finishUpload = f.startUpload(r, x, conn)
 		defer finishUpload()
 	}
-	resp, err = conn.Answer(func(info *http.Response) { relayInformational(w, r, info) }) //nolint:bodyclose // Close would drain the body
-	if err != nil && x.reuse != upstream.Sure && upstream.ClosedBeforeResponse(conn, x.failureCause(ctx, err)) && x.prepareRetry(ctx, err) {
+	resp, err = conn.ReadResponse(func(info *http.Response) { relayInformational(w, r, info) }) //nolint:bodyclose // Close would drain the body
+	if err != nil && x.reuse != upstream.ReuseIfReliable && upstream.ClosedBeforeResponse(conn, x.failureCause(ctx, err)) && x.prepareRetry(ctx, err) {
 		return true
 	}
 	if err == nil {
@@ -61,8 +61,8 @@ func (f *Forwarder) attemptRequest(ctx context.Context, w http.ResponseWriter, r
 		return false
 	}
 	// If more of the body is to come, clear the header deadline.
-	if http1.Whole(resp.Body) == nil && (resp.ContentLength < 0 || int64(conn.Buffered()) < resp.ContentLength) {
-		_ = conn.AnswerUntil(time.Time{}, time.Time{}) // the next read reports a closed connection
+	if http1.BufferedBody(resp.Body) == nil && (resp.ContentLength < 0 || int64(conn.Buffered()) < resp.ContentLength) {
+		_ = conn.SetResponseDeadline(time.Time{}, time.Time{}) // the next read reports a closed connection
 	}
 	if resp.StatusCode == http.StatusSwitchingProtocols {
 		x.waitForBodyReader(bodySettleTimeout)
@@ -77,7 +77,7 @@ func (f *Forwarder) attemptRequest(ctx context.Context, w http.ResponseWriter, r
 	}
 	reusable = finishUpload()
 	if x.qualifiesForStepping(resp) {
-		serve.MayPark(r)
+		serve.MarkDetachable(r)
 	}
 	return false
 }
@@ -164,16 +164,16 @@ func (x *exchange) watchConn(ctx context.Context, r *http.Request, conn upstream
 	}
 	var deadline time.Time // with a streamed body, startHeaderTimer enforces the timeout
 	if x.body == nil {
-		deadline = x.Began.Add(x.HeaderTimeout)
+		deadline = x.Start.Add(x.HeaderTimeout)
 	}
-	_ = conn.AnswerUntil(x.Began, deadline) // the next write or read reports a closed connection
+	_ = conn.SetResponseDeadline(x.Start, deadline) // the next write or read reports a closed connection
 	return stopWatch
 }
 
 // requestHeader returns the request as it is sent to the replica. fields is x.yieldHeaderFields, passed in so
 // that the method value can be allocated once and reused.
-func (x *exchange) requestHeader(fields func(yield func(name, value string))) upstream.Head {
-	return upstream.Head{
+func (x *exchange) requestHeader(fields func(yield func(name, value string))) upstream.RequestHeader {
+	return upstream.RequestHeader{
 		Method: x.inbound.Method, Target: requestTarget(x), Host: x.upstreamHost(), Fields: fields,
 		Length: x.contentLength(), Body: x.inlineBody, Trailer: x.trailer, Upgrade: upgradeProtocols(x.inbound),
 	}
@@ -226,7 +226,7 @@ func (f *Forwarder) startUpload(r *http.Request, x *exchange, conn upstream.Exch
 
 // requestTarget returns the target of the request line.
 func requestTarget(x *exchange) string {
-	if x.Query == "" && !x.Mark {
+	if x.Query == "" && !x.ForceQuery {
 		return x.Path
 	}
 	return x.Path + "?" + x.Query
@@ -243,7 +243,7 @@ func (x *exchange) contentLength() int64 {
 // yieldHeaderFields yields the header fields the function gets.
 func (x *exchange) yieldHeaderFields(yield func(name, value string)) {
 	x.request.Fields(yield)
-	if header.Listed(x.request.Header["Te"], "trailers") {
+	if header.ContainsToken(x.request.Header["Te"], "trailers") {
 		yield("Te", "trailers")
 	}
 }

@@ -54,17 +54,17 @@ func (p *testProxy) postWithPauses(t *testing.T, chunks int, pause time.Duration
 func TestCallerIdleTimeoutAppliesToUploadPauses(t *testing.T) {
 	t.Parallel()
 	p := startProxy(t, startFunction(t, func(w http.ResponseWriter, r *http.Request) { _, _ = io.Copy(w, r.Body) }))
-	p.forwarder.CallerIdle = time.Second
+	p.forwarder.CallerIdleTimeout = time.Second
 	if status, body := p.postWithPauses(t, 3, 700*time.Millisecond); status != 200 || body != "xxx" {
 		t.Errorf("pauses that are short enough: %d %s", status, body)
 	}
-	p.forwarder.CallerIdle = 100 * time.Millisecond
+	p.forwarder.CallerIdleTimeout = 100 * time.Millisecond
 	status, body := p.postWithPauses(t, 1, 0)
 	if status != 408 || !strings.Contains(body, "SlimFaas/CallerIdleTimeout") || !strings.Contains(body, "EDGE_CALLER_IDLE_TIMEOUT") {
 		t.Errorf("a pause that is too long: %d %s", status, body)
 	}
 	p.timeout = time.Second // the header timeout must not count the caller's pauses
-	for _, idle := range []time.Duration{5 * time.Second, function.Never} {
+	for _, idle := range []time.Duration{5 * time.Second, function.NoTimeout} {
 		p.applySpec(&function.Specification{NumberParallelRequestPerPod: 10, CallerIdleTimeout: idle})
 		if status, body := p.postWithPauses(t, 1, 1500*time.Millisecond); status != 200 || body != "x" {
 			t.Errorf("a pause within the annotation's %v: %d %s", idle, status, body)
@@ -81,7 +81,7 @@ func TestCallerIdleTimeoutAppliesToHTTP2Downloads(t *testing.T) {
 			_, _ = w.Write(make([]byte, 1<<20))
 		}
 	}))
-	p.forwarder.CallerIdle = 500 * time.Millisecond
+	p.forwarder.CallerIdleTimeout = 500 * time.Millisecond
 	var protocols http.Protocols
 	protocols.SetUnencryptedHTTP2(true)
 	transport := &http.Transport{Protocols: &protocols}

@@ -42,7 +42,7 @@ func (f *Forwarder) relayResponse(w http.ResponseWriter, resp *http.Response, bu
 func relayBuffered(w http.ResponseWriter, resp *http.Response) (done bool, err error) {
 	out, connection := w.Header(), resp.Header["Connection"]
 	for name, values := range resp.Header {
-		if header.Hop(name) || header.Listed(connection, name) {
+		if header.IsHopByHop(name) || header.ContainsToken(connection, name) {
 			continue
 		}
 		if existing := out[name]; len(existing) > 0 {
@@ -60,7 +60,7 @@ func relayBuffered(w http.ResponseWriter, resp *http.Response) (done bool, err e
 		dw.skipDeadline = true
 	}
 	w.WriteHeader(resp.StatusCode)
-	body := http1.Whole(resp.Body)
+	body := http1.BufferedBody(resp.Body)
 	if body == nil {
 		return resp.Body == http.NoBody, nil
 	}
@@ -117,7 +117,7 @@ func relayInformational(w http.ResponseWriter, r *http.Request, info *http.Respo
 	out := w.Header()
 	kept := out.Clone()
 	for name, values := range info.Header {
-		if !header.Hop(name) && !header.Ours(name) {
+		if !header.IsHopByHop(name) && !header.IsReserved(name) {
 			out[name] = values
 		}
 	}

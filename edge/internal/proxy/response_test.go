@@ -210,7 +210,7 @@ func TestCallerThatStopsReadingIsDisconnected(t *testing.T) {
 			}
 		}
 	}))
-	p.forwarder.CallerIdle = 50 * time.Millisecond
+	p.forwarder.CallerIdleTimeout = 50 * time.Millisecond
 	c, err := net.Dial("tcp", p.addr)
 	if err != nil {
 		t.Fatal(err)
@@ -232,7 +232,7 @@ func TestSilentStreamIsNotDisconnected(t *testing.T) {
 			time.Sleep(120 * time.Millisecond) // longer than the caller's idle timeout
 		}
 	}))
-	p.forwarder.CallerIdle = 50 * time.Millisecond
+	p.forwarder.CallerIdleTimeout = 50 * time.Millisecond
 	for range 2 {
 		resp, err := testkit.Client.Get(p.url + "/function/fib")
 		if err != nil {

@@ -18,15 +18,15 @@ import (
 // Limits on a SteppedCall.
 const (
 	// MaxSteppedResponse is the maximum size of a response, including its header, in bytes.
-	StepsAnswer = /*→MaxSteppedResponse*/ 32 << 10
+	MaxSteppedResponse = 32 << 10
 	// SteppedTimeout is the maximum wait for the response. It is shorter than any function's timeout.
-	StepsTime = /*→SteppedTimeout*/ 500 * time.Millisecond
+	SteppedTimeout = 500 * time.Millisecond
 )
 
 // qualifiesForStepping reports whether the call that ended with resp could have been a SteppedCall.
 func (x *exchange) qualifiesForStepping(resp *http.Response) bool {
-	return x.body == nil && !resp.Close && resp.ContentLength >= 0 && resp.ContentLength < StepsAnswer &&
-		time.Since(x.Began) < StepsTime && !x.lease.Function.OfWorkers()
+	return x.body == nil && !resp.Close && resp.ContentLength >= 0 && resp.ContentLength < MaxSteppedResponse &&
+		time.Since(x.Start) < SteppedTimeout && !x.lease.Function.HasWorkers()
 }
 
 // SteppedCall is the non-blocking form of Forwarder.Serve for code that does its own socket I/O, such as the
@@ -41,7 +41,7 @@ type SteppedCall struct {
 	fields       func(yield func(name, value string)) // x.yieldHeaderFields, bound once
 	encoder      upstream.Encoder
 	parser       http1.Responses
-	w            *http1.Answer
+	w            *http1.ResponseWriter
 	sink         bufferConn // receives what w writes
 	lastRequest  requestHeaderCache
 	lastResponse responseHeaderCache
@@ -58,7 +58,7 @@ type requestHeaderCache struct {
 // responseHeaderCache holds the last encoded response header and all inputs that determined it.
 type responseHeaderCache struct {
 	received []byte // empty if nothing is cached
-	rewriter header.Place
+	rewriter header.LocationRewriter
 	preset   http.Header // fields that the edge set before forwarding
 	dateUnix int64       // the second in the Date field
 	encoded  []byte
@@ -92,7 +92,7 @@ var neverShuttingDown atomic.Bool
 // NewSteppedCall returns a SteppedCall that is ready for Begin.
 func NewSteppedCall() *SteppedCall {
 	s := &SteppedCall{lastResponse: responseHeaderCache{preset: http.Header{}}}
-	s.fields, s.w = s.x.yieldHeaderFields, http1.NewAnswer(&s.sink, &neverShuttingDown)
+	s.fields, s.w = s.x.yieldHeaderFields, http1.NewResponseWriter(&s.sink, &neverShuttingDown)
 	return s
 }
 
@@ -107,7 +107,7 @@ func (s *SteppedCall) Begin() http.ResponseWriter {
 
 // AppendRequest appends to b the request to send to the call's replica, and returns its connection reuse
 // policy. repeated indicates that r equals the previous request except for the content of its body.
-func (s *SteppedCall) AppendRequest(b []byte, r *http.Request, c *Call, repeated bool) (_ []byte, want upstream.Connection) {
+func (s *SteppedCall) AppendRequest(b []byte, r *http.Request, c *Call, repeated bool) (_ []byte, want upstream.ReusePolicy) {
 	x, last, lease := &s.x, &s.lastRequest, c.First
 	if spec := lease.Function.Spec(); !repeated || spec != last.spec || lease.Address != last.address {
 		*x = exchange{Call: *c, lease: lease, inbound: r, inlineBody: http1.BodyOf(r)}
@@ -126,7 +126,7 @@ func (s *SteppedCall) AppendResponse(b, received []byte, now time.Time) ([]byte,
 	x, last := &s.x, &s.lastResponse
 	x.rewriter.Replica = x.lease.Address
 	if len(received) == last.Size && last.matches(received, x, now) {
-		x.lease.Answered()
+		x.lease.MarkResponded()
 		return append(append(b, last.encoded...), received[len(last.received):]...), last.ResponseInfo
 	}
 	resp, size := s.parser.Read(received) //nolint:bodyclose // the body is a slice of received
@@ -141,10 +141,10 @@ func (s *SteppedCall) AppendResponse(b, received []byte, now time.Time) ([]byte,
 	s.w.End()
 	out := s.sink.bytes
 	s.sink.bytes = nil
-	body := len(http1.Whole(resp.Body))
+	body := len(http1.BufferedBody(resp.Body))
 	last.ResponseInfo = ResponseInfo{Status: resp.StatusCode, Size: size, BodySize: body}
 	last.received, last.rewriter, last.dateUnix = last.received[:0], x.rewriter, now.Unix()
-	if x.Answered == nil {
+	if x.OnResponse == nil {
 		last.received = append(last.received, received[:size-body]...)
 		last.encoded = append(last.encoded[:0], out[len(b):len(out)-body]...)
 	}
@@ -153,6 +153,6 @@ func (s *SteppedCall) AppendResponse(b, received []byte, now time.Time) ([]byte,
 
 // matches reports whether the cached header is valid for the received response.
 func (h *responseHeaderCache) matches(received []byte, x *exchange, now time.Time) bool {
-	return len(h.received) > 0 && bytes.HasPrefix(received, h.received) && x.Answered == nil && h.rewriter == x.rewriter &&
+	return len(h.received) > 0 && bytes.HasPrefix(received, h.received) && x.OnResponse == nil && h.rewriter == x.rewriter &&
 		h.dateUnix == now.Unix() && maps.EqualFunc(h.preset, x.respHeader, slices.Equal)
 }

@@ -25,7 +25,7 @@ const (
 // upgradeProtocols returns the protocols the request's connection may be switched to, in the caller's
 // order; empty: none. Neither HTTP/1.0 nor HTTP/2 has upgrades.
 func upgradeProtocols(r *http.Request) string {
-	if r.ProtoMajor != 1 || r.ProtoMinor < 1 || !header.Listed(r.Header["Connection"], "Upgrade") {
+	if r.ProtoMajor != 1 || r.ProtoMinor < 1 || !header.ContainsToken(r.Header["Connection"], "Upgrade") {
 		return ""
 	}
 	return strings.Join(r.Header["Upgrade"], ", ") // already filtered by header.FilterUpgrades
@@ -82,7 +82,7 @@ const disconnectPollInterval = 5 * time.Second
 func waitForDisconnect(caller net.Conn, stop <-chan struct{}) {
 	ticker := time.NewTicker(disconnectPollInterval)
 	defer ticker.Stop()
-	for !serve.Gone(caller) {
+	for !serve.IsBroken(caller) {
 		select {
 		case <-stop:
 			return

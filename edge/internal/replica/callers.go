@@ -101,14 +101,14 @@ func (s *Set) TrustedIn(addr netip.Addr) (namespaces []string) {
 
 // AcceptsEventsFrom reports whether the function receives events published from addr. Events from a function
 // stay within its namespace, while those from anyone else reach all namespaces.
-func (f *Function) Hears /*→AcceptsEventsFrom*/ (addr netip.Addr) bool {
+func (f *Function) AcceptsEventsFrom(addr netip.Addr) bool {
 	publishers := f.set.ownersOf(addr)
 	return len(publishers) == 0 || slices.ContainsFunc(publishers, f.sharesNamespace)
 }
 
 // SharesNamespaceWith reports whether addr belongs to a replica in the function's namespace, or in any
 // namespace if namespaces trust each other.
-func (f *Function) Neighbor /*→SharesNamespaceWith*/ (addr netip.Addr) bool {
+func (f *Function) SharesNamespaceWith(addr netip.Addr) bool {
 	return slices.ContainsFunc(f.set.ownersOf(addr), f.sharesNamespace)
 }
 

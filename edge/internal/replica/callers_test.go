@@ -53,7 +53,7 @@ func TestCallerIsIdentifiedByAddress(t *testing.T) {
 		if got := f.Trusts(addr); got != c.trusts {
 			t.Errorf("%s is trusted by %s: %v", c.address, c.function, got)
 		}
-		if got := f.Hears(addr); got != c.acceptsEvents {
+		if got := f.AcceptsEventsFrom(addr); got != c.acceptsEvents {
 			t.Errorf("events from %s are accepted by %s: %v", c.address, c.function, got)
 		}
 	}

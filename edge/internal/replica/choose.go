@@ -40,7 +40,7 @@ type Lease struct {
 // It returns false if no replica is available now, a sync concurrency limit is reached, or the function is
 // waiting for a dependency.
 func (f *Function) Choose(kind load.Kind, skip func(*Replica) bool) (*Lease, bool) {
-	if kind == load.Sync && len(f.Awaited()) > 0 {
+	if kind == load.Sync && len(f.PendingDependencies()) > 0 {
 		return nil, false
 	}
 	if f.Spec().NumberParallelRequestSync > 0 && !f.slots.hasCapacity() {
@@ -105,7 +105,7 @@ func (f *Function) warmupLimit() int64 { return int64(max(1, f.Spec().NumberPara
 // one refuses connections while another is merely busy, because waiting for that one is better.
 func (f *Function) pickReplica(skip func(*Replica) bool) *Replica {
 	best := f.leastLoaded(skip)
-	if best != nil && best.shared.refusingSince.Load() != 0 && best.isSuspected() && f.Full() {
+	if best != nil && best.shared.refusingSince.Load() != 0 && best.isSuspected() && f.HasFullBacklog() {
 		return nil
 	}
 	return best
@@ -222,7 +222,7 @@ func (l *Lease) markSuspected() {
 
 // MarkResponded records that a response header arrived. This clears the replica's failure state and counts
 // towards the end of its warm-up.
-func (l *Lease) Answered /*→MarkResponded*/ () {
+func (l *Lease) MarkResponded() {
 	l.MarkReached()
 	s := l.shared
 	if s.refusingSince.Load() != 0 {
@@ -245,7 +245,7 @@ func (l *Lease) Answered /*→MarkResponded*/ () {
 // MarkDialFailed records a failed dial, so that other replicas are preferred for a while. If the connection
 // was refused, nothing listens there and a hint for the replica is dropped. Otherwise the replica is busy
 // (see dialLimiter), or unreachable if it has never accepted a connection.
-func (l *Lease) Unreachable /*→MarkDialFailed*/ (refused bool) {
+func (l *Lease) MarkDialFailed(refused bool) {
 	l.markSuspected()
 	if !refused {
 		l.shared.firstTimeout.CompareAndSwap(0, time.Now().UnixNano())
@@ -257,7 +257,7 @@ func (l *Lease) Unreachable /*→MarkDialFailed*/ (refused bool) {
 		if !wasConfirmed && l.shared.isRefusalConfirmed() {
 			l.Function.load.MarkChanged() // report it now, for the explain route
 		}
-		l.Function.dropHint(l.Life())
+		l.Function.dropHint(l.IncarnationKey())
 	}
 }
 
@@ -267,7 +267,7 @@ const restartWindow = 10 * time.Second
 
 // MayBeRestarting reports whether a replica began refusing connections only recently. Its process has
 // probably exited and will be back soon, and the orchestrator has not noticed yet.
-func (f *Function) ComesBack /*→MayBeRestarting*/ () bool {
+func (f *Function) MayBeRestarting() bool {
 	now := time.Now().UnixNano()
 	return slices.ContainsFunc(f.Replicas(), func(r *Replica) bool {
 		since := r.shared.refusingSince.Load()

@@ -86,7 +86,7 @@ func TestFailingReplicaIsAvoidedAndRetriedWithBackoff(t *testing.T) {
 		time.Sleep(31 * time.Second)
 		for range 2 { // one of these is the trial
 			lease, _ := f.Choose(load.Sync, nil)
-			lease.Answered()
+			lease.MarkResponded()
 			lease.End()
 		}
 		if got := distributeCalls(t, f, 10)["fn-fib-1"]; got != 5 {
@@ -107,7 +107,7 @@ func TestOnlyReplicaIsUsedEvenIfSuspected(t *testing.T) {
 			if i%2 == 0 {
 				lease.MarkFailed()
 			} else {
-				lease.Unreachable(true)
+				lease.MarkDialFailed(true)
 			}
 			lease.End()
 			time.Sleep(time.Duration(i) * 100 * time.Millisecond)
@@ -126,17 +126,17 @@ func TestRefusingReplicaIsReportedAfterOneSecond(t *testing.T) {
 		lease, _ := f.Choose(load.Sync, nil)
 		defer lease.End()
 		for range 10 {
-			lease.Unreachable(true)
+			lease.MarkDialFailed(true)
 			if got := f.Refusing(); len(got) != 0 {
 				t.Fatalf("reported too early: %v", got)
 			}
 			time.Sleep(100 * time.Millisecond)
 		}
-		lease.Unreachable(true)
+		lease.MarkDialFailed(true)
 		if got := f.Refusing(); len(got) != 1 || got[0] != "fn-fib-1" {
 			t.Fatalf("after a second, Refusing = %v", got)
 		}
-		lease.Answered()
+		lease.MarkResponded()
 		if got := f.Refusing(); len(got) != 0 {
 			t.Fatalf("still reported after a response: %v", got)
 		}

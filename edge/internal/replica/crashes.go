@@ -48,7 +48,7 @@ func (c *crashTracker) observe(now time.Time, record *wire.FunctionRecord) (cras
 			continue
 		}
 		entry := c.byReplica[name]
-		if Crashes(detail) && detail != entry.detail {
+		if IsCrashDetail(detail) && detail != entry.detail {
 			if entry.count == 0 {
 				entry.first = now
 			}

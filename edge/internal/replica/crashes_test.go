@@ -29,7 +29,7 @@ func TestCrashLoopDetection(t *testing.T) {
 			if got := f.InCrashLoop(time.Now()); got != inCrashLoop {
 				t.Errorf("InCrashLoop = %v", got)
 			}
-			if got := f.Well(); got != canStart {
+			if got := f.CanStart(); got != canStart {
 				t.Errorf("CanStart = %v", got)
 			}
 		}
@@ -42,7 +42,7 @@ func TestCrashLoopDetection(t *testing.T) {
 			apply(newReplica(1, starting))
 		}
 		check(false, false)
-		if diagnosis := f.Known(); !strings.Contains(diagnosis, "exit status 1; crash 3") { // kept during the restart
+		if diagnosis := f.Diagnosis(); !strings.Contains(diagnosis, "exit status 1; crash 3") { // kept during the restart
 			t.Errorf("Diagnosis = %q", diagnosis)
 		}
 		time.Sleep(14 * time.Second)
@@ -59,7 +59,7 @@ func TestCrashLoopDetection(t *testing.T) {
 		check(false, false)
 		apply(newReplica(1, ready))
 		check(false, true)
-		if diagnosis := f.Known(); diagnosis != "" {
+		if diagnosis := f.Diagnosis(); diagnosis != "" {
 			t.Errorf("Diagnosis of a ready function = %q", diagnosis)
 		}
 	})

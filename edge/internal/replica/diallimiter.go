@@ -117,7 +117,7 @@ func (r *Replica) isBacklogFull() bool {
 
 // HasFullBacklog reports whether dials to any of the function's replicas are capped because its backlog is
 // full.
-func (f *Function) Full /*→HasFullBacklog*/ () bool {
+func (f *Function) HasFullBacklog() bool {
 	return slices.ContainsFunc(f.Replicas(), (*Replica).isBacklogFull)
 }
 

@@ -25,14 +25,14 @@ func TestDialCapStartsAtOneAndDoubles(t *testing.T) {
 	t.Parallel()
 	s, f := newSet(t, newRecord(1, 1, newReplica(1, ready)))
 	notifications := 0
-	s.Woken = func(*replica.Function) { notifications++ }
+	s.OnAvailable = func(*replica.Function) { notifications++ }
 	initial := leaseUpTo(f, 100)
-	if len(initial) != 100 || f.Full() {
-		t.Fatalf("%d leases before any timeout, full: %v", len(initial), f.Full())
+	if len(initial) != 100 || f.HasFullBacklog() {
+		t.Fatalf("%d leases before any timeout, full: %v", len(initial), f.HasFullBacklog())
 	}
 	initial[0].MarkReached()
 	for _, lease := range initial[50:] { // these dials time out
-		lease.Unreachable(false)
+		lease.MarkDialFailed(false)
 	}
 	redialing := 0
 	for _, lease := range initial[50:] {
@@ -42,8 +42,8 @@ func TestDialCapStartsAtOneAndDoubles(t *testing.T) {
 			lease.End()
 		}
 	}
-	if redialing != 1 || !f.Full() || len(leaseUpTo(f, 1)) != 0 || len(f.FullReplicas()) != 1 {
-		t.Fatalf("%d calls may redial, full: %v", redialing, f.Full())
+	if redialing != 1 || !f.HasFullBacklog() || len(leaseUpTo(f, 1)) != 0 || len(f.FullReplicas()) != 1 {
+		t.Fatalf("%d calls may redial, full: %v", redialing, f.HasFullBacklog())
 	}
 	if delivery, ok := f.Reserve("fn-fib-1", load.Delivery); !ok {
 		t.Error("the dial cap was applied to a delivery")
@@ -69,7 +69,7 @@ func TestDialCapStartsAtOneAndDoubles(t *testing.T) {
 			lease.End()
 		}
 	}
-	if f.Full() {
+	if f.HasFullBacklog() {
 		t.Error("the cap was never lifted")
 	}
 }
@@ -80,14 +80,14 @@ func TestBusyReplicaIsPreferredToRefusingOne(t *testing.T) {
 		_, f := newSet(t, newRecord(1, 1, newReplica(1, ready), newReplica(2, ready)))
 		busy, _ := f.Reserve("fn-fib-1", load.Sync)
 		dead, _ := f.Reserve("fn-fib-2", load.Sync)
-		busy.Unreachable(false)
+		busy.MarkDialFailed(false)
 		if next := leaseUpTo(f, 1); len(next) != 1 || next[0].Name != "fn-fib-2" {
 			t.Fatalf("%v, want the other one", next)
 		}
 		if !busy.TryRedial() {
 			t.Fatal("the call may not redial the busy replica")
 		}
-		dead.Unreachable(true)
+		dead.MarkDialFailed(true)
 		if next := leaseUpTo(f, 1); len(next) != 0 {
 			t.Errorf("%s was chosen although it refuses connections", next[0].Name)
 		}

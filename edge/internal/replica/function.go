@@ -85,7 +85,7 @@ func (f *Function) Spec() *function.Specification { return f.view.Load().spec }
 
 // PendingDependencies returns the dependencies that are still starting. Calls wait for them even if the
 // function's own replicas are ready.
-func (f *Function) Awaited /*→PendingDependencies*/ () []string { return f.Record().GetAwaited() }
+func (f *Function) PendingDependencies() []string { return f.Record().GetAwaited() }
 
 // Load returns the function's load counters.
 func (f *Function) Load() *load.Function { return f.load }
@@ -134,15 +134,15 @@ func (f *Function) Busy() []*wire.BusyReplica {
 
 // FailsToStart reports whether invalid annotations, the orchestrator or crashing replicas keep the function
 // from starting.
-func (f *Function) Fails /*→FailsToStart*/ () bool {
+func (f *Function) FailsToStart() bool {
 	record := f.Record()
 	return len(record.GetProblems()) > 0 || len(record.GetObstacles()) > 0 ||
-		slices.ContainsFunc(record.GetReplicas(), func(r *wire.Replica) bool { return Crashes(r.GetDetail()) })
+		slices.ContainsFunc(record.GetReplicas(), func(r *wire.Replica) bool { return IsCrashDetail(r.GetDetail()) })
 }
 
 // CanStart reports whether the function can be expected to start: nothing prevents it, and its last start did
 // not crash.
-func (f *Function) Well /*→CanStart*/ () bool { return !f.Fails() && !f.view.Load().lastStartCrashed }
+func (f *Function) CanStart() bool { return !f.FailsToStart() && !f.view.Load().lastStartCrashed }
 
 // InCrashLoop reports whether the function crashes at every start, so that waiting for it is pointless.
 func (f *Function) InCrashLoop(now time.Time) bool {
@@ -152,13 +152,13 @@ func (f *Function) InCrashLoop(now time.Time) bool {
 
 // IsCrashDetail reports whether a replica's status detail describes a crash. Kubernetes, Docker and bin/local
 // all use the word "crash" for that.
-func Crashes /*→IsCrashDetail*/ (detail string) bool {
+func IsCrashDetail(detail string) bool {
 	return strings.Contains(strings.ToLower(detail), "crash")
 }
 
 // Diagnosis returns a sentence, with a leading space, on what is known to keep the function's replicas from
 // running, or "" if nothing is. It must not be shown to external callers.
-func (f *Function) Known /*→Diagnosis*/ () string {
+func (f *Function) Diagnosis() string {
 	const maxDetails = 3
 	record := f.Record()
 	all := slices.Clone(record.GetObstacles())
@@ -167,7 +167,7 @@ func (f *Function) Known /*→Diagnosis*/ () string {
 			all = append(all, text)
 		}
 	}
-	if detail := f.view.Load().crashDetail; detail != "" && !slices.ContainsFunc(all, Crashes) {
+	if detail := f.view.Load().crashDetail; detail != "" && !slices.ContainsFunc(all, IsCrashDetail) {
 		all = append(all, detail)
 	}
 	if len(all) == 0 {
@@ -286,7 +286,7 @@ func (f *Function) rebuildView(rec *wire.FunctionRecord, spec *function.Specific
 
 // WokeWithin reports whether the function has usable replicas and all of them became usable within the
 // window.
-func (f *Function) Woken /*→WokeWithin*/ (window time.Duration) bool {
+func (f *Function) WokeWithin(window time.Duration) bool {
 	since := time.Now().Add(-window).UnixNano()
 	ready := f.Ready()
 	return len(ready) > 0 && !slices.ContainsFunc(ready, func(r *Replica) bool { return r.shared.usableSince.Load() < since })

@@ -61,16 +61,16 @@ func (a *expectedRuns) changeSignal() <-chan struct{} {
 }
 
 // MayBeNewRun reports whether a caller at addr could be a job run whose address is not in the table yet.
-func (s *Set) Arriving /*→MayBeNewRun*/ (addr netip.Addr) bool {
+func (s *Set) MayBeNewRun(addr netip.Addr) bool {
 	until := s.expectedRuns.until.Load()
 	return until != 0 && time.Now().UnixNano() < until && len(s.ownersOf(addr)) == 0
 }
 
 // WaitForRunAddress waits until addr is known, no run's address is expected any more, or ctx ends.
-func (s *Set) AwaitArrival /*→WaitForRunAddress*/ (ctx context.Context, addr netip.Addr) {
+func (s *Set) WaitForRunAddress(ctx context.Context, addr netip.Addr) {
 	for {
 		changed := s.expectedRuns.changeSignal()
-		if !s.Arriving(addr) {
+		if !s.MayBeNewRun(addr) {
 			return
 		}
 		select {

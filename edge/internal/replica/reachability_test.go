@@ -20,14 +20,14 @@ func TestReplicaIsUnreachableUntilItAcceptsAConnection(t *testing.T) {
 				t.Errorf("%s: unreachable %q, full %q", when, f.UnreachableReplicas(), f.FullReplicas())
 			}
 		}
-		lease.Unreachable(false)
+		lease.MarkDialFailed(false)
 		check("after one timeout", 0, 0)
 		time.Sleep(time.Second)
-		lease.Unreachable(false)
+		lease.MarkDialFailed(false)
 		check("after timeouts for a second", 1, 0)
 		time.Sleep(2 * time.Minute)
 		check("long after the last attempt", 0, 0)
-		lease.Unreachable(false)
+		lease.MarkDialFailed(false)
 		check("after another attempt", 1, 0)
 		lease.MarkReached()
 		check("after a connection", 0, 1)

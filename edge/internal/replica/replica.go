@@ -104,7 +104,7 @@ func (s *replicaState) isUsable() bool {
 func incarnationKeyOf(r *wire.Replica) string { return incarnationKey(r.GetName(), r.GetInstance()) }
 
 // IncarnationKey returns a key that distinguishes the replica from earlier and later ones with the same name.
-func (r *Replica) Life /*→IncarnationKey*/ () string { return incarnationKey(r.Name, r.Instance) }
+func (r *Replica) IncarnationKey() string { return incarnationKey(r.Name, r.Instance) }
 
 func incarnationKey(name, instance string) string { return name + "\x00" + instance }
 

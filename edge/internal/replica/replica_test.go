@@ -153,7 +153,7 @@ func TestEdgeProbeAppliesOnlyUntilFirstReady(t *testing.T) {
 	t.Parallel()
 	s, f := newSet(t, newRecord(1, 1, newReplica(1, starting)))
 	notifications := 0
-	s.Woken = func(*replica.Function) { notifications++ }
+	s.OnAvailable = func(*replica.Function) { notifications++ }
 	r := f.Replicas()[0]
 	for _, want := range []int32{1, 2, 0} {
 		if nth := r.BeginProbe(2); nth != want {
@@ -213,7 +213,7 @@ func TestWarmupLimitEndsAfterTenResponses(t *testing.T) {
 		if !ok {
 			t.Fatal("no capacity after a call ended")
 		}
-		lease.Answered()
+		lease.MarkResponded()
 		lease.End()
 	}
 	for range 20 {
@@ -227,7 +227,7 @@ func TestFailedDialMakesOtherReplicasPreferred(t *testing.T) {
 	t.Parallel()
 	_, f := newSet(t, newRecord(1, 1, newReplica(1, ready), newReplica(2, ready)))
 	bad, _ := f.Choose(load.Sync, nil)
-	bad.Unreachable(true)
+	bad.MarkDialFailed(true)
 	bad.End()
 	for range 5 {
 		lease, ok := f.Choose(load.Sync, nil)
@@ -240,7 +240,7 @@ func TestFailedDialMakesOtherReplicasPreferred(t *testing.T) {
 func TestHintLastsUntilRecordOrNewEpoch(t *testing.T) {
 	t.Parallel()
 	s, f := newSet(t, newRecord(3, 1))
-	s.Hint(&wire.ReplicaHint{Function: "fib", Replica: newReplica(1, ready)})
+	s.AddHint(&wire.ReplicaHint{Function: "fib", Replica: newReplica(1, ready)})
 	if len(f.Ready()) != 1 || !f.Ready()[0].Hinted {
 		t.Fatal("the hinted replica is not used")
 	}
@@ -252,12 +252,12 @@ func TestHintLastsUntilRecordOrNewEpoch(t *testing.T) {
 	if len(f.Replicas()) != 1 || f.Replicas()[0].Hinted {
 		t.Fatal("the record did not take over")
 	}
-	s.Hint(&wire.ReplicaHint{Function: "fib", Replica: newReplica(2, ready)})
+	s.AddHint(&wire.ReplicaHint{Function: "fib", Replica: newReplica(2, ready)})
 	s.Apply(newRecord(4, 1), defaultSpec())
 	if len(f.Replicas()) != 0 {
 		t.Fatal("a hint outlived a new epoch")
 	}
-	s.Hint(&wire.ReplicaHint{Function: "other", Replica: newReplica(2, ready)})
+	s.AddHint(&wire.ReplicaHint{Function: "other", Replica: newReplica(2, ready)})
 	if _, ok := s.Get("other"); ok {
 		t.Fatal("a hint created a function")
 	}
@@ -269,7 +269,7 @@ func TestStaleHintIsIgnored(t *testing.T) {
 	t.Parallel()
 	s, f := newSet(t, newRecord(3, 1, newReplica(1, ready)))
 	s.Apply(newRecord(3, 2), defaultSpec())
-	s.Hint(&wire.ReplicaHint{Function: "fib", Replica: newReplica(1, ready)})
+	s.AddHint(&wire.ReplicaHint{Function: "fib", Replica: newReplica(1, ready)})
 	if len(f.Replicas()) != 0 {
 		t.Fatal("a replica that has gone is used again")
 	}
@@ -279,16 +279,16 @@ func TestStaleHintIsIgnored(t *testing.T) {
 	}
 	// A hint for a replica that was never in a record is dropped when a connection is refused.
 	s.Apply(newRecord(3, 4), defaultSpec())
-	s.Hint(&wire.ReplicaHint{Function: "fib", Replica: newReplica(2, ready)})
+	s.AddHint(&wire.ReplicaHint{Function: "fib", Replica: newReplica(2, ready)})
 	lease, ok := f.Choose(load.Sync, nil)
 	if !ok {
 		t.Fatal("the hinted replica is not used")
 	}
-	lease.Unreachable(false)
+	lease.MarkDialFailed(false)
 	if len(f.Ready()) != 1 {
 		t.Fatal("a dial timeout dropped the hint")
 	}
-	lease.Unreachable(true)
+	lease.MarkDialFailed(true)
 	lease.End()
 	if len(f.Replicas()) != 0 {
 		t.Fatal("a refused connection did not drop the hint")

@@ -27,7 +27,7 @@ type Set struct {
 	loads *load.Tracker
 	// OnAvailable is called, without locks held, when a function may be able to take another call, so that
 	// pending requests can try again. Set it before the first Apply.
-	Woken/*→OnAvailable*/ func(*Function) `json:"Woken"`
+	OnAvailable func(*Function) `json:"Woken"`
 	// SlotsChanged is called, outside locks, when SlotReport has something new. Set it before the first Apply.
 	SlotsChanged func() `json:"SlotsChanged"`
 
@@ -83,11 +83,11 @@ func (s *Set) Apply(rec *wire.FunctionRecord, spec *function.Specification) {
 	if len(f.Draining()) > 0 {
 		f.load.MarkChanged()
 	}
-	if f.Limited() {
+	if f.HasSyncLimit() {
 		s.markSlotsChanged(f.name) // return the slots of removed replicas, and request some for new ones
 	}
-	if s.Woken != nil {
-		s.Woken(f)
+	if s.OnAvailable != nil {
+		s.OnAvailable(f)
 	}
 }
 
@@ -160,7 +160,7 @@ func (s *Set) applyRecord(rec *wire.FunctionRecord, spec *function.Specification
 // AddHint adds a replica that a scaler saw before the table did. The hint is used for at most
 // wire.ReplicaHintKept, or until a record lists the replica or has a higher epoch. Hints for unknown
 // functions are ignored, because the access rules are in the record.
-func (s *Set) Hint /*→AddHint*/ (m *wire.ReplicaHint) {
+func (s *Set) AddHint(m *wire.ReplicaHint) {
 	f, ok := s.Get(m.GetFunction())
 	if !ok || m.GetReplica().GetHost() == "" || len(m.GetReplica().GetPorts()) == 0 {
 		return
@@ -168,13 +168,13 @@ func (s *Set) Hint /*→AddHint*/ (m *wire.ReplicaHint) {
 	s.mu.Lock()
 	f.addHint(m.GetReplica(), time.Now().Add(wire.ReplicaHintKept))
 	s.mu.Unlock()
-	if s.Woken != nil {
-		s.Woken(f)
+	if s.OnAvailable != nil {
+		s.OnAvailable(f)
 	}
 }
 
 func (s *Set) notifyAvailable(f *Function) {
-	if s.Woken != nil {
-		s.Woken(f)
+	if s.OnAvailable != nil {
+		s.OnAvailable(f)
 	}
 }

@@ -50,7 +50,7 @@ func (f *Function) syncLimits() (perFunction, perReplica int) {
 }
 
 // HasSyncLimit reports whether the function's sync calls need concurrency slots.
-func (f *Function) Limited /*→HasSyncLimit*/ () bool {
+func (f *Function) HasSyncLimit() bool {
 	perFunction, perReplica := f.syncLimits()
 	return perFunction > 0 || perReplica > 0
 }
@@ -58,7 +58,7 @@ func (f *Function) Limited /*→HasSyncLimit*/ () bool {
 // RequestSlots asks the queue for concurrency slots because a call is waiting. It is cheap if the function
 // has no limit.
 func (f *Function) RequestSlots() {
-	if f.Limited() {
+	if f.HasSyncLimit() {
 		f.set.markSlotsChanged(f.name)
 	}
 }
@@ -196,7 +196,7 @@ func (f *Function) slotUsage() (pools []*wire.Slots) {
 	live := map[string]bool{}
 	for _, r := range f.view.Load().replicas {
 		if r.State == wire.ReplicaState_REPLICA_STATE_STARTING || r.State == wire.ReplicaState_REPLICA_STATE_READY {
-			live[r.Life()] = true
+			live[r.IncarnationKey()] = true
 		}
 	}
 	for _, key := range slices.Sorted(maps.Keys(f.states)) {
@@ -208,7 +208,7 @@ func (f *Function) slotUsage() (pools []*wire.Slots) {
 
 // ApplySlotOrder applies the slot grants sent by the queue's leader. Grants for unknown functions or replicas
 // are returned with the next report.
-func (s *Set) ObeySlots /*→ApplySlotOrder*/ (order *wire.SlotOrder) {
+func (s *Set) ApplySlotOrder(order *wire.SlotOrder) {
 	affected := map[*Function]struct{}{}
 	for _, share := range order.GetShares() {
 		s.markSlotsChanged(share.GetFunction())

@@ -47,7 +47,7 @@ func (l *slotFixture) grantSlots(function, replica string, granted uint32) {
 	if replica != "" {
 		share.Instance = "life"
 	}
-	l.ObeySlots(&wire.SlotOrder{Version: 1, Shares: []*wire.SlotShare{share}})
+	l.ApplySlotOrder(&wire.SlotOrder{Version: 1, Shares: []*wire.SlotShare{share}})
 }
 
 // formatReport formats SlotReport as each function's name followed by replica=held/wanted for each pool. The
@@ -83,7 +83,7 @@ func TestSyncCallNeedsFunctionAndReplicaSlots(t *testing.T) {
 		return lease
 	}
 	choose(false)
-	endPending := f.Load().Park()
+	endPending := f.Load().BeginPending()
 	f.RequestSlots()
 	l.wantReport(false, "f =0/1 f-0=0/1")
 	l.grantSlots("f", "", 3)

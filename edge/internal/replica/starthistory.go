@@ -10,11 +10,11 @@ import (
 // StartHistory summarizes a function's starts. It is derived from the records, which all edges receive, so
 // every edge sees the same history whether or not it has callers.
 type StartHistory struct {
-	StartingSince                        time.Time // since when replicas are wanted but none is ready; otherwise zero
-	ReadySince                           time.Time // zero if no replica is ready
-	StartSeen                            bool      // if false, ReadySince is the first record's arrival
-	Usual/*→TypicalStart*/ time.Duration // moving average of start durations; 0 if none was seen
-	Crash                                string // status detail of a crashed replica that is not ready again
+	StartingSince time.Time     // since when replicas are wanted but none is ready; otherwise zero
+	ReadySince    time.Time     // zero if no replica is ready
+	StartSeen     bool          // if false, ReadySince is the first record's arrival
+	TypicalStart  time.Duration // moving average of start durations; 0 if none was seen
+	Crash         string        // status detail of a crashed replica that is not ready again
 
 	crashedReplica string // the replica that Crash describes
 	hasRecord      bool   // at least one record was applied
@@ -22,7 +22,7 @@ type StartHistory struct {
 }
 
 // StartHistory returns the function's history up to its newest record.
-func (f *Function) Course /*→StartHistory*/ () StartHistory { return f.view.Load().history }
+func (f *Function) StartHistory() StartHistory { return f.view.Load().history }
 
 func isReady(r *wire.Replica) bool { return r.GetState() == wire.ReplicaState_REPLICA_STATE_READY }
 
@@ -33,11 +33,11 @@ func isStarting(r *wire.Replica) bool {
 
 // withRecord returns the history updated with a new record.
 func (c StartHistory) withRecord(record *wire.FunctionRecord, now time.Time) StartHistory {
-	next := StartHistory{Usual: c.Usual, hasRecord: true}
+	next := StartHistory{TypicalStart: c.TypicalStart, hasRecord: true}
 	for _, r := range record.GetReplicas() {
 		switch {
 		case !isStarting(r):
-		case Crashes(r.GetDetail()):
+		case IsCrashDetail(r.GetDetail()):
 			next.crashedReplica, next.Crash = r.GetName(), r.GetDetail()
 		case r.GetName() == c.crashedReplica: // the record omits the crash while the replica restarts
 			next.crashedReplica, next.Crash = c.crashedReplica, c.Crash
@@ -49,10 +49,10 @@ func (c StartHistory) withRecord(record *wire.FunctionRecord, now time.Time) Sta
 		if c.ReadySince.IsZero() {
 			next.ReadySince, next.StartSeen = now, c.hasRecord
 		}
-		if took := now.Sub(c.StartingSince); c.measurable && c.Usual == 0 {
-			next.Usual = took
+		if took := now.Sub(c.StartingSince); c.measurable && c.TypicalStart == 0 {
+			next.TypicalStart = took
 		} else if c.measurable {
-			next.Usual = (2*c.Usual + took) / 3
+			next.TypicalStart = (2*c.TypicalStart + took) / 3
 		}
 	case record.GetWanted() == 0:
 	case c.StartingSince.IsZero():

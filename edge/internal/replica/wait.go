@@ -9,27 +9,27 @@ import (
 // These errors explain why a pending request got no replica.
 var (
 	// ErrTooManyPending means that the limit on pending requests is reached.
-	ErrParkedFull = /*→ErrTooManyPending*/ errors.New("too many requests wait for a replica")
+	ErrTooManyPending = errors.New("too many requests wait for a replica")
 	// ErrWaitTimeout means that no replica became ready within the timeout.
-	ErrNotInTime = /*→ErrWaitTimeout*/ errors.New("no replica was ready in time")
+	ErrWaitTimeout = errors.New("no replica was ready in time")
 	// ErrGone means that the function was removed from the table.
 	ErrGone = errors.New("the function is gone")
 	// ErrInvalidConfig means that the function's annotations are invalid, so no scaler starts it.
-	ErrBroken = /*→ErrInvalidConfig*/ errors.New("the function is broken")
+	ErrInvalidConfig = errors.New("the function is broken")
 	// ErrCrashLoop means that the function crashes at every start.
-	ErrCrashes = /*→ErrCrashLoop*/ errors.New("the function crashes at every start")
+	ErrCrashLoop = errors.New("the function crashes at every start")
 )
 
 // WaitTimes breaks down the wait for a cold start into consecutive phases. The zero value means that there
 // was no wait.
-type Waited /*→WaitTimes*/ struct {
+type WaitTimes struct {
 	Wake  time.Duration // until the table showed that replicas are wanted
 	Start time.Duration // until a replica had an address
 	Probe time.Duration // until it could be used
 }
 
 // ServerTiming formats the phases as the value of a Server-Timing header, in milliseconds.
-func (w Waited) ServerTiming() string {
+func (w WaitTimes) ServerTiming() string {
 	ms := func(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }
 	return fmt.Sprintf("wake;dur=%.1f, start;dur=%.1f, probe;dur=%.1f", ms(w.Wake), ms(w.Start), ms(w.Probe))
 }

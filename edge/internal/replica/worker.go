@@ -13,19 +13,19 @@ import (
 func workerAddress(r *wire.Replica) string { return r.GetInstance() + "@" + r.GetWorker().GetEdge() }
 
 // ParseWorkerAddress splits a worker's address. ok is false for the address of an ordinary replica.
-func WorkerAt /*→ParseWorkerAddress*/ (address string) (id, edge string, ok bool) {
+func ParseWorkerAddress(address string) (id, edge string, ok bool) {
 	return strings.Cut(address, "@")
 }
 
 // IsWorker reports whether the replica is a worker.
 func (r *Replica) IsWorker() bool {
-	_, _, ok := WorkerAt(r.Address)
+	_, _, ok := ParseWorkerAddress(r.Address)
 	return ok
 }
 
 // HasWorkers reports whether the function's replicas are workers, which connect to an edge instead of
 // listening.
-func (f *Function) OfWorkers /*→HasWorkers*/ () bool {
+func (f *Function) HasWorkers() bool {
 	return f.Record().GetKind() == wire.KindWorker
 }
 
@@ -38,7 +38,7 @@ func (f *Function) EventTargets() []*Replica {
 // ReserveForEvent leases the named replica for an event. It returns false if the replica is no longer among
 // the EventTargets.
 func (f *Function) ReserveForEvent(name string) (*Lease, bool) {
-	if !f.OfWorkers() {
+	if !f.HasWorkers() {
 		return f.Reserve(name, load.Delivery)
 	}
 	for _, r := range f.Replicas() {

@@ -81,8 +81,8 @@ type Route struct {
 	Rest string
 	// Query is the raw query without the question mark. HasQuery is true if the target had one, even with an
 	// empty query.
-	Query string
-	Mark/*→HasQuery*/ bool
+	Query    string
+	HasQuery bool
 	// ByHostName is true if the request was routed by a function's own host name (SlimFaas/Host).
 	ByHostName bool
 
@@ -271,7 +271,7 @@ func Parse(target string) Route {
 		if !ok {
 			continue
 		}
-		r.Family, r.Query, r.Mark, r.path = p.family, query, hasQuery, path
+		r.Family, r.Query, r.HasQuery, r.path = p.family, query, hasQuery, path
 		if p.family == NotBuilt {
 			r.Name = p.literal
 		}
@@ -287,7 +287,7 @@ func ParseForHost(function, target string) Route {
 	if !strings.HasPrefix(path, "/") {
 		return Route{}
 	}
-	return Route{Family: Function, Name: function, Rest: path, Query: query, Mark: hasQuery, ByHostName: true}
+	return Route{Family: Function, Name: function, Rest: path, Query: query, HasQuery: hasQuery, ByHostName: true}
 }
 
 // Prefix returns the part of the caller's path that precedes Rest, for X-Forwarded-Prefix.

@@ -93,7 +93,7 @@ func TestParse(t *testing.T) {
 	if len(cb.Params) != 2 || cb.Params[0] != "0190" || cb.Params[1] != "SUCCESS" {
 		t.Errorf("callback parameters %v", cb.Params)
 	}
-	if !route.Parse("/function/fib?").Mark || route.Parse("/function/fib").Mark {
+	if !route.Parse("/function/fib?").HasQuery || route.Parse("/function/fib").HasQuery {
 		t.Error("HasQuery does not reflect the question mark")
 	}
 }
@@ -119,8 +119,8 @@ func TestParseForHost(t *testing.T) {
 	t.Parallel()
 	for target, want := range map[string]route.Route{
 		"/":                         {Family: route.Function, Name: "f", Rest: "/", ByHostName: true},
-		"/metrics?a=%2F":            {Family: route.Function, Name: "f", Rest: "/metrics", Query: "a=%2F", Mark: true, ByHostName: true},
-		"//function/other/x?":       {Family: route.Function, Name: "f", Rest: "//function/other/x", Mark: true, ByHostName: true},
+		"/metrics?a=%2F":            {Family: route.Function, Name: "f", Rest: "/metrics", Query: "a=%2F", HasQuery: true, ByHostName: true},
+		"//function/other/x?":       {Family: route.Function, Name: "f", Rest: "//function/other/x", HasQuery: true, ByHostName: true},
 		"http://app.example.com/a/": {Family: route.Function, Name: "f", Rest: "/a/", ByHostName: true},
 		"x":                         {},
 	} {

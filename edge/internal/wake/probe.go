@@ -68,25 +68,25 @@ type backoffWindow struct{ since, until time.Time }
 func (m *probeBackoff) record(r *replica.Replica, now time.Time, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if !probe.Missing(err) {
+	if !probe.IsNotFound(err) {
 		return
 	}
-	p := m.byReplica[r.Life()]
+	p := m.byReplica[r.IncarnationKey()]
 	if p.since.IsZero() {
 		p.since = now
 	}
-	p.until = now.Add(probe.Again(now.Sub(p.since), probeInterval))
+	p.until = now.Add(probe.NotFoundRetryDelay(now.Sub(p.since), probeInterval))
 	if m.byReplica == nil {
 		m.byReplica = map[string]backoffWindow{}
 	}
-	m.byReplica[r.Life()] = p
+	m.byReplica[r.IncarnationKey()] = p
 }
 
 // isBackingOff reports whether it is too early to probe the replica again.
 func (m *probeBackoff) isBackingOff(r *replica.Replica, now time.Time) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return now.Before(m.byReplica[r.Life()].until)
+	return now.Before(m.byReplica[r.IncarnationKey()].until)
 }
 
 // reset discards the backoffs of an earlier start.
@@ -97,7 +97,7 @@ func (m *probeBackoff) reset() {
 }
 
 // prober runs probes, each on a new connection.
-type prober struct{ probe.Asker }
+type prober struct{ probe.Prober }
 
 // errForbiddenAddress is returned for a link-local, multicast or unspecified address, which no replica can
 // have.
@@ -110,14 +110,14 @@ func (p prober) probeReplica(ctx context.Context, r *replica.Replica) error {
 		return errForbiddenAddress // the same check as in package upstream
 	}
 	if !r.PassedStartupProbe() {
-		if err := p.Ask(ctx, r.Host, r.Port, probe.FromWire(r.Startup)); err != nil {
+		if err := p.Probe(ctx, r.Host, r.Port, probe.FromWire(r.Startup)); err != nil {
 			return err
 		}
 		r.MarkStartupProbePassed()
 	}
-	return p.Ask(ctx, r.Host, r.Port, probe.FromWire(r.Probe))
+	return p.Probe(ctx, r.Host, r.Port, probe.FromWire(r.Probe))
 }
 
 func newProber(dial func(ctx context.Context, network, address string) (net.Conn, error), connectTimeout time.Duration) prober {
-	return prober{probe.Asker{UserAgent: "slimfaas-edge-probe", Dial: dial, Connect: connectTimeout}}
+	return prober{probe.Prober{UserAgent: "slimfaas-edge-probe", Dial: dial, Connect: connectTimeout}}
 }

@@ -46,7 +46,7 @@ type waiter struct {
 // waitResult is a lease, or the reason why the waiter gets none.
 type waitResult struct {
 	lease  *replica.Lease
-	waited replica.Waited
+	waited replica.WaitTimes
 	err    error
 }
 
@@ -57,11 +57,11 @@ func (q *waitQueue) enqueue(caller quota.Caller, ignoreCrashLoop bool) (*waiter,
 	q.mu.Lock()
 	if len(q.waiting) >= q.w.MaxPerFunction {
 		q.mu.Unlock()
-		return nil, replica.ErrParkedFull
+		return nil, replica.ErrTooManyPending
 	}
-	if limit := q.w.Rule.Part(int64(q.w.MaxPerFunction)); caller != (quota.Caller{}) && q.countOf(caller) >= limit {
+	if limit := q.w.Rule.CallerLimit(int64(q.w.MaxPerFunction)); caller != (quota.Caller{}) && q.countOf(caller) >= limit {
 		q.mu.Unlock()
-		return nil, quota.ErrShare
+		return nil, quota.ErrCallerLimit
 	}
 	if len(q.waiting) == 0 && !slices.ContainsFunc(q.f.Replicas(), (*replica.Replica).Usable) {
 		q.starts.begin(x.since)
@@ -171,7 +171,7 @@ func (q *waitQueue) grantLeases() {
 	}
 	q.waiting = slices.Delete(q.waiting, 0, granted)
 	if q.f.InCrashLoop(time.Now()) {
-		q.failWaiters(replica.ErrCrashes, func(x *waiter) bool { return !x.ignoreCrashLoop })
+		q.failWaiters(replica.ErrCrashLoop, func(x *waiter) bool { return !x.ignoreCrashLoop })
 	}
 }
 
@@ -199,7 +199,7 @@ func (q *waitQueue) recordPhases() {
 }
 
 // waitTimes splits the wait of x into the phases of the cold start.
-func (q *waitQueue) waitTimes(x *waiter) replica.Waited {
+func (q *waitQueue) waitTimes(x *waiter) replica.WaitTimes {
 	now := time.Now()
 	clamp := func(t time.Time) time.Time {
 		if t.IsZero() || t.After(now) {
@@ -211,7 +211,7 @@ func (q *waitQueue) waitTimes(x *waiter) replica.Waited {
 		return t
 	}
 	wantedAt, addressedAt := clamp(q.wantedAt), clamp(q.addressedAt)
-	return replica.Waited{Wake: wantedAt.Sub(x.since), Start: max(0, addressedAt.Sub(wantedAt)), Probe: now.Sub(addressedAt)}
+	return replica.WaitTimes{Wake: wantedAt.Sub(x.since), Start: max(0, addressedAt.Sub(wantedAt)), Probe: now.Sub(addressedAt)}
 }
 
 // stopIfDone marks the queue as not running if there is nothing left to do, and reports whether it did.

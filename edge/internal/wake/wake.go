@@ -41,7 +41,7 @@ type Options struct {
 	// Epoch returns the function table's current epoch.
 	Epoch func() uint64
 	// OnWaited, if not nil, is called for each request that got its replica after a wait.
-	Waited/*→OnWaited*/ func(replica.Waited)
+	OnWaited func(replica.WaitTimes)
 	// Dial opens the connections for probes. If it is nil, a default net.Dialer is used.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 	// MaxPerFunction and MaxTotal limit the pending requests, and Rule limits one caller's share of each.
@@ -113,7 +113,7 @@ func (w *Waker) queueFor(f *replica.Function) *waitQueue {
 
 // Recheck makes the function's pending requests try again, after a record, hint, probe or finished call may
 // have made a replica available. It is cheap if no request is waiting.
-func (w *Waker) Look /*→Recheck*/ (f *replica.Function) {
+func (w *Waker) Recheck(f *replica.Function) {
 	w.mu.Lock()
 	q := w.queues[f]
 	if q != nil && f.Record().GetDeleted() {
@@ -128,20 +128,20 @@ func (w *Waker) Look /*→Recheck*/ (f *replica.Function) {
 // Acquire leases a usable replica of f. If there is none, it wakes the function and waits up to timeout,
 // counting the request against the caller's quota. It fails with quota.ErrCallerLimit, ctx's error, or one of
 // replica.ErrTooManyPending, ErrWaitTimeout, ErrGone, ErrInvalidConfig, ErrCrashLoop and ErrPaused.
-func (w *Waker) Acquire(ctx context.Context, f *replica.Function, caller quota.Caller, timeout time.Duration) (*replica.Lease, replica.Waited, error) {
+func (w *Waker) Acquire(ctx context.Context, f *replica.Function, caller quota.Caller, timeout time.Duration) (*replica.Lease, replica.WaitTimes, error) {
 	return w.acquire(ctx, f, caller, timeout, false)
 }
 
 // AcquireDespiteCrashLoop is like Acquire, but keeps waiting while the function is in a crash loop. It is for
 // callers that have asked for a specific timeout.
-func (w *Waker) Insist /*→AcquireDespiteCrashLoop*/ (
+func (w *Waker) AcquireDespiteCrashLoop(
 	ctx context.Context, f *replica.Function, caller quota.Caller, timeout time.Duration,
-) (*replica.Lease, replica.Waited, error) {
+) (*replica.Lease, replica.WaitTimes, error) {
 	return w.acquire(ctx, f, caller, timeout, true)
 }
 
 // TryAcquire leases a replica only if that is possible without waiting. It does not wake the function.
-func AtOnce /*→TryAcquire*/ (f *replica.Function) (*replica.Lease, bool) {
+func TryAcquire(f *replica.Function) (*replica.Lease, bool) {
 	if f.Load().Pending() > 0 {
 		return nil, false // pending requests go first
 	}
@@ -150,50 +150,50 @@ func AtOnce /*→TryAcquire*/ (f *replica.Function) (*replica.Lease, bool) {
 
 func (w *Waker) acquire(
 	ctx context.Context, f *replica.Function, caller quota.Caller, timeout time.Duration, ignoreCrashLoop bool,
-) (*replica.Lease, replica.Waited, error) {
-	if lease, ok := AtOnce(f); ok {
-		return lease, replica.Waited{}, nil
+) (*replica.Lease, replica.WaitTimes, error) {
+	if lease, ok := TryAcquire(f); ok {
+		return lease, replica.WaitTimes{}, nil
 	}
 	if f.Record().GetDeleted() {
-		return nil, replica.Waited{}, replica.ErrGone
+		return nil, replica.WaitTimes{}, replica.ErrGone
 	}
 	if f.PausedBy() != "" {
-		return nil, replica.Waited{}, replica.ErrPaused
+		return nil, replica.WaitTimes{}, replica.ErrPaused
 	}
 	if len(f.Record().GetProblems()) > 0 && !slices.ContainsFunc(f.Replicas(), isStartingOrReady) {
-		return nil, replica.Waited{}, replica.ErrBroken // no scaler starts it, so waiting is pointless
+		return nil, replica.WaitTimes{}, replica.ErrInvalidConfig // no scaler starts it, so waiting is pointless
 	}
 	if !ignoreCrashLoop && f.InCrashLoop(time.Now()) {
-		return nil, replica.Waited{}, replica.ErrCrashes
+		return nil, replica.WaitTimes{}, replica.ErrCrashLoop
 	}
-	release, err := w.Hold(caller)
+	release, err := w.ReservePending(caller)
 	if err != nil {
-		return nil, replica.Waited{}, err
+		return nil, replica.WaitTimes{}, err
 	}
 	defer release()
-	defer f.Load().Park()()
+	defer f.Load().BeginPending()()
 	f.RequestSlots() // after counting this request, since slots are requested per pending request
 	return w.waitForLease(ctx, w.queueFor(f), caller, timeout, ignoreCrashLoop)
 }
 
 // ReservePending counts a request against the limit on pending requests over all functions, until release is
 // called. It fails with quota.ErrCallerLimit or replica.ErrTooManyPending.
-func (w *Waker) Hold /*→ReservePending*/ (caller quota.Caller) (release func(), err error) {
+func (w *Waker) ReservePending(caller quota.Caller) (release func(), err error) {
 	switch err := w.pending.Take(caller, 1); {
-	case errors.Is(err, quota.ErrShare):
+	case errors.Is(err, quota.ErrCallerLimit):
 		return nil, err //nolint:wrapcheck // a sentinel error
 	case err != nil:
-		return nil, replica.ErrParkedFull
+		return nil, replica.ErrTooManyPending
 	}
-	return func() { w.pending.Give(caller, 1) }, nil
+	return func() { w.pending.Release(caller, 1) }, nil
 }
 
 func (w *Waker) waitForLease(
 	ctx context.Context, q *waitQueue, caller quota.Caller, timeout time.Duration, ignoreCrashLoop bool,
-) (*replica.Lease, replica.Waited, error) {
+) (*replica.Lease, replica.WaitTimes, error) {
 	x, err := q.enqueue(caller, ignoreCrashLoop)
 	if err != nil {
-		return nil, replica.Waited{}, err
+		return nil, replica.WaitTimes{}, err
 	}
 	timer := time.NewTimer(timeout)
 	defer timer.Stop()
@@ -201,36 +201,36 @@ func (w *Waker) waitForLease(
 	case got := <-x.result:
 		return w.finishWait(got)
 	case <-timer.C:
-		err = replica.ErrNotInTime
+		err = replica.ErrWaitTimeout
 	case <-ctx.Done():
 		err = ctx.Err()
 	}
 	if q.remove(x) {
 		q.recheck.Send()
-		return nil, replica.Waited{}, err
+		return nil, replica.WaitTimes{}, err
 	}
 	got := <-x.result // the result was sent just as the wait ended
 	if ctx.Err() != nil && got.lease != nil {
 		got.lease.End()
 		q.recheck.Send()
-		return nil, replica.Waited{}, err
+		return nil, replica.WaitTimes{}, err
 	}
 	return w.finishWait(got)
 }
 
-func (w *Waker) finishWait(g waitResult) (*replica.Lease, replica.Waited, error) {
+func (w *Waker) finishWait(g waitResult) (*replica.Lease, replica.WaitTimes, error) {
 	if g.err != nil {
-		return nil, replica.Waited{}, g.err
+		return nil, replica.WaitTimes{}, g.err
 	}
-	if w.Waited != nil {
-		w.Waited(g.waited)
+	if w.OnWaited != nil {
+		w.OnWaited(g.waited)
 	}
 	return g.lease, g.waited, nil
 }
 
 // EstimateRemaining estimates the time left until the function's cold start completes. known is false if this
 // edge has not seen an earlier start.
-func (w *Waker) Estimate /*→EstimateRemaining*/ (f *replica.Function) (left time.Duration, known bool) {
+func (w *Waker) EstimateRemaining(f *replica.Function) (left time.Duration, known bool) {
 	w.mu.Lock()
 	q := w.queues[f]
 	w.mu.Unlock()
@@ -243,7 +243,7 @@ func (w *Waker) Estimate /*→EstimateRemaining*/ (f *replica.Function) (left ti
 }
 
 // TypicalStart returns the function's typical cold start time as seen by this edge, or 0 if it has seen none.
-func (w *Waker) Typical /*→TypicalStart*/ (f *replica.Function) time.Duration {
+func (w *Waker) TypicalStart(f *replica.Function) time.Duration {
 	q := w.queueFor(f)
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -67,7 +67,7 @@ func newFixtureWithDialer(t *testing.T, dial func(ctx context.Context, network, 
 			return fx.publishErr
 		},
 	})
-	fx.set.Woken = fx.waker.Look
+	fx.set.OnAvailable = fx.waker.Recheck
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan struct{})
 	go func() { defer close(done); fx.waker.Run(ctx) }()
@@ -108,7 +108,7 @@ func newReplica(n int, state wire.ReplicaState) *wire.Replica {
 
 type acquireResult struct {
 	lease   *replica.Lease
-	waited  replica.Waited
+	waited  replica.WaitTimes
 	err     error
 	elapsed time.Duration
 }
@@ -140,7 +140,7 @@ func TestWaking(t *testing.T) {
 	runInBubble(t, "a warm call does not wait", func(t *testing.T, fx *fixture) {
 		fx.apply(1, 1, newReplica(1, ready))
 		res := <-fx.acquireAsync(t.Context(), time.Second)
-		if res.err != nil || res.waited != (replica.Waited{}) || len(fx.takeWakeTimes()) != 0 {
+		if res.err != nil || res.waited != (replica.WaitTimes{}) || len(fx.takeWakeTimes()) != 0 {
 			t.Errorf("%+v", res)
 		}
 	})
@@ -173,7 +173,7 @@ func TestWaking(t *testing.T) {
 		if s := first.waited.ServerTiming(); s != "wake;dur=3500.0, start;dur=5000.0, probe;dur=2000.0" {
 			t.Error(s)
 		}
-		first.lease.Answered()
+		first.lease.MarkResponded()
 		first.lease.End()
 		for _, c := range calls[1:] {
 			(<-c).lease.End()
@@ -187,7 +187,7 @@ func TestWaking(t *testing.T) {
 		fx.set.Apply(&wire.FunctionRecord{Name: "other", Version: &wire.Version{Epoch: 2, Seq: 1}}, &function.Specification{})
 		fx.start = time.Now()
 		c := fx.acquireAsync(t.Context(), 200*time.Millisecond)
-		if res := <-c; !errors.Is(res.err, replica.ErrNotInTime) || res.elapsed != 200*time.Millisecond {
+		if res := <-c; !errors.Is(res.err, replica.ErrWaitTimeout) || res.elapsed != 200*time.Millisecond {
 			t.Errorf("%+v", res)
 		}
 		if times := fx.takeWakeTimes(); fmt.Sprint(times) != "[0 50 150]" {
@@ -221,7 +221,7 @@ func TestWaking(t *testing.T) {
 		first := fx.acquireAsync(t.Context(), time.Minute)
 		persistent := make(chan error, 1)
 		go func() {
-			_, _, err := fx.waker.Insist(t.Context(), fx.fn, quota.Caller{}, time.Minute)
+			_, _, err := fx.waker.AcquireDespiteCrashLoop(t.Context(), fx.fn, quota.Caller{}, time.Minute)
 			persistent <- err
 		}()
 		for times := range 4 {
@@ -230,13 +230,13 @@ func TestWaking(t *testing.T) {
 			fx.apply(1, 1, r)
 			time.Sleep(time.Second)
 		}
-		if res := <-first; !errors.Is(res.err, replica.ErrCrashes) || res.elapsed < 30*time.Second || res.elapsed > 31*time.Second {
+		if res := <-first; !errors.Is(res.err, replica.ErrCrashLoop) || res.elapsed < 30*time.Second || res.elapsed > 31*time.Second {
 			t.Errorf("pending Acquire: %+v", res)
 		}
-		if res := <-fx.acquireAsync(t.Context(), time.Minute); !errors.Is(res.err, replica.ErrCrashes) || res.elapsed != 0 {
+		if res := <-fx.acquireAsync(t.Context(), time.Minute); !errors.Is(res.err, replica.ErrCrashLoop) || res.elapsed != 0 {
 			t.Errorf("later Acquire: %+v", res)
 		}
-		if err := <-persistent; !errors.Is(err, replica.ErrNotInTime) || time.Since(fx.start) != time.Minute {
+		if err := <-persistent; !errors.Is(err, replica.ErrWaitTimeout) || time.Since(fx.start) != time.Minute {
 			t.Errorf("AcquireDespiteCrashLoop: %v after %v", err, time.Since(fx.start))
 		}
 	})
@@ -257,12 +257,12 @@ func TestWaking(t *testing.T) {
 	runInBubble(t, "a hint releases pending requests without a record", func(t *testing.T, fx *fixture) {
 		c := fx.acquireAsync(t.Context(), time.Minute)
 		time.Sleep(20 * time.Millisecond)
-		fx.set.Hint(&wire.ReplicaHint{Function: "fib", Replica: newReplica(1, ready)})
+		fx.set.AddHint(&wire.ReplicaHint{Function: "fib", Replica: newReplica(1, ready)})
 		if res := <-c; res.err != nil || res.lease.Address != "10.0.0.1:8001" {
 			t.Errorf("%+v", res)
 		}
 		time.Sleep(31 * time.Second)
-		if res := <-fx.acquireAsync(t.Context(), time.Second); !errors.Is(res.err, replica.ErrNotInTime) {
+		if res := <-fx.acquireAsync(t.Context(), time.Second); !errors.Is(res.err, replica.ErrWaitTimeout) {
 			t.Errorf("a hint is used after 30 s without a record: %+v", res)
 		}
 	})
@@ -278,7 +278,7 @@ func TestWaking(t *testing.T) {
 				}
 				order <- i
 				<-release
-				lease.Answered()
+				lease.MarkResponded()
 				lease.End()
 			}()
 			synctest.Wait()
@@ -305,7 +305,7 @@ func TestWaking(t *testing.T) {
 			calls = append(calls, fx.acquireAsync(ctx, time.Minute))
 		}
 		synctest.Wait()
-		if res := <-fx.acquireAsync(ctx, time.Minute); !errors.Is(res.err, replica.ErrParkedFull) || res.elapsed != 0 {
+		if res := <-fx.acquireAsync(ctx, time.Minute); !errors.Is(res.err, replica.ErrTooManyPending) || res.elapsed != 0 {
 			t.Errorf("the sixth: %+v", res)
 		}
 		fx.set.Apply(&wire.FunctionRecord{Name: "other", Version: &wire.Version{Epoch: 1, Seq: 1}}, &function.Specification{})
@@ -319,7 +319,7 @@ func TestWaking(t *testing.T) {
 			synctest.Wait()
 			select {
 			case err := <-c:
-				if i < 3 || !errors.Is(err, replica.ErrParkedFull) {
+				if i < 3 || !errors.Is(err, replica.ErrTooManyPending) {
 					t.Errorf("%d: %v", i, err)
 				}
 			default:
@@ -547,7 +547,7 @@ func TestConcurrentAcquireWhileReplicaStateChanges(t *testing.T) {
 					t.Error(err)
 					return
 				}
-				lease.Answered()
+				lease.MarkResponded()
 				lease.End()
 			}
 		})

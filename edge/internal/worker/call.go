@@ -86,13 +86,13 @@ func (c *conn) newCall() *call {
 
 // buildRequest converts h to the worker protocol, and sets the call's kind, ID and message prefix. The kind
 // follows from internal header fields, which only an edge can set.
-func (x *call) buildRequest(h *upstream.Head) protocol.Request {
+func (x *call) buildRequest(h *upstream.RequestHeader) protocol.Request {
 	r, internalHeader := protocol.NewRequest(h.Method, h.Target), http.Header{}
 	if h.Fields != nil {
 		h.Fields(func(name, value string) {
-			if header.Ours(name) {
+			if header.IsReserved(name) {
 				internalHeader.Set(name, value)
-			} else if name != "Expect" && !header.Hop(name) {
+			} else if name != "Expect" && !header.IsHopByHop(name) {
 				r.Headers[name] = append(r.Headers[name], value)
 			}
 		})
@@ -123,7 +123,7 @@ func (x *call) buildRequest(h *upstream.Head) protocol.Request {
 
 // Send implements upstream.Exchange. It waits for a concurrency slot. If the worker disconnects or drains in
 // the meantime, Send reports that nothing was sent, so the call can go to another replica.
-func (x *call) Send(h upstream.Head) (sent bool, err error) {
+func (x *call) Send(h upstream.RequestHeader) (sent bool, err error) {
 	x.sending.Lock()
 	defer x.sending.Unlock()
 	if x.ctx.Err() != nil {
@@ -235,7 +235,7 @@ func (x *call) SendBody(body io.Reader, length int64) (readErr, writeErr error) 
 	}
 	// Read the whole body first: a message that is cut short would break the connection.
 	reserved := length
-	if length <= protocol.LeastMessage {
+	if length <= protocol.MinMessageLimit {
 		reserved = 0 // small bodies are bounded by the limits on concurrent attempts and events
 	} else if err := x.conn.hub.largeBodies.Acquire(x.ctx, reserved); err != nil {
 		return nil, errAborted
@@ -321,13 +321,13 @@ func (x *call) fail(err error) {
 
 // AnswerUntil implements upstream.Exchange. The deadline applies to the response header. After that, the
 // function's timeout limits each pause in the body.
-func (x *call) AnswerUntil(_, deadline time.Time) error {
+func (x *call) SetResponseDeadline(_, deadline time.Time) error {
 	x.deadline = deadline
 	return nil
 }
 
 // Answer implements upstream.Exchange.
-func (x *call) Answer(func(*http.Response)) (*http.Response, error) {
+func (x *call) ReadResponse(func(*http.Response)) (*http.Response, error) {
 	select {
 	case <-x.settled:
 	case <-x.deadlineChan():
@@ -346,7 +346,7 @@ func (x *call) Answer(func(*http.Response)) (*http.Response, error) {
 }
 
 // Silent implements upstream.Exchange.
-func (x *call) Silent() bool { return !x.isSettled() || x.response == nil }
+func (x *call) NothingReceived() bool { return !x.isSettled() || x.response == nil }
 
 // Buffered implements upstream.Exchange.
 func (x *call) Buffered() int {

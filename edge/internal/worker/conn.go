@@ -38,7 +38,7 @@ const (
 type conn struct {
 	hub        *Hub
 	id         string
-	identity   Applicant
+	identity   Identity
 	maxMessage int64
 	ws         *websocket.Conn
 	out        writer
@@ -72,11 +72,11 @@ type conn struct {
 	drainTimer   *time.Timer      // runs forceDrain after Options.DrainTimeout
 }
 
-func newConn(h *Hub, ws *websocket.Conn, s *bufferedSocket, identity Applicant, maxMessage int64) *conn {
+func newConn(h *Hub, ws *websocket.Conn, s *bufferedSocket, identity Identity, maxMessage int64) *conn {
 	c := &conn{
 		hub: h, id: newID(), identity: identity, maxMessage: maxMessage, ws: ws, out: writer{ws: ws, socket: s},
 		verdicts: make(chan verdict, 1), listedInTable: notify.New(), resultSlots: make(chan struct{}, maxPendingResults),
-		calls: map[string]*call{}, external: identity.Open,
+		calls: map[string]*call{}, external: identity.AllowExternal,
 	}
 	c.ctx, c.cancel = context.WithCancel(h.ctx)
 	return c
@@ -99,7 +99,7 @@ func (c *conn) serve() {
 	delete(c.hub.conns, c.id)
 	c.hub.mu.Unlock()
 	c.resultSenders.Wait()
-	c.hub.Places.Give(c.identity.Counted, 1)
+	c.hub.ConnLimit.Release(c.identity.QuotaCaller, 1)
 }
 
 // acceptsLocked reports whether the worker accepts new calls of kind k, now or once it is registered. An
@@ -200,7 +200,7 @@ func (c *conn) startDrain() {
 	case phaseRegistering:
 		c.closeLocked(websocket.CloseTryAgainLater, "this edge stops")
 	case phaseActive:
-		c.phase, c.drainTimer = phaseDraining, time.AfterFunc(c.hub.Drain, c.forceDrain)
+		c.phase, c.drainTimer = phaseDraining, time.AfterFunc(c.hub.DrainTimeout, c.forceDrain)
 		c.hub.scheduleLeave(c.id)
 		c.dispatchLocked()
 	case phaseDraining, phaseClosed:

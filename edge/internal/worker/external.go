@@ -12,12 +12,12 @@ import (
 
 // authorize decides whether the caller may register name, and whether it is then an external worker. If it
 // may not, refusal gives the reason.
-func (a Applicant) authorize(names Names, name string) (external bool, refusal string) {
+func (a Identity) authorize(names Names, name string) (external bool, refusal string) {
 	if a.Holder == "" {
-		return a.Open, ""
+		return a.AllowExternal, ""
 	}
 	refusal = names.checkAllowed(a.Holder, name)
-	if refusal != "" && a.Open {
+	if refusal != "" && a.AllowExternal {
 		return true, ""
 	}
 	return false, refusal
@@ -25,11 +25,11 @@ func (a Applicant) authorize(names Names, name string) (external bool, refusal s
 
 // quotaHolder returns the value of wire.WorkerFunction.Holder, the party whose quota the registered name
 // counts against.
-func (a Applicant) quotaHolder() string {
+func (a Identity) quotaHolder() string {
 	switch {
 	case a.Holder != "":
 		return "key:" + a.Holder
-	case a.Open:
+	case a.AllowExternal:
 		return "external"
 	}
 	return ""
@@ -38,7 +38,7 @@ func (a Applicant) quotaHolder() string {
 // removeCredentials deletes the publisher's credentials, and the proxy headers, which can carry tokens too.
 func removeCredentials(r protocol.Request) {
 	for name := range r.Headers {
-		if name == "Authorization" || name == "Cookie" || header.OfProxies(name) {
+		if name == "Authorization" || name == "Cookie" || header.IsProxyOnly(name) {
 			delete(r.Headers, name)
 		}
 	}

@@ -10,15 +10,15 @@ import (
 // Edges of the previous release do not mark events as public, so an unmarked event must be treated as
 // private.
 func TestUnmarkedEventIsWithheldFromExternalWorker(t *testing.T) {
-	x := newConn(NewHub(Options{}), nil, nil, Applicant{Open: true}, 1<<20).newCall()
+	x := newConn(NewHub(Options{}), nil, nil, Identity{AllowExternal: true}, 1<<20).newCall()
 	defer x.Close()
-	_, err := x.Send(upstream.Head{Method: "POST", Target: "/", Fields: func(yield func(name, value string)) {
+	_, err := x.Send(upstream.RequestHeader{Method: "POST", Target: "/", Fields: func(yield func(name, value string)) {
 		yield(message.HeaderEvent, "paid")
 	}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	response, err := x.Answer(nil) //nolint:bodyclose // there is no body
+	response, err := x.ReadResponse(nil) //nolint:bodyclose // there is no body
 	if err != nil || response.StatusCode != message.StatusEventWithheld || x.sent.Load() {
 		t.Errorf("got %+v, %v; sent: %t", response, err, x.sent.Load())
 	}

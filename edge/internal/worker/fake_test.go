@@ -59,7 +59,7 @@ func (q *fakeQueue) ChangeWorkers(
 		record.Replicas = append(record.Replicas, replica)
 	}
 	q.mu.Unlock()
-	q.hub.Changed(record)
+	q.hub.OnRecordChanged(record)
 	return resp, nil
 }
 
@@ -95,15 +95,15 @@ type testEdge struct {
 func newTestEdge(t *testing.T, drainTimeout time.Duration) *testEdge {
 	queue := &fakeQueue{workers: map[string]*wire.Worker{}, results: make(chan *wire.EndWorkerCallRequest, 1024)}
 	queue.hub = NewHub(Options{
-		Queue:   queue,
-		Session: func() (uint64, bool) { return testSession, true },
-		Address: func(context.Context) (string, error) { return "", nil },
-		Places:  quota.NewPool("workers", 1000, quota.Rule{Percent: 100}),
-		Drain:   drainTimeout,
-		Log:     slog.New(slog.DiscardHandler),
+		Queue:        queue,
+		Session:      func() (uint64, bool) { return testSession, true },
+		Address:      func(context.Context) (string, error) { return "", nil },
+		ConnLimit:    quota.NewPool("workers", 1000, quota.Rule{Percent: 100}),
+		DrainTimeout: drainTimeout,
+		Log:          slog.New(slog.DiscardHandler),
 	})
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		queue.hub.Accept(w, r, Applicant{})
+		queue.hub.Accept(w, r, Identity{})
 	}))
 	t.Cleanup(server.Close)
 	return &testEdge{t: t, hub: queue.hub, queue: queue, url: "ws" + strings.TrimPrefix(server.URL, "http")}
@@ -132,7 +132,7 @@ func (e *testEdge) startWithoutMonitor() {
 func (e *testEdge) checkAllReleased() {
 	e.t.Helper()
 	testkit.Eventually(e.t, testTimeout, "all connections are released", func() bool {
-		return e.hub.Connected() == 0 && e.hub.Places.Held() == 0
+		return e.hub.ConnCount() == 0 && e.hub.ConnLimit.Held() == 0
 	})
 	testkit.Eventually(e.t, testTimeout, "all workers are unregistered", func() bool {
 		return e.queue.workerCount() == 0
@@ -285,11 +285,11 @@ type callResult struct {
 // runCall sends x as a request of the given kind for path, and reads the whole response.
 func runCall(x *call, kind callKind, path string) callResult {
 	defer x.Close()
-	sent, err := x.Send(upstream.Head{Method: http.MethodPost, Target: "/" + path, Fields: kindHeader(kind)})
+	sent, err := x.Send(upstream.RequestHeader{Method: http.MethodPost, Target: "/" + path, Fields: kindHeader(kind)})
 	if err != nil {
 		return callResult{sent: sent, err: err}
 	}
-	resp, err := x.Answer(nil) //nolint:bodyclose // ending the call frees the body
+	resp, err := x.ReadResponse(nil) //nolint:bodyclose // ending the call frees the body
 	if err != nil {
 		return callResult{sent: sent, err: err}
 	}

@@ -51,7 +51,7 @@ func (p *pingTracker) tick(now time.Time, sawActivity, busy bool) (ping bool, un
 // monitorConns checks every connection once a second until ctx is canceled. It sleeps while there are no
 // connections.
 func (h *Hub) monitorConns(ctx context.Context) {
-	for notify.Pause(ctx, time.Until(notify.Due(time.Second))) {
+	for notify.Pause(ctx, time.Until(notify.AlignedDeadline(time.Second))) {
 		conns := h.allConns()
 		session, _ := h.Session()
 		now := time.Now()

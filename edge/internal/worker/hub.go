@@ -62,14 +62,14 @@ type Options struct {
 	// Names lists the function names that the holder of each API key may register.
 	Names Names
 	// ConnLimit limits the number of worker connections, in total and per caller.
-	Places/*→ConnLimit*/ *quota.Pool
+	ConnLimit *quota.Pool
 	// DrainTimeout is how long a worker's open calls may continue once the worker has to disconnect.
-	Drain/*→DrainTimeout*/ time.Duration
-	Log *slog.Logger
+	DrainTimeout time.Duration
+	Log          *slog.Logger
 }
 
 // Identity describes the authenticated caller that opens a worker connection, and what it may register.
-type Applicant /*→Identity*/ struct {
+type Identity struct {
 	// Namespace is the namespace of the function or job that has the caller's address. Empty means the
 	// namespace of SlimFaas itself.
 	Namespace string
@@ -77,12 +77,12 @@ type Applicant /*→Identity*/ struct {
 	// Options.Names. If it is empty, the caller may register any name.
 	Holder string
 	// AllowExternal admits the caller as an external worker for names that it could not register otherwise.
-	Open/*→AllowExternal*/ bool
+	AllowExternal bool
 	// Outdated reports whether the caller's permissions may have changed, so that it must reconnect. It may
 	// be nil.
 	Outdated func() bool
 	// QuotaCaller identifies the caller in Options.ConnLimit.
-	Counted/*→QuotaCaller*/ quota.Caller
+	QuotaCaller quota.Caller
 }
 
 // Hub holds the worker connections of one edge. Create it with NewHub and call Run once. It is safe for
@@ -128,21 +128,21 @@ func NewHub(o Options) *Hub {
 }
 
 // IsUpgradeRequest reports whether r asks for an upgrade to WebSocket.
-func Asked /*→IsUpgradeRequest*/ (r *http.Request) bool { return websocket.IsWebSocketUpgrade(r) }
+func IsUpgradeRequest(r *http.Request) bool { return websocket.IsWebSocketUpgrade(r) }
 
 // Accept upgrades the request, and serves the connection in the background.
-func (h *Hub) Accept(w http.ResponseWriter, r *http.Request, identity Applicant) {
+func (h *Hub) Accept(w http.ResponseWriter, r *http.Request, identity Identity) {
 	maxMessage, err := parseMaxMessage(r.URL.Query().Get("maxMessage"))
 	if err != nil {
 		problem.Write(w, problem.Problem{Type: problem.TypeInvalid, Status: http.StatusBadRequest, Detail: err.Error()})
 		return
 	}
-	if err := h.Places.Take(identity.Counted, 1); err != nil {
+	if err := h.ConnLimit.Take(identity.QuotaCaller, 1); err != nil {
 		p := problem.Problem{
 			Type: problem.TypeFull, Title: "Too many workers", Status: http.StatusServiceUnavailable,
 			Detail: "This edge has as many workers as EDGE_MAX_WORKERS allows.", RetryAfter: 5 * time.Second,
 		}
-		if errors.Is(err, quota.ErrShare) {
+		if errors.Is(err, quota.ErrCallerLimit) {
 			p.Status, p.Detail = http.StatusTooManyRequests, "You have as many workers as EDGE_CALLER_PERCENT allows."
 		}
 		problem.Write(w, p)
@@ -151,7 +151,7 @@ func (h *Hub) Accept(w http.ResponseWriter, r *http.Request, identity Applicant)
 	hijack := &hijacker{ResponseWriter: w}
 	ws, err := h.upgrader.Upgrade(hijack, r, nil)
 	if err != nil { // Upgrade has written the error response
-		h.Places.Give(identity.Counted, 1)
+		h.ConnLimit.Release(identity.QuotaCaller, 1)
 		return
 	}
 	c := newConn(h, ws, hijack.socket, identity, maxMessage)
@@ -173,11 +173,11 @@ func (h *Hub) Accept(w http.ResponseWriter, r *http.Request, identity Applicant)
 // accepts.
 func parseMaxMessage(text string) (int64, error) {
 	if text == "" {
-		return protocol.LeastMessage, nil
+		return protocol.MinMessageLimit, nil
 	}
 	size, err := strconv.ParseInt(text, 10, 64)
-	if err != nil || size < protocol.LeastMessage {
-		return 0, fmt.Errorf("maxMessage is a number of bytes, at least %d", protocol.LeastMessage)
+	if err != nil || size < protocol.MinMessageLimit {
+		return 0, fmt.Errorf("maxMessage is a number of bytes, at least %d", protocol.MinMessageLimit)
 	}
 	return min(size, maxMessageCeiling), nil
 }
@@ -218,7 +218,7 @@ func (h *Hub) allConns() []*conn {
 }
 
 // ConnCount returns the number of worker connections.
-func (h *Hub) Connected /*→ConnCount*/ () int {
+func (h *Hub) ConnCount() int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return len(h.conns)
@@ -238,7 +238,7 @@ func (h *Hub) Run(ctx context.Context) {
 	for _, c := range h.allConns() {
 		c.startDrain()
 	}
-	defer time.AfterFunc(h.Drain+closeLinger, h.cancel).Stop()
+	defer time.AfterFunc(h.DrainTimeout+closeLinger, h.cancel).Stop()
 	h.serving.Wait()
 	h.cancel()
 	loops.Wait()

@@ -42,7 +42,7 @@ func TestConcurrentRegistrationsAndDisconnectsLeakNothing(t *testing.T) {
 	mustFinish(t, "the registrations", &dialers)
 	close(registered)
 	testkit.Eventually(t, testTimeout, "only the connected workers are registered", func() bool {
-		return e.hub.Connected() == workers/2 && e.queue.workerCount() == workers/2
+		return e.hub.ConnCount() == workers/2 && e.queue.workerCount() == workers/2
 	})
 	for w := range registered {
 		dialers.Go(func() { _ = w.ws.Close() })

@@ -70,9 +70,9 @@ func rejectPeerRequest(w http.ResponseWriter, status int, detail string) {
 // it.
 //
 //nolint:wrapcheck // the error is discarded: the peer has disconnected or is not an edge
-func parsePeerRequest(r *http.Request) (h upstream.Head, err error) {
+func parsePeerRequest(r *http.Request) (h upstream.RequestHeader, err error) {
 	target, err := url.QueryUnescape(r.Header.Get(headerTarget))
-	h = upstream.Head{Method: r.Method, Length: r.ContentLength, Fields: func(yield func(name, value string)) {
+	h = upstream.RequestHeader{Method: r.Method, Length: r.ContentLength, Fields: func(yield func(name, value string)) {
 		for name, values := range r.Header {
 			for _, value := range values {
 				if name != "Content-Length" {
@@ -83,7 +83,7 @@ func parsePeerRequest(r *http.Request) (h upstream.Head, err error) {
 	}}
 	h.Host, h.Target, _ = strings.Cut(target, " ")
 	if err == nil && h.Length > 0 && r.Header.Get(headerStreams) == "" {
-		h.Body = make([]byte, min(h.Length, protocol.LeastMessage))
+		h.Body = make([]byte, min(h.Length, protocol.MinMessageLimit))
 		_, err = io.ReadFull(r.Body, h.Body)
 	}
 	return h, err
@@ -115,12 +115,12 @@ func startUpload(x *call, r *http.Request, control *http.ResponseController) (st
 
 // relayResponse streams the worker's response to the other edge.
 func relayResponse(w http.ResponseWriter, control *http.ResponseController, x *call) {
-	resp, err := x.Answer(nil) //nolint:bodyclose // the end of the call frees the body
+	resp, err := x.ReadResponse(nil) //nolint:bodyclose // the end of the call frees the body
 	if err != nil {
 		outcome := outcomeFailed
 		if errors.Is(err, errDisconnected) {
 			outcome = outcomeDisconnected
-		} else if errors.Is(err, upstream.ErrHeader) {
+		} else if errors.Is(err, upstream.ErrInvalidResponse) {
 			outcome = outcomeInvalid
 		}
 		w.Header().Set(headerOutcome, outcome)

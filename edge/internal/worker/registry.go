@@ -116,7 +116,7 @@ func (h *Hub) scheduleLeave(id string) {
 // OnRecordChanged must be called for each change to the function table. It never blocks. If the record lists
 // a worker at this edge that is not connected, the worker is unregistered: the queue may have committed a
 // registration whose response was lost.
-func (h *Hub) Changed /*→OnRecordChanged*/ (record *wire.FunctionRecord) {
+func (h *Hub) OnRecordChanged(record *wire.FunctionRecord) {
 	if record.GetKind() != wire.KindWorker {
 		h.updateStandby(record, nil)
 		return
@@ -159,7 +159,7 @@ func (h *Hub) syncRegistrations(ctx context.Context) {
 		}
 		resp, err := h.sendBatch(ctx, change)
 		switch {
-		case errors.Is(err, queueclient.ErrOlder):
+		case errors.Is(err, queueclient.ErrLeaderTooOld):
 			resp = &wire.ChangeWorkersResponse{NotNow: "a queue node runs an older release"}
 		case err != nil:
 			if ctx.Err() == nil {

@@ -18,7 +18,7 @@ import (
 func (x *call) startResponse(payload []byte) {
 	response, err := parseResponseHeader(payload) //nolint:bodyclose // the end of the call frees the body
 	if err != nil {
-		x.settle(nil, fmt.Errorf("%w: %w", upstream.ErrHeader, err))
+		x.settle(nil, fmt.Errorf("%w: %w", upstream.ErrInvalidResponse, err))
 		return
 	}
 	if status := response.StatusCode; x.method != http.MethodHead &&
@@ -42,7 +42,7 @@ func parseResponseHeader(payload []byte) (*http.Response, error) {
 				return nil, fmt.Errorf("the header field %.100q has characters that HTTP does not allow", name)
 			}
 			name = http.CanonicalHeaderKey(name)
-			if !header.Hop(name) && !header.Ours(name) {
+			if !header.IsHopByHop(name) && !header.IsReserved(name) {
 				r.Header[name] = append(r.Header[name], value)
 			}
 		}

@@ -19,10 +19,10 @@ const rejectionBackoff = 100 * time.Millisecond
 
 // Transport routes each call to the right kind of replica: a worker at this edge, a worker at another edge,
 // or an ordinary replica. It implements upstream.Transport and is safe for concurrent use.
-type Carrier /*→Transport*/ struct {
+type Transport struct {
 	Hub *Hub
 	// Direct reaches the replicas that listen on a port, and Peers reaches other edges.
-	Listening /*→Direct*/, Peers upstream.Carrier
+	Direct, Peers upstream.Transport
 	// Token is the shared secret with which edges authenticate to each other.
 	Token string
 
@@ -33,26 +33,26 @@ type Carrier /*→Transport*/ struct {
 }
 
 // ForEvents returns a transport for events. Unlike c, it also reaches unresponsive workers.
-func (c *Carrier) ForEvents() *Carrier {
-	return &Carrier{Hub: c.Hub, Listening: c.Listening, Peers: c.Peers, Token: c.Token, kind: kindEvent}
+func (c *Transport) ForEvents() *Transport {
+	return &Transport{Hub: c.Hub, Direct: c.Direct, Peers: c.Peers, Token: c.Token, kind: kindEvent}
 }
 
 // Open implements upstream.Transport.
 //
 //nolint:wrapcheck // a carrier's error is that of the call
-func (c *Carrier) Open(ctx context.Context, address string, want upstream.Connection) (upstream.Exchange, error) {
-	id, edge, isWorker := replica.WorkerAt(address)
+func (c *Transport) Open(ctx context.Context, address string, want upstream.ReusePolicy) (upstream.Exchange, error) {
+	id, edge, isWorker := replica.ParseWorkerAddress(address)
 	if !isWorker {
-		return c.Listening.Open(ctx, address, want)
+		return c.Direct.Open(ctx, address, want)
 	}
 	if local := c.Hub.connByID(id); local != nil {
 		return local.openCall(c.kind)
 	}
 	if edge == "" || c.isBackingOff(id) {
-		return nil, upstream.NotConnected(errNotAccepted)
+		return nil, upstream.NewDialError(errNotAccepted)
 	}
-	if want == upstream.Sure {
-		want = upstream.Any // an edge does not close idle connections unexpectedly
+	if want == upstream.ReuseIfReliable {
+		want = upstream.ReuseAny // an edge does not close idle connections unexpectedly
 	}
 	x, err := c.Peers.Open(ctx, edge, want)
 	if err != nil {
@@ -62,30 +62,30 @@ func (c *Carrier) Open(ctx context.Context, address string, want upstream.Connec
 }
 
 // GRPC implements upstream.Transport. Workers do not support gRPC.
-func (c *Carrier) GRPC(request *http.Request) (*http.Response, error) {
-	if _, _, isWorker := replica.WorkerAt(request.URL.Host); isWorker {
+func (c *Transport) RoundTripGRPC(request *http.Request) (*http.Response, error) {
+	if _, _, isWorker := replica.ParseWorkerAddress(request.URL.Host); isWorker {
 		return nil, errors.New("a worker takes no gRPC")
 	}
-	return c.Listening.GRPC(request) //nolint:wrapcheck // the transport's error is the call's error
+	return c.Direct.RoundTripGRPC(request) //nolint:wrapcheck // the transport's error is the call's error
 }
 
 func (c *conn) openCall(k callKind) (upstream.Exchange, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.acceptsLocked(k) {
-		return nil, upstream.NotConnected(errNotAccepted)
+		return nil, upstream.NewDialError(errNotAccepted)
 	}
 	return c.newCall(), nil
 }
 
-func (c *Carrier) isBackingOff(id string) bool {
+func (c *Transport) isBackingOff(id string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	until, ok := c.backoffUntil[id]
 	return ok && time.Now().Before(until)
 }
 
-func (c *Carrier) startBackoff(id string) {
+func (c *Transport) startBackoff(id string) {
 	now := time.Now()
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -99,7 +99,7 @@ func (c *Carrier) startBackoff(id string) {
 // relayedCall is the upstream.Exchange with a worker that is connected to another edge.
 type relayedCall struct {
 	upstream.Exchange
-	transport *Carrier
+	transport *Transport
 	workerID  string
 
 	responded chan struct{} // closed when response or failure is set
@@ -109,7 +109,7 @@ type relayedCall struct {
 
 // Send implements upstream.Exchange. It returns only once the other edge has reported whether the worker
 // accepts the call, so that a rejected call can go to another worker with its body unread.
-func (x *relayedCall) Send(h upstream.Head) (sent bool, err error) {
+func (x *relayedCall) Send(h upstream.RequestHeader) (sent bool, err error) {
 	streams, fields, target := h.Length != 0 && h.Body == nil, h.Fields, h.Host+" "+h.Target
 	h.Target, h.Host, h.Upgrade, h.Trailer = "/"+x.workerID, "edge", "", nil
 	h.Fields = func(yield func(name, value string)) {
@@ -154,7 +154,7 @@ func (x *relayedCall) Send(h upstream.Head) (sent bool, err error) {
 func (x *relayedCall) awaitResponse(onAccepted func()) {
 	defer close(x.responded)
 	//nolint:bodyclose // the caller of Answer gets the body
-	x.response, x.failure = x.Exchange.Answer(func(*http.Response) { onAccepted() })
+	x.response, x.failure = x.Exchange.ReadResponse(func(*http.Response) { onAccepted() })
 	if x.failure != nil {
 		return
 	}
@@ -164,7 +164,7 @@ func (x *relayedCall) awaitResponse(onAccepted func()) {
 	case outcomeDisconnected:
 		x.failure = errDisconnected
 	case outcomeInvalid:
-		x.failure = fmt.Errorf("the worker's edge has read the answer: %w", upstream.ErrHeader)
+		x.failure = fmt.Errorf("the worker's edge has read the answer: %w", upstream.ErrInvalidResponse)
 	case outcomeFailed:
 		x.failure = errWorkerCanceled
 	default: // the response comes from the other edge itself, not from the worker
@@ -173,7 +173,7 @@ func (x *relayedCall) awaitResponse(onAccepted func()) {
 }
 
 // Answer implements upstream.Exchange.
-func (x *relayedCall) Answer(func(*http.Response)) (*http.Response, error) {
+func (x *relayedCall) ReadResponse(func(*http.Response)) (*http.Response, error) {
 	<-x.responded
 	if x.failure != nil {
 		return nil, x.failure
@@ -182,6 +182,6 @@ func (x *relayedCall) Answer(func(*http.Response)) (*http.Response, error) {
 }
 
 // Silent implements upstream.Exchange.
-func (x *relayedCall) Silent() bool {
-	return errors.Is(x.failure, errDisconnected) || x.Exchange.Silent()
+func (x *relayedCall) NothingReceived() bool {
+	return errors.Is(x.failure, errDisconnected) || x.Exchange.NothingReceived()
 }

@@ -19,9 +19,9 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/metrics"
 	"github.com/slimfaas/slimfaas/queue/internal/naming"
-	natsserver "github.com/slimfaas/slimfaas/queue/internal/natsserver"
+	"github.com/slimfaas/slimfaas/queue/internal/natsserver"
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode"
-	rpc "github.com/slimfaas/slimfaas/queue/internal/rpc"
+	"github.com/slimfaas/slimfaas/queue/internal/rpc"
 	"github.com/slimfaas/slimfaas/shared/nc"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/obs"
@@ -58,8 +58,8 @@ func (m Member) toRaftMember() raftnode.Member {
 type Config struct {
 	Node
 	Listen
-	Keep
-	Guard
+	Retention
+	Safety
 
 	Profile              bool          // serve pprof on the admin listener
 	HousekeepingInterval time.Duration // 0 selects the default of dispatch.Limits
@@ -146,18 +146,18 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 	a.openedNode.Store(a.node)
 	cluster := nodeAdapter{a.node}
 	limits := c.dispatchLimits()
-	limits.HousekeepEvery = c.HousekeepingInterval
+	limits.HousekeepingInterval = c.HousekeepingInterval
 	a.dispatcher = dispatch.New(dispatch.Config{
 		Node: c.Name, Log: a.node, Table: tableAdapter{a.table, a.names}, Names: a.names, Bus: a.busClient, Limits: limits,
 		NotLeader: cluster.leaderHint, Logger: a.log,
-		NoRoom: func(m *fsm.Machine, call fsm.Call, bytes uint64) string {
-			return rpc.NoRoomForResult(m, c.SharePercent, a.node.Room(), call, bytes)
+		CheckResponseQuota: func(m *fsm.Machine, call fsm.Call, bytes uint64) string {
+			return rpc.CheckResultQuota(m, c.SharePercent, a.node.AvailableBytes(), call, bytes)
 		},
 	})
 	service := rpc.New(rpc.Config{
 		Name: c.Name, Node: cluster, Dispatcher: a.dispatcher, Table: a.table, Names: a.names, Tokens: a.secrets.tokens,
 		MaxUnfinished: c.MaxUnfinished, SharePercent: c.SharePercent, MaxKeys: c.MaxKeys,
-		MaxUploadBytes: c.MaxUploadBytes, StatsBytes: c.StatsBytes, WorkerFunctionsKept: c.OrphanDeadAfter, Log: a.log,
+		MaxUploadBytes: c.MaxUploadBytes, StatsBytes: c.StatsBytes, WorkerFunctionRetention: c.OrphanDeadAfter, Log: a.log,
 		MaxDepartedNames: c.MaxDepartedNames,
 		Data:             dataapi.Limits{Bytes: c.StoreBytes, Keys: c.MaxKeys, UploadIdle: c.UploadIdle},
 		ReadLog: func(ctx context.Context, req *wire.ReadLogRequest, send func(*wire.ReadLogResponse) error) error {
@@ -168,15 +168,15 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 	admin := rpc.NewAdmin(rpc.AdminConfig{
 		Name: c.Name, Node: cluster, Cluster: cluster, Peers: a.puller, NotLeader: service.NotLeader, Version: obs.Version, Log: a.log,
 	})
-	a.table.Changed(a.onTableChange)
+	a.table.OnChange(a.onTableChange)
 	a.node.OnChange(a.dispatcher.Changed)
-	a.node.OnChange(service.Changed)
+	a.node.OnChange(service.OnApplied)
 	a.node.OnLeading(a.dispatcher.Lead)
 	a.node.OnLeading(a.ensureInstallationID)
 	a.node.OnLeading(a.recordHomeNamespace)
-	a.node.OnLeading(service.LeadData)
-	a.table.Changed(service.FunctionChanged)
-	a.node.OnChange(service.WorkersChanged)
+	a.node.OnLeading(service.RunDataSweeper)
+	a.table.OnChange(service.OnFunctionChanged)
+	a.node.OnChange(service.NotifyWorkerWatchers)
 	a.node.OnLeading(service.LeadWorkers)
 	a.service = service
 

@@ -474,7 +474,7 @@ func TestNoCallIsLostUnderLoadAndLeaderChanges(t *testing.T) {
 		return true
 	})
 	leader.node.View(func(m *fsm.Machine) {
-		if n := m.CountersOf("f"); !n.Conserved() || n.Succeeded != callers*callsPerCaller {
+		if n := m.CountersOf("f"); !n.IsBalanced() || n.Succeeded != callers*callsPerCaller {
 			t.Errorf("counters %+v", n)
 		}
 	})

@@ -16,7 +16,7 @@ func (a *App) checkHealth() error {
 		}
 	default:
 	}
-	if hanging := a.node.Hanging(); hanging > 0 {
+	if hanging := a.node.WriteStall(); hanging > 0 {
 		return fmt.Errorf("a write to the data directory has been hanging for %s", hanging.Round(time.Second))
 	}
 	return nil

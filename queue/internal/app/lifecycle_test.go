@@ -213,9 +213,9 @@ func TestResponseIsStoredWhenRequested(t *testing.T) {
 	}
 
 	checkResultBytes := func(when string, r *testNode) {
-		var h fsm.Holding
-		r.node.View(func(m *fsm.Machine) { h = m.All() })
-		if extra := h.Results - uint64(len(response)); extra > 1 || h.Bytes != h.Results { // the 1-byte response may still be counted
+		var h fsm.Usage
+		r.node.View(func(m *fsm.Machine) { h = m.TotalUsage() })
+		if extra := h.ResponseBytes - uint64(len(response)); extra > 1 || h.Bytes != h.ResponseBytes { // the 1-byte response may still be counted
 			t.Errorf("%s kept results are not counted: %+v", when, h)
 		}
 	}

@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode"
-	rpc "github.com/slimfaas/slimfaas/queue/internal/rpc"
+	"github.com/slimfaas/slimfaas/queue/internal/rpc"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -41,7 +41,7 @@ func (n nodeAdapter) Change(ctx context.Context, c rpc.Change) error {
 		err = n.Remove(ctx, c.Member.GetName(), c.Version)
 	}
 	if errors.Is(err, raftnode.ErrChanged) {
-		return fmt.Errorf("%w: %w", rpc.ErrChanged, err)
+		return fmt.Errorf("%w: %w", rpc.ErrMembershipChanged, err)
 	}
 	return toRPCError(err)
 }
@@ -52,12 +52,12 @@ func (n nodeAdapter) TransferTo(ctx context.Context, name string) error {
 }
 
 // Backup returns a copy of all committed state.
-func (n nodeAdapter) Backup(ctx context.Context) (*rpc.Copy, error) {
+func (n nodeAdapter) Backup(ctx context.Context) (*rpc.Snapshot, error) {
 	c, err := n.Node.Backup(ctx)
 	if err != nil {
 		return nil, toRPCError(err)
 	}
-	return &rpc.Copy{Index: c.Index, Term: c.Term, Size: c.Size, ReadCloser: c.ReadCloser}, nil
+	return &rpc.Snapshot{Index: c.Index, Term: c.Term, Size: c.Size, ReadCloser: c.ReadCloser}, nil
 }
 
 // peerAPIAddresses returns the API addresses of the other current members.

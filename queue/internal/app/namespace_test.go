@@ -265,7 +265,7 @@ func TestWorkerCannotTakeShortName(t *testing.T) {
 		return wireconnect.NewWorkerServiceClient(k.newHTTPClient(), "http://"+address.String(), connect.WithInterceptors(bearerToken(k.tokens[role])))
 	}
 	session := k.submit(k.client, &wire.Op{Op: &wire.Op_OpenSession{OpenSession: &wire.OpenSession{
-		Name: "edge-0", Incarnation: "b" + wire.KnowsWorkers, Kind: wire.SessionKind_SESSION_KIND_EDGE,
+		Name: "edge-0", Incarnation: "b" + wire.WorkerSupportSuffix, Kind: wire.SessionKind_SESSION_KIND_EDGE,
 	}}})[0].GetIndex()
 	for name, refused := range map[string]bool{"api": true, "shop": true, "blog.y": true, "blog": false} {
 		var result *wire.ChangeWorkersResponse

@@ -11,7 +11,7 @@ import (
 
 	"connectrpc.com/connect"
 
-	raftcmd "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/settings"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -147,13 +147,13 @@ func (l *syncBuffer) String() string {
 func TestDefaultLimitsKeepStoredDeadLetters(t *testing.T) {
 	t.Parallel()
 	var c Config
-	if _, err := settings.Load("QUEUE_", &c.Keep, nil); err != nil {
+	if _, err := settings.Load("QUEUE_", &c.Retention, nil); err != nil {
 		t.Fatal(err)
 	}
 	const kept, age = 1_000_000, 7 * 24 * time.Hour
 	l := c.dispatchLimits()
-	if l.KeepDead > 0 && l.KeepDead < kept || l.KeepDeadOf > 0 && l.KeepDeadOf < kept || l.DeadAge < age {
-		t.Errorf("dead calls kept: %d, of one function %d, for %v; stored may be %d, for %v", l.KeepDead, l.KeepDeadOf,
+	if l.MaxDeadLetters > 0 && l.MaxDeadLetters < kept || l.MaxDeadLettersPerFunction > 0 && l.MaxDeadLettersPerFunction < kept || l.DeadAge < age {
+		t.Errorf("dead calls kept: %d, of one function %d, for %v; stored may be %d, for %v", l.MaxDeadLetters, l.MaxDeadLettersPerFunction,
 			l.DeadAge, kept, age)
 	}
 }

@@ -51,7 +51,7 @@ type Listen struct {
 }
 
 // Retention holds the settings that limit how much the queue stores, and for how long.
-type Keep /*→Retention*/ struct {
+type Retention struct {
 	MaxUnfinished   uint64        `env:"MAX_UNFINISHED" envDefault:"2000000" doc:"Waiting and running calls of all functions; more is 429. 0: no limit."`
 	SharePercent    uint64        `env:"SHARE_PERCENT" envDefault:"50" doc:"One function's share of QUEUE_MAX_UNFINISHED, QUEUE_MAX_IDEMPOTENCY_KEYS and the disk's room for calls. All external callers without a key have such a share together. More is 429. 100: all."`
 	HistoryAge      time.Duration `env:"HISTORY_AGE" envDefault:"10m" doc:"How long a succeeded or cancelled call is remembered, at least 10m."`
@@ -71,7 +71,7 @@ type Keep /*→Retention*/ struct {
 
 // Safety holds the settings that protect against unresponsive peers, a slow or full disk, and a lost data
 // directory.
-type Guard /*→Safety*/ struct {
+type Safety struct {
 	ElectionTimeout time.Duration `env:"ELECTION_TIMEOUT" envDefault:"500ms" doc:"How long nodes wait for a silent leader, and a leader for silent nodes. Equal on every node; 100ms to 30s. Raise the timeout for distant or starved nodes."`
 	WriteTimeout    time.Duration `env:"WRITE_TIMEOUT" envDefault:"3s" doc:"How long one write to the data directory may take before a leader goes silent, so that another node is elected."`
 	DiskRefuse      float64       `env:"DISK_REFUSE_PERCENT" envDefault:"85" doc:"Use of the disk from which no calls are accepted."`
@@ -81,7 +81,7 @@ type Guard /*→Safety*/ struct {
 }
 
 // Validate implements settings.Validator.
-func (c *Guard) Validate() error {
+func (c *Safety) Validate() error {
 	if c.ElectionTimeout < 100*time.Millisecond || c.ElectionTimeout > 30*time.Second {
 		return fmt.Errorf("reading %sELECTION_TIMEOUT=%s: expected 100ms to 30s", settingsPrefix, c.ElectionTimeout)
 	}
@@ -119,7 +119,7 @@ func (c *Node) Validate() error {
 }
 
 // Validate implements settings.Validator.
-func (c *Keep) Validate() error {
+func (c *Retention) Validate() error {
 	switch {
 	case c.SharePercent < 1 || c.SharePercent > 100:
 		return fmt.Errorf("reading %sSHARE_PERCENT=%d: expected 1 to 100", settingsPrefix, c.SharePercent)
@@ -213,14 +213,14 @@ func ParseMember(item string) (Member, error) {
 }
 
 // dispatchLimits returns the retention limits that the dispatcher enforces.
-func (c *Keep) dispatchLimits() dispatch.Limits {
+func (c *Retention) dispatchLimits() dispatch.Limits {
 	return dispatch.Limits{
-		HistoryAge: c.HistoryAge, KeepFinished: c.HistoryCount, KeepDead: c.DeadCount, KeepDeadOf: c.DeadPerFunction, DeadAge: c.DeadAge,
-		OrphanDeadAge: c.OrphanDeadAfter, UploadIdle: c.UploadIdle,
+		HistoryAge: c.HistoryAge, MaxFinishedCalls: c.HistoryCount, MaxDeadLetters: c.DeadCount, MaxDeadLettersPerFunction: c.DeadPerFunction, DeadAge: c.DeadAge,
+		OrphanDeadAge: c.OrphanDeadAfter, UploadIdleTimeout: c.UploadIdle,
 	}
 }
 
 // diskLimits returns the disk usage thresholds.
-func (c *Guard) diskLimits() disk.Limits {
+func (c *Safety) diskLimits() disk.Limits {
 	return disk.Limits{Refuse: c.DiskRefuse, HandOver: c.DiskHandOver, Ballast: c.DiskBallast}
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/dispatch"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/naming"
-	rpc "github.com/slimfaas/slimfaas/queue/internal/rpc"
+	"github.com/slimfaas/slimfaas/queue/internal/rpc"
 	"github.com/slimfaas/slimfaas/shared/table"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -50,10 +50,10 @@ func toDispatchFunction(stored string, e *table.Entry) dispatch.Function {
 		if r.GetState() == wire.ReplicaState_REPLICA_STATE_READY && r.GetName() != "" && len(r.GetName()) <= maxReplicaNameLen {
 			f.Ready = append(f.Ready, r.GetName())
 			if worker := r.GetWorker(); worker != nil {
-				if f.Holders == nil {
-					f.Holders = map[string]uint64{}
+				if f.WorkerSessions == nil {
+					f.WorkerSessions = map[string]uint64{}
 				}
-				f.Holders[r.GetName()] = worker.GetSession()
+				f.WorkerSessions[r.GetName()] = worker.GetSession()
 			}
 		}
 	}
@@ -84,7 +84,7 @@ func (a *App) leadingScalerAddress() (address string) {
 			}
 		}
 		for _, s := range m.Sessions() {
-			if s.ID == holder && !s.Vanished {
+			if s.ID == holder && !s.Expired {
 				address = s.Address
 			}
 		}

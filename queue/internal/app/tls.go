@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"slices"
 
-	rpc "github.com/slimfaas/slimfaas/queue/internal/rpc"
+	"github.com/slimfaas/slimfaas/queue/internal/rpc"
 	"github.com/slimfaas/slimfaas/shared/serve"
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
 )

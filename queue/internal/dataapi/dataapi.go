@@ -39,7 +39,7 @@ type Node interface {
 	// Refusal explains why no calls are accepted (the disk is nearly full), or returns "" if they are.
 	Refusal() string
 	// Room returns how many more bytes the disk can take before calls are refused.
-	Room() int64
+	AvailableBytes() int64
 	KindVersion(kind string) uint8
 	// SequenceFloor is the number that new ETags must exceed after a restore or a recovery, or 0.
 	SequenceFloor() uint64
@@ -154,7 +154,7 @@ func (r *dataRequest) checkTableSupported(barrier func() error) error {
 	if err := barrier(); err != nil { // a follower must redirect, not refuse
 		return err
 	}
-	return newProblemError(data.Unavailable(data.Older))
+	return newProblemError(data.Unavailable(data.ReasonOutdatedQueue))
 }
 
 // allNodesSupport reports whether every queue node can read this version of the commands.
@@ -195,7 +195,7 @@ func (s *Service) capacity(used uint64) uint64 {
 	if s.node.Refusal() != "" {
 		return 0
 	}
-	return min(s.limits.Bytes, (used+uint64(s.node.Room()))/2)
+	return min(s.limits.Bytes, (used+uint64(s.node.AvailableBytes()))/2)
 }
 
 func toRaftCommand(c *wire.DataCommand) (raftcmd.Command, error) {
@@ -203,7 +203,7 @@ func toRaftCommand(c *wire.DataCommand) (raftcmd.Command, error) {
 	if err != nil {
 		return nil, fmt.Errorf("encoding a command about data: %w", err)
 	}
-	return raftcmd.ToKind{Kind: datafsm.Kind.Number, Body: body}, nil
+	return raftcmd.KindCommand{Kind: datafsm.Kind.Number, Body: body}, nil
 }
 
 // OnApplied wakes the long polls and the sweeper that changes affect. It never blocks. A nil slice means that
@@ -216,11 +216,11 @@ func (s *Service) OnApplied(changes []fsm.Change) {
 		if changes[i].Topic != fsm.TopicKind {
 			continue
 		}
-		switch change := changes[i].Kind.What.(type) {
+		switch change := changes[i].Kind.Event.(type) {
 		case datafsm.Changed:
 			s.pacer.recordChange()
 			s.watchers.wake(change)
-		case datafsm.Due:
+		case datafsm.ExpiryScheduled:
 			s.pacer.recordChange()
 			if int64(change) < s.nextSweepUnixMs.Load() {
 				s.sweepNow.Send()
@@ -233,13 +233,13 @@ func (s *Service) OnApplied(changes []fsm.Change) {
 func (s *Service) Summary(m *fsm.Machine) data.Summary {
 	const endingSoon = 10
 	state := fsm.StateOf[*datafsm.State](m)
-	summary := data.Summary{UsedBytes: state.Used(), LimitBytes: s.limits.Bytes, EndingSoon: []data.Ending{}}
-	summary.Sets.Count, summary.Sets.Bytes = state.Sum(wire.DataTable_DATA_TABLE_SETS)
-	summary.Hashsets.Count, summary.Hashsets.Bytes = state.Sum(wire.DataTable_DATA_TABLE_HASHSETS)
-	summary.Files.Count, summary.Files.Bytes = state.Sum(wire.DataTable_DATA_TABLE_FILES)
-	for _, e := range state.EndingSoon(endingSoon, time.Now().UnixMilli()) {
-		summary.EndingSoon = append(summary.EndingSoon, data.Ending{
-			Table: data.Name(e.Table), Namespace: e.Namespace, ID: e.ID, Bytes: e.Size, EndsAt: time.UnixMilli(e.End).UTC(),
+	summary := data.Summary{UsedBytes: state.UsedBytes(), LimitBytes: s.limits.Bytes, EndingSoon: []data.ExpiringItem{}}
+	summary.Sets.Count, summary.Sets.Bytes = state.TableSize(wire.DataTable_DATA_TABLE_SETS)
+	summary.Hashsets.Count, summary.Hashsets.Bytes = state.TableSize(wire.DataTable_DATA_TABLE_HASHSETS)
+	summary.Files.Count, summary.Files.Bytes = state.TableSize(wire.DataTable_DATA_TABLE_FILES)
+	for _, e := range state.ExpiringSoon(endingSoon, time.Now().UnixMilli()) {
+		summary.EndingSoon = append(summary.EndingSoon, data.ExpiringItem{
+			Table: data.TableName(e.Table), Namespace: e.Namespace, ID: e.ID, Bytes: e.Size, EndsAt: time.UnixMilli(e.ExpiresAtMs).UTC(),
 		})
 	}
 	return summary

@@ -31,8 +31,8 @@ func (s *Service) PutPart(p *wire.PutPart) (raftcmd.Command, error) {
 		Id: p.GetId(), Number: p.GetNumber(), Data: p.GetData(), EndUnixMs: now.Add(s.limits.UploadIdle).UnixMilli(),
 	}}}
 	s.viewState(func(state *datafsm.State) {
-		c.MaxBytes = s.capacity(state.Used())
-		if state.Used()+wire.PartSize > c.MaxBytes {
+		c.MaxBytes = s.capacity(state.UsedBytes())
+		if state.UsedBytes()+wire.PartSize > c.MaxBytes {
 			s.pacer.recordFull(now)
 		}
 	})

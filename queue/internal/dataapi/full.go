@@ -25,11 +25,11 @@ type refusedWrite struct {
 // FullStore describes the store if it is full or nearly full, and otherwise returns nil.
 func (s *Service) FullStore(now time.Time) *wire.FullDataStore {
 	var used uint64
-	s.viewState(func(state *datafsm.State) { used = state.Used() })
+	s.viewState(func(state *datafsm.State) { used = state.UsedBytes() })
 	if used == 0 { // an empty store is not full, even if its capacity is 0
 		return nil
 	}
-	capacity, needed := s.capacity(used), datafsm.Counts(0)
+	capacity, needed := s.capacity(used), datafsm.ChargedBytes(0)
 	if last := s.lastRefused.Load(); last != nil && now.Sub(last.at) < refusalReportPeriod {
 		needed = last.bytes
 	}

@@ -80,5 +80,5 @@ func (r *dataRequest) setNextLink(last string) {
 			next.Set(name, value)
 		}
 	}
-	r.w.Header().Set("Link", "</data/"+data.Name(r.GetTable())+"?"+next.Encode()+`>; rel="next"`)
+	r.w.Header().Set("Link", "</data/"+data.TableName(r.GetTable())+"?"+next.Encode()+`>; rel="next"`)
 }

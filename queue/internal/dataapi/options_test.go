@@ -24,7 +24,7 @@ type writableNode struct {
 func (n *writableNode) KindVersion(string) uint8 { return n.version }
 func (n *writableNode) SequenceFloor() uint64    { return n.floor }
 func (*writableNode) Refusal() string            { return "" }
-func (*writableNode) Room() int64                { return 1 << 40 }
+func (*writableNode) AvailableBytes() int64      { return 1 << 40 }
 
 func newWritableService(capacity uint64) (*writableNode, *Service) {
 	node := &writableNode{localNode: localNode{machine: fsm.New(datafsm.Kind), onApplied: func() {}}, version: datafsm.Version2}

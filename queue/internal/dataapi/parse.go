@@ -130,7 +130,7 @@ func (r *dataRequest) parseChange(w *wire.DataWrite, now int64) error {
 			w.Change = &wire.DataWrite_Delete{Delete: true}
 			return nil
 		}
-		w.EndUnixMs = now + min(ttl, data.LastEnd-now)
+		w.EndUnixMs = now + min(ttl, data.MaxExpiryUnixMs-now)
 	}
 	switch {
 	case r.GetCount() != "":

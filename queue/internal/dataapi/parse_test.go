@@ -63,7 +63,7 @@ func FuzzParseWrite(f *testing.F) {
 			}
 			return
 		}
-		if _, err := proto.Marshal(w); err != nil || !data.ValidID(w.GetId()) || w.GetEndUnixMs() > data.LastEnd ||
+		if _, err := proto.Marshal(w); err != nil || !data.ValidID(w.GetId()) || w.GetEndUnixMs() > data.MaxExpiryUnixMs ||
 			w.GetEndUnixMs() < 0 {
 			t.Fatalf("%v: %v", w, err)
 		}

@@ -64,7 +64,7 @@ func (r *dataRequest) serveItem(ctx context.Context) error {
 		before := item.ETag
 		item = s.getItem(key)
 		if item.ETag == before {
-			s.log.Error("reading stored data failed", "table", data.Name(key.Table), "id", r.id, "err", err)
+			s.log.Error("reading stored data failed", "table", data.TableName(key.Table), "id", r.id, "err", err)
 			return newProblemError(problem.FromCode(wire.Code_CODE_INTERNAL, "The queue cannot read the content. Its log says why."))
 		}
 		if err := ctx.Err(); err != nil {
@@ -88,14 +88,14 @@ func (r *dataRequest) writeContent(key datafsm.Changed, item *datafsm.Item) (err
 		if err := r.service.pinFile(key, item); err != nil {
 			return err
 		}
-		r.file = &wire.StoredFile{Seq: item.Seq, Size: item.Size, Sum: item.Sum}
+		r.file = &wire.StoredFile{Seq: item.Seq, Size: item.Size, Sum: item.Checksum}
 	case item.Seq != 0:
 		body, err = r.service.node.Payload(item.Seq)
 		if err != nil {
 			return err
 		}
 	case !isFile:
-		body = []byte(item.Note)
+		body = []byte(item.Inline)
 	}
 	header.Set("Content-Type", "application/octet-stream")
 	header.Set("X-Content-Type-Options", "nosniff")

@@ -35,7 +35,7 @@ func (s *Service) RunSweeper(ctx context.Context) {
 	defer raising.Wait()
 	raising.Go(func() { s.raiseSequence(ctx) })
 	var hasData bool // if so, readers of the previous leader may resume here
-	s.viewState(func(state *datafsm.State) { hasData = state.Used() > 0 })
+	s.viewState(func(state *datafsm.State) { hasData = state.UsedBytes() > 0 })
 	freeFrom := time.Now()
 	if hasData {
 		freeFrom = freeFrom.Add(readerGracePeriod)
@@ -67,7 +67,7 @@ func (s *Service) sweep(ctx context.Context, freeFrom time.Time) (next time.Time
 		var hasExpiry bool
 		var retired []uint64
 		s.viewState(func(state *datafsm.State) {
-			nextExpiry, hasExpiry = state.NextEnd()
+			nextExpiry, hasExpiry = state.NextExpiry()
 			retired = slices.Collect(state.Retired)
 		})
 		now := time.Now()

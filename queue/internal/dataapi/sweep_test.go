@@ -60,12 +60,12 @@ func TestSweepBatchesFreesWithoutStarvingExpiry(t *testing.T) {
 	state, entries := fsm.StateOf[*datafsm.State](node.machine), 0
 	node.onApplied = func() {
 		entries++
-		if values, _ := state.Sum(wire.DataTable_DATA_TABLE_SETS); values > 0 {
+		if values, _ := state.TableSize(wire.DataTable_DATA_TABLE_SETS); values > 0 {
 			t.Errorf("the expired value is still there after entry %d", entries)
 		}
 	}
 	s.sweep(t.Context(), past)
-	if entries != versions/maxFreesPerEntry || state.Used() > 2*datafsm.Counts(1) {
-		t.Errorf("after %d entries, %d bytes are used", entries, state.Used())
+	if entries != versions/maxFreesPerEntry || state.UsedBytes() > 2*datafsm.ChargedBytes(1) {
+		t.Errorf("after %d entries, %d bytes are used", entries, state.UsedBytes())
 	}
 }

@@ -25,7 +25,7 @@ func (s *Service) awaitChange(ctx context.Context, key datafsm.Changed, item *da
 	if current := s.getItem(key); current.ETag != item.ETag {
 		return current, nil
 	}
-	if expiresAt := time.UnixMilli(item.End); item.End != 0 && expiresAt.Before(deadline) {
+	if expiresAt := time.UnixMilli(item.ExpiresAtMs); item.ExpiresAtMs != 0 && expiresAt.Before(deadline) {
 		deadline = expiresAt
 	}
 	timer := time.NewTimer(time.Until(deadline))

@@ -61,7 +61,7 @@ func (r *dataRequest) prepareWrite(barrier func() error) (*Write, error) {
 	_, hasBody := write.GetChange().(*wire.DataWrite_Body)
 	fits := func() (fits bool) {
 		s.viewState(func(state *datafsm.State) {
-			w.capacity = s.capacity(state.Used())
+			w.capacity = s.capacity(state.UsedBytes())
 			fits = !hasBody && !r.GetTrial() || state.Fits(write, w.size, w.capacity)
 		})
 		return fits
@@ -101,10 +101,10 @@ func (w *Write) Response(result fsm.Result) *wire.DataResponse {
 	switch {
 	case result.Code == fsm.OK:
 		r.writeSuccess(result.Detail)
-	case result.Detail == datafsm.NoRoom:
+	case result.Detail == datafsm.DetailQuotaExceeded:
 		err = r.service.storeFullError(w.size, w.capacity)
 	default:
-		if result.Detail == datafsm.NoRoomForKey {
+		if result.Detail == datafsm.DetailTooManyKeys {
 			r.service.pacer.recordFull(time.Now())
 		}
 		err = errorForResult(result)
@@ -141,11 +141,11 @@ func errorForResult(result fsm.Result) error {
 		p := problem.FromCode(wire.Code_CODE_CONFLICT, result.Detail)
 		p.Title = "Key/value command failed"
 		return newProblemError(p)
-	case result.Detail == datafsm.NoRoomForKey:
+	case result.Detail == datafsm.DetailTooManyKeys:
 		return newProblemError(data.Busy(result.Detail+" (QUEUE_MAX_IDEMPOTENCY_KEYS). Send the write again later.", time.Second))
-	case result.Detail == datafsm.UploadGone:
+	case result.Detail == datafsm.DetailUploadIncomplete:
 		return newProblemError(data.Unavailable(result.Detail + ". Send the file again."))
-	case result.Detail == datafsm.KeyReused:
+	case result.Detail == datafsm.DetailKeyReused:
 		return newProblemError(problem.Problem{
 			Type: "urn:slimfaas:idempotency-key-reused", Title: "The idempotency key was used for another request",
 			Status: http.StatusUnprocessableEntity,
@@ -172,17 +172,17 @@ func preconditionFailed(etag uint64) error {
 // help. It also speeds up the removal of expired items.
 func (s *Service) storeFullError(size, capacity uint64) error {
 	s.pacer.recordFull(time.Now())
-	if datafsm.Counts(size) <= capacity {
-		s.lastRefused.Store(&refusedWrite{at: time.Now(), bytes: datafsm.Counts(size)})
+	if datafsm.ChargedBytes(size) <= capacity {
+		s.lastRefused.Store(&refusedWrite{at: time.Now(), bytes: datafsm.ChargedBytes(size)})
 	}
 	var nextExpiry int64
 	var hasExpiry bool
-	s.viewState(func(state *datafsm.State) { nextExpiry, hasExpiry = state.NextRoom() })
+	s.viewState(func(state *datafsm.State) { nextExpiry, hasExpiry = state.NextReclaimTime() })
 	reason := fmt.Sprintf("all data together may have %d bytes (QUEUE_STORE_BYTES)", capacity)
 	if capacity < s.limits.Bytes {
 		reason = fmt.Sprintf("the disk of the queue leaves %d bytes for data, less than QUEUE_STORE_BYTES", capacity)
 	}
-	if wait := time.Until(time.UnixMilli(nextExpiry)); hasExpiry && wait <= maxRetryWait && datafsm.Counts(size) <= capacity {
+	if wait := time.Until(time.UnixMilli(nextExpiry)); hasExpiry && wait <= maxRetryWait && datafsm.ChargedBytes(size) <= capacity {
 		return newProblemError(data.Busy(reason+". Something ends soon, so send the write again.", max(wait, time.Second)))
 	}
 	return newProblemError(data.TooLarge("Nothing was stored: " + reason + ". Delete something, or make more room."))

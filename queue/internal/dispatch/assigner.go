@@ -88,12 +88,12 @@ func newAssigner(m *fsm.Machine, now time.Time, lookupFunction func(string) (Fun
 		busySince:         map[raftcmd.ID]time.Time{},
 		demandUrgent:      true,
 		limits:            limits,
-		uploads:           newUploadTracker(m, now, limits.UploadIdle),
+		uploads:           newUploadTracker(m, now, limits.UploadIdleTimeout),
 		lookupFunction:    lookupFunction,
 		lookupByTableName: lookupFunction,
 	}
 	for _, s := range m.Sessions() {
-		if !s.Vanished {
+		if !s.Expired {
 			a.sessions[s.ID] = newSession(s, now)
 		}
 	}

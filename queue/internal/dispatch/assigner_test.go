@@ -190,7 +190,7 @@ func TestNewLeaderRestartsTimeouts(t *testing.T) {
 		t.Fatal("the session expired before a full TTL under the new leader")
 	}
 	fx.advanceClock(2 * time.Second)
-	if s, _ := fx.machine.Session(e.ID); !s.Vanished {
+	if s, _ := fx.machine.Session(e.ID); !s.Expired {
 		t.Fatal("a session without heartbeats did not expire")
 	}
 	fx.advanceClock(24 * time.Second)

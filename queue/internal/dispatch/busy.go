@@ -42,7 +42,7 @@ func (p retryPolicy) isBusyResponse(e attemptResult) bool {
 	}
 	config, status := p.asyncConfig(), int(e.status)
 	return !slices.Contains(config.HttpStatusSuccess, status) &&
-		(e.retryAfter > 0 || p.spec == nil || !config.OwnRetries(status))
+		(e.retryAfter > 0 || p.spec == nil || !config.HasCustomRetries(status))
 }
 
 // asyncConfig returns the function's settings for async calls, or the zero value if they are unknown.

@@ -77,7 +77,7 @@ type Config struct {
 	Limits Limits
 	// CheckResponseQuota returns the reason why a response of the given size cannot be retained for the call,
 	// or "" if it can. If it is nil, there is no quota.
-	NoRoom/*→CheckResponseQuota*/ func(m *fsm.Machine, c fsm.Call, bytes uint64) string
+	CheckResponseQuota func(m *fsm.Machine, c fsm.Call, bytes uint64) string
 	// NotLeader returns the message that redirects an edge to the current leader.
 	NotLeader func() *wire.NotLeader
 	Logger    *slog.Logger
@@ -358,7 +358,7 @@ func (d *Dispatcher) Callback(id raftcmd.ID, function string, success bool) (f r
 // WorkerResult returns the command for the status that a worker has reported for a call. If an attempt is in
 // progress, running is true and the command finishes that attempt. Otherwise only the command's Outcome is
 // meaningful.
-func (d *Dispatcher) Result /*→WorkerResult*/ (id raftcmd.ID, function string, status uint32) (f raftcmd.Finish, running bool, err error) {
+func (d *Dispatcher) WorkerResult(id raftcmd.ID, function string, status uint32) (f raftcmd.Finish, running bool, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.assigner == nil {
@@ -384,7 +384,7 @@ func (d *Dispatcher) Demand() (*wire.DemandReport, error) {
 
 // IsIdle reports whether no function has unfinished calls. It returns false while this node is not the
 // leader.
-func (d *Dispatcher) NoDemand /*→IsIdle*/ () bool {
+func (d *Dispatcher) IsIdle() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.assigner == nil {
@@ -400,7 +400,7 @@ func (d *Dispatcher) NoDemand /*→IsIdle*/ () bool {
 
 // LongestWaits returns, for each function with due calls, the longest time that one of them has waited for an
 // attempt. It returns nil while this node is not the leader. It must be called inside the node's View.
-func (d *Dispatcher) Oldest /*→LongestWaits*/ (m *fsm.Machine, now time.Time) map[string]time.Duration {
+func (d *Dispatcher) LongestWaits(m *fsm.Machine, now time.Time) map[string]time.Duration {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.assigner == nil {

@@ -16,7 +16,7 @@ type Function struct {
 	Spec  *function.Specification // nil if the function is not in the table
 	Ready []string                // replicas that may be called, in the table's order
 	// WorkerSessions maps each replica that is a worker to the session of the edge that holds its connection.
-	Holders/*→WorkerSessions*/ map[string]uint64
+	WorkerSessions map[string]uint64
 	// TableName is the name that edges and scalers use. If it is empty, they use Name.
 	TableName string
 	// Workload is name.namespace of a Kubernetes workload, or empty.

@@ -13,7 +13,7 @@ import (
 
 // runHousekeeping periodically removes expired state and dead-letters orphaned calls, until ctx ends.
 func (d *Dispatcher) runHousekeeping(ctx context.Context, a *assigner) {
-	ticker := time.NewTicker(d.config.Limits.HousekeepEvery)
+	ticker := time.NewTicker(d.config.Limits.HousekeepingInterval)
 	defer ticker.Stop()
 	for {
 		select {
@@ -64,7 +64,7 @@ func (d *Dispatcher) collectGarbage(ctx context.Context) (more bool) {
 	c := raftcmd.Forget{
 		BeforeUnixMs:     now.Add(-limits.HistoryAge).UnixMilli(),
 		DeadBeforeUnixMs: now.Add(-limits.DeadAge).UnixMilli(),
-		KeepCount:        limits.KeepFinished,
+		KeepCount:        limits.MaxFinishedCalls,
 		Limit:            maxDropsPerCommand,
 	}
 	hasGarbage := false
@@ -84,7 +84,7 @@ func (d *Dispatcher) collectGarbage(ctx context.Context) (more bool) {
 // again.
 func (d *Dispatcher) cleanUpKinds(ctx context.Context) (more bool) {
 	var commands []raftcmd.Command
-	d.config.Log.View(func(m *fsm.Machine) { commands = m.Expired(time.Now().UnixMilli()) })
+	d.config.Log.View(func(m *fsm.Machine) { commands = m.CleanupCommands(time.Now().UnixMilli()) })
 	if len(commands) == 0 {
 		return false
 	}
@@ -111,17 +111,17 @@ func (d *Dispatcher) trimDeadLetters(ctx context.Context) {
 	for _, function := range slices.Sorted(maps.Keys(deleted)) {
 		d.log.Warn("dead letter limit exceeded, oldest dead letters deleted",
 			"fn", function, "deleted", deleted[function],
-			"QUEUE_DEAD_COUNT_PER_FUNCTION", d.config.Limits.KeepDeadOf, "QUEUE_DEAD_COUNT", d.config.Limits.KeepDead)
+			"QUEUE_DEAD_COUNT_PER_FUNCTION", d.config.Limits.MaxDeadLettersPerFunction, "QUEUE_DEAD_COUNT", d.config.Limits.MaxDeadLetters)
 	}
 }
 
 // purgeExcessDeadLetters proposes one Purge for the function with the most dead letters, and returns how many
 // were deleted. count is 0 if no limit is exceeded or the proposal failed.
 func (d *Dispatcher) purgeExcessDeadLetters(ctx context.Context) (function string, count uint64) {
-	c := raftcmd.Purge{DeadCalls: raftcmd.DeadCalls{UpTo: math.MaxUint64}}
+	c := raftcmd.Purge{DeadLetterSelector: raftcmd.DeadLetterSelector{MaxFinishOrder: math.MaxUint64}}
 	var excess uint64
 	d.config.Log.View(func(m *fsm.Machine) {
-		c.Function, excess = m.ExcessDeadLetters(d.config.Limits.KeepDeadOf, d.config.Limits.KeepDead)
+		c.Function, excess = m.ExcessDeadLetters(d.config.Limits.MaxDeadLettersPerFunction, d.config.Limits.MaxDeadLetters)
 	})
 	if excess == 0 {
 		return "", 0

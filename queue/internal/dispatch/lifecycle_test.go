@@ -179,7 +179,7 @@ func TestRedrivenCallIsGrantedImmediately(t *testing.T) {
 	if s := fx.getCall(id).State; s != fsm.Dead {
 		t.Fatalf("%v", s)
 	}
-	fx.commit(raftcmd.Redrive{DeadCalls: raftcmd.DeadCalls{Function: "f", ID: id}})
+	fx.commit(raftcmd.Redrive{DeadLetterSelector: raftcmd.DeadLetterSelector{Function: "f", ID: id}})
 	fx.proposeUntilIdle()
 	g := fx.sendGrants(e)
 	if len(g) != 1 || g[0].ID != id || g[0].Attempts != 1 {
@@ -187,7 +187,7 @@ func TestRedrivenCallIsGrantedImmediately(t *testing.T) {
 	}
 	fx.respond(e, g[0], 200)
 	fx.advanceClock(2*time.Hour, e)
-	if n := fx.machine.CountersOf("f"); n.Redriven != 1 || n.Succeeded != 1 || !n.Conserved() {
+	if n := fx.machine.CountersOf("f"); n.Redriven != 1 || n.Succeeded != 1 || !n.IsBalanced() {
 		t.Fatalf("%+v", n)
 	}
 }

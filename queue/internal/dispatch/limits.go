@@ -9,18 +9,18 @@ type Limits struct {
 	// DeadAge is how long dead letters are retained. The default is 7 days.
 	DeadAge time.Duration
 	// MaxFinishedCalls limits the number of retained succeeded and cancelled calls.
-	KeepFinished/*→MaxFinishedCalls*/ uint64
+	MaxFinishedCalls uint64
 	// MaxDeadLetters limits the dead letters of all functions together. The function with the most loses its oldest.
-	KeepDead/*→MaxDeadLetters*/ uint64
+	MaxDeadLetters uint64
 	// MaxDeadLettersPerFunction limits the dead letters of each function.
-	KeepDeadOf/*→MaxDeadLettersPerFunction*/ uint64
+	MaxDeadLettersPerFunction uint64
 	// OrphanDeadAge is how long the calls of a deleted function wait before they become dead letters. The default
 	// is 24 hours.
 	OrphanDeadAge time.Duration
 	// UploadIdleTimeout is how long an upload is kept without a new part. The default is 60 seconds.
-	UploadIdle/*→UploadIdleTimeout*/ time.Duration
+	UploadIdleTimeout time.Duration
 	// HousekeepingInterval is how often these limits are enforced. The default is 30 seconds.
-	HousekeepEvery/*→HousekeepingInterval*/ time.Duration
+	HousekeepingInterval time.Duration
 }
 
 // minHistoryAge is the minimum time for which a resubmitted call ID is recognized as a duplicate.
@@ -34,11 +34,11 @@ func (l Limits) withDefaults() Limits {
 	if l.OrphanDeadAge <= 0 {
 		l.OrphanDeadAge = 24 * time.Hour
 	}
-	if l.UploadIdle <= 0 {
-		l.UploadIdle = time.Minute
+	if l.UploadIdleTimeout <= 0 {
+		l.UploadIdleTimeout = time.Minute
 	}
-	if l.HousekeepEvery <= 0 {
-		l.HousekeepEvery = 30 * time.Second
+	if l.HousekeepingInterval <= 0 {
+		l.HousekeepingInterval = 30 * time.Second
 	}
 	return l
 }

@@ -32,7 +32,7 @@ func TestLongestWaitCountsFromDueTime(t *testing.T) {
 	fx.commit(raftcmd.Expire{ID: delayed})
 	want("dead", map[string]time.Duration{})
 	fx.advanceClock(time.Hour)
-	fx.commit(raftcmd.Redrive{DeadCalls: raftcmd.DeadCalls{Function: "asleep", ID: delayed}})
+	fx.commit(raftcmd.Redrive{DeadLetterSelector: raftcmd.DeadLetterSelector{Function: "asleep", ID: delayed}})
 	fx.advanceClock(time.Second)
 	want("redriven a second ago", map[string]time.Duration{"asleep": time.Second})
 }

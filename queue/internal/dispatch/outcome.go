@@ -78,7 +78,7 @@ func decideOutcome(nowMs int64, p retryPolicy, e attemptResult) raftcmd.Finish {
 	case wire.TryOutcome_TRY_OUTCOME_ANSWERED:
 		f := p.finishForResponse(nowMs, e)
 		if p.retainResponse && f.Outcome != raftcmd.OutcomeRetry && f.Outcome != raftcmd.OutcomePostponed {
-			f.Answer = e.response
+			f.Response = e.response
 		}
 		return f
 	default:
@@ -106,7 +106,7 @@ func (p retryPolicy) finishForResponse(nowMs int64, e attemptResult) raftcmd.Fin
 	case status >= 200 && status < 300, status == statusNotModified:
 		return raftcmd.Finish{Outcome: raftcmd.OutcomeSucceeded, Status: e.status}
 	case status < 400:
-		text := cmp.Or(e.reason, function.Undone("DefaultAsync", status, "")) // older edges send no reason
+		text := cmp.Or(e.reason, function.ExplainUnsuccessfulStatus("DefaultAsync", status, "")) // older edges send no reason
 		return raftcmd.Finish{Outcome: raftcmd.OutcomeDead, Status: e.status, Error: text}
 	default:
 		return raftcmd.Finish{

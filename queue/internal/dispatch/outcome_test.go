@@ -44,9 +44,9 @@ func TestDecideOutcome(t *testing.T) {
 		"200":                                       {spec: twoRetries, attempts: 1, result: responded(200), outcome: raftcmd.OutcomeSucceeded, status: 200},
 		"204 on the last attempt":                   {spec: twoRetries, attempts: 3, result: responded(204), outcome: raftcmd.OutcomeSucceeded, status: 204},
 		"304 is a success":                          {spec: twoRetries, attempts: 1, result: responded(304), outcome: raftcmd.OutcomeSucceeded, status: 304},
-		"303 is a failure":                          {spec: twoRetries, attempts: 1, result: responded(303), outcome: raftcmd.OutcomeDead, status: 303, text: function.Undone("DefaultAsync", 303, "")},
+		"303 is a failure":                          {spec: twoRetries, attempts: 1, result: responded(303), outcome: raftcmd.OutcomeDead, status: 303, text: function.ExplainUnsuccessfulStatus("DefaultAsync", 303, "")},
 		"a redirect keeps the edge's reason":        {spec: twoRetries, attempts: 1, result: attemptResult{outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, status: 307, reason: "to /login"}, outcome: raftcmd.OutcomeDead, status: 307, text: "to /login"},
-		"101":                                       {spec: twoRetries, attempts: 1, result: responded(101), outcome: raftcmd.OutcomeDead, status: 101, text: function.Undone("DefaultAsync", 101, "")},
+		"101":                                       {spec: twoRetries, attempts: 1, result: responded(101), outcome: raftcmd.OutcomeDead, status: 101, text: function.ExplainUnsuccessfulStatus("DefaultAsync", 101, "")},
 		"configured as success":                     {spec: customSuccess, attempts: 1, result: responded(303), outcome: raftcmd.OutcomeSucceeded, status: 303},
 		"configured as both success and retry":      {spec: customSuccess, attempts: 1, result: responded(409), outcome: raftcmd.OutcomeSucceeded, status: 409},
 		"a callback that failed":                    {spec: customSuccess, attempts: 1, result: attemptResult{outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, status: 500, fromCallback: true}, outcome: raftcmd.OutcomeDead, status: 500, text: "status 500 is not retried"},
@@ -124,7 +124,7 @@ func TestOnlyFinalResponseIsRetainedOnRequest(t *testing.T) {
 		for _, keep := range []bool{true, false} {
 			policy := retryPolicy{spec: specWithRetries([]int{2}, 500), attempts: 1, retainResponse: keep}
 			f := decideOutcome(0, policy, attemptResult{outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, status: status, retryAfter: time.Second, response: []byte("x")})
-			if got := bytes.Equal(f.Answer, []byte("x")); got != (want && keep) {
+			if got := bytes.Equal(f.Response, []byte("x")); got != (want && keep) {
 				t.Errorf("status %d, retention requested %v: retained %v", status, keep, got)
 			}
 		}

@@ -52,9 +52,9 @@ func TestRandomEventsPreserveInvariants(t *testing.T) {
 				}
 				fx.acceptWith(names[r.IntN(3)], o)
 			case 14:
-				fx.commit(raftcmd.Redrive{DeadCalls: raftcmd.DeadCalls{Function: names[r.IntN(3)], UpTo: 1 << 60, Limit: uint32(r.IntN(4))}})
+				fx.commit(raftcmd.Redrive{DeadLetterSelector: raftcmd.DeadLetterSelector{Function: names[r.IntN(3)], MaxFinishOrder: 1 << 60, Limit: uint32(r.IntN(4))}})
 			case 15:
-				fx.commit(raftcmd.Purge{DeadCalls: raftcmd.DeadCalls{Function: names[r.IntN(3)], UpTo: 1 << 60, Limit: 1}})
+				fx.commit(raftcmd.Purge{DeadLetterSelector: raftcmd.DeadLetterSelector{Function: names[r.IntN(3)], MaxFinishOrder: 1 << 60, Limit: 1}})
 			case 3, 4:
 				granted = append(granted, fx.sendGrants(e)...)
 			case 5, 6:
@@ -117,7 +117,7 @@ func TestRandomEventsPreserveInvariants(t *testing.T) {
 			}
 		}
 		fx.proposeUntilIdle()
-		if unfinished, _, _ := fx.machine.Sizes(); unfinished != 0 {
+		if unfinished, _, _ := fx.machine.CallCounts(); unfinished != 0 {
 			t.Fatalf("seed %d: %d calls never finish", seed, unfinished)
 		}
 		for name, q := range fx.assigner.queues {

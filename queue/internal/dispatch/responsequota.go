@@ -15,20 +15,20 @@ func (d *Dispatcher) omitResponsesOverQuota(commands []raftcmd.Command) {
 	var bytes uint64 // size of this batch's responses so far, which the state machine has not counted yet
 	for i, c := range commands {
 		f, ok := c.(raftcmd.Finish)
-		if !ok || len(f.Answer) == 0 || d.config.NoRoom == nil {
+		if !ok || len(f.Response) == 0 || d.config.CheckResponseQuota == nil {
 			continue
 		}
-		bytes += uint64(len(f.Answer))
+		bytes += uint64(len(f.Response))
 		var reason string
 		d.config.Log.View(func(m *fsm.Machine) {
 			if call, known := m.Call(f.ID); known {
-				reason = d.config.NoRoom(m, call, bytes)
+				reason = d.config.CheckResponseQuota(m, call, bytes)
 			}
 		})
 		if reason != "" {
-			bytes -= uint64(len(f.Answer))
+			bytes -= uint64(len(f.Response))
 			// Marshal fails only for invalid UTF-8.
-			f.Answer, _ = proto.Marshal(&wire.StoredAnswer{Status: f.Status, Omitted: reason})
+			f.Response, _ = proto.Marshal(&wire.StoredAnswer{Status: f.Status, Omitted: reason})
 			commands[i] = f
 		}
 	}

@@ -25,14 +25,14 @@ func TestResponseOverQuotaIsReplacedByReason(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
 	first, second, third := fx.accept("f"), fx.accept("f"), fx.accept("f")
-	d := New(Config{Log: readOnlyLog{fx.machine}, NoRoom: func(_ *fsm.Machine, c fsm.Call, bytes uint64) string {
+	d := New(Config{Log: readOnlyLog{fx.machine}, CheckResponseQuota: func(_ *fsm.Machine, c fsm.Call, bytes uint64) string {
 		if c.Function == "f" && bytes > 15 {
 			return "over quota"
 		}
 		return ""
 	}})
 	finishWithResponse := func(id raftcmd.ID, size int) raftcmd.Finish {
-		return raftcmd.Finish{ID: id, Outcome: raftcmd.OutcomeSucceeded, Status: 203, Answer: make([]byte, size)}
+		return raftcmd.Finish{ID: id, Outcome: raftcmd.OutcomeSucceeded, Status: 203, Response: make([]byte, size)}
 	}
 	commands := []raftcmd.Command{finishWithResponse(first, 10), finishWithResponse(second, 10), raftcmd.Cancel{ID: first}, finishWithResponse(third, 5)}
 	d.omitResponsesOverQuota(commands)
@@ -42,13 +42,13 @@ func TestResponseOverQuotaIsReplacedByReason(t *testing.T) {
 			t.Errorf("outcome of command %d changed: %+v", i, f)
 		}
 		if retained {
-			if len(f.Answer) != 10-5*(i/3) {
-				t.Errorf("response %d has %d bytes", i, len(f.Answer))
+			if len(f.Response) != 10-5*(i/3) {
+				t.Errorf("response %d has %d bytes", i, len(f.Response))
 			}
 			continue
 		}
 		var stored wire.StoredAnswer
-		if err := proto.Unmarshal(f.Answer, &stored); err != nil || stored.GetStatus() != 203 || stored.GetOmitted() != "over quota" {
+		if err := proto.Unmarshal(f.Response, &stored); err != nil || stored.GetStatus() != 203 || stored.GetOmitted() != "over quota" {
 			t.Errorf("response %d: %v, %v", i, &stored, err)
 		}
 	}

@@ -130,7 +130,7 @@ func (d *Dispatcher) attachEdge(ctx context.Context, hello *wire.Hello) (*assign
 func (d *Dispatcher) isNonEdgeSession(name string) (nonEdge bool) {
 	d.config.Log.View(func(m *fsm.Machine) {
 		s, ok := m.SessionNamed(name)
-		nonEdge = ok && !s.Vanished && s.Kind != uint8(wire.SessionKind_SESSION_KIND_EDGE)
+		nonEdge = ok && !s.Expired && s.Kind != uint8(wire.SessionKind_SESSION_KIND_EDGE)
 	})
 	return nonEdge
 }

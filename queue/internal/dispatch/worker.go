@@ -11,7 +11,7 @@ import (
 // through a second edge. It returns nil, meaning that any edge will do, if the replica is not a worker or its
 // edge has no capacity.
 func (a *assigner) edgeForWorker(q *functionQueue, replica string) *session {
-	id, isWorker := q.Holders[replica]
+	id, isWorker := q.WorkerSessions[replica]
 	if !isWorker {
 		return nil
 	}

@@ -7,7 +7,7 @@ func TestWorkerCallsPreferEdgeWithWorkerConnection(t *testing.T) {
 	other, workerEdge := fx.connectEdge("other", 10), fx.connectEdge("holder", 3)
 	fx.setFunction("f", 10, 10, "ws-1")
 	f := fx.functions["f"]
-	f.Holders = map[string]uint64{"ws-1": workerEdge.ID}
+	f.WorkerSessions = map[string]uint64{"ws-1": workerEdge.ID}
 	fx.functions["f"] = f
 	fx.assigner.setFunction(f, true, fx.now)
 	if _, reserved, _ := fx.acceptDirect("f", other); reserved != nil {

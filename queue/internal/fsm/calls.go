@@ -22,7 +22,7 @@ func (a *applier) acceptCall(c raftcmd.Accept) Result {
 		return Result{Code: Invalid, Detail: "function is empty"}
 	}
 	body, rejection := a.uploadFor(c)
-	if rejection != nil && !a.Known(c) { // a duplicate of a known key needs no upload
+	if rejection != nil && !a.IsDuplicate(c) { // a duplicate of a known key needs no upload
 		return *rejection
 	}
 	if c.Key != "" {
@@ -36,7 +36,7 @@ func (a *applier) acceptCall(c raftcmd.Accept) Result {
 	a.Machine.seq++
 	added := a.allocCall()
 	added.id, added.seq, added.function, added.enqueuedMs, added.size = c.ID, a.seq, a.internFunction(c.Function), a.nowMs, uint32(len(c.Payload))
-	added.external = c.Outside
+	added.external = c.External
 	a.calls[c.ID] = added
 	a.unfinished.push(added)
 	added.function.counters.Accepted++
@@ -52,7 +52,7 @@ func (a *applier) acceptCall(c raftcmd.Accept) Result {
 		added.extras = &callExtras{expiresAtMs: c.ExpireUnixMs, retentionMs: c.KeepResultMs}
 	}
 	if body != nil {
-		added.extras.body = &Body{Seq: body.seq, Parts: body.parts, Part: body.partSize, Size: body.size, Checksum: c.Body.Sum}
+		added.extras.body = &Body{Seq: body.seq, Parts: body.parts, PartSize: body.partSize, Size: body.size, Checksum: c.Body.Checksum}
 		a.removeUploadRecord(body)
 	}
 	a.Machine.chargeRequest(added)
@@ -116,8 +116,8 @@ func (a *applier) finishAttempt(c raftcmd.Finish) Result {
 
 	target.lastStatus = c.Status
 	target.lastError = truncateError(c.Error)
-	if len(c.Answer) > 0 {
-		a.retainResponse(target, c.Answer)
+	if len(c.Response) > 0 {
+		a.retainResponse(target, c.Response)
 	}
 	switch c.Outcome {
 	case raftcmd.OutcomeAwaiting:
@@ -263,10 +263,10 @@ func (c *call) toCall() Call {
 	e := Call{
 		ID: c.id, Seq: c.seq, Function: c.function.name, State: c.state, Attempts: c.attempts, MaxAttempts: c.maxAttempts,
 		EnqueuedUnixMs: c.enqueuedMs, StartedUnixMs: c.startedMs, FinishedUnixMs: c.finishedMs,
-		LastStatus: c.lastStatus, LastError: c.lastError, Size: c.size, Ended: c.finishOrder, Outside: c.external,
+		LastStatus: c.lastStatus, LastError: c.lastError, Size: c.size, FinishOrder: c.finishOrder, External: c.external,
 	}
 	if extra := c.extras; extra != nil {
-		e.ExpireUnixMs, e.KeepResult, e.Answer, e.KeptUntilMs = extra.expiresAtMs, extra.retentionMs > 0, extra.responseSeq, extra.retainedUntilMs
+		e.ExpireUnixMs, e.KeepResult, e.ResponseSeq, e.RetainedUntilMs = extra.expiresAtMs, extra.retentionMs > 0, extra.responseSeq, extra.retainedUntilMs
 		e.Body = extra.body
 	}
 	if c.state == Waiting {

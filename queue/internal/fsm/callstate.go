@@ -12,8 +12,8 @@ import (
 type callState struct {
 	lastFinishOrder uint64 // highest call.finishOrder assigned so far
 
-	totalUsage    Holding // of all calls
-	externalUsage Holding // of calls from external callers without an API key
+	totalUsage    Usage // of all calls
+	externalUsage Usage // of calls from external callers without an API key
 
 	backlog           backlog              // calls unchanged since they were accepted
 	calls             map[raftcmd.ID]*call // all other calls
@@ -55,7 +55,7 @@ type function struct {
 	name        string
 	number      uint32 // index into functionsByNumber; may differ between nodes
 	counters    Counters
-	usage       Holding
+	usage       Usage
 	deadLetters callList
 	dirty       bool // the counters must be written at the end of the entry
 }

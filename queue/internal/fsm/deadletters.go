@@ -5,7 +5,7 @@ import "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 // redriveDeadLetters requeues dead letters. Each call keeps its sequence number, and therefore its queue
 // position and its payload.
 func (a *applier) redriveDeadLetters(c raftcmd.Redrive) Result {
-	return a.forEachDeadLetter(c.DeadCalls, func(c *call) {
+	return a.forEachDeadLetter(c.DeadLetterSelector, func(c *call) {
 		c.function.deadLetters.remove(c)
 		a.Machine.deadLetterCount--
 		a.dropResponse(c)
@@ -21,12 +21,12 @@ func (a *applier) redriveDeadLetters(c raftcmd.Redrive) Result {
 
 // purgeDeadLetters deletes dead letters before their retention ends. The counters do not change.
 func (a *applier) purgeDeadLetters(c raftcmd.Purge) Result {
-	return a.forEachDeadLetter(c.DeadCalls, a.dropCall)
+	return a.forEachDeadLetter(c.DeadLetterSelector, a.dropCall)
 }
 
 // forEachDeadLetter calls remove for each selected dead letter. remove must take the call out of its
 // function's list of dead letters.
-func (a *applier) forEachDeadLetter(selector raftcmd.DeadCalls, remove func(*call)) Result {
+func (a *applier) forEachDeadLetter(selector raftcmd.DeadLetterSelector, remove func(*call)) Result {
 	f := a.functions[selector.Function]
 	if f == nil {
 		return Result{}
@@ -41,7 +41,7 @@ func (a *applier) forEachDeadLetter(selector raftcmd.DeadCalls, remove func(*cal
 	}
 	var r Result
 	var cost int64
-	for c := f.deadLetters.first; c != nil && c.finishOrder <= selector.UpTo; c = f.deadLetters.first {
+	for c := f.deadLetters.first; c != nil && c.finishOrder <= selector.MaxFinishOrder; c = f.deadLetters.first {
 		if selector.Limit > 0 && cost >= int64(selector.Limit) {
 			r.More = true
 			break

@@ -57,7 +57,7 @@ const (
 	BucketUpload   // id → upload record
 	BucketKind     // kind number and key → the kind's record; created with its first record
 
-	Buckets = /*→NumBuckets*/ int(BucketKind) + 1 // number of buckets
+	NumBuckets = int(BucketKind) + 1 // number of buckets
 )
 
 // Op is a store operation. It writes Value under Key, or deletes the key if Value is nil. All operations of
@@ -93,29 +93,29 @@ const (
 
 // Call is a snapshot of an async call, without its payload. Times are Unix milliseconds, and 0 if unset.
 type Call struct {
-	ID                                    raftcmd.ID
-	Seq                                   uint64 // order of acceptance; also the call's key in the store
-	Function                              string
-	State                                 State
-	Attempts                              uint32
-	MaxAttempts                           uint32
-	EnqueuedUnixMs                        int64
-	StartedUnixMs                         int64 // start of the latest attempt
-	NextAttemptUnixMs                     int64 // set while Waiting
-	ExpireUnixMs                          int64 // no attempt starts after this time; 0 means never
-	FinishedUnixMs                        int64
-	LastStatus                            uint32
-	LastError                             string
-	Session                               uint64 // set while Running
-	Fence                                 uint64 // set while Running or Awaiting
-	Replica                               string // set while Running or Awaiting
-	Size                                  uint32 // payload size in bytes, excluding Body
-	Body                                  *Body  // nil unless the body was uploaded in parts; read-only
-	Ended/*→FinishOrder*/ uint64          // increases with each call that finishes; 0 while unfinished
-	KeepResult                            bool // the caller asked for the response to be retained
-	Answer/*→ResponseSeq*/ uint64         // payload sequence number of the retained response; 0 if none
-	KeptUntilMs/*→RetainedUntilMs*/ int64 // when the retained response expires; set once the call has finished
-	Outside/*→External*/ bool             // sent by an external caller without an API key
+	ID                raftcmd.ID
+	Seq               uint64 // order of acceptance; also the call's key in the store
+	Function          string
+	State             State
+	Attempts          uint32
+	MaxAttempts       uint32
+	EnqueuedUnixMs    int64
+	StartedUnixMs     int64 // start of the latest attempt
+	NextAttemptUnixMs int64 // set while Waiting
+	ExpireUnixMs      int64 // no attempt starts after this time; 0 means never
+	FinishedUnixMs    int64
+	LastStatus        uint32
+	LastError         string
+	Session           uint64 // set while Running
+	Fence             uint64 // set while Running or Awaiting
+	Replica           string // set while Running or Awaiting
+	Size              uint32 // payload size in bytes, excluding Body
+	Body              *Body  // nil unless the body was uploaded in parts; read-only
+	FinishOrder       uint64 // increases with each call that finishes; 0 while unfinished
+	KeepResult        bool   // the caller asked for the response to be retained
+	ResponseSeq       uint64 // payload sequence number of the retained response; 0 if none
+	RetainedUntilMs   int64  // when the retained response expires; set once the call has finished
+	External          bool   // sent by an external caller without an API key
 }
 
 // Topic identifies the type of object that a Change describes.
@@ -155,7 +155,7 @@ type Session struct {
 	Incarnation string
 	Kind        uint8 // wire.SessionKind
 	Address     string
-	Vanished/*→Expired*/ bool
+	Expired     bool
 	Ended       bool  // set only in a Change: closed, expired or replaced by another incarnation
 	EndedUnixMs int64 // set if Expired
 }
@@ -187,6 +187,6 @@ type Counters struct {
 func (n Counters) Unfinished() uint64 { return n.Queued + n.Running + n.Awaiting + n.Waiting }
 
 // IsBalanced reports whether the counters satisfy the equation in the documentation of Counters.
-func (n Counters) Conserved /*→IsBalanced*/ () bool {
+func (n Counters) IsBalanced() bool {
 	return n.Accepted+n.Redriven == n.Succeeded+n.Dead+n.Cancelled+n.Unfinished()
 }

@@ -26,7 +26,7 @@ func (d memStore) applyOps(ops []Op) {
 }
 
 func (d memStore) forEachRecord(yield func(Op) error) error {
-	for b := range Buckets {
+	for b := range NumBuckets {
 		keys := make([]string, 0, len(d[Bucket(b)]))
 		for k := range d[Bucket(b)] {
 			keys = append(keys, k)
@@ -105,7 +105,7 @@ func (g *generator) randomCommand(now int64) raftcmd.Command {
 			f.Error = string(bytes.Repeat([]byte("é"), g.IntN(400)))
 		}
 		if g.IntN(3) == 0 {
-			f.Answer = make([]byte, g.IntN(30))
+			f.Response = make([]byte, g.IntN(30))
 		}
 		return f
 	case p < 82:
@@ -113,9 +113,9 @@ func (g *generator) randomCommand(now int64) raftcmd.Command {
 	case p < 83:
 		return raftcmd.Expire{ID: g.recentID(), Error: "expired"}
 	case p < 84:
-		return raftcmd.Redrive{DeadCalls: g.randomDeadLetterSelector()}
+		return raftcmd.Redrive{DeadLetterSelector: g.randomDeadLetterSelector()}
 	case p < 85:
-		return raftcmd.Purge{DeadCalls: g.randomDeadLetterSelector()}
+		return raftcmd.Purge{DeadLetterSelector: g.randomDeadLetterSelector()}
 	case p < 87:
 		return raftcmd.OpenSession{Name: g.randomName("s-", 4), Incarnation: g.randomName("i-", 2), Kind: uint8(1 + g.IntN(2))}
 	case p < 89:
@@ -161,7 +161,7 @@ func (g *generator) randomUploadCommand() raftcmd.Command {
 	case 2, 3:
 		return g.withRandomCaller(raftcmd.Accept{
 			ID: u.ID, Function: g.randomName("f-", 3), Payload: []byte("head"), AcceptOptions: g.randomOptions(1_000_000),
-			Body: raftcmd.Body{Parts: u.Parts, Size: u.Bytes + uint64(g.IntN(5)/4), Sum: g.Uint32()},
+			Body: raftcmd.Body{Parts: u.Parts, Size: u.Bytes + uint64(g.IntN(5)/4), Checksum: g.Uint32()},
 		})
 	default:
 		part.ID, part.Session, part.Number = u.ID, u.Session, u.Parts+uint32(g.IntN(8)/7)-uint32(g.IntN(8)/7)
@@ -177,7 +177,7 @@ func (g *generator) withRandomCaller(a raftcmd.Accept) raftcmd.Accept {
 	if g.omitCaller {
 		return a
 	}
-	a.Outside = g.IntN(2) == 0
+	a.External = g.IntN(2) == 0
 	if a.Key != "" {
 		a.Caller = raftcmd.Caller{1 + byte(g.IntN(4))}
 	}
@@ -201,12 +201,12 @@ func (g *generator) randomOptions(now int64) (o raftcmd.AcceptOptions) {
 	return o
 }
 
-func (g *generator) randomDeadLetterSelector() raftcmd.DeadCalls {
-	d := raftcmd.DeadCalls{Function: g.randomName("f-", 3)}
+func (g *generator) randomDeadLetterSelector() raftcmd.DeadLetterSelector {
+	d := raftcmd.DeadLetterSelector{Function: g.randomName("f-", 3)}
 	if g.IntN(2) == 0 {
 		d.ID = g.recentID()
 	} else {
-		d.UpTo, d.Limit = g.machine.lastFinishOrder-min(g.machine.lastFinishOrder, uint64(g.IntN(3))), uint32(g.IntN(4))
+		d.MaxFinishOrder, d.Limit = g.machine.lastFinishOrder-min(g.machine.lastFinishOrder, uint64(g.IntN(3))), uint32(g.IntN(4))
 	}
 	return d
 }

@@ -105,8 +105,8 @@ func (a *applier) claimKey(c raftcmd.Accept) *Result {
 	if c.MaxKeys > 0 && uint64(len(a.keys)+len(digests)) > c.MaxKeys {
 		return &Result{Code: Full, Detail: "as many idempotency keys are remembered as may be"}
 	}
-	k := keyRecord{id: c.ID, hash: c.RequestHash, expiresAtMs: c.KeyUntilUnixMs, caller: c.Caller, external: c.Outside, isSecondary: len(digests) > 1}
-	if c.Outside || c.Caller != (raftcmd.Caller{}) {
+	k := keyRecord{id: c.ID, hash: c.RequestHash, expiresAtMs: c.KeyUntilUnixMs, caller: c.Caller, external: c.External, isSecondary: len(digests) > 1}
+	if c.External || c.Caller != (raftcmd.Caller{}) {
 		k.function = a.internFunction(c.Function).number + 1
 	}
 	for _, digest := range digests {
@@ -132,7 +132,7 @@ func (m *Machine) addKey(digest keyDigest, k keyRecord) {
 	if k.isSecondary {
 		m.secondaryKeys++
 	}
-	m.updateUsage(m.functionOf(k), k.external, func(h *Holding) { h.Keys++ })
+	m.updateUsage(m.functionOf(k), k.external, func(h *Usage) { h.Keys++ })
 }
 
 func (a *applier) dropOldestKey() {
@@ -143,7 +143,7 @@ func (a *applier) dropOldestKey() {
 	if k.isSecondary {
 		a.Machine.secondaryKeys--
 	}
-	a.Machine.updateUsage(a.functionOf(k), k.external, func(h *Holding) { h.Keys-- })
+	a.Machine.updateUsage(a.functionOf(k), k.external, func(h *Usage) { h.Keys-- })
 	a.deleteRecord(BucketKey, bytes.Clone(old.digest[:]))
 }
 

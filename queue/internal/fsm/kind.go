@@ -44,13 +44,13 @@ type KindState interface {
 	// CleanupCommand returns the body of a command that removes state that has expired by nowUnixMs, or nil
 	// if there is none. The leader proposes the command, and calls CleanupCommand again immediately if the
 	// result has More set.
-	Expired /*→CleanupCommand*/ (nowUnixMs int64) []byte
+	CleanupCommand(nowUnixMs int64) []byte
 }
 
 // KindChange is a notification from a kind to the machine's watchers.
 type KindChange struct {
-	Kind               uint8 // the kind's number
-	What/*→Event*/ any // the argument of Entry.Notify
+	Kind  uint8 // the kind's number
+	Event any   // the argument of Entry.Notify
 }
 
 // StateOf returns the kind state of type S, or the zero value if the machine has no such kind.
@@ -130,11 +130,11 @@ func (e *Entry) Accept(c raftcmd.Accept) Result { return e.applier.acceptCall(c)
 
 // ClaimKey claims the idempotency key of c without enqueuing a call. It returns nil if the key is now stored
 // and refers to c.ID. Otherwise the result reports a duplicate, a conflict, or that the key limit is reached.
-func (e *Entry) UseKey /*→ClaimKey*/ (c raftcmd.Accept) *Result { return e.applier.claimKey(c) }
+func (e *Entry) ClaimKey(c raftcmd.Accept) *Result { return e.applier.claimKey(c) }
 
 // Notify sends event to the machine's watchers once the entry has been applied.
-func (e *Entry) Changed /*→Notify*/ (event any) {
-	e.applier.changes = append(e.applier.changes, Change{Topic: TopicKind, Kind: &KindChange{Kind: e.kind, What: event}})
+func (e *Entry) Notify(event any) {
+	e.applier.changes = append(e.applier.changes, Change{Topic: TopicKind, Kind: &KindChange{Kind: e.kind, Event: event}})
 }
 
 // kindInstance holds the state of a registered kind. The zero value stands for an unknown kind.
@@ -163,9 +163,9 @@ func (m *Machine) kindByNumber(number uint8) kindInstance {
 
 // CheckKinds returns an error if the batch has a command for a kind that the machine does not know. Such a
 // command must not be skipped, or this node's state would diverge from the others.
-func (m *Machine) Readable /*→CheckKinds*/ (b raftcmd.Batch) error {
+func (m *Machine) CheckKinds(b raftcmd.Batch) error {
 	for _, c := range b.Commands {
-		if k, ok := c.(raftcmd.ToKind); ok && m.kindByNumber(k.Kind).state == nil {
+		if k, ok := c.(raftcmd.KindCommand); ok && m.kindByNumber(k.Kind).state == nil {
 			return unknownKindError(k.Kind)
 		}
 	}
@@ -177,7 +177,7 @@ func unknownKindError(number uint8) error {
 }
 
 func applyKindCommand(a *applier, c raftcmd.Command) (r Result, handled bool) {
-	kindCommand, ok := c.(raftcmd.ToKind)
+	kindCommand, ok := c.(raftcmd.KindCommand)
 	if !ok {
 		return Result{}, false
 	}
@@ -206,13 +206,13 @@ func loadKindRecord(m *Machine, o Op) (handled bool, err error) {
 }
 
 // CleanupCommands returns the commands that remove the expired state of all kinds.
-func (m *Machine) Expired /*→CleanupCommands*/ (nowUnixMs int64) (commands []raftcmd.Command) {
+func (m *Machine) CleanupCommands(nowUnixMs int64) (commands []raftcmd.Command) {
 	for number, k := range m.kinds {
 		if k.state == nil {
 			continue
 		}
-		if body := k.state.Expired(nowUnixMs); body != nil {
-			commands = append(commands, raftcmd.ToKind{Kind: uint8(number), Body: body})
+		if body := k.state.CleanupCommand(nowUnixMs); body != nil {
+			commands = append(commands, raftcmd.KindCommand{Kind: uint8(number), Body: body})
 		}
 	}
 	return commands

@@ -150,7 +150,7 @@ func (g *generator) reload(t *testing.T, seed, index uint64, stored memStore) *M
 	if loaded.Hash() != g.machine.Hash() {
 		t.Fatalf("seed %d, entry %d: loaded state differs", seed, index)
 	}
-	if err := loaded.Measure(func(seq uint64) (uint64, error) {
+	if err := loaded.LoadResponseSizes(func(seq uint64) (uint64, error) {
 		return uint64(len(stored[BucketPayload][string(numberKey(seq))])), nil
 	}); err != nil {
 		t.Fatal(err)
@@ -206,11 +206,11 @@ func (model keyModel) check(m *Machine, b raftcmd.Batch, results []Result) error
 
 // checkUsage recomputes the usage from scratch and compares it with the machine's running totals.
 func checkUsage(m *Machine, stored memStore) error {
-	var all, external Holding
-	functions := map[string]Holding{}
-	add := func(function string, isExternal bool, h Holding) {
-		plus := func(to *Holding) {
-			to.Calls, to.Bytes, to.Keys, to.Results = to.Calls+h.Calls, to.Bytes+h.Bytes, to.Keys+h.Keys, to.Results+h.Results
+	var all, external Usage
+	functions := map[string]Usage{}
+	add := func(function string, isExternal bool, h Usage) {
+		plus := func(to *Usage) {
+			to.Calls, to.Bytes, to.Keys, to.ResponseBytes = to.Calls+h.Calls, to.Bytes+h.Bytes, to.Keys+h.Keys, to.ResponseBytes+h.ResponseBytes
 		}
 		plus(&all)
 		if isExternal {
@@ -227,15 +227,15 @@ func checkUsage(m *Machine, stored memStore) error {
 		return uint64(c.Size)
 	}
 	for c := range m.Unfinished() {
-		add(c.Function, c.Outside, Holding{Calls: 1, Bytes: bytesOf(c)})
+		add(c.Function, c.External, Usage{Calls: 1, Bytes: bytesOf(c)})
 	}
 	for c := range m.DeadLetters() {
-		add(c.Function, c.Outside, Holding{Bytes: bytesOf(c)})
+		add(c.Function, c.External, Usage{Bytes: bytesOf(c)})
 	}
 	for _, c := range m.calls {
 		if x := c.extras; x != nil && x.responseSeq != 0 {
 			n := uint64(len(stored[BucketPayload][string(numberKey(x.responseSeq))]))
-			add(c.function.name, c.external, Holding{Bytes: n, Results: n})
+			add(c.function.name, c.external, Usage{Bytes: n, ResponseBytes: n})
 		}
 	}
 	for _, k := range m.keys {
@@ -243,14 +243,14 @@ func checkUsage(m *Machine, stored memStore) error {
 		if f := m.functionOf(k); f != nil {
 			name = f.name
 		}
-		add(name, k.external, Holding{Keys: 1})
+		add(name, k.external, Usage{Keys: 1})
 	}
-	if all != m.All() || external != m.Outside() {
-		return fmt.Errorf("total usage is %+v and external usage %+v, but the machine reports %+v and %+v", all, external, m.All(), m.Outside())
+	if all != m.TotalUsage() || external != m.ExternalUsage() {
+		return fmt.Errorf("total usage is %+v and external usage %+v, but the machine reports %+v and %+v", all, external, m.TotalUsage(), m.ExternalUsage())
 	}
 	for name := range m.functions {
-		if m.HoldingOf(name) != functions[name] {
-			return fmt.Errorf("usage of %s is %+v, but the machine reports %+v", name, functions[name], m.HoldingOf(name))
+		if m.UsageOf(name) != functions[name] {
+			return fmt.Errorf("usage of %s is %+v, but the machine reports %+v", name, functions[name], m.UsageOf(name))
 		}
 	}
 	return nil
@@ -264,11 +264,11 @@ func checkInvariants(m *Machine, stored memStore) error {
 	gauges := map[string]*Counters{}
 	payloads := 0
 	hasResponse := func(c Call) bool {
-		if c.Answer == 0 {
+		if c.ResponseSeq == 0 {
 			return true
 		}
 		payloads++
-		_, ok := stored[BucketPayload][string(numberKey(c.Answer))]
+		_, ok := stored[BucketPayload][string(numberKey(c.ResponseSeq))]
 		return ok && c.KeepResult
 	}
 	checkParts := func(seq uint64, parts uint32, size uint64) error {
@@ -294,7 +294,7 @@ func checkInvariants(m *Machine, stored memStore) error {
 	}
 	live := map[uint64]bool{}
 	for _, s := range m.Sessions() {
-		live[s.ID] = !s.Vanished
+		live[s.ID] = !s.Expired
 	}
 	uploading := uint64(0)
 	for _, u := range m.Uploads() {
@@ -315,7 +315,7 @@ func checkInvariants(m *Machine, stored memStore) error {
 			return errors.New("unfinished calls are out of order")
 		}
 		seen = c.Seq
-		if !hasResponse(c) || c.Answer != 0 && c.State != Awaiting {
+		if !hasResponse(c) || c.ResponseSeq != 0 && c.State != Awaiting {
 			return errors.New("retained response of an unfinished call is inconsistent")
 		}
 		n := gauges[c.Function]
@@ -342,7 +342,7 @@ func checkInvariants(m *Machine, stored memStore) error {
 		if c.Body != nil {
 			return errors.New("a succeeded or cancelled call still has its body")
 		}
-		if !hasResponse(c) || (c.Answer != 0) != (c.KeptUntilMs != 0) {
+		if !hasResponse(c) || (c.ResponseSeq != 0) != (c.RetainedUntilMs != 0) {
 			return errors.New("retained response of a finished call is inconsistent")
 		}
 	}
@@ -362,7 +362,7 @@ func checkInvariants(m *Machine, stored memStore) error {
 		return errors.New("payloads are left over")
 	}
 	for _, n := range m.Counters() {
-		if !n.Conserved() {
+		if !n.IsBalanced() {
 			return errors.New("counters are not balanced: " + n.Function)
 		}
 		want := cmp.Or(gauges[n.Function], &Counters{})
@@ -370,7 +370,7 @@ func checkInvariants(m *Machine, stored memStore) error {
 			return errors.New("gauges are wrong: " + n.Function)
 		}
 	}
-	unfinished, finished, dead := m.Sizes()
+	unfinished, finished, dead := m.CallCounts()
 	if unfinished+finished+dead != len(m.calls)+m.backlog.size || unfinished+finished+dead != len(stored[BucketCall]) {
 		return errors.New("lists, index and store do not hold the same calls")
 	}
@@ -379,7 +379,7 @@ func checkInvariants(m *Machine, stored memStore) error {
 	}
 	liveSessions := map[uint64]bool{}
 	for _, s := range m.Sessions() {
-		liveSessions[s.ID] = !s.Vanished
+		liveSessions[s.ID] = !s.Expired
 	}
 	for _, l := range m.Locks() {
 		if !liveSessions[l.Session] {

@@ -85,7 +85,7 @@ func (m *Machine) ExcessDeadLetters(perFunction, total uint64) (function string,
 
 // DeadLettersOf returns a function's dead letters, newest first, starting after the call whose ID is after. A
 // zero ID starts with the newest. ok is false if after is not a dead letter of the function.
-func (m *Machine) DeadOf /*→DeadLettersOf*/ (function string, after raftcmd.ID) (calls iter.Seq[Call], ok bool) {
+func (m *Machine) DeadLettersOf(function string, after raftcmd.ID) (calls iter.Seq[Call], ok bool) {
 	var from *call
 	f := m.functions[function]
 	switch {
@@ -106,7 +106,7 @@ func (m *Machine) DeadOf /*→DeadLettersOf*/ (function string, after raftcmd.ID
 
 // IsDuplicate reports whether c would enqueue nothing because its ID or its idempotency key is already in
 // use.
-func (m *Machine) Known /*→IsDuplicate*/ (c raftcmd.Accept) bool {
+func (m *Machine) IsDuplicate(c raftcmd.Accept) bool {
 	if m.hasCall(c.ID) {
 		return true
 	}
@@ -118,10 +118,10 @@ func (m *Machine) Known /*→IsDuplicate*/ (c raftcmd.Accept) bool {
 }
 
 // KeyCount returns the number of stored idempotency keys.
-func (m *Machine) Keys /*→KeyCount*/ () int { return len(m.keys) }
+func (m *Machine) KeyCount() int { return len(m.keys) }
 
 // CallCounts returns the numbers of unfinished calls, finished calls and dead letters.
-func (m *Machine) Sizes /*→CallCounts*/ () (unfinished, finished, dead int) {
+func (m *Machine) CallCounts() (unfinished, finished, dead int) {
 	return m.unfinished.size + m.backlog.size, m.finished.size + m.withResponse.Len(), m.deadLetterCount
 }
 

@@ -129,7 +129,7 @@ func encodeSession(s *Session) []byte {
 	b = append(b, s.Kind)
 	b = appendString(b, s.Address)
 	var vanished byte
-	if s.Vanished {
+	if s.Expired {
 		vanished = 1
 	}
 	b = append(b, vanished)
@@ -142,7 +142,7 @@ func decodeSession(key, value []byte) (*Session, error) {
 	}
 	r := recordReader{buf: value}
 	s := &Session{ID: binary.BigEndian.Uint64(key), Name: r.readString(), Incarnation: r.readString(), Kind: r.readByte(), Address: r.readString()}
-	s.Vanished = r.readByte() == 1
+	s.Expired = r.readByte() == 1
 	s.EndedUnixMs = r.readInt()
 	return s, r.checkEnd()
 }

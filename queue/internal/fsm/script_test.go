@@ -129,7 +129,7 @@ func (s *scriptRunner) printState(out *strings.Builder) {
 	}
 	for _, n := range m.Counters() {
 		fmt.Fprintf(out, "counters %s %+v\n", n.Function, n.Counters)
-		if !n.Conserved() {
+		if !n.IsBalanced() {
 			s.t.Errorf("counters are not balanced: %+v", n)
 		}
 	}
@@ -151,8 +151,8 @@ func (s *scriptRunner) printState(out *strings.Builder) {
 	for _, u := range m.Uploads() {
 		fmt.Fprintf(out, "upload %s\n", formatUpload(u))
 	}
-	if m.Keys() != 0 {
-		fmt.Fprintf(out, "keys %d\n", m.Keys())
+	if m.KeyCount() != 0 {
+		fmt.Fprintf(out, "keys %d\n", m.KeyCount())
 	}
 	for c := range m.Unfinished() {
 		if _, ok := s.stored[fmt.Sprintf("payload/%d", c.Seq)]; !ok {
@@ -178,8 +178,8 @@ func (s *scriptRunner) parseCommand(line string) raftcmd.Command {
 		var caller raftcmd.Caller
 		copy(caller[:], f["caller"])
 		return raftcmd.Accept{
-			ID: scriptID(subject), Function: f["fn"], Payload: []byte(f["payload"]), AcceptOptions: o, Outside: f["outside"] != "", Caller: caller,
-			Body: raftcmd.Body{Parts: uint32(f.getInt("parts")), Size: uint64(f.getInt("size")), Sum: uint32(f.getInt("sum"))},
+			ID: scriptID(subject), Function: f["fn"], Payload: []byte(f["payload"]), AcceptOptions: o, External: f["outside"] != "", Caller: caller,
+			Body: raftcmd.Body{Parts: uint32(f.getInt("parts")), Size: uint64(f.getInt("size")), Checksum: uint32(f.getInt("sum"))},
 		}
 	case "part":
 		return raftcmd.PutPart{
@@ -198,16 +198,16 @@ func (s *scriptRunner) parseCommand(line string) raftcmd.Command {
 		}[f["outcome"]]
 		return raftcmd.Finish{
 			ID: scriptID(subject), Fence: uint64(f.getInt("fence")), Outcome: outcome, Status: uint32(f.getInt("status")),
-			Error: f["error"], NextAttemptUnixMs: f.getInt("next"), Answer: []byte(f["answer"]),
+			Error: f["error"], NextAttemptUnixMs: f.getInt("next"), Response: []byte(f["answer"]),
 		}
 	case "bury":
 		return raftcmd.Expire{ID: scriptID(subject), Error: f["error"]}
 	case "redrive", "purge":
-		d := raftcmd.DeadCalls{Function: f["fn"], ID: scriptID(subject), UpTo: uint64(f.getInt("upto")), Limit: uint32(f.getInt("limit"))}
+		d := raftcmd.DeadLetterSelector{Function: f["fn"], ID: scriptID(subject), MaxFinishOrder: uint64(f.getInt("upto")), Limit: uint32(f.getInt("limit"))}
 		if words[0] == "redrive" {
-			return raftcmd.Redrive{DeadCalls: d}
+			return raftcmd.Redrive{DeadLetterSelector: d}
 		}
-		return raftcmd.Purge{DeadCalls: d}
+		return raftcmd.Purge{DeadLetterSelector: d}
 	case "cancel":
 		return raftcmd.Cancel{ID: scriptID(subject)}
 	case "open":
@@ -299,14 +299,14 @@ func formatCall(c Call) string {
 		value int64
 	}{
 		{"enqueued", c.EnqueuedUnixMs}, {"started", c.StartedUnixMs}, {"next", c.NextAttemptUnixMs}, {"finished", c.FinishedUnixMs},
-		{"expire", c.ExpireUnixMs}, {"answer", int64(c.Answer)}, {"kept", c.KeptUntilMs}, {"status", int64(c.LastStatus)}, {"session", int64(c.Session)}, {"fence", int64(c.Fence)},
+		{"expire", c.ExpireUnixMs}, {"answer", int64(c.ResponseSeq)}, {"kept", c.RetainedUntilMs}, {"status", int64(c.LastStatus)}, {"session", int64(c.Session)}, {"fence", int64(c.Fence)},
 	} {
 		if field.value != 0 {
 			fmt.Fprintf(&out, " %s=%d", field.name, field.value)
 		}
 	}
 	if b := c.Body; b != nil {
-		fmt.Fprintf(&out, " body=#%d/%dx%d size=%d sum=%d", b.Seq, b.Parts, b.Part, b.Size, b.Checksum)
+		fmt.Fprintf(&out, " body=#%d/%dx%d size=%d sum=%d", b.Seq, b.Parts, b.PartSize, b.Size, b.Checksum)
 	}
 	if c.Replica != "" {
 		fmt.Fprintf(&out, " replica=%s", c.Replica)
@@ -327,7 +327,7 @@ func formatUpload(u Upload) string {
 
 func formatSession(s Session) string {
 	out := fmt.Sprintf("%d %s/%s", s.ID, s.Name, s.Incarnation)
-	if s.Vanished {
+	if s.Expired {
 		out += fmt.Sprintf(" vanished at=%d", s.EndedUnixMs)
 	}
 	if s.Ended {

@@ -48,7 +48,7 @@ func loadSessionRecord(m *Machine, o Op) (handled bool, err error) {
 
 // isGarbage reports whether c drops the session, which it does if the session expired before c's cutoff time.
 func (s *Session) isGarbage(c raftcmd.Forget) bool {
-	return s.Vanished && s.EndedUnixMs < c.BeforeUnixMs
+	return s.Expired && s.EndedUnixMs < c.BeforeUnixMs
 }
 
 func (a *applier) dropExpiredSessions(c raftcmd.Forget) {
@@ -65,7 +65,7 @@ func (a *applier) openSession(c raftcmd.OpenSession) Result {
 	}
 	if id, ok := a.sessionsByName[c.Name]; ok {
 		existing := a.sessions[id]
-		if !existing.Vanished && existing.Incarnation == c.Incarnation {
+		if !existing.Expired && existing.Incarnation == c.Incarnation {
 			return Result{Index: id, Repeated: true}
 		}
 		a.dropSession(existing)
@@ -80,7 +80,7 @@ func (a *applier) openSession(c raftcmd.OpenSession) Result {
 
 func (a *applier) endSession(c raftcmd.EndSession) Result {
 	s, ok := a.sessions[c.Session]
-	if !ok || s.Vanished {
+	if !ok || s.Expired {
 		return Result{Code: NotFound, Detail: "session is not live"}
 	}
 	if !c.Expired {
@@ -89,7 +89,7 @@ func (a *applier) endSession(c raftcmd.EndSession) Result {
 	}
 	a.freeLocks(s.ID)
 	a.dropUploadsOf(s.ID)
-	s.Vanished, s.EndedUnixMs = true, a.nowMs
+	s.Expired, s.EndedUnixMs = true, a.nowMs
 	a.putRecord(BucketSession, numberKey(s.ID), encodeSession(s))
 	change := *s
 	change.Ended = true
@@ -131,7 +131,7 @@ func (a *applier) freeLock(l Lock) {
 
 // CheckAcquireLock returns the result with which the machine would currently reject c, or a result with code
 // OK if it would not.
-func (m *Machine) LockRefusal /*→CheckAcquireLock*/ (c raftcmd.AcquireLock) Result {
+func (m *Machine) CheckAcquireLock(c raftcmd.AcquireLock) Result {
 	if c.Lock == "" {
 		return Result{Code: Invalid, Detail: "lock name is empty"}
 	}
@@ -145,7 +145,7 @@ func (m *Machine) LockRefusal /*→CheckAcquireLock*/ (c raftcmd.AcquireLock) Re
 }
 
 func (a *applier) acquireLock(c raftcmd.AcquireLock) Result {
-	if rejection := a.LockRefusal(c); rejection.Code != OK {
+	if rejection := a.CheckAcquireLock(c); rejection.Code != OK {
 		return rejection
 	}
 	if held, ok := a.locks[c.Lock]; ok {

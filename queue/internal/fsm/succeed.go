@@ -6,7 +6,7 @@ import "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 // result is NotFound if the call has never been attempted or has already finished.
 func (e *Entry) MarkSucceeded(id raftcmd.ID, function string, status uint32) Result {
 	c, ok := e.applier.findForUpdate(id)
-	if !ok || !c.toCall().Attempted(function) {
+	if !ok || !c.toCall().WasAttemptedBy(function) {
 		return Result{Code: NotFound, Detail: "no such call of this function is under way"}
 	}
 	c.lastStatus, c.lastError = status, ""
@@ -16,6 +16,6 @@ func (e *Entry) MarkSucceeded(id raftcmd.ID, function string, status uint32) Res
 
 // WasAttemptedBy reports whether c is an unfinished call of the given function that the function may have
 // received.
-func (c Call) Attempted /*→WasAttemptedBy*/ (function string) bool {
+func (c Call) WasAttemptedBy(function string) bool {
 	return c.Function == function && c.State < Succeeded && c.StartedUnixMs != 0
 }

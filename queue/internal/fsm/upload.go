@@ -32,11 +32,11 @@ type Upload struct {
 
 // Body describes a call's body that is stored in parts, separately from the payload.
 type Body struct {
-	Seq                      uint64 // sequence number under which the parts are stored
-	Parts                    uint32
-	Part/*→PartSize*/ uint32 // size in bytes of each part except the last, which may be smaller
-	Size                     uint64 // total size in bytes
-	Checksum                 uint32 // CRC-32C of all parts, computed by the edge
+	Seq      uint64 // sequence number under which the parts are stored
+	Parts    uint32
+	PartSize uint32 // size in bytes of each part except the last, which may be smaller
+	Size     uint64 // total size in bytes
+	Checksum uint32 // CRC-32C of all parts, computed by the edge
 }
 
 // PartKey returns the key of a part in BucketPayload.
@@ -174,7 +174,7 @@ func (u *upload) toUpload() Upload {
 
 func (m *Machine) isSessionLive(session uint64) bool {
 	s, ok := m.sessions[session]
-	return ok && !s.Vanished
+	return ok && !s.Expired
 }
 
 // sortedUploads returns the uploads in the order in which they began.
@@ -219,12 +219,12 @@ func decodeUpload(key, value []byte) (*upload, error) {
 }
 
 func appendBody(b []byte, body *Body) []byte {
-	for _, v := range []uint64{body.Seq, uint64(body.Parts), uint64(body.Part), body.Size, uint64(body.Checksum)} {
+	for _, v := range []uint64{body.Seq, uint64(body.Parts), uint64(body.PartSize), body.Size, uint64(body.Checksum)} {
 		b = binary.AppendUvarint(b, v)
 	}
 	return b
 }
 
 func (r *recordReader) readBody() *Body {
-	return &Body{Seq: r.readUint(), Parts: uint32(r.readUint()), Part: uint32(r.readUint()), Size: r.readUint(), Checksum: uint32(r.readUint())}
+	return &Body{Seq: r.readUint(), Parts: uint32(r.readUint()), PartSize: uint32(r.readUint()), Size: r.readUint(), Checksum: uint32(r.readUint())}
 }

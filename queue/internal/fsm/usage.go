@@ -8,31 +8,31 @@ import (
 
 // Usage is the amount of quota-limited resources that a set of calls consumes. It is derived from the
 // replicated state, so every leader sees the same figures.
-type Holding /*→Usage*/ struct {
+type Usage struct {
 	Calls uint64 // unfinished calls
 	Bytes uint64 // size of the requests of unfinished calls and dead letters, plus ResponseBytes
 	Keys  uint64 // stored idempotency keys
 	// ResponseBytes is the total size of retained responses.
-	Results/*→ResponseBytes*/ uint64
+	ResponseBytes uint64
 }
 
 // TotalUsage returns the usage of all calls.
-func (m *Machine) All /*→TotalUsage*/ () Holding { return m.totalUsage }
+func (m *Machine) TotalUsage() Usage { return m.totalUsage }
 
 // ExternalUsage returns the combined usage of external callers without an API key.
-func (m *Machine) Outside /*→ExternalUsage*/ () Holding { return m.externalUsage }
+func (m *Machine) ExternalUsage() Usage { return m.externalUsage }
 
 // UsageOf returns the usage of a function's calls, which is zero if the function has never had a call.
-func (m *Machine) HoldingOf /*→UsageOf*/ (function string) Holding {
+func (m *Machine) UsageOf(function string) Usage {
 	if f := m.functions[function]; f != nil {
 		return f.usage
 	}
-	return Holding{}
+	return Usage{}
 }
 
 // updateUsage applies update to each Usage that a call or key of function f counts against. f is nil if the
 // function is unknown.
-func (m *Machine) updateUsage(f *function, external bool, update func(*Holding)) {
+func (m *Machine) updateUsage(f *function, external bool, update func(*Usage)) {
 	update(&m.totalUsage)
 	if f != nil {
 		update(&f.usage)
@@ -47,9 +47,9 @@ func (m *Machine) updateCallUsage(c *call, from, to State) {
 	before, after := from.isUnfinished(), to.isUnfinished()
 	switch {
 	case !before && after:
-		m.updateUsage(c.function, c.external, func(h *Holding) { h.Calls++ })
+		m.updateUsage(c.function, c.external, func(h *Usage) { h.Calls++ })
 	case before && !after:
-		m.updateUsage(c.function, c.external, func(h *Holding) { h.Calls-- })
+		m.updateUsage(c.function, c.external, func(h *Usage) { h.Calls-- })
 	}
 }
 
@@ -60,32 +60,32 @@ func (s State) isUnfinished() bool {
 // chargeRequest adds the size of a call's stored request to the usage.
 func (m *Machine) chargeRequest(c *call) {
 	n := c.requestSize()
-	m.updateUsage(c.function, c.external, func(h *Holding) { h.Bytes += n })
+	m.updateUsage(c.function, c.external, func(h *Usage) { h.Bytes += n })
 }
 
 // refundRequest undoes chargeRequest. It must be called before the request is removed.
 func (m *Machine) refundRequest(c *call) {
 	n := c.requestSize()
-	m.updateUsage(c.function, c.external, func(h *Holding) { h.Bytes -= n })
+	m.updateUsage(c.function, c.external, func(h *Usage) { h.Bytes -= n })
 }
 
 // chargeResponse records the size of a retained response and adds it to the usage.
 func (m *Machine) chargeResponse(c *call, size uint64) {
 	c.extras.responseSize = size
-	m.updateUsage(c.function, c.external, func(h *Holding) { h.Bytes, h.Results = h.Bytes+size, h.Results+size })
+	m.updateUsage(c.function, c.external, func(h *Usage) { h.Bytes, h.ResponseBytes = h.Bytes+size, h.ResponseBytes+size })
 }
 
 // refundResponse undoes chargeResponse. It must be called before the response is removed.
 func (m *Machine) refundResponse(c *call) {
 	size := c.extras.responseSize
 	c.extras.responseSize = 0
-	m.updateUsage(c.function, c.external, func(h *Holding) { h.Bytes, h.Results = h.Bytes-size, h.Results-size })
+	m.updateUsage(c.function, c.external, func(h *Usage) { h.Bytes, h.ResponseBytes = h.Bytes-size, h.ResponseBytes-size })
 }
 
 // LoadResponseSizes completes the usage figures of a machine returned by Load. No record holds the size of a
 // retained response, so it is read from the store: size must return the length of the payload with the given
 // sequence number.
-func (m *Machine) Measure /*→LoadResponseSizes*/ (size func(seq uint64) (uint64, error)) error {
+func (m *Machine) LoadResponseSizes(size func(seq uint64) (uint64, error)) error {
 	var withResponse []*call
 	for _, c := range m.calls {
 		if c.extras != nil && c.extras.responseSeq != 0 {

@@ -35,7 +35,7 @@ func (r request) readStats(ctx context.Context, defaultRange statsfsm.Range, rea
 	known := false
 	if err := r.Read(ctx, func(m *fsm.Machine) {
 		state := fsm.StateOf[*statsfsm.State](m)
-		query.nowUnixMs, known = max(time.Now().UnixMilli(), m.Now()), query.function == "" || state.Knows(query.function)
+		query.nowUnixMs, known = max(time.Now().UnixMilli(), m.Now()), query.function == "" || state.HasFunction(query.function)
 		read(state, query)
 	}); err != nil {
 		return query, err

@@ -58,8 +58,8 @@ func TestServeStatusAndBody(t *testing.T) {
 
 func TestSavingsAddUp(t *testing.T) {
 	const week = 7 * 86400_000
-	function := func(name, namespace string, since, awake, replicas int64, use *wire.StatsUse) statsfsm.Sleep {
-		return statsfsm.Sleep{
+	function := func(name, namespace string, since, awake, replicas int64, use *wire.StatsUse) statsfsm.SleepSummary {
+		return statsfsm.SleepSummary{
 			Name: name, Watched: [][2]int64{{week + since, 2 * week}}, AwakeMs: awake, ReplicaMs: awake * replicas,
 			Level: &wire.StatsLevel{ReplicasAtStart: 2, Namespace: namespace}, Use: use,
 		}
@@ -67,7 +67,7 @@ func TestSavingsAddUp(t *testing.T) {
 	use := &wire.StatsUse{Bytes: &wire.StatsMean{Value: 1e9}, Microcores: &wire.StatsMean{Value: 5e5}, Requested: true}
 	paused := &wire.StatsUse{Bytes: use.GetBytes(), KeepsMemory: true}
 	query := statsQuery{window: statsfsm.Week, nowUnixMs: 2 * week}
-	s := computeSavings(query, []statsfsm.Sleep{
+	s := computeSavings(query, []statsfsm.SleepSummary{
 		function("shop", "a", 0, week/10, 2, use), // saves 1.8 replicas
 		function("new", "b", week/2, 0, 0, use),   // saves 1 replica, averaged over the week
 		function("paused", "b", 0, 0, 0, paused),
@@ -84,7 +84,7 @@ func TestSavingsAddUp(t *testing.T) {
 			t.Errorf("%q lacks %q", s.Basis, want)
 		}
 	}
-	s = computeSavings(query, []statsfsm.Sleep{function("busy", "", 0, week, 4, use)}, nil, false)
+	s = computeSavings(query, []statsfsm.SleepSummary{function("busy", "", 0, week, 4, use)}, nil, false)
 	if want := "Asleep 0 % of the last week; further replicas took 2 GB of memory and 1 core on average."; s.Text != want {
 		t.Errorf("%q, want %q", s.Text, want)
 	}

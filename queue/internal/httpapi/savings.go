@@ -15,10 +15,10 @@ import (
 
 // getSavings serves GET /savings: the resources that scaling to zero has saved.
 func (r request) getSavings(ctx context.Context) (any, error) {
-	var sleeps []statsfsm.Sleep
+	var sleeps []statsfsm.SleepSummary
 	var own *wire.StatsUse
 	query, err := r.readStats(ctx, statsfsm.Week, func(s *statsfsm.State, query statsQuery) {
-		sleeps, own = s.Sleeps(query.function, query.window, query.nowUnixMs), s.Own()
+		sleeps, own = s.SleepSummaries(query.function, query.window, query.nowUnixMs), s.SystemUse()
 	})
 	if err != nil {
 		return nil, err
@@ -29,8 +29,8 @@ func (r request) getSavings(ctx context.Context) (any, error) {
 // computeSavings totals the savings of the functions in sleeps. own is the resource use of SlimFaas itself.
 // All averages are over the time in which any of the functions existed, so that the breakdown adds up to the
 // total.
-func computeSavings(query statsQuery, sleeps []statsfsm.Sleep, own *wire.StatsUse, withBreakdown bool) stats.Savings {
-	slices.SortFunc(sleeps, func(a, b statsfsm.Sleep) int { return cmp.Compare(a.Name, b.Name) })
+func computeSavings(query statsQuery, sleeps []statsfsm.SleepSummary, own *wire.StatsUse, withBreakdown bool) stats.Savings {
+	slices.SortFunc(sleeps, func(a, b statsfsm.SleepSummary) int { return cmp.Compare(a.Name, b.Name) })
 	since, ms := observedSpan(sleeps)
 	s := stats.Savings{
 		Period: query.period(cmp.Or(since, query.nowUnixMs)), Total: averageSaving(sleeps, ms), Own: resourcesOf(own),
@@ -40,7 +40,7 @@ func computeSavings(query statsQuery, sleeps []statsfsm.Sleep, own *wire.StatsUs
 	if !withBreakdown {
 		return s
 	}
-	namespaces := map[string][]statsfsm.Sleep{}
+	namespaces := map[string][]statsfsm.SleepSummary{}
 	for i, f := range sleeps {
 		line := averageSaving(sleeps[i:i+1], ms)
 		line.Name, line.Namespace = f.Name, f.Level.GetNamespace()
@@ -56,7 +56,7 @@ func computeSavings(query statsQuery, sleeps []statsfsm.Sleep, own *wire.StatsUs
 
 // observedSpan returns since when, and for how many milliseconds in total, at least one of the functions
 // existed.
-func observedSpan(sleeps []statsfsm.Sleep) (since, ms int64) {
+func observedSpan(sleeps []statsfsm.SleepSummary) (since, ms int64) {
 	var spans [][2]int64
 	for _, f := range sleeps {
 		spans = append(spans, f.Watched...)
@@ -72,7 +72,7 @@ func observedSpan(sleeps []statsfsm.Sleep) (since, ms int64) {
 
 // averageSaving returns what the functions saved compared with running ReplicasAtStart replicas all the time,
 // averaged over periodMs.
-func averageSaving(sleeps []statsfsm.Sleep, periodMs int64) (s stats.Saving) {
+func averageSaving(sleeps []statsfsm.SleepSummary, periodMs int64) (s stats.Saving) {
 	var existed, asleep, replicas, memory, cores float64
 	for i, f := range sleeps {
 		_, ms := observedSpan(sleeps[i : i+1])
@@ -115,7 +115,7 @@ func summaryText(s stats.Savings) string {
 	if s.Total.Seconds == 0 {
 		return "No function has been watched yet."
 	}
-	text := fmt.Sprintf("Asleep %s of %s", stats.Percent(s.Total.Asleep), s.Words())
+	text := fmt.Sprintf("Asleep %s of %s", stats.Percent(s.Total.Asleep), s.Describe())
 	if free := formatResources(s.Total.Memory, s.Total.Cores); free != "" {
 		text += "; " + free + " free on average"
 	}
@@ -149,7 +149,7 @@ var sourceTexts = map[string]string{
 }
 
 // basisText explains to the reader where the figures in s come from.
-func basisText(s stats.Savings, sleeps []statsfsm.Sleep) string {
+func basisText(s stats.Savings, sleeps []statsfsm.SleepSummary) string {
 	sentences := []string{sourceTexts[s.Total.Source]}
 	var unknown, paused int
 	for _, f := range sleeps {

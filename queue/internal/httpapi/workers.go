@@ -36,10 +36,10 @@ func (r request) findWorkerNames(ctx context.Context) ([]workerName, error) {
 	}
 	names := []workerName{}
 	err := r.Read(ctx, func(m *fsm.Machine) {
-		for entry := range fsm.StateOf[*workerfsm.State](m).Names() {
+		for entry := range fsm.StateOf[*workerfsm.State](m).Functions() {
 			name := entry.Record.GetName()
 			if name == prefix || wildcard && strings.HasPrefix(name, prefix) {
-				names = append(names, workerName{name, workerfsm.Holder(entry.Record), entry.Workers, workerfsm.HasStoredCalls(m, name)})
+				names = append(names, workerName{name, workerfsm.QuotaOwner(entry.Record), entry.Workers, workerfsm.HasStoredCalls(m, name)})
 			}
 		}
 	})

@@ -25,10 +25,10 @@ func collectData(m *fsm.Machine) []prometheus.Metric {
 	gauge := func(d *prometheus.Desc, v uint64, labels ...string) prometheus.Metric {
 		return prometheus.MustNewConstMetric(d, prometheus.GaugeValue, float64(v), labels...)
 	}
-	all := []prometheus.Metric{gauge(dataUsed, state.Used()), gauge(dataKeys, state.Keys())}
+	all := []prometheus.Metric{gauge(dataUsed, state.UsedBytes()), gauge(dataKeys, state.KeyCount())}
 	for t := wire.DataTable_DATA_TABLE_SETS; t <= wire.DataTable_DATA_TABLE_FILES; t++ {
-		count, size := state.Sum(t)
-		all = append(all, gauge(dataItems, count, data.Name(t)), gauge(dataBytes, size, data.Name(t)))
+		count, size := state.TableSize(t)
+		all = append(all, gauge(dataItems, count, data.TableName(t)), gauge(dataBytes, size, data.TableName(t)))
 	}
 	return all
 }

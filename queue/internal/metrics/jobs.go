@@ -71,7 +71,7 @@ func snapshotJobs(m *fsm.Machine, withSchedules bool) (f jobSnapshot) {
 		f.counts[jobConfig.GetName()] = jobCount{} // start counters at 0, so that the first increase is visible
 	}
 	for name, j := range state.Jobs() {
-		f.counts[name] = jobCount{Counts: j.Counts, queued: len(j.Queued), running: len(j.Begun)}
+		f.counts[name] = jobCount{Counts: j.Counts, queued: len(j.Queued), running: len(j.Active)}
 	}
 	if !withSchedules {
 		return f

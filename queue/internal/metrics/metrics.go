@@ -29,7 +29,7 @@ type Node interface {
 	Name() string
 	Disk() (space disk.Space, level disk.Level, ballast int64)
 	// Hanging returns the duration of a disk write that is taking too long, or 0 if there is none.
-	Hanging() time.Duration
+	WriteStall() time.Duration
 	Votes() (votes bool, standing string)
 	// StateSize returns the size of the state file and the free space within it, in bytes.
 	StateSize() (file, free int64)
@@ -44,7 +44,7 @@ type Sources struct {
 		Stats() dispatch.Stats
 		// Oldest returns how long the oldest due call of each function has waited. It returns nil on a
 		// follower.
-		Oldest(m *fsm.Machine, now time.Time) map[string]time.Duration
+		LongestWaits(m *fsm.Machine, now time.Time) map[string]time.Duration
 	}
 	Log interface{ LogStats() raftnode.LogStats }
 	Bus interface {
@@ -180,13 +180,13 @@ func (c Collector) Collect(out chan<- prometheus.Metric) {
 	c.sources.Node.View(func(m *fsm.Machine) {
 		c.sources.Names.Load(m)
 		index, hash, functions = m.Applied(), m.Hash(), m.Counters()
-		unfinished, finished, deadCalls = m.Sizes()
-		keyCount = m.Keys()
+		unfinished, finished, deadCalls = m.CallCounts()
+		keyCount = m.KeyCount()
 		uploadCount, uploadSize = m.UploadSizes()
-		oldestWait = c.sources.Dispatcher.Oldest(m, now)
+		oldestWait = c.sources.Dispatcher.LongestWaits(m, now)
 		jobState, dataMetrics = snapshotJobs(m, leader), collectData(m)
 		for _, s := range m.Sessions() {
-			if !s.Vanished {
+			if !s.Expired {
 				liveSessions++
 			}
 		}
@@ -255,7 +255,7 @@ func (c Collector) Collect(out chan<- prometheus.Metric) {
 	gauge(diskUsed, space.Used/100)
 	gauge(diskLevel, float64(level))
 	gauge(ballast, float64(ballastBytes))
-	gauge(writeHanging, c.sources.Node.Hanging().Seconds())
+	gauge(writeHanging, c.sources.Node.WriteStall().Seconds())
 	voting, _ := c.sources.Node.Votes()
 	gauge(votes, boolToFloat(voting))
 	gauge(busPeers, float64(len(c.sources.Bus.Peers())))

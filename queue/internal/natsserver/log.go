@@ -15,7 +15,7 @@ const insecureRoutesWarning = "TLS certificate chain and hostname of solicited r
 // level.
 type slogAdapter struct {
 	log     *slog.Logger
-	limiter *obs.Seldom
+	limiter *obs.LogLimiter
 }
 
 // warnRateLimited logs each distinct message at most once a second, because anyone who can reach the port can

@@ -45,7 +45,7 @@ func TestConcurrentRequestsShareOneSubscription(t *testing.T) {
 	defer edge.Close()
 	var replies atomic.Int64
 	for range requests { // all requests stay open until the last has been sent
-		stop, err := edge.Converse(wire.SubjectEventShare+".helper", &wire.EventShare{}, func(reply []byte, err error) {
+		stop, err := edge.RequestStream(wire.SubjectEventShare+".helper", &wire.EventShare{}, func(reply []byte, err error) {
 			if string(reply) != "done" || err != nil {
 				t.Errorf("%q, %v", reply, err)
 			}

@@ -71,7 +71,7 @@ func Start(ctx context.Context, c Config) (*Server, error) {
 	if err != nil {
 		return nil, fmt.Errorf("creating the bus: %w", err)
 	}
-	s.SetLoggerV2(slogAdapter{c.Log, &obs.Seldom{}}, false, false, false)
+	s.SetLoggerV2(slogAdapter{c.Log, &obs.LogLimiter{}}, false, false, false)
 	s.Start() // returns once the listeners' goroutines run; the server owns them until Shutdown
 	deadline := time.Now().Add(10 * time.Second)
 	for !s.ReadyForConnections(100 * time.Millisecond) {

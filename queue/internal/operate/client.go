@@ -14,7 +14,7 @@ import (
 
 	"connectrpc.com/connect"
 
-	rpc "github.com/slimfaas/slimfaas/queue/internal/rpc"
+	"github.com/slimfaas/slimfaas/queue/internal/rpc"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/secret"
 	"github.com/slimfaas/slimfaas/shared/tlsconf"

@@ -165,7 +165,7 @@ func newInspectReport(state *fsm.Machine, index uint64) *inspectReport {
 	for _, f := range state.Counters() {
 		out.Functions = append(out.Functions, functionCounts{
 			Function: f.Function, Queued: f.Queued, Running: f.Running, Awaiting: f.Awaiting, Waiting: f.Waiting, Accepted: f.Accepted,
-			Redriven: f.Redriven, Succeeded: f.Succeeded, Dead: f.Dead, Cancelled: f.Cancelled, Conserved: f.Conserved(),
+			Redriven: f.Redriven, Succeeded: f.Succeeded, Dead: f.Dead, Cancelled: f.Cancelled, Conserved: f.IsBalanced(),
 		})
 	}
 	return out

@@ -114,7 +114,7 @@ const (
 )
 
 func (c Accept) opcode() opcode {
-	if c.Outside || c.Caller != (Caller{}) {
+	if c.External || c.Caller != (Caller{}) {
 		return opAcceptWithCaller
 	}
 	if c.Body != (Body{}) {
@@ -127,7 +127,7 @@ func (c Accept) opcode() opcode {
 }
 
 func (c Finish) opcode() opcode {
-	if c.Outcome == OutcomePostponed || len(c.Answer) > 0 {
+	if c.Outcome == OutcomePostponed || len(c.Response) > 0 {
 		return opFinishExtended
 	}
 	return opFinish
@@ -154,7 +154,7 @@ func (ReleaseLock) opcode() opcode     { return opReleaseLock }
 func (RecordActivity) opcode() opcode  { return opRecordActivity }
 func (SetOverride) opcode() opcode     { return opSetOverride }
 func (SetInstallation) opcode() opcode { return opSetInstallation }
-func (ToKind) opcode() opcode          { return opKindCommand }
+func (KindCommand) opcode() opcode     { return opKindCommand }
 func (RewindClock) opcode() opcode     { return opRewindClock }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -219,8 +219,8 @@ func estimateSize(c Command) int {
 	case PutPart:
 		return fixedFieldsSize + len(c.Data)
 	case Finish:
-		return fixedFieldsSize + len(c.Error) + len(c.Answer)
-	case ToKind:
+		return fixedFieldsSize + len(c.Error) + len(c.Response)
+	case KindCommand:
 		return fixedFieldsSize + len(c.Body)
 	default:
 		return fixedFieldsSize
@@ -245,7 +245,7 @@ func (w *writer) writeCommand(c Command) ([]byte, error) {
 		if flags&flagBody != 0 {
 			w.writeUint(uint64(c.Body.Parts))
 			w.writeUint(c.Body.Size)
-			w.writeUint(uint64(c.Body.Sum))
+			w.writeUint(uint64(c.Body.Checksum))
 		}
 		if flags&flagCaller != 0 {
 			w.buf = append(w.buf, c.Caller[:]...)
@@ -273,16 +273,16 @@ func (w *writer) writeCommand(c Command) ([]byte, error) {
 		w.writeUint(uint64(c.Status))
 		w.writeString(c.Error, MaxErrorText)
 		w.writeInt(c.NextAttemptUnixMs)
-		w.buf = append(w.buf, c.Answer...)
+		w.buf = append(w.buf, c.Response...)
 	case Cancel:
 		w.writeID(c.ID)
 	case Expire:
 		w.writeID(c.ID)
 		w.writeString(c.Error, MaxErrorText)
 	case Redrive:
-		w.writeDeadLetterSelector(c.DeadCalls)
+		w.writeDeadLetterSelector(c.DeadLetterSelector)
 	case Purge:
-		w.writeDeadLetterSelector(c.DeadCalls)
+		w.writeDeadLetterSelector(c.DeadLetterSelector)
 	case OpenSession:
 		w.writeString(c.Name, MaxName)
 		w.writeString(c.Incarnation, MaxName)
@@ -319,7 +319,7 @@ func (w *writer) writeCommand(c Command) ([]byte, error) {
 		w.writeInt(c.ToUnixMs)
 	case SetInstallation:
 		w.writeString(c.ID, MaxName)
-	case ToKind:
+	case KindCommand:
 		w.writeUint(uint64(c.Kind))
 		w.buf = append(w.buf, c.Body...)
 	default:
@@ -401,12 +401,12 @@ func decodeCommand(op opcode, body []byte, end int) (Command, error) {
 			a.AcceptOptions = r.readOptions()
 		}
 		if flags&flagBody != 0 {
-			a.Body = Body{Parts: r.readUint32(), Size: r.readUint(), Sum: r.readUint32()}
+			a.Body = Body{Parts: r.readUint32(), Size: r.readUint(), Checksum: r.readUint32()}
 		}
 		if flags&flagCaller != 0 {
 			a.Caller = r.readCaller()
 		}
-		a.Outside = flags&flagExternal != 0
+		a.External = flags&flagExternal != 0
 		if op == opAcceptWithCaller && (a.opcode() != op || a.encodingFlags() != flags) {
 			r.markFailed() // unknown flags, or flags that the encoder would not have written
 		}
@@ -427,7 +427,7 @@ func decodeCommand(op opcode, body []byte, end int) (Command, error) {
 			NextAttemptUnixMs: r.readInt(),
 		}
 		if op == opFinishExtended && len(r.buf) > 0 {
-			f.Answer, r.buf = r.buf, nil
+			f.Response, r.buf = r.buf, nil
 		}
 		c = f
 	case opCancel:
@@ -475,7 +475,7 @@ func decodeCommand(op opcode, body []byte, end int) (Command, error) {
 	case opSetInstallation:
 		c = SetInstallation{ID: r.readString(MaxName)}
 	case opKindCommand:
-		k := ToKind{Kind: r.readUint8()}
+		k := KindCommand{Kind: r.readUint8()}
 		k.Body, r.buf = r.buf, nil
 		c = k
 	default:
@@ -498,7 +498,7 @@ const (
 )
 
 func (c Accept) encodingFlags() (flags acceptFlags) {
-	if c.Outside {
+	if c.External {
 		flags |= flagExternal
 	}
 	if c.AcceptOptions != (AcceptOptions{}) {
@@ -506,7 +506,7 @@ func (c Accept) encodingFlags() (flags acceptFlags) {
 	}
 	if c.Body != (Body{}) {
 		flags |= flagBody
-		if !c.Outside && c.Caller == (Caller{}) {
+		if !c.External && c.Caller == (Caller{}) {
 			flags |= flagOptions // opAcceptWithBody always includes the options
 		}
 	}
@@ -533,13 +533,13 @@ func (r *reader) readOptions() AcceptOptions {
 	}
 }
 
-func (w *writer) writeDeadLetterSelector(d DeadCalls) {
+func (w *writer) writeDeadLetterSelector(d DeadLetterSelector) {
 	w.writeString(d.Function, MaxName)
 	w.writeID(d.ID)
-	w.writeUint(d.UpTo)
+	w.writeUint(d.MaxFinishOrder)
 	w.writeUint(uint64(d.Limit))
 }
 
-func (r *reader) readDeadLetterSelector() DeadCalls {
-	return DeadCalls{Function: r.readString(MaxName), ID: r.readID(), UpTo: r.readUint(), Limit: r.readUint32()}
+func (r *reader) readDeadLetterSelector() DeadLetterSelector {
+	return DeadLetterSelector{Function: r.readString(MaxName), ID: r.readID(), MaxFinishOrder: r.readUint(), Limit: r.readUint32()}
 }

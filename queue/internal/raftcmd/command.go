@@ -43,7 +43,7 @@ type Accept struct {
 	// upload that does not match Body exactly is a conflict.
 	Body Body
 	// External marks a call from an external caller without an API key. All such calls share one quota.
-	Outside/*→External*/ bool
+	External bool
 	// Caller distinguishes callers that use the same idempotency key. It is zero in commands written by older
 	// releases, which treat all callers as one.
 	Caller Caller
@@ -54,9 +54,9 @@ type Caller [8]byte
 
 // Body describes a request body that was uploaded in parts.
 type Body struct {
-	Parts                   uint32 // 0 if there is no uploaded body
-	Size                    uint64 // total size of all parts in bytes
-	Sum/*→Checksum*/ uint32 // CRC-32C of all parts, computed by the edge; the state machine does not verify it
+	Parts    uint32 // 0 if there is no uploaded body
+	Size     uint64 // total size of all parts in bytes
+	Checksum uint32 // CRC-32C of all parts, computed by the edge; the state machine does not verify it
 }
 
 // PutPart stores one part of a request body under the ID of the call that will later be accepted with it.
@@ -141,7 +141,7 @@ type Finish struct {
 	NextAttemptUnixMs int64  // for OutcomeRetry and OutcomePostponed
 	// Response is the function's response as an opaque wire.StoredAnswer, or empty. It is retained with the
 	// call until the next attempt.
-	Answer/*→Response*/ []byte
+	Response []byte
 }
 
 // Expire turns a Queued or Waiting call into a dead letter without another attempt. Any other state is a
@@ -153,19 +153,19 @@ type Expire struct {
 
 // Redrive requeues dead letters of a function. The calls keep their IDs and their original queue positions.
 // Their attempt counts are reset and their expiry times are cleared.
-type Redrive struct{ DeadCalls }
+type Redrive struct{ DeadLetterSelector }
 
 // Purge deletes dead letters of a function.
-type Purge struct{ DeadCalls }
+type Purge struct{ DeadLetterSelector }
 
 // DeadLetterSelector selects dead letters of one function.
-type DeadCalls /*→DeadLetterSelector*/ struct {
+type DeadLetterSelector struct {
 	Function string
 	// ID selects a single call. If it is zero, all dead letters are selected, oldest first, subject to the
 	// two limits below.
-	ID                             ID
-	UpTo/*→MaxFinishOrder*/ uint64 // excludes calls with a higher fsm.Call.FinishOrder
-	Limit                          uint32 // maximum number of calls, to keep the command fast; 0 means no limit
+	ID             ID
+	MaxFinishOrder uint64 // excludes calls with a higher fsm.Call.FinishOrder
+	Limit          uint32 // maximum number of calls, to keep the command fast; 0 means no limit
 }
 
 // Cancel cancels a Queued or Waiting call. Any other state is a conflict.
@@ -244,7 +244,7 @@ type SetInstallation struct{ ID string }
 
 // KindCommand carries a command for a kind, a pluggable state machine (see fsm.Kind). Only the kind's own
 // package decodes Body.
-type ToKind /*→KindCommand*/ struct {
+type KindCommand struct {
 	Kind uint8 // fsm.Kind.Number
 	Body []byte
 }

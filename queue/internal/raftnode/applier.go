@@ -70,7 +70,7 @@ func loadMachine(s *statestore.Store) (*fsm.Machine, error) {
 	if err != nil {
 		return nil, err
 	}
-	return machine, machine.Measure(s.PayloadSize)
+	return machine, machine.LoadResponseSizes(s.PayloadSize)
 }
 
 // Apply applies one entry. Raft uses ApplyBatch.
@@ -133,7 +133,7 @@ func (a *applier) applyBatch(logs []*raft.Log, responses []any) (err error) {
 func (a *applier) decodeEntry(entry []byte) (b raftcmd.Batch, err error) {
 	b, err = raftcmd.Decode(entry)
 	if err == nil && entry[0] >= raftcmd.VersionKinds {
-		a.view(func(m *fsm.Machine) { err = m.Readable(b) })
+		a.view(func(m *fsm.Machine) { err = m.CheckKinds(b) })
 	}
 	return b, err
 }

@@ -30,7 +30,7 @@ func handleBacklogCommand(n *Node, verb string, number uint64) string {
 	case "state":
 		var out string
 		n.View(func(m *fsm.Machine) {
-			unfinished, _, _ := m.Sizes()
+			unfinished, _, _ := m.CallCounts()
 			out = fmt.Sprintf("%d %d %d", m.Applied(), m.Hash(), unfinished)
 		})
 		return out
@@ -60,7 +60,7 @@ func handleBacklogCommand(n *Node, verb string, number uint64) string {
 func fillBacklog(n *Node, calls uint64) error {
 	var next atomic.Uint64
 	n.View(func(m *fsm.Machine) {
-		unfinished, _, _ := m.Sizes()
+		unfinished, _, _ := m.CallCounts()
 		next.Store(uint64(unfinished))
 	})
 	end := next.Load() + calls

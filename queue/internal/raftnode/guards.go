@@ -115,7 +115,7 @@ func (n *Node) LogFull() string {
 }
 
 // AvailableBytes returns how many more bytes fit on the disk before this node rejects calls.
-func (n *Node) Room /*→AvailableBytes*/ () int64 {
+func (n *Node) AvailableBytes() int64 {
 	space := n.disk.Space()
 	return int64(max(0, n.config.Disk.Refuse-space.Used) / 100 * float64(space.Total))
 }
@@ -127,7 +127,7 @@ func (n *Node) Disk() (space disk.Space, level disk.Level, ballast int64) {
 
 // WriteStall returns the duration of the longest write in progress if it exceeds WriteTimeout, and 0
 // otherwise.
-func (n *Node) Hanging /*→WriteStall*/ () time.Duration {
+func (n *Node) WriteStall() time.Duration {
 	if longest := n.writeWatch.Longest(); longest > n.config.WriteTimeout {
 		return longest
 	}

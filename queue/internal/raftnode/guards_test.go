@@ -130,7 +130,7 @@ func TestLostOrRolledBackDirectoryIsRejectedUntilRejoin(t *testing.T) {
 		if name == "another's dir" {
 			replaceDir(t, dir, "")
 		}
-		if err := GiveUp(dir, c.configs[victim].Name, "the-cluster"); err != nil {
+		if err := PrepareRejoin(dir, c.configs[victim].Name, "the-cluster"); err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
 		began := time.Now()
@@ -153,7 +153,7 @@ func TestLostOrRolledBackDirectoryIsRejectedUntilRejoin(t *testing.T) {
 	}
 	c.kill(victim)
 	c.configs[victim].Dir = filepath.Join(t.TempDir(), "other")
-	if err := GiveUp(c.configs[victim].Dir, c.configs[victim].Name, "another-cluster"); err != nil {
+	if err := PrepareRejoin(c.configs[victim].Dir, c.configs[victim].Name, "another-cluster"); err != nil {
 		t.Fatal(err)
 	}
 	if err := c.startExpectingRefusal(victim); !errors.Is(err, ErrForeignDir) {
@@ -200,7 +200,7 @@ func TestEmptyNodeDoesNotVote(t *testing.T) {
 		t.Fatal("a leader was elected that lacks what was acknowledged")
 	}
 	c.kill(wiped)
-	if err := GiveUp(c.configs[wiped].Dir, c.configs[wiped].Name, "the-cluster"); err != nil {
+	if err := PrepareRejoin(c.configs[wiped].Dir, c.configs[wiped].Name, "the-cluster"); err != nil {
 		t.Fatal(err)
 	}
 	n = c.start(wiped)
@@ -373,7 +373,7 @@ func TestLeaderWithStalledWritesIsReplaced(t *testing.T) {
 	t.Logf("another leads after %v", time.Since(began).Round(time.Millisecond))
 	caller.Wait()
 	resume()
-	eventually(t, "the old one follows", func() bool { return !n.gate.muted.Load() && n.Hanging() == 0 })
+	eventually(t, "the old one follows", func() bool { return !n.gate.muted.Load() && n.WriteStall() == 0 })
 	c.mustPropose(acceptCall(2, nil))
 	c.waitForEqualStates()
 }

@@ -27,7 +27,7 @@ func newRaftLogger(log *slog.Logger) hclog.Logger {
 // per connection, so each distinct warning or error is limited to one line a second.
 type slogSink struct {
 	log     *slog.Logger
-	limiter obs.Seldom
+	limiter obs.LogLimiter
 }
 
 func (s *slogSink) Accept(_ string, level hclog.Level, message string, args ...any) {

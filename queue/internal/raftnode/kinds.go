@@ -43,7 +43,7 @@ func (n *Node) KindVersion(name string) uint8 {
 // checkKindsSupported returns ErrNotYet if a command belongs to a kind that some member does not know.
 func (n *Node) checkKindsSupported(commands []raftcmd.Command) error {
 	for _, c := range commands {
-		to, ok := c.(raftcmd.ToKind)
+		to, ok := c.(raftcmd.KindCommand)
 		if !ok {
 			continue
 		}

@@ -30,7 +30,7 @@ type note struct {
 // writeNote returns the command that writes a note: 'w', the expiry time (8 bytes), then name=text.
 func writeNote(name, text string, expiresAtMs int64) []raftcmd.Command {
 	body := binary.BigEndian.AppendUint64([]byte{'w'}, uint64(expiresAtMs))
-	return []raftcmd.Command{raftcmd.ToKind{Kind: noteKind.Number, Body: append(body, name+"="+text...)}}
+	return []raftcmd.Command{raftcmd.KindCommand{Kind: noteKind.Number, Body: append(body, name+"="+text...)}}
 }
 
 func (b *notebook) Apply(e *fsm.Entry, body []byte) fsm.Result {
@@ -49,7 +49,7 @@ func (b *notebook) Apply(e *fsm.Entry, body []byte) fsm.Result {
 		return fsm.Result{Code: fsm.Invalid, Detail: "unknown note command"}
 	}
 	name, text, _ := bytes.Cut(body[9:], []byte("="))
-	if known := e.UseKey(raftcmd.Accept{Function: "note", ID: callID(e.Index()), AcceptOptions: raftcmd.AcceptOptions{
+	if known := e.ClaimKey(raftcmd.Accept{Function: "note", ID: callID(e.Index()), AcceptOptions: raftcmd.AcceptOptions{
 		Key: string(name), KeyUntilUnixMs: e.NowUnixMs() + 1e6,
 	}}); known != nil {
 		return *known
@@ -57,7 +57,7 @@ func (b *notebook) Apply(e *fsm.Entry, body []byte) fsm.Result {
 	n := note{text: string(text), expiresAtMs: int64(binary.BigEndian.Uint64(body[1:])), seq: e.PutPayload(text)}
 	b.notes[string(name)] = n
 	e.Put(name, append(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, n.seq), uint64(n.expiresAtMs)), text...))
-	e.Changed(string(name))
+	e.Notify(string(name))
 	if string(name) == "notify" {
 		return e.Accept(raftcmd.Accept{ID: callID(1000), Function: "notifier", Payload: text})
 	}
@@ -74,7 +74,7 @@ func (b *notebook) Load(key, value []byte) error {
 	return nil
 }
 
-func (b *notebook) Expired(nowUnixMs int64) []byte {
+func (b *notebook) CleanupCommand(nowUnixMs int64) []byte {
 	for _, n := range b.notes {
 		if n.expiresAtMs <= nowUnixMs {
 			return []byte("expire")
@@ -101,7 +101,7 @@ func TestCustomKindSurvivesRestartSnapshotAndRestore(t *testing.T) {
 	c.nodes[0].OnChange(func(_ uint64, changes []fsm.Change) {
 		for _, change := range changes {
 			if change.Topic == fsm.TopicKind {
-				changed <- change.Kind.What
+				changed <- change.Kind.Event
 			}
 		}
 	})
@@ -149,7 +149,7 @@ func TestCustomKindSurvivesRestartSnapshotAndRestore(t *testing.T) {
 	if r := c.mustPropose(writeNote("a", "2", forever))[0]; !r.Repeated {
 		t.Errorf("the key of a note: %+v", r)
 	}
-	if r := c.mustPropose([]raftcmd.Command{raftcmd.ToKind{Kind: noteKind.Number, Body: []byte("?")}})[0]; r.Code != fsm.Invalid {
+	if r := c.mustPropose([]raftcmd.Command{raftcmd.KindCommand{Kind: noteKind.Number, Body: []byte("?")}})[0]; r.Code != fsm.Invalid {
 		t.Errorf("nonsense: %+v", r)
 	}
 
@@ -201,13 +201,13 @@ func TestKindDeletesExpiredRecords(t *testing.T) {
 	}
 	apply(1, writeNote("soon", "x", 50))
 	apply(2, writeNote("later", "y", 200))
-	if m.Hash() == empty || len(m.Expired(49)) != 0 {
+	if m.Hash() == empty || len(m.CleanupCommands(49)) != 0 {
 		t.Fatal("the hash did not change, or a note expired early")
 	}
-	if r := apply(3, m.Expired(100)); !r.More {
+	if r := apply(3, m.CleanupCommands(100)); !r.More {
 		t.Fatalf("the expired note was not deleted: %+v", r)
 	}
-	if len(m.Expired(100)) != 0 || len(fsm.StateOf[*notebook](m).notes) != 1 {
+	if len(m.CleanupCommands(100)) != 0 || len(fsm.StateOf[*notebook](m).notes) != 1 {
 		t.Fatal("the wrong notes are left")
 	}
 }
@@ -249,7 +249,7 @@ func TestKindRequiresSupportFromAllMembers(t *testing.T) {
 func TestUnknownKindIsAnError(t *testing.T) {
 	t.Parallel()
 	m := fsm.New()
-	if err := m.Readable(raftcmd.Batch{Commands: writeNote("a", "b", 0)}); err == nil {
+	if err := m.CheckKinds(raftcmd.Batch{Commands: writeNote("a", "b", 0)}); err == nil {
 		t.Error("a command of an unknown kind was accepted")
 	}
 	load := func(yield func(fsm.Op) error) error {

@@ -205,7 +205,7 @@ func TestNodeRejoinsGrownCluster(t *testing.T) {
 	}
 	c.mustPropose(acceptCall(1, nil))
 	c.kill(0)
-	if err := GiveUp(c.configs[0].Dir, c.configs[0].Name, "the-cluster"); err != nil {
+	if err := PrepareRejoin(c.configs[0].Dir, c.configs[0].Name, "the-cluster"); err != nil {
 		t.Fatal(err)
 	}
 	n := c.start(0) // its configuration lists only itself
@@ -323,7 +323,7 @@ func TestForeignNodeStopsOnlyItself(t *testing.T) {
 	const victim = 2
 	c.kill(victim)
 	c.configs[victim].Dir = filepath.Join(t.TempDir(), "other")
-	if err := GiveUp(c.configs[victim].Dir, c.configs[victim].Name, "another-cluster"); err != nil {
+	if err := PrepareRejoin(c.configs[victim].Dir, c.configs[victim].Name, "another-cluster"); err != nil {
 		t.Fatal(err)
 	}
 	n := c.start(victim)

@@ -106,7 +106,7 @@ func TestProposalOutcomesHoldWhenLeadersCrash(t *testing.T) {
 				}
 			}
 			for _, counters := range m.Counters() {
-				if !counters.Conserved() {
+				if !counters.IsBalanced() {
 					t.Fatalf("not conserved: %+v", counters)
 				}
 			}
@@ -181,7 +181,7 @@ func TestLaggingFollowerCatchesUpBySnapshot(t *testing.T) {
 	c.waitForEqualStates()
 	eventually(t, "all calls on the returned node", func() bool {
 		unfinished := 0
-		restarted.View(func(m *fsm.Machine) { unfinished, _, _ = m.Sizes() })
+		restarted.View(func(m *fsm.Machine) { unfinished, _, _ = m.CallCounts() })
 		return unfinished == 41
 	})
 	eventually(t, "listeners to be notified of the snapshot", restored.Load) // after the state can be seen
@@ -207,7 +207,7 @@ func TestOnLeadingStartsAfterCatchUpAndEndsWithLeadership(t *testing.T) {
 	for i, n := range c.nodes {
 		n.OnLeading(func(ctx context.Context) { // the current leader starts it immediately
 			calls := 0
-			n.View(func(m *fsm.Machine) { calls, _, _ = m.Sizes() })
+			n.View(func(m *fsm.Machine) { calls, _, _ = m.CallCounts() })
 			events <- event{i, true, calls}
 			<-ctx.Done()
 			events <- event{i, false, 0}

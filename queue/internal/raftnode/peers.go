@@ -233,7 +233,7 @@ func runOnSignal(ctx context.Context, wake notify.Signal, idleInterval time.Dura
 	for {
 		earliest := time.Now().Add(membershipMinInterval)
 		if soon := check(); !soon {
-			idle.Reset(time.Until(notify.Due(idleInterval)))
+			idle.Reset(time.Until(notify.AlignedDeadline(idleInterval)))
 			select {
 			case <-wake:
 			case <-idle.C:
@@ -288,7 +288,7 @@ func (p *peers) pollPeer(ctx context.Context, name string) {
 		if err := p.pollPeerOnce(name); err != nil && ctx.Err() == nil {
 			p.node.log.Debug("status request failed", "peer", name, "err", err)
 		}
-		pause := time.Until(notify.Due(statusInterval))
+		pause := time.Until(notify.AlignedDeadline(statusInterval))
 		// A Waiting node depends only on the leader, so it need not poll faster.
 		if state := p.state(); state != admission.Member && state != admission.Waiting {
 			pause = admissionStatusInterval

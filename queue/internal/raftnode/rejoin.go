@@ -14,7 +14,7 @@ import (
 // PrepareRejoin discards the contents of a data directory, so that the leader refills the node at its next
 // start. cluster is the installation ID given by the operator; it must match the directory's identity, if
 // that is readable. The node must not be running.
-func GiveUp /*→PrepareRejoin*/ (dir, name, cluster string) error {
+func PrepareRejoin(dir, name, cluster string) error {
 	if cluster == "" {
 		return errors.New("giving up a data directory: the installation id of the cluster is needed")
 	}

@@ -35,7 +35,7 @@ const (
 )
 
 // ErrMembershipChanged means that a change was based on an outdated membership, and was not applied.
-var ErrChanged = /*→ErrMembershipChanged*/ errors.New("the membership has changed meanwhile")
+var ErrMembershipChanged = errors.New("the membership has changed meanwhile")
 
 // Membership is a node's view of the cluster's Raft configuration.
 type Membership struct {
@@ -65,7 +65,7 @@ type Change struct {
 }
 
 // Snapshot is a readable copy of the replicated state at a Raft index.
-type Copy /*→Snapshot*/ struct {
+type Snapshot struct {
 	Index, Term uint64
 	Size        int64
 	io.ReadCloser
@@ -80,7 +80,7 @@ type Cluster interface {
 	// one.
 	TransferTo(ctx context.Context, name string) error
 	// Backup returns a snapshot that includes everything committed before the call.
-	Backup(ctx context.Context) (*Copy, error)
+	Backup(ctx context.Context) (*Snapshot, error)
 }
 
 // Peers queries other queue nodes.
@@ -121,7 +121,7 @@ func (a *Admin) Node(context.Context, *connect.Request[wire.NodeRequest]) (*conn
 	}
 	a.config.Node.View(func(m *fsm.Machine) {
 		resp.Cluster.Installation = m.Installation()
-		unfinished, _, dead := m.Sizes()
+		unfinished, _, dead := m.CallCounts()
 		resp.Unfinished, resp.Dead = uint64(unfinished), uint64(dead)
 	})
 	return connect.NewResponse(resp), nil
@@ -360,7 +360,7 @@ func (a *Admin) toRPCError(err error) error {
 	switch {
 	case errors.Is(err, ErrNotLeader):
 		return a.config.NotLeader()
-	case errors.Is(err, ErrChanged):
+	case errors.Is(err, ErrMembershipChanged):
 		return connect.NewError(connect.CodeAborted, err)
 	case errors.Is(err, ErrUnknown):
 		return connect.NewError(connect.CodeUnknown, err)

@@ -76,8 +76,8 @@ func (s *Server) ReadPayload(
 	if offset >= body.Size {
 		return connect.NewError(connect.CodeInvalidArgument, fmt.Errorf("offset %d is behind the body's %d bytes", offset, body.Size))
 	}
-	skip := offset % uint64(body.Part)
-	for n := uint32(offset / uint64(body.Part)); n < body.Parts; n++ {
+	skip := offset % uint64(body.PartSize)
+	for n := uint32(offset / uint64(body.PartSize)); n < body.Parts; n++ {
 		if ctx.Err() != nil {
 			return connect.NewError(connect.CodeCanceled, ctx.Err())
 		}

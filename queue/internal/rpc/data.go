@@ -87,7 +87,7 @@ func (s *Server) ReadFile(
 }
 
 // RunDataSweeper removes expired data until ctx is canceled. It must run while this node is the leader.
-func (s *Server) LeadData /*→RunDataSweeper*/ (ctx context.Context) { s.data.RunSweeper(ctx) }
+func (s *Server) RunDataSweeper(ctx context.Context) { s.data.RunSweeper(ctx) }
 
 // Data summarizes the stored values and files.
 func (l leaderAPI) DataSummary(m *fsm.Machine) data.Summary { return l.data.Summary(m) }
@@ -99,7 +99,7 @@ func (b *submission) proposeFileCommand(i int, c raftcmd.Command, err error) {
 	case err != nil:
 		b.refuseOps(i, 1, wire.Code_CODE_INVALID, err.Error())
 	case b.server.config.Node.KindVersion(datafsm.Kind.Name) == 0: // an older member would block the whole batch
-		b.refuseOps(i, 1, wire.Code_CODE_INVALID, data.Older)
+		b.refuseOps(i, 1, wire.Code_CODE_INVALID, data.ReasonOutdatedQueue)
 	default:
 		b.addCommand(c, commandOrigin{first: i, count: 1})
 	}

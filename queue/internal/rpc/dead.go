@@ -31,7 +31,7 @@ func pageSize(limit uint32) int {
 // Dead lists dead letters, newest first.
 func (l leaderAPI) ListDeadLetters(ctx context.Context, function string, page httpapi.Page) ([]*wire.Call, error) {
 	return l.listPage(ctx, func(m *fsm.Machine) (selected []fsm.Call, found bool) {
-		calls, found := m.DeadOf(l.config.Names.Parse(m, function), page.After)
+		calls, found := m.DeadLettersOf(l.config.Names.Parse(m, function), page.After)
 		if !found {
 			return nil, false
 		}
@@ -47,23 +47,23 @@ func (l leaderAPI) ListDeadLetters(ctx context.Context, function string, page ht
 
 // RedriveDead puts the dead letter id back into the queue, or all of the function's if id is zero.
 func (l leaderAPI) RedriveDead(ctx context.Context, function string, id raftcmd.ID) (uint64, error) {
-	return l.applyToDeadLetters(ctx, function, id, func(d raftcmd.DeadCalls) raftcmd.Command { return raftcmd.Redrive{DeadCalls: d} })
+	return l.applyToDeadLetters(ctx, function, id, func(d raftcmd.DeadLetterSelector) raftcmd.Command { return raftcmd.Redrive{DeadLetterSelector: d} })
 }
 
 // PurgeDead deletes the dead letter id, or all of the function's if id is zero.
 func (l leaderAPI) PurgeDead(ctx context.Context, function string, id raftcmd.ID) (uint64, error) {
-	return l.applyToDeadLetters(ctx, function, id, func(d raftcmd.DeadCalls) raftcmd.Command { return raftcmd.Purge{DeadCalls: d} })
+	return l.applyToDeadLetters(ctx, function, id, func(d raftcmd.DeadLetterSelector) raftcmd.Command { return raftcmd.Purge{DeadLetterSelector: d} })
 }
 
 // applyToDeadLetters proposes commands in batches until all selected calls that are dead now have been
 // processed.
 func (s *Server) applyToDeadLetters(
-	ctx context.Context, function string, id raftcmd.ID, newCommand func(raftcmd.DeadCalls) raftcmd.Command,
+	ctx context.Context, function string, id raftcmd.ID, newCommand func(raftcmd.DeadLetterSelector) raftcmd.Command,
 ) (count uint64, err error) {
 	if function == "" || len(function) > maxName {
 		return 0, connect.NewError(connect.CodeInvalidArgument, fmt.Errorf("function has %d bytes, 1 to %d are allowed", len(function), maxName))
 	}
-	which := raftcmd.DeadCalls{ID: id, Limit: deadLetterBatchSize}
+	which := raftcmd.DeadLetterSelector{ID: id, Limit: deadLetterBatchSize}
 	return s.runInBatches(ctx, func(ctx context.Context) (done uint64, more bool, err error) {
 		if which.Function == "" {
 			if err := s.config.Node.ReadBarrier(ctx); err != nil {
@@ -71,15 +71,15 @@ func (s *Server) applyToDeadLetters(
 			}
 			which.Function = cmp.Or(s.resolveStoredName(function), function)
 		}
-		if which.ID == (raftcmd.ID{}) && which.UpTo == 0 {
+		if which.ID == (raftcmd.ID{}) && which.MaxFinishOrder == 0 {
 			s.config.Node.View(func(m *fsm.Machine) {
-				calls, _ := m.DeadOf(which.Function, raftcmd.ID{})
+				calls, _ := m.DeadLettersOf(which.Function, raftcmd.ID{})
 				for newest := range calls {
-					which.UpTo = newest.Ended
+					which.MaxFinishOrder = newest.FinishOrder
 					return
 				}
 			})
-			if which.UpTo == 0 {
+			if which.MaxFinishOrder == 0 {
 				return 0, false, nil // no dead letters
 			}
 		}

@@ -112,7 +112,7 @@ func (s *Server) admitJobChange(ctx context.Context, change *wire.JobChange) (re
 			return refusalf(wire.Code_CODE_NOT_FOUND, "there is no such run"), nil
 		}
 		change.Cancel.Callback, err = s.buildJobCallback(ctx, &wire.JobRun{
-			Id: change.Cancel.GetId(), State: wire.JobRunState_JOB_RUN_STATE_CANCELLED, Detail: jobfsm.CancelledEarly,
+			Id: change.Cancel.GetId(), State: wire.JobRunState_JOB_RUN_STATE_CANCELLED, Detail: jobfsm.DetailCancelledWhileQueued,
 		})
 	case *wire.JobChange_Report:
 		change.Report.Callback = nil
@@ -267,7 +267,7 @@ func (s *Server) checkRunQuota(name string, kind wire.CallerKind) *wire.OpResult
 	s.config.Node.View(func(m *fsm.Machine) {
 		for other, j := range fsm.StateOf[*jobfsm.State](m).Jobs() {
 			all += j.Unfinished()
-			outside += j.Outside
+			outside += j.External
 			if other == name {
 				ofJob = j.Unfinished()
 			}
@@ -377,7 +377,7 @@ func (s *Server) ListRuns(ctx context.Context, r *connect.Request[wire.ListJobRu
 		if j == nil {
 			return
 		}
-		past := slices.Concat(lastN(j.Begun, limit), lastN(j.Ended, limit))
+		past := slices.Concat(lastN(j.Active, limit), lastN(j.Finished, limit))
 		slices.SortFunc(past, func(a, b *wire.JobRun) int { return compareRunOrder(b, a) })
 		resp.Runs, resp.Queued = runSummaries(slices.Concat(past[:min(limit, len(past))], j.Queued[:min(limit, len(j.Queued))])), uint64(len(j.Queued))
 	})
@@ -411,7 +411,7 @@ func (s *Server) ListJobs(ctx context.Context, r *connect.Request[wire.ListJobsR
 			}
 			status := &wire.JobStatus{Job: jobConfig, Schedules: schedules[jobConfig.GetName()]}
 			if j := state.Jobs()[jobConfig.GetName()]; j != nil {
-				status.Queued, status.Begun = uint64(len(j.Queued)), runSummaries(j.Begun)
+				status.Queued, status.Begun = uint64(len(j.Queued)), runSummaries(j.Active)
 				status.Accepted, status.Succeeded, status.Failed, status.Cancelled = j.Accepted, j.Succeeded, j.Failed, j.Cancelled
 			}
 			resp.Jobs = append(resp.Jobs, status)

@@ -52,10 +52,10 @@ func collectProgress(schedules []*wire.JobSchedule, runs map[string]*jobfsm.Job)
 		name, doneUnixMs := schedule.GetJob(), schedule.GetDoneUnixMs()
 		if j := runs[name]; j != nil && schedule.GetLastUnixMs() > doneUnixMs && !seen[name] {
 			seen[name] = true
-			for _, run := range j.Begun {
+			for _, run := range j.Active {
 				running[string(run.GetSchedule())] = true
 			}
-			for _, run := range j.Ended {
+			for _, run := range j.Finished {
 				if run.GetInstantUnixMs() > lastEnded[string(run.GetSchedule())].GetInstantUnixMs() {
 					lastEnded[string(run.GetSchedule())] = run
 				}

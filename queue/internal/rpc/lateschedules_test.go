@@ -16,7 +16,7 @@ func TestScheduleIsLateUntilRunSucceeds(t *testing.T) {
 		Id: []byte("0123456789abcdef"), Job: "backup", Schedule: []byte(`{"Schedule":"0 * * * *"}`),
 		LastUnixMs: hour(0), DoneUnixMs: hour(0),
 	}
-	runs := &jobfsm.Job{Ended: []*wire.JobRun{{Detail: "started by a person"}}}
+	runs := &jobfsm.Job{Finished: []*wire.JobRun{{Detail: "started by a person"}}}
 	var cache dueTimeCache
 	checkLate := func(at int, want string) {
 		t.Helper()
@@ -31,11 +31,11 @@ func TestScheduleIsLateUntilRunSucceeds(t *testing.T) {
 	checkLate(0, "")
 	checkLate(1, `1 min, running false, ""`)
 	schedule.LastUnixMs = hour(1)
-	runs.Ended = append(runs.Ended, &wire.JobRun{Schedule: schedule.GetId(), InstantUnixMs: hour(1), Detail: "status 1"})
+	runs.Finished = append(runs.Finished, &wire.JobRun{Schedule: schedule.GetId(), InstantUnixMs: hour(1), Detail: "status 1"})
 	checkLate(1, `1 min, running false, "status 1"`)
-	schedule.LastUnixMs, runs.Begun = hour(2), []*wire.JobRun{{Schedule: schedule.GetId(), InstantUnixMs: hour(2)}}
+	schedule.LastUnixMs, runs.Active = hour(2), []*wire.JobRun{{Schedule: schedule.GetId(), InstantUnixMs: hour(2)}}
 	checkLate(2, `61 min, running true, "status 1"`)
-	schedule.DoneUnixMs, runs.Ended, runs.Begun = hour(2), append(runs.Ended, runs.Begun...), nil
+	schedule.DoneUnixMs, runs.Finished, runs.Active = hour(2), append(runs.Finished, runs.Active...), nil
 	checkLate(2, "")
 	schedule.LastUnixMs = hour(3)
 	checkLate(3, `1 min, running false, ""`)

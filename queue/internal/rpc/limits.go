@@ -14,24 +14,24 @@ type admission struct {
 	machine *fsm.Machine
 	config  *Config
 
-	quota fsm.Holding            // for each function, and for all anonymous external callers together
-	added map[string]fsm.Holding // by this batch so far, per function
-	total fsm.Holding
+	quota fsm.Usage            // for each function, and for all anonymous external callers together
+	added map[string]fsm.Usage // by this batch so far, per function
+	total fsm.Usage
 	// outside is the usage of anonymous external callers, over all functions.
-	outside fsm.Holding
+	outside fsm.Usage
 }
 
 // refuseOverQuota removes the accepts that exceed a limit from the batch. Duplicates of stored calls stay,
 // because they enqueue nothing.
 func (b *submission) refuseOverQuota() {
-	freeBytes := b.server.config.Node.Room()
+	freeBytes := b.server.config.Node.AvailableBytes()
 	b.server.config.Node.View(func(m *fsm.Machine) {
-		a := admission{machine: m, config: &b.server.config, total: m.All(), outside: m.Outside()}
+		a := admission{machine: m, config: &b.server.config, total: m.TotalUsage(), outside: m.ExternalUsage()}
 		a.quota = a.computeQuota(freeBytes)
 		if a.fitsEveryLimit(b.commands) {
 			return
 		}
-		a.added = map[string]fsm.Holding{}
+		a.added = map[string]fsm.Usage{}
 		kept, refused := 0, false
 		for i, c := range b.commands {
 			if b.origins[i].reservation != nil && refused { // a grant whose accept was just refused
@@ -65,9 +65,9 @@ func (c *Config) quotaOf(limit uint64) uint64 {
 
 // computeQuota returns the quota in calls, keys and bytes. The byte quota is a percentage of the space
 // available to calls, which is what they use already plus freeBytes.
-func (a *admission) computeQuota(freeBytes int64) fsm.Holding {
+func (a *admission) computeQuota(freeBytes int64) fsm.Usage {
 	part := a.config.quotaOf
-	return fsm.Holding{
+	return fsm.Usage{
 		Calls: part(a.config.MaxUnfinished), Keys: part(a.config.MaxKeys), Bytes: part(a.total.Bytes + uint64(max(freeBytes, 1))),
 	}
 }
@@ -75,22 +75,22 @@ func (a *admission) computeQuota(freeBytes int64) fsm.Holding {
 // CheckResultQuota returns the reason why a response of the given size cannot be stored for c, or "" if it
 // can. Stored responses may use at most half of a quota, so that callers who keep all results can still
 // submit calls. percent is Config.SharePercent, and freeBytes is Node.Room.
-func NoRoomForResult /*→CheckResultQuota*/ (m *fsm.Machine, percent uint64, freeBytes int64, c fsm.Call, bytes uint64) string {
+func CheckResultQuota(m *fsm.Machine, percent uint64, freeBytes int64, c fsm.Call, bytes uint64) string {
 	if freeBytes <= 0 {
 		return "the disk of the queue is nearly full"
 	}
-	a := admission{config: &Config{SharePercent: percent}, total: m.All()}
+	a := admission{config: &Config{SharePercent: percent}, total: m.TotalUsage()}
 	quota := a.computeQuota(freeBytes)
 	functionQuota := quota
-	if c.Outside {
+	if c.External {
 		functionQuota = anonymousLimit(quota)
 	}
 	switch {
 	case quota.Bytes == 0:
 		return ""
-	case m.HoldingOf(c.Function).Results+bytes > functionQuota.Bytes/2:
+	case m.UsageOf(c.Function).ResponseBytes+bytes > functionQuota.Bytes/2:
 		return "the kept results of " + c.Function + " take as much of the queue as they may (QUEUE_SHARE_PERCENT)"
-	case c.Outside && m.Outside().Results+bytes > quota.Bytes/2:
+	case c.External && m.ExternalUsage().ResponseBytes+bytes > quota.Bytes/2:
 		return "the kept results of callers from outside without a key take as much of the queue as they may (QUEUE_SHARE_PERCENT)"
 	default:
 		return ""
@@ -99,8 +99,8 @@ func NoRoomForResult /*→CheckResultQuota*/ (m *fsm.Machine, percent uint64, fr
 
 // anonymousLimit returns a function's limit for anonymous external calls. The last tenth of the quota is
 // reserved for functions and key holders, so anonymous callers cannot shut them out.
-func anonymousLimit(quota fsm.Holding) fsm.Holding {
-	return fsm.Holding{Calls: quota.Calls - quota.Calls/10, Bytes: quota.Bytes - quota.Bytes/10, Keys: quota.Keys - quota.Keys/10}
+func anonymousLimit(quota fsm.Usage) fsm.Usage {
+	return fsm.Usage{Calls: quota.Calls - quota.Calls/10, Bytes: quota.Bytes - quota.Bytes/10, Keys: quota.Keys - quota.Keys/10}
 }
 
 // fitsEveryLimit reports whether the whole batch fits under the strictest limit, which is the usual case. Then no
@@ -129,25 +129,25 @@ func (a *admission) checkCommand(c raftcmd.Command) (reason wire.Reason, detail 
 		return 0, fmt.Sprintf("%d calls wait already, the limit is %d", a.total.Calls, limit)
 	}
 	accept, ok := c.(raftcmd.Accept)
-	if !ok || a.machine.Known(accept) {
+	if !ok || a.machine.IsDuplicate(accept) {
 		return 0, ""
 	}
 	if full {
 		return 0, fmt.Sprintf("%d calls wait already, the limit is %d", a.total.Calls, limit)
 	}
-	more := fsm.Holding{Calls: 1, Bytes: uint64(len(accept.Payload)) + accept.Body.Size}
+	more := fsm.Usage{Calls: 1, Bytes: uint64(len(accept.Payload)) + accept.Body.Size}
 	if accept.Key != "" {
 		more.Keys = 1
 	}
 	added := addHoldings(a.added[accept.Function], more)
 	quota := a.quota
-	if accept.Outside {
+	if accept.External {
 		quota = anonymousLimit(quota)
 	}
-	if what := describeExceededQuota(addHoldings(a.machine.HoldingOf(accept.Function), added), more, quota); what != "" {
+	if what := describeExceededQuota(addHoldings(a.machine.UsageOf(accept.Function), added), more, quota); what != "" {
 		return wire.Reason_REASON_FUNCTION, fmt.Sprintf("function %s has %s", accept.Function, what)
 	}
-	if accept.Outside {
+	if accept.External {
 		if what := describeExceededQuota(addHoldings(a.outside, more), more, a.quota); what != "" {
 			return wire.Reason_REASON_OUTSIDE, "callers from outside without a key have " + what
 		}
@@ -158,13 +158,13 @@ func (a *admission) checkCommand(c raftcmd.Command) (reason wire.Reason, detail 
 	return 0, ""
 }
 
-func addHoldings(a, b fsm.Holding) fsm.Holding {
-	return fsm.Holding{Calls: a.Calls + b.Calls, Bytes: a.Bytes + b.Bytes, Keys: a.Keys + b.Keys}
+func addHoldings(a, b fsm.Usage) fsm.Usage {
+	return fsm.Usage{Calls: a.Calls + b.Calls, Bytes: a.Bytes + b.Bytes, Keys: a.Keys + b.Keys}
 }
 
 // describeExceededQuota names the quota that usage exceeds, or returns "". more is the new call's part of
 // usage; a call without an idempotency key is not held to the key quota.
-func describeExceededQuota(usage, more, quota fsm.Holding) string {
+func describeExceededQuota(usage, more, quota fsm.Usage) string {
 	switch {
 	case quota.Calls > 0 && usage.Calls > quota.Calls:
 		return fmt.Sprintf("as many calls in the queue as they may (%d, QUEUE_SHARE_PERCENT)", quota.Calls)

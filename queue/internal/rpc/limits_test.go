@@ -17,8 +17,8 @@ func TestByteQuotaLimitsFunctionsAndAnonymousCallers(t *testing.T) {
 	m := fsm.New()
 	index, held := uint64(0), int64(0)
 	tryAccept := func(function string, outside bool, size int) (reason wire.Reason, detail string) {
-		c := raftcmd.Accept{ID: raftcmd.ID{byte(index + 1)}, Function: function, Payload: make([]byte, size), Outside: outside}
-		a := admission{machine: m, config: &Config{SharePercent: 50}, total: m.All(), outside: m.Outside(), added: map[string]fsm.Holding{}}
+		c := raftcmd.Accept{ID: raftcmd.ID{byte(index + 1)}, Function: function, Payload: make([]byte, size), External: outside}
+		a := admission{machine: m, config: &Config{SharePercent: 50}, total: m.TotalUsage(), outside: m.ExternalUsage(), added: map[string]fsm.Usage{}}
 		a.quota = a.computeQuota(freeBytes - held)
 		passedFastCheck := a.fitsEveryLimit([]raftcmd.Command{c})
 		reason, detail = a.checkCommand(c)
@@ -53,7 +53,7 @@ func TestByteQuotaLimitsFunctionsAndAnonymousCallers(t *testing.T) {
 		}
 	}
 	// An uploaded body counts too, and so do earlier accepts of the same batch.
-	a := admission{machine: m, config: &Config{SharePercent: 50}, total: m.All(), added: map[string]fsm.Holding{}, quota: fsm.Holding{Bytes: 500}}
+	a := admission{machine: m, config: &Config{SharePercent: 50}, total: m.TotalUsage(), added: map[string]fsm.Usage{}, quota: fsm.Usage{Bytes: 500}}
 	large := raftcmd.Accept{Function: "new", Body: raftcmd.Body{Parts: 1, Size: 300}}
 	if _, detail := a.checkCommand(large); detail != "" {
 		t.Error(detail)
@@ -74,16 +74,16 @@ func TestKeptResultsUseAtMostHalfOfQuota(t *testing.T) {
 		id := raftcmd.ID{byte(index + 1)}
 		index += 3
 		m.Apply(index, raftcmd.Batch{Commands: []raftcmd.Command{
-			raftcmd.Accept{ID: id, Function: function, Outside: outside, AcceptOptions: raftcmd.AcceptOptions{KeepResultMs: 1000}},
+			raftcmd.Accept{ID: id, Function: function, External: outside, AcceptOptions: raftcmd.AcceptOptions{KeepResultMs: 1000}},
 			raftcmd.Grant{ID: id, Session: 1},
 		}})
 		call, _ := m.Call(id)
-		if detail := NoRoomForResult(m, 50, freeBytes-held, call, uint64(size)); detail != "" {
+		if detail := CheckResultQuota(m, 50, freeBytes-held, call, uint64(size)); detail != "" {
 			return detail
 		}
 		held += int64(size)
 		m.Apply(index+1, raftcmd.Batch{Commands: []raftcmd.Command{
-			raftcmd.Finish{ID: id, Fence: call.Fence, Outcome: raftcmd.OutcomeSucceeded, Answer: make([]byte, size)},
+			raftcmd.Finish{ID: id, Fence: call.Fence, Outcome: raftcmd.OutcomeSucceeded, Response: make([]byte, size)},
 		}})
 		return ""
 	}
@@ -105,18 +105,18 @@ func TestKeptResultsUseAtMostHalfOfQuota(t *testing.T) {
 			t.Errorf("%d bytes of %s, outside %v: %q, want %q", x.size, x.function, x.outside, detail, x.detail)
 		}
 	}
-	if detail := NoRoomForResult(m, 100, 0, fsm.Call{Function: "shop"}, 1); !strings.Contains(detail, "disk") {
+	if detail := CheckResultQuota(m, 100, 0, fsm.Call{Function: "shop"}, 1); !strings.Contains(detail, "disk") {
 		t.Errorf("with a full disk: %q", detail)
 	}
-	if detail := NoRoomForResult(m, 100, 1, fsm.Call{Function: "shop"}, 1<<20); detail != "" {
+	if detail := CheckResultQuota(m, 100, 1, fsm.Call{Function: "shop"}, 1<<20); detail != "" {
 		t.Errorf("without a quota: %q", detail)
 	}
 	// Kept results count toward the queue's bytes until they expire.
-	if all := m.All(); all.Bytes != 525 || all.Results != 525 {
+	if all := m.TotalUsage(); all.Bytes != 525 || all.ResponseBytes != 525 {
 		t.Errorf("all calls hold %+v", all)
 	}
 	m.Apply(index+2, raftcmd.Batch{NowUnixMs: 2000, Commands: []raftcmd.Command{raftcmd.Forget{}}})
-	if m.All().Results != 0 || m.All().Bytes != 0 || m.Outside().Results != 0 || m.HoldingOf("video").Results != 0 {
-		t.Errorf("after expiry, calls hold %+v", m.All())
+	if m.TotalUsage().ResponseBytes != 0 || m.TotalUsage().Bytes != 0 || m.ExternalUsage().ResponseBytes != 0 || m.UsageOf("video").ResponseBytes != 0 {
+		t.Errorf("after expiry, calls hold %+v", m.TotalUsage())
 	}
 }

@@ -31,6 +31,6 @@ func (b *submission) acquireLock(ctx context.Context, o *wire.AcquireLock, i int
 }
 
 func (b *submission) lockRefusal(c raftcmd.AcquireLock) (r fsm.Result) {
-	b.server.config.Node.View(func(m *fsm.Machine) { r = m.LockRefusal(c) })
+	b.server.config.Node.View(func(m *fsm.Machine) { r = m.CheckAcquireLock(c) })
 	return r
 }

@@ -50,7 +50,7 @@ func (s *Server) longPoll(ctx context.Context, id raftcmd.ID, waitMs uint64, che
 }
 
 // OnApplied wakes the long polls for the calls and runs that changes have finished. It does not block.
-func (s *Server) Changed /*→OnApplied*/ (_ uint64, changes []fsm.Change) {
+func (s *Server) OnApplied(_ uint64, changes []fsm.Change) {
 	s.data.OnApplied(changes)
 	if changes == nil { // a snapshot was restored, so anything may have finished
 		s.waiters.wakeAll()
@@ -61,7 +61,7 @@ func (s *Server) Changed /*→OnApplied*/ (_ uint64, changes []fsm.Change) {
 			s.waiters.wake(c.Call.ID)
 		}
 		if c.Topic == fsm.TopicKind {
-			if run, ok := c.Kind.What.(jobfsm.Changed); ok && run.Ended {
+			if run, ok := c.Kind.Event.(jobfsm.Changed); ok && run.Finished {
 				s.waiters.wake(run.ID)
 			}
 		}

@@ -120,14 +120,14 @@ func (s *Server) GetResult(
 		return connect.NewResponse(&wire.GetResultResponse{}), nil
 	}
 	resp := &wire.GetResultResponse{Call: s.describeCall(call)}
-	if call.FinishedUnixMs == 0 || call.Answer == 0 || call.KeptUntilMs <= time.Now().UnixMilli() {
+	if call.FinishedUnixMs == 0 || call.ResponseSeq == 0 || call.RetainedUntilMs <= time.Now().UnixMilli() {
 		return connect.NewResponse(resp), nil
 	}
-	resp.Answer, err = s.config.Node.Payload(call.Answer)
+	resp.Answer, err = s.config.Node.Payload(call.ResponseSeq)
 	if err != nil {
 		var current fsm.Call
 		s.config.Node.View(func(m *fsm.Machine) { current, _ = m.Call(id) })
-		if current.Answer == call.Answer { // the response did not just expire
+		if current.ResponseSeq == call.ResponseSeq { // the response did not just expire
 			s.config.Log.Error("reading a stored response failed", "id", id.String(), "err", err)
 			return nil, connect.NewError(connect.CodeInternal, errors.New("the kept answer cannot be read"))
 		}

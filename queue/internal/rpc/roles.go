@@ -76,7 +76,7 @@ func (b *submission) ownsSession(c *wire.CloseSession) bool {
 func (b *submission) isSessionNameTaken(o *wire.OpenSession) (taken bool) {
 	b.server.config.Node.View(func(m *fsm.Machine) {
 		s, ok := m.SessionNamed(o.GetName())
-		taken = ok && !s.Vanished && wire.SessionKind(s.Kind) != o.GetKind()
+		taken = ok && !s.Expired && wire.SessionKind(s.Kind) != o.GetKind()
 	})
 	return taken
 }

@@ -65,9 +65,9 @@ func (s *Server) admitPut(put *wire.JobPut) (refused *wire.OpResult) {
 		if refused != nil {
 			return refused
 		}
-		stored := &wire.JobSchedule{Id: sched.GetId(), Job: name, LastUnixMs: schedule.Begins(), CallerKind: kind, Key: key}
+		stored := &wire.JobSchedule{Id: sched.GetId(), Job: name, LastUnixMs: schedule.StartUnixMs(), CallerKind: kind, Key: key}
 		schedule.Since = "" // now stored as LastUnixMs
-		stored.Schedule, err = json.Marshal(configuration.Kept(schedule))
+		stored.Schedule, err = json.Marshal(configuration.StripDefaults(schedule))
 		if err != nil {
 			return refusalf(wire.Code_CODE_INTERNAL, "encode the schedule: %v", err)
 		}
@@ -77,7 +77,7 @@ func (s *Server) admitPut(put *wire.JobPut) (refused *wire.OpResult) {
 	var existing []*wire.JobSchedule // copies of the schedules under the same key
 	if len(key) > 0 {
 		s.config.Node.View(func(m *fsm.Machine) {
-			for _, sched := range fsm.StateOf[*jobfsm.State](m).Under(key, put.GetSchedules()[0].GetCallerKind()) {
+			for _, sched := range fsm.StateOf[*jobfsm.State](m).SchedulesWithKey(key, put.GetSchedules()[0].GetCallerKind()) {
 				existing = append(existing, publicScheduleCopy(sched))
 			}
 		})
@@ -184,7 +184,7 @@ func (s *Server) admitFire(ctx context.Context, fire *wire.JobFire) (refused *wi
 	s.config.Node.View(func(m *fsm.Machine) {
 		state := fsm.StateOf[*jobfsm.State](m)
 		if found := state.Schedule(fire.GetSchedule()); found != nil {
-			sched, previousRun, busy = publicScheduleCopy(found), found.GetLastRun(), state.Busy(found)
+			sched, previousRun, busy = publicScheduleCopy(found), found.GetLastRun(), state.HasUnfinishedRun(found)
 		}
 	})
 	switch {
@@ -206,7 +206,7 @@ func (s *Server) admitFire(ctx context.Context, fire *wire.JobFire) (refused *wi
 		fire.Concurrency = wire.JobConcurrency_JOB_CONCURRENCY_FORBID
 	case job.Replace:
 		fire.Concurrency = wire.JobConcurrency_JOB_CONCURRENCY_REPLACE
-		fire.Callback, err = s.buildJobCallback(ctx, &wire.JobRun{Id: previousRun, State: wire.JobRunState_JOB_RUN_STATE_CANCELLED, Detail: jobfsm.CancelledEarly})
+		fire.Callback, err = s.buildJobCallback(ctx, &wire.JobRun{Id: previousRun, State: wire.JobRunState_JOB_RUN_STATE_CANCELLED, Detail: jobfsm.DetailCancelledWhileQueued})
 		if err != nil {
 			return nil, err
 		}
@@ -283,7 +283,7 @@ func fillScheduleDetails(catalog *wire.JobConfigure, schedules []*wire.JobSchedu
 		if sched.GetLastUnixMs() > time.Now().UnixMilli() {
 			schedule.Since = time.UnixMilli(sched.GetLastUnixMs()).UTC().Format(time.RFC3339)
 		}
-		if text, err := json.Marshal(configuration.Shown(schedule)); err == nil {
+		if text, err := json.Marshal(configuration.ExpandDefaults(schedule)); err == nil {
 			sched.Schedule = text
 		}
 	}

@@ -73,7 +73,7 @@ type Node interface {
 	// LogFull returns a message that explains why full disks prevent all writes, or "" if the log can grow.
 	LogFull() string
 	// Room returns how many more bytes this node's disk can take before calls are refused.
-	Room() int64
+	AvailableBytes() int64
 	// Encoding returns the newest command encoding that every member can read.
 	Encoding() byte
 	// KindVersion returns the newest version of a kind's commands that every member can read, or 0 if a
@@ -99,9 +99,9 @@ type Dispatcher interface {
 	// Callback and Result return the command that finishes the current attempt of a call, for a function's callback
 	// and for a worker's result respectively.
 	Callback(id raftcmd.ID, function string, success bool) (f raftcmd.Finish, found bool, err error)
-	Result(id raftcmd.ID, function string, status uint32) (f raftcmd.Finish, running bool, err error)
+	WorkerResult(id raftcmd.ID, function string, status uint32) (f raftcmd.Finish, running bool, err error)
 	Demand() (*wire.DemandReport, error)
-	NoDemand() bool
+	IsIdle() bool
 	// Reserve reserves a concurrency slot for the first attempt of a call that is being accepted. It returns
 	// nil if the call has to wait in the queue. A reservation must be passed to Settle, with the result of
 	// its grant or nil.
@@ -118,7 +118,7 @@ type Config struct {
 	Names      *naming.Resolver
 	Tokens     map[string]string // by role
 	// WorkerFunctionRetention is how long a function stays in the table after its last worker has left.
-	WorkerFunctionsKept/*→WorkerFunctionRetention*/ time.Duration
+	WorkerFunctionRetention time.Duration
 	// MaxDepartedNames limits, per key holder, the function names that are retained without workers. 0 means
 	// no limit.
 	MaxDepartedNames int

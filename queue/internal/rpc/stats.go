@@ -22,7 +22,7 @@ func (s *Server) statsBudget() int64 {
 	if s.config.Node.Refusal() != "" {
 		return 0
 	}
-	return min(s.config.StatsBytes, s.config.Node.Room()/freeSpaceDivisor)
+	return min(s.config.StatsBytes, s.config.Node.AvailableBytes()/freeSpaceDivisor)
 }
 
 // StatsUnavailable returns a message that explains why no statistics are kept, or "" if they are.
@@ -47,7 +47,7 @@ func (s *Server) HandIn(
 		return nil, err
 	}
 	var empty bool
-	if err := (leaderAPI{s}).Read(ctx, func(m *fsm.Machine) { empty = fsm.StateOf[*statsfsm.State](m).Empty() }); err != nil {
+	if err := (leaderAPI{s}).Read(ctx, func(m *fsm.Machine) { empty = fsm.StateOf[*statsfsm.State](m).IsEmpty() }); err != nil {
 		return nil, err
 	}
 	report.Room = s.statsBudget()
@@ -66,7 +66,7 @@ func (s *Server) HandIn(
 	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	results, _, err := s.config.Node.Propose(ctx, []raftcmd.Command{raftcmd.ToKind{Kind: statsfsm.Kind.Number, Body: body}})
+	results, _, err := s.config.Node.Propose(ctx, []raftcmd.Command{raftcmd.KindCommand{Kind: statsfsm.Kind.Number, Body: body}})
 	if err != nil {
 		return nil, s.toRPCError(err)
 	}
@@ -77,7 +77,7 @@ func (s *Server) HandIn(
 }
 
 func validateStatsReport(role string, report *wire.StatsReport) error {
-	if role != RoleScaler && statsfsm.OfScaler(report) {
+	if role != RoleScaler && statsfsm.HasScalerEntries(report) {
 		return connect.NewError(connect.CodePermissionDenied, fmt.Errorf("role %s may report calls only", role))
 	}
 	for _, e := range report.GetEntries() {

@@ -43,7 +43,7 @@ func (s *Server) Facts(ctx context.Context, r *connect.Request[wire.FactsRequest
 			}
 			facts.Sessions = append(facts.Sessions, &wire.Session{
 				Id: x.ID, Name: x.Name, Incarnation: incarnation, Kind: wire.SessionKind(x.Kind), Address: x.Address,
-				Vanished: x.Vanished, EndedUnixMs: x.EndedUnixMs,
+				Vanished: x.Expired, EndedUnixMs: x.EndedUnixMs,
 			})
 		}
 		for _, x := range m.Locks() {
@@ -112,9 +112,9 @@ func (s *Server) Heartbeat(
 	if !live {
 		return connect.NewResponse(&wire.HeartbeatResponse{Code: wire.Code_CODE_STALE}), nil
 	}
-	resp := &wire.HeartbeatResponse{Code: wire.Code_CODE_OK, NoDemand: s.config.Dispatcher.NoDemand()}
+	resp := &wire.HeartbeatResponse{Code: wire.Code_CODE_OK, NoDemand: s.config.Dispatcher.IsIdle()}
 	lock := raftcmd.AcquireLock{Lock: wire.ScalerLock, Session: r.Msg.GetSession()}
-	s.config.Node.View(func(m *fsm.Machine) { resp.LockTaken = m.LockRefusal(lock).Code == fsm.Conflict })
+	s.config.Node.View(func(m *fsm.Machine) { resp.LockTaken = m.CheckAcquireLock(lock).Code == fsm.Conflict })
 	return connect.NewResponse(resp), nil
 }
 

@@ -234,13 +234,13 @@ func (b *submission) addAccept(a *wire.Accept, stored string, ops []*wire.Op, i 
 	if a.GetSize() != 0 && a.GetSize() != uint64(len(payload)) {
 		return refuse(wire.Code_CODE_INVALID, fmt.Sprintf("payload is announced with %d bytes and has %d", a.GetSize(), len(payload)))
 	}
-	body := raftcmd.Body{Parts: a.GetParts(), Size: a.GetBodySize(), Sum: a.GetBodySum()}
-	if (body.Parts == 0) != (body.Size == 0) || body.Parts == 0 && body.Sum != 0 {
+	body := raftcmd.Body{Parts: a.GetParts(), Size: a.GetBodySize(), Checksum: a.GetBodySum()}
+	if (body.Parts == 0) != (body.Size == 0) || body.Parts == 0 && body.Checksum != 0 {
 		return refuse(wire.Code_CODE_INVALID, "parts and size of the body do not go together")
 	}
 	accept := raftcmd.Accept{ID: id, Function: stored, Payload: payload, AcceptOptions: options, Body: body}
 	if b.server.config.Node.Encoding() >= raftcmd.VersionCallers {
-		accept.Outside = a.GetCallerKind() == wire.CallerKind_CALLER_KIND_OUTSIDE
+		accept.External = a.GetCallerKind() == wire.CallerKind_CALLER_KIND_OUTSIDE
 		if options.Key != "" {
 			copy(accept.Caller[:], a.GetCaller())
 		}

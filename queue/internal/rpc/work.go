@@ -34,10 +34,10 @@ func (s *Server) Work(ctx context.Context, r *connect.Request[wire.JobWorkReques
 			}
 		}
 		for _, j := range state.Jobs() {
-			for i, run := range slices.Concat(j.Begun, j.Queued[:min(maxQueued, len(j.Queued))]) {
+			for i, run := range slices.Concat(j.Active, j.Queued[:min(maxQueued, len(j.Queued))]) {
 				switch {
 				case known[raftcmd.ID(run.GetId())]:
-				case i < len(j.Begun):
+				case i < len(j.Active):
 					missing = append(missing, runForScaler(run))
 				default:
 					waiting = append(waiting, runForScaler(run))

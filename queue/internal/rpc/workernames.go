@@ -59,7 +59,7 @@ func (n *workerNames) isFull(holder string) bool {
 }
 
 // OnFunctionChanged must be called for each change to the function table. It never blocks.
-func (s *Server) FunctionChanged /*→OnFunctionChanged*/ (e *table.Entry) {
+func (s *Server) OnFunctionChanged(e *table.Entry) {
 	if !e.Record.GetDeleted() && e.Record.GetKind() != wire.KindWorker {
 		s.names.recordClaim(e.Record.GetName())
 		s.names.recordClaim(s.config.Names.Stored(e.Record.GetName(), e.Record.GetWorkload()))
@@ -73,7 +73,7 @@ func (s *Server) releaseClaimedNames(ctx context.Context) {
 	defer s.names.swapClaims(nil)
 	s.config.Node.View(s.config.Names.Load)
 	for _, e := range s.config.Table.All() {
-		s.FunctionChanged(e)
+		s.OnFunctionChanged(e)
 	}
 	for {
 		select {
@@ -83,7 +83,7 @@ func (s *Server) releaseClaimedNames(ctx context.Context) {
 		}
 		claims := s.names.swapClaims(map[string]bool{})
 		var release *wire.WorkerCommand
-		s.config.Node.View(func(m *fsm.Machine) { release = fsm.StateOf[*workerfsm.State](m).Release(claims) })
+		s.config.Node.View(func(m *fsm.Machine) { release = fsm.StateOf[*workerfsm.State](m).ReleaseNamesCommand(claims) })
 		if release == nil {
 			continue
 		}
@@ -109,10 +109,10 @@ func (s *Server) expireWorkerNames(ctx context.Context) {
 		var full map[string]bool
 		var rescan <-chan time.Time
 		s.config.Node.View(func(m *fsm.Machine) {
-			if !fsm.StateOf[*workerfsm.State](m).Empty() {
+			if !fsm.StateOf[*workerfsm.State](m).IsEmpty() {
 				rescan = time.After(nameExpiryInterval)
 			}
-			forget = workerfsm.Expired(m, time.Now().UnixMilli())
+			forget = workerfsm.ExpiredNames(m, time.Now().UnixMilli())
 			var evict []string
 			evict, full = workerfsm.Evictions(m, s.config.MaxDepartedNames)
 			forget = append(forget, evict...)

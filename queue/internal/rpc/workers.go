@@ -47,7 +47,7 @@ func (s *Server) ChangeWorkers(
 				plan.response.NotNow = result.Detail
 			}
 			if e, ok := s.config.Table.Get(change.GetJoins()[plan.joinIndexes[i]].GetFunction().GetName()); ok {
-				s.FunctionChanged(e) // a workload may have taken the name since the plan was made
+				s.OnFunctionChanged(e) // a workload may have taken the name since the plan was made
 			}
 		}
 	}
@@ -82,7 +82,7 @@ type workerPlan struct {
 
 func (p *workerPlan) build(m *fsm.Machine, change *wire.ChangeWorkersRequest) {
 	state := fsm.StateOf[*workerfsm.State](m)
-	removals := workerfsm.Orphans(m) // workers of a dead edge must not cause a refusal
+	removals := workerfsm.RemoveOrphansCommand(m) // workers of a dead edge must not cause a refusal
 	for _, id := range change.GetLeaves() {
 		if state.Worker(id) == nil {
 			continue
@@ -116,7 +116,7 @@ func (p *workerPlan) build(m *fsm.Machine, change *wire.ChangeWorkersRequest) {
 			// For edges that do not know the verdict.
 			p.response.NotNow = "calls of a workload are stored under the name"
 			continue
-		case isNew && p.server.names.isFull(workerfsm.Holder(f)):
+		case isNew && p.server.names.isFull(workerfsm.QuotaOwner(f)):
 			p.response.NotNow = "too many departed names have stored calls (QUEUE_MAX_DEPARTED_NAMES)"
 			continue
 		}
@@ -132,12 +132,12 @@ func (p *workerPlan) registrationBlocker(m *fsm.Machine) string {
 	}
 	for _, s := range m.Sessions() {
 		edge := wire.SessionKind(s.Kind) == wire.SessionKind_SESSION_KIND_EDGE
-		if edge && !s.Vanished && !strings.HasSuffix(s.Incarnation, wire.KnowsWorkers) {
+		if edge && !s.Expired && !strings.HasSuffix(s.Incarnation, wire.WorkerSupportSuffix) {
 			return "an edge runs an older release"
 		}
 	}
 	switch s, known := m.Session(p.session); {
-	case !known || s.Vanished:
+	case !known || s.Expired:
 		return "the edge has no session with the queue"
 	case !p.watched || !p.server.config.Table.Synced():
 		return "no scaler of this release runs"
@@ -162,12 +162,12 @@ func (s *Server) isWorkloadName(name string) bool {
 func (s *Server) proposeWorkers(ctx context.Context, all ...*wire.WorkerCommand) ([]fsm.Result, error) {
 	commands := make([]raftcmd.Command, len(all))
 	for i, c := range all {
-		c.KeepMs = s.config.WorkerFunctionsKept.Milliseconds()
+		c.KeepMs = s.config.WorkerFunctionRetention.Milliseconds()
 		body, err := proto.Marshal(c)
 		if err != nil {
 			return nil, fmt.Errorf("encoding a change of workers: %w", err)
 		}
-		commands[i] = raftcmd.ToKind{Kind: workerfsm.Kind.Number, Body: body}
+		commands[i] = raftcmd.KindCommand{Kind: workerfsm.Kind.Number, Body: body}
 	}
 	results, _, err := s.config.Node.Propose(ctx, commands)
 	return results, err
@@ -189,10 +189,10 @@ func (s *Server) EndWorkerCall(
 	if err := (leaderAPI{s}).Read(ctx, func(m *fsm.Machine) { call, _ = m.Call(id) }); err != nil {
 		return nil, err
 	}
-	if !call.Attempted(result.GetFunction()) {
+	if !call.WasAttemptedBy(result.GetFunction()) {
 		return resp, nil
 	}
-	finish, running, err := s.config.Dispatcher.Result(id, result.GetFunction(), result.GetStatus())
+	finish, running, err := s.config.Dispatcher.WorkerResult(id, result.GetFunction(), result.GetStatus())
 	switch {
 	case err != nil:
 		return nil, s.NotLeader()

@@ -75,7 +75,7 @@ func (w *workerWatchers) awaitWatcher(ctx context.Context) (namespace string, wa
 
 // NotifyWorkerWatchers wakes the watches if changes affect workers or sessions. The node must be set up to
 // call it after applying entries.
-func (s *Server) WorkersChanged /*→NotifyWorkerWatchers*/ (_ uint64, changes []fsm.Change) {
+func (s *Server) NotifyWorkerWatchers(_ uint64, changes []fsm.Change) {
 	for i := range changes {
 		c := &changes[i]
 		if c.Topic == fsm.TopicSession || c.Topic == fsm.TopicKind && c.Kind.Kind == workerfsm.Kind.Number {
@@ -103,7 +103,7 @@ func (s *Server) LeadWorkers(ctx context.Context) {
 	for ctx.Err() == nil {
 		changed, _ := w.nextChange()
 		var orphans *wire.WorkerCommand
-		s.config.Node.View(func(m *fsm.Machine) { orphans = workerfsm.Orphans(m) })
+		s.config.Node.View(func(m *fsm.Machine) { orphans = workerfsm.RemoveOrphansCommand(m) })
 		if orphans != nil {
 			if _, err := s.proposeWorkers(ctx, orphans); err != nil {
 				s.config.Log.Debug("removing orphaned workers failed; retrying", "err", err)

@@ -21,7 +21,7 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/jobs"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/publisher"
-	rpc "github.com/slimfaas/slimfaas/scaler/internal/rpc"
+	"github.com/slimfaas/slimfaas/scaler/internal/rpc"
 	"github.com/slimfaas/slimfaas/scaler/internal/triggers"
 	"github.com/slimfaas/slimfaas/scaler/internal/usage"
 	"github.com/slimfaas/slimfaas/scaler/internal/wake"
@@ -257,7 +257,7 @@ func (a *App) runElection(ctx context.Context) error {
 		}
 		tasks.Go(func() {
 			meter, _ := a.Orchestrator.(orchestrator.Meter)
-			outbox := stats.NewOutbox(a.queue.HandIn, a.bus, a.Log)
+			outbox := stats.NewOutbox(a.queue.SubmitStats, a.bus, a.Log)
 			usage.Run(termCtx, usage.Options{Workloads: a.workloads, Loads: a.loads, Meter: meter, Outbox: outbox, Log: a.Log})
 		})
 		return a.controller.Lead(ctx, term.Token, term.Valid)

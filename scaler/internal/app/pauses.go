@@ -57,7 +57,7 @@ func (a *App) waitForPauseChange(ctx context.Context) {
 			return
 		case <-a.pausesChanged:
 			return
-		case <-time.After(time.Until(notify.Due(pausesInterval))):
+		case <-time.After(time.Until(notify.AlignedDeadline(pausesInterval))):
 			if a.controller.Epoch() == 0 || !slices.Equal(known, a.workloads.View().PausedSubjects()) {
 				return
 			}

@@ -24,7 +24,7 @@ func (a *App) watchWorkers(ctx context.Context) error {
 	for ctx.Err() == nil {
 		list, err := a.queue.WatchWorkers(ctx, watch)
 		switch {
-		case errors.Is(err, queueclient.ErrOlder):
+		case errors.Is(err, queueclient.ErrLeaderTooOld):
 			notify.Pause(ctx, time.Second)
 		case err != nil:
 			a.Log.Debug("cannot read workers; retrying", "err", err)

@@ -156,7 +156,7 @@ func TestCallAfterScaleToZeroCausesColdStart(t *testing.T) {
 func TestLateScaleResponseDoesNotHideWake(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, twoEdges, func(fx *fixture) {
-		fx.orchestrator.AnswerTime = 500 * time.Millisecond
+		fx.orchestrator.ScaleResponseDelay = 500 * time.Millisecond
 		fx.orchestrator.Add("hello", idleTimeout10s)
 		fx.scaleDirectly("hello", 1)
 		_ = fx.lead(1, func() {
@@ -174,7 +174,7 @@ func TestLateScaleResponseDoesNotHideWake(t *testing.T) {
 func TestChangeIsRecordedWhenWatchPrecedesResponse(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, twoEdges, func(fx *fixture) {
-		fx.orchestrator.AnswerTime = 500 * time.Millisecond
+		fx.orchestrator.ScaleResponseDelay = 500 * time.Millisecond
 		fx.orchestrator.Add("hello", map[string]string{"SlimFaas/Scale": `{"Target":{"Concurrency":1}}`})
 		fx.scaleDirectly("hello", 1)
 		_ = fx.lead(1, func() {
@@ -212,7 +212,7 @@ func TestFlashCrowdScalesLargestDeficitFirst(t *testing.T) {
 	t.Parallel()
 	const smallDeficit, largeDeficit, maxInFlight = 190, 30, 200
 	runWithFixture(t, twoEdges, func(fx *fixture) {
-		fx.orchestrator.AnswerTime = time.Second
+		fx.orchestrator.ScaleResponseDelay = time.Second
 		names := make([]string, 0, smallDeficit+largeDeficit)
 		for i := range smallDeficit + largeDeficit {
 			name := fmt.Sprintf("a-near-%03d", i)

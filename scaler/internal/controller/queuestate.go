@@ -54,7 +54,7 @@ func (r *queuePoller) run(ctx context.Context, hint <-chan struct{}) {
 		response, err := r.queue.Facts(requestCtx)
 		cancel()
 		snapshot.ended, snapshot.response = time.Now(), response
-		delay := time.Until(notify.Due(queueStateInterval))
+		delay := time.Until(notify.AlignedDeadline(queueStateInterval))
 		if err != nil {
 			failures++
 			delay = min(time.Duration(failures)*queueStateInterval/20, queueStateInterval)

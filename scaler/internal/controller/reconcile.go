@@ -159,7 +159,7 @@ func (t *term) decisionInputs(now time.Time, view *workload.View, hold string) [
 		case st.unreadySince.IsZero():
 			st.unreadySince = now
 		}
-		f.UnreadySince, f.StartTimeout, f.PutToSleep = st.unreadySince, fn.StartsWithin, st.putToSleep
+		f.UnreadySince, f.StartTimeout, f.PutToSleep = st.unreadySince, fn.StartTimeout, st.putToSleep
 		if f.Ready == 0 {
 			st.ready, st.readySince = false, time.Time{}
 		} else if !st.ready {

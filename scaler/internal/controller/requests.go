@@ -53,7 +53,7 @@ func (t *term) planScaleUp(ctx context.Context, now time.Time, f *workload.Funct
 		}
 		// Repeat the request. Its revision precondition reveals whether the first one took effect.
 		t.sendScaleRequest(ctx, f, st, orchestrator.Request{
-			Function: f.Name, Replicas: max(target, st.drain.Remaining), Victims: stoppableNames(st.drain), End: st.restart != nil,
+			Function: f.Name, Replicas: max(target, st.drain.Remaining), Victims: stoppableNames(st.drain), ForceStop: st.restart != nil,
 			Epoch: t.epoch, IfRevision: current.Revision,
 		})
 		return time.Time{}
@@ -92,7 +92,7 @@ func (t *term) requestScaleUps(ctx context.Context) {
 // requestScaleDown asks the orchestrator to stop the victims that have finished draining.
 func (t *term) requestScaleDown(ctx context.Context, f *workload.Function, st *functionState) {
 	t.sendScaleRequest(ctx, f, st, orchestrator.Request{
-		Function: f.Name, Replicas: st.drain.Remaining, Victims: stoppableNames(st.drain), End: st.restart != nil,
+		Function: f.Name, Replicas: st.drain.Remaining, Victims: stoppableNames(st.drain), ForceStop: st.restart != nil,
 		Epoch: t.epoch, IfRevision: st.currentScale(f).Revision,
 	})
 }

@@ -93,7 +93,7 @@ func TestRestartIsRolling(t *testing.T) {
 func TestRestartCompletesWhenOrchestratorPicksVictims(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, twoEdges, func(fx *fixture) {
-		fx.orchestrator.Choosy = true
+		fx.orchestrator.IgnoreVictims = true
 		fx.orchestrator.Add("hello", nil)
 		fx.scaleDirectly("hello", 4)
 		_ = fx.lead(1, func() {

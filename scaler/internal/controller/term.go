@@ -219,12 +219,12 @@ func (t *term) pollDemand(ctx context.Context) {
 			t.Changed()
 		}
 		if t.MayHaveDemand == nil || len(report.GetFunctions()) > 0 {
-			notify.Pause(ctx, time.Until(notify.Due(demandInterval)))
+			notify.Pause(ctx, time.Until(notify.AlignedDeadline(demandInterval)))
 			continue
 		}
 		select {
 		case <-t.MayHaveDemand:
-		case <-time.After(time.Until(notify.Due(idleDemandInterval))):
+		case <-time.After(time.Until(notify.AlignedDeadline(idleDemandInterval))):
 		case <-ctx.Done():
 		}
 	}

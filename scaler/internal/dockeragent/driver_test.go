@@ -347,7 +347,7 @@ func TestMisconfigurationIsReportedWithFix(t *testing.T) {
 		return slices.ContainsFunc(w.Replicas, func(r orchestrator.Replica) bool { return r.Phase == orchestrator.Ready })
 	})
 	if w.Wanted != 1 || !slices.ContainsFunc(w.Replicas, func(r orchestrator.Replica) bool {
-		return r.Unplaced && strings.Contains(r.Detail, `SlimFaas/CloneSharedVolumes: "true"`)
+		return r.Unschedulable && strings.Contains(r.Detail, `SlimFaas/CloneSharedVolumes: "true"`)
 	}) {
 		t.Errorf("shared: %+v", w)
 	}

@@ -244,7 +244,7 @@ func TestProbeFollowsRedirectsLikeHealthCheck(t *testing.T) {
 		shop.Config.Labels[function.AnnotationPort] = strconv.Itoa(port)
 		shop.Config.Healthcheck = &container.HealthConfig{Test: []string{"CMD-SHELL", check + " " + server.URL}}
 		f := newContainerInfo(shop, nil)
-		if err := f.newProber().Ask(t.Context(), "127.0.0.1", port, f.probe); (err == nil) != passes {
+		if err := f.newProber().Probe(t.Context(), "127.0.0.1", port, f.probe); (err == nil) != passes {
 			t.Errorf("%s: %v", check, err)
 		}
 	}

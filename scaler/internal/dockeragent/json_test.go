@@ -86,7 +86,7 @@ func TestFunctionJSONIsStable(t *testing.T) {
 	for i := range uint64(4) {
 		text = bytes.ReplaceAll(text, fmt.Append(nil, before+i), fmt.Appendf(nil, "START+%d", i))
 	}
-	testkit.Pinned(t, "functions.txt", string(text))
+	testkit.CompareGolden(t, "functions.txt", string(text))
 }
 
 // Scalers of other releases read these events.
@@ -126,7 +126,7 @@ func TestRunJSONIsStable(t *testing.T) {
 	for len(watch.Next) > 0 {
 		transcript.Write(<-watch.Next)
 	}
-	testkit.Pinned(t, "runs.txt", transcript.String())
+	testkit.CompareGolden(t, "runs.txt", transcript.String())
 }
 
 // Other releases write and read these files. Loading and saving them must reproduce the same bytes.
@@ -150,6 +150,6 @@ func TestStateFileJSONIsStable(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		testkit.Pinned(t, "state/"+name, string(written))
+		testkit.CompareGolden(t, "state/"+name, string(written))
 	}
 }

@@ -94,7 +94,7 @@ func (d *Driver) probeUntilReady(ctx context.Context, w *workload, r *readiness,
 		case <-time.After(pause):
 		}
 		probeCtx, cancel := context.WithTimeout(ctx, cmp.Or(info.probe.Timeout, defaultProbeTimeout))
-		err := info.newProber().Ask(probeCtx, info.address, info.port, info.probe)
+		err := info.newProber().Probe(probeCtx, info.address, info.port, info.probe)
 		cancel()
 		if err != nil && time.Since(began) > notReadyReportDelay {
 			d.reportNotReady(ctx, w, r, info, info.explainProbeError(err))
@@ -155,6 +155,6 @@ func (info *containerInfo) explainProbeError(err error) string {
 	return err.Error()
 }
 
-func (info *containerInfo) newProber() probe.Asker {
-	return probe.Asker{UserAgent: "slimfaas-docker-driver", Stays: info.noRedirects}
+func (info *containerInfo) newProber() probe.Prober {
+	return probe.Prober{UserAgent: "slimfaas-docker-driver", Stays: info.noRedirects}
 }

@@ -11,8 +11,8 @@ import (
 // may not have received those results yet, and would otherwise start the runs again.
 const resultsFileName = "ends.json"
 
-func (r *runManager) resultsFile() ledger.EndsFile {
-	return ledger.EndsFile(filepath.Join(r.stateDir, resultsFileName))
+func (r *runManager) resultsFile() ledger.ResultFile {
+	return ledger.ResultFile(filepath.Join(r.stateDir, resultsFileName))
 }
 
 // saveResults writes the results of ended runs to disk. It returns the names of those runs, whose containers
@@ -23,7 +23,7 @@ func (r *runManager) saveResults() (saved map[string]bool, err error) {
 		return saved, nil
 	}
 	results := r.ledger.Ended()
-	if err := r.resultsFile().Keep(results); err != nil {
+	if err := r.resultsFile().Save(results); err != nil {
 		return nil, fmt.Errorf("writing run results: %w", err)
 	}
 	for _, result := range results {

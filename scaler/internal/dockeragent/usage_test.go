@@ -34,7 +34,7 @@ func TestUsageCoversOnlyReadyContainers(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	var uses map[string]orchestrator.Use
+	var uses map[string]orchestrator.Resources
 	testkit.Eventually(t, time.Minute, "both were measured twice", func() bool {
 		usage, err := scaler.Usage(t.Context())
 		if err != nil {

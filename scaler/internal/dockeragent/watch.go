@@ -249,7 +249,7 @@ func (d *Driver) refreshContainer(ctx context.Context, id string, fullSync bool,
 // holds d.mu.
 func (d *Driver) updateContainer(id string, info *containerInfo, fullSync bool) {
 	if info != nil && !d.isManagedFunction(info) {
-		if why := function.Unclear(info.labels); why != "" && !(fullSync && d.synced) {
+		if why := function.DiagnoseFunctionAnnotation(info.labels); why != "" && !(fullSync && d.synced) {
 			d.opts.Log.Warn("container is not a function", "container", info.function, "reason", why)
 		}
 		info = nil

@@ -144,7 +144,7 @@ func (e *Elector) runSession(ctx context.Context, session uint64, lead func(cont
 			e.runTerm(sessionCtx, session, token, lead)
 			notify.Pause(sessionCtx, retryInterval) // let the other scalers react to the release first
 		case !held && err == nil && e.HintsAvailable != nil && e.HintsAvailable():
-			e.waitForRetry(sessionCtx, time.Until(notify.Due(hintedRetryInterval)), e.lockFree)
+			e.waitForRetry(sessionCtx, time.Until(notify.AlignedDeadline(hintedRetryInterval)), e.lockFree)
 		default:
 			e.waitForRetry(sessionCtx, retryInterval, nil)
 		}

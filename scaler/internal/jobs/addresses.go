@@ -24,7 +24,7 @@ func addressesByJob(jobs map[string]orchestrator.Job, seen map[string]orchestrat
 	all := map[string]runAddresses{}
 	for name, run := range seen {
 		one, known := jobs[run.Job]
-		if !known || run.Host == "" && !run.Arriving || run.Phase.Ended() {
+		if !known || run.Host == "" && !run.AddressPending || run.Phase.Ended() {
 			continue
 		}
 		if all[run.Job].addresses == nil {

@@ -32,7 +32,7 @@ func TestRunAddressesArePublishedOnChange(t *testing.T) {
 		{nil, nil},
 		{[]orchestrator.Run{run("a", "", orchestrator.RunPending)}, nil},
 		// A run may make calls before its address is known.
-		{[]orchestrator.Run{{Name: "a", Job: "report", Arriving: true}}, []string{"report: shop a="}},
+		{[]orchestrator.Run{{Name: "a", Job: "report", AddressPending: true}}, []string{"report: shop a="}},
 		{[]orchestrator.Run{run("a", "10.0.0.1", orchestrator.RunPending)}, []string{"report: shop a=10.0.0.1"}},
 		{[]orchestrator.Run{run("a", "10.0.0.1", orchestrator.RunRunning)}, nil}, // unchanged
 		{[]orchestrator.Run{run("a", "10.0.0.1", orchestrator.RunRunning), run("b", "10.0.0.2", orchestrator.RunRunning)}, []string{"report: shop a=10.0.0.1 b=10.0.0.2"}},

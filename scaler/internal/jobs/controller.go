@@ -208,7 +208,7 @@ func (t *term) reconcile(ctx context.Context, epoch uint64) (time.Duration, erro
 	if len(jobs)+len(seen)+len(work.GetRuns()) == 0 {
 		interval = idlePollInterval
 	}
-	pause := time.Until(notify.Due(interval))
+	pause := time.Until(notify.AlignedDeadline(interval))
 	for _, at := range []time.Time{plan.Next, t.calendar.Next()} {
 		if !at.IsZero() {
 			pause = max(0, min(pause, time.Until(at)))

@@ -95,7 +95,7 @@ func encodeSchedules(name string, all []job.Schedule) (schedules []*wire.JobSche
 			return nil, 0, fmt.Errorf("encode a schedule of job %s: %w", name, err)
 		}
 		id := sha256.Sum256(append([]byte(name+"\x00"), text...))
-		schedules = append(schedules, &wire.JobSchedule{Id: id[:16], Job: name, Schedule: text, LastUnixMs: one.Begins()})
+		schedules = append(schedules, &wire.JobSchedule{Id: id[:16], Job: name, Schedule: text, LastUnixMs: one.StartUnixMs()})
 		size += len(name) + len(text) + 64
 	}
 	return schedules, size, nil

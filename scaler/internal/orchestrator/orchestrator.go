@@ -88,7 +88,7 @@ type Workload struct {
 	Finished bool
 	// StartTimeout is how long replicas may take to become ready before the start counts as failed; 0 if
 	// unspecified.
-	StartsWithin/*→StartTimeout*/ time.Duration
+	StartTimeout time.Duration
 	// Problems explain why the workload cannot run as a function, each with a fix. A workload with problems
 	// is not scaled.
 	Problems []string
@@ -135,7 +135,7 @@ type Replica struct {
 	WasReady bool
 	// Unschedulable means that a quota or the scheduler has no capacity for the replica, so scaling up would
 	// not help.
-	Unplaced/*→Unschedulable*/ bool
+	Unschedulable bool
 	// Worker is set for a replica that connected to an edge by itself. No orchestrator runs it, and it has no
 	// address.
 	Worker *Worker
@@ -160,7 +160,7 @@ type Request struct {
 	// Victims are the replicas to stop first when scaling down. A driver that cannot choose ignores them.
 	Victims []string
 	// ForceStop stops the removed replicas even if the orchestrator would normally pause them.
-	End/*→ForceStop*/ bool
+	ForceStop bool
 	// Reason is a human-readable explanation of the change.
 	Reason string
 	// Epoch is that of the requesting leader. A request with a lower epoch than one seen before is refused.

@@ -25,7 +25,7 @@ type Runner interface {
 
 // OutputReader is implemented by orchestrators that keep the output of replicas. It is safe for concurrent
 // use.
-type Printer /*→OutputReader*/ interface {
+type OutputReader interface {
 	// ReplicaOutput copies the last lines of a replica's output to w. With follow, it keeps streaming until
 	// the replica is removed. An empty replica selects the function's newest one, running or not. It fails
 	// with ErrNotFound (no output is left), ErrUnreachable or ErrRefused.
@@ -96,9 +96,9 @@ type Run struct {
 	ExitCode int    // of the last attempt that ended
 	Detail   string // human-readable reason why it failed or is waiting
 	// NoImage means that the image is currently unavailable. Detail says why.
-	NoImage                          bool
-	Host                             string // address while it runs; empty if shared or not yet known
-	Arriving/*→AddressPending*/ bool // Host is not reported yet, but the run may already be using it
-	Started, Ended                   time.Time
-	Output                           string // tail of its output, set once it has ended
+	NoImage        bool
+	Host           string // address while it runs; empty if shared or not yet known
+	AddressPending bool   // Host is not reported yet, but the run may already be using it
+	Started, Ended time.Time
+	Output         string // tail of its output, set once it has ended
 }

@@ -12,13 +12,13 @@ type Meter interface {
 type Usage struct {
 	// Replicas holds the average usage of one ready replica, by workload Key. Workloads without data are
 	// omitted.
-	Replicas map[string]Use
+	Replicas map[string]Resources
 	// Own is the total usage of SlimFaas's own programs, or the zero value if unknown.
-	Own Use
+	Own Resources
 }
 
 // Resources is an amount of memory and CPU.
-type Use /*→Resources*/ struct {
+type Resources struct {
 	Memory int64 // in bytes
 	// Cores is the mean CPU usage since the previous measurement. It is negative if unknown, as in the first
 	// one.

@@ -9,7 +9,7 @@ import (
 
 	"connectrpc.com/connect"
 
-	rpc "github.com/slimfaas/slimfaas/scaler/internal/rpc"
+	"github.com/slimfaas/slimfaas/scaler/internal/rpc"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/wire"
 	"github.com/slimfaas/slimfaas/shared/wire/wireconnect"

@@ -22,8 +22,8 @@ const (
 
 // Logs serves the output of replicas and job runs.
 type Logs struct {
-	printer orchestrator.Printer // nil if the orchestrator has no replica logs
-	runner  orchestrator.Runner  // nil if the orchestrator runs no jobs
+	printer orchestrator.OutputReader // nil if the orchestrator has no replica logs
+	runner  orchestrator.Runner       // nil if the orchestrator runs no jobs
 	readers chan struct{}
 }
 
@@ -31,7 +31,7 @@ var _ wireconnect.LogServiceHandler = (*Logs)(nil)
 
 // NewLogs returns a Logs that serves whichever logs the orchestrator supports.
 func NewLogs(from orchestrator.Orchestrator) *Logs {
-	printer, _ := from.(orchestrator.Printer)
+	printer, _ := from.(orchestrator.OutputReader)
 	runner, _ := from.(orchestrator.Runner)
 	return &Logs{printer: printer, runner: runner, readers: make(chan struct{}, maxReaders)}
 }

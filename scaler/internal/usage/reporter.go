@@ -121,7 +121,7 @@ func (r *deltaReporter) recordUsage(now time.Time, used orchestrator.Usage, load
 		}
 		f.samples.add(use)
 	}
-	if used.Own != (orchestrator.Use{}) {
+	if used.Own != (orchestrator.Resources{}) {
 		r.ownSamples.add(used.Own)
 	}
 	r.measuredAt = now
@@ -155,11 +155,11 @@ func (r *deltaReporter) reportSamples(now time.Time, name string, s *samples) {
 // samples accumulates the measurements that have not been sent yet.
 type samples struct {
 	bytes, microcores meanAccumulator
-	last              orchestrator.Use
+	last              orchestrator.Resources
 	significant       bool // a value is known for the first time, or a resource request changed
 }
 
-func (s *samples) add(use orchestrator.Use) {
+func (s *samples) add(use orchestrator.Resources) {
 	if use.Requested {
 		if use == s.last {
 			return

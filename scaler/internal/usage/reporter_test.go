@@ -33,9 +33,9 @@ func TestOnlyChangesAreReported(t *testing.T) {
 	setReplicas := func(wanted int, replicas ...orchestrator.Replica) func() {
 		return func() { set.Workload(orchestrator.Workload{Key: "key", Name: "f", Wanted: wanted, Replicas: replicas}) }
 	}
-	measure := func(use orchestrator.Use, calls int) func() {
+	measure := func(use orchestrator.Resources, calls int) func() {
 		return func() {
-			used := orchestrator.Usage{Replicas: map[string]orchestrator.Use{"key": use}}
+			used := orchestrator.Usage{Replicas: map[string]orchestrator.Resources{"key": use}}
 			reporter.recordUsage(now, used, map[string]demand.Load{"f": {InFlight: calls}})
 		}
 	}
@@ -48,13 +48,13 @@ func TestOnlyChangesAreReported(t *testing.T) {
 		{"nothing changes", setReplicas(0), ""},
 		{"a wake", setReplicas(1), "1 replicas"},
 		{"the replica becomes ready", setReplicas(1, orchestrator.Replica{Phase: orchestrator.Ready}), "woke in 3"},
-		{"CPU during a start is ignored", measure(orchestrator.Use{Memory: 100, Cores: 1}, 0), "uses 100 and 0"},
-		{"CPU during a call is ignored", measure(orchestrator.Use{Memory: 200, Cores: 1}, 1), ""},
-		{"an idle replica", measure(orchestrator.Use{Memory: 400, Cores: 0.25}, 0), "uses 300 and 250000"},
-		{"still idle", measure(orchestrator.Use{Memory: 500, Cores: 0.5}, 0), ""},
+		{"CPU during a start is ignored", measure(orchestrator.Resources{Memory: 100, Cores: 1}, 0), "uses 100 and 0"},
+		{"CPU during a call is ignored", measure(orchestrator.Resources{Memory: 200, Cores: 1}, 1), ""},
+		{"an idle replica", measure(orchestrator.Resources{Memory: 400, Cores: 0.25}, 0), "uses 300 and 250000"},
+		{"still idle", measure(orchestrator.Resources{Memory: 500, Cores: 0.5}, 0), ""},
 		{"sleep", setReplicas(0), "0 replicas, uses 500 and 500000"},
-		{"a resource request", measure(orchestrator.Use{Memory: 7, Cores: 1, Requested: true}, 1), "uses 7 and 1000000"},
-		{"the same resource request", measure(orchestrator.Use{Memory: 7, Cores: 1, Requested: true}, 0), ""},
+		{"a resource request", measure(orchestrator.Resources{Memory: 7, Cores: 1, Requested: true}, 1), "uses 7 and 1000000"},
+		{"the same resource request", measure(orchestrator.Resources{Memory: 7, Cores: 1, Requested: true}, 0), ""},
 		{"the queue has lost everything", reporter.reset, "Begins, 0 replicas"},
 		{"the function is deleted", func() { set.Deleted("key") }, "Gone"},
 		{"the term ends", func() { reporter.finishReport(now, true) }, "Ends"},

@@ -14,7 +14,7 @@ import (
 
 // countingMeter counts its calls and always returns the same replicas.
 type countingMeter struct {
-	replicas map[string]orchestrator.Use
+	replicas map[string]orchestrator.Resources
 	calls    atomic.Int32
 }
 
@@ -25,7 +25,7 @@ func (m *countingMeter) Usage(context.Context) (orchestrator.Usage, error) {
 
 func TestMeasurementBurstEndsEarlyWithoutReplicas(t *testing.T) {
 	t.Parallel()
-	for want, replicas := range map[int32]map[string]orchestrator.Use{2: nil, 13: {"f": {Memory: 1}}} {
+	for want, replicas := range map[int32]map[string]orchestrator.Resources{2: nil, 13: {"f": {Memory: 1}}} {
 		synctest.Test(t, func(t *testing.T) {
 			meter, changed := &countingMeter{replicas: replicas}, notify.New()
 			go Options{Meter: meter, Loads: &demand.Loads{}}.measureLoop(t.Context(), &deltaReporter{}, changed)

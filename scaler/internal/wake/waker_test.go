@@ -323,7 +323,7 @@ func TestUnschedulableFunctionIsNotWoken(t *testing.T) {
 	runWithFixture(t, func(fx *fixture) {
 		fx.orchestrator.Add("hello", nil)
 		fx.orchestrator.Edit("hello", func(f *orchestrator.Workload) {
-			f.Replicas = []orchestrator.Replica{{Name: "hello-0", Phase: orchestrator.Pending, Unplaced: true, Detail: "exceeded quota"}}
+			f.Replicas = []orchestrator.Replica{{Name: "hello-0", Phase: orchestrator.Pending, Unschedulable: true, Detail: "exceeded quota"}}
 		})
 		fx.sleep(time.Millisecond)
 		fx.broadcastWake("hello")

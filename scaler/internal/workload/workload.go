@@ -71,7 +71,7 @@ func (f *Function) Existing() int {
 // StartFailure returns why a replica cannot be scheduled, or "".
 func (f *Function) StartFailure() string {
 	for i := range f.Replicas {
-		if f.Replicas[i].Unplaced {
+		if f.Replicas[i].Unschedulable {
 			return cmp.Or(f.Replicas[i].Detail, "it cannot be placed")
 		}
 	}

@@ -6,14 +6,14 @@ import "time"
 
 const (
 	// ResetAfter is how long a replica must stay up for its earlier crashes to be forgotten.
-	Settled = /*→ResetAfter*/ 10 * time.Second
+	ResetAfter = 10 * time.Second
 	// maxDelay caps the delay, as in SlimFaas for .NET.
 	maxDelay = 30 * time.Second
 )
 
 // Delay returns the wait after the given number of consecutive failures: none after 0, then 1 s, doubling up
 // to 30 s.
-func Pause /*→Delay*/ (failures int) time.Duration {
+func Delay(failures int) time.Duration {
 	if failures <= 0 {
 		return 0
 	}
@@ -23,7 +23,7 @@ func Pause /*→Delay*/ (failures int) time.Duration {
 // Crashes returns the number of consecutive crashes, given the previous number and the uptime of the replica
 // that has just crashed.
 func Crashes(previous int, uptime time.Duration) int {
-	if uptime > Settled {
+	if uptime > ResetAfter {
 		return 1
 	}
 	return previous + 1

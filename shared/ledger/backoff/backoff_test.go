@@ -10,7 +10,7 @@ import (
 func TestBackoffDoublesToHalfAMinute(t *testing.T) {
 	t.Parallel()
 	for failures, seconds := range map[int]time.Duration{0: 0, 1: 1, 2: 2, 5: 16, 6: 30, 500: 30} {
-		if got := backoff.Pause(failures); got != seconds*time.Second {
+		if got := backoff.Delay(failures); got != seconds*time.Second {
 			t.Errorf("after %d failures: %v, want %v", failures, got, seconds*time.Second)
 		}
 	}

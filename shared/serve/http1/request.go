@@ -26,11 +26,11 @@ func (b *Body) resetTo(data []byte) *Body {
 func (b *Body) Close() error { return nil }
 
 // BodyOf is shorthand for BufferedBody(r.Body).
-func BodyOf(r *http.Request) []byte { return Whole(r.Body) }
+func BodyOf(r *http.Request) []byte { return BufferedBody(r.Body) }
 
 // BufferedBody returns the content of body if it is a *Body. It returns nil if there is no body, or if the
 // body must still be read from the connection.
-func Whole /*→BufferedBody*/ (body io.ReadCloser) []byte {
+func BufferedBody(body io.ReadCloser) []byte {
 	if body, ok := body.(*Body); ok {
 		return body.Bytes
 	}

@@ -116,7 +116,7 @@ func compareResponseWithNetHTTP(t *testing.T, wire []byte) (simple bool) {
 	if (ours.Body == http.NoBody) != (theirs.Body == http.NoBody) {
 		t.Fatalf("%q: a body %v, and for net/http %v", wire, ours.Body, theirs.Body)
 	}
-	buffered := Whole(ours.Body)
+	buffered := BufferedBody(ours.Body)
 	ourBody, _ := io.ReadAll(ours.Body)
 	body, err := io.ReadAll(theirs.Body)
 	if err != nil || !bytes.Equal(ourBody, body) || !bytes.Equal(buffered, body) {

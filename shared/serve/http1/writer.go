@@ -25,7 +25,7 @@ var writeBuffers = sync.Pool{New: func() any { b := make([]byte, 0, writeBufferS
 // ResponseWriter writes the response to a simple request exactly as net/http's server would. It implements
 // http.ResponseWriter, and supports flushing and deadlines through http.ResponseController. A small response
 // is sent in one write. Every response must be finished with End or Drop.
-type Answer /*→ResponseWriter*/ struct {
+type ResponseWriter struct {
 	conn         net.Conn
 	shuttingDown *atomic.Bool // see NewResponseWriter
 	header       http.Header
@@ -50,25 +50,25 @@ type Answer /*→ResponseWriter*/ struct {
 
 // NewResponseWriter returns a writer for one response on conn. If shuttingDown is set when the header is
 // finished, the response has "Connection: close" regardless of the handler.
-func NewAnswer /*→NewResponseWriter*/ (conn net.Conn, shuttingDown *atomic.Bool) *Answer {
-	return &Answer{conn: conn, shuttingDown: shuttingDown, header: make(http.Header, 8), length: -1}
+func NewResponseWriter(conn net.Conn, shuttingDown *atomic.Bool) *ResponseWriter {
+	return &ResponseWriter{conn: conn, shuttingDown: shuttingDown, header: make(http.Header, 8), length: -1}
 }
 
 // Reset prepares the writer for another response after End or Drop, reusing its memory.
-func (a *Answer) Reset() {
+func (a *ResponseWriter) Reset() {
 	header := a.header
 	if len(header) > maxReusedFields {
 		header = make(http.Header, 8)
 	}
 	clear(header)
-	*a = Answer{conn: a.conn, shuttingDown: a.shuttingDown, header: header, length: -1}
+	*a = ResponseWriter{conn: a.conn, shuttingDown: a.shuttingDown, header: header, length: -1}
 }
 
 // Header implements http.ResponseWriter.
-func (a *Answer) Header() http.Header { return a.header }
+func (a *ResponseWriter) Header() http.Header { return a.header }
 
 // WriteHeader implements http.ResponseWriter.
-func (a *Answer) WriteHeader(status int) {
+func (a *ResponseWriter) WriteHeader(status int) {
 	if a.status != 0 {
 		return
 	}
@@ -138,7 +138,7 @@ func declaredLength(values []string) int64 {
 	return n
 }
 
-func (a *Answer) declareTrailers(lists []string) {
+func (a *ResponseWriter) declareTrailers(lists []string) {
 	for _, list := range lists {
 		for name := range strings.SplitSeq(list, ",") {
 			name = strings.TrimSpace(name)
@@ -150,13 +150,13 @@ func (a *Answer) declareTrailers(lists []string) {
 }
 
 // allowsBody reports whether the response's status permits a body.
-func (a *Answer) allowsBody() bool {
+func (a *ResponseWriter) allowsBody() bool {
 	return a.status != http.StatusNoContent && a.status != http.StatusNotModified
 }
 
 // appendFields appends one line per value. It drops a field with an invalid name, which can reach it because
 // net/http's client accepts responses with a space in a field name.
-func (a *Answer) appendFields(name string, values []string) {
+func (a *ResponseWriter) appendFields(name string, values []string) {
 	for _, c := range []byte(name) {
 		if c == ' ' || c == '\t' || c == '\r' || c == '\n' || c == ':' {
 			return
@@ -187,7 +187,7 @@ func appendStatus(b []byte, status int) []byte {
 
 // finishHeader chooses the body's framing and ends the header. p is the start of the body, or all of it if
 // complete is set.
-func (a *Answer) finishHeader(p []byte, complete bool) {
+func (a *ResponseWriter) finishHeader(p []byte, complete bool) {
 	a.headerOpen = false
 	if !a.skipSniffing && len(p) > 0 {
 		a.out = AppendField(a.out, "Content-Type", http.DetectContentType(p))
@@ -232,7 +232,7 @@ func dateLine() string {
 }
 
 // Write implements http.ResponseWriter.
-func (a *Answer) Write(p []byte) (int, error) {
+func (a *ResponseWriter) Write(p []byte) (int, error) {
 	if a.status == 0 {
 		a.WriteHeader(http.StatusOK)
 	}
@@ -257,7 +257,7 @@ func (a *Answer) Write(p []byte) (int, error) {
 
 // startBody finishes the header if it is still open, and writes the held part of the body. next is the data
 // that will follow, and is used only to detect the content type.
-func (a *Answer) startBody(next []byte, complete bool) {
+func (a *ResponseWriter) startBody(next []byte, complete bool) {
 	if !a.headerOpen {
 		return
 	}
@@ -271,7 +271,7 @@ func (a *Answer) startBody(next []byte, complete bool) {
 }
 
 // writeBody buffers or sends p, as a chunk if the response is chunked.
-func (a *Answer) writeBody(p []byte) {
+func (a *ResponseWriter) writeBody(p []byte) {
 	if len(p) == 0 {
 		return
 	}
@@ -291,7 +291,7 @@ func (a *Answer) writeBody(p []byte) {
 }
 
 // flush sends the buffered output.
-func (a *Answer) flush() {
+func (a *ResponseWriter) flush() {
 	if len(a.out) > 0 && a.err == nil {
 		_, a.err = a.conn.Write(a.out)
 	}
@@ -299,7 +299,7 @@ func (a *Answer) flush() {
 }
 
 // FlushError sends the header and all buffered data. It is called by http.ResponseController.
-func (a *Answer) FlushError() error {
+func (a *ResponseWriter) FlushError() error {
 	if a.status == 0 {
 		a.WriteHeader(http.StatusOK)
 	}
@@ -309,20 +309,20 @@ func (a *Answer) FlushError() error {
 }
 
 // SetReadDeadline sets the connection's read deadline. It is called by http.ResponseController.
-func (a *Answer) SetReadDeadline(t time.Time) error {
+func (a *ResponseWriter) SetReadDeadline(t time.Time) error {
 	a.hasDeadline = true
 	return a.conn.SetReadDeadline(t) //nolint:wrapcheck // callers need the error unwrapped
 }
 
 // SetWriteDeadline sets the connection's write deadline. It is called by http.ResponseController.
-func (a *Answer) SetWriteDeadline(t time.Time) error {
+func (a *ResponseWriter) SetWriteDeadline(t time.Time) error {
 	a.hasDeadline = true
 	return a.conn.SetWriteDeadline(t) //nolint:wrapcheck // callers need the error unwrapped
 }
 
 // End completes the response, and reports whether the connection can carry another request. The writer must
 // not be used afterwards.
-func (a *Answer) End() (reusable bool) {
+func (a *ResponseWriter) End() (reusable bool) {
 	if a.status == 0 {
 		a.WriteHeader(http.StatusOK)
 	}
@@ -348,7 +348,7 @@ func (a *Answer) End() (reusable bool) {
 var errResponseEnded = errors.New("response has already ended")
 
 // Drop abandons the response and releases its buffer. Later writes are discarded.
-func (a *Answer) Drop() {
+func (a *ResponseWriter) Drop() {
 	if a.pooled != nil && cap(a.out) <= 4*writeBufferSize {
 		*a.pooled = a.out[:0]
 		writeBuffers.Put(a.pooled)

@@ -35,7 +35,7 @@ Files and folders whose names begin with a dot are not served, but for .well-kno
 func New(environ []string) *cobra.Command {
 	return &cobra.Command{
 		Use: "files [FOLDER]", Short: "Serve the files of a folder, as for a static site", Long: about, GroupID: cli.System,
-		Args: cli.Words(0, 1, ""),
+		Args: cli.ArgsBetween(0, 1, ""),
 		RunE: func(c *cobra.Command, args []string) error {
 			dir := "."
 			if len(args) > 0 {

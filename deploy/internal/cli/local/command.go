@@ -14,7 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	lookpath "github.com/slimfaas/slimfaas/deploy/internal/lookpath"
+	"github.com/slimfaas/slimfaas/deploy/internal/lookpath"
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/shared/cli"
 	"github.com/slimfaas/slimfaas/shared/obs"
@@ -88,9 +88,9 @@ func New(environ []string, programs ProgramSource) *cobra.Command {
 
 func noArgs(c *cobra.Command, args []string) error {
 	if len(args) > 0 && c.HasSubCommands() {
-		return cli.Unknown(c, args[0])
+		return cli.UnknownCommandError(c, args[0])
 	}
-	return cli.Words(0, 0, "")(c, args)
+	return cli.ArgsBetween(0, 0, "")(c, args)
 }
 
 // splitFileList splits comma-separated entries, unless a file has exactly that name.

@@ -14,7 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
-	supervisor "github.com/slimfaas/slimfaas/deploy/internal/supervisor"
+	"github.com/slimfaas/slimfaas/deploy/internal/supervisor"
 )
 
 // up runs the stack in the foreground. The first SIGINT, SIGTERM or SIGHUP stops it gracefully, and the

@@ -3,9 +3,9 @@ package up
 import (
 	"path/filepath"
 
-	local "github.com/slimfaas/slimfaas/deploy/internal/cli/local"
+	"github.com/slimfaas/slimfaas/deploy/internal/cli/local"
 	"github.com/slimfaas/slimfaas/deploy/internal/detect"
-	lookpath "github.com/slimfaas/slimfaas/deploy/internal/lookpath"
+	"github.com/slimfaas/slimfaas/deploy/internal/lookpath"
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/shared/program"
 )

@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	statedir "github.com/slimfaas/slimfaas/deploy/internal/statedir"
+	"github.com/slimfaas/slimfaas/deploy/internal/statedir"
 	"github.com/slimfaas/slimfaas/shared/cli"
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
@@ -24,7 +24,7 @@ func NewDown(environ []string) *cobra.Command {
 
 Other folders keep running. Pending async calls are kept for the next ` + "`slimfaas up`.",
 		Example: "  slimfaas up -d\n  slimfaas down",
-		Args:    cli.Words(0, 0, ""), ValidArgsFunction: cobra.NoFileCompletions,
+		Args:    cli.ArgsBetween(0, 0, ""), ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(c *cobra.Command, _ []string) error {
 			projectDir, err := os.Getwd()
 			if err != nil {

@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	local "github.com/slimfaas/slimfaas/deploy/internal/cli/local"
+	"github.com/slimfaas/slimfaas/deploy/internal/cli/local"
 	"github.com/slimfaas/slimfaas/shared/cli"
 )
 

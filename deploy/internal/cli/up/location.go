@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
-	statedir "github.com/slimfaas/slimfaas/deploy/internal/statedir"
+	"github.com/slimfaas/slimfaas/deploy/internal/statedir"
 )
 
 // stackLocation identifies the stack that a project runs in.

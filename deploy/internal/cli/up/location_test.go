@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
-	statedir "github.com/slimfaas/slimfaas/deploy/internal/statedir"
+	"github.com/slimfaas/slimfaas/deploy/internal/statedir"
 )
 
 func TestLocateStack(t *testing.T) {

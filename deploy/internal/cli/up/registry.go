@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"strconv"
 
-	statedir "github.com/slimfaas/slimfaas/deploy/internal/statedir"
+	"github.com/slimfaas/slimfaas/deploy/internal/statedir"
 )
 
 // registry is the directory in which each running `slimfaas up` has a file, so that `up -d` and `down` can find it.

@@ -77,9 +77,9 @@ func (s *session) run(ctx context.Context) error {
 		case ctx.Err() != nil:
 			s.awaitShutdown()
 			return nil
-		case errors.Is(err, localapi.ErrNoJoin):
+		case errors.Is(err, localapi.ErrJoinUnsupported):
 			return errForegroundStack
-		case errors.Is(err, localapi.ErrAway) && (unavailableSince.IsZero() || began.Sub(unavailableSince) < supervisorStartTimeout):
+		case errors.Is(err, localapi.ErrSupervisorUnavailable) && (unavailableSince.IsZero() || began.Sub(unavailableSince) < supervisorStartTimeout):
 			// The stack is stopping, because its last client has just left. Retry with a new one.
 			if unavailableSince.IsZero() {
 				unavailableSince = began

@@ -14,7 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
-	supervisor "github.com/slimfaas/slimfaas/deploy/internal/supervisor"
+	"github.com/slimfaas/slimfaas/deploy/internal/supervisor"
 	"github.com/slimfaas/slimfaas/shared/cli"
 )
 
@@ -23,7 +23,7 @@ import (
 func NewSupervisor(environ []string) *cobra.Command {
 	return &cobra.Command{
 		Use: SuperviseCommand + " STATE SETTINGS", Short: "Run SlimFaas for those who join it; `slimfaas up` starts this", Hidden: true,
-		Args: cli.Words(2, 2, "`slimfaas up` starts this"),
+		Args: cli.ArgsBetween(2, 2, "`slimfaas up` starts this"),
 		RunE: func(c *cobra.Command, args []string) error {
 			var m manifest.Manifest
 			if err := json.Unmarshal([]byte(args[1]), &m); err != nil {

@@ -11,8 +11,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	local "github.com/slimfaas/slimfaas/deploy/internal/cli/local"
-	statedir "github.com/slimfaas/slimfaas/deploy/internal/statedir"
+	"github.com/slimfaas/slimfaas/deploy/internal/cli/local"
+	"github.com/slimfaas/slimfaas/deploy/internal/statedir"
 	"github.com/slimfaas/slimfaas/shared/cli"
 )
 

@@ -12,8 +12,8 @@ import (
 	"slices"
 	"time"
 
-	filewatch "github.com/slimfaas/slimfaas/deploy/internal/filewatch"
-	statedir "github.com/slimfaas/slimfaas/deploy/internal/statedir"
+	"github.com/slimfaas/slimfaas/deploy/internal/filewatch"
+	"github.com/slimfaas/slimfaas/deploy/internal/statedir"
 	"github.com/slimfaas/slimfaas/shared/cli"
 	"github.com/slimfaas/slimfaas/shared/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -109,13 +109,13 @@ func (s *session) restartThroughEdge(ctx context.Context, request wire.LocalRest
 	if request.Function == "" {
 		return errors.New("the running stack is from an earlier release")
 	}
-	_, key := cli.Variables(s.environ)
+	_, key := cli.EdgeFromEnv(s.environ)
 	edge, err := cli.NewEdge(s.joined.URL, key, nil)
 	if err != nil {
 		return err
 	}
 	defer edge.Close()
-	return edge.Ask(ctx, http.MethodPost, "/restart/"+url.PathEscape(request.Function), nil, nil)
+	return edge.DoJSON(ctx, http.MethodPost, "/restart/"+url.PathEscape(request.Function), nil, nil)
 }
 
 // reportManifestEdits tells the user how to apply an edit of the files that describe the application, until ctx ends.

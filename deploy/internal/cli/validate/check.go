@@ -75,7 +75,7 @@ func Read(content []byte) (*Report, error) {
 			}
 			return r, nil
 		case err != nil:
-			if line, why := typed.Unreadable(string(content)); why != "" {
+			if line, why := typed.DiagnoseYAML(string(content)); why != "" {
 				return nil, fmt.Errorf("line %d %s", line, why)
 			}
 			return nil, fmt.Errorf("reading the YAML: %w", err)
@@ -183,8 +183,8 @@ func (r *Report) checkAnnotations(n *yaml.Node, name string) {
 		r.Functions++
 		r.functions[name] = true
 	} else {
-		why := cmp.Or(function.Unclear(all), function.AnnotationFunction+`: "true" is missing`)
-		if text, given := all[function.AnnotationFunction]; given && function.Unclear(all) == "" {
+		why := cmp.Or(function.DiagnoseFunctionAnnotation(all), function.AnnotationFunction+`: "true" is missing`)
+		if text, given := all[function.AnnotationFunction]; given && function.DiagnoseFunctionAnnotation(all) == "" {
 			why = fmt.Sprintf("%s is %q", function.AnnotationFunction, text)
 		}
 		r.unmarked = append(r.unmarked, Finding{

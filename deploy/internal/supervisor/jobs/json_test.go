@@ -53,5 +53,5 @@ func TestEventAndResultJSONIsStable(t *testing.T) {
 		t.Fatal(err)
 	}
 	readEvents(3)
-	testkit.Pinned(t, "socket.txt", regexp.MustCompile(`\d{13}`).ReplaceAllString(all.String(), "NOW"))
+	testkit.CompareGolden(t, "socket.txt", regexp.MustCompile(`\d{13}`).ReplaceAllString(all.String(), "NOW"))
 }

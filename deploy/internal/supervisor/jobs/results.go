@@ -17,7 +17,7 @@ func (r *Runner) publishResult(rn *run, final bool, update func(*wire.LocalRun))
 	update(&published)
 	published.EndedUnixMs = time.Now().UnixMilli()
 	if final {
-		if err := r.results.Keep(published); err != nil {
+		if err := r.results.Save(published); err != nil {
 			r.opts.Log.Warn("storing run result failed; the run is repeated if the supervisor stops now",
 				"run", published.Name, "err", err)
 		}
@@ -33,7 +33,7 @@ func (r *Runner) publishResult(rn *run, final bool, update func(*wire.LocalRun))
 
 // removeRunFiles deletes the stored result and the log of a run.
 func (r *Runner) removeRunFiles(name string) {
-	if err := r.results.Forget(name); err != nil {
+	if err := r.results.Remove(name); err != nil {
 		r.opts.Log.Warn("deleting run result failed", "run", name, "err", err)
 	}
 	r.opts.Host.RemoveLog(name)

@@ -15,7 +15,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/deploy/internal/notice"
-	process "github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
+	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/ledger"
 	"github.com/slimfaas/slimfaas/shared/ledger/backoff"
@@ -39,7 +39,7 @@ type Options struct {
 type Runner struct {
 	opts    Options
 	ledger  *ledger.Runs // has the state of each run; written only under mu
-	results ledger.EndsFolder
+	results ledger.ResultDir
 	work    sync.WaitGroup // a goroutine for each run
 
 	mu       sync.Mutex // guards the fields below; never held while waiting
@@ -62,7 +62,7 @@ type run struct {
 
 // New returns a Runner for the jobs, with the stored results of earlier runs loaded.
 func New(o Options, jobs []manifest.Job) *Runner {
-	r := &Runner{opts: o, results: ledger.EndsFolder(o.ResultsDir), jobs: map[string]manifest.Job{}, runs: map[string]*run{}}
+	r := &Runner{opts: o, results: ledger.ResultDir(o.ResultsDir), jobs: map[string]manifest.Job{}, runs: map[string]*run{}}
 	var published []wire.LocalJob
 	for _, j := range jobs {
 		r.jobs[j.Name] = j
@@ -169,7 +169,7 @@ func (r *Runner) runWithRetries(j manifest.Job, rn *run) {
 			r.finishRun(rn, final, timedOut, code, detail, output)
 			return
 		}
-		wait := backoff.Pause(attempt)
+		wait := backoff.Delay(attempt)
 		r.updateRun(rn, func(published *wire.LocalRun) {
 			published.State, published.ExitCode, published.Detail = wire.LocalRunRetrying, code,
 				fmt.Sprintf("%s; attempt %d, again in %v", detail, attempt, wait)

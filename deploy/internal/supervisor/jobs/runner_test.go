@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
-	process "github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
+	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/localapi"
 	"github.com/slimfaas/slimfaas/shared/wire"

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"io"
 
-	process "github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
+	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
 	"github.com/slimfaas/slimfaas/shared/localapi"
 )
 

@@ -24,7 +24,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	lookpath "github.com/slimfaas/slimfaas/deploy/internal/lookpath"
+	"github.com/slimfaas/slimfaas/deploy/internal/lookpath"
 	"github.com/slimfaas/slimfaas/deploy/internal/notice"
 	"github.com/slimfaas/slimfaas/shared/notify"
 )

@@ -128,7 +128,7 @@ func (h *healthState) describeProblem(now time.Time, err error) string {
 	switch {
 	case err == nil || h.wasReady || now.Sub(h.since) < problemReportDelay:
 		return ""
-	case probe.Missing(err):
+	case probe.IsNotFound(err):
 		return err.Error() + ": name a path that answers in health.path"
 	case h.conf.Path != "" && (errors.Is(err, probe.ErrNotHTTP) || errors.Is(err, probe.ErrClosed) || errors.Is(err, context.DeadlineExceeded)):
 		return err.Error() + "; if this is not an HTTP/1 server, set health: {tcp: true}"
@@ -156,11 +156,11 @@ func (h *healthState) probeInterval(now time.Time) time.Duration {
 	case h.wasReady:
 		return min(h.conf.Period, recoveryProbeInterval)
 	case !h.firstRejection.IsZero():
-		return probe.Again(now.Sub(h.firstRejection), fastProbeInterval)
+		return probe.NotFoundRetryDelay(now.Sub(h.firstRejection), fastProbeInterval)
 	case now.Sub(h.since) < fastProbeWindow:
 		return fastProbeInterval
 	}
 	return startupProbeInterval
 }
 
-var prober = probe.Asker{UserAgent: "slimfaas-local"}
+var prober = probe.Prober{UserAgent: "slimfaas-local"}

@@ -43,5 +43,5 @@ func TestAgentAPIJSONIsStable(t *testing.T) {
 	for range 3 { // later events name a process
 		all.Write(<-watch.Next)
 	}
-	testkit.Pinned(t, "socket.txt", all.String())
+	testkit.CompareGolden(t, "socket.txt", all.String())
 }

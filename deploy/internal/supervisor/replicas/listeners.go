@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
-	process "github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
+	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
 )
 
 // listenerTracker finds the listening sockets of a process and its descendants.

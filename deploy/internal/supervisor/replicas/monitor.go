@@ -244,7 +244,7 @@ func (m *monitor) handleResult(now time.Time, err error) (pause time.Duration, t
 	if !h.wasReady && m.port == m.selector.previous && !isHTTPResponse(err) {
 		m.selector.previous = 0
 	}
-	pathMissing := h.guessed && h.firstRejection.IsZero() && probe.Missing(err)
+	pathMissing := h.guessed && h.firstRejection.IsZero() && probe.IsNotFound(err)
 	switch guessed := h.guessed; {
 	case h.fallBackToTCP(now, err):
 		m.fleet.opts.Log.Info("function has no /health; it is ready when its port is open", "fn", m.workload.fn.Name)

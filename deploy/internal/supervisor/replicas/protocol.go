@@ -118,7 +118,7 @@ func (m *monitor) newProbe(now time.Time, host string, port int) func(context.Co
 		return func(ctx context.Context) error { return prober.Hold(ctx, host, port, holdTime) }
 	}
 	check := m.health.dueCheck(now)
-	return func(ctx context.Context) error { return prober.Ask(ctx, host, port, &check) }
+	return func(ctx context.Context) error { return prober.Probe(ctx, host, port, &check) }
 }
 
 // recordProbe notes the result of a probe of the guessed path that began at the given time.

@@ -15,7 +15,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/deploy/internal/notice"
-	process "github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
+	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
 	"github.com/slimfaas/slimfaas/shared/ledger/backoff"
 	"github.com/slimfaas/slimfaas/shared/printable"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -52,7 +52,7 @@ func (f *Fleet) runReplica(w *workload, r *replica) {
 			lived = time.Since(began)
 		}
 		crashes = backoff.Crashes(crashes, lived)
-		wait := backoff.Pause(crashes)
+		wait := backoff.Delay(crashes)
 		detail := fmt.Sprintf("%s; crash %d, again in %v", outcome.reason, crashes, wait)
 		if f.opts.NoRestart {
 			detail = outcome.reason + "; stays dead (--no-restart)"

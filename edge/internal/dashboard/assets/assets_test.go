@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	assets "github.com/slimfaas/slimfaas/edge/internal/dashboard/assets"
+	"github.com/slimfaas/slimfaas/edge/internal/dashboard/assets"
 )
 
 // The dashboard's files may total at most 60 KB when compressed.

@@ -10,7 +10,7 @@ const MinBytesPerSecond = 512
 // Deadline returns the deadline for the next read of a body that began at start and has delivered bytesRead
 // bytes so far. It is the earlier of two times: idleTimeout from now, and when the average rate would fall
 // below the minimum.
-func Due /*→Deadline*/ (start, now time.Time, bytesRead int64, idleTimeout time.Duration) time.Time {
+func Deadline(start, now time.Time, bytesRead int64, idleTimeout time.Duration) time.Time {
 	idleDeadline, rateDeadline := now.Add(idleTimeout), start.Add(idleTimeout+time.Duration(bytesRead/MinBytesPerSecond)*time.Second)
 	if rateDeadline.Before(idleDeadline) {
 		return rateDeadline

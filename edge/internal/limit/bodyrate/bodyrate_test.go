@@ -23,7 +23,7 @@ func TestDeadlineEnforcesIdleTimeoutAndMinimumRate(t *testing.T) {
 		{24 * time.Hour, 86400 * MinBytesPerSecond, 24*time.Hour + idle}, // exactly the rate, for a day
 		{24 * time.Hour, 10_000 * 86400, 24*time.Hour + idle},            // 10 KB a second
 	} {
-		if got := Due(start, start.Add(c.elapsed), c.read, idle).Sub(start); got != c.want {
+		if got := Deadline(start, start.Add(c.elapsed), c.read, idle).Sub(start); got != c.want {
 			t.Errorf("%d bytes in %v: deadline after %v, want %v", c.read, c.elapsed, got, c.want)
 		}
 	}

@@ -16,7 +16,7 @@ var (
 	// ErrFull means that the pool's capacity is exhausted.
 	ErrFull = errors.New("capacity exhausted")
 	// ErrCallerLimit means that the caller already holds its maximum share.
-	ErrShare = /*→ErrCallerLimit*/ errors.New("per-caller limit reached")
+	ErrCallerLimit = errors.New("per-caller limit reached")
 )
 
 // Caller identifies whose usage is counted together. The zero Caller stands for internal callers, which have
@@ -56,7 +56,7 @@ type Rule struct {
 }
 
 // CallerLimit returns how much of capacity one caller may hold, which is at least 1.
-func (r Rule) Part /*→CallerLimit*/ (capacity int64) int64 {
+func (r Rule) CallerLimit(capacity int64) int64 {
 	percent := int64(min(r.Percent, 100))
 	return max(1, capacity/100*percent+capacity%100*percent/100)
 }
@@ -87,9 +87,9 @@ func (p *Pool) Take(c Caller, n int64) error {
 	case p.total+n > p.capacity:
 		return ErrFull
 	case c == Caller{}:
-	case p.held[c]+n > p.rule.Part(p.capacity):
+	case p.held[c]+n > p.rule.CallerLimit(p.capacity):
 		p.warnThrottled(c)
-		return ErrShare
+		return ErrCallerLimit
 	default:
 		p.held[c] += n
 	}
@@ -98,7 +98,7 @@ func (p *Pool) Take(c Caller, n int64) error {
 }
 
 // Release returns n units that c has taken.
-func (p *Pool) Give /*→Release*/ (c Caller, n int64) {
+func (p *Pool) Release(c Caller, n int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.total -= n
@@ -126,7 +126,7 @@ const warnInterval = time.Minute
 func (p *Pool) warnThrottled(c Caller) {
 	if now := time.Now(); now.Sub(p.lastWarning) >= warnInterval {
 		p.lastWarning = now
-		WarnCallerLimit(p.rule.Log, p.resource, c.Name(), p.rule.Part(p.capacity))
+		WarnCallerLimit(p.rule.Log, p.resource, c.Name(), p.rule.CallerLimit(p.capacity))
 	}
 }
 

@@ -25,7 +25,7 @@ func TestPoolLimitsEachCallerToItsShare(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := p.Take(external, 1); !errors.Is(err, ErrShare) {
+	if err := p.Take(external, 1); !errors.Is(err, ErrCallerLimit) {
 		t.Errorf("Take beyond the caller's share: %v", err)
 	}
 	_ = p.Take(external, 1)
@@ -41,9 +41,9 @@ func TestPoolLimitsEachCallerToItsShare(t *testing.T) {
 	if err := p.Take(Caller{}, 2); err != nil || p.Held() != 10 {
 		t.Errorf("Take of the remainder by an internal caller: %v, %d held", err, p.Held())
 	}
-	p.Give(external, 5)
-	p.Give(CallerOf("ci", netip.Addr{}), 3)
-	p.Give(Caller{}, 2)
+	p.Release(external, 5)
+	p.Release(CallerOf("ci", netip.Addr{}), 3)
+	p.Release(Caller{}, 2)
 	if p.Held() != 0 || len(p.held) != 0 {
 		t.Errorf("%d held by %v after everything was released", p.Held(), p.held)
 	}

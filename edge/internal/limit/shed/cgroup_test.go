@@ -47,7 +47,7 @@ func TestSheddingStartsAtCgroupLimit(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
 	changed := false
-	s := New(Rule{High: 80, Low: 60, Every: minInterval}, func(bool, float64) {
+	s := New(Rule{High: 80, Low: 60, Interval: minInterval}, func(bool, float64) {
 		changed = true
 		cancel()
 	})

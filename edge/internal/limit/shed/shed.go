@@ -22,7 +22,7 @@ type Rule struct {
 	// Shedding starts when CPU usage reaches High percent, and stops when it falls to Low percent.
 	High, Low float64
 	// Interval is the time between CPU measurements.
-	Every/*→Interval*/ time.Duration
+	Interval time.Duration
 	// RetryAfter is the delay suggested to rejected callers. Zero omits it.
 	RetryAfter time.Duration
 	// Excluded lists paths that are never rejected. They match exactly, ignoring case.
@@ -38,8 +38,8 @@ func (r Rule) Validate() error {
 	if r.Low < 0 || r.High > 100 || r.Low >= r.High {
 		errs = append(errs, fmt.Errorf("limits of %v %% and %v %%: expected 0 <= low < high <= 100", r.Low, r.High))
 	}
-	if r.Every < minInterval {
-		errs = append(errs, fmt.Errorf("an interval of %v: expected at least %v", r.Every, minInterval))
+	if r.Interval < minInterval {
+		errs = append(errs, fmt.Errorf("an interval of %v: expected at least %v", r.Interval, minInterval))
 	}
 	if r.RetryAfter < 0 {
 		errs = append(errs, fmt.Errorf("a Retry-After of %v: expected at least 0", r.RetryAfter))
@@ -76,7 +76,7 @@ func New(rule Rule, onChange func(refusing bool, percent float64)) *Shedder {
 
 // Run measures until ctx ends.
 func (s *Shedder) Run(ctx context.Context) error {
-	tick := time.NewTicker(s.rule.Every)
+	tick := time.NewTicker(s.rule.Interval)
 	defer tick.Stop()
 	used, at := processCPUTime(), time.Now()
 	for {
@@ -114,7 +114,7 @@ func (s *Shedder) recordSample(percent float64) {
 }
 
 // ShouldReject reports whether a request for path must be rejected now, and counts the rejection.
-func (s *Shedder) Refuses /*→ShouldReject*/ (path string) (retryAfter time.Duration, refuses bool) {
+func (s *Shedder) ShouldReject(path string) (retryAfter time.Duration, refuses bool) {
 	if s == nil || !s.shedding.Load() {
 		return 0, false
 	}
@@ -126,10 +126,10 @@ func (s *Shedder) Refuses /*→ShouldReject*/ (path string) (retryAfter time.Dur
 }
 
 // IsShedding reports whether requests are currently being rejected.
-func (s *Shedder) Refusing /*→IsShedding*/ () bool { return s != nil && s.shedding.Load() }
+func (s *Shedder) IsShedding() bool { return s != nil && s.shedding.Load() }
 
 // RejectedCount returns the number of requests rejected so far.
-func (s *Shedder) Refused /*→RejectedCount*/ () uint64 {
+func (s *Shedder) RejectedCount() uint64 {
 	if s == nil {
 		return 0
 	}

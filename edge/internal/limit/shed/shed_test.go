@@ -11,36 +11,36 @@ import (
 func TestSheddingHasHysteresis(t *testing.T) {
 	t.Parallel()
 	var transitions []float64
-	s := New(Rule{High: 80, Low: 60, Every: time.Second, RetryAfter: 5 * time.Second, Excluded: []string{"/health"}},
+	s := New(Rule{High: 80, Low: 60, Interval: time.Second, RetryAfter: 5 * time.Second, Excluded: []string{"/health"}},
 		func(_ bool, percent float64) { transitions = append(transitions, percent) })
 	for _, step := range []struct {
 		percent  float64
 		rejected bool
 	}{{79.9, false}, {80, true}, {70, true}, {60.1, true}, {60, false}, {70, false}, {100, true}, {0, false}} {
 		s.recordSample(step.percent)
-		after, refuses := s.Refuses("/function/f")
+		after, refuses := s.ShouldReject("/function/f")
 		if refuses != step.rejected || refuses && after != 5*time.Second {
 			t.Errorf("at %v %%: %v, %v", step.percent, refuses, after)
 		}
-		if _, refuses := s.Refuses("/HEALTH"); refuses {
+		if _, refuses := s.ShouldReject("/HEALTH"); refuses {
 			t.Errorf("at %v %% an excluded path is refused", step.percent)
 		}
 	}
 	if want := []float64{80, 60, 100, 0}; !slices.Equal(transitions, want) {
 		t.Errorf("state changed at %v, want %v", transitions, want)
 	}
-	if s.Refused() != 4 {
-		t.Errorf("%d requests rejected, want 4", s.Refused())
+	if s.RejectedCount() != 4 {
+		t.Errorf("%d requests rejected, want 4", s.RejectedCount())
 	}
 	var nilShedder *Shedder
-	if _, refuses := nilShedder.Refuses("/"); refuses || nilShedder.Refused() != 0 {
+	if _, refuses := nilShedder.ShouldReject("/"); refuses || nilShedder.RejectedCount() != 0 {
 		t.Error("a nil Shedder rejected a request")
 	}
 }
 
 func TestValidateRejectsInvalidRules(t *testing.T) {
 	t.Parallel()
-	good := Rule{High: 80, Low: 60, Every: time.Second}
+	good := Rule{High: 80, Low: 60, Interval: time.Second}
 	if err := good.Validate(); err != nil {
 		t.Error(err)
 	}
@@ -49,7 +49,7 @@ func TestValidateRejectsInvalidRules(t *testing.T) {
 		"equal":         func(r *Rule) { r.Low = 80 },
 		"negative":      func(r *Rule) { r.Low = -1 },
 		"over 100":      func(r *Rule) { r.High = 101 },
-		"too often":     func(r *Rule) { r.Every = 99 * time.Millisecond },
+		"too often":     func(r *Rule) { r.Interval = 99 * time.Millisecond },
 		"retry":         func(r *Rule) { r.RetryAfter = -1 },
 	} {
 		bad := good

@@ -64,7 +64,7 @@ func (l *loop) takeExchange(c *callerConn) *exchange {
 
 // readRequest reads from a caller and starts the call once the request is complete.
 func (l *loop) readRequest(c *callerConn) {
-	space := serve.PlainBuffer
+	space := serve.FastPathBufferSize
 	if c.x != nil {
 		space -= len(c.x.rawRequest)
 	}
@@ -93,7 +93,7 @@ func (l *loop) readRequest(c *callerConn) {
 	repeated = repeated && l.API.AdmitAgain(x.stepped.Begin(), x.r, &x.admitted)
 	if !repeated {
 		r, size := x.parser.Read(c.ctx, x.rawRequest)
-		if r == nil && size > len(x.rawRequest) && size <= serve.PlainBuffer && !c.readable {
+		if r == nil && size > len(x.rawRequest) && size <= serve.FastPathBufferSize && !c.readable {
 			return // the body is still to come
 		}
 		x.r = nil
@@ -112,14 +112,14 @@ func (l *loop) readRequest(c *callerConn) {
 func (l *loop) sendRequest(c *callerConn, repeated bool) bool {
 	x := c.x
 	var ok bool
-	x.call, ok = l.Calls.AtOnce(x.r, &x.admitted)
+	x.call, ok = l.Calls.TryBegin(x.r, &x.admitted)
 	if !ok {
 		return false
 	}
-	var reuse upstream.Connection
+	var reuse upstream.ReusePolicy
 	l.writeBuf, reuse = x.stepped.AppendRequest(l.writeBuf[:0], x.r, &x.call, repeated)
 	lease := x.call.First
-	conn := l.Pool.TakeRaw(lease.Address, reuse, l.poller, x.admitted.Began)
+	conn := l.Pool.TakeRaw(lease.Address, reuse, l.poller, x.admitted.Start)
 	if conn == nil {
 		return false // dialing would block
 	}
@@ -129,7 +129,7 @@ func (l *loop) sendRequest(c *callerConn, repeated bool) bool {
 		return false
 	}
 	lease.MarkConnected(false)
-	x.replica, x.deadline = conn, l.now.Add(proxy.StepsTime)
+	x.replica, x.deadline = conn, l.now.Add(proxy.SteppedTimeout)
 	l.mapFD(conn.FD, c)
 	if c.peerClosed {
 		x.deadline = l.now.Add(partialReadTimeout)
@@ -144,7 +144,7 @@ func (l *loop) sendRequest(c *callerConn, repeated bool) bool {
 // readResponse reads from a replica and responds to the caller once the response is complete.
 func (l *loop) readResponse(c *callerConn, peerClosed bool) {
 	x := c.x
-	space := proxy.StepsAnswer - len(x.rawResponse)
+	space := proxy.MaxSteppedResponse - len(x.rawResponse)
 	n, errno := read(x.replica.FD, l.readBuf[:space])
 	if errno == syscall.EAGAIN {
 		return
@@ -164,7 +164,7 @@ func (l *loop) readResponse(c *callerConn, peerClosed bool) {
 		x.rawResponse = append(x.rawResponse, data...)
 		x.deadline = l.now.Add(partialReadTimeout)
 	}
-	if n <= 0 || peerClosed || info.Size <= len(data) || info.Size > proxy.StepsAnswer {
+	if n <= 0 || peerClosed || info.Size <= len(data) || info.Size > proxy.MaxSteppedResponse {
 		l.handOff(c)
 	}
 }

@@ -21,7 +21,7 @@ const (
 
 // callerConn is a caller's connection while a loop owns it.
 type callerConn struct {
-	*serve.Parked
+	*serve.DetachedConn
 	ctx       context.Context // already canceled, so that admission never blocks
 	x         *exchange       // nil: the connection is idle
 	previous  requestCache
@@ -33,10 +33,10 @@ type callerConn struct {
 	moveTo     *loop // if set, takes over the connection after the next call
 }
 
-func newCallerConn(p *serve.Parked) *callerConn {
+func newCallerConn(p *serve.DetachedConn) *callerConn {
 	ctx, cancel := context.WithCancel(p.Context)
 	cancel()
-	return &callerConn{Parked: p, ctx: ctx}
+	return &callerConn{DetachedConn: p, ctx: ctx}
 }
 
 // loop is an event loop: one OS thread and the connections it serves.
@@ -57,7 +57,7 @@ type loop struct {
 }
 
 func newLoop(s *Loops, p *poller) *loop {
-	return &loop{Loops: s, poller: p, readBuf: make([]byte, proxy.StepsAnswer)}
+	return &loop{Loops: s, poller: p, readBuf: make([]byte, proxy.MaxSteppedResponse)}
 }
 
 func (l *loop) run() {
@@ -179,7 +179,7 @@ func (l *loop) expireOverdue() {
 
 // rebalance marks half of an overloaded loop's active connections to move to another loop.
 func (l *loop) rebalance(now time.Time) {
-	if l.usage.busyFraction(now) <= l.BusyAbove {
+	if l.usage.busyFraction(now) <= l.BusyThreshold {
 		return
 	}
 	var active []*callerConn

@@ -21,7 +21,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/edge/internal/edgetest"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
-	proxy "github.com/slimfaas/slimfaas/edge/internal/proxy"
+	"github.com/slimfaas/slimfaas/edge/internal/proxy"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/accesslog"
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/tracing"
 	"github.com/slimfaas/slimfaas/shared/function"
@@ -111,16 +111,16 @@ func TestCallsAreCountedAndLogged(t *testing.T) {
 		_, _ = io.WriteString(c, "HTTP/1.1 500 No\r\nContent-Length: 4\r\n\r\noops")
 	}))
 	f, _ := e.Functions.Get("app")
-	before, _ := f.Calls.Ended()
-	made := e.Loops.Made()
+	before, _ := f.Calls.Totals()
+	made := e.Loops.CompletedCalls()
 	for range 50 {
 		if got := l.roundTrip(get("/fails?secret")); got.status != 500 || got.body != "oops" {
 			t.Fatalf("%+v", got)
 		}
 	}
-	all, failed := f.Calls.Ended()
-	if all-before != 50 || failed != 50 || e.Loops.Made() == made || e.Loads.Open() != 0 {
-		t.Errorf("%d calls, %d failed, %d in the loop, %d open", all-before, failed, e.Loops.Made()-made, e.Loads.Open())
+	all, failed := f.Calls.Totals()
+	if all-before != 50 || failed != 50 || e.Loops.CompletedCalls() == made || e.Loads.Open() != 0 {
+		t.Errorf("%d calls, %d failed, %d in the loop, %d open", all-before, failed, e.Loops.CompletedCalls()-made, e.Loads.Open())
 	}
 	n := log.count("path=/function/app/fails status=500 bytes=4 ")
 	if n != 50 || log.count("caller=127.0.0.2 fn=app") < 50 {
@@ -139,15 +139,15 @@ func TestEachCallHasItsOwnSpan(t *testing.T) { // not parallel: sets the environ
 	backend := newRecorder(t)
 	e, l := startInLoop(t, edgetest.Config{ConfigureAPI: func(o *httpapi.Options) { o.Tracer = tracer }}, backend.address)
 	backend.takeRequests()
-	made := e.Loops.Made()
+	made := e.Loops.CompletedCalls()
 	for range 20 {
 		l.roundTrip(get("/traced"))
 	}
 	seen := backend.takeRequests()
 	slices.Sort(seen)
 	seen = slices.Compact(seen)
-	if len(seen) != 20 || e.Loops.Made() == made {
-		t.Errorf("%d calls in the loop, and the function saw these trace contexts: %q", e.Loops.Made()-made, seen)
+	if len(seen) != 20 || e.Loops.CompletedCalls() == made {
+		t.Errorf("%d calls in the loop, and the function saw these trace contexts: %q", e.Loops.CompletedCalls()-made, seen)
 	}
 	if err := tracer.Close(); err != nil || exported.count("/function/app/traced") != 20 {
 		t.Errorf("%d spans of 20, %v", exported.count("/function/app/traced"), err)
@@ -170,7 +170,7 @@ func TestIdleConnectionsHaveNoGoroutines(t *testing.T) { // not parallel: counts
 
 func TestStalledResponseResumes(t *testing.T) {
 	t.Parallel()
-	long := strings.Repeat("long ", proxy.StepsAnswer/4)
+	long := strings.Repeat("long ", proxy.MaxSteppedResponse/4)
 	const ok, five = "HTTP/1.1 200 OK\r\n", "Content-Length: 5\r\n\r\n"
 	for name, c := range map[string]struct{ first, rest, body string }{
 		"in the header":     {ok + "Content-Le", "ngth: 5\r\n\r\nhello", "hello"},
@@ -189,7 +189,7 @@ func TestStalledResponseResumes(t *testing.T) {
 				<-time.After(<-pauses)
 				_, _ = io.WriteString(to, c.rest)
 			}))
-			for _, pause := range []time.Duration{time.Millisecond, proxy.StepsTime + 200*time.Millisecond} {
+			for _, pause := range []time.Duration{time.Millisecond, proxy.SteppedTimeout + 200*time.Millisecond} {
 				pauses <- pause
 				got := l.roundTrip(get("/halts"))
 				if got.body != c.body || got.header.Get("Access-Control-Allow-Origin") != "*" || calls.Swap(0) != 1 {
@@ -257,7 +257,7 @@ func TestCallInFlightIsNotReauthorized(t *testing.T) {
 	began := make(chan struct{})
 	e, l := startInLoop(t, edgetest.Config{}, startScriptedReplica(t, func(c net.Conn, _ *http.Request) {
 		close(began)
-		<-time.After(proxy.StepsTime + 200*time.Millisecond)
+		<-time.After(proxy.SteppedTimeout + 200*time.Millisecond)
 		_, _ = io.WriteString(c, okResponse)
 	}))
 	l.send(get("/slow"))
@@ -393,7 +393,7 @@ func TestShutdownCompletesCallsInFlight(t *testing.T) {
 		var calls, responded atomic.Int64
 		e, idle := startInLoop(t, edgetest.Config{}, startEchoReplica(t, &calls))
 		wait := e.startCallers(t, 8, &responded)
-		testkit.Eventually(t, 20*time.Second, "the loop makes calls", func() bool { return e.Loops.Made() > 100 })
+		testkit.Eventually(t, 20*time.Second, "the loop makes calls", func() bool { return e.Loops.CompletedCalls() > 100 })
 		began := time.Now()
 		e.Stop()
 		took := time.Since(began)
@@ -414,8 +414,8 @@ func TestBusyLoopStartsAnotherLoop(t *testing.T) {
 	e, _ := startInLoop(t, edgetest.Config{BusyAbove: 0.001}, startEchoReplica(t, &calls))
 	wait := e.startCallers(t, 8, &responded)
 	testkit.Eventually(t, 30*time.Second, "another loop starts", func() bool { return e.Loops.Started() > 1 })
-	made := e.Loops.Made()
-	testkit.Eventually(t, 30*time.Second, "the loops make calls", func() bool { return e.Loops.Made() > made+500 })
+	made := e.Loops.CompletedCalls()
+	testkit.Eventually(t, 30*time.Second, "the loops make calls", func() bool { return e.Loops.CompletedCalls() > made+500 })
 	if open, _ := e.Server.Conns(); open != 9 {
 		t.Errorf("%d connections are open, want 9", open)
 	}

@@ -30,7 +30,7 @@ type Options struct {
 	Log   *slog.Logger
 	// BusyThreshold is the fraction of working time above which a loop moves connections to another. Zero
 	// means 0.6.
-	BusyAbove/*→BusyThreshold*/ float64
+	BusyThreshold float64
 }
 
 // Loops is the set of event loops of one listener. The first loop starts with the first connection, and more
@@ -50,12 +50,12 @@ func New(o Options) *Loops {
 	if !supported {
 		return nil
 	}
-	o.BusyAbove = cmp.Or(o.BusyAbove, 0.6)
+	o.BusyThreshold = cmp.Or(o.BusyThreshold, 0.6)
 	return &Loops{Options: o}
 }
 
 // Park takes over an idle connection from the HTTP server.
-func (s *Loops) Park(p *serve.Parked) { s.assignConn(newCallerConn(p), nil) }
+func (s *Loops) Park(p *serve.DetachedConn) { s.assignConn(newCallerConn(p), nil) }
 
 // assignConn assigns an idle connection to a loop. If to is nil, pickLoop chooses one.
 func (s *Loops) assignConn(c *callerConn, to *loop) {
@@ -81,7 +81,7 @@ func (s *Loops) pickLoop(now time.Time) *loop {
 		return s.startLoop()
 	}
 	for _, l := range s.loops {
-		if l.usage.busyFraction(now) <= s.BusyAbove {
+		if l.usage.busyFraction(now) <= s.BusyThreshold {
 			return l
 		}
 	}
@@ -94,7 +94,7 @@ func (s *Loops) pickSpareLoop(overloaded *loop, now time.Time) *loop {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, l := range s.loops {
-		if l != overloaded && l.usage.busyFraction(now) < s.BusyAbove/2 {
+		if l != overloaded && l.usage.busyFraction(now) < s.BusyThreshold/2 {
 			return l
 		}
 	}
@@ -122,7 +122,7 @@ func (s *Loops) startLoop() *loop {
 	l := newLoop(s, p)
 	s.loops = append(s.loops, l)
 	if started := s.started.Add(1); started > 1 {
-		rest.Need(int(started) + 1) // each busy loop holds a P; see poller.wait
+		rest.EnsureProcs(int(started) + 1) // each busy loop holds a P; see poller.wait
 	}
 	s.running.Go(l.run)
 	return l
@@ -152,7 +152,7 @@ func (s *Loops) Started() int { return int(s.started.Load()) }
 
 // CompletedCalls returns the number of calls that the loops served without a handoff. It returns 0 if s is
 // nil.
-func (s *Loops) Made /*→CompletedCalls*/ () (calls uint64) {
+func (s *Loops) CompletedCalls() (calls uint64) {
 	if s == nil {
 		return 0
 	}

@@ -23,7 +23,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/edgetest"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/limit/shed"
-	validate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -86,12 +86,12 @@ func (e *edge) warmUp(client *clientConn, request string) {
 		client.t.Skip("only Linux has the event loop")
 	}
 	for attempts, consecutive := 0, 0; consecutive < 3; attempts++ {
-		before := e.Loops.Made()
+		before := e.Loops.CompletedCalls()
 		if got := client.roundTrip(request); got.status != http.StatusOK || attempts > 10_000 {
 			client.t.Fatalf("call %d before the event loop has the connection: %+v", attempts, got)
 		}
 		consecutive++
-		if e.Loops.Made() == before {
+		if e.Loops.CompletedCalls() == before {
 			consecutive = 0
 		}
 	}
@@ -316,14 +316,14 @@ func TestRepeatedRequestSeesRevokedKey(t *testing.T) {
 
 func TestRepeatedRequestIsShedAndCountedOnce(t *testing.T) {
 	t.Parallel()
-	shedder := shed.New(shed.Rule{High: 0, Low: -1, Every: 100 * time.Millisecond}, func(bool, float64) {})
+	shedder := shed.New(shed.Rule{High: 0, Low: -1, Interval: 100 * time.Millisecond}, func(bool, float64) {})
 	e := startEdge(t, edgetest.Config{FastPath: true, ConfigureAPI: func(o *httpapi.Options) { o.Shed = shedder }}, newRecorder(t).address)
 	client := e.dial(t, 2)
 	e.warmUp(client, get("/x"))
 	runInBackground(t, shedder.Run)
-	testkit.Eventually(t, 20*time.Second, "the edge sheds load", shedder.Refusing)
-	if got := client.roundTrip(get("/x")); got.status != http.StatusTooManyRequests || shedder.Refused() != 1 {
-		t.Errorf("%+v, and %d refusals are counted", got, shedder.Refused())
+	testkit.Eventually(t, 20*time.Second, "the edge sheds load", shedder.IsShedding)
+	if got := client.roundTrip(get("/x")); got.status != http.StatusTooManyRequests || shedder.RejectedCount() != 1 {
+		t.Errorf("%+v, and %d refusals are counted", got, shedder.RejectedCount())
 	}
 }
 
@@ -332,7 +332,7 @@ func TestChangesOfOtherFunctionsKeepCallsInTheLoop(t *testing.T) {
 	e := newEdge(t, true, newRecorder(t).address)
 	client := e.dial(t, 2)
 	e.warmUp(client, get("/x"))
-	before := e.Loops.Made()
+	before := e.Loops.CompletedCalls()
 	const calls = 200
 	for i := range calls {
 		e.setFunction(fmt.Sprint("other-", i%10), function.Specification{Hosts: []string{fmt.Sprint(i, ".example.com")}})
@@ -340,7 +340,7 @@ func TestChangesOfOtherFunctionsKeepCallsInTheLoop(t *testing.T) {
 			t.Fatalf("call %d: %+v", i, got)
 		}
 	}
-	if made := e.Loops.Made() - before; made < calls*9/10 { // slow responses leave the loop on a busy machine
+	if made := e.Loops.CompletedCalls() - before; made < calls*9/10 { // slow responses leave the loop on a busy machine
 		t.Errorf("the loop has made %d of %d calls", made, calls)
 	}
 }
@@ -403,13 +403,13 @@ func TestAffinityTokenIsStrippedFromEachRequest(t *testing.T) {
 	withToken := first.header.Get("X-Session")
 	request := strings.Replace(get("/session"), "\r\n\r\n", "\r\nX-Session: "+withToken+"\r\n\r\n", 1)
 	e.warmUp(client, request)
-	made := e.Loops.Made()
+	made := e.Loops.CompletedCalls()
 	for range 20 {
 		if got := client.roundTrip(request); got.body != first.body+"abc" || got.header.Get("X-Session") != withToken {
 			t.Fatalf("%+v, after %+v", got, first)
 		}
 	}
-	made = e.Loops.Made() - made
+	made = e.Loops.CompletedCalls() - made
 	if made < 10 { // slow responses leave the loop on a busy machine
 		t.Errorf("the loop has made %d of 20 calls", made)
 	}

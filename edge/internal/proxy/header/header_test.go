@@ -94,7 +94,7 @@ func TestUpstreamHostAndPath(t *testing.T) {
 		{true, header.Root, "/x", header.Root},
 		{true, "", "/function/f/x", ""}, // an event
 	} {
-		path, told := header.Seen(&function.Specification{KeepPrefix: c.keepPrefix}, "f", c.prefix, "/x")
+		path, told := header.UpstreamPath(&function.Specification{KeepPrefix: c.keepPrefix}, "f", c.prefix, "/x")
 		if path != c.path || told != c.forwardedPrefix {
 			t.Errorf("%+v: got path %s and prefix %q", c, path, told)
 		}
@@ -107,7 +107,7 @@ func TestFilterUpgrades(t *testing.T) {
 		"websocket": "websocket", "h2c": "", "websocket, h2c": "websocket", "H2C,WebSocket": "WebSocket", "TLS/1.0, HTTP/2.0": "",
 		"SPDY/3.1": "SPDY/3.1", "tcp": "tcp", "tailscale-control-protocol": "tailscale-control-protocol", "": "", " , ": "", "HTTP/1.1|websocket": "websocket",
 	} {
-		if got := strings.Join(header.Upgrades(strings.Split(offered, "|")), ","); got != want {
+		if got := strings.Join(header.FilterUpgrades(strings.Split(offered, "|")), ","); got != want {
 			t.Errorf("%q: forwarded %q, want %q", offered, got, want)
 		}
 	}
@@ -115,14 +115,14 @@ func TestFilterUpgrades(t *testing.T) {
 
 func TestRewriteLocationsAndCookies(t *testing.T) {
 	t.Parallel()
-	prefixed := header.Place{Replica: "10.1.1.1:80", Host: "edge:30021", Prefix: "/function/f"}
+	prefixed := header.LocationRewriter{Replica: "10.1.1.1:80", Host: "edge:30021", Prefix: "/function/f"}
 	fixPaths, ownHost, behindProxy := prefixed, prefixed, prefixed
 	fixPaths.FixPaths = true
 	ownHost.Prefix, ownHost.Host = "", "app.example.com"
 	behindProxy.ProxyPrefix, behindProxy.FixPaths = "/shop", true
 	for _, c := range []struct {
 		name           string
-		rewriter       header.Place
+		rewriter       header.LocationRewriter
 		location, want string
 	}{
 		{"replica address", prefixed, "http://10.1.1.1:80/docs/?a=1#b", "/function/f/docs/?a=1#b"},
@@ -145,7 +145,7 @@ func TestRewriteLocationsAndCookies(t *testing.T) {
 		{"nonsense", fixPaths, "http://", "http://"},
 	} {
 		answer := header.Header{"Location": {c.location}, "Refresh": {"5; URL=" + c.location}}
-		c.rewriter.Correct(answer)
+		c.rewriter.Rewrite(answer)
 		if got := answer["Location"][0]; got != c.want {
 			t.Errorf("%s: %s became %s, want %s", c.name, c.location, got, c.want)
 		}
@@ -155,11 +155,11 @@ func TestRewriteLocationsAndCookies(t *testing.T) {
 	}
 	cookies := []string{"a=1; Path=/; HttpOnly", "b=2; path=/admin", "c=3", "d=4; Path=/function/f/x", "path=/", "__Host-e=5; Secure; Path=/"}
 	answer := header.Header{"Set-Cookie": cookies}
-	prefixed.Correct(answer)
+	prefixed.Rewrite(answer)
 	if !slices.Equal(answer["Set-Cookie"], cookies) {
 		t.Errorf("cookies were changed: %q", answer["Set-Cookie"])
 	}
-	fixPaths.Correct(answer)
+	fixPaths.Rewrite(answer)
 	if want := []string{"a=1; Path=/function/f; HttpOnly", "b=2; Path=/function/f/admin", "c=3", "d=4; Path=/function/f/x", "path=/", "__Host-e=5; Secure; Path=/"}; !slices.Equal(answer["Set-Cookie"], want) {
 		t.Errorf("fixed cookies are %q", answer["Set-Cookie"])
 	}
@@ -173,8 +173,8 @@ func TestOriginWideFieldsAreRemovedOnSharedOrigin(t *testing.T) {
 			"Service-Worker-Allowed": {"/"}, "Clear-Site-Data": {"*"}, "Strict-Transport-Security": {"max-age=1"}, "X": {"1"},
 			"Alt-Svc": {`h2=":8443"`}, "Nel": {`{"report_to":"all","max_age":1}`}, "Report-To": {`{"group":"all","endpoints":[{"url":"https://x"}]}`},
 		}
-		place := header.Place{SharedOrigin: shared}
-		place.Correct(answer)
+		place := header.LocationRewriter{SharedOrigin: shared}
+		place.Rewrite(answer)
 		if len(answer) != wantFields {
 			t.Errorf("shared %v: %v", shared, answer)
 		}

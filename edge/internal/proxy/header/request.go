@@ -49,7 +49,7 @@ func (r *Request) ShouldForward(name string) bool {
 }
 
 func (r *Request) shouldForward(name string, connection []string) bool {
-	return !Hop(name) && !Ours(name) && !isSetByEdge(name) && (r.Proxied || !OfProxies(name)) && !Listed(connection, name)
+	return !IsHopByHop(name) && !IsReserved(name) && !isSetByEdge(name) && (r.Proxied || !IsProxyOnly(name)) && !ContainsToken(connection, name)
 }
 
 // yieldForwardedFields yields the X-Forwarded-* and Forwarded fields. Incoming values are kept only if they
@@ -72,7 +72,7 @@ func (r *Request) yieldForwardedFields(yield func(name, value string)) {
 	}
 	yieldOrDefault(trusted, "X-Forwarded-Host", r.Host, yield)
 	yieldOrDefault(trusted, "X-Forwarded-Proto", proto, yield)
-	if prefix := JoinPrefix(r.PrefixBefore(), r.Prefix); prefix != "" {
+	if prefix := JoinPrefix(r.ProxyPrefix(), r.Prefix); prefix != "" {
 		yield("X-Forwarded-Prefix", prefix)
 	}
 	yieldOrDefault(trusted, "Forwarded", "", yield)
@@ -91,7 +91,7 @@ func yieldOrDefault(trusted Header, name, value string, yield func(name, value s
 }
 
 // ProxyPrefix returns the path under which a trusted proxy exposes this edge, or "" if there is none.
-func (r *Request) PrefixBefore /*→ProxyPrefix*/ () string {
+func (r *Request) ProxyPrefix() string {
 	if values := r.Header["X-Forwarded-Prefix"]; r.Proxied && len(values) > 0 {
 		return values[0]
 	}
@@ -117,7 +117,7 @@ const Root = "/"
 // the function's name, and prefix is the one under which the caller reached the function. With
 // SlimFaas/KeepPrefix the function gets the full path and no prefix, because frameworks would otherwise add
 // the prefix to links twice.
-func Seen /*→UpstreamPath*/ (spec *function.Specification, name, prefix, path string) (upstreamPath, forwardedPrefix string) {
+func UpstreamPath(spec *function.Specification, name, prefix, path string) (upstreamPath, forwardedPrefix string) {
 	if !spec.KeepPrefix || prefix == Root {
 		return path, prefix
 	}
@@ -135,7 +135,7 @@ func Host(spec *function.Specification, requested, replica string) string {
 
 // IsReserved reports whether a field name is reserved for SlimFaas. Underscores count as hyphens, because
 // CGI, WSGI and PHP servers do not distinguish them.
-func Ours /*→IsReserved*/ (name string) bool {
+func IsReserved(name string) bool {
 	const prefix, extended = "slimfaas-", "x-slimfaas-"
 	return hasFieldPrefix(name, prefix) || hasFieldPrefix(name, extended)
 }
@@ -163,7 +163,7 @@ func hasFieldPrefix(name, prefix string) bool {
 
 // IsHopByHop reports whether the canonical field name applies to a single connection (RFC 9110 §7.6.1) or to
 // the body framing on it.
-func Hop /*→IsHopByHop*/ (name string) bool {
+func IsHopByHop(name string) bool {
 	switch name {
 	case "Connection", "Proxy-Connection", "Keep-Alive", "Proxy-Authenticate", "Proxy-Authorization", "Te", "Trailer",
 		"Transfer-Encoding", "Upgrade", "Http2-Settings":
@@ -179,17 +179,17 @@ func isSetByEdge(name string) bool {
 	case "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Forwarded-Prefix", "Forwarded", "Content-Length", "Host":
 		return true
 	}
-	return strings.IndexByte(name, '_') >= 0 && OfProxies(name)
+	return strings.IndexByte(name, '_') >= 0 && IsProxyOnly(name)
 }
 
 // IsProxyOnly reports whether a field describes the original client, such as X-Forwarded-Port,
 // X-Forwarded-Ssl or X-Real-IP. Frameworks trust these fields, so only a trusted proxy may send them.
-func OfProxies /*→IsProxyOnly*/ (name string) bool {
+func IsProxyOnly(name string) bool {
 	return hasFieldPrefix(name, "x-forwarded-") || name == "Forwarded" || len(name) == len("x-real-ip") && hasFieldPrefix(name, "x-real-ip")
 }
 
 // ContainsToken reports whether any of the comma-separated lists contains name, ignoring case.
-func Listed /*→ContainsToken*/ (lists []string, name string) bool {
+func ContainsToken(lists []string, name string) bool {
 	for _, list := range lists {
 		for item := range strings.SplitSeq(list, ",") {
 			if strings.EqualFold(strings.TrimSpace(item), name) {

@@ -7,7 +7,7 @@ import (
 
 // LocationRewriter translates the URLs and paths in a function's response header (redirects and cookies) into
 // those under which the caller reaches the function.
-type Place /*→LocationRewriter*/ struct {
+type LocationRewriter struct {
 	// Replica is the address (host:port) of the replica that responded.
 	Replica string
 	// Host is the host that the caller requested.
@@ -39,7 +39,7 @@ func affectsWholeOrigin(name string) bool {
 //   - A URL with the replica's own address, which callers cannot reach, becomes a path, as in nginx.
 //   - With FixPaths, the paths of redirects and cookies get the prefix.
 //   - On a shared origin, fields that would affect the other functions are removed.
-func (p *Place) Correct /*→Rewrite*/ (resp Header) {
+func (p *LocationRewriter) Rewrite(resp Header) {
 	for name, values := range resp { // cheaper than a lookup per name, as headers are small
 		switch {
 		case p.SharedOrigin && affectsWholeOrigin(name):
@@ -65,7 +65,7 @@ func (p *Place) Correct /*→Rewrite*/ (resp Header) {
 }
 
 // rewriteURL rewrites one URL reference and reports whether it changed.
-func (p *Place) rewriteURL(location string) (rewritten string, changed bool) {
+func (p *LocationRewriter) rewriteURL(location string) (rewritten string, changed bool) {
 	authority, path := splitAuthority(location)
 	switch {
 	case authority != "" && strings.EqualFold(authority, p.Replica):
@@ -81,7 +81,7 @@ func (p *Place) rewriteURL(location string) (rewritten string, changed bool) {
 }
 
 // externalPath converts a path of the function into the path that the caller must use.
-func (p *Place) externalPath(path string) string {
+func (p *LocationRewriter) externalPath(path string) string {
 	if path == "" || path[0] != '/' {
 		path = "/" + path
 	}
@@ -121,7 +121,7 @@ func splitAuthority(location string) (authority, path string) {
 // rewriteCookie adds the prefix to a cookie's Path. A cookie without a Path defaults to that of the request,
 // which is already correct. __Host- cookies are left alone, because browsers reject them unless their Path is
 // / (RFC 6265bis).
-func (p *Place) rewriteCookie(cookie string) string {
+func (p *LocationRewriter) rewriteCookie(cookie string) string {
 	const hostPrefix = "__Host-"
 	if len(cookie) > len(hostPrefix) && strings.EqualFold(cookie[:len(hostPrefix)], hostPrefix) {
 		return cookie

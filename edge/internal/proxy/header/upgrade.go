@@ -5,7 +5,7 @@ import "strings"
 // FilterUpgrades returns the offered Upgrade protocols that may be forwarded to the function. It drops HTTP
 // versions and TLS, as RFC 9110 §7.8 allows: Java's client offers h2c on every request, and a caller that
 // obtained such an upgrade could send requests that bypass the edge's checks.
-func Upgrades /*→FilterUpgrades*/ (offered []string) []string {
+func FilterUpgrades(offered []string) []string {
 	var kept []string
 	for _, line := range offered {
 		for protocol := range strings.SplitSeq(line, ",") {

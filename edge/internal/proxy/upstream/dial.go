@@ -27,7 +27,7 @@ const (
 type DialError struct{ err error }
 
 // NewDialError returns a *DialError, for other transports to report that a replica cannot take a request.
-func NotConnected /*→NewDialError*/ (reason error) error { return &DialError{reason} }
+func NewDialError(reason error) error { return &DialError{reason} }
 
 func (e *DialError) Error() string { return "connecting: " + e.err.Error() }
 func (e *DialError) Unwrap() error { return e.err }

@@ -44,13 +44,13 @@ func TestFullBacklogIsRedialed(t *testing.T) {
 	listener, unblock := testkit.FullListener(t)
 	pool := New()
 	defer pool.Close()
-	_, err := pool.Open(t.Context(), listener.Addr().String(), Any)
+	_, err := pool.Open(t.Context(), listener.Addr().String(), ReuseAny)
 	var dialErr *DialError
 	if !errors.As(err, &dialErr) || !dialErr.Timeout() {
 		t.Fatalf("a full listener: %v", err)
 	}
 	time.AfterFunc(2*DialTimeout, unblock)
-	conn, err := openWithRedial(t.Context(), pool, Peer{Address: listener.Addr().String()}, Any)
+	conn, err := openWithRedial(t.Context(), pool, Peer{Address: listener.Addr().String()}, ReuseAny)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -58,7 +58,7 @@ func TestFullBacklogIsRedialed(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	start := time.Now()
-	if _, err := openWithRedial(ctx, pool, Peer{Address: listener.Addr().String()}, Any); !errors.Is(err, context.Canceled) || time.Since(start) > RedialTimeout/2 {
+	if _, err := openWithRedial(ctx, pool, Peer{Address: listener.Addr().String()}, ReuseAny); !errors.Is(err, context.Canceled) || time.Since(start) > RedialTimeout/2 {
 		t.Errorf("cancelled: %v after %v", err, time.Since(start))
 	}
 }

@@ -18,6 +18,6 @@ func newHTTP2Transport(o Options) *http.Transport {
 }
 
 // RoundTripGRPC implements Carrier.
-func (p *Pool) GRPC(request *http.Request) (*http.Response, error) {
+func (p *Pool) RoundTripGRPC(request *http.Request) (*http.Response, error) {
 	return p.http2.RoundTrip(request) //nolint:wrapcheck // returned to the proxy unchanged
 }

@@ -17,7 +17,7 @@ import (
 
 // ErrInvalidResponse reports a response header that is malformed, too large, or inconsistent with the
 // request.
-var ErrHeader = /*→ErrInvalidResponse*/ errors.New("invalid response header")
+var ErrInvalidResponse = errors.New("invalid response header")
 
 // headerBuffers recycles the buffers in which requests are encoded.
 var headerBuffers = sync.Pool{New: func() any { b := make([]byte, 0, 4<<10); return &b }}
@@ -26,7 +26,7 @@ var headerBuffers = sync.Pool{New: func() any { b := make([]byte, 0, 4<<10); ret
 const maxPooledHeaderBuffer = 64 << 10
 
 // Send implements Exchange with a single write.
-func (c *Conn) Send(h Head) (sent bool, err error) {
+func (c *Conn) Send(h RequestHeader) (sent bool, err error) {
 	buffer := headerBuffers.Get().(*[]byte)
 	b := c.encoder.appendRequest((*buffer)[:0], h, c.singleUse)
 	c.method, c.upgrade, c.trailer = h.Method, h.Upgrade, h.Trailer
@@ -48,10 +48,10 @@ type Encoder struct {
 }
 
 // Append appends the encoded header and h.Body to b.
-func (e *Encoder) Append(b []byte, h Head) []byte { return e.appendRequest(b, h, false) }
+func (e *Encoder) Append(b []byte, h RequestHeader) []byte { return e.appendRequest(b, h, false) }
 
 // appendRequest implements Append. If singleUse is set, it adds "Connection: close".
-func (e *Encoder) appendRequest(b []byte, h Head, singleUse bool) []byte {
+func (e *Encoder) appendRequest(b []byte, h RequestHeader, singleUse bool) []byte {
 	if e.appendField == nil {
 		e.appendField = func(name, value string) { e.out = http1.AppendField(e.out, name, value) }
 	}
@@ -66,7 +66,7 @@ func (e *Encoder) appendRequest(b []byte, h Head, singleUse bool) []byte {
 	return b
 }
 
-func appendRequestStart(b []byte, h Head) []byte {
+func appendRequestStart(b []byte, h RequestHeader) []byte {
 	b = append(b, h.Method...)
 	b = append(b, ' ')
 	b = appendTarget(b, h.Target)
@@ -192,7 +192,7 @@ func (c *Conn) sendFixedLength(body io.Reader, length int64, buffer []byte) (rea
 var headRequest = &http.Request{Method: http.MethodHead}
 
 // ReadResponse implements Exchange.
-func (c *Conn) Answer(on1xx func(*http.Response)) (*http.Response, error) {
+func (c *Conn) ReadResponse(on1xx func(*http.Response)) (*http.Response, error) {
 	resp, err := c.readFinalResponse(on1xx)
 	if err != nil && c.reused && ClosedBeforeResponse(c, err) {
 		c.pool.markUnreliable(c.address)
@@ -225,18 +225,18 @@ func (c *Conn) readFinalResponse(on1xx func(*http.Response)) (*http.Response, er
 		case err != nil && c.headerErr != nil && c.headerErr != io.EOF: //nolint:errorlint // Read returns io.EOF unwrapped
 			// The parse error may only be a symptom of the failed read.
 			return nil, fmt.Errorf("reading the answer: %w", c.headerErr)
-		case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, ErrHeader):
+		case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, ErrInvalidResponse):
 			return nil, fmt.Errorf("reading the answer: %w", err)
 		case err != nil:
-			return nil, fmt.Errorf("reading the answer: %w: %w", ErrHeader, err)
+			return nil, fmt.Errorf("reading the answer: %w: %w", ErrInvalidResponse, err)
 		case resp.StatusCode == http.StatusSwitchingProtocols && c.upgrade == "":
-			return nil, fmt.Errorf("reading the answer: 101 to a request that asked for no upgrade: %w", ErrHeader)
+			return nil, fmt.Errorf("reading the answer: 101 to a request that asked for no upgrade: %w", ErrInvalidResponse)
 		case resp.StatusCode == http.StatusSwitchingProtocols && !wasOffered(c.upgrade, resp.Header.Get("Upgrade")):
-			return nil, fmt.Errorf("reading the answer: a switch to %q where %q was asked for: %w", resp.Header.Get("Upgrade"), c.upgrade, ErrHeader)
+			return nil, fmt.Errorf("reading the answer: a switch to %q where %q was asked for: %w", resp.Header.Get("Upgrade"), c.upgrade, ErrInvalidResponse)
 		case resp.StatusCode == http.StatusSwitchingProtocols:
 			return resp, nil
 		case resp.StatusCode < 100 || resp.StatusCode > 999:
-			return nil, fmt.Errorf("reading the answer: status %d: %w", resp.StatusCode, ErrHeader)
+			return nil, fmt.Errorf("reading the answer: status %d: %w", resp.StatusCode, ErrInvalidResponse)
 		case resp.StatusCode < 200:
 			on1xx(resp)
 		default:
@@ -248,7 +248,7 @@ func (c *Conn) readFinalResponse(on1xx func(*http.Response)) (*http.Response, er
 // wasOffered reports whether every protocol that the response selected was offered by the request.
 func wasOffered(offered, selected string) bool {
 	for protocol := range strings.SplitSeq(selected, ",") {
-		if !header.Listed([]string{offered}, strings.TrimSpace(protocol)) {
+		if !header.ContainsToken([]string{offered}, strings.TrimSpace(protocol)) {
 			return false
 		}
 	}
@@ -256,7 +256,7 @@ func wasOffered(offered, selected string) bool {
 }
 
 // NothingReceived implements Exchange. It refers to the last call of ReadResponse.
-func (c *Conn) Silent() bool { return c.headerBudget == c.maxHeader }
+func (c *Conn) NothingReceived() bool { return c.headerBudget == c.maxHeader }
 
 // Detach implements Exchange.
 func (c *Conn) Detach() (raw net.Conn, buffered []byte) {

@@ -21,17 +21,17 @@ import (
 func TestRequestHeaderEncoding(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
-		header Head
+		header RequestHeader
 		want   string
 	}{
-		"plain":                   {Head{Method: "GET", Target: "/a?b", Host: "h:1"}, "GET /a?b HTTP/1.1\r\nHost: h:1\r\n"},
-		"target is verbatim":      {Head{Method: "GET", Target: "//a/../%2e%2F;x?&&=%%", Host: "h"}, "GET //a/../%2e%2F;x?&&=%% HTTP/1.1\r\nHost: h\r\n"},
-		"no path":                 {Head{Method: "GET", Target: "", Host: "h"}, "GET / HTTP/1.1\r\nHost: h\r\n"},
-		"query only":              {Head{Method: "GET", Target: "?a", Host: "h"}, "GET /?a HTTP/1.1\r\nHost: h\r\n"},
-		"line breaks are escaped": {Head{Method: "GET", Target: "/a b\r\nX: y\x7f", Host: "h"}, "GET /a%20b%0D%0AX:%20y%7F HTTP/1.1\r\nHost: h\r\n"},
-		"length":                  {Head{Method: "GET", Target: "/", Host: "h", Length: 5}, "GET / HTTP/1.1\r\nHost: h\r\nContent-Length: 5\r\n"},
-		"no length":               {Head{Method: "GET", Target: "/", Host: "h", Length: -1}, "GET / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n"},
-		"POST without body":       {Head{Method: "POST", Target: "/", Host: "h"}, "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 0\r\n"},
+		"plain":                   {RequestHeader{Method: "GET", Target: "/a?b", Host: "h:1"}, "GET /a?b HTTP/1.1\r\nHost: h:1\r\n"},
+		"target is verbatim":      {RequestHeader{Method: "GET", Target: "//a/../%2e%2F;x?&&=%%", Host: "h"}, "GET //a/../%2e%2F;x?&&=%% HTTP/1.1\r\nHost: h\r\n"},
+		"no path":                 {RequestHeader{Method: "GET", Target: "", Host: "h"}, "GET / HTTP/1.1\r\nHost: h\r\n"},
+		"query only":              {RequestHeader{Method: "GET", Target: "?a", Host: "h"}, "GET /?a HTTP/1.1\r\nHost: h\r\n"},
+		"line breaks are escaped": {RequestHeader{Method: "GET", Target: "/a b\r\nX: y\x7f", Host: "h"}, "GET /a%20b%0D%0AX:%20y%7F HTTP/1.1\r\nHost: h\r\n"},
+		"length":                  {RequestHeader{Method: "GET", Target: "/", Host: "h", Length: 5}, "GET / HTTP/1.1\r\nHost: h\r\nContent-Length: 5\r\n"},
+		"no length":               {RequestHeader{Method: "GET", Target: "/", Host: "h", Length: -1}, "GET / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n"},
+		"POST without body":       {RequestHeader{Method: "POST", Target: "/", Host: "h"}, "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 0\r\n"},
 	} {
 		if got := string(appendRequestStart(nil, c.header)); got != c.want {
 			t.Errorf("%s: %q, want %q", name, got, c.want)
@@ -48,7 +48,7 @@ func FuzzHead(f *testing.F) {
 	f.Add("/a?b", "value")
 	f.Add("/a HTTP/1.1\r\nX: y\r\n\r\nGET /b", "v\r\nX: y")
 	f.Fuzz(func(t *testing.T, target, value string) {
-		b := http1.AppendField(appendRequestStart(nil, Head{Method: "GET", Target: target, Host: "h"}), "X-Value", value)
+		b := http1.AppendField(appendRequestStart(nil, RequestHeader{Method: "GET", Target: target, Host: "h"}), "X-Value", value)
 		if lines := bytes.Count(b, []byte("\r\n")); lines != 3 || bytes.Count(b, []byte("\n")) != 3 {
 			t.Fatalf("%q has %d lines", b, lines)
 		}
@@ -144,7 +144,7 @@ func TestReadResponse(t *testing.T) {
 		conn := &Conn{Conn: s, maxHeader: 1000, method: c.method}
 		conn.r = bufio.NewReaderSize((*headerLimitReader)(conn), 16)
 		informed := 0
-		resp, err := conn.Answer(func(*http.Response) { informed++ })
+		resp, err := conn.ReadResponse(func(*http.Response) { informed++ })
 		if c.status == 0 {
 			if err == nil {
 				t.Errorf("%s: got status %d, want an error", name, resp.StatusCode)
@@ -201,17 +201,17 @@ func TestPoolReusesConnectionsUntilExpiredOrClosed(t *testing.T) {
 	pool := NewPool(Options{MaxIdle: 1, IdleTimeout: time.Minute, MaxHeader: 10000})
 	defer pool.Close()
 	get := func() *Conn {
-		c, err := pool.getConn(t.Context(), address, Any)
+		c, err := pool.getConn(t.Context(), address, ReuseAny)
 		if err != nil {
 			t.Fatal(err)
 		}
 		return c
 	}
 	roundTrip := func(c *Conn) (peer string) {
-		if _, err := c.Send(Head{Method: "GET", Target: "/", Host: address}); err != nil {
+		if _, err := c.Send(RequestHeader{Method: "GET", Target: "/", Host: address}); err != nil {
 			t.Fatal(err)
 		}
-		resp, err := c.Answer(nil)
+		resp, err := c.ReadResponse(nil)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -82,7 +82,7 @@ func NewPool(o Options) *Pool {
 }
 
 // Open implements Transport. It uses the most recently used idle connection that the policy allows, or dials.
-func (p *Pool) Open(ctx context.Context, address string, reuse Connection) (Exchange, error) {
+func (p *Pool) Open(ctx context.Context, address string, reuse ReusePolicy) (Exchange, error) {
 	c, err := p.getConn(ctx, address, reuse)
 	if err != nil {
 		return nil, err // avoid a non-nil Exchange that holds a nil *Conn
@@ -90,7 +90,7 @@ func (p *Pool) Open(ctx context.Context, address string, reuse Connection) (Exch
 	return c, nil
 }
 
-func (p *Pool) getConn(ctx context.Context, address string, reuse Connection) (*Conn, error) {
+func (p *Pool) getConn(ctx context.Context, address string, reuse ReusePolicy) (*Conn, error) {
 	singleUse := false
 	for reuse != ReuseNever {
 		var u idleConn
@@ -135,10 +135,10 @@ func (p *Pool) isUsable(u idleConn, now time.Time) bool {
 
 // takeIdle removes the most recently used idle connection, preferring one that watcher already polls (nil
 // stands for Go's netpoller). singleUse reports that the request needs a connection of its own.
-func (p *Pool) takeIdle(address string, reuse Connection, watcher Watcher) (u idleConn, found, singleUse bool) {
+func (p *Pool) takeIdle(address string, reuse ReusePolicy, watcher Watcher) (u idleConn, found, singleUse bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if reuse == Sure && len(p.unreliableUntil) > 0 && time.Now().Before(p.unreliableUntil[address]) {
+	if reuse == ReuseIfReliable && len(p.unreliableUntil) > 0 && time.Now().Before(p.unreliableUntil[address]) {
 		return idleConn{}, false, true
 	}
 	idle := p.idle[address]
@@ -266,7 +266,7 @@ func newConn(raw net.Conn, pool *Pool, address string) *Conn {
 
 // SetResponseDeadline implements Exchange. It keeps the current deadline if that is earlier by at most 5% of
 // the wait, because setting one costs more than everything else the pool does.
-func (c *Conn) AnswerUntil(now, deadline time.Time) error {
+func (c *Conn) SetResponseDeadline(now, deadline time.Time) error {
 	if early := deadline.Sub(c.readDeadline); !c.readDeadline.IsZero() && early >= 0 && early <= deadline.Sub(now)/20 || c.readDeadline.Equal(deadline) {
 		return nil
 	}
@@ -304,7 +304,7 @@ func (l *headerLimitReader) Read(p []byte) (int, error) {
 		return l.read(p)
 	}
 	if l.headerBudget <= 0 {
-		return 0, fmt.Errorf("the answer's head is larger than %d bytes: %w", l.maxHeader, ErrHeader)
+		return 0, fmt.Errorf("the answer's head is larger than %d bytes: %w", l.maxHeader, ErrInvalidResponse)
 	}
 	if len(p) > l.headerBudget {
 		p = p[:l.headerBudget]

@@ -37,7 +37,7 @@ func (b *RawConn) Close() { _ = syscall.Close(b.FD) }
 
 // TakeRaw takes an idle connection to address and registers it with watcher. It returns nil if a new
 // connection would have to be dialed. Release the result with PutRaw, Resume or Close.
-func (p *Pool) TakeRaw(address string, reuse Connection, watcher Watcher, now time.Time) *RawConn {
+func (p *Pool) TakeRaw(address string, reuse ReusePolicy, watcher Watcher, now time.Time) *RawConn {
 	for {
 		u, found, _ := p.takeIdle(address, reuse, watcher)
 		switch {

@@ -31,7 +31,7 @@ type Body struct {
 type Peer struct {
 	Address string
 	// Status, if not nil, reports whether the replica may still be called.
-	Known/*→Status*/ interface{ Usable() bool }
+	Status interface{ Usable() bool }
 	// OnConnect, if not nil, is called when the replica has accepted the connection.
 	OnConnect func()
 }
@@ -42,7 +42,7 @@ type Peer struct {
 //
 // A replica whose dials time out is considered busy and is redialed until ctx ends or to.Status reports it
 // unusable. Without a Status, the limit is RedialTimeout. A *DialError means that no connection was made.
-func Once /*→RoundTrip*/ (ctx context.Context, transport Carrier, to Peer, h Head, body Body, read func(*http.Response)) error {
+func RoundTrip(ctx context.Context, transport Transport, to Peer, h RequestHeader, body Body, read func(*http.Response)) error {
 	h.Length = body.Size
 	if body.Open == nil && body.Size <= maxInlineBody {
 		h.Body = body.Bytes
@@ -62,7 +62,7 @@ func Once /*→RoundTrip*/ (ctx context.Context, transport Carrier, to Peer, h H
 			return nil
 		case ctx.Err() != nil:
 			return fmt.Errorf("calling the replica: %w", ctx.Err()) // not the resulting connection error
-		case sent && reuse == Any && ClosedBeforeResponse(x, err):
+		case sent && reuse == ReuseAny && ClosedBeforeResponse(x, err):
 			reuse = ReuseNever
 		case sent || attempt == maxStaleConns:
 			return err
@@ -71,7 +71,7 @@ func Once /*→RoundTrip*/ (ctx context.Context, transport Carrier, to Peer, h H
 }
 
 // openWithRedial opens an exchange, redialing while the replica is busy.
-func openWithRedial(ctx context.Context, transport Carrier, to Peer, reuse Connection) (Exchange, error) {
+func openWithRedial(ctx context.Context, transport Transport, to Peer, reuse ReusePolicy) (Exchange, error) {
 	for start := time.Now(); ; {
 		x, err := transport.Open(ctx, to.Address, reuse)
 		var dialErr *DialError
@@ -83,14 +83,14 @@ func openWithRedial(ctx context.Context, transport Carrier, to Peer, reuse Conne
 
 // shouldRedial reports whether a replica that has accepted no connection since start is worth another dial.
 func (p Peer) shouldRedial(start time.Time) bool {
-	if p.Known != nil {
-		return p.Known.Usable()
+	if p.Status != nil {
+		return p.Status.Usable()
 	}
 	return time.Since(start) <= RedialTimeout-DialTimeout
 }
 
 // runExchange sends the request on x, passes the response to read, and releases x.
-func runExchange(ctx context.Context, x Exchange, h Head, body Body, read func(*http.Response)) (sent bool, err error) {
+func runExchange(ctx context.Context, x Exchange, h RequestHeader, body Body, read func(*http.Response)) (sent bool, err error) {
 	stopWatch := context.AfterFunc(ctx, func() { _ = x.Close() })
 	var up *upload
 	reusable := false
@@ -103,7 +103,7 @@ func runExchange(ctx context.Context, x Exchange, h Head, body Body, read func(*
 		_ = x.Close()
 		up.stop()
 	}()
-	_ = x.AnswerUntil(time.Time{}, time.Time{}) // Send reports a closed connection
+	_ = x.SetResponseDeadline(time.Time{}, time.Time{}) // Send reports a closed connection
 	sent, err = x.Send(h)
 	if err != nil {
 		return sent, err
@@ -111,7 +111,7 @@ func runExchange(ctx context.Context, x Exchange, h Head, body Body, read func(*
 	if h.Length > 0 && h.Body == nil {
 		up = startUpload(ctx, x, body)
 	}
-	resp, err = x.Answer(func(*http.Response) {})
+	resp, err = x.ReadResponse(func(*http.Response) {})
 	if err != nil {
 		return true, err
 	}

@@ -18,46 +18,46 @@ import (
 )
 
 // Transport delivers requests to replicas. Implementations are safe for concurrent use.
-type Carrier /*→Transport*/ interface {
+type Transport interface {
 	// Open starts an exchange with the replica at address. A *DialError means that the replica could not be
 	// reached and nothing was sent.
-	Open(ctx context.Context, address string, reuse Connection) (Exchange, error)
+	Open(ctx context.Context, address string, reuse ReusePolicy) (Exchange, error)
 	// RoundTripGRPC sends a request over HTTP/2 to the host in its URL. It reports dial failures as Open
 	// does.
-	GRPC /*→RoundTripGRPC*/ (request *http.Request) (*http.Response, error)
+	RoundTripGRPC(request *http.Request) (*http.Response, error)
 }
 
 // ReusePolicy determines whether a request may use a pooled connection. Reuse is a risk, because a function
 // may close an idle connection while the next request is in transit.
-type Connection /*→ReusePolicy*/ int
+type ReusePolicy int
 
 // Values of ReusePolicy.
 const (
 	// ReuseAny allows any connection. It is for requests that can be retried.
-	Any/*→ReuseAny*/ Connection = iota
+	ReuseAny ReusePolicy = iota
 	// ReuseIfReliable is for requests that cannot be retried. It requires a new connection if the replica has
 	// recently closed a reused one during a request.
-	Sure /*→ReuseIfReliable*/
+	ReuseIfReliable
 	// ReuseNever requires a new connection.
 	ReuseNever
 )
 
 // ReusePolicyFor returns the policy for a request. Only idempotent methods may be retried (RFC 9110 §9.2.2),
 // and only without a body, which can be read just once.
-func ReusePolicyFor(method string, hasBody bool) Connection {
+func ReusePolicyFor(method string, hasBody bool) ReusePolicy {
 	switch method {
 	case http.MethodGet, http.MethodHead, http.MethodOptions, http.MethodPut, http.MethodDelete:
 		if !hasBody {
-			return Any
+			return ReuseAny
 		}
 	}
-	return Sure
+	return ReuseIfReliable
 }
 
 // ClosedBeforeResponse reports whether err means that the connection closed before the first byte of a
 // response.
 func ClosedBeforeResponse(x Exchange, err error) bool {
-	return x.Silent() && (errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE))
+	return x.NothingReceived() && (errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE))
 }
 
 // Exchange carries one request to a replica and its response back. Call Send and ReadResponse, read the
@@ -65,17 +65,17 @@ func ClosedBeforeResponse(x Exchange, err error) bool {
 // on a second one and Close may be called from any.
 type Exchange interface {
 	// Send writes the request header. sent is false if no byte was written, in which case a retry is safe.
-	Send(h Head) (sent bool, err error)
+	Send(h RequestHeader) (sent bool, err error)
 	// SendBody writes the whole request body, and reports errors in reading it and in writing it separately.
 	SendBody(body io.Reader, length int64) (readErr, writeErr error)
 	// SetResponseDeadline sets the deadline after which reads fail with os.ErrDeadlineExceeded. now is the
 	// approximate current time. A zero deadline means none.
-	AnswerUntil /*→SetResponseDeadline*/ (now, deadline time.Time) error
+	SetResponseDeadline(now, deadline time.Time) error
 	// ReadResponse reads the response header, calling on1xx for each informational response before it. The
 	// body is streamed as it is read. Status 101 counts as final; see Detach.
-	Answer /*→ReadResponse*/ (on1xx func(*http.Response)) (*http.Response, error)
+	ReadResponse(on1xx func(*http.Response)) (*http.Response, error)
 	// NothingReceived reports whether no byte of a response has arrived.
-	Silent /*→NothingReceived*/ () bool
+	NothingReceived() bool
 	// Buffered returns the number of bytes received from the replica but not yet read.
 	Buffered() int
 	// Detach returns the underlying connection after a 101 response, and any bytes already received after its
@@ -88,7 +88,7 @@ type Exchange interface {
 }
 
 // RequestHeader describes the request line and header to send to a replica.
-type Head /*→RequestHeader*/ struct {
+type RequestHeader struct {
 	Method string
 	// Target is the path and query. It is sent verbatim, except that spaces and control characters are
 	// percent-encoded.

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/slimfaas/slimfaas/edge/internal/route"
-	validate "github.com/slimfaas/slimfaas/edge/internal/route/validate"
+	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 

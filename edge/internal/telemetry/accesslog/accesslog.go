@@ -17,16 +17,16 @@ const (
 
 // Entry describes a completed request.
 type Entry struct {
-	Began/*→Start*/ time.Time
-	Method   string
-	Path     string // as sent, without its query, which often carries secrets
-	Function string // empty if the request matched no function
-	Caller   string // client address, resolved through trusted proxies
-	Agent/*→UserAgent*/ string
-	Trace   string // trace ID from the traceparent header, if any
-	Status  int    // 0 if the connection was closed or hijacked for an upgrade
-	Bytes   int64  // size of the response body
-	Aborted bool   // the response was cut short
+	Start     time.Time
+	Method    string
+	Path      string // as sent, without its query, which often carries secrets
+	Function  string // empty if the request matched no function
+	Caller    string // client address, resolved through trusted proxies
+	UserAgent string
+	Trace     string // trace ID from the traceparent header, if any
+	Status    int    // 0 if the connection was closed or hijacked for an upgrade
+	Bytes     int64  // size of the response body
+	Aborted   bool   // the response was cut short
 }
 
 // Log writes entries. Safe for concurrent use.
@@ -58,13 +58,13 @@ func (l *Log) Write(e Entry) {
 	}
 	attrs := []slog.Attr{
 		slog.String("method", truncate(e.Method)), slog.String("path", truncate(e.Path)), slog.Int("status", e.Status), slog.Int64("bytes", e.Bytes),
-		slog.Float64("ms", float64(now.Sub(e.Began).Microseconds())/1000), slog.String("caller", e.Caller),
+		slog.Float64("ms", float64(now.Sub(e.Start).Microseconds())/1000), slog.String("caller", e.Caller),
 	}
 	if e.Function != "" {
 		attrs = append(attrs, slog.String("fn", e.Function))
 	}
-	if e.Agent != "" {
-		attrs = append(attrs, slog.String("agent", truncate(e.Agent)))
+	if e.UserAgent != "" {
+		attrs = append(attrs, slog.String("agent", truncate(e.UserAgent)))
 	}
 	if e.Trace != "" {
 		attrs = append(attrs, slog.String("trace", e.Trace))

@@ -17,7 +17,7 @@ func TestLineHasAllFieldsAndTruncatedPath(t *testing.T) {
 	start := time.Unix(100, 0)
 	l.now = func() time.Time { return start.Add(1500 * time.Microsecond) }
 	l.Write(Entry{
-		Began: start, Method: "GET", Path: "/function/f/" + strings.Repeat("a", 300), Function: "f", Caller: "192.0.2.1", Agent: "curl",
+		Start: start, Method: "GET", Path: "/function/f/" + strings.Repeat("a", 300), Function: "f", Caller: "192.0.2.1", UserAgent: "curl",
 		Trace: "t", Status: 200, Bytes: 5, Aborted: true,
 	})
 	var line map[string]any

@@ -72,7 +72,7 @@ type ClassStats struct {
 }
 
 // Stats returns a snapshot for every class, including those without calls.
-func (c *Calls) Figures /*→Stats*/ () (all [numClasses]ClassStats) {
+func (c *Calls) Stats() (all [numClasses]ClassStats) {
 	for class := range all {
 		f, d := &all[class], &c.classes[class]
 		f.Class, f.Seconds = Class(class), time.Duration(d.nanos.Load()).Seconds() //nolint:gosec // fits for 292 years
@@ -121,7 +121,7 @@ func (f *Function) Count(kind Kind, class Class, took time.Duration) {
 }
 
 // ByKind yields the counters of each kind of call that has occurred.
-func (f *Function) Called /*→ByKind*/ (yield func(Kind, *Calls) bool) {
+func (f *Function) ByKind(yield func(Kind, *Calls) bool) {
 	for kind := range numKinds {
 		if calls := f.kinds[kind].Load(); calls != nil && !yield(kind, calls) {
 			return
@@ -131,8 +131,8 @@ func (f *Function) Called /*→ByKind*/ (yield func(Kind, *Calls) bool) {
 
 // Totals returns how many calls of all kinds have ended, and how many of those failed with a 5xx status or
 // were aborted.
-func (f *Function) Ended /*→Totals*/ () (all, failed uint64) {
-	for _, calls := range f.Called {
+func (f *Function) Totals() (all, failed uint64) {
+	for _, calls := range f.ByKind {
 		for class := range calls.classes {
 			var n uint64
 			for i := range calls.classes[class].buckets {

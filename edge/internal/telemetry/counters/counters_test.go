@@ -14,7 +14,7 @@ func TestDurationBuckets(t *testing.T) {
 	} {
 		var c Calls
 		c.Count(Successful, took)
-		f := c.Figures()[Successful]
+		f := c.Stats()[Successful]
 		if f.Count != 1 || f.Cumulative[NumBuckets-1] != 1 {
 			t.Errorf("%v: %+v", took, f)
 		}
@@ -41,13 +41,13 @@ func TestClassOf(t *testing.T) {
 func TestByKindYieldsOnlyCountedKinds(t *testing.T) {
 	t.Parallel()
 	var f Function
-	for kind := range f.Called {
+	for kind := range f.ByKind {
 		t.Errorf("%v before any call", kind)
 	}
 	f.Count(Event, ServerError, 3*time.Second)
 	f.Count(Event, ServerError, time.Second)
-	for kind, calls := range f.Called {
-		if got := calls.Figures()[ServerError]; kind != Event || got.Count != 2 || got.Seconds != 4 {
+	for kind, calls := range f.ByKind {
+		if got := calls.Stats()[ServerError]; kind != Event || got.Count != 2 || got.Seconds != 4 {
 			t.Errorf("%v: %+v", kind, got)
 		}
 	}

@@ -35,7 +35,7 @@ type secondBucket struct {
 func isFailure(status int) bool { return status == 0 || status >= http.StatusInternalServerError }
 
 // Record adds a call that ended with the given status. Status 0 means that there was no complete response.
-func (o *Outcomes) Note /*→Record*/ (status int) {
+func (o *Outcomes) Record(status int) {
 	if !isFailure(status) {
 		o.successes.Add(1)
 		return
@@ -49,8 +49,8 @@ func (o *Outcomes) Note /*→Record*/ (status int) {
 
 // RecordAttempt is like Record for an attempt of an async call, which also shows that the function's queue is
 // making progress.
-func (o *Outcomes) NoteAttempt /*→RecordAttempt*/ (status int, took time.Duration) {
-	o.Note(status)
+func (o *Outcomes) RecordAttempt(status int, took time.Duration) {
+	o.Record(status)
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.lastAttempt = time.Now()
@@ -60,11 +60,11 @@ func (o *Outcomes) NoteAttempt /*→RecordAttempt*/ (status int, took time.Durat
 }
 
 // Snapshot returns the recent outcomes.
-func (o *Outcomes) Read /*→Snapshot*/ (now time.Time) health.Calls {
+func (o *Outcomes) Snapshot(now time.Time) health.Calls {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.advance(now)
-	calls := health.Calls{Last: slices.Clone(o.last), Attempted: o.lastAttempt, AttemptTakes: o.attemptDuration}
+	calls := health.Calls{Last: slices.Clone(o.last), LastAttemptAt: o.lastAttempt, AttemptDuration: o.attemptDuration}
 	for _, s := range o.seconds {
 		calls.Ended, calls.Failed = calls.Ended+s.ended, calls.Failed+s.failed
 	}
@@ -73,7 +73,7 @@ func (o *Outcomes) Read /*→Snapshot*/ (now time.Time) health.Calls {
 
 // advance drops expired entries and timestamps new successes.
 func (o *Outcomes) advance(now time.Time) {
-	o.seconds = slices.DeleteFunc(o.seconds, func(s secondBucket) bool { return now.Sub(s.start) > health.Lately })
+	o.seconds = slices.DeleteFunc(o.seconds, func(s secondBucket) bool { return now.Sub(s.start) > health.RateWindow })
 	for len(o.last) > 0 && now.Sub(o.last[0].At) > outcomeTTL {
 		o.last = o.last[1:]
 	}
@@ -84,8 +84,8 @@ func (o *Outcomes) advance(now time.Time) {
 
 // add appends call n times.
 func (o *Outcomes) add(call health.Call, n uint64) {
-	kept := int(min(n, health.LastCalls))
-	o.last = slices.Delete(o.last, 0, max(0, len(o.last)+kept-health.LastCalls))
+	kept := int(min(n, health.RecentCallCount))
+	o.last = slices.Delete(o.last, 0, max(0, len(o.last)+kept-health.RecentCallCount))
 	for range kept {
 		o.last = append(o.last, call)
 	}

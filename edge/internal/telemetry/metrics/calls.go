@@ -23,9 +23,9 @@ var (
 )
 
 func collectCalls(ch chan<- prometheus.Metric, f *replica.Function) {
-	for kind, all := range f.Calls.Called {
+	for kind, all := range f.Calls.ByKind {
 		var total counters.ClassStats
-		for _, stats := range all.Figures() {
+		for _, stats := range all.Stats() {
 			// Export 2xx and 5xx from zero, or Prometheus would not see the first call as an increase.
 			if stats.Count > 0 || stats.Class == counters.Successful || stats.Class == counters.ServerError {
 				ch <- prometheus.MustNewConstMetric(callsDesc, prometheus.CounterValue, float64(stats.Count), f.Name(), kind.String(), stats.Class.String())
@@ -38,7 +38,7 @@ func collectCalls(ch chan<- prometheus.Metric, f *replica.Function) {
 
 func collectRequests(ch chan<- prometheus.Metric, requests *counters.Requests) {
 	for route := range requests.All {
-		for _, stats := range route.Calls.Figures() {
+		for _, stats := range route.Calls.Stats() {
 			if stats.Count > 0 {
 				labels := []string{stats.Class.String(), route.Method, route.Endpoint}
 				ch <- prometheus.MustNewConstMetric(requestsDesc, prometheus.CounterValue, float64(stats.Count), labels...)

@@ -22,16 +22,16 @@ var (
 
 // HealthCollector exports the health issues that the function returns. known is false if they could not be
 // determined. No label names a job, because external callers may read an edge's metrics.
-type Troubles /*→HealthCollector*/ func(context.Context) (found []health.Trouble, known bool)
+type HealthCollector func(context.Context) (found []health.Issue, known bool)
 
 // Describe implements prometheus.Collector.
-func (Troubles) Describe(ch chan<- *prometheus.Desc) {
+func (HealthCollector) Describe(ch chan<- *prometheus.Desc) {
 	ch <- issueCountDesc
 	ch <- issueDesc
 }
 
 // Collect implements prometheus.Collector.
-func (find Troubles) Collect(ch chan<- prometheus.Metric) {
+func (find HealthCollector) Collect(ch chan<- prometheus.Metric) {
 	ctx, cancel := context.WithTimeout(context.Background(), healthTimeout)
 	defer cancel()
 	found, known := find(ctx)

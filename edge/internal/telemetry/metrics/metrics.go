@@ -27,7 +27,7 @@ type Collector struct {
 	// Conns returns the public listener's open connections, and how many it has closed to enforce its limit.
 	Conns func() (open int, turnedAway uint64) `json:"Conns"`
 	// EventLoopCalls returns the number of sync calls that the event loop has served.
-	Looped/*→EventLoopCalls*/ func() uint64 `json:"Looped"`
+	EventLoopCalls func() uint64 `json:"Looped"`
 	// Shed returns the number of requests rejected because of CPU overload.
 	Shed func() uint64 `json:"Shed"`
 	// Requests counts the completed requests.
@@ -85,9 +85,9 @@ func (c *Collector) Collect(ch chan<- prometheus.Metric) {
 	all := c.Functions.All()
 	for _, f := range all {
 		if f.Load().ActiveWithin(gaugeRetention) {
-			l := f.Load().Figures()
+			l := f.Load().Counts()
 			sendGauge(inFlightDesc, float64(l.InFlight), f.Name())
-			sendGauge(pendingDesc, float64(l.Parked), f.Name())
+			sendGauge(pendingDesc, float64(l.Pending), f.Name())
 			sendGauge(streamsDesc, float64(l.Streams), f.Name())
 			sendGauge(deliveriesDesc, float64(l.Deliveries), f.Name())
 		}
@@ -108,7 +108,7 @@ func (c *Collector) Collect(ch chan<- prometheus.Metric) {
 	open, rejected := c.Conns()
 	sendGauge(connsDesc, float64(open))
 	ch <- prometheus.MustNewConstMetric(rejectedConnsDesc, prometheus.CounterValue, float64(rejected))
-	ch <- prometheus.MustNewConstMetric(eventLoopCallsDesc, prometheus.CounterValue, float64(c.Looped()))
+	ch <- prometheus.MustNewConstMetric(eventLoopCallsDesc, prometheus.CounterValue, float64(c.EventLoopCalls()))
 	ch <- prometheus.MustNewConstMetric(shedDesc, prometheus.CounterValue, float64(c.Shed()))
 	ch <- prometheus.MustNewConstMetric(suspicionsDesc, prometheus.CounterValue, float64(c.Functions.Suspicions()))
 	helped, notTaken, silent := c.Shares()

@@ -60,9 +60,9 @@ func newCollector(functions int) *metrics.Collector {
 		Functions: set, Requests: &counters.Requests{},
 		BusConnected: func() bool { return true }, BusOverruns: func() uint64 { return 0 },
 		Delivery: func() (uint64, int) { return 1, 0 }, Uploads: func() int64 { return 0 }, Conns: func() (int, uint64) { return 0, 0 },
-		Looped: func() uint64 { return 0 },
-		Shed:   func() uint64 { return 0 },
-		Shares: func() (_, _, _ uint64) { return }, Events: func() (_, _, _ uint64) { return },
+		EventLoopCalls: func() uint64 { return 0 },
+		Shed:           func() uint64 { return 0 },
+		Shares:         func() (_, _, _ uint64) { return }, Events: func() (_, _, _ uint64) { return },
 	}
 }
 
@@ -76,7 +76,7 @@ func TestSleepingFunctionsExportNoSeries(t *testing.T) {
 			t.Errorf("%d series with 2,000 functions that nobody has called, %d without functions", n, before)
 		}
 		f, _ := many.Functions.Get("f7")
-		f.Load().Park()()
+		f.Load().BeginPending()()
 		f.Calls.Count(counters.Sync, counters.Successful, 20*time.Millisecond)
 		awake := len(gatherSeries(t, many)) - before
 		time.Sleep(time.Hour)

@@ -23,7 +23,7 @@ func NewWakes() *Wakes {
 }
 
 // Observe records a request that got its replica after a wait.
-func (w *Wakes) Observe(waited replica.Waited) {
+func (w *Wakes) Observe(waited replica.WaitTimes) {
 	for phase, took := range map[string]time.Duration{
 		"wake": waited.Wake, "start": waited.Start, "probe": waited.Probe, "all": waited.Wake + waited.Start + waited.Probe,
 	} {

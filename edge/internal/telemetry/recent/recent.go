@@ -60,7 +60,7 @@ func (l *Log) Add(a *wire.Attempt) {
 }
 
 // AddEvent records the deliveries of an event that has just finished.
-func (l *Log) Event /*→AddEvent*/ (event string, nowUnixMs int64, results []*wire.EventResult) {
+func (l *Log) AddEvent(event string, nowUnixMs int64, results []*wire.EventResult) {
 	for _, r := range results {
 		l.Add(&wire.Attempt{
 			Function: r.GetFunction(), Event: event, Replica: r.GetReplica(), Number: r.GetTries(), Status: r.GetStatus(), Error: r.GetError(),

@@ -19,7 +19,7 @@ func TestFailuresOutliveSuccesses(t *testing.T) {
 	l := &recent.Log{Edge: "edge-0"}
 	call := []byte("the call")
 	l.Add(&wire.Attempt{Function: "f", Call: call, Number: 1, BeganUnixMs: 1, Error: strings.Repeat("é", 1000)})
-	l.Event("e", 100, []*wire.EventResult{{Function: "f", Replica: "f-1", Status: 200, DurationMs: 10}, {Function: "g", Status: 200}})
+	l.AddEvent("e", 100, []*wire.EventResult{{Function: "f", Replica: "f-1", Status: 200, DurationMs: 10}, {Function: "g", Status: 200}})
 	for i := range int64(5000) {
 		l.Add(&wire.Attempt{Function: "f", Call: []byte("another"), BeganUnixMs: i, Status: 200})
 	}

@@ -14,11 +14,11 @@ const flushTimeout = 500 * time.Millisecond
 
 // FlushAll asks all edges and the leading scaler to submit their statistics now, and waits until the given
 // number of programs have done so or flushTimeout has passed.
-func Freshen /*→FlushAll*/ (ctx context.Context, bus *nc.Bus, programs int) {
+func FlushAll(ctx context.Context, bus *nc.Bus, programs int) {
 	ctx, cancel := context.WithTimeout(ctx, flushTimeout)
 	defer cancel()
 	var responses atomic.Int64
-	stop, err := bus.Converse(wire.SubjectStatsAsk, &wire.StatsAsk{}, func(_ []byte, err error) {
+	stop, err := bus.RequestStream(wire.SubjectStatsAsk, &wire.StatsAsk{}, func(_ []byte, err error) {
 		if err != nil || responses.Add(1) >= int64(programs) {
 			cancel()
 		}

@@ -61,12 +61,12 @@ func (r *sampler) sampleAll(now time.Time) {
 // submitDelta adds an entry if the function was called since the last sample, and returns its current totals.
 func (r *sampler) submitDelta(f *replica.Function, at time.Time) (current totals) {
 	before := r.previous[f]
-	current.calls, current.errors = f.Calls.Ended()
+	current.calls, current.errors = f.Calls.Totals()
 	if current.calls == before.calls {
 		return before
 	}
-	for _, calls := range f.Calls.Called {
-		for _, class := range calls.Figures() {
+	for _, calls := range f.Calls.ByKind {
+		for _, class := range calls.Stats() {
 			current.seconds += class.Seconds
 		}
 	}

@@ -120,23 +120,23 @@ func (t *Tracer) Close() error {
 }
 
 // RequestSpan is the span of a caller's request.
-type Request /*→RequestSpan*/ struct{ span trace.Span }
+type RequestSpan struct{ span trace.Span }
 
 // StartRequest starts the span of a request, continuing the caller's trace if there is one. It writes the
 // span's context into the request header, so that the function's spans become its children.
-func (t *Tracer) Request /*→StartRequest*/ (r *http.Request) (*http.Request, Request) {
+func (t *Tracer) StartRequest(r *http.Request) (*http.Request, RequestSpan) {
 	if t == nil {
-		return r, Request{}
+		return r, RequestSpan{}
 	}
 	ctx, span := t.tracer.Start(propagator.Extract(r.Context(), propagation.HeaderCarrier(r.Header)), r.Method,
 		trace.WithSpanKind(trace.SpanKindServer), trace.WithAttributes(attribute.String("http.request.method", r.Method)))
 	r.Header.Del("Tracestate") // Inject writes it again, unless the trace is a new one
 	propagator.Inject(ctx, propagation.HeaderCarrier(r.Header))
-	return r.WithContext(ctx), Request{span}
+	return r.WithContext(ctx), RequestSpan{span}
 }
 
 // End ends the span. function is empty if the request matched none, and status is 0 if no response was sent.
-func (s Request) End(path, function string, status int, aborted bool) {
+func (s RequestSpan) End(path, function string, status int, aborted bool) {
 	if s.span == nil {
 		return
 	}
@@ -159,25 +159,25 @@ func (s Request) End(path, function string, status int, aborted bool) {
 
 // Phase is a named part of a wait.
 type Phase struct {
-	Name string
-	Took/*→Duration*/ time.Duration
+	Name     string
+	Duration time.Duration
 }
 
 // RecordWait adds a child span to the span in ctx for each phase. The phases are consecutive, and the last
 // ends now.
-func Waited /*→RecordWait*/ (ctx context.Context, phases ...Phase) {
+func RecordWait(ctx context.Context, phases ...Phase) {
 	parent := trace.SpanFromContext(ctx)
 	if !parent.IsRecording() {
 		return
 	}
 	at := time.Now()
 	for _, p := range phases {
-		at = at.Add(-p.Took)
+		at = at.Add(-p.Duration)
 	}
 	tracer := parent.TracerProvider().Tracer(scope)
 	for _, p := range phases {
 		_, span := tracer.Start(ctx, p.Name, trace.WithTimestamp(at))
-		at = at.Add(p.Took)
+		at = at.Add(p.Duration)
 		span.End(trace.WithTimestamp(at))
 	}
 }
@@ -187,7 +187,7 @@ type AttemptSpan struct{ span trace.Span }
 
 // StartAttempt starts the span of an attempt, in the trace in which its request was accepted. It returns the
 // trace header fields to send to the function, or nil if the stored request's own fields apply.
-func (t *Tracer) Attempt /*→StartAttempt*/ (ctx context.Context, request *wire.StoredRequest, function, replica, call string, number uint32) (http.Header, AttemptSpan) {
+func (t *Tracer) StartAttempt(ctx context.Context, request *wire.StoredRequest, function, replica, call string, number uint32) (http.Header, AttemptSpan) {
 	if t == nil {
 		return nil, AttemptSpan{}
 	}

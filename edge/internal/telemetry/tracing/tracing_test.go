@@ -47,10 +47,10 @@ func TestNilTracerLeavesTraceContextUnchanged(t *testing.T) {
 	var nilTracer *Tracer
 	r := httptest.NewRequest(http.MethodGet, "/", nil)
 	r.Header.Set("Traceparent", parent)
-	same, span := nilTracer.Request(r)
-	Waited(same.Context(), Phase{"wake", 1})
+	same, span := nilTracer.StartRequest(r)
+	RecordWait(same.Context(), Phase{"wake", 1})
 	span.End("/", "f", 200, false)
-	fields, attempt := nilTracer.Attempt(t.Context(), &wire.StoredRequest{}, "f", "r", "id", 1)
+	fields, attempt := nilTracer.StartAttempt(t.Context(), &wire.StoredRequest{}, "f", "r", "id", 1)
 	attempt.End(200, "")
 	if same != r || r.Header.Get("Traceparent") != parent || fields != nil || nilTracer.Close() != nil {
 		t.Errorf("the request is changed: %v, %v", r.Header, fields)
@@ -101,7 +101,7 @@ func TestNewTraceDropsIncomingTracestate(t *testing.T) {
 	} {
 		r := httptest.NewRequest(http.MethodGet, "/", nil)
 		r.Header = http.Header{"Traceparent": {parent}, "Tracestate": {"vendor=1"}}
-		r, _ = tracer.Request(r)
+		r, _ = tracer.StartRequest(r)
 		if got := r.Header.Get("Tracestate"); got != want {
 			t.Errorf("with traceparent %s, tracestate = %q, want %q", parent, got, want)
 		}

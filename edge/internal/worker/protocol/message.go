@@ -28,7 +28,7 @@ const (
 	// MaxTextSize is the size limit, in bytes, of a worker's text messages and of its response headers.
 	MaxTextSize = 64 << 10
 	// MinMessageLimit is the message size that every client accepts, in bytes.
-	LeastMessage = /*→MinMessageLimit*/ 1 << 20
+	MinMessageLimit = 1 << 20
 	// maxDepth limits the nesting of a worker's JSON.
 	maxDepth = 32
 	// maxCorrelationIDLength limits the correlationId, in bytes, because replies echo it.
@@ -182,7 +182,7 @@ func encodePrefix(t Type, correlation string, payload any) MessagePrefix {
 
 // MaxBodySize returns a body size that is certain to fit into a message of maxMessage bytes, together with
 // the given host, target and headers.
-func Room /*→MaxBodySize*/ (maxMessage int64, host, target string, headers map[string][]string) int64 {
+func MaxBodySize(maxMessage int64, host, target string, headers map[string][]string) int64 {
 	const overhead = 2 << 10 // the message's JSON fields, and the header fields that an edge adds
 	request := NewRequest("", target)
 	request.Headers["Host"] = []string{host, host}

@@ -27,8 +27,8 @@ func TestPathIsDecodedOnceExceptSlashes(t *testing.T) {
 // A decoded character can take more bytes in JSON than its escape.
 func TestMaxBodySizeAccountsForDecodedPath(t *testing.T) {
 	target := "/" + strings.Repeat("%3C", 2000)
-	maxBody := Room(LeastMessage, "", target, nil)
-	if size := NewRequest("POST", target).EventPrefix("id", "name").MessageSize(maxBody); size > LeastMessage {
+	maxBody := MaxBodySize(MinMessageLimit, "", target, nil)
+	if size := NewRequest("POST", target).EventPrefix("id", "name").MessageSize(maxBody); size > MinMessageLimit {
 		t.Errorf("a body of %d bytes makes a message of %d", maxBody, size)
 	}
 }

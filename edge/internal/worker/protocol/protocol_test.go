@@ -148,7 +148,7 @@ func FuzzEncodeWorkerMessages(f *testing.F) {
 			if err != nil || !bytes.Equal(m.Payload.Body, body) || prefix.MessageSize(int64(len(body))) != int64(len(encoded)) {
 				t.Errorf("%s: %v", encoded, err)
 			}
-			if maxBody := Room(LeastMessage, "", target, r.Headers); maxBody > 0 && prefix.MessageSize(maxBody) > LeastMessage {
+			if maxBody := MaxBodySize(MinMessageLimit, "", target, r.Headers); maxBody > 0 && prefix.MessageSize(maxBody) > MinMessageLimit {
 				t.Errorf("%d bytes do not fit", maxBody)
 			}
 		}

@@ -38,7 +38,7 @@ type Changed struct {
 
 // ExpiryScheduled is the notification that an item must be removed at the given time, in Unix milliseconds. 0
 // means immediately.
-type Due /*→ExpiryScheduled*/ int64
+type ExpiryScheduled int64
 
 // applier applies one command to the State.
 type applier struct {
@@ -90,7 +90,7 @@ func (s *State) Load(_, value []byte) error {
 
 // CleanupCommand implements fsm.KindState. It always returns nil, because the leader removes expired data
 // with its own rate-limited commands, within a second of expiry (see NextExpiry).
-func (*State) Expired(int64) []byte { return nil }
+func (*State) CleanupCommand(int64) []byte { return nil }
 
 func seqKey(seq uint64) string { return string(binary.BigEndian.AppendUint64(nil, seq)) }
 
@@ -101,7 +101,7 @@ func (s *State) addToIndex(t table, it *Item, r record) {
 	s.totals[t].count++
 	s.totals[t].bytes += it.Size
 	if t != tableIdempotencyKeys {
-		s.usedBytes += Counts(it.Size)
+		s.usedBytes += ChargedBytes(it.Size)
 	}
 }
 
@@ -110,8 +110,8 @@ func (c applier) addItem(t table, it *Item) {
 	r := it.encodeRecord()
 	c.addToIndex(t, it, r)
 	c.entry.Add(storeKeyValue(t, it.ETag, r))
-	if it.End != 0 || t == tableRetired {
-		c.entry.Changed(Due(it.End))
+	if it.ExpiresAtMs != 0 || t == tableRetired {
+		c.entry.Notify(ExpiryScheduled(it.ExpiresAtMs))
 	}
 }
 
@@ -121,7 +121,7 @@ func (c applier) removeItemRecord(t table, it *Item) {
 	c.totals[t].count--
 	c.totals[t].bytes -= it.Size
 	if t != tableIdempotencyKeys {
-		c.usedBytes -= Counts(it.Size)
+		c.usedBytes -= ChargedBytes(it.Size)
 	}
 	c.entry.Remove(storeKeyValue(t, it.ETag, it.encodeRecord()))
 }
@@ -179,8 +179,8 @@ func (c applier) putPart(p *wire.DataPart) fsm.Result {
 		return fsm.Result{Repeated: true}
 	case p.GetNumber() > u.Parts || u.Size%wire.PartSize != 0:
 		return fsm.Result{Code: fsm.Conflict, Detail: "part does not follow the last one"}
-	case c.usedBytes+Counts(u.Size+size) > c.maxBytes+u.Size:
-		return fsm.Result{Code: fsm.Full, Detail: NoRoom}
+	case c.usedBytes+ChargedBytes(u.Size+size) > c.maxBytes+u.Size:
+		return fsm.Result{Code: fsm.Full, Detail: DetailQuotaExceeded}
 	}
 	if exists {
 		c.removeItemRecord(tableUploads, &u)
@@ -189,7 +189,7 @@ func (c applier) putPart(p *wire.DataPart) fsm.Result {
 		u = Item{Key: string(p.GetId()), ETag: seq, Seq: seq}
 	}
 	c.entry.PutPart(u.Seq, u.Parts, p.GetData())
-	u.Size, u.End = u.Size+size, p.GetEndUnixMs()
+	u.Size, u.ExpiresAtMs = u.Size+size, p.GetEndUnixMs()
 	u.Parts = partCount(u.Size)
 	c.addItem(tableUploads, &u)
 	return fsm.Result{}

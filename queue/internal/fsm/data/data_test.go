@@ -25,7 +25,7 @@ const (
 type fixture struct {
 	t        *testing.T
 	machine  *fsm.Machine
-	store    [fsm.Buckets]map[string][]byte
+	store    [fsm.NumBuckets]map[string][]byte
 	now      int64
 	maxBytes uint64
 }
@@ -48,7 +48,7 @@ func (fx *fixture) apply(c *wire.DataCommand) fsm.Result {
 	if err != nil {
 		fx.t.Fatal(err)
 	}
-	batch := raftcmd.Batch{Commands: []raftcmd.Command{raftcmd.ToKind{Kind: Kind.Number, Body: body}}}
+	batch := raftcmd.Batch{Commands: []raftcmd.Command{raftcmd.KindCommand{Kind: Kind.Number, Body: body}}}
 	results, _, ops := fx.machine.Apply(fx.machine.Applied()+1, batch)
 	for _, op := range ops {
 		if op.Value == nil {
@@ -112,7 +112,7 @@ func (fx *fixture) restart() {
 func (fx *fixture) value(id string) (content string, it Item) {
 	it, _ = fx.state().Get(setsTable, Key("", id), fx.now)
 	if it.Seq == 0 {
-		return it.Note, it
+		return it.Inline, it
 	}
 	return string(fx.store[fsm.BucketPayload][seqKey(it.Seq)]), it
 }
@@ -206,7 +206,7 @@ func TestRandomWritesMatchModel(t *testing.T) {
 		case 1, 2:
 			fx.removeExpired()
 		}
-		if content, it := fx.value(id); (modelValue{content, it.ETag, it.End}) != after {
+		if content, it := fx.value(id); (modelValue{content, it.ETag, it.ExpiresAtMs}) != after {
 			t.Fatalf("step %d, %v: %q %+v, want %+v", step, w, content, it, after)
 		}
 	}
@@ -222,8 +222,8 @@ func (fx *fixture) wantEmpty() {
 	fx.t.Helper()
 	fx.restart()
 	if records, payloads := len(fx.store[fsm.BucketKind]), len(fx.store[fsm.BucketPayload]); records+payloads > 0 ||
-		fx.state().Used() > 0 {
-		fx.t.Errorf("%d records and %d payloads are left, and %d bytes are charged", records, payloads, fx.state().Used())
+		fx.state().UsedBytes() > 0 {
+		fx.t.Errorf("%d records and %d payloads are left, and %d bytes are charged", records, payloads, fx.state().UsedBytes())
 	}
 }
 
@@ -243,8 +243,8 @@ func TestIdempotencyKeyDeduplicatesUntilExpiry(t *testing.T) {
 	}
 	fx.wantCode("another request", increment("a", "2"), fsm.Invalid)
 	fx.wantCode("a third key", increment("c", "1"), fsm.Full)
-	if content, _ := fx.value("n"); content != "2" || fx.state().Used() != minChargedBytes {
-		t.Errorf("the counter is %q, and %d bytes are charged", content, fx.state().Used())
+	if content, _ := fx.value("n"); content != "2" || fx.state().UsedBytes() != minChargedBytes {
+		t.Errorf("the counter is %q, and %d bytes are charged", content, fx.state().UsedBytes())
 	}
 	fx.now += 10
 	if late := increment("a", "2"); late.Detail != "3" {
@@ -266,7 +266,7 @@ func TestStorageQuota(t *testing.T) {
 	fx.wantCode("a value that grows", fx.write(putWrite(setsTable, "a", make([]byte, minChargedBytes+1), 0)), fsm.Full)
 	fx.maxBytes = 0
 	fx.wantCode("a value that does not grow", fx.write(putWrite(setsTable, "a", bytes.Repeat([]byte("y"), minChargedBytes), 0)), fsm.OK)
-	if at, ok := fx.state().NextRoom(); !ok || at != fx.now+5 {
+	if at, ok := fx.state().NextReclaimTime(); !ok || at != fx.now+5 {
 		t.Errorf("next reclaim time is %d, %t", at, ok)
 	}
 }
@@ -290,8 +290,8 @@ func TestFileUploadIsAtomic(t *testing.T) {
 
 	fx.wantCode("an abandoned upload", fx.putPart("left", 0, wire.PartSize), fsm.OK)
 	fx.wantCode("replacing the file", fx.write(putWrite(filesTable, "f", []byte("new"), fx.now+50)), fsm.OK)
-	if parts := len(fx.store[fsm.BucketPayload]); parts != 4 || fx.state().Used() != 2*wire.PartSize+7+minChargedBytes {
-		t.Errorf("%d payloads and %d bytes: the old file has to stay for its readers", parts, fx.state().Used())
+	if parts := len(fx.store[fsm.BucketPayload]); parts != 4 || fx.state().UsedBytes() != 2*wire.PartSize+7+minChargedBytes {
+		t.Errorf("%d payloads and %d bytes: the old file has to stay for its readers", parts, fx.state().UsedBytes())
 	}
 	fx.restart()
 	fx.now += 50
@@ -326,7 +326,7 @@ func TestListIsScopedToNamespace(t *testing.T) {
 	want := []ExpiringItem{
 		{setsTable, "", "a", 0, 2000}, {setsTable, "a", "a", 0, 2000}, {setsTable, "ab", "a", 0, 2000}, {setsTable, "", "b2", 0, 3000},
 	}
-	if got := fx.state().EndingSoon(4, fx.now); !slices.Equal(got, want) {
+	if got := fx.state().ExpiringSoon(4, fx.now); !slices.Equal(got, want) {
 		t.Errorf("next items to expire: %v", got)
 	}
 }

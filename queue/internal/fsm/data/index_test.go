@@ -22,9 +22,9 @@ func TestIndexMatchesMapModel(t *testing.T) {
 			delete(want, key)
 		}
 		if grows := step/5000%2 == 0; random.IntN(10) < 9 == grows {
-			it := Item{Key: key, ETag: uint64(step + 1), End: random.Int64N(3) * random.Int64N(1000)}
+			it := Item{Key: key, ETag: uint64(step + 1), ExpiresAtMs: random.Int64N(3) * random.Int64N(1000)}
 			if random.IntN(50) == 0 {
-				it.Note = strings.Repeat("n", random.IntN(maxPageBytes/2))
+				it.Inline = strings.Repeat("n", random.IntN(maxPageBytes/2))
 			}
 			x.add(key, it.encodeRecord())
 			want[key] = it
@@ -73,7 +73,7 @@ func checkIndex(t *testing.T, x *index, want map[string]Item, from string, limit
 }
 
 func FuzzRecord(f *testing.F) {
-	it := Item{Key: Key("team", "id"), ETag: 900, End: 1e12, Size: 5, Seq: 17, Parts: 2, Sum: 7, Note: "a\nb"}
+	it := Item{Key: Key("team", "id"), ETag: 900, ExpiresAtMs: 1e12, Size: 5, Seq: 17, Parts: 2, Checksum: 7, Inline: "a\nb"}
 	f.Add([]byte(it.encodeRecord()))
 	f.Add([]byte{200})
 	f.Fuzz(func(t *testing.T, raw []byte) {

@@ -26,29 +26,29 @@ const minChargedBytes = 1 << 10
 
 // Item is the in-memory metadata of a value or a file.
 type Item struct {
-	Key                       string // see the Key function
-	ETag                      uint64 // also identifies the item's record in the store
-	End/*→ExpiresAtMs*/ int64 // Unix milliseconds; 0 means never
-	Size                      uint64
+	Key         string // see the Key function
+	ETag        uint64 // also identifies the item's record in the store
+	ExpiresAtMs int64  // Unix milliseconds; 0 means never
+	Size        uint64
 	// Seq is the sequence number under which the content is stored. It is 0 if the content is empty or is a
 	// number held in Inline.
 	Seq uint64
 	// Parts is the number of parts in which the content is stored, and Checksum is their CRC-32C. Parts is 0
 	// if the content is a single payload.
-	Parts, Sum/*→Checksum*/ uint32
+	Parts, Checksum uint32
 	// Inline is a short text that is kept in memory. Depending on the table, it is a numeric value, a file's
 	// content type and name, or the request hash and result of a write with an idempotency key.
-	Note/*→Inline*/ string
+	Inline string
 }
 
 // Key returns the index key for an ID in a namespace. Within a namespace, keys sort like their IDs.
 func Key(namespace, id string) string { return namespace + "\x00" + id }
 
 // IsExpired reports whether the item has expired at now, in Unix milliseconds.
-func (it *Item) IsExpired(now int64) bool { return it.End != 0 && it.End <= now }
+func (it *Item) IsExpired(now int64) bool { return it.ExpiresAtMs != 0 && it.ExpiresAtMs <= now }
 
 // ChargedBytes returns how much an item of the given size counts against the storage quota.
-func Counts /*→ChargedBytes*/ (size uint64) uint64 { return max(size, minChargedBytes) }
+func ChargedBytes(size uint64) uint64 { return max(size, minChargedBytes) }
 
 // partCount returns the number of parts needed to store size bytes.
 func partCount(size uint64) uint32 { return uint32((size + wire.PartSize - 1) / wire.PartSize) }
@@ -61,16 +61,16 @@ type record []byte
 var errMalformedRecord = errors.New("malformed data record")
 
 func (it *Item) encodeRecord() record {
-	b := binary.AppendUvarint(make([]byte, 0, 32+len(it.Key)+len(it.Note)), uint64(len(it.Key)))
+	b := binary.AppendUvarint(make([]byte, 0, 32+len(it.Key)+len(it.Inline)), uint64(len(it.Key)))
 	b = append(b, it.Key...)
 	seqDelta := uint64(0)
 	if it.Seq != 0 {
 		seqDelta = it.ETag + 1 - it.Seq
 	}
-	for _, n := range [...]uint64{uint64(it.End), it.ETag, it.Size, seqDelta, uint64(it.Parts), uint64(it.Sum)} {
+	for _, n := range [...]uint64{uint64(it.ExpiresAtMs), it.ETag, it.Size, seqDelta, uint64(it.Parts), uint64(it.Checksum)} {
 		b = binary.AppendUvarint(b, n)
 	}
-	return append(b, it.Note...)
+	return append(b, it.Inline...)
 }
 
 // cutLengthPrefixed returns the length-prefixed field at the start of b, and the bytes that follow it.
@@ -106,8 +106,8 @@ func (r record) decodeItem() (it Item, ok bool) {
 		numbers[i], rest = number, rest[n:]
 	}
 	it = Item{
-		Key: string(key), End: int64(numbers[0]), ETag: numbers[1], Size: numbers[2],
-		Parts: uint32(numbers[4]), Sum: uint32(numbers[5]), Note: string(rest),
+		Key: string(key), ExpiresAtMs: int64(numbers[0]), ETag: numbers[1], Size: numbers[2],
+		Parts: uint32(numbers[4]), Checksum: uint32(numbers[5]), Inline: string(rest),
 	}
 	if seqDelta := numbers[3]; seqDelta != 0 {
 		it.Seq = it.ETag + 1 - seqDelta

@@ -22,7 +22,7 @@ func (s *State) Get(t wire.DataTable, key string, now int64) (Item, bool) {
 
 // File returns the content type and the name of a file item.
 func (it *Item) File() (contentType, name string) {
-	contentType, name, _ = strings.Cut(it.Note, "\n")
+	contentType, name, _ = strings.Cut(it.Inline, "\n")
 	return contentType, name
 }
 
@@ -43,12 +43,12 @@ func (s *State) List(t wire.DataTable, namespace, prefix, after string, now int6
 }
 
 // UsedBytes returns the number of bytes charged against the storage quota.
-func (s *State) Used /*→UsedBytes*/ () uint64 { return s.usedBytes }
+func (s *State) UsedBytes() uint64 { return s.usedBytes }
 
 // Fits reports whether a write of the given size would currently stay within the quota of maxBytes.
 func (s *State) Fits(w *wire.DataWrite, size, maxBytes uint64) bool {
 	if w.GetUpload() != nil { // the parts are stored before the file that they replace is removed
-		return s.usedBytes+Counts(size) <= maxBytes
+		return s.usedBytes+ChargedBytes(size) <= maxBytes
 	}
 	_, repeated := s.getItem(tableIdempotencyKeys, string(w.GetKey().GetDigest()))
 	return repeated || s.hasCapacity(table(w.GetTable()), Key(w.GetNamespace(), w.GetId()), size, maxBytes)
@@ -56,7 +56,7 @@ func (s *State) Fits(w *wire.DataWrite, size, maxBytes uint64) bool {
 
 // NextReclaimTime returns the earliest time at which quota will be freed. It returns 0 if retired files or
 // uploads exist, since they may be freed at any moment. ok is false if nothing will expire.
-func (s *State) NextRoom /*→NextReclaimTime*/ () (at int64, ok bool) {
+func (s *State) NextReclaimTime() (at int64, ok bool) {
 	if s.totals[tableRetired].count+s.totals[tableUploads].count > 0 {
 		return 0, true
 	}
@@ -66,7 +66,7 @@ func (s *State) NextRoom /*→NextReclaimTime*/ () (at int64, ok bool) {
 
 // NextExpiry returns the earliest time at which an expire command has something to remove. ok is false if
 // nothing will expire.
-func (s *State) NextEnd /*→NextExpiry*/ () (at int64, ok bool) {
+func (s *State) NextExpiry() (at int64, ok bool) {
 	at = never
 	for t := range s.index {
 		at = min(at, s.index[t].earliestExpiry())
@@ -85,23 +85,23 @@ func (s *State) Retired(yield func(seq uint64) bool) {
 
 // TableSize returns the number and total size of the items in a table, including expired items that have not
 // been removed yet.
-func (s *State) Sum /*→TableSize*/ (t wire.DataTable) (count, size uint64) {
+func (s *State) TableSize(t wire.DataTable) (count, size uint64) {
 	return s.totals[t].count, s.totals[t].bytes
 }
 
 // KeyCount returns the number of stored idempotency keys.
-func (s *State) Keys /*→KeyCount*/ () uint64 { return s.totals[tableIdempotencyKeys].count }
+func (s *State) KeyCount() uint64 { return s.totals[tableIdempotencyKeys].count }
 
 // ExpiringItem describes an item that has an expiry time.
 type ExpiringItem struct {
 	Table         wire.DataTable
 	Namespace, ID string
 	Size          uint64
-	End/*→ExpiresAtMs*/ int64
+	ExpiresAtMs   int64
 }
 
 // ExpiringSoon returns the next n items to expire after now, earliest first.
-func (s *State) EndingSoon /*→ExpiringSoon*/ (n int, now int64) []ExpiringItem {
+func (s *State) ExpiringSoon(n int, now int64) []ExpiringItem {
 	soon := make([]ExpiringItem, 0, n+1)
 	limit := int64(never - 1)
 	for t := tableSets; t <= tableFiles; t++ {
@@ -110,13 +110,13 @@ func (s *State) EndingSoon /*→ExpiringSoon*/ (n int, now int64) []ExpiringItem
 			if it.IsExpired(now) {
 				continue
 			}
-			item := ExpiringItem{Table: wire.DataTable(t), Size: it.Size, End: it.End}
+			item := ExpiringItem{Table: wire.DataTable(t), Size: it.Size, ExpiresAtMs: it.ExpiresAtMs}
 			item.Namespace, item.ID, _ = strings.Cut(it.Key, "\x00")
-			i, _ := slices.BinarySearchFunc(soon, it.End+1, func(e ExpiringItem, end int64) int { return cmp.Compare(e.End, end) })
+			i, _ := slices.BinarySearchFunc(soon, it.ExpiresAtMs+1, func(e ExpiringItem, end int64) int { return cmp.Compare(e.ExpiresAtMs, end) })
 			soon = slices.Insert(soon, i, item)
 			if len(soon) >= n {
 				soon = soon[:n]
-				limit = soon[n-1].End - 1
+				limit = soon[n-1].ExpiresAtMs - 1
 			}
 		}
 	}

@@ -12,10 +12,10 @@ import (
 // Values of fsm.Result.Detail for rejected writes. A failed counter operation has the code fsm.Conflict and
 // the error message of SlimFaas for .NET instead.
 const (
-	NoRoom       = /*→DetailQuotaExceeded*/ "data takes as many bytes as it may"              // fsm.Full
-	NoRoomForKey = /*→DetailTooManyKeys*/ "as many idempotency keys are remembered as may be" // fsm.Full
-	KeyReused    = /*→DetailKeyReused*/ "the idempotency key was used for another request"    // fsm.Invalid
-	UploadGone   = /*→DetailUploadIncomplete*/ "the parts of the file are not all there"      // fsm.NotFound
+	DetailQuotaExceeded    = "data takes as many bytes as it may"                // fsm.Full
+	DetailTooManyKeys      = "as many idempotency keys are remembered as may be" // fsm.Full
+	DetailKeyReused        = "the idempotency key was used for another request"  // fsm.Invalid
+	DetailUploadIncomplete = "the parts of the file are not all there"           // fsm.NotFound
 )
 
 // applyWrite executes a write unless its idempotency key marks it as a duplicate. In the result, Index is the
@@ -34,7 +34,7 @@ func (c applier) applyWrite(w *wire.DataWrite) fsm.Result {
 	case keyExists && !keyItem.IsExpired(c.nowMs):
 		return replayResult(&keyItem, key)
 	case !keyExists && key.GetMaxKeys() > 0 && c.totals[tableIdempotencyKeys].count >= key.GetMaxKeys():
-		return fsm.Result{Code: fsm.Full, Detail: NoRoomForKey}
+		return fsm.Result{Code: fsm.Full, Detail: DetailTooManyKeys}
 	}
 	result := c.executeWrite(t, w)
 	if result.Code == fsm.OK { // a rejected write has no effect, so it may be retried with the same key
@@ -42,8 +42,8 @@ func (c applier) applyWrite(w *wire.DataWrite) fsm.Result {
 			c.dropItem(tableIdempotencyKeys, &keyItem)
 		}
 		c.addItem(tableIdempotencyKeys, &Item{
-			Key: string(key.GetDigest()), ETag: c.entry.NextSeq(), End: key.GetEndUnixMs(),
-			Note: string(key.GetRequest()) + strconv.FormatUint(result.Index, 10) + " " + result.Detail,
+			Key: string(key.GetDigest()), ETag: c.entry.NextSeq(), ExpiresAtMs: key.GetEndUnixMs(),
+			Inline: string(key.GetRequest()) + strconv.FormatUint(result.Index, 10) + " " + result.Detail,
 		})
 	}
 	return result
@@ -52,9 +52,9 @@ func (c applier) applyWrite(w *wire.DataWrite) fsm.Result {
 // replayResult returns the saved result of the earlier write with the same idempotency key, or an error if
 // the requests differ.
 func replayResult(keyItem *Item, key *wire.DataKey) fsm.Result {
-	outcome, same := strings.CutPrefix(keyItem.Note, string(key.GetRequest()))
+	outcome, same := strings.CutPrefix(keyItem.Inline, string(key.GetRequest()))
 	if !same {
-		return fsm.Result{Code: fsm.Invalid, Detail: KeyReused}
+		return fsm.Result{Code: fsm.Invalid, Detail: DetailKeyReused}
 	}
 	number, detail, _ := strings.Cut(outcome, " ")
 	etag, _ := strconv.ParseUint(number, 10, 64)
@@ -83,12 +83,12 @@ func (c applier) executeWrite(t table, w *wire.DataWrite) fsm.Result {
 	case rejection != nil:
 		return *rejection
 	case it != nil && w.GetUpload() == nil && !c.hasCapacity(t, key, it.Size, c.maxBytes):
-		return fsm.Result{Code: fsm.Full, Detail: NoRoom}
+		return fsm.Result{Code: fsm.Full, Detail: DetailQuotaExceeded}
 	}
 	if exists {
 		c.dropItem(t, &old)
 	}
-	c.entry.Changed(Changed{Table: w.GetTable(), Key: key})
+	c.entry.Notify(Changed{Table: w.GetTable(), Key: key})
 	if it == nil {
 		return fsm.Result{Index: c.entry.NextSeq(), Detail: detail}
 	}
@@ -102,9 +102,9 @@ func (c applier) executeWrite(t table, w *wire.DataWrite) fsm.Result {
 // result. The item is nil for a deletion. live is the current item, or the zero Item if there is none.
 // prepareItem does not modify the state.
 func (c applier) prepareItem(t table, w *wire.DataWrite, live *Item) (it *Item, detail string, rejection *fsm.Result) {
-	it = &Item{End: w.GetEndUnixMs()}
+	it = &Item{ExpiresAtMs: w.GetEndUnixMs()}
 	if t == tableFiles {
-		it.Note = w.GetContentType() + "\n" + w.GetName()
+		it.Inline = w.GetContentType() + "\n" + w.GetName()
 	}
 	switch change := w.GetChange().(type) {
 	case *wire.DataWrite_Delete:
@@ -112,15 +112,15 @@ func (c applier) prepareItem(t table, w *wire.DataWrite, live *Item) (it *Item, 
 	case *wire.DataWrite_Body:
 		it.Size = uint64(len(change.Body))
 		if t == tableSets && looksLikeNumber(change.Body) {
-			it.Note = string(change.Body)
+			it.Inline = string(change.Body)
 		}
 		return it, w.GetId(), nil
 	case *wire.DataWrite_Upload:
 		u, ok := c.getItem(tableUploads, string(change.Upload.GetId()))
 		if !ok || t != tableFiles || u.Size != change.Upload.GetSize() {
-			return nil, "", &fsm.Result{Code: fsm.NotFound, Detail: UploadGone}
+			return nil, "", &fsm.Result{Code: fsm.NotFound, Detail: DetailUploadIncomplete}
 		}
-		it.Size, it.Seq, it.Parts, it.Sum = u.Size, u.Seq, u.Parts, change.Upload.GetSum()
+		it.Size, it.Seq, it.Parts, it.Checksum = u.Size, u.Seq, u.Parts, change.Upload.GetSum()
 		return it, w.GetId(), nil
 	}
 	if t != tableSets {
@@ -128,16 +128,16 @@ func (c applier) prepareItem(t table, w *wire.DataWrite, live *Item) (it *Item, 
 	}
 	before := "0"
 	if live.ETag != 0 {
-		before = live.Note
+		before = live.Inline
 	}
 	after, failure := updateCounter(before, w)
 	if failure != "" {
 		return nil, "", &fsm.Result{Code: fsm.Conflict, Detail: failure}
 	}
-	if it.End == 0 || w.GetKeepEnd() && live.ETag != 0 {
-		it.End = live.End
+	if it.ExpiresAtMs == 0 || w.GetKeepEnd() && live.ETag != 0 {
+		it.ExpiresAtMs = live.ExpiresAtMs
 	}
-	it.Size, it.Note = uint64(len(after)), after
+	it.Size, it.Inline = uint64(len(after)), after
 	return it, after, nil
 }
 
@@ -147,7 +147,7 @@ func (c applier) storeContent(t table, w *wire.DataWrite, it *Item) {
 	case w.GetUpload() != nil:
 		u, _ := c.getItem(tableUploads, string(w.GetUpload().GetId()))
 		c.removeItemRecord(tableUploads, &u)
-	case it.Size > 0 && (t == tableFiles || it.Note == ""):
+	case it.Size > 0 && (t == tableFiles || it.Inline == ""):
 		it.Seq = c.entry.PutPayload(w.GetBody())
 		it.ETag = it.Seq
 		return
@@ -161,7 +161,7 @@ func (s *State) hasCapacity(t table, key string, size, maxBytes uint64) bool {
 	freed := uint64(0)
 	// The parts of a replaced file are not freed immediately, because they may have readers.
 	if old, ok := s.getItem(t, key); ok && old.Parts == 0 {
-		freed = Counts(old.Size)
+		freed = ChargedBytes(old.Size)
 	}
-	return Counts(size) <= freed || s.usedBytes+Counts(size) <= maxBytes+freed
+	return ChargedBytes(size) <= freed || s.usedBytes+ChargedBytes(size) <= maxBytes+freed
 }

@@ -69,8 +69,8 @@ type State struct {
 
 // Job holds the runs of one job. Each list is in order of submission.
 type Job struct {
-	Queued, Begun /*→Active*/, Ended/*→Finished*/ []*wire.JobRun
-	Outside/*→External*/ int // number of unfinished runs from external callers without an API key
+	Queued, Active, Finished []*wire.JobRun
+	External                 int // number of unfinished runs from external callers without an API key
 	Counts
 }
 
@@ -89,8 +89,8 @@ func (c *Counts) counterFields() [7]*uint64 {
 
 // Changed is the notification that a run has changed. ID is zero if the schedules have changed instead.
 type Changed struct {
-	ID raftcmd.ID
-	Ended/*→Finished*/ bool
+	ID       raftcmd.ID
+	Finished bool
 }
 
 func newState() *State {
@@ -109,7 +109,7 @@ func (s *State) Configured() *wire.JobConfigure { return s.configured }
 func (s *State) Jobs() map[string]*Job { return s.jobs }
 
 // Unfinished returns the number of queued and active runs.
-func (j *Job) Unfinished() int { return len(j.Queued) + len(j.Begun) }
+func (j *Job) Unfinished() int { return len(j.Queued) + len(j.Active) }
 
 // Command encodes a change as a Raft log command.
 func Command(c *wire.JobChange) (raftcmd.Command, error) {
@@ -117,7 +117,7 @@ func Command(c *wire.JobChange) (raftcmd.Command, error) {
 	if err != nil {
 		return nil, fmt.Errorf("encoding job change: %w", err)
 	}
-	return raftcmd.ToKind{Kind: Kind.Number, Body: body}, nil
+	return raftcmd.KindCommand{Kind: Kind.Number, Body: body}, nil
 }
 
 // Apply implements fsm.KindState.
@@ -160,12 +160,12 @@ func (s *State) submitRun(e *fsm.Entry, c *wire.JobSubmit) fsm.Result {
 	}
 	external := c.GetCallerKind() == wire.CallerKind_CALLER_KIND_OUTSIDE
 	if c.GetIdempotencyKey() != "" {
-		accept := raftcmd.Accept{ID: id, Function: "job/" + c.GetJob(), Outside: external, AcceptOptions: raftcmd.AcceptOptions{
+		accept := raftcmd.Accept{ID: id, Function: "job/" + c.GetJob(), External: external, AcceptOptions: raftcmd.AcceptOptions{
 			Key: c.GetIdempotencyKey(), KeyUntilUnixMs: e.NowUnixMs() + idempotencyKeyTTLMs,
 		}}
 		copy(accept.RequestHash[:], c.GetRequestHash())
 		copy(accept.Caller[:], c.GetCaller())
-		if keyResult := e.UseKey(accept); keyResult != nil {
+		if keyResult := e.ClaimKey(accept); keyResult != nil {
 			return *keyResult
 		}
 	}
@@ -178,11 +178,11 @@ func (s *State) submitRun(e *fsm.Entry, c *wire.JobSubmit) fsm.Result {
 	j.Queued = insertRun(j.Queued, run)
 	j.Accepted++
 	if external {
-		j.Outside++
+		j.External++
 	}
 	s.saveRun(e, run)
 	s.saveCounters(e, run.GetJob())
-	e.Changed(Changed{ID: id})
+	e.Notify(Changed{ID: id})
 	return fsm.Result{ID: id}
 }
 
@@ -239,7 +239,7 @@ func (s *State) beginRun(e *fsm.Entry, c *wire.JobBegin) fsm.Result {
 	s.setRunState(run, wire.JobRunState_JOB_RUN_STATE_BEGUN)
 	run.Detail = ""
 	s.saveRun(e, run)
-	e.Changed(Changed{ID: raftcmd.ID(run.GetId())})
+	e.Notify(Changed{ID: raftcmd.ID(run.GetId())})
 	return fsm.Result{ID: raftcmd.ID(run.GetId())}
 }
 
@@ -285,12 +285,12 @@ func (s *State) applyReport(e *fsm.Entry, c *wire.JobReport) fsm.Result {
 		enqueueCallback(e, c.GetCallback())
 	}
 	s.saveRun(e, run)
-	e.Changed(Changed{ID: raftcmd.ID(run.GetId()), Ended: finished})
+	e.Notify(Changed{ID: raftcmd.ID(run.GetId()), Finished: finished})
 	return fsm.Result{ID: raftcmd.ID(run.GetId())}
 }
 
 // DetailCancelledWhileQueued is the Detail of a run that was cancelled before it began.
-const CancelledEarly = /*→DetailCancelledWhileQueued*/ "cancelled before it began"
+const DetailCancelledWhileQueued = "cancelled before it began"
 
 // cancelRun cancels a queued run, asks the scaler to stop an active run, or deletes a finished run.
 func (s *State) cancelRun(e *fsm.Entry, c *wire.JobCancel) fsm.Result {
@@ -300,11 +300,11 @@ func (s *State) cancelRun(e *fsm.Entry, c *wire.JobCancel) fsm.Result {
 		return unknownRun
 	case isFinished(run):
 		j := s.getOrCreateJob(run.GetJob())
-		if at, found := searchRun(j.Ended, run); found {
-			j.Ended = slices.Delete(j.Ended, at, at+1)
+		if at, found := searchRun(j.Finished, run); found {
+			j.Finished = slices.Delete(j.Finished, at, at+1)
 		}
 		s.deleteRun(e, run)
-		e.Changed(Changed{ID: raftcmd.ID(run.GetId()), Ended: true})
+		e.Notify(Changed{ID: raftcmd.ID(run.GetId()), Finished: true})
 		return fsm.Result{ID: raftcmd.ID(run.GetId())}
 	case run.GetCancel():
 		return fsm.Result{ID: raftcmd.ID(run.GetId()), Repeated: true}
@@ -313,12 +313,12 @@ func (s *State) cancelRun(e *fsm.Entry, c *wire.JobCancel) fsm.Result {
 	cancelledNow := run.GetState() == wire.JobRunState_JOB_RUN_STATE_QUEUED
 	if cancelledNow {
 		s.setRunState(run, wire.JobRunState_JOB_RUN_STATE_CANCELLED)
-		run.EndedUnixMs, run.Detail = e.NowUnixMs(), CancelledEarly
+		run.EndedUnixMs, run.Detail = e.NowUnixMs(), DetailCancelledWhileQueued
 		s.saveCounters(e, run.GetJob())
 		enqueueCallback(e, c.GetCallback())
 	}
 	s.saveRun(e, run)
-	e.Changed(Changed{ID: raftcmd.ID(run.GetId()), Ended: cancelledNow})
+	e.Notify(Changed{ID: raftcmd.ID(run.GetId()), Finished: cancelledNow})
 	return fsm.Result{ID: raftcmd.ID(run.GetId())}
 }
 
@@ -354,11 +354,11 @@ func isFinished(run *wire.JobRun) bool {
 
 // hasExpiredRun reports whether the job's oldest finished run is past its retention.
 func (j *Job) hasExpiredRun(nowUnixMs int64) bool {
-	if len(j.Ended) == 0 {
+	if len(j.Finished) == 0 {
 		return false
 	}
-	ageMs := nowUnixMs - j.Ended[0].GetEndedUnixMs()
-	return ageMs > maxRetentionMs || len(j.Ended) > maxFinishedRuns && ageMs > minRetentionMs
+	ageMs := nowUnixMs - j.Finished[0].GetEndedUnixMs()
+	return ageMs > maxRetentionMs || len(j.Finished) > maxFinishedRuns && ageMs > minRetentionMs
 }
 
 func (s *State) dropExpiredRuns(e *fsm.Entry) fsm.Result {
@@ -368,8 +368,8 @@ func (s *State) dropExpiredRuns(e *fsm.Entry) fsm.Result {
 			if dropped == maxRunsPerCleanup {
 				return fsm.Result{More: true}
 			}
-			run := j.Ended[0]
-			j.Ended = j.Ended[1:]
+			run := j.Finished[0]
+			j.Finished = j.Finished[1:]
 			s.deleteRun(e, run)
 		}
 	}
@@ -389,7 +389,7 @@ func (s *State) deleteRun(e *fsm.Entry, run *wire.JobRun) {
 }
 
 // Expired implements fsm.KindState.
-func (s *State) Expired(nowUnixMs int64) []byte {
+func (s *State) CleanupCommand(nowUnixMs int64) []byte {
 	for _, j := range s.jobs {
 		if j.hasExpiredRun(nowUnixMs) {
 			body, err := proto.MarshalOptions{Deterministic: true}.Marshal(&wire.JobChange{Change: &wire.JobChange_Forget{Forget: &wire.JobForget{}}})
@@ -424,9 +424,9 @@ func (s *State) getOrCreateJob(name string) *Job {
 func (j *Job) listFor(run *wire.JobRun) *[]*wire.JobRun {
 	switch {
 	case isFinished(run):
-		return &j.Ended
+		return &j.Finished
 	case run.GetState() == wire.JobRunState_JOB_RUN_STATE_BEGUN:
-		return &j.Begun
+		return &j.Active
 	default:
 		return &j.Queued
 	}
@@ -443,7 +443,7 @@ func (s *State) setRunState(run *wire.JobRun, to wire.JobRunState) {
 	into := j.listFor(run)
 	*into = insertRun(*into, run)
 	if isFinished(run) && run.GetCallerKind() == wire.CallerKind_CALLER_KIND_OUTSIDE {
-		j.Outside--
+		j.External--
 	}
 	switch to {
 	case wire.JobRunState_JOB_RUN_STATE_SUCCEEDED:
@@ -533,7 +533,7 @@ func (s *State) Load(key, value []byte) error {
 		into := j.listFor(run)
 		*into = insertRun(*into, run)
 		if !isFinished(run) && run.GetCallerKind() == wire.CallerKind_CALLER_KIND_OUTSIDE {
-			j.Outside++
+			j.External++
 		}
 	default:
 		return fmt.Errorf("malformed job record of %d bytes with key %q", len(value), key)

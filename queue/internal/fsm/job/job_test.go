@@ -143,7 +143,7 @@ func TestOldRunsAreDeleted(t *testing.T) {
 		fx.apply(submitChange(n), beginChange(n, 1), reportChange(n, 1, succeeded))
 	}
 	cleanUp := func() (commands int) {
-		for _, c := range fx.machine.Expired(fx.now) {
+		for _, c := range fx.machine.CleanupCommands(fx.now) {
 			commands++
 			fx.index++
 			fx.machine.Apply(fx.index, raftcmd.Batch{NowUnixMs: fx.now, Commands: []raftcmd.Command{c}})
@@ -155,8 +155,8 @@ func TestOldRunsAreDeleted(t *testing.T) {
 	}
 	fx.now += minRetentionMs + 1
 	cleanUp()
-	if j := fx.state().Jobs()["daisy"]; len(j.Ended) != maxFinishedRuns || j.Ended[0].GetId()[15] != 10 || len(fx.state().runs) != maxFinishedRuns {
-		t.Errorf("%d are left", len(j.Ended))
+	if j := fx.state().Jobs()["daisy"]; len(j.Finished) != maxFinishedRuns || j.Finished[0].GetId()[15] != 10 || len(fx.state().runs) != maxFinishedRuns {
+		t.Errorf("%d are left", len(j.Finished))
 	}
 	fx.now += maxRetentionMs + 1
 	for cleanUp() > 0 {
@@ -199,7 +199,7 @@ func TestRandomCommandsMatchReloadedState(t *testing.T) {
 				t.Fatalf("seed %d: %+v and %d unfinished", seed, j.Counts, j.Unfinished())
 			}
 			other := reloaded.Jobs()[name]
-			if other == nil || j.Counts != other.Counts || j.Outside != other.Outside || !equalRuns(j.Queued, other.Queued) || !equalRuns(j.Begun, other.Begun) || !equalRuns(j.Ended, other.Ended) || s.epoch != reloaded.epoch {
+			if other == nil || j.Counts != other.Counts || j.External != other.External || !equalRuns(j.Queued, other.Queued) || !equalRuns(j.Active, other.Active) || !equalRuns(j.Finished, other.Finished) || s.epoch != reloaded.epoch {
 				t.Fatalf("seed %d: the records give %+v, the machine has %+v", seed, other, j)
 			}
 		}
@@ -253,9 +253,9 @@ func TestFinishedRunEnqueuesOneCallback(t *testing.T) {
 		{"submit another", submitChange(2), false},
 		{"cancel it while it waits", withCallback(cancelChange(2)), true},
 	} {
-		before := fx.machine.All().Calls
+		before := fx.machine.TotalUsage().Calls
 		fx.apply(step.change)
-		if accepted := fx.machine.All().Calls - before; accepted != map[bool]uint64{true: 1}[step.wantCallback] {
+		if accepted := fx.machine.TotalUsage().Calls - before; accepted != map[bool]uint64{true: 1}[step.wantCallback] {
 			t.Errorf("%s enqueued %d calls", step.name, accepted)
 		}
 	}

@@ -33,7 +33,7 @@ func (s *State) Schedule(id []byte) *wire.JobSchedule {
 }
 
 // HasUnfinishedRun reports whether the schedule's latest run is unfinished.
-func (s *State) Busy /*→HasUnfinishedRun*/ (schedule *wire.JobSchedule) bool {
+func (s *State) HasUnfinishedRun(schedule *wire.JobSchedule) bool {
 	run := s.LastRun(schedule)
 	return run != nil && !isFinished(run)
 }
@@ -49,7 +49,7 @@ var unknownSchedule = fsm.Result{Code: fsm.NotFound, Detail: "there is no such s
 // SchedulesWithKey returns the schedules with the given idempotency key that a caller of this kind may
 // replace. External callers without an API key may replace only the schedules of such callers. The result
 // must not be modified or retained.
-func (s *State) Under /*→SchedulesWithKey*/ (key []byte, callerKind wire.CallerKind) (all []*wire.JobSchedule) {
+func (s *State) SchedulesWithKey(key []byte, callerKind wire.CallerKind) (all []*wire.JobSchedule) {
 	const external = wire.CallerKind_CALLER_KIND_OUTSIDE
 	for _, sched := range s.schedules {
 		if len(key) > 0 && bytes.Equal(sched.GetKey(), key) && (callerKind != external || sched.GetCallerKind() == external) {
@@ -104,7 +104,7 @@ func (s *State) putSchedulesWithKey(e *fsm.Entry, schedules []*wire.JobSchedule)
 		keep[existing] = true
 	}
 	replaced := map[*wire.JobSchedule]bool{}
-	for _, sched := range s.Under(key, callerKind) {
+	for _, sched := range s.SchedulesWithKey(key, callerKind) {
 		replaced[sched] = !keep[sched]
 	}
 	s.deleteSchedulesFunc(e, func(sched *wire.JobSchedule) bool { return replaced[sched] })
@@ -143,7 +143,7 @@ func (s *State) addSchedule(e *fsm.Entry, sched *wire.JobSchedule) {
 	// position misses no schedule.
 	e.Put([]byte{recordLastPosition}, binary.BigEndian.AppendUint64(nil, s.lastSchedulePosition))
 	s.saveSchedule(e, sched)
-	e.Changed(Changed{})
+	e.Notify(Changed{})
 }
 
 func (s *State) dropSchedule(e *fsm.Entry, c *wire.JobDrop) fsm.Result {
@@ -198,7 +198,7 @@ func (s *State) fireSchedule(e *fsm.Entry, c *wire.JobFire) fsm.Result {
 	if c.GetInstantUnixMs() <= sched.GetLastUnixMs() {
 		return fsm.Result{Code: fsm.Conflict, Detail: "this instant was fired before, or a later one"}
 	}
-	previousRun, busy := sched.GetLastRun(), s.Busy(sched)
+	previousRun, busy := sched.GetLastRun(), s.HasUnfinishedRun(sched)
 	if busy && c.GetConcurrency() == wire.JobConcurrency_JOB_CONCURRENCY_FORBID {
 		return fsm.Result{Code: fsm.Full, Detail: "the run before has not ended"}
 	}

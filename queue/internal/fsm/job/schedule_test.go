@@ -85,7 +85,7 @@ func TestEachDueTimeFiresOnce(t *testing.T) {
 		}
 		runs := "0 0 0"
 		if j := fx.state().Jobs()["daisy"]; j != nil {
-			runs = fmt.Sprint(len(j.Queued), len(j.Begun), len(j.Ended))
+			runs = fmt.Sprint(len(j.Queued), len(j.Active), len(j.Finished))
 		}
 		if runs != step.runs {
 			t.Errorf("%s: %s runs, want %s", step.name, runs, step.runs)

@@ -9,7 +9,7 @@ import (
 // new reports are counted again. Steps that now lie in the future are kept, and become visible when their
 // time comes.
 func (s *State) RewindClock(e *fsm.Entry, _ int64) {
-	if s.Empty() {
+	if s.IsEmpty() {
 		return
 	}
 	s.dirty = map[recordKey]bool{{table: tableMeta}: true}

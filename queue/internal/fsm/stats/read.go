@@ -26,10 +26,10 @@ func (s *Sums) Add(other Sums) {
 }
 
 // HasFunction reports whether any statistics are stored for the named function.
-func (s *State) Knows /*→HasFunction*/ (name string) bool { return s.functions[name] != nil }
+func (s *State) HasFunction(name string) bool { return s.functions[name] != nil }
 
 // SystemUse returns the resource usage of SlimFaas itself, or nil if it is unknown. The value is immutable.
-func (s *State) Own /*→SystemUse*/ () *wire.StatsUse { return s.meta.GetOwn() }
+func (s *State) SystemUse() *wire.StatsUse { return s.meta.GetOwn() }
 
 // Steps returns a function's totals for each step from r.From(now) on. An empty name sums all functions.
 // since is the time from which data is available.
@@ -70,7 +70,7 @@ func (s *State) Steps(name string, r Range, now int64) (steps []Sums, since int6
 
 // SleepSummary holds the figures needed to compute how long a function was scaled to zero. The values that it
 // points to are immutable.
-type Sleep /*→SleepSummary*/ struct {
+type SleepSummary struct {
 	Name string
 	// Watched lists the [start, end] intervals during which the function existed and SlimFaas was running.
 	Watched            [][2]int64
@@ -81,10 +81,10 @@ type Sleep /*→SleepSummary*/ struct {
 
 // SleepSummaries returns the summary of the named function or, for an empty name, of all existing functions
 // in no particular order.
-func (s *State) Sleeps /*→SleepSummaries*/ (name string, r Range, now int64) (all []Sleep) {
+func (s *State) SleepSummaries(name string, r Range, now int64) (all []SleepSummary) {
 	from, until := s.observedWindow(r, now)
 	for f := range s.selectFunctions(name) {
-		summary := Sleep{Name: f.GetName(), Level: f.GetLevel(), Use: f.GetUse()}
+		summary := SleepSummary{Name: f.GetName(), Level: f.GetLevel(), Use: f.GetUse()}
 		for _, span := range f.GetWatched() {
 			if a, b := max(from, span.GetFrom()), min(until, cmp.Or(span.GetTo(), until)); a < b {
 				summary.Watched = append(summary.Watched, [2]int64{a, b})

@@ -59,7 +59,7 @@ func (s *State) encodeRecord(r recordKey) (value []byte, exists bool) {
 	switch {
 	case r.table == tableMeta:
 		value, _ = encoding.Marshal(s.meta)
-		return value, !s.Empty()
+		return value, !s.IsEmpty()
 	case f == nil:
 		return nil, false
 	case r.table == tableFunctions:

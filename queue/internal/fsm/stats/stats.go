@@ -58,11 +58,11 @@ func newState() *State {
 func newMeta() *wire.StatsBooks { return &wire.StatsBooks{KeptFrom: make([]int64, numRanges)} }
 
 // IsEmpty reports whether the state has no records.
-func (s *State) Empty /*→IsEmpty*/ () bool { return len(s.meta.GetSenders()) == 0 }
+func (s *State) IsEmpty() bool { return len(s.meta.GetSenders()) == 0 }
 
 // CleanupCommand implements fsm.KindState. It always returns nil: old steps are dropped by the next report,
 // so that an idle queue writes nothing.
-func (*State) Expired(int64) []byte { return nil }
+func (*State) CleanupCommand(int64) []byte { return nil }
 
 // Apply implements fsm.KindState. The result is fsm.Stale if the report has scaler entries but its sender
 // does not hold the current term.
@@ -87,14 +87,14 @@ func (s *State) Apply(e *fsm.Entry, body []byte) fsm.Result {
 			s.shrinkToFit(report.GetRoom(), now)
 		}
 	}
-	if report.GetSender() != s.meta.GetScaler() && OfScaler(&report) {
+	if report.GetSender() != s.meta.GetScaler() && HasScalerEntries(&report) {
 		result.Code = fsm.Stale
 	}
 	return result
 }
 
 // HasScalerEntries reports whether a report has entries that only a scaler may send.
-func OfScaler /*→HasScalerEntries*/ (report *wire.StatsReport) bool {
+func HasScalerEntries(report *wire.StatsReport) bool {
 	return slices.ContainsFunc(report.GetEntries(), func(e *wire.StatsEntry) bool { return e.GetCalls() == nil })
 }
 

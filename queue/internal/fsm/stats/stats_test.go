@@ -53,7 +53,7 @@ func (fx *fixture) apply(report *wire.StatsReport) fsm.Result {
 	}
 	fx.index++
 	results, _, ops := fx.machine.Apply(fx.index, raftcmd.Batch{
-		NowUnixMs: fx.now, Commands: []raftcmd.Command{raftcmd.ToKind{Kind: Kind.Number, Body: body}},
+		NowUnixMs: fx.now, Commands: []raftcmd.Command{raftcmd.KindCommand{Kind: Kind.Number, Body: body}},
 	})
 	for _, op := range ops {
 		if op.Bucket == fsm.BucketKind && op.Value == nil {
@@ -87,7 +87,7 @@ func (fx *fixture) total(name string, r Range) (total Sums) {
 // observedAndAwakeMs returns how long a function was observed in the last week, and for how much of that time
 // it had replicas.
 func (fx *fixture) observedAndAwakeMs(name string) (watched, awake int64) {
-	for _, s := range fx.Sleeps(name, Week, fx.now) {
+	for _, s := range fx.SleepSummaries(name, Week, fx.now) {
 		for _, span := range s.Watched {
 			watched += span[1] - span[0]
 		}
@@ -155,7 +155,7 @@ func TestStepsMatchEventModel(t *testing.T) {
 				if got, _ := s.Steps("", r, fx.now); !slices.Equal(got, want) {
 					t.Fatalf("seed %d, %v, %s: steps\n%v, want\n%v", seed, r, what, got, want)
 				}
-				if got := s.Sleeps("f", r, fx.now)[0].AwakeMs; got != awake {
+				if got := s.SleepSummaries("f", r, fx.now)[0].AwakeMs; got != awake {
 					t.Fatalf("seed %d, %v, %s: awake for %d ms, want %d", seed, r, what, got, awake)
 				}
 			}
@@ -238,7 +238,7 @@ func TestDeletedFunctionIsNotObservedAndExpires(t *testing.T) {
 	fx.report(1, deletionEntry("f"))
 	fx.now += 8 * 24 * hour
 	fx.report(1, termEndEntry())
-	if fx.Knows("f") || len(fx.records) != 1 {
+	if fx.HasFunction("f") || len(fx.records) != 1 {
 		t.Errorf("%d records are left", len(fx.records))
 	}
 }
@@ -287,7 +287,7 @@ func TestOldestStepsAreDroppedAtSizeLimit(t *testing.T) {
 	}
 	fx.maxBytes = 0
 	fx.report(1)
-	if len(fx.records) > 0 || !fx.Empty() {
+	if len(fx.records) > 0 || !fx.IsEmpty() {
 		t.Errorf("%d records remain with a size limit of 0", len(fx.records))
 	}
 }

@@ -33,7 +33,7 @@ type FunctionInfo struct {
 }
 
 // Functions yields all worker functions in no particular order.
-func (s *State) Names /*→Functions*/ () iter.Seq[FunctionInfo] {
+func (s *State) Functions() iter.Seq[FunctionInfo] {
 	return func(yield func(FunctionInfo) bool) {
 		for _, f := range s.functions {
 			if !yield(FunctionInfo{f.record, f.workers}) {
@@ -48,7 +48,7 @@ func (s *State) Has(name string) bool { return s.functions[name] != nil }
 
 // HasStoredCalls reports whether unfinished calls or dead letters are stored under a name.
 func HasStoredCalls(m *fsm.Machine, name string) bool {
-	dead, _ := m.DeadOf(name, [16]byte{})
+	dead, _ := m.DeadLettersOf(name, [16]byte{})
 	for range dead {
 		return true
 	}
@@ -57,7 +57,7 @@ func HasStoredCalls(m *fsm.Machine, name string) bool {
 
 // ReleaseNamesCommand returns the command that deletes the worker functions with the given names and
 // unregisters their workers. It returns nil if none of the names belongs to workers.
-func (s *State) Release /*→ReleaseNamesCommand*/ (names map[string]bool) *wire.WorkerCommand {
+func (s *State) ReleaseNamesCommand(names map[string]bool) *wire.WorkerCommand {
 	c := &wire.WorkerCommand{}
 	for name := range names {
 		if s.Has(name) {
@@ -77,7 +77,7 @@ func (s *State) Release /*→ReleaseNamesCommand*/ (names map[string]bool) *wire
 
 // QuotaOwner returns whose quota a name counts against: the holder of an API key, all external workers
 // together, or a namespace.
-func Holder /*→QuotaOwner*/ (record *wire.WorkerFunction) string {
+func QuotaOwner(record *wire.WorkerFunction) string {
 	switch {
 	case record.GetHolder() != "":
 		return record.GetHolder()
@@ -103,7 +103,7 @@ func Evictions(m *fsm.Machine, maxNames int) (evict []string, overQuota map[stri
 	used := map[string]usage{}
 	for _, f := range s.functions {
 		if f.workers == 0 {
-			owner := Holder(f.record)
+			owner := QuotaOwner(f.record)
 			used[owner] = usage{used[owner].names + 1, used[owner].bytes + proto.Size(f.record)}
 			unused = append(unused, f.record)
 		}
@@ -113,7 +113,7 @@ func Evictions(m *fsm.Machine, maxNames int) (evict []string, overQuota map[stri
 		excess = s.functionBytes - maxFunctionBytes + reserveBytes
 	} else {
 		unused = slices.DeleteFunc(unused, func(r *wire.WorkerFunction) bool {
-			return !used[Holder(r)].exceeds(maxNames)
+			return !used[QuotaOwner(r)].exceeds(maxNames)
 		})
 	}
 	slices.SortFunc(unused, func(a, b *wire.WorkerFunction) int {
@@ -122,7 +122,7 @@ func Evictions(m *fsm.Machine, maxNames int) (evict []string, overQuota map[stri
 	// Evict from owners above their limit first, and from the others only if that frees too little.
 	for _, anyOwner := range []bool{false, true} {
 		unused = slices.DeleteFunc(unused, func(r *wire.WorkerFunction) bool {
-			owner, size := Holder(r), proto.Size(r)
+			owner, size := QuotaOwner(r), proto.Size(r)
 			wanted := used[owner].exceeds(maxNames) || anyOwner && excess > 0
 			if !wanted || HasStoredCalls(m, r.GetName()) {
 				return false

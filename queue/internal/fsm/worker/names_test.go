@@ -36,11 +36,11 @@ func TestNameWithDeadLettersDoesNotExpire(t *testing.T) {
 	fx := newFixture(t)
 	fx.joinAndLeave(&wire.WorkerFunction{Name: "f"})
 	fx.storeDeadLetter(raftcmd.ID{1}, "f")
-	if names := Expired(fx.machine, fx.now+retentionMs); names != nil {
+	if names := ExpiredNames(fx.machine, fx.now+retentionMs); names != nil {
 		t.Errorf("expired with a dead letter: %v", names)
 	}
-	fx.apply(raftcmd.Purge{DeadCalls: raftcmd.DeadCalls{Function: "f", ID: raftcmd.ID{1}}})
-	if names := Expired(fx.machine, fx.now+retentionMs); len(names) != 1 {
+	fx.apply(raftcmd.Purge{DeadLetterSelector: raftcmd.DeadLetterSelector{Function: "f", ID: raftcmd.ID{1}}})
+	if names := ExpiredNames(fx.machine, fx.now+retentionMs); len(names) != 1 {
 		t.Errorf("expired after the purge: %v", names)
 	}
 }
@@ -52,8 +52,8 @@ func TestReleaseRemovesConnectedAndUnusedNames(t *testing.T) {
 		fx.applyWorkerCommand(joinCommand(id, &wire.WorkerFunction{Name: name}))
 	}
 	claims := map[string]bool{"departed": true, "connected": true, "unknown": true}
-	fx.applyWorkerCommand(fx.Release(claims))
-	if fx.Release(claims) != nil || len(fx.functions) != 1 || len(fx.workers) != 1 || !fx.Has("other") {
+	fx.applyWorkerCommand(fx.ReleaseNamesCommand(claims))
+	if fx.ReleaseNamesCommand(claims) != nil || len(fx.functions) != 1 || len(fx.workers) != 1 || !fx.Has("other") {
 		t.Errorf("left: %v and %v", fx.functions, fx.workers)
 	}
 }
@@ -121,7 +121,7 @@ func TestChangesKeepReaderUpToDate(t *testing.T) {
 				c = &wire.WorkerCommand{Leaves: []string{fmt.Sprint(id)}, Forget: []string{fmt.Sprint("f", random.IntN(6))}}
 			}
 			fx.machine.Apply(fx.machine.Applied()+1, raftcmd.Batch{
-				NowUnixMs: fx.now, Commands: []raftcmd.Command{raftcmd.ToKind{Kind: Kind.Number, Body: encodeRecord(c)}},
+				NowUnixMs: fx.now, Commands: []raftcmd.Command{raftcmd.KindCommand{Kind: Kind.Number, Body: encodeRecord(c)}},
 			})
 		}
 		list := fx.Changes(fx.now, knownRevision)

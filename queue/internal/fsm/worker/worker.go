@@ -64,7 +64,7 @@ func (s *State) Apply(e *fsm.Entry, body []byte) fsm.Result {
 	s.journal.beginCommand(s.revision())
 	defer func() {
 		if s.hashSum != before {
-			e.Changed(Changed{})
+			e.Notify(Changed{})
 		}
 	}()
 	for _, id := range slices.Concat(s.workersOfSessions(c.GetEndedSessions()), c.GetLeaves()) {
@@ -220,17 +220,17 @@ func (s *State) Load(key, value []byte) error {
 
 // CleanupCommand implements fsm.KindState. It always returns nil, because cleanup depends on sessions and
 // calls. The leader uses RemoveOrphansCommand and ExpiredNames instead.
-func (*State) Expired(int64) []byte { return nil }
+func (*State) CleanupCommand(int64) []byte { return nil }
 
 // RemoveOrphansCommand returns the command that removes the workers of ended sessions, or nil if there are none.
-func Orphans /*→RemoveOrphansCommand*/ (m *fsm.Machine) *wire.WorkerCommand {
+func RemoveOrphansCommand(m *fsm.Machine) *wire.WorkerCommand {
 	sessions := map[uint64]bool{}
 	for _, w := range fsm.StateOf[*State](m).workers {
 		sessions[w.GetSession()] = true
 	}
 	var ended []uint64
 	for _, id := range slices.Sorted(maps.Keys(sessions)) {
-		if session, known := m.Session(id); !known || session.Vanished {
+		if session, known := m.Session(id); !known || session.Expired {
 			ended = append(ended, id)
 		}
 	}
@@ -243,7 +243,7 @@ func Orphans /*→RemoveOrphansCommand*/ (m *fsm.Machine) *wire.WorkerCommand {
 // ExpiredNames returns the names of the functions that have had no worker for their whole retention period.
 // It omits names with stored calls, because the record marks those calls as meant for workers and protects
 // them from other namespaces.
-func Expired /*→ExpiredNames*/ (m *fsm.Machine, nowUnixMs int64) (names []string) {
+func ExpiredNames(m *fsm.Machine, nowUnixMs int64) (names []string) {
 	for name, f := range fsm.StateOf[*State](m).functions {
 		if f.isExpired(nowUnixMs) && !HasStoredCalls(m, name) {
 			names = append(names, name)
@@ -257,7 +257,7 @@ func (f *function) isExpired(nowUnixMs int64) bool {
 }
 
 // IsEmpty reports whether the state has no records.
-func (s *State) Empty /*→IsEmpty*/ () bool { return len(s.functions) == 0 }
+func (s *State) IsEmpty() bool { return len(s.functions) == 0 }
 
 // Worker returns the worker with the given ID, or nil if it is not registered.
 func (s *State) Worker(id string) *wire.Worker { return s.workers[id] }

@@ -62,7 +62,7 @@ func (fx *fixture) apply(c raftcmd.Command) fsm.Result {
 func (fx *fixture) applyWorkerCommand(c *wire.WorkerCommand) fsm.Result {
 	fx.t.Helper()
 	c.KeepMs = retentionMs
-	return fx.apply(raftcmd.ToKind{Kind: Kind.Number, Body: encodeRecord(c)})
+	return fx.apply(raftcmd.KindCommand{Kind: Kind.Number, Body: encodeRecord(c)})
 }
 
 func (fx *fixture) wantJoinVerdict(id, namespace, configuration string, want wire.WorkerVerdict) {
@@ -97,7 +97,7 @@ func TestNameIsReservedForNamespaceWhileInUse(t *testing.T) {
 	fx.applyWorkerCommand(&wire.WorkerCommand{Leaves: []string{"2"}})
 
 	fx.now += retentionMs
-	if stale, list := Expired(fx.machine, fx.now), fx.List(fx.now, 0); stale != nil || len(list.GetFunctions()) > 0 {
+	if stale, list := ExpiredNames(fx.machine, fx.now), fx.List(fx.now, 0); stale != nil || len(list.GetFunctions()) > 0 {
 		t.Errorf("a function whose call waits: %v is stale, %v is listed", stale, list)
 	}
 	fx.wantJoinVerdict("3", "b", "x", namespaceConflict)
@@ -109,21 +109,21 @@ func TestWorkersEndWithSessionAndFunctionExpiresLater(t *testing.T) {
 	fx := newFixture(t)
 	fx.wantJoinVerdict("1", "", "", registered)
 	withWorker := fx.List(fx.now, 0)
-	if Orphans(fx.machine) != nil || len(withWorker.GetWorkers()) != 1 ||
+	if RemoveOrphansCommand(fx.machine) != nil || len(withWorker.GetWorkers()) != 1 ||
 		fx.List(fx.now, withWorker.GetRevision()).GetWorkers() != nil {
 		t.Fatalf("with a live edge: %v", withWorker)
 	}
 	fx.apply(raftcmd.EndSession{Session: fx.session, Expired: true})
-	fx.applyWorkerCommand(Orphans(fx.machine))
+	fx.applyWorkerCommand(RemoveOrphansCommand(fx.machine))
 	withoutWorker := fx.List(fx.now+retentionMs-1, withWorker.GetRevision())
-	if len(withoutWorker.GetWorkers()) != 0 || len(withoutWorker.GetFunctions()) != 1 || Expired(fx.machine, fx.now+retentionMs-1) != nil {
+	if len(withoutWorker.GetWorkers()) != 0 || len(withoutWorker.GetFunctions()) != 1 || ExpiredNames(fx.machine, fx.now+retentionMs-1) != nil {
 		t.Fatalf("after the edge: %v", withoutWorker)
 	}
 	fx.now += retentionMs
 	if fx.List(fx.now, 0).GetRevision() == withoutWorker.GetRevision() {
 		t.Error("the revision did not change when the function expired")
 	}
-	fx.applyWorkerCommand(&wire.WorkerCommand{Forget: Expired(fx.machine, fx.now)})
+	fx.applyWorkerCommand(&wire.WorkerCommand{Forget: ExpiredNames(fx.machine, fx.now)})
 	if len(fx.records) > 0 {
 		t.Errorf("records stay: %q", fx.records)
 	}
@@ -147,7 +147,7 @@ func TestSuccessReportFinishesOnlyAttemptedCalls(t *testing.T) {
 	succeed("f", fsm.NotFound)
 	c, _ := fx.machine.Call(id)
 	counts := fx.machine.CountersOf("f")
-	if c.State != fsm.Succeeded || c.LastStatus != statusCreated || !counts.Conserved() {
+	if c.State != fsm.Succeeded || c.LastStatus != statusCreated || !counts.IsBalanced() {
 		t.Errorf("%+v with %+v", c, counts)
 	}
 }

@@ -91,7 +91,7 @@ func (s *StreamLayer) Accept() (net.Conn, error) {
 		if err != nil {
 			return nil, err
 		}
-		conn = socket.Quiet(conn)
+		conn = socket.WithRawSyscalls(conn)
 		if s.tls == nil {
 			return conn, nil
 		}

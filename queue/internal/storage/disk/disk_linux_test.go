@@ -102,7 +102,7 @@ func TestBlockIsUsableAfterFailedFirstWrite(t *testing.T) {
 			if err := write(lost, len(kept)); !IsDiskError(err) {
 				t.Fatalf("a write to the failing disk returned %v", err)
 			}
-			fragile.Work()
+			fragile.Recover()
 			if err := MarkWriteFailure(dir); err != nil {
 				t.Fatal(err)
 			}
@@ -114,7 +114,7 @@ func TestBlockIsUsableAfterFailedFirstWrite(t *testing.T) {
 			if err := write(next, len(kept)); err != nil {
 				t.Fatal(err)
 			}
-			fragile.Forget()
+			fragile.DropCache()
 			check("after the next mount", append(kept, next...))
 		})
 	}

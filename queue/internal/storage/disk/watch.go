@@ -41,7 +41,7 @@ func (w *Watch) Slot(i int) *Slot { return w.slots[i] }
 
 // Write calls f and tracks it as a write in progress.
 func (s *Slot) Write(f func() error) error {
-	rest.Work() // a write blocks its thread, so make all CPUs available again
+	rest.MarkActive() // a write blocks its thread, so make all CPUs available again
 	s.startedAt.Store(int64(time.Since(s.watch.start)) + 1)
 	defer s.startedAt.Store(0)
 	return f()

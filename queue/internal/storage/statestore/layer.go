@@ -33,8 +33,8 @@ const opOverheadBytes = 40
 
 // layer is an in-memory write buffer. It holds the latest value of each key, or nil if the key was deleted.
 type layer struct {
-	bySeq  [fsm.Buckets]seqMap            // for keys of eight bytes, which nearly all are
-	byName [fsm.Buckets]map[string][]byte // for all other keys
+	bySeq  [fsm.NumBuckets]seqMap            // for keys of eight bytes, which nearly all are
+	byName [fsm.NumBuckets]map[string][]byte // for all other keys
 	bytes  int
 	index  uint64 // log index of the state including this layer; 0 if empty
 }
@@ -136,7 +136,7 @@ func (s *Store) writeLayer(l *layer) (err error) {
 	var w writeTx
 	err = s.db.Update(func(tx *bbolt.Tx) error {
 		w = writeTx{tx: tx, arena: &s.arena, referenceFloor: s.referenceFloor()}
-		for i := range fsm.Bucket(fsm.Buckets) {
+		for i := range fsm.Bucket(fsm.NumBuckets) {
 			if err := w.writeBucket(i, l.bySeq[i].sorted(), l.byName[i]); err != nil {
 				return err
 			}

@@ -62,7 +62,7 @@ const (
 )
 
 var (
-	bucketNames = func() (names [fsm.Buckets][]byte) {
+	bucketNames = func() (names [fsm.NumBuckets][]byte) {
 		for i := range names {
 			names[i] = []byte{byte(i)}
 		}

@@ -134,7 +134,7 @@ func (f *Function) Done(now time.Time, a Action, failure string) {
 		return
 	}
 	ctr.failures++
-	ctr.failure, ctr.notBefore = failure, now.Add(backoff.Pause(ctr.failures))
+	ctr.failure, ctr.notBefore = failure, now.Add(backoff.Delay(ctr.failures))
 }
 
 // finishClone records the outcome of a Clone action, and schedules a retry if it failed.
@@ -146,6 +146,6 @@ func (f *Function) finishClone(now time.Time, a Action, failure string) {
 	pending.busy = false
 	if failure != "" {
 		pending.failures++
-		pending.failure, pending.notBefore = failure, now.Add(backoff.Pause(pending.failures))
+		pending.failure, pending.notBefore = failure, now.Add(backoff.Delay(pending.failures))
 	}
 }

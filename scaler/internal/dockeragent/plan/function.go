@@ -272,7 +272,7 @@ func (f *Function) classifyExit(now time.Time, ctr *trackedContainer, unseen boo
 		}
 		// After a first crash, wait only for a stop event that would show that the user stopped the
 		// container.
-		ctr.cause, ctr.notBefore = Crash, now.Add(max(eventDelay, backoff.Pause(ctr.crashes-1)))
+		ctr.cause, ctr.notBefore = Crash, now.Add(max(eventDelay, backoff.Delay(ctr.crashes-1)))
 	}
 }
 

@@ -270,7 +270,7 @@ func TestUnrequestedExitIsCompletionOrCrash(t *testing.T) {
 	sim.advance(time.Second).expect(1, "start a")
 	sim.exit("a", 1, false).advance(time.Second).expect(1) // the third waits two seconds
 	sim.advance(time.Second).expect(1, "start a")
-	sim.now = sim.now.Add(backoff.Settled) // it ran well for a while
+	sim.now = sim.now.Add(backoff.ResetAfter) // it ran well for a while
 	sim.exit("a", 1, false).advance(stopEventDelay).expect(1, "start a")
 }
 

@@ -71,7 +71,7 @@ func (d *Driver) Scale(ctx context.Context, request orchestrator.Request) (orche
 		return orchestrator.Scaled{}, fmt.Errorf("scale %s: %w", request.Function, err)
 	}
 	path := wire.LocalPathScale
-	if request.End {
+	if request.ForceStop {
 		path += "?end=true"
 	}
 	return d.postScale(ctx, path, request.Function, wire.LocalScale{

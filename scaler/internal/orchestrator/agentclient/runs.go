@@ -19,8 +19,8 @@ import (
 )
 
 var (
-	_ orchestrator.Runner  = (*Driver)(nil)
-	_ orchestrator.Printer = (*Driver)(nil)
+	_ orchestrator.Runner       = (*Driver)(nil)
+	_ orchestrator.OutputReader = (*Driver)(nil)
 )
 
 // StartRun implements orchestrator.Runner.
@@ -198,7 +198,7 @@ var runPhases = map[string]orchestrator.RunPhase{
 func runFromWire(from *wire.LocalRun) orchestrator.Run {
 	return orchestrator.Run{
 		Name: from.Name, ID: from.ID, Job: from.Job, Phase: runPhases[from.State], Attempts: from.Attempts, ExitCode: from.ExitCode, Detail: from.Detail,
-		NoImage: from.NoImage, Host: from.Host, Arriving: from.Arriving, Started: timeFromUnixMs(from.StartedUnixMs), Ended: timeFromUnixMs(from.EndedUnixMs), Output: from.Output,
+		NoImage: from.NoImage, Host: from.Host, AddressPending: from.Arriving, Started: timeFromUnixMs(from.StartedUnixMs), Ended: timeFromUnixMs(from.EndedUnixMs), Output: from.Output,
 	}
 }
 

@@ -40,13 +40,13 @@ func (d *Driver) Usage(ctx context.Context) (usage orchestrator.Usage, err error
 	if err := json.NewDecoder(io.LimitReader(response.Body, maxUsageBytes)).Decode(&measured); err != nil {
 		return usage, fmt.Errorf("decode replica usage: %w: %w", orchestrator.ErrUnreachable, err)
 	}
-	usage = orchestrator.Usage{Replicas: make(map[string]orchestrator.Use, len(measured.Replicas)), Own: resourcesFromWire(measured.Own)}
+	usage = orchestrator.Usage{Replicas: make(map[string]orchestrator.Resources, len(measured.Replicas)), Own: resourcesFromWire(measured.Own)}
 	for function, replicaUse := range measured.Replicas {
 		usage.Replicas[function] = resourcesFromWire(replicaUse)
 	}
 	return usage, nil
 }
 
-func resourcesFromWire(from wire.LocalUse) orchestrator.Use {
-	return orchestrator.Use{Memory: from.Memory, Cores: from.Cores, KeepsMemory: from.KeepsMemory}
+func resourcesFromWire(from wire.LocalUse) orchestrator.Resources {
+	return orchestrator.Resources{Memory: from.Memory, Cores: from.Cores, KeepsMemory: from.KeepsMemory}
 }

@@ -200,7 +200,7 @@ func workloadFromWire(from *wire.LocalWorkload) orchestrator.Workload {
 func replicaFromWire(from *wire.LocalReplica) orchestrator.Replica {
 	out := orchestrator.Replica{
 		Name: from.Name, Instance: from.Instance, Host: from.Host, Detail: from.Detail,
-		Health: from.Health, WasReady: from.WasReady, Unplaced: from.Unplaced, PortReason: from.PortReason,
+		Health: from.Health, WasReady: from.WasReady, Unschedulable: from.Unplaced, PortReason: from.PortReason,
 	}
 	if from.Port > 0 && from.Port < 1<<16 {
 		out.Ports = []uint32{uint32(from.Port)}

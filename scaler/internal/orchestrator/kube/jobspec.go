@@ -274,7 +274,7 @@ func runFromJob(j *batchv1.Job, pods map[string]*corev1.Pod) orchestrator.Run {
 		if !pod.Spec.HostNetwork && !terminated { // a pod on the host network shares its address
 			run.Host = cmp.Or(podAddress(pod), run.Host)
 			// The kubelet reports the address up to a second after the program has started.
-			run.Arriving = run.Host == "" && isScheduled(pod)
+			run.AddressPending = run.Host == "" && isScheduled(pod)
 		}
 		attempts := 0
 		if status != nil {

@@ -243,7 +243,7 @@ func TestScheduledRunHasPendingAddress(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if run := runFromJob(&batchv1.Job{}, map[string]*corev1.Pod{"p": kept.(*corev1.Pod)}); run.Arriving != c.addressPending || run.Host != c.host {
+		if run := runFromJob(&batchv1.Job{}, map[string]*corev1.Pod{"p": kept.(*corev1.Pod)}); run.AddressPending != c.addressPending || run.Host != c.host {
 			t.Errorf("%s: %+v", name, run)
 		}
 	}

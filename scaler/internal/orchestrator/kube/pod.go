@@ -55,7 +55,7 @@ func replicaFromPod(pod *corev1.Pod, target callTarget, wasReady bool) orchestra
 	default:
 		r.Health, r.Startup = edgeProbes(target.container, status, target.port)
 	}
-	r.Phase, r.Detail, r.Unplaced = podPhase(pod, status, r.WasReady)
+	r.Phase, r.Detail, r.Unschedulable = podPhase(pod, status, r.WasReady)
 	if r.Phase == orchestrator.Ready {
 		r.WasReady = true
 	}

@@ -107,7 +107,7 @@ func TestPodPhase(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			got := replicaWithoutHints(test.pod)
-			if got.Phase != test.phase || got.WasReady != test.wasReady || got.Unplaced != test.unschedulable || got.Detail != test.detail {
+			if got.Phase != test.phase || got.WasReady != test.wasReady || got.Unschedulable != test.unschedulable || got.Detail != test.detail {
 				t.Errorf("got %+v", got)
 			}
 		})

@@ -49,7 +49,7 @@ func (d *Driver) reportProblems(r ref) {
 // probably meant to be one.
 func annotationProblems(name string, annotations map[string]string) string {
 	if !function.IsFunction(annotations) {
-		return function.Unclear(annotations)
+		return function.DiagnoseFunctionAnnotation(annotations)
 	}
 	_, problems := function.Parse(name, annotations)
 	return strings.Join(slices.Concat(problems.Strings(), function.Warnings(name, annotations)), "; ")

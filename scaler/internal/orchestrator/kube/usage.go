@@ -24,7 +24,7 @@ func (d *Driver) Usage(context.Context) (orchestrator.Usage, error) {
 }
 
 func (v *view) usage() orchestrator.Usage {
-	usage := orchestrator.Usage{Replicas: map[string]orchestrator.Use{}}
+	usage := orchestrator.Usage{Replicas: map[string]orchestrator.Resources{}}
 	for r, o := range v.objects {
 		if o.requests != (podRequests{}) && function.IsFunction(o.annotations) {
 			usage.Replicas[r.key()] = o.requests.toResources()
@@ -51,8 +51,8 @@ func (v *view) putOwnPod(pod *corev1.Pod) {
 // podRequests is the memory and CPU that a pod requests.
 type podRequests struct{ bytes, millicores int64 }
 
-func (r podRequests) toResources() orchestrator.Use {
-	return orchestrator.Use{Memory: r.bytes, Cores: float64(r.millicores) / 1000, Requested: true}
+func (r podRequests) toResources() orchestrator.Resources {
+	return orchestrator.Resources{Memory: r.bytes, Cores: float64(r.millicores) / 1000, Requested: true}
 }
 
 func requestsOf(pod *corev1.PodSpec) podRequests {

@@ -62,7 +62,7 @@ func TestOwnUsageCountsOnlyRunningPods(t *testing.T) {
 		v.putOwnPod(decodeAndTrim[corev1.Pod](t, trimOwnPod, `{"metadata": {"name": "`+pod[0]+`"},
 			"spec": {"containers": [`+containerWithRequests+`]}, "status": {"phase": "`+pod[1]+`"}}`))
 	}
-	if got := v.usage().Own; got != (orchestrator.Use{Memory: 400e6, Cores: 0.5, Requested: true}) {
+	if got := v.usage().Own; got != (orchestrator.Resources{Memory: 400e6, Cores: 0.5, Requested: true}) {
 		t.Errorf("two pods run: %+v", got)
 	}
 }

@@ -232,7 +232,7 @@ func autoscalerFromHPA(h *autoscalingv2.HorizontalPodAutoscaler) *autoscaler {
 // watch.
 func (v *view) putObject(o *object) (changed []ref) {
 	if old := v.objects[o.ref]; v.onMisannotated != nil && (old == nil || old.generation != o.generation) {
-		if why := function.Unclear(o.annotations); why != "" {
+		if why := function.DiagnoseFunctionAnnotation(o.annotations); why != "" {
 			v.onMisannotated(o.ref, why)
 		}
 	}
@@ -430,7 +430,7 @@ func (v *view) buildWorkload(r ref) (w orchestrator.Workload, ok bool) {
 	}
 	w = orchestrator.Workload{
 		Key: r.key(), Name: v.functionName(r), Namespace: r.namespace, Kind: r.kind, Annotations: o.annotations, Created: o.created,
-		Wanted: o.replicas, Revision: o.revision(), StartsWithin: o.progressDeadline, TemplateHash: o.templateHash, NoScaleDown: o.noScaleDownReason(),
+		Wanted: o.replicas, Revision: o.revision(), StartTimeout: o.progressDeadline, TemplateHash: o.templateHash, NoScaleDown: o.noScaleDownReason(),
 	}
 	if o.replicas > 0 {
 		w.Refusal = cmp.Or(o.refusal, v.refusals[r])

@@ -19,12 +19,12 @@ type Fake struct {
 	StartTime time.Duration
 	// ScaleResponseDelay delays the response to Scale after the change is applied, so that the watch reports
 	// it first.
-	AnswerTime/*→ScaleResponseDelay*/ time.Duration
+	ScaleResponseDelay time.Duration
 	// WakeTime delays a wake before it is applied.
 	WakeTime time.Duration
 	// IgnoreVictims stops the newest replicas instead of the victims, like Kubernetes without the pod
 	// deletion cost.
-	Choosy/*→IgnoreVictims*/ bool
+	IgnoreVictims bool
 
 	mu         sync.Mutex
 	workloads  map[string]*orchestrator.Workload
@@ -204,9 +204,9 @@ func (f *Fake) Wake(ctx context.Context, function string, ifRevision orchestrato
 // Scale implements orchestrator.Orchestrator.
 func (f *Fake) Scale(ctx context.Context, request orchestrator.Request) (orchestrator.Scaled, error) {
 	scaled, err := f.applyScale(request)
-	if f.AnswerTime > 0 {
+	if f.ScaleResponseDelay > 0 {
 		select {
-		case <-time.After(f.AnswerTime):
+		case <-time.After(f.ScaleResponseDelay):
 		case <-ctx.Done():
 		}
 	}
@@ -252,7 +252,7 @@ func (f *Fake) setReplicas(w *orchestrator.Workload, wanted int, victims []strin
 	w.Wanted, w.Revision = wanted, f.nextRevision()
 	for len(w.Replicas) > wanted {
 		i := slices.IndexFunc(w.Replicas, func(r orchestrator.Replica) bool { return slices.Contains(victims, r.Name) })
-		if i < 0 || f.Choosy {
+		if i < 0 || f.IgnoreVictims {
 			i = len(w.Replicas) - 1
 		}
 		f.stopped = append(f.stopped, w.Replicas[i].Name)

@@ -130,7 +130,7 @@ func testWakeConflict(t *testing.T, fixture Fixture, recorder *Recorder) {
 }
 
 func testReplicaOutput(t *testing.T, fixture Fixture, recorder *Recorder) {
-	reader, ok := fixture.Orchestrator.(orchestrator.Printer)
+	reader, ok := fixture.Orchestrator.(orchestrator.OutputReader)
 	if !ok {
 		t.Skip("the driver does not keep replica output")
 	}

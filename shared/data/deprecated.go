@@ -1,0 +1,44 @@
+package data
+
+import (
+	"time"
+
+	"github.com/slimfaas/slimfaas/shared/problem"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// Name is the former name of [TableName].
+//
+// Deprecated: Use TableName.
+func Name(t wire.DataTable) string {
+	return TableName(t)
+}
+
+// LastEnd is the former name of [MaxExpiryUnixMs].
+//
+// Deprecated: Use MaxExpiryUnixMs.
+const LastEnd = MaxExpiryUnixMs
+
+// End is the former name of ExpiresAt.
+//
+// Deprecated: Use ExpiresAt.
+func (l Listed) End() time.Time {
+	return l.ExpiresAt()
+}
+
+// Ending is the former name of [ExpiringItem].
+//
+// Deprecated: Use ExpiringItem.
+type Ending = ExpiringItem
+
+// Older is the former name of [ReasonOutdatedQueue].
+//
+// Deprecated: Use ReasonOutdatedQueue.
+const Older = ReasonOutdatedQueue
+
+// Unknown is the former name of [OutcomeUnknown].
+//
+// Deprecated: Use OutcomeUnknown.
+func Unknown(keyed bool) problem.Problem {
+	return OutcomeUnknown(keyed)
+}

@@ -1,0 +1,15 @@
+package backoff
+
+import "time"
+
+// Settled is the former name of [ResetAfter].
+//
+// Deprecated: Use ResetAfter.
+const Settled = ResetAfter
+
+// Pause is the former name of [Delay].
+//
+// Deprecated: Use Delay.
+func Pause(failures int) time.Duration {
+	return Delay(failures)
+}

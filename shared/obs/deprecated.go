@@ -1,0 +1,6 @@
+package obs
+
+// Seldom is the former name of [LogLimiter].
+//
+// Deprecated: Use LogLimiter.
+type Seldom = LogLimiter

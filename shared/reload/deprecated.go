@@ -1,0 +1,6 @@
+package reload
+
+// Every is the former name of [Interval].
+//
+// Deprecated: Use Interval.
+const Every = Interval

@@ -1,0 +1,6 @@
+package settings
+
+// Together is the former name of [SharedEnvironment].
+//
+// Deprecated: Use SharedEnvironment.
+const Together = SharedEnvironment
