@@ -55,7 +55,7 @@ func copyExample(t *testing.T, name string) string {
 		t.Fatalf("creating a directory for %s: %v", name, err)
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	if err := os.Chmod(dir, 0o755); err != nil { //nolint:gosec // servers started by root read it as another user
+	if err := os.Chmod(dir, 0o755); err != nil { // servers started by root read it as another user
 		t.Fatal(err)
 	}
 	examples := "../../docs/examples"

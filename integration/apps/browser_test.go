@@ -19,14 +19,14 @@ import (
 // browser is one tab of headless Chromium, which resolves *.localhost by itself.
 type browser struct {
 	t   *testing.T
-	ctx context.Context //nolint:containedctx // chromedp keeps the tab in it
+	ctx context.Context // chromedp keeps the tab in it
 }
 
 // openBrowser starts a browser with an empty profile. If APPS_SCREENSHOTS names a directory, a screenshot of
 // the last page is saved there.
 func openBrowser(t *testing.T) *browser {
 	t.Helper()
-	options := append(chromedp.DefaultExecAllocatorOptions[:], //nolint:gocritic // append copies, because the slice has no spare capacity
+	options := append(chromedp.DefaultExecAllocatorOptions[:], // append copies, because the slice has no spare capacity
 		chromedp.ExecPath("chromium"), chromedp.Flag("disable-quic", true), chromedp.Flag("disable-component-update", true),
 		chromedp.Flag("window-size", "1200,900"),
 	)

@@ -23,7 +23,7 @@ func TestWordPress(t *testing.T) {
 	}
 	// Without a network, every admin page would wait for wordpress.org to time out.
 	offline := strings.Replace(string(config), "<?php", "<?php define( 'WP_HTTP_BLOCK_EXTERNAL', true );", 1)
-	if err := os.WriteFile(filepath.Join(dir, "site", "wp-config.php"), []byte(offline), 0o644); err != nil { //nolint:gosec // Apache reads it as another user
+	if err := os.WriteFile(filepath.Join(dir, "site", "wp-config.php"), []byte(offline), 0o644); err != nil { // Apache reads it as another user
 		t.Fatal(err)
 	}
 	a := startExample(t, dir, map[string]int{"mariadb": 15, "wordpress": 10, "blog": 10})

@@ -11,7 +11,7 @@ import (
 
 // totalCPUTime returns the CPU time that the processes have used so far, ignoring those that have exited.
 func totalCPUTime(pids []int) time.Duration {
-	used, _ := testkit.CPUTime(pids...) //nolint:errcheck // the sum leaves out processes that have exited
+	used, _ := testkit.CPUTime(pids...) // the sum leaves out processes that have exited
 	return used
 }
 

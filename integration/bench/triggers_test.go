@@ -122,7 +122,7 @@ func newFakeFleet(t *testing.T) *fakeFleet {
 	}
 	replicas := listen("tcp", "0.0.0.0:0")
 	t.Cleanup(func() { _ = replicas.Close() })
-	c.port = replicas.Addr().(*net.TCPAddr).Port //nolint:errcheck,forcetypeassert // a TCP listener has a TCP address
+	c.port = replicas.Addr().(*net.TCPAddr).Port // a TCP listener has a TCP address
 	go func() {
 		for {
 			conn, err := replicas.Accept()

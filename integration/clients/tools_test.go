@@ -117,7 +117,7 @@ func (testService) FullDuplexCall(stream testgrpc.TestService_FullDuplexCallServ
 	for {
 		in, err := stream.Recv()
 		if err != nil {
-			return nil //nolint:nilerr // the client has finished sending
+			return nil // the client has finished sending
 		}
 		if err := stream.Send(&testgrpc.StreamingOutputCallResponse{Payload: in.GetPayload()}); err != nil {
 			return err

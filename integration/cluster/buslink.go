@@ -165,7 +165,7 @@ func (b *BusLinks) relayMessages(to io.Writer, from io.Reader) {
 		if err != nil {
 			return
 		}
-		message := append(line, make([]byte, size+2)...) //nolint:gocritic // line is not used again
+		message := append(line, make([]byte, size+2)...)
 		if _, err := io.ReadFull(lines, message[len(message)-size-2:]); err != nil {
 			return
 		}

@@ -20,7 +20,7 @@ func WithShiftedClock(t testing.TB, program string, shift time.Duration) string 
 	}
 	const secondsFrom1885To1970 = 2_682_288_000 // wallToInternal and unixToInternal in package time
 	original := binary.LittleEndian.AppendUint32(nil, secondsFrom1885To1970)
-	shifted := binary.LittleEndian.AppendUint32(nil, uint32(secondsFrom1885To1970+shift/time.Second)) //nolint:gosec // a shift of decades fits
+	shifted := binary.LittleEndian.AppendUint32(nil, uint32(secondsFrom1885To1970+shift/time.Second))
 	content, err := os.ReadFile(program)
 	if err != nil {
 		t.Fatal(err)
@@ -29,7 +29,7 @@ func WithShiftedClock(t testing.TB, program string, shift time.Duration) string 
 		t.Fatalf("%s contains the constant of time.Now %d times, want once", program, n)
 	}
 	path := filepath.Join(t.TempDir(), filepath.Base(program))
-	err = os.WriteFile(path, bytes.Replace(content, original, shifted, 1), 0o700) //nolint:gosec // the file is executed
+	err = os.WriteFile(path, bytes.Replace(content, original, shifted, 1), 0o700)
 	if err != nil {
 		t.Fatal(err)
 	}

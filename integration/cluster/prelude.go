@@ -35,12 +35,12 @@ func (c *Cluster) binaryDir() string {
 		var err error
 		if wrapped {
 			script := fmt.Sprintf("#!/bin/sh\n%s\nexec %s \"$@\"\n", prelude, from)
-			err = os.WriteFile(to, []byte(script), 0o700) //nolint:gosec // the file is executed
+			err = os.WriteFile(to, []byte(script), 0o700)
 		} else if program == "local" { // copied, because it finds the other programs next to its own file
 			var content []byte
 			content, err = os.ReadFile(from)
 			if err == nil {
-				err = os.WriteFile(to, content, 0o700) //nolint:gosec // the file is executed
+				err = os.WriteFile(to, content, 0o700)
 			}
 		} else {
 			err = os.Symlink(from, to)

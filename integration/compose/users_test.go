@@ -99,7 +99,7 @@ func testRandomUserActions(t *testing.T, s *stack) {
 		t.Fatal(err)
 	}
 
-	seed := uint64(time.Now().UnixNano()) //nolint:gosec // any seed is fine
+	seed := uint64(time.Now().UnixNano())
 	if text := os.Getenv("SEED"); text != "" {
 		var err error
 		if seed, err = strconv.ParseUint(text, 10, 64); err != nil {
@@ -107,7 +107,7 @@ func testRandomUserActions(t *testing.T, s *stack) {
 		}
 	}
 	t.Logf("reproduce with SEED=%d", seed)
-	random := rand.New(rand.NewPCG(seed, 0)) //nolint:gosec // not used for security
+	random := rand.New(rand.NewPCG(seed, 0))
 	l := startLoad("steady", 0)
 	var slowest time.Duration
 	actions := map[string]func(id, service string){

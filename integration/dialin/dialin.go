@@ -167,7 +167,7 @@ func (w *Worker) connect(ctx context.Context) (code int) {
 		NetDialContext:   (&net.Dialer{LocalAddr: &net.TCPAddr{IP: w.From}}).DialContext,
 		HandshakeTimeout: 10 * time.Second, WriteBufferPool: &writeBufferPool,
 	}
-	ws, _, err := dialer.DialContext(ctx, url, nil) //nolint:bodyclose // the WebSocket library closes the body
+	ws, _, err := dialer.DialContext(ctx, url, nil) // the WebSocket library closes the body
 	if err != nil {
 		return 0
 	}

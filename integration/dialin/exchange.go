@@ -37,7 +37,7 @@ func Frame(kind byte, id string, payload []byte) []byte {
 	if kind == 0x22 {
 		frame[37] = 1
 	}
-	//nolint:gosec // the frames of tests are small
+	// the frames of tests are small
 	return append(binary.BigEndian.AppendUint32(frame, uint32(len(payload))), payload...)
 }
 

@@ -48,11 +48,11 @@ func TestLogs(t *testing.T) {
 		return nil
 	})
 	id := jobs.StartRun("reader", `{}`)
-	response, err := http.Get(c.URL(0) + "/job/reader/" + id + "/logs?follow") //nolint:noctx // it ends with the run
+	response, err := http.Get(c.URL(0) + "/job/reader/" + id + "/logs?follow")
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer response.Body.Close() //nolint:errcheck // only read
+	defer response.Body.Close()
 	lines := bufio.NewScanner(response.Body)
 	wantNextLine := func(want string) {
 		t.Helper()

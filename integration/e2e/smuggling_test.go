@@ -109,7 +109,7 @@ func (p *parserFunctions) serveStrict(conn net.Conn) {
 // readStrictRequest reads one whole request. It returns io.EOF if no request follows.
 func readStrictRequest(r *bufio.Reader) (target string, err error) {
 	if _, err := r.Peek(1); err != nil {
-		return "", err //nolint:wrapcheck // the caller checks for io.EOF
+		return "", err
 	}
 	line := func() (string, error) {
 		s, err := r.ReadString('\n')

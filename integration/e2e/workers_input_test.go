@@ -162,7 +162,7 @@ func testExternalWorkers(w harness.WorkerCluster, keys string) {
 		DialContext: (&net.Dialer{LocalAddr: &net.TCPAddr{IP: harness.ExternalIP}}).DialContext, DisableKeepAlives: true,
 	}}
 	for path, want := range map[string]int{"/": 404, "/open": 200} {
-		resp, err := external.Get(w.Cluster.URL(0) + "/function/billing" + path) //nolint:noctx // the edge has a timeout
+		resp, err := external.Get(w.Cluster.URL(0) + "/function/billing" + path)
 		harness.Must(w.T, err)
 		_ = resp.Body.Close()
 		if resp.StatusCode != want {

@@ -33,7 +33,7 @@ func TestDataWritesReportFullDisk(t *testing.T) {
 	c.Eventually(30*time.Second, "a write reports the full disk", func() error {
 		var space syscall.Statfs_t // the node frees its ballast file, so keep refilling to 98 %
 		harness.Must(t, syscall.Statfs(dir, &space))
-		if more := (int64(space.Bavail) - int64(space.Blocks)/50) * space.Bsize; more > 0 { //nolint:gosec // 1 GiB
+		if more := (int64(space.Bavail) - int64(space.Blocks)/50) * space.Bsize; more > 0 {
 			size += more
 			harness.Must(t, syscall.Fallocate(int(filler.Fd()), 0, 0, size))
 		}

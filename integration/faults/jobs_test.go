@@ -99,12 +99,12 @@ func TestChaosJobsSurviveLeaderKills(t *testing.T) {
 func checkRunConservation(t *testing.T, c *cluster.Cluster, job string) (fired float64) {
 	t.Helper()
 	for _, node := range c.Queues() {
-		response, err := cluster.Client.Get(fmt.Sprintf("http://127.0.0.1:%d/metrics", c.Ports()[node]["admin"])) //nolint:noctx // the client has a timeout
+		response, err := cluster.Client.Get(fmt.Sprintf("http://127.0.0.1:%d/metrics", c.Ports()[node]["admin"]))
 		if err != nil {
 			t.Fatal(err)
 		}
 		text, err := io.ReadAll(response.Body)
-		response.Body.Close() //nolint:errcheck,gosec // the body has been read
+		response.Body.Close()
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -22,7 +22,7 @@ var ExternalIP = net.IPv4(127, 0, 0, 2)
 func (w WorkerCluster) DialWebSocket(url string, from net.IP, header http.Header) (*websocket.Conn, int) {
 	w.T.Helper()
 	dialer := websocket.Dialer{NetDialContext: (&net.Dialer{LocalAddr: &net.TCPAddr{IP: from}}).DialContext}
-	//nolint:bodyclose // the WebSocket library closes the body
+	// the WebSocket library closes the body
 	ws, resp, err := dialer.DialContext(w.T.Context(), url, header)
 	if resp == nil {
 		w.T.Fatal(err)

@@ -27,8 +27,8 @@ func TestGoInstall(t *testing.T) {
 		git -c user.name=test -c user.email=test@localhost commit --quiet --all --allow-empty --message pins && git rev-parse HEAD`, clone))
 	commit = commit[strings.LastIndexByte(commit, '\n')+1:]
 	bin := t.TempDir()
-	install := exec.CommandContext(t.Context(), "go", "install", repoPath+"/deploy/slimfaas@"+commit) //nolint:gosec // a commit of ours
-	install.Dir = t.TempDir()                                                                         // outside of the workspace
+	install := exec.CommandContext(t.Context(), "go", "install", repoPath+"/deploy/slimfaas@"+commit)
+	install.Dir = t.TempDir() // outside of the workspace
 	install.Env = append(os.Environ(), "GOBIN="+bin, "GOPRIVATE="+repoPath, "GOFLAGS=-trimpath", "CGO_ENABLED=0",
 		"GIT_CONFIG_COUNT=1", "GIT_CONFIG_KEY_0=url.file://"+clone+".insteadOf", "GIT_CONFIG_VALUE_0=https://"+repoPath)
 	if out, err := install.CombinedOutput(); err != nil {

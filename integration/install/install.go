@@ -170,7 +170,7 @@ func localCommands(t testing.TB) func(context.Context, string, ...string) *exec.
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(state) })
 	return func(ctx context.Context, folder string, argv ...string) *exec.Cmd {
-		cmd := exec.CommandContext(ctx, argv[0], argv[1:]...) //nolint:gosec // commands of tests
+		cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
 		cmd.Dir = folder
 		cmd.Env = append(os.Environ(), "XDG_STATE_HOME="+state)
 		return cmd

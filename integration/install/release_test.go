@@ -51,7 +51,7 @@ func emptyMachine(t *testing.T) Machine {
 		runShell(t, `cd "$1" && umount proc dev/null && rm -r --one-file-system "$1"`, root)
 	})
 	return Machine{Root: root, Command: func(ctx context.Context, dir string, argv ...string) *exec.Cmd {
-		cmd := exec.CommandContext(ctx, "/usr/bin/"+argv[0], argv[1:]...) //nolint:gosec // a program of that machine
+		cmd := exec.CommandContext(ctx, "/usr/bin/"+argv[0], argv[1:]...) // a program of that machine
 		cmd.Dir, cmd.Env = dir, []string{"HOME=/home/me", "PATH=/usr/bin"}
 		cmd.SysProcAttr = &syscall.SysProcAttr{Chroot: root}
 		return cmd
@@ -89,7 +89,7 @@ func TestPackagesOnAnEmptyMachine(t *testing.T) {
 			m := emptyMachine(t)
 			runShell(t, p.install, file, m.Root)
 			site := filepath.Join(m.Root, "home/me/my-site")
-			if err := os.MkdirAll(site, 0o755); err != nil { //nolint:gosec // files of a site
+			if err := os.MkdirAll(site, 0o755); err != nil {
 				t.Fatal(err)
 			}
 			if err := os.WriteFile(filepath.Join(site, "index.html"), []byte("<h1>Hello"), 0o600); err != nil {

@@ -33,7 +33,7 @@ func copyWithClockOffset(t *testing.T, binDir string) (dir string) {
 				"look at time.Now of the Go release that built it, for amd64", name, n)
 		}
 		program = bytes.Replace(program, original, patched, 1)
-		if err := os.WriteFile(filepath.Join(dir, name), program, 0o700); err != nil { //nolint:gosec // must be executable
+		if err := os.WriteFile(filepath.Join(dir, name), program, 0o700); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -163,7 +163,7 @@ func (l *upgradeLoad) send(client *http.Client, method, url string, want int) (
 	if err == nil {
 		status, header = response.StatusCode, response.Header
 		body, err = io.ReadAll(response.Body)
-		response.Body.Close() //nolint:errcheck,gosec // the body has been read
+		response.Body.Close()
 	}
 	call.to, call.gotResponse, call.err = time.Now(), err == nil, harness.CheckStatus(status, want, body, err)
 	if want == http.StatusAccepted && status == http.StatusServiceUnavailable {

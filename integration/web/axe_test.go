@@ -49,7 +49,7 @@ func testAccessibility(t *testing.T, c *cluster.Cluster, b browser) {
 // loadAxeScript returns the source of axe-core, or "" if it is not installed. In CI it must be installed.
 func loadAxeScript(t testing.TB) string {
 	t.Helper()
-	script, err := os.ReadFile(os.Getenv("SLIMFAAS_AXE")) //nolint:gosec // the Makefile names it
+	script, err := os.ReadFile(os.Getenv("SLIMFAAS_AXE"))
 	if err != nil && os.Getenv("CI") == "true" {
 		t.Fatalf("axe-core is not there, which npm installs: %v", err)
 	}

@@ -30,7 +30,7 @@ const waitTimeout = 30 * time.Second
 // browser is a headless Chromium that resolves *.example.org and evil.example to loopback.
 type browser struct {
 	t   testing.TB
-	ctx context.Context //nolint:containedctx // chromedp keeps the browser in it
+	ctx context.Context // chromedp keeps the browser in it
 }
 
 // startBrowser starts Chromium. If none is installed it skips the test, or fails it in CI.
@@ -48,7 +48,7 @@ func startBrowser(t testing.TB) browser {
 		}
 		t.Skip("there is no browser (apt-get install chromium)")
 	}
-	options := append(chromedp.DefaultExecAllocatorOptions[:], //nolint:gocritic // append copies, because the slice has no spare capacity
+	options := append(chromedp.DefaultExecAllocatorOptions[:], // append copies, because the slice has no spare capacity
 		chromedp.ExecPath(binary), chromedp.Flag("disable-quic", true), chromedp.Flag("disable-component-update", true),
 		chromedp.Flag("host-resolver-rules", "MAP evil.example 127.0.0.1, MAP *.example.org 127.0.0.1"), chromedp.WindowSize(1280, 900),
 	)
@@ -68,7 +68,7 @@ func startBrowser(t testing.TB) browser {
 // tab is a browser tab.
 type tab struct {
 	t     testing.TB
-	ctx   context.Context //nolint:containedctx // chromedp keeps the tab in it
+	ctx   context.Context // chromedp keeps the tab in it
 	close context.CancelFunc
 }
 

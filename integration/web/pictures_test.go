@@ -282,7 +282,7 @@ func toPaletted(p image.Image, palette color.Palette) *image.Paletted {
 			c := toRGBA(p.At(x, y))
 			index, ok := known[c]
 			if !ok {
-				index = uint8(palette.Index(c)) //nolint:gosec // there are 256 at most
+				index = uint8(palette.Index(c))
 				known[c] = index
 			}
 			out.SetColorIndex(x, y, index)
@@ -297,7 +297,7 @@ func writeImage(t *testing.T, path string, encode func(*bytes.Buffer) error) {
 	if err := encode(&b); err != nil {
 		t.Fatalf("%s: %v", path, err)
 	}
-	if err := os.WriteFile(path, b.Bytes(), 0o644); err != nil { //nolint:gosec // documentation images are public
+	if err := os.WriteFile(path, b.Bytes(), 0o644); err != nil { // documentation images are public
 		t.Fatal(err)
 	}
 	t.Logf("%s has %d KB", path, b.Len()/1000)

@@ -43,7 +43,7 @@ type openFunc func(ctx context.Context, n *node, offset uint64) (*chunkStream, e
 // be called concurrently with other methods.
 type Body struct {
 	client        *Client
-	ctx           context.Context //nolint:containedctx // canceled by Close
+	ctx           context.Context
 	cancel        context.CancelFunc
 	stopAfterFunc func() bool
 	openAt        openFunc

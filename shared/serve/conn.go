@@ -99,7 +99,7 @@ func (c *conn) Read(p []byte) (int, error) {
 		}
 		c.onReadError(err)
 	}
-	return n, err //nolint:wrapcheck // callers need the error unwrapped
+	return n, err
 }
 
 // RemoteAddr implements net.Conn.
@@ -117,7 +117,7 @@ func (c *conn) Close() error {
 	if c.mayStillSend.Swap(false) && !c.readFailed.Load() && c.lingerer.closeInBackground(c) {
 		return nil
 	}
-	return c.TCPConn.Close() //nolint:wrapcheck // callers need the error unwrapped
+	return c.TCPConn.Close()
 }
 
 // setState updates the per-request flags after a change of the connection's state.

@@ -60,7 +60,7 @@ func RetryWithFreeDescriptor(ctx context.Context, timeout time.Duration, open fu
 func reclaimDescriptors(cause error) {
 	now := time.Now()
 	for key := range runningServers.Range {
-		s := key.(*Server) //nolint:forcetypeassert // the set has only servers
+		s := key.(*Server)
 		last := lastExhaustionLog.Load()
 		if now.UnixNano()-last >= int64(exhaustionLogInterval) && lastExhaustionLog.CompareAndSwap(last, now.UnixNano()) {
 			s.options.Log.Warn("out of file descriptors: idle connections are closed and new ones wait; "+

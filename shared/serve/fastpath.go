@@ -71,7 +71,7 @@ func (p *fastPath) acceptLoop() {
 				return
 			}
 		default:
-			tracked := c.(*conn) //nolint:forcetypeassert // what drainingListener gives
+			tracked := c.(*conn) // what drainingListener gives
 			p.server.conns.setState(tracked, http.StateNew)
 			p.conns.Go(func() { p.serve(tracked, nil) })
 		}
@@ -121,7 +121,7 @@ func (p *fastPath) serve(c *conn, finishRequest func(context.Context, *conn) (re
 func (p *fastPath) serveRequests(ctx context.Context, c *conn) (handedOver bool) {
 	remote := c.RemoteAddr().String()
 	served := false                       // whether a handler has seen the buffer
-	pooled := readBuffers.Get().(*[]byte) //nolint:forcetypeassert // the pool holds only this type
+	pooled := readBuffers.Get().(*[]byte) // the pool holds only this type
 	defer func() {
 		if !served { // otherwise a handler may still hold a request body that points into it
 			readBuffers.Put(pooled)
@@ -279,7 +279,7 @@ func (p *fastPath) wait(ctx context.Context) error {
 	for _, c := range p.server.conns.filter(func(c *conn) bool { return c.onFastPath.Load() }) {
 		_ = c.Close()
 	}
-	return ctx.Err() //nolint:wrapcheck // callers need the error unwrapped
+	return ctx.Err()
 }
 
 // requestContext is the context of a fast path request. It is canceled when the caller disconnects or the
@@ -306,7 +306,7 @@ func (x *requestContext) Value(key any) any {
 }
 
 // Err implements context.Context.
-func (x *requestContext) Err() error { return x.current().Err() } //nolint:wrapcheck // callers need the error unwrapped
+func (x *requestContext) Err() error { return x.current().Err() }
 
 // Done implements context.Context.
 func (x *requestContext) Done() <-chan struct{} {

@@ -50,7 +50,7 @@ func (l *drainingListener) acceptWithFreeDescriptor() (*net.TCPConn, error) {
 	for {
 		c, err := l.AcceptTCP()
 		if !isOutOfDescriptors(err) || l.draining.Load() {
-			return c, err //nolint:wrapcheck // callers need the error unwrapped
+			return c, err
 		}
 		reclaimDescriptors(err)
 		time.Sleep(reclaimPause)
@@ -63,7 +63,7 @@ func (l *drainingListener) acceptWithFreeDescriptor() (*net.TCPConn, error) {
 func (l *drainingListener) acceptOrDrain() (*net.TCPConn, error) {
 	c, err := l.acceptWithFreeDescriptor()
 	if err == nil || !l.draining.Load() {
-		return c, err //nolint:wrapcheck // callers need the error unwrapped
+		return c, err
 	}
 	if now := time.Now(); now.Before(l.drainDeadline) && l.SetDeadline(now.Add(backlogEmptyAfter)) == nil {
 		c, err = l.AcceptTCP()

@@ -156,7 +156,7 @@ func (s *Server) Listen(ctx context.Context, addr string) error {
 	if err != nil {
 		return fmt.Errorf("listening for %s on %s: %w", s.options.Name, addr, err)
 	}
-	s.listener = &drainingListener{TCPListener: l.(*net.TCPListener)} //nolint:forcetypeassert // always for "tcp"
+	s.listener = &drainingListener{TCPListener: l.(*net.TCPListener)}
 	return nil
 }
 

@@ -36,7 +36,7 @@ func (Codec) MarshalAppend(b []byte, message any) ([]byte, error) {
 			return appendResults(b, m.GetResults())
 		}
 	}
-	return proto.MarshalOptions{}.MarshalAppend(b, m) //nolint:wrapcheck // Connect adds context
+	return proto.MarshalOptions{}.MarshalAppend(b, m)
 }
 
 // Unmarshal decodes data into message. It keeps no reference to data.
@@ -59,7 +59,7 @@ func (Codec) Unmarshal(data []byte, message any) error {
 	if !ok {
 		return fmt.Errorf("decoding: %T is no protobuf message", message)
 	}
-	return proto.Unmarshal(data, m) //nolint:wrapcheck // Connect adds context
+	return proto.Unmarshal(data, m)
 }
 
 // OpSize returns the encoded size of op within a batch, in bytes.
@@ -140,7 +140,7 @@ func appendOps(b []byte, ops []*Op) ([]byte, error) {
 func appendMessage(b []byte, m proto.Message) ([]byte, error) {
 	b = protowire.AppendVarint(b, uint64(proto.Size(m)))
 	// Connect adds context.
-	return proto.MarshalOptions{UseCachedSize: true}.MarshalAppend(b, m) //nolint:wrapcheck
+	return proto.MarshalOptions{UseCachedSize: true}.MarshalAppend(b, m)
 }
 
 func appendAccept(b []byte, a *Accept) []byte {

@@ -19,7 +19,7 @@ func TestSlimfaasFindsItself(t *testing.T) {
 	}
 	beside, inPath := filepath.Join(filepath.Dir(own), "slimfaas"), filepath.Join(dir, "slimfaas")
 	for _, file := range []string{beside, inPath} {
-		if err := os.WriteFile(file, nil, 0o700); err != nil { //nolint:gosec // a program
+		if err := os.WriteFile(file, nil, 0o700); err != nil {
 			t.Fatal(err)
 		}
 		if path, err := Program(argv, dir, []string{"PATH=" + dir}); err != nil || path != file {

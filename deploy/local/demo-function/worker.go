@@ -112,7 +112,6 @@ func serveConnection(ctx context.Context, url string, register any) error {
 	return fmt.Errorf("serving the connection: %w", err)
 }
 
-//nolint:wrapcheck // serveConnection wraps the error
 func handleMessage(ws *websocket.Conn, text []byte) error {
 	var m struct {
 		Type    int `json:"Type"`
@@ -151,7 +150,7 @@ func handleFrame(ws *websocket.Conn, frame []byte, bodies map[string][]byte) err
 	id := string(frame[1:idEnd])
 	send := func(kind, last byte, payload []byte) error {
 		header := append(append([]byte{kind}, id...), last)
-		header = binary.BigEndian.AppendUint32(header, uint32(len(payload))) //nolint:gosec // responses are small
+		header = binary.BigEndian.AppendUint32(header, uint32(len(payload)))
 		return ws.WriteMessage(websocket.BinaryMessage, append(header, payload...))
 	}
 	switch frame[0] {

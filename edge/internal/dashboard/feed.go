@@ -141,7 +141,7 @@ func (f *Feed) Follow(ctx context.Context, write func([]byte) error) error {
 		select {
 		case <-newest.next:
 		case <-ctx.Done():
-			return ctx.Err() //nolint:wrapcheck // the caller's own context
+			return ctx.Err()
 		case <-f.done:
 			return ErrShutdown
 		}

@@ -128,7 +128,7 @@ func TestViewerGetsSnapshotThenDeltas(t *testing.T) {
 		}
 		before := len(v.takeEvents())
 		for i := range 2000 {
-			s.setFunctions(dashboard.Function{Name: "a", Running: int32(i)}) //nolint:gosec // small
+			s.setFunctions(dashboard.Function{Name: "a", Running: int32(i)})
 			time.Sleep(time.Millisecond)
 		}
 		if n := len(v.takeEvents()) - before; n < 7 || n > 9 {
@@ -169,7 +169,7 @@ func TestASlowViewerGetsTheNewestState(t *testing.T) {
 		s.follow(t.Context(), slow)
 		synctest.Wait()
 		for i := range 100 {
-			s.setFunctions(dashboard.Function{Name: "a", Running: int32(i)}) //nolint:gosec // small
+			s.setFunctions(dashboard.Function{Name: "a", Running: int32(i)})
 			time.Sleep(250 * time.Millisecond)
 		}
 		if got := eventNames(slow.takeEvents()); got != "whole" {

@@ -66,7 +66,7 @@ func (f *Forwarder) roundTripGRPC(ctx context.Context, r *http.Request, x *excha
 		resp, err := f.transport.RoundTripGRPC(out)
 		var dialErr *upstream.DialError
 		if err == nil || ctx.Err() != nil || !errors.As(err, &dialErr) || x.bodyBytesRead.Load() > 0 {
-			return resp, err //nolint:wrapcheck // writeError translates it for the caller
+			return resp, err
 		}
 		if err := x.failOver(dialErr, dialErr.Timeout()); err != nil {
 			return nil, err

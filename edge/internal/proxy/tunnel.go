@@ -120,5 +120,5 @@ func closeWrite(c net.Conn) error {
 	if !ok {
 		return errors.ErrUnsupported
 	}
-	return half.CloseWrite() //nolint:wrapcheck // the caller only compares it with nil
+	return half.CloseWrite()
 }

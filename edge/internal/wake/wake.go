@@ -181,7 +181,7 @@ func (w *Waker) acquire(
 func (w *Waker) ReservePending(caller quota.Caller) (release func(), err error) {
 	switch err := w.pending.Take(caller, 1); {
 	case errors.Is(err, quota.ErrCallerLimit):
-		return nil, err //nolint:wrapcheck // a sentinel error
+		return nil, err
 	case err != nil:
 		return nil, replica.ErrTooManyPending
 	}

@@ -18,7 +18,7 @@ func TestUnmarkedEventIsWithheldFromExternalWorker(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	response, err := x.ReadResponse(nil) //nolint:bodyclose // there is no body
+	response, err := x.ReadResponse(nil)
 	if err != nil || response.StatusCode != message.StatusEventWithheld || x.sent.Load() {
 		t.Errorf("got %+v, %v; sent: %t", response, err, x.sent.Load())
 	}

@@ -160,7 +160,7 @@ type workerRequest struct {
 
 // dialWorker connects a worker with the given number of slots and sends its registration.
 func (e *testEdge) dialWorker(slots int) (*fakeWorker, error) {
-	ws, _, err := websocket.DefaultDialer.DialContext(e.t.Context(), e.url, nil) //nolint:bodyclose // a 101 has no body
+	ws, _, err := websocket.DefaultDialer.DialContext(e.t.Context(), e.url, nil)
 	if err != nil {
 		return nil, fmt.Errorf("dialing the hub: %w", err)
 	}
@@ -289,7 +289,7 @@ func runCall(x *call, kind callKind, path string) callResult {
 	if err != nil {
 		return callResult{sent: sent, err: err}
 	}
-	resp, err := x.ReadResponse(nil) //nolint:bodyclose // ending the call frees the body
+	resp, err := x.ReadResponse(nil) // ending the call frees the body
 	if err != nil {
 		return callResult{sent: sent, err: err}
 	}

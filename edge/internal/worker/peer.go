@@ -68,8 +68,6 @@ func rejectPeerRequest(w http.ResponseWriter, status int, detail string) {
 
 // parsePeerRequest extracts the relayed call from r. It also reads the body, unless the other edge streams
 // it.
-//
-//nolint:wrapcheck // the error is discarded: the peer has disconnected or is not an edge
 func parsePeerRequest(r *http.Request) (h upstream.RequestHeader, err error) {
 	target, err := url.QueryUnescape(r.Header.Get(headerTarget))
 	h = upstream.RequestHeader{Method: r.Method, Length: r.ContentLength, Fields: func(yield func(name, value string)) {

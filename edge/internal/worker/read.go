@@ -145,7 +145,7 @@ func (c *conn) handleResult(m protocol.Message) {
 func (c *conn) handleBinary(r io.Reader) error {
 	var header [protocol.FrameHeaderSize]byte
 	if _, err := io.ReadFull(r, header[:]); err != nil {
-		return nil //nolint:nilerr // the frame is too short; the next read reports a broken connection
+		return nil // the frame is too short; the next read reports a broken connection
 	}
 	f := protocol.ParseFrame(&header)
 	if f.Length > maxBinaryMessage || f.Type == protocol.ResponseStart && f.Length > protocol.MaxTextSize {

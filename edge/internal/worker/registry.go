@@ -245,7 +245,7 @@ func (h *Hub) sendBatch(ctx context.Context, change *wire.ChangeWorkersRequest) 
 	for _, j := range change.GetJoins() {
 		j.Worker.Edge = address
 	}
-	return h.Queue.ChangeWorkers(ctx, change) //nolint:wrapcheck // the client names the step
+	return h.Queue.ChangeWorkers(ctx, change)
 }
 
 // joinRequest returns the worker's current registration, or nil if the connection is draining or closed.

@@ -33,7 +33,7 @@ func (x *call) startResponse(payload []byte) {
 func parseResponseHeader(payload []byte) (*http.Response, error) {
 	start, err := protocol.ParseResponseHeader(payload)
 	if err != nil {
-		return nil, err //nolint:wrapcheck // the error names the step
+		return nil, err
 	}
 	r := &http.Response{StatusCode: start.StatusCode, Header: http.Header{}, Body: http.NoBody, ContentLength: -1}
 	for name, values := range start.Headers {

@@ -91,7 +91,6 @@ func (s *spool) tryWrite(p []byte) error {
 	return nil
 }
 
-//nolint:wrapcheck // the errors name the step and the file
 func (s *spool) writeToFile(p []byte) (err error) {
 	if s.file == nil {
 		s.file, err = os.CreateTemp("", "slimfaas-answer-")

@@ -29,7 +29,7 @@ func (d *spoolSpace) evictLargest(full *spool, cause error) {
 	victim := full
 	largest, _ := full.unread()
 	for key := range d.files.Range {
-		s := key.(*spool) //nolint:forcetypeassert // the set has only spools
+		s := key.(*spool)
 		if n, _ := s.unread(); n > largest {
 			victim, largest = s, n
 		}

@@ -38,8 +38,6 @@ func (c *Transport) ForEvents() *Transport {
 }
 
 // Open implements upstream.Transport.
-//
-//nolint:wrapcheck // a carrier's error is that of the call
 func (c *Transport) Open(ctx context.Context, address string, want upstream.ReusePolicy) (upstream.Exchange, error) {
 	id, edge, isWorker := replica.ParseWorkerAddress(address)
 	if !isWorker {
@@ -66,7 +64,7 @@ func (c *Transport) RoundTripGRPC(request *http.Request) (*http.Response, error)
 	if _, _, isWorker := replica.ParseWorkerAddress(request.URL.Host); isWorker {
 		return nil, errors.New("a worker takes no gRPC")
 	}
-	return c.Direct.RoundTripGRPC(request) //nolint:wrapcheck // the transport's error is the call's error
+	return c.Direct.RoundTripGRPC(request)
 }
 
 func (c *conn) openCall(k callKind) (upstream.Exchange, error) {
@@ -129,7 +127,7 @@ func (x *relayedCall) Send(h upstream.RequestHeader) (sent bool, err error) {
 	}
 	sent, err = x.Exchange.Send(h)
 	if err != nil {
-		return sent, err //nolint:wrapcheck // the transport's error is the call's error
+		return sent, err
 	}
 	if streams {
 		accepted := make(chan struct{})

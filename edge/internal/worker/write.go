@@ -163,8 +163,6 @@ func (w *writer) writeControlFrames() {
 }
 
 // writeMessage writes one message. A large message is fragmented, with control frames between the fragments.
-//
-//nolint:wrapcheck // the call names the step
 func (w *writer) writeMessage(m *outgoingMessage) error {
 	if m.ctx != nil && m.ctx.Err() != nil {
 		return m.ctx.Err()

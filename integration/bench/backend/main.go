@@ -52,7 +52,7 @@ func serve(conn net.Conn) error {
 	for {
 		line, err := in.ReadSlice('\n')
 		if err != nil {
-			return nil //nolint:nilerr // the proxy closed an idle connection
+			return nil // the proxy closed an idle connection
 		}
 		out := small
 		if bytes.Contains(line, []byte("/large ")) {

@@ -49,7 +49,7 @@ func (c *Cluster) createCPUGroups() {
 	}
 	for _, s := range cpuGroups {
 		dir := filepath.Join(root, s.name)
-		err := os.MkdirAll(dir, 0o755) //nolint:gosec // cgroups are world-readable
+		err := os.MkdirAll(dir, 0o755) // cgroups are world-readable
 		if err = errors.Join(err, os.WriteFile(filepath.Join(dir, file), strconv.AppendInt(nil, int64(weight(s.cpuShares)), 10), 0)); err != nil {
 			c.logProgress("running without CPU weights: %v", err)
 			return
@@ -61,7 +61,7 @@ func (c *Cluster) createCPUGroups() {
 
 // currentCgroup returns this process's cgroup relative to the root. unified selects cgroup v2.
 func currentCgroup(unified bool) string {
-	raw, _ := os.ReadFile("/proc/self/cgroup") //nolint:errcheck // on error, fall back to the root cgroup
+	raw, _ := os.ReadFile("/proc/self/cgroup") // on error, fall back to the root cgroup
 	for line := range strings.Lines(string(raw)) {
 		fields := strings.SplitN(strings.TrimSpace(line), ":", 3)
 		if len(fields) == 3 && (unified && fields[0] == "0" || !unified && strings.Contains(","+fields[1]+",", ",cpu,")) {

@@ -59,7 +59,7 @@ func (c *Cluster) removeContainers(ctx context.Context) {
 }
 
 func (c *Cluster) stopShims() {
-	commands, _ := filepath.Glob("/proc/[0-9]*/cmdline") //nolint:errcheck // a constant pattern
+	commands, _ := filepath.Glob("/proc/[0-9]*/cmdline")
 	for _, path := range commands {
 		raw, err := os.ReadFile(path)
 		if err != nil || !strings.Contains(string(raw), "containerd-shim") || !strings.Contains(string(raw), c.containerdSocket()) {
@@ -74,7 +74,7 @@ func (c *Cluster) stopShims() {
 
 // restoreHost reverts the mounts, network namespaces, iptables rules, bridge, cgroups and sysctls.
 func (c *Cluster) restoreHost(ctx context.Context) {
-	raw, _ := os.ReadFile("/proc/mounts") //nolint:errcheck // on error there is nothing to unmount
+	raw, _ := os.ReadFile("/proc/mounts") // on error there is nothing to unmount
 	var mounts []string
 	for line := range strings.Lines(string(raw)) {
 		if fields := strings.Fields(line); len(fields) > 1 && strings.HasPrefix(fields[1], c.dir+"/") {
@@ -93,7 +93,7 @@ func (c *Cluster) restoreHost(ctx context.Context) {
 		}
 	}
 	for _, direction := range []string{"-i", "-o"} {
-		for runCommand(ctx, "iptables", "-D", "FORWARD", direction, bridge, "-m", "comment", "--comment", "slimfaas-e2e", "-j", "ACCEPT") == nil { //nolint:revive // repeats until no such rule is left
+		for runCommand(ctx, "iptables", "-D", "FORWARD", direction, bridge, "-m", "comment", "--comment", "slimfaas-e2e", "-j", "ACCEPT") == nil { // repeats until no such rule is left
 		}
 	}
 	for _, tool := range []string{"iptables", "ip6tables"} {
@@ -109,19 +109,19 @@ func (c *Cluster) restoreHost(ctx context.Context) {
 		}
 	}
 	_ = runCommand(ctx, "ip", "link", "del", bridge)
-	groups, _ := filepath.Glob("/sys/fs/cgroup/*/kubepods") //nolint:errcheck // a constant pattern
+	groups, _ := filepath.Glob("/sys/fs/cgroup/*/kubepods")
 	for _, group := range groups {
 		removeCgroupTree(group)
 	}
 	c.removeCPUGroups()
-	links, _ := filepath.Glob("/var/log/containers/*") //nolint:errcheck // a constant pattern
+	links, _ := filepath.Glob("/var/log/containers/*")
 	for _, link := range links {
 		if to, err := os.Readlink(link); err == nil && strings.HasPrefix(to, c.dir) {
 			_ = os.Remove(link)
 		}
 	}
-	results, _ := filepath.Glob("/var/lib/cni/results/" + bridge + "-*") //nolint:errcheck // a constant pattern
-	loopback, _ := filepath.Glob("/var/lib/cni/results/cni-loopback-*")  //nolint:errcheck // a constant pattern
+	results, _ := filepath.Glob("/var/lib/cni/results/" + bridge + "-*")
+	loopback, _ := filepath.Glob("/var/lib/cni/results/cni-loopback-*")
 	for _, path := range append(results, loopback...) {
 		_ = os.Remove(path)
 	}
@@ -129,7 +129,7 @@ func (c *Cluster) restoreHost(ctx context.Context) {
 	for _, dir := range []string{"/var/log/containers", "/var/lib/cni/results", "/var/lib/cni", "/var/lib/kubelet/device-plugins", "/var/lib/kubelet"} {
 		_ = os.Remove(dir) // succeeds only if empty
 	}
-	saved, _ := os.ReadFile(filepath.Join(c.dir, "sysctl")) //nolint:errcheck // no file means no sysctl was changed
+	saved, _ := os.ReadFile(filepath.Join(c.dir, "sysctl")) // no file means no sysctl was changed
 	for line := range strings.Lines(string(saved)) {
 		if key, value, found := strings.Cut(strings.TrimSpace(line), "="); found && slices.Contains(sysctls, key) {
 			_ = os.WriteFile(sysctlFile(key), []byte(value), 0)
@@ -139,7 +139,7 @@ func (c *Cluster) restoreHost(ctx context.Context) {
 
 // removeCgroupTree removes a cgroup and its descendants.
 func removeCgroupTree(dir string) {
-	entries, _ := os.ReadDir(dir) //nolint:errcheck // a missing cgroup has no children
+	entries, _ := os.ReadDir(dir) // a missing cgroup has no children
 	for _, entry := range entries {
 		if entry.IsDir() {
 			removeCgroupTree(filepath.Join(dir, entry.Name()))

@@ -123,7 +123,7 @@ func Up(ctx context.Context, options Options) (up *Cluster, err error) {
 	}
 	c.cleanUp(ctx)
 	for _, dir := range []string{"pid", "log", "etcd"} {
-		if err := os.MkdirAll(filepath.Join(c.dir, dir), 0o755); err != nil { //nolint:gosec // the kubelet's pods read below it
+		if err := os.MkdirAll(filepath.Join(c.dir, dir), 0o755); err != nil { // the kubelet's pods read below it
 			return nil, fmt.Errorf("create the cluster directory: %w", err)
 		}
 	}
@@ -149,7 +149,7 @@ func (c *Cluster) lockDir() error {
 	if err != nil {
 		return fmt.Errorf("open the cluster's lock file: %w", err)
 	}
-	if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil { //nolint:gosec // a descriptor is a small number
+	if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil { // a descriptor is a small number
 		return errors.Join(fmt.Errorf("a cluster is already running in %s; stop it first: %w", c.dir, err), f.Close())
 	}
 	c.lock = f
@@ -177,7 +177,7 @@ func (c *Cluster) Down(ctx context.Context) error {
 // Logs returns up to the given number of bytes from the end of each component's log.
 func (c *Cluster) Logs(bytes int) string {
 	var b strings.Builder
-	entries, _ := os.ReadDir(filepath.Join(c.dir, "log")) //nolint:errcheck // a missing directory has no logs
+	entries, _ := os.ReadDir(filepath.Join(c.dir, "log")) // a missing directory has no logs
 	for _, entry := range entries {
 		raw, err := os.ReadFile(filepath.Join(c.dir, "log", entry.Name()))
 		if err == nil {

@@ -29,7 +29,7 @@ func (c *Cluster) buildComponents(ctx context.Context) (string, error) {
 		return "", fmt.Errorf("read the components' modules: %w", err)
 	}
 	cacheDir := filepath.Join(c.Cache, sum[:16])
-	if err := os.MkdirAll(cacheDir, 0o755); err != nil { //nolint:gosec // holds only public binaries
+	if err := os.MkdirAll(cacheDir, 0o755); err != nil { // holds only public binaries
 		return "", fmt.Errorf("make the cache of components: %w", err)
 	}
 	tempDir, err := os.MkdirTemp(cacheDir, "build") // another cluster may be building concurrently
@@ -85,7 +85,7 @@ func hashDir(dir string) (string, error) {
 		}
 		raw, err := os.ReadFile(path)
 		if err == nil {
-			relative, _ := filepath.Rel(dir, path) //nolint:errcheck // path is below dir
+			relative, _ := filepath.Rel(dir, path)
 			fmt.Fprintf(sum, "%s %d\n", relative, len(raw))
 			sum.Write(raw)
 		}

@@ -98,14 +98,14 @@ nodePortAddresses: ["%[2]s/32"]
 }
 `, Address, c.Kubeconfig()),
 	}
-	resolvConf, _ := os.ReadFile("/etc/resolv.conf") //nolint:errcheck // an empty one will do
+	resolvConf, _ := os.ReadFile("/etc/resolv.conf")
 	files["resolv.conf"] = string(resolvConf)
 	for name, content := range files {
 		path := filepath.Join(c.dir, name)
-		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil { //nolint:gosec // containerd and CNI read it
+		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil { // containerd and CNI read it
 			return fmt.Errorf("create the node's directories: %w", err)
 		}
-		if err := os.WriteFile(path, []byte(content), 0o644); err != nil { //nolint:gosec // no secret
+		if err := os.WriteFile(path, []byte(content), 0o644); err != nil {
 			return fmt.Errorf("write %s: %w", name, err)
 		}
 	}

@@ -48,7 +48,7 @@ func (a *certAuthority) issueCertificate(name string, subject pkix.Name, names [
 	if err != nil {
 		return fmt.Errorf("make the certificate %s: %w", name, err)
 	}
-	serial, _ := rand.Int(rand.Reader, big.NewInt(1<<62)) //nolint:errcheck // never fails
+	serial, _ := rand.Int(rand.Reader, big.NewInt(1<<62))
 	raw, err := x509.CreateCertificate(rand.Reader, &x509.Certificate{
 		SerialNumber: serial, Subject: subject, NotBefore: a.cert.NotBefore, NotAfter: a.cert.NotAfter, DNSNames: names, IPAddresses: addresses,
 		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},

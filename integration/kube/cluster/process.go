@@ -30,7 +30,7 @@ func (c *Cluster) startComponent(name, binary string, args ...string) error {
 	if err != nil {
 		return fmt.Errorf("start %s: %w", name, err)
 	}
-	defer log.Close() //nolint:errcheck // the child has its own descriptor
+	defer log.Close() // the child has its own descriptor
 	cmd := exec.Command(binary, args...)
 	cmd.Stdout, cmd.Stderr = log, log
 	cmd.Env = append(os.Environ(), "PATH="+c.binDir+":"+os.Getenv("PATH"))
@@ -58,7 +58,7 @@ func startTime(pid int) uint64 {
 	if len(fields) < 20 || fields[0] == "Z" {
 		return 0
 	}
-	n, _ := strconv.ParseUint(fields[19], 10, 64) //nolint:errcheck // on error n is 0, meaning no process
+	n, _ := strconv.ParseUint(fields[19], 10, 64) // on error n is 0, meaning no process
 	return n
 }
 
@@ -92,14 +92,14 @@ func (p process) stop(timeout time.Duration) {
 // readPIDFiles returns the processes recorded by this or an earlier run, by component name.
 func (c *Cluster) readPIDFiles() map[string]process {
 	all := map[string]process{}
-	entries, _ := os.ReadDir(filepath.Join(c.dir, "pid")) //nolint:errcheck // a missing directory has no PID files
+	entries, _ := os.ReadDir(filepath.Join(c.dir, "pid")) // a missing directory has no PID files
 	for _, entry := range entries {
 		raw, err := os.ReadFile(c.pidFile(entry.Name()))
 		if err != nil {
 			continue
 		}
 		p := process{name: entry.Name()}
-		if n, _ := fmt.Sscan(string(raw), &p.pid, &p.startTicks); n == 2 { //nolint:errcheck // n is checked instead
+		if n, _ := fmt.Sscan(string(raw), &p.pid, &p.startTicks); n == 2 {
 			all[entry.Name()] = p
 		}
 	}
@@ -146,6 +146,6 @@ func runCommand(ctx context.Context, name string, args ...string) error {
 }
 
 func commandOutput(ctx context.Context, name string, args ...string) string {
-	out, _ := exec.CommandContext(ctx, name, args...).Output() //nolint:errcheck // callers treat a failure as empty output
+	out, _ := exec.CommandContext(ctx, name, args...).Output() // callers treat a failure as empty output
 	return string(out)
 }

@@ -24,7 +24,7 @@ volumeBindingMode: WaitForFirstConsumer
 `)
 	for i := range volumeCount {
 		dir := filepath.Join(c.dir, "volumes", fmt.Sprint(i))
-		if err := os.MkdirAll(dir, 0o777); err != nil { //nolint:gosec // fsGroup sets its group
+		if err := os.MkdirAll(dir, 0o777); err != nil {
 			return fmt.Errorf("make a volume: %w", err)
 		}
 		fmt.Fprintf(&manifest, `---

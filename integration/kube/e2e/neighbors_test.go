@@ -274,7 +274,7 @@ func TestNamespaceIsolation(t *testing.T) {
 		if out, err := exec.CommandContext(t.Context(), "ip", "addr", "add", address+"/32", "dev", "kube0").CombinedOutput(); err != nil {
 			t.Fatalf("%v: %s", err, out)
 		}
-		defer func() { _ = exec.Command("ip", "addr", "del", address+"/32", "dev", "kube0").Run() }() //nolint:noctx // must run even if the test's context is done
+		defer func() { _ = exec.Command("ip", "addr", "del", address+"/32", "dev", "kube0").Run() }() // must run even if the test's context is done
 		for pod := range strings.FieldsSeq(kubectl(t, "get", "pods", "-n", namespace, "-l", "app.kubernetes.io/component=edge", "-o", "jsonpath={.items[*].metadata.name}")) {
 			pid, err := podPIDInNamespace(t, namespace, pod)
 			if err != nil {

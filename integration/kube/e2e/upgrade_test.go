@@ -243,14 +243,14 @@ func killPodUnderLoad(t *testing.T, l *backgroundLoad, pod string) {
 	if err != nil {
 		t.Fatalf("watch the process %d: %v", pid, err)
 	}
-	defer unix.Close(process) //nolint:errcheck // nothing was written to it
+	defer unix.Close(process) // nothing was written to it
 	inFlight, before := l.inFlight.Load(), l.sent.Load()
 	if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
 	// The pidfd becomes readable when the last thread has exited, which closes the connections.
 	for {
-		n, err := unix.Poll([]unix.PollFd{{Fd: int32(process), Events: unix.POLLIN}}, 5000) //nolint:gosec // a descriptor is a small number
+		n, err := unix.Poll([]unix.PollFd{{Fd: int32(process), Events: unix.POLLIN}}, 5000) // a descriptor is a small number
 		if errors.Is(err, unix.EINTR) {
 			continue // interrupted by a Go runtime signal
 		}

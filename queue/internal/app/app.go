@@ -337,7 +337,7 @@ func (a *App) close() {
 
 // taskGroup runs goroutines until stop is called, and reports the first one that fails.
 type taskGroup struct {
-	ctx      context.Context //nolint:containedctx // the group owns the lifetime of its goroutines
+	ctx      context.Context // the group owns the lifetime of its goroutines
 	cancel   context.CancelFunc
 	wg       sync.WaitGroup
 	firstErr chan error

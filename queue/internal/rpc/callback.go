@@ -37,14 +37,14 @@ func (s *Server) buildJobCallback(ctx context.Context, final *wire.JobRun) (*wir
 		catalog, run = s.lookupRun(final.GetId())
 	}
 	if run == nil {
-		return nil, nil //nolint:nilnil // there is no such run
+		return nil, nil
 	}
 	target, err := callbackTargetOf(catalog, run.GetJob())
 	if err != nil || target.function == "" {
 		if err != nil {
 			s.config.Log.Error("job completion callback not sent", "job", run.GetJob(), "err", err)
 		}
-		return nil, nil //nolint:nilnil // the job has no callback function
+		return nil, nil // the job has no callback function
 	}
 	if err := s.config.Table.WaitSynced(ctx); err != nil {
 		return nil, fmt.Errorf("find the function that is told how a run has ended: %w", table.ErrNotSynced)
@@ -52,7 +52,7 @@ func (s *Server) buildJobCallback(ctx context.Context, final *wire.JobRun) (*wir
 	name, err := s.resolveCallbackFunction(target)
 	if err != nil {
 		s.config.Log.Error("job completion callback not sent", "job", run.GetJob(), "err", err)
-		return nil, nil //nolint:nilnil // a wrong annotation must not keep the run from ending
+		return nil, nil // a wrong annotation must not keep the run from ending
 	}
 	name, err = s.storedName(ctx, name, "")
 	if err != nil {

@@ -268,7 +268,7 @@ func TestAnyHistoryConvergesWithAFullReport(t *testing.T) {
 		var reports []*wire.LoadReport
 		for sequence := uint64(1); sequence <= 30; sequence++ {
 			name := string(rune('a' + random.IntN(6)))
-			truth[name] = uint32(random.IntN(3)) //nolint:gosec // small
+			truth[name] = uint32(random.IntN(3))
 			r := testReport{sequence: sequence, inFlight: map[string]uint32{name: truth[name]}}
 			if random.IntN(5) == 0 {
 				r.full, r.parts, r.inFlight = true, 1, truth

@@ -231,7 +231,7 @@ func runStateOf(c *container.InspectResponse, networks []string) (published wire
 	}
 	// The engine does not keep the start of the first attempt, but the container was created just before it.
 	published.StartedUnixMs = created
-	switch state.Status { //nolint:exhaustive // the others have ended
+	switch state.Status {
 	case container.StateRunning, container.StatePaused, container.StateRemoving:
 		published.State = wire.LocalRunRunning
 		published.Host, _ = addressOn(c, networks)

@@ -146,7 +146,7 @@ func (d *Driver) handleEvent(ctx context.Context, e events.Message) {
 		return
 	}
 	if w := d.byContainer[id]; w != nil {
-		switch e.Action { //nolint:exhaustive // the others only trigger a refresh
+		switch e.Action { // the others only trigger a refresh
 		case events.ActionKill:
 			if signal, ok := e.Actor.Attributes["signal"]; !ok { // Podman
 				w.plan.Killed(id, at)

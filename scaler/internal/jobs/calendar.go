@@ -142,7 +142,7 @@ func (q entryHeap) Swap(i, j int) {
 	q[i], q[j] = q[j], q[i]
 	q[i].index, q[j].index = i, j
 }
-func (q *entryHeap) Push(x any) { //nolint:forcetypeassert // heap gives back what it was given
+func (q *entryHeap) Push(x any) { // heap gives back what it was given
 	e := x.(*entry)
 	e.index = len(*q)
 	*q = append(*q, e)

@@ -35,7 +35,7 @@ func (l *fakeQueue) addSchedule(schedule string) {
 	if err != nil {
 		panic(err)
 	}
-	l.schedules = append(l.schedules, &wire.JobSchedule{Id: []byte{15: byte(n)}, Job: "j", Schedule: text, Place: uint64(n), LastUnixMs: time.Now().UnixMilli()}) //nolint:gosec // small
+	l.schedules = append(l.schedules, &wire.JobSchedule{Id: []byte{15: byte(n)}, Job: "j", Schedule: text, Place: uint64(n), LastUnixMs: time.Now().UnixMilli()})
 }
 
 func (l *fakeQueue) JobWork(_ context.Context, r *wire.JobWorkRequest) (*wire.JobWorkResponse, error) {

@@ -37,7 +37,7 @@ func pull(t *testing.T, table rpc.Table, token string) (records int, err error) 
 	if err != nil {
 		return 0, err
 	}
-	defer stream.Close() //nolint:errcheck // it was read to its end
+	defer stream.Close()
 	for stream.Receive() {
 		records += len(stream.Msg().GetRecords())
 	}

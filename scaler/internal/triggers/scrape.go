@@ -191,7 +191,7 @@ var readerPool = sync.Pool{New: func() any { return bufio.NewReaderSize(nil, max
 // filterLines returns the lines of body whose metric name is selected.
 func (s selectors) filterLines(body io.Reader) ([]byte, error) {
 	var kept []byte
-	in, total := readerPool.Get().(*bufio.Reader), 0 //nolint:errcheck,forcetypeassert // nothing else is in there
+	in, total := readerPool.Get().(*bufio.Reader), 0 //nolint:errcheck // nothing else is in there
 	in.Reset(body)
 	defer func() {
 		in.Reset(nil)

@@ -311,13 +311,13 @@ func (a *ResponseWriter) FlushError() error {
 // SetReadDeadline sets the connection's read deadline. It is called by http.ResponseController.
 func (a *ResponseWriter) SetReadDeadline(t time.Time) error {
 	a.hasDeadline = true
-	return a.conn.SetReadDeadline(t) //nolint:wrapcheck // callers need the error unwrapped
+	return a.conn.SetReadDeadline(t)
 }
 
 // SetWriteDeadline sets the connection's write deadline. It is called by http.ResponseController.
 func (a *ResponseWriter) SetWriteDeadline(t time.Time) error {
 	a.hasDeadline = true
-	return a.conn.SetWriteDeadline(t) //nolint:wrapcheck // callers need the error unwrapped
+	return a.conn.SetWriteDeadline(t)
 }
 
 // End completes the response, and reports whether the connection can carry another request. The writer must

@@ -141,7 +141,7 @@ func TestCommandServesUntilCanceled(t *testing.T) {
 		t.Fatal(err)
 	}
 	address, _, _ := strings.Cut(string(output[:n]), " ")
-	resp, err := http.Get(address) //nolint:noctx // the server ends with the test
+	resp, err := http.Get(address) // the server ends with the test
 	if err != nil {
 		t.Fatal(err)
 	}

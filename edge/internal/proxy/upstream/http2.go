@@ -19,5 +19,5 @@ func newHTTP2Transport(o Options) *http.Transport {
 
 // RoundTripGRPC implements Carrier.
 func (p *Pool) RoundTripGRPC(request *http.Request) (*http.Response, error) {
-	return p.http2.RoundTrip(request) //nolint:wrapcheck // returned to the proxy unchanged
+	return p.http2.RoundTrip(request)
 }

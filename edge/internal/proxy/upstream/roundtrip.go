@@ -76,7 +76,7 @@ func openWithRedial(ctx context.Context, transport Transport, to Peer, reuse Reu
 		x, err := transport.Open(ctx, to.Address, reuse)
 		var dialErr *DialError
 		if err == nil || !errors.As(err, &dialErr) || !dialErr.Timeout() || ctx.Err() != nil || !to.shouldRedial(start) {
-			return x, err //nolint:wrapcheck // returned unchanged
+			return x, err
 		}
 	}
 }
@@ -181,7 +181,7 @@ type eofTracker struct {
 func (e *eofTracker) Read(p []byte) (int, error) {
 	n, err := e.Reader.Read(p)
 	e.sawEOF = e.sawEOF || err == io.EOF //nolint:errorlint // Read returns io.EOF unwrapped
-	return n, err                        //nolint:wrapcheck // a transparent wrapper
+	return n, err
 }
 
 // Close does nothing. If the body was not read to its end, runExchange closes the connection.

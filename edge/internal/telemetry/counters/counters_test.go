@@ -53,7 +53,7 @@ func TestByKindYieldsOnlyCountedKinds(t *testing.T) {
 	}
 }
 
-func TestCountDoesNotAllocate(t *testing.T) { //nolint:paralleltest // it counts allocations
+func TestCountDoesNotAllocate(t *testing.T) {
 	var f Function
 	if n := testing.AllocsPerRun(100, func() { f.Count(Event, ServerError, time.Second) }); n != 0 {
 		t.Errorf("a call takes %v allocations", n)

@@ -72,9 +72,9 @@ type headerValues []string
 func (l *headerValues) UnmarshalJSON(b []byte) error {
 	if b[0] == '"' {
 		*l = headerValues{""}
-		return json.Unmarshal(b, &(*l)[0]) //nolint:wrapcheck // ParseResponseHeader names the step
+		return json.Unmarshal(b, &(*l)[0])
 	}
-	return json.Unmarshal(b, (*[]string)(l)) //nolint:wrapcheck // ParseResponseHeader names the step
+	return json.Unmarshal(b, (*[]string)(l))
 }
 
 // ParseResponseHeader decodes the payload of a ResponseStart frame. The status defaults to 200.

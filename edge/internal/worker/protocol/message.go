@@ -53,7 +53,7 @@ func ParseMessage(text []byte) (Message, error) {
 		return m, errors.New("a text message is nested more than 32 levels deep")
 	}
 	if err := json.Unmarshal(text, &m); err != nil || len(m.CorrelationID) > maxCorrelationIDLength {
-		return Message{Type: Unknown}, nil //nolint:nilerr // JSON of another shape is ignored
+		return Message{Type: Unknown}, nil // JSON of another shape is ignored
 	}
 	return m, nil
 }
@@ -90,7 +90,7 @@ func (m Message) ParseResult() (call string, status int, ok bool) {
 }
 
 func encodeMessage(t Type, correlation string, payload any) []byte {
-	text, _ := json.Marshal(struct { //nolint:errchkjson // strings and numbers cannot fail
+	text, _ := json.Marshal(struct { // strings and numbers cannot fail
 		Type          Type   `json:"type"`
 		CorrelationID string `json:"correlationId"`
 		Payload       any    `json:"payload"`
@@ -138,7 +138,7 @@ func NewRequest(method, target string) Request {
 
 // StartFrame returns the first frame of a sync call.
 func (r Request) StartFrame(id string) []byte {
-	payload, _ := json.Marshal(r) //nolint:errchkjson // strings cannot fail
+	payload, _ := json.Marshal(r)
 	start := Frame{Type: RequestStart, ID: id, Length: int64(len(payload))}
 	return append(start.Append(make([]byte, 0, FrameHeaderSize+len(payload))), payload...)
 }
@@ -186,6 +186,6 @@ func MaxBodySize(maxMessage int64, host, target string, headers map[string][]str
 	const overhead = 2 << 10 // the message's JSON fields, and the header fields that an edge adds
 	request := NewRequest("", target)
 	request.Headers["Host"] = []string{host, host}
-	encodedHeaders, _ := json.Marshal(headers) //nolint:errchkjson // strings cannot fail
+	encodedHeaders, _ := json.Marshal(headers)
 	return max(0, maxMessage-overhead-int64(len(request.StartFrame(""))+len(encodedHeaders))) / 4 * 3
 }

@@ -87,17 +87,16 @@ type visibilityRule struct {
 
 func (i *visibilityRule) UnmarshalJSON(b []byte) error {
 	if b[0] == '"' {
-		return json.Unmarshal(b, &i.Name) //nolint:wrapcheck // ParseRegistration names the step
+		return json.Unmarshal(b, &i.Name)
 	}
 	type plain visibilityRule
-	return json.Unmarshal(b, (*plain)(i)) //nolint:wrapcheck // ParseRegistration names the step
+	return json.Unmarshal(b, (*plain)(i))
 }
 
 // pathRules is an ordered list of rules for paths. Older clients send a JSON object, whose field order is
 // significant.
 type pathRules []visibilityRule
 
-//nolint:wrapcheck // ParseRegistration names the step
 func (l *pathRules) UnmarshalJSON(b []byte) error {
 	if b[0] != '{' {
 		return json.Unmarshal(b, (*[]visibilityRule)(l))

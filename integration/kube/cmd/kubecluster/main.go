@@ -70,7 +70,7 @@ func run(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	command := exec.CommandContext(ctx, flag.Arg(0), flag.Args()[1:]...) //nolint:gosec // running the user's command is the purpose
+	command := exec.CommandContext(ctx, flag.Arg(0), flag.Args()[1:]...) // running the user's command is the purpose
 	command.Cancel = func() error { return command.Process.Signal(syscall.SIGTERM) }
 	command.Stdin, command.Stdout, command.Stderr = os.Stdin, os.Stdout, os.Stderr
 	command.Env = append(os.Environ(), "KUBECONFIG="+c.Kubeconfig(), "KUBECONFIG_E2E="+c.Kubeconfig(), "E2E_CLUSTER_DIR="+options.Dir)

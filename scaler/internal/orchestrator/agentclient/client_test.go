@@ -32,7 +32,7 @@ func buildAndRun(m *testing.M) int {
 	if err != nil {
 		panic(err)
 	}
-	defer os.RemoveAll(dir) //nolint:errcheck // a temporary directory
+	defer os.RemoveAll(dir)
 	binDir = dir
 	for binary, source := range map[string]string{"local": "local", "demo-function": "local/demo-function"} {
 		if err := testkit.Build(filepath.Join(dir, binary), "../../../../deploy/"+source); err != nil {
@@ -75,7 +75,7 @@ func startSupervisor(t *testing.T) string {
 		t.Fatal(err)
 	}
 	port := free.Addr().(*net.TCPAddr).Port
-	free.Close() //nolint:errcheck // only needed to find a free port
+	free.Close() // only needed to find a free port
 	stateDir := t.TempDir()
 	file := filepath.Join(t.TempDir(), "manifest.yaml")
 	if err := os.WriteFile(file, fmt.Appendf(nil, manifest, port, binDir), 0o600); err != nil {
@@ -106,7 +106,7 @@ func startSupervisor(t *testing.T) string {
 		if err != nil {
 			return false
 		}
-		conn.Close() //nolint:errcheck // only a probe
+		conn.Close()
 		return true
 	})
 	return stateDir
