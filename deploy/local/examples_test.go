@@ -48,7 +48,8 @@ func TestExamplesAreValid(t *testing.T) {
 		case "compose.yaml":
 			if compose, err := exec.LookPath("docker-compose"); err != nil {
 				t.Logf("%s: no docker-compose to check it with", file)
-			} else if out, err := exec.CommandContext(t.Context(), compose, "-f", file, "config", "-q").CombinedOutput(); err != nil {
+			} else if out, err := exec.CommandContext(t.Context(), compose, "-f", file, "config",
+				"-q").CombinedOutput(); err != nil {
 				t.Errorf("%s: %v\n%s", file, err, out)
 			}
 		}

@@ -44,7 +44,9 @@ func testMain(m *testing.M) int {
 		panic(err)
 	}
 	defer os.RemoveAll(binDir)
-	for program, source := range map[string]string{"local": ".", "demo-function": "./demo-function", "edge": "./testdata/component"} {
+	for program, source := range map[string]string{
+		"local": ".", "demo-function": "./demo-function", "edge": "./testdata/component",
+	} {
 		if err := testkit.Build(filepath.Join(binDir, program), source); err != nil {
 			panic(err)
 		}
@@ -109,7 +111,8 @@ processes:
 // start runs bin/local in the foreground.
 func (s *testStack) start(args ...string) {
 	s.t.Helper()
-	s.cmd = exec.Command(filepath.Join(binDir, "local"), append([]string{"-f", s.manifest, "--state", s.stateDir}, args...)...)
+	s.cmd = exec.Command(filepath.Join(binDir, "local"),
+		append([]string{"-f", s.manifest, "--state", s.stateDir}, args...)...)
 	s.cmd.Env = append(os.Environ(), "EDGE_SOMETHING=passed", "QUEUE_SOMETHING=passed", "OTHER_SECRET=hidden")
 	s.output, s.ready, s.exited = &bytes.Buffer{}, make(chan struct{}), make(chan struct{})
 	s.cmd.Stderr = s.output
@@ -206,7 +209,9 @@ func (s *testStack) eventually(what string, ok func() bool) {
 	testkit.Eventually(s.t, 15*time.Second, what, ok)
 }
 
-var allProcesses = []string{"queue-0", "queue-1", "queue-2", "edge-0", "edge-1", "scaler-0", "fn-hello-0", "process-web"}
+var allProcesses = []string{
+	"queue-0", "queue-1", "queue-2", "edge-0", "edge-1", "scaler-0", "fn-hello-0", "process-web",
+}
 
 func TestStackStartsAndStopsInOrderWithoutLeftovers(t *testing.T) {
 	t.Parallel()
@@ -224,7 +229,8 @@ func TestStackStartsAndStopsInOrderWithoutLeftovers(t *testing.T) {
 	if err := json.Unmarshal(content, &assigned); err != nil {
 		t.Fatal(err)
 	}
-	if assigned["edge-1"]["public"] != s.entryPort+1 || assigned["queue-2"]["raft"] == 0 || assigned["scaler-0"]["api"] == 0 {
+	if assigned["edge-1"]["public"] != s.entryPort+1 || assigned["queue-2"]["raft"] == 0 ||
+		assigned["scaler-0"]["api"] == 0 {
 		t.Errorf("ports.json is %s", content)
 	}
 	targets, err := os.ReadFile(filepath.Join(s.stateDir, "prometheus.json"))
@@ -236,7 +242,10 @@ func TestStackStartsAndStopsInOrderWithoutLeftovers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"EDGE_SOMETHING=passed", "EDGE_INTERNAL_ON_PUBLIC=true", fmt.Sprintf("EDGE_PUBLIC_ADDRESS=127.0.0.1:%d", s.entryPort), "EDGE_SECRETS_DIR="} {
+	for _, want := range []string{
+		"EDGE_SOMETHING=passed", "EDGE_INTERNAL_ON_PUBLIC=true",
+		fmt.Sprintf("EDGE_PUBLIC_ADDRESS=127.0.0.1:%d", s.entryPort), "EDGE_SECRETS_DIR=",
+	} {
 		if !strings.Contains(string(log), want) {
 			t.Errorf("the environment of edge-0 lacks %s", want)
 		}
@@ -266,7 +275,8 @@ func TestStackStartsAndStopsInOrderWithoutLeftovers(t *testing.T) {
 		t.Errorf("pid files are left: %v", pids)
 	}
 	order, _ := os.ReadFile(filepath.Join(s.stateDir, "order"))
-	if got := strings.Fields(string(order)); !slices.Equal(got, []string{"EDGE", "EDGE", "SCALER", "QUEUE", "QUEUE", "QUEUE"}) {
+	if got := strings.Fields(string(order)); !slices.Equal(got,
+		[]string{"EDGE", "EDGE", "SCALER", "QUEUE", "QUEUE", "QUEUE"}) {
 		t.Errorf("they ended in the order %v", got)
 	}
 }
@@ -350,7 +360,8 @@ func TestSecondSupervisorIsRefusedWithPidOfFirst(t *testing.T) {
 	s.awaitReady()
 	out, err := exec.Command(filepath.Join(binDir, "local"), "-f", s.manifest, "--state", s.stateDir).CombinedOutput()
 	var exit *exec.ExitError
-	if !errors.As(err, &exit) || exit.ExitCode() != 1 || !strings.Contains(string(out), fmt.Sprintf("pid %d", s.cmd.Process.Pid)) {
+	if !errors.As(err, &exit) || exit.ExitCode() != 1 ||
+		!strings.Contains(string(out), fmt.Sprintf("pid %d", s.cmd.Process.Pid)) {
 		t.Errorf("got %v:\n%s", err, out)
 	}
 	if s.pid("edge-0") == 0 {
@@ -369,7 +380,8 @@ func TestBusyEntryPortErrorNamesItsListener(t *testing.T) {
 	s.start()
 	<-s.exited
 	want := fmt.Sprintf("port %d for edge-0 (public) is in use by", s.entryPort)
-	if code := s.cmd.ProcessState.ExitCode(); code != 1 || !strings.Contains(s.output.String(), want) || !strings.Contains(s.output.String(), fmt.Sprintf("pid %d", os.Getpid())) {
+	if code := s.cmd.ProcessState.ExitCode(); code != 1 || !strings.Contains(s.output.String(), want) ||
+		!strings.Contains(s.output.String(), fmt.Sprintf("pid %d", os.Getpid())) {
 		t.Errorf("exit code %d:\n%s", code, s.output)
 	}
 }
@@ -385,7 +397,8 @@ func TestInvalidSettingAbortsStartup(t *testing.T) {
 	case <-time.After(time.Minute):
 		t.Fatal("startup was not aborted")
 	}
-	if status, text := s.cmd.ProcessState.ExitCode(), s.output.String(); status != 1 || !strings.Contains(text, ": it ends again and again (exit status 1): reading EDGE_FRONT: expected true/false") {
+	if status, text := s.cmd.ProcessState.ExitCode(), s.output.String(); status != 1 ||
+		!strings.Contains(text, ": it ends again and again (exit status 1): reading EDGE_FRONT: expected true/false") {
 		t.Errorf("status %d:\n%s", status, text)
 	}
 }
@@ -416,7 +429,8 @@ func TestChangedNodeCountRequiresClean(t *testing.T) {
 	}
 	s.start("-f", overlay)
 	<-s.exited
-	if code := s.cmd.ProcessState.ExitCode(); code != 1 || !strings.Contains(s.output.String(), "holds the data of 3 queue nodes, the manifest asks for 1") {
+	if code := s.cmd.ProcessState.ExitCode(); code != 1 ||
+		!strings.Contains(s.output.String(), "holds the data of 3 queue nodes, the manifest asks for 1") {
 		t.Errorf("exit code %d:\n%s", code, s.output)
 	}
 	s.start("-f", overlay, "--clean")
@@ -431,7 +445,8 @@ func TestAgentAPIWorksInDeepDirectoryAndRequiresToken(t *testing.T) {
 	s.stateDir = filepath.Clean(s.stateDir)
 	s.start()
 	s.awaitReady()
-	if _, err := localapi.NewClient(s.stateDir, "wrong").Status(t.Context()); err == nil || !strings.Contains(err.Error(), "401") {
+	if _, err := localapi.NewClient(s.stateDir, "wrong").Status(t.Context()); err == nil ||
+		!strings.Contains(err.Error(), "401") {
 		t.Errorf("a wrong token: %v", err)
 	}
 	log, err := os.ReadFile(filepath.Join(s.stateDir, "logs", "scaler-0.log"))
@@ -454,7 +469,9 @@ func TestAgentAPIWorksInDeepDirectoryAndRequiresToken(t *testing.T) {
 	if err != nil || workload == nil {
 		t.Fatalf("watching: %v, %v", workload, err)
 	}
-	code, scaled, err := s.client().Change(ctx, wire.LocalPathScale, wire.LocalScale{Function: "hello", Replicas: 2, Epoch: 5, IfRevision: workload.Revision})
+	code, scaled, err := s.client().Change(ctx, wire.LocalPathScale, wire.LocalScale{
+		Function: "hello", Replicas: 2, Epoch: 5, IfRevision: workload.Revision,
+	})
 	if err != nil || code != http.StatusOK || scaled.Wanted != 2 {
 		t.Fatalf("scaling: %d %+v %v", code, scaled, err)
 	}
@@ -463,13 +480,18 @@ func TestAgentAPIWorksInDeepDirectoryAndRequiresToken(t *testing.T) {
 		request any
 		want    int
 	}{
-		{wire.LocalPathScale, wire.LocalScale{Function: "hello", Epoch: 5, IfRevision: workload.Revision}, http.StatusConflict},
-		{wire.LocalPathScale, wire.LocalScale{Function: "hello", Epoch: 4, IfRevision: scaled.Revision}, http.StatusPreconditionFailed},
+		{wire.LocalPathScale, wire.LocalScale{
+			Function: "hello", Epoch: 5, IfRevision: workload.Revision,
+		}, http.StatusConflict},
+		{wire.LocalPathScale, wire.LocalScale{
+			Function: "hello", Epoch: 4, IfRevision: scaled.Revision,
+		}, http.StatusPreconditionFailed},
 		{wire.LocalPathScale, wire.LocalScale{Function: "nobody", Epoch: 5}, http.StatusNotFound},
 		{wire.LocalPathScale, map[string]any{"function": "hello", "bogus": 1}, http.StatusBadRequest},
 		{wire.LocalPathWake, wire.LocalWake{Function: "hello"}, http.StatusOK},
 	} {
-		if code, got, err := s.client().Change(ctx, c.path, c.request); err != nil || code != c.want || code == http.StatusConflict && (got.Wanted != 2 || got.Revision != scaled.Revision) {
+		if code, got, err := s.client().Change(ctx, c.path, c.request); err != nil || code != c.want ||
+			code == http.StatusConflict && (got.Wanted != 2 || got.Revision != scaled.Revision) {
 			t.Errorf("%s %+v: %d %+v %v, want %d", c.path, c.request, code, got, err, c.want)
 		}
 	}
@@ -497,11 +519,13 @@ func TestCommandLines(t *testing.T) {
 	t.Parallel()
 	s := newTestStack(t, "")
 	broken := filepath.Join(filepath.Dir(s.manifest), "broken.yaml")
-	if err := os.WriteFile(broken, []byte("functions: {hello: {annotations: {SlimFaas/ReplicasMin: many}}}\n"), 0o600); err != nil {
+	if err := os.WriteFile(broken, []byte("functions: {hello: {annotations: {SlimFaas/ReplicasMin: many}}}\n"),
+		0o600); err != nil {
 		t.Fatal(err)
 	}
 	copied := filepath.Join(t.TempDir(), "copied.yaml")
-	if err := os.WriteFile(copied, []byte("functions: {shop: {command: [./bin/shop], annotations: {SlimFaas/Function: \"true\"}}}\n"), 0o600); err != nil {
+	if err := os.WriteFile(copied, []byte(
+		"functions: {shop: {command: [./bin/shop], annotations: {SlimFaas/Function: \"true\"}}}\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	for _, c := range []struct {
@@ -509,7 +533,8 @@ func TestCommandLines(t *testing.T) {
 		code int
 		want string
 	}{
-		{[]string{"validate", "-f", copied}, 0, "warning: functions.shop: " + filepath.Dir(copied) + "/bin/shop is not there\nok: "},
+		{[]string{"validate", "-f", copied}, 0,
+			"warning: functions.shop: " + filepath.Dir(copied) + "/bin/shop is not there\nok: "},
 		{[]string{"validate", "-f", s.manifest}, 0, "ok: slimfaas-local with 1 functions, 1 processes"},
 		{[]string{"validate", "-f", s.manifest + "," + broken}, 2, "functions.hello.annotations.SlimFaas/ReplicasMin"},
 		{[]string{"validate", "-f", "/nowhere.yaml"}, 2, "/nowhere.yaml: cannot be read"},
@@ -526,7 +551,8 @@ func TestCommandLines(t *testing.T) {
 		{[]string{"version"}, 0, obs.Version},
 	} {
 		var out bytes.Buffer
-		if code := local.Main(t.Context(), c.args, program.Terminal{Out: &out, Err: &out}); code != c.code || !strings.Contains(out.String(), c.want) {
+		if code := local.Main(t.Context(), c.args, program.Terminal{Out: &out, Err: &out}); code != c.code ||
+			!strings.Contains(out.String(), c.want) {
 			t.Errorf("%v: exit code %d, want %d:\n%s", c.args, code, c.code, out.String())
 		}
 	}

@@ -67,7 +67,9 @@ func (r *release) licenceEntries(dir string) []archiveEntry {
 func listEntries(root, dir, prefix string) (all []archiveEntry, err error) {
 	err = fs.WalkDir(os.DirFS(root), dir, func(name string, d fs.DirEntry, err error) error {
 		if err == nil && !d.IsDir() {
-			all = append(all, archiveEntry{name: prefix + strings.TrimPrefix(name, dir+"/"), sourcePath: filepath.Join(root, name)})
+			all = append(all, archiveEntry{
+				name: prefix + strings.TrimPrefix(name, dir+"/"), sourcePath: filepath.Join(root, name),
+			})
 		}
 		return err
 	})
@@ -106,7 +108,8 @@ func writeTar(w io.Writer, all []archiveEntry, modTime time.Time) error {
 	out := tar.NewWriter(w)
 	for _, e := range all {
 		header := &tar.Header{
-			Name: e.name, Mode: 0o644, ModTime: modTime, Uid: e.owner, Gid: e.owner, Typeflag: tar.TypeReg, Linkname: e.linkTarget,
+			Name: e.name, Mode: 0o644, ModTime: modTime, Uid: e.owner, Gid: e.owner, Typeflag: tar.TypeReg,
+			Linkname: e.linkTarget,
 		}
 		switch {
 		case e.linkTarget != "":

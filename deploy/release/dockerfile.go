@@ -135,7 +135,9 @@ func applyInstruction(config *v1.Config, c instructions.Command) error {
 }
 
 // copyLayers returns one layer for each source of a COPY instruction.
-func (b *imageBuilder) copyLayers(c *instructions.CopyCommand, contextDir string) (layers []mutate.Addendum, err error) {
+func (b *imageBuilder) copyLayers(
+	c *instructions.CopyCommand, contextDir string,
+) (layers []mutate.Addendum, err error) {
 	if c.From != "" || c.Chmod != "" || len(c.SourceContents) > 0 {
 		return nil, errors.New("COPY with --from, --chmod or inline content is not supported")
 	}

@@ -72,7 +72,8 @@ func (r *release) linkedLibraries(ctx context.Context) (map[string]*library, err
 	stdlib := &library{Path: stdlibModule, Version: version, Dir: root, packageDirs: map[string]bool{root: true}}
 	all := map[string]*library{stdlib.purl(): stdlib}
 	for _, t := range targets {
-		out, err := r.runCommand(ctx, goEnv(&t), "go", append([]string{"list", "-deps", "-json=Dir,Module"}, t.programs...)...)
+		out, err := r.runCommand(ctx, goEnv(&t), "go",
+			append([]string{"list", "-deps", "-json=Dir,Module"}, t.programs...)...)
 		if err != nil {
 			return nil, err
 		}
@@ -157,8 +158,9 @@ func (l *library) sourceURL() string {
 // contain it.
 func formatLicences(all map[string]*library) string {
 	var out strings.Builder
-	out.WriteString("SlimFaas contains these libraries. Each has its version and its licences, and below them its source.\n" +
-		"Then come the texts.\n\n")
+	out.WriteString(
+		"SlimFaas contains these libraries. Each has its version and its licences, and below them its source.\n" +
+			"Then come the texts.\n\n")
 	filesByText := map[string][]string{}
 	var texts []string
 	for _, ref := range slices.Sorted(maps.Keys(all)) {

@@ -64,7 +64,9 @@ func run(ctx context.Context, args []string) error {
 	switch args[0] {
 	case "make":
 		if *hostOnly {
-			targets = slices.DeleteFunc(targets, func(t target) bool { return t.goos != runtime.GOOS || t.goarch != runtime.GOARCH })
+			targets = slices.DeleteFunc(targets, func(t target) bool {
+				return t.goos != runtime.GOOS || t.goarch != runtime.GOARCH
+			})
 		}
 		return r.build(ctx, *hostOnly)
 	case "push":

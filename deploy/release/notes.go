@@ -24,7 +24,8 @@ func (r *release) writeNotes(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	tag, err := r.runCommand(ctx, nil, "git", "describe", "--tags", "--abbrev=0", "--match=v*", "--exclude="+r.version, "HEAD")
+	tag, err := r.runCommand(ctx, nil, "git", "describe", "--tags", "--abbrev=0", "--match=v*",
+		"--exclude="+r.version, "HEAD")
 	if err == nil {
 		since = strings.TrimSpace(tag) // the first release has no earlier tag
 	}
@@ -33,7 +34,8 @@ func (r *release) writeNotes(ctx context.Context) error {
 		return err
 	}
 	baseURL := "https://github.com/slimfaas/slimfaas/blob/" + r.version + "/"
-	pages := "[How to install it](" + baseURL + "docs/install.md), and [how to upgrade](" + baseURL + "docs/upgrade.md).\n\n"
+	pages := "[How to install it](" + baseURL + "docs/install.md), and [how to upgrade](" + baseURL +
+		"docs/upgrade.md).\n\n"
 	return r.writeText(notesFile, pages+"## What behaves otherwise\n\n"+makeLinksAbsolute(changes, baseURL)+
 		"\n\n## Commits since "+since+"\n\n"+commits)
 }

@@ -58,7 +58,8 @@ func (r *release) writePackage(t target, format string) error {
 		Overridables: nfpm.Overridables{
 			Contents: contents, Umask: 0o022,
 			Scripts: nfpm.Scripts{
-				PostInstall: scriptPath("after-install.sh"), PreRemove: scriptPath("before-remove.sh"), PostRemove: scriptPath("after-remove.sh"),
+				PostInstall: scriptPath("after-install.sh"), PreRemove: scriptPath("before-remove.sh"),
+				PostRemove: scriptPath("after-remove.sh"),
 			},
 			RPM: nfpm.RPM{BuildHost: "localhost", Compression: "gzip:9"},
 		},

@@ -30,7 +30,8 @@ func TestServiceSettings(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if flag := "--state " + state; !strings.Contains(settings["ExecStart"], flag) || !strings.Contains(string(manifest), flag) {
+	if flag := "--state " + state; !strings.Contains(settings["ExecStart"], flag) ||
+		!strings.Contains(string(manifest), flag) {
 		t.Errorf("the unit and the comments of the manifest must both name %s", flag)
 	}
 }

@@ -75,7 +75,8 @@ func (p *edgeLocator) connect(ctx context.Context) (*cli.Edge, error) {
 		}
 		edge.Close()
 	}
-	return nil, errors.New("no SlimFaas runs on this machine: start one with `slimfaas up`, or name a namespace of Kubernetes with -n")
+	return nil, errors.New(
+		"no SlimFaas runs on this machine: start one with `slimfaas up`, or name a namespace of Kubernetes with -n")
 }
 
 // localStacks returns the running stacks for the working directory.
@@ -92,9 +93,12 @@ var forwardedAddress = regexp.MustCompile(`127\.0\.0\.1:\d+`)
 
 // openTunnel forwards a local port to the edges' internal port, with the user's kubectl credentials. stop
 // ends the tunnel, and closed is closed once it has ended for any reason.
-func openTunnel(ctx context.Context, namespace string) (address string, closed <-chan struct{}, stop func(), err error) {
+func openTunnel(
+	ctx context.Context, namespace string,
+) (address string, closed <-chan struct{}, stop func(), err error) {
 	ctx, cancel := context.WithCancel(ctx)
-	kubectl := exec.CommandContext(ctx, "kubectl", "-n", namespace, "port-forward", "--address", "127.0.0.1", "service/slimfaas-internal", ":5001")
+	kubectl := exec.CommandContext(ctx, "kubectl", "-n", namespace, "port-forward", "--address", "127.0.0.1",
+		"service/slimfaas-internal", ":5001")
 	var stderr bytes.Buffer
 	kubectl.Stderr = &stderr
 	out, err := kubectl.StdoutPipe()
@@ -129,5 +133,6 @@ func openTunnel(ctx context.Context, namespace string) (address string, closed <
 	if !inTime {
 		why = "kubectl opened no tunnel within " + tunnelTimeout.String()
 	}
-	return "", nil, nil, fmt.Errorf("no SlimFaas can be reached in the namespace %s (-n names that of SlimFaas itself): %s", namespace, why)
+	return "", nil, nil,
+		fmt.Errorf("no SlimFaas can be reached in the namespace %s (-n names that of SlimFaas itself): %s", namespace, why)
 }

@@ -142,10 +142,14 @@ func logFiles(dir, name string) (files []string, err error) {
 // that name.
 func containersOf(ctx context.Context, name string) ([]string, error) {
 	var all []string
-	for _, filter := range []string{"label=com.docker.compose.service=" + name, "label=slimfaas.io/clone-of=" + name, "name=^/?" + regexp.QuoteMeta(name) + "$"} {
+	for _, filter := range []string{
+		"label=com.docker.compose.service=" + name, "label=slimfaas.io/clone-of=" + name,
+		"name=^/?" + regexp.QuoteMeta(name) + "$",
+	} {
 		out, err := exec.CommandContext(ctx, "docker", "ps", "-aq", "--filter", filter).Output()
 		if err != nil {
-			return nil, errors.New("no local stack runs in this folder, and Docker does not answer: go to the folder of `make run`, or name a namespace of Kubernetes with -n")
+			return nil, errors.New("no local stack runs in this folder, and Docker does not answer: " +
+				"go to the folder of `make run`, or name a namespace of Kubernetes with -n")
 		}
 		for _, id := range strings.Fields(string(out)) {
 			if !strings.Contains(strings.Join(all, " "), id) {

@@ -26,7 +26,8 @@ const about = `SlimFaas puts HTTP services to sleep when nobody calls them, and 
 
 ` + "`slimfaas up`" + ` runs the web application in this folder.
 
-The other commands ask the SlimFaas that runs on this machine: that of this folder or of ` + "`slimfaas up`" + `, else what answers on the usual
+The other commands ask the SlimFaas that runs on this machine: that of this folder or of ` + "`slimfaas up`" +
+	`, else what answers on the usual
 ports 30031 and 30021. With -n they ask the one in a namespace of Kubernetes, through kubectl. SLIMFAAS_URL names any other, and
 SLIMFAAS_API_KEY is shown there.`
 
@@ -47,7 +48,8 @@ func newRootCommand(environ []string, ports []int) *cobra.Command {
 	c := cli.New("slimfaas", "Ask and command SlimFaas", p.connect)
 	c.Long, c.Version = about, obs.Version
 	c.PersistentFlags().StringVarP(&p.namespace, "namespace", "n", "", "ask the SlimFaas in this namespace of Kubernetes")
-	c.AddCommand(p.openCommand(), validateCommand(environ), local.New(environ, local.ThisProgram), up.New(environ), up.NewDown(environ), up.NewInit(environ), up.NewSupervisor(environ))
+	c.AddCommand(p.openCommand(), validateCommand(environ), local.New(environ, local.ThisProgram), up.New(environ),
+		up.NewDown(environ), up.NewInit(environ), up.NewSupervisor(environ))
 	c.AddCommand(hiddenCommands()...)
 	if logs, _, err := c.Find([]string{"logs"}); err == nil {
 		p.extendLogsCommand(logs)

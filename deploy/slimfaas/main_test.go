@@ -25,7 +25,9 @@ func runCLI(t *testing.T, address net.Addr, args ...string) (status int, out, er
 		ports = []int{1, address.(*net.TCPAddr).Port}
 	}
 	var stdout, stderr bytes.Buffer
-	status = cli.Main(t.Context(), newRootCommand(nil, ports), args, program.Terminal{In: strings.NewReader(""), Out: &stdout, Err: &stderr})
+	status = cli.Main(t.Context(), newRootCommand(nil, ports), args, program.Terminal{
+		In: strings.NewReader(""), Out: &stdout, Err: &stderr,
+	})
 	return status, stdout.String(), stderr.String()
 }
 
@@ -76,23 +78,28 @@ func TestEveryCommandWithoutRunningStack(t *testing.T) {
 		}
 		command, _, _ := newRootCommand(nil, nil).Find(words)
 		name := strings.Fields(command.CommandPath())[1:]
-		if status, out, err := runCLI(t, nil, append(name, "--help")...); status != 0 || err != "" || !strings.Contains(out, "slimfaas "+strings.Join(name, " ")) {
+		if status, out, err := runCLI(t, nil, append(name, "--help")...); status != 0 || err != "" ||
+			!strings.Contains(out, "slimfaas "+strings.Join(name, " ")) {
 			t.Errorf("slimfaas %v --help: %d\n%s%s", name, status, out, err)
 		}
-		if status, out, err := runCLI(t, nil, append(name, "--wrong")...); status != program.ExitUsage || out != "" || strings.Count(err, "\n") != 1 {
+		if status, out, err := runCLI(t, nil, append(name, "--wrong")...); status != program.ExitUsage || out != "" ||
+			strings.Count(err, "\n") != 1 {
 			t.Errorf("slimfaas %v --wrong: %d\n%s%s", name, status, out, err)
 		}
 		if c.wantErrWithoutArgs == "" {
 			continue
 		}
-		if status, out, err := runCLI(t, nil, name...); status != program.ExitUsage || out != "" || !strings.Contains(err, c.wantErrWithoutArgs) || strings.Count(err, "\n") != 1 {
+		if status, out, err := runCLI(t, nil, name...); status != program.ExitUsage || out != "" ||
+			!strings.Contains(err, c.wantErrWithoutArgs) || strings.Count(err, "\n") != 1 {
 			t.Errorf("slimfaas %v: %d\n%s%s", name, status, out, err)
 		}
 	}
 	for args, wantErr := range map[string]string{
-		"lss": "did you mean ls", "dead-letter": "did you mean dead-letters", "dead-letters redrve": "did you mean redrive", "local stauts": "did you mean status",
+		"lss": "did you mean ls", "dead-letter": "did you mean dead-letters", "dead-letters redrve": "did you mean redrive",
+		"local stauts": "did you mean status",
 	} {
-		if status, out, err := runCLI(t, nil, strings.Fields(args)...); status != program.ExitUsage || out != "" || !strings.Contains(err, wantErr) {
+		if status, out, err := runCLI(t, nil, strings.Fields(args)...); status != program.ExitUsage || out != "" ||
+			!strings.Contains(err, wantErr) {
 			t.Errorf("slimfaas %s: %d\n%s%s", args, status, out, err)
 		}
 	}
@@ -130,9 +137,12 @@ func TestEdgeOnDefaultPortIsFound(t *testing.T) {
 	if status, out, err := runCLI(t, edge.Listener.Addr(), "ls"); status != 0 || !strings.Contains(out, "shop") {
 		t.Errorf("%d %s%s", status, out, err)
 	}
-	other := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte("<html>")) }))
+	other := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		_, _ = w.Write([]byte("<html>"))
+	}))
 	defer other.Close()
-	if status, out, err := runCLI(t, other.Listener.Addr(), "ls"); status != 1 || !strings.Contains(err, "no SlimFaas runs") {
+	if status, out, err := runCLI(t, other.Listener.Addr(), "ls"); status != 1 ||
+		!strings.Contains(err, "no SlimFaas runs") {
 		t.Errorf("%d %s%s", status, out, err)
 	}
 }
@@ -160,14 +170,17 @@ func TestNamespaceFlagUsesAndClosesPortForward(t *testing.T) {
 	if _, err := os.Stat("/proc/" + strings.TrimSpace(string(pid))); err == nil {
 		t.Error("the tunnel is still open")
 	}
-	if status, out, err := runCLI(t, nil, "ls", "-n", "other"); status != 1 || !strings.HasSuffix(err, ": no such service\n") {
+	if status, out, err := runCLI(t, nil, "ls", "-n", "other"); status != 1 ||
+		!strings.HasSuffix(err, ": no such service\n") {
 		t.Errorf("%d %s%s", status, out, err)
 	}
 }
 
 // The URL is printed whether or not xdg-open exists.
 func TestOpenLaunchesDashboard(t *testing.T) {
-	edge := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte(`{"Functions":[]}`)) }))
+	edge := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		_, _ = w.Write([]byte(`{"Functions":[]}`))
+	}))
 	defer edge.Close()
 	dir := t.TempDir()
 	t.Chdir(dir)
@@ -191,8 +204,12 @@ func TestOpenLaunchesDashboard(t *testing.T) {
 		args    []string
 		status  int
 		wantErr string
-	}{{[]string{"open"}, 0, ""}, {[]string{"open", "-n", "team"}, 1, "until you press Ctrl-C.\nslimfaas open: kubectl has ended"}} {
-		if status, out, err := runCLI(t, edge.Listener.Addr(), c.args...); status != c.status || out != edge.URL+"/\n" || !strings.Contains(err, c.wantErr) {
+	}{
+		{[]string{"open"}, 0, ""},
+		{[]string{"open", "-n", "team"}, 1, "until you press Ctrl-C.\nslimfaas open: kubectl has ended"},
+	} {
+		if status, out, err := runCLI(t, edge.Listener.Addr(), c.args...); status != c.status || out != edge.URL+"/\n" ||
+			!strings.Contains(err, c.wantErr) {
 			t.Errorf("%v: %d %s%s", c.args, status, out, err)
 		}
 		if address, err := os.ReadFile(opened); err != nil || string(address) != edge.URL+"/\n" {
@@ -209,7 +226,9 @@ func TestLogFilesMatchWholeName(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for name, want := range map[string]int{"shop": 2, "shop-front": 1, "edge": 1, "edge-0": 1, "web": 1, "fn-shop-0": 1, "sho": 0} {
+	for name, want := range map[string]int{
+		"shop": 2, "shop-front": 1, "edge": 1, "edge-0": 1, "web": 1, "fn-shop-0": 1, "sho": 0,
+	} {
 		if files, err := logFiles(dir, name); len(files) != want || (err == nil) != (want > 0) {
 			t.Errorf("%s: %v %v", name, files, err)
 		}

@@ -80,7 +80,8 @@ func openBrowser(ctx context.Context, address string) {
 		launchers = [][]string{{"open"}}
 	}
 	for _, launcher := range launchers {
-		opener := exec.CommandContext(context.WithoutCancel(ctx), launcher[0], append(launcher[1:], address)...) //nolint:gosec // the address is that of an edge
+		//nolint:gosec // the address is that of an edge
+		opener := exec.CommandContext(context.WithoutCancel(ctx), launcher[0], append(launcher[1:], address)...)
 		opener.SysProcAttr = &detachedProcAttr
 		if opener.Start() == nil {
 			go func() { _ = opener.Wait() }() // errors do not matter, since the URL was printed

@@ -19,7 +19,8 @@ import (
 // validateCommand returns the command that checks files before they are deployed.
 func validateCommand(environ []string) *cobra.Command {
 	return &cobra.Command{
-		Use: "validate FILE…", Short: "Check the annotations in local manifests, compose files, Kubernetes objects and chart values",
+		Use:   "validate FILE…",
+		Short: "Check the annotations in local manifests, compose files, Kubernetes objects and chart values",
 		Long: `Say what SlimFaas makes of files before anything runs: local manifests, compose files, objects of Kubernetes, and values of the Helm chart.
 FILE - is the standard input. The command ends with 0 if everything can be used, and with 2 if something is wrong.`,
 		GroupID: cli.System, Args: cli.ArgsBetween(1, math.MaxInt, "name the files to check"),
@@ -83,7 +84,8 @@ func validateFile(c *cobra.Command, environ []string, file string) (*check.Repor
 	}
 	printFindings(c, file, report.Findings)
 	if !report.HasErrors() {
-		fmt.Fprintf(c.OutOrStdout(), "ok: %s, %s with %d functions and %d jobs\n", file, report.Kind, report.Functions, report.Jobs)
+		fmt.Fprintf(c.OutOrStdout(), "ok: %s, %s with %d functions and %d jobs\n",
+			file, report.Kind, report.Functions, report.Jobs)
 	}
 	return report, nil
 }

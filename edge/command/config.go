@@ -54,7 +54,8 @@ func (c *config) options() (app.Options, error) {
 	for _, value := range c.Access.OwnHosts {
 		host, ok := function.ParseOwnHost(value)
 		if !ok {
-			return o, fmt.Errorf("reading %sOWN_HOSTS: %q: expected the names of hosts, as in edge.example.com", envPrefix, value)
+			return o, fmt.Errorf("reading %sOWN_HOSTS: %q: expected the names of hosts, as in edge.example.com",
+				envPrefix, value)
 		}
 		ownHosts = append(ownHosts, host)
 	}

@@ -24,7 +24,8 @@ const usage = `usage: edge [command]
   config-doc  print the table of settings for docs/configuration.md
   version     print the version
 
-The commands that ask are those of ` + "`slimfaas`" + `. They ask the edge at SLIMFAAS_URL; without it the one on this machine, as its operator. A key
+The commands that ask are those of ` + "`slimfaas`" +
+	`. They ask the edge at SLIMFAAS_URL; without it the one on this machine, as its operator. A key
 is taken from SLIMFAAS_API_KEY.
 `
 

@@ -26,7 +26,8 @@ func TestCommands(t *testing.T) {
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.Method + " " + r.URL.Path {
 		case "GET /":
-			_, _ = w.Write([]byte(`{"Functions":[{"Name":"fib","State":"Ready","NumberReady":1,"NumberRequested":2,"Visibility":"Public","Reason":"calls"}]}`))
+			_, _ = w.Write(
+				[]byte(`{"Functions":[{"Name":"fib","State":"Ready","NumberReady":1,"NumberRequested":2,"Visibility":"Public","Reason":"calls"}]}`))
 		case "GET /ready":
 		default:
 			http.Error(w, "{}", http.StatusNotFound)
@@ -52,7 +53,8 @@ func TestCommands(t *testing.T) {
 		{"nonsense", 2, "", "unknown command"},
 	} {
 		var out, err bytes.Buffer
-		if code := runCommand(strings.Fields(c.args), environ, strings.NewReader("from standard input"), &out, &err); code != c.code || !strings.Contains(out.String(), c.out) || !strings.Contains(err.String(), c.err) {
+		if code := runCommand(strings.Fields(c.args), environ, strings.NewReader("from standard input"), &out,
+			&err); code != c.code || !strings.Contains(out.String(), c.out) || !strings.Contains(err.String(), c.err) {
 			t.Errorf("edge %s: %d %q %q", c.args, code, out.String(), err.String())
 		}
 	}
@@ -65,10 +67,12 @@ func TestClientUsesURLAndKeyFromEnvironment(t *testing.T) {
 	}))
 	defer srv.Close()
 	var out, err bytes.Buffer
-	if code := runCommand([]string{"call", "fib"}, []string{"SLIMFAAS_URL=" + srv.URL + "/", "SLIMFAAS_API_KEY=the-key"}, nil, &out, &err); code != 0 || out.String() != "/function/fib/ the-key" {
+	if code := runCommand([]string{"call", "fib"}, []string{"SLIMFAAS_URL=" + srv.URL + "/", "SLIMFAAS_API_KEY=the-key"},
+		nil, &out, &err); code != 0 || out.String() != "/function/fib/ the-key" {
 		t.Errorf("%d %q %q", code, out.String(), err.String())
 	}
-	if code := runCommand([]string{"ls"}, []string{"SLIMFAAS_URL=ftp://localhost:5000"}, nil, &out, &err); code != 1 || !strings.Contains(err.String(), "SLIMFAAS_URL") {
+	if code := runCommand([]string{"ls"}, []string{"SLIMFAAS_URL=ftp://localhost:5000"}, nil, &out, &err); code != 1 ||
+		!strings.Contains(err.String(), "SLIMFAAS_URL") {
 		t.Errorf("%d %q", code, err.String())
 	}
 }
@@ -80,12 +84,23 @@ func TestInvalidConfigurationIsReported(t *testing.T) {
 		environ []string
 		want    []string
 	}{
-		"nothing set":        {nil, []string{"EDGE_QUEUE_API", "EDGE_BUS_URLS"}},
-		"no network":         {[]string{"SlimFaas__TrustedProxies__0=a-proxy", "EDGE_PARKED_TOTAL=0"}, []string{`SlimFaas__TrustedProxies=\"a-proxy\"`, "EDGE_PARKED_TOTAL"}},
-		"a host with a path": {[]string{"EDGE_QUEUE_API=http://127.0.0.1:1", "EDGE_BUS_URLS=nats://127.0.0.1:1", "EDGE_OWN_HOSTS=https://edge.example.com/faas"}, []string{"EDGE_OWN_HOSTS", "edge.example.com/faas"}},
-		"TLS without files":  {[]string{"EDGE_QUEUE_API=https://127.0.0.1:3263", "EDGE_BUS_URLS=tls://127.0.0.1:4222"}, []string{"https://127.0.0.1:3263 asks for TLS", "tls://127.0.0.1:4222 asks for TLS"}},
-		"other machines":     {[]string{"EDGE_QUEUE_API=http://queue-0:3263", "EDGE_BUS_URLS=nats://10.0.0.1:4222"}, []string{"queue-0:3263", "10.0.0.1:4222", "EDGE_INSECURE"}},
-		"no such secrets":    {[]string{"EDGE_QUEUE_API=http://127.0.0.1:1", "EDGE_BUS_URLS=nats://127.0.0.1:1", "EDGE_SECRETS_DIR=/nowhere"}, []string{"token-edge"}},
+		"nothing set": {nil, []string{"EDGE_QUEUE_API", "EDGE_BUS_URLS"}},
+		"no network": {[]string{
+			"SlimFaas__TrustedProxies__0=a-proxy", "EDGE_PARKED_TOTAL=0",
+		}, []string{`SlimFaas__TrustedProxies=\"a-proxy\"`, "EDGE_PARKED_TOTAL"}},
+		"a host with a path": {[]string{
+			"EDGE_QUEUE_API=http://127.0.0.1:1", "EDGE_BUS_URLS=nats://127.0.0.1:1",
+			"EDGE_OWN_HOSTS=https://edge.example.com/faas",
+		}, []string{"EDGE_OWN_HOSTS", "edge.example.com/faas"}},
+		"TLS without files": {[]string{
+			"EDGE_QUEUE_API=https://127.0.0.1:3263", "EDGE_BUS_URLS=tls://127.0.0.1:4222",
+		}, []string{"https://127.0.0.1:3263 asks for TLS", "tls://127.0.0.1:4222 asks for TLS"}},
+		"other machines": {[]string{
+			"EDGE_QUEUE_API=http://queue-0:3263", "EDGE_BUS_URLS=nats://10.0.0.1:4222",
+		}, []string{"queue-0:3263", "10.0.0.1:4222", "EDGE_INSECURE"}},
+		"no such secrets": {[]string{
+			"EDGE_QUEUE_API=http://127.0.0.1:1", "EDGE_BUS_URLS=nats://127.0.0.1:1", "EDGE_SECRETS_DIR=/nowhere",
+		}, []string{"token-edge"}},
 	} {
 		var out, err bytes.Buffer
 		if code := runCommand(nil, append(c.environ, "LOG_FORMAT=json"), nil, &out, &err); code != 1 {
@@ -103,7 +118,8 @@ func TestOwnHostsAcceptURLsAndPorts(t *testing.T) {
 	t.Parallel()
 	c := config{Access: app.Access{OwnHosts: []string{"https://Edge.example.com/", "faas.example.com:8443"}}}
 	o, err := c.options()
-	if err != nil || !slices.Contains(o.Rules.OwnHosts, "edge.example.com") || !slices.Contains(o.Rules.OwnHosts, "faas.example.com") {
+	if err != nil || !slices.Contains(o.Rules.OwnHosts, "edge.example.com") ||
+		!slices.Contains(o.Rules.OwnHosts, "faas.example.com") {
 		t.Errorf("%q, %v", o.Rules.OwnHosts, err)
 	}
 }

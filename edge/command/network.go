@@ -34,7 +34,8 @@ func parseOperatorNetworks(items []string) (all []netip.Prefix, err error) {
 			network, err = netip.PrefixFrom(address, address.BitLen()), nil
 		}
 		if err != nil {
-			return nil, fmt.Errorf("EDGE_OPERATOR_CIDRS: %q: expected an address, a network such as 10.1.0.0/16, or the word %s", item, gatewayKeyword)
+			return nil, fmt.Errorf(
+				"EDGE_OPERATOR_CIDRS: %q: expected an address, a network such as 10.1.0.0/16, or the word %s", item, gatewayKeyword)
 		}
 		all = append(all, network)
 	}

@@ -9,24 +9,28 @@ import (
 func TestDefaultGatewayAndOperatorNetworks(t *testing.T) {
 	t.Parallel()
 	const head = "Iface\tDestination\tGateway \tFlags\tRefCnt\tUse\tMetric\tMask\t\tMTU\tWindow\tIRTT\n"
-	routes := head + "eth0\t000013AC\t00000000\t0001\t0\t0\t0\t0000FFFF\t0\t0\t0\n" + "eth0\t00000000\t010013AC\t0003\t0\t0\t0\t00000000\t0\t0\t0\n"
+	routes := head + "eth0\t000013AC\t00000000\t0001\t0\t0\t0\t0000FFFF\t0\t0\t0\n" +
+		"eth0\t00000000\t010013AC\t0003\t0\t0\t0\t00000000\t0\t0\t0\n"
 	if got, err := defaultGateway(routes); err != nil || got.String() != "172.19.0.1" {
 		t.Errorf("%v, %v", got, err)
 	}
 	if got, err := defaultGateway(head); err == nil {
 		t.Errorf("a gateway without a route: %v", got)
 	}
-	if got, err := parseOperatorNetworks([]string{"10.0.0.0/8", "::1"}); err != nil || len(got) != 2 || got[1].Bits() != 128 {
+	if got, err := parseOperatorNetworks([]string{"10.0.0.0/8", "::1"}); err != nil || len(got) != 2 ||
+		got[1].Bits() != 128 {
 		t.Errorf("%v, %v", got, err)
 	}
-	if _, err := parseOperatorNetworks([]string{"10.0.0"}); err == nil || !strings.Contains(err.Error(), "EDGE_OPERATOR_CIDRS") {
+	if _, err := parseOperatorNetworks([]string{"10.0.0"}); err == nil ||
+		!strings.Contains(err.Error(), "EDGE_OPERATOR_CIDRS") {
 		t.Errorf("no address: %v", err)
 	}
 }
 
 func TestServiceNamesFromResolvConf(t *testing.T) {
 	t.Parallel()
-	got := serviceNames("nameserver 10.96.0.10\nsearch slimfaas-system.svc.cluster.local svc.cluster.local cluster.local\noptions ndots:5\n")
+	got := serviceNames(
+		"nameserver 10.96.0.10\nsearch slimfaas-system.svc.cluster.local svc.cluster.local cluster.local\noptions ndots:5\n")
 	if !slices.Contains(got, "slimfaas.slimfaas-system") || !slices.Contains(got, "slimfaas-internal.slimfaas-system") {
 		t.Errorf("%q", got)
 	}

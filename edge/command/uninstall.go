@@ -68,7 +68,9 @@ func wakeAllThroughQueue(ctx context.Context, timeout time.Duration, t program.T
 			return fmt.Errorf("the queue did not record the request to wake all functions: %w", errors.Join(err, ctx.Err()))
 		}
 	}
-	return cli.WaitUntilAwake(ctx, t.Out, func(ctx context.Context) (hold.Progress, error) { return readProgress(ctx, queue) })
+	return cli.WaitUntilAwake(ctx, t.Out, func(ctx context.Context) (hold.Progress, error) {
+		return readProgress(ctx, queue)
+	})
 }
 
 // dialQueue returns a client with an edge's credentials.
@@ -99,7 +101,9 @@ func dialQueue(t program.Terminal) (*queueclient.Client, error) {
 			return nil, err
 		}
 	}
-	return queueclient.New(queueclient.Options{Endpoints: links.QueueAPI, Token: token, Name: "pre-uninstall", TLS: tlsConfig, Log: log}), nil
+	return queueclient.New(queueclient.Options{
+		Endpoints: links.QueueAPI, Token: token, Name: "pre-uninstall", TLS: tlsConfig, Log: log,
+	}), nil
 }
 
 // readProgress reads a queue node's copy of the function table.

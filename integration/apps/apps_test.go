@@ -50,7 +50,8 @@ func requireLocalhostSubdomains(t *testing.T) {
 // copyExample copies a directory of docs/examples to a temporary directory and returns its path.
 func copyExample(t *testing.T, name string) string {
 	t.Helper()
-	dir, err := os.MkdirTemp("", "slimfaas-app-") //nolint:usetesting // t.TempDir is long, and a unix socket's path has at most 107 bytes
+	//nolint:usetesting // t.TempDir is long, and a unix socket's path has at most 107 bytes
+	dir, err := os.MkdirTemp("", "slimfaas-app-")
 	if err != nil {
 		t.Fatalf("creating a directory for %s: %v", name, err)
 	}
@@ -168,7 +169,9 @@ func (a *exampleApp) waitUntilAsleep(functions ...string) {
 func (a *exampleApp) urlFor(host, path string) string { return "http://" + host + ":" + a.port + path }
 
 // loopbackTransport dials loopback for every host name, because Go's resolver does not use libnss-myhostname.
-var loopbackTransport = &http.Transport{DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
+var loopbackTransport = &http.Transport{DialContext: func(
+	ctx context.Context, network, address string,
+) (net.Conn, error) {
 	_, port, err := net.SplitHostPort(address)
 	if err != nil {
 		return nil, err

@@ -38,7 +38,8 @@ func openBrowser(t *testing.T) *browser {
 	ctx, cancel = chromedp.NewContext(ctx)
 	t.Cleanup(cancel)
 	b := &browser{t, ctx}
-	if err := chromedp.Do(ctx, chromedp.Navigate("about:blank")); err != nil { // the browser lives as long as this first context
+	if err := chromedp.Do(ctx, chromedp.Navigate("about:blank")); err != nil {
+		// the browser lives as long as this first context
 		t.Fatalf("starting Chromium: %v", err)
 	}
 	t.Cleanup(func() {

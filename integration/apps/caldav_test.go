@@ -82,7 +82,8 @@ password = "engine"
 	}
 }
 
-const sampleEvent = "BEGIN:VCALENDAR\r\nVERSION:2.0\r\nPRODID:-//slimfaas//apps//EN\r\nBEGIN:VEVENT\r\nUID:mine\r\nDTSTAMP:20261217T120000Z\r\n" +
+const sampleEvent = "BEGIN:VCALENDAR\r\nVERSION:2.0\r\nPRODID:-//slimfaas//apps//EN\r\nBEGIN:VEVENT\r\nUID:mine\r\n" +
+	"DTSTAMP:20261217T120000Z\r\n" +
 	"DTSTART:20261219T120000Z\r\nSUMMARY:Mine\r\nEND:VEVENT\r\nEND:VCALENDAR\r\n"
 
 // checkCadaver uploads, renames, lists, downloads and deletes an event. A WebDAV rename sends its destination
@@ -91,7 +92,8 @@ func checkCadaver(t *testing.T, dir, baseURL string) {
 	t.Helper()
 	writeFile(t, dir, ".netrc", []byte("default login ada password engine\n"))
 	writeFile(t, dir, "hand.ics", []byte(strings.ReplaceAll(sampleEvent, "UID:mine", "UID:hand")))
-	writeFile(t, dir, "cadaverrc", []byte("put hand.ics\nmove hand.ics moved.ics\nls\nget moved.ics back.ics\ndelete moved.ics\n"))
+	writeFile(t, dir, "cadaverrc",
+		[]byte("put hand.ics\nmove hand.ics moved.ics\nls\nget moved.ics back.ics\ndelete moved.ics\n"))
 	out := run(t, dir, "sh", "-c", "echo quit | cadaver --rcfile=cadaverrc "+baseURL+"ada/work/")
 	if strings.Contains(out, "failed") {
 		t.Errorf("cadaver reported a failure:\n%s", out)

@@ -74,7 +74,8 @@ func TestNodeRED(t *testing.T) {
 	})
 	for range 3 {
 		a.waitUntilAsleep("nodered")
-		expectContains(t, "the flow", fetchBody(t, c, http.MethodGet, a.urlFor("nodered.localhost", "/hello"), ""), "Hello from a flow")
+		expectContains(t, "the flow", fetchBody(t, c, http.MethodGet, a.urlFor("nodered.localhost", "/hello"), ""),
+			"Hello from a flow")
 	}
 }
 
@@ -83,7 +84,8 @@ func TestFlask(t *testing.T) {
 	requirePrograms(t, "gunicorn")
 	a := startExample(t, copyExample(t, "python"), map[string]int{"hello": 2})
 	for range 2 {
-		expectContains(t, "Flask", fetchBody(t, newCookieClient(t), http.MethodGet, a.urlFor("localhost", "/function/hello/"), ""), "<p>Hello, World!</p>")
+		expectContains(t, "Flask", fetchBody(t, newCookieClient(t), http.MethodGet,
+			a.urlFor("localhost", "/function/hello/"), ""), "<p>Hello, World!</p>")
 		a.waitUntilAsleep("hello")
 	}
 }

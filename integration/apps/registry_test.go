@@ -43,7 +43,9 @@ func writeOCIImage(t *testing.T, dir string) (layer string) {
 	store := func(kind string, content []byte) map[string]any {
 		sum := fmt.Sprintf("%x", sha256.Sum256(content))
 		writeFile(t, blobs, sum, content)
-		return map[string]any{"mediaType": "application/vnd.oci.image." + kind, "digest": "sha256:" + sum, "size": len(content)}
+		return map[string]any{
+			"mediaType": "application/vnd.oci.image." + kind, "digest": "sha256:" + sum, "size": len(content),
+		}
 	}
 	encode := func(v any) []byte {
 		out, err := json.Marshal(v)
@@ -77,7 +79,9 @@ func writeOCIImage(t *testing.T, dir string) (layer string) {
 	}
 	config := store("config.v1+json", encode(map[string]any{
 		"architecture": "amd64", "os": "linux",
-		"rootfs": map[string]any{"type": "layers", "diff_ids": []string{fmt.Sprintf("sha256:%x", sha256.Sum256(archive.Bytes()))}},
+		"rootfs": map[string]any{
+			"type": "layers", "diff_ids": []string{fmt.Sprintf("sha256:%x", sha256.Sum256(archive.Bytes()))},
+		},
 	}))
 	manifest := store("manifest.v1+json", encode(map[string]any{
 		"schemaVersion": 2, "mediaType": "application/vnd.oci.image.manifest.v1+json",

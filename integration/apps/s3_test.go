@@ -34,8 +34,9 @@ func TestS3Server(t *testing.T) {
 	a := startExample(t, dir, map[string]int{"store": 5})
 
 	t.Run("s3cmd", func(t *testing.T) {
-		writeFile(t, dir, ".s3cfg", []byte("[default]\naccess_key = example\nsecret_key = example-secret\nuse_https = False\n"+
-			"host_base = s3.localhost:"+a.port+"\nhost_bucket = s3.localhost:"+a.port+"\nmultipart_chunk_size_mb = 5\n"))
+		writeFile(t, dir, ".s3cfg",
+			[]byte("[default]\naccess_key = example\nsecret_key = example-secret\nuse_https = False\n"+
+				"host_base = s3.localhost:"+a.port+"\nhost_bucket = s3.localhost:"+a.port+"\nmultipart_chunk_size_mb = 5\n"))
 		s3 := func(args ...string) string {
 			t.Helper()
 			return run(t, dir, append([]string{"s3cmd", "--no-progress"}, args...)...)
@@ -44,7 +45,8 @@ func TestS3Server(t *testing.T) {
 		s3("put", "small", "s3://first/a folder/small & söft+1.txt")
 		a.waitUntilAsleep("store")
 		s3("put", "large", "s3://first/large") // in three parts
-		expectContains(t, "the list", s3("ls", "--recursive", "s3://first"), "s3://first/a folder/small & söft+1.txt", "12582912  s3://first/large")
+		expectContains(t, "the list", s3("ls", "--recursive", "s3://first"), "s3://first/a folder/small & söft+1.txt",
+			"12582912  s3://first/large")
 		a.waitUntilAsleep("store")
 		s3("get", "s3://first/large", "large-back")
 		expectFileContent(t, dir, "large-back", large)
@@ -55,7 +57,8 @@ func TestS3Server(t *testing.T) {
 
 	t.Run("MinIO's client", func(t *testing.T) {
 		client, err := minio.New("s3.localhost:"+a.port, &minio.Options{
-			Creds: credentials.NewStaticV4("example", "example-secret", ""), Transport: loopbackTransport, BucketLookup: minio.BucketLookupPath,
+			Creds: credentials.NewStaticV4("example", "example-secret", ""), Transport: loopbackTransport,
+			BucketLookup: minio.BucketLookupPath,
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -65,7 +68,8 @@ func TestS3Server(t *testing.T) {
 			t.Fatalf("making a bucket: %v", err)
 		}
 		a.waitUntilAsleep("store")
-		info, err := client.PutObject(ctx, "second", "large", bytes.NewReader(large), int64(len(large)), minio.PutObjectOptions{PartSize: 5 << 20})
+		info, err := client.PutObject(ctx, "second", "large", bytes.NewReader(large), int64(len(large)),
+			minio.PutObjectOptions{PartSize: 5 << 20})
 		if err != nil || info.Size != int64(len(large)) {
 			t.Fatalf("storing in parts: %d bytes, %v", info.Size, err)
 		}
@@ -96,7 +100,8 @@ func TestS3Server(t *testing.T) {
 		if status, body := sendAnonymous(t, http.MethodGet, get.String(), ""); status != http.StatusOK || body != "content" {
 			t.Errorf("GET from a presigned URL returned %d: %s", status, body)
 		}
-		if status, _ := sendAnonymous(t, http.MethodGet, strings.Replace(get.String(), "by%20address", "other", 1), ""); status != http.StatusForbidden {
+		if status, _ := sendAnonymous(t, http.MethodGet, strings.Replace(get.String(), "by%20address", "other", 1),
+			""); status != http.StatusForbidden {
 			t.Errorf("GET from a URL signed for another object returned %d, want 403", status)
 		}
 	})

@@ -28,8 +28,10 @@ func TestSessionsWithTwoReplicas(t *testing.T) {
 `, dir)})
 	a := &exampleApp{Cluster: c, t: t}
 	for _, state := range []string{"asleep", "awake"} {
-		expectContains(t, "the chat, "+state, run(t, dir, "node", "chat-client.js", c.URL(0)+"/function/chat", "20", "25"), "sent 500, heard 500, broken 0")
-		expectContains(t, "the MCP server, "+state, run(t, dir, "node", "mcp-client.js", c.URL(0)+"/function/mcp/mcp", "20", "25"), "connected 20, answered 500")
+		expectContains(t, "the chat, "+state, run(t, dir, "node", "chat-client.js", c.URL(0)+"/function/chat", "20", "25"),
+			"sent 500, heard 500, broken 0")
+		expectContains(t, "the MCP server, "+state,
+			run(t, dir, "node", "mcp-client.js", c.URL(0)+"/function/mcp/mcp", "20", "25"), "connected 20, answered 500")
 	}
 	a.waitUntilAsleep("chat", "mcp")
 }

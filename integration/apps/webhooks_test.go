@@ -40,10 +40,14 @@ func TestLateWebhooksVerify(t *testing.T) {
 	for _, c := range calls {
 		signedAt := time.Now().Add(-c.age)
 		var signed map[string]string
-		if err := json.Unmarshal([]byte(run(t, dir, "node", "-e", signWebhook, body, strconv.FormatInt(signedAt.Unix(), 10))), &signed); err != nil {
+		if err := json.Unmarshal(
+			[]byte(run(t, dir, "node", "-e", signWebhook, body, strconv.FormatInt(signedAt.Unix(), 10))), &signed); err != nil {
 			t.Fatal(err)
 		}
-		header := http.Header{"Slimfaas-Delay": {c.delay}, "Slimfaas-Accepted-At": {strconv.FormatInt(signedAt.UnixMilli(), 10)}} // the edge must ignore this forged Accepted-At
+		// the edge must ignore this forged Accepted-At
+		header := http.Header{
+			"Slimfaas-Delay": {c.delay}, "Slimfaas-Accepted-At": {strconv.FormatInt(signedAt.UnixMilli(), 10)},
+		}
 		for name, value := range signed {
 			header.Set(name, value)
 		}

@@ -23,7 +23,8 @@ func TestWordPress(t *testing.T) {
 	}
 	// Without a network, every admin page would wait for wordpress.org to time out.
 	offline := strings.Replace(string(config), "<?php", "<?php define( 'WP_HTTP_BLOCK_EXTERNAL', true );", 1)
-	if err := os.WriteFile(filepath.Join(dir, "site", "wp-config.php"), []byte(offline), 0o644); err != nil { // Apache reads it as another user
+	if err := os.WriteFile(filepath.Join(dir, "site", "wp-config.php"), []byte(offline), 0o644); err != nil {
+		// Apache reads it as another user
 		t.Fatal(err)
 	}
 	a := startExample(t, dir, map[string]int{"mariadb": 15, "wordpress": 10, "blog": 10})
@@ -56,10 +57,12 @@ func TestWordPress(t *testing.T) {
 			b.navigate(c.baseURL + "wp-admin/post-new.php")
 			b.waitForText("body", "Publish")
 			if _, err := evaluate[bool](b, `wp.data.dispatch('core/editor').editPost({title: 'First note',
-				content: 'Written after a nap', status: 'publish'}), wp.data.dispatch('core/editor').savePost(), true`); err != nil {
+				content: 'Written after a nap', status: 'publish'}), wp.data.dispatch('core/editor').savePost(), true`); err !=
+				nil {
 				t.Fatalf("writing with the editor: %v\n%s", err, b.describePage())
 			}
-			b.waitForJS("wp.data.select('core/editor').isCurrentPostPublished() && !wp.data.select('core/editor').isSavingPost()")
+			b.waitForJS("wp.data.select('core/editor').isCurrentPostPublished() && " +
+				"!wp.data.select('core/editor').isSavingPost()")
 
 			a.waitUntilAsleep("mariadb", c.function)
 			b.navigate(c.baseURL)

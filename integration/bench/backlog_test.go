@@ -98,8 +98,10 @@ func TestBenchBacklog(t *testing.T) {
 	fmt.Printf("\nA backlog of %d calls of 1 KiB (delivered in %.0f s in the end)\n", total, drained.Seconds())
 	printTable([][]string{
 		{"", "accepted/s", "servers µs/call", "fsyncs/call", "entries/call"},
-		{"empty", fmt.Sprintf("%.0f", empty.rate), formatMicros(empty.serverCPU), fmt.Sprintf("%.4f", empty.fsyncs), fmt.Sprintf("%.4f", empty.entries)},
-		{"full", fmt.Sprintf("%.0f", full.rate), formatMicros(full.serverCPU), fmt.Sprintf("%.4f", full.fsyncs), fmt.Sprintf("%.4f", full.entries)},
+		{"empty", fmt.Sprintf("%.0f", empty.rate), formatMicros(empty.serverCPU), fmt.Sprintf("%.4f", empty.fsyncs),
+			fmt.Sprintf("%.4f", empty.entries)},
+		{"full", fmt.Sprintf("%.0f", full.rate), formatMicros(full.serverCPU), fmt.Sprintf("%.4f", full.fsyncs),
+			fmt.Sprintf("%.4f", full.entries)},
 	})
 	reportAtMost("backlog_memory_mib", "limit", memory, 300, 1)
 	reportAtLeast("backlog_accepts", "empty", full.rate, empty.rate, 0.7)

@@ -20,7 +20,9 @@ func binDirsByContender() map[string]string {
 // compareEdges measures small warm calls and events through the edge under test and the -against edge.
 func compareEdges(t *testing.T) {
 	t.Helper()
-	b := edgeBench{order: []string{slimFaasContender, baseContender}, starters: map[string]func(*testing.T, string) *proxyTarget{}}
+	b := edgeBench{
+		order: []string{slimFaasContender, baseContender}, starters: map[string]func(*testing.T, string) *proxyTarget{},
+	}
 	for contender, dir := range binDirsByContender() {
 		b.starters[contender] = func(t *testing.T, backend string) *proxyTarget { return startEdge(t, dir, backend, 1) }
 	}
@@ -40,7 +42,10 @@ func compareEdges(t *testing.T) {
 func compareQueues(t *testing.T) {
 	t.Helper()
 	got := map[queueCase]samples{}
-	cases := []queueCase{{mode: "client", callers: 64}, {mode: "client", callers: 512}, {mode: "http", callers: 64}, {mode: "delivered", callers: saturatingCallers}}
+	cases := []queueCase{
+		{mode: "client", callers: 64}, {mode: "client", callers: 512}, {mode: "http", callers: 64},
+		{mode: "delivered", callers: saturatingCallers},
+	}
 	for round := range *rounds {
 		t.Run(fmt.Sprintf("round-%d", round+1), func(t *testing.T) {
 			stacks := map[string]*localStack{}
@@ -66,7 +71,8 @@ func compareQueues(t *testing.T) {
 			t.FailNow()
 		}
 	}
-	fmt.Printf("\nThe queue, %d alternating rounds of %v; three nodes on this machine, 1 KiB random bytes\n", *rounds, *intervalLength)
+	fmt.Printf("\nThe queue, %d alternating rounds of %v; three nodes on this machine, 1 KiB random bytes\n",
+		*rounds, *intervalLength)
 	for _, k := range cases {
 		ours, others := k, k
 		ours.contender, others.contender = slimFaasContender, baseContender

@@ -46,7 +46,9 @@ func TestBenchQueueData(t *testing.T) {
 	rows := [][]string{{"what", "a second", "p50 ms", "p99 ms", "servers µs/call"}}
 	for _, operation := range []string{"accept", "write", "read"} {
 		m := got[operation].medianByRate()
-		rows = append(rows, []string{operation, fmt.Sprintf("%.0f", m.rate), formatMillis(m.p50), formatMillis(m.p99), formatMicros(m.serverCPU)})
+		rows = append(rows, []string{
+			operation, fmt.Sprintf("%.0f", m.rate), formatMillis(m.p50), formatMillis(m.p99), formatMicros(m.serverCPU),
+		})
 	}
 	printTable(rows)
 	reportRoundsAtLeast("data_writes_64", "async-accepts", got["write"], got["accept"], 0.5)

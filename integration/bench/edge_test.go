@@ -62,7 +62,9 @@ var edgeCases = []edgeCase{
 	{"small_1", 1, func(c *rawHTTPConn, path string) error { return c.roundTrip("GET", path+"small", nil, 200) }},
 	{"down_1MiB_8", 8, func(c *rawHTTPConn, path string) error { return c.roundTrip("GET", path+"large", nil, 200) }},
 	{"small_256", 256, func(c *rawHTTPConn, path string) error { return c.roundTrip("GET", path+"small", nil, 200) }},
-	{"up_1MiB_8", 8, func(c *rawHTTPConn, path string) error { return c.roundTrip("POST", path+"small", randomBytes, 200) }},
+	{"up_1MiB_8", 8, func(c *rawHTTPConn, path string) error {
+		return c.roundTrip("POST", path+"small", randomBytes, 200)
+	}},
 }
 
 // edgeBench runs benchmark cases against several contenders. results is indexed by contender, then by case
@@ -83,14 +85,17 @@ func TestBenchEdge(t *testing.T) {
 	startSingle := func(t *testing.T, backend string) *proxyTarget { return startEdge(t, "", backend, 1) }
 	order := []string{slimFaasContender, nginx, haproxy, reverseProxy, noProxy}
 	b := edgeBench{order: order, starters: map[string]func(*testing.T, string) *proxyTarget{
-		noProxy:           func(_ *testing.T, backend string) *proxyTarget { return &proxyTarget{addr: backend, pathPrefix: "/"} },
+		noProxy: func(_ *testing.T, backend string) *proxyTarget {
+			return &proxyTarget{addr: backend, pathPrefix: "/"}
+		},
 		slimFaasContender: startSingle, reverseProxy: startReverseProxy, nginx: startNginx, haproxy: startHAProxy,
 	}}
 	if !b.runCases(t, edgeCases...) {
 		return
 	}
 	b.reportRateAtLeast("edge_small_32", slimFaasContender, reverseProxy, "small_32", 1.6)
-	reportAtMost("edge_added_p50_us", reverseProxy, b.singleCallerP50Micros(slimFaasContender)-b.singleCallerP50Micros(noProxy), b.singleCallerP50Micros(reverseProxy)-b.singleCallerP50Micros(noProxy), 1)
+	reportAtMost("edge_added_p50_us", reverseProxy, b.singleCallerP50Micros(slimFaasContender)-b.singleCallerP50Micros(
+		noProxy), b.singleCallerP50Micros(reverseProxy)-b.singleCallerP50Micros(noProxy), 1)
 	if len(b.results[nginx]) == 0 {
 		fmt.Println("nginx is not installed (apt-get install nginx-light): its figures are left out")
 		return
@@ -99,7 +104,8 @@ func TestBenchEdge(t *testing.T) {
 		b.reportRateAtLeast("edge_"+callCase, slimFaasContender, nginx, callCase, 1)
 		b.reportCPUAtMost("edge_"+callCase+"_cpu_us", nginx, callCase)
 	}
-	reportAtMost("edge_small_1_p50_us", "nginx+30", b.singleCallerP50Micros(slimFaasContender), b.singleCallerP50Micros(nginx)+30, 1)
+	reportAtMost("edge_small_1_p50_us", "nginx+30", b.singleCallerP50Micros(slimFaasContender),
+		b.singleCallerP50Micros(nginx)+30, 1)
 	b.reportRateAtLeast("edge_down_1MiB", slimFaasContender, nginx, "down_1MiB_8", 0.9)
 	b.reportRateAtLeast("edge_up_1MiB", slimFaasContender, nginx, "up_1MiB_8", 0.9)
 }
@@ -109,13 +115,18 @@ func TestBenchEdgeManyFunctions(t *testing.T) {
 	if *baseBinDir != "" {
 		return
 	}
-	b := edgeBench{order: []string{slimFaasContender, manyFunctions}, starters: map[string]func(*testing.T, string) *proxyTarget{
+	b := edgeBench{order: []string{slimFaasContender, manyFunctions}, starters: map[string]func(
+		*testing.T, string,
+	) *proxyTarget{
 		slimFaasContender: func(t *testing.T, backend string) *proxyTarget { return startEdge(t, "", backend, 1) },
-		manyFunctions:     func(t *testing.T, backend string) *proxyTarget { return startEdge(t, "", backend, *manyFunctionsCount) },
+		manyFunctions: func(t *testing.T, backend string) *proxyTarget {
+			return startEdge(t, "", backend, *manyFunctionsCount)
+		},
 	}}
 	if b.runCases(t, edgeCases[:2]...) {
 		b.reportRateAtLeast("edge_10000_functions", manyFunctions, slimFaasContender, "small_32", 0.9)
-		reportAtMost("edge_10000_functions_p50_us", "one-function", b.singleCallerP50Micros(manyFunctions), b.singleCallerP50Micros(slimFaasContender), 1.1)
+		reportAtMost("edge_10000_functions_p50_us", "one-function", b.singleCallerP50Micros(manyFunctions),
+			b.singleCallerP50Micros(slimFaasContender), 1.1)
 	}
 }
 
@@ -125,7 +136,9 @@ func TestBenchEdgeWithDashboardViewers(t *testing.T) {
 	if *baseBinDir != "" {
 		return
 	}
-	b := edgeBench{order: []string{slimFaasContender, withViewers}, starters: map[string]func(*testing.T, string) *proxyTarget{
+	b := edgeBench{order: []string{slimFaasContender, withViewers}, starters: map[string]func(
+		*testing.T, string,
+	) *proxyTarget{
 		slimFaasContender: func(t *testing.T, backend string) *proxyTarget { return startEdge(t, "", backend, 1) },
 		withViewers: func(t *testing.T, backend string) *proxyTarget {
 			f := startEdge(t, "", backend, 1)
@@ -179,13 +192,17 @@ func (b *edgeBench) runCases(t *testing.T, cases ...edgeCase) bool {
 	if *onlyContender != "" {
 		return false
 	}
-	fmt.Printf("\nWarm sync calls, %d alternating rounds of %v, medians; one backend, two processors for everything\n", *rounds, *intervalLength)
+	fmt.Printf("\nWarm sync calls, %d alternating rounds of %v, medians; one backend, two processors for everything\n",
+		*rounds, *intervalLength)
 	rows := [][]string{{"calls", "who", "calls/s", "p50 µs", "p99 µs", "proxy µs/call"}}
 	for _, callCase := range cases {
 		for _, contender := range b.order {
 			if of := b.results[contender][callCase.name]; len(of) > 0 {
 				m := of.medianByRate()
-				rows = append(rows, []string{callCase.name, contender, fmt.Sprintf("%.0f", m.rate), formatMicros(m.p50), formatMicros(m.p99), formatMicros(m.serverCPU)})
+				rows = append(rows, []string{
+					callCase.name, contender, fmt.Sprintf("%.0f", m.rate), formatMicros(m.p50), formatMicros(m.p99),
+					formatMicros(m.serverCPU),
+				})
 			}
 		}
 	}
@@ -225,7 +242,8 @@ func (b *edgeBench) runRound(t *testing.T, round int, cases []edgeCase) {
 					continue
 				}
 				waitForProfile := profileEdge(t, f, contender, callCase.name)
-				got[contender] = append(got[contender], f.measureLoad(t, callCase.callers, *intervalLength/time.Duration(sliceCount), callCase.call))
+				got[contender] = append(got[contender],
+					f.measureLoad(t, callCase.callers, *intervalLength/time.Duration(sliceCount), callCase.call))
 				waitForProfile()
 			}
 		}
@@ -248,7 +266,9 @@ func (b *edgeBench) runRound(t *testing.T, round int, cases []edgeCase) {
 }
 
 // measureLoad loads the target from concurrent callers for the given length, after a short warm-up.
-func (f *proxyTarget) measureLoad(t *testing.T, callers int, length time.Duration, call func(*rawHTTPConn, string) error) sample {
+func (f *proxyTarget) measureLoad(
+	t *testing.T, callers int, length time.Duration, call func(*rawHTTPConn, string) error,
+) sample {
 	t.Helper()
 	warm := min(warmUp, length/4)
 	return measureWithCPU(f.pids, measuredFraction(warm, length), func() sample {
@@ -269,7 +289,8 @@ func (b *edgeBench) reportRateAtLeast(name, ours, peer, callCase string, minRati
 func (b *edgeBench) reportCPUAtMost(name, peer, callCase string) {
 	var ours, peers, ratios []float64
 	for i, s := range b.results[slimFaasContender][callCase] {
-		ours, peers = append(ours, float64(s.serverCPU)/1e3), append(peers, float64(b.results[peer][callCase][i].serverCPU)/1e3)
+		ours, peers = append(ours, float64(s.serverCPU)/1e3), append(peers,
+			float64(b.results[peer][callCase][i].serverCPU)/1e3)
 		ratios = append(ratios, ours[i]/peers[i])
 	}
 	ratio := figures.Median(ratios)
@@ -291,13 +312,16 @@ func startEdge(t *testing.T, dir, backend string, functions int, settings ...str
     annotations: {SlimFaas/Function: "true", SlimFaas/TimeoutSecondBeforeSetReplicasMin: "3600", SlimFaas/SubscribeEvents: "Public:bench"}
 `, backend)
 	for i := range functions - 1 {
-		fmt.Fprintf(&manifest, "  other-%d:\n    command: [\"sleep\", \"1000000\"]\n    annotations: {SlimFaas/Function: \"true\"}\n", i)
+		fmt.Fprintf(&manifest,
+			"  other-%d:\n    command: [\"sleep\", \"1000000\"]\n    annotations: {SlimFaas/Function: \"true\"}\n", i)
 	}
 	c := cluster.Start(t, cluster.Options{
 		Programs: dir, Ports: max(200, functions), Functions: manifest.String(),
 		Env: append([]string{"LOG_LEVEL=warn", "EDGE_PROFILE=true"}, settings...),
 	})
-	f := &proxyTarget{addr: strings.TrimPrefix(c.URL(0), "http://"), pathPrefix: "/function/bench/", pids: []int{c.PID("edge-0")}}
+	f := &proxyTarget{
+		addr: strings.TrimPrefix(c.URL(0), "http://"), pathPrefix: "/function/bench/", pids: []int{c.PID("edge-0")},
+	}
 	f.adminAddr = fmt.Sprintf("127.0.0.1:%d", c.Ports()["edge-0"]["admin"])
 	f.dashboardAddr = fmt.Sprintf("127.0.0.1:%d", c.Ports()["edge-0"]["internal"])
 	warm := dial(t, f.addr)
@@ -434,7 +458,8 @@ func profileEdge(t *testing.T, f *proxyTarget, contender, callCase string) (wait
 		defer close(done)
 		seconds := int((*intervalLength + warmUp) / time.Second)
 		file := filepath.Join(*profileDir, "edge-"+callCase+".pprof")
-		err := errors.Join(downloadFile(t.Context(), fmt.Sprintf("http://%s/debug/pprof/profile?seconds=%d", f.adminAddr, seconds), file),
+		err := errors.Join(downloadFile(t.Context(),
+			fmt.Sprintf("http://%s/debug/pprof/profile?seconds=%d", f.adminAddr, seconds), file),
 			downloadFile(t.Context(), fmt.Sprintf("http://%s/debug/pprof/allocs", f.adminAddr), file+".allocs"))
 		if err != nil {
 			t.Errorf("profiling: %v", err)

@@ -48,8 +48,10 @@ func TestBenchQueueEndToEnd(t *testing.T) {
 			acceptMs, endToEndMs, rates = append(acceptMs, accept), append(endToEndMs, endToEnd), append(rates, rate)
 			fractions = append(fractions, endToEnd/accept)
 			longestGap, slowestAccept, drained := o.measureBurst(t)
-			longestGaps, slowest, drains = append(longestGaps, longestGap), append(slowest, slowestAccept), append(drains, drained)
-			t.Logf("delivered %.0f/s at most; at half of it accept p50 %.2f ms, read by the function p50 %.2f ms; burst drained in %.0f ms, longest silence %.1f ms, slowest accept %.1f ms",
+			longestGaps, slowest, drains = append(longestGaps, longestGap), append(slowest,
+				slowestAccept), append(drains, drained)
+			t.Logf("delivered %.0f/s at most; at half of it accept p50 %.2f ms, read by the function p50 %.2f ms; "+
+				"burst drained in %.0f ms, longest silence %.1f ms, slowest accept %.1f ms",
 				rate, accept, endToEnd, drained, longestGap, slowestAccept)
 		})
 		if !ok {
@@ -58,10 +60,13 @@ func TestBenchQueueEndToEnd(t *testing.T) {
 	}
 	fmt.Printf("\nEnd to end, %d rounds, medians; one edge, one replica, NumberParallelRequest 256\n", *rounds)
 	printTable([][]string{
-		{"delivered/s at most", "accept p50 ms at half", "read by the function p50 ms", "burst of 1,000 at 64 drained ms", "longest silence ms", "slowest accept ms"},
+		{"delivered/s at most", "accept p50 ms at half", "read by the function p50 ms", "burst of 1,000 at 64 drained ms",
+			"longest silence ms", "slowest accept ms"},
 		{
-			fmt.Sprintf("%.0f", figures.Median(rates)), fmt.Sprintf("%.2f", figures.Median(acceptMs)), fmt.Sprintf("%.2f", figures.Median(endToEndMs)),
-			fmt.Sprintf("%.0f", figures.Median(drains)), fmt.Sprintf("%.1f", figures.Median(longestGaps)), fmt.Sprintf("%.1f", figures.Median(slowest)),
+			fmt.Sprintf("%.0f", figures.Median(rates)), fmt.Sprintf("%.2f", figures.Median(acceptMs)),
+			fmt.Sprintf("%.2f", figures.Median(endToEndMs)),
+			fmt.Sprintf("%.0f", figures.Median(drains)), fmt.Sprintf("%.1f", figures.Median(longestGaps)),
+			fmt.Sprintf("%.1f", figures.Median(slowest)),
 		},
 	})
 	reportAtMost("end_to_end_half_rate_ms", "accept-p50", figures.Median(endToEndMs), figures.Median(acceptMs), 3)

@@ -42,7 +42,8 @@ func TestBenchFairness(t *testing.T) {
 	flood.Go(func() { o.submitAtRate(t, "slow", rate/2, floodCalls) })
 	acceptFlood, endFlood := measureSteady(time.Duration(floodCalls / (rate / 2) * float64(time.Second)))
 	flood.Wait()
-	t.Logf("beside a flood of %.0f/s (half of %.0f/s) for %.1f s: accept p99 %.2f ms, read p99 %.2f ms", rate/2, rate, time.Since(began).Seconds(), acceptFlood, endFlood)
+	t.Logf("beside a flood of %.0f/s (half of %.0f/s) for %.1f s: accept p99 %.2f ms, read p99 %.2f ms",
+		rate/2, rate, time.Since(began).Seconds(), acceptFlood, endFlood)
 	acceptBacklog, endBacklog := measureSteady(steadyDuration)
 	t.Logf("beside %d calls that wait: accept p99 %.2f ms, read p99 %.2f ms", floodCalls, acceptBacklog, endBacklog)
 

@@ -49,11 +49,13 @@ func (s samples) mergeSlices() (all sample) {
 		all.failed += slice.failed
 		all.rate += slice.rate / float64(len(s))
 		p50s, p99s = append(p50s, slice.p50), append(p99s, slice.p99)
-		servers, client = append(servers, slice.serverCPU*time.Duration(slice.calls)), append(client, slice.clientCPU*time.Duration(slice.calls))
+		servers, client = append(servers, slice.serverCPU*time.Duration(slice.calls)), append(client,
+			slice.clientCPU*time.Duration(slice.calls))
 	}
 	all.p50, all.p99 = figures.Median(p50s), figures.Median(p99s)
 	if all.calls > 0 {
-		all.serverCPU, all.clientCPU = sumDurations(servers)/time.Duration(all.calls), sumDurations(client)/time.Duration(all.calls)
+		all.serverCPU = sumDurations(servers) / time.Duration(all.calls)
+		all.clientCPU = sumDurations(client) / time.Duration(all.calls)
 	}
 	return all
 }
@@ -79,7 +81,8 @@ func reportRoundsAtLeast(name, peerName string, ours, peer samples, threshold fl
 		ratios = append(ratios, ours[i].rate/peer[i].rate)
 	}
 	ratio := figures.Median(ratios)
-	printFigure(name, peerName, ours.medianByRate().rate, peer.medianByRate().rate, ratio, fmt.Sprintf(">=%.2f", threshold), ratio >= threshold)
+	printFigure(name, peerName, ours.medianByRate().rate, peer.medianByRate().rate, ratio,
+		fmt.Sprintf(">=%.2f", threshold), ratio >= threshold)
 	fmt.Printf("       by round %.2f\n", ratios)
 }
 

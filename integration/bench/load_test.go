@@ -40,7 +40,9 @@ type callFunc func(ctx context.Context, n int) error
 
 // generateLoad runs closed-loop callers for warm and then for length. newCaller returns each caller's call
 // and cleanup functions. Calls that start during the warm-up or finish after the interval are not counted.
-func generateLoad(t testing.TB, callers int, warm, length time.Duration, newCaller func(i int) (callFunc, func())) sample {
+func generateLoad(
+	t testing.TB, callers int, warm, length time.Duration, newCaller func(i int) (callFunc, func()),
+) sample {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()

@@ -38,11 +38,15 @@ func TestBenchMemory(t *testing.T) {
 	if t.Failed() {
 		t.FailNow()
 	}
-	for name, got := range map[string]map[string]float64{"backlog_memory_mib": empty, "backlog_memory_restarted_mib": restarted} {
-		figures.AgainstBase(os.Stdout, name, figures.Smaller, []float64{got[slimFaasContender]}, []float64{got[baseContender]})
+	for name, got := range map[string]map[string]float64{
+		"backlog_memory_mib": empty, "backlog_memory_restarted_mib": restarted,
+	} {
+		figures.AgainstBase(os.Stdout, name, figures.Smaller, []float64{got[slimFaasContender]},
+			[]float64{got[baseContender]})
 	}
 	ratio := restarted[slimFaasContender] / empty[slimFaasContender]
-	printFigure("backlog_restarted_mib", "began-empty", restarted[slimFaasContender], empty[slimFaasContender], ratio, "0.90..1.10", ratio >= 0.9 && ratio <= 1.1)
+	printFigure("backlog_restarted_mib", "began-empty", restarted[slimFaasContender], empty[slimFaasContender], ratio,
+		"0.90..1.10", ratio >= 0.9 && ratio <= 1.1)
 }
 
 // fillQueue adds calls for a function that is not ready, so that they stay queued.

@@ -43,7 +43,8 @@ func startPeer(t *testing.T, sync string) *jetStreamPeer {
 		p.pids, waits = append(p.pids, pid), append(waits, wait)
 	}
 	for i := range peerNodes {
-		launch("server", fmt.Sprintf("n%d", i), filepath.Join(dir, fmt.Sprintf("n%d", i)), clients[i], routes[i], strings.Join(routes, ","), sync)
+		launch("server", fmt.Sprintf("n%d", i), filepath.Join(dir, fmt.Sprintf("n%d", i)), clients[i], routes[i],
+			strings.Join(routes, ","), sync)
 	}
 	for _, wait := range waits {
 		wait()
@@ -67,7 +68,9 @@ func createStream(t *testing.T, clients []string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	config := &nats.StreamConfig{Name: "CALLS", Subjects: []string{"calls.>"}, Storage: nats.FileStorage, Replicas: peerNodes}
+	config := &nats.StreamConfig{
+		Name: "CALLS", Subjects: []string{"calls.>"}, Storage: nats.FileStorage, Replicas: peerNodes,
+	}
 	var leaderURL string
 	err = testkit.Poll(t.Context(), 30*time.Second, 100*time.Millisecond, func() error {
 		if _, err := js.AddStream(config); err != nil {
@@ -115,7 +118,9 @@ func (p *jetStreamPeer) measureClient(t *testing.T, callers int, warm, length ti
 // measureHTTP measures the accept rate through the gateway.
 func (p *jetStreamPeer) measureHTTP(t *testing.T, callers int, warm, length time.Duration) sample {
 	t.Helper()
-	return measureWithCPU(p.pids, measuredFraction(warm, length), func() sample { return generateAsyncHTTPLoad(t, p.gateway, callers, warm, length) })
+	return measureWithCPU(p.pids, measuredFraction(warm, length), func() sample {
+		return generateAsyncHTTPLoad(t, p.gateway, callers, warm, length)
+	})
 }
 
 func generateAsyncHTTPLoad(t *testing.T, addr string, callers int, warm, length time.Duration) sample {

@@ -12,11 +12,13 @@ import (
 )
 
 var (
-	rounds             = flag.Int("rounds", 5, "alternating rounds")
-	profileDir         = flag.String("profiles", "", "absolute `directory` for profiles of the queue nodes in each measured interval")
-	onlyContender      = flag.String("only", "", "measure one `contender` only, for work on it")
-	onlyCase           = flag.String("row", "", "measure one `way/callers` only, as client/512, for work on it")
-	baseBinDir         = flag.String("against", "", "compare with the programs of another commit in this `directory`, and with nothing else")
+	rounds     = flag.Int("rounds", 5, "alternating rounds")
+	profileDir = flag.String("profiles", "",
+		"absolute `directory` for profiles of the queue nodes in each measured interval")
+	onlyContender = flag.String("only", "", "measure one `contender` only, for work on it")
+	onlyCase      = flag.String("row", "", "measure one `way/callers` only, as client/512, for work on it")
+	baseBinDir    = flag.String("against", "",
+		"compare with the programs of another commit in this `directory`, and with nothing else")
 	manyFunctionsCount = flag.Int("functions", 10000, "in the table of the edge that has many")
 	intervalLength     = flag.Duration("length", 3*time.Second, "of one measured interval")
 )
@@ -118,13 +120,20 @@ func TestBenchQueueAccept(t *testing.T) {
 	if *onlyContender != "" || *onlyCase != "" {
 		return
 	}
-	fmt.Printf("\nCalls accepted, %d alternating rounds of %v, medians; three nodes on this machine, 1 KiB random bytes\n", *rounds, *intervalLength)
-	rows := [][]string{{"way", "callers", "who", "accepted/s", "p50 ms", "p99 ms", "servers µs/call", "client µs/call", "fsyncs/call", "entries/call"}}
+	fmt.Printf("\nCalls accepted, %d alternating rounds of %v, medians; "+
+		"three nodes on this machine, 1 KiB random bytes\n", *rounds, *intervalLength)
+	rows := [][]string{
+		{"way", "callers", "who", "accepted/s", "p50 ms", "p99 ms", "servers µs/call", "client µs/call",
+			"fsyncs/call", "entries/call"},
+	}
 	for _, mode := range []string{"client", "http"} {
 		for _, callers := range []int{64, 512} {
 			for _, contender := range []string{slimFaasContender, jetStreamSyncAlways, jetStreamDefault} {
 				m := got[queueCase{contender, mode, callers}].medianByRate()
-				row := []string{mode, fmt.Sprint(callers), contender, fmt.Sprintf("%.0f", m.rate), formatMillis(m.p50), formatMillis(m.p99), formatMicros(m.serverCPU), formatMicros(m.clientCPU), "", ""}
+				row := []string{
+					mode, fmt.Sprint(callers), contender, fmt.Sprintf("%.0f", m.rate), formatMillis(m.p50), formatMillis(m.p99),
+					formatMicros(m.serverCPU), formatMicros(m.clientCPU), "", "",
+				}
 				if contender == slimFaasContender {
 					row[8], row[9] = fmt.Sprintf("%.4f", m.fsyncs), fmt.Sprintf("%.4f", m.entries)
 				}
@@ -134,7 +143,8 @@ func TestBenchQueueAccept(t *testing.T) {
 	}
 	printTable(rows)
 	for _, b := range acceptThresholds {
-		reportRoundsAtLeast(b.name, b.peer, got[queueCase{slimFaasContender, b.mode, b.callers}], got[queueCase{b.peer, b.mode, b.callers}], b.minRatio)
+		reportRoundsAtLeast(b.name, b.peer, got[queueCase{slimFaasContender, b.mode, b.callers}],
+			got[queueCase{b.peer, b.mode, b.callers}], b.minRatio)
 	}
 }
 

@@ -92,7 +92,10 @@ func startStackFrom(t *testing.T, dir string, env ...string) *localStack {
 	c := cluster.Start(t, cluster.Options{
 		Programs:  dir,
 		Functions: fmt.Sprintf(functionsManifest, filepath.Join(programDir, "reader"), readyFile),
-		Env:       append([]string{"LOG_LEVEL=warn", fmt.Sprintf("QUEUE_PROFILE=%t", *profileDir != ""), fmt.Sprintf("EDGE_PROFILE=%t", *profileDir != "")}, env...),
+		Env: append([]string{
+			"LOG_LEVEL=warn", fmt.Sprintf("QUEUE_PROFILE=%t", *profileDir != ""),
+			fmt.Sprintf("EDGE_PROFILE=%t", *profileDir != ""),
+		}, env...),
 	})
 	return &localStack{c, strings.TrimPrefix(c.URL(0), "http://"), readyFile}
 }
@@ -105,7 +108,9 @@ func (o *localStack) measureClient(t *testing.T, callers int, warm, length time.
 
 // measureClientFor is like measureClient for the given function. It calls onAccept concurrently for each
 // accepted call.
-func (o *localStack) measureClientFor(t *testing.T, function string, callers int, warm, length time.Duration, onAccept func(uuid.UUID)) sample {
+func (o *localStack) measureClientFor(
+	t *testing.T, function string, callers int, warm, length time.Duration, onAccept func(uuid.UUID),
+) sample {
 	t.Helper()
 	client := o.newQueueClient(t)
 	defer client.Close()
@@ -135,13 +140,17 @@ func (o *localStack) newQueueClient(t *testing.T) *queueclient.Client {
 			endpoints = append(endpoints, fmt.Sprintf("http://127.0.0.1:%d", ports["api"]))
 		}
 	}
-	return queueclient.New(queueclient.Options{Endpoints: endpoints, Token: strings.TrimSpace(string(token)), Name: "bench"})
+	return queueclient.New(queueclient.Options{
+		Endpoints: endpoints, Token: strings.TrimSpace(string(token)), Name: "bench",
+	})
 }
 
 // submitCall submits a caller's n-th call to the queue.
 func submitCall(ctx context.Context, client *queueclient.Client, function string, n int) (uuid.UUID, error) {
 	id := uuid.Must(uuid.NewV7())
-	result, err := client.Do(ctx, &wire.Op{Op: &wire.Op_Accept{Accept: &wire.Accept{Id: id[:], Function: function, Payload: encodedRequest(n)}}})
+	result, err := client.Do(ctx, &wire.Op{
+		Op: &wire.Op_Accept{Accept: &wire.Accept{Id: id[:], Function: function, Payload: encodedRequest(n)}},
+	})
 	if err == nil && result.GetCode() != wire.Code_CODE_OK {
 		err = fmt.Errorf("%v: %s", result.GetCode(), result.GetDetail())
 	}
@@ -171,7 +180,9 @@ func encodedRequest(n int) []byte {
 // measureHTTP measures the accept rate through the edge.
 func (o *localStack) measureHTTP(t *testing.T, callers int, warm, length time.Duration) sample {
 	t.Helper()
-	return o.measureWithLogStats(t, measuredFraction(warm, length), func() sample { return generateAsyncHTTPLoad(t, o.edgeAddr, callers, warm, length) })
+	return o.measureWithLogStats(t, measuredFraction(warm, length), func() sample {
+		return generateAsyncHTTPLoad(t, o.edgeAddr, callers, warm, length)
+	})
 }
 
 // measureWithLogStats is like measureWithCPU, and also records the leader's fsyncs and Raft entries per call,
@@ -209,7 +220,8 @@ func (o *localStack) startProfiling(t *testing.T) (wait func()) {
 		}
 		file := filepath.Join(*profileDir, fmt.Sprintf("%s-%s.%d.pprof", role, name, time.Now().UnixMilli()))
 		for what, suffix := range map[string]string{"profile": "", "allocs": ".allocs"} {
-			url := fmt.Sprintf("http://127.0.0.1:%d/debug/pprof/%s?seconds=%d", o.Ports()[name]["admin"], what, int((*intervalLength + warmUp).Seconds()))
+			url := fmt.Sprintf("http://127.0.0.1:%d/debug/pprof/%s?seconds=%d", o.Ports()[name]["admin"], what,
+				int((*intervalLength + warmUp).Seconds()))
 			all.Go(func() {
 				if err := downloadFile(t.Context(), url, file+suffix); err != nil {
 					t.Errorf("profiling %s: %v", name, err)
@@ -243,7 +255,8 @@ func downloadFile(ctx context.Context, url, file string) error {
 // scrapeMetrics returns the named process's metrics, each summed over its labels.
 func (o *localStack) scrapeMetrics(t *testing.T, name string) map[string]float64 {
 	t.Helper()
-	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, fmt.Sprintf("http://127.0.0.1:%d/metrics", o.Ports()[name]["admin"]), nil)
+	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet,
+		fmt.Sprintf("http://127.0.0.1:%d/metrics", o.Ports()[name]["admin"]), nil)
 	if err != nil {
 		t.Fatal(err)
 	}

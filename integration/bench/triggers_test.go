@@ -63,7 +63,9 @@ func TestBenchTriggers(t *testing.T) {
 	for range *rounds {
 		for _, withTriggers := range []bool{false, true} {
 			fleet.setTriggers <- withTriggers
-			c.Eventually(2*time.Minute, "the scaler has the expected series", func() error { return fleet.checkSeriesCount(c, withTriggers) })
+			c.Eventually(2*time.Minute, "the scaler has the expected series", func() error {
+				return fleet.checkSeriesCount(c, withTriggers)
+			})
 			for i := range sleepingFunctions {
 				c.Eventually(time.Minute, "all functions sleep", func() error {
 					if n := c.Replicas(fmt.Sprintf("sleeper%d", i)); n > 0 {
@@ -107,7 +109,8 @@ type fakeFleet struct {
 
 func newFakeFleet(t *testing.T) *fakeFleet {
 	t.Helper()
-	dir, err := os.MkdirTemp("", "crowd-") //nolint:usetesting // t.TempDir is long, and a unix socket's path has at most 107 bytes
+	//nolint:usetesting // t.TempDir is long, and a unix socket's path has at most 107 bytes
+	dir, err := os.MkdirTemp("", "crowd-")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -164,7 +167,8 @@ func (c *fakeFleet) serveMetrics(conn net.Conn) {
 			}
 		}
 		page := fmt.Sprintf("requests_total{code=\"200\"} %d\nrequests_total{code=\"500\"} 2\n", 10*time.Now().Unix())
-		head := fmt.Sprintf("HTTP/1.1 200 OK\r\nContent-Type: text/plain; version=0.0.4\r\nContent-Length: %d\r\n\r\n", len(page)+len(otherMetrics))
+		head := fmt.Sprintf("HTTP/1.1 200 OK\r\nContent-Type: text/plain; version=0.0.4\r\nContent-Length: %d\r\n\r\n",
+			len(page)+len(otherMetrics))
 		if _, err := (&net.Buffers{[]byte(head), []byte(page), otherMetrics}).WriteTo(conn); err != nil {
 			return
 		}
@@ -211,21 +215,26 @@ func (c *fakeFleet) proxyWatch(w http.ResponseWriter, r *http.Request, agent htt
 
 // writeWorkloads writes a watch event for each fake function.
 func (c *fakeFleet) writeWorkloads(w http.ResponseWriter, withTriggers bool) {
-	annotations := map[string]string{"SlimFaas/Function": "true", "SlimFaas/ReplicasMin": fmt.Sprint(replicasPerFunction), "prometheus.io/scrape": "true"}
+	annotations := map[string]string{
+		"SlimFaas/Function": "true", "SlimFaas/ReplicasMin": fmt.Sprint(replicasPerFunction), "prometheus.io/scrape": "true",
+	}
 	if withTriggers {
 		annotations["SlimFaas/Scale"] = fmt.Sprintf(`{"ReplicaMax":%d,"ScrapeIntervalMilliseconds":%d,
-			"Triggers":[{"Query":"sum(rate(requests_total[1m]))","Threshold":10}]}`, replicasPerFunction, scrapeInterval.Milliseconds())
+			"Triggers":[{"Query":"sum(rate(requests_total[1m]))","Threshold":10}]}`, replicasPerFunction,
+			scrapeInterval.Milliseconds())
 	}
 	out := json.NewEncoder(w)
 	for i := range triggeredFunctions {
 		workload := &wire.LocalWorkload{
-			Name: fmt.Sprintf("crowd%d", i), Namespace: "default", Annotations: annotations, Wanted: replicasPerFunction, Revision: 1,
+			Name: fmt.Sprintf("crowd%d", i), Namespace: "default", Annotations: annotations,
+			Wanted: replicasPerFunction, Revision: 1,
 		}
 		for k := range replicasPerFunction {
 			n := i*replicasPerFunction + k
 			workload.Replicas = append(workload.Replicas, wire.LocalReplica{
 				Name: fmt.Sprintf("%s-%d", workload.Name, k), Instance: "1", Port: c.port, State: wire.LocalReady,
-				Host: fmt.Sprintf("127.1.%d.%d", n/250, 1+n%250), // a distinct address forces a connection per replica, as with pods
+				// a distinct address forces a connection per replica, as with pods
+				Host: fmt.Sprintf("127.1.%d.%d", n/250, 1+n%250),
 			})
 		}
 		_ = out.Encode(wire.LocalEvent{Type: wire.LocalEventWorkload, Revision: 1, Workload: workload})

@@ -61,7 +61,9 @@ func TestBenchEdgeVariedCalls(t *testing.T) {
 	if err := os.WriteFile(keys, []byte("bench "+benchKey+"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	b := edgeBench{order: []string{slimFaasContender, nginx, haproxy}, starters: map[string]func(*testing.T, string) *proxyTarget{
+	b := edgeBench{order: []string{slimFaasContender, nginx, haproxy}, starters: map[string]func(
+		*testing.T, string,
+	) *proxyTarget{
 		nginx: startNginx, haproxy: startHAProxy,
 		slimFaasContender: func(t *testing.T, backend string) *proxyTarget {
 			return startEdge(t, "", backend, 1, "EDGE_API_KEYS_FILE="+keys, "EDGE_TRUSTED_PROXIES=127.0.0.1")

@@ -195,7 +195,8 @@ func serveUpgrade(w http.ResponseWriter, r *http.Request, protocol string) {
 		return
 	}
 	defer conn.Close()
-	_, _ = fmt.Fprintf(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: %s\r\nX-Saw: %s\r\nX-Host: %s\r\n\r\n",
+	_, _ = fmt.Fprintf(conn,
+		"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: %s\r\nX-Saw: %s\r\nX-Host: %s\r\n\r\n",
 		protocol, r.Header.Get("Upgrade"), r.Host)
 	_, _ = io.Copy(conn, rw)
 }

@@ -43,15 +43,18 @@ func testBrowser(t *testing.T, s *fixture) {
 	_, pagePort, _ := strings.Cut(pages.Listener.Addr().String(), ":")
 	page := "http://page.example.org:" + pagePort + "/?" + url.Values{
 		"report": {"http://page.example.org:" + pagePort + "/report"},
-		"app":    {"http://app.example.com:" + port + "/function/app", "http://app.example.com:" + port, "http://app.example.com:" + appPort},
-		"keyed":  {"http://" + s.edgeAddress + "/function/keyed"}, "key": {testAPIKey},
+		"app": {"http://app.example.com:" + port + "/function/app", "http://app.example.com:" + port,
+			"http://app.example.com:" + appPort},
+		"keyed": {"http://" + s.edgeAddress + "/function/keyed"}, "key": {testAPIKey},
 		"async": {"http://" + s.edgeAddress + "/async-function/app/from-a-page"},
 		"own":   {"http://app.example.com:" + port + "/page", "http://app.example.com:" + appPort + "/page"},
 	}.Encode()
 
 	args := []string{
-		"--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking", "--disable-component-update",
-		"--disable-sync", "--user-data-dir=" + t.TempDir(), "--host-resolver-rules=MAP *.example.com 127.0.0.1, MAP *.example.org 127.0.0.1",
+		"--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking",
+		"--disable-component-update",
+		"--disable-sync", "--user-data-dir=" + t.TempDir(),
+		"--host-resolver-rules=MAP *.example.com 127.0.0.1, MAP *.example.org 127.0.0.1",
 		"--remote-debugging-port=0", // keeps Chromium running after the page has loaded
 	}
 	if os.Geteuid() == 0 {

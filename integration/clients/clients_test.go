@@ -28,9 +28,12 @@ var functionAnnotations = map[string]map[string]string{
 	"based":    {"KeepPrefix": "true", "PathsStartWithVisibility": "Private:/admin", "SubscribeEvents": "Public:based"},
 	"fixed":    {"FixPaths": "true"},
 	"keyed":    {"RequireKey": "true"},
-	"hooks":    {"Host": "hooks.example.com,*.hooks.example.com", "AsyncPaths": "/hooks,/keel=200", "AsyncExcept": "?validationToken,header:aeg-event-type=SubscriptionValidation"},
-	"small":    {"MaxBodySize": "1Ki"},
-	"large":    {"MaxBodySize": "64Mi"},
+	"hooks": {
+		"Host": "hooks.example.com,*.hooks.example.com", "AsyncPaths": "/hooks,/keel=200",
+		"AsyncExcept": "?validationToken,header:aeg-event-type=SubscriptionValidation",
+	},
+	"small": {"MaxBodySize": "1Ki"},
+	"large": {"MaxBodySize": "64Mi"},
 }
 
 const testAPIKey = "key-of-a-friend-0123456789"
@@ -49,7 +52,8 @@ func newFixture(t *testing.T) *fixture {
 	var manifest strings.Builder
 	for _, name := range slices.Sorted(maps.Keys(functionAnnotations)) {
 		s.apps[name] = startApp(t, name)
-		fmt.Fprintf(&manifest, "  %s:\n    debugUrl: http://%s\n    health: {path: /health}\n    annotations:\n      SlimFaas/Function: \"true\"\n", name, s.apps[name].address)
+		fmt.Fprintf(&manifest, "  %s:\n    debugUrl: http://%s\n    health: {path: /health}\n    annotations:\n"+
+			"      SlimFaas/Function: \"true\"\n", name, s.apps[name].address)
 		for key, value := range functionAnnotations[name] {
 			fmt.Fprintf(&manifest, "      SlimFaas/%s: %q\n", key, value)
 		}
@@ -59,7 +63,10 @@ func newFixture(t *testing.T) *fixture {
 		t.Fatal(err)
 	}
 	s.cluster = cluster.Start(t, cluster.Options{
-		Queues: 1, Functions: manifest.String(), Env: []string{fmt.Sprint("EDGE_MAX_BODY_BYTES=", maxBodyBytes), "EDGE_API_KEYS_FILE=" + keys, "EDGE_TRUSTED_PROXIES=" + trustedProxy},
+		Queues: 1, Functions: manifest.String(), Env: []string{
+			fmt.Sprint("EDGE_MAX_BODY_BYTES=", maxBodyBytes), "EDGE_API_KEYS_FILE=" + keys,
+			"EDGE_TRUSTED_PROXIES=" + trustedProxy,
+		},
 	})
 	s.edgeAddress = strings.TrimPrefix(s.cluster.URL(0), "http://")
 	if address := cluster.ExternalAddress(t); address != "" {
@@ -74,7 +81,8 @@ func newFixture(t *testing.T) *fixture {
 func TestClients(t *testing.T) {
 	s := newFixture(t)
 	for group, requests := range map[string][]requestCase{
-		"upgrades": upgradeCases, "versions": protocolCases, "methods": methodCases, "limits": limitCases, "names": hostAndPathCases, "origins": corsCases, "hooks": webhookCases,
+		"upgrades": upgradeCases, "versions": protocolCases, "methods": methodCases, "limits": limitCases,
+		"names": hostAndPathCases, "origins": corsCases, "hooks": webhookCases,
 	} {
 		for _, tc := range requests {
 			t.Run(group+"/"+tc.name, func(t *testing.T) { tc.run(t, s) })
@@ -82,7 +90,8 @@ func TestClients(t *testing.T) {
 	}
 	t.Run("a call, an async call and an event", func(t *testing.T) { testCallTypesGetSameHeaders(t, s) })
 	clients := map[string]func(*testing.T, *fixture){
-		"browser": testBrowser, "early responses": testEarlyResponses, "async request paths": testAsyncRequestPaths, "an idle connection": testIdleConnectionStaysOpen,
+		"browser": testBrowser, "early responses": testEarlyResponses, "async request paths": testAsyncRequestPaths,
+		"an idle connection": testIdleConnectionStaysOpen,
 	}
 	for name, use := range toolTests {
 		clients[name] = func(t *testing.T, s *fixture) { runTool(t, s, use) }
@@ -117,7 +126,8 @@ func testAsyncRequestPaths(t *testing.T, s *fixture) {
 		{"", "/publish-event/based/event", 204, "based", "> POST /function/based/event"},
 		{"hooks.example.com", "/hooks/later?x", 202, "hooks", "> POST /hooks/later?x"},
 	} {
-		req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, s.cluster.URL(0)+tc.path, strings.NewReader("hello"))
+		req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, s.cluster.URL(0)+tc.path,
+			strings.NewReader("hello"))
 		if err != nil {
 			t.Fatal(err)
 		}

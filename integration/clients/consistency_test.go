@@ -89,7 +89,8 @@ var unusualRequests = []struct{ target, fields, body string }{
 	{"/field", "Content-Type: \r\nContent-Encoding: gzip\r\nContent-Length: 3", "abc"},
 	{"/field", "Content-Length: 0", ""},
 	{"/field", "Accept-Encoding: br;q=0", ""},
-	{"/field", "Origin: https://page.example\r\nReferer: //x\r\nTraceparent: 00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01", ""},
+	{"/field", "Origin: https://page.example\r\nReferer: //x\r\nTraceparent: " +
+		"00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01", ""},
 	// Bodies.
 	{"/body", "Transfer-Encoding: chunked", "3\r\nabc\r\n0\r\n\r\n"},
 	{"/body", "Transfer-Encoding: chunked\r\nTrailer: X-Late", "3\r\nabc\r\n0\r\nX-Late: 1\r\n\r\n"},
@@ -108,7 +109,8 @@ func testCallTypesGetSameHeaders(t *testing.T, s *fixture) {
 		for i, tc := range unusualRequests {
 			for routeIndex, route := range routes {
 				fields := "SlimFaas-Api-Key: " + testAPIKey + "\r\n" + strings.ReplaceAll(tc.fields, "{from}", from)
-				status, err := sendRaw(from, s.edgeAddress, "POST /"+route+tc.target+" HTTP/1.1\r\nHost: edge\r\nX-Case: "+id(i, routeIndex)+"\r\n"+fields, tc.body)
+				status, err := sendRaw(from, s.edgeAddress,
+					"POST /"+route+tc.target+" HTTP/1.1\r\nHost: edge\r\nX-Case: "+id(i, routeIndex)+"\r\n"+fields, tc.body)
 				if err != nil {
 					t.Fatalf("%q as %s: %v", tc, route, err)
 				}

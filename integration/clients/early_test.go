@@ -27,7 +27,9 @@ func testEarlyResponses(t *testing.T, s *fixture) {
 		rounds = 1000
 	}
 	for _, size := range []int{10, 100_000, 1 << 20} {
-		for name, check := range map[string]func(t *testing.T, address, prefix string, size, rounds int){"by itself": checkEarlyResponsesOnOneConnection, "through a Go proxy": checkEarlyResponsesBehindProxy} {
+		for name, check := range map[string]func(t *testing.T, address, prefix string, size, rounds int){
+			"by itself": checkEarlyResponsesOnOneConnection, "through a Go proxy": checkEarlyResponsesBehindProxy,
+		} {
 			t.Run(fmt.Sprintf("%d bytes %s", size, name), func(t *testing.T) {
 				check(t, s.apps["app"].address, "", size, rounds)
 				check(t, s.edgeAddress, "/function/app", size, rounds)
@@ -97,7 +99,8 @@ func checkEarlyResponsesOnOneConnection(t *testing.T, address, prefix string, si
 		}
 	}
 	if size <= 256<<10 && closedByServer > 0 {
-		t.Errorf("%s%s: %d of %d connections were closed for a body of %d bytes", address, prefix, closedByServer, rounds, size)
+		t.Errorf("%s%s: %d of %d connections were closed for a body of %d bytes",
+			address, prefix, closedByServer, rounds, size)
 	}
 }
 
@@ -139,7 +142,8 @@ func checkEarlyResponsesBehindProxy(t *testing.T, address, prefix string, size, 
 	for range 8 {
 		callers.Go(func() {
 			for range rounds / 8 {
-				if got := call(prefix+"/early/401", &delayedReader{Reader: strings.NewReader(strings.Repeat("x", size))}, size); got != "401 early" {
+				if got := call(prefix+"/early/401", &delayedReader{Reader: strings.NewReader(strings.Repeat("x", size))},
+					size); got != "401 early" {
 					lostEarly.Add(1)
 					lastFailure.Store(got)
 				}
@@ -152,7 +156,8 @@ func checkEarlyResponsesBehindProxy(t *testing.T, address, prefix string, size, 
 	}
 	callers.Wait()
 	if lostEarly.Load()+lostOthers.Load() > 0 {
-		t.Errorf("%s%s: of %d calls each, %d early answers and %d calls of others were lost: %v", address, prefix, rounds, lostEarly.Load(), lostOthers.Load(), lastFailure.Load())
+		t.Errorf("%s%s: of %d calls each, %d early answers and %d calls of others were lost: %v",
+			address, prefix, rounds, lostEarly.Load(), lostOthers.Load(), lastFailure.Load())
 	}
 }
 

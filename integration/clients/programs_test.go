@@ -20,7 +20,8 @@ var clientPrograms = []struct {
 	{"Node http", []string{"node", "testdata/http.mjs"}, "", "Node is not installed"},
 	{"Node http2", []string{"node", "testdata/http2.mjs"}, "", "Node is not installed"},
 	{"Python http.client", []string{"python3", "testdata/calls.py"}, "", "Python is not installed"},
-	{"Python requests", []string{"python3", "testdata/calls_requests.py"}, "", "Python is not installed, or has no requests"},
+	{"Python requests", []string{"python3", "testdata/calls_requests.py"}, "",
+		"Python is not installed, or has no requests"},
 	{"curl", []string{"sh", "testdata/curl.sh"}, "", "curl is not installed"},
 	{"curl --http2", []string{"sh", "testdata/curl.sh"}, "OPTIONS=--http2", "curl is not installed"},
 }
@@ -38,7 +39,9 @@ large upload: 413
 // outputs.
 func runProgram(t *testing.T, s *fixture, command []string, env, missing string) {
 	t.Helper()
-	for _, needed := range [][]string{{command[0], "--version"}, {"curl", "--version"}, {"python3", "-c", "import requests"}} {
+	for _, needed := range [][]string{
+		{command[0], "--version"}, {"curl", "--version"}, {"python3", "-c", "import requests"},
+	} {
 		uses := needed[0] == command[0] || needed[0] == "curl" && strings.Contains(command[1], "curl")
 		if needed[0] == "python3" {
 			uses = strings.Contains(command[1], "requests")
@@ -47,7 +50,8 @@ func runProgram(t *testing.T, s *fixture, command []string, env, missing string)
 			t.Skip(missing)
 		}
 	}
-	cmd := exec.CommandContext(t.Context(), command[0], append(command[1:], "http://"+s.apps["app"].address, "http://"+s.edgeAddress+"/function/app")...)
+	cmd := exec.CommandContext(t.Context(), command[0],
+		append(command[1:], "http://"+s.apps["app"].address, "http://"+s.edgeAddress+"/function/app")...)
 	cmd.Env = append(os.Environ(), env)
 	out, err := cmd.CombinedOutput()
 	_, blocks, _ := strings.Cut(string(out), "--")

@@ -48,7 +48,8 @@ type requestCase struct {
 
 const (
 	offersHTTP2 = "\nConnection: Upgrade, HTTP2-Settings\nHTTP2-Settings: AAEAAEAAAAIAAAAAAAMAAAAAAAQBAAAAAAUAAEAAAAYABgAA"
-	asWebSocket = "\nConnection: Upgrade\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\nSec-WebSocket-Version: 13\nUpgrade: websocket"
+	asWebSocket = "\nConnection: Upgrade\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\nSec-WebSocket-Version: 13\n" +
+		"Upgrade: websocket"
 )
 
 var notForwarded = []string{"no > Upgrade", "no > Http2-Settings", "no > Connection"}
@@ -56,111 +57,296 @@ var notForwarded = []string{"no > Upgrade", "no > Http2-Settings", "no > Connect
 // upgradeCases check that the edge drops upgrade offers that a server may ignore (h2c, TLS) and leaves all
 // others to the function.
 var upgradeCases = []requestCase{
-	{name: "Java offers h2c", send: "GET /x?y" + offersHTTP2 + "\nUpgrade: h2c", want: []string{"< 200", "> GET {seen}/x?y"}, wantProxied: notForwarded},
-	{name: "Java offers h2c with a body", send: "POST /x" + offersHTTP2 + "\nUpgrade: h2c", body: "hello", want: []string{"< 200", "> body of 5, <nil>"}, wantProxied: notForwarded},
-	{name: "TLS is offered", send: "GET /x\nConnection: Upgrade\nUpgrade: TLS/1.2", want: []string{"< 200"}, wantProxied: notForwarded},
-	{name: "HTTP/2 is offered by another name", send: "GET /x\nConnection: Upgrade\nUpgrade: HTTP/2.0", want: []string{"< 200"}, wantProxied: notForwarded},
-	{name: "a list of what is ignored", send: "GET /x\nConnection: Upgrade\nUpgrade: TLS/1.3, h2c", want: []string{"< 200"}, wantProxied: notForwarded},
+	{
+		name: "Java offers h2c", send: "GET /x?y" + offersHTTP2 + "\nUpgrade: h2c",
+		want: []string{"< 200", "> GET {seen}/x?y"}, wantProxied: notForwarded,
+	},
+	{
+		name: "Java offers h2c with a body", send: "POST /x" + offersHTTP2 + "\nUpgrade: h2c", body: "hello",
+		want: []string{"< 200", "> body of 5, <nil>"}, wantProxied: notForwarded,
+	},
+	{
+		name: "TLS is offered", send: "GET /x\nConnection: Upgrade\nUpgrade: TLS/1.2", want: []string{"< 200"},
+		wantProxied: notForwarded,
+	},
+	{
+		name: "HTTP/2 is offered by another name", send: "GET /x\nConnection: Upgrade\nUpgrade: HTTP/2.0",
+		want: []string{"< 200"}, wantProxied: notForwarded,
+	},
+	{
+		name: "a list of what is ignored", send: "GET /x\nConnection: Upgrade\nUpgrade: TLS/1.3, h2c",
+		want: []string{"< 200"}, wantProxied: notForwarded,
+	},
 	{name: "a list with a WebSocket in it", send: "GET /upgrade\nConnection: Upgrade\nUpgrade: websocket, h2c",
 		want: []string{"< 101", "= hello"}, wantProxied: []string{"< X-Saw: websocket"}},
-	{name: "docker attach", send: "POST /upgrade\nConnection: Upgrade\nUpgrade: tcp", want: []string{"< 101", "< Upgrade: tcp", "= hello"}},
-	{name: "kubectl exec", send: "POST /upgrade?command=sh\nConnection: Upgrade\nUpgrade: SPDY/3.1", want: []string{"< 101", "< Upgrade: SPDY/3.1", "= hello"}},
-	{name: "headscale", send: "POST /upgrade\nConnection: upgrade\nUpgrade: tailscale-control-protocol", want: []string{"< 101", "< Upgrade: tailscale-control-protocol", "= hello"}},
-	{name: "an upgrade that the function does not want", send: "GET /x\nConnection: Upgrade\nUpgrade: tcp", want: []string{"< 200", "> GET {seen}/x"}},
-	{name: "a protocol that nobody asked for", send: "GET /upgrade-to-another\nConnection: Upgrade\nUpgrade: tcp", want: []string{}, wantProxied: []string{"< 502"}},
-	{name: "Java asks for the health", routing: edgeRoute, send: "GET /health" + offersHTTP2 + "\nUpgrade: h2c", wantProxied: []string{"< 200"}},
-	{name: "Java lists the functions", routing: edgeRoute, send: "GET /status-functions" + offersHTTP2 + "\nUpgrade: h2c", wantProxied: []string{"< 200"}},
-	{name: "Java wakes a function", routing: edgeRoute, send: "POST /wake-function/app" + offersHTTP2 + "\nUpgrade: h2c", wantProxied: []string{"< 204"}},
-	{name: "Java makes an async call", routing: edgeRoute, send: "POST /async-function/app/x" + offersHTTP2 + "\nUpgrade: h2c", body: "hello", wantProxied: []string{"< 202", "< Slimfaas-Element-Id: *"}},
-	{name: "Java publishes an event", routing: edgeRoute, send: "POST /publish-event/based/x" + offersHTTP2 + "\nUpgrade: h2c", body: "hello", wantProxied: []string{"< 204"}},
+	{
+		name: "docker attach", send: "POST /upgrade\nConnection: Upgrade\nUpgrade: tcp",
+		want: []string{"< 101", "< Upgrade: tcp", "= hello"},
+	},
+	{
+		name: "kubectl exec", send: "POST /upgrade?command=sh\nConnection: Upgrade\nUpgrade: SPDY/3.1",
+		want: []string{"< 101", "< Upgrade: SPDY/3.1", "= hello"},
+	},
+	{
+		name: "headscale", send: "POST /upgrade\nConnection: upgrade\nUpgrade: tailscale-control-protocol",
+		want: []string{"< 101", "< Upgrade: tailscale-control-protocol", "= hello"},
+	},
+	{
+		name: "an upgrade that the function does not want", send: "GET /x\nConnection: Upgrade\nUpgrade: tcp",
+		want: []string{"< 200", "> GET {seen}/x"},
+	},
+	{
+		name: "a protocol that nobody asked for", send: "GET /upgrade-to-another\nConnection: Upgrade\nUpgrade: tcp",
+		want: []string{}, wantProxied: []string{"< 502"},
+	},
+	{
+		name: "Java asks for the health", routing: edgeRoute, send: "GET /health" + offersHTTP2 + "\nUpgrade: h2c",
+		wantProxied: []string{"< 200"},
+	},
+	{
+		name: "Java lists the functions", routing: edgeRoute,
+		send: "GET /status-functions" + offersHTTP2 + "\nUpgrade: h2c", wantProxied: []string{"< 200"},
+	},
+	{
+		name: "Java wakes a function", routing: edgeRoute, send: "POST /wake-function/app" + offersHTTP2 + "\nUpgrade: h2c",
+		wantProxied: []string{"< 204"},
+	},
+	{
+		name: "Java makes an async call", routing: edgeRoute,
+		send: "POST /async-function/app/x" + offersHTTP2 + "\nUpgrade: h2c", body: "hello",
+		wantProxied: []string{"< 202", "< Slimfaas-Element-Id: *"},
+	},
+	{
+		name: "Java publishes an event", routing: edgeRoute,
+		send: "POST /publish-event/based/x" + offersHTTP2 + "\nUpgrade: h2c", body: "hello", wantProxied: []string{"< 204"},
+	},
 }
 
 // protocolCases cover HTTP/1.0, which old load balancers, monitors and ab speak, as well as Expect and
 // absolute URLs.
 var protocolCases = []requestCase{
-	{name: "HTTP 1.0", send: "GET /x HTTP/1.0", want: []string{"< 200", "> GET {seen}/x"}, wantProxied: []string{"no < Transfer-Encoding"}},
-	{name: "HTTP 1.0 that keeps its connection", send: "GET /x HTTP/1.0\nConnection: keep-alive", want: []string{"< 200", "< Connection: keep-alive", "> GET {seen}/x"}},
+	{
+		name: "HTTP 1.0", send: "GET /x HTTP/1.0", want: []string{"< 200", "> GET {seen}/x"},
+		wantProxied: []string{"no < Transfer-Encoding"},
+	},
+	{
+		name: "HTTP 1.0 that keeps its connection", send: "GET /x HTTP/1.0\nConnection: keep-alive",
+		want: []string{"< 200", "< Connection: keep-alive", "> GET {seen}/x"},
+	},
 	{name: "HTTP 1.0 with a body", send: "POST /x HTTP/1.0", body: "hello", want: []string{"< 200", "> body of 5, <nil>"}},
-	{name: "Expect", send: "POST /x\nExpect: 100-continue", body: "hello", want: []string{"< 100", "< 200", "> body of 5, <nil>"}},
-	{name: "Expect is rejected", send: "POST /early/401\nExpect: 100-continue", body: "hello", want: []string{"< 401", "= early"}},
-	{name: "an absolute URL in the request line", routing: edgeRoute, send: "GET http://www.example.org/function/app/x", wantProxied: []string{"< 200", "> GET /x"}},
+	{
+		name: "Expect", send: "POST /x\nExpect: 100-continue", body: "hello",
+		want: []string{"< 100", "< 200", "> body of 5, <nil>"},
+	},
+	{
+		name: "Expect is rejected", send: "POST /early/401\nExpect: 100-continue", body: "hello",
+		want: []string{"< 401", "= early"},
+	},
+	{
+		name: "an absolute URL in the request line", routing: edgeRoute, send: "GET http://www.example.org/function/app/x",
+		wantProxied: []string{"< 200", "> GET /x"},
+	},
 }
 
 // methodCases cover extension methods, such as those of WebDAV, CalDAV and caches, and QUERY.
 var methodCases = []requestCase{
 	{name: "a custom method", send: "frobnicate /x", want: []string{"< 200", "> frobnicate {seen}/x"}},
-	{name: "QUERY has a body", send: "QUERY /x", body: "select", want: []string{"< 200", "> QUERY {seen}/x", "> body of 6, <nil>"}},
-	{name: "PROPFIND has a body", send: "PROPFIND /x\nDepth: 1", body: "<propfind/>", want: []string{"< 200", "> PROPFIND {seen}/x", "> Depth: 1", "> body of 11, <nil>"}},
-	{name: "PROPFIND under a name of its own", routing: byHostName, send: "PROPFIND /x\nHost: app.example.com", want: []string{"< 200", "> PROPFIND /x"}},
+	{
+		name: "QUERY has a body", send: "QUERY /x", body: "select",
+		want: []string{"< 200", "> QUERY {seen}/x", "> body of 6, <nil>"},
+	},
+	{
+		name: "PROPFIND has a body", send: "PROPFIND /x\nDepth: 1", body: "<propfind/>",
+		want: []string{"< 200", "> PROPFIND {seen}/x", "> Depth: 1", "> body of 11, <nil>"},
+	},
+	{
+		name: "PROPFIND under a name of its own", routing: byHostName, send: "PROPFIND /x\nHost: app.example.com",
+		want: []string{"< 200", "> PROPFIND /x"},
+	},
 	{name: "TRACE", send: "TRACE /x", wantProxied: []string{"< 405", "no > "}},
-	{name: "TRACE under a name of its own", routing: byHostName, send: "TRACE /x\nHost: app.example.com", wantProxied: []string{"< 405", "no > "}},
-	{name: "CONNECT", routing: edgeRoute, send: "CONNECT example.com:443\nHost: example.com:443", wantProxied: []string{"< 405"}},
+	{
+		name: "TRACE under a name of its own", routing: byHostName, send: "TRACE /x\nHost: app.example.com",
+		wantProxied: []string{"< 405", "no > "},
+	},
+	{
+		name: "CONNECT", routing: edgeRoute, send: "CONNECT example.com:443\nHost: example.com:443",
+		wantProxied: []string{"< 405"},
+	},
 }
 
 func init() {
-	for _, method := range []string{"REPORT", "PROPPATCH", "MKCOL", "MKCALENDAR", "COPY", "MOVE", "LOCK", "UNLOCK", "SEARCH", "PURGE", "BAN", "LINK", "M-SEARCH"} {
-		methodCases = append(methodCases, requestCase{name: method, send: method + " /x", want: []string{"< 200", "> " + method + " {seen}/x"}})
+	for _, method := range []string{
+		"REPORT", "PROPPATCH", "MKCOL", "MKCALENDAR", "COPY", "MOVE", "LOCK", "UNLOCK", "SEARCH", "PURGE", "BAN",
+		"LINK", "M-SEARCH",
+	} {
+		methodCases = append(methodCases, requestCase{
+			name: method, send: method + " /x", want: []string{"< 200", "> " + method + " {seen}/x"},
+		})
 	}
 }
 
 // limitCases cover the size limits of headers, URLs and bodies.
 var limitCases = []requestCase{
-	{name: "30 KiB of cookies", send: "GET /x" + strings.Repeat("\nCookie: "+strings.Repeat("c", 7600), 4), want: []string{"< 200", "> Cookie: ccc*"}},
-	{name: "more than 32 KiB of fields", send: "GET /x" + strings.Repeat("\nX-Long: "+strings.Repeat("c", 8000), 6), wantProxied: []string{"< 431"}},
-	{name: "a path of 8,000 bytes", send: "GET /" + strings.Repeat("x", 8000-len("/function/app/")), want: []string{"< 200", "> GET {seen}/xxx*"}},
-	{name: "a query of 8,000 bytes", send: "GET /x?" + strings.Repeat("x", 8000-len("/function/app/x?")), want: []string{"< 200", "> GET {seen}/x?xxx*"}},
+	{
+		name: "30 KiB of cookies", send: "GET /x" + strings.Repeat("\nCookie: "+strings.Repeat("c", 7600), 4),
+		want: []string{"< 200", "> Cookie: ccc*"},
+	},
+	{
+		name: "more than 32 KiB of fields", send: "GET /x" + strings.Repeat("\nX-Long: "+strings.Repeat("c", 8000), 6),
+		wantProxied: []string{"< 431"},
+	},
+	{
+		name: "a path of 8,000 bytes", send: "GET /" + strings.Repeat("x", 8000-len("/function/app/")),
+		want: []string{"< 200", "> GET {seen}/xxx*"},
+	},
+	{
+		name: "a query of 8,000 bytes", send: "GET /x?" + strings.Repeat("x", 8000-len("/function/app/x?")),
+		want: []string{"< 200", "> GET {seen}/x?xxx*"},
+	},
 	{name: "a path of 20,000 bytes", send: "GET /" + strings.Repeat("x", 20_000), wantProxied: []string{"< 414"}},
-	{name: "a body over the function's limit", function: "small", send: "POST /x", body: strings.Repeat("x", 1025), wantProxied: []string{"< 413", "no > "}},
-	{name: "a body that just fits", function: "small", send: "POST /x", body: strings.Repeat("x", 1024), want: []string{"< 200", "> body of 1024, <nil>"}},
-	{name: "a container layer", function: "large", send: "POST /count", body: strings.Repeat("x", maxBodyBytes+1), want: []string{"< 200", fmt.Sprint("= ", maxBodyBytes+1)}},
-	{name: "a container layer for another function", send: "POST /count", body: strings.Repeat("x", maxBodyBytes+1), wantProxied: []string{"< 413"}},
+	{
+		name: "a body over the function's limit", function: "small", send: "POST /x", body: strings.Repeat("x", 1025),
+		wantProxied: []string{"< 413", "no > "},
+	},
+	{
+		name: "a body that just fits", function: "small", send: "POST /x", body: strings.Repeat("x", 1024),
+		want: []string{"< 200", "> body of 1024, <nil>"},
+	},
+	{
+		name: "a container layer", function: "large", send: "POST /count", body: strings.Repeat("x", maxBodyBytes+1),
+		want: []string{"< 200", fmt.Sprint("= ", maxBodyBytes+1)},
+	},
+	{
+		name: "a container layer for another function", send: "POST /count", body: strings.Repeat("x", maxBodyBytes+1),
+		wantProxied: []string{"< 413"},
+	},
 }
 
 // hostAndPathCases check that an application sees the host and path under which it was called, and that its
 // redirects lead back there.
 var hostAndPathCases = []requestCase{
-	{name: "its own name", routing: byHostName, send: "GET /x\nHost: App.example.com:8080", want: []string{"< 200", "> GET /x", "> Host: App.example.com:8080"}},
-	{name: "its own name, with a body", routing: byHostName, send: "POST /x\nHost: app.example.com", body: "hello", want: []string{"< 200", "> Host: app.example.com"}},
-	{name: "its own name, with Expect", routing: byHostName, send: "POST /x\nHost: app.example.com\nExpect: 100-continue", body: "hello", want: []string{"< 200", "> Host: app.example.com"}},
-	{name: "its own name, upgraded", routing: byHostName, send: "POST /upgrade\nHost: app.example.com\nConnection: Upgrade\nUpgrade: tcp", want: []string{"< 101", "< X-Host: app.example.com"}},
-	{name: "by its path", send: "GET /x\nHost: www.example.org", want: []string{"< 200"}, wantProxied: []string{"> Host: {replica}", "> X-Forwarded-Host: www.example.org"}},
-	{name: "by its path, the name preserved", function: "preserve", send: "GET /x\nHost: www.example.org", want: []string{"< 200", "> Host: www.example.org"}},
-	{name: "by its path, the name preserved with Expect", function: "preserve", send: "PUT /x\nHost: www.example.org\nExpect: 100-continue", body: "hello", want: []string{"< 200", "> Host: www.example.org"}},
-	{name: "its own page opens a WebSocket", routing: byHostName, send: "GET /socket\nHost: app.example.com\nOrigin: http://app.example.com" + asWebSocket, want: []string{"< 101", "< Sec-Websocket-Accept: s3pPLMBiTxaQ9kYGzzhZRbK+xOo="}},
-	{name: "another page opens a WebSocket", routing: byHostName, send: "GET /socket\nHost: app.example.com\nOrigin: http://evil.example.com" + asWebSocket, want: []string{"< 403"}},
+	{
+		name: "its own name", routing: byHostName, send: "GET /x\nHost: App.example.com:8080",
+		want: []string{"< 200", "> GET /x", "> Host: App.example.com:8080"},
+	},
+	{
+		name: "its own name, with a body", routing: byHostName, send: "POST /x\nHost: app.example.com", body: "hello",
+		want: []string{"< 200", "> Host: app.example.com"},
+	},
+	{
+		name: "its own name, with Expect", routing: byHostName,
+		send: "POST /x\nHost: app.example.com\nExpect: 100-continue", body: "hello",
+		want: []string{"< 200", "> Host: app.example.com"},
+	},
+	{
+		name: "its own name, upgraded", routing: byHostName,
+		send: "POST /upgrade\nHost: app.example.com\nConnection: Upgrade\nUpgrade: tcp",
+		want: []string{"< 101", "< X-Host: app.example.com"},
+	},
+	{
+		name: "by its path", send: "GET /x\nHost: www.example.org", want: []string{"< 200"},
+		wantProxied: []string{"> Host: {replica}", "> X-Forwarded-Host: www.example.org"},
+	},
+	{
+		name: "by its path, the name preserved", function: "preserve", send: "GET /x\nHost: www.example.org",
+		want: []string{"< 200", "> Host: www.example.org"},
+	},
+	{
+		name: "by its path, the name preserved with Expect", function: "preserve",
+		send: "PUT /x\nHost: www.example.org\nExpect: 100-continue", body: "hello",
+		want: []string{"< 200", "> Host: www.example.org"},
+	},
+	{
+		name: "its own page opens a WebSocket", routing: byHostName,
+		send: "GET /socket\nHost: app.example.com\nOrigin: http://app.example.com" + asWebSocket,
+		want: []string{"< 101", "< Sec-Websocket-Accept: s3pPLMBiTxaQ9kYGzzhZRbK+xOo="},
+	},
+	{
+		name: "another page opens a WebSocket", routing: byHostName,
+		send: "GET /socket\nHost: app.example.com\nOrigin: http://evil.example.com" + asWebSocket, want: []string{"< 403"},
+	},
 
-	{name: "a redirect under its own name", routing: byHostName, send: "GET /redirect\nHost: app.example.com", want: []string{"< 302", "< Location: http://app.example.com/there"}},
-	{name: "a redirect to the replica's own address", send: "GET /redirect", want: []string{"< 302", "< leads to http://{called}{prefix}/there"}},
-	{name: "a redirect, the name preserved", function: "preserve", send: "GET /redirect\nHost: www.example.org", want: []string{"< 302", "< Location: http://www.example.org/there"}},
-	{name: "a redirect to a path is the site's", send: "GET /login", want: []string{"< 302", "< Location: /there", "< Set-Cookie: sid=1; Path=/; HttpOnly"}},
-	{name: "a redirect of an app that assumes it is mounted at /", function: "fixed", send: "GET /login", want: []string{"< 302", "< leads to http://{called}{prefix}/there"},
+	{
+		name: "a redirect under its own name", routing: byHostName, send: "GET /redirect\nHost: app.example.com",
+		want: []string{"< 302", "< Location: http://app.example.com/there"},
+	},
+	{
+		name: "a redirect to the replica's own address", send: "GET /redirect",
+		want: []string{"< 302", "< leads to http://{called}{prefix}/there"},
+	},
+	{
+		name: "a redirect, the name preserved", function: "preserve", send: "GET /redirect\nHost: www.example.org",
+		want: []string{"< 302", "< Location: http://www.example.org/there"},
+	},
+	{
+		name: "a redirect to a path is the site's", send: "GET /login",
+		want: []string{"< 302", "< Location: /there", "< Set-Cookie: sid=1; Path=/; HttpOnly"},
+	},
+	{name: "a redirect of an app that assumes it is mounted at /", function: "fixed", send: "GET /login", want: []string{
+		"< 302", "< leads to http://{called}{prefix}/there",
+	},
 		wantProxied: []string{"< Set-Cookie: sid=1; Path=/function/fixed*"}},
-	{name: "a redirect to somebody else", function: "fixed", send: "GET /away", want: []string{"< 302", "< Location: https://login.example.net/there"}},
+	{
+		name: "a redirect to somebody else", function: "fixed", send: "GET /away",
+		want: []string{"< 302", "< Location: https://login.example.net/there"},
+	},
 
-	{name: "an untrusted client sends proxy headers", send: "GET /x\nX-Forwarded-Port: 666\nX-Forwarded-Ssl: on\nX-Real-Ip: 10.0.0.1\nForwarded: host=other.example",
-		want: []string{"< 200"}, wantProxied: []string{"no > X-Forwarded-Port", "no > X-Forwarded-Ssl", "no > X-Real-Ip", "no > Forwarded"}},
-	{name: "an app with a base path", function: "based", send: "GET /x?y", want: []string{"< 200", "> GET {seen}/x?y"}, wantProxied: []string{"no > X-Forwarded-Prefix"}},
-	{name: "an app with a base path, with Expect", function: "based", send: "PUT /x\nExpect: 100-continue", body: "hello", want: []string{"< 200", "> PUT {seen}/x"}, wantProxied: []string{"no > X-Forwarded-Prefix"}},
-	{name: "a path rule of an app with a base path", function: "based", source: "outside", send: "GET /admin", wantProxied: []string{"< 404", "no > "}},
+	{name: "an untrusted client sends proxy headers",
+		send: "GET /x\nX-Forwarded-Port: 666\nX-Forwarded-Ssl: on\nX-Real-Ip: 10.0.0.1\nForwarded: host=other.example",
+		want: []string{"< 200"}, wantProxied: []string{
+			"no > X-Forwarded-Port", "no > X-Forwarded-Ssl", "no > X-Real-Ip", "no > Forwarded",
+		}},
+	{
+		name: "an app with a base path", function: "based", send: "GET /x?y", want: []string{"< 200", "> GET {seen}/x?y"},
+		wantProxied: []string{"no > X-Forwarded-Prefix"},
+	},
+	{
+		name: "an app with a base path, with Expect", function: "based", send: "PUT /x\nExpect: 100-continue",
+		body: "hello", want: []string{"< 200", "> PUT {seen}/x"}, wantProxied: []string{"no > X-Forwarded-Prefix"},
+	},
+	{
+		name: "a path rule of an app with a base path", function: "based", source: "outside", send: "GET /admin",
+		wantProxied: []string{"< 404", "no > "},
+	},
 }
 
-const preflight = "\nOrigin: https://page.example.org\nAccess-Control-Request-Method: PUT\nAccess-Control-Request-Headers: x-mine"
+const preflight = "\nOrigin: https://page.example.org\nAccess-Control-Request-Method: PUT\n" +
+	"Access-Control-Request-Headers: x-mine"
 
 // corsCases check that the edge leaves CORS to a function that handles it, and handles it for one that does
 // not.
 var corsCases = []requestCase{
 	{name: "a preflight", send: "OPTIONS /cors" + preflight, want: wantAppPreflight},
-	{name: "a preflight under its own name", routing: byHostName, send: "OPTIONS /cors\nHost: app.example.com" + preflight, want: wantAppPreflight},
-	{name: "a preflight has no key", function: "keyed", source: "outside", send: "OPTIONS /cors" + preflight, want: wantAppPreflight},
-	{name: "the call after it needs the key", function: "keyed", source: "outside", send: "PUT /cors\nOrigin: https://page.example.org", wantProxied: []string{"< 401", "< Access-Control-Allow-Origin: *"}},
+	{
+		name: "a preflight under its own name", routing: byHostName,
+		send: "OPTIONS /cors\nHost: app.example.com" + preflight, want: wantAppPreflight,
+	},
+	{
+		name: "a preflight has no key", function: "keyed", source: "outside", send: "OPTIONS /cors" + preflight,
+		want: wantAppPreflight,
+	},
+	{
+		name: "the call after it needs the key", function: "keyed", source: "outside",
+		send:        "PUT /cors\nOrigin: https://page.example.org",
+		wantProxied: []string{"< 401", "< Access-Control-Allow-Origin: *"},
+	},
 	{name: "the call after it", send: "PUT /cors\nOrigin: https://page.example.org", want: []string{
-		"< 200", "< Access-Control-Allow-Origin: https://page.example.org", "< Access-Control-Allow-Credentials: true", "< Access-Control-Expose-Headers: X-Total", "< X-Total: 17",
+		"< 200", "< Access-Control-Allow-Origin: https://page.example.org", "< Access-Control-Allow-Credentials: true",
+		"< Access-Control-Expose-Headers: X-Total", "< X-Total: 17",
 	}},
-	{name: "a call of an app that knows nothing of CORS", send: "GET /there\nOrigin: https://page.example.org", want: []string{"< 200"}, wantProxied: []string{"< Access-Control-Allow-Origin: *"}},
-	{name: "a preflight of an app that knows nothing of CORS", send: "OPTIONS /there" + preflight, wantProxied: []string{"< 204", "< Access-Control-Allow-Origin: *", "< Access-Control-Allow-Methods: *"}},
-	{name: "a script follows its call", routing: edgeRoute, send: "POST /async-function/app/x\nOrigin: https://page.example.org", body: "hello", wantProxied: []string{
-		"< 202", "< Access-Control-Allow-Origin: *", "< Access-Control-Expose-Headers: *SlimFaas-Element-Id*Retry-After*Preference-Applied*Server-Timing*",
-	}},
+	{
+		name: "a call of an app that knows nothing of CORS", send: "GET /there\nOrigin: https://page.example.org",
+		want: []string{"< 200"}, wantProxied: []string{"< Access-Control-Allow-Origin: *"},
+	},
+	{
+		name: "a preflight of an app that knows nothing of CORS", send: "OPTIONS /there" + preflight,
+		wantProxied: []string{"< 204", "< Access-Control-Allow-Origin: *", "< Access-Control-Allow-Methods: *"},
+	},
+	{name: "a script follows its call", routing: edgeRoute,
+		send: "POST /async-function/app/x\nOrigin: https://page.example.org", body: "hello", wantProxied: []string{
+			"< 202", "< Access-Control-Allow-Origin: *",
+			"< Access-Control-Expose-Headers: *SlimFaas-Element-Id*Retry-After*Preference-Applied*Server-Timing*",
+		}},
 }
 
 var wantAppPreflight = []string{
@@ -171,15 +357,45 @@ var wantAppPreflight = []string{
 // webhookCases cover paths under a function's own host name that are turned into async calls, and the
 // verification requests that must stay synchronous.
 var webhookCases = []requestCase{
-	{name: "a webhook", function: "hooks", routing: byHostName, send: "POST /hooks/pay?x\nHost: hooks.example.com", body: "paid", want: nil, wantProxied: []string{"< 202", "< Slimfaas-Element-Id: *"}},
-	{name: "a sender verifies the address", function: "hooks", routing: byHostName, send: "GET /hooks/pay?challenge=1\nHost: hooks.example.com", want: []string{"< 200", "> GET /hooks/pay?challenge=1"}},
-	{name: "a sender asks with HEAD", function: "hooks", routing: byHostName, send: "HEAD /hooks/pay\nHost: hooks.example.com", want: []string{"< 200"}},
-	{name: "a sender asks with OPTIONS", function: "hooks", routing: byHostName, send: "OPTIONS /hooks/pay\nHost: hooks.example.com", want: []string{"< 200", "> OPTIONS /hooks/pay"}},
-	{name: "a sender wants 200", function: "hooks", routing: byHostName, send: "POST /keel\nHost: hooks.example.com", body: "new image", want: nil, wantProxied: []string{"< 200", "< Slimfaas-Element-Id: *"}},
-	{name: "a sender verifies by POST, with a query", function: "hooks", routing: byHostName, send: "POST /hooks/graph?validationToken=a%20b\nHost: hooks.example.com", want: []string{"< 200", "> POST /hooks/graph?validationToken=a%20b"}},
-	{name: "a sender verifies by POST, with a header", function: "hooks", routing: byHostName, send: "POST /hooks/grid\nHost: hooks.example.com\nAeg-Event-Type: SubscriptionValidation", want: []string{"< 200", "> POST /hooks/grid"}},
-	{name: "a name below the own one", function: "hooks", routing: byHostName, send: "GET /here\nHost: a.tenant.hooks.example.com", want: []string{"< 200", "> GET /here", "> Host: a.tenant.hooks.example.com"}},
-	{name: "another path", function: "hooks", routing: byHostName, send: "POST /hooksy\nHost: hooks.example.com", want: []string{"< 200", "> POST /hooksy"}},
+	{
+		name: "a webhook", function: "hooks", routing: byHostName, send: "POST /hooks/pay?x\nHost: hooks.example.com",
+		body: "paid", want: nil, wantProxied: []string{"< 202", "< Slimfaas-Element-Id: *"},
+	},
+	{
+		name: "a sender verifies the address", function: "hooks", routing: byHostName,
+		send: "GET /hooks/pay?challenge=1\nHost: hooks.example.com", want: []string{"< 200", "> GET /hooks/pay?challenge=1"},
+	},
+	{
+		name: "a sender asks with HEAD", function: "hooks", routing: byHostName,
+		send: "HEAD /hooks/pay\nHost: hooks.example.com", want: []string{"< 200"},
+	},
+	{
+		name: "a sender asks with OPTIONS", function: "hooks", routing: byHostName,
+		send: "OPTIONS /hooks/pay\nHost: hooks.example.com", want: []string{"< 200", "> OPTIONS /hooks/pay"},
+	},
+	{
+		name: "a sender wants 200", function: "hooks", routing: byHostName, send: "POST /keel\nHost: hooks.example.com",
+		body: "new image", want: nil, wantProxied: []string{"< 200", "< Slimfaas-Element-Id: *"},
+	},
+	{
+		name: "a sender verifies by POST, with a query", function: "hooks", routing: byHostName,
+		send: "POST /hooks/graph?validationToken=a%20b\nHost: hooks.example.com",
+		want: []string{"< 200", "> POST /hooks/graph?validationToken=a%20b"},
+	},
+	{
+		name: "a sender verifies by POST, with a header", function: "hooks", routing: byHostName,
+		send: "POST /hooks/grid\nHost: hooks.example.com\nAeg-Event-Type: SubscriptionValidation",
+		want: []string{"< 200", "> POST /hooks/grid"},
+	},
+	{
+		name: "a name below the own one", function: "hooks", routing: byHostName,
+		send: "GET /here\nHost: a.tenant.hooks.example.com",
+		want: []string{"< 200", "> GET /here", "> Host: a.tenant.hooks.example.com"},
+	},
+	{
+		name: "another path", function: "hooks", routing: byHostName, send: "POST /hooksy\nHost: hooks.example.com",
+		want: []string{"< 200", "> POST /hooksy"},
+	},
 }
 
 // run sends the request directly to the function and then through SlimFaas.
@@ -226,11 +442,14 @@ func (tc requestCase) check(t *testing.T, label string, w endpoint, want []strin
 		t.Errorf("%s: %v; before that came:\n%s", label, err, strings.Join(got, "\n"))
 		return
 	}
-	placeholders := strings.NewReplacer("{called}", w.called, "{replica}", w.replica, "{prefix}", w.prefix, "{seen}", w.seenPrefix)
+	placeholders := strings.NewReplacer("{called}", w.called, "{replica}", w.replica, "{prefix}", w.prefix, "{seen}",
+		w.seenPrefix)
 	for _, line := range want {
 		line = placeholders.Replace(line)
 		start, unwanted := strings.CutPrefix(line, "no ")
-		has := slices.ContainsFunc(got, func(l string) bool { return l == line || strings.Contains(line, "*") && matchesPattern(l, line) })
+		has := slices.ContainsFunc(got, func(l string) bool {
+			return l == line || strings.Contains(line, "*") && matchesPattern(l, line)
+		})
 		if unwanted {
 			has = !slices.ContainsFunc(got, func(l string) bool { return strings.HasPrefix(l, start) })
 		}
@@ -280,7 +499,8 @@ func (w endpoint) roundTrip(t *testing.T, send, body string) ([]string, error) {
 	}
 	written := make(chan error, 1)
 	go func() {
-		_, err := io.WriteString(conn, method+" "+w.prefix+target+" "+version+"\r\n"+strings.ReplaceAll(fields, "\n", "\r\n")+"\r\n"+body)
+		_, err := io.WriteString(conn,
+			method+" "+w.prefix+target+" "+version+"\r\n"+strings.ReplaceAll(fields, "\n", "\r\n")+"\r\n"+body)
 		written <- err
 	}()
 	lines, err := w.readResponseLines(conn, method, target)

@@ -83,13 +83,16 @@ func TestClientsOfSlowGRPCServersGetResponses(t *testing.T) {
 	for name := range addresses {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			conn, err := grpc.NewClient("passthrough:///"+strings.TrimPrefix(c.URL(0), "http://"), grpc.WithAuthority(name+".localhost"),
+			conn, err := grpc.NewClient("passthrough:///"+strings.TrimPrefix(c.URL(0), "http://"),
+				grpc.WithAuthority(name+".localhost"),
 				grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithNoProxy())
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer conn.Close()
-			resp, err := testgrpc.NewTestServiceClient(conn).UnaryCall(t.Context(), &testgrpc.SimpleRequest{Payload: &testgrpc.Payload{Body: []byte("x")}})
+			resp, err := testgrpc.NewTestServiceClient(conn).UnaryCall(t.Context(), &testgrpc.SimpleRequest{
+				Payload: &testgrpc.Payload{Body: []byte("x")},
+			})
 			if err != nil {
 				t.Errorf("after %v of silence: %v, %v", responseDelay, resp, err)
 			}

@@ -42,7 +42,8 @@ func runCommand(t *testing.T, name string, args ...string) string {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, name, args...)
-	cmd.Env = append(os.Environ(), "HOME="+t.TempDir(), "GIT_CONFIG_NOSYSTEM=1", "GIT_TERMINAL_PROMPT=0", "KUBECONFIG=/dev/null", "no_proxy=*", "NO_PROXY=*")
+	cmd.Env = append(os.Environ(), "HOME="+t.TempDir(), "GIT_CONFIG_NOSYSTEM=1", "GIT_TERMINAL_PROMPT=0",
+		"KUBECONFIG=/dev/null", "no_proxy=*", "NO_PROXY=*")
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		t.Fatalf("%s %.300s: %v\n%.2000s", name, strings.Join(args, " "), err, out)
@@ -91,7 +92,8 @@ func testGit(t *testing.T, base, gitDir string) {
 		t.Fatal(err)
 	}
 	runCommand(t, "git", "-C", work+"/one", "add", "file")
-	runCommand(t, "git", "-C", work+"/one", "-c", "user.name=x", "-c", "user.email=x@example.com", "commit", "-q", "-m", "a large file")
+	runCommand(t, "git", "-C", work+"/one", "-c", "user.name=x", "-c", "user.email=x@example.com", "commit", "-q", "-m",
+		"a large file")
 	runCommand(t, "git", "-C", work+"/one", "push", "-q", "origin", "HEAD:main")
 	runCommand(t, "git", "clone", "-q", "-b", "main", url, work+"/two")
 	if got, err := os.ReadFile(work + "/two/file"); err != nil || !bytes.Equal(got, content) {
@@ -128,7 +130,8 @@ func (testService) FullDuplexCall(stream testgrpc.TestService_FullDuplexCallServ
 // testGRPC addresses the function by host name, because gRPC does not support a path prefix.
 func testGRPC(t *testing.T, base, _ string) {
 	address, _, _ := strings.Cut(base, "/")
-	conn, err := grpc.NewClient("passthrough:///"+address, grpc.WithAuthority("app.example.com"), grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithNoProxy())
+	conn, err := grpc.NewClient("passthrough:///"+address, grpc.WithAuthority("app.example.com"),
+		grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithNoProxy())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -142,7 +145,9 @@ func testGRPC(t *testing.T, base, _ string) {
 	if err != nil || len(resp.GetPayload().GetBody()) != 300_000 || strings.Join(trailer.Get("x-last"), ",") != "1" {
 		t.Errorf("a call: %d bytes, %v, %v", len(resp.GetPayload().GetBody()), trailer, err)
 	}
-	_, err = client.UnaryCall(ctx, &testgrpc.SimpleRequest{ResponseStatus: &testgrpc.EchoStatus{Code: int32(codes.FailedPrecondition), Message: "not yet, é"}})
+	_, err = client.UnaryCall(ctx, &testgrpc.SimpleRequest{
+		ResponseStatus: &testgrpc.EchoStatus{Code: int32(codes.FailedPrecondition), Message: "not yet, é"},
+	})
 	if s := status.Convert(err); s.Code() != codes.FailedPrecondition || s.Message() != "not yet, é" {
 		t.Errorf("a call that fails: %v", err)
 	}
@@ -190,7 +195,8 @@ func serveDockerAPI(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 		defer conn.Close()
-		_, _ = fmt.Fprintf(conn, "HTTP/1.1 101 UPGRADED\r\nContent-Type: application/vnd.docker.multiplexed-stream\r\nConnection: Upgrade\r\nUpgrade: %s\r\n\r\n", protocol)
+		_, _ = fmt.Fprintf(conn, "HTTP/1.1 101 UPGRADED\r\nContent-Type: application/vnd.docker.multiplexed-stream\r\n"+
+			"Connection: Upgrade\r\nUpgrade: %s\r\n\r\n", protocol)
 		stdin, _ := io.ReadAll(rw) // until the client half-closes
 		_, _ = conn.Write(append(binary.BigEndian.AppendUint32([]byte{1, 0, 0, 0}, uint32(len(stdin))), stdin...))
 	default:
@@ -217,9 +223,11 @@ func serveKubernetesAPI(w http.ResponseWriter, r *http.Request) {
 	case strings.HasSuffix(path, "/apis"):
 		fmt.Fprint(w, `{"kind":"APIGroupList","apiVersion":"v1","groups":[]}`)
 	case strings.HasSuffix(path, "/api/v1"):
-		fmt.Fprint(w, `{"kind":"APIResourceList","groupVersion":"v1","resources":[{"name":"pods","singularName":"pod","namespaced":true,"kind":"Pod","verbs":["get"]}]}`)
+		fmt.Fprint(w,
+			`{"kind":"APIResourceList","groupVersion":"v1","resources":[{"name":"pods","singularName":"pod","namespaced":true,"kind":"Pod","verbs":["get"]}]}`)
 	case strings.HasSuffix(path, "/pods/box"):
-		fmt.Fprint(w, `{"kind":"Pod","apiVersion":"v1","metadata":{"name":"box","namespace":"default"},"spec":{"containers":[{"name":"main"}]},"status":{"phase":"Running"}}`)
+		fmt.Fprint(w,
+			`{"kind":"Pod","apiVersion":"v1","metadata":{"name":"box","namespace":"default"},"spec":{"containers":[{"name":"main"}]},"status":{"phase":"Running"}}`)
 	case strings.HasSuffix(path, "/exec"):
 		websocket.Server{
 			Handshake: func(c *websocket.Config, _ *http.Request) error {
@@ -243,7 +251,8 @@ func testKubectlExec(t *testing.T, base, _ string) {
 	if _, err := exec.LookPath("kubectl"); err != nil {
 		t.Skip("kubectl is not installed")
 	}
-	if got := runCommand(t, "kubectl", "--server", "http://"+base+"/kubernetes", "exec", "box", "--", "echo", "hello"); got != "hello" {
+	if got := runCommand(t, "kubectl", "--server", "http://"+base+"/kubernetes", "exec", "box", "--", "echo",
+		"hello"); got != "hello" {
 		t.Errorf("came back: %q", got)
 	}
 }

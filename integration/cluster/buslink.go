@@ -121,7 +121,8 @@ func (b *BusLinks) proxyConn(client net.Conn, node string) {
 	if c == nil || cut {
 		return
 	}
-	server, err := (&net.Dialer{Timeout: time.Second}).DialContext(b.ctx, "tcp", fmt.Sprintf("127.0.0.1:%d", c.Ports()[node]["bus"]))
+	server, err := (&net.Dialer{Timeout: time.Second}).DialContext(b.ctx, "tcp",
+		fmt.Sprintf("127.0.0.1:%d", c.Ports()[node]["bus"]))
 	if err != nil {
 		return
 	}

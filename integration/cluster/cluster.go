@@ -82,7 +82,9 @@ const raceReportPrefix = "race"
 var Client = &http.Client{
 	Timeout:       150 * time.Second,
 	CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-	Transport:     &http.Transport{MaxIdleConnsPerHost: 256, DialContext: (&net.Dialer{Timeout: 2 * time.Second}).DialContext},
+	Transport: &http.Transport{
+		MaxIdleConnsPerHost: 256, DialContext: (&net.Dialer{Timeout: 2 * time.Second}).DialContext,
+	},
 }
 
 // Bin returns the directory of the programs under test: $SLIMFAAS_BIN, or else the repository's bin
@@ -122,7 +124,8 @@ func New(t testing.TB, opts Options) *Cluster {
 	}
 	c := &Cluster{t: t, stack: &stack{opts: opts, State: opts.State, startTimes: map[int]string{}}}
 	if c.State == "" {
-		dir, err := os.MkdirTemp("", "slimfaas-test-") //nolint:usetesting // t.TempDir is too long for a socket path (107 bytes)
+		//nolint:usetesting // t.TempDir is too long for a socket path (107 bytes)
+		dir, err := os.MkdirTemp("", "slimfaas-test-")
 		if err != nil {
 			t.Fatalf("making a state directory: %v", err)
 		}

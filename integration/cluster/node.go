@@ -85,7 +85,8 @@ func (c *Cluster) Client(o queueclient.Options) *queueclient.Client {
 // Submit sends one operation to this node.
 func (n *Node) Submit(ctx context.Context, op *wire.Op) (*wire.OpResult, error) {
 	var resp wire.SubmitResponse
-	if err := n.call(ctx, wireconnect.QueueServiceSubmitProcedure, &wire.SubmitRequest{Ops: []*wire.Op{op}}, &resp); err != nil {
+	if err := n.call(ctx, wireconnect.QueueServiceSubmitProcedure, &wire.SubmitRequest{Ops: []*wire.Op{op}},
+		&resp); err != nil {
 		return nil, err
 	}
 	if len(resp.GetResults()) != 1 {
@@ -196,7 +197,8 @@ func (c *Cluster) LeaderView() (*wire.ClusterResponse, error) {
 			return nil, fmt.Errorf("%s knows no leader", name)
 		case leaderView != nil && (view.GetLeader() != leaderView.GetLeader() || view.GetTerm() != leaderView.GetTerm()):
 			return nil, fmt.Errorf("%s follows %s in term %d, %s follows %s in term %d",
-				view.GetNode(), view.GetLeader(), view.GetTerm(), leaderView.GetNode(), leaderView.GetLeader(), leaderView.GetTerm())
+				view.GetNode(), view.GetLeader(), view.GetTerm(), leaderView.GetNode(), leaderView.GetLeader(),
+				leaderView.GetTerm())
 		case leaderView == nil || view.GetNode() == view.GetLeader():
 			leaderView = view
 		}

@@ -39,7 +39,10 @@ type RaftNet struct {
 func NewRaftNet(t testing.TB, nodes int) *RaftNet {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
-	r := &RaftNet{t: t, listeners: map[string]net.Listener{}, ctx: ctx, cancel: cancel, cuts: map[[2]string]bool{}, changed: make(chan struct{})}
+	r := &RaftNet{
+		t: t, listeners: map[string]net.Listener{}, ctx: ctx, cancel: cancel, cuts: map[[2]string]bool{},
+		changed: make(chan struct{}),
+	}
 	for i := range nodes {
 		name := fmt.Sprintf("queue-%d", i)
 		l, err := (&net.ListenConfig{}).Listen(ctx, "tcp", "127.0.0.1:0")
@@ -150,7 +153,8 @@ func (r *RaftNet) proxyConn(conn net.Conn, to string) {
 	if !r.waitUntilConnected(outbound, inbound) || time.Since(start) > 100*time.Millisecond {
 		return // simulate a lost handshake; the node dials again
 	}
-	target, err := (&net.Dialer{Timeout: time.Second}).DialContext(r.ctx, "tcp", fmt.Sprintf("127.0.0.1:%d", c.Ports()[to]["raft"]))
+	target, err := (&net.Dialer{Timeout: time.Second}).DialContext(r.ctx, "tcp",
+		fmt.Sprintf("127.0.0.1:%d", c.Ports()[to]["raft"]))
 	if err != nil {
 		return
 	}

@@ -70,7 +70,8 @@ func TestCompose(t *testing.T) {
 // wakeReplicas wakes a function, waits for the given number of replicas and returns their container IDs.
 func (s *stack) wakeReplicas(t *testing.T, function string, replicas int) (ids []string) {
 	t.Helper()
-	if status, respBody, _ := sendOrZero(http.MethodPost, edgeURL+"/wake-function/"+function, ""); status != http.StatusNoContent {
+	if status, respBody, _ := sendOrZero(http.MethodPost, edgeURL+"/wake-function/"+function,
+		""); status != http.StatusNoContent {
 		t.Fatalf("waking %s: %d %s", function, status, respBody)
 	}
 	eventually(t, function+" has its replicas", func() error {
@@ -115,7 +116,8 @@ func testReadmeExamples(t *testing.T, s *stack) {
 	t.Run("an event reaches two replicas, one of them a clone", func(t *testing.T) {
 		s.wakeReplicas(t, "fibonacci3", 2)
 		eventually(t, "both replicas get the event", func() error {
-			_, respBody, _ := sendOrZero(http.MethodPost, edgeURL+"/publish-event/fibo-public/events", `{"a":1}`, "Prefer", "return=representation")
+			_, respBody, _ := sendOrZero(http.MethodPost, edgeURL+"/publish-event/fibo-public/events", `{"a":1}`, "Prefer",
+				"return=representation")
 			var deliveries []struct{ Status int }
 			if err := json.Unmarshal([]byte(respBody), &deliveries); err != nil || len(deliveries) != 2 {
 				return fmt.Errorf("%v: %s", err, respBody)
@@ -124,7 +126,8 @@ func testReadmeExamples(t *testing.T, s *stack) {
 		})
 	})
 	t.Run("private functions and operator routes are hidden on the public port", func(t *testing.T) {
-		if status, _, _ := sendOrZero(http.MethodGet, edgeURL+"/function/fibonacci4/hello/x", ""); status != http.StatusNotFound {
+		if status, _, _ := sendOrZero(http.MethodGet, edgeURL+"/function/fibonacci4/hello/x",
+			""); status != http.StatusNotFound {
 			t.Errorf("a private function: %d", status)
 		}
 		if status, _, _ := sendOrZero(http.MethodGet, edgeURL+"/explain/fibonacci4", ""); status != http.StatusNotFound {
@@ -191,7 +194,8 @@ func testImageUpdate(t *testing.T, s *stack) {
 	eventually(t, "the new edges respond", func() error { return callHello("fibonacci3") })
 	t.Logf("figure from up with new images to the first answer: %s", time.Since(began).Round(time.Millisecond))
 	s.waitUntilHealthy(t)
-	if after := s.wakeReplicas(t, "fibonacci3", 2); !slices.Equal(after, before) || !slices.Equal(startTimes(), startedBefore) {
+	if after := s.wakeReplicas(t, "fibonacci3", 2); !slices.Equal(after, before) ||
+		!slices.Equal(startTimes(), startedBefore) {
 		t.Errorf("before: %s, after: %s", before, after)
 	}
 }

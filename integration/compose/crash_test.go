@@ -79,7 +79,8 @@ func startLoad(function string, asyncCalls int) *backgroundLoad {
 				}
 				if err != nil || status != http.StatusOK {
 					l.mu.Lock()
-					l.syncFailures = append(l.syncFailures, fmt.Sprintf("%s %d %s %v", time.Now().Format(time.StampMilli), status, body, err))
+					l.syncFailures = append(l.syncFailures,
+						fmt.Sprintf("%s %d %s %v", time.Now().Format(time.StampMilli), status, body, err))
 					l.mu.Unlock()
 				}
 			}
@@ -88,7 +89,8 @@ func startLoad(function string, asyncCalls int) *backgroundLoad {
 	for caller := range 8 {
 		l.callers.Go(func() {
 			for i := caller; l.asyncAccepted.Load() < int64(asyncCalls); i++ {
-				status, _, header, err := sendRequest(http.MethodPost, []string{edgeURL, secondEdgeURL}[i%2]+"/async-function/"+function+"/hello/x", "")
+				status, _, header, err := sendRequest(http.MethodPost,
+					[]string{edgeURL, secondEdgeURL}[i%2]+"/async-function/"+function+"/hello/x", "")
 				if err != nil || status != http.StatusAccepted {
 					l.refused.Add(1)
 					time.Sleep(20 * time.Millisecond) // back off before retrying, as a client would
@@ -122,7 +124,8 @@ func (l *backgroundLoad) stopAndVerify(t *testing.T, what string) {
 	close(l.stop)
 	l.callers.Wait()
 	if len(l.syncFailures) > 0 {
-		t.Errorf("%s: %d of %d warm calls failed, the first: %s", what, len(l.syncFailures), l.syncSent.Load(), l.syncFailures[0])
+		t.Errorf("%s: %d of %d warm calls failed, the first: %s",
+			what, len(l.syncFailures), l.syncSent.Load(), l.syncFailures[0])
 	}
 	ids := make(chan string)
 	var lost atomic.Int64
@@ -182,7 +185,9 @@ func testComponentCrashes(t *testing.T, s *stack) {
 			l.stopAndVerify(t, "kill -9 of "+victim.name)
 		})
 	}
-	t.Run("sleeping functions are called right after docker-driver died", func(t *testing.T) { testColdStartsAfterDriverCrash(t, s) })
+	t.Run("sleeping functions are called right after docker-driver died", func(t *testing.T) {
+		testColdStartsAfterDriverCrash(t, s)
+	})
 }
 
 // testColdStartsAfterDriverCrash calls many sleeping functions at once, first on a healthy installation and
@@ -210,7 +215,8 @@ func testColdStartsAfterDriverCrash(t *testing.T, s *stack) {
 		if err := errors.Join(failed...); err != nil {
 			t.Error(err)
 		}
-		t.Logf("figure %d sleeping functions called at once, %s: median %v, slowest %v", n, prefix, testkit.Percentile(took, 50).Round(time.Millisecond), slices.Max(took).Round(time.Millisecond))
+		t.Logf("figure %d sleeping functions called at once, %s: median %v, slowest %v",
+			n, prefix, testkit.Percentile(took, 50).Round(time.Millisecond), slices.Max(took).Round(time.Millisecond))
 		return slices.Max(took)
 	}
 	s.waitUntilHealthy(t)

@@ -45,7 +45,9 @@ func testIdleCost(t *testing.T, s *stack) {
 		for i := range n {
 			name := fmt.Sprintf("checked-%d", i)
 			id := s.createFunction(t, name, func(c *containerSpec) {
-				c.Healthcheck = &healthCheck{Test: []string{"CMD", "/demo-function", "health", "http://localhost:8080/health"}, Interval: 10 * time.Second}
+				c.Healthcheck = &healthCheck{
+					Test: []string{"CMD", "/demo-function", "health", "http://localhost:8080/health"}, Interval: 10 * time.Second,
+				}
 			})
 			s.docker(t, "start", id)
 		}
@@ -55,7 +57,8 @@ func testIdleCost(t *testing.T, s *stack) {
 			}
 			return nil
 		})
-		checkDriverCPU(t, fmt.Sprintf("beside %d containers with a health check each 10 s", n), time.Duration(sizeForRun(10, 60))*time.Second)
+		checkDriverCPU(t, fmt.Sprintf("beside %d containers with a health check each 10 s", n),
+			time.Duration(sizeForRun(10, 60))*time.Second)
 	})
 	t.Run("without an engine", func(t *testing.T) {
 		s.socket.setUnreachable(true)

@@ -25,7 +25,8 @@ type jobRun struct {
 func startJob(t *testing.T, job, body string) (id string) {
 	t.Helper()
 	eventually(t, "a run of "+job+" is accepted", func() error {
-		status, respBody, _, err := sendRequest(http.MethodPost, edgeURL+"/job/"+job, body, "Content-Type", "application/json")
+		status, respBody, _, err := sendRequest(http.MethodPost, edgeURL+"/job/"+job, body, "Content-Type",
+			"application/json")
 		var accepted struct {
 			ID string `json:"Id"`
 		}
@@ -63,7 +64,8 @@ func testJobsExample(t *testing.T, s *stack) {
 	section, _, _ = strings.Cut(section, "\n## ")
 	_, file, _ := strings.Cut(section, "```yaml\n")
 	file, _, _ = strings.Cut(file, "```")
-	file = strings.NewReplacer("image: busybox", "image: "+demoImage, "entrypoint: [echo, hello]", "entrypoint: [/demo-function, echo, hello]",
+	file = strings.NewReplacer("image: busybox", "image: "+demoImage, "entrypoint: [echo, hello]",
+		"entrypoint: [/demo-function, echo, hello]",
 		`labels: {`, `labels: {SlimFaas/JobImagesWhitelist: "127.0.0.1:9/*", SlimFaas/NumberParallelJob: "2", `).Replace(file)
 	path := filepath.Join(t.TempDir(), "docker-compose.yml")
 	if err := os.WriteFile(path, []byte(file), 0o600); err != nil {
@@ -77,7 +79,8 @@ func testJobsExample(t *testing.T, s *stack) {
 	}
 	t.Cleanup(func() { compose("down") })
 	id, commandsRun := "", 0
-	for _, line := range regexp.MustCompile(`(?m)^    ((?:docker|curl) .*?)(?: +# (.*))?$`).FindAllStringSubmatch(section, -1) {
+	for _, line := range regexp.MustCompile(`(?m)^    ((?:docker|curl) .*?)(?: +# (.*))?$`).FindAllStringSubmatch(
+		section, -1) {
 		command, want := line[1], line[2]
 		commandsRun++
 		if upArgs, ok := strings.CutPrefix(command, "docker compose up "); ok {
@@ -107,7 +110,8 @@ func testJobsExample(t *testing.T, s *stack) {
 		t.Errorf("unexpected run result: %+v", run)
 	}
 	missing := startJob(t, "greet", `{"Image":"127.0.0.1:9/nowhere:1"}`)
-	if run := waitForJobState(t, "greet", missing, "Queued"); run.Reason != "" && !strings.Contains(run.Reason, "127.0.0.1:9/nowhere:1") {
+	if run := waitForJobState(t, "greet", missing, "Queued"); run.Reason != "" &&
+		!strings.Contains(run.Reason, "127.0.0.1:9/nowhere:1") {
 		t.Errorf("without an image it is %+v", run)
 	}
 	if out := s.compose(t, "exec", "-T", "edge", "/edge", "run", "greet", "again", "--wait"); out != "hello again" {

@@ -34,14 +34,20 @@ func testMisconfiguredContainers(t *testing.T, s *stack) {
 	}{
 		{"broken-label", "ReplicasAtStart", func(c *containerSpec) { c.Labels["SlimFaas/ReplicasAtStart"] = "many" }, 0},
 		{"no-port", `expose: [\"8080\"]`, withImage("portless", nil), 0},
-		{"many-ports", `SlimFaas/Port: \"80\"`, func(c *containerSpec) { c.ExposedPorts = map[string]struct{}{"80/tcp": {}} }, http.StatusOK},
+		{"many-ports", `SlimFaas/Port: \"80\"`, func(c *containerSpec) {
+			c.ExposedPorts = map[string]struct{}{"80/tcp": {}}
+		}, http.StatusOK},
 		{"crashes", "exit code 1", func(c *containerSpec) { c.Env = []string{"PORT=none"} }, 0},
 		{"imageless", "No such image", withImage("gone", func(c *containerSpec) {
 			c.ExposedPorts, c.Labels["SlimFaas/ReplicasAtStart"] = map[string]struct{}{"8080/tcp": {}}, "2"
 		}), http.StatusOK},
 		{"elsewhere", "networks: [slimfaas]", func(c *containerSpec) { c.HostConfig.NetworkMode = "bridge" }, 0},
-		{"one", `app: \"twice-2\"`, func(c *containerSpec) { c.Labels["app"], c.Labels["com.docker.compose.project"] = "twice", "one" }, http.StatusOK},
-		{"other", `app: \"twice-2\"`, func(c *containerSpec) { c.Labels["app"], c.Labels["com.docker.compose.project"] = "twice", "other" }, http.StatusOK},
+		{"one", `app: \"twice-2\"`, func(c *containerSpec) {
+			c.Labels["app"], c.Labels["com.docker.compose.project"] = "twice", "one"
+		}, http.StatusOK},
+		{"other", `app: \"twice-2\"`, func(c *containerSpec) {
+			c.Labels["app"], c.Labels["com.docker.compose.project"] = "twice", "other"
+		}, http.StatusOK},
 	}
 	for _, c := range cases {
 		s.createFunction(t, c.name, c.alter)
@@ -56,7 +62,8 @@ func testMisconfiguredContainers(t *testing.T, s *stack) {
 			waitUntilDiscovered(t, function)
 			sendOrZero(http.MethodPost, edgeURL+"/wake-function/"+function, "")
 			if c.wantStatus != 0 {
-				if status, body, _ := sendOrZero(http.MethodGet, edgeURL+"/function/"+function+"/hello/x", ""); status != c.wantStatus {
+				if status, body, _ := sendOrZero(http.MethodGet, edgeURL+"/function/"+function+"/hello/x",
+					""); status != c.wantStatus {
 					t.Errorf("a call: %d %s", status, body)
 				}
 			}
@@ -66,7 +73,8 @@ func testMisconfiguredContainers(t *testing.T, s *stack) {
 				}
 				return nil
 			})
-			if logs := s.compose(t, "logs", "docker-driver", "scaler"); !strings.Contains(strings.ReplaceAll(logs, `\\`, `\`), c.wantHint) {
+			if logs := s.compose(t, "logs", "docker-driver", "scaler"); !strings.Contains(strings.ReplaceAll(logs, `\\`, `\`),
+				c.wantHint) {
 				t.Errorf("the log does not say %s", c.wantHint)
 			}
 			if err := callHello("fibonacci1"); err != nil {

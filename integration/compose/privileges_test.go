@@ -22,7 +22,9 @@ import (
 // testPrivileges checks which containers have the engine's socket, capabilities or root, and how little
 // docker-driver allows a caller who holds a scaler's token.
 func testPrivileges(t *testing.T, s *stack) {
-	t.Run("only docker-driver has the socket, and it listens on no port", func(t *testing.T) { testOnlyDriverHasSocket(t, s) })
+	t.Run("only docker-driver has the socket, and it listens on no port", func(t *testing.T) {
+		testOnlyDriverHasSocket(t, s)
+	})
 	t.Run("with a stolen token", func(t *testing.T) { testStolenScalerToken(t, s) })
 }
 
@@ -94,7 +96,8 @@ func listeningAddresses(t *testing.T, pid int, file string) (all []string) {
 	}
 	const listening, nameServer = "0A", "0B00007F:"
 	for line := range strings.Lines(string(raw)) {
-		if fields := strings.Fields(line); len(fields) > 3 && fields[3] == listening && !strings.HasPrefix(fields[1], nameServer) {
+		if fields := strings.Fields(line); len(fields) > 3 && fields[3] == listening &&
+			!strings.HasPrefix(fields[1], nameServer) {
 			all = append(all, fields[1])
 		}
 	}
@@ -109,7 +112,8 @@ func testStolenScalerToken(t *testing.T, s *stack) {
 	const pair = "pair-e2e" // a function with a clone
 	s.createFunction(t, pair, func(c *containerSpec) { c.Labels["SlimFaas/ReplicasAtStart"] = "2" })
 	waitUntilDiscovered(t, pair)
-	if status, respBody, _ := sendOrZero(http.MethodPost, edgeURL+"/wake-function/"+pair, ""); status != http.StatusNoContent {
+	if status, respBody, _ := sendOrZero(http.MethodPost, edgeURL+"/wake-function/"+pair,
+		""); status != http.StatusNoContent {
 		t.Fatalf("waking %s: %d %s", pair, status, respBody)
 	}
 	hasReplicas := func(n int) func() error {
@@ -128,7 +132,9 @@ func testStolenScalerToken(t *testing.T, s *stack) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	driver := &http.Client{Timeout: waitTimeout, Transport: &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+	driver := &http.Client{Timeout: waitTimeout, Transport: &http.Transport{DialContext: func(
+		ctx context.Context, _, _ string,
+	) (net.Conn, error) {
 		return (&net.Dialer{}).DialContext(ctx, "unix", filepath.Join(root, "run/slimfaas", wire.LocalSocket))
 	}}}
 	request := func(method, path, token string, body any) (int, string) {
@@ -157,20 +163,27 @@ func testStolenScalerToken(t *testing.T, s *stack) {
 	if status, _ := request(http.MethodGet, wire.LocalPathStatus, "guessed", nil); status != http.StatusUnauthorized {
 		t.Errorf("without the token: %d", status)
 	}
-	for _, path := range []string{"/containers/json", "/v1.41/containers/json", "/v1.41/containers/" + unrelated + "/start", "/v1/create", "/v1/../containers/json"} {
+	for _, path := range []string{
+		"/containers/json", "/v1.41/containers/json", "/v1.41/containers/" + unrelated + "/start", "/v1/create",
+		"/v1/../containers/json",
+	} {
 		for _, method := range []string{http.MethodGet, http.MethodPost} {
 			if status, respBody := request(method, path, key, nil); status == http.StatusOK {
 				t.Errorf("%s %s: %d %s", method, path, status, respBody)
 			}
 		}
 	}
-	for _, name := range []string{unrelated, unrelated[:12], "stranger-e2e", "edge", "queue-0", "docker-driver", "../containers/" + unrelated, ""} {
+	for _, name := range []string{
+		unrelated, unrelated[:12], "stranger-e2e", "edge", "queue-0", "docker-driver", "../containers/" + unrelated, "",
+	} {
 		for _, replicas := range []int{0, 3} {
-			if status, respBody := request(http.MethodPost, wire.LocalPathScale, key, wire.LocalScale{Function: name, Replicas: replicas, Epoch: 1 << 40}); status != http.StatusNotFound {
+			if status, respBody := request(http.MethodPost, wire.LocalPathScale, key,
+				wire.LocalScale{Function: name, Replicas: replicas, Epoch: 1 << 40}); status != http.StatusNotFound {
 				t.Errorf("scaling %q to %d: %d %s", name, replicas, status, respBody)
 			}
 		}
-		if status, respBody := request(http.MethodPost, wire.LocalPathWake, key, wire.LocalWake{Function: name}); status != http.StatusNotFound {
+		if status, respBody := request(http.MethodPost, wire.LocalPathWake, key,
+			wire.LocalWake{Function: name}); status != http.StatusNotFound {
 			t.Errorf("waking %q: %d %s", name, status, respBody)
 		}
 	}
@@ -191,14 +204,16 @@ func testStolenScalerToken(t *testing.T, s *stack) {
 			continue
 		}
 		status, respBody = request(http.MethodPost, wire.LocalPathScale, key, wire.LocalScale{
-			Function: w.Name, Replicas: 1, Victims: append([]string{unrelated, "stranger-e2e"}, edges...), Epoch: leader.Epoch, IfRevision: w.Revision,
+			Function: w.Name, Replicas: 1, Victims: append([]string{unrelated, "stranger-e2e"}, edges...), Epoch: leader.Epoch,
+			IfRevision: w.Revision,
 		})
 		if status != http.StatusOK {
 			t.Errorf("scaling a function: %d %s", status, respBody)
 		}
 	}
 	eventually(t, "it has one replica less", hasReplicas(1))
-	if now := s.listContainers(t, "edge", "running"); !slices.Equal(now, edges) || s.inspect(t, unrelated).State.Status != "running" {
+	if now := s.listContainers(t, "edge", "running"); !slices.Equal(now, edges) ||
+		s.inspect(t, unrelated).State.Status != "running" {
 		t.Errorf("edges %q became %q, the unrelated container is %s", edges, now, s.inspect(t, unrelated).State.Status)
 	}
 	checkOnlyFunctionsChanged(t, s, began)
@@ -208,8 +223,13 @@ func testStolenScalerToken(t *testing.T, s *stack) {
 // the given time.
 func checkOnlyFunctionsChanged(t *testing.T, s *stack, since time.Time) {
 	t.Helper()
-	args := []string{"events", "--since", fmt.Sprintf("%d.%09d", since.Unix(), since.Nanosecond()), "--until", fmt.Sprint(time.Now().Unix() + 1), "--format", "{{json .}}"}
-	for _, event := range []string{"create", "start", "stop", "kill", "die", "destroy", "pause", "unpause", "rename", "update"} {
+	args := []string{
+		"events", "--since", fmt.Sprintf("%d.%09d", since.Unix(), since.Nanosecond()), "--until",
+		fmt.Sprint(time.Now().Unix() + 1), "--format", "{{json .}}",
+	}
+	for _, event := range []string{
+		"create", "start", "stop", "kill", "die", "destroy", "pause", "unpause", "rename", "update",
+	} {
 		args = append(args, "--filter", "event="+event)
 	}
 	seen := 0

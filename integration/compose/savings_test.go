@@ -55,7 +55,8 @@ func testSavings(t *testing.T, s *stack) {
 	}
 	// The tolerance is wide because SlimFaas reports a mean since it started, while docker stats shows the
 	// current value.
-	if own, observed := reported.Own, s.dockerStatsMemory(t); own.Source != stats.Measured || math.Abs(float64(own.Memory)/observed-1) > 0.3 {
+	if own, observed := reported.Own, s.dockerStatsMemory(t); own.Source != stats.Measured ||
+		math.Abs(float64(own.Memory)/observed-1) > 0.3 {
 		t.Errorf("SlimFaas itself: %+v, and docker stats shows %.0f", own, observed)
 	}
 }

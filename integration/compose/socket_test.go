@@ -67,7 +67,9 @@ func newRecordingSocket(t *testing.T) *recordingSocket {
 		Transport: transport, FlushInterval: -1,
 		ErrorHandler: func(w http.ResponseWriter, _ *http.Request, _ error) { w.WriteHeader(http.StatusBadGateway) },
 	}
-	server := &http.Server{ReadHeaderTimeout: waitTimeout, ConnState: s.trackConn, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	server := &http.Server{ReadHeaderTimeout: waitTimeout, ConnState: s.trackConn, Handler: http.HandlerFunc(func(
+		w http.ResponseWriter, r *http.Request,
+	) {
 		if r.Method == http.MethodPost {
 			s.notifyWaiters(path.Base(path.Dir(r.URL.Path)), path.Base(r.URL.Path))
 		}

@@ -84,7 +84,9 @@ func (s *stack) compose(t *testing.T, args ...string) string {
 
 func (s *stack) composeWith(env []string, args ...string) (string, error) {
 	argv := append(strings.Fields(os.Getenv("COMPOSE")), "-p", project)
-	env = append([]string{"DOCKER_SOCKET_PATH=" + s.socket.path, "EDGE_PORTS=30021-30022", "EDGE_OPERATOR_PORTS=30031-30032"}, env...)
+	env = append([]string{
+		"DOCKER_SOCKET_PATH=" + s.socket.path, "EDGE_PORTS=30021-30022", "EDGE_OPERATOR_PORTS=30031-30032",
+	}, env...)
 	return s.runCommand(env, argv[0], append(argv[1:], args...)...)
 }
 
@@ -98,7 +100,10 @@ func (s *stack) up(t *testing.T) {
 // all.
 func (s *stack) listContainers(t *testing.T, service, state string) []string {
 	t.Helper()
-	args := []string{"ps", "-aq", "--no-trunc", "--filter", "label=com.docker.compose.project=" + project, "--filter", "label=com.docker.compose.service=" + service}
+	args := []string{
+		"ps", "-aq", "--no-trunc", "--filter", "label=com.docker.compose.project=" + project, "--filter",
+		"label=com.docker.compose.service=" + service,
+	}
 	if state != "" {
 		args = append(args, "--filter", "status="+state)
 	}
@@ -177,7 +182,10 @@ type healthCheck struct {
 // is asleep. If alter is not nil, it may modify the spec first.
 func (s *stack) createFunction(t *testing.T, name string, alter func(*containerSpec)) (id string) {
 	t.Helper()
-	c := &containerSpec{Image: demoImage, Labels: map[string]string{"SlimFaas/Function": "true", "SlimFaas/TimeoutSecondBeforeSetReplicasMin": "600"}}
+	c := &containerSpec{
+		Image:  demoImage,
+		Labels: map[string]string{"SlimFaas/Function": "true", "SlimFaas/TimeoutSecondBeforeSetReplicasMin": "600"},
+	}
 	c.HostConfig.NetworkMode = "slimfaas"
 	if alter != nil {
 		alter(c)
@@ -186,7 +194,8 @@ func (s *stack) createFunction(t *testing.T, name string, alter func(*containerS
 	if err != nil {
 		t.Fatal(err)
 	}
-	response, err := s.socket.engine.Post("http://docker/containers/create?name="+name, "application/json", bytes.NewReader(body))
+	response, err := s.socket.engine.Post("http://docker/containers/create?name="+name, "application/json",
+		bytes.NewReader(body))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -217,7 +226,9 @@ func eventually(t *testing.T, what string, check func() error) {
 var client = &http.Client{Timeout: waitTimeout, Transport: &http.Transport{MaxIdleConnsPerHost: 64}}
 
 // sendRequest sends a request and reads the response. headers alternates names and values.
-func sendRequest(method, url, body string, headers ...string) (status int, respBody string, header http.Header, err error) {
+func sendRequest(
+	method, url, body string, headers ...string,
+) (status int, respBody string, header http.Header, err error) {
 	request, err := http.NewRequestWithContext(context.Background(), method, url, strings.NewReader(body))
 	if err != nil {
 		return 0, "", nil, err

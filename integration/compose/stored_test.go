@@ -58,7 +58,8 @@ func testOldStateFiles(t *testing.T, s *stack) {
 	s.docker(t, "stop", wanted)
 	if os.Getenv("UPDATE") != "" {
 		for _, name := range []string{stoppedFile, runResultsFile} {
-			if err := os.WriteFile(filepath.Join("testdata/driver", name), []byte(s.readDriverFile(t, driver, name)), 0o600); err != nil {
+			if err := os.WriteFile(filepath.Join("testdata/driver", name), []byte(s.readDriverFile(t, driver, name)),
+				0o600); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -69,7 +70,8 @@ func testOldStateFiles(t *testing.T, s *stack) {
 	readFixture(t, stoppedFile, &stoppedState)
 	readFixture(t, runResultsFile, &runResults)
 	stoppedByUser, _ := stoppedState["stoppedByUser"].([]any)
-	if serverStarts, _ := stoppedState["lives"].(map[string]any); len(stoppedByUser) != 1 || len(serverStarts) == 0 || len(runResults) != 1 {
+	if serverStarts, _ := stoppedState["lives"].(map[string]any); len(stoppedByUser) != 1 || len(serverStarts) == 0 ||
+		len(runResults) != 1 {
 		t.Fatalf("the recorded files lack a stopped container, a server or a run: %v %v", stoppedState, runResults)
 	}
 	stoppedState["stoppedByUser"], stoppedState["lives"] = []string{userStopped}, map[string]string{wanted: startedAt}

@@ -27,7 +27,8 @@ type shopProject struct {
 
 func (s *shopProject) runCompose(t *testing.T, args ...string) {
 	t.Helper()
-	argv := append(strings.Fields(os.Getenv("COMPOSE")), "-p", "slimfaas-e2e-shop", "-f", "integration/compose/testdata/shop.yaml")
+	argv := append(strings.Fields(os.Getenv("COMPOSE")), "-p", "slimfaas-e2e-shop", "-f",
+		"integration/compose/testdata/shop.yaml")
 	if _, err := s.runCommand([]string{"SHOP_IMAGE=" + s.image}, argv[0], append(argv[1:], args...)...); err != nil {
 		t.Fatal(err)
 	}
@@ -36,7 +37,10 @@ func (s *shopProject) runCompose(t *testing.T, args ...string) {
 // listOwnAndClones returns the containers of a service that the user created, and their clones.
 func (s *shopProject) listOwnAndClones(t *testing.T, service string, running bool) (own, clones []string) {
 	t.Helper()
-	args := []string{"ps", "-a", "--no-trunc", "--filter", "label=com.docker.compose.service=" + service, "--format", `{{.ID}} {{.Label "slimfaas.io/clone-of"}}`}
+	args := []string{
+		"ps", "-a", "--no-trunc", "--filter", "label=com.docker.compose.service=" + service, "--format",
+		`{{.ID}} {{.Label "slimfaas.io/clone-of"}}`,
+	}
 	if running {
 		args = append(args, "--filter", "status=running")
 	}
@@ -65,8 +69,10 @@ func (s *shopProject) checkConverged(t *testing.T, service string) error {
 	own, clones := s.listOwnAndClones(t, service, false)
 	ownRun, clonesRun := s.listOwnAndClones(t, service, true)
 	limit := map[string]int{"shop": 0, "pair": 1}[service]
-	if running := len(ownRun) + len(clonesRun); len(own) != 1 || len(clones) > limit || running != status.NumberReady || running != status.NumberRequested {
-		return fmt.Errorf("%d of %d own containers and %d of %d clones run; %s", len(ownRun), len(own), len(clonesRun), len(clones), body)
+	if running := len(ownRun) + len(clonesRun); len(own) != 1 || len(clones) > limit || running != status.NumberReady ||
+		running != status.NumberRequested {
+		return fmt.Errorf("%d of %d own containers and %d of %d clones run; %s",
+			len(ownRun), len(own), len(clonesRun), len(clones), body)
 	}
 	return nil
 }
@@ -83,7 +89,8 @@ func testRandomUserActions(t *testing.T, s *stack) {
 	shop.runCompose(t, "up", "-d")
 	t.Cleanup(func() {
 		shop.runCompose(t, "down")
-		if err := cluster.Poll(context.WithoutCancel(t.Context()), waitTimeout, func() error { // clones are removed just after their originals
+		if err := cluster.Poll(context.WithoutCancel(t.Context()), waitTimeout, func() error {
+			// clones are removed just after their originals
 			_, err := s.runCommand(nil, "docker", "rmi", "slimfaas-e2e/shop:1", "slimfaas-e2e/shop:2")
 			if err != nil && strings.Contains(err.Error(), "No such image") { // an earlier attempt removed one
 				return nil
@@ -130,7 +137,9 @@ func testRandomUserActions(t *testing.T, s *stack) {
 			shop.runCompose(t, "up", "-d")
 		},
 		"up with another image": func(string, string) {
-			shop.image = map[string]string{"slimfaas-e2e/shop:1": "slimfaas-e2e/shop:2", "slimfaas-e2e/shop:2": "slimfaas-e2e/shop:1"}[shop.image]
+			shop.image = map[string]string{
+				"slimfaas-e2e/shop:1": "slimfaas-e2e/shop:2", "slimfaas-e2e/shop:2": "slimfaas-e2e/shop:1",
+			}[shop.image]
 			shop.runCompose(t, "up", "-d")
 		},
 		"down and up": func(string, string) {
@@ -151,15 +160,19 @@ func testRandomUserActions(t *testing.T, s *stack) {
 		actions[name](own[0], service)
 		ended := time.Now()
 		for _, service := range []string{"shop", "pair"} {
-			if err := cluster.Poll(t.Context(), waitTimeout, func() error { return shop.checkConverged(t, service) }); err != nil {
+			if err := cluster.Poll(t.Context(), waitTimeout, func() error {
+				return shop.checkConverged(t, service)
+			}); err != nil {
 				t.Fatalf("after %s: %s did not converge within %v: %v", name, service, waitTimeout, err)
 			}
 		}
 		took := time.Since(ended)
-		t.Logf("%s of %s: took %v, converged %v later", name, service, ended.Sub(acted).Round(time.Millisecond), took.Round(time.Millisecond))
+		t.Logf("%s of %s: took %v, converged %v later", name, service, ended.Sub(acted).Round(time.Millisecond),
+			took.Round(time.Millisecond))
 		slowest = max(slowest, took)
 	}
-	l.stopAndVerify(t, fmt.Sprintf("%d actions of users, each right again within %v", done, slowest.Round(time.Millisecond)))
+	l.stopAndVerify(t,
+		fmt.Sprintf("%d actions of users, each right again within %v", done, slowest.Round(time.Millisecond)))
 	if slowest > 5*time.Second {
 		t.Errorf("a function took %v to converge", slowest)
 	}
@@ -206,7 +219,8 @@ func testEngineRestart(t *testing.T, s *stack) {
 	back := time.Now()
 	eventually(t, "functions respond again", func() error { return callHello("steady") })
 	s.waitUntilHealthy(t)
-	t.Logf("figure the engine restarts: it answers after %v, and functions %v later", back.Sub(began).Round(time.Millisecond), time.Since(back).Round(time.Millisecond))
+	t.Logf("figure the engine restarts: it answers after %v, and functions %v later",
+		back.Sub(began).Round(time.Millisecond), time.Since(back).Round(time.Millisecond))
 	run := waitForJobState(t, "nap", runID, "Succeeded", "Failed", "Cancelled")
 	var inspected struct {
 		Created time.Time
@@ -221,7 +235,8 @@ func testEngineRestart(t *testing.T, s *stack) {
 	if inspected.Created.After(began) {
 		attempts = 1
 	}
-	reran := inspected.State.StartedAt.After(began) && inspected.State.FinishedAt.Sub(inspected.State.StartedAt) > 19*time.Second
+	reran := inspected.State.StartedAt.After(began) &&
+		inspected.State.FinishedAt.Sub(inspected.State.StartedAt) > 19*time.Second
 	if run.State != "Succeeded" || run.Attempts != attempts || !reran {
 		t.Errorf("the run that the engine has interrupted at %v is %+v, in the container %+v", began, run, inspected)
 	}

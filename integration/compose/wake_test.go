@@ -109,7 +109,8 @@ func (s *stack) containerIP(id string) string {
 func reportLatency(t *testing.T, what string, all []time.Duration, median, p95 time.Duration) {
 	t.Helper()
 	m, p := testkit.Percentile(all, 50), testkit.Percentile(all, 95)
-	t.Logf("figure %s: median %v, p95 %v, n=%d (bars %v, %v)", what, m.Round(100*time.Microsecond), p.Round(100*time.Microsecond), len(all), median, p95)
+	t.Logf("figure %s: median %v, p95 %v, n=%d (bars %v, %v)",
+		what, m.Round(100*time.Microsecond), p.Round(100*time.Microsecond), len(all), median, p95)
 	if isFullRun() && (median > 0 && m > median || p95 > 0 && p > p95) {
 		t.Errorf("%s: median %v, p95 %v; all: %v", what, m, p, all)
 	}
@@ -128,7 +129,9 @@ func testWakeLatency(t *testing.T, s *stack) {
 		// As in the compose file of SlimFaas for .NET. The engine runs the first check only after one
 		// interval.
 		{"checked", func(c *containerSpec) {
-			c.Healthcheck = &healthCheck{Test: []string{"CMD", "/demo-function", "health", "http://localhost:8080/health"}, Interval: 10 * time.Second}
+			c.Healthcheck = &healthCheck{
+				Test: []string{"CMD", "/demo-function", "health", "http://localhost:8080/health"}, Interval: 10 * time.Second,
+			}
 		}, 0},
 		{"paused", func(c *containerSpec) {
 			c.Labels["SlimFaas/SleepMode"], c.Labels["SlimFaas/TimeoutSecondBeforeSetReplicasMin"] = "pause", "2"
@@ -166,10 +169,12 @@ func testWakeLatency(t *testing.T, s *stack) {
 				toResponse = append(toResponse, max(timeline.firstByte.Sub(timeline.probeSucceeded), 0))
 				total = append(total, timeline.firstByte.Sub(timeline.sent))
 				t.Logf("%s: start requested after %v, container healthy after %v, first byte after %v; %s", name,
-					timeline.engineRequested.Sub(timeline.sent), timeline.probeSucceeded.Sub(timeline.sent), timeline.firstByte.Sub(timeline.sent), timeline.serverTiming)
+					timeline.engineRequested.Sub(timeline.sent), timeline.probeSucceeded.Sub(timeline.sent),
+					timeline.firstByte.Sub(timeline.sent), timeline.serverTiming)
 			}
 			reportLatency(t, kind.name+", request → the engine is asked", toEngine, 15*time.Millisecond, 40*time.Millisecond)
-			reportLatency(t, kind.name+", it answers a prober → first byte", toResponse, 25*time.Millisecond, 70*time.Millisecond)
+			reportLatency(t, kind.name+", it answers a prober → first byte", toResponse, 25*time.Millisecond,
+				70*time.Millisecond)
 			reportLatency(t, kind.name+", whole wake, the engine's part included", total, kind.maxMedian, 0)
 		})
 	}

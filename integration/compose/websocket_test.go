@@ -20,7 +20,10 @@ func TestMain(m *testing.M) {
 	if os.Getenv(echoServerEnv) == "" {
 		os.Exit(m.Run())
 	}
-	server := &http.Server{Addr: ":8080", ReadHeaderTimeout: waitTimeout, Handler: websocket.Handler(func(conn *websocket.Conn) { _, _ = io.Copy(conn, conn) })}
+	server := &http.Server{
+		Addr: ":8080", ReadHeaderTimeout: waitTimeout,
+		Handler: websocket.Handler(func(conn *websocket.Conn) { _, _ = io.Copy(conn, conn) }),
+	}
 	_, _ = io.WriteString(os.Stderr, server.ListenAndServe().Error())
 	os.Exit(1)
 }
@@ -33,7 +36,9 @@ func testWebSocketKeepsAwake(t *testing.T, s *stack) {
 	}
 	id := s.createFunction(t, "open", func(c *containerSpec) {
 		c.Labels["SlimFaas/TimeoutSecondBeforeSetReplicasMin"] = "2"
-		c.Entrypoint, c.Env, c.HostConfig.Binds = []string{"/serve"}, []string{echoServerEnv + "=yes"}, []string{program + ":/serve:ro"}
+		c.Entrypoint = []string{"/serve"}
+		c.Env = []string{echoServerEnv + "=yes"}
+		c.HostConfig.Binds = []string{program + ":/serve:ro"}
 	})
 	waitUntilDiscovered(t, "open")
 	stopped := s.socket.nextRequestTime(id, "stop")

@@ -37,7 +37,8 @@ var (
 	decision  = regexp.MustCompile(`\bADRs? (\d+(?:(?:, | and |–)\d+)*)`)
 	comment   = regexp.MustCompile(`(?:^|\s)// .*`)
 	digits    = regexp.MustCompile(`\d+`)
-	placeName = regexp.MustCompile(`(?:^|[\s"'(\x60])((?:edge|queue|scaler|shared|deploy|integration|docs|\.tools|\.ci)/[\w./*-]*\w)`)
+	placeName = regexp.MustCompile(
+		`(?:^|[\s"'(\x60])((?:edge|queue|scaler|shared|deploy|integration|docs|\.tools|\.ci)/[\w./*-]*\w)`)
 	testName  = regexp.MustCompile(`\b(?:Test|Fuzz)[A-Z]\w+`)
 	elsewhere = regexp.MustCompile(`§|\b[Ll]aw \d`)
 	standard  = regexp.MustCompile(`RFC \d+,? §`)
@@ -76,7 +77,9 @@ func openRepository(root string) (*repository, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := &repository{root: root, text: map[string]string{}, known: map[string]bool{".": true}, anchors: map[string]map[string]bool{}}
+	r := &repository{
+		root: root, text: map[string]string{}, known: map[string]bool{".": true}, anchors: map[string]map[string]bool{},
+	}
 	for _, name := range files {
 		if info, err := os.Stat(filepath.Join(root, name)); err != nil || info.IsDir() {
 			continue // removed and not committed yet
@@ -178,7 +181,8 @@ func (r *repository) line(name, line string) (findings []string) {
 		line = comment.FindString(line)
 	}
 	for _, found := range placeName.FindAllStringSubmatch(line, -1) {
-		if strings.HasPrefix(found[1], "deploy/slimfaas-") || strings.Contains(line, "mkdir ") { // kubectl's name of a Deployment; a folder to come
+		if strings.HasPrefix(found[1], "deploy/slimfaas-") || strings.Contains(line, "mkdir ") {
+			// kubectl's name of a Deployment; a folder to come
 			continue
 		}
 		if !r.holds(found[1]) && !r.holds(path.Join(path.Dir(name), found[1])) {
@@ -208,7 +212,8 @@ func (r *repository) holds(place string) bool {
 		if r.known[p] {
 			return true
 		}
-		if found, err := filepath.Glob(filepath.Join(r.root, p)); err == nil && len(found) > 0 && strings.ContainsAny(p, "*") {
+		if found, err := filepath.Glob(filepath.Join(r.root, p)); err == nil && len(found) > 0 &&
+			strings.ContainsAny(p, "*") {
 			return true
 		}
 	}

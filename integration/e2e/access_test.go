@@ -17,12 +17,22 @@ import (
 // status.
 func sendRawRequest(t *testing.T, address, method, target string, header ...string) int {
 	t.Helper()
-	return harness.RawStatus(t, address, fmt.Sprintf("%s %s HTTP/1.1\r\nHost: x\r\nConnection: close\r\nContent-Length: 0\r\n%s\r\n", method, target, strings.Join(append(header, ""), "\r\n")))
+	return harness.RawStatus(t, address,
+		fmt.Sprintf("%s %s HTTP/1.1\r\nHost: x\r\nConnection: close\r\nContent-Length: 0\r\n%s\r\n",
+			method, target, strings.Join(append(header, ""), "\r\n")))
 }
 
 var accessFunctions = []harness.Function{
-	{Name: "open", Annotations: map[string]string{"ReplicasMin": "1", "PathsStartWithVisibility": "Private:/admin,Public:/shown", "SubscribeEvents": "Private:inside"}},
-	{Name: "closed", Annotations: map[string]string{"ReplicasMin": "1", "DefaultVisibility": "Private", "PathsStartWithVisibility": "Public:/shown"}},
+	{
+		Name: "open", Annotations: map[string]string{
+			"ReplicasMin": "1", "PathsStartWithVisibility": "Private:/admin,Public:/shown", "SubscribeEvents": "Private:inside",
+		},
+	},
+	{
+		Name: "closed", Annotations: map[string]string{
+			"ReplicasMin": "1", "DefaultVisibility": "Private", "PathsStartWithVisibility": "Public:/shown",
+		},
+	},
 }
 
 func TestPrivatePathsStayPrivateInEverySpelling(t *testing.T) {
@@ -37,17 +47,24 @@ func TestPrivatePathsStayPrivateInEverySpelling(t *testing.T) {
 		externalAddr, internalAddr := fmt.Sprintf("%s:%d", outside, port), fmt.Sprintf("127.0.0.1:%d", port)
 
 		private := []string{
-			"/function/closed/", "/function/closed", "/function/closed/x", "/FUNCTION/closed/x", "/function/open/admin", "/function/open/admin/x",
-			"/function/open/ADMIN", "/function/open/Admin/x", "/function/open//admin", "/function/open///admin/x", "/function/open/./admin", "/function/open/shown/../admin",
-			"/function/open/%61dmin", "/function/open/%41DMIN", "/function/open/x/%2e%2e/admin", "/function/open/%2e/admin", "/function/open/%2fadmin", "/function/open/%2Fadmin/x",
-			"/function/open/x%2f..%2fadmin", "/function/open/shown/%2e%2e/admin", "/function/open/shown%2f..%2fadmin", "/function/open/%5cadmin", "/function/open/administration",
-			"/async-function/closed/x", "/async-function/open/admin", "/async-function/open//admin", "/async-function/open/%61dmin", "/ASYNC-FUNCTION/open/Admin",
+			"/function/closed/", "/function/closed", "/function/closed/x", "/FUNCTION/closed/x", "/function/open/admin",
+			"/function/open/admin/x",
+			"/function/open/ADMIN", "/function/open/Admin/x", "/function/open//admin", "/function/open///admin/x",
+			"/function/open/./admin", "/function/open/shown/../admin",
+			"/function/open/%61dmin", "/function/open/%41DMIN", "/function/open/x/%2e%2e/admin", "/function/open/%2e/admin",
+			"/function/open/%2fadmin", "/function/open/%2Fadmin/x",
+			"/function/open/x%2f..%2fadmin", "/function/open/shown/%2e%2e/admin", "/function/open/shown%2f..%2fadmin",
+			"/function/open/%5cadmin", "/function/open/administration",
+			"/async-function/closed/x", "/async-function/open/admin", "/async-function/open//admin",
+			"/async-function/open/%61dmin", "/ASYNC-FUNCTION/open/Admin",
 			"/publish-event/inside", "/publish-event/inside/x", "/explain/open", "/cluster",
 			"/async-function-callback/closed/01890000-0000-7000-8000-000000000000/success",
 		}
 		forged := [][]string{
-			nil, {"X-Forwarded-For: 127.0.0.1"}, {"X-Forwarded-For: 127.0.0.1, 127.0.0.1"}, {"X-Forwarded-For: ::1"}, {"X-Real-Ip: 127.0.0.1"},
-			{"Forwarded: for=127.0.0.1"}, {"X-Forwarded-For: 127.0.0.1", "Connection: X-Forwarded-For"}, {"X-SlimFaas-Job: x"}, {"Host: 127.0.0.1:5001"},
+			nil, {"X-Forwarded-For: 127.0.0.1"}, {"X-Forwarded-For: 127.0.0.1, 127.0.0.1"}, {"X-Forwarded-For: ::1"},
+			{"X-Real-Ip: 127.0.0.1"},
+			{"Forwarded: for=127.0.0.1"}, {"X-Forwarded-For: 127.0.0.1", "Connection: X-Forwarded-For"}, {"X-SlimFaas-Job: x"},
+			{"Host: 127.0.0.1:5001"},
 		}
 		before := len(rec.Requests(t, "open")) + len(rec.Requests(t, "closed"))
 		for _, target := range private {
@@ -56,7 +73,8 @@ func TestPrivatePathsStayPrivateInEverySpelling(t *testing.T) {
 				method = "POST"
 			}
 			for _, headers := range forged {
-				if len(headers) == 1 && strings.HasPrefix(headers[0], "Host:") && target != "/function/closed/x" && target != "/explain/open" {
+				if len(headers) == 1 && strings.HasPrefix(headers[0], "Host:") && target != "/function/closed/x" &&
+					target != "/explain/open" {
 					continue // the server rejects two Host headers, so two targets are enough
 				}
 				got := sendRawRequest(t, externalAddr, method, target, headers...)
@@ -68,13 +86,16 @@ func TestPrivatePathsStayPrivateInEverySpelling(t *testing.T) {
 		if after := len(rec.Requests(t, "open")) + len(rec.Requests(t, "closed")); after != before {
 			t.Errorf("%d calls from an external address reached a private path", after-before)
 		}
-		for _, target := range []string{"/function/open/x", "/function/open/shown/x", "/function/closed/shown", "/function/open/x/y/"} {
+		for _, target := range []string{
+			"/function/open/x", "/function/open/shown/x", "/function/closed/shown", "/function/open/x/y/",
+		} {
 			if got := sendRawRequest(t, externalAddr, "GET", target); got != 200 {
 				t.Errorf("from an external address the public %s returned %d, want 200", target, got)
 			}
 		}
 		for target, want := range map[string]int{
-			"/function/closed/x": 200, "/function/open/admin": 200, "/async-function/closed/x": 202, "/publish-event/inside/x": 204, "/explain/open": 200, "/cluster": 200,
+			"/function/closed/x": 200, "/function/open/admin": 200, "/async-function/closed/x": 202,
+			"/publish-event/inside/x": 204, "/explain/open": 200, "/cluster": 200,
 		} {
 			if got := sendRawRequest(t, internalAddr, "GET", target); got != want {
 				t.Errorf("from an internal address %s returned %d, want %d", target, got, want)
@@ -113,7 +134,8 @@ func TestTrustedProxyForwardsCallerAddress(t *testing.T) {
 			t.Errorf("X-Forwarded-For %q through the proxy: %d, want %d", tc.forwarded, got, tc.want)
 		}
 	}
-	if got := sendRawRequest(t, fmt.Sprintf("127.0.0.1:%d", port), "GET", "/function/closed/x", "X-Forwarded-For: 203.0.113.9"); got != 404 {
+	if got := sendRawRequest(t, fmt.Sprintf("127.0.0.1:%d", port), "GET", "/function/closed/x",
+		"X-Forwarded-For: 203.0.113.9"); got != 404 {
 		t.Errorf("an external caller through a trusted proxy on loopback: %d, want 404", got)
 	}
 }
@@ -167,7 +189,8 @@ func TestInvalidRequestsReturnProblemsAndWakeNothing(t *testing.T) {
 		harness.WantProblem(t, c, "PUT", "/scale/idle", json, []byte(`{"Replcas":1}`), 400)
 		harness.WantProblem(t, c, "PUT", "/scale/unknown", json, []byte(`{"Replicas":1,"ForSeconds":10}`), 404)
 		harness.WantProblem(t, c, "POST", "/async-function/idle/x", nil, make([]byte, 1<<20+1), 413)
-		if got := sendRawRequest(t, strings.TrimPrefix(c.URL(0), "http://"), "GET", "/function/idle/", "X-Big: "+strings.Repeat("x", 40<<10)); got != 431 {
+		if got := sendRawRequest(t, strings.TrimPrefix(c.URL(0), "http://"), "GET", "/function/idle/",
+			"X-Big: "+strings.Repeat("x", 40<<10)); got != 431 {
 			t.Errorf("headers over the limit: %d, want 431", got)
 		}
 		var many []string
@@ -178,7 +201,8 @@ func TestInvalidRequestsReturnProblemsAndWakeNothing(t *testing.T) {
 			t.Errorf("150 headers: %d, want 431", got)
 		}
 		for _, m := range []string{"TRACE", "CONNECT"} {
-			if got := sendRawRequest(t, strings.TrimPrefix(c.URL(0), "http://"), m, "/function/idle/x"); got != 405 && got != 400 {
+			if got := sendRawRequest(t, strings.TrimPrefix(c.URL(0), "http://"), m,
+				"/function/idle/x"); got != 405 && got != 400 {
 				t.Errorf("%s: %d, want 405", m, got)
 			}
 		}

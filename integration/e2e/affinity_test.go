@@ -21,7 +21,8 @@ func TestSessionAffinityKeepsCallersOnOneReplica(t *testing.T) {
 		return map[string]string{"SessionAffinity": affinity, "ReplicasAtStart": "3", "ReplicasMin": "3"}
 	}
 	runOnSharedCluster(t, []harness.Function{
-		{Name: "bycookie", Annotations: threeReplicas("cookie")}, {Name: "byclient", Annotations: threeReplicas("client")}, {Name: "byheader", Annotations: threeReplicas("header:X-Session")},
+		{Name: "bycookie", Annotations: threeReplicas("cookie")}, {Name: "byclient", Annotations: threeReplicas("client")},
+		{Name: "byheader", Annotations: threeReplicas("header:X-Session")},
 	}, func(c *cluster.Cluster, _ harness.Records) {
 		for _, name := range []string{"bycookie", "byclient", "byheader"} {
 			harness.WaitForReadyReplicas(c, name, 3)
@@ -58,7 +59,9 @@ type sessionClient struct {
 // newSessionClient returns a client with its own loopback source address and cookie jar.
 func newSessionClient(i int) *sessionClient {
 	jar, _ := cookiejar.New(nil) // never fails
-	dialer := &net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, byte(1+i/250), byte(1+i%250))}, Timeout: 10 * time.Second}
+	dialer := &net.Dialer{
+		LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, byte(1+i/250), byte(1+i%250))}, Timeout: 10 * time.Second,
+	}
 	transport := &http.Transport{DialContext: dialer.DialContext, DisableKeepAlives: true}
 	return &sessionClient{client: &http.Client{Jar: jar, Timeout: 30 * time.Second, Transport: transport}}
 }
@@ -117,7 +120,9 @@ func TestChaosSessions(t *testing.T) {
 		fiveReplicas := map[string]string{"SessionAffinity": kind, "ReplicasAtStart": "5", "ReplicasMin": "5"}
 		functions = append(functions, harness.Function{Name: name, Annotations: fiveReplicas})
 	}
-	c := cluster.Start(t, cluster.Options{Queues: 1, Edges: 2, Functions: harness.NewRecords(t).FunctionsYAML(functions...)})
+	c := cluster.Start(t, cluster.Options{
+		Queues: 1, Edges: 2, Functions: harness.NewRecords(t).FunctionsYAML(functions...),
+	})
 	for name, kind := range kinds {
 		harness.WaitForReadyReplicas(c, name, replicas)
 		urls := []string{c.URL(0) + "/function/" + name + "/x", c.URL(1) + "/function/" + name + "/x"}

@@ -49,11 +49,14 @@ func testAPIKeys(t *testing.T, c *cluster.Cluster, rec harness.Records, outside 
 		t.Errorf("an internal caller needs a key: %v %s", err, out)
 	}
 	url := fmt.Sprintf("http://%s:%d", outside, c.Ports()["edge-0"]["public"])
-	for _, args := range [][]string{{"call", "keyed", "/x"}, {"call", "keyed", "/x", "--async", "-d", "b"}, {"wake", "doorless"}} {
+	for _, args := range [][]string{
+		{"call", "keyed", "/x"}, {"call", "keyed", "/x", "--async", "-d", "b"}, {"wake", "doorless"},
+	} {
 		if out, err := harness.RunEdgeClient(t, url, "", args...); err == nil || !strings.Contains(out, "401") {
 			t.Errorf("edge %v without a key: %v %s", args, err, out)
 		}
-		if out, err := harness.RunEdgeClient(t, url, "another-key-0123456789", args...); err == nil || !strings.Contains(out, "401") {
+		if out, err := harness.RunEdgeClient(t, url, "another-key-0123456789", args...); err == nil ||
+			!strings.Contains(out, "401") {
 			t.Errorf("edge %v with another key: %v %s", args, err, out)
 		}
 		if out, err := harness.RunEdgeClient(t, url, ciKey, args...); err != nil {

@@ -60,7 +60,8 @@ func testDelayAndCancel(t *testing.T, async harness.AsyncClient) {
 		t.Errorf("delayed: %+v", s)
 	}
 	for i, want := range []int{204, 409} {
-		if status, body, err := async.Cluster.Do(0, http.MethodDelete, "/async-calls/"+cancelled, nil, nil); status != want || err != nil {
+		if status, body, err := async.Cluster.Do(0, http.MethodDelete, "/async-calls/"+cancelled, nil,
+			nil); status != want || err != nil {
 			t.Errorf("cancel %d: %d %s %v, want %d", i, status, body, err, want)
 		}
 	}
@@ -119,7 +120,8 @@ func testIdempotencyKey(t *testing.T, async harness.AsyncClient) {
 		return nil
 	})
 	async.Submit(async.Function, "second", "", map[string]string{"Idempotency-Key": "b"})
-	if status, _, p := async.Send(async.Function, "third", "", map[string]string{"Idempotency-Key": "c"}); status != 429 || p.Outcome != "none" {
+	if status, _, p := async.Send(async.Function, "third", "",
+		map[string]string{"Idempotency-Key": "c"}); status != 429 || p.Outcome != "none" {
 		t.Errorf("a key beyond the limit: %d %+v", status, p)
 	}
 	async.WaitForEnd(async.Submit(async.Function, "unkeyed", "", nil), "Succeeded")
@@ -152,15 +154,18 @@ func testKeptResult(t *testing.T, async harness.AsyncClient) {
 		}
 		return status, header, body
 	}
-	if status, header, body := result(id); status != 203 || header.Get("X-Replica") != "0" || !strings.HasPrefix(string(body), "0 ") {
+	if status, header, body := result(id); status != 203 || header.Get("X-Replica") != "0" ||
+		!strings.HasPrefix(string(body), "0 ") {
 		t.Errorf("result: %d %v %q", status, header, body)
 	}
 	async.WaitForEnd(large, "Succeeded")
-	if status, header, body := result(large); status != 200 || len(body) != 1<<20 || header.Get("Content-Type") != "application/octet-stream" {
+	if status, header, body := result(large); status != 200 || len(body) != 1<<20 ||
+		header.Get("Content-Type") != "application/octet-stream" {
 		t.Errorf("result of 1 MiB: %d %v, %d bytes", status, header, len(body))
 	}
 	async.WaitForEnd(larger, "Succeeded")
-	if p := harness.WantProblem(t, async.Cluster, http.MethodGet, "/async-calls/"+larger+"/result", nil, nil, 404); !strings.Contains(p.Detail, "1 MiB") {
+	if p := harness.WantProblem(t, async.Cluster, http.MethodGet, "/async-calls/"+larger+"/result", nil, nil,
+		404); !strings.Contains(p.Detail, "1 MiB") {
 		t.Errorf("one byte more: %+v", p)
 	}
 	async.WaitForEnd(bad, "Dead")
@@ -182,7 +187,8 @@ func testDeadLetters(t *testing.T, async harness.AsyncClient) {
 	// Three calls become dead letters: one exceeds its maximum age before it is due, one is rejected, and one
 	// fails twice.
 	aged := async.Submit(async.Function, "aged", "", map[string]string{"SlimFaas-Max-Age": "1s", "SlimFaas-Delay": "30s"})
-	if s := async.WaitForEnd(aged, "Dead"); s.Tries != 0 || s.LastError == nil || !strings.Contains(*s.LastError, "expired") {
+	if s := async.WaitForEnd(aged, "Dead"); s.Tries != 0 || s.LastError == nil ||
+		!strings.Contains(*s.LastError, "expired") {
 		t.Errorf("expired call: %+v", s)
 	}
 	refused := async.Submit(async.Function, "refused", "&first=400", nil)
@@ -193,7 +199,8 @@ func testDeadLetters(t *testing.T, async harness.AsyncClient) {
 	}
 	var list []harness.CallStatus
 	async.GetJSON("/dead-letters/"+async.Function, &list)
-	if len(list) != 3 || list[0].ID != failing || list[1].ID != refused || list[2].ID != aged || list[0].LastError == nil || *list[0].LastError != "status 500" {
+	if len(list) != 3 || list[0].ID != failing || list[1].ID != refused || list[2].ID != aged ||
+		list[0].LastError == nil || *list[0].LastError != "status 500" {
 		t.Fatalf("dead letters, newest first: %+v", list)
 	}
 	var page []harness.CallStatus
@@ -201,7 +208,8 @@ func testDeadLetters(t *testing.T, async harness.AsyncClient) {
 	if len(page) != 1 || page[0].ID != refused {
 		t.Errorf("second page of one: %+v", page)
 	}
-	if n := async.AdminRequest(http.MethodPost, "/dead-letters/"+async.Function+"/redrive?id="+refused)["Redriven"]; n != 1 {
+	if n := async.AdminRequest(http.MethodPost,
+		"/dead-letters/"+async.Function+"/redrive?id="+refused)["Redriven"]; n != 1 {
 		t.Errorf("redriven %d", n)
 	}
 	if s := async.WaitForEnd(refused, "Succeeded"); s.Tries != 1 {

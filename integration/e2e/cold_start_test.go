@@ -19,7 +19,11 @@ func TestCallerControlsColdStartWaitAndWaking(t *testing.T) {
 		{Name: "paged", Annotations: map[string]string{"WaitingPage": "true"}, Env: slowStart},
 		{Name: "hurried", Env: slowStart},
 		{Name: "durable", Env: slowStart},
-		{Name: "watched", Annotations: map[string]string{"TimeoutSecondBeforeSetReplicasMin": "2", "NoWakePaths": "/live", "NoWakeUserAgents": "monitor,Uptime=200"}},
+		{
+			Name: "watched", Annotations: map[string]string{
+				"TimeoutSecondBeforeSetReplicasMin": "2", "NoWakePaths": "/live", "NoWakeUserAgents": "monitor,Uptime=200",
+			},
+		},
 	}, func(c *cluster.Cluster, rec harness.Records) {
 		send := func(method, path string, header http.Header, body string) (int, http.Header, string, time.Duration) {
 			t.Helper()
@@ -43,13 +47,15 @@ func TestCallerControlsColdStartWaitAndWaking(t *testing.T) {
 
 		browser := http.Header{"Accept": {"text/html"}}
 		status, respHeader, body, took := send("GET", "/function/paged/", browser, "")
-		if status != 503 || respHeader.Get("Refresh") != "1" || !strings.Contains(body, "paged is waking") || took > 2*time.Second {
+		if status != 503 || respHeader.Get("Refresh") != "1" || !strings.Contains(body, "paged is waking") ||
+			took > 2*time.Second {
 			t.Errorf("a browser got %d %v %s after %v", status, respHeader, body, took)
 		}
 		waitForOK("/function/paged/", browser, "")
 
 		status, respHeader, body, took = send("GET", "/function/hurried/", http.Header{"Prefer": {"wait=1"}}, "")
-		if status != 503 || respHeader.Get("Retry-After") == "" || !strings.Contains(body, "within 1s") || took < 900*time.Millisecond || took > 2400*time.Millisecond {
+		if status != 503 || respHeader.Get("Retry-After") == "" || !strings.Contains(body, "within 1s") ||
+			took < 900*time.Millisecond || took > 2400*time.Millisecond {
 			t.Errorf("wait=1 got %d %v %s after %v", status, respHeader, body, took)
 		}
 		c.Eventually(20*time.Second, "the function was woken anyway", func() error {
@@ -61,7 +67,8 @@ func TestCallerControlsColdStartWaitAndWaking(t *testing.T) {
 
 		async := http.Header{"Prefer": {"respond-async"}}
 		status, respHeader, body, took = send("POST", "/function/durable/in?key=x", async, "the body")
-		if status != 202 || respHeader.Get("SlimFaas-Element-Id") == "" || respHeader.Get("Preference-Applied") != "respond-async" || took > 2*time.Second {
+		if status != 202 || respHeader.Get("SlimFaas-Element-Id") == "" ||
+			respHeader.Get("Preference-Applied") != "respond-async" || took > 2*time.Second {
 			t.Errorf("respond-async got %d %v %s after %v", status, respHeader, body, took)
 		}
 		c.Eventually(20*time.Second, "the call is delivered", func() error {
@@ -69,7 +76,8 @@ func TestCallerControlsColdStartWaitAndWaking(t *testing.T) {
 			if len(got) != 1 {
 				return fmt.Errorf("%d calls", len(got))
 			}
-			if r := got[0]; r.Method != "POST" || r.URI != "/in?key=x" || r.Body != "the body" || r.Header.Get("Prefer") != "" || r.Header.Get("SlimFaas-Element-Id") == "" {
+			if r := got[0]; r.Method != "POST" || r.URI != "/in?key=x" || r.Body != "the body" ||
+				r.Header.Get("Prefer") != "" || r.Header.Get("SlimFaas-Element-Id") == "" {
 				t.Errorf("delivered %+v", r)
 			}
 			return nil
@@ -112,10 +120,15 @@ func TestCallerControlsColdStartWaitAndWaking(t *testing.T) {
 // If a function exits at every start, the first caller gets 503 after about 30 s and later callers at once,
 // unless they ask to wait with Prefer: wait.
 func TestCrashLoopingFunctionFailsCallsEarly(t *testing.T) {
-	runOnSharedCluster(t, []harness.Function{{Name: "crashes", Env: map[string]string{"HOST": "no-such-host.invalid"}}}, func(c *cluster.Cluster, _ harness.Records) {
+	runOnSharedCluster(t, []harness.Function{
+		{Name: "crashes", Env: map[string]string{"HOST": "no-such-host.invalid"}},
+	}, func(
+		c *cluster.Cluster, _ harness.Records,
+	) {
 		start := time.Now()
 		p := harness.WantProblem(t, c, "GET", "/function/crashes/", nil, nil, 503)
-		if took := time.Since(start); took < 29*time.Second || took > 45*time.Second || !strings.Contains(p.Detail, "no-such-host.invalid") {
+		if took := time.Since(start); took < 29*time.Second || took > 45*time.Second ||
+			!strings.Contains(p.Detail, "no-such-host.invalid") {
 			t.Errorf("after %v: %+v; want the function's last output in the detail", took, p)
 		}
 		start = time.Now()

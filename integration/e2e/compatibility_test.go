@@ -25,10 +25,15 @@ const compatibilityRetries = `{"DefaultAsync":{"HttpTimeout":3,"TimeoutRetries":
 func compatibilityFunctions() []harness.Function {
 	return []harness.Function{
 		{Name: "fibonacci", Annotations: map[string]string{
-			"PathsStartWithVisibility": "Public:/compute,Private:/private,/noprefix", "Configuration": compatibilityRetries, "TimeoutSecondBeforeSetReplicasMin": "600",
+			"PathsStartWithVisibility": "Public:/compute,Private:/private,/noprefix", "Configuration": compatibilityRetries,
+			"TimeoutSecondBeforeSetReplicasMin": "600",
 		}},
 		{Name: "sleeper"}, {Name: "other"},
-		{Name: "accepting", Annotations: map[string]string{"Configuration": `{"DefaultAsync":{"HttpTimeout":3,"TimeoutRetries":[0],"WaitForCallback":false}}`}},
+		{
+			Name: "accepting", Annotations: map[string]string{
+				"Configuration": `{"DefaultAsync":{"HttpTimeout":3,"TimeoutRetries":[0],"WaitForCallback":false}}`,
+			},
+		},
 		{Name: "gateway", Annotations: map[string]string{"Configuration": `{"DefaultAsync":{"TimeoutRetries":[0]}}`}},
 	}
 }
@@ -61,11 +66,14 @@ func testCompatibilityCases(t *testing.T, c *cluster.Cluster, rec harness.Record
 	})
 	t.Run("A12 methods and headers are forwarded", func(t *testing.T) {
 		for _, m := range []string{"GET", "POST", "DELETE", "PATCH", "HEAD", "PUT", "OPTIONS"} {
-			status, body, err := c.Do(0, m, "/function/fibonacci/x?m="+m, http.Header{"Authorization": {"bearer value1"}, "X-Slimfaas-Job": {"forged"}, "Slimfaas-Element-Id": {"forged"}}, nil)
+			status, body, err := c.Do(0, m, "/function/fibonacci/x?m="+m, http.Header{
+				"Authorization": {"bearer value1"}, "X-Slimfaas-Job": {"forged"}, "Slimfaas-Element-Id": {"forged"},
+			}, nil)
 			if err := harness.CheckStatus(status, 200, body, err); err != nil {
 				t.Errorf("%s: %v", m, err)
 			}
-			if r := lastRequest(); r.Method != m || r.Header.Get("Authorization") != "bearer value1" || r.Header.Get("X-Slimfaas-Job") != "" || r.Header.Get("Slimfaas-Element-Id") != "" {
+			if r := lastRequest(); r.Method != m || r.Header.Get("Authorization") != "bearer value1" ||
+				r.Header.Get("X-Slimfaas-Job") != "" || r.Header.Get("Slimfaas-Element-Id") != "" {
 				t.Errorf("%s arrived as %s %v", m, r.Method, r.Header)
 			}
 		}
@@ -98,7 +106,9 @@ func testCompatibilityCases(t *testing.T, c *cluster.Cluster, rec harness.Record
 	})
 	t.Run("A22 path and query arrive as they were sent (quirk fixed)", func(t *testing.T) {
 		address := strings.TrimPrefix(c.URL(0), "http://")
-		for _, target := range []string{"/a/b/", "/a%20b?q=%20", "/a%2Fb", "/a//b", "/a%23b?x=1/", "/?q=1", "/a;b=c", "/%E2%82%AC", "/a%25b"} {
+		for _, target := range []string{
+			"/a/b/", "/a%20b?q=%20", "/a%2Fb", "/a//b", "/a%23b?x=1/", "/?q=1", "/a;b=c", "/%E2%82%AC", "/a%25b",
+		} {
 			if got := sendRawRequest(t, address, "GET", "/function/fibonacci"+target); got != 200 {
 				t.Errorf("%s: %d", target, got)
 			} else if r := lastRequest(); r.URI != target {
@@ -112,7 +122,8 @@ func testCompatibilityCases(t *testing.T, c *cluster.Cluster, rec harness.Record
 		_, _ = random.Read(body)
 		text := []byte(fmt.Sprintf("%x", body))[:3<<20]
 		// No length: chunked.
-		req, _ := http.NewRequestWithContext(t.Context(), "POST", c.URL(0)+"/function/fibonacci/large", io.MultiReader(bytes.NewReader(text)))
+		req, _ := http.NewRequestWithContext(t.Context(), "POST", c.URL(0)+"/function/fibonacci/large",
+			io.MultiReader(bytes.NewReader(text)))
 		res, err := cluster.Client.Do(req)
 		if err != nil || res.StatusCode != 200 {
 			t.Fatalf("%v %v", res, err)
@@ -171,7 +182,9 @@ func testCompatibilityCases(t *testing.T, c *cluster.Cluster, rec harness.Record
 	t.Run("async", func(t *testing.T) { // in parallel; each subtest finds its calls by key
 		t.Run("B1 async call is queued and delivered whole", func(t *testing.T) {
 			t.Parallel()
-			status, header, body, err := c.Send(0, "PUT", "/async-function/fibonacci/download/x%20y/?key=b1&z=%2F", http.Header{"Accept": {"text/x"}, "User-Agent": {"me"}, "Range": {"bytes=1-"}, "X-Mine": {"a", "b"}}, []byte("the body"))
+			status, header, body, err := c.Send(0, "PUT", "/async-function/fibonacci/download/x%20y/?key=b1&z=%2F", http.Header{
+				"Accept": {"text/x"}, "User-Agent": {"me"}, "Range": {"bytes=1-"}, "X-Mine": {"a", "b"},
+			}, []byte("the body"))
 			if err := harness.CheckStatus(status, 202, body, err); err != nil {
 				t.Fatal(err)
 			}
@@ -180,17 +193,23 @@ func testCompatibilityCases(t *testing.T, c *cluster.Cluster, rec harness.Record
 				t.Errorf("id %q, body %q", id, body)
 			}
 			r := waitForDeliveries(t, "b1", 1)[0]
-			if r.Method != "PUT" || r.URI != "/download/x%20y/?key=b1&z=%2F" || r.Body != "the body" || r.Header.Get("Accept") != "text/x" ||
-				r.Header.Get("User-Agent") != "me" || r.Header.Get("Range") != "bytes=1-" || len(r.Header["X-Mine"]) != 2 || r.Header.Get("SlimFaas-Element-Id") != id {
+			if r.Method != "PUT" || r.URI != "/download/x%20y/?key=b1&z=%2F" || r.Body != "the body" ||
+				r.Header.Get("Accept") != "text/x" ||
+				r.Header.Get("User-Agent") != "me" || r.Header.Get("Range") != "bytes=1-" || len(r.Header["X-Mine"]) != 2 ||
+				r.Header.Get("SlimFaas-Element-Id") != id {
 				t.Errorf("the function got %+v", r)
 			}
 			v := waitForState(t, id, "Succeeded")
-			for _, field := range []string{"Id", "Function", "State", "Tries", "MaxTries", "EnqueuedAt", "StartedAt", "NextTryAt", "FinishedAt", "LastStatus", "LastError"} {
+			for _, field := range []string{
+				"Id", "Function", "State", "Tries", "MaxTries", "EnqueuedAt", "StartedAt", "NextTryAt", "FinishedAt",
+				"LastStatus", "LastError",
+			} {
 				if _, ok := v[field]; !ok {
 					t.Errorf("/async-calls lacks %s: %v", field, v)
 				}
 			}
-			if v["Id"] != id || v["Function"] != "fibonacci" || v["Tries"] != 1.0 || v["MaxTries"] != 3.0 || v["LastStatus"] != 200.0 {
+			if v["Id"] != id || v["Function"] != "fibonacci" || v["Tries"] != 1.0 || v["MaxTries"] != 3.0 ||
+				v["LastStatus"] != 200.0 {
 				t.Errorf("%v", v)
 			}
 		})
@@ -201,11 +220,13 @@ func testCompatibilityCases(t *testing.T, c *cluster.Cluster, rec harness.Record
 				t.Fatal(err)
 			}
 			for i, r := range waitForDeliveries(t, "b6", 3) {
-				if r.Header.Get("SlimFaas-Try-Number") != strconv.Itoa(i) || r.Header.Get("Slimfaas-Last-Try") != strconv.FormatBool(i == 2) || r.Header.Get("SlimFaas-Element-Id") == "" {
+				if r.Header.Get("SlimFaas-Try-Number") != strconv.Itoa(i) ||
+					r.Header.Get("Slimfaas-Last-Try") != strconv.FormatBool(i == 2) || r.Header.Get("SlimFaas-Element-Id") == "" {
 					t.Errorf("attempt %d carried %v", i, r.Header)
 				}
 			}
-			if v := waitForState(t, header.Get("SlimFaas-Element-Id"), "Dead"); v["Tries"] != 3.0 || v["LastStatus"] != 503.0 || v["LastError"] == nil {
+			if v := waitForState(t, header.Get("SlimFaas-Element-Id"), "Dead"); v["Tries"] != 3.0 || v["LastStatus"] != 503.0 ||
+				v["LastError"] == nil {
 				t.Errorf("%v", v)
 			}
 		})
@@ -238,7 +259,8 @@ func testCompatibilityCases(t *testing.T, c *cluster.Cluster, rec harness.Record
 				t.Errorf("second attempt carried %v", got[1].Header)
 			}
 			callback("01890000-0000-7000-8000-000000000000", "success")
-			if got := sendRawRequest(t, strings.TrimPrefix(c.URL(0), "http://"), "GET", "/async-function-callback/fibonacci/"+id+"/success"); got != 405 {
+			if got := sendRawRequest(t, strings.TrimPrefix(c.URL(0), "http://"), "GET",
+				"/async-function-callback/fibonacci/"+id+"/success"); got != 405 {
 				t.Errorf("GET callback: %d, want 405", got)
 			}
 			callback(id, "success")
@@ -254,7 +276,8 @@ func testCompatibilityCases(t *testing.T, c *cluster.Cluster, rec harness.Record
 			if err := harness.CheckStatus(status, 202, body, err); err != nil {
 				t.Fatal(err)
 			}
-			if v := waitForState(t, header.Get("SlimFaas-Element-Id"), "Succeeded"); v["Tries"] != 1.0 || v["LastStatus"] != 202.0 {
+			if v := waitForState(t, header.Get("SlimFaas-Element-Id"), "Succeeded"); v["Tries"] != 1.0 ||
+				v["LastStatus"] != 202.0 {
 				t.Errorf("%v", v)
 			}
 			if n := len(rec.Requests(t, "accepting")); n != 1 {
@@ -289,7 +312,8 @@ func testCompatibilityCases(t *testing.T, c *cluster.Cluster, rec harness.Record
 			}
 			start := time.Now()
 			status, body, err = c.Get(0, "/async-calls/"+header.Get("SlimFaas-Element-Id")+"?wait=30s")
-			if err := harness.CheckStatus(status, 200, body, err); err != nil || !bytes.Contains(body, []byte(`"Succeeded"`)) || time.Since(start) > 10*time.Second {
+			if err := harness.CheckStatus(status, 200, body, err); err != nil || !bytes.Contains(body, []byte(`"Succeeded"`)) ||
+				time.Since(start) > 10*time.Second {
 				t.Errorf("%s %v after %v", body, err, time.Since(start))
 			}
 		})
@@ -370,10 +394,17 @@ func testCompatibilityCases(t *testing.T, c *cluster.Cluster, rec harness.Record
 
 func TestDependenciesWakeFirstAndStayAwake(t *testing.T) {
 	runOnSharedCluster(t, []harness.Function{
-		{Name: "front", Annotations: map[string]string{"DependsOn": "middle,unknown", "TimeoutSecondBeforeSetReplicasMin": "2"}},
+		{
+			Name:        "front",
+			Annotations: map[string]string{"DependsOn": "middle,unknown", "TimeoutSecondBeforeSetReplicasMin": "2"},
+		},
 		{Name: "middle", Annotations: map[string]string{"DependsOn": "base", "TimeoutSecondBeforeSetReplicasMin": "2"}},
-		{Name: "base", Annotations: map[string]string{"TimeoutSecondBeforeSetReplicasMin": "2"}, Env: map[string]string{"START_DELAY_MS": "1000"}},
-		{Name: "ring1", Annotations: map[string]string{"DependsOn": "ring2"}}, {Name: "ring2", Annotations: map[string]string{"DependsOn": "ring1"}},
+		{
+			Name: "base", Annotations: map[string]string{"TimeoutSecondBeforeSetReplicasMin": "2"},
+			Env: map[string]string{"START_DELAY_MS": "1000"},
+		},
+		{Name: "ring1", Annotations: map[string]string{"DependsOn": "ring2"}},
+		{Name: "ring2", Annotations: map[string]string{"DependsOn": "ring1"}},
 	}, func(c *cluster.Cluster, rec harness.Records) {
 		status, body, err := c.Get(0, "/function/front/?ms=12000")
 		if err := harness.CheckStatus(status, 200, body, err); err != nil {

@@ -38,7 +38,8 @@ func testLargeFiles(data harness.DataClient) {
 
 func testStoreCapacity(data harness.DataClient) {
 	const size = 9 << 20
-	first, second := harness.RandomBody{Key: "first", Size: size, Seed: 1}, harness.RandomBody{Key: "second", Size: size, Seed: 2}
+	first, second := harness.RandomBody{Key: "first", Size: size, Seed: 1}, harness.RandomBody{Key: "second",
+		Size: size, Seed: 2}
 	data.MustPutFile(first, size, "")
 	data.Cluster.Eventually(70*time.Second, "a file that cannot fit gets 413", func() error {
 		// Delete the counter from the docs/data.md example. It expires soon, which would turn the 413 into a
@@ -66,7 +67,8 @@ func testStoreCapacity(data harness.DataClient) {
 	}
 	waitForFullStoreProblem(data, true)
 	large := make([]byte, 2<<20)
-	if status, respBody, err := data.Cluster.Do(0, http.MethodPost, "/async-function/fibonacci1/x", nil, large); status != 202 {
+	if status, respBody, err := data.Cluster.Do(0, http.MethodPost, "/async-function/fibonacci1/x", nil,
+		large); status != 202 {
 		data.T.Errorf("an async call beside a full store: %d %s %v", status, respBody, err)
 	}
 	data.WantFile(first, func() { data.Want("DELETE files/first", "", 204, "") })

@@ -46,7 +46,8 @@ func TestETagsGrowAcrossRestoreAndRecovery(t *testing.T) {
 						t.Fatal(err)
 					}
 					cmd := exec.CommandContext(t.Context(), filepath.Join(cluster.Bin(), "queue"), args...)
-					cmd.Env = append(c.Env(), "QUEUE_NAME="+name, "QUEUE_DATA_DIR="+dir, "QUEUE_MEMBERS="+strings.Join(admin.Members, ","))
+					cmd.Env = append(c.Env(), "QUEUE_NAME="+name, "QUEUE_DATA_DIR="+dir,
+						"QUEUE_MEMBERS="+strings.Join(admin.Members, ","))
 					if out, err := cmd.CombinedOutput(); err != nil {
 						t.Fatalf("%s: %v: %s", command, err, out)
 					}

@@ -49,8 +49,12 @@ func TestData(t *testing.T) {
 		}
 	})
 	t.Run("large files", func(t *testing.T) { testLargeFiles(harness.DataClient{T: t, Cluster: c.With(t), Edge: 0}) })
-	t.Run("store capacity", func(t *testing.T) { testStoreCapacity(harness.DataClient{T: t, Cluster: c.With(t), Edge: 0}) })
-	t.Run("reads write nothing", func(t *testing.T) { testReadsWriteNoLogEntries(harness.DataClient{T: t, Cluster: c.With(t), Edge: 0}) })
+	t.Run("store capacity", func(t *testing.T) {
+		testStoreCapacity(harness.DataClient{T: t, Cluster: c.With(t), Edge: 0})
+	})
+	t.Run("reads write nothing", func(t *testing.T) {
+		testReadsWriteNoLogEntries(harness.DataClient{T: t, Cluster: c.With(t), Edge: 0})
+	})
 	c.WaitForAgreement(20 * time.Second)
 }
 
@@ -123,7 +127,8 @@ func testValuesKeepBytesAndTTL(data harness.DataClient) {
 	data.WantList("GET sets?prefix=element1", "element1=later")
 	for _, value := range []string{"", "\x00\xff\n", "007", strings.Repeat("v", 1<<20)} {
 		data.Want("POST sets/element1", value, 200, `"element1"`, "Content-Type: text/html")
-		if got := data.Want("GET sets/element1", "", 200, value); got.Header.Get("Content-Type") != "application/octet-stream" {
+		if got := data.Want("GET sets/element1",
+			"", 200, value); got.Header.Get("Content-Type") != "application/octet-stream" {
 			data.T.Errorf("a value has the headers %v", got.Header)
 		}
 	}
@@ -167,7 +172,8 @@ func testCounters(data harness.DataClient) {
 	for edge := range 2 {
 		callers.Go(func() {
 			for range 20 {
-				got := harness.DataClient{T: data.T, Cluster: data.Cluster, Edge: edge}.Want("POST sets/c-both/incr", "", 200, harness.AnyBody)
+				got := harness.DataClient{T: data.T, Cluster: data.Cluster, Edge: edge}.Want("POST sets/c-both/incr",
+					"", 200, harness.AnyBody)
 				if _, twice := results.LoadOrStore(got.Body, true); twice {
 					data.T.Errorf("two calls made %s", got.Body)
 				}
@@ -388,7 +394,8 @@ func testDataCLI(data harness.DataClient) {
 	if got := cli.Run("data get typed-3 --file", 0, "line"); got != strings.TrimSpace(content) {
 		data.T.Errorf("the file has %d bytes of %d", len(got), len(content))
 	}
-	if header := data.Want("GET files/typed-3", "", 200, content).Header; header.Get("Content-Type") != "application/json" ||
+	if header := data.Want("GET files/typed-3",
+		"", 200, content).Header; header.Get("Content-Type") != "application/json" ||
 		!strings.Contains(header.Get("Content-Disposition"), "notes.json") {
 		data.T.Errorf("the file has the headers %v", header)
 	}
@@ -409,7 +416,8 @@ func testReadsWriteNoLogEntries(data harness.DataClient) {
 		}
 	}
 	// Statistics and expiring values cause a few entries.
-	if entries := harness.NodeMetric(data.T, data.Cluster, leader, "slimfaas_raft_log_entries_total") - before; entries >= reads/2 {
+	if entries := harness.NodeMetric(data.T, data.Cluster, leader,
+		"slimfaas_raft_log_entries_total") - before; entries >= reads/2 {
 		data.T.Errorf("%d reads of each kind made %.0f entries", reads, entries)
 	}
 }

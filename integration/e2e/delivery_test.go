@@ -17,9 +17,10 @@ import (
 func TestAcceptedCallsSurviveRepeatedKills(t *testing.T) {
 	const calls, clients = 5000, 32
 	rec := harness.NewRecords(t)
-	c := cluster.Start(t, cluster.Options{Edges: 2, Scalers: 2, Functions: rec.FunctionsYAML(harness.Function{Name: "work", Annotations: map[string]string{
-		"NumberParallelRequest": "64", "NumberParallelRequestPerPod": "64", "TimeoutSecondBeforeSetReplicasMin": "600",
-	}})})
+	c := cluster.Start(t, cluster.Options{Edges: 2, Scalers: 2,
+		Functions: rec.FunctionsYAML(harness.Function{Name: "work", Annotations: map[string]string{
+			"NumberParallelRequest": "64", "NumberParallelRequestPerPod": "64", "TimeoutSecondBeforeSetReplicasMin": "600",
+		}})})
 	var ledger history.Ledger
 	var next atomic.Int64
 	var wg sync.WaitGroup
@@ -71,9 +72,10 @@ func TestAcceptedCallsSurviveRepeatedKills(t *testing.T) {
 
 func TestCallsOfKilledEdgeAreRedeliveredWithinEightSeconds(t *testing.T) {
 	rec := harness.NewRecords(t)
-	c := cluster.Start(t, cluster.Options{Edges: 2, NoRestart: true, Functions: rec.FunctionsYAML(harness.Function{Name: "work", Annotations: map[string]string{
-		"NumberParallelRequest": "8", "NumberParallelRequestPerPod": "8", "ReplicasMin": "1",
-	}})})
+	c := cluster.Start(t, cluster.Options{Edges: 2, NoRestart: true,
+		Functions: rec.FunctionsYAML(harness.Function{Name: "work", Annotations: map[string]string{
+			"NumberParallelRequest": "8", "NumberParallelRequestPerPod": "8", "ReplicasMin": "1",
+		}})})
 	c.Eventually(15*time.Second, "both edges deliver", func() error { // an edge can be ready before it has a session
 		info, err := c.Info(1)
 		if err == nil && len(info.Edges) < 2 {
@@ -116,7 +118,10 @@ func TestCallsOfKilledEdgeAreRedeliveredWithinEightSeconds(t *testing.T) {
 
 func TestQueuedCallsWakeFunctionAndKeepItAwake(t *testing.T) {
 	runOnSharedCluster(t, []harness.Function{
-		{Name: "backlog", Annotations: map[string]string{"TimeoutSecondBeforeSetReplicasMin": "1", "NumberParallelRequest": "1"}},
+		{
+			Name:        "backlog",
+			Annotations: map[string]string{"TimeoutSecondBeforeSetReplicasMin": "1", "NumberParallelRequest": "1"},
+		},
 		// The retry comes after 12 s because the function must be asleep by then, and a new leader does not
 		// scale down during its first 5 s.
 		{Name: "retry", Annotations: map[string]string{

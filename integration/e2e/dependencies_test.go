@@ -18,7 +18,10 @@ func TestDependencyStopsAfterItsDependent(t *testing.T) {
 	runOnSharedCluster(t, []harness.Function{
 		{Name: "shop", Annotations: map[string]string{"DependsOn": "database", "TimeoutSecondBeforeSetReplicasMin": "10"}},
 		{Name: "database", Annotations: map[string]string{"TimeoutSecondBeforeSetReplicasMin": "1"}},
-		{Name: "late", Annotations: map[string]string{"TimeoutSecondBeforeSetReplicasMin": "1"}, Env: map[string]string{"START_DELAY_MS": "4000"}},
+		{
+			Name: "late", Annotations: map[string]string{"TimeoutSecondBeforeSetReplicasMin": "1"},
+			Env: map[string]string{"START_DELAY_MS": "4000"},
+		},
 	}, func(c *cluster.Cluster, _ harness.Records) {
 		if status, body, err := c.Get(0, "/function/shop/x"); err != nil || status != 200 {
 			t.Fatalf("the first call: %d %s, %v", status, body, err)

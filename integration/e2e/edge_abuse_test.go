@@ -80,12 +80,14 @@ func TestPerCallerLimitsProtectOtherCallers(t *testing.T) {
 					status       int
 					wantBody     string
 				}{
-					{"GET", "/function/app/x", 200, ""}, {"POST", "/async-function/app/x", 202, ""}, {"POST", "/publish-event/news/x", 204, ""},
+					{"GET", "/function/app/x", 200, ""}, {"POST", "/async-function/app/x", 202, ""},
+					{"POST", "/publish-event/news/x", 204, ""},
 					{"GET", "/function/never/x", 503, "urn:slimfaas:no-replica"}, // allowed to wait, but sent wait=0
 				} {
 					start := time.Now()
 					status, body, err := sendNoWait(t.Context(), client, call.method, c.URL(0)+call.path)
-					if took := time.Since(start); err != nil || status != call.status || !strings.Contains(body, call.wantBody) || took > time.Second {
+					if took := time.Since(start); err != nil || status != call.status || !strings.Contains(body, call.wantBody) ||
+						took > time.Second {
 						t.Fatalf("call %d, %s %s: %d %s, %v, after %v", calls, call.method, call.path, status, body, err, took)
 					}
 				}
@@ -98,7 +100,9 @@ func TestPerCallerLimitsProtectOtherCallers(t *testing.T) {
 // a stream of occasional visitors.
 func clientFrom(address string) *http.Client {
 	dialer := &net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(address)}, Timeout: 5 * time.Second}
-	return &http.Client{Transport: &http.Transport{DialContext: dialer.DialContext, DisableKeepAlives: true}, Timeout: 10 * time.Second}
+	return &http.Client{
+		Transport: &http.Transport{DialContext: dialer.DialContext, DisableKeepAlives: true}, Timeout: 10 * time.Second,
+	}
 }
 
 func sendNoWait(ctx context.Context, client *http.Client, method, url string) (status int, body string, err error) {
@@ -106,7 +110,9 @@ func sendNoWait(ctx context.Context, client *http.Client, method, url string) (s
 }
 
 // sendNoWaitWithKey sends a request with Prefer: wait=0, and with the API key unless that is empty.
-func sendNoWaitWithKey(ctx context.Context, client *http.Client, method, url, key string) (status int, body string, err error) {
+func sendNoWaitWithKey(
+	ctx context.Context, client *http.Client, method, url, key string,
+) (status int, body string, err error) {
 	request, err := http.NewRequestWithContext(ctx, method, url, nil)
 	if err != nil {
 		return 0, "", err

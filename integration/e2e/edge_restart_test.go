@@ -20,9 +20,14 @@ func TestChaosEdgeRollingRestart(t *testing.T) {
 		rounds, perSecond, pause = 20, 200, 2500*time.Millisecond // at least 10,000 calls
 	}
 	rec := harness.NewRecords(t)
-	c := cluster.Start(t, cluster.Options{Queues: 1, Edges: 2, Functions: rec.FunctionsYAML(harness.Function{Name: "work", Annotations: map[string]string{"ReplicasMin": "2"}})})
+	c := cluster.Start(t, cluster.Options{
+		Queues: 1, Edges: 2,
+		Functions: rec.FunctionsYAML(harness.Function{Name: "work", Annotations: map[string]string{"ReplicasMin": "2"}}),
+	})
 	b := harness.StartBalancer(t, c.URL(0)[len("http://"):], c.URL(1)[len("http://"):])
-	client := &http.Client{Timeout: 30 * time.Second, Transport: &http.Transport{MaxIdleConnsPerHost: 64, IdleConnTimeout: 2 * time.Second}}
+	client := &http.Client{
+		Timeout: 30 * time.Second, Transport: &http.Transport{MaxIdleConnsPerHost: 64, IdleConnTimeout: 2 * time.Second},
+	}
 	defer client.CloseIdleConnections()
 	call := func() error {
 		res, err := client.Get(b.URL() + "/function/work/?ms=20")

@@ -25,7 +25,9 @@ func TestChaosEventFanOutOverThreeEdges(t *testing.T) {
 	replicas, rounds := chaos.Size(48, 1000), chaos.Size(3, 7)
 	rec := harness.NewRecords(t)
 	c := cluster.Start(t, cluster.Options{Queues: 1, Edges: 3, Ports: max(200, 2*replicas), Functions: rec.FunctionsYAML(
-		harness.Function{Name: "crowd", Annotations: map[string]string{"ReplicasMin": fmt.Sprint(replicas), "SubscribeEvents": "all"}},
+		harness.Function{
+			Name: "crowd", Annotations: map[string]string{"ReplicasMin": fmt.Sprint(replicas), "SubscribeEvents": "all"},
+		},
 	)})
 	c.Eventually(5*time.Minute, "all replicas are ready, for every edge", func() error {
 		for edge := range 3 {
@@ -47,7 +49,8 @@ func TestChaosEventFanOutOverThreeEdges(t *testing.T) {
 	publish := func(t *testing.T, key string, ms int) (took time.Duration) {
 		t.Helper()
 		start := time.Now()
-		status, body, err := c.Do(0, http.MethodPost, fmt.Sprintf("/publish-event/all/%s?ms=%d", key, ms), http.Header{"Prefer": {"return=representation"}}, event)
+		status, body, err := c.Do(0, http.MethodPost, fmt.Sprintf("/publish-event/all/%s?ms=%d", key, ms),
+			http.Header{"Prefer": {"return=representation"}}, event)
 		took = time.Since(start)
 		if err := harness.CheckStatus(status, 200, body, err); err != nil {
 			t.Fatal(err)
@@ -110,7 +113,8 @@ func TestChaosEventFanOutOverThreeEdges(t *testing.T) {
 		}
 		viaDirect = append(viaDirect, postAll(t, direct, addresses, event))
 	}
-	chaos.CheckDuration(t, fmt.Sprintf("event_to_%d_replicas", replicas), testkit.Percentile(viaEdges, 50), 2*testkit.Percentile(viaDirect, 50))
+	chaos.CheckDuration(t, fmt.Sprintf("event_to_%d_replicas", replicas), testkit.Percentile(viaEdges, 50),
+		2*testkit.Percentile(viaDirect, 50))
 	t.Logf("one process posts to them directly in %v", testkit.Percentile(viaDirect, 50).Round(time.Millisecond))
 
 	// An edge makes 64 calls at a time, so the killed edge's share takes ms milliseconds, or five times that
@@ -139,7 +143,8 @@ func TestChaosEventFanOutOverThreeEdges(t *testing.T) {
 			repeated++
 		}
 	}
-	t.Logf("an edge died: %d of %d replicas called, %d of them twice, in %v", len(count), replicas, repeated, took.Round(time.Millisecond))
+	t.Logf("an edge died: %d of %d replicas called, %d of them twice, in %v",
+		len(count), replicas, repeated, took.Round(time.Millisecond))
 	// No repeat means that the edge died too late.
 	if len(count) != replicas || repeated > replicas/3+1 || repeated == 0 {
 		t.Errorf("%d of %d replicas called, %d of them twice", len(count), replicas, repeated)

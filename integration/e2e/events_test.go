@@ -23,14 +23,23 @@ type eventResult struct {
 func TestPublishReachesEachReplicaOnce(t *testing.T) {
 	noRetry := `{"DefaultPublish":{"HttpTimeout":3,"TimeoutRetries":[]}}`
 	runOnSharedCluster(t, []harness.Function{
-		{Name: "one", Annotations: map[string]string{"ReplicasMin": "2", "SubscribeEvents": "Public:reload,Private:secret,s3:ObjectCreated:Put"}},
-		{Name: "two", Annotations: map[string]string{"ReplicasMin": "2", "SubscribeEvents": "reload,fail", "Configuration": noRetry}},
+		{
+			Name: "one", Annotations: map[string]string{
+				"ReplicasMin": "2", "SubscribeEvents": "Public:reload,Private:secret,s3:ObjectCreated:Put",
+			},
+		},
+		{
+			Name: "two", Annotations: map[string]string{
+				"ReplicasMin": "2", "SubscribeEvents": "reload,fail", "Configuration": noRetry,
+			},
+		},
 		{Name: "asleep", Annotations: map[string]string{"SubscribeEvents": "reload,lonely"}},
 	}, func(c *cluster.Cluster, rec harness.Records) {
 		harness.WaitForReadyReplicas(c, "one", 2)
 		harness.WaitForReadyReplicas(c, "two", 2)
 
-		status, body, err := c.Do(0, http.MethodPost, "/publish-event/reload/hello?x=1", http.Header{"X-Mine": {"kept"}}, []byte(`{"a":1}`))
+		status, body, err := c.Do(0, http.MethodPost, "/publish-event/reload/hello?x=1", http.Header{"X-Mine": {"kept"}},
+			[]byte(`{"a":1}`))
 		if err := harness.CheckStatus(status, 204, body, err); err != nil {
 			t.Fatal(err)
 		}
@@ -38,7 +47,8 @@ func TestPublishReachesEachReplicaOnce(t *testing.T) {
 			var replicas []string
 			for _, record := range rec.Requests(t, f) {
 				replicas = append(replicas, record.Replica)
-				if record.Method != "POST" || record.URI != "/hello?x=1" || record.Body != `{"a":1}` || record.Header.Get("X-Mine") != "kept" {
+				if record.Method != "POST" || record.URI != "/hello?x=1" || record.Body != `{"a":1}` ||
+					record.Header.Get("X-Mine") != "kept" {
 					t.Errorf("%s got %s %s %q", f, record.Method, record.URI, record.Body)
 				}
 			}
@@ -86,7 +96,8 @@ func TestPublishReachesEachReplicaOnce(t *testing.T) {
 			}
 		})
 		t.Run("the report lists failed deliveries", func(t *testing.T) {
-			status, body, err := c.Do(0, "POST", "/publish-event/fail/x?status=418", http.Header{"Prefer": {"return=representation"}}, nil)
+			status, body, err := c.Do(0, "POST", "/publish-event/fail/x?status=418",
+				http.Header{"Prefer": {"return=representation"}}, nil)
 			if err := harness.CheckStatus(status, 200, body, err); err != nil {
 				t.Fatal(err)
 			}
@@ -104,7 +115,8 @@ func TestPublishReachesEachReplicaOnce(t *testing.T) {
 			before := len(rec.Requests(t, "one"))
 			done := make(chan []byte, 1)
 			go func() {
-				_, body, _ := c.Do(0, "POST", "/publish-event/reload/slow?ms=5000", http.Header{"Prefer": {"return=representation"}}, nil)
+				_, body, _ := c.Do(0, "POST", "/publish-event/reload/slow?ms=5000",
+					http.Header{"Prefer": {"return=representation"}}, nil)
 				done <- body
 			}()
 			c.Eventually(2*time.Second, "the others got theirs at once", func() error {

@@ -187,8 +187,12 @@ func testFaultyFunctions(t *testing.T, c *cluster.Cluster, chaos harness.Chaos, 
 			"dies-in-length":      func(_ int, _ string, err error) bool { return err != nil },
 			"dies-in-chunks":      func(_ int, _ string, err error) bool { return err != nil },
 			"dies-between-chunks": func(_ int, _ string, err error) bool { return err != nil },
-			"says-more":           func(status int, body string, err error) bool { return err == nil && status == 200 && body == "hello" },
-			"fine":                func(status int, body string, err error) bool { return err == nil && status == 200 && body == "hello" },
+			"says-more": func(status int, body string, err error) bool {
+				return err == nil && status == 200 && body == "hello"
+			},
+			"fine": func(status int, body string, err error) bool {
+				return err == nil && status == 200 && body == "hello"
+			},
 		} {
 			if status, body, _, err := get(path); !want(status, body, err) {
 				t.Errorf("%s: %d %q %v", path, status, body, err)
@@ -254,7 +258,9 @@ func testFaultyFunctions(t *testing.T, c *cluster.Cluster, chaos harness.Chaos, 
 }
 
 func checkNoneInFlight(c *cluster.Cluster) error {
-	for _, gauge := range []string{`slimfaas_edge_in_flight{function="misbehaving"}`, `slimfaas_edge_streams{function="misbehaving"}`} {
+	for _, gauge := range []string{
+		`slimfaas_edge_in_flight{function="misbehaving"}`, `slimfaas_edge_streams{function="misbehaving"}`,
+	} {
 		if n, err := harness.EdgeMetric(c, gauge); err != nil || n != 0 {
 			return fmt.Errorf("%s %v, %w", gauge, n, err)
 		}

@@ -42,7 +42,8 @@ func TestHostAnnotationRoutesAllPathsToFunction(t *testing.T) {
 				t.Fatalf("the function got no request for %s", uri)
 			}
 			if r := all[len(all)-1]; r.URI != uri || r.Header.Get("X-Forwarded-Prefix") != prefix {
-				t.Errorf("the function saw %s with prefix %q, want %s with %q", r.URI, r.Header.Get("X-Forwarded-Prefix"), uri, prefix)
+				t.Errorf("the function saw %s with prefix %q, want %s with %q",
+					r.URI, r.Header.Get("X-Forwarded-Prefix"), uri, prefix)
 			}
 		}
 		get("app.example.com", "/any//path%20?x=1", 200)

@@ -33,7 +33,8 @@ var httpbinRequests = []struct {
 	{"GET", "/", nil, ""},
 	{"POST", "/post", http.Header{"Content-Type": {"application/x-www-form-urlencoded"}}, "a=1&b=2"},
 	{"POST", "/post", http.Header{"Content-Type": {"application/json"}}, `{"a":[1,2,3]}`},
-	{"POST", "/post", http.Header{"Content-Type": {"multipart/form-data; boundary=x"}}, "--x\r\nContent-Disposition: form-data; name=\"f\"; filename=\"a.txt\"\r\n\r\ncontent\r\n--x--\r\n"},
+	{"POST", "/post", http.Header{"Content-Type": {"multipart/form-data; boundary=x"}},
+		"--x\r\nContent-Disposition: form-data; name=\"f\"; filename=\"a.txt\"\r\n\r\ncontent\r\n--x--\r\n"},
 	{"PUT", "/put", nil, "text"},
 	{"PATCH", "/patch", nil, "text"},
 	{"DELETE", "/delete", nil, "text"},
@@ -117,7 +118,9 @@ func TestHTTPBinResponsesMatchDirectCalls(t *testing.T) {
 		}
 	}))
 	t.Cleanup(function.Close)
-	runOnSharedCluster(t, []harness.Function{{Name: "httpbin", DebugURL: function.URL}}, func(c *cluster.Cluster, _ harness.Records) {
+	runOnSharedCluster(t, []harness.Function{{Name: "httpbin", DebugURL: function.URL}}, func(
+		c *cluster.Cluster, _ harness.Records,
+	) {
 		var h2 http.Protocols
 		h2.SetUnencryptedHTTP2(true)
 		transports := map[string]*http.Transport{
@@ -141,7 +144,9 @@ func TestHTTPBinResponsesMatchDirectCalls(t *testing.T) {
 	})
 }
 
-func callHTTPBin(t *testing.T, transport *http.Transport, base, method, target string, header http.Header, body string) normalizedResponse {
+func callHTTPBin(
+	t *testing.T, transport *http.Transport, base, method, target string, header http.Header, body string,
+) normalizedResponse {
 	t.Helper()
 	var content io.Reader
 	if body != "" {
@@ -170,10 +175,14 @@ func callHTTPBin(t *testing.T, transport *http.Transport, base, method, target s
 	if resp.Header.Get("Content-Encoding") != "" {
 		raw = decompress(t, resp.Header.Get("Content-Encoding"), raw)
 	}
-	a := normalizedResponse{Status: resp.StatusCode, Length: resp.ContentLength, Header: resp.Header, Trailer: resp.Trailer, Body: normalizeBody(raw)}
+	a := normalizedResponse{
+		Status: resp.StatusCode, Length: resp.ContentLength, Header: resp.Header, Trailer: resp.Trailer,
+		Body: normalizeBody(raw),
+	}
 	for name := range a.Header {
 		switch {
-		case name == "Date", name == "Vary", name == "Server-Timing", strings.HasPrefix(name, "Access-Control-"), name == "Last-Modified", name == "Etag":
+		case name == "Date", name == "Vary", name == "Server-Timing", strings.HasPrefix(name, "Access-Control-"),
+			name == "Last-Modified", name == "Etag":
 			delete(a.Header, name)
 		case name == "Location":
 			a.Header[name] = []string{hostPattern.ReplaceAllString(a.Header.Get(name), "http://host")}

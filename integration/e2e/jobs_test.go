@@ -35,7 +35,8 @@ func TestJobs(t *testing.T) {
 `, filepath.Join(cluster.Bin(), "demo-function"))})
 	jobs := harness.JobClient{T: t, Cluster: c}
 	c.Eventually(10*time.Second, "the jobs are known", func() error {
-		if status, respBody, err := c.Get(0, "/jobs/status"); status != http.StatusOK || strings.Count(string(respBody), `"NumberParallelJob":1`) != 3 {
+		if status, respBody, err := c.Get(0, "/jobs/status"); status != http.StatusOK ||
+			strings.Count(string(respBody), `"NumberParallelJob":1`) != 3 {
 			return fmt.Errorf("%d %s %w", status, respBody, err)
 		}
 		return nil
@@ -44,14 +45,16 @@ func TestJobs(t *testing.T) {
 
 	// A run wakes its dependencies, and its output is available afterwards.
 	id := jobs.StartRun("hello", `{"Args":["a b","c"],"Environments":[{"Name":"PLACE","Value":"there"}]}`)
-	if run := jobs.WaitForRun("hello", id, "Succeeded"); run.Output == nil || *run.Output != "hello a b c from there\n" || run.Attempts != 1 || *run.ExitCode != 0 {
+	if run := jobs.WaitForRun("hello", id, "Succeeded"); run.Output == nil || *run.Output != "hello a b c from there\n" ||
+		run.Attempts != 1 || *run.ExitCode != 0 {
 		t.Errorf("the run finished as %+v", run)
 	}
 	if c.Replicas("library") == 0 {
 		t.Error("its dependency sleeps")
 	}
 	id = jobs.StartRun("fails", `{}`)
-	if run := jobs.WaitForRun("fails", id, "Failed"); run.Output == nil || *run.Output != "no such book\n" || run.Attempts != 2 || *run.ExitCode != 3 || *run.Reason != "exit status 3" {
+	if run := jobs.WaitForRun("fails", id, "Failed"); run.Output == nil || *run.Output != "no such book\n" ||
+		run.Attempts != 2 || *run.ExitCode != 3 || *run.Reason != "exit status 3" {
 		t.Errorf("the run finished as %+v", run)
 	}
 
@@ -64,16 +67,19 @@ func TestJobs(t *testing.T) {
 		ID              string `json:"Id"`
 	}
 	jobs.Do(http.MethodGet, "/job/endless", "", &listed)
-	if len(listed) != 2 || listed[0].ID != first || listed[0].Status != "Running" || listed[0].PositionInQueue != -1 || listed[0].Name != run.Name || listed[1].Status != "Queued" {
+	if len(listed) != 2 || listed[0].ID != first || listed[0].Status != "Running" || listed[0].PositionInQueue != -1 ||
+		listed[0].Name != run.Name || listed[1].Status != "Queued" {
 		t.Errorf("the list is %+v", listed)
 	}
 	// Clients of SlimFaas for .NET may depend on the order of the fields.
-	inOrder := regexp.MustCompile(`^\[\{"Name":"[^"]+","Status":"Running","Id":"[^"]+","PositionInQueue":-1,"InQueueTimestamp":\d+,"StartTimestamp":\d+\},`)
+	inOrder := regexp.MustCompile(
+		`^\[\{"Name":"[^"]+","Status":"Running","Id":"[^"]+","PositionInQueue":-1,"InQueueTimestamp":\d+,"StartTimestamp":\d+\},`)
 	if _, respBody, _ := c.Get(0, "/job/endless"); !inOrder.Match(respBody) {
 		t.Errorf("the list is %s", respBody)
 	}
 	c.Eventually(10*time.Second, "/explain reports why the second run waits", func() error {
-		if status, respBody, err := c.Get(0, "/explain/job/endless"); status != http.StatusOK || !strings.Contains(string(respBody), "as many runs as NumberParallelJob allows") {
+		if status, respBody, err := c.Get(0, "/explain/job/endless"); status != http.StatusOK ||
+			!strings.Contains(string(respBody), "as many runs as NumberParallelJob allows") {
 			return fmt.Errorf("%d %s %w", status, respBody, err)
 		}
 		return nil
@@ -93,12 +99,14 @@ func TestJobs(t *testing.T) {
 		}
 		return nil
 	})
-	if status := jobs.Do(http.MethodDelete, "/job/endless/"+first, "", nil); status != http.StatusOK || jobs.Do(http.MethodGet, "/job/endless/"+first, "", nil) != http.StatusNotFound {
+	if status := jobs.Do(http.MethodDelete, "/job/endless/"+first, "", nil); status != http.StatusOK ||
+		jobs.Do(http.MethodGet, "/job/endless/"+first, "", nil) != http.StatusNotFound {
 		t.Errorf("deleting a finished run: %d", status)
 	}
 
 	// A hung run does not occupy its concurrency slot forever.
-	hung, next := jobs.StartRun("endless", `{"ActiveDeadlineSeconds":1}`), jobs.StartRun("endless", `{"ActiveDeadlineSeconds":1}`)
+	hung := jobs.StartRun("endless", `{"ActiveDeadlineSeconds":1}`)
+	next := jobs.StartRun("endless", `{"ActiveDeadlineSeconds":1}`)
 	for _, id := range []string{hung, next} {
 		run := jobs.WaitForRun("endless", id, "Failed")
 		if run.Reason == nil || !strings.Contains(*run.Reason, "ActiveDeadlineSeconds") || run.Attempts != 1 {
@@ -124,19 +132,23 @@ func TestJobs(t *testing.T) {
 		{"/job/hello", "text/plain", `{}`, 415, "application/json"},
 		{"/job/hello", "application/json", `null`, 400, "null"},
 		{"/job/hello", "application/json", `{"Args":"42"}`, 400, "Args"},
-		{"/job/hello", "application/json", `{"Args":` + strings.Repeat("[", 100) + strings.Repeat("]", 100) + `}`, 400, "Args"},
+		{"/job/hello", "application/json", `{"Args":` + strings.Repeat("[", 100) + strings.Repeat("]", 100) + `}`,
+			400, "Args"},
 		{"/job/hello", "application/json", `{"Args":["` + strings.Repeat("x", 10<<20) + `"]}`, 413, ""},
 		{"/job/hello", "application/json", `{"Image":"somebody/else"}`, 400, "Image"},
 		{"/job/hello", "application/json", `{"Resources":{"Limits":{"cpu":"5 cores"}}}`, 400, "Resources.Limits.cpu"},
 	} {
-		status, respBody, err := c.Do(0, http.MethodPost, bad.path, http.Header{"Content-Type": {bad.contentType}}, []byte(bad.body))
+		status, respBody, err := c.Do(0, http.MethodPost, bad.path, http.Header{"Content-Type": {bad.contentType}},
+			[]byte(bad.body))
 		if err != nil || status != bad.want || !strings.Contains(string(respBody), bad.wantBody) {
-			t.Errorf("POST %s %.40s: %d %.300s %v, want %d with %q", bad.path, bad.body, status, respBody, err, bad.want, bad.wantBody)
+			t.Errorf("POST %s %.40s: %d %.300s %v, want %d with %q", bad.path, bad.body, status, respBody, err, bad.want,
+				bad.wantBody)
 		}
 	}
 	// A page of another site.
 	crossSite := http.Header{"Content-Type": {"application/json"}, "Sec-Fetch-Site": {"cross-site"}}
-	if status, respBody, err := c.Do(0, http.MethodPost, "/job/endless", crossSite, []byte(`{}`)); err != nil || status != http.StatusNotFound || !strings.Contains(string(respBody), "there is no job endless") {
+	if status, respBody, err := c.Do(0, http.MethodPost, "/job/endless", crossSite, []byte(`{}`)); err != nil ||
+		status != http.StatusNotFound || !strings.Contains(string(respBody), "there is no job endless") {
 		t.Errorf("a private job from an external address: %d %s %v", status, respBody, err)
 	}
 	if _, after, _ := c.Get(0, "/jobs/status"); string(after) != string(before) {
@@ -147,7 +159,8 @@ func TestJobs(t *testing.T) {
 	keyed := http.Header{"Content-Type": {"application/json"}, "Idempotency-Key": {"order-1"}}
 	_, one, _ := c.Do(0, http.MethodPost, "/job/hello", keyed, []byte(`{}`))
 	_, again, _ := c.Do(0, http.MethodPost, "/job/hello", keyed, []byte(`{}`))
-	if other, _, _ := c.Do(0, http.MethodPost, "/job/hello", keyed, []byte(`{"Args":["2"]}`)); string(one) != string(again) || other != http.StatusUnprocessableEntity {
+	if other, _, _ := c.Do(0, http.MethodPost, "/job/hello", keyed,
+		[]byte(`{"Args":["2"]}`)); string(one) != string(again) || other != http.StatusUnprocessableEntity {
 		t.Errorf("under one key: %s, %s, and another request is %d", one, again, other)
 	}
 

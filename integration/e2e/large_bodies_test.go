@@ -43,7 +43,9 @@ func waitForDelivery(large harness.LargeBodyClient, b harness.RandomBody) (r har
 func waitForDeliveryStart(large harness.LargeBodyClient, key string) {
 	large.T.Helper()
 	large.Cluster.Eventually(20*time.Second, key+" is on its way to the function", func() error {
-		if slices.ContainsFunc(large.Records.All(large.T, "large"), func(r harness.Record) bool { return r.Phase == "body" && harness.RequestKey(r) == key }) {
+		if slices.ContainsFunc(large.Records.All(large.T, "large"), func(r harness.Record) bool {
+			return r.Phase == "body" && harness.RequestKey(r) == key
+		}) {
 			return nil
 		}
 		return harness.ErrNotYet
@@ -86,7 +88,9 @@ func waitForUploadBytes(large harness.LargeBodyClient, limit time.Duration, minB
 }
 
 // postInTwoHalves sends the first half of b, calls midway, and then sends the rest.
-func postInTwoHalves(large harness.LargeBodyClient, ctx context.Context, edge int, b harness.RandomBody, midway func()) (status int, id string, err error) {
+func postInTwoHalves(
+	large harness.LargeBodyClient, ctx context.Context, edge int, b harness.RandomBody, midway func(),
+) (status int, id string, err error) {
 	large.T.Helper()
 	from, to := io.Pipe()
 	var sending sync.WaitGroup
@@ -125,13 +129,16 @@ const (
 // as a small call, and no program may hold it in memory.
 func TestLargeBodies(t *testing.T) {
 	rec := harness.NewRecords(t)
-	c := cluster.Start(t, cluster.Options{Edges: 2, Prelude: map[string]string{"edge": smallLimitPrelude}, Functions: rec.FunctionsYAML(harness.Function{Name: "large", Annotations: map[string]string{
-		"ReplicasMin": "1", "NumberParallelRequest": "8", "NumberParallelRequestPerPod": "8",
-		"Configuration": `{"DefaultAsync":{"HttpTimeout":60,"TimeoutRetries":[1,1,1]}}`,
-	}})})
+	c := cluster.Start(t, cluster.Options{Edges: 2, Prelude: map[string]string{"edge": smallLimitPrelude},
+		Functions: rec.FunctionsYAML(harness.Function{Name: "large", Annotations: map[string]string{
+			"ReplicasMin": "1", "NumberParallelRequest": "8", "NumberParallelRequestPerPod": "8",
+			"Configuration": `{"DefaultAsync":{"HttpTimeout":60,"TimeoutRetries":[1,1,1]}}`,
+		}})})
 	large := harness.LargeBodyClient{T: t, Cluster: c, Records: rec}
 	t.Run("concurrent", func(t *testing.T) {
-		for name, part := range map[string]func(harness.LargeBodyClient){"over the limit": testBodyOverLimit, "under a key": testLargeBodyIdempotencyKey, "many": testConcurrentLargeBodies} {
+		for name, part := range map[string]func(harness.LargeBodyClient){
+			"over the limit": testBodyOverLimit, "under a key": testLargeBodyIdempotencyKey, "many": testConcurrentLargeBodies,
+		} {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
 				part(harness.LargeBodyClient{T: t, Cluster: c.With(t), Records: rec})
@@ -186,12 +193,14 @@ func testConcurrentLargeBodies(large harness.LargeBodyClient) {
 		waitForDelivery(large, b)
 		large.WaitForSuccess(ids[i])
 	}
-	large.T.Logf("figure bodies: %d of %d MiB at once, all accepted after %v, all delivered after %v", len(all), size>>20, took, time.Since(start))
+	large.T.Logf("figure bodies: %d of %d MiB at once, all accepted after %v, all delivered after %v",
+		len(all), size>>20, took, time.Since(start))
 	close(stop)
 	watching.Wait()
 	slices.Sort(latencies)
 	if len(latencies) > 0 {
-		large.T.Logf("figure bodies: %d small calls meanwhile, median %v, longest %v", len(latencies), latencies[len(latencies)/2], latencies[len(latencies)-1])
+		large.T.Logf("figure bodies: %d small calls meanwhile, median %v, longest %v",
+			len(latencies), latencies[len(latencies)/2], latencies[len(latencies)-1])
 	}
 	for name, peak := range peaks {
 		bound := 200 // MiB for a queue node: two state layers, the log's tail, and as much garbage again
@@ -216,7 +225,8 @@ func measureSmallCalls(large harness.LargeBodyClient, stop <-chan struct{}) (lat
 		}
 		start := time.Now()
 		b := harness.RandomBody{Key: fmt.Sprintf("small-%d", i), Size: 100, Seed: uint64(i)}
-		if status, _, respBody, err := large.Post(large.T.Context(), 0, b, b.Reader(), b.Size, ""); err != nil || status != http.StatusAccepted {
+		if status, _, respBody, err := large.Post(large.T.Context(), 0, b, b.Reader(), b.Size, ""); err != nil ||
+			status != http.StatusAccepted {
 			large.T.Errorf("a small call: %d %s %v", status, respBody, err)
 			return latencies
 		}
@@ -270,7 +280,8 @@ func testLargeBodyIdempotencyKey(large harness.LargeBodyClient) {
 		large.T.Errorf("a repeat got %s, want %s", again, id)
 	}
 	other := harness.RandomBody{Key: "keyed", Size: 2 << 20, Seed: 6}
-	if status, _, respBody, err := large.Post(large.T.Context(), 0, other, other.Reader(), other.Size, "", "Idempotency-Key", "k"); err != nil || status != 422 {
+	if status, _, respBody, err := large.Post(large.T.Context(), 0, other, other.Reader(), other.Size, "",
+		"Idempotency-Key", "k"); err != nil || status != 422 {
 		large.T.Errorf("another body under the key: %d %s %v", status, respBody, err)
 	}
 }

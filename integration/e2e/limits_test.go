@@ -18,8 +18,15 @@ import (
 func TestSyncCallsStayWithinConcurrencyLimits(t *testing.T) {
 	rec := harness.NewRecords(t)
 	c := cluster.Start(t, cluster.Options{Queues: 1, Edges: 2, Functions: rec.FunctionsYAML(
-		harness.Function{Name: "cold", Env: map[string]string{"START_DELAY_MS": "1000"}, Annotations: map[string]string{"NumberParallelRequestPerPodSync": "10"}},
-		harness.Function{Name: "few", Annotations: map[string]string{"NumberParallelRequestSync": "3", "ReplicasMin": "2", "ReplicasAtStart": "2"}},
+		harness.Function{
+			Name: "cold", Env: map[string]string{"START_DELAY_MS": "1000"},
+			Annotations: map[string]string{"NumberParallelRequestPerPodSync": "10"},
+		},
+		harness.Function{
+			Name: "few", Annotations: map[string]string{
+				"NumberParallelRequestSync": "3", "ReplicasMin": "2", "ReplicasAtStart": "2",
+			},
+		},
 	)})
 	var calls sync.WaitGroup
 	for i := range 1000 {

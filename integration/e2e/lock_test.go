@@ -98,7 +98,8 @@ func TestLockCommand(t *testing.T) {
 		dir := t.TempDir()
 		var runs []*lockRun
 		for range 5 {
-			runs = append(runs, startLock(t, edge, "queue", "cd "+dir+" && mkdir held && echo $SLIMFAAS_LOCK_NUMBER >>log && sleep 0.1 && rmdir held"))
+			runs = append(runs, startLock(t, edge, "queue",
+				"cd "+dir+" && mkdir held && echo $SLIMFAAS_LOCK_NUMBER >>log && sleep 0.1 && rmdir held"))
 		}
 		for _, r := range runs {
 			r.wait(0, "")
@@ -157,7 +158,8 @@ func TestLockCommand(t *testing.T) {
 			next.ServeHTTP(w, r)
 		})
 		dir := t.TempDir()
-		holder := startLock(t, failing, "cut --ttl 10s", "cd "+dir+"; exec 9>file; flock 9; trap 'echo terminated' TERM; "+ignoresSIGTERM)
+		holder := startLock(t, failing, "cut --ttl 10s",
+			"cd "+dir+"; exec 9>file; flock 9; trap 'echo terminated' TERM; "+ignoresSIGTERM)
 		holder.line()
 		outage.Store(true)
 		startLock(t, edge, "cut", "flock -n "+dir+"/file true").wait(0, "waiting")

@@ -42,7 +42,8 @@ func TestLogs(t *testing.T) {
 	}
 
 	c.Eventually(10*time.Second, "the job is known", func() error {
-		if status, respBody, err := c.Get(0, "/jobs/status"); status != http.StatusOK || !strings.Contains(string(respBody), "reader") {
+		if status, respBody, err := c.Get(0, "/jobs/status"); status != http.StatusOK ||
+			!strings.Contains(string(respBody), "reader") {
 			return fmt.Errorf("%d %s %w", status, respBody, err)
 		}
 		return nil
@@ -76,7 +77,8 @@ func TestLogs(t *testing.T) {
 	waitForBody("/job/reader/"+id+"/logs?tail=3", http.StatusOK, "the end")
 
 	waitForBody("/logs/library", http.StatusNotFound, "has printed nothing")
-	if status, respBody, err := c.Do(0, http.MethodPut, "/scale/library", harness.JSONHeader, []byte(`{"Replicas":2}`)); status != http.StatusOK {
+	if status, respBody, err := c.Do(0, http.MethodPut, "/scale/library", harness.JSONHeader,
+		[]byte(`{"Replicas":2}`)); status != http.StatusOK {
 		t.Fatalf("%d %s %v", status, respBody, err)
 	}
 	waitForBody("/logs/library", http.StatusOK, "fn-library-0 | red shelf 0\n")
@@ -90,7 +92,8 @@ func TestLogs(t *testing.T) {
 
 	// A cross-site browser request does not count as an operator's, wherever the browser runs.
 	for _, path := range []string{"/logs/library", "/job/reader/" + id + "/logs"} {
-		if status, respBody, _ := c.Do(0, http.MethodGet, path, http.Header{"Sec-Fetch-Site": {"cross-site"}}, nil); status != http.StatusNotFound {
+		if status, respBody, _ := c.Do(0, http.MethodGet, path, http.Header{"Sec-Fetch-Site": {"cross-site"}},
+			nil); status != http.StatusNotFound {
 			t.Errorf("a cross-site request to %s got %d %s", path, status, respBody)
 		}
 	}

@@ -32,7 +32,10 @@ func TestChaosInput(t *testing.T) {
 	functions := []harness.Function{
 		{Name: "echo", Annotations: map[string]string{"ReplicasMin": "1"}},
 		{Name: "crowded", Env: map[string]string{"START_DELAY_MS": "1000"}},
-		{Name: "misbehaving", DebugURL: function.url, Annotations: map[string]string{"Configuration": `{"DefaultSync":{"HttpTimeout":2}}`}},
+		{
+			Name: "misbehaving", DebugURL: function.url,
+			Annotations: map[string]string{"Configuration": `{"DefaultSync":{"HttpTimeout":2}}`},
+		},
 	}
 	for name, url := range parsers.urls {
 		functions = append(functions, harness.Function{Name: name, DebugURL: url})
@@ -80,7 +83,8 @@ func TestChaosInput(t *testing.T) {
 		t.Errorf("the edge has died: process %d, was %d", now, pid)
 	}
 	t.Logf("figure memory edge after the faults %.0f MiB, before %.0f MiB", harness.ResidentMiB(t, pid), beforeMiB)
-	if raw, err := os.ReadFile(filepath.Join(c.State, "logs", "edge-0.log")); err != nil || bytes.Contains(raw, []byte("panic")) {
+	if raw, err := os.ReadFile(filepath.Join(c.State, "logs", "edge-0.log")); err != nil ||
+		bytes.Contains(raw, []byte("panic")) {
 		t.Errorf("the edge's log is unreadable (%v) or contains a panic", err)
 	}
 }
@@ -120,7 +124,8 @@ var malformedRequests = []string{
 	"GET /function/echo/%s HTTP/1.1\r\nHost: e\r\nContent-Length: 99999999999999999999\r\n\r\n",
 	"POST /function/echo/%s HTTP/1.1\r\nHost: e\r\nTransfer-Encoding: gzip\r\n\r\n",
 	"POST /function/echo/%s HTTP/1.1\r\nHost: e\r\nTransfer-Encoding: chunked, chunked\r\n\r\n0\r\n\r\n",
-	"POST /function/echo/%s HTTP/1.1\r\nHost: e\r\nTransfer-Encoding: chunked\r\nTransfer-Encoding: identity\r\n\r\n0\r\n\r\n",
+	"POST /function/echo/%s HTTP/1.1\r\nHost: e\r\nTransfer-Encoding: chunked\r\n" +
+		"Transfer-Encoding: identity\r\n\r\n0\r\n\r\n",
 	"POST /function/echo/%s HTTP/1.1\r\nHost: e\r\nTransfer-Encoding: xchunked\r\n\r\n0\r\n\r\n",
 	"GET /function/echo/%s HTTP/1.1\r\nHost: e\r\nX-A:\x0b1\r\n\r\n",
 	"GET /function/echo/%s HTTP/1.1\r\nHost : e\r\n\r\n",
@@ -156,7 +161,8 @@ var malformedRequests = []string{
 	"GET /function/echo/%s HTTP/1.1\r\nHost: e\r\nX-Fold: a\r\n b\r\n\r\n",
 	"GET /function/echo/%s HTTP/1.1\nHost: e\n\n",
 	"POST /function/echo/%s HTTP/1.1\r\nHost: e\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\nhello\r\n0\r\n\r\n",
-	"POST /function/echo/%s HTTP/1.1\r\nHost: e\r\nTransfer-Encoding: chunked\r\n\r\n5;" + "ext=aaaaaaaa" + "\r\nhello\r\n0\r\n\r\n",
+	"POST /function/echo/%s HTTP/1.1\r\nHost: e\r\nTransfer-Encoding: chunked\r\n\r\n5;" + "ext=aaaaaaaa" +
+		"\r\nhello\r\n0\r\n\r\n",
 	"POST /function/echo/%s HTTP/1.1\r\nHost: e\r\nTransfer-Encoding: chunked\r\n\r\nffffffffffffffff1\r\n",
 	"POST /function/echo/%s HTTP/1.1\r\nHost: e\r\nTransfer-Encoding: chunked\r\nContent-Length: 5\r\n\r\n0\r\n\r\n",
 	"POST /function/echo/%s HTTP/1.0\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n0\r\n\r\n",
@@ -167,8 +173,10 @@ var malformedRequests = []string{
 	"GET /dead-letters/echo\xff/%s HTTP/1.1\r\nHost: e\r\n\r\n",
 	"POST /wake-function/\xff%s HTTP/1.1\r\nHost: e\r\nContent-Length: 0\r\n\r\n",
 	"POST /publish-event/\xff%s HTTP/1.1\r\nHost: e\r\nContent-Length: 0\r\n\r\n",
-	"POST /async-function/echo/%s\xff?q=\xfe HTTP/1.1\r\nHost: e\r\nContent-Length: 0\r\nX-Latin-1: caf\xe9\r\nIdempotency-Key: \xff\r\n\r\n",
-	"POST /async-function/echo/%s HTTP/1.1\r\nHost: e\r\nContent-Length: 0\r\nSlimFaas-Delay: \xff\r\nTraceparent: \xff\r\nTracestate: \xff\r\n\r\n",
+	"POST /async-function/echo/%s\xff?q=\xfe HTTP/1.1\r\nHost: e\r\nContent-Length: 0\r\nX-Latin-1: caf\xe9\r\n" +
+		"Idempotency-Key: \xff\r\n\r\n",
+	"POST /async-function/echo/%s HTTP/1.1\r\nHost: e\r\nContent-Length: 0\r\nSlimFaas-Delay: \xff\r\n" +
+		"Traceparent: \xff\r\nTracestate: \xff\r\n\r\n",
 	"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03 %s",
 	"\r\n\r\n\r\nGET /function/echo/%s HTTP/1.1\r\nHost: e\r\n\r\n",
 }
@@ -192,7 +200,8 @@ func testMalformedRequests(t *testing.T, c *cluster.Cluster, chaos harness.Chaos
 					closedSilently.Add(1)
 				case bytes.HasPrefix(respBody, []byte("HTTP/1.1 500")):
 					t.Errorf("%q got %q: a client error must not be reported as 500", s.request, respBody)
-				case bytes.HasPrefix(respBody, []byte("HTTP/1.")) && (respBody[9] == '4' || bytes.Contains(respBody, []byte("urn:slimfaas:"))) &&
+				case bytes.HasPrefix(respBody, []byte("HTTP/1.")) &&
+					(respBody[9] == '4' || bytes.Contains(respBody, []byte("urn:slimfaas:"))) &&
 					// These were already forwarded.
 					!bytes.HasPrefix(respBody[9:], []byte("502")) && !bytes.Contains(respBody, []byte("The body cannot be read")):
 					refused.Store(s.id, fmt.Sprintf("%q was answered %q", s.request, respBody))
@@ -228,7 +237,10 @@ func testMalformedRequests(t *testing.T, c *cluster.Cluster, chaos harness.Chaos
 // mutateRequest returns request with a few random byte-level changes.
 func mutateRequest(chaos harness.Chaos, request string) string {
 	b := []byte(request)
-	fragments := []string{"\x00", "\r", "\n", "\r\n", " ", ":", "%", "/", "\\", "..", "\xff", "\t", ";", "\r\n\r\n", "Transfer-Encoding: chunked\r\n", "Content-Length: 3\r\n", "HTTP/1.1"}
+	fragments := []string{
+		"\x00", "\r", "\n", "\r\n", " ", ":", "%", "/", "\\", "..", "\xff", "\t", ";", "\r\n\r\n",
+		"Transfer-Encoding: chunked\r\n", "Content-Length: 3\r\n", "HTTP/1.1",
+	}
 	for range 1 + chaos.IntN(4) {
 		at := chaos.IntN(len(b))
 		switch chaos.IntN(4) {
@@ -309,7 +321,8 @@ func testSlowHeaders(t *testing.T, c *cluster.Cluster, chaos harness.Chaos) {
 		}
 	}
 	wg.Wait()
-	t.Logf("%d connections, %d closed later than %v; %d calls meanwhile", len(conns), late.Load(), limit+time.Second, calls)
+	t.Logf("%d connections, %d closed later than %v; %d calls meanwhile",
+		len(conns), late.Load(), limit+time.Second, calls)
 	if late.Load() > 0 && chaos.Full {
 		t.Errorf("%d were closed late", late.Load())
 	}
@@ -335,7 +348,8 @@ func testSlowBodiesAndReaders(t *testing.T, c *cluster.Cluster, chaos harness.Ch
 			t.Errorf("disconnected with %q, want %q", raw, respBody)
 		}
 	}
-	slow := harness.OpenConnections(t, c, chaos.Size(50, 500), "POST /function/echo/ HTTP/1.1\r\nHost: e\r\nContent-Length: 100000\r\n\r\n")
+	slow := harness.OpenConnections(t, c, chaos.Size(50, 500),
+		"POST /function/echo/ HTTP/1.1\r\nHost: e\r\nContent-Length: 100000\r\n\r\n")
 	stop := make(chan struct{})
 	wg.Go(func() {
 		tick := time.NewTicker(time.Second)
@@ -355,7 +369,8 @@ func testSlowBodiesAndReaders(t *testing.T, c *cluster.Cluster, chaos harness.Ch
 	for _, conn := range slow {
 		closing.Go(func() { checkClosed(conn, idle, "HTTP/1.1 408") })
 	}
-	for _, conn := range harness.OpenConnections(t, c, chaos.Size(10, 100), "GET /function/echo/?bytes=16777216 HTTP/1.1\r\nHost: e\r\n\r\n") {
+	for _, conn := range harness.OpenConnections(t, c, chaos.Size(10, 100),
+		"GET /function/echo/?bytes=16777216 HTTP/1.1\r\nHost: e\r\n\r\n") {
 		closing.Go(func() {
 			harness.Sleep(stalled + 10*time.Second) // read nothing
 			_ = conn.SetReadDeadline(time.Now().Add(30 * time.Second))
@@ -423,7 +438,8 @@ func testHTTP2Floods(t *testing.T, c *cluster.Cluster, chaos harness.Chaos) {
 	for name, flood := range map[string]func(i int) []byte{
 		"rapid reset": func(i int) []byte {
 			stream := uint32(2*i + 1)
-			return append(http2Frame(headers, endHeaders|endStream, stream, request), http2Frame(reset, 0, stream, []byte{0, 0, 0, 8})...)
+			return append(http2Frame(headers, endHeaders|endStream, stream, request),
+				http2Frame(reset, 0, stream, []byte{0, 0, 0, 8})...)
 		},
 		"continuation": func(i int) []byte {
 			// A literal field that is not indexed, of 4 KiB.
@@ -503,7 +519,8 @@ func testColdStartStampede(t *testing.T, c *cluster.Cluster, chaos harness.Chaos
 	calls.Wait()
 	t.Logf("%d calls: %d succeeded, %d got Retry-After", total, ok.Load(), rejected.Load())
 	if other.Load() > 0 || ok.Load() < 1000 {
-		t.Errorf("%d succeeded, %d rejected, %d failed; the last failure: %v", ok.Load(), rejected.Load(), other.Load(), failure.Load())
+		t.Errorf("%d succeeded, %d rejected, %d failed; the last failure: %v",
+			ok.Load(), rejected.Load(), other.Load(), failure.Load())
 	}
 	starts := 0
 	for _, r := range rec.All(t, "crowded") {
@@ -520,7 +537,10 @@ func testColdStartStampede(t *testing.T, c *cluster.Cluster, chaos harness.Chaos
 func testUnknownNamesLeakNothing(t *testing.T, c *cluster.Cluster, chaos harness.Chaos) {
 	pid := c.PID("edge-0")
 	request404 := func(i int) error {
-		path := []string{"/function/nobody%d/", "/async-function/nobody%d/", "/wake-function/nobody%d", "/status-function/nobody%d", "/nothing%d"}[i%5]
+		path := []string{
+			"/function/nobody%d/", "/async-function/nobody%d/", "/wake-function/nobody%d", "/status-function/nobody%d",
+			"/nothing%d",
+		}[i%5]
 		status, body, err := c.Do(0, []string{"GET", "POST", "POST", "GET", "GET"}[i%5], fmt.Sprintf(path, i), nil, nil)
 		if err := harness.CheckStatus(status, 404, body, err); err != nil {
 			return fmt.Errorf("%s: %w", path, err)

@@ -40,7 +40,8 @@ func TestMetricsReferencedByRulesAndDocsExist(t *testing.T) {
 	notMetric := regexp.MustCompile(`^slimfaas_((linux|darwin|windows)_|client$)`)
 	var referrers []string
 	for _, pattern := range []string{
-		"../../deploy/prometheus/*.yaml", "../../deploy/grafana/*.json", "../../docs/*.md", "../../docs/develop/*.md", "../../*.md",
+		"../../deploy/prometheus/*.yaml", "../../deploy/grafana/*.json", "../../docs/*.md", "../../docs/develop/*.md",
+		"../../*.md",
 	} {
 		found, _ := filepath.Glob(pattern)
 		referrers = append(referrers, found...)
@@ -65,7 +66,8 @@ func TestMetricsReferencedByRulesAndDocsExist(t *testing.T) {
 // each alert fires within two scrapes of its fault.
 func TestEachAlertFiresOnlyForItsFault(t *testing.T) {
 	parallelAfterSharedCluster(t)
-	test := exec.CommandContext(t.Context(), harness.RequirePrometheusTool(t, "promtool"), "test", "rules", "../../deploy/prometheus/slimfaas-rules.test.yaml")
+	test := exec.CommandContext(t.Context(), harness.RequirePrometheusTool(t, "promtool"), "test", "rules",
+		"../../deploy/prometheus/slimfaas-rules.test.yaml")
 	if out, err := test.CombinedOutput(); err != nil {
 		t.Errorf("%v\n%s", err, out)
 	}

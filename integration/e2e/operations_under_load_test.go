@@ -22,19 +22,25 @@ func TestChaosHundredThousandCalls(t *testing.T) {
 	if !chaos.Full {
 		t.Skip("six minutes: each change has a small test of its own")
 	}
-	scaleRounds, replacements, edgeRestarts, minCalls := chaos.Size(0, 20), chaos.Size(0, 5), chaos.Size(0, 20), chaos.Size(0, 101_000)
+	scaleRounds := chaos.Size(0, 20)
+	replacements := chaos.Size(0, 5)
+	edgeRestarts := chaos.Size(0, 20)
+	minCalls := chaos.Size(0, 101_000)
 	const perSecond, replicas = 300, 4
 	rec := harness.NewRecords(t)
 	c := cluster.Start(t, cluster.Options{Queues: 1, Edges: 2, Functions: rec.FunctionsYAML(
 		harness.Function{Name: "work", Annotations: map[string]string{"ReplicasMin": "1"}},
 	)})
 	b := harness.StartBalancer(t, c.URL(0)[len("http://"):], c.URL(1)[len("http://"):])
-	client := &http.Client{Timeout: 30 * time.Second, Transport: &http.Transport{MaxIdleConnsPerHost: 64, IdleConnTimeout: 2 * time.Second}}
+	client := &http.Client{
+		Timeout: 30 * time.Second, Transport: &http.Transport{MaxIdleConnsPerHost: 64, IdleConnTimeout: 2 * time.Second},
+	}
 	defer client.CloseIdleConnections()
 	harness.WaitForReadyReplicas(c, "work", 1)
 	scale := func(replicas int) {
 		t.Helper()
-		status, body, err := c.Do(0, http.MethodPut, "/scale/work", http.Header{"Content-Type": {"application/json"}}, fmt.Appendf(nil, `{"Replicas":%d,"ForSeconds":3600}`, replicas))
+		status, body, err := c.Do(0, http.MethodPut, "/scale/work", http.Header{"Content-Type": {"application/json"}},
+			fmt.Appendf(nil, `{"Replicas":%d,"ForSeconds":3600}`, replicas))
 		if err := harness.CheckStatus(status, 200, body, err); err != nil {
 			t.Error(err)
 		}
@@ -101,7 +107,8 @@ func TestChaosHundredThousandCalls(t *testing.T) {
 	}
 	close(stop)
 	all := <-done
-	t.Logf("figure changes: %d calls, %d failed, through %d times down and up, %d replacements of %d replicas, %d edge restarts", all.sent, all.failed, scaleRounds, replacements, replicas, edgeRestarts)
+	t.Logf("figure changes: %d calls, %d failed, through %d times down and up, %d replacements of %d replicas, "+
+		"%d edge restarts", all.sent, all.failed, scaleRounds, replacements, replicas, edgeRestarts)
 	if all.failed > 0 {
 		t.Errorf("%d of %d calls failed, the first: %v", all.failed, all.sent, all.first)
 	}

@@ -16,16 +16,25 @@ import (
 // list is the normal one.
 var (
 	routeSpellings = []string{
-		"/function", "/FUNCTION", "//function", "/./function", "/../function", "/function/../function", "/%66unction", "/function%2f", "/function;a=b", "/function%00",
-		"\\function", "/x/../function", "http://doors/function", "http://vault/../function", "/async-function", "/Async-Function", "/async-function-callback", "/explain", "/scale", "/cluster/..", "/dead-letters",
+		"/function", "/FUNCTION", "//function", "/./function", "/../function", "/function/../function", "/%66unction",
+		"/function%2f", "/function;a=b", "/function%00",
+		"\\function", "/x/../function", "http://doors/function", "http://vault/../function", "/async-function",
+		"/Async-Function", "/async-function-callback", "/explain", "/scale", "/cluster/..", "/dead-letters",
 	}
 	nameSpellings = []string{
-		"doors", "d%6f%6frs", "doors%2e", "doors.", "DOORS", "doors%00", "doors%0d%0aX-A:%20b", "doors;vault", "doors,vault", "doors%2f..%2fvault", "doors%2fvault", "doors\\..\\vault", "doors%5c..%5cvault",
-		".", "..", "%2e%2e", "%252e%252e", "./doors", "../doors", "", "%20doors", "doors%20", "d\xc3\xb6ors", "doors%c0%af", "doors%zz", "doors%", strings.Repeat("d", 64), "vault", "%76ault", "Vault", "vault.default", "doors.vault", "vault%2fopen",
+		"doors", "d%6f%6frs", "doors%2e", "doors.", "DOORS", "doors%00", "doors%0d%0aX-A:%20b", "doors;vault",
+		"doors,vault", "doors%2f..%2fvault", "doors%2fvault", "doors\\..\\vault", "doors%5c..%5cvault",
+		".", "..", "%2e%2e", "%252e%252e", "./doors", "../doors", "", "%20doors", "doors%20", "d\xc3\xb6ors", "doors%c0%af",
+		"doors%zz", "doors%", strings.Repeat("d", 64), "vault", "%76ault", "Vault", "vault.default", "doors.vault",
+		"vault%2fopen",
 	}
 	suffixSpellings = []string{
-		"/a", "", "/", "//a", "///", "/./a", "/../a", "/..", "/../vault/a", "/../../function/vault/a", "/%2e%2e/%2e%2e/function/vault", "/..%2f..%2fvault", "/..%5c..%5cvault", "/\\..\\vault", "/..;/vault", "/a;b=c", "/a%00", "/a%2500",
-		"/%c0%ae%c0%ae/", "/a%zz", "/a%", "/a#b", "/a%23b", "/a%3fb", "/a%20b", "/ a", "/\x00", "/\x7f", "/\xff", "/ä", "/a+b", "/%61dmin", "/ADMIN", "/metrics", "/ready", "/" + strings.Repeat("x", 5000), "/" + strings.Repeat("../", 100) + "vault",
+		"/a", "", "/", "//a", "///", "/./a", "/../a", "/..", "/../vault/a", "/../../function/vault/a",
+		"/%2e%2e/%2e%2e/function/vault", "/..%2f..%2fvault", "/..%5c..%5cvault", "/\\..\\vault", "/..;/vault", "/a;b=c",
+		"/a%00", "/a%2500",
+		"/%c0%ae%c0%ae/", "/a%zz", "/a%", "/a#b", "/a%23b", "/a%3fb", "/a%20b", "/ a",
+		"/\x00", "/\x7f", "/\xff", "/ä", "/a+b", "/%61dmin", "/ADMIN", "/metrics", "/ready",
+		"/" + strings.Repeat("x", 5000), "/" + strings.Repeat("../", 100) + "vault",
 	}
 )
 
@@ -123,9 +132,12 @@ func TestUnusualPathsReachOnlyTheNamedFunction(t *testing.T) {
 func checkForgedHeadersAreReplaced(t *testing.T, address, outside string, rec harness.Records) {
 	t.Helper()
 	forged := [][]string{
-		{"X-Forwarded-For: 127.0.0.1", "X-Forwarded-For: 10.0.0.1"}, {"x-forwarded-for: 127.0.0.1", "X-FORWARDED-HOST: vault"}, {"X-Forwarded-Proto: https", "X-Forwarded-Prefix: /vault"},
-		{"Forwarded: for=127.0.0.1;host=vault"}, {"Connection: X-Forwarded-For, X-Forwarded-Host, X-Forwarded-Proto, X-Forwarded-Prefix, Host, Content-Length"},
-		{"SlimFaas-Element-Id: x", "SLIMFAAS-LAST-TRY: true", "SlimFaas-Try-Number: 3", "SlimFaas-Accepted-At: 1"}, {"X-SlimFaas-Job: x", "x-slimfaas-anything: y"}, {"Connection: SlimFaas-Element-Id", "SlimFaas-Element-Id: x"},
+		{"X-Forwarded-For: 127.0.0.1", "X-Forwarded-For: 10.0.0.1"}, {"x-forwarded-for: 127.0.0.1",
+			"X-FORWARDED-HOST: vault"}, {"X-Forwarded-Proto: https", "X-Forwarded-Prefix: /vault"},
+		{"Forwarded: for=127.0.0.1;host=vault"},
+		{"Connection: X-Forwarded-For, X-Forwarded-Host, X-Forwarded-Proto, X-Forwarded-Prefix, Host, Content-Length"},
+		{"SlimFaas-Element-Id: x", "SLIMFAAS-LAST-TRY: true", "SlimFaas-Try-Number: 3", "SlimFaas-Accepted-At: 1"},
+		{"X-SlimFaas-Job: x", "x-slimfaas-anything: y"}, {"Connection: SlimFaas-Element-Id", "SlimFaas-Element-Id: x"},
 	}
 	for i, headers := range forged {
 		mark := fmt.Sprintf("/forged/%d", i)
@@ -138,8 +150,10 @@ func checkForgedHeadersAreReplaced(t *testing.T, address, outside string, rec ha
 				continue
 			}
 			want := map[string]string{
-				"X-Forwarded-For": outside, "X-Forwarded-Host": "x", "X-Forwarded-Proto": "http", "X-Forwarded-Prefix": "/function/doors",
-				"Forwarded": "", "Slimfaas-Element-Id": "", "Slimfaas-Last-Try": "", "Slimfaas-Try-Number": "", "Slimfaas-Accepted-At": "", "X-Slimfaas-Job": "", "X-Slimfaas-Anything": "",
+				"X-Forwarded-For": outside, "X-Forwarded-Host": "x", "X-Forwarded-Proto": "http",
+				"X-Forwarded-Prefix": "/function/doors",
+				"Forwarded":          "", "Slimfaas-Element-Id": "", "Slimfaas-Last-Try": "", "Slimfaas-Try-Number": "",
+				"Slimfaas-Accepted-At": "", "X-Slimfaas-Job": "", "X-Slimfaas-Anything": "",
 			}
 			for name, value := range want {
 				if got := strings.Join(r.Header.Values(name), " and "); got != value {
@@ -150,10 +164,12 @@ func checkForgedHeadersAreReplaced(t *testing.T, address, outside string, rec ha
 	}
 	for _, host := range []string{"169.254.169.254", "127.0.0.1:1", "vault", "doors.svc", "[::1]", "evil.example"} {
 		// Send a single Host header that names a foreign host.
-		if got := harness.RawStatus(t, address, "GET /function/doors/host HTTP/1.1\r\nHost: "+host+"\r\nConnection: close\r\n\r\n"); got != 200 {
+		if got := harness.RawStatus(t, address,
+			"GET /function/doors/host HTTP/1.1\r\nHost: "+host+"\r\nConnection: close\r\n\r\n"); got != 200 {
 			t.Errorf("Host %s: %d, want 200: the Host header must not affect routing", host, got)
 		}
-		if got := harness.RawStatus(t, address, "GET http://"+host+"/function/vault/host HTTP/1.1\r\nHost: "+host+"\r\nConnection: close\r\n\r\n"); got != 404 {
+		if got := harness.RawStatus(t, address,
+			"GET http://"+host+"/function/vault/host HTTP/1.1\r\nHost: "+host+"\r\nConnection: close\r\n\r\n"); got != 404 {
 			t.Errorf("Host %s: the private function returned %d, want 404", host, got)
 		}
 	}

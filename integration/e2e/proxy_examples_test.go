@@ -87,7 +87,8 @@ func startNginx(t *testing.T, binary, dir, server string) {
 	if os.Getuid() == 0 {
 		user = "user root;\n"
 	}
-	file := writeFile(t, dir, "nginx.conf", fmt.Sprintf(nginxMainConfig, dir, writeFile(t, dir, "slimfaas.conf", server), user))
+	file := writeFile(t, dir, "nginx.conf",
+		fmt.Sprintf(nginxMainConfig, dir, writeFile(t, dir, "slimfaas.conf", server), user))
 	proxies.Start(t, binary, "-c", file, "-p", dir)
 }
 

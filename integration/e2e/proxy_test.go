@@ -258,8 +258,10 @@ func statusThroughProxy(t *testing.T, address, path string) int {
 
 func (p proxyClient) runAllChecks(t *testing.T) {
 	runConcurrently(t, map[string]func(*testing.T, string){
-		"forged internal address": p.testCannotForgeInternalAddress, "forged headers": p.testForgedHeaders, "a path": p.testPathIsUnchanged,
-		"a long call": p.testLongCall, "an upload": p.testStreamedUpload, "events": p.testServerSentEvents, "a WebSocket": p.testWebSocket,
+		"forged internal address": p.testCannotForgeInternalAddress, "forged headers": p.testForgedHeaders,
+		"a path":      p.testPathIsUnchanged,
+		"a long call": p.testLongCall, "an upload": p.testStreamedUpload, "events": p.testServerSentEvents,
+		"a WebSocket":        p.testWebSocket,
 		"caller disconnects": p.testCallerDisconnects, "stream caller disconnects": p.testStreamCallerDisconnects,
 	}, func(t *testing.T, _ string, run func(*testing.T, string)) { run(t, t.Name()) })
 }

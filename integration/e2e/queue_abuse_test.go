@@ -39,13 +39,16 @@ func TestPerCallerQueueLimitsProtectOtherCallers(t *testing.T) {
 			"QUEUE_MAX_UNFINISHED=400", "QUEUE_MAX_IDEMPOTENCY_KEYS=400", "QUEUE_DEAD_COUNT=40",
 		},
 		Functions: harness.NewRecords(t).FunctionsYAML(
-			harness.Function{Name: "app", DebugURL: app.URL, Annotations: map[string]string{"SubscribeEvents": "news"}}, harness.Function{Name: "shop", DebugURL: app.URL},
+			harness.Function{
+				Name: "app", DebugURL: app.URL, Annotations: map[string]string{"SubscribeEvents": "news"},
+			}, harness.Function{Name: "shop", DebugURL: app.URL},
 		),
 	})
 	operator := fmt.Sprintf("http://127.0.0.1:%d", c.Ports()["edge-0"]["internal"])
 	internal, external := clientFrom("127.0.0.1"), clientFrom(other)
 	order := "/async-function/shop/broken"
-	if status, body, err := sendNoWait(t.Context(), internal, http.MethodPost, c.URL(0)+order); err != nil || status != http.StatusAccepted {
+	if status, body, err := sendNoWait(t.Context(), internal, http.MethodPost, c.URL(0)+order); err != nil ||
+		status != http.StatusAccepted {
 		t.Fatalf("submitting a call that will fail: %d %s %v", status, body, err)
 	}
 	checkDeadLetterKept := func() error {
@@ -80,7 +83,8 @@ func TestPerCallerQueueLimitsProtectOtherCallers(t *testing.T) {
 				wg.Go(func() {
 					client := clientFrom(abuser)
 					for ctx.Err() == nil {
-						request, err := http.NewRequestWithContext(ctx, http.MethodPost, c.URL(0)+attack.path, bytes.NewReader(make([]byte, attack.size)))
+						request, err := http.NewRequestWithContext(ctx, http.MethodPost, c.URL(0)+attack.path,
+							bytes.NewReader(make([]byte, attack.size)))
 						if err != nil {
 							return
 						}
@@ -123,10 +127,12 @@ func TestPerCallerQueueLimitsProtectOtherCallers(t *testing.T) {
 					}
 				}
 			}
-			t.Logf("figure abuse %s: %d abusive requests were rejected; %d other requests, the slowest took %v", attack.name, refused.Load(), 4*calls, slowest)
+			t.Logf("figure abuse %s: %d abusive requests were rejected; %d other requests, the slowest took %v",
+				attack.name, refused.Load(), 4*calls, slowest)
 			stop()
 			wg.Wait()
-			if status, body, err := sendNoWait(t.Context(), internal, http.MethodDelete, operator+"/async-calls?function=app"); err != nil || status != http.StatusOK {
+			if status, body, err := sendNoWait(t.Context(), internal, http.MethodDelete,
+				operator+"/async-calls?function=app"); err != nil || status != http.StatusOK {
 				t.Errorf("cancelling the waiting calls: %d %s %v", status, body, err)
 			}
 		})

@@ -61,7 +61,8 @@ func TestCallsWaitForUnreadyDependency(t *testing.T) {
 	}))
 	t.Cleanup(database.Close)
 	runOnSharedCluster(t, []harness.Function{
-		{Name: "needy", Annotations: map[string]string{"DependsOn": "needed", "ReplicasMin": "1"}}, {Name: "needed", DebugURL: database.URL},
+		{Name: "needy", Annotations: map[string]string{"DependsOn": "needed", "ReplicasMin": "1"}},
+		{Name: "needed", DebugURL: database.URL},
 	}, func(c *cluster.Cluster, _ harness.Records) {
 		harness.WaitForReadyReplicas(c, "needy", 1)
 		down.Store(true)
@@ -74,7 +75,8 @@ func TestCallsWaitForUnreadyDependency(t *testing.T) {
 		})
 		time.AfterFunc(time.Second, func() { down.Store(false) })
 		start := time.Now()
-		if status, body, err := c.Get(0, "/function/needy/x"); err != nil || status != 200 || time.Since(start) < 500*time.Millisecond {
+		if status, body, err := c.Get(0, "/function/needy/x"); err != nil || status != 200 ||
+			time.Since(start) < 500*time.Millisecond {
 			t.Errorf("a call meanwhile: %d %s, %v, after %v", status, body, err, time.Since(start))
 		}
 	})
@@ -85,7 +87,8 @@ func TestIdleStreamDoesNotKeepFunctionAwake(t *testing.T) {
 	runOnSharedCluster(t, []harness.Function{
 		{Name: "silent", Annotations: map[string]string{"StreamIdleTimeout": "2s", "TimeoutSecondBeforeSetReplicasMin": "1"}},
 	}, func(c *cluster.Cluster, _ harness.Records) {
-		request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, c.URL(0)+"/function/silent/x?stream=2&every=600000", nil)
+		request, err := http.NewRequestWithContext(t.Context(), http.MethodGet,
+			c.URL(0)+"/function/silent/x?stream=2&every=600000", nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -121,7 +124,8 @@ func callHonoringRetryAfter(t *testing.T, c *cluster.Cluster, name string, idle 
 	if slept := time.Since(succeededAt); slept < idle {
 		t.Errorf("%s slept %v after its last call", name, slept)
 	}
-	t.Logf("%s: succeeded after %v, asleep %v later", name, succeededAt.Sub(start).Round(time.Second/10), time.Since(succeededAt).Round(time.Second/10))
+	t.Logf("%s: succeeded after %v, asleep %v later", name, succeededAt.Sub(start).Round(time.Second/10),
+		time.Since(succeededAt).Round(time.Second/10))
 }
 
 // Fifty calls wake functions whose health check passes two seconds before their routes work. No call may be
@@ -132,7 +136,8 @@ func TestChaosColdCalls(t *testing.T) {
 		t.Skip("runs with make chaos")
 	}
 	const functions = 10
-	slowRoutes, shortIdle := map[string]string{"ROUTES_DELAY_MS": "2000"}, map[string]string{"TimeoutSecondBeforeSetReplicasMin": "1"}
+	slowRoutes := map[string]string{"ROUTES_DELAY_MS": "2000"}
+	shortIdle := map[string]string{"TimeoutSecondBeforeSetReplicasMin": "1"}
 	all := []harness.Function{{
 		Name: "slow", Env: map[string]string{"START_DELAY_MS": "12000"},
 		Annotations: map[string]string{"TimeoutSecondBeforeSetReplicasMin": "3"},
@@ -142,7 +147,9 @@ func TestChaosColdCalls(t *testing.T) {
 		if i%2 == 1 {
 			health = "successThreshold: 4, periodSeconds: 1"
 		}
-		all = append(all, harness.Function{Name: fmt.Sprintf("late-%d", i), Env: slowRoutes, Annotations: shortIdle, Health: health})
+		all = append(all, harness.Function{
+			Name: fmt.Sprintf("late-%d", i), Env: slowRoutes, Annotations: shortIdle, Health: health,
+		})
 	}
 	c := cluster.Start(t, cluster.Options{Queues: 1, Functions: harness.NewRecords(t).FunctionsYAML(all...)})
 	var callers sync.WaitGroup

@@ -21,7 +21,8 @@ func testRedirectedCalls(t *testing.T, async harness.AsyncClient) {
 	login := async.Submit(async.Function, "login", "&first=302&location=/login%3Fnext=x", nil)
 	s := async.WaitForEnd(login, "Dead")
 	if s.Tries != 1 || s.LastStatus == nil || *s.LastStatus != 302 || s.LastError == nil ||
-		!strings.Contains(*s.LastError, "redirected to /login:") || !strings.Contains(*s.LastError, "DefaultAsync.HttpStatusSuccess") {
+		!strings.Contains(*s.LastError, "redirected to /login:") ||
+		!strings.Contains(*s.LastError, "DefaultAsync.HttpStatusSuccess") {
 		t.Errorf("redirected to a login: %+v, %v", s, s.LastError)
 	}
 	if n := async.AdminRequest(http.MethodPost, "/dead-letters/"+async.Function+"/redrive?id="+login)["Redriven"]; n != 1 {
@@ -29,7 +30,8 @@ func testRedirectedCalls(t *testing.T, async harness.AsyncClient) {
 	}
 	async.WaitForEnd(login, "Succeeded")
 
-	status, header, body, err := async.Cluster.Send(0, http.MethodPut, "/async-function/"+async.Function+"/hooks/slashed?key=slash", nil, []byte("paid"))
+	status, header, body, err := async.Cluster.Send(0, http.MethodPut,
+		"/async-function/"+async.Function+"/hooks/slashed?key=slash", nil, []byte("paid"))
 	if err := harness.CheckStatus(status, http.StatusAccepted, body, err); err != nil {
 		t.Fatal(err)
 	}
@@ -50,7 +52,8 @@ func testRedirectedCalls(t *testing.T, async harness.AsyncClient) {
 			}
 		}
 	}
-	if got := strings.Join(seen, ", "); got != "PUT /hooks/slashed, PUT /hooks/slashed/, POST /of/slashed, POST /of/slashed/" {
+	if got := strings.Join(seen,
+		", "); got != "PUT /hooks/slashed, PUT /hooks/slashed/, POST /of/slashed, POST /of/slashed/" {
 		t.Errorf("the function got %s", got)
 	}
 }

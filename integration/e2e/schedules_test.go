@@ -50,7 +50,8 @@ func TestSchedules(t *testing.T) {
 		})
 		return id
 	}
-	if run := jobs.WaitForRun("nightly", waitForScheduledRun("nightly"), "Succeeded"); run.Output == nil || *run.Output != "hello from the manifest\n" {
+	if run := jobs.WaitForRun("nightly", waitForScheduledRun("nightly"), "Succeeded"); run.Output == nil ||
+		*run.Output != "hello from the manifest\n" {
 		t.Errorf("the schedule of the manifest ran as %+v", run)
 	}
 
@@ -63,13 +64,17 @@ func TestSchedules(t *testing.T) {
 		}
 		return respBody
 	}
-	post("/job-schedules/hello", fmt.Sprintf(`{"Schedule":%q,"Since":%q,"Args":["at once"]}`, cron, since), http.StatusCreated)
-	if run := jobs.WaitForRun("hello", waitForScheduledRun("hello"), "Succeeded"); run.Output == nil || *run.Output != "hello at once\n" {
+	post("/job-schedules/hello", fmt.Sprintf(`{"Schedule":%q,"Since":%q,"Args":["at once"]}`, cron, since),
+		http.StatusCreated)
+	if run := jobs.WaitForRun("hello", waitForScheduledRun("hello"), "Succeeded"); run.Output == nil ||
+		*run.Output != "hello at once\n" {
 		t.Errorf("the schedule of a caller ran as %+v", run)
 	}
-	post("/job-schedules/hello", `{"Schedule":"0 8 * * 1-5","TimeZone":"Europe/Paris","ConcurrencyPolicy":"Forbid","StartingDeadlineSeconds":60,"Environments":[{"Name":"A","Value":"b"}]}`, http.StatusCreated)
+	post("/job-schedules/hello",
+		`{"Schedule":"0 8 * * 1-5","TimeZone":"Europe/Paris","ConcurrencyPolicy":"Forbid","StartingDeadlineSeconds":60,"Environments":[{"Name":"A","Value":"b"}]}`, http.StatusCreated)
 	_, first, _ := c.Get(0, "/job-schedules/hello")
-	if want := fmt.Sprintf(`"Schedule":%q,"Args":["at once"],"Image":"","BackoffLimit":3,"TtlSecondsAfterFinished":60,"RestartPolicy":"Never","DependsOn":[]}`, cron); !strings.Contains(string(first), want) {
+	if want := fmt.Sprintf(
+		`"Schedule":%q,"Args":["at once"],"Image":"","BackoffLimit":3,"TtlSecondsAfterFinished":60,"RestartPolicy":"Never","DependsOn":[]}`, cron); !strings.Contains(string(first), want) {
 		t.Errorf("the list is %s, want %s in it", first, want)
 	}
 	var ids []listed
@@ -77,12 +82,14 @@ func TestSchedules(t *testing.T) {
 		t.Fatalf("the list is %s: %v", first, err)
 	}
 	for _, item := range ids {
-		if status := jobs.Do(http.MethodDelete, "/job-schedules/hello/"+item.ID, "", nil); status != http.StatusNoContent || jobs.Do(http.MethodDelete, "/job-schedules/hello/"+item.ID, "", nil) != http.StatusNotFound {
+		if status := jobs.Do(http.MethodDelete, "/job-schedules/hello/"+item.ID, "", nil); status != http.StatusNoContent ||
+			jobs.Do(http.MethodDelete, "/job-schedules/hello/"+item.ID, "", nil) != http.StatusNotFound {
 			t.Errorf("deleting a schedule: %d", status)
 		}
 	}
 	var again []json.RawMessage
-	if err := json.Unmarshal(post("/job-schedules/hello", string(first), http.StatusCreated), &again); err != nil || len(again) != 2 {
+	if err := json.Unmarshal(post("/job-schedules/hello", string(first), http.StatusCreated), &again); err != nil ||
+		len(again) != 2 {
 		t.Errorf("posted back: %s, %v", again, err)
 	}
 	_, second, _ := c.Get(0, "/job-schedules/hello")
@@ -111,11 +118,14 @@ func TestSchedules(t *testing.T) {
 		{"/job-schedules/hello", `{"Schedule":5}`, 400, "Schedule"},
 		{"/job-schedules/hello", `{"Schedule":"*/0 * * * *"}`, 400, "Schedule: minute"},
 		{"/job-schedules/hello", `{"Schedule":"0 0 31 2 *"}`, 400, "never due"},
-		{"/job-schedules/hello", `{"Schedule":"* * * * *","TimeZone":"X/Y"}`, 400, `"message":"The timezone 'X/Y' is not a valid IANA timezone."`},
+		{"/job-schedules/hello", `{"Schedule":"* * * * *","TimeZone":"X/Y"}`,
+			400, `"message":"The timezone 'X/Y' is not a valid IANA timezone."`},
 		{"/job-schedules/hello", `{"Schedule":"* * * * *","ConcurrencyPolicy":"Maybe"}`, 400, "ConcurrencyPolicy"},
 		{"/job-schedules/hello", `{"Schedule":"* * * * *","Image":"somebody/else"}`, 400, "Image"},
-		{"/job-schedules/hello", `[{"Schedule":"* * * * *"},{"Schedule":"* * * * *","Since":"soon"}]`, 400, "schedule 1 of the list: Since"},
-		{"/job-schedules/hello", `{"Schedule":"* * * * *","Args":["` + strings.Repeat("x", 10_000) + `"]}`, 400, "the limit is 8192"},
+		{"/job-schedules/hello", `[{"Schedule":"* * * * *"},{"Schedule":"* * * * *","Since":"soon"}]`,
+			400, "schedule 1 of the list: Since"},
+		{"/job-schedules/hello", `{"Schedule":"* * * * *","Args":["` + strings.Repeat("x", 10_000) + `"]}`, 400,
+			"the limit is 8192"},
 	} {
 		if respBody := post(bad.path, bad.body, bad.want); !strings.Contains(string(respBody), bad.wantBody) {
 			t.Errorf("POST %s %.60s: %s, want %q in it", bad.path, bad.body, respBody, bad.wantBody)
@@ -124,7 +134,8 @@ func TestSchedules(t *testing.T) {
 	if _, after, _ := c.Get(0, "/job-schedules/hello"); string(after) != string(second) {
 		t.Errorf("before bad requests %s\nafter them %s", second, after)
 	}
-	if status, respBody, err := c.Do(0, http.MethodPost, "/job-schedules/hello", nil, []byte(`{"Schedule":"* * * * *"}`)); status != http.StatusUnsupportedMediaType {
+	if status, respBody, err := c.Do(0, http.MethodPost, "/job-schedules/hello", nil,
+		[]byte(`{"Schedule":"* * * * *"}`)); status != http.StatusUnsupportedMediaType {
 		t.Errorf("without a content type: %d %s %v", status, respBody, err)
 	}
 
@@ -139,12 +150,15 @@ func TestSchedules(t *testing.T) {
 		{"GET", "/job-schedules/private", "", 404, ""},
 		{"POST", "/job-schedules/private", `{"Schedule":"* * * * *"}`, 404, "there is no job private"},
 		{"GET", "/job-schedules/hello", "", 200, "[]"},
-		{"POST", "/job-schedules/hello", `{"Schedule":"0 0 1 1 *","Environments":[{"Name":"LD_PRELOAD","Value":"x"}]}`, 400, "Environments[0].Name"},
+		{"POST", "/job-schedules/hello", `{"Schedule":"0 0 1 1 *","Environments":[{"Name":"LD_PRELOAD","Value":"x"}]}`,
+			400, "Environments[0].Name"},
 		{"POST", "/job-schedules/hello", `{"Schedule":"0 0 1 1 *"}`, 201, `{"Id":"`},
 		{"GET", "/job-schedules/hello", "", 200, `"Schedule":"0 0 1 1 *"`},
 	} {
-		if status, respBody, err := c.Do(0, request.method, request.path, crossSite, []byte(request.body)); err != nil || status != request.want || !strings.Contains(string(respBody), request.wantBody) {
-			t.Errorf("from an external address, %s %s %s: %d %s %v, want %d with %q", request.method, request.path, request.body, status, respBody, err, request.want, request.wantBody)
+		if status, respBody, err := c.Do(0, request.method, request.path, crossSite, []byte(request.body)); err != nil ||
+			status != request.want || !strings.Contains(string(respBody), request.wantBody) {
+			t.Errorf("from an external address, %s %s %s: %d %s %v, want %d with %q",
+				request.method, request.path, request.body, status, respBody, err, request.want, request.wantBody)
 		}
 	}
 	// An application registers its schedule at every start, and the queue node restarts in between.
@@ -167,7 +181,8 @@ func TestSchedules(t *testing.T) {
 	if nightly < 0 || len(status[nightly].Schedules) != 2 {
 		t.Fatalf("the status is %+v", status)
 	}
-	if item := status[nightly].Schedules[1]; len(item.ID) != 8 || *item.TimeZone != "Europe/Paris" || item.NextExecutionTimestamp < time.Now().Unix() {
+	if item := status[nightly].Schedules[1]; len(item.ID) != 8 || *item.TimeZone != "Europe/Paris" ||
+		item.NextExecutionTimestamp < time.Now().Unix() {
 		t.Errorf("the status of a schedule is %+v", item)
 	}
 }

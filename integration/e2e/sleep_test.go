@@ -19,7 +19,8 @@ import (
 func TestFunctionSleepsAfterIdleTimeoutButNotWhileBusy(t *testing.T) {
 	idle := map[string]string{"TimeoutSecondBeforeSetReplicasMin": "2"}
 	runOnSharedCluster(t, []harness.Function{
-		{Name: "short", Annotations: idle}, {Name: "slow", Annotations: idle}, {Name: "stream", Annotations: idle}, {Name: "async", Annotations: idle},
+		{Name: "short", Annotations: idle}, {Name: "slow", Annotations: idle}, {Name: "stream", Annotations: idle},
+		{Name: "async", Annotations: idle},
 	}, func(c *cluster.Cluster, rec harness.Records) {
 		var wg sync.WaitGroup
 		start := time.Now()
@@ -48,7 +49,8 @@ func TestFunctionSleepsAfterIdleTimeoutButNotWhileBusy(t *testing.T) {
 				t.Errorf("stream brought %d of 11 events", n)
 			}
 		})
-		if a := harness.Enqueue(c, 0, "async", "0-0", "&ms="+strconv.Itoa(int(work.Milliseconds()))); a.Outcome != history.OK {
+		if a := harness.Enqueue(c, 0, "async", "0-0",
+			"&ms="+strconv.Itoa(int(work.Milliseconds()))); a.Outcome != history.OK {
 			t.Errorf("async: %+v", a)
 		}
 		status, body, err := c.Get(0, "/function/short/")
@@ -147,7 +149,8 @@ func TestReplicasFollowConcurrencyTarget(t *testing.T) {
 					return err
 				}
 				var x explanation
-				if err := json.Unmarshal(body, &x); err != nil || x.Scaling == nil || len(x.Scaling.Signals) != 1 || !ok(x.Replicas.Wanted) {
+				if err := json.Unmarshal(body, &x); err != nil || x.Scaling == nil || len(x.Scaling.Signals) != 1 ||
+					!ok(x.Replicas.Wanted) {
 					return fmt.Errorf("%s", body)
 				}
 				if n := c.Replicas("target"); !ok(n) {
@@ -197,7 +200,8 @@ func TestKilledReplicaIsReplacedWithoutFailedCalls(t *testing.T) {
 		c.Eventually(20*time.Second, "both ready", func() error {
 			status, body, err := c.Get(0, "/status-function/work")
 			var s struct{ NumberReady int }
-			if err := harness.CheckStatus(status, 200, body, err); err != nil || json.Unmarshal(body, &s) != nil || s.NumberReady != 2 {
+			if err := harness.CheckStatus(status, 200, body, err); err != nil || json.Unmarshal(body, &s) != nil ||
+				s.NumberReady != 2 {
 				return fmt.Errorf("%s %w", body, err)
 			}
 			return nil

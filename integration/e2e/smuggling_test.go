@@ -127,7 +127,8 @@ func readStrictRequest(r *bufio.Reader) (target string, err error) {
 		return "", err
 	}
 	parts := strings.Split(first, " ")
-	if len(parts) != 3 || parts[2] != "HTTP/1.1" || parts[0] != strings.ToUpper(parts[0]) || !strings.HasPrefix(parts[1], "/") {
+	if len(parts) != 3 || parts[2] != "HTTP/1.1" || parts[0] != strings.ToUpper(parts[0]) ||
+		!strings.HasPrefix(parts[1], "/") {
 		return "", fmt.Errorf("the request line %q", first)
 	}
 	length, chunked := -1, false
@@ -295,38 +296,54 @@ func smugglingCases() (all []struct {
 	add(true, head+"Content-Length: 4\r\nTransfer-Encoding: chunked\r\n\r\n%x\r\n%s\r\n0\r\n\r\n", length, smuggledRequest)
 	add(true, head+"Transfer-Encoding: chunked\r\n\r\n%x\r\n%s\r\n0\r\n\r\n", length, smuggledRequest)
 	for _, variant := range []string{
-		"Transfer-Encoding : chunked", " Transfer-Encoding: chunked", "Transfer-Encoding: xchunked", "Transfer-Encoding:\tchunked",
-		"Transfer-Encoding: chunked, identity", "Transfer-Encoding: identity, chunked", "Transfer-Encoding: identity\r\nTransfer-Encoding: chunked",
-		"Transfer-Encoding: chunked\r\nTransfer-Encoding: chunked", "Transfer-Encoding\r\n : chunked", "Transfer-Encoding:\r\n chunked",
+		"Transfer-Encoding : chunked", " Transfer-Encoding: chunked", "Transfer-Encoding: xchunked",
+		"Transfer-Encoding:\tchunked",
+		"Transfer-Encoding: chunked, identity", "Transfer-Encoding: identity, chunked",
+		"Transfer-Encoding: identity\r\nTransfer-Encoding: chunked",
+		"Transfer-Encoding: chunked\r\nTransfer-Encoding: chunked", "Transfer-Encoding\r\n : chunked",
+		"Transfer-Encoding:\r\n chunked",
 		"X: y\nTransfer-Encoding: chunked", "X: y\rTransfer-Encoding: chunked", "X: y\x00\r\nTransfer-Encoding: chunked",
-		"Transfer-Encoding: \"chunked\"", "TRANSFER-ENCODING: CHUNKED", "Transfer-Encoding: chunked;q=1", "Transfer_Encoding: chunked",
-		"Transfer-Encoding: chunked\x00", "Transfer-Encoding: chunked\x0b", "Transfer-Encoding: ,chunked", "Transfer-Encoding:",
-		"Connection: Transfer-Encoding\r\nTransfer-Encoding: chunked", "Connection: close, Content-Length", "Content-Encoding: chunked",
-		"Content-Length: 0", "Content-Length: 5", "content-length: +5", "Content-Length: 0x5", "Content-Length : 5", "Content-Length: 5, 5", "Content-Length: ",
+		"Transfer-Encoding: \"chunked\"", "TRANSFER-ENCODING: CHUNKED", "Transfer-Encoding: chunked;q=1",
+		"Transfer_Encoding: chunked",
+		"Transfer-Encoding: chunked\x00", "Transfer-Encoding: chunked\x0b", "Transfer-Encoding: ,chunked",
+		"Transfer-Encoding:",
+		"Connection: Transfer-Encoding\r\nTransfer-Encoding: chunked", "Connection: close, Content-Length",
+		"Content-Encoding: chunked",
+		"Content-Length: 0", "Content-Length: 5", "content-length: +5", "Content-Length: 0x5", "Content-Length : 5",
+		"Content-Length: 5, 5", "Content-Length: ",
 		"Content-Length:\x0b5", "Content_Length: 5", "Expect: 100-continue", "Upgrade: websocket\r\nConnection: Upgrade",
 	} {
 		add(false, head+"%s\r\nContent-Length: %d\r\n\r\n%s", variant, length+5, lastChunkThenSmuggled)
 		add(false, head+"Content-Length: %d\r\n%s\r\n\r\n%s", length+5, variant, lastChunkThenSmuggled)
 	}
 	for _, size := range []string{
-		"1;a=\nX", "0x1", " 1", "1 ", "+1", "-1", "1\r", "1;a=\"\r\n\"", "01", "00000000000000000001", "1\n", "1\x00", "ffffffffffffffff", "10000000000000000", "1_0", "",
+		"1;a=\nX", "0x1", " 1", "1 ", "+1", "-1", "1\r", "1;a=\"\r\n\"", "01", "00000000000000000001", "1\n", "1\x00",
+		"ffffffffffffffff", "10000000000000000", "1_0", "",
 	} {
 		add(false, head+"Transfer-Encoding: chunked\r\n\r\n%s\r\nZ\r\n0\r\n\r\n%s", size, smuggledRequest)
 	}
-	for _, trailer := range []string{"Content-Length: 99", "Transfer-Encoding: chunked", "Host: other", "X: y\nZ: z", "no field", " folded"} {
-		add(false, head+"Transfer-Encoding: chunked\r\nTrailer: X\r\n\r\n1\r\nZ\r\n0\r\n%s\r\n\r\n%s", trailer, smuggledRequest)
+	for _, trailer := range []string{
+		"Content-Length: 99", "Transfer-Encoding: chunked", "Host: other", "X: y\nZ: z", "no field", " folded",
+	} {
+		add(false, head+"Transfer-Encoding: chunked\r\nTrailer: X\r\n\r\n1\r\nZ\r\n0\r\n%s\r\n\r\n%s", trailer,
+			smuggledRequest)
 	}
 	for _, method := range []string{"GET", "HEAD", "DELETE", "OPTIONS", "PUT", "PATCH"} {
 		add(true, "%s /function/{F}/{I} HTTP/1.1\r\nHost: e\r\nContent-Length: %d\r\n\r\n%s", method, length, smuggledRequest)
-		add(true, "%s /function/{F}/{I} HTTP/1.1\r\nHost: e\r\nTransfer-Encoding: chunked\r\n\r\n%x\r\n%s\r\n0\r\n\r\n", method, length, smuggledRequest)
+		add(true, "%s /function/{F}/{I} HTTP/1.1\r\nHost: e\r\nTransfer-Encoding: chunked\r\n\r\n%x\r\n%s\r\n0\r\n\r\n",
+			method, length, smuggledRequest)
 	}
-	add(false, "POST /function/{F}/{I} HTTP/1.0\r\nHost: e\r\nConnection: keep-alive\r\nTransfer-Encoding: chunked\r\nContent-Length: %d\r\n\r\n%s", length+5, lastChunkThenSmuggled)
-	add(true, "POST /function/{F}/{I}%%0d%%0aContent-Length:%%200%%0d%%0a%%0d%%0aGET%%20/a HTTP/1.1\r\nHost: e\r\nContent-Length: %d\r\n\r\n%s", length, smuggledRequest)
+	add(false, "POST /function/{F}/{I} HTTP/1.0\r\nHost: e\r\nConnection: keep-alive\r\nTransfer-Encoding: chunked\r\n"+
+		"Content-Length: %d\r\n\r\n%s", length+5, lastChunkThenSmuggled)
+	add(true, "POST /function/{F}/{I}%%0d%%0aContent-Length:%%200%%0d%%0a%%0d%%0aGET%%20/a HTTP/1.1\r\nHost: e\r\n"+
+		"Content-Length: %d\r\n\r\n%s", length, smuggledRequest)
 	// HTTP/2 requests, where the frames determine the end of the body.
 	const post, scheme = 0x83, 0x86
 	for _, field := range [][2]string{
-		{"content-length", "4"}, {"transfer-encoding", "chunked"}, {"x", "y\r\ntransfer-encoding: chunked"}, {"x\r\ntransfer-encoding", "chunked"},
-		{"connection", "transfer-encoding"}, {"host", "e\r\ncontent-length: 0"}, {"x: y\r\ncontent-length", "0"}, {"te", "chunked"},
+		{"content-length", "4"}, {"transfer-encoding", "chunked"}, {"x", "y\r\ntransfer-encoding: chunked"},
+		{"x\r\ntransfer-encoding", "chunked"},
+		{"connection", "transfer-encoding"}, {"host", "e\r\ncontent-length: 0"}, {"x: y\r\ncontent-length", "0"},
+		{"te", "chunked"},
 	} {
 		header := []byte{post, scheme}
 		for _, f := range [][2]string{{":path", "/function/{F}/{I}"}, {":authority", "e"}, field} {
@@ -335,7 +352,10 @@ func smugglingCases() (all []struct {
 		all = append(all, struct {
 			request string
 			valid   bool
-		}{"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + string(http2Frame(4, 0, 0, nil)) + "HEADERS" + string(header) + "DATA" + lastChunkThenSmuggled, false})
+		}{
+			"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + string(http2Frame(4, 0, 0, nil)) + "HEADERS" + string(header) + "DATA" +
+				lastChunkThenSmuggled, false,
+		})
 	}
 	return all
 }
@@ -351,7 +371,8 @@ func expandTemplate(request, function, id string) string {
 	header, body, _ := strings.Cut(rest, "DATA")
 	const pathTemplate = "/function/{F}/{I}"
 	path := replace(pathTemplate)
-	header = strings.Replace(header, string([]byte{byte(len(pathTemplate))})+pathTemplate, string([]byte{byte(len(path))})+path, 1)
+	header = strings.Replace(header, string([]byte{byte(len(pathTemplate))})+pathTemplate,
+		string([]byte{byte(len(path))})+path, 1)
 	return head + string(http2Frame(1, 4, 1, []byte(header))) + string(http2Frame(0, 1, 1, []byte(replace(body))))
 }
 
@@ -375,14 +396,16 @@ func testRequestSmuggling(t *testing.T, c *cluster.Cluster, chaos harness.Chaos,
 				_ = conn.SetDeadline(time.Now().Add(3 * time.Second)) // in some cases the edge waits for more input
 				_, _ = io.WriteString(conn, s.request)
 				if !strings.HasPrefix(s.request, "PRI ") {
-					_, _ = fmt.Fprintf(conn, "GET /function/%s/after-%s HTTP/1.1\r\nHost: e\r\nConnection: close\r\n\r\n", s.parser, s.id)
+					_, _ = fmt.Fprintf(conn, "GET /function/%s/after-%s HTTP/1.1\r\nHost: e\r\nConnection: close\r\n\r\n",
+						s.parser, s.id)
 				}
 				respBody, err := io.ReadAll(io.LimitReader(conn, 16<<10))
 				_ = conn.Close()
 				mu.Lock()
 				got[s.parser+" /"+s.id] = fmt.Sprintf("%.200q %v", respBody, err)
 				mu.Unlock()
-				if responses := bytes.Count(respBody, []byte("HTTP/1.1 ")) - bytes.Count(respBody, []byte("HTTP/1.1 100 ")); responses > 2 {
+				if responses := bytes.Count(respBody, []byte("HTTP/1.1 ")) - bytes.Count(respBody,
+					[]byte("HTTP/1.1 100 ")); responses > 2 {
 					t.Errorf("%q got %d times: %q", s.request, responses, respBody)
 				}
 			}

@@ -54,7 +54,8 @@ func medianUsage(all []resourceUsage) resourceUsage {
 		return values[len(values)/2]
 	}
 	return resourceUsage{
-		medianOf(func(s resourceUsage) float64 { return s.goroutines }), medianOf(func(s resourceUsage) float64 { return s.files }), medianOf(func(s resourceUsage) float64 { return s.mib }),
+		medianOf(func(s resourceUsage) float64 { return s.goroutines }),
+		medianOf(func(s resourceUsage) float64 { return s.files }), medianOf(func(s resourceUsage) float64 { return s.mib }),
 	}
 }
 
@@ -71,7 +72,10 @@ func TestChaosSoak(t *testing.T) {
 	c := cluster.Start(t, cluster.Options{
 		Edges: 2, Scalers: 2, Env: []string{"QUEUE_HISTORY_COUNT=2000"},
 		Functions: rec.FunctionsYAML(
-			harness.Function{Name: "busy", Annotations: map[string]string{"ReplicasMin": "2", "SubscribeEvents": "soaked", "NumberParallelRequest": "20"}},
+			harness.Function{
+				Name:        "busy",
+				Annotations: map[string]string{"ReplicasMin": "2", "SubscribeEvents": "soaked", "NumberParallelRequest": "20"},
+			},
 			harness.Function{Name: "sleepy", Annotations: map[string]string{"TimeoutSecondBeforeSetReplicasMin": "3"}},
 		),
 	})
@@ -133,7 +137,8 @@ func TestChaosSoak(t *testing.T) {
 	load.Wait()
 	for _, name := range names {
 		b, e := begin[name], end[name]
-		t.Logf("figure soak %s: goroutines %.0f → %.0f, files %.0f → %.0f, resident %.0f → %.0f MiB", name, b.goroutines, e.goroutines, b.files, e.files, b.mib, e.mib)
+		t.Logf("figure soak %s: goroutines %.0f → %.0f, files %.0f → %.0f, resident %.0f → %.0f MiB",
+			name, b.goroutines, e.goroutines, b.files, e.files, b.mib, e.mib)
 		if e.goroutines > b.goroutines*1.1+10 || e.files > b.files*1.1+10 {
 			t.Errorf("%s uses more resources than %d minutes before", name, minutes-2)
 		}

@@ -68,7 +68,9 @@ func TestStoredCallRoutesMatchGoldenFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := cluster.Start(t, cluster.Options{
-		Queues: 1, Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "shop", Annotations: map[string]string{"ReplicasMin": "1"}}),
+		Queues: 1, Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{
+			Name: "shop", Annotations: map[string]string{"ReplicasMin": "1"},
+		}),
 		Env: []string{"EDGE_API_KEYS_FILE=" + keys, "EDGE_TRUSTED_PROXIES=127.0.0.1/32"},
 		// Locally, functions and operators share an address. Without internal networks, the public listener
 		// treats that address as a replica only.
@@ -90,7 +92,8 @@ func TestStoredCallRoutesMatchGoldenFile(t *testing.T) {
 		defer resp.Body.Close()
 		body, _ := io.ReadAll(resp.Body)
 		h := resp.Header
-		text := fmt.Sprint(resp.StatusCode, h["Content-Type"], h["Allow"], h["Access-Control-Allow-Origin"], " ", string(body))
+		text := fmt.Sprint(resp.StatusCode, h["Content-Type"], h["Allow"], h["Access-Control-Allow-Origin"], " ",
+			string(body))
 		return volatile.ReplaceAllString(toName.Replace(strings.TrimSpace(text)), "…")
 	}
 	var got strings.Builder
@@ -109,7 +112,8 @@ func TestStoredCallRoutesMatchGoldenFile(t *testing.T) {
 		}},
 		{"an operator", "internal", http.Header{}},
 	} {
-		fmt.Fprintf(&got, "# %s on the %s listener; a request that is left out has the answer before\n", caller.name, caller.listener)
+		fmt.Fprintf(&got, "# %s on the %s listener; a request that is left out has the answer before\n",
+			caller.name, caller.listener)
 		before := ""
 		for _, request := range storedRequests {
 			if respBody := send(caller.listener, request, caller.header); respBody != before {

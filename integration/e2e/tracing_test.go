@@ -63,7 +63,11 @@ func TestTraceContextPropagatesToFunction(t *testing.T) {
 	rec := harness.NewRecords(t)
 	c := cluster.Start(t, cluster.Options{
 		Queues: 1, Env: []string{"OTEL_EXPORTER_OTLP_ENDPOINT=" + server.URL, "OTEL_BSP_SCHEDULE_DELAY=100"},
-		Functions: rec.FunctionsYAML(harness.Function{Name: "traced", Annotations: map[string]string{"Configuration": `{"DefaultAsync":{"TimeoutRetries":[0],"HttpStatusRetries":[500]}}`}}),
+		Functions: rec.FunctionsYAML(harness.Function{
+			Name: "traced", Annotations: map[string]string{
+				"Configuration": `{"DefaultAsync":{"TimeoutRetries":[0],"HttpStatusRetries":[500]}}`,
+			},
+		}),
 	})
 	const cold, async = "0af7651916cd43dd8448eb211c80319c", "1af7651916cd43dd8448eb211c80319c"
 	const parent = "b7ad6b7169203331"
@@ -74,7 +78,8 @@ func TestTraceContextPropagatesToFunction(t *testing.T) {
 	if err := harness.CheckStatus(status, 200, body, err); err != nil {
 		t.Fatal(err)
 	}
-	status, body, err = c.Do(0, http.MethodPost, "/async-function/traced/async?first=500&key=once", traceHeader(async), nil)
+	status, body, err = c.Do(0, http.MethodPost, "/async-function/traced/async?first=500&key=once",
+		traceHeader(async), nil)
 	if err := harness.CheckStatus(status, 202, body, err); err != nil {
 		t.Fatal(err)
 	}

@@ -30,18 +30,22 @@ func TestReplicasFollowQueueLengthTrigger(t *testing.T) {
 		}
 		c.Eventually(30*time.Second, "it has the replicas that its trigger asks for", func() error {
 			explanation, err := harness.ExplainScaling(c, 0, "triggered")
-			if err == nil && (explanation.Replicas.Wanted != 2 || explanation.Scaling.Wanted < 2 || !strings.Contains(explanation.Scaling.Signals[0].Formula, "÷ 5")) {
+			if err == nil && (explanation.Replicas.Wanted != 2 || explanation.Scaling.Wanted < 2 ||
+				!strings.Contains(explanation.Scaling.Signals[0].Formula, "÷ 5")) {
 				err = fmt.Errorf("%+v", explanation)
 			}
 			return err
 		})
-		status, body, err := c.Do(0, "POST", "/debug/promql/eval", nil, []byte(`{"query":"`+query+`","deployment":"triggered"}`))
+		status, body, err := c.Do(0, "POST", "/debug/promql/eval", nil,
+			[]byte(`{"query":"`+query+`","deployment":"triggered"}`))
 		var resp struct{ Value float64 }
-		if err := harness.CheckStatus(status, 200, body, err); err != nil || json.Unmarshal(body, &resp) != nil || resp.Value < 5 {
+		if err := harness.CheckStatus(status, 200, body, err); err != nil || json.Unmarshal(body, &resp) != nil ||
+			resp.Value < 5 {
 			t.Errorf("evaluating the query as an operator: %v %s", err, body)
 		}
 		status, body, err = c.Get(0, "/debug/store")
-		if err := harness.CheckStatus(status, 200, body, err); err != nil || !strings.Contains(string(body), `"slimfaas_function_queue_ready_items"`) {
+		if err := harness.CheckStatus(status, 200, body, err); err != nil ||
+			!strings.Contains(string(body), `"slimfaas_function_queue_ready_items"`) {
 			t.Errorf("/debug/store: %v %s", err, body)
 		}
 	})
@@ -93,9 +97,13 @@ func TestInvalidScalingRulesAffectOnlyTheirFunction(t *testing.T) {
 		"bad-zero":     {`{"Target":{"Concurrency":0}}`, "SlimFaas/Scale.Target.Concurrency"},
 		"bad-negative": {`{"Target":{"Concurrency":-1}}`, "SlimFaas/Scale.Target.Concurrency"},
 	}
-	functions := []harness.Function{{Name: "good-jobs", Annotations: map[string]string{"ReplicasMin": "1", "Scale": triggerRule("/jobs", "jobs")}}}
+	functions := []harness.Function{
+		{Name: "good-jobs", Annotations: map[string]string{"ReplicasMin": "1", "Scale": triggerRule("/jobs", "jobs")}},
+	}
 	for name, tc := range bad {
-		functions = append(functions, harness.Function{Name: name, Annotations: map[string]string{"ReplicasMin": "1", "Scale": tc.rule}})
+		functions = append(functions, harness.Function{
+			Name: name, Annotations: map[string]string{"ReplicasMin": "1", "Scale": tc.rule},
+		})
 	}
 	runOnSharedCluster(t, functions, func(c *cluster.Cluster, _ harness.Records) {
 		harness.WaitForReplicas(c, "good-jobs", harness.Exactly(2))

@@ -18,7 +18,9 @@ import (
 // have been sent, so calls wait for it. If a ready replica refuses connections for ten seconds, something
 // else is wrong, such as the port, and calls fail immediately.
 func TestCallsWaitForReplicaThatRefusesConnections(t *testing.T) {
-	function := &http.Server{ReadHeaderTimeout: time.Minute, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	function := &http.Server{ReadHeaderTimeout: time.Minute, Handler: http.HandlerFunc(func(
+		w http.ResponseWriter, r *http.Request,
+	) {
 		_, _ = io.Copy(w, r.Body)
 	})}
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
@@ -37,7 +39,8 @@ func TestCallsWaitForReplicaThatRefusesConnections(t *testing.T) {
 	healthyServer := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	t.Cleanup(healthyServer.Close)
 	runOnSharedCluster(t, []harness.Function{
-		{Name: "back", DebugURL: "http://" + address}, {Name: "gone", DebugURL: healthyServer.URL, Annotations: map[string]string{"Port": wrongPort}},
+		{Name: "back", DebugURL: "http://" + address},
+		{Name: "gone", DebugURL: healthyServer.URL, Annotations: map[string]string{"Port": wrongPort}},
 	}, func(c *cluster.Cluster, _ harness.Records) {
 		time.AfterFunc(time.Second, func() {
 			if reopened, err := net.Listen("tcp", address); err != nil {
@@ -47,14 +50,16 @@ func TestCallsWaitForReplicaThatRefusesConnections(t *testing.T) {
 			}
 		})
 		start := time.Now()
-		if status, body, err := c.Do(0, "POST", "/function/back/x", nil, []byte("hello")); err != nil || status != 200 || string(body) != "hello" {
+		if status, body, err := c.Do(0, "POST", "/function/back/x", nil, []byte("hello")); err != nil || status != 200 ||
+			string(body) != "hello" {
 			t.Errorf("a call while the replica was away: %d %s, %v", status, body, err)
 		}
 		if took := time.Since(start); took < 500*time.Millisecond || took > 5*time.Second {
 			t.Errorf("it was away for a second, and the call took %v", took)
 		}
 		status, body, err := c.Do(0, "GET", "/function/gone/x", http.Header{"Prefer": {"wait=5"}}, nil)
-		if err != nil || status != 503 || !strings.Contains(string(body), "refuses connections to its port "+wrongPort+`: if its application listens on another port, write that one: SlimFaas/Port`) {
+		if err != nil || status != 503 || !strings.Contains(string(body), "refuses connections to its port "+wrongPort+
+			`: if its application listens on another port, write that one: SlimFaas/Port`) {
 			t.Errorf("a wrong port, after five seconds: %d %s, %v", status, body, err)
 		}
 		c.Eventually(20*time.Second, "the wrong port is explained", func() error {
@@ -67,7 +72,8 @@ func TestCallsWaitForReplicaThatRefusesConnections(t *testing.T) {
 			}
 			return nil
 		})
-		if status, body, err := c.Get(0, "/function/gone/x"); err != nil || status != 503 || !strings.Contains(string(body), "urn:slimfaas:unreachable") {
+		if status, body, err := c.Get(0, "/function/gone/x"); err != nil || status != 503 ||
+			!strings.Contains(string(body), "urn:slimfaas:unreachable") {
 			t.Errorf("a wrong port: %d %s, %v", status, body, err)
 		}
 		start = time.Now()

@@ -149,7 +149,9 @@ func testExternalWorkers(w harness.WorkerCluster, keys string) {
 	}
 	configWithKey := func(key, name string) dialin.Config {
 		url := w.WorkerURL(1) + "?key=" + key
-		return dialin.Config{URL: func() string { return url }, From: harness.ExternalIP, Name: name, Sync: harness.EchoHandler}
+		return dialin.Config{
+			URL: func() string { return url }, From: harness.ExternalIP, Name: name, Sync: harness.EchoHandler,
+		}
 	}
 	w.WantRejected(configWithKey(harness.PartnerKey, "payroll"), "may register only billing, reports-*")
 	w.WantRejected(configWithKey(ciKey, "billing"), "may register no name")
@@ -170,7 +172,9 @@ func testExternalWorkers(w harness.WorkerCluster, keys string) {
 		}
 	}
 	harness.Must(w.T, os.WriteFile(keys, []byte("ci "+ciKey+"\n"), 0o600))
-	w.WaitForWorker(partner, "a worker whose key was revoked is disconnected", func(h dialin.History) bool { return !h.Connected })
+	w.WaitForWorker(partner, "a worker whose key was revoked is disconnected", func(h dialin.History) bool {
+		return !h.Connected
+	})
 	w.WaitForReadyWorkers("billing", harness.Exactly(0))
 	for _, name := range w.Cluster.Names("") {
 		if strings.Contains(w.Cluster.Log(name), harness.PartnerKey) {

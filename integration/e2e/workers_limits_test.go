@@ -92,7 +92,9 @@ func testWorkerConcurrencyLimits(w harness.WorkerCluster) {
 
 // startWorkerPair starts a worker that holds one async call until release is called, and then a second
 // worker. It returns the first worker, the held call's id, and a count of the first worker's calls.
-func startWorkerPair(w harness.WorkerCluster, name string) (first *dialin.Worker, id string, release func(), firstCalls *atomic.Int64) {
+func startWorkerPair(
+	w harness.WorkerCluster, name string,
+) (first *dialin.Worker, id string, release func(), firstCalls *atomic.Int64) {
 	held, release := context.WithCancel(w.T.Context())
 	entered, firstCalls := make(chan struct{}, 10), &atomic.Int64{}
 	first = w.StartWorker(dialin.Config{
@@ -106,7 +108,9 @@ func startWorkerPair(w harness.WorkerCluster, name string) (first *dialin.Worker
 	})
 	id = w.Enqueue(1, name+"/", nil)
 	harness.Receive(w.T, entered)
-	w.StartWorker(dialin.Config{URL: w.EdgeURLs(1), Name: name, Sync: harness.EchoHandler, Async: func(dialin.Call) int { return 201 }})
+	w.StartWorker(dialin.Config{URL: w.EdgeURLs(1), Name: name, Sync: harness.EchoHandler, Async: func(dialin.Call) int {
+		return 201
+	}})
 	w.WaitForReadyWorkers(name, harness.Exactly(2))
 	return first, id, release, firstCalls
 }
@@ -129,7 +133,8 @@ func testBlockedWorker(w harness.WorkerCluster) {
 	unblock()
 	release()
 	w.WaitForReadyWorkers("blocked", harness.Exactly(2))
-	if s := w.WaitForCallState(id, "Succeeded"); s.Tries != 1 || firstCalls.Load() != 1 || first.History().Registered != 1 {
+	if s := w.WaitForCallState(id, "Succeeded"); s.Tries != 1 || firstCalls.Load() != 1 ||
+		first.History().Registered != 1 {
 		w.T.Errorf("the call is %+v, and its worker got %d calls: %+v", s, firstCalls.Load(), first.History())
 	}
 }
@@ -143,7 +148,8 @@ func testWorkerPacketLoss(w harness.WorkerCluster) {
 	start := time.Now()
 	harness.Must(w.T, raw.Control(func(fd uintptr) {
 		drop := []syscall.SockFilter{{Code: syscall.BPF_RET | syscall.BPF_K}}
-		harness.Must(w.T, syscall.AttachLsf(int(fd), drop)) //nolint:staticcheck // a filter of one instruction needs no library
+		//nolint:staticcheck // a filter of one instruction needs no library
+		harness.Must(w.T, syscall.AttachLsf(int(fd), drop))
 	}))
 	if s := w.WaitForCallState(id, "Succeeded"); *s.LastStatus != 201 {
 		w.T.Errorf("the call is %+v", s)

@@ -41,11 +41,16 @@ func TestWorkers(t *testing.T) {
 `, filepath.Join(cluster.Bin(), "demo-function")),
 	})}
 	for name, run := range map[string]func(harness.WorkerCluster){
-		"sync calls": testWorkerSyncCalls, "async calls and events": testWorkerAsyncCallsAndEvents, "callbacks": testWorkerCallbacks,
-		"large bodies": testWorkerLargeBodies, "broken responses": testWorkerBrokenResponses, "absence": testCallsWaitForAbsentWorker,
-		"a job": testJobRunAsWorker, "limits": testWorkerConcurrencyLimits, "blocked": testBlockedWorker, "cut off": testWorkerPacketLoss,
-		"refusals": testRejectedRegistrations, "bad messages": testInvalidWorkerMessages, "no registration": testRegistrationTimeout,
-		"too large": testWorkerMessageSizeLimit, "from outside": func(w harness.WorkerCluster) { testExternalWorkers(w, keys) },
+		"sync calls": testWorkerSyncCalls, "async calls and events": testWorkerAsyncCallsAndEvents,
+		"callbacks":    testWorkerCallbacks,
+		"large bodies": testWorkerLargeBodies, "broken responses": testWorkerBrokenResponses,
+		"absence": testCallsWaitForAbsentWorker,
+		"a job":   testJobRunAsWorker, "limits": testWorkerConcurrencyLimits, "blocked": testBlockedWorker,
+		"cut off":  testWorkerPacketLoss,
+		"refusals": testRejectedRegistrations, "bad messages": testInvalidWorkerMessages,
+		"no registration": testRegistrationTimeout,
+		"too large":       testWorkerMessageSizeLimit,
+		"from outside":    func(w harness.WorkerCluster) { testExternalWorkers(w, keys) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -89,7 +94,9 @@ func testWorkerSyncCalls(w harness.WorkerCluster) {
 		w.T.Errorf("ls: %s %v", out, err)
 	}
 	// The local stack's public port accepts workers too.
-	w.StartWorker(dialin.Config{URL: func() string { return "ws" + w.Cluster.URL(1)[len("http"):] + "/ws" }, Name: "entry"})
+	w.StartWorker(dialin.Config{URL: func() string {
+		return "ws" + w.Cluster.URL(1)[len("http"):] + "/ws"
+	}, Name: "entry"})
 	w.WantStatus(0, http.MethodGet, "/function/entry/", nil, 500)
 }
 
@@ -108,7 +115,8 @@ func testWorkerAsyncCallsAndEvents(w harness.WorkerCluster) {
 	w.WaitForReadyWorkers("later", harness.Exactly(2))
 	for edge, body := range [][]byte{nil, {0, 255, 254}, bytes.Repeat([]byte("x"), 100_001)} {
 		id := w.Enqueue(edge, "later/api/do?a=b", body)
-		if c := harness.Receive(w.T, calls); c.ElementID != id || c.Method != "POST" || c.Path != "api/do" || c.Query != "?a=b" ||
+		if c := harness.Receive(w.T, calls); c.ElementID != id || c.Method != "POST" || c.Path != "api/do" ||
+			c.Query != "?a=b" ||
 			!bytes.Equal(c.Body, body) || c.TryNumber != 0 || c.IsLastTry {
 			w.T.Errorf("edge %d: the worker got %.300s", edge, fmt.Sprintf("%+v", c))
 		}
@@ -122,7 +130,8 @@ func testWorkerAsyncCallsAndEvents(w harness.WorkerCluster) {
 		}
 	}
 	w.WaitForCallState(w.Enqueue(2, "later/fail", nil), "Dead")
-	if first, last := harness.Receive(w.T, calls), harness.Receive(w.T, calls); first.IsLastTry || !last.IsLastTry || last.TryNumber != 1 {
+	if first, last := harness.Receive(w.T, calls), harness.Receive(w.T, calls); first.IsLastTry || !last.IsLastTry ||
+		last.TryNumber != 1 {
 		w.T.Errorf("the attempts are %+v and %+v", first, last)
 	}
 	if s := w.WaitForCallState(w.Enqueue(2, "later/bad", nil), "Dead"); s.Tries != 1 {
@@ -135,8 +144,9 @@ func testWorkerAsyncCallsAndEvents(w harness.WorkerCluster) {
 func testWorkerCallbacks(w harness.WorkerCluster) {
 	calls := make(chan dialin.Call, 10)
 	worker := w.StartWorker(dialin.Config{
-		URL: w.EdgeURLs(0, 1), Name: "patient", Configuration: harness.WorkerConfig(`{"DefaultAsync":{"TimeoutRetries":[3600]}}`),
-		Async: func(c dialin.Call) int { calls <- c; return 202 },
+		URL: w.EdgeURLs(0, 1), Name: "patient",
+		Configuration: harness.WorkerConfig(`{"DefaultAsync":{"TimeoutRetries":[3600]}}`),
+		Async:         func(c dialin.Call) int { calls <- c; return 202 },
 	})
 	unrelated := w.StartWorker(dialin.Config{URL: w.EdgeURLs(2), Name: "meddler"})
 	same := w.Enqueue(2, "patient/", nil)

@@ -131,7 +131,11 @@ func TestChaosB2UnreliableBus(t *testing.T) {
 	chaos := harness.NewChaos(t)
 	rec := harness.NewRecords(t)
 	c, links := startWithBusLinks(t, rec.FunctionsYAML(
-		harness.Function{Name: "work", Annotations: map[string]string{"TimeoutSecondBeforeSetReplicasMin": "2", "NumberParallelRequest": "16", "NumberParallelRequestPerPod": "16"}},
+		harness.Function{
+			Name: "work", Annotations: map[string]string{
+				"TimeoutSecondBeforeSetReplicasMin": "2", "NumberParallelRequest": "16", "NumberParallelRequestPerPod": "16",
+			},
+		},
 		harness.Function{Name: "cold", Annotations: map[string]string{"TimeoutSecondBeforeSetReplicasMin": "2"}},
 	))
 	links.InjectFaults(cluster.MessageFaults{Lose: 0.3, Double: 0.3, Reorder: 0.3})
@@ -174,14 +178,16 @@ func testBusRejectsUnauthenticatedPeers(t *testing.T, c *cluster.Cluster) {
 		port int
 		send string
 	}{
-		"no credentials":             {ports["bus"], `CONNECT {"verbose":false,"protocol":1}` + "\r\n" + subscribeAll},
-		"wrong user":                 {ports["bus"], `CONNECT {"user":"edge","pass":"edge"}` + "\r\n" + subscribeAll},
-		"routes' password as client": {ports["bus"], fmt.Sprintf(`CONNECT {"user":"routes","pass":%q}`, strings.TrimSpace(string(password))) + "\r\n" + subscribeAll},
-		"nkey without a signature":   {ports["bus"], `CONNECT {"nkey":"UDXU4RCSJNZOIQHZNWXHXORDPRTGNJAHAHFRGZNEEJCPQTT2M7NLCNF4","sig":"AAAA"}` + "\r\n" + subscribeAll},
-		"no CONNECT on the bus":      {ports["bus"], subscribeAll},
-		"plain TCP on the routes":    {ports["routes"], "GET / HTTP/1.1\r\nHost: queue\r\n\r\n"},
-		"route without a password":   {ports["routes"], forgedRouteHandshake("", "")},
-		"route with a wrong one":     {ports["routes"], forgedRouteHandshake("routes", "guess")},
+		"no credentials": {ports["bus"], `CONNECT {"verbose":false,"protocol":1}` + "\r\n" + subscribeAll},
+		"wrong user":     {ports["bus"], `CONNECT {"user":"edge","pass":"edge"}` + "\r\n" + subscribeAll},
+		"routes' password as client": {ports["bus"],
+			fmt.Sprintf(`CONNECT {"user":"routes","pass":%q}`, strings.TrimSpace(string(password))) + "\r\n" + subscribeAll},
+		"nkey without a signature": {ports["bus"],
+			`CONNECT {"nkey":"UDXU4RCSJNZOIQHZNWXHXORDPRTGNJAHAHFRGZNEEJCPQTT2M7NLCNF4","sig":"AAAA"}` + "\r\n" + subscribeAll},
+		"no CONNECT on the bus":    {ports["bus"], subscribeAll},
+		"plain TCP on the routes":  {ports["routes"], "GET / HTTP/1.1\r\nHost: queue\r\n\r\n"},
+		"route without a password": {ports["routes"], forgedRouteHandshake("", "")},
+		"route with a wrong one":   {ports["routes"], forgedRouteHandshake("routes", "guess")},
 	} {
 		checkBusRejects(t, name, s.port, s.send)
 	}
@@ -201,9 +207,10 @@ func testBusRejectsUnauthenticatedPeers(t *testing.T, c *cluster.Cluster) {
 
 // forgedRouteHandshake returns the NATS route protocol of a made-up server that subscribes to table digests.
 func forgedRouteHandshake(user, password string) string {
-	return fmt.Sprintf("CONNECT {\"echo\":true,\"verbose\":false,\"pedantic\":false,\"user\":%q,\"pass\":%q,\"tls_required\":false,\"name\":\"FORGED\",\"cluster\":\"slimfaas\",\"headers\":true,\"dynamic\":false}\r\n"+
-		"INFO {\"server_id\":\"FORGED\",\"server_name\":\"queue-9\",\"version\":\"2.15.2\",\"proto\":1,\"host\":\"127.0.0.1\",\"port\":1,\"cluster\":\"slimfaas\",\"headers\":true,\"max_payload\":65536}\r\n"+
-		"PING\r\nRS+ slimfaas slimfaas.table.digest\r\n", user, password)
+	return fmt.Sprintf(
+		"CONNECT {\"echo\":true,\"verbose\":false,\"pedantic\":false,\"user\":%q,\"pass\":%q,\"tls_required\":false,\"name\":\"FORGED\",\"cluster\":\"slimfaas\",\"headers\":true,\"dynamic\":false}\r\n"+
+			"INFO {\"server_id\":\"FORGED\",\"server_name\":\"queue-9\",\"version\":\"2.15.2\",\"proto\":1,\"host\":\"127.0.0.1\",\"port\":1,\"cluster\":\"slimfaas\",\"headers\":true,\"max_payload\":65536}\r\n"+
+			"PING\r\nRS+ slimfaas slimfaas.table.digest\r\n", user, password)
 }
 
 // checkBusRejects sends data to a port. It checks that the server closes the connection within 5 s and sends
@@ -247,7 +254,10 @@ func TestChaosQ19ConsumersCrash(t *testing.T) {
 		"ReplicasMin": "1", "NumberParallelRequest": "8", "NumberParallelRequestPerPod": "8",
 		"Configuration": `{"DefaultAsync":{"TimeoutRetries":[1,1],"HttpTimeout":30}}`,
 	}
-	c := cluster.Start(t, cluster.Options{Edges: 2, Functions: rec.FunctionsYAML(harness.Function{Name: "work", Annotations: policy}, harness.Function{Name: "poison", Annotations: policy})})
+	c := cluster.Start(t, cluster.Options{
+		Edges: 2, Functions: rec.FunctionsYAML(harness.Function{Name: "work", Annotations: policy},
+			harness.Function{Name: "poison", Annotations: policy}),
+	})
 	harness.WaitForReadyReplicas(c, "work", 1)
 	harness.WaitForReadyReplicas(c, "poison", 1)
 	var ledger history.Ledger
@@ -291,7 +301,8 @@ func TestChaosQ19ConsumersCrash(t *testing.T) {
 	}
 	for i, id := range ids {
 		status, body, err := c.Get(1, "/async-calls/"+id)
-		if err := harness.CheckStatus(status, 200, body, err); err != nil || !strings.Contains(string(body), `"State":"Dead"`) || !strings.Contains(string(body), `"Tries":3,"MaxTries":3`) {
+		if err := harness.CheckStatus(status, 200, body, err); err != nil ||
+			!strings.Contains(string(body), `"State":"Dead"`) || !strings.Contains(string(body), `"Tries":3,"MaxTries":3`) {
 			t.Errorf("poison call %d: %v %s", i, err, body)
 		}
 	}

@@ -20,7 +20,8 @@ func TestSkewedQueueNodeIsReportedAndDoesNotLead(t *testing.T) {
 	programs := harness.NewQueueBinaries(t)
 	programs.Use(cluster.WithShiftedClock(t, filepath.Join(cluster.Bin(), "queue"), harness.ClockShift), skewed)
 	c := cluster.Start(t, cluster.Options{
-		Prelude: map[string]string{"queue": programs.Prelude()}, Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "work"}),
+		Prelude:   map[string]string{"queue": programs.Prelude()},
+		Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "work"}),
 	})
 	data := harness.DataClient{T: t, Cluster: c, Edge: 0}
 	data.Want("POST sets/week?ttl=604800000", "x", http.StatusOK, harness.AnyBody)
@@ -39,7 +40,8 @@ func TestSkewedQueueNodeIsReportedAndDoesNotLead(t *testing.T) {
 	if out := admin.MustRun("status"); !strings.Contains(out, "clock is 720h0m0s ahead") {
 		t.Errorf("queue status does not name the skew:\n%s", out)
 	}
-	if out, err := admin.Run("transfer", "--to", skewed, "--wait", "3s"); err == nil || !strings.Contains(out, "its clock is off") {
+	if out, err := admin.Run("transfer", "--to", skewed, "--wait", "3s"); err == nil ||
+		!strings.Contains(out, "its clock is off") {
 		t.Errorf("queue transfer to the skewed node: %v\n%s", err, out)
 	}
 
@@ -61,11 +63,13 @@ func TestSingleNodeRecoversFromClockThatWasAhead(t *testing.T) {
 	programs := harness.NewQueueBinaries(t)
 	programs.Use(cluster.WithShiftedClock(t, filepath.Join(cluster.Bin(), "queue"), harness.ClockShift), "queue-0")
 	c := cluster.Start(t, cluster.Options{
-		Queues: 1, Prelude: map[string]string{"queue": programs.Prelude()}, Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "work"}),
-		Extra: "jobs:\n  hello:\n    command: [echo, hello]\n    annotations: {SlimFaas/Job: \"true\"}\n",
+		Queues: 1, Prelude: map[string]string{"queue": programs.Prelude()},
+		Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "work"}),
+		Extra:     "jobs:\n  hello:\n    command: [echo, hello]\n    annotations: {SlimFaas/Job: \"true\"}\n",
 	})
 	harness.JobClient{T: t, Cluster: c}.WaitForJob("hello")
-	status, body, err := c.Do(0, http.MethodPost, "/job-schedules/hello", harness.JSONHeader, []byte(`{"Schedule":"* * * * *"}`))
+	status, body, err := c.Do(0, http.MethodPost, "/job-schedules/hello", harness.JSONHeader,
+		[]byte(`{"Schedule":"* * * * *"}`))
 	harness.Must(t, harness.CheckStatus(status, http.StatusCreated, body, err))
 	soon, later := harness.EnqueueWork(c, "3s", ""), harness.EnqueueWork(c, "1h", "early")
 

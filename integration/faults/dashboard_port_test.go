@@ -16,7 +16,9 @@ import (
 
 func TestDashboardPortIsPublicPortPlusTen(t *testing.T) {
 	harness.LimitedParallel(t)
-	c := cluster.Start(t, cluster.Options{Queues: 1, Edges: 2, Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "shop"})})
+	c := cluster.Start(t, cluster.Options{
+		Queues: 1, Edges: 2, Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "shop"}),
+	})
 	// checkPublicPort checks which public address the dashboard reports for the function.
 	checkPublicPort := func(dashboard, public int) {
 		t.Helper()

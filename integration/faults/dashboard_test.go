@@ -24,7 +24,9 @@ import (
 // open, the edges request no dashboard data on the bus.
 func TestDashboardShowsAllEdges(t *testing.T) {
 	harness.LimitedParallel(t)
-	c := cluster.Start(t, cluster.Options{Queues: 1, Edges: 2, Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "busy"})})
+	c := cluster.Start(t, cluster.Options{
+		Queues: 1, Edges: 2, Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "busy"}),
+	})
 	bus, err := nc.Connect(t.Context(), nc.Options{
 		URLs: []string{fmt.Sprintf("nats://127.0.0.1:%d", c.Ports()["queue-0"]["bus"])}, Name: "listener", Role: "edge",
 		SeedFile: filepath.Join(c.State, "secrets", "bus-edge.seed"), Log: slog.New(slog.DiscardHandler),

@@ -17,7 +17,8 @@ import (
 
 func TestDataWritesReportFullDisk(t *testing.T) {
 	harness.LimitedParallel(t)
-	state, err := os.MkdirTemp("", "slimfaas-test-") //nolint:usetesting // t.TempDir is too long for a socket path (107 bytes)
+	//nolint:usetesting // t.TempDir is too long for a socket path (107 bytes)
+	state, err := os.MkdirTemp("", "slimfaas-test-")
 	harness.Must(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(state) })
 	dir := filepath.Join(state, "queue-0")

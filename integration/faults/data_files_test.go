@@ -121,7 +121,8 @@ func testCounterOptions(data harness.DataClient) {
 	data.Want("POST sets/window?ttl=1000&ttlMode=create", "1", 400, "needs a counter and a ttl")
 	data.Want("POST sets/window/incr?ttl=1000&ttlMode=nx", "", 400, "ttlMode is reset")
 
-	if got := data.Want("POST sets/window/incr?by=5", "", 200, "2"); !strings.Contains(got.Header.Get("Warning"), "Use incrby") {
+	if got := data.Want("POST sets/window/incr?by=5", "", 200, "2"); !strings.Contains(got.Header.Get("Warning"),
+		"Use incrby") {
 		data.T.Errorf("incr ignores by without a warning: %v", got.Header)
 	}
 	if got := data.Want("POST sets/window/incrby?by=5", "", 200, "7"); got.Header.Get("Warning") != "" {

@@ -46,7 +46,9 @@ func TestChaosData(t *testing.T) {
 
 // writeUntilCertain retries a write under one idempotency key until its outcome is known. done is false if
 // the write was not executed.
-func writeUntilCertain(data harness.DataClient, request, body, key string, headers ...string) (got harness.DataResponse, done bool) {
+func writeUntilCertain(
+	data harness.DataClient, request, body, key string, headers ...string,
+) (got harness.DataResponse, done bool) {
 	wasUnknown := false
 	for start := time.Now(); time.Since(start) < time.Minute; harness.Sleep(20 * time.Millisecond) {
 		got = data.Do(request, body, append(headers, "Idempotency-Key: "+key)...)
@@ -272,7 +274,11 @@ func testDataSurvivesKillOfAllNodes(t *testing.T, c *cluster.Cluster) {
 	values, files, largest := chaos.Size(100, 1000), chaos.Size(3, 20), int64(chaos.Size(3, 50))
 	var outcomes sync.Map // RandomBody → whether it was acknowledged; unknown outcomes are omitted
 	var writers sync.WaitGroup
-	write := func(table string, count int, size func(i int) int64, put func(harness.DataClient, harness.RandomBody) harness.DataResponse) {
+	write := func(
+		table string, count int, size func(i int) int64, put func(
+			harness.DataClient, harness.RandomBody,
+		) harness.DataResponse,
+	) {
 		writers.Go(func() {
 			for i, acknowledged := 0, 0; acknowledged < count && !t.Failed(); i++ {
 				b := harness.RandomBody{Key: fmt.Sprintf("%s-%d", table, i), Size: size(acknowledged), Seed: uint64(i)}
@@ -350,7 +356,9 @@ func TestChaosExpiredAndAbandonedFilesFreeSpace(t *testing.T) {
 	if !chaos.Full {
 		environment = append(environment, "QUEUE_UPLOAD_IDLE=5s", "EDGE_FILE_TRANSFERS=8")
 	}
-	c := cluster.Start(t, cluster.Options{Edges: 2, Env: environment, Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "large"})})
+	c := cluster.Start(t, cluster.Options{
+		Edges: 2, Env: environment, Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "large"}),
+	})
 	data := harness.DataClient{T: t, Cluster: c, Edge: 0}
 
 	abandoning := harness.DataClient{T: t, Cluster: c, Edge: 1}
@@ -360,7 +368,8 @@ func TestChaosExpiredAndAbandonedFilesFreeSpace(t *testing.T) {
 			data.WaitForUsedBytes(time.Minute, 256<<10, float64(capacity))
 		}
 	}
-	harness.LargeBodyClient{T: t, Cluster: c}.Submit(1, harness.RandomBody{Key: "beside", Size: 3 << 20, Seed: 1}, 3<<20, "")
+	harness.LargeBodyClient{T: t, Cluster: c}.Submit(1,
+		harness.RandomBody{Key: "beside", Size: 3 << 20, Seed: 1}, 3<<20, "")
 	abandoning.Want("POST sets/beside?ttl=1", "x", 200, harness.AnyBody)
 	abandoning.WantList("GET files", "")
 	c.Kill("edge-1") // so that the edge cannot discard the parts itself

@@ -29,7 +29,9 @@ func TestChaosDependenciesStopAfterTheirDependents(t *testing.T) {
 		}
 		db := map[string]string{"TimeoutSecondBeforeSetReplicasMin": idle()}
 		functions = append(functions,
-			harness.Function{Name: fmt.Sprintf("app-%d", i), Annotations: app, Env: recordExit}, harness.Function{Name: fmt.Sprintf("db-%d", i), Annotations: db, Env: recordExit})
+			harness.Function{Name: fmt.Sprintf("app-%d", i), Annotations: app, Env: recordExit}, harness.Function{
+				Name: fmt.Sprintf("db-%d", i), Annotations: db, Env: recordExit,
+			})
 	}
 	rec := harness.NewRecords(t)
 	c := cluster.Start(t, cluster.Options{Queues: 1, Functions: rec.FunctionsYAML(functions...)})

@@ -50,7 +50,8 @@ func testFsyncErrorLosesNoCall(t *testing.T, c *cluster.Cluster) {
 		load.waitForAck(load.rec.Now(), 10*time.Second)
 		gaps = append(gaps, load.longestWriteGap(at, load.rec.Now()))
 	}
-	chaos.CheckDuration(t, fmt.Sprintf("q8_write_gap_max_of_%d", len(c.Queues())), testkit.Percentile(gaps, 100), 5*time.Second)
+	chaos.CheckDuration(t, fmt.Sprintf("q8_write_gap_max_of_%d", len(c.Queues())), testkit.Percentile(gaps, 100),
+		5*time.Second)
 	load.stopAndVerify()
 }
 
@@ -60,12 +61,14 @@ func testFsyncErrorLosesNoCall(t *testing.T, c *cluster.Cluster) {
 func TestChaosDiskDropsUnsyncedWrites(t *testing.T) {
 	harness.LimitedParallel(t)
 	chaos := harness.NewChaos(t)
-	state, err := os.MkdirTemp("", "slimfaas-test-") //nolint:usetesting // t.TempDir is too long for a socket path (107 bytes)
+	//nolint:usetesting // t.TempDir is too long for a socket path (107 bytes)
+	state, err := os.MkdirTemp("", "slimfaas-test-")
 	harness.Must(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(state) })
 	disk := testkit.NewFragileDisk(t, filepath.Join(state, "queue-0"))
 	c := cluster.Start(t, cluster.Options{
-		State: state, Queues: 1, Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "other"}), Env: keepAllHistoryEnv,
+		State: state, Queues: 1, Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "other"}),
+		Env: keepAllHistoryEnv,
 	})
 	load := startQueueLoad(t, c, 16, 8, loadRate(chaos))
 	var gaps []time.Duration

@@ -38,7 +38,8 @@ func mustRun(t *testing.T, name string, args ...string) {
 func mountNodeDisks(t *testing.T, megabytes int) (state string) {
 	t.Helper()
 	testkit.NeedRoot(t, "mkfs.ext4", "mount", "umount", "fsfreeze")
-	state, err := os.MkdirTemp("", "slimfaas-test-") //nolint:usetesting // t.TempDir is too long for a socket path (107 bytes)
+	//nolint:usetesting // t.TempDir is too long for a socket path (107 bytes)
+	state, err := os.MkdirTemp("", "slimfaas-test-")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -328,7 +329,10 @@ func TestInvalidDataDirectoryIsRefusedAndNodeRejoins(t *testing.T) {
 		name, wantLog string
 		do            func()
 	}{
-		{"older copy", "older copy", func() { harness.Must(t, os.RemoveAll(dir)); harness.Must(t, os.CopyFS(dir, os.DirFS(older))) }},
+		{"older copy", "older copy", func() {
+			harness.Must(t, os.RemoveAll(dir))
+			harness.Must(t, os.CopyFS(dir, os.DirFS(older)))
+		}},
 		{"missing", "has lost its raft log", func() { harness.Must(t, os.RemoveAll(dir)) }},
 		{"emptied", "has lost its raft log", empty},
 		{"log emptied", "has lost its raft log", func() { harness.Must(t, os.Truncate(filepath.Join(dir, "raft.db"), 0)) }},
@@ -349,7 +353,10 @@ func TestInvalidDataDirectoryIsRefusedAndNodeRejoins(t *testing.T) {
 			}
 			harness.Must(t, os.WriteFile(path, raw, 0o600))
 		}},
-		{"another's", "belongs to", func() { harness.Must(t, os.RemoveAll(dir)); harness.Must(t, os.CopyFS(dir, os.DirFS(foreign))) }},
+		{"another's", "belongs to", func() {
+			harness.Must(t, os.RemoveAll(dir))
+			harness.Must(t, os.CopyFS(dir, os.DirFS(foreign)))
+		}},
 	} {
 		if os.Getenv("SLIMFAAS_FULL") == "" && slices.Contains([]string{"missing", "emptied", "log emptied"}, fault.name) {
 			continue // covered by the unit tests of raftnode

@@ -22,7 +22,8 @@ func TestDotNetManifestsRun(t *testing.T) {
 	rec := harness.NewRecords(t)
 	work := t.TempDir()
 	replace := func(name string) string {
-		return fmt.Sprintf("  %s:\n    command: [%q]\n    workingDirectory: %q\n    environment:\n      RECORD: %q\n", name, harness.RecorderPath, work, rec.Path(name))
+		return fmt.Sprintf("  %s:\n    command: [%q]\n    workingDirectory: %q\n    environment:\n      RECORD: %q\n",
+			name, harness.RecorderPath, work, rec.Path(name))
 	}
 	t.Run("demo with the development overlay", func(t *testing.T) {
 		var functions strings.Builder
@@ -32,8 +33,9 @@ func TestDotNetManifestsRun(t *testing.T) {
 		c := cluster.Start(t, cluster.Options{
 			Before:    []string{filepath.Join(demo, "slimfaas.local.yaml"), filepath.Join(demo, "slimfaas.local.dev.yaml")},
 			Functions: functions.String(),
-			Extra:     fmt.Sprintf("processes:\n  fibonacci-front:\n    command: [%q]\n    workingDirectory: %q\n    environment:\n      RECORD: %q\n", harness.RecorderPath, work, rec.Path("front")),
-			Env:       []string{"FIBONACCI_API_KEY=x"},
+			Extra: fmt.Sprintf("processes:\n  fibonacci-front:\n    command: [%q]\n    workingDirectory: %q\n"+
+				"    environment:\n      RECORD: %q\n", harness.RecorderPath, work, rec.Path("front")),
+			Env: []string{"FIBONACCI_API_KEY=x"},
 		})
 		for i := 1; i <= 4; i++ {
 			status, body, err := c.Get(0, fmt.Sprintf("/function/fibonacci%d/hello", i))
@@ -41,7 +43,8 @@ func TestDotNetManifestsRun(t *testing.T) {
 				t.Errorf("fibonacci%d: %v", i, err)
 			}
 		}
-		if status, body, err := c.Get(0, "/jobs/status"); status != 200 || !strings.Contains(string(body), `"Name":"fibonacci5"`) {
+		if status, body, err := c.Get(0, "/jobs/status"); status != 200 ||
+			!strings.Contains(string(body), `"Name":"fibonacci5"`) {
 			t.Errorf("the jobs of the manifest are %d %s %v", status, body, err)
 		}
 		harness.WaitForReadyReplicas(c, "fibonacci3", 2)
@@ -62,7 +65,8 @@ func TestDotNetManifestsRun(t *testing.T) {
 		c := cluster.Start(t, cluster.Options{
 			Before:    []string{filepath.Join(demo, "slimfaas.local.benchmark.yaml")},
 			Functions: replace("benchmark-scale"),
-			Extra: fmt.Sprintf("processes:\n  benchmark-target:\n    command: [%q]\n    workingDirectory: %q\n    environment:\n      RECORD: %q\n      PORT: \"31080\"\n",
+			Extra: fmt.Sprintf("processes:\n  benchmark-target:\n    command: [%q]\n    workingDirectory: %q\n"+
+				"    environment:\n      RECORD: %q\n      PORT: \"31080\"\n",
 				harness.RecorderPath, work, rec.Path("benchmark-latency")),
 		})
 		for _, f := range []string{"benchmark-latency", "benchmark-scale"} {

@@ -68,9 +68,12 @@ func TestChaosE5HugeBodiesAreStreamed(t *testing.T) {
 		got.Store(&text)
 	}))
 	t.Cleanup(sink.Close)
-	c := cluster.Start(t, cluster.Options{Queues: 1, Env: []string{fmt.Sprintf("EDGE_MAX_BODY_BYTES=%d", size)}, Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{
-		Name: "big", DebugURL: sink.URL, Annotations: map[string]string{"Configuration": `{"DefaultSync":{"HttpTimeout":600}}`},
-	})})
+	c := cluster.Start(t, cluster.Options{Queues: 1, Env: []string{fmt.Sprintf("EDGE_MAX_BODY_BYTES=%d", size)},
+		Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{
+			Name: "big", DebugURL: sink.URL, Annotations: map[string]string{
+				"Configuration": `{"DefaultSync":{"HttpTimeout":600}}`,
+			},
+		})})
 	client := &http.Client{Timeout: 10 * time.Minute, Transport: &http.Transport{}}
 	defer client.CloseIdleConnections()
 	c.Eventually(20*time.Second, "a function that responds", func() error {
@@ -125,7 +128,8 @@ func TestChaosE5HugeBodiesAreStreamed(t *testing.T) {
 				return nil
 			})
 			after := peakMemoryMiB(t, pid, false)
-			t.Logf("figure E5 %s: %d MiB in %v, peak RSS of the edge %.0f MiB, before %.0f", tc.name, size>>20, time.Since(start).Round(time.Millisecond), after, before)
+			t.Logf("figure E5 %s: %d MiB in %v, peak RSS of the edge %.0f MiB, before %.0f",
+				tc.name, size>>20, time.Since(start).Round(time.Millisecond), after, before)
 			if chaos.Full && after > before+50 {
 				t.Errorf("the edge took %.0f MiB more", after-before)
 			}

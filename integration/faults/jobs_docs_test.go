@@ -42,7 +42,8 @@ func TestJobsDocExamples(t *testing.T) {
 		if err := os.WriteFile(file, []byte(manifest), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if output, err := exec.Command(filepath.Join(cluster.Bin(), "local"), "validate", "-f", file).CombinedOutput(); err != nil {
+		if output, err := exec.Command(filepath.Join(cluster.Bin(), "local"), "validate", "-f",
+			file).CombinedOutput(); err != nil {
 			t.Errorf("the manifest of %q: %s %v", heading, output, err)
 		}
 		if c == nil {
@@ -67,7 +68,8 @@ func TestJobsDocExamples(t *testing.T) {
 			if status := statusComment.FindStringSubmatch(line); status != nil {
 				want = status[1]
 			}
-			line = strings.NewReplacer("http://127.0.0.1:30021", c.URL(0), "<that id>", id, "curl ", `curl -sS -w '\n%{http_code}' `).Replace(line)
+			line = strings.NewReplacer("http://127.0.0.1:30021", c.URL(0), "<that id>", id, "curl ",
+				`curl -sS -w '\n%{http_code}' `).Replace(line)
 			output, err := exec.Command("sh", "-c", line).CombinedOutput()
 			if err != nil || !strings.HasPrefix(string(output[strings.LastIndexByte(string(output), '\n')+1:]), want) {
 				t.Errorf("%s\n%s %v, want %s", line, output, err, want)

@@ -25,8 +25,12 @@ func TestChaosJobsSurviveLeaderKills(t *testing.T) {
 	const parallel = 5
 	runs, kills := chaos.Size(60, 5000), chaos.Size(4, 100)
 	runLog := harness.NewRunLog(t)
-	rec, callback := harness.NewRecords(t), harness.Function{Name: "told", Annotations: map[string]string{"NumberParallelRequest": "20"}}
-	c := cluster.Start(t, cluster.Options{Scalers: 2, Functions: rec.FunctionsYAML(callback), Extra: runLog.JobYAML(parallel, "SlimFaas/JobCallbackFunction: told/ended")})
+	rec := harness.NewRecords(t)
+	callback := harness.Function{Name: "told", Annotations: map[string]string{"NumberParallelRequest": "20"}}
+	c := cluster.Start(t, cluster.Options{
+		Scalers: 2, Functions: rec.FunctionsYAML(callback),
+		Extra: runLog.JobYAML(parallel, "SlimFaas/JobCallbackFunction: told/ended"),
+	})
 	jobs := harness.JobClient{T: t, Cluster: c}
 	killed := 0
 	injectFault := func() {
@@ -41,7 +45,8 @@ func TestChaosJobsSurviveLeaderKills(t *testing.T) {
 	for i := range ids {
 		c.Eventually(30*time.Second, "a run is accepted", func() error {
 			header := http.Header{"Content-Type": {"application/json"}, "Idempotency-Key": {strconv.Itoa(i)}}
-			status, respBody, err := c.Do(0, http.MethodPost, "/job/write", header, fmt.Appendf(nil, `{"Args":["%d","%d"]}`, i, i%2))
+			status, respBody, err := c.Do(0, http.MethodPost, "/job/write", header,
+				fmt.Appendf(nil, `{"Args":["%d","%d"]}`, i, i%2))
 			var accepted struct {
 				ID string `json:"Id"`
 			}
@@ -57,7 +62,8 @@ func TestChaosJobsSurviveLeaderKills(t *testing.T) {
 	}
 	for i, id := range ids {
 		want := []string{"Succeeded", "Failed"}[i%2]
-		if run := jobs.WaitForRun("write", id, "Succeeded", "Failed", "Cancelled"); run.State != want || *run.ExitCode != i%2 {
+		if run := jobs.WaitForRun("write", id, "Succeeded", "Failed", "Cancelled"); run.State != want ||
+			*run.ExitCode != i%2 {
 			t.Errorf("run %d ended as %+v, want %s", i, run, want)
 		}
 		if killed < kills/2+(i+1)*(kills-kills/2)/runs {
@@ -75,7 +81,8 @@ func TestChaosJobsSurviveLeaderKills(t *testing.T) {
 	}
 	harness.CheckAllRunsFinished(t, c, "write", runs)
 	checkRunConservation(t, c, "write")
-	if calls := harness.WaitForEmptyQueue(c, callback.Name, 60*time.Second); calls.Accepted != float64(runs) || calls.Succeeded != calls.Accepted {
+	if calls := harness.WaitForEmptyQueue(c, callback.Name, 60*time.Second); calls.Accepted != float64(runs) ||
+		calls.Succeeded != calls.Accepted {
 		t.Errorf("the callback function of %d runs had these calls: %+v", runs, calls)
 	}
 	reported := map[string]string{}
@@ -118,7 +125,8 @@ func checkRunConservation(t *testing.T, c *cluster.Cluster, job string) (fired f
 			return n
 		}
 		fired = metric("fired_total")
-		if in, out := metric("accepted_total")+fired, metric("succeeded_total")+metric("failed_total")+metric("cancelled_total")+metric("queued")+metric("running"); in != out || in == 0 {
+		if in, out := metric("accepted_total")+fired, metric("succeeded_total")+metric("failed_total")+
+			metric("cancelled_total")+metric("queued")+metric("running"); in != out || in == 0 {
 			t.Errorf("%s: %v runs of %s were submitted, but %v are pending or finished", node, in, job, out)
 		}
 		if started := metric("wait_seconds_count"); started == 0 {
@@ -190,7 +198,8 @@ func TestRunResultSurvivesScalerOutage(t *testing.T) {
 	})
 	harness.Sleep(2 * time.Second) // longer than the run's TTL
 	resume()
-	if run := jobs.WaitForRun("nap", id, "Succeeded", "Failed", "Cancelled"); run.State != "Failed" || *run.ExitCode != 3 || *run.Output != "rested\n" {
+	if run := jobs.WaitForRun("nap", id, "Succeeded", "Failed", "Cancelled"); run.State != "Failed" ||
+		*run.ExitCode != 3 || *run.Output != "rested\n" {
 		t.Errorf("the run finished as %+v", run)
 	}
 }
@@ -229,9 +238,11 @@ func TestChaosSchedulesSurviveLeaderLoss(t *testing.T) {
 			}
 			schedules := make([]string, count/4)
 			for i := range schedules {
-				schedules[i] = fmt.Sprintf(`{"Schedule":%q,"Since":%q,"Args":["%d","0"]}`, cron, since, round*count+part*len(schedules)+i)
+				schedules[i] = fmt.Sprintf(`{"Schedule":%q,"Since":%q,"Args":["%d","0"]}`, cron, since,
+					round*count+part*len(schedules)+i)
 			}
-			if status := jobs.Do(http.MethodPost, "/job-schedules/write", "["+strings.Join(schedules, ",")+"]", nil); status != http.StatusCreated {
+			if status := jobs.Do(http.MethodPost, "/job-schedules/write", "["+strings.Join(schedules, ",")+"]",
+				nil); status != http.StatusCreated {
 				t.Fatalf("scheduling: %d", status)
 			}
 		}

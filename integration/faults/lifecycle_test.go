@@ -23,7 +23,11 @@ import (
 func TestSupervisorRestartsProcessesAndLeavesNoneBehind(t *testing.T) {
 	harness.LimitedParallel(t)
 	rec := harness.NewRecords(t)
-	c := cluster.Start(t, cluster.Options{Functions: rec.FunctionsYAML(harness.Function{Name: "hello"}, harness.Function{Name: "always", Annotations: map[string]string{"ReplicasMin": "1"}})})
+	c := cluster.Start(t, cluster.Options{
+		Functions: rec.FunctionsYAML(harness.Function{Name: "hello"}, harness.Function{
+			Name: "always", Annotations: map[string]string{"ReplicasMin": "1"},
+		}),
+	})
 	if n := c.Replicas("hello"); n != 0 {
 		t.Fatalf("%d replicas before the first call, want 0", n)
 	}
@@ -40,7 +44,8 @@ func TestSupervisorRestartsProcessesAndLeavesNoneBehind(t *testing.T) {
 		t.Fatalf("the function saw %+v", got)
 	}
 
-	second := exec.CommandContext(t.Context(), filepath.Join(cluster.Bin(), "local"), "-f", filepath.Join(c.State, "manifest.yaml"), "--state", c.State)
+	second := exec.CommandContext(t.Context(), filepath.Join(cluster.Bin(), "local"), "-f",
+		filepath.Join(c.State, "manifest.yaml"), "--state", c.State)
 	second.Env = c.Env()
 	if out, err := second.CombinedOutput(); err == nil || !bytes.Contains(out, []byte(c.State)) {
 		t.Fatalf("a second bin/local: err %v, printed %s", err, out)
@@ -104,7 +109,10 @@ func checkHeapFloor(t *testing.T, c *cluster.Cluster) {
 func TestWarmCallsSurviveLossOfQueueAndScalers(t *testing.T) {
 	harness.LimitedParallel(t)
 	rec := harness.NewRecords(t)
-	c := cluster.Start(t, cluster.Options{NoRestart: true, Scalers: 2, Functions: rec.FunctionsYAML(harness.Function{Name: "hello"}, harness.Function{Name: "work"})})
+	c := cluster.Start(t, cluster.Options{
+		NoRestart: true, Scalers: 2,
+		Functions: rec.FunctionsYAML(harness.Function{Name: "hello"}, harness.Function{Name: "work"}),
+	})
 	call := func() error {
 		status, body, err := c.Get(0, "/function/hello/")
 		return harness.CheckStatus(status, 200, body, err)

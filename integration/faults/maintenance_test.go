@@ -44,9 +44,14 @@ func TestPauseHoldsAcrossRestartsAndWakeAllDoesNot(t *testing.T) {
 	const idle = "TimeoutSecondBeforeSetReplicasMin"
 	state := t.TempDir()
 	c := cluster.Start(t, cluster.Options{Queues: 1, Scalers: 2, State: state, Functions: rec.FunctionsYAML(
-		harness.Function{Name: "store", Annotations: map[string]string{"ReplicasMin": "1", "SubscribeEvents": "changed", "EventsWake": "true"}},
+		harness.Function{
+			Name:        "store",
+			Annotations: map[string]string{"ReplicasMin": "1", "SubscribeEvents": "changed", "EventsWake": "true"},
+		},
 		harness.Function{Name: "shop", Annotations: map[string]string{"DependsOn": "store", idle: "1"}},
-		harness.Function{Name: "base", Annotations: map[string]string{idle: "1"}, Env: map[string]string{"START_DELAY_MS": "300"}},
+		harness.Function{
+			Name: "base", Annotations: map[string]string{idle: "1"}, Env: map[string]string{"START_DELAY_MS": "300"},
+		},
 		harness.Function{Name: "top", Annotations: map[string]string{"DependsOn": "base", idle: "1"}},
 	)})
 	calls := harness.AsyncClient{T: t, Cluster: c, Records: rec}
@@ -87,7 +92,9 @@ func TestPauseHoldsAcrossRestartsAndWakeAllDoesNot(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	for want, args := range map[string][]string{"Paused": {"ls"}, `"Paused": true`: {"ls", "--json"}, "store is paused": {"explain", "store"}} {
+	for want, args := range map[string][]string{
+		"Paused": {"ls"}, `"Paused": true`: {"ls", "--json"}, "store is paused": {"explain", "store"},
+	} {
 		if out := runOperatorCommand(t, c, args...); !strings.Contains(out, want) {
 			t.Errorf("%v does not contain %s:\n%s", args, want, out)
 		}
@@ -95,7 +102,8 @@ func TestPauseHoldsAcrossRestartsAndWakeAllDoesNot(t *testing.T) {
 
 	// The uninstall hook wakes all other functions, and they stay awake under a new leading scaler.
 	hookEnv := []string{
-		fmt.Sprintf("EDGE_QUEUE_API=http://127.0.0.1:%d", c.Ports()["queue-0"]["api"]), "EDGE_SECRETS_DIR=" + filepath.Join(state, "secrets"),
+		fmt.Sprintf("EDGE_QUEUE_API=http://127.0.0.1:%d", c.Ports()["queue-0"]["api"]),
+		"EDGE_SECRETS_DIR=" + filepath.Join(state, "secrets"),
 	}
 	out, err := harness.RunEdgeCommand(t, hookEnv, "pre-uninstall", "--timeout", "1m")
 	if err != nil || !strings.Contains(out, "store is skipped") || !strings.Contains(out, "3 functions ready") {
@@ -108,7 +116,8 @@ func TestPauseHoldsAcrossRestartsAndWakeAllDoesNot(t *testing.T) {
 				Reason string
 				Epoch  float64
 			}
-			if calls.GetJSON("/explain/"+function, &e) != http.StatusOK || e.Epoch <= epochAbove || strings.Contains(e.Reason, reason) != wanted {
+			if calls.GetJSON("/explain/"+function, &e) != http.StatusOK || e.Epoch <= epochAbove ||
+				strings.Contains(e.Reason, reason) != wanted {
 				return fmt.Errorf("%w: %+v", harness.ErrNotYet, e)
 			}
 			epoch = e.Epoch

@@ -25,12 +25,16 @@ func TestChaosFailingMetricsSourceCausesNoScaleDown(t *testing.T) {
 	}
 	var handler atomic.Pointer[http.HandlerFunc]
 	handler.Store(new(serveWork(40)))
-	metrics := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { (*handler.Load())(w, r) }))
+	metrics := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		(*handler.Load())(w, r)
+	}))
 	t.Cleanup(metrics.Close)
-	c := cluster.Start(t, cluster.Options{Queues: 1, Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: function, Annotations: map[string]string{
-		"Scale": `{"ReplicaMax":16,"ScrapeIntervalMilliseconds":1000,"Sources":[{"Name":"work","Url":"` + metrics.URL + `/metrics"}],
+	c := cluster.Start(t, cluster.Options{Queues: 1,
+		Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: function, Annotations: map[string]string{
+			"Scale": `{"ReplicaMax":16,"ScrapeIntervalMilliseconds":1000,"Sources":[{"Name":"work","Url":"` + metrics.URL +
+				`/metrics"}],
 			"Triggers":[{"Source":"work","Query":"max(work)","Threshold":5}],"Behavior":{"ScaleDown":{"StabilizationWindowSeconds":3}}}`,
-	}})})
+		}})})
 	load := harness.NewCallerPool(c, 1, function, 200)
 	load.Resize(2) // so that the function stays awake
 	harness.WaitForReplicas(c, function, harness.Exactly(8))
@@ -44,8 +48,12 @@ func TestChaosFailingMetricsSourceCausesNoScaleDown(t *testing.T) {
 		handler          http.HandlerFunc
 	}{
 		{"hangs", "did not answer in time", func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }},
-		{"answers 500", "it answers 500", func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "work 1", http.StatusInternalServerError) }},
-		{"ends in the middle", "in the middle of a line", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "work 1") }},
+		{"answers 500", "it answers 500", func(w http.ResponseWriter, _ *http.Request) {
+			http.Error(w, "work 1", http.StatusInternalServerError)
+		}},
+		{"ends in the middle", "in the middle of a line", func(w http.ResponseWriter, _ *http.Request) {
+			fmt.Fprint(w, "work 1")
+		}},
 		{"is gone", "it answers 404", http.NotFound},
 	} {
 		handler.Store(&fault.handler)

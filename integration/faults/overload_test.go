@@ -128,7 +128,8 @@ func timeAsyncCalls(async harness.AsyncClient, calls int) time.Duration {
 	for i := range 8 {
 		senders.Go(func() {
 			for n := i; n < calls; n += 8 {
-				if status, id, p := async.Send(async.Function, fmt.Sprint(n), "&ms=50", nil); status != http.StatusAccepted || id == "" {
+				if status, id, p := async.Send(async.Function, fmt.Sprint(n), "&ms=50", nil); status != http.StatusAccepted ||
+					id == "" {
 					async.T.Errorf("call %d: %d %+v", n, status, p)
 				}
 			}

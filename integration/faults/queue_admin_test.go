@@ -57,7 +57,8 @@ func startProducer(c *cluster.Cluster, callers int) *producer {
 				p.count.Add(1)
 				gap := time.Since(last).Milliseconds()
 				last = time.Now()
-				for old := p.longestGapMs.Load(); gap > old && !p.longestGapMs.CompareAndSwap(old, gap); old = p.longestGapMs.Load() {
+				for old := p.longestGapMs.Load(); gap > old &&
+					!p.longestGapMs.CompareAndSwap(old, gap); old = p.longestGapMs.Load() {
 				}
 			}
 		})
@@ -97,12 +98,17 @@ func (p *producer) stopAndVerify(t *testing.T, c *cluster.Cluster, rec harness.R
 		}
 		return nil
 	})
-	t.Logf("%d calls accepted and delivered, %d refused, longest gap of one caller %d ms", p.count.Load(), p.refused.Load(), p.longestGapMs.Load())
+	t.Logf("%d calls accepted and delivered, %d refused, longest gap of one caller %d ms",
+		p.count.Load(), p.refused.Load(), p.longestGapMs.Load())
 }
 
 func startWithAdmin(t *testing.T, queues int) (*cluster.Cluster, harness.Records, *harness.QueueAdmin) {
 	rec := harness.NewRecords(t)
-	c := cluster.Start(t, cluster.Options{Queues: queues, Functions: rec.FunctionsYAML(harness.Function{Name: "fun", Annotations: map[string]string{"ReplicasMin": "1", "NumberParallelRequest": "32"}})})
+	c := cluster.Start(t, cluster.Options{
+		Queues: queues, Functions: rec.FunctionsYAML(harness.Function{
+			Name: "fun", Annotations: map[string]string{"ReplicasMin": "1", "NumberParallelRequest": "32"},
+		}),
+	})
 	return c, rec, harness.NewQueueAdmin(t, c)
 }
 
@@ -188,7 +194,8 @@ func TestOperateBacksUpRestoresAndRecoversRealDirectories(t *testing.T) {
 				t.Fatal(err)
 			}
 			cmd := exec.CommandContext(t.Context(), filepath.Join(cluster.Bin(), "queue"), "restore", file)
-			cmd.Env = append(c.Env(), "QUEUE_NAME="+name, "QUEUE_DATA_DIR="+dir, "QUEUE_MEMBERS="+strings.Join(admin.Members, ","))
+			cmd.Env = append(c.Env(), "QUEUE_NAME="+name, "QUEUE_DATA_DIR="+dir,
+				"QUEUE_MEMBERS="+strings.Join(admin.Members, ","))
 			if out, err := cmd.CombinedOutput(); err != nil {
 				t.Fatalf("restore: %v %s", err, out)
 			}

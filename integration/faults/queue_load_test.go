@@ -64,7 +64,10 @@ type trackedCall struct {
 func startQueueLoad(t *testing.T, c *cluster.Cluster, writers, readers, perSecond int) *queueLoad {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
-	load := &queueLoad{function: newUndeliveredFunction(), t: t, c: c, rec: history.NewRecorder(), cancel: cancel, verifier: c.Client(queueclient.Options{Name: "final"})}
+	load := &queueLoad{
+		function: newUndeliveredFunction(), t: t, c: c, rec: history.NewRecorder(), cancel: cancel,
+		verifier: c.Client(queueclient.Options{Name: "final"}),
+	}
 	interval := time.Second * time.Duration(writers+readers) / time.Duration(perSecond)
 	var client *queueclient.Client
 	for i := range writers + readers {
@@ -106,7 +109,9 @@ func (l *queueLoad) startStaleReadProbe(node string) (stop func()) {
 		wg.Go(func() {
 			for ctx.Err() == nil {
 				if k := l.lastAccepted.Load(); k != nil {
-					l.readKey(ctx, clientID, k, 200*time.Millisecond, func(ctx context.Context) (*wire.Call, error) { return n.GetCall(ctx, []byte(k.id)) })
+					l.readKey(ctx, clientID, k, 200*time.Millisecond, func(ctx context.Context) (*wire.Call, error) {
+						return n.GetCall(ctx, []byte(k.id))
+					})
 				}
 				harness.Sleep(5 * time.Millisecond)
 			}
@@ -179,7 +184,11 @@ func decodeHexID(t *testing.T, key string) []byte {
 var callPayload = make([]byte, 1<<10)
 
 func acceptOp(function, id string) *wire.Op {
-	return &wire.Op{Op: &wire.Op_Accept{Accept: &wire.Accept{Id: []byte(id), Function: function, Payload: callPayload, Size: uint64(len(callPayload))}}}
+	return &wire.Op{
+		Op: &wire.Op_Accept{
+			Accept: &wire.Accept{Id: []byte(id), Function: function, Payload: callPayload, Size: uint64(len(callPayload))},
+		},
+	}
 }
 
 // writeRandom submits a new call, resubmits a known call, or cancels one. It is not interrupted when the load
@@ -233,7 +242,11 @@ func (l *queueLoad) writeRandom(client *queueclient.Client, clientID int) {
 }
 
 // readKey reads one call and records the result. A failed read carries no information and is not recorded.
-func (l *queueLoad) readKey(ctx context.Context, clientID int, k *trackedCall, timeout time.Duration, get func(context.Context) (*wire.Call, error)) {
+func (l *queueLoad) readKey(
+	ctx context.Context, clientID int, k *trackedCall, timeout time.Duration, get func(
+		context.Context,
+	) (*wire.Call, error),
+) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	o := history.Op{Client: clientID, Key: k.id, Kind: history.Read, Call: l.rec.Now()}

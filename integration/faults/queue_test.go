@@ -28,7 +28,9 @@ var keepAllHistoryEnv = []string{"QUEUE_HISTORY_AGE=24h", "QUEUE_HISTORY_COUNT=0
 func TestChaosQueue(t *testing.T) {
 	harness.LimitedParallel(t)
 	start := func(t *testing.T) *cluster.Cluster {
-		return cluster.Start(t, cluster.Options{Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "other"}), Env: keepAllHistoryEnv})
+		return cluster.Start(t, cluster.Options{
+			Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "other"}), Env: keepAllHistoryEnv,
+		})
 	}
 	clusterFor := start
 	if os.Getenv("SLIMFAAS_FULL") == "" {
@@ -39,7 +41,8 @@ func TestChaosQueue(t *testing.T) {
 		name string
 		run  func(*testing.T, *cluster.Cluster)
 	}{
-		{"B6UnauthenticatedPeers", testBusRejectsUnauthenticatedPeers}, {"Q1LeaderKilled", testLeaderKilled}, {"Q2NodesKilled", testNodesKilled}, {"Q3LeaderPaused", testLeaderPaused},
+		{"B6UnauthenticatedPeers", testBusRejectsUnauthenticatedPeers}, {"Q1LeaderKilled", testLeaderKilled},
+		{"Q2NodesKilled", testNodesKilled}, {"Q3LeaderPaused", testLeaderPaused},
 		{"Q8DiskErrors", testFsyncErrorLosesNoCall},
 		{"Q14RollingRestart", testRollingRestart}, {"Q18RetriedAfterUnknown", testRetryAfterUnknownOutcome},
 	} {
@@ -79,7 +82,9 @@ func testLeaderKilled(t *testing.T, c *cluster.Cluster) {
 func testNodesKilled(t *testing.T, c *cluster.Cluster) {
 	chaos := harness.NewChaos(t)
 	load := startQueueLoad(t, c, 32, 16, loadRate(chaos))
-	for _, part := range []struct{ victims, runs int }{{1, chaos.Size(1, 200)}, {2, chaos.Size(1, 50)}, {3, chaos.Size(1, 50)}} {
+	for _, part := range []struct{ victims, runs int }{
+		{1, chaos.Size(1, 200)}, {2, chaos.Size(1, 50)}, {3, chaos.Size(1, 50)},
+	} {
 		var recoveryTimes []time.Duration
 		for range part.runs {
 			harness.WaitForHealthyQueue(c, 30*time.Second)
@@ -94,7 +99,8 @@ func testNodesKilled(t *testing.T, c *cluster.Cluster) {
 			load.waitForAck(load.rec.Now(), 10*time.Second)
 			recoveryTimes = append(recoveryTimes, load.rec.Now()-at)
 		}
-		chaos.CheckDuration(t, fmt.Sprintf("q2_ready_after_%d_killed_max", part.victims), testkit.Percentile(recoveryTimes, 100), 10*time.Second)
+		chaos.CheckDuration(t, fmt.Sprintf("q2_ready_after_%d_killed_max", part.victims),
+			testkit.Percentile(recoveryTimes, 100), 10*time.Second)
 	}
 	load.stopAndVerify()
 }
@@ -126,7 +132,8 @@ func startWithRaftNet(t *testing.T) (*cluster.Cluster, *cluster.RaftNet) {
 	t.Helper()
 	network := cluster.NewRaftNet(t, 3)
 	c := cluster.New(t, cluster.Options{
-		Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "other"}), Prelude: map[string]string{"queue": network.Prelude()}, Env: keepAllHistoryEnv,
+		Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "other"}),
+		Prelude:   map[string]string{"queue": network.Prelude()}, Env: keepAllHistoryEnv,
 	})
 	network.Attach(c)
 	c.Run()

@@ -29,7 +29,8 @@ func TestChaosScaleDownInterruptsNoCall(t *testing.T) {
 	rec := harness.NewRecords(t)
 	rules := map[string]string{"Scale": shrinkRules}
 	c := cluster.Start(t, cluster.Options{
-		Edges: 2, Queues: 1, Functions: rec.FunctionsYAML(harness.Function{Name: "mixed", Annotations: rules}, harness.Function{Name: "single", Annotations: rules}),
+		Edges: 2, Queues: 1, Functions: rec.FunctionsYAML(harness.Function{Name: "mixed", Annotations: rules},
+			harness.Function{Name: "single", Annotations: rules}),
 	})
 	t.Run("parallel", func(t *testing.T) { // returns when its parallel subtests have finished
 		t.Run("long calls and sockets", func(t *testing.T) {
@@ -147,7 +148,8 @@ func echoOverWebSocket(url, function string, during time.Duration) error {
 		return err
 	}
 	defer conn.Close()
-	fmt.Fprintf(conn, "GET /function/%s/socket HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n", function)
+	fmt.Fprintf(conn, "GET /function/%s/socket HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n",
+		function)
 	reader := bufio.NewReader(conn)
 	resp, err := http.ReadResponse(reader, nil)
 	if err != nil {

@@ -36,7 +36,8 @@ func serverFunctionsYAML(t *testing.T, servers map[string][]string) (functions s
 		}
 		installed[name] = true
 		fmt.Fprintf(&text, "  %s:\n    command: [%s]\n    workingDirectory: %s\n", name, strings.Join(command, ", "), dir)
-		text.WriteString("    annotations: {SlimFaas/Function: \"true\", SlimFaas/TimeoutSecondBeforeSetReplicasMin: \"300\"}\n")
+		text.WriteString(
+			"    annotations: {SlimFaas/Function: \"true\", SlimFaas/TimeoutSecondBeforeSetReplicasMin: \"300\"}\n")
 	}
 	return text.String(), installed
 }
@@ -123,7 +124,8 @@ func TestSingleThreadedServerServesAllCalls(t *testing.T) {
 	}
 	for _, id := range ids {
 		_, body, err := c.Get(0, "/async-calls/"+id+"?wait=60s")
-		if text := string(body); err != nil || !strings.Contains(text, `"State":"Succeeded"`) || !strings.Contains(text, `"Tries":1`) {
+		if text := string(body); err != nil || !strings.Contains(text, `"State":"Succeeded"`) ||
+			!strings.Contains(text, `"Tries":1`) {
 			t.Errorf("async: %s %v", text, err)
 		}
 	}

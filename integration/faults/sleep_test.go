@@ -113,7 +113,9 @@ func TestBurstsAroundDrainLoseNoCall(t *testing.T) {
 	rec := harness.NewRecords(t)
 	var list []harness.Function
 	for i := range functions {
-		list = append(list, harness.Function{Name: fmt.Sprintf("burst%d", i), Annotations: map[string]string{"TimeoutSecondBeforeSetReplicasMin": "1"}})
+		list = append(list, harness.Function{
+			Name: fmt.Sprintf("burst%d", i), Annotations: map[string]string{"TimeoutSecondBeforeSetReplicasMin": "1"},
+		})
 	}
 	c := cluster.Start(t, cluster.Options{Queues: 1, Functions: rec.FunctionsYAML(list...)})
 	random := newSeededRand(t)

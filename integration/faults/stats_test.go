@@ -52,7 +52,8 @@ func testSavings(t *testing.T, c *cluster.Cluster, rec harness.Records) {
 		})
 	}
 	waitUntilAsleep()
-	before, wakes := harness.ReadStats[stats.Savings](c, "/savings/large"), harness.ReadStats[stats.History](c, "/history/large")
+	before := harness.ReadStats[stats.Savings](c, "/savings/large")
+	wakes := harness.ReadStats[stats.History](c, "/history/large")
 	called := time.Now()
 	status, body, err := c.Get(0, "/function/large/?ms=4000")
 	if err := harness.CheckStatus(status, 200, body, err); err != nil {

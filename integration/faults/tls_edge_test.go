@@ -33,7 +33,8 @@ func TestTLSAtTheEdge(t *testing.T) {
 	dir := t.TempDir()
 	environment := []string{}
 	for variable, block := range map[string]*pem.Block{
-		"EDGE_TLS_CERT_FILE": {Type: "CERTIFICATE", Bytes: pair.Certificate[0]}, "EDGE_TLS_KEY_FILE": {Type: "PRIVATE KEY", Bytes: key},
+		"EDGE_TLS_CERT_FILE": {Type: "CERTIFICATE", Bytes: pair.Certificate[0]},
+		"EDGE_TLS_KEY_FILE":  {Type: "PRIVATE KEY", Bytes: key},
 	} {
 		file := filepath.Join(dir, variable)
 		if err := os.WriteFile(file, pem.EncodeToMemory(block), 0o600); err != nil {

@@ -115,7 +115,8 @@ func TestCertificatesRotateUnderLoad(t *testing.T) {
 		}}),
 	})
 	secrets := filepath.Join(c.State, "secrets")
-	oldCA, err := tlsconf.LoadAuthority(filepath.Join(secrets, "authority", "ca.crt"), filepath.Join(secrets, "authority", "ca.key"))
+	oldCA, err := tlsconf.LoadAuthority(filepath.Join(secrets, "authority", "ca.crt"),
+		filepath.Join(secrets, "authority", "ca.key"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -260,7 +261,8 @@ func TestCertificatesRotateUnderLoad(t *testing.T) {
 	close(stop)
 	load.Wait()
 	harness.CheckLedger(t, c, rec, "work", &ledger)
-	if status, body, err := c.Get(0, "/cluster"); err != nil || status != http.StatusOK || !bytes.Contains(body, []byte("scaler-")) {
+	if status, body, err := c.Get(0, "/cluster"); err != nil || status != http.StatusOK ||
+		!bytes.Contains(body, []byte("scaler-")) {
 		t.Errorf("GET /cluster: %d %s %v", status, body, err)
 	}
 }

@@ -36,7 +36,8 @@ func TestUnconfiguredApplicationsWork(t *testing.T) {
 
 	wantResponse := func(function, path, want string) {
 		t.Helper()
-		if status, body, err := c.Get(0, "/function/"+function+path); err != nil || status != http.StatusOK || !strings.Contains(string(body), want) {
+		if status, body, err := c.Get(0, "/function/"+function+path); err != nil || status != http.StatusOK ||
+			!strings.Contains(string(body), want) {
 			t.Errorf("%s: %d %s, %v", function, status, body, err)
 		}
 	}
@@ -99,7 +100,9 @@ func TestStacksWithSharedPortRangeStaySeparate(t *testing.T) {
 		for n := range functions {
 			all = append(all, harness.Function{Name: fmt.Sprintf("shop-%d", n)})
 		}
-		stacks[i] = cluster.Start(t, cluster.Options{Queues: 1, FirstPort: first, Ports: 2 * functions, Functions: recorded[i].FunctionsYAML(all...)})
+		stacks[i] = cluster.Start(t, cluster.Options{
+			Queues: 1, FirstPort: first, Ports: 2 * functions, Functions: recorded[i].FunctionsYAML(all...),
+		})
 	}
 	for n := range functions {
 		name := fmt.Sprintf("shop-%d", n)

@@ -21,9 +21,10 @@ func TestChaosUnknownLoadCausesNoScaleDown(t *testing.T) {
 	harness.LimitedParallel(t)
 	chaos := harness.NewChaos(t)
 	const function = "guarded"
-	c, links := startWithBusLinks(t, harness.NewRecords(t).FunctionsYAML(harness.Function{Name: function, Annotations: map[string]string{
-		"Scale": `{"ReplicaMax":16,"Target":{"Concurrency":8},"Behavior":{"ScaleDown":{"StabilizationWindowSeconds":3}}}`,
-	}}))
+	c, links := startWithBusLinks(t,
+		harness.NewRecords(t).FunctionsYAML(harness.Function{Name: function, Annotations: map[string]string{
+			"Scale": `{"ReplicaMax":16,"Target":{"Concurrency":8},"Behavior":{"ScaleDown":{"StabilizationWindowSeconds":3}}}`,
+		}}))
 	load := &harness.CallerPool{}
 	load.Call = func(caller int) error { // fail over to the other edge
 		var errs error
@@ -43,7 +44,8 @@ func TestChaosUnknownLoadCausesNoScaleDown(t *testing.T) {
 	// It may overshoot by two and stay there.
 	c.Eventually(time.Minute, "the number of replicas is stable", func() error {
 		explanation, err := harness.ExplainScaling(c, 0, function)
-		if n := c.Replicas(function); err == nil && (explanation.Scaling.Signals[0].Unknown != "" || explanation.Scaling.Replicas != n || n < 8 || n > 10) {
+		if n := c.Replicas(function); err == nil &&
+			(explanation.Scaling.Signals[0].Unknown != "" || explanation.Scaling.Replicas != n || n < 8 || n > 10) {
 			err = fmt.Errorf("%d: %+v", n, explanation.Scaling)
 		}
 		return err
@@ -88,7 +90,8 @@ func TestChaosUnknownLoadCausesNoScaleDown(t *testing.T) {
 		return err
 	})
 	harness.WaitForReplicas(c, function, func(n int) bool { return n > 10 })
-	electedAt, scaledAt := firstScalerLogTime(t, c, killed, "publishing the function table"), firstScalerLogTime(t, c, killed, "fn="+function+" from=")
+	electedAt := firstScalerLogTime(t, c, killed, "publishing the function table")
+	scaledAt := firstScalerLogTime(t, c, killed, "fn="+function+" from=")
 	chaos.CheckDuration(t, "from a new leader to more replicas", scaledAt.Sub(electedAt), 3*time.Second)
 	holdFault(0)
 

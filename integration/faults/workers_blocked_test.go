@@ -17,7 +17,8 @@ func TestBlockedWorkerGetsItsEventsLate(t *testing.T) {
 	w := harness.WorkerCluster{T: t, Cluster: cluster.Start(t, cluster.Options{Queues: 1, Edges: 2, Functions: "  {}"})}
 	ws, _ := w.DialWebSocket(w.WorkerURL(0), nil, nil)
 	w.Cluster.Eventually(harness.WorkerTimeout, "the worker is registered", func() error {
-		got := harness.SendAndReceive(ws, `{"type":0,"payload":{"functionName":"busy","configuration":{"subscribeEvents":["news"]}}}`)
+		got := harness.SendAndReceive(ws,
+			`{"type":0,"payload":{"functionName":"busy","configuration":{"subscribeEvents":["news"]}}}`)
 		if !strings.Contains(got, `"success":true`) {
 			ws, _ = w.DialWebSocket(w.WorkerURL(0), nil, nil)
 			return fmt.Errorf("the registration got %s", got)

@@ -21,7 +21,9 @@ type eventReportLine struct {
 }
 
 // publish publishes an event as an internal caller and returns the delivery report.
-func publish(w harness.WorkerCluster, edge int, path string, header http.Header, body []byte) (report []eventReportLine) {
+func publish(
+	w harness.WorkerCluster, edge int, path string, header http.Header, body []byte,
+) (report []eventReportLine) {
 	w.T.Helper()
 	all := http.Header{"Prefer": {"return=representation"}}
 	for name, values := range header {

@@ -40,7 +40,9 @@ func registerAndDisconnect(w harness.WorkerCluster, url, name string) error {
 
 func TestDepartedWorkerNamesAreCappedAndCanBeForgotten(t *testing.T) {
 	harness.LimitedParallel(t)
-	harness.WorkerCluster{T: t, Cluster: cluster.Start(t, cluster.Options{Queues: 1, Functions: "  {}", Env: harness.CappedNamesEnv(t)})}.CheckCapAndForget()
+	harness.WorkerCluster{
+		T: t, Cluster: cluster.Start(t, cluster.Options{Queues: 1, Functions: "  {}", Env: harness.CappedNamesEnv(t)}),
+	}.CheckCapAndForget()
 }
 
 // TestChaosDepartedWorkerNames measures the scaler's cost of names whose workers have all disconnected. The
@@ -49,7 +51,11 @@ func TestChaosDepartedWorkerNames(t *testing.T) {
 	harness.LimitedParallel(t)
 	chaos := harness.NewChaos(t)
 	names, probes := chaos.Size(300, 20_000), chaos.Size(10, 400)
-	w := harness.WorkerCluster{T: t, Cluster: cluster.Start(t, cluster.Options{Queues: 1, Functions: "  {}", Env: []string{"QUEUE_MAX_DEPARTED_NAMES=0"}})}
+	w := harness.WorkerCluster{
+		T: t, Cluster: cluster.Start(t, cluster.Options{
+			Queues: 1, Functions: "  {}", Env: []string{"QUEUE_MAX_DEPARTED_NAMES=0"},
+		}),
+	}
 	url, scaler := w.WorkerURL(0), w.Cluster.PID("scaler-0")
 	measure := func() time.Duration {
 		before := harness.MustCPUTime(t, []int{scaler})

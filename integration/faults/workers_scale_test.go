@@ -32,9 +32,10 @@ func TestChaosWorkersAtScale(t *testing.T) {
 	defer httpFunction.Close()
 	w := harness.WorkerCluster{T: t, Cluster: cluster.Start(t, cluster.Options{
 		Queues: 1, Edges: 3, Env: []string{"EDGE_EVENT_LOOP=false"},
-		Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "listens", DebugURL: httpFunction.URL, Annotations: map[string]string{
-			"NumberParallelRequest": "32", "NumberParallelRequestPerPod": "32",
-		}}),
+		Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "listens", DebugURL: httpFunction.URL,
+			Annotations: map[string]string{
+				"NumberParallelRequest": "32", "NumberParallelRequestPerPod": "32",
+			}}),
 	})}
 	t.Run("bodies", func(t *testing.T) { testWorkerBodiesAreStreamed(w.With(t), harness.NewChaos(t)) })
 	t.Run("speed", func(t *testing.T) { testWorkerThroughput(w.With(t), harness.NewChaos(t), kilobyte, &httpCalls) })

@@ -193,14 +193,17 @@ func testWorkersSurviveKills(w harness.WorkerCluster, chaos harness.Chaos) {
 	}
 	w.T.Logf("%d calls, %d repeats, %d kills", len(accepted), repeats, interruptions)
 	if repeats > interruptions*concurrency || len(accepted) == 0 {
-		w.T.Errorf("%d of %d calls ran again, and %d kills can interrupt only %d each", repeats, len(accepted), interruptions, concurrency)
+		w.T.Errorf("%d of %d calls ran again, and %d kills can interrupt only %d each",
+			repeats, len(accepted), interruptions, concurrency)
 	}
 }
 
 // testWorkersWithoutScalers checks that, without a scaler, connected workers still get calls and new workers
 // are asked to try again later.
 func testWorkersWithoutScalers(w harness.WorkerCluster) {
-	w.StartWorker(dialin.Config{URL: w.EdgeURLs(0), Name: "warm", Sync: harness.EchoHandler, Async: func(dialin.Call) int { return 200 }})
+	w.StartWorker(dialin.Config{URL: w.EdgeURLs(0), Name: "warm", Sync: harness.EchoHandler, Async: func(dialin.Call) int {
+		return 200
+	}})
 	w.Cluster.Eventually(harness.WorkerTimeout, "both scalers run", func() error {
 		if w.Cluster.PID("scaler-0") == 0 || w.Cluster.PID("scaler-1") == 0 {
 			return harness.ErrNotYet

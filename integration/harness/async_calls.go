@@ -38,7 +38,8 @@ func (a AsyncClient) Send(function, key, query string, header map[string]string)
 	for k, v := range header {
 		h.Set(k, v)
 	}
-	status, respHeader, body, err := a.Cluster.Send(0, http.MethodPost, "/async-function/"+function+"/work?key="+key+query, h, []byte(key))
+	status, respHeader, body, err := a.Cluster.Send(0, http.MethodPost,
+		"/async-function/"+function+"/work?key="+key+query, h, []byte(key))
 	if err != nil {
 		a.T.Fatalf("call %s: %v", key, err)
 	}

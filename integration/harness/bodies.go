@@ -55,8 +55,11 @@ type LargeBodyClient struct {
 
 // Post submits an async call for b with the content read from src. A length of -1 sends it chunked. header
 // holds alternating names and values.
-func (l LargeBodyClient) Post(ctx context.Context, edge int, b RandomBody, src io.Reader, length int64, query string, header ...string) (status int, id string, respBody string, err error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, l.Cluster.URL(edge)+"/async-function/large/in?hash=1&key="+b.Key+query, src)
+func (l LargeBodyClient) Post(
+	ctx context.Context, edge int, b RandomBody, src io.Reader, length int64, query string, header ...string,
+) (status int, id string, respBody string, err error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost,
+		l.Cluster.URL(edge)+"/async-function/large/in?hash=1&key="+b.Key+query, src)
 	if err != nil {
 		return 0, "", "", err
 	}

@@ -64,8 +64,10 @@ func (c CLI) Run(line string, status int, wantOutput string) string {
 	var out, stderr bytes.Buffer
 	command.Stdout, command.Stderr = &out, &stderr
 	_ = command.Run() // the exit code is checked below
-	if got := command.ProcessState.ExitCode(); got != status || !strings.Contains(out.String()+stderr.String(), wantOutput) {
-		c.t.Errorf("slimfaas %s: %d instead of %d, or nothing about %q:\n%s%s", line, got, status, wantOutput, out.String(), stderr.String())
+	if got := command.ProcessState.ExitCode(); got != status ||
+		!strings.Contains(out.String()+stderr.String(), wantOutput) {
+		c.t.Errorf("slimfaas %s: %d instead of %d, or nothing about %q:\n%s%s",
+			line, got, status, wantOutput, out.String(), stderr.String())
 	}
 	return strings.TrimSpace(out.String())
 }

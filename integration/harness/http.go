@@ -85,7 +85,9 @@ type Problem struct {
 
 // WantProblem sends a request to edge 0 and checks that the response has the given status and a complete
 // problem body, which it returns.
-func WantProblem(t testing.TB, c *cluster.Cluster, method, path string, header http.Header, body []byte, status int) Problem {
+func WantProblem(
+	t testing.TB, c *cluster.Cluster, method, path string, header http.Header, body []byte, status int,
+) Problem {
 	t.Helper()
 	got, respHeader, respBody, err := c.Send(0, method, path, header, body)
 	if err != nil {

@@ -93,7 +93,8 @@ func (j JobClient) WaitForRun(job, id string, states ...string) (run RunStatus) 
 	j.T.Helper()
 	j.Cluster.Eventually(60*time.Second, fmt.Sprintf("run %s of %s is %v", id, job, states), func() error {
 		run = RunStatus{}
-		if status := j.Do(http.MethodGet, "/job/"+job+"/"+id+"?wait=2s", "", &run); status != http.StatusOK || !slices.Contains(states, run.State) {
+		if status := j.Do(http.MethodGet, "/job/"+job+"/"+id+"?wait=2s", "", &run); status != http.StatusOK ||
+			!slices.Contains(states, run.State) {
 			return fmt.Errorf("it is %d %+v", status, run)
 		}
 		return nil

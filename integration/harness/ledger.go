@@ -17,7 +17,8 @@ import (
 // Enqueue submits one async call through an edge and returns its ledger entry. query is appended to the URL,
 // so it must start with "&".
 func Enqueue(c *cluster.Cluster, edge int, function, key, query string) history.Attempt {
-	status, header, body, err := c.Send(edge, http.MethodPost, "/async-function/"+function+"/work?key="+key+query, nil, []byte(key))
+	status, header, body, err := c.Send(edge, http.MethodPost, "/async-function/"+function+"/work?key="+key+query,
+		nil, []byte(key))
 	return AttemptFromResponse(key, status, header, body, err)
 }
 
@@ -83,7 +84,9 @@ func WaitForEmptyQueue(c *cluster.Cluster, function string, limit time.Duration)
 
 // CheckLedger waits until the function's queue is empty, and then compares the ledger with the requests that
 // the function received.
-func CheckLedger(t *testing.T, c *cluster.Cluster, rec Records, function string, ledger *history.Ledger) history.Report {
+func CheckLedger(
+	t *testing.T, c *cluster.Cluster, rec Records, function string, ledger *history.Ledger,
+) history.Report {
 	t.Helper()
 	WaitForEmptyQueue(c, function, 120*time.Second)
 	report := history.Check(ledger.Attempts(), countDeliveries(t, rec, function))

@@ -75,7 +75,9 @@ func (p *CallerPool) StopAndCheck(t *testing.T, what string) {
 }
 
 // CallFunctionAtRate is CallAtRate for short sync calls to a function.
-func CallFunctionAtRate(ctx context.Context, c *cluster.Cluster, function string, perSecond int, stop <-chan struct{}) (sent, failed int, first error) {
+func CallFunctionAtRate(
+	ctx context.Context, c *cluster.Cluster, function string, perSecond int, stop <-chan struct{},
+) (sent, failed int, first error) {
 	return CallAtRate(ctx, perSecond, stop, func() error {
 		status, body, err := c.Get(0, "/function/"+function+"/?ms=5")
 		return CheckStatus(status, 200, body, err)
@@ -84,7 +86,9 @@ func CallFunctionAtRate(ctx context.Context, c *cluster.Cluster, function string
 
 // CallAtRate starts call perSecond times a second, without waiting for earlier calls, until stop is closed.
 // It returns the number of calls and failures, and the first error.
-func CallAtRate(ctx context.Context, perSecond int, stop <-chan struct{}, call func() error) (sent, failed int, first error) {
+func CallAtRate(
+	ctx context.Context, perSecond int, stop <-chan struct{}, call func() error,
+) (sent, failed int, first error) {
 	var wg sync.WaitGroup
 	var mu sync.Mutex
 	tick := time.NewTicker(time.Second / time.Duration(perSecond))

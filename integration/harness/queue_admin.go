@@ -60,7 +60,8 @@ func (a *QueueAdmin) Run(args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(a.t.Context(), 90*time.Second)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, filepath.Join(cluster.Bin(), "queue"), args...)
-	cmd.Env = append(a.c.Env(), "QUEUE_MEMBERS="+strings.Join(a.Members, ","), "QUEUE_SECRETS_DIR="+filepath.Join(a.c.State, "secrets"))
+	cmd.Env = append(a.c.Env(), "QUEUE_MEMBERS="+strings.Join(a.Members, ","),
+		"QUEUE_SECRETS_DIR="+filepath.Join(a.c.State, "secrets"))
 	out, err := cmd.CombinedOutput()
 	a.t.Logf("queue %s: %v\n%s", strings.Join(args, " "), err, out)
 	return string(out), err
@@ -84,8 +85,10 @@ func (a *QueueAdmin) StartNewNode(name string) string {
 	entry := fmt.Sprintf("%s=127.0.0.1:%s:%s:%s", name, port(0), port(1), port(2))
 	a.Members = append(a.Members, entry)
 	a.AddedNodes[name] = &addedNode{Dir: a.t.TempDir(), admin: addrs[4], env: append(a.c.Env(),
-		"QUEUE_NAME="+name, "QUEUE_JOIN=true", "QUEUE_MEMBERS="+strings.Join(a.Members, ","), "QUEUE_SECRETS_DIR="+filepath.Join(a.c.State, "secrets"),
-		"QUEUE_RAFT_ADDRESS="+addrs[0], "QUEUE_API_ADDRESS="+addrs[1], "QUEUE_ROUTES_ADDRESS="+addrs[2], "QUEUE_BUS_ADDRESS="+addrs[3], "QUEUE_ADMIN_ADDRESS="+addrs[4], "LOG_FORMAT=text")}
+		"QUEUE_NAME="+name, "QUEUE_JOIN=true", "QUEUE_MEMBERS="+strings.Join(a.Members,
+			","), "QUEUE_SECRETS_DIR="+filepath.Join(a.c.State, "secrets"),
+		"QUEUE_RAFT_ADDRESS="+addrs[0], "QUEUE_API_ADDRESS="+addrs[1], "QUEUE_ROUTES_ADDRESS="+
+			addrs[2], "QUEUE_BUS_ADDRESS="+addrs[3], "QUEUE_ADMIN_ADDRESS="+addrs[4], "LOG_FORMAT=text")}
 	a.LaunchNode(name)
 	return entry
 }

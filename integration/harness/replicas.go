@@ -34,7 +34,8 @@ func ExplainScaling(c *cluster.Cluster, edge int, function string) (explanation 
 	if err := CheckStatus(status, 200, body, err); err != nil {
 		return explanation, err
 	}
-	if err := json.Unmarshal(body, &explanation); err != nil || explanation.Scaling == nil || len(explanation.Scaling.Signals) == 0 {
+	if err := json.Unmarshal(body, &explanation); err != nil || explanation.Scaling == nil ||
+		len(explanation.Scaling.Signals) == 0 {
 		return explanation, fmt.Errorf("%w: %s", errNoScaling, body)
 	}
 	return explanation, nil
@@ -90,7 +91,8 @@ func SetScale(t *testing.T, c *cluster.Cluster, function string, n int) {
 	t.Helper()
 	c.Eventually(15*time.Second, fmt.Sprintf("PUT /scale %d", n), func() error {
 		body, _ := json.Marshal(map[string]int{"Replicas": n, "ForSeconds": 120})
-		status, respBody, err := c.Do(0, http.MethodPut, "/scale/"+function, http.Header{"Content-Type": {"application/json"}}, body)
+		status, respBody, err := c.Do(0, http.MethodPut, "/scale/"+function,
+			http.Header{"Content-Type": {"application/json"}}, body)
 		return CheckStatus(status, 200, respBody, err)
 	})
 }

@@ -69,7 +69,8 @@ func CheckAllRunsFinished(t *testing.T, c *cluster.Cluster, job string, runs int
 			continue
 		}
 		ended := entry.GetSucceeded() + entry.GetFailed() + entry.GetCancelled()
-		if entry.GetAccepted() != uint64(runs) || ended != entry.GetAccepted() || entry.GetQueued() != 0 || len(entry.GetBegun()) != 0 {
+		if entry.GetAccepted() != uint64(runs) || ended != entry.GetAccepted() || entry.GetQueued() != 0 ||
+			len(entry.GetBegun()) != 0 {
 			t.Errorf("the counts of %s are %v", job, entry)
 		}
 	}

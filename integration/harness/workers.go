@@ -59,7 +59,9 @@ func (w WorkerCluster) DialWorker(c dialin.Config) *dialin.Worker {
 }
 
 // WaitForWorker waits until the worker's history satisfies cond, and returns that history.
-func (w WorkerCluster) WaitForWorker(worker *dialin.Worker, what string, cond func(dialin.History) bool) dialin.History {
+func (w WorkerCluster) WaitForWorker(
+	worker *dialin.Worker, what string, cond func(dialin.History) bool,
+) dialin.History {
 	w.T.Helper()
 	var h dialin.History
 	w.Cluster.Eventually(WorkerTimeout, what, func() error {

@@ -63,7 +63,8 @@ func CappedNamesEnv(t *testing.T) []string {
 	keys := filepath.Join(t.TempDir(), "keys")
 	Must(t, os.WriteFile(keys, []byte("partner "+PartnerKey+"\n"), 0o600))
 	return []string{
-		"QUEUE_MAX_DEPARTED_NAMES=3", "EDGE_INTERNAL_CIDRS=127.0.0.1", "EDGE_API_KEYS_FILE=" + keys, "EDGE_WORKERS=partner=reports-*",
+		"QUEUE_MAX_DEPARTED_NAMES=3", "EDGE_INTERNAL_CIDRS=127.0.0.1", "EDGE_API_KEYS_FILE=" + keys,
+		"EDGE_WORKERS=partner=reports-*",
 	}
 }
 

@@ -126,14 +126,17 @@ func CheckAgreement(nodes []Counters) error {
 	for _, n := range nodes {
 		for _, f := range slices.Sorted(maps.Keys(n.Functions)) {
 			if !n.Functions[f].IsConserved() {
-				errs = append(errs, fmt.Errorf("conservation of %s does not hold on %s at %.0f: %+v", f, n.Node, n.Applied, n.Functions[f]))
+				errs = append(errs,
+					fmt.Errorf("conservation of %s does not hold on %s at %.0f: %+v", f, n.Node, n.Applied, n.Functions[f]))
 			}
 		}
 		if !maps.Equal(n.Functions, nodes[0].Functions) {
-			errs = append(errs, fmt.Errorf("at index %.0f %s reports %+v and %s reports %+v", n.Applied, nodes[0].Node, nodes[0].Functions, n.Node, n.Functions))
+			errs = append(errs, fmt.Errorf("at index %.0f %s reports %+v and %s reports %+v",
+				n.Applied, nodes[0].Node, nodes[0].Functions, n.Node, n.Functions))
 		}
 		if n.Hash != nodes[0].Hash {
-			errs = append(errs, fmt.Errorf("at index %.0f the state of %s has hash %s, that of %s %s", n.Applied, nodes[0].Node, nodes[0].Hash, n.Node, n.Hash))
+			errs = append(errs, fmt.Errorf("at index %.0f the state of %s has hash %s, that of %s %s",
+				n.Applied, nodes[0].Node, nodes[0].Hash, n.Node, n.Hash))
 		}
 	}
 	return errors.Join(errs...)

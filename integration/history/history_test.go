@@ -10,7 +10,10 @@ import (
 func TestCheckReportsLostAndUnexpectedRequests(t *testing.T) {
 	t.Parallel()
 	var l Ledger
-	for _, a := range []Attempt{{"kept", "1", OK}, {"lost", "2", OK}, {"refused", "", None}, {"untrue", "", None}, {"gone", "3", Unknown}, {"came", "4", Unknown}} {
+	for _, a := range []Attempt{
+		{"kept", "1", OK}, {"lost", "2", OK}, {"refused", "", None}, {"untrue", "", None}, {"gone", "3", Unknown},
+		{"came", "4", Unknown},
+	} {
 		l.Add(a)
 	}
 	r := Check(l.Attempts(), map[string]int{"kept": 3, "untrue": 1, "came": 1, "alien": 1})
@@ -18,7 +21,8 @@ func TestCheckReportsLostAndUnexpectedRequests(t *testing.T) {
 	if r.String() != want {
 		t.Errorf("report %q, want %q", r, want)
 	}
-	if err := r.Err(); err == nil || !strings.Contains(err.Error(), "lost [lost (id 2)]") || !strings.Contains(err.Error(), "[alien]") {
+	if err := r.Err(); err == nil || !strings.Contains(err.Error(), "lost [lost (id 2)]") ||
+		!strings.Contains(err.Error(), "[alien]") {
 		t.Errorf("error %v", err)
 	}
 	if err := Check([]Attempt{{"a", "", OK}}, map[string]int{"a": 1}).Err(); err != nil {
@@ -61,11 +65,13 @@ func TestAgreementComparesCountersOfNodes(t *testing.T) {
 		"counters do not balance": {`_dead_total{function="work"} 1`, `_dead_total{function="work"} 2`},
 		"another function":        {`function="other"`, `function="mother"`},
 	} {
-		if err := CheckAgreement([]Counters{a, read("b", strings.ReplaceAll(metrics, change[0], change[1]))}); err == nil || errors.Is(err, ErrIndexMismatch) {
+		if err := CheckAgreement([]Counters{a, read("b", strings.ReplaceAll(metrics, change[0], change[1]))}); err == nil ||
+			errors.Is(err, ErrIndexMismatch) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	if err := CheckAgreement([]Counters{a, read("b", strings.Replace(metrics, "index 77", "index 78", 1))}); !errors.Is(err, ErrIndexMismatch) {
+	if err := CheckAgreement([]Counters{a, read("b", strings.Replace(metrics, "index 77", "index 78", 1))}); !errors.Is(
+		err, ErrIndexMismatch) {
 		t.Errorf("different indexes: %v", err)
 	}
 	if _, err := ParseCounters("c", strings.NewReader("slimfaas_async_queued{function=\"work\"} 1\n")); err == nil {
@@ -82,17 +88,36 @@ func TestRecorderChecksLinearizability(t *testing.T) {
 		ops  []Op
 		want bool
 	}{
-		"full lifecycle":                 {[]Op{op(Read, Absent, 1, 2), op(Accept, Done, 3, 4), op(Read, Queued, 5, 6), op(Cancel, Done, 7, 8), op(Accept, Done, 9, 10), op(Read, Cancelled, 11, 12)}, true},
-		"stale read of nothing":          {[]Op{op(Accept, Done, 1, 2), op(Read, Absent, 3, 4)}, false},
-		"stale read after a cancel":      {[]Op{op(Accept, Done, 1, 2), op(Cancel, Done, 3, 4), op(Read, Queued, 5, 6)}, false},
-		"read concurrent with write":     {[]Op{op(Accept, Done, 1, 10), op(Read, Absent, 2, 3), op(Read, Queued, 4, 5)}, true},
-		"reads go back in time":          {[]Op{op(Accept, Done, 1, 10), op(Read, Queued, 2, 3), op(Read, Absent, 4, 5)}, false},
-		"unknown, done later":            {[]Op{op(Accept, Indeterminate, 1, 2), op(Read, Absent, 3, 4), op(Read, Queued, 5, 6)}, true},
-		"unknown, never done":            {[]Op{op(Accept, Indeterminate, 1, 2), op(Read, Absent, 3, 4), op(Read, Absent, 5, 6)}, true},
-		"unknown, done and undone":       {[]Op{op(Accept, Indeterminate, 1, 2), op(Read, Queued, 3, 4), op(Read, Absent, 5, 6)}, false},
+		"full lifecycle": {[]Op{
+			op(Read, Absent, 1, 2), op(Accept, Done, 3, 4), op(Read, Queued, 5, 6), op(Cancel, Done, 7, 8),
+			op(Accept, Done, 9, 10), op(Read, Cancelled, 11, 12),
+		}, true},
+		"stale read of nothing": {[]Op{op(Accept, Done, 1, 2), op(Read, Absent, 3, 4)}, false},
+		"stale read after a cancel": {[]Op{
+			op(Accept, Done, 1, 2), op(Cancel, Done, 3, 4), op(Read, Queued, 5, 6),
+		}, false},
+		"read concurrent with write": {[]Op{
+			op(Accept, Done, 1, 10), op(Read, Absent, 2, 3), op(Read, Queued, 4, 5),
+		}, true},
+		"reads go back in time": {[]Op{
+			op(Accept, Done, 1, 10), op(Read, Queued, 2, 3), op(Read, Absent, 4, 5),
+		}, false},
+		"unknown, done later": {[]Op{
+			op(Accept, Indeterminate, 1, 2), op(Read, Absent, 3, 4), op(Read, Queued, 5, 6),
+		}, true},
+		"unknown, never done": {[]Op{
+			op(Accept, Indeterminate, 1, 2), op(Read, Absent, 3, 4), op(Read, Absent, 5, 6),
+		}, true},
+		"unknown, done and undone": {[]Op{
+			op(Accept, Indeterminate, 1, 2), op(Read, Queued, 3, 4), op(Read, Absent, 5, 6),
+		}, false},
 		"read of a call never submitted": {[]Op{op(Read, Queued, 1, 2)}, false},
-		"two cancels, both done":         {[]Op{op(Accept, Done, 1, 2), op(Cancel, Done, 3, 4), op(Cancel, Done, 5, 6)}, false},
-		"cancel finds it cancelled":      {[]Op{op(Accept, Done, 1, 2), op(Cancel, Done, 3, 4), op(Cancel, Cancelled, 5, 6)}, true},
+		"two cancels, both done": {[]Op{
+			op(Accept, Done, 1, 2), op(Cancel, Done, 3, 4), op(Cancel, Done, 5, 6),
+		}, false},
+		"cancel finds it cancelled": {[]Op{
+			op(Accept, Done, 1, 2), op(Cancel, Done, 3, 4), op(Cancel, Cancelled, 5, 6),
+		}, true},
 		"cancel misses an accepted call": {[]Op{op(Accept, Done, 1, 2), op(Cancel, Absent, 3, 4)}, false},
 		"cancel before accept":           {[]Op{op(Cancel, Absent, 1, 2), op(Accept, Done, 3, 4)}, true},
 	} {

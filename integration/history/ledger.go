@@ -107,12 +107,14 @@ func (r Report) Err() error {
 	if len(r.Lost)+len(r.Untrue)+len(r.Unexpected) == 0 {
 		return nil
 	}
-	return fmt.Errorf("%s: lost %s; rejected but delivered %s; never requested %s", r, abbreviate(r.Lost), abbreviate(r.Untrue), abbreviate(r.Unexpected))
+	return fmt.Errorf("%s: lost %s; rejected but delivered %s; never requested %s",
+		r, abbreviate(r.Lost), abbreviate(r.Untrue), abbreviate(r.Unexpected))
 }
 
 // String returns a one-line summary.
 func (r Report) String() string {
-	return fmt.Sprintf("ledger: %d ok, %d refused, %d unknown (%d of them done); lost %d, untrue %d, unexpected %d, again %d",
+	return fmt.Sprintf(
+		"ledger: %d ok, %d refused, %d unknown (%d of them done); lost %d, untrue %d, unexpected %d, again %d",
 		r.OK, r.None, r.Unknown, r.UnknownSeen, len(r.Lost), len(r.Untrue), len(r.Unexpected), r.Again)
 }
 

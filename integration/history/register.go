@@ -111,7 +111,9 @@ func checkKey(ops []Op) porcupine.CheckResult {
 	}
 	events := make([]porcupine.Operation, 0, len(ops))
 	for _, o := range ops {
-		e := porcupine.Operation{ClientId: o.Client, Input: o.Kind, Output: o.Seen, Call: int64(o.Call), Return: int64(o.Return)}
+		e := porcupine.Operation{
+			ClientId: o.Client, Input: o.Kind, Output: o.Seen, Call: int64(o.Call), Return: int64(o.Return),
+		}
 		if o.Seen == Indeterminate {
 			e.Return = int64(end) + 1 // it may take effect after all others have returned
 		}

@@ -71,7 +71,8 @@ func TestDatabasesKeepTheirDataAcrossSleep(t *testing.T) {
 	if os.Getenv("SLIMFAAS_FULL") != "" {
 		cycles = 20
 	}
-	u := Machine{}.Up(t, writeApp(t, "api", map[string]string{"app.js": databaseClient, "slimfaas.local.yaml": fmt.Sprintf(`
+	u := Machine{}.Up(t,
+		writeApp(t, "api", map[string]string{"app.js": databaseClient, "slimfaas.local.yaml": fmt.Sprintf(`
 functions:
   api:
     command: node app.js

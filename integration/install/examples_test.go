@@ -85,7 +85,8 @@ def root():
 	},
 	"django": {
 		requires: []string{"django-admin", "python3:django"}, prepare: "django-admin startproject mysite .",
-		nativeCommand: "python3 manage.py runserver", nativeURL: "http://127.0.0.1:8000", wantBody: "The install worked successfully",
+		nativeCommand: "python3 manage.py runserver", nativeURL: "http://127.0.0.1:8000",
+		wantBody: "The install worked successfully",
 	},
 	"sinatra": {
 		requires: []string{"ruby:sinatra"},
@@ -130,7 +131,8 @@ end
 		wantBody: "Hello from a Procfile", check: checkAssetWatchers,
 	},
 	"cargo": {
-		requires: []string{"cargo"}, prepare: "mv src/main.rs server.rs && cargo init --name hello --vcs none && mv server.rs src/main.rs",
+		requires: []string{"cargo"},
+		prepare:  "mv src/main.rs server.rs && cargo init --name hello --vcs none && mv server.rs src/main.rs",
 		files: map[string]string{"src/main.rs": `use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 
@@ -148,7 +150,9 @@ fn main() {
 	},
 	"hugo": {
 		requires: []string{"hugo"}, prepare: "hugo new site --force .",
-		files:         map[string]string{"layouts/index.html": `<html><head></head><body><a href="{{ "about/" | absURL }}">Hello from Hugo</a></body></html>`},
+		files: map[string]string{
+			"layouts/index.html": `<html><head></head><body><a href="{{ "about/" | absURL }}">Hello from Hugo</a></body></html>`,
+		},
 		nativeCommand: "hugo server", nativeURL: "http://localhost:1313", wantBody: "Hello from Hugo",
 		check: func(_ *testing.T, u *Up, _ string) { u.Get("/", `href="/about/"`) },
 	},
@@ -228,7 +232,8 @@ func TestTimingOfFirstExamples(t *testing.T) {
 			}
 			if e.nativeCommand == "" {
 				first, afterSleep, _ := e.measureUnderSlimFaas(t, dir)
-				t.Logf("first response after %v, and %v after a sleep", first.Round(time.Millisecond), afterSleep.Round(time.Millisecond))
+				t.Logf("first response after %v, and %v after a sleep",
+					first.Round(time.Millisecond), afterSleep.Round(time.Millisecond))
 				return
 			}
 			for attempt := 1; ; attempt++ {

@@ -19,11 +19,13 @@ func TestGoInstall(t *testing.T) {
 			t.Skipf("there is no program %s", needed)
 		}
 	}
-	if out, err := exec.CommandContext(t.Context(), "git", "rev-parse", "--is-shallow-repository").Output(); err != nil || strings.TrimSpace(string(out)) != "false" {
+	if out, err := exec.CommandContext(t.Context(), "git", "rev-parse", "--is-shallow-repository").Output(); err != nil ||
+		strings.TrimSpace(string(out)) != "false" {
 		t.Skip("go install needs a git clone with full history")
 	}
 	clone := filepath.Join(t.TempDir(), "clone")
-	commit := strings.TrimSpace(runShell(t, `git clone --quiet ../.. "$1" && cd "$1" && git checkout --quiet -B tested && make --no-print-directory pins >&2 &&
+	commit := strings.TrimSpace(runShell(t,
+		`git clone --quiet ../.. "$1" && cd "$1" && git checkout --quiet -B tested && make --no-print-directory pins >&2 &&
 		git -c user.name=test -c user.email=test@localhost commit --quiet --all --allow-empty --message pins && git rev-parse HEAD`, clone))
 	commit = commit[strings.LastIndexByte(commit, '\n')+1:]
 	bin := t.TempDir()

@@ -146,7 +146,8 @@ func (m Machine) Up(t testing.TB, folder string, command ...string) *Up {
 	// Both `up` and the application must carry the marker. Poll, because a process shows no environment
 	// during exec.
 	if m.Root == "" && !waitUntil(waitTimeout, func() bool { return len(processesWithEnv(u.envMarker)) >= 2 }) {
-		t.Fatalf("only %v carry the environment marker, so leaked processes could not be detected", processesWithEnv(u.envMarker))
+		t.Fatalf("only %v carry the environment marker, so leaked processes could not be detected",
+			processesWithEnv(u.envMarker))
 	}
 	return u
 }
@@ -201,7 +202,8 @@ func (u *Up) Get(path, wantBody string) {
 	u.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
-	if status, body, err := get(ctx, u.URL+path); err != nil || status != http.StatusOK || !strings.Contains(body, wantBody) {
+	if status, body, err := get(ctx, u.URL+path); err != nil || status != http.StatusOK ||
+		!strings.Contains(body, wantBody) {
 		u.t.Fatalf("GET %s%s: %d %q, %v; up has printed:\n%s", u.URL, path, status, body, err, u.Printed())
 	}
 }

@@ -60,7 +60,10 @@ func (u *Up) awaitEvent(line string, count int) {
 func (u *Up) awaitOutput(pattern string) []string {
 	u.t.Helper()
 	var match []string
-	if !waitUntil(waitTimeout, func() bool { match = regexp.MustCompile(pattern).FindStringSubmatch(u.Printed()); return match != nil }) {
+	if !waitUntil(waitTimeout, func() bool {
+		match = regexp.MustCompile(pattern).FindStringSubmatch(u.Printed())
+		return match != nil
+	}) {
 		u.t.Fatalf("up did not print %q:\n%s", pattern, u.Printed())
 	}
 	return match
@@ -142,7 +145,8 @@ func TestDependenciesStartFirstAndStopLast(t *testing.T) {
 	requirePrograms(t, "node")
 	for name, annotation := range map[string]string{"on demand": "", "always on": `, SlimFaas/ReplicasMin: "1"`} {
 		t.Run(name, func(t *testing.T) {
-			u := Machine{}.Up(t, writeApp(t, "shop", map[string]string{"app.js": gracefulApp, "slimfaas.local.yaml": fmt.Sprintf(`
+			u := Machine{}.Up(t,
+				writeApp(t, "shop", map[string]string{"app.js": gracefulApp, "slimfaas.local.yaml": fmt.Sprintf(`
 functions:
   shop:
     command: echo shop launched >>events.log; node app.js shop
@@ -163,7 +167,8 @@ functions:
 func TestEnvFileIsReadAtEveryStart(t *testing.T) {
 	u := Machine{}.Up(t, writeApp(t, "shop", map[string]string{
 		"index.html": "ok", ".env": "TOKEN=old\nGONE=here\n",
-		"Procfile": "web: echo web $TOKEN $GONE${SELF#$PORT}. >>events.log; slimfaas files .\nrelease: echo job $TOKEN $GONE. >>events.log\n",
+		"Procfile": "web: echo web $TOKEN $GONE${SELF#$PORT}. >>events.log; slimfaas files .\n" +
+			"release: echo job $TOKEN $GONE. >>events.log\n",
 	}))
 	u.Get("/", "ok")
 	u.awaitEvent("web old here.", 1)
@@ -196,16 +201,19 @@ func TestDetachAndDown(t *testing.T) {
 	if status, body, err := get(t.Context(), dashboard[1]+"/cluster"); status != http.StatusOK {
 		t.Errorf("the dashboard's address is not that of the operator port: %d %q, %v", status, body, err)
 	}
-	output, err := m.Command(t.Context(), shop.dir, "slimfaas", "up", "-d", "--name", "store", "--", "node", "app.js").CombinedOutput()
+	output, err := m.Command(t.Context(), shop.dir, "slimfaas", "up", "-d", "--name", "store", "--", "node",
+		"app.js").CombinedOutput()
 	if err == nil || !strings.Contains(string(output), "slimfaas down") {
 		t.Errorf("a second up -d: %v\n%s", err, output)
 	}
 
-	if printed := shop.runCLI("down"); !strings.Contains(printed, "web says goodbye") || !strings.Contains(readEventLog(shop.dir), "web saved") {
+	if printed := shop.runCLI("down"); !strings.Contains(printed, "web says goodbye") ||
+		!strings.Contains(readEventLog(shop.dir), "web saved") {
 		t.Errorf("down returned before the application had stopped:\n%s", printed)
 	}
 	waitForNotFound(t, shop.URL+"/")
-	if printed := shop.runCLI("down"); !strings.Contains(printed, "nothing is running") || !strings.Contains(printed, other.dir) {
+	if printed := shop.runCLI("down"); !strings.Contains(printed, "nothing is running") ||
+		!strings.Contains(printed, other.dir) {
 		t.Errorf("a second down printed %q", printed)
 	}
 	other.Get("/", "the other")
@@ -235,7 +243,9 @@ func TestRequestedNameIsHonouredWhenItIsFree(t *testing.T) {
 
 	first.runCLI("call", "shop", "/missing", "--async", "-H", "SlimFaas-Delay: 1h")
 	dead, _, _ := strings.Cut(first.runCLI("call", "shop", "/missing", "--async"), "\n")
-	if !waitUntil(waitTimeout, func() bool { return strings.Contains(first.runCLI("dead-letters", "list", "shop"), dead) }) {
+	if !waitUntil(waitTimeout, func() bool {
+		return strings.Contains(first.runCLI("dead-letters", "list", "shop"), dead)
+	}) {
 		t.Fatal("the call did not become a dead letter")
 	}
 	leaveStack(t, first, syscall.SIGINT)

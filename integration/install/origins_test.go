@@ -47,7 +47,9 @@ func TestOriginSettingsApplyPerDirectory(t *testing.T) {
 
 	for name, want := range map[string]string{"first": "*", "plain": "", "last": "http://page.example"} {
 		for range 10 { // the event loop takes over a warm connection
-			for host, path := range map[string]string{name + ".localhost": "/", "host.docker.internal": "/function/" + name + "/"} {
+			for host, path := range map[string]string{
+				name + ".localhost": "/", "host.docker.internal": "/function/" + name + "/",
+			} {
 				if status, got := send(host, path); status != http.StatusOK || got != want {
 					t.Fatalf("%s%s: got %d with Access-Control-Allow-Origin %q, want 200 with %q", host, path, status, got, want)
 				}

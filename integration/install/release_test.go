@@ -27,7 +27,8 @@ func releaseFile(t *testing.T, name string) string {
 // runShell runs script with sh, passing args as $1, $2 and so on, and returns its output.
 func runShell(t *testing.T, script string, args ...string) string {
 	t.Helper()
-	cmd := exec.CommandContext(context.WithoutCancel(t.Context()), "sh", append([]string{"-euc", script, "sh"}, args...)...)
+	cmd := exec.CommandContext(context.WithoutCancel(t.Context()), "sh",
+		append([]string{"-euc", script, "sh"}, args...)...)
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		t.Fatalf("%s %q: %v\n%s", script, args, err, out)
@@ -41,7 +42,8 @@ func emptyMachine(t *testing.T) Machine {
 	if os.Getuid() != 0 {
 		t.Skip("chroot requires root")
 	}
-	root, err := os.MkdirTemp("", "root-") //nolint:usetesting // t.TempDir is long, and a unix socket's path has at most 107 bytes
+	//nolint:usetesting // t.TempDir is long, and a unix socket's path has at most 107 bytes
+	root, err := os.MkdirTemp("", "root-")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -126,7 +128,8 @@ func TestTheServiceOfThePackages(t *testing.T) {
 	root := t.TempDir()
 	runShell(t, `dpkg -x "$1" "$2"`, file, root)
 	// systemd-analyze checks that the executable exists, so point the unit at the extracted one.
-	if output := runShell(t, `cd "$1" && sed "s#=/usr/bin/#=$1/usr/bin/#" usr/lib/systemd/system/slimfaas.service >slimfaas.service &&
+	if output := runShell(t,
+		`cd "$1" && sed "s#=/usr/bin/#=$1/usr/bin/#" usr/lib/systemd/system/slimfaas.service >slimfaas.service &&
 		systemd-analyze verify --man=no ./slimfaas.service 2>&1 | grep slimfaas || true`, root); output != "" {
 		t.Error(output)
 	}

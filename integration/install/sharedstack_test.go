@@ -29,7 +29,10 @@ func leaveStack(t *testing.T, u *Up, sig syscall.Signal) {
 func waitForNotFound(t *testing.T, url string) {
 	t.Helper()
 	status := 0
-	if !waitUntil(waitTimeout, func() bool { status, _, _ = get(t.Context(), url); return status == http.StatusNotFound }) {
+	if !waitUntil(waitTimeout, func() bool {
+		status, _, _ = get(t.Context(), url)
+		return status == http.StatusNotFound
+	}) {
 		t.Errorf("%s answers %d, want 404", url, status)
 	}
 }

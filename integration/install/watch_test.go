@@ -47,7 +47,10 @@ func TestWatch(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, "server.js"), []byte(changed), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if !waitUntil(waitTimeout, func() bool { _, now, _ := get(t.Context(), u.URL+"/"); return strings.Contains(now, "version 2") }) {
+	if !waitUntil(waitTimeout, func() bool {
+		_, now, _ := get(t.Context(), u.URL+"/")
+		return strings.Contains(now, "version 2")
+	}) {
 		t.Fatalf("the change of a file was not seen:\n%s", u.Printed())
 	}
 	if n := strings.Count(u.Printed(), "starts again"); n != 1 {

@@ -133,7 +133,10 @@ func (r *recorder) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 		return
 	}
 	body, err := r.readBody(req)
-	l := Line{Phase: "start", Method: req.Method, URI: req.RequestURI, Header: req.Header, Remote: req.RemoteAddr, Body: string(body), Seq: r.nextSeq()}
+	l := Line{
+		Phase: "start", Method: req.Method, URI: req.RequestURI, Header: req.Header, Remote: req.RemoteAddr,
+		Body: string(body), Seq: r.nextSeq(),
+	}
 	r.write(l)
 	end := Line{Phase: "end", Seq: l.Seq, URI: req.RequestURI, Aborted: err != nil}
 	defer func() { r.write(end) }()
@@ -207,7 +210,8 @@ func (r *recorder) echoWebSocket(w http.ResponseWriter, req *http.Request) {
 		return
 	}
 	defer conn.Close()
-	fmt.Fprintf(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\nX-Replica: %s\r\n\r\n", r.replica)
+	fmt.Fprintf(conn,
+		"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\nX-Replica: %s\r\n\r\n", r.replica)
 	_, _ = io.Copy(conn, rw)
 }
 
@@ -267,7 +271,10 @@ func main() {
 	if capacity, err := strconv.Atoi(os.Getenv("TAKES")); err == nil {
 		r.slots = make(chan struct{}, capacity)
 	}
-	server := &http.Server{Addr: net.JoinHostPort(cmp.Or(os.Getenv("HOST"), "127.0.0.1"), os.Getenv("PORT")), Handler: r, ReadHeaderTimeout: 5 * time.Second}
+	server := &http.Server{
+		Addr: net.JoinHostPort(cmp.Or(os.Getenv("HOST"), "127.0.0.1"), os.Getenv("PORT")), Handler: r,
+		ReadHeaderTimeout: 5 * time.Second,
+	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
 	done := make(chan struct{})

@@ -21,7 +21,8 @@ func TestOrdinaryServers(t *testing.T) {
 	busy.name = "busy"
 	compared, longIdle := shortTimeout, shortTimeout
 	compared.name, longIdle.name = "beside", "allowed"
-	compared.annotations = strings.Replace(compared.annotations, `"HttpTimeout":1`, `"HttpTimeout":3`, 1) // long enough while a dozen servers start
+	// long enough while a dozen servers start
+	compared.annotations = strings.Replace(compared.annotations, `"HttpTimeout":1`, `"HttpTimeout":3`, 1)
 	longIdle.annotations += `, SlimFaas/CallerIdleTimeout: "5m"`
 	tests := []serverTest{
 		{"no call is lost when workers are replaced", recyclingServer("replaced"), testGETsSurviveWorkerRecycling},

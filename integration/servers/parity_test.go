@@ -30,7 +30,8 @@ func allEndpoints(t *testing.T, s stack, function string) []endpoint {
 // SlimFaas.
 func testParityWithOtherProxies(t *testing.T, s stack, function string) {
 	endpoints := allEndpoints(t, s, function)
-	testCallerPauses(t, endpoints, time.Duration(pickSize(3500, 40_000))*time.Millisecond) // the function's HttpTimeout is 3 s
+	// the function's HttpTimeout is 3 s
+	testCallerPauses(t, endpoints, time.Duration(pickSize(3500, 40_000))*time.Millisecond)
 	t.Run("duplicate chunked encoding", func(t *testing.T) {
 		t.Parallel()
 		checkEndpoints(t, endpoints, func(url string) error {
@@ -186,7 +187,8 @@ func probeHeaderCase(t *testing.T, to, path, fields string) (string, error) {
 	}
 	defer conn.Close()
 	_ = conn.SetDeadline(time.Now().Add(30 * time.Second))
-	fmt.Fprintf(conn, "GET %s%s HTTP/1.1\r\nHost: %s\r\nConnection: close\r\n%s\r\n", target.Path, path, target.Host, fields)
+	fmt.Fprintf(conn, "GET %s%s HTTP/1.1\r\nHost: %s\r\nConnection: close\r\n%s\r\n",
+		target.Path, path, target.Host, fields)
 	text, err := io.ReadAll(conn)
 	if err != nil {
 		return "", err

@@ -144,7 +144,9 @@ func referenceEndpoints(t *testing.T, directURL string) []endpoint {
 	proxy.ErrorLog = log.New(io.Discard, "", 0)
 	reverse := httptest.NewServer(proxy)
 	t.Cleanup(reverse.Close)
-	return []endpoint{{"alone", directURL}, {"through ReverseProxy", reverse.URL}, {"through nginx", startNginx(t, directURL)}}
+	return []endpoint{
+		{"alone", directURL}, {"through ReverseProxy", reverse.URL}, {"through nginx", startNginx(t, directURL)},
+	}
 }
 
 // startNginx runs nginx with its default settings in front of server, and returns its URL.
@@ -165,7 +167,8 @@ func startNginx(t *testing.T, server string) string {
 	}
 	text := fmt.Sprintf("daemon off;\nerror_log stderr crit;\npid %s/pid;\n"+
 		"events { worker_connections 1024; }\nhttp {\n  access_log off;\n%s"+
-		"  server { listen %s backlog=1024; %slocation / { proxy_pass %s; } }\n}\n", dir, &temporary, address, listenIPv6, server)
+		"  server { listen %s backlog=1024; %slocation / { proxy_pass %s; } }\n}\n", dir, &temporary, address,
+		listenIPv6, server)
 	if os.Getuid() == 0 {
 		text = "user root;\n" + text
 	}

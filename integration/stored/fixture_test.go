@@ -54,7 +54,10 @@ const (
 var excludedPatterns = []string{"logs", "pids", "ballast", "local.lock", "manifest.yaml", "race.*", "*.sock", "bin"}
 
 func isExcluded(name string) bool {
-	return slices.ContainsFunc(excludedPatterns, func(pattern string) bool { matched, _ := filepath.Match(pattern, name); return matched })
+	return slices.ContainsFunc(excludedPatterns, func(pattern string) bool {
+		matched, _ := filepath.Match(pattern, name)
+		return matched
+	})
 }
 
 // zstdWindowBytes is large enough to deduplicate the data that the queue nodes have in common.
@@ -67,7 +70,8 @@ func packFixture(dir, file string) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, out.Close()) }()
-	packed, err := zstd.NewWriter(out, zstd.WithEncoderLevel(zstd.SpeedBestCompression), zstd.WithWindowSize(zstdWindowBytes))
+	packed, err := zstd.NewWriter(out, zstd.WithEncoderLevel(zstd.SpeedBestCompression),
+		zstd.WithWindowSize(zstdWindowBytes))
 	if err != nil {
 		return err
 	}

@@ -37,7 +37,9 @@ func writeFixture(t *testing.T, base, shutdown string) {
 	// The delayed call becomes overdue when the clock jumps.
 	first := startStack(t, base, dir, f, 3, "SLIMFAAS_LOCAL_TLS=true")
 	w := fixtureWriter{first, index}
-	w.submitCall(fnLater, "overdue", "in half a minute", storedCall{Headers: map[string]string{"SlimFaas-Delay": "30s"}, Pending: true})
+	w.submitCall(fnLater, "overdue", "in half a minute", storedCall{
+		Headers: map[string]string{"SlimFaas-Delay": "30s"}, Pending: true,
+	})
 	first.Stop(syscall.SIGTERM)
 
 	futureBinDir := copyWithClockOffset(t, base)
@@ -48,7 +50,9 @@ func writeFixture(t *testing.T, base, shutdown string) {
 		w.waitForState("Running", w.submitCall(fnHangs, "running", "at the end", storedCall{Pending: true}))
 	}
 	backup := filepath.Join(dir, backupFile)
-	runCommand(t, []string{"QUEUE_MEMBERS=" + formatMembers(s.Ports()), "QUEUE_SECRETS_DIR=" + filepath.Join(s.State, "secrets")},
+	runCommand(t, []string{
+		"QUEUE_MEMBERS=" + formatMembers(s.Ports()), "QUEUE_SECRETS_DIR=" + filepath.Join(s.State, "secrets"),
+	},
 		filepath.Join(futureBinDir, "queue"), "backup", "--force", backup)
 	report := inspectQueue(t, futureBinDir, backup)
 	if report == nil {
@@ -169,7 +173,10 @@ func (w fixtureWriter) storeAll() {
 	option := func(name, value string) storedCall { return storedCall{Headers: map[string]string{name: value}} }
 	kept := w.submitCall(fnKeeps, "kept", "small", option("SlimFaas-Keep-Result", "168h"))
 	w.waitForState("Succeeded", kept, w.submitCall(fnKeeps, "gone", "small", storedCall{}))
-	dead := []string{w.submitCall(fnRefuses, "first", "refused", storedCall{}), w.submitCall(fnRefuses, "second", "refused, too", storedCall{})}
+	dead := []string{
+		w.submitCall(fnRefuses, "first", "refused", storedCall{}),
+		w.submitCall(fnRefuses, "second", "refused, too", storedCall{}),
+	}
 	w.waitForState("Dead", dead...)
 	w.waitForState("Waiting", w.submitCall(fnFails, "again", "failed", storedCall{}))
 	w.waitForState("Waiting", w.submitCall(fnLater, "delayed", "in a month", option("SlimFaas-Delay", "720h")))
@@ -225,7 +232,8 @@ func (w fixtureWriter) storeJobs() {
 	post := func(path, body string) (id string) {
 		status, _, resp := w.send(http.MethodPost, path, body, asJSON)
 		var created struct{ ID string }
-		if err := json.Unmarshal(resp, &created); err != nil || status != http.StatusAccepted && status != http.StatusCreated {
+		if err := json.Unmarshal(resp, &created); err != nil ||
+			status != http.StatusAccepted && status != http.StatusCreated {
 			w.t.Fatalf("POST %s: %d %s", path, status, resp)
 		}
 		return created.ID

@@ -112,7 +112,8 @@ func addMakeFacts(t *testing.T, facts, list Facts) {
 		}
 		name, rest, _ := strings.Cut(rule, ":")
 		prerequisites, _, _ := strings.Cut(rest, "\n")
-		if strings.TrimSpace(prerequisites) != "" || strings.Contains(rest, "#  recipe to execute") { // .PHONY alone does nothing
+		if strings.TrimSpace(prerequisites) != "" || strings.Contains(rest, "#  recipe to execute") {
+			// .PHONY alone does nothing
 			rules[name] = true
 		}
 	}

@@ -70,7 +70,8 @@ func TestSurface(t *testing.T) {
 	}
 	d := Compare(list, removed, current)
 	if len(d.Revived) > 0 {
-		t.Errorf("these facts are in removed.txt but still hold; delete them from that file:\n%s", strings.Join(d.Revived, "\n"))
+		t.Errorf("these facts are in removed.txt but still hold; delete them from that file:\n%s",
+			strings.Join(d.Revived, "\n"))
 	}
 	if len(d.Gone) > 0 {
 		t.Errorf("the surface has lost something:\n%s%s", strings.Join(d.Gone, "\n"), removalHint)
@@ -90,4 +91,5 @@ func TestSurface(t *testing.T) {
 	}
 }
 
-const listHeader = "# All that people can build on, one fact a line. `make surface` writes this file: see docs/develop/develop.md.\n"
+const listHeader = "# All that people can build on, one fact a line. `make surface` writes this file: " +
+	"see docs/develop/develop.md.\n"

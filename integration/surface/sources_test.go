@@ -42,7 +42,8 @@ func scanSources(t *testing.T) sourceLiterals {
 				return err
 			case entry.IsDir() && slices.Contains([]string{"testdata", "testkit", "orchestratortest", "demo-function"}, name):
 				return fs.SkipDir
-			case entry.IsDir(), !strings.HasSuffix(name, ".go"), strings.HasSuffix(name, "_test.go"), strings.HasSuffix(name, ".pb.go"):
+			case entry.IsDir(), !strings.HasSuffix(name, ".go"), strings.HasSuffix(name, "_test.go"),
+				strings.HasSuffix(name, ".pb.go"):
 				return nil
 			}
 			return w.scanFile(path, []byte(readFile(t, path)), module == "shared")
@@ -269,7 +270,8 @@ func (w sourceLiterals) addAnnotationField(facts Facts, annotation, path string,
 		w.addAnnotationFields(facts, annotation, path+"[0]", func(inner string) string { return wrap("[" + inner + "]") })
 		return
 	}
-	addAnnotationType(facts, annotation+" "+strings.ReplaceAll(path[1:], "[0]", "[]"), expectedValue(annotation, wrap(probe), annotation+path))
+	addAnnotationType(facts, annotation+" "+strings.ReplaceAll(path[1:], "[0]", "[]"),
+		expectedValue(annotation, wrap(probe), annotation+path))
 }
 
 // functionDefaults returns the defaults of a function without annotations, and of empty JSON annotations.

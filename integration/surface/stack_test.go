@@ -103,7 +103,9 @@ func startStack(t *testing.T, facts Facts) *stack {
 		}
 		text := strings.NewReplacer(`\{\}`, `[^/]+`, "/…", `(/.*)?`).Replace(regexp.QuoteMeta(parts[2]))
 		wildcards := strings.Count(parts[2], "{}") + 2*strings.Count(parts[2], "…")
-		s.routes = append(s.routes, &routePattern{path: parts[2], regexp: regexp.MustCompile("^" + text + "$"), wildcards: wildcards})
+		s.routes = append(s.routes, &routePattern{
+			path: parts[2], regexp: regexp.MustCompile("^" + text + "$"), wildcards: wildcards,
+		})
 	}
 	shop := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/broken" {
@@ -238,7 +240,8 @@ func (s *stack) probeRoutes() {
 	for _, path := range []string{
 		"/", "/health", "/ready", "/metrics", "/cluster", "/debug/store", "/nowhere", "/data/streams/x",
 		"/logs/steady", "/logs/nobody",
-		"/status-functions", "/status-function/steady", "/status-function/nobody", "/function/nobody/x", "/function/steady/echo",
+		"/status-functions", "/status-function/steady", "/status-function/nobody", "/function/nobody/x",
+		"/function/steady/echo",
 		"/explain/steady", "/explain/asleep", "/explain/nobody", "/explain/job/report",
 		"/async-calls/" + delayed, "/async-calls/00000000-0000-0000-0000-000000000000",
 		"/jobs/status", "/status-jobs", "/job-schedules/report", "/job/report",
@@ -261,7 +264,8 @@ func (s *stack) probeRoutes() {
 	s.probe(http.MethodPost, "/async-function/steady/x", http.Header{"Idempotency-Key": {"one"}}, "another text")
 	for _, name := range []string{"Slimfaas-Delay", "Slimfaas-Max-Age", "Slimfaas-Keep-Result"} {
 		invalid := http.Header{name: {"wrong"}}
-		if status, _, _ := s.c.Do(0, http.MethodPost, "/async-function/steady/x", invalid, nil); status == http.StatusBadRequest {
+		if status, _, _ := s.c.Do(0, http.MethodPost, "/async-function/steady/x", invalid,
+			nil); status == http.StatusBadRequest {
 			s.facts.Add("header %s is read", strings.ToLower(name))
 		}
 	}
@@ -311,7 +315,8 @@ func (s *stack) probeDataRoutes() {
 func (s *stack) addDemoFunctionFacts() {
 	for _, request := range []string{
 		"GET /", "GET /health", "GET /hello/you", "GET /fibonacci/5", "GET /slow?ms=1", "GET /status/418",
-		"GET /stream?count=1", "GET /events", "GET /events/x", "POST /events", "POST /events/x", "POST /callback-later", "POST /shutdown",
+		"GET /stream?count=1", "GET /events", "GET /events/x", "POST /events", "POST /events/x", "POST /callback-later",
+		"POST /shutdown",
 	} {
 		method, path, _ := strings.Cut(request, " ")
 		status, _, err := s.c.Do(0, method, "/function/steady"+path, nil, nil)
@@ -495,7 +500,8 @@ func (s *stack) addEnvironmentFacts() {
 
 // metricsWithoutSeries matches the metrics whose type this stack cannot show, because they have series only
 // with several queue nodes or on Kubernetes.
-var metricsWithoutSeries = regexp.MustCompile(`^queue slimfaas_queue_clock_skew_seconds$|^scaler slimfaas_scaler_orchestrator_`)
+var metricsWithoutSeries = regexp.MustCompile(
+	`^queue slimfaas_queue_clock_skew_seconds$|^scaler slimfaas_scaler_orchestrator_`)
 
 // addMetricTypes adds the type from /metrics to the fact of each declared metric.
 func (s *stack) addMetricTypes() {
@@ -503,7 +509,8 @@ func (s *stack) addMetricTypes() {
 	missing := func() (names []string) {
 		for fact := range s.facts {
 			name, _, _ := strings.Cut(fact, " | ")
-			if name, ok := strings.CutPrefix(name, "metric "); ok && types[name] == "" && !metricsWithoutSeries.MatchString(name) {
+			if name, ok := strings.CutPrefix(name, "metric "); ok && types[name] == "" &&
+				!metricsWithoutSeries.MatchString(name) {
 				names = append(names, name)
 			}
 		}

@@ -94,7 +94,8 @@ func probeLatency(data harness.DataClient, path string, load func()) (latencies 
 	probing.Go(func() {
 		for ; ctx.Err() == nil; harness.Sleep(2 * time.Millisecond) {
 			start := time.Now()
-			if status, respBody, err := data.Cluster.Do(0, http.MethodPost, path, nil, []byte("small")); err != nil || status >= 300 {
+			if status, respBody, err := data.Cluster.Do(0, http.MethodPost, path, nil, []byte("small")); err != nil ||
+				status >= 300 {
 				data.T.Errorf("%s: %d %s %v", path, status, respBody, err)
 				return
 			}
@@ -141,7 +142,9 @@ func measureCallsDuringFileTransfers(data harness.DataClient, chaos harness.Chao
 	for round := range 2 * chaos.Size(1, 4) {
 		loadName := []string{"files", "bodies", "bodies", "files"}[round%4]
 		var warm []time.Duration
-		async := probeLatency(data, "/async-function/warm/x", func() { warm = probeLatency(data, "/function/warm/x", loads[loadName]) })
+		async := probeLatency(data, "/async-function/warm/x", func() {
+			warm = probeLatency(data, "/function/warm/x", loads[loadName])
+		})
 		latencies["async "+loadName] = append(latencies["async "+loadName], async...)
 		latencies["warm "+loadName] = append(latencies["warm "+loadName], warm...)
 	}
@@ -150,7 +153,8 @@ func measureCallsDuringFileTransfers(data harness.DataClient, chaos harness.Chao
 	for _, calls := range []string{"async", "warm"} {
 		for _, p := range []int{50, 99} {
 			// Identical loads differ by about 10 %.
-			checkWithTolerance(chaos, data.T, fmt.Sprintf("p%d of %s calls beside files, against 1.1 of that beside async bodies", p, calls),
+			checkWithTolerance(chaos, data.T,
+				fmt.Sprintf("p%d of %s calls beside files, against 1.1 of that beside async bodies", p, calls),
 				testkit.Percentile(latencies[calls+" files"], p), testkit.Percentile(latencies[calls+" bodies"], p)*11/10)
 		}
 	}
@@ -240,7 +244,8 @@ func measureMillionValues(data harness.DataClient, chaos harness.Chaos) {
 			data.Want("GET sets/"+valueID("e", i), "", 404, harness.AnyBody)
 		}
 		data.Cluster.Eventually(time.Minute, "the expired values are removed", func() error {
-			if left := harness.NodeMetric(data.T, data.Cluster, "queue-0", `slimfaas_data_items{table="sets"}`); int(left) != values-values/10 {
+			if left := harness.NodeMetric(data.T, data.Cluster, "queue-0",
+				`slimfaas_data_items{table="sets"}`); int(left) != values-values/10 {
 				harness.Sleep(2 * time.Second) // scraping the metrics also delays the probes
 				return fmt.Errorf("%.0f values", left)
 			}
@@ -250,6 +255,7 @@ func measureMillionValues(data harness.DataClient, chaos harness.Chaos) {
 	if len(baseline) < 50 {
 		data.T.Fatalf("only %d calls were timed before the values expired", len(baseline))
 	}
-	checkWithTolerance(chaos, data.T, fmt.Sprintf("p99 of accepts in the %v of removing, against twice that before", time.Since(firstExpiry)),
+	checkWithTolerance(chaos, data.T, fmt.Sprintf("p99 of accepts in the %v of removing, against twice that before",
+		time.Since(firstExpiry)),
 		testkit.Percentile(duringExpiry, 99), 2*testkit.Percentile(baseline, 99))
 }

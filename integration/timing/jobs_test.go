@@ -113,13 +113,15 @@ func TestTimingManyJobs(t *testing.T) {
 			at := time.Now().AddDate(0, 6, 0).Add(time.Duration(i*1000+k) * time.Minute).UTC()
 			list[k] = fmt.Sprintf(`{"Schedule":%q,"Args":["%d"]}`, harness.CronForMinute(at), k)
 		}
-		if status := jobs.Do(http.MethodPost, "/job-schedules/endless", "["+strings.Join(list, ",")+"]", nil); status != http.StatusCreated {
+		if status := jobs.Do(http.MethodPost, "/job-schedules/endless", "["+strings.Join(list, ",")+"]",
+			nil); status != http.StatusCreated {
 			t.Fatalf("scheduling: %d", status)
 		}
 	}
 	harness.Sleep(3 * time.Second) // let all programs load the schedules
 	withSchedules := idleCPUPercent()
-	t.Logf("figure job_schedules %d cost %.2f %% of a core (the scalers use %.2f %% without, %.2f %% with them; want ≤ 1 more)", schedules, withSchedules-withoutSchedules, withoutSchedules, withSchedules)
+	t.Logf("figure job_schedules %d cost %.2f %% of a core (the scalers use %.2f %% without, %.2f %% with them; "+
+		"want ≤ 1 more)", schedules, withSchedules-withoutSchedules, withoutSchedules, withSchedules)
 	if withSchedules-withoutSchedules > 1 {
 		t.Errorf("%d schedules cost %.2f %% of a core, want ≤ 1", schedules, withSchedules-withoutSchedules)
 	}
@@ -135,10 +137,16 @@ func TestTimingManyJobs(t *testing.T) {
 		changes := make([]*wire.JobChange, 1000)
 		for i := range changes {
 			id := uuid.Must(uuid.NewV7())
-			changes[i] = &wire.JobChange{Change: &wire.JobChange_Submit{Submit: &wire.JobSubmit{Id: id[:], Job: "endless", Request: []byte(`{"Args":["0"]}`)}}}
+			changes[i] = &wire.JobChange{
+				Change: &wire.JobChange_Submit{
+					Submit: &wire.JobSubmit{Id: id[:], Job: "endless", Request: []byte(`{"Args":["0"]}`)},
+				},
+			}
 		}
 		results, err := client.ChangeJobs(t.Context(), changes)
-		if err != nil || slices.ContainsFunc(results, func(r *wire.OpResult) bool { return r.GetCode() != wire.Code_CODE_OK }) {
+		if err != nil || slices.ContainsFunc(results, func(r *wire.OpResult) bool {
+			return r.GetCode() != wire.Code_CODE_OK
+		}) {
 			t.Fatalf("submitting: %v %v", results[:min(3, len(results))], err)
 		}
 	}
@@ -160,7 +168,8 @@ func TestTimingManyJobs(t *testing.T) {
 		}
 		lists = append(lists, time.Since(start))
 	}
-	t.Logf("figure job_list %v for the first 1,000 of %d runs (want ≤ 50ms)", figures.Median(lists).Round(100*time.Microsecond), runs)
+	t.Logf("figure job_list %v for the first 1,000 of %d runs (want ≤ 50ms)",
+		figures.Median(lists).Round(100*time.Microsecond), runs)
 	if figures.Median(lists) > 50*time.Millisecond {
 		t.Errorf("the list takes %v, want ≤ 50 ms", figures.Median(lists))
 	}

@@ -31,7 +31,8 @@ func TestTimingMemoryOfPendingRequests(t *testing.T) {
 		Env:       []string{"EDGE_PARKED_PER_FUNCTION=20000", "EDGE_PARKED_TOTAL=20000", "EDGE_MAX_CONNECTIONS=20000"},
 		Functions: rec.FunctionsYAML(harness.Function{Name: "late", Env: map[string]string{"START_DELAY_MS": "3600000"}}),
 	})
-	harness.OpenConnections(t, c, pending, "GET /function/late/ HTTP/1.1\r\nHost: e\r\nUser-Agent: test\r\nAccept: */*\r\n\r\n")
+	harness.OpenConnections(t, c, pending,
+		"GET /function/late/ HTTP/1.1\r\nHost: e\r\nUser-Agent: test\r\nAccept: */*\r\n\r\n")
 	c.Eventually(60*time.Second, "all requests are pending", func() error {
 		if n, err := harness.EdgeMetric(c, "slimfaas_edge_parked"); err != nil || n < pending {
 			return fmt.Errorf("%v are, %w", n, err)
@@ -60,7 +61,8 @@ func TestTimingMemoryOfWebSockets(t *testing.T) {
 		Env:       []string{"EDGE_MAX_CONNECTIONS=20000"},
 		Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "sockets", DebugURL: function.URL}),
 	})
-	for i, conn := range harness.OpenConnections(t, c, sockets, "GET /function/sockets/ HTTP/1.1\r\nHost: e\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n") {
+	for i, conn := range harness.OpenConnections(t, c, sockets,
+		"GET /function/sockets/ HTTP/1.1\r\nHost: e\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n") {
 		_ = conn.SetDeadline(time.Now().Add(30 * time.Second))
 		line, err := bufio.NewReaderSize(conn, 16).ReadString('\n')
 		if err != nil || !strings.Contains(line, "101") {

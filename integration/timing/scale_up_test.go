@@ -21,9 +21,13 @@ func TestTimingGrowth(t *testing.T) {
 	const functions, edges, lowLoad, highLoad = 10, 2, 4, 40
 	const rules = `{"ReplicaMax":10,"Target":{"Concurrency":8}%s}`
 	rec := harness.NewRecords(t)
-	list := []harness.Function{{Name: "suggests", Annotations: map[string]string{"Scale": fmt.Sprintf(rules, `,"Mode":"Suggest"`)}}}
+	list := []harness.Function{
+		{Name: "suggests", Annotations: map[string]string{"Scale": fmt.Sprintf(rules, `,"Mode":"Suggest"`)}},
+	}
 	for i := range functions {
-		list = append(list, harness.Function{Name: fmt.Sprintf("grows%d", i), Annotations: map[string]string{"Scale": fmt.Sprintf(rules, "")}})
+		list = append(list, harness.Function{
+			Name: fmt.Sprintf("grows%d", i), Annotations: map[string]string{"Scale": fmt.Sprintf(rules, "")},
+		})
 	}
 	c := cluster.Start(t, cluster.Options{Edges: edges, Functions: rec.FunctionsYAML(list...)})
 	var pools []*harness.CallerPool
@@ -68,7 +72,8 @@ func TestTimingGrowth(t *testing.T) {
 			return err
 		}
 		acts, err := harness.ExplainScaling(c, 0, "grows0")
-		if n := acts.Replicas.Wanted; err == nil && (n < highLoad/8 || max(n-suggests.Scaling.Replicas, suggests.Scaling.Replicas-n) > 1) {
+		if n := acts.Replicas.Wanted; err == nil &&
+			(n < highLoad/8 || max(n-suggests.Scaling.Replicas, suggests.Scaling.Replicas-n) > 1) {
 			err = fmt.Errorf("it suggests %+v\nthe other does %+v", suggests, acts)
 		}
 		return err
@@ -83,7 +88,8 @@ func TestTimingGrowth(t *testing.T) {
 	}
 	slices.Sort(took)
 	median, worst := took[len(took)/2], took[len(took)-1]
-	t.Logf("figure growth_asked median=%v max=%v n=%d", median.Round(time.Millisecond), worst.Round(time.Millisecond), len(took))
+	t.Logf("figure growth_asked median=%v max=%v n=%d",
+		median.Round(time.Millisecond), worst.Round(time.Millisecond), len(took))
 	if median > 1500*time.Millisecond || worst > 3*time.Second {
 		t.Errorf("more replicas are asked for after %v (median, want ≤ 1.5 s) and %v (worst, want ≤ 3 s)", median, worst)
 	}

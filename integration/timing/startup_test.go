@@ -41,7 +41,9 @@ func TestTimingColdStart(t *testing.T) {
 	rec := harness.NewRecords(t)
 	var list []harness.Function
 	for i := range functions {
-		list = append(list, harness.Function{Name: fmt.Sprintf("cold%02d", i), Annotations: map[string]string{"TimeoutSecondBeforeSetReplicasMin": "3"}})
+		list = append(list, harness.Function{
+			Name: fmt.Sprintf("cold%02d", i), Annotations: map[string]string{"TimeoutSecondBeforeSetReplicasMin": "3"},
+		})
 	}
 	c := cluster.Start(t, cluster.Options{Scalers: 2, Functions: rec.FunctionsYAML(list...)})
 	leader := c.ScalerLeader(0)
@@ -64,7 +66,8 @@ func TestTimingColdStart(t *testing.T) {
 	}
 	slices.Sort(overheads)
 	median, worst := overheads[len(overheads)/2], overheads[len(overheads)-1]
-	t.Logf("figure cold_overhead median=%v max=%v n=%d", median.Round(time.Millisecond), worst.Round(time.Millisecond), len(overheads))
+	t.Logf("figure cold_overhead median=%v max=%v n=%d", median.Round(time.Millisecond), worst.Round(time.Millisecond),
+		len(overheads))
 	if median >= 60*time.Millisecond || worst >= 250*time.Millisecond {
 		t.Errorf("cold overhead median %v (want < 60 ms), max %v (want < 250 ms)", median, worst)
 	}
@@ -72,7 +75,9 @@ func TestTimingColdStart(t *testing.T) {
 
 // measureColdCall wakes a sleeping function. It returns the time taken beyond the function's own startup, and
 // a breakdown for the log.
-func measureColdCall(t *testing.T, c *cluster.Cluster, rec harness.Records, name string) (overhead time.Duration, summary string) {
+func measureColdCall(
+	t *testing.T, c *cluster.Cluster, rec harness.Records, name string,
+) (overhead time.Duration, summary string) {
 	t.Helper()
 	if n := c.Replicas(name); n != 0 {
 		t.Fatalf("%s has %d processes before its wake", name, n)
@@ -95,7 +100,8 @@ func measureColdCall(t *testing.T, c *cluster.Cluster, rec harness.Records, name
 	}
 	startup := time.UnixMilli(lines[0].AtMs).Sub(started)
 	overhead = firstByte - startup
-	return overhead, fmt.Sprintf("%s: first byte %v, of it the function's own start %v, ours %v; %s", name, firstByte.Round(time.Millisecond),
+	return overhead, fmt.Sprintf("%s: first byte %v, of it the function's own start %v, ours %v; %s",
+		name, firstByte.Round(time.Millisecond),
 		startup.Round(time.Millisecond), overhead.Round(time.Millisecond), res.Header.Get("Server-Timing"))
 }
 

@@ -59,8 +59,10 @@ func TestTimingTLS(t *testing.T) {
 			slices.Sort(rates[name])
 			slices.Sort(medians[name])
 			r := rates[name]
-			text += fmt.Sprintf(" %s %.0f accepts/s (%.0f to %.0f, p50 %v, CPU %v per accept);", name, r[turns/2], r[0], r[turns-1],
-				medians[name][turns/2].Round(10*time.Microsecond), (cpu[name] / time.Duration(accepted[name])).Round(time.Microsecond))
+			text += fmt.Sprintf(" %s %.0f accepts/s (%.0f to %.0f, p50 %v, CPU %v per accept);",
+				name, r[turns/2], r[0], r[turns-1],
+				medians[name][turns/2].Round(10*time.Microsecond),
+				(cpu[name] / time.Duration(accepted[name])).Round(time.Microsecond))
 		}
 		t.Logf("%s TLS/plain %.2f of the rate, %.2f of the CPU", text, rates["TLS"][turns/2]/rates["plain"][turns/2],
 			float64(cpu["TLS"])/float64(accepted["TLS"])/(float64(cpu["plain"])/float64(accepted["plain"])))
@@ -75,7 +77,9 @@ type tlsStack struct {
 
 func newTLSStack(t *testing.T, rec harness.Records, enableTLS string) *tlsStack {
 	t.Helper()
-	c := cluster.Start(t, cluster.Options{Functions: rec.FunctionsYAML(harness.Function{Name: "idle"}), Env: []string{"SLIMFAAS_LOCAL_TLS=" + enableTLS}})
+	c := cluster.Start(t, cluster.Options{
+		Functions: rec.FunctionsYAML(harness.Function{Name: "idle"}), Env: []string{"SLIMFAAS_LOCAL_TLS=" + enableTLS},
+	})
 	secrets := filepath.Join(c.State, "secrets")
 	token, err := secret.Read(secrets, "token-edge")
 	if err != nil {
@@ -108,7 +112,9 @@ func (s *tlsStack) cpuTime(t *testing.T) time.Duration {
 
 // measureAccepts submits calls for an undeployed function, and returns their number, the elapsed time and the
 // median latency.
-func measureAccepts(t *testing.T, client *queueclient.Client, callers int, length time.Duration) (n int, took, median time.Duration) {
+func measureAccepts(
+	t *testing.T, client *queueclient.Client, callers int, length time.Duration,
+) (n int, took, median time.Duration) {
 	t.Helper()
 	payload := make([]byte, 1<<10)
 	_, _ = rand.Read(payload)

@@ -30,7 +30,8 @@ func TestClockRewindWaitsForUpgrade(t *testing.T) {
 	base, programs := baseQueueBinary(t), harness.NewQueueBinaries(t)
 	programs.Use(cluster.WithShiftedClock(t, base, harness.ClockShift), old, "queue-1", "queue-2")
 	c := cluster.Start(t, cluster.Options{
-		Prelude: map[string]string{"queue": programs.Prelude()}, Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "work"}),
+		Prelude:   map[string]string{"queue": programs.Prelude()},
+		Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "work"}),
 	})
 	before := harness.EnqueueWork(c, "1h", "")
 	c.WaitForAgreement(30 * time.Second)
@@ -78,7 +79,8 @@ func TestClocksOfOldNodesCountDuringUpgrade(t *testing.T) {
 	programs.Use(baseQueueBinary(t), old)
 	programs.Use(cluster.WithShiftedClock(t, filepath.Join(cluster.Bin(), "queue"), harness.ClockShift), skewed)
 	c := cluster.Start(t, cluster.Options{
-		Prelude: map[string]string{"queue": programs.Prelude()}, Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "work"}),
+		Prelude:   map[string]string{"queue": programs.Prelude()},
+		Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "work"}),
 	})
 	for i := range 4 {
 		harness.RestartNode(c, harness.WaitForHealthyQueue(c, 30*time.Second).GetLeader())

@@ -98,7 +98,8 @@ func testRedirectsAndAcceptedAt(async harness.AsyncClient, key string) {
 	if deliveries != 1 {
 		async.T.Errorf("a call that got 303 was delivered %d times", deliveries)
 	}
-	status, header, body, err := async.Cluster.Send(0, http.MethodPut, "/async-function/"+async.Function+"/hooks/slashed?key=slash-"+key, nil, nil)
+	status, header, body, err := async.Cluster.Send(0, http.MethodPut,
+		"/async-function/"+async.Function+"/hooks/slashed?key=slash-"+key, nil, nil)
 	if err := harness.CheckStatus(status, http.StatusAccepted, body, err); err != nil {
 		async.T.Fatal(err)
 	}

@@ -59,7 +59,8 @@ func (l *upgradeLoad) functionsYAML() string {
 		"NumberParallelRequest": "64", "NumberParallelRequestPerPod": "64", "TimeoutSecondBeforeSetReplicasMin": "600",
 	}
 	sleepy := map[string]string{"TimeoutSecondBeforeSetReplicasMin": "1"}
-	return l.rec.FunctionsYAML(harness.Function{Name: "work", Annotations: parallel}, harness.Function{Name: "told", Annotations: parallel},
+	return l.rec.FunctionsYAML(harness.Function{Name: "work", Annotations: parallel},
+		harness.Function{Name: "told", Annotations: parallel},
 		harness.Function{Name: "awake", Annotations: parallel}, harness.Function{Name: "naps", Annotations: sleepy})
 }
 
@@ -106,7 +107,9 @@ func (l *upgradeLoad) start(c *cluster.Cluster) {
 			l.send(client, []string{http.MethodGet, http.MethodPost}[n%2], b.URL()+"/function/awake/?ms=10", http.StatusOK)
 		})
 	}
-	l.startClient(2500*time.Millisecond, func(int) { l.send(client, http.MethodGet, b.URL()+"/function/naps/", http.StatusOK) })
+	l.startClient(2500*time.Millisecond, func(int) {
+		l.send(client, http.MethodGet, b.URL()+"/function/naps/", http.StatusOK)
+	})
 	l.supportsJobs = cluster.Poll(l.t.Context(), 10*time.Second, func() error {
 		status, body, err := c.Get(0, "/job/write")
 		return harness.CheckStatus(status, http.StatusOK, body, err)

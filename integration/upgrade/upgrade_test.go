@@ -33,7 +33,8 @@ func TestUpgradeUnderLoad(t *testing.T) {
 			u := upgrader{t: t, markerDir: t.TempDir()}
 			load := newUpgradeLoad(t)
 			u.c = cluster.Start(t, cluster.Options{
-				Edges: 2, Scalers: 2, Programs: base, Prelude: u.preludes(), Functions: load.functionsYAML(), Extra: load.jobsYAML(),
+				Edges: 2, Scalers: 2, Programs: base, Prelude: u.preludes(), Functions: load.functionsYAML(),
+				Extra: load.jobsYAML(),
 			})
 			load.start(u.c)
 			for _, program := range order {
@@ -121,7 +122,10 @@ func TestJobsWaitForUpgrade(t *testing.T) {
 	upgraded := filepath.Join(t.TempDir(), "upgraded")
 	const old = "queue-0"
 	c := cluster.Start(t, cluster.Options{
-		Prelude:   map[string]string{"queue": fmt.Sprintf(`[ "$QUEUE_NAME" = %s ] && [ ! -e '%s' ] && exec '%s' "$@"`, old, upgraded, filepath.Join(base, "queue"))},
+		Prelude: map[string]string{
+			"queue": fmt.Sprintf(`[ "$QUEUE_NAME" = %s ] && [ ! -e '%s' ] && exec '%s' "$@"`,
+				old, upgraded, filepath.Join(base, "queue")),
+		},
 		Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "work"}),
 		Extra: `jobs:
   hello:
@@ -141,14 +145,15 @@ func TestJobsWaitForUpgrade(t *testing.T) {
 			c.Signal(c.QueueLeader(0), syscall.SIGTERM)
 			harness.WaitForHealthyQueue(c, 30*time.Second)
 		}
-		c.Eventually(20*time.Second, fmt.Sprintf("jobs are refused with the reason (the old node leads: %t)", oldLeads), func() error {
-			if status, reply := submitRun(); status == http.StatusAccepted {
-				t.Skip("the base commit already supports jobs")
-			} else if status != http.StatusServiceUnavailable || !strings.Contains(reply, "older release") {
-				return fmt.Errorf("%d %s", status, reply)
-			}
-			return nil
-		})
+		c.Eventually(20*time.Second, fmt.Sprintf("jobs are refused with the reason (the old node leads: %t)", oldLeads),
+			func() error {
+				if status, reply := submitRun(); status == http.StatusAccepted {
+					t.Skip("the base commit already supports jobs")
+				} else if status != http.StatusServiceUnavailable || !strings.Contains(reply, "older release") {
+					return fmt.Errorf("%d %s", status, reply)
+				}
+				return nil
+			})
 		for _, path := range []string{"/function/work/", "/async-function/work/"} {
 			if status, respBody, err := c.Do(0, http.MethodPost, path, nil, nil); err != nil || status >= 300 {
 				t.Errorf("%s: %d %s %v", path, status, respBody, err)

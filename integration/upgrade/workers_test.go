@@ -28,7 +28,9 @@ func TestWorkerNameRulesWorkDuringUpgrade(t *testing.T) {
 	for _, name := range []string{"edge-0", "queue-1", "queue-2", "scaler-0"} {
 		harness.Must(t, os.WriteFile(filepath.Join(u.markerDir, name), nil, 0o600))
 	}
-	u.c = cluster.Start(t, cluster.Options{Programs: base, Prelude: u.preludes(), Functions: "  {}", Env: harness.CappedNamesEnv(t)})
+	u.c = cluster.Start(t, cluster.Options{
+		Programs: base, Prelude: u.preludes(), Functions: "  {}", Env: harness.CappedNamesEnv(t),
+	})
 	w, admin := harness.WorkerCluster{T: t, Cluster: u.c}, harness.NewQueueAdmin(t, u.c)
 	makeLeader := func(node string) {
 		if u.c.QueueLeader(0) != node {
@@ -38,7 +40,9 @@ func TestWorkerNameRulesWorkDuringUpgrade(t *testing.T) {
 	}
 	makeLeader("queue-1")
 	probe := w.DialWorker(dialin.Config{URL: w.EdgeURLs(0), Name: "probe"})
-	if !w.WaitForWorker(probe, "the first worker gets a response", func(h dialin.History) bool { return h.Connected || len(h.Closes) > 100 }).Connected {
+	if !w.WaitForWorker(probe, "the first worker gets a response", func(h dialin.History) bool {
+		return h.Connected || len(h.Closes) > 100
+	}).Connected {
 		t.Skip("the base commit does not support workers")
 	}
 	probe.Stop()
@@ -58,7 +62,9 @@ func TestWorkerNameRulesWorkDuringUpgrade(t *testing.T) {
 	// the leader does not know.
 	makeLeader("queue-0")
 	partner := w.WorkerURL(0) + "?key=" + harness.PartnerKey
-	w.StartWorker(dialin.Config{URL: func() string { return partner }, From: harness.ExternalIP, Name: "reports-late"}).Stop()
+	w.StartWorker(dialin.Config{
+		URL: func() string { return partner }, From: harness.ExternalIP, Name: "reports-late",
+	}).Stop()
 	w.WaitForReadyWorkers("reports-late", harness.Exactly(0))
 	u.c.WaitForAgreement(time.Minute)
 
@@ -83,7 +89,8 @@ func TestWorkersWaitForUpgrade(t *testing.T) {
 				}
 			}
 			u.c = cluster.Start(t, cluster.Options{
-				Edges: 2, Programs: base, Prelude: u.preludes(), Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "work"}),
+				Edges: 2, Programs: base, Prelude: u.preludes(),
+				Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "work"}),
 			})
 			w := harness.WorkerCluster{T: t, Cluster: u.c}
 			status, _, _ := harness.GetRoot(t, "http"+w.WorkerURL(1)[len("ws"):], nil)

@@ -21,12 +21,15 @@ var dashboardViews = []struct{ name, address, ready string }{
 	{"all functions", "#", jsRowContains("busy", "busy") + " && " + jsPageContains("Waking took")},
 	{"functions that need attention", "#view=attention", jsRowContains("misspelt", "Broken")},
 	{"nothing found", "#find=nothing", jsPageContains("No function is like that")},
-	{"a function that crashes", "#f=crashing", "document.querySelector('section')?.innerText.includes('What would change it')"},
+	{"a function that crashes",
+		"#f=crashing", "document.querySelector('section')?.innerText.includes('What would change it')"},
 	{"a function with failed calls", "#f=busy", jsPageContains("Send all again")},
-	{"one call", "#f=busy", "document.querySelector('article .steps') !== null || (document.querySelector('.lines a')?.click(), false)"},
+	{"one call", "#f=busy",
+		"document.querySelector('article .steps') !== null || (document.querySelector('.lines a')?.click(), false)"},
 	{"a job", "#job=prints", "document.querySelector('.jobs h2') !== null"},
 	{"the data", "#", "(document.querySelector('.data').open = true) && " + jsPageContains("Next to end")},
-	{"a confirmation dialog", "#f=busy", "document.querySelector('dialog') !== null || (" + jsClickButton("Delete all") + " && false)"},
+	{"a confirmation dialog",
+		"#f=busy", "document.querySelector('dialog') !== null || (" + jsClickButton("Delete all") + " && false)"},
 }
 
 // testAccessibility runs axe-core on each view.
@@ -42,7 +45,8 @@ func testAccessibility(t *testing.T, c *cluster.Cluster, b browser) {
 		p.waitFor(view.name, "location.hash = "+jsString(view.address)+", true")
 		p.waitFor(view.name, view.ready)
 		p.checkAccessibility(view.name)
-		p.waitFor("the dialog is dismissed", fmt.Sprintf("document.querySelector('dialog') === null || (%s && false)", jsClickButton("Cancel")))
+		p.waitFor("the dialog is dismissed",
+			fmt.Sprintf("document.querySelector('dialog') === null || (%s && false)", jsClickButton("Cancel")))
 	}
 }
 
@@ -70,7 +74,8 @@ func (p tab) checkAccessibility(view string) {
 	for _, scheme := range []string{"light", "dark"} {
 		for _, width := range []int64{1280, 390} {
 			p.emulateDisplay(width, 800, 1, scheme)
-			found, err := evaluate[[]axeViolation](p, "axe.run(document, {resultTypes: ['violations']}).then((r) => r.violations)")
+			found, err := evaluate[[]axeViolation](p,
+				"axe.run(document, {resultTypes: ['violations']}).then((r) => r.violations)")
 			if err != nil {
 				p.t.Fatalf("%s: axe-core: %v", view, err)
 			}
@@ -79,7 +84,8 @@ func (p tab) checkAccessibility(view string) {
 				for _, n := range f.Nodes {
 					where = append(where, n.Html+"\n    "+strings.ReplaceAll(n.FailureSummary, "\n", "\n    "))
 				}
-				p.t.Errorf("%s, %s, %d px: %s (%s)\n  %s", view, scheme, width, f.Help, f.Id, strings.Join(where[:min(3, len(where))], "\n  "))
+				p.t.Errorf("%s, %s, %d px: %s (%s)\n  %s",
+					view, scheme, width, f.Help, f.Id, strings.Join(where[:min(3, len(where))], "\n  "))
 			}
 		}
 	}

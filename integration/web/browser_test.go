@@ -50,7 +50,8 @@ func startBrowser(t testing.TB) browser {
 	}
 	options := append(chromedp.DefaultExecAllocatorOptions[:], // append copies, because the slice has no spare capacity
 		chromedp.ExecPath(binary), chromedp.Flag("disable-quic", true), chromedp.Flag("disable-component-update", true),
-		chromedp.Flag("host-resolver-rules", "MAP evil.example 127.0.0.1, MAP *.example.org 127.0.0.1"), chromedp.WindowSize(1280, 900),
+		chromedp.Flag("host-resolver-rules", "MAP evil.example 127.0.0.1, MAP *.example.org 127.0.0.1"),
+		chromedp.WindowSize(1280, 900),
 	)
 	if os.Geteuid() == 0 { // Chromium does not start as root otherwise
 		options = append(options, chromedp.NoSandbox)
@@ -59,7 +60,8 @@ func startBrowser(t testing.TB) browser {
 	t.Cleanup(cancel)
 	ctx, cancel = chromedp.NewContext(ctx)
 	t.Cleanup(cancel)
-	if err := chromedp.Do(ctx, chromedp.Navigate("about:blank")); err != nil { // the browser lives as long as this first tab
+	if err := chromedp.Do(ctx, chromedp.Navigate("about:blank")); err != nil {
+		// the browser lives as long as this first tab
 		t.Fatalf("starting the browser: %v", err)
 	}
 	return browser{t, ctx}

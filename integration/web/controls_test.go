@@ -34,7 +34,8 @@ func testFunctionControls(t *testing.T, c *cluster.Cluster, b browser) {
 	p.waitFor("the response is shown", jsPageContains("200 after")+" && "+jsPageContains("Hello page"))
 
 	p.waitFor("it is scaled", "document.querySelector('[name=replicas]').value = 2, "+jsClickButton("Scale"))
-	p.waitFor("there are two", jsPageContains("An operator asked for 2 replicas.")+" && "+jsPageContains("fn-handled-1 ready"))
+	p.waitFor("there are two",
+		jsPageContains("An operator asked for 2 replicas.")+" && "+jsPageContains("fn-handled-1 ready"))
 	before := jsLogHasStartLine(c, "fn-handled-0") + " && " + jsLogHasStartLine(c, "fn-handled-1")
 	p.waitFor("both are in the log", before)
 
@@ -54,7 +55,8 @@ func testFunctionControls(t *testing.T, c *cluster.Cluster, b browser) {
 	p.checkAccessibility("a function whose logs are followed")
 
 	p.waitFor("it is sent to sleep", jsClickButton("Sleep now"))
-	p.waitFor("it sleeps, and the manual scale is cleared", jsRowContains("handled", "Asleep")+" && !"+jsPageContains("End that"))
+	p.waitFor("it sleeps, and the manual scale is cleared",
+		jsRowContains("handled", "Asleep")+" && !"+jsPageContains("End that"))
 	p.waitFor("it is woken at once", jsClickButton("Wake"))
 	p.waitFor("it stays awake for its idle time", jsRowContains("handled", "sleeps in"))
 }
@@ -112,8 +114,10 @@ func testDataSummary(t *testing.T, c *cluster.Cluster, b browser) {
 	store("sets/session-1?ttl=3000000", 7)
 	p := b.openDashboard(dashboardURL(c, 0))
 	p.waitFor("the part is opened", "document.querySelector('.data') && (document.querySelector('.data').open = true)")
-	p.waitFor("the values are counted", jsPageContains("2 values with 12 bytes, 0 hashsets with 0 bytes, 0 files with 0 bytes."))
+	p.waitFor("the values are counted",
+		jsPageContains("2 values with 12 bytes, 0 hashsets with 0 bytes, 0 files with 0 bytes."))
 	store("files?id=report&ttl=1800000", 3<<19)
 	p.waitFor("the file is counted", jsPageContains("1 file with 1.5 MiB. Data takes 1.5 MiB of 1 GiB."))
-	p.waitFor("the file expires first", `/files\/report\s+1.5 MiB, ends in 30 min\s+sets\/session-1/.test(document.body.innerText)`)
+	p.waitFor("the file expires first",
+		`/files\/report\s+1.5 MiB, ends in 30 min\s+sets\/session-1/.test(document.body.innerText)`)
 }

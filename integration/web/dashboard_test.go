@@ -102,7 +102,9 @@ func dashboardURL(c *cluster.Cluster, edge int) string {
 // and sleep.
 func TestDashboard(t *testing.T) {
 	b := startBrowser(t)
-	c := cluster.Start(t, cluster.Options{Queues: 1, Edges: 2, Functions: functionsManifest(), Extra: jobsManifest(), Env: []string{"EDGE_PUBLIC_ADDRESS="}})
+	c := cluster.Start(t, cluster.Options{
+		Queues: 1, Edges: 2, Functions: functionsManifest(), Extra: jobsManifest(), Env: []string{"EDGE_PUBLIC_ADDRESS="},
+	})
 	for _, part := range []struct {
 		name string
 		run  func(*testing.T, *cluster.Cluster, browser)
@@ -192,7 +194,8 @@ func testLiveUpdates(t *testing.T, c *cluster.Cluster, b browser) {
 		page string
 	}{
 		{"a function sleeps", func() {}, hasState("sleeper", "Asleep"), jsRowContains("sleeper", "Asleep")},
-		{"it starts", func() { post("/wake-function/sleeper", nil) }, hasState("sleeper", "Starting"), jsRowContains("sleeper", "Starting")},
+		{"it starts", func() { post("/wake-function/sleeper", nil) }, hasState("sleeper", "Starting"),
+			jsRowContains("sleeper", "Starting")},
 		{"it is ready", func() {}, hasState("sleeper", "Ready"), jsRowContains("sleeper", "Ready")},
 		{"it sleeps again", func() {}, hasState("sleeper", "Asleep"), jsRowContains("sleeper", "Asleep")},
 		{"calls wait", func() {
@@ -223,7 +226,8 @@ func testTenTabs(t *testing.T, c *cluster.Cluster, b browser) {
 	for range 10 {
 		p := b.openDashboard(dashboardURL(c, 0))
 		defer p.close()
-		p.waitFor("a further tab is live", jsRowContains("sleeper", "sleeper")+" && document.querySelector('main.old') === null")
+		p.waitFor("a further tab is live",
+			jsRowContains("sleeper", "sleeper")+" && document.querySelector('main.old') === null")
 	}
 }
 
@@ -239,12 +243,14 @@ func testEscapesHTML(t *testing.T, c *cluster.Cluster, b browser) {
 		{"/async-function/odd/" + url.PathEscape(xssPayload), http.Header{"Slimfaas-Max-Age": {"1"}}},
 		{"/publish-event/" + url.PathEscape(xssPayload), nil},
 	} {
-		if status, body, err := c.Do(0, http.MethodPost, request.path, request.header, []byte(xssPayload)); err != nil || status/100 != 2 {
+		if status, body, err := c.Do(0, http.MethodPost, request.path, request.header, []byte(xssPayload)); err != nil ||
+			status/100 != 2 {
 			t.Errorf("POST %s: %d %s, %v", request.path, status, body, err)
 		}
 	}
 	for _, job := range []string{"prints", "fails"} {
-		status, body, err := c.Do(0, http.MethodPost, "/job/"+job, http.Header{"Content-Type": {"application/json"}}, []byte("{}"))
+		status, body, err := c.Do(0, http.MethodPost, "/job/"+job, http.Header{"Content-Type": {"application/json"}},
+			[]byte("{}"))
 		if err != nil || status != http.StatusAccepted {
 			t.Errorf("a run of %s: %d %s, %v", job, status, body, err)
 		}
@@ -254,36 +260,45 @@ func testEscapesHTML(t *testing.T, c *cluster.Cluster, b browser) {
 	p.waitFor("the invalid annotation is shown", jsRowContains("misspelt", xssPayload))
 	p.waitFor("the crash is shown", jsRowContains("crashing", "Crashing"))
 	for _, function := range []string{"odd", "misspelt", "crashing", "busy"} {
-		p.waitFor(function+" opens", fmt.Sprintf("location.hash = '#f=%s', document.querySelector('section') !== null", function))
-		p.waitFor("the details explain "+function, "document.querySelector('section').innerText.includes('What would change it')")
+		p.waitFor(function+" opens",
+			fmt.Sprintf("location.hash = '#f=%s', document.querySelector('section') !== null", function))
+		p.waitFor("the details explain "+function,
+			"document.querySelector('section').innerText.includes('What would change it')")
 	}
-	p.waitFor("the subscriptions of busy are shown", "document.querySelector('section').innerText.includes("+jsString("It hears "+xssPayload)+")")
-	p.waitFor("a call opens", "document.querySelector('article .steps') !== null || (document.querySelector('.lines a')?.click(), false)")
+	p.waitFor("the subscriptions of busy are shown",
+		"document.querySelector('section').innerText.includes("+jsString("It hears "+xssPayload)+")")
+	p.waitFor("a call opens",
+		"document.querySelector('article .steps') !== null || (document.querySelector('.lines a')?.click(), false)")
 	for _, part := range []string{"X-Odd: " + xssPayload, "\n\n" + xssPayload} {
-		p.waitFor("its header and its body are there", "document.querySelector('article pre').innerText.includes("+jsString(part)+")")
+		p.waitFor("its header and its body are there",
+			"document.querySelector('article pre').innerText.includes("+jsString(part)+")")
 	}
 	p.waitFor("the jobs open", "document.querySelector('.jobs').open = true")
 	for _, job := range []string{"prints", "fails"} {
 		p.waitFor("the job opens", jsClickButton(job+":"))
 		p.waitFor("its run has ended", jsPageContains("Succeeded")+" || "+jsPageContains("Failed"))
 		p.waitFor("its output opens", jsClickButton("Output"))
-		p.waitFor("the output is there", fmt.Sprintf("[...document.querySelectorAll('.jobs pre')].some((pre) => pre.innerText.includes(%s))", jsString(xssPayload)))
+		p.waitFor("the output is there", fmt.Sprintf(
+			"[...document.querySelectorAll('.jobs pre')].some((pre) => pre.innerText.includes(%s))", jsString(xssPayload)))
 	}
 	p.waitFor("the address leads to the job", "location.hash.includes('job=fails')")
-	p.waitFor("no text has become an element, and nothing ran", "document.querySelector('img') === null && window.ran === undefined")
+	p.waitFor("no text has become an element, and nothing ran",
+		"document.querySelector('img') === null && window.ran === undefined")
 }
 
 // jsClickButton returns an expression that clicks the first button whose label starts with text. It is true
 // if there was one.
 func jsClickButton(text string) string {
-	return fmt.Sprintf("(() => { const b = [...document.querySelectorAll('button')].find((b) => b.innerText.trim().startsWith(%s)); b?.click(); return b !== undefined })()", jsString(text))
+	return fmt.Sprintf("(() => { const b = [...document.querySelectorAll('button')].find((b) => "+
+		"b.innerText.trim().startsWith(%s)); b?.click(); return b !== undefined })()", jsString(text))
 }
 
 // testBulkDelete deletes the dead letters of all functions that match a filter, after a confirmation that
 // shows their number.
 func testBulkDelete(t *testing.T, c *cluster.Cluster, b browser) {
 	for path, header := range map[string]http.Header{"busy/status/400": nil, "odd/": {"Slimfaas-Max-Age": {"1"}}} {
-		if status, _, err := c.Do(0, http.MethodPost, "/async-function/"+path, header, nil); err != nil || status != http.StatusAccepted {
+		if status, _, err := c.Do(0, http.MethodPost, "/async-function/"+path, header, nil); err != nil ||
+			status != http.StatusAccepted {
 			t.Fatalf("an async call: %d, %v", status, err)
 		}
 	}
@@ -296,9 +311,11 @@ func testBulkDelete(t *testing.T, c *cluster.Cluster, b browser) {
 	})
 	p := b.openDashboard(dashboardURL(c, 0))
 	p.waitFor("both have failed", jsRowContains("busy", "failed for good")+" && "+jsRowContains("odd", "failed for good"))
-	p.waitFor("the page counts those that match", "(location.hash = '#view=attention') && "+jsPageContains("of 2 functions failed for good."))
+	p.waitFor("the page counts those that match",
+		"(location.hash = '#view=attention') && "+jsPageContains("of 2 functions failed for good."))
 	p.waitFor("there is a button for them", jsClickButton("Delete these"))
-	p.waitFor("it asks first, and the focus is on Cancel", "document.querySelector('dialog').innerText.includes('of 2 functions') && "+jsFocusedText("Cancel"))
+	p.waitFor("it asks first, and the focus is on Cancel",
+		"document.querySelector('dialog').innerText.includes('of 2 functions') && "+jsFocusedText("Cancel"))
 	p.waitFor("it is confirmed", "document.querySelector('dialog .sure').click(), true")
 	p.waitFor("none is left", "!"+jsPageContains("failed for good"))
 }
@@ -307,7 +324,8 @@ func testBulkDelete(t *testing.T, c *cluster.Cluster, b browser) {
 // mouse.
 func testKeyboardNavigation(t *testing.T, c *cluster.Cluster, b browser) {
 	for range 2 {
-		if status, _, err := c.Do(0, http.MethodPost, "/async-function/busy/status/400", nil, nil); err != nil || status != http.StatusAccepted {
+		if status, _, err := c.Do(0, http.MethodPost, "/async-function/busy/status/400", nil, nil); err != nil ||
+			status != http.StatusAccepted {
 			t.Fatalf("an async call: %d, %v", status, err)
 		}
 	}
@@ -337,14 +355,16 @@ func testKeyboardNavigation(t *testing.T, c *cluster.Cluster, b browser) {
 	p.pressKeys(kb.Enter)
 	p.waitFor("the function wakes", jsRowContains("sleeper", "Starting")+" || "+jsRowContains("sleeper", "Ready"))
 	p.pressKeys(kb.Escape)
-	p.waitFor("the focus is back at the function", "document.querySelector('section') === null && "+jsFocusedText("sleeper"))
+	p.waitFor("the focus is back at the function",
+		"document.querySelector('section') === null && "+jsFocusedText("sleeper"))
 	p.pressKeys(kb.Escape)
 	p.waitFor("all functions are there again", "document.querySelectorAll('[data-name]').length > 1")
 
 	open("busy")
 	tabTo("Send all again")
 	p.pressKeys(kb.Enter)
-	p.waitFor("it asks first, and the focus is on Cancel", "document.querySelector('dialog')?.open === true && "+jsFocusedText("Cancel"))
+	p.waitFor("it asks first, and the focus is on Cancel",
+		"document.querySelector('dialog')?.open === true && "+jsFocusedText("Cancel"))
 	p.pressKeys(kb.Tab + kb.Enter)
 	p.waitFor("the calls were sent again", jsPageContains("queued again"))
 	p.waitFor("they have failed again", jsRowContains("busy", "failed for good"))
@@ -392,7 +412,8 @@ func testReconnects(t *testing.T, c *cluster.Cluster, b browser) {
 	edge := dashboardURL(c, 0)
 	proxy := httptest.NewServer(newEdgeProxy(t, edge))
 	t.Cleanup(proxy.Close)
-	const showsStale = "document.querySelector('main.old') !== null && document.querySelector('h1').innerText.includes('No word')"
+	const showsStale = "document.querySelector('main.old') !== null && " +
+		"document.querySelector('h1').innerText.includes('No word')"
 	pages := map[string]tab{"directly": b.openDashboard(edge), "through a proxy": b.openDashboard(proxy.URL)}
 	for how, p := range pages {
 		p.waitFor("it is live "+how, jsRowContains("sleeper", "sleeper")+" && (window.same = true)")

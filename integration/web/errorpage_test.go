@@ -19,7 +19,8 @@ func TestNavigationsGetErrorPages(t *testing.T) {
 	}))
 	defer server.Close()
 	u := startUp(t, writeAppDir(t, map[string]string{
-		"slimfaas.local.yaml": fmt.Sprintf("functions:\n  app: {debugUrl: %q, annotations: {SlimFaas/Host: app.example.org}}\n", server.URL),
+		"slimfaas.local.yaml": fmt.Sprintf(
+			"functions:\n  app: {debugUrl: %q, annotations: {SlimFaas/Host: app.example.org}}\n", server.URL),
 	}))
 	u.Get("/", "app")
 

@@ -37,9 +37,13 @@ var faultWaves = [][]healthFault{{
 		s.expectStatus(1, "POST /async-function/shop/status/400", "", http.StatusAccepted)
 		return func() { s.runCLI(1, "dead-letters", "purge", "shop", "--all") }
 	}},
-	{"node-away", "", " is away.", 0, func(s faultyStack) func() { return s.killAndBlockRestart("queue", s.queueFollowers()[0]) }},
+	{"node-away", "", " is away.", 0, func(s faultyStack) func() {
+		return s.killAndBlockRestart("queue", s.queueFollowers()[0])
+	}},
 }, {
-	{"no-scaler", "", "No scaler leads.", 0, func(s faultyStack) func() { return s.killAndBlockRestart("scaler", "scaler-0") }},
+	{"no-scaler", "", "No scaler leads.", 0, func(s faultyStack) func() {
+		return s.killAndBlockRestart("scaler", "scaler-0")
+	}},
 	{"no-leader", "", "The queue has no leader.", 0, func(s faultyStack) func() {
 		return s.killAndBlockRestart("queue", s.queueFollowers()...)
 	}},

@@ -31,7 +31,9 @@ type faultyStack struct {
 
 func startFaultyStack(t *testing.T) faultyStack {
 	dir, demo := t.TempDir(), filepath.Join(cluster.Bin(), "demo-function")
-	waitWhileBlocked := func(name string) string { return fmt.Sprintf("while [ -e '%s/%s' ]; do sleep 0.2; done", dir, name) }
+	waitWhileBlocked := func(name string) string {
+		return fmt.Sprintf("while [ -e '%s/%s' ]; do sleep 0.2; done", dir, name)
+	}
 	functions := fmt.Sprintf(`  shop:
     command: [%[1]q]
     annotations: {SlimFaas/Function: "true"}

@@ -89,7 +89,8 @@ func testHistoryPlots(t *testing.T, c *cluster.Cluster, b browser) {
 		t.Fatal(err)
 	}
 	p.moveMouse(box.Right-2, box.Top+5)
-	p.waitFor("the pointer chooses a moment in all plots", `/^[\d:]+ to [\d:]+$/.test(`+jsPlotText(overallPlots, "Errors", ".scale")+")")
+	p.waitFor("the pointer chooses a moment in all plots",
+		`/^[\d:]+ to [\d:]+$/.test(`+jsPlotText(overallPlots, "Errors", ".scale")+")")
 	p.moveMouse(0, 0)
 
 	p.waitFor("the week is chosen", jsClickButton("Week")+" && location.hash.includes('range=week')")

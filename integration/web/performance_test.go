@@ -48,7 +48,9 @@ func TestManyFunctions(t *testing.T) {
 	for i := range functions {
 		fmt.Fprintf(&manifest, "  f-%04d: {debugUrl: %q, annotations: {SlimFaas/Function: \"true\"}}\n", i, server.URL)
 	}
-	c := cluster.Start(t, cluster.Options{Queues: 1, Functions: manifest.String(), Env: []string{"EDGE_PUBLIC_ADDRESS=", "LOG_LEVEL=warn"}})
+	c := cluster.Start(t, cluster.Options{
+		Queues: 1, Functions: manifest.String(), Env: []string{"EDGE_PUBLIC_ADDRESS=", "LOG_LEVEL=warn"},
+	})
 	edge := dashboardURL(c, 0)
 	for i := range 4 {
 		go callRoundRobin(t, c, i*functions/4, functions)
@@ -59,13 +61,15 @@ func TestManyFunctions(t *testing.T) {
 		table := serveStaticTable(t, edge, functions)
 		var dashboardMs, staticMs []float64
 		for range 9 { // alternate, so that background load affects both
-			dashboardMs, staticMs = append(dashboardMs, timeToFirstRowsMs(b, edge)), append(staticMs, timeToFirstRowsMs(b, table))
+			dashboardMs, staticMs = append(dashboardMs, timeToFirstRowsMs(b, edge)), append(staticMs,
+				timeToFirstRowsMs(b, table))
 		}
 		slices.Sort(dashboardMs)
 		slices.Sort(staticMs)
 		t.Logf("first rows after %.0f ms, those of a static table after %.0f ms", dashboardMs, staticMs)
 		if dashboardMs[len(dashboardMs)/2] > staticMs[len(staticMs)/2] {
-			t.Errorf("the first rows come later than those of a static table: %.0f ms, %.0f ms", dashboardMs[len(dashboardMs)/2], staticMs[len(staticMs)/2])
+			t.Errorf("the first rows come later than those of a static table: %.0f ms, %.0f ms",
+				dashboardMs[len(dashboardMs)/2], staticMs[len(staticMs)/2])
 		}
 	}
 
@@ -108,10 +112,13 @@ func TestManyFunctions(t *testing.T) {
 // input while other rows are reordered.
 func checkDetailsStayOpen(b browser, p tab, edge, function string) {
 	b.t.Helper()
-	const inWindow = "(({ top, bottom }) => bottom > 0 && top < innerHeight)(document.querySelector('section').getBoundingClientRect())"
+	const inWindow = "(({ top, bottom }) => bottom > 0 && top < " +
+		"innerHeight)(document.querySelector('section').getBoundingClientRect())"
 	p.waitFor("its link is there", "document.querySelector('[data-name="+function+"]').click(), true")
-	p.waitFor("it opens in the window", "document.querySelector('section')?.ariaLabel === "+jsString(function)+" && "+inWindow)
-	p.waitFor("a field has the focus", "document.querySelector('[name=path]').focus(), document.querySelector('[name=path]').select(), true")
+	p.waitFor("it opens in the window",
+		"document.querySelector('section')?.ariaLabel === "+jsString(function)+" && "+inWindow)
+	p.waitFor("a field has the focus",
+		"document.querySelector('[name=path]').focus(), document.querySelector('[name=path]').select(), true")
 	p.pressKeys("typed")
 	p.waitFor("the busiest come first", "location.hash += '&sort=calls', true")
 	order := "[...document.querySelectorAll('[data-name]')].slice(0, 9).map((a) => a.dataset.name).join()"
@@ -119,7 +126,8 @@ func checkDetailsStayOpen(b browser, p tab, edge, function string) {
 	for range 5 {
 		p.waitFor("others change their places", "window.order !== "+order+" && (window.order = "+order+") !== ''")
 	}
-	p.waitFor("what was typed is there, with the focus", "document.activeElement.name === 'path' && document.activeElement.value === 'typed' && "+inWindow)
+	p.waitFor("what was typed is there, with the focus",
+		"document.activeElement.name === 'path' && document.activeElement.value === 'typed' && "+inWindow)
 
 	other := b.newTab()
 	defer other.close()
@@ -186,11 +194,13 @@ func serveStaticTable(t *testing.T, edge string, functions int) string {
 		t.Fatal(err)
 	}
 	var table strings.Builder
-	table.WriteString(`<!doctype html><html lang="en"><meta charset="utf-8"><title>Static</title><link rel="stylesheet" href="style.css"><table><tbody>`)
+	table.WriteString(
+		`<!doctype html><html lang="en"><meta charset="utf-8"><title>Static</title><link rel="stylesheet" href="style.css"><table><tbody>`)
 	for i := range functions {
-		fmt.Fprintf(&table, `<tr class="ready"><th scope="row"><a href="#f=f-%04[1]d">f-%04[1]d</a></th><td class="state"><i></i>Ready</td>`+
-			`<td class="why">it was called of late</td><td class="figure">1</td><td class="figure"></td><td class="figure">0.2</td>`+
-			`<td class="figure"></td><td class="figure"></td></tr>`, i)
+		fmt.Fprintf(&table,
+			`<tr class="ready"><th scope="row"><a href="#f=f-%04[1]d">f-%04[1]d</a></th><td class="state"><i></i>Ready</td>`+
+				`<td class="why">it was called of late</td><td class="figure">1</td><td class="figure"></td><td class="figure">0.2</td>`+
+				`<td class="figure"></td><td class="figure"></td></tr>`, i)
 	}
 	table.WriteString("</table>")
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -245,7 +255,8 @@ func timeToFirstRowsMs(b browser, address string) float64 {
 	})()`
 	p := b.newTab()
 	defer p.close()
-	if _, err := chromedp.Call(p.ctx, page.AddScriptToEvaluateOnNewDocument, page.AddScriptToEvaluateOnNewDocumentParams{Source: script}); err != nil {
+	if _, err := chromedp.Call(p.ctx, page.AddScriptToEvaluateOnNewDocument,
+		page.AddScriptToEvaluateOnNewDocumentParams{Source: script}); err != nil {
 		b.t.Fatal(err)
 	}
 	p.runActions("opening "+address, chromedp.Navigate(address))
@@ -343,7 +354,8 @@ func findLongestTask(all []traceEvent) (time.Duration, string) {
 	}
 	var parts []string
 	for _, w := range all {
-		if w.Pid == longest.Pid && w.Tid == longest.Tid && w.Ts > longest.Ts && w.Ts < longest.Ts+longest.Dur && w.Tdur > longest.Tdur/5 {
+		if w.Pid == longest.Pid && w.Tid == longest.Tid && w.Ts > longest.Ts && w.Ts < longest.Ts+longest.Dur &&
+			w.Tdur > longest.Tdur/5 {
 			parts = append(parts, fmt.Sprintf("%s %.1f ms", w.Name, w.Tdur/1000))
 		}
 	}

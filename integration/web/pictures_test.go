@@ -59,7 +59,8 @@ func TestPictures(t *testing.T) {
 `, demo),
 	})
 	post := func(path string) {
-		if status, body, err := c.Do(0, http.MethodPost, path, http.Header{"Content-Type": {"application/json"}}, []byte("{}")); err != nil || status/100 != 2 {
+		if status, body, err := c.Do(0, http.MethodPost, path, http.Header{"Content-Type": {"application/json"}},
+			[]byte("{}")); err != nil || status/100 != 2 {
 			t.Fatalf("POST %s: %d %s, %v", path, status, body, err)
 		}
 	}
@@ -86,7 +87,9 @@ func TestPictures(t *testing.T) {
 		for _, scheme := range []string{"light", "dark"} {
 			p.emulateDisplay(width, height, 1.5, scheme)
 			frame := decodePNG(t, takeScreenshot(p, selector))
-			writeImage(t, filepath.Join(dir, name+"-"+scheme+".png"), func(w *bytes.Buffer) error { return png.Encode(w, toPaletted(frame, commonColors(frame))) })
+			writeImage(t, filepath.Join(dir, name+"-"+scheme+".png"), func(w *bytes.Buffer) error {
+				return png.Encode(w, toPaletted(frame, commonColors(frame)))
+			})
 		}
 	}
 	saveOne := func(name string, source tab, selector string) {
@@ -119,12 +122,15 @@ func TestPictures(t *testing.T) {
 	}
 	p.waitFor("the function with failed calls opens", "location.hash = 'view=attention&f=invoices', true")
 	p.waitFor("they are listed", jsPageContains("Send all again"))
-	p.waitFor("a second replica is asked for", "document.querySelector('[name=replicas]').value = 2, "+jsClickButton("Scale"))
+	p.waitFor("a second replica is asked for",
+		"document.querySelector('[name=replicas]').value = 2, "+jsClickButton("Scale"))
 	p.waitFor("the logs are followed", jsClickButton("Follow the logs"))
-	p.waitFor("both replicas have printed", jsPageContains("fn-invoices-1 | listening")+" && "+jsPageContains("fn-invoices-1 ready"))
+	p.waitFor("both replicas have printed",
+		jsPageContains("fn-invoices-1 | listening")+" && "+jsPageContains("fn-invoices-1 ready"))
 	p.waitFor("the table has its head at its top", "scrollTo(0, 0), true")
 	saveLightAndDark("function", 1200, 960, "table")
-	p.waitFor("a call opens", "document.querySelector('section a[href*=\"c=\"]')?.click(), document.querySelector('.call') !== null")
+	p.waitFor("a call opens",
+		"document.querySelector('section a[href*=\"c=\"]')?.click(), document.querySelector('.call') !== null")
 	p.waitFor("its steps are there", jsPageContains("It failed for good"))
 	saveLightAndDark("call", 1200, 900, ".call")
 
@@ -222,7 +228,8 @@ func (f *screenRecording) encodeGIF(w *bytes.Buffer) error {
 			continue
 		}
 		part, _ := now.SubImage(changed).(*image.Paletted)
-		out.Image, out.Delay, out.Disposal = append(out.Image, part), append(out.Delay, delay), append(out.Disposal, gif.DisposalNone)
+		out.Image, out.Delay, out.Disposal = append(out.Image, part), append(out.Delay, delay), append(out.Disposal,
+			gif.DisposalNone)
 	}
 	return gif.EncodeAll(w, &out)
 }
@@ -260,7 +267,8 @@ func commonColors(pictures ...image.Image) color.Palette {
 		}
 	}
 	colours := slices.SortedFunc(maps.Keys(count), func(a, b color.RGBA) int {
-		return cmp.Or(cmp.Compare(count[b], count[a]), cmp.Compare(int(a.R)<<16|int(a.G)<<8|int(a.B), int(b.R)<<16|int(b.G)<<8|int(b.B)))
+		return cmp.Or(cmp.Compare(count[b], count[a]),
+			cmp.Compare(int(a.R)<<16|int(a.G)<<8|int(a.B), int(b.R)<<16|int(b.G)<<8|int(b.B)))
 	})
 	var palette color.Palette
 	for _, c := range colours[:min(256, len(colours))] {

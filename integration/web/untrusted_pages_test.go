@@ -28,10 +28,13 @@ var attackPage string
 // Requests that web pages must not be allowed to make: operator routes and calls to a private function.
 var (
 	operatorRequests = []string{
-		"GET /cluster", "GET /explain/closed", "PUT /scale/closed", "GET /dead-letters/closed", "POST /dead-letters/closed/redrive",
+		"GET /cluster", "GET /explain/closed", "PUT /scale/closed", "GET /dead-letters/closed",
+		"POST /dead-letters/closed/redrive",
 		"DELETE /dead-letters/closed", "GET /async-calls", "DELETE /async-calls", "GET /live", "GET /activity/closed",
 	}
-	privateRequests = []string{"GET /function/closed/x", "POST /function/closed/x", "POST /async-function/closed/x", "POST /publish-event/inside"}
+	privateRequests = []string{
+		"GET /function/closed/x", "POST /function/closed/x", "POST /async-function/closed/x", "POST /publish-event/inside",
+	}
 )
 
 // TestWebPagesGetNoPrivilegedAccess runs a browser on the edge's machine, whose address is trusted as an
@@ -69,7 +72,10 @@ func TestWebPagesGetNoPrivilegedAccess(t *testing.T) {
 		Env: []string{"EDGE_PUBLIC_ADDRESS=", "EDGE_ACCESS_LOG=true"},
 	})
 	ports := c.Ports()["edge-0"]
-	listeners := map[string]string{"public": fmt.Sprintf("http://127.0.0.1:%d", ports["public"]), "internal": fmt.Sprintf("http://127.0.0.1:%d", ports["internal"])}
+	listeners := map[string]string{
+		"public":   fmt.Sprintf("http://127.0.0.1:%d", ports["public"]),
+		"internal": fmt.Sprintf("http://127.0.0.1:%d", ports["internal"]),
+	}
 	_, attackerPort, _ := net.SplitHostPort(attacker.Listener.Addr().String())
 
 	for name, edge := range listeners {
@@ -80,7 +86,8 @@ func TestWebPagesGetNoPrivilegedAccess(t *testing.T) {
 			"a page of a function":     {edge + "/function/page/", edge},
 		} {
 			b.openURL(page.pageURL + "?" + url.Values{
-				"edge": {page.target}, "report": {attacker.URL + "/report"}, "ask": append(append([]string{}, operatorRequests...), privateRequests...),
+				"edge": {page.target}, "report": {attacker.URL + "/report"},
+				"ask": append(append([]string{}, operatorRequests...), privateRequests...),
 			}.Encode())
 			select {
 			case report := <-reports:

@@ -52,15 +52,19 @@ func TestConfigurationComesFromTheEnvironment(t *testing.T) {
 	t.Parallel()
 	var c Config
 	warnings, err := settings.Load(envPrefix, &c, []string{
-		"QUEUE_NAME=queue-1", "SlimData__Directory=/database", "QUEUE_MEMBERS=queue-0=a,queue-1=b,queue-2=c", "QUEUE_INSECURE=true", "LOG_LEVEL=debug",
+		"QUEUE_NAME=queue-1", "SlimData__Directory=/database", "QUEUE_MEMBERS=queue-0=a,queue-1=b,queue-2=c",
+		"QUEUE_INSECURE=true", "LOG_LEVEL=debug",
 	})
 	if err != nil || len(warnings) != 0 {
 		t.Fatal(err, warnings)
 	}
-	if c.Node.DataDir != "/database" || len(c.Node.Members) != 3 || c.Node.Members[2].APIAddress != "c:3263" || c.Listen.BusAddress != ":4222" || c.Keep.HistoryCount != 1_000_000 {
+	if c.Node.DataDir != "/database" || len(c.Node.Members) != 3 || c.Node.Members[2].APIAddress != "c:3263" ||
+		c.Listen.BusAddress != ":4222" || c.Keep.HistoryCount != 1_000_000 {
 		t.Errorf("%+v", c)
 	}
-	_, err = settings.Load(envPrefix, &Config{}, []string{"QUEUE_HISTORY_AGE=1m", "QUEUE_API_ADDRESS=nowhere", "QUEUE_MEMBERS=a=x,b=y"})
+	_, err = settings.Load(envPrefix, &Config{}, []string{
+		"QUEUE_HISTORY_AGE=1m", "QUEUE_API_ADDRESS=nowhere", "QUEUE_MEMBERS=a=x,b=y",
+	})
 	if err == nil {
 		t.Fatal("invalid settings were accepted")
 	}
@@ -73,14 +77,19 @@ func TestConfigurationComesFromTheEnvironment(t *testing.T) {
 
 func TestSettingsHandleCommonInputVariants(t *testing.T) {
 	t.Parallel()
-	for _, members := range []string{"queue-0=a;queue-1=b;queue-2=c", "\"queue-0=a, queue-1=b, queue-2=c\"", "queue-0=a\r\nqueue-1=b\r\nqueue-2=c\r\n"} {
+	for _, members := range []string{
+		"queue-0=a;queue-1=b;queue-2=c", "\"queue-0=a, queue-1=b, queue-2=c\"", "queue-0=a\r\nqueue-1=b\r\nqueue-2=c\r\n",
+	} {
 		var c Config
-		if _, err := settings.Load(envPrefix, &c, []string{"QUEUE_NAME=queue-1", "QUEUE_INSECURE=true", "QUEUE_MEMBERS=" + members}); err != nil || len(c.Node.Members) != 3 {
+		if _, err := settings.Load(envPrefix, &c, []string{
+			"QUEUE_NAME=queue-1", "QUEUE_INSECURE=true", "QUEUE_MEMBERS=" + members,
+		}); err != nil || len(c.Node.Members) != 3 {
 			t.Errorf("%q has %d members: %v", members, len(c.Node.Members), err)
 		}
 	}
 	_, err := settings.Load(envPrefix, &Config{}, []string{"QUEUE_DISK_REFUSE_PERCENT=0.85"})
-	if err == nil || !strings.Contains(err.Error(), "QUEUE_DISK_REFUSE_PERCENT") || !strings.Contains(err.Error(), "85 and not 0.85") {
+	if err == nil || !strings.Contains(err.Error(), "QUEUE_DISK_REFUSE_PERCENT") ||
+		!strings.Contains(err.Error(), "85 and not 0.85") {
 		t.Errorf("fraction given as a percentage: got %v, want an error with a hint", err)
 	}
 }
@@ -104,7 +113,9 @@ func TestEvenMemberCountRequiresJoin(t *testing.T) {
 
 func TestCommands(t *testing.T) {
 	t.Parallel()
-	for args, want := range map[string]string{"version": "queue ", "--help": "queue health", "config-doc": "`QUEUE_MEMBERS`"} {
+	for args, want := range map[string]string{
+		"version": "queue ", "--help": "queue health", "config-doc": "`QUEUE_MEMBERS`",
+	} {
 		if status, out := runCommand(t, args, nil); status != program.ExitOK || !strings.Contains(out, want) {
 			t.Errorf("%s: %d, %s", args, status, out)
 		}
@@ -115,7 +126,8 @@ func TestCommands(t *testing.T) {
 	if status, _ := runCommand(t, "rejoin", nil); status != program.ExitUsage {
 		t.Errorf("rejoin without an ID: exit status %d", status)
 	}
-	if status, _ := runCommand(t, "health", []string{"QUEUE_ADMIN_ADDRESS=127.0.0.1:1", "QUEUE_INSECURE=true"}); status != program.ExitError {
+	if status, _ := runCommand(t, "health",
+		[]string{"QUEUE_ADMIN_ADDRESS=127.0.0.1:1", "QUEUE_INSECURE=true"}); status != program.ExitError {
 		t.Errorf("health check without a running node: exit status %d", status)
 	}
 }

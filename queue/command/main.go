@@ -62,7 +62,8 @@ func subcommands() map[string]func(context.Context, []string, program.Terminal) 
 // older copy. The leader fills it again at the next start.
 func runRejoin(_ context.Context, args []string, t program.Terminal) error {
 	if len(args) != 1 || strings.HasPrefix(args[0], "-") {
-		return program.Misusef("usage: queue rejoin INSTALLATION-ID (GET /cluster on an edge shows it, and so does the node's refusal)")
+		return program.Misusef(
+			"usage: queue rejoin INSTALLATION-ID (GET /cluster on an edge shows it, and so does the node's refusal)")
 	}
 	var c Config
 	if _, err := settings.Load(envPrefix, &c, t.Environ); err != nil {
@@ -83,7 +84,9 @@ func runNode(ctx context.Context, c *Config, log *slog.Logger) error {
 	if err := c.Node.Complete(); err != nil {
 		return err
 	}
-	a, err := app.New(ctx, app.Config{Node: c.Node, Listen: c.Listen, Retention: c.Keep, Safety: c.Guard, Profile: c.Profile, Log: log})
+	a, err := app.New(ctx, app.Config{
+		Node: c.Node, Listen: c.Listen, Retention: c.Keep, Safety: c.Guard, Profile: c.Profile, Log: log,
+	})
 	if err != nil {
 		return fmt.Errorf("starting: %w", err)
 	}

@@ -38,12 +38,16 @@ func runOperation(ctx context.Context, args []string, t program.Terminal) error 
 		Name: c.Name, DataDir: c.DataDir, SecretsDir: c.SecretsDir, API: c.API, Version: obs.Version,
 		ParseMember: func(text string) (raftnode.Member, error) {
 			m, err := app.ParseMember(text)
-			return raftnode.Member{Name: m.Name, RaftAddress: m.RaftAddress, APIAddress: m.APIAddress, RoutesAddress: m.RoutesAddress}, err
+			return raftnode.Member{
+				Name: m.Name, RaftAddress: m.RaftAddress, APIAddress: m.APIAddress, RoutesAddress: m.RoutesAddress,
+			}, err
 		},
 		FormatMembers: func(list []raftnode.Member) string {
 			members := make(app.Members, 0, len(list))
 			for _, m := range list {
-				members = append(members, app.Member{Name: m.Name, RaftAddress: m.RaftAddress, APIAddress: m.APIAddress, RoutesAddress: m.RoutesAddress})
+				members = append(members, app.Member{
+					Name: m.Name, RaftAddress: m.RaftAddress, APIAddress: m.APIAddress, RoutesAddress: m.RoutesAddress,
+				})
 			}
 			text, _ := members.MarshalText() // never fails
 			return string(text)
@@ -54,7 +58,9 @@ func runOperation(ctx context.Context, args []string, t program.Terminal) error 
 		members = app.Members{{Name: c.Name, RaftAddress: c.Raft, APIAddress: c.API, RoutesAddress: c.Routes}}
 	}
 	for _, m := range members {
-		s.Members = append(s.Members, raftnode.Member{Name: m.Name, RaftAddress: m.RaftAddress, APIAddress: m.APIAddress, RoutesAddress: m.RoutesAddress})
+		s.Members = append(s.Members, raftnode.Member{
+			Name: m.Name, RaftAddress: m.RaftAddress, APIAddress: m.APIAddress, RoutesAddress: m.RoutesAddress,
+		})
 	}
 	err := operate.Run(ctx, args, s, operate.Terminal{In: t.In, Out: t.Out, Err: t.Err})
 	if errors.Is(err, context.Canceled) {

@@ -24,7 +24,9 @@ func TestServeWithChild(t *testing.T) {
 	if err := errors.Join(syscall.Mkfifo(running, 0o666), os.Chmod(running, 0o666)); err != nil {
 		t.Fatal(err)
 	}
-	runUntilSIGTERM := []string{"/bin/sh", "-c", `trap 'touch "$2"; exit 0' TERM; echo yes >"$1"; while :; do sleep 0.01; done`, "sh", running, ended}
+	runUntilSIGTERM := []string{
+		"/bin/sh", "-c", `trap 'touch "$2"; exit 0' TERM; echo yes >"$1"; while :; do sleep 0.01; done`, "sh", running, ended,
+	}
 
 	t.Run("child is stopped first", func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())

@@ -59,7 +59,8 @@ func (c *orchestratorConfig) Validate() error {
 	switch c.Kind {
 	case kindProcess:
 		if c.ProcessSocket == "" {
-			return fmt.Errorf("%sPROCESS_SOCKET is empty: the process orchestrator is reached through bin/local's unix socket", envPrefix)
+			return fmt.Errorf("%sPROCESS_SOCKET is empty: the process orchestrator is reached through bin/local's unix socket",
+				envPrefix)
 		}
 		return nil
 	case kindKubernetes, kindDocker:
@@ -70,7 +71,10 @@ func (c *orchestratorConfig) Validate() error {
 
 // appOptions converts the configuration to [app.Options] and reads the secrets.
 func (c *config) appOptions() (options app.Options, err error) {
-	options = app.Options{Identity: c.Identity, Listen: c.Listen, Neighbours: c.Neighbours, Sleep: c.Sleep, Local: c.Orchestrator.Kind == kindProcess}
+	options = app.Options{
+		Identity: c.Identity, Listen: c.Listen, Neighbours: c.Neighbours, Sleep: c.Sleep,
+		Local: c.Orchestrator.Kind == kindProcess,
+	}
 
 	if options.Local {
 		options.LocalStateDir = filepath.Dir(c.Orchestrator.ProcessSocket)
@@ -122,7 +126,8 @@ func (c *config) setOrchestrator(options *app.Options) error {
 		return nil
 	}
 	driver, err := kube.New(kube.Options{
-		Kubeconfig: c.Orchestrator.Kubeconfig, Own: c.Orchestrator.OwnNamespace, Namespaces: c.Orchestrator.Namespaces, Jobs: parseJobsSetting(c.Orchestrator.Jobs, options.Log), Log: options.Log,
+		Kubeconfig: c.Orchestrator.Kubeconfig, Own: c.Orchestrator.OwnNamespace, Namespaces: c.Orchestrator.Namespaces,
+		Jobs: parseJobsSetting(c.Orchestrator.Jobs, options.Log), Log: options.Log,
 	})
 	if err != nil {
 		return fmt.Errorf("%sORCHESTRATOR=%s: %w", envPrefix, kindKubernetes, err)

@@ -25,7 +25,8 @@ func testEnviron(t *testing.T, extra ...string) []string {
 		}
 	}
 	return append([]string{
-		"SCALER_NAME=scaler-7", "SCALER_API_ADDRESS=127.0.0.1:0", "SCALER_QUEUE_API=http://q:1,http://q:2", "SCALER_BUS_URLS=nats://q:3",
+		"SCALER_NAME=scaler-7", "SCALER_API_ADDRESS=127.0.0.1:0", "SCALER_QUEUE_API=http://q:1,http://q:2",
+		"SCALER_BUS_URLS=nats://q:3",
 		"SCALER_PROCESS_SOCKET=/run/local.sock", "SCALER_SECRETS_DIR=" + dir,
 	}, extra...)
 }
@@ -46,8 +47,11 @@ func TestHostRulesAcceptCommonSpellings(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, text := range []string{"team-a=*.a.example.com; team-b=shop.example.com", "team-a=*.a.example.com,team-b=https://shop.example.com"} {
-		if options, _, _, err := loadConfig(testEnviron(t, "SCALER_HOSTS="+text)); err != nil || !reflect.DeepEqual(options.Hosts, want) {
+	for _, text := range []string{
+		"team-a=*.a.example.com; team-b=shop.example.com", "team-a=*.a.example.com,team-b=https://shop.example.com",
+	} {
+		if options, _, _, err := loadConfig(testEnviron(t, "SCALER_HOSTS="+text)); err != nil ||
+			!reflect.DeepEqual(options.Hosts, want) {
 			t.Errorf("%q: %v, %v", text, options.Hosts, err)
 		}
 	}
@@ -59,7 +63,8 @@ func TestLoad(t *testing.T) {
 	if err != nil || len(warnings) != 0 {
 		t.Fatalf("%v, warnings %q", err, warnings)
 	}
-	if options.Name != "scaler-7" || len(options.QueueAPI) != 2 || options.Token != "s" || options.QueueToken != "q" || cfg.localToken != "l" {
+	if options.Name != "scaler-7" || len(options.QueueAPI) != 2 || options.Token != "s" || options.QueueToken != "q" ||
+		cfg.localToken != "l" {
 		t.Errorf("%+v", options)
 	}
 }

@@ -81,7 +81,8 @@ func runDockerDriver(ctx context.Context, args []string, t program.Terminal) err
 		return err
 	}
 	if len(cfg.Shared.Namespaces) > 1 {
-		return fmt.Errorf("%sNAMESPACES names %d: with Docker there is one, the value of the label SlimFaas/Namespace", envPrefix, len(cfg.Shared.Namespaces))
+		return fmt.Errorf("%sNAMESPACES names %d: with Docker there is one, the value of the label SlimFaas/Namespace",
+			envPrefix, len(cfg.Shared.Namespaces))
 	}
 	log, err := obs.Logger(t.Err, cfg.Log.Level.String(), cfg.Log.Format)
 	if err != nil {
@@ -95,7 +96,9 @@ func runDockerDriver(ctx context.Context, args []string, t program.Terminal) err
 		log.Warn("configuration warning", "warning", warning)
 	}
 	log.Info("docker-driver starting", settings.Effective(&cfg)...)
-	options := dockeragent.Options{Networks: cfg.Docker.Networks, StateDir: cfg.Docker.Dir, Jobs: parseJobsSetting(cfg.Shared.Jobs, log), Log: log}
+	options := dockeragent.Options{
+		Networks: cfg.Docker.Networks, StateDir: cfg.Docker.Dir, Jobs: parseJobsSetting(cfg.Shared.Jobs, log), Log: log,
+	}
 	if len(cfg.Shared.Namespaces) == 1 {
 		options.Namespace = cfg.Shared.Namespaces[0]
 	}

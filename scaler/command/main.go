@@ -26,16 +26,20 @@ Settings are environment variables named SCALER_…; see docs/configuration.md.
 
 var scaler = program.Program[config]{
 	Name: "scaler", Usage: usage, Run: run, Surface: app.Surface,
-	Commands: map[string]func(context.Context, []string, program.Terminal) error{"certs": ignoreCancellation(runCerts), "docker-driver": ignoreCancellation(runDockerDriver)},
-	Log:      func(c *config) *settings.Log { return &c.Log },
-	Admin:    func(c *config) string { return c.Listen.AdminAddress },
+	Commands: map[string]func(context.Context, []string, program.Terminal) error{
+		"certs": ignoreCancellation(runCerts), "docker-driver": ignoreCancellation(runDockerDriver),
+	},
+	Log:   func(c *config) *settings.Log { return &c.Log },
+	Admin: func(c *config) string { return c.Listen.AdminAddress },
 }
 
 // Main runs the command line of this process. It does not return.
 func Main() { scaler.Main() }
 
 // ignoreCancellation wraps a command so that it does not return context.Canceled as an error.
-func ignoreCancellation(command func(context.Context, []string, program.Terminal) error) func(context.Context, []string, program.Terminal) error {
+func ignoreCancellation(
+	command func(context.Context, []string, program.Terminal) error,
+) func(context.Context, []string, program.Terminal) error {
 	return func(ctx context.Context, args []string, t program.Terminal) error {
 		if err := command(ctx, args, t); !errors.Is(err, context.Canceled) {
 			return err
@@ -50,7 +54,8 @@ func run(ctx context.Context, cfg *config, log *slog.Logger) error {
 		return err
 	}
 	if cfg.Identity.SecretsDir == "" {
-		log.Warn("configuration", "warning", envPrefix+"SECRETS_DIR is empty: this scaler cannot authenticate to the other programs")
+		log.Warn("configuration", "warning",
+			envPrefix+"SECRETS_DIR is empty: this scaler cannot authenticate to the other programs")
 	}
 	options.Log = log.With("node", options.Name)
 	if err := cfg.setOrchestrator(&options); err != nil {

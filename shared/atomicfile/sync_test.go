@@ -19,7 +19,9 @@ func TestWriteSyncReplacesOnlyAfterSuccess(t *testing.T) {
 		t.Fatal(err)
 	}
 	failed := errors.New("failed")
-	if err := atomicfile.WriteSyncWith(path, []byte("second"), func(string) error { return failed }); !errors.Is(err, failed) {
+	if err := atomicfile.WriteSyncWith(path, []byte("second"), func(string) error {
+		return failed
+	}); !errors.Is(err, failed) {
 		t.Errorf("got %v, want the error of prepare", err)
 	}
 	content, _ := os.ReadFile(path)

@@ -17,8 +17,11 @@ func TestParseRequestPrefix(t *testing.T) {
 		method, path string
 	}{
 		{&wire.StoredRequest{Method: "POST", Path: "/a%2Fb", Query: "x=1", Body: make([]byte, 5000)}, "POST", "/a%2Fb?x=1"},
-		{&wire.StoredRequest{Method: "GET", Path: "/", Headers: []*wire.Header{{Name: "Host", Values: []string{"h"}}}}, "GET", "/"},
-		{&wire.StoredRequest{Method: "GET", Path: "/" + strings.Repeat("x", 100)}, "GET", "/" + strings.Repeat("x", 56) + "…"},
+		{&wire.StoredRequest{
+			Method: "GET", Path: "/", Headers: []*wire.Header{{Name: "Host", Values: []string{"h"}}},
+		}, "GET", "/"},
+		{&wire.StoredRequest{Method: "GET", Path: "/" + strings.Repeat("x", 100)}, "GET",
+			"/" + strings.Repeat("x", 56) + "…"},
 		{&wire.StoredRequest{}, "", ""},
 	} {
 		stored, err := proto.Marshal(c.request)

@@ -44,7 +44,10 @@ func (s *asyncCall) tableRow() []string {
 	if s.LastError != nil {
 		problem = *s.LastError
 	}
-	return []string{s.ID, s.Function, s.State, fmt.Sprintf("%d of %d", s.Tries, s.MaxTries), relativeTime(s.EnqueuedAt), relativeTime(cmp.Or(s.FinishedAt, s.NextTryAt)), problem}
+	return []string{
+		s.ID, s.Function, s.State, fmt.Sprintf("%d of %d", s.Tries, s.MaxTries), relativeTime(s.EnqueuedAt),
+		relativeTime(cmp.Or(s.FinishedAt, s.NextTryAt)), problem,
+	}
 }
 
 func callTableHeader(last string) []string {
@@ -96,10 +99,12 @@ func limitFlag(c *cobra.Command) *int {
 func (a commandSet) callsCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "calls [FUNCTION | ID]", Short: "List async calls that have not ended, or follow one", GroupID: groupStored,
-		Example: "  slimfaas calls fibonacci1 --state waiting\n  slimfaas calls 0193e0a8-… --wait\n  slimfaas calls fibonacci1 --cancel",
-		Args:    ArgsBetween(0, 1, ""), ValidArgsFunction: a.completeFunctionNames,
+		Example: "  slimfaas calls fibonacci1 --state waiting\n  slimfaas calls 0193e0a8-… --wait\n" +
+			"  slimfaas calls fibonacci1 --cancel",
+		Args: ArgsBetween(0, 1, ""), ValidArgsFunction: a.completeFunctionNames,
 	}
-	state := c.Flags().String("state", "", "only those that are queued, running or waiting (for their time, or another try)")
+	state := c.Flags().String("state", "",
+		"only those that are queued, running or waiting (for their time, or another try)")
 	limit := limitFlag(c)
 	wait := c.Flags().Bool("wait", false, "wait until the call with this id has ended")
 	cancel := c.Flags().Bool("cancel", false, "cancel the call, or all calls of the function that no replica has")
@@ -145,7 +150,9 @@ func (a commandSet) callsCommand() *cobra.Command {
 	return c
 }
 
-func (e *Edge) cancelCalls(ctx context.Context, c *cobra.Command, function string, query url.Values, asJSON bool) error {
+func (e *Edge) cancelCalls(
+	ctx context.Context, c *cobra.Command, function string, query url.Values, asJSON bool,
+) error {
 	var resp struct {
 		Cancelled int `json:"Cancelled"`
 	}

@@ -78,7 +78,8 @@ func pathArg(args []string) string {
 func (a commandSet) callCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "call FUNCTION [PATH]", Short: "Call a function, and print its answer", GroupID: groupFunctions,
-		Example: "  slimfaas call fibonacci1 /hello/world\n  slimfaas call fibonacci1 /fibonacci -d '{\"input\":10}' -H 'Content-Type: application/json'\n" +
+		Example: "  slimfaas call fibonacci1 /hello/world\n  slimfaas call fibonacci1 /fibonacci -d '{\"input\":10}' -H " +
+			"'Content-Type: application/json'\n" +
 			"  slimfaas call fibonacci1 /slow --async      # prints an id for `slimfaas calls ID`",
 		Args: ArgsBetween(1, 2, missingFunctionMessage), ValidArgsFunction: a.completeFunctionNames,
 	}
@@ -145,8 +146,9 @@ func edgeError(resp *http.Response) error {
 func (a commandSet) publishCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "publish EVENT [PATH]", Short: "Send an event to its subscribers, and list who got it", GroupID: groupFunctions,
-		Example: "  slimfaas publish fibo-public /events -d '{\"a\":1}'",
-		Args:    ArgsBetween(1, 2, "name an event, as in `slimfaas publish fibo-public /events -d '{\"a\":1}'`"), ValidArgsFunction: cobra.NoFileCompletions,
+		Example:           "  slimfaas publish fibo-public /events -d '{\"a\":1}'",
+		Args:              ArgsBetween(1, 2, "name an event, as in `slimfaas publish fibo-public /events -d '{\"a\":1}'`"),
+		ValidArgsFunction: cobra.NoFileCompletions,
 	}
 	options := addRequestFlags(c)
 	asJSON := JSONFlag(c)
@@ -167,7 +169,8 @@ func (a commandSet) publishCommand() *cobra.Command {
 			defer resp.Body.Close()
 			switch err := checkResponse(resp); {
 			case isNotFound(err):
-				return fmt.Errorf("nobody subscribes to %q, or not for this caller; the annotation SlimFaas/SubscribeEvents subscribes a function", args[0])
+				return fmt.Errorf("nobody subscribes to %q, or not for this caller; "+
+					"the annotation SlimFaas/SubscribeEvents subscribes a function", args[0])
 			case err != nil:
 				return err
 			}
@@ -206,7 +209,9 @@ func printDeliveries(out io.Writer, deliveries []byte) error {
 		if d.Error != "" {
 			failed++
 		}
-		rows = append(rows, []string{d.Function, d.Replica, strconv.Itoa(d.Status), strconv.Itoa(d.DurationMs) + "ms", d.Error})
+		rows = append(rows, []string{
+			d.Function, d.Replica, strconv.Itoa(d.Status), strconv.Itoa(d.DurationMs) + "ms", d.Error,
+		})
 	}
 	if err := Table(out, rows); err != nil || failed == 0 {
 		return err

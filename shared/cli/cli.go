@@ -27,12 +27,16 @@ type Connect func(ctx context.Context) (*Edge, error)
 // more.
 func New(name, short string, connect Connect) *cobra.Command {
 	root := Group(&cobra.Command{Use: name, Short: short})
-	root.AddGroup(&cobra.Group{ID: groupFunctions, Title: "Functions:"}, &cobra.Group{ID: groupStored, Title: "What the queue keeps:"}, &cobra.Group{ID: groupSystem, Title: "The system:"})
+	root.AddGroup(&cobra.Group{ID: groupFunctions, Title: "Functions:"}, &cobra.Group{
+		ID: groupStored, Title: "What the queue keeps:",
+	}, &cobra.Group{ID: groupSystem, Title: "The system:"})
 	a := commandSet{connect: connect}
 	root.AddCommand(
-		a.listCommand(), a.topCommand(), a.explainCommand(), a.wakeCommand(), a.sleepCommand(), a.scaleCommand(), a.restartCommand(), a.pauseCommand(), a.resumeCommand(), a.wakeAllCommand(),
+		a.listCommand(), a.topCommand(), a.explainCommand(), a.wakeCommand(), a.sleepCommand(), a.scaleCommand(),
+		a.restartCommand(), a.pauseCommand(), a.resumeCommand(), a.wakeAllCommand(),
 		a.callCommand(), a.publishCommand(),
-		a.callsCommand(), a.deadLettersCommand(), a.runCommand(), a.jobsCommand(), a.workersCommand(), a.dataCommand(), a.lockCommand(), a.historyCommand(), a.savingsCommand(),
+		a.callsCommand(), a.deadLettersCommand(), a.runCommand(), a.jobsCommand(), a.workersCommand(), a.dataCommand(),
+		a.lockCommand(), a.historyCommand(), a.savingsCommand(),
 		a.logsCommand(), a.clusterCommand(),
 	)
 	for _, c := range root.Commands() {
@@ -85,7 +89,9 @@ func UnknownCommandError(c *cobra.Command, word string) error {
 	c.SuggestionsMinimumDistance = 2 // maximum edit distance
 	if similar := c.SuggestionsFor(word); len(similar) > 0 {
 		// A command that is a prefix of the input is the likeliest match, so it is listed first.
-		if prefixMatch := slices.IndexFunc(similar, func(name string) bool { return strings.HasPrefix(word, name) }); prefixMatch > 0 {
+		if prefixMatch := slices.IndexFunc(similar, func(name string) bool {
+			return strings.HasPrefix(word, name)
+		}); prefixMatch > 0 {
 			similar[0], similar[prefixMatch] = similar[prefixMatch], similar[0]
 		}
 		return program.Misusef("there is no command %q; did you mean %s?", word, strings.Join(similar, " or "))

@@ -28,32 +28,38 @@ var cannedResponses = map[string]string{
 	"GET /status-function/private": `{}`,
 	"GET /explain/busy": `{"Function":"busy","Replicas":{"Wanted":4,"Ready":4},"Reason":"rps asks for 4 replicas","Scaling":{"Wanted":4,"Replicas":4,"Signals":[{"Name":"rps","Formula":"200 ÷ 50 = 4 replicas"}],` +
 		`"Limits":[{"Name":"ReplicaMax","Words":"ReplicaMax is 4"}],"Changes":[{"AgoMs":2000,"From":2,"To":4,"Reason":"rps asks for 4 replicas"}]}}`,
-	"GET /explain/web":                   `{"Function":"web","Replicas":{"Wanted":2,"Ready":2},"Reason":"calls run","ScaledBy":"HorizontalPodAutoscaler web","AsyncCalls":"2 at once, because"}`,
-	"GET /explain/odd":                   `{"Function":"odd","Warnings":["SlimFaas/\u001b[31mX\u202e is not known"]}`,
-	"GET /explain/fib":                   `{"Function":"fib","Replicas":{"Wanted":1,"Ready":0,"Starting":1},"Reason":"calls wait","WhatWouldChangeIt":"quiet","Facts":{"Parked":2,"LastActiveAgoMs":61000},"NotReady":["fib-0: no such image","fib-1: the same"],"Problems":[]}`,
-	"GET /explain/job/greet":             `{"Job":"greet","Reason":"the oldest of 2 runs waits: it waits for fib","Running":1,"Queued":2,"NumberParallelJob":1,"Awaited":["fib"],"Runs":[{"Id":"` + callID + `","State":"Queued","Why":"it waits for fib"}]}`,
-	"POST /wake-function/fib":            "",
-	"PUT /scale/fib":                     `{"Decision":0}`,
-	"POST /restart/fib":                  `{"Restarting":true,"Replicas":{"Wanted":1},"Awaited":["1 open on fib-0 at edge-0"]}`,
-	"POST /restart/web":                  `{"Replicas":{"Wanted":0}}`,
-	"GET /async-calls":                   `[{"Id":"` + callID + `","Function":"fib","State":"Waiting","Tries":1,"MaxTries":3,"LastStatus":503}]`,
-	"GET /dead-letters/fibb":             `[]`,
-	"DELETE /async-calls":                `{"Cancelled":2}`,
-	"GET /async-calls/" + callID:         `{"Id":"` + callID + `","Function":"fib","State":"Succeeded","Tries":1,"MaxTries":3,"FinishedAt":"2026-01-02T03:04:05.000Z"}`,
-	"DELETE /async-calls/" + callID:      "",
-	"GET /dead-letters/fib":              `[{"Id":"` + callID + `","Function":"fib","State":"Dead","Tries":3,"MaxTries":3,"LastError":"connection refused"}]`,
-	"POST /dead-letters/fib/redrive":     `{"Redriven":1}`,
-	"DELETE /dead-letters/fib":           `{"Purged":4}`,
-	"GET /dead-letters/gone":             `[]`,
-	"POST /dead-letters/gone/redrive":    `{"Redriven":0}`,
-	"POST /publish-event/news/":          `[{"Function":"fib","Replica":"fib-0","Status":200,"DurationMs":3}]`,
-	"POST /publish-event/bad/":           `[{"Function":"fib","Replica":"fib-0","Status":500,"Error":"it answered 500"}]`,
-	"GET /jobs/status":                   `[{"Name":"greet","Visibility":"Private","QueueLength":2,"RunningJobs":[{}]}]`,
-	"GET /job/greet":                     `[{"Id":"` + callID + `","Status":"Running","InQueueTimestamp":639000000000000000,"StartTimestamp":-1}]`,
-	"POST /job/greet":                    `{"Id":"` + callID + `"}`,
-	"POST /job/fails":                    `{"Id":"` + callID + `"}`,
-	"GET /job/greet/" + callID:           `{"Id":"` + callID + `","State":"Succeeded","ExitCode":0,"Output":"hello\n","FinishedAt":"2026-01-02T03:04:05.000Z"}`,
-	"GET /job/fails/" + callID:           `{"Id":"` + callID + `","State":"Failed","ExitCode":7,"Reason":"it ended","FinishedAt":"2026-01-02T03:04:05.000Z"}`,
+	"GET /explain/web":        `{"Function":"web","Replicas":{"Wanted":2,"Ready":2},"Reason":"calls run","ScaledBy":"HorizontalPodAutoscaler web","AsyncCalls":"2 at once, because"}`,
+	"GET /explain/odd":        `{"Function":"odd","Warnings":["SlimFaas/\u001b[31mX\u202e is not known"]}`,
+	"GET /explain/fib":        `{"Function":"fib","Replicas":{"Wanted":1,"Ready":0,"Starting":1},"Reason":"calls wait","WhatWouldChangeIt":"quiet","Facts":{"Parked":2,"LastActiveAgoMs":61000},"NotReady":["fib-0: no such image","fib-1: the same"],"Problems":[]}`,
+	"GET /explain/job/greet":  `{"Job":"greet","Reason":"the oldest of 2 runs waits: it waits for fib","Running":1,"Queued":2,"NumberParallelJob":1,"Awaited":["fib"],"Runs":[{"Id":"` + callID + `","State":"Queued","Why":"it waits for fib"}]}`,
+	"POST /wake-function/fib": "",
+	"PUT /scale/fib":          `{"Decision":0}`,
+	"POST /restart/fib":       `{"Restarting":true,"Replicas":{"Wanted":1},"Awaited":["1 open on fib-0 at edge-0"]}`,
+	"POST /restart/web":       `{"Replicas":{"Wanted":0}}`,
+	"GET /async-calls": `[{"Id":"` + callID +
+		`","Function":"fib","State":"Waiting","Tries":1,"MaxTries":3,"LastStatus":503}]`,
+	"GET /dead-letters/fibb": `[]`,
+	"DELETE /async-calls":    `{"Cancelled":2}`,
+	"GET /async-calls/" + callID: `{"Id":"` + callID +
+		`","Function":"fib","State":"Succeeded","Tries":1,"MaxTries":3,"FinishedAt":"2026-01-02T03:04:05.000Z"}`,
+	"DELETE /async-calls/" + callID: "",
+	"GET /dead-letters/fib": `[{"Id":"` + callID +
+		`","Function":"fib","State":"Dead","Tries":3,"MaxTries":3,"LastError":"connection refused"}]`,
+	"POST /dead-letters/fib/redrive":  `{"Redriven":1}`,
+	"DELETE /dead-letters/fib":        `{"Purged":4}`,
+	"GET /dead-letters/gone":          `[]`,
+	"POST /dead-letters/gone/redrive": `{"Redriven":0}`,
+	"POST /publish-event/news/":       `[{"Function":"fib","Replica":"fib-0","Status":200,"DurationMs":3}]`,
+	"POST /publish-event/bad/":        `[{"Function":"fib","Replica":"fib-0","Status":500,"Error":"it answered 500"}]`,
+	"GET /jobs/status":                `[{"Name":"greet","Visibility":"Private","QueueLength":2,"RunningJobs":[{}]}]`,
+	"GET /job/greet": `[{"Id":"` + callID +
+		`","Status":"Running","InQueueTimestamp":639000000000000000,"StartTimestamp":-1}]`,
+	"POST /job/greet": `{"Id":"` + callID + `"}`,
+	"POST /job/fails": `{"Id":"` + callID + `"}`,
+	"GET /job/greet/" + callID: `{"Id":"` + callID +
+		`","State":"Succeeded","ExitCode":0,"Output":"hello\n","FinishedAt":"2026-01-02T03:04:05.000Z"}`,
+	"GET /job/fails/" + callID: `{"Id":"` + callID +
+		`","State":"Failed","ExitCode":7,"Reason":"it ended","FinishedAt":"2026-01-02T03:04:05.000Z"}`,
 	"GET /logs/fib":                      "fib says hello\n",
 	"GET /job/greet/" + callID + "/logs": "hello\n",
 	"GET /cluster":                       `{"Installation":"x","Queue":{"Leader":"queue-1","Members":[{"Name":"queue-1","Voter":true}]},"Scaler":{"Leader":""},"Edges":[{"Name":"edge-0"}]}`,
@@ -96,7 +102,9 @@ func runCommand(t *testing.T, address string, args ...string) (status int, out, 
 	t.Helper()
 	var stdout, stderr bytes.Buffer
 	root := cli.New("slimfaas", "", func(context.Context) (*cli.Edge, error) { return cli.NewEdge(address, "", nil) })
-	status = cli.Main(t.Context(), root, args, program.Terminal{In: strings.NewReader("typed"), Out: &stdout, Err: &stderr})
+	status = cli.Main(t.Context(), root, args, program.Terminal{
+		In: strings.NewReader("typed"), Out: &stdout, Err: &stderr,
+	})
 	return status, stdout.String(), stderr.String()
 }
 
@@ -110,13 +118,21 @@ func TestCommandOutputAndExitStatus(t *testing.T) {
 	}{
 		{"ls", 0, "fib       Asleep  0/0    Public      it sleeps: nobody calls it", ""},
 		{"ls --json", 0, `"State": "Asleep"`, ""},
-		{"explain fib", 0, "fib is not ready yet: calls wait.\n  changes with  quiet\n  replicas      1 wanted, 1 starting\n  calls         2 held until it is ready\n  last used     1m1s ago\n  not ready     fib-0: no such image\n                fib-1: the same\n", ""},
-		{"explain job/greet", 0, "greet: the oldest of 2 runs waits: it waits for fib.\n  runs       1 running, 2 waiting\n", ""},
+		{"explain fib",
+			0, "fib is not ready yet: calls wait.\n  changes with  quiet\n  replicas      1 wanted, 1 starting\n" +
+				"  calls         2 held until it is ready\n  last used     1m1s ago\n  not ready     fib-0: no such image\n" +
+				"                fib-1: the same\n", ""},
+		{"explain job/greet",
+			0, "greet: the oldest of 2 runs waits: it waits for fib.\n  runs       1 running, 2 waiting\n", ""},
 		{"explain job/nope", 1, "", `there is no job "nope"`},
-		{"explain busy", 0, "busy is awake: rps asks for 4 replicas.\n  replicas  4 wanted, 4 ready\n  calls     none\n  rps       200 ÷ 50 = 4 replicas\n" +
-			"  limit     ReplicaMax: ReplicaMax is 4\n  changed   2s ago from 2 to 4: rps asks for 4 replicas\n", ""},
-		{"explain web", 0, "web is awake: calls run.\n  replicas     2 wanted, 2 ready\n  scaled by    HorizontalPodAutoscaler web\n  calls        none\n" +
-			"  async calls  2 at once, because\n", ""},
+		{"explain busy",
+			0, "busy is awake: rps asks for 4 replicas.\n  replicas  4 wanted, 4 ready\n  calls     none\n" +
+				"  rps       200 ÷ 50 = 4 replicas\n" +
+				"  limit     ReplicaMax: ReplicaMax is 4\n  changed   2s ago from 2 to 4: rps asks for 4 replicas\n", ""},
+		{"explain web",
+			0, "web is awake: calls run.\n  replicas     2 wanted, 2 ready\n  scaled by    HorizontalPodAutoscaler web\n" +
+				"  calls        none\n" +
+				"  async calls  2 at once, because\n", ""},
 		{"explain odd", 0, `SlimFaas/\x1b[31mX\u202e is not known`, ""},
 		{"explain nope", 1, "", "slimfaas explain: there is no function \"nope\" here; `slimfaas ls` lists them\n"},
 		{"explain fibb", 1, "", `there is no function "fibb" here (did you mean fib?)`},
@@ -208,7 +224,8 @@ func TestCommandOutputAndExitStatus(t *testing.T) {
 		{"__complete wake f", 0, "fib\n", ""},
 	} {
 		status, out, err := runCommand(t, address, strings.Fields(c.args)...)
-		if status != c.status || !strings.Contains(out, c.out) || !strings.Contains(err, c.err) || status != 0 && strings.Count(err, "\n") != 1 {
+		if status != c.status || !strings.Contains(out, c.out) || !strings.Contains(err, c.err) ||
+			status != 0 && strings.Count(err, "\n") != 1 {
 			t.Errorf("slimfaas %s: %d\n%s%s", c.args, status, out, err)
 		}
 	}
@@ -229,7 +246,10 @@ func TestHelpDoesNotConnect(t *testing.T) {
 	t.Parallel()
 	connected := false
 	root := func() *cobra.Command {
-		return cli.New("slimfaas", "", func(context.Context) (*cli.Edge, error) { connected = true; return nil, context.Canceled })
+		return cli.New("slimfaas", "", func(context.Context) (*cli.Edge, error) {
+			connected = true
+			return nil, context.Canceled
+		})
 	}
 	commands := allCommandPaths(root(), nil)
 	if len(commands) < 14 {
@@ -237,7 +257,8 @@ func TestHelpDoesNotConnect(t *testing.T) {
 	}
 	for _, words := range commands {
 		var out, err bytes.Buffer
-		if status := cli.Main(t.Context(), root(), append(words, "--help"), program.Terminal{Out: &out, Err: &err}); status != 0 || connected || !strings.Contains(out.String(), "Usage:") {
+		if status := cli.Main(t.Context(), root(), append(words, "--help"),
+			program.Terminal{Out: &out, Err: &err}); status != 0 || connected || !strings.Contains(out.String(), "Usage:") {
 			t.Errorf("%v --help: %d, connected: %v\n%s%s", words, status, connected, out.String(), err.String())
 		}
 		status, stdout, stderr := runCommand(t, "http://127.0.0.1:1", words...)

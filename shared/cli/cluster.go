@@ -12,7 +12,10 @@ import (
 )
 
 func (a commandSet) clusterCommand() *cobra.Command {
-	c := &cobra.Command{Use: "cluster", Short: "Show which programs of SlimFaas there are, and who leads", GroupID: groupSystem, Args: ArgsBetween(0, 0, "")}
+	c := &cobra.Command{
+		Use: "cluster", Short: "Show which programs of SlimFaas there are, and who leads", GroupID: groupSystem,
+		Args: ArgsBetween(0, 0, ""),
+	}
 	asJSON := JSONFlag(c)
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		return a.withEdge(c, func(ctx context.Context, e *Edge) error {

@@ -51,7 +51,9 @@ func (a commandSet) dataCommand() *cobra.Command {
 		Example: "  slimfaas data put session-1 '{\"step\":2}' --ttl 10m\n  slimfaas data get session-1\n" +
 			"  slimfaas data put report @report.pdf --file\n  slimfaas data ls --file",
 	})
-	for _, newCommand := range []func(*dataScope) *cobra.Command{a.listDataCommand, a.getDataCommand, a.putDataCommand, a.removeDataCommand} {
+	for _, newCommand := range []func(*dataScope) *cobra.Command{
+		a.listDataCommand, a.getDataCommand, a.putDataCommand, a.removeDataCommand,
+	} {
 		scope := &dataScope{}
 		sub := newCommand(scope)
 		sub.Flags().BoolVar(&scope.file, "file", false, "files instead of values")

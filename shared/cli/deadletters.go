@@ -16,14 +16,18 @@ import (
 )
 
 func (a commandSet) deadLettersCommand() *cobra.Command {
-	c := Group(&cobra.Command{Use: "dead-letters", Short: "Async calls that failed for good: list them, send them again, forget them", GroupID: groupStored})
+	c := Group(&cobra.Command{
+		Use: "dead-letters", Short: "Async calls that failed for good: list them, send them again, forget them",
+		GroupID: groupStored,
+	})
 	c.AddCommand(a.listDeadLettersCommand(), a.redriveCommand(), a.purgeCommand())
 	return c
 }
 
 func (a commandSet) listDeadLettersCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "list [FUNCTION]", Short: "List the dead letters of one function, or of all", Args: ArgsBetween(0, 1, ""), ValidArgsFunction: a.completeFunctionNames,
+		Use: "list [FUNCTION]", Short: "List the dead letters of one function, or of all", Args: ArgsBetween(0, 1, ""),
+		ValidArgsFunction: a.completeFunctionNames,
 	}
 	limit := limitFlag(c)
 	asJSON := JSONFlag(c)
@@ -82,8 +86,10 @@ func deadLettersPath(function string) string { return "/dead-letters/" + url.Pat
 
 func (a commandSet) redriveCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "redrive FUNCTION [ID]", Short: "Send dead letters again: one, or all of a function", ValidArgsFunction: a.completeFunctionNames,
-		Args: ArgsBetween(1, 2, "name the function whose dead letters to send again; `slimfaas dead-letters list` shows them"),
+		Use: "redrive FUNCTION [ID]", Short: "Send dead letters again: one, or all of a function",
+		ValidArgsFunction: a.completeFunctionNames,
+		Args: ArgsBetween(1, 2,
+			"name the function whose dead letters to send again; `slimfaas dead-letters list` shows them"),
 	}
 	asJSON := JSONFlag(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
@@ -96,8 +102,9 @@ func (a commandSet) redriveCommand() *cobra.Command {
 
 func (a commandSet) purgeCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "purge FUNCTION (ID | --all)", Short: "Forget dead letters, with their requests", ValidArgsFunction: a.completeFunctionNames,
-		Args: ArgsBetween(1, 2, "name the function whose dead letters to forget, and an id or --all"),
+		Use: "purge FUNCTION (ID | --all)", Short: "Forget dead letters, with their requests",
+		ValidArgsFunction: a.completeFunctionNames,
+		Args:              ArgsBetween(1, 2, "name the function whose dead letters to forget, and an id or --all"),
 	}
 	all := c.Flags().Bool("all", false, "forget all of the function")
 	asJSON := JSONFlag(c)
@@ -114,7 +121,9 @@ func (a commandSet) purgeCommand() *cobra.Command {
 
 // changeDeadLetters redrives or purges the dead letters of the function args[0], or only the one with the ID
 // args[1]. It passes the number of affected calls to printResult.
-func (a commandSet) changeDeadLetters(c *cobra.Command, args []string, asJSON bool, method, path string, printResult func(out io.Writer, n int)) error {
+func (a commandSet) changeDeadLetters(
+	c *cobra.Command, args []string, asJSON bool, method, path string, printResult func(out io.Writer, n int),
+) error {
 	path = deadLettersPath(args[0]) + path
 	if len(args) == 2 {
 		if !uuidPattern.MatchString(args[1]) {

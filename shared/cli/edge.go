@@ -83,7 +83,9 @@ func (e *Edge) Close() {
 }
 
 // send sends a request with the API key. The caller must close the response body.
-func (e *Edge) send(ctx context.Context, method, path string, header http.Header, body io.Reader) (*http.Response, error) {
+func (e *Edge) send(
+	ctx context.Context, method, path string, header http.Header, body io.Reader,
+) (*http.Response, error) {
 	request, err := http.NewRequestWithContext(ctx, method, e.url+path, body)
 	if err != nil {
 		return nil, fmt.Errorf("making the request: %w", err)

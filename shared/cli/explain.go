@@ -79,7 +79,8 @@ type explanation struct {
 
 func (a commandSet) explainCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "explain FUNCTION", Short: "Say why a function sleeps or is awake, and what is wrong with it", GroupID: groupFunctions,
+		Use: "explain FUNCTION", Short: "Say why a function sleeps or is awake, and what is wrong with it",
+		GroupID: groupFunctions,
 		Example: "  slimfaas explain fibonacci1\n  slimfaas explain job/greet               # why the runs of a job wait",
 		Args:    ArgsBetween(1, 1, missingFunctionMessage), ValidArgsFunction: a.completeFunctionNames,
 	}
@@ -129,7 +130,8 @@ func (x *explanation) print(out io.Writer) error {
 	case x.Replicas.Wanted > 0:
 		state = "is not ready yet"
 	}
-	fmt.Fprintf(out, "%s %s: %s.\n", x.Function, state, printable.Escape(cmp.Or(strings.TrimPrefix(x.Reason, "it sleeps: "), "no reason is known")))
+	fmt.Fprintf(out, "%s %s: %s.\n",
+		x.Function, state, printable.Escape(cmp.Or(strings.TrimPrefix(x.Reason, "it sleeps: "), "no reason is known")))
 	var rows [][]string
 	addRows := func(label string, values ...string) {
 		for _, value := range values {
@@ -142,7 +144,8 @@ func (x *explanation) print(out io.Writer) error {
 	f := &x.Facts
 	addRows("changes with", x.WhatWouldChangeIt)
 	addRows("replicas", formatCounts(
-		"wanted", x.Replicas.Wanted, "ready", x.Replicas.Ready, "starting", x.Replicas.Starting, "finishing their calls", x.Replicas.Draining,
+		"wanted", x.Replicas.Wanted, "ready", x.Replicas.Ready, "starting", x.Replicas.Starting, "finishing their calls",
+		x.Replicas.Draining,
 	))
 	addRows("scaled by", x.ScaledBy)
 	addRows("calls", formatCounts(

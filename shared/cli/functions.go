@@ -74,11 +74,14 @@ func (e *Edge) explainFunctionNotFound(ctx context.Context, name string) error {
 }
 
 func (e *Edge) operatorOnlyError() error {
-	return fmt.Errorf("%s tells this to operators only: ask from inside the container, as in `docker exec NAME /edge ls`, or its port 5001", e.url)
+	return fmt.Errorf("%s tells this to operators only: ask from inside the container, "+
+		"as in `docker exec NAME /edge ls`, or its port 5001", e.url)
 }
 
 // completeFunctionNames provides shell completion for a function name.
-func (a commandSet) completeFunctionNames(c *cobra.Command, args []string, _ string) (names []string, _ cobra.ShellCompDirective) {
+func (a commandSet) completeFunctionNames(
+	c *cobra.Command, args []string, _ string,
+) (names []string, _ cobra.ShellCompDirective) {
 	if len(args) == 0 {
 		_ = a.withEdge(c, func(ctx context.Context, e *Edge) error { // completion ignores errors
 			all, err := e.Functions(ctx)
@@ -192,7 +195,8 @@ func (a commandSet) wakeCommand() *cobra.Command {
 			return program.Misusef("--wait is at most %s", formatDuration(maxLongPoll))
 		}
 		return a.withEdge(c, func(ctx context.Context, e *Edge) error {
-			path, message := "/wake-function/"+url.PathEscape(args[0]), withProgramName(c.Root(), " wakes; `slimfaas ls` shows when it is ready")
+			path := "/wake-function/" + url.PathEscape(args[0])
+			message := withProgramName(c.Root(), " wakes; `slimfaas ls` shows when it is ready")
 			if *wait > 0 {
 				path, message = path+"?wait="+wait.String(), " is ready"
 			}
@@ -239,7 +243,8 @@ func (a commandSet) scaleCommand() *cobra.Command {
 			case *asJSON:
 				return PrintJSON(c.OutOrStdout(), resp)
 			}
-			fmt.Fprintf(c.OutOrStdout(), "%s gets %s for %s\n", args[0], pluralize(replicas, "replica"), formatDuration(*duration))
+			fmt.Fprintf(c.OutOrStdout(), "%s gets %s for %s\n",
+				args[0], pluralize(replicas, "replica"), formatDuration(*duration))
 			var state sleepState
 			err = json.Unmarshal(resp, &state)
 			if err == nil && replicas == 0 && state.staysAwake() {

@@ -53,7 +53,8 @@ func isForeground(terminal *os.File) bool {
 // startWatchdog starts a shell that kills the group if this process dies, because nobody would renew the lock then.
 // Without a shell, as in the edge's image, there is no watchdog.
 func (g *processGroup) startWatchdog() {
-	watchdog := exec.Command("/bin/sh", "-c", `read -r line || kill -s KILL -- "-$0"`, strconv.Itoa(g.id)) //nolint:gosec,noctx // ended by close
+	//nolint:gosec,noctx // ended by close
+	watchdog := exec.Command("/bin/sh", "-c", `read -r line || kill -s KILL -- "-$0"`, strconv.Itoa(g.id))
 	watchdog.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	lifeline, err := watchdog.StdinPipe()
 	if err == nil && watchdog.Start() == nil {

@@ -22,7 +22,8 @@ func (g *processGroup) kill()         { _ = g.process.Kill() }
 func (g *processGroup) close()        {}
 
 func (g *processGroup) terminate() {
-	_ = exec.Command("taskkill", "/F", "/T", "/PID", strconv.Itoa(g.process.Pid)).Run() //nolint:gosec,noctx // kill follows
+	//nolint:gosec,noctx // kill follows
+	_ = exec.Command("taskkill", "/F", "/T", "/PID", strconv.Itoa(g.process.Pid)).Run()
 }
 
 func exitStatus(state *os.ProcessState) int { return state.ExitCode() }

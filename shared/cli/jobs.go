@@ -30,10 +30,12 @@ type jobRun struct {
 func (a commandSet) runCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "run JOB [ARGUMENT]...", Short: "Run a job, with arguments", GroupID: groupStored,
-		Example: "  slimfaas run greet world --logs\n  slimfaas run greet -- --loud world      # what begins with a dash stands behind --",
-		Args:    ArgsBetween(1, 1<<20, "name a job; `slimfaas jobs` lists them"), ValidArgsFunction: a.completeJobNames,
+		Example: "  slimfaas run greet world --logs\n  slimfaas run greet -- --loud world      # what begins with a dash " +
+			"stands behind --",
+		Args: ArgsBetween(1, 1<<20, "name a job; `slimfaas jobs` lists them"), ValidArgsFunction: a.completeJobNames,
 	}
-	wait := c.Flags().Bool("wait", false, "wait for the end, and print what the job printed; a failed run ends with status 1")
+	wait := c.Flags().Bool("wait", false,
+		"wait for the end, and print what the job printed; a failed run ends with status 1")
 	logs := c.Flags().Bool("logs", false, "print what the job prints while it runs, and wait for its end as --wait does")
 	environment := c.Flags().StringArrayP("env", "e", nil, "a variable for this run, as in NAME=value")
 	asJSON := JSONFlag(c)
@@ -61,7 +63,8 @@ func (a commandSet) runCommand() *cobra.Command {
 			err := e.DoJSON(ctx, http.MethodPost, path, body, &resp)
 			if isNotFound(err) {
 				if c.ArgsLenAtDash() == 0 { // as in `slimfaas run -- npm start`
-					return fmt.Errorf("`slimfaas run` runs a job, and there is no job %q; to run the application of this folder, type `slimfaas up -- %s`",
+					return fmt.Errorf("`slimfaas run` runs a job, and there is no job %q; "+
+						"to run the application of this folder, type `slimfaas up -- %s`",
 						args[0], strings.Join(args, " "))
 				}
 				return e.unknownJobError(ctx, args[0])
@@ -126,7 +129,9 @@ type jobStatus struct {
 	Problems    []string   `json:"Problems"`
 }
 
-func (a commandSet) completeJobNames(c *cobra.Command, args []string, _ string) (names []string, _ cobra.ShellCompDirective) {
+func (a commandSet) completeJobNames(
+	c *cobra.Command, args []string, _ string,
+) (names []string, _ cobra.ShellCompDirective) {
 	if len(args) == 0 {
 		_ = a.withEdge(c, func(ctx context.Context, e *Edge) error { // completion ignores errors
 			var all []jobStatus
@@ -142,7 +147,8 @@ func (a commandSet) completeJobNames(c *cobra.Command, args []string, _ string) 
 
 func (a commandSet) jobsCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "jobs [JOB]", Short: "List the jobs, or the runs of one", GroupID: groupStored, Args: ArgsBetween(0, 1, ""), ValidArgsFunction: a.completeJobNames,
+		Use: "jobs [JOB]", Short: "List the jobs, or the runs of one", GroupID: groupStored, Args: ArgsBetween(0, 1, ""),
+		ValidArgsFunction: a.completeJobNames,
 	}
 	asJSON := JSONFlag(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
@@ -166,7 +172,8 @@ func (a commandSet) jobsCommand() *cobra.Command {
 				return fmt.Errorf("reading the jobs: %w", err)
 			}
 			if len(table) == 1 {
-				fmt.Fprintln(c.OutOrStdout(), withProgramName(c.Root(), "There are none yet. docs/jobs.md shows how to make a job, `slimfaas run JOB` runs it."))
+				fmt.Fprintln(c.OutOrStdout(),
+					withProgramName(c.Root(), "There are none yet. docs/jobs.md shows how to make a job, `slimfaas run JOB` runs it."))
 				return nil
 			}
 			return Table(c.OutOrStdout(), table)
@@ -196,7 +203,10 @@ func explainJob(out io.Writer, resp []byte) error {
 		return fmt.Errorf("reading the explanation: %w", err)
 	}
 	fmt.Fprintf(out, "%s: %s.\n", x.Job, printable.Escape(x.Reason))
-	rows := [][]string{{"  runs", formatCounts("running", x.Running, "waiting", x.Queued)}, {"  at once", strconv.Itoa(x.NumberParallelJob) + " (NumberParallelJob)"}}
+	rows := [][]string{
+		{"  runs", formatCounts("running", x.Running, "waiting", x.Queued)},
+		{"  at once", strconv.Itoa(x.NumberParallelJob) + " (NumberParallelJob)"},
+	}
 	for _, function := range x.Awaited {
 		rows = append(rows, []string{"  waits for", function})
 	}
@@ -216,7 +226,10 @@ func jobRows(resp []byte) ([][]string, error) {
 	err := json.Unmarshal(resp, &all)
 	rows := [][]string{{"JOB", "VISIBILITY", "RUNNING", "WAITING", "PROBLEMS"}}
 	for _, job := range all {
-		rows = append(rows, []string{job.Name, job.Visibility, strconv.Itoa(len(job.RunningJobs)), strconv.Itoa(job.QueueLength), strings.Join(job.Problems, "; ")})
+		rows = append(rows, []string{
+			job.Name, job.Visibility, strconv.Itoa(len(job.RunningJobs)), strconv.Itoa(job.QueueLength),
+			strings.Join(job.Problems, "; "),
+		})
 	}
 	return rows, err
 }

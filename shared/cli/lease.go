@@ -45,7 +45,9 @@ type lease struct {
 
 func newLease(e *Edge, scope dataScope, name string, ttl time.Duration) *lease {
 	host, _ := os.Hostname() // informational only
-	return &lease{edge: e, scope: scope, name: name, ttl: ttl, holder: fmt.Sprintf("%s pid %d %s", host, os.Getpid(), rand.Text())}
+	return &lease{
+		edge: e, scope: scope, name: name, ttl: ttl, holder: fmt.Sprintf("%s pid %d %s", host, os.Getpid(), rand.Text()),
+	}
 }
 
 // renewAt, terminateAt and killAt return when to renew the lease, and when to send SIGTERM and SIGKILL to the
@@ -64,7 +66,8 @@ func (l *lease) acquire(ctx context.Context, giveUpAt time.Time, log io.Writer) 
 			return nil
 		}
 		reachedEdge = reachedEdge || statusOf(err) != 0
-		if !reachedEdge && !errors.Is(err, context.DeadlineExceeded) || !isTransient(err) && statusOf(err) != http.StatusPreconditionFailed {
+		if !reachedEdge && !errors.Is(err, context.DeadlineExceeded) ||
+			!isTransient(err) && statusOf(err) != http.StatusPreconditionFailed {
 			return err
 		}
 		var holder, etag string
@@ -181,7 +184,9 @@ func (l *lease) write(ctx context.Context, timeout time.Duration) error {
 		condition = http.Header{"If-Match": {l.etag}}
 	}
 	sent := time.Now()
-	_, etag, err := l.request(ctx, timeout, http.MethodPost, url.Values{"ttl": {strconv.FormatInt(l.ttl.Milliseconds(), 10)}}, condition)
+	_, etag, err := l.request(ctx, timeout, http.MethodPost, url.Values{
+		"ttl": {strconv.FormatInt(l.ttl.Milliseconds(), 10)},
+	}, condition)
 	if err == nil && etag == "" {
 		err = fmt.Errorf("the response of %s has no ETag", l.edge.url)
 	}

@@ -72,7 +72,8 @@ The exit status is COMMAND's, 75 if the lock is still taken after --wait, and 1 
 				err = runLocked(ctx, c, l, args[1:])
 			}
 			if releaseErr := l.release(context.WithoutCancel(ctx)); releaseErr != nil && l.etag != "" {
-				fmt.Fprintf(c.ErrOrStderr(), "lock %s was not released, and expires within %s: %v\n", args[0], formatDuration(*ttl), releaseErr)
+				fmt.Fprintf(c.ErrOrStderr(), "lock %s was not released, and expires within %s: %v\n",
+					args[0], formatDuration(*ttl), releaseErr)
 			}
 			return err
 		})

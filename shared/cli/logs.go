@@ -77,7 +77,10 @@ func (e *Edge) Logs(ctx context.Context, out io.Writer, opts Logs) error {
 		switch {
 		case isNotFound(err), errors.As(err, &r) && r.status == http.StatusBadRequest: // no job can have such a name
 			near := didYouMean(opts.Name, append(e.functionNames(ctx), e.jobNames(ctx)...))
-			return logsUnavailableError{fmt.Errorf("there is no function and no job %q here%s; `slimfaas ls` and `slimfaas jobs` list them", opts.Name, near)}
+			return logsUnavailableError{
+				fmt.Errorf("there is no function and no job %q here%s; `slimfaas ls` and `slimfaas jobs` list them",
+					opts.Name, near),
+			}
 		case err != nil:
 			return err
 		case len(runs) == 0:

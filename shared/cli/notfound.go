@@ -11,7 +11,8 @@ import (
 // UnknownFunctionError returns the error for a function that does not exist. It suggests the most similar
 // name among the functions that this caller may see.
 func (e *Edge) UnknownFunctionError(ctx context.Context, name string) error {
-	return fmt.Errorf("there is no function %q here%s; `slimfaas ls` lists them", name, didYouMean(name, e.functionNames(ctx)))
+	return fmt.Errorf("there is no function %q here%s; `slimfaas ls` lists them",
+		name, didYouMean(name, e.functionNames(ctx)))
 }
 
 func (e *Edge) unknownJobError(ctx context.Context, name string) error {

@@ -28,14 +28,17 @@ func IsPaused(err error) bool {
 
 func (a commandSet) pauseCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "pause FUNCTION", Short: "Hold a function at zero replicas for maintenance, until it is resumed", GroupID: groupFunctions,
+		Use: "pause FUNCTION", Short: "Hold a function at zero replicas for maintenance, until it is resumed",
+		GroupID: groupFunctions,
 		Long: `Hold a function at zero replicas for maintenance, until it is resumed.
 
 Running calls may finish first. New sync calls get a 503, and async calls wait. Nothing wakes the function, and the
 pause survives restarts of SlimFaas. The command returns when the last replica has stopped.`,
-		Example: "  slimfaas pause fibonacci1", ValidArgsFunction: a.completeFunctionNames, Args: ArgsBetween(1, 1, missingFunctionMessage),
+		Example: "  slimfaas pause fibonacci1", ValidArgsFunction: a.completeFunctionNames,
+		Args: ArgsBetween(1, 1, missingFunctionMessage),
 	}
-	wait := c.Flags().Duration("wait", defaultPauseWait, "how long to wait until its replicas have stopped; 0 does not wait")
+	wait := c.Flags().Duration("wait", defaultPauseWait,
+		"how long to wait until its replicas have stopped; 0 does not wait")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if *wait < 0 {
 			return program.Misusef("--wait %s is negative", *wait)
@@ -61,7 +64,8 @@ pause survives restarts of SlimFaas. The command returns when the last replica h
 func (a commandSet) resumeCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "resume FUNCTION", Short: "End the pause of a function", GroupID: groupFunctions,
-		Example: "  slimfaas resume fibonacci1", ValidArgsFunction: a.completeFunctionNames, Args: ArgsBetween(1, 1, missingFunctionMessage),
+		Example: "  slimfaas resume fibonacci1", ValidArgsFunction: a.completeFunctionNames,
+		Args: ArgsBetween(1, 1, missingFunctionMessage),
 		RunE: func(c *cobra.Command, args []string) error {
 			return a.withEdge(c, func(ctx context.Context, e *Edge) error {
 				err := e.setPaused(ctx, http.MethodDelete, args[0])
@@ -106,7 +110,8 @@ func (e *Edge) waitUntilStopped(ctx context.Context, c *cobra.Command, name stri
 			}
 		}
 		if !notify.Pause(ctx, sleepPollInterval) {
-			return fmt.Errorf("%s is paused, but its replicas have not stopped yet; `slimfaas explain %[1]s` says why: %w", name, ctx.Err())
+			return fmt.Errorf("%s is paused, but its replicas have not stopped yet; `slimfaas explain %[1]s` says why: %w",
+				name, ctx.Err())
 		}
 	}
 }

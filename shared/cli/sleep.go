@@ -18,14 +18,16 @@ import (
 const (
 	// sleepSeconds is how long the request for zero replicas is valid. Running calls may finish during this time.
 	sleepSeconds = 10
-	// sleepWait is how long the command waits for work to end. It outlasts the 3 s for which a wake keeps a function awake.
+	// sleepWait is how long the command waits for work to end. It outlasts the 3 s for which a wake keeps a
+	// function awake.
 	sleepWait         = 4 * time.Second
 	sleepPollInterval = 100 * time.Millisecond
 )
 
 func (a commandSet) sleepCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "sleep FUNCTION", Aliases: []string{"stop"}, Short: "Send a function to sleep; its next call wakes it", GroupID: groupFunctions,
+		Use: "sleep FUNCTION", Aliases: []string{"stop"}, Short: "Send a function to sleep; its next call wakes it",
+		GroupID: groupFunctions,
 		Long: `Send a function to sleep; its next call wakes it.
 
 Work is never interrupted. If calls, streams, a schedule or another function keep it awake, the command says so.`,
@@ -40,7 +42,9 @@ Work is never interrupted. If calls, streams, a schedule or another function kee
 // putToSleep requests zero replicas and reports the outcome.
 func (e *Edge) putToSleep(ctx context.Context, out io.Writer, name string) error {
 	var state sleepState
-	err := e.DoJSON(ctx, http.MethodPut, "/scale/"+url.PathEscape(name), map[string]any{"Replicas": 0, "ForSeconds": sleepSeconds}, &state)
+	err := e.DoJSON(ctx, http.MethodPut, "/scale/"+url.PathEscape(name), map[string]any{
+		"Replicas": 0, "ForSeconds": sleepSeconds,
+	}, &state)
 	switch {
 	case isNotFound(err):
 		return e.explainFunctionNotFound(ctx, name)
@@ -118,12 +122,14 @@ func (s *sleepState) print(out io.Writer, name string, left time.Duration) {
 	case s.staysAwake():
 		fmt.Fprintf(out, "%s stays awake: %s\n", name, s.awakeReason())
 		if !s.isFinal() && left >= time.Second {
-			fmt.Fprintf(out, "It goes to sleep if that ends within %s, and otherwise after its idle time.\n", formatDuration(left))
+			fmt.Fprintf(out, "It goes to sleep if that ends within %s, and otherwise after its idle time.\n",
+				formatDuration(left))
 		}
 	case len(s.Awaited) > 0:
 		fmt.Fprintf(out, "%s is not asleep yet; waiting for: %s\n", name, printable.Escape(strings.Join(s.Awaited, ", ")))
 	case s.Facts.NextTryInMs != nil:
-		fmt.Fprintf(out, "%s goes to sleep, and wakes in %s for a waiting async call\n", name, formatDuration(time.Duration(*s.Facts.NextTryInMs)*time.Millisecond))
+		fmt.Fprintf(out, "%s goes to sleep, and wakes in %s for a waiting async call\n",
+			name, formatDuration(time.Duration(*s.Facts.NextTryInMs)*time.Millisecond))
 	default:
 		fmt.Fprintln(out, name+" goes to sleep")
 	}

@@ -20,13 +20,19 @@ func TestSleepReportsTheOutcome(t *testing.T) {
 		responses []string // the last one is repeated
 		want      string
 	}{
-		"open stream":       {"sleep fib", []string{stream}, "fib stays awake: calls are in progress (2 open calls, 1 open stream or WebSocket)\nIt goes"},
-		"call that ends":    {"sleep fib", []string{stream, drain, `{"Decision":0}`}, "fib goes to sleep\n"},
-		"cancelled drain":   {"sleep fib", []string{drain, stream}, "fib stays awake: calls are in progress"},
-		"scaled externally": {"sleep fib", []string{`{"Decision":1,"Reason":"its replicas belong to KEDA"}`}, "fib stays awake: its replicas belong to KEDA\n"},
-		"delayed call":      {"sleep fib", []string{`{"Decision":0,"Facts":{"NextTryInMs":5000}}`}, "fib goes to sleep, and wakes in 5s"},
-		"no scaler":         {"sleep fib", []string{`{"Function":"fib"}`}, "fib may stay awake"},
-		"scale to zero":     {"scale fib 0", []string{stream}, "fib gets 0 replicas for 1m0s\nfib stays awake for now: calls are in progress"},
+		"open stream": {"sleep fib",
+			[]string{stream}, "fib stays awake: calls are in progress (2 open calls, 1 open stream or WebSocket)\nIt goes"},
+		"call that ends":  {"sleep fib", []string{stream, drain, `{"Decision":0}`}, "fib goes to sleep\n"},
+		"cancelled drain": {"sleep fib", []string{drain, stream}, "fib stays awake: calls are in progress"},
+		"scaled externally": {"sleep fib", []string{
+			`{"Decision":1,"Reason":"its replicas belong to KEDA"}`,
+		}, "fib stays awake: its replicas belong to KEDA\n"},
+		"delayed call": {"sleep fib", []string{
+			`{"Decision":0,"Facts":{"NextTryInMs":5000}}`,
+		}, "fib goes to sleep, and wakes in 5s"},
+		"no scaler": {"sleep fib", []string{`{"Function":"fib"}`}, "fib may stay awake"},
+		"scale to zero": {"scale fib 0",
+			[]string{stream}, "fib gets 0 replicas for 1m0s\nfib stays awake for now: calls are in progress"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -22,7 +22,9 @@ import (
 
 // statsCommand completes c as a command that fetches the route named like c, for one function or for all, and
 // passes the response to show.
-func statsCommand[T any](a commandSet, c *cobra.Command, defaultRange string, show func(io.Writer, T) error) *cobra.Command {
+func statsCommand[T any](
+	a commandSet, c *cobra.Command, defaultRange string, show func(io.Writer, T) error,
+) *cobra.Command {
 	c.GroupID, c.Args, c.ValidArgsFunction = groupStored, ArgsBetween(0, 1, ""), a.completeFunctionNames
 	asJSON, period := JSONFlag(c), c.Flags().String("range", defaultRange, "hour or week")
 	c.RunE = func(c *cobra.Command, args []string) error {
@@ -57,7 +59,8 @@ func (e *Edge) explainMissingStats(ctx context.Context, names []string) error {
 	case isNotFound(e.DoJSON(ctx, http.MethodGet, "/cluster", nil, nil)):
 		return e.operatorOnlyError()
 	}
-	return errors.New("there are no statistics yet: edges and scalers of an older release keep none, and a scaler must lead")
+	return errors.New(
+		"there are no statistics yet: edges and scalers of an older release keep none, and a scaler must lead")
 }
 
 func (a commandSet) historyCommand() *cobra.Command {

@@ -50,7 +50,9 @@ func TestTopAppliesChangesAndReconnects(t *testing.T) {
 	}))
 	t.Cleanup(server.Close)
 	views := make(chan view)
-	go commandSet{func(context.Context) (*Edge, error) { return NewEdge(server.URL, "", nil) }}.streamViews(t.Context(), views)
+	go commandSet{
+		func(context.Context) (*Edge, error) { return NewEdge(server.URL, "", nil) },
+	}.streamViews(t.Context(), views)
 	for _, want := range []string{"2 a crashes.", "3 a crashes.", "2 All is well.", "2 No word", "2 This edge is of"} {
 		v := <-views
 		if got := fmt.Sprint(len(v.Functions), " ", v.summary()[0].text); !strings.HasPrefix(got, want) {

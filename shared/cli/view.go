@@ -95,7 +95,8 @@ func (v view) renderTable(shown []liveFunction, width int) (all []styledLine) {
 			why = "sleeps in " + formatDuration(max(time.Second, time.Duration(f.SleepsAt-v.Now)*time.Millisecond))
 		}
 		rows = append(rows, []string{
-			truncate(f.Name, max(width/3, len(rows[0][0]))), displayState(f.State, f.Paused), fmt.Sprintf("%d/%d", f.Running, f.Wanted),
+			truncate(f.Name, max(width/3, len(rows[0][0]))), displayState(f.State, f.Paused),
+			fmt.Sprintf("%d/%d", f.Running, f.Wanted),
 			formatCount(f.Calls), formatCount(f.Errors), formatCount(f.InFlight), formatCount(f.Pending + f.Queued),
 			cmp.Or(strings.TrimPrefix(f.IssueText, f.Name+" "), why),
 		})

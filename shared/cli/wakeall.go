@@ -22,7 +22,8 @@ const wakeAllPollInterval = 250 * time.Millisecond
 
 func (a commandSet) wakeAllCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "wake-all", Short: "Wake every function and keep it awake, before SlimFaas is uninstalled", GroupID: groupFunctions,
+		Use: "wake-all", Short: "Wake every function and keep it awake, before SlimFaas is uninstalled",
+		GroupID: groupFunctions,
 		Long: `Wake every function and keep it awake, before SlimFaas is uninstalled.
 
 Functions start after their dependencies. After two thirds of the timeout, the remaining ones start regardless.

@@ -13,13 +13,17 @@ import (
 )
 
 func (a commandSet) workersCommand() *cobra.Command {
-	c := Group(&cobra.Command{Use: "workers", Short: "List the names that workers have registered, or forget them", GroupID: groupStored})
+	c := Group(&cobra.Command{
+		Use: "workers", Short: "List the names that workers have registered, or forget them", GroupID: groupStored,
+	})
 	c.AddCommand(a.listWorkersCommand(), a.forgetWorkersCommand())
 	return c
 }
 
 func (a commandSet) listWorkersCommand() *cobra.Command {
-	c := &cobra.Command{Use: "list", Short: "List the names of connected and departed workers", Args: ArgsBetween(0, 0, "")}
+	c := &cobra.Command{
+		Use: "list", Short: "List the names of connected and departed workers", Args: ArgsBetween(0, 0, ""),
+	}
 	asJSON := JSONFlag(c)
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		return a.withEdge(c, func(ctx context.Context, e *Edge) error {

@@ -64,7 +64,8 @@ func Parse(fields, zone string) (Schedule, error) {
 		texts = strings.Fields(macros[strings.ToLower(texts[0])])
 	}
 	if len(texts) != len(fieldSpecs) {
-		return Schedule{}, fmt.Errorf("schedule %q has %d fields: expected 5, minute hour day-of-month month day-of-week, or @daily and the like", fields, len(texts))
+		return Schedule{}, fmt.Errorf("schedule %q has %d fields: expected 5, minute hour day-of-month month day-of-week, "+
+			"or @daily and the like", fields, len(texts))
 	}
 	var bits [len(fieldSpecs)]uint64
 	for i, text := range texts {
@@ -79,7 +80,9 @@ func Parse(fields, zone string) (Schedule, error) {
 		return Schedule{}, err
 	}
 	schedule := Schedule{
-		spec:   cron.SpecSchedule{Second: 1, Minute: bits[0], Hour: bits[1], Dom: bits[2], Month: bits[3], Dow: bits[4], Location: time.UTC},
+		spec: cron.SpecSchedule{
+			Second: 1, Minute: bits[0], Hour: bits[1], Dom: bits[2], Month: bits[3], Dow: bits[4], Location: time.UTC,
+		},
 		zone:   location,
 		hourly: strings.HasPrefix(texts[1], "*"),
 	}
@@ -186,7 +189,8 @@ func (f field) describeSyntax() string {
 	} else if f.names != "" {
 		names = " or names such as JAN"
 	}
-	return fmt.Sprintf("numbers from %d to %d%s, as *, a or a-b, each with an optional /n, parted by commas", f.min, f.max, names)
+	return fmt.Sprintf("numbers from %d to %d%s, as *, a or a-b, each with an optional /n, parted by commas",
+		f.min, f.max, names)
 }
 
 // parseRange parses one list element: `*`, `a` or `a-b`, with an optional `/n`.

@@ -58,9 +58,12 @@ func TestGrammar(t *testing.T) {
 
 func TestParseErrorNamesInvalidField(t *testing.T) {
 	for fields, field := range map[string]string{
-		"*/0 * * * *": "minute", "60 * * * *": "minute", "5-1 * * * *": "minute", "1,,2 * * * *": "minute", "+5 * * * *": "minute", "-5 * * * *": "minute",
-		"99999999999999999999 * * * *": "minute", "1/ * * * *": "minute", "* 24 * * *": "hour", "* * 0 * *": "day of month", "? * * * *": "minute",
-		"* * 32 * *": "day of month", "* * * JANU *": "month", "* * * ANF *": "month", "* * * 13 *": "month", "* * * * MONDAY": "day of week", "* * * * 8": "day of week", "* * * * 7/1": "day of week",
+		"*/0 * * * *": "minute", "60 * * * *": "minute", "5-1 * * * *": "minute", "1,,2 * * * *": "minute",
+		"+5 * * * *": "minute", "-5 * * * *": "minute",
+		"99999999999999999999 * * * *": "minute", "1/ * * * *": "minute", "* 24 * * *": "hour", "* * 0 * *": "day of month",
+		"? * * * *":  "minute",
+		"* * 32 * *": "day of month", "* * * JANU *": "month", "* * * ANF *": "month", "* * * 13 *": "month",
+		"* * * * MONDAY": "day of week", "* * * * 8": "day of week", "* * * * 7/1": "day of week",
 	} {
 		var fieldErr *FieldError
 		if _, err := Parse(fields, ""); !errors.As(err, &fieldErr) || fieldErr.Field != field {
@@ -146,7 +149,9 @@ func TestNext(t *testing.T) {
 // A schedule with fixed hours fires exactly once a day. One whose hour field starts with `*` fires in every
 // minute whose local time matches.
 func TestFullYearAcrossDSTTransitions(t *testing.T) {
-	for _, zone := range []string{"UTC", "Europe/Paris", "America/New_York", "Australia/Lord_Howe", "America/Sao_Paulo", "Africa/Casablanca"} {
+	for _, zone := range []string{
+		"UTC", "Europe/Paris", "America/New_York", "Australia/Lord_Howe", "America/Sao_Paulo", "Africa/Casablanca",
+	} {
 		location, err := time.LoadLocation(zone)
 		if err != nil {
 			t.Fatal(err)

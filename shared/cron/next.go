@@ -75,7 +75,8 @@ func (s Schedule) Latest(after, now time.Time) time.Time {
 
 // wallClock returns the local date and time of day, written as if they were UTC.
 func wallClock(local time.Time) time.Time {
-	return time.Date(local.Year(), local.Month(), local.Day(), local.Hour(), local.Minute(), local.Second(), local.Nanosecond(), time.UTC)
+	return time.Date(local.Year(), local.Month(), local.Day(), local.Hour(), local.Minute(), local.Second(),
+		local.Nanosecond(), time.UTC)
 }
 
 // firstInstantAt returns the first instant whose local time in zone is wall. If a transition skips that time,

@@ -154,7 +154,8 @@ func Unavailable(why string) problem.Problem {
 }
 
 // ReasonOutdatedQueue is the reason to pass to Unavailable during an upgrade from a release without /data.
-const ReasonOutdatedQueue = "a queue node runs an older release, which keeps no data. Finish the upgrade of the queue nodes."
+const ReasonOutdatedQueue = "a queue node runs an older release, which keeps no data. " +
+	"Finish the upgrade of the queue nodes."
 
 // OutcomeUnknown returns the problem for a write that was submitted to the queue and may or may not have been
 // applied. keyed is whether the write had an Idempotency-Key.

@@ -36,5 +36,6 @@ func IsSlimFaasImage(image string) bool {
 	image, _, _ = strings.Cut(image, "@")
 	repository, name := path.Split(image)
 	name, _, _ = strings.Cut(name, ":")
-	return name == "slimfaas" || path.Base(repository) == "slimfaas" && slices.Contains([]string{"edge", "queue", "scaler", "allinone"}, name)
+	return name == "slimfaas" ||
+		path.Base(repository) == "slimfaas" && slices.Contains([]string{"edge", "queue", "scaler", "allinone"}, name)
 }

@@ -71,8 +71,10 @@ var (
 		AnnotationFunction, AnnotationReplicasMin, AnnotationReplicasAtStart, AnnotationTimeoutSecondBeforeSetReplicasMin,
 		AnnotationNumberParallelRequest, AnnotationNumberParallelRequestPerPod, AnnotationReplicasStartAsSoonAsOne,
 		AnnotationDependsOn, AnnotationSubscribeEvents, AnnotationDefaultVisibility, AnnotationPathsStartWithVisibility,
-		AnnotationDefaultTrust, AnnotationConfiguration, AnnotationSchedule, AnnotationScale, AnnotationHealth, AnnotationProbeEarly, AnnotationPort, AnnotationStreamIdle,
-		AnnotationWaitingPage, AnnotationNoWakePaths, AnnotationNoWakeUserAgents, AnnotationHost, AnnotationRequireKey, AnnotationEventsWake,
+		AnnotationDefaultTrust, AnnotationConfiguration, AnnotationSchedule, AnnotationScale, AnnotationHealth,
+		AnnotationProbeEarly, AnnotationPort, AnnotationStreamIdle,
+		AnnotationWaitingPage, AnnotationNoWakePaths, AnnotationNoWakeUserAgents, AnnotationHost, AnnotationRequireKey,
+		AnnotationEventsWake,
 		AnnotationNumberParallelRequestSync, AnnotationNumberParallelRequestPerPodSync, AnnotationWakeOnDeploy,
 		AnnotationPreserveHost, AnnotationKeepPrefix, AnnotationFixPaths, AnnotationAsyncPaths,
 		AnnotationAsyncExcept, AnnotationMaxBodySize, AnnotationSessionAffinity,
@@ -84,7 +86,8 @@ var (
 	otherKeys       = []string{
 		"SlimFaas/Job", "SlimFaas/JobImagesWhitelist", "SlimFaas/NumberParallelJob", "SlimFaas/Schedules",
 		AnnotationSleepMode, AnnotationStopTimeoutSeconds, AnnotationCloneSharedVolumes,
-		"SlimFaas/Namespace", "SlimFaas/template", "SlimFaas/PublishedPorts", "SlimFaas/TtlSecondsAfterFinished", "SlimFaas/Autoscaler",
+		"SlimFaas/Namespace", "SlimFaas/template", "SlimFaas/PublishedPorts", "SlimFaas/TtlSecondsAfterFinished",
+		"SlimFaas/Autoscaler",
 	}
 )
 
@@ -131,9 +134,11 @@ func Warnings(name string, annotations map[string]string) []string {
 		case len(key) < len(annotationPrefix) || !strings.EqualFold(key[:len(annotationPrefix)], annotationPrefix):
 		case slices.Contains(functionKeys, key) || slices.Contains(otherKeys, key):
 		case slices.Contains(unsupportedKeys, key):
-			r.addWarning("%s is ignored: durable streams are not built yet; %s hears events that are not stored", key, AnnotationSubscribeEvents)
+			r.addWarning("%s is ignored: durable streams are not built yet; %s hears events that are not stored",
+				key, AnnotationSubscribeEvents)
 		case key == "SlimFaas/ExcludeDeploymentsFromVisibilityPrivate":
-			r.addWarning("%s was removed from SlimFaas and is ignored; put %s: Untrusted on the deployments it lists", key, AnnotationDefaultTrust)
+			r.addWarning("%s was removed from SlimFaas and is ignored; put %s: Untrusted on the deployments it lists",
+				key, AnnotationDefaultTrust)
 		default:
 			if near := typed.Nearest(key, functionKeys); near != "" {
 				r.addWarning("%s is not known and ignored; did you mean %s?", truncate(key), near)
@@ -147,20 +152,24 @@ func Warnings(name string, annotations map[string]string) []string {
 
 func parseSpecification(name string, annotations map[string]string, r *diagnostics) Specification {
 	if !ValidName(name) {
-		r.addProblem("name", name, "lower-case letters, digits, '_', '.' and '-', beginning and ending with a letter, digit or '_', at most 253 characters; on Docker, add a label app with such a name")
+		r.addProblem("name", name, "lower-case letters, digits, '_', '.' and '-', beginning and ending with a letter, "+
+			"digit or '_', at most 253 characters; on Docker, add a label app with such a name")
 	}
 	a := annotationSet{annotations, r}
 	spec := Default()
 	spec.ReplicasMin = a.whole(AnnotationReplicasMin, spec.ReplicasMin, atLeast(0, ""))
 	spec.ReplicasAtStart = a.whole(AnnotationReplicasAtStart, spec.ReplicasAtStart, atLeast(0, ""))
-	spec.TimeoutSecondBeforeSetReplicasMin = a.whole(AnnotationTimeoutSecondBeforeSetReplicasMin, spec.TimeoutSecondBeforeSetReplicasMin, atLeast(0, "seconds"))
+	spec.TimeoutSecondBeforeSetReplicasMin = a.whole(AnnotationTimeoutSecondBeforeSetReplicasMin,
+		spec.TimeoutSecondBeforeSetReplicasMin, atLeast(0, "seconds"))
 	spec.NumberParallelRequest = a.whole(AnnotationNumberParallelRequest, spec.NumberParallelRequest, atLeast(1, ""))
-	spec.NumberParallelRequestPerPod = a.whole(AnnotationNumberParallelRequestPerPod, spec.NumberParallelRequestPerPod, atLeast(1, ""))
+	spec.NumberParallelRequestPerPod = a.whole(AnnotationNumberParallelRequestPerPod, spec.NumberParallelRequestPerPod,
+		atLeast(1, ""))
 	spec.NumberParallelRequestSync = a.whole(AnnotationNumberParallelRequestSync, 0, atLeast(0, ""))
 	spec.NumberParallelRequestPerPodSync = a.whole(AnnotationNumberParallelRequestPerPodSync, 0, atLeast(0, ""))
 	spec.ReplicasStartAsSoonAsOneFunctionRetrieveARequest = a.boolean(AnnotationReplicasStartAsSoonAsOne, false)
 	spec.DependsOn = a.stringList(AnnotationDependsOn)
-	spec.DefaultVisibility = Visibility(a.word(AnnotationDefaultVisibility, int(Public), int(Private), "Public", "Private"))
+	spec.DefaultVisibility = Visibility(a.word(AnnotationDefaultVisibility, int(Public), int(Private),
+		"Public", "Private"))
 	spec.DefaultTrust = Trust(a.word(AnnotationDefaultTrust, int(Trusted), int(Untrusted), "Trusted", "Untrusted"))
 	spec.SubscribeEvents = a.readSubscriptions(spec.DefaultVisibility)
 	var complete bool
@@ -186,11 +195,13 @@ func parseSpecification(name string, annotations map[string]string, r *diagnosti
 	spec.KeepPrefix = a.boolean(AnnotationKeepPrefix, false)
 	spec.FixPaths = a.boolean(AnnotationFixPaths, false)
 	if spec.KeepPrefix && spec.FixPaths {
-		a.report.addWarning("%s is without effect beside %s: the function is sent whole paths, and answers with them", AnnotationFixPaths, AnnotationKeepPrefix)
+		a.report.addWarning("%s is without effect beside %s: the function is sent whole paths, and answers with them",
+			AnnotationFixPaths, AnnotationKeepPrefix)
 	}
 	spec.AsyncPaths, spec.AsyncStatuses = a.readAsyncPaths()
 	if len(spec.AsyncPaths) > 0 && len(spec.Hosts) == 0 {
-		a.report.addWarning("%s is for calls by a host name of the function's own, and there is none (%s)", AnnotationAsyncPaths, AnnotationHost)
+		a.report.addWarning("%s is for calls by a host name of the function's own, and there is none (%s)",
+			AnnotationAsyncPaths, AnnotationHost)
 	}
 	spec.AsyncExcept = a.readFilters(AnnotationAsyncExcept)
 	if len(spec.AsyncExcept) > 0 && len(spec.AsyncPaths) == 0 {
@@ -216,8 +227,10 @@ func parseSpecification(name string, annotations map[string]string, r *diagnosti
 	}
 	if text, ok := a.text(AnnotationScale); ok {
 		spec.Scale = readScale(text, r)
-		if scale := spec.Scale; scale != nil && scale.Target != nil && scale.ReplicaMax != nil && *scale.ReplicaMax < max(spec.ReplicasMin, 1) {
-			r.addProblem(AnnotationScale+".ReplicaMax", strconv.Itoa(*scale.ReplicaMax), "at least 1 and %s, which is %d", AnnotationReplicasMin, spec.ReplicasMin)
+		if scale := spec.Scale; scale != nil && scale.Target != nil && scale.ReplicaMax != nil &&
+			*scale.ReplicaMax < max(spec.ReplicasMin, 1) {
+			r.addProblem(AnnotationScale+".ReplicaMax", strconv.Itoa(*scale.ReplicaMax), "at least 1 and %s, which is %d",
+				AnnotationReplicasMin, spec.ReplicasMin)
 		}
 	}
 	return spec

@@ -13,15 +13,24 @@ import (
 
 func TestDefaults(t *testing.T) {
 	t.Parallel()
-	retries := function.RetryConfiguration{HttpTimeout: 120, TimeoutRetries: []int{2, 4, 8}, HttpStatusRetries: []int{500, 502, 503, 504}}
+	retries := function.RetryConfiguration{
+		HttpTimeout: 120, TimeoutRetries: []int{2, 4, 8}, HttpStatusRetries: []int{500, 502, 503, 504},
+	}
 	want := function.Specification{
-		ReplicasAtStart: 1, TimeoutSecondBeforeSetReplicasMin: 300, NumberParallelRequest: 10, NumberParallelRequestPerPod: 10,
-		Configuration: function.Configuration{DefaultSync: function.SyncConfiguration{HttpTimeout: 120}, DefaultAsync: retries, DefaultPublish: retries},
-		Schedule:      function.Schedule{TimeZoneID: "GB"},
-		ProbeEarly:    true,
+		ReplicasAtStart: 1, TimeoutSecondBeforeSetReplicasMin: 300, NumberParallelRequest: 10,
+		NumberParallelRequestPerPod: 10,
+		Configuration: function.Configuration{
+			DefaultSync: function.SyncConfiguration{HttpTimeout: 120}, DefaultAsync: retries, DefaultPublish: retries,
+		},
+		Schedule:   function.Schedule{TimeZoneID: "GB"},
+		ProbeEarly: true,
 	}
 	blank := map[string]string{"SlimFaas/Function": "true", "unrelated": "x"}
-	for _, key := range []string{"ReplicasMin", "ReplicasAtStart", "DependsOn", "Configuration", "Schedule", "Scale", "DefaultVisibility", "DefaultTrust", "ProbeEarly", "Port", "SubscribeEvents", "WaitingPage", "NoWakePaths", "NoWakeUserAgents", "Host", "RequireKey", "EventsWake"} {
+	for _, key := range []string{
+		"ReplicasMin", "ReplicasAtStart", "DependsOn", "Configuration", "Schedule", "Scale", "DefaultVisibility",
+		"DefaultTrust", "ProbeEarly", "Port", "SubscribeEvents", "WaitingPage", "NoWakePaths", "NoWakeUserAgents", "Host",
+		"RequireKey", "EventsWake",
+	} {
 		blank["SlimFaas/"+key] = " \n"
 	}
 	for name, annotations := range map[string]map[string]string{"none": nil, "blank values": blank} {
@@ -44,20 +53,34 @@ func TestScalarAnnotations(t *testing.T) {
 		want       any
 		problem    string // substring of the only expected problem; empty if none is expected
 	}{
-		{"Host", "https://App.example.com/; b.example:443\napp.example.com", func(s specification) any { return strings.Join(s.Hosts, " ") }, "app.example.com b.example", ""},
-		{"Host", "App.example.com, b.example", func(s specification) any { return strings.Join(s.Hosts, " ") }, "app.example.com b.example", ""},
+		{"Host", "https://App.example.com/; b.example:443\napp.example.com", func(s specification) any {
+			return strings.Join(s.Hosts, " ")
+		}, "app.example.com b.example", ""},
+		{"Host", "App.example.com, b.example", func(s specification) any {
+			return strings.Join(s.Hosts, " ")
+		}, "app.example.com b.example", ""},
 		{"CallerIdleTimeout", "10m", func(s specification) any { return s.CallerIdleTimeout }, 10 * time.Minute, ""},
 		{"CallerIdleTimeout", " 0 ", func(s specification) any { return s.CallerIdleTimeout }, function.NoTimeout, ""},
-		{"CallerIdleTimeout", "-1s", func(s specification) any { return s.CallerIdleTimeout }, time.Duration(0), "a time of a second or more"},
-		{"Host", "*.Shop.example.com", func(s specification) any { return strings.Join(s.Hosts, " ") }, "*.shop.example.com", ""},
+		{"CallerIdleTimeout", "-1s", func(s specification) any {
+			return s.CallerIdleTimeout
+		}, time.Duration(0), "a time of a second or more"},
+		{"Host", "*.Shop.example.com", func(s specification) any {
+			return strings.Join(s.Hosts, " ")
+		}, "*.shop.example.com", ""},
 		{"Host", "*.lan", func(s specification) any { return strings.Join(s.Hosts, " ") }, "*.lan", ""},
-		{"AsyncPaths", "/Hooks=200, /other, /=204", func(s specification) any { return fmt.Sprint(s.AsyncPaths, s.AsyncStatuses) }, "[hooks other ] map[:204 hooks:200]", ""},
-		{"AsyncPaths", "/a%3D200,/b=1000,/c=404", func(s specification) any { return fmt.Sprint(s.AsyncPaths, s.AsyncStatuses) }, "[a=200 b=1000 c=404] map[]", ""},
+		{"AsyncPaths", "/Hooks=200, /other, /=204", func(s specification) any {
+			return fmt.Sprint(s.AsyncPaths, s.AsyncStatuses)
+		}, "[hooks other ] map[:204 hooks:200]", ""},
+		{"AsyncPaths", "/a%3D200,/b=1000,/c=404", func(s specification) any {
+			return fmt.Sprint(s.AsyncPaths, s.AsyncStatuses)
+		}, "[a=200 b=1000 c=404] map[]", ""},
 		{"AsyncExcept", "/Check, ?validationToken, /hooks?mode=a, header: Aeg-Event-Type = SubscriptionValidation",
 			func(s specification) any { return fmt.Sprint(s.AsyncExcept) },
 			"[{check   } { validationToken  } {hooks mode  a} {  Aeg-Event-Type SubscriptionValidation}]", ""},
 		{"AsyncExcept", "header:", func(s specification) any { return len(s.AsyncExcept) }, 0, "?validationToken"},
-		{"NoWakeUserAgents", "kube-probe, UptimeRobot=200", func(s specification) any { return fmt.Sprint(s.NoWakeUserAgents, s.NoWakeStatuses) },
+		{"NoWakeUserAgents", "kube-probe, UptimeRobot=200", func(s specification) any {
+			return fmt.Sprint(s.NoWakeUserAgents, s.NoWakeStatuses)
+		},
 			"[kube-probe UptimeRobot] map[UptimeRobot:200]", ""},
 		{"MaxBodySize", "2Gi", func(s specification) any { return s.MaxBodySize }, int64(2 << 30), ""},
 		{"MaxBodySize", " 1.5M ", func(s specification) any { return s.MaxBodySize }, int64(1_500_000), ""},
@@ -66,7 +89,9 @@ func TestScalarAnnotations(t *testing.T) {
 		{"MaxBodySize", "0", func(s specification) any { return s.MaxBodySize }, int64(0), "a size above 0"},
 		{"MaxBodySize", "1e3", func(s specification) any { return s.MaxBodySize }, int64(0), "a size above 0"},
 		{"SessionAffinity", "Cookie", func(s specification) any { return s.SessionAffinity }, "cookie", ""},
-		{"SessionAffinity", "header: Mcp-Session-Id", func(s specification) any { return s.SessionAffinity }, "header:Mcp-Session-Id", ""},
+		{"SessionAffinity", "header: Mcp-Session-Id", func(s specification) any {
+			return s.SessionAffinity
+		}, "header:Mcp-Session-Id", ""},
 		{"SessionAffinity", "header", func(s specification) any { return s.SessionAffinity }, "", "Mcp-Session-Id"},
 		{"SessionAffinity", "ip", func(s specification) any { return s.SessionAffinity }, "", "client"},
 		{"KeepPrefix", "true", func(s specification) any { return s.KeepPrefix }, true, ""},
@@ -74,7 +99,9 @@ func TestScalarAnnotations(t *testing.T) {
 		{"PreserveHost", "perhaps", func(s specification) any { return s.PreserveHost }, false, "true or false"},
 		{"RequireKey", "True", func(s specification) any { return fmt.Sprint(s.RequireKey, s.KeyHolders) }, "true []", ""},
 		{"RequireKey", "false", func(s specification) any { return fmt.Sprint(s.RequireKey, s.KeyHolders) }, "false []", ""},
-		{"RequireKey", "ci, partner", func(s specification) any { return fmt.Sprint(s.RequireKey, s.KeyHolders) }, "true [ci partner]", ""},
+		{"RequireKey", "ci, partner", func(s specification) any {
+			return fmt.Sprint(s.RequireKey, s.KeyHolders)
+		}, "true [ci partner]", ""},
 		{"RequireKey", "yes", func(s specification) any { return fmt.Sprint(s.RequireKey, s.KeyHolders) }, "true []", ""},
 		{"RequireKey", "no", func(s specification) any { return fmt.Sprint(s.RequireKey, s.KeyHolders) }, "true [no]", ""},
 		{"EventsWake", "true", func(s specification) any { return s.EventsWake }, true, ""},
@@ -82,20 +109,31 @@ func TestScalarAnnotations(t *testing.T) {
 		{"WaitingPage", "On", func(s specification) any { return s.WaitingPage }, true, ""},
 		{"ReplicasMin", "2", func(s specification) any { return s.ReplicasMin }, 2, ""},
 		{"ReplicasMin", " +3\n", func(s specification) any { return s.ReplicasMin }, 3, ""},
-		{"ReplicasMin", "-1", func(s specification) any { return s.ReplicasMin }, 0, `SlimFaas/ReplicasMin="-1": expected a whole number, at least 0`},
+		{"ReplicasMin", "-1", func(s specification) any { return s.ReplicasMin }, 0,
+			`SlimFaas/ReplicasMin="-1": expected a whole number, at least 0`},
 		{"ReplicasMin", "1.0", func(s specification) any { return s.ReplicasMin }, 0, "a whole number"},
 		{"ReplicasMin", "1_0", func(s specification) any { return s.ReplicasMin }, 0, "a whole number"},
 		{"ReplicasMin", "0x1", func(s specification) any { return s.ReplicasMin }, 0, "a whole number"},
 		{"ReplicasMin", "2147483648", func(s specification) any { return s.ReplicasMin }, 0, "a whole number"},
 		{"ReplicasAtStart", "0", func(s specification) any { return s.ReplicasAtStart }, 0, ""},
 		{"ReplicasAtStart", "two", func(s specification) any { return s.ReplicasAtStart }, 1, "a whole number"},
-		{"TimeoutSecondBeforeSetReplicasMin", "0", func(s specification) any { return s.TimeoutSecondBeforeSetReplicasMin }, 0, ""},
-		{"TimeoutSecondBeforeSetReplicasMin", "-5", func(s specification) any { return s.TimeoutSecondBeforeSetReplicasMin }, 300, "seconds, at least 0"},
+		{"TimeoutSecondBeforeSetReplicasMin", "0", func(s specification) any {
+			return s.TimeoutSecondBeforeSetReplicasMin
+		}, 0, ""},
+		{"TimeoutSecondBeforeSetReplicasMin", "-5", func(s specification) any {
+			return s.TimeoutSecondBeforeSetReplicasMin
+		}, 300, "seconds, at least 0"},
 		{"NumberParallelRequest", "1", func(s specification) any { return s.NumberParallelRequest }, 1, ""},
 		{"NumberParallelRequest", "0", func(s specification) any { return s.NumberParallelRequest }, 10, "at least 1"},
-		{"NumberParallelRequestPerPod", "0", func(s specification) any { return s.NumberParallelRequestPerPod }, 10, "at least 1"},
-		{"ReplicasStartAsSoonAsOneFunctionRetrieveARequest", "TRUE", func(s specification) any { return s.ReplicasStartAsSoonAsOneFunctionRetrieveARequest }, true, ""},
-		{"ReplicasStartAsSoonAsOneFunctionRetrieveARequest", "1", func(s specification) any { return s.ReplicasStartAsSoonAsOneFunctionRetrieveARequest }, true, ""},
+		{"NumberParallelRequestPerPod", "0", func(s specification) any {
+			return s.NumberParallelRequestPerPod
+		}, 10, "at least 1"},
+		{"ReplicasStartAsSoonAsOneFunctionRetrieveARequest", "TRUE", func(s specification) any {
+			return s.ReplicasStartAsSoonAsOneFunctionRetrieveARequest
+		}, true, ""},
+		{"ReplicasStartAsSoonAsOneFunctionRetrieveARequest", "1", func(s specification) any {
+			return s.ReplicasStartAsSoonAsOneFunctionRetrieveARequest
+		}, true, ""},
 		{"DependsOn", " mysql , ,api,", func(s specification) any { return s.DependsOn }, []string{"mysql", "api"}, ""},
 		{"DefaultVisibility", "private", func(s specification) any { return s.DefaultVisibility }, function.Private, ""},
 		{"DefaultVisibility", "PUBLIC ", func(s specification) any { return s.DefaultVisibility }, function.Public, ""},
@@ -137,8 +175,9 @@ func checkProblem(t *testing.T, problems function.Problems, want string) {
 
 func TestEventsAndPaths(t *testing.T) {
 	t.Parallel()
-	spec := mustParse(t, "DefaultVisibility", "Private", "SubscribeEvents", "Private:event-one,event-two, public : three ,"+
-		"s3:ObjectCreated:Put,:odd,Public:s3:ObjectRemoved,1:one,event-one,Privat:near")
+	spec := mustParse(t, "DefaultVisibility", "Private", "SubscribeEvents",
+		"Private:event-one,event-two, public : three ,"+
+			"s3:ObjectCreated:Put,:odd,Public:s3:ObjectRemoved,1:one,event-one,Privat:near")
 	want := []function.Subscription{
 		{Name: "event-one", Visibility: function.Private}, {Name: "event-two", Visibility: function.Private},
 		{Name: "three", Visibility: function.Public}, {Name: "s3:ObjectCreated:Put", Visibility: function.Private},
@@ -156,9 +195,11 @@ func TestEventsAndPaths(t *testing.T) {
 		t.Error("event names must be case-sensitive")
 	}
 
-	spec = mustParse(t, "DefaultVisibility", "Private", "PathsStartWithVisibility", "Private:/admin,/public, 0:/zero,Privat:/typo,/v1/items:batch,Public:")
+	spec = mustParse(t, "DefaultVisibility", "Private", "PathsStartWithVisibility",
+		"Private:/admin,/public, 0:/zero,Privat:/typo,/v1/items:batch,Public:")
 	rules := []function.PathRule{
-		{Path: "/admin", Visibility: function.Private}, {Path: "/public"}, {Path: "/zero"}, {Path: "/typo", Visibility: function.Private}, {Path: "/v1/items:batch"},
+		{Path: "/admin", Visibility: function.Private}, {Path: "/public"}, {Path: "/zero"},
+		{Path: "/typo", Visibility: function.Private}, {Path: "/v1/items:batch"},
 	}
 	if !slices.Equal(spec.PathsStartWithVisibility, rules) {
 		t.Errorf("rules %+v, want %+v", spec.PathsStartWithVisibility, rules)
@@ -195,7 +236,8 @@ func TestParseReportsAllProblems(t *testing.T) {
 	if !slices.Equal(keys, want) {
 		t.Errorf("keys %q\nwant %q", keys, want)
 	}
-	if spec.Configuration.DefaultSync.HttpTimeout != 120 || !slices.Equal(spec.DependsOn, []string{"fine"}) || spec.Schedule.TimeZoneID != "GB" {
+	if spec.Configuration.DefaultSync.HttpTimeout != 120 || !slices.Equal(spec.DependsOn, []string{"fine"}) ||
+		spec.Schedule.TimeZoneID != "GB" {
 		t.Errorf("the rest is not usable: %+v", spec)
 	}
 }
@@ -203,8 +245,9 @@ func TestParseReportsAllProblems(t *testing.T) {
 func TestManyAndLongProblemsStaySmall(t *testing.T) {
 	t.Parallel()
 	_, problems := function.Parse("f", map[string]string{
-		"SlimFaas/Configuration": `{"DefaultAsync":{"TimeoutRetries":[` + strings.TrimSuffix(strings.Repeat("-1,", 5000), ",") + `]}}`,
-		"SlimFaas/ReplicasMin":   strings.Repeat("é", 5000),
+		"SlimFaas/Configuration": `{"DefaultAsync":{"TimeoutRetries":[` + strings.TrimSuffix(strings.Repeat("-1,", 5000),
+			",") + `]}}`,
+		"SlimFaas/ReplicasMin": strings.Repeat("é", 5000),
 	})
 	if size := len(problems.Error()); len(problems) > 40 || size > 8000 {
 		t.Errorf("%d problems in %d bytes", len(problems), size)
@@ -213,7 +256,9 @@ func TestManyAndLongProblemsStaySmall(t *testing.T) {
 
 func TestTooManyPathRulesMakeFunctionPrivate(t *testing.T) {
 	t.Parallel()
-	spec, problems := function.Parse("f", map[string]string{"SlimFaas/PathsStartWithVisibility": strings.Repeat("/b,", 1001) + "Private:/admin"})
+	spec, problems := function.Parse("f", map[string]string{
+		"SlimFaas/PathsStartWithVisibility": strings.Repeat("/b,", 1001) + "Private:/admin",
+	})
 	if problems.Err() == nil || spec.PathVisibility("/admin") != function.Private {
 		t.Errorf("problems %v, /admin is %v", problems, spec.PathVisibility("/admin"))
 	}
@@ -242,9 +287,11 @@ func TestWarnings(t *testing.T) {
 		{"SlimFaas/PathsStartWithVisibility", "Privat:/x", "made Private: /x"},
 		{"SlimFaas/Configuration", `{"defaultAsync":{}}`, "did you mean DefaultAsync?"},
 		{"SlimFaas/Configuration", `{"DefaultSync":{"TimeoutRetries":[1],"HttpStatusRetries":"x"}}`, ""},
-		{"SlimFaas/Configuration", `{"DefaultAsync":{"DeadLetterQueue":{"Enabled":true,"MaxAgeSeconds":604800,"MaxLength":10000}}}`, ""},
+		{"SlimFaas/Configuration",
+			`{"DefaultAsync":{"DeadLetterQueue":{"Enabled":true,"MaxAgeSeconds":604800,"MaxLength":10000}}}`, ""},
 		{"SlimFaas/Configuration", `{"DefaultAsync":{"WaitForCallbacks":false}}`, "did you mean WaitForCallback?"},
-		{"SlimFaas/Configuration", `{"DefaultPublish":{"WaitForCallback":false}}`, "WaitForCallback is not known and ignored"},
+		{"SlimFaas/Configuration", `{"DefaultPublish":{"WaitForCallback":false}}`,
+			"WaitForCallback is not known and ignored"},
 		{"SlimFaas/Scale", `{"ScaleFromZero":true,"Sources":[{"Name":"q","Url":"http://queue/metrics"}]}`, ""},
 		{"SlimFaas/Scale", `{"Triggers":[{"Query":"2","Threshold":1}]}`, ""},
 		{"SlimFaas/Scale", `{"ReplicaMax":3,"Triggers":[],"Behavior":{}}`, ""},
@@ -270,8 +317,9 @@ func TestWarnings(t *testing.T) {
 func TestInvalidHostIsSkipped(t *testing.T) {
 	t.Parallel()
 	for bad, why := range map[string]string{
-		"-a.example": "host names", "a.*.example.com": "host names", "*": "host names", "*.team-b.svc.cluster.local": "cluster",
-		"single": "single label", "10.1.2.3": "address", "shop.team-b.svc.cluster.local": "cluster",
+		"-a.example": "host names", "a.*.example.com": "host names", "*": "host names",
+		"*.team-b.svc.cluster.local": "cluster",
+		"single":                     "single label", "10.1.2.3": "address", "shop.team-b.svc.cluster.local": "cluster",
 	} {
 		annotations := map[string]string{"SlimFaas/Host": "app.example.com, " + bad}
 		spec, problems := function.Parse("f", annotations)
@@ -300,7 +348,9 @@ func TestValidName(t *testing.T) {
 
 func TestIsFunction(t *testing.T) {
 	t.Parallel()
-	for value, want := range map[string]bool{"true": true, "True": true, " TRUE ": true, "yes": true, "no": false, "false": false, "": false} {
+	for value, want := range map[string]bool{
+		"true": true, "True": true, " TRUE ": true, "yes": true, "no": false, "false": false, "": false,
+	} {
 		if got := function.IsFunction(map[string]string{"SlimFaas/Function": value}); got != want {
 			t.Errorf("IsFunction(%q) = %v", value, got)
 		}

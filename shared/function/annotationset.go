@@ -59,7 +59,8 @@ func (a annotationSet) word(key string, def, restrictive int, words ...string) i
 	if i := enumIndex(text, words...); i >= 0 {
 		return i
 	}
-	a.report.addWarning("%s=%q is taken for %s: expected %s", key, truncate(text), words[restrictive], strings.Join(words, " or "))
+	a.report.addWarning("%s=%q is taken for %s: expected %s",
+		key, truncate(text), words[restrictive], strings.Join(words, " or "))
 	return restrictive
 }
 
@@ -158,7 +159,8 @@ func (a annotationSet) warnMisspelledVisibility(subscription string) {
 		return
 	}
 	if near := typed.Nearest(strings.TrimSpace(prefix), []string{"Public", "Private"}); near != "" {
-		a.report.addWarning("%s: %q is read as the whole name of the event, because %q is neither Public nor Private; did you mean %s:%s?",
+		a.report.addWarning(
+			"%s: %q is read as the whole name of the event, because %q is neither Public nor Private; did you mean %s:%s?",
 			AnnotationSubscribeEvents, truncate(subscription), prefix, near, truncate(strings.TrimSpace(rest)))
 	}
 }
@@ -218,7 +220,8 @@ func (a annotationSet) readRequireKey() (required bool, holders []string) {
 	case strings.EqualFold(holders[0], "false"):
 		return false, nil
 	default:
-		a.report.addWarning("%s: %q is taken for the name of a holder, and nobody else may call; to ask for no key, write false", AnnotationRequireKey, holders[0])
+		a.report.addWarning("%s: %q is taken for the name of a holder, and nobody else may call; "+
+			"to ask for no key, write false", AnnotationRequireKey, holders[0])
 	}
 	return true, holders
 }
@@ -343,10 +346,12 @@ func (a annotationSet) readSessionAffinity() string {
 	switch {
 	case !named && (kind == "cookie" || kind == "client"):
 		return kind
-	case kind == "header" && header != "" && strings.Trim(strings.ToLower(header), "abcdefghijklmnopqrstuvwxyz0123456789-") == "":
+	case kind == "header" && header != "" &&
+		strings.Trim(strings.ToLower(header), "abcdefghijklmnopqrstuvwxyz0123456789-") == "":
 		return kind + ":" + header
 	}
-	a.report.addProblem(AnnotationSessionAffinity, text, "cookie, client, or header: and the name of a header, as in header:Mcp-Session-Id")
+	a.report.addProblem(AnnotationSessionAffinity, text,
+		"cookie, client, or header: and the name of a header, as in header:Mcp-Session-Id")
 	return ""
 }
 

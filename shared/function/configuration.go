@@ -33,7 +33,9 @@ const (
 )
 
 func defaultRetries() RetryConfiguration {
-	return RetryConfiguration{HttpTimeout: defaultHTTPTimeout, TimeoutRetries: []int{2, 4, 8}, HttpStatusRetries: []int{500, 502, 503, 504}}
+	return RetryConfiguration{
+		HttpTimeout: defaultHTTPTimeout, TimeoutRetries: []int{2, 4, 8}, HttpStatusRetries: []int{500, 502, 503, 504},
+	}
 }
 
 func readConfiguration(text string, r *diagnostics) Configuration {
@@ -86,11 +88,13 @@ func readScale(text string, r *diagnostics) *Scale {
 		return nil
 	}
 	scale := Scale{
-		ReplicaMax:                 root.optionalWhole("ReplicaMax", atLeast(0, "")),
-		ScrapeIntervalMilliseconds: root.optionalWhole("ScrapeIntervalMilliseconds", bounds{minScrapeInterval, maxScrapeInterval, "milliseconds"}),
-		ScaleFromZero:              root.boolean("ScaleFromZero", false),
-		Sources:                    readSources(root),
-		Triggers:                   []Trigger{},
+		ReplicaMax: root.optionalWhole("ReplicaMax", atLeast(0, "")),
+		ScrapeIntervalMilliseconds: root.optionalWhole("ScrapeIntervalMilliseconds", bounds{
+			minScrapeInterval, maxScrapeInterval, "milliseconds",
+		}),
+		ScaleFromZero: root.boolean("ScaleFromZero", false),
+		Sources:       readSources(root),
+		Triggers:      []Trigger{},
 	}
 	for _, s := range root.sections("Triggers") {
 		trigger := Trigger{
@@ -103,7 +107,9 @@ func readScale(text string, r *diagnostics) *Scale {
 		if trigger.Query == "" || trigger.Threshold <= 0 {
 			r.addWarning("%s is without effect: it needs a Query and a Threshold above 0", s.path)
 		}
-		if trigger.Source != "" && !slices.ContainsFunc(scale.Sources, func(source Source) bool { return source.Name == trigger.Source }) {
+		if trigger.Source != "" && !slices.ContainsFunc(scale.Sources, func(source Source) bool {
+			return source.Name == trigger.Source
+		}) {
 			s.reportInvalid("Source", trigger.Source, "the Name of one of Sources")
 		}
 		s.warnUnknownFields()
@@ -111,8 +117,12 @@ func readScale(text string, r *diagnostics) *Scale {
 	}
 	scale.Target = readTarget(root)
 	scale.Suggest = root.word("Mode", "Act", "Suggest") == "Suggest"
-	up := ScaleDirection{Policies: []Policy{{Type: "Percent", Value: 100, PeriodSeconds: 15}, {Type: "Pods", Value: 4, PeriodSeconds: 15}}}
-	down := ScaleDirection{StabilizationWindowSeconds: 300, Policies: []Policy{{Type: "Percent", Value: 100, PeriodSeconds: 15}}}
+	up := ScaleDirection{
+		Policies: []Policy{{Type: "Percent", Value: 100, PeriodSeconds: 15}, {Type: "Pods", Value: 4, PeriodSeconds: 15}},
+	}
+	down := ScaleDirection{
+		StabilizationWindowSeconds: 300, Policies: []Policy{{Type: "Percent", Value: 100, PeriodSeconds: 15}},
+	}
 	fallbackWindow := 0 // used instead of the default if ScaleDown is given without a window
 	if scale.Target != nil && len(scale.Triggers) == 0 {
 		up, down = ScaleDirection{}, ScaleDirection{StabilizationWindowSeconds: targetWindowSeconds}
@@ -160,8 +170,10 @@ func readSources(scale section) []Source {
 			s.reportInvalid("Name", source.Name, "a name of its own, of at most %d characters", maxSourceName)
 			continue
 		}
-		if u, err := url.Parse(source.URL); err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.User != nil || u.Fragment != "" {
-			s.reportInvalid("Url", "…", "an http or https address without credentials and fragment") // its text may hold a password
+		if u, err := url.Parse(source.URL); err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" ||
+			u.User != nil || u.Fragment != "" {
+			// its text may hold a password
+			s.reportInvalid("Url", "…", "an http or https address without credentials and fragment")
 			continue
 		}
 		sources = append(sources, source)
@@ -176,7 +188,9 @@ func readDirection(behavior section, name string, def ScaleDirection, window int
 	if !ok {
 		return def
 	}
-	direction := ScaleDirection{StabilizationWindowSeconds: s.whole("StabilizationWindowSeconds", window, atLeast(0, "seconds"))}
+	direction := ScaleDirection{
+		StabilizationWindowSeconds: s.whole("StabilizationWindowSeconds", window, atLeast(0, "seconds")),
+	}
 	if given, ok := s.get("SelectPolicy"); ok && given != nil {
 		direction.SelectPolicy = s.word("SelectPolicy", "Max", "Min", "Disabled")
 	}
@@ -252,7 +266,8 @@ func (c RetryConfiguration) HasCustomRetries(status int) bool {
 // was nothing to do, unless HttpStatusRetries lists it.
 func (c RetryConfiguration) IsSuccess(status int) bool {
 	const notModified = 304
-	return status >= 200 && status < 300 || status == notModified && !c.Retries(status) || slices.Contains(c.HttpStatusSuccess, status)
+	return status >= 200 && status < 300 || status == notModified && !c.Retries(status) ||
+		slices.Contains(c.HttpStatusSuccess, status)
 }
 
 // ExplainUnsuccessfulStatus explains why a status below 400 does not count as success, and how to change

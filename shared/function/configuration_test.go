@@ -21,41 +21,97 @@ func TestConfiguration(t *testing.T) {
 		want       function.Configuration
 		problem    string
 	}{
-		{"H3: null sections", `{"DefaultSync":null,"DefaultAsync":null,"DefaultPublish":null}`, function.Configuration{DefaultSync: sync{120}, DefaultAsync: def, DefaultPublish: def}, ""},
-		{"null lists", `{"DefaultAsync":{"HttpTimeout":5,"TimeoutRetries":null,"HttpStatusRetries":null}}`, function.Configuration{DefaultSync: sync{120}, DefaultAsync: retry{HttpTimeout: 5, TimeoutRetries: def.TimeoutRetries, HttpStatusRetries: def.HttpStatusRetries}, DefaultPublish: def}, ""},
-		{"null", `null`, function.Configuration{DefaultSync: sync{120}, DefaultAsync: def, DefaultPublish: def}, ""},
-		{"empty lists", `{"DefaultAsync":{"TimeoutRetries":[],"HttpStatusRetries":[]}}`, function.Configuration{DefaultSync: sync{120}, DefaultAsync: retry{HttpTimeout: 120, TimeoutRetries: []int{}, HttpStatusRetries: []int{}, OwnTimeouts: true, OwnStatuses: true}, DefaultPublish: def}, ""},
-		{"all given, over lines", "{\n\"DefaultSync\": {\"HttpTimeout\": 1},\t\"DefaultAsync\":{\"HttpTimeout\":2,\"TimeoutRetries\":[0],\"HttpStatusRetries\":[404]},\n\"DefaultPublish\":{\"HttpTimeout\":3}}",
+		{"H3: null sections", `{"DefaultSync":null,"DefaultAsync":null,"DefaultPublish":null}`, function.Configuration{
+			DefaultSync: sync{120}, DefaultAsync: def, DefaultPublish: def,
+		}, ""},
+		{"null lists", `{"DefaultAsync":{"HttpTimeout":5,"TimeoutRetries":null,"HttpStatusRetries":null}}`,
 			function.Configuration{
-				DefaultSync:    sync{1},
-				DefaultAsync:   retry{HttpTimeout: 2, TimeoutRetries: []int{0}, HttpStatusRetries: []int{404}, OwnTimeouts: true, OwnStatuses: true},
+				DefaultSync: sync{120}, DefaultAsync: retry{
+					HttpTimeout: 5, TimeoutRetries: def.TimeoutRetries, HttpStatusRetries: def.HttpStatusRetries,
+				}, DefaultPublish: def,
+			}, ""},
+		{"null", `null`, function.Configuration{DefaultSync: sync{120}, DefaultAsync: def, DefaultPublish: def}, ""},
+		{"empty lists", `{"DefaultAsync":{"TimeoutRetries":[],"HttpStatusRetries":[]}}`, function.Configuration{
+			DefaultSync: sync{120}, DefaultAsync: retry{
+				HttpTimeout: 120, TimeoutRetries: []int{}, HttpStatusRetries: []int{}, OwnTimeouts: true, OwnStatuses: true,
+			}, DefaultPublish: def,
+		}, ""},
+		{"all given, over lines",
+			"{\n\"DefaultSync\": {\"HttpTimeout\": " +
+				"1},\t\"DefaultAsync\":{\"HttpTimeout\":2,\"TimeoutRetries\":[0],\"HttpStatusRetries\":[404]},\n" +
+				"\"DefaultPublish\":{\"HttpTimeout\":3}}",
+			function.Configuration{
+				DefaultSync: sync{1},
+				DefaultAsync: retry{
+					HttpTimeout: 2, TimeoutRetries: []int{0}, HttpStatusRetries: []int{404}, OwnTimeouts: true, OwnStatuses: true,
+				},
 				DefaultPublish: retry{HttpTimeout: 3, TimeoutRetries: def.TimeoutRetries, HttpStatusRetries: def.HttpStatusRetries},
 			}, ""},
 		{"202 completes the call", `{"DefaultAsync":{"WaitForCallback":false}}`, function.Configuration{
 			DefaultSync: sync{120}, DefaultPublish: def,
-			DefaultAsync: retry{HttpTimeout: 120, TimeoutRetries: def.TimeoutRetries, HttpStatusRetries: def.HttpStatusRetries, NoCallback: true},
+			DefaultAsync: retry{
+				HttpTimeout: 120, TimeoutRetries: def.TimeoutRetries, HttpStatusRetries: def.HttpStatusRetries, NoCallback: true,
+			},
 		}, ""},
-		{"additional success statuses", `{"DefaultAsync":{"HttpStatusSuccess":[302,303]},"DefaultPublish":{"HttpStatusSuccess":[99]}}`, function.Configuration{
-			DefaultSync: sync{120}, DefaultPublish: def,
-			DefaultAsync: retry{HttpTimeout: 120, TimeoutRetries: def.TimeoutRetries, HttpStatusRetries: def.HttpStatusRetries, HttpStatusSuccess: []int{302, 303}},
+		{"additional success statuses",
+			`{"DefaultAsync":{"HttpStatusSuccess":[302,303]},"DefaultPublish":{"HttpStatusSuccess":[99]}}`,
+			function.Configuration{
+				DefaultSync: sync{120}, DefaultPublish: def,
+				DefaultAsync: retry{
+					HttpTimeout: 120, TimeoutRetries: def.TimeoutRetries, HttpStatusRetries: def.HttpStatusRetries,
+					HttpStatusSuccess: []int{302, 303},
+				},
+			}, "from 100 to 999"},
+		{"explicit WaitForCallback", `{"DefaultAsync":{"WaitForCallback":true}}`, function.Configuration{
+			DefaultSync: sync{120}, DefaultAsync: def, DefaultPublish: def,
+		}, ""},
+		{"string instead of a boolean", `{"DefaultAsync":{"WaitForCallback":"false"}}`, function.Configuration{
+			DefaultSync: sync{120}, DefaultAsync: def, DefaultPublish: def,
+		}, "true or false, without quotes"},
+		{"names in another case are unknown", `{"defaultsync":{"HttpTimeout":1},"DefaultSync":{"httpTimeout":2}}`,
+			function.Configuration{DefaultSync: sync{120}, DefaultAsync: def, DefaultPublish: def}, ""},
+		{"duplicate field", `{"DefaultSync":{"HttpTimeout":1},"DefaultSync":{"HttpTimeout":2}}`, function.Configuration{
+			DefaultSync: sync{2}, DefaultAsync: def, DefaultPublish: def,
+		}, ""},
+		{"comment", `{/*x*/}`, function.Configuration{
+			DefaultSync: sync{120}, DefaultAsync: def, DefaultPublish: def,
+		}, "expected JSON without comments"},
+		{"trailing comma", `{"DefaultSync":{},}`, function.Configuration{
+			DefaultSync: sync{120}, DefaultAsync: def, DefaultPublish: def,
+		}, "trailing commas"},
+		{"trailing data", `{} {}`, function.Configuration{
+			DefaultSync: sync{120}, DefaultAsync: def, DefaultPublish: def,
+		}, "something follows"},
+		{"truncated", `{"DefaultSync":`, function.Configuration{
+			DefaultSync: sync{120}, DefaultAsync: def, DefaultPublish: def,
+		}, "ends too early"},
+		{"not an object", `[1]`, function.Configuration{
+			DefaultSync: sync{120}, DefaultAsync: def, DefaultPublish: def,
+		}, "a JSON object"},
+		{"section of another type", `{"DefaultSync":7}`, function.Configuration{
+			DefaultSync: sync{120}, DefaultAsync: def, DefaultPublish: def,
+		}, `SlimFaas/Configuration.DefaultSync="7": expected a JSON object`},
+		{"number in quotes", `{"DefaultSync":{"HttpTimeout":"7"}}`, function.Configuration{
+			DefaultSync: sync{120}, DefaultAsync: def, DefaultPublish: def,
+		}, `HttpTimeout="\"7\"": expected a whole number of seconds, at least 1`},
+		{"number with a point", `{"DefaultSync":{"HttpTimeout":7.0}}`, function.Configuration{
+			DefaultSync: sync{120}, DefaultAsync: def, DefaultPublish: def,
+		}, "a whole number"},
+		{"null number", `{"DefaultSync":{"HttpTimeout":null}}`, function.Configuration{
+			DefaultSync: sync{120}, DefaultAsync: def, DefaultPublish: def,
+		}, `"null"`},
+		{"no timeout", `{"DefaultSync":{"HttpTimeout":0}}`, function.Configuration{
+			DefaultSync: sync{120}, DefaultAsync: def, DefaultPublish: def,
+		}, "at least 1"},
+		{"negative retry", `{"DefaultAsync":{"TimeoutRetries":[1,-1]}}`, function.Configuration{
+			DefaultSync: sync{120}, DefaultAsync: def, DefaultPublish: def,
+		}, `DefaultAsync.TimeoutRetries[1]="-1"`},
+		{"no status", `{"DefaultPublish":{"HttpStatusRetries":[5]}}`, function.Configuration{
+			DefaultSync: sync{120}, DefaultAsync: def, DefaultPublish: def,
 		}, "from 100 to 999"},
-		{"explicit WaitForCallback", `{"DefaultAsync":{"WaitForCallback":true}}`, function.Configuration{DefaultSync: sync{120}, DefaultAsync: def, DefaultPublish: def}, ""},
-		{"string instead of a boolean", `{"DefaultAsync":{"WaitForCallback":"false"}}`, function.Configuration{DefaultSync: sync{120}, DefaultAsync: def, DefaultPublish: def}, "true or false, without quotes"},
-		{"names in another case are unknown", `{"defaultsync":{"HttpTimeout":1},"DefaultSync":{"httpTimeout":2}}`, function.Configuration{DefaultSync: sync{120}, DefaultAsync: def, DefaultPublish: def}, ""},
-		{"duplicate field", `{"DefaultSync":{"HttpTimeout":1},"DefaultSync":{"HttpTimeout":2}}`, function.Configuration{DefaultSync: sync{2}, DefaultAsync: def, DefaultPublish: def}, ""},
-		{"comment", `{/*x*/}`, function.Configuration{DefaultSync: sync{120}, DefaultAsync: def, DefaultPublish: def}, "expected JSON without comments"},
-		{"trailing comma", `{"DefaultSync":{},}`, function.Configuration{DefaultSync: sync{120}, DefaultAsync: def, DefaultPublish: def}, "trailing commas"},
-		{"trailing data", `{} {}`, function.Configuration{DefaultSync: sync{120}, DefaultAsync: def, DefaultPublish: def}, "something follows"},
-		{"truncated", `{"DefaultSync":`, function.Configuration{DefaultSync: sync{120}, DefaultAsync: def, DefaultPublish: def}, "ends too early"},
-		{"not an object", `[1]`, function.Configuration{DefaultSync: sync{120}, DefaultAsync: def, DefaultPublish: def}, "a JSON object"},
-		{"section of another type", `{"DefaultSync":7}`, function.Configuration{DefaultSync: sync{120}, DefaultAsync: def, DefaultPublish: def}, `SlimFaas/Configuration.DefaultSync="7": expected a JSON object`},
-		{"number in quotes", `{"DefaultSync":{"HttpTimeout":"7"}}`, function.Configuration{DefaultSync: sync{120}, DefaultAsync: def, DefaultPublish: def}, `HttpTimeout="\"7\"": expected a whole number of seconds, at least 1`},
-		{"number with a point", `{"DefaultSync":{"HttpTimeout":7.0}}`, function.Configuration{DefaultSync: sync{120}, DefaultAsync: def, DefaultPublish: def}, "a whole number"},
-		{"null number", `{"DefaultSync":{"HttpTimeout":null}}`, function.Configuration{DefaultSync: sync{120}, DefaultAsync: def, DefaultPublish: def}, `"null"`},
-		{"no timeout", `{"DefaultSync":{"HttpTimeout":0}}`, function.Configuration{DefaultSync: sync{120}, DefaultAsync: def, DefaultPublish: def}, "at least 1"},
-		{"negative retry", `{"DefaultAsync":{"TimeoutRetries":[1,-1]}}`, function.Configuration{DefaultSync: sync{120}, DefaultAsync: def, DefaultPublish: def}, `DefaultAsync.TimeoutRetries[1]="-1"`},
-		{"no status", `{"DefaultPublish":{"HttpStatusRetries":[5]}}`, function.Configuration{DefaultSync: sync{120}, DefaultAsync: def, DefaultPublish: def}, "from 100 to 999"},
-		{"list of another type", `{"DefaultPublish":{"HttpStatusRetries":500}}`, function.Configuration{DefaultSync: sync{120}, DefaultAsync: def, DefaultPublish: def}, "a JSON array"},
+		{"list of another type", `{"DefaultPublish":{"HttpStatusRetries":500}}`, function.Configuration{
+			DefaultSync: sync{120}, DefaultAsync: def, DefaultPublish: def,
+		}, "a JSON array"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
@@ -102,7 +158,8 @@ func TestHasCustomRetries(t *testing.T) {
 			t.Errorf("%s: %v, want %v", text, got, want)
 		}
 		c.OwnTimeouts, c.OwnStatuses = false, false // as sent by an older scaler
-		if got := [2]bool{c.HasCustomRetries(429), c.HasCustomRetries(503)}; got != want && text != `{"TimeoutRetries":[2,4,8]}` {
+		if got := [2]bool{c.HasCustomRetries(429), c.HasCustomRetries(503)}; got != want &&
+			text != `{"TimeoutRetries":[2,4,8]}` {
 			t.Errorf("%s of an older scaler: %v, want %v", text, got, want)
 		}
 	}
@@ -110,8 +167,14 @@ func TestHasCustomRetries(t *testing.T) {
 
 func TestScale(t *testing.T) {
 	t.Parallel()
-	up := function.ScaleDirection{Policies: []function.Policy{{Type: "Percent", Value: 100, PeriodSeconds: 15}, {Type: "Pods", Value: 4, PeriodSeconds: 15}}}
-	down := function.ScaleDirection{StabilizationWindowSeconds: 300, Policies: []function.Policy{{Type: "Percent", Value: 100, PeriodSeconds: 15}}}
+	up := function.ScaleDirection{
+		Policies: []function.Policy{
+			{Type: "Percent", Value: 100, PeriodSeconds: 15}, {Type: "Pods", Value: 4, PeriodSeconds: 15},
+		},
+	}
+	down := function.ScaleDirection{
+		StabilizationWindowSeconds: 300, Policies: []function.Policy{{Type: "Percent", Value: 100, PeriodSeconds: 15}},
+	}
 	behavior := function.Behavior{ScaleUp: up, ScaleDown: down}
 	three, thousand := 3, 1000
 	none := []function.Trigger{}
@@ -122,44 +185,86 @@ func TestScale(t *testing.T) {
 	}{
 		{"null", `null`, nil, ""},
 		{"empty", `{}`, &function.Scale{Triggers: none, Behavior: behavior}, ""},
-		{"nulls", `{"ReplicaMax":null,"ScrapeIntervalMilliseconds":null,"Triggers":null,"Behavior":null}`, &function.Scale{Triggers: none, Behavior: behavior}, ""},
-		{"H6: shortest interval", `{"ReplicaMax":3,"ScrapeIntervalMilliseconds":1000}`, &function.Scale{ReplicaMax: &three, ScrapeIntervalMilliseconds: &thousand, Triggers: none, Behavior: behavior}, ""},
-		{"H6: interval too short", `{"ScrapeIntervalMilliseconds":999}`, &function.Scale{Triggers: none, Behavior: behavior}, "milliseconds from 1000 to 300000"},
-		{"H6: interval too long", `{"ScrapeIntervalMilliseconds":300001}`, &function.Scale{Triggers: none, Behavior: behavior}, "milliseconds from 1000 to 300000"},
+		{"nulls", `{"ReplicaMax":null,"ScrapeIntervalMilliseconds":null,"Triggers":null,"Behavior":null}`,
+			&function.Scale{Triggers: none, Behavior: behavior}, ""},
+		{"H6: shortest interval", `{"ReplicaMax":3,"ScrapeIntervalMilliseconds":1000}`, &function.Scale{
+			ReplicaMax: &three, ScrapeIntervalMilliseconds: &thousand, Triggers: none, Behavior: behavior,
+		}, ""},
+		{"H6: interval too short", `{"ScrapeIntervalMilliseconds":999}`,
+			&function.Scale{Triggers: none, Behavior: behavior}, "milliseconds from 1000 to 300000"},
+		{"H6: interval too long", `{"ScrapeIntervalMilliseconds":300001}`,
+			&function.Scale{Triggers: none, Behavior: behavior}, "milliseconds from 1000 to 300000"},
 		{"H7: no JSON", `{"Triggers":[`, nil, "ends too early"},
-		{"case-insensitive and numeric enum values", `{"Triggers":[{"MetricType":"VALUE","MetricName":"rps","Query":"q","Threshold":1.5},{"MetricType":0,"Query":"q","Threshold":2},{"MetricType":1,"Query":"q","Threshold":2}]}`,
+		{"case-insensitive and numeric enum values",
+			`{"Triggers":[{"MetricType":"VALUE","MetricName":"rps","Query":"q","Threshold":1.5},{"MetricType":0,"Query":"q","Threshold":2},{"MetricType":1,"Query":"q","Threshold":2}]}`,
 			&function.Scale{Triggers: []function.Trigger{
-				{MetricType: "Value", MetricName: "rps", Query: "q", Threshold: 1.5}, {MetricType: "AverageValue", Query: "q", Threshold: 2},
+				{MetricType: "Value", MetricName: "rps", Query: "q", Threshold: 1.5},
+				{MetricType: "AverageValue", Query: "q", Threshold: 2},
 				{MetricType: "Value", Query: "q", Threshold: 2},
 			}, Behavior: behavior}, ""},
-		{"unknown enum value", `{"Triggers":[{"MetricType":"Total","Query":"q","Threshold":1}]}`, &function.Scale{Triggers: []function.Trigger{{MetricType: "AverageValue", Query: "q", Threshold: 1}}, Behavior: behavior}, "AverageValue or Value"},
-		{"defaults of a trigger", `{"Triggers":[{}]}`, &function.Scale{Triggers: []function.Trigger{{MetricType: "AverageValue"}}, Behavior: behavior}, ""},
-		{"threshold too large", `{"Triggers":[{"Query":"q","Threshold":1e999}]}`, &function.Scale{Triggers: []function.Trigger{{MetricType: "AverageValue", Query: "q"}}, Behavior: behavior}, "a number"},
-		{"metrics from elsewhere", `{"ScaleFromZero":true,"Sources":[{"Name":"mq","Url":"https://mq:9/metrics"}],"Triggers":[{"Query":"q","Threshold":1,"Source":"mq"}]}`,
+		{"unknown enum value", `{"Triggers":[{"MetricType":"Total","Query":"q","Threshold":1}]}`, &function.Scale{
+			Triggers: []function.Trigger{{MetricType: "AverageValue", Query: "q", Threshold: 1}}, Behavior: behavior,
+		}, "AverageValue or Value"},
+		{"defaults of a trigger", `{"Triggers":[{}]}`, &function.Scale{
+			Triggers: []function.Trigger{{MetricType: "AverageValue"}}, Behavior: behavior,
+		}, ""},
+		{"threshold too large", `{"Triggers":[{"Query":"q","Threshold":1e999}]}`, &function.Scale{
+			Triggers: []function.Trigger{{MetricType: "AverageValue", Query: "q"}}, Behavior: behavior,
+		}, "a number"},
+		{"metrics from elsewhere",
+			`{"ScaleFromZero":true,"Sources":[{"Name":"mq","Url":"https://mq:9/metrics"}],"Triggers":[{"Query":"q","Threshold":1,"Source":"mq"}]}`,
 			&function.Scale{
 				ScaleFromZero: true, Sources: []function.Source{{Name: "mq", URL: "https://mq:9/metrics"}}, Behavior: behavior,
 				Triggers: []function.Trigger{{MetricType: "AverageValue", Query: "q", Threshold: 1, Source: "mq"}},
 			}, ""},
-		{"a source with a password", `{"Sources":[{"Name":"mq","Url":"http://me:secret@mq/"}]}`, &function.Scale{Triggers: none, Behavior: behavior}, `Sources[0].Url="\"…\"": expected an http or https address without credentials`},
+		{"a source with a password", `{"Sources":[{"Name":"mq","Url":"http://me:secret@mq/"}]}`,
+			&function.Scale{Triggers: none, Behavior: behavior},
+			`Sources[0].Url="\"…\"": expected an http or https address without credentials`},
 		{"two sources of one name", `{"Sources":[{"Name":"a","Url":"http://a"},{"Name":"a","Url":"http://b"}]}`,
-			&function.Scale{Sources: []function.Source{{Name: "a", URL: "http://a"}}, Triggers: none, Behavior: behavior}, "Sources[1].Name"},
+			&function.Scale{
+				Sources: []function.Source{{Name: "a", URL: "http://a"}}, Triggers: none, Behavior: behavior,
+			}, "Sources[1].Name"},
 		{"a source that nobody declares", `{"Triggers":[{"Query":"q","Threshold":1,"Source":"x"}]}`,
-			&function.Scale{Triggers: []function.Trigger{{MetricType: "AverageValue", Query: "q", Threshold: 1, Source: "x"}}, Behavior: behavior}, "the Name of one of Sources"},
+			&function.Scale{
+				Triggers: []function.Trigger{{MetricType: "AverageValue", Query: "q", Threshold: 1, Source: "x"}},
+				Behavior: behavior,
+			}, "the Name of one of Sources"},
 		{"window missing in a given direction", `{"Behavior":{"ScaleUp":{},"ScaleDown":{"Policies":[]}}}`,
-			&function.Scale{Triggers: none, Behavior: function.Behavior{ScaleUp: up, ScaleDown: function.ScaleDirection{Policies: down.Policies}}}, ""},
+			&function.Scale{
+				Triggers: none,
+				Behavior: function.Behavior{ScaleUp: up, ScaleDown: function.ScaleDirection{Policies: down.Policies}},
+			}, ""},
 		{"policies", `{"Behavior":{"ScaleDown":{"StabilizationWindowSeconds":7,"Policies":[{"Type":"pods"},{"Value":5,"PeriodSeconds":60}]}}}`,
-			&function.Scale{Triggers: none, Behavior: function.Behavior{ScaleUp: up, ScaleDown: function.ScaleDirection{StabilizationWindowSeconds: 7, Policies: []function.Policy{{"Pods", 100, 15}, {"Percent", 5, 60}}}}}, ""},
-		{"a target: no policies, and a window of a minute", `{"Target":{"Concurrency":8,"RequestsPerSecond":50,"QueueSeconds":10},"Mode":"Suggest","Behavior":{"ScaleDown":{"SelectPolicy":"disabled","Tolerance":0.1}}}`,
+			&function.Scale{
+				Triggers: none, Behavior: function.Behavior{
+					ScaleUp: up, ScaleDown: function.ScaleDirection{
+						StabilizationWindowSeconds: 7, Policies: []function.Policy{{"Pods", 100, 15}, {"Percent", 5, 60}},
+					},
+				},
+			}, ""},
+		{"a target: no policies, and a window of a minute",
+			`{"Target":{"Concurrency":8,"RequestsPerSecond":50,"QueueSeconds":10},"Mode":"Suggest","Behavior":{"ScaleDown":{"SelectPolicy":"disabled","Tolerance":0.1}}}`,
 			&function.Scale{
 				Target: &function.Target{Concurrency: 8, RequestsPerSecond: 50, QueueSeconds: 10}, Suggest: true, Triggers: none,
-				Behavior: function.Behavior{ScaleDown: function.ScaleDirection{StabilizationWindowSeconds: 60, SelectPolicy: "Disabled", Tolerance: 0.1}},
+				Behavior: function.Behavior{
+					ScaleDown: function.ScaleDirection{StabilizationWindowSeconds: 60, SelectPolicy: "Disabled", Tolerance: 0.1},
+				},
 			}, ""},
-		{"a target of 0", `{"Target":{"Concurrency":0}}`, &function.Scale{Triggers: none, Behavior: behavior}, "Target.Concurrency"},
-		{"a target below 0", `{"Target":{"QueueSeconds":-1}}`, &function.Scale{Triggers: none, Behavior: behavior}, "a number above 0"},
+		{"a target of 0", `{"Target":{"Concurrency":0}}`, &function.Scale{Triggers: none, Behavior: behavior},
+			"Target.Concurrency"},
+		{"a target below 0", `{"Target":{"QueueSeconds":-1}}`, &function.Scale{Triggers: none, Behavior: behavior},
+			"a number above 0"},
 		{"target with ReplicaMax 0", `{"ReplicaMax":0,"Target":{"Concurrency":1}}`,
-			&function.Scale{ReplicaMax: new(int), Target: &function.Target{Concurrency: 1}, Triggers: none, Behavior: function.Behavior{ScaleDown: function.ScaleDirection{StabilizationWindowSeconds: 60}}}, "ReplicaMax"},
+			&function.Scale{
+				ReplicaMax: new(int), Target: &function.Target{Concurrency: 1}, Triggers: none,
+				Behavior: function.Behavior{ScaleDown: function.ScaleDirection{StabilizationWindowSeconds: 60}},
+			}, "ReplicaMax"},
 		{"policy without a period", `{"Behavior":{"ScaleUp":{"Policies":[{"PeriodSeconds":0}]}}}`,
-			&function.Scale{Triggers: none, Behavior: function.Behavior{ScaleUp: function.ScaleDirection{Policies: []function.Policy{{"Percent", 100, 15}}}, ScaleDown: down}}, "Behavior.ScaleUp.Policies[0].PeriodSeconds"},
+			&function.Scale{
+				Triggers: none, Behavior: function.Behavior{
+					ScaleUp: function.ScaleDirection{Policies: []function.Policy{{"Percent", 100, 15}}}, ScaleDown: down,
+				},
+			}, "Behavior.ScaleUp.Policies[0].PeriodSeconds"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
@@ -174,7 +279,8 @@ func TestScale(t *testing.T) {
 
 func TestDecodeOfAnOlderOrNewerRecord(t *testing.T) {
 	t.Parallel()
-	spec, err := function.Decode([]byte(`{"ReplicasMin":2,"FromTheFuture":{"x":1},"Configuration":{"DefaultAsync":{"TimeoutRetries":[]}}}`))
+	spec, err := function.Decode(
+		[]byte(`{"ReplicasMin":2,"FromTheFuture":{"x":1},"Configuration":{"DefaultAsync":{"TimeoutRetries":[]}}}`))
 	want := function.Default()
 	want.ReplicasMin = 2
 	want.Configuration.DefaultAsync.TimeoutRetries = []int{}
@@ -189,11 +295,20 @@ func TestDecodeOfAnOlderOrNewerRecord(t *testing.T) {
 // FuzzParse checks that no annotation makes Parse or Warnings panic, and that the result is within bounds and
 // survives Encode and Decode.
 func FuzzParse(f *testing.F) {
-	f.Add("f", "1", "Private:/a,b", `{"DefaultAsync":{"TimeoutRetries":[1]}}`, `{"TimeZoneID":"Europe/Paris","Default":{"WakeUp":["07:00"],"ScaleDownTimeout":[{"Time":"7:5","Value":1}]}}`, `{"ReplicaMax":1,"Triggers":[{"Query":"q","Threshold":1}]}`)
+	f.Add("f", "1", "Private:/a,b", `{"DefaultAsync":{"TimeoutRetries":[1]}}`,
+		`{"TimeZoneID":"Europe/Paris","Default":{"WakeUp":["07:00"],"ScaleDownTimeout":[{"Time":"7:5","Value":1}]}}`,
+		`{"ReplicaMax":1,"Triggers":[{"Query":"q","Threshold":1}]}`)
 	f.Add("", "-", ":,:", `null`, `{"Default":{"WakeUp":[null,7,"25:00"]}}`, `{"Behavior":{"ScaleUp":{"Policies":[{}]}}}`)
 	f.Fuzz(func(t *testing.T, name, scalar, list, configuration, schedule, scale string) {
-		annotations := map[string]string{"SlimFaas/Configuration": configuration, "SlimFaas/Schedule": schedule, "SlimFaas/Scale": scale, "SlimFaas/" + name: scalar}
-		for _, key := range []string{"ReplicasMin", "ReplicasAtStart", "TimeoutSecondBeforeSetReplicasMin", "NumberParallelRequest", "NumberParallelRequestPerPod", "ReplicasStartAsSoonAsOneFunctionRetrieveARequest", "DefaultVisibility", "DefaultTrust", "ProbeEarly", "Port"} {
+		annotations := map[string]string{
+			"SlimFaas/Configuration": configuration, "SlimFaas/Schedule": schedule, "SlimFaas/Scale": scale,
+			"SlimFaas/" + name: scalar,
+		}
+		for _, key := range []string{
+			"ReplicasMin", "ReplicasAtStart", "TimeoutSecondBeforeSetReplicasMin", "NumberParallelRequest",
+			"NumberParallelRequestPerPod", "ReplicasStartAsSoonAsOneFunctionRetrieveARequest", "DefaultVisibility",
+			"DefaultTrust", "ProbeEarly", "Port",
+		} {
 			annotations["SlimFaas/"+key] = scalar
 		}
 		for _, key := range []string{"DependsOn", "SubscribeEvents", "PathsStartWithVisibility"} {
@@ -201,12 +316,14 @@ func FuzzParse(f *testing.F) {
 		}
 		spec, problems := function.Parse(name, annotations)
 		_, _ = problems.Error(), function.Warnings(name, annotations)
-		if spec.ReplicasMin < 0 || spec.NumberParallelRequest < 1 || spec.Port < 0 || spec.Port > math.MaxUint16 || spec.Configuration.DefaultSync.HttpTimeout < 1 || spec.MaxTries() < 1 {
+		if spec.ReplicasMin < 0 || spec.NumberParallelRequest < 1 || spec.Port < 0 || spec.Port > math.MaxUint16 ||
+			spec.Configuration.DefaultSync.HttpTimeout < 1 || spec.MaxTries() < 1 {
 			t.Errorf("out of bounds: %+v", spec)
 		}
 		encoded := function.Encode(spec)
 		decoded, err := function.Decode(encoded)
-		if err != nil || !bytes.Equal(function.Encode(decoded), encoded) || fmt.Sprint(decoded.Configuration) != fmt.Sprint(spec.Configuration) {
+		if err != nil || !bytes.Equal(function.Encode(decoded), encoded) ||
+			fmt.Sprint(decoded.Configuration) != fmt.Sprint(spec.Configuration) {
 			t.Errorf("decoded %+v, %v\nwant %+v", decoded, err, spec)
 		}
 		now := time.Date(2026, 3, 29, 1, 30, 0, 0, time.UTC)

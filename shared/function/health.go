@@ -64,10 +64,16 @@ func readHealth(s section) Health {
 		Path: s.text("path", ""), Headers: s.texts("headers"), Contains: s.text("contains", ""),
 		Port: s.whole("port", 0, bounds{1, 65535, ""}), None: s.boolean("none", false),
 		SuccessThreshold: s.whole("successThreshold", 1, bounds{1, maxSuccessThreshold, ""}),
-		Period:           seconds("periodSeconds", defaultHealthPeriod), Timeout: seconds("timeoutSeconds", defaultHealthTimeout),
-		StartupTimeout: seconds("startupTimeoutSeconds", defaultStartupTimeout),
+		Period:           seconds("periodSeconds", defaultHealthPeriod),
+		Timeout:          seconds("timeoutSeconds", defaultHealthTimeout),
+		StartupTimeout:   seconds("startupTimeoutSeconds", defaultStartupTimeout),
 	}
-	if h.Path != "" && (!strings.HasPrefix(h.Path, "/") || strings.HasPrefix(h.Path, "//") || strings.ContainsFunc(h.Path, func(r rune) bool { return r <= ' ' || r == 0x7f })) {
+	if h.Path != "" &&
+		(!strings.HasPrefix(h.Path, "/") || strings.HasPrefix(h.Path, "//") || strings.ContainsFunc(h.Path, func(
+			r rune,
+		) bool {
+			return r <= ' ' || r == 0x7f
+		})) {
 		s.reportInvalid("path", h.Path, "a path that starts with /")
 	}
 	tcp := s.readTCPProbe(&h)

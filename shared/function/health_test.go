@@ -17,10 +17,12 @@ func TestHealthAnnotation(t *testing.T) {
 		`{"path": "/signin", "headers": {"Accept": "text/html"}, "contains": "n8n.io"}`: {
 			health: Health{Path: "/signin", Headers: map[string]string{"Accept": "text/html"}, Contains: "n8n.io"},
 		},
-		`{"tcp": 5432}`:                   {health: Health{Port: 5432}},
-		`{"tcp": "yes"}`:                  {health: Health{Path: "/health"}, problem: "SlimFaas/Health.tcp"},
-		`{"path": "up"}`:                  {health: Health{Path: "up"}, problem: "a path that starts with /"},
-		`{"headers": {"A": "b\r\nC: d"}}`: {health: Health{Path: "/health", Headers: map[string]string{}}, problem: "SlimFaas/Health.headers.A"},
+		`{"tcp": 5432}`:  {health: Health{Port: 5432}},
+		`{"tcp": "yes"}`: {health: Health{Path: "/health"}, problem: "SlimFaas/Health.tcp"},
+		`{"path": "up"}`: {health: Health{Path: "up"}, problem: "a path that starts with /"},
+		`{"headers": {"A": "b\r\nC: d"}}`: {
+			health: Health{Path: "/health", Headers: map[string]string{}}, problem: "SlimFaas/Health.headers.A",
+		},
 	} {
 		spec, problems := Parse("app", map[string]string{AnnotationFunction: "true", AnnotationHealth: text})
 		want.health.SuccessThreshold, want.health.Period = 1, time.Second

@@ -136,7 +136,8 @@ func isUnambiguous(path string) bool {
 			if previous == '/' || c == '/' && previous == '.' {
 				return false
 			}
-		case c == '@' || c == ':' || c == '!' || c == '$' || c == '&' || c == '\'' || c == '(' || c == ')' || c == '*' || c == '+' || c == ',' || c == '=':
+		case c == '@' || c == ':' || c == '!' || c == '$' || c == '&' || c == '\'' || c == '(' || c == ')' || c == '*' ||
+			c == '+' || c == ',' || c == '=':
 		default:
 			return false
 		}

@@ -56,7 +56,8 @@ func TestPathVisibility(t *testing.T) {
 	t.Parallel()
 	public := mustParse(t, "PathsStartWithVisibility", "/compute,Private:/private,Public:/noprefix,Private:/Admin/Secret/")
 	ordered := mustParse(t, "PathsStartWithVisibility", "Public:/admin/help,Private:/admin")
-	private := mustParse(t, "DefaultVisibility", "Private", "PathsStartWithVisibility", "Public:/public,Public:/données,Private:/public/but,Public:/a/b")
+	private := mustParse(t, "DefaultVisibility", "Private", "PathsStartWithVisibility",
+		"Public:/public,Public:/données,Private:/public/but,Public:/a/b")
 	noRules := mustParse(t, "DefaultVisibility", "Private")
 	for _, tt := range []struct {
 		spec *function.Specification
@@ -226,7 +227,8 @@ func obfuscatePath(path string, technique, position int) string {
 func TestNonWakingRequests(t *testing.T) {
 	t.Parallel()
 	spec, problems := function.Parse("f", map[string]string{
-		"SlimFaas/Function": "true", "SlimFaas/NoWakePaths": "/Health, metrics/,", "SlimFaas/NoWakeUserAgents": "kube-probe, UptimeRobot",
+		"SlimFaas/Function": "true", "SlimFaas/NoWakePaths": "/Health, metrics/,",
+		"SlimFaas/NoWakeUserAgents": "kube-probe, UptimeRobot",
 	})
 	if err := problems.Err(); err != nil {
 		t.Fatal(err)
@@ -235,7 +237,8 @@ func TestNonWakingRequests(t *testing.T) {
 		path, agent string
 		wakes       bool
 	}{
-		{"/", "curl/8", true}, {"", "", true}, {"/health", "", false}, {"/healthz/x", "", false}, {"//HEALTH", "", false}, {"/h%65alth", "", false},
+		{"/", "curl/8", true}, {"", "", true}, {"/health", "", false}, {"/healthz/x", "", false}, {"//HEALTH", "", false},
+		{"/h%65alth", "", false},
 		{"/a/../health", "", false}, {"/a/health", "", true}, {"/metrics", "", true}, {"/metrics/x", "", false},
 		{"/", "Mozilla/5.0 (compatible; uptimerobot/2.0)", false}, {"/", "kube-probe/1.31", false}, {"/", "kube", true},
 	} {
@@ -254,7 +257,9 @@ func TestNonWakingRequests(t *testing.T) {
 	if err := problems.Err(); err != nil {
 		t.Fatal(err)
 	}
-	for request, wakes := range map[string]bool{"GET /mcp": false, "POST /mcp": true, "WS /mcp": false, "WS /any": false, "GET /any": true} {
+	for request, wakes := range map[string]bool{
+		"GET /mcp": false, "POST /mcp": true, "WS /mcp": false, "WS /any": false, "GET /any": true,
+	} {
 		kind, path, _ := strings.Cut(request, " ")
 		if got := kinds.Wakes(kind, path, ""); got != wakes {
 			t.Errorf("%s wakes: %v", request, got)

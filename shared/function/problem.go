@@ -70,7 +70,9 @@ func (r *diagnostics) addWarning(text string, args ...any) {
 
 func (r *diagnostics) allProblems() Problems {
 	if r.omitted > 0 {
-		return append(r.problems, Problem{Key: "SlimFaas/*", Value: fmt.Sprintf("%d more", r.omitted), Want: "fewer problems than can be listed"})
+		return append(r.problems, Problem{
+			Key: "SlimFaas/*", Value: fmt.Sprintf("%d more", r.omitted), Want: "fewer problems than can be listed",
+		})
 	}
 	return r.problems
 }

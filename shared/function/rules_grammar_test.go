@@ -25,8 +25,10 @@ func TestInvalidPrivateRulesFailClosed(t *testing.T) {
 		admin: {
 			"Private:/admin/{id}", "Private:/admin/:id", "Private:/admin/<int:id>", "Private:/admin/[id]", "Private:/admin/$id",
 			"Private:/admin/(a|b)", "Private:/admin/{a,b,c}", "Private:/admin/.+", "Private:/admin/...", "Private:/admin/%s",
-			"Private:/admin/*/edit", "Private:/admin.*", "Private:^/admin$", "Private:/admin'", "- Private:/admin", "/admin=Private",
-			"Private:https://shop.example.com/admin", "Public:/docs|Private:/admin", "Public:/docsPrivate:/admin", "Privat /admin",
+			"Private:/admin/*/edit", "Private:/admin.*", "Private:^/admin$", "Private:/admin'", "- Private:/admin",
+			"/admin=Private",
+			"Private:https://shop.example.com/admin", "Public:/docs|Private:/admin", "Public:/docsPrivate:/admin",
+			"Privat /admin",
 			"/admin:Privat",
 		},
 		both: {
@@ -35,7 +37,8 @@ func TestInvalidPrivateRulesFailClosed(t *testing.T) {
 			`Private:"/admin,/secret"`, `["Private:/admin,Private:/secret"]`, "['Private:/admin', 'Private:/secret']",
 		},
 		all: {
-			"Private:/{tenant}/admin", "Private:/(admin|secret)", "Private:*.php", "Private:/ad\u200bmin", "Private:/ad\u3164min",
+			"Private:/{tenant}/admin", "Private:/(admin|secret)", "Private:*.php", "Private:/ad\u200bmin",
+			"Private:/ad\u3164min",
 			"Private:/admin?debug=1", "Private:shop.example.com/admin", "Private:https://shop.example.com", "Private:GET /admin",
 			"Private:http://localhost/function/f/admin", "Private:,/admin", "/admin,:Private", "Private/admin",
 			"Private：/admin", "Private:~/admin",
@@ -62,14 +65,16 @@ func TestInvalidRuleGrantsNoAccessAndKeepsValidRules(t *testing.T) {
 		{"Public", "Public:/admin/help,Private:/admin/{id},Public:/", "/admin/7", "/admin/help"},
 	} {
 		spec, reported := parseRules(c.defaultVisibility, c.rules)
-		if !reported || spec.PathVisibility(c.private) != function.Private || spec.PathVisibility(c.public) != function.Public {
+		if !reported || spec.PathVisibility(c.private) != function.Private ||
+			spec.PathVisibility(c.public) != function.Public {
 			t.Errorf("%q gives %+v; reported: %t", c.rules, spec.PathsStartWithVisibility, reported)
 		}
 	}
 }
 
 var validRulePaths = []string{
-	"/admin", "/admin/", "/api/v1/users", "admin", "api/admin", "/private", "/public/keys", "/données", "/管理/設定", "/प्रबंधन",
+	"/admin", "/admin/", "/api/v1/users", "admin", "api/admin", "/private", "/public/keys", "/données",
+	"/管理/設定", "/प्रबंधन",
 	"/a%20b", "/caf%C3%A9", "/.well-known/x", "/_next", "/~bob", "/@me", "/c++", "/v1/items:batch", "/odata/$metadata",
 	"/Products('a')", "/orders;v=2", "/index.php",
 }
@@ -80,7 +85,8 @@ func TestValidRulesAreLiteral(t *testing.T) {
 		for keyword, other := range map[string]string{"Private": "Public", "Public": "Private"} {
 			spec, reported := parseRules(other, keyword+":"+path)
 			rules := spec.PathsStartWithVisibility
-			if reported || len(rules) != 1 || rules[0].Path != path || (rules[0].Visibility == function.Private) != (keyword == "Private") {
+			if reported || len(rules) != 1 || rules[0].Path != path ||
+				(rules[0].Visibility == function.Private) != (keyword == "Private") {
 				t.Errorf("%s:%s gives %+v; reported: %t", keyword, path, rules, reported)
 			}
 		}
@@ -100,14 +106,18 @@ func TestInsertedCharacterNeverOpensAPathWhenReported(t *testing.T) {
 	}
 	for range rounds {
 		path := pick(validRulePaths...)
-		rule := pick("Private:"+path, "Private="+path, "private: "+path, path+":Private", "Private:"+path+"*", `"Private:`+path+`"`)
-		value := pick("", "Private:/secret,", "Public:/docs,") + rule + pick("", ",Private:/secret", ",Public:/docs", ",Public:/api")
+		rule := pick("Private:"+path, "Private="+path, "private: "+path, path+":Private", "Private:"+path+"*",
+			`"Private:`+path+`"`)
+		value := pick("", "Private:/secret,", "Public:/docs,") + rule + pick("", ",Private:/secret", ",Public:/docs",
+			",Public:/api")
 		defaultVisibility := pick("Public", "Public", "Private")
 		before, reported := parseRules(defaultVisibility, value)
 		if reported {
 			continue // a quote or semicolon next to another rule
 		}
-		inserted := []rune{rune(random.IntN(0x80)), rune(random.IntN(0x80)), rune(random.IntN(0x3000)), []rune(neverValid)[random.IntN(17)]}[random.IntN(4)]
+		inserted := []rune{
+			rune(random.IntN(0x80)), rune(random.IntN(0x80)), rune(random.IntN(0x3000)), []rune(neverValid)[random.IntN(17)],
+		}[random.IntN(4)]
 		runes := []rune(value)
 		at := random.IntN(len(runes) + 1)
 		mutated := string(runes[:at]) + string(inserted) + string(runes[at:])

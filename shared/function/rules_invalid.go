@@ -36,7 +36,8 @@ func (r parsedRule) mayBePrivate() bool {
 	case r.visibility == Private:
 		return true
 	case r.noKeyword:
-		return !strings.HasPrefix(r.path, "/") || strings.ContainsAny(r.path, ":=") || strings.Contains(strings.ToLower(r.path), "priv")
+		return !strings.HasPrefix(r.path, "/") || strings.ContainsAny(r.path, ":=") ||
+			strings.Contains(strings.ToLower(r.path), "priv")
 	}
 	return embeddedKeyword.MatchString(r.path) || unknownKeyword.MatchString(r.path)
 }
@@ -62,7 +63,8 @@ func detectSplitRule(first, second *parsedRule) {
 	}
 }
 
-// isContinuationOf reports whether r is the rest of the previous rule, which was split at a separator within brackets or quotes.
+// isContinuationOf reports whether r is the rest of the previous rule, which was split at a separator within
+// brackets or quotes.
 func (r parsedRule) isContinuationOf(previous parsedRule) bool {
 	return r.noKeyword && (strings.HasPrefix(r.path, "/") || !strings.ContainsAny(r.path, forbiddenInPath)) &&
 		previous.path != "" && previous.mayBePrivate() && isUnclosed(previous.item)

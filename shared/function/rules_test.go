@@ -71,12 +71,14 @@ func TestPrivateRuleAppliesInEverySpelling(t *testing.T) {
 			word := pick("Private", "private", "PRIVATE", "Privat", "Prviate", "1")
 			quote := pick("", "", `"`, "'")
 			item := quote + word + pick(":", ":", " : ", "=", ": ") + rule + pick("", "", "/", "*", "/*") + quote
-			if !strings.HasPrefix(word, "P") && !strings.HasPrefix(word, "p") || strings.HasPrefix(word, "Prv") || word == "Privat" {
+			if !strings.HasPrefix(word, "P") && !strings.HasPrefix(word, "p") || strings.HasPrefix(word, "Prv") ||
+				word == "Privat" {
 				item = quote + word + ":" + rule + quote // numbers and misspelled keywords are recognized only before a colon
 			}
 			items = append(items, item)
 		}
-		value := pick("", "\ufeff", " ", "\n") + strings.Join(items, pick(",", ", ", ";", "; ", "\n", "\r\n", " ,\n")) + pick("", ",", "\r\n", ";")
+		value := pick("", "\ufeff", " ",
+			"\n") + strings.Join(items, pick(",", ", ", ";", "; ", "\n", "\r\n", " ,\n")) + pick("", ",", "\r\n", ";")
 		if _, paths := privatePaths(value); !strings.Contains(paths, "/admin/x") {
 			t.Fatalf("%q leaves /admin public; private paths: %q", value, paths)
 		}

@@ -18,7 +18,8 @@ func readSchedule(text string, r *diagnostics) Schedule {
 		schedule.TimeZoneID = zone
 	}
 	if _, err := loadZone(schedule.TimeZoneID); err != nil {
-		r.addProblem(AnnotationSchedule+".TimeZoneID", schedule.TimeZoneID, "a time zone of the IANA database, such as Europe/Paris")
+		r.addProblem(AnnotationSchedule+".TimeZoneID", schedule.TimeZoneID,
+			"a time zone of the IANA database, such as Europe/Paris")
 		schedule.TimeZoneID = defaultZone
 	}
 	rules, _ := root.section("Default")
@@ -42,7 +43,9 @@ func readSchedule(text string, r *diagnostics) Schedule {
 			s.reportInvalid("Time", word, "a local time from 00:00 to 23:59")
 			continue
 		}
-		schedule.Default.ScaleDownTimeout = append(schedule.Default.ScaleDownTimeout, ScaleDownTimeout{Time: formatTimeOfDay(minute), Value: value})
+		schedule.Default.ScaleDownTimeout = append(schedule.Default.ScaleDownTimeout, ScaleDownTimeout{
+			Time: formatTimeOfDay(minute), Value: value,
+		})
 	}
 	rules.warnUnknownFields()
 	root.warnUnknownFields()

@@ -17,27 +17,34 @@ func TestScheduleValidation(t *testing.T) {
 		timeouts   []function.ScaleDownTimeout
 		problem    string
 	}{
-		{"complete example", `{"TimeZoneID":"Europe/Paris","Default":{"WakeUp":["07:00","21:00"],"ScaleDownTimeout":[{"Time":"07:00","Value":20},{"Time":"21:00","Value":10}]}}`,
+		{"complete example",
+			`{"TimeZoneID":"Europe/Paris","Default":{"WakeUp":["07:00","21:00"],"ScaleDownTimeout":[{"Time":"07:00","Value":20},{"Time":"21:00","Value":10}]}}`,
 			"Europe/Paris", []string{"07:00", "21:00"}, []function.ScaleDownTimeout{{"07:00", 20}, {"21:00", 10}}, ""},
 		{"default zone", `{"Default":{"WakeUp":["7:5"," 08 : 00 "]}}`, "GB", []string{"07:05", "08:00"}, nil, ""},
 		{"nulls", `{"TimeZoneID":null,"Default":null}`, "GB", nil, nil, ""},
 		{"null lists", `{"TimeZoneID":"","Default":{"WakeUp":null,"ScaleDownTimeout":null}}`, "GB", nil, nil, ""},
-		{"defaults of a timeout", `{"Default":{"ScaleDownTimeout":[{}]}}`, "GB", nil, []function.ScaleDownTimeout{{"00:00", 0}}, ""},
-		{"unknown zone", `{"TimeZoneID":"Europe/Pariss"}`, "GB", nil, nil, `SlimFaas/Schedule.TimeZoneID="Europe/Pariss": expected a time zone`},
+		{"defaults of a timeout", `{"Default":{"ScaleDownTimeout":[{}]}}`, "GB", nil,
+			[]function.ScaleDownTimeout{{"00:00", 0}}, ""},
+		{"unknown zone", `{"TimeZoneID":"Europe/Pariss"}`, "GB", nil, nil,
+			`SlimFaas/Schedule.TimeZoneID="Europe/Pariss": expected a time zone`},
 		{"zone of this machine", `{"TimeZoneID":"Local"}`, "GB", nil, nil, "a time zone"},
 		{"zone outside the database", `{"TimeZoneID":"../../etc/passwd"}`, "GB", nil, nil, "a time zone"},
-		{"hour out of range", `{"Default":{"WakeUp":["24:00","06:00"]}}`, "GB", []string{"06:00"}, nil, `Default.WakeUp[0]="\"24:00\""`},
+		{"hour out of range", `{"Default":{"WakeUp":["24:00","06:00"]}}`, "GB", []string{"06:00"}, nil,
+			`Default.WakeUp[0]="\"24:00\""`},
 		{"no time", `{"Default":{"WakeUp":["dawn"]}}`, "GB", nil, nil, "from 00:00 to 23:59"},
 		{"seconds", `{"Default":{"WakeUp":["07:00:00"]}}`, "GB", nil, nil, "from 00:00 to 23:59"},
 		{"number for a time", `{"Default":{"WakeUp":[7]}}`, "GB", nil, nil, "HH:mm in quotes"},
-		{"minute out of range", `{"Default":{"ScaleDownTimeout":[{"Time":"07:60","Value":1}]}}`, "GB", nil, nil, "ScaleDownTimeout[0].Time"},
-		{"negative value", `{"Default":{"ScaleDownTimeout":[{"Time":"07:00","Value":-1}]}}`, "GB", nil, []function.ScaleDownTimeout{{"07:00", 0}}, "seconds, at least 0"},
+		{"minute out of range", `{"Default":{"ScaleDownTimeout":[{"Time":"07:60","Value":1}]}}`, "GB", nil, nil,
+			"ScaleDownTimeout[0].Time"},
+		{"negative value", `{"Default":{"ScaleDownTimeout":[{"Time":"07:00","Value":-1}]}}`, "GB", nil,
+			[]function.ScaleDownTimeout{{"07:00", 0}}, "seconds, at least 0"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
 			spec, problems := function.Parse("f", map[string]string{"SlimFaas/Schedule": tt.text})
 			s := spec.Schedule
-			if s.TimeZoneID != tt.zone || !slices.Equal(s.Default.WakeUp, tt.wakeUp) || !slices.Equal(s.Default.ScaleDownTimeout, tt.timeouts) {
+			if s.TimeZoneID != tt.zone || !slices.Equal(s.Default.WakeUp, tt.wakeUp) ||
+				!slices.Equal(s.Default.ScaleDownTimeout, tt.timeouts) {
 				t.Errorf("schedule %+v", s)
 			}
 			checkProblem(t, problems, tt.problem)
@@ -58,18 +65,30 @@ func TestLastWake(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct{ name, schedule, now, want string }{
 		{"nothing scheduled", `{}`, "2026-06-10 12:00Z", ""},
-		{"latest of today", `{"TimeZoneID":"Europe/Paris","Default":{"WakeUp":["07:00","21:00","09:00"]}}`, "2026-06-10 12:00Z", "2026-06-10 07:00Z"},
-		{"at the instant", `{"TimeZoneID":"Europe/Paris","Default":{"WakeUp":["07:00"]}}`, "2026-06-10 05:00Z", "2026-06-10 05:00Z"},
-		{"just before", `{"TimeZoneID":"Europe/Paris","Default":{"WakeUp":["07:00"]}}`, "2026-06-10 04:59Z", "2026-06-09 05:00Z"},
-		{"latest of yesterday", `{"TimeZoneID":"Europe/Paris","Default":{"WakeUp":["07:00","21:00"]}}`, "2026-06-10 03:00Z", "2026-06-09 19:00Z"},
-		{"local day ahead of UTC", `{"TimeZoneID":"Pacific/Auckland","Default":{"WakeUp":["07:00"]}}`, "2026-06-09 20:00Z", "2026-06-09 19:00Z"},
-		{"local day behind UTC", `{"TimeZoneID":"Pacific/Honolulu","Default":{"WakeUp":["20:00"]}}`, "2026-06-10 07:00Z", "2026-06-10 06:00Z"},
-		{"yesterday was in winter time", `{"TimeZoneID":"Europe/Paris","Default":{"WakeUp":["07:00"]}}`, "2026-03-29 04:00Z", "2026-03-28 06:00Z"},
-		{"skipped hour", `{"TimeZoneID":"Europe/Paris","Default":{"WakeUp":["02:30"]}}`, "2026-03-29 12:00Z", "2026-03-29 01:30Z"},
-		{"doubled hour", `{"TimeZoneID":"Europe/Paris","Default":{"WakeUp":["02:30"]}}`, "2026-10-25 12:00Z", "2026-10-25 00:30Z"},
-		{"skipped hour in the west", `{"TimeZoneID":"America/New_York","Default":{"WakeUp":["02:30"]}}`, "2026-03-08 12:00Z", "2026-03-08 07:30Z"},
-		{"skipped midnight", `{"TimeZoneID":"America/Santiago","Default":{"WakeUp":["00:00"]}}`, "2026-09-06 12:00Z", "2026-09-06 04:00Z"},
-		{"skipped day", `{"TimeZoneID":"Pacific/Apia","Default":{"WakeUp":["12:00"]}}`, "2011-12-30 12:00Z", "2011-12-29 22:00Z"},
+		{"latest of today", `{"TimeZoneID":"Europe/Paris","Default":{"WakeUp":["07:00","21:00","09:00"]}}`,
+			"2026-06-10 12:00Z", "2026-06-10 07:00Z"},
+		{"at the instant", `{"TimeZoneID":"Europe/Paris","Default":{"WakeUp":["07:00"]}}`, "2026-06-10 05:00Z",
+			"2026-06-10 05:00Z"},
+		{"just before", `{"TimeZoneID":"Europe/Paris","Default":{"WakeUp":["07:00"]}}`, "2026-06-10 04:59Z",
+			"2026-06-09 05:00Z"},
+		{"latest of yesterday", `{"TimeZoneID":"Europe/Paris","Default":{"WakeUp":["07:00","21:00"]}}`, "2026-06-10 03:00Z",
+			"2026-06-09 19:00Z"},
+		{"local day ahead of UTC", `{"TimeZoneID":"Pacific/Auckland","Default":{"WakeUp":["07:00"]}}`, "2026-06-09 20:00Z",
+			"2026-06-09 19:00Z"},
+		{"local day behind UTC", `{"TimeZoneID":"Pacific/Honolulu","Default":{"WakeUp":["20:00"]}}`, "2026-06-10 07:00Z",
+			"2026-06-10 06:00Z"},
+		{"yesterday was in winter time", `{"TimeZoneID":"Europe/Paris","Default":{"WakeUp":["07:00"]}}`,
+			"2026-03-29 04:00Z", "2026-03-28 06:00Z"},
+		{"skipped hour", `{"TimeZoneID":"Europe/Paris","Default":{"WakeUp":["02:30"]}}`, "2026-03-29 12:00Z",
+			"2026-03-29 01:30Z"},
+		{"doubled hour", `{"TimeZoneID":"Europe/Paris","Default":{"WakeUp":["02:30"]}}`, "2026-10-25 12:00Z",
+			"2026-10-25 00:30Z"},
+		{"skipped hour in the west", `{"TimeZoneID":"America/New_York","Default":{"WakeUp":["02:30"]}}`,
+			"2026-03-08 12:00Z", "2026-03-08 07:30Z"},
+		{"skipped midnight", `{"TimeZoneID":"America/Santiago","Default":{"WakeUp":["00:00"]}}`, "2026-09-06 12:00Z",
+			"2026-09-06 04:00Z"},
+		{"skipped day", `{"TimeZoneID":"Pacific/Apia","Default":{"WakeUp":["12:00"]}}`, "2011-12-30 12:00Z",
+			"2011-12-29 22:00Z"},
 		{"default zone in summer", `{"Default":{"WakeUp":["07:00"]}}`, "2026-06-10 12:00Z", "2026-06-10 06:00Z"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

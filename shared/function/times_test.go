@@ -21,11 +21,12 @@ func TestAllDurationsAcceptUnits(t *testing.T) {
 		spec, problems := function.Parse("f", map[string]string{
 			function.AnnotationTimeoutSecondBeforeSetReplicasMin: plain,
 
-			function.AnnotationStreamIdle:    plain,
-			function.AnnotationCallerIdle:    plain,
-			function.AnnotationConfiguration: fill(`{"DefaultSync":{"HttpTimeout":$S},"DefaultAsync":` + retries + `,"DefaultPublish":` + retries + `}`),
-			function.AnnotationSchedule:      fill(`{"Default":{"ScaleDownTimeout":[{"Time":"07:00","Value":$S}]}}`),
-			function.AnnotationHealth:        fill(`{"periodSeconds":$S,"timeoutSeconds":$S,"startupTimeoutSeconds":$S}`),
+			function.AnnotationStreamIdle: plain,
+			function.AnnotationCallerIdle: plain,
+			function.AnnotationConfiguration: fill(
+				`{"DefaultSync":{"HttpTimeout":$S},"DefaultAsync":` + retries + `,"DefaultPublish":` + retries + `}`),
+			function.AnnotationSchedule: fill(`{"Default":{"ScaleDownTimeout":[{"Time":"07:00","Value":$S}]}}`),
+			function.AnnotationHealth:   fill(`{"periodSeconds":$S,"timeoutSeconds":$S,"startupTimeoutSeconds":$S}`),
 			function.AnnotationScale: fill(`{"ScrapeIntervalMilliseconds":$MS,"Target":{"QueueSeconds":$S},` +
 				`"Behavior":{"ScaleUp":` + direction + `,"ScaleDown":` + direction + `}}`),
 		})

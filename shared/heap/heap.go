@@ -66,7 +66,8 @@ func (f *gcTuner) release() {
 // setPercent changes the GC percentage. That stops the world for some microseconds, so it skips changes of
 // less than a tenth, except a return to the default.
 func (f *gcTuner) setPercent(percent int) {
-	if difference := percent - f.percent; percent == defaultPercent && difference != 0 || difference > f.percent/10 || -difference > f.percent/10 {
+	if difference := percent - f.percent; percent == defaultPercent && difference != 0 || difference > f.percent/10 ||
+		-difference > f.percent/10 {
 		debug.SetGCPercent(percent)
 		f.percent = percent
 	}

@@ -26,17 +26,23 @@ func waitForGoal(t *testing.T, want string, ok func(goal, live uint64) bool) {
 func TestHeadroomFollowsLiveHeap(t *testing.T) {
 	t.Setenv("GOGC", "")
 	release := HoldFloor()
-	hasMinHeadroom := func(goal, live uint64) bool { return goal-live >= minHeadroom*9/10 && goal-live <= minHeadroom*11/10 }
+	hasMinHeadroom := func(goal, live uint64) bool {
+		return goal-live >= minHeadroom*9/10 && goal-live <= minHeadroom*11/10
+	}
 	runtime.GC()
 	waitForGoal(t, "the live heap plus minHeadroom", hasMinHeadroom)
 
 	large := make([]byte, 4*minHeadroom)
 	runtime.GC()
-	waitForGoal(t, "about twice the live heap", func(goal, live uint64) bool { return live > 4*minHeadroom && goal < live*9/4 })
+	waitForGoal(t, "about twice the live heap", func(goal, live uint64) bool {
+		return live > 4*minHeadroom && goal < live*9/4
+	})
 	runtime.KeepAlive(large)
 
 	runtime.GC()
-	waitForGoal(t, "the live heap plus minHeadroom again", func(goal, live uint64) bool { return live < minHeadroom && hasMinHeadroom(goal, live) })
+	waitForGoal(t, "the live heap plus minHeadroom again", func(goal, live uint64) bool {
+		return live < minHeadroom && hasMinHeadroom(goal, live)
+	})
 
 	release()
 	runtime.GC()
@@ -53,7 +59,10 @@ func TestGOGCDisablesTuning(t *testing.T) {
 }
 
 func TestPercentFor(t *testing.T) {
-	for live, want := range map[uint64]int{0: 800, 1 << 20: 800, 4 << 20: 800, 8 << 20: 400, 16 << 20: 200, 26 << 20: 200, 32 << 20: 200, 48 << 20: 133, 64 << 20: 100, 1 << 30: 100} {
+	for live, want := range map[uint64]int{
+		0: 800, 1 << 20: 800, 4 << 20: 800, 8 << 20: 400, 16 << 20: 200, 26 << 20: 200, 32 << 20: 200, 48 << 20: 133,
+		64 << 20: 100, 1 << 30: 100,
+	} {
 		if got := percentFor(live); got != want {
 			t.Errorf("percentFor(%d) = %d, want %d", live, got, want)
 		}

@@ -65,7 +65,9 @@ func (v Variable) isLiteral() bool { return v.countSources() == 0 || v.Value != 
 // countSources returns how many of the value and reference fields are set.
 func (v Variable) countSources() int {
 	n := 0
-	for _, isSet := range []bool{v.Value != "", v.SecretRef != nil, v.ConfigMapRef != nil, v.FieldRef != nil, v.ResourceFieldRef != nil} {
+	for _, isSet := range []bool{
+		v.Value != "", v.SecretRef != nil, v.ConfigMapRef != nil, v.FieldRef != nil, v.ResourceFieldRef != nil,
+	} {
 		if isSet {
 			n++
 		}

@@ -27,7 +27,8 @@ func (c Configuration) requestedDeadline(requested *int, caller Caller) (seconds
 		return 0, err
 	}
 	if limit := c.ActiveDeadlineSeconds; limit != nil && *requested > *limit && caller != Owner {
-		return 0, invalidField("ActiveDeadlineSeconds", fmt.Sprint(*requested), "at most %d, as the job's configuration says", *limit)
+		return 0, invalidField("ActiveDeadlineSeconds", fmt.Sprint(*requested),
+			"at most %d, as the job's configuration says", *limit)
 	}
 	return *requested, nil
 }

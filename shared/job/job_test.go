@@ -21,7 +21,9 @@ func mustParseConfiguration(t *testing.T, text string) Configuration {
 }
 
 func TestParseName(t *testing.T) {
-	for _, name := range []string{"ab", "abcdefghijklmnopqrstuvwxyz12345", "test.func", "test func", "test@func", "../secrets", ""} {
+	for _, name := range []string{
+		"ab", "abcdefghijklmnopqrstuvwxyz12345", "test.func", "test func", "test@func", "../secrets", "",
+	} {
 		if _, err := ParseName(name); err == nil {
 			t.Errorf("%q was accepted", name)
 		}
@@ -37,25 +39,31 @@ func TestRunNameFitsIntoLabel(t *testing.T) {
 		t.Error(got)
 	}
 	long := strings.Repeat("x", 52)
-	if a, b := RunName(long, id), RunName(long+"y", id); len(a) > 63 || a == b || !strings.HasPrefix(a, strings.Repeat("x", 32)+"-") {
+	if a, b := RunName(long, id), RunName(long+"y", id); len(a) > 63 || a == b ||
+		!strings.HasPrefix(a, strings.Repeat("x", 32)+"-") {
 		t.Error(a, b)
 	}
 }
 
 func TestConfigurationDefaults(t *testing.T) {
 	c := mustParseConfiguration(t, `{"Image":"img:1"}`)
-	if c.Visibility != Private || c.NumberParallelJob != 1 || *c.BackoffLimit != 1 || *c.TtlSecondsAfterFinished != 60 || c.RestartPolicy != RestartNever || c.Resources.Limits["memory"] != "100Mi" {
+	if c.Visibility != Private || c.NumberParallelJob != 1 || *c.BackoffLimit != 1 || *c.TtlSecondsAfterFinished != 60 ||
+		c.RestartPolicy != RestartNever || c.Resources.Limits["memory"] != "100Mi" {
 		t.Errorf("%+v", c)
 	}
 }
 
 func TestInvalidSettingFallsBackToDefault(t *testing.T) {
-	all, errs := ParseConfigurations(`{"Configurations":{"a.b":{},"daisy":{"Visibility":"open","BackoffLimit":-1,"Resources":{"Limits":{"cpu":"500k$"}}}},
+	all, errs := ParseConfigurations(
+		`{"Configurations":{"a.b":{},"daisy":{"Visibility":"open","BackoffLimit":-1,"Resources":{"Limits":{"cpu":"500k$"}}}},
 		"Schedules":{"daisy":[{"Schedule":"0 0 31 2 *"},{"Schedule":"0 0 * * *","Args":["42"]}],"other":[]}}`)
-	if c := all["daisy"]; len(all) != 1 || c.Visibility != Private || *c.BackoffLimit != 1 || len(c.Schedules) != 1 || c.Schedules[0].Args[0] != "42" {
+	if c := all["daisy"]; len(all) != 1 || c.Visibility != Private || *c.BackoffLimit != 1 || len(c.Schedules) != 1 ||
+		c.Schedules[0].Args[0] != "42" {
 		t.Errorf("%+v", all)
 	}
-	for _, want := range []string{"a.b", "Visibility", "BackoffLimit", "Resources.Limits.cpu", "schedule 0 of Schedules", "other"} {
+	for _, want := range []string{
+		"a.b", "Visibility", "BackoffLimit", "Resources.Limits.cpu", "schedule 0 of Schedules", "other",
+	} {
 		found := false
 		for _, err := range errs {
 			found = found || strings.Contains(err.Error(), want)
@@ -83,10 +91,13 @@ func TestRequestPermissionsByCaller(t *testing.T) {
 		{`{"Environments":[{"Name":"LD_PRELOAD","Value":"x"}]}`, "Environments[0].Name", ""},
 		{`{"Environments":[{"Name":"S","Value":"x"}]}`, "Environments[0].Name", ""},
 		{`{"Environments":[{"Name":"A=B","Value":"x"}]}`, "Environments[0].Name", "Environments[0].Name"},
-		{`{"Environments":[{"Name":"A","SecretRef":{"Name":"slimfaas-ca","Key":"ca.key"}}]}`, "Environments[0]", "Environments[0]"},
+		{`{"Environments":[{"Name":"A","SecretRef":{"Name":"slimfaas-ca","Key":"ca.key"}}]}`, "Environments[0]",
+			"Environments[0]"},
 		{`{"Environments":[{"Name":"B","SecretRef":{"Name":"keys","Key":"other"}}]}`, "Environments[0].Name", ""},
-		{`{"Environments":[{"Name":"A","Value":"x","SecretRef":{"Name":"keys","Key":"k"}}]}`, "Environments[0]", "Environments[0]"},
-		{`{"Environments":[{"Name":"A","SecretRef":{"Name":"keys","Key":"k"},"ConfigMapRef":{"Name":"other","Key":"k"}}]}`, "Environments[0]", "Environments[0]"},
+		{`{"Environments":[{"Name":"A","Value":"x","SecretRef":{"Name":"keys","Key":"k"}}]}`, "Environments[0]",
+			"Environments[0]"},
+		{`{"Environments":[{"Name":"A","SecretRef":{"Name":"keys","Key":"k"},"ConfigMapRef":{"Name":"other","Key":"k"}}]}`,
+			"Environments[0]", "Environments[0]"},
 		{`{"DependsOn":["db"]}`, "", ""},
 		{`{"DependsOn":["private"]}`, "DependsOn", ""},
 		{`{"BackoffLimit":-1}`, "BackoffLimit", "BackoffLimit"},
@@ -110,7 +121,8 @@ func TestRequestPermissionsByCaller(t *testing.T) {
 	}
 	run, err := c.Run(Request{Environments: []Variable{{Name: "NEW", Value: "n"}, {Name: "A", Value: "2"}}}, Internal)
 	run = c.Fill(run)
-	if want := []Variable{{Name: "A", Value: "2"}, c.Environments[1], {Name: "NEW", Value: "n"}}; err != nil || !reflect.DeepEqual(run.Environments, want) {
+	if want := []Variable{{Name: "A", Value: "2"}, c.Environments[1], {Name: "NEW", Value: "n"}}; err != nil ||
+		!reflect.DeepEqual(run.Environments, want) {
 		t.Errorf("%+v, %v", run.Environments, err)
 	}
 	if c.Environments[0].Value != "1" {
@@ -127,7 +139,10 @@ func TestResourcesAreCappedByConfiguration(t *testing.T) {
 		for _, q := range []struct {
 			in          map[string]string
 			name, value string
-		}{{r.Requests, "cpu", requestCPU}, {r.Requests, "memory", requestMemory}, {r.Limits, "cpu", limitCPU}, {r.Limits, "memory", limitMemory}} {
+		}{
+			{r.Requests, "cpu", requestCPU}, {r.Requests, "memory", requestMemory}, {r.Limits, "cpu", limitCPU},
+			{r.Limits, "memory", limitMemory},
+		} {
 			if q.value != "" {
 				q.in[q.name] = q.value
 			}
@@ -135,10 +150,14 @@ func TestResourcesAreCappedByConfiguration(t *testing.T) {
 		return r
 	}
 	for _, test := range []struct{ limit, requested, want *Resources }{
-		{resources("500m", "1Gi", "1000m", "2Gi"), resources("600m", "2Gi", "1500m", "3Gi"), resources("500m", "1Gi", "1000m", "2Gi")},
+		{resources("500m", "1Gi", "1000m", "2Gi"), resources("600m", "2Gi", "1500m", "3Gi"),
+			resources("500m", "1Gi", "1000m", "2Gi")},
 		{resources("500m", "1Gi", "1000m", "2Gi"), resources("", "", "800m", ""), resources("500m", "1Gi", "800m", "2Gi")},
-		{resources("1000m", "2Gi", "2000m", "4Gi"), resources("1", "2048Mi", "2500m", "5Gi"), resources("1", "2048Mi", "2000m", "4Gi")},
-		{resources("1", "", "", ""), &Resources{Requests: map[string]string{"nvidia.com/gpu": "8"}}, resources("1", "", "", "")},
+		{resources("1000m", "2Gi", "2000m", "4Gi"), resources("1", "2048Mi", "2500m", "5Gi"),
+			resources("1", "2048Mi", "2000m", "4Gi")},
+		{resources("1", "", "", ""), &Resources{
+			Requests: map[string]string{"nvidia.com/gpu": "8"},
+		}, resources("1", "", "", "")},
 	} {
 		c := Configuration{Visibility: Public, Resources: test.limit}
 		c, errs := c.Complete()
@@ -195,7 +214,8 @@ func TestRunDeadline(t *testing.T) {
 
 func TestParseRequestErrorNamesField(t *testing.T) {
 	for body, want := range map[string]string{
-		``: "EOF", `null`: "null", `[]`: "array", `{"Args":"42"}`: "Args", `{"Args":[1]}`: "Args", `{"BackoffLimit":"1"}`: "BackoffLimit", `{} {}`: "something follows",
+		``: "EOF", `null`: "null", `[]`: "array", `{"Args":"42"}`: "Args", `{"Args":[1]}`: "Args",
+		`{"BackoffLimit":"1"}`: "BackoffLimit", `{} {}`: "something follows",
 		`{"Args":` + strings.Repeat("[", 100) + strings.Repeat("]", 100) + `}`: "Args",
 	} {
 		if _, err := ParseRequest([]byte(body)); err == nil || !strings.Contains(err.Error(), want) {
@@ -225,7 +245,9 @@ func TestListedScheduleRoundTrips(t *testing.T) {
 			t.Errorf("%s is listed as %s, and posted back it is %+v, %v", written, listed, again, err)
 		}
 	}
-	if stored := c.StripDefaults(Schedule{Request: Request{BackoffLimit: new(3), DependsOn: []string{}}}); stored.BackoffLimit != nil || stored.DependsOn != nil {
+	if stored := c.StripDefaults(Schedule{
+		Request: Request{BackoffLimit: new(3), DependsOn: []string{}},
+	}); stored.BackoffLimit != nil || stored.DependsOn != nil {
 		t.Errorf("stored is %+v", stored)
 	}
 }
@@ -243,7 +265,9 @@ func TestOwnerMayUseAnyImageAndSecret(t *testing.T) {
 
 func TestVisibilityIsCaseInsensitive(t *testing.T) {
 	t.Parallel()
-	for text, want := range map[string]Visibility{"public": Public, " PUBLIC ": Public, `"Public"`: Public, "private": Private, "": Private, "open": Private} {
+	for text, want := range map[string]Visibility{
+		"public": Public, " PUBLIC ": Public, `"Public"`: Public, "private": Private, "": Private, "open": Private,
+	} {
 		c, errs := Configuration{Image: "a:1"}.With(map[string]string{AnnotationVisibility: text})
 		if c.Visibility != want || (len(errs) > 0) != (text == "open") {
 			t.Errorf("%q is %s, %v", text, c.Visibility, errs)
@@ -255,7 +279,8 @@ func TestSchedulesAnnotationMustBeArray(t *testing.T) {
 	t.Parallel()
 	for _, text := range []string{"0 8 * * *", "@daily", `{"Schedule":"0 8 * * *"}`} {
 		_, errs := Configuration{Image: "a:1"}.With(map[string]string{AnnotationSchedules: text})
-		want := fmt.Sprintf(`SlimFaas/Schedules %q: expected a JSON array of schedules, as in [{"Schedule":"0 8 * * *"}]`, text)
+		want := fmt.Sprintf(`SlimFaas/Schedules %q: expected a JSON array of schedules, as in [{"Schedule":"0 8 * * *"}]`,
+			text)
 		if len(errs) != 1 || errs[0].Error() != want {
 			t.Errorf("%s: %v", text, errs)
 		}
@@ -269,15 +294,20 @@ func TestAnnotationsMakeAJob(t *testing.T) {
 		}
 	}
 	two, hour := 2, 3600
-	base := Configuration{Image: "img1:latest", BackoffLimit: &two, TtlSecondsAfterFinished: &hour, RestartPolicy: RestartOnFailure}
+	base := Configuration{
+		Image: "img1:latest", BackoffLimit: &two, TtlSecondsAfterFinished: &hour, RestartPolicy: RestartOnFailure,
+	}
 	c, errs := base.With(map[string]string{
-		AnnotationImagesWhitelist: "img1:latest, img2:v2, img3:v3", AnnotationDependsOn: "jobA, jobB", AnnotationNumberParallelJob: "5",
-		AnnotationVisibility: "Public", AnnotationSchedules: `[{"Schedule":"0 0 * * *","Args":["42","43"]},{"Schedule":1},{"Schedule":"0 0 * * *","Image":"override:v2"}]`,
+		AnnotationImagesWhitelist: "img1:latest, img2:v2, img3:v3", AnnotationDependsOn: "jobA, jobB",
+		AnnotationNumberParallelJob: "5",
+		AnnotationVisibility:        "Public",
+		AnnotationSchedules:         `[{"Schedule":"0 0 * * *","Args":["42","43"]},{"Schedule":1},{"Schedule":"0 0 * * *","Image":"override:v2"}]`,
 	})
 	if len(errs) != 1 || !strings.Contains(errs[0].Error(), "Schedules[1]") {
 		t.Errorf("errors: %v", errs)
 	}
-	if !reflect.DeepEqual(c.ImagesWhitelist, []string{"img1:latest", "img2:v2", "img3:v3"}) || !reflect.DeepEqual(c.DependsOn, []string{"jobA", "jobB"}) ||
+	if !reflect.DeepEqual(c.ImagesWhitelist, []string{"img1:latest", "img2:v2", "img3:v3"}) ||
+		!reflect.DeepEqual(c.DependsOn, []string{"jobA", "jobB"}) ||
 		c.NumberParallelJob != 5 || c.Visibility != Public || len(c.Schedules) != 2 {
 		t.Errorf("%+v", c)
 	}
@@ -286,7 +316,8 @@ func TestAnnotationsMakeAJob(t *testing.T) {
 	}
 	run, err := c.Run(c.Schedules[0].Request, Internal)
 	run = c.Fill(run)
-	if err != nil || run.Image != "img1:latest" || run.BackoffLimit != 2 || run.TtlSecondsAfterFinished != 3600 || run.RestartPolicy != RestartOnFailure || run.Args[1] != "43" {
+	if err != nil || run.Image != "img1:latest" || run.BackoffLimit != 2 || run.TtlSecondsAfterFinished != 3600 ||
+		run.RestartPolicy != RestartOnFailure || run.Args[1] != "43" {
 		t.Errorf("a scheduled run is %+v, %v", run, err)
 	}
 	for text, schedules := range map[string]int{"": 0, "[]": 0, "not json": 0} {

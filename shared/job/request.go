@@ -32,8 +32,9 @@ type Run struct {
 	RestartPolicy           RestartPolicy `json:"RestartPolicy"`
 	ActiveDeadlineSeconds   int           `json:"ActiveDeadlineSeconds,omitempty"` // 0 selects the configured deadline
 	Resources               *Resources    `json:"Resources,omitempty"`             // nil selects the configured resources
-	Environments            []Variable    `json:"Environments,omitempty"`          // override or extend the configured ones
-	DependsOn               []string      `json:"DependsOn,omitempty"`
+	// override or extend the configured ones
+	Environments []Variable `json:"Environments,omitempty"`
+	DependsOn    []string   `json:"DependsOn,omitempty"`
 }
 
 // Caller is the privilege level of a request, which determines what it may override.
@@ -84,7 +85,8 @@ func (c Configuration) Run(request Request, caller Caller) (Run, error) {
 	}
 	if request.Image != "" {
 		if caller != Owner && !c.permitsRequestedImage(request.Image) {
-			return Run{}, invalidField("Image", request.Image, "the image of the job's configuration, or one of its ImagesWhitelist")
+			return Run{}, invalidField("Image", request.Image,
+				"the image of the job's configuration, or one of its ImagesWhitelist")
 		}
 		run.Image = request.Image
 	}
@@ -163,8 +165,11 @@ func (c Configuration) checkEnvironment(requested []Variable, caller Caller) err
 		case variable.countSources() > 1:
 			return invalidField(field, variable.Name, "one of Value, SecretRef, ConfigMapRef, FieldRef and ResourceFieldRef")
 		case caller != Owner && !variable.isLiteral() && !c.permitsReference(variable):
-			return invalidField(field, variable.Name, "a plain value, or a Secret or ConfigMap that the job's configuration names")
-		case caller == Outside && !slices.ContainsFunc(c.Environments, func(configured Variable) bool { return configured.Name == variable.Name && configured.isLiteral() }):
+			return invalidField(field, variable.Name,
+				"a plain value, or a Secret or ConfigMap that the job's configuration names")
+		case caller == Outside && !slices.ContainsFunc(c.Environments, func(configured Variable) bool {
+			return configured.Name == variable.Name && configured.isLiteral()
+		}):
 			return invalidField(field+".Name", variable.Name, "a plain variable that the job's configuration has")
 		}
 	}
@@ -189,12 +194,16 @@ func (c Configuration) permitsReference(variable Variable) bool {
 
 // Allows reports whether a run may use image, because a request may name it or a configured schedule does.
 func (c Configuration) Allows(image string) bool {
-	return c.permitsRequestedImage(image) || slices.ContainsFunc(c.Schedules, func(s Schedule) bool { return s.Image == image })
+	return c.permitsRequestedImage(image) || slices.ContainsFunc(c.Schedules, func(s Schedule) bool {
+		return s.Image == image
+	})
 }
 
 // permitsRequestedImage reports whether a request may name the image.
 func (c Configuration) permitsRequestedImage(image string) bool {
-	return image == c.Image || slices.ContainsFunc(c.ImagesWhitelist, func(pattern string) bool { return matchWildcard(pattern, image) })
+	return image == c.Image || slices.ContainsFunc(c.ImagesWhitelist, func(pattern string) bool {
+		return matchWildcard(pattern, image)
+	})
 }
 
 // matchWildcard reports whether text matches a pattern in which `*` stands for any string, including slashes.

@@ -15,7 +15,10 @@ type Resources struct {
 }
 
 func defaultResources() *Resources {
-	return &Resources{Requests: map[string]string{"cpu": "100m", "memory": "100Mi"}, Limits: map[string]string{"cpu": "100m", "memory": "100Mi"}}
+	return &Resources{
+		Requests: map[string]string{"cpu": "100m", "memory": "100Mi"},
+		Limits:   map[string]string{"cpu": "100m", "memory": "100Mi"},
+	}
 }
 
 func (r *Resources) validate() error {
@@ -26,7 +29,8 @@ func (r *Resources) validate() error {
 		for _, name := range slices.Sorted(maps.Keys(part.quantities)) {
 			quantity, err := resource.ParseQuantity(part.quantities[name])
 			if err != nil || quantity.Sign() < 0 {
-				return invalidField("Resources."+part.name+"."+name, part.quantities[name], "a quantity of Kubernetes, such as 500m or 256Mi")
+				return invalidField("Resources."+part.name+"."+name, part.quantities[name],
+					"a quantity of Kubernetes, such as 500m or 256Mi")
 			}
 		}
 	}
@@ -57,7 +61,9 @@ func (r *Resources) Bounds() (memory, nanoCPUs int64, err error) {
 // clamp returns the requested resources, each capped at its value in r. Resources that r does not name are
 // dropped.
 func (r *Resources) clamp(requested *Resources) *Resources {
-	return &Resources{Requests: clampQuantities(r.Requests, requested.Requests), Limits: clampQuantities(r.Limits, requested.Limits)}
+	return &Resources{
+		Requests: clampQuantities(r.Requests, requested.Requests), Limits: clampQuantities(r.Limits, requested.Limits),
+	}
 }
 
 func clampQuantities(limits, requested map[string]string) map[string]string {

@@ -55,7 +55,8 @@ func (s Schedule) Check() (cron.Schedule, error) {
 		return cron.Schedule{}, invalidField("ConcurrencyPolicy", string(s.ConcurrencyPolicy), "Allow, Forbid or Replace")
 	}
 	if s.StartingDeadlineSeconds != nil && *s.StartingDeadlineSeconds < 0 {
-		return cron.Schedule{}, invalidField("StartingDeadlineSeconds", fmt.Sprint(*s.StartingDeadlineSeconds), "seconds, at least 0")
+		return cron.Schedule{}, invalidField("StartingDeadlineSeconds", fmt.Sprint(*s.StartingDeadlineSeconds),
+			"seconds, at least 0")
 	}
 	if _, err := time.Parse(time.RFC3339, s.Since); err != nil && s.Since != "" {
 		return cron.Schedule{}, invalidField("Since", s.Since, "a time such as 2026-12-24T18:00:00Z")

@@ -14,7 +14,8 @@ func TestTimesWithUnits(t *testing.T) {
 		t.Fatal(errs)
 	}
 	s := c.Schedules[0]
-	if *c.ActiveDeadlineSeconds != 600 || *s.StartingDeadlineSeconds != 3600 || *s.TtlSecondsAfterFinished != 172800 || s.Args[0] != argument {
+	if *c.ActiveDeadlineSeconds != 600 || *s.StartingDeadlineSeconds != 3600 || *s.TtlSecondsAfterFinished != 172800 ||
+		s.Args[0] != argument {
 		t.Errorf("got deadline %d and schedule %+v", *c.ActiveDeadlineSeconds, s)
 	}
 	all, errs := ParseConfigurations(`{"Configurations":{"daisy":{"ActiveDeadlineSeconds":"5m"}}}`)

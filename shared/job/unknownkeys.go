@@ -15,10 +15,13 @@ import (
 // annotationKeys are the annotations of a job. otherKeys are read by other code and cause no warning.
 var (
 	annotationKeys = []string{
-		AnnotationJob, AnnotationImagesWhitelist, AnnotationVisibility, AnnotationNumberParallelJob, AnnotationDependsOn, AnnotationSchedules,
+		AnnotationJob, AnnotationImagesWhitelist, AnnotationVisibility, AnnotationNumberParallelJob, AnnotationDependsOn,
+		AnnotationSchedules,
 		AnnotationCallbackFunction, AnnotationActiveDeadline,
 	}
-	otherKeys = []string{"SlimFaas/Namespace", "SlimFaas/template", "SlimFaas/TtlSecondsAfterFinished", "SlimFaas/StopTimeoutSeconds"}
+	otherKeys = []string{
+		"SlimFaas/Namespace", "SlimFaas/template", "SlimFaas/TtlSecondsAfterFinished", "SlimFaas/StopTimeoutSeconds",
+	}
 )
 
 // Warnings returns a warning for each unknown `SlimFaas/*` annotation, with the closest valid name if there
@@ -26,7 +29,8 @@ var (
 func Warnings(annotations map[string]string) []string {
 	var all []string
 	for _, key := range slices.Sorted(maps.Keys(annotations)) {
-		if !strings.HasPrefix(strings.ToLower(key), "slimfaas/") || slices.Contains(annotationKeys, key) || slices.Contains(otherKeys, key) {
+		if !strings.HasPrefix(strings.ToLower(key), "slimfaas/") || slices.Contains(annotationKeys, key) ||
+			slices.Contains(otherKeys, key) {
 			continue
 		}
 		all = append(all, unknownKeyWarning(key, "annotation of a job", annotationKeys))

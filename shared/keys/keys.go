@@ -35,8 +35,9 @@ const (
 
 // secretsByRole lists the secrets that Certify copies into the directory of a process with each role.
 var secretsByRole = map[string][]string{
-	"edge":   {"bus-edge.seed", "token-edge"},
-	"queue":  {"bus-queue.seed", "bus-edge.pub", "bus-queue.pub", "bus-scaler.pub", "routes.password", "token-edge", "token-queue", "token-scaler"},
+	"edge": {"bus-edge.seed", "token-edge"},
+	"queue": {"bus-queue.seed", "bus-edge.pub", "bus-queue.pub", "bus-scaler.pub", "routes.password", "token-edge",
+		"token-queue", "token-scaler"},
 	"scaler": {"bus-scaler.seed", "token-scaler", "token-queue", Local},
 }
 

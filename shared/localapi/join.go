@@ -29,7 +29,9 @@ func (s *Server) handleJoin(w http.ResponseWriter, r *http.Request) {
 	// No read deadline is set: it would later close the long-lived connection, and the client runs as the
 	// same user.
 	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxJoinBytes)).Decode(&request); err != nil {
-		writeJSON(w, http.StatusBadRequest, wire.LocalJoined{Type: wire.LocalJoinedError, Error: "the body is not what it must be: " + err.Error()})
+		writeJSON(w, http.StatusBadRequest, wire.LocalJoined{
+			Type: wire.LocalJoinedError, Error: "the body is not what it must be: " + err.Error(),
+		})
 		return
 	}
 	_, _ = io.Copy(io.Discard, r.Body) // net/http detects a disconnect only after the body is read

@@ -59,7 +59,8 @@ func TestJoinLastsWhileConnectionIsOpen(t *testing.T) {
 		t.Errorf("after the client left: %v", err)
 	}
 	var refused *Refused
-	if err := client.Join(t.Context(), wire.LocalJoin{Folder: "/busy"}, nil); !errors.As(err, &refused) || refused.Status != http.StatusConflict || refused.Reason != "runs already" {
+	if err := client.Join(t.Context(), wire.LocalJoin{Folder: "/busy"}, nil); !errors.As(err, &refused) ||
+		refused.Status != http.StatusConflict || refused.Reason != "runs already" {
 		t.Errorf("rejected join: %v", err)
 	}
 	body, err := json.Marshal(map[string]any{"folder": "/busy", "of": "a later release"})
@@ -74,7 +75,9 @@ func TestJoinLastsWhileConnectionIsOpen(t *testing.T) {
 	if resp.StatusCode != http.StatusConflict {
 		t.Errorf("with an unknown field: %s", resp.Status)
 	}
-	if err := client.Join(t.Context(), wire.LocalJoin{Folder: "/two"}, func(wire.LocalJoined) { close(d.shutdown) }); err == nil || !strings.Contains(err.Error(), "the stack ends") {
+	if err := client.Join(t.Context(), wire.LocalJoin{Folder: "/two"}, func(wire.LocalJoined) {
+		close(d.shutdown)
+	}); err == nil || !strings.Contains(err.Error(), "the stack ends") {
 		t.Errorf("join ended by the supervisor: %v", err)
 	}
 	stop()

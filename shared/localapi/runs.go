@@ -54,17 +54,23 @@ func (s *Server) registerRunRoutes(mux *http.ServeMux) {
 		}
 		w.WriteHeader(http.StatusNoContent)
 	})
-	mux.HandleFunc("GET "+wire.LocalPathRunOutput, s.outputHandler(func(r *http.Request, w io.Writer, lines int, follow bool) error {
+	mux.HandleFunc("GET "+wire.LocalPathRunOutput, s.outputHandler(func(
+		r *http.Request, w io.Writer, lines int, follow bool,
+	) error {
 		return s.opts.Runs.Output(r.Context(), w, r.PathValue("name"), lines, follow)
 	}))
 }
 
 // outputHandler returns a handler that streams the log lines that copyTo writes.
-func (s *Server) outputHandler(copyTo func(r *http.Request, w io.Writer, lines int, follow bool) error) http.HandlerFunc {
+func (s *Server) outputHandler(
+	copyTo func(r *http.Request, w io.Writer, lines int, follow bool) error,
+) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		lines, err := strconv.Atoi(r.FormValue("tail"))
 		if err != nil || lines < 0 || lines > maxTailLines {
-			writeJSON(w, http.StatusBadRequest, wire.LocalScaled{Error: "tail is no number from 0 to " + strconv.Itoa(maxTailLines)})
+			writeJSON(w, http.StatusBadRequest, wire.LocalScaled{
+				Error: "tail is no number from 0 to " + strconv.Itoa(maxTailLines),
+			})
 			return
 		}
 		out := &flushWriter{w: w, control: http.NewResponseController(w)}

@@ -108,7 +108,9 @@ func New(o Options) *Server {
 	})
 	mux.HandleFunc("POST "+wire.LocalPathWake, changeHandler(s, o.Backend.Wake))
 	mux.HandleFunc("GET "+wire.LocalPathStatus, s.handleStatus)
-	mux.HandleFunc("GET "+wire.LocalPathOutput, s.outputHandler(func(r *http.Request, w io.Writer, lines int, follow bool) error {
+	mux.HandleFunc("GET "+wire.LocalPathOutput, s.outputHandler(func(
+		r *http.Request, w io.Writer, lines int, follow bool,
+	) error {
 		return o.Backend.Output(r.Context(), w, r.FormValue("function"), r.FormValue("replica"), lines, follow)
 	}))
 	if o.Runs != nil {
@@ -118,7 +120,9 @@ func New(o Options) *Server {
 		mux.HandleFunc("GET "+wire.LocalPathUsage, s.handleUsage)
 	}
 	if o.Restart != nil {
-		mux.HandleFunc("POST "+wire.LocalPathRestart, changeHandler(s, func(request wire.LocalRestart) (wire.LocalScaled, error) {
+		mux.HandleFunc("POST "+wire.LocalPathRestart, changeHandler(s, func(
+			request wire.LocalRestart,
+		) (wire.LocalScaled, error) {
 			return wire.LocalScaled{}, o.Restart(request)
 		}))
 	}

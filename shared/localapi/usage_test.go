@@ -31,7 +31,8 @@ func TestUsageAveragesReplicasAndSumsComponents(t *testing.T) {
 	t.Parallel()
 	var m usageMeter
 	all := []Consumer{
-		steadyConsumer("a", "shop", 100, 1), steadyConsumer("b", "shop", 300, 0.5), failingConsumer("c", "shop"), failingConsumer("d", "blog"),
+		steadyConsumer("a", "shop", 100, 1), steadyConsumer("b", "shop", 300, 0.5), failingConsumer("c", "shop"),
+		failingConsumer("d", "blog"),
 		steadyConsumer("edge", "", 10, 0.25), steadyConsumer("queue", "", 20, 0.25),
 	}
 	expect := func(when string, shop, own wire.LocalUse) {

@@ -320,7 +320,9 @@ func (b *Bus) Request(ctx context.Context, subject string, m proto.Message) ([]b
 
 // RequestMany publishes m and collects up to 1,024 replies, until window has passed or ctx is done. Receiving
 // no reply is not an error.
-func (b *Bus) RequestMany(ctx context.Context, subject string, m proto.Message, window time.Duration) ([][]byte, error) {
+func (b *Bus) RequestMany(
+	ctx context.Context, subject string, m proto.Message, window time.Duration,
+) ([][]byte, error) {
 	data, err := encode(m)
 	if err != nil {
 		return nil, fmt.Errorf("requesting from all on %s: %w", subject, err)
@@ -394,7 +396,8 @@ func translateError(err error) error {
 	switch {
 	case errors.Is(err, nats.ErrNoResponders):
 		return ErrNoResponders
-	case errors.Is(err, nats.ErrReconnectBufExceeded), errors.Is(err, nats.ErrConnectionClosed), errors.Is(err, nats.ErrDisconnected), errors.Is(err, nats.ErrConnectionReconnecting):
+	case errors.Is(err, nats.ErrReconnectBufExceeded), errors.Is(err, nats.ErrConnectionClosed),
+		errors.Is(err, nats.ErrDisconnected), errors.Is(err, nats.ErrConnectionReconnecting):
 		return fmt.Errorf("%w: %w", ErrDisconnected, err)
 	}
 	return err

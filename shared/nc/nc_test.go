@@ -20,7 +20,9 @@ import (
 
 func connect(t *testing.T, s *fakeServer) *Bus {
 	t.Helper()
-	b, err := Connect(t.Context(), Options{URLs: []string{"nats://" + s.addr}, Name: t.Name(), Role: "edge", Log: slog.New(slog.DiscardHandler)})
+	b, err := Connect(t.Context(), Options{
+		URLs: []string{"nats://" + s.addr}, Name: t.Name(), Role: "edge", Log: slog.New(slog.DiscardHandler),
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -67,7 +69,8 @@ func TestMessagesArriveInOrder(t *testing.T) {
 func TestPublishRejectsOversizedMessage(t *testing.T) {
 	t.Parallel()
 	b := connect(t, startServer(t))
-	if err := b.Publish(wire.SubjectWake, wakeMessage(strings.Repeat("f", wire.MaxBusMessage))); !errors.Is(err, ErrTooLarge) {
+	if err := b.Publish(wire.SubjectWake, wakeMessage(strings.Repeat("f", wire.MaxBusMessage))); !errors.Is(err,
+		ErrTooLarge) {
 		t.Errorf("got %v", err)
 	}
 }
@@ -79,7 +82,8 @@ func TestRepliesUseRoleInbox(t *testing.T) {
 	if _, err := requester.Request(t.Context(), wire.SubjectExplain, wakeMessage("f")); !errors.Is(err, ErrNoResponders) {
 		t.Errorf("without a subscriber: %v", err)
 	}
-	if replies, err := requester.RequestMany(t.Context(), wire.SubjectTableAsk, wakeMessage("f"), time.Minute); len(replies) != 0 || err != nil {
+	if replies, err := requester.RequestMany(t.Context(), wire.SubjectTableAsk, wakeMessage("f"),
+		time.Minute); len(replies) != 0 || err != nil {
 		t.Errorf("without a subscriber: %v, %v", replies, err)
 	}
 	for range 3 {
@@ -98,7 +102,8 @@ func TestRepliesUseRoleInbox(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if reply, err := requester.Request(t.Context(), wire.SubjectExplain, wakeMessage("f")); err != nil || decodeWake(t, reply) != "f!" {
+	if reply, err := requester.Request(t.Context(), wire.SubjectExplain, wakeMessage("f")); err != nil ||
+		decodeWake(t, reply) != "f!" {
 		t.Errorf("%x, %v", reply, err)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
@@ -231,7 +236,9 @@ func TestSeedsAreReadOnceAndTrimmed(t *testing.T) {
 	_ = os.WriteFile(good, append(seed, '\n'), 0o600)
 	_ = os.WriteFile(bad, []byte("hello"), 0o600)
 	for file, ok := range map[string]bool{good: true, bad: false, filepath.Join(dir, "none"): false} {
-		b, err := Connect(t.Context(), Options{URLs: []string{"nats://" + s.addr}, SeedFile: file, Log: slog.New(slog.DiscardHandler)})
+		b, err := Connect(t.Context(), Options{
+			URLs: []string{"nats://" + s.addr}, SeedFile: file, Log: slog.New(slog.DiscardHandler),
+		})
 		if (err == nil) != ok {
 			t.Errorf("%s: %v", file, err)
 		}

@@ -24,7 +24,9 @@ type replyStreams struct {
 // handled one at a time and in order, on a goroutine that all streams share. If the subject has no
 // subscriber, handle is called once with ErrNoResponders. A reply that is being delivered may still reach
 // handle after stop.
-func (b *Bus) RequestStream(subject string, m proto.Message, handle func(reply []byte, err error)) (stop func(), err error) {
+func (b *Bus) RequestStream(
+	subject string, m proto.Message, handle func(reply []byte, err error),
+) (stop func(), err error) {
 	data, err := encode(m)
 	if err != nil {
 		return nil, fmt.Errorf("requesting on %s: %w", subject, err)

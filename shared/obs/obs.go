@@ -22,7 +22,8 @@ const devVersion = "dev"
 var Version = devVersion
 
 func init() { // -X works only on a variable with a constant initializer
-	if info, ok := debug.ReadBuildInfo(); ok && Version == devVersion && info.Main.Version != "" && info.Main.Version != "(devel)" {
+	if info, ok := debug.ReadBuildInfo(); ok && Version == devVersion && info.Main.Version != "" &&
+		info.Main.Version != "(devel)" {
 		Version = info.Main.Version
 	}
 }

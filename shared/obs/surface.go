@@ -10,7 +10,8 @@ import (
 
 // descPattern extracts the name, constant labels and variable labels from the output of
 // prometheus.Desc.String.
-var descPattern = regexp.MustCompile(`^Desc\{fqName: "([^"]*)",.* constLabels: \{(.*)\}, variableLabels: \{([^}]*)\}\}$`)
+var descPattern = regexp.MustCompile(
+	`^Desc\{fqName: "([^"]*)",.* constLabels: \{(.*)\}, variableLabels: \{([^}]*)\}\}$`)
 
 // Surface returns one line per metric of the collectors, with its label names, for the inventory of public
 // interfaces that package surface maintains.

@@ -40,9 +40,10 @@ var (
 	)
 
 	// exceptionHeader matches the first line of an exception's message.
-	exceptionHeader = anyOf(`(?:Caused by: |Exception in thread ".*" |Unhandled exception\. )?[\w.$]*(?:Error|Exception)(?: \[\w+\])?(?::.*)?`)
-	logLine         = anyOf(`(?:[\d\[{]|(?i:debug|info|warn|error\s|fatal|critical)|ERROR).*`)
-	compilerError   = anyOf(`error(?:\[E\d+\])?: .*|.*\.java:\d+: error: .*|e: .*`)
+	exceptionHeader = anyOf(
+		`(?:Caused by: |Exception in thread ".*" |Unhandled exception\. )?[\w.$]*(?:Error|Exception)(?: \[\w+\])?(?::.*)?`)
+	logLine       = anyOf(`(?:[\d\[{]|(?i:debug|info|warn|error\s|fatal|critical)|ERROR).*`)
+	compilerError = anyOf(`error(?:\[E\d+\])?: .*|.*\.java:\d+: error: .*|e: .*`)
 )
 
 // anyOf returns a regular expression that matches a whole line against any of the patterns.
@@ -72,7 +73,8 @@ func findError(lines []string) string {
 		return ""
 	}
 	last := lines[len(lines)-1]
-	if strings.HasPrefix(last, "error: could not compile") || strings.Contains(last, "Compilation failed; see the compiler") {
+	if strings.HasPrefix(last, "error: could not compile") ||
+		strings.Contains(last, "Compilation failed; see the compiler") {
 		if first := slices.IndexFunc(lines, compilerError.MatchString); first >= 0 {
 			return lines[first]
 		}
@@ -146,7 +148,8 @@ func findSpringFailure(lines []string) string {
 	return ""
 }
 
-// trimGradleReport removes Gradle's advice from the end, and its whole report if that only says that the program failed.
+// trimGradleReport removes Gradle's advice from the end, and its whole report if that only says that the
+// program failed.
 func trimGradleReport(lines []string) []string {
 	report, advice := slices.Index(lines, "FAILURE: Build failed with an exception."), slices.Index(lines, "* Try:")
 	if report < 0 || advice < report {
@@ -155,7 +158,9 @@ func trimGradleReport(lines []string) []string {
 	if !strings.Contains(strings.Join(lines[report:advice], "\n"), "finished with non-zero exit value") {
 		return lines[:advice]
 	}
-	return slices.DeleteFunc(slices.Clone(lines[:report]), func(line string) bool { return strings.HasPrefix(line, "> Task ") })
+	return slices.DeleteFunc(slices.Clone(lines[:report]), func(line string) bool {
+		return strings.HasPrefix(line, "> Task ")
+	})
 }
 
 // truncateWords shortens a line to maxBytes, including a final ellipsis. It cuts before a word, unless that would drop

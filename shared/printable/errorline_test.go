@@ -78,7 +78,8 @@ func TestErrorLine(t *testing.T) {
 		"Error: no build, see https://example.com/docs/messages/no-build":                      "Error: no build, see …",
 		"Error: https://example.com/docs/messages/production-start-no-build":                   "Error: …",
 		"Error: the configuration of this application is incomplete":                           "Error: the configuration of this …",
-		"Error: " + strings.Repeat("é", 30):                                                    "Error: " + strings.Repeat("é", 14) + " …",
+		"Error: " + strings.Repeat("é", 30): "Error: " +
+			strings.Repeat("é", 14) + " …",
 	} {
 		if got := printable.ErrorLine(output, 40); got != want {
 			t.Errorf("%q: got %q, want %q", output, got, want)

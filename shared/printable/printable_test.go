@@ -36,7 +36,8 @@ func TestStringRemovesControlSequences(t *testing.T) {
 func TestEscape(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]string{
-		"plain größer": "plain größer", "a\x1b[31mb\a": `a\x1b[31mb\a`, "a\nb": `a\nb`, "\u202egnp": `\u202egnp`, `\x1b`: `\x1b`,
+		"plain größer": "plain größer", "a\x1b[31mb\a": `a\x1b[31mb\a`, "a\nb": `a\nb`, "\u202egnp": `\u202egnp`,
+		`\x1b`: `\x1b`,
 	} {
 		if got := printable.Escape(text); got != want || printable.Escape(got) != want {
 			t.Errorf("%q became %q, not %q", text, got, want)
@@ -47,7 +48,8 @@ func TestEscape(t *testing.T) {
 func TestLastLine(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]string{
-		"": "", "\n \n": "", "one": "one", "one\n  two \n\n": "two", "one\n\x1b[31mlonger than ten\x1b[0m": "longer tha", "123456789é": "123456789",
+		"": "", "\n \n": "", "one": "one", "one\n  two \n\n": "two", "one\n\x1b[31mlonger than ten\x1b[0m": "longer tha",
+		"123456789é": "123456789",
 	} {
 		if got := printable.LastLine(text, 10); got != want {
 			t.Errorf("the last line of %q is %q, not %q", text, got, want)

@@ -75,7 +75,8 @@ func (a Prober) Probe(ctx context.Context, host string, port int, health *functi
 	if health.Port > 0 {
 		port = health.Port
 	}
-	target, err := url.Parse("http://" + net.JoinHostPort(host, strconv.Itoa(port)) + "/" + strings.TrimPrefix(health.Path, "/"))
+	target, err := url.Parse("http://" + net.JoinHostPort(host,
+		strconv.Itoa(port)) + "/" + strings.TrimPrefix(health.Path, "/"))
 	if err != nil {
 		return fmt.Errorf("asking GET %s: %w", health.Path, err)
 	}
@@ -123,7 +124,9 @@ func (a Prober) dial(ctx context.Context, address string) (net.Conn, error) {
 	return conn, nil
 }
 
-func (a Prober) get(ctx context.Context, conn net.Conn, target *url.URL, health *function.Health) (next *url.URL, err error) {
+func (a Prober) get(
+	ctx context.Context, conn net.Conn, target *url.URL, health *function.Health,
+) (next *url.URL, err error) {
 	defer context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })()
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, target.String(), nil)
 	if err != nil {
@@ -170,7 +173,8 @@ func (a Prober) get(ctx context.Context, conn net.Conn, target *url.URL, health 
 // response.
 func sameHostRedirect(from *url.URL, response *http.Response) *url.URL {
 	location := response.Header.Get("Location")
-	if response.StatusCode < 301 || response.StatusCode > 308 || response.StatusCode == http.StatusNotModified || location == "" {
+	if response.StatusCode < 301 || response.StatusCode > 308 || response.StatusCode == http.StatusNotModified ||
+		location == "" {
 		return nil
 	}
 	to, err := from.Parse(location)

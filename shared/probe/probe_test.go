@@ -44,14 +44,18 @@ func TestProbeFollowsKubeletRules(t *testing.T) {
 		health function.Health
 		want   string // substring of the error; empty if the probe succeeds
 	}{
-		"TCP probe":                        {function.Health{}, ""},
-		"probing disabled":                 {function.Health{None: true, Port: 1}, ""},
-		"a redirect elsewhere":             {function.Health{Path: "/login"}, ""},
-		"a redirect":                       {function.Health{Path: "/health"}, "GET /health answered 503"},
-		"a redirect to itself":             {function.Health{Path: "round"}, "from one redirect to the next"},
-		"an error":                         {function.Health{Path: "/broken"}, "GET /broken answered 500"},
-		"expected text and custom headers": {function.Health{Path: "/host", Contains: "for app.test, text/html", Headers: map[string]string{"host": "app.test", "Accept": "text/html"}}, ""},
-		"expected text is missing":         {function.Health{Path: "/host", Contains: "ready"}, `answered 200 without "ready"`},
+		"TCP probe":            {function.Health{}, ""},
+		"probing disabled":     {function.Health{None: true, Port: 1}, ""},
+		"a redirect elsewhere": {function.Health{Path: "/login"}, ""},
+		"a redirect":           {function.Health{Path: "/health"}, "GET /health answered 503"},
+		"a redirect to itself": {function.Health{Path: "round"}, "from one redirect to the next"},
+		"an error":             {function.Health{Path: "/broken"}, "GET /broken answered 500"},
+		"expected text and custom headers": {function.Health{
+			Path: "/host", Contains: "for app.test, text/html",
+			Headers: map[string]string{"host": "app.test", "Accept": "text/html"},
+		}, ""},
+		"expected text is missing": {function.Health{Path: "/host", Contains: "ready"},
+			`answered 200 without "ready"`},
 	} {
 		err := Prober{}.Probe(t.Context(), "127.0.0.1", address.Port, &test.health)
 		if test.want == "" && err != nil || test.want != "" && (err == nil || !strings.Contains(err.Error(), test.want)) {
@@ -59,7 +63,8 @@ func TestProbeFollowsKubeletRules(t *testing.T) {
 		}
 	}
 	server.Close()
-	if err := (Prober{}).Probe(t.Context(), "127.0.0.1", address.Port, &function.Health{}); !errors.Is(err, syscall.ECONNREFUSED) {
+	if err := (Prober{}).Probe(t.Context(), "127.0.0.1", address.Port, &function.Health{}); !errors.Is(err,
+		syscall.ECONNREFUSED) {
 		t.Errorf("a closed port: %v", err)
 	}
 }

@@ -16,18 +16,23 @@ func TestWriteKeepsStandardFieldsAndRoundsRetryAfterUp(t *testing.T) {
 	w := httptest.NewRecorder()
 	w.Header().Set("Content-Length", "3")
 	Write(w, Problem{
-		Type: TypeNoReplica, Status: 503, Detail: "no replica of fibonacci became ready in 30 s", RetryAfter: 1200 * time.Millisecond,
-		Extra: map[string]any{"outcome": "none", "status": 200},
+		Type: TypeNoReplica, Status: 503, Detail: "no replica of fibonacci became ready in 30 s",
+		RetryAfter: 1200 * time.Millisecond,
+		Extra:      map[string]any{"outcome": "none", "status": 200},
 	})
 	var got map[string]any
 	if err := json.Unmarshal(w.Body.Bytes(), &got); err != nil {
 		t.Fatal(err)
 	}
-	want := map[string]any{"type": TypeNoReplica, "title": "Service Unavailable", "status": 503.0, "detail": "no replica of fibonacci became ready in 30 s", "outcome": "none"}
+	want := map[string]any{
+		"type": TypeNoReplica, "title": "Service Unavailable", "status": 503.0,
+		"detail": "no replica of fibonacci became ready in 30 s", "outcome": "none",
+	}
 	if !maps.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
-	if w.Code != 503 || w.Header().Get("Retry-After") != "2" || w.Header().Get("Content-Type") != ContentType || w.Header().Get("Content-Length") != "" {
+	if w.Code != 503 || w.Header().Get("Retry-After") != "2" || w.Header().Get("Content-Type") != ContentType ||
+		w.Header().Get("Content-Length") != "" {
 		t.Errorf("status %d, headers %v", w.Code, w.Header())
 	}
 }

@@ -101,7 +101,9 @@ func splitAccept(accept *wire.Accept) []*wire.Op {
 	ops := []*wire.Op{{Op: &wire.Op_Accept{Accept: first}}}
 	offset := wire.MaxFrame
 	for data := range slices.Chunk(accept.Payload[wire.MaxFrame:], wire.MaxFrame) {
-		ops = append(ops, &wire.Op{Op: &wire.Op_AcceptFrame{AcceptFrame: &wire.AcceptFrame{Id: accept.Id, Offset: uint64(offset), Data: data}}})
+		ops = append(ops, &wire.Op{
+			Op: &wire.Op_AcceptFrame{AcceptFrame: &wire.AcceptFrame{Id: accept.Id, Offset: uint64(offset), Data: data}},
+		})
 		offset += len(data)
 	}
 	return ops
@@ -252,7 +254,9 @@ func (c *Client) sendBatch(url string, batch []*pendingOp) batchOutcome {
 	ctx, cancel := context.WithTimeout(c.lifetime, c.options.RPCTimeout)
 	defer cancel()
 	var connected atomic.Bool // without a connection nothing can have been sent
-	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected.Store(true) }})
+	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) {
+		connected.Store(true)
+	}})
 	resp, err := c.node(url).queue.Submit(ctx, connect.NewRequest(request))
 	if err == nil && len(resp.Msg.GetResults()) != len(request.Ops) {
 		err = fmt.Errorf("%d results for %d operations", len(resp.Msg.GetResults()), len(request.Ops))
@@ -277,7 +281,8 @@ func (c *Client) sendBatch(url string, batch []*pendingOp) batchOutcome {
 		return batchOutcome{err: fmt.Errorf("%w: %s: %w", ErrNotHandedOver, url, err), permanent: true}
 	}
 	c.leader.markFailed(url)
-	c.options.Log.Debug("batch submission failed", "node", url, "ops", len(request.Ops), "sent", connected.Load(), "err", err)
+	c.options.Log.Debug("batch submission failed",
+		"node", url, "ops", len(request.Ops), "sent", connected.Load(), "err", err)
 	return batchOutcome{maybeDelivered: connected.Load(), err: err}
 }
 

@@ -71,7 +71,8 @@ func TestRepeatingCallersAreSplitEvenlyBetweenBatches(t *testing.T) {
 	for i := range numCallers {
 		callers.Go(func() {
 			for round := range rounds {
-				if r, err := client.Do(t.Context(), acceptOp(fmt.Sprintf("id%d-%d", i, round))); err != nil || r.GetCode() != wire.Code_CODE_OK {
+				if r, err := client.Do(t.Context(), acceptOp(fmt.Sprintf("id%d-%d", i, round))); err != nil ||
+					r.GetCode() != wire.Code_CODE_OK {
 					t.Errorf("operation %d: %v, %v", i, r, err)
 				}
 			}
@@ -102,14 +103,21 @@ func TestBatchesAreBoundedInBytesAndFramesStayTogether(t *testing.T) {
 	n, release := c.nodes[0], make(chan struct{})
 	n.holdBatches(release)
 	client := c.newClient(t, func(o *Options) { o.RPCTimeout = 10 * time.Second })
-	sizes := []int{1, 1, 100 << 10, 200 << 10, wire.MaxFrame, wire.MaxFrame + 1, 100 << 10, wire.MaxPayload, 300 << 10, 100 << 10, 100 << 10}
+	sizes := []int{
+		1, 1, 100 << 10, 200 << 10, wire.MaxFrame, wire.MaxFrame + 1, 100 << 10, wire.MaxPayload, 300 << 10,
+		100 << 10, 100 << 10,
+	}
 	payloads := map[string][]byte{}
 	var callers sync.WaitGroup
 	for i, size := range sizes {
 		id := fmt.Sprintf("id-%02d", i)
 		payloads[id] = bytes.Repeat([]byte{byte(i + 1)}, size)
 		payloads[id][size-1] = 0xff
-		op := &wire.Op{Op: &wire.Op_Accept{Accept: &wire.Accept{Id: []byte(id), Function: "f", Payload: payloads[id], Size: uint64(size), DelayMs: 5}}}
+		op := &wire.Op{
+			Op: &wire.Op_Accept{
+				Accept: &wire.Accept{Id: []byte(id), Function: "f", Payload: payloads[id], Size: uint64(size), DelayMs: 5},
+			},
+		}
 		callers.Go(func() {
 			if _, err := client.Do(t.Context(), op); err != nil {
 				t.Errorf("%s: %v", id, err)
@@ -142,7 +150,8 @@ func TestBatchesAreBoundedInBytesAndFramesStayTogether(t *testing.T) {
 			case op.GetAcceptFrame() != nil:
 				f := op.GetAcceptFrame()
 				if string(f.Id) != currentID || int(f.Offset) != len(received[currentID]) || len(f.Data) > wire.MaxFrame {
-					t.Errorf("a frame of %q at %d behind %s, of which there are %d", f.Id, f.Offset, currentID, len(received[currentID]))
+					t.Errorf("a frame of %q at %d behind %s, of which there are %d",
+						f.Id, f.Offset, currentID, len(received[currentID]))
 				}
 				received[currentID] = append(received[currentID], f.Data...)
 			}
@@ -182,9 +191,17 @@ func TestCanceledCallerDoesNotAffectOthers(t *testing.T) {
 		}()
 	}
 	do(sent, "sent")
-	testkit.Eventually(t, 20*time.Second, "one batch is in flight", func() bool { n.mu.Lock(); defer n.mu.Unlock(); return n.inFlight == 1 })
+	testkit.Eventually(t, 20*time.Second, "one batch is in flight", func() bool {
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		return n.inFlight == 1
+	})
 	do(t.Context(), "stays")
-	testkit.Eventually(t, 20*time.Second, "two batches are in flight", func() bool { n.mu.Lock(); defer n.mu.Unlock(); return n.inFlight == 2 })
+	testkit.Eventually(t, 20*time.Second, "two batches are in flight", func() bool {
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		return n.inFlight == 2
+	})
 	do(waits, "waits")
 	do(t.Context(), "waits too")
 	testkit.Eventually(t, 20*time.Second, "two wait", func() bool { return client.queueLen() == 2 })
@@ -259,7 +276,9 @@ func TestQueueSizeIsBounded(t *testing.T) {
 	full := make(chan error, 100)
 	for i := range 70 {
 		callers.Go(func() {
-			if _, err := client.Do(ctx, &wire.Op{Op: &wire.Op_Accept{Accept: &wire.Accept{Id: fmt.Append(nil, i), Payload: payload}}}); errors.Is(err, ErrFull) {
+			if _, err := client.Do(ctx, &wire.Op{
+				Op: &wire.Op_Accept{Accept: &wire.Accept{Id: fmt.Append(nil, i), Payload: payload}},
+			}); errors.Is(err, ErrFull) {
 				full <- err
 			}
 		})

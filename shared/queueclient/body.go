@@ -65,7 +65,9 @@ func (c *Client) ReadBody(ctx context.Context, id []byte, fence, size uint64) *B
 
 func (c *Client) newBody(ctx context.Context, size uint64, openAt openFunc) *Body {
 	ctx, cancel := context.WithCancel(ctx)
-	return &Body{client: c, ctx: ctx, cancel: cancel, stopAfterFunc: context.AfterFunc(c.lifetime, cancel), openAt: openAt, size: size}
+	return &Body{
+		client: c, ctx: ctx, cancel: cancel, stopAfterFunc: context.AfterFunc(c.lifetime, cancel), openAt: openAt, size: size,
+	}
 }
 
 // Next returns the next chunk, or io.EOF after the last one. If the stream breaks or the leader changes, Next
@@ -112,7 +114,8 @@ func (b *Body) receiveChunk() ([]byte, error) {
 			return data, nil
 		}
 		b.closeStream()
-		return nil, connect.NewError(connect.CodeDataLoss, fmt.Errorf("%s sent %d bytes where at most %d are left", b.url, len(data), b.size-b.offset))
+		return nil, connect.NewError(connect.CodeDataLoss,
+			fmt.Errorf("%s sent %d bytes where at most %d are left", b.url, len(data), b.size-b.offset))
 	}
 	err := b.stream.Err()
 	if err == nil {

@@ -17,7 +17,9 @@ import (
 )
 
 // ReadPayload calls onReadPayload if the node is the leader.
-func (n *fakeNode) ReadPayload(ctx context.Context, r *connect.Request[wire.ReadPayloadRequest], s *connect.ServerStream[wire.ReadPayloadResponse]) error {
+func (n *fakeNode) ReadPayload(
+	ctx context.Context, r *connect.Request[wire.ReadPayloadRequest], s *connect.ServerStream[wire.ReadPayloadResponse],
+) error {
 	if !n.isLeader() {
 		return n.notLeaderError()
 	}
@@ -71,7 +73,9 @@ func TestBodyDoesNotRetryPermanentErrors(t *testing.T) {
 	client := c.newClient(t)
 	var requests atomic.Int32
 	for name, respond := range map[string]func(func([]byte) error) error{
-		"moved on":       func(func([]byte) error) error { return connect.NewError(connect.CodeNotFound, errors.New("moved on")) },
+		"moved on": func(func([]byte) error) error {
+			return connect.NewError(connect.CodeNotFound, errors.New("moved on"))
+		},
 		"too much":       func(send func([]byte) error) error { return send(make([]byte, 11)) },
 		"an empty piece": func(send func([]byte) error) error { return send(nil) },
 	} {
@@ -80,7 +84,8 @@ func TestBodyDoesNotRetryPermanentErrors(t *testing.T) {
 			requests.Add(1)
 			return respond(send)
 		}
-		if got, err := readAll(client.ReadBody(timeoutCtx(t, 5*time.Second), []byte("id"), 7, 10)); err == nil || len(got) != 0 || requests.Load() != 1 {
+		if got, err := readAll(client.ReadBody(timeoutCtx(t, 5*time.Second), []byte("id"), 7, 10)); err == nil ||
+			len(got) != 0 || requests.Load() != 1 {
 			t.Errorf("%s: %d bytes, %v, asked %d times", name, len(got), err, requests.Load())
 		}
 	}

@@ -53,7 +53,9 @@ func (c *Client) Deliver(ctx context.Context) (*Stream, string, error) {
 		conn := c.node(url).streams.Deliver(streamCtx)
 		// HTTP/2 does not notice a canceled context while it is reading the request body, so close that too.
 		context.AfterFunc(streamCtx, func() { _ = conn.CloseRequest() })
-		return &Stream{client: c, url: url, conn: conn, cancel: cancel, stopAfterFunc: context.AfterFunc(c.lifetime, cancel)}, url, nil
+		return &Stream{
+			client: c, url: url, conn: conn, cancel: cancel, stopAfterFunc: context.AfterFunc(c.lifetime, cancel),
+		}, url, nil
 	}
 }
 

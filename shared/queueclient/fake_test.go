@@ -93,13 +93,14 @@ func (n *fakeNode) serve(t testing.TB) {
 	var p http.Protocols
 	p.SetUnencryptedHTTP2(n.cluster.tls == nil)
 	p.SetHTTP2(n.cluster.tls != nil)
-	server := &http.Server{Protocols: &p, TLSConfig: n.cluster.tls.Clone(), ErrorLog: log.New(io.Discard, "", 0), Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.Header.Get("Authorization") != "Bearer "+token {
-			w.WriteHeader(http.StatusUnauthorized)
-			return
-		}
-		mux.ServeHTTP(w, r)
-	})}
+	server := &http.Server{Protocols: &p, TLSConfig: n.cluster.tls.Clone(), ErrorLog: log.New(io.Discard, "", 0),
+		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if r.Header.Get("Authorization") != "Bearer "+token {
+				w.WriteHeader(http.StatusUnauthorized)
+				return
+			}
+			mux.ServeHTTP(w, r)
+		})}
 	var serving sync.WaitGroup
 	serving.Go(func() {
 		if n.cluster.tls != nil {
@@ -206,7 +207,9 @@ func respondWithCode(r *wire.SubmitRequest, code wire.Code) *wire.SubmitResponse
 	return resp
 }
 
-func (n *fakeNode) Submit(ctx context.Context, r *connect.Request[wire.SubmitRequest]) (*connect.Response[wire.SubmitResponse], error) {
+func (n *fakeNode) Submit(
+	ctx context.Context, r *connect.Request[wire.SubmitRequest],
+) (*connect.Response[wire.SubmitResponse], error) {
 	n.mu.Lock()
 	if !n.discardBatches {
 		n.batches = append(n.batches, r.Msg.Ops)
@@ -230,7 +233,9 @@ func (n *fakeNode) Submit(ctx context.Context, r *connect.Request[wire.SubmitReq
 	return connect.NewResponse(n.commit(r.Msg)), nil
 }
 
-func (n *fakeNode) Cluster(context.Context, *connect.Request[wire.ClusterRequest]) (*connect.Response[wire.ClusterResponse], error) {
+func (n *fakeNode) Cluster(
+	context.Context, *connect.Request[wire.ClusterRequest],
+) (*connect.Response[wire.ClusterResponse], error) {
 	n.cluster.mu.Lock()
 	leader := n.cluster.leader
 	n.cluster.mu.Unlock()
@@ -248,7 +253,9 @@ func (n *fakeNode) Cluster(context.Context, *connect.Request[wire.ClusterRequest
 	return connect.NewResponse(resp), nil
 }
 
-func (n *fakeNode) GetCall(_ context.Context, r *connect.Request[wire.GetCallRequest]) (*connect.Response[wire.GetCallResponse], error) {
+func (n *fakeNode) GetCall(
+	_ context.Context, r *connect.Request[wire.GetCallRequest],
+) (*connect.Response[wire.GetCallResponse], error) {
 	if !n.isLeader() {
 		return nil, n.notLeaderError()
 	}
@@ -258,7 +265,9 @@ func (n *fakeNode) GetCall(_ context.Context, r *connect.Request[wire.GetCallReq
 	return connect.NewResponse(&wire.GetCallResponse{Call: &wire.Call{Id: r.Msg.Id}}), nil
 }
 
-func (n *fakeNode) Ask(context.Context, *connect.Request[wire.AskRequest]) (*connect.Response[wire.AskResponse], error) {
+func (n *fakeNode) Ask(
+	context.Context, *connect.Request[wire.AskRequest],
+) (*connect.Response[wire.AskResponse], error) {
 	if !n.isLeader() {
 		return nil, n.notLeaderError()
 	}
@@ -280,14 +289,18 @@ func (n *fakeNode) Deliver(ctx context.Context, s *connect.BidiStream[wire.Deliv
 	if !n.isLeader() {
 		return n.notLeaderError()
 	}
-	if err := s.Send(&wire.DeliverDown{Down: &wire.DeliverDown_Welcome{Welcome: &wire.Welcome{Session: 7, Node: n.name}}}); err != nil {
+	if err := s.Send(&wire.DeliverDown{
+		Down: &wire.DeliverDown_Welcome{Welcome: &wire.Welcome{Session: 7, Node: n.name}},
+	}); err != nil {
 		return err
 	}
 	<-ctx.Done()
 	return nil
 }
 
-func (n *fakeNode) Pull(_ context.Context, _ *connect.Request[wire.PullRequest], s *connect.ServerStream[wire.PullResponse]) error {
+func (n *fakeNode) Pull(
+	_ context.Context, _ *connect.Request[wire.PullRequest], s *connect.ServerStream[wire.PullResponse],
+) error {
 	if n.pages == nil {
 		return connect.NewError(connect.CodeUnavailable, errors.New("not synced"))
 	}
@@ -300,7 +313,9 @@ func (n *fakeNode) Pull(_ context.Context, _ *connect.Request[wire.PullRequest],
 }
 
 func acceptOp(id string) *wire.Op {
-	return &wire.Op{Op: &wire.Op_Accept{Accept: &wire.Accept{Id: []byte(id), Function: "f", Payload: []byte("x"), Size: 1}}}
+	return &wire.Op{
+		Op: &wire.Op_Accept{Accept: &wire.Accept{Id: []byte(id), Function: "f", Payload: []byte("x"), Size: 1}},
+	}
 }
 
 func cancelOp(id string) *wire.Op {
@@ -321,7 +336,8 @@ func TestMain(m *testing.M) {
 		stacks := make([]byte, 4<<20)
 		found := map[string]int{}
 		for g := range strings.SplitSeq(string(stacks[:runtime.Stack(stacks, true)]), "\n\n") {
-			if strings.Contains(g, "shared/queueclient.") && !strings.Contains(g, "TestMain") || strings.Contains(g, "http2ClientConn).readLoop") {
+			if strings.Contains(g, "shared/queueclient.") && !strings.Contains(g, "TestMain") ||
+				strings.Contains(g, "http2ClientConn).readLoop") {
 				found[g]++
 			}
 		}

@@ -11,7 +11,9 @@ import (
 
 // ChangeJobs applies idempotent changes to jobs, and returns one result per change, in order.
 func (c *Client) ChangeJobs(ctx context.Context, changes []*wire.JobChange) ([]*wire.OpResult, error) {
-	resp, err := callLeader(ctx, c, "changing jobs", 0, func(ctx context.Context, n *node) (*connect.Response[wire.JobChangeResponse], error) {
+	resp, err := callLeader(ctx, c, "changing jobs", 0, func(
+		ctx context.Context, n *node,
+	) (*connect.Response[wire.JobChangeResponse], error) {
 		return n.jobs.Change(ctx, connect.NewRequest(&wire.JobChangeRequest{Changes: changes}))
 	})
 	return resp.GetResults(), err
@@ -19,35 +21,47 @@ func (c *Client) ChangeJobs(ctx context.Context, changes []*wire.JobChange) ([]*
 
 // GetJobRun reads one run. If wait_ms is set, it waits up to that long for the run to finish.
 func (c *Client) GetJobRun(ctx context.Context, r *wire.GetJobRunRequest) (*wire.GetJobRunResponse, error) {
-	return callLeader(ctx, c, "reading a run", time.Duration(r.GetWaitMs())*time.Millisecond, func(ctx context.Context, n *node) (*connect.Response[wire.GetJobRunResponse], error) {
+	return callLeader(ctx, c, "reading a run", time.Duration(r.GetWaitMs())*time.Millisecond, func(
+		ctx context.Context, n *node,
+	) (*connect.Response[wire.GetJobRunResponse], error) {
 		return n.jobs.GetRun(ctx, connect.NewRequest(r))
 	})
 }
 
 // ListJobRuns lists the runs of a job.
 func (c *Client) ListJobRuns(ctx context.Context, r *wire.ListJobRunsRequest) (*wire.ListJobRunsResponse, error) {
-	return callLeader(ctx, c, "listing runs", 0, func(ctx context.Context, n *node) (*connect.Response[wire.ListJobRunsResponse], error) {
+	return callLeader(ctx, c, "listing runs", 0, func(
+		ctx context.Context, n *node,
+	) (*connect.Response[wire.ListJobRunsResponse], error) {
 		return n.jobs.ListRuns(ctx, connect.NewRequest(r))
 	})
 }
 
 // ListJobs lists the jobs that can be run.
 func (c *Client) ListJobs(ctx context.Context, r *wire.ListJobsRequest) (*wire.ListJobsResponse, error) {
-	return callLeader(ctx, c, "listing jobs", 0, func(ctx context.Context, n *node) (*connect.Response[wire.ListJobsResponse], error) {
+	return callLeader(ctx, c, "listing jobs", 0, func(
+		ctx context.Context, n *node,
+	) (*connect.Response[wire.ListJobsResponse], error) {
 		return n.jobs.ListJobs(ctx, connect.NewRequest(r))
 	})
 }
 
 // ListJobSchedules lists the schedules that callers have created for a job.
-func (c *Client) ListJobSchedules(ctx context.Context, r *wire.ListJobSchedulesRequest) (*wire.ListJobSchedulesResponse, error) {
-	return callLeader(ctx, c, "listing schedules", 0, func(ctx context.Context, n *node) (*connect.Response[wire.ListJobSchedulesResponse], error) {
+func (c *Client) ListJobSchedules(
+	ctx context.Context, r *wire.ListJobSchedulesRequest,
+) (*wire.ListJobSchedulesResponse, error) {
+	return callLeader(ctx, c, "listing schedules", 0, func(
+		ctx context.Context, n *node,
+	) (*connect.Response[wire.ListJobSchedulesResponse], error) {
 		return n.jobs.ListSchedules(ctx, connect.NewRequest(r))
 	})
 }
 
 // JobWork returns the job state that the leading scaler has to act on.
 func (c *Client) JobWork(ctx context.Context, r *wire.JobWorkRequest) (*wire.JobWorkResponse, error) {
-	return callLeader(ctx, c, "reading the work of jobs", 0, func(ctx context.Context, n *node) (*connect.Response[wire.JobWorkResponse], error) {
+	return callLeader(ctx, c, "reading the work of jobs", 0, func(
+		ctx context.Context, n *node,
+	) (*connect.Response[wire.JobWorkResponse], error) {
 		return n.jobs.Work(ctx, connect.NewRequest(r))
 	})
 }

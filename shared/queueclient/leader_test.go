@@ -24,7 +24,8 @@ func TestClientFollowsLeaderHint(t *testing.T) {
 	for i, n := range []*fakeNode{c.nodes[0], c.nodes[2], c.nodes[1]} { // each old leader names the new one
 		c.setLeader(n)
 		id := fmt.Sprint("id", i)
-		if r, err := client.Do(timeoutCtx(t, 5*time.Second), acceptOp(id)); err != nil || r.GetRepeated() || !c.isCommitted(id) {
+		if r, err := client.Do(timeoutCtx(t, 5*time.Second), acceptOp(id)); err != nil || r.GetRepeated() ||
+			!c.isCommitted(id) {
 			t.Fatalf("%s: %v, %v", id, r, err)
 		}
 	}
@@ -163,10 +164,12 @@ func TestRejectionAfterUnknownAttemptIsUnknown(t *testing.T) {
 		return respondWithCode(r, wire.Code_CODE_CONFLICT), nil, true
 	}
 	client := c.newClient(t)
-	if _, err := client.Do(timeoutCtx(t, 5*time.Second), cancelOp("id")); !errors.Is(err, ErrUnknown) || errors.Is(err, ErrNotHandedOver) {
+	if _, err := client.Do(timeoutCtx(t, 5*time.Second), cancelOp("id")); !errors.Is(err, ErrUnknown) ||
+		errors.Is(err, ErrNotHandedOver) {
 		t.Errorf("got %v", err)
 	}
-	if r, err := client.Do(timeoutCtx(t, 5*time.Second), cancelOp("id")); err != nil || r.GetCode() != wire.Code_CODE_CONFLICT || r.GetDetail() != "injected by the test" {
+	if r, err := client.Do(timeoutCtx(t, 5*time.Second), cancelOp("id")); err != nil ||
+		r.GetCode() != wire.Code_CODE_CONFLICT || r.GetDetail() != "injected by the test" {
 		t.Errorf("a refusal at the first attempt: %v, %v", r, err)
 	}
 }
@@ -230,12 +233,14 @@ func TestErrNoLeaderIsReturnedAfterLeaderWait(t *testing.T) {
 			var callers sync.WaitGroup
 			for i := range 50 {
 				callers.Go(func() {
-					if _, err := client.Do(timeoutCtx(t, 10*time.Second), acceptOp(fmt.Sprint(i))); !errors.Is(err, ErrNoLeader) || !errors.Is(err, ErrNotHandedOver) || errors.Is(err, ErrUnknown) {
+					if _, err := client.Do(timeoutCtx(t, 10*time.Second), acceptOp(fmt.Sprint(i))); !errors.Is(err, ErrNoLeader) ||
+						!errors.Is(err, ErrNotHandedOver) || errors.Is(err, ErrUnknown) {
 						t.Errorf("got %v", err)
 					}
 				})
 			}
-			if _, err := client.GetCall(timeoutCtx(t, 10*time.Second), &wire.GetCallRequest{Id: []byte("x")}); !errors.Is(err, ErrNotHandedOver) {
+			if _, err := client.GetCall(timeoutCtx(t, 10*time.Second), &wire.GetCallRequest{Id: []byte("x")}); !errors.Is(err,
+				ErrNotHandedOver) {
 				t.Errorf("reading: %v", err)
 			}
 			callers.Wait()
@@ -261,10 +266,12 @@ func TestWrongTokenFailsImmediately(t *testing.T) {
 	c := newCluster(t, 3)
 	client := c.newClient(t, func(o *Options) { o.Token = "wrong"; o.LeaderWait = 20 * time.Second })
 	client.leader.markLeader("http://" + c.nodes[0].proxy.Addr())
-	if _, err := client.Do(timeoutCtx(t, 5*time.Second), acceptOp("id")); !errors.Is(err, ErrNotHandedOver) || connect.CodeOf(err) != connect.CodeUnauthenticated {
+	if _, err := client.Do(timeoutCtx(t, 5*time.Second), acceptOp("id")); !errors.Is(err, ErrNotHandedOver) ||
+		connect.CodeOf(err) != connect.CodeUnauthenticated {
 		t.Errorf("got %v", err)
 	}
-	if _, err := client.Facts(timeoutCtx(t, 5*time.Second)); !errors.Is(err, ErrNotHandedOver) || !strings.Contains(err.Error(), "reading the facts") {
+	if _, err := client.Facts(timeoutCtx(t, 5*time.Second)); !errors.Is(err, ErrNotHandedOver) ||
+		!strings.Contains(err.Error(), "reading the facts") {
 		t.Errorf("got %v", err)
 	}
 }
@@ -316,7 +323,10 @@ func TestReportedOutcomesMatchLogUnderRandomFaults(t *testing.T) {
 			return nil, nil, false
 		}
 	}
-	client := c.newClient(t, func(o *Options) { o.LeaderWait = 50 * time.Millisecond; o.RPCTimeout = 50 * time.Millisecond })
+	client := c.newClient(t, func(o *Options) {
+		o.LeaderWait = 50 * time.Millisecond
+		o.RPCTimeout = 50 * time.Millisecond
+	})
 	ended := make(chan struct{})
 	var nemesis sync.WaitGroup
 	nemesis.Go(func() {
@@ -341,7 +351,8 @@ func TestReportedOutcomesMatchLogUnderRandomFaults(t *testing.T) {
 				switch {
 				case err == nil && r.GetCode() == wire.Code_CODE_OK:
 					outcomes.Store(id, "ok")
-				case err == nil && r.GetCode() == wire.Code_CODE_FULL, errors.Is(err, ErrNotHandedOver) && !errors.Is(err, ErrUnknown):
+				case err == nil && r.GetCode() == wire.Code_CODE_FULL, errors.Is(err, ErrNotHandedOver) &&
+					!errors.Is(err, ErrUnknown):
 					outcomes.Store(id, "none")
 				case errors.Is(err, ErrUnknown) && !errors.Is(err, ErrNotHandedOver):
 					outcomes.Store(id, "unknown")
@@ -356,7 +367,11 @@ func TestReportedOutcomesMatchLogUnderRandomFaults(t *testing.T) {
 	nemesis.Wait()
 	client.Close()
 	for _, n := range c.nodes {
-		testkit.Eventually(t, 20*time.Second, "nothing is in flight", func() bool { n.mu.Lock(); defer n.mu.Unlock(); return n.inFlight == 0 })
+		testkit.Eventually(t, 20*time.Second, "nothing is in flight", func() bool {
+			n.mu.Lock()
+			defer n.mu.Unlock()
+			return n.inFlight == 0
+		})
 	}
 	late.Wait()
 	count := map[string]int{}

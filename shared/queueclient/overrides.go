@@ -11,7 +11,9 @@ import (
 
 // Overrides reads the operators' overrides from the leader.
 func (c *Client) Overrides(ctx context.Context) (*wire.FactsResponse, error) {
-	return callLeader(ctx, c, "reading the overrides", 0, func(ctx context.Context, n *node) (*connect.Response[wire.FactsResponse], error) {
+	return callLeader(ctx, c, "reading the overrides", 0, func(
+		ctx context.Context, n *node,
+	) (*connect.Response[wire.FactsResponse], error) {
 		return n.queue.Facts(ctx, connect.NewRequest(&wire.FactsRequest{OverridesOnly: true}))
 	})
 }
@@ -28,7 +30,8 @@ func (c *Client) StaleOverrides(ctx context.Context) (*wire.FactsResponse, error
 	results := make(chan result, len(c.options.Endpoints))
 	for _, url := range c.options.Endpoints {
 		go func() {
-			response, err := c.node(url).queue.Facts(ctx, connect.NewRequest(&wire.FactsRequest{OverridesOnly: true, AllowStale: true}))
+			response, err := c.node(url).queue.Facts(ctx,
+				connect.NewRequest(&wire.FactsRequest{OverridesOnly: true, AllowStale: true}))
 			results <- result{response, err}
 		}()
 	}

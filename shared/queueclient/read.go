@@ -20,28 +20,36 @@ import (
 
 // GetCall reads one call. If wait_ms is set, it waits up to that long for the call to finish.
 func (c *Client) GetCall(ctx context.Context, r *wire.GetCallRequest) (*wire.GetCallResponse, error) {
-	return callLeader(ctx, c, "reading a call", time.Duration(r.GetWaitMs())*time.Millisecond, func(ctx context.Context, n *node) (*connect.Response[wire.GetCallResponse], error) {
+	return callLeader(ctx, c, "reading a call", time.Duration(r.GetWaitMs())*time.Millisecond, func(
+		ctx context.Context, n *node,
+	) (*connect.Response[wire.GetCallResponse], error) {
 		return n.queue.GetCall(ctx, connect.NewRequest(r))
 	})
 }
 
 // GetResult reads the stored response of the function to a call.
 func (c *Client) GetResult(ctx context.Context, r *wire.GetResultRequest) (*wire.GetResultResponse, error) {
-	return callLeader(ctx, c, "reading a result", 0, func(ctx context.Context, n *node) (*connect.Response[wire.GetResultResponse], error) {
+	return callLeader(ctx, c, "reading a result", 0, func(
+		ctx context.Context, n *node,
+	) (*connect.Response[wire.GetResultResponse], error) {
 		return n.queue.GetResult(ctx, connect.NewRequest(r))
 	})
 }
 
 // Facts reads the sessions, locks, activity history and overrides.
 func (c *Client) Facts(ctx context.Context) (*wire.FactsResponse, error) {
-	return callLeader(ctx, c, "reading the facts", 0, func(ctx context.Context, n *node) (*connect.Response[wire.FactsResponse], error) {
+	return callLeader(ctx, c, "reading the facts", 0, func(
+		ctx context.Context, n *node,
+	) (*connect.Response[wire.FactsResponse], error) {
 		return n.queue.Facts(ctx, connect.NewRequest(&wire.FactsRequest{}))
 	})
 }
 
 // Demand reads the demand of every function.
 func (c *Client) Demand(ctx context.Context) (*wire.DemandReport, error) {
-	return callLeader(ctx, c, "reading the demand", 0, func(ctx context.Context, n *node) (*connect.Response[wire.DemandReport], error) {
+	return callLeader(ctx, c, "reading the demand", 0, func(
+		ctx context.Context, n *node,
+	) (*connect.Response[wire.DemandReport], error) {
 		return n.queue.Demand(ctx, connect.NewRequest(&wire.DemandRequest{}))
 	})
 }
@@ -49,14 +57,18 @@ func (c *Client) Demand(ctx context.Context) (*wire.DemandReport, error) {
 // DemandWithHealth is like Demand, and adds the data for health checks, such as the age of waiting calls and
 // the number of dead letters.
 func (c *Client) DemandWithHealth(ctx context.Context) (*wire.DemandReport, error) {
-	return callLeader(ctx, c, "reading the demand", 0, func(ctx context.Context, n *node) (*connect.Response[wire.DemandReport], error) {
+	return callLeader(ctx, c, "reading the demand", 0, func(
+		ctx context.Context, n *node,
+	) (*connect.Response[wire.DemandReport], error) {
 		return n.queue.Demand(ctx, connect.NewRequest(&wire.DemandRequest{WithTrouble: true}))
 	})
 }
 
 // Heartbeat keeps a scaler's session alive.
 func (c *Client) Heartbeat(ctx context.Context, r *wire.HeartbeatRequest) (*wire.HeartbeatResponse, error) {
-	return callLeader(ctx, c, "keeping the session", 0, func(ctx context.Context, n *node) (*connect.Response[wire.HeartbeatResponse], error) {
+	return callLeader(ctx, c, "keeping the session", 0, func(
+		ctx context.Context, n *node,
+	) (*connect.Response[wire.HeartbeatResponse], error) {
 		return n.queue.Heartbeat(ctx, connect.NewRequest(r))
 	})
 }
@@ -66,7 +78,11 @@ const bulkOperationTimeout = 60 * time.Second
 
 // callLeaderOnce is like callLeader for an RPC that is not idempotent. It returns ErrUnknown instead of
 // retrying an attempt that may have been applied.
-func callLeaderOnce[T any](ctx context.Context, c *Client, what string, extraTime time.Duration, call func(context.Context, *node) (*connect.Response[T], error)) (*T, error) {
+func callLeaderOnce[T any](
+	ctx context.Context, c *Client, what string, extraTime time.Duration, call func(
+		context.Context, *node,
+	) (*connect.Response[T], error),
+) (*T, error) {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	var unknownErr error
@@ -96,7 +112,11 @@ func isDialError(err error) bool {
 // callLeader makes an idempotent RPC to the leader. It retries across leader changes until ctx is done, or
 // there has been no leader for LeaderWait. extraTime is added to each attempt's timeout. what prefixes
 // errors.
-func callLeader[T any](ctx context.Context, c *Client, what string, extraTime time.Duration, call func(context.Context, *node) (*connect.Response[T], error)) (*T, error) {
+func callLeader[T any](
+	ctx context.Context, c *Client, what string, extraTime time.Duration, call func(
+		context.Context, *node,
+	) (*connect.Response[T], error),
+) (*T, error) {
 	leaderlessSince := time.Now()
 	failures := 0
 	var last error
@@ -138,7 +158,11 @@ func callLeader[T any](ctx context.Context, c *Client, what string, extraTime ti
 }
 
 // callNode makes one attempt at the node at url, and updates what is known about the leader.
-func callNode[T any](ctx context.Context, c *Client, url string, extraTime time.Duration, call func(context.Context, *node) (*connect.Response[T], error)) (*T, error) {
+func callNode[T any](
+	ctx context.Context, c *Client, url string, extraTime time.Duration, call func(
+		context.Context, *node,
+	) (*connect.Response[T], error),
+) (*T, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.options.RPCTimeout+extraTime)
 	defer cancel()
 	defer context.AfterFunc(c.lifetime, cancel)()
@@ -228,11 +252,15 @@ func (c *Client) PullTable(ctx context.Context, since *wire.Version) iter.Seq2[*
 
 // pullPages yields the pages that the node sends, the first of which must arrive within startTimeout. gotPage
 // reports whether any page arrived, and wantsMore is false if yield returned false.
-func (n *node) pullPages(ctx context.Context, since *wire.Version, startTimeout time.Duration, yield func(*wire.PullResponse, error) bool) (gotPage, wantsMore bool, err error) {
+func (n *node) pullPages(
+	ctx context.Context, since *wire.Version, startTimeout time.Duration, yield func(*wire.PullResponse, error) bool,
+) (gotPage, wantsMore bool, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	// After the first page, the connection's pings detect a dead node.
-	startTimer := time.AfterFunc(startTimeout, func() { cancel(fmt.Errorf("%s has not begun in %v", n.url, startTimeout)) })
+	startTimer := time.AfterFunc(startTimeout, func() {
+		cancel(fmt.Errorf("%s has not begun in %v", n.url, startTimeout))
+	})
 	defer startTimer.Stop()
 	stream, err := n.table.Pull(ctx, connect.NewRequest(&wire.PullRequest{Since: since}))
 	if err != nil {

@@ -170,7 +170,9 @@ func TestDeliverWaitsForALeader(t *testing.T) {
 func TestPullTableUsesFirstSyncedNode(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
-	want := []*wire.PullResponse{{Digest: &wire.TableDigest{Count: 2}, Full: true}, {Records: []*wire.FunctionRecord{{Name: "f"}}}}
+	want := []*wire.PullResponse{
+		{Digest: &wire.TableDigest{Count: 2}, Full: true}, {Records: []*wire.FunctionRecord{{Name: "f"}}},
+	}
 	c.nodes[0].proxy.Pause()
 	c.nodes[2].pages = want // node 1 is not synced
 	client := c.newClient(t)

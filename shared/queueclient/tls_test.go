@@ -39,12 +39,15 @@ func TestTLSFollowsLeaderAndRejectsWrongCertificates(t *testing.T) {
 		}
 	}
 	for what, change := range map[string]func(*Options){
-		"wrong server name":     func(o *Options) { o.TLS = newCertFiles(t, ca, "edge").Client(tlsconf.Names("vault")) },
-		"wrong client name":     func(o *Options) { o.TLS = newCertFiles(t, ca, "visitor").Client(tlsconf.Names("queue")) },
-		"an edge without TLS":   func(*Options) {},
-		"a foreign certificate": func(o *Options) { o.TLS = newCertFiles(t, newOtherCA(t), "edge").Client(tlsconf.Names("queue")) },
+		"wrong server name":   func(o *Options) { o.TLS = newCertFiles(t, ca, "edge").Client(tlsconf.Names("vault")) },
+		"wrong client name":   func(o *Options) { o.TLS = newCertFiles(t, ca, "visitor").Client(tlsconf.Names("queue")) },
+		"an edge without TLS": func(*Options) {},
+		"a foreign certificate": func(o *Options) {
+			o.TLS = newCertFiles(t, newOtherCA(t), "edge").Client(tlsconf.Names("queue"))
+		},
 	} {
-		if _, err := c.newClient(t, change, shortLeaderWait).Do(timeoutCtx(t, 5*time.Second), acceptOp(what)); err == nil || c.isCommitted(what) {
+		if _, err := c.newClient(t, change, shortLeaderWait).Do(timeoutCtx(t, 5*time.Second), acceptOp(what)); err == nil ||
+			c.isCommitted(what) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}

@@ -26,7 +26,8 @@ func TestWatchReportsRepeatedErrorOnce(t *testing.T) {
 			}
 			return results[calls-1]
 		}, func(err error) { reported = append(reported, err.Error()) })
-		if want := []string{"a", "b", "b"}; !slices.Equal(reported, want) || calls != len(results) || time.Since(began) != time.Duration(len(results))*reload.Interval {
+		if want := []string{"a", "b", "b"}; !slices.Equal(reported, want) || calls != len(results) ||
+			time.Since(began) != time.Duration(len(results))*reload.Interval {
 			t.Errorf("reported %q after %d calls in %v", reported, calls, time.Since(began))
 		}
 	})

@@ -26,13 +26,15 @@ func Read(dir, name string) (string, error) {
 	path := filepath.Join(dir, name)
 	info, err := os.Stat(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return "", fmt.Errorf("reading the secret %s: %s has no such file; bin/local makes it on a laptop, `scaler certs init` elsewhere: %w", name, dir, err)
+		return "", fmt.Errorf("reading the secret %s: %s has no such file; bin/local makes it on a laptop, "+
+			"`scaler certs init` elsewhere: %w", name, dir, err)
 	}
 	if err != nil {
 		return "", fmt.Errorf("reading the secret %s in %s: %w", name, dir, err)
 	}
 	if info.Size() > maxSize {
-		return "", fmt.Errorf("reading the secret %s in %s: %d bytes, more than %d: not a secret of ours", name, dir, info.Size(), maxSize)
+		return "", fmt.Errorf("reading the secret %s in %s: %d bytes, more than %d: not a secret of ours",
+			name, dir, info.Size(), maxSize)
 	}
 	raw, err := os.ReadFile(path)
 	if err != nil {
@@ -40,8 +42,9 @@ func Read(dir, name string) (string, error) {
 	}
 	value := strings.TrimSpace(string(raw))
 	if strings.Trim(value, "\x00") == "" { // some file systems leave zeros after a power loss
-		return "", fmt.Errorf("reading the secret %s in %s: the file is empty; restore it from a backup, or delete %s and have a new one made: "+
-			"the local stack and the single container do that at their start, `scaler certs init` elsewhere", name, dir, path)
+		return "", fmt.Errorf(
+			"reading the secret %s in %s: the file is empty; restore it from a backup, or delete %s and have a new one made: "+
+				"the local stack and the single container do that at their start, `scaler certs init` elsewhere", name, dir, path)
 	}
 	return value, nil
 }

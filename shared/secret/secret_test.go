@@ -10,7 +10,9 @@ import (
 func TestReadTrimsValueAndExplainsErrors(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	for name, content := range map[string]string{"token-edge": " abc\n", "empty": "\n", "huge": strings.Repeat("x", maxSize+1)} {
+	for name, content := range map[string]string{
+		"token-edge": " abc\n", "empty": "\n", "huge": strings.Repeat("x", maxSize+1),
+	} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600); err != nil {
 			t.Fatal(err)
 		}

@@ -208,7 +208,9 @@ func (s *connTracker) closeIdleHTTP1() (found int) {
 
 // expectsFirstRequest reports whether a recently accepted connection has yet to send its first request.
 func (s *connTracker) expectsFirstRequest() bool {
-	return len(s.filter(func(c *conn) bool { return c.state == http.StateNew && time.Since(c.acceptedAt) < firstRequestGrace })) > 0
+	return len(s.filter(func(c *conn) bool {
+		return c.state == http.StateNew && time.Since(c.acceptedAt) < firstRequestGrace
+	})) > 0
 }
 
 // filter returns a snapshot of the open connections that match.

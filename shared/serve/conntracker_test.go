@@ -43,7 +43,9 @@ func (d rawClient) readResponse() bool {
 func TestMaxConnsEvictsLongestIdleOrRejectsNewConnection(t *testing.T) {
 	t.Parallel()
 	held := newBlockingHandler()
-	s := newServer(Options{Name: "test", MaxConns: 2, Log: slog.New(slog.DiscardHandler), Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	s := newServer(Options{Name: "test", MaxConns: 2, Log: slog.New(slog.DiscardHandler), Handler: http.HandlerFunc(func(
+		w http.ResponseWriter, r *http.Request,
+	) {
 		if r.URL.Path == "/held" {
 			held.ServeHTTP(w, r)
 		}
@@ -103,7 +105,10 @@ func TestMaxConnsEvictsLongestIdleOrRejectsNewConnection(t *testing.T) {
 // Otherwise a caller could hold a connection slot by sending a single byte.
 func TestConnectionWithPartialRequestIsEvictable(t *testing.T) {
 	t.Parallel()
-	s := newServer(Options{Name: "test", MaxConns: 1, Log: slog.New(slog.DiscardHandler), Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})})
+	s := newServer(Options{
+		Name: "test", MaxConns: 1, Log: slog.New(slog.DiscardHandler),
+		Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}),
+	})
 	runServer(t, s, 0)
 	for _, partial := range []string{"GE", "", ""} {
 		c, err := net.Dial("tcp", s.Addr().String())
@@ -123,7 +128,9 @@ func TestConnectionWithPartialRequestIsEvictable(t *testing.T) {
 			t.Fatal(err)
 		}
 		testkit.Eventually(t, 20*time.Second, "the beginning is read", func() bool {
-			return partial == "" || len(s.conns.filter(func(c *conn) bool { return c.bytesRead.Load() > c.bytesReadAtIdle.Load() })) == 1
+			return partial == "" || len(s.conns.filter(func(c *conn) bool {
+				return c.bytesRead.Load() > c.bytesReadAtIdle.Load()
+			})) == 1
 		})
 	}
 }

@@ -67,7 +67,8 @@ func reclaimDescriptors(cause error) {
 				"raise the limit of open files (ulimit -n)", "err", cause)
 		}
 		for _, c := range s.conns.reclaimable(now) {
-			if c.isIdleWithoutInput() || (c.http2.Load() && c.bytesReadAtIdle.Load() >= 0 || c.bytesRead.Load() == 0) && !c.hasUnreadInput() {
+			if c.isIdleWithoutInput() || (c.http2.Load() && c.bytesReadAtIdle.Load() >= 0 || c.bytesRead.Load() == 0) &&
+				!c.hasUnreadInput() {
 				_ = c.Close() // its reader will report StateClosed
 			}
 		}
@@ -88,7 +89,8 @@ func (s *connTracker) reclaimable(now time.Time) (found []*conn) {
 	if len(found) > 0 {
 		return found
 	}
-	for c := s.idle.next; c != &s.idle && now.Sub(c.idleSince) >= minIdleToReclaim && len(found) < reclaimBatch; c = c.next {
+	for c := s.idle.next; c != &s.idle && now.Sub(c.idleSince) >= minIdleToReclaim &&
+		len(found) < reclaimBatch; c = c.next {
 		if !c.closed.Load() {
 			found = append(found, c)
 		}

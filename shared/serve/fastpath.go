@@ -42,7 +42,10 @@ type acceptResult struct {
 }
 
 func newFastPath(s *Server) *fastPath {
-	p := &fastPath{drainingListener: s.listener, server: s, root: s.root, handovers: make(chan acceptResult), handoversStopped: make(chan struct{})}
+	p := &fastPath{
+		drainingListener: s.listener, server: s, root: s.root, handovers: make(chan acceptResult),
+		handoversStopped: make(chan struct{}),
+	}
 	p.stopHandovers = sync.OnceFunc(func() { close(p.handoversStopped) })
 	p.accepts.Go(p.acceptLoop)
 	return p
@@ -162,7 +165,8 @@ func (p *fastPath) serveRequests(ctx context.Context, c *conn) (handedOver bool)
 			return p.awaitRequestStart(c, &input) && p.handOver(c, input)
 		}
 		p.server.conns.setState(c, http.StateIdle)
-		if p.server.options.Parking != nil && c.backoff.shouldDetach(c.detachable) && !p.draining.Load() && p.detach(ctx, c, remote) {
+		if p.server.options.Parking != nil && c.backoff.shouldDetach(c.detachable) && !p.draining.Load() &&
+			p.detach(ctx, c, remote) {
 			return true
 		}
 	}
@@ -221,7 +225,9 @@ func (p *fastPath) awaitRequestStart(c *conn, input *[]byte) bool {
 }
 
 // serveRequest calls handle for one request, and reports whether the connection can be reused.
-func (p *fastPath) serveRequest(c *conn, r *http.Request, reqCtx *requestContext, handle http.HandlerFunc) (reusable bool) {
+func (p *fastPath) serveRequest(
+	c *conn, r *http.Request, reqCtx *requestContext, handle http.HandlerFunc,
+) (reusable bool) {
 	defer reqCtx.finish()
 	w := http1.NewResponseWriter(c, &p.draining)
 	completed := false

@@ -51,15 +51,25 @@ func TestFastPathHandsOverAtFirstNonSimpleRequest(t *testing.T) {
 		sent []string // each is sent after the response to the previous one
 		want string
 	}{
-		"one after the other":        {[]string{get + host + "\r\n", get + host + "\r\n"}, "us us"},
-		"with a body":                {[]string{"POST / HTTP/1.1\r\n" + host + "Content-Length: 2\r\n\r\nhi", get + host + "\r\n"}, "us us"},
-		"non-simple request between": {[]string{get + host + "\r\n", "HEAD" + get[3:] + host + "\r\n", get + host + "\r\n"}, "us net/http"},
-		"chunks":                     {[]string{"POST / HTTP/1.1\r\n" + host + "Transfer-Encoding: chunked\r\n\r\n0\r\n\r\n", get + host + "\r\n"}, "net/http net/http"},
-		"a large body":               {[]string{"POST / HTTP/1.1\r\n" + host + "Content-Length: 9000\r\n\r\n" + strings.Repeat("x", 9000)}, "net/http"},
-		"an upgrade":                 {[]string{get + host + "Connection: Upgrade\r\nUpgrade: x\r\n\r\n"}, "net/http"},
-		"two at once":                {[]string{get + host + "\r\n" + get + host + "\r\n", ""}, "us net/http"},
-		"CRLF after a POST":          {[]string{"POST / HTTP/1.1\r\n" + host + "Content-Length: 2\r\n\r\nhi\r\n", get + host + "\r\n"}, "us us"},
-		"Connection: close":          {[]string{get + host + "Connection: close\r\n\r\n"}, "net/http"},
+		"one after the other": {[]string{get + host + "\r\n", get + host + "\r\n"}, "us us"},
+		"with a body": {[]string{
+			"POST / HTTP/1.1\r\n" + host + "Content-Length: 2\r\n\r\nhi", get + host + "\r\n",
+		}, "us us"},
+		"non-simple request between": {[]string{
+			get + host + "\r\n", "HEAD" + get[3:] + host + "\r\n", get + host + "\r\n",
+		}, "us net/http"},
+		"chunks": {[]string{
+			"POST / HTTP/1.1\r\n" + host + "Transfer-Encoding: chunked\r\n\r\n0\r\n\r\n", get + host + "\r\n",
+		}, "net/http net/http"},
+		"a large body": {[]string{
+			"POST / HTTP/1.1\r\n" + host + "Content-Length: 9000\r\n\r\n" + strings.Repeat("x", 9000),
+		}, "net/http"},
+		"an upgrade":  {[]string{get + host + "Connection: Upgrade\r\nUpgrade: x\r\n\r\n"}, "net/http"},
+		"two at once": {[]string{get + host + "\r\n" + get + host + "\r\n", ""}, "us net/http"},
+		"CRLF after a POST": {[]string{
+			"POST / HTTP/1.1\r\n" + host + "Content-Length: 2\r\n\r\nhi\r\n", get + host + "\r\n",
+		}, "us us"},
+		"Connection: close": {[]string{get + host + "Connection: close\r\n\r\n"}, "net/http"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -97,7 +107,10 @@ func TestFastPathHandsOverAtFirstNonSimpleRequest(t *testing.T) {
 // A fast path connection is closed after the idle timeout.
 func TestFastPathClosesIdleConnections(t *testing.T) {
 	t.Parallel()
-	s := New(Options{Name: "test", Log: slog.New(slog.DiscardHandler), Handler: reportServingPath, Plain: true, IdleTimeout: 300 * time.Millisecond})
+	s := New(Options{
+		Name: "test", Log: slog.New(slog.DiscardHandler), Handler: reportServingPath, Plain: true,
+		IdleTimeout: 300 * time.Millisecond,
+	})
 	runServer(t, s, time.Second)
 	conn, err := net.Dial("tcp", s.Addr().String())
 	if err != nil {
@@ -203,7 +216,9 @@ func TestFastPathResponsesMatchNetHTTP(t *testing.T) {
 	t.Parallel()
 	var responses [2]map[string]string
 	for i, fast := range []bool{true, false} {
-		s := New(Options{Name: "test", Log: slog.New(slog.DiscardHandler), Plain: fast, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		s := New(Options{Name: "test", Log: slog.New(slog.DiscardHandler), Plain: fast, Handler: http.HandlerFunc(func(
+			w http.ResponseWriter, r *http.Request,
+		) {
 			handlersByPath[r.URL.Path](w, r)
 		})})
 		runServer(t, s, time.Second)
@@ -242,7 +257,8 @@ func recordResponses(t *testing.T, address, path string) string {
 			status = resp.StatusCode
 			body, err := io.ReadAll(resp.Body)
 			resp.Header.Del("Date")
-			fmt.Fprintf(&text, "%s %v %d %v %v %v %v %q\n", resp.Status, resp.Header, resp.ContentLength, resp.TransferEncoding, resp.Close, resp.Trailer, err, body)
+			fmt.Fprintf(&text, "%s %v %d %v %v %v %v %q\n",
+				resp.Status, resp.Header, resp.ContentLength, resp.TransferEncoding, resp.Close, resp.Trailer, err, body)
 		}
 		if strings.Count(text.String(), "\n") >= 2 {
 			return text.String()

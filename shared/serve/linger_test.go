@@ -17,7 +17,9 @@ import (
 // the body.
 func TestResponseReachesCallerThatIsStillSending(t *testing.T) {
 	t.Parallel()
-	s := newServer(Options{Name: "test", Log: slog.New(slog.DiscardHandler), Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	s := newServer(Options{Name: "test", Log: slog.New(slog.DiscardHandler), Handler: http.HandlerFunc(func(
+		w http.ResponseWriter, _ *http.Request,
+	) {
 		w.Header().Set("Connection", "close")
 		http.Error(w, "too large", http.StatusRequestEntityTooLarge)
 	})})
@@ -58,7 +60,9 @@ func TestResponseReachesCallerThatIsStillSending(t *testing.T) {
 func TestUnreadBodyIsNeverParsedAsRequest(t *testing.T) {
 	t.Parallel()
 	paths := make(chan string, 10)
-	s := newServer(Options{Name: "test", Log: slog.New(slog.DiscardHandler), Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	s := newServer(Options{Name: "test", Log: slog.New(slog.DiscardHandler), Handler: http.HandlerFunc(func(
+		w http.ResponseWriter, r *http.Request,
+	) {
 		paths <- r.URL.Path
 		if r.ContentLength > 0 {
 			r.Body = http.NoBody // like a handler that wraps the body: net/http cannot tell how much was read

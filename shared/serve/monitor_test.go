@@ -49,7 +49,9 @@ func newFakeConn(s *connTracker, onFastPath bool, states ...http.ConnState) *con
 
 func TestWatchStartsPollingOnTimeAfterMonitorSleep(t *testing.T) {
 	t.Parallel()
-	for _, sleep := range []time.Duration{time.Millisecond, monitorInterval - 1, monitorInterval + 1, 7 * time.Second, time.Hour} {
+	for _, sleep := range []time.Duration{
+		time.Millisecond, monitorInterval - 1, monitorInterval + 1, 7 * time.Second, time.Hour,
+	} {
 		synctest.Test(t, func(t *testing.T) {
 			s := newConnTracker(0, 0, nil)
 			go s.monitor(t.Context(), IdleTimeout)

@@ -134,7 +134,8 @@ func New(o Options) *Server {
 
 func (o *Options) http2Config() *http.HTTP2Config {
 	c := &http.HTTP2Config{
-		MaxConcurrentStreams: o.MaxStreams, SendPingTimeout: pingAfter, PingTimeout: pingTimeout, WriteByteTimeout: writeTimeout,
+		MaxConcurrentStreams: o.MaxStreams, SendPingTimeout: pingAfter, PingTimeout: pingTimeout,
+		WriteByteTimeout: writeTimeout,
 	}
 	switch {
 	case o.PeerSilence < 0:

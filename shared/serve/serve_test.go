@@ -13,7 +13,9 @@ import (
 	"time"
 )
 
-func startServer(t *testing.T, o Options, drain time.Duration) (url string, stop context.CancelFunc, runErr chan error) {
+func startServer(
+	t *testing.T, o Options, drain time.Duration,
+) (url string, stop context.CancelFunc, runErr chan error) {
 	t.Helper()
 	o.Name, o.Log = "test", slog.New(slog.DiscardHandler)
 	s := newServer(o)
@@ -130,7 +132,8 @@ func TestListenFailsIfPortIsInUse(t *testing.T) {
 	t.Parallel()
 	url, _, _ := startServer(t, Options{Handler: http.NotFoundHandler()}, 0)
 	s := newServer(Options{Name: "second", Log: slog.New(slog.DiscardHandler)})
-	if err := s.Listen(t.Context(), strings.TrimPrefix(url, "http://")); err == nil || !strings.Contains(err.Error(), "second") {
+	if err := s.Listen(t.Context(), strings.TrimPrefix(url, "http://")); err == nil ||
+		!strings.Contains(err.Error(), "second") {
 		t.Errorf("got %v", err)
 	}
 	s.Close()
@@ -153,9 +156,10 @@ func TestHeadersOverTheLimitGet431(t *testing.T) {
 
 func TestRequireTokenIdentifiesRole(t *testing.T) {
 	t.Parallel()
-	h := RequireToken(map[string]string{"edge": "e-token", "scaler": "s-token", "nobody": ""}, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		_, _ = io.WriteString(w, Role(r.Context()))
-	}))
+	h := RequireToken(map[string]string{"edge": "e-token", "scaler": "s-token", "nobody": ""},
+		http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			_, _ = io.WriteString(w, Role(r.Context()))
+		}))
 	url, _, _ := startServer(t, Options{Handler: h}, 0)
 	c := newClient(t, true)
 	for _, x := range []struct {
@@ -195,7 +199,8 @@ func TestAdminEndpointsAndCheckReady(t *testing.T) {
 		}
 	}
 	ready = errors.New("the table has not been read")
-	if err := CheckReady(t.Context(), addr); err == nil || !strings.Contains(err.Error(), "NOT_READY: the table has not been read") {
+	if err := CheckReady(t.Context(), addr); err == nil ||
+		!strings.Contains(err.Error(), "NOT_READY: the table has not been read") {
 		t.Errorf("got %v", err)
 	}
 	for path, status := range map[string]int{"/health": 200, "/metrics": 404, "/debug/pprof/": 404} {
@@ -214,7 +219,8 @@ func TestUnencryptedLinksRequireLoopback(t *testing.T) {
 	t.Parallel()
 	for addr, loopback := range map[string]bool{
 		"127.0.0.1:3263": true, "127.8.0.1:1": true, "[::1]:3263": true, "localhost:3263": true,
-		":3263": false, "0.0.0.0:3263": false, "[::]:1": false, "10.0.0.1:1": false, "localhost.example.com:1": false, "127.0.0.1": false,
+		":3263": false, "0.0.0.0:3263": false, "[::]:1": false, "10.0.0.1:1": false, "localhost.example.com:1": false,
+		"127.0.0.1": false,
 	} {
 		if Loopback(addr) != loopback {
 			t.Errorf("Loopback(%q) = %v", addr, !loopback)

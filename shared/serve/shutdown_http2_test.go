@@ -33,7 +33,9 @@ func TestIdleHTTP2ConnectionsDoNotDelayShutdown(t *testing.T) {
 func timeShutdownWithIdleConn(t *testing.T, certificates *httptest.Server, secure bool) (took time.Duration) {
 	t.Helper()
 	held := newBlockingHandler()
-	options := Options{Name: "test", Log: slog.New(slog.DiscardHandler), Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	options := Options{Name: "test", Log: slog.New(slog.DiscardHandler), Handler: http.HandlerFunc(func(
+		w http.ResponseWriter, r *http.Request,
+	) {
 		if r.URL.Path == "/held" {
 			held.ServeHTTP(w, r)
 		}

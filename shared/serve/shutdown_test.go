@@ -21,7 +21,10 @@ func TestShutdownRespondsToEveryStartedRequest(t *testing.T) {
 	lost := int64(0)
 	for range shutdowns {
 		var started, responded, sent atomic.Int64
-		s := newServer(Options{Name: "test", Log: slog.New(slog.DiscardHandler), Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) { started.Add(1) })})
+		s := newServer(Options{
+			Name: "test", Log: slog.New(slog.DiscardHandler),
+			Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) { started.Add(1) }),
+		})
 		if err := s.Listen(t.Context(), "127.0.0.1:0"); err != nil {
 			t.Fatal(err)
 		}

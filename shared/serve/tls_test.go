@@ -32,10 +32,14 @@ func TestTokenOverTLSRequiresCertificateOfSameRole(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	handler := RequireToken(map[string]string{"edge": "e", "scaler": "s"}, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	handler := RequireToken(map[string]string{"edge": "e", "scaler": "s"}, http.HandlerFunc(func(
+		w http.ResponseWriter, r *http.Request,
+	) {
 		_, _ = io.WriteString(w, r.Proto+" "+Role(r.Context()))
 	}))
-	url, _, _ := startServer(t, Options{Handler: handler, TLS: newCertFiles(t, ca, "queue").Server(tlsconf.Names("edge", "scaler"))}, time.Second)
+	url, _, _ := startServer(t, Options{
+		Handler: handler, TLS: newCertFiles(t, ca, "queue").Server(tlsconf.Names("edge", "scaler")),
+	}, time.Second)
 	get := func(url, token string, config *tls.Config) (int, string) {
 		t.Helper()
 		var p http.Protocols

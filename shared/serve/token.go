@@ -46,7 +46,10 @@ func RequireToken(tokens map[string]string, next http.Handler) http.Handler {
 		}
 		if found == "" || !strings.EqualFold(scheme, "Bearer") {
 			w.Header().Set("WWW-Authenticate", "Bearer")
-			problem.Write(w, problem.Problem{Type: problem.TypeForbidden, Status: http.StatusUnauthorized, Detail: "this listener wants the bearer token of a role"})
+			problem.Write(w, problem.Problem{
+				Type: problem.TypeForbidden, Status: http.StatusUnauthorized,
+				Detail: "this listener wants the bearer token of a role",
+			})
 			return
 		}
 		next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), roleKey{}, found)))
@@ -70,5 +73,7 @@ func RefuseInsecure(addr string, insecure bool) error {
 	if insecure || Loopback(addr) {
 		return nil
 	}
-	return fmt.Errorf("refusing to serve an internal link unencrypted on %s: other machines reach this address; put ca.crt, tls.crt and tls.key into the secrets directory, listen on 127.0.0.1, or allow it with …_INSECURE=true where the network is trusted", addr)
+	return fmt.Errorf("refusing to serve an internal link unencrypted on %s: other machines reach this address; "+
+		"put ca.crt, tls.crt and tls.key into the secrets directory, listen on 127.0.0.1, "+
+		"or allow it with …_INSECURE=true where the network is trusted", addr)
 }

@@ -30,8 +30,13 @@ type watchServer struct {
 
 func startWatchServer(t *testing.T) (*watchServer, context.CancelFunc) {
 	t.Helper()
-	w := &watchServer{started: make(chan bool, 1), release: make(chan struct{}), stopped: make(chan bool, 1), disconnected: make(chan struct{}, 1)}
-	s := newServer(Options{Name: "test", Log: slog.New(slog.DiscardHandler), Handler: http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+	w := &watchServer{
+		started: make(chan bool, 1), release: make(chan struct{}), stopped: make(chan bool, 1),
+		disconnected: make(chan struct{}, 1),
+	}
+	s := newServer(Options{Name: "test", Log: slog.New(slog.DiscardHandler), Handler: http.HandlerFunc(func(
+		_ http.ResponseWriter, r *http.Request,
+	) {
 		var watch Watch
 		closed := make(chanCloser)
 		ok := watch.Start(r, closed)
@@ -133,7 +138,9 @@ func TestStoppedWatchDoesNotAffectNextRequest(t *testing.T) {
 
 func TestWatchStartRejectsUnsupportedRequests(t *testing.T) {
 	t.Parallel()
-	for _, header := range []string{"Content-Length: 5", "Transfer-Encoding: chunked", "Connection: Upgrade\r\nUpgrade: x"} {
+	for _, header := range []string{
+		"Content-Length: 5", "Transfer-Encoding: chunked", "Connection: Upgrade\r\nUpgrade: x",
+	} {
 		w, _ := startWatchServer(t)
 		w.dial(t, fmt.Sprintf("POST / HTTP/1.1\r\nHost: x\r\n%s\r\n\r\n", header))
 		if receive(t, header, w.started) {
@@ -173,7 +180,9 @@ func TestWatchPreservesPipelinedRequest(t *testing.T) {
 func TestWatchDetectsDisconnectWhileNetHTTPReads(t *testing.T) {
 	t.Parallel()
 	began, gone := make(chan struct{}), make(chan struct{})
-	s := newServer(Options{Name: "test", Log: slog.New(slog.DiscardHandler), Handler: http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+	s := newServer(Options{Name: "test", Log: slog.New(slog.DiscardHandler), Handler: http.HandlerFunc(func(
+		_ http.ResponseWriter, r *http.Request,
+	) {
 		<-time.After(5 * monitorInterval) // lets net/http start its background read
 		var watch Watch
 		closed := make(chanCloser)
@@ -198,7 +207,9 @@ func TestWatchDetectsDisconnectWhileNetHTTPReads(t *testing.T) {
 func TestIgnoreDisconnectAppliesToOneRequest(t *testing.T) {
 	t.Parallel()
 	began, release, cancelled := make(chan struct{}), make(chan struct{}), make(chan bool)
-	s := newServer(Options{Name: "test", Log: slog.New(slog.DiscardHandler), Handler: http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+	s := newServer(Options{Name: "test", Log: slog.New(slog.DiscardHandler), Handler: http.HandlerFunc(func(
+		_ http.ResponseWriter, r *http.Request,
+	) {
 		if r.URL.Path == "/ignore" {
 			IgnoreDisconnect(r)
 		}
@@ -241,7 +252,9 @@ func TestIgnoreDisconnectAppliesToOneRequest(t *testing.T) {
 func TestNetHTTPReadsOneByteDuringARequest(t *testing.T) {
 	t.Parallel()
 	skipped := make(chan bool, 1)
-	s := newServer(Options{Name: "test", Log: slog.New(slog.DiscardHandler), Handler: http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+	s := newServer(Options{Name: "test", Log: slog.New(slog.DiscardHandler), Handler: http.HandlerFunc(func(
+		_ http.ResponseWriter, r *http.Request,
+	) {
 		var watch Watch
 		if !watch.Start(r, make(chanCloser)) {
 			t.Error("not watched")

@@ -50,12 +50,15 @@ func (f field) parsers() map[reflect.Type]env.ParserFunc {
 			return value, errorUnless(ok, "a number with its unit, as in 500ms, 30s or 1h30m")
 		},
 	}
-	isByteSize := slices.ContainsFunc(strings.Split(f.tagName, "_"), func(word string) bool { return slices.Contains(byteSizeWords, word) })
+	isByteSize := slices.ContainsFunc(strings.Split(f.tagName, "_"), func(word string) bool {
+		return slices.Contains(byteSizeWords, word)
+	})
 	for _, intType := range []reflect.Type{reflect.TypeFor[int](), reflect.TypeFor[int64](), reflect.TypeFor[uint64]()} {
 		if isByteSize {
 			parsers[intType] = func(text string) (any, error) {
 				size, ok := typed.Size(text)
-				return reflect.ValueOf(size).Convert(intType).Interface(), errorUnless(ok, "a number of bytes, as in 1048576 or 1Mi")
+				return reflect.ValueOf(size).Convert(intType).Interface(), errorUnless(ok,
+					"a number of bytes, as in 1048576 or 1Mi")
 			}
 		}
 	}
@@ -65,7 +68,8 @@ func (f field) parsers() map[reflect.Type]env.ParserFunc {
 // implicitUnit returns the unit of a duration given as a bare number: seconds if the default is at least a
 // second. Otherwise it returns 0 to require a unit, because 500 could mean seconds or milliseconds.
 func (f field) implicitUnit() time.Duration {
-	if defaultValue, err := time.ParseDuration(f.structField.Tag.Get("envDefault")); err == nil && defaultValue >= time.Second {
+	if defaultValue, err := time.ParseDuration(f.structField.Tag.Get("envDefault")); err == nil &&
+		defaultValue >= time.Second {
 		return time.Second
 	}
 	return 0

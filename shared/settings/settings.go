@@ -142,7 +142,10 @@ func walkStruct(programPrefix, prefix string, v reflect.Value, count *int) ([]gr
 		switch {
 		case name == "-":
 		case name != "":
-			f := field{value: v.Field(i), structField: sf, tagName: name, name: prefix + name, secret: sf.Tag.Get("secret") == "true", order: *count}
+			f := field{
+				value: v.Field(i), structField: sf, tagName: name, name: prefix + name, secret: sf.Tag.Get("secret") == "true",
+				order: *count,
+			}
 			*count++
 			if sf.Tag.Get("shared") == "true" {
 				f.name = strings.TrimPrefix(prefix, programPrefix) + name
@@ -180,7 +183,9 @@ func fieldsInOrder(groups []group) []field {
 // parse sets the field from values. from is the variable to name in errors. The field is passed to
 // caarlos0/env in a struct of its own, so that an error can be attributed to its variable.
 func (f field) parse(values map[string]string, from string) error {
-	holder := reflect.New(reflect.StructOf([]reflect.StructField{{Name: f.structField.Name, Type: f.structField.Type, Tag: f.structField.Tag}}))
+	holder := reflect.New(reflect.StructOf([]reflect.StructField{
+		{Name: f.structField.Name, Type: f.structField.Type, Tag: f.structField.Tag},
+	}))
 	holder.Elem().Field(0).Set(f.value)
 	err := env.ParseWithOptions(holder.Interface(), env.Options{
 		Environment: values,
@@ -204,7 +209,8 @@ func (f field) parse(values map[string]string, from string) error {
 	case f.secret:
 		return fmt.Errorf("reading %s: expected %s (the value is secret)", from, typeName(f.structField.Type))
 	case !given || value == "":
-		return fmt.Errorf("reading %s: its default %q is no %s: %w", f.name, f.structField.Tag.Get("envDefault"), typeName(f.structField.Type), parseErr.Err)
+		return fmt.Errorf("reading %s: its default %q is no %s: %w",
+			f.name, f.structField.Tag.Get("envDefault"), typeName(f.structField.Type), parseErr.Err)
 	default:
 		return fmt.Errorf("reading %s=%q: expected %s: %w", from, value, typeName(f.structField.Type), parseErr.Err)
 	}
@@ -243,7 +249,8 @@ func (e environment) lookup(f field) (values map[string]string, from string, war
 		given, name := e.lookupAlias(alias, f.structField.Type)
 		if clamped := f.clamp(given); clamped != given {
 			if value == "" {
-				warnings = append(warnings, fmt.Sprintf("%s=%s is out of the range of %s; %s is used", name, given, f.name, clamped))
+				warnings = append(warnings,
+					fmt.Sprintf("%s=%s is out of the range of %s; %s is used", name, given, f.name, clamped))
 			}
 			given = clamped
 		}
@@ -254,7 +261,8 @@ func (e environment) lookup(f field) (values map[string]string, from string, war
 		case given != value && f.secret:
 			warnings = append(warnings, fmt.Sprintf("%s and %s are both set and differ; %s is used", from, name, from))
 		case given != value:
-			warnings = append(warnings, fmt.Sprintf("%s=%q and %s=%q are both set and differ; %s is used", from, value, name, given, from))
+			warnings = append(warnings,
+				fmt.Sprintf("%s=%q and %s=%q are both set and differ; %s is used", from, value, name, given, from))
 		}
 	}
 	if value == "" {

@@ -78,15 +78,18 @@ func TestSharedNamesHaveNoPrefixAndListsAreNormalized(t *testing.T) {
 
 func TestLenientValueSyntax(t *testing.T) {
 	t.Parallel()
-	cfg, _ := load(t, `EDGE_HTTP_PUBLIC_ADDRESS=":8080"`, "EDGE_HTTP_IDLE=300", "EDGE_BUS=\ufeffa; b\r\nc", "EDGE_TRUSTED_PROXIES=10.0.0.1;10.1.0.0/16", "EDGE_WAIT=10 min")
+	cfg, _ := load(t, `EDGE_HTTP_PUBLIC_ADDRESS=":8080"`, "EDGE_HTTP_IDLE=300", "EDGE_BUS=\ufeffa; b\r\nc",
+		"EDGE_TRUSTED_PROXIES=10.0.0.1;10.1.0.0/16", "EDGE_WAIT=10 min")
 	if cfg.HTTP.Public != ":8080" || cfg.HTTP.Idle != 5*time.Minute || cfg.Trust.Wait != 10*time.Minute {
 		t.Errorf("cfg = %+v", cfg)
 	}
-	if !slices.Equal(cfg.Trust.Bus, []string{"a", "b", "c"}) || fmt.Sprint(cfg.Trust.Proxies) != "[10.0.0.1/32 10.1.0.0/16]" {
+	if !slices.Equal(cfg.Trust.Bus, []string{"a", "b", "c"}) ||
+		fmt.Sprint(cfg.Trust.Proxies) != "[10.0.0.1/32 10.1.0.0/16]" {
 		t.Errorf("lists are %q and %v", cfg.Trust.Bus, cfg.Trust.Proxies)
 	}
 	var wrong config
-	if _, err := settings.Load("EDGE_", &wrong, []string{"EDGE_NAME=e", "EDGE_WAIT=500"}); err == nil || !strings.Contains(err.Error(), "with its unit") {
+	if _, err := settings.Load("EDGE_", &wrong, []string{"EDGE_NAME=e", "EDGE_WAIT=500"}); err == nil ||
+		!strings.Contains(err.Error(), "with its unit") {
 		t.Errorf("a duration with neither a unit nor a default: %v", err)
 	}
 }
@@ -98,16 +101,35 @@ func TestDotnetAliases(t *testing.T) {
 		environ []string
 		check   func(config) bool
 	}{
-		{"exact", []string{"SlimFaas__CorsAllowOrigin=https://a, https://b"}, func(c config) bool { return slices.Equal(c.Trust.Origins, []string{"https://a", "https://b"}) }},
-		{"colons and case", []string{"slimfaas:CORSALLOWORIGIN=x"}, func(c config) bool { return slices.Equal(c.Trust.Origins, []string{"x"}) }},
-		{"array items", []string{"SlimFaas__CorsAllowOrigin__0=x", "slimfaas__corsalloworigin__1=y"}, func(c config) bool { return slices.Equal(c.Trust.Origins, []string{"x", "y"}) }},
-		{"networks and plain addresses", []string{"SlimFaas__TrustedProxies__0=10.0.0.5", "SlimFaas__TrustedProxies__1=10.250.1.0/28", "SlimFaas__TrustedProxies__2=::ffff:10.0.0.6"}, func(c config) bool {
-			return slices.Equal(c.Trust.Proxies, []netip.Prefix{netip.MustParsePrefix("10.0.0.5/32"), netip.MustParsePrefix("10.250.1.0/28"), netip.MustParsePrefix("10.0.0.6/32")})
+		{"exact", []string{"SlimFaas__CorsAllowOrigin=https://a, https://b"}, func(c config) bool {
+			return slices.Equal(c.Trust.Origins, []string{"https://a", "https://b"})
 		}},
-		{"unit in the name", []string{"RaftClientHandler__ConnectTimeoutMilliseconds=1500"}, func(c config) bool { return c.Trust.Wait == 1500*time.Millisecond }},
-		{"time span", []string{"Kestrel__Limits__KeepAliveTimeout=00:05:00"}, func(c config) bool { return c.HTTP.Idle == 5*time.Minute }},
-		{"level words", []string{"Logging__LogLevel__Default=Warning"}, func(c config) bool { return c.Log.Level.Level() == slog.LevelWarn }},
-		{"own name equal to the alias", []string{"EDGE_ORIGINS=x", "SlimFaas__CorsAllowOrigin= x"}, func(c config) bool { return slices.Equal(c.Trust.Origins, []string{"x"}) }},
+		{"colons and case", []string{"slimfaas:CORSALLOWORIGIN=x"}, func(c config) bool {
+			return slices.Equal(c.Trust.Origins, []string{"x"})
+		}},
+		{"array items", []string{"SlimFaas__CorsAllowOrigin__0=x", "slimfaas__corsalloworigin__1=y"}, func(c config) bool {
+			return slices.Equal(c.Trust.Origins, []string{"x", "y"})
+		}},
+		{"networks and plain addresses", []string{
+			"SlimFaas__TrustedProxies__0=10.0.0.5", "SlimFaas__TrustedProxies__1=10.250.1.0/28",
+			"SlimFaas__TrustedProxies__2=::ffff:10.0.0.6",
+		}, func(c config) bool {
+			return slices.Equal(c.Trust.Proxies, []netip.Prefix{
+				netip.MustParsePrefix("10.0.0.5/32"), netip.MustParsePrefix("10.250.1.0/28"), netip.MustParsePrefix("10.0.0.6/32"),
+			})
+		}},
+		{"unit in the name", []string{"RaftClientHandler__ConnectTimeoutMilliseconds=1500"}, func(c config) bool {
+			return c.Trust.Wait == 1500*time.Millisecond
+		}},
+		{"time span", []string{"Kestrel__Limits__KeepAliveTimeout=00:05:00"}, func(c config) bool {
+			return c.HTTP.Idle == 5*time.Minute
+		}},
+		{"level words", []string{"Logging__LogLevel__Default=Warning"}, func(c config) bool {
+			return c.Log.Level.Level() == slog.LevelWarn
+		}},
+		{"own name equal to the alias", []string{"EDGE_ORIGINS=x", "SlimFaas__CorsAllowOrigin= x"}, func(c config) bool {
+			return slices.Equal(c.Trust.Origins, []string{"x"})
+		}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
@@ -127,7 +149,9 @@ func TestOutOfRangeNumberIsClampedOnlyForAlias(t *testing.T) {
 			t.Errorf("alias value %s gives %d, warnings %q", value, cfg.HTTP.Header, warnings)
 		}
 	}
-	for name, value := range map[string]string{"EDGE_HTTP_HEADER_BYTES": "65", "Kestrel__Limits__MaxRequestHeadersTotalSize": "many"} {
+	for name, value := range map[string]string{
+		"EDGE_HTTP_HEADER_BYTES": "65", "Kestrel__Limits__MaxRequestHeadersTotalSize": "many",
+	} {
 		var cfg config
 		_, err := settings.Load("EDGE_", &cfg, []string{"EDGE_NAME=e", name + "=" + value})
 		if err == nil || !strings.Contains(err.Error(), fmt.Sprintf("%s=%q", name, value)) {
@@ -143,10 +167,15 @@ func TestWarnings(t *testing.T) {
 		environ []string
 		want    string // substring of the only warning; empty means no warning
 	}{
-		{"both names, different", []string{"EDGE_ORIGINS=a", "SlimFaas__CorsAllowOrigin=b"}, `EDGE_ORIGINS="a" and SlimFaas__CorsAllowOrigin="b" are both set and differ; EDGE_ORIGINS is used`},
-		{"no meaning here", []string{"SlimData__WarmupRounds=3"}, "SlimData__WarmupRounds is set and has no meaning for this program"},
-		{"Kubernetes watch setting", []string{"SlimFaas__KubernetesWatch__DebounceMilliseconds=300"}, "has no meaning for this program: the cluster is always watched"},
-		{"new in 0.88", []string{"SlimFaas__AsyncBodyOffloadThresholdBytes=1"}, "has no meaning for this program: the queue stores"},
+		{"both names, different", []string{"EDGE_ORIGINS=a", "SlimFaas__CorsAllowOrigin=b"},
+			`EDGE_ORIGINS="a" and SlimFaas__CorsAllowOrigin="b" are both set and differ; EDGE_ORIGINS is used`},
+		{"no meaning here",
+			[]string{"SlimData__WarmupRounds=3"}, "SlimData__WarmupRounds is set and has no meaning for this program"},
+		{"Kubernetes watch setting", []string{
+			"SlimFaas__KubernetesWatch__DebounceMilliseconds=300",
+		}, "has no meaning for this program: the cluster is always watched"},
+		{"new in 0.88", []string{"SlimFaas__AsyncBodyOffloadThresholdBytes=1"},
+			"has no meaning for this program: the queue stores"},
 		{"setting with a replacement", []string{"OpenTelemetry__ExcludedUrls__0=/health"}, "OTEL_EXPORTER_OTLP_ENDPOINT"},
 		{"unknown to .NET too", []string{"SlimFaas:Ports=3"}, "the original does not know it either"},
 		{"renamed long ago", []string{"SLIMDATA_DIRECTORY=/x"}, "replaced by SlimData__Directory"},
@@ -170,11 +199,15 @@ func TestWarnings(t *testing.T) {
 func TestAllErrorsAreJoinedAndNameTheirVariable(t *testing.T) {
 	t.Parallel()
 	var cfg config
-	_, err := settings.Load("EDGE_", &cfg, []string{"EDGE_HTTP_IDLE=soon", "EDGE_TRUSTED_PROXIES=nowhere", "LOG_FORMAT=xml"})
+	_, err := settings.Load("EDGE_", &cfg, []string{
+		"EDGE_HTTP_IDLE=soon", "EDGE_TRUSTED_PROXIES=nowhere", "LOG_FORMAT=xml",
+	})
 	if err == nil {
 		t.Fatal("no error")
 	}
-	for _, want := range []string{`EDGE_HTTP_IDLE="soon": expected duration`, `EDGE_TRUSTED_PROXIES="nowhere"`, "EDGE_NAME", `LOG_FORMAT="xml"`} {
+	for _, want := range []string{
+		`EDGE_HTTP_IDLE="soon": expected duration`, `EDGE_TRUSTED_PROXIES="nowhere"`, "EDGE_NAME", `LOG_FORMAT="xml"`,
+	} {
 		if !strings.Contains(err.Error(), want) {
 			t.Errorf("error lacks %q:\n%v", want, err)
 		}

@@ -92,7 +92,8 @@ func Markdown(prefix string, cfg any) string {
 		if f.secret {
 			doc += " Never shown."
 		}
-		fmt.Fprintf(&b, "| `%s` | %s | %s | %s | %s |\n", f.name, typeName(f.structField.Type), def, escapeCell(doc), strings.Join(aliases, ", "))
+		fmt.Fprintf(&b, "| `%s` | %s | %s | %s | %s |\n", f.name, typeName(f.structField.Type), def, escapeCell(doc),
+			strings.Join(aliases, ", "))
 	}
 	return b.String()
 }

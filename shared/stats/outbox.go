@@ -56,7 +56,9 @@ type Outbox struct {
 // NewOutbox returns an outbox with a new sender ID. Use one per edge process, or per leadership term of a
 // scaler.
 func NewOutbox(submit SubmitFunc, bus Bus, log *slog.Logger) *Outbox {
-	return &Outbox{submit: submit, bus: bus, log: log, baseTime: time.Now(), pending: &wire.StatsReport{Sender: rand.Uint64()}}
+	return &Outbox{
+		submit: submit, bus: bus, log: log, baseTime: time.Now(), pending: &wire.StatsReport{Sender: rand.Uint64()},
+	}
 }
 
 // Add buffers an entry with the timestamp at.

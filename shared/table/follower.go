@@ -154,9 +154,12 @@ func (f *Follower) syncOnce(ctx context.Context) time.Duration {
 	}
 	switch {
 	case leader != nil && !f.confirmDigest(leader):
-		return f.recordFailure("the function table still differs from the leader's", "count", leader.GetCount(), "epoch", leader.GetVersion().GetEpoch())
-	case leader == nil && !f.confirmDigest(digest) && compareVersions(digest.GetVersion(), f.Table.Digest().GetVersion()) >= 0:
-		return f.recordFailure("the function table still differs from its source", "count", digest.GetCount(), "epoch", digest.GetVersion().GetEpoch())
+		return f.recordFailure("the function table still differs from the leader's",
+			"count", leader.GetCount(), "epoch", leader.GetVersion().GetEpoch())
+	case leader == nil && !f.confirmDigest(digest) &&
+		compareVersions(digest.GetVersion(), f.Table.Digest().GetVersion()) >= 0:
+		return f.recordFailure("the function table still differs from its source",
+			"count", digest.GetCount(), "epoch", digest.GetVersion().GetEpoch())
 	}
 	f.failures = 0
 	if leader == nil {
@@ -168,7 +171,8 @@ func (f *Follower) syncOnce(ctx context.Context) time.Duration {
 // markSynced marks the table as synced, and logs that the first time.
 func (f *Follower) markSynced(digest *wire.TableDigest) {
 	if !f.Table.Synced() {
-		f.Log.Info("the function table has been read", "functions", digest.GetCount(), "epoch", digest.GetVersion().GetEpoch())
+		f.Log.Info("the function table has been read",
+			"functions", digest.GetCount(), "epoch", digest.GetVersion().GetEpoch())
 		f.Table.MarkSynced()
 	}
 }
@@ -202,7 +206,9 @@ func (f *Follower) recordFailure(message string, attributes ...any) time.Duratio
 // pullAndApply pulls and applies each page as it arrives. It removes functions that the source does not list
 // only if the source is known to be complete, because a queue node may have missed a record that this table
 // has.
-func (f *Follower) pullAndApply(ctx context.Context, since *wire.Version, leader *wire.TableDigest) (*wire.TableDigest, error) {
+func (f *Follower) pullAndApply(
+	ctx context.Context, since *wire.Version, leader *wire.TableDigest,
+) (*wire.TableDigest, error) {
 	ctx, cancel := context.WithTimeout(ctx, pullTimeout)
 	defer cancel()
 	var digest *wire.TableDigest
@@ -227,7 +233,8 @@ func (f *Follower) pullAndApply(ctx context.Context, since *wire.Version, leader
 	}
 	if full {
 		complete := digest.GetLeader() != "" || leader == nil ||
-			digest.GetVersion().GetEpoch() == leader.GetVersion().GetEpoch() && digest.GetCount() == leader.GetCount() && compareVersions(digest.GetVersion(), leader.GetVersion()) >= 0
+			digest.GetVersion().GetEpoch() == leader.GetVersion().GetEpoch() && digest.GetCount() == leader.GetCount() &&
+				compareVersions(digest.GetVersion(), leader.GetVersion()) >= 0
 		f.Table.dropUnlisted(listed, digest.GetVersion(), complete)
 	}
 	return digest, nil

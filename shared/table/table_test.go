@@ -61,7 +61,8 @@ func TestTheHigherVersionWins(t *testing.T) {
 	if _, ok := table.Get("b"); ok {
 		t.Error("a deleted function is found")
 	}
-	if e, ok := table.Get("a"); !ok || e.Record.Wanted != 1 || e.Spec.ReplicasAtStart != function.Default().ReplicasAtStart {
+	if e, ok := table.Get("a"); !ok || e.Record.Wanted != 1 ||
+		e.Spec.ReplicasAtStart != function.Default().ReplicasAtStart {
 		t.Errorf("a is %v, %v", e, ok)
 	}
 	d := table.Digest()
@@ -76,7 +77,10 @@ func TestHashMatchesWireDefinition(t *testing.T) {
 	table.Apply(record("a", 1, 2))
 	table.Apply(record("bc", 1, 258))
 	want := uint64(0)
-	for _, identity := range []string{"a\x00" + "\x00\x00\x00\x00\x00\x00\x00\x01" + "\x00\x00\x00\x00\x00\x00\x00\x02", "bc\x00" + "\x00\x00\x00\x00\x00\x00\x00\x01" + "\x00\x00\x00\x00\x00\x00\x01\x02"} {
+	for _, identity := range []string{
+		"a\x00" + "\x00\x00\x00\x00\x00\x00\x00\x01" + "\x00\x00\x00\x00\x00\x00\x00\x02",
+		"bc\x00" + "\x00\x00\x00\x00\x00\x00\x00\x01" + "\x00\x00\x00\x00\x00\x00\x01\x02",
+	} {
 		h := fnv.New64a()
 		_, _ = h.Write([]byte(identity))
 		want += h.Sum64()
@@ -117,7 +121,8 @@ func TestReplaceAllRemovesWhatIsNotListedUnlessNewer(t *testing.T) {
 	if got := namesWithVersions(table.All()); !slices.Equal(got, []string{"kept@1.2", "new@1.5", "newer@1.9"}) {
 		t.Errorf("live: %v", got)
 	}
-	if want := []string{"new false", "old true"}; !slices.Equal(notified, append(want, "gone true")) && !slices.Equal(notified, want) {
+	if want := []string{"new false", "old true"}; !slices.Equal(notified, append(want, "gone true")) &&
+		!slices.Equal(notified, want) {
 		t.Errorf("notifications: %v", notified)
 	}
 	other := New()
@@ -175,7 +180,8 @@ func TestSubscribersGetChangesInOrderAndMayWrite(t *testing.T) {
 	stop()
 	for _, e := range table.All() {
 		if e.Record.Name != "echo" && seen[e.Record.Name] != e.Record.Version.Seq {
-			t.Errorf("%s is at %d, but the last notification was for %d", e.Record.Name, e.Record.Version.Seq, seen[e.Record.Name])
+			t.Errorf("%s is at %d, but the last notification was for %d",
+				e.Record.Name, e.Record.Version.Seq, seen[e.Record.Name])
 		}
 	}
 	before := echoed
@@ -201,7 +207,10 @@ func TestPagesSplitSnapshotIntoBoundedPages(t *testing.T) {
 		since *wire.Version
 		full  bool
 		n     int
-	}{{nil, true, 100}, {&wire.Version{Epoch: 2, Seq: 500}, true, 100}, {&wire.Version{Epoch: 3, Seq: 90}, false, 10}, {&wire.Version{Epoch: 3, Seq: 100}, false, 0}} {
+	}{
+		{nil, true, 100}, {&wire.Version{Epoch: 2, Seq: 500}, true, 100}, {&wire.Version{Epoch: 3, Seq: 90}, false, 10},
+		{&wire.Version{Epoch: 3, Seq: 100}, false, 0},
+	} {
 		pages, err := table.Pages(c.since)
 		if err != nil {
 			t.Fatal(err)

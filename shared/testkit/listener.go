@@ -22,7 +22,8 @@ func FullListener(t testing.TB) (l net.Listener, free func()) {
 	}
 	setBacklog := func(length int) {
 		var listenErr error
-		if err := raw.Control(func(fd uintptr) { listenErr = syscall.Listen(int(fd), length) }); err != nil || listenErr != nil {
+		if err := raw.Control(func(fd uintptr) { listenErr = syscall.Listen(int(fd), length) }); err != nil ||
+			listenErr != nil {
 			t.Errorf("setting the backlog: %v, %v", err, listenErr)
 		}
 	}

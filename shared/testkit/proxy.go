@@ -46,7 +46,10 @@ type connPair struct {
 func NewProxy(t testing.TB, target string) *Proxy {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
-	p := &Proxy{addr: "127.0.0.1:0", target: target, ctx: ctx, cancel: cancel, conns: map[*connPair]struct{}{}, resumed: make(chan struct{})}
+	p := &Proxy{
+		addr: "127.0.0.1:0", target: target, ctx: ctx, cancel: cancel, conns: map[*connPair]struct{}{},
+		resumed: make(chan struct{}),
+	}
 	close(p.resumed)
 	p.Accept(t)
 	t.Cleanup(func() {

@@ -82,7 +82,8 @@ func Open(dir string, log *slog.Logger, requiredNames ...string) (*Files, error)
 		return nil, nil
 	}
 	if len(missing) > 0 {
-		return nil, fmt.Errorf("reading the certificates in %s: %s is missing: all of %s, %s and %s turn TLS on, none of them leaves it off",
+		return nil, fmt.Errorf(
+			"reading the certificates in %s: %s is missing: all of %s, %s and %s turn TLS on, none of them leaves it off",
 			dir, strings.Join(missing, " and "), CAFile, CertFile, KeyFile)
 	}
 	f := &Files{dir: dir, requiredNames: requiredNames, log: log}
@@ -147,7 +148,8 @@ func parseCredentials(content [3]string, requiredNames []string) (*credentials, 
 	}
 	for _, name := range requiredNames {
 		if !hasAnyName(m.certificate.Leaf, []string{name}) {
-			return nil, fmt.Errorf("%s carries the DNS names %q, and needs %q for this program", CertFile, m.certificate.Leaf.DNSNames, name)
+			return nil, fmt.Errorf("%s carries the DNS names %q, and needs %q for this program",
+				CertFile, m.certificate.Leaf.DNSNames, name)
 		}
 	}
 	return m, nil
@@ -183,7 +185,8 @@ func (f *Files) reloadAndLog() {
 	if changed {
 		f.log.Info("new certificates are in use", "names", leaf.DNSNames, "until", leaf.NotAfter)
 	}
-	if left := time.Until(leaf.NotAfter); left < leaf.NotAfter.Sub(leaf.NotBefore)/expiryWarningDivisor && f.expiryWarnedFor != m {
+	if left := time.Until(leaf.NotAfter); left < leaf.NotAfter.Sub(leaf.NotBefore)/expiryWarningDivisor &&
+		f.expiryWarnedFor != m {
 		f.expiryWarnedFor = m
 		f.log.Warn("the certificate expires soon: replace tls.crt and tls.key; no restart is needed", "until", leaf.NotAfter)
 	}
@@ -258,7 +261,8 @@ func (f *Files) logRejection(leaf *x509.Certificate, err error) {
 		f.unloggedRejections++
 		return
 	}
-	f.log.Warn("a peer's certificate is refused", "names", leaf.DNSNames, "until", leaf.NotAfter, "err", err, "unlogged", f.unloggedRejections)
+	f.log.Warn("a peer's certificate is refused", "names", leaf.DNSNames, "until", leaf.NotAfter, "err", err,
+		"unlogged", f.unloggedRejections)
 	f.lastRejectionLog, f.unloggedRejections = now, 0
 }
 

@@ -100,12 +100,17 @@ func TestHandshakeRequiresTrustedCAAndExpectedName(t *testing.T) {
 	}{
 		{"an edge", edge.Client(Names("queue")), "", ""},
 		{"an edge that wants this very node", edge.Client(Names("queue-0")), "", ""},
-		{"an edge that wants another node", edge.Client(Names("queue-1")), "bad certificate", `carries the DNS names ["queue" "queue-0"], expected one of ["queue-1"]`},
-		{"a queue node, where none is expected", queue.Client(Names("queue")), `carries the DNS names ["queue" "queue-0"], expected one of ["edge" "scaler"]`, "bad certificate"},
-		{"an untrusted client that skips verification", clientWithoutVerification(untrusted), "unknown authority", "bad certificate"},
+		{"an edge that wants another node", edge.Client(Names("queue-1")), "bad certificate",
+			`carries the DNS names ["queue" "queue-0"], expected one of ["queue-1"]`},
+		{"a queue node, where none is expected", queue.Client(Names("queue")),
+			`carries the DNS names ["queue" "queue-0"], expected one of ["edge" "scaler"]`, "bad certificate"},
+		{"an untrusted client that skips verification", clientWithoutVerification(untrusted), "unknown authority",
+			"bad certificate"},
 		{"an untrusted client", untrusted.Client(Names("queue")), "bad certificate", "unknown authority"},
-		{"a client without a certificate", &tls.Config{InsecureSkipVerify: true}, "didn't provide a certificate", "certificate required"},
-		{"TLS 1.2", &tls.Config{InsecureSkipVerify: true, MaxVersion: tls.VersionTLS12}, "unsupported versions", "protocol version"},
+		{"a client without a certificate", &tls.Config{InsecureSkipVerify: true}, "didn't provide a certificate",
+			"certificate required"},
+		{"TLS 1.2", &tls.Config{InsecureSkipVerify: true, MaxVersion: tls.VersionTLS12}, "unsupported versions",
+			"protocol version"},
 	} {
 		serverErr, clientErr := handshake(t, server, c.client)
 		for _, side := range []struct {
@@ -139,10 +144,12 @@ func TestExpiredPeersAreRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	expired := &tls.Config{InsecureSkipVerify: true, Certificates: []tls.Certificate{pair}}
-	if err, _ := handshake(t, queue.Server(Names("edge")), expired); err == nil || !strings.Contains(err.Error(), "expired") {
+	if err, _ := handshake(t, queue.Server(Names("edge")), expired); err == nil ||
+		!strings.Contains(err.Error(), "expired") {
 		t.Errorf("the server says %v", err)
 	}
-	if _, err := handshake(t, expired, queue.Client(Names("edge"))); err == nil || !strings.Contains(err.Error(), "expired") {
+	if _, err := handshake(t, expired, queue.Client(Names("edge"))); err == nil ||
+		!strings.Contains(err.Error(), "expired") {
 		t.Errorf("the client says %v", err)
 	}
 }
@@ -184,7 +191,8 @@ func TestCARotationAppliesToNewConnections(t *testing.T) {
 		}
 	}
 	reloadAndConnect("the new authority alone")
-	if err, _ := handshake(t, server, clientWithoutVerification(lagging)); err == nil || !strings.Contains(err.Error(), "unknown authority") {
+	if err, _ := handshake(t, server, clientWithoutVerification(lagging)); err == nil ||
+		!strings.Contains(err.Error(), "unknown authority") {
 		t.Errorf("a certificate of the old authority: %v", err)
 	}
 }
@@ -210,7 +218,9 @@ func TestInvalidFilesKeepPreviousCredentials(t *testing.T) {
 			return a.Write(dir, nil, time.Now().Add(-time.Minute), "edge")
 		}, "expired"},
 		"a file that is gone": {func(dir string) error { return os.Remove(filepath.Join(dir, KeyFile)) }, "no such file"},
-		"no PEM":              {func(dir string) error { return atomicfile.Write(filepath.Join(dir, CAFile), []byte("x")) }, "no certificate in PEM"},
+		"no PEM": {func(dir string) error {
+			return atomicfile.Write(filepath.Join(dir, CAFile), []byte("x"))
+		}, "no certificate in PEM"},
 	} {
 		f, dir := openNewFiles(t, a, "edge")
 		before := f.current.Load()

@@ -35,7 +35,8 @@ func OpenSite(certFile, keyFile string, log *slog.Logger) (*Site, error) {
 		return nil, nil
 	}
 	if certFile == "" || keyFile == "" {
-		return nil, errors.New("reading the public certificate: a certificate and its key turn TLS on, and one of the two files is not named")
+		return nil, errors.New(
+			"reading the public certificate: a certificate and its key turn TLS on, and one of the two files is not named")
 	}
 	s := &Site{certFile: certFile, keyFile: keyFile, log: log}
 	if _, err := s.Reload(); err != nil {

@@ -33,7 +33,8 @@ func TestDiagnoseYAML(t *testing.T) {
 		"\t\na: café\tx\n":             {0, ""},
 		"\xff\xfea\x00:\x00 \x00[":     {0, ""},
 	} {
-		if line, why := DiagnoseYAML(content); line != want.line || !strings.Contains(why, want.why) || (why == "") != (want.why == "") {
+		if line, why := DiagnoseYAML(content); line != want.line || !strings.Contains(why, want.why) ||
+			(why == "") != (want.why == "") {
 			t.Errorf("%q: line %d %s", content, line, why)
 		}
 	}

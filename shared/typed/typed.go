@@ -15,7 +15,9 @@ import (
 const byteOrderMark = "\ufeff"
 
 // quotes lists the pairs of quotation marks that users, shells and word processors put around a value.
-var quotes = []struct{ open, close string }{{`"`, `"`}, {"'", "'"}, {"“", "”"}, {"„", "“"}, {"‘", "’"}, {"«", "»"}, {"`", "`"}}
+var quotes = []struct{ open, close string }{
+	{`"`, `"`}, {"'", "'"}, {"“", "”"}, {"„", "“"}, {"‘", "’"}, {"«", "»"}, {"`", "`"},
+}
 
 // Text strips a byte order mark, surrounding whitespace and one pair of enclosing quotes from text. The
 // quotes are kept if the same kind also occurs inside.

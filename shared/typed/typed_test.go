@@ -41,8 +41,10 @@ func TestList(t *testing.T) {
 
 func TestBool(t *testing.T) {
 	for text, want := range map[string][2]bool{
-		"true": {true, true}, "True": {true, true}, "YES": {true, true}, "on": {true, true}, "1": {true, true}, `"true"`: {true, true},
-		"false": {false, true}, "No": {false, true}, "off": {false, true}, "0": {false, true}, "": {}, "2": {}, "enabled!": {},
+		"true": {true, true}, "True": {true, true}, "YES": {true, true}, "on": {true, true}, "1": {true, true},
+		`"true"`: {true, true},
+		"false":  {false, true}, "No": {false, true}, "off": {false, true}, "0": {false, true}, "": {}, "2": {},
+		"enabled!": {},
 	} {
 		if value, ok := Bool(text); value != want[0] || ok != want[1] {
 			t.Errorf("Truth(%q) = %t, %t", text, value, ok)
@@ -55,9 +57,11 @@ func TestRule(t *testing.T) {
 		word int
 		rest string
 	}{
-		"Private:/admin": {1, "/admin"}, "private : /admin": {1, "/admin"}, "Private=/admin": {1, "/admin"}, "PUBLIC /x": {0, "/x"},
+		"Private:/admin": {1, "/admin"}, "private : /admin": {1, "/admin"}, "Private=/admin": {1, "/admin"},
+		"PUBLIC /x":      {0, "/x"},
 		"/admin:Private": {1, "/admin"}, `"Private:/admin"`: {1, "/admin"}, `Private:"/admin"`: {1, "/admin"},
-		"Privat:/admin": {-1, "Privat:/admin"}, "/v1/items:batch": {-1, "/v1/items:batch"}, "/public": {-1, "/public"}, "Private:": {1, ""},
+		"Privat:/admin": {-1, "Privat:/admin"}, "/v1/items:batch": {-1, "/v1/items:batch"}, "/public": {-1, "/public"},
+		"Private:": {1, ""},
 	} {
 		if word, rest := Rule(item, "Public", "Private"); word != want.word || rest != want.rest {
 			t.Errorf("Rule(%q) = %d %q, expected %d %q", item, word, rest, want.word, want.rest)
@@ -67,15 +71,19 @@ func TestRule(t *testing.T) {
 
 func TestDuration(t *testing.T) {
 	for text, want := range map[string]time.Duration{
-		"90s": 90 * time.Second, "1h30m": 90 * time.Minute, "10": 10 * time.Second, "10 s": 10 * time.Second, "10 min": 10 * time.Minute,
-		"5 minutes": 5 * time.Minute, "2d": 48 * time.Hour, "500ms": 500 * time.Millisecond, "00:05:00": 5 * time.Minute, "0": 0,
+		"90s": 90 * time.Second, "1h30m": 90 * time.Minute, "10": 10 * time.Second, "10 s": 10 * time.Second,
+		"10 min":    10 * time.Minute,
+		"5 minutes": 5 * time.Minute, "2d": 48 * time.Hour, "500ms": 500 * time.Millisecond,
+		"00:05:00": 5 * time.Minute, "0": 0,
 		`"10M"`: 10 * time.Minute, "1.5h": 90 * time.Minute, "0.5": 500 * time.Millisecond,
 	} {
 		if got, ok := Duration(text, time.Second); !ok || got != want {
 			t.Errorf("Duration(%q) = %s, %t, expected %s", text, got, ok, want)
 		}
 	}
-	for _, text := range []string{"", "s", "10x", "ten", "10 s later", "1:2", "1:-2:3", "1e300", "99999999999h", "NaN", "Inf", "."} {
+	for _, text := range []string{
+		"", "s", "10x", "ten", "10 s later", "1:2", "1:-2:3", "1e300", "99999999999h", "NaN", "Inf", ".",
+	} {
 		if got, ok := Duration(text, time.Second); ok {
 			t.Errorf("Duration(%q) = %s, expected none", text, got)
 		}
@@ -87,7 +95,8 @@ func TestDuration(t *testing.T) {
 
 func TestSize(t *testing.T) {
 	for text, want := range map[string]int64{
-		"500000": 500000, "64Mi": 64 << 20, "64MiB": 64 << 20, "64 MB": 64e6, "2Gi": 2 << 30, "1.5G": 1.5e9, "2gb": 2e9, "10k": 10e3, "0": 0, "10b": 10,
+		"500000": 500000, "64Mi": 64 << 20, "64MiB": 64 << 20, "64 MB": 64e6, "2Gi": 2 << 30, "1.5G": 1.5e9, "2gb": 2e9,
+		"10k": 10e3, "0": 0, "10b": 10,
 	} {
 		if got, ok := Size(text); !ok || got != want {
 			t.Errorf("Size(%q) = %d, %t, expected %d", text, got, ok, want)
@@ -102,14 +111,19 @@ func TestSize(t *testing.T) {
 
 func TestHost(t *testing.T) {
 	for text, want := range map[string]string{
-		"app.example.com": "app.example.com", "App.Example.com.": "app.example.com", "https://app.example.com/": "app.example.com",
-		"app.example.com:8443": "app.example.com", "http://app.example.com:80": "app.example.com", "*.example.com": "*.example.com", "single": "single",
+		"app.example.com": "app.example.com", "App.Example.com.": "app.example.com",
+		"https://app.example.com/": "app.example.com",
+		"app.example.com:8443":     "app.example.com", "http://app.example.com:80": "app.example.com",
+		"*.example.com": "*.example.com", "single": "single",
 	} {
 		if got, ok := Host(text); !ok || got != want {
 			t.Errorf("Host(%q) = %q, %t", text, got, ok)
 		}
 	}
-	for _, text := range []string{"", "*", "a b", "https://a.example.com/path", "http://u:p@a.example.com", "-a.example.com", "a..b", "a.*.b", "[::1]", "a_b.example.com"} {
+	for _, text := range []string{
+		"", "*", "a b", "https://a.example.com/path", "http://u:p@a.example.com", "-a.example.com", "a..b", "a.*.b",
+		"[::1]", "a_b.example.com",
+	} {
 		if got, ok := Host(text); ok {
 			t.Errorf("Host(%q) = %q, expected none", text, got)
 		}

@@ -70,8 +70,10 @@ func OpSize(op *Op) int {
 
 // simpleAccept returns the Accept in op if the fast path can encode it, and nil otherwise.
 func simpleAccept(op *Op) *Accept {
-	if a, ok := op.GetOp().(*Op_Accept); ok && a.Accept != nil && len(op.unknownFields) == 0 && len(a.Accept.unknownFields) == 0 &&
-		a.Accept.GetCallerKind() >= 0 && utf8.ValidString(a.Accept.GetFunction()) && utf8.ValidString(a.Accept.GetIdempotencyKey()) &&
+	if a, ok := op.GetOp().(*Op_Accept); ok && a.Accept != nil && len(op.unknownFields) == 0 &&
+		len(a.Accept.unknownFields) == 0 &&
+		a.Accept.GetCallerKind() >= 0 && utf8.ValidString(a.Accept.GetFunction()) &&
+		utf8.ValidString(a.Accept.GetIdempotencyKey()) &&
 		utf8.ValidString(a.Accept.GetWorkload()) {
 		return a.Accept
 	}
@@ -86,9 +88,12 @@ func opSize(op *Op) int {
 }
 
 func acceptSize(a *Accept) int {
-	size := sizeBytes(len(a.GetId())) + sizeBytes(len(a.GetFunction())) + sizeBytes(len(a.GetPayload())) + sizeVarint(a.GetSize()) +
-		sizeVarint(a.GetDelayMs()) + sizeVarint(a.GetMaxAgeMs()) + sizeVarint(a.GetKeepResultMs()) + sizeBytes(len(a.GetIdempotencyKey())) +
-		sizeBytes(len(a.GetRequestHash())) + sizeVarint(uint64(a.GetParts())) + sizeVarint(a.GetBodySize()) + sizeVarint(a.GetRunSession()) +
+	size := sizeBytes(len(a.GetId())) + sizeBytes(len(a.GetFunction())) + sizeBytes(len(a.GetPayload())) +
+		sizeVarint(a.GetSize()) +
+		sizeVarint(a.GetDelayMs()) + sizeVarint(a.GetMaxAgeMs()) + sizeVarint(a.GetKeepResultMs()) +
+		sizeBytes(len(a.GetIdempotencyKey())) +
+		sizeBytes(len(a.GetRequestHash())) + sizeVarint(uint64(a.GetParts())) + sizeVarint(a.GetBodySize()) +
+		sizeVarint(a.GetRunSession()) +
 		sizeVarint(uint64(a.GetCallerKind())) + sizeBytes(len(a.GetCaller()))
 	if a.GetBodySum() != 0 {
 		size += 1 + protowire.SizeFixed32()

@@ -50,7 +50,9 @@ func randomNumber(r *rand.Rand) uint64 {
 }
 
 func randomText(r *rand.Rand) string {
-	return []string{"", "f", "fibonacci1", "größer", string(bytes.Repeat([]byte("x"), 130)), "\xff no text"}[min(r.IntN(60)/10+r.IntN(2), 5)]
+	return []string{
+		"", "f", "fibonacci1", "größer", string(bytes.Repeat([]byte("x"), 130)), "\xff no text",
+	}[min(r.IntN(60)/10+r.IntN(2), 5)]
 }
 
 func randomBytes(r *rand.Rand) []byte {
@@ -63,9 +65,12 @@ func randomBytes(r *rand.Rand) []byte {
 
 func randomAccept(r *rand.Rand) *Accept {
 	return &Accept{
-		Id: randomBytes(r), Function: randomText(r), Payload: randomBytes(r), Size: randomNumber(r), DelayMs: randomNumber(r), MaxAgeMs: randomNumber(r),
-		KeepResultMs: randomNumber(r), IdempotencyKey: randomText(r), RequestHash: randomBytes(r), Parts: uint32(randomNumber(r)), BodySize: randomNumber(r),
-		BodySum: uint32(randomNumber(r)), RunSession: randomNumber(r), CallerKind: CallerKind(r.IntN(5) - 1), Caller: randomBytes(r),
+		Id: randomBytes(r), Function: randomText(r), Payload: randomBytes(r), Size: randomNumber(r),
+		DelayMs: randomNumber(r), MaxAgeMs: randomNumber(r),
+		KeepResultMs: randomNumber(r), IdempotencyKey: randomText(r), RequestHash: randomBytes(r),
+		Parts: uint32(randomNumber(r)), BodySize: randomNumber(r),
+		BodySum: uint32(randomNumber(r)), RunSession: randomNumber(r), CallerKind: CallerKind(r.IntN(5) - 1),
+		Caller: randomBytes(r),
 	}
 }
 
@@ -83,11 +88,14 @@ func TestCodecMatchesLibraryOnRandomBatches(t *testing.T) {
 			case 1:
 				op.Op = nil
 			case 2:
-				op.Op = &Op_AcceptFrame{AcceptFrame: &AcceptFrame{Id: randomBytes(r), Offset: randomNumber(r), Data: randomBytes(r)}}
+				op.Op = &Op_AcceptFrame{
+					AcceptFrame: &AcceptFrame{Id: randomBytes(r), Offset: randomNumber(r), Data: randomBytes(r)},
+				}
 			}
 			request.Ops = append(request.Ops, op)
 			result := &OpResult{
-				Code: Code(r.IntN(9)), Detail: randomText(r), Index: randomNumber(r), Repeated: r.IntN(2) == 0, Id: randomBytes(r), Reason: Reason(r.IntN(3)),
+				Code: Code(r.IntN(9)), Detail: randomText(r), Index: randomNumber(r), Repeated: r.IntN(2) == 0,
+				Id: randomBytes(r), Reason: Reason(r.IntN(3)),
 			}
 			switch r.IntN(12) {
 			case 0:
@@ -113,7 +121,8 @@ func TestCodecMatchesLibraryOnRandomBatches(t *testing.T) {
 func TestCodecCoversEveryField(t *testing.T) {
 	t.Parallel()
 	sampleValues := map[protoreflect.Kind]protoreflect.Value{
-		protoreflect.BytesKind: protoreflect.ValueOfBytes([]byte("b")), protoreflect.StringKind: protoreflect.ValueOfString("s"),
+		protoreflect.BytesKind:  protoreflect.ValueOfBytes([]byte("b")),
+		protoreflect.StringKind: protoreflect.ValueOfString("s"),
 		protoreflect.Uint64Kind: protoreflect.ValueOfUint64(300), protoreflect.Uint32Kind: protoreflect.ValueOfUint32(300),
 		protoreflect.Fixed32Kind: protoreflect.ValueOfUint32(300), protoreflect.BoolKind: protoreflect.ValueOfBool(true),
 		protoreflect.EnumKind: protoreflect.ValueOfEnum(1),
@@ -134,7 +143,8 @@ func TestCodecCoversEveryField(t *testing.T) {
 		}
 	}
 	forEachField(&Accept{}, func(m proto.Message) {
-		compareWithLibrary(t, &SubmitRequest{Ops: []*Op{{Op: &Op_Accept{Accept: m.(*Accept)}}}}, &SubmitRequest{}, &SubmitRequest{})
+		compareWithLibrary(t, &SubmitRequest{Ops: []*Op{{Op: &Op_Accept{Accept: m.(*Accept)}}}}, &SubmitRequest{},
+			&SubmitRequest{})
 	})
 	forEachField(&OpResult{}, func(m proto.Message) {
 		compareWithLibrary(t, &SubmitResponse{Results: []*OpResult{m.(*OpResult)}}, &SubmitResponse{}, &SubmitResponse{})
@@ -143,7 +153,9 @@ func TestCodecCoversEveryField(t *testing.T) {
 
 func TestUnmarshalDoesNotAliasInput(t *testing.T) {
 	t.Parallel()
-	data, err := Codec{}.Marshal(&SubmitRequest{Ops: []*Op{{Op: &Op_Accept{Accept: &Accept{Id: []byte("id"), Function: "f", Payload: []byte("payload")}}}}})
+	data, err := Codec{}.Marshal(&SubmitRequest{
+		Ops: []*Op{{Op: &Op_Accept{Accept: &Accept{Id: []byte("id"), Function: "f", Payload: []byte("payload")}}}},
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -161,9 +173,15 @@ func TestUnmarshalDoesNotAliasInput(t *testing.T) {
 // FuzzCodec checks that Codec decodes any input as the protobuf library does.
 func FuzzCodec(f *testing.F) {
 	for _, m := range []proto.Message{
-		&SubmitRequest{Ops: []*Op{{Op: &Op_Accept{Accept: &Accept{Id: []byte("0123456789abcdef"), Function: "f", Payload: []byte("p"), BodySum: 7}}}}},
+		&SubmitRequest{
+			Ops: []*Op{
+				{Op: &Op_Accept{Accept: &Accept{Id: []byte("0123456789abcdef"), Function: "f", Payload: []byte("p"), BodySum: 7}}},
+			},
+		},
 		&SubmitRequest{Ops: []*Op{{Op: &Op_Cancel{Cancel: &Cancel{}}}, {}}},
-		&SubmitResponse{Results: []*OpResult{{Code: Code_CODE_FULL, Detail: "d", Index: 9, Repeated: true, Reason: Reason_REASON_DISK}}},
+		&SubmitResponse{
+			Results: []*OpResult{{Code: Code_CODE_FULL, Detail: "d", Index: 9, Repeated: true, Reason: Reason_REASON_DISK}},
+		},
 		&SubmitResponse{Results: []*OpResult{{Run: &Grant{}}}},
 	} {
 		raw, err := proto.Marshal(m)
@@ -173,7 +191,9 @@ func FuzzCodec(f *testing.F) {
 		f.Add(raw)
 	}
 	f.Fuzz(func(t *testing.T, raw []byte) {
-		for _, pair := range [][2]proto.Message{{&SubmitRequest{}, &SubmitRequest{}}, {&SubmitResponse{}, &SubmitResponse{}}} {
+		for _, pair := range [][2]proto.Message{
+			{&SubmitRequest{}, &SubmitRequest{}}, {&SubmitResponse{}, &SubmitResponse{}},
+		} {
 			ours, theirs := (Codec{}).Unmarshal(raw, pair[0]), proto.Unmarshal(raw, pair[1])
 			if (ours == nil) != (theirs == nil) {
 				t.Fatalf("%T: decoded with %v, by the library with %v", pair[0], ours, theirs)
@@ -197,7 +217,9 @@ func FuzzCodec(f *testing.F) {
 func BenchmarkCodec(b *testing.B) {
 	request := &SubmitRequest{}
 	for range 200 {
-		request.Ops = append(request.Ops, &Op{Op: &Op_Accept{Accept: &Accept{Id: make([]byte, 16), Function: "fibonacci1", Payload: make([]byte, 1100)}}})
+		request.Ops = append(request.Ops, &Op{
+			Op: &Op_Accept{Accept: &Accept{Id: make([]byte, 16), Function: "fibonacci1", Payload: make([]byte, 1100)}},
+		})
 	}
 	for name, f := range map[string]struct {
 		marshal   func([]byte, any) ([]byte, error)

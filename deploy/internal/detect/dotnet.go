@@ -32,7 +32,8 @@ func detectDotnet(f project) (*startCommand, error) {
 			evidence: projects[0] + ", ASP.NET Core",
 		}, nil
 	}
-	return nil, fmt.Errorf("there are several web projects (%s): choose one, as in `slimfaas up -- dotnet run --project %s`",
+	return nil, fmt.Errorf(
+		"there are several web projects (%s): choose one, as in `slimfaas up -- dotnet run --project %s`",
 		listSome(projects), projects[0])
 }
 

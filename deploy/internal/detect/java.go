@@ -32,13 +32,15 @@ var jvmFrameworks = []struct {
 	{
 		"Spring Boot",
 		regexp.MustCompile(`spring-boot-(?:maven-plugin|starter-parent)`), []string{"spring-boot:run"},
-		regexp.MustCompile(`["']org\.springframework\.boot["']|plugins\.spring.?(?:framework.?)?[bB]oot`), []string{"bootRun"},
+		regexp.MustCompile(`["']org\.springframework\.boot["']|plugins\.spring.?(?:framework.?)?[bB]oot`),
+		[]string{"bootRun"},
 		"SERVER_PORT",
 	},
 	{
 		"a main class",
 		regexp.MustCompile(`(?s)exec-maven-plugin.*<mainClass>|<exec\.mainClass>`), []string{"compile", "exec:java"},
-		regexp.MustCompile(`(?m)["']application["']|(?:^|[{;])\s*application\s*(?:$|[{};])|io\.ktor\.plugin|plugins\.ktor`), []string{"run"},
+		regexp.MustCompile(`(?m)["']application["']|(?:^|[{;])\s*application\s*(?:$|[{};])|io\.ktor\.plugin|plugins\.ktor`),
+		[]string{"run"},
 		"",
 	},
 }

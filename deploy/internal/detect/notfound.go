@@ -36,8 +36,9 @@ var supportedFiles = []string{
 func (f project) notFoundError() error {
 	var advice []string
 	if packages := f.workspaceApplications(); len(packages) > 0 {
-		advice = append(advice, fmt.Sprintf("This is the root of a workspace, and its package.json has no `start` or `dev` script. "+
-			"Run `slimfaas up` in the folder of a package: %s", listSome(packages)))
+		advice = append(advice,
+			fmt.Sprintf("This is the root of a workspace, and its package.json has no `start` or `dev` script. "+
+				"Run `slimfaas up` in the folder of a package: %s", listSome(packages)))
 	}
 	if f.hasFile("pom.xml") {
 		advice = append(advice, "Run `slimfaas up` in the Maven module that has the application, "+
@@ -46,17 +47,21 @@ func (f project) notFoundError() error {
 		advice = append(advice, "Give the Gradle task that starts it, as in `slimfaas up -- ./gradlew --no-daemon :app:run`")
 	}
 	if f.hasFile("Cargo.toml") {
-		advice = append(advice, "Cargo.toml has no binary. Give the command, as in `slimfaas up -- cargo run --example server`")
+		advice = append(advice,
+			"Cargo.toml has no binary. Give the command, as in `slimfaas up -- cargo run --example server`")
 	}
 	composeFiles := []string{"compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml"}
 	if i := slices.IndexFunc(composeFiles, f.hasFile); i >= 0 {
-		advice = append(advice, "`slimfaas up` does not read "+composeFiles[i]+". To scale its services to zero, see docs/compose.md")
+		advice = append(advice,
+			"`slimfaas up` does not read "+composeFiles[i]+". To scale its services to zero, see docs/compose.md")
 	} else if f.hasFile("Dockerfile") || f.hasFile("Containerfile") {
 		advice = append(advice, "`slimfaas up` does not build images. Build yours and run "+
 			"`slimfaas up -- docker run --rm -p 127.0.0.1:{port}:8080 IMAGE` with the container's port, or see docs/compose.md")
 	}
 	if len(advice) == 0 {
-		advice = []string{"Say it, as in `slimfaas up -- npm start`. Or add one of these: " + strings.Join(supportedFiles, ", ")}
+		advice = []string{
+			"Say it, as in `slimfaas up -- npm start`. Or add one of these: " + strings.Join(supportedFiles, ", "),
+		}
 	}
 	return errors.New("nothing in " + f.dir + " says how a web application starts. " + strings.Join(advice, ". "))
 }
@@ -75,7 +80,9 @@ func (f project) workspaceApplications() (dirs []string) {
 	var pnpm struct{ Packages []string }
 	root := []byte(f.readFile("package.json"))
 	// At most one of the three forms fits, so errors are expected.
-	_, _, _ = json.Unmarshal(root, &npm), json.Unmarshal(root, &yarn), yaml.Unmarshal([]byte(f.readFile("pnpm-workspace.yaml")), &pnpm)
+	_ = json.Unmarshal(root, &npm)
+	_ = json.Unmarshal(root, &yarn)
+	_ = yaml.Unmarshal([]byte(f.readFile("pnpm-workspace.yaml")), &pnpm)
 	for _, pattern := range slices.Concat(npm.Workspaces, yarn.Workspaces.Packages, pnpm.Packages) {
 		for _, dir := range f.glob(pattern) {
 			var p packageJSON

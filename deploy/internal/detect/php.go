@@ -8,7 +8,9 @@ func detectPHP(f project) (*startCommand, error) {
 	case f.hasFile("index.php"):
 		return &startCommand{argv: []string{"php", "-S", "127.0.0.1:{port}"}, evidence: "index.php"}, nil
 	case f.hasFile("public/index.php"):
-		return &startCommand{argv: []string{"php", "-S", "127.0.0.1:{port}", "-t", "public"}, evidence: "public/index.php"}, nil
+		return &startCommand{
+			argv: []string{"php", "-S", "127.0.0.1:{port}", "-t", "public"}, evidence: "public/index.php",
+		}, nil
 	}
 	return nil, nil
 }

@@ -56,8 +56,10 @@ func TestDevRunsWhenStartLacksItsBuild(t *testing.T) {
 	next := func(start string, more ...string) files {
 		return packageWithScripts(append([]string{"dev", "next dev", "build", "next build", "start", start}, more...)...)
 	}
-	router := packageWithScripts("dev", "react-router dev", "build", "react-router build", "start", "react-router-serve ./build/server/index.js")
-	custom := packageWithScripts("dev", "cross-env NODE_ENV=development node server.js", "build", "react-router build", "start", "node server.js").
+	router := packageWithScripts("dev", "react-router dev", "build", "react-router build",
+		"start", "react-router-serve ./build/server/index.js")
+	custom := packageWithScripts("dev", "cross-env NODE_ENV=development node server.js", "build", "react-router build",
+		"start", "node server.js").
 		with("server.js", `const BUILD_PATH = "./build/server/index.js"`)
 	nuxt := packageWithScripts("dev", "nuxt dev", "build", "nuxt build", "start", "node .output/server/index.mjs")
 	preview := packageWithScripts("dev", "vite", "start", "vite preview")
@@ -73,47 +75,58 @@ func TestDevRunsWhenStartLacksItsBuild(t *testing.T) {
 		"start runs dev":       {next("next dev"), start},
 		"no dev script":        {packageWithScripts("start", "next start"), start},
 		"built in a subfolder": {next("next start web").with("web/.next/BUILD_ID", "x"), start},
-		"built in distDir":     {next("next start").with("next.config.ts", `{distDir: "out/x"}`, "out/x/BUILD_ID", "x"), start},
-		"computed distDir":     {next("next start").with("next.config.js", `{distDir: dir}`, ".prod/BUILD_ID", "x"), start},
-		"empty distDir":        {next("next start").with("next.config.js", `{distDir: 'build'}`), dev},
-		"standalone Next.js":   {next("node .next/standalone/server.js"), dev},
-		"custom Next.js":       {next("NODE_ENV=production node server.js").with("server.js", `require("next")`), dev},
-		"script calls itself":  {next("npm run start"), start},
+		"built in distDir": {next("next start").with("next.config.ts", `{distDir: "out/x"}`,
+			"out/x/BUILD_ID", "x"), start},
+		"computed distDir":    {next("next start").with("next.config.js", `{distDir: dir}`, ".prod/BUILD_ID", "x"), start},
+		"empty distDir":       {next("next start").with("next.config.js", `{distDir: 'build'}`), dev},
+		"standalone Next.js":  {next("node .next/standalone/server.js"), dev},
+		"custom Next.js":      {next("NODE_ENV=production node server.js").with("server.js", `require("next")`), dev},
+		"script calls itself": {next("npm run start"), start},
 
 		"new React Router":    {router, dev},
 		"built React Router":  {router.with("build/server/index.js", ""), start},
 		"custom server":       {custom, dev},
 		"built custom server": {custom.with("build/server/index.js", ""), start},
-		"Remix":               {packageWithScripts("dev", "remix vite:dev", "start", "remix-serve ./build/server/index.js"), dev},
-		"SolidStart":          {packageWithScripts("dev", "vinxi dev", "start", "vinxi start").with(".vinxi/x", ""), dev},
-		"built SolidStart":    {packageWithScripts("dev", "vinxi dev", "start", "vinxi start").with(".output/server/index.mjs", ""), start},
-		"Nuxt":                {nuxt, dev},
-		"built Nuxt":          {nuxt.with(".output/server/index.mjs", ""), start},
-		"SvelteKit":           {packageWithScripts("dev", "vite dev", "build", "vite build", "start", "node build"), dev},
-		"Vite preview":        {preview, dev},
-		"Vite with outDir":    {preview.with("vite.config.js", "outDir: 'www'"), start},
-		"Express":             {packageWithScripts("dev", "nodemon", "start", "node server.js"), start},
-		"NestJS":              {packageWithScripts("dev", "nest start --watch", "build", "nest build", "start", "nest start"), start},
+		"Remix": {packageWithScripts("dev", "remix vite:dev", "start", "remix-serve ./build/server/index.js"),
+			dev},
+		"SolidStart": {packageWithScripts("dev", "vinxi dev", "start", "vinxi start").with(".vinxi/x", ""), dev},
+		"built SolidStart": {packageWithScripts("dev", "vinxi dev",
+			"start", "vinxi start").with(".output/server/index.mjs", ""), start},
+		"Nuxt":             {nuxt, dev},
+		"built Nuxt":       {nuxt.with(".output/server/index.mjs", ""), start},
+		"SvelteKit":        {packageWithScripts("dev", "vite dev", "build", "vite build", "start", "node build"), dev},
+		"Vite preview":     {preview, dev},
+		"Vite with outDir": {preview.with("vite.config.js", "outDir: 'www'"), start},
+		"Express":          {packageWithScripts("dev", "nodemon", "start", "node server.js"), start},
+		"NestJS": {packageWithScripts("dev", "nest start --watch", "build", "nest build",
+			"start", "nest start"), start},
 	})
 }
 
 func TestAssetScriptsDoNotHideTheApplication(t *testing.T) {
 	t.Parallel()
 	const flask = "python3 -m flask --app app run --port $PORT"
-	page := files{"package.json": "{}", "index.html": `<script defer src="./app.js?v=2"></script>`, "app.js": "document.title = 'x'"}
+	page := files{
+		"package.json": "{}", "index.html": `<script defer src="./app.js?v=2"></script>`, "app.js": "document.title = 'x'",
+	}
 	jekyll := files{"_config.yml": "", "index.html": "---\n---\n"}
 	checkCommands(t, environWith(t, "npm", "python3"), map[string]commandCase{
-		"Symfony with Encore": {packageWithScripts("dev", "encore dev").with("public/index.php", ""), "php -S 127.0.0.1:$PORT -t public"},
-		"Flask with Tailwind": {packageWithScripts("dev", "npx @tailwindcss/cli -i a.css -o b.css --watch").with("app.py", flaskHello), flask},
-		"assets in start":     {packageWithScripts("start", "sass --watch a:b").with("app.py", flaskHello), flask},
+		"Symfony with Encore": {packageWithScripts("dev", "encore dev").with("public/index.php", ""),
+			"php -S 127.0.0.1:$PORT -t public"},
+		"Flask with Tailwind": {packageWithScripts("dev", "npx @tailwindcss/cli -i a.css -o b.css --watch").with("app.py",
+			flaskHello), flask},
+		"assets in start": {packageWithScripts("start", "sass --watch a:b").with("app.py", flaskHello), flask},
 		"several tools": {
 			packageWithScripts("dev", "run-p watch:*", "watch:js", "esbuild a.js --watch", "watch:css", "postcss a.css -w").
 				with("go.mod", "module x", "main.go", goMain), "go run .",
 		},
-		"page with Tailwind":    {packageWithScripts("dev", "tailwindcss --watch").with("index.html", ""), "slimfaas files ."},
-		"only an asset script":  {packageWithScripts("dev", "tailwindcss --watch").with("index.js", ""), "npm run dev"},
-		"esbuild serves":        {packageWithScripts("dev", "esbuild a.js --servedir=.").with("index.html", ""), "npm run dev"},
-		"assets and the server": {packageWithScripts("dev", "tailwindcss --watch & flask run").with("app.py", flaskHello), "npm run dev"},
+		"page with Tailwind": {packageWithScripts("dev", "tailwindcss --watch").with("index.html", ""),
+			"slimfaas files ."},
+		"only an asset script": {packageWithScripts("dev", "tailwindcss --watch").with("index.js", ""), "npm run dev"},
+		"esbuild serves": {packageWithScripts("dev", "esbuild a.js --servedir=.").with("index.html", ""),
+			"npm run dev"},
+		"assets and the server": {packageWithScripts("dev", "tailwindcss --watch & flask run").with("app.py", flaskHello),
+			"npm run dev"},
 		"Rollup with a server": {
 			files{
 				"package.json": `{"scripts":{"dev":"rollup -cw"},"devDependencies":{"rollup-plugin-serve":"1"}}`,
@@ -137,8 +150,9 @@ func TestPythonEnvironments(t *testing.T) {
 		"venv over conda's base": {app.with(venv, ""), venv + uvicorn},
 		"uv":                     {app.with("uv.lock", ""), "uv run python" + uvicorn},
 		"uv with a venv":         {app.with("uv.lock", "", venv, ""), venv + uvicorn},
-		"Poetry":                 {files{"manage.py": djangoManage, "poetry.lock": ""}, "poetry run python manage.py runserver --noreload $PORT"},
-		"Pipenv, not installed":  {app.with("Pipfile.lock", ""), "python3" + uvicorn},
+		"Poetry": {files{"manage.py": djangoManage, "poetry.lock": ""},
+			"poetry run python manage.py runserver --noreload $PORT"},
+		"Pipenv, not installed": {app.with("Pipfile.lock", ""), "python3" + uvicorn},
 	})
 	checkCommands(t, []string{tools, "CONDA_PREFIX=/conda/envs/shop", "CONDA_DEFAULT_ENV=shop"}, map[string]commandCase{
 		"an activated conda environment": {app.with(venv, "", "uv.lock", ""), "python3" + uvicorn},
@@ -158,12 +172,17 @@ func TestCompiledProjectsAndHugo(t *testing.T) {
 	quarkus := " " + strings.Join(quarkusFlags, " ")
 	const urls = " -- --urls http://127.0.0.1:$PORT"
 	checkCommands(t, environWith(t), map[string]commandCase{
-		"Cargo":              {cargo, "cargo run"},
-		"renamed binary":     {cargo.with("Cargo.toml", cargoShop+"[[bin]]\nrequired-features = [\"a\"]\nname = \"x\"\npath = \"src/main.rs\"\n"), "cargo run"},
-		"default-run":        {cargo.with("Cargo.toml", cargoShop+"default-run = \"shop\"\n", "src/bin/tool.rs", ""), "cargo run"},
+		"Cargo": {cargo, "cargo run"},
+		"renamed binary": {cargo.with("Cargo.toml",
+			cargoShop+"[[bin]]\nrequired-features = [\"a\"]\nname = \"x\"\npath = \"src/main.rs\"\n"), "cargo run"},
+		"default-run": {cargo.with("Cargo.toml", cargoShop+"default-run = \"shop\"\n", "src/bin/tool.rs", ""),
+			"cargo run"},
 		"binary for serving": {cargo.with("src/bin/server/main.rs", ""), "cargo run --bin server"},
 		"Cargo workspace": {
-			files{"Cargo.toml": "[workspace]\nmembers = [\n  \"crates/*\", # all\n]\n", "crates/a/Cargo.toml": cargoShop, "crates/a/src/main.rs": ""},
+			files{
+				"Cargo.toml": "[workspace]\nmembers = [\n  \"crates/*\", # all\n]\n", "crates/a/Cargo.toml": cargoShop,
+				"crates/a/src/main.rs": "",
+			},
 			"cargo run --bin shop",
 		},
 		"Cargo beside a page": {cargo.with("index.html", ""), "slimfaas files ."},
@@ -176,7 +195,8 @@ func TestCompiledProjectsAndHugo(t *testing.T) {
 			files{"build.gradle.kts": "plugins {\n  id(\"org.springframework.boot\") version \"3.5.0\"\n}", "gradlew": ""},
 			"./gradlew --no-daemon bootRun",
 		},
-		"Quarkus with Gradle": {files{"build.gradle": "plugins {\n  id 'io.quarkus'\n}"}, "gradle --no-daemon quarkusDev" + quarkus},
+		"Quarkus with Gradle": {files{"build.gradle": "plugins {\n  id 'io.quarkus'\n}"},
+			"gradle --no-daemon quarkusDev" + quarkus},
 		"gradle init": {
 			files{
 				"settings.gradle.kts": "", "app/build.gradle.kts": "plugins {\n    application\n}",
@@ -219,16 +239,20 @@ func TestUndetectedProjectsGetAdvice(t *testing.T) {
 	t.Parallel()
 	packages := files{"apps/web/package.json": `{"scripts":{"dev":"vite"}}`, "apps/lib/package.json": `{}`}
 	for name, c := range map[string]commandCase{
-		"Dockerfile":       {files{"Dockerfile": ""}, "docker run"},
-		"compose file":     {files{"Dockerfile": "", "compose.yaml": ""}, "compose.yaml. To scale its services to zero, see docs/compose.md"},
-		"npm workspaces":   {packages.with("package.json", `{"workspaces":["./apps/*"]}`), "of a package: apps/web"},
-		"Yarn workspaces":  {packages.with("package.json", `{"workspaces":{"packages":["apps/*"]}}`), "of a package: apps/web"},
+		"Dockerfile": {files{"Dockerfile": ""}, "docker run"},
+		"compose file": {files{"Dockerfile": "", "compose.yaml": ""},
+			"compose.yaml. To scale its services to zero, see docs/compose.md"},
+		"npm workspaces": {packages.with("package.json", `{"workspaces":["./apps/*"]}`), "of a package: apps/web"},
+		"Yarn workspaces": {packages.with("package.json", `{"workspaces":{"packages":["apps/*"]}}`),
+			"of a package: apps/web"},
 		"pnpm workspace":   {packages.with("pnpm-workspace.yaml", "packages:\n  - apps/**\n"), "of a package: apps/web"},
 		"Maven modules":    {files{"pom.xml": "<packaging>pom</packaging>" + springPom}, "in the Maven module"},
 		"Gradle library":   {files{"build.gradle": "plugins { id 'java-library' }"}, "Gradle task"},
 		"Cargo library":    {files{"Cargo.toml": cargoShop, "src/lib.rs": ""}, "has no binary"},
 		"several binaries": {files{"Cargo.toml": cargoShop, "src/bin/a.rs": "", "src/bin/b.rs": ""}, "cargo run --bin a"},
-		"several projects": {files{"a.sln": "", "A/A.csproj": webProject, "B/B.csproj": webProject}, "dotnet run --project A/A.csproj"},
+		"several projects": {files{
+			"a.sln": "", "A/A.csproj": webProject, "B/B.csproj": webProject,
+		}, "dotnet run --project A/A.csproj"},
 		"Zola is not Hugo": {files{"config.toml": "base_url = 'x'", "content/": ""}, "add one of these"},
 	} {
 		dir := t.TempDir()

@@ -18,14 +18,16 @@ var fragments = []string{
 	`","scripts":{"start":"`, `"dev":"`, `"}}`, "{", "}", "[", "]", `"main":"../x"`,
 	`"dependencies":{"react-scripts":"1"}`, flaskHello, fastapiHello, djangoManage, goMain, "package main",
 	"require 'sinatra'", "if __name__ == '__main__':\n app.run()",
-	"next start", "npm run start", "run-p *", "tailwindcss", `"workspaces":["`, "../", "[package]\nname='a'\n", "[[bin]]\nname='",
+	"next start", "npm run start", "run-p *", "tailwindcss", `"workspaces":["`, "../", "[package]\nname='a'\n",
+	"[[bin]]\nname='",
 	"members=['", "spring-boot-maven-plugin", "'application'", `"Microsoft.NET.Sdk.Web"`,
 }
 
 var fileNames = []string{
 	"Procfile", ".env", "package.json", "manage.py", "app.py", "main.py", "wsgi.py", "x y.py", "config.ru",
 	"app.rb", "index.php", "artisan", "go.mod", "main.go", "cmd/a/a.go", "index.html", "yarn.lock", "node_modules/",
-	"bin/rails", venv, ".venv/bin/activate", "Gemfile", "app.js", "it's.rb", "Cargo.toml", "src/main.rs", "pom.xml", "build.gradle", "a.csproj",
+	"bin/rails", venv, ".venv/bin/activate", "Gemfile", "app.js", "it's.rb", "Cargo.toml", "src/main.rs", "pom.xml",
+	"build.gradle", "a.csproj",
 	"hugo.toml",
 }
 

@@ -41,7 +41,9 @@ func (f project) pythonCommand() []string {
 	if env := f.virtualenv(); env != "" {
 		return []string{env + "/bin/python"}
 	}
-	for _, tool := range []struct{ name, lockFile string }{{"uv", "uv.lock"}, {"poetry", "poetry.lock"}, {"pipenv", "Pipfile.lock"}} {
+	for _, tool := range []struct{ name, lockFile string }{
+		{"uv", "uv.lock"}, {"poetry", "poetry.lock"}, {"pipenv", "Pipfile.lock"},
+	} {
 		if f.hasFile(tool.lockFile) && f.isInstalled(tool.name) && !f.hasActiveEnvironment() {
 			return []string{tool.name, "run", "python"}
 		}

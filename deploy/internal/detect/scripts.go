@@ -30,7 +30,8 @@ func (p packageJSON) appendCommands(commands []string, script string, seen map[s
 	commands = p.appendCommands(commands, "pre"+script, seen)
 	for _, command := range commandSeparator.Split(asString(p.Scripts[script]), -1) {
 		words := strings.Fields(strings.NewReplacer(`"`, "", `'`, "").Replace(command))
-		for len(words) > 0 && (assignment.MatchString(words[0]) || slices.Contains([]string{"npx", "bunx", "cross-env", "env"}, words[0])) {
+		for len(words) > 0 &&
+			(assignment.MatchString(words[0]) || slices.Contains([]string{"npx", "bunx", "cross-env", "env"}, words[0])) {
 			words = words[1:]
 		}
 		if len(words) == 0 {
@@ -103,10 +104,11 @@ var productionServers = []struct {
 
 var (
 	// mayBuild matches a command that could create the build, or make the next command look for it elsewhere.
-	mayBuild       = regexp.MustCompile(`build|compile|^(?:cd|make|sh|bash)\b|\.sh\b`)
-	nextStart      = regexp.MustCompile(`\bnext start\b(.*)`)
-	routerServe    = regexp.MustCompile(`\b(?:react-router|remix)-serve ([\w./-]+)(?: |$)`)
-	nodeFile       = regexp.MustCompile(`^(?:node|bun)(?: --[\w-]+=\S+| --enable-source-maps)* (\.?[\w/][\w./-]*|\./[\w./-]+)$`)
+	mayBuild    = regexp.MustCompile(`build|compile|^(?:cd|make|sh|bash)\b|\.sh\b`)
+	nextStart   = regexp.MustCompile(`\bnext start\b(.*)`)
+	routerServe = regexp.MustCompile(`\b(?:react-router|remix)-serve ([\w./-]+)(?: |$)`)
+	nodeFile    = regexp.MustCompile(
+		`^(?:node|bun)(?: --[\w-]+=\S+| --enable-source-maps)* (\.?[\w/][\w./-]*|\./[\w./-]+)$`)
 	frameworkBuild = regexp.MustCompile(`\b(next|react-router|remix|vinxi|nuxt|nuxi|astro|vite) (?:vite:)?build\b`)
 	nextImport     = regexp.MustCompile(`['"]next['"]`)
 	nextDistDir    = regexp.MustCompile(`\bdistDir\b(?:\s*:\s*['"]([^'"]+)['"])?`)
@@ -139,7 +141,8 @@ func (f project) lacksBuild(p packageJSON, command string) bool {
 			return !slices.ContainsFunc(server.builds, f.exists) && !f.movesBuild(command)
 		}
 	}
-	file, framework := nodeFile.FindStringSubmatch(command), frameworkBuild.FindStringSubmatch(asString(p.Scripts["build"]))
+	file := nodeFile.FindStringSubmatch(command)
+	framework := frameworkBuild.FindStringSubmatch(asString(p.Scripts["build"]))
 	if file == nil || framework == nil || path.IsAbs(file[1]) {
 		return false
 	}
@@ -149,7 +152,8 @@ func (f project) lacksBuild(p packageJSON, command string) bool {
 	source := f.readFile(file[1]) // a custom server, which loads the build
 	switch framework[1] {
 	case "next":
-		return nextImport.MatchString(source) && strings.Contains(asString(p.Scripts["start"]), "NODE_ENV=production") && !f.hasNextBuild(".")
+		return nextImport.MatchString(source) && strings.Contains(asString(p.Scripts["start"]), "NODE_ENV=production") &&
+			!f.hasNextBuild(".")
 	case "react-router", "remix":
 		return strings.Contains(source, "build/server/") && !f.exists("build/server")
 	}

@@ -82,7 +82,8 @@ func (a *classifier) isAppWrite(name string, now time.Time) bool {
 	path := filepath.Join(a.dir, name)
 	info, err := os.Lstat(path)
 	if err != nil {
-		return a.writtenByApp[name] || attributeToApp(filepath.Base(name), a.monitor.evidenceFor(path, now, false), a.writtenAtStart[name])
+		return a.writtenByApp[name] ||
+			attributeToApp(filepath.Base(name), a.monitor.evidenceFor(path, now, false), a.writtenAtStart[name])
 	}
 	inPlace := a.writtenByApp[name] || info.Mode().IsRegular() && a.fingerprints[name].extendedTo(path, info.Size())
 	byApp := attributeToApp(filepath.Base(name), a.monitor.evidenceFor(path, now, inPlace), a.writtenAtStart[name])

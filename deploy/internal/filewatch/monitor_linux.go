@@ -55,7 +55,9 @@ type sample struct {
 }
 
 func newWriteMonitor(o Options) writeMonitor {
-	return writeMonitor{processes: o.Processes, output: o.Output, countsPages: countsDirtiedPages(o.Dir), logs: map[string]bool{}}
+	return writeMonitor{
+		processes: o.Processes, output: o.Output, countsPages: countsDirtiedPages(o.Dir), logs: map[string]bool{},
+	}
 }
 
 func countsDirtiedPages(dir string) bool {
@@ -64,7 +66,8 @@ func countsDirtiedPages(dir string) bool {
 		return false
 	}
 	switch uint32(fs.Type) {
-	case unix.EXT4_SUPER_MAGIC, unix.XFS_SUPER_MAGIC, unix.BTRFS_SUPER_MAGIC, unix.F2FS_SUPER_MAGIC, unix.OVERLAYFS_SUPER_MAGIC:
+	case unix.EXT4_SUPER_MAGIC, unix.XFS_SUPER_MAGIC, unix.BTRFS_SUPER_MAGIC, unix.F2FS_SUPER_MAGIC,
+		unix.OVERLAYFS_SUPER_MAGIC:
 		return true
 	}
 	return false // for example tmpfs, ZFS, and directories shared with a virtual machine

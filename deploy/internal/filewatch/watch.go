@@ -57,7 +57,10 @@ func Watch(ctx context.Context, o Options, onChange func(paths []string)) error 
 		return fmt.Errorf("watching files: %w", err)
 	}
 	defer func() { _ = notifier.Close() }()
-	w := &watcher{dir: o.Dir, extra: resolveLinks(o.Files), notifier: notifier, classifier: newClassifier(o), pending: map[string]bool{}}
+	w := &watcher{
+		dir: o.Dir, extra: resolveLinks(o.Files), notifier: notifier, classifier: newClassifier(o),
+		pending: map[string]bool{},
+	}
 	if err := w.rebuildWatches(); err != nil {
 		return err
 	}

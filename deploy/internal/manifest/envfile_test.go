@@ -47,7 +47,8 @@ func TestEnvFiles(t *testing.T) {
 		}
 	}
 	for content, line := range map[string]string{
-		"A=1\nhunter2": "line 2 is not", "A=\"x\ny\"\nhunter2 x=": "line 3 is not", "\n\nA=\"hunter2\n": "line 3 begins a value", "A='x' hunter2": "line 1 has more",
+		"A=1\nhunter2": "line 2 is not", "A=\"x\ny\"\nhunter2 x=": "line 3 is not",
+		"\n\nA=\"hunter2\n": "line 3 begins a value", "A='x' hunter2": "line 1 has more",
 	} {
 		_, err := Variables{}.AddFiles([]string{writeEnvFile(t, content)})
 		if err == nil || !strings.Contains(err.Error(), line) || strings.Contains(err.Error(), "hunter2") {
@@ -91,7 +92,8 @@ func FuzzEnvFile(f *testing.F) {
 func TestEnvironmentFilePrecedenceAndWarnings(t *testing.T) {
 	t.Parallel()
 	file := writeEnvFile(t, "A=file\nB=${B}\nhunter2\nC='3'\n")
-	manifest := strings.Replace(minimalManifest, "    command:", "    environment: {A: own}\n    environmentFile: "+file+"\n    command:", 1) +
+	manifest := strings.Replace(minimalManifest, "    command:",
+		"    environment: {A: own}\n    environmentFile: "+file+"\n    command:", 1) +
 		"jobs: {clean: {command: [x], environmentFile: absent.env, annotations: {SlimFaas/Job: \"true\"}}}\n" +
 		"processes: {web: {command: [x], environmentFile: " + file + "}}\n"
 	m, err := readTexts(t, nil, manifest)
@@ -109,7 +111,8 @@ func TestEnvironmentFilePrecedenceAndWarnings(t *testing.T) {
 		warnings = append(warnings, w.String())
 	}
 	all := strings.Join(warnings, "\n")
-	if len(warnings) != 2 || !strings.HasPrefix(all, file+":3: ") || !strings.Contains(all, "absent.env: env file cannot be read") ||
+	if len(warnings) != 2 || !strings.HasPrefix(all, file+":3: ") ||
+		!strings.Contains(all, "absent.env: env file cannot be read") ||
 		strings.Contains(all, "hunter2") {
 		t.Errorf("warnings: %s", all)
 	}

@@ -36,7 +36,9 @@ func (j Job) LoadEnvironment(inherited []string) (env map[string]string, warning
 }
 
 // reloadEnvironment returns a copy of snapshot if there is no file to read, as with parts from an earlier release.
-func reloadEnvironment(snapshot map[string]string, file string, overrides map[string]string, inherited []string) (map[string]string, []string) {
+func reloadEnvironment(
+	snapshot map[string]string, file string, overrides map[string]string, inherited []string,
+) (map[string]string, []string) {
 	if file == "" {
 		env := map[string]string{}
 		maps.Copy(env, snapshot)
@@ -68,7 +70,9 @@ func loadEnvFile(path string, overrides, inherited Variables) (map[string]string
 			warnings = append(warnings, Problem{File: path, Text: fmt.Sprintf("%d more lines are ignored", len(invalid)-i)})
 			break
 		}
-		warnings = append(warnings, Problem{File: path, Line: bad.line, Text: fmt.Sprintf("this line is ignored: it %v", bad.err)})
+		warnings = append(warnings, Problem{
+			File: path, Line: bad.line, Text: fmt.Sprintf("this line is ignored: it %v", bad.err),
+		})
 	}
 	maps.Copy(env, overrides)
 	return env, warnings
@@ -76,7 +80,9 @@ func loadEnvFile(path string, overrides, inherited Variables) (map[string]string
 
 // isProcfileEnv reports whether path is the .env beside a Procfile, which is optional by convention.
 func isProcfileEnv(path string) bool {
-	return filepath.Base(path) == ".env" && slices.ContainsFunc([]string{"Procfile", "Procfile.dev"}, func(name string) bool {
+	return filepath.Base(path) == ".env" && slices.ContainsFunc([]string{"Procfile", "Procfile.dev"}, func(
+		name string,
+	) bool {
 		_, err := os.Stat(filepath.Join(filepath.Dir(path), name))
 		return err == nil
 	})
@@ -93,11 +99,14 @@ func isStream(path string) bool {
 
 // readEnvironment reads `environment:` and `environmentFile:` of a function, job or process. It returns the values for
 // the fields Environment, EnvironmentFile and EnvironmentOverrides.
-func (r *reader) readEnvironment(m *Manifest, n *node, key string) (env map[string]string, file string, overrides map[string]string) {
+func (r *reader) readEnvironment(
+	m *Manifest, n *node, key string,
+) (env map[string]string, file string, overrides map[string]string) {
 	overrides = r.readStringMap(n.get("environment"), key+".environment")
 	for name := range overrides {
 		if name == "" || strings.ContainsAny(name, "=\x00") {
-			r.addProblem(n.get("environment").get(name), joinKey(key+".environment", name), "cannot be the name of an environment variable")
+			r.addProblem(n.get("environment").get(name), joinKey(key+".environment", name),
+				"cannot be the name of an environment variable")
 		}
 	}
 	fileNode := n.get("environmentFile")

@@ -58,7 +58,8 @@ func TestLoadEnvironmentReadsTheFileAgain(t *testing.T) {
 	writeFile(t, file, "TOKEN=new\nOWN=file\nhunter2\nALL=${TOKEN},${OWN},${HOME}\n")
 	want := Variables{"TOKEN": "new", "OWN": "manifest", "ALL": "new,manifest,/home/me"}
 	for kind, load := range map[string]func([]string) (map[string]string, []string){
-		"function": p.Functions[0].LoadEnvironment, "job": p.Jobs[0].LoadEnvironment, "process": p.Processes[0].LoadEnvironment,
+		"function": p.Functions[0].LoadEnvironment, "job": p.Jobs[0].LoadEnvironment,
+		"process": p.Processes[0].LoadEnvironment,
 	} {
 		got, warnings := load([]string{"HOME=/home/me", "TOKEN=shell"})
 		if !maps.Equal(got, want) {
@@ -138,7 +139,8 @@ func TestEnvFileFromPipeIsReadOnce(t *testing.T) {
 	defer r.Close()
 	fmt.Fprintln(w, "A=1")
 	w.Close()
-	m, err := ReadText("m.yaml", fmt.Appendf(nil, "functions: {api: {command: x, environmentFile: /dev/fd/%d}}", r.Fd()), nil)
+	m, err := ReadText("m.yaml", fmt.Appendf(nil, "functions: {api: {command: x, environmentFile: /dev/fd/%d}}",
+		r.Fd()), nil)
 	if err != nil {
 		t.Fatal(err)
 	}

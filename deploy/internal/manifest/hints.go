@@ -20,27 +20,34 @@ var (
 		"cmd run start script exec entrypoint":                          "use command",
 		"args arguments":                                                "put the arguments into command",
 		"labels":                                                        "use annotations",
-		"image build volumes container":                                 "a manifest runs commands on this machine; for containers, see docs/compose.md",
+		"image build volumes container": "a manifest runs commands on this machine; " +
+			"for containers, see docs/compose.md",
 		"stopgraceperiod graceperiod terminationgraceperiodseconds killtimeout stoptimeout shutdowntimeout": "use shutdown: {timeoutSeconds: 30}",
 	}
 
 	functionHints = indexHints(commandHints, keyHints{
-		"port ports containerport expose listen": "no port is needed: the command gets one in $PORT and {port}, and a port of its own is detected; " +
+		"port ports containerport expose listen": "no port is needed: the command gets one in $PORT and {port}, " +
+			"and a port of its own is detected; " +
 			"to choose among several, " + annotationHint(function.AnnotationPort, "8080"),
 		"dependson depends dependencies needs requires after links": annotationHint(function.AnnotationDependsOn, "db,cache"),
 		"idletimeout idletimeoutseconds idle idletime sleep sleepafter scaledownafter cooldownperiod": annotationHint(
 			function.AnnotationTimeoutSecondBeforeSetReplicasMin, "300"),
-		"timeout timeoutseconds": "use health.startupTimeoutSeconds for the start or shutdown.timeoutSeconds for the stop; for the idle timeout, " +
+		"timeout timeoutseconds": "use health.startupTimeoutSeconds for the start or shutdown.timeoutSeconds for the " +
+			"stop; for the idle timeout, " +
 			annotationHint(function.AnnotationTimeoutSecondBeforeSetReplicasMin, "300"),
 		"replicas instances": annotationHint(function.AnnotationReplicasAtStart, "2"),
 		"minreplicas replicasmin mininstances minscale alwayson": annotationHint(function.AnnotationReplicasMin, "1"),
-		"maxreplicas replicasmax maxinstances maxscale scale":    "use the annotation " + function.AnnotationScale + ", see docs/scaling.md",
-		"host hosts hostname domain domains":                     annotationHint(function.AnnotationHost, "app.example.com"),
-		"visibility private public":                              annotationHint(function.AnnotationDefaultVisibility, "Private"),
-		"healthcheck healthpath readiness readinessprobe probe":  "use health: {path: /health} or health: {tcp: true}",
-		"startuptimeout startuptimeoutseconds starttimeout":      "use health: {startupTimeoutSeconds: 120}",
-		"restart restartpolicy":                                  "a function that crashes is always restarted; only processes have a restartPolicy",
-		"schedule schedules cron":                                "use the annotation " + function.AnnotationSchedule + " to wake it on a schedule, or make it a job",
+		"maxreplicas replicasmax maxinstances maxscale scale": "use the annotation " + function.AnnotationScale +
+			", see docs/scaling.md",
+		"host hosts hostname domain domains": annotationHint(function.AnnotationHost, "app.example.com"),
+		"visibility private public": annotationHint(function.AnnotationDefaultVisibility,
+			"Private"),
+		"healthcheck healthpath readiness readinessprobe probe": "use health: {path: /health} or health: {tcp: true}",
+		"startuptimeout startuptimeoutseconds starttimeout":     "use health: {startupTimeoutSeconds: 120}",
+		"restart restartpolicy": "a function that crashes is always restarted; " +
+			"only processes have a restartPolicy",
+		"schedule schedules cron": "use the annotation " + function.AnnotationSchedule +
+			" to wake it on a schedule, or make it a job",
 	})
 
 	jobHints = indexHints(commandHints, keyHints{
@@ -54,7 +61,8 @@ var (
 	processHints = indexHints(commandHints, keyHints{
 		"ports":   "use port",
 		"restart": "use restartPolicy",
-		"annotations labels dependson depends idletimeout health healthcheck replicas": "a process runs all the time, without dependencies or " +
+		"annotations labels dependson depends idletimeout health healthcheck replicas": "a process runs all the time, " +
+			"without dependencies or " +
 			"health checks; move it to functions for those",
 	})
 
@@ -64,7 +72,8 @@ var (
 		"tasks cron cronjobs":                "use jobs",
 		"version apiversion":                 "use schemaVersion",
 		"port":                               "use cluster: {entrypointPort: 30021}",
-		"command env environment envfile environmentfile annotations": "it belongs to an entry of functions, jobs or processes",
+		"command env environment envfile environmentfile annotations": "it belongs to an entry of functions, " +
+			"jobs or processes",
 	})
 )
 

@@ -37,7 +37,9 @@ func TestKeysFromOtherToolsGetAHint(t *testing.T) {
 // TestHintedExamplesAreValid pastes each example of a hint into a manifest.
 func TestHintedExamplesAreValid(t *testing.T) {
 	t.Parallel()
-	for section, hints := range map[string]map[string]string{"functions": functionHints, "jobs": jobHints, "processes": processHints} {
+	for section, hints := range map[string]map[string]string{
+		"functions": functionHints, "jobs": jobHints, "processes": processHints,
+	} {
 		for _, hint := range hints {
 			end := strings.Index(hint, "}")
 			start := strings.LastIndex(hint[:end+1], "use ")

@@ -41,7 +41,8 @@ func TestDefaults(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if m.Name != "slimfaas-local" || m.Cluster != (Cluster{Nodes: 3, Edges: 1, Scalers: 1, EntrypointPort: 30021}) || m.Ports != (Range{5000, 5999}) {
+	if m.Name != "slimfaas-local" || m.Cluster != (Cluster{Nodes: 3, Edges: 1, Scalers: 1, EntrypointPort: 30021}) ||
+		m.Ports != (Range{5000, 5999}) {
 		t.Errorf("got %+v", m)
 	}
 	if m.State.Ephemeral || m.State.Directory != filepath.Join(m.Dir, ".slimfaas/slimfaas-local") {
@@ -59,8 +60,12 @@ func TestDefaults(t *testing.T) {
 func TestReadHealthCheck(t *testing.T) {
 	t.Parallel()
 	for written, want := range map[string]function.Health{
-		"health: {path: /up, headers: {Accept: text/html, X-N: 3}, contains: 42}": {Path: "/up", Headers: map[string]string{"Accept": "text/html", "X-N": "3"}, Contains: "42"},
-		"health: {successThreshold: 3, periodSeconds: 2}":                         {Path: "/health", SuccessThreshold: 3, Period: 2 * time.Second},
+		"health: {path: /up, headers: {Accept: text/html, X-N: 3}, contains: 42}": {
+			Path: "/up", Headers: map[string]string{"Accept": "text/html", "X-N": "3"}, Contains: "42",
+		},
+		"health: {successThreshold: 3, periodSeconds: 2}": {
+			Path: "/health", SuccessThreshold: 3, Period: 2 * time.Second,
+		},
 		"health: {tcp: true}":   {},
 		"health: {tcp: 36390}":  {Port: 36390},
 		"health: {none: true}":  {None: true},
@@ -115,10 +120,12 @@ processes: null
 		t.Fatal(err)
 	}
 	f := m.Functions[0]
-	if m.Name != "over" || m.Cluster.Nodes != 1 || m.Cluster.EntrypointPort != 31000 || len(m.Functions) != 1 || len(m.Processes) != 0 {
+	if m.Name != "over" || m.Cluster.Nodes != 1 || m.Cluster.EntrypointPort != 31000 || len(m.Functions) != 1 ||
+		len(m.Processes) != 0 {
 		t.Errorf("got %+v", m)
 	}
-	if !slices.Equal(f.Command, []string{"c"}) || f.Spec.ReplicasMin != 2 || len(f.Environment) != 2 || f.Environment["NEW"] != "n" || f.Health.Path != "/up" {
+	if !slices.Equal(f.Command, []string{"c"}) || f.Spec.ReplicasMin != 2 || len(f.Environment) != 2 ||
+		f.Environment["NEW"] != "n" || f.Health.Path != "/up" {
 		t.Errorf("function %+v", f)
 	}
 }
@@ -127,16 +134,21 @@ func TestErrorsIncludeKeyAndLine(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ name, text, want string }{
 		{"unknown key", "clusters: {}\n" + minimalManifest, "a.yaml:1: clusters: unknown key"},
-		{"with a hint", "functions:\n  hello:\n    comand: [x]\n", "a.yaml:3: functions.hello.comand: unknown key; known here: annotations, command, debugUrl, environment, environmentFile, health, shutdown, workingDirectory (did you mean command?)"},
+		{"with a hint", "functions:\n  hello:\n    comand: [x]\n",
+			"a.yaml:3: functions.hello.comand: unknown key; known here: " +
+				"annotations, command, debugUrl, environment, environmentFile, health, shutdown, " +
+				"workingDirectory (did you mean command?)"},
 		{"double key", "name: a\nname: b\n", "a.yaml:2: name: is here twice, first in line 1"},
 		{"double key in another case", "cluster:\n  nodes: 1\n  Nodes: 3\n", "a.yaml:3: cluster.nodes: is here twice"},
-		{"double annotation", "functions:\n  hello:\n    annotations:\n      a: x\n      a: y\n", "a.yaml:5: functions.hello.annotations.a: is here twice"},
+		{"double annotation", "functions:\n  hello:\n    annotations:\n      a: x\n      a: y\n",
+			"a.yaml:5: functions.hello.annotations.a: is here twice"},
 		{"second document", minimalManifest + "---\nname: x\n", "a second document starts here"},
 		{"no YAML", "a: [", "is not YAML"},
 		{"Latin-1", "name: x\nprocesses:\n  caf\xe9: {}\n", "a.yaml:3: has letters that are not UTF-8"},
 		{"a tab", "cluster:\n\tnodes: 1\n", "a.yaml:2: is indented with a tab"},
 		{"list for a mapping", "cluster: [1]\n", "a.yaml:1: cluster: must be a mapping, found a list"},
-		{"mapping in a command", "functions:\n  hello:\n    command: [{a: b}]\n", "functions.hello.command[0]: must be a single value"},
+		{"mapping in a command", "functions:\n  hello:\n    command: [{a: b}]\n",
+			"functions.hello.command[0]: must be a single value"},
 		{"two nodes", "cluster: {nodes: 2}\n", "cluster.nodes: 2 is refused: a majority of two is two"},
 		{"four nodes", "cluster: {nodes: 4}\n", "4 is refused"},
 		{"seven nodes", "cluster: {nodes: 7}\n", "must be a whole number 1–5"},
@@ -148,26 +160,52 @@ func TestErrorsIncludeKeyAndLine(t *testing.T) {
 		{"dashboard on the entry port", "cluster: {pagePort: 30021}\n", "the live page of edge-0 is already that of edge-0"},
 		{"last edge above the ports", "cluster: {entrypointPort: 65535, edges: 2}\n", "port 65536 for edge-1 is above 65535"},
 		{"range", "processPorts: {from: 6000, to: 5000}\n", "from 6000 is above to 5000"},
-		{"entry in the range", "processPorts: {from: 30000, to: 30100}\n", "port 30021 for edge-0 lies in processPorts 30000–30100"},
-		{"raft over an entry", "cluster: {raftPortBase: 30020}\n", "port 30021 for Raft of queue-1 is already that of edge-0"},
-		{"process over an entry", "processes: {web: {command: [x], port: 30021}}\n", "port 30021 for process web is already that of edge-0"},
-		{"not enough ports", "processPorts: {from: 5000, to: 5001}\nfunctions: {hello: {command: [x], annotations: {SlimFaas/Function: \"true\", SlimFaas/ReplicasAtStart: \"3\"}}}\n", "2 ports (5000–5001) are not enough: the functions at their largest and the processes need 3"},
-		{"function name", "functions: {Hello: {command: [x], annotations: {SlimFaas/Function: \"true\"}}}\n", "functions.Hello: a function's name must have 1 to 63 lowercase letters"},
-		{"hyphen at the end", "functions: {ab-: {command: [x], annotations: {SlimFaas/Function: \"true\"}}}\n", "no hyphen at the start or end"},
-		{"not clearly a function", "functions: {hello: {command: [x], annotations: {SlimFaas/Function: perhaps}}}\n", `must be "true", found "perhaps"`},
-		{"a function in other capitals", "functions: {hello: {command: [x], annotations: {slimfaas/function: \"true\"}}}\n", "slimfaas/function has to be written SlimFaas/Function"},
-		{"no command", "functions: {hello: {annotations: {SlimFaas/Function: \"true\"}}}\n", "functions.hello: command is missing"},
-		{"debugUrl", "functions: {hello: {debugUrl: \"https://x\", annotations: {SlimFaas/Function: \"true\"}}}\n", "debugUrl: must be http://host:port"},
-		{"debugUrl on an entry", "functions: {hello: {debugUrl: \"http://127.0.0.1:30021\", annotations: {SlimFaas/Function: \"true\"}}}\n", "port 30021 is already that of edge-0"},
-		{"health path", "functions: {hello: {command: [x], health: {path: up}, annotations: {SlimFaas/Function: \"true\"}}}\n", "health.path: must be a path"},
-		{"health headers", "functions: {hello: {command: [x], health: {headers: {\"a b\": c}}, annotations: {SlimFaas/Function: \"true\"}}}\n", "health.headers.a b: must be a name of a header"},
-		{"health both ways", "functions: {hello: {command: [x], health: {tcp: true, path: /up}, annotations: {SlimFaas/Function: \"true\"}}}\n", "health.tcp: must be no path"},
-		{"health none and more", "functions: {hello: {command: [x], health: {none: true, path: /up}, annotations: {SlimFaas/Function: \"true\"}}}\n", "health.none: must be nothing else"},
-		{"health said twice", "functions: {hello: {command: [x], health: {path: /up}, annotations: {SlimFaas/Function: \"true\", SlimFaas/Health: '{}'}}}\n", "health: is said by the annotation SlimFaas/Health, too"},
-		{"health period", "functions: {hello: {command: [x], health: {periodSeconds: 0}, annotations: {SlimFaas/Function: \"true\"}}}\n", "periodSeconds: must be a whole number of seconds from 1 to"},
+		{"entry in the range", "processPorts: {from: 30000, to: 30100}\n",
+			"port 30021 for edge-0 lies in processPorts 30000–30100"},
+		{"raft over an entry", "cluster: {raftPortBase: 30020}\n",
+			"port 30021 for Raft of queue-1 is already that of edge-0"},
+		{"process over an entry", "processes: {web: {command: [x], port: 30021}}\n",
+			"port 30021 for process web is already that of edge-0"},
+		{"not enough ports",
+			"processPorts: {from: 5000, to: 5001}\nfunctions: {hello: {command: [x], annotations: {SlimFaas/Function: " +
+				"\"true\", SlimFaas/ReplicasAtStart: \"3\"}}}\n",
+			"2 ports (5000–5001) are not enough: the functions at their largest and the processes need 3"},
+		{"function name", "functions: {Hello: {command: [x], annotations: {SlimFaas/Function: \"true\"}}}\n",
+			"functions.Hello: a function's name must have 1 to 63 lowercase letters"},
+		{"hyphen at the end", "functions: {ab-: {command: [x], annotations: {SlimFaas/Function: \"true\"}}}\n",
+			"no hyphen at the start or end"},
+		{"not clearly a function", "functions: {hello: {command: [x], annotations: {SlimFaas/Function: perhaps}}}\n",
+			`must be "true", found "perhaps"`},
+		{"a function in other capitals", "functions: {hello: {command: [x], annotations: {slimfaas/function: \"true\"}}}\n",
+			"slimfaas/function has to be written SlimFaas/Function"},
+		{"no command", "functions: {hello: {annotations: {SlimFaas/Function: \"true\"}}}\n",
+			"functions.hello: command is missing"},
+		{"debugUrl", "functions: {hello: {debugUrl: \"https://x\", annotations: {SlimFaas/Function: \"true\"}}}\n",
+			"debugUrl: must be http://host:port"},
+		{"debugUrl on an entry",
+			"functions: {hello: {debugUrl: \"http://127.0.0.1:30021\", annotations: {SlimFaas/Function: \"true\"}}}\n",
+			"port 30021 is already that of edge-0"},
+		{"health path",
+			"functions: {hello: {command: [x], health: {path: up}, annotations: {SlimFaas/Function: \"true\"}}}\n",
+			"health.path: must be a path"},
+		{"health headers",
+			"functions: {hello: {command: [x], health: {headers: {\"a b\": c}}, annotations: {SlimFaas/Function: \"true\"}}}\n", "health.headers.a b: must be a name of a header"},
+		{"health both ways",
+			"functions: {hello: {command: [x], health: {tcp: true, path: /up}, annotations: {SlimFaas/Function: \"true\"}}}\n",
+			"health.tcp: must be no path"},
+		{"health none and more",
+			"functions: {hello: {command: [x], health: {none: true, path: /up}, annotations: {SlimFaas/Function: \"true\"}}}\n", "health.none: must be nothing else"},
+		{"health said twice",
+			"functions: {hello: {command: [x], health: {path: /up}, annotations: {SlimFaas/Function: " +
+				"\"true\", SlimFaas/Health: '{}'}}}\n", "health: is said by the annotation SlimFaas/Health, too"},
+		{"health period",
+			"functions: {hello: {command: [x], health: {periodSeconds: 0}, annotations: {SlimFaas/Function: \"true\"}}}\n",
+			"periodSeconds: must be a whole number of seconds from 1 to"},
 		{"process port", "processes: {web: {command: [x], port: some}}\n", "port: must be none, auto or a port"},
-		{"process without the port it uses", "processes: {web: {command: [x, \"{port}\"]}}\n", "{port} is used, but there is no port"},
-		{"process policy", "processes: {web: {command: [x], restartPolicy: often}}\n", "restartPolicy: must be always, onFailure or never"},
+		{"process without the port it uses", "processes: {web: {command: [x, \"{port}\"]}}\n",
+			"{port} is used, but there is no port"},
+		{"process policy", "processes: {web: {command: [x], restartPolicy: often}}\n",
+			"restartPolicy: must be always, onFailure or never"},
 		{"variable", "name: ${NAME}\n", "a.yaml:1: name: ${NAME} is set neither in the environment nor in an env file"},
 	} {
 		_, err := readTexts(t, nil, c.text)
@@ -200,19 +238,24 @@ func TestAllErrorsAreReportedAtOnce(t *testing.T) {
 func TestVariablesAreExpandedAndNeverShown(t *testing.T) {
 	t.Parallel()
 	env := filepath.Join(t.TempDir(), ".env")
-	if err := os.WriteFile(env, []byte("# a comment\nexport SECRET='hunter2'\nPORT=\"31000\"\nBAD=hunter3\n"), 0o600); err != nil {
+	if err := os.WriteFile(env, []byte("# a comment\nexport SECRET='hunter2'\nPORT=\"31000\"\nBAD=hunter3\n"),
+		0o600); err != nil {
 		t.Fatal(err)
 	}
 	vars := NewVariables([]string{"HOME=/home/x"})
 	if _, err := vars.AddFiles([]string{env}); err != nil {
 		t.Fatal(err)
 	}
-	m, err := readTexts(t, vars, minimalManifest+"    environment: {KEY: \"a-${SECRET}\", LITERAL: \"$${SECRET}\", QUERY: \"sum($x) ${not a variable}\", PATH2: \"${HOME}/bin\"}\ncluster: {entrypointPort: \"${PORT}\"}\n")
+	m, err := readTexts(t, vars, minimalManifest+"    environment: {KEY: \"a-${SECRET}\", LITERAL: "+
+		"\"$${SECRET}\", QUERY: \"sum($x) ${not a variable}\", PATH2: \"${HOME}/bin\"}\n"+
+		"cluster: {entrypointPort: \"${PORT}\"}\n")
 	if err != nil {
 		t.Fatal(err)
 	}
 	got := m.Functions[0].Environment
-	want := map[string]string{"KEY": "a-hunter2", "LITERAL": "${SECRET}", "QUERY": "sum($x) ${not a variable}", "PATH2": "/home/x/bin"}
+	want := map[string]string{
+		"KEY": "a-hunter2", "LITERAL": "${SECRET}", "QUERY": "sum($x) ${not a variable}", "PATH2": "/home/x/bin",
+	}
 	for k, v := range want {
 		if got[k] != v {
 			t.Errorf("%s is %q, want %q", k, got[k], v)
@@ -221,11 +264,13 @@ func TestVariablesAreExpandedAndNeverShown(t *testing.T) {
 	if m.Cluster.EntrypointPort != 31000 {
 		t.Errorf("a number from a variable became %d", m.Cluster.EntrypointPort)
 	}
-	_, err = readTexts(t, vars, "name: \"${BAD} ${BAD}\"\ncluster: {nodes: \"${BAD}\", nodeLogLevel: \"${BAD}\"}\nstate: {mode: \"${BAD}\"}\n")
+	_, err = readTexts(t, vars,
+		"name: \"${BAD} ${BAD}\"\ncluster: {nodes: \"${BAD}\", nodeLogLevel: \"${BAD}\"}\nstate: {mode: \"${BAD}\"}\n")
 	if err == nil || strings.Contains(err.Error(), "hunter") || !strings.Contains(err.Error(), "***") {
 		t.Errorf("the error does not mask the variables: %v", err)
 	}
-	m, err = readTexts(t, vars, minimalManifest+"    annotations: null\n", "functions: {hello: {annotations: {SlimFaas/Function: \"true\", SlimFaas/ReplicasMin: \"${BAD}\"}}}")
+	m, err = readTexts(t, vars, minimalManifest+"    annotations: null\n",
+		"functions: {hello: {annotations: {SlimFaas/Function: \"true\", SlimFaas/ReplicasMin: \"${BAD}\"}}}")
 	if err == nil {
 		t.Errorf("a double key passed: %+v", m)
 	}
@@ -241,7 +286,8 @@ func TestEnvFileErrorNamesLineButNotContent(t *testing.T) {
 	if err := os.WriteFile(env, []byte("A=1\nhunter2\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := NewVariables(nil).AddFiles([]string{env}); err == nil || !strings.Contains(err.Error(), "line 2") || strings.Contains(err.Error(), "hunter2") {
+	if _, err := NewVariables(nil).AddFiles([]string{env}); err == nil || !strings.Contains(err.Error(), "line 2") ||
+		strings.Contains(err.Error(), "hunter2") {
 		t.Errorf("got %v", err)
 	}
 }
@@ -302,7 +348,8 @@ functions:
 		t.Fatalf("functions %d, broken %v", len(m.Functions), m.Broken)
 	}
 	for _, p := range m.Broken {
-		if line := map[bool]int{true: 7, false: 8}[strings.Contains(p.Key, "ReplicasMin")]; p.Line != line || !strings.HasPrefix(p.Key, "functions.broken.annotations.SlimFaas/") {
+		if line := map[bool]int{true: 7, false: 8}[strings.Contains(p.Key, "ReplicasMin")]; p.Line != line ||
+			!strings.HasPrefix(p.Key, "functions.broken.annotations.SlimFaas/") {
 			t.Errorf("problem %q, want line %d", p, line)
 		}
 	}
@@ -345,7 +392,8 @@ Processes: {api: {Command: [x], Port: AUTO, RestartPolicy: OnFailure}}
 	if err != nil {
 		t.Fatal(err)
 	}
-	if c := m.Cluster; c.Nodes != 5 || c.RaftPortBase != 3262 || c.LogLevel != "info" || m.Ports.From != 5100 || !m.State.Ephemeral {
+	if c := m.Cluster; c.Nodes != 5 || c.RaftPortBase != 3262 || c.LogLevel != "info" || m.Ports.From != 5100 ||
+		!m.State.Ephemeral {
 		t.Errorf("got %+v", m)
 	}
 	if p := m.Processes[0]; !p.AutoPort || p.Restart != RestartOnFailure {
@@ -382,14 +430,18 @@ func TestDotNetDemoManifestsAreAccepted(t *testing.T) {
 		t.Fatal(err)
 	}
 	vars := Variables{"FIBONACCI_API_KEY": "k"}
-	m, err := Read([]string{filepath.Join(dir, "slimfaas.local.yaml"), filepath.Join(dir, "slimfaas.local.dev.yaml"), third}, vars)
+	m, err := Read([]string{
+		filepath.Join(dir, "slimfaas.local.yaml"), filepath.Join(dir, "slimfaas.local.dev.yaml"), third,
+	}, vars)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(m.Functions) != 4 || len(m.Jobs) != 2 || len(m.Processes) != 0 || len(m.Broken) != 0 || m.Cluster.Nodes != 1 || !m.State.Ephemeral {
+	if len(m.Functions) != 4 || len(m.Jobs) != 2 || len(m.Processes) != 0 || len(m.Broken) != 0 || m.Cluster.Nodes != 1 ||
+		!m.State.Ephemeral {
 		t.Errorf("got %+v", m)
 	}
-	if f := m.Functions[0]; f.Annotations["prometheus.io/port"] != "{port}" || f.Environment["FIBONACCI_API_KEY"] != "k" || f.MaxReplicas() != 3 {
+	if f := m.Functions[0]; f.Annotations["prometheus.io/port"] != "{port}" ||
+		f.Environment["FIBONACCI_API_KEY"] != "k" || f.MaxReplicas() != 3 {
 		t.Errorf("fibonacci1 %+v", f)
 	}
 	m, err = Read([]string{filepath.Join(dir, "slimfaas.local.benchmark.yaml")}, nil)

@@ -207,7 +207,8 @@ func (l *loader) convertMapping(n *node, y *yaml.Node, s *shape, key string, dep
 			var known bool
 			name, inner, known = s.lookupField(keyNode.Value)
 			if !known {
-				l.addProblem(keyNode.Line, joinKey(key, keyNode.Value), "unknown key; known here: %s%s", strings.Join(s.fieldNames(), ", "), s.hint(keyNode.Value))
+				l.addProblem(keyNode.Line, joinKey(key, keyNode.Value), "unknown key; known here: %s%s",
+					strings.Join(s.fieldNames(), ", "), s.hint(keyNode.Value))
 				continue
 			}
 		}

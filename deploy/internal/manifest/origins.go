@@ -23,7 +23,8 @@ func originAnnotations(environ []string) (map[string]string, error) {
 	}
 	for _, item := range typed.List(annotations[function.AnnotationOwnHosts], nil) {
 		if _, ok := function.ParseOwnHost(item); !ok {
-			return nil, fmt.Errorf("reading EDGE_OWN_HOSTS: %q: expected host names without wildcards, as in faas.example.com", item)
+			return nil, fmt.Errorf("reading EDGE_OWN_HOSTS: %q: expected host names without wildcards, as in faas.example.com",
+				item)
 		}
 	}
 	return annotations, nil

@@ -22,7 +22,8 @@ func TestProjectEnvironmentBecomesOriginAnnotations(t *testing.T) {
 			t.Errorf("%s: got origins %q and hosts %q", p.Functions[i].Name, spec.CorsAllowOrigin, spec.OwnHosts)
 		}
 	}
-	if _, err := ReadParts(parts, []string{"EDGE_OWN_HOSTS=*.example"}); err == nil || !strings.Contains(err.Error(), "EDGE_OWN_HOSTS") {
+	if _, err := ReadParts(parts, []string{"EDGE_OWN_HOSTS=*.example"}); err == nil ||
+		!strings.Contains(err.Error(), "EDGE_OWN_HOSTS") {
 		t.Errorf("a wildcard: got %v, want an error that names the setting", err)
 	}
 }

@@ -29,13 +29,16 @@ processes:
 	if err != nil {
 		t.Fatal(err)
 	}
-	p.Rename(map[string]string{"store": "store-2"}, map[string]string{"clean": "clean-2"}, map[string]string{"side": "side-2"})
+	p.Rename(map[string]string{"store": "store-2"}, map[string]string{"clean": "clean-2"},
+		map[string]string{"side": "side-2"})
 	api, db, clean, side := p.Functions[0], p.Functions[1], p.Jobs[0], p.Processes[0]
-	if !slices.Equal(api.Command, []string{"sh", "-c", "npm start -- --port $PORT"}) || !slices.Equal(api.Spec.DependsOn, []string{"store-2", "other"}) ||
+	if !slices.Equal(api.Command, []string{"sh", "-c", "npm start -- --port $PORT"}) ||
+		!slices.Equal(api.Spec.DependsOn, []string{"store-2", "other"}) ||
 		!slices.Equal(api.Inherits, []string{"A=1"}) || api.Dir != "/shop" {
 		t.Errorf("the function that needs another: %+v", api)
 	}
-	if db.Name != "store-2" || db.Health.Path != "/up" || db.Health.Timeout != m.Functions[1].Health.Timeout || db.Shutdown != m.Functions[1].Shutdown {
+	if db.Name != "store-2" || db.Health.Path != "/up" || db.Health.Timeout != m.Functions[1].Health.Timeout ||
+		db.Shutdown != m.Functions[1].Shutdown {
 		t.Errorf("the renamed function: %+v", db)
 	}
 	if clean.Name != "clean-2" || !slices.Equal(clean.Command, []string{"sh", "-c", `rm -rf tmp "$@"`, "sh"}) ||

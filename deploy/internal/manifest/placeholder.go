@@ -20,7 +20,8 @@ func Expand(text string, port, replica int) string {
 }
 
 // markLiteral returns a text that Expand turns back into the given one.
-var markLiteral = strings.NewReplacer("{port}", "{"+literalMark+"port}", "{replica}", "{"+literalMark+"replica}").Replace
+var markLiteral = strings.NewReplacer("{port}", "{"+literalMark+"port}", "{replica}",
+	"{"+literalMark+"replica}").Replace
 
 // stripLiteralMarks undoes markLiteral in place, for values that do not go through Expand. It returns env.
 func stripLiteralMarks(env map[string]string) map[string]string {

@@ -26,7 +26,8 @@ const (
 )
 
 // FunctionNameRule describes the valid names of functions, for error messages.
-const FunctionNameRule = "1 to 63 lowercase letters, digits, hyphens and underscores, with no hyphen at the start or end"
+const FunctionNameRule = "1 to 63 lowercase letters, digits, hyphens and underscores, " +
+	"with no hyphen at the start or end"
 
 var (
 	stackNamePattern    = regexp.MustCompile(`^[A-Za-z0-9._-]{1,63}$`)
@@ -35,7 +36,8 @@ var (
 
 	// logLevels maps .NET's names to ours.
 	logLevels = map[string]string{
-		"trace": "debug", "debug": "debug", "information": "info", "warning": "warn", "error": "error", "critical": "error", "none": "error",
+		"trace": "debug", "debug": "debug", "information": "info", "warning": "warn", "error": "error", "critical": "error",
+		"none": "error",
 	}
 )
 
@@ -105,11 +107,15 @@ func (r *reader) readManifest(tree *node, dir string) *Manifest {
 		r.addProblem(v, "schemaVersion", "must be 1, found %s", v.displayValue())
 	}
 	if !stackNamePattern.MatchString(m.Name) {
-		r.addProblem(tree.get("name"), "name", "must have 1 to 63 letters, digits, dots, hyphens and underscores, found %s", tree.get("name").displayValue())
+		r.addProblem(tree.get("name"), "name", "must have 1 to 63 letters, digits, dots, hyphens and underscores, found %s",
+			tree.get("name").displayValue())
 	}
 	r.readCluster(m, tree.get("cluster"))
 	ports := tree.get("processPorts")
-	m.Ports = Range{From: r.readPort(ports.get("from"), "processPorts.from", 5000), To: r.readPort(ports.get("to"), "processPorts.to", 5999)}
+	m.Ports = Range{
+		From: r.readPort(ports.get("from"), "processPorts.from", 5000),
+		To:   r.readPort(ports.get("to"), "processPorts.to", 5999),
+	}
 	if m.Ports.From > m.Ports.To {
 		r.addProblem(ports, "processPorts", "from %d is above to %d", m.Ports.From, m.Ports.To)
 	}
@@ -142,9 +148,11 @@ func (r *reader) readCluster(m *Manifest, n *node) {
 	c.Nodes = r.readInt(n.get("nodes"), "cluster.nodes", defaultNodes, 1, 5)
 	switch c.Nodes {
 	case 2:
-		r.addProblem(n.get("nodes"), "cluster.nodes", "2 is refused: a majority of two is two, so the death of either stops the queue; take 1, 3 or 5")
+		r.addProblem(n.get("nodes"), "cluster.nodes",
+			"2 is refused: a majority of two is two, so the death of either stops the queue; take 1, 3 or 5")
 	case 4:
-		r.addProblem(n.get("nodes"), "cluster.nodes", "4 is refused: it survives one death as three do, and costs more; take 1, 3 or 5")
+		r.addProblem(n.get("nodes"), "cluster.nodes",
+			"4 is refused: it survives one death as three do, and costs more; take 1, 3 or 5")
 	}
 	c.Edges = r.readInt(n.get("edges"), "cluster.edges", 1, 1, maxEdges)
 	c.Scalers = r.readInt(n.get("scalers"), "cluster.scalers", 1, 1, maxScalers)
@@ -164,13 +172,15 @@ func (r *reader) readCluster(m *Manifest, n *node) {
 	}
 	if base := n.get("nodeHttpPortBase"); base != nil {
 		r.readPort(base, "cluster.nodeHttpPortBase", 0)
-		m.Warnings = append(m.Warnings, r.problemAt(base, "cluster.nodeHttpPortBase", "is ignored: queue nodes have no HTTP face of their own here"))
+		m.Warnings = append(m.Warnings,
+			r.problemAt(base, "cluster.nodeHttpPortBase", "is ignored: queue nodes have no HTTP face of their own here"))
 	}
 	if level := n.get("nodeLogLevel"); level != nil {
 		known := false
 		c.LogLevel, known = logLevels[strings.ToLower(level.text)]
 		if !known {
-			r.addProblem(level, "cluster.nodeLogLevel", "must be one of Trace, Debug, Information, Warning, Error, Critical, None, found %s", level.displayValue())
+			r.addProblem(level, "cluster.nodeLogLevel",
+				"must be one of Trace, Debug, Information, Warning, Error, Critical, None, found %s", level.displayValue())
 		}
 	}
 }
@@ -197,14 +207,16 @@ func (r *reader) addFunction(m *Manifest, f field) {
 		r.addProblem(n, key, "a function's name must have %s", FunctionNameRule)
 	}
 	out.Annotations = r.readStringMap(n.get("annotations"), key+".annotations")
-	if given := n.get("annotations").get(function.AnnotationFunction); given != nil && !function.IsFunction(out.Annotations) {
+	if given := n.get("annotations").get(function.AnnotationFunction); given != nil &&
+		!function.IsFunction(out.Annotations) {
 		r.addProblem(given, key+".annotations.SlimFaas/Function", `must be "true", found %s`, given.displayValue())
 	} else if unclear := function.DiagnoseFunctionAnnotation(out.Annotations); given == nil && unclear != "" {
 		r.addProblem(n, key+".annotations", "%s", unclear)
 	} else if given == nil { // the annotation is implied under `functions:`
 		out.Annotations[function.AnnotationFunction] = "true"
 	}
-	for _, text := range function.Warnings(f.key, withLocalHost(f.key, withoutSecrets(n.get("annotations"), out.Annotations))) {
+	for _, text := range function.Warnings(f.key,
+		withLocalHost(f.key, withoutSecrets(n.get("annotations"), out.Annotations))) {
 		m.Warnings = append(m.Warnings, r.problemAt(n.get("annotations"), key, text))
 	}
 	out.Environment, out.EnvironmentFile, out.EnvironmentOverrides = r.readEnvironment(m, n, key)
@@ -319,7 +331,8 @@ func (r *reader) addProcess(m *Manifest, f field) {
 	key, n := "processes."+f.key, f.value
 	out := Process{Name: f.key, Restart: RestartAlways}
 	if !processNamePattern.MatchString(f.key) {
-		r.addProblem(n, key, "a process's name must have 1 to 63 lowercase letters, digits, dots, hyphens and underscores, and start with a letter or digit")
+		r.addProblem(n, key, "a process's name must have 1 to 63 lowercase letters, digits, dots, "+
+			"hyphens and underscores, and start with a letter or digit")
 	}
 	out.Command = r.readCommand(n.get("command"), key+".command")
 	if len(out.Command) == 0 {
@@ -375,7 +388,8 @@ func (r *reader) checkPorts(m *Manifest, tree *node) {
 		case taken[port] != "":
 			r.addProblem(n, key, "port %d for %s is already that of %s", port, holder, taken[port])
 		case m.Ports.Contains(port):
-			r.addProblem(n, key, "port %d for %s lies in processPorts %d–%d, which belong to the functions", port, holder, m.Ports.From, m.Ports.To)
+			r.addProblem(n, key, "port %d for %s lies in processPorts %d–%d, which belong to the functions",
+				port, holder, m.Ports.From, m.Ports.To)
 		default:
 			taken[port] = holder
 		}
@@ -389,7 +403,8 @@ func (r *reader) checkPorts(m *Manifest, tree *node) {
 	}
 	if m.Cluster.RaftPortBase > 0 {
 		for i := range m.Cluster.Nodes {
-			claim(cluster.get("raftPortBase"), "cluster.raftPortBase", m.Cluster.RaftPortBase+i, fmt.Sprintf("Raft of queue-%d", i))
+			claim(cluster.get("raftPortBase"), "cluster.raftPortBase", m.Cluster.RaftPortBase+i,
+				fmt.Sprintf("Raft of queue-%d", i))
 		}
 	}
 	needed := 0
@@ -409,12 +424,15 @@ func (r *reader) checkPorts(m *Manifest, tree *node) {
 		if u, err := url.Parse(f.DebugURL); err == nil {
 			port, _ := strconv.Atoi(u.Port()) // checked when it was read
 			if port > 0 && taken[port] != "" {
-				r.addProblem(tree.get("functions").get(f.Name).get("debugUrl"), key, "port %d is already that of %s", port, taken[port])
+				r.addProblem(tree.get("functions").get(f.Name).get("debugUrl"), key, "port %d is already that of %s",
+					port, taken[port])
 			}
 		}
 	}
 	if m.Ports.From <= m.Ports.To && needed > m.Ports.Len() {
-		r.addProblem(tree.get("processPorts"), "processPorts", "%d ports (%d–%d) are not enough: the functions at their largest and the processes need %d", m.Ports.Len(), m.Ports.From, m.Ports.To, needed)
+		r.addProblem(tree.get("processPorts"), "processPorts",
+			"%d ports (%d–%d) are not enough: the functions at their largest and the processes need %d",
+			m.Ports.Len(), m.Ports.From, m.Ports.To, needed)
 	}
 }
 
@@ -457,7 +475,8 @@ func (r *reader) readURLPath(n *node, key, fallback string) string {
 
 func (r *reader) readDebugURL(n *node, key string) string {
 	u, err := url.Parse(n.text)
-	if err != nil || u.Scheme != "http" || u.Hostname() == "" || u.Port() == "" || strings.Trim(u.Path, "/") != "" || u.RawQuery != "" || u.User != nil {
+	if err != nil || u.Scheme != "http" || u.Hostname() == "" || u.Port() == "" || strings.Trim(u.Path, "/") != "" ||
+		u.RawQuery != "" || u.User != nil {
 		r.addProblem(n, key, "must be http://host:port and nothing behind it, found %s", n.displayValue())
 		return ""
 	}

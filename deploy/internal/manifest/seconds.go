@@ -14,7 +14,8 @@ func (r *reader) readSeconds(n *node, key string, fallback, low, high int) int {
 	}
 	seconds, ok := typed.WholeUnits(n.text, time.Second)
 	if !ok || seconds < low || seconds > high {
-		r.addProblem(n, key, "must be a whole number %d–%d of seconds, or a time such as 90s or 5m, found %s", low, high, n.displayValue())
+		r.addProblem(n, key, "must be a whole number %d–%d of seconds, or a time such as 90s or 5m, found %s",
+			low, high, n.displayValue())
 		return fallback
 	}
 	return seconds

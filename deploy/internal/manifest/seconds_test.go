@@ -21,7 +21,8 @@ jobs:
 		t.Fatal(err)
 	}
 	f := m.Functions[0]
-	if f.Shutdown.Timeout != 2*time.Minute || f.Health.StartupTimeout != 10*time.Minute || f.Spec.TimeoutSecondBeforeSetReplicasMin != 10 {
+	if f.Shutdown.Timeout != 2*time.Minute || f.Health.StartupTimeout != 10*time.Minute ||
+		f.Spec.TimeoutSecondBeforeSetReplicasMin != 10 {
 		t.Errorf("got %+v", f)
 	}
 	if ttl := *m.Jobs[0].Configuration.TtlSecondsAfterFinished; ttl != 3600 {
@@ -31,7 +32,8 @@ jobs:
 
 func TestAsyncPathsNeedNoHostInLocalStack(t *testing.T) {
 	t.Parallel()
-	m, err := ReadText("/shop/m.yaml", []byte("functions: {shop: {command: [x], annotations: {SlimFaas/AsyncPaths: /hooks}}}"), nil)
+	m, err := ReadText("/shop/m.yaml",
+		[]byte("functions: {shop: {command: [x], annotations: {SlimFaas/AsyncPaths: /hooks}}}"), nil)
 	if err != nil {
 		t.Fatal(err)
 	}

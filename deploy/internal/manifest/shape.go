@@ -56,7 +56,8 @@ var root = object(map[string]*shape{
 	"schemaVersion": text,
 	"name":          text,
 	"cluster": object(map[string]*shape{
-		"nodes": text, "edges": text, "scalers": text, "tls": text, "entrypointPort": text, "nodeHttpPortBase": text, "raftPortBase": text, "nodeLogLevel": text,
+		"nodes": text, "edges": text, "scalers": text, "tls": text, "entrypointPort": text, "nodeHttpPortBase": text,
+		"raftPortBase": text, "nodeLogLevel": text,
 		"pagePort": text,
 	}),
 	"processPorts": object(map[string]*shape{"from": text, "to": text}),

@@ -40,7 +40,10 @@ func (v Variables) expandTree(n *node, key string) []Problem {
 	case scalar:
 		text, used, missing := v.expandString(n.text)
 		for _, name := range missing {
-			problems = append(problems, Problem{File: n.file, Line: n.line, Key: key, Text: fmt.Sprintf("${%s} is set neither in the environment nor in an env file", name)})
+			problems = append(problems, Problem{
+				File: n.file, Line: n.line, Key: key,
+				Text: fmt.Sprintf("${%s} is set neither in the environment nor in an env file", name),
+			})
 		}
 		n.text, n.secret = text, used
 	case list:

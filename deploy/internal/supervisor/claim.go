@@ -26,7 +26,8 @@ func (r *stack) claimNames(ctx context.Context, join wire.LocalJoin, functions [
 func (r *stack) claimName(ctx context.Context, join wire.LocalJoin, name string) (obstacle string) {
 	conflicts, running := r.clients.conflictingNames(ctx, join.Folder, name)
 	if running != nil {
-		return fmt.Sprintf("%s is running as %s. To free the name, run `slimfaas down` in that folder", running.ProjectDir, running.Name)
+		return fmt.Sprintf("%s is running as %s. To free the name, run `slimfaas down` in that folder",
+			running.ProjectDir, running.Name)
 	}
 	for _, o := range conflicts {
 		if o.Name == name && o.ProjectDir == join.Folder {
@@ -125,7 +126,8 @@ func (g *clientSet) explainRenames(names, obstacles map[string]string) map[strin
 			reasons[declared] = fmt.Sprintf("the name belongs to %s. To take it over while that folder is not running, "+
 				"run `slimfaas up --name %s`", g.names.entries[other].ProjectDir, declared)
 		default:
-			reasons[declared] = fmt.Sprintf("another folder had the name first. To take it, run `slimfaas up --name %s`", declared)
+			reasons[declared] = fmt.Sprintf("another folder had the name first. To take it, run `slimfaas up --name %s`",
+				declared)
 		}
 	}
 	return reasons

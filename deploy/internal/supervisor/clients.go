@@ -104,7 +104,9 @@ func (g *clientSet) releaseNames(s *clientSession) {
 // acquireNames assigns stack-wide names to a project's functions, jobs and processes, and renames them in
 // parts. The returned map goes from kind and declared name to assigned name. It waits for names whose session
 // is leaving, and fails for names that are in use.
-func (g *clientSet) acquireNames(ctx context.Context, projectDir string, parts *manifest.Parts) (*clientSession, map[string]map[string]string, error) {
+func (g *clientSet) acquireNames(
+	ctx context.Context, projectDir string, parts *manifest.Parts,
+) (*clientSession, map[string]map[string]string, error) {
 	for {
 		s, names, err := g.tryAcquireNames(projectDir, parts)
 		if s != nil || err != nil {
@@ -117,7 +119,9 @@ func (g *clientSet) acquireNames(ctx context.Context, projectDir string, parts *
 }
 
 // tryAcquireNames is one attempt of acquireNames. It returns a nil session and no error if it has to wait.
-func (g *clientSet) tryAcquireNames(projectDir string, parts *manifest.Parts) (*clientSession, map[string]map[string]string, error) {
+func (g *clientSet) tryAcquireNames(
+	projectDir string, parts *manifest.Parts,
+) (*clientSession, map[string]map[string]string, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.names.pruneMissingProjects(func(o nameEntry) bool { return g.inUse[o] != nil })

@@ -143,7 +143,9 @@ func (p launchPlan) issueCertificates() error {
 		role string
 		n    int
 		name func(int) string
-	}{{"queue", p.cluster.Nodes, queueName}, {"edge", p.cluster.Edges, edgeName}, {"scaler", p.cluster.Scalers, scalerName}} {
+	}{
+		{"queue", p.cluster.Nodes, queueName}, {"edge", p.cluster.Edges, edgeName}, {"scaler", p.cluster.Scalers, scalerName},
+	} {
 		for i := range component.n {
 			if err := keys.Certify(p.state.path("secrets"), component.role, component.name(i)); err != nil {
 				return err
@@ -186,7 +188,8 @@ func (p launchPlan) publicAddress(edge int) string {
 func (p launchPlan) edgeSpec(i int) process.Spec {
 	name := edgeName(i)
 	defaults := map[string]string{
-		"EDGE_INTERNAL_CIDRS": "127.0.0.0/8,::1/128", "EDGE_INTERNAL_ON_PUBLIC": "true", "EDGE_DRAIN": (edgeGrace - 2*time.Second).String(),
+		"EDGE_INTERNAL_CIDRS": "127.0.0.0/8,::1/128", "EDGE_INTERNAL_ON_PUBLIC": "true",
+		"EDGE_DRAIN":           (edgeGrace - 2*time.Second).String(),
 		"EDGE_PUBLISHED_PORTS": p.publishedPorts(name), "EDGE_WORKERS_ON_PUBLIC": "true",
 	}
 	if p.dockerDir != "" {
@@ -200,8 +203,9 @@ func (p launchPlan) edgeSpec(i int) process.Spec {
 		"EDGE_NAME": name, "EDGE_PUBLIC_ADDRESS": p.publicAddress(i),
 		"EDGE_INTERNAL_ADDRESS": p.externalAddress(name, "internal"), "EDGE_ADMIN_ADDRESS": p.externalAddress(name, "admin"),
 		"EDGE_WEBSOCKET_ADDRESS": p.externalAddress(name, "websocket"),
-		"EDGE_QUEUE_API":         p.queueAddresses(p.scheme("http://", "https://"), "api"), "EDGE_BUS_URLS": p.queueAddresses(p.scheme("nats://", "tls://"), "bus"),
-		"EDGE_SECRETS_DIR": p.secretsDir(name),
+		"EDGE_QUEUE_API":         p.queueAddresses(p.scheme("http://", "https://"), "api"),
+		"EDGE_BUS_URLS":          p.queueAddresses(p.scheme("nats://", "tls://"), "bus"),
+		"EDGE_SECRETS_DIR":       p.secretsDir(name),
 	}
 	if p.acceptsClients { // an override: the first project must not expose the functions of later ones
 		overrides["EDGE_STRICT_ORIGINS"] = "true"
@@ -211,14 +215,18 @@ func (p launchPlan) edgeSpec(i int) process.Spec {
 
 func (p launchPlan) scalerSpec(i int) process.Spec {
 	name := scalerName(i)
-	overrides := map[string]string{"SCALER_ORCHESTRATOR": "process", "SCALER_PROCESS_SOCKET": localapi.SocketPath(p.state.dir)}
+	overrides := map[string]string{
+		"SCALER_ORCHESTRATOR": "process", "SCALER_PROCESS_SOCKET": localapi.SocketPath(p.state.dir),
+	}
 	if p.dockerDir != "" {
 		overrides = map[string]string{"SCALER_ORCHESTRATOR": "docker", "SCALER_DOCKER_DIR": p.dockerDir}
 	}
 	maps.Copy(overrides, map[string]string{
 		"SCALER_NAME": name, "SCALER_API_ADDRESS": p.address(name, "api"), "SCALER_API_ADVERTISE": p.address(name, "api"),
-		"SCALER_ADMIN_ADDRESS": p.externalAddress(name, "admin"), "SCALER_QUEUE_API": p.queueAddresses(p.scheme("http://", "https://"), "api"),
-		"SCALER_BUS_URLS": p.queueAddresses(p.scheme("nats://", "tls://"), "bus"), "SCALER_SECRETS_DIR": p.secretsDir(name),
+		"SCALER_ADMIN_ADDRESS": p.externalAddress(name, "admin"),
+		"SCALER_QUEUE_API":     p.queueAddresses(p.scheme("http://", "https://"), "api"),
+		"SCALER_BUS_URLS":      p.queueAddresses(p.scheme("nats://", "tls://"), "bus"),
+		"SCALER_SECRETS_DIR":   p.secretsDir(name),
 	})
 	return p.componentSpec(name, "scaler", nil, overrides)
 }
@@ -236,13 +244,17 @@ func (p launchPlan) componentSpec(name, program string, defaults, overrides map[
 	maps.Copy(env, defaults)
 	prefix := strings.ToUpper(program) + "_"
 	for k, v := range p.environ {
-		if p.dockerDir != "" || strings.HasPrefix(k, prefix) || strings.HasPrefix(k, "OTEL_") || slices.Contains(inheritedEnvNames, k) {
+		if p.dockerDir != "" || strings.HasPrefix(k, prefix) || strings.HasPrefix(k, "OTEL_") ||
+			slices.Contains(inheritedEnvNames, k) {
 			env[k] = v
 		}
 	}
 	makeFileVarsAbsolute(env)
 	maps.Copy(env, overrides)
-	return process.Spec{Name: name, Path: p.programs[program], Argv: []string{program}, Dir: p.state.dir, Env: envList(env), TailBytes: maxErrorLineBytes}
+	return process.Spec{
+		Name: name, Path: p.programs[program], Argv: []string{program}, Dir: p.state.dir, Env: envList(env),
+		TailBytes: maxErrorLineBytes,
+	}
 }
 
 func envList(env map[string]string) []string {

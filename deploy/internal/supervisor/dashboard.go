@@ -16,7 +16,9 @@ const dashboardPortOffset = 10
 
 // dashboardPortRequest returns the port request for an edge's internal listener, which serves the dashboard.
 func dashboardPortRequest(c manifest.Cluster, edge int) ports.Request {
-	request := ports.Request{Process: edgeName(edge), Use: "internal", Preferred: c.EntrypointPort + dashboardPortOffset + edge}
+	request := ports.Request{
+		Process: edgeName(edge), Use: "internal", Preferred: c.EntrypointPort + dashboardPortOffset + edge,
+	}
 	if c.PagePort > 0 {
 		request.Fixed, request.Preferred = c.PagePort+edge, c.PagePort+edge
 	}

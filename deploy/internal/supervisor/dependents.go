@@ -42,7 +42,8 @@ func (r *stack) wakeDependents(ctx context.Context, functions []manifest.Functio
 		}
 		// The scaler starts a function with ReplicasMin as soon as its dependencies are ready. Any other function
 		// starts with its first request.
-		r.opts.Log.Warn("could not wake a function through the edge; starting only its dependencies", "fn", f.Name, "err", err)
+		r.opts.Log.Warn("could not wake a function through the edge; starting only its dependencies",
+			"fn", f.Name, "err", err)
 		for _, name := range f.Spec.DependsOn {
 			if !r.plan.state.isPaused(name) {
 				_, _ = r.fleet.Wake(wire.LocalWake{Function: name}) // the scaler warns about unknown names

@@ -20,7 +20,8 @@ func entryURL(port int, certificateFile string) string {
 	scheme, host := "http", "127.0.0.1"
 	if certificateFile != "" {
 		scheme = "https"
-		if c := readCertificate(certificateFile); c != nil && c.VerifyHostname(host) != nil && c.VerifyHostname("localhost") == nil {
+		if c := readCertificate(certificateFile); c != nil && c.VerifyHostname(host) != nil &&
+			c.VerifyHostname("localhost") == nil {
 			host = "localhost"
 		}
 	}

@@ -46,7 +46,8 @@ func readNameRegistry(path string) (*nameRegistry, error) {
 		err = json.Unmarshal(text, &r.entries)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("reading which folder has which names: %w; remove %s if the names do not matter to you", err, path)
+		return nil, fmt.Errorf("reading which folder has which names: %w; remove %s if the names do not matter to you",
+			err, path)
 	}
 	return r, nil
 }

@@ -92,7 +92,9 @@ func Run(ctx context.Context, o Options) (err error) {
 	if err != nil {
 		return err
 	}
-	host, err := process.NewHost(process.Options{StateDir: s.dir, PidDir: s.path("pids"), LogDir: s.path("logs"), Output: o.Output, Log: o.Log})
+	host, err := process.NewHost(process.Options{
+		StateDir: s.dir, PidDir: s.path("pids"), LogDir: s.path("logs"), Output: o.Output, Log: o.Log,
+	})
 	if err != nil {
 		return err
 	}
@@ -178,8 +180,12 @@ func choosePortsWithFallback(s stateDir, o Options, block *ports.Block) (ports.A
 		assigned, err := choosePorts(s, o.Manifest, block, o.DockerDir != "")
 		switch {
 		case err == nil && first != nil:
-			return assigned, []string{fmt.Sprintf("port %d is in use by %s, so this is port %d", first.Port, cmp.Or(first.Holder, "a process of another user"), c.EntrypointPort)}, nil
-		case !o.AcceptClients || !errors.As(err, &busy) || busy.Port < c.EntrypointPort || busy.Port >= c.EntrypointPort+c.Edges || tried == maxEntryPortRetries:
+			return assigned, []string{
+				fmt.Sprintf("port %d is in use by %s, so this is port %d",
+					first.Port, cmp.Or(first.Holder, "a process of another user"), c.EntrypointPort),
+			}, nil
+		case !o.AcceptClients || !errors.As(err, &busy) || busy.Port < c.EntrypointPort ||
+			busy.Port >= c.EntrypointPort+c.Edges || tried == maxEntryPortRetries:
 			return assigned, nil, err
 		case first == nil:
 			first = busy
@@ -240,7 +246,9 @@ type stack struct {
 	stopping bool
 }
 
-func newStack(o Options, s stateDir, assigned ports.Assignments, host *process.Host, programs map[string]string) *stack {
+func newStack(
+	o Options, s stateDir, assigned ports.Assignments, host *process.Host, programs map[string]string,
+) *stack {
 	m := o.Manifest
 	environ := map[string]string{}
 	for _, line := range o.Environ {
@@ -254,7 +262,10 @@ func newStack(o Options, s stateDir, assigned ports.Assignments, host *process.H
 	}
 	r := &stack{
 		opts: o, host: host, url: entryURL(m.Cluster.EntrypointPort, environ[certificateVariable]),
-		plan:      launchPlan{cluster: cluster, ports: assigned, state: s, programs: programs, environ: environ, dockerDir: o.DockerDir, acceptsClients: o.AcceptClients},
+		plan: launchPlan{
+			cluster: cluster, ports: assigned, state: s, programs: programs, environ: environ, dockerDir: o.DockerDir,
+			acceptsClients: o.AcceptClients,
+		},
 		portRange: ports.NewRange(m.Ports.From, m.Ports.To), ready: make(chan struct{}),
 	}
 	functions := m.Functions
@@ -265,11 +276,13 @@ func newStack(o Options, s stateDir, assigned ports.Assignments, host *process.H
 		}
 	}
 	r.fleet = replicas.New(replicas.Options{
-		Namespace: m.Name, Host: host, Ports: r.portRange, Environ: o.Environ, URL: r.url, NoRestart: o.NoRestart, SkipGrace: o.SkipGrace, Log: o.Log,
+		Namespace: m.Name, Host: host, Ports: r.portRange, Environ: o.Environ, URL: r.url, NoRestart: o.NoRestart,
+		SkipGrace: o.SkipGrace, Log: o.Log,
 		Discovery: replicas.ReadDiscoveryCache(s.path(discoveryFile), o.Log), Paused: s.isPaused,
 	}, functions)
 	r.jobRunner = jobs.New(jobs.Options{
-		Namespace: m.Name, Host: host, ResultsDir: s.path("runs"), Environ: o.Environ, URL: r.url, DynamicJobs: o.AcceptClients, SkipGrace: o.SkipGrace, Log: o.Log,
+		Namespace: m.Name, Host: host, ResultsDir: s.path("runs"), Environ: o.Environ, URL: r.url,
+		DynamicJobs: o.AcceptClients, SkipGrace: o.SkipGrace, Log: o.Log,
 	}, m.Jobs)
 	return r
 }
@@ -296,7 +309,8 @@ func (r *stack) run(ctx context.Context, cancel context.CancelCauseFunc, serve f
 		r.forwardLegacyPorts(ctx, &work)
 	}
 	c := r.plan.cluster
-	r.startup = newStartupMonitor(map[string]int{"queue": c.Nodes, "scaler": c.Scalers, "edge": c.Edges}, r.plan.state.path("logs"), cancel)
+	r.startup = newStartupMonitor(map[string]int{"queue": c.Nodes, "scaler": c.Scalers, "edge": c.Edges},
+		r.plan.state.path("logs"), cancel)
 	if err := r.startAll(); err != nil {
 		cancel(err)
 	}

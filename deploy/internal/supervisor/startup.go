@@ -44,7 +44,8 @@ func (r *startupMonitor) recordFailure(process, exit, line string) {
 	r.healthy[program]--
 	if r.healthy[program] == 0 {
 		r.done = true
-		r.abort(fmt.Errorf("starting %s: it ends again and again (%s): %s (logs: %s)", process, exit, errorFromLogLine(line), r.logDir))
+		r.abort(fmt.Errorf("starting %s: it ends again and again (%s): %s (logs: %s)",
+			process, exit, errorFromLogLine(line), r.logDir))
 	}
 }
 

@@ -8,7 +8,9 @@ import (
 func TestStartupAbortsWhenAllProcessesOfAProgramKeepFailing(t *testing.T) {
 	t.Parallel()
 	var aborts []string
-	r := newStartupMonitor(map[string]int{"edge": 1, "queue": 3}, "/logs", func(err error) { aborts = append(aborts, err.Error()) })
+	r := newStartupMonitor(map[string]int{"edge": 1, "queue": 3}, "/logs", func(err error) {
+		aborts = append(aborts, err.Error())
+	})
 	for range 3 {
 		r.recordFailure("queue-0", "exit status 1", "damaged")
 	}

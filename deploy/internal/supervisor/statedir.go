@@ -51,7 +51,8 @@ func lockStateDir(ctx context.Context, dir string, timeout time.Duration) (state
 		return s, fmt.Errorf("opening the lock of the state directory: %w", err)
 	}
 	err = unix.Flock(int(lock.Fd()), unix.LOCK_EX|unix.LOCK_NB)
-	for deadline := time.Now().Add(timeout); errors.Is(err, unix.EWOULDBLOCK) && time.Now().Before(deadline) && notify.Pause(ctx, pollInterval); {
+	for deadline := time.Now().Add(timeout); errors.Is(err, unix.EWOULDBLOCK) && time.Now().Before(deadline) &&
+		notify.Pause(ctx, pollInterval); {
 		err = unix.Flock(int(lock.Fd()), unix.LOCK_EX|unix.LOCK_NB)
 	}
 	if err != nil {
@@ -60,7 +61,8 @@ func lockStateDir(ctx context.Context, dir string, timeout time.Duration) (state
 			return s, fmt.Errorf("locking the state directory %s: %w", dir, err)
 		}
 		holder, _ := io.ReadAll(io.LimitReader(lock, 200)) // best effort
-		return s, fmt.Errorf("the state directory %s is held by another bin/local (%s)", dir, strings.TrimSpace(string(holder)))
+		return s, fmt.Errorf("the state directory %s is held by another bin/local (%s)",
+			dir, strings.TrimSpace(string(holder)))
 	}
 	if err := lock.Truncate(0); err == nil {
 		_, _ = fmt.Fprintf(lock, "pid %d since %s\n", os.Getpid(), time.Now().Format(time.RFC3339)) // best effort
@@ -100,7 +102,8 @@ func (s stateDir) deleteData(all bool) error {
 	}
 	names = append(names, s.path("runs"), s.path(holds.PausedFile))
 	if all {
-		names = append(names, s.path("logs"), s.path("ports.json"), s.path(discoveryFile), s.path("prometheus.json"), s.path("secrets"))
+		names = append(names, s.path("logs"), s.path("ports.json"), s.path(discoveryFile), s.path("prometheus.json"),
+			s.path("secrets"))
 	}
 	for _, name := range names {
 		if err := os.RemoveAll(name); err != nil {
@@ -124,5 +127,6 @@ func (s stateDir) checkNodeCount(nodes int) error {
 	if len(nodeDirs) == 0 || len(nodeDirs) == nodes {
 		return nil
 	}
-	return fmt.Errorf("%s holds the data of %d queue nodes, the manifest asks for %d: take --clean to begin anew, or another --state", s.dir, len(nodeDirs), nodes)
+	return fmt.Errorf("%s holds the data of %d queue nodes, the manifest asks for %d: "+
+		"take --clean to begin anew, or another --state", s.dir, len(nodeDirs), nodes)
 }

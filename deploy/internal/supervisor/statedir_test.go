@@ -18,7 +18,8 @@ func TestStateDirIsLockedAndIgnoredByGit(t *testing.T) {
 	if err := first.createDirs(1); err != nil {
 		t.Fatal(err)
 	}
-	if text, err := os.ReadFile(filepath.Join(dir, ".gitignore")); err != nil || !strings.HasSuffix(string(text), "\n*\n") {
+	if text, err := os.ReadFile(filepath.Join(dir, ".gitignore")); err != nil ||
+		!strings.HasSuffix(string(text), "\n*\n") {
 		t.Errorf(".gitignore has %q, %v", text, err)
 	}
 	if _, err := lockStateDir(t.Context(), dir, 0); err == nil || !strings.Contains(err.Error(), "is held by another") {

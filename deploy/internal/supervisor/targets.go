@@ -26,7 +26,8 @@ func (s stateDir) writePrometheusTargets(assigned ports.Assignments) error {
 	if err != nil {
 		return fmt.Errorf("encoding the targets for Prometheus: %w", err)
 	}
-	if err := os.WriteFile(s.path("prometheus.json"), content, 0o644); err != nil { //nolint:gosec // Prometheus may be another user
+	//nolint:gosec // Prometheus may be another user
+	if err := os.WriteFile(s.path("prometheus.json"), content, 0o644); err != nil {
 		return fmt.Errorf("writing the targets for Prometheus: %w", err)
 	}
 	return nil

@@ -50,14 +50,18 @@ func bootstrap(environ []string, stderr io.Writer) error {
 		return fmt.Errorf("finding own executable: %w", err)
 	}
 	scaler := filepath.Join(filepath.Dir(program), "scaler")
-	err = syscall.Exec(scaler, []string{scaler, "docker-driver", "--", program, superviseCommand}, cfg.childEnviron(environ, engine, port))
+	err = syscall.Exec(scaler, []string{scaler, "docker-driver", "--", program, superviseCommand},
+		cfg.childEnviron(environ, engine, port))
 	return fmt.Errorf("executing docker-driver: %w", err)
 }
 
 // childEnviron returns the environment for all programs. It is environ with the settings that this program
 // has resolved replaced by their canonical names and values.
 func (c *config) childEnviron(environ []string, engine string, port int) []string {
-	consumed := []string{"SlimData__Directory", "SLIMDATA_DIRECTORY", "SlimFaas__Orchestrator", "SCALER_ORCHESTRATOR", "ASPNETCORE_URLS", "DOCKER_HOST", "DOCKER_SOCKET_PATH"}
+	consumed := []string{
+		"SlimData__Directory", "SLIMDATA_DIRECTORY", "SlimFaas__Orchestrator", "SCALER_ORCHESTRATOR", "ASPNETCORE_URLS",
+		"DOCKER_HOST", "DOCKER_SOCKET_PATH",
+	}
 	environ = slices.DeleteFunc(slices.Clone(environ), func(line string) bool {
 		name, _, _ := strings.Cut(line, "=")
 		return slices.ContainsFunc(consumed, func(other string) bool { return matchesSetting(name, other) })
@@ -66,7 +70,8 @@ func (c *config) childEnviron(environ []string, engine string, port int) []strin
 	if address == "" {
 		address = fmt.Sprintf(":%d", port)
 	}
-	return append(environ, settings.SharedEnvironment+"=true", envPrefix+"DATA_DIR="+c.DataDir, "EDGE_PUBLIC_ADDRESS="+address,
+	return append(environ, settings.SharedEnvironment+"=true", envPrefix+"DATA_DIR="+c.DataDir,
+		"EDGE_PUBLIC_ADDRESS="+address,
 		"DOCKER_HOST="+engine, "SCALER_DOCKER_DIR="+c.dockerDir(), "SCALER_SECRETS_DIR="+c.secretsDir())
 }
 

@@ -30,7 +30,8 @@ type config struct {
 // Validate implements settings.Validator.
 func (c *config) Validate() error {
 	if kind := strings.ToLower(c.Orchestrator); kind != "" && kind != "docker" {
-		return fmt.Errorf("the orchestrator is %q, and this image has docker only; for Kubernetes apply deploy/kubernetes (docs/kubernetes.md)", c.Orchestrator)
+		return fmt.Errorf("the orchestrator is %q, and this image has docker only; "+
+			"for Kubernetes apply deploy/kubernetes (docs/kubernetes.md)", c.Orchestrator)
 	}
 	if !filepath.IsAbs(c.DataDir) {
 		return fmt.Errorf("%sDATA_DIR=%q is not absolute", envPrefix, c.DataDir)
@@ -78,14 +79,17 @@ func (c *config) resolveDockerHost() (host string, err error) {
 			return "unix://" + path, nil
 		}
 	}
-	return "", fmt.Errorf("there is no Docker socket at %s; start the container with -v /var/run/docker.sock:/var/run/docker.sock", c.DockerSocket)
+	return "", fmt.Errorf("there is no Docker socket at %s; start the container with -v "+
+		"/var/run/docker.sock:/var/run/docker.sock", c.DockerSocket)
 }
 
 // aliasesOfOtherPrograms are the settings of SlimFaas for .NET that the edge and the scaler read. A test
 // compares them with docs/configuration.md.
 var aliasesOfOtherPrograms = []string{
-	"SlimFaas__CorsAllowOrigin", "SlimFaas__EnableFront", "SlimFaas__JobsConfiguration", "SlimFaas__Namespace", "SlimFaas__RateLimiting",
-	"SlimFaas__TrustedProxies", "Kestrel__Limits__KeepAliveTimeout", "Kestrel__Limits__MaxRequestBodySize", "Kestrel__Limits__MaxRequestHeadersTotalSize",
+	"SlimFaas__CorsAllowOrigin", "SlimFaas__EnableFront", "SlimFaas__JobsConfiguration", "SlimFaas__Namespace",
+	"SlimFaas__RateLimiting",
+	"SlimFaas__TrustedProxies", "Kestrel__Limits__KeepAliveTimeout", "Kestrel__Limits__MaxRequestBodySize",
+	"Kestrel__Limits__MaxRequestHeadersTotalSize",
 	"Kestrel__Limits__MaxRequestLineSize", "Data__DefaultVisibility", "SlimFaas__WebSocketPort",
 }
 

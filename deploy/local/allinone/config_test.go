@@ -30,7 +30,8 @@ func TestDotNetEnvironmentIsAccepted(t *testing.T) {
 	}
 	got := cfg.childEnviron(dotnetEnviron, "unix:///var/run/docker.sock", 30021)
 	for _, line := range []string{
-		"SLIMFAAS_DATA_DIR=/database", "EDGE_PUBLIC_ADDRESS=:30021", "DOCKER_HOST=unix:///var/run/docker.sock", "SlimFaas__RateLimiting__Enabled=true",
+		"SLIMFAAS_DATA_DIR=/database", "EDGE_PUBLIC_ADDRESS=:30021", "DOCKER_HOST=unix:///var/run/docker.sock",
+		"SlimFaas__RateLimiting__Enabled=true",
 	} {
 		if !slices.Contains(got, line) {
 			t.Errorf("%s is missing among %q", line, got)
@@ -63,7 +64,8 @@ func TestPort(t *testing.T) {
 }
 
 func TestAnotherOrchestratorIsRefused(t *testing.T) {
-	if _, _, err := loadConfig([]string{"SlimFaas__Orchestrator=Kubernetes"}); err == nil || !strings.Contains(err.Error(), "docs/kubernetes.md") {
+	if _, _, err := loadConfig([]string{"SlimFaas__Orchestrator=Kubernetes"}); err == nil ||
+		!strings.Contains(err.Error(), "docs/kubernetes.md") {
 		t.Errorf("%v", err)
 	}
 }

@@ -93,9 +93,11 @@ func runSupervisor(environ []string, stderr io.Writer) error {
 	defer stop()
 	err = supervisor.Run(ctx, supervisor.Options{
 		Manifest: &manifest.Manifest{
-			Name: "slimfaas", Cluster: manifest.Cluster{Nodes: 1, Edges: 1, Scalers: 1, EntrypointPort: port}, State: manifest.State{Directory: cfg.DataDir},
+			Name: "slimfaas", Cluster: manifest.Cluster{Nodes: 1, Edges: 1, Scalers: 1, EntrypointPort: port},
+			State: manifest.State{Directory: cfg.DataDir},
 		},
-		StateDir: cfg.DataDir, BinDir: filepath.Dir(program), Environ: environ, SkipGrace: skipGrace, Ready: func(string) {}, Log: log.With("process", "slimfaas"),
+		StateDir: cfg.DataDir, BinDir: filepath.Dir(program), Environ: environ, SkipGrace: skipGrace,
+		Ready: func(string) {}, Log: log.With("process", "slimfaas"),
 		DockerDir: cfg.dockerDir(), Output: stderr,
 	})
 	if errors.Is(err, context.Canceled) {

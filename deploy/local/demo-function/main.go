@@ -63,13 +63,17 @@ func run() error {
 	}
 	defer runtime.KeepAlive(allocateMemory(os.Getenv("HOLD_MB")))
 	d := newDemo(ctx, os.Getenv("SLIMFAAS_URL"), os.Getenv("SLIMFAAS_FUNCTION"), os.Getenv("SLIMFAAS_REPLICA_INDEX"))
-	server := &http.Server{Handler: delayRoutes(d.routes(), parseMilliseconds(os.Getenv("ROUTES_DELAY_MS"))), ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 5 * time.Minute}
+	server := &http.Server{
+		Handler:           delayRoutes(d.routes(), parseMilliseconds(os.Getenv("ROUTES_DELAY_MS"))),
+		ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 5 * time.Minute,
+	}
 	var config net.ListenConfig
 	listener, err := config.Listen(ctx, "tcp", net.JoinHostPort(host, port))
 	if err != nil {
 		return fmt.Errorf("listening: %w", err)
 	}
-	fmt.Printf("listening on %s, pid %d, %d ms after main began\n", listener.Addr(), os.Getpid(), time.Since(began).Milliseconds())
+	fmt.Printf("listening on %s, pid %d, %d ms after main began\n",
+		listener.Addr(), os.Getpid(), time.Since(began).Milliseconds())
 	serveErr := make(chan error, 1)
 	go func() { serveErr <- server.Serve(listener) }()
 	select {

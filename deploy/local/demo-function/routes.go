@@ -46,14 +46,19 @@ type event struct {
 }
 
 func newDemo(shutdown context.Context, slimfaasURL, function, replica string) *demo {
-	return &demo{shutdown: shutdown, slimfaasURL: slimfaasURL, function: function, replica: replica, callbackSlots: make(chan struct{}, maxCallbacks)}
+	return &demo{
+		shutdown: shutdown, slimfaasURL: slimfaasURL, function: function, replica: replica,
+		callbackSlots: make(chan struct{}, maxCallbacks),
+	}
 }
 
 func (d *demo) routes() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("/health", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "OK") })
 	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "Hello") })
-	mux.HandleFunc("/hello/{name}", func(w http.ResponseWriter, r *http.Request) { fmt.Fprintf(w, "Hello %s\n", r.PathValue("name")) })
+	mux.HandleFunc("/hello/{name}", func(w http.ResponseWriter, r *http.Request) {
+		fmt.Fprintf(w, "Hello %s\n", r.PathValue("name"))
+	})
 	mux.HandleFunc("/fibonacci/{n}", d.serveFibonacci)
 	mux.HandleFunc("/slow", d.serveSlow)
 	mux.HandleFunc("/status/{code}", d.serveStatus)
@@ -137,7 +142,8 @@ func (d *demo) serveStream(w http.ResponseWriter, r *http.Request) {
 	ticker := time.NewTicker(interval)
 	defer ticker.Stop()
 	for tick := 1; ; tick++ {
-		if _, err := fmt.Fprintf(w, "id: %d\nevent: tick\ndata: {\"tick\":%d}\n\n", tick, tick); err != nil || control.Flush() != nil {
+		if _, err := fmt.Fprintf(w, "id: %d\nevent: tick\ndata: {\"tick\":%d}\n\n", tick, tick); err != nil ||
+			control.Flush() != nil {
 			return
 		}
 		if tick == count {
@@ -161,7 +167,8 @@ func (d *demo) serveEcho(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	respondJSON(w, http.StatusOK, map[string]any{
-		"Method": r.Method, "RequestURI": r.RequestURI, "Path": r.URL.EscapedPath(), "Query": r.URL.RawQuery, "Host": r.Host, "Proto": r.Proto,
+		"Method": r.Method, "RequestURI": r.RequestURI, "Path": r.URL.EscapedPath(), "Query": r.URL.RawQuery,
+		"Host": r.Host, "Proto": r.Proto,
 		"RemoteAddr": r.RemoteAddr, "Headers": r.Header, "Body": string(body), "Replica": d.replica, "Pid": os.Getpid(),
 	})
 }
@@ -180,7 +187,9 @@ func (d *demo) recordEvent(w http.ResponseWriter, r *http.Request) {
 	if len(d.events) == maxEvents {
 		d.events = d.events[1:]
 	}
-	d.events = append(d.events, event{At: time.Now().UTC(), Path: r.URL.EscapedPath(), Headers: r.Header, Body: string(body)})
+	d.events = append(d.events, event{
+		At: time.Now().UTC(), Path: r.URL.EscapedPath(), Headers: r.Header, Body: string(body),
+	})
 	d.mu.Unlock()
 	w.WriteHeader(http.StatusNoContent)
 }
@@ -215,7 +224,8 @@ func (d *demo) serveCallbackLater(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	pause := parseMilliseconds(r.URL.Query().Get("ms"))
-	target := d.slimfaasURL + "/async-function-callback/" + url.PathEscape(function) + "/" + url.PathEscape(id) + "/" + result
+	target := d.slimfaasURL + "/async-function-callback/" + url.PathEscape(function) + "/" +
+		url.PathEscape(id) + "/" + result
 	d.callbacks.Go(func() {
 		defer func() { <-d.callbackSlots }()
 		if sleep(d.shutdown, pause) != nil {
@@ -229,7 +239,11 @@ func (d *demo) serveCallbackLater(w http.ResponseWriter, r *http.Request) {
 }
 
 // callbackClient has its own transport, so that no other code closes its connections.
-var callbackClient = &http.Client{Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, MaxIdleConnsPerHost: 4, IdleConnTimeout: 30 * time.Second}}
+var callbackClient = &http.Client{
+	Transport: &http.Transport{
+		Proxy: http.ProxyFromEnvironment, MaxIdleConnsPerHost: 4, IdleConnTimeout: 30 * time.Second,
+	},
+}
 
 func postCallback(ctx context.Context, target string) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)

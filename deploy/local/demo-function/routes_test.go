@@ -84,7 +84,8 @@ func TestEchoReturnsRequestUnchanged(t *testing.T) {
 	if err := json.NewDecoder(res.Body).Decode(&got); err != nil {
 		t.Fatal(err)
 	}
-	if got.Method != "PUT" || got.RequestURI != "/echo//a%2Fb/../c?x=1&&y=%20" || got.Body != "the body" || got.Replica != "3" || got.Headers.Get("X-Something") != "v" {
+	if got.Method != "PUT" || got.RequestURI != "/echo//a%2Fb/../c?x=1&&y=%20" || got.Body != "the body" ||
+		got.Replica != "3" || got.Headers.Get("X-Something") != "v" {
 		t.Errorf("got %+v", got)
 	}
 }
@@ -104,7 +105,8 @@ func TestEventsAreCounted(t *testing.T) {
 		Total  int
 		Events []event
 	}
-	if err := json.Unmarshal([]byte(body), &got); err != nil || got.Total != 2 || len(got.Events) != 2 || got.Events[1].Path != "/events/deep/er" || got.Events[0].Body != "e" {
+	if err := json.Unmarshal([]byte(body), &got); err != nil || got.Total != 2 || len(got.Events) != 2 ||
+		got.Events[1].Path != "/events/deep/er" || got.Events[0].Body != "e" {
 		t.Errorf("got %s, %v", body, err)
 	}
 }
@@ -129,7 +131,9 @@ func TestEndlessStreamEndsAtShutdown(t *testing.T) {
 func TestCallbackURLHasFunctionAndCallID(t *testing.T) {
 	t.Parallel()
 	called := make(chan string, 2)
-	slimfaas := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { called <- r.Method + " " + r.URL.Path }))
+	slimfaas := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		called <- r.Method + " " + r.URL.Path
+	}))
 	defer slimfaas.Close()
 	s, _ := startDemo(t, slimfaas.URL)
 	for query, want := range map[string]string{

@@ -76,7 +76,8 @@ func (r Rules) Identify(request Request) Caller {
 	c := r.resolveForwardedFor(request.Peer, request.ForwardedFor)
 	loopback, namesEdge := c.Addr.IsLoopback(), r.isTrustedHost(request.Host) && !r.imitatesClusterName(request, c.Addr)
 	operator := request.OnInternalListener && (loopback || anyPrefixContains(r.OperatorNetworks, c.Addr))
-	c.FromWebPage = isFromWebPage(request) || loopback && !namesEdge || IsUnattributedBrowser(request) && (!operator || isLoopbackAlias(request.Host))
+	c.FromWebPage = isFromWebPage(request) || loopback && !namesEdge ||
+		IsUnattributedBrowser(request) && (!operator || isLoopbackAlias(request.Host))
 	if c.FromWebPage || !namesEdge || !c.Addr.IsValid() {
 		return c
 	}
@@ -102,7 +103,8 @@ func (r Rules) IsSharedAddress(addr netip.Addr) bool {
 // caused it. The User-Agent of every browser starts with Mozilla. So does that of PowerShell, which is
 // excluded.
 func IsUnattributedBrowser(r Request) bool {
-	return r.FetchSite == "" && r.Origin == "" && strings.HasPrefix(r.UserAgent, "Mozilla/") && !strings.Contains(r.UserAgent, "PowerShell/")
+	return r.FetchSite == "" && r.Origin == "" && strings.HasPrefix(r.UserAgent, "Mozilla/") &&
+		!strings.Contains(r.UserAgent, "PowerShell/")
 }
 
 // isLoopbackAlias reports whether a Host header is an address such as 0.0.0.0, which reaches the browser's
@@ -146,7 +148,8 @@ func (r Rules) isTrustedHost(host string) bool {
 func (r Rules) imitatesClusterName(request Request, caller netip.Addr) bool {
 	name := function.HostName(request.Host)
 	_, domain, found := strings.Cut(name, ".svc.")
-	if !found || strings.HasSuffix(domain, ".local") || strings.HasSuffix(name, ".localhost") || slices.Contains(r.OwnHosts, name) {
+	if !found || strings.HasSuffix(domain, ".local") || strings.HasSuffix(name, ".localhost") ||
+		slices.Contains(r.OwnHosts, name) {
 		return false
 	}
 	// Sidecar proxies connect from other loopback addresses, such as 127.0.0.6.

@@ -11,8 +11,10 @@ import (
 func TestInternalCallerByAddress(t *testing.T) {
 	t.Parallel()
 	rules := access.Rules{
-		TrustedProxies:   []netip.Prefix{netip.MustParsePrefix("192.0.2.0/28"), netip.MustParsePrefix("2001:db8::1/128")},
-		InternalNetworks: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8"), netip.MustParsePrefix("::1/128"), netip.MustParsePrefix("10.0.0.1/32")},
+		TrustedProxies: []netip.Prefix{netip.MustParsePrefix("192.0.2.0/28"), netip.MustParsePrefix("2001:db8::1/128")},
+		InternalNetworks: []netip.Prefix{
+			netip.MustParsePrefix("127.0.0.0/8"), netip.MustParsePrefix("::1/128"), netip.MustParsePrefix("10.0.0.1/32"),
+		},
 	}
 	for _, c := range []struct {
 		name, peer string
@@ -48,7 +50,9 @@ func TestInternalCallerByAddress(t *testing.T) {
 			t.Errorf("%s: internal %v as %v, want %v as %s", c.name, got, caller.Addr, c.internal, c.addr)
 		}
 	}
-	if (access.Rules{}).Identify(access.Request{Peer: access.ParsePeer("127.0.0.1:1"), ForwardedFor: []string{"10.0.0.1"}}).Internal {
+	if (access.Rules{}).Identify(access.Request{
+		Peer: access.ParsePeer("127.0.0.1:1"), ForwardedFor: []string{"10.0.0.1"},
+	}).Internal {
 		t.Error("loopback is internal without being configured")
 	}
 }
@@ -60,7 +64,9 @@ func TestWebPagesGetNoPermissions(t *testing.T) {
 	t.Parallel()
 	loopback := []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}
 	local := access.Rules{InternalNetworks: loopback, OperatorsOnPublic: true, OwnHosts: []string{"faas.example.com"}}
-	office := access.Rules{InternalNetworks: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}, OwnHosts: []string{"faas.example.com"}}
+	office := access.Rules{
+		InternalNetworks: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}, OwnHosts: []string{"faas.example.com"},
+	}
 	const browser = "Mozilla/5.0 (X11; Linux x86_64) AppleWebKit/537.36 (KHTML, like Gecko) Chrome/149.0.0.0 Safari/537.36"
 	cluster := access.Rules{OperatorNetworks: []netip.Prefix{netip.MustParsePrefix("172.18.0.1/32")}}
 	const internal, operator, both, neither = "internal", "operator", "internal operator", ""
@@ -78,7 +84,8 @@ func TestWebPagesGetNoPermissions(t *testing.T) {
 		{"a page of another site", local, "127.0.0.1", false, "127.0.0.1:30021", "cross-site", "", neither, ""},
 		{"a page of another port", local, "127.0.0.1", false, "127.0.0.1:30021", "same-site", "", neither, ""},
 		{"a page of a function", local, "127.0.0.1", false, "127.0.0.1:30021", "same-origin", "", neither, ""},
-		{"a form of a page, in an old browser", local, "127.0.0.1", false, "127.0.0.1:30021", "", "https://evil.example", neither, ""},
+		{"a form of a page, in an old browser", local, "127.0.0.1", false, "127.0.0.1:30021", "", "https://evil.example",
+			neither, ""},
 		{"a sandboxed page", local, "127.0.0.1", true, "127.0.0.1:5001", "", "null", neither, ""},
 		{"a rebound name", local, "127.0.0.1", false, "evil.example:30021", "", "", neither, ""},
 		{"a rebound name that looks like ours", local, "127.0.0.1", false, "localhost.evil.example", "", "", neither, ""},
@@ -88,22 +95,28 @@ func TestWebPagesGetNoPermissions(t *testing.T) {
 		{"a name in the cluster", local, "127.0.0.1", false, "slimfaas.slimfaas-system.svc.cluster.local", "", "", both, ""},
 		{"IPv6", access.Rules{}, "::1", true, "[::1]:5001", "", "", both, ""},
 		{"no Host at all", local, "127.0.0.1", false, "", "", "", both, ""},
-		{"our own page on the internal listener", local, "127.0.0.1", true, "127.0.0.1:5001", "same-origin", "http://127.0.0.1:5001", both, ""},
+		{"our own page on the internal listener", local, "127.0.0.1", true, "127.0.0.1:5001", "same-origin",
+			"http://127.0.0.1:5001", both, ""},
 		{"a port-forward", cluster, "127.0.0.1", true, "localhost:5001", "", "", both, ""},
 		{"a port-forward, and a page", cluster, "127.0.0.1", true, "localhost:5001", "cross-site", "", neither, ""},
 		{"a pod beside it on the public listener", cluster, "127.0.0.1", false, "localhost:5000", "", "", neither, ""},
 		{"the host of a container", cluster, "172.18.0.1", true, "127.0.0.1:5001", "", "", operator, ""},
-		{"the host of a container on the public listener", cluster, "172.18.0.1", false, "127.0.0.1:5000", "", "", neither, ""},
-		{"a network on the public listener", access.Rules{InternalNetworks: loopback}, "127.0.0.1", false, "e", "", "", internal, ""},
+		{"the host of a container on the public listener", cluster, "172.18.0.1", false, "127.0.0.1:5000", "", "",
+			neither, ""},
+		{"a network on the public listener", access.Rules{InternalNetworks: loopback}, "127.0.0.1", false, "e", "", "",
+			internal, ""},
 		{"a browser without fetch metadata", office, "10.0.0.7", false, "10.0.0.5:30021", "", "", neither, browser},
-		{"PowerShell", office, "10.0.0.7", false, "10.0.0.5:30021", "", "", internal, "Mozilla/5.0 (Windows NT; Windows NT 10.0; en-US) WindowsPowerShell/5.1"},
+		{"PowerShell", office, "10.0.0.7", false, "10.0.0.5:30021", "", "", internal,
+			"Mozilla/5.0 (Windows NT; Windows NT 10.0; en-US) WindowsPowerShell/5.1"},
 		{"the address bar, by TLS", office, "10.0.0.7", false, "faas.example.com", "none", "", internal, browser},
 		{"an operator's browser", cluster, "172.18.0.1", true, "172.18.0.2:5001", "", "", operator, browser},
 	} {
 		caller := c.rules.Identify(access.Request{
-			Peer: netip.MustParseAddr(c.peer), Host: c.host, FetchSite: c.site, Origin: c.origin, UserAgent: c.agent, OnInternalListener: c.onInternal,
+			Peer: netip.MustParseAddr(c.peer), Host: c.host, FetchSite: c.site, Origin: c.origin, UserAgent: c.agent,
+			OnInternalListener: c.onInternal,
 		})
-		got := strings.TrimSpace(map[bool]string{true: internal}[caller.Internal] + " " + map[bool]string{true: operator}[caller.Operator])
+		got := strings.TrimSpace(
+			map[bool]string{true: internal}[caller.Internal] + " " + map[bool]string{true: operator}[caller.Operator])
 		if got != c.want {
 			t.Errorf("%s is %q, want %q", c.name, got, c.want)
 		}
@@ -123,7 +136,9 @@ func TestLoopbackWithForeignHostCountsAsWebPage(t *testing.T) {
 		{"127.0.0.1", "localhost:30021", false},
 		{"10.244.1.7", "faas.example.com", false}, // a replica that calls through an ingress
 	} {
-		if got := (access.Rules{}).Identify(access.Request{Peer: netip.MustParseAddr(c.peer), Host: c.host}).FromWebPage; got != c.page {
+		if got := (access.Rules{}).Identify(access.Request{
+			Peer: netip.MustParseAddr(c.peer), Host: c.host,
+		}).FromWebPage; got != c.page {
 			t.Errorf("%s as %s counts as a page: %v, want %v", c.peer, c.host, got, c.page)
 		}
 	}
@@ -133,7 +148,8 @@ func TestLoopbackWithForeignHostCountsAsWebPage(t *testing.T) {
 // the caller is the address that they appended, whatever precedes it.
 func FuzzCaller(f *testing.F) {
 	for _, s := range [][2]string{
-		{"10.0.0.1", "203.0.113.5"}, {"unknown", "192.0.2.2,,"}, {"[::1]:99", "::ffff:10.0.0.1"}, {"fe80::1%a,b", "\"10.0.0.1\""}, {"", " "},
+		{"10.0.0.1", "203.0.113.5"}, {"unknown", "192.0.2.2,,"}, {"[::1]:99", "::ffff:10.0.0.1"},
+		{"fe80::1%a,b", "\"10.0.0.1\""}, {"", " "},
 	} {
 		f.Add(s[0], s[1])
 	}
@@ -142,17 +158,23 @@ func FuzzCaller(f *testing.F) {
 		InternalNetworks: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")},
 	}
 	f.Fuzz(func(t *testing.T, forged, claimed string) {
-		direct := rules.Identify(access.Request{Peer: access.ParsePeer("203.0.113.5:1"), ForwardedFor: []string{forged, claimed}})
+		direct := rules.Identify(access.Request{
+			Peer: access.ParsePeer("203.0.113.5:1"), ForwardedFor: []string{forged, claimed},
+		})
 		if direct.ViaProxy || direct.Internal || direct.Addr.String() != "203.0.113.5" {
 			t.Errorf("%q, %q: direct caller: %+v", forged, claimed, direct)
 		}
 		// The proxy appends its peer's address to the header that it received.
-		proxied := rules.Identify(access.Request{Peer: access.ParsePeer("192.0.2.1:1"), ForwardedFor: []string{forged, claimed + ", 203.0.113.6"}})
+		proxied := rules.Identify(access.Request{
+			Peer: access.ParsePeer("192.0.2.1:1"), ForwardedFor: []string{forged, claimed + ", 203.0.113.6"},
+		})
 		if !proxied.ViaProxy || proxied.Internal || proxied.Addr.String() != "203.0.113.6" {
 			t.Errorf("%q, %q: behind one proxy: %+v", forged, claimed, proxied)
 		}
 		// Two proxies: the external caller connects to the first, which connects to the second.
-		chain := rules.Identify(access.Request{Peer: access.ParsePeer("192.0.2.1:1"), ForwardedFor: []string{forged, claimed + ",203.0.113.6,192.0.2.3"}})
+		chain := rules.Identify(access.Request{
+			Peer: access.ParsePeer("192.0.2.1:1"), ForwardedFor: []string{forged, claimed + ",203.0.113.6,192.0.2.3"},
+		})
 		if chain.Internal || chain.Addr.String() != "203.0.113.6" {
 			t.Errorf("%q, %q: behind two proxies: %+v", forged, claimed, chain)
 		}
@@ -163,7 +185,9 @@ func TestBrowserGetsNoPermissionsAtLoopbackAliases(t *testing.T) {
 	t.Parallel()
 	for _, host := range []string{"0.0.0.0:30031", "[::]:30031", "[::ffff:7f00:1]:30031"} {
 		for agent, permitted := range map[string]bool{"Mozilla/5.0": false, "curl/8": true} {
-			request := access.Request{Peer: access.ParsePeer("127.0.0.1:1"), Host: host, UserAgent: agent, OnInternalListener: true}
+			request := access.Request{
+				Peer: access.ParsePeer("127.0.0.1:1"), Host: host, UserAgent: agent, OnInternalListener: true,
+			}
 			if c := (access.Rules{}).Identify(request); c.Operator != permitted || c.Internal != permitted {
 				t.Errorf("%s at %s: %+v", agent, host, c)
 			}

@@ -6,7 +6,9 @@ import (
 )
 
 func TestRegistrableClusterNameGivesPagesNoPermissions(t *testing.T) {
-	rules := Rules{OperatorNetworks: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}, OwnHosts: []string{"edge.svc.corp.example"}}
+	rules := Rules{
+		OperatorNetworks: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}, OwnHosts: []string{"edge.svc.corp.example"},
+	}
 	for _, c := range []struct {
 		peer, host, agent string
 		operator          bool
@@ -19,7 +21,9 @@ func TestRegistrableClusterNameGivesPagesNoPermissions(t *testing.T) {
 		{"127.0.0.1", "slimfaas.ns.svc.cluster.local", "Mozilla/5.0", true},
 		{"127.0.0.1", "edge.svc.corp.example", "Mozilla/5.0", true},
 	} {
-		got := rules.Identify(Request{Peer: netip.MustParseAddr(c.peer), OnInternalListener: true, Host: c.host, UserAgent: c.agent})
+		got := rules.Identify(Request{
+			Peer: netip.MustParseAddr(c.peer), OnInternalListener: true, Host: c.host, UserAgent: c.agent,
+		})
 		if got.Operator != c.operator {
 			t.Errorf("%s from %s as %q: operator is %t, want %t", c.host, c.peer, c.agent, got.Operator, c.operator)
 		}

@@ -131,7 +131,8 @@ func parse(content string) (all holdersByHash, notes lineNotes, err error) {
 		}
 		if isHash(key) {
 			notes.warnings = append(notes.warnings,
-				fmt.Sprintf("line %d: 64 hexadecimal digits are taken for a key; if they are the SHA-256 of one, write sha256: before them", n))
+				fmt.Sprintf("line %d: 64 hexadecimal digits are taken for a key; "+
+					"if they are the SHA-256 of one, write sha256: before them", n))
 		}
 		if other, duplicate := all[sum]; duplicate && other != name {
 			addError("the key is that of another holder in line %d, too", lines[sum])
@@ -140,7 +141,8 @@ func parse(content string) (all holdersByHash, notes lineNotes, err error) {
 		all[sum], lines[sum] = name, n
 	}
 	if len(errs) == 0 && len(all) == 0 && len(notes.skipped) == 0 {
-		errs = append(errs, errors.New("there is no key in it: add a line with a name and a key (openssl rand -hex 24), or unset EDGE_API_KEYS_FILE"))
+		errs = append(errs, errors.New(
+			"there is no key in it: add a line with a name and a key (openssl rand -hex 24), or unset EDGE_API_KEYS_FILE"))
 	}
 	return all, notes, errors.Join(errs...)
 }

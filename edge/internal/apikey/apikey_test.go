@@ -107,7 +107,8 @@ func TestErrorsNameLineButNotKey(t *testing.T) {
 		_, _, err := parse(content)
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want %q", content, err, want)
-		} else if strings.Contains(err.Error(), ciKey) || strings.Contains(err.Error(), ciHash) || strings.Contains(err.Error(), "tooshort") {
+		} else if strings.Contains(err.Error(), ciKey) || strings.Contains(err.Error(), ciHash) ||
+			strings.Contains(err.Error(), "tooshort") {
 			t.Errorf("%q: the error leaks a key: %v", content, err)
 		}
 	}
@@ -127,12 +128,14 @@ func TestParseAcceptsCommonEncodingsAndSpellings(t *testing.T) {
 		"ci SHA256:" + strings.ToUpper(ciHash), "ci sha256=" + ciHash, "ci sha-256:" + ciHash, "ci \"sha256:" + ciHash + "\"",
 	} {
 		all, notes, err := parse(content)
-		if err != nil || len(notes.warnings)+len(notes.skipped) > 0 || len(all) != 1 || all[sha256.Sum256([]byte(ciKey))] != "ci" {
+		if err != nil || len(notes.warnings)+len(notes.skipped) > 0 || len(all) != 1 ||
+			all[sha256.Sum256([]byte(ciKey))] != "ci" {
 			t.Errorf("%q: %d keys, %q, %v", content, len(all), notes, err)
 		}
 	}
 	all, notes, err := parse("ci " + ciHash)
-	if err != nil || len(notes.warnings) != 1 || strings.Contains(notes.warnings[0], ciHash) || all[sha256.Sum256([]byte(ciHash))] != "ci" {
+	if err != nil || len(notes.warnings) != 1 || strings.Contains(notes.warnings[0], ciHash) ||
+		all[sha256.Sum256([]byte(ciHash))] != "ci" {
 		t.Errorf("64 hexadecimal digits: %d keys, %q, %v", len(all), notes, err)
 	}
 }
@@ -140,7 +143,10 @@ func TestParseAcceptsCommonEncodingsAndSpellings(t *testing.T) {
 // No error or warning may quote a secret from the file, however malformed the file is.
 func TestMessagesNeverLeakKeys(t *testing.T) {
 	t.Parallel()
-	parts := []string{"ci", "ci:", ciKey, ciHash, "sha256:" + ciHash, "sha256:" + ciHash[:40], "short-secret", "sha256$" + ciHash, ",", "-", "#", " ", "\t", "\r\n", "\n", "\ufeff", "\"", "=", ":"}
+	parts := []string{
+		"ci", "ci:", ciKey, ciHash, "sha256:" + ciHash, "sha256:" + ciHash[:40], "short-secret", "sha256$" + ciHash, ",",
+		"-", "#", " ", "\t", "\r\n", "\n", "\ufeff", "\"", "=", ":",
+	}
 	random := rand.New(rand.NewPCG(1, 2))
 	for range 2_000 {
 		var content strings.Builder

@@ -40,7 +40,8 @@ func checkEntry(firstField, name, key string) string {
 	case name == "" || isHash(name) || hashFirst || strings.ContainsAny(name, "$:=({") && hashMarker.MatchString(name):
 		return "expected the name of a holder first, and then a key or sha256: and its hash"
 	case !hashed && hashMarker.MatchString(key) && !isBase64(key):
-		return "the value looks like a hash in an unsupported format; write the key itself, or sha256: and the 64 hexadecimal digits of its SHA-256"
+		return "the value looks like a hash in an unsupported format; write the key itself, or sha256: " +
+			"and the 64 hexadecimal digits of its SHA-256"
 	}
 	return ""
 }

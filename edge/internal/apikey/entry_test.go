@@ -14,11 +14,15 @@ import (
 func TestHashesAreNeverPlainKeys(t *testing.T) {
 	t.Parallel()
 	const digest = "n4bQgYhMfWWaL+qgxVrQFaO/TxsrC4Is0V1sFbDwCgg="
-	lines := []string{"sha256: " + ciHash, "SHA256(key.txt)= " + ciHash, "sha256:" + ciHash + " partner-with-a-long-name", ", " + ciHash}
+	lines := []string{
+		"sha256: " + ciHash, "SHA256(key.txt)= " + ciHash, "sha256:" + ciHash + " partner-with-a-long-name", ", " + ciHash,
+	}
 	for _, value := range []string{
-		"sha256$" + ciHash, "SHA512:" + ciHash + ciHash, "sha1=" + ciHash[:40], "sha256-" + digest, "sha256_" + ciHash, "sha256/" + digest,
+		"sha256$" + ciHash, "SHA512:" + ciHash + ciHash, "sha1=" + ciHash[:40], "sha256-" + digest, "sha256_" + ciHash,
+		"sha256/" + digest,
 		"sha3-256:" + ciHash, "blake2b:" + ciHash, "md5" + ciHash[:32], "sha256" + ciHash, "*" + strings.ToUpper(ciHash[:40]),
-		"$2b$12$" + ciHash[:53], "$apr1$salt$" + ciHash[:22], "$argon2id$v=19$m=65536,t=3,p=4$c2FsdA$" + digest, "$6$salt$" + digest,
+		"$2b$12$" + ciHash[:53], "$apr1$salt$" + ciHash[:22], "$argon2id$v=19$m=65536,t=3,p=4$c2FsdA$" + digest,
+		"$6$salt$" + digest,
 		"{SHA}" + digest, "{SSHA512}" + digest, "{bcrypt}$2a$10$" + ciHash[:53], "pbkdf2_sha256$600000$salt$" + digest,
 		"pbkdf2:sha256:600000$salt$" + ciHash, "scrypt:32768:8:1$salt$" + ciHash, "SCRAM-SHA-256$4096:" + digest,
 		`"sha256:` + ciHash + `",`, ciHash + ":sha256",
@@ -36,7 +40,8 @@ func TestHashesAreNeverPlainKeys(t *testing.T) {
 		if holder := keys.Holder(strings.Fields(line)[1]); holder != "" || keys.Holder(ciKey) != "ci" {
 			t.Errorf("%s: the value is a key of %q, and ci's key is of %q", line, holder, keys.Holder(ciKey))
 		}
-		if text := log.String(); !strings.Contains(text, "level=ERROR") || !strings.Contains(text, "line 2") || strings.Contains(text, ciHash[:22]) {
+		if text := log.String(); !strings.Contains(text, "level=ERROR") || !strings.Contains(text, "line 2") ||
+			strings.Contains(text, ciHash[:22]) {
 			t.Errorf("%s: the log is %s", line, text)
 		}
 	}
@@ -54,12 +59,16 @@ func TestFileWithOnlySkippedLinesAcceptsNoKey(t *testing.T) {
 
 func TestGeneratedKeysStayKeys(t *testing.T) {
 	t.Parallel()
-	keys := []string{"sk_live_" + ciHash, "shared-secret-of-the-ci", "hashAAAAAAAAAAAAAAAAAA==", "pa$$word:with-punctuation", "sha256-team-key-2026"}
+	keys := []string{
+		"sk_live_" + ciHash, "shared-secret-of-the-ci", "hashAAAAAAAAAAAAAAAAAA==", "pa$$word:with-punctuation",
+		"sha256-team-key-2026",
+	}
 	random := rand.NewChaCha8([32]byte{53})
 	for size := range 3000 {
 		raw := make([]byte, 12+size%40)
 		_, _ = random.Read(raw)
-		keys = append(keys, hex.EncodeToString(raw), base64.StdEncoding.EncodeToString(raw), base64.RawURLEncoding.EncodeToString(raw))
+		keys = append(keys, hex.EncodeToString(raw), base64.StdEncoding.EncodeToString(raw),
+			base64.RawURLEncoding.EncodeToString(raw))
 	}
 	for _, key := range keys {
 		all, notes, err := parse("ci " + key)

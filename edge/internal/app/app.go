@@ -122,8 +122,9 @@ func Run(ctx context.Context, o Options, log *slog.Logger) error {
 func New(ctx context.Context, o Options, log *slog.Logger) (*App, error) {
 	o.Listen.MaxConnections = fitConnectionLimit(o.Listen.MaxConnections, openFileLimit(), log)
 	a := &App{
-		options: o, log: log.With("edge", o.Name), loads: load.NewTracker(), table: table.New(), recentAttempts: &recent.Log{Edge: o.Name},
-		shutdown: make(chan struct{}),
+		options: o, log: log.With("edge", o.Name), loads: load.NewTracker(), table: table.New(),
+		recentAttempts: &recent.Log{Edge: o.Name},
+		shutdown:       make(chan struct{}),
 	}
 	a.proxyCheck = proxyCheck{rules: o.Rules, log: a.log}
 	var err error
@@ -163,12 +164,16 @@ func New(ctx context.Context, o Options, log *slog.Logger) (*App, error) {
 		}
 		seed = filepath.Join(o.Links.SecretsDir, "bus-edge.seed")
 	}
-	bus, err := nc.Connect(ctx, nc.Options{URLs: o.Links.BusURLs, Name: o.Name, Role: "edge", SeedFile: seed, TLS: queueTLS, Log: a.log})
+	bus, err := nc.Connect(ctx, nc.Options{
+		URLs: o.Links.BusURLs, Name: o.Name, Role: "edge", SeedFile: seed, TLS: queueTLS, Log: a.log,
+	})
 	if err != nil {
 		return nil, err
 	}
 	a.bus = bus
-	a.client = queueclient.New(queueclient.Options{Endpoints: o.Links.QueueAPI, Token: token, Name: o.Name, TLS: queueTLS, Log: a.log})
+	a.client = queueclient.New(queueclient.Options{
+		Endpoints: o.Links.QueueAPI, Token: token, Name: o.Name, TLS: queueTLS, Log: a.log,
+	})
 	a.functions = replica.NewSet(a.loads)
 	a.upstream = upstream.New()
 	transport, err := a.setUpWorkers(token)
@@ -179,13 +184,16 @@ func New(ctx context.Context, o Options, log *slog.Logger) (*App, error) {
 	a.forwarder.CallerIdleTimeout = o.Sync.callerIdleTimeout()
 	a.wakes = metrics.NewWakes()
 	a.waker = wake.New(wake.Options{
-		Name: o.Name, Epoch: a.functions.Epoch, MaxPerFunction: o.Sync.MaxPendingPerFunction, MaxTotal: o.Sync.MaxPendingTotal, Rule: a.quotaRule(),
+		Name: o.Name, Epoch: a.functions.Epoch, MaxPerFunction: o.Sync.MaxPendingPerFunction,
+		MaxTotal: o.Sync.MaxPendingTotal, Rule: a.quotaRule(),
 		Publish: func(m *wire.Wake) error { return a.bus.Publish(wire.SubjectWake, m) }, OnWaited: a.wakes.Observe,
 	})
 	a.functions.OnAvailable = a.waker.Recheck
 	a.deliverer = async.New(async.Options{
-		Name: o.Name, Address: o.Listen.Internal, MaxHeld: o.Async.deliveryLimit(), MaxBytes: o.Async.MaxDeliveryBytes, DrainTimeout: o.Drain.Timeout,
-		Open: a.openDeliveryStream, Submit: a.submitOp, ReadBody: a.readBody, Replicas: a.functions, Transport: transport, Log: a.log,
+		Name: o.Name, Address: o.Listen.Internal, MaxHeld: o.Async.deliveryLimit(), MaxBytes: o.Async.MaxDeliveryBytes,
+		DrainTimeout: o.Drain.Timeout,
+		Open:         a.openDeliveryStream, Submit: a.submitOp, ReadBody: a.readBody, Replicas: a.functions,
+		Transport: transport, Log: a.log,
 		Tracer: a.tracer, Recent: a.recentAttempts,
 	})
 	a.functions.SlotsChanged = a.deliverer.NotifySlotsChanged
@@ -257,8 +265,9 @@ func (a *App) newCollector() *dashboard.Collector {
 	o := a.options
 	return &dashboard.Collector{
 		Edge: o.Name, Version: obs.Version, Functions: a.functions, Synced: a.table.Synced, Digest: a.tableDigest,
-		OtherEdges: a.roster.Peers, Demand: a.client.DemandWithHealth, Cluster: a.client.Cluster, TypicalStart: a.waker.TypicalStart,
-		StartedAt: time.Now(),
+		OtherEdges: a.roster.Peers, Demand: a.client.DemandWithHealth, Cluster: a.client.Cluster,
+		TypicalStart: a.waker.TypicalStart,
+		StartedAt:    time.Now(),
 		SubscribeLoads: func(handle func(*wire.LoadReport)) (stop func()) {
 			return subscribe(a, wire.SubjectLoad, func(m *wire.LoadReport, _ string) { handle(m) })
 		},
@@ -302,11 +311,13 @@ func (a *App) quotaRule() quota.Rule {
 //  1. Fail the readiness check, and wait for load balancers to notice.
 //  2. Stop accepting connections, and drain requests and workers.
 //  3. Finish delivering events.
-//  4. Finish async deliveries and end the queue session. The session must last until now, because it keeps scalers from stopping replicas that this edge is still calling.
+//  4. Finish async deliveries and end the queue session. The session must last until now, because it keeps
+//     scalers from stopping replicas that this edge is still calling.
 //  5. Send a final load report.
 //  6. Stop the background tasks. Close disconnects from the bus last.
 func (a *App) Run(ctx context.Context) error {
-	a.log.Info("edge running", "public", a.public.Addr().String(), "internal", a.internal.Addr().String(), "admin", a.admin.Addr().String())
+	a.log.Info("edge running", "public", a.public.Addr().String(), "internal", a.internal.Addr().String(),
+		"admin", a.admin.Addr().String())
 	// The components outlive ctx, but only for the duration of the shutdown steps below, which all have
 	// timeouts.
 	lifetime, stopAll := context.WithCancel(context.WithoutCancel(ctx))
@@ -473,7 +484,9 @@ func (a *App) busRequest(ctx context.Context, subject string, m proto.Message) (
 
 // requestFromOtherEdges sends a request on the bus and collects the replies of the other edges, if there are
 // any.
-func (a *App) requestFromOtherEdges(ctx context.Context, subject string, m proto.Message, timeout time.Duration) ([][]byte, error) {
+func (a *App) requestFromOtherEdges(
+	ctx context.Context, subject string, m proto.Message, timeout time.Duration,
+) ([][]byte, error) {
 	if len(a.roster.Peers()) == 0 {
 		return nil, nil
 	}
@@ -515,7 +528,10 @@ func CheckLinks(links Links, encrypted bool) (exposed bool, err error) {
 		case links.Insecure:
 			exposed = true
 		default:
-			errs = append(errs, fmt.Errorf("refusing to send the edge's token unencrypted to %s on another machine: put ca.crt, tls.crt and tls.key into EDGE_SECRETS_DIR, or allow it with EDGE_INSECURE=true where the network is trusted", u.Host))
+			errs = append(errs,
+				fmt.Errorf("refusing to send the edge's token unencrypted to %s on another machine: "+
+					"put ca.crt, tls.crt and tls.key into EDGE_SECRETS_DIR, "+
+					"or allow it with EDGE_INSECURE=true where the network is trusted", u.Host))
 		}
 	}
 	return exposed, errors.Join(errs...)

@@ -32,7 +32,8 @@ func testOptions(t *testing.T) app.Options {
 		Access: app.Access{CorsAllow: "*"},
 		Sync:   app.Sync{MaxBody: 1 << 20, MaxPendingPerFunction: 10, MaxPendingTotal: 10},
 		Async: app.Async{
-			Deliver: true, MaxDeliveries: 10, MaxDeliveryBytes: 1 << 20, MaxBody: 1 << 20, MaxSubmissions: 10, MaxSubmissionBytes: 1 << 20, EventConcurrency: 10,
+			Deliver: true, MaxDeliveries: 10, MaxDeliveryBytes: 1 << 20, MaxBody: 1 << 20, MaxSubmissions: 10,
+			MaxSubmissionBytes: 1 << 20, EventConcurrency: 10,
 		},
 		Drain: app.Drain{Timeout: time.Second},
 	}
@@ -131,7 +132,8 @@ func TestOversizedHeaderGets431(t *testing.T) {
 			}
 			body, _ := io.ReadAll(response.Body)
 			_ = response.Body.Close()
-			if tooLarge := size > 32<<10; response.ProtoMajor == 2 != http2 || tooLarge != (response.StatusCode == 431) || tooLarge != strings.Contains(string(body), "32768 bytes together (EDGE_MAX_HEADER_BYTES)") {
+			if tooLarge := size > 32<<10; response.ProtoMajor == 2 != http2 || tooLarge != (response.StatusCode == 431) ||
+				tooLarge != strings.Contains(string(body), "32768 bytes together (EDGE_MAX_HEADER_BYTES)") {
 				t.Errorf("%d bytes, %s: %d %s", size, response.Proto, response.StatusCode, body)
 			}
 		}
@@ -150,7 +152,8 @@ func TestHeaderLimitSettings(t *testing.T) {
 		warnings, err := settings.Load("EDGE_", &l, []string{setting})
 		return l, warnings, err
 	}
-	if l, warnings, err := load("Kestrel__Limits__MaxRequestHeadersTotalSize=131072"); err != nil || l.MaxHeaderBytes != 64<<10 || len(warnings) != 1 {
+	if l, warnings, err := load("Kestrel__Limits__MaxRequestHeadersTotalSize=131072"); err != nil ||
+		l.MaxHeaderBytes != 64<<10 || len(warnings) != 1 {
 		t.Errorf("an alias above the maximum: %d, %q, %v", l.MaxHeaderBytes, warnings, err)
 	}
 	if l, _, err := load("EDGE_MAX_HEADER_BYTES=64Ki"); err != nil || l.MaxHeaderBytes != 64<<10 {
@@ -210,7 +213,8 @@ func TestPublicListenerTLS(t *testing.T) {
 	}
 	o := testOptions(t)
 	o.Listen.TLSCertFile, o.Listen.TLSKeyFile = filepath.Join(t.TempDir(), "crt"), filepath.Join(t.TempDir(), "key")
-	if err := errors.Join(os.WriteFile(o.Listen.TLSCertFile, certificate, 0o600), os.WriteFile(o.Listen.TLSKeyFile, key, 0o600)); err != nil {
+	if err := errors.Join(os.WriteFile(o.Listen.TLSCertFile, certificate, 0o600),
+		os.WriteFile(o.Listen.TLSKeyFile, key, 0o600)); err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
@@ -228,7 +232,10 @@ func TestPublicListenerTLS(t *testing.T) {
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(ca.PEM())
 	for _, h2 := range []bool{false, true} {
-		transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots, ServerName: "edge.example", MinVersion: tls.VersionTLS12}, ForceAttemptHTTP2: h2}
+		transport := &http.Transport{
+			TLSClientConfig:   &tls.Config{RootCAs: roots, ServerName: "edge.example", MinVersion: tls.VersionTLS12},
+			ForceAttemptHTTP2: h2,
+		}
 		resp, err := (&http.Client{Transport: transport}).Get("https://" + a.PublicAddr().String() + "/health")
 		if err != nil {
 			t.Fatal(err)

@@ -63,15 +63,20 @@ func (a *App) buildServers() {
 		accessLog = accesslog.New(a.log, o.Traffic.AccessLogPerSecond)
 	}
 	api := httpapi.New(httpapi.Options{
-		Functions: a.functions, Access: o.Rules, Cors: validate.NewCors(o.Access.CorsAllow), Keys: a.keys, OperatorKeys: a.operatorKeys, Limits: o.Listen.requestLimits(), MaxBody: o.Sync.MaxBody, InternalOnPublic: o.Listen.InternalOnPublic,
-		Synced: a.table.Synced, AwaitSynced: a.table.WaitSynced, AccessLog: accessLog, Shed: a.shed, Tracer: a.tracer, Requests: requestCounts, Logger: a.log,
+		Functions: a.functions, Access: o.Rules, Cors: validate.NewCors(o.Access.CorsAllow), Keys: a.keys,
+		OperatorKeys: a.operatorKeys, Limits: o.Listen.requestLimits(), MaxBody: o.Sync.MaxBody,
+		InternalOnPublic: o.Listen.InternalOnPublic,
+		Synced:           a.table.Synced, AwaitSynced: a.table.WaitSynced, AccessLog: accessLog, Shed: a.shed,
+		Tracer:   a.tracer,
+		Requests: requestCounts, Logger: a.log,
 		HealthIssues:  a.checker.Issues,
 		StrictOrigins: o.Access.StrictOrigins, CorsIsDefault: !o.Access.corsGiven, ProgramAgents: o.Access.ProgramAgents,
 		Published: published.Parse(o.Listen.Published), PublicPort: o.Listen.publicPort(), PublicTLS: a.publicCert != nil,
 	})
 	calls := &call.Handler{
-		Waker: a.waker, Forwarder: a.forwarder, Upgraded: quota.NewPool("upgraded connections", int64(o.Listen.MaxUpgraded), rule),
-		Enqueue: api.Handler(route.AsyncFunction), WaitingPage: a.waitingPage,
+		Waker: a.waker, Forwarder: a.forwarder,
+		Upgraded: quota.NewPool("upgraded connections", int64(o.Listen.MaxUpgraded), rule),
+		Enqueue:  api.Handler(route.AsyncFunction), WaitingPage: a.waitingPage,
 	}
 	api.HandleSync(calls.Serve)
 	api.HandleWake(a.waker.Wake, calls.Await)
@@ -81,15 +86,21 @@ func (a *App) buildServers() {
 	})
 	api.HandleHome(obs.Describe("edge"))
 	if o.Listen.Dashboard {
-		api.HandleDashboard(httpapi.Dashboard{Follow: a.feed.Follow, InternalAddr: func() net.Addr { return a.internal.Addr() }})
+		api.HandleDashboard(httpapi.Dashboard{Follow: a.feed.Follow, InternalAddr: func() net.Addr {
+			return a.internal.Addr()
+		}})
 	}
 	budget := message.NewBudget(o.Async.MaxSubmissions, o.Async.MaxSubmissionBytes, rule)
 	accepter := async.Accepter{Submit: a.submitOp, Deliverer: a.deliverer}
-	uploader := async.NewUploader(a.submitOp, func(ctx context.Context) (uint64, error) { return a.deliverer.Session(ctx) })
+	uploader := async.NewUploader(a.submitOp, func(ctx context.Context) (uint64, error) {
+		return a.deliverer.Session(ctx)
+	})
 	polls := quota.NewPool("requests that wait for calls", int64(o.Listen.MaxPolls), rule)
 	api.HandleAsync(httpapi.Async{
 		Accept: accepter.Accept,
-		AcceptLarge: func(ctx context.Context, function string, request *wire.StoredRequest, body *message.BodyStream, o message.CallOptions) (string, error) {
+		AcceptLarge: func(
+			ctx context.Context, function string, request *wire.StoredRequest, body *message.BodyStream, o message.CallOptions,
+		) (string, error) {
 			return uploader.Accept(ctx, function, request, body, o)
 		},
 		Do: a.submitOp, GetCall: a.client.GetCall, GetResult: a.client.GetResult,
@@ -98,7 +109,8 @@ func (a *App) buildServers() {
 	})
 	publicData := o.Data.isPublic(a.log)
 	if publicData {
-		a.log.Warn("data is public: every caller of the public listener may read and write /data, with a key if EDGE_API_KEYS_FILE is set; "+
+		a.log.Warn("data is public: every caller of the public listener may read and write /data, "+
+			"with a key if EDGE_API_KEYS_FILE is set; "+
 			"set EDGE_DATA_VISIBILITY=Private to restrict it to internal callers", "keys", a.keys != nil)
 	}
 	api.HandleData(httpapi.Data{
@@ -117,7 +129,9 @@ func (a *App) buildServers() {
 		Change: a.client.ChangeJobs, GetRun: a.client.GetJobRun, ListRuns: a.client.ListJobRuns, List: a.client.ListJobs,
 		ListSchedules: a.client.ListJobSchedules, Polls: polls, Log: a.log,
 	})
-	api.HandleLogs(httpapi.Logs{Read: a.client.ReadLog, GetRun: a.client.GetJobRun, Polls: polls, Shutdown: a.shutdown, Log: a.log})
+	api.HandleLogs(httpapi.Logs{
+		Read: a.client.ReadLog, GetRun: a.client.GetJobRun, Polls: polls, Shutdown: a.shutdown, Log: a.log,
+	})
 	api.HandleEvents(httpapi.Events{
 		Publish: a.publisher.Publish, MaxMessage: a.publisher.MaxWorkerMessage,
 		Budget: message.NewBudget(o.Async.MaxSubmissions, o.Async.MaxSubmissionBytes, rule), MaxBody: o.Async.EventMaxBody,
@@ -148,7 +162,8 @@ func (a *App) buildServers() {
 		PeerSilence:    o.Sync.callerIdleTimeout(),
 	}
 	if o.Listen.MaxConnections > 0 {
-		public.MaxPerAddress, public.Unlimited = int(rule.CallerLimit(int64(o.Listen.MaxConnections))), o.Rules.IsSharedAddress
+		public.MaxPerAddress = int(rule.CallerLimit(int64(o.Listen.MaxConnections)))
+		public.Unlimited = o.Rules.IsSharedAddress
 	}
 	internal := public
 	internal.Name, internal.Handler = "internal", markActive(api.Internal())
@@ -170,7 +185,9 @@ func (a *App) buildServers() {
 		MaxConns: public.MaxConns, MaxPerAddress: public.MaxPerAddress, Unlimited: public.Unlimited,
 	})
 	a.admin = serve.New(serve.Options{
-		Name: "admin", Handler: serve.Admin{Ready: a.checkReady, Metrics: metricsHandler, Profile: o.Listen.Profile}.Handler(), Log: a.log, HTTP1Only: true,
+		Name: "admin", Handler: serve.Admin{
+			Ready: a.checkReady, Metrics: metricsHandler, Profile: o.Listen.Profile,
+		}.Handler(), Log: a.log, HTTP1Only: true,
 	})
 }
 

@@ -30,7 +30,8 @@ func (c *proxyCheck) checkRecord(record *wire.FunctionRecord) {
 			continue
 		}
 		if c.warned.CompareAndSwap(false, true) {
-			c.log.Warn("a function can pretend to be any caller, because its address is in EDGE_TRUSTED_PROXIES; name the addresses of proxies only",
+			c.log.Warn("a function can pretend to be any caller, because its address is in EDGE_TRUSTED_PROXIES; "+
+				"name the addresses of proxies only",
 				"fn", record.GetName(), "replica", replica.GetName(), "address", address.String())
 		}
 		return

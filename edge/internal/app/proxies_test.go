@@ -24,8 +24,11 @@ func TestReplicaInTrustedProxiesIsLoggedOnce(t *testing.T) {
 		records []*wire.FunctionRecord
 		want    string // expected in the log line; empty if nothing is logged
 	}{
-		{"every pod is trusted", []string{"10.0.0.0/8"}, []*wire.FunctionRecord{newRecord("asleep", ""), newRecord("shop", "10.244.1.7"), newRecord("shop", "10.244.1.8")}, "fn=shop"},
-		{"the proxy alone is trusted", []string{"10.244.1.6/32"}, []*wire.FunctionRecord{newRecord("shop", "10.244.1.7")}, ""},
+		{"every pod is trusted", []string{"10.0.0.0/8"}, []*wire.FunctionRecord{
+			newRecord("asleep", ""), newRecord("shop", "10.244.1.7"), newRecord("shop", "10.244.1.8"),
+		}, "fn=shop"},
+		{"the proxy alone is trusted",
+			[]string{"10.244.1.6/32"}, []*wire.FunctionRecord{newRecord("shop", "10.244.1.7")}, ""},
 		{"a proxy of a laptop", []string{"127.0.0.1/32"}, []*wire.FunctionRecord{newRecord("shop", "127.0.0.1")}, ""},
 		{"no proxy", nil, []*wire.FunctionRecord{newRecord("shop", "10.244.1.7")}, ""},
 	} {

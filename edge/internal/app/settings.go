@@ -71,7 +71,8 @@ type Access struct {
 func (c *Access) Validate() error {
 	for _, part := range c.ProgramAgents {
 		if (access.Programs{part}).MatchesBrowser() {
-			return fmt.Errorf("EDGE_PROGRAM_USER_AGENTS: %q also matches browsers: expected a part that only your program sends, as in billing/", part)
+			return fmt.Errorf("EDGE_PROGRAM_USER_AGENTS: %q also matches browsers: "+
+				"expected a part that only your program sends, as in billing/", part)
 		}
 	}
 	return nil
@@ -109,7 +110,8 @@ func (c *Traffic) Validate() error {
 	if err := c.shedRule().Validate(); err != nil {
 		errs = append(errs, fmt.Errorf("EDGE_RATE_LIMIT_…: %w", err))
 	}
-	return errors.Join(append(errs, requirePositive(map[string]int64{"ACCESS_LOG_PER_SECOND": int64(c.AccessLogPerSecond)}))...)
+	return errors.Join(
+		append(errs, requirePositive(map[string]int64{"ACCESS_LOG_PER_SECOND": int64(c.AccessLogPerSecond)}))...)
 }
 
 // Sync holds the settings for sync calls.
@@ -165,7 +167,8 @@ type Drain struct {
 // Validate implements settings.Validator.
 func (c *Sync) Validate() error {
 	err := requirePositive(map[string]int64{
-		"MAX_BODY_BYTES": c.MaxBody, "PARKED_PER_FUNCTION": int64(c.MaxPendingPerFunction), "PARKED_TOTAL": int64(c.MaxPendingTotal),
+		"MAX_BODY_BYTES": c.MaxBody, "PARKED_PER_FUNCTION": int64(c.MaxPendingPerFunction),
+		"PARKED_TOTAL": int64(c.MaxPendingTotal),
 	})
 	if c.CallerIdle != 0 && c.CallerIdle < time.Second {
 		err = errors.Join(err, fmt.Errorf("EDGE_CALLER_IDLE_TIMEOUT=%s: expected 0, or a second or more", c.CallerIdle))
@@ -186,7 +189,8 @@ func (c *Async) Validate() error {
 	return requirePositive(map[string]int64{
 		"DELIVERIES": int64(c.MaxDeliveries), "DELIVERY_BYTES": c.MaxDeliveryBytes, "MAX_ASYNC_BODY": c.MaxBody,
 		"ASYNC_UPLOADS": c.Uploads, "EVENT_MAX_BODY_BYTES": c.EventMaxBody,
-		"ASYNC_TAKING": c.MaxSubmissions, "ASYNC_TAKING_BYTES": c.MaxSubmissionBytes, "EVENT_CONCURRENCY": int64(c.EventConcurrency),
+		"ASYNC_TAKING": c.MaxSubmissions, "ASYNC_TAKING_BYTES": c.MaxSubmissionBytes,
+		"EVENT_CONCURRENCY": int64(c.EventConcurrency),
 	})
 }
 
@@ -199,7 +203,8 @@ func (c *Listen) Validate() error {
 	if c.CallerPercent < 1 || c.CallerPercent > 100 {
 		errs = append(errs, fmt.Errorf("EDGE_CALLER_PERCENT=%d: expected a percentage from 1 to 100", c.CallerPercent))
 	}
-	errs = append(errs, requirePositive(map[string]int64{"MAX_UPGRADED": int64(c.MaxUpgraded), "MAX_POLLS": int64(c.MaxPolls)}))
+	errs = append(errs,
+		requirePositive(map[string]int64{"MAX_UPGRADED": int64(c.MaxUpgraded), "MAX_POLLS": int64(c.MaxPolls)}))
 	if c.IdleTimeout <= 0 {
 		errs = append(errs, fmt.Errorf("EDGE_IDLE_TIMEOUT=%v: expected a time greater than 0", c.IdleTimeout))
 	}

@@ -79,7 +79,8 @@ func (a *App) setUpWorkers(token string) (*worker.Transport, error) {
 	}
 	poolOptions := upstream.Options{MaxIdle: 512, IdleTimeout: serve.IdleTimeout / 2, MaxHeader: maxPeerHeaderBytes}
 	if a.tlsFiles != nil {
-		serverOptions.TLS, poolOptions.TLS = a.tlsFiles.Server(tlsconf.Names("edge")), a.tlsFiles.Client(tlsconf.Names("edge"))
+		serverOptions.TLS = a.tlsFiles.Server(tlsconf.Names("edge"))
+		poolOptions.TLS = a.tlsFiles.Client(tlsconf.Names("edge"))
 	}
 	a.peerServer, a.peerPool = serve.New(serverOptions), upstream.NewPool(poolOptions)
 	return &worker.Transport{Hub: a.workers, Direct: a.upstream, Peers: a.peerPool, Token: token}, nil

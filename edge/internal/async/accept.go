@@ -73,7 +73,9 @@ type Accepter struct {
 // Accept stores a call in the queue and returns its ID once the call is durable. It waits at most
 // AcceptTimeout. Any error after the ID was generated is a *RefusedError. If the idempotency key was already
 // used for the same request, Accept stores nothing and returns the ID of the first call.
-func (a Accepter) Accept(ctx context.Context, function string, request *wire.StoredRequest, o message.CallOptions) (string, error) {
+func (a Accepter) Accept(
+	ctx context.Context, function string, request *wire.StoredRequest, o message.CallOptions,
+) (string, error) {
 	id, err := callid.New()
 	if err != nil {
 		return "", err
@@ -86,7 +88,8 @@ func (a Accepter) Accept(ctx context.Context, function string, request *wire.Sto
 		return refuse(wire.Code_CODE_INVALID, false, fmt.Errorf("encoding the request: %w", err))
 	}
 	if len(payload) > wire.MaxPayload {
-		return refuse(wire.Code_CODE_TOO_LARGE, false, fmt.Errorf("the request with its headers takes %d bytes of at most %d", len(payload), wire.MaxPayload))
+		return refuse(wire.Code_CODE_TOO_LARGE, false,
+			fmt.Errorf("the request with its headers takes %d bytes of at most %d", len(payload), wire.MaxPayload))
 	}
 	accept := newAccept(id, function, payload, o)
 	if o.IdempotencyKey != "" {
@@ -99,8 +102,9 @@ func (a Accepter) Accept(ctx context.Context, function string, request *wire.Sto
 func newAccept(id callid.ID, function string, payload []byte, o message.CallOptions) *wire.Accept {
 	return &wire.Accept{
 		Id: id[:], Function: function, Payload: payload, Size: uint64(len(payload)),
-		DelayMs: ceilMilliseconds(o.Delay), MaxAgeMs: ceilMilliseconds(o.MaxAge), KeepResultMs: ceilMilliseconds(o.KeepResult),
-		CallerKind: o.From, Workload: o.Workload,
+		DelayMs: ceilMilliseconds(o.Delay), MaxAgeMs: ceilMilliseconds(o.MaxAge),
+		KeepResultMs: ceilMilliseconds(o.KeepResult),
+		CallerKind:   o.From, Workload: o.Workload,
 	}
 }
 
@@ -144,8 +148,12 @@ func (a Accepter) submitAccept(ctx context.Context, id callid.ID, accept *wire.A
 			id = callid.ID(first)
 		}
 		return id.String(), nil
-	case wire.Code_CODE_CONFLICT, wire.Code_CODE_INVALID, wire.Code_CODE_TOO_LARGE, wire.Code_CODE_FULL, wire.Code_CODE_UNAVAILABLE:
-		return "", &RefusedError{id: id, code: code, reason: result.GetReason(), err: fmt.Errorf("the queue answered %v: %s", code, result.GetDetail())}
+	case wire.Code_CODE_CONFLICT, wire.Code_CODE_INVALID, wire.Code_CODE_TOO_LARGE, wire.Code_CODE_FULL,
+		wire.Code_CODE_UNAVAILABLE:
+		return "", &RefusedError{
+			id: id, code: code, reason: result.GetReason(),
+			err: fmt.Errorf("the queue answered %v: %s", code, result.GetDetail()),
+		}
 	default:
 		return refuse(code, true, fmt.Errorf("the queue answered %v: %s", code, result.GetDetail()))
 	}

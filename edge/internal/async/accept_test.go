@@ -32,14 +32,19 @@ func TestAcceptStoresCompleteRequest(t *testing.T) {
 	}
 	for _, size := range []int{0, 10, wire.MaxFrame, 1 << 20} {
 		frames = 0
-		request := &wire.StoredRequest{Method: "POST", Path: "/a%20b", Query: "x", Body: make([]byte, size), Headers: []*wire.Header{{Name: "A", Values: []string{"b"}}}}
+		request := &wire.StoredRequest{
+			Method: "POST", Path: "/a%20b", Query: "x", Body: make([]byte, size),
+			Headers: []*wire.Header{{Name: "A", Values: []string{"b"}}},
+		}
 		text, err := Accepter{Submit: q.newClient().Do}.Accept(t.Context(), "f", request, message.CallOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
 		id, err := callid.Parse(text)
-		if err != nil || string(got.GetId()) != string(id[:]) || got.GetFunction() != "f" || got.GetSize() != uint64(len(got.GetPayload())) {
-			t.Errorf("id %q (%v), accept of %q, %d of %d bytes", text, err, got.GetFunction(), len(got.GetPayload()), got.GetSize())
+		if err != nil || string(got.GetId()) != string(id[:]) || got.GetFunction() != "f" ||
+			got.GetSize() != uint64(len(got.GetPayload())) {
+			t.Errorf("id %q (%v), accept of %q, %d of %d bytes", text, err, got.GetFunction(), len(got.GetPayload()),
+				got.GetSize())
 		}
 		var back wire.StoredRequest
 		if err := proto.Unmarshal(got.GetPayload(), &back); err != nil || !proto.Equal(&back, request) {
@@ -65,7 +70,8 @@ func TestAcceptForwardsCallOptions(t *testing.T) {
 	if err != nil || id != first.String() {
 		t.Errorf("id %s (%v), want that of the first call, %s", id, err, first)
 	}
-	if got.GetDelayMs() != 1 || got.GetMaxAgeMs() != 3_600_000 || got.GetKeepResultMs() != 90_000 || got.GetIdempotencyKey() != "k" {
+	if got.GetDelayMs() != 1 || got.GetMaxAgeMs() != 3_600_000 || got.GetKeepResultMs() != 90_000 ||
+		got.GetIdempotencyKey() != "k" {
 		t.Errorf("accept %v", got)
 	}
 	hash := message.Fingerprint(postRequest("/"))
@@ -107,11 +113,13 @@ func TestAcceptMapsFailuresToRefusedError(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 			continue
 		}
-		if _, bad := callid.Parse(refused.ID()); refused.Code() != c.code || refused.OutcomeUnknown() != c.unknown || bad != nil {
+		if _, bad := callid.Parse(refused.ID()); refused.Code() != c.code ||
+			refused.OutcomeUnknown() != c.unknown || bad != nil {
 			t.Errorf("%s: code %v, unknown %v, id %q", name, refused.Code(), refused.OutcomeUnknown(), refused.ID())
 		}
 	}
-	_, err := Accepter{Submit: respondWith(wire.Code_CODE_OK)}.Accept(t.Context(), "f", &wire.StoredRequest{Body: make([]byte, wire.MaxPayload+1)}, message.CallOptions{})
+	_, err := Accepter{Submit: respondWith(wire.Code_CODE_OK)}.Accept(t.Context(), "f",
+		&wire.StoredRequest{Body: make([]byte, wire.MaxPayload+1)}, message.CallOptions{})
 	var refused *RefusedError
 	if !errors.As(err, &refused) || refused.Code() != wire.Code_CODE_TOO_LARGE || refused.OutcomeUnknown() {
 		t.Errorf("over the limit: %v", err)

@@ -42,7 +42,10 @@ func (d *Deliverer) newStoredBody(g *wire.Grant) *storedBody {
 	}
 	s := &storedBody{}
 	s.Body = upstream.Body{Size: int64(g.GetBodySize()), Open: func(ctx context.Context) io.ReadCloser {
-		return &checksumReader{body: s, chunks: d.opts.ReadBody(ctx, g.GetId(), g.GetFence(), g.GetBodySize()), remaining: g.GetBodySize(), wantSum: g.GetBodySum()}
+		return &checksumReader{
+			body: s, chunks: d.opts.ReadBody(ctx, g.GetId(), g.GetFence(), g.GetBodySize()), remaining: g.GetBodySize(),
+			wantSum: g.GetBodySum(),
+		}
 	}}
 	return s
 }
@@ -63,10 +66,12 @@ func (d *Deliverer) explainBodyFailure(ctx context.Context, a *attempt, body *st
 	case err == nil, ctx.Err() != nil: // cancellation also fails the read
 		return "", false
 	case errors.Is(err, errChecksum):
-		d.opts.Log.Error("request aborted: stored body does not match its checksum", "call", a.id.String(), "fn", a.grant.GetFunction(), "bytes", a.grant.GetBodySize())
+		d.opts.Log.Error("request aborted: stored body does not match its checksum",
+			"call", a.id.String(), "fn", a.grant.GetFunction(), "bytes", a.grant.GetBodySize())
 		return errChecksum.Error(), true
 	default:
-		d.opts.Log.Warn("request aborted: reading the stored body failed", "call", a.id.String(), "fn", a.grant.GetFunction(), "err", err)
+		d.opts.Log.Warn("request aborted: reading the stored body failed",
+			"call", a.id.String(), "fn", a.grant.GetFunction(), "err", err)
 		return "the stored body could not be read to its end", true
 	}
 }

@@ -112,9 +112,11 @@ type connection struct {
 // New returns a Deliverer with a new incarnation.
 func New(opts Options) *Deliverer {
 	return &Deliverer{
-		opts: opts, incarnation: uuid.NewString() + wire.WorkerSupportSuffix, transport: message.Transport{Upstream: opts.Transport},
+		opts: opts, incarnation: uuid.NewString() + wire.WorkerSupportSuffix,
+		transport:      message.Transport{Upstream: opts.Transport},
 		responseBudget: message.NewBudget(math.MaxInt64, opts.MaxBytes, quota.Rule{Percent: 100}),
-		sessionOpened:  make(chan struct{}), held: map[attemptKey]*attempt{}, expected: map[callid.ID]struct{}{}, recordWatchers: map[string]map[notify.Signal]struct{}{},
+		sessionOpened:  make(chan struct{}), held: map[attemptKey]*attempt{}, expected: map[callid.ID]struct{}{},
+		recordWatchers: map[string]map[notify.Signal]struct{}{},
 	}
 }
 
@@ -350,7 +352,9 @@ func (d *Deliverer) takePendingMessages(c *connection, heartbeatDue, withList bo
 	withList = withList || c.listRequested
 	if heartbeatDue || withList {
 		c.listRequested = false
-		messages = append(messages, &wire.DeliverUp{Up: &wire.DeliverUp_Heartbeat{Heartbeat: newHeartbeat(d.held, d.expected, withList)}})
+		messages = append(messages, &wire.DeliverUp{
+			Up: &wire.DeliverUp_Heartbeat{Heartbeat: newHeartbeat(d.held, d.expected, withList)},
+		})
 	}
 	return messages
 }
@@ -437,7 +441,9 @@ func (d *Deliverer) closeSession(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, shutdownStepTimeout)
 	defer cancel()
-	_, err := d.opts.Submit(ctx, &wire.Op{Op: &wire.Op_CloseSession{CloseSession: &wire.CloseSession{Session: session, Incarnation: d.incarnation}}})
+	_, err := d.opts.Submit(ctx, &wire.Op{
+		Op: &wire.Op_CloseSession{CloseSession: &wire.CloseSession{Session: session, Incarnation: d.incarnation}},
+	})
 	if err != nil {
 		d.opts.Log.Warn("closing the session with the queue", "session", session, "err", err)
 	}

@@ -28,7 +28,8 @@ func TestHelloHeartbeatAndCapacity(t *testing.T) {
 		session, _ := e.Session(t.Context())
 		first <- session
 	}()
-	if h := s.hello; h.GetName() != "edge-0" || h.GetIncarnation() != e.Incarnation() || h.GetCapacity().GetMaxHeld() != 8 || len(h.GetHeld()) != 0 {
+	if h := s.hello; h.GetName() != "edge-0" || h.GetIncarnation() != e.Incarnation() ||
+		h.GetCapacity().GetMaxHeld() != 8 || len(h.GetHeld()) != 0 {
 		t.Errorf("hello %v", h)
 	}
 	s.sendWelcome(41)
@@ -74,7 +75,11 @@ func TestAttemptCarriesRequestAndAttemptHeaders(t *testing.T) {
 	s := q.nextStream().sendWelcome(1)
 	for _, method := range []string{"PUT", "GET", "HEAD", "DELETE"} {
 		for attempt := uint32(1); attempt <= 3; attempt++ {
-			request := &wire.StoredRequest{Method: method, Path: "/a%2Fb/", Query: "q=%20", Headers: []*wire.Header{{Name: "Accept", Values: []string{"text/x"}}, {Name: "Slimfaas-Last-Try", Values: []string{"forged"}}}}
+			request := &wire.StoredRequest{
+				Method: method, Path: "/a%2Fb/", Query: "q=%20", Headers: []*wire.Header{
+					{Name: "Accept", Values: []string{"text/x"}}, {Name: "Slimfaas-Last-Try", Values: []string{"forged"}},
+				},
+			}
 			if method == "PUT" {
 				request.Body = []byte("body")
 			}
@@ -83,10 +88,12 @@ func TestAttemptCarriesRequestAndAttemptHeaders(t *testing.T) {
 			copy(g.GetId(), []byte{0x01, 0x7f, 0x22, 0xe2, 0x79, 0xb0}) // the time of RFC 9562's example
 			s.sendGrant(g)
 			got := mustReceive(t, "the call", calls)
-			if got.method != method || got.uri != "/a%2Fb/?q=%20" || got.body != string(request.GetBody()) || got.header.Get("Accept") != "text/x" {
+			if got.method != method || got.uri != "/a%2Fb/?q=%20" || got.body != string(request.GetBody()) ||
+				got.header.Get("Accept") != "text/x" {
 				t.Errorf("the function got %+v", got)
 			}
-			if h := got.header; h.Get("SlimFaas-Element-Id") != grantCallID(g) || h.Get("SlimFaas-Try-Number") != strconv.Itoa(int(attempt-1)) ||
+			if h := got.header; h.Get("SlimFaas-Element-Id") != grantCallID(g) ||
+				h.Get("SlimFaas-Try-Number") != strconv.Itoa(int(attempt-1)) ||
 				h.Get("Slimfaas-Last-Try") != strconv.FormatBool(attempt == 3) || len(h["Slimfaas-Last-Try"]) != 1 {
 				t.Errorf("attempt %d of 3 carried %v", attempt, h)
 			}
@@ -134,7 +141,9 @@ func TestResultReportsResponseStatusOrFailure(t *testing.T) {
 		status  uint32
 		reason  string
 	}{
-		{"/200", outcomeResponded, 200, ""}, {"/202", outcomeResponded, 202, ""}, {"/302", outcomeResponded, 302, function.ExplainUnsuccessfulStatus("DefaultAsync", 302, "/elsewhere")}, {"/404", outcomeResponded, 404, ""}, {"/500", outcomeResponded, 500, ""},
+		{"/200", outcomeResponded, 200, ""}, {"/202", outcomeResponded, 202, ""},
+		{"/302", outcomeResponded, 302, function.ExplainUnsuccessfulStatus("DefaultAsync", 302, "/elsewhere")},
+		{"/404", outcomeResponded, 404, ""}, {"/500", outcomeResponded, 500, ""},
 		{"/broken-body", outcomeResponded, 200, ""},
 		{"/cut", outcomeNoResponse, 0, "the function closed the connection without an answer"},
 		{"/hang", outcomeNoResponse, 0, "no answer within 300ms (DefaultAsync.HttpTimeout of SlimFaas/Configuration)"},
@@ -174,7 +183,8 @@ func TestAttemptIsReleasedWhenBusyReplicaBecomesUnready(t *testing.T) {
 		return e.set.All()[0].Load().Counts().Deliveries == 1
 	})
 	e.setReplica(full.Addr().String(), wire.ReplicaState_REPLICA_STATE_STARTING)
-	checkResult(t, s.awaitResult(), g, outcomeReleased, 0, "the replica was busy, and ceased to be ready before it took the connection")
+	checkResult(t, s.awaitResult(), g, outcomeReleased, 0,
+		"the replica was busy, and ceased to be ready before it took the connection")
 }
 
 func TestUndeliverableGrantsAreRejected(t *testing.T) {
@@ -218,7 +228,9 @@ func TestGrantWaitsForFunctionRecord(t *testing.T) {
 	s := q.nextStream().sendWelcome(1)
 	g := newGrant(t, 1, postRequest("/"))
 	s.sendGrant(g)
-	testkit.Eventually(t, testTimeout, "the attempt waits for its function's record", func() bool { return e.hasRecordWatcher("f") })
+	testkit.Eventually(t, testTimeout, "the attempt waits for its function's record", func() bool {
+		return e.hasRecordWatcher("f")
+	})
 	e.startReplica(func(http.ResponseWriter, *http.Request) {})
 	checkResult(t, s.awaitResult(), g, outcomeResponded, 200, "")
 }
@@ -312,7 +324,9 @@ func TestWithdrawCancelsAttemptWithoutResult(t *testing.T) {
 	s.sendGrant(g)
 	mustReceive(t, "the call", running)
 	withdraw := func(fence uint64) {
-		s.sendMessage(&wire.DeliverDown{Down: &wire.DeliverDown_Withdraw{Withdraw: &wire.Withdraw{Id: g.GetId(), Fence: fence, Reason: "callback came"}}})
+		s.sendMessage(&wire.DeliverDown{
+			Down: &wire.DeliverDown_Withdraw{Withdraw: &wire.Withdraw{Id: g.GetId(), Fence: fence, Reason: "callback came"}},
+		})
 	}
 	withdraw(99) // wrong fence, so it is ignored
 	withdraw(1)
@@ -343,7 +357,11 @@ func TestLargePayloadIsAssembledFromFrames(t *testing.T) {
 		return g
 	}
 	frame := func(fence uint64, from, to int) {
-		s.sendMessage(&wire.DeliverDown{Down: &wire.DeliverDown_GrantFrame{GrantFrame: &wire.GrantFrame{Id: template.GetId(), Fence: fence, Offset: uint64(from), Data: payload[from:to]}}})
+		s.sendMessage(&wire.DeliverDown{
+			Down: &wire.DeliverDown_GrantFrame{
+				GrantFrame: &wire.GrantFrame{Id: template.GetId(), Fence: fence, Offset: uint64(from), Data: payload[from:to]},
+			},
+		})
 	}
 	g := begin(1)
 	for from := wire.MaxFrame; from < len(payload); from += wire.MaxFrame {
@@ -418,7 +436,11 @@ func TestEdgeReconnectsAfterNotLeader(t *testing.T) {
 	q := newFakeQueue(t)
 	startEdge(t, q)
 	s := q.nextStream()
-	s.sendMessage(&wire.DeliverDown{Down: &wire.DeliverDown_NotLeader{NotLeader: &wire.NotLeader{LeaderName: "queue-0", LeaderApi: q.server.Listener.Addr().String()}}})
+	s.sendMessage(&wire.DeliverDown{
+		Down: &wire.DeliverDown_NotLeader{
+			NotLeader: &wire.NotLeader{LeaderName: "queue-0", LeaderApi: q.server.Listener.Addr().String()},
+		},
+	})
 	s = q.nextStream().sendWelcome(1)
 	s.sendMessage(&wire.DeliverDown{Down: &wire.DeliverDown_NotLeader{NotLeader: &wire.NotLeader{}}})
 	s = q.nextStream().sendWelcome(1)
@@ -498,7 +520,8 @@ func TestParseRetryAfter(t *testing.T) {
 	t.Parallel()
 	now := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	for value, want := range map[string]time.Duration{
-		"": 0, "0": 0, "7": 7 * time.Second, " 7 ": 7 * time.Second, "-1": 0, "soon": 0, "1.5": 0, "99999999999": 0, "86400": time.Hour,
+		"": 0, "0": 0, "7": 7 * time.Second, " 7 ": 7 * time.Second, "-1": 0, "soon": 0, "1.5": 0, "99999999999": 0,
+		"86400": time.Hour,
 		now.Add(90 * time.Second).Format(http.TimeFormat): 90 * time.Second, now.Add(-time.Hour).Format(http.TimeFormat): 0,
 	} {
 		if got := parseRetryAfter(value, now); got != want {

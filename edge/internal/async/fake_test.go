@@ -76,11 +76,17 @@ func (q *fakeQueue) newClient() *queueclient.Client {
 	return c
 }
 
-func (q *fakeQueue) Cluster(context.Context, *connect.Request[wire.ClusterRequest]) (*connect.Response[wire.ClusterResponse], error) {
-	return connect.NewResponse(&wire.ClusterResponse{Node: "queue-0", Leader: "queue-0", LeaderApi: q.server.Listener.Addr().String()}), nil
+func (q *fakeQueue) Cluster(
+	context.Context, *connect.Request[wire.ClusterRequest],
+) (*connect.Response[wire.ClusterResponse], error) {
+	return connect.NewResponse(&wire.ClusterResponse{
+		Node: "queue-0", Leader: "queue-0", LeaderApi: q.server.Listener.Addr().String(),
+	}), nil
 }
 
-func (q *fakeQueue) Submit(_ context.Context, r *connect.Request[wire.SubmitRequest]) (*connect.Response[wire.SubmitResponse], error) {
+func (q *fakeQueue) Submit(
+	_ context.Context, r *connect.Request[wire.SubmitRequest],
+) (*connect.Response[wire.SubmitResponse], error) {
 	resp := &wire.SubmitResponse{}
 	for _, op := range r.Msg.GetOps() {
 		result, err := q.submit(op)
@@ -92,7 +98,9 @@ func (q *fakeQueue) Submit(_ context.Context, r *connect.Request[wire.SubmitRequ
 	return connect.NewResponse(resp), nil
 }
 
-func (q *fakeQueue) ReadPayload(_ context.Context, r *connect.Request[wire.ReadPayloadRequest], s *connect.ServerStream[wire.ReadPayloadResponse]) error {
+func (q *fakeQueue) ReadPayload(
+	_ context.Context, r *connect.Request[wire.ReadPayloadRequest], s *connect.ServerStream[wire.ReadPayloadResponse],
+) error {
 	return q.read(r.Msg, func(data []byte) error { return s.Send(&wire.ReadPayloadResponse{Data: data}) })
 }
 
@@ -101,7 +109,10 @@ func (q *fakeQueue) Deliver(ctx context.Context, conn *connect.BidiStream[wire.D
 	if err != nil {
 		return err
 	}
-	s := &fakeStream{t: q.t, hello: first.GetHello(), up: make(chan *wire.DeliverUp, 64), conn: conn, disconnect: make(chan struct{}), edgeClosed: make(chan struct{})}
+	s := &fakeStream{
+		t: q.t, hello: first.GetHello(), up: make(chan *wire.DeliverUp, 64), conn: conn, disconnect: make(chan struct{}),
+		edgeClosed: make(chan struct{}),
+	}
 	q.streams <- s
 	var reader sync.WaitGroup
 	reader.Go(func() {
@@ -144,7 +155,9 @@ func (q *fakeQueue) nextStream() *fakeStream {
 
 // sendWelcome responds to the edge's hello.
 func (s *fakeStream) sendWelcome(session uint64) *fakeStream {
-	s.sendMessage(&wire.DeliverDown{Down: &wire.DeliverDown_Welcome{Welcome: &wire.Welcome{Session: session, TtlMs: 4000, Node: "queue-0"}}})
+	s.sendMessage(&wire.DeliverDown{
+		Down: &wire.DeliverDown_Welcome{Welcome: &wire.Welcome{Session: session, TtlMs: 4000, Node: "queue-0"}},
+	})
 	return s
 }
 
@@ -163,7 +176,9 @@ func (s *fakeStream) sendMessage(m *wire.DeliverDown) {
 func (s *fakeStream) closeStream() { s.once.Do(func() { close(s.disconnect) }) }
 
 func (s *fakeStream) sendAck(r *wire.TryResult, code wire.Code) {
-	s.sendMessage(&wire.DeliverDown{Down: &wire.DeliverDown_ResultAck{ResultAck: &wire.ResultAck{Id: r.GetId(), Fence: r.GetFence(), Code: code}}})
+	s.sendMessage(&wire.DeliverDown{
+		Down: &wire.DeliverDown_ResultAck{ResultAck: &wire.ResultAck{Id: r.GetId(), Fence: r.GetFence(), Code: code}},
+	})
 }
 
 func (s *fakeStream) sendGrant(g *wire.Grant) {
@@ -189,7 +204,9 @@ func awaitMessage[T any](s *fakeStream, what string, pick func(*wire.DeliverUp) 
 
 func (s *fakeStream) awaitResult() *wire.TryResult {
 	s.t.Helper()
-	return awaitMessage(s, "result", func(up *wire.DeliverUp) (*wire.TryResult, bool) { return up.GetResult(), up.GetResult() != nil })
+	return awaitMessage(s, "result", func(up *wire.DeliverUp) (*wire.TryResult, bool) {
+		return up.GetResult(), up.GetResult() != nil
+	})
 }
 
 func (s *fakeStream) awaitHeartbeat(ok func(*wire.HeldHeartbeat) bool) *wire.HeldHeartbeat {
@@ -201,7 +218,9 @@ func (s *fakeStream) awaitHeartbeat(ok func(*wire.HeldHeartbeat) bool) *wire.Hel
 
 func (s *fakeStream) awaitCapacity() uint32 {
 	s.t.Helper()
-	return awaitMessage(s, "capacity", func(up *wire.DeliverUp) (uint32, bool) { return up.GetCapacity().GetMaxHeld(), up.GetCapacity() != nil })
+	return awaitMessage(s, "capacity", func(up *wire.DeliverUp) (uint32, bool) {
+		return up.GetCapacity().GetMaxHeld(), up.GetCapacity() != nil
+	})
 }
 
 // testEdge is a Deliverer that runs against a fakeQueue.
@@ -220,7 +239,8 @@ func startEdge(t *testing.T, q *fakeQueue, overrides ...func(*Options)) *testEdg
 	pool := upstream.New()
 	t.Cleanup(pool.Close)
 	o := Options{
-		Name: "edge-0", Address: "127.0.0.1:1", MaxHeld: 8, MaxBytes: 64 << 20, DrainTimeout: testTimeout, Replicas: set, Transport: pool, Log: discardLogger(),
+		Name: "edge-0", Address: "127.0.0.1:1", MaxHeld: 8, MaxBytes: 64 << 20, DrainTimeout: testTimeout, Replicas: set,
+		Transport: pool, Log: discardLogger(),
 		Open:   func(ctx context.Context) (Stream, string, error) { return client.Deliver(ctx) },
 		Submit: func(ctx context.Context, op *wire.Op) (*wire.OpResult, error) { return client.Do(ctx, op) },
 		ReadBody: func(ctx context.Context, id []byte, fence, size uint64) ChunkReader {
@@ -293,7 +313,9 @@ func postRequest(path string) *wire.StoredRequest {
 
 func grantCallID(g *wire.Grant) string { return callid.ID(g.GetId()).String() }
 
-func checkResult(t *testing.T, got *wire.TryResult, g *wire.Grant, outcome wire.TryOutcome, status uint32, reason string) {
+func checkResult(
+	t *testing.T, got *wire.TryResult, g *wire.Grant, outcome wire.TryOutcome, status uint32, reason string,
+) {
 	t.Helper()
 	want := &wire.TryResult{Id: g.GetId(), Fence: g.GetFence(), Outcome: outcome, Status: status, Error: reason}
 	if !proto.Equal(got, want) {

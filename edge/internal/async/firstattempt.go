@@ -14,7 +14,8 @@ import (
 func (d *Deliverer) ExpectFirstAttempt(id callid.ID) (session uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.conn == nil || d.draining || d.capacityLocked() < d.opts.MaxHeld || len(d.held)+len(d.expected) >= int(d.opts.MaxHeld) {
+	if d.conn == nil || d.draining || d.capacityLocked() < d.opts.MaxHeld ||
+		len(d.held)+len(d.expected) >= int(d.opts.MaxHeld) {
 		return 0
 	}
 	d.expected[id] = struct{}{}

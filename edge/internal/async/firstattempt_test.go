@@ -24,7 +24,9 @@ func grantOnAccept(q *fakeQueue, accepts chan<- *wire.Accept, grantFor func(*wir
 }
 
 func firstAttemptGrant(a *wire.Accept) *wire.Grant {
-	return &wire.Grant{Id: a.GetId(), Function: a.GetFunction(), Fence: 7, Replica: "r", DeadlineMs: 10_000, TryNumber: 1, MaxTries: 3}
+	return &wire.Grant{
+		Id: a.GetId(), Function: a.GetFunction(), Fence: 7, Replica: "r", DeadlineMs: 10_000, TryNumber: 1, MaxTries: 3,
+	}
 }
 
 func TestFirstAttemptIsMadeFromMemory(t *testing.T) {
@@ -36,7 +38,8 @@ func TestFirstAttemptIsMadeFromMemory(t *testing.T) {
 	calls := make(chan string, 1)
 	e.startReplica(func(_ http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
-		calls <- r.Method + r.RequestURI + string(body) + r.Header.Get("SlimFaas-Element-Id") + r.Header.Get("SlimFaas-Try-Number")
+		calls <- r.Method + r.RequestURI + string(body) + r.Header.Get("SlimFaas-Element-Id") +
+			r.Header.Get("SlimFaas-Try-Number")
 	})
 	s := q.nextStream().sendWelcome(5)
 	s.awaitHeartbeat(func(h *wire.HeldHeartbeat) bool { return h.GetListed() })
@@ -44,7 +47,8 @@ func TestFirstAttemptIsMadeFromMemory(t *testing.T) {
 	for _, body := range []int{4, wire.MaxFrame + 10} {
 		request := postRequest("/x")
 		request.Body = make([]byte, body)
-		id, err := Accepter{Submit: q.newClient().Do, Deliverer: e.Deliverer}.Accept(t.Context(), "f", request, message.CallOptions{})
+		id, err := Accepter{Submit: q.newClient().Do, Deliverer: e.Deliverer}.Accept(t.Context(), "f", request,
+			message.CallOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -77,7 +81,8 @@ func TestExpectedCallIsListedAsHeld(t *testing.T) {
 	}
 	s.sendMessage(&wire.DeliverDown{Down: &wire.DeliverDown_ListHeld{ListHeld: &wire.ListHeld{}}})
 	h := s.awaitHeartbeat(func(h *wire.HeldHeartbeat) bool { return h.GetListed() })
-	if h.GetCount() != 0 || h.GetHash() != 0 || len(h.GetHeld()) != 1 || string(h.GetHeld()[0].GetId()) != string(id[:]) || h.GetHeld()[0].GetFence() != 0 {
+	if h.GetCount() != 0 || h.GetHash() != 0 || len(h.GetHeld()) != 1 ||
+		string(h.GetHeld()[0].GetId()) != string(id[:]) || h.GetHeld()[0].GetFence() != 0 {
 		t.Errorf("%v", h)
 	}
 	s.closeStream()
@@ -107,7 +112,8 @@ func TestFirstAttemptIsRequestedOnlyWhenPossible(t *testing.T) {
 	e := startEdge(t, q, func(o *Options) { o.MaxHeld = 1 })
 	accept := func(o message.CallOptions) uint64 {
 		t.Helper()
-		if _, err := (Accepter{Submit: q.newClient().Do, Deliverer: e.Deliverer}).Accept(t.Context(), "f", postRequest("/"), o); err != nil {
+		if _, err := (Accepter{Submit: q.newClient().Do, Deliverer: e.Deliverer}).Accept(t.Context(), "f", postRequest("/"),
+			o); err != nil {
 			t.Fatal(err)
 		}
 		return mustReceive(t, "accept", accepts).GetRunSession()

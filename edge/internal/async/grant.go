@@ -194,14 +194,16 @@ func (d *Deliverer) handleResultAck(ack *wire.ResultAck) {
 	switch ack.GetCode() {
 	case wire.Code_CODE_OK:
 	case wire.Code_CODE_STALE, wire.Code_CODE_NOT_FOUND:
-		d.opts.Log.Info("attempt result is no longer needed", "call", k.id.String(), "fn", a.grant.GetFunction(), "code", ack.GetCode().String())
+		d.opts.Log.Info("attempt result is no longer needed", "call", k.id.String(), "fn", a.grant.GetFunction(),
+			"code", ack.GetCode().String())
 	case wire.Code_CODE_UNAVAILABLE, wire.Code_CODE_UNKNOWN, wire.Code_CODE_FULL, wire.Code_CODE_INTERNAL:
 		if a.result != nil {
 			d.toResend = append(d.toResend, a)
 		}
 		return
 	default:
-		d.opts.Log.Error("the queue refused a result", "call", k.id.String(), "fn", a.grant.GetFunction(), "code", ack.GetCode().String())
+		d.opts.Log.Error("the queue refused a result", "call", k.id.String(), "fn", a.grant.GetFunction(),
+			"code", ack.GetCode().String())
 	}
 	d.dropLocked(a)
 }

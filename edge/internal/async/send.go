@@ -42,7 +42,9 @@ func attemptTimeout(g *wire.Grant) time.Duration {
 
 // runAttempt sends the call to its replica and returns the result. If memory is not nil, the result includes
 // the function's response, which is charged to memory.
-func (d *Deliverer) runAttempt(ctx context.Context, a *attempt, payload []byte, memory *message.Reservation) *wire.TryResult {
+func (d *Deliverer) runAttempt(
+	ctx context.Context, a *attempt, payload []byte, memory *message.Reservation,
+) *wire.TryResult {
 	g := a.grant
 	lease, ok := d.reserveReplica(ctx, g.GetFunction(), g.GetReplica())
 	if !ok {
@@ -77,15 +79,20 @@ func (d *Deliverer) runAttempt(ctx context.Context, a *attempt, payload []byte, 
 		lease.Function.Outcomes.RecordAttempt(int(result.GetStatus()), took)
 	}
 	d.opts.Recent.Add(&wire.Attempt{
-		Function: g.GetFunction(), Call: slices.Clone(a.id[:]), Replica: g.GetReplica(), Number: number + 1, BeganUnixMs: began.UnixMilli(),
-		TookMs: uint64(took.Milliseconds()), Status: result.GetStatus(), Error: result.GetError(), //nolint:gosec // not negative
+		Function: g.GetFunction(), Call: slices.Clone(a.id[:]), Replica: g.GetReplica(), Number: number + 1,
+		BeganUnixMs: began.UnixMilli(),
+		//nolint:gosec // not negative
+		TookMs: uint64(took.Milliseconds()), Status: result.GetStatus(), Error: result.GetError(),
 	})
 	span.End(result.GetStatus(), result.GetError())
 	return result
 }
 
 // sendRequest sends the request to the leased replica and converts the outcome to a result.
-func (d *Deliverer) sendRequest(ctx context.Context, a *attempt, lease *replica.Lease, request *wire.StoredRequest, extra http.Header, memory *message.Reservation) *wire.TryResult {
+func (d *Deliverer) sendRequest(
+	ctx context.Context, a *attempt, lease *replica.Lease, request *wire.StoredRequest, extra http.Header,
+	memory *message.Reservation,
+) *wire.TryResult {
 	g := a.grant
 	body := d.newStoredBody(g)
 	resp, err := d.transport.SendCall(ctx, message.TargetOf(lease), request, body.upstreamBody(), extra, memory)

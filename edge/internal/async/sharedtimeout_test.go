@@ -24,7 +24,8 @@ func TestTimeoutContextIsSharedForFivePercent(t *testing.T) {
 			t.Error("context still shared after a twentieth of the timeout")
 		}
 		<-first.Done()
-		if elapsed := time.Since(began); elapsed != d || context.Cause(first) != context.DeadlineExceeded { //nolint:errorlint // the cause is not wrapped
+		//nolint:errorlint // the cause is not wrapped
+		if elapsed := time.Since(began); elapsed != d || context.Cause(first) != context.DeadlineExceeded {
 			t.Errorf("first context expired after %v: %v", elapsed, context.Cause(first))
 		}
 		<-second.Done()

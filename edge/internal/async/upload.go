@@ -64,7 +64,9 @@ type Body interface {
 
 // Accept is like Accepter.Accept, but reads the request body from body. If reading fails, it returns that
 // error and no call is stored.
-func (u *Uploader) Accept(ctx context.Context, function string, request *wire.StoredRequest, body Body, o message.CallOptions) (string, error) {
+func (u *Uploader) Accept(
+	ctx context.Context, function string, request *wire.StoredRequest, body Body, o message.CallOptions,
+) (string, error) {
 	id, err := callid.New()
 	if err != nil {
 		return "", err
@@ -74,11 +76,16 @@ func (u *Uploader) Accept(ctx context.Context, function string, request *wire.St
 	case err != nil:
 		return "", &RefusedError{id: id, code: wire.Code_CODE_INVALID, err: fmt.Errorf("encoding the request: %w", err)}
 	case len(payload) > wire.MaxFrame:
-		return "", &RefusedError{id: id, code: wire.Code_CODE_TOO_LARGE, err: fmt.Errorf("the request without its body takes %d bytes of at most %d", len(payload), wire.MaxFrame)}
+		return "", &RefusedError{
+			id: id, code: wire.Code_CODE_TOO_LARGE,
+			err: fmt.Errorf("the request without its body takes %d bytes of at most %d", len(payload), wire.MaxFrame),
+		}
 	}
 	session, err := u.awaitSession(ctx)
 	if err != nil {
-		return "", &RefusedError{id: id, code: wire.Code_CODE_UNAVAILABLE, err: fmt.Errorf("this edge has no session with the queue yet: %w", err)}
+		return "", &RefusedError{
+			id: id, code: wire.Code_CODE_UNAVAILABLE, err: fmt.Errorf("this edge has no session with the queue yet: %w", err),
+		}
 	}
 	x := &upload{Uploader: u, id: id, session: session, callerKind: o.From, sum: crc32.New(castagnoli)}
 	if o.IdempotencyKey != "" {
@@ -243,7 +250,9 @@ func (x *upload) putPart(ctx context.Context, number uint32, data []byte, previo
 		case errors.Is(err, queueclient.ErrNoLeader) && ctx.Err() == nil:
 			continue // keep waiting for a leader until partSubmitTimeout
 		}
-		refusal := &RefusedError{id: x.id, code: wire.Code_CODE_UNAVAILABLE, err: fmt.Errorf("part %d of the body: %w", number, err)}
+		refusal := &RefusedError{
+			id: x.id, code: wire.Code_CODE_UNAVAILABLE, err: fmt.Errorf("part %d of the body: %w", number, err),
+		}
 		switch {
 		case err == nil:
 			refusal.err = fmt.Errorf("part %d of the body: the queue answered %v: %s", number, code, result.GetDetail())

@@ -89,15 +89,18 @@ func TestUploadStoresCompleteBody(t *testing.T) {
 		p := &fakeUploadQueue{}
 		sent := patternBytes(size)
 		request := &wire.StoredRequest{Method: "POST", Path: "/x"}
-		text, err := NewUploader(p.submit, fixedSession).Accept(t.Context(), "f", request, testBody{iotest.HalfReader(bytes.NewReader(sent))}, message.CallOptions{IdempotencyKey: "k", KeepResult: time.Hour})
+		text, err := NewUploader(p.submit, fixedSession).Accept(t.Context(), "f", request,
+			testBody{iotest.HalfReader(bytes.NewReader(sent))}, message.CallOptions{IdempotencyKey: "k", KeepResult: time.Hour})
 		if err != nil {
 			t.Fatal(err)
 		}
 		id, _ := callid.Parse(text)
 		want := message.FingerprintStreamed(request, uint64(size), sha256.Sum256(sent))
 		a := p.accept
-		if !bytes.Equal(p.stored, sent) || a.GetParts() != p.nextPart || a.GetBodySize() != uint64(size) || a.GetBodySum() != crc32.Checksum(sent, castagnoli) ||
-			!bytes.Equal(a.GetId(), id[:]) || a.GetKeepResultMs() == 0 || a.GetIdempotencyKey() != "k" || !bytes.Equal(a.GetRequestHash(), want[:]) {
+		if !bytes.Equal(p.stored, sent) || a.GetParts() != p.nextPart || a.GetBodySize() != uint64(size) ||
+			a.GetBodySum() != crc32.Checksum(sent, castagnoli) ||
+			!bytes.Equal(a.GetId(), id[:]) || a.GetKeepResultMs() == 0 || a.GetIdempotencyKey() != "k" ||
+			!bytes.Equal(a.GetRequestHash(), want[:]) {
 			t.Errorf("%d bytes: %d in %d parts, accept %v", size, len(p.stored), p.nextPart, a)
 		}
 		if p.dropped != 0 {
@@ -130,7 +133,8 @@ func TestOutOfOrderPartIsResent(t *testing.T) {
 			return nil, nil
 		}
 		sent := patternBytes(4 * wire.PartSize)
-		if _, err := NewUploader(p.submit, fixedSession).Accept(t.Context(), "f", postRequest("/"), testBody{bytes.NewReader(sent)}, message.CallOptions{}); err != nil || !bytes.Equal(p.stored, sent) {
+		if _, err := NewUploader(p.submit, fixedSession).Accept(t.Context(), "f", postRequest("/"),
+			testBody{bytes.NewReader(sent)}, message.CallOptions{}); err != nil || !bytes.Equal(p.stored, sent) {
 			t.Errorf("%d bytes of %d: %v", len(p.stored), len(sent), err)
 		}
 	}
@@ -160,7 +164,8 @@ func TestPartsInFlightAreLimitedPerEdge(t *testing.T) {
 	var uploads sync.WaitGroup
 	for range 5 {
 		uploads.Go(func() {
-			if _, err := u.Accept(t.Context(), "f", postRequest("/"), testBody{bytes.NewReader(patternBytes(6 * wire.PartSize))}, message.CallOptions{}); err != nil {
+			if _, err := u.Accept(t.Context(), "f", postRequest("/"),
+				testBody{bytes.NewReader(patternBytes(6 * wire.PartSize))}, message.CallOptions{}); err != nil {
 				t.Error(err)
 			}
 		})
@@ -191,20 +196,26 @@ func TestFailedUploadIsAborted(t *testing.T) {
 		code      wire.Code // 0 means that the read error is expected
 		drops     int
 	}{
-		"read fails midway":  {io.MultiReader(bytes.NewReader(patternBytes(wire.PartSize+5)), iotest.ErrReader(broken)), nil, fixedSession, 0, 1},
-		"first read fails":   {iotest.ErrReader(broken), nil, fixedSession, 0, 0},
-		"queue full":         {body(), failPart(2, &wire.OpResult{Code: wire.Code_CODE_FULL}, nil), fixedSession, wire.Code_CODE_FULL, 1},
+		"read fails midway": {io.MultiReader(bytes.NewReader(patternBytes(wire.PartSize+5)), iotest.ErrReader(broken)),
+			nil, fixedSession, 0, 1},
+		"first read fails": {iotest.ErrReader(broken), nil, fixedSession, 0, 0},
+		"queue full": {body(), failPart(2, &wire.OpResult{Code: wire.Code_CODE_FULL}, nil), fixedSession,
+			wire.Code_CODE_FULL, 1},
 		"client buffer full": {body(), failPart(1, nil, queueclient.ErrFull), fixedSession, wire.Code_CODE_FULL, 1},
-		"session expired":    {body(), failPart(0, &wire.OpResult{Code: wire.Code_CODE_STALE}, nil), fixedSession, wire.Code_CODE_UNAVAILABLE, 1},
-		"dropped meanwhile":  {body(), failPart(2, &wire.OpResult{Code: wire.Code_CODE_CONFLICT}, nil), fixedSession, wire.Code_CODE_UNAVAILABLE, 1},
-		"unknown":            {body(), failPart(0, nil, queueclient.ErrUnknown), fixedSession, wire.Code_CODE_UNAVAILABLE, 1},
-		"no session":         {body(), nil, noSession, wire.Code_CODE_UNAVAILABLE, 0},
+		"session expired": {body(), failPart(0, &wire.OpResult{Code: wire.Code_CODE_STALE}, nil), fixedSession,
+			wire.Code_CODE_UNAVAILABLE, 1},
+		"dropped meanwhile": {body(), failPart(2, &wire.OpResult{Code: wire.Code_CODE_CONFLICT}, nil), fixedSession,
+			wire.Code_CODE_UNAVAILABLE, 1},
+		"unknown":    {body(), failPart(0, nil, queueclient.ErrUnknown), fixedSession, wire.Code_CODE_UNAVAILABLE, 1},
+		"no session": {body(), nil, noSession, wire.Code_CODE_UNAVAILABLE, 0},
 	} {
 		p := &fakeUploadQueue{intercept: c.intercept}
-		_, err := NewUploader(p.submit, c.session).Accept(t.Context(), "f", postRequest("/"), testBody{c.body}, message.CallOptions{})
+		_, err := NewUploader(p.submit, c.session).Accept(t.Context(), "f", postRequest("/"), testBody{c.body},
+			message.CallOptions{})
 		var refused *RefusedError
 		switch isRefused := errors.As(err, &refused); {
-		case c.code == 0 && (isRefused || !errors.Is(err, broken)), c.code != 0 && (!isRefused || refused.Code() != c.code || refused.OutcomeUnknown()):
+		case c.code == 0 && (isRefused || !errors.Is(err, broken)), c.code != 0 &&
+			(!isRefused || refused.Code() != c.code || refused.OutcomeUnknown()):
 			t.Errorf("%s: %v", name, err)
 		}
 		if p.dropped != c.drops || p.accept != nil {
@@ -224,7 +235,8 @@ func TestUploadIsAbortedWhenCallerDisconnects(t *testing.T) {
 		cancel()
 		_ = to.CloseWithError(context.Canceled)
 	}()
-	if _, err := NewUploader(p.submit, fixedSession).Accept(ctx, "f", postRequest("/"), testBody{from}, message.CallOptions{}); err == nil || p.dropped != 1 {
+	if _, err := NewUploader(p.submit, fixedSession).Accept(ctx, "f", postRequest("/"), testBody{from},
+		message.CallOptions{}); err == nil || p.dropped != 1 {
 		t.Errorf("%v, %d drops", err, p.dropped)
 	}
 }
@@ -246,7 +258,8 @@ func TestUploadIsAbortedOnlyIfAcceptDefinitelyFailed(t *testing.T) {
 			}
 			return nil, nil
 		}}
-		_, err := NewUploader(p.submit, fixedSession).Accept(t.Context(), "f", postRequest("/"), testBody{bytes.NewReader(patternBytes(10))}, message.CallOptions{})
+		_, err := NewUploader(p.submit, fixedSession).Accept(t.Context(), "f", postRequest("/"),
+			testBody{bytes.NewReader(patternBytes(10))}, message.CallOptions{})
 		var refused *RefusedError
 		if !errors.As(err, &refused) || refused.OutcomeUnknown() != c.unknown || (p.dropped == 0) != c.unknown {
 			t.Errorf("%v %v: %v, %d drops", c.result, c.err, err, p.dropped)
@@ -342,7 +355,9 @@ func TestTruncatedBodyCreatesNeitherCallNorFile(t *testing.T) {
 	if _, err := u.Accept(t.Context(), "f", &wire.StoredRequest{}, broken(), message.CallOptions{}); err == nil {
 		t.Errorf("the call was accepted: %v", p.accept)
 	}
-	_, err := u.UploadFile(t.Context(), broken(), false, func(uploaded *wire.DataUpload) { t.Errorf("a file was created: %v", uploaded) })
+	_, err := u.UploadFile(t.Context(), broken(), false, func(uploaded *wire.DataUpload) {
+		t.Errorf("a file was created: %v", uploaded)
+	})
 	if !errors.Is(err, io.ErrUnexpectedEOF) || p.dropped != 2 {
 		t.Errorf("%d uploads were dropped: %v", p.dropped, err)
 	}

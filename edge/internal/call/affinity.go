@@ -96,7 +96,9 @@ const reservePollInterval = 20 * time.Millisecond
 
 // leaseReplica leases the caller's replica, waiting up to timeout if it is at its concurrency limit. It
 // returns false if there is no such replica, it goes away, or the wait ends.
-func (a *affinity) leaseReplica(ctx context.Context, in *httpapi.Request, timeout time.Duration) (*replica.Lease, bool) {
+func (a *affinity) leaseReplica(
+	ctx context.Context, in *httpapi.Request, timeout time.Duration,
+) (*replica.Lease, bool) {
 	if a == nil {
 		return nil, false
 	}
@@ -138,7 +140,8 @@ func (a *affinity) responseHook(r *http.Request, in *httpapi.Request) func(*repl
 			return
 		}
 		cookie := http.Cookie{ //nolint:gosec // a Secure cookie would not be sent back over plain HTTP
-			Name: affinityCookie, Value: token, Path: header.JoinPrefix(proxyPrefix, in.Prefix()), HttpOnly: true, Secure: r.TLS != nil, SameSite: http.SameSiteLaxMode,
+			Name: affinityCookie, Value: token, Path: header.JoinPrefix(proxyPrefix, in.Prefix()), HttpOnly: true,
+			Secure: r.TLS != nil, SameSite: http.SameSiteLaxMode,
 		}
 		response["Set-Cookie"] = append(response["Set-Cookie"], cookie.String())
 	}

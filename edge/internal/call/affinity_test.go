@@ -19,7 +19,9 @@ func TestAffinityCookiePathIncludesProxyPrefix(t *testing.T) {
 	t.Parallel()
 	functions := replica.NewSet(load.NewTracker())
 	functions.Apply(&wire.FunctionRecord{
-		Name: "web", Replicas: []*wire.Replica{{Name: "web-0", Host: "127.0.0.1", Ports: []uint32{1}, State: wire.ReplicaState_REPLICA_STATE_READY}},
+		Name: "web", Replicas: []*wire.Replica{
+			{Name: "web-0", Host: "127.0.0.1", Ports: []uint32{1}, State: wire.ReplicaState_REPLICA_STATE_READY},
+		},
 	}, &function.Specification{})
 	f, _ := functions.Get("web")
 	for _, c := range []struct {

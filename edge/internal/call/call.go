@@ -119,7 +119,10 @@ type waitPolicy struct {
 
 func waitPolicyFor(r *http.Request, in *httpapi.Request, timeout time.Duration) waitPolicy {
 	prefer := httpapi.ParsePreferences(r.Header["Prefer"])
-	policy := waitPolicy{timeout: timeout, maxWait: timeout, respondAsync: prefer.Async, showPage: in.Function.Spec().WaitingPage && httpapi.WantsPage(r)}
+	policy := waitPolicy{
+		timeout: timeout, maxWait: timeout, respondAsync: prefer.Async,
+		showPage: in.Function.Spec().WaitingPage && httpapi.WantsPage(r),
+	}
 	switch {
 	case prefer.HasWait:
 		policy.maxWait, policy.explicitWait = preferredWait(prefer, timeout), true
@@ -142,7 +145,9 @@ func preferredWait(prefer httpapi.Preferences, timeout time.Duration) time.Durat
 // serveAndWake serves a request that wakes its function and keeps it awake.
 func (c *Handler) serveAndWake(w http.ResponseWriter, r *http.Request, in *httpapi.Request, policy waitPolicy) {
 	if policy.showPage {
-		w = &startupErrorWriter{ResponseWriter: w, function: in.Function, writePage: func(w http.ResponseWriter) { c.writeWaitingPage(w, in) }}
+		w = &startupErrorWriter{
+			ResponseWriter: w, function: in.Function, writePage: func(w http.ResponseWriter) { c.writeWaitingPage(w, in) },
+		}
 	}
 	sticky := parseAffinity(r, in.Function.Spec())
 	if lease, ok := sticky.leaseReplica(r.Context(), in, policy.maxWait); ok {
@@ -170,10 +175,13 @@ func (c *Handler) serveAndWake(w http.ResponseWriter, r *http.Request, in *httpa
 
 // handleNoReplica responds to a call that could not acquire a replica: it enqueues the call, shows the
 // waiting page, or reports the error.
-func (c *Handler) handleNoReplica(w http.ResponseWriter, r *http.Request, in *httpapi.Request, policy waitPolicy, err error) {
+func (c *Handler) handleNoReplica(
+	w http.ResponseWriter, r *http.Request, in *httpapi.Request, policy waitPolicy, err error,
+) {
 	crashes := errors.Is(err, replica.ErrCrashLoop)
 	notReady := crashes || errors.Is(err, replica.ErrWaitTimeout)
-	if policy.respondAsync && (notReady || errors.Is(err, replica.ErrTooManyPending) || errors.Is(err, replica.ErrPaused)) {
+	if policy.respondAsync &&
+		(notReady || errors.Is(err, replica.ErrTooManyPending) || errors.Is(err, replica.ErrPaused)) {
 		// The edge has applied the preference. A function that saw the header might respond with 202 too,
 		// which for an async call would mean that a callback follows.
 		r.Header.Del("Prefer")
@@ -297,8 +305,10 @@ func (c *Handler) forwardWithFailover(
 		if kind != load.Sync {
 			return c.awaitFreeReplica(r.Context(), in.Function)
 		}
-		usable := len(in.Function.PendingDependencies()) == 0 && slices.ContainsFunc(in.Function.Replicas(), (*replica.Replica).Usable)
-		if usable && (time.Since(began) >= retryTimeout || !in.Function.HasFullBacklog() && !c.waitForRestart(r.Context(), in)) {
+		usable := len(in.Function.PendingDependencies()) == 0 &&
+			slices.ContainsFunc(in.Function.Replicas(), (*replica.Replica).Usable)
+		if usable && (time.Since(began) >= retryTimeout ||
+			!in.Function.HasFullBacklog() && !c.waitForRestart(r.Context(), in)) {
 			return nil, false // all replicas were tried
 		}
 		// The replicas that refused the connection are gone or were never ready, or a replica is busy. Wait
@@ -319,7 +329,8 @@ const (
 // awaitFreeReplica polls for a replica on behalf of a non-waking request. The request is not counted as
 // pending, because pending requests wake the function.
 func (c *Handler) awaitFreeReplica(ctx context.Context, f *replica.Function) (*replica.Lease, bool) {
-	for began := time.Now(); f.HasFullBacklog() && time.Since(began) < nonWakingTimeout && notify.Pause(ctx, nonWakingPollInterval); {
+	for began := time.Now(); f.HasFullBacklog() && time.Since(began) < nonWakingTimeout &&
+		notify.Pause(ctx, nonWakingPollInterval); {
 		if lease, ok := f.Choose(load.NonWaking, nil); ok {
 			return lease, true
 		}

@@ -46,13 +46,15 @@ func (c *Handler) writeNoReplicaError(w http.ResponseWriter, in *httpapi.Request
 		return
 	case errors.Is(err, replica.ErrTooManyPending):
 		p.Type, p.Title, p.RetryAfter = problem.TypeFull, "Too many requests wait for this function", retryAfter(time.Second)
-		p.Detail = "As many requests as may wait for a replica of " + f.Name() + " do (EDGE_PARKED_PER_FUNCTION, EDGE_PARKED_TOTAL)."
+		p.Detail = "As many requests as may wait for a replica of " + f.Name() +
+			" do (EDGE_PARKED_PER_FUNCTION, EDGE_PARKED_TOTAL)."
 	case errors.Is(err, replica.ErrPaused):
 		in.ExpectedUnavailable = true
 		p = httpapi.PausedProblem(f, in)
 	case errors.Is(err, replica.ErrInvalidConfig):
 		p.Type, p.Title = "urn:slimfaas:broken-function", "The function is not started"
-		p.Detail = "The annotations of " + f.Name() + " are invalid, so it is not started. GET /explain/" + f.Name() + " names each key and what was expected."
+		p.Detail = "The annotations of " + f.Name() + " are invalid, so it is not started. GET /explain/" + f.Name() +
+			" names each key and what was expected."
 	case errors.Is(err, replica.ErrCrashLoop):
 		p.Title, p.RetryAfter = "The function does not start", crashRetryAfter
 		p.Detail = f.Name() + " crashed or timed out at each of its last starts. SlimFaas keeps restarting it; " +
@@ -70,7 +72,8 @@ func (c *Handler) writeNoReplicaError(w http.ResponseWriter, in *httpapi.Request
 		if in.Family == route.WakeFunction {
 			limit = "?wait="
 		}
-		p.Detail = "No replica of " + f.Name() + " was ready within " + waited.String() + " (" + limit + "). GET /explain/" + f.Name() + " says what is awaited."
+		p.Detail = "No replica of " + f.Name() + " was ready within " + waited.String() + " (" + limit +
+			"). GET /explain/" + f.Name() + " says what is awaited."
 		if in.Caller.Internal { // external callers get no details about the deployment
 			p.Detail += f.Diagnosis()
 			if awaited := f.PendingDependencies(); len(awaited) > 0 {
@@ -116,7 +119,8 @@ func hasConcurrencyLimit(f *replica.Function) bool { return f.HasSyncLimit() && 
 func concurrencyLimitProblem(f *replica.Function) problem.Problem {
 	return problem.Problem{
 		Status: http.StatusServiceUnavailable, Type: problem.TypeFull, Title: "The function has as many calls as it takes",
-		Detail: "No run slot of " + f.Name() + " was free in time (SlimFaas/NumberParallelRequestSync, SlimFaas/NumberParallelRequestPerPodSync; " +
+		Detail: "No run slot of " + f.Name() +
+			" was free in time (SlimFaas/NumberParallelRequestSync, SlimFaas/NumberParallelRequestPerPodSync; " +
 			"the leader of the queue shares them out among the edges).",
 		RetryAfter: time.Second,
 	}

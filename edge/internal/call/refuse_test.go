@@ -14,7 +14,9 @@ import (
 func TestMonitorGetsSuccessForHealthySleepingFunction(t *testing.T) {
 	t.Parallel()
 	set := replica.NewSet(load.NewTracker())
-	spec, problems := function.Parse("app", map[string]string{"SlimFaas/NoWakeUserAgents": "UptimeRobot=200,Pinger=204,Bot"})
+	spec, problems := function.Parse("app", map[string]string{
+		"SlimFaas/NoWakeUserAgents": "UptimeRobot=200,Pinger=204,Bot",
+	})
 	if problems.Err() != nil {
 		t.Fatal(problems)
 	}
@@ -52,8 +54,10 @@ func TestMonitorGetsSuccessForHealthySleepingFunction(t *testing.T) {
 	}
 	check(put(&wire.FunctionRecord{Problems: []string{"SlimFaas/Port"}}), "GET", monitor, 503)
 	check(put(&wire.FunctionRecord{Obstacles: []string{"no quota"}}), "GET", monitor, 503)
-	check(put(&wire.FunctionRecord{Replicas: oneReplica(wire.ReplicaState_REPLICA_STATE_STARTING, "")}), "GET", monitor, 200)
-	check(put(&wire.FunctionRecord{Replicas: oneReplica(wire.ReplicaState_REPLICA_STATE_PENDING, "exit 1; crash 3")}), "GET", monitor, 503)
+	check(put(&wire.FunctionRecord{Replicas: oneReplica(wire.ReplicaState_REPLICA_STATE_STARTING, "")}), "GET",
+		monitor, 200)
+	check(put(&wire.FunctionRecord{Replicas: oneReplica(wire.ReplicaState_REPLICA_STATE_PENDING, "exit 1; crash 3")}),
+		"GET", monitor, 503)
 	check(put(&wire.FunctionRecord{}), "GET", monitor, 503) // scaled to zero after a failed start
 	put(&wire.FunctionRecord{Replicas: oneReplica(wire.ReplicaState_REPLICA_STATE_READY, "")})
 	check(put(&wire.FunctionRecord{}), "GET", monitor, 200)

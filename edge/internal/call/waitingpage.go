@@ -40,7 +40,9 @@ func ReadWaitingPage(file string) (p WaitingPage, err error) {
 	if err != nil {
 		return p, fmt.Errorf("reading EDGE_WAITING_PAGE_FILE: %w", err)
 	}
-	for _, w := range []WaitingPageData{{Function: "f"}, {Function: "f", Seconds: 2}, {Function: "f", Fails: true, Reason: "why"}} {
+	for _, w := range []WaitingPageData{
+		{Function: "f"}, {Function: "f", Seconds: 2}, {Function: "f", Fails: true, Reason: "why"},
+	} {
 		if err := p.custom.Execute(io.Discard, w); err != nil {
 			return p, fmt.Errorf("the template in EDGE_WAITING_PAGE_FILE asks for something that is not there: %w", err)
 		}
@@ -64,7 +66,8 @@ func (p WaitingPage) write(w http.ResponseWriter, f *replica.Function, typical t
 		data.Reason = strings.TrimSpace(f.Diagnosis())
 	}
 	if p.custom != nil {
-		h.Set("Content-Security-Policy", "default-src 'none'; style-src 'unsafe-inline'; img-src data:; font-src data:; frame-ancestors 'none'")
+		h.Set("Content-Security-Policy",
+			"default-src 'none'; style-src 'unsafe-inline'; img-src data:; font-src data:; frame-ancestors 'none'")
 		w.WriteHeader(http.StatusServiceUnavailable)
 		_ = p.custom.Execute(w, data) // the template was tested at startup; an error can no longer be reported
 		return
@@ -110,7 +113,8 @@ func (b *startupErrorWriter) WriteHeader(status int) {
 		return
 	}
 	b.wroteHeader = true
-	b.replaced = (status == http.StatusNotFound || status >= http.StatusInternalServerError) && b.function.WokeWithin(startupGracePeriod)
+	b.replaced = (status == http.StatusNotFound || status >= http.StatusInternalServerError) &&
+		b.function.WokeWithin(startupGracePeriod)
 	if !b.replaced {
 		b.ResponseWriter.WriteHeader(status)
 		return

@@ -29,16 +29,19 @@ func TestWaitingPage(t *testing.T) {
 		return w, w.Body.String()
 	}
 	w, body := show("<f>", 0, false)
-	if w.Code != 503 || !strings.Contains(body, "&lt;f&gt; is waking") || strings.Contains(body, "<f>") || strings.Contains(body, "takes") {
+	if w.Code != 503 || !strings.Contains(body, "&lt;f&gt; is waking") || strings.Contains(body, "<f>") ||
+		strings.Contains(body, "takes") {
 		t.Errorf("%d %s", w.Code, body)
 	}
-	if h := w.Header(); h.Get("Refresh") != "1" || h.Get("Cache-Control") != "no-store" || !strings.HasPrefix(h.Get("Content-Type"), "text/html") {
+	if h := w.Header(); h.Get("Refresh") != "1" || h.Get("Cache-Control") != "no-store" ||
+		!strings.HasPrefix(h.Get("Content-Type"), "text/html") {
 		t.Errorf("%v", h)
 	}
 	if _, body := show("<f>", 5600*time.Millisecond, false); !strings.Contains(body, "That takes about 6 seconds.") {
 		t.Errorf("how long it takes: %s", body)
 	}
-	if _, body := show("bad", time.Minute, false); !strings.Contains(body, "</strong> does not start.") || strings.Contains(body, "Crash") || strings.Contains(body, "takes") {
+	if _, body := show("bad", time.Minute, false); !strings.Contains(body, "</strong> does not start.") ||
+		strings.Contains(body, "Crash") || strings.Contains(body, "takes") {
 		t.Errorf("page for an external caller: %s", body)
 	}
 	if _, body := show("bad", time.Minute, true); !strings.Contains(body, "CrashLoopBackOff: no &lt;key&gt;") {
@@ -53,10 +56,12 @@ func TestWaitingPage(t *testing.T) {
 		page, err = ReadWaitingPage(file)
 		return err
 	}
-	if err := loadTemplate("<h1>{{.Function}}</h1>{{if .Fails}}no: {{.Reason}}{{else}}in {{.Seconds}} s{{end}}"); err != nil {
+	if err := loadTemplate(
+		"<h1>{{.Function}}</h1>{{if .Fails}}no: {{.Reason}}{{else}}in {{.Seconds}} s{{end}}"); err != nil {
 		t.Fatal(err)
 	}
-	if w, body := show("<f>", 3*time.Second, false); body != "<h1>&lt;f&gt;</h1>in 3 s" || w.Code != 503 || w.Header().Get("Refresh") != "1" {
+	if w, body := show("<f>", 3*time.Second, false); body != "<h1>&lt;f&gt;</h1>in 3 s" || w.Code != 503 ||
+		w.Header().Get("Refresh") != "1" {
 		t.Errorf("custom page: %d %s", w.Code, body)
 	}
 	if _, body := show("bad", 0, true); body != "<h1>bad</h1>no: What is known: CrashLoopBackOff: no &lt;key&gt;." {

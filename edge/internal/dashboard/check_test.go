@@ -57,7 +57,9 @@ func TestStartIssuesFollowFunctionRecords(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newCollector(&wire.FunctionRecord{Name: "f"})
 		const startingState = wire.ReplicaState_REPLICA_STATE_STARTING
-		starting, crashed, ready := replicas(startingState), replicas(startingState), replicas(wire.ReplicaState_REPLICA_STATE_READY)
+		starting := replicas(startingState)
+		crashed := replicas(startingState)
+		ready := replicas(wire.ReplicaState_REPLICA_STATE_READY)
 		crashed[0].Detail = "crash 1"
 		for i, step := range []struct {
 			replicas []*wire.Replica

@@ -69,7 +69,9 @@ type backlog struct {
 // Collect takes a snapshot. It must be called from only one goroutine.
 func (l *Collector) Collect(now time.Time) Snapshot {
 	l.mu.Lock()
-	backlogs, system := l.backlogs, System{QueueLeader: l.queueLeader, QueueNodes: l.queueNodes, QueuePolled: now.Sub(l.polledAt) < maxQueueDataAge}
+	backlogs, system := l.backlogs, System{
+		QueueLeader: l.queueLeader, QueueNodes: l.queueNodes, QueuePolled: now.Sub(l.polledAt) < maxQueueDataAge,
+	}
 	demand := l.demand
 	if system.QueueLeader == "" || now.Sub(l.demandAt) > maxQueueDataAge {
 		demand = nil

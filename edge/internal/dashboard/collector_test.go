@@ -25,11 +25,13 @@ func replicas(states ...wire.ReplicaState) (all []*wire.Replica) {
 
 func newCollector(records ...*wire.FunctionRecord) *dashboard.Collector {
 	l := &dashboard.Collector{
-		Edge: "edge-0", Functions: replica.NewSet(load.NewTracker()), Synced: func() bool { return true }, OtherEdges: func() []string { return nil },
-		SubscribeLoads: func(func(*wire.LoadReport)) func() { return func() {} }, RequestLoads: func() {}, TypicalStart: func(*replica.Function) time.Duration { return 0 },
-		Digest:  func() *wire.TableDigest { return &wire.TableDigest{Leader: "scaler-0"} },
-		Demand:  func(context.Context) (*wire.DemandReport, error) { return nil, errors.New("nobody leads") },
-		Cluster: func(context.Context) (*wire.ClusterResponse, error) { return nil, errors.New("away") },
+		Edge: "edge-0", Functions: replica.NewSet(load.NewTracker()), Synced: func() bool { return true },
+		OtherEdges:     func() []string { return nil },
+		SubscribeLoads: func(func(*wire.LoadReport)) func() { return func() {} }, RequestLoads: func() {},
+		TypicalStart: func(*replica.Function) time.Duration { return 0 },
+		Digest:       func() *wire.TableDigest { return &wire.TableDigest{Leader: "scaler-0"} },
+		Demand:       func(context.Context) (*wire.DemandReport, error) { return nil, errors.New("nobody leads") },
+		Cluster:      func(context.Context) (*wire.ClusterResponse, error) { return nil, errors.New("away") },
 	}
 	for i, r := range records {
 		r.Version = &wire.Version{Epoch: 1, Seq: uint64(i + 1)}
@@ -51,15 +53,24 @@ func TestStatesOfFunctions(t *testing.T) {
 		state  dashboard.State
 		why    string
 	}{
-		"asleep":    {&wire.FunctionRecord{Reason: "it sleeps"}, dashboard.Asleep, "it sleeps"},
-		"raised":    {&wire.FunctionRecord{Wanted: 1, Reason: "called"}, dashboard.Starting, "called"},
-		"starting":  {&wire.FunctionRecord{Wanted: 1, Reason: "called", Replicas: replicas(starting)}, dashboard.Starting, "called"},
-		"waiting":   {&wire.FunctionRecord{Wanted: 1, Reason: "called", Awaited: []string{"db"}}, dashboard.Starting, "it waits for db"},
-		"ready":     {&wire.FunctionRecord{Wanted: 2, Reason: "called", Replicas: replicas(starting, ready)}, dashboard.Ready, "called"},
-		"draining":  {&wire.FunctionRecord{Reason: "idle", Replicas: replicas(draining)}, dashboard.Draining, "idle"},
-		"crashing":  {&wire.FunctionRecord{Wanted: 1, Reason: "called", Replicas: crashing}, dashboard.Crashing, "back-off: CrashLoopBackOff"},
-		"misspelt":  {&wire.FunctionRecord{Problems: []string{"<img src=x>"}, Replicas: replicas(ready)}, dashboard.Broken, "<img src=x>"},
-		"unplaced":  {&wire.FunctionRecord{Wanted: 1, Obstacles: []string{"no node has room"}}, dashboard.Starting, "no node has room"},
+		"asleep": {&wire.FunctionRecord{Reason: "it sleeps"}, dashboard.Asleep, "it sleeps"},
+		"raised": {&wire.FunctionRecord{Wanted: 1, Reason: "called"}, dashboard.Starting, "called"},
+		"starting": {&wire.FunctionRecord{
+			Wanted: 1, Reason: "called", Replicas: replicas(starting),
+		}, dashboard.Starting, "called"},
+		"waiting": {&wire.FunctionRecord{Wanted: 1, Reason: "called", Awaited: []string{"db"}}, dashboard.Starting,
+			"it waits for db"},
+		"ready": {&wire.FunctionRecord{
+			Wanted: 2, Reason: "called", Replicas: replicas(starting, ready),
+		}, dashboard.Ready, "called"},
+		"draining": {&wire.FunctionRecord{Reason: "idle", Replicas: replicas(draining)}, dashboard.Draining, "idle"},
+		"crashing": {&wire.FunctionRecord{Wanted: 1, Reason: "called", Replicas: crashing}, dashboard.Crashing,
+			"back-off: CrashLoopBackOff"},
+		"misspelt": {&wire.FunctionRecord{
+			Problems: []string{"<img src=x>"}, Replicas: replicas(ready),
+		}, dashboard.Broken, "<img src=x>"},
+		"unplaced": {&wire.FunctionRecord{Wanted: 1, Obstacles: []string{"no node has room"}}, dashboard.Starting,
+			"no node has room"},
 		"one of 10": {&wire.FunctionRecord{Wanted: 10, Replicas: append(replicas(ready), crashing...)}, dashboard.Ready, ""},
 	} {
 		c.record.Name = name
@@ -132,7 +143,11 @@ func TestSnapshotIncludesQueueState(t *testing.T) {
 			return &wire.ClusterResponse{Leader: leader.Load().(string), Members: []*wire.Member{{}, {}, {}}}, nil
 		}
 		l.Demand = func(context.Context) (*wire.DemandReport, error) {
-			return &wire.DemandReport{Functions: []*wire.FunctionDemand{{Function: "f", Queued: 2, Waiting: 3, Dead: 7, OldestMs: uint64(time.Since(began).Milliseconds())}}}, nil
+			return &wire.DemandReport{
+				Functions: []*wire.FunctionDemand{
+					{Function: "f", Queued: 2, Waiting: 3, Dead: 7, OldestMs: uint64(time.Since(began).Milliseconds())},
+				},
+			}, nil
 		}
 		nextSnapshot := func() dashboard.Snapshot {
 			time.Sleep(600 * time.Millisecond)
@@ -145,12 +160,14 @@ func TestSnapshotIncludesQueueState(t *testing.T) {
 		ctx, stop := context.WithCancel(t.Context())
 		defer stop()
 		go l.Poll(ctx)
-		if s := nextSnapshot().System; !s.QueuePolled || s.QueueLeader != "" || s.QueueNodes != 3 || s.ScalerLeader != "scaler-0" || s.Edges != 1 {
+		if s := nextSnapshot().System; !s.QueuePolled || s.QueueLeader != "" || s.QueueNodes != 3 ||
+			s.ScalerLeader != "scaler-0" || s.Edges != 1 {
 			t.Errorf("without a leader: %+v", s)
 		}
 		leader.Store("queue-1")
 		for range 3 {
-			if p := nextSnapshot(); p.System.QueueLeader != "queue-1" || p.Functions[0].Queued != 5 || p.Functions[0].DeadLetters != 7 || p.Functions[0].OldestDueAt != began.UnixMilli() {
+			if p := nextSnapshot(); p.System.QueueLeader != "queue-1" || p.Functions[0].Queued != 5 ||
+				p.Functions[0].DeadLetters != 7 || p.Functions[0].OldestDueAt != began.UnixMilli() {
 				t.Errorf("with a leader: %+v", p)
 			}
 		}
@@ -169,9 +186,11 @@ type fakePeer struct {
 func (r *fakePeer) report(full bool, open uint32, ended uint64) {
 	r.sequence++
 	r.ended += ended
-	m := &wire.LoadReport{Edge: r.name, Incarnation: r.name, Sequence: r.sequence, Full: full, Functions: []*wire.FunctionLoad{{
-		Function: "f", InFlight: open, ActiveBefore: r.ended > 0, Ended: r.ended, Failed: r.ended / 2, ReadAtUs: uint64(time.Since(r.began).Microseconds()),
-	}}}
+	m := &wire.LoadReport{Edge: r.name, Incarnation: r.name, Sequence: r.sequence, Full: full,
+		Functions: []*wire.FunctionLoad{{
+			Function: "f", InFlight: open, ActiveBefore: r.ended > 0, Ended: r.ended, Failed: r.ended / 2,
+			ReadAtUs: uint64(time.Since(r.began).Microseconds()),
+		}}}
 	if full {
 		m.Parts = 1
 	}
@@ -184,7 +203,9 @@ func TestLoadIsSummedAcrossEdges(t *testing.T) {
 		l := newCollector(&wire.FunctionRecord{
 			Name: "f", Wanted: 1, Idle: true, Replicas: replicas(wire.ReplicaState_REPLICA_STATE_READY),
 		})
-		one, two := &fakePeer{name: "one", began: time.Now(), ended: 1000}, &fakePeer{name: "two", began: time.Now(), ended: 70}
+		one, two := &fakePeer{name: "one", began: time.Now(), ended: 1000}, &fakePeer{
+			name: "two", began: time.Now(), ended: 70,
+		}
 		subscriptions, loadRequests := 0, 0
 		l.OtherEdges = func() []string { return []string{"one", "two"} }
 		l.SubscribeLoads = func(handle func(*wire.LoadReport)) func() {

@@ -119,7 +119,8 @@ func TestViewerGetsSnapshotThenDeltas(t *testing.T) {
 			Gone      []string
 		}
 		_, data, _ := strings.Cut(changes[0], "data: ")
-		if err := json.Unmarshal([]byte(data), &c); err != nil || len(c.Functions) != 1 || c.Functions[0].Name != "c" || len(c.Gone) != 1 || c.Gone[0] != "b" {
+		if err := json.Unmarshal([]byte(data), &c); err != nil || len(c.Functions) != 1 || c.Functions[0].Name != "c" ||
+			len(c.Gone) != 1 || c.Gone[0] != "b" {
 			t.Errorf("the change is %s (%v)", data, err)
 		}
 		time.Sleep(3 * time.Second)
@@ -176,7 +177,8 @@ func TestASlowViewerGetsTheNewestState(t *testing.T) {
 			t.Fatalf("a blocked viewer got %q", got)
 		}
 		close(slow.unblock)
-		if got := slow.takeEvents(); len(got) != 1 || !strings.HasPrefix(got[0], "event: whole") || !strings.Contains(got[0], `"Running":99`) {
+		if got := slow.takeEvents(); len(got) != 1 || !strings.HasPrefix(got[0], "event: whole") ||
+			!strings.Contains(got[0], `"Running":99`) {
 			t.Errorf("then came %q", got)
 		}
 		s.setFunctions(dashboard.Function{Name: "a"})
@@ -194,7 +196,8 @@ func TestNewViewerGetsNoStaleSnapshot(t *testing.T) {
 		first.cancel()
 		<-first.result
 		s.setFunctions(dashboard.Function{Name: "new"})
-		if got := s.addViewer(t).takeEvents(); len(got) != 1 || !strings.Contains(got[0], `"new"`) || strings.Contains(got[0], `"Name":"a"`) {
+		if got := s.addViewer(t).takeEvents(); len(got) != 1 || !strings.Contains(got[0], `"new"`) ||
+			strings.Contains(got[0], `"Name":"a"`) {
 			t.Errorf("got %q", got)
 		}
 	})
@@ -203,7 +206,9 @@ func TestNewViewerGetsNoStaleSnapshot(t *testing.T) {
 func TestShutdownEndsStreams(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		feed := dashboard.NewFeed(func(time.Time) dashboard.Snapshot { return dashboard.Snapshot{} }, func(context.Context) {})
+		feed := dashboard.NewFeed(func(time.Time) dashboard.Snapshot {
+			return dashboard.Snapshot{}
+		}, func(context.Context) {})
 		ctx, stop := context.WithCancel(t.Context())
 		go feed.Run(ctx)
 		ended := make(chan error)

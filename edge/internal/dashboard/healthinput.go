@@ -18,7 +18,8 @@ const scalerDiscoveryTimeout = 3 * wire.DigestEvery
 func (l *Collector) systemHealthInput(system System, demand *wire.DemandReport, now time.Time) health.Input {
 	input := health.Input{
 		NoTable: !system.Synced, NoLeader: system.QueuePolled && system.QueueLeader == "",
-		NoScaler: system.ScalerLeader == "" && now.Sub(l.StartedAt) > scalerDiscoveryTimeout, Unwatched: demand.GetUnwatched(),
+		NoScaler:  system.ScalerLeader == "" && now.Sub(l.StartedAt) > scalerDiscoveryTimeout,
+		Unwatched: demand.GetUnwatched(),
 	}
 	for _, m := range demand.GetMembers() {
 		input.Nodes = append(input.Nodes, health.Node{

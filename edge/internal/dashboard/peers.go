@@ -65,7 +65,8 @@ func (p *peerLoads) applyReport(now time.Time, m *wire.LoadReport) {
 	edge.sequence = m.GetSequence()
 	for _, load := range m.GetFunctions() {
 		w := edge.loads[load.GetFunction()]
-		sampledAt := time.Duration(load.GetReadAtUs()) * time.Microsecond //nolint:gosec // an overflow only distorts the displayed rate
+		//nolint:gosec // an overflow only distorts the displayed rate
+		sampledAt := time.Duration(load.GetReadAtUs()) * time.Microsecond
 		if w == nil {
 			w = &reportedLoad{}
 			if edge.complete { // the function had no calls before
@@ -127,7 +128,8 @@ func (p *peerLoads) addTo(s *loadTotal, now time.Time, incarnations []string, fu
 		s.inFlight += int64(w.load.GetInFlight()) + int64(w.load.GetDeliveries())
 		s.pending += int64(w.load.GetParked())
 		s.outcomes.Add(load.DecodeOutcomes(w.load, w.receivedAt, now))
-		if at := load.ReportedPendingSince(w.load, w.receivedAt); !at.IsZero() && (s.pendingSince.IsZero() || at.Before(s.pendingSince)) {
+		if at := load.ReportedPendingSince(w.load, w.receivedAt); !at.IsZero() &&
+			(s.pendingSince.IsZero() || at.Before(s.pendingSince)) {
 			s.pendingSince = at
 		}
 		if now.Sub(w.receivedAt) < rateWindowSamples*sampleInterval { // edges stop reporting idle functions
@@ -135,7 +137,8 @@ func (p *peerLoads) addTo(s *loadTotal, now time.Time, incarnations []string, fu
 			s.calls, s.errors = s.calls+calls, s.errors+errors
 		}
 		if age := w.load.GetAgeMs(); w.load.GetActiveBefore() && age < uint64(maxActivityAge/time.Millisecond) {
-			if end := w.receivedAt.Add(-time.Duration(age) * time.Millisecond); end.After(s.lastActive) { //nolint:gosec // checked above
+			//nolint:gosec // checked above
+			if end := w.receivedAt.Add(-time.Duration(age) * time.Millisecond); end.After(s.lastActive) {
 				s.lastActive = end
 			}
 		}

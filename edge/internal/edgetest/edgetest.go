@@ -61,26 +61,35 @@ func Start(t testing.TB, config Config, replicas ...string) *Edge {
 	e.Functions = replica.NewSet(e.Loads)
 	rule := quota.Rule{Percent: 100, Log: log}
 	waker := wake.New(wake.Options{
-		Name: "edge-0", Epoch: e.Functions.Epoch, MaxPerFunction: 10, MaxTotal: 10, Rule: rule, Publish: func(*wire.Wake) error { return nil },
+		Name: "edge-0", Epoch: e.Functions.Epoch, MaxPerFunction: 10, MaxTotal: 10, Rule: rule,
+		Publish: func(*wire.Wake) error { return nil },
 	})
 	e.Functions.OnAvailable = waker.Recheck
 	pool := upstream.New()
 	apiOptions := httpapi.Options{
-		Functions: e.Functions, Cors: validate.NewCors("*"), Limits: validate.Limits{Header: 32 << 10, URI: 16 << 10}, MaxBody: 1 << 20, Synced: func() bool { return true },
+		Functions: e.Functions, Cors: validate.NewCors("*"), Limits: validate.Limits{Header: 32 << 10, URI: 16 << 10},
+		MaxBody: 1 << 20, Synced: func() bool { return true },
 		Access: access.Rules{
-			TrustedProxies: []netip.Prefix{netip.MustParsePrefix("127.0.0.3/32")}, InternalNetworks: []netip.Prefix{netip.MustParsePrefix("127.0.0.4/32")},
+			TrustedProxies:   []netip.Prefix{netip.MustParsePrefix("127.0.0.3/32")},
+			InternalNetworks: []netip.Prefix{netip.MustParsePrefix("127.0.0.4/32")},
 		}, Requests: e.Requests,
 	}
 	if config.ConfigureAPI != nil {
 		config.ConfigureAPI(&apiOptions)
 	}
 	api := httpapi.New(apiOptions)
-	calls := &call.Handler{Waker: waker, Forwarder: proxy.New(pool, log), Upgraded: quota.NewPool("upgraded connections", 10, rule)}
+	calls := &call.Handler{
+		Waker: waker, Forwarder: proxy.New(pool, log), Upgraded: quota.NewPool("upgraded connections", 10, rule),
+	}
 	api.HandleSync(calls.Serve)
 	api.HandleHealth(func() error { return nil }, nil)
-	options := serve.Options{Name: "public", Handler: api.Public(), Log: log, Plain: config.FastPath, MaxHeaderBytes: 48 << 10}
+	options := serve.Options{
+		Name: "public", Handler: api.Public(), Log: log, Plain: config.FastPath, MaxHeaderBytes: 48 << 10,
+	}
 	if config.FastPath {
-		e.Loops = eventloop.New(eventloop.Options{API: api, Calls: calls, Pool: pool, Log: log, BusyThreshold: config.BusyAbove})
+		e.Loops = eventloop.New(eventloop.Options{
+			API: api, Calls: calls, Pool: pool, Log: log, BusyThreshold: config.BusyAbove,
+		})
 	}
 	if e.Loops != nil {
 		options.Parking = e.Loops
@@ -98,12 +107,14 @@ func Start(t testing.TB, config Config, replicas ...string) *Edge {
 	for i, address := range replicas {
 		addrPort := netip.MustParseAddrPort(address)
 		e.Record.Replicas = append(e.Record.Replicas, &wire.Replica{
-			Name: fmt.Sprint("app-", i), Host: addrPort.Addr().String(), Ports: []uint32{uint32(addrPort.Port())}, State: wire.ReplicaState_REPLICA_STATE_READY,
+			Name: fmt.Sprint("app-", i), Host: addrPort.Addr().String(), Ports: []uint32{uint32(addrPort.Port())},
+			State: wire.ReplicaState_REPLICA_STATE_READY,
 		})
 	}
-	e.Functions.Apply(e.Record, &function.Specification{Hosts: []string{"app.example.com"}, NumberParallelRequestPerPod: 10, PathsStartWithVisibility: []function.PathRule{
-		{Path: "/private", Visibility: function.Private},
-	}})
+	e.Functions.Apply(e.Record, &function.Specification{Hosts: []string{"app.example.com"},
+		NumberParallelRequestPerPod: 10, PathsStartWithVisibility: []function.PathRule{
+			{Path: "/private", Visibility: function.Private},
+		}})
 
 	ctx, stop := context.WithCancel(context.Background())
 	var running sync.WaitGroup

@@ -42,7 +42,9 @@ func TestCredentialsStayInTheNamespace(t *testing.T) {
 			b.set.Apply(record, &spec)
 		}
 		// The publisher is external, so it belongs to neither namespace.
-		request := &wire.StoredRequest{Method: "POST", Path: "/", Headers: []*wire.Header{{Name: "Authorization", Values: []string{"secret"}}}}
+		request := &wire.StoredRequest{
+			Method: "POST", Path: "/", Headers: []*wire.Header{{Name: "Authorization", Values: []string{"secret"}}},
+		}
 		from := access.Caller{Addr: netip.MustParseAddr("203.0.113.9")}
 		report, permitted, err := b.publisher.Publish(t.Context(), "e", from, c.everywhere, request, func() {})
 		if err != nil || !permitted {

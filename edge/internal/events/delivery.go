@@ -30,7 +30,10 @@ type delivery struct {
 	result           *wire.EventResult
 }
 
-func newDelivery(p *Publisher, f *replica.Function, function, name string, retry retryPolicy, slots chan struct{}, request *wire.StoredRequest) *delivery {
+func newDelivery(
+	p *Publisher, f *replica.Function, function, name string, retry retryPolicy, slots chan struct{},
+	request *wire.StoredRequest,
+) *delivery {
 	return &delivery{
 		publisher: p, fn: f, function: function, replica: name, retry: retry, slots: slots, request: request,
 		result: &wire.EventResult{Function: function, Replica: name},
@@ -113,7 +116,8 @@ func (d *delivery) runAttempt(ctx context.Context) (retryable bool) {
 	defer cancel()
 	d.result.Tries++
 	began := time.Now()
-	resp, err := d.publisher.transport.SendEvent(ctx, message.TargetOf(lease), d.outgoingRequest(), d.workerHeaders(lease.Replica))
+	resp, err := d.publisher.transport.SendEvent(ctx, message.TargetOf(lease), d.outgoingRequest(),
+		d.workerHeaders(lease.Replica))
 	if lease.IsWorker() && resp.Status == message.StatusEventWithheld {
 		d.result.Status, d.result.Error = message.StatusEventWithheld, ""
 		return false

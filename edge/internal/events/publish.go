@@ -75,7 +75,10 @@ func (p *Publisher) EventCounts() (delivered, failed, noRecipients uint64) {
 
 // NewPublisher returns a Publisher.
 func NewPublisher(opts Options) *Publisher {
-	return &Publisher{opts: opts, transport: message.Transport{Upstream: opts.Transport}, cancels: map[uint64]context.CancelFunc{}, offers: map[string]offer{}}
+	return &Publisher{
+		opts: opts, transport: message.Transport{Upstream: opts.Transport}, cancels: map[uint64]context.CancelFunc{},
+		offers: map[string]offer{},
+	}
 }
 
 // errClosed means that the edge is shutting down and accepts no more events.
@@ -87,7 +90,10 @@ var errClosed = errors.New("the edge is stopping")
 // Canceling ctx does not stop the deliveries. onDone is called exactly once: when they have finished, or
 // immediately if none was started. If forwardCredentials is set, every subscriber gets the publisher's
 // Authorization and Cookie headers; see credentialsFilter.
-func (p *Publisher) Publish(ctx context.Context, event string, from access.Caller, forwardCredentials bool, request *wire.StoredRequest, onDone func()) (report <-chan []*wire.EventResult, permitted bool, err error) {
+func (p *Publisher) Publish(
+	ctx context.Context, event string, from access.Caller, forwardCredentials bool, request *wire.StoredRequest,
+	onDone func(),
+) (report <-chan []*wire.EventResult, permitted bool, err error) {
 	subscribers := p.permittedSubscribers(event, from)
 	if len(subscribers) == 0 {
 		onDone()
@@ -168,7 +174,11 @@ func (p *Publisher) credentialsFilter(from access.Caller, everywhere bool) func(
 
 // deliverEvent calls every ready replica of the subscribers and waits for the results. A subscriber with
 // SlimFaas/EventsWake that has no ready replica is woken first.
-func (p *Publisher) deliverEvent(ctx context.Context, event string, subscribers []*replica.Function, request *wire.StoredRequest, getsCredentials func(*replica.Function) bool) []*wire.EventResult {
+func (p *Publisher) deliverEvent(
+	ctx context.Context, event string, subscribers []*replica.Function, request *wire.StoredRequest, getsCredentials func(
+		*replica.Function,
+	) bool,
+) []*wire.EventResult {
 	slots := make(chan struct{}, max(1, p.opts.Concurrency))
 	bySubscriber := make([][]*wire.EventResult, len(subscribers)) // each element is written by one goroutine
 	public := isPublic(event, subscribers)
@@ -201,7 +211,9 @@ func (p *Publisher) deliverEvent(ctx context.Context, event string, subscribers 
 			began := time.Now()
 			timeout := time.Duration(max(1, f.Spec().Configuration.DefaultPublish.HttpTimeout)) * time.Second
 			if err := p.opts.Wake(ctx, f, timeout); err != nil {
-				bySubscriber[i] = []*wire.EventResult{{Function: f.Name(), Error: err.Error(), DurationMs: uint64(time.Since(began).Milliseconds())}}
+				bySubscriber[i] = []*wire.EventResult{
+					{Function: f.Name(), Error: err.Error(), DurationMs: uint64(time.Since(began).Milliseconds())},
+				}
 				return
 			}
 			call(deliveries(i, f))

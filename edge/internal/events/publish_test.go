@@ -40,7 +40,8 @@ func newPool(t *testing.T) *upstream.Pool {
 func newFixture(t *testing.T, concurrency int) *fixture {
 	set := replica.NewSet(load.NewTracker())
 	b := &fixture{t: t, set: set, publisher: NewPublisher(Options{
-		Functions: set, Transport: newPool(t), Concurrency: concurrency, DrainTimeout: 5 * time.Second, Log: slog.New(slog.DiscardHandler),
+		Functions: set, Transport: newPool(t), Concurrency: concurrency, DrainTimeout: 5 * time.Second,
+		Log: slog.New(slog.DiscardHandler),
 	})}
 	t.Cleanup(b.publisher.Close)
 	return b
@@ -75,7 +76,9 @@ func newReplica(name string, address net.Addr, state wire.ReplicaState) *wire.Re
 func (b *fixture) mustPublish(event string, internal bool) (<-chan []*wire.EventResult, bool) {
 	b.t.Helper()
 	report, permitted, err := b.publisher.Publish(b.t.Context(), event, access.Caller{Internal: internal}, false,
-		&wire.StoredRequest{Method: "POST", Path: "/hello", Query: "x=1", Body: []byte("body")}, func() { b.doneCalls.Add(1) })
+		&wire.StoredRequest{
+			Method: "POST", Path: "/hello", Query: "x=1", Body: []byte("body"),
+		}, func() { b.doneCalls.Add(1) })
 	if err != nil {
 		b.t.Fatal(err)
 	}
@@ -121,7 +124,8 @@ func TestEachReadyReplicaOfEachSubscriberIsCalledOnce(t *testing.T) {
 		t.Fatal("no subscriber")
 	}
 	results := <-report
-	if len(results) != 3 || results[0].Function != "one" || results[0].Replica != "fn-one-0" || results[2].Function != "two" {
+	if len(results) != 3 || results[0].Function != "one" || results[0].Replica != "fn-one-0" ||
+		results[2].Function != "two" {
 		t.Errorf("report %v", results)
 	}
 	for _, r := range results {
@@ -142,14 +146,21 @@ func TestEachReadyReplicaOfEachSubscriberIsCalledOnce(t *testing.T) {
 func TestFirstSubscriptionDeterminesVisibility(t *testing.T) {
 	t.Parallel()
 	b := newFixture(t, 1)
-	b.addFunction("private-first", subscriberSpec(noRetries, privateEvent("a"), publicEvent("a"), privateEvent("b")), func(http.ResponseWriter, *http.Request) {})
-	b.addFunction("public-first", subscriberSpec(noRetries, publicEvent("c"), privateEvent("c")), func(http.ResponseWriter, *http.Request) {})
+	b.addFunction("private-first", subscriberSpec(noRetries, privateEvent("a"), publicEvent("a"), privateEvent("b")), func(
+		http.ResponseWriter, *http.Request,
+	) {
+	})
+	b.addFunction("public-first", subscriberSpec(noRetries, publicEvent("c"), privateEvent("c")), func(
+		http.ResponseWriter, *http.Request,
+	) {
+	})
 	for _, c := range []struct {
 		event    string
 		internal bool
 		want     bool
 	}{
-		{"a", false, false}, {"a", true, true}, {"b", false, false}, {"b", true, true}, {"c", false, true}, {"c", true, true}, {"d", true, false},
+		{"a", false, false}, {"a", true, true}, {"b", false, false}, {"b", true, true}, {"c", false, true},
+		{"c", true, true}, {"d", true, false},
 	} {
 		report, permitted := b.mustPublish(c.event, c.internal)
 		if permitted != c.want {
@@ -169,7 +180,9 @@ func TestFirstSubscriptionDeterminesVisibility(t *testing.T) {
 func TestRetriesFollowDefaultPublish(t *testing.T) {
 	t.Parallel()
 	b := newFixture(t, 64)
-	retry := function.RetryConfiguration{HttpTimeout: 1, TimeoutRetries: []int{0, 0}, HttpStatusRetries: []int{503}, HttpStatusSuccess: []int{303, 409}}
+	retry := function.RetryConfiguration{
+		HttpTimeout: 1, TimeoutRetries: []int{0, 0}, HttpStatusRetries: []int{503}, HttpStatusSuccess: []int{303, 409},
+	}
 	respondWith := func(statuses ...int) http.HandlerFunc {
 		var n atomic.Int32
 		return func(w http.ResponseWriter, _ *http.Request) {
@@ -181,7 +194,8 @@ func TestRetriesFollowDefaultPublish(t *testing.T) {
 		_, _ = io.Copy(io.Discard, r.Body) // the server notices a disconnect only after the body is read
 		<-r.Context().Done()
 	}
-	b.addFunction("f", subscriberSpec(retry, publicEvent("e")), respondWith(503, 200), respondWith(503), respondWith(404), abort, hang, respondWith(200),
+	b.addFunction("f", subscriberSpec(retry, publicEvent("e")), respondWith(503, 200), respondWith(503),
+		respondWith(404), abort, hang, respondWith(200),
 		respondWith(302), respondWith(303), respondWith(409))
 	report, _ := b.mustPublish("e", false)
 	got := <-report
@@ -190,7 +204,8 @@ func TestRetriesFollowDefaultPublish(t *testing.T) {
 		reason        string
 	}{
 		{200, 2, ""}, {503, 3, "the function answered an error"}, {404, 1, "the function answered an error"},
-		{0, 3, "the function closed the connection without an answer"}, {0, 1, "no answer within 1s (DefaultPublish.HttpTimeout of SlimFaas/Configuration)"}, {200, 1, ""},
+		{0, 3, "the function closed the connection without an answer"},
+		{0, 1, "no answer within 1s (DefaultPublish.HttpTimeout of SlimFaas/Configuration)"}, {200, 1, ""},
 		{302, 1, function.ExplainUnsuccessfulStatus("DefaultPublish", 302, "")}, {303, 1, ""}, {409, 1, ""},
 	} {
 		if r := got[i]; r.Status != want.status || r.Tries != want.tries || r.Error != want.reason {
@@ -228,13 +243,16 @@ func TestDrainingReplicaIsNotRetried(t *testing.T) {
 	t.Parallel()
 	b := newFixture(t, 1)
 	var calls atomic.Int32
-	spec := subscriberSpec(function.RetryConfiguration{HttpTimeout: 5, TimeoutRetries: []int{0, 0}, HttpStatusRetries: []int{503}}, publicEvent("e"))
+	spec := subscriberSpec(function.RetryConfiguration{
+		HttpTimeout: 5, TimeoutRetries: []int{0, 0}, HttpStatusRetries: []int{503},
+	}, publicEvent("e"))
 	b.addFunction("f", spec, func(w http.ResponseWriter, _ *http.Request) {
 		calls.Add(1)
 		f, _ := b.set.Get("f")
 		old := f.Record().GetReplicas()[0]
 		b.set.Apply(&wire.FunctionRecord{Name: "f", Version: &wire.Version{Epoch: 1, Seq: 100}, Replicas: []*wire.Replica{{
-			Name: old.GetName(), Instance: old.GetInstance(), Host: old.GetHost(), Ports: old.GetPorts(), State: wire.ReplicaState_REPLICA_STATE_DRAINING,
+			Name: old.GetName(), Instance: old.GetInstance(), Host: old.GetHost(), Ports: old.GetPorts(),
+			State: wire.ReplicaState_REPLICA_STATE_DRAINING,
 		}}}, &spec)
 		w.WriteHeader(http.StatusServiceUnavailable)
 	})
@@ -254,7 +272,8 @@ func TestClosedPublisherRejectsEvents(t *testing.T) {
 	b := newFixture(t, 1)
 	b.addFunction("f", subscriberSpec(noRetries, publicEvent("e")), func(http.ResponseWriter, *http.Request) {})
 	b.publisher.Close()
-	_, permitted, err := b.publisher.Publish(t.Context(), "e", access.Caller{}, false, &wire.StoredRequest{Method: "GET"}, func() { b.doneCalls.Add(1) })
+	_, permitted, err := b.publisher.Publish(t.Context(), "e", access.Caller{}, false,
+		&wire.StoredRequest{Method: "GET"}, func() { b.doneCalls.Add(1) })
 	if err == nil || !permitted || b.doneCalls.Load() != 1 {
 		t.Errorf("err %v, permitted %v, onDone called %d times", err, permitted, b.doneCalls.Load())
 	}

@@ -46,9 +46,12 @@ type share struct {
 
 // planShares divides the calls of one event evenly between this edge and the helpers. Calls that do not fit
 // into a bus message stay local. It sends nothing.
-func planShares(calls []*delivery, helpers []string, event, origin string, request *wire.StoredRequest) (local []*delivery, shares []*share) {
+func planShares(
+	calls []*delivery, helpers []string, event, origin string, request *wire.StoredRequest,
+) (local []*delivery, shares []*share) {
 	helpers = helpers[:min(len(helpers), maxHelpers, len(calls)/minCallsPerShare)]
-	if len(calls) < minCallsToShare || len(helpers) == 0 || len(request.GetBody()) > maxSharedBody || proto.Size(request) > maxSharedRequest {
+	if len(calls) < minCallsToShare || len(helpers) == 0 || len(request.GetBody()) > maxSharedBody ||
+		proto.Size(request) > maxSharedRequest {
 		return calls, nil
 	}
 	parts := len(helpers) + 1
@@ -77,7 +80,10 @@ func planShares(calls []*delivery, helpers []string, event, origin string, reque
 func groupByFunction(calls []*delivery) (all []*wire.EventTarget) {
 	for i, d := range calls {
 		if i == 0 || calls[i-1].function != d.function {
-			t := &wire.EventTarget{Function: d.function, TimeoutMs: uint64(d.retry.timeout.Milliseconds()), RetryStatuses: d.retry.statuses, WithoutCredentials: d.stripCredentials}
+			t := &wire.EventTarget{
+				Function: d.function, TimeoutMs: uint64(d.retry.timeout.Milliseconds()), RetryStatuses: d.retry.statuses,
+				WithoutCredentials: d.stripCredentials,
+			}
 			for _, delay := range d.retry.delays {
 				t.RetryDelaysMs = append(t.RetryDelaysMs, uint64(delay.Milliseconds()))
 			}
@@ -91,7 +97,9 @@ func groupByFunction(calls []*delivery) (all []*wire.EventTarget) {
 
 // splitDeliveries picks helpers at random, and returns the calls that stay local and the shares for the
 // helpers.
-func (p *Publisher) splitDeliveries(event string, calls []*delivery, request *wire.StoredRequest) ([]*delivery, []*share) {
+func (p *Publisher) splitDeliveries(
+	event string, calls []*delivery, request *wire.StoredRequest,
+) ([]*delivery, []*share) {
 	if p.opts.Bus == nil || len(calls) < minCallsToShare {
 		return calls, nil
 	}
@@ -157,7 +165,8 @@ func (p *Publisher) delegateShare(ctx context.Context, s *share) (undelivered []
 				return p.takeBackShare(s, fmt.Errorf("no acknowledgement within %v", wire.EventAckWithin))
 			}
 			p.shares.timedOut.Add(1)
-			p.opts.Log.Warn("helper edge stopped reporting on a shared event; repeating its calls", "helper", s.helper, "calls", len(pending))
+			p.opts.Log.Warn("helper edge stopped reporting on a shared event; repeating its calls",
+				"helper", s.helper, "calls", len(pending))
 			return appendPending(undelivered, pending)
 		case <-ctx.Done():
 			return appendPending(undelivered, pending)
@@ -174,7 +183,10 @@ func (p *Publisher) delegateShare(ctx context.Context, s *share) (undelivered []
 				undelivered = append(undelivered, d)
 				continue
 			}
-			d.result.Status, d.result.Tries, d.result.Error, d.result.DurationMs = r.GetStatus(), r.GetTries(), r.GetError(), r.GetDurationMs()
+			d.result.Status = r.GetStatus()
+			d.result.Tries = r.GetTries()
+			d.result.Error = r.GetError()
+			d.result.DurationMs = r.GetDurationMs()
 		}
 	}
 	p.shares.completed.Add(1)
@@ -186,7 +198,8 @@ var errRefused = errors.New("refused")
 // takeBackShare counts a share that its helper did not accept, and returns all its calls.
 func (p *Publisher) takeBackShare(s *share, err error) []*delivery {
 	p.shares.declined.Add(1)
-	p.opts.Log.Debug("helper edge did not accept its share of an event", "helper", s.helper, "calls", len(s.calls), "err", err)
+	p.opts.Log.Debug("helper edge did not accept its share of an event",
+		"helper", s.helper, "calls", len(s.calls), "err", err)
 	return s.calls
 }
 

@@ -98,7 +98,8 @@ func newTestCluster(t *testing.T, edges, replicas int) *testCluster {
 			}
 		}))
 		t.Cleanup(server.Close)
-		records = append(records, newReplica(fmt.Sprintf("fn-f-%d", i), server.Listener.Addr(), wire.ReplicaState_REPLICA_STATE_READY))
+		records = append(records,
+			newReplica(fmt.Sprintf("fn-f-%d", i), server.Listener.Addr(), wire.ReplicaState_REPLICA_STATE_READY))
 	}
 	spec := subscriberSpec(noRetries, publicEvent("e"))
 	rosters := make([]*Roster, edges)
@@ -110,9 +111,12 @@ func newTestCluster(t *testing.T, edges, replicas int) *testCluster {
 			rosters[i].HandleHello(&wire.EdgeHello{Edge: r.Edge, Incarnation: r.Incarnation})
 		}
 		set := replica.NewSet(load.NewTracker())
-		set.Apply(&wire.FunctionRecord{Name: "f", Version: &wire.Version{Epoch: 1, Seq: 1}, Wanted: int32(replicas), Replicas: records}, &spec)
+		set.Apply(&wire.FunctionRecord{
+			Name: "f", Version: &wire.Version{Epoch: 1, Seq: 1}, Wanted: int32(replicas), Replicas: records,
+		}, &spec)
 		b := &fixture{t: t, set: set, publisher: NewPublisher(Options{
-			Functions: set, Transport: newPool(t), Concurrency: 16, DrainTimeout: 5 * time.Second, Log: slog.New(slog.DiscardHandler), Bus: x, Roster: rosters[i],
+			Functions: set, Transport: newPool(t), Concurrency: 16, DrainTimeout: 5 * time.Second,
+			Log: slog.New(slog.DiscardHandler), Bus: x, Roster: rosters[i],
 		})}
 		t.Cleanup(b.publisher.Close)
 		c.edges = append(c.edges, b)
@@ -146,7 +150,8 @@ func TestLargeEventIsShared(t *testing.T) {
 	c := newTestCluster(t, 3, 100)
 	report, _ := c.edges[0].mustPublish("e", false)
 	c.checkDeliveredOnce(t, <-report)
-	if completed, declined, timedOut := c.edges[0].publisher.ShareCounts(); completed != 2 || declined != 0 || timedOut != 0 {
+	if completed, declined, timedOut := c.edges[0].publisher.ShareCounts(); completed != 2 || declined != 0 ||
+		timedOut != 0 {
 		t.Errorf("shares: %d completed, %d declined, %d timed out", completed, declined, timedOut)
 	}
 	if n := c.sent.Load(); n != 4 { // two offers and two begin messages
@@ -220,7 +225,10 @@ func TestLateOrDuplicateBeginIsIgnored(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		set := replica.NewSet(load.NewTracker())
 		x := &fakeBus{edges: map[string]*Publisher{}, inboxes: map[string]chan []byte{"box": make(chan []byte, 100)}}
-		p := NewPublisher(Options{Functions: set, Concurrency: 1, DrainTimeout: time.Second, Log: slog.New(slog.DiscardHandler), Bus: x, Roster: &Roster{}})
+		p := NewPublisher(Options{
+			Functions: set, Concurrency: 1, DrainTimeout: time.Second, Log: slog.New(slog.DiscardHandler), Bus: x,
+			Roster: &Roster{},
+		})
 		defer p.Close()
 		offer := &wire.EventShare{Id: []byte("1"), Targets: []*wire.EventTarget{{Function: "f", Replicas: []string{"a"}}}}
 		begin := &wire.EventShare{Id: []byte("1"), Begin: true}
@@ -254,19 +262,25 @@ func TestLateOrDuplicateBeginIsIgnored(t *testing.T) {
 func TestPlanSharesCoversEachCallOnceWithinSizeLimit(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ calls, helpers, body, header, wantShares int }{
-		{31, 9, 0, 0, 0}, {32, 0, 0, 0, 0}, {32, 9, 0, 0, 2}, {100, 2, 0, 0, 2}, {1000, 2, 1 << 10, 0, 2}, {1000, 40, 0, 0, 15},
-		{100, 2, maxSharedBody + 1, 0, 0}, {100, 2, maxSharedBody, 0, 2}, {100, 2, maxSharedBody, maxSharedRequest - maxSharedBody + 1, 0},
+		{31, 9, 0, 0, 0}, {32, 0, 0, 0, 0}, {32, 9, 0, 0, 2}, {100, 2, 0, 0, 2}, {1000, 2, 1 << 10, 0, 2},
+		{1000, 40, 0, 0, 15},
+		{100, 2, maxSharedBody + 1, 0, 0}, {100, 2, maxSharedBody, 0, 2},
+		{100, 2, maxSharedBody, maxSharedRequest - maxSharedBody + 1, 0},
 		{4000, 2, maxSharedBody, 0, 4},
 	} {
 		var all []*delivery
 		for i := range c.calls {
-			all = append(all, &delivery{function: fmt.Sprintf("function-%d", i/50), replica: fmt.Sprintf("function-%d-replica-%d", i/50, i%50)})
+			all = append(all, &delivery{
+				function: fmt.Sprintf("function-%d", i/50), replica: fmt.Sprintf("function-%d-replica-%d", i/50, i%50),
+			})
 		}
 		helpers := make([]string, c.helpers)
 		for i := range helpers {
 			helpers[i] = fmt.Sprint(i)
 		}
-		request := &wire.StoredRequest{Body: make([]byte, c.body), Headers: []*wire.Header{{Name: "X", Values: []string{strings.Repeat("x", c.header)}}}}
+		request := &wire.StoredRequest{
+			Body: make([]byte, c.body), Headers: []*wire.Header{{Name: "X", Values: []string{strings.Repeat("x", c.header)}}},
+		}
 		local, shares := planShares(all, helpers, "e", "edge-0", request)
 		seen := map[*delivery]int{}
 		for _, d := range local {

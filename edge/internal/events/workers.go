@@ -16,7 +16,8 @@ import (
 // It returns 0 if no worker receives it.
 func (p *Publisher) MaxWorkerMessage(event string, from access.Caller) (limit int64) {
 	for _, f := range p.permittedSubscribers(event, from) {
-		if workerLimit := f.Spec().MaxMessage; workerLimit > 0 && (limit == 0 || workerLimit < limit) && len(f.EventTargets()) > 0 {
+		if workerLimit := f.Spec().MaxMessage; workerLimit > 0 && (limit == 0 || workerLimit < limit) &&
+			len(f.EventTargets()) > 0 {
 			limit = workerLimit
 		}
 	}

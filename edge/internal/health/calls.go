@@ -40,7 +40,8 @@ type Calls struct {
 func (c *Calls) Add(other Calls) {
 	c.Last = append(c.Last, other.Last...)
 	c.Ended, c.Failed = c.Ended+other.Ended, c.Failed+other.Failed
-	c.LastAttemptAt, c.AttemptDuration = latest(c.LastAttemptAt, other.LastAttemptAt), max(c.AttemptDuration, other.AttemptDuration)
+	c.LastAttemptAt, c.AttemptDuration = latest(c.LastAttemptAt, other.LastAttemptAt), max(c.AttemptDuration,
+		other.AttemptDuration)
 }
 
 func hasFailed(c Call) bool { return c.Failed }
@@ -54,7 +55,9 @@ func checkFailingCalls(f *Function, now time.Time) (Issue, bool) {
 	last := slices.SortedStableFunc(slices.Values(c.Last), func(a, b Call) int { return a.At.Compare(b.At) })
 	slices.Reverse(last)
 	newest := slices.IndexFunc(last, hasFailed)
-	issue := Issue{Kind: Failing, Severity: Critical, Reason: "The calls got a status from 500 on, or no answer.", Remedy: f.logsHint()}
+	issue := Issue{
+		Kind: Failing, Severity: Critical, Reason: "The calls got a status from 500 on, or no answer.", Remedy: f.logsHint(),
+	}
 	if newest >= 0 {
 		issue.Reason = last[newest].describeFailure() + quoteDetail(" What is known: ", f.Obstacle)
 	}

@@ -40,7 +40,9 @@ type Function struct {
 	DeadLetters      uint64
 }
 
-var functionChecks = []func(*Function, time.Time) (Issue, bool){checkCrashing, checkInvalidAnnotations, checkFailingCalls, checkSlowStart, checkStuckCalls, checkDeadLetters}
+var functionChecks = []func(*Function, time.Time) (Issue, bool){
+	checkCrashing, checkInvalidAnnotations, checkFailingCalls, checkSlowStart, checkStuckCalls, checkDeadLetters,
+}
 
 func (f *Function) logsHint() string {
 	return fmt.Sprintf("`slimfaas logs %s` shows what the function has printed.", f.Name)
@@ -65,7 +67,8 @@ func checkInvalidAnnotations(f *Function, _ time.Time) (Issue, bool) {
 		return Issue{}, false
 	}
 	return Issue{
-		Kind: Broken, Severity: Critical, Text: f.Name + " has a mistake in its annotations.", Reason: quoteDetail("", f.Problems),
+		Kind: Broken, Severity: Critical, Text: f.Name + " has a mistake in its annotations.",
+		Reason: quoteDetail("", f.Problems),
 		Remedy: fmt.Sprintf("Correct the annotations. `slimfaas explain %s` lists all mistakes.", f.Name),
 	}, true
 }
@@ -107,7 +110,8 @@ func checkStuckCalls(f *Function, now time.Time) (Issue, bool) {
 	issue := Issue{Kind: Stuck, Severity: Warning}
 	switch {
 	case !f.PendingSince.IsZero() && isOlderThan(latest(f.PendingSince, f.ReadySince), stallThreshold, now):
-		issue.Severity, issue.Reason = Critical, fmt.Sprintf("No caller who waits has got a replica for %s.", formatDuration(stallThreshold))
+		issue.Severity, issue.Reason = Critical, fmt.Sprintf("No caller who waits has got a replica for %s.",
+			formatDuration(stallThreshold))
 	case !f.DueSince.IsZero() && isOlderThan(latest(f.DueSince, f.ReadySince, f.Calls.LastAttemptAt), limit, now):
 		issue.Reason = fmt.Sprintf("No async call has ended for %s.", formatDuration(limit))
 	default:

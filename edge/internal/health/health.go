@@ -76,7 +76,8 @@ type Input struct {
 
 // Find returns all issues, most severe first. A function or job has at most one issue of each kind.
 func Find(input Input, now time.Time) []Issue {
-	found := slices.Concat(findMissingComponents(input), findDownNodes(input.Nodes), findClockSkew(input.Nodes), findFailingSchedules(input.Schedules))
+	found := slices.Concat(findMissingComponents(input), findDownNodes(input.Nodes), findClockSkew(input.Nodes),
+		findFailingSchedules(input.Schedules))
 	for i := range input.Functions {
 		f := &input.Functions[i]
 		for _, check := range functionChecks {

@@ -86,7 +86,8 @@ func findFailingSchedules(schedules []LateSchedule) (found []Issue) {
 	for _, s := range schedules {
 		why := quoteDetail(fmt.Sprintf("The last run of %q did not succeed: ", s.Schedule), s.Failure)
 		if why == "" && !s.Running && s.Overdue > scheduleLateThreshold {
-			why = fmt.Sprintf("%q was due more than %s ago, and no run goes on.", s.Schedule, formatDuration(scheduleLateThreshold))
+			why = fmt.Sprintf("%q was due more than %s ago, and no run goes on.",
+				s.Schedule, formatDuration(scheduleLateThreshold))
 		}
 		if why == "" || reported[s.Job] {
 			continue

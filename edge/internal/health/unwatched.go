@@ -11,7 +11,8 @@ func findUnwatched(functions []string) []Issue {
 		Kind: Unwatched, Severity: Warning,
 		Text:   fmt.Sprintf("Async calls of %s wait for a namespace that is not watched.", joinNames(functions)),
 		Reason: "The calls were accepted before the watched namespaces changed, and no other workload may get them.",
-		Remedy: fmt.Sprintf("Add the namespace to SCALER_NAMESPACES again, or cancel the calls. `slimfaas calls %s` lists them.",
+		Remedy: fmt.Sprintf(
+			"Add the namespace to SCALER_NAMESPACES again, or cancel the calls. `slimfaas calls %s` lists them.",
 			functions[0]),
 	}}
 }

@@ -56,13 +56,16 @@ func setup(t testing.TB) *fixture {
 	}}, &wire.FunctionRecord{Namespace: "default", Wanted: 2, Kind: "Deployment", Replicas: []*wire.Replica{
 		ready, {Name: "s", Host: "10.0.0.2", Ports: []uint32{1}, State: wire.ReplicaState_REPLICA_STATE_STARTING},
 	}})
-	put("secret", function.Specification{DefaultVisibility: function.Private}, &wire.FunctionRecord{Kind: "StatefulSet", Namespace: "default"})
+	put("secret", function.Specification{DefaultVisibility: function.Private}, &wire.FunctionRecord{
+		Kind: "StatefulSet", Namespace: "default",
+	})
 	put("shady", function.Specification{DefaultTrust: function.Untrusted}, &wire.FunctionRecord{Replicas: []*wire.Replica{
 		{Name: "u", Host: "10.0.0.9", Ports: []uint32{1}, State: wire.ReplicaState_REPLICA_STATE_READY},
 	}})
 	put("my.dotted", function.Specification{}, &wire.FunctionRecord{})
 	b.api = httpapi.New(httpapi.Options{
-		Functions: b.functions, Limits: validate.Limits{Header: 16 << 10, URI: 12 << 10}, MaxBody: 100, Cors: validate.NewCors("*"),
+		Functions: b.functions, Limits: validate.Limits{Header: 16 << 10, URI: 12 << 10}, MaxBody: 100,
+		Cors:   validate.NewCors("*"),
 		Access: access.Rules{TrustedProxies: []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}},
 		Synced: func() bool { return b.synced },
 	})
@@ -70,7 +73,9 @@ func setup(t testing.TB) *fixture {
 		b.called = append(b.called, in.Function.Name()+" "+in.Rest)
 		_, _ = io.WriteString(w, "called")
 	})
-	b.api.Handle(route.Cluster, func(w http.ResponseWriter, _ *http.Request, _ *httpapi.Request) { _, _ = io.WriteString(w, "cluster") })
+	b.api.Handle(route.Cluster, func(w http.ResponseWriter, _ *http.Request, _ *httpapi.Request) {
+		_, _ = io.WriteString(w, "cluster")
+	})
 	b.api.HandleWake(func(f *replica.Function) { b.woken = append(b.woken, f.Name()) },
 		func(w http.ResponseWriter, _ *http.Request, in *httpapi.Request, wait time.Duration) {
 			_, _ = fmt.Fprint(w, in.Function.Name(), " ", wait)
@@ -93,7 +98,8 @@ func (b *fixture) addFunction(name string, spec function.Specification, rec *wir
 // addHooksFunction adds a function with its own host name, async paths and body limit.
 func (b *fixture) addHooksFunction() {
 	b.addFunction("hooks", function.Specification{
-		Hosts: []string{"hooks.example"}, AsyncPaths: []string{"hook", "keel"}, AsyncStatuses: map[string]int{"keel": 200}, MaxBodySize: 200,
+		Hosts: []string{"hooks.example"}, AsyncPaths: []string{"hook", "keel"}, AsyncStatuses: map[string]int{"keel": 200},
+		MaxBodySize: 200,
 		AsyncExcept: []function.RequestFilter{
 			{Path: "hook/check"}, {Query: "validationToken"}, {Header: "Aeg-Event-Type", Value: "SubscriptionValidation"},
 		},
@@ -117,8 +123,11 @@ func doRequest(h http.Handler, peer, method, target string, headers ...string) *
 func TestAccessByCallerAndPath(t *testing.T) {
 	t.Parallel()
 	b := setup(t)
-	b.addFunction("remote", function.Specification{DefaultVisibility: function.Private}, &wire.FunctionRecord{Namespace: "elsewhere"})
-	b.addFunction("open", function.Specification{DefaultVisibility: function.Private}, &wire.FunctionRecord{Namespace: "elsewhere", TrustsOtherNamespaces: true})
+	b.addFunction("remote", function.Specification{DefaultVisibility: function.Private},
+		&wire.FunctionRecord{Namespace: "elsewhere"})
+	b.addFunction("open", function.Specification{DefaultVisibility: function.Private}, &wire.FunctionRecord{
+		Namespace: "elsewhere", TrustsOtherNamespaces: true,
+	})
 	public, internal := b.api.Public(), b.api.Internal()
 	for _, c := range []struct {
 		peer, method, target string
@@ -149,14 +158,18 @@ func TestAccessByCallerAndPath(t *testing.T) {
 		{externalPeer, "GET", "/function/secret", nil, 404},
 		{externalPeer, "GET", "http://other/function/secret/x", nil, 404},
 		{externalPeer, "GET", "/function/secret", []string{"X-Forwarded-For: 10.0.0.1"}, 404},
-		{externalPeer, "GET", "/function/secret", []string{"X-Forwarded-For: 127.0.0.1", "Forwarded: for=10.0.0.1", "X-Real-IP: 10.0.0.1"}, 404},
+		{externalPeer, "GET", "/function/secret", []string{
+			"X-Forwarded-For: 127.0.0.1", "Forwarded: for=10.0.0.1", "X-Real-IP: 10.0.0.1",
+		}, 404},
 		{internalPeer, "GET", "/function/secret", nil, 200},
 		{internalPeer, "GET", "/function/remote", nil, 404}, // of another namespace
 		{internalPeer, "GET", "/function/open", nil, 200},
 		// a browser in a replica
 		{internalPeer, "GET", "/function/secret", []string{"Sec-Fetch-Site: cross-site"}, 404},
 		// no Sec-Fetch-Site over HTTP
-		{internalPeer, "GET", "/function/secret", []string{"User-Agent: Mozilla/5.0 (X11; Linux x86_64) HeadlessChrome/149.0"}, 404},
+		{internalPeer, "GET", "/function/secret", []string{
+			"User-Agent: Mozilla/5.0 (X11; Linux x86_64) HeadlessChrome/149.0",
+		}, 404},
 		{"[::ffff:10.0.0.1]:1", "GET", "/function/secret", nil, 200},
 		{"10.0.0.12:1", "GET", "/function/secret", nil, 404},
 		{"110.0.0.1:1", "GET", "/function/secret", nil, 404},
@@ -174,7 +187,8 @@ func TestAccessByCallerAndPath(t *testing.T) {
 			t.Errorf("%s: %s", c.target, w.Header().Get("Content-Type"))
 		}
 	}
-	unknown, private := doRequest(public, externalPeer, "GET", "/function/wrong"), doRequest(public, externalPeer, "GET", "/function/secret")
+	unknown := doRequest(public, externalPeer, "GET", "/function/wrong")
+	private := doRequest(public, externalPeer, "GET", "/function/secret")
 	if unknown.Body.String() != private.Body.String() {
 		t.Error("a private function is distinguishable from an unknown one")
 	}
@@ -215,7 +229,8 @@ func TestFunctionResponsesAreSandboxedOnInternalListener(t *testing.T) {
 	}{"internal": {b.api.Internal(), true}, "public": {b.api.Public(), false}} {
 		w := doRequest(c.listener, loopbackPeer, "GET", "/function/fibonacci/compute")
 		policy := w.Header().Get("Content-Security-Policy")
-		if w.Code != 200 || strings.HasPrefix(policy, "sandbox") != c.sandbox || strings.Contains(policy, "allow-same-origin") {
+		if w.Code != 200 || strings.HasPrefix(policy, "sandbox") != c.sandbox ||
+			strings.Contains(policy, "allow-same-origin") {
 			t.Errorf("%s listener: %d, policy %q", name, w.Code, policy)
 		}
 	}
@@ -245,7 +260,8 @@ func TestStatusAndWake(t *testing.T) {
 	}
 	var all []map[string]any
 	w = doRequest(public, externalPeer, "GET", "/status-functions?level=detailed")
-	if err := json.Unmarshal(w.Body.Bytes(), &all); err != nil || len(all) != 4 || all[2]["Name"] != "secret" || all[2]["Visibility"] != "Private" || all[2]["PodType"] != "StatefulSet" {
+	if err := json.Unmarshal(w.Body.Bytes(), &all); err != nil || len(all) != 4 || all[2]["Name"] != "secret" ||
+		all[2]["Visibility"] != "Private" || all[2]["PodType"] != "StatefulSet" {
 		t.Errorf("%v %s", err, w.Body)
 	}
 	for _, method := range []string{"GET", "POST"} {
@@ -253,7 +269,8 @@ func TestStatusAndWake(t *testing.T) {
 			t.Errorf("wake by %s: %d %s", method, w.Code, w.Body)
 		}
 	}
-	if w := doRequest(public, externalPeer, "POST", "/wake-function/fibonacci?wait=30s"); w.Body.String() != "fibonacci 30s" {
+	if w := doRequest(public, externalPeer, "POST",
+		"/wake-function/fibonacci?wait=30s"); w.Body.String() != "fibonacci 30s" {
 		t.Errorf("wake, and wait: %d %s", w.Code, w.Body)
 	}
 	if w := doRequest(public, externalPeer, "POST", "/wake-function/fibonacci?wait=long"); w.Code != 400 {
@@ -262,7 +279,8 @@ func TestStatusAndWake(t *testing.T) {
 	if w := doRequest(public, externalPeer, "POST", "/wake-function/wrong"); w.Code != 404 {
 		t.Errorf("waking the unknown: %d", w.Code)
 	}
-	if w := doRequest(public, externalPeer, "PUT", "/wake-function/fibonacci"); w.Code != 405 || w.Header().Get("Allow") != "GET, POST" {
+	if w := doRequest(public, externalPeer, "PUT", "/wake-function/fibonacci"); w.Code != 405 ||
+		w.Header().Get("Allow") != "GET, POST" {
 		t.Errorf("wake by PUT: %d, Allow %q", w.Code, w.Header().Get("Allow"))
 	}
 	if w := doRequest(public, externalPeer, "POST", "/wake-functions"); w.Code != 204 {
@@ -271,7 +289,9 @@ func TestStatusAndWake(t *testing.T) {
 	if len(b.woken) != 7 {
 		t.Errorf("woken %q", b.woken)
 	}
-	empty := httpapi.New(httpapi.Options{Functions: replica.NewSet(load.NewTracker()), MaxBody: 1, Synced: func() bool { return true }})
+	empty := httpapi.New(httpapi.Options{Functions: replica.NewSet(load.NewTracker()), MaxBody: 1, Synced: func() bool {
+		return true
+	}})
 	if w := doRequest(empty.Public(), externalPeer, "GET", "/status-functions"); w.Body.String() != "[]" {
 		t.Errorf("no functions: %s", w.Body)
 	}
@@ -288,7 +308,9 @@ func TestRequestWaitsForFunctionTableAtStartup(t *testing.T) {
 			AwaitSynced: func(ctx context.Context) error {
 				select {
 				case <-time.After(after):
-					set.Apply(&wire.FunctionRecord{Name: "f", Version: &wire.Version{Epoch: 1, Seq: 1}}, &function.Specification{Hosts: []string{"f.example"}})
+					set.Apply(&wire.FunctionRecord{
+						Name: "f", Version: &wire.Version{Epoch: 1, Seq: 1},
+					}, &function.Specification{Hosts: []string{"f.example"}})
 					read.Store(true)
 				case <-ctx.Done():
 				}
@@ -296,7 +318,9 @@ func TestRequestWaitsForFunctionTableAtStartup(t *testing.T) {
 			},
 		})
 		var called []string
-		api.Handle(route.Function, func(_ http.ResponseWriter, _ *http.Request, in *httpapi.Request) { called = append(called, in.Rest) })
+		api.Handle(route.Function, func(_ http.ResponseWriter, _ *http.Request, in *httpapi.Request) {
+			called = append(called, in.Rest)
+		})
 		api.HandleHealth(func() error { return io.EOF }, http.NotFoundHandler())
 		began := time.Now()
 		if w := doRequest(api.Public(), externalPeer, "GET", "/ready"); w.Code != 503 || time.Since(began) != 0 {
@@ -308,7 +332,8 @@ func TestRequestWaitsForFunctionTableAtStartup(t *testing.T) {
 		read.Store(false)
 		after, began = time.Minute, time.Now()
 		for _, wantWait := range []time.Duration{time.Second, 0} { // the wait ends 5 s after startup
-			if w := doRequest(api.Public(), externalPeer, "GET", "/function/g/x"); w.Code != 503 || time.Since(began) != wantWait {
+			if w := doRequest(api.Public(), externalPeer, "GET", "/function/g/x"); w.Code != 503 ||
+				time.Since(began) != wantWait {
 				t.Errorf("too late: %d after %v", w.Code, time.Since(began))
 			}
 			began = time.Now()
@@ -327,10 +352,12 @@ func TestChunkedRequestClosesConnection(t *testing.T) {
 		headers []string
 		closes  bool
 	}{
-		{nil, false}, {[]string{"Content-Length: 0"}, false}, {[]string{chunked}, true}, {[]string{"Content-Length: 4", chunked}, true},
+		{nil, false}, {[]string{"Content-Length: 0"}, false}, {[]string{chunked}, true},
+		{[]string{"Content-Length: 4", chunked}, true},
 	} {
 		for _, target := range []string{"/function/fibonacci/x", "/nowhere", "/ready"} {
-			if w := doRequest(b.api.Public(), externalPeer, "POST", target, c.headers...); (w.Header().Get("Connection") == "close") != c.closes {
+			if w := doRequest(b.api.Public(), externalPeer, "POST", target,
+				c.headers...); (w.Header().Get("Connection") == "close") != c.closes {
 				t.Errorf("%s with %q: Connection: %q", target, c.headers, w.Header().Get("Connection"))
 			}
 		}
@@ -386,17 +413,22 @@ func TestPreflights(t *testing.T) {
 		{"/cluster", "204", "", "", ""},
 	} {
 		b.called = nil
-		w := doRequest(b.api.Public(), externalPeer, "OPTIONS", c.target, "Origin: https://a", "Access-Control-Request-Method: PUT")
+		w := doRequest(b.api.Public(), externalPeer, "OPTIONS", c.target, "Origin: https://a",
+			"Access-Control-Request-Method: PUT")
 		h := w.Header()
-		if fmt.Sprint(w.Code) != c.status || h.Get("Access-Control-Allow-Origin") != c.origin || h.Get("Access-Control-Allow-Credentials") != c.credentials ||
+		if fmt.Sprint(w.Code) != c.status || h.Get("Access-Control-Allow-Origin") != c.origin ||
+			h.Get("Access-Control-Allow-Credentials") != c.credentials ||
 			strings.Join(b.called, ",") != c.called {
 			t.Errorf("%s: %d %v, called %q", c.target, w.Code, h, b.called)
 		}
-		if w.Code == 204 && (w.Body.Len() > 0 || h.Get("X-Its") != "" || c.origin != "" && h.Get("Access-Control-Allow-Methods") != "PUT") {
+		if w.Code == 204 &&
+			(w.Body.Len() > 0 || h.Get("X-Its") != "" || c.origin != "" && h.Get("Access-Control-Allow-Methods") != "PUT") {
 			t.Errorf("%s: %v %q", c.target, h, w.Body)
 		}
 	}
-	if w := doRequest(b.api.Public(), externalPeer, "OPTIONS", "/function/keyed/x", "Origin: https://a", "Access-Control-Request-Method: PUT", "Content-Length: 1"); w.Header().Get("Access-Control-Allow-Methods") == "" || len(b.called) > 0 {
+	if w := doRequest(b.api.Public(), externalPeer, "OPTIONS", "/function/keyed/x", "Origin: https://a",
+		"Access-Control-Request-Method: PUT", "Content-Length: 1"); w.Header().Get("Access-Control-Allow-Methods") == "" ||
+		len(b.called) > 0 {
 		t.Errorf("a preflight with a body must not reach the function: %d, called %q", w.Code, b.called)
 	}
 }
@@ -406,11 +438,14 @@ func TestRefusedPreflightsAndOversizedBodiesDoNotReachFunction(t *testing.T) {
 	b := setup(t)
 	b.addHooksFunction()
 	public := b.api.Public()
-	w := doRequest(public, externalPeer, "OPTIONS", "/function/secret/x", "Origin: https://a", "Access-Control-Request-Method: PUT")
-	if w.Code != 204 || w.Header().Get("Access-Control-Allow-Origin") != "*" || w.Header().Get("Access-Control-Allow-Methods") != "PUT" {
+	w := doRequest(public, externalPeer, "OPTIONS", "/function/secret/x", "Origin: https://a",
+		"Access-Control-Request-Method: PUT")
+	if w.Code != 204 || w.Header().Get("Access-Control-Allow-Origin") != "*" ||
+		w.Header().Get("Access-Control-Allow-Methods") != "PUT" {
 		t.Errorf("preflight: %d %v", w.Code, w.Header())
 	}
-	if w := doRequest(public, externalPeer, "GET", "/function/secret/x", "Origin: https://a"); w.Header().Get("Access-Control-Allow-Origin") != "*" {
+	if w := doRequest(public, externalPeer, "GET", "/function/secret/x",
+		"Origin: https://a"); w.Header().Get("Access-Control-Allow-Origin") != "*" {
 		t.Error("a browser cannot read our refusals")
 	}
 	if w := doRequest(public, externalPeer, "POST", "/function/fibonacci/x", "Content-Length: 101"); w.Code != 413 ||
@@ -449,7 +484,8 @@ func TestAsyncPathsAreEnqueued(t *testing.T) {
 		status                 int
 		body                   string
 	}{
-		{"POST", "http://hooks.example/hook/github?x=1", "", 202, enqueued}, {"PUT", "http://hooks.example//Hook", "", 202, enqueued},
+		{"POST", "http://hooks.example/hook/github?x=1", "", 202, enqueued},
+		{"PUT", "http://hooks.example//Hook", "", 202, enqueued},
 		{"POST", "http://hooks.example/keel", "", 200, enqueued},
 		{"GET", "http://hooks.example/hook/github", "", 200, called}, {"HEAD", "http://hooks.example/hook", "", 200, called},
 		{"OPTIONS", "http://hooks.example/hook", "", 200, called},
@@ -464,7 +500,8 @@ func TestAsyncPathsAreEnqueued(t *testing.T) {
 		if c.header != "" {
 			headers = append(headers, c.header)
 		}
-		if w := doRequest(b.api.Public(), externalPeer, c.method, c.target, headers...); w.Code != c.status || w.Body.String() != c.body {
+		if w := doRequest(b.api.Public(), externalPeer, c.method, c.target, headers...); w.Code != c.status ||
+			w.Body.String() != c.body {
 			t.Errorf("%s %s: %d %s, want %d %s", c.method, c.target, w.Code, w.Body, c.status, c.body)
 		}
 	}
@@ -487,7 +524,8 @@ func TestRawRequests(t *testing.T) {
 		{"CONNECT /function/fibonacci/x HTTP/1.1\r\nHost: e\r\n\r\n", 405},
 		{"PRI * HTTP/2.0\r\n\r\n", 405},
 		{"PROPFIND /function/fibonacci/x HTTP/1.1\r\nHost: e\r\n\r\n", 200},
-		{"GET /function/fibonacci/x HTTP/1.1\r\nHost: e\r\nUpgrade: h2c\r\nConnection: Upgrade, HTTP2-Settings\r\nHTTP2-Settings: AAAA\r\n\r\n", 200},
+		{"GET /function/fibonacci/x HTTP/1.1\r\nHost: e\r\nUpgrade: h2c\r\nConnection: Upgrade, HTTP2-Settings\r\n" +
+			"HTTP2-Settings: AAAA\r\n\r\n", 200},
 		{"GET /function/fib%00 HTTP/1.1\r\nHost: e\r\n\r\n", 404},
 		{"GET /function/fibonacci/" + strings.Repeat("a", 12<<10) + " HTTP/1.1\r\nHost: e\r\n\r\n", 414},
 		{"GET /function/fibonacci/x HTTP/1.1\r\nHost: e\r\n" + strings.Repeat("X: y\r\n", 101) + "\r\n", 431},

@@ -34,10 +34,14 @@ const (
 // Async holds the dependencies of the routes for async calls.
 type Async struct {
 	// Accept enqueues a call and returns its ID once the call is durable. The error may be an AcceptError.
-	Accept func(ctx context.Context, function string, request *wire.StoredRequest, o message.CallOptions) (id string, err error)
+	Accept func(
+		ctx context.Context, function string, request *wire.StoredRequest, o message.CallOptions,
+	) (id string, err error)
 	// AcceptLarge is like Accept, but reads the request's body from body. It may also return the
 	// errors of message.Body.
-	AcceptLarge func(ctx context.Context, function string, request *wire.StoredRequest, body *message.BodyStream, o message.CallOptions) (id string, err error)
+	AcceptLarge func(
+		ctx context.Context, function string, request *wire.StoredRequest, body *message.BodyStream, o message.CallOptions,
+	) (id string, err error)
 	// Do submits an operation to the queue's leader.
 	Do func(context.Context, *wire.Op) (*wire.OpResult, error)
 	// GetCall reads the state of a call, and GetResult reads the function's stored response.
@@ -96,7 +100,9 @@ func (a *API) HandleAsync(o Async) {
 		}
 		a.serveCallStatus(o, w, r, in)
 	})
-	a.Handle(route.AsyncResult, func(w http.ResponseWriter, r *http.Request, in *Request) { a.serveCallResult(o, w, r, in) })
+	a.Handle(route.AsyncResult, func(w http.ResponseWriter, r *http.Request, in *Request) {
+		a.serveCallResult(o, w, r, in)
+	})
 }
 
 // inlineBodyLimit returns the size in bytes of the largest body that fits into a single queue command,
@@ -134,7 +140,8 @@ func (o Async) serveSubmit(w http.ResponseWriter, r *http.Request, in *Request) 
 		o.submitLargeBody(w, r, in, rest, options)
 		return
 	}
-	id, err := o.Accept(r.Context(), in.Function.Name(), message.NewStoredRequest(r, in.Rest, in.Query, body, in.Prefix(), in.Caller.ViaProxy), options)
+	id, err := o.Accept(r.Context(), in.Function.Name(),
+		message.NewStoredRequest(r, in.Rest, in.Query, body, in.Prefix(), in.Caller.ViaProxy), options)
 	if err != nil {
 		o.writeAcceptError(w, err, options.IdempotencyKey != "")
 		return
@@ -149,7 +156,9 @@ func writeAccepted(w http.ResponseWriter, in *Request, id string) {
 }
 
 // submitLargeBody enqueues a call whose body is streamed to the queue.
-func (o Async) submitLargeBody(w http.ResponseWriter, r *http.Request, in *Request, body *message.BodyStream, options message.CallOptions) {
+func (o Async) submitLargeBody(
+	w http.ResponseWriter, r *http.Request, in *Request, body *message.BodyStream, options message.CallOptions,
+) {
 	defer body.Close()
 	uploadSlot, err := o.Uploads.Reserve(in.QuotaKey())
 	if errors.Is(err, message.ErrCallerQuota) {
@@ -159,14 +168,17 @@ func (o Async) submitLargeBody(w http.ResponseWriter, r *http.Request, in *Reque
 	}
 	if err != nil {
 		body.Abandon()
-		p := problem.FromCode(wire.Code_CODE_UNAVAILABLE, "This edge is taking as many bodies over 1 MiB as it may at one time (EDGE_ASYNC_UPLOADS). Nothing was done with this one; send it again.")
+		p := problem.FromCode(wire.Code_CODE_UNAVAILABLE,
+			"This edge is taking as many bodies over 1 MiB as it may at one time (EDGE_ASYNC_UPLOADS). "+
+				"Nothing was done with this one; send it again.")
 		w.Header().Set(headerOutcome, "none")
 		p.Extra = map[string]any{"outcome": "none"}
 		problem.Write(w, p)
 		return
 	}
 	defer uploadSlot.Release()
-	id, err := o.AcceptLarge(r.Context(), in.Function.Name(), message.NewStoredRequest(r, in.Rest, in.Query, nil, in.Prefix(), in.Caller.ViaProxy), body, options)
+	id, err := o.AcceptLarge(r.Context(), in.Function.Name(),
+		message.NewStoredRequest(r, in.Rest, in.Query, nil, in.Prefix(), in.Caller.ViaProxy), body, options)
 	var refusal AcceptError
 	switch {
 	case err == nil:
@@ -186,7 +198,8 @@ func (o Async) writeAcceptError(w http.ResponseWriter, err error, keyed bool) {
 	var refusal AcceptError
 	if !errors.As(err, &refusal) {
 		o.Log.Error("accepting a call", "err", err)
-		problem.Write(w, problem.FromCode(wire.Code_CODE_INTERNAL, "The call was not enqueued; the reason is in the log of this edge."))
+		problem.Write(w,
+			problem.FromCode(wire.Code_CODE_INTERNAL, "The call was not enqueued; the reason is in the log of this edge."))
 		return
 	}
 	code, outcome := refusal.Code(), "none"
@@ -194,7 +207,8 @@ func (o Async) writeAcceptError(w http.ResponseWriter, err error, keyed bool) {
 	switch {
 	case refusal.OutcomeUnknown():
 		code, outcome = wire.Code_CODE_UNKNOWN, "unknown"
-		detail = "The call was handed to the queue, and whether it is enqueued is not known. GET /async-calls/" + refusal.ID() + " tells; sending it again may run it twice."
+		detail = "The call was handed to the queue, and whether it is enqueued is not known. GET /async-calls/" +
+			refusal.ID() + " tells; sending it again may run it twice."
 		if keyed {
 			detail = "The call was handed to the queue, and whether it is enqueued is not known. Send it again with the same " + message.HeaderIdempotencyKey + ": it is enqueued once."
 		}
@@ -202,18 +216,21 @@ func (o Async) writeAcceptError(w http.ResponseWriter, err error, keyed bool) {
 	case code == wire.Code_CODE_FULL:
 		detail = queueFullDetail(refusal, keyed)
 	case code == wire.Code_CODE_TOO_LARGE:
-		detail = "Nothing was enqueued: the request with its headers is larger than a queued call may be (64 KiB beside a body of up to 1 MiB, 256 KiB beside a larger one)."
+		detail = "Nothing was enqueued: the request with its headers is larger than a queued call may be (64 KiB beside a " +
+			"body of up to 1 MiB, 256 KiB beside a larger one)."
 	case code == wire.Code_CODE_CONFLICT:
 		w.Header().Set(headerOutcome, outcome)
 		problem.Write(w, problem.Problem{
 			Type: "urn:slimfaas:idempotency-key-reused", Title: "The idempotency key was used for another request",
 			Status: http.StatusUnprocessableEntity, Extra: map[string]any{"outcome": outcome},
-			Detail: "Nothing was enqueued: within the last 24 h you sent this function another request (method, path, query, content type or body differ) with this " + message.HeaderIdempotencyKey + ". Use a new key for a new request.",
+			Detail: "Nothing was enqueued: within the last 24 h you sent this function another request (method, path, query, " +
+				"content type or body differ) with this " + message.HeaderIdempotencyKey + ". Use a new key for a new request.",
 		})
 		return
 	case code != wire.Code_CODE_UNAVAILABLE:
 		o.warnings.warn(o.Log, "queue rejected an async call as invalid", err)
-		code, detail = wire.Code_CODE_INTERNAL, "Nothing was enqueued: the queue did not understand this edge. Are both of the same release?"
+		code, detail = wire.Code_CODE_INTERNAL,
+			"Nothing was enqueued: the queue did not understand this edge. Are both of the same release?"
 	}
 	if code == wire.Code_CODE_UNKNOWN || code == wire.Code_CODE_UNAVAILABLE {
 		o.warnings.warn(o.Log, "async calls are not being accepted", err)
@@ -239,13 +256,17 @@ func (o Async) serveCallback(w http.ResponseWriter, r *http.Request, in *Request
 	}}})
 	if err != nil {
 		o.Log.Warn("callback not recorded", "call", id.String(), "fn", in.Function.Name(), "err", err)
-		problem.Write(w, problem.FromCode(wire.Code_CODE_UNAVAILABLE, "The queue did not confirm the callback. Send it again; a second one changes nothing."))
+		problem.Write(w, problem.FromCode(wire.Code_CODE_UNAVAILABLE,
+			"The queue did not confirm the callback. Send it again; a second one changes nothing."))
 		return
 	}
 	switch code := result.GetCode(); code {
-	case wire.Code_CODE_UNAVAILABLE, wire.Code_CODE_UNKNOWN, wire.Code_CODE_FULL, wire.Code_CODE_INTERNAL, wire.Code_CODE_INVALID:
-		o.Log.Warn("callback refused", "call", id.String(), "fn", in.Function.Name(), "code", code.String(), "detail", result.GetDetail())
-		problem.Write(w, problem.FromCode(wire.Code_CODE_UNAVAILABLE, "The queue did not record the callback. Send it again; a second one changes nothing."))
+	case wire.Code_CODE_UNAVAILABLE, wire.Code_CODE_UNKNOWN, wire.Code_CODE_FULL, wire.Code_CODE_INTERNAL,
+		wire.Code_CODE_INVALID:
+		o.Log.Warn("callback refused", "call", id.String(), "fn", in.Function.Name(), "code", code.String(),
+			"detail", result.GetDetail())
+		problem.Write(w, problem.FromCode(wire.Code_CODE_UNAVAILABLE,
+			"The queue did not record the callback. Send it again; a second one changes nothing."))
 	default: // recorded, or the call is unknown, finished or another function's
 		w.WriteHeader(http.StatusOK)
 	}

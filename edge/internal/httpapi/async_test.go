@@ -76,7 +76,9 @@ func setupAsync(t *testing.T) *asyncFixture {
 			b.names, b.accepted = append(b.names, function), append(b.accepted, request)
 			return callID, nil
 		},
-		AcceptLarge: func(_ context.Context, _ string, request *wire.StoredRequest, body *message.BodyStream, _ message.CallOptions) (string, error) {
+		AcceptLarge: func(
+			_ context.Context, _ string, request *wire.StoredRequest, body *message.BodyStream, _ message.CallOptions,
+		) (string, error) {
 			if b.onAccept != nil {
 				b.onAccept()
 				return callID, nil
@@ -106,7 +108,9 @@ func setupAsync(t *testing.T) *asyncFixture {
 			}
 			return r, b.callErr
 		},
-		Budget: message.NewBudget(4, 8<<20, quota.Rule{Percent: 100}), Polls: quota.NewPool("polls", 100, quota.Rule{Percent: 100}), Uploads: message.NewBudget(2, 0, quota.Rule{Percent: 100}), MaxBody: maxAsyncBody, Log: slog.New(slog.DiscardHandler),
+		Budget: message.NewBudget(4, 8<<20, quota.Rule{Percent: 100}),
+		Polls:  quota.NewPool("polls", 100, quota.Rule{Percent: 100}), Uploads: message.NewBudget(2, 0,
+			quota.Rule{Percent: 100}), MaxBody: maxAsyncBody, Log: slog.New(slog.DiscardHandler),
 	})
 	return b
 }
@@ -120,7 +124,8 @@ func elementID(w *httptest.ResponseRecorder) string {
 func wantProblem(t *testing.T, what string, w *httptest.ResponseRecorder, status int) map[string]any {
 	t.Helper()
 	var p map[string]any
-	if err := json.Unmarshal(w.Body.Bytes(), &p); err != nil || w.Code != status || w.Header().Get("Content-Type") != "application/problem+json" ||
+	if err := json.Unmarshal(w.Body.Bytes(), &p); err != nil || w.Code != status ||
+		w.Header().Get("Content-Type") != "application/problem+json" ||
 		p["status"] != float64(status) || !strings.HasPrefix(p["type"].(string), "urn:slimfaas:") || p["detail"] == "" {
 		t.Errorf("%s: status %d, want %d; %s %s", what, w.Code, status, w.Header().Get("Content-Type"), w.Body)
 	}
@@ -141,14 +146,16 @@ func TestAsyncCallIsStoredUnchanged(t *testing.T) {
 			t.Fatalf("%s: %d %v %s", method, w.Code, w.Header(), w.Body)
 		}
 		got := b.accepted[len(b.accepted)-1]
-		if got.GetMethod() != method || got.GetPath() != "/a%2Fb/" || got.GetQuery() != "x=%20" || string(got.GetBody()) != "the body" {
+		if got.GetMethod() != method || got.GetPath() != "/a%2Fb/" || got.GetQuery() != "x=%20" ||
+			string(got.GetBody()) != "the body" {
 			t.Errorf("%s: stored %v", method, got)
 		}
 		headers := map[string]string{}
 		for _, h := range got.GetHeaders() {
 			headers[h.GetName()] = strings.Join(h.GetValues(), "|")
 		}
-		if headers["Accept"] != "text/x" || headers["X-Forwarded-For"] != "203.0.113.5" || headers["Slimfaas-Element-Id"] != "" {
+		if headers["Accept"] != "text/x" || headers["X-Forwarded-For"] != "203.0.113.5" ||
+			headers["Slimfaas-Element-Id"] != "" {
 			t.Errorf("%s: headers %v", method, headers)
 		}
 	}
@@ -158,8 +165,9 @@ func TestAsyncCallsUseSyncAccessRules(t *testing.T) {
 	t.Parallel()
 	b := setupAsync(t)
 	for target, want := range map[string]int{
-		"/async-function/fibonacci/x": 202, "/async-function/fibonacci": 202, "/async-function/fibonacci/private": 404, "/async-function/fibonacci//PRIVATE/x": 404,
-		"/async-function/fibonacci/%61dmin": 404, "/async-function/secret/x": 404, "/async-function/wrong": 404,
+		"/async-function/fibonacci/x": 202, "/async-function/fibonacci": 202, "/async-function/fibonacci/private": 404,
+		"/async-function/fibonacci//PRIVATE/x": 404,
+		"/async-function/fibonacci/%61dmin":    404, "/async-function/secret/x": 404, "/async-function/wrong": 404,
 	} {
 		if got := doRequest(b.api.Public(), externalPeer, "POST", target); got.Code != want {
 			t.Errorf("%s from outside: %d, want %d", target, got.Code, want)
@@ -189,7 +197,8 @@ func TestAcceptErrorsReportOutcome(t *testing.T) {
 		b.acceptErr = c.err
 		w := doRequest(b.api.Public(), externalPeer, "POST", "/async-function/fibonacci")
 		p := wantProblem(t, name, w, c.status)
-		if p["outcome"] != c.outcome || w.Header().Get("Outcome") != c.outcome || (w.Header().Get("Retry-After") != "") != c.retry {
+		if p["outcome"] != c.outcome || w.Header().Get("Outcome") != c.outcome ||
+			(w.Header().Get("Retry-After") != "") != c.retry {
 			t.Errorf("%s: outcome %v, headers %v", name, p["outcome"], w.Header())
 		}
 		if id := elementID(w); (c.outcome == "unknown") != (id == callID) {
@@ -206,7 +215,9 @@ func TestAsyncOptionHeadersAreParsed(t *testing.T) {
 	b := setupAsync(t)
 	w := doRequest(b.api.Public(), externalPeer, "POST", "/async-function/fibonacci",
 		"Idempotency-Key: order 17", "SlimFaas-Delay: 90s", "slimfaas-max-age: 3600", "SlimFaas-Keep-Result: 1h30m")
-	want := message.CallOptions{Delay: 90 * time.Second, MaxAge: time.Hour, KeepResult: 90 * time.Minute, IdempotencyKey: "order 17"}
+	want := message.CallOptions{
+		Delay: 90 * time.Second, MaxAge: time.Hour, KeepResult: 90 * time.Minute, IdempotencyKey: "order 17",
+	}
 	b.options.From, b.options.Caller = 0, message.Caller{} // see TestCallerKindAndIDAreSentToQueue
 	if w.Code != 202 || b.options != want {
 		t.Errorf("%d, options %+v", w.Code, b.options)
@@ -224,7 +235,8 @@ func TestAsyncOptionHeadersAreParsed(t *testing.T) {
 	acceptedBefore := len(b.accepted)
 	for _, bad := range []string{
 		"Idempotency-Key: ", "Idempotency-Key: " + strings.Repeat("k", 201), "Idempotency-Key: a\r\nIdempotency-Key: b",
-		"SlimFaas-Delay: soon", "SlimFaas-Delay: -1s", "SlimFaas-Delay: 721h", "SlimFaas-Max-Age: 0", "SlimFaas-Max-Age: 8761h",
+		"SlimFaas-Delay: soon", "SlimFaas-Delay: -1s", "SlimFaas-Delay: 721h", "SlimFaas-Max-Age: 0",
+		"SlimFaas-Max-Age: 8761h",
 		"SlimFaas-Keep-Result: 0s", "SlimFaas-Keep-Result: 169h", "SlimFaas-Delay: 1s\r\nSlimFaas-Delay: 2s",
 	} {
 		name, _, _ := strings.Cut(bad, ":")
@@ -237,12 +249,14 @@ func TestAsyncOptionHeadersAreParsed(t *testing.T) {
 		t.Error("something was enqueued")
 	}
 	b.acceptErr = fakeAcceptError{code: wire.Code_CODE_CONFLICT}
-	if p := wantProblem(t, "key reused", doRequest(b.api.Public(), externalPeer, "POST", "/async-function/fibonacci", "Idempotency-Key: k"), 422); p["outcome"] != "none" {
+	if p := wantProblem(t, "key reused", doRequest(b.api.Public(), externalPeer, "POST", "/async-function/fibonacci",
+		"Idempotency-Key: k"), 422); p["outcome"] != "none" {
 		t.Errorf("%v", p)
 	}
 	b.acceptErr = fakeAcceptError{code: wire.Code_CODE_FULL}
 	w = doRequest(b.api.Public(), externalPeer, "POST", "/async-function/fibonacci", "Idempotency-Key: k")
-	if p := wantProblem(t, "full of keys", w, 429); !strings.Contains(p["detail"].(string), "Idempotency-Key") || w.Header().Get("Retry-After") == "" {
+	if p := wantProblem(t, "full of keys", w, 429); !strings.Contains(p["detail"].(string), "Idempotency-Key") ||
+		w.Header().Get("Retry-After") == "" {
 		t.Errorf("%v %v", p, w.Header())
 	}
 }
@@ -264,7 +278,9 @@ func TestCancel(t *testing.T) {
 	if w := cancel(externalPeer); w.Code != 204 || len(b.ops) != 1 || b.ops[0].GetCancel() == nil {
 		t.Errorf("%d, %v", w.Code, b.ops)
 	}
-	for code, status := range map[wire.Code]int{wire.Code_CODE_CONFLICT: 409, wire.Code_CODE_NOT_FOUND: 404, wire.Code_CODE_INVALID: 500} {
+	for code, status := range map[wire.Code]int{
+		wire.Code_CODE_CONFLICT: 409, wire.Code_CODE_NOT_FOUND: 404, wire.Code_CODE_INVALID: 500,
+	} {
 		b.result = &wire.OpResult{Code: code}
 		wantProblem(t, code.String(), cancel(externalPeer), status)
 	}
@@ -285,14 +301,18 @@ func TestResult(t *testing.T) {
 	wantProblem(t, "while it runs", result(externalPeer), 409)
 	b.call.State, b.call.FinishedUnixMs = wire.CallState_CALL_STATE_SUCCEEDED, 1
 	wantProblem(t, "not kept", result(externalPeer), 404)
-	b.storedResponse = &wire.StoredAnswer{Status: 203, Headers: []*wire.Header{{Name: "X-A", Values: []string{"1", "2"}}}, Body: []byte("hello")}
+	b.storedResponse = &wire.StoredAnswer{
+		Status: 203, Headers: []*wire.Header{{Name: "X-A", Values: []string{"1", "2"}}}, Body: []byte("hello"),
+	}
 	w := result(externalPeer)
-	if w.Code != 203 || w.Body.String() != "hello" || strings.Join(w.Header()["X-A"], ",") != "1,2" || len(w.Header()["Content-Type"]) != 0 {
+	if w.Code != 203 || w.Body.String() != "hello" || strings.Join(w.Header()["X-A"], ",") != "1,2" ||
+		len(w.Header()["Content-Type"]) != 0 {
 		t.Errorf("%d %v %q", w.Code, w.Header(), w.Body)
 	}
 	b.storedResponse.Headers = []*wire.Header{{Name: "Content-Security-Policy", Values: []string{"script-src *"}}}
 	w = doRequest(b.api.Internal(), loopbackPeer, "GET", "/async-calls/"+callID+"/result")
-	if policies := w.Header()["Content-Security-Policy"]; len(policies) != 2 || !strings.HasPrefix(policies[1], "sandbox") || strings.Contains(policies[1], "same-origin") {
+	if policies := w.Header()["Content-Security-Policy"]; len(policies) != 2 ||
+		!strings.HasPrefix(policies[1], "sandbox") || strings.Contains(policies[1], "same-origin") {
 		t.Errorf("a page in a result runs in the origin of the internal listener: %q", policies)
 	}
 	b.storedResponse.Status = 204
@@ -300,7 +320,8 @@ func TestResult(t *testing.T) {
 		t.Errorf("%d %q", w.Code, w.Body)
 	}
 	b.storedResponse = &wire.StoredAnswer{Status: 200, Omitted: "it was larger"}
-	if p := wantProblem(t, "omitted", result(externalPeer), 404); !strings.Contains(p["detail"].(string), "it was larger") {
+	if p := wantProblem(t, "omitted", result(externalPeer), 404); !strings.Contains(p["detail"].(string),
+		"it was larger") {
 		t.Errorf("%v", p)
 	}
 	b.call.Function = "secret"
@@ -324,11 +345,13 @@ func TestAsyncBodiesAreBounded(t *testing.T) {
 		return w
 	}
 	for _, chunked := range []bool{false, true} {
-		if w := send(1<<20, chunked); w.Code != 202 || b.streamed != 0 || len(b.accepted[len(b.accepted)-1].GetBody()) != 1<<20 {
+		if w := send(1<<20, chunked); w.Code != 202 || b.streamed != 0 ||
+			len(b.accepted[len(b.accepted)-1].GetBody()) != 1<<20 {
 			t.Errorf("1 MiB, chunked %v: %d %s, %d streamed", chunked, w.Code, w.Body, b.streamed)
 		}
 		for _, size := range []int{1<<20 + 1, maxAsyncBody} {
-			if w := send(size, chunked); w.Code != 202 || elementID(w) != callID || b.streamed != int64(size) || len(b.accepted[len(b.accepted)-1].GetBody()) != 0 {
+			if w := send(size, chunked); w.Code != 202 || elementID(w) != callID || b.streamed != int64(size) ||
+				len(b.accepted[len(b.accepted)-1].GetBody()) != 0 {
 				t.Errorf("%d bytes, chunked %v: %d %s, %d streamed", size, chunked, w.Code, w.Body, b.streamed)
 			}
 			b.streamed = 0
@@ -360,16 +383,20 @@ func TestLargeBodyErrorsAreReported(t *testing.T) {
 		status  int
 		outcome string
 	}{
-		{fakeAcceptError{wire.Code_CODE_FULL, false}, 429, "none"}, {fakeAcceptError{wire.Code_CODE_UNAVAILABLE, false}, 503, "none"}, {fakeAcceptError{wire.Code_CODE_UNKNOWN, true}, 503, "unknown"},
+		{fakeAcceptError{wire.Code_CODE_FULL, false}, 429, "none"},
+		{fakeAcceptError{wire.Code_CODE_UNAVAILABLE, false}, 503, "none"},
+		{fakeAcceptError{wire.Code_CODE_UNKNOWN, true}, 503, "unknown"},
 	} {
 		b.acceptErr = c.fakeAcceptError
 		w := send(twoMiB())
-		if p := wantProblem(t, "refused", w, c.status); p["outcome"] != c.outcome || w.Header().Get("Retry-After") == "" || w.Header().Get("Connection") != "close" {
+		if p := wantProblem(t, "refused", w, c.status); p["outcome"] != c.outcome || w.Header().Get("Retry-After") == "" ||
+			w.Header().Get("Connection") != "close" {
 			t.Errorf("%v: %v %v", c.fakeAcceptError, p, w.Header())
 		}
 	}
 	b.acceptErr = nil
-	wantProblem(t, "broken off", send(io.MultiReader(strings.NewReader("begin"), iotest.ErrReader(io.ErrUnexpectedEOF))), 400)
+	wantProblem(t, "broken off",
+		send(io.MultiReader(strings.NewReader("begin"), iotest.ErrReader(io.ErrUnexpectedEOF))), 400)
 
 	release, entered := make(chan struct{}), make(chan struct{}, 2)
 	b.onAccept = func() {
@@ -386,7 +413,8 @@ func TestLargeBodyErrorsAreReported(t *testing.T) {
 		<-entered
 	}
 	w := send(iotest.ErrReader(errors.New("nobody is to read this")))
-	if p := wantProblem(t, "a third upload of two", w, 503); p["outcome"] != "none" || w.Header().Get("Retry-After") == "" || w.Header().Get("Connection") != "close" {
+	if p := wantProblem(t, "a third upload of two", w, 503); p["outcome"] != "none" ||
+		w.Header().Get("Retry-After") == "" || w.Header().Get("Connection") != "close" {
 		t.Errorf("%v %v", p, w.Header())
 	}
 	close(release)
@@ -430,10 +458,13 @@ func TestCallback(t *testing.T) {
 	t.Parallel()
 	const path = "/async-function-callback/fibonacci/" + callID
 	b := setupAsync(t)
-	for status, want := range map[string]bool{"success": true, "Success": true, "SUCCESS": true, "error": false, "anything": false} {
+	for status, want := range map[string]bool{
+		"success": true, "Success": true, "SUCCESS": true, "error": false, "anything": false,
+	} {
 		w := doRequest(b.api.Public(), externalPeer, "POST", path+"/"+status)
 		c := b.ops[len(b.ops)-1].GetCallback()
-		if w.Code != 200 || w.Body.Len() != 0 || c.GetSuccess() != want || c.GetFunction() != "fibonacci" || callid.ID(c.GetId()).String() != callID {
+		if w.Code != 200 || w.Body.Len() != 0 || c.GetSuccess() != want || c.GetFunction() != "fibonacci" ||
+			callid.ID(c.GetId()).String() != callID {
 			t.Errorf("%s: %d %s, %v", status, w.Code, w.Body, c)
 		}
 	}
@@ -448,10 +479,13 @@ func TestCallback(t *testing.T) {
 	b.doErr = errors.New("gone")
 	wantProblem(t, "queue unavailable", doRequest(b.api.Public(), externalPeer, "POST", path+"/success"), 503)
 	opsBefore := len(b.ops)
-	wantProblem(t, "no id", doRequest(b.api.Public(), externalPeer, "POST", "/async-function-callback/fibonacci/1/success"), 400)
+	wantProblem(t, "no id",
+		doRequest(b.api.Public(), externalPeer, "POST", "/async-function-callback/fibonacci/1/success"), 400)
 	wantProblem(t, "wrong method", doRequest(b.api.Public(), externalPeer, "GET", path+"/success"), 405)
-	wantProblem(t, "private", doRequest(b.api.Public(), externalPeer, "POST", "/async-function-callback/secret/"+callID+"/success"), 404)
-	wantProblem(t, "unknown function", doRequest(b.api.Public(), externalPeer, "POST", "/async-function-callback/wrong/"+callID+"/success"), 404)
+	wantProblem(t, "private",
+		doRequest(b.api.Public(), externalPeer, "POST", "/async-function-callback/secret/"+callID+"/success"), 404)
+	wantProblem(t, "unknown function",
+		doRequest(b.api.Public(), externalPeer, "POST", "/async-function-callback/wrong/"+callID+"/success"), 404)
 	if len(b.ops) != opsBefore {
 		t.Error("a refused callback was sent to the queue")
 	}
@@ -467,24 +501,37 @@ func TestAsyncCallStatus(t *testing.T) {
 	wantProblem(t, "no id", doRequest(b.api.Public(), externalPeer, "GET", "/async-calls/17"), 404)
 
 	at := time.Date(2026, 2, 3, 4, 5, 6, 7_000_000, time.UTC).UnixMilli()
-	b.call = &wire.Call{Function: "fibonacci", State: wire.CallState_CALL_STATE_AWAITING, Tries: 1, MaxTries: 4, EnqueuedUnixMs: at, StartedUnixMs: at + 1000}
+	b.call = &wire.Call{
+		Function: "fibonacci", State: wire.CallState_CALL_STATE_AWAITING, Tries: 1, MaxTries: 4, EnqueuedUnixMs: at,
+		StartedUnixMs: at + 1000,
+	}
 	w := get(externalPeer, "")
-	want := `{"Id":"` + callID + `","Function":"fibonacci","State":"Running","Tries":1,"MaxTries":4,"EnqueuedAt":"2026-02-03T04:05:06.007Z","StartedAt":"2026-02-03T04:05:07.007Z","NextTryAt":null,"FinishedAt":null,"LastStatus":null,"LastError":null}`
+	want := `{"Id":"` + callID +
+		`","Function":"fibonacci","State":"Running","Tries":1,"MaxTries":4,"EnqueuedAt":"2026-02-03T04:05:06.007Z","StartedAt":"2026-02-03T04:05:07.007Z","NextTryAt":null,"FinishedAt":null,"LastStatus":null,"LastError":null}`
 	if w.Code != 200 || w.Body.String() != want {
 		t.Errorf("%d\n%s\nwant\n%s", w.Code, w.Body, want)
 	}
 	for state, name := range map[wire.CallState]string{
-		wire.CallState_CALL_STATE_QUEUED: "Queued", wire.CallState_CALL_STATE_RUNNING: "Running", wire.CallState_CALL_STATE_WAITING: "Waiting",
-		wire.CallState_CALL_STATE_SUCCEEDED: "Succeeded", wire.CallState_CALL_STATE_DEAD: "Dead", wire.CallState_CALL_STATE_CANCELLED: "Cancelled",
+		wire.CallState_CALL_STATE_QUEUED: "Queued", wire.CallState_CALL_STATE_RUNNING: "Running",
+		wire.CallState_CALL_STATE_WAITING:   "Waiting",
+		wire.CallState_CALL_STATE_SUCCEEDED: "Succeeded", wire.CallState_CALL_STATE_DEAD: "Dead",
+		wire.CallState_CALL_STATE_CANCELLED: "Cancelled",
 	} {
-		b.call.State, b.call.LastStatus, b.call.LastError, b.call.NextTryUnixMs, b.call.FinishedUnixMs = state, 503, "status 503", at, at
+		b.call.State = state
+		b.call.LastStatus = 503
+		b.call.LastError = "status 503"
+		b.call.NextTryUnixMs = at
+		b.call.FinishedUnixMs = at
 		var got map[string]any
-		if err := json.Unmarshal(get(externalPeer, "").Body.Bytes(), &got); err != nil || got["State"] != name || got["LastStatus"] != 503.0 ||
+		if err := json.Unmarshal(get(externalPeer, "").Body.Bytes(), &got); err != nil || got["State"] != name ||
+			got["LastStatus"] != 503.0 ||
 			got["LastError"] != "status 503" || got["NextTryAt"] == nil || got["FinishedAt"] == nil {
 			t.Errorf("%v: %v", state, got)
 		}
 	}
-	for query, want := range map[string]uint64{"": 0, "?wait=30s": 30_000, "?wait=500ms": 500, "?wait=7": 7000, "?wait=5m": 60_000, "?wait=0": 0} {
+	for query, want := range map[string]uint64{
+		"": 0, "?wait=30s": 30_000, "?wait=500ms": 500, "?wait=7": 7000, "?wait=5m": 60_000, "?wait=0": 0,
+	} {
 		if got := get(externalPeer, query); got.Code != 200 || b.lastGetCall.GetWaitMs() != want {
 			t.Errorf("%q: %d, waits %d ms, want %d", query, got.Code, b.lastGetCall.GetWaitMs(), want)
 		}

@@ -39,7 +39,8 @@ func (a *API) serveCancelCall(o Async, w http.ResponseWriter, r *http.Request, i
 	result, err := o.Do(ctx, &wire.Op{Op: &wire.Op_Cancel{Cancel: &wire.Cancel{Id: id[:]}}})
 	if err != nil {
 		o.Log.Warn("call not cancelled", "call", id.String(), "err", err)
-		problem.Write(w, problem.FromCode(wire.Code_CODE_UNAVAILABLE, "The queue did not confirm. GET /async-calls/"+id.String()+" tells whether the call is cancelled; asking again does no harm."))
+		problem.Write(w, problem.FromCode(wire.Code_CODE_UNAVAILABLE, "The queue did not confirm. GET /async-calls/"+
+			id.String()+" tells whether the call is cancelled; asking again does no harm."))
 		return
 	}
 	switch code := result.GetCode(); code {
@@ -48,10 +49,14 @@ func (a *API) serveCancelCall(o Async, w http.ResponseWriter, r *http.Request, i
 	case wire.Code_CODE_NOT_FOUND:
 		Refuse(w, validate.NotFound())
 	case wire.Code_CODE_CONFLICT:
-		problem.Write(w, problem.FromCode(code, "The call runs at this moment, awaits its callback, or has ended. It can be cancelled before its first try and between two."))
+		problem.Write(w,
+			problem.FromCode(code, "The call runs at this moment, awaits its callback, or has ended. "+
+				"It can be cancelled before its first try and between two."))
 	default:
-		o.Log.Error("queue rejected a cancellation as invalid", "call", id.String(), "code", code.String(), "detail", result.GetDetail())
-		problem.Write(w, problem.FromCode(wire.Code_CODE_INTERNAL, "The call was not cancelled; the reason is in the log of this edge."))
+		o.Log.Error("queue rejected a cancellation as invalid",
+			"call", id.String(), "code", code.String(), "detail", result.GetDetail())
+		problem.Write(w,
+			problem.FromCode(wire.Code_CODE_INTERNAL, "The call was not cancelled; the reason is in the log of this edge."))
 	}
 }
 
@@ -88,14 +93,17 @@ func (a *API) serveCallResult(o Async, w http.ResponseWriter, r *http.Request, i
 	}
 	switch {
 	case c.GetFinishedUnixMs() == 0:
-		problem.Write(w, problem.FromCode(wire.Code_CODE_CONFLICT, "The call has not ended yet: it is "+callview.States[c.GetState()]+". GET /async-calls/"+id.String()+"?wait=60s answers when it has."))
+		problem.Write(w, problem.FromCode(wire.Code_CODE_CONFLICT, "The call has not ended yet: it is "+
+			callview.States[c.GetState()]+". GET /async-calls/"+id.String()+"?wait=60s answers when it has."))
 	case len(response.GetAnswer()) == 0:
-		refuseNoResult(w, "Nothing is kept of what the function answered: the call was sent without SlimFaas-Keep-Result, the time it asked for is over, or the function never answered.")
+		refuseNoResult(w, "Nothing is kept of what the function answered: the call was sent without SlimFaas-Keep-Result, "+
+			"the time it asked for is over, or the function never answered.")
 	default:
 		var stored wire.StoredAnswer
 		if err := proto.Unmarshal(response.GetAnswer(), &stored); err != nil {
 			o.Log.Error("stored response cannot be decoded", "call", id.String(), "err", err)
-			problem.Write(w, problem.FromCode(wire.Code_CODE_INTERNAL, "The kept answer cannot be read; the reason is in the log of this edge."))
+			problem.Write(w,
+				problem.FromCode(wire.Code_CODE_INTERNAL, "The kept answer cannot be read; the reason is in the log of this edge."))
 			return
 		}
 		writeStoredResponse(w, &stored, in.OnInternalListener)
@@ -110,7 +118,8 @@ func refuseNoResult(w http.ResponseWriter, detail string) {
 // pages of that listener's origin have operator permissions.
 func writeStoredResponse(w http.ResponseWriter, stored *wire.StoredAnswer, onInternalListener bool) {
 	if why := stored.GetOmitted(); why != "" {
-		refuseNoResult(w, "The function answered "+strconv.Itoa(int(stored.GetStatus()))+", and the body of that answer was not kept: "+why+".")
+		refuseNoResult(w, "The function answered "+strconv.Itoa(int(stored.GetStatus()))+
+			", and the body of that answer was not kept: "+why+".")
 		return
 	}
 	h := w.Header()

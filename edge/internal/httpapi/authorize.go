@@ -158,7 +158,8 @@ func (a *API) checkAPIKey(w http.ResponseWriter, in *Request, f *replica.Functio
 func refuseKey(w http.ResponseWriter, known bool) {
 	p := problem.Problem{
 		Status: http.StatusUnauthorized, Type: "urn:slimfaas:key-required", Title: "A key is required",
-		Detail: "Show one in the header SlimFaas-Api-Key, or as Authorization: Bearer. Keys are given by whoever runs this SlimFaas (EDGE_API_KEYS_FILE).",
+		Detail: "Show one in the header SlimFaas-Api-Key, or as Authorization: Bearer. " +
+			"Keys are given by whoever runs this SlimFaas (EDGE_API_KEYS_FILE).",
 	}
 	switch {
 	case known:

@@ -69,7 +69,8 @@ func refuseBody(w http.ResponseWriter, r *http.Request, err error, limit message
 
 // refuseOverBudget refuses a request because the edge's memory budget for request bodies is exhausted.
 func refuseOverBudget(w http.ResponseWriter) {
-	p := problem.FromCode(wire.Code_CODE_FULL, "This edge is taking as many requests as it may hold in memory. Nothing was done with this one; send it again.")
+	p := problem.FromCode(wire.Code_CODE_FULL,
+		"This edge is taking as many requests as it may hold in memory. Nothing was done with this one; send it again.")
 	w.Header().Set(headerOutcome, "none")
 	p.Extra = map[string]any{"outcome": "none"}
 	problem.Write(w, p)

@@ -40,7 +40,9 @@ func (a *API) namespaceTrust(in *Request, kind wire.CallerKind) *wire.JobNeighbo
 	if kind != wire.CallerKind_CALLER_KIND_INTERNAL || in.Caller.Internal {
 		return nil
 	}
-	neighbor := &wire.JobNeighbor{Namespaces: a.Functions.TrustedIn(in.Caller.Addr), Elsewhere: wire.CallerKind_CALLER_KIND_OUTSIDE}
+	neighbor := &wire.JobNeighbor{
+		Namespaces: a.Functions.TrustedIn(in.Caller.Addr), Elsewhere: wire.CallerKind_CALLER_KIND_OUTSIDE,
+	}
 	if in.KeyHolder != "" {
 		neighbor.Elsewhere = wire.CallerKind_CALLER_KIND_KEY
 	} else {
@@ -52,12 +54,14 @@ func (a *API) namespaceTrust(in *Request, kind wire.CallerKind) *wire.JobNeighbo
 // checkDelay reports whether the caller may delay a call for so long, and refuses the request if not. If API
 // keys are configured, callers without one must not be able to occupy the queue for a month.
 func (o Async) checkDelay(w http.ResponseWriter, options message.CallOptions) bool {
-	if o.api.Keys == nil || o.MaxKeylessDelay <= 0 || options.From != wire.CallerKind_CALLER_KIND_OUTSIDE || options.Delay <= o.MaxKeylessDelay {
+	if o.api.Keys == nil || o.MaxKeylessDelay <= 0 || options.From != wire.CallerKind_CALLER_KIND_OUTSIDE ||
+		options.Delay <= o.MaxKeylessDelay {
 		return true
 	}
 	Refuse(w, validate.Refusal{
 		Status: http.StatusForbidden, Type: "key-required", Title: "A key is required for such a delay",
-		Detail: "Without a key SlimFaas-Delay is at most " + o.MaxKeylessDelay.Round(time.Second).String() + " (EDGE_KEYLESS_MAX_DELAY). Show a key in the header SlimFaas-Api-Key, or as Authorization: Bearer.",
+		Detail: "Without a key SlimFaas-Delay is at most " + o.MaxKeylessDelay.Round(time.Second).String() +
+			" (EDGE_KEYLESS_MAX_DELAY). Show a key in the header SlimFaas-Api-Key, or as Authorization: Bearer.",
 	})
 	return false
 }

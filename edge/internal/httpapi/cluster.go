@@ -49,7 +49,8 @@ func (o Operator) serveCluster(w http.ResponseWriter, r *http.Request) {
 	c, err := o.Cluster(ctx)
 	if err != nil {
 		o.Log.Warn("reading the cluster", "err", err)
-		problem.Write(w, problem.FromCode(wire.Code_CODE_UNAVAILABLE, "No queue node answered. Sync calls to replicas that run go on without the queue."))
+		problem.Write(w, problem.FromCode(wire.Code_CODE_UNAVAILABLE,
+			"No queue node answered. Sync calls to replicas that run go on without the queue."))
 		return
 	}
 	digest := o.Digest() // on Kubernetes, scalers elect by Lease, so only the digest names the leader
@@ -62,7 +63,9 @@ func (o Operator) serveCluster(w http.ResponseWriter, r *http.Request) {
 		Scaler: clusterScaler{Leader: digest.GetLeader(), Epoch: digest.GetVersion().GetEpoch()},
 	}
 	for _, m := range c.GetMembers() {
-		s.Queue.Members = append(s.Queue.Members, clusterMember{Name: m.GetName(), RaftAddress: m.GetRaftAddress(), APIAddress: m.GetApiAddress(), Voter: m.GetVoter()})
+		s.Queue.Members = append(s.Queue.Members, clusterMember{
+			Name: m.GetName(), RaftAddress: m.GetRaftAddress(), APIAddress: m.GetApiAddress(), Voter: m.GetVoter(),
+		})
 	}
 	// Sessions and locks cannot be read without a queue leader, but the member list is still useful.
 	if state, err := o.ReadState(ctx); err != nil {

@@ -72,8 +72,13 @@ func TestRequestsAreCountedByResponseClass(t *testing.T) {
 	function, all := readCounts(t, b, requests)
 	const endpoint = " /function/{functionName}/{**functionPath} "
 	for name, c := range map[string]struct{ got, want map[string]uint64 }{
-		"of the function": {function, map[string]uint64{"sync 1xx": 1, "sync 2xx": 1, "sync 4xx": 1, "sync 5xx": 1, "sync aborted": 1}},
-		"of all":          {all, map[string]uint64{"GET" + endpoint + "1xx": 1, "GET" + endpoint + "2xx": 1, "GET" + endpoint + "4xx": 3, "POST" + endpoint + "5xx": 1, "GET" + endpoint + "aborted": 1, "GET  4xx": 1}},
+		"of the function": {function, map[string]uint64{
+			"sync 1xx": 1, "sync 2xx": 1, "sync 4xx": 1, "sync 5xx": 1, "sync aborted": 1,
+		}},
+		"of all": {all, map[string]uint64{
+			"GET" + endpoint + "1xx": 1, "GET" + endpoint + "2xx": 1, "GET" + endpoint + "4xx": 3,
+			"POST" + endpoint + "5xx": 1, "GET" + endpoint + "aborted": 1, "GET  4xx": 1,
+		}},
 	} {
 		for key, n := range c.want {
 			if c.got[key] != n {
@@ -90,7 +95,9 @@ func TestRequestsAreCountedByResponseClass(t *testing.T) {
 func BenchmarkRequest(b *testing.B) {
 	bundle := setup(b)
 	bundle.api.Requests = &counters.Requests{}
-	bundle.api.Handle(route.Function, func(w http.ResponseWriter, _ *http.Request, _ *httpapi.Request) { w.WriteHeader(http.StatusNoContent) })
+	bundle.api.Handle(route.Function, func(w http.ResponseWriter, _ *http.Request, _ *httpapi.Request) {
+		w.WriteHeader(http.StatusNoContent)
+	})
 	api := bundle.api.Public()
 	b.ReportAllocs()
 	r := httptest.NewRequest("GET", "/function/fibonacci/compute/x", nil)

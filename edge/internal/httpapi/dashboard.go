@@ -48,7 +48,8 @@ func (f *Dashboard) serveStream(w http.ResponseWriter, r *http.Request, _ *Reque
 	once := r.URL.Query().Has("once")
 	control := http.NewResponseController(w)
 	_ = f.Follow(r.Context(), func(message []byte) error { // returns on disconnect or shutdown
-		if err := control.SetWriteDeadline(time.Now().Add(streamWriteTimeout)); err != nil && !errors.Is(err, http.ErrNotSupported) {
+		if err := control.SetWriteDeadline(time.Now().Add(streamWriteTimeout)); err != nil &&
+			!errors.Is(err, http.ErrNotSupported) {
 			return err
 		}
 		if _, err := w.Write(message); err != nil {

@@ -31,20 +31,25 @@ func TestLiveStreamIsForOperatorsOnly(t *testing.T) {
 	t.Parallel()
 	b := setupDashboard(t)
 	w := doRequest(b.api.Internal(), loopbackPeer, "GET", "/live")
-	if w.Code != 200 || w.Header().Get("Content-Type") != "text/event-stream" || w.Body.String() != "event: whole\n\nevent: ping\n\n" || !w.Flushed {
+	if w.Code != 200 || w.Header().Get("Content-Type") != "text/event-stream" ||
+		w.Body.String() != "event: whole\n\nevent: ping\n\n" || !w.Flushed {
 		t.Errorf("an operator gets %d %v %s", w.Code, w.Header(), w.Body)
 	}
-	if w := doRequest(b.api.Internal(), loopbackPeer, "GET", "/live?once"); w.Code != 200 || w.Body.String() != "event: whole\n\n" {
+	if w := doRequest(b.api.Internal(), loopbackPeer, "GET", "/live?once"); w.Code != 200 ||
+		w.Body.String() != "event: whole\n\n" {
 		t.Errorf("an operator who wants one message gets %d %s", w.Code, w.Body)
 	}
-	if w := doRequest(b.api.Internal(), loopbackPeer, "GET", "/live", "Sec-Fetch-Site: same-origin", "Referer: http://e/"); w.Code != 200 {
+	if w := doRequest(b.api.Internal(), loopbackPeer, "GET", "/live", "Sec-Fetch-Site: same-origin",
+		"Referer: http://e/"); w.Code != 200 {
 		t.Errorf("the page gets %d", w.Code)
 	}
 	for who, w := range map[string]int{
-		"an external caller":              doRequest(b.api.Internal(), externalPeer, "GET", "/live").Code,
-		"a function":                      doRequest(b.api.Internal(), internalPeer, "GET", "/live").Code,
-		"a page of another site":          doRequest(b.api.Internal(), loopbackPeer, "GET", "/live", "Sec-Fetch-Site: cross-site").Code,
-		"a page of a function":            doRequest(b.api.Internal(), loopbackPeer, "GET", "/live", "Origin: null", "Sec-Fetch-Site: cross-site").Code,
+		"an external caller": doRequest(b.api.Internal(), externalPeer, "GET", "/live").Code,
+		"a function":         doRequest(b.api.Internal(), internalPeer, "GET", "/live").Code,
+		"a page of another site": doRequest(b.api.Internal(), loopbackPeer, "GET", "/live",
+			"Sec-Fetch-Site: cross-site").Code,
+		"a page of a function": doRequest(b.api.Internal(), loopbackPeer, "GET", "/live", "Origin: null",
+			"Sec-Fetch-Site: cross-site").Code,
 		"a page with a rebound host name": doRequest(b.api.Internal(), loopbackPeer, "GET", "http://evil.example/live").Code,
 		"the public listener":             doRequest(b.api.Public(), loopbackPeer, "GET", "/live").Code,
 	} {
@@ -57,23 +62,30 @@ func TestLiveStreamIsForOperatorsOnly(t *testing.T) {
 func TestDashboardFilesAreStaticAndHaveStrictCSP(t *testing.T) {
 	t.Parallel()
 	b := setupDashboard(t)
-	w := doRequest(b.api.Internal(), externalPeer, "GET", "/", "Accept: text/html", "Sec-Fetch-Site: cross-site", "Sec-Fetch-Mode: navigate")
+	w := doRequest(b.api.Internal(), externalPeer, "GET", "/", "Accept: text/html", "Sec-Fetch-Site: cross-site",
+		"Sec-Fetch-Mode: navigate")
 	page := w.Body.String()
-	if w.Code != 200 || !strings.Contains(page, `src="front/app.js"`) || strings.Contains(page, "fibonacci") || strings.Contains(page, "1.2.3") {
+	if w.Code != 200 || !strings.Contains(page, `src="front/app.js"`) || strings.Contains(page, "fibonacci") ||
+		strings.Contains(page, "1.2.3") {
 		t.Errorf("%d %s", w.Code, page)
 	}
 	if strings.Contains(page, "<script>") || strings.Contains(page, "style=") || strings.Contains(page, `="/`) {
 		t.Errorf("there is an inline script or style, or an address that is not relative: %s", page)
 	}
-	for _, path := range []string{"/", "/front/app.js", "/front/worker.js", "/front/style.css", "/front/preact-htm.js", "/front/icon.svg"} {
+	for _, path := range []string{
+		"/", "/front/app.js", "/front/worker.js", "/front/style.css", "/front/preact-htm.js", "/front/icon.svg",
+	} {
 		w := doRequest(b.api.Internal(), loopbackPeer, "GET", path, "Accept: text/html")
 		policy := w.Header().Get("Content-Security-Policy")
-		for _, part := range []string{"default-src 'none'", "script-src 'self'", "frame-ancestors 'none'", "require-trusted-types-for 'script'"} {
+		for _, part := range []string{
+			"default-src 'none'", "script-src 'self'", "frame-ancestors 'none'", "require-trusted-types-for 'script'",
+		} {
 			if w.Code != 200 || !strings.Contains(policy, part) || strings.Contains(policy, "unsafe") {
 				t.Errorf("%s: %d, and its policy is %q", path, w.Code, policy)
 			}
 		}
-		if again := doRequest(b.api.Internal(), loopbackPeer, "GET", path, "Accept: text/html", "If-None-Match: "+w.Header().Get("Etag")); again.Code != 304 {
+		if again := doRequest(b.api.Internal(), loopbackPeer, "GET", path, "Accept: text/html",
+			"If-None-Match: "+w.Header().Get("Etag")); again.Code != 304 {
 			t.Errorf("%s is sent again: %d", path, again.Code)
 		}
 	}
@@ -92,10 +104,13 @@ func TestDashboardFilesAreStaticAndHaveStrictCSP(t *testing.T) {
 func TestPublicRootRedirectsLocalOperatorsToDashboard(t *testing.T) {
 	t.Parallel()
 	b := setupDashboard(t)
-	if w := doRequest(b.api.Public(), loopbackPeer, "GET", "/", "Accept: text/html"); w.Code != 200 || strings.Contains(w.Body.String(), "1.2.3") {
+	if w := doRequest(b.api.Public(), loopbackPeer, "GET", "/", "Accept: text/html"); w.Code != 200 ||
+		strings.Contains(w.Body.String(), "1.2.3") {
 		t.Errorf("without OperatorsOnPublic: %d %s", w.Code, w.Body)
 	}
-	b.api.Access = access.Rules{InternalNetworks: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}, OperatorsOnPublic: true}
+	b.api.Access = access.Rules{
+		InternalNetworks: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}, OperatorsOnPublic: true,
+	}
 	w := doRequest(b.api.Public(), loopbackPeer, "GET", "/", "Accept: text/html")
 	if w.Code != 307 || w.Header().Get("Location") != "http://e:5001/" {
 		t.Errorf("a person on this machine gets %d %v", w.Code, w.Header())

@@ -122,7 +122,8 @@ func (a *API) authorizeData(w http.ResponseWriter, r *http.Request, in *Request)
 func parseDataRequest(w http.ResponseWriter, r *http.Request, in *Request) *wire.DataRequest {
 	request := &wire.DataRequest{
 		Method: r.Method, Table: dataTables[in.Family], Namespace: in.dataNamespace, Id: []byte(in.Name),
-		Query: []byte(in.Query), IfMatch: toByteSlices(r.Header["If-Match"]), IfNoneMatch: toByteSlices(r.Header["If-None-Match"]),
+		Query: []byte(in.Query), IfMatch: toByteSlices(r.Header["If-Match"]),
+		IfNoneMatch: toByteSlices(r.Header["If-None-Match"]),
 	}
 	if r.Method == http.MethodGet || r.Method == http.MethodHead {
 		request.Method = http.MethodGet // the queue knows only GET, POST and DELETE

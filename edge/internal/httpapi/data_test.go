@@ -33,8 +33,9 @@ func TestDataNamespaceByCaller(t *testing.T) {
 	t.Parallel()
 	const (
 		peerInA, peerInHome, peerTrustingAll, peerOfOlderScaler, peerInTwoNamespaces = "10.1.0.1", "10.1.0.2", "10.1.0.3", "10.1.0.4", "10.1.0.5"
-		key                                                                          = "SlimFaas-Api-Key: 0123456789abcdef0123"
-		page                                                                         = "Sec-Fetch-Site: cross-site"
+		key                                                                          = "SlimFaas-Api-Key: " +
+			"0123456789abcdef0123"
+		page = "Sec-Fetch-Site: cross-site"
 	)
 	for _, c := range []struct {
 		public, keys        bool
@@ -99,7 +100,9 @@ func TestDataNamespaceByCaller(t *testing.T) {
 			"DELETE /data/hashsets/a", "GET /data/files", "POST /data/files", "GET /data/files/a", "DELETE /data/files/a",
 		} {
 			method, path, _ := strings.Cut(request, " ")
-			w := doRequest(listener, peer, method, path+"?"+c.query, strings.FieldsFunc(c.header, func(rune) bool { return false })...)
+			w := doRequest(listener, peer, method, path+"?"+c.query, strings.FieldsFunc(c.header, func(rune) bool {
+				return false
+			})...)
 			got := fmt.Sprint(w.Code)
 			if w.Code == http.StatusOK {
 				got = w.Body.String()

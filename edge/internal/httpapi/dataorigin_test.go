@@ -37,7 +37,8 @@ func TestPagesNeedConfiguredOriginForPublicData(t *testing.T) {
 				w := httptest.NewRecorder()
 				h.ServeHTTP(w, r)
 				if allowed && w.Code != http.StatusOK || !allowed && (w.Code != http.StatusForbidden || hasCORS(w)) {
-					t.Errorf("%q, strict %v: %s %q: got %d %v, want allowed = %v", c.setting, strict, method, headers, w.Code, w.Header(), allowed)
+					t.Errorf("%q, strict %v: %s %q: got %d %v, want allowed = %v",
+						c.setting, strict, method, headers, w.Code, w.Header(), allowed)
 				}
 			}
 			check(c.scripts, externalPeer, "GET", "Origin: "+foreignOrigin)

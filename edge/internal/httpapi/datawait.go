@@ -57,7 +57,9 @@ func waitsForOneVersion(request *wire.DataRequest) bool {
 // waitOnSharedWatch shares one long poll to the queue among all requests that wait for the same version to be
 // replaced. Each request first confirms that this version is still current. Versions are never reused, so the
 // shared response is then newer than the request. A nil response means that the wait timed out.
-func (o Data) waitOnSharedWatch(ctx context.Context, request *wire.DataRequest, wait time.Duration) (*wire.DataResponse, error) {
+func (o Data) waitOnSharedWatch(
+	ctx context.Context, request *wire.DataRequest, wait time.Duration,
+) (*wire.DataResponse, error) {
 	timer := time.NewTimer(wait)
 	defer timer.Stop()
 	if response, err := o.Ask(ctx, request); err != nil || !isNotModified(response) {
@@ -101,7 +103,9 @@ type watch struct {
 
 // join adds a waiter to the watch for the request's version, and starts the watch if there is none.
 func (s *watchSet) join(ctx context.Context, o Data, request *wire.DataRequest) (entry *watch, leave func()) {
-	key := valueVersion{request.GetTable(), request.GetNamespace(), string(request.GetId()), string(request.GetIfNoneMatch()[0])}
+	key := valueVersion{
+		request.GetTable(), request.GetNamespace(), string(request.GetId()), string(request.GetIfNoneMatch()[0]),
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	entry = s.byVersion[key]

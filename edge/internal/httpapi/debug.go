@@ -44,7 +44,8 @@ func (a *API) serveDebug(o Operator, w http.ResponseWriter, r *http.Request, in 
 	switch {
 	case err != nil || !response.GetFound():
 		o.Log.Warn("metrics request to the scaler failed", "err", err)
-		p := problem.FromCode(wire.Code_CODE_UNAVAILABLE, "No scaler that leads answered within "+scalerTimeout.String()+". It has the metrics, so ask again when one leads.")
+		p := problem.FromCode(wire.Code_CODE_UNAVAILABLE,
+			"No scaler that leads answered within "+scalerTimeout.String()+". It has the metrics, so ask again when one leads.")
 		p.Title = "No scaler leads"
 		problem.Write(w, p)
 	case response.GetProblem() != "":

@@ -62,7 +62,8 @@ func (o Operator) listAttempts(ctx context.Context, query *wire.AttemptsAsk) []a
 	views := []attemptView{}
 	for _, a := range all {
 		line := attemptView{
-			Event: a.GetEvent(), Edge: a.GetEdge(), Replica: a.GetReplica(), Number: a.GetNumber(), At: callview.FormatTime(a.GetBeganUnixMs()),
+			Event: a.GetEvent(), Edge: a.GetEdge(), Replica: a.GetReplica(), Number: a.GetNumber(),
+			At:         callview.FormatTime(a.GetBeganUnixMs()),
 			DurationMs: a.GetTookMs(), Status: a.GetStatus(), Error: a.GetError(),
 		}
 		if id := a.GetCall(); len(id) == len(callid.ID{}) {
@@ -96,7 +97,8 @@ func (o Operator) serveCallDetails(w http.ResponseWriter, r *http.Request, in *R
 	d := callDetails{Line: callview.LineOf(id, call), Attempts: o.listAttempts(ctx, &wire.AttemptsAsk{Call: id[:]})}
 	var request wire.StoredRequest
 	if raw := response.GetRequest(); len(raw) > 0 && proto.Unmarshal(raw, &request) == nil {
-		d.Request = newMessageView(request.GetMethod()+" "+joinPathAndQuery(request.GetPath(), request.GetQuery()), request.GetHeaders(), request.GetBody(), "")
+		d.Request = newMessageView(request.GetMethod()+" "+joinPathAndQuery(request.GetPath(), request.GetQuery()),
+			request.GetHeaders(), request.GetBody(), "")
 		if call.GetSize() > uint64(len(raw)) {
 			d.Request.Omitted = "the body came in parts, and is not shown"
 		}
@@ -164,7 +166,9 @@ func (a *API) serveActivity(o Operator, w http.ResponseWriter, r *http.Request, 
 	if !ok {
 		return
 	}
-	result := activity{Replicas: localViewOf(f).Replicas, Subscriptions: []string{}, Events: []attemptView{}, Calls: []attemptView{}}
+	result := activity{
+		Replicas: localViewOf(f).Replicas, Subscriptions: []string{}, Events: []attemptView{}, Calls: []attemptView{},
+	}
 	result.Public = a.publicAddress(f)
 	for _, s := range f.Spec().SubscribeEvents {
 		result.Subscriptions = append(result.Subscriptions, s.Name)

@@ -29,17 +29,22 @@ func TestOnlyNavigationsGetErrorPages(t *testing.T) {
 		"navigation":                 {"GET", []string{navigate, browserAccept}, true},
 		"form":                       {"POST", []string{navigate, browserAccept, "Origin: http://e"}, true},
 		"navigation over plain HTTP": {"GET", []string{"Upgrade-Insecure-Requests: 1", browserAccept}, true},
-		"fetch":                      {"GET", []string{"Sec-Fetch-Mode: cors", "Upgrade-Insecure-Requests: 1", browserAccept}, false},
-		"fetch over plain HTTP":      {"GET", []string{"User-Agent: Mozilla/5.0", browserAccept}, false},
-		"curl":                       {"GET", []string{"Accept: */*"}, false},
-		"HttpURLConnection":          {"GET", []string{"Accept: text/html, image/gif, image/jpeg, *; q=.2, */*; q=.2"}, false},
+		"fetch": {"GET", []string{
+			"Sec-Fetch-Mode: cors", "Upgrade-Insecure-Requests: 1", browserAccept,
+		}, false},
+		"fetch over plain HTTP": {"GET", []string{"User-Agent: Mozilla/5.0", browserAccept}, false},
+		"curl":                  {"GET", []string{"Accept: */*"}, false},
+		"HttpURLConnection": {"GET", []string{
+			"Accept: text/html, image/gif, image/jpeg, *; q=.2, */*; q=.2",
+		}, false},
 	} {
 		w := doRequest(b.api.Public(), externalPeer, c.method, "/function/nothing/", c.headers...)
 		want := problem.ContentType
 		if c.page {
 			want = "text/html; charset=utf-8"
 		}
-		if w.Code != http.StatusNotFound || w.Header().Get("Content-Type") != want || strings.HasPrefix(w.Body.String(), "<!doctype") != c.page {
+		if w.Code != http.StatusNotFound || w.Header().Get("Content-Type") != want ||
+			strings.HasPrefix(w.Body.String(), "<!doctype") != c.page {
 			t.Errorf("%s: got %d %v %s, want 404 as %s", name, w.Code, w.Header(), w.Body, want)
 		}
 		if !strings.Contains(strings.Join(w.Header()["Vary"], ","), "Sec-Fetch-Mode") {
@@ -53,7 +58,9 @@ func TestErrorPageEscapesTextAndKeepsHeaders(t *testing.T) {
 	b := setup(t)
 	b.api.Handle(route.Function, func(w http.ResponseWriter, _ *http.Request, _ *httpapi.Request) {
 		w.Header().Set("WWW-Authenticate", "Bearer")
-		problem.Write(w, problem.Problem{Status: 503, Type: "<x>type", Title: "<x>title", Detail: "<x>detail", RetryAfter: 3 * time.Second})
+		problem.Write(w, problem.Problem{
+			Status: 503, Type: "<x>type", Title: "<x>title", Detail: "<x>detail", RetryAfter: 3 * time.Second,
+		})
 	})
 	w := doRequest(b.api.Public(), externalPeer, "GET", "/function/fibonacci/", navigate)
 	if w.Code != 503 || w.Header().Get("Retry-After") != "3" || w.Header().Get("WWW-Authenticate") != "Bearer" ||
@@ -80,21 +87,26 @@ func TestErrorPagesReplaceErrorsOfQueueButNotOfFunctions(t *testing.T) {
 	b.api.HandleQueue(httpapi.Queue{
 		Log: slog.New(slog.DiscardHandler),
 		Ask: func(context.Context, *wire.AskRequest) (*wire.AskResponse, error) {
-			return &wire.AskResponse{Status: 400, Header: map[string]string{"Content-Type": problem.ContentType}, Body: []byte(relayed)}, nil
+			return &wire.AskResponse{
+				Status: 400, Header: map[string]string{"Content-Type": problem.ContentType}, Body: []byte(relayed),
+			}, nil
 		},
 	})
 	h := b.api.Internal()
-	if w := doRequest(h, loopbackPeer, "GET", "/dead-letters", navigate); w.Code != 400 || !strings.Contains(w.Body.String(), ">limit is a number</p>") {
+	if w := doRequest(h, loopbackPeer, "GET", "/dead-letters", navigate); w.Code != 400 ||
+		!strings.Contains(w.Body.String(), ">limit is a number</p>") {
 		t.Errorf("an error of the queue for a browser: got %d %s", w.Code, w.Body)
 	}
 	if w := doRequest(h, loopbackPeer, "GET", "/dead-letters"); w.Body.String() != encoded {
 		t.Errorf("an error of the queue for a program: got %s", w.Body)
 	}
 	relayed = `"Invalid id."`
-	if w := doRequest(h, loopbackPeer, "GET", "/dead-letters", navigate); w.Code != 400 || !strings.Contains(w.Body.String(), ">Invalid id.</p>") {
+	if w := doRequest(h, loopbackPeer, "GET", "/dead-letters", navigate); w.Code != 400 ||
+		!strings.Contains(w.Body.String(), ">Invalid id.</p>") {
 		t.Errorf("a JSON string of the queue for a browser: got %d %s", w.Code, w.Body)
 	}
-	if w := doRequest(h, loopbackPeer, "GET", "/function/fibonacci/", navigate); w.Body.String() != encoded || w.Header()["Vary"] != nil {
+	if w := doRequest(h, loopbackPeer, "GET", "/function/fibonacci/", navigate); w.Body.String() != encoded ||
+		w.Header()["Vary"] != nil {
 		t.Errorf("an error of a function: got %v %s", w.Header(), w.Body)
 	}
 }

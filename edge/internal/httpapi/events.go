@@ -21,7 +21,9 @@ const headerForwardCredentials = "Slimfaas-Forward-Credentials"
 type Events struct {
 	// Publish starts delivering an event, and sends the results on report. permitted is false if the caller
 	// may not reach any subscriber. release is called once, when the request is no longer needed.
-	Publish func(ctx context.Context, event string, from access.Caller, credentials bool, request *wire.StoredRequest, release func()) (report <-chan []*wire.EventResult, permitted bool, err error)
+	Publish func(
+		ctx context.Context, event string, from access.Caller, credentials bool, request *wire.StoredRequest, release func(),
+	) (report <-chan []*wire.EventResult, permitted bool, err error)
 	// MaxMessage returns the size in bytes of the largest message that the subscribed workers accept, or 0 if
 	// no worker subscribes.
 	MaxMessage func(event string, from access.Caller) int64
@@ -69,7 +71,8 @@ func (o Events) servePublish(w http.ResponseWriter, r *http.Request, in *Request
 	report, permitted, err := o.Publish(r.Context(), in.Name, in.Caller, credentials, request, share.Release)
 	switch {
 	case err != nil:
-		problem.Write(w, problem.FromCode(wire.Code_CODE_UNAVAILABLE, "This edge is stopping; nothing was delivered. Publish again."))
+		problem.Write(w,
+			problem.FromCode(wire.Code_CODE_UNAVAILABLE, "This edge is stopping; nothing was delivered. Publish again."))
 		return
 	case !permitted:
 		Refuse(w, validate.NotFound())

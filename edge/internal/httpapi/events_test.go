@@ -29,7 +29,9 @@ func setupEvents(t *testing.T) *eventsFixture {
 	b := &eventsFixture{fixture: setup(t)}
 	b.api.MaxBody = 1 << 20
 	b.api.HandleEvents(httpapi.Events{
-		Publish: func(_ context.Context, event string, from access.Caller, _ bool, request *wire.StoredRequest, release func()) (<-chan []*wire.EventResult, bool, error) {
+		Publish: func(
+			_ context.Context, event string, from access.Caller, _ bool, request *wire.StoredRequest, release func(),
+		) (<-chan []*wire.EventResult, bool, error) {
 			defer release()
 			b.publishCalls++
 			if event != "reload" && (event != "inside" || !from.Internal && !b.functions.Trusts(from.Addr)) {
@@ -37,7 +39,10 @@ func setupEvents(t *testing.T) *eventsFixture {
 			}
 			b.published = append(b.published, request)
 			report := make(chan []*wire.EventResult, 1)
-			report <- []*wire.EventResult{{Function: "f", Replica: "fn-f-0", Status: 200, Tries: 2, DurationMs: 12}, {Function: "f", Replica: "fn-f-1", Tries: 1, Error: "connection refused"}}
+			report <- []*wire.EventResult{
+				{Function: "f", Replica: "fn-f-0", Status: 200, Tries: 2, DurationMs: 12},
+				{Function: "f", Replica: "fn-f-1", Tries: 1, Error: "connection refused"},
+			}
 			return report, true, b.err
 		},
 		Budget: message.NewBudget(1, 1<<20, quota.Rule{Percent: 100}), MaxBody: 1000,
@@ -60,12 +65,14 @@ func TestPublishResponses(t *testing.T) {
 	}
 	wantProblem(t, "unknown", doRequest(b.api.Public(), externalPeer, "POST", "/publish-event/toto"), 404)
 	wantProblem(t, "another case", doRequest(b.api.Public(), externalPeer, "POST", "/publish-event/Reload"), 404)
-	wantProblem(t, "private, from outside", doRequest(b.api.Public(), externalPeer, "POST", "/publish-event/inside", "X-Forwarded-For: 10.0.0.1"), 404)
+	wantProblem(t, "private, from outside",
+		doRequest(b.api.Public(), externalPeer, "POST", "/publish-event/inside", "X-Forwarded-For: 10.0.0.1"), 404)
 	if w := doRequest(b.api.Public(), internalPeer, "POST", "/publish-event/inside"); w.Code != 204 {
 		t.Errorf("private, from inside: %d", w.Code)
 	}
 	for preference, want := range map[string]int{
-		"return=representation": 200, `RETURN="representation"; x=1`: 200, "respond-async, return=representation": 200, "return=minimal": 204, "representation": 204,
+		"return=representation": 200, `RETURN="representation"; x=1`: 200, "respond-async, return=representation": 200,
+		"return=minimal": 204, "representation": 204,
 	} {
 		w := doRequest(b.api.Public(), externalPeer, "POST", "/publish-event/reload", "Prefer: "+preference)
 		if w.Code != want {
@@ -80,7 +87,8 @@ func TestPublishResponses(t *testing.T) {
 	w := httptest.NewRecorder()
 	before := b.publishCalls
 	b.api.Public().ServeHTTP(w, r)
-	if p := wantProblem(t, "a large body", w, 413); !strings.Contains(fmt.Sprint(p["detail"]), "(EDGE_EVENT_MAX_BODY_BYTES)") {
+	if p := wantProblem(t, "a large body", w, 413); !strings.Contains(fmt.Sprint(p["detail"]),
+		"(EDGE_EVENT_MAX_BODY_BYTES)") {
 		t.Errorf("the setting is not named: %v", p)
 	}
 	if b.publishCalls != before {

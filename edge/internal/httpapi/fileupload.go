@@ -25,7 +25,9 @@ func acquireTransferSlot(w http.ResponseWriter, in *Request, pool *quota.Pool) b
 }
 
 // putFile stores a file. A file that fits into one part is sent inline, like a value.
-func (o Data) putFile(w http.ResponseWriter, r *http.Request, in *Request, request *wire.DataRequest, share *message.Reservation) {
+func (o Data) putFile(
+	w http.ResponseWriter, r *http.Request, in *Request, request *wire.DataRequest, share *message.Reservation,
+) {
 	request.ContentType = []byte(r.Header.Get("Content-Type"))
 	request.ContentDisposition = []byte(r.Header.Get("Content-Disposition"))
 	request.ContentEncoding = []byte(strings.Join(r.Header.Values("Content-Encoding"), ", "))
@@ -53,7 +55,8 @@ func (o Data) putFile(w http.ResponseWriter, r *http.Request, in *Request, reque
 // streamUpload forwards a file to the queue while it is being received. closeConn is true if the connection
 // is to be closed even after a complete upload.
 func (o Data) streamUpload(
-	w http.ResponseWriter, r *http.Request, in *Request, request *wire.DataRequest, body *message.BodyStream, closeConn bool,
+	w http.ResponseWriter, r *http.Request, in *Request, request *wire.DataRequest, body *message.BodyStream,
+	closeConn bool,
 ) {
 	if !o.checkUpload(w, r, request, uint64(max(r.ContentLength, wire.PartSize))) {
 		return

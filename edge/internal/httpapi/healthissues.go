@@ -14,7 +14,8 @@ const healthCheckTimeout = 3 * time.Second
 // addHealthIssues adds the health issues to the response of GET /?troubles, if the caller may use the
 // operator routes.
 func (a *API) addHealthIssues(h *homeResponse, r *http.Request, in *Request) {
-	if a.HealthIssues == nil || !in.Caller.Operator || !in.OnInternalListener && !a.InternalOnPublic || !r.URL.Query().Has("troubles") {
+	if a.HealthIssues == nil || !in.Caller.Operator || !in.OnInternalListener && !a.InternalOnPublic ||
+		!r.URL.Query().Has("troubles") {
 		return
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), healthCheckTimeout)

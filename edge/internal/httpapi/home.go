@@ -87,7 +87,8 @@ func (a *API) HandleHome(version string) {
 	a.Handle(route.Home, func(w http.ResponseWriter, r *http.Request, in *Request) {
 		wantsPage := WantsPage(r)
 		if wantsPage && a.dashboard != nil {
-			if in.OnInternalListener && assets.Serve(w, r, "index.html") || !in.OnInternalListener && a.redirectToDashboard(w, r, in) {
+			if in.OnInternalListener && assets.Serve(w, r, "index.html") ||
+				!in.OnInternalListener && a.redirectToDashboard(w, r, in) {
 				return
 			}
 		}
@@ -121,7 +122,8 @@ func (h homeResponse) renderHTML() string {
 		fmt.Fprintf(&b, "<p>%s</p>\n", html.EscapeString(h.Version))
 	}
 	if len(h.Functions) == 0 {
-		b.WriteString("<p>There is no function yet: give a deployment the annotation <code>SlimFaas/Function: \"true\"</code>.</p>\n")
+		b.WriteString(
+			"<p>There is no function yet: give a deployment the annotation <code>SlimFaas/Function: \"true\"</code>.</p>\n")
 	} else {
 		b.WriteString("<table><tr><th>function<th>state<th>replicas<th>visibility<th>why</tr>\n")
 		for _, f := range h.Functions {
@@ -129,7 +131,8 @@ func (h homeResponse) renderHTML() string {
 			fmt.Fprintf(&b, "<tr><td>%s<td>%s<td>%d of %d<td>%s<td>%s</tr>\n", name, f.State, f.NumberReady, f.NumberRequested,
 				html.EscapeString(f.Visibility), html.EscapeString(f.Reason))
 		}
-		b.WriteString("</table>\n<p>Call one at <code>/function/{name}/…</code>, queue a call at <code>/async-function/{name}/…</code>.</p>\n")
+		b.WriteString("</table>\n<p>Call one at <code>/function/{name}/…</code>, " +
+			"queue a call at <code>/async-function/{name}/…</code>.</p>\n")
 	}
 	b.WriteString("<ul>")
 	for _, l := range h.Links {

@@ -32,18 +32,22 @@ func TestHomeListsFunctionsAndLinks(t *testing.T) {
 	for _, f := range home.Functions {
 		states[f.Name] = f.State
 	}
-	if home.Version != "edge <1>" || len(home.Links) == 0 || states["fibonacci"] != "Ready" || states["secret"] != "Asleep" || states["mistaken"] != "Broken" {
+	if home.Version != "edge <1>" || len(home.Links) == 0 || states["fibonacci"] != "Ready" ||
+		states["secret"] != "Asleep" || states["mistaken"] != "Broken" {
 		t.Errorf("%s", w.Body)
 	}
 	w = doRequest(b.api.Internal(), loopbackPeer, "GET", "/", "Accept: text/html")
 	page := w.Body.String()
-	if !strings.HasPrefix(w.Header().Get("Content-Type"), "text/html") || !strings.Contains(page, "<td>fibonacci<td>Ready<td>1 of 2") ||
+	if !strings.HasPrefix(w.Header().Get("Content-Type"), "text/html") ||
+		!strings.Contains(page, "<td>fibonacci<td>Ready<td>1 of 2") ||
 		!strings.Contains(page, "its &lt;annotations&gt;") || strings.Contains(page, "<annotations>") {
 		t.Errorf("%v %s", w.Header(), page)
 	}
 	for _, accept := range []string{"*/*", "text/html"} {
 		w := doRequest(b.api.Public(), externalPeer, "GET", "/", "Accept: "+accept)
-		if text := w.Body.String(); w.Code != 200 || !strings.Contains(text, "fibonacci") || strings.Contains(text, "annotations&gt;") || strings.Contains(text, "Broken") || strings.Contains(text, "edge &lt;") || strings.Contains(text, "Version") {
+		if text := w.Body.String(); w.Code != 200 || !strings.Contains(text, "fibonacci") ||
+			strings.Contains(text, "annotations&gt;") || strings.Contains(text, "Broken") ||
+			strings.Contains(text, "edge &lt;") || strings.Contains(text, "Version") {
 			t.Errorf("an external caller sees scaling reasons or the version: %s", text)
 		}
 	}
@@ -65,10 +69,13 @@ func TestPrivateReplicaCountsAreHiddenFromExternalCallers(t *testing.T) {
 		t.Fatal(err)
 	}
 	record := &wire.FunctionRecord{
-		Name: "vault", Namespace: "default", Version: &wire.Version{Epoch: 1, Seq: 1}, Wanted: 7, Reason: "41 calls under way", Problems: []string{"x: not a number"},
+		Name: "vault", Namespace: "default", Version: &wire.Version{Epoch: 1, Seq: 1}, Wanted: 7,
+		Reason: "41 calls under way", Problems: []string{"x: not a number"},
 	}
 	for _, name := range []string{"v1", "v2", "v3"} {
-		record.Replicas = append(record.Replicas, &wire.Replica{Name: name, Host: "10.0.3.1", Ports: []uint32{1}, State: wire.ReplicaState_REPLICA_STATE_READY})
+		record.Replicas = append(record.Replicas, &wire.Replica{
+			Name: name, Host: "10.0.3.1", Ports: []uint32{1}, State: wire.ReplicaState_REPLICA_STATE_READY,
+		})
 	}
 	b.functions.Apply(record, &private)
 	for peer, want := range map[string]struct {
@@ -83,12 +90,15 @@ func TestPrivateReplicaCountsAreHiddenFromExternalCallers(t *testing.T) {
 			`"Name":"vault","State":"Broken","Reason":"x: not a number"}`,
 		},
 	} {
-		for path, part := range map[string]string{"/status-function/vault": want.status, "/status-functions": want.status, "/": want.home} {
+		for path, part := range map[string]string{
+			"/status-function/vault": want.status, "/status-functions": want.status, "/": want.home,
+		} {
 			if w := doRequest(b.api.Public(), peer, "GET", path); !strings.Contains(w.Body.String(), part) {
 				t.Errorf("%s reads at %s: %s\nwant in it: %s", peer, path, w.Body, part)
 			}
 		}
-		if w := doRequest(b.api.Public(), peer, "GET", "/", "Accept: text/html"); strings.Contains(w.Body.String(), "x: not a number") != (peer == internalPeer) {
+		if w := doRequest(b.api.Public(), peer, "GET", "/", "Accept: text/html"); strings.Contains(w.Body.String(),
+			"x: not a number") != (peer == internalPeer) {
 			t.Errorf("%s reads on the page: %s", peer, w.Body)
 		}
 	}

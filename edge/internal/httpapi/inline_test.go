@@ -13,7 +13,8 @@ func TestInlineBodyLimit(t *testing.T) {
 	if got := inlineBodyLimit(validate.Limits{Header: 32 << 10, URI: 16 << 10}); got != wire.MaxInlineBody {
 		t.Errorf("with the usual limits %d bytes", got)
 	}
-	if got := inlineBodyLimit(validate.Limits{Header: 64 << 10, URI: 48 << 10}); got+(112<<10) >= wire.MaxPayload || got < wire.MaxInlineBody/2 {
+	if got := inlineBodyLimit(validate.Limits{Header: 64 << 10, URI: 48 << 10}); got+(112<<10) >= wire.MaxPayload ||
+		got < wire.MaxInlineBody/2 {
 		t.Errorf("with the highest limits %d bytes", got)
 	}
 }

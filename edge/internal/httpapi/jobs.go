@@ -116,7 +116,9 @@ func (o Jobs) submitRun(w http.ResponseWriter, r *http.Request, in *Request, nam
 	submit.CallerKind, submit.Neighbor = kind, o.api.namespaceTrust(in, kind)
 	if options.IdempotencyKey != "" {
 		hash := sha256.Sum256(body)
-		submit.IdempotencyKey, submit.RequestHash, submit.Caller = options.IdempotencyKey, hash[:wire.RequestHashSize], callerID[:]
+		submit.IdempotencyKey = options.IdempotencyKey
+		submit.RequestHash = hash[:wire.RequestHashSize]
+		submit.Caller = callerID[:]
 	}
 	result, err := o.applyChange(r, &wire.JobChange{Change: &wire.JobChange_Submit{Submit: submit}})
 	switch {
@@ -124,8 +126,10 @@ func (o Jobs) submitRun(w http.ResponseWriter, r *http.Request, in *Request, nam
 		o.writeQueueError(w, id.String(), err)
 	case result.GetCode() == wire.Code_CODE_CONFLICT:
 		problem.Write(w, problem.Problem{
-			Type: "urn:slimfaas:idempotency-key-reused", Title: "The idempotency key was used for another request", Status: http.StatusUnprocessableEntity,
-			Detail: "Nothing was started: within the last 24 h you sent another request for this job with this Idempotency-Key. Use a new key for a new request.",
+			Type: "urn:slimfaas:idempotency-key-reused", Title: "The idempotency key was used for another request",
+			Status: http.StatusUnprocessableEntity,
+			Detail: "Nothing was started: within the last 24 h you sent another request for this job with this " +
+				"Idempotency-Key. Use a new key for a new request.",
 		})
 	case result.GetCode() != wire.Code_CODE_OK:
 		problem.Write(w, problem.FromCode(result.GetCode(), "No run was started: "+result.GetDetail()+"."))
@@ -161,14 +165,19 @@ func (o Jobs) applyChange(r *http.Request, change *wire.JobChange) (*wire.OpResu
 func (o Jobs) writeQueueError(w http.ResponseWriter, id string, err error) {
 	o.Log.Warn("job request to the queue failed", "err", err)
 	if errors.Is(err, queueclient.ErrLeaderTooOld) {
-		problem.Write(w, problem.FromCode(wire.Code_CODE_UNAVAILABLE, "Nothing was done: a queue node runs an older release, which knows no jobs. They work when all queue nodes are upgraded."))
+		problem.Write(w,
+			problem.FromCode(wire.Code_CODE_UNAVAILABLE,
+				"Nothing was done: a queue node runs an older release, which knows no jobs. "+
+					"They work when all queue nodes are upgraded."))
 		return
 	}
 	if id == "" || errors.Is(err, queueclient.ErrNotHandedOver) {
-		problem.Write(w, problem.FromCode(wire.Code_CODE_UNAVAILABLE, "Nothing was done: the queue has no majority or cannot be reached. Ask again."))
+		problem.Write(w, problem.FromCode(wire.Code_CODE_UNAVAILABLE,
+			"Nothing was done: the queue has no majority or cannot be reached. Ask again."))
 		return
 	}
-	p := problem.FromCode(wire.Code_CODE_UNKNOWN, "The run was handed to the queue, and whether it is there is not known. GET /job/{name}/"+id+" tells.")
+	p := problem.FromCode(wire.Code_CODE_UNKNOWN,
+		"The run was handed to the queue, and whether it is there is not known. GET /job/{name}/"+id+" tells.")
 	p.Extra = map[string]any{"outcome": "unknown"}
 	w.Header()[message.HeaderElementID] = []string{id}
 	problem.Write(w, p)
@@ -176,7 +185,11 @@ func (o Jobs) writeQueueError(w http.ResponseWriter, id string, err error) {
 
 func (o Jobs) cancelRun(w http.ResponseWriter, r *http.Request, in *Request, name string, id callid.ID) {
 	kind, _ := o.api.classifyCaller(r, in)
-	result, err := o.applyChange(r, &wire.JobChange{Change: &wire.JobChange_Cancel{Cancel: &wire.JobCancel{Id: id[:], Job: name, CallerKind: kind, Neighbor: o.api.namespaceTrust(in, kind)}}})
+	result, err := o.applyChange(r, &wire.JobChange{
+		Change: &wire.JobChange_Cancel{
+			Cancel: &wire.JobCancel{Id: id[:], Job: name, CallerKind: kind, Neighbor: o.api.namespaceTrust(in, kind)},
+		},
+	})
 	switch {
 	case err != nil:
 		o.refuseDeletion(w, err)
@@ -244,7 +257,9 @@ func (o Jobs) listRuns(w http.ResponseWriter, r *http.Request, in *Request, name
 	ctx, cancel := context.WithTimeout(r.Context(), queueTimeout)
 	defer cancel()
 	kind, _ := o.api.classifyCaller(r, in)
-	response, err := o.ListRuns(ctx, &wire.ListJobRunsRequest{Job: name, CallerKind: kind, Neighbor: o.api.namespaceTrust(in, kind)})
+	response, err := o.ListRuns(ctx, &wire.ListJobRunsRequest{
+		Job: name, CallerKind: kind, Neighbor: o.api.namespaceTrust(in, kind),
+	})
 	switch {
 	case err != nil:
 		o.writeQueueError(w, "", err)
@@ -257,7 +272,8 @@ func (o Jobs) listRuns(w http.ResponseWriter, r *http.Request, in *Request, name
 	started, queued := 0, 0
 	for _, run := range response.GetRuns() {
 		item := listedRun{
-			Name: job.RunName(run.GetJob(), callid.ID(run.GetId())), Status: job.StateOf(run), ID: callid.ID(run.GetId()).String(),
+			Name: job.RunName(run.GetJob(), callid.ID(run.GetId())), Status: job.StateOf(run),
+			ID:               callid.ID(run.GetId()).String(),
 			InQueueTimestamp: dotNetTicks(run.GetQueuedUnixMs()), StartTimestamp: dotNetTicks(run.GetBegunUnixMs()),
 		}
 		if run.GetState() == wire.JobRunState_JOB_RUN_STATE_QUEUED {
@@ -316,10 +332,12 @@ func (o Jobs) serveJobsStatus(w http.ResponseWriter, r *http.Request, in *Reques
 			continue
 		}
 		item := jobStatus{
-			Name: entry.GetJob().GetName(), Visibility: configuration.Visibility, Image: configuration.Image, ImagesWhitelist: append([]string{}, configuration.ImagesWhitelist...),
+			Name: entry.GetJob().GetName(), Visibility: configuration.Visibility, Image: configuration.Image,
+			ImagesWhitelist:   append([]string{}, configuration.ImagesWhitelist...),
 			NumberParallelJob: configuration.NumberParallelJob, Resources: configuration.Resources,
 			DependsOn: append([]string{}, configuration.DependsOn...),
-			Schedules: scheduleStatuses(configuration, entry.GetSchedules()), RunningJobs: []runningJob{}, QueueLength: entry.GetQueued(), Problems: entry.GetJob().GetProblems(),
+			Schedules: scheduleStatuses(configuration, entry.GetSchedules()), RunningJobs: []runningJob{},
+			QueueLength: entry.GetQueued(), Problems: entry.GetJob().GetProblems(),
 		}
 		for _, run := range entry.GetBegun() {
 			id := callid.ID(run.GetId())

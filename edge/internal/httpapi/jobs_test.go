@@ -49,7 +49,9 @@ func TestJobRequestsCarryCallerNamespaces(t *testing.T) {
 			case *wire.JobChange_Drop:
 				return nil, record(change.Drop)
 			case *wire.JobChange_Put:
-				return nil, record(&wire.JobSubmit{CallerKind: change.Put.GetSchedules()[0].GetCallerKind(), Neighbor: change.Put.GetNeighbor()})
+				return nil, record(&wire.JobSubmit{
+					CallerKind: change.Put.GetSchedules()[0].GetCallerKind(), Neighbor: change.Put.GetNeighbor(),
+				})
 			}
 			return nil, errors.ErrUnsupported
 		},
@@ -74,8 +76,10 @@ func TestJobRequestsCarryCallerNamespaces(t *testing.T) {
 		method, path, body string
 		keyed              bool
 	}{
-		{"POST", "/job/report", `{}`, true}, {"GET", "/job/report", "", true}, {"GET", "/job/report/" + id, "", true}, {"DELETE", "/job/report/" + id, "", true},
-		{"GET", "/jobs/status", "", false}, {"POST", "/job-schedules/report", `{"Schedule":"0 0 * * *"}`, true}, {"GET", "/job-schedules/report", "", true},
+		{"POST", "/job/report", `{}`, true}, {"GET", "/job/report", "", true}, {"GET", "/job/report/" + id, "", true},
+		{"DELETE", "/job/report/" + id, "", true},
+		{"GET", "/jobs/status", "", false}, {"POST", "/job-schedules/report", `{"Schedule":"0 0 * * *"}`, true},
+		{"GET", "/job-schedules/report", "", true},
 		{"DELETE", "/job-schedules/report/" + id, "", true},
 	} {
 		for _, c := range []struct {
@@ -84,24 +88,30 @@ func TestJobRequestsCarryCallerNamespaces(t *testing.T) {
 			kind         wire.CallerKind
 			neighbor     *wire.JobNeighbor
 		}{
-			{externalPeer, "X: y", nil, outside, nil}, {externalPeer, keyHeader, keys, key, nil}, {internalPeer, page, nil, outside, nil},
+			{externalPeer, "X: y", nil, outside, nil}, {externalPeer, keyHeader, keys, key, nil},
+			{internalPeer, page, nil, outside, nil},
 			{internalPeer, "X: y", nil, inside, &wire.JobNeighbor{Namespaces: []string{"default"}, Elsewhere: outside}},
-			{internalPeer, "X: y", keys, inside, &wire.JobNeighbor{Namespaces: []string{"default"}, Elsewhere: outside, LockedOut: route.keyed}},
+			{internalPeer, "X: y", keys, inside, &wire.JobNeighbor{
+				Namespaces: []string{"default"}, Elsewhere: outside, LockedOut: route.keyed,
+			}},
 			{internalPeer, keyHeader, keys, inside, &wire.JobNeighbor{Namespaces: []string{"default"}, Elsewhere: key}},
 		} {
 			received, b.api.Keys = nil, c.keys
 			w := send(b.api.Public(), c.peer, route.method, route.path, route.body, c.header)
 			if received == nil {
-				t.Errorf("%s %s from %s with %q: the queue was not asked: %d %s", route.method, route.path, c.peer, c.header, w.Code, w.Body)
+				t.Errorf("%s %s from %s with %q: the queue was not asked: %d %s",
+					route.method, route.path, c.peer, c.header, w.Code, w.Body)
 				continue
 			}
 			if route.method != "GET" && !strings.Contains(w.Body.String(), "outcome-unknown") {
 				t.Errorf("%s %s failed in the queue: got %s, want outcome-unknown", route.method, route.path, w.Body)
 			}
 			got := received.GetNeighbor()
-			if received.GetCallerKind() != c.kind || (got == nil) != (c.neighbor == nil) || !slices.Equal(got.GetNamespaces(), c.neighbor.GetNamespaces()) ||
+			if received.GetCallerKind() != c.kind || (got == nil) != (c.neighbor == nil) ||
+				!slices.Equal(got.GetNamespaces(), c.neighbor.GetNamespaces()) ||
 				got.GetElsewhere() != c.neighbor.GetElsewhere() || got.GetLockedOut() != c.neighbor.GetLockedOut() {
-				t.Errorf("%s %s from %s with %q: the queue was told %v, want %v %v", route.method, route.path, c.peer, c.header, received, c.kind, c.neighbor)
+				t.Errorf("%s %s from %s with %q: the queue was told %v, want %v %v",
+					route.method, route.path, c.peer, c.header, received, c.kind, c.neighbor)
 			}
 		}
 	}
@@ -121,7 +131,8 @@ func TestFirstCallOfJobRunWaitsForItsAddress(t *testing.T) {
 		setRun := func(name, address string, state wire.ReplicaState) {
 			seq++
 			b.functions.Apply(&wire.FunctionRecord{
-				Name: "job/report", Namespace: "default", Version: &wire.Version{Epoch: 1, Seq: seq}, Replicas: []*wire.Replica{{Name: name, Host: address, State: state}},
+				Name: "job/report", Namespace: "default", Version: &wire.Version{Epoch: 1, Seq: seq},
+				Replicas: []*wire.Replica{{Name: name, Host: address, State: state}},
 			}, &function.Specification{})
 		}
 		type result struct {
@@ -140,13 +151,18 @@ func TestFirstCallOfJobRunWaitsForItsAddress(t *testing.T) {
 			t.Errorf("an external caller waits although no run is starting: %v", got)
 		}
 		setRun("one", "", wire.ReplicaState_REPLICA_STATE_STARTING)
-		first, unknown, external := send(run, "/function/secret"), send(run, "/function/wrong"), send(externalPeer, "/function/secret")
+		first := send(run, "/function/secret")
+		unknown := send(run, "/function/wrong")
+		external := send(externalPeer, "/function/secret")
 		time.Sleep(time.Second)
 		setRun("one", "10.0.0.77", wire.ReplicaState_REPLICA_STATE_READY)
 		for what, c := range map[string]struct {
 			got  <-chan result
 			want result
-		}{"the run": {first, result{200, time.Second}}, "its other call": {unknown, result{404, time.Second}}, "an external caller": {external, result{404, time.Second}}} {
+		}{
+			"the run": {first, result{200, time.Second}}, "its other call": {unknown, result{404, time.Second}},
+			"an external caller": {external, result{404, time.Second}},
+		} {
 			if got := <-c.got; got != c.want {
 				t.Errorf("%s: %v, want %v", what, got, c.want)
 			}
@@ -161,7 +177,9 @@ func TestFirstCallOfJobRunWaitsForItsAddress(t *testing.T) {
 				t.Errorf("an external caller at %s: %v", path, got)
 			}
 		}
-		for peer, header := range map[string]string{untrustedPeer: "X: y", proxyPeer: "X-Forwarded-For: 203.0.113.5", run: "Sec-Fetch-Site: cross-site"} {
+		for peer, header := range map[string]string{
+			untrustedPeer: "X: y", proxyPeer: "X-Forwarded-For: 203.0.113.5", run: "Sec-Fetch-Site: cross-site",
+		} {
 			if got := <-send(peer, "/function/secret", header); got != (result{404, 0}) {
 				t.Errorf("%s, which cannot be a starting run: %v", peer, got)
 			}

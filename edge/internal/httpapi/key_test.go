@@ -66,7 +66,8 @@ func TestAPIKeyRequirements(t *testing.T) {
 			_, _ = io.WriteString(w, "published")
 		})
 		for name, holders := range map[string][]string{"keyed": nil, "partners": {"partner"}} {
-			b.functions.Apply(&wire.FunctionRecord{Name: name, Namespace: "default", Version: &wire.Version{Epoch: 1, Seq: 1}}, &function.Specification{RequireKey: true, KeyHolders: holders})
+			b.functions.Apply(&wire.FunctionRecord{Name: name, Namespace: "default", Version: &wire.Version{Epoch: 1, Seq: 1}},
+				&function.Specification{RequireKey: true, KeyHolders: holders})
 		}
 		var headers []string
 		if c.header != "" {
@@ -88,14 +89,17 @@ func TestAPIKeysAreNotForwardedToFunctions(t *testing.T) {
 	b := setup(t)
 	b.api.Keys, b.api.OperatorKeys = loadKeys(t, "ci the-key-of-the-ci\n"), loadKeys(t, "root the-key-of-an-operator\n")
 	var seen []string
-	b.api.Handle(route.Function, func(_ http.ResponseWriter, r *http.Request, _ *httpapi.Request) { seen = r.Header["Authorization"] })
+	b.api.Handle(route.Function, func(_ http.ResponseWriter, r *http.Request, _ *httpapi.Request) {
+		seen = r.Header["Authorization"]
+	})
 	for _, peer := range []string{externalPeer, internalPeer} {
 		for header, want := range map[string][]string{
 			"Authorization: Bearer the-key-of-the-ci":      nil,
 			"Authorization: Bearer the-key-of-an-operator": nil,
 			"Authorization: Bearer its-own-token":          {"Bearer its-own-token"},
 		} {
-			if w := doRequest(b.api.Public(), peer, "GET", "/function/fibonacci/compute", header); w.Code != 200 || !slices.Equal(seen, want) {
+			if w := doRequest(b.api.Public(), peer, "GET", "/function/fibonacci/compute", header); w.Code != 200 ||
+				!slices.Equal(seen, want) {
 				t.Errorf("from %s with %q: %d, and the function sees %q, want %q", peer, header, w.Code, seen, want)
 			}
 		}
@@ -119,7 +123,8 @@ func TestCallerKindAndIDAreSentToQueue(t *testing.T) {
 		peer, header string
 		want         wire.CallerKind
 	}{
-		{externalPeer, "X: y", wire.CallerKind_CALLER_KIND_OUTSIDE}, {externalPeer, alice, wire.CallerKind_CALLER_KIND_OUTSIDE},
+		{externalPeer, "X: y", wire.CallerKind_CALLER_KIND_OUTSIDE},
+		{externalPeer, alice, wire.CallerKind_CALLER_KIND_OUTSIDE},
 		{externalPeer, ci, wire.CallerKind_CALLER_KIND_KEY}, {internalPeer, "X: y", wire.CallerKind_CALLER_KIND_INTERNAL},
 		{internalPeer, "Origin: https://elsewhere.example", wire.CallerKind_CALLER_KIND_OUTSIDE},
 	} {
@@ -139,7 +144,8 @@ func TestCallerKindAndIDAreSentToQueue(t *testing.T) {
 	checkSameCaller("one network of IPv6", true, send("[2001:db8::1]:5"), send("[2001:db8::2]:5"))
 	checkSameCaller("two networks of IPv6", false, send("[2001:db8::1]:5"), send("[2001:db8:0:1::1]:5"))
 	checkSameCaller("one key from two addresses", true, send(externalPeer, ci), send(elsewhere, ci))
-	checkSameCaller("two keys", false, send(externalPeer, ci), send(externalPeer, "Authorization: Bearer the-key-of-a-partner"))
+	checkSameCaller("two keys",
+		false, send(externalPeer, ci), send(externalPeer, "Authorization: Bearer the-key-of-a-partner"))
 	checkSameCaller("one name from two addresses", true, send(externalPeer, alice), send(elsewhere, alice))
 	checkSameCaller("two names from one address", false, send(externalPeer, alice), send(externalPeer, bob))
 }
@@ -154,7 +160,8 @@ func TestDelayIsLimitedWithoutAPIKey(t *testing.T) {
 		headers []string
 		status  int
 	}{
-		{nil, externalPeer, []string{month}, 202}, {keys, externalPeer, []string{hour}, 202}, {keys, externalPeer, []string{month}, 403},
+		{nil, externalPeer, []string{month}, 202}, {keys, externalPeer, []string{hour}, 202},
+		{keys, externalPeer, []string{month}, 403},
 		{keys, externalPeer, []string{month, ci}, 202}, {keys, internalPeer, []string{month}, 202},
 	} {
 		b := setupAsync(t)

@@ -100,7 +100,9 @@ func parseLogQuery(query string) (opts logQuery, err error) {
 var errLogSourceNotFound = errors.New("not found")
 
 // serve parses the query and streams the output of read to the caller.
-func (o Logs) serve(w http.ResponseWriter, r *http.Request, in *Request, read func(context.Context, logQuery, *logStream) error) {
+func (o Logs) serve(
+	w http.ResponseWriter, r *http.Request, in *Request, read func(context.Context, logQuery, *logStream) error,
+) {
 	opts, err := parseLogQuery(in.Query)
 	if err != nil {
 		badRequest(w, err.Error()+".")
@@ -146,18 +148,24 @@ func (o Logs) writeResultWithoutOutput(w http.ResponseWriter, err error) {
 	case errors.Is(err, errLogSourceNotFound):
 		Refuse(w, validate.NotFound())
 	case errors.Is(err, queueclient.ErrNoLog):
-		problem.Write(w, problem.Problem{Status: http.StatusNotFound, Type: "urn:slimfaas:no-output", Title: "Nothing is left of its output", Detail: err.Error() + "."})
+		problem.Write(w, problem.Problem{
+			Status: http.StatusNotFound, Type: "urn:slimfaas:no-output", Title: "Nothing is left of its output",
+			Detail: err.Error() + ".",
+		})
 	case errors.Is(err, queueclient.ErrLogRefused):
 		problem.Write(w, problem.Problem{
-			Status: http.StatusServiceUnavailable, Type: "urn:slimfaas:output-refused", Title: "The scaler may not read this output", Detail: err.Error(),
+			Status: http.StatusServiceUnavailable, Type: "urn:slimfaas:output-refused",
+			Title: "The scaler may not read this output", Detail: err.Error(),
 		})
 	case errors.Is(err, queueclient.ErrLogBusy):
 		problem.Write(w, problem.FromCode(wire.Code_CODE_FULL, err.Error()+"."))
 	default:
 		o.Log.Warn("reading a log failed", "err", err)
 		problem.Write(w, problem.Problem{
-			Status: http.StatusServiceUnavailable, Type: problem.TypeUnavailable, Title: "Nobody can read the output now", RetryAfter: time.Second,
-			Detail: "The way to it leads through a queue node and the leading scaler, and one of them did not answer. Ask again.",
+			Status: http.StatusServiceUnavailable, Type: problem.TypeUnavailable, Title: "Nobody can read the output now",
+			RetryAfter: time.Second,
+			Detail: "The way to it leads through a queue node and the leading scaler, " +
+				"and one of them did not answer. Ask again.",
 		})
 	}
 }
@@ -324,7 +332,8 @@ func (l *logStream) Write(text []byte) (int, error) {
 		l.writeHeaderLocked()
 	}
 	l.written += len(text)
-	if err := l.control.SetWriteDeadline(time.Now().Add(streamWriteTimeout)); err != nil && !errors.Is(err, http.ErrNotSupported) {
+	if err := l.control.SetWriteDeadline(time.Now().Add(streamWriteTimeout)); err != nil &&
+		!errors.Is(err, http.ErrNotSupported) {
 		return 0, err
 	}
 	n, err := l.w.Write(text)

@@ -13,7 +13,9 @@ import (
 // beginLongPoll parses ?wait= and returns how long the request may wait. A waiting request takes a slot in
 // polls, which release returns. what names the awaited things for the error response. ok is false if the
 // request has been refused.
-func beginLongPoll(w http.ResponseWriter, in *Request, polls *quota.Pool, what string) (wait time.Duration, release func(), ok bool) {
+func beginLongPoll(
+	w http.ResponseWriter, in *Request, polls *quota.Pool, what string,
+) (wait time.Duration, release func(), ok bool) {
 	wait, ok = parseWait(in.Query)
 	if !ok {
 		badRequest(w, "wait is a duration of at most 60s, such as 30s or 500ms.")

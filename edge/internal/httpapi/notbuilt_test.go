@@ -27,8 +27,10 @@ func TestUnimplementedRoutesReturn501(t *testing.T) {
 		method, target, _ := strings.Cut(request, " ")
 		for port, handler := range map[string]http.Handler{"public": b.api.Public(), "WebSocket": workerListener} {
 			w := doRequest(handler, externalPeer, method, target)
-			if w.Code != http.StatusNotImplemented || w.Header().Get("Content-Type") != "application/problem+json" || !strings.Contains(w.Body.String(), want) {
-				t.Errorf("%s on the %s port: %d %s %s, want 501 that names %q", request, port, w.Code, w.Header().Get("Content-Type"), w.Body, want)
+			if w.Code != http.StatusNotImplemented || w.Header().Get("Content-Type") != "application/problem+json" ||
+				!strings.Contains(w.Body.String(), want) {
+				t.Errorf("%s on the %s port: %d %s %s, want 501 that names %q",
+					request, port, w.Code, w.Header().Get("Content-Type"), w.Body, want)
 			}
 		}
 	}
@@ -40,7 +42,8 @@ func TestUnimplementedRoutesReturn501(t *testing.T) {
 	}
 
 	// Under a function's own host name, all paths go to the function.
-	if w := doRequest(b.api.Public(), externalPeer, "GET", "http://hooks.example/data/sets"); w.Code != http.StatusOK || len(b.called) != 1 || b.called[0] != "hooks /data/sets" {
+	if w := doRequest(b.api.Public(), externalPeer, "GET", "http://hooks.example/data/sets"); w.Code != http.StatusOK ||
+		len(b.called) != 1 || b.called[0] != "hooks /data/sets" {
 		t.Errorf("the function's own /data: %d %s, called %q", w.Code, w.Body, b.called)
 	}
 	if w := doRequest(b.api.Public(), externalPeer, "GET", "/database"); w.Code != http.StatusNotFound {

@@ -68,7 +68,9 @@ func (a *API) HandleOperator(o Operator) {
 	a.Handle(route.KeepAwake, func(w http.ResponseWriter, r *http.Request, _ *Request) { a.serveKeepAwake(o, w, r) })
 	a.Handle(route.Debug, func(w http.ResponseWriter, r *http.Request, in *Request) { a.serveDebug(o, w, r, in) })
 	a.Handle(route.Cluster, func(w http.ResponseWriter, r *http.Request, _ *Request) { o.serveCluster(w, r) })
-	a.Handle(route.AsyncDetails, func(w http.ResponseWriter, r *http.Request, in *Request) { o.serveCallDetails(w, r, in) })
+	a.Handle(route.AsyncDetails, func(w http.ResponseWriter, r *http.Request, in *Request) {
+		o.serveCallDetails(w, r, in)
+	})
 	a.Handle(route.Activity, func(w http.ResponseWriter, r *http.Request, in *Request) { a.serveActivity(o, w, r, in) })
 }
 
@@ -99,7 +101,8 @@ func (a *API) serveExplain(o Operator, w http.ResponseWriter, r *http.Request, n
 			Refuse(w, validate.NotFound())
 			return
 		}
-		p := problem.FromCode(wire.Code_CODE_UNAVAILABLE, "No scaler that leads answered within "+scalerTimeout.String()+". What this edge knows itself is in Known; calls to replicas that run go on.")
+		p := problem.FromCode(wire.Code_CODE_UNAVAILABLE, "No scaler that leads answered within "+scalerTimeout.String()+
+			". What this edge knows itself is in Known; calls to replicas that run go on.")
 		p.Title = "No scaler leads"
 		if ok {
 			p.Extra = map[string]any{"Known": localViewOf(f)}
@@ -146,7 +149,8 @@ type replicaView struct {
 }
 
 var replicaStates = map[wire.ReplicaState]string{
-	wire.ReplicaState_REPLICA_STATE_PENDING: "Pending", wire.ReplicaState_REPLICA_STATE_STARTING: "Starting", wire.ReplicaState_REPLICA_STATE_READY: "Ready",
+	wire.ReplicaState_REPLICA_STATE_PENDING: "Pending", wire.ReplicaState_REPLICA_STATE_STARTING: "Starting",
+	wire.ReplicaState_REPLICA_STATE_READY:    "Ready",
 	wire.ReplicaState_REPLICA_STATE_DRAINING: "Draining", wire.ReplicaState_REPLICA_STATE_GONE: "Gone",
 }
 

@@ -44,7 +44,8 @@ func setupOperator(t *testing.T) *operatorFixture {
 		return &wire.ExplainResponse{Found: name == "fibonacci", Json: []byte(`{"Function":"` + name + `"}`)}, nil
 	}
 	maxReplicas := 5
-	b.functions.Apply(&wire.FunctionRecord{Name: "limited", Version: &wire.Version{Epoch: 1, Seq: 1}}, &function.Specification{ReplicasMin: 2, Scale: &function.Scale{ReplicaMax: &maxReplicas}})
+	b.functions.Apply(&wire.FunctionRecord{Name: "limited", Version: &wire.Version{Epoch: 1, Seq: 1}},
+		&function.Specification{ReplicasMin: 2, Scale: &function.Scale{ReplicaMax: &maxReplicas}})
 	b.api.HandleOperator(httpapi.Operator{
 		BusRequest: func(_ context.Context, subject string, m proto.Message) ([]byte, error) {
 			if subject != wire.SubjectExplain {
@@ -69,12 +70,15 @@ func setupOperator(t *testing.T) *operatorFixture {
 			return &wire.OpResult{Code: wire.Code_CODE_OK}, b.doErr
 		},
 		Cluster: func(context.Context) (*wire.ClusterResponse, error) {
-			return &wire.ClusterResponse{Node: "queue-1", Leader: "queue-0", AppliedIndex: 9, Members: []*wire.Member{{Name: "queue-0", Voter: true}}}, b.clusterErr
+			return &wire.ClusterResponse{
+				Node: "queue-1", Leader: "queue-0", AppliedIndex: 9, Members: []*wire.Member{{Name: "queue-0", Voter: true}},
+			}, b.clusterErr
 		},
 		ReadState: func(context.Context) (*wire.FactsResponse, error) {
 			return &wire.FactsResponse{
 				Sessions: []*wire.Session{
-					{Id: 3, Name: "edge-0", Kind: wire.SessionKind_SESSION_KIND_EDGE}, {Id: 4, Name: "scaler-0", Kind: wire.SessionKind_SESSION_KIND_SCALER},
+					{Id: 3, Name: "edge-0", Kind: wire.SessionKind_SESSION_KIND_EDGE},
+					{Id: 4, Name: "scaler-0", Kind: wire.SessionKind_SESSION_KIND_SCALER},
 					{Id: 5, Name: "edge-1", Kind: wire.SessionKind_SESSION_KIND_EDGE, Vanished: true, EndedUnixMs: 1},
 				},
 				Locks: []*wire.Lock{{Name: wire.ScalerLock, Holder: "scaler-0"}},
@@ -85,7 +89,9 @@ func setupOperator(t *testing.T) *operatorFixture {
 		},
 		MaxReplicas: 64, Log: slog.New(slog.DiscardHandler),
 		CollectAttempts: func(_ context.Context, ask *wire.AttemptsAsk) ([]*wire.Attempt, error) {
-			return []*wire.Attempt{{Call: ask.GetCall(), Edge: "edge-1", Replica: "f-0", Number: 1, BeganUnixMs: 1, TookMs: 5, Status: 500}}, b.stateErr
+			return []*wire.Attempt{
+				{Call: ask.GetCall(), Edge: "edge-1", Replica: "f-0", Number: 1, BeganUnixMs: 1, TookMs: 5, Status: 500},
+			}, b.stateErr
 		},
 		Calls: httpapi.Calls{
 			Get: func(_ context.Context, r *wire.GetCallRequest) (*wire.GetCallResponse, error) {
@@ -122,8 +128,10 @@ func TestOperatorRoutesAreForInternalCallers(t *testing.T) {
 	t.Parallel()
 	b := setupOperator(t)
 	for _, c := range []struct{ method, target string }{
-		{"GET", "/explain/fibonacci"}, {"GET", "/cluster"}, {"GET", "/dead-letters/fibonacci"}, {"POST", "/dead-letters/fibonacci/redrive"}, {"DELETE", "/dead-letters/fibonacci?id=" + callID},
-		{"GET", "/async-calls"}, {"DELETE", "/async-calls?function=fibonacci"}, {"GET", "/async-calls/" + callID + "/details"},
+		{"GET", "/explain/fibonacci"}, {"GET", "/cluster"}, {"GET", "/dead-letters/fibonacci"},
+		{"POST", "/dead-letters/fibonacci/redrive"}, {"DELETE", "/dead-letters/fibonacci?id=" + callID},
+		{"GET", "/async-calls"}, {"DELETE", "/async-calls?function=fibonacci"},
+		{"GET", "/async-calls/" + callID + "/details"},
 		{"GET", "/activity/fibonacci"}, {"GET", "/history"}, {"GET", "/savings/fibonacci"},
 		{"GET", "/workers"}, {"DELETE", "/workers/reports-*"},
 	} {
@@ -150,28 +158,33 @@ func TestDebug(t *testing.T) {
 		b.api.Internal().ServeHTTP(w, r)
 		return w
 	}
-	if w := eval(`{"query":"sum(foo)","nowUnixSeconds":160,"deployment":"fibonacci"}`); w.Code != 200 || w.Body.String() != `{"value":4}` {
+	if w := eval(`{"query":"sum(foo)","nowUnixSeconds":160,"deployment":"fibonacci"}`); w.Code != 200 ||
+		w.Body.String() != `{"value":4}` {
 		t.Errorf("%d %s", w.Code, w.Body)
 	}
-	if q := b.metricsRequest.GetQuery(); b.metricsRequest.GetFunction() != "fibonacci" || q.GetQuery() != "sum(foo)" || q.GetAtUnixSeconds() != 160 {
+	if q := b.metricsRequest.GetQuery(); b.metricsRequest.GetFunction() != "fibonacci" || q.GetQuery() != "sum(foo)" ||
+		q.GetAtUnixSeconds() != 160 {
 		t.Errorf("the scaler was asked %v", b.metricsRequest)
 	}
 	b.metricsResponse = &wire.ExplainResponse{Found: true, Problem: "parse error"}
 	for body, want := range map[string]string{
-		`{"query":""}`: "query is required", `{}`: "query is required", `{`: "the body is no JSON", `{"query":"sum("}`: "parse error",
+		`{"query":""}`: "query is required", `{}`: "query is required", `{`: "the body is no JSON",
+		`{"query":"sum("}`: "parse error",
 	} {
 		if w := eval(body); w.Code != 400 || !strings.HasPrefix(w.Body.String(), `{"error":"`+want) {
 			t.Errorf("%s: %d %s, want %s", body, w.Code, w.Body, want)
 		}
 	}
 	b.metricsResponse = &wire.ExplainResponse{Found: true, Json: []byte(`{"seriesCount":0}`)}
-	if w := doRequest(b.api.Internal(), loopbackPeer, "GET", "/debug/store"); w.Code != 200 || w.Body.String() != `{"seriesCount":0}` {
+	if w := doRequest(b.api.Internal(), loopbackPeer, "GET", "/debug/store"); w.Code != 200 ||
+		w.Body.String() != `{"seriesCount":0}` {
 		t.Errorf("%d %s", w.Code, w.Body)
 	}
 	wantProblem(t, "unknown path", doRequest(b.api.Internal(), loopbackPeer, "GET", "/debug/other"), 404)
 	wantProblem(t, "an external caller", doRequest(b.api.Public(), externalPeer, "GET", "/debug/store"), 404)
 	b.metricsResponse = &wire.ExplainResponse{}
-	wantProblem(t, "the scaler does not support the request", doRequest(b.api.Internal(), loopbackPeer, "GET", "/debug/store"), 503)
+	wantProblem(t, "the scaler does not support the request",
+		doRequest(b.api.Internal(), loopbackPeer, "GET", "/debug/store"), 503)
 }
 
 // This test checks only the forwarding. The responses are tested with a real queue in the integration suite.
@@ -184,7 +197,8 @@ func TestRoutesForwardedToQueue(t *testing.T) {
 		"/async-calls?function=fibonacci.default":  "/async-calls fibonacci function=fibonacci.default",
 	} {
 		doRequest(b.api.Internal(), loopbackPeer, "GET", target)
-		if got := fmt.Sprintf("%s %s %s", b.queueRequest.GetRoute(), b.queueRequest.GetFunction(), b.queueRequest.GetQuery()); got != want {
+		if got := fmt.Sprintf("%s %s %s", b.queueRequest.GetRoute(), b.queueRequest.GetFunction(),
+			b.queueRequest.GetQuery()); got != want {
 			t.Errorf("%s: %q, want %q", target, got, want)
 		}
 	}
@@ -209,21 +223,26 @@ func TestExplain(t *testing.T) {
 	t.Parallel()
 	b := setupOperator(t)
 	w := doRequest(b.api.Internal(), loopbackPeer, "GET", "/explain/fibonacci.default")
-	if w.Code != 200 || w.Body.String() != `{"Function":"fibonacci"}` || !strings.HasPrefix(w.Header().Get("Content-Type"), "application/json") {
+	if w.Code != 200 || w.Body.String() != `{"Function":"fibonacci"}` ||
+		!strings.HasPrefix(w.Header().Get("Content-Type"), "application/json") {
 		t.Errorf("%d %s", w.Code, w.Body)
 	}
 	wantProblem(t, "unknown to the scaler", doRequest(b.api.Internal(), loopbackPeer, "GET", "/explain/wrong"), 404)
 
 	b.explain = func(string) (*wire.ExplainResponse, error) { return nil, errors.New("nobody answered") }
-	b.functions.Apply(&wire.FunctionRecord{Name: "broken", Version: &wire.Version{Epoch: 1, Seq: 2}, Problems: []string{"ReplicasMin: a number"}, Reason: "why"}, &function.Specification{})
+	b.functions.Apply(&wire.FunctionRecord{
+		Name: "broken", Version: &wire.Version{Epoch: 1, Seq: 2}, Problems: []string{"ReplicasMin: a number"}, Reason: "why",
+	}, &function.Specification{})
 	p := wantProblem(t, "no scaler", doRequest(b.api.Internal(), loopbackPeer, "GET", "/explain/broken"), 503)
 	known, _ := p["Known"].(map[string]any)
-	if known["Reason"] != "why" || known["Problems"].([]any)[0] != "ReplicasMin: a number" || len(known["Replicas"].([]any)) != 0 {
+	if known["Reason"] != "why" || known["Problems"].([]any)[0] != "ReplicasMin: a number" ||
+		len(known["Replicas"].([]any)) != 0 {
 		t.Errorf("known %v", known)
 	}
 	p = wantProblem(t, "no scaler", doRequest(b.api.Internal(), loopbackPeer, "GET", "/explain/fibonacci"), 503)
 	replicas := p["Known"].(map[string]any)["Replicas"].([]any)
-	if first := replicas[0].(map[string]any); first["State"] != "Ready" || first["Usable"] != true || replicas[1].(map[string]any)["State"] != "Starting" {
+	if first := replicas[0].(map[string]any); first["State"] != "Ready" || first["Usable"] != true ||
+		replicas[1].(map[string]any)["State"] != "Starting" {
 		t.Errorf("replicas %v", replicas)
 	}
 	wantProblem(t, "no scaler and unknown here", doRequest(b.api.Internal(), loopbackPeer, "GET", "/explain/wrong"), 404)
@@ -246,8 +265,10 @@ func TestScale(t *testing.T) {
 		t.Errorf("without ForSeconds: %v", b.scaled[1])
 	}
 	for _, body := range []string{
-		`{"Replicas":`, ``, `[]`, `null`, `{}`, `{"Replicas":-1}`, `{"Replicas":65}`, `{"Replicas":1000000,"ForSeconds":10}`, `{"Replicas":99999999999}`, `{"Replicas":"1"}`, `{"Replicas":1.5}`,
-		`{"Replicas":1,"ForSeconds":0}`, `{"Replicas":1,"ForSeconds":-5}`, `{"Replicas":1,"ForSeconds":9999999999}`, `{"Replcas":1}`, `{"Replicas":1,"Extra":1}`, `{"Replicas":1} {}`, `{"Replicas":1}x`,
+		`{"Replicas":`, ``, `[]`, `null`, `{}`, `{"Replicas":-1}`, `{"Replicas":65}`,
+		`{"Replicas":1000000,"ForSeconds":10}`, `{"Replicas":99999999999}`, `{"Replicas":"1"}`, `{"Replicas":1.5}`,
+		`{"Replicas":1,"ForSeconds":0}`, `{"Replicas":1,"ForSeconds":-5}`, `{"Replicas":1,"ForSeconds":9999999999}`,
+		`{"Replcas":1}`, `{"Replicas":1,"Extra":1}`, `{"Replicas":1} {}`, `{"Replicas":1}x`,
 		`{"Replicas":1,` + strings.Repeat(" ", 5000) + `"ForSeconds":1}`,
 	} {
 		wantProblem(t, body[:min(len(body), 60)], b.scale(loopbackPeer, "fibonacci", body), 400)
@@ -259,7 +280,8 @@ func TestScale(t *testing.T) {
 		t.Errorf("got %d scale commands, want 2", len(b.scaled))
 	}
 	b.explain = func(string) (*wire.ExplainResponse, error) { return nil, errors.New("nobody answered") }
-	if w := b.scale(loopbackPeer, "limited", `{"Replicas":5}`); w.Code != 200 || !strings.Contains(w.Body.String(), `"Function":"limited"`) {
+	if w := b.scale(loopbackPeer, "limited", `{"Replicas":5}`); w.Code != 200 ||
+		!strings.Contains(w.Body.String(), `"Function":"limited"`) {
 		t.Errorf("recorded, but no scaler leads: %d %s", w.Code, w.Body)
 	}
 	b.doErr = errors.New("gone")
@@ -292,7 +314,8 @@ func TestCluster(t *testing.T) {
 		return a
 	}
 	a := read()
-	if a.Queue.Leader != "queue-0" || a.Queue.AppliedIndex != 9 || len(a.Queue.Members) != 1 || a.Scaler.Leader != "scaler-0" || a.Scaler.Epoch != 6 ||
+	if a.Queue.Leader != "queue-0" || a.Queue.AppliedIndex != 9 || len(a.Queue.Members) != 1 ||
+		a.Scaler.Leader != "scaler-0" || a.Scaler.Epoch != 6 ||
 		len(a.Edges) != 1 || a.Edges[0].Name != "edge-0" || a.Edges[0].Session != 3 {
 		t.Errorf("cluster %+v", a)
 	}
@@ -328,12 +351,15 @@ func TestCallDetails(t *testing.T) {
 	if err := json.Unmarshal(got.Body.Bytes(), &details); err != nil {
 		t.Fatalf("%v: %s", err, got.Body)
 	}
-	if details.State != "Dead" || details.Method != "POST" || details.Path != "/<b>?x=1" || details.Request.Line != "POST /<b>?x=1" ||
+	if details.State != "Dead" || details.Method != "POST" || details.Path != "/<b>?x=1" ||
+		details.Request.Line != "POST /<b>?x=1" ||
 		strings.Join(details.Request.Headers, "|") != "Accept: a|Accept: b|Cookie: (hidden)" ||
-		!strings.HasPrefix(details.Request.Body, "<script>é") || !strings.HasSuffix(details.Request.Body, "é") || details.Request.Omitted != "this is the beginning of 81928 bytes" {
+		!strings.HasPrefix(details.Request.Body, "<script>é") || !strings.HasSuffix(details.Request.Body, "é") ||
+		details.Request.Omitted != "this is the beginning of 81928 bytes" {
 		t.Errorf("the request: %.500s … %s", got.Body, details.Request.Omitted)
 	}
-	if details.Answer.Line != "500 Internal Server Error" || details.Answer.Body != "" || details.Answer.Omitted != "the body has 1 bytes that are no text" {
+	if details.Answer.Line != "500 Internal Server Error" || details.Answer.Body != "" ||
+		details.Answer.Omitted != "the body has 1 bytes that are no text" {
 		t.Errorf("the answer: %+v", details.Answer)
 	}
 	if len(details.Attempts) != 1 || details.Attempts[0].Edge != "edge-1" || details.Attempts[0].Status != 500 {
@@ -343,7 +369,8 @@ func TestCallDetails(t *testing.T) {
 		t.Error("a credential is shown")
 	}
 	b.request = nil
-	if got := doRequest(b.api.Internal(), loopbackPeer, "GET", "/async-calls/"+callID+"/details").Body.String(); !strings.Contains(got, `"Request":null`) {
+	if got := doRequest(b.api.Internal(), loopbackPeer, "GET",
+		"/async-calls/"+callID+"/details").Body.String(); !strings.Contains(got, `"Request":null`) {
 		t.Errorf("without a request: %s", got)
 	}
 
@@ -358,8 +385,12 @@ func TestRestartIsDelegatedToScaler(t *testing.T) {
 		status   int
 		detail   string
 	}{
-		"begun":          {"fibonacci", func(r *wire.ExplainResponse) { r.Restarted = true }, 200, `{"Function":"fibonacci"}`},
-		"refused":        {"fibonacci", func(r *wire.ExplainResponse) { r.Problem = "it belongs to someone else" }, 409, "belongs to someone else"},
+		"begun": {"fibonacci", func(r *wire.ExplainResponse) {
+			r.Restarted = true
+		}, 200, `{"Function":"fibonacci"}`},
+		"refused": {"fibonacci", func(r *wire.ExplainResponse) {
+			r.Problem = "it belongs to someone else"
+		}, 409, "belongs to someone else"},
 		"an old scaler":  {"fibonacci", func(*wire.ExplainResponse) {}, 501, "older release"},
 		"not a function": {"nope", nil, 404, "not-found"},
 	} {

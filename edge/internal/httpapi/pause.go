@@ -30,7 +30,8 @@ const (
 func PausedProblem(f *replica.Function, in *Request) problem.Problem {
 	p := problem.Problem{
 		Status: http.StatusServiceUnavailable, Type: problem.TypePaused, Title: "The function is paused",
-		Detail: "An operator has paused " + f.Name() + " for maintenance. Async calls are accepted, and wait until `slimfaas resume " + f.Name() + "`.",
+		Detail: "An operator has paused " + f.Name() +
+			" for maintenance. Async calls are accepted, and wait until `slimfaas resume " + f.Name() + "`.",
 	}
 	if by := f.PausedBy(); by != "" && by != f.Name() {
 		if !in.Caller.Internal && !in.Caller.Operator { // external callers do not learn the names of dependencies
@@ -99,7 +100,8 @@ func (o Operator) checkPausable(w http.ResponseWriter, r *http.Request, f *repli
 	switch {
 	case err != nil:
 		o.Log.Warn("pause check by the scaler failed", "fn", f.Name(), "err", err)
-		p := problem.FromCode(wire.Code_CODE_UNAVAILABLE, "No leading scaler answered within "+scalerTimeout.String()+", so nothing was changed. Try again.")
+		p := problem.FromCode(wire.Code_CODE_UNAVAILABLE,
+			"No leading scaler answered within "+scalerTimeout.String()+", so nothing was changed. Try again.")
 		p.Title = "No scaler leads"
 		problem.Write(w, p)
 		return false
@@ -136,7 +138,8 @@ func (a *API) serveKeepAwake(o Operator, w http.ResponseWriter, r *http.Request)
 		decoder := json.NewDecoder(io.LimitReader(r.Body, maxScaleBody))
 		decoder.DisallowUnknownFields()
 		err := decoder.Decode(&request)
-		if err != nil && !errors.Is(err, io.EOF) || decoder.More() || request.TimeoutSeconds < 1 || request.TimeoutSeconds > maxKeepAwakeSeconds {
+		if err != nil && !errors.Is(err, io.EOF) || decoder.More() || request.TimeoutSeconds < 1 ||
+			request.TimeoutSeconds > maxKeepAwakeSeconds {
 			badRequest(w, `The body is empty or {"TimeoutSeconds":90}, with a timeout between 1 second and 24 hours.`)
 			return
 		}
@@ -181,5 +184,6 @@ func (o Operator) applyOverrides(ctx context.Context, w http.ResponseWriter, ops
 
 func (o Operator) refuseUnconfirmed(w http.ResponseWriter, err error) {
 	o.Log.Warn("operator request not stored", "err", err)
-	problem.Write(w, problem.FromCode(wire.Code_CODE_UNAVAILABLE, "The queue did not confirm the change. It is safe to repeat the request."))
+	problem.Write(w, problem.FromCode(wire.Code_CODE_UNAVAILABLE,
+		"The queue did not confirm the change. It is safe to repeat the request."))
 }

@@ -11,7 +11,8 @@ func TestPauseAndKeepAwakeAreForOperatorsOnly(t *testing.T) {
 	b := setupOperator(t)
 	for _, path := range []string{"/pause/fibonacci", "/keep-awake"} {
 		for _, method := range []string{"PUT", "DELETE"} {
-			public, internal := doRequest(b.api.Public(), externalPeer, method, path), doRequest(b.api.Internal(), externalPeer, method, path)
+			public := doRequest(b.api.Public(), externalPeer, method, path)
+			internal := doRequest(b.api.Internal(), externalPeer, method, path)
 			if public.Code != 404 || internal.Code < 400 || len(b.scaled) > 0 {
 				t.Errorf("%s %s: %d and %d, stored %v", method, path, public.Code, internal.Code, b.scaled)
 			}
@@ -32,7 +33,8 @@ func TestClusterNamesTheScalerWithoutALockInTheQueue(t *testing.T) {
 	t.Parallel()
 	b := setupOperator(t)
 	b.stateErr = errors.New("no leader")
-	if w := doRequest(b.api.Internal(), loopbackPeer, "GET", "/cluster"); !strings.Contains(w.Body.String(), `"Leader":"scaler-with-lease"`) {
+	if w := doRequest(b.api.Internal(), loopbackPeer, "GET", "/cluster"); !strings.Contains(w.Body.String(),
+		`"Leader":"scaler-with-lease"`) {
 		t.Errorf("%d %s", w.Code, w.Body)
 	}
 }

@@ -22,5 +22,6 @@ func TestListedProgramsKeepTheirPermissions(t *testing.T) {
 	check(http.StatusOK, internalPeer, billing)
 	check(http.StatusNotFound, externalPeer, billing)
 	check(http.StatusNotFound, internalPeer, billing, "Origin: http://page.example")
-	check(http.StatusNotFound, internalPeer, "User-Agent: Mozilla/5.0 (X11; Linux x86_64; rv:140.0) Gecko/20100101 Firefox/140.0")
+	check(http.StatusNotFound, internalPeer,
+		"User-Agent: Mozilla/5.0 (X11; Linux x86_64; rv:140.0) Gecko/20100101 Firefox/140.0")
 }

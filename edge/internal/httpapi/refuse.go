@@ -34,9 +34,11 @@ func NotImplemented(w http.ResponseWriter, detail string) {
 // resource, in the plural.
 func RefuseOverQuota(w http.ResponseWriter, what string) {
 	problem.Write(w, problem.Problem{
-		Status: http.StatusTooManyRequests, Type: "urn:slimfaas:caller-limit", Title: "You use as much as one caller may", RetryAfter: time.Second,
-		Detail: "Of " + what + " one caller may have EDGE_CALLER_PERCENT of all that this edge allows. Nothing was done with this request; let others end first.",
-		Extra:  map[string]any{"outcome": "none"},
+		Status: http.StatusTooManyRequests, Type: "urn:slimfaas:caller-limit", Title: "You use as much as one caller may",
+		RetryAfter: time.Second,
+		Detail: "Of " + what + " one caller may have EDGE_CALLER_PERCENT of all that this edge allows. " +
+			"Nothing was done with this request; let others end first.",
+		Extra: map[string]any{"outcome": "none"},
 	})
 }
 
@@ -45,6 +47,7 @@ func refuseNotSynced(w http.ResponseWriter) {
 	problem.Write(w, problem.Problem{
 		RetryAfter: time.Second,
 		Type:       "urn:slimfaas:no-table", Title: "The edge is starting", Status: http.StatusServiceUnavailable,
-		Detail: "This edge has not read the function table yet, so it cannot tell which functions exist. Try again in a second.",
+		Detail: "This edge has not read the function table yet, so it cannot tell which functions exist. " +
+			"Try again in a second.",
 	})
 }

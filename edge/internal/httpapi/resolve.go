@@ -22,7 +22,9 @@ type resolveInputs struct {
 }
 
 func (a *API) currentInputs(r *http.Request, identity *callerIdentity, onInternalListener bool) resolveInputs {
-	return resolveInputs{identity, a.hostOwner(r, identity, onInternalListener), a.Keys.Version(), a.OperatorKeys.Version()}
+	return resolveInputs{
+		identity, a.hostOwner(r, identity, onInternalListener), a.Keys.Version(), a.OperatorKeys.Version(),
+	}
 }
 
 // resolveRequest determines the caller and the route, and returns the writer to use for the response. It
@@ -81,8 +83,10 @@ func (a *API) refuseIfOverloaded(w http.ResponseWriter, r *http.Request) bool {
 	after, refuses := a.Shed.ShouldReject(path)
 	if refuses {
 		problem.Write(w, problem.Problem{
-			Type: "urn:slimfaas:overloaded", Title: "Service temporarily overloaded. Please retry later.", Status: http.StatusTooManyRequests, RetryAfter: after,
-			Detail: "This edge uses more of its processors than EDGE_RATE_LIMIT_CPU_HIGH allows; nothing was done with the request.",
+			Type: "urn:slimfaas:overloaded", Title: "Service temporarily overloaded. Please retry later.",
+			Status: http.StatusTooManyRequests, RetryAfter: after,
+			Detail: "This edge uses more of its processors than EDGE_RATE_LIMIT_CPU_HIGH allows; " +
+				"nothing was done with the request.",
 		})
 	}
 	return refuses

@@ -24,7 +24,8 @@ func (a *API) serveRestart(o Operator, w http.ResponseWriter, r *http.Request, i
 	case err != nil:
 		o.Log.Warn("restart request to the scaler failed", "fn", f.Name(), "err", err)
 		p := problem.FromCode(wire.Code_CODE_UNAVAILABLE,
-			"No scaler that leads answered within "+scalerTimeout.String()+". GET /explain/"+f.Name()+" says whether a restart has begun; if it has not, ask again.")
+			"No scaler that leads answered within "+scalerTimeout.String()+". GET /explain/"+f.Name()+
+				" says whether a restart has begun; if it has not, ask again.")
 		p.Title = "No scaler leads"
 		problem.Write(w, p)
 	case !response.GetFound():

@@ -34,7 +34,9 @@ func (a *API) serveScale(o Operator, w http.ResponseWriter, r *http.Request, in 
 	}
 	replicas, duration, err := parseScaleRequest(r, f, o.MaxReplicas)
 	if err != nil {
-		Refuse(w, validate.Refusal{Status: http.StatusBadRequest, Type: "bad-request", Title: "Bad request", Detail: err.Error()})
+		Refuse(w, validate.Refusal{
+			Status: http.StatusBadRequest, Type: "bad-request", Title: "Bad request", Detail: err.Error(),
+		})
 		return
 	}
 	if record := f.Record(); record.GetNoScaleDown() != "" && replicas < record.GetWanted() {
@@ -51,7 +53,8 @@ func (a *API) serveScale(o Operator, w http.ResponseWriter, r *http.Request, in 
 	}}})
 	if err != nil || result.GetCode() != wire.Code_CODE_OK {
 		o.Log.Warn("scale not recorded", "fn", f.Name(), "replicas", replicas, "code", result.GetCode().String(), "err", err)
-		problem.Write(w, problem.FromCode(wire.Code_CODE_UNAVAILABLE, "The queue did not confirm. Ask again; asking twice is asking once."))
+		problem.Write(w,
+			problem.FromCode(wire.Code_CODE_UNAVAILABLE, "The queue did not confirm. Ask again; asking twice is asking once."))
 		return
 	}
 	o.Log.Info("operator scaled a function", "fn", f.Name(), "replicas", replicas, "for", duration)
@@ -66,7 +69,9 @@ func (a *API) serveScale(o Operator, w http.ResponseWriter, r *http.Request, in 
 
 // parseScaleRequest reads and validates the body of PUT /scale. maxReplicas applies if the function sets no
 // ReplicaMax.
-func parseScaleRequest(r *http.Request, f *replica.Function, maxReplicas int) (replicas int32, duration time.Duration, err error) {
+func parseScaleRequest(
+	r *http.Request, f *replica.Function, maxReplicas int,
+) (replicas int32, duration time.Duration, err error) {
 	data, err := io.ReadAll(io.LimitReader(r.Body, maxScaleBody+1))
 	if err != nil || len(data) > maxScaleBody {
 		return 0, 0, fmt.Errorf("the body is a JSON object of at most %d bytes", maxScaleBody)
@@ -86,7 +91,8 @@ func parseScaleRequest(r *http.Request, f *replica.Function, maxReplicas int) (r
 	duration = defaultScaleDuration
 	if request.ForSeconds != nil {
 		if *request.ForSeconds < 1 || *request.ForSeconds > int64(maxScaleDuration/time.Second) {
-			return 0, 0, fmt.Errorf("ForSeconds is %d, from 1 to %d is possible", *request.ForSeconds, int64(maxScaleDuration/time.Second))
+			return 0, 0, fmt.Errorf("ForSeconds is %d, from 1 to %d is possible",
+				*request.ForSeconds, int64(maxScaleDuration/time.Second))
 		}
 		duration = time.Duration(*request.ForSeconds) * time.Second
 	}
@@ -103,7 +109,9 @@ func parseScaleRequest(r *http.Request, f *replica.Function, maxReplicas int) (r
 			"POST /restart/%[1]s replaces them by new ones", f.Name(), minReplicas)
 	}
 	if n := int(*request.Replicas); n < max(minReplicas, 0) || maxReplicas > 0 && n > maxReplicas {
-		return 0, 0, fmt.Errorf("Replicas is %d, from %d (ReplicasMin) to %s is possible for %s", n, minReplicas, limit, f.Name()) //nolint:staticcheck // as above
+		//nolint:staticcheck // as above
+		return 0, 0, fmt.Errorf("Replicas is %d, from %d (ReplicasMin) to %s is possible for %s",
+			n, minReplicas, limit, f.Name())
 	}
 	return *request.Replicas, duration, nil
 }

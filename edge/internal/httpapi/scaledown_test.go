@@ -12,7 +12,9 @@ import (
 func TestScaleRefusesToLowerProtectedFunction(t *testing.T) {
 	t.Parallel()
 	b := setupOperator(t)
-	record := &wire.FunctionRecord{Name: "db", Version: &wire.Version{Epoch: 1, Seq: 2}, Wanted: 2, NoScaleDown: "its volumes would be deleted"}
+	record := &wire.FunctionRecord{
+		Name: "db", Version: &wire.Version{Epoch: 1, Seq: 2}, Wanted: 2, NoScaleDown: "its volumes would be deleted",
+	}
 	b.functions.Apply(record, &function.Specification{})
 	for _, body := range []string{`{"Replicas":0}`, `{"Replicas":1}`} {
 		w := b.scale(loopbackPeer, "db", body)

@@ -63,7 +63,9 @@ func (o Jobs) putSchedules(w http.ResponseWriter, r *http.Request, in *Request, 
 		refuseSchedule(w, err)
 		return
 	}
-	options, err := message.ParseCallOptions(http.Header{message.HeaderIdempotencyKey: r.Header[message.HeaderIdempotencyKey]})
+	options, err := message.ParseCallOptions(http.Header{
+		message.HeaderIdempotencyKey: r.Header[message.HeaderIdempotencyKey],
+	})
 	if err != nil {
 		badRequest(w, "Nothing was scheduled: "+err.Error()+".")
 		return
@@ -84,7 +86,8 @@ func (o Jobs) putSchedules(w http.ResponseWriter, r *http.Request, in *Request, 
 	switch {
 	case err != nil && !errors.Is(err, queueclient.ErrNotHandedOver):
 		o.Log.Warn("schedule request to the queue failed", "err", err)
-		p := problem.FromCode(wire.Code_CODE_UNKNOWN, "This was handed to the queue, and whether it is there is not known. GET /job-schedules/"+name+" tells.")
+		p := problem.FromCode(wire.Code_CODE_UNKNOWN,
+			"This was handed to the queue, and whether it is there is not known. GET /job-schedules/"+name+" tells.")
 		p.Extra = map[string]any{"outcome": "unknown", "ids": ids}
 		problem.Write(w, p)
 	case err != nil:
@@ -146,7 +149,9 @@ func writeCreated(w http.ResponseWriter, what any) {
 func refuseSchedule(w http.ResponseWriter, err error) {
 	p := problem.FromCode(wire.Code_CODE_INVALID, "Nothing was scheduled: "+err.Error()+".")
 	if zone := (*cron.ZoneError)(nil); errors.As(err, &zone) {
-		p.Extra = map[string]any{"error": "invalid_timezone", "message": "The timezone '" + zone.Zone + "' is not a valid IANA timezone."}
+		p.Extra = map[string]any{
+			"error": "invalid_timezone", "message": "The timezone '" + zone.Zone + "' is not a valid IANA timezone.",
+		}
 	}
 	problem.Write(w, p)
 }
@@ -177,7 +182,9 @@ func (o Jobs) listSchedules(w http.ResponseWriter, r *http.Request, in *Request,
 	ctx, cancel := context.WithTimeout(r.Context(), queueTimeout)
 	defer cancel()
 	kind, _ := o.api.classifyCaller(r, in)
-	response, err := o.ListSchedules(ctx, &wire.ListJobSchedulesRequest{Job: name, CallerKind: kind, Neighbor: o.api.namespaceTrust(in, kind)})
+	response, err := o.ListSchedules(ctx, &wire.ListJobSchedulesRequest{
+		Job: name, CallerKind: kind, Neighbor: o.api.namespaceTrust(in, kind),
+	})
 	switch {
 	case err != nil:
 		o.writeQueueError(w, "", err)
@@ -195,10 +202,12 @@ func (o Jobs) listSchedules(w http.ResponseWriter, r *http.Request, in *Request,
 		}
 		list = append(list, listedSchedule{
 			ID: callid.ID(entry.GetId()).String(), Schedule: s.Schedule, Args: append([]string{}, s.Args...), Image: s.Image,
-			BackoffLimit: s.BackoffLimit, TtlSecondsAfterFinished: s.TtlSecondsAfterFinished, RestartPolicy: s.RestartPolicy, Resources: s.Resources,
+			BackoffLimit: s.BackoffLimit, TtlSecondsAfterFinished: s.TtlSecondsAfterFinished, RestartPolicy: s.RestartPolicy,
+			Resources:             s.Resources,
 			ActiveDeadlineSeconds: s.ActiveDeadlineSeconds,
 			Environments:          s.Environments, DependsOn: append([]string{}, s.DependsOn...), TimeZone: s.TimeZone,
-			ConcurrencyPolicy: s.ConcurrencyPolicy, StartingDeadlineSeconds: s.StartingDeadlineSeconds, Since: s.Since, Problem: entry.GetProblem(),
+			ConcurrencyPolicy: s.ConcurrencyPolicy, StartingDeadlineSeconds: s.StartingDeadlineSeconds, Since: s.Since,
+			Problem: entry.GetProblem(),
 		})
 	}
 	WriteJSON(w, list)
@@ -206,7 +215,11 @@ func (o Jobs) listSchedules(w http.ResponseWriter, r *http.Request, in *Request,
 
 func (o Jobs) deleteSchedule(w http.ResponseWriter, r *http.Request, in *Request, name string, id callid.ID) {
 	kind, _ := o.api.classifyCaller(r, in)
-	result, err := o.applyChange(r, &wire.JobChange{Change: &wire.JobChange_Drop{Drop: &wire.JobDrop{Id: id[:], Job: name, CallerKind: kind, Neighbor: o.api.namespaceTrust(in, kind)}}})
+	result, err := o.applyChange(r, &wire.JobChange{
+		Change: &wire.JobChange_Drop{
+			Drop: &wire.JobDrop{Id: id[:], Job: name, CallerKind: kind, Neighbor: o.api.namespaceTrust(in, kind)},
+		},
+	})
 	switch {
 	case err != nil:
 		o.refuseDeletion(w, err)

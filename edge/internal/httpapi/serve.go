@@ -26,7 +26,10 @@ func (a *API) serve(w http.ResponseWriter, r *http.Request, onInternalListener b
 
 // beginRequest initializes in for r, which has just been read. It returns r with its tracing span attached.
 func (a *API) beginRequest(w http.ResponseWriter, r *http.Request, in *Request, onInternalListener bool) *http.Request {
-	*in = Request{OnInternalListener: onInternalListener, Start: time.Now(), writer: responseWriter{Writer: accesslog.Writer{ResponseWriter: w}, requestHeader: r.Header}}
+	*in = Request{
+		OnInternalListener: onInternalListener, Start: time.Now(),
+		writer: responseWriter{Writer: accesslog.Writer{ResponseWriter: w}, requestHeader: r.Header},
+	}
 	if a.Tracer != nil && !isMonitoringRoute(route.Parse(r.RequestURI).Family) {
 		r, in.span = a.Tracer.StartRequest(r)
 	}

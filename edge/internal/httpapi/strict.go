@@ -181,6 +181,7 @@ func (a *API) hostHint(name string) string {
 			return "To send subdomains to " + owner + `, give it the annotation SlimFaas/Host: "*.` + parent + `".`
 		}
 	}
-	return "Run `slimfaas up` in the application's folder, or give the name to a function with the annotation SlimFaas/Host. " +
+	return "Run `slimfaas up` in the application's folder, or give the name to a function with the annotation " +
+		"SlimFaas/Host. " +
 		"`slimfaas ls` lists the running functions."
 }

@@ -31,14 +31,20 @@ func setupStrict(t *testing.T) *asyncFixture {
 	b := setupAsync(t)
 	b.functions = replica.NewSet(load.NewTracker())
 	b.api.Functions, b.api.StrictOrigins, b.api.InternalOnPublic = b.functions, true, true
-	b.api.Access = access.Rules{InternalNetworks: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}, OperatorsOnPublic: true}
+	b.api.Access = access.Rules{
+		InternalNetworks: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}, OperatorsOnPublic: true,
+	}
 	b.api.HandleHome("test")
 	b.api.Handle(route.Function, func(w http.ResponseWriter, _ *http.Request, in *httpapi.Request) {
 		b.called = append(b.called, in.Function.Name()+" "+in.Rest)
 		w.WriteHeader(http.StatusOK)
 	})
-	for _, family := range []route.Family{route.PublishEvent, route.Logs, route.DeadLetters, route.Job, route.Sets, route.Live} {
-		b.api.Handle(family, func(w http.ResponseWriter, _ *http.Request, _ *httpapi.Request) { _, _ = io.WriteString(w, "ok") })
+	for _, family := range []route.Family{
+		route.PublishEvent, route.Logs, route.DeadLetters, route.Job, route.Sets, route.Live,
+	} {
+		b.api.Handle(family, func(w http.ResponseWriter, _ *http.Request, _ *httpapi.Request) {
+			_, _ = io.WriteString(w, "ok")
+		})
 	}
 	return b
 }
@@ -47,7 +53,9 @@ func setupStrict(t *testing.T) *asyncFixture {
 // and "all". annotations alternate between keys and values.
 func (b *fixture) declare(t *testing.T, name string, annotations ...string) {
 	t.Helper()
-	all := map[string]string{function.AnnotationHost: name + ".localhost", function.AnnotationSubscribeEvents: name + ",all"}
+	all := map[string]string{
+		function.AnnotationHost: name + ".localhost", function.AnnotationSubscribeEvents: name + ",all",
+	}
 	for i := 0; i < len(annotations); i += 2 {
 		all[annotations[i]] = annotations[i+1]
 	}
@@ -94,7 +102,9 @@ func routesOf(name string) []string {
 }
 
 // sharedRoutes concern several functions, and pages may use them.
-var sharedRoutes = []string{"GET /", "GET /status-functions", "POST /wake-functions", "POST /publish-event/all", "GET /metrics"}
+var sharedRoutes = []string{
+	"GET /", "GET /status-functions", "POST /wake-functions", "POST /publish-event/all", "GET /metrics",
+}
 
 func TestStrictOriginsProtectEveryRoute(t *testing.T) {
 	t.Parallel()
@@ -102,7 +112,8 @@ func TestStrictOriginsProtectEveryRoute(t *testing.T) {
 	b.declare(t, "shop")
 	b.call = &wire.Call{Function: "shop"}
 	lines := append(routesOf("shop"), sharedRoutes...)
-	lines = append(lines, "GET /async-calls/"+callID, "POST /job/j", "GET /data/sets", "GET /live", "GET /ws", "GET /health",
+	lines = append(lines, "GET /async-calls/"+callID, "POST /job/j", "GET /data/sets", "GET /live", "GET /ws",
+		"GET /health",
 		"GET /front/app.js", "GET /nothing", "GET /function/nothing", "TRACE /function/shop")
 	listeners := map[string]http.Handler{
 		"public": b.api.Public(), "internal": b.api.Internal(), "workers": b.api.HandleWorkers(httpapi.Workers{}),
@@ -135,7 +146,8 @@ func TestStrictRefusalsNameTheSettings(t *testing.T) {
 			t.Errorf("%q lacks %s", host["detail"], want)
 		}
 	}
-	origin := wantProblem(t, "origin", preflight(b.api.Public(), "localhost", "PUT /async-function/shop/"), http.StatusForbidden)
+	origin := wantProblem(t, "origin", preflight(b.api.Public(), "localhost", "PUT /async-function/shop/"),
+		http.StatusForbidden)
 	if !strings.Contains(fmt.Sprint(origin["detail"]), "EDGE_CORS_ALLOW_ORIGIN") {
 		t.Errorf("%q lacks the setting", origin["detail"])
 	}
@@ -149,7 +161,8 @@ func TestAllowedOriginAppliesToItsFunctionOnly(t *testing.T) {
 			t.Helper()
 			for _, line := range lines {
 				for _, w := range []*httptest.ResponseRecorder{
-					sendLocal(b.api.Public(), "localhost", line, "Origin: "+foreignOrigin), preflight(b.api.Public(), "localhost", line),
+					sendLocal(b.api.Public(), "localhost", line, "Origin: "+foreignOrigin),
+					preflight(b.api.Public(), "localhost", line),
 				} {
 					if got := w.Header().Get("Access-Control-Allow-Origin"); got != want {
 						t.Errorf("%s with %q allowed: Access-Control-Allow-Origin = %q, want %q", line, allowed, got, want)
@@ -193,7 +206,8 @@ func TestOwnHostAppliesToItsFunctionOnly(t *testing.T) {
 	b.declare(t, "closed")
 	check(public, true, append(routesOf("open"), "GET /logs/open", "GET /dead-letters/open", "GET /health")...)
 	check(public, false, append(routesOf("closed"), "GET /logs/closed", "GET /dead-letters/closed")...)
-	check(public, false, append(sharedRoutes, "GET /cluster", "POST /job/j", "GET /data/sets", "GET /dead-letters?function=closed")...)
+	check(public, false,
+		append(sharedRoutes, "GET /cluster", "POST /job/j", "GET /data/sets", "GET /dead-letters?function=closed")...)
 	check(internal, false, "GET /live", "GET /function/closed/")
 	if strings.Join(b.called, "|") != "open /x" {
 		t.Errorf("functions got %q, want only the call of open", b.called)
@@ -212,7 +226,8 @@ func TestExceptionsCoverOnlyOwnAsyncCalls(t *testing.T) {
 			if w := sendLocal(h, foreignHost, line); (w.Code < 300) != allowed {
 				t.Errorf("%s of %s by host name: got %d", line, name, w.Code)
 			}
-			if w := sendLocal(h, "localhost", line, "Origin: "+foreignOrigin); (w.Code < 300) != allowed || hasCORS(w) != allowed {
+			if w := sendLocal(h, "localhost", line, "Origin: "+foreignOrigin); (w.Code < 300) != allowed ||
+				hasCORS(w) != allowed {
 				t.Errorf("%s of %s from a page: got %d %v", line, name, w.Code, w.Header())
 			}
 		}
@@ -221,7 +236,8 @@ func TestExceptionsCoverOnlyOwnAsyncCalls(t *testing.T) {
 		}
 	}
 	b.call = &wire.Call{Function: "closed"}
-	if w := sendLocal(h, "localhost:1", "DELETE /async-calls/"+callID, "Origin: http://localhost:1"); w.Code != http.StatusNoContent {
+	if w := sendLocal(h, "localhost:1", "DELETE /async-calls/"+callID,
+		"Origin: http://localhost:1"); w.Code != http.StatusNoContent {
 		t.Errorf("a page of the edge's own origin: got %d %s", w.Code, w.Body)
 	}
 }
@@ -245,7 +261,8 @@ func TestEventLoopDoesNotReuseExceptions(t *testing.T) {
 		r := b.api.Admit(httptest.NewRecorder(), c.request.WithContext(ended), &in)
 		again := r != nil && b.api.AdmitAgain(httptest.NewRecorder(), r, &in)
 		if (r != nil) != c.admitted || again != c.again {
-			t.Errorf("%s %v: admitted = %v, again = %v; want %v, %v", c.request.Host, c.request.Header, r != nil, again, c.admitted, c.again)
+			t.Errorf("%s %v: admitted = %v, again = %v; want %v, %v",
+				c.request.Host, c.request.Header, r != nil, again, c.admitted, c.again)
 		}
 	}
 }

@@ -13,7 +13,9 @@ import (
 // HandleWake registers /wake-function and /wake-functions. wake must not block, and coalesces repeated calls.
 // For a request with ?wait=, await writes the response once a replica of in.Function is ready or the wait has
 // expired.
-func (a *API) HandleWake(wake func(*replica.Function), await func(w http.ResponseWriter, r *http.Request, in *Request, wait time.Duration)) {
+func (a *API) HandleWake(
+	wake func(*replica.Function), await func(w http.ResponseWriter, r *http.Request, in *Request, wait time.Duration),
+) {
 	a.Handle(route.WakeFunction, func(w http.ResponseWriter, r *http.Request, in *Request) {
 		wait, validWait := parseWait(in.Query)
 		f, ok := a.Find(in.Name)

@@ -32,7 +32,10 @@ func TestWorkerAuthentication(t *testing.T) {
 		{what: "an external caller with Open", peer: externalPeer, o: httpapi.Workers{Open: true}, want: `200 in ""`},
 		{what: "the public port", peer: internalPeer, public: true, want: "404"},
 		{what: "a replica with OnPublic", peer: internalPeer, public: true, o: httpapi.Workers{OnPublic: true}, want: "200"},
-		{what: "an external caller with OnPublic", peer: externalPeer, public: true, o: httpapi.Workers{OnPublic: true}, want: "401"},
+		{
+			what: "an external caller with OnPublic", peer: externalPeer, public: true,
+			o: httpapi.Workers{OnPublic: true}, want: "401",
+		},
 	} {
 		b := setup(t)
 		c.o.Accept = accept

@@ -143,7 +143,8 @@ func (r *Reporter) reportChanges(urgentOnly bool) {
 // functions most of the time.
 func (r *Reporter) isKnownIdle(f *Function) bool {
 	end, last := f.lastEnd.Load(), r.sent[f.name]
-	if f.active.Load() != 0 || len(r.Draining(f.name)) > 0 || end != r.sentLastEnd[f.name] || len(r.refusingReplicas(f)) > 0 {
+	if f.active.Load() != 0 || len(r.Draining(f.name)) > 0 || end != r.sentLastEnd[f.name] ||
+		len(r.refusingReplicas(f)) > 0 {
 		return false
 	}
 	return last == nil || !hasActivity(last)
@@ -218,7 +219,8 @@ func (r *Reporter) refusingReplicas(f *Function) []string {
 
 // hasActivity reports whether m shows open calls, or replicas that are draining or failing.
 func hasActivity(m *wire.FunctionLoad) bool {
-	return m.InFlight != 0 || m.Streams != 0 || m.Parked != 0 || m.Deliveries != 0 || len(m.Draining) > 0 || len(m.Refusing) > 0 ||
+	return m.InFlight != 0 || m.Streams != 0 || m.Parked != 0 || m.Deliveries != 0 || len(m.Draining) > 0 ||
+		len(m.Refusing) > 0 ||
 		len(m.Unreachable) > 0
 }
 

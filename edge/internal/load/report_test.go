@@ -48,7 +48,9 @@ type reporterFixture struct {
 // startReporter starts a Reporter and consumes its initial full report. It must be called in a synctest
 // bubble.
 func startReporter(t *testing.T) *reporterFixture {
-	s := &reporterFixture{tracker: load.NewTracker(), bus: &fakeBus{}, epoch: 7, draining: map[string][]*wire.DrainReport{}}
+	s := &reporterFixture{
+		tracker: load.NewTracker(), bus: &fakeBus{}, epoch: 7, draining: map[string][]*wire.DrainReport{},
+	}
 	r := &load.Reporter{
 		Tracker: s.tracker, Edge: "edge-0", Incarnation: "i", Epoch: func() uint64 { return s.epoch },
 		Draining: func(f string) []*wire.DrainReport { return s.draining[f] }, Publish: s.bus.publish,
@@ -94,7 +96,8 @@ func TestReports(t *testing.T) {
 			b.End()
 			time.Sleep(20 * time.Millisecond)
 			got = s.bus.takeReports()
-			if len(got) != 1 || got[0].Functions[0].InFlight != 0 || !got[0].Functions[0].ActiveBefore || got[0].Functions[0].AgeMs > 20 {
+			if len(got) != 1 || got[0].Functions[0].InFlight != 0 || !got[0].Functions[0].ActiveBefore ||
+				got[0].Functions[0].AgeMs > 20 {
 				t.Fatalf("after the last end: %v", got)
 			}
 			if s.tracker.Open() != 0 || r.Open() != 0 {
@@ -158,12 +161,14 @@ func TestReports(t *testing.T) {
 			time.Sleep(50 * time.Millisecond)
 			s.draining["fib"] = []*wire.DrainReport{{Replica: "a", Version: &wire.Version{Epoch: 7, Seq: 9}}}
 			c.End()
-			if got := s.bus.takeReports(); len(got) != 1 || got[0].Functions[0].Draining[0].Open != 0 || got[0].Functions[0].InFlight != 1 {
+			if got := s.bus.takeReports(); len(got) != 1 || got[0].Functions[0].Draining[0].Open != 0 ||
+				got[0].Functions[0].InFlight != 1 {
 				t.Fatalf("zero open calls not reported: %v", got)
 			}
 			for range 8 { // repeated every second, because the scaler waits for it
 				time.Sleep(time.Second)
-				if got := s.bus.takeReports(); len(got) == 0 || len(got[0].Functions) != 1 || len(got[0].Functions[0].Draining) != 1 {
+				if got := s.bus.takeReports(); len(got) == 0 || len(got[0].Functions) != 1 ||
+					len(got[0].Functions[0].Draining) != 1 {
 					t.Fatalf("drain not reported again after a second: %v", got)
 				}
 			}

@@ -171,7 +171,9 @@ type Counts struct {
 
 // Counts returns the current counts.
 func (f *Function) Counts() Counts {
-	return Counts{InFlight: f.inFlight.Load(), Streams: f.streams.Load(), Pending: f.pending.Load(), Deliveries: f.deliveries.Load()}
+	return Counts{
+		InFlight: f.inFlight.Load(), Streams: f.streams.Load(), Pending: f.pending.Load(), Deliveries: f.deliveries.Load(),
+	}
 }
 
 // ActiveWithin reports whether the function is active now or was within the given window.

@@ -34,7 +34,10 @@ type Budget struct {
 // NewBudget returns a Budget for maxCalls concurrent requests with maxBytes of body in total. rule sets the
 // part that one caller may use.
 func NewBudget(maxCalls, maxBytes int64, rule quota.Rule) *Budget {
-	return &Budget{calls: quota.NewPool("requests being taken", maxCalls, rule), bytes: quota.NewPool("bytes being taken", maxBytes, rule)}
+	return &Budget{
+		calls: quota.NewPool("requests being taken", maxCalls, rule),
+		bytes: quota.NewPool("bytes being taken", maxBytes, rule),
+	}
 }
 
 // InFlight returns the number of requests that hold a Reservation.
@@ -102,7 +105,9 @@ func ReadBody(w http.ResponseWriter, r *http.Request, limit int64, memory *Reser
 
 // ReadOrStreamBody is like ReadBody for a body of at most inline bytes. For a larger one, up to limit, it
 // returns a BodyStream that yields the body from its first byte.
-func ReadOrStreamBody(w http.ResponseWriter, r *http.Request, inline, limit int64, memory *Reservation) ([]byte, *BodyStream, error) {
+func ReadOrStreamBody(
+	w http.ResponseWriter, r *http.Request, inline, limit int64, memory *Reservation,
+) ([]byte, *BodyStream, error) {
 	if inline >= limit || r.Body == nil || r.ContentLength >= 0 && r.ContentLength <= inline {
 		body, err := ReadBody(w, r, limit, memory)
 		return body, nil, err
@@ -152,7 +157,9 @@ type BodyStream struct {
 }
 
 func newBodyStream(w http.ResponseWriter, r *http.Request, limit int64) *BodyStream {
-	return &BodyStream{w: w, control: http.NewResponseController(w), source: http.MaxBytesReader(w, r.Body, limit), began: time.Now()}
+	return &BodyStream{
+		w: w, control: http.NewResponseController(w), source: http.MaxBytesReader(w, r.Body, limit), began: time.Now(),
+	}
 }
 
 // SetReadTimeout limits the total time of the following reads, so that a caller that trickles its body cannot

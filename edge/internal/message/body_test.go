@@ -136,8 +136,9 @@ func TestStreamedBodyHasDistinctFingerprint(t *testing.T) {
 	other := sum
 	other[0]++
 	for what, same := range map[string]bool{
-		"inline": first == Fingerprint(r), "another body": first == FingerprintStreamed(r, 4, other), "another length": first == FingerprintStreamed(r, 5, sum),
-		"another path": first == FingerprintStreamed(&wire.StoredRequest{Method: "POST", Path: "/x"}, 4, sum),
+		"inline": first == Fingerprint(r), "another body": first == FingerprintStreamed(r, 4, other),
+		"another length": first == FingerprintStreamed(r, 5, sum),
+		"another path":   first == FingerprintStreamed(&wire.StoredRequest{Method: "POST", Path: "/x"}, 4, sum),
 	} {
 		if same {
 			t.Error("one fingerprint for " + what)

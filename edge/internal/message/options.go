@@ -57,14 +57,17 @@ func ParseCallOptions(h http.Header) (o CallOptions, err error) {
 		}
 		d, ok := parseDuration(values[0])
 		if len(values) > 1 || !ok || d < x.minimum || d > x.maximum {
-			errs = append(errs, fmt.Errorf("%s is one duration such as 90s or 1h30m, or whole seconds, from %s to %s", x.displayName, x.minimum, x.maximum))
+			errs = append(errs, fmt.Errorf("%s is one duration such as 90s or 1h30m, or whole seconds, from %s to %s",
+				x.displayName, x.minimum, x.maximum))
 		}
 		*x.to = d
 	}
 	if values := h[HeaderIdempotencyKey]; len(values) > 0 {
 		o.IdempotencyKey = values[0]
-		if len(values) > 1 || o.IdempotencyKey == "" || len(o.IdempotencyKey) > wire.MaxIdempotencyKey || !utf8.ValidString(o.IdempotencyKey) {
-			errs = append(errs, fmt.Errorf("%s is one value of 1 to %d bytes of UTF-8", HeaderIdempotencyKey, wire.MaxIdempotencyKey))
+		if len(values) > 1 || o.IdempotencyKey == "" || len(o.IdempotencyKey) > wire.MaxIdempotencyKey ||
+			!utf8.ValidString(o.IdempotencyKey) {
+			errs = append(errs,
+				fmt.Errorf("%s is one value of 1 to %d bytes of UTF-8", HeaderIdempotencyKey, wire.MaxIdempotencyKey))
 		}
 	}
 	return o, errors.Join(errs...)

@@ -73,7 +73,9 @@ func mayRepeat(status int, method string) bool {
 // followSlashRedirect returns the view for repeating the request, if the redirect only adds or removes a
 // trailing slash. Otherwise it returns nil. It never follows a second redirect, nor one from a public path to
 // a private one, for which the caller was not authorized.
-func (s *requestView) followSlashRedirect(to redirect, status int, spec *function.Specification, stored *wire.StoredRequest) *requestView {
+func (s *requestView) followSlashRedirect(
+	to redirect, status int, spec *function.Specification, stored *wire.StoredRequest,
+) *requestView {
 	if !mayRepeat(status, stored.GetMethod()) || s.followedRedirect || !to.sameFunction {
 		return nil
 	}
@@ -81,11 +83,13 @@ func (s *requestView) followSlashRedirect(to redirect, status int, spec *functio
 	path = toggleTrailingSlash(path)
 	redirectPath := to.EscapedPath()
 	if path == "" || !equalUnescaped(to.RawQuery, stored.GetQuery(), url.QueryUnescape) ||
-		!equalUnescaped(redirectPath, path, url.PathUnescape) && !equalUnescaped(redirectPath, strings.TrimSuffix(s.forwardedPrefix, "/")+path, url.PathUnescape) {
+		!equalUnescaped(redirectPath, path, url.PathUnescape) &&
+			!equalUnescaped(redirectPath, strings.TrimSuffix(s.forwardedPrefix, "/")+path, url.PathUnescape) {
 		return nil
 	}
 	originalPath, _ := strings.CutSuffix(stored.GetPath(), "?")
-	if spec.PathVisibility(originalPath) == function.Public && spec.PathVisibility(toggleTrailingSlash(originalPath)) != function.Public {
+	if spec.PathVisibility(originalPath) == function.Public &&
+		spec.PathVisibility(toggleTrailingSlash(originalPath)) != function.Public {
 		return nil
 	}
 	next := *s

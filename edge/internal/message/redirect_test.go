@@ -57,24 +57,39 @@ func TestOnlyTrailingSlashRedirectsAreFollowed(t *testing.T) {
 			path: "/hook", location: "https://EDGE.example:443/hook/", followedTo: "/hook/",
 		},
 		"with X-Forwarded-Prefix": {path: "/hook", location: "http://edge.example/function/f/hook/", followedTo: "/hook/"},
-		"with KeepPrefix":         {spec: keepPrefix, path: "/hook", location: "/function/f/hook/", followedTo: "/function/f/hook/"},
-		"with a custom host":      {spec: ownHost, path: "/hook", location: "https://shop.example.com/hook/", followedTo: "/hook/"},
-		"from the root path":      {path: "/", location: "/function/f", reported: "/function/f"},
-		"to the same path":        {path: "/hook", location: "/hook", reported: "/hook"},
-		"to a login":              {path: "/hook", status: 302, location: "/login?next=/hook&secret=1", reported: "/login"},
-		"to another host":         {path: "/hook", location: "https://me:secret@sso.example/hook/", reported: "https://sso.example/hook/"},
-		"to a file":               {path: "/hook", location: "file://REPLICA/hook/", reported: "file://REPLICA/hook/"},
+		"with KeepPrefix": {
+			spec: keepPrefix, path: "/hook", location: "/function/f/hook/", followedTo: "/function/f/hook/",
+		},
+		"with a custom host": {
+			spec: ownHost, path: "/hook", location: "https://shop.example.com/hook/", followedTo: "/hook/",
+		},
+		"from the root path": {path: "/", location: "/function/f", reported: "/function/f"},
+		"to the same path":   {path: "/hook", location: "/hook", reported: "/hook"},
+		"to a login":         {path: "/hook", status: 302, location: "/login?next=/hook&secret=1", reported: "/login"},
+		"to another host": {
+			path: "/hook", location: "https://me:secret@sso.example/hook/", reported: "https://sso.example/hook/",
+		},
+		"to a file": {path: "/hook", location: "file://REPLICA/hook/", reported: "file://REPLICA/hook/"},
 		"to a path that is private": {
-			spec: &function.Specification{PathsStartWithVisibility: []function.PathRule{{Path: "/admin/x", Visibility: function.Public}, privateRule}, DefaultVisibility: function.Private},
+			spec: &function.Specification{
+				PathsStartWithVisibility: []function.PathRule{{Path: "/admin/x", Visibility: function.Public}, privateRule},
+				DefaultVisibility:        function.Private,
+			},
 			path: "/admin/x/", location: "/admin/x", followedTo: "/admin/x",
 		},
 		"from a public path to a private one": {
-			spec: &function.Specification{DefaultVisibility: function.Private, PathsStartWithVisibility: []function.PathRule{{Path: "/docs/", Visibility: function.Public}}},
+			spec: &function.Specification{
+				DefaultVisibility:        function.Private,
+				PathsStartWithVisibility: []function.PathRule{{Path: "/docs/", Visibility: function.Public}},
+			},
 			path: "/docs/", location: "/docs", reported: "/docs",
 		},
 		"no location":      {path: "/hook", status: 304},
 		"invalid location": {path: "/hook", location: "http://[/hook/"},
-		"long location":    {path: "/hook", location: "/" + strings.Repeat("x", 200), reported: "/" + strings.Repeat("x", maxRedirectDisplay-1) + "…"},
+		"long location": {
+			path: "/hook", location: "/" + strings.Repeat("x", 200),
+			reported: "/" + strings.Repeat("x", maxRedirectDisplay-1) + "…",
+		},
 	} {
 		seen, status, location = nil, c.status, c.location
 		if status == 0 {
@@ -95,7 +110,8 @@ func TestOnlyTrailingSlashRedirectsAreFollowed(t *testing.T) {
 		}
 		resp, err := transport.SendEvent(t.Context(), to, &wire.StoredRequest{
 			Method: "PUT", Path: path, Query: query, Body: []byte("body"), Headers: []*wire.Header{
-				{Name: "Host", Values: []string{host}}, {Name: "X-Forwarded-Host", Values: []string{host}}, {Name: "X-Forwarded-Prefix", Values: []string{prefix}},
+				{Name: "Host", Values: []string{host}}, {Name: "X-Forwarded-Host", Values: []string{host}},
+				{Name: "X-Forwarded-Prefix", Values: []string{prefix}},
 			},
 		}, nil)
 		if err != nil {
@@ -106,7 +122,8 @@ func TestOnlyTrailingSlashRedirectsAreFollowed(t *testing.T) {
 		if c.followedTo != "" {
 			want, times = http.StatusOK, 2
 		}
-		if resp.Status != want || resp.Redirect != reported || len(seen) != times || seen[times-1] != "PUT "+c.followedTo+" body" && c.followedTo != "" {
+		if resp.Status != want || resp.Redirect != reported || len(seen) != times ||
+			seen[times-1] != "PUT "+c.followedTo+" body" && c.followedTo != "" {
 			t.Errorf("%s: status %d, redirected to %q, the function got %q", name, resp.Status, resp.Redirect, seen)
 		}
 	}
@@ -121,7 +138,8 @@ func TestRedirectLoopIsFollowedOnlyOnce(t *testing.T) {
 		w.WriteHeader(http.StatusMovedPermanently)
 	}))
 	defer server.Close()
-	resp, err := newTestTransport(t).SendEvent(t.Context(), targetAt(server.Listener.Addr().String()), &wire.StoredRequest{Method: "GET", Path: "/a"}, nil)
+	resp, err := newTestTransport(t).SendEvent(t.Context(), targetAt(server.Listener.Addr().String()),
+		&wire.StoredRequest{Method: "GET", Path: "/a"}, nil)
 	if err != nil || calls != 2 || resp.Status != http.StatusMovedPermanently || resp.Redirect != "/a" {
 		t.Errorf("%d calls, %+v, %v", calls, resp, err)
 	}

@@ -51,7 +51,8 @@ func TestRedirectNeverRepeatsFinishedWork(t *testing.T) {
 			t.Fatal(err)
 		}
 		if event := requests.Swap(0); async != c.async || event != c.event {
-			t.Errorf("%s, %d: %d requests for a call and %d for an event, want %d and %d", c.method, c.status, async, event, c.async, c.event)
+			t.Errorf("%s, %d: %d requests for a call and %d for an event, want %d and %d",
+				c.method, c.status, async, event, c.async, c.event)
 		}
 	}
 }

@@ -41,9 +41,13 @@ const hostField = "Host"
 // after the function's name. The forwarding headers that describe the caller are fixed here, by the same
 // rules as for sync calls. The path and Host that the function sees are decided only when the request is
 // sent.
-func NewStoredRequest(r *http.Request, path, query string, body []byte, prefix string, viaProxy bool) *wire.StoredRequest {
+func NewStoredRequest(
+	r *http.Request, path, query string, body []byte, prefix string, viaProxy bool,
+) *wire.StoredRequest {
 	peer, _, _ := net.SplitHostPort(r.RemoteAddr) // empty if the address is unknown
-	request := header.Request{Header: r.Header, Host: r.Host, Peer: peer, Secure: r.TLS != nil, Proxied: viaProxy, Prefix: prefix}
+	request := header.Request{
+		Header: r.Header, Host: r.Host, Peer: peer, Secure: r.TLS != nil, Proxied: viaProxy, Prefix: prefix,
+	}
 	fields := newHeaderBuilder(len(r.Header) + maxAddedFields)
 	if r.Host != "" {
 		fields.add(hostField, r.Host)
@@ -71,7 +75,10 @@ type headerBuilder struct {
 }
 
 func newHeaderBuilder(capacity int) *headerBuilder {
-	return &headerBuilder{headers: make([]*wire.Header, 0, capacity), headerStorage: make([]wire.Header, capacity), valueStorage: make([]string, 0, capacity)}
+	return &headerBuilder{
+		headers: make([]*wire.Header, 0, capacity), headerStorage: make([]wire.Header, capacity),
+		valueStorage: make([]string, 0, capacity),
+	}
 }
 
 // add adds one value. The values of a field must be added consecutively.
@@ -96,7 +103,8 @@ func (f *headerBuilder) sortedHeaders() []*wire.Header {
 func storableResponseHeaders(h http.Header) []*wire.Header {
 	var kept []*wire.Header
 	for _, name := range slices.Sorted(maps.Keys(h)) {
-		if !header.IsHopByHop(name) && !header.IsReserved(name) && !header.ContainsToken(h["Connection"], name) && name != "Content-Length" {
+		if !header.IsHopByHop(name) && !header.IsReserved(name) && !header.ContainsToken(h["Connection"], name) &&
+			name != "Content-Length" {
 			kept = append(kept, &wire.Header{Name: name, Values: h[name]})
 		}
 	}
@@ -150,7 +158,9 @@ func (to Target) newView(stored *wire.StoredRequest) *requestView {
 	if to.Spec.OwnsHost(callerHost) {
 		prefix = header.Root
 	}
-	s := &requestView{host: header.Host(to.Spec, callerHost, to.Address), path: stored.GetPath(), forwardedPrefix: forwardedPrefix}
+	s := &requestView{
+		host: header.Host(to.Spec, callerHost, to.Address), path: stored.GetPath(), forwardedPrefix: forwardedPrefix,
+	}
 	s.forwardedHost = headerValue(stored, "X-Forwarded-Host")
 	if !strings.HasPrefix(s.path, "/") {
 		s.path = "/" + s.path
@@ -182,10 +192,13 @@ func (s *requestView) buildHead(stored *wire.StoredRequest, extra http.Header) u
 	if query := stored.GetQuery(); query != "" {
 		target += "?" + query
 	}
-	return upstream.RequestHeader{Method: stored.GetMethod(), Target: target, Host: s.host, Fields: func(yield func(name, value string)) {
+	return upstream.RequestHeader{Method: stored.GetMethod(), Target: target, Host: s.host, Fields: func(
+		yield func(name, value string),
+	) {
 		for _, h := range stored.GetHeaders() {
 			name := textproto.CanonicalMIMEHeaderKey(h.GetName())
-			if header.IsHopByHop(name) || name == hostField || name == "Content-Length" || name == "X-Forwarded-Prefix" || extra[name] != nil {
+			if header.IsHopByHop(name) || name == hostField || name == "Content-Length" || name == "X-Forwarded-Prefix" ||
+				extra[name] != nil {
 				continue
 			}
 			for _, value := range h.GetValues() {

@@ -32,21 +32,27 @@ func TestNewStoredRequestDropsHopByHopAndForgedHeaders(t *testing.T) {
 	r := httptest.NewRequest(http.MethodDelete, "http://edge.example/async-function/f/x", strings.NewReader("body"))
 	r.RemoteAddr = "203.0.113.9:4711"
 	r.Header = http.Header{
-		"Accept": {"text/x"}, "Authorization": {"bearer a"}, "Cookie": {"a=1", "b=2"}, "User-Agent": {"me"}, "Range": {"bytes=1-"},
-		"Connection": {"keep-alive, X-Drop"}, "X-Drop": {"1"}, "Te": {"trailers"}, "Expect": {"100-continue"}, "Content-Length": {"4"},
+		"Accept": {"text/x"}, "Authorization": {"bearer a"}, "Cookie": {"a=1", "b=2"}, "User-Agent": {"me"},
+		"Range":      {"bytes=1-"},
+		"Connection": {"keep-alive, X-Drop"}, "X-Drop": {"1"}, "Te": {"trailers"}, "Expect": {"100-continue"},
+		"Content-Length":      {"4"},
 		"Slimfaas-Element-Id": {"forged"}, "X-Slimfaas-Job": {"forged"}, "slimFAAS-odd": {"forged"},
-		"X-Forwarded-For": {"10.0.0.1"}, "X-Forwarded-Host": {"forged"}, "X-Forwarded-Proto": {"https"}, "Forwarded": {"for=x"},
+		"X-Forwarded-For": {"10.0.0.1"}, "X-Forwarded-Host": {"forged"}, "X-Forwarded-Proto": {"https"},
+		"Forwarded":          {"for=x"},
 		"X-Forwarded-Prefix": {"/forged"},
 	}
 	stored := NewStoredRequest(r, "/x%20y/", "a=%2F", []byte("body"), "/function/f", false)
-	if stored.GetMethod() != "DELETE" || stored.GetPath() != "/x%20y/" || stored.GetQuery() != "a=%2F" || string(stored.GetBody()) != "body" {
+	if stored.GetMethod() != "DELETE" || stored.GetPath() != "/x%20y/" || stored.GetQuery() != "a=%2F" ||
+		string(stored.GetBody()) != "body" {
 		t.Errorf("stored %v", stored)
 	}
 	got := headersOf(stored)
 	for name, want := range map[string]string{
 		"Accept": "text/x", "Authorization": "bearer a", "Cookie": "a=1|b=2", "User-Agent": "me", "Range": "bytes=1-",
-		"X-Forwarded-For": "203.0.113.9", "X-Forwarded-Host": "edge.example", "X-Forwarded-Proto": "http", "X-Forwarded-Prefix": "/function/f",
-		"Connection": "", "X-Drop": "", "Te": "", "Expect": "", "Content-Length": "", "Slimfaas-Element-Id": "", "X-Slimfaas-Job": "", "slimFAAS-odd": "", "Forwarded": "",
+		"X-Forwarded-For": "203.0.113.9", "X-Forwarded-Host": "edge.example", "X-Forwarded-Proto": "http",
+		"X-Forwarded-Prefix": "/function/f",
+		"Connection":         "", "X-Drop": "", "Te": "", "Expect": "", "Content-Length": "", "Slimfaas-Element-Id": "",
+		"X-Slimfaas-Job": "", "slimFAAS-odd": "", "Forwarded": "",
 	} {
 		if text := strings.Join(got[name], "|"); text != want {
 			t.Errorf("%s: %q, want %q", name, text, want)
@@ -58,10 +64,14 @@ func TestNewStoredRequestExtendsTrustedProxyHeaders(t *testing.T) {
 	t.Parallel()
 	r := httptest.NewRequest(http.MethodGet, "http://edge/x", nil)
 	r.RemoteAddr = "10.1.1.1:1"
-	r.Header = http.Header{"X-Forwarded-For": {"198.51.100.1", "10.9.9.9"}, "X-Forwarded-Host": {"shop.example"}, "X-Forwarded-Proto": {"https"}, "X-Forwarded-Prefix": {"/shop/"}}
+	r.Header = http.Header{
+		"X-Forwarded-For": {"198.51.100.1", "10.9.9.9"}, "X-Forwarded-Host": {"shop.example"},
+		"X-Forwarded-Proto": {"https"}, "X-Forwarded-Prefix": {"/shop/"},
+	}
 	got := headersOf(NewStoredRequest(r, "/", "", nil, "/function/f", true))
 	for name, want := range map[string]string{
-		"X-Forwarded-For": "198.51.100.1, 10.9.9.9, 10.1.1.1", "X-Forwarded-Host": "shop.example", "X-Forwarded-Proto": "https", "X-Forwarded-Prefix": "/shop/function/f",
+		"X-Forwarded-For": "198.51.100.1, 10.9.9.9, 10.1.1.1", "X-Forwarded-Host": "shop.example",
+		"X-Forwarded-Proto": "https", "X-Forwarded-Prefix": "/shop/function/f",
 	} {
 		if text := strings.Join(got[name], "|"); text != want {
 			t.Errorf("%s: %q, want %q", name, text, want)
@@ -100,7 +110,8 @@ func TestPathAndQueryGoOutByteForByte(t *testing.T) {
 		{"//odd|", "x", "//odd|?x"},
 		{"/\xff\xe9", "q=\xfe", "/\xff\xe9?q=\xfe"},
 	} {
-		if _, err := transport.SendEvent(t.Context(), targetAt(address), marshalRoundTrip(t, &wire.StoredRequest{Method: "GET", Path: c.path, Query: c.query}), nil); err != nil {
+		if _, err := transport.SendEvent(t.Context(), targetAt(address),
+			marshalRoundTrip(t, &wire.StoredRequest{Method: "GET", Path: c.path, Query: c.query}), nil); err != nil {
 			t.Errorf("%s: %v", c.path, err)
 		}
 		if got != c.want {
@@ -138,21 +149,27 @@ func TestMethodBodyAndHeadersArrive(t *testing.T) {
 	for _, method := range []string{"GET", "HEAD", "OPTIONS", "POST", "PUT", "PATCH", "DELETE"} {
 		for _, text := range []string{"", "a body"} {
 			stored := &wire.StoredRequest{Method: method, Path: "/", Body: []byte(text), Headers: []*wire.Header{
-				{Name: "X-Mine", Values: []string{"a", "b"}}, {Name: "Idempotency-Key", Values: []string{"k"}}, {Name: "Connection", Values: []string{"close"}},
+				{Name: "X-Mine", Values: []string{"a", "b"}}, {Name: "Idempotency-Key", Values: []string{"k"}},
+				{Name: "Connection", Values: []string{"close"}},
 				{Name: "X-Latin-1", Values: []string{"caf\xe9"}},
 			}}
-			resp, err := transport.SendEvent(t.Context(), targetAt(address), marshalRoundTrip(t, stored), http.Header{HeaderElementID: {"the-id"}})
+			resp, err := transport.SendEvent(t.Context(), targetAt(address), marshalRoundTrip(t, stored),
+				http.Header{HeaderElementID: {"the-id"}})
 			if err != nil {
 				t.Fatal(err)
 			}
 			if resp.Status != http.StatusFound {
 				t.Errorf("%s: status %d, redirects are not followed", method, resp.Status)
 			}
-			if got.Method != method || string(body) != text || got.Host != address || len(got.TransferEncoding) != 0 || got.ContentLength != int64(len(text)) {
-				t.Errorf("%s with %q arrived as %s with %q, host %s, %v %d", method, text, got.Method, body, got.Host, got.TransferEncoding, got.ContentLength)
+			if got.Method != method || string(body) != text || got.Host != address || len(got.TransferEncoding) != 0 ||
+				got.ContentLength != int64(len(text)) {
+				t.Errorf("%s with %q arrived as %s with %q, host %s, %v %d",
+					method, text, got.Method, body, got.Host, got.TransferEncoding, got.ContentLength)
 			}
-			if len(got.Header["X-Mine"]) != 2 || got.Header.Get("X-Latin-1") != "caf\xe9" || got.Header.Get("Idempotency-Key") != "k" || got.Header.Get("SlimFaas-Element-Id") != "the-id" ||
-				got.Header.Get("Connection") != "" || got.Header.Get("User-Agent") != "" || got.Header.Get("Accept-Encoding") != "" {
+			if len(got.Header["X-Mine"]) != 2 || got.Header.Get("X-Latin-1") != "caf\xe9" ||
+				got.Header.Get("Idempotency-Key") != "k" || got.Header.Get("SlimFaas-Element-Id") != "the-id" ||
+				got.Header.Get("Connection") != "" || got.Header.Get("User-Agent") != "" ||
+				got.Header.Get("Accept-Encoding") != "" {
 				t.Errorf("%s: headers %v", method, got.Header)
 			}
 		}
@@ -170,7 +187,8 @@ func TestUnsafeRequestIsNotReplayedOnReusedConnection(t *testing.T) {
 	} {
 		seen, address := startDroppingServer(t)
 		transport := newTestTransport(t)
-		if _, err := transport.SendEvent(t.Context(), targetAt(address), &wire.StoredRequest{Method: "POST", Path: "/first"}, nil); err != nil {
+		if _, err := transport.SendEvent(t.Context(), targetAt(address),
+			&wire.StoredRequest{Method: "POST", Path: "/first"}, nil); err != nil {
 			t.Fatal(err)
 		}
 		_, err := transport.SendEvent(t.Context(), targetAt(address), stored, nil)
@@ -240,9 +258,11 @@ func TestDescribeErrorForDialFailures(t *testing.T) {
 func TestDescribeErrorReturnsBoundedValidUTF8(t *testing.T) {
 	t.Parallel()
 	for name, errText := range map[string]string{
-		"no UTF-8": "\xff\xfe", "rune split by truncation": "x" + strings.Repeat("é", 300), "long": strings.Repeat("x", 10_000),
+		"no UTF-8": "\xff\xfe", "rune split by truncation": "x" + strings.Repeat("é", 300),
+		"long": strings.Repeat("x", 10_000),
 	} {
-		if text := DescribeError(errors.New(errText), 0, "DefaultAsync"); !utf8.ValidString(text) || text == "" || len(text) > 300 {
+		if text := DescribeError(errors.New(errText), 0, "DefaultAsync"); !utf8.ValidString(text) || text == "" ||
+			len(text) > 300 {
 			t.Errorf("%s: %d bytes, %q", name, len(text), text)
 		}
 	}

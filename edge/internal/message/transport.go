@@ -44,7 +44,9 @@ type Response struct {
 // If the function redirects to the same path with a trailing slash added or removed, the request is repeated
 // there with its method and body, and the second response is returned. A status that DefaultPublish lists as
 // a success is never followed.
-func (t Transport) SendEvent(ctx context.Context, to Target, request *wire.StoredRequest, extra http.Header) (Response, error) {
+func (t Transport) SendEvent(
+	ctx context.Context, to Target, request *wire.StoredRequest, extra http.Header,
+) (Response, error) {
 	s := t.newSendState(&to, request, extra)
 	s.successStatuses = to.Spec.Configuration.DefaultPublish.HttpStatusSuccess
 	err := s.run(ctx)
@@ -55,7 +57,8 @@ func (t Transport) SendEvent(ctx context.Context, to Target, request *wire.Store
 // nil, it replaces the request's body. If memory is not nil, the response is stored with a body of up to
 // wire.MaxAnswerBody bytes, which stay charged to memory.
 func (t Transport) SendCall(
-	ctx context.Context, to Target, request *wire.StoredRequest, body *upstream.Body, extra http.Header, memory *Reservation,
+	ctx context.Context, to Target, request *wire.StoredRequest, body *upstream.Body, extra http.Header,
+	memory *Reservation,
 ) (resp Response, err error) {
 	s := t.newSendState(&to, request, extra)
 	s.memory, s.successStatuses = memory, to.Spec.Configuration.DefaultAsync.HttpStatusSuccess
@@ -85,7 +88,8 @@ type sendState struct {
 
 func (t Transport) newSendState(to *Target, request *wire.StoredRequest, extra http.Header) *sendState {
 	return &sendState{
-		transport: t.Upstream, spec: to.Spec, peer: upstream.Peer{Address: to.Address, Status: to.Known, OnConnect: to.OnConnect},
+		transport: t.Upstream, spec: to.Spec,
+		peer:    upstream.Peer{Address: to.Address, Status: to.Known, OnConnect: to.OnConnect},
 		request: request, extra: extra,
 		body: upstream.Body{Size: int64(len(request.GetBody())), Bytes: request.GetBody()}, nextView: to.newView(request),
 	}
@@ -139,7 +143,8 @@ func DescribeError(err error, timeout time.Duration, section string) string {
 	switch {
 	// Checked first, because it also matches DeadlineExceeded.
 	case errors.As(err, &op) && op.Op == "dial" && op.Timeout():
-		return "the replica was ready, and took no connection in time: it does fewer things at once than it gets calls (SlimFaas/NumberParallelRequestPerPod)"
+		return "the replica was ready, and took no connection in time: " +
+			"it does fewer things at once than it gets calls (SlimFaas/NumberParallelRequestPerPod)"
 	case errors.Is(err, context.DeadlineExceeded):
 		return fmt.Sprintf("no answer within %s (%s.HttpTimeout of SlimFaas/Configuration)", timeout, section)
 	case errors.Is(err, context.Canceled):

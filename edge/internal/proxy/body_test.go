@@ -95,7 +95,8 @@ func TestReadDeadlineIsClearedOnceResponseBegins(t *testing.T) {
 	}))
 	p.recordDeadlines()
 	pipeReader, pipeWriter := io.Pipe()
-	request, err := http.NewRequestWithContext(t.Context(), http.MethodPost, p.url+"/function/fib", io.MultiReader(strings.NewReader("1"), pipeReader))
+	request, err := http.NewRequestWithContext(t.Context(), http.MethodPost, p.url+"/function/fib",
+		io.MultiReader(strings.NewReader("1"), pipeReader))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -134,7 +135,8 @@ func TestMethodsAndBodies(t *testing.T) {
 		{"PUT", "body", "PUT 4 4 []"},
 		{"PATCH", "body", "PATCH 4 4 []"},
 	} {
-		resp, _ := p.sendRaw(t, c.method, fmt.Sprintf("%s /function/fib HTTP/1.1\r\nHost: e\r\nContent-Length: %d\r\n\r\n%s", c.method, len(c.body), c.body))
+		resp, _ := p.sendRaw(t, c.method,
+			fmt.Sprintf("%s /function/fib HTTP/1.1\r\nHost: e\r\nContent-Length: %d\r\n\r\n%s", c.method, len(c.body), c.body))
 		if got := resp.Header.Get("X-Saw"); got != c.want {
 			t.Errorf("%s: the function saw %q, want %q", c.method, got, c.want)
 		}
@@ -142,7 +144,8 @@ func TestMethodsAndBodies(t *testing.T) {
 			t.Errorf("%s: length %d", c.method, resp.ContentLength)
 		}
 	}
-	resp, _ := p.sendRaw(t, "POST", "POST /function/fib HTTP/1.1\r\nHost: e\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n0\r\n\r\n")
+	resp, _ := p.sendRaw(t, "POST",
+		"POST /function/fib HTTP/1.1\r\nHost: e\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n0\r\n\r\n")
 	if got := resp.Header.Get("X-Saw"); got != "POST -1 3 [chunked]" {
 		t.Errorf("chunked: %q", got)
 	}
@@ -160,7 +163,8 @@ func TestLargeBodyIsStreamedUnchanged(t *testing.T) {
 	body := make([]byte, 8<<20)
 	_, _ = rand.NewChaCha8([32]byte{1}).Read(body)
 	// MultiReader hides the length, so the body is chunked.
-	resp, err := testkit.Client.Post(p.url+"/function/fib", "application/octet-stream", io.MultiReader(bytes.NewReader(body)))
+	resp, err := testkit.Client.Post(p.url+"/function/fib", "application/octet-stream",
+		io.MultiReader(bytes.NewReader(body)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -176,13 +180,16 @@ func TestLargeBodyIsStreamedUnchanged(t *testing.T) {
 
 func TestOversizedBodyGets413(t *testing.T) {
 	t.Parallel()
-	p := startProxy(t, startFunction(t, func(w http.ResponseWriter, r *http.Request) { _, _ = io.Copy(io.Discard, r.Body) }))
+	p := startProxy(t, startFunction(t, func(w http.ResponseWriter, r *http.Request) {
+		_, _ = io.Copy(io.Discard, r.Body)
+	}))
 	inner := p.handler
 	p.handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		r.Body = http.MaxBytesReader(w, r.Body, 100)
 		inner.ServeHTTP(w, r)
 	})
-	resp, body := p.sendRaw(t, "POST", "POST /function/fib HTTP/1.1\r\nHost: e\r\nTransfer-Encoding: chunked\r\n\r\n80\r\n"+strings.Repeat("x", 128)+"\r\n0\r\n\r\n")
+	resp, body := p.sendRaw(t, "POST", "POST /function/fib HTTP/1.1\r\nHost: e\r\n"+
+		"Transfer-Encoding: chunked\r\n\r\n80\r\n"+strings.Repeat("x", 128)+"\r\n0\r\n\r\n")
 	if resp.StatusCode != 413 || !strings.Contains(body, "100 bytes here (EDGE_MAX_BODY_BYTES") {
 		t.Errorf("%d %s", resp.StatusCode, body)
 	}
@@ -192,11 +199,15 @@ func TestOversizedBodyGets413(t *testing.T) {
 func TestMalformedBodyGets400WithoutSuspectingReplica(t *testing.T) {
 	t.Parallel()
 	for name, body := range map[string]string{
-		"a bad size": "zz\r\nhello\r\n0\r\n\r\n", "a bad trailer": "5\r\nhello\r\n0\r\nno field\r\n\r\n", "no end of a chunk": "5\r\nhelloXX0\r\n\r\n",
+		"a bad size": "zz\r\nhello\r\n0\r\n\r\n", "a bad trailer": "5\r\nhello\r\n0\r\nno field\r\n\r\n",
+		"no end of a chunk": "5\r\nhelloXX0\r\n\r\n",
 	} {
-		p := startProxy(t, startFunction(t, func(_ http.ResponseWriter, r *http.Request) { _, _ = io.Copy(io.Discard, r.Body) }))
+		p := startProxy(t, startFunction(t, func(_ http.ResponseWriter, r *http.Request) {
+			_, _ = io.Copy(io.Discard, r.Body)
+		}))
 		for range 4 { // enough failures to make a replica suspected
-			resp, problem := p.sendRaw(t, "POST", "POST /function/fib HTTP/1.1\r\nHost: e\r\nTransfer-Encoding: chunked\r\n\r\n"+body)
+			resp, problem := p.sendRaw(t, "POST",
+				"POST /function/fib HTTP/1.1\r\nHost: e\r\nTransfer-Encoding: chunked\r\n\r\n"+body)
 			if resp.StatusCode != 400 || !resp.Close {
 				t.Errorf("%s: %d %s, closes: %v", name, resp.StatusCode, problem, resp.Close)
 			}
@@ -271,7 +282,9 @@ func (d deadlineRecorder) Unwrap() http.ResponseWriter { return d.ResponseWriter
 
 func (p *testProxy) recordDeadlines() {
 	inner := p.handler
-	p.handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { inner.ServeHTTP(deadlineRecorder{w, p}, r) })
+	p.handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		inner.ServeHTTP(deadlineRecorder{w, p}, r)
+	})
 }
 
 // deadlineWasSetAndCleared reports whether a read deadline was set and then cleared since the last call.

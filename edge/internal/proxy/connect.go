@@ -60,7 +60,9 @@ func (f *Forwarder) connect(ctx context.Context, x *exchange) (upstream.Exchange
 // dialReplica opens an exchange with the call's replica. backlogFull reports that the replica neither
 // accepted nor refused the connection. A dial to a replica that is known to be busy uses a short timeout, and
 // is abandoned early when another call to it ends, so that it can be repeated at once.
-func (f *Forwarder) dialReplica(ctx context.Context, x *exchange) (conn upstream.Exchange, backlogFull bool, err error) {
+func (f *Forwarder) dialReplica(
+	ctx context.Context, x *exchange,
+) (conn upstream.Exchange, backlogFull bool, err error) {
 	if !x.lease.IsDialLimited() {
 		conn, err = f.transport.Open(ctx, x.lease.Address, x.reuse)
 		return conn, err != nil && isDialTimeout(err), err

@@ -43,7 +43,8 @@ func DialTimedOut(f *replica.Function) problem.Problem {
 	}
 	return problem.Problem{
 		Status: http.StatusServiceUnavailable, Type: problem.TypeFull, Title: "The function is busy",
-		Detail: "The ready replicas of " + function + " took no more connections in time; nothing was sent. They do fewer things at once than they " +
+		Detail: "The ready replicas of " + function +
+			" took no more connections in time; nothing was sent. They do fewer things at once than they " +
 			`get calls. SlimFaas/NumberParallelRequestPerPodSync: "1", or as many as one replica does at once, lets the others wait in order.`,
 		RetryAfter: time.Second,
 	}
@@ -59,7 +60,8 @@ func (f *Forwarder) writeError(w http.ResponseWriter, x *exchange, err error) {
 	replicaFailed := false
 	p := problem.Problem{
 		Type: "urn:slimfaas:bad-gateway", Title: "The function's answer broke", Status: http.StatusBadGateway,
-		Detail: "The connection to the replica ended before the answer's headers. The function may have run, so the call is not sent again.",
+		Detail: "The connection to the replica ended before the answer's headers. " +
+			"The function may have run, so the call is not sent again.",
 	}
 	switch {
 	case errors.As(err, &tooLarge):
@@ -68,34 +70,40 @@ func (f *Forwarder) writeError(w http.ResponseWriter, x *exchange, err error) {
 		w.Header().Set("Connection", "close")
 		p = problem.Problem{
 			Type: "urn:slimfaas:body-too-slow", Title: "The body came too slowly", Status: http.StatusRequestTimeout,
-			Detail: "No byte of the body came for " + x.callerIdleTimeout.String() + " (SlimFaas/CallerIdleTimeout, EDGE_CALLER_IDLE_TIMEOUT), or less than 512 bytes a second. " +
+			Detail: "No byte of the body came for " + x.callerIdleTimeout.String() +
+				" (SlimFaas/CallerIdleTimeout, EDGE_CALLER_IDLE_TIMEOUT), or less than 512 bytes a second. " +
 				"The function has seen the beginning of the request, and that it broke off.",
 		}
 	case x.bodyUnreadable.Load():
 		w.Header().Set("Connection", "close")
 		p = problem.Problem{
 			Type: "urn:slimfaas:bad-request", Title: "The body cannot be read", Status: http.StatusBadRequest,
-			Detail: "The body broke off, or its chunks or trailers are malformed. The function has seen the beginning of the request, and that it broke off.",
+			Detail: "The body broke off, or its chunks or trailers are malformed. " +
+				"The function has seen the beginning of the request, and that it broke off.",
 		}
 	case errors.Is(err, errHeaderTimeout):
 		replicaFailed = true
 		p = problem.Problem{
 			Type: "urn:slimfaas:timeout", Title: "The function did not answer in time", Status: http.StatusGatewayTimeout,
-			Detail: "No answer headers within " + x.HeaderTimeout.String() + " (DefaultSync.HttpTimeout of SlimFaas/Configuration).",
+			Detail: "No answer headers within " + x.HeaderTimeout.String() +
+				" (DefaultSync.HttpTimeout of SlimFaas/Configuration).",
 		}
 	case errors.Is(err, errBusy):
 		p = DialTimedOut(x.lease.Function)
 	case errors.Is(err, errAllRefused):
 		p = problem.Problem{
 			RetryAfter: time.Second,
-			Type:       "urn:slimfaas:unreachable", Title: "No replica took the connection", Status: http.StatusServiceUnavailable,
-			Detail: "Every ready replica refused the connection, or did not take it in time; nothing was sent. GET /explain tells what is known of them.",
+			Type:       "urn:slimfaas:unreachable", Title: "No replica took the connection",
+			Status: http.StatusServiceUnavailable,
+			Detail: "Every ready replica refused the connection, or did not take it in time; nothing was sent. " +
+				"GET /explain tells what is known of them.",
 		}
 		if x.Internal {
 			p.Detail += x.lease.Function.Diagnosis()
 		}
 	case errors.Is(err, upstream.ErrInvalidResponse): // the replica is alive, and a single caller may have caused this
-		p.Title, p.Detail = "The function's answer is no valid HTTP", "The function has run, and what it answered cannot be passed on."
+		p.Title, p.Detail = "The function's answer is no valid HTTP",
+			"The function has run, and what it answered cannot be passed on."
 		if x.Internal {
 			text := printable.String(err.Error())
 			p.Detail += " " + strings.ToValidUTF8(text[:min(len(text), maxReasonBytes)], "")
@@ -106,6 +114,7 @@ func (f *Forwarder) writeError(w http.ResponseWriter, x *exchange, err error) {
 	if replicaFailed {
 		x.lease.MarkFailed()
 	}
-	f.log.Info("no response from function", "fn", x.lease.Function.Name(), "replica", x.lease.Name, "status", p.Status, "err", err)
+	f.log.Info("no response from function", "fn", x.lease.Function.Name(), "replica", x.lease.Name,
+		"status", p.Status, "err", err)
 	problem.Write(w, p)
 }

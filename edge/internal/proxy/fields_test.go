@@ -21,7 +21,8 @@ func FuzzFields(f *testing.F) {
 	f.Add("Connection: te\r\nTE: trailers, gzip\r\nKeep-Alive: 1\r\nUpgrade: h2c\r\nTransfer-Encoding: chunked", true)
 	f.Add("X: a\r\n b\r\nContent-Length: 0\r\nX-Forwarded-Prefix: /a//\r\nX-Forwarded-Prefix: \xff", true)
 	f.Fuzz(func(t *testing.T, input string, trusted bool) {
-		in, err := http.ReadRequest(bufio.NewReader(strings.NewReader("GET / HTTP/1.1\r\nHost: h\r\nA: a\r\n" + input + "\r\n\r\n")))
+		in, err := http.ReadRequest(
+			bufio.NewReader(strings.NewReader("GET / HTTP/1.1\r\nHost: h\r\nA: a\r\n" + input + "\r\n\r\n")))
 		if err != nil {
 			t.Skip()
 		}
@@ -43,7 +44,8 @@ func FuzzFields(f *testing.F) {
 			case name == "Te" && strings.Join(values, "") == "trailers":
 			case header.IsHopByHop(name) || header.IsReserved(name):
 				t.Errorf("%q: %s reached the function", input, name)
-			case !strings.HasPrefix(name, "X-Forwarded-") && name != "Forwarded" && name != "Content-Length" && !slices.EqualFunc(values, in.Header[name], func(a, b string) bool { return a == strings.Trim(b, " \t") }):
+			case !strings.HasPrefix(name, "X-Forwarded-") && name != "Forwarded" && name != "Content-Length" &&
+				!slices.EqualFunc(values, in.Header[name], func(a, b string) bool { return a == strings.Trim(b, " \t") }):
 				t.Errorf("%q: %s is %q, was %q", input, name, values, in.Header[name])
 			}
 		}
@@ -57,7 +59,9 @@ func FuzzFields(f *testing.F) {
 		if trusted {
 			return
 		}
-		for name, want := range map[string]string{"X-Forwarded-Proto": "http", "X-Forwarded-Host": "h", "X-Forwarded-Prefix": "/function/f", "Forwarded": ""} {
+		for name, want := range map[string]string{
+			"X-Forwarded-Proto": "http", "X-Forwarded-Host": "h", "X-Forwarded-Prefix": "/function/f", "Forwarded": "",
+		} {
 			if got := strings.Join(out.Header[name], "\n"); got != want {
 				t.Errorf("%q: %s is %q", input, name, got)
 			}

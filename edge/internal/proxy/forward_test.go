@@ -87,14 +87,18 @@ func startProxy(t *testing.T, addresses ...string) *testProxy {
 		}
 		f.Serve(w, r, proxy.Call{
 			Start: time.Now(),
-			Path:  rt.Rest, Query: rt.Query, ForceQuery: rt.HasQuery, First: first, HeaderTimeout: p.timeout, KeepForwarded: p.trustedPeer, Internal: p.internal,
+			Path:  rt.Rest, Query: rt.Query, ForceQuery: rt.HasQuery, First: first, HeaderTimeout: p.timeout,
+			KeepForwarded: p.trustedPeer, Internal: p.internal,
 			Next: func(tried func(*replica.Replica) bool) (*replica.Lease, bool) { return p.fn.Choose(load.Sync, tried) },
 			Wait: func() (*replica.Lease, bool) { return nil, false }, ConnectTimeout: p.timeout,
 		})
 	})
-	srv := serve.New(serve.Options{Name: "test", Plain: os.Getenv(fastPathEnv) != "", Log: slog.New(slog.DiscardHandler), Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		p.handler.ServeHTTP(w, r)
-	})})
+	srv := serve.New(serve.Options{Name: "test", Plain: os.Getenv(fastPathEnv) != "", Log: slog.New(slog.DiscardHandler),
+		Handler: http.HandlerFunc(func(
+			w http.ResponseWriter, r *http.Request,
+		) {
+			p.handler.ServeHTTP(w, r)
+		})})
 	if err := srv.Listen(t.Context(), "127.0.0.1:0"); err != nil {
 		t.Fatal(err)
 	}
@@ -233,12 +237,16 @@ func TestHeadersAreFilteredInBothDirections(t *testing.T) {
 		w.Header().Set("Location", "http://elsewhere/")
 		w.WriteHeader(http.StatusFound)
 	}))
-	request := "GET /function/fib HTTP/1.1\r\nHost: my.host:99\r\nConnection: x-private, SlimFaas-Try-Number\r\nX-Private: 1\r\nKeep-Alive: 3\r\n" +
-		"slimfaas-try-number: 1\r\nX-SLIMFAAS-Job: a\r\nX-Forwarded-For: 10.0.0.1\r\nX-Forwarded-Proto: https\r\nForwarded: for=10.0.0.1\r\n" +
+	request := "GET /function/fib HTTP/1.1\r\nHost: my.host:99\r\nConnection: x-private, SlimFaas-Try-Number\r\n" +
+		"X-Private: 1\r\nKeep-Alive: 3\r\n" +
+		"slimfaas-try-number: 1\r\nX-SLIMFAAS-Job: a\r\nX-Forwarded-For: 10.0.0.1\r\nX-Forwarded-Proto: https\r\n" +
+		"Forwarded: for=10.0.0.1\r\n" +
 		"Idempotency-Key: k\r\nAuthorization: bearer value1\r\nX-Two: 1\r\nX-Two: 2\r\n\r\n"
 	resp, _ := p.sendRaw(t, "GET", request)
 	got := <-seen
-	for _, name := range []string{"X-Private", "Keep-Alive", "Slimfaas-Try-Number", "X-Slimfaas-Job", "Forwarded", "Accept-Encoding", "User-Agent"} {
+	for _, name := range []string{
+		"X-Private", "Keep-Alive", "Slimfaas-Try-Number", "X-Slimfaas-Job", "Forwarded", "Accept-Encoding", "User-Agent",
+	} {
 		if v, ok := got.Header[name]; ok {
 			t.Errorf("the function saw %s: %q", name, v)
 		}
@@ -272,7 +280,8 @@ func TestHeadersAreFilteredInBothDirections(t *testing.T) {
 	p.trustedPeer = true // the peer is a trusted proxy
 	p.sendRaw(t, "GET", request)
 	got = <-seen
-	if v := got.Header.Get("X-Forwarded-For"); v != "10.0.0.1, 127.0.0.1" || got.Header.Get("X-Forwarded-Proto") != "https" || got.Header.Get("Forwarded") == "" {
+	if v := got.Header.Get("X-Forwarded-For"); v != "10.0.0.1, 127.0.0.1" ||
+		got.Header.Get("X-Forwarded-Proto") != "https" || got.Header.Get("Forwarded") == "" {
 		t.Errorf("a trusted proxy's headers were not kept: %v", got.Header)
 	}
 	if _, ok := got.Header["Cookie"]; ok {
@@ -309,7 +318,10 @@ func TestFailoverSkipsDeadReplicas(t *testing.T) {
 func TestReplicaWithFullBacklogIsRedialed(t *testing.T) {
 	t.Parallel()
 	listener, unblock := testkit.FullListener(t)
-	srv := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { _, _ = io.Copy(w, r.Body) }), ReadHeaderTimeout: time.Minute}
+	srv := &http.Server{
+		Handler:           http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { _, _ = io.Copy(w, r.Body) }),
+		ReadHeaderTimeout: time.Minute,
+	}
 	served := make(chan struct{})
 	time.AfterFunc(2*upstream.DialTimeout, func() {
 		defer close(served)
@@ -343,7 +355,8 @@ func TestBusyReplicaGets503AfterConnectTimeout(t *testing.T) {
 	p.timeout = 800 * time.Millisecond
 	start := time.Now()
 	resp, body := p.sendRaw(t, "GET", "GET /function/fib HTTP/1.1\r\nHost: e\r\n\r\n")
-	if took := time.Since(start); resp.StatusCode != 503 || !strings.Contains(body, "SlimFaas/NumberParallelRequestPerPodSync") || took < p.timeout {
+	if took := time.Since(start); resp.StatusCode != 503 ||
+		!strings.Contains(body, "SlimFaas/NumberParallelRequestPerPodSync") || took < p.timeout {
 		t.Errorf("%d after %v: %s", resp.StatusCode, took, body)
 	}
 	p.waitForIdle(t)
@@ -363,7 +376,8 @@ func TestStaleIdleConnectionDoesNotFailCall(t *testing.T) {
 	for i := range 100 {
 		method := []string{"GET", "POST", "DELETE", "HEAD", "PUT"}[i%5]
 		body := strings.Repeat("x", i%3)
-		resp, response := p.sendRaw(t, method, fmt.Sprintf("%s /function/fib HTTP/1.1\r\nHost: e\r\nContent-Length: %d\r\n\r\n%s", method, len(body), body))
+		resp, response := p.sendRaw(t, method,
+			fmt.Sprintf("%s /function/fib HTTP/1.1\r\nHost: e\r\nContent-Length: %d\r\n\r\n%s", method, len(body), body))
 		if resp.StatusCode != 200 {
 			t.Fatalf("call %d, %s: %d %s", i, method, resp.StatusCode, response)
 		}
@@ -381,7 +395,9 @@ func TestUpstreamFailuresMapToProblems(t *testing.T) {
 		problemType string
 	}{
 		{"every replica refuses", unusedAddress(t), 5 * time.Second, 503, "unreachable"},
-		{"closed before the headers", startRawFunction(t, func(_ net.Conn, r *bufio.Reader) { readHeaderLines(r) }), 5 * time.Second, 502, "bad-gateway"},
+		{"closed before the headers", startRawFunction(t, func(_ net.Conn, r *bufio.Reader) {
+			readHeaderLines(r)
+		}), 5 * time.Second, 502, "bad-gateway"},
 		{"no HTTP", startRawFunction(t, func(c net.Conn, r *bufio.Reader) {
 			readHeaderLines(r)
 			_, _ = io.WriteString(c, "nonsense\r\n\r\n")
@@ -402,7 +418,8 @@ func TestUpstreamFailuresMapToProblems(t *testing.T) {
 		p := startProxy(t, c.address)
 		p.timeout = c.timeout
 		resp, body := p.sendRaw(t, "GET", "GET /function/fib HTTP/1.1\r\nHost: e\r\n\r\n")
-		if resp.StatusCode != c.status || resp.Header.Get("Content-Type") != "application/problem+json" || !strings.Contains(body, "urn:slimfaas:"+c.problemType) {
+		if resp.StatusCode != c.status || resp.Header.Get("Content-Type") != "application/problem+json" ||
+			!strings.Contains(body, "urn:slimfaas:"+c.problemType) {
 			t.Errorf("%s: %d %s", c.name, resp.StatusCode, body)
 		}
 		if (c.status == 503) != (resp.Header.Get("Retry-After") != "") {
@@ -420,8 +437,9 @@ func TestInvalidResponseIsExplainedOnlyToInternalCallers(t *testing.T) {
 		"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\nTransfer-Encoding: gzip\r\n\r\n0\r\n\r\n": "too many transfer encodings",
 		"HTTP/1.1 200 OK\r\nTransfer-Encoding: identity\r\n\r\n":                                    "identity",
 		"HTTP/1.1 200 OK\r\nX-Debug value\r\n\r\n":                                                  "X-Debug value",
-		"HTTP/1.1 200 OK\r\nX: " + strings.Repeat("x", 128<<10) + "\r\n\r\n":                        "larger than 65536 bytes",
-		"SSH-2.0-OpenSSH_9.2\r\n\r\n":                                                               "SSH-2.0",
+		"HTTP/1.1 200 OK\r\nX: " + strings.Repeat("x",
+			128<<10) + "\r\n\r\n": "larger than 65536 bytes",
+		"SSH-2.0-OpenSSH_9.2\r\n\r\n": "SSH-2.0",
 	} {
 		p := startProxy(t, startRawFunction(t, func(c net.Conn, r *bufio.Reader) {
 			readHeaderLines(r)
@@ -430,7 +448,8 @@ func TestInvalidResponseIsExplainedOnlyToInternalCallers(t *testing.T) {
 		for _, p.internal = range []bool{false, true} {
 			for range 3 { // enough failures to make a replica suspected
 				resp, body := p.sendRaw(t, "GET", "GET /function/fib HTTP/1.1\r\nHost: e\r\n\r\n")
-				if resp.StatusCode != 502 || !strings.Contains(body, "no valid HTTP") || strings.Contains(body, reason) != p.internal {
+				if resp.StatusCode != 502 || !strings.Contains(body, "no valid HTTP") ||
+					strings.Contains(body, reason) != p.internal {
 					t.Errorf("%.80q, internal %v: %d %s", response, p.internal, resp.StatusCode, body)
 				}
 			}

@@ -56,7 +56,9 @@ func (f *Forwarder) roundTripGRPC(ctx context.Context, r *http.Request, x *excha
 			path = "//" + x.lease.Address + path
 		}
 		out := (&http.Request{
-			Method: r.Method, URL: &url.URL{Scheme: "http", Host: x.lease.Address, Opaque: path, RawQuery: x.Query, ForceQuery: x.ForceQuery}, Host: x.upstreamHost(),
+			Method: r.Method, URL: &url.URL{
+				Scheme: "http", Host: x.lease.Address, Opaque: path, RawQuery: x.Query, ForceQuery: x.ForceQuery,
+			}, Host: x.upstreamHost(),
 			// Without a Body, net/http may send the request twice.
 			Proto: "HTTP/2.0", ProtoMajor: 2, Header: fields, ContentLength: r.ContentLength, Body: emptyBody{},
 		}).WithContext(ctx)

@@ -20,7 +20,9 @@ type stringMsg = wrapperspb.StringValue
 // method.
 func newGRPCService() http.Handler {
 	mux := http.NewServeMux()
-	mux.Handle("/t.T/Unary", connect.NewUnaryHandler("/t.T/Unary", func(_ context.Context, r *connect.Request[stringMsg]) (*connect.Response[stringMsg], error) {
+	mux.Handle("/t.T/Unary", connect.NewUnaryHandler("/t.T/Unary", func(
+		_ context.Context, r *connect.Request[stringMsg],
+	) (*connect.Response[stringMsg], error) {
 		if r.Msg.GetValue() == "fail" {
 			return nil, connect.NewError(connect.CodeFailedPrecondition, errors.New("as asked"))
 		}
@@ -28,7 +30,9 @@ func newGRPCService() http.Handler {
 		resp.Trailer().Set("X-Late", "1")
 		return resp, nil
 	}))
-	mux.Handle("/t.T/Down", connect.NewServerStreamHandler("/t.T/Down", func(_ context.Context, r *connect.Request[stringMsg], s *connect.ServerStream[stringMsg]) error {
+	mux.Handle("/t.T/Down", connect.NewServerStreamHandler("/t.T/Down", func(
+		_ context.Context, r *connect.Request[stringMsg], s *connect.ServerStream[stringMsg],
+	) error {
 		for i := range 3 {
 			if err := s.Send(wrapperspb.String(fmt.Sprint(r.Msg.GetValue(), i))); err != nil {
 				return err
@@ -36,14 +40,18 @@ func newGRPCService() http.Handler {
 		}
 		return nil
 	}))
-	mux.Handle("/t.T/Up", connect.NewClientStreamHandler("/t.T/Up", func(_ context.Context, s *connect.ClientStream[stringMsg]) (*connect.Response[stringMsg], error) {
+	mux.Handle("/t.T/Up", connect.NewClientStreamHandler("/t.T/Up", func(
+		_ context.Context, s *connect.ClientStream[stringMsg],
+	) (*connect.Response[stringMsg], error) {
 		all := ""
 		for s.Receive() {
 			all += s.Msg().GetValue()
 		}
 		return connect.NewResponse(wrapperspb.String(all)), s.Err()
 	}))
-	mux.Handle("/t.T/Both", connect.NewBidiStreamHandler("/t.T/Both", func(_ context.Context, s *connect.BidiStream[stringMsg, stringMsg]) error {
+	mux.Handle("/t.T/Both", connect.NewBidiStreamHandler("/t.T/Both", func(
+		_ context.Context, s *connect.BidiStream[stringMsg, stringMsg],
+	) error {
 		for {
 			m, err := s.Receive()
 			if errors.Is(err, io.EOF) {
@@ -82,14 +90,16 @@ func TestGRPCUnaryAndStreamingCalls(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
 	clientFor := func(method string) *connect.Client[stringMsg, stringMsg] {
-		return connect.NewClient[stringMsg, stringMsg](newH2CClient(t), tp.url+"/function/fib/t.T/"+method, connect.WithGRPC())
+		return connect.NewClient[stringMsg, stringMsg](newH2CClient(t), tp.url+"/function/fib/t.T/"+method,
+			connect.WithGRPC())
 	}
 
 	resp, err := clientFor("Unary").CallUnary(ctx, connect.NewRequest(wrapperspb.String("you")))
 	if err != nil || resp.Msg.GetValue() != "hello you" || resp.Trailer().Get("X-Late") != "1" {
 		t.Errorf("unary: %v, %v", resp, err)
 	}
-	if _, err := clientFor("Unary").CallUnary(ctx, connect.NewRequest(wrapperspb.String("fail"))); connect.CodeOf(err) != connect.CodeFailedPrecondition {
+	if _, err := clientFor("Unary").CallUnary(ctx,
+		connect.NewRequest(wrapperspb.String("fail"))); connect.CodeOf(err) != connect.CodeFailedPrecondition {
 		t.Errorf("an error of the function came as %v", err)
 	}
 
@@ -139,8 +149,10 @@ func TestGRPCUnaryAndStreamingCalls(t *testing.T) {
 func TestGRPCToHTTP1FunctionIsUnavailable(t *testing.T) {
 	t.Parallel()
 	tp := startProxy(t, startFunction(t, func(http.ResponseWriter, *http.Request) {}))
-	client := connect.NewClient[stringMsg, stringMsg](newH2CClient(t), tp.url+"/function/fib/t.T/Unary", connect.WithGRPC())
-	if _, err := client.CallUnary(t.Context(), connect.NewRequest(wrapperspb.String("you"))); connect.CodeOf(err) != connect.CodeUnavailable {
+	client := connect.NewClient[stringMsg, stringMsg](newH2CClient(t), tp.url+"/function/fib/t.T/Unary",
+		connect.WithGRPC())
+	if _, err := client.CallUnary(t.Context(),
+		connect.NewRequest(wrapperspb.String("you"))); connect.CodeOf(err) != connect.CodeUnavailable {
 		t.Errorf("%v", err)
 	}
 	tp.waitForIdle(t)

@@ -28,7 +28,9 @@ func (f *Forwarder) serveHTTP(w http.ResponseWriter, r *http.Request, x *exchang
 
 // attemptRequest sends the request and relays the response. It returns true if no response arrived and the
 // request should be retried on the replica that x now holds.
-func (f *Forwarder) attemptRequest(ctx context.Context, w http.ResponseWriter, r *http.Request, x *exchange) (retry bool) {
+func (f *Forwarder) attemptRequest(
+	ctx context.Context, w http.ResponseWriter, r *http.Request, x *exchange,
+) (retry bool) {
 	conn, stopWatch, err := f.sendHeader(ctx, r, x)
 	if err != nil {
 		f.writeError(w, x, err)
@@ -49,8 +51,10 @@ func (f *Forwarder) attemptRequest(ctx context.Context, w http.ResponseWriter, r
 		finishUpload = f.startUpload(r, x, conn)
 		defer finishUpload()
 	}
-	resp, err = conn.ReadResponse(func(info *http.Response) { relayInformational(w, r, info) }) //nolint:bodyclose // Close would drain the body
-	if err != nil && x.reuse != upstream.ReuseIfReliable && upstream.ClosedBeforeResponse(conn, x.failureCause(ctx, err)) && x.prepareRetry(ctx, err) {
+	//nolint:bodyclose // Close would drain the body
+	resp, err = conn.ReadResponse(func(info *http.Response) { relayInformational(w, r, info) })
+	if err != nil && x.reuse != upstream.ReuseIfReliable &&
+		upstream.ClosedBeforeResponse(conn, x.failureCause(ctx, err)) && x.prepareRetry(ctx, err) {
 		return true
 	}
 	if err == nil {
@@ -127,7 +131,9 @@ func (x *exchange) replicaIsLeaving(ctx context.Context) bool {
 
 // sendHeader connects and writes the request header, unless Call.Sent already did. For stopWatch, see
 // watchConn.
-func (f *Forwarder) sendHeader(ctx context.Context, r *http.Request, x *exchange) (conn upstream.Exchange, stopWatch func() bool, err error) {
+func (f *Forwarder) sendHeader(
+	ctx context.Context, r *http.Request, x *exchange,
+) (conn upstream.Exchange, stopWatch func() bool, err error) {
 	conn, x.Sent = x.Sent, nil
 	if conn != nil {
 		return conn, x.watchConn(ctx, r, conn), nil

@@ -60,7 +60,8 @@ func TestCallerIdleTimeoutAppliesToUploadPauses(t *testing.T) {
 	}
 	p.forwarder.CallerIdleTimeout = 100 * time.Millisecond
 	status, body := p.postWithPauses(t, 1, 0)
-	if status != 408 || !strings.Contains(body, "SlimFaas/CallerIdleTimeout") || !strings.Contains(body, "EDGE_CALLER_IDLE_TIMEOUT") {
+	if status != 408 || !strings.Contains(body, "SlimFaas/CallerIdleTimeout") ||
+		!strings.Contains(body, "EDGE_CALLER_IDLE_TIMEOUT") {
 		t.Errorf("a pause that is too long: %d %s", status, body)
 	}
 	p.timeout = time.Second // the header timeout must not count the caller's pauses
@@ -101,7 +102,9 @@ func TestCallerIdleTimeoutAppliesToHTTP2Downloads(t *testing.T) {
 		if c.wantComplete {
 			notify.Pause(t.Context(), c.pause)
 		} else {
-			testkit.Eventually(t, 10*time.Second, "the stalled caller is disconnected", func() bool { return p.tracker.Open() == 0 })
+			testkit.Eventually(t, 10*time.Second, "the stalled caller is disconnected", func() bool {
+				return p.tracker.Open() == 0
+			})
 		}
 		n, err := io.Copy(io.Discard, resp.Body)
 		_ = resp.Body.Close()

@@ -33,7 +33,9 @@ func TestEarlyResponseKeepsConnectionOrAnnouncesClose(t *testing.T) {
 		{"a short body sent after the response", startRawFunction(t, hangsUp), 10, never, true},
 		{"a body larger than the socket buffers", startFunction(t, respondsEarly), 32 << 20, 0, false},
 		{"a function that hangs up", startRawFunction(t, hangsUp), 100_000, time.Millisecond, true},
-		{"no response", startRawFunction(t, func(_ net.Conn, r *bufio.Reader) { readHeaderLines(r) }), 10, 10 * time.Millisecond, true},
+		{"no response", startRawFunction(t, func(_ net.Conn, r *bufio.Reader) {
+			readHeaderLines(r)
+		}), 10, 10 * time.Millisecond, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()

@@ -57,7 +57,8 @@ func TestResponseEndsWithoutDeclaredTrailer(t *testing.T) {
 	t.Parallel()
 	p := startProxy(t, startRawFunction(t, func(c net.Conn, r *bufio.Reader) {
 		readHeaderLines(r)
-		_, _ = io.WriteString(c, "HTTP/1.1 200 OK\r\nTrailer: X-Late\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n0\r\n\r\n")
+		_, _ = io.WriteString(c,
+			"HTTP/1.1 200 OK\r\nTrailer: X-Late\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n0\r\n\r\n")
 	}))
 	for _, client := range []*http.Client{testkit.Client, newH2CClient(t)} {
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
@@ -82,7 +83,9 @@ func TestEarlyHintsAreRelayed(t *testing.T) {
 		w.WriteHeader(http.StatusOK)
 	}))
 	var hints []string
-	ctx := httptrace.WithClientTrace(t.Context(), &httptrace.ClientTrace{Got1xxResponse: func(code int, h textproto.MIMEHeader) error {
+	ctx := httptrace.WithClientTrace(t.Context(), &httptrace.ClientTrace{Got1xxResponse: func(
+		code int, h textproto.MIMEHeader,
+	) error {
 		hints = append(hints, fmt.Sprint(code, h.Get("Link")))
 		return nil
 	}})

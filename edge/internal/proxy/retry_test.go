@@ -64,7 +64,8 @@ func TestNonIdempotentRequestsAvoidReuseAfterFailure(t *testing.T) {
 			resp, _ := p.sendRaw(t, "POST", request)
 			statuses = append(statuses, resp.StatusCode)
 		}
-		if want := []int{200, 502, 200, 200, 200, 200, 200, 200, 200, 200}; !slices.Equal(statuses, want) || requests.Load() != 10 {
+		if want := []int{200, 502, 200, 200, 200, 200, 200, 200, 200, 200}; !slices.Equal(statuses, want) ||
+			requests.Load() != 10 {
 			t.Errorf("%.5s: %v after %d requests, want %v after 10", request, statuses, requests.Load(), want)
 		}
 	}

@@ -107,7 +107,9 @@ func (s *SteppedCall) Begin() http.ResponseWriter {
 
 // AppendRequest appends to b the request to send to the call's replica, and returns its connection reuse
 // policy. repeated indicates that r equals the previous request except for the content of its body.
-func (s *SteppedCall) AppendRequest(b []byte, r *http.Request, c *Call, repeated bool) (_ []byte, want upstream.ReusePolicy) {
+func (s *SteppedCall) AppendRequest(
+	b []byte, r *http.Request, c *Call, repeated bool,
+) (_ []byte, want upstream.ReusePolicy) {
 	x, last, lease := &s.x, &s.lastRequest, c.First
 	if spec := lease.Function.Spec(); !repeated || spec != last.spec || lease.Address != last.address {
 		*x = exchange{Call: *c, lease: lease, inbound: r, inlineBody: http1.BodyOf(r)}
@@ -153,6 +155,7 @@ func (s *SteppedCall) AppendResponse(b, received []byte, now time.Time) ([]byte,
 
 // matches reports whether the cached header is valid for the received response.
 func (h *responseHeaderCache) matches(received []byte, x *exchange, now time.Time) bool {
-	return len(h.received) > 0 && bytes.HasPrefix(received, h.received) && x.OnResponse == nil && h.rewriter == x.rewriter &&
+	return len(h.received) > 0 && bytes.HasPrefix(received, h.received) && x.OnResponse == nil &&
+		h.rewriter == x.rewriter &&
 		h.dateUnix == now.Unix() && maps.EqualFunc(h.preset, x.respHeader, slices.Equal)
 }

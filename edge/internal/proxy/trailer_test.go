@@ -21,7 +21,8 @@ func TestRequestTrailersAreFilteredAndForwarded(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	if _, err := io.WriteString(conn, "POST /function/fib HTTP/1.1\r\nHost: e\r\nTransfer-Encoding: chunked\r\nTrailer: X-Sum, X-Forwarded-For, SlimFaas-Try-Number\r\n\r\n"+
+	if _, err := io.WriteString(conn, "POST /function/fib HTTP/1.1\r\nHost: e\r\nTransfer-Encoding: chunked\r\n"+
+		"Trailer: X-Sum, X-Forwarded-For, SlimFaas-Try-Number\r\n\r\n"+
 		"3\r\nabc\r\n0\r\nX-Sum: 7\r\nX-Forwarded-For: 10.0.0.1\r\nSlimFaas-Try-Number: 1\r\nX-Unannounced: 1\r\n\r\n"); err != nil {
 		t.Fatal(err)
 	}

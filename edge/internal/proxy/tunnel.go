@@ -33,7 +33,9 @@ func upgradeProtocols(r *http.Request) string {
 
 // runTunnel copies bytes in both directions after the function has switched protocols, until either side
 // closes or ctx is canceled.
-func runTunnel(ctx context.Context, w http.ResponseWriter, resp *http.Response, conn upstream.Exchange, stream *idleStream) {
+func runTunnel(
+	ctx context.Context, w http.ResponseWriter, resp *http.Response, conn upstream.Exchange, stream *idleStream,
+) {
 	var handshake bytes.Buffer
 	handshake.WriteString("HTTP/1.1 101 Switching Protocols\r\n")
 	out := w.Header()

@@ -81,7 +81,9 @@ func (s *Set) ownersOf(addr netip.Addr) []addressOwner {
 // Trusts reports whether a caller at addr is internal to the function. That holds for job runs and replicas
 // of Trusted functions in the same namespace, or in any namespace if namespaces trust each other.
 func (f *Function) Trusts(addr netip.Addr) bool {
-	return slices.ContainsFunc(f.set.ownersOf(addr), func(n addressOwner) bool { return n.trusted && f.sharesNamespace(n) })
+	return slices.ContainsFunc(f.set.ownersOf(addr), func(n addressOwner) bool {
+		return n.trusted && f.sharesNamespace(n)
+	})
 }
 
 // Trusts reports whether addr belongs to a replica of any Trusted function or to any job run.

@@ -17,7 +17,8 @@ func TestCallerIsIdentifiedByAddress(t *testing.T) {
 	s := replica.NewSet(load.NewTracker())
 	apply := func(name, namespace string, crossNamespace bool, replicas ...*wire.Replica) {
 		s.Apply(&wire.FunctionRecord{
-			Name: name, Namespace: namespace, Version: &wire.Version{Epoch: 1, Seq: 1}, Replicas: replicas, TrustsOtherNamespaces: crossNamespace,
+			Name: name, Namespace: namespace, Version: &wire.Version{Epoch: 1, Seq: 1}, Replicas: replicas,
+			TrustsOtherNamespaces: crossNamespace,
 		}, &function.Specification{})
 	}
 	onNode, ended := newReplica(2, ready), newReplica(3, wire.ReplicaState_REPLICA_STATE_GONE)

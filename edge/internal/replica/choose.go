@@ -87,7 +87,8 @@ func (f *Function) tryLease(r *Replica, kind load.Kind, enforceWarmup bool) (*Le
 		}
 	}
 	call, open := f.load.Begin(&r.shared.load, kind)
-	if !r.shared.isUsable() || enforceWarmup && (r.shared.warmingUp.Load() && open > f.warmupLimit() || !r.shared.admitTrial()) {
+	if !r.shared.isUsable() ||
+		enforceWarmup && (r.shared.warmingUp.Load() && open > f.warmupLimit() || !r.shared.admitTrial()) {
 		call.End()
 		f.releaseSlots(r.shared, slots)
 		if holdsDialPermit {
@@ -214,7 +215,8 @@ func suspicionDuration(n int32) time.Duration {
 func (l *Lease) markSuspected() {
 	s := l.shared
 	until, now := s.suspectedUntil.Load(), time.Now()
-	if now.UnixNano() >= until && s.suspectedUntil.CompareAndSwap(until, now.Add(suspicionDuration(s.suspicions.Load()+1)).UnixNano()) {
+	if now.UnixNano() >= until &&
+		s.suspectedUntil.CompareAndSwap(until, now.Add(suspicionDuration(s.suspicions.Load()+1)).UnixNano()) {
 		s.suspicions.Add(1)
 		l.Function.set.suspicions.Add(1)
 	}

@@ -75,7 +75,9 @@ func TestFailingReplicaIsAvoidedAndRetriedWithBackoff(t *testing.T) {
 			t.Errorf("after three it gets %d of 10; %d suspicions", got, s.Suspicions())
 		}
 		// Single trial calls follow at growing intervals.
-		for i, pause := range []time.Duration{time.Second, 2 * time.Second, 4 * time.Second, 8 * time.Second, 16 * time.Second, 30 * time.Second, 30 * time.Second} {
+		for i, pause := range []time.Duration{
+			time.Second, 2 * time.Second, 4 * time.Second, 8 * time.Second, 16 * time.Second, 30 * time.Second, 30 * time.Second,
+		} {
 			time.Sleep(pause - time.Millisecond)
 			early := distributeCalls(t, f, 10)["fn-fib-1"]
 			time.Sleep(2 * time.Millisecond)

@@ -123,7 +123,8 @@ func (f *Function) HasFullBacklog() bool {
 
 // timedOutRecently reports whether the replica has lately neither accepted nor refused a connection in time.
 func (r *Replica) timedOutRecently() bool {
-	return r.shared.dials.lastTimeout.Load() > time.Now().Add(-timeoutMemory).UnixNano() && r.Usable() && r.shared.refusingSince.Load() == 0
+	return r.shared.dials.lastTimeout.Load() > time.Now().Add(-timeoutMemory).UnixNano() && r.Usable() &&
+		r.shared.refusingSince.Load() == 0
 }
 
 // FullReplicas lists the replicas that this edge has reached before, and whose dials have lately timed out.

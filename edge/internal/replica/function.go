@@ -69,7 +69,10 @@ type hint struct {
 }
 
 func newFunction(name string, s *Set) *Function {
-	f := &Function{name: name, set: s, load: s.loads.Function(name), states: map[string]*replicaState{}, departed: map[string]time.Time{}}
+	f := &Function{
+		name: name, set: s, load: s.loads.Function(name), states: map[string]*replicaState{},
+		departed: map[string]time.Time{},
+	}
 	f.view.Store(&view{record: &wire.FunctionRecord{Name: name}, spec: &function.Specification{}})
 	return f
 }
@@ -228,7 +231,10 @@ func (f *Function) dropHint(key string) {
 func (f *Function) rebuildView(rec *wire.FunctionRecord, spec *function.Specification) {
 	old := f.view.Load()
 	cold := old.record.GetVersion() != nil && !slices.ContainsFunc(old.replicas, (*Replica).Usable)
-	next := &view{record: rec, spec: spec, crashLoopFrom: f.crashes.observe(time.Now(), rec), lastStartCrashed: f.crashes.lastStartCrashed, crashDetail: f.crashes.lastDetail}
+	next := &view{
+		record: rec, spec: spec, crashLoopFrom: f.crashes.observe(time.Now(), rec),
+		lastStartCrashed: f.crashes.lastStartCrashed, crashDetail: f.crashes.lastDetail,
+	}
 	next.history = old.history.withRecord(rec, time.Now())
 	live := map[string]*replicaState{}
 	add := func(r *wire.Replica, from *hint) {
@@ -263,7 +269,9 @@ func (f *Function) rebuildView(rec *wire.FunctionRecord, spec *function.Specific
 		add(r, nil)
 	}
 	now := time.Now()
-	f.hints = slices.DeleteFunc(f.hints, func(s hint) bool { return now.After(s.expiry) || live[incarnationKeyOf(s.replica)] != nil })
+	f.hints = slices.DeleteFunc(f.hints, func(s hint) bool {
+		return now.After(s.expiry) || live[incarnationKeyOf(s.replica)] != nil
+	})
 	for i := range f.hints {
 		add(f.hints[i].replica, &f.hints[i])
 	}
@@ -289,5 +297,7 @@ func (f *Function) rebuildView(rec *wire.FunctionRecord, spec *function.Specific
 func (f *Function) WokeWithin(window time.Duration) bool {
 	since := time.Now().Add(-window).UnixNano()
 	ready := f.Ready()
-	return len(ready) > 0 && !slices.ContainsFunc(ready, func(r *Replica) bool { return r.shared.usableSince.Load() < since })
+	return len(ready) > 0 && !slices.ContainsFunc(ready, func(r *Replica) bool {
+		return r.shared.usableSince.Load() < since
+	})
 }

@@ -33,7 +33,9 @@ func (a *expectedRuns) update(now time.Time, previous *view, jobs map[string]*vi
 				continue
 			}
 			until = max(until, a.until.Load())
-			if previous == nil || !slices.ContainsFunc(previous.record.GetReplicas(), func(r *wire.Replica) bool { return r.GetName() == run.GetName() }) {
+			if previous == nil || !slices.ContainsFunc(previous.record.GetReplicas(), func(r *wire.Replica) bool {
+				return r.GetName() == run.GetName()
+			}) {
 				until = now.Add(runAddressTimeout).UnixNano()
 			}
 		}

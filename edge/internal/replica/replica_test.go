@@ -65,7 +65,8 @@ func openOnDraining(f *replica.Function) map[string]int {
 // Six open leases on three ready replicas are two each.
 func TestLeasesAreSpreadEvenly(t *testing.T) {
 	t.Parallel()
-	_, f := newSet(t, newRecord(1, 1, newReplica(1, ready), newReplica(2, ready), newReplica(3, ready), newReplica(4, pending)))
+	_, f := newSet(t,
+		newRecord(1, 1, newReplica(1, ready), newReplica(2, ready), newReplica(3, ready), newReplica(4, pending)))
 	got := map[string]int{}
 	for range 6 {
 		lease, ok := f.Choose(load.Sync, nil)
@@ -125,7 +126,8 @@ func TestUsabilityFollowsReplicaState(t *testing.T) {
 	noLongerReady.WasReady = true
 	noPort := newReplica(7, ready)
 	noPort.Ports = nil
-	_, f := newSet(t, newRecord(1, 1, newReplica(1, ready), newReplica(2, starting), newReplica(3, draining), newReplica(4, gone), newReplica(5, pending), noLongerReady, noPort))
+	_, f := newSet(t, newRecord(1, 1, newReplica(1, ready), newReplica(2, starting), newReplica(3, draining),
+		newReplica(4, gone), newReplica(5, pending), noLongerReady, noPort))
 	var names []string
 	for _, r := range f.Ready() {
 		names = append(names, r.Name)

@@ -165,7 +165,8 @@ func (s *Set) SlotReport(full bool) []*wire.FunctionSlots {
 
 func equalSlots(a, b []*wire.Slots) bool {
 	return slices.EqualFunc(a, b, func(a, b *wire.Slots) bool {
-		return a.GetReplica() == b.GetReplica() && a.GetInstance() == b.GetInstance() && a.GetHeld() == b.GetHeld() && a.GetWanted() == b.GetWanted()
+		return a.GetReplica() == b.GetReplica() && a.GetInstance() == b.GetInstance() && a.GetHeld() == b.GetHeld() &&
+			a.GetWanted() == b.GetWanted()
 	})
 }
 

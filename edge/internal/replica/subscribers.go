@@ -69,7 +69,9 @@ func (x *eventIndex) countNamespace(f *Function, after *view) {
 
 func (x *eventIndex) setSubscribed(f *Function, event string, subscribed bool) {
 	all := x.lookup(event)
-	i, found := slices.BinarySearchFunc(all, f.name, func(g *Function, name string) int { return cmp.Compare(g.name, name) })
+	i, found := slices.BinarySearchFunc(all, f.name, func(g *Function, name string) int {
+		return cmp.Compare(g.name, name)
+	})
 	switch {
 	case found == subscribed:
 	case subscribed:

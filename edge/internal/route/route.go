@@ -118,29 +118,78 @@ var (
 
 // patterns are tried in order, and the first match wins.
 var patterns = []pattern{
-	{family: Function, endpoint: "/function/{functionName}/{**functionPath}", literal: "function", params: 1, tail: true, methods: anyMethod, anyOtherMethod: true, function: true},
-	{family: AsyncFunction, endpoint: "/async-function/{functionName}/{**functionPath}", literal: "async-function", params: 1, tail: true, methods: anyMethod, anyOtherMethod: true, function: true},
-	{family: AsyncCallback, endpoint: "/async-function-callback/{functionName}/{elementId}/{status}", literal: "async-function-callback", params: 3, methods: []string{"POST"}, function: true},
-	{family: PublishEvent, endpoint: "/publish-event/{eventName}/{**functionPath}", literal: "publish-event", params: 1, tail: true, methods: anyMethod, anyOtherMethod: true, keyed: true},
-	{family: WakeFunction, endpoint: "/wake-function/{functionName}", literal: "wake-function", params: 1, methods: []string{"GET", "POST"}, keyed: true},
-	{family: WakeFunctions, endpoint: "/wake-functions", literal: "wake-functions", methods: []string{"GET", "POST"}, keyed: true},
-	{family: StatusFunction, endpoint: "/status-function/{functionName}", literal: "status-function", params: 1, methods: getOrHead},
+	{
+		family: Function, endpoint: "/function/{functionName}/{**functionPath}", literal: "function", params: 1, tail: true,
+		methods: anyMethod, anyOtherMethod: true, function: true,
+	},
+	{
+		family: AsyncFunction, endpoint: "/async-function/{functionName}/{**functionPath}", literal: "async-function",
+		params: 1, tail: true, methods: anyMethod, anyOtherMethod: true, function: true,
+	},
+	{
+		family: AsyncCallback, endpoint: "/async-function-callback/{functionName}/{elementId}/{status}",
+		literal: "async-function-callback", params: 3, methods: []string{"POST"}, function: true,
+	},
+	{
+		family: PublishEvent, endpoint: "/publish-event/{eventName}/{**functionPath}", literal: "publish-event", params: 1,
+		tail: true, methods: anyMethod, anyOtherMethod: true, keyed: true,
+	},
+	{
+		family: WakeFunction, endpoint: "/wake-function/{functionName}", literal: "wake-function", params: 1,
+		methods: []string{"GET", "POST"}, keyed: true,
+	},
+	{
+		family: WakeFunctions, endpoint: "/wake-functions", literal: "wake-functions",
+		methods: []string{"GET", "POST"}, keyed: true,
+	},
+	{
+		family: StatusFunction, endpoint: "/status-function/{functionName}", literal: "status-function", params: 1,
+		methods: getOrHead,
+	},
 	{family: StatusFunctions, endpoint: "/status-functions", literal: "status-functions", methods: getOrHead},
 	{family: StatusStream, endpoint: "/status-functions-stream", literal: "status-functions-stream", methods: get},
-	{family: AsyncResult, endpoint: "/async-calls/{elementId}/result", literal: "async-calls", params: 1, suffix: "result", methods: get},
-	{family: AsyncDetails, endpoint: "/async-calls/{elementId}/details", literal: "async-calls", params: 1, suffix: "details", methods: get, operator: true},
-	{family: AsyncCall, endpoint: "/async-calls/{elementId}", literal: "async-calls", params: 1, methods: []string{"GET", "DELETE"}},
+	{
+		family: AsyncResult, endpoint: "/async-calls/{elementId}/result", literal: "async-calls", params: 1,
+		suffix: "result", methods: get,
+	},
+	{
+		family: AsyncDetails, endpoint: "/async-calls/{elementId}/details", literal: "async-calls", params: 1,
+		suffix: "details", methods: get, operator: true,
+	},
+	{
+		family: AsyncCall, endpoint: "/async-calls/{elementId}", literal: "async-calls", params: 1,
+		methods: []string{"GET", "DELETE"},
+	},
 	{family: AsyncCalls, endpoint: "/async-calls", literal: "async-calls", methods: []string{"GET", "DELETE"},
 		operator: true, queue: true},
-	{family: ExplainJob, endpoint: "/explain/job/{functionName}", literal: "explain", params: 2, methods: get, operator: true},
-	{family: Explain, endpoint: "/explain/{functionName}", literal: "explain", params: 1, methods: getOrHead, operator: true},
+	{
+		family: ExplainJob, endpoint: "/explain/job/{functionName}", literal: "explain", params: 2, methods: get,
+		operator: true,
+	},
+	{
+		family: Explain, endpoint: "/explain/{functionName}", literal: "explain", params: 1, methods: getOrHead,
+		operator: true,
+	},
 	{family: Logs, endpoint: "/logs/{functionName}", literal: "logs", params: 1, methods: get, operator: true},
-	{family: Scale, endpoint: "/scale/{functionName}", literal: "scale", params: 1, methods: []string{"PUT"}, operator: true},
-	{family: Restart, endpoint: "/restart/{functionName}", literal: "restart", params: 1, methods: []string{"POST"}, operator: true},
-	{family: Pause, endpoint: "/pause/{functionName}", literal: "pause", params: 1, methods: []string{"PUT", "DELETE"}, operator: true},
-	{family: KeepAwake, endpoint: "/keep-awake", literal: "keep-awake", methods: []string{"GET", "PUT", "DELETE"}, operator: true},
+	{
+		family: Scale, endpoint: "/scale/{functionName}", literal: "scale", params: 1, methods: []string{"PUT"},
+		operator: true,
+	},
+	{
+		family: Restart, endpoint: "/restart/{functionName}", literal: "restart", params: 1, methods: []string{"POST"},
+		operator: true,
+	},
+	{
+		family: Pause, endpoint: "/pause/{functionName}", literal: "pause", params: 1, methods: []string{"PUT", "DELETE"},
+		operator: true,
+	},
+	{
+		family: KeepAwake, endpoint: "/keep-awake", literal: "keep-awake", methods: []string{"GET", "PUT", "DELETE"},
+		operator: true,
+	},
 	{family: Cluster, endpoint: "/cluster", literal: "cluster", methods: getOrHead, operator: true},
-	{family: DeadLetters, endpoint: "/dead-letters/{functionName}/{**path}", literal: "dead-letters", params: 1, tail: true,
+	{family: DeadLetters, endpoint: "/dead-letters/{functionName}/{**path}", literal: "dead-letters",
+		params: 1, tail: true,
 		methods: []string{"GET", "POST", "DELETE"}, operator: true, queue: true},
 	{family: Activity, endpoint: "/activity/{functionName}", literal: "activity", params: 1, methods: get, operator: true},
 	ofQueue(AllDeadLetters, "dead-letters", 0),
@@ -149,18 +198,36 @@ var patterns = []pattern{
 		operator: true, queue: true},
 	ofQueue(History, "history", 0), ofQueue(History, "history", 1),
 	ofQueue(Savings, "savings", 0), ofQueue(Savings, "savings", 1),
-	{family: Debug, endpoint: "/debug/{**path}", literal: "debug", tail: true, methods: []string{"GET", "POST"}, operator: true},
+	{
+		family: Debug, endpoint: "/debug/{**path}", literal: "debug", tail: true, methods: []string{"GET", "POST"},
+		operator: true,
+	},
 	{family: Live, endpoint: "/live", literal: "live", methods: get, operator: true},
 	{family: DashboardFile, endpoint: "/front/{**path}", literal: "front", tail: true, methods: getOrHead, private: true},
 	{family: Worker, endpoint: "/ws", literal: "ws", methods: get, private: true},
 	{family: Health, literal: "health", exact: true, methods: anyMethod},
 	{family: Ready, literal: "ready", exact: true, methods: anyMethod},
 	{family: Metrics, literal: "metrics", methods: getOrHead},
-	{family: JobLogs, endpoint: "/job/{functionName}/{elementId}/logs", literal: "job", params: 2, suffix: "logs", methods: get, operator: true},
-	{family: JobRun, endpoint: "/job/{functionName}/{elementId}", literal: "job", params: 2, methods: []string{"GET", "DELETE"}, keyed: true, private: true},
-	{family: Job, endpoint: "/job/{functionName}", literal: "job", params: 1, methods: []string{"GET", "POST"}, keyed: true, private: true},
-	{family: JobSchedule, endpoint: "/job-schedules/{functionName}/{id}", literal: "job-schedules", params: 2, methods: []string{"DELETE"}, keyed: true, private: true},
-	{family: JobSchedules, endpoint: "/job-schedules/{functionName}", literal: "job-schedules", params: 1, methods: []string{"GET", "POST"}, keyed: true, private: true},
+	{
+		family: JobLogs, endpoint: "/job/{functionName}/{elementId}/logs", literal: "job", params: 2, suffix: "logs",
+		methods: get, operator: true,
+	},
+	{
+		family: JobRun, endpoint: "/job/{functionName}/{elementId}", literal: "job", params: 2,
+		methods: []string{"GET", "DELETE"}, keyed: true, private: true,
+	},
+	{
+		family: Job, endpoint: "/job/{functionName}", literal: "job", params: 1, methods: []string{"GET", "POST"},
+		keyed: true, private: true,
+	},
+	{
+		family: JobSchedule, endpoint: "/job-schedules/{functionName}/{id}", literal: "job-schedules", params: 2,
+		methods: []string{"DELETE"}, keyed: true, private: true,
+	},
+	{
+		family: JobSchedules, endpoint: "/job-schedules/{functionName}", literal: "job-schedules", params: 1,
+		methods: []string{"GET", "POST"}, keyed: true, private: true,
+	},
 	{family: JobsStatus, endpoint: "/jobs/status", literal: "jobs", suffix: "status", methods: get, private: true},
 	{family: JobsStatus, endpoint: "/jobs/status", literal: "status-jobs", methods: get, private: true},
 	ofQueue(Data, "data", 0),
@@ -296,7 +363,8 @@ func (r Route) Prefix() string {
 		return "/"
 	}
 	const start = "/function/"
-	if end := len(start) + len(r.Name); len(r.path) >= end && r.path[:len(start)] == start && r.path[len(start):end] == r.Name {
+	if end := len(start) + len(r.Name); len(r.path) >= end && r.path[:len(start)] == start &&
+		r.path[len(start):end] == r.Name {
 		return r.path[:end] // avoids an allocation
 	}
 	return start + r.Name

@@ -86,7 +86,8 @@ func TestParse(t *testing.T) {
 			continue
 		}
 		if got.Name != c.name || got.Rest != c.rest || got.Query != c.query {
-			t.Errorf("%s: name %q rest %q query %q, want %q %q %q", c.target, got.Name, got.Rest, got.Query, c.name, c.rest, c.query)
+			t.Errorf("%s: name %q rest %q query %q, want %q %q %q",
+				c.target, got.Name, got.Rest, got.Query, c.name, c.rest, c.query)
 		}
 	}
 	cb := route.Parse("/async-function-callback/fib/0190/SUCCESS")
@@ -118,9 +119,13 @@ func FuzzParse(f *testing.F) {
 func TestParseForHost(t *testing.T) {
 	t.Parallel()
 	for target, want := range map[string]route.Route{
-		"/":                         {Family: route.Function, Name: "f", Rest: "/", ByHostName: true},
-		"/metrics?a=%2F":            {Family: route.Function, Name: "f", Rest: "/metrics", Query: "a=%2F", HasQuery: true, ByHostName: true},
-		"//function/other/x?":       {Family: route.Function, Name: "f", Rest: "//function/other/x", HasQuery: true, ByHostName: true},
+		"/": {Family: route.Function, Name: "f", Rest: "/", ByHostName: true},
+		"/metrics?a=%2F": {
+			Family: route.Function, Name: "f", Rest: "/metrics", Query: "a=%2F", HasQuery: true, ByHostName: true,
+		},
+		"//function/other/x?": {
+			Family: route.Function, Name: "f", Rest: "//function/other/x", HasQuery: true, ByHostName: true,
+		},
 		"http://app.example.com/a/": {Family: route.Function, Name: "f", Rest: "/a/", ByHostName: true},
 		"x":                         {},
 	} {
@@ -128,7 +133,8 @@ func TestParseForHost(t *testing.T) {
 			t.Errorf("%s: %+v, want %+v", target, got, want)
 		}
 	}
-	if a, b := route.ParseForHost("f", "/").Prefix(), route.Parse("/function/f/x").Prefix(); a != "/" || b != "/function/f" {
+	if a, b := route.ParseForHost("f", "/").Prefix(), route.Parse("/function/f/x").Prefix(); a != "/" ||
+		b != "/function/f" {
 		t.Errorf("prefixes %s, %s", a, b)
 	}
 

@@ -118,6 +118,8 @@ func (p prober) probeReplica(ctx context.Context, r *replica.Replica) error {
 	return p.Probe(ctx, r.Host, r.Port, probe.FromWire(r.Probe))
 }
 
-func newProber(dial func(ctx context.Context, network, address string) (net.Conn, error), connectTimeout time.Duration) prober {
+func newProber(
+	dial func(ctx context.Context, network, address string) (net.Conn, error), connectTimeout time.Duration,
+) prober {
 	return prober{probe.Prober{UserAgent: "slimfaas-edge-probe", Dial: dial, Connect: connectTimeout}}
 }

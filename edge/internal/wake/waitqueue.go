@@ -211,7 +211,9 @@ func (q *waitQueue) waitTimes(x *waiter) replica.WaitTimes {
 		return t
 	}
 	wantedAt, addressedAt := clamp(q.wantedAt), clamp(q.addressedAt)
-	return replica.WaitTimes{Wake: wantedAt.Sub(x.since), Start: max(0, addressedAt.Sub(wantedAt)), Probe: now.Sub(addressedAt)}
+	return replica.WaitTimes{
+		Wake: wantedAt.Sub(x.since), Start: max(0, addressedAt.Sub(wantedAt)), Probe: now.Sub(addressedAt),
+	}
 }
 
 // stopIfDone marks the queue as not running if there is nothing left to do, and reports whether it did.
@@ -263,7 +265,8 @@ func (q *waitQueue) hasOnlyDraining() bool {
 	draining := false
 	for _, r := range q.f.Record().GetReplicas() {
 		switch r.GetState() {
-		case wire.ReplicaState_REPLICA_STATE_PENDING, wire.ReplicaState_REPLICA_STATE_STARTING, wire.ReplicaState_REPLICA_STATE_READY:
+		case wire.ReplicaState_REPLICA_STATE_PENDING, wire.ReplicaState_REPLICA_STATE_STARTING,
+			wire.ReplicaState_REPLICA_STATE_READY:
 			return false
 		case wire.ReplicaState_REPLICA_STATE_DRAINING:
 			draining = true

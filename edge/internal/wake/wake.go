@@ -67,7 +67,8 @@ func New(o Options) *Waker {
 		o.Dial = (&net.Dialer{}).DialContext
 	}
 	return &Waker{
-		Options: o, slowProber: newProber(o.Dial, probeTimeout), fastProber: newProber(o.Dial, fastConnectTimeout), queues: map[*replica.Function]*waitQueue{},
+		Options: o, slowProber: newProber(o.Dial, probeTimeout), fastProber: newProber(o.Dial, fastConnectTimeout),
+		queues:  map[*replica.Function]*waitQueue{},
 		pending: quota.NewPool("requests that wait for a replica", int64(o.MaxTotal), o.Rule),
 	}
 }
@@ -128,7 +129,9 @@ func (w *Waker) Recheck(f *replica.Function) {
 // Acquire leases a usable replica of f. If there is none, it wakes the function and waits up to timeout,
 // counting the request against the caller's quota. It fails with quota.ErrCallerLimit, ctx's error, or one of
 // replica.ErrTooManyPending, ErrWaitTimeout, ErrGone, ErrInvalidConfig, ErrCrashLoop and ErrPaused.
-func (w *Waker) Acquire(ctx context.Context, f *replica.Function, caller quota.Caller, timeout time.Duration) (*replica.Lease, replica.WaitTimes, error) {
+func (w *Waker) Acquire(
+	ctx context.Context, f *replica.Function, caller quota.Caller, timeout time.Duration,
+) (*replica.Lease, replica.WaitTimes, error) {
 	return w.acquire(ctx, f, caller, timeout, false)
 }
 

@@ -51,7 +51,9 @@ func newFixture(t *testing.T) *fixture {
 	return newFixtureWithDialer(t, nil)
 }
 
-func newFixtureWithDialer(t *testing.T, dial func(ctx context.Context, network, address string) (net.Conn, error)) *fixture {
+func newFixtureWithDialer(
+	t *testing.T, dial func(ctx context.Context, network, address string) (net.Conn, error),
+) *fixture {
 	t.Helper()
 	fx := &fixture{tracker: load.NewTracker(), start: time.Now()}
 	fx.set = replica.NewSet(fx.tracker)
@@ -103,7 +105,9 @@ func (fx *fixture) setPublishError(err error) {
 }
 
 func newReplica(n int, state wire.ReplicaState) *wire.Replica {
-	return &wire.Replica{Name: fmt.Sprint("fn-fib-", n), Instance: "a", Host: "10.0.0.1", Ports: []uint32{uint32(8000 + n)}, State: state}
+	return &wire.Replica{
+		Name: fmt.Sprint("fn-fib-", n), Instance: "a", Host: "10.0.0.1", Ports: []uint32{uint32(8000 + n)}, State: state,
+	}
 }
 
 type acquireResult struct {
@@ -144,44 +148,46 @@ func TestWaking(t *testing.T) {
 			t.Errorf("%+v", res)
 		}
 	})
-	runInBubble(t, "pending requests share one wake, repeated with backoff until replicas are wanted", func(t *testing.T, fx *fixture) {
-		var calls []<-chan acquireResult
-		for range 3 {
-			calls = append(calls, fx.acquireAsync(t.Context(), time.Minute))
-			synctest.Wait() // so that they queue in this order
-		}
-		time.Sleep(3500 * time.Millisecond)
-		want := []int64{0, 50, 150, 350, 750, 1550, 2550}
-		if times := fx.takeWakeTimes(); fmt.Sprint(times) != fmt.Sprint(want) {
-			t.Errorf("wakes at %v ms, want %v", times, want)
-		}
-		fx.apply(1, 1, newReplica(1, pending))
-		time.Sleep(5 * time.Second)
-		if times := fx.takeWakeTimes(); len(times) != 0 {
-			t.Errorf("still waking a function that is wanted: %v", times)
-		}
-		fx.apply(1, 1, newReplica(1, starting)) // without a probe, only the orchestrator decides
-		time.Sleep(2 * time.Second)
-		fx.apply(1, 1, newReplica(1, ready))
-		first := <-calls[0]
-		if first.err != nil {
-			t.Fatal(first.err)
-		}
-		if w := first.waited; w.Wake != 3500*time.Millisecond || w.Start < 4900*time.Millisecond || w.Probe != 2*time.Second {
-			t.Errorf("waited %+v", w)
-		}
-		if s := first.waited.ServerTiming(); s != "wake;dur=3500.0, start;dur=5000.0, probe;dur=2000.0" {
-			t.Error(s)
-		}
-		first.lease.MarkResponded()
-		first.lease.End()
-		for _, c := range calls[1:] {
-			(<-c).lease.End()
-		}
-		if n := fx.tracker.Open(); n != 0 {
-			t.Errorf("%d open", n)
-		}
-	})
+	runInBubble(t, "pending requests share one wake, repeated with backoff until replicas are wanted",
+		func(t *testing.T, fx *fixture) {
+			var calls []<-chan acquireResult
+			for range 3 {
+				calls = append(calls, fx.acquireAsync(t.Context(), time.Minute))
+				synctest.Wait() // so that they queue in this order
+			}
+			time.Sleep(3500 * time.Millisecond)
+			want := []int64{0, 50, 150, 350, 750, 1550, 2550}
+			if times := fx.takeWakeTimes(); fmt.Sprint(times) != fmt.Sprint(want) {
+				t.Errorf("wakes at %v ms, want %v", times, want)
+			}
+			fx.apply(1, 1, newReplica(1, pending))
+			time.Sleep(5 * time.Second)
+			if times := fx.takeWakeTimes(); len(times) != 0 {
+				t.Errorf("still waking a function that is wanted: %v", times)
+			}
+			fx.apply(1, 1, newReplica(1, starting)) // without a probe, only the orchestrator decides
+			time.Sleep(2 * time.Second)
+			fx.apply(1, 1, newReplica(1, ready))
+			first := <-calls[0]
+			if first.err != nil {
+				t.Fatal(first.err)
+			}
+			if w := first.waited; w.Wake != 3500*time.Millisecond || w.Start < 4900*time.Millisecond ||
+				w.Probe != 2*time.Second {
+				t.Errorf("waited %+v", w)
+			}
+			if s := first.waited.ServerTiming(); s != "wake;dur=3500.0, start;dur=5000.0, probe;dur=2000.0" {
+				t.Error(s)
+			}
+			first.lease.MarkResponded()
+			first.lease.End()
+			for _, c := range calls[1:] {
+				(<-c).lease.End()
+			}
+			if n := fx.tracker.Open(); n != 0 {
+				t.Errorf("%d open", n)
+			}
+		})
 	runInBubble(t, "a record from an older epoch does not stop the wakes", func(t *testing.T, fx *fixture) {
 		fx.apply(1, 1)
 		fx.set.Apply(&wire.FunctionRecord{Name: "other", Version: &wire.Version{Epoch: 2, Seq: 1}}, &function.Specification{})
@@ -230,7 +236,8 @@ func TestWaking(t *testing.T) {
 			fx.apply(1, 1, r)
 			time.Sleep(time.Second)
 		}
-		if res := <-first; !errors.Is(res.err, replica.ErrCrashLoop) || res.elapsed < 30*time.Second || res.elapsed > 31*time.Second {
+		if res := <-first; !errors.Is(res.err, replica.ErrCrashLoop) || res.elapsed < 30*time.Second ||
+			res.elapsed > 31*time.Second {
 			t.Errorf("pending Acquire: %+v", res)
 		}
 		if res := <-fx.acquireAsync(t.Context(), time.Minute); !errors.Is(res.err, replica.ErrCrashLoop) || res.elapsed != 0 {
@@ -240,20 +247,21 @@ func TestWaking(t *testing.T) {
 			t.Errorf("AcquireDespiteCrashLoop: %v after %v", err, time.Since(fx.start))
 		}
 	})
-	runInBubble(t, "a call wakes a draining function and proceeds when the drain is canceled", func(t *testing.T, fx *fixture) {
-		fx.apply(1, 1, newReplica(1, ready))
-		fx.apply(1, 1, newReplica(1, draining)) // although the record still wants one replica
-		fx.start = time.Now()
-		c := fx.acquireAsync(t.Context(), time.Minute)
-		time.Sleep(60 * time.Millisecond)
-		if times := fx.takeWakeTimes(); fmt.Sprint(times) != "[0 50]" {
-			t.Errorf("wakes at %v", times)
-		}
-		fx.apply(1, 1, newReplica(1, ready))
-		if res := <-c; res.err != nil || res.elapsed != 60*time.Millisecond {
-			t.Errorf("%+v", res)
-		}
-	})
+	runInBubble(t, "a call wakes a draining function and proceeds when the drain is canceled",
+		func(t *testing.T, fx *fixture) {
+			fx.apply(1, 1, newReplica(1, ready))
+			fx.apply(1, 1, newReplica(1, draining)) // although the record still wants one replica
+			fx.start = time.Now()
+			c := fx.acquireAsync(t.Context(), time.Minute)
+			time.Sleep(60 * time.Millisecond)
+			if times := fx.takeWakeTimes(); fmt.Sprint(times) != "[0 50]" {
+				t.Errorf("wakes at %v", times)
+			}
+			fx.apply(1, 1, newReplica(1, ready))
+			if res := <-c; res.err != nil || res.elapsed != 60*time.Millisecond {
+				t.Errorf("%+v", res)
+			}
+		})
 	runInBubble(t, "a hint releases pending requests without a record", func(t *testing.T, fx *fixture) {
 		c := fx.acquireAsync(t.Context(), time.Minute)
 		time.Sleep(20 * time.Millisecond)
@@ -298,45 +306,47 @@ func TestWaking(t *testing.T) {
 			release <- struct{}{}
 		}
 	})
-	runInBubble(t, "requests over the per-function or total limit are rejected immediately", func(t *testing.T, fx *fixture) {
-		ctx, cancel := context.WithCancel(t.Context())
-		var calls []<-chan acquireResult
-		for range 5 {
-			calls = append(calls, fx.acquireAsync(ctx, time.Minute))
-		}
-		synctest.Wait()
-		if res := <-fx.acquireAsync(ctx, time.Minute); !errors.Is(res.err, replica.ErrTooManyPending) || res.elapsed != 0 {
-			t.Errorf("the sixth: %+v", res)
-		}
-		fx.set.Apply(&wire.FunctionRecord{Name: "other", Version: &wire.Version{Epoch: 1, Seq: 1}}, &function.Specification{})
-		other, _ := fx.set.Get("other")
-		for i := range 4 {
-			c := make(chan error, 1)
-			go func() {
-				_, _, err := fx.waker.Acquire(ctx, other, quota.Caller{}, time.Minute)
-				c <- err
-			}()
+	runInBubble(t, "requests over the per-function or total limit are rejected immediately",
+		func(t *testing.T, fx *fixture) {
+			ctx, cancel := context.WithCancel(t.Context())
+			var calls []<-chan acquireResult
+			for range 5 {
+				calls = append(calls, fx.acquireAsync(ctx, time.Minute))
+			}
 			synctest.Wait()
-			select {
-			case err := <-c:
-				if i < 3 || !errors.Is(err, replica.ErrTooManyPending) {
-					t.Errorf("%d: %v", i, err)
-				}
-			default:
-				if i == 3 {
-					t.Error("nine requests are pending with a limit of eight")
+			if res := <-fx.acquireAsync(ctx, time.Minute); !errors.Is(res.err, replica.ErrTooManyPending) || res.elapsed != 0 {
+				t.Errorf("the sixth: %+v", res)
+			}
+			fx.set.Apply(&wire.FunctionRecord{Name: "other", Version: &wire.Version{Epoch: 1, Seq: 1}},
+				&function.Specification{})
+			other, _ := fx.set.Get("other")
+			for i := range 4 {
+				c := make(chan error, 1)
+				go func() {
+					_, _, err := fx.waker.Acquire(ctx, other, quota.Caller{}, time.Minute)
+					c <- err
+				}()
+				synctest.Wait()
+				select {
+				case err := <-c:
+					if i < 3 || !errors.Is(err, replica.ErrTooManyPending) {
+						t.Errorf("%d: %v", i, err)
+					}
+				default:
+					if i == 3 {
+						t.Error("nine requests are pending with a limit of eight")
+					}
 				}
 			}
-		}
-		cancel()
-		for _, c := range calls {
-			<-c
-		}
-		synctest.Wait()
-		if n := fx.tracker.Open(); n != 0 {
-			t.Errorf("%d open", n)
-		}
-	})
+			cancel()
+			for _, c := range calls {
+				<-c
+			}
+			synctest.Wait()
+			if n := fx.tracker.Open(); n != 0 {
+				t.Errorf("%d open", n)
+			}
+		})
 	runInBubble(t, "deleting the function fails its pending requests", func(t *testing.T, fx *fixture) {
 		c := fx.acquireAsync(t.Context(), time.Minute)
 		synctest.Wait()
@@ -345,27 +355,28 @@ func TestWaking(t *testing.T) {
 			t.Errorf("%+v", res)
 		}
 	})
-	runInBubble(t, "explicit wakes are merged, end after thirty seconds, and keep a function awake", func(t *testing.T, fx *fixture) {
-		for range 10 {
-			fx.waker.Wake(fx.fn)
-		}
-		time.Sleep(100 * time.Millisecond)
-		if times := fx.takeWakeTimes(); fmt.Sprint(times) != "[0 50]" {
-			t.Errorf("wakes at %v", times)
-		}
-		time.Sleep(time.Minute)
-		times := fx.takeWakeTimes()
-		if n := len(times); n < 30 || times[n-1] > 30_100 {
-			t.Errorf("%d wakes, the last at %v ms", n, times[n-1])
-		}
-		fx.apply(1, 1, newReplica(1, ready))
-		for range 5 {
-			fx.waker.Wake(fx.fn)
-		}
-		if n := len(fx.takeWakeTimes()); n != 1 {
-			t.Errorf("%d wakes of a function that is awake", n)
-		}
-	})
+	runInBubble(t, "explicit wakes are merged, end after thirty seconds, and keep a function awake",
+		func(t *testing.T, fx *fixture) {
+			for range 10 {
+				fx.waker.Wake(fx.fn)
+			}
+			time.Sleep(100 * time.Millisecond)
+			if times := fx.takeWakeTimes(); fmt.Sprint(times) != "[0 50]" {
+				t.Errorf("wakes at %v", times)
+			}
+			time.Sleep(time.Minute)
+			times := fx.takeWakeTimes()
+			if n := len(times); n < 30 || times[n-1] > 30_100 {
+				t.Errorf("%d wakes, the last at %v ms", n, times[n-1])
+			}
+			fx.apply(1, 1, newReplica(1, ready))
+			for range 5 {
+				fx.waker.Wake(fx.fn)
+			}
+			if n := len(fx.takeWakeTimes()); n != 1 {
+				t.Errorf("%d wakes of a function that is awake", n)
+			}
+		})
 }
 
 // startingReplicaAt returns a starting replica with the given address and probe.
@@ -408,7 +419,9 @@ func TestEdgeProbesReleasePendingRequests(t *testing.T) {
 		}))
 		defer srv.Close()
 		c := fx.acquireAsync(t.Context(), 10*time.Second)
-		fx.apply(1, 1, startingReplicaAt(t, srv.Listener.Addr().String(), &wire.Probe{Kind: wire.ProbeKind_PROBE_KIND_HTTP, Path: "/health"}))
+		fx.apply(1, 1, startingReplicaAt(t, srv.Listener.Addr().String(), &wire.Probe{
+			Kind: wire.ProbeKind_PROBE_KIND_HTTP, Path: "/health",
+		}))
 		res := <-c
 		if res.err != nil {
 			t.Fatal(res.err)
@@ -432,7 +445,9 @@ func TestEdgeProbesReleasePendingRequests(t *testing.T) {
 		}))
 		defer srv.Close()
 		c := fx.acquireAsync(t.Context(), 10*time.Second)
-		fx.apply(1, 1, startingReplicaAt(t, srv.Listener.Addr().String(), &wire.Probe{Kind: wire.ProbeKind_PROBE_KIND_HTTP, Path: "/health"}))
+		fx.apply(1, 1, startingReplicaAt(t, srv.Listener.Addr().String(), &wire.Probe{
+			Kind: wire.ProbeKind_PROBE_KIND_HTTP, Path: "/health",
+		}))
 		res := <-c
 		if took := time.Since(start); res.err != nil || probes.Load() > 20 || took > 2*pathDelay {
 			t.Fatalf("%d probes in %v, %v", probes.Load(), took, res.err)

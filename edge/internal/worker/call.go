@@ -184,13 +184,17 @@ func (x *call) deadlineChan() <-chan time.Time {
 
 func (x *call) newFrame(t protocol.FrameType, payload []byte) outgoingMessage {
 	f := protocol.Frame{Type: t, ID: x.id, Length: int64(len(payload))}
-	return outgoingMessage{messageType: websocket.BinaryMessage, prefix: f.Append(make([]byte, 0, protocol.FrameHeaderSize)), body: payload}
+	return outgoingMessage{
+		messageType: websocket.BinaryMessage, prefix: f.Append(make([]byte, 0, protocol.FrameHeaderSize)), body: payload,
+	}
 }
 
 // startSyncCall sends the first frames of a sync call. If inline is set, body is complete and the request is
 // ended too.
 func (x *call) startSyncCall(request protocol.Request, body []byte, inline bool) {
-	frames := append(make([]outgoingMessage, 0, 3), outgoingMessage{messageType: websocket.BinaryMessage, prefix: request.StartFrame(x.id)})
+	frames := append(make([]outgoingMessage, 0, 3), outgoingMessage{
+		messageType: websocket.BinaryMessage, prefix: request.StartFrame(x.id),
+	})
 	body = append([]byte(nil), body...) // the caller reuses its buffer when the call ends
 	for ; len(body) > 0; body = body[min(len(body), chunkSize):] {
 		frames = append(frames, x.newFrame(protocol.RequestChunk, body[:min(len(body), chunkSize)]))

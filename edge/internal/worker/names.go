@@ -32,7 +32,8 @@ func ParseNames(items []string) (Names, error) {
 // checkAllowed returns "" if the holder's workers may register name, and otherwise the refusal to send them.
 func (n Names) checkAllowed(holder, name string) string {
 	for _, pattern := range n[holder] {
-		if prefix, wildcard := strings.CutSuffix(pattern, "*"); pattern == name || wildcard && strings.HasPrefix(name, prefix) {
+		if prefix, wildcard := strings.CutSuffix(pattern, "*"); pattern == name ||
+			wildcard && strings.HasPrefix(name, prefix) {
 			return ""
 		}
 	}

@@ -64,7 +64,8 @@ func (c *conn) admit(r *protocol.Registration) (refusal, retryReason string) {
 	case wire.WorkerVerdict_WORKER_VERDICT_WORKLOAD:
 		return fmt.Sprintf(protocol.RefusalWorkloadExists, r.OriginalName), ""
 	case wire.WorkerVerdict_WORKER_VERDICT_STORED_CALLS:
-		return fmt.Sprintf(protocol.RefusalWorkloadExists, r.OriginalName) + " It is absent, but its async calls or dead letters are still " +
+		return fmt.Sprintf(protocol.RefusalWorkloadExists,
+			r.OriginalName) + " It is absent, but its async calls or dead letters are still " +
 			"stored. Choose another name, or have an operator cancel the calls and purge the dead letters.", ""
 	case wire.WorkerVerdict_WORKER_VERDICT_CONFIGURATION:
 		return fmt.Sprintf(protocol.RefusalConfigMismatch, r.OriginalName), ""

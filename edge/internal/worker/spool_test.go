@@ -125,7 +125,8 @@ func TestSteadySlowCallerIsEvictedOnlyForOtherCalls(t *testing.T) {
 			began := time.Now()
 			writeResponse(t, s, 4<<20, hasOtherCalls)
 			took, err := time.Since(began), <-result
-			if hasOtherCalls() && (took > maxStall || !errors.Is(err, errSlowCaller)) || !hasOtherCalls() && !errors.Is(err, io.EOF) {
+			if hasOtherCalls() && (took > maxStall || !errors.Is(err, errSlowCaller)) ||
+				!hasOtherCalls() && !errors.Is(err, io.EOF) {
 				t.Errorf("with other calls: %t; writing took %v, and the caller got %v", hasOtherCalls(), took, err)
 			}
 		})

@@ -41,7 +41,8 @@ func checkDashboard(t *testing.T, container, name string) {
 			t.Errorf("%s: %s, expected %s", url, got, want)
 		}
 	}
-	if body := run(t, "", "curl", "-sS", dashboardURL+"/activity/"+name); !strings.Contains(body, `"Public":{"Port":30021}`) {
+	if body := run(t, "", "curl", "-sS", dashboardURL+"/activity/"+name); !strings.Contains(body,
+		`"Public":{"Port":30021}`) {
 		t.Errorf("the dashboard does not report the published port: %s", body)
 	}
 	network := docker(t, "inspect", "-f", "{{range $name, $_ := .NetworkSettings.Networks}}{{$name}}{{end}}", container)

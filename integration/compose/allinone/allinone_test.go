@@ -62,7 +62,8 @@ func startContainer(t *testing.T, name string, args ...string) {
 	docker(t, append([]string{"run", "-d", "--name", name}, args...)...)
 	t.Cleanup(func() {
 		if t.Failed() {
-			out, _ := exec.CommandContext(context.WithoutCancel(t.Context()), "docker", "logs", "--tail", "40", name).CombinedOutput()
+			out, _ := exec.CommandContext(context.WithoutCancel(t.Context()), "docker", "logs", "--tail", "40",
+				name).CombinedOutput()
 			t.Logf("the log of %s:\n%s", name, out)
 		}
 		docker(t, "rm", "-f", "-v", name)
@@ -101,7 +102,8 @@ func sendRequest(t *testing.T, method, path string) (status int, body string, he
 // helloCheck returns a check that calls the named demo function and verifies its response.
 func helloCheck(t *testing.T, name string) func() error {
 	return func() error {
-		if status, body, _ := sendRequest(t, http.MethodGet, "/function/"+name+"/hello/x"); status != http.StatusOK || body != "Hello x\n" {
+		if status, body, _ := sendRequest(t, http.MethodGet, "/function/"+name+"/hello/x"); status != http.StatusOK ||
+			body != "Hello x\n" {
 			return fmt.Errorf("%s returned %d %s", name, status, body)
 		}
 		return nil
@@ -145,7 +147,8 @@ func TestAllInOneContainerLifecycle(t *testing.T) {
 	began := time.Now()
 	docker(t, "volume", "create", "slimfaas-e2e")
 	t.Cleanup(func() { docker(t, "volume", "rm", "slimfaas-e2e") })
-	startContainer(t, "slimfaas-e2e", "-v", engineSocket()+":/var/run/docker.sock", "-v", "slimfaas-e2e:/data", "-p", "30021:5000", allInOneImage)
+	startContainer(t, "slimfaas-e2e", "-v", engineSocket()+":/var/run/docker.sock", "-v", "slimfaas-e2e:/data", "-p",
+		"30021:5000", allInOneImage)
 	startContainer(t, "hello-e2e", "--label", "SlimFaas/Function=true", "--label", "SlimFaas/ReplicasAtStart=2",
 		"--label", "SlimFaas/TimeoutSecondBeforeSetReplicasMin=3", demoImage)
 	eventually(t, "the function responds", helloCheck(t, "hello-e2e"))
@@ -201,7 +204,8 @@ func TestAllInOneContainerLifecycle(t *testing.T) {
 	})
 	t.Run("a volume keeps the calls", func(t *testing.T) {
 		docker(t, "rm", "slimfaas-e2e")
-		docker(t, "run", "-d", "--name", "slimfaas-e2e", "-v", engineSocket()+":/var/run/docker.sock", "-v", "slimfaas-e2e:/data", "-p", "30021:5000", allInOneImage)
+		docker(t, "run", "-d", "--name", "slimfaas-e2e", "-v", engineSocket()+":/var/run/docker.sock", "-v",
+			"slimfaas-e2e:/data", "-p", "30021:5000", allInOneImage)
 		eventually(t, "the function responds", helloCheck(t, "hello-e2e"))
 		expectCallSucceeded(t, call)
 	})
@@ -230,8 +234,10 @@ func checkOnlyDriverIsRoot(t *testing.T, name string) {
 		}
 		seen++
 		user := fmt.Sprint(nonrootUID, nonrootUID, nonrootUID, nonrootUID)
-		if status["Uid"] != user || status["Gid"] != user || status["Groups"] != "" || strings.Trim(status["CapEff"]+status["CapPrm"]+status["CapAmb"], "0") != "" {
-			t.Errorf("%s runs as user %s, groups %s %s, with the capabilities %s", command, status["Uid"], status["Gid"], status["Groups"], status["CapPrm"])
+		if status["Uid"] != user || status["Gid"] != user || status["Groups"] != "" ||
+			strings.Trim(status["CapEff"]+status["CapPrm"]+status["CapAmb"], "0") != "" {
+			t.Errorf("%s runs as user %s, groups %s %s, with the capabilities %s",
+				command, status["Uid"], status["Gid"], status["Groups"], status["CapPrm"])
 		}
 	}
 	if seen != 4 {

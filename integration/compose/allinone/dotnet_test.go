@@ -20,7 +20,8 @@ const project = "upstream-e2e"
 // service uses our image instead of being built.
 func useAllInOneImage(t *testing.T, text string) string {
 	t.Helper()
-	const dotNetBuild = "    #image: axaguildev/slimfaas:latest\n    build:\n      context: .\n      dockerfile: ./Dockerfile\n"
+	const dotNetBuild = "    #image: axaguildev/slimfaas:latest\n    build:\n      context: .\n" +
+		"      dockerfile: ./Dockerfile\n"
 	if strings.Count(text, dotNetBuild) != 1 {
 		t.Fatalf("the slimfaas service in the compose file has an unexpected definition")
 	}
@@ -68,11 +69,13 @@ func TestDotNetComposeFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	dir := t.TempDir()
-	if err := os.WriteFile(filepath.Join(dir, "docker-compose.yml"), []byte(useAllInOneImage(t, string(text))), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, "docker-compose.yml"), []byte(useAllInOneImage(t, string(text))),
+		0o600); err != nil {
 		t.Fatal(err)
 	}
 	for _, found := range regexp.MustCompile(`context: (\S+)`).FindAllStringSubmatch(string(text), -1) {
-		if err := os.MkdirAll(filepath.Join(dir, found[1]), 0o755); err != nil { // docker-compose 1.29 requires build contexts to exist
+		if err := os.MkdirAll(filepath.Join(dir, found[1]), 0o755); err != nil {
+			// docker-compose 1.29 requires build contexts to exist
 			t.Fatal(err)
 		}
 	}
@@ -119,7 +122,8 @@ func TestDotNetComposeFile(t *testing.T) {
 		return nil
 	})
 	t.Logf("figure cold call: %s", eventually(t, "fibonacci1 wakes", helloCheck(t, "fibonacci1")))
-	if status, body, _ := sendRequest(t, http.MethodPost, "/publish-event/fibo-public/hello/x"); status != http.StatusNoContent {
+	if status, body, _ := sendRequest(t, http.MethodPost,
+		"/publish-event/fibo-public/hello/x"); status != http.StatusNoContent {
 		t.Errorf("an event: %d %s", status, body)
 	}
 	warnings := strings.Count(compose("logs", "slimfaas"), "SlimFaas__BaseSlimDataUrl is set")

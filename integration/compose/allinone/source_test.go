@@ -35,7 +35,8 @@ func TestUpBuildsFromSource(t *testing.T) {
 	compose := append(strings.Fields(os.Getenv("COMPOSE")), "-p", "source-e2e")
 	t.Cleanup(func() {
 		runWithoutTimeout(t, dir, append(compose, "down", "-v")...)
-		docker(t, append([]string{"rmi"}, strings.Fields(docker(t, "images", "--format", "{{.Repository}}:{{.Tag}}", "--filter", "reference=slimfaas/*:source"))...)...)
+		docker(t, append([]string{"rmi"}, strings.Fields(docker(t, "images", "--format", "{{.Repository}}:{{.Tag}}",
+			"--filter", "reference=slimfaas/*:source"))...)...)
 	})
 	began := time.Now()
 	runWithoutTimeout(t, dir, append(compose, "up", "-d")...)
@@ -43,7 +44,8 @@ func TestUpBuildsFromSource(t *testing.T) {
 	eventually(t, "a function responds", helloCheck(t, "fibonacci1"))
 
 	// Compose does not build the all-in-one image, but its build stages are now cached.
-	runWithoutTimeout(t, dir, "docker", "build", "-q", "-f", "deploy/Dockerfile", "--target", "slimfaas", "-t", "slimfaas/slimfaas:source", ".")
+	runWithoutTimeout(t, dir, "docker", "build", "-q", "-f", "deploy/Dockerfile", "--target", "slimfaas", "-t",
+		"slimfaas/slimfaas:source", ".")
 	if out := docker(t, "run", "--rm", "slimfaas/slimfaas:source", "version"); !strings.HasPrefix(out, "slimfaas ") {
 		t.Error(out)
 	}

@@ -45,12 +45,14 @@ func cpuHierarchy() (root, file string, weight func(shares int) int) {
 func (c *Cluster) createCPUGroups() {
 	root, file, weight := cpuHierarchy()
 	if file == "cpu.weight" {
-		_ = os.WriteFile(filepath.Join(root, "cgroup.subtree_control"), []byte("+cpu"), 0) // a failure is reported when the weight is written below
+		// a failure is reported when the weight is written below
+		_ = os.WriteFile(filepath.Join(root, "cgroup.subtree_control"), []byte("+cpu"), 0)
 	}
 	for _, s := range cpuGroups {
 		dir := filepath.Join(root, s.name)
 		err := os.MkdirAll(dir, 0o755) // cgroups are world-readable
-		if err = errors.Join(err, os.WriteFile(filepath.Join(dir, file), strconv.AppendInt(nil, int64(weight(s.cpuShares)), 10), 0)); err != nil {
+		if err = errors.Join(err,
+			os.WriteFile(filepath.Join(dir, file), strconv.AppendInt(nil, int64(weight(s.cpuShares)), 10), 0)); err != nil {
 			c.logProgress("running without CPU weights: %v", err)
 			return
 		}

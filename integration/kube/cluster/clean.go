@@ -24,7 +24,8 @@ func (c *Cluster) cleanUp(ctx context.Context) {
 	stop(2*time.Second, "kcm", "scheduler", "kwok")
 	if all["kubelet"].isAlive() && all["apiserver"].isAlive() {
 		bounded, cancel := context.WithTimeout(ctx, 20*time.Second)
-		_ = c.Kubectl(bounded, "delete", "pods", "--all-namespaces", "--field-selector", "spec.nodeName="+nodeName, "--grace-period=1", "--wait")
+		_ = c.Kubectl(bounded, "delete", "pods", "--all-namespaces", "--field-selector", "spec.nodeName="+nodeName,
+			"--grace-period=1", "--wait")
 		cancel()
 	}
 	stop(10*time.Second, "kubelet")
@@ -62,7 +63,8 @@ func (c *Cluster) stopShims() {
 	commands, _ := filepath.Glob("/proc/[0-9]*/cmdline")
 	for _, path := range commands {
 		raw, err := os.ReadFile(path)
-		if err != nil || !strings.Contains(string(raw), "containerd-shim") || !strings.Contains(string(raw), c.containerdSocket()) {
+		if err != nil || !strings.Contains(string(raw), "containerd-shim") ||
+			!strings.Contains(string(raw), c.containerdSocket()) {
 			continue
 		}
 		var pid int
@@ -93,7 +95,9 @@ func (c *Cluster) restoreHost(ctx context.Context) {
 		}
 	}
 	for _, direction := range []string{"-i", "-o"} {
-		for runCommand(ctx, "iptables", "-D", "FORWARD", direction, bridge, "-m", "comment", "--comment", "slimfaas-e2e", "-j", "ACCEPT") == nil { // repeats until no such rule is left
+		for runCommand(ctx, "iptables", "-D", "FORWARD", direction, bridge, "-m", "comment", "--comment", "slimfaas-e2e",
+			"-j", "ACCEPT") == nil {
+			// repeats until no such rule is left
 		}
 	}
 	for _, tool := range []string{"iptables", "ip6tables"} {
@@ -126,7 +130,9 @@ func (c *Cluster) restoreHost(ctx context.Context) {
 		_ = os.Remove(path)
 	}
 	_ = os.Remove("/var/lib/kubelet/device-plugins/kubelet.sock")
-	for _, dir := range []string{"/var/log/containers", "/var/lib/cni/results", "/var/lib/cni", "/var/lib/kubelet/device-plugins", "/var/lib/kubelet"} {
+	for _, dir := range []string{
+		"/var/log/containers", "/var/lib/cni/results", "/var/lib/cni", "/var/lib/kubelet/device-plugins", "/var/lib/kubelet",
+	} {
 		_ = os.Remove(dir) // succeeds only if empty
 	}
 	saved, _ := os.ReadFile(filepath.Join(c.dir, "sysctl")) // no file means no sysctl was changed

@@ -84,7 +84,8 @@ func Missing() error {
 		return errors.New("a cluster needs root: containers, a bridge and iptables are made")
 	}
 	if packages := MissingPackages(); len(packages) > 0 {
-		return fmt.Errorf("a cluster needs more of this machine; install it with: apt-get install -y --no-install-recommends %s",
+		return fmt.Errorf(
+			"a cluster needs more of this machine; install it with: apt-get install -y --no-install-recommends %s",
 			strings.Join(packages, " "))
 	}
 	return nil
@@ -96,7 +97,8 @@ func Missing() error {
 func MissingPackages() []string {
 	var packages []string
 	for _, need := range []struct{ program, debianPackage string }{
-		{"containerd", "containerd"}, {"runc", "runc"}, {"iptables", "iptables"}, {"ip", "iproute2"}, {"kubectl", "kubernetes-client"},
+		{"containerd", "containerd"}, {"runc", "runc"}, {"iptables", "iptables"}, {"ip", "iproute2"},
+		{"kubectl", "kubernetes-client"},
 	} {
 		if _, err := exec.LookPath(need.program); err != nil {
 			packages = append(packages, need.debianPackage)
@@ -133,7 +135,9 @@ func Up(ctx context.Context, options Options) (up *Cluster, err error) {
 		}
 	}()
 	c.createCPUGroups()
-	for _, step := range []func(context.Context) error{c.createBridge, c.serveImages, c.startControlPlane, c.startNode, c.createStorage} {
+	for _, step := range []func(context.Context) error{
+		c.createBridge, c.serveImages, c.startControlPlane, c.startNode, c.createStorage,
+	} {
 		if err := step(ctx); err != nil {
 			return nil, err
 		}
@@ -192,7 +196,8 @@ func (c *Cluster) Logs(bytes int) string {
 func (c *Cluster) createBridge(ctx context.Context) error {
 	_ = runCommand(ctx, "ip", "link", "del", bridge) // left by an earlier run
 	for _, args := range [][]string{
-		{"ip", "link", "add", bridge, "type", "bridge"}, {"ip", "addr", "add", Address + "/24", "dev", bridge}, {"ip", "link", "set", bridge, "up"},
+		{"ip", "link", "add", bridge, "type", "bridge"}, {"ip", "addr", "add", Address + "/24", "dev", bridge},
+		{"ip", "link", "set", bridge, "up"},
 		// If dockerd is running, it drops forwarded packets by default.
 		{"iptables", "-I", "FORWARD", "-i", bridge, "-m", "comment", "--comment", "slimfaas-e2e", "-j", "ACCEPT"},
 		{"iptables", "-I", "FORWARD", "-o", bridge, "-m", "comment", "--comment", "slimfaas-e2e", "-j", "ACCEPT"},

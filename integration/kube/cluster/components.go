@@ -20,7 +20,9 @@ const (
 )
 
 // multiCallNames are the components in the kubeall binary, which selects one by the name it is invoked as.
-var multiCallNames = []string{"etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler", "kubelet", "kube-proxy"}
+var multiCallNames = []string{
+	"etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler", "kubelet", "kube-proxy",
+}
 
 // buildComponents builds the binaries that are not yet cached for these sources and returns their directory.
 func (c *Cluster) buildComponents(ctx context.Context) (string, error) {
@@ -43,7 +45,8 @@ func (c *Cluster) buildComponents(ctx context.Context) (string, error) {
 		{"dns", "dns", ".", "-s -w"},
 		{"kwok", "kwok", "sigs.k8s.io/kwok/cmd/kwok", "-s -w"},
 		{"kubeall", "kubeall", ".", strings.Join([]string{
-			"-s -w -X " + version + ".gitVersion=v" + kubernetesVersion, version + ".gitMajor=1", version + ".gitMinor=" + kubernetesMinor,
+			"-s -w -X " + version + ".gitVersion=v" + kubernetesVersion, version + ".gitMajor=1",
+			version + ".gitMinor=" + kubernetesMinor,
 			version + ".gitTreeState=clean", version + ".gitCommit=goproxy", version + ".buildDate=1970-01-01T00:00:00Z",
 		}, " -X ")},
 	} {
@@ -55,7 +58,8 @@ func (c *Cluster) buildComponents(ctx context.Context) (string, error) {
 			continue
 		}
 		c.logProgress("building %s (once; the cluster's own components take some minutes)", component.name)
-		build := exec.CommandContext(ctx, "go", "build", "-tags", "grpcnotrace", "-ldflags", component.ldflags, "-o", filepath.Join(tempDir, component.name), component.pkg)
+		build := exec.CommandContext(ctx, "go", "build", "-tags", "grpcnotrace", "-ldflags", component.ldflags, "-o",
+			filepath.Join(tempDir, component.name), component.pkg)
 		build.Dir = filepath.Join(c.Source, component.dir)
 		build.Env = append(os.Environ(), "GOWORK=off", "GOFLAGS=-buildvcs=false -mod=mod", "CGO_ENABLED=0")
 		if out, err := build.CombinedOutput(); err != nil {

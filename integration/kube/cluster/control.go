@@ -18,12 +18,15 @@ func (c *Cluster) startControlPlane(ctx context.Context) error {
 	if err := c.writeCredentials(); err != nil {
 		return err
 	}
-	if err := c.startComponent("etcd", c.binaryPath("etcd"), "--name=e", "--data-dir="+filepath.Join(c.dir, "etcd"), "--log-level=warn", "--unsafe-no-fsync",
+	if err := c.startComponent("etcd", c.binaryPath("etcd"), "--name=e", "--data-dir="+filepath.Join(c.dir, "etcd"),
+		"--log-level=warn", "--unsafe-no-fsync",
 		"--listen-client-urls=http://127.0.0.1:2379", "--advertise-client-urls=http://127.0.0.1:2379",
-		"--listen-peer-urls=http://127.0.0.1:2380", "--initial-advertise-peer-urls=http://127.0.0.1:2380", "--initial-cluster=e=http://127.0.0.1:2380"); err != nil {
+		"--listen-peer-urls=http://127.0.0.1:2380", "--initial-advertise-peer-urls=http://127.0.0.1:2380",
+		"--initial-cluster=e=http://127.0.0.1:2380"); err != nil {
 		return err
 	}
-	if err := c.waitFor(ctx, 30*time.Second, "etcd is healthy", httpHealthCheck("http://127.0.0.1:2379/health")); err != nil {
+	if err := c.waitFor(ctx, 30*time.Second, "etcd is healthy",
+		httpHealthCheck("http://127.0.0.1:2379/health")); err != nil {
 		return err
 	}
 	if err := c.StartAPIServer(ctx); err != nil {
@@ -34,8 +37,10 @@ func (c *Cluster) startControlPlane(ctx context.Context) error {
 		rateLimitFlags = []string{"--kube-api-qps=1000", "--kube-api-burst=2000"}
 	}
 	controllers := append([]string{
-		"--kubeconfig=" + c.kubeconfigPath("kcm"), "--authentication-kubeconfig=" + c.kubeconfigPath("kcm"), "--authorization-kubeconfig=" + c.kubeconfigPath("kcm"),
-		"--bind-address=127.0.0.1", "--use-service-account-credentials=true", featureGates, "--service-account-private-key-file=" + c.pkiPath("sa.key"),
+		"--kubeconfig=" + c.kubeconfigPath("kcm"), "--authentication-kubeconfig=" + c.kubeconfigPath("kcm"),
+		"--authorization-kubeconfig=" + c.kubeconfigPath("kcm"),
+		"--bind-address=127.0.0.1", "--use-service-account-credentials=true", featureGates,
+		"--service-account-private-key-file=" + c.pkiPath("sa.key"),
 		"--root-ca-file=" + c.pkiPath("ca.crt"), "--leader-elect=false",
 	}, rateLimitFlags...)
 	if rateLimitFlags != nil {
@@ -58,26 +63,34 @@ func (c *Cluster) startControlPlane(ctx context.Context) error {
 	if !c.Kwok {
 		return nil
 	}
-	return c.startComponent("kwok", c.binaryPath("kwok"), "--config="+filepath.Join(c.Source, "kwok", "stages.yaml"), "--kubeconfig="+c.kubeconfigPath("kwok"),
-		"--manage-all-nodes=false", "--node-lease-duration-seconds=40", "--manage-nodes-with-annotation-selector=kwok.x-k8s.io/node=fake",
+	return c.startComponent("kwok", c.binaryPath("kwok"), "--config="+filepath.Join(c.Source, "kwok", "stages.yaml"),
+		"--kubeconfig="+c.kubeconfigPath("kwok"),
+		"--manage-all-nodes=false", "--node-lease-duration-seconds=40",
+		"--manage-nodes-with-annotation-selector=kwok.x-k8s.io/node=fake",
 		"--node-ip="+Address, "--cidr=10.250.0.0/16")
 }
 
 // StartAPIServer starts the API server, or restarts it after Stop, and waits until it is ready.
 func (c *Cluster) StartAPIServer(ctx context.Context) error {
 	if err := c.startComponent("apiserver", c.binaryPath("kube-apiserver"), "--etcd-servers=http://127.0.0.1:2379",
-		"--bind-address="+Address, "--advertise-address="+Address, "--secure-port=6443", "--service-cluster-ip-range="+serviceCIDR,
-		featureGates, "--authorization-mode=Node,RBAC", "--allow-privileged=true", "--token-auth-file="+c.pkiPath("tokens.csv"), "--client-ca-file="+c.pkiPath("ca.crt"),
+		"--bind-address="+Address, "--advertise-address="+Address, "--secure-port=6443",
+		"--service-cluster-ip-range="+serviceCIDR,
+		featureGates, "--authorization-mode=Node,RBAC", "--allow-privileged=true",
+		"--token-auth-file="+c.pkiPath("tokens.csv"), "--client-ca-file="+c.pkiPath("ca.crt"),
 		"--tls-cert-file="+c.pkiPath("apiserver.crt"), "--tls-private-key-file="+c.pkiPath("apiserver.key"),
-		"--kubelet-client-certificate="+c.pkiPath("kubelet-client.crt"), "--kubelet-client-key="+c.pkiPath("kubelet-client.key"),
+		"--kubelet-client-certificate="+c.pkiPath("kubelet-client.crt"),
+		"--kubelet-client-key="+c.pkiPath("kubelet-client.key"),
 		"--kubelet-certificate-authority="+c.pkiPath("ca.crt"), "--kubelet-preferred-address-types=InternalIP",
 		"--requestheader-client-ca-file="+c.pkiPath("ca.crt"), "--requestheader-allowed-names=front-proxy-client",
-		"--requestheader-username-headers=X-Remote-User", "--requestheader-group-headers=X-Remote-Group", "--requestheader-extra-headers-prefix=X-Remote-Extra-",
+		"--requestheader-username-headers=X-Remote-User", "--requestheader-group-headers=X-Remote-Group",
+		"--requestheader-extra-headers-prefix=X-Remote-Extra-",
 		"--service-account-issuer=https://kubernetes.default.svc", "--service-account-key-file="+c.pkiPath("sa.pub"),
 		"--service-account-signing-key-file="+c.pkiPath("sa.key")); err != nil {
 		return err
 	}
-	return c.waitFor(ctx, time.Minute, "the API server is ready", func(ctx context.Context) error { return c.Kubectl(ctx, "get", "--raw", "/readyz") })
+	return c.waitFor(ctx, time.Minute, "the API server is ready", func(ctx context.Context) error {
+		return c.Kubectl(ctx, "get", "--raw", "/readyz")
+	})
 }
 
 // Stop stops the named component, such as "apiserver" or "kubelet".
@@ -89,7 +102,8 @@ func (c *Cluster) Stop(name string) {
 
 // Kubectl runs kubectl as the administrator.
 func (c *Cluster) Kubectl(ctx context.Context, args ...string) error {
-	out, err := exec.CommandContext(ctx, "kubectl", append([]string{"--kubeconfig", c.Kubeconfig()}, args...)...).CombinedOutput()
+	out, err := exec.CommandContext(ctx, "kubectl",
+		append([]string{"--kubeconfig", c.Kubeconfig()}, args...)...).CombinedOutput()
 	if err != nil {
 		return fmt.Errorf("kubectl: %w: %s", err, out)
 	}

@@ -31,7 +31,9 @@ func (c *Cluster) serveImages(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("serve the registry: %w", err)
 	}
-	c.registry = &http.Server{Handler: registry.New(registry.Logger(log.New(io.Discard, "", 0))), ReadHeaderTimeout: 10 * time.Second}
+	c.registry = &http.Server{
+		Handler: registry.New(registry.Logger(log.New(io.Discard, "", 0))), ReadHeaderTimeout: 10 * time.Second,
+	}
 	c.background.Go(func() { _ = c.registry.Serve(listener) })
 	return Push(ctx, "slimfaas/pause:1", c.binaryPath("pause"))
 }
@@ -80,7 +82,9 @@ func buildImage(binary, program string, env []string) (v1.Image, error) {
 	if err := archive.Close(); err != nil {
 		return nil, err
 	}
-	layer, err := tarball.LayerFromOpener(func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(files.Bytes())), nil },
+	layer, err := tarball.LayerFromOpener(func() (io.ReadCloser, error) {
+		return io.NopCloser(bytes.NewReader(files.Bytes())), nil
+	},
 		tarball.WithCompressionLevel(gzip.BestSpeed)) // the image never leaves this machine
 	if err != nil {
 		return nil, err

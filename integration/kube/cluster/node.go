@@ -14,7 +14,8 @@ func (c *Cluster) containerdSocket() string { return filepath.Join(c.dir, "conta
 
 // startNode starts containerd, the kubelet, kube-proxy and cluster DNS, and waits until the node is ready.
 func (c *Cluster) startNode(ctx context.Context) error {
-	mirror := fmt.Sprintf("server = \"http://%[1]s\"\n[host.\"http://%[1]s\"]\n  capabilities = [\"pull\", \"resolve\"]\n", Registry)
+	mirror := fmt.Sprintf(
+		"server = \"http://%[1]s\"\n[host.\"http://%[1]s\"]\n  capabilities = [\"pull\", \"resolve\"]\n", Registry)
 	files := map[string]string{
 		"cni/10-bridge.conflist": fmt.Sprintf(`{"cniVersion":"0.4.0","name":"%[1]s","plugins":[
  {"type":"bridge","bridge":"%[1]s","isGateway":true,"ipMasq":false,"hairpinMode":true,
@@ -110,7 +111,8 @@ nodePortAddresses: ["%[2]s/32"]
 		}
 	}
 	c.saveSysctls()
-	if err := c.startComponent("containerd", "containerd", "--config", filepath.Join(c.dir, "containerd", "config.toml")); err != nil {
+	if err := c.startComponent("containerd", "containerd", "--config",
+		filepath.Join(c.dir, "containerd", "config.toml")); err != nil {
 		return err
 	}
 	if err := c.waitFor(ctx, 20*time.Second, "containerd responds", func(ctx context.Context) error {
@@ -121,14 +123,16 @@ nodePortAddresses: ["%[2]s/32"]
 	if err := c.StartKubelet(); err != nil {
 		return err
 	}
-	if err := c.startComponent("proxy", c.binaryPath("kube-proxy"), "--config="+filepath.Join(c.dir, "proxy.yaml")); err != nil {
+	if err := c.startComponent("proxy", c.binaryPath("kube-proxy"),
+		"--config="+filepath.Join(c.dir, "proxy.yaml")); err != nil {
 		return err
 	}
 	if err := c.startComponent("dns", c.binaryPath("dns"), "-conf", filepath.Join(c.dir, "Corefile")); err != nil {
 		return err
 	}
 	return c.waitFor(ctx, 90*time.Second, "the node is ready", func(ctx context.Context) error {
-		out, err := exec.CommandContext(ctx, "kubectl", "--kubeconfig", c.Kubeconfig(), "get", "node", nodeName, "-o", `jsonpath={.status.conditions[?(@.type=="Ready")].status}`).CombinedOutput()
+		out, err := exec.CommandContext(ctx, "kubectl", "--kubeconfig", c.Kubeconfig(), "get", "node", nodeName, "-o",
+			`jsonpath={.status.conditions[?(@.type=="Ready")].status}`).CombinedOutput()
 		if err != nil || string(out) != "True" {
 			return fmt.Errorf("%w: %s", errUnhealthy, out)
 		}
@@ -138,12 +142,17 @@ nodePortAddresses: ["%[2]s/32"]
 
 // StartKubelet starts the kubelet, or restarts it after Stop.
 func (c *Cluster) StartKubelet() error {
-	return c.startComponent("kubelet", c.binaryPath("kubelet"), "--config="+filepath.Join(c.dir, "kubelet.yaml"), "--kubeconfig="+c.kubeconfigPath("kubelet"),
-		"--root-dir="+filepath.Join(c.dir, "kubelet"), "--cert-dir="+filepath.Join(c.dir, "kubelet", "pki"), "--hostname-override="+nodeName, "--node-ip="+Address)
+	return c.startComponent("kubelet", c.binaryPath("kubelet"), "--config="+filepath.Join(c.dir, "kubelet.yaml"),
+		"--kubeconfig="+c.kubeconfigPath("kubelet"),
+		"--root-dir="+filepath.Join(c.dir, "kubelet"), "--cert-dir="+filepath.Join(c.dir, "kubelet", "pki"),
+		"--hostname-override="+nodeName, "--node-ip="+Address)
 }
 
 // sysctls lists the kernel settings that the kubelet changes. Down restores them.
-var sysctls = []string{"vm.overcommit_memory", "vm.panic_on_oom", "kernel.panic", "kernel.panic_on_oops", "kernel.keys.root_maxkeys", "kernel.keys.root_maxbytes"}
+var sysctls = []string{
+	"vm.overcommit_memory", "vm.panic_on_oom", "kernel.panic", "kernel.panic_on_oops", "kernel.keys.root_maxkeys",
+	"kernel.keys.root_maxbytes",
+}
 
 func sysctlFile(key string) string {
 	return filepath.Join("/proc/sys", strings.ReplaceAll(key, ".", "/"))

@@ -28,8 +28,9 @@ func newCertAuthority(dir string) (*certAuthority, error) {
 		return nil, fmt.Errorf("generate the CA key: %w", err)
 	}
 	template := &x509.Certificate{
-		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "kube-ca"}, NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(30 * 24 * time.Hour),
-		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageDigitalSignature,
+		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "kube-ca"}, NotBefore: time.Now().Add(-time.Hour),
+		NotAfter: time.Now().Add(30 * 24 * time.Hour),
+		IsCA:     true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageDigitalSignature,
 	}
 	raw, err := x509.CreateCertificate(rand.Reader, template, template, &key.PublicKey, key)
 	if err != nil {
@@ -50,8 +51,10 @@ func (a *certAuthority) issueCertificate(name string, subject pkix.Name, names [
 	}
 	serial, _ := rand.Int(rand.Reader, big.NewInt(1<<62))
 	raw, err := x509.CreateCertificate(rand.Reader, &x509.Certificate{
-		SerialNumber: serial, Subject: subject, NotBefore: a.cert.NotBefore, NotAfter: a.cert.NotAfter, DNSNames: names, IPAddresses: addresses,
-		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
+		SerialNumber: serial, Subject: subject, NotBefore: a.cert.NotBefore, NotAfter: a.cert.NotAfter, DNSNames: names,
+		IPAddresses: addresses,
+		KeyUsage:    x509.KeyUsageDigitalSignature,
+		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 	}, a.cert, &key.PublicKey, a.key)
 	if err != nil {
 		return fmt.Errorf("make the certificate %s: %w", name, err)
@@ -87,13 +90,18 @@ func (c *Cluster) writeCredentials() error {
 	}
 	hostIP, service := net.ParseIP(Address), net.ParseIP(serviceAddress)
 	if err := ca.issueCertificate("apiserver", pkix.Name{CommonName: "kube-apiserver"},
-		[]string{"localhost", "kubernetes", "kubernetes.default", "kubernetes.default.svc", "kubernetes.default.svc.cluster.local"}, net.IPv4(127, 0, 0, 1), hostIP, service); err != nil {
+		[]string{
+			"localhost", "kubernetes", "kubernetes.default", "kubernetes.default.svc", "kubernetes.default.svc.cluster.local",
+		}, net.IPv4(127, 0, 0, 1), hostIP, service); err != nil {
 		return err
 	}
-	if err := ca.issueCertificate("kubelet-client", pkix.Name{Organization: []string{"system:masters"}, CommonName: "kube-apiserver-kubelet-client"}, nil); err != nil {
+	if err := ca.issueCertificate("kubelet-client",
+		pkix.Name{Organization: []string{"system:masters"}, CommonName: "kube-apiserver-kubelet-client"}, nil); err != nil {
 		return err
 	}
-	if err := ca.issueCertificate("kubelet", pkix.Name{Organization: []string{"system:nodes"}, CommonName: "system:node:" + nodeName}, []string{nodeName}, hostIP); err != nil {
+	if err := ca.issueCertificate("kubelet", pkix.Name{
+		Organization: []string{"system:nodes"}, CommonName: "system:node:" + nodeName,
+	}, []string{nodeName}, hostIP); err != nil {
 		return err
 	}
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -112,8 +120,10 @@ func (c *Cluster) writeCredentials() error {
 	}
 	var tokens []byte
 	for name, userAndGroup := range map[string][2]string{
-		"admin": {"kubernetes-admin", "system:masters"}, "kcm": {"system:kube-controller-manager", ""}, "scheduler": {"system:kube-scheduler", ""},
-		"kubelet": {"system:node:" + nodeName, "system:nodes"}, "proxy": {"system:kube-proxy", ""}, "kwok": {"kwok", "system:masters"},
+		"admin": {"kubernetes-admin", "system:masters"}, "kcm": {"system:kube-controller-manager", ""},
+		"scheduler": {"system:kube-scheduler", ""},
+		"kubelet":   {"system:node:" + nodeName, "system:nodes"}, "proxy": {"system:kube-proxy", ""},
+		"kwok": {"kwok", "system:masters"},
 	} {
 		token := rand.Text()
 		tokens = fmt.Appendf(tokens, "%s,%s,%s,%q\n", token, userAndGroup[0], name, userAndGroup[1])

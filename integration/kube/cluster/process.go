@@ -120,7 +120,9 @@ func Poll(timeout time.Duration, holds func() bool) bool {
 }
 
 // waitFor retries check until it succeeds. After timeout it returns the last error.
-func (c *Cluster) waitFor(ctx context.Context, timeout time.Duration, what string, check func(ctx context.Context) error) error {
+func (c *Cluster) waitFor(
+	ctx context.Context, timeout time.Duration, what string, check func(ctx context.Context) error,
+) error {
 	began := time.Now()
 	var last error
 	ok := Poll(timeout, func() bool {

@@ -45,7 +45,8 @@ func newAPIClient(t *testing.T) *apiClient {
 			}
 		}
 	}
-	if err := json.Unmarshal([]byte(kubectl(t, "config", "view", "--raw", "--minify", "--flatten", "-o", "json")), &config); err != nil || len(config.Clusters) == 0 || len(config.Users) == 0 {
+	if err := json.Unmarshal([]byte(kubectl(t, "config", "view", "--raw", "--minify", "--flatten", "-o", "json")),
+		&config); err != nil || len(config.Clusters) == 0 || len(config.Users) == 0 {
 		t.Fatalf("read the kubeconfig: %v", err)
 	}
 	decode := func(from string) []byte {
@@ -130,7 +131,8 @@ func (a *apiClient) patch(ctx context.Context, path, body string) error {
 // process.
 func leaseHolder(t *testing.T) (identity string, err error) {
 	t.Helper()
-	identity, err = tryKubectl(t.Context(), "", "get", "lease", "slimfaas-scaler", "-n", namespace, "-o", "jsonpath={.spec.holderIdentity}")
+	identity, err = tryKubectl(t.Context(), "", "get", "lease", "slimfaas-scaler", "-n", namespace, "-o",
+		"jsonpath={.spec.holderIdentity}")
 	if err == nil && identity == "" {
 		err = errors.New("the Lease has no holder")
 	}
@@ -160,11 +162,13 @@ func podPIDInNamespace(t *testing.T, namespace, pod string) (int, error) {
 	if dir == "" {
 		return 0, errProcessUnreachable
 	}
-	id, err := tryKubectl(t.Context(), "", "get", "pod", pod, "-n", namespace, "-o", "jsonpath={.status.containerStatuses[0].containerID}")
+	id, err := tryKubectl(t.Context(), "", "get", "pod", pod, "-n", namespace, "-o",
+		"jsonpath={.status.containerStatuses[0].containerID}")
 	if err != nil {
 		return 0, err
 	}
-	out, err := exec.CommandContext(t.Context(), "ctr", "--address", filepath.Join(dir, "containerd", "c.sock"), "-n", "k8s.io", "tasks", "ls").CombinedOutput()
+	out, err := exec.CommandContext(t.Context(), "ctr", "--address", filepath.Join(dir, "containerd", "c.sock"), "-n",
+		"k8s.io", "tasks", "ls").CombinedOutput()
 	if err != nil {
 		return 0, fmt.Errorf("list the tasks: %w: %s", err, out)
 	}

@@ -103,7 +103,8 @@ func TestTargetChangeAppliesImmediately(t *testing.T) {
 	t.Parallel()
 	ensureInstalled(t)
 	const name, calls, before, after = "target", 6, `{"Target":{"Concurrency":8}}`, `{"Target":{"Concurrency":4}}`
-	applyManifest(t, strings.Replace(functionManifest("Deployment", name, "ReplicasMin", "1"), "{name: "+name+"}", "{name: "+name+", annotations: {SlimFaas/Scale: '"+before+"'}}", 1))
+	applyManifest(t, strings.Replace(functionManifest("Deployment", name, "ReplicasMin", "1"), "{name: "+name+"}",
+		"{name: "+name+", annotations: {SlimFaas/Scale: '"+before+"'}}", 1))
 	waitForReplicas(t, name, 1)
 	pod := kubectl(t, "get", "pods", "-n", namespace, "-l", "app="+name, "-o", "name")
 
@@ -124,23 +125,26 @@ func TestTargetChangeAppliesImmediately(t *testing.T) {
 	waitForConcurrency(t, name, calls)
 	var mu sync.Mutex
 	var changed, scaled time.Time
-	newAPIClient(t).watch(t, "/apis/apps/v1/namespaces/"+namespace+"/deployments?watch=1&fieldSelector=metadata.name%3D"+name, func(at time.Time, _ string, raw json.RawMessage) {
-		var d struct {
-			Metadata struct{ Annotations map[string]string }
-			Spec     struct{ Replicas int }
-		}
-		if json.Unmarshal(raw, &d) != nil {
-			return
-		}
-		mu.Lock()
-		defer mu.Unlock()
-		if changed.IsZero() && d.Metadata.Annotations["SlimFaas/Scale"] == after {
-			changed = at
-		}
-		if scaled.IsZero() && d.Spec.Replicas > 1 {
-			scaled = at
-		}
-	})
+	newAPIClient(t).watch(t,
+		"/apis/apps/v1/namespaces/"+namespace+"/deployments?watch=1&fieldSelector=metadata.name%3D"+name, func(
+			at time.Time, _ string, raw json.RawMessage,
+		) {
+			var d struct {
+				Metadata struct{ Annotations map[string]string }
+				Spec     struct{ Replicas int }
+			}
+			if json.Unmarshal(raw, &d) != nil {
+				return
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			if changed.IsZero() && d.Metadata.Annotations["SlimFaas/Scale"] == after {
+				changed = at
+			}
+			if scaled.IsZero() && d.Spec.Replicas > 1 {
+				scaled = at
+			}
+		})
 	kubectl(t, "annotate", "--overwrite", "-n", namespace, "deployment/"+name, "SlimFaas/Scale="+after)
 	eventually(t, 20*time.Second, "a second replica is asked for", func() error {
 		mu.Lock()
@@ -155,7 +159,8 @@ func TestTargetChangeAppliesImmediately(t *testing.T) {
 	}
 	reportFigure(t, "changed target → spec.replicas", scaled.Sub(changed).Round(time.Millisecond), time.Second)
 	waitForReplicas(t, name, 2)
-	if pods := kubectl(t, "get", "pods", "-n", namespace, "-l", "app="+name, "-o", "name"); !strings.Contains(pods, strings.TrimSpace(pod)) {
+	if pods := kubectl(t, "get", "pods", "-n", namespace, "-l", "app="+name, "-o", "name"); !strings.Contains(pods,
+		strings.TrimSpace(pod)) {
 		t.Errorf("%s was replaced by %s", pod, pods)
 	}
 }

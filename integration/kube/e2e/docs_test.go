@@ -48,7 +48,10 @@ func openDocPage(t *testing.T, path, from, to string, replacements ...string) *d
 		_, text, _ = strings.Cut(text, from)
 		text, _, _ = strings.Cut(text, to)
 	}
-	p := &docPage{path: path, text: text, covered: map[string]bool{}, placeholders: strings.NewReplacer(append([]string{"http://<node>:30021", publicURL()}, replacements...)...)}
+	p := &docPage{
+		path: path, text: text, covered: map[string]bool{},
+		placeholders: strings.NewReplacer(append([]string{"http://<node>:30021", publicURL()}, replacements...)...),
+	}
 	p.dir = t.TempDir()
 	for _, name := range []string{"deploy", "bin"} {
 		target, err := filepath.Abs(filepath.Join(repoRoot, name))
@@ -59,7 +62,8 @@ func openDocPage(t *testing.T, path, from, to string, replacements ...string) *d
 			t.Fatal(err)
 		}
 	}
-	for _, found := range append(blockCommand.FindAllStringSubmatch(text, -1), inlineCommand.FindAllStringSubmatch(text, -1)...) {
+	for _, found := range append(blockCommand.FindAllStringSubmatch(text, -1),
+		inlineCommand.FindAllStringSubmatch(text, -1)...) {
 		p.covered[shellComment.ReplaceAllString(found[1], "")] = false
 	}
 	return p
@@ -202,7 +206,8 @@ func TestReadmeCommands(t *testing.T) {
 	}
 	p.waitForOutput(t, `curl -i -X POST http://<node>:30021/publish-event/news/events -d '{"a":1}'`, "204 No Content")
 	var received int
-	for ip := range strings.FieldsSeq(kubectl(t, "get", "pods", "-n", namespace, "-l", "app in (reader-a, reader-b, reader-c)", "-o", "jsonpath={.items[*].status.podIP}")) {
+	for ip := range strings.FieldsSeq(kubectl(t, "get", "pods", "-n", namespace, "-l",
+		"app in (reader-a, reader-b, reader-c)", "-o", "jsonpath={.items[*].status.podIP}")) {
 		eventually(t, 10*time.Second, "the pod has received the event", func() error {
 			resp, err := client.Get("http://" + ip + ":8080/events")
 			if err != nil {
@@ -254,8 +259,11 @@ apiVersion: v1
 kind: Service
 metadata: {name: slimfaas-nodeport}
 spec: {type: NodePort, selector: {app: slimfaas}, ports: [{name: http, port: 5000, targetPort: 5000, nodePort: 30021}]}
-`+strings.Replace(strings.Replace(functionManifest("StatefulSet", "slimfaas"), "slimfaas/demo-function:dev", "axaguildev/slimfaas:latest", 1), `SlimFaas/Function: "true"`, `x: "y"`, 1)+
-		functionManifest("Deployment", "asleep", "TimeoutSecondBeforeSetReplicasMin", "600")+strings.Replace(functionManifest("Deployment", "awake", "TimeoutSecondBeforeSetReplicasMin", "600"), "replicas: 0", "replicas: 1", 1))
+`+strings.Replace(strings.Replace(functionManifest("StatefulSet", "slimfaas"), "slimfaas/demo-function:dev",
+		"axaguildev/slimfaas:latest", 1), `SlimFaas/Function: "true"`, `x: "y"`, 1)+
+		functionManifest("Deployment", "asleep", "TimeoutSecondBeforeSetReplicasMin",
+			"600")+strings.Replace(functionManifest("Deployment", "awake", "TimeoutSecondBeforeSetReplicasMin", "600"),
+		"replicas: 0", "replicas: 1", 1))
 	p.runLine(t, "kubectl -n slimfaas-demo delete statefulset slimfaas")
 	p.runLine(t, "kubectl -n slimfaas-demo delete service slimfaas")
 	p.writeFile(t, "my-overlay/kustomization.yaml")
@@ -265,7 +273,9 @@ spec: {type: NodePort, selector: {app: slimfaas}, ports: [{name: http, port: 500
 		if got, _ := replicaCounts(t, "deployment", function); got != want {
 			t.Errorf("%s has %d replicas", function, got)
 		}
-		eventually(t, 30*time.Second, function+" responds", func() error { return getOK("/function/" + function + "/hello/x") })
+		eventually(t, 30*time.Second, function+" responds", func() error {
+			return getOK("/function/" + function + "/hello/x")
+		})
 	}
 	p.checkAllCovered(t)
 }
@@ -279,7 +289,8 @@ func uninstallOverlay(t *testing.T, path string) {
 // openKubernetesPage opens docs/kubernetes.md and writes its example overlay. Only placeholders are replaced.
 func openKubernetesPage(t *testing.T) *docPage {
 	t.Helper()
-	p := openDocPage(t, "docs/kubernetes.md", "", "", "your/http-server", "slimfaas/demo-function:dev", "registry.example.com/slimfaas/", "slimfaas/", "your-tag", "next")
+	p := openDocPage(t, "docs/kubernetes.md", "", "", "your/http-server", "slimfaas/demo-function:dev",
+		"registry.example.com/slimfaas/", "slimfaas/", "your-tag", "next")
 	p.writeFile(t, "my-overlay/kustomization.yaml")
 	return p
 }
@@ -291,7 +302,8 @@ func TestDocumentedOverlaysBuild(t *testing.T) {
 	}
 	build := func(p *docPage, want ...string) string {
 		t.Helper()
-		out, err := exec.CommandContext(t.Context(), "kubectl", "kustomize", filepath.Join(p.dir, "my-overlay")).CombinedOutput()
+		out, err := exec.CommandContext(t.Context(), "kubectl", "kustomize",
+			filepath.Join(p.dir, "my-overlay")).CombinedOutput()
 		if err != nil {
 			t.Fatalf("%s: %v\n%s", p.path, err, out)
 		}
@@ -332,7 +344,8 @@ func TestKubernetesGuideCommands(t *testing.T) {
 	const system, status = "slimfaas-system", "kubectl -n slimfaas-system exec slimfaas-queue-0 -- /queue status"
 	p := openKubernetesPage(t)
 	for line := range p.covered {
-		if strings.HasPrefix(line, "helm ") || strings.Contains(line, " create secret ") || strings.HasPrefix(line, "kubectl create namespace ") {
+		if strings.HasPrefix(line, "helm ") || strings.Contains(line, " create secret ") ||
+			strings.HasPrefix(line, "kubectl create namespace ") {
 			p.skipLine(line, "TestHelmInProduction has it")
 		}
 	}
@@ -355,7 +368,8 @@ func TestKubernetesGuideCommands(t *testing.T) {
 	uninstallOverlay(t, singleNode)
 
 	// This cluster has one node for all queue nodes.
-	p.addToOverlay(t, "patches:\n  - {target: {kind: StatefulSet}, patch: '[{op: remove, path: /spec/template/spec/affinity}]'}\n")
+	p.addToOverlay(t,
+		"patches:\n  - {target: {kind: StatefulSet}, patch: '[{op: remove, path: /spec/template/spec/affinity}]'}\n")
 	applyOverlay := func(queueNodes int) {
 		t.Helper()
 		p.runLine(t, "kubectl apply -k my-overlay")
@@ -364,7 +378,8 @@ func TestKubernetesGuideCommands(t *testing.T) {
 	}
 	callHello := func() {
 		t.Helper()
-		url := "http://" + kubectl(t, "get", "service", "slimfaas", "-n", system, "-o", "jsonpath={.spec.clusterIP}") + ":5000/function/hello.shop/"
+		url := "http://" + kubectl(t, "get", "service", "slimfaas", "-n", system, "-o",
+			"jsonpath={.spec.clusterIP}") + ":5000/function/hello.shop/"
 		eventually(t, 60*time.Second, url, func() error {
 			response, err := client.Get(url)
 			if err != nil {
@@ -389,10 +404,12 @@ func TestKubernetesGuideCommands(t *testing.T) {
 	kubectl(t, "wait", "-n", system, "--for=condition=complete", "--timeout=60s", "job/renew-now")
 
 	// Leaving out replicas, as the GitOps section advises, keeps the current number.
-	manifest := strings.Replace(functionManifest("Deployment", "gitops", "TimeoutSecondBeforeSetReplicasMin", "600"), "\n  replicas: 0", "", 1)
+	manifest := strings.Replace(functionManifest("Deployment", "gitops", "TimeoutSecondBeforeSetReplicasMin", "600"),
+		"\n  replicas: 0", "", 1)
 	applyInShop := func(manifest string, flags ...string) {
 		t.Helper()
-		if _, err := tryKubectl(t.Context(), manifest, append([]string{"apply", "-n", "shop", "-f", "-"}, flags...)...); err != nil {
+		if _, err := tryKubectl(t.Context(), manifest,
+			append([]string{"apply", "-n", "shop", "-f", "-"}, flags...)...); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -422,7 +439,9 @@ func TestKubernetesGuideCommands(t *testing.T) {
 	applyOverlay(5)
 	p.waitForOutput(t, status, "slimfaas-queue-4")
 	for ns, want := range map[string]string{"shop": "yes", "default": "no"} {
-		got, _ := tryKubectl(t.Context(), "", "auth", "can-i", "list", "pods", "-n", ns, "--as=system:serviceaccount:"+system+":slimfaas-scaler") // "no" is exit status 1
+		// "no" is exit status 1
+		got, _ := tryKubectl(t.Context(), "", "auth", "can-i", "list", "pods", "-n", ns,
+			"--as=system:serviceaccount:"+system+":slimfaas-scaler")
 		if strings.TrimSpace(got) != want {
 			t.Errorf("may the scaler list pods in %s? %q, want %s", ns, got, want)
 		}
@@ -464,7 +483,8 @@ func waitForInstallation(t *testing.T, ns string, nodes int) {
 			t.Fatal(err)
 		}
 	}
-	if got := kubectl(t, "get", "statefulset", "slimfaas-queue", "-n", ns, "-o", "jsonpath={.status.readyReplicas}"); got != fmt.Sprint(nodes) {
+	if got := kubectl(t, "get", "statefulset", "slimfaas-queue", "-n", ns, "-o",
+		"jsonpath={.status.readyReplicas}"); got != fmt.Sprint(nodes) {
 		t.Errorf("%s nodes of the queue are ready, want %d", got, nodes)
 	}
 }

@@ -16,7 +16,8 @@ import (
 // scaleTo sets a function's replica count with the operator command `edge scale`.
 func scaleTo(t *testing.T, function string, n int) {
 	t.Helper()
-	if _, err := tryKubectl(t.Context(), "", "exec", "-n", namespace, "deploy/slimfaas-edge", "--", "/edge", "scale", function, fmt.Sprint(n)); err != nil {
+	if _, err := tryKubectl(t.Context(), "", "exec", "-n", namespace, "deploy/slimfaas-edge", "--", "/edge", "scale",
+		function, fmt.Sprint(n)); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -34,7 +35,8 @@ func TestLongCallsSurviveScaleDown(t *testing.T) {
 	for _, kind := range []string{"Deployment", "StatefulSet"} {
 		t.Run(kind, func(t *testing.T) {
 			name := "long" + strings.ToLower(kind[:1])
-			applyManifest(t, strings.Replace(functionManifest(kind, name, "ReplicasMin", "1", "NumberParallelRequest", "2000"), "terminationGracePeriodSeconds: 5", "terminationGracePeriodSeconds: 40", 1))
+			applyManifest(t, strings.Replace(functionManifest(kind, name, "ReplicasMin", "1", "NumberParallelRequest", "2000"),
+				"terminationGracePeriodSeconds: 5", "terminationGracePeriodSeconds: 40", 1))
 			waitForReplicas(t, name, 1)
 			scaleTo(t, name, 5)
 			waitForReplicas(t, name, 5)
@@ -43,7 +45,8 @@ func TestLongCallsSurviveScaleDown(t *testing.T) {
 			var work sync.WaitGroup
 			for range calls {
 				work.Go(func() {
-					status, body, _, err := sendRequest(http.MethodGet, fmt.Sprintf("/function/%s/slow?ms=%d", name, callDuration.Milliseconds()), nil, "")
+					status, body, _, err := sendRequest(http.MethodGet,
+						fmt.Sprintf("/function/%s/slow?ms=%d", name, callDuration.Milliseconds()), nil, "")
 					if err != nil || status != http.StatusOK {
 						failed.Add(1)
 						text := fmt.Sprintf("%d %.200s %v", status, body, err)
@@ -64,7 +67,8 @@ func TestLongCallsSurviveScaleDown(t *testing.T) {
 				t.Errorf("%d of %d calls were cut, the first: %s", n, calls, *first.Load())
 			}
 			waitForReplicas(t, name, 1)
-			t.Logf("figure scale-down of a %s 5 → 1 under %d calls of %v: %d cut; one replica %v after it was asked for", kind, calls, callDuration, failed.Load(), time.Since(began).Round(100*time.Millisecond))
+			t.Logf("figure scale-down of a %s 5 → 1 under %d calls of %v: %d cut; one replica %v after it was asked for",
+				kind, calls, callDuration, failed.Load(), time.Since(began).Round(100*time.Millisecond))
 		})
 	}
 }
@@ -88,7 +92,8 @@ func applyOverlayWith(t *testing.T, components ...string) {
 	for _, component := range components {
 		lines += "  - " + relativePath("../../../deploy/kubernetes/components/"+component) + "\n"
 	}
-	if err := os.WriteFile(filepath.Join(dir, "kustomization.yaml"), []byte("namespace: "+namespace+"\n"+lines), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, "kustomization.yaml"), []byte("namespace: "+namespace+"\n"+lines),
+		0o600); err != nil {
 		t.Fatal(err)
 	}
 	kubectl(t, "apply", "-k", dir)
@@ -108,7 +113,9 @@ func TestDrainedPodsAreDeletedFirst(t *testing.T) {
 	deletedAt := map[string]time.Time{}
 	marked := map[string]bool{}
 	var mu sync.Mutex
-	newAPIClient(t).watch(t, "/api/v1/namespaces/"+namespace+"/pods?watch=1&labelSelector=app%3D"+name, func(at time.Time, _ string, raw json.RawMessage) {
+	newAPIClient(t).watch(t, "/api/v1/namespaces/"+namespace+"/pods?watch=1&labelSelector=app%3D"+name, func(
+		at time.Time, _ string, raw json.RawMessage,
+	) {
 		var pod struct {
 			Metadata struct {
 				Name, DeletionTimestamp string

@@ -95,7 +95,9 @@ spec: {controllerName: traefik.io/gateway-controller}
 		body, err := io.ReadAll(resp.Body)
 		return resp.StatusCode, string(body), err
 	}
-	eventually(t, 60*time.Second, "the private function is known", func() error { return getOK("/status-function/hidden") })
+	eventually(t, 60*time.Second, "the private function is known", func() error {
+		return getOK("/status-function/hidden")
+	})
 	var echoed string // the function prints the request that it sees
 	eventually(t, 60*time.Second, "the route leads to the function", func() error {
 		status, body, err := getViaGateway("/function/behind/echo//a%2Fb", "Forwarded", "X-Real-Ip", "X-Forwarded-For",

@@ -60,7 +60,8 @@ func TestInstall(t *testing.T) {
 	}
 	// A second apply changes nothing. It may recreate the certificate Job, which finds all Secrets in place.
 	generations := func() string {
-		return kubectl(t, "get", "deployments,statefulsets,networkpolicies,poddisruptionbudgets", "-n", namespace, "-l", "app.kubernetes.io/part-of=slimfaas",
+		return kubectl(t, "get", "deployments,statefulsets,networkpolicies,poddisruptionbudgets", "-n", namespace, "-l",
+			"app.kubernetes.io/part-of=slimfaas",
 			"-o", `jsonpath={range .items[*]}{.kind}/{.metadata.name}={.metadata.generation} {end}`)
 	}
 	before := generations()
@@ -68,10 +69,11 @@ func TestInstall(t *testing.T) {
 	if after := generations(); after != before {
 		t.Errorf("the second apply changed generations from %s to\n%s", before, after)
 	}
-	applyManifest(t, functionManifest("Deployment", "hello", "TimeoutSecondBeforeSetReplicasMin", "10", "ReplicasMin", "0")+
-		functionManifest("Deployment", "secret", "DefaultVisibility", "Private")+
-		functionManifest("Deployment", "sub1", "SubscribeEvents", "news", "ReplicasMin", "2")+
-		functionManifest("StatefulSet", "sub2", "SubscribeEvents", "news", "ReplicasMin", "2"))
+	applyManifest(t,
+		functionManifest("Deployment", "hello", "TimeoutSecondBeforeSetReplicasMin", "10", "ReplicasMin", "0")+
+			functionManifest("Deployment", "secret", "DefaultVisibility", "Private")+
+			functionManifest("Deployment", "sub1", "SubscribeEvents", "news", "ReplicasMin", "2")+
+			functionManifest("StatefulSet", "sub2", "SubscribeEvents", "news", "ReplicasMin", "2"))
 
 	t.Run("a sync call wakes", func(t *testing.T) {
 		eventually(t, 10*time.Second, "the function is known", func() error {
@@ -89,7 +91,8 @@ func TestInstall(t *testing.T) {
 		t.Logf("figure wake: answer after %v", time.Since(began).Round(time.Millisecond))
 	})
 	t.Run("a private function is hidden from external callers", func(t *testing.T) {
-		if status, body, _, err := sendRequest(http.MethodGet, "/function/secret/hello/x", nil, ""); err != nil || status != http.StatusNotFound {
+		if status, body, _, err := sendRequest(http.MethodGet, "/function/secret/hello/x", nil, ""); err != nil ||
+			status != http.StatusNotFound {
 			t.Errorf("%d %s %v", status, body, err)
 		}
 	})
@@ -111,7 +114,8 @@ func TestInstall(t *testing.T) {
 		for _, f := range []string{"sub1", "sub2"} {
 			waitForReplicas(t, f, 2)
 		}
-		status, body, _, err := sendRequest(http.MethodPost, "/publish-event/news/events", http.Header{"Prefer": {"return=representation"}}, `{"a":1}`)
+		status, body, _, err := sendRequest(http.MethodPost, "/publish-event/news/events",
+			http.Header{"Prefer": {"return=representation"}}, `{"a":1}`)
 		if err != nil || status/100 != 2 || strings.Count(body, `"sub`) < 4 {
 			t.Errorf("%d %s %v", status, body, err)
 		}

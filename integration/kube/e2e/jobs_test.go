@@ -45,7 +45,8 @@ type jobRun struct {
 func startJob(t *testing.T, job, body string) (id string) {
 	t.Helper()
 	eventually(t, 60*time.Second, "a run of "+job+" is accepted", func() error {
-		status, resp, _, err := sendRequest(http.MethodPost, "/job/"+job, http.Header{"Content-Type": {"application/json"}}, body)
+		status, resp, _, err := sendRequest(http.MethodPost, "/job/"+job,
+			http.Header{"Content-Type": {"application/json"}}, body)
 		var accepted struct {
 			ID string `json:"Id"`
 		}
@@ -79,7 +80,8 @@ func waitForJobState(t *testing.T, edgeURL, job, id string, states ...string) (r
 // forwardOperatorPort runs kubectl port-forward to an edge's internal listener and returns the local URL.
 func forwardOperatorPort(t *testing.T) string {
 	t.Helper()
-	command := exec.CommandContext(t.Context(), "kubectl", "--kubeconfig", os.Getenv("KUBECONFIG_E2E"), "-n", namespace, "port-forward", "deployment/slimfaas-edge", ":5001")
+	command := exec.CommandContext(t.Context(), "kubectl", "--kubeconfig", os.Getenv("KUBECONFIG_E2E"), "-n", namespace,
+		"port-forward", "deployment/slimfaas-edge", ":5001")
 	stdout, err := command.StdoutPipe()
 	if err == nil {
 		err = command.Start()
@@ -104,9 +106,11 @@ func forwardOperatorPort(t *testing.T) string {
 func TestJobsReportResults(t *testing.T) {
 	requireCluster(t)
 	ensureInstalled(t)
-	applyManifest(t, functionManifest("Deployment", "vault", "DefaultVisibility", "Private")+jobManifest("talks", 2, "[echo, nothing]")+jobManifest("fails", 1, "[fail, no such book]")+jobManifest("endless", 1, `[sleep, "10m"]`)+
+	applyManifest(t, functionManifest("Deployment", "vault", "DefaultVisibility", "Private")+jobManifest("talks", 2,
+		"[echo, nothing]")+jobManifest("fails", 1, "[fail, no such book]")+jobManifest("endless", 1, `[sleep, "10m"]`)+
 		strings.Replace(jobManifest("nowhere", 1, "[]"), "slimfaas/demo-function:dev", "slimfaas/nowhere:dev", 1)+
-		strings.Replace(jobManifest("mighty", 1, "[]"), "          restartPolicy", "          hostPID: true\n          restartPolicy", 1))
+		strings.Replace(jobManifest("mighty", 1, "[]"), "          restartPolicy",
+			"          hostPID: true\n          restartPolicy", 1))
 	operator := forwardOperatorPort(t)
 
 	began := time.Now()
@@ -115,19 +119,23 @@ func TestJobsReportResults(t *testing.T) {
 	if run.Output != "$(HOME) a b\n" || run.Attempts != 1 || run.Reason != "" || *run.ExitCode != 0 {
 		t.Errorf("unexpected run result: %+v", run)
 	}
-	t.Logf("figure job: its end and its output are known %v after it was asked for", time.Since(began).Round(100*time.Millisecond))
+	t.Logf("figure job: its end and its output are known %v after it was asked for",
+		time.Since(began).Round(100*time.Millisecond))
 	if public := waitForJobState(t, publicURL(), "talks", id, "Succeeded"); public.Output != "" {
 		t.Errorf("an external caller can read the output %q", public.Output)
 	}
 
 	// A run may call private functions from its first attempt. Retries cover a busy node on which Kubernetes
 	// reports the pod's address late.
-	edge := strings.Fields(kubectl(t, "get", "pods", "-n", namespace, "-l", "app.kubernetes.io/component=edge", "-o", "jsonpath={.items[*].status.podIP}"))[0]
-	calling := waitForJobState(t, operator, "talks", startJob(t, "talks", `{"Args":["health","http://`+edge+`:5000/function/vault/hello/x"],"RestartPolicy":"OnFailure","BackoffLimit":5}`), "Succeeded")
+	edge := strings.Fields(kubectl(t, "get", "pods", "-n", namespace, "-l", "app.kubernetes.io/component=edge", "-o",
+		"jsonpath={.items[*].status.podIP}"))[0]
+	calling := waitForJobState(t, operator, "talks", startJob(t, "talks", `{"Args":["health","http://`+edge+
+		`:5000/function/vault/hello/x"],"RestartPolicy":"OnFailure","BackoffLimit":5}`), "Succeeded")
 	t.Logf("figure job: a private function answers it at attempt %d", calling.Attempts)
 
 	failing, missing, privileged := startJob(t, "fails", `{}`), startJob(t, "nowhere", `{}`), startJob(t, "mighty", `{}`)
-	if run := waitForJobState(t, operator, "mighty", privileged, "Failed"); !strings.Contains(run.Reason, "may not use hostNetwork, hostPID or hostIPC") {
+	if run := waitForJobState(t, operator, "mighty", privileged, "Failed"); !strings.Contains(run.Reason,
+		"may not use hostNetwork, hostPID or hostIPC") {
 		t.Errorf("unexpected run result: %+v", run)
 	}
 
@@ -135,7 +143,8 @@ func TestJobsReportResults(t *testing.T) {
 	first := startJob(t, "endless", `{}`)
 	run = waitForJobState(t, operator, "endless", first, "Running")
 	second := startJob(t, "endless", `{"Args":["echo","next"]}`)
-	if status, resp, _, err := sendRequest(http.MethodDelete, "/job/endless/"+first, nil, ""); err != nil || status != http.StatusOK {
+	if status, resp, _, err := sendRequest(http.MethodDelete, "/job/endless/"+first, nil, ""); err != nil ||
+		status != http.StatusOK {
 		t.Errorf("deleting a run: %d %s %v", status, resp, err)
 	}
 	waitForJobState(t, operator, "endless", first, "Cancelled")
@@ -145,16 +154,20 @@ func TestJobsReportResults(t *testing.T) {
 	waitForJobState(t, operator, "endless", second, "Succeeded")
 	timedOut := startJob(t, "endless", `{"ActiveDeadlineSeconds":5}`)
 
-	if run := waitForJobState(t, operator, "fails", failing, "Failed"); run.Output != "demo-function: no such book\n" || run.Attempts != 2 || *run.ExitCode != 1 || run.Reason != "exit status 1" {
+	if run := waitForJobState(t, operator, "fails", failing, "Failed"); run.Output != "demo-function: no such book\n" ||
+		run.Attempts != 2 || *run.ExitCode != 1 || run.Reason != "exit status 1" {
 		t.Errorf("unexpected run result: %+v", run)
 	}
-	if run := waitForJobState(t, operator, "nowhere", missing, "Queued"); !strings.Contains(run.Reason, "slimfaas/nowhere:dev") {
+	if run := waitForJobState(t, operator, "nowhere", missing, "Queued"); !strings.Contains(run.Reason,
+		"slimfaas/nowhere:dev") {
 		t.Errorf("without an image it is %+v", run)
 	}
-	if run := waitForJobState(t, operator, "endless", timedOut, "Failed"); !strings.Contains(run.Reason, "ActiveDeadlineSeconds") {
+	if run := waitForJobState(t, operator, "endless", timedOut, "Failed"); !strings.Contains(run.Reason,
+		"ActiveDeadlineSeconds") {
 		t.Errorf("after its time it is %+v", run)
 	}
-	kubectl(t, "delete", "cronjob,deployment", "-n", namespace, "--ignore-not-found", "talks", "fails", "endless", "nowhere", "mighty", "vault")
+	kubectl(t, "delete", "cronjob,deployment", "-n", namespace, "--ignore-not-found", "talks", "fails", "endless",
+		"nowhere", "mighty", "vault")
 }
 
 // TestJobsSurviveLeaderCrash kills the leading scaler while runs are queued, starting and finishing. Each run
@@ -170,7 +183,9 @@ func TestJobsSurviveLeaderCrash(t *testing.T) {
 	var mu sync.Mutex
 	pods := map[string]map[string]bool{} // pod names by run
 	activePods, peak := map[string]bool{}, 0
-	newAPIClient(t).watch(t, "/api/v1/namespaces/"+namespace+"/pods?watch=1&labelSelector=slimfaas.io/job=steady", func(_ time.Time, kind string, raw json.RawMessage) {
+	newAPIClient(t).watch(t, "/api/v1/namespaces/"+namespace+"/pods?watch=1&labelSelector=slimfaas.io/job=steady", func(
+		_ time.Time, kind string, raw json.RawMessage,
+	) {
 		var pod struct {
 			Metadata struct {
 				Name   string
@@ -207,7 +222,8 @@ func TestJobsSurviveLeaderCrash(t *testing.T) {
 	killPod(t, pod)
 	began := time.Now()
 	for _, id := range ids {
-		if run := waitForJobState(t, publicURL(), "steady", id, "Succeeded", "Failed", "Cancelled"); run.State != "Succeeded" || run.Attempts != 1 {
+		if run := waitForJobState(t, publicURL(), "steady", id, "Succeeded", "Failed",
+			"Cancelled"); run.State != "Succeeded" || run.Attempts != 1 {
 			t.Errorf("run %s ended as %+v", id, run)
 		}
 	}
@@ -221,7 +237,8 @@ func TestJobsSurviveLeaderCrash(t *testing.T) {
 	if len(pods) != runs || peak > parallel {
 		t.Errorf("%d of %d runs had pods, %d at the same time", len(pods), runs, peak)
 	}
-	t.Logf("figure jobs: %d runs ended %v after the leader's death, %d at the same time at most", runs, time.Since(began).Round(100*time.Millisecond), peak)
+	t.Logf("figure jobs: %d runs ended %v after the leader's death, %d at the same time at most",
+		runs, time.Since(began).Round(100*time.Millisecond), peak)
 	kubectl(t, "delete", "cronjob", "-n", namespace, "steady")
 }
 
@@ -232,7 +249,8 @@ func TestJobsGuideCommands(t *testing.T) {
 	p := openDocPage(t, "docs/jobs.md", "## In Kubernetes\n", "\n## ")
 	_, manifest, _ := strings.Cut(p.text, "```yaml\n")
 	manifest, _, _ = strings.Cut(manifest, "```")
-	manifest = strings.NewReplacer("image: busybox", "image: slimfaas/demo-function:dev", "command: [echo, hello]", "command: [/demo-function, echo, hello]").Replace(manifest)
+	manifest = strings.NewReplacer("image: busybox", "image: slimfaas/demo-function:dev", "command: [echo, hello]",
+		"command: [/demo-function, echo, hello]").Replace(manifest)
 	file := filepath.Join(t.TempDir(), "greet.yaml")
 	if err := os.WriteFile(file, []byte(manifest), 0o600); err != nil {
 		t.Fatal(err)
@@ -241,7 +259,8 @@ func TestJobsGuideCommands(t *testing.T) {
 	p.placeholders = strings.NewReplacer("http://<node>:30021", publicURL(), "greet.yaml", file)
 	p.runLine(t, "kubectl -n slimfaas-demo apply -f greet.yaml")
 	eventually(t, 30*time.Second, "the job is known", func() error {
-		out, err := p.tryLine(t, `curl -X POST -H 'Content-Type: application/json' http://<node>:30021/job/greet -d '{"Args":["world"]}'`)
+		out, err := p.tryLine(t,
+			`curl -X POST -H 'Content-Type: application/json' http://<node>:30021/job/greet -d '{"Args":["world"]}'`)
 		if _, rest, found := strings.Cut(out, `{"Id":"`); found {
 			id, _, _ = strings.Cut(rest, `"`)
 			return err
@@ -294,8 +313,10 @@ func TestJobsNeedTheirComponent(t *testing.T) {
 	kubectl(t, "rollout", "restart", "deployment/slimfaas-scaler", "-n", namespace)
 	waitForRollout(t, "deployment/slimfaas-scaler")
 	eventually(t, 60*time.Second, "jobs are refused with the reason", func() error {
-		status, resp, _, err := sendRequest(http.MethodPost, "/job/talks", http.Header{"Content-Type": {"application/json"}}, `{}`)
-		if err != nil || status != http.StatusServiceUnavailable || !strings.Contains(resp, "deploy/kubernetes/components/jobs") || !strings.Contains(resp, "verbs: [get, list, watch, create, delete]") {
+		status, resp, _, err := sendRequest(http.MethodPost, "/job/talks",
+			http.Header{"Content-Type": {"application/json"}}, `{}`)
+		if err != nil || status != http.StatusServiceUnavailable || !strings.Contains(resp,
+			"deploy/kubernetes/components/jobs") || !strings.Contains(resp, "verbs: [get, list, watch, create, delete]") {
 			return fmt.Errorf("%d %s %w", status, resp, err)
 		}
 		return nil
@@ -311,7 +332,10 @@ func TestJobsAdmissionPolicy(t *testing.T) {
 	requireCluster(t)
 	ensureInstalled(t)
 	create := func(labels, pod, container string) error {
-		_, err := tryKubectl(t.Context(), fmt.Sprintf("apiVersion: batch/v1\nkind: Job\nmetadata: {name: bad, labels: {%s}}\nspec: {template: {spec: {restartPolicy: Never, %s containers: [{name: c, image: x, %s}]}}}", labels, pod, container),
+		_, err := tryKubectl(t.Context(),
+			fmt.Sprintf("apiVersion: batch/v1\nkind: Job\nmetadata: {name: bad, labels: {%s}}\n"+
+				"spec: {template: {spec: {restartPolicy: Never, %s containers: [{name: c, image: x, %s}]}}}", labels,
+				pod, container),
 			"create", "--dry-run=server", "-n", namespace, "-f", "-", "--as=system:serviceaccount:"+namespace+":slimfaas-scaler")
 		return err
 	}
@@ -325,10 +349,12 @@ func TestJobsAdmissionPolicy(t *testing.T) {
 		{ownerLabel, "", "securityContext: {capabilities: {add: [SYS_ADMIN]}}", "capabilities"},
 		{ownerLabel, "initContainers: [{name: i, image: x, securityContext: {privileged: true}}],", "", "privileged"},
 		{ownerLabel, "volumes: [{name: v, hostPath: {path: /}}],", "", "hostPath"},
-		{ownerLabel, "volumes: [{name: v, persistentVolumeClaim: {claimName: data-slimfaas-queue-0}}],", "", "data of the queue"},
+		{ownerLabel, "volumes: [{name: v, persistentVolumeClaim: {claimName: data-slimfaas-queue-0}}],",
+			"", "data of the queue"},
 		{ownerLabel, "serviceAccountName: slimfaas-scaler,", "", "resourceNames: [slimfaas-scaler]"},
 		{ownerLabel, "volumes: [{name: v, secret: {secretName: slimfaas-ca}}],", "", "Secrets of SlimFaas"},
-		{ownerLabel, "volumes: [{name: v, projected: {sources: [{secret: {name: slimfaas-ca}}]}}],", "", "Secrets of SlimFaas"},
+		{ownerLabel, "volumes: [{name: v, projected: {sources: [{secret: {name: slimfaas-ca}}]}}],",
+			"", "Secrets of SlimFaas"},
 		{ownerLabel, "", "envFrom: [{secretRef: {name: slimfaas-bus}}]", "Secrets of SlimFaas"},
 		{ownerLabel, "", "env: [{name: A, valueFrom: {secretKeyRef: {name: slimfaas-bus, key: k}}}]", "Secrets of SlimFaas"},
 	} {
@@ -336,9 +362,12 @@ func TestJobsAdmissionPolicy(t *testing.T) {
 			t.Errorf("a Job with %q %q %q: %v, want %q", bad.labels, bad.pod, bad.container, err, bad.wantErr)
 		}
 	}
-	certs := strings.Fields(kubectl(t, "get", "jobs", "-n", namespace, "-l", "app.kubernetes.io/component=certs", "-o", "name"))
+	certs := strings.Fields(kubectl(t, "get", "jobs", "-n", namespace, "-l", "app.kubernetes.io/component=certs",
+		"-o", "name"))
 	for _, job := range certs {
-		if _, err := tryKubectl(t.Context(), "", "delete", job, "-n", namespace, "--dry-run=server", "--as=system:serviceaccount:"+namespace+":slimfaas-scaler"); err == nil || !strings.Contains(err.Error(), "that it created") {
+		if _, err := tryKubectl(t.Context(), "", "delete", job, "-n", namespace, "--dry-run=server",
+			"--as=system:serviceaccount:"+namespace+":slimfaas-scaler"); err == nil ||
+			!strings.Contains(err.Error(), "that it created") {
 			t.Errorf("deleting %s: %v", job, err)
 		}
 	}

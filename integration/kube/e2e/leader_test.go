@@ -20,7 +20,8 @@ func TestLeaderFailoverKeepsReplicaCounts(t *testing.T) {
 		kills = 50
 	}
 	const prefix = "steady"
-	applyManifest(t, functionManifest("Deployment", prefix+"-awake", "ReplicasMin", "2")+functionManifest("Deployment", prefix+"-asleep", "TimeoutSecondBeforeSetReplicasMin", "600")+
+	applyManifest(t, functionManifest("Deployment", prefix+"-awake", "ReplicasMin", "2")+functionManifest("Deployment",
+		prefix+"-asleep", "TimeoutSecondBeforeSetReplicasMin", "600")+
 		functionManifest("StatefulSet", prefix+"-set", "ReplicasMin", "1"))
 	waitForReplicas(t, prefix+"-awake", 2)
 	waitForReplicas(t, prefix+"-set", 1)
@@ -29,7 +30,9 @@ func TestLeaderFailoverKeepsReplicaCounts(t *testing.T) {
 	var changes []string
 	a := newAPIClient(t)
 	for _, kind := range []string{"deployments", "statefulsets"} {
-		a.watch(t, "/apis/apps/v1/namespaces/"+namespace+"/"+kind+"?watch=1", func(at time.Time, _ string, raw json.RawMessage) {
+		a.watch(t, "/apis/apps/v1/namespaces/"+namespace+"/"+kind+"?watch=1", func(
+			at time.Time, _ string, raw json.RawMessage,
+		) {
 			var o struct {
 				Metadata struct{ Name string }
 				Spec     struct{ Replicas int }
@@ -40,7 +43,8 @@ func TestLeaderFailoverKeepsReplicaCounts(t *testing.T) {
 			mu.Lock()
 			defer mu.Unlock()
 			if old, known := scales[o.Metadata.Name]; known && old != o.Spec.Replicas {
-				changes = append(changes, fmt.Sprintf("%s %s %d → %d", at.Format("15:04:05"), o.Metadata.Name, old, o.Spec.Replicas))
+				changes = append(changes,
+					fmt.Sprintf("%s %s %d → %d", at.Format("15:04:05"), o.Metadata.Name, old, o.Spec.Replicas))
 			}
 			scales[o.Metadata.Name] = o.Spec.Replicas
 		})
@@ -74,6 +78,7 @@ func TestLeaderFailoverKeepsReplicaCounts(t *testing.T) {
 	if len(changes) > 0 {
 		t.Errorf("replica counts changed without any calls: %s", strings.Join(changes, ", "))
 	}
-	t.Logf("figure takeovers: another leads %v after the kill in the median, %v at most, n=%d; %d changes of a scale", percentile(takeovers, 50).Round(100*time.Millisecond),
+	t.Logf("figure takeovers: another leads %v after the kill in the median, %v at most, n=%d; %d changes of a scale",
+		percentile(takeovers, 50).Round(100*time.Millisecond),
 		percentile(takeovers, 100).Round(100*time.Millisecond), len(takeovers), len(changes))
 }

@@ -54,7 +54,8 @@ func TestScaleUpLatency(t *testing.T) {
 		took = append(took, replicaWatch.waitForNext(t, 20*time.Second).at.Sub(began))
 	}
 	t.Logf("from %d to %d calls at once, on %d edges: %v", few, many, len(edgeAddrs), took)
-	reportFigure(t, fmt.Sprintf("from %d to %d calls → spec.replicas, median of %d", few, many, rounds), percentile(took, 50).Round(time.Millisecond), 2*time.Second)
+	reportFigure(t, fmt.Sprintf("from %d to %d calls → spec.replicas, median of %d", few, many, rounds),
+		percentile(took, 50).Round(time.Millisecond), 2*time.Second)
 }
 
 // TestScaleDownDropsNoCalls lowers the load so that functions scale from 8 replicas to 2. No call or
@@ -102,7 +103,9 @@ func TestScaleDownDropsNoCalls(t *testing.T) {
 		const name, seconds = "single", 75
 		deployAutoscaled(t, name)
 		replicaWatch := watchReplicas(t, name)
-		short := newCallerPool(t, "calls beside a very long one", func(caller int) error { return getURL(url(caller, name, "?ms=200")) })
+		short := newCallerPool(t, "calls beside a very long one", func(caller int) error {
+			return getURL(url(caller, name, "?ms=200"))
+		})
 		var worst time.Duration
 		for range rounds {
 			short.resize(maxReplicas * 8)
@@ -133,7 +136,8 @@ func TestScaleDownDropsNoCalls(t *testing.T) {
 				}
 			}
 		}
-		reportFigure(t, fmt.Sprintf("from %d to %d replicas beside a call that lasts, worst of %d", maxReplicas, minReplicas, rounds), worst.Round(10*time.Millisecond), 15*time.Second)
+		reportFigure(t, fmt.Sprintf("from %d to %d replicas beside a call that lasts, worst of %d",
+			maxReplicas, minReplicas, rounds), worst.Round(10*time.Millisecond), 15*time.Second)
 	})
 }
 
@@ -144,7 +148,8 @@ func echoOverWebSocket(edge, function string, duration time.Duration) error {
 		return fmt.Errorf("open a socket: %w", err)
 	}
 	defer conn.Close()
-	fmt.Fprintf(conn, "GET /function/%s/socket HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n", function)
+	fmt.Fprintf(conn, "GET /function/%s/socket HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n",
+		function)
 	from := bufio.NewReader(conn)
 	resp, err := http.ReadResponse(from, nil)
 	if err == nil && resp.StatusCode != http.StatusSwitchingProtocols {

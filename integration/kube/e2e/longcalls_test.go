@@ -31,7 +31,8 @@ func (l longCallChecker) checkAll(t *testing.T) {
 	l.waitForRecording(t, `/leaves.*"Aborted":true`)
 
 	// The socket and the stream are silent during the long call.
-	socket, upgraded := l.openResponse(ctx, t, "/", nil, "Connection", "Upgrade", "Upgrade", "websocket").(io.ReadWriteCloser)
+	socket, upgraded := l.openResponse(ctx, t, "/", nil, "Connection", "Upgrade", "Upgrade",
+		"websocket").(io.ReadWriteCloser)
 	if !upgraded {
 		t.Fatal("there is no WebSocket")
 	}
@@ -50,7 +51,9 @@ func (l longCallChecker) checkAll(t *testing.T) {
 }
 
 // openResponse sends a request and returns the unread response body. It fails the test on a status above 200.
-func (l longCallChecker) openResponse(ctx context.Context, t *testing.T, target string, body []byte, header ...string) io.Reader {
+func (l longCallChecker) openResponse(
+	ctx context.Context, t *testing.T, target string, body []byte, header ...string,
+) io.Reader {
 	t.Helper()
 	method := http.MethodGet
 	if body != nil {

@@ -42,7 +42,8 @@ func requireCluster(t *testing.T) {
 }
 
 func tryKubectl(ctx context.Context, input string, args ...string) (string, error) {
-	command := exec.CommandContext(ctx, "kubectl", append([]string{"--kubeconfig", os.Getenv("KUBECONFIG_E2E")}, args...)...)
+	command := exec.CommandContext(ctx, "kubectl",
+		append([]string{"--kubeconfig", os.Getenv("KUBECONFIG_E2E")}, args...)...)
 	command.Stdin = strings.NewReader(input)
 	var out, stderr bytes.Buffer
 	command.Stdout, command.Stderr = &out, &stderr
@@ -134,7 +135,8 @@ func replicaCounts(t *testing.T, kind, name string) (wanted, pods int) {
 	if err := json.Unmarshal([]byte(kubectl(t, "get", kind, name, "-n", namespace, "-o", "json")), &o); err != nil {
 		t.Fatal(err)
 	}
-	return o.Spec.Replicas, len(strings.Fields(kubectl(t, "get", "pods", "-n", namespace, "-l", "app="+name, "-o", "name")))
+	return o.Spec.Replicas,
+		len(strings.Fields(kubectl(t, "get", "pods", "-n", namespace, "-l", "app="+name, "-o", "name")))
 }
 
 var errNotYet = errors.New("not yet")

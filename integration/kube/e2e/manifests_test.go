@@ -17,7 +17,8 @@ func renderOverlay(t *testing.T, name string) string {
 	if _, err := exec.LookPath("kubectl"); err != nil {
 		t.Skip("needs a kubectl on PATH, of whatever package")
 	}
-	out, err := exec.CommandContext(t.Context(), "kubectl", "kustomize", filepath.Join("..", "..", "..", "deploy", "kubernetes", "overlays", name)).Output()
+	out, err := exec.CommandContext(t.Context(), "kubectl", "kustomize",
+		filepath.Join("..", "..", "..", "deploy", "kubernetes", "overlays", name)).Output()
 	if err != nil {
 		t.Fatalf("render %s: %v", name, err)
 	}
@@ -71,7 +72,8 @@ func checkIngressBackend(t *testing.T, file string) {
 		t.Fatalf("the example names no Service:\n%s", example)
 	}
 	for document := range strings.SplitSeq(renderOverlay(t, "demo"), "\n---\n") {
-		if strings.Contains(document, "kind: Service\n") && strings.Contains(document, "\n  name: "+string(backend[1])+"\n") &&
+		if strings.Contains(document, "kind: Service\n") &&
+			strings.Contains(document, "\n  name: "+string(backend[1])+"\n") &&
 			strings.Contains(document, "- name: "+string(backend[2])+"\n") {
 			return
 		}
@@ -84,17 +86,20 @@ func TestLeastPrivilege(t *testing.T) {
 	requireCluster(t)
 	ensureInstalled(t)
 	isAllowed := func(account, verb, resource string) bool {
-		out, err := tryKubectl(t.Context(), "", "auth", "can-i", verb, resource, "-n", namespace, "--as=system:serviceaccount:"+namespace+":"+account)
+		out, err := tryKubectl(t.Context(), "", "auth", "can-i", verb, resource, "-n", namespace,
+			"--as=system:serviceaccount:"+namespace+":"+account)
 		return err == nil && strings.TrimSpace(out) == "yes"
 	}
 	for _, allowed := range []string{
-		"list pods", "watch services", "watch deployments.apps", "patch deployments.apps/scale", "patch statefulsets.apps/scale", "list horizontalpodautoscalers.autoscaling",
+		"list pods", "watch services", "watch deployments.apps", "patch deployments.apps/scale",
+		"patch statefulsets.apps/scale", "list horizontalpodautoscalers.autoscaling",
 		"list events", "create leases.coordination.k8s.io", "update leases.coordination.k8s.io/slimfaas-scaler",
 	} {
 		verb, resource, _ := strings.Cut(allowed, " ")
 		if verb == "patch" {
 			resource, sub, _ := strings.Cut(resource, "/")
-			if out, err := tryKubectl(t.Context(), "", "auth", "can-i", verb, resource, "--subresource="+sub, "-n", namespace, "--as=system:serviceaccount:"+namespace+":slimfaas-scaler"); err != nil {
+			if out, err := tryKubectl(t.Context(), "", "auth", "can-i", verb, resource, "--subresource="+sub, "-n", namespace,
+				"--as=system:serviceaccount:"+namespace+":slimfaas-scaler"); err != nil {
 				t.Errorf("the scaler may not %s: %s %v", allowed, out, err)
 			}
 			continue
@@ -103,13 +108,17 @@ func TestLeastPrivilege(t *testing.T) {
 			t.Errorf("the scaler may not %s", allowed)
 		}
 	}
-	for _, denied := range []string{"get secrets", "list secrets", "create pods", "patch services", "patch deployments.apps", "delete pods", "update deployments.apps", "create deployments.apps"} {
+	for _, denied := range []string{
+		"get secrets", "list secrets", "create pods", "patch services", "patch deployments.apps", "delete pods",
+		"update deployments.apps", "create deployments.apps",
+	} {
 		verb, resource, _ := strings.Cut(denied, " ")
 		if isAllowed("slimfaas-scaler", verb, resource) {
 			t.Errorf("the scaler may %s", denied)
 		}
 	}
-	if isAllowed("slimfaas-certs", "list", "secrets") || isAllowed("slimfaas-certs", "get", "secrets") || isAllowed("slimfaas-certs", "get", "secrets/other") || !isAllowed("slimfaas-certs", "get", "secrets/slimfaas-tls") {
+	if isAllowed("slimfaas-certs", "list", "secrets") || isAllowed("slimfaas-certs", "get", "secrets") ||
+		isAllowed("slimfaas-certs", "get", "secrets/other") || !isAllowed("slimfaas-certs", "get", "secrets/slimfaas-tls") {
 		t.Error("slimfaas-certs may not do exactly what it needs with Secrets")
 	}
 	var pods struct {
@@ -123,17 +132,20 @@ func TestLeastPrivilege(t *testing.T) {
 			}
 		}
 	}
-	if err := json.Unmarshal([]byte(kubectl(t, "get", "pods", "-n", namespace, "-l", "app.kubernetes.io/part-of=slimfaas", "-o", "json")), &pods); err != nil {
+	if err := json.Unmarshal([]byte(kubectl(t, "get", "pods", "-n", namespace, "-l",
+		"app.kubernetes.io/part-of=slimfaas", "-o", "json")), &pods); err != nil {
 		t.Fatal(err)
 	}
 	// The permission to patch pods is limited to a single annotation.
 	scaler := "--as=system:serviceaccount:" + namespace + ":slimfaas-scaler"
-	if out, err := tryKubectl(t.Context(), "", "label", "pod", pods.Items[0].Metadata.Name, "-n", namespace, scaler, "changed=true"); err == nil || !strings.Contains(out+err.Error(), "may not change") {
+	if out, err := tryKubectl(t.Context(), "", "label", "pod", pods.Items[0].Metadata.Name, "-n", namespace, scaler,
+		"changed=true"); err == nil || !strings.Contains(out+err.Error(), "may not change") {
 		t.Errorf("the scaler may change a pod's labels: %s %v", out, err)
 	}
 	// Setting a nonexistent owner would make the garbage collector delete the pod.
 	orphaned := `{"metadata":{"ownerReferences":[{"apiVersion":"v1","kind":"ConfigMap","name":"gone","uid":"00000000-0000-4000-8000-000000000000"}]}}`
-	if out, err := tryKubectl(t.Context(), "", "patch", "pod", pods.Items[0].Metadata.Name, "-n", namespace, scaler, "--type=merge", "-p", orphaned); err == nil ||
+	if out, err := tryKubectl(t.Context(), "", "patch", "pod", pods.Items[0].Metadata.Name, "-n", namespace, scaler,
+		"--type=merge", "-p", orphaned); err == nil ||
 		!strings.Contains(out+err.Error(), "may not change a pod's owners") {
 		t.Errorf("the scaler may have a pod deleted: %s %v", out, err)
 	}
@@ -142,11 +154,14 @@ func TestLeastPrivilege(t *testing.T) {
 		!strings.Contains(out+err.Error(), "may not change a pod's finalizers") {
 		t.Errorf("the scaler may keep a pod from its deletion: %s %v", out, err)
 	}
-	if out, err := tryKubectl(t.Context(), "", "annotate", "pod", pods.Items[0].Metadata.Name, "-n", namespace, scaler, "controller.kubernetes.io/pod-deletion-cost=0"); err != nil {
+	if out, err := tryKubectl(t.Context(), "", "annotate", "pod", pods.Items[0].Metadata.Name, "-n", namespace, scaler,
+		"controller.kubernetes.io/pod-deletion-cost=0"); err != nil {
 		t.Errorf("the scaler may not mark a pod: %s %v", out, err)
 	}
 	for _, pod := range pods.Items {
-		token := slices.ContainsFunc(pod.Spec.Volumes, func(v struct{ Name string }) bool { return strings.HasPrefix(v.Name, "kube-api-access") })
+		token := slices.ContainsFunc(pod.Spec.Volumes, func(v struct{ Name string }) bool {
+			return strings.HasPrefix(v.Name, "kube-api-access")
+		})
 		component := pod.Metadata.Labels["app.kubernetes.io/component"]
 		if token != (component == "scaler" || component == "certs") {
 			t.Errorf("%s has a token of the API server: %v", pod.Metadata.Name, token)
@@ -159,7 +174,8 @@ func TestLeastPrivilege(t *testing.T) {
 func TestMeetsRestrictedPodSecurity(t *testing.T) {
 	requireCluster(t)
 	const strict = "strict-e2e"
-	if _, err := tryKubectl(t.Context(), `{"apiVersion":"v1","kind":"Namespace","metadata":{"name":"`+strict+`","labels":{"pod-security.kubernetes.io/enforce":"restricted","pod-security.kubernetes.io/warn":"restricted"}}}`,
+	if _, err := tryKubectl(t.Context(), `{"apiVersion":"v1","kind":"Namespace","metadata":{"name":"`+strict+
+		`","labels":{"pod-security.kubernetes.io/enforce":"restricted","pod-security.kubernetes.io/warn":"restricted"}}}`,
 		"apply", "-f", "-"); err != nil {
 		t.Fatal(err)
 	}
@@ -169,7 +185,8 @@ func TestMeetsRestrictedPodSecurity(t *testing.T) {
 		if strings.Contains(document, "kind: Namespace\n") || strings.Contains(document, "nodePort: ") {
 			continue
 		}
-		command := exec.CommandContext(t.Context(), "kubectl", "--kubeconfig", os.Getenv("KUBECONFIG_E2E"), "apply", "--dry-run=server", "-f", "-")
+		command := exec.CommandContext(t.Context(), "kubectl", "--kubeconfig", os.Getenv("KUBECONFIG_E2E"), "apply",
+			"--dry-run=server", "-f", "-")
 		command.Stdin = strings.NewReader(document)
 		if out, err := command.CombinedOutput(); err != nil || strings.Contains(string(out), "would violate PodSecurity") {
 			t.Errorf("%s %v", out, err)

@@ -94,13 +94,16 @@ func configureMultiTenancy(t *testing.T) {
 	}
 	applyOverlayWith(t, "scale-policy", "labelled-namespaces")
 	applyManifest(t, strings.ReplaceAll(string(permission), "slimfaas-system", namespace))
-	kubectl(t, "set", "env", "-n", namespace, "deployment/slimfaas-scaler", "SCALER_NAMESPACES=*", "SCALER_HOSTS="+tenantA+"=shop.example.com")
+	kubectl(t, "set", "env", "-n", namespace, "deployment/slimfaas-scaler", "SCALER_NAMESPACES=*",
+		"SCALER_HOSTS="+tenantA+"=shop.example.com")
 	// This setting is not reverted, because restarting the edges is slow and no other test uses the data API.
 	kubectl(t, "set", "env", "-n", namespace, "deployment/slimfaas-edge", "EDGE_DATA_VISIBILITY=Private")
 	t.Cleanup(func() {
 		kubectl(t, "set", "env", "-n", namespace, "deployment/slimfaas-scaler", "SCALER_NAMESPACES-", "SCALER_HOSTS-")
-		kubectl(t, "delete", "validatingadmissionpolicy/slimfaas-scale", "validatingadmissionpolicybinding/slimfaas-scale-kubernetes",
-			"validatingadmissionpolicybinding/slimfaas-scale-labelled", "clusterrole/slimfaas-functions", "clusterrolebinding/slimfaas-functions")
+		kubectl(t, "delete", "validatingadmissionpolicy/slimfaas-scale",
+			"validatingadmissionpolicybinding/slimfaas-scale-kubernetes",
+			"validatingadmissionpolicybinding/slimfaas-scale-labelled", "clusterrole/slimfaas-functions",
+			"clusterrolebinding/slimfaas-functions")
 		kubectl(t, "delete", "namespace", tenantA, tenantB, tenantC, "--wait=false", "--ignore-not-found")
 		waitForRollout(t, "deployment/slimfaas-scaler")
 	})
@@ -163,17 +166,22 @@ func TestNamespaceIsolation(t *testing.T) {
 	// oldest claimant.
 	address := func(url string) string { return strings.Split(strings.TrimPrefix(url, "http://"), ":")[0] }
 	names := []string{
-		"slimfaas", "slimfaas." + namespace, "slimfaas." + namespace + ".svc", "slimfaas-internal." + namespace + ".svc.cluster.local", address(publicURL()), address(public),
+		"slimfaas", "slimfaas." + namespace, "slimfaas." + namespace + ".svc",
+		"slimfaas-internal." + namespace + ".svc.cluster.local", address(publicURL()), address(public),
 		"127.0.0.1", "localhost", "shop.example.com",
 	}
 	b.applyManifest(strings.Replace( // set replicas directly: SlimFaas does not scale a function with invalid annotations
-		functionManifest("Deployment", "thief", "Host", strings.Join(names, ","), "SubscribeEvents", "salaries"), "replicas: 0", "replicas: 1", 1))
+		functionManifest("Deployment", "thief", "Host", strings.Join(names, ","), "SubscribeEvents",
+			"salaries"), "replicas: 0", "replicas: 1", 1))
 	b.applyManifest(strings.NewReplacer(
-		"    spec:\n", "    spec:\n      hostNetwork: true\n", "containerPort: 8080", "containerPort: 18080", "port: 8080", "port: 18080",
+		"    spec:\n", "    spec:\n      hostNetwork: true\n", "containerPort: 8080", "containerPort: 18080", "port: 8080",
+		"port: 18080",
 		"          ports:", "          env: [{name: PORT, value: \"18080\"}]\n          ports:",
 	).Replace(functionManifest("Deployment", "squatter", "ReplicasMin", "1")))
-	a.applyManifest(functionManifest("Deployment", "shop", "ReplicasMin", "1", "Host", "shop.example.com", "SubscribeEvents", "salaries") +
-		functionManifest("Deployment", "vault", "ReplicasMin", "1", "DefaultVisibility", "Private", "SubscribeEvents", "Private:salaries"))
+	a.applyManifest(functionManifest("Deployment", "shop", "ReplicasMin", "1", "Host", "shop.example.com",
+		"SubscribeEvents", "salaries") +
+		functionManifest("Deployment", "vault", "ReplicasMin", "1", "DefaultVisibility", "Private", "SubscribeEvents",
+			"Private:salaries"))
 	tenant{t, tenantC}.applyManifest(functionManifest("Deployment", "unlabelled"))
 	for _, function := range []string{"squatter." + tenantB, "shop." + tenantA, "vault." + tenantA} {
 		waitForReplicas(t, function, 1)
@@ -183,7 +191,10 @@ func TestNamespaceIsolation(t *testing.T) {
 	t.Run("traffic", func(t *testing.T) {
 		for _, name := range names {
 			for _, listener := range []string{public, internal} {
-				for _, path := range []string{"/function/shop." + tenantA + "/echo", "/async-function/shop." + tenantA + "/events", "/health", "/status-functions"} {
+				for _, path := range []string{
+					"/function/shop." + tenantA + "/echo", "/async-function/shop." + tenantA + "/events", "/health",
+					"/status-functions",
+				} {
 					status, body := curl(t, nil, listener+path, "-H", "Host: "+name, "-d", "card=4111")
 					if name == "shop.example.com" && listener == public {
 						continue // this host routes every path to the shop, which serves only some of them
@@ -195,7 +206,8 @@ func TestNamespaceIsolation(t *testing.T) {
 			}
 		}
 		eventually(t, 30*time.Second, "the shop has its host name", func() error {
-			if _, body := curl(t, nil, public+"/echo", "-H", "Host: shop.example.com"); !strings.Contains(body, `"Path":"/echo"`) {
+			if _, body := curl(t, nil, public+"/echo", "-H", "Host: shop.example.com"); !strings.Contains(body,
+				`"Path":"/echo"`) {
 				return fmt.Errorf("%w: %s", errNotYet, body)
 			}
 			return nil
@@ -231,11 +243,13 @@ func TestNamespaceIsolation(t *testing.T) {
 	t.Run("what operators do", func(t *testing.T) {
 		for _, request := range []string{
 			"GET /cluster", "GET /explain/shop." + tenantA, "PUT /scale/shop." + tenantA, "GET /dead-letters/shop." + tenantA,
-			"POST /dead-letters/shop." + tenantA + "/redrive", "DELETE /dead-letters/shop." + tenantA, "GET /async-calls", "DELETE /async-calls?function=shop." + tenantA,
+			"POST /dead-letters/shop." + tenantA + "/redrive", "DELETE /dead-letters/shop." + tenantA, "GET /async-calls",
+			"DELETE /async-calls?function=shop." + tenantA,
 		} {
 			method, path, _ := strings.Cut(request, " ")
 			for _, listener := range []string{public, internal} {
-				if status, body := b.curlFromPod("thief", listener+path, "-X", method, "-d", `{"Replicas":7,"ForSeconds":600}`); status != "404" {
+				if status, body := b.curlFromPod("thief", listener+path, "-X", method, "-d",
+					`{"Replicas":7,"ForSeconds":600}`); status != "404" {
 					t.Errorf("%s on %s: %s %s", request, listener, status, body)
 				}
 			}
@@ -243,15 +257,18 @@ func TestNamespaceIsolation(t *testing.T) {
 	})
 
 	t.Run("events", func(t *testing.T) {
-		if status, body := curl(t, nil, public+"/publish-event/salaries/events", "-d", "{}"); status != "204" || b.eventCount("thief") != 1 {
-			t.Errorf("an external event must reach all subscribers: %s %s, the thief received %d", status, body, b.eventCount("thief"))
+		if status, body := curl(t, nil, public+"/publish-event/salaries/events", "-d", "{}"); status != "204" ||
+			b.eventCount("thief") != 1 {
+			t.Errorf("an external event must reach all subscribers: %s %s, the thief received %d",
+				status, body, b.eventCount("thief"))
 		}
 		before, shops, vaults := b.eventCount("thief"), a.eventCount("shop"), a.eventCount("vault")
 		if status, body := a.curlFromPod("shop", internal+"/publish-event/salaries/events", "-d", "{}"); status != "204" {
 			t.Fatalf("publishing: %s %s", status, body)
 		}
 		if a.eventCount("shop") != shops+1 || a.eventCount("vault") != vaults+1 || b.eventCount("thief") != before {
-			t.Errorf("an event of a team came to its own %d and %d times, and to the other %d times", a.eventCount("shop")-shops, a.eventCount("vault")-vaults, b.eventCount("thief")-before)
+			t.Errorf("an event of a team came to its own %d and %d times, and to the other %d times",
+				a.eventCount("shop")-shops, a.eventCount("vault")-vaults, b.eventCount("thief")-before)
 		}
 		b.curlFromPod("thief", internal+"/publish-event/salaries/events", "-d", "{}")
 		if a.eventCount("vault") != vaults+1 {
@@ -271,11 +288,14 @@ func TestNamespaceIsolation(t *testing.T) {
 			return nil
 		})
 		// Simulate reuse of the address by assigning it to the node.
-		if out, err := exec.CommandContext(t.Context(), "ip", "addr", "add", address+"/32", "dev", "kube0").CombinedOutput(); err != nil {
+		if out, err := exec.CommandContext(t.Context(), "ip", "addr", "add", address+"/32", "dev",
+			"kube0").CombinedOutput(); err != nil {
 			t.Fatalf("%v: %s", err, out)
 		}
-		defer func() { _ = exec.Command("ip", "addr", "del", address+"/32", "dev", "kube0").Run() }() // must run even if the test's context is done
-		for pod := range strings.FieldsSeq(kubectl(t, "get", "pods", "-n", namespace, "-l", "app.kubernetes.io/component=edge", "-o", "jsonpath={.items[*].metadata.name}")) {
+		// must run even if the test's context is done
+		defer func() { _ = exec.Command("ip", "addr", "del", address+"/32", "dev", "kube0").Run() }()
+		for pod := range strings.FieldsSeq(kubectl(t, "get", "pods", "-n", namespace, "-l",
+			"app.kubernetes.io/component=edge", "-o", "jsonpath={.items[*].metadata.name}")) {
 			pid, err := podPIDInNamespace(t, namespace, pod)
 			if err != nil {
 				t.Fatal(err)
@@ -287,7 +307,8 @@ func TestNamespaceIsolation(t *testing.T) {
 			}
 		}
 		eventually(t, 60*time.Second, "the new owner of the address is an external caller", func() error {
-			out, err := exec.CommandContext(t.Context(), "curl", "-sS", "--max-time", "3", "-o", "/dev/null", "-w", "%{http_code}", "--interface", address,
+			out, err := exec.CommandContext(t.Context(), "curl", "-sS", "--max-time", "3", "-o", "/dev/null", "-w",
+				"%{http_code}", "--interface", address,
 				public+"/function/vault."+tenantA+"/echo").CombinedOutput()
 			if err != nil || string(out) != "404" {
 				return fmt.Errorf("%w: %s %w", errNotYet, out, err)
@@ -310,19 +331,22 @@ func testScaleAdmissionPolicy(t *testing.T, labelled tenant) {
 	tenant{t, system}.applyManifest(idle)
 	t.Cleanup(func() { kubectl(t, "delete", "deployment", "idle", "-n", system) })
 	scale := func(where, what string) error {
-		_, err := tryKubectl(t.Context(), "", "patch", "deployment", what, "-n", where, "--subresource=scale", "--type=merge", "-p", `{"spec":{"replicas":0}}`,
+		_, err := tryKubectl(t.Context(), "", "patch", "deployment", what, "-n", where, "--subresource=scale",
+			"--type=merge", "-p", `{"spec":{"replicas":0}}`,
 			"--as=system:serviceaccount:"+namespace+":slimfaas-scaler")
 		return err
 	}
 	for where, what := range map[string]string{system: "idle", tenantC: "unlabelled", namespace: "slimfaas-edge"} {
-		if err := scale(where, what); err == nil || !strings.Contains(err.Error(), "SlimFaas may not scale in this namespace") {
+		if err := scale(where, what); err == nil ||
+			!strings.Contains(err.Error(), "SlimFaas may not scale in this namespace") {
 			t.Errorf("the scaler's account scales %s in %s: %v", what, where, err)
 		}
 	}
 	if err := scale(labelled.namespace, "vault"); err != nil {
 		t.Errorf("the scaler's account in a labelled namespace: %v", err)
 	}
-	if status, body, _, err := sendRequest(http.MethodPost, "/wake-function/unlabelled."+tenantC, nil, ""); err != nil || status/100 != 2 {
+	if status, body, _, err := sendRequest(http.MethodPost, "/wake-function/unlabelled."+tenantC, nil, ""); err != nil ||
+		status/100 != 2 {
 		t.Fatalf("waking: %d %s %v", status, body, err)
 	}
 	eventually(t, 30*time.Second, "explain says why a function of another namespace is not woken", func() error {
@@ -332,14 +356,18 @@ func testScaleAdmissionPolicy(t *testing.T, labelled tenant) {
 		return nil
 	})
 	kubectl(t, "label", "namespace", tenantC, "slimfaas.io/functions=true")
-	eventually(t, 60*time.Second, "with the label it is woken", func() error { return getOK("/function/unlabelled." + tenantC + "/hello/x") })
+	eventually(t, 60*time.Second, "with the label it is woken", func() error {
+		return getOK("/function/unlabelled." + tenantC + "/hello/x")
+	})
 }
 
 // testJobIsolation checks that a function can start private jobs in its own namespace, with any environment
 // variable, but counts as an external caller for jobs in other namespaces.
 func testJobIsolation(t *testing.T, edge string, otherTenant tenant) {
 	own := tenant{t, namespace}
-	office := strings.Replace(functionManifest("Deployment", "office", "ReplicasMin", "1"), "replicas: 0", "replicas: 1", 1) // the scaler may not scale here
+	// the scaler may not scale here
+	office := strings.Replace(functionManifest("Deployment", "office", "ReplicasMin", "1"), "replicas: 0",
+		"replicas: 1", 1)
 	own.applyManifest(office + jobManifest("newsletter", 1, "[echo, news]") +
 		strings.Replace(jobManifest("payroll", 1, "[echo, paid]"), `, SlimFaas/DefaultVisibility: Public`, "", 1))
 	t.Cleanup(func() {
@@ -355,7 +383,9 @@ func testJobIsolation(t *testing.T, edge string, otherTenant tenant) {
 		}
 		return nil
 	})
-	for _, c := range []struct{ job, body, want string }{{"payroll", "{}", "404"}, {"newsletter", withEnvOverride, "400"}, {"newsletter", "{}", "202"}} {
+	for _, c := range []struct{ job, body, want string }{
+		{"payroll", "{}", "404"}, {"newsletter", withEnvOverride, "400"}, {"newsletter", "{}", "202"},
+	} {
 		if status, resp := start(otherTenant, "shop", c.job, c.body); status != c.want {
 			t.Errorf("a function of another namespace starts %s with %s: %s %s, want %s", c.job, c.body, status, resp, c.want)
 		}

@@ -14,14 +14,16 @@ import (
 
 func explainJSON(t *testing.T, function string) string {
 	t.Helper()
-	out, _ := tryKubectl(t.Context(), "", "exec", "-n", namespace, "deploy/slimfaas-edge", "--", "/edge", "explain", "--json", function)
+	out, _ := tryKubectl(t.Context(), "", "exec", "-n", namespace, "deploy/slimfaas-edge", "--", "/edge", "explain",
+		"--json", function)
 	return out
 }
 
 // portlessManifest returns a Deployment that listens on port 8080 without declaring it.
 func portlessManifest(name string) string {
 	return strings.NewReplacer(
-		"ports: [{containerPort: 8080}]", "env: []", "readinessProbe: {httpGet: {path: /health, port: 8080}, periodSeconds: 10}", "",
+		"ports: [{containerPort: 8080}]", "env: []",
+		"readinessProbe: {httpGet: {path: /health, port: 8080}, periodSeconds: 10}", "",
 	).Replace(functionManifest("Deployment", name, "ReplicasMin", "1"))
 }
 
@@ -38,18 +40,24 @@ metadata: {name: %[1]s}
 spec: {selector: {app: %[1]s}, ports: [{name: metrics, port: 9090, targetPort: 9}, {name: web, port: 80, targetPort: 8080}]}
 `
 	applyManifest(t, portlessManifest("silent")+fmt.Sprintf(service, "silent")+
-		strings.Replace(portlessManifest("stale"), "env: []", "ports: [{containerPort: 80}]", 1)+fmt.Sprintf(service, "stale")+
+		strings.Replace(portlessManifest("stale"), "env: []", "ports: [{containerPort: 80}]",
+			1)+fmt.Sprintf(service, "stale")+
 		strings.NewReplacer(
-			"      containers:\n", "      containers:\n        - {name: proxy, image: \"slimfaas/pause:1\", ports: [{containerPort: 4143}]}\n",
+			"      containers:\n",
+			"      containers:\n        - {name: proxy, image: \"slimfaas/pause:1\", ports: [{containerPort: 4143}]}\n",
 			"[{containerPort: 8080}]", "[{name: web, containerPort: 8080}]",
 		).Replace(functionManifest("Deployment", "meshed", "ReplicasMin", "1")))
 	t.Cleanup(func() {
-		kubectl(t, "delete", "-n", namespace, "--wait=false", "deployment/silent", "deployment/stale", "deployment/meshed", "service/silent", "service/stale")
+		kubectl(t, "delete", "-n", namespace, "--wait=false", "deployment/silent", "deployment/stale", "deployment/meshed",
+			"service/silent", "service/stale")
 	})
 	for function, wantText := range map[string]string{
-		"silent": "8080 (port web of Service silent)", "stale": "8080 (port web of Service stale)", "meshed": "8080 (port web of container demo)",
+		"silent": "8080 (port web of Service silent)", "stale": "8080 (port web of Service stale)",
+		"meshed": "8080 (port web of container demo)",
 	} {
-		eventually(t, 60*time.Second, function+" responds", func() error { return getOK("/function/" + function + "/hello/x") })
+		eventually(t, 60*time.Second, function+" responds", func() error {
+			return getOK("/function/" + function + "/hello/x")
+		})
 		if out := explainJSON(t, function); !strings.Contains(out, wantText) {
 			t.Errorf("%q is not in %s", wantText, out)
 		}
@@ -67,11 +75,14 @@ func TestInvalidWorkloadsDoNotAffectOthers(t *testing.T) {
 	applyManifest(t, functionManifest("Deployment", "good", "ReplicasMin", "1")+
 		functionManifest("Deployment", "wrong", "ReplicasMin", "many")+
 		portlessManifest("portless")+
-		strings.ReplaceAll(functionManifest("Deployment", "unpulled", "ReplicasMin", "1"), "slimfaas/demo-function:dev", "slimfaas/comes-later:1")+
-		strings.Replace(functionManifest("Deployment", "sidecar", "ReplicasMin", "1"), "      containers:\n", "      containers:\n        - {name: side, image: \"slimfaas/pause:1\"}\n", 1)+
+		strings.ReplaceAll(functionManifest("Deployment", "unpulled", "ReplicasMin", "1"), "slimfaas/demo-function:dev",
+			"slimfaas/comes-later:1")+
+		strings.Replace(functionManifest("Deployment", "sidecar", "ReplicasMin", "1"), "      containers:\n",
+			"      containers:\n        - {name: side, image: \"slimfaas/pause:1\"}\n", 1)+
 		functionManifest("Deployment", long, "ReplicasMin", "1")+twice)
 	t.Cleanup(func() {
-		kubectl(t, "delete", "-n", namespace, "--wait=false", "deployment/wrong", "deployment/portless", "deployment/unpulled", "deployment/"+long, "deployment/twice", "statefulset/twice", "deployment/sidecar")
+		kubectl(t, "delete", "-n", namespace, "--wait=false", "deployment/wrong", "deployment/portless",
+			"deployment/unpulled", "deployment/"+long, "deployment/twice", "statefulset/twice", "deployment/sidecar")
 	})
 	waitForReplicas(t, "good", 1)
 	for function, wantText := range map[string]string{
@@ -85,18 +96,22 @@ func TestInvalidWorkloadsDoNotAffectOthers(t *testing.T) {
 		})
 	}
 	for _, function := range []string{"sidecar", long} {
-		eventually(t, 60*time.Second, function+" responds", func() error { return getOK("/function/" + function + "/hello/x") })
+		eventually(t, 60*time.Second, function+" responds", func() error {
+			return getOK("/function/" + function + "/hello/x")
+		})
 	}
 	if dir := os.Getenv("E2E_CLUSTER_DIR"); dir != "" {
 		t.Run("an image that comes later", func(t *testing.T) {
-			if err := cluster.Push(t.Context(), "slimfaas/comes-later:1", filepath.Join("..", "..", "..", "bin", "demo-function")); err != nil {
+			if err := cluster.Push(t.Context(), "slimfaas/comes-later:1",
+				filepath.Join("..", "..", "..", "bin", "demo-function")); err != nil {
 				t.Fatal(err)
 			}
 			eventually(t, 120*time.Second, "unpulled responds", func() error { return getOK("/function/unpulled/hello/x") })
 		})
 	}
 	t.Run("deleted while a call waits", func(t *testing.T) {
-		applyManifest(t, strings.ReplaceAll(functionManifest("Deployment", "doomed"), "slimfaas/demo-function:dev", "slimfaas/never:1"))
+		applyManifest(t,
+			strings.ReplaceAll(functionManifest("Deployment", "doomed"), "slimfaas/demo-function:dev", "slimfaas/never:1"))
 		eventually(t, 10*time.Second, "doomed is known", func() error { return getOK("/status-function/doomed") })
 		result := make(chan string, 1)
 		go func() {
@@ -121,7 +136,8 @@ func TestInvalidWorkloadsDoNotAffectOthers(t *testing.T) {
 		}
 	})
 	t.Run("SlimFaas for .NET in the same namespace", func(t *testing.T) {
-		applyManifest(t, strings.Replace(strings.ReplaceAll(functionManifest("StatefulSet", "slimfaas"), "slimfaas/demo-function:dev", "axaguildev/slimfaas:latest"), `SlimFaas/Function: "true"`, `x: "y"`, 1))
+		applyManifest(t, strings.Replace(strings.ReplaceAll(functionManifest("StatefulSet", "slimfaas"),
+			"slimfaas/demo-function:dev", "axaguildev/slimfaas:latest"), `SlimFaas/Function: "true"`, `x: "y"`, 1))
 		eventually(t, 20*time.Second, "explain says why nothing is scaled", func() error {
 			if out := explainJSON(t, "good"); !strings.Contains(out, "upstream SlimFaas") {
 				return fmt.Errorf("%w: %s", errNotYet, out)

@@ -41,7 +41,8 @@ func TestWithoutTheAPIServer(t *testing.T) {
 	if isFullRun() {
 		outage = 5 * time.Minute
 	}
-	applyManifest(t, functionManifest("Deployment", "warm", "ReplicasMin", "2", "NumberParallelRequest", "100")+functionManifest("Deployment", "cold", "TimeoutSecondBeforeSetReplicasMin", "600")+
+	applyManifest(t, functionManifest("Deployment", "warm", "ReplicasMin", "2", "NumberParallelRequest",
+		"100")+functionManifest("Deployment", "cold", "TimeoutSecondBeforeSetReplicasMin", "600")+
 		functionManifest("Deployment", "idle", "TimeoutSecondBeforeSetReplicasMin", "10"))
 	waitForReplicas(t, "warm", 2)
 	eventually(t, 30*time.Second, "idle is awake", func() error { return getOK("/function/idle/hello/x") })
@@ -60,7 +61,8 @@ func TestWithoutTheAPIServer(t *testing.T) {
 	ended := time.Now()
 	l.work.Go(func() {
 		for time.Since(ended) < 2*time.Minute {
-			if status, _, _, err := sendRequest(http.MethodGet, "/function/cold/hello/x", nil, ""); err == nil && status == http.StatusOK {
+			if status, _, _, err := sendRequest(http.MethodGet, "/function/cold/hello/x", nil, ""); err == nil &&
+				status == http.StatusOK {
 				recoveryTime <- time.Since(ended)
 				return
 			}
@@ -75,10 +77,12 @@ func TestWithoutTheAPIServer(t *testing.T) {
 		}
 		return nil
 	})
-	reportFigure(t, fmt.Sprintf("recovery from an outage of %v: a sleeping function is raised after", outage), scaleUpTime.Round(10*time.Millisecond), 5*time.Second)
+	reportFigure(t, fmt.Sprintf("recovery from an outage of %v: a sleeping function is raised after", outage),
+		scaleUpTime.Round(10*time.Millisecond), 5*time.Second)
 	// The remaining delay is not limited, because Kubernetes controllers back off for up to 30 s after a long
 	// outage.
-	t.Logf("figure outage of %v: its call is answered after %v (a pod's start of about 1.5 s in it)", outage, (<-recoveryTime).Round(10*time.Millisecond))
+	t.Logf("figure outage of %v: its call is answered after %v (a pod's start of about 1.5 s in it)",
+		outage, (<-recoveryTime).Round(10*time.Millisecond))
 	l.stopAndVerify(t, "outage of the API server", 0)
 	if wanted, _ := replicaCounts(t, "deployment", "warm"); wanted != 2 {
 		t.Errorf("warm has %d replicas", wanted)
@@ -95,7 +99,8 @@ func TestFrozenLeaderMakesNoStaleWrites(t *testing.T) {
 	if isFullRun() {
 		timeout, frozen, after = 25*time.Second, time.Minute, 10*time.Second
 	}
-	applyManifest(t, functionManifest("Deployment", "kept", "TimeoutSecondBeforeSetReplicasMin", strconv.Itoa(int(timeout.Seconds()))))
+	applyManifest(t,
+		functionManifest("Deployment", "kept", "TimeoutSecondBeforeSetReplicasMin", strconv.Itoa(int(timeout.Seconds()))))
 	eventually(t, 30*time.Second, "kept is awake", func() error { return getOK("/function/kept/hello/x") })
 	old, err := leaderPod(t)
 	if err != nil {
@@ -114,7 +119,8 @@ func TestFrozenLeaderMakesNoStaleWrites(t *testing.T) {
 		}
 		return err
 	})
-	t.Logf("figure takeover: another leads %v after the leader froze (bar 20 s)", time.Since(began).Round(100*time.Millisecond))
+	t.Logf("figure takeover: another leads %v after the leader froze (bar 20 s)",
+		time.Since(began).Round(100*time.Millisecond))
 	// Keep the function awake with calls that the frozen scaler does not see. By its stale state the function
 	// is idle.
 	for time.Since(began) < frozen {

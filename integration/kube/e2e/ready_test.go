@@ -27,16 +27,20 @@ func TestColdCallsRespectProbes(t *testing.T) {
 	ensureInstalled(t)
 	const rounds = 17
 	const health = "httpGet: {path: /health, port: 8080}"
-	applyManifest(t, lateRoutesManifest("delayed", "false", "          readinessProbe: {"+health+", initialDelaySeconds: 4, periodSeconds: 1}\n")+
-		lateRoutesManifest("counted", "true", "          readinessProbe: {"+health+", successThreshold: 5, periodSeconds: 1}\n")+
-		lateRoutesManifest("started", "true", "          readinessProbe: {"+health+"}\n          startupProbe: {httpGet: {path: /hello/x, port: 8080}, periodSeconds: 1, failureThreshold: 60}\n"))
+	applyManifest(t, lateRoutesManifest("delayed", "false",
+		"          readinessProbe: {"+health+", initialDelaySeconds: 4, periodSeconds: 1}\n")+
+		lateRoutesManifest("counted", "true",
+			"          readinessProbe: {"+health+", successThreshold: 5, periodSeconds: 1}\n")+
+		lateRoutesManifest("started", "true", "          readinessProbe: {"+health+
+			"}\n          startupProbe: {httpGet: {path: /hello/x, port: 8080}, periodSeconds: 1, failureThreshold: 60}\n"))
 	var callers sync.WaitGroup
 	for _, name := range []string{"delayed", "counted", "started"} {
 		t.Cleanup(func() { kubectl(t, "delete", "deployment", "-n", namespace, "--wait=false", name) })
 		callers.Go(func() {
 			for round := range rounds {
 				eventually(t, time.Minute, name+" sleeps", func() error {
-					if status, body, _, err := sendRequest(http.MethodGet, "/status-function/"+name, nil, ""); err != nil || status != 200 || !strings.Contains(body, `"NumberRequested":0`) {
+					if status, body, _, err := sendRequest(http.MethodGet, "/status-function/"+name, nil, ""); err != nil ||
+						status != 200 || !strings.Contains(body, `"NumberRequested":0`) {
 						return fmt.Errorf("%d %s, %w", status, body, err)
 					}
 					return nil
@@ -59,13 +63,15 @@ func TestSlowStart(t *testing.T) {
 	}
 	ensureInstalled(t)
 	const slow = 12
-	applyManifest(t, functionManifest("Deployment", "prepared", "TimeoutSecondBeforeSetReplicasMin", "3")+fmt.Sprintf(`      initContainers:
+	applyManifest(t, functionManifest("Deployment", "prepared", "TimeoutSecondBeforeSetReplicasMin",
+		"3")+fmt.Sprintf(`      initContainers:
         - {name: prepare, image: "slimfaas/demo-function:dev", args: [sleep, %ds]}
 `, slow))
 	t.Cleanup(func() { kubectl(t, "delete", "deployment", "-n", namespace, "--wait=false", "prepared") })
 	began := time.Now()
 	for {
-		status, body, header, err := sendRequest(http.MethodGet, "/function/prepared/hello/x", http.Header{"Prefer": {"wait=1"}}, "")
+		status, body, header, err := sendRequest(http.MethodGet, "/function/prepared/hello/x",
+			http.Header{"Prefer": {"wait=1"}}, "")
 		if err == nil && status == http.StatusOK {
 			break
 		}
@@ -77,7 +83,8 @@ func TestSlowStart(t *testing.T) {
 		time.Sleep(time.Duration(max(retryAfter, 1)) * time.Second) // obey Retry-After
 	}
 	respondedAt := time.Now()
-	if pods := strings.Fields(kubectl(t, "get", "pods", "-n", namespace, "-l", "app=prepared", "-o", "name")); len(pods) != 1 {
+	if pods := strings.Fields(kubectl(t, "get", "pods", "-n", namespace, "-l", "app=prepared", "-o",
+		"name")); len(pods) != 1 {
 		t.Errorf("it took the pods %v", pods)
 	}
 	eventually(t, 30*time.Second, "it sleeps", func() error {
@@ -86,7 +93,8 @@ func TestSlowStart(t *testing.T) {
 		}
 		return nil
 	})
-	t.Logf("figure slow start: answered after %v, put to sleep %v later", respondedAt.Sub(began).Round(time.Second/10), time.Since(respondedAt).Round(time.Second/10))
+	t.Logf("figure slow start: answered after %v, put to sleep %v later",
+		respondedAt.Sub(began).Round(time.Second/10), time.Since(respondedAt).Round(time.Second/10))
 }
 
 // TestContainerCrashCausesNo503 kills a function's only container under ten calls per second. Each crash uses

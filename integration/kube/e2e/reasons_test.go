@@ -16,12 +16,14 @@ func TestExplainReportsWhyNoReplicaIsReady(t *testing.T) {
 	t.Parallel()
 	ensureInstalled(t)
 	withMissingAccount := func(kind, name string) string {
-		return strings.Replace(functionManifest(kind, name), "      containers:\n", "      serviceAccountName: ghost\n      containers:\n", 1)
+		return strings.Replace(functionManifest(kind, name), "      containers:\n",
+			"      serviceAccountName: ghost\n      containers:\n", 1)
 	}
 	applyManifest(t, withMissingAccount("Deployment", "unaccounted")+withMissingAccount("StatefulSet", "unaccounted-set")+
 		functionManifest("Deployment", "elsewhere", "ReplicasMin", "1", "Port", "8099"))
 	t.Cleanup(func() {
-		kubectl(t, "delete", "-n", namespace, "--wait=false", "deployment/unaccounted", "statefulset/unaccounted-set", "deployment/elsewhere")
+		kubectl(t, "delete", "-n", namespace, "--wait=false", "deployment/unaccounted", "statefulset/unaccounted-set",
+			"deployment/elsewhere")
 	})
 	for _, name := range []string{"unaccounted", "unaccounted-set", "elsewhere"} {
 		eventually(t, 20*time.Second, name+" is known", func() error { return getOK("/status-function/" + name) })
@@ -35,7 +37,8 @@ func TestExplainReportsWhyNoReplicaIsReady(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			callErr := make(chan error, 1)
 			go func() {
-				status, body, _, err := sendRequest(http.MethodGet, "/function/"+name+"/hello/x", http.Header{"Prefer": {"wait=2"}}, "")
+				status, body, _, err := sendRequest(http.MethodGet, "/function/"+name+"/hello/x",
+					http.Header{"Prefer": {"wait=2"}}, "")
 				if err == nil && (status != http.StatusServiceUnavailable || strings.Contains(body, wantHint)) {
 					err = fmt.Errorf("a caller from outside gets %d %s", status, body)
 				}

@@ -63,7 +63,8 @@ status: {allocatable: {cpu: "64", memory: 256Gi, pods: "200"}, capacity: {cpu: "
 	for from := 0; from < functions; from += batch {
 		var manifest strings.Builder
 		for i := from; i < min(from+batch, functions); i++ {
-			one := functionManifest("Deployment", fmt.Sprintf("many%d", i), "TimeoutSecondBeforeSetReplicasMin", "3600", "ReplicasAtStart", "1")
+			one := functionManifest("Deployment", fmt.Sprintf("many%d", i), "TimeoutSecondBeforeSetReplicasMin", "3600",
+				"ReplicasAtStart", "1")
 			one = strings.Replace(one, "replicas: 0", fmt.Sprintf("replicas: %d", pods), 1)
 			manifest.WriteString(scheduleOnKwok(one))
 		}
@@ -76,7 +77,8 @@ status: {allocatable: {cpu: "64", memory: 256Gi, pods: "200"}, capacity: {cpu: "
 
 // scheduleOnKwok edits a Deployment so that its pods run on simulated nodes.
 func scheduleOnKwok(manifest string) string {
-	manifest = strings.Replace(manifest, "    spec:\n", "    spec:\n      nodeSelector: {type: kwok}\n      tolerations: [{operator: Exists}]\n", 1)
+	manifest = strings.Replace(manifest, "    spec:\n",
+		"    spec:\n      nodeSelector: {type: kwok}\n      tolerations: [{operator: Exists}]\n", 1)
 	manifest = strings.Replace(manifest, "metadata: {name: ", "metadata: {labels: {simulated: \"true\"}, name: ", 1)
 	return strings.Replace(manifest, "    metadata: {labels: {", "    metadata: {labels: {simulated: \"true\", ", 1)
 }
@@ -138,7 +140,8 @@ func countFunctions(prefix string, matches func(ready, requested int) bool) (n i
 // readMetric returns a pod's value of an unlabelled metric, or 0 if it has none.
 func readMetric(t *testing.T, pod, name string) float64 {
 	t.Helper()
-	resp, err := client.Get("http://" + kubectl(t, "get", "pod", pod, "-n", namespace, "-o", "jsonpath={.status.podIP}") + ":9090/metrics")
+	resp, err := client.Get("http://" + kubectl(t, "get", "pod", pod, "-n", namespace, "-o",
+		"jsonpath={.status.podIP}") + ":9090/metrics")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -194,10 +197,12 @@ func TestManyFunctions(t *testing.T) {
 		time.Sleep(200 * time.Millisecond) // poll slowly: the response is large
 		return err
 	})
-	t.Logf("%d functions, %d pods: ready at the edges after %v", functions, functions*pods, took.Round(100*time.Millisecond))
+	t.Logf("%d functions, %d pods: ready at the edges after %v",
+		functions, functions*pods, took.Round(100*time.Millisecond))
 
 	t.Run("a new edge has the whole table", func(t *testing.T) {
-		edges := strings.Fields(kubectl(t, "get", "pods", "-n", namespace, "-l", "app.kubernetes.io/component=edge", "-o", "jsonpath={.items[*].metadata.name}"))
+		edges := strings.Fields(kubectl(t, "get", "pods", "-n", namespace, "-l", "app.kubernetes.io/component=edge", "-o",
+			"jsonpath={.items[*].metadata.name}"))
 		ip := kubectl(t, "get", "pod", edges[0], "-n", namespace, "-o", "jsonpath={.status.podIP}")
 		fresh := &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
 		table := func() (n int, err error) {
@@ -225,14 +230,17 @@ func TestManyFunctions(t *testing.T) {
 			return err
 		})
 		took := time.Since(began)
-		reportFigure(t, "table complete at an edge after it was killed, the kubelet's restart included", took.Round(10*time.Millisecond), 5*time.Second)
+		reportFigure(t, "table complete at an edge after it was killed, the kubelet's restart included",
+			took.Round(10*time.Millisecond), 5*time.Second)
 	})
 	t.Run("a change comes to an edge", func(t *testing.T) {
 		a := newAPIClient(t)
 		var mu sync.Mutex
 		ready := map[string]map[string]bool{} // pods by function
 		readyAt := map[string]time.Time{}     // when a function had one pod more than at first
-		a.watch(t, "/api/v1/namespaces/"+namespace+"/pods?watch=1&labelSelector=app", func(at time.Time, _ string, raw json.RawMessage) {
+		a.watch(t, "/api/v1/namespaces/"+namespace+"/pods?watch=1&labelSelector=app", func(
+			at time.Time, _ string, raw json.RawMessage,
+		) {
 			var p struct {
 				Metadata struct {
 					Name   string
@@ -283,14 +291,16 @@ func TestManyFunctions(t *testing.T) {
 				return nil
 			})
 		}
-		reportFigure(t, fmt.Sprintf("pod change → edge, seen by polling every 20 ms, p99 of %d (median %v)", len(all), percentile(all, 50).Round(time.Millisecond)),
+		reportFigure(t, fmt.Sprintf("pod change → edge, seen by polling every 20 ms, p99 of %d (median %v)",
+			len(all), percentile(all, 50).Round(time.Millisecond)),
 			percentile(all, 99).Round(time.Millisecond), 100*time.Millisecond)
 	})
 	reportMemory := func(when string) {
 		if now, err := leaderPod(t); err == nil {
 			reportFigure(t, "RSS of the leading scaler in MiB "+when, residentMiB(t, now), 150)
 		}
-		for pod := range strings.FieldsSeq(kubectl(t, "get", "pods", "-n", namespace, "-l", "app.kubernetes.io/component=edge", "-o", "jsonpath={.items[*].metadata.name}")) {
+		for pod := range strings.FieldsSeq(kubectl(t, "get", "pods", "-n", namespace, "-l",
+			"app.kubernetes.io/component=edge", "-o", "jsonpath={.items[*].metadata.name}")) {
 			reportFigure(t, "RSS of "+pod+" in MiB "+when, residentMiB(t, pod), 80)
 		}
 	}
@@ -320,7 +330,8 @@ func TestManyFunctions(t *testing.T) {
 		var work sync.WaitGroup
 		for i := range woken {
 			work.Go(func() {
-				if status, _, _, err := sendRequest(http.MethodPost, fmt.Sprintf("/wake-function/storm%d", i+1), nil, ""); err != nil || status >= 300 {
+				if status, _, _, err := sendRequest(http.MethodPost, fmt.Sprintf("/wake-function/storm%d", i+1), nil,
+					""); err != nil || status >= 300 {
 					refused.Add(1)
 				}
 			})
@@ -333,7 +344,8 @@ func TestManyFunctions(t *testing.T) {
 			}
 			return err
 		})
-		t.Logf("figure scale: %d functions woken at once, all raised after %v", woken, time.Since(began).Round(10*time.Millisecond))
+		t.Logf("figure scale: %d functions woken at once, all raised after %v",
+			woken, time.Since(began).Round(10*time.Millisecond))
 		eventually(t, 10*time.Minute, "all are awake", func() error {
 			n, err := countWithReadyReplicas("storm", 1)
 			if err == nil && n < woken {
@@ -346,7 +358,8 @@ func TestManyFunctions(t *testing.T) {
 		if err != nil || after != before || refused.Load() > 0 {
 			t.Errorf("leader %s, before %s, %v; %d wakes refused", after, before, err, refused.Load())
 		}
-		t.Logf("figure scale: %d functions woken at once, all ready after %v; the Lease was kept", woken, time.Since(began).Round(10*time.Millisecond))
+		t.Logf("figure scale: %d functions woken at once, all ready after %v; the Lease was kept",
+			woken, time.Since(began).Round(10*time.Millisecond))
 	})
 	if now, err := leaderPod(t); err == nil {
 		before := readMetric(t, now, "slimfaas_scaler_orchestrator_lists_total")
@@ -355,11 +368,14 @@ func TestManyFunctions(t *testing.T) {
 			idleWindow = 20 * time.Second
 		}
 		time.Sleep(idleWindow) // measure the steady state
-		reportFigure(t, fmt.Sprintf("listings in %v at rest", idleWindow), readMetric(t, now, "slimfaas_scaler_orchestrator_lists_total")-before, 0)
+		reportFigure(t, fmt.Sprintf("listings in %v at rest", idleWindow),
+			readMetric(t, now, "slimfaas_scaler_orchestrator_lists_total")-before, 0)
 		reportFigure(t, "the same under the name of before",
 			readMetric(t, now, "slimfaas_scaler_orchestrator_listingtotal")-before, 0)
-		passes, all := readMetric(t, now, "slimfaas_scaler_pass_seconds_count"), readMetric(t, now, "slimfaas_scaler_pass_seconds_sum")
-		reportFigure(t, fmt.Sprintf("milliseconds of a decision pass, mean of %g (longest %.1f)", passes, 1000*readMetric(t, now, "slimfaas_scaler_pass_longest_seconds")),
+		passes := readMetric(t, now, "slimfaas_scaler_pass_seconds_count")
+		all := readMetric(t, now, "slimfaas_scaler_pass_seconds_sum")
+		reportFigure(t, fmt.Sprintf("milliseconds of a decision pass, mean of %g (longest %.1f)",
+			passes, 1000*readMetric(t, now, "slimfaas_scaler_pass_longest_seconds")),
 			1000*all/max(passes, 1), 50)
 	}
 	reportMemory("after the storm")

@@ -24,17 +24,20 @@ type replicaChanges <-chan replicaChange
 func watchReplicas(t *testing.T, deployment string) replicaChanges {
 	t.Helper()
 	changes, last := make(chan replicaChange, 1000), -1
-	newAPIClient(t).watch(t, "/apis/apps/v1/namespaces/"+namespace+"/deployments?watch=1&fieldSelector=metadata.name%3D"+deployment, func(at time.Time, _ string, raw json.RawMessage) {
-		var d struct{ Spec struct{ Replicas int } }
-		if json.Unmarshal(raw, &d) != nil || d.Spec.Replicas == last {
-			return
-		}
-		last = d.Spec.Replicas
-		select {
-		case changes <- replicaChange{last, at}:
-		case <-t.Context().Done():
-		}
-	})
+	newAPIClient(t).watch(t,
+		"/apis/apps/v1/namespaces/"+namespace+"/deployments?watch=1&fieldSelector=metadata.name%3D"+deployment, func(
+			at time.Time, _ string, raw json.RawMessage,
+		) {
+			var d struct{ Spec struct{ Replicas int } }
+			if json.Unmarshal(raw, &d) != nil || d.Spec.Replicas == last {
+				return
+			}
+			last = d.Spec.Replicas
+			select {
+			case changes <- replicaChange{last, at}:
+			case <-t.Context().Done():
+			}
+		})
 	return changes
 }
 
@@ -96,7 +99,8 @@ func waitForConcurrency(t *testing.T, function string, calls int) {
 	t.Helper()
 	eventually(t, 60*time.Second, fmt.Sprintf("%d calls of %s are counted", calls, function), func() error {
 		status, err := readScalingStatus(t, function)
-		if err == nil && (status.Signals[0].Unknown != "" || math.Abs(status.Signals[0].Value-float64(calls)) > float64(calls)/3) {
+		if err == nil &&
+			(status.Signals[0].Unknown != "" || math.Abs(status.Signals[0].Value-float64(calls)) > float64(calls)/3) {
 			err = fmt.Errorf("%w: %+v", errNotYet, status)
 		}
 		return err

@@ -90,7 +90,8 @@ func (l *backgroundLoad) stopAndVerify(t *testing.T, what string, mayFail int64)
 			return err
 		})
 	}
-	t.Logf("figure %s: %d sync calls, %d failed (%d may); %d async calls accepted and carried out, %d refused", what, l.sent.Load(), l.failed.Load(), mayFail, len(l.acceptedIDs), l.refused.Load())
+	t.Logf("figure %s: %d sync calls, %d failed (%d may); %d async calls accepted and carried out, %d refused",
+		what, l.sent.Load(), l.failed.Load(), mayFail, len(l.acceptedIDs), l.refused.Load())
 }
 
 // waitForReplicas waits until every edge reports n ready replicas, because the next call may reach any edge.
@@ -132,7 +133,8 @@ func waitForReplicas(t *testing.T, function string, n int) {
 // edgeURLs returns the direct URL of each edge pod, bypassing the Service.
 func edgeURLs(t *testing.T) (all []string) {
 	t.Helper()
-	for ip := range strings.FieldsSeq(kubectl(t, "get", "pods", "-n", namespace, "-l", "app.kubernetes.io/component=edge", "-o", "jsonpath={.items[*].status.podIP}")) {
+	for ip := range strings.FieldsSeq(kubectl(t, "get", "pods", "-n", namespace, "-l",
+		"app.kubernetes.io/component=edge", "-o", "jsonpath={.items[*].status.podIP}")) {
 		all = append(all, "http://"+ip+":5000")
 	}
 	return all
@@ -157,7 +159,8 @@ func TestChangesUnderLoadLoseNothing(t *testing.T) {
 		scales, rollouts, abrupt = 10, 20, 5
 	}
 	// The preStop delay from docs/kubernetes.md lets calls already on their way reach a terminating pod.
-	applyManifest(t, strings.Replace(functionManifest("Deployment", "busy", "ReplicasMin", "1", "NumberParallelRequest", "100"), "          ports:", "          lifecycle: {preStop: {sleep: {seconds: 2}}}\n          ports:", 1))
+	applyManifest(t, strings.Replace(functionManifest("Deployment", "busy", "ReplicasMin", "1", "NumberParallelRequest",
+		"100"), "          ports:", "          lifecycle: {preStop: {sleep: {seconds: 2}}}\n          ports:", 1))
 	waitForReplicas(t, "busy", 1)
 	var l *backgroundLoad
 	phase := func(name string, run func(t *testing.T)) {
@@ -185,18 +188,21 @@ func TestChangesUnderLoadLoseNothing(t *testing.T) {
 		waitForReplicas(t, "abrupt", 2)
 		l := startLoad("abrupt", 200)
 		rollOutRepeatedly(t, "abrupt", abrupt)
-		l.stopAndVerify(t, "rollouts of one that refuses at once", int64(2*2*abrupt)) // allow for the calls in flight on each pod
+		// allow for the calls in flight on each pod
+		l.stopAndVerify(t, "rollouts of one that refuses at once", int64(2*2*abrupt))
 		kubectl(t, "delete", "-n", namespace, "--wait=false", "deployment/abrupt")
 	})
 	phase("deleted pods", func(t *testing.T) {
 		for range 2 {
-			pods := strings.Fields(kubectl(t, "get", "pods", "-n", namespace, "-l", "app=busy", "--field-selector=status.phase=Running", "-o", "name"))
+			pods := strings.Fields(kubectl(t, "get", "pods", "-n", namespace, "-l", "app=busy",
+				"--field-selector=status.phase=Running", "-o", "name"))
 			kubectl(t, "delete", "-n", namespace, "--wait=true", pods[0]) // wait under load until it is deleted
 			waitForReplicas(t, "busy", 2)
 		}
 	})
 	phase("killed containers", func(t *testing.T) {
-		pods := strings.Fields(kubectl(t, "get", "pods", "-n", namespace, "-l", "app=busy", "--field-selector=status.phase=Running", "-o", "jsonpath={.items[*].metadata.name}"))
+		pods := strings.Fields(kubectl(t, "get", "pods", "-n", namespace, "-l", "app=busy",
+			"--field-selector=status.phase=Running", "-o", "jsonpath={.items[*].metadata.name}"))
 		for _, pod := range pods { // kill each only once: a second restart is delayed by 10 s
 			before := restartCount(t, pod)
 			killPodUnderLoad(t, l, pod)
@@ -277,7 +283,8 @@ func rollOutRepeatedly(t *testing.T, function string, n int) {
 
 func waitForRollout(t *testing.T, what string) {
 	t.Helper()
-	if _, err := tryKubectl(context.WithoutCancel(t.Context()), "", "rollout", "status", "-n", namespace, what, "--timeout=300s"); err != nil {
+	if _, err := tryKubectl(context.WithoutCancel(t.Context()), "", "rollout", "status", "-n", namespace, what,
+		"--timeout=300s"); err != nil {
 		dumpDiagnostics(t)
 		t.Fatal(err)
 	}
@@ -286,7 +293,8 @@ func waitForRollout(t *testing.T, what string) {
 // restartCount returns how often a pod's container has restarted, or -1 if it has no status yet.
 func restartCount(t *testing.T, pod string) int {
 	t.Helper()
-	n, err := strconv.Atoi(kubectl(t, "get", "pod", pod, "-n", namespace, "-o", "jsonpath={.status.containerStatuses[0].restartCount}"))
+	n, err := strconv.Atoi(kubectl(t, "get", "pod", pod, "-n", namespace, "-o",
+		"jsonpath={.status.containerStatuses[0].restartCount}"))
 	if err != nil {
 		return -1
 	}

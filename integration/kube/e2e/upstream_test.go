@@ -20,7 +20,8 @@ func TestDotNetDemoManifests(t *testing.T) {
 	}
 	ensureInstalled(t)
 	for _, file := range []string{
-		"service-account-slimfaas.yml", "deployment-mysql.yml", "deployment-functions.yml", "deployment-cron.yaml", "slimfaas-ingress.yml", "slimfaas-nodeport.yml",
+		"service-account-slimfaas.yml", "deployment-mysql.yml", "deployment-functions.yml", "deployment-cron.yaml",
+		"slimfaas-ingress.yml", "slimfaas-nodeport.yml",
 	} {
 		kubectl(t, "apply", "-f", filepath.Join(demo, file))
 	}
@@ -28,13 +29,17 @@ func TestDotNetDemoManifests(t *testing.T) {
 		t.Log("the NodePort service changes hands:", out)
 	}
 	for _, f := range []string{"fibonacci1", "fibonacci2", "fibonacci3"} {
-		took := eventually(t, 120*time.Second, f+" responds", func() error { return getOK("/function/" + f + "/hello/guillaume") })
+		took := eventually(t, 120*time.Second, f+" responds", func() error {
+			return getOK("/function/" + f + "/hello/guillaume")
+		})
 		t.Logf("%s responded after %v", f, took.Round(100*time.Millisecond))
 	}
-	if status, body, _, err := sendRequest(http.MethodGet, "/function/fibonacci4/hello/x", nil, ""); err != nil || status != http.StatusNotFound {
+	if status, body, _, err := sendRequest(http.MethodGet, "/function/fibonacci4/hello/x", nil, ""); err != nil ||
+		status != http.StatusNotFound {
 		t.Errorf("fibonacci4 from outside: %d %s %v", status, body, err)
 	}
-	explanation, err := tryKubectl(t.Context(), "", "exec", "-n", namespace, "deploy/slimfaas-edge", "--", "/edge", "explain", "--json", "mysql")
+	explanation, err := tryKubectl(t.Context(), "", "exec", "-n", namespace, "deploy/slimfaas-edge", "--", "/edge",
+		"explain", "--json", "mysql")
 	if err != nil || strings.Contains(explanation, "broken") {
 		t.Errorf("mysql: %s %v", explanation, err)
 	}

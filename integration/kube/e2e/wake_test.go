@@ -42,12 +42,17 @@ type wakeObserver struct {
 func newWakeObserver(t *testing.T, prefixes ...string) *wakeObserver {
 	t.Helper()
 	a := newAPIClient(t)
-	o := &wakeObserver{t: t, api: a, timelines: map[string]*wakeTimeline{}, probedIPs: map[string]bool{}, initialRetransmits: edgeRetransmits(t)}
+	o := &wakeObserver{
+		t: t, api: a, timelines: map[string]*wakeTimeline{}, probedIPs: map[string]bool{},
+		initialRetransmits: edgeRetransmits(t),
+	}
 	isObserved := func(name string) bool {
 		return slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
 	}
 	wanted := map[string]int{}
-	a.watch(t, "/apis/apps/v1/namespaces/"+namespace+"/deployments?watch=1", func(at time.Time, _ string, raw json.RawMessage) {
+	a.watch(t, "/apis/apps/v1/namespaces/"+namespace+"/deployments?watch=1", func(
+		at time.Time, _ string, raw json.RawMessage,
+	) {
 		var d struct {
 			Metadata struct{ Name string }
 			Spec     struct{ Replicas int }
@@ -150,7 +155,8 @@ func createSleepingFunctions(t *testing.T, prefix string, n int) (names []string
 	}
 	applyManifest(t, manifest.String())
 	t.Cleanup(func() {
-		_, _ = tryKubectl(context.WithoutCancel(t.Context()), "", append([]string{"delete", "deployment", "-n", namespace, "--wait=false"}, names...)...)
+		_, _ = tryKubectl(context.WithoutCancel(t.Context()), "",
+			append([]string{"delete", "deployment", "-n", namespace, "--wait=false"}, names...)...)
 	})
 	for _, name := range names {
 		eventually(t, 10*time.Second, name+" is known", func() error {
@@ -192,7 +198,8 @@ func createBaselineDeployments(t *testing.T, prefix string, n int) (names []stri
 	}
 	applyManifest(t, manifest.String())
 	t.Cleanup(func() {
-		_, _ = tryKubectl(context.WithoutCancel(t.Context()), "", append([]string{"delete", "deployment", "-n", namespace, "--wait=false"}, names...)...)
+		_, _ = tryKubectl(context.WithoutCancel(t.Context()), "",
+			append([]string{"delete", "deployment", "-n", namespace, "--wait=false"}, names...)...)
 	})
 	return names
 }
@@ -204,7 +211,8 @@ func (o *wakeObserver) measureDirectScale(deployment string) (*wakeTimeline, err
 	o.mu.Lock()
 	o.timelines[deployment] = s
 	o.mu.Unlock()
-	err := o.api.patch(o.t.Context(), "/apis/apps/v1/namespaces/"+namespace+"/deployments/"+deployment+"/scale", `{"spec":{"replicas":1}}`)
+	err := o.api.patch(o.t.Context(), "/apis/apps/v1/namespaces/"+namespace+"/deployments/"+deployment+"/scale",
+		`{"spec":{"replicas":1}}`)
 	if err != nil {
 		return nil, err
 	}
@@ -284,14 +292,16 @@ func (o *wakeObserver) checkLatencies(t *testing.T, what string, all, baseline [
 		{"the same change sent by the test → spec.replicas", direct, 0, 0, false, false},
 		{"reachable → released by the edge", toUsable, 25 * time.Millisecond, 70 * time.Millisecond, true, true},
 		{"reachable → first byte", toResponse, 25 * time.Millisecond, 70 * time.Millisecond, true, isFullRun()},
-		{"reachable → first byte, without those sent again", dropOutliers(toResponse, retransmits, 70*time.Millisecond), 25 * time.Millisecond, 70 * time.Millisecond, true, true},
+		{"reachable → first byte, without those sent again", dropOutliers(toResponse, retransmits, 70*time.Millisecond),
+			25 * time.Millisecond, 70 * time.Millisecond, true, true},
 		{"whole wake, the kubelet's part included", total, 0, 0, false, false},
 	} {
 		if len(figure.all) == 0 {
 			continue
 		}
 		median, p95 := percentile(figure.all, 50), percentile(figure.all, 95)
-		t.Logf("figure %s, %s: median %v, p95 %v, n=%d (bars %v, %v)", what, figure.name, median.Round(100*time.Microsecond), p95.Round(100*time.Microsecond), len(figure.all), figure.median, figure.p95)
+		t.Logf("figure %s, %s: median %v, p95 %v, n=%d (bars %v, %v)", what, figure.name,
+			median.Round(100*time.Microsecond), p95.Round(100*time.Microsecond), len(figure.all), figure.median, figure.p95)
 		if isFullRun() && len(figure.all) <= 20 {
 			t.Logf("%s, %s, in response order: %v", what, figure.name, figure.all)
 		}
@@ -299,13 +309,15 @@ func (o *wakeObserver) checkLatencies(t *testing.T, what string, all, baseline [
 			t.Errorf("%s, %s: median %v, p95 %v", what, figure.name, median, p95)
 			for _, s := range all {
 				t.Logf("sent %v, then: scaled %v, address %v, reached %v, first byte %v; %s", s.sent.Format(time.StampMilli),
-					s.scaled.Sub(s.sent), s.ipAssigned.Sub(s.sent), s.probeSucceeded.Sub(s.sent), s.firstByte.Sub(s.sent), s.serverTiming)
+					s.scaled.Sub(s.sent), s.ipAssigned.Sub(s.sent), s.probeSucceeded.Sub(s.sent), s.firstByte.Sub(s.sent),
+					s.serverTiming)
 			}
 		}
 	}
 	if len(direct) > 0 {
 		wakeMedian, baselineMedian := percentile(toScale, 50), percentile(direct, 50)
-		t.Logf("figure %s: a wake takes %.1f times what the change alone does", what, float64(wakeMedian)/float64(baselineMedian))
+		t.Logf("figure %s: a wake takes %.1f times what the change alone does",
+			what, float64(wakeMedian)/float64(baselineMedian))
 		if wakeMedian > maxRatio*baselineMedian+ratioSlack {
 			t.Errorf("%s: request → spec.replicas %v, the change alone %v", what, wakeMedian, baselineMedian)
 		}
@@ -325,7 +337,8 @@ func dropOutliers(all []time.Duration, n int, limit time.Duration) []time.Durati
 // cluster.
 func edgeRetransmits(t *testing.T) (all int) {
 	t.Helper()
-	for pod := range strings.FieldsSeq(kubectl(t, "get", "pods", "-n", namespace, "-l", "app.kubernetes.io/component=edge", "-o", "jsonpath={.items[*].metadata.name}")) {
+	for pod := range strings.FieldsSeq(kubectl(t, "get", "pods", "-n", namespace, "-l",
+		"app.kubernetes.io/component=edge", "-o", "jsonpath={.items[*].metadata.name}")) {
 		pid, err := podPID(t, pod)
 		if errors.Is(err, errProcessUnreachable) {
 			return 0

@@ -25,8 +25,8 @@ const (
 
 var certsJobHash = regexp.MustCompile(`^(Job slimfaas-certs-.*)-[0-9a-f]{8}$`)
 
-// parseObjects parses a manifest. The keys are "Kind name", followed by " in NAMESPACE" for objects outside the release's namespace.
-// The hash in the name of the certificate Job is left out.
+// parseObjects parses a manifest. The keys are "Kind name", followed by " in NAMESPACE" for objects outside
+// the release's namespace. The hash in the name of the certificate Job is left out.
 func parseObjects(t *testing.T, manifest string) map[string]map[string]any {
 	t.Helper()
 	all := map[string]map[string]any{}
@@ -76,7 +76,9 @@ func renderChart(t *testing.T, c *chart.Chart, namespace string, values map[stri
 }
 
 // renderChartForVersion renders a chart for a version of Kubernetes.
-func renderChartForVersion(t *testing.T, version string, c *chart.Chart, namespace string, values map[string]any) string {
+func renderChartForVersion(
+	t *testing.T, version string, c *chart.Chart, namespace string, values map[string]any,
+) string {
 	t.Helper()
 	cluster := chartutil.DefaultCapabilities.Copy()
 	cluster.KubeVersion.Version = version
@@ -102,11 +104,13 @@ func renderChartForVersion(t *testing.T, version string, c *chart.Chart, namespa
 // would break the other.
 func TestTwoReleasesShareNothing(t *testing.T) {
 	all := func(namespace string) map[string]map[string]any {
-		return parseObjects(t, renderManifest(t, namespace, parseValues(t, `{jobs: true, watchNamespaces: ["*"], scalePolicy: {labelledNamespaces: true}}`)))
+		return parseObjects(t, renderManifest(t, namespace,
+			parseValues(t, `{jobs: true, watchNamespaces: ["*"], scalePolicy: {labelledNamespaces: true}}`)))
 	}
 	other := all("other")
 	for name := range all(namespace) {
-		if kind, _, _ := strings.Cut(name, " "); (strings.HasPrefix(kind, "Cluster") || strings.HasPrefix(kind, "ValidatingAdmission")) && other[name] != nil {
+		if kind, _, _ := strings.Cut(name, " "); (strings.HasPrefix(kind, "Cluster") ||
+			strings.HasPrefix(kind, "ValidatingAdmission")) && other[name] != nil {
 			t.Errorf("both have the %s", name)
 		}
 	}
@@ -138,7 +142,8 @@ func TestBasicValues(t *testing.T) {
 		}
 	}
 	// Image tags allow characters and lengths that object names do not.
-	if renderObjects(t, map[string]any{"tag": "PR_12." + strings.Repeat("x", 60)})["Job slimfaas-certs-pr-12."+strings.Repeat("x", 33)] == nil {
+	if renderObjects(t, map[string]any{"tag": "PR_12." + strings.Repeat("x", 60)})["Job slimfaas-certs-pr-12."+
+		strings.Repeat("x", 33)] == nil {
 		t.Error("the Job that makes the certificates has a name that Kubernetes refuses")
 	}
 	if strings.Contains(text("Deployment slimfaas-edge"), "replicas:") || got["Service slimfaas-nodeport"] != nil {
@@ -149,11 +154,13 @@ func TestBasicValues(t *testing.T) {
 // TestPullSecretsNodeSelectorAndIngress covers a cluster with a private registry, mixed nodes and an Ingress.
 func TestPullSecretsNodeSelectorAndIngress(t *testing.T) {
 	got := renderObjects(t, map[string]any{
-		"imagePullSecrets": []any{map[string]any{"name": "mine"}}, "nodeSelector": map[string]any{"kubernetes.io/arch": "arm64"},
-		"queue": map[string]any{"resources": map[string]any{"limits": map[string]any{"memory": "3Gi"}}},
+		"imagePullSecrets": []any{map[string]any{"name": "mine"}},
+		"nodeSelector":     map[string]any{"kubernetes.io/arch": "arm64"},
+		"queue":            map[string]any{"resources": map[string]any{"limits": map[string]any{"memory": "3Gi"}}},
 		"ingress": map[string]any{
-			"enabled": true, "className": "nginx", "hosts": []any{"a.example.com", "b.example.com"}, "annotations": map[string]any{"x.example/y": "0"},
-			"tls": []any{map[string]any{"secretName": "s", "hosts": []any{"a.example.com"}}},
+			"enabled": true, "className": "nginx", "hosts": []any{"a.example.com", "b.example.com"},
+			"annotations": map[string]any{"x.example/y": "0"},
+			"tls":         []any{map[string]any{"secretName": "s", "hosts": []any{"a.example.com"}}},
 		},
 	})
 	pods := 0
@@ -168,7 +175,8 @@ func TestPullSecretsNodeSelectorAndIngress(t *testing.T) {
 		}
 		pods++
 		pod := template["spec"].(map[string]any)
-		if !reflect.DeepEqual(pod["imagePullSecrets"], []any{map[string]any{"name": "mine"}}) || !reflect.DeepEqual(pod["nodeSelector"], map[string]any{"kubernetes.io/arch": "arm64"}) {
+		if !reflect.DeepEqual(pod["imagePullSecrets"], []any{map[string]any{"name": "mine"}}) ||
+			!reflect.DeepEqual(pod["nodeSelector"], map[string]any{"kubernetes.io/arch": "arm64"}) {
 			t.Errorf("pods of %s are pulled with %v and run on %v", name, pod["imagePullSecrets"], pod["nodeSelector"])
 		}
 	}
@@ -179,7 +187,8 @@ func TestPullSecretsNodeSelectorAndIngress(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, part := range []string{"memory: 3Gi", "memory: 64Mi", "value: 2600MiB"} { // the request is unchanged, and GOMEMLIMIT follows the limit
+	for _, part := range []string{"memory: 3Gi", "memory: 64Mi", "value: 2600MiB"} {
+		// the request is unchanged, and GOMEMLIMIT follows the limit
 		if !strings.Contains(string(raw), part) {
 			t.Errorf("the queue lacks %s:\n%s", part, raw)
 		}
@@ -187,7 +196,9 @@ func TestPullSecretsNodeSelectorAndIngress(t *testing.T) {
 	if raw, err = yaml.Marshal(got["Ingress slimfaas"]["spec"]); err != nil {
 		t.Fatal(err)
 	}
-	for _, part := range []string{"ingressClassName: nginx", "host: a.example.com", "host: b.example.com", "secretName: s", "name: slimfaas\n"} {
+	for _, part := range []string{
+		"ingressClassName: nginx", "host: a.example.com", "host: b.example.com", "secretName: s", "name: slimfaas\n",
+	} {
 		if !strings.Contains(string(raw), part) {
 			t.Errorf("the Ingress lacks %s:\n%s", part, raw)
 		}
@@ -199,7 +210,8 @@ func TestPullSecretsNodeSelectorAndIngress(t *testing.T) {
 func TestReusedValuesFromEarlierChart(t *testing.T) {
 	got := renderObjects(t, map[string]any{
 		"ingress": nil, "imagePullSecrets": nil, "nodeSelector": nil,
-		"edge": map[string]any{"resources": nil}, "queue": map[string]any{"resources": nil}, "scaler": map[string]any{"resources": nil},
+		"edge": map[string]any{"resources": nil}, "queue": map[string]any{"resources": nil},
+		"scaler": map[string]any{"resources": nil},
 	})
 	compareObjects(t, got, renderObjects(t, nil))
 
@@ -254,7 +266,8 @@ func TestMistypedValues(t *testing.T) {
 		}
 	}
 	for unknown, values := range map[string]map[string]any{
-		"": {"global": map[string]any{"imageRegistry": "x"}, "nodePort": "30021", "jobs": "true"}, "edge.replica": edge("replica", 5), "job": {"job": true},
+		"":             {"global": map[string]any{"imageRegistry": "x"}, "nodePort": "30021", "jobs": "true"},
+		"edge.replica": edge("replica", 5), "job": {"job": true},
 	} {
 		notes, err := render(values)
 		if err != nil || strings.Contains(notes, "WARNING") != (unknown != "") || !strings.Contains(notes, unknown) {
@@ -264,7 +277,8 @@ func TestMistypedValues(t *testing.T) {
 	for key, value := range chart.Values { // no default value may cause a warning
 		if inner, ok := value.(map[string]any); ok {
 			for name := range inner {
-				if notes, err := render(map[string]any{key: map[string]any{name: inner[name]}}); err != nil || strings.Contains(notes, "WARNING") {
+				if notes, err := render(map[string]any{key: map[string]any{name: inner[name]}}); err != nil ||
+					strings.Contains(notes, "WARNING") {
 					t.Errorf("%s.%s: %v\n%s", key, name, err, notes)
 				}
 			}

@@ -64,7 +64,8 @@ func run(ctx context.Context, input, program string, args ...string) (string, er
 func TestHelmInstallsUpgradesAndRollsBack(t *testing.T) {
 	program := os.Getenv("HELM")
 	if os.Getenv("KUBECONFIG_E2E") == "" || program == "" {
-		t.Skip("needs a cluster (KUBECONFIG_E2E) and helm (HELM): make e2e-kube-full has both") // helm alone takes five minutes to build
+		// helm alone takes five minutes to build
+		t.Skip("needs a cluster (KUBECONFIG_E2E) and helm (HELM): make e2e-kube-full has both")
 	}
 	chart, err := filepath.Abs("../../../deploy/helm/slimfaas")
 	if err != nil {
@@ -75,7 +76,8 @@ func TestHelmInstallsUpgradesAndRollsBack(t *testing.T) {
 		began := time.Now()
 		out, err := run(context.WithoutCancel(t.Context()), sleepingFunction, name, args...)
 		if err != nil {
-			pods, _ := run(context.WithoutCancel(t.Context()), "", "kubectl", "get", "pods,jobs,events", "-n", helmNamespace, "-o", "wide")
+			pods, _ := run(context.WithoutCancel(t.Context()), "", "kubectl", "get", "pods,jobs,events", "-n", helmNamespace,
+				"-o", "wide")
 			t.Fatalf("%v\n%s", err, pods)
 		}
 		if name == program {
@@ -86,20 +88,24 @@ func TestHelmInstallsUpgradesAndRollsBack(t *testing.T) {
 	t.Cleanup(func() { mustRun("kubectl", "delete", "namespace", helmNamespace, "--wait=false", "--ignore-not-found") })
 	checkServing := func(image string) {
 		t.Helper()
-		if got := mustRun("kubectl", "get", "pods", "-n", helmNamespace, "-l", "app.kubernetes.io/component=edge", "-o", "jsonpath={.items[*].spec.containers[0].image}"); !strings.Contains(got, image) {
+		if got := mustRun("kubectl", "get", "pods", "-n", helmNamespace, "-l", "app.kubernetes.io/component=edge", "-o",
+			"jsonpath={.items[*].spec.containers[0].image}"); !strings.Contains(got, image) {
 			t.Errorf("the edges run %s, want %s", got, image)
 		}
 		client := &http.Client{Timeout: 30 * time.Second}
 		defer client.CloseIdleConnections()
 		err := poll(30*time.Second, 100*time.Millisecond, func() error {
-			ip, _, _ := strings.Cut(mustRun("kubectl", "get", "pods", "-n", helmNamespace, "-l", "app.kubernetes.io/component=edge", "--field-selector=status.phase=Running", "-o", "jsonpath={.items[*].status.podIP}"), " ")
+			ip, _, _ := strings.Cut(mustRun("kubectl", "get", "pods", "-n", helmNamespace, "-l",
+				"app.kubernetes.io/component=edge", "--field-selector=status.phase=Running", "-o",
+				"jsonpath={.items[*].status.podIP}"), " ")
 			return callHello(client, "http://"+ip+":5000/function/hello/hello/x")
 		})
 		if err != nil {
 			t.Fatal(err)
 		}
 	}
-	mustRun(program, "install", release, chart, "-n", helmNamespace, "--create-namespace", "--set", "tag=dev", "--wait", "--timeout", "2m")
+	mustRun(program, "install", release, chart, "-n", helmNamespace, "--create-namespace", "--set", "tag=dev", "--wait",
+		"--timeout", "2m")
 	mustRun("kubectl", "apply", "-n", helmNamespace, "-f", "-")
 	checkServing("slimfaas/edge:dev")
 	mustRun(program, "upgrade", release, chart, "-n", helmNamespace, "--set", "tag=next", "--wait", "--timeout", "3m")
@@ -107,7 +113,8 @@ func TestHelmInstallsUpgradesAndRollsBack(t *testing.T) {
 	mustRun(program, "rollback", release, "1", "-n", helmNamespace, "--wait", "--timeout", "3m")
 	checkServing("slimfaas/edge:dev")
 	mustRun(program, "uninstall", release, "-n", helmNamespace, "--wait", "--timeout", "2m")
-	if left := mustRun("kubectl", "get", "deployments,statefulsets", "-n", helmNamespace, "-l", "app.kubernetes.io/part-of=slimfaas", "-o", "name"); strings.TrimSpace(left) != "" {
+	if left := mustRun("kubectl", "get", "deployments,statefulsets", "-n", helmNamespace, "-l",
+		"app.kubernetes.io/part-of=slimfaas", "-o", "name"); strings.TrimSpace(left) != "" {
 		t.Errorf("uninstalled, yet there is %s", left)
 	}
 	if left := mustRun("kubectl", "get", "deployment", "hello", "-n", helmNamespace, "-o", "name"); left == "" {

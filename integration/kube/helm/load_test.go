@@ -90,7 +90,8 @@ func startLoad(t *testing.T, edge *edgeClient) *load {
 	return l
 }
 
-// stopAndCheck waits for the open calls, and checks that the frontend has received as many async calls as were accepted.
+// stopAndCheck waits for the open calls, and checks that the frontend has received as many async calls as
+// were accepted.
 func (l *load) stopAndCheck(op *operator) {
 	op.t.Helper()
 	l.stop()
@@ -105,5 +106,6 @@ func (l *load) stopAndCheck(op *operator) {
 		}
 		return err
 	})
-	op.t.Logf("figure successful calls: %d short, %d of 55 s, %d async with %d deliveries", l.short.Load(), l.long.Load(), l.async.Load(), received.Total)
+	op.t.Logf("figure successful calls: %d short, %d of 55 s, %d async with %d deliveries",
+		l.short.Load(), l.long.Load(), l.async.Load(), received.Total)
 }

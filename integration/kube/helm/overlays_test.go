@@ -13,8 +13,8 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// TestChartMatchesOverlays keeps the templates and deploy/kubernetes in step: every overlay and component has values that render
-// the same objects.
+// TestChartMatchesOverlays keeps the templates and deploy/kubernetes in step: every overlay and component has
+// values that render the same objects.
 func TestChartMatchesOverlays(t *testing.T) {
 	const production = `
 watchNamespaces: ["*"]
@@ -31,7 +31,8 @@ edge: {replicas: 1, env: [{name: EDGE_PEER_ADDRESS, value: none}]}
 scaler: {replicas: 1}
 queue: {replicas: 1}`},
 		"production": {"production", "", systemNamespace, production + "queue: {podAntiAffinityPreset: hard}"},
-		"components": {"production", "service-monitor cert-manager labelled-namespaces five-queue-nodes queue-join", systemNamespace, production + `
+		"components": {"production", "service-monitor cert-manager labelled-namespaces five-queue-nodes queue-join",
+			systemNamespace, production + `
 queue: {podAntiAffinityPreset: hard, replicas: 5, join: true}
 podMonitor: {enabled: true}
 certManager: {enabled: true}
@@ -44,7 +45,8 @@ scalePolicy: {labelledNamespaces: true}`},
 			// The chart's cluster-wide objects are per release, so they have its namespace in their names and conditions.
 			text := renderManifest(t, c.namespace, parseValues(t, c.values+"\nuninstallHook: {enabled: false}"))
 			got := parseObjects(t, strings.NewReplacer(
-				"slimfaas-scaler."+c.namespace, "slimfaas-functions", "."+c.namespace, "", "serviceaccount:"+c.namespace+":", "serviceaccount:",
+				"slimfaas-scaler."+c.namespace, "slimfaas-functions", "."+c.namespace, "", "serviceaccount:"+c.namespace+
+					":", "serviceaccount:",
 			).Replace(text))
 			for _, all := range []map[string]map[string]any{got, want} {
 				for key, object := range all {
@@ -63,7 +65,8 @@ scalePolicy: {labelledNamespaces: true}`},
 	}
 }
 
-// TestEarlierValuesRenderTheSameObjects compares with the output of an earlier chart, to which it applies every intended change.
+// TestEarlierValuesRenderTheSameObjects compares with the output of an earlier chart, to which it applies
+// every intended change.
 func TestEarlierValuesRenderTheSameObjects(t *testing.T) {
 	want := parseObjects(t, strings.NewReplacer(
 		"value: 30s", "value: 125s", // EDGE_DRAIN
@@ -72,13 +75,18 @@ func TestEarlierValuesRenderTheSameObjects(t *testing.T) {
 	).Replace(readFile(t, "testdata/e8beddc9/objects.yaml")))
 	queue := firstContainer(want["StatefulSet slimfaas-queue"])
 	queue["env"] = append(queue["env"].([]any),
-		parseValues(t, "{name: QUEUE_REJOIN, valueFrom: {configMapKeyRef: {name: slimfaas-queue-rejoin, key: installation, optional: true}}}"))
+		parseValues(t, "{name: QUEUE_REJOIN, valueFrom: {configMapKeyRef: {name: slimfaas-queue-rejoin, key: "+
+			"installation, optional: true}}}"))
 	role := want["Role slimfaas-scaler-own"]
 	role["rules"] = slices.Insert(role["rules"].([]any), 2,
-		any(parseValues(t, `{apiGroups: [""], resources: [configmaps], resourceNames: [slimfaas-sleeping], verbs: [get, patch]}`)))
+		any(parseValues(t,
+			`{apiGroups: [""], resources: [configmaps], resourceNames: [slimfaas-sleeping], verbs: [get, patch]}`)))
 
 	got := renderObjects(t, parseValues(t, readFile(t, "testdata/e8beddc9/values.yaml")))
-	for _, added := range []string{"PodDisruptionBudget slimfaas-scaler", "ConfigMap slimfaas-sleeping", "Job slimfaas-uninstall", "NetworkPolicy slimfaas-uninstall"} {
+	for _, added := range []string{
+		"PodDisruptionBudget slimfaas-scaler", "ConfigMap slimfaas-sleeping", "Job slimfaas-uninstall",
+		"NetworkPolicy slimfaas-uninstall",
+	} {
 		if got[added] == nil {
 			t.Errorf("%s is missing", added)
 		}

@@ -66,11 +66,13 @@ func TestHelmInProduction(t *testing.T) {
 	load := startLoad(t, edge)
 	op.editValues("tag: next")
 	op.upgradeRelease()
-	op.editValues("nodeSelector: {kubernetes.io/os: linux}") // changes the pod of the Job that the first upgrade has just created
+	// changes the pod of the Job that the first upgrade has just created
+	op.editValues("nodeSelector: {kubernetes.io/os: linux}")
 	op.upgradeRelease()
 	op.runDocBlock(kubernetesPage, "rollout status deployment/slimfaas-scaler")
 
-	const healthyNodes = kubectlSystem + "get pods slimfaas-queue-0 slimfaas-queue-2 -o jsonpath={.items[*].status.containerStatuses[0].containerID}"
+	const healthyNodes = kubectlSystem +
+		"get pods slimfaas-queue-0 slimfaas-queue-2 -o jsonpath={.items[*].status.containerStatuses[0].containerID}"
 	const volumeName = kubectlSystem + "get pvc data-slimfaas-queue-1 -o jsonpath={.spec.volumeName}"
 	containers, oldVolume := op.runShell(healthyNodes), op.runShell(volumeName)
 	op.placeholders = strings.NewReplacer("<installation id>", strings.Fields(op.runShell(queueStatus))[1])
@@ -96,11 +98,13 @@ func TestHelmInProduction(t *testing.T) {
 	load.stopAndCheck(op)
 
 	began := time.Now()
-	op.runShell(kubectlSystem + "delete --timeout=30s $(" + kubectlSystem + "get pods -l app.kubernetes.io/component=edge -o name | head -1)")
+	op.runShell(kubectlSystem + "delete --timeout=30s $(" + kubectlSystem +
+		"get pods -l app.kubernetes.io/component=edge -o name | head -1)")
 	t.Logf("figure an idle edge exits after %v", time.Since(began).Round(100*time.Millisecond))
 
 	enqueueDelayed := func() string {
-		header, err := edge.call(http.MethodPost, "/async-function/frontend.shop/hello/later", apiKey, http.StatusAccepted, "SlimFaas-Delay", "1h")
+		header, err := edge.call(http.MethodPost, "/async-function/frontend.shop/hello/later", apiKey, http.StatusAccepted,
+			"SlimFaas-Delay", "1h")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -120,11 +124,13 @@ func TestHelmInProduction(t *testing.T) {
 
 	op.waitForOutput("kubectl -n shop get deployments,statefulsets -o jsonpath={.items[*].spec.replicas}", "0 0 0")
 	op.runDocBlock(kubernetesPage, "helm uninstall")
-	op.waitForOutput(kubectlSystem+"get deployments,statefulsets,jobs,configmaps -l app.kubernetes.io/part-of=slimfaas -o name", "")
+	op.waitForOutput(
+		kubectlSystem+"get deployments,statefulsets,jobs,configmaps -l app.kubernetes.io/part-of=slimfaas -o name", "")
 	op.waitForOutput(kubectlSystem+"get pods -l app.kubernetes.io/component=scaler -o name", "")
 	op.waitForOutput(readyTiers, "1 1 1")
 	op.waitForOutput("kubectl -n blog get deployment blog -o jsonpath={.status.readyReplicas}", "2")
-	if left := op.runShell("kubectl get roles,rolebindings,validatingadmissionpolicies -A -o name"); strings.Contains(left, ".slimfaas-system") {
+	if left := op.runShell("kubectl get roles,rolebindings,validatingadmissionpolicies -A -o name"); strings.Contains(
+		left, ".slimfaas-system") {
 		t.Errorf("the uninstall left permissions behind:\n%s", left)
 	}
 }
@@ -241,7 +247,9 @@ func (op *operator) writeCertificate() *x509.CertPool {
 	if err != nil {
 		op.t.Fatal(err)
 	}
-	template := &x509.Certificate{DNSNames: []string{edgeHost}, NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(24 * time.Hour)}
+	template := &x509.Certificate{
+		DNSNames: []string{edgeHost}, NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(24 * time.Hour),
+	}
 	certificate, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
 	if err != nil {
 		op.t.Fatal(err)

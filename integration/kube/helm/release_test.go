@@ -39,7 +39,9 @@ func TestReleaseStartsOnCluster(t *testing.T) {
 		name, namespace string
 		install         func(namespace string)
 	}{
-		{"file", "slimfaas-demo", func(string) { kubectl("", "apply", "-f", filepath.Join(dist, "slimfaas-kubernetes.yaml")) }},
+		{"file", "slimfaas-demo", func(string) {
+			kubectl("", "apply", "-f", filepath.Join(dist, "slimfaas-kubernetes.yaml"))
+		}},
 		{"chart", "slimfaas-chart", func(namespace string) {
 			kubectl("", "create", "namespace", namespace)
 			kubectl(renderChart(t, released, namespace, nil), "apply", "-n", namespace, "-f", "-")

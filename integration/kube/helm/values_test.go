@@ -34,7 +34,8 @@ func TestWatchedNamespacesGetRolesOfTheirOwn(t *testing.T) {
 		for _, role := range []string{"slimfaas-scaler", "slimfaas-jobs", "slimfaas-deletion-cost"} {
 			name := role + "." + namespace
 			wantFields(t, got, "Role "+name+" in "+watched, "rules: "+toJSON(t, got["Role "+role]["rules"]))
-			wantFields(t, got, "RoleBinding "+name+" in "+watched, "{kind: Role, name: "+name+"}", "{name: slimfaas-scaler, namespace: "+namespace+"}")
+			wantFields(t, got, "RoleBinding "+name+" in "+watched, "{kind: Role, name: "+name+"}",
+				"{name: slimfaas-scaler, namespace: "+namespace+"}")
 		}
 	}
 	for key := range got {
@@ -78,17 +79,22 @@ scaler:
 		}
 	}
 	wantFields(t, got, edgeKey, "annotations: {a: all, b: edge}", "terminationGracePeriodSeconds: 600", "weight: 100",
-		"topologySpreadConstraints: [{topologyKey: zone, labelSelector: {matchLabels: {app.kubernetes.io/part-of: slimfaas, app.kubernetes.io/component: edge}}}]",
-		"{name: EDGE_API_KEYS_FILE, value: /etc/slimfaas/api-keys/file}", "{name: api-keys, mountPath: /etc/slimfaas/api-keys}", "secretName: callers",
+		"topologySpreadConstraints: [{topologyKey: zone, labelSelector: {matchLabels: {app.kubernetes.io/part-of: "+
+			"slimfaas, app.kubernetes.io/component: edge}}}]",
+		"{name: EDGE_API_KEYS_FILE, value: /etc/slimfaas/api-keys/file}",
+		"{name: api-keys, mountPath: /etc/slimfaas/api-keys}", "secretName: callers",
 		"{name: EDGE_OPERATOR_KEYS_FILE, value: /etc/slimfaas/operator-keys/keys}", "secretName: operators",
 		"{name: EDGE_TLS_KEY_FILE, value: /etc/slimfaas/public-tls/tls.key}", "secretName: public")
 	wantFields(t, got, queueKey, "storageClassName: fast", "tolerations: [{key: queue, operator: Exists}]",
 		"affinity: {podAntiAffinity: {requiredDuringSchedulingIgnoredDuringExecution: []}}")
-	wantFields(t, got, scalerKey, "annotations: {a: all, b: all}", "{name: ca, configMap: {name: ca}}", "{name: ca, mountPath: /ca}")
-	wantFields(t, got, "Service slimfaas", "type: LoadBalancer", "externalTrafficPolicy: Local", "lb: internal", "loadBalancerSourceRanges: [192.0.2.0/24]")
+	wantFields(t, got, scalerKey, "annotations: {a: all, b: all}", "{name: ca, configMap: {name: ca}}",
+		"{name: ca, mountPath: /ca}")
+	wantFields(t, got, "Service slimfaas", "type: LoadBalancer", "externalTrafficPolicy: Local", "lb: internal",
+		"loadBalancerSourceRanges: [192.0.2.0/24]")
 	wantFields(t, got, "HorizontalPodAutoscaler slimfaas-edge", "maxReplicas: 7", "averageUtilization: 80")
 	wantFields(t, got, "PodMonitor slimfaas", "interval: 1m", "release: prometheus")
-	wantFields(t, got, hookKey, "args: [pre-uninstall, --timeout, 30s]", "activeDeadlineSeconds: 150", "helm.sh/hook: pre-delete")
+	wantFields(t, got, hookKey, "args: [pre-uninstall, --timeout, 30s]", "activeDeadlineSeconds: 150",
+		"helm.sh/hook: pre-delete")
 }
 
 // Kubernetes refuses to change a Job's pod template, so an upgrade that changes it must create another Job.
@@ -96,7 +102,8 @@ func TestCertsJobIsRenamedWhenItsPodChanges(t *testing.T) {
 	jobName := regexp.MustCompile(`slimfaas-certs-dev-\w+`)
 	seen := map[string]string{}
 	for _, values := range []string{
-		"{}", "registry: other", "nodeSelector: {a: b}", "imagePullSecrets: [{name: a}]", "tolerations: [{key: a}]", "podLabels: {a: b}", "podAnnotations: {a: b}",
+		"{}", "registry: other", "nodeSelector: {a: b}", "imagePullSecrets: [{name: a}]", "tolerations: [{key: a}]",
+		"podLabels: {a: b}", "podAnnotations: {a: b}",
 	} {
 		name := jobName.FindString(renderManifest(t, namespace, parseValues(t, values)))
 		if other, ok := seen[name]; ok {

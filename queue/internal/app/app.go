@@ -50,7 +50,9 @@ type Member struct {
 }
 
 func (m Member) toRaftMember() raftnode.Member {
-	return raftnode.Member{Name: m.Name, RaftAddress: m.RaftAddress, APIAddress: m.APIAddress, RoutesAddress: m.RoutesAddress}
+	return raftnode.Member{
+		Name: m.Name, RaftAddress: m.RaftAddress, APIAddress: m.APIAddress, RoutesAddress: m.RoutesAddress,
+	}
 }
 
 // Config configures a node. It combines the settings from the environment with options that the program sets.
@@ -124,20 +126,24 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 
 	links := a.tlsConfigs()
 	a.bus, err = natsserver.Start(ctx, natsserver.Config{
-		Node: c.Name, ClientAddress: c.BusAddress, RoutesAddress: c.RoutesAddress, Peers: c.peerAddresses(func(m Member) string { return m.RoutesAddress }),
-		RoutesPassword: a.secrets.routesPassword, Keys: a.secrets.busKeys, ClientTLS: links.bus, RoutesTLS: links.routes, Log: a.log,
+		Node: c.Name, ClientAddress: c.BusAddress, RoutesAddress: c.RoutesAddress,
+		Peers:          c.peerAddresses(func(m Member) string { return m.RoutesAddress }),
+		RoutesPassword: a.secrets.routesPassword, Keys: a.secrets.busKeys, ClientTLS: links.bus,
+		RoutesTLS: links.routes, Log: a.log,
 	})
 	if err != nil {
 		return nil, err
 	}
 	a.busClient, err = nc.Connect(ctx, nc.Options{
-		Name: c.Name, Role: string(natsserver.RoleQueue), SeedFile: filepath.Join(c.SecretsDir, "bus-queue.seed"), InProcess: a.bus, Log: a.log,
+		Name: c.Name, Role: string(natsserver.RoleQueue), SeedFile: filepath.Join(c.SecretsDir, "bus-queue.seed"),
+		InProcess: a.bus, Log: a.log,
 	})
 	if err != nil {
 		return nil, err
 	}
 	a.node, err = raftnode.Open(raftnode.Config{
-		Name: c.Name, Members: c.raftMembers(), Join: c.Join, ListenAddress: c.RaftAddress, TLS: a.tls, Dir: c.DataDir, LogKind: c.LogStore, Log: a.log,
+		Name: c.Name, Members: c.raftMembers(), Join: c.Join, ListenAddress: c.RaftAddress, TLS: a.tls, Dir: c.DataDir,
+		LogKind: c.LogStore, Log: a.log,
 		ElectionTimeout: c.ElectionTimeout, WriteTimeout: c.WriteTimeout, Disk: c.diskLimits(), Rejoin: c.Rejoin,
 	})
 	if err != nil {
@@ -166,7 +172,8 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 	})
 	a.initTableFollower(links.pull)
 	admin := rpc.NewAdmin(rpc.AdminConfig{
-		Name: c.Name, Node: cluster, Cluster: cluster, Peers: a.puller, NotLeader: service.NotLeader, Version: obs.Version, Log: a.log,
+		Name: c.Name, Node: cluster, Cluster: cluster, Peers: a.puller, NotLeader: service.NotLeader,
+		Version: obs.Version, Log: a.log,
 	})
 	a.table.OnChange(a.onTableChange)
 	a.node.OnChange(a.dispatcher.Changed)
@@ -180,7 +187,9 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 	a.node.OnLeading(service.LeadWorkers)
 	a.service = service
 
-	a.apiServer = serve.New(serve.Options{Name: "api", Handler: service.Handler(admin), Log: a.log, MaxStreams: maxStreams, TLS: links.api})
+	a.apiServer = serve.New(serve.Options{
+		Name: "api", Handler: service.Handler(admin), Log: a.log, MaxStreams: maxStreams, TLS: links.api,
+	})
 	if err := a.apiServer.Listen(ctx, c.APIAddress); err != nil {
 		return nil, err
 	}
@@ -190,7 +199,9 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 	}))
 	a.adminServer = serve.New(serve.Options{
 		Name: "admin", Log: a.log,
-		Handler: serve.Admin{Health: a.checkHealth, Ready: a.checkReady, Metrics: obs.Handler(registry, a.log), Profile: c.Profile}.Handler(),
+		Handler: serve.Admin{
+			Health: a.checkHealth, Ready: a.checkReady, Metrics: obs.Handler(registry, a.log), Profile: c.Profile,
+		}.Handler(),
 	})
 	if err := a.adminServer.Listen(ctx, c.AdminAddress); err != nil {
 		return nil, err
@@ -202,7 +213,9 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 // this node.
 func (c Config) resolveMembers() (Config, error) {
 	if len(c.Members) == 0 {
-		c.Members = []Member{{Name: c.Name, RaftAddress: c.RaftAddress, APIAddress: c.APIAddress, RoutesAddress: c.RoutesAddress}}
+		c.Members = []Member{
+			{Name: c.Name, RaftAddress: c.RaftAddress, APIAddress: c.APIAddress, RoutesAddress: c.RoutesAddress},
+		}
 	}
 	for _, m := range c.Members {
 		if m.Name == c.Name {

@@ -57,7 +57,8 @@ func newCluster(t *testing.T, size int, change ...func(*Config)) *cluster {
 		config := Config{
 			Node: Node{Name: m.Name, DataDir: t.TempDir(), Members: c.members, SecretsDir: c.secretsDir},
 			Listen: Listen{
-				RaftAddress: m.RaftAddress, APIAddress: m.APIAddress, RoutesAddress: m.RoutesAddress, BusAddress: "127.0.0.1:0", AdminAddress: "127.0.0.1:0",
+				RaftAddress: m.RaftAddress, APIAddress: m.APIAddress, RoutesAddress: m.RoutesAddress, BusAddress: "127.0.0.1:0",
+				AdminAddress: "127.0.0.1:0",
 			},
 			Log: testLog(t),
 		}
@@ -169,10 +170,13 @@ func (c *cluster) putFunction(name string, change func(*function.Specification),
 			continue
 		}
 		record := &wire.FunctionRecord{
-			Name: name, Version: &wire.Version{Epoch: 1, Seq: c.tableSeq}, Specification: function.Encode(spec), Wanted: int32(len(replicas)),
+			Name: name, Version: &wire.Version{Epoch: 1, Seq: c.tableSeq}, Specification: function.Encode(spec),
+			Wanted: int32(len(replicas)),
 		}
 		for _, name := range replicas {
-			record.Replicas = append(record.Replicas, &wire.Replica{Name: name, Host: "127.0.0.1", Ports: []uint32{1}, State: wire.ReplicaState_REPLICA_STATE_READY})
+			record.Replicas = append(record.Replicas, &wire.Replica{
+				Name: name, Host: "127.0.0.1", Ports: []uint32{1}, State: wire.ReplicaState_REPLICA_STATE_READY,
+			})
 		}
 		r.table.Apply(record)
 		r.table.MarkSynced()
@@ -182,7 +186,8 @@ func (c *cluster) putFunction(name string, change func(*function.Specification),
 // clientAs returns a client for node r that authenticates as role.
 func (c *cluster) clientAs(role string, r *testNode) wireconnect.QueueServiceClient {
 	address, _ := r.Addr()
-	return wireconnect.NewQueueServiceClient(c.newHTTPClient(), "http://"+address.String(), connect.WithInterceptors(bearerToken(c.tokens[role])))
+	return wireconnect.NewQueueServiceClient(c.newHTTPClient(), "http://"+address.String(),
+		connect.WithInterceptors(bearerToken(c.tokens[role])))
 }
 
 func (c *cluster) newHTTPClient() *http.Client {
@@ -232,7 +237,11 @@ func (c *cluster) submit(client wireconnect.QueueServiceClient, ops ...*wire.Op)
 
 // acceptOp returns the operation that enqueues an async call.
 func acceptOp(id []byte, function, payload string) *wire.Op {
-	return &wire.Op{Op: &wire.Op_Accept{Accept: &wire.Accept{Id: id, Function: function, Payload: []byte(payload), Size: uint64(len(payload))}}}
+	return &wire.Op{
+		Op: &wire.Op_Accept{
+			Accept: &wire.Accept{Id: id, Function: function, Payload: []byte(payload), Size: uint64(len(payload))},
+		},
+	}
 }
 
 // callbackOp returns the operation that reports the result of a call after the function responded with 202.
@@ -244,7 +253,8 @@ func callbackOp(id []byte, function string, success bool) *wire.Op {
 func (c *cluster) submitCall(client wireconnect.QueueServiceClient, function string) []byte {
 	c.t.Helper()
 	id := newID()
-	if r := c.submit(client, acceptOp(id, function, "payload of "+hex.EncodeToString(id)))[0]; r.GetCode() != wire.Code_CODE_OK || r.GetIndex() == 0 {
+	if r := c.submit(client, acceptOp(id, function, "payload of "+hex.EncodeToString(id)))[0]; r.GetCode() !=
+		wire.Code_CODE_OK || r.GetIndex() == 0 {
 		c.t.Fatalf("accept: %v", r)
 	}
 	return id
@@ -252,7 +262,8 @@ func (c *cluster) submitCall(client wireconnect.QueueServiceClient, function str
 
 func (c *cluster) getCall(client wireconnect.QueueServiceClient, id []byte, wait time.Duration) *wire.Call {
 	c.t.Helper()
-	resp, err := client.GetCall(c.t.Context(), connect.NewRequest(&wire.GetCallRequest{Id: id, WaitMs: uint64(wait.Milliseconds())}))
+	resp, err := client.GetCall(c.t.Context(),
+		connect.NewRequest(&wire.GetCallRequest{Id: id, WaitMs: uint64(wait.Milliseconds())}))
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -260,11 +271,14 @@ func (c *cluster) getCall(client wireconnect.QueueServiceClient, id []byte, wait
 }
 
 // waitForFinalState waits until a call has finished, and checks its state and number of attempts.
-func (c *cluster) waitForFinalState(client wireconnect.QueueServiceClient, id []byte, state wire.CallState, attempts uint32) *wire.Call {
+func (c *cluster) waitForFinalState(
+	client wireconnect.QueueServiceClient, id []byte, state wire.CallState, attempts uint32,
+) *wire.Call {
 	c.t.Helper()
 	call := c.getCall(client, id, 20*time.Second)
 	if call.GetState() != state || call.GetTries() != attempts {
-		c.t.Fatalf("call ended as %s after %d attempts, want %s after %d: %v", call.GetState(), call.GetTries(), state, attempts, call)
+		c.t.Fatalf("call ended as %s after %d attempts, want %s after %d: %v",
+			call.GetState(), call.GetTries(), state, attempts, call)
 	}
 	return call
 }
@@ -296,7 +310,9 @@ func (c *cluster) attachEdge(r *testNode, name, incarnation string, capacity uin
 func (c *cluster) tryAttachEdge(r *testNode, name, incarnation string, capacity uint32, held ...*wire.Held) *fakeEdge {
 	c.t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
-	e := &fakeEdge{c: c, stream: c.clientAs("edge", r).Deliver(ctx), received: make(chan *wire.DeliverDown, 4096), cancel: cancel}
+	e := &fakeEdge{
+		c: c, stream: c.clientAs("edge", r).Deliver(ctx), received: make(chan *wire.DeliverDown, 4096), cancel: cancel,
+	}
 	c.t.Cleanup(cancel)
 	e.send(&wire.DeliverUp{Up: &wire.DeliverUp_Hello{Hello: &wire.Hello{
 		Name: name, Incarnation: incarnation, Capacity: &wire.Capacity{MaxHeld: capacity}, Held: held,
@@ -326,7 +342,9 @@ func (c *cluster) tryAttachEdge(r *testNode, name, incarnation string, capacity 
 
 // attachEdgeToLeader attaches an edge to the current leader. It retries, because a busy machine can cause
 // elections.
-func (c *cluster) attachEdgeToLeader(name, incarnation string, capacity uint32, held ...*wire.Held) (*testNode, *fakeEdge) {
+func (c *cluster) attachEdgeToLeader(
+	name, incarnation string, capacity uint32, held ...*wire.Held,
+) (*testNode, *fakeEdge) {
 	c.t.Helper()
 	var leader *testNode
 	var e *fakeEdge
@@ -387,7 +405,11 @@ func (e *fakeEdge) expectNoGrant(what string, during time.Duration) {
 
 func (e *fakeEdge) sendResult(g *wire.Grant, outcome wire.TryOutcome, status uint32) {
 	e.c.t.Helper()
-	e.send(&wire.DeliverUp{Up: &wire.DeliverUp_Result{Result: &wire.TryResult{Id: g.GetId(), Fence: g.GetFence(), Outcome: outcome, Status: status}}})
+	e.send(&wire.DeliverUp{
+		Up: &wire.DeliverUp_Result{
+			Result: &wire.TryResult{Id: g.GetId(), Fence: g.GetFence(), Outcome: outcome, Status: status},
+		},
+	})
 }
 
 // respond reports that the function responded to the granted attempt with an HTTP status.
@@ -413,7 +435,9 @@ func (e *fakeEdge) expectAck(g *wire.Grant, code wire.Code) {
 // sendHeldList sends a heartbeat with the full list of attempts that the edge is running.
 func (e *fakeEdge) sendHeldList(held ...*wire.Held) {
 	e.c.t.Helper()
-	e.send(&wire.DeliverUp{Up: &wire.DeliverUp_Heartbeat{Heartbeat: &wire.HeldHeartbeat{Count: uint32(len(held)), Listed: true, Held: held}}})
+	e.send(&wire.DeliverUp{
+		Up: &wire.DeliverUp_Heartbeat{Heartbeat: &wire.HeldHeartbeat{Count: uint32(len(held)), Listed: true, Held: held}},
+	})
 }
 
 // startHeartbeats sends an empty heartbeat every second until ctx is done, at the latest when the test ends.

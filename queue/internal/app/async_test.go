@@ -31,7 +31,8 @@ func TestAsyncCallSucceeds(t *testing.T) {
 	e := c.attachEdge(leader, "edge-0", "a", 10)
 	g := e.nextGrant()
 	if string(g.GetId()) != string(id) || g.GetReplica() != "fibonacci-0" || g.GetTryNumber() != 1 || g.GetFence() == 0 ||
-		!strings.HasPrefix(string(g.GetPayload()), "payload of ") || g.GetSize() != uint64(len(g.GetPayload())) || g.GetDeadlineMs() == 0 {
+		!strings.HasPrefix(string(g.GetPayload()), "payload of ") || g.GetSize() != uint64(len(g.GetPayload())) ||
+		g.GetDeadlineMs() == 0 {
 		t.Fatalf("grant %v", g)
 	}
 	if call := c.getCall(client, id, 0); call.GetState() != wire.CallState_CALL_STATE_RUNNING {
@@ -44,7 +45,8 @@ func TestAsyncCallSucceeds(t *testing.T) {
 	}
 	e.respond(g, 500) // a late duplicate result
 	e.expectAck(g, wire.Code_CODE_STALE)
-	if repeat := c.submit(client, acceptOp(id, "fibonacci", "x"))[0]; !repeat.GetRepeated() || repeat.GetCode() != wire.Code_CODE_OK {
+	if repeat := c.submit(client, acceptOp(id, "fibonacci", "x"))[0]; !repeat.GetRepeated() ||
+		repeat.GetCode() != wire.Code_CODE_OK {
 		t.Fatalf("repeat %v", repeat)
 	}
 	text := leader.scrapeMetrics(t)
@@ -71,7 +73,8 @@ func TestRetryWaitsForDelayAndLastFailureIsPermanent(t *testing.T) {
 	begin := time.Now()
 	e.respond(g, 503)
 	e.expectAck(g, wire.Code_CODE_OK)
-	if call := c.getCall(client, id, 0); call.GetState() != wire.CallState_CALL_STATE_WAITING || call.GetNextTryUnixMs() == 0 {
+	if call := c.getCall(client, id, 0); call.GetState() != wire.CallState_CALL_STATE_WAITING ||
+		call.GetNextTryUnixMs() == 0 {
 		t.Fatalf("call %v", call)
 	}
 	again := e.nextGrant()
@@ -97,7 +100,8 @@ func TestNonRetryableStatusFailsPermanently(t *testing.T) {
 	e := c.attachEdge(leader, "edge-0", "a", 10)
 	id := c.submitCall(client, "f")
 	e.respond(e.nextGrant(), 404)
-	if call := c.waitForFinalState(client, id, stateDead, 1); call.GetLastError() != "status 404 is not retried" || call.GetLastStatus() != 404 {
+	if call := c.waitForFinalState(client, id, stateDead, 1); call.GetLastError() != "status 404 is not retried" ||
+		call.GetLastStatus() != 404 {
 		t.Fatalf("call %v", call)
 	}
 }
@@ -126,7 +130,9 @@ func TestFunctionAndReplicaConcurrencyLimits(t *testing.T) {
 	c := newCluster(t, 1)
 	leader := c.waitForLeader()
 	client := c.clientAs("edge", leader)
-	c.putFunction("f", func(s *function.Specification) { s.NumberParallelRequest, s.NumberParallelRequestPerPod = 3, 2 }, "f-0", "f-1")
+	c.putFunction("f", func(s *function.Specification) {
+		s.NumberParallelRequest, s.NumberParallelRequestPerPod = 3, 2
+	}, "f-0", "f-1")
 	e := c.attachEdge(leader, "edge-0", "a", 100)
 	for range 5 {
 		c.submitCall(client, "f")
@@ -163,7 +169,8 @@ func TestCallbackAfterA202(t *testing.T) {
 		t.Fatalf("call %v", call)
 	}
 	e.expectNoGrant("a grant while the slot is kept", 100*time.Millisecond)
-	if r := c.submit(client, callbackOp(id, "other", true), callbackOp(newID(), "f", true)); r[0].GetCode() != wire.Code_CODE_NOT_FOUND || r[1].GetCode() != wire.Code_CODE_NOT_FOUND {
+	if r := c.submit(client, callbackOp(id, "other", true), callbackOp(newID(), "f",
+		true)); r[0].GetCode() != wire.Code_CODE_NOT_FOUND || r[1].GetCode() != wire.Code_CODE_NOT_FOUND {
 		t.Fatalf("results %v", r)
 	}
 	if r := c.submit(client, callbackOp(id, "f", true))[0]; r.GetCode() != wire.Code_CODE_OK {
@@ -280,7 +287,13 @@ func TestLargePayloadIsDeliveredInFrames(t *testing.T) {
 	e := c.attachEdge(leader, "edge-0", "a", 10)
 	payload := strings.Repeat("0123456789abcdef", 900<<10/16)
 	id := newID()
-	ops := []*wire.Op{{Op: &wire.Op_Accept{Accept: &wire.Accept{Id: id, Function: "f", Payload: []byte(payload[:wire.MaxFrame]), Size: uint64(len(payload))}}}}
+	ops := []*wire.Op{
+		{
+			Op: &wire.Op_Accept{
+				Accept: &wire.Accept{Id: id, Function: "f", Payload: []byte(payload[:wire.MaxFrame]), Size: uint64(len(payload))},
+			},
+		},
+	}
 	for at := wire.MaxFrame; at < len(payload); at += wire.MaxFrame {
 		ops = append(ops, &wire.Op{Op: &wire.Op_AcceptFrame{AcceptFrame: &wire.AcceptFrame{
 			Id: id, Offset: uint64(at), Data: []byte(payload[at:min(at+wire.MaxFrame, len(payload))]),
@@ -310,7 +323,8 @@ func TestFullQueueRejectsNewCallsButAcceptsDuplicates(t *testing.T) {
 	c := newCluster(t, 1, func(config *Config) { config.MaxUnfinished = 2 })
 	client := c.clientAs("edge", c.waitForLeader())
 	first := c.submitCall(client, "f")
-	r := c.submit(client, acceptOp(newID(), "f", "x"), acceptOp(newID(), "f", "x"), acceptOp(first, "f", "x"), callbackOp(newID(), "f", true))
+	r := c.submit(client, acceptOp(newID(), "f", "x"), acceptOp(newID(), "f", "x"), acceptOp(first, "f", "x"),
+		callbackOp(newID(), "f", true))
 	for i, want := range []wire.Code{wire.Code_CODE_OK, wire.Code_CODE_FULL, wire.Code_CODE_OK, wire.Code_CODE_NOT_FOUND} {
 		if r[i].GetCode() != want {
 			t.Errorf("operation %d: %v, want %s", i, r[i], want)
@@ -335,11 +349,13 @@ func TestMalformedOperationsAreRejectedIndividually(t *testing.T) {
 	big := acceptOp(newID(), "f", "x")
 	big.GetAccept().Size = wire.MaxPayload + 1
 	ops := []*wire.Op{
-		acceptOp([]byte("short"), "f", "x"), acceptOp(newID(), "", "x"), acceptOp(newID(), strings.Repeat("f", 254), "x"), late, big, unhashed, long,
+		acceptOp([]byte("short"), "f", "x"), acceptOp(newID(), "", "x"), acceptOp(newID(), strings.Repeat("f", 254), "x"),
+		late, big, unhashed, long,
 		{}, {Op: &wire.Op_AcceptFrame{AcceptFrame: &wire.AcceptFrame{Id: newID()}}}, acceptOp(good, "f", "x"),
 	}
 	want := []wire.Code{
-		wire.Code_CODE_INVALID, wire.Code_CODE_INVALID, wire.Code_CODE_INVALID, wire.Code_CODE_INVALID, wire.Code_CODE_TOO_LARGE,
+		wire.Code_CODE_INVALID, wire.Code_CODE_INVALID, wire.Code_CODE_INVALID, wire.Code_CODE_INVALID,
+		wire.Code_CODE_TOO_LARGE,
 		wire.Code_CODE_INVALID, wire.Code_CODE_INVALID,
 		wire.Code_CODE_INVALID, wire.Code_CODE_INVALID, wire.Code_CODE_OK,
 	}

@@ -118,7 +118,8 @@ func TestFollowerRedirectsToLeaderWithoutForwarding(t *testing.T) {
 		}
 		c.eventually("follower knows the leader", func() bool { return r.checkReady() == nil })
 		client := c.clientAs("edge", r)
-		_, submitErr := client.Submit(t.Context(), connect.NewRequest(&wire.SubmitRequest{Ops: []*wire.Op{acceptOp(newID(), "f", "x")}}))
+		_, submitErr := client.Submit(t.Context(),
+			connect.NewRequest(&wire.SubmitRequest{Ops: []*wire.Op{acceptOp(newID(), "f", "x")}}))
 		_, readErr := client.GetCall(t.Context(), connect.NewRequest(&wire.GetCallRequest{Id: newID()}))
 		_, demandErr := client.Demand(t.Context(), connect.NewRequest(&wire.DemandRequest{}))
 		for what, err := range map[string]error{"submit": submitErr, "read": readErr, "demand": demandErr} {
@@ -133,7 +134,9 @@ func TestFollowerRedirectsToLeaderWithoutForwarding(t *testing.T) {
 			}
 		}
 		stream := client.Deliver(t.Context())
-		if err := stream.Send(&wire.DeliverUp{Up: &wire.DeliverUp_Hello{Hello: &wire.Hello{Name: "edge-0", Incarnation: "a"}}}); err != nil {
+		if err := stream.Send(&wire.DeliverUp{
+			Up: &wire.DeliverUp_Hello{Hello: &wire.Hello{Name: "edge-0", Incarnation: "a"}},
+		}); err != nil {
 			t.Fatal(err)
 		}
 		down, err := stream.Receive()
@@ -161,7 +164,8 @@ func TestRPCsAreRestrictedByRole(t *testing.T) {
 	c := newCluster(t, 1)
 	leader := c.waitForLeader()
 	heartbeat := connect.NewRequest(&wire.HeartbeatRequest{Session: 1})
-	if _, err := c.clientAs("edge", leader).Heartbeat(t.Context(), heartbeat); connect.CodeOf(err) != connect.CodePermissionDenied {
+	if _, err := c.clientAs("edge", leader).Heartbeat(t.Context(),
+		heartbeat); connect.CodeOf(err) != connect.CodePermissionDenied {
 		t.Errorf("edge sends a scaler's heartbeat: %v", err)
 	}
 	stream := c.clientAs("scaler", leader).Deliver(t.Context())
@@ -171,7 +175,8 @@ func TestRPCsAreRestrictedByRole(t *testing.T) {
 	}
 	_ = stream.CloseResponse()
 	c.tokens["nobody"] = "guessed"
-	if _, err := c.clientAs("nobody", leader).Facts(t.Context(), connect.NewRequest(&wire.FactsRequest{})); connect.CodeOf(err) != connect.CodeUnauthenticated {
+	if _, err := c.clientAs("nobody", leader).Facts(t.Context(),
+		connect.NewRequest(&wire.FactsRequest{})); connect.CodeOf(err) != connect.CodeUnauthenticated {
 		t.Errorf("an unknown token reads the cluster facts: %v", err)
 	}
 }
@@ -184,13 +189,17 @@ func TestOperationsAreRestrictedByRole(t *testing.T) {
 	leader := c.waitForLeader()
 	edge, scaler := c.clientAs("edge", leader), c.clientAs("scaler", leader)
 	open := func(name string, kind wire.SessionKind) *wire.Op {
-		return &wire.Op{Op: &wire.Op_OpenSession{OpenSession: &wire.OpenSession{Name: name, Incarnation: "secret", Kind: kind}}}
+		return &wire.Op{
+			Op: &wire.Op_OpenSession{OpenSession: &wire.OpenSession{Name: name, Incarnation: "secret", Kind: kind}},
+		}
 	}
 	acquire := func(session uint64) *wire.Op {
 		return &wire.Op{Op: &wire.Op_AcquireLock{AcquireLock: &wire.AcquireLock{Lock: wire.ScalerLock, Session: session}}}
 	}
 	closeSession := func(session uint64, incarnation string) *wire.Op {
-		return &wire.Op{Op: &wire.Op_CloseSession{CloseSession: &wire.CloseSession{Session: session, Incarnation: incarnation}}}
+		return &wire.Op{
+			Op: &wire.Op_CloseSession{CloseSession: &wire.CloseSession{Session: session, Incarnation: incarnation}},
+		}
 	}
 	session := c.submit(scaler, open("scaler-0", wire.SessionKind_SESSION_KIND_SCALER))[0].GetIndex()
 	if r := c.submit(scaler, acquire(session))[0]; r.GetCode() != wire.Code_CODE_OK {
@@ -200,10 +209,15 @@ func TestOperationsAreRestrictedByRole(t *testing.T) {
 	for what, op := range map[string]*wire.Op{
 		"opens a scaler's session": open("scaler-9", wire.SessionKind_SESSION_KIND_SCALER),
 		"takes the scalers' lock":  acquire(session),
-		"gives their lock back":    {Op: &wire.Op_ReleaseLock{ReleaseLock: &wire.ReleaseLock{Lock: wire.ScalerLock, Session: session}}},
-		"records activity":         {Op: &wire.Op_RecordActivity{RecordActivity: &wire.RecordActivity{Activities: []*wire.Activity{{Function: "f"}}}}},
+		"gives their lock back": {
+			Op: &wire.Op_ReleaseLock{ReleaseLock: &wire.ReleaseLock{Lock: wire.ScalerLock, Session: session}},
+		},
+		"records activity": {
+			Op: &wire.Op_RecordActivity{RecordActivity: &wire.RecordActivity{Activities: []*wire.Activity{{Function: "f"}}}},
+		},
 	} {
-		if _, err := edge.Submit(t.Context(), connect.NewRequest(&wire.SubmitRequest{Ops: []*wire.Op{op}})); connect.CodeOf(err) != connect.CodePermissionDenied {
+		if _, err := edge.Submit(t.Context(),
+			connect.NewRequest(&wire.SubmitRequest{Ops: []*wire.Op{op}})); connect.CodeOf(err) != connect.CodePermissionDenied {
 			t.Errorf("an edge %s: %v", what, err)
 		}
 	}
@@ -212,14 +226,16 @@ func TestOperationsAreRestrictedByRole(t *testing.T) {
 		"ends one":               callbackOp(newID(), "f", true),
 		"speaks for an operator": {Op: &wire.Op_SetScale{SetScale: &wire.SetScale{Function: "f", Replicas: 9, ForMs: 1000}}},
 	} {
-		if _, err := scaler.Submit(t.Context(), connect.NewRequest(&wire.SubmitRequest{Ops: []*wire.Op{op}})); connect.CodeOf(err) != connect.CodePermissionDenied {
+		if _, err := scaler.Submit(t.Context(),
+			connect.NewRequest(&wire.SubmitRequest{Ops: []*wire.Op{op}})); connect.CodeOf(err) != connect.CodePermissionDenied {
 			t.Errorf("a scaler %s: %v", what, err)
 		}
 	}
 	if r := c.submit(edge, closeSession(session, "secret"))[0]; r.GetCode() != wire.Code_CODE_NOT_FOUND {
 		t.Errorf("an edge closes a scaler's session: %v", r)
 	}
-	if r := c.submit(edge, open("scaler-0", wire.SessionKind_SESSION_KIND_EDGE))[0]; r.GetCode() != wire.Code_CODE_CONFLICT {
+	if r := c.submit(edge, open("scaler-0", wire.SessionKind_SESSION_KIND_EDGE))[0]; r.GetCode() !=
+		wire.Code_CODE_CONFLICT {
 		t.Errorf("an edge opens a session under a scaler's name, which ends the scaler's: %v", r)
 	}
 	if e := c.tryAttachEdge(leader, "scaler-0", "a", 1); e != nil {
@@ -232,7 +248,8 @@ func TestOperationsAreRestrictedByRole(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if s := facts.Msg.GetSessions(); len(s) != 1 || s[0].GetId() != session || s[0].GetIncarnation() != "" || facts.Msg.GetLocks()[0].GetSession() != session {
+	if s := facts.Msg.GetSessions(); len(s) != 1 || s[0].GetId() != session || s[0].GetIncarnation() != "" ||
+		facts.Msg.GetLocks()[0].GetSession() != session {
 		t.Errorf("after all that: %v", facts.Msg)
 	}
 	if r := c.submit(scaler, closeSession(session, "secret"))[0]; r.GetCode() != wire.Code_CODE_OK {
@@ -251,11 +268,14 @@ func TestScalerLockFailover(t *testing.T) {
 		}}})[0].GetIndex()
 	}
 	acquire := func(session uint64) *wire.OpResult {
-		return c.submit(client, &wire.Op{Op: &wire.Op_AcquireLock{AcquireLock: &wire.AcquireLock{Lock: wire.ScalerLock, Session: session}}})[0]
+		return c.submit(client, &wire.Op{
+			Op: &wire.Op_AcquireLock{AcquireLock: &wire.AcquireLock{Lock: wire.ScalerLock, Session: session}},
+		})[0]
 	}
 	a, b := open("scaler-0"), open("scaler-1")
 	heartbeat := func(session uint64) *wire.HeartbeatResponse {
-		resp, err := client.Heartbeat(t.Context(), connect.NewRequest(&wire.HeartbeatRequest{Session: session, Incarnation: "i"}))
+		resp, err := client.Heartbeat(t.Context(),
+			connect.NewRequest(&wire.HeartbeatRequest{Session: session, Incarnation: "i"}))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -283,10 +303,13 @@ func TestScalerLockFailover(t *testing.T) {
 	}
 	c.putFunction("sleeps", nil)
 	c.submitCall(c.clientAs("edge", leader), "sleeps")
-	if holder, other := heartbeat(a), heartbeat(b); holder.GetLockTaken() || !other.GetLockTaken() || holder.GetNoDemand() {
+	if holder, other := heartbeat(a), heartbeat(b); holder.GetLockTaken() || !other.GetLockTaken() ||
+		holder.GetNoDemand() {
 		t.Errorf("with a call, the holder's heartbeat says %v, and the other's %v", holder, other)
 	}
-	if r := c.submit(client, &wire.Op{Op: &wire.Op_CloseSession{CloseSession: &wire.CloseSession{Session: a, Incarnation: "i"}}})[0]; r.GetCode() != wire.Code_CODE_OK {
+	if r := c.submit(client, &wire.Op{
+		Op: &wire.Op_CloseSession{CloseSession: &wire.CloseSession{Session: a, Incarnation: "i"}},
+	})[0]; r.GetCode() != wire.Code_CODE_OK {
 		t.Fatalf("close: %v", r)
 	}
 	if r := acquire(b); r.GetCode() != wire.Code_CODE_OK || r.GetIndex() <= token.GetIndex() {
@@ -346,7 +369,9 @@ func TestDemandAndStateChangesArePublishedOnBus(t *testing.T) {
 	if took := time.Since(begin); took > 700*time.Millisecond {
 		t.Errorf("the first queued call was reported after %s", took)
 	}
-	if r := c.submit(edge, &wire.Op{Op: &wire.Op_SetScale{SetScale: &wire.SetScale{Function: "f", Replicas: 3, ForMs: 60_000}}})[0]; r.GetCode() != wire.Code_CODE_OK {
+	if r := c.submit(edge, &wire.Op{
+		Op: &wire.Op_SetScale{SetScale: &wire.SetScale{Function: "f", Replicas: 3, ForMs: 60_000}},
+	})[0]; r.GetCode() != wire.Code_CODE_OK {
 		t.Fatalf("scale: %v", r)
 	}
 	select {
@@ -354,7 +379,11 @@ func TestDemandAndStateChangesArePublishedOnBus(t *testing.T) {
 	case <-time.After(5 * time.Second):
 		t.Error("no hint of the changed override")
 	}
-	c.submit(client, &wire.Op{Op: &wire.Op_RecordActivity{RecordActivity: &wire.RecordActivity{Activities: []*wire.Activity{{Function: "f", AgeMs: 5000}}}}})
+	c.submit(client, &wire.Op{
+		Op: &wire.Op_RecordActivity{
+			RecordActivity: &wire.RecordActivity{Activities: []*wire.Activity{{Function: "f", AgeMs: 5000}}},
+		},
+	})
 	resp, err := client.Facts(t.Context(), connect.NewRequest(&wire.FactsRequest{}))
 	if err != nil {
 		t.Fatal(err)
@@ -392,7 +421,9 @@ func TestNodesPullTheTableFromOneAnother(t *testing.T) {
 	c.waitForLeader()
 	spec := function.Default()
 	one := c.nodes[1]
-	one.table.Apply(&wire.FunctionRecord{Name: "f", Version: &wire.Version{Epoch: 7, Seq: 1}, Specification: function.Encode(spec)})
+	one.table.Apply(&wire.FunctionRecord{
+		Name: "f", Version: &wire.Version{Epoch: 7, Seq: 1}, Specification: function.Encode(spec),
+	})
 	one.table.MarkSynced()
 	c.eventually("the table on every node", func() bool {
 		for _, r := range c.nodes {
@@ -403,7 +434,8 @@ func TestNodesPullTheTableFromOneAnother(t *testing.T) {
 		return true
 	})
 	address, _ := c.nodes[0].Addr()
-	tables := wireconnect.NewTableServiceClient(c.newHTTPClient(), "http://"+address.String(), connect.WithInterceptors(bearerToken(c.tokens["edge"])))
+	tables := wireconnect.NewTableServiceClient(c.newHTTPClient(), "http://"+address.String(),
+		connect.WithInterceptors(bearerToken(c.tokens["edge"])))
 	stream, err := tables.Pull(t.Context(), connect.NewRequest(&wire.PullRequest{}))
 	if err != nil {
 		t.Fatal(err)
@@ -482,7 +514,8 @@ func TestNoCallIsLostUnderLoadAndLeaderChanges(t *testing.T) {
 
 func (c *cluster) tryAccept(ctx context.Context, id []byte) bool {
 	for _, r := range c.nodes {
-		resp, err := c.clientAs("edge", r).Submit(ctx, connect.NewRequest(&wire.SubmitRequest{Ops: []*wire.Op{acceptOp(id, "f", string(id))}}))
+		resp, err := c.clientAs("edge", r).Submit(ctx,
+			connect.NewRequest(&wire.SubmitRequest{Ops: []*wire.Op{acceptOp(id, "f", string(id))}}))
 		if err == nil && resp.Msg.GetResults()[0].GetCode() == wire.Code_CODE_OK {
 			return true
 		}
@@ -495,7 +528,9 @@ func (c *cluster) tryAccept(ctx context.Context, id []byte) bool {
 func (c *cluster) runEdge(ctx context.Context, name string, delivered *sync.Map) {
 	for n := 0; ctx.Err() == nil; n++ {
 		stream := c.clientAs("edge", c.nodes[n%len(c.nodes)]).Deliver(ctx)
-		_ = stream.Send(&wire.DeliverUp{Up: &wire.DeliverUp_Hello{Hello: &wire.Hello{Name: name, Incarnation: "a", Capacity: &wire.Capacity{MaxHeld: 100}}}})
+		_ = stream.Send(&wire.DeliverUp{
+			Up: &wire.DeliverUp_Hello{Hello: &wire.Hello{Name: name, Incarnation: "a", Capacity: &wire.Capacity{MaxHeld: 100}}},
+		})
 		var sendMu sync.Mutex
 		streamDone := make(chan struct{})
 		var heartbeats sync.WaitGroup

@@ -21,7 +21,8 @@ func (a *App) ensureInstallationID(ctx context.Context) {
 		}
 		var id [16]byte
 		_, _ = rand.Read(id[:]) // never fails
-		if _, _, err := a.node.Propose(ctx, []raftcmd.Command{raftcmd.SetInstallation{ID: hex.EncodeToString(id[:])}}); err != nil {
+		if _, _, err := a.node.Propose(ctx,
+			[]raftcmd.Command{raftcmd.SetInstallation{ID: hex.EncodeToString(id[:])}}); err != nil {
 			a.log.Debug("setting the installation ID failed, retrying", "err", err)
 		}
 		if !notify.Pause(ctx, time.Second) {

@@ -18,11 +18,13 @@ func TestFunctionIsExternalCallerToJobsOfOtherNamespaces(t *testing.T) {
 	c := newCluster(t, 1)
 	address, _ := c.waitForLeader().Addr()
 	clientAs := func(role string) wireconnect.JobServiceClient {
-		return wireconnect.NewJobServiceClient(c.newHTTPClient(), "http://"+address.String(), connect.WithInterceptors(bearerToken(c.tokens[role])))
+		return wireconnect.NewJobServiceClient(c.newHTTPClient(), "http://"+address.String(),
+			connect.WithInterceptors(bearerToken(c.tokens[role])))
 	}
 	change := func(role string, change *wire.JobChange) *wire.OpResult {
 		t.Helper()
-		resp, err := clientAs(role).Change(t.Context(), connect.NewRequest(&wire.JobChangeRequest{Changes: []*wire.JobChange{change}}))
+		resp, err := clientAs(role).Change(t.Context(),
+			connect.NewRequest(&wire.JobChangeRequest{Changes: []*wire.JobChange{change}}))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -46,32 +48,48 @@ func TestFunctionIsExternalCallerToJobsOfOtherNamespaces(t *testing.T) {
 		want                   wire.Code
 	}{
 		{"shop", "private", "", wire.Code_CODE_OK}, {"shop", "private", preloadEnv, wire.Code_CODE_OK},
-		{"bank", "private", "", wire.Code_CODE_NOT_FOUND}, {"bank", "public", "", wire.Code_CODE_OK}, {"bank", "public", preloadEnv, wire.Code_CODE_INVALID},
+		{"bank", "private", "", wire.Code_CODE_NOT_FOUND}, {"bank", "public", "", wire.Code_CODE_OK},
+		{"bank", "public", preloadEnv, wire.Code_CODE_INVALID},
 	} {
-		submit := &wire.JobSubmit{Id: newID(), Job: c.job, Request: []byte(`{"Args":["1"]` + c.environment + `}`), CallerKind: internal, Neighbor: callerFrom(c.from)}
+		submit := &wire.JobSubmit{
+			Id: newID(), Job: c.job, Request: []byte(`{"Args":["1"]` + c.environment + `}`), CallerKind: internal,
+			Neighbor: callerFrom(c.from),
+		}
 		if got := change("edge", &wire.JobChange{Change: &wire.JobChange_Submit{Submit: submit}}); got.GetCode() != c.want {
 			t.Errorf("%s starts a run of %s with %q: %v", c.from, c.job, c.environment, got)
 		}
 		schedule := []byte(`{"Schedule":"0 0 1 1 *"` + c.environment + `}`)
-		put := &wire.JobPut{Neighbor: callerFrom(c.from), Schedules: []*wire.JobSchedule{{Id: newID(), Job: c.job, Schedule: schedule, CallerKind: internal}}}
+		put := &wire.JobPut{
+			Neighbor:  callerFrom(c.from),
+			Schedules: []*wire.JobSchedule{{Id: newID(), Job: c.job, Schedule: schedule, CallerKind: internal}},
+		}
 		if got := change("edge", &wire.JobChange{Change: &wire.JobChange_Put{Put: put}}); got.GetCode() != c.want {
 			t.Errorf("%s schedules %s with %q: %v", c.from, c.job, c.environment, got)
 		}
 	}
 	run := newID()
-	change("edge", &wire.JobChange{Change: &wire.JobChange_Submit{Submit: &wire.JobSubmit{Id: run, Job: "private", Request: []byte(`{}`), CallerKind: internal}}})
+	change("edge", &wire.JobChange{
+		Change: &wire.JobChange_Submit{
+			Submit: &wire.JobSubmit{Id: run, Job: "private", Request: []byte(`{}`), CallerKind: internal},
+		},
+	})
 	for _, from := range []string{"bank", "shop"} {
-		resp, err := clientAs("edge").GetRun(t.Context(), connect.NewRequest(&wire.GetJobRunRequest{Id: run, Job: "private", CallerKind: internal, Neighbor: callerFrom(from)}))
+		resp, err := clientAs("edge").GetRun(t.Context(), connect.NewRequest(&wire.GetJobRunRequest{
+			Id: run, Job: "private", CallerKind: internal, Neighbor: callerFrom(from),
+		}))
 		if err != nil || (resp.Msg.GetRun() != nil) != (from == "shop") {
 			t.Errorf("%s reads a run of a private job: %v %v", from, resp, err)
 		}
 		cancel := &wire.JobCancel{Id: run, Job: "private", CallerKind: internal, Neighbor: callerFrom(from)}
-		if got := change("edge", &wire.JobChange{Change: &wire.JobChange_Cancel{Cancel: cancel}}); (got.GetCode() == wire.Code_CODE_OK) != (from == "shop") {
+		if got := change("edge", &wire.JobChange{
+			Change: &wire.JobChange_Cancel{Cancel: cancel},
+		}); (got.GetCode() == wire.Code_CODE_OK) != (from == "shop") {
 			t.Errorf("%s cancels a run of a private job: %v", from, got)
 		}
 	}
 	// A schedule created from another namespace belongs to an external caller, also when it fires.
-	schedules, err := clientAs("edge").ListSchedules(t.Context(), connect.NewRequest(&wire.ListJobSchedulesRequest{Job: "public", CallerKind: wire.CallerKind_CALLER_KIND_OUTSIDE}))
+	schedules, err := clientAs("edge").ListSchedules(t.Context(),
+		connect.NewRequest(&wire.ListJobSchedulesRequest{Job: "public", CallerKind: wire.CallerKind_CALLER_KIND_OUTSIDE}))
 	if err != nil || len(schedules.Msg.GetSchedules()) != 1 {
 		t.Errorf("external callers see %v, want the one schedule of the other namespace: %v", schedules, err)
 	}
@@ -85,7 +103,8 @@ func TestScalerReadsLargeJobRequestsInPages(t *testing.T) {
 	leader := c.waitForLeader()
 	address, _ := leader.Addr()
 	clientAs := func(role string) wireconnect.JobServiceClient {
-		return wireconnect.NewJobServiceClient(c.newHTTPClient(), "http://"+address.String(), connect.WithInterceptors(bearerToken(c.tokens[role])))
+		return wireconnect.NewJobServiceClient(c.newHTTPClient(), "http://"+address.String(),
+			connect.WithInterceptors(bearerToken(c.tokens[role])))
 	}
 	change := func(role string, changes ...*wire.JobChange) {
 		t.Helper()

@@ -19,7 +19,9 @@ const (
 )
 
 // submitCallWith is like submitCall but lets options edit the request. It fails if the call is a duplicate.
-func (c *cluster) submitCallWith(client wireconnect.QueueServiceClient, function string, options func(*wire.Accept)) []byte {
+func (c *cluster) submitCallWith(
+	client wireconnect.QueueServiceClient, function string, options func(*wire.Accept),
+) []byte {
 	c.t.Helper()
 	id := newID()
 	op := acceptOp(id, function, "x")
@@ -59,7 +61,8 @@ func TestIdempotencyKeyDeduplicatesAndDetectsConflicts(t *testing.T) {
 		t.Errorf("a key too many: %v", r)
 	}
 	c.submitCall(client, "f") // the key limit does not affect calls without a key
-	if text := c.waitForLeader().scrapeMetrics(t); !strings.Contains(text, `slimfaas_async_accepted_total{function="f"} 3`) ||
+	if text := c.waitForLeader().scrapeMetrics(t); !strings.Contains(text,
+		`slimfaas_async_accepted_total{function="f"} 3`) ||
 		!strings.Contains(text, "slimfaas_queue_idempotency_keys 2") {
 		t.Error("repeats and refusals were counted, or keys were not")
 	}
@@ -75,14 +78,16 @@ func TestDelayedCallCanBeCancelled(t *testing.T) {
 	id := c.submitCallWith(client, "f", func(a *wire.Accept) { a.DelayMs = 60_000 })
 	begin := time.Now()
 	soon := c.submitCallWith(client, "f", func(a *wire.Accept) { a.DelayMs = 300 })
-	if g := e.nextGrant(); !bytes.Equal(g.GetId(), soon) || time.Since(begin) < 290*time.Millisecond || time.Since(begin) > 5*time.Second {
+	if g := e.nextGrant(); !bytes.Equal(g.GetId(), soon) || time.Since(begin) < 290*time.Millisecond ||
+		time.Since(begin) > 5*time.Second {
 		t.Errorf("granted after %v: %v", time.Since(begin), g)
 	}
 	if call := c.getCall(client, id, 0); call.GetState() != stateWaiting || call.GetNextTryUnixMs() == 0 {
 		t.Fatalf("call %v", call)
 	}
 	cancel := &wire.Op{Op: &wire.Op_Cancel{Cancel: &wire.Cancel{Id: id}}}
-	if r := c.submit(client, cancel, cancel); r[0].GetCode() != wire.Code_CODE_OK || r[1].GetCode() != wire.Code_CODE_CONFLICT {
+	if r := c.submit(client, cancel, cancel); r[0].GetCode() != wire.Code_CODE_OK ||
+		r[1].GetCode() != wire.Code_CODE_CONFLICT {
 		t.Fatalf("results %v", r)
 	}
 	c.waitForFinalState(client, id, stateCancelled, 0)
@@ -101,7 +106,8 @@ func TestExpiredCallBecomesDeadLetterThatCanBeRedrivenOrPurged(t *testing.T) {
 		}
 	}
 	page := func(after []byte, limit uint32) *wire.ListDeadResponse {
-		r, err := client.ListDead(t.Context(), connect.NewRequest(&wire.ListDeadRequest{Function: "f", Limit: limit, After: after}))
+		r, err := client.ListDead(t.Context(),
+			connect.NewRequest(&wire.ListDeadRequest{Function: "f", Limit: limit, After: after}))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -115,7 +121,8 @@ func TestExpiredCallBecomesDeadLetterThatCanBeRedrivenOrPurged(t *testing.T) {
 	if len(oldest.GetCalls()) != 1 || bytes.Equal(oldest.GetCalls()[0].GetId(), newest.GetCalls()[0].GetId()) {
 		t.Fatalf("second page %v", oldest)
 	}
-	if beyond := page(oldest.GetCalls()[0].GetId(), 0); beyond.GetCode() != wire.Code_CODE_OK || len(beyond.GetCalls()) != 0 {
+	if beyond := page(oldest.GetCalls()[0].GetId(), 0); beyond.GetCode() != wire.Code_CODE_OK ||
+		len(beyond.GetCalls()) != 0 {
 		t.Fatalf("third page %v", beyond)
 	}
 	c.submitCall(client, "g") // stays queued, because g has no replica
@@ -125,12 +132,15 @@ func TestExpiredCallBecomesDeadLetterThatCanBeRedrivenOrPurged(t *testing.T) {
 		for _, d := range report.Msg.GetFunctions() {
 			byFunction[d.GetFunction()] = d
 		}
-		return err == nil && byFunction["f"].GetDead() == 2 && byFunction["f"].GetOldestMs() == 0 && byFunction["g"].GetDead() == 0 && byFunction["g"].GetOldestMs() > 0
+		return err == nil && byFunction["f"].GetDead() == 2 && byFunction["f"].GetOldestMs() == 0 &&
+			byFunction["g"].GetDead() == 0 && byFunction["g"].GetOldestMs() > 0
 	})
-	if report, err := client.Demand(t.Context(), connect.NewRequest(&wire.DemandRequest{})); err != nil || len(report.Msg.GetFunctions()) != 1 {
+	if report, err := client.Demand(t.Context(), connect.NewRequest(&wire.DemandRequest{})); err != nil ||
+		len(report.Msg.GetFunctions()) != 1 {
 		t.Errorf("scalers are told of functions that only have dead calls: %v, %v", report, err)
 	}
-	if cancelled, err := client.CancelCalls(t.Context(), connect.NewRequest(&wire.CancelCallsRequest{Function: "g"})); err != nil {
+	if cancelled, err := client.CancelCalls(t.Context(),
+		connect.NewRequest(&wire.CancelCallsRequest{Function: "g"})); err != nil {
 		t.Fatalf("cancelling: %v, %v", cancelled, err)
 	}
 	redriven, err := client.Redrive(t.Context(), connect.NewRequest(&wire.RedriveRequest{Function: "f", Id: first}))
@@ -152,13 +162,15 @@ func TestExpiredCallBecomesDeadLetterThatCanBeRedrivenOrPurged(t *testing.T) {
 	if err != nil || purged.Msg.GetCount() != 1 {
 		t.Fatalf("purging: %v, %v", purged, err)
 	}
-	if again, err := client.Redrive(t.Context(), connect.NewRequest(&wire.RedriveRequest{Function: "f"})); err != nil || again.Msg.GetCount() != 0 {
+	if again, err := client.Redrive(t.Context(), connect.NewRequest(&wire.RedriveRequest{Function: "f"})); err != nil ||
+		again.Msg.GetCount() != 0 {
 		t.Fatalf("redriving none: %v, %v", again, err)
 	}
 	text := leader.scrapeMetrics(t)
 	for _, line := range []string{
 		`slimfaas_async_accepted_total{function="f"} 2`, `slimfaas_async_redriven_total{function="f"} 1`,
-		`slimfaas_async_dead_total{function="f"} 2`, `slimfaas_async_succeeded_total{function="f"} 1`, `slimfaas_async_queued{function="f"} 0`,
+		`slimfaas_async_dead_total{function="f"} 2`, `slimfaas_async_succeeded_total{function="f"} 1`,
+		`slimfaas_async_queued{function="f"} 0`,
 	} {
 		if !strings.Contains(text, line) {
 			t.Errorf("metrics lack %q", line)
@@ -215,7 +227,8 @@ func TestResponseIsStoredWhenRequested(t *testing.T) {
 	checkResultBytes := func(when string, r *testNode) {
 		var h fsm.Usage
 		r.node.View(func(m *fsm.Machine) { h = m.TotalUsage() })
-		if extra := h.ResponseBytes - uint64(len(response)); extra > 1 || h.Bytes != h.ResponseBytes { // the 1-byte response may still be counted
+		if extra := h.ResponseBytes - uint64(len(response)); extra > 1 || h.Bytes != h.ResponseBytes {
+			// the 1-byte response may still be counted
 			t.Errorf("%s kept results are not counted: %+v", when, h)
 		}
 	}
@@ -240,7 +253,8 @@ func TestRetryAfterDelaysCallWithoutCountingAttempt(t *testing.T) {
 	}}})
 	e.expectAck(g, wire.Code_CODE_OK)
 	next := c.submitCall(client, "f") // Retry-After also pauses the function's other calls
-	if call := c.getCall(client, id, 0); call.GetState() != stateWaiting || call.GetTries() != 0 || call.GetLastStatus() != 429 {
+	if call := c.getCall(client, id, 0); call.GetState() != stateWaiting || call.GetTries() != 0 ||
+		call.GetLastStatus() != 429 {
 		t.Fatalf("call %v", call)
 	}
 	for range 2 {

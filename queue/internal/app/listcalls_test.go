@@ -18,7 +18,8 @@ func TestWaitingCallsAreListedAndCancelled(t *testing.T) {
 	delayed := func(a *wire.Accept) { a.DelayMs = uint64(wire.MaxDelay.Milliseconds()) }
 	// Alternate between queued and delayed calls, which the state machine stores separately.
 	ids := [][]byte{
-		c.submitCall(client, "f"), c.submitCallWith(client, "f", delayed), c.submitCall(client, "f"), c.submitCallWith(client, "f", delayed),
+		c.submitCall(client, "f"), c.submitCallWith(client, "f", delayed), c.submitCall(client, "f"),
+		c.submitCallWith(client, "f", delayed),
 	}
 	other := c.submitCall(client, "other")
 
@@ -64,10 +65,12 @@ func TestWaitingCallsAreListedAndCancelled(t *testing.T) {
 		}
 		return resp.Msg
 	}
-	if r := cancelCalls(&wire.CancelCallsRequest{Function: "f", After: newID()}); r.GetCode() != wire.Code_CODE_NOT_FOUND || r.GetCount() != 0 {
+	if r := cancelCalls(&wire.CancelCallsRequest{Function: "f",
+		After: newID()}); r.GetCode() != wire.Code_CODE_NOT_FOUND || r.GetCount() != 0 {
 		t.Errorf("cancelling after an unknown call: %v", r)
 	}
-	if r := cancelCalls(&wire.CancelCallsRequest{Function: "f", State: waiting, Limit: 1}); r.GetCount() != 1 || !slices.EqualFunc(list(&wire.ListCallsRequest{Function: "f", State: waiting}), ids[3:], bytes.Equal) {
+	if r := cancelCalls(&wire.CancelCallsRequest{Function: "f", State: waiting, Limit: 1}); r.GetCount() != 1 ||
+		!slices.EqualFunc(list(&wire.ListCallsRequest{Function: "f", State: waiting}), ids[3:], bytes.Equal) {
 		t.Errorf("one delayed call: %v", r)
 	}
 	if r := cancelCalls(&wire.CancelCallsRequest{Function: "f"}); r.GetCount() != 3 {
@@ -80,7 +83,8 @@ func TestWaitingCallsAreListedAndCancelled(t *testing.T) {
 		c.waitForFinalState(client, id, stateCancelled, 0)
 	}
 	for _, r := range []*wire.CancelCallsRequest{{}, {Function: "other", State: wire.CallState_CALL_STATE_RUNNING}} {
-		if _, err := client.CancelCalls(t.Context(), connect.NewRequest(r)); connect.CodeOf(err) != connect.CodeInvalidArgument {
+		if _, err := client.CancelCalls(t.Context(),
+			connect.NewRequest(r)); connect.CodeOf(err) != connect.CodeInvalidArgument {
 			t.Errorf("%v: %v", r, err)
 		}
 	}

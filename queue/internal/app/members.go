@@ -13,7 +13,9 @@ import (
 var _ rpc.Cluster = nodeAdapter{}
 
 func memberToWire(m raftnode.Member) *wire.Member {
-	return &wire.Member{Name: m.Name, RaftAddress: m.RaftAddress, ApiAddress: m.APIAddress, RoutesAddress: m.RoutesAddress, Voter: m.Voter}
+	return &wire.Member{
+		Name: m.Name, RaftAddress: m.RaftAddress, ApiAddress: m.APIAddress, RoutesAddress: m.RoutesAddress, Voter: m.Voter,
+	}
 }
 
 // Membership returns the Raft membership in the types of package rpc.
@@ -33,7 +35,8 @@ func (n nodeAdapter) Change(ctx context.Context, c rpc.Change) error {
 	case rpc.Add:
 		m := c.Member
 		err = n.AddNonvoter(ctx, raftnode.Member{
-			Name: m.GetName(), RaftAddress: m.GetRaftAddress(), APIAddress: m.GetApiAddress(), RoutesAddress: m.GetRoutesAddress(),
+			Name: m.GetName(), RaftAddress: m.GetRaftAddress(), APIAddress: m.GetApiAddress(),
+			RoutesAddress: m.GetRoutesAddress(),
 		}, c.Version)
 	case rpc.Promote:
 		err = n.Promote(ctx, c.Member.GetName(), c.Version)

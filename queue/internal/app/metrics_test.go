@@ -34,7 +34,8 @@ func TestFunctionCountersStartAtZero(t *testing.T) {
 	c.submitCall(c.clientAs("edge", leader), "fresh")
 	got := scrapeSeries()
 	for _, line := range []string{
-		`slimfaas_async_accepted_total{function="fresh"} 1`, `slimfaas_async_dead_total{function="fresh"} 0`, `slimfaas_async_queued{function="fresh"} 1`,
+		`slimfaas_async_accepted_total{function="fresh"} 1`, `slimfaas_async_dead_total{function="fresh"} 0`,
+		`slimfaas_async_queued{function="fresh"} 1`,
 		`slimfaas_dead_letters{function="fresh"} 0`,
 	} {
 		if !slices.Contains(got, line) {

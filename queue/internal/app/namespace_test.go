@@ -156,7 +156,8 @@ func TestCallsFollowTheirWorkloadWhenItIsRenamed(t *testing.T) {
 			k.submit(k.client, callbackOp(awaiting, change.newName, true))
 			k.waitForFinalState(k.client, awaiting, stateSucceeded, 1)
 			k.wantListed(change.newName, queued)
-			if want := `slimfaas_dead_letters{function="` + change.newName + `"} 1`; !strings.Contains(k.leader.scrapeMetrics(t), want) {
+			if want := `slimfaas_dead_letters{function="` + change.newName +
+				`"} 1`; !strings.Contains(k.leader.scrapeMetrics(t), want) {
 				t.Errorf("metrics lack %s", want)
 			}
 			k.asleep = false
@@ -262,7 +263,8 @@ func TestWorkerCannotTakeShortName(t *testing.T) {
 	k.publishTable("own,x,y", "api.x", "shop.own", "blog.y")
 	address, _ := k.leader.Addr()
 	clientAs := func(role string) wireconnect.WorkerServiceClient {
-		return wireconnect.NewWorkerServiceClient(k.newHTTPClient(), "http://"+address.String(), connect.WithInterceptors(bearerToken(k.tokens[role])))
+		return wireconnect.NewWorkerServiceClient(k.newHTTPClient(), "http://"+address.String(),
+			connect.WithInterceptors(bearerToken(k.tokens[role])))
 	}
 	session := k.submit(k.client, &wire.Op{Op: &wire.Op_OpenSession{OpenSession: &wire.OpenSession{
 		Name: "edge-0", Incarnation: "b" + wire.WorkerSupportSuffix, Kind: wire.SessionKind_SESSION_KIND_EDGE,

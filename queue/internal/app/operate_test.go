@@ -74,9 +74,12 @@ func (c *cluster) startJoiningNode(name string, change ...func(*Config)) *testNo
 	ports := testkit.FreeAddresses(c.t, 3)
 	c.members = append(c.members, Member{Name: name, RaftAddress: ports[0], APIAddress: ports[1], RoutesAddress: ports[2]})
 	config := Config{
-		Node: Node{Name: name, DataDir: c.t.TempDir(), Members: slices.Clone(c.members), Join: true, SecretsDir: c.secretsDir},
+		Node: Node{
+			Name: name, DataDir: c.t.TempDir(), Members: slices.Clone(c.members), Join: true, SecretsDir: c.secretsDir,
+		},
 		Listen: Listen{
-			RaftAddress: ports[0], APIAddress: ports[1], RoutesAddress: ports[2], BusAddress: "127.0.0.1:0", AdminAddress: "127.0.0.1:0",
+			RaftAddress: ports[0], APIAddress: ports[1], RoutesAddress: ports[2], BusAddress: "127.0.0.1:0",
+			AdminAddress: "127.0.0.1:0",
 		},
 		Log: testLog(c.t),
 	}
@@ -204,7 +207,8 @@ func TestClusterGrowsToFiveAndShrinksToThree(t *testing.T) {
 	c.wantVoters("queue-0", "queue-1", "queue-2")
 	ids = append(ids, c.submitCalls(20)...)
 	c.waitForEqualState("queue-0", "queue-1", "queue-2")
-	if out := c.mustRunCommand("add", "queue-1", "queue-2"); !strings.Contains(out, "votes") { // repeating the command is a no-op
+	if out := c.mustRunCommand("add", "queue-1", "queue-2"); !strings.Contains(out, "votes") {
+		// repeating the command is a no-op
 		t.Errorf("repeated: %s", out)
 	}
 
@@ -268,7 +272,8 @@ func TestReplacedMembershipSurvivesRestart(t *testing.T) {
 	c.startJoiningNode("queue-4")
 	c.mustRunCommand("replace", live, "queue-4") // the leader
 	left := c.voterNames()
-	if len(left) != 3 || !slices.Contains(left, "queue-3") || !slices.Contains(left, "queue-4") || slices.Contains(left, live) {
+	if len(left) != 3 || !slices.Contains(left, "queue-3") || !slices.Contains(left, "queue-4") ||
+		slices.Contains(left, live) {
 		t.Fatalf("voters are %v", left)
 	}
 	c.stopNode(c.nodeByName(live))
@@ -303,7 +308,10 @@ func TestLaggingNonVoterIsNotPromoted(t *testing.T) {
 	c := newCluster(t, 3)
 	c.submitCalls(1)
 	ports := testkit.FreeAddresses(t, 3)
-	c.members = append(c.members, Member{Name: "queue-9", RaftAddress: ports[0], APIAddress: ports[1], RoutesAddress: ports[2]}) // does not run
+	// does not run
+	c.members = append(c.members, Member{
+		Name: "queue-9", RaftAddress: ports[0], APIAddress: ports[1], RoutesAddress: ports[2],
+	})
 	out, err := c.runCommand("replace", "queue-0", "queue-9", "--wait", "3s")
 	if err == nil || !strings.Contains(out, "queue-9 does not vote yet") {
 		t.Errorf("%v: %s", err, out)
@@ -326,7 +334,8 @@ func TestRemovalThatLosesQuorumIsRefused(t *testing.T) {
 	}
 	c.stopNode(c.nodeByName(others[0]))
 	c.stopNode(c.nodeByName(others[1]))
-	if _, err := c.runCommand("remove", others[2], others[3], "--wait", "10s"); err == nil || !strings.Contains(err.Error(), "would be alive") {
+	if _, err := c.runCommand("remove", others[2], others[3], "--wait", "10s"); err == nil ||
+		!strings.Contains(err.Error(), "would be alive") {
 		t.Errorf("removing live voters without a quorum left: %v", err)
 	}
 	c.mustRunCommand("remove", others[0], others[1])
@@ -375,7 +384,8 @@ func TestBackupInspectRestoreAndRecover(t *testing.T) {
 	}
 	live := c.nodeByName("queue-0").config
 	liveSettings := operate.Settings{Name: live.Name, DataDir: live.DataDir, Members: live.raftMembers()}
-	if _, err := c.runCommandWithSettings(liveSettings, "restore", "--move-aside", file); err == nil || !strings.Contains(err.Error(), "running node") {
+	if _, err := c.runCommandWithSettings(liveSettings, "restore", "--move-aside", file); err == nil ||
+		!strings.Contains(err.Error(), "running node") {
 		t.Errorf("restoring into the directory of a running node: %v", err)
 	}
 	configs := []Config{}
@@ -486,7 +496,9 @@ func TestBackupInspectRestoreAndRecover(t *testing.T) {
 func TestCommandsPrintHelpAndRejectInvalidArguments(t *testing.T) {
 	t.Parallel()
 	c := &cluster{t: t}
-	for _, name := range []string{"status", "members", "add", "remove", "replace", "transfer", "backup", "restore", "recover", "inspect"} {
+	for _, name := range []string{
+		"status", "members", "add", "remove", "replace", "transfer", "backup", "restore", "recover", "inspect",
+	} {
 		out, err := c.runCommand(name, "--help")
 		if err != nil || !strings.HasPrefix(out, "queue "+name) || !strings.Contains(out, "Exit status") {
 			t.Errorf("%s: %v: %s", name, err, out)
@@ -498,7 +510,10 @@ func TestCommandsPrintHelpAndRejectInvalidArguments(t *testing.T) {
 			t.Errorf("%s --nonsense: %v", name, err)
 		}
 	}
-	for _, args := range [][]string{{"dance"}, {"add"}, {"remove"}, {"replace", "a"}, {"backup"}, {"restore", "a", "b"}, {"inspect", "a", "b"}, {"recover", "a"}, {"status", "a"}} {
+	for _, args := range [][]string{
+		{"dance"}, {"add"}, {"remove"}, {"replace", "a"}, {"backup"}, {"restore", "a", "b"}, {"inspect", "a", "b"},
+		{"recover", "a"}, {"status", "a"},
+	} {
 		if _, err := c.runCommand(args...); exitCode(err) != operate.ExitUsage {
 			t.Errorf("%v: %v", args, err)
 		}

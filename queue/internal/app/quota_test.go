@@ -49,7 +49,8 @@ func TestShareLimitsExternalCallersAndEachFunction(t *testing.T) {
 	restarted.shutdown(t)
 	c.nodes[0] = c.startNode(restarted.config)
 	client = c.clientAs("edge", c.waitForLeader())
-	want("seventh external call after a restart", submit("other", externalCaller), wire.Code_CODE_FULL, wire.Reason_REASON_OUTSIDE)
+	want("seventh external call after a restart", submit("other", externalCaller), wire.Code_CODE_FULL,
+		wire.Reason_REASON_OUTSIDE)
 
 	for _, function := range []string{"f0", "f1"} {
 		cancelled, err := client.CancelCalls(t.Context(), connect.NewRequest(&wire.CancelCallsRequest{Function: function}))
@@ -80,13 +81,15 @@ func TestShareLimitsIdempotencyKeys(t *testing.T) {
 			t.Errorf("idempotency key of an external caller: %v", r)
 		}
 	}
-	if r := submit("g", "c", 1, externalCaller, "another"); r.GetCode() != wire.Code_CODE_FULL || r.GetReason() != wire.Reason_REASON_OUTSIDE {
+	if r := submit("g", "c", 1, externalCaller, "another"); r.GetCode() != wire.Code_CODE_FULL ||
+		r.GetReason() != wire.Reason_REASON_OUTSIDE {
 		t.Errorf("key beyond the share of external callers: %v", r)
 	}
 	if r := submit("g", "c", 1, apiKeyCaller, "a holder"); r.GetCode() != wire.Code_CODE_OK {
 		t.Errorf("idempotency key of a caller with an API key: %v", r)
 	}
-	if r := submit("f", "c", 1, apiKeyCaller, "a holder"); r.GetCode() != wire.Code_CODE_FULL || r.GetReason() != wire.Reason_REASON_FUNCTION {
+	if r := submit("f", "c", 1, apiKeyCaller, "a holder"); r.GetCode() != wire.Code_CODE_FULL ||
+		r.GetReason() != wire.Reason_REASON_FUNCTION {
 		t.Errorf("key beyond the share of one function: %v", r)
 	}
 	if r := submit("f", "a", 1, externalCaller, "anybody"); r.GetCode() != wire.Code_CODE_OK || !r.GetRepeated() {
@@ -100,7 +103,9 @@ func TestIdempotencyKeyConflictsOnlyForSameCaller(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
 	leader := c.waitForLeader()
-	c.eventually("all nodes support the command encoding with callers", func() bool { return leader.node.Encoding() >= raftcmd.VersionCallers })
+	c.eventually("all nodes support the command encoding with callers", func() bool {
+		return leader.node.Encoding() >= raftcmd.VersionCallers
+	})
 	client := c.clientAs("edge", leader)
 	submit := func(hash byte, caller string) (id []byte, r *wire.OpResult) {
 		op := acceptOp(newID(), "shop", "x")
@@ -152,8 +157,10 @@ func TestDefaultLimitsKeepStoredDeadLetters(t *testing.T) {
 	}
 	const kept, age = 1_000_000, 7 * 24 * time.Hour
 	l := c.dispatchLimits()
-	if l.MaxDeadLetters > 0 && l.MaxDeadLetters < kept || l.MaxDeadLettersPerFunction > 0 && l.MaxDeadLettersPerFunction < kept || l.DeadAge < age {
-		t.Errorf("dead calls kept: %d, of one function %d, for %v; stored may be %d, for %v", l.MaxDeadLetters, l.MaxDeadLettersPerFunction,
+	if l.MaxDeadLetters > 0 && l.MaxDeadLetters < kept ||
+		l.MaxDeadLettersPerFunction > 0 && l.MaxDeadLettersPerFunction < kept || l.DeadAge < age {
+		t.Errorf("dead calls kept: %d, of one function %d, for %v; stored may be %d, for %v",
+			l.MaxDeadLetters, l.MaxDeadLettersPerFunction,
 			l.DeadAge, kept, age)
 	}
 }

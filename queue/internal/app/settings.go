@@ -88,8 +88,11 @@ func (c *Safety) Validate() error {
 	if c.WriteTimeout < 500*time.Millisecond {
 		return fmt.Errorf("reading %sWRITE_TIMEOUT=%s: expected 500ms or more", settingsPrefix, c.WriteTimeout)
 	}
-	if err := (disk.Limits{Refuse: c.DiskRefuse, HandOver: c.DiskHandOver, Ballast: c.DiskBallast}).Validate(); err != nil {
-		return fmt.Errorf("reading %sDISK_REFUSE_PERCENT, %sDISK_HANDOVER_PERCENT, %sDISK_BALLAST_BYTES: %w", settingsPrefix, settingsPrefix, settingsPrefix, err)
+	if err := (disk.Limits{
+		Refuse: c.DiskRefuse, HandOver: c.DiskHandOver, Ballast: c.DiskBallast,
+	}).Validate(); err != nil {
+		return fmt.Errorf("reading %sDISK_REFUSE_PERCENT, %sDISK_HANDOVER_PERCENT, %sDISK_BALLAST_BYTES: %w",
+			settingsPrefix, settingsPrefix, settingsPrefix, err)
 	}
 	return nil
 }
@@ -98,10 +101,12 @@ func (c *Safety) Validate() error {
 func (c *Listen) Validate() error {
 	var errs []error
 	for _, a := range []struct{ name, address string }{
-		{"RAFT", c.RaftAddress}, {"API", c.APIAddress}, {"BUS", c.BusAddress}, {"ROUTES", c.RoutesAddress}, {"ADMIN", c.AdminAddress},
+		{"RAFT", c.RaftAddress}, {"API", c.APIAddress}, {"BUS", c.BusAddress}, {"ROUTES", c.RoutesAddress},
+		{"ADMIN", c.AdminAddress},
 	} {
 		if _, _, err := net.SplitHostPort(a.address); err != nil {
-			errs = append(errs, fmt.Errorf("reading %s%s_ADDRESS=%q: expected host:port: %w", settingsPrefix, a.name, a.address, err))
+			errs = append(errs,
+				fmt.Errorf("reading %s%s_ADDRESS=%q: expected host:port: %w", settingsPrefix, a.name, a.address, err))
 		}
 	}
 	return errors.Join(errs...)
@@ -111,9 +116,11 @@ func (c *Listen) Validate() error {
 func (c *Node) Validate() error {
 	switch n := len(c.Members); {
 	case c.Join && n < 2:
-		return fmt.Errorf("reading %sMEMBERS: %d members: expected this node and members of the cluster it joins (%sJOIN)", settingsPrefix, n, settingsPrefix)
+		return fmt.Errorf("reading %sMEMBERS: %d members: expected this node and members of the cluster it joins (%sJOIN)",
+			settingsPrefix, n, settingsPrefix)
 	case !c.Join && n != 0 && n != 1 && n != 3 && n != 5:
-		return fmt.Errorf("reading %sMEMBERS: %d members: expected 1, 3 or 5 (an even number survives no more deaths than one less)", settingsPrefix, n)
+		return fmt.Errorf("reading %sMEMBERS: %d members: expected 1, 3 or 5 (an even number survives no more "+
+			"deaths than one less)", settingsPrefix, n)
 	}
 	return nil
 }
@@ -124,7 +131,8 @@ func (c *Retention) Validate() error {
 	case c.SharePercent < 1 || c.SharePercent > 100:
 		return fmt.Errorf("reading %sSHARE_PERCENT=%d: expected 1 to 100", settingsPrefix, c.SharePercent)
 	case c.HistoryAge < 10*time.Minute:
-		return fmt.Errorf("reading %sHISTORY_AGE=%s: expected 10m or more, in which a repeated accept is recognised", settingsPrefix, c.HistoryAge)
+		return fmt.Errorf("reading %sHISTORY_AGE=%s: expected 10m or more, in which a repeated accept is recognised",
+			settingsPrefix, c.HistoryAge)
 	case c.StatsBytes < 0:
 		return fmt.Errorf("reading %sSTATS_BYTES=%d: expected 0 or more", settingsPrefix, c.StatsBytes)
 	case c.DeadAge <= 0:
@@ -215,7 +223,8 @@ func ParseMember(item string) (Member, error) {
 // dispatchLimits returns the retention limits that the dispatcher enforces.
 func (c *Retention) dispatchLimits() dispatch.Limits {
 	return dispatch.Limits{
-		HistoryAge: c.HistoryAge, MaxFinishedCalls: c.HistoryCount, MaxDeadLetters: c.DeadCount, MaxDeadLettersPerFunction: c.DeadPerFunction, DeadAge: c.DeadAge,
+		HistoryAge: c.HistoryAge, MaxFinishedCalls: c.HistoryCount, MaxDeadLetters: c.DeadCount,
+		MaxDeadLettersPerFunction: c.DeadPerFunction, DeadAge: c.DeadAge,
 		OrphanDeadAge: c.OrphanDeadAfter, UploadIdleTimeout: c.UploadIdle,
 	}
 }

@@ -47,7 +47,8 @@ func toDispatchFunction(stored string, e *table.Entry) dispatch.Function {
 		return f // no replica counts as ready until the function's dependencies are
 	}
 	for _, r := range e.Record.GetReplicas() {
-		if r.GetState() == wire.ReplicaState_REPLICA_STATE_READY && r.GetName() != "" && len(r.GetName()) <= maxReplicaNameLen {
+		if r.GetState() == wire.ReplicaState_REPLICA_STATE_READY && r.GetName() != "" &&
+			len(r.GetName()) <= maxReplicaNameLen {
 			f.Ready = append(f.Ready, r.GetName())
 			if worker := r.GetWorker(); worker != nil {
 				if f.WorkerSessions == nil {

@@ -53,7 +53,9 @@ func TestCertificatesEnableTLSOnEveryLink(t *testing.T) {
 	for _, m := range c.members {
 		endpoints = append(endpoints, "https://"+m.APIAddress)
 	}
-	client := queueclient.New(queueclient.Options{Endpoints: endpoints, Token: c.tokens["edge"], Name: "edge-0", TLS: clientTLS})
+	client := queueclient.New(queueclient.Options{
+		Endpoints: endpoints, Token: c.tokens["edge"], Name: "edge-0", TLS: clientTLS,
+	})
 	defer client.Close()
 	if r, err := client.Do(t.Context(), acceptOp(newID(), "f", "x")); err != nil || r.GetCode() != wire.Code_CODE_OK {
 		t.Fatal(r, err)
@@ -74,7 +76,8 @@ func TestCertificatesEnableTLSOnEveryLink(t *testing.T) {
 		protocols.SetHTTP1(tc.config == nil)
 		transport := &http.Transport{Protocols: &protocols, TLSClientConfig: tc.config.Clone()}
 		t.Cleanup(transport.CloseIdleConnections)
-		stub := wireconnect.NewQueueServiceClient(&http.Client{Transport: transport}, tc.scheme+address.String(), connect.WithInterceptors(bearerToken(c.tokens[tc.token])))
+		stub := wireconnect.NewQueueServiceClient(&http.Client{Transport: transport}, tc.scheme+address.String(),
+			connect.WithInterceptors(bearerToken(c.tokens[tc.token])))
 		if _, err := stub.Cluster(t.Context(), connect.NewRequest(&wire.ClusterRequest{})); err == nil {
 			t.Errorf("%s: request succeeded, want an error", what)
 		}
@@ -86,12 +89,15 @@ func TestNonLoopbackListenerRequiresCertificates(t *testing.T) {
 	c := &cluster{t: t, secretsDir: t.TempDir(), tokens: map[string]string{}}
 	c.writeSecrets()
 	config := Config{
-		Node: Node{Name: "queue-0", DataDir: filepath.Join(t.TempDir(), "data"), SecretsDir: c.secretsDir}, Log: slog.New(slog.DiscardHandler),
+		Node: Node{Name: "queue-0", DataDir: filepath.Join(t.TempDir(), "data"), SecretsDir: c.secretsDir},
+		Log:  slog.New(slog.DiscardHandler),
 		Listen: Listen{
-			RaftAddress: "127.0.0.1:0", APIAddress: "0.0.0.0:0", BusAddress: "127.0.0.1:0", RoutesAddress: "127.0.0.1:0", AdminAddress: "127.0.0.1:0",
+			RaftAddress: "127.0.0.1:0", APIAddress: "0.0.0.0:0", BusAddress: "127.0.0.1:0", RoutesAddress: "127.0.0.1:0",
+			AdminAddress: "127.0.0.1:0",
 		},
 	}
-	if _, err := New(t.Context(), config); err == nil || !strings.Contains(err.Error(), "API: refusing to serve an internal link unencrypted") {
+	if _, err := New(t.Context(), config); err == nil ||
+		!strings.Contains(err.Error(), "API: refusing to serve an internal link unencrypted") {
 		t.Fatalf("refused with %v", err)
 	}
 	ca := tlstest.NewAuthority(t)
@@ -135,12 +141,15 @@ func TestAcceptedCertificateNamesFollowMembership(t *testing.T) {
 		t.Fatal(err)
 	}
 	client := queueclient.New(queueclient.Options{ // must follow a redirect to a node that is not in Endpoints
-		Endpoints: []string{"https://" + c.members[0].APIAddress}, Token: c.tokens["edge"], Name: "edge-0", TLS: edge.Client(tlsconf.Names("queue")),
+		Endpoints: []string{"https://" + c.members[0].APIAddress}, Token: c.tokens["edge"], Name: "edge-0",
+		TLS: edge.Client(tlsconf.Names("queue")),
 	})
 	defer client.Close()
 	if r, err := client.Do(t.Context(), acceptOp(newID(), "f", "x")); err != nil || r.GetCode() != wire.Code_CODE_OK {
 		t.Fatal(r, err)
 	}
 	c.mustRunCommand("remove", "queue-2", "queue-1")
-	c.eventually("names of members only", func() bool { return slices.Equal(c.nodes[0].memberNames(), []string{"queue-0"}) })
+	c.eventually("names of members only", func() bool {
+		return slices.Equal(c.nodes[0].memberNames(), []string{"queue-0"})
+	})
 }

@@ -36,7 +36,8 @@ func TestUploadedBodyIsReadSeparatelyFromGrant(t *testing.T) {
 	id := newID()
 	var ops []*wire.Op
 	for at := 0; at < len(body); at += wire.PartSize {
-		ops = append(ops, putPartOp(id, e.welcome.GetSession(), uint32(at/wire.PartSize), body[at:min(at+wire.PartSize, len(body))]))
+		ops = append(ops,
+			putPartOp(id, e.welcome.GetSession(), uint32(at/wire.PartSize), body[at:min(at+wire.PartSize, len(body))]))
 	}
 	ops = append(ops, ops[1], acceptUploadOp(id, 3, len(body), 77))
 	for i, r := range c.submit(client, ops...) {
@@ -45,11 +46,13 @@ func TestUploadedBodyIsReadSeparatelyFromGrant(t *testing.T) {
 		}
 	}
 	g := e.nextGrant()
-	if string(g.GetId()) != string(id) || string(g.GetPayload()) != "head" || g.GetBodySize() != uint64(len(body)) || g.GetBodySum() != 77 || g.GetSize() != uint64(4+len(body)) {
+	if string(g.GetId()) != string(id) || string(g.GetPayload()) != "head" || g.GetBodySize() != uint64(len(body)) ||
+		g.GetBodySum() != 77 || g.GetSize() != uint64(4+len(body)) {
 		t.Fatalf("grant %v", g)
 	}
 	read := func(fence, offset uint64) ([]byte, error) {
-		stream, err := client.ReadPayload(t.Context(), connect.NewRequest(&wire.ReadPayloadRequest{Id: id, Fence: fence, Offset: offset}))
+		stream, err := client.ReadPayload(t.Context(),
+			connect.NewRequest(&wire.ReadPayloadRequest{Id: id, Fence: fence, Offset: offset}))
 		if err != nil {
 			return nil, err
 		}
@@ -95,8 +98,10 @@ func TestExternalUploadsLeaveCapacityForOtherCallers(t *testing.T) {
 		size int
 		want wire.Code
 	}{
-		{externalCaller, 6, wire.Code_CODE_FULL}, {externalCaller, 5, wire.Code_CODE_OK}, {externalCaller, 1, wire.Code_CODE_FULL},
-		{apiKeyCaller, 3, wire.Code_CODE_OK}, {internalCaller, 2, wire.Code_CODE_OK}, {internalCaller, 1, wire.Code_CODE_FULL},
+		{externalCaller, 6, wire.Code_CODE_FULL}, {externalCaller, 5, wire.Code_CODE_OK},
+		{externalCaller, 1, wire.Code_CODE_FULL},
+		{apiKeyCaller, 3, wire.Code_CODE_OK}, {internalCaller, 2, wire.Code_CODE_OK},
+		{internalCaller, 1, wire.Code_CODE_FULL},
 	} {
 		op := putPartOp(newID(), e.welcome.GetSession(), 0, make([]byte, x.size))
 		op.GetPutPart().CallerKind = x.from
@@ -142,7 +147,9 @@ func TestUploadLimits(t *testing.T) {
 		}
 	}
 	text := leader.scrapeMetrics(t)
-	for _, line := range []string{"slimfaas_queue_uploads 1", "slimfaas_queue_upload_bytes 2", "slimfaas_queue_state_hash "} {
+	for _, line := range []string{
+		"slimfaas_queue_uploads 1", "slimfaas_queue_upload_bytes 2", "slimfaas_queue_state_hash ",
+	} {
 		if !strings.Contains(text, line) {
 			t.Errorf("metrics lack %q", line)
 		}

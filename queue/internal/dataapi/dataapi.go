@@ -239,7 +239,8 @@ func (s *Service) Summary(m *fsm.Machine) data.Summary {
 	summary.Files.Count, summary.Files.Bytes = state.TableSize(wire.DataTable_DATA_TABLE_FILES)
 	for _, e := range state.ExpiringSoon(endingSoon, time.Now().UnixMilli()) {
 		summary.EndingSoon = append(summary.EndingSoon, data.ExpiringItem{
-			Table: data.TableName(e.Table), Namespace: e.Namespace, ID: e.ID, Bytes: e.Size, EndsAt: time.UnixMilli(e.ExpiresAtMs).UTC(),
+			Table: data.TableName(e.Table), Namespace: e.Namespace, ID: e.ID, Bytes: e.Size,
+			EndsAt: time.UnixMilli(e.ExpiresAtMs).UTC(),
 		})
 	}
 	return summary

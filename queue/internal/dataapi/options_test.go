@@ -27,7 +27,9 @@ func (*writableNode) Refusal() string            { return "" }
 func (*writableNode) AvailableBytes() int64      { return 1 << 40 }
 
 func newWritableService(capacity uint64) (*writableNode, *Service) {
-	node := &writableNode{localNode: localNode{machine: fsm.New(datafsm.Kind), onApplied: func() {}}, version: datafsm.Version2}
+	node := &writableNode{
+		localNode: localNode{machine: fsm.New(datafsm.Kind), onApplied: func() {}}, version: datafsm.Version2,
+	}
 	return node, New(node, Limits{Bytes: capacity}, slog.New(slog.DiscardHandler))
 }
 

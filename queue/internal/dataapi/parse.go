@@ -82,7 +82,8 @@ func (r *dataRequest) parseTTLMode(w *wire.DataWrite) error {
 		w.KeepEnd = true
 		return nil
 	}
-	return badRequestf("ttlMode is reset (each write sets the TTL) or create (only the write that creates the counter does).")
+	return badRequestf(
+		"ttlMode is reset (each write sets the TTL) or create (only the write that creates the counter does).")
 }
 
 // addEncoding stores the Content-Encoding with a file. While an older node is a member, the encoding is
@@ -146,7 +147,8 @@ func (r *dataRequest) parseChange(w *wire.DataWrite, now int64) error {
 	w.ContentType = cmp.Or(string(r.GetContentType()), "application/octet-stream")
 	w.Name = fileName(string(r.GetContentDisposition()))
 	if !utf8.ValidString(w.ContentType) || len(w.ContentType)+len(w.Name) > maxFileMetadataBytes {
-		return badRequestf("Content-Type and the name of the file are UTF-8, and have at most %d bytes.", maxFileMetadataBytes)
+		return badRequestf("Content-Type and the name of the file are UTF-8, and have at most %d bytes.",
+			maxFileMetadataBytes)
 	}
 	return nil
 }

@@ -65,7 +65,8 @@ func (r *dataRequest) serveItem(ctx context.Context) error {
 		item = s.getItem(key)
 		if item.ETag == before {
 			s.log.Error("reading stored data failed", "table", data.TableName(key.Table), "id", r.id, "err", err)
-			return newProblemError(problem.FromCode(wire.Code_CODE_INTERNAL, "The queue cannot read the content. Its log says why."))
+			return newProblemError(problem.FromCode(wire.Code_CODE_INTERNAL,
+				"The queue cannot read the content. Its log says why."))
 		}
 		if err := ctx.Err(); err != nil {
 			return fmt.Errorf("reading a value that keeps changing: %w", err)

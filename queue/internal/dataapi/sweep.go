@@ -102,7 +102,9 @@ func (s *Service) sweep(ctx context.Context, freeFrom time.Time) (next time.Time
 }
 
 // proposeCommands commits the commands in one log entry, and returns the result of the last one.
-func (s *Service) proposeCommands(ctx context.Context, now time.Time, all []*wire.DataCommand) (last fsm.Result, err error) {
+func (s *Service) proposeCommands(
+	ctx context.Context, now time.Time, all []*wire.DataCommand,
+) (last fsm.Result, err error) {
 	commands := make([]raftcmd.Command, len(all))
 	for i, c := range all {
 		c.NowUnixMs = now.UnixMilli()

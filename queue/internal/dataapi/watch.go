@@ -15,7 +15,9 @@ const maxLongPolls = 10_000
 
 // awaitChange waits until the item changes or expires, or until the deadline. It returns the current item,
 // which may be unchanged.
-func (s *Service) awaitChange(ctx context.Context, key datafsm.Changed, item *datafsm.Item, deadline time.Time) (datafsm.Item, error) {
+func (s *Service) awaitChange(
+	ctx context.Context, key datafsm.Changed, item *datafsm.Item, deadline time.Time,
+) (datafsm.Item, error) {
 	changed, unregister, ok := s.watchers.register(key)
 	if !ok {
 		detail := fmt.Sprintf("%d requests wait for changes already. Ask again.", maxLongPolls)

@@ -142,7 +142,8 @@ func errorForResult(result fsm.Result) error {
 		p.Title = "Key/value command failed"
 		return newProblemError(p)
 	case result.Detail == datafsm.DetailTooManyKeys:
-		return newProblemError(data.Busy(result.Detail+" (QUEUE_MAX_IDEMPOTENCY_KEYS). Send the write again later.", time.Second))
+		return newProblemError(data.Busy(result.Detail+" (QUEUE_MAX_IDEMPOTENCY_KEYS). Send the write again later.",
+			time.Second))
 	case result.Detail == datafsm.DetailUploadIncomplete:
 		return newProblemError(data.Unavailable(result.Detail + ". Send the file again."))
 	case result.Detail == datafsm.DetailKeyReused:
@@ -153,7 +154,8 @@ func errorForResult(result fsm.Result) error {
 				"Use a new key for a new write.",
 		})
 	}
-	return newProblemError(problem.FromCode(wire.Code_CODE_INTERNAL, "The queue did not understand the write: "+result.Detail+"."))
+	return newProblemError(problem.FromCode(wire.Code_CODE_INTERNAL,
+		"The queue did not understand the write: "+result.Detail+"."))
 }
 
 // preconditionFailed returns the error for a 412. etag is that of the current item, or 0 if there is none.
@@ -182,7 +184,8 @@ func (s *Service) storeFullError(size, capacity uint64) error {
 	if capacity < s.limits.Bytes {
 		reason = fmt.Sprintf("the disk of the queue leaves %d bytes for data, less than QUEUE_STORE_BYTES", capacity)
 	}
-	if wait := time.Until(time.UnixMilli(nextExpiry)); hasExpiry && wait <= maxRetryWait && datafsm.ChargedBytes(size) <= capacity {
+	if wait := time.Until(time.UnixMilli(nextExpiry)); hasExpiry && wait <= maxRetryWait &&
+		datafsm.ChargedBytes(size) <= capacity {
 		return newProblemError(data.Busy(reason+". Something ends soon, so send the write again.", max(wait, time.Second)))
 	}
 	return newProblemError(data.TooLarge("Nothing was stored: " + reason + ". Delete something, or make more room."))

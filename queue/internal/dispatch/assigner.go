@@ -73,7 +73,9 @@ type queueTimer struct {
 
 // newAssigner builds an assigner from the state machine. lookupFunction returns a function's settings and
 // must not block.
-func newAssigner(m *fsm.Machine, now time.Time, lookupFunction func(string) (Function, bool), synced bool, limits Limits) *assigner {
+func newAssigner(
+	m *fsm.Machine, now time.Time, lookupFunction func(string) (Function, bool), synced bool, limits Limits,
+) *assigner {
 	a := &assigner{
 		applied:           m.Applied(),
 		tableSynced:       synced,
@@ -403,7 +405,8 @@ func (a *assigner) tick(now time.Time) {
 			awaited = "callback"
 		}
 		text := fmt.Sprintf(
-			"no %s within %s (DefaultAsync.HttpTimeout of SlimFaas/Configuration)", awaited, attemptTimeout(a.retryPolicyFor(d.attempt).spec),
+			"no %s within %s (DefaultAsync.HttpTimeout of SlimFaas/Configuration)",
+			awaited, attemptTimeout(a.retryPolicyFor(d.attempt).spec),
 		)
 		a.finishAttempt(d.attempt, noResponseResult(text), now)
 	}

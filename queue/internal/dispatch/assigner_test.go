@@ -154,7 +154,8 @@ func TestAttemptAndCallbackTimeouts(t *testing.T) {
 	g := fx.sendGrants(e)
 	fx.respond(e, g[1], 202)
 	fx.proposeUntilIdle()
-	if fx.getCall(awaiting).State != fsm.Awaiting || e.attempts[awaiting] != nil || fx.assigner.queues["f"].usedSlots != 2 {
+	if fx.getCall(awaiting).State != fsm.Awaiting || e.attempts[awaiting] != nil ||
+		fx.assigner.queues["f"].usedSlots != 2 {
 		t.Fatalf("after the 202: %+v, %d slots", fx.getCall(awaiting), fx.assigner.queues["f"].usedSlots)
 	}
 	fx.advanceClock(29*time.Second, e)
@@ -162,14 +163,16 @@ func TestAttemptAndCallbackTimeouts(t *testing.T) {
 		t.Fatal("ended early")
 	}
 	fx.advanceClock(2*time.Second, e)
-	if c := fx.getCall(awaiting); c.State != fsm.Waiting || !strings.HasPrefix(c.LastError, "no callback within 30s (DefaultAsync.HttpTimeout") || c.Attempts != 1 {
+	if c := fx.getCall(awaiting); c.State != fsm.Waiting ||
+		!strings.HasPrefix(c.LastError, "no callback within 30s (DefaultAsync.HttpTimeout") || c.Attempts != 1 {
 		t.Fatalf("awaiting: %+v", c)
 	}
 	if fx.getCall(unanswered).State != fsm.Running {
 		t.Fatal("the attempt was ended before timeoutGrace had passed")
 	}
 	fx.advanceClock(5*time.Second, e)
-	if c := fx.getCall(unanswered); c.State != fsm.Waiting || !strings.HasPrefix(c.LastError, "no result within 30s (DefaultAsync.HttpTimeout") {
+	if c := fx.getCall(unanswered); c.State != fsm.Waiting ||
+		!strings.HasPrefix(c.LastError, "no result within 30s (DefaultAsync.HttpTimeout") {
 		t.Fatalf("call without a result: %+v", c)
 	}
 }
@@ -211,7 +214,9 @@ func TestNewLeaderRetriesAttemptsOfEndedSessions(t *testing.T) {
 	id := fx.accept("f")
 	fx.proposeUntilIdle()
 	fx.index++ // the old leader ended the session, and died before it ended the call
-	fx.machine.Apply(fx.index, raftcmd.Batch{NowUnixMs: fx.now.UnixMilli(), Commands: []raftcmd.Command{raftcmd.EndSession{Session: e.ID, Expired: true}}})
+	fx.machine.Apply(fx.index, raftcmd.Batch{
+		NowUnixMs: fx.now.UnixMilli(), Commands: []raftcmd.Command{raftcmd.EndSession{Session: e.ID, Expired: true}},
+	})
 	fx.changeLeader()
 	fx.proposeUntilIdle()
 	if c := fx.getCall(id); c.State != fsm.Waiting || c.LastError != "edge lost" || c.Attempts != 1 {
@@ -278,7 +283,8 @@ func TestResultWithUnappliedFenceIsNotReportedStale(t *testing.T) {
 	if ahead := fx.assigner.handleResult(e, &wire.TryResult{Id: id[:], Fence: fx.index + 1}, fx.now); !ahead {
 		t.Error("a lagging node reported a result as stale")
 	}
-	if ahead := fx.assigner.handleResult(e, &wire.TryResult{Id: id[:], Fence: fx.index}, fx.now); ahead || len(e.stream.outbox) != 2 {
+	if ahead := fx.assigner.handleResult(e, &wire.TryResult{Id: id[:], Fence: fx.index}, fx.now); ahead ||
+		len(e.stream.outbox) != 2 {
 		t.Errorf("an old result was not acknowledged: %v", e.stream.outbox)
 	}
 }
@@ -319,7 +325,9 @@ func TestGrantIsReleasedAfterMissingFromTwoLists(t *testing.T) {
 	fx.assigner.handleHeartbeat(e, empty, fx.now)
 	r := fx.sendGrants(e)[0]
 	fx.assigner.handleHeartbeat(e, empty, fx.now)
-	fx.assigner.handleHeartbeat(e, &wire.HeldHeartbeat{Listed: true, Held: []*wire.Held{{Id: r.ID[:], Fence: r.Fence}}}, fx.now)
+	fx.assigner.handleHeartbeat(e, &wire.HeldHeartbeat{
+		Listed: true, Held: []*wire.Held{{Id: r.ID[:], Fence: r.Fence}},
+	}, fx.now)
 	fx.assigner.handleHeartbeat(e, empty, fx.now)
 	if r.finish != nil {
 		t.Fatal("released too early")
@@ -388,7 +396,8 @@ func TestDemandReportsOnlyChanges(t *testing.T) {
 	fx.respond(e, fx.sendGrants(e)[0], 500)
 	fx.proposeUntilIdle()
 	d = fx.assigner.takeDemand(false, fx.now)
-	if len(d) != 1 || d[0].GetWaiting() != 1 || d[0].GetRunning() != 1 || !d[0].GetHasNextTry() || d[0].GetNextTryInMs() != 10_000 {
+	if len(d) != 1 || d[0].GetWaiting() != 1 || d[0].GetRunning() != 1 || !d[0].GetHasNextTry() ||
+		d[0].GetNextTryInMs() != 10_000 {
 		t.Fatalf("demand %v", d)
 	}
 	if d := fx.assigner.takeDemand(false, fx.now); len(d) != 0 {
@@ -404,7 +413,9 @@ func TestDemandReportsFitInBusMessages(t *testing.T) {
 	t.Parallel()
 	var list []*wire.FunctionDemand
 	for i := range 3000 {
-		list = append(list, &wire.FunctionDemand{Function: fmt.Sprintf("%0253d", i), Queued: 1 << 60, Waiting: 1 << 60, HasNextTry: true, NextTryInMs: 1 << 40})
+		list = append(list, &wire.FunctionDemand{
+			Function: fmt.Sprintf("%0253d", i), Queued: 1 << 60, Waiting: 1 << 60, HasNextTry: true, NextTryInMs: 1 << 40,
+		})
 	}
 	reports, n := splitReport(list, true), 0
 	for i, r := range reports {

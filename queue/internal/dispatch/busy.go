@@ -81,7 +81,9 @@ type replicaThrottle struct {
 
 // updateThrottle adjusts a replica's throttle for the result of an attempt that still holds its slot.
 // responsesAtStart is the value of responseCount when the attempt began.
-func (q *functionQueue) updateThrottle(replica string, responsesAtStart int, e attemptResult, isBusy bool, now time.Time) {
+func (q *functionQueue) updateThrottle(
+	replica string, responsesAtStart int, e attemptResult, isBusy bool, now time.Time,
+) {
 	b := q.throttles[replica]
 	if !isBusy {
 		if b == nil || e.outcome != wire.TryOutcome_TRY_OUTCOME_ANSWERED {

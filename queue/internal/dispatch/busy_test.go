@@ -44,7 +44,9 @@ func TestBusyResponsesUseNoAttemptsForAnHour(t *testing.T) {
 		"status not in own HttpStatusRetries":    {&statuses, 503, 0, 1, raftcmd.OutcomePostponed, minCallBackoff},
 		"deleted function":                       {nil, 503, 0, 1, raftcmd.OutcomePostponed, minCallBackoff},
 	} {
-		a := retryPolicy{id: raftcmd.ID{8: byte(len(name)), 15: 1}, spec: tc.spec, attempts: tc.attempts, busyDuration: tc.busyDuration}
+		a := retryPolicy{
+			id: raftcmd.ID{8: byte(len(name)), 15: 1}, spec: tc.spec, attempts: tc.attempts, busyDuration: tc.busyDuration,
+		}
 		f := decideOutcome(now, a, attemptResult{outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, status: tc.status})
 		wait := time.Duration(f.NextAttemptUnixMs-now) * time.Millisecond
 		if tc.outcome == raftcmd.OutcomeDead {
@@ -54,7 +56,8 @@ func TestBusyResponsesUseNoAttemptsForAnHour(t *testing.T) {
 		if tc.outcome == raftcmd.OutcomePostponed {
 			minWait = tc.wait * 3 / 4
 		}
-		if f.Outcome != tc.outcome || wait > tc.wait || wait < minWait-time.Millisecond || f.Status != tc.status || f.Error == "" {
+		if f.Outcome != tc.outcome || wait > tc.wait || wait < minWait-time.Millisecond || f.Status != tc.status ||
+			f.Error == "" {
 			t.Errorf("%s: %+v, after %s", name, f, wait)
 		}
 	}
@@ -66,7 +69,9 @@ func TestBusyFunctionIsRetriedUntilCallExpires(t *testing.T) {
 	now, attempts := int64(1_000_000), 0
 	start, expire := now, now+60_000
 	for f := (raftcmd.Finish{Outcome: raftcmd.OutcomePostponed}); f.Outcome == raftcmd.OutcomePostponed; attempts++ {
-		a := retryPolicy{spec: &spec, attempts: 1, expiresAtMs: expire, busyDuration: time.Duration(now-start) * time.Millisecond}
+		a := retryPolicy{
+			spec: &spec, attempts: 1, expiresAtMs: expire, busyDuration: time.Duration(now-start) * time.Millisecond,
+		}
 		f = decideOutcome(now, a, attemptResult{outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, status: 429})
 		if f.Outcome == raftcmd.OutcomePostponed {
 			now = f.NextAttemptUnixMs

@@ -69,7 +69,8 @@ func (a *assigner) demandSnapshot(now time.Time) []*wire.FunctionDemand {
 
 func (q *functionQueue) currentDemand(now time.Time) *wire.FunctionDemand {
 	d := &wire.FunctionDemand{
-		Function: q.Name, Queued: q.counts.queued, Running: q.counts.running, Awaiting: q.counts.awaiting, Waiting: q.counts.waiting,
+		Function: q.Name, Queued: q.counts.queued, Running: q.counts.running, Awaiting: q.counts.awaiting,
+		Waiting: q.counts.waiting,
 	}
 	if at, ok := q.nextDueTime(); ok {
 		d.HasNextTry = true

@@ -11,7 +11,8 @@ import (
 // reserveSlot implements Dispatcher.Reserve.
 func (a *assigner) reserveSlot(id raftcmd.ID, function string, session uint64, now time.Time) *pendingGrant {
 	s := a.sessions[session]
-	if !a.tableSynced || len(a.runnable) > 0 || s == nil || s.expiring || s.stream == nil || s.stream.closed || s.load >= int(s.capacity) {
+	if !a.tableSynced || len(a.runnable) > 0 || s == nil || s.expiring || s.stream == nil || s.stream.closed ||
+		s.load >= int(s.capacity) {
 		return nil
 	}
 	if a.pendingGrants[id] != nil || a.attempts[id] != nil {
@@ -30,7 +31,9 @@ func (a *assigner) reserveSlot(id raftcmd.ID, function string, session uint64, n
 	}
 	q.acquireSlot(replica)
 	s.load++
-	p := &pendingGrant{queuedCall: queuedCall{id: id}, functionQueue: q, replica: replica, session: s, spec: q.Spec, direct: true}
+	p := &pendingGrant{
+		queuedCall: queuedCall{id: id}, functionQueue: q, replica: replica, session: s, spec: q.Spec, direct: true,
+	}
 	a.pendingGrants[id] = p
 	return p
 }
@@ -49,7 +52,8 @@ func (a *assigner) directGrant(id raftcmd.ID, fence uint64, now time.Time) *wire
 	}
 	a.markSent(att, now)
 	return &wire.Grant{
-		Id: id[:], Function: att.functionQueue.tableName(), Workload: att.functionQueue.Workload, Fence: fence, Replica: att.Replica,
+		Id: id[:], Function: att.functionQueue.tableName(), Workload: att.functionQueue.Workload, Fence: fence,
+		Replica:    att.Replica,
 		DeadlineMs: uint64(attemptTimeout(a.retryPolicyFor(att).spec).Milliseconds()),
 		TryNumber:  att.Attempts, MaxTries: max(att.MaxAttempts, att.Attempts), KeepResult: att.KeepResult,
 	}

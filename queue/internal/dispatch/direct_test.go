@@ -76,7 +76,8 @@ func TestCallIsGrantedWithItsAcceptWhenSlotIsFree(t *testing.T) {
 		t.Fatal("no slot was reserved")
 	}
 	g := fx.settle(p, granted)
-	if g.GetFence() != fx.index || g.GetReplica() != "f-0" || g.GetTryNumber() != 1 || g.GetMaxTries() != 3 || g.GetDeadlineMs() == 0 {
+	if g.GetFence() != fx.index || g.GetReplica() != "f-0" || g.GetTryNumber() != 1 || g.GetMaxTries() != 3 ||
+		g.GetDeadlineMs() == 0 {
 		t.Fatalf("grant %v", g)
 	}
 	fx.proposeUntilIdle()
@@ -88,8 +89,10 @@ func TestCallIsGrantedWithItsAcceptWhenSlotIsFree(t *testing.T) {
 	if s := fx.getCall(id); s.State != fsm.Succeeded {
 		t.Errorf("%v", s.State)
 	}
-	if q := fx.assigner.queues["f"]; q.usedSlots != 0 || q.due.Len() != 0 || e.load != 0 || len(fx.assigner.pendingGrants) != 0 {
-		t.Errorf("left: %d slots, %d due, load %d, %d pending", q.usedSlots, q.due.Len(), e.load, len(fx.assigner.pendingGrants))
+	if q := fx.assigner.queues["f"]; q.usedSlots != 0 || q.due.Len() != 0 || e.load != 0 ||
+		len(fx.assigner.pendingGrants) != 0 {
+		t.Errorf("left: %d slots, %d due, load %d, %d pending",
+			q.usedSlots, q.due.Len(), e.load, len(fx.assigner.pendingGrants))
 	}
 }
 
@@ -101,13 +104,16 @@ func TestCallThatMustWaitGetsNoReservation(t *testing.T) {
 			delete(fx.functions, "f")
 			fx.assigner.setFunction(Function{Name: "f"}, false, fx.now)
 		},
-		"no ready replica":                    func(fx *fixture, _ *session) { fx.setFunction("f", 1, 1) },
-		"no slot":                             func(fx *fixture, _ *session) { fx.accept("f"); fx.proposeUntilIdle() },
-		"earlier calls are queued":            func(fx *fixture, _ *session) { fx.accept("f") },
-		"the edge is full":                    func(fx *fixture, e *session) { e.capacity = 0 },
-		"the edge has no stream":              func(fx *fixture, e *session) { fx.assigner.closeStream(e) },
-		"another function waits for the edge": func(fx *fixture, _ *session) { fx.setFunction("g", 1, 1, "g-0"); fx.accept("g") },
-		"the session ends":                    func(_ *fixture, e *session) { e.expiring = true },
+		"no ready replica":         func(fx *fixture, _ *session) { fx.setFunction("f", 1, 1) },
+		"no slot":                  func(fx *fixture, _ *session) { fx.accept("f"); fx.proposeUntilIdle() },
+		"earlier calls are queued": func(fx *fixture, _ *session) { fx.accept("f") },
+		"the edge is full":         func(fx *fixture, e *session) { e.capacity = 0 },
+		"the edge has no stream":   func(fx *fixture, e *session) { fx.assigner.closeStream(e) },
+		"another function waits for the edge": func(fx *fixture, _ *session) {
+			fx.setFunction("g", 1, 1, "g-0")
+			fx.accept("g")
+		},
+		"the session ends": func(_ *fixture, e *session) { e.expiring = true },
 	} {
 		fx := newFixture(t)
 		fx.setFunction("f", 1, 1, "f-0")
@@ -181,7 +187,8 @@ func TestFailedReservationReleasesSlot(t *testing.T) {
 		}
 		fx.respond(e, fx.assigner.attempts[id], 200)
 		fx.proposeUntilIdle()
-		if q := fx.assigner.queues["f"]; fx.getCall(id).State != fsm.Succeeded || q.usedSlots != 0 || q.due.Len() != 0 || e.load != 0 {
+		if q := fx.assigner.queues["f"]; fx.getCall(id).State != fsm.Succeeded || q.usedSlots != 0 || q.due.Len() != 0 ||
+			e.load != 0 {
 			t.Errorf("%v, %d slots, %d due, load %d", fx.getCall(id).State, q.usedSlots, q.due.Len(), e.load)
 		}
 	})
@@ -235,7 +242,8 @@ func TestCallSubmittedTwiceIsGrantedOnce(t *testing.T) {
 	fx.proposeUntilIdle()
 	fx.respond(e, fx.assigner.attempts[id], 200)
 	fx.proposeUntilIdle()
-	if q := fx.assigner.queues["f"]; len(fx.sendGrants(e)) != 0 || fx.getCall(id).State != fsm.Succeeded || q.usedSlots != 0 || e.load != 0 {
+	if q := fx.assigner.queues["f"]; len(fx.sendGrants(e)) != 0 || fx.getCall(id).State != fsm.Succeeded ||
+		q.usedSlots != 0 || e.load != 0 {
 		t.Errorf("%v, %d slots, load %d", fx.getCall(id).State, q.usedSlots, e.load)
 	}
 }

@@ -102,7 +102,10 @@ type Dispatcher struct {
 // New returns a Dispatcher. The caller must arrange for the Raft node to call Lead and Changed.
 func New(c Config) *Dispatcher {
 	c.Limits = c.Limits.withDefaults()
-	return &Dispatcher{config: c, log: c.Logger, wakeProposer: make(chan struct{}, 1), wakeDemandReporter: make(chan struct{}, 1), wakeHintPublisher: make(chan struct{}, 1)}
+	return &Dispatcher{
+		config: c, log: c.Logger, wakeProposer: make(chan struct{}, 1), wakeDemandReporter: make(chan struct{}, 1),
+		wakeHintPublisher: make(chan struct{}, 1),
+	}
 }
 
 // ErrNotLeading means that this node is not the leader, or has not yet applied all entries of earlier terms.
@@ -358,7 +361,9 @@ func (d *Dispatcher) Callback(id raftcmd.ID, function string, success bool) (f r
 // WorkerResult returns the command for the status that a worker has reported for a call. If an attempt is in
 // progress, running is true and the command finishes that attempt. Otherwise only the command's Outcome is
 // meaningful.
-func (d *Dispatcher) WorkerResult(id raftcmd.ID, function string, status uint32) (f raftcmd.Finish, running bool, err error) {
+func (d *Dispatcher) WorkerResult(
+	id raftcmd.ID, function string, status uint32,
+) (f raftcmd.Finish, running bool, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.assigner == nil {
@@ -466,5 +471,8 @@ func (d *Dispatcher) Stats() Stats {
 	if a == nil {
 		return Stats{Direct: d.directGrants}
 	}
-	return Stats{Leading: true, Runs: len(a.attempts), Granting: len(a.pendingGrants), Sessions: len(a.sessions), Streams: len(a.connectedEdges), Direct: d.directGrants}
+	return Stats{
+		Leading: true, Runs: len(a.attempts), Granting: len(a.pendingGrants), Sessions: len(a.sessions),
+		Streams: len(a.connectedEdges), Direct: d.directGrants,
+	}
 }

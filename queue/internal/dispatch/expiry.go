@@ -35,7 +35,9 @@ func (a *assigner) trackExpiry(c fsm.Call, now time.Time) {
 		return
 	}
 	a.expiryTracked[c.ID] = struct{}{}
-	a.callExpiries.Push(callExpiry{atMs: c.ExpireUnixMs, id: c.ID, function: c.Function, enqueuedMs: c.EnqueuedUnixMs, storedExpiryMs: c.ExpireUnixMs})
+	a.callExpiries.Push(callExpiry{
+		atMs: c.ExpireUnixMs, id: c.ID, function: c.Function, enqueuedMs: c.EnqueuedUnixMs, storedExpiryMs: c.ExpireUnixMs,
+	})
 	a.updateNextCallExpiry(now)
 }
 

@@ -111,7 +111,9 @@ func (fx *fixture) sendGrants(s *session) (grants []*attempt) {
 
 // respond reports the function's HTTP status for an attempt, as an edge would.
 func (fx *fixture) respond(s *session, r *attempt, status uint32) {
-	fx.assigner.handleResult(s, &wire.TryResult{Id: r.ID[:], Fence: r.Fence, Outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, Status: status}, fx.now)
+	fx.assigner.handleResult(s, &wire.TryResult{
+		Id: r.ID[:], Fence: r.Fence, Outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, Status: status,
+	}, fx.now)
 }
 
 func (fx *fixture) getCall(id raftcmd.ID) fsm.Call {

@@ -84,9 +84,11 @@ func (c *callCounts) counterFor(s fsm.State) *uint64 {
 
 func newFunctionQueue(name string) *functionQueue {
 	return &functionQueue{
-		Function:       Function{Name: name},
-		due:            priority.New(func(a, b queuedCall) bool { return a.seq < b.seq }),
-		waiting:        priority.New(func(a, b delayedCall) bool { return a.dueAtMs < b.dueAtMs || a.dueAtMs == b.dueAtMs && a.seq < b.seq }),
+		Function: Function{Name: name},
+		due:      priority.New(func(a, b queuedCall) bool { return a.seq < b.seq }),
+		waiting: priority.New(func(a, b delayedCall) bool {
+			return a.dueAtMs < b.dueAtMs || a.dueAtMs == b.dueAtMs && a.seq < b.seq
+		}),
 		cancelled:      map[uint64]struct{}{},
 		slotsByReplica: map[string]int{},
 		avoidUntil:     map[string]time.Time{},

@@ -10,7 +10,9 @@ import (
 func TestScalersAreNotifiedOfReleasedLock(t *testing.T) {
 	t.Parallel()
 	for how, release := range map[string]func(session uint64) raftcmd.Command{
-		"released explicitly":            func(s uint64) raftcmd.Command { return raftcmd.ReleaseLock{Lock: "l", Session: s} },
+		"released explicitly": func(s uint64) raftcmd.Command {
+			return raftcmd.ReleaseLock{Lock: "l", Session: s}
+		},
 		"released by ending its session": func(s uint64) raftcmd.Command { return raftcmd.EndSession{Session: s} },
 	} {
 		fx := newFixture(t)

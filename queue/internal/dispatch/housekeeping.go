@@ -111,7 +111,8 @@ func (d *Dispatcher) trimDeadLetters(ctx context.Context) {
 	for _, function := range slices.Sorted(maps.Keys(deleted)) {
 		d.log.Warn("dead letter limit exceeded, oldest dead letters deleted",
 			"fn", function, "deleted", deleted[function],
-			"QUEUE_DEAD_COUNT_PER_FUNCTION", d.config.Limits.MaxDeadLettersPerFunction, "QUEUE_DEAD_COUNT", d.config.Limits.MaxDeadLetters)
+			"QUEUE_DEAD_COUNT_PER_FUNCTION", d.config.Limits.MaxDeadLettersPerFunction,
+			"QUEUE_DEAD_COUNT", d.config.Limits.MaxDeadLetters)
 	}
 }
 

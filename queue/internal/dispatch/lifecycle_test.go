@@ -13,7 +13,8 @@ import (
 // respondBusy reports a response with the given status and Retry-After, and commits the outcome.
 func (fx *fixture) respondBusy(s *session, r *attempt, status uint32, retryAfter time.Duration) {
 	fx.assigner.handleResult(s, &wire.TryResult{
-		Id: r.ID[:], Fence: r.Fence, Outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, Status: status, RetryAfterMs: uint64(retryAfter.Milliseconds()),
+		Id: r.ID[:], Fence: r.Fence, Outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, Status: status,
+		RetryAfterMs: uint64(retryAfter.Milliseconds()),
 	}, fx.now)
 	fx.proposeUntilIdle()
 }
@@ -52,7 +53,9 @@ func TestExpiredCallBecomesDeadLetter(t *testing.T) {
 	e := fx.connectEdge("edge-0", 10)
 	options := raftcmd.AcceptOptions{ExpireUnixMs: fx.unixMsAfter(5 * time.Second)}
 	running, queued := fx.acceptWith("f", options), fx.acceptWith("f", options)
-	delayed := fx.acceptWith("f", raftcmd.AcceptOptions{ExpireUnixMs: options.ExpireUnixMs, NotBeforeUnixMs: fx.unixMsAfter(time.Minute)})
+	delayed := fx.acceptWith("f", raftcmd.AcceptOptions{
+		ExpireUnixMs: options.ExpireUnixMs, NotBeforeUnixMs: fx.unixMsAfter(time.Minute),
+	})
 	fx.proposeUntilIdle()
 	g := fx.sendGrants(e)
 	fx.advanceClock(5*time.Second, e)
@@ -96,7 +99,9 @@ func TestCallReleasedAfterExpiryBecomesDeadLetter(t *testing.T) {
 	}, "queue-1", fx.now)
 	e = fx.assigner.sessions[e.ID]
 	fx.advanceClock(2*time.Second, e)
-	fx.assigner.handleResult(e, &wire.TryResult{Id: id[:], Fence: g[0].Fence, Outcome: wire.TryOutcome_TRY_OUTCOME_RELEASED}, fx.now)
+	fx.assigner.handleResult(e, &wire.TryResult{
+		Id: id[:], Fence: g[0].Fence, Outcome: wire.TryOutcome_TRY_OUTCOME_RELEASED,
+	}, fx.now)
 	fx.proposeUntilIdle()
 	if c := fx.getCall(id); c.State != fsm.Dead || !strings.Contains(c.LastError, "expired") {
 		t.Fatalf("%+v", c)
@@ -124,7 +129,8 @@ func TestRetryAfterBlocksReplicaWithoutUsingAttempt(t *testing.T) {
 	g := fx.sendGrants(e)
 	blocked := g[0].Replica
 	fx.respondBusy(e, g[0], 429, 30*time.Second)
-	if c := fx.getCall(first); c.State != fsm.Waiting || c.Attempts != 0 || c.LastStatus != 429 || c.NextAttemptUnixMs != fx.unixMsAfter(30*time.Second) {
+	if c := fx.getCall(first); c.State != fsm.Waiting || c.Attempts != 0 || c.LastStatus != 429 ||
+		c.NextAttemptUnixMs != fx.unixMsAfter(30*time.Second) {
 		t.Fatalf("the call: %+v", c)
 	}
 	// Later calls go only to the other replica, one at a time.
@@ -173,7 +179,9 @@ func TestRedrivenCallIsGrantedImmediately(t *testing.T) {
 	fx := newFixture(t)
 	fx.setFunction("f", 1, 1, "f-0")
 	// The call expires while delayed, so its entry is still in the waiting heap, marked as cancelled.
-	id := fx.acceptWith("f", raftcmd.AcceptOptions{ExpireUnixMs: fx.unixMsAfter(time.Second), NotBeforeUnixMs: fx.unixMsAfter(time.Hour)})
+	id := fx.acceptWith("f", raftcmd.AcceptOptions{
+		ExpireUnixMs: fx.unixMsAfter(time.Second), NotBeforeUnixMs: fx.unixMsAfter(time.Hour),
+	})
 	e := fx.connectEdge("edge-0", 10)
 	fx.advanceClock(2*time.Second, e)
 	if s := fx.getCall(id).State; s != fsm.Dead {

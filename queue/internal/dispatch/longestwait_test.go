@@ -24,7 +24,8 @@ func TestLongestWaitCountsFromDueTime(t *testing.T) {
 	fx.advanceClock(10 * time.Second)
 	first := fx.accept("asleep")
 	fx.advanceClock(55 * time.Second)
-	want("the delayed call is at the head, but due for only five seconds", map[string]time.Duration{"asleep": 55 * time.Second})
+	want("the delayed call is at the head, but due for only five seconds",
+		map[string]time.Duration{"asleep": 55 * time.Second})
 	fx.commit(raftcmd.Cancel{ID: first})
 	want("only the delayed call", map[string]time.Duration{"asleep": 5 * time.Second})
 	fx.changeLeader()

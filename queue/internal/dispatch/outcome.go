@@ -168,7 +168,8 @@ const expiredErrorText = "expired: over its maximum age"
 func (p retryPolicy) failIfExpired(f raftcmd.Finish) raftcmd.Finish {
 	if p.expiresAtMs != 0 && f.NextAttemptUnixMs > p.expiresAtMs {
 		return raftcmd.Finish{
-			Outcome: raftcmd.OutcomeDead, Status: f.Status, Error: fmt.Sprintf("%s before its next try (%s)", expiredErrorText, f.Error),
+			Outcome: raftcmd.OutcomeDead, Status: f.Status,
+			Error: fmt.Sprintf("%s before its next try (%s)", expiredErrorText, f.Error),
 		}
 	}
 	return f

@@ -16,7 +16,9 @@ func (fx *fixture) pauseFor(subject string, d time.Duration, meanwhile func()) {
 	store := func(ops ...*wire.Op) {
 		for _, op := range ops {
 			set := op.GetSetScale()
-			fx.commit(raftcmd.SetOverride{Function: set.GetFunction(), Replicas: set.GetReplicas(), UntilUnixMs: fx.now.UnixMilli() + int64(set.GetForMs())})
+			fx.commit(raftcmd.SetOverride{
+				Function: set.GetFunction(), Replicas: set.GetReplicas(), UntilUnixMs: fx.now.UnixMilli() + int64(set.GetForMs()),
+			})
 		}
 	}
 	start := fx.now.UnixMilli()

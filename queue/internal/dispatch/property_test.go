@@ -52,9 +52,15 @@ func TestRandomEventsPreserveInvariants(t *testing.T) {
 				}
 				fx.acceptWith(names[r.IntN(3)], o)
 			case 14:
-				fx.commit(raftcmd.Redrive{DeadLetterSelector: raftcmd.DeadLetterSelector{Function: names[r.IntN(3)], MaxFinishOrder: 1 << 60, Limit: uint32(r.IntN(4))}})
+				fx.commit(raftcmd.Redrive{
+					DeadLetterSelector: raftcmd.DeadLetterSelector{
+						Function: names[r.IntN(3)], MaxFinishOrder: 1 << 60, Limit: uint32(r.IntN(4)),
+					},
+				})
 			case 15:
-				fx.commit(raftcmd.Purge{DeadLetterSelector: raftcmd.DeadLetterSelector{Function: names[r.IntN(3)], MaxFinishOrder: 1 << 60, Limit: 1}})
+				fx.commit(raftcmd.Purge{
+					DeadLetterSelector: raftcmd.DeadLetterSelector{Function: names[r.IntN(3)], MaxFinishOrder: 1 << 60, Limit: 1},
+				})
 			case 3, 4:
 				granted = append(granted, fx.sendGrants(e)...)
 			case 5, 6:
@@ -63,7 +69,8 @@ func TestRandomEventsPreserveInvariants(t *testing.T) {
 					if g.session != nil {
 						fx.assigner.handleResult(g.session, &wire.TryResult{
 							Id: g.ID[:], Fence: g.Fence, Outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED,
-							Status: []uint32{200, 202, 500, 404, 429}[r.IntN(5)], RetryAfterMs: uint64(r.IntN(3000)), Answer: []byte("answer"),
+							Status: []uint32{200, 202, 500, 404, 429}[r.IntN(5)], RetryAfterMs: uint64(r.IntN(3000)),
+							Answer: []byte("answer"),
 						}, fx.now)
 					}
 				}
@@ -175,7 +182,8 @@ func (fx *fixture) checkInvariants(seed uint64) {
 		for _, p := range q.waiting.Items() {
 			count(p.queuedCall)
 		}
-		if n := fx.machine.CountersOf(name); n.Queued != q.counts.queued || n.Running != q.counts.running || n.Awaiting != q.counts.awaiting || n.Waiting != q.counts.waiting {
+		if n := fx.machine.CountersOf(name); n.Queued != q.counts.queued || n.Running != q.counts.running ||
+			n.Awaiting != q.counts.awaiting || n.Waiting != q.counts.waiting {
 			fx.t.Fatalf("seed %d: %s counts %+v, the state %+v", seed, name, q.counts, n)
 		}
 	}

@@ -25,7 +25,9 @@ func TestResponseOverQuotaIsReplacedByReason(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
 	first, second, third := fx.accept("f"), fx.accept("f"), fx.accept("f")
-	d := New(Config{Log: readOnlyLog{fx.machine}, CheckResponseQuota: func(_ *fsm.Machine, c fsm.Call, bytes uint64) string {
+	d := New(Config{Log: readOnlyLog{fx.machine}, CheckResponseQuota: func(
+		_ *fsm.Machine, c fsm.Call, bytes uint64,
+	) string {
 		if c.Function == "f" && bytes > 15 {
 			return "over quota"
 		}
@@ -34,7 +36,10 @@ func TestResponseOverQuotaIsReplacedByReason(t *testing.T) {
 	finishWithResponse := func(id raftcmd.ID, size int) raftcmd.Finish {
 		return raftcmd.Finish{ID: id, Outcome: raftcmd.OutcomeSucceeded, Status: 203, Response: make([]byte, size)}
 	}
-	commands := []raftcmd.Command{finishWithResponse(first, 10), finishWithResponse(second, 10), raftcmd.Cancel{ID: first}, finishWithResponse(third, 5)}
+	commands := []raftcmd.Command{
+		finishWithResponse(first, 10), finishWithResponse(second, 10), raftcmd.Cancel{ID: first},
+		finishWithResponse(third, 5),
+	}
 	d.omitResponsesOverQuota(commands)
 	for i, retained := range map[int]bool{0: true, 1: false, 3: true} {
 		f := commands[i].(raftcmd.Finish)
@@ -48,7 +53,8 @@ func TestResponseOverQuotaIsReplacedByReason(t *testing.T) {
 			continue
 		}
 		var stored wire.StoredAnswer
-		if err := proto.Unmarshal(f.Response, &stored); err != nil || stored.GetStatus() != 203 || stored.GetOmitted() != "over quota" {
+		if err := proto.Unmarshal(f.Response, &stored); err != nil || stored.GetStatus() != 203 ||
+			stored.GetOmitted() != "over quota" {
 			t.Errorf("response %d: %v, %v", i, &stored, err)
 		}
 	}

@@ -204,7 +204,8 @@ func (a *assigner) handleResult(s *session, t *wire.TryResult, now time.Time) (a
 	att.sent, att.resultUnacked = true, true
 	e := attemptResult{
 		outcome: t.GetOutcome(), status: t.GetStatus(), reason: truncateError(t.GetError()),
-		retryAfter: time.Duration(min(t.GetRetryAfterMs(), uint64(maxRetryAfter.Milliseconds()))) * time.Millisecond, response: t.GetAnswer(),
+		retryAfter: time.Duration(min(t.GetRetryAfterMs(), uint64(maxRetryAfter.Milliseconds()))) * time.Millisecond,
+		response:   t.GetAnswer(),
 	}
 	if len(e.response) > wire.MaxPayload {
 		e.response = nil // too large for a log entry; our edges never send this much
@@ -218,7 +219,9 @@ func (a *assigner) handleResult(s *session, t *wire.TryResult, now time.Time) (a
 
 // finishForCallback returns the command that finishes an attempt according to its callback, which may arrive
 // before the 202 response does. It returns false if the call has no attempt in progress for this function.
-func (a *assigner) finishForCallback(id raftcmd.ID, function string, success bool, now time.Time) (raftcmd.Finish, bool) {
+func (a *assigner) finishForCallback(
+	id raftcmd.ID, function string, success bool, now time.Time,
+) (raftcmd.Finish, bool) {
 	att := a.attempts[id]
 	if att == nil || att.Function != function {
 		return raftcmd.Finish{}, false

@@ -84,7 +84,8 @@ func (s *syncSlots) applyReport(session uint64, r *wire.SlotReport, initial bool
 		listed := make(map[poolKey]struct{}, len(f.GetPools()))
 		for _, p := range f.GetPools() {
 			remaining--
-			if remaining < 0 || len(f.GetFunction()) > maxNameLength || max(len(p.GetReplica()), len(p.GetInstance())) > maxNameLength {
+			if remaining < 0 || len(f.GetFunction()) > maxNameLength ||
+				max(len(p.GetReplica()), len(p.GetInstance())) > maxNameLength {
 				continue
 			}
 			key := poolKey{p.GetReplica(), p.GetInstance()}
@@ -179,7 +180,9 @@ func (a *assigner) planSlots(now time.Time, functions ...string) {
 					m = &wire.SlotOrder{Version: a.syncSlots.version}
 					bySession[grant.Session] = m
 				}
-				m.Shares = append(m.Shares, &wire.SlotShare{Function: name, Replica: key.replica, Instance: key.instance, Given: grant.Slots})
+				m.Shares = append(m.Shares, &wire.SlotShare{
+					Function: name, Replica: key.replica, Instance: key.instance, Given: grant.Slots,
+				})
 			}
 			if !next.IsZero() && (a.syncSlots.nextRotation.IsZero() || next.Before(a.syncSlots.nextRotation)) {
 				a.syncSlots.nextRotation = next

@@ -58,7 +58,9 @@ func TestSyncSlotsFollowConfiguredLimits(t *testing.T) {
 	fx := newFixture(t)
 	e := fx.connectEdge("edge-0", 10)
 	fx.takeSlotGrants(e)
-	fx.assigner.handleMessage(e, &wire.DeliverUp{Up: &wire.DeliverUp_Slots{Slots: slotReport(0, "f", poolReport("", 0, 9), poolReport("f-0", 0, 9))}}, fx.now)
+	fx.assigner.handleMessage(e, &wire.DeliverUp{
+		Up: &wire.DeliverUp_Slots{Slots: slotReport(0, "f", poolReport("", 0, 9), poolReport("f-0", 0, 9))},
+	}, fx.now)
 	fx.wantSlotGrants(e, "") // the edge learned of the limit before the leader did
 	fx.setSyncLimits("f", 7, 0)
 	fx.wantSlotGrants(e, "f/:7 ")

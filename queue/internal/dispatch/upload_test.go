@@ -10,7 +10,9 @@ import (
 
 func (fx *fixture) putPart(id byte, owner *session, number uint32) {
 	fx.t.Helper()
-	if r := fx.commit(raftcmd.PutPart{ID: raftcmd.ID{id}, Session: owner.ID, Number: number, Data: []byte("part")}); r[0].Code != fsm.OK {
+	if r := fx.commit(raftcmd.PutPart{
+		ID: raftcmd.ID{id}, Session: owner.ID, Number: number, Data: []byte("part"),
+	}); r[0].Code != fsm.OK {
 		fx.t.Fatalf("part %d: %+v", number, r[0])
 	}
 }

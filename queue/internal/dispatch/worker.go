@@ -30,7 +30,9 @@ func (a *assigner) finishForWorkerResult(
 	e := attemptResult{outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, status: status}
 	att := a.attempts[id]
 	if att == nil || att.Function != function {
-		return decideOutcome(now.UnixMilli(), retryPolicy{id: id, spec: a.getOrCreateQueue(function, now).Spec, attempts: 1}, e), false
+		return decideOutcome(now.UnixMilli(), retryPolicy{
+			id: id, spec: a.getOrCreateQueue(function, now).Spec, attempts: 1,
+		}, e), false
 	}
 	f = att.decideFinish(a.retryPolicyFor(att), e, now)
 	f.ID, f.Fence = att.ID, att.Fence

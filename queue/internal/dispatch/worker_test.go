@@ -17,7 +17,8 @@ func TestWorkerCallsPreferEdgeWithWorkerConnection(t *testing.T) {
 		fx.accept("f")
 	}
 	fx.proposeUntilIdle()
-	if viaWorkerEdge, viaOther := len(fx.sendGrants(workerEdge)), len(fx.sendGrants(other)); viaWorkerEdge != 3 || viaOther != 1 {
+	if viaWorkerEdge, viaOther := len(fx.sendGrants(workerEdge)), len(fx.sendGrants(other)); viaWorkerEdge != 3 ||
+		viaOther != 1 {
 		t.Errorf("the worker's edge delivers %d calls, and the other edge %d", viaWorkerEdge, viaOther)
 	}
 }

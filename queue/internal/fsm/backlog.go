@@ -147,7 +147,10 @@ func (m *Machine) findForUpdate(id raftcmd.ID) (*call, bool) {
 
 // expandCall returns the full form of a backlog entry.
 func (m *Machine) expandCall(p compactCall) *call {
-	return &call{id: p.id, seq: p.seq, function: m.functionsByNumber[p.function], enqueuedMs: p.enqueuedMs, size: p.size &^ externalBit, external: p.isExternal(), state: Queued}
+	return &call{
+		id: p.id, seq: p.seq, function: m.functionsByNumber[p.function], enqueuedMs: p.enqueuedMs,
+		size: p.size &^ externalBit, external: p.isExternal(), state: Queued,
+	}
 }
 
 // moveToBacklog moves c into the backlog if it has not changed since it was accepted. c must not be used
@@ -185,6 +188,7 @@ func (m *Machine) allocCall() *call {
 
 // isCompactable reports whether c can be stored as a compactCall without losing information.
 func (c *call) isCompactable() bool {
-	return c.state == Queued && c.attempt == nil && c.extras == nil && c.attempts == 0 && c.maxAttempts == 0 && c.startedMs == 0 && c.nextAttemptMs == 0 &&
+	return c.state == Queued && c.attempt == nil && c.extras == nil && c.attempts == 0 && c.maxAttempts == 0 &&
+		c.startedMs == 0 && c.nextAttemptMs == 0 &&
 		c.lastStatus == 0 && c.lastError == ""
 }

@@ -86,7 +86,8 @@ func TestStateHashIsSumOfRecordHashes(t *testing.T) {
 	}
 	seen := map[uint64]int{m.Hash(): -1}
 	for i, other := range []*Machine{
-		New(), machineWithCalls("pbyload", "a", "b", "a"), machineWithCalls("payload", "b", "a", "a"), machineWithCalls("payload", "a", "b"),
+		New(), machineWithCalls("pbyload", "a", "b", "a"), machineWithCalls("payload", "b", "a", "a"),
+		machineWithCalls("payload", "a", "b"),
 		machineWithCalls("payload", "a", "b", "a", "a"),
 	} {
 		if previous, ok := seen[other.Hash()]; ok {

@@ -35,7 +35,11 @@ func (a *applier) acceptCall(c raftcmd.Accept) Result {
 	}
 	a.Machine.seq++
 	added := a.allocCall()
-	added.id, added.seq, added.function, added.enqueuedMs, added.size = c.ID, a.seq, a.internFunction(c.Function), a.nowMs, uint32(len(c.Payload))
+	added.id = c.ID
+	added.seq = a.seq
+	added.function = a.internFunction(c.Function)
+	added.enqueuedMs = a.nowMs
+	added.size = uint32(len(c.Payload))
 	added.external = c.External
 	a.calls[c.ID] = added
 	a.unfinished.push(added)
@@ -52,7 +56,9 @@ func (a *applier) acceptCall(c raftcmd.Accept) Result {
 		added.extras = &callExtras{expiresAtMs: c.ExpireUnixMs, retentionMs: c.KeepResultMs}
 	}
 	if body != nil {
-		added.extras.body = &Body{Seq: body.seq, Parts: body.parts, PartSize: body.partSize, Size: body.size, Checksum: c.Body.Checksum}
+		added.extras.body = &Body{
+			Seq: body.seq, Parts: body.parts, PartSize: body.partSize, Size: body.size, Checksum: c.Body.Checksum,
+		}
 		a.removeUploadRecord(body)
 	}
 	a.Machine.chargeRequest(added)
@@ -77,7 +83,8 @@ func (a *applier) grantAttempt(c raftcmd.Grant) Result {
 		return Result{Code: Stale, Detail: "session is not live"}
 	}
 	granted.attempt = &attempt{
-		session: c.Session, fence: a.index, replica: c.Replica, previousState: granted.state, previousStartMs: granted.startedMs,
+		session: c.Session, fence: a.index, replica: c.Replica, previousState: granted.state,
+		previousStartMs: granted.startedMs,
 	}
 	granted.attempts++
 	granted.maxAttempts = c.MaxAttempts
@@ -266,7 +273,10 @@ func (c *call) toCall() Call {
 		LastStatus: c.lastStatus, LastError: c.lastError, Size: c.size, FinishOrder: c.finishOrder, External: c.external,
 	}
 	if extra := c.extras; extra != nil {
-		e.ExpireUnixMs, e.KeepResult, e.ResponseSeq, e.RetainedUntilMs = extra.expiresAtMs, extra.retentionMs > 0, extra.responseSeq, extra.retainedUntilMs
+		e.ExpireUnixMs = extra.expiresAtMs
+		e.KeepResult = extra.retentionMs > 0
+		e.ResponseSeq = extra.responseSeq
+		e.RetainedUntilMs = extra.retainedUntilMs
 		e.Body = extra.body
 	}
 	if c.state == Waiting {

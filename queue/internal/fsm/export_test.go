@@ -49,7 +49,9 @@ func (m *Machine) forEachRecord(yield func(Op) error) error {
 	for _, digest := range sortedDigests(m.keys) {
 		add(BucketKey, digest[:], m.encodeKey(m.keys[digest]))
 	}
-	for _, id := range slices.SortedFunc(maps.Keys(m.uploads), func(a, b raftcmd.ID) int { return bytes.Compare(a[:], b[:]) }) {
+	for _, id := range slices.SortedFunc(maps.Keys(m.uploads), func(a, b raftcmd.ID) int {
+		return bytes.Compare(a[:], b[:])
+	}) {
 		add(BucketUpload, m.uploads[id].storeKey(), encodeUpload(m.uploads[id]))
 	}
 	for _, o := range ops {

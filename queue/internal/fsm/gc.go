@@ -35,7 +35,10 @@ func (a *applier) collectGarbage(c raftcmd.Forget) Result {
 	}
 	a.dropExpiredSessions(c)
 	a.expireOverrides()
-	return Result{More: a.hasExpiredResponse() || a.hasExpiredHistory(c) || a.functionWithExpiredDeadLetter(c) != nil || a.hasExpiredKey()}
+	return Result{
+		More: a.hasExpiredResponse() || a.hasExpiredHistory(c) || a.functionWithExpiredDeadLetter(c) != nil ||
+			a.hasExpiredKey(),
+	}
 }
 
 // hasExpiredHistory reports whether c requires a finished call to be dropped, because of its age or because

@@ -89,12 +89,17 @@ func (g *generator) randomCommand(now int64) raftcmd.Command {
 			g.lastID++
 		}
 		payload := make([]byte, g.IntN(40))
-		return g.withRandomCaller(raftcmd.Accept{ID: g.recentID(), Function: g.randomName("f-", 3), Payload: payload, AcceptOptions: g.randomOptions(now)})
+		return g.withRandomCaller(raftcmd.Accept{
+			ID: g.recentID(), Function: g.randomName("f-", 3), Payload: payload, AcceptOptions: g.randomOptions(now),
+		})
 	case p < 55:
-		return raftcmd.Grant{ID: g.recentID(), Session: g.randomSession(), Replica: g.randomName("r-", 3), MaxAttempts: uint32(g.IntN(4))}
+		return raftcmd.Grant{
+			ID: g.recentID(), Session: g.randomSession(), Replica: g.randomName("r-", 3), MaxAttempts: uint32(g.IntN(4)),
+		}
 	case p < 80:
 		f := raftcmd.Finish{
-			ID: g.recentID(), Outcome: raftcmd.Outcome(g.IntN(8)), Status: uint32(g.IntN(600)), NextAttemptUnixMs: now + int64(g.IntN(5000)),
+			ID: g.recentID(), Outcome: raftcmd.Outcome(g.IntN(8)), Status: uint32(g.IntN(600)),
+			NextAttemptUnixMs: now + int64(g.IntN(5000)),
 		}
 		if c, ok := g.machine.Call(f.ID); ok && g.IntN(4) > 0 {
 			f.Fence = c.Fence
@@ -117,7 +122,9 @@ func (g *generator) randomCommand(now int64) raftcmd.Command {
 	case p < 85:
 		return raftcmd.Purge{DeadLetterSelector: g.randomDeadLetterSelector()}
 	case p < 87:
-		return raftcmd.OpenSession{Name: g.randomName("s-", 4), Incarnation: g.randomName("i-", 2), Kind: uint8(1 + g.IntN(2))}
+		return raftcmd.OpenSession{
+			Name: g.randomName("s-", 4), Incarnation: g.randomName("i-", 2), Kind: uint8(1 + g.IntN(2)),
+		}
 	case p < 89:
 		return raftcmd.EndSession{Session: g.randomSession(), Expired: g.IntN(2) == 0}
 	case p < 91:
@@ -126,10 +133,13 @@ func (g *generator) randomCommand(now int64) raftcmd.Command {
 		return raftcmd.ReleaseLock{Lock: g.randomName("l-", 2), Session: g.randomSession()}
 	case p < 94:
 		return raftcmd.RecordActivity{Activities: []raftcmd.Activity{
-			{Function: g.randomName("f-", 3), AtUnixMs: now - int64(g.IntN(3000))}, {Function: g.randomName("f-", 5), AtUnixMs: now},
+			{Function: g.randomName("f-", 3), AtUnixMs: now - int64(g.IntN(3000))},
+			{Function: g.randomName("f-", 5), AtUnixMs: now},
 		}}
 	case p < 96:
-		return raftcmd.SetOverride{Function: g.randomName("f-", 3), Replicas: int32(g.IntN(4) - 1), UntilUnixMs: now + int64(g.IntN(4000))}
+		return raftcmd.SetOverride{
+			Function: g.randomName("f-", 3), Replicas: int32(g.IntN(4) - 1), UntilUnixMs: now + int64(g.IntN(4000)),
+		}
 	case p < 99:
 		return raftcmd.Forget{
 			BeforeUnixMs: now - int64(g.IntN(20000)), DeadBeforeUnixMs: now - int64(g.IntN(40000)),
@@ -144,7 +154,9 @@ func (g *generator) randomCommand(now int64) raftcmd.Command {
 // valid.
 func (g *generator) randomUploadCommand() raftcmd.Command {
 	uploads := g.machine.Uploads()
-	part := raftcmd.PutPart{ID: g.recentID(), Session: g.randomSession(), Data: make([]byte, 1+g.IntN(9)), MaxBytes: 100, MaxUploads: 6}
+	part := raftcmd.PutPart{
+		ID: g.recentID(), Session: g.randomSession(), Data: make([]byte, 1+g.IntN(9)), MaxBytes: 100, MaxUploads: 6,
+	}
 	if g.IntN(2) == 0 {
 		g.lastID++
 		binary.BigEndian.PutUint64(part.ID[:], g.lastID)
@@ -206,7 +218,8 @@ func (g *generator) randomDeadLetterSelector() raftcmd.DeadLetterSelector {
 	if g.IntN(2) == 0 {
 		d.ID = g.recentID()
 	} else {
-		d.MaxFinishOrder, d.Limit = g.machine.lastFinishOrder-min(g.machine.lastFinishOrder, uint64(g.IntN(3))), uint32(g.IntN(4))
+		d.MaxFinishOrder = g.machine.lastFinishOrder - min(g.machine.lastFinishOrder, uint64(g.IntN(3)))
+		d.Limit = uint32(g.IntN(4))
 	}
 	return d
 }

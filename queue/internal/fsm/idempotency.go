@@ -32,7 +32,8 @@ type keyExpiry struct {
 }
 
 func (k keyExpiry) expiresBefore(other keyExpiry) bool {
-	return k.expiresAtMs < other.expiresAtMs || k.expiresAtMs == other.expiresAtMs && bytes.Compare(k.digest[:], other.digest[:]) < 0
+	return k.expiresAtMs < other.expiresAtMs ||
+		k.expiresAtMs == other.expiresAtMs && bytes.Compare(k.digest[:], other.digest[:]) < 0
 }
 
 // keysExpiredPerInsert is the number of expired keys that are dropped for each new key, so that a full table
@@ -105,7 +106,10 @@ func (a *applier) claimKey(c raftcmd.Accept) *Result {
 	if c.MaxKeys > 0 && uint64(len(a.keys)+len(digests)) > c.MaxKeys {
 		return &Result{Code: Full, Detail: "as many idempotency keys are remembered as may be"}
 	}
-	k := keyRecord{id: c.ID, hash: c.RequestHash, expiresAtMs: c.KeyUntilUnixMs, caller: c.Caller, external: c.External, isSecondary: len(digests) > 1}
+	k := keyRecord{
+		id: c.ID, hash: c.RequestHash, expiresAtMs: c.KeyUntilUnixMs, caller: c.Caller, external: c.External,
+		isSecondary: len(digests) > 1,
+	}
 	if c.External || c.Caller != (raftcmd.Caller{}) {
 		k.function = a.internFunction(c.Function).number + 1
 	}

@@ -50,9 +50,11 @@ func New(kinds ...Kind) *Machine {
 	return &Machine{
 		recordHashes: make(recordHashMap),
 		callState:    newCallState(),
-		sessionState: sessionState{sessions: make(map[uint64]*Session), sessionsByName: make(map[string]uint64), locks: make(map[string]Lock)},
-		scalerState:  scalerState{lastActivityMs: make(map[string]int64), overrides: make(map[string]Override)},
-		kinds:        instantiateKinds(kinds),
+		sessionState: sessionState{
+			sessions: make(map[uint64]*Session), sessionsByName: make(map[string]uint64), locks: make(map[string]Lock),
+		},
+		scalerState: scalerState{lastActivityMs: make(map[string]int64), overrides: make(map[string]Override)},
+		kinds:       instantiateKinds(kinds),
 	}
 }
 
@@ -64,8 +66,9 @@ func (m *Machine) Apply(index uint64, b raftcmd.Batch) ([]Result, []Change, []Op
 	m.nowMs = max(m.nowMs, b.NowUnixMs)
 	n := len(b.Commands) // most commands change one call record and store one payload
 	a := applier{
-		Machine: m, index: index, results: make([]Result, 0, n), changes: make([]Change, 0, n), ops: make([]Op, 0, 2*n+2), dirtyCalls: make([]*call, 0, n),
-		arena: make([]byte, 0, n*arenaBytesPerCommand),
+		Machine: m, index: index, results: make([]Result, 0, n), changes: make([]Change, 0, n), ops: make([]Op, 0, 2*n+2),
+		dirtyCalls: make([]*call, 0, n),
+		arena:      make([]byte, 0, n*arenaBytesPerCommand),
 	}
 	for _, c := range b.Commands {
 		a.results = append(a.results, a.applyCommand(c))

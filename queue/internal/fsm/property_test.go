@@ -61,7 +61,8 @@ func runRandomEntries(t *testing.T, seed uint64, entries int) {
 		}
 
 		otherResults, otherChanges, otherOps := reloaded.Apply(index, b)
-		if !reflect.DeepEqual(results, otherResults) || !reflect.DeepEqual(changes, otherChanges) || !reflect.DeepEqual(ops, otherOps) {
+		if !reflect.DeepEqual(results, otherResults) || !reflect.DeepEqual(changes, otherChanges) ||
+			!reflect.DeepEqual(ops, otherOps) {
 			t.Fatalf("seed %d, entry %d: the reloaded machine differs", seed, index)
 		}
 		for i, c := range b.Commands {
@@ -210,7 +211,8 @@ func checkUsage(m *Machine, stored memStore) error {
 	functions := map[string]Usage{}
 	add := func(function string, isExternal bool, h Usage) {
 		plus := func(to *Usage) {
-			to.Calls, to.Bytes, to.Keys, to.ResponseBytes = to.Calls+h.Calls, to.Bytes+h.Bytes, to.Keys+h.Keys, to.ResponseBytes+h.ResponseBytes
+			to.Calls, to.Bytes, to.Keys, to.ResponseBytes = to.Calls+h.Calls, to.Bytes+h.Bytes, to.Keys+h.Keys,
+				to.ResponseBytes+h.ResponseBytes
 		}
 		plus(&all)
 		if isExternal {
@@ -246,7 +248,8 @@ func checkUsage(m *Machine, stored memStore) error {
 		add(name, k.external, Usage{Keys: 1})
 	}
 	if all != m.TotalUsage() || external != m.ExternalUsage() {
-		return fmt.Errorf("total usage is %+v and external usage %+v, but the machine reports %+v and %+v", all, external, m.TotalUsage(), m.ExternalUsage())
+		return fmt.Errorf("total usage is %+v and external usage %+v, but the machine reports %+v and %+v",
+			all, external, m.TotalUsage(), m.ExternalUsage())
 	}
 	for name := range m.functions {
 		if m.UsageOf(name) != functions[name] {
@@ -306,7 +309,8 @@ func checkInvariants(m *Machine, stored memStore) error {
 		}
 		uploading += u.Bytes
 	}
-	if uploads, bytes := m.UploadSizes(); uploads != len(stored[BucketUpload]) || bytes != uploading || bytes > 100 || uploads > 6 {
+	if uploads, bytes := m.UploadSizes(); uploads != len(stored[BucketUpload]) || bytes != uploading || bytes > 100 ||
+		uploads > 6 {
 		return errors.New("uploads are miscounted or exceed their limits")
 	}
 	seen := uint64(0)
@@ -324,7 +328,8 @@ func checkInvariants(m *Machine, stored memStore) error {
 			gauges[c.Function] = n
 		}
 		n.countTransition(0, c.State)
-		if running := c.State == Running || c.State == Awaiting; running != (c.Fence != 0) || (c.State == Running) != (c.Session != 0) {
+		if running := c.State == Running || c.State == Awaiting; running != (c.Fence != 0) ||
+			(c.State == Running) != (c.Session != 0) {
 			return errors.New("fence or session does not match the state")
 		}
 		if (c.State == Waiting) != (c.NextAttemptUnixMs != 0) {
@@ -400,7 +405,9 @@ func BenchmarkApply(b *testing.B) {
 	for i := range b.N {
 		var id raftcmd.ID
 		binary.BigEndian.PutUint64(id[8:], uint64(i))
-		m.Apply(uint64(i+1), raftcmd.Batch{Commands: []raftcmd.Command{raftcmd.Accept{ID: id, Function: "f", Payload: payload}}})
+		m.Apply(uint64(i+1), raftcmd.Batch{
+			Commands: []raftcmd.Command{raftcmd.Accept{ID: id, Function: "f", Payload: payload}},
+		})
 	}
 	b.StopTimer()
 	b.ReportMetric(float64(heapInUse()-before)/float64(b.N), "B/call")

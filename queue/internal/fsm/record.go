@@ -24,7 +24,11 @@ func (m *Machine) encodeState() []byte {
 
 func (m *Machine) decodeState(value []byte) error {
 	r := recordReader{buf: value}
-	m.nowMs, m.seq, m.lastFinishOrder, m.lastToken, m.payloadHash = r.readInt(), r.readUint(), r.readUint(), r.readUint(), r.readUint()
+	m.nowMs = r.readInt()
+	m.seq = r.readUint()
+	m.lastFinishOrder = r.readUint()
+	m.lastToken = r.readUint()
+	m.payloadHash = r.readUint()
 	return r.checkEnd()
 }
 
@@ -94,10 +98,15 @@ func (m *Machine) decodeCall(key, value []byte) (*call, error) {
 	c.size = uint32(r.readUint())
 	c.finishOrder = r.readUint()
 	if c.state == Running || c.state == Awaiting {
-		c.attempt = &attempt{session: r.readUint(), fence: r.readUint(), replica: r.readString(), previousState: State(r.readUint()), previousStartMs: r.readInt()}
+		c.attempt = &attempt{
+			session: r.readUint(), fence: r.readUint(), replica: r.readString(), previousState: State(r.readUint()),
+			previousStartMs: r.readInt(),
+		}
 	}
 	if len(r.buf) > 1 {
-		c.extras = &callExtras{expiresAtMs: r.readInt(), retentionMs: r.readUint(), responseSeq: r.readUint(), retainedUntilMs: r.readInt()}
+		c.extras = &callExtras{
+			expiresAtMs: r.readInt(), retentionMs: r.readUint(), responseSeq: r.readUint(), retainedUntilMs: r.readInt(),
+		}
 		if len(r.buf) > 1 {
 			c.extras.body = r.readBody()
 		}
@@ -119,7 +128,11 @@ func encodeCounters(n Counters) []byte {
 // decodeCounters restores the totals in n. The gauges are recomputed from the call records instead.
 func decodeCounters(n *Counters, value []byte) error {
 	r := recordReader{buf: value}
-	n.Accepted, n.Redriven, n.Succeeded, n.Dead, n.Cancelled = r.readUint(), r.readUint(), r.readUint(), r.readUint(), r.readUint()
+	n.Accepted = r.readUint()
+	n.Redriven = r.readUint()
+	n.Succeeded = r.readUint()
+	n.Dead = r.readUint()
+	n.Cancelled = r.readUint()
 	return r.checkEnd()
 }
 
@@ -141,7 +154,10 @@ func decodeSession(key, value []byte) (*Session, error) {
 		return nil, errMalformedRecord
 	}
 	r := recordReader{buf: value}
-	s := &Session{ID: binary.BigEndian.Uint64(key), Name: r.readString(), Incarnation: r.readString(), Kind: r.readByte(), Address: r.readString()}
+	s := &Session{
+		ID: binary.BigEndian.Uint64(key), Name: r.readString(), Incarnation: r.readString(), Kind: r.readByte(),
+		Address: r.readString(),
+	}
 	s.Expired = r.readByte() == 1
 	s.EndedUnixMs = r.readInt()
 	return s, r.checkEnd()

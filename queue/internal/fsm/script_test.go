@@ -178,8 +178,11 @@ func (s *scriptRunner) parseCommand(line string) raftcmd.Command {
 		var caller raftcmd.Caller
 		copy(caller[:], f["caller"])
 		return raftcmd.Accept{
-			ID: scriptID(subject), Function: f["fn"], Payload: []byte(f["payload"]), AcceptOptions: o, External: f["outside"] != "", Caller: caller,
-			Body: raftcmd.Body{Parts: uint32(f.getInt("parts")), Size: uint64(f.getInt("size")), Checksum: uint32(f.getInt("sum"))},
+			ID: scriptID(subject), Function: f["fn"], Payload: []byte(f["payload"]), AcceptOptions: o,
+			External: f["outside"] != "", Caller: caller,
+			Body: raftcmd.Body{
+				Parts: uint32(f.getInt("parts")), Size: uint64(f.getInt("size")), Checksum: uint32(f.getInt("sum")),
+			},
 		}
 	case "part":
 		return raftcmd.PutPart{
@@ -189,7 +192,10 @@ func (s *scriptRunner) parseCommand(line string) raftcmd.Command {
 	case "drop":
 		return raftcmd.DropUpload{ID: scriptID(subject), Index: uint64(f.getInt("index"))}
 	case "grant":
-		return raftcmd.Grant{ID: scriptID(subject), Session: uint64(f.getInt("session")), Replica: f["replica"], MaxAttempts: uint32(f.getInt("max"))}
+		return raftcmd.Grant{
+			ID: scriptID(subject), Session: uint64(f.getInt("session")), Replica: f["replica"],
+			MaxAttempts: uint32(f.getInt("max")),
+		}
 	case "finish":
 		outcome := map[string]raftcmd.Outcome{
 			"succeeded": raftcmd.OutcomeSucceeded, "retry": raftcmd.OutcomeRetry, "dead": raftcmd.OutcomeDead,
@@ -203,7 +209,9 @@ func (s *scriptRunner) parseCommand(line string) raftcmd.Command {
 	case "bury":
 		return raftcmd.Expire{ID: scriptID(subject), Error: f["error"]}
 	case "redrive", "purge":
-		d := raftcmd.DeadLetterSelector{Function: f["fn"], ID: scriptID(subject), MaxFinishOrder: uint64(f.getInt("upto")), Limit: uint32(f.getInt("limit"))}
+		d := raftcmd.DeadLetterSelector{
+			Function: f["fn"], ID: scriptID(subject), MaxFinishOrder: uint64(f.getInt("upto")), Limit: uint32(f.getInt("limit")),
+		}
 		if words[0] == "redrive" {
 			return raftcmd.Redrive{DeadLetterSelector: d}
 		}
@@ -293,13 +301,16 @@ func formatResult(r Result) string {
 
 func formatCall(c Call) string {
 	var out strings.Builder
-	fmt.Fprintf(&out, "%s #%d %s %s try=%d/%d", formatID(c.ID), c.Seq, c.Function, stateNames[c.State], c.Attempts, c.MaxAttempts)
+	fmt.Fprintf(&out, "%s #%d %s %s try=%d/%d", formatID(c.ID), c.Seq, c.Function, stateNames[c.State], c.Attempts,
+		c.MaxAttempts)
 	for _, field := range []struct {
 		name  string
 		value int64
 	}{
-		{"enqueued", c.EnqueuedUnixMs}, {"started", c.StartedUnixMs}, {"next", c.NextAttemptUnixMs}, {"finished", c.FinishedUnixMs},
-		{"expire", c.ExpireUnixMs}, {"answer", int64(c.ResponseSeq)}, {"kept", c.RetainedUntilMs}, {"status", int64(c.LastStatus)}, {"session", int64(c.Session)}, {"fence", int64(c.Fence)},
+		{"enqueued", c.EnqueuedUnixMs}, {"started", c.StartedUnixMs}, {"next", c.NextAttemptUnixMs},
+		{"finished", c.FinishedUnixMs},
+		{"expire", c.ExpireUnixMs}, {"answer", int64(c.ResponseSeq)}, {"kept", c.RetainedUntilMs},
+		{"status", int64(c.LastStatus)}, {"session", int64(c.Session)}, {"fence", int64(c.Fence)},
 	} {
 		if field.value != 0 {
 			fmt.Fprintf(&out, " %s=%d", field.name, field.value)
@@ -345,7 +356,8 @@ func formatChange(c Change) string {
 	case TopicLock:
 		return fmt.Sprintf("lock %s session=%d token=%d", c.Lock.Name, c.Lock.Session, c.Lock.Token)
 	case TopicOverride:
-		return fmt.Sprintf("override %s replicas=%d until=%d", c.Override.Function, c.Override.Replicas, c.Override.UntilUnixMs)
+		return fmt.Sprintf("override %s replicas=%d until=%d",
+			c.Override.Function, c.Override.Replicas, c.Override.UntilUnixMs)
 	case TopicUpload:
 		return "upload " + formatUpload(*c.Upload)
 	default:
@@ -353,7 +365,9 @@ func formatChange(c Change) string {
 	}
 }
 
-var scriptBuckets = []string{"meta", "call", "payload", "function", "session", "lock", "activity", "override", "key", "upload"}
+var scriptBuckets = []string{
+	"meta", "call", "payload", "function", "session", "lock", "activity", "override", "key", "upload",
+}
 
 func formatKey(o Op) string {
 	switch o.Bucket {
@@ -361,7 +375,8 @@ func formatKey(o Op) string {
 		return fmt.Sprintf("%s/%s", scriptBuckets[o.Bucket], formatID(raftcmd.ID(o.Key)))
 	case BucketCall, BucketPayload, BucketSession:
 		if len(o.Key) == 12 {
-			return fmt.Sprintf("%s/%d.%d", scriptBuckets[o.Bucket], binary.BigEndian.Uint64(o.Key), binary.BigEndian.Uint32(o.Key[8:]))
+			return fmt.Sprintf("%s/%d.%d", scriptBuckets[o.Bucket], binary.BigEndian.Uint64(o.Key),
+				binary.BigEndian.Uint32(o.Key[8:]))
 		}
 		return fmt.Sprintf("%s/%d", scriptBuckets[o.Bucket], binary.BigEndian.Uint64(o.Key))
 	case BucketKey:

@@ -214,7 +214,12 @@ func decodeUpload(key, value []byte) (*upload, error) {
 	}
 	copy(u.id[:], key)
 	r := recordReader{buf: value}
-	u.seq, u.session, u.parts, u.partSize, u.size, u.lastIndex = r.readUint(), r.readUint(), uint32(r.readUint()), uint32(r.readUint()), r.readUint(), r.readUint()
+	u.seq = r.readUint()
+	u.session = r.readUint()
+	u.parts = uint32(r.readUint())
+	u.partSize = uint32(r.readUint())
+	u.size = r.readUint()
+	u.lastIndex = r.readUint()
 	return u, r.checkEnd()
 }
 
@@ -226,5 +231,8 @@ func appendBody(b []byte, body *Body) []byte {
 }
 
 func (r *recordReader) readBody() *Body {
-	return &Body{Seq: r.readUint(), Parts: uint32(r.readUint()), PartSize: uint32(r.readUint()), Size: r.readUint(), Checksum: uint32(r.readUint())}
+	return &Body{
+		Seq: r.readUint(), Parts: uint32(r.readUint()), PartSize: uint32(r.readUint()), Size: r.readUint(),
+		Checksum: uint32(r.readUint()),
+	}
 }

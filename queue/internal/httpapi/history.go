@@ -21,7 +21,9 @@ type statsQuery struct {
 
 // readStats parses the request into a statsQuery, and calls read with the current statistics. defaultRange
 // applies if the request has no range parameter.
-func (r request) readStats(ctx context.Context, defaultRange statsfsm.Range, read func(*statsfsm.State, statsQuery)) (statsQuery, error) {
+func (r request) readStats(
+	ctx context.Context, defaultRange statsfsm.Range, read func(*statsfsm.State, statsQuery),
+) (statsQuery, error) {
 	query := statsQuery{function: r.function, window: defaultRange}
 	switch strings.ToLower(r.query.Get("range")) {
 	case "":
@@ -35,7 +37,8 @@ func (r request) readStats(ctx context.Context, defaultRange statsfsm.Range, rea
 	known := false
 	if err := r.Read(ctx, func(m *fsm.Machine) {
 		state := fsm.StateOf[*statsfsm.State](m)
-		query.nowUnixMs, known = max(time.Now().UnixMilli(), m.Now()), query.function == "" || state.HasFunction(query.function)
+		query.nowUnixMs = max(time.Now().UnixMilli(), m.Now())
+		known = query.function == "" || state.HasFunction(query.function)
 		read(state, query)
 	}); err != nil {
 		return query, err

@@ -29,7 +29,9 @@ func (r request) getSavings(ctx context.Context) (any, error) {
 // computeSavings totals the savings of the functions in sleeps. own is the resource use of SlimFaas itself.
 // All averages are over the time in which any of the functions existed, so that the breakdown adds up to the
 // total.
-func computeSavings(query statsQuery, sleeps []statsfsm.SleepSummary, own *wire.StatsUse, withBreakdown bool) stats.Savings {
+func computeSavings(
+	query statsQuery, sleeps []statsfsm.SleepSummary, own *wire.StatsUse, withBreakdown bool,
+) stats.Savings {
 	slices.SortFunc(sleeps, func(a, b statsfsm.SleepSummary) int { return cmp.Compare(a.Name, b.Name) })
 	since, ms := observedSpan(sleeps)
 	s := stats.Savings{
@@ -95,7 +97,9 @@ func averageSaving(sleeps []statsfsm.SleepSummary, periodMs int64) (s stats.Savi
 		}
 	}
 	_, ms := observedSpan(sleeps)
-	s.Seconds, s.Asleep, s.Replicas = float64(ms)/1000, roundedMean(asleep, existed), roundedMean(replicas, float64(periodMs))
+	s.Seconds = float64(ms) / 1000
+	s.Asleep = roundedMean(asleep, existed)
+	s.Replicas = roundedMean(replicas, float64(periodMs))
 	s.Memory, s.Cores = int64(roundedMean(memory, float64(periodMs))), roundedMean(cores, float64(periodMs))
 	return s
 }

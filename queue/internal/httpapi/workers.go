@@ -39,7 +39,9 @@ func (r request) findWorkerNames(ctx context.Context) ([]workerName, error) {
 		for entry := range fsm.StateOf[*workerfsm.State](m).Functions() {
 			name := entry.Record.GetName()
 			if name == prefix || wildcard && strings.HasPrefix(name, prefix) {
-				names = append(names, workerName{name, workerfsm.QuotaOwner(entry.Record), entry.Workers, workerfsm.HasStoredCalls(m, name)})
+				names = append(names, workerName{
+					name, workerfsm.QuotaOwner(entry.Record), entry.Workers, workerfsm.HasStoredCalls(m, name),
+				})
 			}
 		}
 	})

@@ -20,7 +20,8 @@ func newJobDesc(name, help string) *prometheus.Desc {
 }
 
 func newScheduleDesc(name, help string) *prometheus.Desc {
-	return prometheus.NewDesc(name, help+" Only the node that leads has it, for the first 1000 schedules.", []string{"job", "schedule", "id"}, nil)
+	return prometheus.NewDesc(name, help+" Only the node that leads has it, for the first 1000 schedules.",
+		[]string{"job", "schedule", "id"}, nil)
 }
 
 // For each job, accepted + fired = succeeded + failed + cancelled + queued + running.
@@ -31,14 +32,18 @@ var (
 	runsFailed    = newJobDesc("slimfaas_job_failed_total", "Runs that failed, after all their attempts.")
 	runsCancelled = newJobDesc("slimfaas_job_cancelled_total", "Runs that were cancelled.")
 	runsQueued    = newJobDesc("slimfaas_job_queued", "Runs that wait for a place, their dependencies or their image.")
-	runsRunning   = newJobDesc("slimfaas_job_running", "Runs that have one of the job's places: from before they start until their end is known.")
-	runsWait      = newJobDesc("slimfaas_job_wait_seconds", "How long runs have waited until their first attempt began.")
+	runsRunning   = newJobDesc("slimfaas_job_running",
+		"Runs that have one of the job's places: from before they start until their end is known.")
+	runsWait = newJobDesc("slimfaas_job_wait_seconds", "How long runs have waited until their first attempt began.")
 
-	lastSuccess = newScheduleDesc("slimfaas_job_schedule_last_success_timestamp_seconds", "When a run of the schedule succeeded last; 0: never.")
-	overdue     = newScheduleDesc("slimfaas_job_schedule_overdue_seconds", "For how long a run of the schedule should have succeeded; 0: the latest has, or goes on.")
+	lastSuccess = newScheduleDesc("slimfaas_job_schedule_last_success_timestamp_seconds",
+		"When a run of the schedule succeeded last; 0: never.")
+	overdue = newScheduleDesc("slimfaas_job_schedule_overdue_seconds",
+		"For how long a run of the schedule should have succeeded; 0: the latest has, or goes on.")
 
 	jobDescs = []*prometheus.Desc{
-		runsAccepted, runsFired, runsSucceeded, runsFailed, runsCancelled, runsQueued, runsRunning, runsWait, lastSuccess, overdue,
+		runsAccepted, runsFired, runsSucceeded, runsFailed, runsCancelled, runsQueued, runsRunning, runsWait,
+		lastSuccess, overdue,
 	}
 )
 
@@ -78,7 +83,8 @@ func snapshotJobs(m *fsm.Machine, withSchedules bool) (f jobSnapshot) {
 	}
 	for _, sched := range state.Schedules()[:min(maxSchedules, len(state.Schedules()))] {
 		f.schedules = append(f.schedules, scheduleSnapshot{
-			job: sched.GetJob(), id: hex.EncodeToString(sched.GetId()), definition: sched.GetSchedule(), succeededUnixMs: sched.GetSucceededUnixMs(), doneUnixMs: sched.GetDoneUnixMs(),
+			job: sched.GetJob(), id: hex.EncodeToString(sched.GetId()), definition: sched.GetSchedule(),
+			succeededUnixMs: sched.GetSucceededUnixMs(), doneUnixMs: sched.GetDoneUnixMs(),
 			running: state.LastRun(sched).GetState() == wire.JobRunState_JOB_RUN_STATE_BEGUN,
 		})
 	}
@@ -88,7 +94,8 @@ func snapshotJobs(m *fsm.Machine, withSchedules bool) (f jobSnapshot) {
 func (f jobSnapshot) collect(out chan<- prometheus.Metric, now time.Time) {
 	for name, c := range f.counts {
 		for d, n := range map[*prometheus.Desc]uint64{
-			runsAccepted: c.Accepted - c.Fired, runsFired: c.Fired, runsSucceeded: c.Succeeded, runsFailed: c.Failed, runsCancelled: c.Cancelled,
+			runsAccepted: c.Accepted - c.Fired, runsFired: c.Fired, runsSucceeded: c.Succeeded, runsFailed: c.Failed,
+			runsCancelled: c.Cancelled,
 		} {
 			out <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, float64(n), name)
 		}
@@ -108,7 +115,9 @@ func (f jobSnapshot) collect(out chan<- prometheus.Metric, now time.Time) {
 				overdueSeconds = max(0, now.Sub(next).Seconds())
 			}
 		}
-		out <- prometheus.MustNewConstMetric(lastSuccess, prometheus.GaugeValue, float64(sched.succeededUnixMs)/1000, sched.job, schedule.Schedule, sched.id)
-		out <- prometheus.MustNewConstMetric(overdue, prometheus.GaugeValue, overdueSeconds, sched.job, schedule.Schedule, sched.id)
+		out <- prometheus.MustNewConstMetric(lastSuccess, prometheus.GaugeValue, float64(sched.succeededUnixMs)/1000,
+			sched.job, schedule.Schedule, sched.id)
+		out <- prometheus.MustNewConstMetric(overdue, prometheus.GaugeValue, overdueSeconds, sched.job,
+			schedule.Schedule, sched.id)
 	}
 }

@@ -90,20 +90,25 @@ var (
 	running   = newFunctionDesc("slimfaas_async_running", "Calls being tried, those awaiting a callback included.")
 	waiting   = newFunctionDesc("slimfaas_async_waiting", "Calls that wait for a retry.")
 
-	oldestDue = newFunctionDesc("slimfaas_async_oldest_due_seconds", "For how long the oldest call has been due that waits for a try; 0: none waits. Only the node that leads has it.")
+	oldestDue = newFunctionDesc("slimfaas_async_oldest_due_seconds",
+		"For how long the oldest call has been due that waits for a try; 0: none waits. Only the node that leads has it.")
 
 	// These names are those of SlimFaas for .NET.
 	deadLetters   = newFunctionDesc("slimfaas_dead_letters", "Dead letters that are kept now.")
 	readyItems    = newFunctionDesc("slimfaas_function_queue_ready_items", "Calls that wait for their first try.")
-	inFlightItems = newFunctionDesc("slimfaas_function_queue_in_flight_items", "Calls being tried, those awaiting a callback included.")
-	retryItems    = newFunctionDesc("slimfaas_function_queue_retry_pending_items", "Calls that wait for a retry.")
+	inFlightItems = newFunctionDesc("slimfaas_function_queue_in_flight_items",
+		"Calls being tried, those awaiting a callback included.")
+	retryItems = newFunctionDesc("slimfaas_function_queue_retry_pending_items", "Calls that wait for a retry.")
 
 	appliedIndex = newDesc("slimfaas_queue_applied_index", "Raft index at which the figures of calls are true.")
 	// Different hashes at the same applied index mean that two nodes have diverged. Only 52 bits are
 	// exported, so that the value is exact as a float64.
-	stateHash       = newDesc("slimfaas_queue_state_hash", "Hash of the replicated state at the applied index, equal on all nodes.")
-	stateBytes      = newDesc("slimfaas_queue_state_file_bytes", "Size of the state's file. It does not shrink while the node runs.")
-	logPayloadBytes = newDesc("slimfaas_queue_log_payload_bytes", "Payloads of calls that lie in the Raft log only: it is kept for them.")
+	stateHash = newDesc("slimfaas_queue_state_hash",
+		"Hash of the replicated state at the applied index, equal on all nodes.")
+	stateBytes = newDesc("slimfaas_queue_state_file_bytes",
+		"Size of the state's file. It does not shrink while the node runs.")
+	logPayloadBytes = newDesc("slimfaas_queue_log_payload_bytes",
+		"Payloads of calls that lie in the Raft log only: it is kept for them.")
 	stateFree       = newDesc("slimfaas_queue_state_file_free_bytes", "What of the state's file is free to be used again.")
 	callsInMemory   = prometheus.NewDesc("slimfaas_queue_calls", "Calls in memory.", []string{"kind"}, nil)
 	idempotencyKeys = newDesc("slimfaas_queue_idempotency_keys", "Idempotency keys remembered.")
@@ -111,31 +116,39 @@ var (
 	uploadBytes     = newDesc("slimfaas_queue_upload_bytes", "Bytes of those bodies.")
 	sessions        = newDesc("slimfaas_queue_sessions", "Live sessions of edges and scalers.")
 
-	logAppends = newDesc("slimfaas_raft_log_appends_total", "Commits of this node's Raft log, each of one or more entries.")
+	logAppends = newDesc("slimfaas_raft_log_appends_total",
+		"Commits of this node's Raft log, each of one or more entries.")
 	logFsyncs  = newDesc("slimfaas_raft_log_fsyncs_total", "Fsyncs of this node's Raft log.")
 	logEntries = newDesc("slimfaas_raft_log_entries_total", "Entries this node wrote to its Raft log.")
 	logBytes   = newDesc("slimfaas_raft_log_bytes_total", "Bytes of commands this node wrote to its Raft log.")
-	logSeconds = newDesc("slimfaas_raft_log_append_seconds_total", "Seconds this node spent in commits of its Raft log, fsyncs included.")
+	logSeconds = newDesc("slimfaas_raft_log_append_seconds_total",
+		"Seconds this node spent in commits of its Raft log, fsyncs included.")
 
 	isLeader       = newDesc("slimfaas_queue_leader", "1 on the node that leads.")
 	term           = newDesc("slimfaas_queue_term", "Raft term.")
 	commitIndex    = newDesc("slimfaas_queue_commit_index", "Raft index a majority has, as far as this node knows.")
 	slotsInUse     = newDesc("slimfaas_queue_run_slots", "Run slots in use; 0 on a node that does not lead.")
 	grantsProposed = newDesc("slimfaas_queue_grants_proposed", "Grants under way into the log.")
-	directAttempts = newDesc("slimfaas_queue_direct_tries_total", "First tries that went with the accept of their call, by this node as leader: those calls took two operations of the log and not three.")
-	edgeStreams    = newDesc("slimfaas_queue_edge_streams", "Edges with an open delivery stream to this node.")
-	tableSynced    = newDesc("slimfaas_queue_table_synced", "1 when this node has had the whole function table; without it nothing is delivered.")
+	directAttempts = newDesc("slimfaas_queue_direct_tries_total",
+		"First tries that went with the accept of their call, by this node as leader: "+
+			"those calls took two operations of the log and not three.")
+	edgeStreams = newDesc("slimfaas_queue_edge_streams", "Edges with an open delivery stream to this node.")
+	tableSynced = newDesc("slimfaas_queue_table_synced",
+		"1 when this node has had the whole function table; without it nothing is delivered.")
 
-	clockSkew = prometheus.NewDesc("slimfaas_queue_clock_skew_seconds", "How far another node's wall clock is ahead of this one's.", []string{"peer"}, nil)
+	clockSkew = prometheus.NewDesc("slimfaas_queue_clock_skew_seconds",
+		"How far another node's wall clock is ahead of this one's.", []string{"peer"}, nil)
 
 	clockTrusted = prometheus.NewDesc("slimfaas_queue_clock_trusted",
 		"1 if this node's clock is close enough to the other nodes' for it to lead.", nil, nil)
 
-	diskUsed     = newDesc("slimfaas_queue_disk_used_ratio", "Share of the data directory's disk that is in use.")
-	diskLevel    = newDesc("slimfaas_queue_disk_level", "0 room, 1 accepts are refused, 2 another node should lead, 3 the log does not grow.")
+	diskUsed  = newDesc("slimfaas_queue_disk_used_ratio", "Share of the data directory's disk that is in use.")
+	diskLevel = newDesc("slimfaas_queue_disk_level",
+		"0 room, 1 accepts are refused, 2 another node should lead, 3 the log does not grow.")
 	ballast      = newDesc("slimfaas_queue_disk_ballast_bytes", "Space set aside for a disk that fills up.")
-	writeHanging = newDesc("slimfaas_queue_write_hanging_seconds", "How long a write to the data directory has been taking too long; 0: none.")
-	votes        = newDesc("slimfaas_queue_votes", "1 when this node takes part in elections.")
+	writeHanging = newDesc("slimfaas_queue_write_hanging_seconds",
+		"How long a write to the data directory has been taking too long; 0: none.")
+	votes = newDesc("slimfaas_queue_votes", "1 when this node takes part in elections.")
 
 	busPeers         = newDesc("slimfaas_bus_peers", "Nodes with an open route to this one.")
 	busClients       = newDesc("slimfaas_bus_clients", "Open client connections of this node's bus.")
@@ -146,8 +159,11 @@ var (
 // Describe implements prometheus.Collector.
 func (Collector) Describe(out chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
-		accepted, redriven, succeeded, dead, cancelled, queued, running, waiting, oldestDue, deadLetters, readyItems, inFlightItems, retryItems,
-		appliedIndex, stateHash, stateBytes, stateFree, logPayloadBytes, callsInMemory, idempotencyKeys, uploads, uploadBytes, sessions, isLeader, term, commitIndex, slotsInUse, grantsProposed, edgeStreams, directAttempts, tableSynced,
+		accepted, redriven, succeeded, dead, cancelled, queued, running, waiting, oldestDue, deadLetters, readyItems,
+		inFlightItems, retryItems,
+		appliedIndex, stateHash, stateBytes, stateFree, logPayloadBytes, callsInMemory, idempotencyKeys, uploads,
+		uploadBytes, sessions, isLeader, term, commitIndex, slotsInUse, grantsProposed, edgeStreams,
+		directAttempts, tableSynced,
 		logAppends, logFsyncs, logEntries, logBytes, logSeconds,
 		clockSkew, clockTrusted, diskUsed, diskLevel, ballast, writeHanging, votes,
 		busPeers, busClients, busSlowConsumers, busOverruns,
@@ -267,7 +283,9 @@ func (c Collector) Collect(out chan<- prometheus.Metric) {
 // usePublicNames replaces the stored names in functions with public ones, and returns oldestWait keyed by the
 // new names. Two deleted functions may have the same public name. Only the first keeps it, because a
 // duplicate series would fail the scrape.
-func (c Collector) usePublicNames(functions []fsm.FunctionCounters, oldestWait map[string]time.Duration) map[string]time.Duration {
+func (c Collector) usePublicNames(
+	functions []fsm.FunctionCounters, oldestWait map[string]time.Duration,
+) map[string]time.Duration {
 	if !c.sources.Names.HasHome() {
 		return oldestWait
 	}

@@ -9,7 +9,8 @@ import (
 )
 
 // insecureRoutesWarning is a nats-server warning that does not apply to our TLS configuration.
-const insecureRoutesWarning = "TLS certificate chain and hostname of solicited routes will not be verified. DO NOT USE IN PRODUCTION!"
+const insecureRoutesWarning = "TLS certificate chain and hostname of solicited routes will not be verified. " +
+	"DO NOT USE IN PRODUCTION!"
 
 // slogAdapter forwards the NATS server's log to slog. Its notices are routine, so they are logged at debug
 // level.

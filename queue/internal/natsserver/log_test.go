@@ -22,8 +22,9 @@ func TestHandshakeFailureLogsAreRateLimited(t *testing.T) {
 	k, ca := newKeyring(t), tlstest.NewAuthority(t)
 	var log logBuffer
 	s, err := Start(t.Context(), Config{
-		Node: "queue-0", ClientAddress: "127.0.0.1:0", Keys: k.public, ClientTLS: issueCertificate(t, ca, "queue-0").Server(tlsconf.Names("edge")),
-		Log: slog.New(slog.NewTextHandler(&log, nil)),
+		Node: "queue-0", ClientAddress: "127.0.0.1:0", Keys: k.public,
+		ClientTLS: issueCertificate(t, ca, "queue-0").Server(tlsconf.Names("edge")),
+		Log:       slog.New(slog.NewTextHandler(&log, nil)),
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -24,7 +24,9 @@ func TestConcurrentRequestsShareOneSubscription(t *testing.T) {
 	k := newKeyring(t)
 	s := startServer(t, Config{Node: "queue-0", Keys: k.public})
 	peer, _ := k.connect(t, s.URL(), RoleEdge)
-	if _, err := peer.Subscribe(wire.SubjectEventShare+".helper", func(m *nats.Msg) { _ = m.Respond([]byte("done")) }); err != nil {
+	if _, err := peer.Subscribe(wire.SubjectEventShare+".helper", func(m *nats.Msg) {
+		_ = m.Respond([]byte("done"))
+	}); err != nil {
 		t.Fatal(err)
 	}
 	if err := peer.Flush(); err != nil {
@@ -38,7 +40,9 @@ func TestConcurrentRequestsShareOneSubscription(t *testing.T) {
 	if err := os.WriteFile(file, seed, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	edge, err := nc.Connect(t.Context(), nc.Options{URLs: []string{s.URL()}, Name: "e", Role: string(RoleEdge), SeedFile: file, Log: slog.New(slog.DiscardHandler)})
+	edge, err := nc.Connect(t.Context(), nc.Options{
+		URLs: []string{s.URL()}, Name: "e", Role: string(RoleEdge), SeedFile: file, Log: slog.New(slog.DiscardHandler),
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

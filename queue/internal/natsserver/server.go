@@ -78,7 +78,8 @@ func Start(ctx context.Context, c Config) (*Server, error) {
 		if ctx.Err() != nil || time.Now().After(deadline) || !s.Running() {
 			s.Shutdown()
 			s.WaitForShutdown()
-			return nil, fmt.Errorf("starting the bus on %s and %s: listeners did not open (is a port taken?)", c.ClientAddress, c.RoutesAddress)
+			return nil, fmt.Errorf("starting the bus on %s and %s: listeners did not open (is a port taken?)",
+				c.ClientAddress, c.RoutesAddress)
 		}
 	}
 	return &Server{nats: s}, nil
@@ -149,7 +150,9 @@ func (c Config) serverOptions() (*server.Options, error) {
 		o.Cluster.TLSConfig, o.Cluster.TLSTimeout = c.RoutesTLS.Clone(), tlsTimeout
 	}
 	for _, p := range c.Peers {
-		o.Routes = append(o.Routes, &url.URL{Scheme: "nats-route", Host: p, User: url.UserPassword(routesUser, c.RoutesPassword)})
+		o.Routes = append(o.Routes, &url.URL{
+			Scheme: "nats-route", Host: p, User: url.UserPassword(routesUser, c.RoutesPassword),
+		})
 	}
 	return o, nil
 }

@@ -71,7 +71,8 @@ func startMesh(t *testing.T, k keyring) []*Server {
 	for i := range 3 {
 		peers := slices.Delete(slices.Clone(routes), i, i+1)
 		servers = append(servers, startServer(t, Config{
-			Node: "queue-" + string(rune('0'+i)), RoutesAddress: routes[i], Peers: peers, RoutesPassword: "secret", Keys: k.public,
+			Node: "queue-" + string(rune('0'+i)), RoutesAddress: routes[i], Peers: peers, RoutesPassword: "secret",
+			Keys: k.public,
 		}))
 	}
 	for _, s := range servers {
@@ -200,7 +201,8 @@ func TestNodeWithWrongPasswordCannotJoin(t *testing.T) {
 	k := newKeyring(t)
 	servers := startMesh(t, k)
 	intruder := startServer(t, Config{
-		Node: "queue-9", RoutesAddress: testkit.FreeAddresses(t, 1)[0], Peers: []string{servers[0].nats.ClusterAddr().String()},
+		Node: "queue-9", RoutesAddress: testkit.FreeAddresses(t, 1)[0],
+		Peers:          []string{servers[0].nats.ClusterAddr().String()},
 		RoutesPassword: "guess", Keys: k.public,
 	})
 	member, _ := k.connect(t, servers[0].URL(), RoleScaler)
@@ -238,7 +240,9 @@ func TestLameDuckSendsClientsToAnotherNode(t *testing.T) {
 	servers := startMesh(t, k)
 	reconnectedTo := make(chan string, 1)
 	c, _ := k.connect(t, servers[0].URL()+","+servers[1].URL(), RoleEdge, nats.DontRandomize(), nats.MaxReconnects(-1),
-		nats.ReconnectWait(10*time.Millisecond), nats.ReconnectHandler(func(c *nats.Conn) { reconnectedTo <- c.ConnectedServerName() }))
+		nats.ReconnectWait(10*time.Millisecond), nats.ReconnectHandler(func(c *nats.Conn) {
+			reconnectedTo <- c.ConnectedServerName()
+		}))
 	begin := time.Now()
 	servers[0].LameDuck()
 	if took := time.Since(begin); took > 3*time.Second {
@@ -261,8 +265,11 @@ func TestStartRejectsInvalidConfig(t *testing.T) {
 	t.Parallel()
 	k := newKeyring(t)
 	for name, c := range map[string]Config{
-		"no keys":     {Node: "queue-0", ClientAddress: "127.0.0.1:0"},
-		"no password": {Node: "queue-0", ClientAddress: "127.0.0.1:0", RoutesAddress: "127.0.0.1:0", Peers: []string{"127.0.0.1:1"}, Keys: k.public},
+		"no keys": {Node: "queue-0", ClientAddress: "127.0.0.1:0"},
+		"no password": {
+			Node: "queue-0", ClientAddress: "127.0.0.1:0", RoutesAddress: "127.0.0.1:0", Peers: []string{"127.0.0.1:1"},
+			Keys: k.public,
+		},
 		"bad address": {Node: "queue-0", ClientAddress: "nowhere", Keys: k.public},
 	} {
 		if s, err := Start(t.Context(), c); err == nil {

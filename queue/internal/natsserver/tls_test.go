@@ -58,8 +58,10 @@ func TestRoutesAndClientsNeedTheRightCertificate(t *testing.T) {
 	startNode := func(i int, name string, files *tlsconf.Files) *Server {
 		t.Helper()
 		s, err := Start(t.Context(), Config{
-			Node: name, ClientAddress: "127.0.0.1:0", RoutesAddress: routes[i], Peers: slices.Delete(slices.Clone(routes), i, i+1), RoutesPassword: "secret",
-			Keys: k.public, ClientTLS: files.Server(clients), RoutesTLS: files.Mesh(members), Log: slog.New(slog.NewTextHandler(&log, nil)),
+			Node: name, ClientAddress: "127.0.0.1:0", RoutesAddress: routes[i],
+			Peers: slices.Delete(slices.Clone(routes), i, i+1), RoutesPassword: "secret",
+			Keys: k.public, ClientTLS: files.Server(clients), RoutesTLS: files.Mesh(members),
+			Log: slog.New(slog.NewTextHandler(&log, nil)),
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -89,7 +91,8 @@ func TestRoutesAndClientsNeedTheRightCertificate(t *testing.T) {
 		t.Error("the server's warning about its own verification was logged")
 	}
 
-	edge, _ := k.connect(t, first.URL(), RoleEdge, nats.Secure(issueCertificate(t, ca, "edge").Client(tlsconf.Names("queue-0"))), nats.TLSHandshakeFirst())
+	edge, _ := k.connect(t, first.URL(), RoleEdge,
+		nats.Secure(issueCertificate(t, ca, "edge").Client(tlsconf.Names("queue-0"))), nats.TLSHandshakeFirst())
 	if err := edge.Publish(wire.SubjectWake, []byte("x")); err != nil {
 		t.Error(err)
 	}
@@ -98,11 +101,14 @@ func TestRoutesAndClientsNeedTheRightCertificate(t *testing.T) {
 	}
 	seed := nats.Nkey(k.public[RoleEdge], k.pair[RoleEdge].Sign)
 	for name, o := range map[string][]nats.Option{
-		"no TLS":             {},
-		"no certificate":     {nats.Secure(&tls.Config{InsecureSkipVerify: true}), nats.TLSHandshakeFirst()},
-		"a node as a client": {nats.Secure(issueCertificate(t, ca, "queue-1").Client(tlsconf.Names("queue-0"))), nats.TLSHandshakeFirst()},
-		"different CA":       {nats.Secure(issueCertificate(t, tlstest.NewAuthority(t), "edge").Client(tlsconf.Names("queue-0"))), nats.TLSHandshakeFirst()},
-		"wrong server name":  {nats.Secure(issueCertificate(t, ca, "edge").Client(tlsconf.Names("queue-9"))), nats.TLSHandshakeFirst()},
+		"no TLS":         {},
+		"no certificate": {nats.Secure(&tls.Config{InsecureSkipVerify: true}), nats.TLSHandshakeFirst()},
+		"a node as a client": {nats.Secure(issueCertificate(t, ca, "queue-1").Client(tlsconf.Names("queue-0"))),
+			nats.TLSHandshakeFirst()},
+		"different CA": {nats.Secure(issueCertificate(t, tlstest.NewAuthority(t),
+			"edge").Client(tlsconf.Names("queue-0"))), nats.TLSHandshakeFirst()},
+		"wrong server name": {nats.Secure(issueCertificate(t, ca, "edge").Client(tlsconf.Names("queue-9"))),
+			nats.TLSHandshakeFirst()},
 	} {
 		c, err := nats.Connect(first.URL(), append(o, seed, nats.Timeout(time.Second))...)
 		if err == nil {

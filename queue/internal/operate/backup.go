@@ -60,7 +60,8 @@ func runBackup(ctx context.Context, c *invocation) error {
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(report, "installation %s up to entry %d (term %d) from %s: %d bytes in %s\n", header.Installation, header.Index, header.Term, header.Node, header.Size,
+	fmt.Fprintf(report, "installation %s up to entry %d (term %d) from %s: %d bytes in %s\n",
+		header.Installation, header.Index, header.Term, header.Node, header.Size,
 		time.Since(start).Round(time.Millisecond))
 	return nil
 }
@@ -68,7 +69,9 @@ func runBackup(ctx context.Context, c *invocation) error {
 // backUpToFile downloads a backup into a temporary file and renames it to path when it is complete.
 func backUpToFile(ctx context.Context, nodes *clusterClient, path string) (header backup.Header, err error) {
 	partial := path + ".partial"
-	err = nodes.retryOnLeader(ctx, func(ctx context.Context, leader wireconnect.AdminServiceClient, _ *wire.NodeResponse, _ []nodeStatus) (bool, error) {
+	err = nodes.retryOnLeader(ctx, func(
+		ctx context.Context, leader wireconnect.AdminServiceClient, _ *wire.NodeResponse, _ []nodeStatus,
+	) (bool, error) {
 		f, err := os.OpenFile(partial, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
 		if err != nil {
 			return true, fmt.Errorf("making the backup's file: %w", err)
@@ -110,7 +113,9 @@ func (c *countingWriter) Write(p []byte) (int, error) {
 // backUpToStream downloads a backup to out. It retries only while nothing has been written.
 func backUpToStream(ctx context.Context, nodes *clusterClient, out io.Writer) (header backup.Header, err error) {
 	written := &countingWriter{dst: out}
-	err = nodes.retryOnLeader(ctx, func(ctx context.Context, leader wireconnect.AdminServiceClient, _ *wire.NodeResponse, _ []nodeStatus) (bool, error) {
+	err = nodes.retryOnLeader(ctx, func(
+		ctx context.Context, leader wireconnect.AdminServiceClient, _ *wire.NodeResponse, _ []nodeStatus,
+	) (bool, error) {
 		var err error
 		header, err = downloadBackup(ctx, nodes, leader, written)
 		return err == nil || written.n > 0, err
@@ -120,7 +125,9 @@ func backUpToStream(ctx context.Context, nodes *clusterClient, out io.Writer) (h
 
 // downloadBackup streams one backup from the leader to dst in the backup file format, and verifies its
 // checksum.
-func downloadBackup(ctx context.Context, c *clusterClient, leader wireconnect.AdminServiceClient, dst io.Writer) (header backup.Header, err error) {
+func downloadBackup(
+	ctx context.Context, c *clusterClient, leader wireconnect.AdminServiceClient, dst io.Writer,
+) (header backup.Header, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	parts, err := leader.Backup(ctx, newRequest(c, &wire.BackupRequest{}))
@@ -215,7 +222,8 @@ func runRestore(_ context.Context, c *invocation) error {
 	} else if err != nil {
 		return fmt.Errorf("%w (the directory must be emptied before the next try if it was empty before)", err)
 	}
-	c.printLine("%s of %s: installation %s as of entry %d, %s", c.dataDir, c.Name, h.Installation, h.Index, time.UnixMilli(h.CreatedUnixMs).UTC().Format(time.RFC3339))
+	c.printLine("%s of %s: installation %s as of entry %d, %s",
+		c.dataDir, c.Name, h.Installation, h.Index, time.UnixMilli(h.CreatedUnixMs).UTC().Format(time.RFC3339))
 	c.printLine("give every other member the same file in the same way, then start all of them")
 	return nil
 }

@@ -174,7 +174,9 @@ func findLeader(all []nodeStatus) (best nodeStatus, ok bool) {
 // leaderStep performs the next action of an operation, given a client for the leader, the leader's view of
 // the cluster and the status of all nodes. It returns done when the operation is over, with or without an
 // error.
-type leaderStep func(ctx context.Context, leader wireconnect.AdminServiceClient, view *wire.NodeResponse, all []nodeStatus) (done bool, err error)
+type leaderStep func(
+	ctx context.Context, leader wireconnect.AdminServiceClient, view *wire.NodeResponse, all []nodeStatus,
+) (done bool, err error)
 
 // retryOnLeader runs s against the current leader until s is done, an error is permanent, or ctx is done.
 // Every step reads the state before it changes anything, so it is safe to repeat a step whose outcome is
@@ -211,7 +213,8 @@ func (c *clusterClient) retryOnLeader(ctx context.Context, s leaderStep) error {
 // isPermanent reports whether retrying cannot fix err.
 func isPermanent(err error) bool {
 	switch connect.CodeOf(err) {
-	case connect.CodeFailedPrecondition, connect.CodeInvalidArgument, connect.CodeUnauthenticated, connect.CodePermissionDenied, connect.CodeUnimplemented:
+	case connect.CodeFailedPrecondition, connect.CodeInvalidArgument, connect.CodeUnauthenticated,
+		connect.CodePermissionDenied, connect.CodeUnimplemented:
 		return true
 	}
 	return false

@@ -56,18 +56,24 @@ func (c *invocation) parseMembers(arguments []string) ([]*wire.Member, error) {
 		if err != nil {
 			return nil, Failure{ExitUsage, err}
 		}
-		list = append(list, &wire.Member{Name: m.Name, RaftAddress: m.RaftAddress, ApiAddress: m.APIAddress, RoutesAddress: m.RoutesAddress})
+		list = append(list, &wire.Member{
+			Name: m.Name, RaftAddress: m.RaftAddress, ApiAddress: m.APIAddress, RoutesAddress: m.RoutesAddress,
+		})
 	}
 	return list, nil
 }
 
 // addMembers adds the wanted nodes as non-voters and then promotes them one by one, unless --non-voter is
 // set.
-func (c *invocation) addMembers(ctx context.Context, nodes *clusterClient, wanted []*wire.Member, allowEven bool) error {
+func (c *invocation) addMembers(
+	ctx context.Context, nodes *clusterClient, wanted []*wire.Member, allowEven bool,
+) error {
 	checked := false
 	for _, m := range wanted {
 		reported := false
-		err := nodes.retryOnLeader(ctx, func(ctx context.Context, leader wireconnect.AdminServiceClient, view *wire.NodeResponse, _ []nodeStatus) (bool, error) {
+		err := nodes.retryOnLeader(ctx, func(
+			ctx context.Context, leader wireconnect.AdminServiceClient, view *wire.NodeResponse, _ []nodeStatus,
+		) (bool, error) {
 			if !checked {
 				after := voterNames(view)
 				for _, w := range wanted {
@@ -76,19 +82,22 @@ func (c *invocation) addMembers(ctx context.Context, nodes *clusterClient, wante
 					}
 				}
 				if len(after)%2 == 0 && !allowEven {
-					return true, usagef("%d voters would be the result (%s): an even number survives no more deaths than one less; add another one with the same command, or say --allow-even",
+					return true, usagef("%d voters would be the result (%s): an even number survives no more deaths than one less; "+
+						"add another one with the same command, or say --allow-even",
 						len(after), strings.Join(after, ", "))
 				}
 				checked = true
 			}
-			if existing := findMember(view, m.GetName()); existing != nil && existing.GetRaftAddress() == m.GetRaftAddress() && !view.GetConfigurationPending() {
+			if existing := findMember(view, m.GetName()); existing != nil && existing.GetRaftAddress() == m.GetRaftAddress() &&
+				!view.GetConfigurationPending() {
 				if !reported {
 					c.printLine("%s is a member, and gets the log", m.GetName())
 				}
 				reported = true
 				return true, nil
 			}
-			_, err := leader.AddMember(ctx, newRequest(nodes, &wire.AddMemberRequest{Member: m, ConfigurationVersion: view.GetConfigurationVersion()}))
+			_, err := leader.AddMember(ctx,
+				newRequest(nodes, &wire.AddMemberRequest{Member: m, ConfigurationVersion: view.GetConfigurationVersion()}))
 			return false, err
 		})
 		if err != nil {
@@ -100,7 +109,8 @@ func (c *invocation) addMembers(ctx context.Context, nodes *clusterClient, wante
 	}
 	for _, m := range wanted {
 		if err := c.promoteMember(ctx, nodes, m.GetName()); err != nil {
-			return fmt.Errorf("promoting %s (it is a member without a vote; repeat the command, or remove it): %w", m.GetName(), err)
+			return fmt.Errorf("promoting %s (it is a member without a vote; repeat the command, or remove it): %w",
+				m.GetName(), err)
 		}
 	}
 	return nil
@@ -109,7 +119,9 @@ func (c *invocation) addMembers(ctx context.Context, nodes *clusterClient, wante
 // promoteMember makes a non-voter a voter. The leader refuses until the node has caught up, so it retries.
 func (c *invocation) promoteMember(ctx context.Context, nodes *clusterClient, name string) error {
 	lastReported := ""
-	return nodes.retryOnLeader(ctx, func(ctx context.Context, leader wireconnect.AdminServiceClient, view *wire.NodeResponse, _ []nodeStatus) (bool, error) {
+	return nodes.retryOnLeader(ctx, func(
+		ctx context.Context, leader wireconnect.AdminServiceClient, view *wire.NodeResponse, _ []nodeStatus,
+	) (bool, error) {
 		switch member := findMember(view, name); {
 		case member == nil:
 			return true, errors.New("it is no member any more")
@@ -119,7 +131,8 @@ func (c *invocation) promoteMember(ctx context.Context, nodes *clusterClient, na
 		case member.GetVoter():
 			return false, nil
 		}
-		_, err := leader.PromoteMember(ctx, newRequest(nodes, &wire.PromoteMemberRequest{Name: name, ConfigurationVersion: view.GetConfigurationVersion()}))
+		_, err := leader.PromoteMember(ctx,
+			newRequest(nodes, &wire.PromoteMemberRequest{Name: name, ConfigurationVersion: view.GetConfigurationVersion()}))
 		if connect.CodeOf(err) == connect.CodeUnavailable && err.Error() != lastReported {
 			lastReported = err.Error()
 			c.printLine("%s does not vote yet: %s", name, lastReported)
@@ -146,7 +159,9 @@ func (c *invocation) removeMembers(ctx context.Context, nodes *clusterClient, na
 	checked := false
 	for _, name := range names {
 		requested := false
-		err := nodes.retryOnLeader(ctx, func(ctx context.Context, leader wireconnect.AdminServiceClient, view *wire.NodeResponse, all []nodeStatus) (bool, error) {
+		err := nodes.retryOnLeader(ctx, func(
+			ctx context.Context, leader wireconnect.AdminServiceClient, view *wire.NodeResponse, all []nodeStatus,
+		) (bool, error) {
 			if !checked {
 				if err := validateRemoval(view, names, allowEven); err != nil {
 					return true, err
@@ -157,7 +172,8 @@ func (c *invocation) removeMembers(ctx context.Context, nodes *clusterClient, na
 			case findMember(view, name) == nil && view.GetConfigurationPending():
 				return false, nil
 			case findMember(view, name) == nil && requested:
-				c.printLine("%s is no member any more: %d voters; stop it, and throw its data directory away", name, len(voterNames(view)))
+				c.printLine("%s is no member any more: %d voters; stop it, and throw its data directory away",
+					name, len(voterNames(view)))
 				return true, nil
 			case findMember(view, name) == nil:
 				c.printLine("%s is no member", name)
@@ -172,7 +188,9 @@ func (c *invocation) removeMembers(ctx context.Context, nodes *clusterClient, na
 				return false, err
 			}
 			requested = true
-			_, err := leader.RemoveMember(ctx, newRequest(nodes, &wire.RemoveMemberRequest{Name: name, ConfigurationVersion: view.GetConfigurationVersion(), Force: c.force}))
+			_, err := leader.RemoveMember(ctx, newRequest(nodes, &wire.RemoveMemberRequest{
+				Name: name, ConfigurationVersion: view.GetConfigurationVersion(), Force: c.force,
+			}))
 			return false, err
 		})
 		if err != nil {
@@ -190,7 +208,8 @@ func validateRemoval(view *wire.NodeResponse, names []string, allowEven bool) er
 	case len(remaining) == 0:
 		return usagef("nobody would be left to vote")
 	case len(remaining)%2 == 0 && len(remaining) < len(before) && !allowEven:
-		return usagef("%d voters would be left (%s): an even number survives no more deaths than one less; remove another one with the same command, replace it instead, or say --allow-even",
+		return usagef("%d voters would be left (%s): an even number survives no more deaths than one less; "+
+			"remove another one with the same command, replace it instead, or say --allow-even",
 			len(remaining), strings.Join(remaining, ", "))
 	}
 	return nil
@@ -226,7 +245,8 @@ func runReplace(ctx context.Context, c *invocation) error {
 		return err
 	}
 	if wanted[0].GetName() == old {
-		return usagef("the new node needs a name of its own: under %q the others would believe that it has what the old one had", old)
+		return usagef(
+			"the new node needs a name of its own: under %q the others would believe that it has what the old one had", old)
 	}
 	nodes, err := c.newClient()
 	if err != nil {
@@ -234,13 +254,16 @@ func runReplace(ctx context.Context, c *invocation) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()
-	err = nodes.retryOnLeader(ctx, func(_ context.Context, _ wireconnect.AdminServiceClient, view *wire.NodeResponse, _ []nodeStatus) (bool, error) {
+	err = nodes.retryOnLeader(ctx, func(
+		_ context.Context, _ wireconnect.AdminServiceClient, view *wire.NodeResponse, _ []nodeStatus,
+	) (bool, error) {
 		before := voterNames(view)
 		switch {
 		case findMember(view, old) == nil && findMember(view, wanted[0].GetName()) == nil:
 			return true, usagef("%s is no member (%s are)", old, strings.Join(before, ", "))
 		case len(before) < 3 && !c.allowEven:
-			return true, usagef("%d voters: the cluster would stand on two for a moment, where the death of either stops it; say --allow-even if it may", len(before))
+			return true, usagef("%d voters: the cluster would stand on two for a moment, where the death of either stops it; "+
+				"say --allow-even if it may", len(before))
 		}
 		return true, nil
 	})
@@ -264,7 +287,9 @@ func runTransfer(ctx context.Context, c *invocation) error {
 	ctx, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()
 	from := ""
-	return nodes.retryOnLeader(ctx, func(ctx context.Context, leader wireconnect.AdminServiceClient, view *wire.NodeResponse, _ []nodeStatus) (bool, error) {
+	return nodes.retryOnLeader(ctx, func(
+		ctx context.Context, leader wireconnect.AdminServiceClient, view *wire.NodeResponse, _ []nodeStatus,
+	) (bool, error) {
 		current := view.GetCluster().GetNode()
 		switch {
 		case c.transferTo == current:

@@ -16,8 +16,9 @@ const (
 	stagingDir  = "restoring"
 )
 
-// replaceContents calls fill with an empty directory and, if it succeeds, makes the result the contents of dir. The old contents
-// move to a subdirectory, whose path is returned; it is empty if dir held nothing. If fill fails, dir keeps its contents.
+// replaceContents calls fill with an empty directory and, if it succeeds, makes the result the contents of
+// dir. The old contents move to a subdirectory, whose path is returned; it is empty if dir held nothing. If
+// fill fails, dir keeps its contents.
 func replaceContents(dir string, fill func(empty string) error) (aside string, err error) {
 	staging := filepath.Join(dir, stagingDir)
 	if err := os.MkdirAll(dir, 0o700); err != nil {
@@ -74,7 +75,8 @@ func listContents(dir string) ([]os.DirEntry, error) {
 	return contents, nil
 }
 
-// lockFiles locks the regular files among entries. It fails while a node runs in dir, because a node locks its Raft log.
+// lockFiles locks the regular files among entries. It fails while a node runs in dir, because a node locks
+// its Raft log.
 func lockFiles(dir string, entries []os.DirEntry) (unlock func(), err error) {
 	var files []*os.File
 	unlock = func() {

@@ -128,7 +128,8 @@ func (c *invocation) inspectDirectory(path string) (out *inspectReport, err erro
 		}
 		out.Directory = &directoryReport{
 			Problems: problems,
-			Path:     path, Node: r.Name, Term: r.Term, VotedTerm: r.VotedTerm, VotedFor: r.VotedFor, FirstLog: r.FirstLog, LastLog: r.LastLog,
+			Path:     path, Node: r.Name, Term: r.Term, VotedTerm: r.VotedTerm, VotedFor: r.VotedFor, FirstLog: r.FirstLog,
+			LastLog: r.LastLog,
 			LogTerm: r.LogTerm, LogFileBytes: r.LogFileBytes, LogPayloadBytes: r.LogPayloadBytes,
 			Snapshots: append([]raftnode.SnapshotInfo{}, r.Snapshots...),
 			Members:   append([]raftnode.Member{}, r.Members...), MembersIndex: r.MembersIndex,
@@ -161,10 +162,14 @@ func (c *invocation) inspectBackup(path string) (out *inspectReport, err error) 
 }
 
 func newInspectReport(state *fsm.Machine, index uint64) *inspectReport {
-	out := &inspectReport{Installation: state.Installation(), Index: index, Hash: fmt.Sprintf("%016x", state.Hash()), Functions: []functionCounts{}}
+	out := &inspectReport{
+		Installation: state.Installation(), Index: index, Hash: fmt.Sprintf("%016x", state.Hash()),
+		Functions: []functionCounts{},
+	}
 	for _, f := range state.Counters() {
 		out.Functions = append(out.Functions, functionCounts{
-			Function: f.Function, Queued: f.Queued, Running: f.Running, Awaiting: f.Awaiting, Waiting: f.Waiting, Accepted: f.Accepted,
+			Function: f.Function, Queued: f.Queued, Running: f.Running, Awaiting: f.Awaiting, Waiting: f.Waiting,
+			Accepted: f.Accepted,
 			Redriven: f.Redriven, Succeeded: f.Succeeded, Dead: f.Dead, Cancelled: f.Cancelled, Conserved: f.IsBalanced(),
 		})
 	}
@@ -193,7 +198,8 @@ func (c *invocation) printInspectReport(report *inspectReport) {
 			if !m.Voter {
 				role = "non-voter"
 			}
-			c.printLine("member since entry %d: %s, %s, raft %s api %s routes %s", d.MembersIndex, m.Name, role, m.RaftAddress, m.APIAddress, m.RoutesAddress)
+			c.printLine("member since entry %d: %s, %s, raft %s api %s routes %s",
+				d.MembersIndex, m.Name, role, m.RaftAddress, m.APIAddress, m.RoutesAddress)
 		}
 	}
 	if d := report.Directory; d != nil {
@@ -203,9 +209,11 @@ func (c *invocation) printInspectReport(report *inspectReport) {
 	}
 	c.printLine("installation %s, state after entry %d, hash %s", report.Installation, report.Index, report.Hash)
 	t := tabwriter.NewWriter(c.Out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(t, "FUNCTION\tQUEUED\tRUNNING\tAWAITING\tWAITING\tACCEPTED\tREDRIVEN\tSUCCEEDED\tDEAD\tCANCELLED\tCONSERVED")
+	fmt.Fprintln(t,
+		"FUNCTION\tQUEUED\tRUNNING\tAWAITING\tWAITING\tACCEPTED\tREDRIVEN\tSUCCEEDED\tDEAD\tCANCELLED\tCONSERVED")
 	for _, f := range report.Functions {
-		fmt.Fprintf(t, "%s\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%v\n", f.Function, f.Queued, f.Running, f.Awaiting, f.Waiting, f.Accepted,
+		fmt.Fprintf(t, "%s\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%v\n", f.Function, f.Queued, f.Running, f.Awaiting,
+			f.Waiting, f.Accepted,
 			f.Redriven, f.Succeeded, f.Dead, f.Cancelled, f.Conserved)
 	}
 	_ = t.Flush() // a failed write to the terminal cannot be reported
@@ -229,8 +237,10 @@ func runRecover(_ context.Context, c *invocation) error {
 	if node == "" {
 		node = c.Name // the identity file is lost, so fall back to QUEUE_NAME
 	}
-	c.printLine("%s becomes the only member, with everything up to entry %d. Lost is what the others had above it; nobody can say how much.", node, report.Index)
-	c.printLine("The data directories of the other members must never be started again: empty them, and add the nodes under new names.")
+	c.printLine("%s becomes the only member, with everything up to entry %d. "+
+		"Lost is what the others had above it; nobody can say how much.", node, report.Index)
+	c.printLine("The data directories of the other members must never be started again: " +
+		"empty them, and add the nodes under new names.")
 	confirmation := c.installation
 	if confirmation == "" {
 		fmt.Fprint(c.Out, "Type the installation id to go on: ")
@@ -252,6 +262,7 @@ func runRecover(_ context.Context, c *invocation) error {
 	if err != nil {
 		return err
 	}
-	c.printLine("%s is alone, at entry %d of term %d. Start it, look at it with `queue status`, then `queue add` the others.", result.Member.Name, result.Index, result.Term)
+	c.printLine("%s is alone, at entry %d of term %d. Start it, look at it with `queue status`, "+
+		"then `queue add` the others.", result.Member.Name, result.Index, result.Term)
 	return nil
 }

@@ -125,7 +125,9 @@ func Run(ctx context.Context, args []string, s Settings, t Terminal) error {
 	if !ok {
 		return usagef("%q is no command", args[0])
 	}
-	c := &invocation{Settings: s, Terminal: t, log: slog.New(slog.NewTextHandler(t.Err, &slog.HandlerOptions{Level: slog.LevelWarn}))}
+	c := &invocation{
+		Settings: s, Terminal: t, log: slog.New(slog.NewTextHandler(t.Err, &slog.HandlerOptions{Level: slog.LevelWarn})),
+	}
 	flags := c.newFlagSet(command)
 	rest := args[1:]
 	for len(rest) > 0 { // flags may follow positional arguments
@@ -154,8 +156,10 @@ func (c *invocation) newFlagSet(command command) *flag.FlagSet {
 	if offline {
 		f.StringVar(&c.dataDir, "data-dir", c.DataDir, "the data `directory` (QUEUE_DATA_DIR)")
 	} else {
-		f.StringVar(&c.apiEndpoints, "api", "", "APIs to begin with, comma list of host:port or URLs (default: those of QUEUE_MEMBERS, and QUEUE_API_ADDRESS)")
-		f.StringVar(&c.secretsDir, "secrets", c.SecretsDir, "`directory` with token-queue, and the certificates when internal links use TLS (QUEUE_SECRETS_DIR)")
+		f.StringVar(&c.apiEndpoints, "api", "",
+			"APIs to begin with, comma list of host:port or URLs (default: those of QUEUE_MEMBERS, and QUEUE_API_ADDRESS)")
+		f.StringVar(&c.secretsDir, "secrets", c.SecretsDir,
+			"`directory` with token-queue, and the certificates when internal links use TLS (QUEUE_SECRETS_DIR)")
 		f.DurationVar(&c.timeout, "wait", defaultTimeout(command.name), "how long to try before giving up")
 	}
 	switch command.name {

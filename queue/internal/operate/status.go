@@ -56,7 +56,8 @@ func summarizeCluster(all []nodeStatus) (clusterStatus, *wire.NodeResponse, erro
 	best, hasLeader := findLeader(all)
 	if !hasLeader {
 		for _, a := range all {
-			if a.node != nil && (best.node == nil || a.node.GetCluster().GetCommitIndex() > best.node.GetCluster().GetCommitIndex()) {
+			if a.node != nil &&
+				(best.node == nil || a.node.GetCluster().GetCommitIndex() > best.node.GetCluster().GetCommitIndex()) {
 				best = a
 			}
 		}
@@ -89,7 +90,9 @@ func summarizeCluster(all []nodeStatus) (clusterStatus, *wire.NodeResponse, erro
 		problems = append(problems, errors.New("a change of the membership is not committed"))
 	}
 	for _, m := range view.GetMembers() {
-		l := memberStatus{Name: m.GetName(), API: m.GetApiAddress(), Raft: m.GetRaftAddress(), Routes: m.GetRoutesAddress(), Role: "non-voter"}
+		l := memberStatus{
+			Name: m.GetName(), API: m.GetApiAddress(), Raft: m.GetRaftAddress(), Routes: m.GetRoutesAddress(), Role: "non-voter",
+		}
 		switch {
 		case m.GetName() == o.Leader:
 			l.Role = "leader"
@@ -177,7 +180,8 @@ func (c *invocation) printStatusTable(o clusterStatus) {
 		if n.Error != "" {
 			state, contact = n.Error, "-"
 		}
-		fmt.Fprintf(t, "%s\t%s\t%s\t%d\t%d\t%s\t%d\t%d\t%s\t%s\n", n.Name, n.Role, n.API, n.Applied, n.Lag, contact, n.Unfinished, n.Dead, n.Version, state)
+		fmt.Fprintf(t, "%s\t%s\t%s\t%d\t%d\t%s\t%d\t%d\t%s\t%s\n", n.Name, n.Role, n.API, n.Applied, n.Lag, contact,
+			n.Unfinished, n.Dead, n.Version, state)
 	}
 	_ = t.Flush() // a failed write to the terminal cannot be reported
 }

@@ -54,7 +54,8 @@ func BenchmarkCodec(b *testing.B) {
 				&wire.TryResult{Id: id[:], Fence: 80_000, Outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, Status: 200})
 		}
 		empty := []func() proto.Message{
-			func() proto.Message { return &wire.Accept{} }, func() proto.Message { return &wire.Grant{} }, func() proto.Message { return &wire.TryResult{} },
+			func() proto.Message { return &wire.Accept{} }, func() proto.Message { return &wire.Grant{} },
+			func() proto.Message { return &wire.TryResult{} },
 		}
 		ends := make([]int, len(messages))
 		b.ReportAllocs()

@@ -28,7 +28,8 @@ const VersionRewind = 6
 
 // maxOpcode holds the highest valid opcode of each encoding version.
 var maxOpcode = [Version + 1]opcode{
-	1: opSetInstallation, 2: opForgetWithDeadLimit, 3: opDropUpload, 4: opAcceptWithCaller, 5: opKindCommand, 6: opRewindClock,
+	1: opSetInstallation, 2: opForgetWithDeadLimit, 3: opDropUpload, 4: opAcceptWithCaller, 5: opKindCommand,
+	6: opRewindClock,
 }
 
 // Size limits of an entry. Both the encoder and the decoder enforce them.
@@ -363,7 +364,8 @@ func Decode(entry []byte) (Batch, error) {
 		}
 		op := opcode(rest[0])
 		if op > maxOpcode[entry[0]] {
-			return Batch{}, fmt.Errorf("decoding command %d: kind %d in version %d: %w", len(b.Commands), op, entry[0], ErrMalformed)
+			return Batch{}, fmt.Errorf("decoding command %d: kind %d in version %d: %w",
+				len(b.Commands), op, entry[0], ErrMalformed)
 		}
 		size, n := binary.Uvarint(rest[1:])
 		if n <= 0 || size > uint64(len(rest)-1-n) {
@@ -414,7 +416,9 @@ func decodeCommand(op opcode, body []byte, end int) (Command, error) {
 		a.PayloadOffset = uint32(end - len(a.Payload))
 		c = a
 	case opPutPart:
-		p := PutPart{ID: r.readID(), Session: r.readUint(), Number: r.readUint32(), MaxBytes: r.readUint(), MaxUploads: r.readUint()}
+		p := PutPart{
+			ID: r.readID(), Session: r.readUint(), Number: r.readUint32(), MaxBytes: r.readUint(), MaxUploads: r.readUint(),
+		}
 		p.Data, r.buf = r.buf, nil
 		c = p
 	case opDropUpload:
@@ -423,7 +427,8 @@ func decodeCommand(op opcode, body []byte, end int) (Command, error) {
 		c = Grant{ID: r.readID(), Session: r.readUint(), Replica: r.readString(MaxName), MaxAttempts: r.readUint32()}
 	case opFinish, opFinishExtended:
 		f := Finish{
-			ID: r.readID(), Fence: r.readUint(), Outcome: Outcome(r.readUint8()), Status: r.readUint32(), Error: r.readString(MaxErrorText),
+			ID: r.readID(), Fence: r.readUint(), Outcome: Outcome(r.readUint8()), Status: r.readUint32(),
+			Error:             r.readString(MaxErrorText),
 			NextAttemptUnixMs: r.readInt(),
 		}
 		if op == opFinishExtended && len(r.buf) > 0 {
@@ -439,7 +444,9 @@ func decodeCommand(op opcode, body []byte, end int) (Command, error) {
 	case opPurge:
 		c = Purge{r.readDeadLetterSelector()}
 	case opOpenSession:
-		c = OpenSession{Name: r.readString(MaxName), Incarnation: r.readString(MaxName), Kind: r.readUint8(), Address: r.readString(MaxName)}
+		c = OpenSession{
+			Name: r.readString(MaxName), Incarnation: r.readString(MaxName), Kind: r.readUint8(), Address: r.readString(MaxName),
+		}
 	case opEndSession:
 		c = EndSession{Session: r.readUint(), Expired: r.readBool()}
 	case opAcquireLock:
@@ -541,5 +548,7 @@ func (w *writer) writeDeadLetterSelector(d DeadLetterSelector) {
 }
 
 func (r *reader) readDeadLetterSelector() DeadLetterSelector {
-	return DeadLetterSelector{Function: r.readString(MaxName), ID: r.readID(), MaxFinishOrder: r.readUint(), Limit: r.readUint32()}
+	return DeadLetterSelector{
+		Function: r.readString(MaxName), ID: r.readID(), MaxFinishOrder: r.readUint(), Limit: r.readUint32(),
+	}
 }

@@ -28,7 +28,8 @@ func sampleCommands() []Command {
 		SetInstallation{ID: "x"},
 		RewindClock{ToUnixMs: 1 << 40},
 		Accept{ID: id, Function: "f", Payload: []byte("body"), AcceptOptions: AcceptOptions{
-			NotBeforeUnixMs: 1, ExpireUnixMs: -2, KeepResultMs: 3, Key: "k", RequestHash: Hash{4, 15: 5}, KeyUntilUnixMs: 6, MaxKeys: 7,
+			NotBeforeUnixMs: 1, ExpireUnixMs: -2, KeepResultMs: 3, Key: "k", RequestHash: Hash{4, 15: 5},
+			KeyUntilUnixMs: 6, MaxKeys: 7,
 		}},
 		Finish{ID: id, Fence: 1, Outcome: OutcomePostponed, Status: 429, NextAttemptUnixMs: 7},
 		Finish{ID: id, Fence: 1, Outcome: OutcomeSucceeded, Status: 200, Response: []byte("answer")},
@@ -37,14 +38,23 @@ func sampleCommands() []Command {
 		Purge{DeadLetterSelector{Function: "f", MaxFinishOrder: 9, Limit: 8}},
 		Forget{BeforeUnixMs: 1, DeadKeepCount: 5},
 		Accept{ID: id, Function: "f", Payload: []byte("head"), Body: Body{Parts: 3, Size: 9, Checksum: 1 << 31}},
-		Accept{ID: id, Function: "f", Payload: []byte{}, Body: Body{Parts: 1, Size: 1}, AcceptOptions: AcceptOptions{KeepResultMs: 3}},
+		Accept{
+			ID: id, Function: "f", Payload: []byte{}, Body: Body{Parts: 1, Size: 1},
+			AcceptOptions: AcceptOptions{KeepResultMs: 3},
+		},
 		PutPart{ID: id, Session: 12, Number: 7, MaxBytes: 1 << 30, MaxUploads: 4096, Data: []byte("part")},
 		DropUpload{ID: id, Index: 99},
 		Accept{ID: id, Function: "f", Payload: []byte("body"), External: true},
 		KindCommand{Kind: 7, Body: []byte("command of a kind")},
-		Accept{ID: id, Function: "f", Payload: []byte("body"), Caller: Caller{1, 7: 2}, AcceptOptions: AcceptOptions{Key: "k", MaxKeys: 7}},
+		Accept{
+			ID: id, Function: "f", Payload: []byte("body"), Caller: Caller{1, 7: 2},
+			AcceptOptions: AcceptOptions{Key: "k", MaxKeys: 7},
+		},
 		Accept{ID: id, Function: "f", Payload: []byte{}, External: true, Body: Body{Parts: 1, Size: 1}},
-		Accept{ID: id, Function: "f", Payload: []byte{}, External: true, Caller: Caller{1}, Body: Body{Parts: 1, Size: 1}, AcceptOptions: AcceptOptions{Key: "k"}},
+		Accept{
+			ID: id, Function: "f", Payload: []byte{}, External: true, Caller: Caller{1}, Body: Body{Parts: 1, Size: 1},
+			AcceptOptions: AcceptOptions{Key: "k"},
+		},
 	}
 }
 

@@ -46,7 +46,8 @@ func (p *peers) runAdmission(ctx context.Context) {
 		}
 		if trusted, waitsFor := p.node.Trusted(); !trusted && !warned && time.Since(began) > 5*time.Second {
 			warned = true
-			p.node.log.Warn("node cannot vote yet", "standing", state.String(), "why", waitsFor, "answered", p.countVoters(func(o *admission.Peer) bool { return o.Responded }))
+			p.node.log.Warn("node cannot vote yet", "standing", state.String(), "why", waitsFor,
+				"answered", p.countVoters(func(o *admission.Peer) bool { return o.Responded }))
 		}
 		if next != state {
 			continue

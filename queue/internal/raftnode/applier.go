@@ -152,10 +152,13 @@ func (a *applier) skipApplied(logs []*raft.Log, responses []any) ([]*raft.Log, [
 }
 
 // applyAndStore applies the batches to the machine and commits the resulting writes to the store.
-func (a *applier) applyAndStore(logs []*raft.Log, batches []raftcmd.Batch, results []any, changes [][]fsm.Change) (err error) {
+func (a *applier) applyAndStore(
+	logs []*raft.Log, batches []raftcmd.Batch, results []any, changes [][]fsm.Change,
+) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			err = fmt.Errorf("applying entries %d to %d: panic: %v\n%s", logs[0].Index, logs[len(logs)-1].Index, p, debug.Stack())
+			err = fmt.Errorf("applying entries %d to %d: panic: %v\n%s",
+				logs[0].Index, logs[len(logs)-1].Index, p, debug.Stack())
 		}
 	}()
 	a.commitMu.Lock()

@@ -128,7 +128,8 @@ func TestBacklog(t *testing.T) {
 				resp, _, err := n.request("state", time.Second)
 				return err == nil && resp == state
 			})
-			t.Logf("%s killed, at the same state again after %v: %s", n.config.Name, time.Since(begin).Round(time.Millisecond), memoryUsage(t, n))
+			t.Logf("%s killed, at the same state again after %v: %s", n.config.Name, time.Since(begin).Round(time.Millisecond),
+				memoryUsage(t, n))
 			break
 		}
 	}

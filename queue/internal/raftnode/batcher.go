@@ -293,7 +293,9 @@ func (b *batcher) commitBatch(batch []*proposal) {
 	}
 	results, ok := future.Response().([]fsm.Result)
 	if !ok || len(results) != len(commands) {
-		b.completeAll(batch, proposalResult{err: fmt.Errorf("entry %d was committed and not applied here: %w", future.Index(), ErrUnknown)})
+		b.completeAll(batch, proposalResult{
+			err: fmt.Errorf("entry %d was committed and not applied here: %w", future.Index(), ErrUnknown),
+		})
 		return
 	}
 	for _, p := range batch {

@@ -28,7 +28,9 @@ func TestTakeBatchRespectsEntryLimits(t *testing.T) {
 		{"all fit into one entry", []*proposal{newProposal(1, 10), newProposal(5, 10), newProposal(1, 10)}, []int{3}},
 		{"by bytes", []*proposal{newProposal(1, maxBytes/2), newProposal(1, maxBytes/2), newProposal(1, 1)}, []int{2, 1}},
 		{"by commands", []*proposal{newProposal(1000, 10), newProposal(24, 10), newProposal(1, 10)}, []int{2, 1}},
-		{"oversized proposal gets its own entry", []*proposal{newProposal(1, 10), newProposal(1, 2*maxBytes), newProposal(1, 10)}, []int{1, 1, 1}},
+		{"oversized proposal gets its own entry", []*proposal{
+			newProposal(1, 10), newProposal(1, 2*maxBytes), newProposal(1, 10),
+		}, []int{1, 1, 1}},
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {

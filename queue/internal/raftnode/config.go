@@ -130,7 +130,9 @@ func (c Config) findMember(name string) (Member, bool) {
 func raftConfig(config Config, logger hclog.Logger) *raft.Config {
 	rc := raft.DefaultConfig()
 	rc.LocalID = raft.ServerID(config.Name)
-	rc.HeartbeatTimeout, rc.ElectionTimeout, rc.LeaderLeaseTimeout = config.ElectionTimeout, config.ElectionTimeout, config.ElectionTimeout
+	rc.HeartbeatTimeout = config.ElectionTimeout
+	rc.ElectionTimeout = config.ElectionTimeout
+	rc.LeaderLeaseTimeout = config.ElectionTimeout
 	rc.MaxAppendEntries = transport.MaxAppendEntries
 	rc.SnapshotThreshold = math.MaxUint64 // runSnapshots decides instead, by bytes
 	rc.TrailingLogs = uint64(maxTrailingEntries)

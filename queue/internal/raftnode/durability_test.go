@@ -192,7 +192,8 @@ func runWriter(nodes []*nodeProcess, l *writeLedger, writer int, stop <-chan str
 			reader := nodes[int(id/10)%len(nodes)]
 			if resp, _, err := reader.request(fmt.Sprintf("read %d", id), time.Second); err == nil && resp == "no" {
 				l.mu.Lock()
-				l.staleReads = append(l.staleReads, fmt.Sprintf("%s read linearizably and missed acknowledged %d", reader.config.Name, id))
+				l.staleReads = append(l.staleReads,
+					fmt.Sprintf("%s read linearizably and missed acknowledged %d", reader.config.Name, id))
 				l.mu.Unlock()
 			}
 		}

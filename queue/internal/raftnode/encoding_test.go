@@ -11,7 +11,9 @@ import (
 func TestNewEncodingRequiresSupportFromAllMembers(t *testing.T) {
 	t.Parallel()
 	n := &Node{}
-	n.peers = &peers{node: n, admission: admission.Node{FormerPeers: map[string]admission.PeerRecord{"c": {Encoding: raftcmd.Version}}}}
+	n.peers = &peers{
+		node: n, admission: admission.Node{FormerPeers: map[string]admission.PeerRecord{"c": {Encoding: raftcmd.Version}}},
+	}
 	want := func(what string, encoding byte) {
 		t.Helper()
 		if got := n.Encoding(); got != encoding {
@@ -20,7 +22,9 @@ func TestNewEncodingRequiresSupportFromAllMembers(t *testing.T) {
 	}
 	others := []admission.Server{{Name: "a"}, {Name: "b"}}
 	report := func(name string, encoding byte) {
-		n.peers.admission.HandleStatusRequest(name, admission.Status{}, admission.Status{State: admission.Member.String(), Incarnation: "1", Encoding: encoding})
+		n.peers.admission.HandleStatusRequest(name, admission.Status{}, admission.Status{
+			State: admission.Member.String(), Incarnation: "1", Encoding: encoding,
+		})
 		n.peers.setMembers(others)
 	}
 	want("before the membership is known", oldestEncoding)

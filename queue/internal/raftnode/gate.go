@@ -47,7 +47,9 @@ func (g *admissionGate) RejectIncoming(message any) (response any, err error) {
 		from = string(header.GetRPCHeader().ID)
 	}
 	var state admission.State
-	g.node.peers.withAdmission(func(rules *admission.Node) { state, err = rules.State, rules.CheckIncoming(m, from, g.diskHealth()) })
+	g.node.peers.withAdmission(func(rules *admission.Node) {
+		state, err = rules.State, rules.CheckIncoming(m, from, g.diskHealth())
+	})
 	switch req := message.(type) {
 	case *raft.RequestVoteRequest:
 		if errors.Is(err, admission.ErrNoVote) {
@@ -59,7 +61,8 @@ func (g *admissionGate) RejectIncoming(message any) (response any, err error) {
 		}
 	case *raft.AppendEntriesRequest:
 		switch {
-		case errors.Is(err, admission.ErrNotAccepting), errors.Is(err, admission.ErrAlone), errors.Is(err, admission.ErrUnknownLeader):
+		case errors.Is(err, admission.ErrNotAccepting), errors.Is(err, admission.ErrAlone),
+			errors.Is(err, admission.ErrUnknownLeader):
 			g.recordRejectedLeader(req)
 		case err == nil && req.LeaderCommitIndex > 0 && (state == admission.Refilling || state == admission.New):
 			// Heartbeats carry no commit index, so they are not recorded.
@@ -101,7 +104,9 @@ func (g *admissionGate) recordRejectedLeader(m *raft.AppendEntriesRequest) {
 }
 
 func (g *admissionGate) rpcHeader() raft.RPCHeader {
-	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(g.node.config.Name), Addr: []byte(g.node.network.LocalAddr())}
+	return raft.RPCHeader{
+		ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(g.node.config.Name), Addr: []byte(g.node.network.LocalAddr()),
+	}
 }
 
 // CheckCampaign implements transport.Gate. A node with a full disk does not campaign if another could lead.

@@ -27,12 +27,14 @@ func (n *Node) watchWrites() {
 		switch stalled := longest > n.config.WriteTimeout; {
 		case stalled && stalledSince.IsZero():
 			stalledSince = time.Now()
-			n.log.Error("write to the data directory is stalled", "for", longest.String(), "dir", n.config.Dir, "leading", n.IsLeader())
+			n.log.Error("write to the data directory is stalled",
+				"for", longest.String(), "dir", n.config.Dir, "leading", n.IsLeader())
 			if n.voterCount() > 1 { // otherwise no other node could take over
 				n.gate.muted.Store(true)
 				n.leadership.stopLeading()
 			}
-		case !stalled && !stalledSince.IsZero() && longest == 0 && time.Since(stalledSince) > minMuteDuration && (!n.gate.muted.Load() || n.raft.State() != raft.Leader):
+		case !stalled && !stalledSince.IsZero() && longest == 0 && time.Since(stalledSince) > minMuteDuration &&
+			(!n.gate.muted.Load() || n.raft.State() != raft.Leader):
 			n.log.Warn("writes to the data directory have resumed", "after", time.Since(stalledSince).String())
 			n.gate.muted.Store(false)
 			stalledSince = time.Time{}
@@ -83,7 +85,8 @@ func (n *Node) watchElections() {
 		}
 		term := n.raft.CurrentTerm()
 		if elections := term - before; elections >= tooManyElections {
-			n.log.Warn("frequent leader elections: give the queue nodes more CPU, a faster disk or network, or raise QUEUE_ELECTION_TIMEOUT",
+			n.log.Warn("frequent leader elections: give the queue nodes more CPU, a faster disk or network, "+
+				"or raise QUEUE_ELECTION_TIMEOUT",
 				"elections", elections, "within", electionWindow.String(), "election_timeout", n.config.ElectionTimeout.String())
 		}
 		before = term
@@ -151,7 +154,8 @@ func (n *Node) Trusted() (trusted bool, waitsFor string) {
 		return false, "not a member yet: waits for `queue add` at a member"
 	case admission.Refilling:
 		if known, _ := n.Member(); !known {
-			return false, "the leader has not begun to fill the data directory (has the cluster a member " + n.config.Name + "? `queue members`)"
+			return false, "the leader has not begun to fill the data directory (has the cluster a member " + n.config.Name +
+				"? `queue members`)"
 		}
 		return false, "the leader fills the data directory"
 	case admission.Unconfirmed:

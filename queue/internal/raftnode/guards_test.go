@@ -109,7 +109,9 @@ func TestLostOrRolledBackDirectoryIsRejectedUntilRejoin(t *testing.T) {
 		prepare func()
 		want    error
 	}{
-		{"log older", func() { replaceFile(t, filepath.Join(dir, "raft.db"), filepath.Join(older, "raft.db")) }, ErrOlderCopy},
+		{"log older", func() {
+			replaceFile(t, filepath.Join(dir, "raft.db"), filepath.Join(older, "raft.db"))
+		}, ErrOlderCopy},
 		{"older copy", func() { replaceDir(t, dir, older) }, ErrOlderCopy},
 		{"missing", func() { replaceDir(t, dir, "") }, ErrLostLog},
 		{"log emptied", func() { _ = os.Truncate(filepath.Join(dir, "raft.db"), 0) }, ErrLostLog},
@@ -124,7 +126,8 @@ func TestLostOrRolledBackDirectoryIsRejectedUntilRejoin(t *testing.T) {
 			t.Log("the older raft.db refers to a segment that has been compacted, so ErrLostLog is correct")
 			damage.want = ErrLostLog
 		}
-		if !errors.Is(err, damage.want) || (!errors.Is(damage.want, ErrForeignDir) && !strings.Contains(err.Error(), "queue rejoin ")) {
+		if !errors.Is(err, damage.want) ||
+			(!errors.Is(damage.want, ErrForeignDir) && !strings.Contains(err.Error(), "queue rejoin ")) {
 			t.Fatalf("%s: rejected with %v, want %v and rejoin advice", name, err, damage.want)
 		}
 		if name == "another's dir" {
@@ -206,7 +209,9 @@ func TestEmptyNodeDoesNotVote(t *testing.T) {
 	n = c.start(wiped)
 	laggingPeers := c.nodes[lagging].peers
 	eventually(t, "status exchange with the refilling node", func() bool {
-		return laggingPeers.countVoters(func(o *admission.Peer) bool { return o.Responded && o.LastStatus.State == admission.Refilling.String() }) == 1
+		return laggingPeers.countVoters(func(o *admission.Peer) bool {
+			return o.Responded && o.LastStatus.State == admission.Refilling.String()
+		}) == 1
 	})
 	c.start(leader)
 	c.waitForAdmission()
@@ -462,7 +467,8 @@ func TestElectionTimeoutIsPassedToRaft(t *testing.T) {
 			t.Errorf("%v: %v", timeout, err)
 		}
 		if rc.HeartbeatTimeout != timeout || rc.ElectionTimeout != timeout || rc.LeaderLeaseTimeout != timeout {
-			t.Errorf("%v: heartbeat %v, election %v, lease %v", timeout, rc.HeartbeatTimeout, rc.ElectionTimeout, rc.LeaderLeaseTimeout)
+			t.Errorf("%v: heartbeat %v, election %v, lease %v",
+				timeout, rc.HeartbeatTimeout, rc.ElectionTimeout, rc.LeaderLeaseTimeout)
 		}
 	}
 }

@@ -48,7 +48,10 @@ func (n *Node) checkDataDir(rc *raft.Config) error {
 	if err != nil {
 		return fmt.Errorf("looking for state: %w. %s", err, admission.RejoinAdvice(identity.Cluster))
 	}
-	found := admission.Directory{Path: dir, Node: n.config.Name, HasLog: hasLog, Rejoin: n.config.Rejoin != "", Join: n.config.Join, OtherMembers: len(n.config.Members) - 1}
+	found := admission.Directory{
+		Path: dir, Node: n.config.Name, HasLog: hasLog, Rejoin: n.config.Rejoin != "", Join: n.config.Join,
+		OtherMembers: len(n.config.Members) - 1,
+	}
 	if hasIdentity {
 		found.Identity = toAdmissionIdentity(identity)
 	}
@@ -90,7 +93,9 @@ func (n *Node) checkDataDir(rc *raft.Config) error {
 }
 
 func toAdmissionIdentity(m disk.Identity) *admission.Identity {
-	return &admission.Identity{Node: m.Node, Directory: m.Directory, Cluster: m.Cluster, Epoch: m.Epoch, Refilling: m.Joining, New: m.Added}
+	return &admission.Identity{
+		Node: m.Node, Directory: m.Directory, Cluster: m.Cluster, Epoch: m.Epoch, Refilling: m.Joining, New: m.Added,
+	}
 }
 
 // initEmptyDir prepares an empty data directory for the given initial state.
@@ -101,7 +106,8 @@ func (n *Node) initEmptyDir(rc *raft.Config, state admission.State) error {
 		n.log.Warn("rejoining with an empty data directory; the leader will fill it", "cluster", n.config.Rejoin)
 		return n.startEpoch(disk.Identity{Node: n.config.Name, Cluster: n.config.Rejoin, Joining: true})
 	case admission.Unconfirmed: // a single-node cluster
-		if err := raft.BootstrapCluster(rc, n.checksummed, n.checksummed, n.snapshots, n.network, toRaftConfiguration(n.config.Members)); err != nil {
+		if err := raft.BootstrapCluster(rc, n.checksummed, n.checksummed, n.snapshots, n.network,
+			toRaftConfiguration(n.config.Members)); err != nil {
 			return fmt.Errorf("bootstrapping: %w", err)
 		}
 		return n.startEpoch(disk.Identity{Node: n.config.Name})
@@ -162,7 +168,8 @@ func (n *Node) recordClusterID() {
 	switch {
 	case known == "" || identity.Epoch == 0 || known == identity.Cluster:
 	case identity.Cluster != "":
-		n.fail(fmt.Errorf("%s is of cluster %s and has the state of cluster %s: %w", n.config.Dir, identity.Cluster, known, ErrForeignDir))
+		n.fail(fmt.Errorf("%s is of cluster %s and has the state of cluster %s: %w",
+			n.config.Dir, identity.Cluster, known, ErrForeignDir))
 	default:
 		if err := n.updateIdentity(func(m *disk.Identity) { m.Cluster = known }); err != nil {
 			n.log.Warn("failed to write the cluster ID to the identity file", "err", err)
@@ -207,7 +214,10 @@ func resetIdentity(dir string, log *logstore.ChecksummedLog, identity disk.Ident
 }
 
 // startRaft starts Raft. The library panics if it cannot read its log; startRaft returns an error instead.
-func startRaft(c *raft.Config, a *applier, logs raft.LogStore, stable raft.StableStore, snapshots raft.SnapshotStore, g *transport.Guarded) (r *raft.Raft, err error) {
+func startRaft(
+	c *raft.Config, a *applier, logs raft.LogStore, stable raft.StableStore, snapshots raft.SnapshotStore,
+	g *transport.Guarded,
+) (r *raft.Raft, err error) {
 	defer logstore.RecoverCorruption(&err)()
 	if r, err = raft.NewRaft(c, a, logs, stable, snapshots, g); err != nil {
 		return nil, fmt.Errorf("starting raft: %w. %s", err, admission.RejoinAdvice(""))

@@ -141,7 +141,9 @@ func copyDataDir(dir, to string) (err error) {
 		return fmt.Errorf("opening the raft log (does a node run on %s?): %w", dir, err)
 	}
 	defer func() { err = errors.Join(err, lock.Close()) }()
-	for _, name := range []string{logstore.BoltFile, disk.IdentityFile, logstore.SnapshotFile, logstore.SegmentsDir, stateDir} {
+	for _, name := range []string{
+		logstore.BoltFile, disk.IdentityFile, logstore.SnapshotFile, logstore.SegmentsDir, stateDir,
+	} {
 		if err := copyFileOrDir(filepath.Join(dir, name), filepath.Join(to, name)); err != nil {
 			return fmt.Errorf("copying the data directory: %w", err)
 		}

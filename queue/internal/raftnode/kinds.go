@@ -19,7 +19,8 @@ var kinds = []fsm.Kind{job.Kind, stats.Kind, data.Kind, worker.Kind}
 
 // ErrNotYet means that a proposal was not submitted because a member runs a release that does not know its
 // kind.
-var ErrNotYet = errors.New("not handed over: a member of the cluster runs a release that does not know this command yet")
+var ErrNotYet = errors.New(
+	"not handed over: a member of the cluster runs a release that does not know this command yet")
 
 // kindVersions returns the newest command version that this release can read for each kind.
 func kindVersions() map[string]uint8 {

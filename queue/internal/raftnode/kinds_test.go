@@ -15,7 +15,10 @@ import (
 
 // noteKind is an example kind, defined entirely in this file. A note has a name, a text, and a payload with
 // the same text. Writing the note named "notify" also queues a call.
-var noteKind = fsm.Kind{Number: fsm.MaxKind, Name: "note", Version: 2, New: func() fsm.KindState { return &notebook{notes: map[string]note{}} }}
+var noteKind = fsm.Kind{
+	Number: fsm.MaxKind, Name: "note", Version: 2,
+	New: func() fsm.KindState { return &notebook{notes: map[string]note{}} },
+}
 
 func init() { kinds = append(kinds, noteKind) }
 
@@ -56,7 +59,8 @@ func (b *notebook) Apply(e *fsm.Entry, body []byte) fsm.Result {
 	}
 	n := note{text: string(text), expiresAtMs: int64(binary.BigEndian.Uint64(body[1:])), seq: e.PutPayload(text)}
 	b.notes[string(name)] = n
-	e.Put(name, append(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, n.seq), uint64(n.expiresAtMs)), text...))
+	e.Put(name, append(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, n.seq), uint64(n.expiresAtMs)),
+		text...))
 	e.Notify(string(name))
 	if string(name) == "notify" {
 		return e.Accept(raftcmd.Accept{ID: callID(1000), Function: "notifier", Payload: text})
@@ -149,7 +153,8 @@ func TestCustomKindSurvivesRestartSnapshotAndRestore(t *testing.T) {
 	if r := c.mustPropose(writeNote("a", "2", forever))[0]; !r.Repeated {
 		t.Errorf("the key of a note: %+v", r)
 	}
-	if r := c.mustPropose([]raftcmd.Command{raftcmd.KindCommand{Kind: noteKind.Number, Body: []byte("?")}})[0]; r.Code != fsm.Invalid {
+	if r := c.mustPropose([]raftcmd.Command{raftcmd.KindCommand{Kind: noteKind.Number, Body: []byte("?")}})[0]; r.Code !=
+		fsm.Invalid {
 		t.Errorf("nonsense: %+v", r)
 	}
 
@@ -229,7 +234,9 @@ func TestKindRequiresSupportFromAllMembers(t *testing.T) {
 		}
 	}
 	report := func(name string, versions map[string]uint8) {
-		n.peers.admission.HandleStatusRequest(name, admission.Status{}, admission.Status{State: admission.Member.String(), Incarnation: "1", Kinds: versions})
+		n.peers.admission.HandleStatusRequest(name, admission.Status{}, admission.Status{
+			State: admission.Member.String(), Incarnation: "1", Kinds: versions,
+		})
 		n.peers.setMembers(others)
 	}
 	want("before the membership is known", 0)

@@ -253,7 +253,9 @@ func (n *Node) Remove(ctx context.Context, name string, expectedVersion uint64) 
 
 // changeMembership holds n.membershipMu until the change is committed or abandoned, so that two changes based
 // on the same version cannot both succeed.
-func (n *Node) changeMembership(ctx context.Context, step string, expectedVersion uint64, begin func() raft.IndexFuture) error {
+func (n *Node) changeMembership(
+	ctx context.Context, step string, expectedVersion uint64, begin func() raft.IndexFuture,
+) error {
 	n.membershipMu.Lock()
 	defer n.membershipMu.Unlock()
 	if n.raft.State() != raft.Leader {

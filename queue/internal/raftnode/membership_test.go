@@ -97,7 +97,8 @@ func TestClusterGrowsAndShrinksDespiteCrashes(t *testing.T) {
 		c.mustPropose(acceptCall(100, nil))
 		c.waitForAdmission()
 	}
-	if identity, _, err := disk.ReadIdentity(c.configs[two].Dir); err != nil || identity.Joining || identity.Added || identity.Node != "queue-2" {
+	if identity, _, err := disk.ReadIdentity(c.configs[two].Dir); err != nil || identity.Joining || identity.Added ||
+		identity.Node != "queue-2" {
 		t.Errorf("identified as %+v, %v", identity, err)
 	}
 	c.kill(c.waitForLeader())
@@ -117,7 +118,9 @@ func TestClusterGrowsAndShrinksDespiteCrashes(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		c.changeMembership("removal", func(leader *Node, version uint64) error { return leader.Remove(t.Context(), name, version) })
+		c.changeMembership("removal", func(leader *Node, version uint64) error {
+			return leader.Remove(t.Context(), name, version)
+		})
 	}
 	eventually(t, "removed nodes to be forgotten", func() bool {
 		for _, i := range []int{0, two, four} {
@@ -167,7 +170,8 @@ func TestEmptyDirectoryErrorAdvisesJoinOrRejoin(t *testing.T) {
 	nonMember := c.startJoiner("queue-9")
 	c.kill(nonMember)
 	c.configs[nonMember].Join = false
-	if err := c.startExpectingRefusal(nonMember); !errors.Is(err, ErrLostLog) || !strings.Contains(err.Error(), "QUEUE_JOIN") || strings.Contains(err.Error(), "queue rejoin") {
+	if err := c.startExpectingRefusal(nonMember); !errors.Is(err, ErrLostLog) ||
+		!strings.Contains(err.Error(), "QUEUE_JOIN") || strings.Contains(err.Error(), "queue rejoin") {
 		t.Errorf("a node the cluster does not know: %v", err)
 	}
 
@@ -182,7 +186,8 @@ func TestEmptyDirectoryErrorAdvisesJoinOrRejoin(t *testing.T) {
 	replaceDir(t, first[victim].Dir, "")
 	for _, join := range []bool{true, false} {
 		c.configs[victim].Join = join
-		if err := c.startExpectingRefusal(victim); !errors.Is(err, ErrLostLog) || !strings.Contains(err.Error(), "queue rejoin the-cluster") {
+		if err := c.startExpectingRefusal(victim); !errors.Is(err, ErrLostLog) ||
+			!strings.Contains(err.Error(), "queue rejoin the-cluster") {
 			t.Errorf("a voter that lost its directory, QUEUE_JOIN=%v: %v", join, err)
 		}
 	}
@@ -248,7 +253,8 @@ func TestWipedFirstNodeDetectsClusterFromStatusRequest(t *testing.T) {
 	_, _, stopErr := wipeAndRestartFirstNode(t, func(c *cluster) {
 		for _, other := range c.nodes[1:] {
 			other.peers.withAdmission(func(rules *admission.Node) {
-				_, _ = rules.HandleStatusResponse(c.configs[0].Name, admission.Status{Cluster: "the-cluster"}, admission.Status{Cluster: "another"})
+				_, _ = rules.HandleStatusResponse(c.configs[0].Name, admission.Status{Cluster: "the-cluster"},
+					admission.Status{Cluster: "another"})
 			})
 		}
 	})
@@ -301,7 +307,9 @@ func TestRemovedNodeRecordsAreIgnored(t *testing.T) {
 		return len(c.nodes[leader].Members()) == 2 && len(c.nodes[other].Members()) == 2
 	})
 	removedPeers.mu.Lock()
-	removedPeers.admission.Peers[c.configs[other].Name].Earlier = admission.Progress{Term: math.MaxUint64, Commit: math.MaxUint64}
+	removedPeers.admission.Peers[c.configs[other].Name].Earlier = admission.Progress{
+		Term: math.MaxUint64, Commit: math.MaxUint64,
+	}
 	removedPeers.mu.Unlock()
 	c.kill(other)
 	n := c.start(other)
@@ -328,7 +336,8 @@ func TestForeignNodeStopsOnlyItself(t *testing.T) {
 	}
 	n := c.start(victim)
 	eventually(t, "the others to detect the foreign node", func() bool {
-		return c.nodes[0].gate.CheckOutgoing(raft.ServerID(n.Name())) != nil && c.nodes[1].gate.CheckOutgoing(raft.ServerID(n.Name())) != nil
+		return c.nodes[0].gate.CheckOutgoing(raft.ServerID(n.Name())) != nil &&
+			c.nodes[1].gate.CheckOutgoing(raft.ServerID(n.Name())) != nil
 	})
 	if err := <-n.Done(); !errors.Is(err, ErrForeignDir) {
 		t.Errorf("it stops with %v", err)
@@ -368,7 +377,8 @@ func (c *cluster) restoreFromBackup() {
 		if _, err := file.Seek(0, 0); err != nil {
 			c.t.Fatal(err)
 		}
-		if err := Restore(c.configs[i].Dir, c.configs[i].Name, c.configs[i].Members, backup.Index, backup.Term, file, c.configs[i].Log); err != nil {
+		if err := Restore(c.configs[i].Dir, c.configs[i].Name, c.configs[i].Members, backup.Index, backup.Term, file,
+			c.configs[i].Log); err != nil {
 			c.t.Fatal(err)
 		}
 	}
@@ -447,7 +457,8 @@ func TestCorruptDirectoryCanBeInspectedButNotRecovered(t *testing.T) {
 	c.mustPropose(acceptCall(2, payload))
 	c.kill(0)
 	dir := c.configs[0].Dir
-	if r, err := Inspect(dir, t.TempDir(), testLog(t)); err != nil || len(r.Problems) != 0 || r.State.Installation() != "the-cluster" {
+	if r, err := Inspect(dir, t.TempDir(), testLog(t)); err != nil || len(r.Problems) != 0 ||
+		r.State.Installation() != "the-cluster" {
 		t.Fatalf("intact directory: %+v, %v", r, err)
 	}
 	path := filepath.Join(dir, logstore.BoltFile)

@@ -135,7 +135,8 @@ func Open(config Config) (_ *Node, err error) {
 	if n.snapshots, err = logstore.OpenSnapshotStore(config.Dir, n.checksummed); err != nil {
 		return nil, fmt.Errorf("%w. %s", err, admission.RejoinAdvice(""))
 	}
-	if n.store, err = statestore.Open(filepath.Join(config.Dir, stateDir), n.snapshots.LatestIndex(), n.logStore.PayloadReader()); err != nil {
+	if n.store, err = statestore.Open(filepath.Join(config.Dir, stateDir), n.snapshots.LatestIndex(),
+		n.logStore.PayloadReader()); err != nil {
 		return nil, fmt.Errorf("opening the store: %w. %s", err, admission.RejoinAdvice(""))
 	}
 	closers = append(closers, n.store.Close)

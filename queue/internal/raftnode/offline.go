@@ -71,7 +71,8 @@ func openOffline(dir string, log *slog.Logger) (_ *offlineDir, err error) {
 	if d.snapshots, err = logstore.OpenSnapshotStore(dir, d.checksummed); err != nil {
 		return nil, errors.Join(err, d.logs.Close())
 	}
-	if d.store, err = statestore.Open(filepath.Join(dir, stateDir), d.snapshots.LatestIndex(), d.logs.PayloadReader()); err != nil {
+	if d.store, err = statestore.Open(filepath.Join(dir, stateDir), d.snapshots.LatestIndex(),
+		d.logs.PayloadReader()); err != nil {
 		return nil, errors.Join(fmt.Errorf("opening the store: %w", err), d.logs.Close())
 	}
 	d.snapshots.State = d.store

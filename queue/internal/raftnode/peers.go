@@ -273,7 +273,8 @@ func (p *peers) queryRejectedLeader() (retry bool) {
 		}
 	})
 	if err == nil && next == admission.New {
-		p.node.log.Info("added to a cluster; the leader will fill the data directory", "leader", leader.Name, "cluster", remote.Cluster)
+		p.node.log.Info("added to a cluster; the leader will fill the data directory",
+			"leader", leader.Name, "cluster", remote.Cluster)
 		err = p.node.joinCluster(remote.Cluster)
 	}
 	if err != nil {
@@ -347,10 +348,12 @@ func (p *peers) pollPeerOnce(name string) error {
 	case err != nil:
 		p.node.fail(err)
 	case foreign:
-		p.node.log.Error("member belongs to another cluster and is ignored: restore its own data directory, or have it rejoin",
+		p.node.log.Error(
+			"member belongs to another cluster and is ignored: restore its own data directory, or have it rejoin",
 			"peer", name, "cluster", own.Cluster, "says", remote.Cluster)
 	case skewed:
-		p.node.log.Warn("clocks of two nodes differ: synchronize them. A node whose clock is too far from the others' does not lead",
+		p.node.log.Warn(
+			"clocks of two nodes differ: synchronize them. A node whose clock is too far from the others' does not lead",
 			"peer", name, "skew", skew.String(), "tolerance", clockTolerance.String())
 	}
 	return nil
@@ -375,7 +378,8 @@ func (p *peers) voterWithMostSpace() (name string) {
 				continue
 			}
 			other := rules.Peers[voter]
-			if other != nil && other.Responded && other.LastStatus.State == admission.Member.String() && disk.Level(other.LastStatus.DiskLevel) < disk.HandOver && other.LastStatus.DiskPercent < best {
+			if other != nil && other.Responded && other.LastStatus.State == admission.Member.String() &&
+				disk.Level(other.LastStatus.DiskLevel) < disk.HandOver && other.LastStatus.DiskPercent < best {
 				name, best = voter, other.LastStatus.DiskPercent
 			}
 		}
@@ -387,7 +391,9 @@ func (p *peers) voterWithMostSpace() (name string) {
 // below it. It assumes that this node is below the level, so callers check the local disk first.
 func (p *peers) lacksQuorumBelow(level disk.Level) bool {
 	others, majority := p.otherVoters()
-	full := p.countVoters(func(o *admission.Peer) bool { return o.Responded && disk.Level(o.LastStatus.DiskLevel) >= level })
+	full := p.countVoters(func(o *admission.Peer) bool {
+		return o.Responded && disk.Level(o.LastStatus.DiskLevel) >= level
+	})
 	return len(others)+1-full < majority
 }
 

@@ -59,7 +59,9 @@ func TestMembershipChangesAreNoticedWithoutResync(t *testing.T) {
 		c.changeMembership("removal", func(leader *Node, version uint64) error {
 			return leader.Remove(t.Context(), unreachable.Name, version)
 		})
-		waitForAllNodes("newest encoding", func(n *Node) bool { return hasNewestEncoding(n) && n.Silence(unreachable.Name) == 0 })
+		waitForAllNodes("newest encoding", func(n *Node) bool {
+			return hasNewestEncoding(n) && n.Silence(unreachable.Name) == 0
+		})
 	}
 	waitForAllNodes("member", func(n *Node) bool { return n.peers.state() == admission.Member })
 	addAndRemoveMember() // a single-node leader receives no messages that could wake it

@@ -70,7 +70,10 @@ func runNodeProcess(encoded string) error {
 	if err := json.Unmarshal([]byte(encoded), &config); err != nil {
 		return err
 	}
-	self := Config{Name: config.Name, Members: config.Members, Dir: config.Dir, Log: processLog(), SnapshotEntries: 500, TrailingBytes: 64 << 10, PayloadLogBytes: 256 << 10}
+	self := Config{
+		Name: config.Name, Members: config.Members, Dir: config.Dir, Log: processLog(), SnapshotEntries: 500,
+		TrailingBytes: 64 << 10, PayloadLogBytes: 256 << 10,
+	}
 	if config.DefaultLimits {
 		self.SnapshotEntries, self.TrailingBytes, self.PayloadLogBytes = 0, 0, 0
 	}

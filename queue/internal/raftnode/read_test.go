@@ -17,7 +17,8 @@ func TestReadIsNotConfirmedByEarlierResponses(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 	defer cancel()
-	if err := leader.awaitConfirmation(ctx, leader.Term(), time.Now().Add(time.Hour)); !errors.Is(err, context.DeadlineExceeded) {
+	if err := leader.awaitConfirmation(ctx, leader.Term(), time.Now().Add(time.Hour)); !errors.Is(err,
+		context.DeadlineExceeded) {
 		t.Errorf("confirmed by earlier responses: %v", err)
 	}
 	if err := leader.ReadBarrier(t.Context()); err != nil {

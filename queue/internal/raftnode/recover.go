@@ -49,7 +49,8 @@ func Recover(dir string, self Member, log *slog.Logger) (out *Recovered, err err
 	}
 	machine := recoveryFSM{applier}
 	rc := raftConfig(Config{Name: only.Name, ElectionTimeout: defaultElectionTimeout}, newRaftLogger(log))
-	if err := raft.RecoverCluster(rc, machine, d.checksummed, d.checksummed, d.snapshots, d.transport, toRaftConfiguration([]Member{only})); err != nil {
+	if err := raft.RecoverCluster(rc, machine, d.checksummed, d.checksummed, d.snapshots, d.transport,
+		toRaftConfiguration([]Member{only})); err != nil {
 		return nil, fmt.Errorf("recovering: %w", errors.Join(err, failure))
 	}
 	list, err := d.snapshots.List()

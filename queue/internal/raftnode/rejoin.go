@@ -41,7 +41,10 @@ func PrepareRejoin(dir, name, cluster string) error {
 	}
 	// The identity file is replaced last. If this is interrupted, the directory is rejected as having lost
 	// its log.
-	for _, name := range []string{logstore.BoltFile, logstore.SegmentsDir, logstore.SnapshotFile, logstore.SnapshotFile + ".new", "snapshots", stateDir, peersFile} {
+	for _, name := range []string{
+		logstore.BoltFile, logstore.SegmentsDir, logstore.SnapshotFile, logstore.SnapshotFile + ".new", "snapshots",
+		stateDir, peersFile,
+	} {
 		if err := os.RemoveAll(filepath.Join(dir, name)); err != nil {
 			return fmt.Errorf("removing what is given up: %w", err)
 		}

@@ -135,8 +135,10 @@ func TestAppendRequestSizeIsBounded(t *testing.T) { // not parallel: heavy
 	if entries.Load() < 5*transport.MaxAppendEntries {
 		t.Errorf("no message was long: %d entries at most", entries.Load())
 	}
-	if limit := int64(transport.MaxAppendEntries * raftcmd.MaxEntry); largest.Load() < limit/2 || largest.Load() > limit || entries.Load() > transport.MaxMessageEntries {
-		t.Errorf("largest message: %d entries, %d bytes, limits %d and %d", entries.Load(), largest.Load(), transport.MaxMessageEntries, limit)
+	if limit := int64(transport.MaxAppendEntries * raftcmd.MaxEntry); largest.Load() < limit/2 ||
+		largest.Load() > limit || entries.Load() > transport.MaxMessageEntries {
+		t.Errorf("largest message: %d entries, %d bytes, limits %d and %d",
+			entries.Load(), largest.Load(), transport.MaxMessageEntries, limit)
 	}
 }
 

@@ -25,7 +25,9 @@ func Restore(dir, name string, members []Member, index, term uint64, content io.
 		return fmt.Errorf("making the data directory: %w", err)
 	}
 	// Earlier releases had a "snapshots" directory.
-	for _, left := range []string{logstore.BoltFile, disk.IdentityFile, logstore.SnapshotFile, "snapshots", logstore.SegmentsDir, stateDir, peersFile} {
+	for _, left := range []string{
+		logstore.BoltFile, disk.IdentityFile, logstore.SnapshotFile, "snapshots", logstore.SegmentsDir, stateDir, peersFile,
+	} {
 		if _, err := os.Stat(filepath.Join(dir, left)); !errors.Is(err, os.ErrNotExist) {
 			return fmt.Errorf("%s has %s: %w", dir, left, errors.Join(ErrHasState, err))
 		}

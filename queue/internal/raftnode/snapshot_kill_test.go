@@ -60,8 +60,13 @@ func TestNodesAreKilledWhileTheyMakeAndRestoreSnapshots(t *testing.T) {
 		follower.start()
 		began := time.Now()
 		var target uint64
-		testkit.Eventually(t, time.Minute, "index to be reached", func() bool { target = appliedIndex(waitForLeaderProcess(t, nodes)); return target > 0 })
-		testkit.Eventually(t, time.Minute, fmt.Sprintf("node that has caught up in round %d", round), func() bool { return appliedIndex(follower) >= target })
+		testkit.Eventually(t, time.Minute, "index to be reached", func() bool {
+			target = appliedIndex(waitForLeaderProcess(t, nodes))
+			return target > 0
+		})
+		testkit.Eventually(t, time.Minute, fmt.Sprintf("node that has caught up in round %d", round), func() bool {
+			return appliedIndex(follower) >= target
+		})
 		slowest = max(slowest, time.Since(began))
 		countRestore(follower)
 		waitForWrites("writes before the leader is killed", 100+random.IntN(1000), time.Minute)

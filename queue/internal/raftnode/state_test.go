@@ -67,7 +67,8 @@ func TestMissingStateOrCorruptRecordIsRejectedAfterCompaction(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := errors.Join(os.RemoveAll(filepath.Join(dir, "state")), os.Rename(kept, filepath.Join(dir, "state"))); err != nil {
+	if err := errors.Join(os.RemoveAll(filepath.Join(dir, "state")),
+		os.Rename(kept, filepath.Join(dir, "state"))); err != nil {
 		t.Fatal(err)
 	}
 	for at := range record {

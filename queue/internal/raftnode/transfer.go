@@ -24,7 +24,8 @@ func (n *Node) TransferTo(ctx context.Context, name string) error {
 		return n.notLeaderError()
 	}
 	if skew := n.SkewedClocks()[name]; skew != 0 {
-		return fmt.Errorf("%s cannot lead: its clock is off by %s. Synchronize the clocks first", name, skew.Round(time.Second))
+		return fmt.Errorf("%s cannot lead: its clock is off by %s. Synchronize the clocks first",
+			name, skew.Round(time.Second))
 	}
 	return n.transferLeadership(ctx, name)
 }

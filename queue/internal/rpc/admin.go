@@ -110,10 +110,13 @@ var _ wireconnect.AdminServiceHandler = (*Admin)(nil)
 func NewAdmin(c AdminConfig) *Admin { return &Admin{c} }
 
 // Node describes this node.
-func (a *Admin) Node(context.Context, *connect.Request[wire.NodeRequest]) (*connect.Response[wire.NodeResponse], error) {
+func (a *Admin) Node(
+	context.Context, *connect.Request[wire.NodeRequest],
+) (*connect.Response[wire.NodeResponse], error) {
 	m := a.config.Cluster.Membership()
 	resp := &wire.NodeResponse{
-		Cluster: a.config.Node.Cluster(), ConfigurationVersion: m.Version, ConfigurationPending: m.Pending, Leading: m.Leading,
+		Cluster: a.config.Node.Cluster(), ConfigurationVersion: m.Version, ConfigurationPending: m.Pending,
+		Leading:       m.Leading,
 		LastContactMs: m.LastContact.Milliseconds(), Version: a.config.Version,
 	}
 	if m.LastContact < 0 {
@@ -128,7 +131,9 @@ func (a *Admin) Node(context.Context, *connect.Request[wire.NodeRequest]) (*conn
 }
 
 // AddMember adds a non-voter.
-func (a *Admin) AddMember(ctx context.Context, r *connect.Request[wire.AddMemberRequest]) (*connect.Response[wire.ChangeResponse], error) {
+func (a *Admin) AddMember(
+	ctx context.Context, r *connect.Request[wire.AddMemberRequest],
+) (*connect.Response[wire.ChangeResponse], error) {
 	requested, m := r.Msg.GetMember(), a.config.Cluster.Membership()
 	if !m.Leading {
 		return nil, a.config.NotLeader()
@@ -141,13 +146,16 @@ func (a *Admin) AddMember(ctx context.Context, r *connect.Request[wire.AddMember
 		case x.GetName() == requested.GetName() && x.GetRaftAddress() == requested.GetRaftAddress():
 			return unchangedResponse(m)
 		case x.GetName() == requested.GetName():
-			return nil, connect.NewError(connect.CodeFailedPrecondition, fmt.Errorf("%s is a member at %s: a node in another place needs another name", x.GetName(), x.GetRaftAddress()))
+			return nil, connect.NewError(connect.CodeFailedPrecondition,
+				fmt.Errorf("%s is a member at %s: a node in another place needs another name", x.GetName(), x.GetRaftAddress()))
 		case x.GetRaftAddress() == requested.GetRaftAddress():
-			return nil, connect.NewError(connect.CodeFailedPrecondition, fmt.Errorf("%s is the address of %s", x.GetRaftAddress(), x.GetName()))
+			return nil, connect.NewError(connect.CodeFailedPrecondition,
+				fmt.Errorf("%s is the address of %s", x.GetRaftAddress(), x.GetName()))
 		}
 	}
 	if len(m.Members) >= maxMembers {
-		return nil, connect.NewError(connect.CodeFailedPrecondition, fmt.Errorf("there are %d members; no more than %d are of use", len(m.Members), maxMembers))
+		return nil, connect.NewError(connect.CodeFailedPrecondition,
+			fmt.Errorf("there are %d members; no more than %d are of use", len(m.Members), maxMembers))
 	}
 	return a.applyChange(ctx, Change{Kind: Add, Member: requested, Version: r.Msg.GetConfigurationVersion()})
 }
@@ -166,7 +174,9 @@ func validateMember(m *wire.Member) error {
 }
 
 // PromoteMember gives a non-voter its vote once it has caught up.
-func (a *Admin) PromoteMember(ctx context.Context, r *connect.Request[wire.PromoteMemberRequest]) (*connect.Response[wire.ChangeResponse], error) {
+func (a *Admin) PromoteMember(
+	ctx context.Context, r *connect.Request[wire.PromoteMemberRequest],
+) (*connect.Response[wire.ChangeResponse], error) {
 	m := a.config.Cluster.Membership()
 	if !m.Leading {
 		return nil, a.config.NotLeader()
@@ -230,7 +240,9 @@ func (a *Admin) queryMember(ctx context.Context, member *wire.Member) (*wire.Clu
 
 // RemoveMember removes a member. Unless forced, it refuses if the remaining voters would have no live
 // majority.
-func (a *Admin) RemoveMember(ctx context.Context, r *connect.Request[wire.RemoveMemberRequest]) (*connect.Response[wire.ChangeResponse], error) {
+func (a *Admin) RemoveMember(
+	ctx context.Context, r *connect.Request[wire.RemoveMemberRequest],
+) (*connect.Response[wire.ChangeResponse], error) {
 	m := a.config.Cluster.Membership()
 	if !m.Leading {
 		return nil, a.config.NotLeader()
@@ -240,7 +252,8 @@ func (a *Admin) RemoveMember(ctx context.Context, r *connect.Request[wire.Remove
 	case member == nil:
 		return unchangedResponse(m)
 	case member.GetName() == a.config.Name:
-		return nil, connect.NewError(connect.CodeFailedPrecondition, fmt.Errorf("%s leads: hand the leadership over first (queue transfer)", a.config.Name))
+		return nil, connect.NewError(connect.CodeFailedPrecondition,
+			fmt.Errorf("%s leads: hand the leadership over first (queue transfer)", a.config.Name))
 	}
 	if member.GetVoter() && !r.Msg.GetForce() {
 		if err := a.checkQuorumWithout(ctx, m.Members, member.GetName()); err != nil {
@@ -270,11 +283,14 @@ func (a *Admin) checkQuorumWithout(ctx context.Context, members []*wire.Member, 
 	if alive > voters/2 {
 		return nil
 	}
-	return fmt.Errorf("without %s only %d of %d voters would be alive: %w", without, alive, voters, errors.Join(unreachable...))
+	return fmt.Errorf("without %s only %d of %d voters would be alive: %w",
+		without, alive, voters, errors.Join(unreachable...))
 }
 
 // Transfer transfers the leadership to another voter.
-func (a *Admin) Transfer(ctx context.Context, r *connect.Request[wire.TransferRequest]) (*connect.Response[wire.TransferResponse], error) {
+func (a *Admin) Transfer(
+	ctx context.Context, r *connect.Request[wire.TransferRequest],
+) (*connect.Response[wire.TransferResponse], error) {
 	m, to := a.config.Cluster.Membership(), r.Msg.GetTo()
 	if !m.Leading {
 		return nil, a.config.NotLeader()
@@ -295,7 +311,9 @@ func (a *Admin) Transfer(ctx context.Context, r *connect.Request[wire.TransferRe
 }
 
 // Backup streams a snapshot of the state: a header, the data, and its SHA-256.
-func (a *Admin) Backup(ctx context.Context, _ *connect.Request[wire.BackupRequest], out *connect.ServerStream[wire.BackupResponse]) error {
+func (a *Admin) Backup(
+	ctx context.Context, _ *connect.Request[wire.BackupRequest], out *connect.ServerStream[wire.BackupResponse],
+) error {
 	state, err := a.config.Cluster.Backup(ctx)
 	if err != nil {
 		return a.toRPCError(err)
@@ -331,7 +349,8 @@ func (a *Admin) Backup(ctx context.Context, _ *connect.Request[wire.BackupReques
 
 func (a *Admin) applyChange(ctx context.Context, c Change) (*connect.Response[wire.ChangeResponse], error) {
 	if c.Version == 0 {
-		return nil, connect.NewError(connect.CodeInvalidArgument, errors.New("configuration_version is needed: a change says what it was decided on"))
+		return nil, connect.NewError(connect.CodeInvalidArgument,
+			errors.New("configuration_version is needed: a change says what it was decided on"))
 	}
 	ctx, cancel := context.WithTimeout(ctx, membershipChangeTimeout)
 	defer cancel()

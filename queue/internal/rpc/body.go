@@ -30,11 +30,13 @@ func (b *submission) putPart(p *wire.PutPart, i int) {
 		return
 	}
 	part := raftcmd.PutPart{
-		ID: id, Session: p.GetSession(), Number: p.GetNumber(), Data: p.GetData(), MaxBytes: b.server.config.MaxUploadBytes, MaxUploads: maxUploads,
+		ID: id, Session: p.GetSession(), Number: p.GetNumber(), Data: p.GetData(), MaxBytes: b.server.config.MaxUploadBytes,
+		MaxUploads: maxUploads,
 	}
 	if c := &b.server.config; p.GetCallerKind() == wire.CallerKind_CALLER_KIND_OUTSIDE {
 		// Apply the quota, or anonymous callers could block all uploads with bodies that they never finish.
-		part.MaxBytes, part.MaxUploads = cmp.Or(c.quotaOf(part.MaxBytes), part.MaxBytes), cmp.Or(c.quotaOf(part.MaxUploads), part.MaxUploads)
+		part.MaxBytes, part.MaxUploads = cmp.Or(c.quotaOf(part.MaxBytes), part.MaxBytes), cmp.Or(c.quotaOf(part.MaxUploads),
+			part.MaxUploads)
 	}
 	b.addCommand(part, commandOrigin{first: i, count: 1})
 }
@@ -51,7 +53,8 @@ func (b *submission) dropUpload(d *wire.DropUpload, i int) {
 	}
 }
 
-var errAttemptNotRunning = connect.NewError(connect.CodeNotFound, errors.New("no try of this call with this fence is under way, or it has no body of its own"))
+var errAttemptNotRunning = connect.NewError(connect.CodeNotFound,
+	errors.New("no try of this call with this fence is under way, or it has no body of its own"))
 
 // ReadPayload streams the body of a running attempt. It reads a part only after sending the previous one, so
 // only one is in memory however slow the function is. The stream fails when the attempt ends.
@@ -59,7 +62,8 @@ var errAttemptNotRunning = connect.NewError(connect.CodeNotFound, errors.New("no
 // No read barrier is needed: if the fence matches, this node has applied the attempt's grant, and a body
 // never changes.
 func (s *Server) ReadPayload(
-	ctx context.Context, r *connect.Request[wire.ReadPayloadRequest], stream *connect.ServerStream[wire.ReadPayloadResponse],
+	ctx context.Context, r *connect.Request[wire.ReadPayloadRequest],
+	stream *connect.ServerStream[wire.ReadPayloadResponse],
 ) error {
 	id, err := parseCallID(r.Msg.GetId())
 	if err != nil {
@@ -74,7 +78,8 @@ func (s *Server) ReadPayload(
 	}
 	offset := r.Msg.GetOffset()
 	if offset >= body.Size {
-		return connect.NewError(connect.CodeInvalidArgument, fmt.Errorf("offset %d is behind the body's %d bytes", offset, body.Size))
+		return connect.NewError(connect.CodeInvalidArgument,
+			fmt.Errorf("offset %d is behind the body's %d bytes", offset, body.Size))
 	}
 	skip := offset % uint64(body.PartSize)
 	for n := uint32(offset / uint64(body.PartSize)); n < body.Parts; n++ {
@@ -87,7 +92,8 @@ func (s *Server) ReadPayload(
 				return errAttemptNotRunning
 			}
 			s.config.Log.Error("reading a part of a stored body failed", "id", id.String(), "part", n, "err", err)
-			return connect.NewError(connect.CodeInternal, errors.New("a part of the body cannot be read; the reason is in the log of this node"))
+			return connect.NewError(connect.CodeInternal,
+				errors.New("a part of the body cannot be read; the reason is in the log of this node"))
 		}
 		if skip >= uint64(len(data)) {
 			return connect.NewError(connect.CodeInternal, fmt.Errorf("part %d has %d bytes, too few", n, len(data)))

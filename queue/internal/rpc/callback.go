@@ -72,7 +72,8 @@ func (s *Server) buildJobCallback(ctx context.Context, final *wire.JobRun) (*wir
 		return nil, fmt.Errorf("encode a run's status: %w", err)
 	}
 	payload, err := proto.Marshal(&wire.StoredRequest{
-		Method: "POST", Path: target.path, Body: body, Headers: []*wire.Header{{Name: "Content-Type", Values: []string{"application/json"}}},
+		Method: "POST", Path: target.path, Body: body,
+		Headers: []*wire.Header{{Name: "Content-Type", Values: []string{"application/json"}}},
 	})
 	if err != nil {
 		return nil, fmt.Errorf("encode the call that tells of a run: %w", err)
@@ -131,5 +132,6 @@ func (s *Server) resolveCallbackFunction(w callbackTarget) (name string, err err
 			}
 		}
 	}
-	return "", fmt.Errorf("%s names %s, and there is no such function that this job may call", job.AnnotationCallbackFunction, w.function)
+	return "", fmt.Errorf("%s names %s, and there is no such function that this job may call",
+		job.AnnotationCallbackFunction, w.function)
 }

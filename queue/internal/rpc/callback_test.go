@@ -38,17 +38,24 @@ func TestNewLeaderWaitsForStateBeforeBuildingJobCallback(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if results, _, _ := committed.Apply(index, raftcmd.Batch{NowUnixMs: 1, Commands: []raftcmd.Command{c}}); results[0].Code != fsm.OK {
+			if results, _, _ := committed.Apply(index,
+				raftcmd.Batch{NowUnixMs: 1, Commands: []raftcmd.Command{c}}); results[0].Code != fsm.OK {
 				t.Fatal(results[0])
 			}
 		}
 		id := raftcmd.ID{1}
-		catalog := newJobCatalog(t, map[string]job.Configuration{"write": {Image: "img:1", JobCallbackFunction: "notify/ended"}})
+		catalog := newJobCatalog(t, map[string]job.Configuration{
+			"write": {Image: "img:1", JobCallbackFunction: "notify/ended"},
+		})
 		apply(1, &wire.JobChange{Change: &wire.JobChange_Configure{Configure: catalog}})
-		apply(2, &wire.JobChange{Change: &wire.JobChange_Submit{Submit: &wire.JobSubmit{Id: id[:], Job: "write", Request: []byte(`{}`)}}})
+		apply(2, &wire.JobChange{
+			Change: &wire.JobChange_Submit{Submit: &wire.JobSubmit{Id: id[:], Job: "write", Request: []byte(`{}`)}},
+		})
 
 		functions := table.New()
-		s := &Server{config: Config{Node: &newLeaderNode{machine: fsm.New(jobfsm.Kind), committed: committed}, Table: functions}}
+		s := &Server{
+			config: Config{Node: &newLeaderNode{machine: fsm.New(jobfsm.Kind), committed: committed}, Table: functions},
+		}
 		go func() {
 			time.Sleep(time.Second) // fake time; the function table arrives late
 			functions.Apply(&wire.FunctionRecord{Name: "notify", Version: &wire.Version{Epoch: 1, Seq: 1}})

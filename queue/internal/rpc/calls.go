@@ -21,7 +21,9 @@ import (
 const cancelBatchSize = 5000
 
 // Unfinished lists unfinished calls, oldest first.
-func (l leaderAPI) ListUnfinished(ctx context.Context, selection fsm.Selection, page httpapi.Page) ([]*wire.Call, error) {
+func (l leaderAPI) ListUnfinished(
+	ctx context.Context, selection fsm.Selection, page httpapi.Page,
+) ([]*wire.Call, error) {
 	return l.listPage(ctx, func(m *fsm.Machine) ([]fsm.Call, bool) {
 		last, found := m.Call(page.After)
 		if !found && page.After != (raftcmd.ID{}) {
@@ -34,7 +36,9 @@ func (l leaderAPI) ListUnfinished(ctx context.Context, selection fsm.Selection, 
 
 // listPage describes the calls that choose returns. choose reports found as false if the page's cursor is
 // unknown.
-func (l leaderAPI) listPage(ctx context.Context, choose func(*fsm.Machine) (_ []fsm.Call, found bool)) ([]*wire.Call, error) {
+func (l leaderAPI) listPage(
+	ctx context.Context, choose func(*fsm.Machine) (_ []fsm.Call, found bool),
+) ([]*wire.Call, error) {
 	var calls []fsm.Call
 	var found bool
 	if err := l.Read(ctx, func(m *fsm.Machine) { calls, found = choose(m) }); err != nil {
@@ -50,7 +54,8 @@ func (l leaderAPI) listPage(ctx context.Context, choose func(*fsm.Machine) (_ []
 // number. A call whose attempt starts in the meantime is not canceled.
 func (l leaderAPI) CancelWaiting(ctx context.Context, selection fsm.Selection, which httpapi.Page) (uint64, error) {
 	if selection.Function == "" || slices.Contains(selection.States, fsm.Running) {
-		return 0, connect.NewError(connect.CodeInvalidArgument, errors.New("only calls of one function that wait can be cancelled"))
+		return 0, connect.NewError(connect.CodeInvalidArgument,
+			errors.New("only calls of one function that wait can be cancelled"))
 	}
 	if selection.States == nil {
 		selection.States = []fsm.State{fsm.Queued, fsm.Waiting}
@@ -106,7 +111,9 @@ func (l leaderAPI) CancelWaiting(ctx context.Context, selection fsm.Selection, w
 // runInBatches calls step until it reports no more work, and returns the sum of its counts. The error
 // redirects to the leader only if nothing has been proposed yet, so that a client never repeats partial work
 // unknowingly.
-func (s *Server) runInBatches(ctx context.Context, step func(context.Context) (done uint64, more bool, err error)) (count uint64, err error) {
+func (s *Server) runInBatches(
+	ctx context.Context, step func(context.Context) (done uint64, more bool, err error),
+) (count uint64, err error) {
 	for {
 		bounded, cancel := context.WithTimeout(ctx, requestTimeout)
 		done, more, err := step(bounded)
@@ -116,10 +123,12 @@ func (s *Server) runInBatches(ctx context.Context, step func(context.Context) (d
 		case err == nil && !more:
 			return count, nil
 		case err == nil:
-		case count == 0 && !errors.Is(err, ErrUnknown) && !errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, context.Canceled):
+		case count == 0 && !errors.Is(err, ErrUnknown) && !errors.Is(err, context.DeadlineExceeded) &&
+			!errors.Is(err, context.Canceled):
 			return 0, s.toRPCError(err)
 		default:
-			return 0, connect.NewError(connect.CodeAborted, fmt.Errorf("%d calls were dealt with, and perhaps more: %w", count, err))
+			return 0, connect.NewError(connect.CodeAborted,
+				fmt.Errorf("%d calls were dealt with, and perhaps more: %w", count, err))
 		}
 	}
 }

@@ -47,12 +47,16 @@ func (l leaderAPI) ListDeadLetters(ctx context.Context, function string, page ht
 
 // RedriveDead puts the dead letter id back into the queue, or all of the function's if id is zero.
 func (l leaderAPI) RedriveDead(ctx context.Context, function string, id raftcmd.ID) (uint64, error) {
-	return l.applyToDeadLetters(ctx, function, id, func(d raftcmd.DeadLetterSelector) raftcmd.Command { return raftcmd.Redrive{DeadLetterSelector: d} })
+	return l.applyToDeadLetters(ctx, function, id, func(d raftcmd.DeadLetterSelector) raftcmd.Command {
+		return raftcmd.Redrive{DeadLetterSelector: d}
+	})
 }
 
 // PurgeDead deletes the dead letter id, or all of the function's if id is zero.
 func (l leaderAPI) PurgeDead(ctx context.Context, function string, id raftcmd.ID) (uint64, error) {
-	return l.applyToDeadLetters(ctx, function, id, func(d raftcmd.DeadLetterSelector) raftcmd.Command { return raftcmd.Purge{DeadLetterSelector: d} })
+	return l.applyToDeadLetters(ctx, function, id, func(d raftcmd.DeadLetterSelector) raftcmd.Command {
+		return raftcmd.Purge{DeadLetterSelector: d}
+	})
 }
 
 // applyToDeadLetters proposes commands in batches until all selected calls that are dead now have been
@@ -61,7 +65,8 @@ func (s *Server) applyToDeadLetters(
 	ctx context.Context, function string, id raftcmd.ID, newCommand func(raftcmd.DeadLetterSelector) raftcmd.Command,
 ) (count uint64, err error) {
 	if function == "" || len(function) > maxName {
-		return 0, connect.NewError(connect.CodeInvalidArgument, fmt.Errorf("function has %d bytes, 1 to %d are allowed", len(function), maxName))
+		return 0, connect.NewError(connect.CodeInvalidArgument,
+			fmt.Errorf("function has %d bytes, 1 to %d are allowed", len(function), maxName))
 	}
 	which := raftcmd.DeadLetterSelector{ID: id, Limit: deadLetterBatchSize}
 	return s.runInBatches(ctx, func(ctx context.Context) (done uint64, more bool, err error) {

@@ -35,15 +35,19 @@ var _ wireconnect.JobServiceHandler = (*Server)(nil)
 
 // Change applies a batch of changes to jobs. Edges submit and cancel runs, and put and drop schedules.
 // Scalers make all other changes.
-func (s *Server) Change(ctx context.Context, r *connect.Request[wire.JobChangeRequest]) (*connect.Response[wire.JobChangeResponse], error) {
+func (s *Server) Change(
+	ctx context.Context, r *connect.Request[wire.JobChangeRequest],
+) (*connect.Response[wire.JobChangeResponse], error) {
 	role := serve.Role(ctx)
 	changes := r.Msg.GetChanges()
 	if len(changes) == 0 || len(changes) > wire.MaxBatchOps {
-		return nil, connect.NewError(connect.CodeInvalidArgument, fmt.Errorf("a request has 1 to %d changes", wire.MaxBatchOps))
+		return nil, connect.NewError(connect.CodeInvalidArgument,
+			fmt.Errorf("a request has 1 to %d changes", wire.MaxBatchOps))
 	}
 	for _, change := range changes {
 		if required := roleOfJobChange(change); required != role {
-			return nil, connect.NewError(connect.CodePermissionDenied, fmt.Errorf("role %s may not ask for %T", role, change.GetChange()))
+			return nil, connect.NewError(connect.CodePermissionDenied,
+				fmt.Errorf("role %s may not ask for %T", role, change.GetChange()))
 		}
 	}
 	if role == RoleEdge {
@@ -79,7 +83,9 @@ func (s *Server) Change(ctx context.Context, r *connect.Request[wire.JobChangeRe
 			return nil, s.toRPCError(err)
 		}
 		for i, result := range applied {
-			results[changeIndexes[i]] = &wire.OpResult{Code: toWireCode(result.Code), Detail: result.Detail, Repeated: result.Repeated, Id: result.ID[:]}
+			results[changeIndexes[i]] = &wire.OpResult{
+				Code: toWireCode(result.Code), Detail: result.Detail, Repeated: result.Repeated, Id: result.ID[:],
+			}
 		}
 	}
 	return connect.NewResponse(&wire.JobChangeResponse{Results: results}), nil
@@ -112,7 +118,8 @@ func (s *Server) admitJobChange(ctx context.Context, change *wire.JobChange) (re
 			return refusalf(wire.Code_CODE_NOT_FOUND, "there is no such run"), nil
 		}
 		change.Cancel.Callback, err = s.buildJobCallback(ctx, &wire.JobRun{
-			Id: change.Cancel.GetId(), State: wire.JobRunState_JOB_RUN_STATE_CANCELLED, Detail: jobfsm.DetailCancelledWhileQueued,
+			Id: change.Cancel.GetId(), State: wire.JobRunState_JOB_RUN_STATE_CANCELLED,
+			Detail: jobfsm.DetailCancelledWhileQueued,
 		})
 	case *wire.JobChange_Report:
 		change.Report.Callback = nil
@@ -131,7 +138,8 @@ func (s *Server) admitJobChange(ctx context.Context, change *wire.JobChange) (re
 
 func (s *Server) admitSubmit(submit *wire.JobSubmit) (refused *wire.OpResult) {
 	if len(submit.GetRequest()) > job.MaxRequest {
-		return refusalf(wire.Code_CODE_TOO_LARGE, "the request has %d bytes, the limit is %d", len(submit.GetRequest()), job.MaxRequest)
+		return refusalf(wire.Code_CODE_TOO_LARGE, "the request has %d bytes, the limit is %d",
+			len(submit.GetRequest()), job.MaxRequest)
 	}
 	request, err := job.ParseRequest(submit.GetRequest())
 	if err != nil {
@@ -151,7 +159,9 @@ func (s *Server) admitSubmit(submit *wire.JobSubmit) (refused *wire.OpResult) {
 
 // admitRun checks a request against the job's configuration and the quotas. On success, it replaces
 // submit.Request with the resulting run.
-func (s *Server) admitRun(catalog *wire.JobConfigure, submit *wire.JobSubmit, request job.Request, caller job.Caller) (refused *wire.OpResult) {
+func (s *Server) admitRun(
+	catalog *wire.JobConfigure, submit *wire.JobSubmit, request job.Request, caller job.Caller,
+) (refused *wire.OpResult) {
 	name, _, run, refused := buildRun(catalog, submit.GetJob(), request, caller)
 	if refused != nil {
 		return refused
@@ -168,7 +178,8 @@ func (s *Server) admitRun(catalog *wire.JobConfigure, submit *wire.JobSubmit, re
 	return nil
 }
 
-const olderNodeDetail = "a queue node runs an older release, which knows no jobs. They work when all queue nodes are upgraded"
+const olderNodeDetail = "a queue node runs an older release, which knows no jobs. " +
+	"They work when all queue nodes are upgraded"
 
 // jobCatalog returns the job configurations that the leading scaler has published, or nil if it has not yet.
 func (s *Server) jobCatalog() (catalog *wire.JobConfigure) {
@@ -201,7 +212,8 @@ func (s *Server) usableJobCatalog() (catalog *wire.JobConfigure, refused *wire.O
 	case s.config.Node.KindVersion(jobfsm.Kind.Name) == 0:
 		return nil, refusalf(wire.Code_CODE_UNAVAILABLE, olderNodeDetail)
 	case catalog == nil:
-		return nil, refusalf(wire.Code_CODE_UNAVAILABLE, "no scaler has said yet which jobs there are; try again in some seconds")
+		return nil, refusalf(wire.Code_CODE_UNAVAILABLE,
+			"no scaler has said yet which jobs there are; try again in some seconds")
 	case catalog.GetUnavailable() != "":
 		return nil, refusalf(wire.Code_CODE_UNAVAILABLE, "%s", catalog.GetUnavailable())
 	}
@@ -210,7 +222,9 @@ func (s *Server) usableJobCatalog() (catalog *wire.JobConfigure, refused *wire.O
 
 // buildRun combines a request with the job's configuration. It returns the configuration's name, the
 // configuration and the run, or a refusal.
-func buildRun(catalog *wire.JobConfigure, requestedName string, request job.Request, caller job.Caller) (name string, c job.Configuration, run job.Run, refused *wire.OpResult) {
+func buildRun(
+	catalog *wire.JobConfigure, requestedName string, request job.Request, caller job.Caller,
+) (name string, c job.Configuration, run job.Run, refused *wire.OpResult) {
 	name, c, err := parseJobConfig(catalog, requestedName)
 	if err != nil {
 		return "", c, run, refusalf(wire.Code_CODE_NOT_FOUND, "%v", err)
@@ -246,7 +260,8 @@ func findJobConfig(catalog *wire.JobConfigure, name string) *wire.JobConfigurati
 func parseJobConfig(catalog *wire.JobConfigure, name string) (string, job.Configuration, error) {
 	jobConfig := findJobConfig(catalog, name)
 	if jobConfig == nil {
-		return "", job.Configuration{}, fmt.Errorf("there is no job %s, and no configuration %q for all others", name, job.Default)
+		return "", job.Configuration{}, fmt.Errorf("there is no job %s, and no configuration %q for all others",
+			name, job.Default)
 	}
 	var configuration job.Configuration
 	if err := json.Unmarshal(jobConfig.GetConfiguration(), &configuration); err != nil {
@@ -277,9 +292,15 @@ func (s *Server) checkRunQuota(name string, kind wire.CallerKind) *wire.OpResult
 	case all >= maxRuns:
 		return refusalf(wire.Code_CODE_FULL, "%d runs have not ended, the limit is %d", all, maxRuns)
 	case ofJob >= quota:
-		return &wire.OpResult{Code: wire.Code_CODE_FULL, Reason: wire.Reason_REASON_FUNCTION, Detail: fmt.Sprintf("%d runs of job %s have not ended, the limit is %d", ofJob, name, quota)}
+		return &wire.OpResult{
+			Code: wire.Code_CODE_FULL, Reason: wire.Reason_REASON_FUNCTION,
+			Detail: fmt.Sprintf("%d runs of job %s have not ended, the limit is %d", ofJob, name, quota),
+		}
 	case kind == wire.CallerKind_CALLER_KIND_OUTSIDE && outside >= quota:
-		return &wire.OpResult{Code: wire.Code_CODE_FULL, Reason: wire.Reason_REASON_OUTSIDE, Detail: fmt.Sprintf("%d runs of callers from outside without a key have not ended, the limit is %d", outside, quota)}
+		return &wire.OpResult{
+			Code: wire.Code_CODE_FULL, Reason: wire.Reason_REASON_OUTSIDE,
+			Detail: fmt.Sprintf("%d runs of callers from outside without a key have not ended, the limit is %d", outside, quota),
+		}
 	}
 	return nil
 }
@@ -298,7 +319,9 @@ func (s *Server) canSeeRun(id []byte, name string, caller principal) (found bool
 
 // GetRun returns one run. If the request has a wait time, it responds when the run has finished or the time
 // is up.
-func (s *Server) GetRun(ctx context.Context, r *connect.Request[wire.GetJobRunRequest]) (*connect.Response[wire.GetJobRunResponse], error) {
+func (s *Server) GetRun(
+	ctx context.Context, r *connect.Request[wire.GetJobRunRequest],
+) (*connect.Response[wire.GetJobRunResponse], error) {
 	if len(r.Msg.GetId()) != len(raftcmd.ID{}) {
 		return nil, connect.NewError(connect.CodeInvalidArgument, errors.New("id must have 16 bytes"))
 	}
@@ -307,7 +330,8 @@ func (s *Server) GetRun(ctx context.Context, r *connect.Request[wire.GetJobRunRe
 	err := s.longPoll(ctx, id, r.Msg.GetWaitMs(), func() (finished bool, err error) {
 		err = s.readJobs(ctx, func(state *jobfsm.State) {
 			run = nil
-			if known := state.Run(id); known != nil && visibleJobName(state.Configured(), r.Msg.GetJob(), principalOf(r.Msg)) == known.GetJob() {
+			if known := state.Run(id); known != nil && visibleJobName(state.Configured(), r.Msg.GetJob(),
+				principalOf(r.Msg)) == known.GetJob() {
 				run = runSummary(known)
 			}
 		})
@@ -348,8 +372,10 @@ func runSummary(run *wire.JobRun) *wire.JobRun {
 		return nil
 	}
 	return &wire.JobRun{
-		Id: run.GetId(), Job: run.GetJob(), State: run.GetState(), Place: run.GetPlace(), QueuedUnixMs: run.GetQueuedUnixMs(), BegunUnixMs: run.GetBegunUnixMs(),
-		EndedUnixMs: run.GetEndedUnixMs(), Attempts: run.GetAttempts(), ExitCode: run.GetExitCode(), Detail: run.GetDetail(), Cancel: run.GetCancel(), OutputSeq: run.GetOutputSeq(),
+		Id: run.GetId(), Job: run.GetJob(), State: run.GetState(), Place: run.GetPlace(),
+		QueuedUnixMs: run.GetQueuedUnixMs(), BegunUnixMs: run.GetBegunUnixMs(),
+		EndedUnixMs: run.GetEndedUnixMs(), Attempts: run.GetAttempts(), ExitCode: run.GetExitCode(),
+		Detail: run.GetDetail(), Cancel: run.GetCancel(), OutputSeq: run.GetOutputSeq(),
 	}
 }
 
@@ -364,7 +390,9 @@ func runSummaries(runs []*wire.JobRun) []*wire.JobRun {
 
 // ListRuns lists the runs of a job: first the started and finished ones, newest first, then the queued ones,
 // oldest first.
-func (s *Server) ListRuns(ctx context.Context, r *connect.Request[wire.ListJobRunsRequest]) (*connect.Response[wire.ListJobRunsResponse], error) {
+func (s *Server) ListRuns(
+	ctx context.Context, r *connect.Request[wire.ListJobRunsRequest],
+) (*connect.Response[wire.ListJobRunsResponse], error) {
 	limit := int(min(r.Msg.GetLimit(), maxListedRuns))
 	if limit == 0 {
 		limit = defaultListedRuns
@@ -379,7 +407,8 @@ func (s *Server) ListRuns(ctx context.Context, r *connect.Request[wire.ListJobRu
 		}
 		past := slices.Concat(lastN(j.Active, limit), lastN(j.Finished, limit))
 		slices.SortFunc(past, func(a, b *wire.JobRun) int { return compareRunOrder(b, a) })
-		resp.Runs, resp.Queued = runSummaries(slices.Concat(past[:min(limit, len(past))], j.Queued[:min(limit, len(j.Queued))])), uint64(len(j.Queued))
+		resp.Runs = runSummaries(slices.Concat(past[:min(limit, len(past))], j.Queued[:min(limit, len(j.Queued))]))
+		resp.Queued = uint64(len(j.Queued))
 	})
 	if err != nil {
 		return nil, s.toRPCError(err)
@@ -392,7 +421,9 @@ func compareRunOrder(a, b *wire.JobRun) int { return cmp.Compare(a.GetPlace(), b
 func lastN(list []*wire.JobRun, n int) []*wire.JobRun { return list[max(0, len(list)-n):] }
 
 // ListJobs lists the jobs that can be run.
-func (s *Server) ListJobs(ctx context.Context, r *connect.Request[wire.ListJobsRequest]) (*connect.Response[wire.ListJobsResponse], error) {
+func (s *Server) ListJobs(
+	ctx context.Context, r *connect.Request[wire.ListJobsRequest],
+) (*connect.Response[wire.ListJobsResponse], error) {
 	resp := &wire.ListJobsResponse{}
 	var catalog *wire.JobConfigure
 	err := s.readJobs(ctx, func(state *jobfsm.State) {
@@ -429,7 +460,8 @@ func (s *Server) ListJobs(ctx context.Context, r *connect.Request[wire.ListJobsR
 		if err != nil {
 			original := status.GetJob()
 			status.Job = &wire.JobConfiguration{
-				Name: original.GetName(), Namespace: original.GetNamespace(), Configuration: original.GetConfiguration(), Problems: append(slices.Clone(original.GetProblems()), err.Error()),
+				Name: original.GetName(), Namespace: original.GetNamespace(), Configuration: original.GetConfiguration(),
+				Problems: append(slices.Clone(original.GetProblems()), err.Error()),
 			}
 		}
 	}

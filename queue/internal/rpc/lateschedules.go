@@ -62,8 +62,9 @@ func collectProgress(schedules []*wire.JobSchedule, runs map[string]*jobfsm.Job)
 			}
 		}
 		all[i] = scheduleProgress{
-			scheduleCursor: scheduleCursor{raftcmd.ID(schedule.GetId()), doneUnixMs}, job: name, definition: schedule.GetSchedule(),
-			running: running[string(schedule.GetId())],
+			scheduleCursor: scheduleCursor{raftcmd.ID(schedule.GetId()), doneUnixMs}, job: name,
+			definition: schedule.GetSchedule(),
+			running:    running[string(schedule.GetId())],
 		}
 		if run := lastEnded[string(schedule.GetId())]; run.GetInstantUnixMs() > doneUnixMs {
 			all[i].failure = cmp.Or(run.GetDetail(), strings.ToLower(job.StateOf(run)))

@@ -31,7 +31,9 @@ func TestScheduleIsLateUntilRunSucceeds(t *testing.T) {
 	checkLate(0, "")
 	checkLate(1, `1 min, running false, ""`)
 	schedule.LastUnixMs = hour(1)
-	runs.Finished = append(runs.Finished, &wire.JobRun{Schedule: schedule.GetId(), InstantUnixMs: hour(1), Detail: "status 1"})
+	runs.Finished = append(runs.Finished, &wire.JobRun{
+		Schedule: schedule.GetId(), InstantUnixMs: hour(1), Detail: "status 1",
+	})
 	checkLate(1, `1 min, running false, "status 1"`)
 	schedule.LastUnixMs, runs.Active = hour(2), []*wire.JobRun{{Schedule: schedule.GetId(), InstantUnixMs: hour(2)}}
 	checkLate(2, `61 min, running true, "status 1"`)

@@ -47,7 +47,8 @@ func (s *Server) ListDead(
 	if err != nil {
 		return nil, err
 	}
-	calls, err := leaderAPI{s}.ListDeadLetters(ctx, r.Msg.GetFunction(), httpapi.Page{After: after, Limit: r.Msg.GetLimit()})
+	calls, err := leaderAPI{s}.ListDeadLetters(ctx, r.Msg.GetFunction(),
+		httpapi.Page{After: after, Limit: r.Msg.GetLimit()})
 	return pageResponse(&wire.ListDeadResponse{Calls: calls, Code: pageCode(err)}, err)
 }
 

@@ -68,7 +68,8 @@ func (c *Config) quotaOf(limit uint64) uint64 {
 func (a *admission) computeQuota(freeBytes int64) fsm.Usage {
 	part := a.config.quotaOf
 	return fsm.Usage{
-		Calls: part(a.config.MaxUnfinished), Keys: part(a.config.MaxKeys), Bytes: part(a.total.Bytes + uint64(max(freeBytes, 1))),
+		Calls: part(a.config.MaxUnfinished), Keys: part(a.config.MaxKeys),
+		Bytes: part(a.total.Bytes + uint64(max(freeBytes, 1))),
 	}
 }
 
@@ -91,7 +92,8 @@ func CheckResultQuota(m *fsm.Machine, percent uint64, freeBytes int64, c fsm.Cal
 	case m.UsageOf(c.Function).ResponseBytes+bytes > functionQuota.Bytes/2:
 		return "the kept results of " + c.Function + " take as much of the queue as they may (QUEUE_SHARE_PERCENT)"
 	case c.External && m.ExternalUsage().ResponseBytes+bytes > quota.Bytes/2:
-		return "the kept results of callers from outside without a key take as much of the queue as they may (QUEUE_SHARE_PERCENT)"
+		return "the kept results of callers from outside without a key take as much of the queue as they may " +
+			"(QUEUE_SHARE_PERCENT)"
 	default:
 		return ""
 	}
@@ -100,7 +102,9 @@ func CheckResultQuota(m *fsm.Machine, percent uint64, freeBytes int64, c fsm.Cal
 // anonymousLimit returns a function's limit for anonymous external calls. The last tenth of the quota is
 // reserved for functions and key holders, so anonymous callers cannot shut them out.
 func anonymousLimit(quota fsm.Usage) fsm.Usage {
-	return fsm.Usage{Calls: quota.Calls - quota.Calls/10, Bytes: quota.Bytes - quota.Bytes/10, Keys: quota.Keys - quota.Keys/10}
+	return fsm.Usage{
+		Calls: quota.Calls - quota.Calls/10, Bytes: quota.Bytes - quota.Bytes/10, Keys: quota.Keys - quota.Keys/10,
+	}
 }
 
 // fitsEveryLimit reports whether the whole batch fits under the strictest limit, which is the usual case. Then no

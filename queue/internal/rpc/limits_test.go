@@ -17,8 +17,13 @@ func TestByteQuotaLimitsFunctionsAndAnonymousCallers(t *testing.T) {
 	m := fsm.New()
 	index, held := uint64(0), int64(0)
 	tryAccept := func(function string, outside bool, size int) (reason wire.Reason, detail string) {
-		c := raftcmd.Accept{ID: raftcmd.ID{byte(index + 1)}, Function: function, Payload: make([]byte, size), External: outside}
-		a := admission{machine: m, config: &Config{SharePercent: 50}, total: m.TotalUsage(), outside: m.ExternalUsage(), added: map[string]fsm.Usage{}}
+		c := raftcmd.Accept{
+			ID: raftcmd.ID{byte(index + 1)}, Function: function, Payload: make([]byte, size), External: outside,
+		}
+		a := admission{
+			machine: m, config: &Config{SharePercent: 50}, total: m.TotalUsage(), outside: m.ExternalUsage(),
+			added: map[string]fsm.Usage{},
+		}
 		a.quota = a.computeQuota(freeBytes - held)
 		passedFastCheck := a.fitsEveryLimit([]raftcmd.Command{c})
 		reason, detail = a.checkCommand(c)
@@ -48,12 +53,16 @@ func TestByteQuotaLimitsFunctionsAndAnonymousCallers(t *testing.T) {
 		{"video", false, 50, 0},
 		{"shop", false, 400, 0},
 	} {
-		if reason, detail := tryAccept(x.function, x.outside, x.size); reason != x.refused || (detail != "") != (reason != 0) || detail != "" && !strings.Contains(detail, "bytes") {
+		if reason, detail := tryAccept(x.function, x.outside, x.size); reason != x.refused ||
+			(detail != "") != (reason != 0) || detail != "" && !strings.Contains(detail, "bytes") {
 			t.Errorf("%d bytes of %s, outside %v: %v %q, want %v", x.size, x.function, x.outside, reason, detail, x.refused)
 		}
 	}
 	// An uploaded body counts too, and so do earlier accepts of the same batch.
-	a := admission{machine: m, config: &Config{SharePercent: 50}, total: m.TotalUsage(), added: map[string]fsm.Usage{}, quota: fsm.Usage{Bytes: 500}}
+	a := admission{
+		machine: m, config: &Config{SharePercent: 50}, total: m.TotalUsage(), added: map[string]fsm.Usage{},
+		quota: fsm.Usage{Bytes: 500},
+	}
 	large := raftcmd.Accept{Function: "new", Body: raftcmd.Body{Parts: 1, Size: 300}}
 	if _, detail := a.checkCommand(large); detail != "" {
 		t.Error(detail)
@@ -74,7 +83,9 @@ func TestKeptResultsUseAtMostHalfOfQuota(t *testing.T) {
 		id := raftcmd.ID{byte(index + 1)}
 		index += 3
 		m.Apply(index, raftcmd.Batch{Commands: []raftcmd.Command{
-			raftcmd.Accept{ID: id, Function: function, External: outside, AcceptOptions: raftcmd.AcceptOptions{KeepResultMs: 1000}},
+			raftcmd.Accept{
+				ID: id, Function: function, External: outside, AcceptOptions: raftcmd.AcceptOptions{KeepResultMs: 1000},
+			},
 			raftcmd.Grant{ID: id, Session: 1},
 		}})
 		call, _ := m.Call(id)
@@ -101,7 +112,8 @@ func TestKeptResultsUseAtMostHalfOfQuota(t *testing.T) {
 		{"video", false, 25, ""},
 		{"shop", false, 250, ""},
 	} {
-		if detail := tryKeepResult(x.function, x.outside, x.size); (detail == "") != (x.detail == "") || !strings.Contains(detail, x.detail) {
+		if detail := tryKeepResult(x.function, x.outside, x.size); (detail == "") != (x.detail == "") ||
+			!strings.Contains(detail, x.detail) {
 			t.Errorf("%d bytes of %s, outside %v: %q, want %q", x.size, x.function, x.outside, detail, x.detail)
 		}
 	}
@@ -116,7 +128,8 @@ func TestKeptResultsUseAtMostHalfOfQuota(t *testing.T) {
 		t.Errorf("all calls hold %+v", all)
 	}
 	m.Apply(index+2, raftcmd.Batch{NowUnixMs: 2000, Commands: []raftcmd.Command{raftcmd.Forget{}}})
-	if m.TotalUsage().ResponseBytes != 0 || m.TotalUsage().Bytes != 0 || m.ExternalUsage().ResponseBytes != 0 || m.UsageOf("video").ResponseBytes != 0 {
+	if m.TotalUsage().ResponseBytes != 0 || m.TotalUsage().Bytes != 0 || m.ExternalUsage().ResponseBytes != 0 ||
+		m.UsageOf("video").ResponseBytes != 0 {
 		t.Errorf("after expiry, calls hold %+v", m.TotalUsage())
 	}
 }

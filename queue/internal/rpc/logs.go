@@ -13,7 +13,9 @@ import (
 var _ wireconnect.LogServiceHandler = (*Server)(nil)
 
 // Read relays a log from the leading scaler. It needs no queue leader and stores nothing.
-func (s *Server) Read(ctx context.Context, r *connect.Request[wire.ReadLogRequest], stream *connect.ServerStream[wire.ReadLogResponse]) error {
+func (s *Server) Read(
+	ctx context.Context, r *connect.Request[wire.ReadLogRequest], stream *connect.ServerStream[wire.ReadLogResponse],
+) error {
 	err := s.config.ReadLog(ctx, r.Msg, stream.Send)
 	var rpcErr *connect.Error
 	if errors.As(err, &rpcErr) { // rebuild the error, to drop the metadata of the scaler's response

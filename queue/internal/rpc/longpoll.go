@@ -17,7 +17,9 @@ import (
 
 // longPoll calls check until it reports that the call or run id has finished, or until waitMs have passed.
 // Between checks, it sleeps until OnApplied signals id.
-func (s *Server) longPoll(ctx context.Context, id raftcmd.ID, waitMs uint64, check func() (finished bool, err error)) error {
+func (s *Server) longPoll(
+	ctx context.Context, id raftcmd.ID, waitMs uint64, check func() (finished bool, err error),
+) error {
 	wait := time.Duration(min(waitMs, uint64(maxWait/time.Millisecond))) * time.Millisecond
 	var ended <-chan struct{}
 	if wait > 0 {

@@ -23,8 +23,11 @@ func principalOf(request interface {
 
 // accessTo returns how the caller is classified for one job, which can depend on the job's namespace.
 // jobConfig is nil if the job no longer exists. If visible is false, the job must be hidden from the caller.
-func (a principal) accessTo(catalog *wire.JobConfigure, jobConfig *wire.JobConfiguration) (kind wire.CallerKind, visible bool) {
-	if a.neighbor == nil || !catalog.GetNamespacesApart() || jobConfig != nil && slices.Contains(a.neighbor.GetNamespaces(), jobConfig.GetNamespace()) {
+func (a principal) accessTo(
+	catalog *wire.JobConfigure, jobConfig *wire.JobConfiguration,
+) (kind wire.CallerKind, visible bool) {
+	if a.neighbor == nil || !catalog.GetNamespacesApart() ||
+		jobConfig != nil && slices.Contains(a.neighbor.GetNamespaces(), jobConfig.GetNamespace()) {
 		return a.kind, true
 	}
 	kind = wire.CallerKind_CALLER_KIND_OUTSIDE
@@ -65,7 +68,9 @@ func visibleJobName(catalog *wire.JobConfigure, name string, caller principal) s
 //
 // Anonymous external callers see only the schedules of such callers, because the others hold data that
 // internal callers wrote.
-func (a principal) canSeeSchedule(catalog *wire.JobConfigure, schedule *wire.JobSchedule, requestedName, resolvedName string) bool {
+func (a principal) canSeeSchedule(
+	catalog *wire.JobConfigure, schedule *wire.JobSchedule, requestedName, resolvedName string,
+) bool {
 	if schedule.GetConfigured() || schedule.GetJob() != resolvedName && schedule.GetJob() != requestedName {
 		return false
 	}

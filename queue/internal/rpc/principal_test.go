@@ -43,19 +43,27 @@ func TestJobVisibilityDependsOnCallerAndNamespace(t *testing.T) {
 		publicB            bool
 		countsAs           wire.CallerKind // classification for b-public
 	}{
-		"an operator":                       {principal{kind: internalCaller}, false, true, true, true, internalCaller},
-		"an edge of an older release":       {principal{}, false, true, true, true, wire.CallerKind_CALLER_KIND_UNSPECIFIED},
-		"an anonymous caller":               {principal{kind: anonymousCaller}, false, false, false, true, anonymousCaller},
-		"a key holder":                      {principal{kind: keyHolder}, false, false, false, true, keyHolder},
-		"a function":                        {inTeamA(&wire.JobNeighbor{Elsewhere: anonymousCaller}), false, true, false, true, anonymousCaller},
-		"a function with a key":             {inTeamA(&wire.JobNeighbor{Elsewhere: keyHolder}), false, true, false, true, keyHolder},
-		"a function without a required key": {inTeamA(&wire.JobNeighbor{Elsewhere: anonymousCaller, LockedOut: true}), false, true, false, false, anonymousCaller},
-		"a function with Elsewhere unset":   {inTeamA(&wire.JobNeighbor{}), false, true, false, true, anonymousCaller},
-		"a function with shared trust":      {inTeamA(&wire.JobNeighbor{Elsewhere: anonymousCaller, LockedOut: true}), true, true, true, true, internalCaller},
-		"a replica that ended a moment ago": {principal{internalCaller, &wire.JobNeighbor{Elsewhere: anonymousCaller}}, false, false, false, true, anonymousCaller},
+		"an operator":                 {principal{kind: internalCaller}, false, true, true, true, internalCaller},
+		"an edge of an older release": {principal{}, false, true, true, true, wire.CallerKind_CALLER_KIND_UNSPECIFIED},
+		"an anonymous caller":         {principal{kind: anonymousCaller}, false, false, false, true, anonymousCaller},
+		"a key holder":                {principal{kind: keyHolder}, false, false, false, true, keyHolder},
+		"a function": {inTeamA(&wire.JobNeighbor{Elsewhere: anonymousCaller}), false, true, false,
+			true, anonymousCaller},
+		"a function with a key": {inTeamA(&wire.JobNeighbor{Elsewhere: keyHolder}), false, true, false,
+			true, keyHolder},
+		"a function without a required key": {inTeamA(&wire.JobNeighbor{Elsewhere: anonymousCaller, LockedOut: true}),
+			false, true, false, false, anonymousCaller},
+		"a function with Elsewhere unset": {inTeamA(&wire.JobNeighbor{}), false, true, false, true, anonymousCaller},
+		"a function with shared trust": {inTeamA(&wire.JobNeighbor{Elsewhere: anonymousCaller, LockedOut: true}), true,
+			true, true, true, internalCaller},
+		"a replica that ended a moment ago": {principal{
+			internalCaller, &wire.JobNeighbor{Elsewhere: anonymousCaller},
+		}, false, false, false, true, anonymousCaller},
 	} {
 		catalog.NamespacesApart = !c.sharedTrust
-		for job, want := range map[string]bool{"a-private": c.privateA, "a-public": true, "b-private": c.privateB, "b-public": c.publicB} {
+		for job, want := range map[string]bool{
+			"a-private": c.privateA, "a-public": true, "b-private": c.privateB, "b-public": c.publicB,
+		} {
 			if got := visibleJobName(catalog, job, c.caller) == job; got != want {
 				t.Errorf("%s sees %s: %v", name, job, got)
 			}
@@ -69,7 +77,8 @@ func TestJobVisibilityDependsOnCallerAndNamespace(t *testing.T) {
 func TestScheduleVisibility(t *testing.T) {
 	t.Parallel()
 	catalog := twoTeamCatalog(t)
-	catalog.Jobs = append(catalog.Jobs, newJobCatalog(t, map[string]job.Configuration{job.Default: {Image: "i", Visibility: job.Public}}).GetJobs()...)
+	catalog.Jobs = append(catalog.Jobs,
+		newJobCatalog(t, map[string]job.Configuration{job.Default: {Image: "i", Visibility: job.Public}}).GetJobs()...)
 	catalog.Jobs[len(catalog.Jobs)-1].Namespace = "team-a"
 	neighbor := principal{internalCaller, &wire.JobNeighbor{Namespaces: []string{"team-a"}, Elsewhere: anonymousCaller}}
 	for _, c := range []struct {
@@ -97,7 +106,8 @@ func TestScheduleVisibility(t *testing.T) {
 		{"gone", internalCaller, "gone", neighbor, false}, // the job's namespace is unknown
 	} {
 		schedule := &wire.JobSchedule{Job: c.job, CallerKind: c.creator}
-		if got := c.caller.canSeeSchedule(catalog, schedule, c.requestedName, visibleJobName(catalog, c.requestedName, c.caller)); got != c.want {
+		if got := c.caller.canSeeSchedule(catalog, schedule, c.requestedName,
+			visibleJobName(catalog, c.requestedName, c.caller)); got != c.want {
 			t.Errorf("a schedule of %s by %v, asked for as %s by %v: %v", c.job, c.creator, c.requestedName, c.caller, got)
 		}
 		schedule.Configured = true
@@ -106,8 +116,11 @@ func TestScheduleVisibility(t *testing.T) {
 		}
 	}
 	catalog.Jobs = catalog.GetJobs()[:4] // remove job.Default
-	for caller, want := range map[principal]bool{{kind: internalCaller}: true, {kind: anonymousCaller}: false, {kind: keyHolder}: false, neighbor: false} {
-		if got := caller.canSeeSchedule(catalog, &wire.JobSchedule{Job: "gone", CallerKind: anonymousCaller}, "gone", ""); got != want {
+	for caller, want := range map[principal]bool{
+		{kind: internalCaller}: true, {kind: anonymousCaller}: false, {kind: keyHolder}: false, neighbor: false,
+	} {
+		if got := caller.canSeeSchedule(catalog, &wire.JobSchedule{Job: "gone", CallerKind: anonymousCaller}, "gone",
+			""); got != want {
 			t.Errorf("schedule of a deleted job visible to %v: %v", caller, got)
 		}
 	}

@@ -98,7 +98,8 @@ func (s *Server) describeCall(c fsm.Call) *wire.Call {
 		size += c.Body.Size
 	}
 	return &wire.Call{
-		Id: c.ID[:], Function: s.config.Names.Public(c.Function), State: wire.CallState(c.State), Tries: c.Attempts, MaxTries: attempts,
+		Id: c.ID[:], Function: s.config.Names.Public(c.Function), State: wire.CallState(c.State), Tries: c.Attempts,
+		MaxTries:       attempts,
 		EnqueuedUnixMs: c.EnqueuedUnixMs, StartedUnixMs: c.StartedUnixMs, NextTryUnixMs: c.NextAttemptUnixMs,
 		FinishedUnixMs: c.FinishedUnixMs, LastStatus: c.LastStatus, LastError: c.LastError, Size: size, Replica: c.Replica,
 	}

@@ -53,7 +53,8 @@ func roleOfSession(k wire.SessionKind) string {
 func authorizeOps(role string, ops []*wire.Op) error {
 	for _, op := range ops {
 		if required := roleOfOp(op); required != "" && required != role {
-			return connect.NewError(connect.CodePermissionDenied, fmt.Errorf("role %s may not ask for %T, which is for the role %s", role, op.GetOp(), required))
+			return connect.NewError(connect.CodePermissionDenied,
+				fmt.Errorf("role %s may not ask for %T, which is for the role %s", role, op.GetOp(), required))
 		}
 	}
 	return nil

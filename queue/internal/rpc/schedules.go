@@ -48,7 +48,8 @@ func (s *Server) admitPut(put *wire.JobPut) (refused *wire.OpResult) {
 			return refusalf(wire.Code_CODE_INVALID, "the id of a schedule has 16 bytes")
 		}
 		if len(sched.GetSchedule()) > job.MaxSchedule {
-			return refusalf(wire.Code_CODE_TOO_LARGE, "the schedule has %d bytes, the limit is %d", len(sched.GetSchedule()), job.MaxSchedule)
+			return refusalf(wire.Code_CODE_TOO_LARGE, "the schedule has %d bytes, the limit is %d",
+				len(sched.GetSchedule()), job.MaxSchedule)
 		}
 		schedule, err := job.ParseSchedule(sched.GetSchedule())
 		if err == nil {
@@ -57,7 +58,8 @@ func (s *Server) admitPut(put *wire.JobPut) (refused *wire.OpResult) {
 		if err != nil {
 			return refusalf(wire.Code_CODE_INVALID, "%v", err)
 		}
-		kind, visible := principal{sched.GetCallerKind(), put.GetNeighbor()}.accessTo(catalog, findJobConfig(catalog, sched.GetJob()))
+		kind, visible := principal{sched.GetCallerKind(), put.GetNeighbor()}.accessTo(catalog,
+			findJobConfig(catalog, sched.GetJob()))
 		if !visible {
 			return jobNotFound(sched.GetJob())
 		}
@@ -65,7 +67,9 @@ func (s *Server) admitPut(put *wire.JobPut) (refused *wire.OpResult) {
 		if refused != nil {
 			return refused
 		}
-		stored := &wire.JobSchedule{Id: sched.GetId(), Job: name, LastUnixMs: schedule.StartUnixMs(), CallerKind: kind, Key: key}
+		stored := &wire.JobSchedule{
+			Id: sched.GetId(), Job: name, LastUnixMs: schedule.StartUnixMs(), CallerKind: kind, Key: key,
+		}
 		schedule.Since = "" // now stored as LastUnixMs
 		stored.Schedule, err = json.Marshal(configuration.StripDefaults(schedule))
 		if err != nil {
@@ -152,9 +156,15 @@ func (s *Server) checkScheduleQuota(added, replaced []*wire.JobSchedule) *wire.O
 	for _, sched := range added {
 		switch name := sched.GetJob(); {
 		case ofJob[name] > quota:
-			return &wire.OpResult{Code: wire.Code_CODE_FULL, Reason: wire.Reason_REASON_FUNCTION, Detail: fmt.Sprintf("job %s would have %d schedules, the limit is %d", name, ofJob[name], quota)}
+			return &wire.OpResult{
+				Code: wire.Code_CODE_FULL, Reason: wire.Reason_REASON_FUNCTION,
+				Detail: fmt.Sprintf("job %s would have %d schedules, the limit is %d", name, ofJob[name], quota),
+			}
 		case sched.GetCallerKind() == wire.CallerKind_CALLER_KIND_OUTSIDE && outside > quota:
-			return &wire.OpResult{Code: wire.Code_CODE_FULL, Reason: wire.Reason_REASON_OUTSIDE, Detail: fmt.Sprintf("callers from outside without a key would have %d schedules, the limit is %d", outside, quota)}
+			return &wire.OpResult{
+				Code: wire.Code_CODE_FULL, Reason: wire.Reason_REASON_OUTSIDE,
+				Detail: fmt.Sprintf("callers from outside without a key would have %d schedules, the limit is %d", outside, quota),
+			}
 		}
 	}
 	return nil
@@ -166,7 +176,8 @@ func (s *Server) admitDrop(drop *wire.JobDrop) (refused *wire.OpResult) {
 		if state := fsm.StateOf[*jobfsm.State](m); state != nil {
 			sched := state.Schedule(drop.GetId())
 			catalog, caller := state.Configured(), principalOf(drop)
-			found = sched != nil && caller.canSeeSchedule(catalog, sched, drop.GetJob(), visibleJobName(catalog, drop.GetJob(), caller))
+			found = sched != nil && caller.canSeeSchedule(catalog, sched, drop.GetJob(),
+				visibleJobName(catalog, drop.GetJob(), caller))
 		}
 	})
 	if !found {
@@ -206,7 +217,9 @@ func (s *Server) admitFire(ctx context.Context, fire *wire.JobFire) (refused *wi
 		fire.Concurrency = wire.JobConcurrency_JOB_CONCURRENCY_FORBID
 	case job.Replace:
 		fire.Concurrency = wire.JobConcurrency_JOB_CONCURRENCY_REPLACE
-		fire.Callback, err = s.buildJobCallback(ctx, &wire.JobRun{Id: previousRun, State: wire.JobRunState_JOB_RUN_STATE_CANCELLED, Detail: jobfsm.DetailCancelledWhileQueued})
+		fire.Callback, err = s.buildJobCallback(ctx, &wire.JobRun{
+			Id: previousRun, State: wire.JobRunState_JOB_RUN_STATE_CANCELLED, Detail: jobfsm.DetailCancelledWhileQueued,
+		})
 		if err != nil {
 			return nil, err
 		}
@@ -244,7 +257,10 @@ func schedulePage(all []*wire.JobSchedule) (page []*wire.JobSchedule) {
 	for size := 0; len(page) < len(all) && size < maxScheduleBytes; {
 		sched := all[len(page)]
 		size += len(sched.GetSchedule())
-		page = append(page, &wire.JobSchedule{Id: sched.GetId(), Job: sched.GetJob(), Schedule: sched.GetSchedule(), LastUnixMs: sched.GetLastUnixMs(), Place: sched.GetPlace()})
+		page = append(page, &wire.JobSchedule{
+			Id: sched.GetId(), Job: sched.GetJob(), Schedule: sched.GetSchedule(), LastUnixMs: sched.GetLastUnixMs(),
+			Place: sched.GetPlace(),
+		})
 	}
 	return page
 }
@@ -252,7 +268,8 @@ func schedulePage(all []*wire.JobSchedule) (page []*wire.JobSchedule) {
 // publicScheduleCopy returns a copy with only the fields that callers may see.
 func publicScheduleCopy(sched *wire.JobSchedule) *wire.JobSchedule {
 	return &wire.JobSchedule{
-		Id: sched.GetId(), Job: sched.GetJob(), Schedule: sched.GetSchedule(), LastUnixMs: sched.GetLastUnixMs(), Configured: sched.GetConfigured(), CallerKind: sched.GetCallerKind(),
+		Id: sched.GetId(), Job: sched.GetJob(), Schedule: sched.GetSchedule(), LastUnixMs: sched.GetLastUnixMs(),
+		Configured: sched.GetConfigured(), CallerKind: sched.GetCallerKind(),
 	}
 }
 
@@ -304,7 +321,9 @@ func statusSchedulesByJob(state *jobfsm.State) map[string][]*wire.JobSchedule {
 }
 
 // ListSchedules lists the schedules that callers have created for a job, oldest first.
-func (s *Server) ListSchedules(ctx context.Context, r *connect.Request[wire.ListJobSchedulesRequest]) (*connect.Response[wire.ListJobSchedulesResponse], error) {
+func (s *Server) ListSchedules(
+	ctx context.Context, r *connect.Request[wire.ListJobSchedulesRequest],
+) (*connect.Response[wire.ListJobSchedulesResponse], error) {
 	resp := &wire.ListJobSchedulesResponse{}
 	var catalog *wire.JobConfigure
 	err := s.readJobs(ctx, func(state *jobfsm.State) {

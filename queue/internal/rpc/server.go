@@ -93,7 +93,9 @@ type Node interface {
 // not the leader.
 type Dispatcher interface {
 	// Deliver serves the delivery stream of one edge. abort interrupts a blocked receive or send.
-	Deliver(ctx context.Context, receive func() (*wire.DeliverUp, error), send func(*wire.DeliverDown) error, abort func()) error
+	Deliver(
+		ctx context.Context, receive func() (*wire.DeliverUp, error), send func(*wire.DeliverDown) error, abort func(),
+	) error
 	// Heartbeat renews a session, and reports whether it is still live.
 	Heartbeat(session uint64, incarnation string) (live bool, err error)
 	// Callback and Result return the command that finishes the current attempt of a call, for a function's callback
@@ -199,7 +201,9 @@ func (s *Server) NotLeader() error {
 		text = cluster.GetLeader() + " leads"
 	}
 	err := connect.NewError(connect.CodeUnavailable, errors.New("node does not lead: "+text))
-	detail, detailErr := connect.NewErrorDetail(&wire.NotLeader{LeaderName: cluster.GetLeader(), LeaderApi: cluster.GetLeaderApi()})
+	detail, detailErr := connect.NewErrorDetail(&wire.NotLeader{
+		LeaderName: cluster.GetLeader(), LeaderApi: cluster.GetLeaderApi(),
+	})
 	if detailErr == nil {
 		err.AddDetail(detail)
 	}

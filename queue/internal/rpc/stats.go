@@ -47,7 +47,9 @@ func (s *Server) HandIn(
 		return nil, err
 	}
 	var empty bool
-	if err := (leaderAPI{s}).Read(ctx, func(m *fsm.Machine) { empty = fsm.StateOf[*statsfsm.State](m).IsEmpty() }); err != nil {
+	if err := (leaderAPI{s}).Read(ctx, func(m *fsm.Machine) {
+		empty = fsm.StateOf[*statsfsm.State](m).IsEmpty()
+	}); err != nil {
 		return nil, err
 	}
 	report.Room = s.statsBudget()
@@ -66,7 +68,9 @@ func (s *Server) HandIn(
 	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	results, _, err := s.config.Node.Propose(ctx, []raftcmd.Command{raftcmd.KindCommand{Kind: statsfsm.Kind.Number, Body: body}})
+	results, _, err := s.config.Node.Propose(ctx, []raftcmd.Command{
+		raftcmd.KindCommand{Kind: statsfsm.Kind.Number, Body: body},
+	})
 	if err != nil {
 		return nil, s.toRPCError(err)
 	}

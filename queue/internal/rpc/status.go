@@ -14,7 +14,9 @@ import (
 )
 
 // Facts returns a consistent snapshot of the sessions, locks, last activity of functions and scale overrides.
-func (s *Server) Facts(ctx context.Context, r *connect.Request[wire.FactsRequest]) (*connect.Response[wire.FactsResponse], error) {
+func (s *Server) Facts(
+	ctx context.Context, r *connect.Request[wire.FactsRequest],
+) (*connect.Response[wire.FactsResponse], error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	if !r.Msg.GetAllowStale() {
@@ -28,7 +30,9 @@ func (s *Server) Facts(ctx context.Context, r *connect.Request[wire.FactsRequest
 		facts.AppliedIndex = m.Applied()
 		for _, x := range m.Overrides() {
 			if x.UntilUnixMs > facts.GetNowUnixMs() {
-				facts.Overrides = append(facts.Overrides, &wire.Override{Function: x.Function, Replicas: x.Replicas, UntilUnixMs: x.UntilUnixMs})
+				facts.Overrides = append(facts.Overrides, &wire.Override{
+					Function: x.Function, Replicas: x.Replicas, UntilUnixMs: x.UntilUnixMs,
+				})
 			}
 		}
 		if r.Msg.GetOverridesOnly() {
@@ -47,7 +51,9 @@ func (s *Server) Facts(ctx context.Context, r *connect.Request[wire.FactsRequest
 			})
 		}
 		for _, x := range m.Locks() {
-			facts.Locks = append(facts.Locks, &wire.Lock{Name: x.Name, Session: x.Session, Token: x.Token, Holder: names[x.Session]})
+			facts.Locks = append(facts.Locks, &wire.Lock{
+				Name: x.Name, Session: x.Session, Token: x.Token, Holder: names[x.Session],
+			})
 		}
 		for _, x := range m.Activities() {
 			facts.History = append(facts.History, &wire.LastActivity{Function: x.Function, AtUnixMs: x.AtUnixMs})
@@ -57,7 +63,9 @@ func (s *Server) Facts(ctx context.Context, r *connect.Request[wire.FactsRequest
 }
 
 // Demand reports the demand of every function that has calls.
-func (s *Server) Demand(_ context.Context, r *connect.Request[wire.DemandRequest]) (*connect.Response[wire.DemandReport], error) {
+func (s *Server) Demand(
+	_ context.Context, r *connect.Request[wire.DemandRequest],
+) (*connect.Response[wire.DemandReport], error) {
 	report, err := s.config.Dispatcher.Demand()
 	if err != nil {
 		return nil, s.NotLeader()
@@ -119,7 +127,9 @@ func (s *Server) Heartbeat(
 }
 
 // Cluster returns this node's view of the cluster. It needs no leader.
-func (s *Server) Cluster(context.Context, *connect.Request[wire.ClusterRequest]) (*connect.Response[wire.ClusterResponse], error) {
+func (s *Server) Cluster(
+	context.Context, *connect.Request[wire.ClusterRequest],
+) (*connect.Response[wire.ClusterResponse], error) {
 	cluster := s.config.Node.Cluster()
 	s.config.Node.View(func(m *fsm.Machine) { cluster.Installation = m.Installation() })
 	return connect.NewResponse(cluster), nil

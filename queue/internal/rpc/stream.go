@@ -39,7 +39,9 @@ func (s *Server) Deliver(ctx context.Context, stream *connect.BidiStream[wire.De
 }
 
 // Pull streams this node's copy of the function table.
-func (s *Server) Pull(_ context.Context, r *connect.Request[wire.PullRequest], stream *connect.ServerStream[wire.PullResponse]) error {
+func (s *Server) Pull(
+	_ context.Context, r *connect.Request[wire.PullRequest], stream *connect.ServerStream[wire.PullResponse],
+) error {
 	pages, err := s.config.Table.Pages(r.Msg.GetSince())
 	if err != nil {
 		return connect.NewError(connect.CodeUnavailable, err)

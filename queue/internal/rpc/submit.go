@@ -33,7 +33,8 @@ func (s *Server) Submit(
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	b := submission{
-		server: s, role: role, now: time.Now(), results: make([]*wire.OpResult, len(ops)), commands: make([]raftcmd.Command, 0, len(ops)), origins: make([]commandOrigin, 0, len(ops)),
+		server: s, role: role, now: time.Now(), results: make([]*wire.OpResult, len(ops)),
+		commands: make([]raftcmd.Command, 0, len(ops)), origins: make([]commandOrigin, 0, len(ops)),
 	}
 	defer b.releaseReservations()
 	for i := 0; i < len(ops); {
@@ -119,7 +120,8 @@ func (b *submission) addOp(ctx context.Context, ops []*wire.Op, i int) (n int, e
 			b.refuseOps(i, 1, wire.Code_CODE_INVALID, "session needs a kind")
 			break
 		}
-		if b.checkName("session", o.GetName(), i) && b.checkName("incarnation", o.GetIncarnation(), i) && b.checkLength("address", o.GetAddress(), i) {
+		if b.checkName("session", o.GetName(), i) && b.checkName("incarnation", o.GetIncarnation(), i) &&
+			b.checkLength("address", o.GetAddress(), i) {
 			if b.isSessionNameTaken(o) {
 				b.refuseOps(i, 1, wire.Code_CODE_CONFLICT, "the name is that of a live session of another kind")
 				break
@@ -130,7 +132,8 @@ func (b *submission) addOp(ctx context.Context, ops []*wire.Op, i int) (n int, e
 		}
 	case *wire.Op_CloseSession:
 		if !b.ownsSession(op.CloseSession) {
-			b.refuseOps(i, 1, wire.Code_CODE_NOT_FOUND, "the caller has no such session: a session is closed by who opened it, with its incarnation")
+			b.refuseOps(i, 1, wire.Code_CODE_NOT_FOUND,
+				"the caller has no such session: a session is closed by who opened it, with its incarnation")
 			break
 		}
 		b.addCommand(raftcmd.EndSession{Session: op.CloseSession.GetSession()}, commandOrigin{first: i, count: 1})
@@ -138,7 +141,8 @@ func (b *submission) addOp(ctx context.Context, ops []*wire.Op, i int) (n int, e
 		return 1, b.acquireLock(ctx, op.AcquireLock, i)
 	case *wire.Op_ReleaseLock:
 		if b.checkName("lock", op.ReleaseLock.GetLock(), i) {
-			b.addCommand(raftcmd.ReleaseLock{Lock: op.ReleaseLock.GetLock(), Session: op.ReleaseLock.GetSession()}, commandOrigin{first: i, count: 1})
+			b.addCommand(raftcmd.ReleaseLock{Lock: op.ReleaseLock.GetLock(), Session: op.ReleaseLock.GetSession()},
+				commandOrigin{first: i, count: 1})
 		}
 	case *wire.Op_RecordActivity:
 		b.addActivity(op.RecordActivity, i)
@@ -182,7 +186,8 @@ func (b *submission) checkName(what, value string, i int) bool {
 // checkLength reports whether value is at most maxName bytes long, and refuses operation i if not.
 func (b *submission) checkLength(what, value string, i int) bool {
 	if len(value) > maxName {
-		b.refuseOps(i, 1, wire.Code_CODE_INVALID, fmt.Sprintf("%s has %d bytes, at most %d are allowed", what, len(value), maxName))
+		b.refuseOps(i, 1, wire.Code_CODE_INVALID,
+			fmt.Sprintf("%s has %d bytes, at most %d are allowed", what, len(value), maxName))
 		return false
 	}
 	return true
@@ -207,13 +212,15 @@ func (b *submission) addAccept(a *wire.Accept, stored string, ops []*wire.Op, i 
 	case a.GetFunction() == "":
 		return refuse(wire.Code_CODE_INVALID, "function is empty")
 	case len(a.GetFunction()) > maxName:
-		return refuse(wire.Code_CODE_INVALID, fmt.Sprintf("function has %d bytes, at most %d are allowed", len(a.GetFunction()), maxName))
+		return refuse(wire.Code_CODE_INVALID,
+			fmt.Sprintf("function has %d bytes, at most %d are allowed", len(a.GetFunction()), maxName))
 	case stored == "" || len(stored) > maxStoredName:
 		return refuse(wire.Code_CODE_INVALID, "workload is not of the form name.namespace")
 	case b.refuseIfDiskFull(id, i, n):
 		return n
 	case max(a.GetSize(), uint64(len(a.GetPayload()))) > wire.MaxPayload:
-		return refuse(wire.Code_CODE_TOO_LARGE, fmt.Sprintf("payload has %d bytes, at most %d are allowed", max(a.GetSize(), uint64(len(a.GetPayload()))), wire.MaxPayload))
+		return refuse(wire.Code_CODE_TOO_LARGE, fmt.Sprintf("payload has %d bytes, at most %d are allowed",
+			max(a.GetSize(), uint64(len(a.GetPayload()))), wire.MaxPayload))
 	}
 	options, invalid := b.acceptOptions(a)
 	if invalid != "" {
@@ -232,7 +239,8 @@ func (b *submission) addAccept(a *wire.Accept, stored string, ops []*wire.Op, i 
 		}
 	}
 	if a.GetSize() != 0 && a.GetSize() != uint64(len(payload)) {
-		return refuse(wire.Code_CODE_INVALID, fmt.Sprintf("payload is announced with %d bytes and has %d", a.GetSize(), len(payload)))
+		return refuse(wire.Code_CODE_INVALID,
+			fmt.Sprintf("payload is announced with %d bytes and has %d", a.GetSize(), len(payload)))
 	}
 	body := raftcmd.Body{Parts: a.GetParts(), Size: a.GetBodySize(), Checksum: a.GetBodySum()}
 	if (body.Parts == 0) != (body.Size == 0) || body.Parts == 0 && body.Checksum != 0 {
@@ -276,7 +284,8 @@ func (b *submission) acceptOptions(a *wire.Accept) (o raftcmd.AcceptOptions, inv
 		ms    uint64
 		limit time.Duration
 	}{
-		{"delay", a.GetDelayMs(), wire.MaxDelay}, {"max age", a.GetMaxAgeMs(), wire.MaxAge}, {"keep result", a.GetKeepResultMs(), wire.MaxKeepResult},
+		{"delay", a.GetDelayMs(), wire.MaxDelay}, {"max age", a.GetMaxAgeMs(), wire.MaxAge},
+		{"keep result", a.GetKeepResultMs(), wire.MaxKeepResult},
 	} {
 		if x.ms > uint64(x.limit.Milliseconds()) {
 			return o, fmt.Sprintf("%s is %d ms, at most %s is allowed", x.what, x.ms, x.limit)

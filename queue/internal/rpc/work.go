@@ -17,7 +17,9 @@ import (
 
 // Work returns the runs and schedules that the leading scaler must act on: the runs it asks about, started
 // runs that it does not know, and the next queued runs.
-func (s *Server) Work(ctx context.Context, r *connect.Request[wire.JobWorkRequest]) (*connect.Response[wire.JobWorkResponse], error) {
+func (s *Server) Work(
+	ctx context.Context, r *connect.Request[wire.JobWorkRequest],
+) (*connect.Response[wire.JobWorkResponse], error) {
 	resp := &wire.JobWorkResponse{NowUnixMs: time.Now().UnixMilli()}
 	maxQueued := int(min(r.Msg.GetQueued(), maxQueuedWork))
 	var missing, waiting, seen []*wire.JobRun
@@ -45,7 +47,8 @@ func (s *Server) Work(ctx context.Context, r *connect.Request[wire.JobWorkReques
 				}
 			}
 		}
-		resp.Schedules, resp.ScheduleCount = schedulePage(state.SchedulesAfter(r.Msg.GetSchedulesAfter())), uint64(len(state.Schedules()))
+		resp.Schedules = schedulePage(state.SchedulesAfter(r.Msg.GetSchedulesAfter()))
+		resp.ScheduleCount = uint64(len(state.Schedules()))
 	})
 	if err != nil {
 		return nil, s.toRPCError(err)
@@ -66,7 +69,9 @@ func (s *Server) Work(ctx context.Context, r *connect.Request[wire.JobWorkReques
 			return nil, s.toRPCError(err)
 		}
 	}
-	waiting = slices.DeleteFunc(waiting, func(run *wire.JobRun) bool { return run.GetRequestSeq() > 0 && !alreadySent[string(run.GetId())] })
+	waiting = slices.DeleteFunc(waiting, func(run *wire.JobRun) bool {
+		return run.GetRequestSeq() > 0 && !alreadySent[string(run.GetId())]
+	})
 	resp.Runs = slices.Concat(missing, waiting, seen)
 	slices.SortFunc(resp.Runs, compareRunOrder)
 	return connect.NewResponse(resp), nil

@@ -12,7 +12,8 @@ func TestInlineRunRequestIsSentToScaler(t *testing.T) {
 	if err := (&Server{}).fillRequests([]*wire.JobRun{run}, nil, &remaining); err != nil {
 		t.Fatal(err)
 	}
-	if string(run.GetRequest()) != `{"Args":["a"]}` || run.GetRequestSeq() != 0 || remaining != maxWorkRequestBytes-len(run.GetRequest()) {
+	if string(run.GetRequest()) != `{"Args":["a"]}` || run.GetRequestSeq() != 0 ||
+		remaining != maxWorkRequestBytes-len(run.GetRequest()) {
 		t.Errorf("the scaler gets request %q, and %d bytes remain", run.GetRequest(), remaining)
 	}
 }

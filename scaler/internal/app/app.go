@@ -117,7 +117,9 @@ func New(ctx context.Context, options Options) (*App, error) {
 		return nil, err
 	}
 	logs := rpc.NewLogs(options.Orchestrator)
-	a.api = serve.New(serve.Options{Name: "api", Log: options.Log, TLS: links.api, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	a.api = serve.New(serve.Options{Name: "api", Log: options.Log, TLS: links.api, Handler: http.HandlerFunc(func(
+		w http.ResponseWriter, r *http.Request,
+	) {
 		rpc.Handler(a.publisher, logs, options.QueueToken).ServeHTTP(w, r)
 	})})
 	if err := a.api.Listen(ctx, options.APIAddress); err != nil {
@@ -134,8 +136,13 @@ func New(ctx context.Context, options Options) (*App, error) {
 	a.publisher.OwnNamespace, a.publisher.NamespacesTrustEachOther = options.Namespace, options.NamespacesTrustEachOther
 	a.publisher.Watched = options.Watched
 
-	a.queue = queueclient.New(queueclient.Options{Endpoints: options.QueueAPI, Token: options.Token, Name: options.Name, TLS: links.queue, Log: options.Log})
-	a.bus, err = nc.Connect(ctx, nc.Options{URLs: options.BusURLs, Name: options.Name, Role: "scaler", SeedFile: options.BusSeedFile, TLS: links.queue, Log: options.Log})
+	a.queue = queueclient.New(queueclient.Options{
+		Endpoints: options.QueueAPI, Token: options.Token, Name: options.Name, TLS: links.queue, Log: options.Log,
+	})
+	a.bus, err = nc.Connect(ctx, nc.Options{
+		URLs: options.BusURLs, Name: options.Name, Role: "scaler", SeedFile: options.BusSeedFile, TLS: links.queue,
+		Log: options.Log,
+	})
 	if err != nil {
 		a.admin.Close()
 		a.api.Close()
@@ -146,33 +153,39 @@ func New(ctx context.Context, options Options) (*App, error) {
 		Leading: func() bool { return a.controller.Epoch() != 0 },
 	})
 	a.triggers = triggers.New(triggers.Options{
-		Workloads: a.workloads, BuiltinMetrics: a.builtinMetrics, Local: options.Local, Changed: func() { a.controller.Changed() },
+		Workloads: a.workloads, BuiltinMetrics: a.builtinMetrics, Local: options.Local,
+		Changed: func() { a.controller.Changed() },
 	})
 	var mayHaveDemand notify.Signal // only the queue's election has heartbeats
 	if a.Elect == nil {
 		mayHaveDemand = notify.New()
 	}
 	a.controller = controller.New(controller.Options{
-		Name: options.Name, Orchestrator: a.Orchestrator, Workloads: a.workloads, Loads: a.loads, Demand: a.demand, Publisher: a.publisher,
-		Bus: a.bus, Queue: queueAdapter{a.queue}, Waker: a.waker, Triggers: a.triggers, Table: a.queue.PullTable, Log: options.Log,
+		Name: options.Name, Orchestrator: a.Orchestrator, Workloads: a.workloads, Loads: a.loads, Demand: a.demand,
+		Publisher: a.publisher,
+		Bus:       a.bus, Queue: queueAdapter{a.queue}, Waker: a.waker, Triggers: a.triggers, Table: a.queue.PullTable,
+		Log:       options.Log,
 		IdleDrain: options.IdleDrain, ShrinkDrain: options.ShrinkDrain, VanishedBlocks: options.VanishedBlocks,
 		MayHaveDemand: mayHaveDemand,
 	})
 	runner, _ := a.Orchestrator.(orchestrator.Runner)
 	jobOptions := jobs.Options{
-		Runner: runner, Queue: a.queue, Ready: a.isFunctionReady, Wake: a.waker.WakeNow, PublishAddresses: a.controller.PublishJobAddresses, Log: options.Log,
+		Runner: runner, Queue: a.queue, Ready: a.isFunctionReady, Wake: a.waker.WakeNow,
+		PublishAddresses: a.controller.PublishJobAddresses, Log: options.Log,
 		NamespacesTrustEachOther: options.NamespacesTrustEachOther,
 		Resolve: func(namespace string, dependsOn []string) []string {
 			return a.workloads.View().ResolveDependencies(namespace, dependsOn)
 		},
 	}
 	if runner == nil {
-		jobOptions.Unavailable = "jobs cannot be run here yet: send the work as an async call (POST /async-function/{function}), which is kept and tried again"
+		jobOptions.Unavailable = "jobs cannot be run here yet: send the work as an async call (POST " +
+			"/async-function/{function}), which is kept and tried again"
 	}
 	a.jobs = jobs.New(jobOptions)
 	if a.Elect == nil {
 		a.Elect = election.New(election.Options{
-			Queue: queueAdapter{a.queue}, Name: options.Name, Incarnation: rand.Text(), Address: advertise, Log: options.Log, Hint: a.electionHint,
+			Queue: queueAdapter{a.queue}, Name: options.Name, Incarnation: rand.Text(), Address: advertise, Log: options.Log,
+			Hint:           a.electionHint,
 			HintsAvailable: a.bus.Connected, Demand: mayHaveDemand,
 		}).Run
 	}
@@ -267,7 +280,8 @@ func (a *App) runElection(ctx context.Context) error {
 // mayBePaused reports whether a workload is paused, or may be because the pauses are not known yet.
 func (a *App) mayBePaused(name, namespace string) bool {
 	view := a.workloads.View()
-	return !view.PausesKnown() || view.Paused(&workload.Function{Workload: orchestrator.Workload{Name: name, Namespace: namespace}})
+	return !view.PausesKnown() ||
+		view.Paused(&workload.Function{Workload: orchestrator.Workload{Name: name, Namespace: namespace}})
 }
 
 // isFunctionReady reports whether a dependency on the named function is satisfied. An unknown name counts as

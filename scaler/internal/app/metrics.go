@@ -25,31 +25,49 @@ type collector struct{ app *App }
 
 var (
 	functionLabels      = []string{"function"}
-	currentReplicasDesc = prometheus.NewDesc("slimfaas_autoscaler_current_replicas", "Replicas asked of the orchestrator.", functionLabels, nil)
-	desiredReplicasDesc = prometheus.NewDesc("slimfaas_autoscaler_desired_replicas", "Replicas decided.", functionLabels, nil)
-	readyReplicasDesc   = prometheus.NewDesc("slimfaas_autoscaler_ready_replicas", "Replicas that are ready.", functionLabels, nil)
-	unreadySecondsDesc  = prometheus.NewDesc("slimfaas_scaler_function_unready_seconds", "For how long a function should have had replicas while none was ready. Functions that are ready or asleep are not in it.", functionLabels, nil)
+	currentReplicasDesc = prometheus.NewDesc("slimfaas_autoscaler_current_replicas",
+		"Replicas asked of the orchestrator.", functionLabels, nil)
+	desiredReplicasDesc = prometheus.NewDesc("slimfaas_autoscaler_desired_replicas", "Replicas decided.",
+		functionLabels, nil)
+	readyReplicasDesc = prometheus.NewDesc("slimfaas_autoscaler_ready_replicas", "Replicas that are ready.",
+		functionLabels, nil)
+	unreadySecondsDesc = prometheus.NewDesc("slimfaas_scaler_function_unready_seconds",
+		"For how long a function should have had replicas while none was ready. "+
+			"Functions that are ready or asleep are not in it.", functionLabels, nil)
 
 	triggerLabels    = []string{"function", "metric"}
-	triggerValueDesc = prometheus.NewDesc("slimfaas_autoscaler_trigger_value", "Value of a trigger or of a member of Target; 0 without one.", triggerLabels, nil)
-	triggerValidDesc = prometheus.NewDesc("slimfaas_autoscaler_trigger_valid", "1 if all of that value is known.", triggerLabels, nil)
-	lastDecisionDesc = prometheus.NewDesc("slimfaas_autoscaler_last_decision", "1 for the direction and the reason of the last decision.", []string{"function", "direction", "reason"}, nil)
-	timeAtMaxDesc    = prometheus.NewDesc("slimfaas_autoscaler_at_replica_max_seconds_total", "For how long a function wanted more replicas than its ReplicaMax.", functionLabels, nil)
+	triggerValueDesc = prometheus.NewDesc("slimfaas_autoscaler_trigger_value",
+		"Value of a trigger or of a member of Target; 0 without one.", triggerLabels, nil)
+	triggerValidDesc = prometheus.NewDesc("slimfaas_autoscaler_trigger_valid", "1 if all of that value is known.",
+		triggerLabels, nil)
+	lastDecisionDesc = prometheus.NewDesc("slimfaas_autoscaler_last_decision",
+		"1 for the direction and the reason of the last decision.", []string{"function", "direction", "reason"}, nil)
+	timeAtMaxDesc = prometheus.NewDesc("slimfaas_autoscaler_at_replica_max_seconds_total",
+		"For how long a function wanted more replicas than its ReplicaMax.", functionLabels, nil)
 
-	scrapeDurationDesc = prometheus.NewDesc("slimfaas_metrics_scrape_duration_seconds", "How long replicas and sources take to say their metrics.", functionLabels, nil)
-	scrapeFailuresDesc = prometheus.NewDesc("slimfaas_metrics_scrape_failures_total", "Metrics that could not be read.", []string{"function", "reason"}, nil)
-	lastScrapeDesc     = prometheus.NewDesc("slimfaas_metrics_scrape_last_success_unixtime", "When metrics were last read.", functionLabels, nil)
+	scrapeDurationDesc = prometheus.NewDesc("slimfaas_metrics_scrape_duration_seconds",
+		"How long replicas and sources take to say their metrics.", functionLabels, nil)
+	scrapeFailuresDesc = prometheus.NewDesc("slimfaas_metrics_scrape_failures_total", "Metrics that could not be read.",
+		[]string{"function", "reason"}, nil)
+	lastScrapeDesc = prometheus.NewDesc("slimfaas_metrics_scrape_last_success_unixtime",
+		"When metrics were last read.", functionLabels, nil)
 
-	leadingDesc       = prometheus.NewDesc("slimfaas_scaler_leading", "1 while this scaler states the function table.", nil, nil)
-	epochDesc         = prometheus.NewDesc("slimfaas_scaler_epoch", "Epoch of the term; 0 while not leading.", nil, nil)
-	functionsDesc     = prometheus.NewDesc("slimfaas_scaler_functions", "Functions the orchestrator knows.", nil, nil)
-	edgesDesc         = prometheus.NewDesc("slimfaas_scaler_edges_heard", "Lives of edges whose load is known.", nil, nil)
-	wakeRequestsDesc  = prometheus.NewDesc("slimfaas_scaler_wake_requests_total", "Wakes asked of the orchestrator by this scaler.", nil, nil)
-	scaleRequestsDesc = prometheus.NewDesc("slimfaas_scaler_scale_requests_total", "Scale requests by outcome.", []string{"outcome"}, nil)
-	drainsDesc        = prometheus.NewDesc("slimfaas_scaler_drains_total", "Drains by how they ended.", []string{"end"}, nil)
-	passDurationDesc  = prometheus.NewDesc("slimfaas_scaler_pass_seconds", "Looks of the leader at everything: how many, and how long together.", nil, nil)
-	longestPassDesc   = prometheus.NewDesc("slimfaas_scaler_pass_longest_seconds", "The longest of them.", nil, nil)
-	listsDesc         = prometheus.NewDesc("slimfaas_scaler_orchestrator_lists_total", "Listings of all objects asked of Kubernetes: none while its watches hold.", nil, nil)
+	leadingDesc = prometheus.NewDesc("slimfaas_scaler_leading", "1 while this scaler states the function table.",
+		nil, nil)
+	epochDesc        = prometheus.NewDesc("slimfaas_scaler_epoch", "Epoch of the term; 0 while not leading.", nil, nil)
+	functionsDesc    = prometheus.NewDesc("slimfaas_scaler_functions", "Functions the orchestrator knows.", nil, nil)
+	edgesDesc        = prometheus.NewDesc("slimfaas_scaler_edges_heard", "Lives of edges whose load is known.", nil, nil)
+	wakeRequestsDesc = prometheus.NewDesc("slimfaas_scaler_wake_requests_total",
+		"Wakes asked of the orchestrator by this scaler.", nil, nil)
+	scaleRequestsDesc = prometheus.NewDesc("slimfaas_scaler_scale_requests_total", "Scale requests by outcome.",
+		[]string{"outcome"}, nil)
+	drainsDesc = prometheus.NewDesc("slimfaas_scaler_drains_total", "Drains by how they ended.",
+		[]string{"end"}, nil)
+	passDurationDesc = prometheus.NewDesc("slimfaas_scaler_pass_seconds",
+		"Looks of the leader at everything: how many, and how long together.", nil, nil)
+	longestPassDesc = prometheus.NewDesc("slimfaas_scaler_pass_longest_seconds", "The longest of them.", nil, nil)
+	listsDesc       = prometheus.NewDesc("slimfaas_scaler_orchestrator_lists_total",
+		"Listings of all objects asked of Kubernetes: none while its watches hold.", nil, nil)
 	// legacyListsDesc is the former name of listsDesc, which dashboards and alerts may still use.
 	legacyListsDesc = prometheus.NewDesc("slimfaas_scaler_orchestrator_listingtotal",
 		"The same as slimfaas_scaler_orchestrator_lists_total, which is the name to use.", nil, nil)
@@ -59,11 +77,15 @@ var (
 
 // Describe implements prometheus.Collector.
 func (c collector) Describe(ch chan<- *prometheus.Desc) {
-	for _, desc := range []*prometheus.Desc{currentReplicasDesc, desiredReplicasDesc, readyReplicasDesc, unreadySecondsDesc, leadingDesc, epochDesc, functionsDesc, edgesDesc, wakeRequestsDesc,
+	for _, desc := range []*prometheus.Desc{currentReplicasDesc, desiredReplicasDesc, readyReplicasDesc,
+		unreadySecondsDesc, leadingDesc, epochDesc, functionsDesc, edgesDesc, wakeRequestsDesc,
 		scaleRequestsDesc, drainsDesc, passDurationDesc, longestPassDesc, listsDesc, legacyListsDesc, busOverrunsDesc} {
 		ch <- desc
 	}
-	for _, desc := range []*prometheus.Desc{triggerValueDesc, triggerValidDesc, lastDecisionDesc, timeAtMaxDesc, scrapeDurationDesc, scrapeFailuresDesc, lastScrapeDesc} {
+	for _, desc := range []*prometheus.Desc{
+		triggerValueDesc, triggerValidDesc, lastDecisionDesc, timeAtMaxDesc, scrapeDurationDesc, scrapeFailuresDesc,
+		lastScrapeDesc,
+	} {
 		ch <- desc
 	}
 }
@@ -126,7 +148,9 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 }
 
 // collectScaling exports the trigger values and the last autoscaling decision of one function.
-func (c collector) collectScaling(f controller.FunctionMetrics, gauge func(desc *prometheus.Desc, value float64, labels ...string)) {
+func (c collector) collectScaling(
+	f controller.FunctionMetrics, gauge func(desc *prometheus.Desc, value float64, labels ...string),
+) {
 	direction, reason := "hold", "metric"
 	switch d := f.Scaling; {
 	case d.Replicas > f.Current:

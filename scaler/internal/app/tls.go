@@ -46,7 +46,10 @@ func (a *App) loadTLS() (tlsConfigs, error) {
 		case a.Insecure:
 			exposed = true
 		default:
-			errs = append(errs, fmt.Errorf("refusing to send the scaler's token unencrypted to %s on another machine: put ca.crt, tls.crt and tls.key into SCALER_SECRETS_DIR, or allow it with SCALER_INSECURE=true where the network is trusted", u.Host))
+			errs = append(errs,
+				fmt.Errorf("refusing to send the scaler's token unencrypted to %s on another machine: "+
+					"put ca.crt, tls.crt and tls.key into SCALER_SECRETS_DIR, "+
+					"or allow it with SCALER_INSECURE=true where the network is trusted", u.Host))
 		}
 	}
 	if exposed && len(errs) == 0 {

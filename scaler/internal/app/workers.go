@@ -20,7 +20,9 @@ const (
 
 // watchWorkers follows the registrations of workers until ctx ends. Every scaler does, so a new leader knows them.
 func (a *App) watchWorkers(ctx context.Context) error {
-	watch := &wire.WatchWorkersRequest{WaitMs: uint64(workersLongPoll.Milliseconds()), Namespace: a.Namespace, Incremental: true}
+	watch := &wire.WatchWorkersRequest{
+		WaitMs: uint64(workersLongPoll.Milliseconds()), Namespace: a.Namespace, Incremental: true,
+	}
 	for ctx.Err() == nil {
 		list, err := a.queue.WatchWorkers(ctx, watch)
 		switch {

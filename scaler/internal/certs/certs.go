@@ -89,14 +89,17 @@ func Renew(ctx context.Context, store SecretStore, now time.Time, force bool, lo
 		return err
 	}
 	if !exists[CASecret] || !exists[BusSecret] || !exists[TLSSecret] {
-		return fmt.Errorf("the Secrets %s, %s and %s are not all there: run `scaler certs init` first", CASecret, BusSecret, TLSSecret)
+		return fmt.Errorf("the Secrets %s, %s and %s are not all there: run `scaler certs init` first",
+			CASecret, BusSecret, TLSSecret)
 	}
-	issuer, err := tlsconf.LoadAuthority(filepath.Join(dir, keys.AuthorityDir, "ca.crt"), filepath.Join(dir, keys.AuthorityDir, "ca.key"))
+	issuer, err := tlsconf.LoadAuthority(filepath.Join(dir, keys.AuthorityDir, "ca.crt"),
+		filepath.Join(dir, keys.AuthorityDir, "ca.key"))
 	if err != nil {
 		return err
 	}
 	if issuer.NotAfter().Before(now.Add(2 * keys.CertificateLife)) {
-		return fmt.Errorf("the authority of %s ends at %s: replace it in the three steps of docs/security.md", CASecret, issuer.NotAfter().Format(time.RFC3339))
+		return fmt.Errorf("the authority of %s ends at %s: replace it in the three steps of docs/security.md",
+			CASecret, issuer.NotAfter().Format(time.RFC3339))
 	}
 	old, version, _, err := store.Secret(ctx, TLSSecret)
 	if err != nil {
@@ -161,7 +164,9 @@ func exportSecrets(ctx context.Context, store SecretStore) (dir string, exists m
 		return "", nil, fmt.Errorf("create secrets directory: %w", err)
 	}
 	exists = map[string]bool{}
-	for name, targetDir := range map[string]string{CASecret: filepath.Join(dir, keys.AuthorityDir), BusSecret: dir, TLSSecret: ""} {
+	for name, targetDir := range map[string]string{
+		CASecret: filepath.Join(dir, keys.AuthorityDir), BusSecret: dir, TLSSecret: "",
+	} {
 		data, _, found, err := store.Secret(ctx, name)
 		if err != nil {
 			return dir, nil, err
@@ -203,7 +208,9 @@ func generateSecrets(dir string) (map[string]map[string][]byte, error) {
 		if err := keys.Certify(dir, role, role, extraNames...); err != nil {
 			return nil, err
 		}
-		for from, to := range map[string]string{tlsconf.CertFile: role + ".crt", tlsconf.KeyFile: role + ".key", tlsconf.CAFile: tlsconf.CAFile} {
+		for from, to := range map[string]string{
+			tlsconf.CertFile: role + ".crt", tlsconf.KeyFile: role + ".key", tlsconf.CAFile: tlsconf.CAFile,
+		} {
 			content, err := os.ReadFile(filepath.Join(dir, role, from))
 			if err != nil {
 				return nil, fmt.Errorf("read a certificate: %w", err)

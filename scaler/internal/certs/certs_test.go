@@ -86,7 +86,8 @@ func TestInitIsIdempotent(t *testing.T) {
 	for name, want := range map[string][]string{
 		certs.CASecret: {"ca.crt", "ca.key"},
 		certs.BusSecret: {
-			"bus-edge.pub", "bus-edge.seed", "bus-queue.pub", "bus-queue.seed", "bus-scaler.pub", "bus-scaler.seed", "routes.password", "token-edge",
+			"bus-edge.pub", "bus-edge.seed", "bus-queue.pub", "bus-queue.seed", "bus-scaler.pub", "bus-scaler.seed",
+			"routes.password", "token-edge",
 			"token-queue", "token-scaler",
 		},
 		certs.TLSSecret: {"ca.crt", "edge.crt", "edge.key", "queue.crt", "queue.key", "scaler.crt", "scaler.key"},
@@ -106,7 +107,8 @@ func TestInitIsIdempotent(t *testing.T) {
 		}
 	}
 	before := maps.Clone(store.secrets[certs.TLSSecret])
-	if err := certs.Init(t.Context(), store, discardLog); err != nil || !bytes.Equal(before["edge.key"], store.secrets[certs.TLSSecret]["edge.key"]) {
+	if err := certs.Init(t.Context(), store, discardLog); err != nil ||
+		!bytes.Equal(before["edge.key"], store.secrets[certs.TLSSecret]["edge.key"]) {
 		t.Errorf("a second run changed something: %v", err)
 	}
 	delete(store.secrets, certs.TLSSecret) // a half-done first run

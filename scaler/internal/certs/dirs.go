@@ -52,7 +52,8 @@ func InitDirs(dir string, now time.Time, chown func(path string, uid, gid int) e
 			return fmt.Errorf("reading the secrets of %s: %w", role, err)
 		}
 		for _, entry := range entries {
-			if err := installSecret(filepath.Join(caDir, role, entry.Name()), filepath.Join(dir, role), nonRootID, chown); err != nil {
+			if err := installSecret(filepath.Join(caDir, role, entry.Name()), filepath.Join(dir, role), nonRootID,
+				chown); err != nil {
 				return err
 			}
 		}

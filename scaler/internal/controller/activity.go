@@ -50,7 +50,8 @@ func (t *term) unsavedActivity() ([]*wire.Op, map[string]time.Time) {
 		}
 		saving[name] = at
 		age := max(now.Sub(at), 0).Milliseconds()
-		batch.Activities = append(batch.Activities, &wire.Activity{Function: name, AgeMs: uint64(age)}) //nolint:gosec // not negative
+		//nolint:gosec // not negative
+		batch.Activities = append(batch.Activities, &wire.Activity{Function: name, AgeMs: uint64(age)})
 	}
 	return ops, saving
 }

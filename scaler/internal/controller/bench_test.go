@@ -35,17 +35,21 @@ func newBenchLeader(annotations map[string]string) *benchLeader {
 		name := fmt.Sprintf("function-%d", i)
 		workloads[i] = orchestrator.Workload{Key: name, Name: name, Kind: "Deployment", Annotations: annotations}
 		if i < benchActiveFunctions {
-			workloads[i].Wanted, workloads[i].Replicas = 1, []orchestrator.Replica{{Name: name + "-0", Phase: orchestrator.Ready}}
+			workloads[i].Wanted, workloads[i].Replicas = 1, []orchestrator.Replica{
+				{Name: name + "-0", Phase: orchestrator.Ready},
+			}
 		}
 	}
 	view.Reset(workloads, nil)
 	leader := New(Options{
-		Workloads: view, Loads: demand.NewLoads(), Demand: demand.NewQueue(), Publisher: publisher.New("s", ""), Bus: nopDeps{}, Waker: nopDeps{},
+		Workloads: view, Loads: demand.NewLoads(), Demand: demand.NewQueue(), Publisher: publisher.New("s", ""),
+		Bus: nopDeps{}, Waker: nopDeps{},
 		Triggers: triggers.New(triggers.Options{}), Log: log,
 	})
 	leader.Publisher.Begin(1)
 	return &benchLeader{term: &term{
-		Controller: leader, holdsLock: func() bool { return true }, states: map[string]*functionState{}, savedActivity: map[string]time.Time{}, latestActivity: map[string]time.Time{},
+		Controller: leader, holdsLock: func() bool { return true }, states: map[string]*functionState{},
+		savedActivity: map[string]time.Time{}, latestActivity: map[string]time.Time{},
 	}}
 }
 
@@ -78,7 +82,8 @@ func TestBenchPassWithTargets(t *testing.T) {
 	now := time.Now()
 	leaders, heaps := [2]*benchLeader{}, [2]uint64{}
 	for i, annotations := range []map[string]string{{"SlimFaas/Function": "true"}, {
-		"SlimFaas/Function": "true", "SlimFaas/Scale": `{"ReplicaMax":20,"Target":{"Concurrency":8,"RequestsPerSecond":500,"QueueSeconds":10}}`,
+		"SlimFaas/Function": "true",
+		"SlimFaas/Scale":    `{"ReplicaMax":20,"Target":{"Concurrency":8,"RequestsPerSecond":500,"QueueSeconds":10}}`,
 	}} {
 		before := heapInUse()
 		leaders[i] = newBenchLeader(annotations)
@@ -105,7 +110,8 @@ func TestBenchPassWithTargets(t *testing.T) {
 			verdict = "short"
 			t.Fail()
 		}
-		fmt.Printf("figure %s ours=%.2f%s without-targets=%.2f%s value=%.2f bar=<=%.2f %s\n", name, ours, unit, without, unit, value, limit, verdict)
+		fmt.Printf("figure %s ours=%.2f%s without-targets=%.2f%s value=%.2f bar=<=%.2f %s\n",
+			name, ours, unit, without, unit, value, limit, verdict)
 	}
 	ms := func(i, at int) float64 { return leaders[i].passes[at].Seconds() * 1000 }
 	fmt.Printf("median pass: %.2f ms with targets, %.2f ms without\n", ms(1, seconds/2), ms(0, seconds/2))

@@ -144,14 +144,16 @@ func (c *counters) recordPass(took time.Duration) {
 	ns := uint64(max(took, 0)) //nolint:gosec // not negative
 	c.passes.Add(1)
 	c.totalPassNanos.Add(ns)
-	for old := c.longestPassNanos.Load(); ns > old && !c.longestPassNanos.CompareAndSwap(old, ns); old = c.longestPassNanos.Load() {
+	for old := c.longestPassNanos.Load(); ns > old &&
+		!c.longestPassNanos.CompareAndSwap(old, ns); old = c.longestPassNanos.Load() {
 	}
 }
 
 // New makes a controller without a term.
 func New(options Options) *Controller {
 	return &Controller{
-		Options: options, changed: notify.New(), factsChanged: notify.New(), termCalls: make(chan termCall), started: time.Now(),
+		Options: options, changed: notify.New(), factsChanged: notify.New(), termCalls: make(chan termCall),
+		started: time.Now(),
 	}
 }
 

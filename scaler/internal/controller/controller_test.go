@@ -33,7 +33,9 @@ func TestFunctionWakesAndSleepsAfterIdleTimeout(t *testing.T) {
 			fx.waitUntil("published as ready", time.Second, func() bool { return fx.recordSummary("hello") == "1 READY" })
 			fx.edges[0].addPending("hello", -1)
 			fx.edges[0].addCalls("hello", "hello-0", 1)
-			fx.assertNever("put to sleep with a call in it", 30*time.Second, func() bool { return fx.recordSummary("hello") != "1 READY" })
+			fx.assertNever("put to sleep with a call in it", 30*time.Second, func() bool {
+				return fx.recordSummary("hello") != "1 READY"
+			})
 			fx.edges[0].addCalls("hello", "hello-0", -1)
 			took := fx.waitUntil("asleep", 12*time.Second, func() bool { return fx.wanted("hello") == 0 })
 			if took < 10*time.Second || took > 10100*time.Millisecond {
@@ -59,19 +61,25 @@ func TestReplicaStopsOnlyAfterAllEdgesDrained(t *testing.T) {
 			fx.edges[1].addCalls("hello", "hello-2", 1)
 			fx.sleep(6 * time.Second)
 			fx.setOverride("hello", 1, time.Hour)
-			fx.waitUntil("victims draining", time.Second, func() bool { return fx.recordSummary("hello") == "1 READY DRAINING DRAINING" })
+			fx.waitUntil("victims draining", time.Second, func() bool {
+				return fx.recordSummary("hello") == "1 READY DRAINING DRAINING"
+			})
 			fx.assertNever("stopped with calls in it", 20*time.Second, func() bool { return fx.wanted("hello") != 3 })
-			if e := fx.explain("hello"); e.Replicas.Draining != 2 || !strings.Contains(strings.Join(e.Awaited, " "), "open on hello-1") {
+			if e := fx.explain("hello"); e.Replicas.Draining != 2 ||
+				!strings.Contains(strings.Join(e.Awaited, " "), "open on hello-1") {
 				t.Errorf("explain does not say what is awaited: %+v", e)
 			}
 			fx.edges[1].addCalls("hello", "hello-1", -2)
-			fx.waitUntil("one stopped, although the other still has a call", 100*time.Millisecond, func() bool { return fx.wanted("hello") == 2 })
+			fx.waitUntil("one stopped, although the other still has a call", 100*time.Millisecond, func() bool {
+				return fx.wanted("hello") == 2
+			})
 			fx.assertNever("stopped with a call in it", 10*time.Second, func() bool { return fx.wanted("hello") != 2 })
 			fx.edges[1].addCalls("hello", "hello-2", -1)
 			fx.waitUntil("stopped", 100*time.Millisecond, func() bool { return fx.wanted("hello") == 1 })
 			fx.waitUntil("published", time.Second, func() bool { return fx.recordSummary("hello") == "1 READY" })
 		})
-		if got := fx.orchestrator.Log(); !slices.Equal(got[len(got)-2:], []string{"scale hello 2 [hello-1]", "scale hello 1 [hello-2]"}) {
+		if got := fx.orchestrator.Log(); !slices.Equal(got[len(got)-2:],
+			[]string{"scale hello 2 [hello-1]", "scale hello 1 [hello-2]"}) {
 			t.Errorf("requests: %v", got)
 		}
 	})
@@ -182,7 +190,8 @@ func TestChangeIsRecordedWhenWatchPrecedesResponse(t *testing.T) {
 			fx.edges[0].addCalls("hello", "hello-0", 3)
 			fx.waitUntil("grown", 10*time.Second, func() bool { return fx.wanted("hello") == 3 })
 			fx.sleep(time.Second)
-			if e := fx.explain("hello"); e.Scaling == nil || len(e.Scaling.Changes) != 1 || e.Scaling.Changes[0].From != 1 || e.Scaling.Changes[0].To != 3 {
+			if e := fx.explain("hello"); e.Scaling == nil || len(e.Scaling.Changes) != 1 || e.Scaling.Changes[0].From != 1 ||
+				e.Scaling.Changes[0].To != 3 {
 				t.Errorf("changes: %+v", e.Scaling)
 			}
 		})
@@ -225,7 +234,8 @@ func TestFlashCrowdScalesLargestDeficitFirst(t *testing.T) {
 		var raise sync.WaitGroup
 		for _, name := range names {
 			raise.Go(func() {
-				if _, err := fx.orchestrator.Scale(fx.t.Context(), orchestrator.Request{Function: name, Replicas: 1, IfRevision: fx.orchestrator.Get(name).Revision}); err != nil {
+				if _, err := fx.orchestrator.Scale(fx.t.Context(),
+					orchestrator.Request{Function: name, Replicas: 1, IfRevision: fx.orchestrator.Get(name).Revision}); err != nil {
 					t.Error(err)
 				}
 			})
@@ -245,7 +255,9 @@ func TestFlashCrowdScalesLargestDeficitFirst(t *testing.T) {
 			}
 			fx.edges[0].mu.Unlock()
 			fx.edges[0].sendReport(false)
-			fx.waitUntil("the first requests are sent", 10*time.Second, func() bool { return len(fx.orchestrator.Log()) > before })
+			fx.waitUntil("the first requests are sent", 10*time.Second, func() bool {
+				return len(fx.orchestrator.Log()) > before
+			})
 			fx.sleep(500 * time.Millisecond)
 			first := fx.orchestrator.Log()[before:]
 			if len(first) != maxInFlight {
@@ -365,12 +377,15 @@ func TestQueuedCallsWakeAndKeepAwake(t *testing.T) {
 			fx.sleep(time.Second)
 			reportDemand(1, &wire.FunctionDemand{Queued: 3, AtOnce: 2, BusyStatus: 429, BusyAgoMs: 3000})
 			fx.waitUntil("woken by queued calls alone", 100*time.Millisecond, func() bool { return fx.wanted("hello") == 1 })
-			if e := fx.explain("hello"); e.Facts.ConcurrencyLimit != 2 || !strings.HasPrefix(e.AsyncCalls, "2 at once, because it answered 429 (busy) 3s ago") {
+			if e := fx.explain("hello"); e.Facts.ConcurrencyLimit != 2 ||
+				!strings.HasPrefix(e.AsyncCalls, "2 at once, because it answered 429 (busy) 3s ago") {
 				t.Errorf("explained are %d calls at once: %s", e.Facts.ConcurrencyLimit, e.AsyncCalls)
 			}
 			fx.assertNever("asleep with a backlog", 40*time.Second, func() bool { return fx.wanted("hello") != 1 })
 			reportDemand(2, &wire.FunctionDemand{Waiting: 1, HasNextTry: true, NextTryInMs: 60_000})
-			took := fx.waitUntil("asleep while a call waits long", 15*time.Second, func() bool { return fx.wanted("hello") == 0 })
+			took := fx.waitUntil("asleep while a call waits long", 15*time.Second, func() bool {
+				return fx.wanted("hello") == 0
+			})
 			fx.waitUntil("woken when the call is due", time.Minute, func() bool { return fx.wanted("hello") == 1 })
 			if fx.explain("hello").Facts.Waiting != 1 {
 				t.Error("explain does not show the waiting call")
@@ -389,7 +404,9 @@ func TestQueuedCallsWakeWithoutTheBus(t *testing.T) {
 		_ = fx.lead(1, func() {
 			fx.sleep(10 * time.Second)
 			fx.queue.mu.Lock()
-			fx.queue.demand = &wire.DemandReport{Term: 1, Full: true, Parts: 1, Functions: []*wire.FunctionDemand{{Function: "hello", Queued: 1}}}
+			fx.queue.demand = &wire.DemandReport{
+				Term: 1, Full: true, Parts: 1, Functions: []*wire.FunctionDemand{{Function: "hello", Queued: 1}},
+			}
 			fx.queue.mu.Unlock()
 			fx.waitUntil("woken by polling the queue", 1100*time.Millisecond, func() bool { return fx.wanted("hello") == 1 })
 		})
@@ -421,8 +438,12 @@ func TestEmptyQueueIsPolledOnlyAfterDemandSignal(t *testing.T) {
 func TestDependenciesStartFirst(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, twoEdges, func(fx *fixture) {
-		fx.orchestrator.Add("shop", map[string]string{"SlimFaas/DependsOn": "db", "SlimFaas/TimeoutSecondBeforeSetReplicasMin": "10"})
-		fx.orchestrator.Add("db", map[string]string{"SlimFaas/DependsOn": "disk", "SlimFaas/TimeoutSecondBeforeSetReplicasMin": "10"})
+		fx.orchestrator.Add("shop", map[string]string{
+			"SlimFaas/DependsOn": "db", "SlimFaas/TimeoutSecondBeforeSetReplicasMin": "10",
+		})
+		fx.orchestrator.Add("db", map[string]string{
+			"SlimFaas/DependsOn": "disk", "SlimFaas/TimeoutSecondBeforeSetReplicasMin": "10",
+		})
 		fx.orchestrator.Add("disk", idleTimeout10s)
 		_ = fx.lead(1, func() {
 			fx.sendFullReports()
@@ -433,9 +454,13 @@ func TestDependenciesStartFirst(t *testing.T) {
 			}
 			fx.edges[0].addPending("shop", -1)
 			fx.edges[0].addCalls("shop", "shop-0", 1)
-			fx.assertNever("a dependency asleep", 30*time.Second, func() bool { return fx.wanted("db") != 1 || fx.wanted("disk") != 1 })
+			fx.assertNever("a dependency asleep", 30*time.Second, func() bool {
+				return fx.wanted("db") != 1 || fx.wanted("disk") != 1
+			})
 			fx.edges[0].addCalls("shop", "shop-0", -1)
-			fx.waitUntil("all asleep", 12*time.Second, func() bool { return fx.wanted("shop")+fx.wanted("db")+fx.wanted("disk") == 0 })
+			fx.waitUntil("all asleep", 12*time.Second, func() bool {
+				return fx.wanted("shop")+fx.wanted("db")+fx.wanted("disk") == 0
+			})
 		})
 	})
 }
@@ -488,7 +513,8 @@ func TestBrokenFunctionDoesNotAffectOthers(t *testing.T) {
 			if fx.wanted("bad") != 2 {
 				t.Error("the broken one was touched")
 			}
-			if record := fx.lastRecord("bad"); len(record.GetProblems()) != 1 || !strings.Contains(record.GetProblems()[0], "ReplicasMin") {
+			if record := fx.lastRecord("bad"); len(record.GetProblems()) != 1 ||
+				!strings.Contains(record.GetProblems()[0], "ReplicasMin") {
 				t.Errorf("its record says %v", record.GetProblems())
 			}
 			if e := fx.explain("bad"); len(e.Problems) != 1 || !strings.Contains(e.Reason, "problems") {
@@ -508,7 +534,9 @@ func TestDeletedFunctionGetsTombstone(t *testing.T) {
 		_ = fx.lead(1, func() {
 			fx.sleep(time.Second)
 			fx.orchestrator.Remove("hello")
-			fx.waitUntil("published as deleted", 100*time.Millisecond, func() bool { return fx.lastRecord("hello").GetDeleted() })
+			fx.waitUntil("published as deleted", 100*time.Millisecond, func() bool {
+				return fx.lastRecord("hello").GetDeleted()
+			})
 			fx.sleep(2 * time.Second)
 			fx.mu.Lock()
 			count := fx.digests[len(fx.digests)-1].GetCount()

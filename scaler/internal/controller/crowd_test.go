@@ -42,7 +42,9 @@ type rateLimitedOrchestrator struct {
 	changes []scaleEvent
 }
 
-func (l *rateLimitedOrchestrator) Scale(ctx context.Context, request orchestrator.Request) (orchestrator.Scaled, error) {
+func (l *rateLimitedOrchestrator) Scale(
+	ctx context.Context, request orchestrator.Request,
+) (orchestrator.Scaled, error) {
 	if err := l.limit.Wait(ctx); err != nil {
 		return orchestrator.Scaled{}, err
 	}
@@ -51,7 +53,9 @@ func (l *rateLimitedOrchestrator) Scale(ctx context.Context, request orchestrato
 	wl := l.known[request.Function]
 	l.changes = append(l.changes, scaleEvent{time.Now(), request.Function, wl.Wanted, request.Replicas})
 	wl.Wanted, wl.Revision = request.Replicas, orchestrator.Revision(strconv.Itoa(len(l.changes)))
-	wl.Replicas = slices.DeleteFunc(slices.Clone(wl.Replicas), func(r orchestrator.Replica) bool { return slices.Contains(request.Victims, r.Name) })
+	wl.Replicas = slices.DeleteFunc(slices.Clone(wl.Replicas), func(r orchestrator.Replica) bool {
+		return slices.Contains(request.Victims, r.Name)
+	})
 	for i := 0; len(wl.Replicas) < wl.Wanted; i++ {
 		r := orchestrator.Replica{Name: fmt.Sprintf("%s-%d", wl.Name, i), Phase: orchestrator.Ready}
 		if !slices.ContainsFunc(wl.Replicas, func(other orchestrator.Replica) bool { return other.Name == r.Name }) {
@@ -76,25 +80,33 @@ func TestBenchFlashCrowd(t *testing.T) {
 		need := func(i int) int { return 2 << (i % 4) }
 		log := slog.New(slog.DiscardHandler)
 		view := workload.New(time.Now, log)
-		l := &rateLimitedOrchestrator{limit: flowcontrol.NewTokenBucketRateLimiter(kube.ScaleQPS, kube.ScaleBurst), workloads: view, known: map[string]orchestrator.Workload{}}
+		l := &rateLimitedOrchestrator{
+			limit: flowcontrol.NewTokenBucketRateLimiter(kube.ScaleQPS, kube.ScaleBurst), workloads: view,
+			known: map[string]orchestrator.Workload{},
+		}
 		names, all := make([]string, benchFunctions), make([]orchestrator.Workload, benchFunctions)
 		for i := range names {
 			names[i] = fmt.Sprintf("function-%04d", i)
 			all[i] = orchestrator.Workload{
-				Key: names[i], Name: names[i], Kind: "Deployment", Wanted: 1, Replicas: []orchestrator.Replica{{Name: names[i] + "-0", Phase: orchestrator.Ready}},
-				Annotations: map[string]string{"SlimFaas/Function": "true", "SlimFaas/Scale": fmt.Sprintf(`{"Target":{"Concurrency":%d}}`, perReplica)},
+				Key: names[i], Name: names[i], Kind: "Deployment", Wanted: 1,
+				Replicas: []orchestrator.Replica{{Name: names[i] + "-0", Phase: orchestrator.Ready}},
+				Annotations: map[string]string{
+					"SlimFaas/Function": "true", "SlimFaas/Scale": fmt.Sprintf(`{"Target":{"Concurrency":%d}}`, perReplica),
+				},
 			}
 			l.known[names[i]] = all[i]
 		}
 		view.Reset(all, nil)
 		leader := New(Options{
-			Workloads: view, Loads: demand.NewLoads(), Demand: demand.NewQueue(), Publisher: publisher.New("s", ""), Bus: nopDeps{}, Waker: nopDeps{},
+			Workloads: view, Loads: demand.NewLoads(), Demand: demand.NewQueue(), Publisher: publisher.New("s", ""),
+			Bus: nopDeps{}, Waker: nopDeps{},
 			Triggers: triggers.New(triggers.Options{}), Orchestrator: l, Log: log,
 		})
 		leader.Publisher.Begin(1)
 		leader.Demand.ApplySnapshot(time.Now(), time.Now(), &wire.DemandReport{})
 		m := &term{
-			Controller: leader, holdsLock: func() bool { return true }, states: map[string]*functionState{}, savedActivity: map[string]time.Time{}, latestActivity: map[string]time.Time{},
+			Controller: leader, holdsLock: func() bool { return true }, states: map[string]*functionState{},
+			savedActivity: map[string]time.Time{}, latestActivity: map[string]time.Time{},
 			results: make(chan taskResult),
 		}
 		began, reported, changed := time.Now(), time.Time{}, time.Time{}
@@ -103,7 +115,8 @@ func TestBenchFlashCrowd(t *testing.T) {
 		for sequence := uint64(0); time.Since(began) < hour; {
 			now := time.Now()
 			at := now.Sub(began)
-			if at >= crowdAt-idleInterval && at < crowdAt+time.Minute || at >= crowdEnds-idleInterval && at < crowdEnds+2*time.Minute || m.requestsInFlight > 0 {
+			if at >= crowdAt-idleInterval && at < crowdAt+time.Minute ||
+				at >= crowdEnds-idleInterval && at < crowdEnds+2*time.Minute || m.requestsInFlight > 0 {
 				changed = now
 			}
 			pause := idleInterval
@@ -141,7 +154,9 @@ func TestBenchFlashCrowd(t *testing.T) {
 }
 
 // reportCrowdResults checks and prints the request rate, and how long functions waited for replicas.
-func reportCrowdResults(t *testing.T, l *rateLimitedOrchestrator, begins, ends time.Time, names []string, need func(i int) int) {
+func reportCrowdResults(
+	t *testing.T, l *rateLimitedOrchestrator, begins, ends time.Time, names []string, need func(i int) int,
+) {
 	t.Helper()
 	maxPerMinute, first, served := 0, map[string]time.Duration{}, map[string]time.Duration{}
 	oldest := 0
@@ -182,7 +197,10 @@ func reportCrowdResults(t *testing.T, l *rateLimitedOrchestrator, begins, ends t
 		return "ok"
 	}
 	fmt.Printf("figure crowd-requests-a-second ours=%.0f bar=<=%.0f %s\n", rate, limit, verdict(rate <= limit))
-	fmt.Printf("figure crowd-first-growth ours=%.1fs-for-16-replicas,%.1fs-for-8,%.1fs-for-4,%.1fs-for-2 bar=in-this-order %s\n",
-		median(16), median(8), median(4), median(2), verdict(median(16) < median(8) && median(8) < median(4) && median(4) < median(2)))
-	fmt.Printf("all functions had what they need after %s, with %d requests in the hour\n", last.Round(time.Second), len(l.changes))
+	fmt.Printf("figure crowd-first-growth ours=%.1fs-for-16-replicas,%.1fs-for-8,%.1fs-for-4,%.1fs-for-2 "+
+		"bar=in-this-order %s\n",
+		median(16), median(8), median(4), median(2),
+		verdict(median(16) < median(8) && median(8) < median(4) && median(4) < median(2)))
+	fmt.Printf("all functions had what they need after %s, with %d requests in the hour\n",
+		last.Round(time.Second), len(l.changes))
 }

@@ -40,7 +40,8 @@ func (t *term) advanceDrain(now time.Time, f *workload.Function, st *functionSta
 	previous := st.drain
 	var action drain.Action
 	st.drain, action, st.waitingFor = drain.Step(st.drain, drain.Input{
-		Now: now, Target: st.decision.Replicas, Wanted: current.Wanted, Replicas: t.drainCandidates(f, st, current), Ordered: f.Kind == "StatefulSet",
+		Now: now, Target: st.decision.Replicas, Wanted: current.Wanted, Replicas: t.drainCandidates(f, st, current),
+		Ordered:  f.Kind == "StatefulSet",
 		Together: st.decision.Kind == decide.Idle, Hold: hold, Timeout: t.drainTimeout(st), CallTime: callTime,
 		Edges: t.liveEdgeNames(), Reported: t.drainReportLookup(f.Name), EdgesReadAt: t.queueState.readAt,
 	})
@@ -49,7 +50,8 @@ func (t *term) advanceDrain(now time.Time, f *workload.Function, st *functionSta
 		t.Log.Info("drain cancelled", "fn", f.Name, "reason", st.decision.Reason)
 	}
 	if previous == nil && st.drain != nil {
-		t.Log.Info("draining", "fn", f.Name, "to", st.decision.Replicas, "victims", st.drain.Victims, "reason", st.decision.Reason)
+		t.Log.Info("draining", "fn", f.Name, "to", st.decision.Replicas, "victims", st.drain.Victims,
+			"reason", st.decision.Reason)
 	}
 	if action == drain.Stop && now.Before(st.retryAt) {
 		return drain.Wait

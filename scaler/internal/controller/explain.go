@@ -127,15 +127,18 @@ func (t *term) explain(now time.Time, name string) (*Explanation, bool) {
 		Epoch:      t.epoch, Leader: t.Name,
 		Replicas: countReplicas(f, st), Scaling: st.explainScaling(now), ScaledBy: externalScaler(f),
 		Facts: Facts{
-			InFlight: input.Open.InFlight, Streams: input.Open.Streams, Pending: input.Open.Pending, Deliveries: input.Open.Deliveries,
-			Queued: input.Demand.Queued, Running: input.Demand.Running, Awaiting: input.Demand.Awaiting, Waiting: input.Demand.Waiting,
+			InFlight: input.Open.InFlight, Streams: input.Open.Streams, Pending: input.Open.Pending,
+			Deliveries: input.Open.Deliveries,
+			Queued:     input.Demand.Queued, Running: input.Demand.Running, Awaiting: input.Demand.Awaiting,
+			Waiting:            input.Demand.Waiting,
 			IdleTimeoutSeconds: int(f.Spec.IdleTimeout(now) / time.Second),
 			ReplicasMin:        f.Spec.ReplicasMin, ReplicasAtStart: f.Spec.ReplicasAtStart,
 			DependsOn: concatNonNil(f.Spec.DependsOn), LiveEdges: concatNonNil(t.liveEdgeNames()),
 		},
 	}
 	if slices.ContainsFunc(f.Replicas, func(r orchestrator.Replica) bool { return r.SharedAddress }) {
-		e.Warnings = append(e.Warnings, "its pods have the address of their node (hostNetwork), which others have, too: so they are no internal callers, and may not call private functions")
+		e.Warnings = append(e.Warnings, "its pods have the address of their node (hostNetwork), which others have, too: "+
+			"so they are no internal callers, and may not call private functions")
 	}
 	if f.NoScaleDown != "" {
 		e.Warnings = append(e.Warnings, f.NoScaleDown)
@@ -144,7 +147,8 @@ func (t *term) explain(now time.Time, name string) (*Explanation, bool) {
 		e.Warnings = append(e.Warnings, backlogFullAdvice(st.backlogFull))
 	}
 	if e.ScaledBy != "" && f.Spec.Scale != nil && (f.Spec.Scale.Target != nil || len(f.Spec.Scale.Triggers) > 0) {
-		e.Warnings = append(e.Warnings, "SlimFaas/Scale has no effect, because something else changes the replicas: "+e.ScaledBy)
+		e.Warnings = append(e.Warnings,
+			"SlimFaas/Scale has no effect, because something else changes the replicas: "+e.ScaledBy)
 	}
 	if input.Paused {
 		e.Pause = &Pause{Stopped: input.Wanted == 0 && input.Existing == 0}
@@ -183,7 +187,8 @@ func concatNonNil(parts ...[]string) []string {
 // backlogFullAdvice returns advice for replicas that get more calls than they can handle at once.
 func backlogFullAdvice(replicas []string) string {
 	return fmt.Sprintf(`%s: more connections came in the last minute than it takes at once, and calls waited for that: `+
-		`write %s: "1", or as many as a replica does at once, and they wait in order`, replicas[0], function.AnnotationNumberParallelRequestPerPodSync)
+		`write %s: "1", or as many as a replica does at once, and they wait in order`, replicas[0],
+		function.AnnotationNumberParallelRequestPerPodSync)
 }
 
 func externalScaler(f *workload.Function) string {
@@ -220,7 +225,9 @@ func countReplicas(f *workload.Function, st *functionState) ReplicaCounts {
 		r := &f.Replicas[i]
 		switch {
 		case r.Phase == orchestrator.Gone:
-		case slices.ContainsFunc(st.published.draining, func(v drain.Victim) bool { return v.Name == r.Name && v.Instance == r.Instance }):
+		case slices.ContainsFunc(st.published.draining, func(v drain.Victim) bool {
+			return v.Name == r.Name && v.Instance == r.Instance
+		}):
 			c.Draining++
 		case r.Phase == orchestrator.Ready:
 			c.Ready++
@@ -255,7 +262,10 @@ type Totals struct {
 // Totals returns the totals of all terms of this process.
 func (c *Controller) Totals() Totals {
 	return Totals{
-		Scaled: c.counters.scaled.Load(), Drained: c.counters.drained.Load(), Cancelled: c.counters.cancelled.Load(), Failed: c.counters.failed.Load(),
-		Passes: c.counters.passes.Load(), TotalPassTime: time.Duration(c.counters.totalPassNanos.Load()), LongestPass: time.Duration(c.counters.longestPassNanos.Load()), //nolint:gosec // of durations
+		Scaled: c.counters.scaled.Load(), Drained: c.counters.drained.Load(), Cancelled: c.counters.cancelled.Load(),
+		Failed: c.counters.failed.Load(),
+		//nolint:gosec // of durations
+		Passes: c.counters.passes.Load(), TotalPassTime: time.Duration(c.counters.totalPassNanos.Load()),
+		LongestPass: time.Duration(c.counters.longestPassNanos.Load()),
 	}
 }

@@ -51,7 +51,10 @@ type fixture struct {
 func runWithFixture(t *testing.T, edges []string, test func(fx *fixture)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		fx := &fixture{t: t, orchestrator: orchestratortest.NewFake(), queue: &fakeQueue{history: map[string]time.Time{}, overrides: map[string]override{}}}
+		fx := &fixture{
+			t: t, orchestrator: orchestratortest.NewFake(),
+			queue: &fakeQueue{history: map[string]time.Time{}, overrides: map[string]override{}},
+		}
 		fx.orchestrator.StartTime = 100 * time.Millisecond
 		for _, name := range edges {
 			fx.addEdge(name)
@@ -68,11 +71,13 @@ func (fx *fixture) resetScaler() {
 	fx.loads, fx.demand = demand.NewLoads(), demand.NewQueue()
 	fx.waker = wake.New(wake.Options{
 		Orchestrator: fx.orchestrator, Workloads: fx.workloads, Log: log,
-		Hint: func(string, *workload.Function, *orchestrator.Replica) {}, Leading: func() bool { return fx.leader.Epoch() != 0 },
+		Hint:    func(string, *workload.Function, *orchestrator.Replica) {},
+		Leading: func() bool { return fx.leader.Epoch() != 0 },
 	})
 	fx.leader = controller.New(controller.Options{
 		Name: "scaler-0", Orchestrator: fx.orchestrator, Workloads: fx.workloads, Loads: fx.loads, Demand: fx.demand,
-		Publisher: publisher.New("scaler-0", "here:1"), Bus: fakeBus{fx}, Queue: fx.queue, Waker: fx.waker, Triggers: triggers.New(triggers.Options{}), Log: log, Table: fx.pullTable,
+		Publisher: publisher.New("scaler-0", "here:1"), Bus: fakeBus{fx}, Queue: fx.queue, Waker: fx.waker,
+		Triggers: triggers.New(triggers.Options{}), Log: log, Table: fx.pullTable,
 		IdleDrain: 30 * time.Second, ShrinkDrain: 300 * time.Second, VanishedBlocks: 60 * time.Second,
 	})
 }
@@ -173,7 +178,8 @@ func (fx *fixture) recordSummary(name string) string {
 // scaleDirectly scales a function in the orchestrator, bypassing the controller, and waits for it to start.
 func (fx *fixture) scaleDirectly(name string, replicas int) {
 	f := fx.orchestrator.Get(name)
-	if _, err := fx.orchestrator.Scale(fx.t.Context(), orchestrator.Request{Function: name, Replicas: replicas, IfRevision: f.Revision}); err != nil {
+	if _, err := fx.orchestrator.Scale(fx.t.Context(),
+		orchestrator.Request{Function: name, Replicas: replicas, IfRevision: f.Revision}); err != nil {
 		fx.t.Fatal(err)
 	}
 	fx.sleep(fx.orchestrator.StartTime)
@@ -261,12 +267,15 @@ type fakeEdge struct {
 
 func (fx *fixture) addEdge(name string) *fakeEdge {
 	e := &fakeEdge{
-		fixture: fx, name: name, incarnation: "1", table: map[string]*wire.FunctionRecord{}, open: map[string]map[string]int{},
+		fixture: fx, name: name, incarnation: "1", table: map[string]*wire.FunctionRecord{},
+		open:    map[string]map[string]int{},
 		pending: map[string]int{}, lastActive: map[string]time.Time{},
 	}
 	fx.edges = append(fx.edges, e)
 	fx.queue.mu.Lock()
-	fx.queue.sessions = append(fx.queue.sessions, &wire.Session{Name: name, Incarnation: "1", Kind: wire.SessionKind_SESSION_KIND_EDGE})
+	fx.queue.sessions = append(fx.queue.sessions, &wire.Session{
+		Name: name, Incarnation: "1", Kind: wire.SessionKind_SESSION_KIND_EDGE,
+	})
 	fx.queue.mu.Unlock()
 	return e
 }
@@ -330,7 +339,9 @@ func (e *fakeEdge) sendReport(full bool) {
 		return
 	}
 	e.sequence++
-	report := &wire.LoadReport{Edge: e.name, Incarnation: e.incarnation, Epoch: e.epoch, Sequence: e.sequence, Full: full, Parts: 1}
+	report := &wire.LoadReport{
+		Edge: e.name, Incarnation: e.incarnation, Epoch: e.epoch, Sequence: e.sequence, Full: full, Parts: 1,
+	}
 	for name, record := range e.table {
 		load := &wire.FunctionLoad{Function: name, Parked: uint32(e.pending[name])}
 		for _, open := range e.open[name] {
@@ -415,7 +426,9 @@ func (q *fakeQueue) Facts(context.Context) (*wire.FactsResponse, error) {
 		response.History = append(response.History, &wire.LastActivity{Function: name, AtUnixMs: unix(at)})
 	}
 	for name, o := range q.overrides {
-		response.Overrides = append(response.Overrides, &wire.Override{Function: name, Replicas: int32(o.replicas), UntilUnixMs: unix(o.waitUntil)})
+		response.Overrides = append(response.Overrides, &wire.Override{
+			Function: name, Replicas: int32(o.replicas), UntilUnixMs: unix(o.waitUntil),
+		})
 	}
 	return response, nil
 }

@@ -21,8 +21,10 @@ func TestObstaclesAppearInRecordAndExplanation(t *testing.T) {
 			waitForObstacle := func(want string) {
 				t.Helper()
 				fx.waitUntil("obstacle is reported: "+want, time.Second, func() bool {
-					record, explained := strings.Join(fx.lastRecord("f").GetObstacles(), "\n"), strings.Join(fx.explain("f").NotReady, "\n")
-					return want == "" && record+explained == "" || want != "" && strings.Contains(record, want) && strings.Contains(explained, want)
+					record := strings.Join(fx.lastRecord("f").GetObstacles(), "\n")
+					explained := strings.Join(fx.explain("f").NotReady, "\n")
+					return want == "" && record+explained == "" || want != "" && strings.Contains(record, want) &&
+						strings.Contains(explained, want)
 				})
 			}
 			waitForObstacle("")
@@ -33,7 +35,8 @@ func TestObstaclesAppearInRecordAndExplanation(t *testing.T) {
 
 			refuse := func(sequence uint64, replicas ...string) {
 				fx.loads.Apply(time.Now(), &wire.LoadReport{
-					Edge: "edge-1", Incarnation: "1", Sequence: sequence, Functions: []*wire.FunctionLoad{{Function: "f", Refusing: replicas}},
+					Edge: "edge-1", Incarnation: "1", Sequence: sequence,
+					Functions: []*wire.FunctionLoad{{Function: "f", Refusing: replicas}},
 				})
 				fx.leader.Changed()
 			}

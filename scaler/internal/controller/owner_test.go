@@ -24,7 +24,8 @@ func TestExternalAutoscalerOwnsReplicas(t *testing.T) {
 				t.Helper()
 				fx.assertNever("scaled despite "+by, 2*time.Minute, func() bool { return fx.wanted("f") != replicas })
 				e := fx.explain("f")
-				if !strings.HasPrefix(e.ScaledBy, by) || e.Scaling != nil || !strings.Contains(strings.Join(e.Warnings, "\n"), "SlimFaas/Scale has no effect") {
+				if !strings.HasPrefix(e.ScaledBy, by) || e.Scaling != nil ||
+					!strings.Contains(strings.Join(e.Warnings, "\n"), "SlimFaas/Scale has no effect") {
 					t.Errorf("explain does not name %s: %+v", by, e)
 				}
 			}

@@ -85,7 +85,8 @@ func (c *Controller) findOlderPrograms(ctx context.Context, scalers []string) (r
 		}
 	}
 	silent := slices.DeleteFunc(slices.Sorted(slices.Values(scalers)), func(name string) bool { return current[name] })
-	return strings.Join(silent, ", ") + " does not answer, and may be a scaler of an earlier release that would wake it; " +
+	return strings.Join(silent,
+		", ") + " does not answer, and may be a scaler of an earlier release that would wake it; " +
 		"finish the upgrade first, or try again if that scaler is restarting", nil
 }
 

@@ -42,14 +42,18 @@ func TestPauseIsRefusedIfItCannotBeEnforced(t *testing.T) {
 	for want, prepare := range map[string]func(*fixture){
 		"": func(fx *fixture) {
 			fx.orchestrator.SetComponent("slimfaas-scaler-b", true)
-			fx.peerDigests = []*wire.TableDigest{{Sender: "edge-0", SupportsPause: true}, {Leader: "slimfaas-scaler-b", SupportsPause: true}}
+			fx.peerDigests = []*wire.TableDigest{
+				{Sender: "edge-0", SupportsPause: true}, {Leader: "slimfaas-scaler-b", SupportsPause: true},
+			}
 		},
 		"edge-1 is of an earlier release":   func(fx *fixture) { fx.peerDigests = []*wire.TableDigest{{Sender: "edge-1"}} },
 		"slimfaas-scaler-b does not answer": func(fx *fixture) { fx.orchestrator.SetComponent("slimfaas-scaler-b", true) },
 		"volumes would be deleted": func(fx *fixture) {
 			fx.orchestrator.Edit("db", func(f *orchestrator.Workload) { f.NoScaleDown = "its volumes would be deleted" })
 		},
-		"belong to someone else": func(fx *fixture) { fx.orchestrator.Edit("db", func(f *orchestrator.Workload) { f.Fixed = true }) },
+		"belong to someone else": func(fx *fixture) {
+			fx.orchestrator.Edit("db", func(f *orchestrator.Workload) { f.Fixed = true })
+		},
 	} {
 		runWithFixture(t, twoEdges, func(fx *fixture) {
 			fx.orchestrator.Add("db", nil)

@@ -14,8 +14,10 @@ func TestProtectedWorkloadIsNeverDrained(t *testing.T) {
 	t.Parallel()
 	const why = "its volumes would be deleted"
 	for name, annotations := range map[string]map[string]string{
-		"idle":     {"SlimFaas/TimeoutSecondBeforeSetReplicasMin": "3"},
-		"load":     {"SlimFaas/Scale": `{"ReplicaMax":5,"Target":{"Concurrency":10},"Behavior":{"ScaleDown":{"StabilizationWindowSeconds":1}}}`},
+		"idle": {"SlimFaas/TimeoutSecondBeforeSetReplicasMin": "3"},
+		"load": {
+			"SlimFaas/Scale": `{"ReplicaMax":5,"Target":{"Concurrency":10},"Behavior":{"ScaleDown":{"StabilizationWindowSeconds":1}}}`,
+		},
 		"operator": nil,
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -51,7 +53,9 @@ func TestUnreachableReplicaIsExplainedUnlessAnotherEdgeFindsItBusy(t *testing.T)
 		_ = fx.lead(1, func() {
 			fx.waitUntil("f is ready", 2*time.Second, func() bool { return fx.recordSummary("f") == "1 READY" })
 			report := func(edge string, load *wire.FunctionLoad) {
-				fx.loads.Apply(time.Now(), &wire.LoadReport{Edge: edge, Incarnation: "1", Sequence: 1, Functions: []*wire.FunctionLoad{load}})
+				fx.loads.Apply(time.Now(), &wire.LoadReport{
+					Edge: edge, Incarnation: "1", Sequence: 1, Functions: []*wire.FunctionLoad{load},
+				})
 				fx.leader.Changed()
 			}
 			hinted := func() bool {

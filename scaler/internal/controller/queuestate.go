@@ -97,7 +97,9 @@ func (t *term) applySnapshot(snapshot queueSnapshot) {
 		live[edge] = true
 	}
 	view := t.Workloads.View()
-	t.Loads.Prune(time.Now(), func(e demand.Edge) bool { return live[e] }, func(name string) bool { return view.Functions[name] != nil })
+	t.Loads.Prune(time.Now(), func(e demand.Edge) bool { return live[e] }, func(name string) bool {
+		return view.Functions[name] != nil
+	})
 	for name, at := range t.queueState.lastActivity {
 		if at.After(t.savedActivity[name]) {
 			t.savedActivity[name] = at
@@ -117,14 +119,19 @@ func newQueueState(snapshot queueSnapshot) queueState {
 		f.lastActivity[last.GetFunction()] = toLocal(last.GetAtUnixMs())
 	}
 	for _, override := range snapshot.response.GetOverrides() {
-		f.overrides[override.GetFunction()] = &decide.Override{Replicas: int(override.GetReplicas()), Until: toLocal(override.GetUntilUnixMs())}
+		f.overrides[override.GetFunction()] = &decide.Override{
+			Replicas: int(override.GetReplicas()), Until: toLocal(override.GetUntilUnixMs()),
+		}
 	}
 	if request, ok := hold.FindKeepAwake(snapshot.response.GetOverrides()); ok {
-		f.keepAwake = &keepAwakeRequest{since: toLocal(request.Since), orderedUntil: toLocal(request.Since).Add(request.OrderTimeout)}
+		f.keepAwake = &keepAwakeRequest{
+			since: toLocal(request.Since), orderedUntil: toLocal(request.Since).Add(request.OrderTimeout),
+		}
 	}
 	for _, session := range snapshot.response.GetSessions() {
 		switch {
-		case session.GetKind() == wire.SessionKind_SESSION_KIND_SCALER && !session.GetVanished() && session.GetEndedUnixMs() == 0:
+		case session.GetKind() == wire.SessionKind_SESSION_KIND_SCALER && !session.GetVanished() &&
+			session.GetEndedUnixMs() == 0:
 			f.scalers = append(f.scalers, session.GetName())
 		case session.GetKind() != wire.SessionKind_SESSION_KIND_EDGE:
 		case session.GetVanished():

@@ -99,7 +99,10 @@ func (t *term) reconcile(ctx context.Context, now time.Time, first bool) (next t
 			next = earliestAfter(next, t.drainDeadline(st), now)
 			next = earliestAfter(next, t.planScaleUp(ctx, now, fn, st), now)
 		}
-		metrics = append(metrics, FunctionMetrics{Function: f.Name, Current: f.Wanted, Desired: st.decision.Replicas, Ready: f.Ready, UnreadySince: f.UnreadySince, Scaling: st.decision.Scaling, TimeAtMax: st.updateTimeAtMax(now)})
+		metrics = append(metrics, FunctionMetrics{
+			Function: f.Name, Current: f.Wanted, Desired: st.decision.Replicas, Ready: f.Ready, UnreadySince: f.UnreadySince,
+			Scaling: st.decision.Scaling, TimeAtMax: st.updateTimeAtMax(now),
+		})
 	}
 	t.requestScaleUps(ctx)
 	records = append(records, t.publishOutsideView(now, view)...)
@@ -139,10 +142,13 @@ func (t *term) decisionInputs(now time.Time, view *workload.View, hold string) [
 		st.refusing, st.backlogFull, st.wakeErr = load.Refusing, load.BacklogFull, refusals[name]
 		st.unreachable = load.Unreachable
 		f := &decide.Function{
-			Name: name, Spec: fn.Spec, Broken: len(fn.Problems) > 0, Fixed: fn.Fixed, FixedBy: fn.FixedBy, Autoscaler: fn.Autoscaler,
+			Name: name, Spec: fn.Spec, Broken: len(fn.Problems) > 0, Fixed: fn.Fixed, FixedBy: fn.FixedBy,
+			Autoscaler:    fn.Autoscaler,
 			StoppedByUser: fn.StoppedByUser, Finished: fn.Finished,
 			Wanted: st.currentScale(fn).Wanted, Ready: fn.Ready(), Existing: fn.Existing(), StartFailure: fn.StartFailure(),
-			Open:     decide.OpenCalls{InFlight: load.InFlight, Streams: load.Streams, Pending: load.Pending, Deliveries: load.Deliveries},
+			Open: decide.OpenCalls{
+				InFlight: load.InFlight, Streams: load.Streams, Pending: load.Pending, Deliveries: load.Deliveries,
+			},
 			Demand:   decide.Demand(inQueue),
 			LastWake: woken[name],
 			Override: t.queueState.overrides[name],
@@ -171,7 +177,8 @@ func (t *term) decisionInputs(now time.Time, view *workload.View, hold string) [
 		st.observed, f.ReadySince = true, st.readySince
 		f.Scaling = t.scalingInputs(now, st, f, hold)
 		_, triggered := f.Triggered()
-		if open := load.HasOpenCalls() || inQueue.Queued+inQueue.Running+inQueue.Awaiting > 0 || triggered > 0; open || st.hadWork {
+		if open := load.HasOpenCalls() || inQueue.Queued+inQueue.Running+inQueue.Awaiting > 0 ||
+			triggered > 0; open || st.hadWork {
 			st.lastActive, st.hadWork = now, open // work that has just ended counts as activity until now
 		}
 		if f.LastWake.After(st.lastActive) {

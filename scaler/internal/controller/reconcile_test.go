@@ -45,7 +45,8 @@ func newReconciledTerm(t testing.TB, n int, bus Bus) (*term, *workload.Set) {
 	for i := range n {
 		name := fmt.Sprintf("function-%d", i)
 		workloads = append(workloads, orchestrator.Workload{
-			Key: name, Name: name, Kind: "Deployment", Wanted: 1, Replicas: []orchestrator.Replica{{Name: name + "-0", Phase: orchestrator.Ready}},
+			Key: name, Name: name, Kind: "Deployment", Wanted: 1,
+			Replicas: []orchestrator.Replica{{Name: name + "-0", Phase: orchestrator.Ready}},
 		})
 		report.Functions = append(report.Functions, &wire.FunctionLoad{Function: name, InFlight: 1})
 	}
@@ -53,10 +54,14 @@ func newReconciledTerm(t testing.TB, n int, bus Bus) (*term, *workload.Set) {
 	loads := demand.NewLoads()
 	loads.Apply(time.Now(), report)
 	leader := New(Options{
-		Workloads: view, Loads: loads, Demand: demand.NewQueue(), Publisher: publisher.New("s", ""), Bus: bus, Waker: nopDeps{}, Triggers: triggers.New(triggers.Options{}), Log: log,
+		Workloads: view, Loads: loads, Demand: demand.NewQueue(), Publisher: publisher.New("s", ""), Bus: bus,
+		Waker: nopDeps{}, Triggers: triggers.New(triggers.Options{}), Log: log,
 	})
 	leader.Publisher.Begin(1)
-	tm := &term{Controller: leader, holdsLock: func() bool { return true }, states: map[string]*functionState{}, savedActivity: map[string]time.Time{}, latestActivity: map[string]time.Time{}}
+	tm := &term{
+		Controller: leader, holdsLock: func() bool { return true }, states: map[string]*functionState{},
+		savedActivity: map[string]time.Time{}, latestActivity: map[string]time.Time{},
+	}
 	tm.reconcile(t.Context(), time.Now(), true)
 	return tm, view
 }
@@ -89,7 +94,8 @@ func TestReplicaChangeIsPublishedBetweenPasses(t *testing.T) {
 	tm, view := newReconciledTerm(t, 1000, bus)
 	bus.names = nil
 	view.Workload(orchestrator.Workload{
-		Key: "function-7", Name: "function-7", Kind: "Deployment", Wanted: 1, Replicas: []orchestrator.Replica{{Name: "function-7-0", Phase: orchestrator.Gone}},
+		Key: "function-7", Name: "function-7", Kind: "Deployment", Wanted: 1,
+		Replicas: []orchestrator.Replica{{Name: "function-7-0", Phase: orchestrator.Gone}},
 	})
 	tm.publishReplicaChanges()
 	if !slices.Equal(bus.names, []string{"function-7"}) {
@@ -130,7 +136,8 @@ func TestAllReadyResultsAreHandledTogether(t *testing.T) {
 			tm.tasks.Go(func() { tm.deliverResult(t.Context(), taskResult{request: orchestrator.Request{Function: name}}) })
 		}
 		synctest.Wait()
-		tm.waitForEvent(t.Context(), time.Now().Add(time.Hour), time.NewTimer(time.Hour), nil, nil, nil, newQueuePoller(nil, nil))
+		tm.waitForEvent(t.Context(), time.Now().Add(time.Hour), time.NewTimer(time.Hour), nil, nil, nil,
+			newQueuePoller(nil, nil))
 		if tm.requestsInFlight != 0 {
 			t.Errorf("%d of 100 finished requests are still counted as in flight", tm.requestsInFlight)
 		}

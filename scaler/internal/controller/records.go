@@ -57,7 +57,10 @@ func (t *term) updateRecord(f *workload.Function, st *functionState) *wire.Funct
 	if st.decision.PausedBy == f.Name {
 		draining, wanted = allReplicas(f), 0
 	}
-	inputs := recordInputs{function: f, reason: st.decision.Reason, awaited: st.decision.CallsWaitFor, wanted: wanted, draining: draining, version: st.published.version, obstacles: st.listObstacles(f)}
+	inputs := recordInputs{
+		function: f, reason: st.decision.Reason, awaited: st.decision.CallsWaitFor, wanted: wanted, draining: draining,
+		version: st.published.version, obstacles: st.listObstacles(f),
+	}
 	inputs.pausedBy, inputs.keepAwake = st.decision.PausedBy, st.keepAwakeState()
 	sameObstacles := slices.Equal(st.published.obstacles, inputs.obstacles)
 	if st.published.function == f && st.published.reason == inputs.reason && st.published.wanted == wanted &&

@@ -53,8 +53,9 @@ func (t *term) planScaleUp(ctx context.Context, now time.Time, f *workload.Funct
 		}
 		// Repeat the request. Its revision precondition reveals whether the first one took effect.
 		t.sendScaleRequest(ctx, f, st, orchestrator.Request{
-			Function: f.Name, Replicas: max(target, st.drain.Remaining), Victims: stoppableNames(st.drain), ForceStop: st.restart != nil,
-			Epoch: t.epoch, IfRevision: current.Revision,
+			Function: f.Name, Replicas: max(target, st.drain.Remaining), Victims: stoppableNames(st.drain),
+			ForceStop: st.restart != nil,
+			Epoch:     t.epoch, IfRevision: current.Revision,
 		})
 		return time.Time{}
 	}
@@ -109,7 +110,9 @@ func stoppableNames(d *drain.Drain) []string {
 }
 
 // sendScaleRequest sends a request in the background, provided that this scaler still holds the lock.
-func (t *term) sendScaleRequest(ctx context.Context, f *workload.Function, st *functionState, request orchestrator.Request) {
+func (t *term) sendScaleRequest(
+	ctx context.Context, f *workload.Function, st *functionState, request orchestrator.Request,
+) {
 	if !t.holdsLock() {
 		return
 	}
@@ -121,7 +124,8 @@ func (t *term) sendScaleRequest(ctx context.Context, f *workload.Function, st *f
 	st.requestInFlight = true
 	t.requestsInFlight++
 	from := st.currentScale(f).Wanted
-	t.Log.Info("scaling", "fn", f.Name, "from", from, "to", request.Replicas, "victims", request.Victims, "reason", st.decision.Reason)
+	t.Log.Info("scaling", "fn", f.Name, "from", from, "to", request.Replicas, "victims", request.Victims,
+		"reason", st.decision.Reason)
 	t.tasks.Go(func() {
 		scaled, err := t.Orchestrator.Scale(ctx, request)
 		t.deliverResult(ctx, taskResult{request: request, from: from, victims: victims, scaled: scaled, err: err})

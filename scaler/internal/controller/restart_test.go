@@ -10,7 +10,8 @@ import (
 
 func (fx *fixture) requestRestart(name, wantRefusal string) {
 	fx.t.Helper()
-	if why, err := fx.leader.Restart(fx.t.Context(), name); err != nil || !strings.Contains(why, wantRefusal) || (why == "") != (wantRefusal == "") {
+	if why, err := fx.leader.Restart(fx.t.Context(), name); err != nil || !strings.Contains(why, wantRefusal) ||
+		(why == "") != (wantRefusal == "") {
 		fx.t.Fatalf("restart %s: %q, %v", name, why, err)
 	}
 }

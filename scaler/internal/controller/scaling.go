@@ -101,18 +101,22 @@ func (st *functionState) explainScaling(now time.Time) *Scaling {
 		return nil
 	}
 	s := &Scaling{
-		Wanted: d.Wanted, Replicas: d.Replicas, Suggested: st.input.Spec.Scale.Suggest, Signals: []Signal{}, Limits: []Limit{}, Changes: []Change{},
+		Wanted: d.Wanted, Replicas: d.Replicas, Suggested: st.input.Spec.Scale.Suggest, Signals: []Signal{},
+		Limits: []Limit{}, Changes: []Change{},
 	}
 	for _, one := range d.Signals {
 		s.Signals = append(s.Signals, Signal{
-			Name: one.Name, Value: one.Value, Target: one.Target, Formula: one.Formula(), Replicas: one.Replicas, Unknown: one.Unknown,
+			Name: one.Name, Value: one.Value, Target: one.Target, Formula: one.Formula(), Replicas: one.Replicas,
+			Unknown: one.Unknown,
 		})
 	}
 	for _, one := range d.Limits {
 		s.Limits = append(s.Limits, Limit{Name: one.Name, Replicas: one.Replicas, Description: one.Describe()})
 	}
 	for _, one := range st.scaling.Changes() {
-		s.Changes = append(s.Changes, Change{AgoMs: max(now.Sub(one.At), 0).Milliseconds(), From: one.From, To: one.To, Reason: one.Reason})
+		s.Changes = append(s.Changes, Change{
+			AgoMs: max(now.Sub(one.At), 0).Milliseconds(), From: one.From, To: one.To, Reason: one.Reason,
+		})
 	}
 	return s
 }

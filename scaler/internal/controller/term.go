@@ -116,7 +116,10 @@ func (t *term) runLoop(ctx context.Context, changed <-chan struct{}, reader *que
 
 // waitForEvent waits for a reason to reconcile and applies the event to the term's state. It returns false
 // when ctx is done.
-func (t *term) waitForEvent(ctx context.Context, next time.Time, timer *time.Timer, digest, save <-chan time.Time, changed <-chan struct{}, reader *queuePoller) bool {
+func (t *term) waitForEvent(
+	ctx context.Context, next time.Time, timer *time.Timer, digest, save <-chan time.Time, changed <-chan struct{},
+	reader *queuePoller,
+) bool {
 	busEvents := t.changed
 	for {
 		select {

@@ -116,7 +116,9 @@ func TestFailoverDuringDrainRepublishesTable(t *testing.T) {
 		fx.mu.Unlock()
 		fx.resetScaler()
 		_ = fx.lead(5, func() {
-			fx.waitUntil("republished under the new epoch", time.Second, func() bool { return fx.lastRecord("hello").GetVersion().GetEpoch() == 18 })
+			fx.waitUntil("republished under the new epoch", time.Second, func() bool {
+				return fx.lastRecord("hello").GetVersion().GetEpoch() == 18
+			})
 			if got := fx.recordSummary("hello"); got != "2 READY READY" {
 				t.Errorf("the new leader published %q", got)
 			}
@@ -132,7 +134,8 @@ func TestNewerEpochEndsTerm(t *testing.T) {
 	runWithFixture(t, twoEdges, func(fx *fixture) {
 		fx.orchestrator.Add("hello", idleTimeout10s)
 		f := fx.orchestrator.Get("hello")
-		if _, err := fx.orchestrator.Scale(t.Context(), orchestrator.Request{Function: "hello", Replicas: 1, Epoch: 99, IfRevision: f.Revision}); err != nil {
+		if _, err := fx.orchestrator.Scale(t.Context(),
+			orchestrator.Request{Function: "hello", Replicas: 1, Epoch: 99, IfRevision: f.Revision}); err != nil {
 			t.Fatal(err)
 		}
 		err := fx.lead(1, func() {
@@ -188,7 +191,8 @@ func TestNewLeaderKeepsHostNameOwners(t *testing.T) {
 		_ = fx.lead(2, func() { fx.sleep(time.Second) })
 		for name, has := range map[string]bool{"shop": true, "older": false} {
 			record := fx.lastRecord(name)
-			if got := strings.Contains(string(record.GetSpecification()), "shop.example.com"); got != has || len(record.GetProblems()) > 0 {
+			if got := strings.Contains(string(record.GetSpecification()), "shop.example.com"); got != has ||
+				len(record.GetProblems()) > 0 {
 				t.Errorf("%s has the name: %v, want %v; problems %q", name, got, has, record.GetProblems())
 			}
 		}

@@ -59,12 +59,14 @@ func (s *Facts) Decide(f *Function) Decision {
 	}
 	if f.Fixed {
 		return Decision{
-			Replicas: f.Wanted, Kind: Untouched, Reason: "its replicas belong to someone else (" + cmp.Or(f.FixedBy, "debugUrl") + ")", WhatWouldChangeIt: "nothing",
+			Replicas: f.Wanted, Kind: Untouched,
+			Reason: "its replicas belong to someone else (" + cmp.Or(f.FixedBy, "debugUrl") + ")", WhatWouldChangeIt: "nothing",
 		}
 	}
 	if f.Finished {
 		return Decision{
-			Replicas: f.Wanted, Kind: Untouched, Reason: "it has finished: it ended by itself without an error", WhatWouldChangeIt: "its user, who may start it again",
+			Replicas: f.Wanted, Kind: Untouched, Reason: "it has finished: it ended by itself without an error",
+			WhatWouldChangeIt: "its user, who may start it again",
 		}
 	}
 	waiting, warnings := s.unreadyDependencies(f)
@@ -121,10 +123,16 @@ func (s *Facts) decideReplicas(f *Function, waiting []string) Decision {
 		return s.decideOverride(f, n, pinned, start)
 	}
 	if f.StoppedByUser && f.Wanted < max(floor, 1) && s.workCause(f) == "" {
-		return Decision{Replicas: f.Wanted, Reason: "its user stopped it", WhatWouldChangeIt: "a call, a wake, or its user, who may start it again"}
+		return Decision{
+			Replicas: f.Wanted, Reason: "its user stopped it",
+			WhatWouldChangeIt: "a call, a wake, or its user, who may start it again",
+		}
 	}
 	if f.Wanted < max(floor, 1) && (needed || f.Wanted < floor) {
-		d := Decision{Replicas: floor, Kind: Raise, Reason: fmt.Sprintf("SlimFaas/ReplicasMin is %d", floor), WhatWouldChangeIt: "another ReplicasMin"}
+		d := Decision{
+			Replicas: floor, Kind: Raise, Reason: fmt.Sprintf("SlimFaas/ReplicasMin is %d", floor),
+			WhatWouldChangeIt: "another ReplicasMin",
+		}
 		if needed {
 			d.Replicas, d.Reason, d.WhatWouldChangeIt = start, s.awakeReason(n), s.describeSleep(n, floor, timeout)
 			if _, triggered := f.Triggered(); triggered > 0 && s.workCause(f) == "" {
@@ -144,7 +152,9 @@ func (s *Facts) decideReplicas(f *Function, waiting []string) Decision {
 	}
 	// One replica was started to verify a deployment, and now there are calls.
 	if f.Wanted == 1 && start > 1 && f.isVerifyingDeploy(s.now) && s.workCause(f) != "" {
-		return Decision{Replicas: start, Kind: Raise, Reason: s.awakeReason(n), WhatWouldChangeIt: s.describeSleep(n, floor, timeout)}
+		return Decision{
+			Replicas: start, Kind: Raise, Reason: s.awakeReason(n), WhatWouldChangeIt: s.describeSleep(n, floor, timeout),
+		}
 	}
 	if idle && f.Wanted > floor {
 		until := latest(n.activity, f.LastWake).Add(max(timeout, f.effectiveStartTimeout()))
@@ -152,19 +162,23 @@ func (s *Facts) decideReplicas(f *Function, waiting []string) Decision {
 		case f.Ready == 0 && s.now.Before(until):
 			return Decision{
 				Replicas: f.Wanted, Next: until,
-				Reason: "it is starting: its idle time begins when a replica is ready", WhatWouldChangeIt: "a ready replica, or none until " + until.UTC().Format(time.RFC3339),
+				Reason:            "it is starting: its idle time begins when a replica is ready",
+				WhatWouldChangeIt: "a ready replica, or none until " + until.UTC().Format(time.RFC3339),
 			}
 		case n.runningDependent != "":
 			return Decision{
-				Replicas: f.Wanted, Reason: n.runningDependent + ", which depends on it, has not ended yet", WhatWouldChangeIt: "the end of " + n.runningDependent,
+				Replicas: f.Wanted, Reason: n.runningDependent + ", which depends on it, has not ended yet",
+				WhatWouldChangeIt: "the end of " + n.runningDependent,
 			}
 		}
 	}
-	attemptDueSoon := f.Demand.Waiting > 0 && !f.Demand.NextAttempt.IsZero() && s.now.Add(nextAttemptWindow).After(f.Demand.NextAttempt)
+	attemptDueSoon := f.Demand.Waiting > 0 && !f.Demand.NextAttempt.IsZero() &&
+		s.now.Add(nextAttemptWindow).After(f.Demand.NextAttempt)
 	switch {
 	case idle && f.Wanted > floor && attemptDueSoon:
 		return Decision{
-			Replicas: f.Wanted, Reason: "a waiting call is due in a moment", WhatWouldChangeIt: "the end of that call", Next: f.Demand.NextAttempt,
+			Replicas: f.Wanted, Reason: "a waiting call is due in a moment", WhatWouldChangeIt: "the end of that call",
+			Next: f.Demand.NextAttempt,
 		}
 	case idle && f.Wanted > floor:
 		return Decision{
@@ -172,10 +186,14 @@ func (s *Facts) decideReplicas(f *Function, waiting []string) Decision {
 			Reason: fmt.Sprintf("no activity for its idle time of %s", timeout), Next: f.Demand.NextAttempt,
 		}
 	case f.Wanted == 0:
-		return Decision{Replicas: 0, Reason: "it sleeps: nobody calls it", WhatWouldChangeIt: "a call, a queued call, a wake or its schedule", Next: f.Demand.NextAttempt}
+		return Decision{
+			Replicas: 0, Reason: "it sleeps: nobody calls it",
+			WhatWouldChangeIt: "a call, a queued call, a wake or its schedule", Next: f.Demand.NextAttempt,
+		}
 	case idle:
 		return Decision{
-			Replicas: f.Wanted, Reason: fmt.Sprintf("idle, at SlimFaas/ReplicasMin of %d", floor), WhatWouldChangeIt: "another ReplicasMin", Next: f.Demand.NextAttempt,
+			Replicas: f.Wanted, Reason: fmt.Sprintf("idle, at SlimFaas/ReplicasMin of %d", floor),
+			WhatWouldChangeIt: "another ReplicasMin", Next: f.Demand.NextAttempt,
 		}
 	default:
 		d := Decision{Replicas: f.Wanted, Reason: s.awakeReason(n), WhatWouldChangeIt: s.describeSleep(n, floor, timeout)}
@@ -196,7 +214,8 @@ func (s *Facts) applyAutoscaling(f *Function, d *Decision) {
 		return
 	}
 	in := scale.Input{
-		Now: s.now, Scale: f.Spec.Scale, Current: f.Wanted, Floor: StartCount(f.Spec), Counts: f.Scaling.Counts, Unknown: f.Scaling.Unknown,
+		Now: s.now, Scale: f.Spec.Scale, Current: f.Wanted, Floor: StartCount(f.Spec), Counts: f.Scaling.Counts,
+		Unknown:  f.Scaling.Unknown,
 		Parallel: f.Spec.NumberParallelRequest, PerReplica: f.asyncCallsPerReplica(), Triggers: f.Scaling.Triggers,
 	}
 	scaled := f.Scaling.History.Decide(in)
@@ -279,7 +298,8 @@ func (s *Facts) StartOrder(name string) []string {
 	}
 	for _, other := range order {
 		dep := s.byName[other]
-		if dep.Broken || dep.Fixed || dep.Paused || dep.Wanted > 0 || dep.StartFailure != "" || (dep.Finished || dep.StoppedByUser) && other != name {
+		if dep.Broken || dep.Fixed || dep.Paused || dep.Wanted > 0 || dep.StartFailure != "" ||
+			(dep.Finished || dep.StoppedByUser) && other != name {
 			continue
 		}
 		if waiting, _ := s.unreadyDependencies(dep); len(waiting) == 0 {

@@ -42,39 +42,64 @@ func TestDecideOneFunction(t *testing.T) {
 			0, decide.Keep, "sleeps", time.Time{}},
 		"awake and just discovered: counts as activity": {func(f *decide.Function) { f.Wanted, f.Seen = 1, noon },
 			1, decide.Keep, "active within", noon.Add(10 * time.Second)},
-		"awake, never active":  {func(f *decide.Function) { f.Wanted = 1 }, 0, decide.Idle, "no activity for its idle time of 10s", time.Time{}},
-		"a pending call wakes": {func(f *decide.Function) { f.Open.Pending = 1 }, 1, decide.Raise, "wait for a replica", time.Time{}},
-		"a queued call wakes":  {func(f *decide.Function) { f.Demand.Queued = 1 }, 1, decide.Raise, "queued", time.Time{}},
-		"a wake wakes":         {func(f *decide.Function) { f.LastWake = ago(time.Second) }, 1, decide.Raise, "wake", time.Time{}},
+		"awake, never active": {func(f *decide.Function) { f.Wanted = 1 }, 0, decide.Idle,
+			"no activity for its idle time of 10s", time.Time{}},
+		"a pending call wakes": {func(f *decide.Function) { f.Open.Pending = 1 }, 1, decide.Raise, "wait for a replica",
+			time.Time{}},
+		"a queued call wakes": {func(f *decide.Function) { f.Demand.Queued = 1 }, 1, decide.Raise, "queued", time.Time{}},
+		"a wake wakes": {func(f *decide.Function) { f.LastWake = ago(time.Second) }, 1, decide.Raise, "wake",
+			time.Time{}},
 		"an old wake does not": {func(f *decide.Function) { f.LastWake = ago(time.Minute) },
 			0, decide.Keep, "sleeps", time.Time{}},
 		"a wake starts ReplicasAtStart": {func(f *decide.Function) { f.LastWake, f.Spec.ReplicasAtStart = noon, 3 },
 			3, decide.Raise, "wake", time.Time{}},
-		"a wake starts at least ReplicasMin": {func(f *decide.Function) { f.LastWake, f.Spec.ReplicasAtStart, f.Spec.ReplicasMin = noon, 1, 2 },
+		"a wake starts at least ReplicasMin": {func(f *decide.Function) {
+			f.LastWake, f.Spec.ReplicasAtStart, f.Spec.ReplicasMin = noon, 1, 2
+		},
 			2, decide.Raise, "wake", time.Time{}},
-		"a wake starts one when ReplicasAtStart is 0": {func(f *decide.Function) { f.LastWake, f.Spec.ReplicasAtStart = noon, 0 },
+		"a wake starts one when ReplicasAtStart is 0": {func(f *decide.Function) {
+			f.LastWake, f.Spec.ReplicasAtStart = noon, 0
+		},
 			1, decide.Raise, "wake", time.Time{}},
 		"a waiting call that is due wakes": {func(f *decide.Function) { f.Demand.Waiting, f.Demand.NextAttempt = 1, noon },
 			1, decide.Raise, "due", time.Time{}},
-		"a waiting call that is not due lets it sleep": {func(f *decide.Function) { f.Demand.Waiting, f.Demand.NextAttempt = 1, noon.Add(time.Minute) },
+		"a waiting call that is not due lets it sleep": {func(f *decide.Function) {
+			f.Demand.Waiting, f.Demand.NextAttempt = 1, noon.Add(time.Minute)
+		},
 			0, decide.Keep, "sleeps", noon.Add(time.Minute)},
 		"a waiting call far away does not keep it awake": {func(f *decide.Function) {
-			f.Wanted, f.Ready, f.LastActive, f.Demand.Waiting, f.Demand.NextAttempt = 1, 1, ago(11*time.Second), 1, noon.Add(time.Minute)
+			f.Wanted = 1
+			f.Ready = 1
+			f.LastActive = ago(11 * time.Second)
+			f.Demand.Waiting = 1
+			f.Demand.NextAttempt = noon.Add(time.Minute)
 		}, 0, decide.Idle, "no activity", noon.Add(time.Minute)},
 		"a waiting call due in a moment keeps it awake": {func(f *decide.Function) {
-			f.Wanted, f.Ready, f.LastActive, f.Demand.Waiting, f.Demand.NextAttempt = 1, 1, ago(11*time.Second), 1, noon.Add(time.Second)
+			f.Wanted = 1
+			f.Ready = 1
+			f.LastActive = ago(11 * time.Second)
+			f.Demand.Waiting = 1
+			f.Demand.NextAttempt = noon.Add(time.Second)
 		}, 1, decide.Keep, "due in a moment", noon.Add(time.Second)},
-		"its user stopped it: ReplicasMin does not start it": {func(f *decide.Function) { f.StoppedByUser, f.Spec.ReplicasMin = true, 1 },
+		"its user stopped it: ReplicasMin does not start it": {func(f *decide.Function) {
+			f.StoppedByUser, f.Spec.ReplicasMin = true, 1
+		},
 			0, decide.Keep, "its user stopped it", time.Time{}},
 		"its user stopped it: a call starts it": {func(f *decide.Function) { f.StoppedByUser, f.Open.Pending = true, 1 },
 			1, decide.Raise, "wait for a replica", time.Time{}},
-		"it has finished: nothing starts it": {func(f *decide.Function) { f.Finished, f.Open.Pending, f.Spec.ReplicasMin = true, 1, 1 },
+		"it has finished: nothing starts it": {func(f *decide.Function) {
+			f.Finished, f.Open.Pending, f.Spec.ReplicasMin = true, 1, 1
+		},
 			0, decide.Untouched, "finished", time.Time{}},
 		"active just within the idle time": {func(f *decide.Function) { f.Wanted, f.LastActive = 2, ago(10*time.Second-1) },
 			2, decide.Keep, "active within", noon.Add(1)},
-		"idle for exactly the idle time": {func(f *decide.Function) { f.Wanted, f.Ready, f.LastActive = 2, 2, ago(10*time.Second) },
+		"idle for exactly the idle time": {func(f *decide.Function) {
+			f.Wanted, f.Ready, f.LastActive = 2, 2, ago(10*time.Second)
+		},
 			0, decide.Idle, "no activity", time.Time{}},
-		"a start that takes longer than the idle time": {func(f *decide.Function) { f.Wanted, f.LastActive = 1, ago(time.Minute) },
+		"a start that takes longer than the idle time": {func(f *decide.Function) {
+			f.Wanted, f.LastActive = 1, ago(time.Minute)
+		},
 			1, decide.Keep, "it is starting", noon.Add(9 * time.Minute)},
 		"ready a moment ago, after a long start": {func(f *decide.Function) {
 			f.Wanted, f.Ready, f.LastActive, f.ReadySince = 1, 1, ago(time.Minute), ago(time.Second)
@@ -91,29 +116,49 @@ func TestDecideOneFunction(t *testing.T) {
 			f.Wanted, f.Ready, f.LastActive, f.Spec.TimeoutSecondBeforeSetReplicasMin = 1, 1, noon, 0
 		},
 			0, decide.Idle, "no activity", time.Time{}},
-		"a slow call keeps it awake": {func(f *decide.Function) { f.Wanted, f.Open.InFlight, f.LastActive = 1, 1, ago(time.Hour) },
+		"a slow call keeps it awake": {func(f *decide.Function) {
+			f.Wanted, f.Open.InFlight, f.LastActive = 1, 1, ago(time.Hour)
+		},
 			1, decide.Keep, "in progress", time.Time{}},
-		"an open stream keeps it awake": {func(f *decide.Function) { f.Wanted, f.Open.Streams = 1, 1 }, 1, decide.Keep, "in progress", time.Time{}},
-		"a delivery keeps it awake":     {func(f *decide.Function) { f.Wanted, f.Open.Deliveries = 1, 1 }, 1, decide.Keep, "deliveries", time.Time{}},
-		"a running call keeps it awake": {func(f *decide.Function) { f.Wanted, f.Demand.Running = 1, 1 }, 1, decide.Keep, "running", time.Time{}},
+		"an open stream keeps it awake": {func(f *decide.Function) {
+			f.Wanted, f.Open.Streams = 1, 1
+		}, 1, decide.Keep, "in progress", time.Time{}},
+		"a delivery keeps it awake": {func(f *decide.Function) {
+			f.Wanted, f.Open.Deliveries = 1, 1
+		}, 1, decide.Keep, "deliveries", time.Time{}},
+		"a running call keeps it awake": {func(f *decide.Function) {
+			f.Wanted, f.Demand.Running = 1, 1
+		}, 1, decide.Keep, "running", time.Time{}},
 		"an awaited callback keeps it awake": {func(f *decide.Function) { f.Wanted, f.Demand.Awaiting = 1, 1 },
 			1, decide.Keep, "callback", time.Time{}},
-		"more replicas than at start stay while active": {func(f *decide.Function) { f.Wanted, f.LastActive = 7, ago(time.Second) },
+		"more replicas than at start stay while active": {func(f *decide.Function) {
+			f.Wanted, f.LastActive = 7, ago(time.Second)
+		},
 			7, decide.Keep, "active within", noon.Add(9 * time.Second)},
-		"broken is left alone": {func(f *decide.Function) { f.Wanted, f.Broken = 3, true }, 3, decide.Untouched, "problems", time.Time{}},
+		"broken is left alone": {func(f *decide.Function) { f.Wanted, f.Broken = 3, true }, 3, decide.Untouched, "problems",
+			time.Time{}},
 		"fixed names its owner": {func(f *decide.Function) { f.Wanted, f.Fixed, f.FixedBy = 1, true, "managed by KEDA" },
 			1, decide.Untouched, "someone else (managed by KEDA)", time.Time{}},
 		"an autoscaler scales what is awake": {func(f *decide.Function) {
 			f.Wanted, f.Spec.ReplicasMin, f.Autoscaler = 5, 1, "HorizontalPodAutoscaler web"
 		}, 5, decide.Keep, "HorizontalPodAutoscaler web scales it while it is awake", time.Time{}},
-		"with an external autoscaler it sleeps": {func(f *decide.Function) { f.Wanted, f.Autoscaler = 5, "HorizontalPodAutoscaler web" },
+		"with an external autoscaler it sleeps": {func(f *decide.Function) {
+			f.Wanted, f.Autoscaler = 5, "HorizontalPodAutoscaler web"
+		},
 			0, decide.Idle, "no activity", time.Time{}},
-		"with an external autoscaler it wakes": {func(f *decide.Function) { f.LastWake, f.Autoscaler = noon, "HorizontalPodAutoscaler web" },
+		"with an external autoscaler it wakes": {func(f *decide.Function) {
+			f.LastWake, f.Autoscaler = noon, "HorizontalPodAutoscaler web"
+		},
 			1, decide.Raise, "wake", time.Time{}},
-		"fixed is left alone": {func(f *decide.Function) { f.Wanted, f.Fixed = 1, true }, 1, decide.Untouched, "someone else", time.Time{}},
-		"unschedulable replica blocks scale-up": {func(f *decide.Function) { f.Open.Pending, f.StartFailure = 1, "exceeded quota" },
+		"fixed is left alone": {func(f *decide.Function) { f.Wanted, f.Fixed = 1, true }, 1, decide.Untouched,
+			"someone else", time.Time{}},
+		"unschedulable replica blocks scale-up": {func(f *decide.Function) {
+			f.Open.Pending, f.StartFailure = 1, "exceeded quota"
+		},
 			0, decide.Keep, "exceeded quota", time.Time{}},
-		"unschedulable replica does not block sleep": {func(f *decide.Function) { f.Wanted, f.StartFailure = 2, "exceeded quota" },
+		"unschedulable replica does not block sleep": {func(f *decide.Function) {
+			f.Wanted, f.StartFailure = 2, "exceeded quota"
+		},
 			0, decide.Idle, "no activity", time.Time{}},
 		"Scale without triggers, idle": {func(f *decide.Function) { f.Wanted, f.Spec.Scale = 1, &function.Scale{} },
 			0, decide.Idle, "no activity", time.Time{}},
@@ -132,9 +177,12 @@ func TestDecideOneFunction(t *testing.T) {
 			f.Wanted, f.Spec.ReplicasMin, f.Override = 3, 2, &decide.Override{Replicas: 0, Until: noon.Add(time.Minute)}
 		}, 2, decide.Operator, "allows 2", noon.Add(time.Minute)},
 		"operator is held to ReplicaMax": {func(f *decide.Function) {
-			f.Spec.Scale, f.Override = &function.Scale{ReplicaMax: &five}, &decide.Override{Replicas: 9, Until: noon.Add(time.Minute)}
+			f.Spec.Scale = &function.Scale{ReplicaMax: &five}
+			f.Override = &decide.Override{Replicas: 9, Until: noon.Add(time.Minute)}
 		}, 5, decide.Operator, "allows 5", noon.Add(time.Minute)},
-		"override has expired": {func(f *decide.Function) { f.Wanted, f.Override = 2, &decide.Override{Replicas: 2, Until: noon} },
+		"override has expired": {func(f *decide.Function) {
+			f.Wanted, f.Override = 2, &decide.Override{Replicas: 2, Until: noon}
+		},
 			0, decide.Idle, "no activity", time.Time{}},
 		"operator's zero puts to sleep at once": {func(f *decide.Function) {
 			f.Wanted, f.LastActive, f.Override = 2, ago(time.Second), &decide.Override{Until: noon.Add(time.Minute)}
@@ -152,7 +200,9 @@ func TestDecideOneFunction(t *testing.T) {
 		"the idle time follows the time of day": {func(f *decide.Function) {
 			f.Wanted, f.LastActive = 1, ago(30*time.Second)
 			f.Spec.Schedule.TimeZoneID = "UTC"
-			f.Spec.Schedule.Default.ScaleDownTimeout = []function.ScaleDownTimeout{{Time: "08:00", Value: 60}, {Time: "21:00", Value: 10}}
+			f.Spec.Schedule.Default.ScaleDownTimeout = []function.ScaleDownTimeout{
+				{Time: "08:00", Value: 60}, {Time: "21:00", Value: 10},
+			}
 		}, 1, decide.Keep, "active within", noon.Add(30 * time.Second)},
 	}
 	for name, test := range tests {
@@ -161,7 +211,8 @@ func TestDecideOneFunction(t *testing.T) {
 			f := newFunction("hello", test.edit)
 			d := decide.NewFacts(noon, []*decide.Function{f}).Decide(f)
 			if d.Replicas != test.replicas || d.Kind != test.kind || !strings.Contains(d.Reason, test.reason) {
-				t.Errorf("got %d replicas, kind %d, because %q; want %d, kind %d, because … %s …", d.Replicas, d.Kind, d.Reason, test.replicas, test.kind, test.reason)
+				t.Errorf("got %d replicas, kind %d, because %q; want %d, kind %d, because … %s …",
+					d.Replicas, d.Kind, d.Reason, test.replicas, test.kind, test.reason)
 			}
 			if !d.Next.Equal(test.next) {
 				t.Errorf("next evaluation at %v, want %v", d.Next, test.next)
@@ -203,18 +254,24 @@ func TestDecideWithDependencies(t *testing.T) {
 		startOrder map[string][]string // by function
 	}{
 		"a dependency starts first": {
-			functions:  []*decide.Function{newFunction("shop", combine(dependsOn("db"), withPendingCall)), newFunction("db", nil)},
+			functions: []*decide.Function{
+				newFunction("shop", combine(dependsOn("db"), withPendingCall)), newFunction("db", nil),
+			},
 			replicas:   map[string]int{"shop": 0, "db": 1},
 			awaited:    map[string][]string{"shop": {"db"}},
 			startOrder: map[string][]string{"shop": {"db"}},
 		},
 		"the function starts once its dependency is ready": {
-			functions:  []*decide.Function{newFunction("shop", combine(dependsOn("db"), withPendingCall)), newFunction("db", running)},
+			functions: []*decide.Function{
+				newFunction("shop", combine(dependsOn("db"), withPendingCall)), newFunction("db", running),
+			},
 			replicas:   map[string]int{"shop": 1, "db": 1},
 			startOrder: map[string][]string{"shop": {"shop"}},
 		},
 		"a chain starts from its end": {
-			functions:  []*decide.Function{newFunction("a", combine(dependsOn("b"), withPendingCall)), newFunction("b", dependsOn("c")), newFunction("c", nil)},
+			functions: []*decide.Function{
+				newFunction("a", combine(dependsOn("b"), withPendingCall)), newFunction("b", dependsOn("c")), newFunction("c", nil),
+			},
 			replicas:   map[string]int{"a": 0, "b": 0, "c": 1},
 			awaited:    map[string][]string{"a": {"b"}, "b": {"c"}},
 			startOrder: map[string][]string{"a": {"c"}},
@@ -246,12 +303,16 @@ func TestDecideWithDependencies(t *testing.T) {
 			replicas:  map[string]int{"shop": 1},
 		},
 		"a broken dependency counts as ready, with a warning": {
-			functions: []*decide.Function{newFunction("shop", combine(dependsOn("db"), withPendingCall)), newFunction("db", broken)},
-			replicas:  map[string]int{"shop": 1, "db": 0},
-			warns:     map[string]string{"shop": "broken"},
+			functions: []*decide.Function{
+				newFunction("shop", combine(dependsOn("db"), withPendingCall)), newFunction("db", broken),
+			},
+			replicas: map[string]int{"shop": 1, "db": 0},
+			warns:    map[string]string{"shop": "broken"},
 		},
 		"a cycle blocks nothing, with a warning": {
-			functions:  []*decide.Function{newFunction("a", combine(dependsOn("b"), withPendingCall)), newFunction("b", dependsOn("a"))},
+			functions: []*decide.Function{
+				newFunction("a", combine(dependsOn("b"), withPendingCall)), newFunction("b", dependsOn("a")),
+			},
 			replicas:   map[string]int{"a": 1, "b": 1},
 			warns:      map[string]string{"a": "cycle", "b": "cycle"},
 			startOrder: map[string][]string{"a": {"a", "b"}},
@@ -262,15 +323,19 @@ func TestDecideWithDependencies(t *testing.T) {
 			warns:     map[string]string{"a": "cycle"},
 		},
 		"a dependent of a cycle still waits for it": {
-			functions: []*decide.Function{newFunction("c", combine(dependsOn("a"), withPendingCall)), newFunction("a", dependsOn("b")), newFunction("b", dependsOn("a"))},
-			replicas:  map[string]int{"c": 0, "a": 1, "b": 1},
-			awaited:   map[string][]string{"c": {"a"}},
-			warns:     map[string]string{"a": "cycle", "b": "cycle"},
+			functions: []*decide.Function{
+				newFunction("c", combine(dependsOn("a"), withPendingCall)), newFunction("a", dependsOn("b")),
+				newFunction("b", dependsOn("a")),
+			},
+			replicas: map[string]int{"c": 0, "a": 1, "b": 1},
+			awaited:  map[string][]string{"c": {"a"}},
+			warns:    map[string]string{"a": "cycle", "b": "cycle"},
 		},
 		"activity keeps dependencies awake, transitively": {
 			functions: []*decide.Function{
 				newFunction("a", combine(dependsOn("b"), running, func(f *decide.Function) { f.Open.InFlight = 1 })),
-				newFunction("b", combine(dependsOn("c"), running, idleForAnHour)), newFunction("c", combine(running, idleForAnHour)),
+				newFunction("b", combine(dependsOn("c"), running, idleForAnHour)),
+				newFunction("c", combine(running, idleForAnHour)),
 			},
 			replicas: map[string]int{"a": 1, "b": 1, "c": 1},
 		},
@@ -283,15 +348,19 @@ func TestDecideWithDependencies(t *testing.T) {
 		},
 		"recent reported activity wakes a dependency that sleeps": {
 			functions: []*decide.Function{
-				newFunction("a", combine(dependsOn("b"), running, func(f *decide.Function) { f.LastActive, f.LastReported = ago(time.Second), ago(time.Second) })),
+				newFunction("a", combine(dependsOn("b"), running, func(f *decide.Function) {
+					f.LastActive, f.LastReported = ago(time.Second), ago(time.Second)
+				})),
 				newFunction("b", nil),
 			},
 			replicas: map[string]int{"a": 1, "b": 1},
 		},
 		"an awake function keeps its dependencies awake, even without calls": {
 			functions: []*decide.Function{
-				newFunction("a", combine(dependsOn("b"), running, func(f *decide.Function) { f.Spec.ReplicasMin = 1 })), newFunction("b", nil),
-				newFunction("c", combine(dependsOn("d"), running, func(f *decide.Function) { f.LastActive = ago(time.Second) })), newFunction("d", nil),
+				newFunction("a", combine(dependsOn("b"), running, func(f *decide.Function) { f.Spec.ReplicasMin = 1 })),
+				newFunction("b", nil),
+				newFunction("c", combine(dependsOn("d"), running, func(f *decide.Function) { f.LastActive = ago(time.Second) })),
+				newFunction("d", nil),
 			},
 			replicas: map[string]int{"a": 1, "b": 1, "c": 1, "d": 1},
 		},
@@ -306,8 +375,10 @@ func TestDecideWithDependencies(t *testing.T) {
 		},
 		"a dependency does not sleep while a dependent is terminating": {
 			functions: []*decide.Function{
-				newFunction("shop", combine(dependsOn("db"), idleForAnHour, func(f *decide.Function) { f.Existing = 1 })), newFunction("db", combine(running, idleForAnHour)),
-				newFunction("gone", combine(dependsOn("cache"), idleForAnHour)), newFunction("cache", combine(running, idleForAnHour)),
+				newFunction("shop", combine(dependsOn("db"), idleForAnHour, func(f *decide.Function) { f.Existing = 1 })),
+				newFunction("db", combine(running, idleForAnHour)),
+				newFunction("gone", combine(dependsOn("cache"), idleForAnHour)),
+				newFunction("cache", combine(running, idleForAnHour)),
 			},
 			replicas: map[string]int{"shop": 0, "db": 1, "gone": 0, "cache": 0},
 		},
@@ -320,21 +391,32 @@ func TestDecideWithDependencies(t *testing.T) {
 			warns:    map[string]string{"a": "cycle", "b": "cycle"},
 		},
 		"start-with-any wakes when another function has work": {
-			functions: []*decide.Function{newFunction("a", combine(withPendingCall)), newFunction("b", wakesWithAnyFunction), newFunction("c", nil)},
-			replicas:  map[string]int{"a": 1, "b": 1, "c": 0},
+			functions: []*decide.Function{
+				newFunction("a", combine(withPendingCall)), newFunction("b", wakesWithAnyFunction), newFunction("c", nil),
+			},
+			replicas: map[string]int{"a": 1, "b": 1, "c": 0},
 		},
 		"start-with-any wakes its dependencies first": {
-			functions: []*decide.Function{newFunction("a", withPendingCall), newFunction("b", combine(wakesWithAnyFunction, dependsOn("c"))), newFunction("c", nil)},
-			replicas:  map[string]int{"a": 1, "b": 0, "c": 1},
-			awaited:   map[string][]string{"b": {"c"}},
+			functions: []*decide.Function{
+				newFunction("a", withPendingCall), newFunction("b", combine(wakesWithAnyFunction, dependsOn("c"))),
+				newFunction("c", nil),
+			},
+			replicas: map[string]int{"a": 1, "b": 0, "c": 1},
+			awaited:  map[string][]string{"b": {"c"}},
 		},
 		"start-with-any sleeps when all functions are idle": {
-			functions: []*decide.Function{newFunction("a", combine(running, idleForAnHour)), newFunction("b", combine(wakesWithAnyFunction, running, idleForAnHour))},
-			replicas:  map[string]int{"a": 0, "b": 0},
+			functions: []*decide.Function{
+				newFunction("a", combine(running, idleForAnHour)),
+				newFunction("b", combine(wakesWithAnyFunction, running, idleForAnHour)),
+			},
+			replicas: map[string]int{"a": 0, "b": 0},
 		},
 		"a broken function does not affect others": {
-			functions: []*decide.Function{newFunction("a", combine(broken, withPendingCall, func(f *decide.Function) { f.Wanted = 4 })), newFunction("b", withPendingCall)},
-			replicas:  map[string]int{"a": 4, "b": 1},
+			functions: []*decide.Function{
+				newFunction("a", combine(broken, withPendingCall, func(f *decide.Function) { f.Wanted = 4 })),
+				newFunction("b", withPendingCall),
+			},
+			replicas: map[string]int{"a": 4, "b": 1},
 		},
 	}
 	for name, test := range tests {
@@ -351,7 +433,8 @@ func TestDecideWithDependencies(t *testing.T) {
 					if want := test.awaited[f.Name]; !slices.Equal(d.Awaited, want) {
 						t.Errorf("%s awaits %v, want %v", f.Name, d.Awaited, want)
 					}
-					if want := test.warns[f.Name]; (want == "") != (len(d.Warnings) == 0) || !strings.Contains(strings.Join(d.Warnings, "\n"), want) {
+					if want := test.warns[f.Name]; (want == "") != (len(d.Warnings) == 0) ||
+						!strings.Contains(strings.Join(d.Warnings, "\n"), want) {
 						t.Errorf("%s warns %q, want … %s …", f.Name, d.Warnings, want)
 					}
 					if want, listed := test.startOrder[f.Name]; listed {
@@ -386,7 +469,9 @@ func BenchmarkTenThousandFunctions(b *testing.B) {
 
 func TestUserStoppedDependencyIsNotWoken(t *testing.T) {
 	t.Parallel()
-	app := newFunction("app", func(f *decide.Function) { f.Spec.DependsOn, f.Open.Pending = []string{"db", "migration"}, 1 })
+	app := newFunction("app", func(f *decide.Function) {
+		f.Spec.DependsOn, f.Open.Pending = []string{"db", "migration"}, 1
+	})
 	db := newFunction("db", nil)
 	migration := newFunction("migration", func(f *decide.Function) { f.Finished = true })
 	facts := decide.NewFacts(noon, []*decide.Function{app, db, migration})
@@ -401,7 +486,8 @@ func TestUserStoppedDependencyIsNotWoken(t *testing.T) {
 	if d := facts.Decide(db); d.Replicas != 0 || !strings.Contains(d.Reason, "its user stopped it") {
 		t.Errorf("db: %+v", d)
 	}
-	if d := facts.Decide(app); !slices.Equal(d.Awaited, []string{"db"}) || len(d.Warnings) != 1 || !strings.Contains(d.Warnings[0], "its user stopped") {
+	if d := facts.Decide(app); !slices.Equal(d.Awaited, []string{"db"}) || len(d.Warnings) != 1 ||
+		!strings.Contains(d.Warnings[0], "its user stopped") {
 		t.Errorf("app: %+v", d)
 	}
 	if order := facts.StartOrder("db"); !slices.Equal(order, []string{"db"}) {
@@ -420,20 +506,25 @@ func TestCallsWaitForStartingDependency(t *testing.T) {
 		db    decide.Function
 		waits bool
 	}{
-		"it sleeps":               {decide.Function{}, true},
-		"it starts":               {decide.Function{Wanted: 1, UnreadySince: ago(time.Minute)}, true},
-		"it is ready":             {decide.Function{Wanted: 1, Ready: 1}, false},
-		"one of two is ready":     {decide.Function{Wanted: 2, Ready: 1}, false},
-		"it does not start":       {decide.Function{Wanted: 1, UnreadySince: ago(10 * time.Minute)}, false},
-		"it may take longer":      {decide.Function{Wanted: 1, UnreadySince: ago(10 * time.Minute), StartTimeout: time.Hour}, true},
-		"its deadline is short":   {decide.Function{Wanted: 1, UnreadySince: ago(time.Minute), StartTimeout: time.Minute}, false},
+		"it sleeps":           {decide.Function{}, true},
+		"it starts":           {decide.Function{Wanted: 1, UnreadySince: ago(time.Minute)}, true},
+		"it is ready":         {decide.Function{Wanted: 1, Ready: 1}, false},
+		"one of two is ready": {decide.Function{Wanted: 2, Ready: 1}, false},
+		"it does not start":   {decide.Function{Wanted: 1, UnreadySince: ago(10 * time.Minute)}, false},
+		"it may take longer": {decide.Function{
+			Wanted: 1, UnreadySince: ago(10 * time.Minute), StartTimeout: time.Hour,
+		}, true},
+		"its deadline is short": {decide.Function{
+			Wanted: 1, UnreadySince: ago(time.Minute), StartTimeout: time.Minute,
+		}, false},
 		"it is broken":            {decide.Function{Broken: true}, false},
 		"its user has stopped it": {decide.Function{StoppedByUser: true}, false},
 	} {
 		app, db := newFunction("app", nil), newFunction("db", nil)
 		app.Spec.DependsOn, app.Wanted, app.Ready = []string{"db"}, 1, 1
 		c.db.Name, c.db.Spec = "db", db.Spec
-		if held := decide.NewFacts(noon, []*decide.Function{app, &c.db}).Decide(app).CallsWaitFor; (len(held) == 1) != c.waits {
+		if held := decide.NewFacts(noon,
+			[]*decide.Function{app, &c.db}).Decide(app).CallsWaitFor; (len(held) == 1) != c.waits {
 			t.Errorf("%s: calls wait for %v", name, held)
 		}
 		app.Wanted, app.Ready = 0, 0

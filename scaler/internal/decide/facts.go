@@ -62,7 +62,10 @@ func (s *Facts) ownNeed(f *Function) wakeNeed {
 	if f.Paused { // its waiting calls must not keep its dependencies awake
 		return wakeNeed{}
 	}
-	n := wakeNeed{cause: s.wakeCause(f), activity: latest(f.Seen, f.LastActive, f.LastWake, f.ReadySince), wakingActivity: latest(f.LastReported, f.LastWake)}
+	n := wakeNeed{
+		cause: s.wakeCause(f), activity: latest(f.Seen, f.LastActive, f.LastWake, f.ReadySince),
+		wakingActivity: latest(f.LastReported, f.LastWake),
+	}
 	if n.cause != "" {
 		n.activity, n.wakingActivity = s.now, s.now
 		return n
@@ -223,9 +226,11 @@ func (s *Facts) unreadyDependencies(f *Function) (waiting, warnings []string) {
 		case !known:
 			warnings = append(warnings, "DependsOn names "+name+", which is no function here: it counts as ready")
 		case slices.Contains(s.cycles[f.Name], name):
-			warnings = append(warnings, "DependsOn is a cycle ("+strings.Join(s.cycles[f.Name], ", ")+"): the order of start among them is ignored")
+			warnings = append(warnings,
+				"DependsOn is a cycle ("+strings.Join(s.cycles[f.Name], ", ")+"): the order of start among them is ignored")
 		case dep.Paused:
-			warnings = append(warnings, "DependsOn names "+name+", which an operator paused: this function cannot start until it is resumed")
+			warnings = append(warnings,
+				"DependsOn names "+name+", which an operator paused: this function cannot start until it is resumed")
 			waiting = append(waiting, name)
 		case dep.Broken:
 			warnings = append(warnings, "DependsOn names "+name+", which is broken: it counts as ready")

@@ -156,12 +156,14 @@ func (f *Function) effectiveStartTimeout() time.Duration {
 
 // isVerifyingDeploy reports whether the function is to start, or was started, to show that a new pod template works.
 func (f *Function) isVerifyingDeploy(now time.Time) bool {
-	return f.Spec.WakeOnDeploy && !f.Deployed.IsZero() && (f.Wanted > 0 || now.Before(f.Deployed.Add(f.effectiveStartTimeout())))
+	return f.Spec.WakeOnDeploy && !f.Deployed.IsZero() &&
+		(f.Wanted > 0 || now.Before(f.Deployed.Add(f.effectiveStartTimeout())))
 }
 
 // isStartOverdue reports whether the start timeout has passed without a ready replica.
 func (f *Function) isStartOverdue(now time.Time) bool {
-	return f.Wanted > 0 && f.Ready == 0 && !f.UnreadySince.IsZero() && !now.Before(f.UnreadySince.Add(f.effectiveStartTimeout()))
+	return f.Wanted > 0 && f.Ready == 0 && !f.UnreadySince.IsZero() &&
+		!now.Before(f.UnreadySince.Add(f.effectiveStartTimeout()))
 }
 
 // StartCount is how many replicas a wake starts: ReplicasAtStart, but at least ReplicasMin and 1.

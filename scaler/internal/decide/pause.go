@@ -15,13 +15,18 @@ const causeKeepAwake = "an operator keeps every function awake (slimfaas wake-al
 // decidePaused holds a paused function at zero. Open sync calls are left to the drain. Async calls that await their
 // callback have no open connection, so they are waited for here.
 func decidePaused(f *Function) Decision {
-	d := Decision{Kind: Operator, PausedBy: f.Name, Reason: "an operator paused it", WhatWouldChangeIt: "slimfaas resume " + f.Name}
+	d := Decision{
+		Kind: Operator, PausedBy: f.Name, Reason: "an operator paused it", WhatWouldChangeIt: "slimfaas resume " + f.Name,
+	}
 	if f.Wanted > 0 && f.Demand.Running+f.Demand.Awaiting > 0 {
 		d.Replicas, d.Kind = f.Wanted, Keep
 		d.Reason += "; its running async calls finish first"
 	}
 	if f.RaisedWhilePaused {
-		d.Warnings = []string{"something started it during the pause, such as kubectl, docker or a scaler of an earlier release; SlimFaas stops it again"}
+		d.Warnings = []string{
+			"something started it during the pause, such as kubectl, docker or a scaler of an earlier release; " +
+				"SlimFaas stops it again",
+		}
 	}
 	return d
 }

@@ -10,11 +10,13 @@ import (
 func TestNothingWakesPausedFunction(t *testing.T) {
 	t.Parallel()
 	for name, edit := range map[string]func(*decide.Function){
-		"sync call":       func(f *decide.Function) { f.Open.Pending = 1 },
-		"async call":      func(f *decide.Function) { f.Demand.Queued = 1 },
-		"wake":            func(f *decide.Function) { f.LastWake = noon },
-		"ReplicasMin":     func(f *decide.Function) { f.Spec.ReplicasMin = 2 },
-		"scale":           func(f *decide.Function) { f.Override = &decide.Override{Replicas: 3, Until: noon.Add(time.Hour)} },
+		"sync call":   func(f *decide.Function) { f.Open.Pending = 1 },
+		"async call":  func(f *decide.Function) { f.Demand.Queued = 1 },
+		"wake":        func(f *decide.Function) { f.LastWake = noon },
+		"ReplicasMin": func(f *decide.Function) { f.Spec.ReplicasMin = 2 },
+		"scale": func(f *decide.Function) {
+			f.Override = &decide.Override{Replicas: 3, Until: noon.Add(time.Hour)}
+		},
 		"wake-all":        func(f *decide.Function) { f.KeepAwake = decide.WakeNow },
 		"any request":     func(f *decide.Function) { f.Spec.ReplicasStartAsSoonAsOneFunctionRetrieveARequest = true },
 		"scaled by hand":  func(f *decide.Function) { f.Wanted, f.Ready, f.Seen = 2, 2, noon },
@@ -40,7 +42,9 @@ func TestNothingWakesPausedFunction(t *testing.T) {
 
 func TestPausedFunctionLetsItsDependenciesSleep(t *testing.T) {
 	t.Parallel()
-	paused := newFunction("api", func(f *decide.Function) { f.Paused, f.Demand.Queued, f.Spec.DependsOn = true, 5, []string{"db"} })
+	paused := newFunction("api", func(f *decide.Function) {
+		f.Paused, f.Demand.Queued, f.Spec.DependsOn = true, 5, []string{"db"}
+	})
 	db := newFunction("db", func(f *decide.Function) { f.Wanted, f.Ready = 1, 1 })
 	if d := decide.NewFacts(noon, []*decide.Function{paused, db}).Decide(db); d.Replicas != 0 {
 		t.Errorf("%+v", d)

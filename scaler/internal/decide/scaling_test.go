@@ -23,18 +23,27 @@ func TestTriggersAndSleep(t *testing.T) {
 		owner    string
 		replicas int
 	}{
-		"a value keeps it awake":                     {1, function.Scale{}, scale.Reading{Trigger: own, Value: 5}, "", 1},
-		"a value of 0 lets it sleep":                 {1, function.Scale{}, scale.Reading{Trigger: own}, "", 0},
-		"its own metrics are missing: it sleeps":     {1, function.Scale{}, scale.Reading{Trigger: own, Unknown: "no data"}, "", 0},
-		"a source is missing: it stays":              {3, function.Scale{}, scale.Reading{Trigger: source, Unknown: "no data"}, "", 3},
-		"a source does not wake it":                  {0, function.Scale{}, scale.Reading{Trigger: source, Value: 45}, "", 0},
-		"a source wakes it to what it asks for":      {0, function.Scale{ScaleFromZero: true}, scale.Reading{Trigger: source, Value: 45}, "", 5},
-		"a source wakes it to at most ReplicaMax":    {0, function.Scale{ScaleFromZero: true, ReplicaMax: &two}, scale.Reading{Trigger: source, Value: 45}, "", 2},
-		"its own metrics do not wake it":             {0, function.Scale{ScaleFromZero: true}, scale.Reading{Trigger: own, Value: 45}, "", 0},
-		"a missing source does not wake it":          {0, function.Scale{ScaleFromZero: true}, scale.Reading{Trigger: source, Unknown: "no data"}, "", 0},
-		"a suggestion wakes nobody":                  {0, function.Scale{ScaleFromZero: true, Suggest: true}, scale.Reading{Trigger: source, Value: 45}, "", 0},
-		"an autoscaler owns it, and it sleeps":       {3, function.Scale{}, scale.Reading{Trigger: own, Value: 45}, "an HPA", 0},
-		"an autoscaler owns it, and no source wakes": {0, function.Scale{ScaleFromZero: true}, scale.Reading{Trigger: source, Value: 45}, "an HPA", 0},
+		"a value keeps it awake":     {1, function.Scale{}, scale.Reading{Trigger: own, Value: 5}, "", 1},
+		"a value of 0 lets it sleep": {1, function.Scale{}, scale.Reading{Trigger: own}, "", 0},
+		"its own metrics are missing: it sleeps": {1, function.Scale{},
+			scale.Reading{Trigger: own, Unknown: "no data"}, "", 0},
+		"a source is missing: it stays": {3, function.Scale{},
+			scale.Reading{Trigger: source, Unknown: "no data"}, "", 3},
+		"a source does not wake it": {0, function.Scale{}, scale.Reading{Trigger: source, Value: 45}, "", 0},
+		"a source wakes it to what it asks for": {0, function.Scale{ScaleFromZero: true},
+			scale.Reading{Trigger: source, Value: 45}, "", 5},
+		"a source wakes it to at most ReplicaMax": {0, function.Scale{ScaleFromZero: true, ReplicaMax: &two},
+			scale.Reading{Trigger: source, Value: 45}, "", 2},
+		"its own metrics do not wake it": {0, function.Scale{ScaleFromZero: true},
+			scale.Reading{Trigger: own, Value: 45}, "", 0},
+		"a missing source does not wake it": {0, function.Scale{ScaleFromZero: true},
+			scale.Reading{Trigger: source, Unknown: "no data"}, "", 0},
+		"a suggestion wakes nobody": {0, function.Scale{ScaleFromZero: true, Suggest: true},
+			scale.Reading{Trigger: source, Value: 45}, "", 0},
+		"an autoscaler owns it, and it sleeps": {3, function.Scale{}, scale.Reading{Trigger: own, Value: 45},
+			"an HPA", 0},
+		"an autoscaler owns it, and no source wakes": {0, function.Scale{ScaleFromZero: true},
+			scale.Reading{Trigger: source, Value: 45}, "an HPA", 0},
 	} {
 		rules := tt.rules
 		rules.Triggers = []function.Trigger{tt.reading.Trigger}
@@ -55,14 +64,18 @@ func TestAutoscalingPrecedence(t *testing.T) {
 		edit func(*decide.Function)
 		want int
 	}{
-		"it follows its calls":           {func(*decide.Function) {}, 3},
-		"not without a Target":           {func(f *decide.Function) { f.Scaling = nil }, 1},
-		"an override takes precedence":   {func(f *decide.Function) { f.Override = &decide.Override{Replicas: 2, Until: noon.Add(time.Hour)} }, 2},
+		"it follows its calls": {func(*decide.Function) {}, 3},
+		"not without a Target": {func(f *decide.Function) { f.Scaling = nil }, 1},
+		"an override takes precedence": {func(f *decide.Function) {
+			f.Override = &decide.Override{Replicas: 2, Until: noon.Add(time.Hour)}
+		}, 2},
 		"an HPA takes precedence":        {func(f *decide.Function) { f.Autoscaler = "the HPA f" }, 1},
 		"Suggest changes nothing":        {func(f *decide.Function) { f.Spec.Scale.Suggest = true }, 1},
 		"unschedulable replica":          {func(f *decide.Function) { f.StartFailure = "no memory" }, 1},
 		"ReplicasAtStart is the minimum": {func(f *decide.Function) { f.Spec.ReplicasAtStart = 5 }, 5},
-		"without calls it sleeps":        {func(f *decide.Function) { f.Open, f.LastActive = decide.OpenCalls{}, ago(time.Minute) }, 0},
+		"without calls it sleeps": {func(f *decide.Function) {
+			f.Open, f.LastActive = decide.OpenCalls{}, ago(time.Minute)
+		}, 0},
 	} {
 		var history scale.History
 		var d decide.Decision

@@ -16,7 +16,8 @@ func TestCountsSurviveLostReportsAndRestarts(t *testing.T) {
 		m := &wire.LoadReport{Edge: "edge-0", Incarnation: incarnation, Sequence: uint64(second + 1), Full: full, Parts: 1}
 		if uptime := uint64(second - startSecond); uptime > 0 {
 			m.Functions = []*wire.FunctionLoad{{
-				Function: "f", InFlight: 1, ReadAtUs: uptime * 1e6, Calls: &wire.WorkCount{Begun: 10 * uptime, BusyUs: uptime * 1e6},
+				Function: "f", InFlight: 1, ReadAtUs: uptime * 1e6,
+				Calls: &wire.WorkCount{Begun: 10 * uptime, BusyUs: uptime * 1e6},
 			}}
 		}
 		loads.Apply(start.Add(time.Duration(second)*time.Second+delay), m)

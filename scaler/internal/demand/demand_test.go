@@ -25,7 +25,9 @@ func (r testReport) toWire() *wire.LoadReport {
 	if incarnation == "" {
 		incarnation = "one"
 	}
-	m := &wire.LoadReport{Edge: "edge-0", Incarnation: incarnation, Epoch: 4, Sequence: r.sequence, Full: r.full, Part: r.part, Parts: r.parts}
+	m := &wire.LoadReport{
+		Edge: "edge-0", Incarnation: incarnation, Epoch: 4, Sequence: r.sequence, Full: r.full, Part: r.part, Parts: r.parts,
+	}
 	for name, n := range r.inFlight {
 		m.Functions = append(m.Functions, &wire.FunctionLoad{Function: name, InFlight: n})
 	}
@@ -40,15 +42,22 @@ func TestLoadsHandleLostAndReorderedReports(t *testing.T) {
 		complete bool
 	}{
 		"a change of one function leaves the others": {
-			reports:  []testReport{{sequence: 1, inFlight: map[string]uint32{"a": 1, "b": 2}}, {sequence: 2, inFlight: map[string]uint32{"a": 3}}},
+			reports: []testReport{
+				{sequence: 1, inFlight: map[string]uint32{"a": 1, "b": 2}}, {sequence: 2, inFlight: map[string]uint32{"a": 3}},
+			},
 			inFlight: map[string]int{"a": 3, "b": 2},
 		},
 		"an older report is ignored": {
-			reports:  []testReport{{sequence: 2, inFlight: map[string]uint32{"a": 3}}, {sequence: 1, inFlight: map[string]uint32{"a": 1, "b": 2}}},
+			reports: []testReport{
+				{sequence: 2, inFlight: map[string]uint32{"a": 3}}, {sequence: 1, inFlight: map[string]uint32{"a": 1, "b": 2}},
+			},
 			inFlight: map[string]int{"a": 3},
 		},
 		"a full report clears functions that it omits": {
-			reports:  []testReport{{sequence: 1, inFlight: map[string]uint32{"a": 1}}, {sequence: 2, full: true, parts: 1, inFlight: map[string]uint32{"b": 1}}},
+			reports: []testReport{
+				{sequence: 1, inFlight: map[string]uint32{"a": 1}},
+				{sequence: 2, full: true, parts: 1, inFlight: map[string]uint32{"b": 1}},
+			},
 			inFlight: map[string]int{"b": 1}, complete: true,
 		},
 		"a full report in parts counts when all are there": {

@@ -109,7 +109,8 @@ func (l *Loads) Apply(now time.Time, report *wire.LoadReport) bool {
 		l.edges[key] = edge
 	}
 	sequence := report.GetSequence()
-	isNextPart := report.GetFull() && sequence == edge.sequence && !edge.fullReport.received[report.GetPart()] && edge.fullReport.firstSequence == sequence
+	isNextPart := report.GetFull() && sequence == edge.sequence && !edge.fullReport.received[report.GetPart()] &&
+		edge.fullReport.firstSequence == sequence
 	if sequence <= edge.sequence && !isNextPart {
 		return false
 	}

@@ -17,24 +17,33 @@ func TestHugeValuesDoNotOverflow(t *testing.T) {
 	loads := demand.NewLoads()
 	const edges = 5
 	for i := range edges {
-		loads.Apply(start, &wire.LoadReport{Edge: fmt.Sprintf("edge-%d", i), Incarnation: "one", Sequence: math.MaxUint64, Full: true, Functions: []*wire.FunctionLoad{
-			{Function: "f", InFlight: math.MaxUint32, Streams: math.MaxUint32, Parked: math.MaxUint32, Deliveries: math.MaxUint32},
-			{Function: "old", ActiveBefore: true, AgeMs: math.MaxUint64},
-		}})
+		loads.Apply(start, &wire.LoadReport{Edge: fmt.Sprintf("edge-%d", i), Incarnation: "one", Sequence: math.MaxUint64,
+			Full: true, Functions: []*wire.FunctionLoad{
+				{
+					Function: "f", InFlight: math.MaxUint32, Streams: math.MaxUint32, Parked: math.MaxUint32,
+					Deliveries: math.MaxUint32,
+				},
+				{Function: "old", ActiveBefore: true, AgeMs: math.MaxUint64},
+			}})
 	}
 	all := loads.Functions()
 	if got := all["f"]; !got.HasOpenCalls() || got.InFlight != edges*math.MaxUint32 || !got.LastActive.Equal(start) {
 		t.Errorf("f: %+v", got)
 	}
-	if got := all["old"]; got.HasOpenCalls() || got.LastActive.After(start) || got.LastActive.Before(start.AddDate(-2, 0, 0)) {
+	if got := all["old"]; got.HasOpenCalls() || got.LastActive.After(start) ||
+		got.LastActive.Before(start.AddDate(-2, 0, 0)) {
 		t.Errorf("old: %+v", got)
 	}
 
 	queue := demand.NewQueue()
 	queue.Apply(start, &wire.DemandReport{Term: math.MaxUint64, Sequence: 1, Full: true, Functions: []*wire.FunctionDemand{
-		{Function: "f", Queued: 1e18, Running: math.MaxUint64, Awaiting: math.MaxUint64, Waiting: math.MaxUint64, HasNextTry: true, NextTryInMs: math.MaxUint64},
+		{
+			Function: "f", Queued: 1e18, Running: math.MaxUint64, Awaiting: math.MaxUint64, Waiting: math.MaxUint64,
+			HasNextTry: true, NextTryInMs: math.MaxUint64,
+		},
 	}})
-	if got := queue.Functions()["f"]; got.Queued != 1e18 || got.NextAttempt.Before(start) || got.NextAttempt.After(start.AddDate(2, 0, 0)) {
+	if got := queue.Functions()["f"]; got.Queued != 1e18 || got.NextAttempt.Before(start) ||
+		got.NextAttempt.After(start.AddDate(2, 0, 0)) {
 		t.Errorf("f of the queue: %+v", got)
 	}
 

@@ -51,7 +51,8 @@ func (q *Queue) Apply(now time.Time, report *wire.DemandReport) bool {
 	if term > q.term {
 		q.term, q.sequence, q.fullReport = term, 0, fullReport{}
 	}
-	isNextPart := report.GetFull() && sequence == q.sequence && q.fullReport.received != nil && !q.fullReport.received[report.GetPart()] && q.fullReport.firstSequence == sequence
+	isNextPart := report.GetFull() && sequence == q.sequence && q.fullReport.received != nil &&
+		!q.fullReport.received[report.GetPart()] && q.fullReport.firstSequence == sequence
 	if sequence <= q.sequence && !isNextPart && q.sequence != 0 {
 		return false
 	}
@@ -129,10 +130,14 @@ func (q *Queue) ApplySnapshot(began, now time.Time, report *wire.DemandReport) (
 	maps.DeleteFunc(q.functions, func(_ string, f *queueEntry) bool { return f.receivedAt.Before(began) })
 	for _, f := range report.GetFunctions() {
 		if q.functions[f.GetFunction()] == nil && len(q.functions) < maxFunctions {
-			q.functions[f.GetFunction()] = &queueEntry{work: newWork(now, f), term: report.GetTerm(), sequence: q.sequence, receivedAt: now}
+			q.functions[f.GetFunction()] = &queueEntry{
+				work: newWork(now, f), term: report.GetTerm(), sequence: q.sequence, receivedAt: now,
+			}
 		}
 	}
-	changed = !q.complete || !maps.EqualFunc(before, q.functions, func(a, b *queueEntry) bool { return a.work.callCounts() == b.work.callCounts() })
+	changed = !q.complete || !maps.EqualFunc(before, q.functions, func(a, b *queueEntry) bool {
+		return a.work.callCounts() == b.work.callCounts()
+	})
 	q.complete = true
 	return changed
 }

@@ -89,7 +89,8 @@ func (d *Driver) nameConflictWarnings(w *workload) []string {
 	var all []string
 	for _, other := range d.workloads {
 		if primary := other.primaryContainer(); other != w && other.name == w.name && primary != nil {
-			all = append(all, fmt.Sprintf("container %s of project %q has this name, too, and is left alone; give it one of its own, in its labels: %s: %q",
+			all = append(all, fmt.Sprintf(
+				"container %s of project %q has this name, too, and is left alone; give it one of its own, in its labels: %s: %q",
 				primary.plan.Name, other.project, labelApp, other.name+"-2"))
 		}
 	}
@@ -161,7 +162,8 @@ func (info *containerInfo) healthDetail() string {
 	case info.health == healthStarting && info.probeEarly && len(info.healthCommand.argv) > 0:
 		return "its health check has not passed yet"
 	case info.health == healthStarting:
-		return fmt.Sprintf("its health check has not passed yet; the engine runs it every %v (healthcheck: interval)", info.healthInterval)
+		return fmt.Sprintf("its health check has not passed yet; the engine runs it every %v (healthcheck: interval)",
+			info.healthInterval)
 	}
 	return "its health check fails"
 }

@@ -121,7 +121,8 @@ func Sweep(ctx context.Context, o Options, all bool, out io.Writer) error {
 	}
 	var ids []string
 	for _, c := range functions {
-		if of := c.Labels[labelCloneOf]; of != "" && (shouldRemove(c) || !originals[workloadKey{c.Labels[composeProject], of}]) {
+		if of := c.Labels[labelCloneOf]; of != "" &&
+			(shouldRemove(c) || !originals[workloadKey{c.Labels[composeProject], of}]) {
 			ids = append(ids, c.ID)
 		}
 	}

@@ -37,7 +37,8 @@ func (info *containerInfo) unclonableReason() string {
 	}
 	for _, m := range info.inspected.Mounts {
 		if m.RW && (m.Type == mount.TypeBind || m.Type == mount.TypeVolume && !isAnonymousVolume(m)) {
-			return fmt.Sprintf("it stays at the replicas its user started, for they would all write to %s; if they may, add to its labels: %s: \"true\"",
+			return fmt.Sprintf("it stays at the replicas its user started, for they would all write to %s; "+
+				"if they may, add to its labels: %s: \"true\"",
 				cmp.Or(m.Name, m.Source), function.AnnotationCloneSharedVolumes)
 		}
 	}
@@ -110,7 +111,9 @@ func copySpec(c *container.InspectResponse, name string) *containerSpec {
 	spec := &containerSpec{endpoints: map[string]*network.EndpointSettings{}}
 	id := shortID(c.ID)
 	for networkName, endpoint := range c.NetworkSettings.Networks {
-		settings := &network.EndpointSettings{Links: endpoint.Links, DriverOpts: endpoint.DriverOpts, GwPriority: endpoint.GwPriority}
+		settings := &network.EndpointSettings{
+			Links: endpoint.Links, DriverOpts: endpoint.DriverOpts, GwPriority: endpoint.GwPriority,
+		}
 		for _, alias := range endpoint.Aliases {
 			// On first start, the engine adds aliases that are specific to the container. Drop them, but keep
 			// the service name that Compose adds.
@@ -129,7 +132,9 @@ func copySpec(c *container.InspectResponse, name string) *containerSpec {
 	spec.extraNetworks = slices.DeleteFunc(networks, func(name string) bool { return name == main })
 	spec.options = client.ContainerCreateOptions{Name: name, Config: &config, HostConfig: &host}
 	if endpoint := spec.endpoints[main]; endpoint != nil && main != "bridge" && main != "default" {
-		spec.options.NetworkingConfig = &network.NetworkingConfig{EndpointsConfig: map[string]*network.EndpointSettings{main: endpoint}}
+		spec.options.NetworkingConfig = &network.NetworkingConfig{
+			EndpointsConfig: map[string]*network.EndpointSettings{main: endpoint},
+		}
 	}
 	return spec
 }

@@ -74,8 +74,9 @@ func newContainerInfo(c *container.InspectResponse, networks []string) *containe
 	labels := c.Config.Labels
 	name := strings.TrimPrefix(c.Name, "/")
 	info := &containerInfo{
-		project: labels[composeProject], function: functionName(labels, name), namespace: cmp.Or(labels[labelNamespace], defaultNamespace),
-		labels: labels, created: parseEngineTime(c.Created), inspected: c,
+		project: labels[composeProject], function: functionName(labels, name),
+		namespace: cmp.Or(labels[labelNamespace], defaultNamespace),
+		labels:    labels, created: parseEngineTime(c.Created), inspected: c,
 	}
 	info.plan = plan.Container{
 		ID: c.ID, Name: name, Clone: labels[labelCloneOf] != "", Hash: labels[labelHash], Status: planStatus(c.State),
@@ -90,7 +91,8 @@ func newContainerInfo(c *container.InspectResponse, networks []string) *containe
 	info.readHealth()
 	info.findAddress(networks)
 	if c.HostConfig.AutoRemove && !info.sleepsPaused() {
-		info.problems = append(info.problems, "the engine removes it when it stops, so it could never wake again; start it without --rm")
+		info.problems = append(info.problems,
+			"the engine removes it when it stops, so it could never wake again; start it without --rm")
 	}
 	return info
 }
@@ -145,7 +147,8 @@ func gracePeriod(c *container.Config) time.Duration {
 func (info *containerInfo) choosePort() {
 	bindings := info.inspected.HostConfig.PortBindings
 	var ports, published []int
-	for _, port := range slices.Concat(slices.Collect(maps.Keys(info.inspected.Config.ExposedPorts)), slices.Collect(maps.Keys(bindings))) {
+	for _, port := range slices.Concat(slices.Collect(maps.Keys(info.inspected.Config.ExposedPorts)),
+		slices.Collect(maps.Keys(bindings))) {
 		if port.Proto() == network.TCP && !slices.Contains(ports, int(port.Num())) {
 			ports = append(ports, int(port.Num()))
 			if len(bindings[port]) > 0 {
@@ -169,7 +172,8 @@ func (info *containerInfo) choosePort() {
 		}
 	}
 	if len(published) > 0 && !info.plan.Clone {
-		info.addWarning("it publishes its port %s on the host, where nobody answers while it sleeps; call it through SlimFaas and remove ports: from its service",
+		info.addWarning("it publishes its port %s on the host, where nobody answers while it sleeps; "+
+			"call it through SlimFaas and remove ports: from its service",
 			joinPorts(published))
 	}
 }
@@ -218,7 +222,8 @@ func (info *containerInfo) readHealth() {
 	fields := strings.FieldsFunc(strings.Join(check.Test, " "), func(r rune) bool {
 		return strings.ContainsRune(" \t\n'\"|;&()", r)
 	})
-	info.noRedirects = slices.ContainsFunc(fields, curlPattern.MatchString) && !slices.ContainsFunc(fields, curlRedirectFlag.MatchString)
+	info.noRedirects = slices.ContainsFunc(fields, curlPattern.MatchString) &&
+		!slices.ContainsFunc(fields, curlRedirectFlag.MatchString)
 	for _, field := range fields {
 		u, err := url.Parse(field)
 		if err != nil || u.Scheme != "http" || u.Host == "" {
@@ -252,9 +257,12 @@ func (info *containerInfo) findAddress(networks []string) {
 	}
 	line := "networks: [" + cmp.Or(firstOrEmpty(networks), "slimfaas") + "]"
 	if mode := info.inspected.HostConfig.NetworkMode; mode.IsHost() || mode.IsContainer() {
-		info.problems = append(info.problems, fmt.Sprintf("it has no address of its own to be called at; remove network_mode: from its service, and add: %s", line))
+		info.problems = append(info.problems, fmt.Sprintf(
+			"it has no address of its own to be called at; remove network_mode: from its service, and add: %s", line))
 	} else if !shared {
-		info.problems = append(info.problems, fmt.Sprintf("it is on none of the networks that SlimFaas is on; add to its service: %s, and below networks: that network with external: true, where another project made it", line))
+		info.problems = append(info.problems,
+			fmt.Sprintf("it is on none of the networks that SlimFaas is on; add to its service: %s, and below networks: "+
+				"that network with external: true, where another project made it", line))
 	}
 }
 

@@ -15,7 +15,8 @@ func TestServiceThatDependsOnFunctionIsWarnedAbout(t *testing.T) {
 	env.createFunction("redis", map[string]string{composeProject: env.namespace, composeService: "redis"}, nil)
 	createDependent := func(service string) string {
 		return env.createFunction(service, map[string]string{
-			labelFunction: "false", composeProject: env.namespace, composeService: service, composeDepends: "redis:service_started:false",
+			labelFunction: "false", composeProject: env.namespace, composeService: service,
+			composeDepends: "redis:service_started:false",
 		}, nil)
 	}
 	warnsAbout := func(service string) func(orchestrator.Workload) bool {
@@ -30,6 +31,9 @@ func TestServiceThatDependsOnFunctionIsWarnedAbout(t *testing.T) {
 	recorder.Wait(t, "redis", "a warning about a listed service", warnsAbout("early"))
 	createDependent("late")
 	recorder.Wait(t, "redis", "a warning about a new service", warnsAbout("late"))
-	must[client.ContainerRemoveResult](t)(env.engine.api().ContainerRemove(t.Context(), early, client.ContainerRemoveOptions{}))
-	recorder.Wait(t, "redis", "no warning about a removed service", func(w orchestrator.Workload) bool { return !warnsAbout("early")(w) })
+	must[client.ContainerRemoveResult](t)(env.engine.api().ContainerRemove(t.Context(), early,
+		client.ContainerRemoveOptions{}))
+	recorder.Wait(t, "redis", "no warning about a removed service", func(w orchestrator.Workload) bool {
+		return !warnsAbout("early")(w)
+	})
 }

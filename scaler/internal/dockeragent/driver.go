@@ -112,7 +112,8 @@ func New(o Options) (*Driver, error) {
 		disconnected: true,
 		stops:        stopHistory{},
 		dependents:   map[string]dependent{},
-		workloads:    map[workloadKey]*workload{}, byContainer: map[string]*workload{}, byName: map[string]*workload{}, refreshLocks: map[string]*refreshLock{},
+		workloads:    map[workloadKey]*workload{}, byContainer: map[string]*workload{}, byName: map[string]*workload{},
+		refreshLocks: map[string]*refreshLock{},
 	}
 	d.runs = newRunManager(o, engine, func() (string, []string) {
 		d.mu.Lock()
@@ -283,7 +284,9 @@ func (d *Driver) startAction(w *workload, a plan.Action) {
 }
 
 // executeAction sends one action to the engine, and returns the ID of the affected container.
-func (d *Driver) executeAction(ctx context.Context, a plan.Action, target *containerInfo, spec *containerSpec) (id string, err error) {
+func (d *Driver) executeAction(
+	ctx context.Context, a plan.Action, target *containerInfo, spec *containerSpec,
+) (id string, err error) {
 	if a.Kind == plan.Clone {
 		return d.engine.createContainer(ctx, spec)
 	}
@@ -360,7 +363,9 @@ func (d *Driver) addComposeDependencies(w *workload, annotations map[string]stri
 	if primary == nil {
 		return
 	}
-	names := slices.DeleteFunc(d.functionDependencies(w.project, primary.labels[composeDepends]), func(name string) bool { return name == w.name })
+	names := slices.DeleteFunc(d.functionDependencies(w.project, primary.labels[composeDepends]), func(name string) bool {
+		return name == w.name
+	})
 	if len(names) > 0 {
 		annotations[function.AnnotationDependsOn] = strings.Join(names, ",")
 	}
@@ -372,7 +377,8 @@ func (d *Driver) functionDependencies(project, label string) (names []string) {
 	for entry := range strings.SplitSeq(label, ",") {
 		service, _, _ := strings.Cut(entry, ":")
 		for _, other := range d.workloads {
-			if primary := other.primaryContainer(); service != "" && primary != nil && other.project == project && primary.labels[composeService] == service {
+			if primary := other.primaryContainer(); service != "" && primary != nil && other.project == project &&
+				primary.labels[composeService] == service {
 				names = append(names, other.name)
 			}
 		}
@@ -421,7 +427,9 @@ func (d *Driver) resolveNameConflict(name string) {
 	if d.byName[name] != nil {
 		return
 	}
-	candidates := slices.DeleteFunc(slices.Collect(maps.Values(d.workloads)), func(w *workload) bool { return w.name != name })
+	candidates := slices.DeleteFunc(slices.Collect(maps.Values(d.workloads)), func(w *workload) bool {
+		return w.name != name
+	})
 	if len(candidates) == 0 {
 		return
 	}

@@ -105,17 +105,26 @@ func TestUserDockerCommandsAreReported(t *testing.T) {
 	must[client.ContainerStartResult](t)(docker.ContainerStart(t.Context(), id, client.ContainerStartOptions{}))
 	recorder.Wait(t, "web", "to be awake after `docker start`", hasReadyReplicas(1))
 	must[client.ContainerStopResult](t)(docker.ContainerStop(t.Context(), id, client.ContainerStopOptions{}))
-	recorder.Wait(t, "web", "to be stopped by its user", func(w orchestrator.Workload) bool { return w.StoppedByUser && hasReadyReplicas(0)(w) })
+	recorder.Wait(t, "web", "to be stopped by its user", func(w orchestrator.Workload) bool {
+		return w.StoppedByUser && hasReadyReplicas(0)(w)
+	})
 	mustWake(t, scaler, "web")
-	recorder.Wait(t, "web", "to be awake after a call", func(w orchestrator.Workload) bool { return !w.StoppedByUser && hasReadyReplicas(1)(w) })
+	recorder.Wait(t, "web", "to be awake after a call", func(w orchestrator.Workload) bool {
+		return !w.StoppedByUser && hasReadyReplicas(1)(w)
+	})
 	first := recorder.Get(t, "web").Replicas[0].Instance
 	must[client.ContainerRestartResult](t)(docker.ContainerRestart(t.Context(), id, client.ContainerRestartOptions{}))
-	recorder.Wait(t, "web", "a new instance after `docker restart`", func(w orchestrator.Workload) bool { return hasReadyReplicas(1)(w) && w.Replicas[0].Instance != first })
+	recorder.Wait(t, "web", "a new instance after `docker restart`", func(w orchestrator.Workload) bool {
+		return hasReadyReplicas(1)(w) && w.Replicas[0].Instance != first
+	})
 	must[client.ContainerPauseResult](t)(docker.ContainerPause(t.Context(), id, client.ContainerPauseOptions{}))
-	recorder.Wait(t, "web", "to be paused by its user", func(w orchestrator.Workload) bool { return w.StoppedByUser && hasReadyReplicas(0)(w) })
+	recorder.Wait(t, "web", "to be paused by its user", func(w orchestrator.Workload) bool {
+		return w.StoppedByUser && hasReadyReplicas(0)(w)
+	})
 	must[client.ContainerUnpauseResult](t)(docker.ContainerUnpause(t.Context(), id, client.ContainerUnpauseOptions{}))
 	recorder.Wait(t, "web", "to be awake after `docker unpause`", hasReadyReplicas(1))
-	must[client.ContainerRemoveResult](t)(docker.ContainerRemove(t.Context(), id, client.ContainerRemoveOptions{Force: true}))
+	must[client.ContainerRemoveResult](t)(docker.ContainerRemove(t.Context(), id,
+		client.ContainerRemoveOptions{Force: true}))
 	recorder.WaitGone(t, "web")
 }
 
@@ -143,20 +152,28 @@ func TestUserStartScalesToReplicasAtStart(t *testing.T) {
 	must[client.ContainerRestartResult](t)(
 		env.engine.api().ContainerRestart(t.Context(), early, client.ContainerRestartOptions{}))
 	env.startAgent()
-	recorder.Wait(t, "early", "a clone beside the container that restarted while the agent was down", func(w orchestrator.Workload) bool {
-		return hasReadyReplicas(2)(w) && !slices.ContainsFunc(w.Replicas, func(r orchestrator.Replica) bool {
-			return slices.ContainsFunc(before, func(old orchestrator.Replica) bool { return old.Instance == r.Instance })
+	recorder.Wait(t, "early", "a clone beside the container that restarted while the agent was down",
+		func(w orchestrator.Workload) bool {
+			return hasReadyReplicas(2)(w) && !slices.ContainsFunc(w.Replicas, func(r orchestrator.Replica) bool {
+				return slices.ContainsFunc(before, func(old orchestrator.Replica) bool { return old.Instance == r.Instance })
+			})
 		})
-	})
-	if _, err := scaler.Scale(t.Context(), orchestrator.Request{Function: "early", Epoch: 1, IfRevision: recorder.Get(t, "early").Revision}); err != nil {
+	if _, err := scaler.Scale(t.Context(),
+		orchestrator.Request{Function: "early", Epoch: 1, IfRevision: recorder.Get(t, "early").Revision}); err != nil {
 		t.Fatal(err)
 	}
-	recorder.Wait(t, "early", "to sleep, so that the clones left are those of pair", func(w orchestrator.Workload) bool { return w.Wanted == 0 && len(w.Replicas) == 0 })
+	recorder.Wait(t, "early", "to sleep, so that the clones left are those of pair", func(w orchestrator.Workload) bool {
+		return w.Wanted == 0 && len(w.Replicas) == 0
+	})
 	start(env.createFunction("pair", pair, nil))
 	recorder.Wait(t, "pair", "a replica beside the one that was started", hasReadyReplicas(2))
-	start(env.createFunction("further", map[string]string{"SlimFaas/ReplicasAtStart": "2", labelApp: "pair", labelNumber: "7"}, nil))
+	start(env.createFunction("further", map[string]string{
+		"SlimFaas/ReplicasAtStart": "2", labelApp: "pair", labelNumber: "7",
+	}, nil))
 	recorder.Wait(t, "pair", "two originals and no clone", func(w orchestrator.Workload) bool {
-		return hasReadyReplicas(2)(w) && slices.ContainsFunc(w.Replicas, func(r orchestrator.Replica) bool { return strings.HasPrefix(r.Name, "further-") })
+		return hasReadyReplicas(2)(w) && slices.ContainsFunc(w.Replicas, func(r orchestrator.Replica) bool {
+			return strings.HasPrefix(r.Name, "further-")
+		})
 	})
 	for _, clone := range env.cloneIDs() { // a clone disappears from the state before the engine has removed it
 		env.waitRemoved(clone)
@@ -170,7 +187,9 @@ func TestUserStartScalesToReplicasAtStart(t *testing.T) {
 func TestUnrequestedExitIsCompletionOrCrash(t *testing.T) {
 	env := newEngineEnv(t)
 	task := env.createFunction("task", nil, nil)
-	crash := env.createFunction("crash", nil, func(c *container.Config, _ *container.HostConfig) { c.Env = []string{"PORT=none"} })
+	crash := env.createFunction("crash", nil, func(c *container.Config, _ *container.HostConfig) {
+		c.Env = []string{"PORT=none"}
+	})
 	env.startAgent()
 	scaler, _ := env.connectScaler()
 	recorder := orchestratortest.Watch(t, scaler)
@@ -181,15 +200,19 @@ func TestUnrequestedExitIsCompletionOrCrash(t *testing.T) {
 	if err := syscall.Kill(env.inspect(task).State.Pid, syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
-	recorder.Wait(t, "task", "to have finished", func(w orchestrator.Workload) bool { return w.Finished && hasReadyReplicas(0)(w) })
-	if _, err := scaler.Wake(t.Context(), "task", "", 1); !errors.Is(err, orchestrator.ErrRefused) || !strings.Contains(err.Error(), "restart: unless-stopped") {
+	recorder.Wait(t, "task", "to have finished", func(w orchestrator.Workload) bool {
+		return w.Finished && hasReadyReplicas(0)(w)
+	})
+	if _, err := scaler.Wake(t.Context(), "task", "", 1); !errors.Is(err, orchestrator.ErrRefused) ||
+		!strings.Contains(err.Error(), "restart: unless-stopped") {
 		t.Errorf("waking a finished function: %v, want ErrRefused with a hint", err)
 	}
 
 	must[client.ContainerStartResult](t)(
 		env.engine.api().ContainerStart(t.Context(), crash, client.ContainerStartOptions{}))
 	w := recorder.Wait(t, "crash", "to be reported as crashing", func(w orchestrator.Workload) bool {
-		return w.Wanted == 1 && len(w.Replicas) == 1 && strings.Contains(w.Replicas[0].Detail, "exit code 1") && strings.Contains(w.Replicas[0].Detail, "crash 2")
+		return w.Wanted == 1 && len(w.Replicas) == 1 && strings.Contains(w.Replicas[0].Detail, "exit code 1") &&
+			strings.Contains(w.Replicas[0].Detail, "crash 2")
 	})
 	if w.Replicas[0].Phase != orchestrator.Pending {
 		t.Errorf("%+v", w.Replicas[0])
@@ -211,7 +234,9 @@ func TestCloneCopiesSettings(t *testing.T) {
 	port := network.MustParsePort("8080/tcp")
 	id := env.createFunction("web", map[string]string{"mine": "1"}, func(c *container.Config, h *container.HostConfig) {
 		c.Env, c.User, c.Hostname, c.StopTimeout = []string{"A=b"}, "65532", "fixed", &grace
-		c.Healthcheck = &container.HealthConfig{Test: []string{"CMD", "/demo-function", "http://localhost:8080/health"}, Interval: time.Hour}
+		c.Healthcheck = &container.HealthConfig{
+			Test: []string{"CMD", "/demo-function", "http://localhost:8080/health"}, Interval: time.Hour,
+		}
 		h.NetworkMode = container.NetworkMode(name)
 		h.Memory, h.CapDrop, h.ReadonlyRootfs = 64<<20, []string{"ALL"}, true
 		h.Mounts = []mount.Mount{
@@ -234,7 +259,9 @@ func TestCloneCopiesSettings(t *testing.T) {
 	env.startAgent()
 	scaler, _ := env.connectScaler()
 	recorder := orchestratortest.Watch(t, scaler)
-	if _, err := scaler.Scale(t.Context(), orchestrator.Request{Function: "web", Replicas: 2, Epoch: 1, IfRevision: recorder.Get(t, "web").Revision}); err != nil {
+	if _, err := scaler.Scale(t.Context(), orchestrator.Request{
+		Function: "web", Replicas: 2, Epoch: 1, IfRevision: recorder.Get(t, "web").Revision,
+	}); err != nil {
 		t.Fatal(err)
 	}
 	recorder.Wait(t, "web", "two ready replicas, long before the first health check", hasReadyReplicas(2))
@@ -246,7 +273,8 @@ func TestCloneCopiesSettings(t *testing.T) {
 		t.Errorf("the first start of the container alone changed the settings of its clones: %s, then %s", created, started)
 	}
 	original, clone := env.inspect(id), env.inspect(clones[0])
-	if clone.Image != original.Image || clone.Config.User != "65532" || !slices.Contains(clone.Config.Env, "A=b") || clone.Config.Labels["mine"] != "1" ||
+	if clone.Image != original.Image || clone.Config.User != "65532" || !slices.Contains(clone.Config.Env, "A=b") ||
+		clone.Config.Labels["mine"] != "1" ||
 		clone.Config.Healthcheck == nil || *clone.Config.StopTimeout != grace {
 		t.Errorf("settings: %+v", clone.Config)
 	}
@@ -256,7 +284,8 @@ func TestCloneCopiesSettings(t *testing.T) {
 	}
 	if clone.NetworkSettings.Networks[name] == nil || len(clone.HostConfig.PortBindings[port]) != 0 ||
 		clone.Config.Hostname == "fixed" {
-		t.Errorf("network: %+v, ports %v, host name %s", clone.NetworkSettings.Networks, clone.HostConfig.PortBindings, clone.Config.Hostname)
+		t.Errorf("network: %+v, ports %v, host name %s", clone.NetworkSettings.Networks, clone.HostConfig.PortBindings,
+			clone.Config.Hostname)
 	}
 	volumes := func(c *container.InspectResponse) (names []string) {
 		for _, m := range c.Mounts {
@@ -281,7 +310,9 @@ func TestClonesOutliveAgentOnlyWhileScalersRun(t *testing.T) {
 	scaler, _ := env.connectScaler()
 	t.Run("while a scaler watches", func(t *testing.T) {
 		recorder := orchestratortest.Watch(t, scaler)
-		if _, err := scaler.Scale(t.Context(), orchestrator.Request{Function: "web", Replicas: 2, Epoch: 1, IfRevision: recorder.Get(t, "web").Revision}); err != nil {
+		if _, err := scaler.Scale(t.Context(), orchestrator.Request{
+			Function: "web", Replicas: 2, Epoch: 1, IfRevision: recorder.Get(t, "web").Revision,
+		}); err != nil {
 			t.Fatal(err)
 		}
 		recorder.Wait(t, "web", "two ready replicas", hasReadyReplicas(2))
@@ -337,10 +368,13 @@ func TestMisconfigurationIsReportedWithFix(t *testing.T) {
 	if w := recorder.Get(t, "many").Notes; len(w) != 1 || !strings.Contains(w[0], `SlimFaas/Port: "80"`) {
 		t.Errorf("many: %q", w)
 	}
-	if w := recorder.Get(t, "twice").Notes; len(w) != 1 || !strings.Contains(w[0], `app: "twice-2"`) || !strings.Contains(w[0], "twin-") {
+	if w := recorder.Get(t, "twice").Notes; len(w) != 1 || !strings.Contains(w[0], `app: "twice-2"`) ||
+		!strings.Contains(w[0], "twin-") {
 		t.Errorf("twice: %q", w)
 	}
-	if _, err := scaler.Scale(t.Context(), orchestrator.Request{Function: "shared", Replicas: 2, Epoch: 1, IfRevision: recorder.Get(t, "shared").Revision}); err != nil {
+	if _, err := scaler.Scale(t.Context(), orchestrator.Request{
+		Function: "shared", Replicas: 2, Epoch: 1, IfRevision: recorder.Get(t, "shared").Revision,
+	}); err != nil {
 		t.Fatal(err)
 	}
 	w := recorder.Wait(t, "shared", "one ready replica", func(w orchestrator.Workload) bool {
@@ -364,17 +398,22 @@ func TestUnreadyReplicaReportsReason(t *testing.T) {
 	env.createFunction("elsewhere", map[string]string{"SlimFaas/Port": "8099"}, nil)
 	env.createFunction("lost", nil, check("wget", "http://127.0.0.1:8080/no-such-path"))
 	env.createFunction("unhealthy", nil, check("/no-such-program"))
-	env.createFunction("crashes", nil, func(c *container.Config, _ *container.HostConfig) { c.Env = []string{"PORT=none"} })
+	env.createFunction("crashes", nil, func(c *container.Config, _ *container.HostConfig) {
+		c.Env = []string{"PORT=none"}
+	})
 	env.startAgent()
 	scaler, _ := env.connectScaler()
 	recorder := orchestratortest.Watch(t, scaler)
 	for name, wantDetail := range map[string]string{
-		"elsewhere": `SlimFaas/Port: "8080"`, "lost": "answered 404", "unhealthy": "no such file", "crashes": "docker logs crashes-",
+		"elsewhere": `SlimFaas/Port: "8080"`, "lost": "answered 404", "unhealthy": "no such file",
+		"crashes": "docker logs crashes-",
 	} {
 		mustWake(t, scaler, name)
 		began := time.Now()
 		recorder.Wait(t, name, "a detail with "+wantDetail, func(w orchestrator.Workload) bool {
-			return slices.ContainsFunc(w.Replicas, func(r orchestrator.Replica) bool { return strings.Contains(r.Detail, wantDetail) })
+			return slices.ContainsFunc(w.Replicas, func(r orchestrator.Replica) bool {
+				return strings.Contains(r.Detail, wantDetail)
+			})
 		})
 		t.Logf("%s: reported after %v", name, time.Since(began))
 	}
@@ -388,8 +427,10 @@ func TestDependsOnIsDerivedFromCompose(t *testing.T) {
 		labels[composeProject], labels[composeService] = env.namespace, name
 		return labels
 	}
-	env.createFunction("shop", service("shop", map[string]string{composeDepends: "db:service_healthy:false,proxy:service_started:true"}), nil)
-	env.createFunction("own", service("own", map[string]string{composeDepends: "db:service_healthy:false", "SlimFaas/DependsOn": "shop"}), nil)
+	env.createFunction("shop",
+		service("shop", map[string]string{composeDepends: "db:service_healthy:false,proxy:service_started:true"}), nil)
+	env.createFunction("own",
+		service("own", map[string]string{composeDepends: "db:service_healthy:false", "SlimFaas/DependsOn": "shop"}), nil)
 	env.startAgent()
 	scaler, _ := env.connectScaler()
 	recorder := orchestratortest.Watch(t, scaler)
@@ -412,11 +453,14 @@ func TestAPICannotReachOtherContainers(t *testing.T) {
 	env.startAgent()
 	scaler, _ := env.connectScaler()
 	recorder := orchestratortest.Watch(t, scaler)
-	for _, name := range []string{"private", "private-" + env.namespace, id, id[:12], "/private-" + env.namespace, "../containers/" + id} {
+	for _, name := range []string{
+		"private", "private-" + env.namespace, id, id[:12], "/private-" + env.namespace, "../containers/" + id,
+	} {
 		if _, err := scaler.Wake(t.Context(), name, "", 1); !errors.Is(err, orchestrator.ErrNotFound) {
 			t.Errorf("wake %q: %v", name, err)
 		}
-		if _, err := scaler.Scale(t.Context(), orchestrator.Request{Function: name, Replicas: 1, Epoch: 1}); !errors.Is(err, orchestrator.ErrNotFound) {
+		if _, err := scaler.Scale(t.Context(), orchestrator.Request{Function: name, Replicas: 1, Epoch: 1}); !errors.Is(err,
+			orchestrator.ErrNotFound) {
 			t.Errorf("scale %q: %v", name, err)
 		}
 	}

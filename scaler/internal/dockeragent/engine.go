@@ -198,7 +198,8 @@ func (e *engine) createContainer(ctx context.Context, c *containerSpec) (string,
 	for _, name := range c.extraNetworks {
 		options := client.NetworkConnectOptions{Container: created.ID, EndpointConfig: c.endpoints[name]}
 		if _, err := e.api().NetworkConnect(ctx, name, options); err != nil {
-			return "", errors.Join(fmt.Errorf("connecting it to the network %s: %w", name, err), e.removeContainer(ctx, created.ID))
+			return "", errors.Join(fmt.Errorf("connecting it to the network %s: %w", name, err),
+				e.removeContainer(ctx, created.ID))
 		}
 	}
 	return created.ID, nil
@@ -210,8 +211,10 @@ func (e *engine) createContainer(ctx context.Context, c *containerSpec) (string,
 func (e *engine) subscribeEvents(ctx context.Context, since time.Time) client.EventsResult {
 	filters := client.Filters{}
 	filters.Add("type", string(events.ContainerEventType), string(events.NetworkEventType)).Add("event",
-		string(events.ActionCreate), string(events.ActionStart), string(events.ActionKill), string(events.ActionDie), string(events.ActionStop),
-		string(events.ActionPause), string(events.ActionUnPause), string(events.ActionRename), string(events.ActionDestroy), string(events.ActionRemove),
+		string(events.ActionCreate), string(events.ActionStart), string(events.ActionKill), string(events.ActionDie),
+		string(events.ActionStop),
+		string(events.ActionPause), string(events.ActionUnPause), string(events.ActionRename), string(events.ActionDestroy),
+		string(events.ActionRemove),
 		string(events.ActionHealthStatus), string(events.ActionUpdate), string(events.ActionConnect),
 		podmanDied, podmanCleanup)
 	return e.api().Events(ctx, client.EventsListOptions{Filters: filters, Since: strconv.FormatInt(since.Unix(), 10)})
@@ -255,7 +258,9 @@ func (e *engine) pullImage(ctx context.Context, name string) error {
 }
 
 // copyLogs copies a container's stdout and stderr to w.
-func (e *engine) copyLogs(ctx context.Context, w io.Writer, c *container.InspectResponse, options client.ContainerLogsOptions) error {
+func (e *engine) copyLogs(
+	ctx context.Context, w io.Writer, c *container.InspectResponse, options client.ContainerLogsOptions,
+) error {
 	options.ShowStdout, options.ShowStderr = true, true
 	stream, err := e.api().ContainerLogs(ctx, c.ID, options)
 	if err != nil {
@@ -275,7 +280,9 @@ const logReopenDelay = 200 * time.Millisecond
 
 // streamLogs copies the last lines of a container's output to w, and keeps following it while shouldFollow
 // returns true. The engine closes the log each time the container exits, so streamLogs reopens it.
-func (e *engine) streamLogs(ctx context.Context, w io.Writer, name string, lines int, shouldFollow func(*container.InspectResponse) bool) error {
+func (e *engine) streamLogs(
+	ctx context.Context, w io.Writer, name string, lines int, shouldFollow func(*container.InspectResponse) bool,
+) error {
 	options := client.ContainerLogsOptions{Tail: strconv.Itoa(lines)}
 	for {
 		found, err := e.inspectContainer(ctx, name)

@@ -71,9 +71,13 @@ func newEngineEnv(t *testing.T) *engineEnv {
 
 // createFunction creates a function's container without starting it. configure, if not nil, adjusts its
 // settings.
-func (env *engineEnv) createFunction(name string, labels map[string]string, configure func(*container.Config, *container.HostConfig)) (id string) {
+func (env *engineEnv) createFunction(
+	name string, labels map[string]string, configure func(*container.Config, *container.HostConfig),
+) (id string) {
 	env.t.Helper()
-	config := &container.Config{Image: testImage, Labels: map[string]string{labelFunction: "true", labelNamespace: env.namespace, labelApp: name}}
+	config := &container.Config{
+		Image: testImage, Labels: map[string]string{labelFunction: "true", labelNamespace: env.namespace, labelApp: name},
+	}
 	maps.Copy(config.Labels, labels)
 	host := &container.HostConfig{}
 	if configure != nil {
@@ -90,7 +94,10 @@ func (env *engineEnv) createFunction(name string, labels map[string]string, conf
 // startAgent runs an agent until stop is called or the test ends. stop waits for the agent to exit.
 func (env *engineEnv) startAgent() (stop func()) {
 	env.t.Helper()
-	d, err := New(Options{Host: os.Getenv(engineHostEnv), Namespace: env.namespace, StateDir: env.stateDir, Jobs: env.jobs, Log: slog.New(slog.NewTextHandler(env.t.Output(), nil))})
+	d, err := New(Options{
+		Host: os.Getenv(engineHostEnv), Namespace: env.namespace, StateDir: env.stateDir, Jobs: env.jobs,
+		Log: slog.New(slog.NewTextHandler(env.t.Output(), nil)),
+	})
 	if err != nil {
 		env.t.Fatal(err)
 	}
@@ -130,6 +137,8 @@ func TestConformance(t *testing.T) {
 		env.createFunction("pair", map[string]string{"SlimFaas/ReplicasMin": "0", "SlimFaas/ReplicasAtStart": "2"}, nil)
 		env.startAgent()
 		scaler, relay := env.connectScaler()
-		return orchestratortest.Fixture{Orchestrator: scaler, Single: "single", Pair: "pair", Interrupt: func() { relay.Cut(0) }}
+		return orchestratortest.Fixture{
+			Orchestrator: scaler, Single: "single", Pair: "pair", Interrupt: func() { relay.Cut(0) },
+		}
 	})
 }

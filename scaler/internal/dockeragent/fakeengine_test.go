@@ -182,7 +182,9 @@ func TestStopSendsTimeoutOnlyFromLabel(t *testing.T) {
 		"no timeout configured": {},
 		"never kill it":         {config: container.Config{StopTimeout: new(-1)}},
 		"a label":               {config: container.Config{StopTimeout: new(-1), Labels: label}, want: "20"},
-		"a label with a unit":   {config: container.Config{Labels: map[string]string{function.AnnotationStopTimeoutSeconds: "2m"}}, want: "120"},
+		"a label with a unit": {
+			config: container.Config{Labels: map[string]string{function.AnnotationStopTimeoutSeconds: "2m"}}, want: "120",
+		},
 		"Podman has no default": {podman: true, want: "10"},
 	} {
 		d.engine.podman.Store(c.podman)

@@ -64,8 +64,10 @@ func TestCommandHealthCheckRunsEarly(t *testing.T) {
 	// probing the URL.
 	passingCheck := []string{"CMD", "/demo-function", "health", "http://localhost:08080/health"}
 	env.createFunction("quick", nil, withHealthCheck(time.Hour, passingCheck...))
-	hangs := env.createFunction("hangs", nil, withHealthCheck(time.Hour, "CMD-SHELL", "test -e /once || { : >/once; sleep 600; }"))
-	env.createFunction("patient", map[string]string{"SlimFaas/ProbeEarly": "false"}, withHealthCheck(4*time.Second, passingCheck...))
+	hangs := env.createFunction("hangs", nil,
+		withHealthCheck(time.Hour, "CMD-SHELL", "test -e /once || { : >/once; sleep 600; }"))
+	env.createFunction("patient", map[string]string{"SlimFaas/ProbeEarly": "false"},
+		withHealthCheck(4*time.Second, passingCheck...))
 	env.startAgent()
 	scaler, _ := env.connectScaler()
 	recorder := orchestratortest.Watch(t, scaler)

@@ -42,7 +42,8 @@ func jobFromContainer(c *container.InspectResponse, sourceImage *image.InspectRe
 		base.BackoffLimit = &policy.MaximumRetryCount
 	}
 	for _, line := range c.Config.Env {
-		if variable, value, _ := strings.Cut(line, "="); sourceImage != nil && sourceImage.Config != nil && !slices.Contains(sourceImage.Config.Env, line) {
+		if variable, value, _ := strings.Cut(line, "="); sourceImage != nil && sourceImage.Config != nil &&
+			!slices.Contains(sourceImage.Config.Env, line) {
 			base.Environments = append(base.Environments, job.Variable{Name: variable, Value: value})
 		}
 	}
@@ -53,7 +54,8 @@ func jobFromContainer(c *container.InspectResponse, sourceImage *image.InspectRe
 		t.problems = append(t.problems, err.Error())
 	}
 	if c.State.Status != container.StateCreated {
-		t.problems = append(t.problems, "its own container was started, which is no run of the job: add to its service: profiles: [jobs], and make it with: docker compose up --no-start "+cmp.Or(c.Config.Labels[composeService], name))
+		t.problems = append(t.problems, "its own container was started, which is no run of the job: add to its service: "+
+			"profiles: [jobs], and make it with: docker compose up --no-start "+cmp.Or(c.Config.Labels[composeService], name))
 	}
 	return t, nil
 }
@@ -83,9 +85,12 @@ func (t *jobTemplate) toWire(namespace string) (*wire.LocalJob, error) {
 // runSpec returns the container spec for a run. It validates the scaler's request again, and allows only
 // arguments, literal variables, an image that the job permits, and resources within the job's limits.
 // networks are those that SlimFaas is on.
-func (t *jobTemplate) runSpec(name, id, namespace, project string, requested job.Run, networks []string) (*containerSpec, error) {
+func (t *jobTemplate) runSpec(
+	name, id, namespace, project string, requested job.Run, networks []string,
+) (*containerSpec, error) {
 	request := job.Request{
-		Args: requested.Args, BackoffLimit: &requested.BackoffLimit, RestartPolicy: requested.RestartPolicy, Resources: requested.Resources, Environments: requested.Environments,
+		Args: requested.Args, BackoffLimit: &requested.BackoffLimit, RestartPolicy: requested.RestartPolicy,
+		Resources: requested.Resources, Environments: requested.Environments,
 	}
 	if requested.ActiveDeadlineSeconds != 0 {
 		request.ActiveDeadlineSeconds = &requested.ActiveDeadlineSeconds
@@ -116,10 +121,13 @@ func (t *jobTemplate) runSpec(name, id, namespace, project string, requested job
 		config.Cmd = resolved.Args
 	}
 	for _, variable := range resolved.Environments {
-		if variable.SecretRef != nil || variable.ConfigMapRef != nil || variable.FieldRef != nil || variable.ResourceFieldRef != nil {
+		if variable.SecretRef != nil || variable.ConfigMapRef != nil || variable.FieldRef != nil ||
+			variable.ResourceFieldRef != nil {
 			return nil, fmt.Errorf("the variable %s refers to an object of Kubernetes", variable.Name)
 		}
-		config.Env = slices.DeleteFunc(slices.Clone(config.Env), func(line string) bool { return strings.HasPrefix(line, variable.Name+"=") })
+		config.Env = slices.DeleteFunc(slices.Clone(config.Env), func(line string) bool {
+			return strings.HasPrefix(line, variable.Name+"=")
+		})
 		config.Env = append(config.Env, variable.Name+"="+variable.Value)
 	}
 	memory, nanoCPUs, err := resolved.Resources.Bounds() // Docker has no equivalent of resource requests
@@ -128,7 +136,9 @@ func (t *jobTemplate) runSpec(name, id, namespace, project string, requested job
 	}
 	host.Memory, host.NanoCPUs = cmp.Or(memory, host.Memory), cmp.Or(nanoCPUs, host.NanoCPUs)
 	if resolved.BackoffLimit > 0 { // a retry count of 0 would mean unlimited
-		host.RestartPolicy = container.RestartPolicy{Name: container.RestartPolicyOnFailure, MaximumRetryCount: resolved.BackoffLimit}
+		host.RestartPolicy = container.RestartPolicy{
+			Name: container.RestartPolicyOnFailure, MaximumRetryCount: resolved.BackoffLimit,
+		}
 	}
 	if host.LogConfig.Type == "json-file" && len(host.LogConfig.Config) == 0 {
 		host.LogConfig.Config = map[string]string{"max-size": "10m", "max-file": "2"}
@@ -161,7 +171,9 @@ func (t *jobTemplate) stripImageDefaults(config *container.Config) {
 		return
 	}
 	old := t.image.Config
-	config.Env = slices.DeleteFunc(slices.Clone(config.Env), func(line string) bool { return slices.Contains(old.Env, line) })
+	config.Env = slices.DeleteFunc(slices.Clone(config.Env), func(line string) bool {
+		return slices.Contains(old.Env, line)
+	})
 	if slices.Equal(config.Entrypoint, old.Entrypoint) {
 		config.Entrypoint = nil
 	}
@@ -186,7 +198,9 @@ func minimalSpec(name, imageName string, networks []string) *containerSpec {
 	for _, networkName := range spec.extraNetworks {
 		spec.endpoints[networkName] = &network.EndpointSettings{}
 	}
-	spec.options = client.ContainerCreateOptions{Name: name, Config: &container.Config{Image: imageName, Labels: map[string]string{}}, HostConfig: host}
+	spec.options = client.ContainerCreateOptions{
+		Name: name, Config: &container.Config{Image: imageName, Labels: map[string]string{}}, HostConfig: host,
+	}
 	return spec
 }
 

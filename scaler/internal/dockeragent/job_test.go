@@ -17,7 +17,9 @@ func TestRunStateFromContainer(t *testing.T) {
 	ended := created.Add(time.Minute)
 	format := func(t time.Time) string { return t.Format(time.RFC3339Nano) }
 	exitedState := func(code int, when time.Time) container.State {
-		return container.State{Status: container.StateExited, ExitCode: code, StartedAt: format(created), FinishedAt: format(when)}
+		return container.State{
+			Status: container.StateExited, ExitCode: code, StartedAt: format(created), FinishedAt: format(when),
+		}
 	}
 	oom := exitedState(137, ended)
 	oom.OOMKilled = true
@@ -28,39 +30,59 @@ func TestRunStateFromContainer(t *testing.T) {
 		wantWait bool
 	}{
 		"created": {container.State{Status: container.StateCreated}, 0, wire.LocalRun{State: wire.LocalRunPending}, false},
-		"running": {container.State{Status: container.StateRunning, Running: true}, 1, wire.LocalRun{State: wire.LocalRunRunning, Attempts: 2, StartedUnixMs: created.UnixMilli()}, false},
+		"running": {container.State{Status: container.StateRunning, Running: true}, 1, wire.LocalRun{
+			State: wire.LocalRunRunning, Attempts: 2, StartedUnixMs: created.UnixMilli(),
+		}, false},
 		"running after an engine restart": {
-			container.State{Status: container.StateRunning, Running: true, StartedAt: format(ended), FinishedAt: format(ended)}, 0,
+			container.State{
+				Status: container.StateRunning, Running: true, StartedAt: format(ended), FinishedAt: format(ended),
+			}, 0,
 			wire.LocalRun{State: wire.LocalRunRunning, Attempts: 2, StartedUnixMs: created.UnixMilli()}, false,
 		},
 		"cannot start": {
 			container.State{Status: container.StateCreated, ExitCode: 127, Error: "no such file"}, 0,
-			wire.LocalRun{State: wire.LocalRunFailed, Attempts: 1, ExitCode: 127, Detail: "the engine could not start it: no such file", EndedUnixMs: created.UnixMilli()}, false,
+			wire.LocalRun{
+				State: wire.LocalRunFailed, Attempts: 1, ExitCode: 127, Detail: "the engine could not start it: no such file",
+				EndedUnixMs: created.UnixMilli(),
+			}, false,
 		},
 		"between two attempts": {
 			container.State{Status: container.StateRestarting, Running: true, Restarting: true, ExitCode: 3}, 1,
-			wire.LocalRun{State: wire.LocalRunRetrying, Attempts: 1, ExitCode: 3, Detail: "exit status 3; attempt 1, it will be tried again", StartedUnixMs: created.UnixMilli()}, false,
+			wire.LocalRun{
+				State: wire.LocalRunRetrying, Attempts: 1, ExitCode: 3,
+				Detail: "exit status 3; attempt 1, it will be tried again", StartedUnixMs: created.UnixMilli(),
+			}, false,
 		},
-		"succeeded": {exitedState(0, ended), 1, wire.LocalRun{State: wire.LocalRunSucceeded, Attempts: 2, StartedUnixMs: created.UnixMilli(), EndedUnixMs: ended.UnixMilli()}, false},
+		"succeeded": {exitedState(0, ended), 1, wire.LocalRun{
+			State: wire.LocalRunSucceeded, Attempts: 2, StartedUnixMs: created.UnixMilli(), EndedUnixMs: ended.UnixMilli(),
+		}, false},
 		"failed too often": {
 			oom, 2, wire.LocalRun{
-				State: wire.LocalRunFailed, Attempts: 3, ExitCode: 137, Detail: "killed: it needed more memory than its limit (OOMKilled)",
+				State: wire.LocalRunFailed, Attempts: 3, ExitCode: 137,
+				Detail:        "killed: it needed more memory than its limit (OOMKilled)",
 				StartedUnixMs: created.UnixMilli(), EndedUnixMs: ended.UnixMilli(),
 			}, false,
 		},
 		"stopped by the user": {
 			exitedState(143, ended), 0, wire.LocalRun{
-				State: wire.LocalRunFailed, Attempts: 1, ExitCode: 143, Detail: "exit status 143 (signal: terminated)", StartedUnixMs: created.UnixMilli(), EndedUnixMs: ended.UnixMilli(),
+				State: wire.LocalRunFailed, Attempts: 1, ExitCode: 143, Detail: "exit status 143 (signal: terminated)",
+				StartedUnixMs: created.UnixMilli(), EndedUnixMs: ended.UnixMilli(),
 			}, false,
 		},
 		"stopped just now, perhaps by an engine shutdown": {
-			exitedState(143, time.Now()), 0, wire.LocalRun{State: wire.LocalRunRetrying, Attempts: 1, ExitCode: 143, Detail: "exit status 143 (signal: terminated)", StartedUnixMs: created.UnixMilli()}, true,
+			exitedState(143, time.Now()), 0, wire.LocalRun{
+				State: wire.LocalRunRetrying, Attempts: 1, ExitCode: 143, Detail: "exit status 143 (signal: terminated)",
+				StartedUnixMs: created.UnixMilli(),
+			}, true,
 		},
 	} {
 		c := &container.InspectResponse{
-			Created: format(created), State: &test.state, RestartCount: test.restarts, NetworkSettings: &container.NetworkSettings{},
-			Config:     &container.Config{},
-			HostConfig: &container.HostConfig{RestartPolicy: container.RestartPolicy{Name: container.RestartPolicyOnFailure, MaximumRetryCount: 2}},
+			Created: format(created), State: &test.state, RestartCount: test.restarts,
+			NetworkSettings: &container.NetworkSettings{},
+			Config:          &container.Config{},
+			HostConfig: &container.HostConfig{
+				RestartPolicy: container.RestartPolicy{Name: container.RestartPolicyOnFailure, MaximumRetryCount: 2},
+			},
 		}
 		if got, wait := runStateOf(c, nil); got != test.want || (wait > 0) != test.wantWait {
 			t.Errorf("%s: %+v, wait %v\nwant %+v", name, got, wait, test.want)
@@ -92,9 +114,12 @@ func TestRunDeadline(t *testing.T) {
 		"too late between two attempts":        {restarting, "50", true, false, wire.LocalRunRetrying, false},
 		"stopped":                              {exitedState(137, 0), "50", false, false, wire.LocalRunFailed, true},
 		"stopped at the deadline, exit code 0": {exitedState(0, 0), "50", false, false, wire.LocalRunFailed, true},
-		"done in time":                         {exitedState(0, 20*time.Second), "50", false, false, wire.LocalRunSucceeded, false},
-		"failed in time, no time left for a retry": {exitedState(3, 20*time.Second), "50", false, false, wire.LocalRunFailed, true},
-		"failed in time, and retried":              {exitedState(3, time.Second), "90", false, false, wire.LocalRunRetrying, false},
+		"done in time": {exitedState(0, 20*time.Second), "50", false, false,
+			wire.LocalRunSucceeded, false},
+		"failed in time, no time left for a retry": {exitedState(3, 20*time.Second), "50", false, false,
+			wire.LocalRunFailed, true},
+		"failed in time, and retried": {exitedState(3, time.Second), "90", false, false,
+			wire.LocalRunRetrying, false},
 	} {
 		found := &container.InspectResponse{
 			Created: format(time.Minute), State: &c.state, NetworkSettings: &container.NetworkSettings{},

@@ -48,7 +48,10 @@ func (d *Driver) updateReadiness(w *workload, info *containerInfo) {
 		}
 		// A container that ran before the agent started counts as ready, so that calls continue while the
 		// agent is replaced.
-		r = &readiness{instance: info.instanceID(), wasReady: !d.synced && info.health != healthStarting && time.Since(info.plan.Started) > assumeReadyAfter}
+		r = &readiness{
+			instance: info.instanceID(),
+			wasReady: !d.synced && info.health != healthStarting && time.Since(info.plan.Started) > assumeReadyAfter,
+		}
 		w.readiness[id] = r
 	}
 	running := info.plan.Status == plan.Running
@@ -63,12 +66,14 @@ func (d *Driver) updateReadiness(w *workload, info *containerInfo) {
 		r.ready = true // there is nothing to probe
 	case r.wasReady:
 		r.ready = true // it was paused, or its health check has not run yet
-	case r.cancel == nil && info.address != "" && info.probe != nil && (info.probeFromLabel || info.health == noHealthCheck || info.probeEarly):
+	case r.cancel == nil && info.address != "" && info.probe != nil &&
+		(info.probeFromLabel || info.health == noHealthCheck || info.probeEarly):
 		var ctx context.Context
 		ctx, r.cancel = context.WithCancel(d.rootCtx)
 		d.work.Go(func() { d.probeUntilReady(ctx, w, r, info) })
 		return
-	case r.cancel == nil && info.health == healthStarting && info.probe == nil && info.probeEarly && len(info.healthCommand.argv) > 0:
+	case r.cancel == nil && info.health == healthStarting && info.probe == nil && info.probeEarly &&
+		len(info.healthCommand.argv) > 0:
 		var ctx context.Context
 		ctx, r.cancel = context.WithCancel(d.rootCtx)
 		d.work.Go(func() { d.checkUntilReady(ctx, w, r, info) })
@@ -150,7 +155,8 @@ func (info *containerInfo) explainProbeError(err error) string {
 			info.port, function.PortLine(info.port))
 	}
 	if errors.Is(err, probe.ErrNotHTTP) || errors.Is(err, probe.ErrClosed) {
-		return fmt.Sprintf(`%v; if this is not an HTTP/1 server, set the label %s: '{"tcp": true}'`, err, function.AnnotationHealth)
+		return fmt.Sprintf(`%v; if this is not an HTTP/1 server, set the label %s: '{"tcp": true}'`,
+			err, function.AnnotationHealth)
 	}
 	return err.Error()
 }

@@ -150,7 +150,8 @@ func (r *runManager) advanceRun(ctx context.Context, tracked *run) (pause time.D
 	}
 	var tail tailBuffer
 	// N lines are at least N bytes, so this tail is long enough to fill the buffer.
-	if err := r.engine.copyLogs(ctx, &tail, found, client.ContainerLogsOptions{Tail: strconv.Itoa(wire.LocalRunOutput)}); err != nil {
+	if err := r.engine.copyLogs(ctx, &tail, found,
+		client.ContainerLogsOptions{Tail: strconv.Itoa(wire.LocalRunOutput)}); err != nil {
 		if ctx.Err() != nil {
 			return 0, false
 		}

@@ -54,7 +54,8 @@ type runManager struct {
 func newRunManager(o Options, e *engine, location func() (string, []string)) *runManager {
 	return &runManager{
 		engine: e, log: o.Log, stateDir: o.StateDir, namespace: o.Namespace, configured: o.Jobs, location: location,
-		ledger: ledger.NewRuns(o.Log), initialSync: make(chan struct{}), requestSlots: make(chan struct{}, maxConcurrentRequests),
+		ledger: ledger.NewRuns(o.Log), initialSync: make(chan struct{}),
+		requestSlots:     make(chan struct{}, maxConcurrentRequests),
 		functionsChanged: notify.New(), templates: map[string]*jobTemplate{}, runs: map[string]*run{},
 	}
 }
@@ -260,13 +261,16 @@ func (r *runManager) loadJobs(ctx context.Context, ids []string) error {
 			continue
 		}
 		if _, explicit := c.Config.Labels[job.AnnotationDependsOn]; !explicit && c.Config.Labels[composeDepends] != "" {
-			t.configuration.DependsOn = r.functionDependencies(ctx, c.Config.Labels[composeProject], c.Config.Labels[composeDepends])
+			t.configuration.DependsOn = r.functionDependencies(ctx, c.Config.Labels[composeProject],
+				c.Config.Labels[composeDepends])
 		}
 		if rival := templates[t.name]; rival != nil && rival.source != nil {
 			if !takesPrecedence(t.source, rival.source, project) {
 				t, rival = rival, t
 			}
-			t.problems = append(t.problems, fmt.Sprintf("container %s has this name, too, and is left alone; give it one of its own with the label %s", rival.source.Name[1:], labelApp))
+			t.problems = append(t.problems,
+				fmt.Sprintf("container %s has this name, too, and is left alone; give it one of its own with the label %s",
+					rival.source.Name[1:], labelApp))
 		}
 		templates[t.name] = t
 	}

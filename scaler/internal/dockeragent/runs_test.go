@@ -23,7 +23,9 @@ import (
 // createJob creates a job's container, as `docker compose create` does. args are passed to the demo function.
 func (env *engineEnv) createJob(name string, args ...string) (id string) {
 	env.t.Helper()
-	return env.createFunction(name, map[string]string{labelFunction: "", job.AnnotationJob: "true"}, func(c *container.Config, _ *container.HostConfig) {
+	return env.createFunction(name, map[string]string{labelFunction: "", job.AnnotationJob: "true"}, func(
+		c *container.Config, _ *container.HostConfig,
+	) {
 		c.Entrypoint = append([]string{"/demo-function"}, args...)
 		c.Env = []string{"PLACE=here"}
 	})
@@ -36,7 +38,9 @@ func TestConformanceOfJobs(t *testing.T) {
 	env.createJob("endless", "sleep", "10m")
 	env.startAgent()
 	scaler, _ := env.connectScaler()
-	orchestratortest.RunJobs(t, orchestratortest.Jobs{Runner: scaler, Echoes: "echoes", Fails: "fails", Endless: "endless"})
+	orchestratortest.RunJobs(t, orchestratortest.Jobs{
+		Runner: scaler, Echoes: "echoes", Fails: "fails", Endless: "endless",
+	})
 }
 
 // runRecorder is a RunSink that records the current jobs and runs. Only one goroutine may wait on it.
@@ -138,9 +142,14 @@ func (env *engineEnv) startRun(scaler orchestrator.Runner, jobName string, run j
 // A run has the settings of the job's container, plus the request's overrides as far as they are allowed.
 func TestRunCopiesJobContainer(t *testing.T) {
 	env := newEngineEnv(t)
-	template := env.inspect(env.createFunction("report", map[string]string{labelFunction: "", job.AnnotationJob: "true", "mine": "1", job.AnnotationImagesWhitelist: "elsewhere/*"},
+	template := env.inspect(env.createFunction("report", map[string]string{
+		labelFunction: "", job.AnnotationJob: "true", "mine": "1", job.AnnotationImagesWhitelist: "elsewhere/*",
+	},
 		func(c *container.Config, h *container.HostConfig) {
-			c.Entrypoint, c.Cmd, c.Env, c.User = []string{"/demo-function", "echo"}, []string{"nobody"}, []string{"PLACE=here", "KEPT=yes"}, "65532"
+			c.Entrypoint = []string{"/demo-function", "echo"}
+			c.Cmd = []string{"nobody"}
+			c.Env = []string{"PLACE=here", "KEPT=yes"}
+			c.User = "65532"
 			h.Memory, h.NanoCPUs, h.CapDrop, h.ReadonlyRootfs = 64<<20, 5e8, []string{"ALL"}, true
 			h.RestartPolicy = container.RestartPolicy{Name: container.RestartPolicyOnFailure, MaximumRetryCount: 3}
 		}))
@@ -148,24 +157,29 @@ func TestRunCopiesJobContainer(t *testing.T) {
 	scaler, _ := env.connectScaler()
 	recorder := recordRuns(t, scaler)
 	name := env.startRun(scaler, "report", job.Run{
-		Args: []string{"$HOME", "a b"}, BackoffLimit: 2, RestartPolicy: job.RestartNever, Environments: []job.Variable{{Name: "PLACE", Value: "there"}},
-		Resources: &job.Resources{Limits: map[string]string{"memory": "1Ti", "cpu": "100m"}},
+		Args: []string{"$HOME", "a b"}, BackoffLimit: 2, RestartPolicy: job.RestartNever,
+		Environments: []job.Variable{{Name: "PLACE", Value: "there"}},
+		Resources:    &job.Resources{Limits: map[string]string{"memory": "1Ti", "cpu": "100m"}},
 	})
 	if run := recorder.waitForRun(t, name, "over", hasEnded); run.Output != "$HOME a b\n" {
 		t.Errorf("it ended as %+v", run)
 	}
 	runContainer := env.inspect(name)
-	if runContainer.Image != template.Image || runContainer.Config.User != "65532" || runContainer.Config.Labels["mine"] != "1" || !slices.Equal(runContainer.HostConfig.CapDrop, []string{"ALL"}) || !runContainer.HostConfig.ReadonlyRootfs {
+	if runContainer.Image != template.Image || runContainer.Config.User != "65532" ||
+		runContainer.Config.Labels["mine"] != "1" || !slices.Equal(runContainer.HostConfig.CapDrop, []string{"ALL"}) ||
+		!runContainer.HostConfig.ReadonlyRootfs {
 		t.Errorf("its container is %+v %+v", runContainer.Config, runContainer.HostConfig)
 	}
-	if env := runContainer.Config.Env; !slices.Contains(env, "PLACE=there") || slices.Contains(env, "PLACE=here") || !slices.Contains(env, "KEPT=yes") {
+	if env := runContainer.Config.Env; !slices.Contains(env, "PLACE=there") || slices.Contains(env, "PLACE=here") ||
+		!slices.Contains(env, "KEPT=yes") {
 		t.Errorf("its variables are %q", env)
 	}
 	if h := runContainer.HostConfig; h.Memory != 64<<20 || h.NanoCPUs != 1e8 || h.RestartPolicy.MaximumRetryCount != 2 {
 		t.Errorf("its limits are %d bytes, %d cores/10⁹, %+v", h.Memory, h.NanoCPUs, h.RestartPolicy)
 	}
 	configuration := recorder.jobs["report"].Configuration
-	if *configuration.BackoffLimit != 3 || len(configuration.Environments) != 2 || configuration.Environments[0] != (job.Variable{Name: "PLACE"}) {
+	if *configuration.BackoffLimit != 3 || len(configuration.Environments) != 2 ||
+		configuration.Environments[0] != (job.Variable{Name: "PLACE"}) {
 		t.Errorf("published configuration = %+v", configuration)
 	}
 	for what, bad := range map[string]job.Run{
@@ -221,21 +235,25 @@ func TestUnstartableRunsReportReason(t *testing.T) {
 		complete, _ := job.Configuration{Image: image}.Complete()
 		env.jobs[name] = complete
 	}
-	env.createFunction("wordless", map[string]string{labelFunction: "", job.AnnotationJob: "true"}, func(c *container.Config, _ *container.HostConfig) {
+	env.createFunction("wordless", map[string]string{labelFunction: "", job.AnnotationJob: "true"}, func(
+		c *container.Config, _ *container.HostConfig,
+	) {
 		c.Entrypoint = []string{"/no-such-program"}
 	})
 	env.startAgent()
 	scaler, _ := env.connectScaler()
 	recorder := recordRuns(t, scaler)
 	imageless, programless := env.startRun(scaler, "imageless", job.Run{}), env.startRun(scaler, "wordless", job.Run{})
-	if run := recorder.waitForRun(t, env.startRun(scaler, "fine", job.Run{Args: []string{"echo", "fine"}}), "over", hasEnded); run.Output != "fine\n" {
+	if run := recorder.waitForRun(t, env.startRun(scaler, "fine", job.Run{Args: []string{"echo", "fine"}}), "over",
+		hasEnded); run.Output != "fine\n" {
 		t.Errorf("it ended as %+v", run)
 	}
 	run := recorder.waitForRun(t, imageless, "without an image", func(r orchestrator.Run) bool { return r.NoImage })
 	if run.Phase != orchestrator.RunPending || !strings.Contains(run.Detail, "127.0.0.1:9/nowhere:1") {
 		t.Errorf("without an image it is %+v", run)
 	}
-	if run := recorder.waitForRun(t, programless, "over", hasEnded); run.Phase != orchestrator.RunFailed || !strings.Contains(run.Detail, "no-such-program") {
+	if run := recorder.waitForRun(t, programless, "over", hasEnded); run.Phase != orchestrator.RunFailed ||
+		!strings.Contains(run.Detail, "no-such-program") {
 		t.Errorf("without a program it is %+v", run)
 	}
 }
@@ -258,7 +276,8 @@ func TestRunsOutliveAgent(t *testing.T) {
 	stop()
 	startedAt := env.inspect(endless).State.StartedAt
 	unstarted := newRunRequest("brief", job.Run{})
-	spec, err := env.driver.runs.templates["brief"].runSpec(unstarted.Name, unstarted.ID, env.namespace, "", unstarted.Run, nil)
+	spec, err := env.driver.runs.templates["brief"].runSpec(unstarted.Name, unstarted.ID, env.namespace, "",
+		unstarted.Run, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -267,7 +286,8 @@ func TestRunsOutliveAgent(t *testing.T) {
 	}
 	env.waitExited(brief)
 	env.startAgent()
-	if run := recorder.waitForRun(t, brief, "over", hasEnded); run.Phase != orchestrator.RunSucceeded || run.Attempts != 1 {
+	if run := recorder.waitForRun(t, brief, "over", hasEnded); run.Phase != orchestrator.RunSucceeded ||
+		run.Attempts != 1 {
 		t.Errorf("it ended as %+v", run)
 	}
 	if run := recorder.waitForRun(t, unstarted.Name, "over", hasEnded); run.Phase != orchestrator.RunSucceeded {

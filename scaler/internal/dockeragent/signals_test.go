@@ -36,11 +36,13 @@ func TestCloneGetsOwnVolumeAfterRecreate(t *testing.T) {
 	t.Parallel()
 	const volume = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef"
 	host := &container.HostConfig{Mounts: []mount.Mount{
-		{Type: mount.TypeVolume, Source: volume, Target: "/data"}, {Type: mount.TypeBind, Source: "/etc", Target: "/etc", ReadOnly: true},
+		{Type: mount.TypeVolume, Source: volume, Target: "/data"},
+		{Type: mount.TypeBind, Source: "/etc", Target: "/etc", ReadOnly: true},
 	}}
 	original := &container.InspectResponse{
-		ID: volume, Name: "/redis-1", Config: &container.Config{}, HostConfig: host, NetworkSettings: &container.NetworkSettings{},
-		Mounts: []container.MountPoint{{Type: mount.TypeVolume, Name: volume, Destination: "/data", RW: true}},
+		ID: volume, Name: "/redis-1", Config: &container.Config{}, HostConfig: host,
+		NetworkSettings: &container.NetworkSettings{},
+		Mounts:          []container.MountPoint{{Type: mount.TypeVolume, Name: volume, Destination: "/data", RW: true}},
 	}
 	mounts := copySpec(original, "redis-2").options.HostConfig.Mounts
 	if mounts[0].Source != "" || mounts[1].Source != "/etc" || host.Mounts[0].Source != volume {

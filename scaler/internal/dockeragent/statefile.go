@@ -46,7 +46,8 @@ func (d *Driver) loadState() (causes map[string]plan.Cause, startTimes map[strin
 		err = json.Unmarshal(text, &state)
 	}
 	if err != nil {
-		d.opts.Log.Warn("cannot read the state file; user-stopped functions with SlimFaas/ReplicasMin will be restarted", "err", err)
+		d.opts.Log.Warn("cannot read the state file; user-stopped functions with SlimFaas/ReplicasMin will be restarted",
+			"err", err)
 	}
 	for _, id := range state.StoppedByUser {
 		causes[id] = plan.User

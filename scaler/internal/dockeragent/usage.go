@@ -94,7 +94,8 @@ func (e *engine) readStats(ctx context.Context, id string) (localapi.Reading, er
 		return localapi.Reading{}, fmt.Errorf("decoding stats of container %s: %w", shortID(id), err)
 	}
 	return localapi.Reading{
-		At: stats.Read, Memory: workingSetBytes(&stats.MemoryStats), Processor: time.Duration(stats.CPUStats.CPUUsage.TotalUsage),
+		At: stats.Read, Memory: workingSetBytes(&stats.MemoryStats),
+		Processor: time.Duration(stats.CPUStats.CPUUsage.TotalUsage),
 	}, nil
 }
 

@@ -55,7 +55,9 @@ func (d *Driver) Run(ctx context.Context) error {
 
 // followWithReconnect calls follow until ctx is done. Each time follow returns, it calls onDisconnect and
 // backs off. The backoff is reset if follow reports that it had synced.
-func followWithReconnect(ctx context.Context, log *slog.Logger, follow func(context.Context) (synced bool, err error), onDisconnect func()) error {
+func followWithReconnect(
+	ctx context.Context, log *slog.Logger, follow func(context.Context) (synced bool, err error), onDisconnect func(),
+) error {
 	pause := minBackoff
 	for {
 		synced, err := follow(ctx)
@@ -371,7 +373,8 @@ func (d *Driver) containersToInspect(list []container.Summary, afterConnect bool
 	for i := range list {
 		id := list[i].ID
 		listed[id] = true
-		if w := d.byContainer[id]; afterConnect || w == nil || !w.plan.Asleep(id) || !w.containers[id].matchesListing(&list[i]) {
+		if w := d.byContainer[id]; afterConnect || w == nil || !w.plan.Asleep(id) ||
+			!w.containers[id].matchesListing(&list[i]) {
 			ids = append(ids, id)
 		}
 	}

@@ -128,7 +128,9 @@ func Step(d *Drain, in Input) (*Drain, Action, string) {
 	if d != nil && slices.Equal(next.Victims, chosen) {
 		next.Published = d.Published
 	}
-	if next.Published == (Version{}) && slices.ContainsFunc(next.Victims, func(v Victim) bool { return findReplica(in.Replicas, v).Routable }) {
+	if next.Published == (Version{}) && slices.ContainsFunc(next.Victims, func(v Victim) bool {
+		return findReplica(in.Replicas, v).Routable
+	}) {
 		return next, Publish, "the table"
 	}
 	awaited, fresh := next.findStoppable(d, in)
@@ -152,7 +154,8 @@ func (d *Drain) updateSpared(chosen []Victim, in Input) []Victim {
 	spared := slices.Clone(d.Spared)
 	for _, victim := range chosen {
 		elapsed := in.Now.Sub(d.ChosenAt[victim])
-		if in.CallTime > 0 && elapsed >= max(reselectAfter, 3*in.CallTime) && findReplica(in.Replicas, victim).Open > 0 && !slices.Contains(spared, victim) {
+		if in.CallTime > 0 && elapsed >= max(reselectAfter, 3*in.CallTime) && findReplica(in.Replicas, victim).Open > 0 &&
+			!slices.Contains(spared, victim) {
 			spared = append(spared, victim)
 		}
 	}
@@ -199,7 +202,9 @@ func (d *Drain) findStoppable(before *Drain, in Input) (awaited string, fresh bo
 // Remainder returns the drain without its Stoppable victims, or nil if none is left.
 func (d *Drain) Remainder() *Drain {
 	rest := *d
-	rest.Victims = slices.DeleteFunc(slices.Clone(d.Victims), func(v Victim) bool { return slices.Contains(d.Stoppable, v) })
+	rest.Victims = slices.DeleteFunc(slices.Clone(d.Victims), func(v Victim) bool {
+		return slices.Contains(d.Stoppable, v)
+	})
 	rest.Stoppable = nil
 	if len(rest.Victims) == 0 {
 		return nil
@@ -270,7 +275,8 @@ func Choose(replicas []Replica, chosen []Victim, target int, ordered, late bool)
 }
 
 func byIndexDescending(a, b Victim) int {
-	return cmp.Or(-cmp.Compare(ordinal(a.Name), ordinal(b.Name)), -cmp.Compare(a.Name, b.Name), cmp.Compare(a.Instance, b.Instance))
+	return cmp.Or(-cmp.Compare(ordinal(a.Name), ordinal(b.Name)), -cmp.Compare(a.Name, b.Name),
+		cmp.Compare(a.Instance, b.Instance))
 }
 
 func trueFirst(a, b bool) int {

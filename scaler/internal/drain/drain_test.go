@@ -191,7 +191,9 @@ func (s *script) expectStopped(left int, victims ...drain.Victim) *script {
 		s.t.Fatalf("%v go and %d remain, want %v and %d", s.drain.Stoppable, s.drain.Remaining, victims, left)
 	}
 	s.in.Wanted = left
-	s.in.Replicas = slices.DeleteFunc(s.in.Replicas, func(r drain.Replica) bool { return slices.Contains(victims, r.Victim) })
+	s.in.Replicas = slices.DeleteFunc(s.in.Replicas, func(r drain.Replica) bool {
+		return slices.Contains(victims, r.Victim)
+	})
 	s.drain = s.drain.Remainder()
 	return s
 }
@@ -239,7 +241,8 @@ func TestVictimWithLongCallIsSparedOnce(t *testing.T) {
 	s.step(drain.Publish, "", victim(1)).edgeReports("edge-0", victim(1), 2).edgeReports("edge-1", victim(1), 0).
 		after(4*time.Second).step(drain.Wait, "2 open", victim(1))
 	// That one's calls last long too. Each replica is spared once, so the last one stays chosen.
-	s.after(time.Second).step(drain.Publish, "", victim(0)).edgeReports("edge-0", victim(0), 3).edgeReports("edge-1", victim(0), 0).
+	s.after(time.Second).step(drain.Publish, "", victim(0)).edgeReports("edge-0", victim(0), 3).edgeReports("edge-1",
+		victim(0), 0).
 		after(time.Hour).step(drain.Wait, "3 open", victim(0)).
 		after(time.Hour).step(drain.Wait, "3 open", victim(0)).
 		edgeReports("edge-0", victim(0), 0).refreshEdges().step(drain.Stop, "", victim(0)).expectStopped(2, victim(0))
@@ -294,15 +297,19 @@ func TestChooseTakesTheHighestIndexByNumber(t *testing.T) {
 	if !slices.Equal(got, []drain.Victim{victim(10), victim(11)}) {
 		t.Errorf("chose %v", got)
 	}
-	if got := drain.Choose(replicas, []drain.Victim{victim(3)}, 11, false, false); !slices.Equal(got, []drain.Victim{victim(3)}) {
+	if got := drain.Choose(replicas, []drain.Victim{victim(3)}, 11, false, false); !slices.Equal(got,
+		[]drain.Victim{victim(3)}) {
 		t.Errorf("did not keep the one chosen before: %v", got)
 	}
 }
 
 func TestOrderedChooseUsesOnlyOrdinal(t *testing.T) {
 	t.Parallel()
-	replicas := []drain.Replica{{Victim: victim(0)}, {Victim: victim(1), Routable: true}, {Victim: victim(2), Routable: true}}
-	if got := drain.Choose(replicas, []drain.Victim{victim(1)}, 2, true, false); !slices.Equal(got, []drain.Victim{victim(2)}) {
+	replicas := []drain.Replica{
+		{Victim: victim(0)}, {Victim: victim(1), Routable: true}, {Victim: victim(2), Routable: true},
+	}
+	if got := drain.Choose(replicas, []drain.Victim{victim(1)}, 2, true, false); !slices.Equal(got,
+		[]drain.Victim{victim(2)}) {
 		t.Errorf("chose %v", got)
 	}
 }

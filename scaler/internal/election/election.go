@@ -173,7 +173,9 @@ func (e *Elector) runTerm(ctx context.Context, session, token uint64, lead func(
 	mu.Unlock()
 	defer expiry.Stop()
 	e.Log.Info("leading", "token", token, "session", session)
-	err := lead(ctx, Term{Session: session, Token: token, valid: func() bool { return ctx.Err() == nil && e.isSessionValid(session) }})
+	err := lead(ctx, Term{Session: session, Token: token, valid: func() bool {
+		return ctx.Err() == nil && e.isSessionValid(session)
+	}})
 	e.Log.Info("no longer leading", "token", token, "reason", termEndReason(ctx, err))
 	if ctx.Err() == nil {
 		e.releaseLock(ctx, session)
@@ -191,7 +193,9 @@ func termEndReason(ctx context.Context, err error) error {
 func (e *Elector) acquireLock(ctx context.Context, session uint64) (token uint64, held bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*heartbeatTimeout)
 	defer cancel()
-	result, err := e.Queue.Do(ctx, &wire.Op{Op: &wire.Op_AcquireLock{AcquireLock: &wire.AcquireLock{Lock: wire.ScalerLock, Session: session}}})
+	result, err := e.Queue.Do(ctx, &wire.Op{
+		Op: &wire.Op_AcquireLock{AcquireLock: &wire.AcquireLock{Lock: wire.ScalerLock, Session: session}},
+	})
 	if err != nil {
 		return 0, false, fmt.Errorf("acquire lock: %w", err)
 	}
@@ -269,7 +273,9 @@ func (e *Elector) closeSession(ctx context.Context, session uint64) {
 	closeCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
 	defer cancel()
 	e.releaseLock(closeCtx, session)
-	_, err := e.Queue.Do(closeCtx, &wire.Op{Op: &wire.Op_CloseSession{CloseSession: &wire.CloseSession{Session: session, Incarnation: e.Incarnation}}})
+	_, err := e.Queue.Do(closeCtx, &wire.Op{
+		Op: &wire.Op_CloseSession{CloseSession: &wire.CloseSession{Session: session, Incarnation: e.Incarnation}},
+	})
 	if err != nil {
 		e.Log.Warn("cannot close the session; it will expire", "err", err)
 	}
@@ -278,7 +284,9 @@ func (e *Elector) closeSession(ctx context.Context, session uint64) {
 func (e *Elector) releaseLock(ctx context.Context, session uint64) {
 	ctx, cancel := context.WithTimeout(ctx, closeTimeout)
 	defer cancel()
-	_, err := e.Queue.Do(ctx, &wire.Op{Op: &wire.Op_ReleaseLock{ReleaseLock: &wire.ReleaseLock{Lock: wire.ScalerLock, Session: session}}})
+	_, err := e.Queue.Do(ctx, &wire.Op{
+		Op: &wire.Op_ReleaseLock{ReleaseLock: &wire.ReleaseLock{Lock: wire.ScalerLock, Session: session}},
+	})
 	if err != nil {
 		e.Log.Warn("cannot release the lock; it will expire with the session", "err", err)
 	}

@@ -37,7 +37,9 @@ func addressesByJob(jobs map[string]orchestrator.Job, seen map[string]orchestrat
 
 // publishAddresses publishes the run addresses that have changed, so that edges give runs the same
 // permissions as the functions in their namespace.
-func (t *term) publishAddresses(ctx context.Context, jobs map[string]orchestrator.Job, seen map[string]orchestrator.Run) error {
+func (t *term) publishAddresses(
+	ctx context.Context, jobs map[string]orchestrator.Job, seen map[string]orchestrator.Run,
+) error {
 	current := addressesByJob(jobs, seen)
 	for name := range t.addresses {
 		if _, ok := current[name]; !ok {
@@ -45,7 +47,8 @@ func (t *term) publishAddresses(ctx context.Context, jobs map[string]orchestrato
 		}
 	}
 	for name, next := range current {
-		if previous := t.addresses[name]; previous.namespace == next.namespace && maps.Equal(previous.addresses, next.addresses) {
+		if previous := t.addresses[name]; previous.namespace == next.namespace &&
+			maps.Equal(previous.addresses, next.addresses) {
 			continue
 		}
 		runs := make([]*wire.Replica, 0, len(next.addresses))

@@ -35,8 +35,12 @@ func TestRunAddressesArePublishedOnChange(t *testing.T) {
 		{[]orchestrator.Run{{Name: "a", Job: "report", AddressPending: true}}, []string{"report: shop a="}},
 		{[]orchestrator.Run{run("a", "10.0.0.1", orchestrator.RunPending)}, []string{"report: shop a=10.0.0.1"}},
 		{[]orchestrator.Run{run("a", "10.0.0.1", orchestrator.RunRunning)}, nil}, // unchanged
-		{[]orchestrator.Run{run("a", "10.0.0.1", orchestrator.RunRunning), run("b", "10.0.0.2", orchestrator.RunRunning)}, []string{"report: shop a=10.0.0.1 b=10.0.0.2"}},
-		{[]orchestrator.Run{run("a", "10.0.0.1", orchestrator.RunSucceeded), run("b", "10.0.0.2", orchestrator.RunRunning)}, []string{"report: shop b=10.0.0.2"}},
+		{[]orchestrator.Run{
+			run("a", "10.0.0.1", orchestrator.RunRunning), run("b", "10.0.0.2", orchestrator.RunRunning),
+		}, []string{"report: shop a=10.0.0.1 b=10.0.0.2"}},
+		{[]orchestrator.Run{
+			run("a", "10.0.0.1", orchestrator.RunSucceeded), run("b", "10.0.0.2", orchestrator.RunRunning),
+		}, []string{"report: shop b=10.0.0.2"}},
 		{nil, []string{"report: "}},
 		{nil, nil},
 	} {

@@ -28,15 +28,24 @@ func TestTakeDue(t *testing.T) {
 		want      string
 	}{
 		{"not yet", job.Schedule{Schedule: "0 12 * * *"}, "2026-12-20 12:00:00", "2026-12-21 11:59:59", "21 12:00:00"},
-		{"exactly now", job.Schedule{Schedule: "0 12 * * *"}, "2026-12-20 12:00:00", "2026-12-21 12:00:00", "+21 12:00:00, 21 12:00:01"},
-		{"the instant of last has run", job.Schedule{Schedule: "0 12 * * *"}, "2026-12-21 12:00:00", "2026-12-21 12:00:00", "22 12:00:00"},
-		{"of many that were missed the latest runs", job.Schedule{Schedule: "*/5 * * * *"}, "2026-11-20 12:00:00", "2026-12-21 12:04:10", "+21 12:00:00, 21 12:04:35"},
-		{"a late instant is retried with a growing delay", job.Schedule{Schedule: "0 0 * * *"}, "2026-12-20 00:00:00", "2026-12-21 12:00:00", "+21 00:00:00, 21 12:01:00"},
-		{"within the deadline", job.Schedule{Schedule: "0 12 * * *", StartingDeadlineSeconds: &hour}, "2026-12-20 12:00:00", "2026-12-21 13:00:00", "+21 12:00:00, 21 13:01:00"},
-		{"past the deadline", job.Schedule{Schedule: "0 12 * * *", StartingDeadlineSeconds: &hour}, "2026-12-20 12:00:00", "2026-12-21 13:00:01", "-21 12:00:00, 22 12:00:00"},
-		{"of many the latest is within the deadline", job.Schedule{Schedule: "0 * * * *", StartingDeadlineSeconds: &hour}, "2026-12-01 12:00:00", "2026-12-21 12:30:00", "+21 12:00:00, 21 12:31:00"},
-		{"one that has not begun", job.Schedule{Schedule: "* * * * *"}, "2026-12-24 18:00:00", "2026-12-21 12:00:00", "24 18:01:00"},
-		{"in its zone", job.Schedule{Schedule: "0 8 * * *", TimeZone: "Europe/Paris"}, "2026-12-20 12:00:00", "2026-12-21 07:00:00", "+21 07:00:00, 21 07:00:01"},
+		{"exactly now", job.Schedule{Schedule: "0 12 * * *"}, "2026-12-20 12:00:00", "2026-12-21 12:00:00",
+			"+21 12:00:00, 21 12:00:01"},
+		{"the instant of last has run", job.Schedule{Schedule: "0 12 * * *"}, "2026-12-21 12:00:00", "2026-12-21 12:00:00",
+			"22 12:00:00"},
+		{"of many that were missed the latest runs", job.Schedule{Schedule: "*/5 * * * *"}, "2026-11-20 12:00:00",
+			"2026-12-21 12:04:10", "+21 12:00:00, 21 12:04:35"},
+		{"a late instant is retried with a growing delay", job.Schedule{Schedule: "0 0 * * *"}, "2026-12-20 00:00:00",
+			"2026-12-21 12:00:00", "+21 00:00:00, 21 12:01:00"},
+		{"within the deadline", job.Schedule{Schedule: "0 12 * * *", StartingDeadlineSeconds: &hour}, "2026-12-20 12:00:00",
+			"2026-12-21 13:00:00", "+21 12:00:00, 21 13:01:00"},
+		{"past the deadline", job.Schedule{Schedule: "0 12 * * *", StartingDeadlineSeconds: &hour}, "2026-12-20 12:00:00",
+			"2026-12-21 13:00:01", "-21 12:00:00, 22 12:00:00"},
+		{"of many the latest is within the deadline", job.Schedule{Schedule: "0 * * * *", StartingDeadlineSeconds: &hour},
+			"2026-12-01 12:00:00", "2026-12-21 12:30:00", "+21 12:00:00, 21 12:31:00"},
+		{"one that has not begun", job.Schedule{Schedule: "* * * * *"}, "2026-12-24 18:00:00", "2026-12-21 12:00:00",
+			"24 18:01:00"},
+		{"in its zone", job.Schedule{Schedule: "0 8 * * *", TimeZone: "Europe/Paris"}, "2026-12-20 12:00:00",
+			"2026-12-21 07:00:00", "+21 07:00:00, 21 07:00:01"},
 		{"none for years", job.Schedule{Schedule: "0 0 29 2 *"}, "2096-02-29 00:00:00", "2096-12-21 00:00:00", "01 00:00:00"},
 	} {
 		var calendar Calendar
@@ -62,7 +71,8 @@ func TestCalendarWithManySchedules(t *testing.T) {
 	start := parseTime(t, "2026-12-21 12:00:00")
 	for i := range 60 {
 		for range 2 { // adding it twice has no effect
-			if err := calendar.Add([16]byte{byte(i)}, "j", job.Schedule{Schedule: fmt.Sprintf("%d * * * *", i)}, start); err != nil {
+			if err := calendar.Add([16]byte{byte(i)}, "j", job.Schedule{Schedule: fmt.Sprintf("%d * * * *", i)},
+				start); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -108,7 +108,10 @@ type term struct {
 // Lead manages runs until ctx is done. epoch returns the leader's epoch, or 0 until it publishes the function
 // table.
 func (c *Controller) Lead(ctx context.Context, epoch func() uint64) {
-	t := &term{Controller: c, images: map[string]ImageBackoff{}, blockedInstants: map[[16]byte]time.Time{}, addresses: map[string]runAddresses{}, slots: make(chan struct{}, maxRequests), inFlight: map[string]bool{}}
+	t := &term{
+		Controller: c, images: map[string]ImageBackoff{}, blockedInstants: map[[16]byte]time.Time{},
+		addresses: map[string]runAddresses{}, slots: make(chan struct{}, maxRequests), inFlight: map[string]bool{},
+	}
 	defer t.requests.Wait()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -160,7 +163,8 @@ func (t *term) reconcile(ctx context.Context, epoch uint64) (time.Duration, erro
 	request := &wire.JobWorkRequest{Queued: queuedAhead, SchedulesAfter: t.scheduleCursor}
 	for name, one := range jobs {
 		facts.Jobs[name] = one.Configuration
-		request.Queued = max(request.GetQueued(), uint32(one.Configuration.NumberParallelJob+queuedAhead)) //nolint:gosec // at most job.MaxParallel
+		//nolint:gosec // at most job.MaxParallel
+		request.Queued = max(request.GetQueued(), uint32(one.Configuration.NumberParallelJob+queuedAhead))
 	}
 	for _, run := range seen {
 		if id, err := uuid.Parse(run.ID); err == nil {
@@ -245,14 +249,17 @@ func (t *term) sendConfigurations(ctx context.Context, epoch uint64, jobs map[st
 		if size <= maxSchedulesBytes {
 			setup.Schedules = append(setup.Schedules, schedules...)
 		} else {
-			t.Log.Error("job's schedules skipped: total size of all schedules exceeds the limit", "job", name, "bytes", size, "limit", maxSchedulesBytes)
+			t.Log.Error("job's schedules skipped: total size of all schedules exceeds the limit",
+				"job", name, "bytes", size, "limit", maxSchedulesBytes)
 		}
 		one.Configuration.Schedules = nil
 		text, err := json.Marshal(one.Configuration.WithoutValues())
 		if err != nil {
 			return fmt.Errorf("encode the configuration of job %s: %w", name, err)
 		}
-		setup.Jobs = append(setup.Jobs, &wire.JobConfiguration{Name: name, Namespace: one.Namespace, Configuration: text, Problems: one.Problems})
+		setup.Jobs = append(setup.Jobs, &wire.JobConfiguration{
+			Name: name, Namespace: one.Namespace, Configuration: text, Problems: one.Problems,
+		})
 		for _, problem := range one.Problems {
 			t.Log.Warn("invalid job setting", "job", name, "problem", problem)
 		}
@@ -292,7 +299,10 @@ func decodeRun(run *wire.JobRun, specs map[[16]byte]job.Run) (Run, error) {
 	if err != nil {
 		return Run{}, fmt.Errorf("decode run ID: %w", err)
 	}
-	one := Run{ID: id, Name: job.RunName(run.GetJob(), id), Job: run.GetJob(), Cancel: run.GetCancel(), EndedAt: time.UnixMilli(run.GetEndedUnixMs())}
+	one := Run{
+		ID: id, Name: job.RunName(run.GetJob(), id), Job: run.GetJob(), Cancel: run.GetCancel(),
+		EndedAt: time.UnixMilli(run.GetEndedUnixMs()),
+	}
 	one.Ended = run.GetState() > wire.JobRunState_JOB_RUN_STATE_BEGUN
 	one.Begun = run.GetState() == wire.JobRunState_JOB_RUN_STATE_BEGUN
 	if run.GetRequestSeq() > 0 {

@@ -28,7 +28,8 @@ func TestRunWaitsForDependencyInNamespaceOfJob(t *testing.T) {
 	defer cancel()
 	var woken []string
 	c := New(Options{
-		Runner: idleRunner{}, Queue: &queueWithOneRun{}, PublishAddresses: discardAddresses, Log: slog.New(slog.DiscardHandler),
+		Runner: idleRunner{}, Queue: &queueWithOneRun{}, PublishAddresses: discardAddresses,
+		Log:     slog.New(slog.DiscardHandler),
 		Resolve: func(namespace string, names []string) []string { return []string{names[0] + "." + namespace} },
 		Ready:   func(name string) bool { return name != "db.shop" },
 		Wake: func(names []string) {

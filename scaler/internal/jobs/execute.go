@@ -12,10 +12,14 @@ import (
 
 // executePlan writes the plan's state changes to the queue's log, and then starts and removes runs in the
 // orchestrator.
-func (t *term) executePlan(ctx context.Context, epoch uint64, plan Plan, facts Facts, records map[string]*wire.JobRun) error {
+func (t *term) executePlan(
+	ctx context.Context, epoch uint64, plan Plan, facts Facts, records map[string]*wire.JobRun,
+) error {
 	var changes []*wire.JobChange
 	report := func(run *wire.JobRun) {
-		changes = append(changes, &wire.JobChange{Change: &wire.JobChange_Report{Report: &wire.JobReport{Epoch: epoch, Run: run}}})
+		changes = append(changes, &wire.JobChange{
+			Change: &wire.JobChange_Report{Report: &wire.JobReport{Epoch: epoch, Run: run}},
+		})
 	}
 	for _, seen := range plan.Ended {
 		state := wire.JobRunState_JOB_RUN_STATE_SUCCEEDED
@@ -55,7 +59,9 @@ func (t *term) executePlan(ctx context.Context, epoch uint64, plan Plan, facts F
 	}
 	reports := len(changes)
 	for _, run := range plan.Begin {
-		changes = append(changes, &wire.JobChange{Change: &wire.JobChange_Begin{Begin: &wire.JobBegin{Id: run.ID[:], Epoch: epoch}}})
+		changes = append(changes, &wire.JobChange{
+			Change: &wire.JobChange_Begin{Begin: &wire.JobBegin{Id: run.ID[:], Epoch: epoch}},
+		})
 	}
 	results, err := t.applyChanges(ctx, changes...)
 	if err != nil {
@@ -80,7 +86,9 @@ func (t *term) executePlan(ctx context.Context, epoch uint64, plan Plan, facts F
 // newRunReport merges the orchestrator's status of a run into the queue's record of it.
 func newRunReport(record *wire.JobRun, seen orchestrator.Run, state wire.JobRunState) *wire.JobRun {
 	run := &wire.JobRun{
-		Id: record.GetId(), State: state, Attempts: max(uint32(max(seen.Attempts, 0)), record.GetAttempts()), ExitCode: int32(seen.ExitCode), Detail: seen.Detail, Output: []byte(seen.Output), //nolint:gosec // small
+		//nolint:gosec // small
+		Id: record.GetId(), State: state, Attempts: max(uint32(max(seen.Attempts, 0)), record.GetAttempts()),
+		ExitCode: int32(seen.ExitCode), Detail: seen.Detail, Output: []byte(seen.Output),
 		BegunUnixMs: record.GetBegunUnixMs(),
 	}
 	if !seen.Started.IsZero() {
@@ -96,12 +104,16 @@ func newRunReport(record *wire.JobRun, seen orchestrator.Run, state wire.JobRunS
 // reported as failed.
 func (t *term) startRun(ctx context.Context, epoch uint64, run Run) {
 	t.sendRunRequest(ctx, run.Name, "start", func(ctx context.Context) error {
-		err := t.Runner.StartRun(ctx, orchestrator.RunRequest{Name: run.Name, Job: run.Job, ID: uuid.UUID(run.ID).String(), Run: run.Spec, Epoch: epoch})
+		err := t.Runner.StartRun(ctx, orchestrator.RunRequest{
+			Name: run.Name, Job: run.Job, ID: uuid.UUID(run.ID).String(), Run: run.Spec, Epoch: epoch,
+		})
 		if !errors.Is(err, orchestrator.ErrRefused) && !errors.Is(err, orchestrator.ErrNotFound) {
 			return err
 		}
 		failed := &wire.JobRun{Id: run.ID[:], State: wire.JobRunState_JOB_RUN_STATE_FAILED, Detail: err.Error()}
-		_, reportErr := t.applyChanges(ctx, &wire.JobChange{Change: &wire.JobChange_Report{Report: &wire.JobReport{Epoch: epoch, Run: failed}}})
+		_, reportErr := t.applyChanges(ctx, &wire.JobChange{
+			Change: &wire.JobChange_Report{Report: &wire.JobReport{Epoch: epoch, Run: failed}},
+		})
 		return errors.Join(err, reportErr)
 	})
 }

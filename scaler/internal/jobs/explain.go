@@ -45,8 +45,9 @@ func (c *Controller) Explain(name, leader string) (e Explanation, found bool) {
 	last := c.lastPass.Load()
 	configured, found := jobs[name]
 	e = Explanation{
-		Job: name, NumberParallelJob: configured.Configuration.NumberParallelJob, DependsOn: append([]string{}, configured.Configuration.DependsOn...),
-		Awaited: []string{}, Runs: []ExplainedRun{}, Problems: append([]string{}, configured.Problems...), Leader: leader,
+		Job: name, NumberParallelJob: configured.Configuration.NumberParallelJob,
+		DependsOn: append([]string{}, configured.Configuration.DependsOn...),
+		Awaited:   []string{}, Runs: []ExplainedRun{}, Problems: append([]string{}, configured.Problems...), Leader: leader,
 	}
 	for _, function := range c.Resolve(configured.Namespace, e.DependsOn) {
 		if !c.Ready(function) {
@@ -78,6 +79,7 @@ func (c *Controller) Explain(name, leader string) (e Explanation, found bool) {
 	default:
 		e.Reason = "nobody has asked for a run, and none is due"
 	}
-	e.Runs = append(e.Runs, slices.Concat(begun[:min(len(begun), maxExplainedRuns)], queued[:min(len(queued), maxExplainedRuns)])...)
+	e.Runs = append(e.Runs,
+		slices.Concat(begun[:min(len(begun), maxExplainedRuns)], queued[:min(len(queued), maxExplainedRuns)])...)
 	return e, found || len(e.Runs) > 0
 }

@@ -81,19 +81,34 @@ func TestPlans(t *testing.T) {
 		want   string
 	}{
 		{"two may run at once", []Run{queued("a"), queued("b"), queued("c")}, nil, nil, "+a +b [c]"},
-		{"a run holds its slot until its end is in the log", []Run{begun("a"), begun("b"), queued("c")}, []orchestrator.Run{observed("a", failed), observed("b", running)}, nil, "=a [c]"},
-		{"a begun run unknown to the orchestrator is started again", []Run{begun("a"), begun("b")}, []orchestrator.Run{observed("b", running)}, nil, "?a"},
-		{"an ended run is kept for its TTL", []Run{ended("a", 59*time.Second), ended("b", 61*time.Second)}, []orchestrator.Run{observed("a", failed), observed("b", failed)}, nil, "-b"},
+		{"a run holds its slot until its end is in the log", []Run{begun("a"), begun("b"), queued("c")}, []orchestrator.Run{
+			observed("a", failed), observed("b", running),
+		}, nil, "=a [c]"},
+		{"a begun run unknown to the orchestrator is started again",
+			[]Run{begun("a"), begun("b")}, []orchestrator.Run{observed("b", running)}, nil, "?a"},
+		{"an ended run is kept for its TTL", []Run{
+			ended("a", 59*time.Second), ended("b", 61*time.Second),
+		}, []orchestrator.Run{observed("a", failed), observed("b", failed)}, nil, "-b"},
 		{"what the queue has forgotten is dropped", nil, []orchestrator.Run{observed("a", running)}, nil, "-a"},
-		{"a cancelled run is ended first", []Run{cancelled(begun("a"))}, []orchestrator.Run{observed("a", running)}, nil, "-a"},
-		{"a cancelled run is recorded once it has stopped", []Run{cancelled(begun("a")), cancelled(begun("b"))}, []orchestrator.Run{observed("b", failed)}, nil, "~a ~b"},
-		{"a dependency is woken and waited for", []Run{withDependencies(queued("a"), "up", "down")}, nil, nil, "!up !down [a]"},
-		{"a run waiting for a dependency is not overtaken", []Run{withDependencies(queued("a"), "down"), queued("b")}, nil, nil, "!down [a] [b]"},
-		{"a run keeps its dependencies awake", []Run{withDependencies(begun("a"), "up")}, []orchestrator.Run{observed("a", running)}, nil, "!up"},
-		{"a run without its image releases its slot", []Run{begun("a"), queued("b")}, []orchestrator.Run{noImage}, nil, "+b <a"},
-		{"an unavailable image blocks only the runs that need it", []Run{withImage(queued("a"), "x"), withImage(queued("b"), "y")}, nil,
+		{"a cancelled run is ended first",
+			[]Run{cancelled(begun("a"))}, []orchestrator.Run{observed("a", running)}, nil, "-a"},
+		{"a cancelled run is recorded once it has stopped", []Run{cancelled(begun("a")), cancelled(begun("b"))},
+			[]orchestrator.Run{observed("b", failed)}, nil, "~a ~b"},
+		{"a dependency is woken and waited for", []Run{withDependencies(queued("a"), "up", "down")}, nil, nil,
+			"!up !down [a]"},
+		{"a run waiting for a dependency is not overtaken", []Run{withDependencies(queued("a"), "down"), queued("b")}, nil,
+			nil, "!down [a] [b]"},
+		{"a run keeps its dependencies awake",
+			[]Run{withDependencies(begun("a"), "up")}, []orchestrator.Run{observed("a", running)}, nil, "!up"},
+		{"a run without its image releases its slot", []Run{begun("a"), queued("b")}, []orchestrator.Run{noImage},
+			nil, "+b <a"},
+		{"an unavailable image blocks only the runs that need it", []Run{
+			withImage(queued("a"), "x"), withImage(queued("b"), "y"),
+		}, nil,
 			map[string]ImageBackoff{"x": {Failures: 1, NextAt: now.Add(time.Second)}}, "+b [a]"},
-		{"one run tries the image again", []Run{withImage(queued("a"), "x"), withImage(queued("b"), "x")}, nil, map[string]ImageBackoff{"x": {Failures: 1, NextAt: now}}, "+a [b]"},
+		{"one run tries the image again", []Run{
+			withImage(queued("a"), "x"), withImage(queued("b"), "x"),
+		}, nil, map[string]ImageBackoff{"x": {Failures: 1, NextAt: now}}, "+a [b]"},
 		{"a job without a configuration waits", []Run{{Name: "a", Job: "gone"}}, nil, nil, "[a]"},
 	} {
 		f := Facts{

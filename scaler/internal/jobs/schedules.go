@@ -48,7 +48,8 @@ func (t *term) loadSchedules(work *wire.JobWorkResponse) (more bool) {
 func (t *term) fireDueSchedules(ctx context.Context, epoch uint64) error {
 	due, missed := t.calendar.TakeDue(time.Now(), maxFiredPerPass)
 	for _, d := range missed {
-		t.Log.Warn("scheduled run skipped: StartingDeadlineSeconds exceeded", "job", d.Job, "schedule", uuid.UUID(d.ID), "due", d.Instant)
+		t.Log.Warn("scheduled run skipped: StartingDeadlineSeconds exceeded",
+			"job", d.Job, "schedule", uuid.UUID(d.ID), "due", d.Instant)
 	}
 	changes := make([]*wire.JobChange, 0, len(due))
 	for _, d := range due {
@@ -79,7 +80,8 @@ func (t *term) fireDueSchedules(ctx context.Context, epoch uint64) error {
 		default:
 			if !t.blockedInstants[d.ID].Equal(d.Instant) { // log once per instant
 				t.blockedInstants[d.ID] = d.Instant
-				t.Log.Info("scheduled run cannot start yet; will retry", "job", d.Job, "schedule", uuid.UUID(d.ID), "due", d.Instant, "reason", result.GetDetail())
+				t.Log.Info("scheduled run cannot start yet; will retry",
+					"job", d.Job, "schedule", uuid.UUID(d.ID), "due", d.Instant, "reason", result.GetDetail())
 			}
 		}
 	}
@@ -95,7 +97,9 @@ func encodeSchedules(name string, all []job.Schedule) (schedules []*wire.JobSche
 			return nil, 0, fmt.Errorf("encode a schedule of job %s: %w", name, err)
 		}
 		id := sha256.Sum256(append([]byte(name+"\x00"), text...))
-		schedules = append(schedules, &wire.JobSchedule{Id: id[:16], Job: name, Schedule: text, LastUnixMs: one.StartUnixMs()})
+		schedules = append(schedules, &wire.JobSchedule{
+			Id: id[:16], Job: name, Schedule: text, LastUnixMs: one.StartUnixMs(),
+		})
 		size += len(name) + len(text) + 64
 	}
 	return schedules, size, nil

@@ -35,7 +35,9 @@ func (l *fakeQueue) addSchedule(schedule string) {
 	if err != nil {
 		panic(err)
 	}
-	l.schedules = append(l.schedules, &wire.JobSchedule{Id: []byte{15: byte(n)}, Job: "j", Schedule: text, Place: uint64(n), LastUnixMs: time.Now().UnixMilli()})
+	l.schedules = append(l.schedules, &wire.JobSchedule{
+		Id: []byte{15: byte(n)}, Job: "j", Schedule: text, Place: uint64(n), LastUnixMs: time.Now().UnixMilli(),
+	})
 }
 
 func (l *fakeQueue) JobWork(_ context.Context, r *wire.JobWorkRequest) (*wire.JobWorkResponse, error) {
@@ -45,7 +47,10 @@ func (l *fakeQueue) JobWork(_ context.Context, r *wire.JobWorkRequest) (*wire.Jo
 	response := &wire.JobWorkResponse{ScheduleCount: uint64(len(l.schedules))}
 	for _, one := range l.schedules {
 		if one.GetPlace() > r.GetSchedulesAfter() {
-			response.Schedules = append(response.Schedules, &wire.JobSchedule{Id: one.GetId(), Job: one.GetJob(), Schedule: one.GetSchedule(), Place: one.GetPlace(), LastUnixMs: one.GetLastUnixMs()})
+			response.Schedules = append(response.Schedules, &wire.JobSchedule{
+				Id: one.GetId(), Job: one.GetJob(), Schedule: one.GetSchedule(), Place: one.GetPlace(),
+				LastUnixMs: one.GetLastUnixMs(),
+			})
 		}
 	}
 	return response, nil
@@ -73,7 +78,8 @@ func (l *fakeQueue) ChangeJobs(_ context.Context, changes []*wire.JobChange) (re
 				code = wire.Code_CODE_FULL
 			default:
 				one.LastUnixMs = fire.GetInstantUnixMs()
-				l.fired = append(l.fired, fmt.Sprintf("%d of %s at %s", one.GetPlace(), time.UnixMilli(one.GetLastUnixMs()).UTC().Format("15:04"), time.Now().UTC().Format("15:04:05")))
+				l.fired = append(l.fired, fmt.Sprintf("%d of %s at %s",
+					one.GetPlace(), time.UnixMilli(one.GetLastUnixMs()).UTC().Format("15:04"), time.Now().UTC().Format("15:04:05")))
 			}
 		}
 		results = append(results, &wire.OpResult{Code: code})
@@ -98,7 +104,10 @@ func TestLeadersFireEachInstantOnce(t *testing.T) {
 		lead := func(epoch uint64, term time.Duration) {
 			ctx, cancel := context.WithTimeout(t.Context(), term)
 			defer cancel()
-			c := New(Options{Runner: idleRunner{}, Queue: queue, Ready: func(string) bool { return true }, Wake: func([]string) {}, PublishAddresses: discardAddresses, Log: slog.New(slog.DiscardHandler)})
+			c := New(Options{
+				Runner: idleRunner{}, Queue: queue, Ready: func(string) bool { return true }, Wake: func([]string) {},
+				PublishAddresses: discardAddresses, Log: slog.New(slog.DiscardHandler),
+			})
 			var watching sync.WaitGroup
 			watching.Go(func() { _ = c.Watch(ctx) })
 			c.Lead(ctx, func() uint64 { return epoch })
@@ -119,7 +128,8 @@ func TestLeadersFireEachInstantOnce(t *testing.T) {
 
 		slices.Sort(queue.fired)
 		want := []string{
-			"1 of 00:01 at 00:01:00", "1 of 00:02 at 00:02:00", "1 of 00:03 at 00:03:00", "1 of 00:07 at 00:07:30", "1 of 00:08 at 00:08:00", "1 of 00:10 at 00:10:30", "1 of 15:00 at 15:00:01",
+			"1 of 00:01 at 00:01:00", "1 of 00:02 at 00:02:00", "1 of 00:03 at 00:03:00", "1 of 00:07 at 00:07:30",
+			"1 of 00:08 at 00:08:00", "1 of 00:10 at 00:10:30", "1 of 15:00 at 15:00:01",
 			"2 of 00:03 at 00:03:00", "2 of 00:06 at 00:07:30", "2 of 00:09 at 00:10:30", "2 of 15:00 at 15:00:01",
 		}
 		if !slices.Equal(queue.fired, want) {

@@ -182,7 +182,8 @@ type Conflict struct {
 }
 
 func (c *Conflict) Error() string {
-	return fmt.Sprintf("%s was changed by another: it has %d replicas at revision %s", c.Function, c.Current.Wanted, c.Current.Revision)
+	return fmt.Sprintf("%s was changed by another: it has %d replicas at revision %s",
+		c.Function, c.Current.Wanted, c.Current.Revision)
 }
 
 // Errors that callers test for with errors.Is.

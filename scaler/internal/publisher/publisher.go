@@ -89,7 +89,8 @@ func (p *Publisher) Set(record *wire.FunctionRecord) (*wire.FunctionRecord, bool
 func (p *Publisher) workloadOf(record *wire.FunctionRecord) string {
 	name := record.GetName()
 	switch {
-	case len(p.Watched) == 0, record.GetDeleted(), record.GetKind() == wire.KindWorker, strings.HasPrefix(name, job.TablePrefix):
+	case len(p.Watched) == 0, record.GetDeleted(), record.GetKind() == wire.KindWorker,
+		strings.HasPrefix(name, job.TablePrefix):
 		return ""
 	case len(p.Watched) == 1 && p.Watched[0] != "*":
 		return name + "." + p.Watched[0]

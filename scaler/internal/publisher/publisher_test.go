@@ -20,7 +20,9 @@ func TestRecordConvertsReplicas(t *testing.T) {
 	spec := function.Default()
 	none := func(string, string) bool { return false }
 	replica := func(phase orchestrator.Phase) orchestrator.Replica {
-		return orchestrator.Replica{Name: "r", Instance: "1", Host: "10.0.0.1", Ports: []uint32{80, 81}, Phase: phase, Health: &function.Health{}}
+		return orchestrator.Replica{
+			Name: "r", Instance: "1", Host: "10.0.0.1", Ports: []uint32{80, 81}, Phase: phase, Health: &function.Health{},
+		}
 	}
 	tests := map[string]struct {
 		spec     func(*function.Specification)
@@ -29,7 +31,8 @@ func TestRecordConvertsReplicas(t *testing.T) {
 		want     *wire.Replica
 	}{
 		"ready": {replica: replica(orchestrator.Ready), want: &wire.Replica{
-			State: wire.ReplicaState_REPLICA_STATE_READY, Ports: []uint32{80, 81}, Probe: &wire.Probe{Kind: wire.ProbeKind_PROBE_KIND_TCP},
+			State: wire.ReplicaState_REPLICA_STATE_READY, Ports: []uint32{80, 81},
+			Probe: &wire.Probe{Kind: wire.ProbeKind_PROBE_KIND_TCP},
 		}},
 		"starting with a health path": {
 			replica: func() orchestrator.Replica {
@@ -38,7 +41,8 @@ func TestRecordConvertsReplicas(t *testing.T) {
 				return r
 			}(),
 			want: &wire.Replica{
-				State: wire.ReplicaState_REPLICA_STATE_STARTING, Ports: []uint32{80, 81}, Probe: &wire.Probe{Kind: wire.ProbeKind_PROBE_KIND_HTTP, Path: "/health"},
+				State: wire.ReplicaState_REPLICA_STATE_STARTING, Ports: []uint32{80, 81},
+				Probe: &wire.Probe{Kind: wire.ProbeKind_PROBE_KIND_HTTP, Path: "/health"},
 			},
 		},
 		"no early probe when the function says so": {
@@ -49,43 +53,52 @@ func TestRecordConvertsReplicas(t *testing.T) {
 				return r
 			}(),
 			want: &wire.Replica{
-				State: wire.ReplicaState_REPLICA_STATE_STARTING, Ports: []uint32{80, 81}, Probe: &wire.Probe{Kind: wire.ProbeKind_PROBE_KIND_NONE},
+				State: wire.ReplicaState_REPLICA_STATE_STARTING, Ports: []uint32{80, 81},
+				Probe: &wire.Probe{Kind: wire.ProbeKind_PROBE_KIND_NONE},
 			},
 		},
 		"no early probe when an edge could not repeat it": {
 			replica: func() orchestrator.Replica { r := replica(orchestrator.Starting); r.Health = nil; return r }(),
 			want: &wire.Replica{
-				State: wire.ReplicaState_REPLICA_STATE_STARTING, Ports: []uint32{80, 81}, Probe: &wire.Probe{Kind: wire.ProbeKind_PROBE_KIND_NONE},
+				State: wire.ReplicaState_REPLICA_STATE_STARTING, Ports: []uint32{80, 81},
+				Probe: &wire.Probe{Kind: wire.ProbeKind_PROBE_KIND_NONE},
 			},
 		},
 		"not ready any more": {
 			replica: func() orchestrator.Replica { r := replica(orchestrator.NotReady); r.WasReady = true; return r }(),
 			want: &wire.Replica{
-				State: wire.ReplicaState_REPLICA_STATE_STARTING, WasReady: true, Ports: []uint32{80, 81}, Probe: &wire.Probe{Kind: wire.ProbeKind_PROBE_KIND_TCP},
+				State: wire.ReplicaState_REPLICA_STATE_STARTING, WasReady: true, Ports: []uint32{80, 81},
+				Probe: &wire.Probe{Kind: wire.ProbeKind_PROBE_KIND_TCP},
 			},
 		},
 		"the configured port comes first": {
 			spec: func(s *function.Specification) { s.Port = 81 }, replica: replica(orchestrator.Ready),
 			want: &wire.Replica{
-				State: wire.ReplicaState_REPLICA_STATE_READY, Ports: []uint32{81, 80}, Probe: &wire.Probe{Kind: wire.ProbeKind_PROBE_KIND_TCP},
+				State: wire.ReplicaState_REPLICA_STATE_READY, Ports: []uint32{81, 80},
+				Probe: &wire.Probe{Kind: wire.ProbeKind_PROBE_KIND_TCP},
 			},
 		},
 		"draining": {
-			replica: replica(orchestrator.Ready), draining: func(name, instance string) bool { return name == "r" && instance == "1" },
+			replica:  replica(orchestrator.Ready),
+			draining: func(name, instance string) bool { return name == "r" && instance == "1" },
 			want: &wire.Replica{
-				State: wire.ReplicaState_REPLICA_STATE_DRAINING, Ports: []uint32{80, 81}, Probe: &wire.Probe{Kind: wire.ProbeKind_PROBE_KIND_TCP},
+				State: wire.ReplicaState_REPLICA_STATE_DRAINING, Ports: []uint32{80, 81},
+				Probe: &wire.Probe{Kind: wire.ProbeKind_PROBE_KIND_TCP},
 			},
 		},
 		"another incarnation of a draining replica": {
-			replica: replica(orchestrator.Ready), draining: func(name, instance string) bool { return name == "r" && instance == "0" },
+			replica:  replica(orchestrator.Ready),
+			draining: func(name, instance string) bool { return name == "r" && instance == "0" },
 			want: &wire.Replica{
-				State: wire.ReplicaState_REPLICA_STATE_READY, Ports: []uint32{80, 81}, Probe: &wire.Probe{Kind: wire.ProbeKind_PROBE_KIND_TCP},
+				State: wire.ReplicaState_REPLICA_STATE_READY, Ports: []uint32{80, 81},
+				Probe: &wire.Probe{Kind: wire.ProbeKind_PROBE_KIND_TCP},
 			},
 		},
 		"a terminated replica is never draining": {
 			replica: replica(orchestrator.Gone), draining: func(string, string) bool { return true },
 			want: &wire.Replica{
-				State: wire.ReplicaState_REPLICA_STATE_GONE, Ports: []uint32{80, 81}, Probe: &wire.Probe{Kind: wire.ProbeKind_PROBE_KIND_TCP},
+				State: wire.ReplicaState_REPLICA_STATE_GONE, Ports: []uint32{80, 81},
+				Probe: &wire.Probe{Kind: wire.ProbeKind_PROBE_KIND_TCP},
 			},
 		},
 	}
@@ -100,7 +113,10 @@ func TestRecordConvertsReplicas(t *testing.T) {
 			if test.draining != nil {
 				draining = test.draining
 			}
-			f := &workload.Function{Spec: &caseSpec, Workload: orchestrator.Workload{Name: "f", Kind: "Deployment", Replicas: []orchestrator.Replica{test.replica}}}
+			f := &workload.Function{
+				Spec:     &caseSpec,
+				Workload: orchestrator.Workload{Name: "f", Kind: "Deployment", Replicas: []orchestrator.Replica{test.replica}},
+			}
 			got := publisher.Record(f, 1, "because", nil, draining).GetReplicas()[0]
 			test.want.Name, test.want.Instance, test.want.Host = "r", "1", "10.0.0.1"
 			if !proto.Equal(got, test.want) {

@@ -13,7 +13,9 @@ import (
 
 // Record builds a function's record, without a version. wanted is its desired replica count, and obstacles
 // explain why no replica takes calls. draining reports whether a replica must receive no new calls.
-func Record(f *workload.Function, wanted int, reason string, obstacles []string, draining func(name, instance string) bool) *wire.FunctionRecord {
+func Record(
+	f *workload.Function, wanted int, reason string, obstacles []string, draining func(name, instance string) bool,
+) *wire.FunctionRecord {
 	record := &wire.FunctionRecord{
 		Name: f.Name, Specification: function.Encode(*f.Spec), Wanted: int32(min(wanted, 1<<20)), //nolint:gosec // bounded
 		Problems: f.Problems, Kind: f.Kind, Namespace: f.Namespace, Reason: reason, Obstacles: obstacles,
@@ -41,7 +43,8 @@ func Routable(r *orchestrator.Replica) bool {
 // Replica converts a replica to its form in the function table.
 func Replica(spec *function.Specification, r *orchestrator.Replica) *wire.Replica {
 	replica := &wire.Replica{
-		Name: r.Name, Host: r.Host, Ports: orderPorts(spec, r.Ports), Detail: r.Detail, Instance: r.Instance, WasReady: r.WasReady,
+		Name: r.Name, Host: r.Host, Ports: orderPorts(spec, r.Ports), Detail: r.Detail, Instance: r.Instance,
+		WasReady:      r.WasReady,
 		SharedAddress: r.SharedAddress,
 	}
 	if w := r.Worker; w != nil {

@@ -38,7 +38,9 @@ type tableService struct{ table Table }
 var _ wireconnect.TableServiceHandler = (*tableService)(nil)
 
 // Pull implements wireconnect.TableServiceHandler.
-func (s *tableService) Pull(ctx context.Context, request *connect.Request[wire.PullRequest], stream *connect.ServerStream[wire.PullResponse]) error {
+func (s *tableService) Pull(
+	ctx context.Context, request *connect.Request[wire.PullRequest], stream *connect.ServerStream[wire.PullResponse],
+) error {
 	if serve.Role(ctx) != roleQueue {
 		return connect.NewError(connect.CodePermissionDenied, errors.New("only queue nodes pull the table from a scaler"))
 	}

@@ -50,7 +50,8 @@ func TestPull(t *testing.T) {
 	if records, err := pull(t, table, "queue-token"); err != nil || records != 1 || table.since.GetEpoch() != 3 {
 		t.Errorf("%d records, since %v, %v", records, table.since, err)
 	}
-	if _, err := pull(t, &fakeTable{err: errors.New("this scaler does not lead")}, "queue-token"); connect.CodeOf(err) != connect.CodeUnavailable {
+	if _, err := pull(t, &fakeTable{err: errors.New("this scaler does not lead")},
+		"queue-token"); connect.CodeOf(err) != connect.CodeUnavailable {
 		t.Errorf("not leading: %v", err)
 	}
 	for _, token := range []string{"", "edge-token"} {

@@ -37,7 +37,9 @@ func NewLogs(from orchestrator.Orchestrator) *Logs {
 }
 
 // Read implements wireconnect.LogServiceHandler.
-func (l *Logs) Read(ctx context.Context, request *connect.Request[wire.ReadLogRequest], stream *connect.ServerStream[wire.ReadLogResponse]) error {
+func (l *Logs) Read(
+	ctx context.Context, request *connect.Request[wire.ReadLogRequest], stream *connect.ServerStream[wire.ReadLogResponse],
+) error {
 	if serve.Role(ctx) != roleQueue {
 		return connect.NewError(connect.CodePermissionDenied, errors.New("only queue nodes read logs from a scaler"))
 	}
@@ -45,7 +47,8 @@ func (l *Logs) Read(ctx context.Context, request *connect.Request[wire.ReadLogRe
 	case l.readers <- struct{}{}:
 		defer func() { <-l.readers }()
 	default:
-		return connect.NewError(connect.CodeResourceExhausted, errors.New("too many logs are being read at this moment; try again later"))
+		return connect.NewError(connect.CodeResourceExhausted,
+			errors.New("too many logs are being read at this moment; try again later"))
 	}
 	msg, out := request.Msg, streamWriter{stream}
 	lines := int(min(msg.GetLines(), maxLines))

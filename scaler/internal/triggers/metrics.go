@@ -136,7 +136,11 @@ func (m *functionMetrics) collectSamples(ctx context.Context, now time.Time, t *
 		unknown := ""
 		if name != "" {
 			i := slices.IndexFunc(fn.Spec.Scale.Sources, func(s function.Source) bool { return s.Name == name })
-			from = []endpoint{{url: fn.Spec.Scale.Sources[i].URL, origin: "the source " + name, extra: []labels.Label{{Name: "job", Value: name}}}}
+			from = []endpoint{
+				{
+					url: fn.Spec.Scale.Sources[i].URL, origin: "the source " + name, extra: []labels.Label{{Name: "job", Value: name}},
+				},
+			}
 		} else {
 			f.addBuiltinSamples(now, retention, fn, t.BuiltinMetrics(fn.Name))
 			if f.needsScrape {
@@ -165,7 +169,9 @@ func (m *functionMetrics) instrumentedScrape(client *http.Client) scrapeFunc {
 
 // scrapeAll scrapes the endpoints, stores their samples, and drops origins that are gone. unknown is the
 // reason why there are no endpoints, if any.
-func (f *feed) scrapeAll(ctx context.Context, now time.Time, period, retention time.Duration, read scrapeFunc, from []endpoint, unknown string) {
+func (f *feed) scrapeAll(
+	ctx context.Context, now time.Time, period, retention time.Duration, read scrapeFunc, from []endpoint, unknown string,
+) {
 	errs := make([]error, len(from))
 	slots := make(chan struct{}, maxScrapesPerFunction)
 	var all sync.WaitGroup
@@ -199,7 +205,9 @@ func (f *feed) scrapeAll(ctx context.Context, now time.Time, period, retention t
 		f.scrapeProblem = fmt.Sprintf("%d of %d replicas do not say their metrics. %s", failed, len(from), f.scrapeProblem)
 	}
 	for origin, at := range f.lastSuccess {
-		if now.Sub(at) > gap || origin != "" && !slices.ContainsFunc(from, func(e endpoint) bool { return e.origin == origin }) {
+		if now.Sub(at) > gap || origin != "" && !slices.ContainsFunc(from, func(e endpoint) bool {
+			return e.origin == origin
+		}) {
 			delete(f.lastSuccess, origin)
 			delete(f.firstSuccess, origin)
 		}
@@ -241,7 +249,8 @@ func (f *feed) incompleteReason(now time.Time, q *query, source bool) string {
 	}
 	for origin, first := range f.firstSuccess {
 		if now.Sub(first) < q.maxRange && (q.needsScrape || source || origin == "") {
-			return fmt.Sprintf("it looks back %s, and %s says its metrics for %s", q.maxRange, cmp.Or(origin, "SlimFaas"), now.Sub(first).Round(time.Second))
+			return fmt.Sprintf("it looks back %s, and %s says its metrics for %s",
+				q.maxRange, cmp.Or(origin, "SlimFaas"), now.Sub(first).Round(time.Second))
 		}
 	}
 	return ""
@@ -294,7 +303,8 @@ func replicaEndpoints(f *workload.Function, local bool) (all []endpoint, unknown
 		all = append(all, endpoint{
 			url: cmp.Or(strings.ToLower(annotation("scheme")), "http") + "://" + host + path, origin: r.Name,
 			extra: []labels.Label{
-				{Name: "pod", Value: r.Name}, {Name: "instance", Value: host}, {Name: "app", Value: f.Name}, {Name: "job", Value: f.Name},
+				{Name: "pod", Value: r.Name}, {Name: "instance", Value: host}, {Name: "app", Value: f.Name},
+				{Name: "job", Value: f.Name},
 				{Name: "namespace", Value: f.Namespace},
 			},
 		})

@@ -30,7 +30,8 @@ const builtinPrefix = "slimfaas_function_"
 var (
 	queryParser = parser.NewParser(parser.Options{})
 	engine      = promql.NewEngine(promql.EngineOpts{
-		MaxSamples: maxSamples, Timeout: queryTimeout, LookbackDelta: defaultInterval * lookbackIntervals, EnableAtModifier: true, EnableNegativeOffset: true,
+		MaxSamples: maxSamples, Timeout: queryTimeout, LookbackDelta: defaultInterval * lookbackIntervals,
+		EnableAtModifier: true, EnableNegativeOffset: true,
 		Parser: queryParser, NoStepSubqueryIntervalFn: func(int64) int64 { return defaultInterval.Milliseconds() },
 	})
 )
@@ -62,7 +63,8 @@ func compileQuery(text, function, namespace string) (*query, error) {
 	switch expr.Type() {
 	case parser.ValueTypeVector, parser.ValueTypeScalar:
 	default:
-		return nil, fmt.Errorf("the query is a %s and no number: a range goes into a function, such as rate(…[1m])", parser.DocumentedType(expr.Type()))
+		return nil, fmt.Errorf("the query is a %s and no number: a range goes into a function, such as rate(…[1m])",
+			parser.DocumentedType(expr.Type()))
 	}
 	q := &query{}
 	parser.Inspect(expr, func(node parser.Node, path []parser.Node) error {
@@ -121,7 +123,8 @@ func reduceToNumber(expr parser.Expr) parser.Expr {
 		return e
 	case *parser.BinaryExpr:
 		matching := e.VectorMatching
-		explicit := matching != nil && (matching.On || len(matching.MatchingLabels) > 0 || matching.Card != parser.CardOneToOne)
+		explicit := matching != nil &&
+			(matching.On || len(matching.MatchingLabels) > 0 || matching.Card != parser.CardOneToOne)
 		switch e.Op {
 		case parser.ADD, parser.SUB, parser.MUL, parser.DIV:
 			if !explicit {
@@ -148,7 +151,8 @@ var errQueryTimeout = fmt.Errorf("the query takes longer than %s: use a shorter 
 // evaluate returns the query's value at now.
 func (q *query) evaluate(ctx context.Context, in queryable, interval time.Duration, now time.Time) (float64, error) {
 	defer in.lock()()
-	run, err := engine.NewInstantQuery(ctx, in, promql.NewPrometheusQueryOpts(false, lookbackIntervals*interval), q.text, now)
+	run, err := engine.NewInstantQuery(ctx, in,
+		promql.NewPrometheusQueryOpts(false, lookbackIntervals*interval), q.text, now)
 	if err != nil {
 		return 0, err
 	}

@@ -56,7 +56,12 @@ func TestVanishedSeriesIsStale(t *testing.T) {
 	t.Parallel()
 	s := newStore(&atomic.Int64{})
 	scrape := func(second int64, worker string, jobs float64) {
-		one := []sample{{key: worker, value: jobs, labels: func() labels.Labels { return labels.FromStrings("__name__", "jobs_open", "worker", worker) }}}
+		one := []sample{
+			{
+				key: worker, value: jobs,
+				labels: func() labels.Labels { return labels.FromStrings("__name__", "jobs_open", "worker", worker) },
+			},
+		}
 		if err := s.add("pod", time.Unix(second, 0), time.Hour, one); err != nil {
 			t.Fatal(err)
 		}
@@ -91,31 +96,42 @@ func TestQueriesMatchSlimFaasDotNet(t *testing.T) {
 		now    int64
 		want   float64 // NaN: no data
 	}{
-		"K1, product first":    {gauges, `1 + 2 * 3`, 120, 7},
-		"K1, parentheses":      {gauges, `(1 + 2) * 3`, 120, 9},
-		"K1, quotient":         {gauges, `10 / 2 + 5`, 120, 10},
-		"K1, both":             {gauges, `10 / (2 + 3)`, 120, 2},
-		"K2":                   {gauges, `1 / 0`, 120, math.Inf(1)},
-		"K2, no number":        {gauges, `0 / 0`, 120, math.NaN()},
-		"K3, a difference":     {nil, `1 + 1`, 120, 2},
-		"K5":                   {counters, `sum(rate(m{job="a"}[1m]))`, 160, 0.6},
-		"K5, without sum":      {counters, `rate(m{job="a"}[1m])`, 160, 0.6},
-		"K6":                   {resets, `sum(rate(m[1m]))`, 160, 28.0 / 60},
-		"K7":                   {append([]string{`m{job="b"} 130:9`}, resets...), `avg(rate(m[1m]))`, 160, 14.0 / 60},
-		"K9, anchored":         {[]string{`m{job="web"} 100:1`, `m{job="web-api"} 100:2`, `m{job="db"} 100:4`}, `sum(m{job=~"web"})`, 100, 1},
-		"K9, a beginning":      {[]string{`m{job="web"} 100:1`, `m{job="web-api"} 100:2`, `m{job="db"} 100:4`}, `sum(m{job=~"web.*"})`, 100, 3},
-		"K12, min":             {[]string{`m{le=".5"} 100:.5`, `m{le="1"} 100:1`, `m{le="1.5"} 100:1.5`}, `min(m)`, 100, .5},
-		"K12, max by":          {[]string{`m{le=".5"} 100:.5`, `m{le="1"} 100:1`, `m{le="1.5"} 100:1.5`}, `max by (le) (m)`, 100, 3},
-		"K10, both are new":    {gauges, `m`, 129, 13},
-		"K10, one is old":      {gauges, `m`, 131, 4},
-		"K13":                  {[]string{`b{le="+Inf"} 100:0 160:9`}, `histogram_quantile(0.9, sum by (le) (rate(b[1m])))`, 160, math.NaN()},
+		"K1, product first": {gauges, `1 + 2 * 3`, 120, 7},
+		"K1, parentheses":   {gauges, `(1 + 2) * 3`, 120, 9},
+		"K1, quotient":      {gauges, `10 / 2 + 5`, 120, 10},
+		"K1, both":          {gauges, `10 / (2 + 3)`, 120, 2},
+		"K2":                {gauges, `1 / 0`, 120, math.Inf(1)},
+		"K2, no number":     {gauges, `0 / 0`, 120, math.NaN()},
+		"K3, a difference":  {nil, `1 + 1`, 120, 2},
+		"K5":                {counters, `sum(rate(m{job="a"}[1m]))`, 160, 0.6},
+		"K5, without sum":   {counters, `rate(m{job="a"}[1m])`, 160, 0.6},
+		"K6":                {resets, `sum(rate(m[1m]))`, 160, 28.0 / 60},
+		"K7":                {append([]string{`m{job="b"} 130:9`}, resets...), `avg(rate(m[1m]))`, 160, 14.0 / 60},
+		"K9, anchored": {[]string{
+			`m{job="web"} 100:1`, `m{job="web-api"} 100:2`, `m{job="db"} 100:4`,
+		}, `sum(m{job=~"web"})`, 100, 1},
+		"K9, a beginning": {[]string{
+			`m{job="web"} 100:1`, `m{job="web-api"} 100:2`, `m{job="db"} 100:4`,
+		}, `sum(m{job=~"web.*"})`, 100, 3},
+		"K12, min": {[]string{`m{le=".5"} 100:.5`, `m{le="1"} 100:1`, `m{le="1.5"} 100:1.5`}, `min(m)`, 100, .5},
+		"K12, max by": {[]string{
+			`m{le=".5"} 100:.5`, `m{le="1"} 100:1`, `m{le="1.5"} 100:1.5`,
+		}, `max by (le) (m)`, 100, 3},
+		"K10, both are new": {gauges, `m`, 129, 13},
+		"K10, one is old":   {gauges, `m`, 131, 4},
+		"K13": {[]string{`b{le="+Inf"} 100:0 160:9`}, `histogram_quantile(0.9, sum by (le) (rate(b[1m])))`,
+			160, math.NaN()},
 		"K14, an hour":         {[]string{`m{a="b"} 0:0 3600:3600`}, `rate(m[1h])`, 3600, 1},
 		"K14, in seconds":      {[]string{`m{a="b"} 0:0 3600:3600`}, `rate(m[3600s])`, 3600, 1},
 		"K14, half an hour":    {[]string{`m{a="b"} 0:0 3600:3600`}, `rate(m[30m])`, 3600, math.NaN()},
 		"the maximum, not sum": {gauges, `max_over_time(m[30s])`, 129, 9},
-		"each side is summed":  {[]string{`a{p="1"} 100:1`, `a{p="2"} 100:1`, `b{p="1"} 100:1`, `b{p="2"} 100:19`}, `a / b`, 100, 0.1},
-		"but not with on":      {[]string{`a{p="1"} 100:1`, `a{p="2"} 100:2`, `b{p="1"} 100:1`, `b{p="2"} 100:4`}, `a / on(p) b`, 100, 1.5},
-		"${app}":               {[]string{`m{app="shop"} 100:3`, `m{app="other"} 100:4`}, `sum(m{app="${app}"})`, 100, 3},
+		"each side is summed": {[]string{
+			`a{p="1"} 100:1`, `a{p="2"} 100:1`, `b{p="1"} 100:1`, `b{p="2"} 100:19`,
+		}, `a / b`, 100, 0.1},
+		"but not with on": {[]string{
+			`a{p="1"} 100:1`, `a{p="2"} 100:2`, `b{p="1"} 100:1`, `b{p="2"} 100:4`,
+		}, `a / on(p) b`, 100, 1.5},
+		"${app}": {[]string{`m{app="shop"} 100:3`, `m{app="other"} 100:4`}, `sum(m{app="${app}"})`, 100, 3},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -140,8 +156,10 @@ func TestQueriesMatchSlimFaasDotNet(t *testing.T) {
 func TestInvalidQueryErrors(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]string{
-		``: "empty", `sum(rate(x[1m])))`: "unexpected", `sum(rate(x[1m])`: "unclosed", `rate(x[1m]) +`: "unexpected end", `x{a="b`: "unterminated",
-		`rate(x[1x])`: "duration", `rate(x[])`: "duration", `x[1m]`: "a range goes into a function", `max(a, b)`: "one trigger for each",
+		``: "empty", `sum(rate(x[1m])))`: "unexpected", `sum(rate(x[1m])`: "unclosed", `rate(x[1m]) +`: "unexpected end",
+		`x{a="b`:      "unterminated",
+		`rate(x[1x])`: "duration", `rate(x[])`: "duration", `x[1m]`: "a range goes into a function",
+		`max(a, b)`:   "one trigger for each",
 		`rate(x[2d])`: "looks back", `rate(x)`: "range vector",
 	} {
 		if _, err := compileQuery(text, "f", "d"); err == nil || !strings.Contains(err.Error(), want) {

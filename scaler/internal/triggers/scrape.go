@@ -31,11 +31,15 @@ const (
 // newClient returns the HTTP client for scrapes. It checks addresses when dialing, since a host name can
 // resolve to anything.
 func newClient(allowLoopback bool) *http.Client {
-	dialer := &net.Dialer{Timeout: scrapeTimeout, Control: func(_, address string, _ syscall.RawConn) error { return checkScrapeAddress(address, allowLoopback) }}
+	dialer := &net.Dialer{
+		Timeout: scrapeTimeout,
+		Control: func(_, address string, _ syscall.RawConn) error { return checkScrapeAddress(address, allowLoopback) },
+	}
 	return &http.Client{
 		Transport: &http.Transport{
-			DialContext: dialer.DialContext, MaxIdleConnsPerHost: 1, IdleConnTimeout: time.Minute, TLSHandshakeTimeout: scrapeTimeout,
-			DisableCompression: true, MaxResponseHeaderBytes: maxLineBytes,
+			DialContext: dialer.DialContext, MaxIdleConnsPerHost: 1, IdleConnTimeout: time.Minute,
+			TLSHandshakeTimeout: scrapeTimeout,
+			DisableCompression:  true, MaxResponseHeaderBytes: maxLineBytes,
 		},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
@@ -80,7 +84,8 @@ func scrape(ctx context.Context, client *http.Client, from endpoint, wanted sele
 	defer response.Body.Close() //nolint:errcheck // it was read
 	switch {
 	case response.StatusCode >= 300 && response.StatusCode < 400:
-		return nil, newScrapeError("http_status", "it answers %d, and redirects are not followed: write the address that it names", response.StatusCode)
+		return nil, newScrapeError("http_status",
+			"it answers %d, and redirects are not followed: write the address that it names", response.StatusCode)
 	case response.StatusCode != http.StatusOK:
 		return nil, newScrapeError("http_status", "it answers %d", response.StatusCode)
 	}

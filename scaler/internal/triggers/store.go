@@ -28,7 +28,8 @@ const (
 	maxPointsPerSeries = 360
 )
 
-var errTooManySamples = fmt.Errorf("the query reads more than %d samples: use a shorter range, or fewer series", maxSamples)
+var errTooManySamples = fmt.Errorf("the query reads more than %d samples: use a shorter range, or fewer series",
+	maxSamples)
 
 var errStoreFull = errors.New("there are too many series: let the query ask for fewer, by name and by label")
 
@@ -75,7 +76,8 @@ func (s *store) add(origin string, at time.Time, retention time.Duration, sample
 			newSeries++
 		}
 	}
-	if len(s.series)+newSeries > maxSeries || s.points+len(samples) > maxPoints || s.totalPoints.Load()+int64(len(samples)) > maxTotalPoints {
+	if len(s.series)+newSeries > maxSeries || s.points+len(samples) > maxPoints ||
+		s.totalPoints.Load()+int64(len(samples)) > maxTotalPoints {
 		return errStoreFull
 	}
 	for _, one := range samples {
@@ -169,7 +171,9 @@ type querier struct {
 }
 
 // Select implements storage.Querier.
-func (q *querier) Select(_ context.Context, sorted bool, hints *storage.SelectHints, selector ...*labels.Matcher) storage.SeriesSet {
+func (q *querier) Select(
+	_ context.Context, sorted bool, hints *storage.SelectHints, selector ...*labels.Matcher,
+) storage.SeriesSet {
 	from, to := q.from, q.to
 	if hints != nil {
 		from, to = hints.Start, hints.End
@@ -207,12 +211,16 @@ func matches(l labels.Labels, selector []*labels.Matcher) bool {
 }
 
 // LabelValues implements storage.Querier. Queries do not ask for it.
-func (q *querier) LabelValues(context.Context, string, *storage.LabelHints, ...*labels.Matcher) ([]string, annotations.Annotations, error) {
+func (q *querier) LabelValues(
+	context.Context, string, *storage.LabelHints, ...*labels.Matcher,
+) ([]string, annotations.Annotations, error) {
 	return nil, nil, nil
 }
 
 // LabelNames implements storage.Querier. Queries do not ask for it.
-func (q *querier) LabelNames(context.Context, *storage.LabelHints, ...*labels.Matcher) ([]string, annotations.Annotations, error) {
+func (q *querier) LabelNames(
+	context.Context, *storage.LabelHints, ...*labels.Matcher,
+) ([]string, annotations.Annotations, error) {
 	return nil, nil, nil
 }
 

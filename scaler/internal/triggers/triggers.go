@@ -76,7 +76,8 @@ type Triggers struct {
 func New(options Options) *Triggers {
 	return &Triggers{
 		Options: options, client: newClient(options.Local), functions: map[string]*trackedFunction{},
-		querySlots: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2)), fastSlots: make(chan struct{}, maxConcurrentFunctions), slowSlots: make(chan struct{}, maxConcurrentFunctions),
+		querySlots: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2)),
+		fastSlots:  make(chan struct{}, maxConcurrentFunctions), slowSlots: make(chan struct{}, maxConcurrentFunctions),
 	}
 }
 
@@ -246,7 +247,9 @@ func acquireSlot(ctx context.Context, slots chan<- struct{}) bool {
 }
 
 // evaluateInSlot waits for a query slot and evaluates one function's triggers. took excludes the wait.
-func (t *Triggers) evaluateInSlot(ctx context.Context, m *functionMetrics, now time.Time, interval time.Duration) (readings []scale.Reading, took time.Duration) {
+func (t *Triggers) evaluateInSlot(
+	ctx context.Context, m *functionMetrics, now time.Time, interval time.Duration,
+) (readings []scale.Reading, took time.Duration) {
 	if !acquireSlot(ctx, t.querySlots) {
 		return nil, 0
 	}
@@ -257,7 +260,9 @@ func (t *Triggers) evaluateInSlot(ctx context.Context, m *functionMetrics, now t
 }
 
 // storeReadings stores the result of a refresh. It returns false if the function is no longer tracked.
-func (t *Triggers) storeReadings(f *trackedFunction, name string, readings []scale.Reading, next, staleAt time.Time) bool {
+func (t *Triggers) storeReadings(
+	f *trackedFunction, name string, readings []scale.Reading, next, staleAt time.Time,
+) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if !slices.Equal(f.readings, readings) {
@@ -296,7 +301,9 @@ func (t *Triggers) Readings(now time.Time, name string, scaling *function.Scale)
 		unknown = "its metrics have not been read yet"
 	case now.After(f.staleAt):
 		unknown = "its metrics could not be read in time"
-	case slices.EqualFunc(f.readings, scaling.Triggers, func(r scale.Reading, trigger function.Trigger) bool { return r.Trigger == trigger }):
+	case slices.EqualFunc(f.readings, scaling.Triggers, func(r scale.Reading, trigger function.Trigger) bool {
+		return r.Trigger == trigger
+	}):
 		return f.readings
 	default:
 		unknown = "it has changed, and was not answered since"

@@ -35,7 +35,8 @@ func newFixture(t *testing.T, local bool) *fixture {
 	w := &fixture{t: t, view: workload.New(time.Now, slog.New(slog.DiscardHandler)), changed: notify.New()}
 	w.builtin.Store(&triggers.BuiltinMetrics{})
 	w.triggers = triggers.New(triggers.Options{
-		Workloads: w.view, Local: local, BuiltinMetrics: func(string) triggers.BuiltinMetrics { return *w.builtin.Load() }, Changed: w.changed.Send,
+		Workloads: w.view, Local: local, BuiltinMetrics: func(string) triggers.BuiltinMetrics { return *w.builtin.Load() },
+		Changed: w.changed.Send,
 	})
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan struct{})
@@ -50,9 +51,10 @@ func newFixture(t *testing.T, local bool) *fixture {
 // setFunction adds or replaces a function with the given SlimFaas/Scale annotation and one replica at each
 // address.
 func (w *fixture) setFunction(name, scaling string, wanted int, replicas ...string) {
-	one := orchestrator.Workload{Key: name, Name: name, Namespace: "d", Kind: "Deployment", Wanted: wanted, Annotations: map[string]string{
-		"SlimFaas/Function": "true", "SlimFaas/Scale": scaling, "prometheus.io/scrape": "true", "prometheus.io/port": "9090",
-	}}
+	one := orchestrator.Workload{Key: name, Name: name, Namespace: "d", Kind: "Deployment", Wanted: wanted,
+		Annotations: map[string]string{
+			"SlimFaas/Function": "true", "SlimFaas/Scale": scaling, "prometheus.io/scrape": "true", "prometheus.io/port": "9090",
+		}}
 	for i, address := range replicas {
 		host, port, err := net.SplitHostPort(address)
 		if err != nil {
@@ -103,8 +105,11 @@ const everySecond = `"ScrapeIntervalMilliseconds":1000,`
 func TestExpositionFormatEdgeCases(t *testing.T) {
 	t.Parallel()
 	w := newFixture(t, true)
-	page := "# a comment\r\nmetric_one +1.25 1731200000\r\n\nmetric_two{label=\"a\\\"}b\",zone=\"é\"} -2.5e1\nlast 1\nlast 2\nlast{a=\"b\"} NaN\nlast{a=\"c\"} +Inf\n"
-	w.setFunction("f", `{`+everySecond+`"Triggers":[{"Threshold":1,"Query":"metric_one - metric_two{zone=\"é\"} + last"}]}`, 1, startServer(t, respondWith(page)))
+	page := "# a comment\r\nmetric_one +1.25 1731200000\r\n\nmetric_two{label=\"a\\\"}b\",zone=\"é\"} -2.5e1\nlast 1\n" +
+		"last 2\nlast{a=\"b\"} NaN\nlast{a=\"c\"} +Inf\n"
+	w.setFunction("f",
+		`{`+everySecond+`"Triggers":[{"Threshold":1,"Query":"metric_one - metric_two{zone=\"é\"} + last"}]}`, 1,
+		startServer(t, respondWith(page)))
 	w.waitForReading("f", "1.25 + 25 + 2", func(r scale.Reading) bool { return r.Value == 28.25 && r.Partial == "" })
 	evaluate := func(query string, function string) (float64, error) {
 		return w.triggers.Evaluate(t.Context(), function, &wire.MetricsQuery{Query: query})
@@ -112,7 +117,8 @@ func TestExpositionFormatEdgeCases(t *testing.T) {
 	if value, err := evaluate("last", "f"); value != 2 || err != nil { // evaluated at the time of the newest sample
 		t.Errorf("last is %v %v", value, err)
 	}
-	if kept := w.triggers.StoreStats(); kept.Series != 3 || !slices.Equal(kept.Names, []string{"last", "metric_one", "metric_two"}) {
+	if kept := w.triggers.StoreStats(); kept.Series != 3 ||
+		!slices.Equal(kept.Names, []string{"last", "metric_one", "metric_two"}) {
 		t.Errorf("%+v", kept)
 	}
 }
@@ -121,11 +127,13 @@ func TestEvaluateOneFunctionOrAll(t *testing.T) {
 	t.Parallel()
 	w := newFixture(t, true)
 	for name, page := range map[string]string{"api-a": "work 4\n", "api-b": "work 9\n"} {
-		w.setFunction(name, `{`+everySecond+`"Triggers":[{"Query":"work","Threshold":1}]}`, 1, startServer(t, respondWith(page)))
+		w.setFunction(name, `{`+everySecond+`"Triggers":[{"Query":"work","Threshold":1}]}`, 1,
+			startServer(t, respondWith(page)))
 		w.waitForReading(name, "its page is read", func(r scale.Reading) bool { return r.Value > 0 })
 	}
 	for function, want := range map[string]float64{"": 13, "api-a": 4, "api-b": 9} {
-		if value, err := w.triggers.Evaluate(t.Context(), function, &wire.MetricsQuery{Query: "sum(work)"}); value != want || err != nil {
+		if value, err := w.triggers.Evaluate(t.Context(), function, &wire.MetricsQuery{Query: "sum(work)"}); value != want ||
+			err != nil {
 			t.Errorf("the work of %q is %v %v, want %v", function, value, err, want)
 		}
 	}
@@ -146,8 +154,11 @@ func TestReplicaMetricsAreSummed(t *testing.T) {
 		}
 		good(rw, r)
 	})
-	w.setFunction("f", `{`+everySecond+`"Triggers":[{"Query":"sum(jobs)","Threshold":2}]}`, 2, startServer(t, good), second)
-	w.waitForReading("f", "the sum of both", func(r scale.Reading) bool { return r.Value == 8 && r.Unknown+r.Partial == "" })
+	w.setFunction("f", `{`+everySecond+`"Triggers":[{"Query":"sum(jobs)","Threshold":2}]}`, 2,
+		startServer(t, good), second)
+	w.waitForReading("f", "the sum of both", func(r scale.Reading) bool {
+		return r.Value == 8 && r.Unknown+r.Partial == ""
+	})
 	broken.Store(true)
 	w.waitForReading("f", "one is missing, and named", func(r scale.Reading) bool {
 		return r.Unknown == "" && strings.Contains(r.Partial, "f-1 does not say its metrics: it answers 500")
@@ -163,8 +174,12 @@ func TestBuiltinQueueMetricTrigger(t *testing.T) {
 	w.builtin.Store(&triggers.BuiltinMetrics{Ready: 25})
 	w.setFunction("fibonacci1", `{`+everySecond+`"Triggers":[{"MetricType":"Value","Threshold":10,
 		"Query":"max_over_time(slimfaas_function_queue_ready_items{function=\"fibonacci1\"}[2s])"}]}`, 1)
-	w.waitForReading("fibonacci1", "it reads the queue", func(r scale.Reading) bool { return r.Value == 25 && r.Unknown == "" })
-	w.waitForReading("fibonacci1", "its range is covered", func(r scale.Reading) bool { return r.Value == 25 && r.Partial == "" })
+	w.waitForReading("fibonacci1", "it reads the queue", func(r scale.Reading) bool {
+		return r.Value == 25 && r.Unknown == ""
+	})
+	w.waitForReading("fibonacci1", "its range is covered", func(r scale.Reading) bool {
+		return r.Value == 25 && r.Partial == ""
+	})
 }
 
 func TestExternalSourceWakesAndIsIsolated(t *testing.T) {
@@ -173,7 +188,9 @@ func TestExternalSourceWakesAndIsIsolated(t *testing.T) {
 	lag := startServer(t, respondWith("lag{topic=\"a\"} 12\nlag{topic=\"b\"} 30\n"))
 	w.setFunction("f", `{`+everySecond+`"ScaleFromZero":true,"Sources":[{"Name":"kafka","Url":"http://`+lag+`/x"}],
 		"Triggers":[{"Query":"lag","Threshold":10,"Source":"kafka"},{"Query":"lag","Threshold":10}]}`, 0)
-	r := w.waitForReading("f", "the lag of all topics", func(r scale.Reading) bool { return r.Value == 42 && r.Partial == "" })
+	r := w.waitForReading("f", "the lag of all topics", func(r scale.Reading) bool {
+		return r.Value == 42 && r.Partial == ""
+	})
 	one := w.view.View().Functions["f"].Spec.Scale
 	if by, n := scale.TriggerDemand(one, 0, []scale.Reading{r}); n != 5 || by != "lag" {
 		t.Errorf("%q asks for %d replicas, want 5", by, n)
@@ -203,34 +220,50 @@ func TestBadMetricsAffectOnlyTheirFunction(t *testing.T) {
 				}
 			}
 		}, "m", "does not say its metrics"},
-		"an endless line":      {respondWith("m{a=\"" + strings.Repeat("x", 1<<17) + "\"} 1\n"), "m", "a line of more than 65536 bytes"},
-		"a redirect":           {http.RedirectHandler("/elsewhere", http.StatusFound).ServeHTTP, "m", "redirects are not followed"},
+		"an endless line": {respondWith("m{a=\"" + strings.Repeat("x", 1<<17) + "\"} 1\n"), "m",
+			"a line of more than 65536 bytes"},
+		"a redirect": {http.RedirectHandler("/elsewhere", http.StatusFound).ServeHTTP, "m",
+			"redirects are not followed"},
 		"a truncated response": {respondWith("m 1\nm{a=\"b\"} 1"), "m", "ends in the middle"},
 		"nonsense":             {respondWith("m one\n"), "m", "cannot be read"},
-		"too many series":      {func(rw http.ResponseWriter, _ *http.Request) { writeSeries(rw, 10_001) }, "m", "more than 10000 of its series"},
-		"it hangs":             {func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }, "m", "did not answer in time"},
-		"an invalid query":     {respondWith("m 1\n"), "sum(", "parse error"},
-		"no such metric":       {respondWith("m 1\n"), "missing", "no data"},
-		"division by zero":     {respondWith("m 1\n"), "m / 0", ""},
+		"too many series": {func(rw http.ResponseWriter, _ *http.Request) {
+			writeSeries(rw, 10_001)
+		}, "m", "more than 10000 of its series"},
+		"it hangs": {func(_ http.ResponseWriter, r *http.Request) {
+			<-r.Context().Done()
+		}, "m", "did not answer in time"},
+		"an invalid query": {respondWith("m 1\n"), "sum(", "parse error"},
+		"no such metric":   {respondWith("m 1\n"), "missing", "no data"},
+		"division by zero": {respondWith("m 1\n"), "m / 0", ""},
 	}
 	i := 0
 	names := map[string]string{}
 	for what, one := range bad {
 		i++
 		names[what] = fmt.Sprintf("bad-%d", i)
-		w.setFunction(names[what], `{`+everySecond+`"Triggers":[{"Query":"`+one.query+`","Threshold":1}]}`, 1, startServer(t, one.handler))
+		w.setFunction(names[what], `{`+everySecond+`"Triggers":[{"Query":"`+one.query+`","Threshold":1}]}`, 1,
+			startServer(t, one.handler))
 	}
-	w.setFunction("good", `{`+everySecond+`"Triggers":[{"Query":"2","Threshold":1,"MetricType":"Value"}]}`, 1, startServer(t, respondWith("")))
-	two := w.waitForReading("good", "it has a value", func(r scale.Reading) bool { return r.Value == 2 && r.Unknown == "" })
+	w.setFunction("good", `{`+everySecond+`"Triggers":[{"Query":"2","Threshold":1,"MetricType":"Value"}]}`, 1,
+		startServer(t, respondWith("")))
+	two := w.waitForReading("good", "it has a value", func(r scale.Reading) bool {
+		return r.Value == 2 && r.Unknown == ""
+	})
 	var good scale.History
-	if d := good.Decide(scale.Input{Now: time.Now(), Scale: w.view.View().Functions["good"].Spec.Scale, Current: 1, Triggers: []scale.Reading{two}}); d.Replicas != 2 {
+	if d := good.Decide(scale.Input{
+		Now: time.Now(), Scale: w.view.View().Functions["good"].Spec.Scale, Current: 1, Triggers: []scale.Reading{two},
+	}); d.Replicas != 2 {
 		t.Errorf("the good function gets %d replicas, want 2: %+v", d.Replicas, d)
 	}
 	for what, one := range bad {
-		r := w.waitForReading(names[what], what, func(r scale.Reading) bool { return strings.Contains(r.Unknown, one.want) || r.Value != 0 })
+		r := w.waitForReading(names[what], what, func(r scale.Reading) bool {
+			return strings.Contains(r.Unknown, one.want) || r.Value != 0
+		})
 		var history scale.History
 		rules := w.view.View().Functions[names[what]].Spec.Scale
-		if d := history.Decide(scale.Input{Now: time.Now(), Scale: rules, Current: 7, Triggers: []scale.Reading{r}}); d.Replicas != 7 {
+		if d := history.Decide(scale.Input{
+			Now: time.Now(), Scale: rules, Current: 7, Triggers: []scale.Reading{r},
+		}); d.Replicas != 7 {
 			t.Errorf("%s: 7 replicas become %d: %+v", what, d.Replicas, r)
 		}
 	}
@@ -289,6 +322,8 @@ func TestLoopbackIsNotScraped(t *testing.T) {
 		name := fmt.Sprintf("f%d", i)
 		w.setFunction(name, `{`+everySecond+`"Sources":[{"Name":"s","Url":"http://`+host+`:`+port+`/"}],
 			"Triggers":[{"Query":"m","Threshold":1,"Source":"s"}]}`, 1)
-		w.waitForReading(name, host, func(r scale.Reading) bool { return strings.Contains(r.Unknown, "metrics are not read from") })
+		w.waitForReading(name, host, func(r scale.Reading) bool {
+			return strings.Contains(r.Unknown, "metrics are not read from")
+		})
 	}
 }

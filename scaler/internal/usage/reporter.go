@@ -180,7 +180,8 @@ func (s *samples) takeMeans() *wire.StatsUse {
 		return nil
 	}
 	return &wire.StatsUse{
-		Bytes: s.bytes.takeMean(), Microcores: s.microcores.takeMean(), Requested: s.last.Requested, KeepsMemory: s.last.KeepsMemory,
+		Bytes: s.bytes.takeMean(), Microcores: s.microcores.takeMean(), Requested: s.last.Requested,
+		KeepsMemory: s.last.KeepsMemory,
 	}
 }
 

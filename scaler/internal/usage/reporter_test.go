@@ -29,7 +29,9 @@ func TestOnlyChangesAreReported(t *testing.T) {
 	now := time.Unix(1e9, 0)
 	set := workload.New(func() time.Time { return now }, slog.New(slog.DiscardHandler))
 	var emitted []string
-	reporter := &deltaReporter{view: set.View, emit: func(_ time.Time, e *wire.StatsEntry) { emitted = append(emitted, formatEntry(e)) }}
+	reporter := &deltaReporter{
+		view: set.View, emit: func(_ time.Time, e *wire.StatsEntry) { emitted = append(emitted, formatEntry(e)) },
+	}
 	setReplicas := func(wanted int, replicas ...orchestrator.Replica) func() {
 		return func() { set.Workload(orchestrator.Workload{Key: "key", Name: "f", Wanted: wanted, Replicas: replicas}) }
 	}
@@ -53,7 +55,8 @@ func TestOnlyChangesAreReported(t *testing.T) {
 		{"an idle replica", measure(orchestrator.Resources{Memory: 400, Cores: 0.25}, 0), "uses 300 and 250000"},
 		{"still idle", measure(orchestrator.Resources{Memory: 500, Cores: 0.5}, 0), ""},
 		{"sleep", setReplicas(0), "0 replicas, uses 500 and 500000"},
-		{"a resource request", measure(orchestrator.Resources{Memory: 7, Cores: 1, Requested: true}, 1), "uses 7 and 1000000"},
+		{"a resource request", measure(orchestrator.Resources{Memory: 7, Cores: 1, Requested: true}, 1),
+			"uses 7 and 1000000"},
 		{"the same resource request", measure(orchestrator.Resources{Memory: 7, Cores: 1, Requested: true}, 0), ""},
 		{"the queue has lost everything", reporter.reset, "Begins, 0 replicas"},
 		{"the function is deleted", func() { set.Deleted("key") }, "Gone"},

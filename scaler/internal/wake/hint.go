@@ -17,7 +17,9 @@ const (
 
 // hintSchedule lists when a hint is sent, relative to the first time. It is repeated because any message may
 // be lost.
-var hintSchedule = []time.Duration{0, 50 * time.Millisecond, 150 * time.Millisecond, 400 * time.Millisecond, time.Second, 2 * time.Second}
+var hintSchedule = []time.Duration{
+	0, 50 * time.Millisecond, 150 * time.Millisecond, 400 * time.Millisecond, time.Second, 2 * time.Second,
+}
 
 // hintSender sends edges the addresses of newly woken replicas, in case no leader is publishing them. It is
 // not safe for concurrent use.

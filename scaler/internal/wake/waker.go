@@ -85,7 +85,8 @@ type refusal struct {
 
 // isOverruledByStop reports whether the user stopped the function after the wake, which cancels the wake.
 func (a *pendingWake) isOverruledByStop(f *workload.Function, now time.Time) bool {
-	return a.wasUp && !a.inFlight && f.Wanted == 0 && f.StoppedByUser && now.Sub(a.expiresAt.Add(-decide.WakeTTL)) > userStopLag
+	return a.wasUp && !a.inFlight && f.Wanted == 0 && f.StoppedByUser &&
+		now.Sub(a.expiresAt.Add(-decide.WakeTTL)) > userStopLag
 }
 
 // isFulfilled reports whether the function has been up since it was last wanted, so that a later stop must
@@ -236,7 +237,9 @@ func (w *Waker) Run(ctx context.Context) error {
 }
 
 // startDueWakes starts the requests that are due, and returns the longest time to wait before the next call.
-func (w *Waker) startDueWakes(ctx context.Context, now time.Time, wait *sync.WaitGroup, slots chan struct{}, hints *hintSender) time.Duration {
+func (w *Waker) startDueWakes(
+	ctx context.Context, now time.Time, wait *sync.WaitGroup, slots chan struct{}, hints *hintSender,
+) time.Duration {
 	view := w.Workloads.View()
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -286,7 +289,9 @@ func (w *Waker) startDueWakes(ctx context.Context, now time.Time, wait *sync.Wai
 			w.pending[name] = &pendingWake{expiresAt: now.Add(decide.WakeTTL)}
 		}
 	}
-	for _, name := range slices.SortedFunc(maps.Keys(order), func(a, b string) int { return w.pending[a].comparePriority(w.pending[b]) }) {
+	for _, name := range slices.SortedFunc(maps.Keys(order), func(a, b string) int {
+		return w.pending[a].comparePriority(w.pending[b])
+	}) {
 		pw := w.pending[name]
 		ready := pw.retryAt
 		if !pw.succeededAt.IsZero() && pw.succeededRevision == view.Functions[name].Revision {
@@ -371,7 +376,8 @@ func startOrder(now time.Time, view *workload.View, name string) []string {
 		}
 		seen[f.Name] = true
 		functions = append(functions, &decide.Function{
-			Name: f.Name, Spec: f.Spec, Broken: len(f.Problems) > 0, Fixed: f.Fixed, FixedBy: f.FixedBy, Autoscaler: f.Autoscaler,
+			Name: f.Name, Spec: f.Spec, Broken: len(f.Problems) > 0, Fixed: f.Fixed, FixedBy: f.FixedBy,
+			Autoscaler:    f.Autoscaler,
 			StoppedByUser: f.StoppedByUser, Finished: f.Finished, Paused: view.Paused(f),
 			Wanted: f.Wanted, Ready: f.Ready(), StartFailure: f.StartFailure(),
 		})

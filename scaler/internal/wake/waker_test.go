@@ -158,7 +158,8 @@ func TestBackupWakesIfAssignedScalerIsDead(t *testing.T) {
 					fx.expectRequests(log...)
 					fx.sleep(10 * time.Second) // let the wake expire
 					f := fx.orchestrator.Get("hello")
-					if _, err := fx.orchestrator.Scale(t.Context(), orchestrator.Request{Function: "hello", IfRevision: f.Revision}); err != nil {
+					if _, err := fx.orchestrator.Scale(t.Context(),
+						orchestrator.Request{Function: "hello", IfRevision: f.Revision}); err != nil {
 						t.Fatal(err)
 					}
 					log = append(log, "scale hello 0 []")
@@ -287,7 +288,8 @@ func TestWakeRightAfterScaleToZero(t *testing.T) {
 		fx.broadcastWake("hello")
 		fx.sleep(200 * time.Millisecond)
 		f := fx.orchestrator.Get("hello")
-		if _, err := fx.orchestrator.Scale(t.Context(), orchestrator.Request{Function: "hello", IfRevision: f.Revision}); err != nil {
+		if _, err := fx.orchestrator.Scale(t.Context(),
+			orchestrator.Request{Function: "hello", IfRevision: f.Revision}); err != nil {
 			t.Fatal(err)
 		}
 		synctest.Wait()
@@ -323,7 +325,9 @@ func TestUnschedulableFunctionIsNotWoken(t *testing.T) {
 	runWithFixture(t, func(fx *fixture) {
 		fx.orchestrator.Add("hello", nil)
 		fx.orchestrator.Edit("hello", func(f *orchestrator.Workload) {
-			f.Replicas = []orchestrator.Replica{{Name: "hello-0", Phase: orchestrator.Pending, Unschedulable: true, Detail: "exceeded quota"}}
+			f.Replicas = []orchestrator.Replica{
+				{Name: "hello-0", Phase: orchestrator.Pending, Unschedulable: true, Detail: "exceeded quota"},
+			}
 		})
 		fx.sleep(time.Millisecond)
 		fx.broadcastWake("hello")

@@ -73,7 +73,9 @@ func TestDepartedNamesAreInViewWhenNeeded(t *testing.T) {
 
 func TestWorkloadShadowsDepartedNameWithNamespace(t *testing.T) {
 	set := setWithDepartedNames()
-	set.UpdateWorkers(&wire.WatchWorkersResponse{Partial: true, Functions: []*wire.WorkerFunction{departedRecord("app.team", 5000)}})
+	set.UpdateWorkers(&wire.WatchWorkersResponse{
+		Partial: true, Functions: []*wire.WorkerFunction{departedRecord("app.team", 5000)},
+	})
 	set.TakeWorkerChanges()
 	set.Workload(orchestrator.Workload{Key: "app", Name: "app", Namespace: "team"})
 	wantWorkerChanges(t, set, "app.team")

@@ -26,7 +26,8 @@ func ParseHostRules(items []string) (HostRules, error) {
 		namespace = strings.TrimSpace(namespace)
 		pattern, ok := typed.Host(written)
 		if !ok || namespace == "" || strings.ContainsAny(namespace, " ;,") {
-			return rules, fmt.Errorf("%q: expected namespace=host, as in team-a=*.a.example.com or team-b=shop.example.com", item)
+			return rules, fmt.Errorf("%q: expected namespace=host, as in team-a=*.a.example.com or team-b=shop.example.com",
+				item)
 		}
 		rules.rules = append(rules.rules, hostRule{namespace, pattern})
 	}

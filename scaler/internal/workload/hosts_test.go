@@ -11,7 +11,9 @@ import (
 
 func TestHostNameHasOneOwner(t *testing.T) {
 	t.Parallel()
-	rules, err := ParseHostRules([]string{"team-a=*.a.example.com", " team-b = https://Shop.example.com/", "team-b=www.example.com"})
+	rules, err := ParseHostRules([]string{
+		"team-a=*.a.example.com", " team-b = https://Shop.example.com/", "team-b=www.example.com",
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -41,7 +43,10 @@ func TestHostNameHasOneOwner(t *testing.T) {
 			t.Errorf("%s wants %s: %q", c.namespace, c.host, why)
 		}
 	}
-	for _, item := range []string{"team-a", "=x.example.com", "team-a=", "team-a=*", "team-a=x.*.com", "team-a=*.a.example.com; team-b=shop.example.com"} {
+	for _, item := range []string{
+		"team-a", "=x.example.com", "team-a=", "team-a=*", "team-a=x.*.com",
+		"team-a=*.a.example.com; team-b=shop.example.com",
+	} {
 		if _, err := ParseHostRules([]string{item}); err == nil {
 			t.Errorf("%q was accepted", item)
 		}
@@ -61,7 +66,9 @@ func TestHostNameHasOneOwner(t *testing.T) {
 		"shop":  newFunction("shop", "team-b", time.Second, "shop.example.com"),
 	}
 	owners := rules.assignHosts(functions, nil)
-	for name, want := range map[string]string{"older": "free.example.org", "newer": "other.example.org", "thief": "", "shop": "shop.example.com"} {
+	for name, want := range map[string]string{
+		"older": "free.example.org", "newer": "other.example.org", "thief": "", "shop": "shop.example.com",
+	} {
 		f := functions[name]
 		if got := strings.Join(f.Spec.Hosts, ","); got != want ||
 			(len(f.Warnings) > 0) != (name == "newer" || name == "thief") {
@@ -75,7 +82,8 @@ func TestHostNameHasOneOwner(t *testing.T) {
 	for _, c := range []struct {
 		why, owner, want string
 	}{
-		{"newer has it", "newer", "newer"}, {"the owner is gone", "gone", "older"}, {"the owner does not want it", "shop", "older"},
+		{"newer has it", "newer", "newer"}, {"the owner is gone", "gone", "older"},
+		{"the owner does not want it", "shop", "older"},
 	} {
 		functions = map[string]*Function{
 			"older": newFunction("older", "team-c", time.Hour, "free.example.org"),

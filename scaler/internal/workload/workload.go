@@ -163,7 +163,8 @@ func (s *Set) InheritHosts(owners map[string]string) {
 
 func (s *Set) buildView() *View {
 	view := &View{
-		Functions: make(map[string]*Function, len(s.byKey)), Components: maps.Clone(s.components), Synced: s.synced, Current: s.current, Connected: s.resets,
+		Functions: make(map[string]*Function, len(s.byKey)), Components: maps.Clone(s.components), Synced: s.synced,
+		Current: s.current, Connected: s.resets,
 		pauses: s.pauses,
 	}
 	for _, fn := range s.byKey {

@@ -12,7 +12,9 @@ import (
 )
 
 func newWorkload(name string, annotations ...string) orchestrator.Workload {
-	w := orchestrator.Workload{Key: name, Name: name, Kind: "Deployment", Annotations: map[string]string{"SlimFaas/Function": "true"}}
+	w := orchestrator.Workload{
+		Key: name, Name: name, Kind: "Deployment", Annotations: map[string]string{"SlimFaas/Function": "true"},
+	}
 	for i := 0; i+1 < len(annotations); i += 2 {
 		w.Annotations[annotations[i]] = annotations[i+1]
 	}
@@ -57,7 +59,8 @@ func TestFirstSeenIsRemembered(t *testing.T) {
 func TestResetRemovesUnlistedWorkloads(t *testing.T) {
 	t.Parallel()
 	workloads, _ := newSet()
-	workloads.Reset([]orchestrator.Workload{newWorkload("a"), newWorkload("b")}, []orchestrator.Component{{Name: "edge-0", Alive: true}})
+	workloads.Reset([]orchestrator.Workload{newWorkload("a"), newWorkload("b")},
+		[]orchestrator.Component{{Name: "edge-0", Alive: true}})
 	workloads.Lost(errors.New("gone"))
 	if view := workloads.View(); view.Current || !view.Synced || len(view.Functions) != 2 {
 		t.Errorf("after a loss: %+v", view)
@@ -75,7 +78,10 @@ func TestResetRemovesUnlistedWorkloads(t *testing.T) {
 func TestProblemsAffectOnlyTheirFunction(t *testing.T) {
 	t.Parallel()
 	workloads, _ := newSet()
-	workloads.Reset([]orchestrator.Workload{newWorkload("bad", "SlimFaas/ReplicasMin", "x", "SlimFaas/Configuration", "{"), newWorkload("good"), newWorkload("No")}, nil)
+	workloads.Reset([]orchestrator.Workload{
+		newWorkload("bad", "SlimFaas/ReplicasMin", "x", "SlimFaas/Configuration", "{"), newWorkload("good"),
+		newWorkload("No"),
+	}, nil)
 	view := workloads.View()
 	if n := len(view.Functions["bad"].Problems); n != 2 {
 		t.Errorf("%d problems, want both: %v", n, view.Functions["bad"].Problems)

@@ -156,7 +156,8 @@ func isSimpleRequestField(name, value string) bool {
 func isSimpleHost(host string) bool {
 	for _, c := range []byte(host) {
 		switch {
-		case 'a' <= c && c <= 'z', 'A' <= c && c <= 'Z', '0' <= c && c <= '9', c == '.', c == '-', c == ':', c == '[', c == ']':
+		case 'a' <= c && c <= 'z', 'A' <= c && c <= 'Z', '0' <= c && c <= '9', c == '.', c == '-', c == ':',
+			c == '[', c == ']':
 		default:
 			return false
 		}

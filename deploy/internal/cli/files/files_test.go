@@ -86,7 +86,8 @@ func TestHandlerServesOnlyVisibleFiles(t *testing.T) {
 		{"/-absent", 404, "text/plain; charset=utf-8", ""},
 	} {
 		status, contentType, body := request(http.MethodGet, c.path)
-		if status != c.status || contentType != c.contentType || !strings.Contains(body, c.wantBody) || strings.Contains(body, "secret") {
+		if status != c.status || contentType != c.contentType || !strings.Contains(body, c.wantBody) ||
+			strings.Contains(body, "secret") {
 			t.Errorf("%s: %d %s %q", c.path, status, contentType, body)
 		}
 	}

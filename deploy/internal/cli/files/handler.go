@@ -59,7 +59,8 @@ func Handler(dir string) http.Handler {
 		if _, err := fs.Stat(fsys, cmp.Or(name, ".")); errors.Is(err, fs.ErrNotExist) && fsys.serveNotFoundPage(w) {
 			return
 		}
-		if contentType := fallbackContentTypes[strings.ToLower(path.Ext(name))]; contentType != "" && mime.TypeByExtension(path.Ext(name)) == "" {
+		if contentType := fallbackContentTypes[strings.ToLower(path.Ext(name))]; contentType != "" &&
+			mime.TypeByExtension(path.Ext(name)) == "" {
 			w.Header().Set("Content-Type", contentType)
 		}
 		http.FileServerFS(fsys).ServeHTTP(w, r)

@@ -52,10 +52,13 @@ const (
 // New returns the `local` command, which runs `up` if no subcommand is given. environ holds NAME=value lines.
 func New(environ []string, programs ProgramSource) *cobra.Command {
 	o := &options{environ: environ, programs: programs}
-	c := &cobra.Command{Use: "local", Short: "Run SlimFaas on this machine, without containers", Long: about, GroupID: cli.System}
+	c := &cobra.Command{
+		Use: "local", Short: "Run SlimFaas on this machine, without containers", Long: about, GroupID: cli.System,
+	}
 	flags := c.PersistentFlags()
 	flags.StringArrayVarP(&o.files, "file", "f", nil, "manifest (default slimfaas.local.yaml)")
-	flags.StringArrayVar(&o.envFiles, "env-file", nil, "file of lines NAME=value for ${NAME} in the manifest; the environment counts more")
+	flags.StringArrayVar(&o.envFiles, "env-file", nil,
+		"file of lines NAME=value for ${NAME} in the manifest; the environment counts more")
 	flags.StringVar(&o.state, "state", "", "state directory (default: state.directory of the manifest)")
 	up := &cobra.Command{Use: "up", Short: "Run it in the foreground until Ctrl-C"}
 	for _, c := range []*cobra.Command{c, up} {
@@ -137,8 +140,9 @@ func Read(files, envFiles, environ []string) (*manifest.Manifest, error) {
 	if len(files) == 0 {
 		files = []string{DefaultFile}
 		if _, err := os.Stat(DefaultFile); errors.Is(err, fs.ErrNotExist) {
-			return nil, program.Misusef("%s: cannot be read: there is none here. Name a manifest with -f, or type `slimfaas init`, which writes one "+
-				"for the application of this folder", DefaultFile)
+			return nil, program.Misusef(
+				"%s: cannot be read: there is none here. Name a manifest with -f, or type `slimfaas init`, which writes one "+
+					"for the application of this folder", DefaultFile)
 		}
 	}
 	m, err := manifest.Read(files, vars)
@@ -146,7 +150,9 @@ func Read(files, envFiles, environ []string) (*manifest.Manifest, error) {
 		return nil, asUsageError(err)
 	}
 	for _, name := range shadowed {
-		m.Warnings = append(m.Warnings, manifest.Problem{Key: "--env-file", Text: name + " is set in the shell, too, and the shell's value counts"})
+		m.Warnings = append(m.Warnings, manifest.Problem{
+			Key: "--env-file", Text: name + " is set in the shell, too, and the shell's value counts",
+		})
 	}
 	return m, nil
 }
@@ -188,7 +194,8 @@ func (o *options) validate(c *cobra.Command) error {
 		return asUsageError(manifest.InvalidError(m.Broken))
 	}
 	k := m.Cluster
-	fmt.Fprintf(c.OutOrStdout(), "ok: %s with %d functions, %d processes, %d jobs; %d queue nodes, %d edges, %d scalers; entry http://127.0.0.1:%d; state %s\n",
+	fmt.Fprintf(c.OutOrStdout(), "ok: %s with %d functions, %d processes, %d jobs; "+
+		"%d queue nodes, %d edges, %d scalers; entry http://127.0.0.1:%d; state %s\n",
 		m.Name, len(m.Functions), len(m.Processes), len(m.Jobs), k.Nodes, k.Edges, k.Scalers, k.EntrypointPort, o.stateDir(m))
 	return nil
 }

@@ -90,7 +90,8 @@ func (o *options) findStatus(ctx context.Context) (wire.LocalStatus, error) {
 		if running := Running(ctx, workDir, o.environ); len(running) > 0 {
 			return running[0].Status, nil
 		}
-		return wire.LocalStatus{}, errors.New("no local stack runs here; start one with `slimfaas up`, name its manifest with -f, or its state directory with --state")
+		return wire.LocalStatus{}, errors.New("no local stack runs here; start one with `slimfaas up`, " +
+			"name its manifest with -f, or its state directory with --state")
 	}
 	m, err := o.readManifest()
 	if err != nil {

@@ -41,9 +41,11 @@ func (o *options) up(c *cobra.Command, m *manifest.Manifest) error {
 	// Use Notify, because children would inherit signal.Ignore.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 	return supervisor.Run(ctx, supervisor.Options{
-		Manifest: m, StateDir: o.stateDir(m), BinDir: bin, Environ: o.environ, NoRestart: o.noRestart, Clean: o.clean, SkipGrace: skipGrace,
+		Manifest: m, StateDir: o.stateDir(m), BinDir: bin, Environ: o.environ, NoRestart: o.noRestart, Clean: o.clean,
+		SkipGrace: skipGrace,
 		Ready: func(url string) {
-			fmt.Fprintf(c.OutOrStdout(), "ready %s\nopen that address in a browser, and see the functions live; Ctrl-C ends all\n", url)
+			fmt.Fprintf(c.OutOrStdout(),
+				"ready %s\nopen that address in a browser, and see the functions live; Ctrl-C ends all\n", url)
 		}, Log: log,
 	})
 }

@@ -30,7 +30,9 @@ type application struct {
 
 // alreadyWarned reports whether a notice repeats a warning that was printed at the start.
 func (a *application) alreadyWarned(notice string) bool {
-	return slices.ContainsFunc(a.manifest.Warnings, func(p manifest.Problem) bool { return strings.HasSuffix(notice, p.String()) })
+	return slices.ContainsFunc(a.manifest.Warnings, func(p manifest.Problem) bool {
+		return strings.HasSuffix(notice, p.String())
+	})
 }
 
 // totalGrace is the longest that the configured shutdowns can take if they run one after another.
@@ -102,7 +104,8 @@ func (o *options) applyNameFlag(a *application) error {
 		return nil
 	}
 	if len(a.manifest.Functions) != 1 {
-		return program.Misusef("--name is for one function, and here are %d: the manifest names them", len(a.manifest.Functions))
+		return program.Misusef("--name is for one function, and here are %d: the manifest names them",
+			len(a.manifest.Functions))
 	}
 	old := a.manifest.Functions[0].Name
 	parts := a.manifest.Parts()
@@ -113,7 +116,8 @@ func (o *options) applyNameFlag(a *application) error {
 
 // saveManifest writes the generated manifest to dir. It never overwrites a file.
 func saveManifest(dir string, a *application) error {
-	file, err := os.OpenFile(filepath.Join(dir, local.DefaultFile), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o644) //nolint:gosec // not secret
+	//nolint:gosec // not secret
+	file, err := os.OpenFile(filepath.Join(dir, local.DefaultFile), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o644)
 	if errors.Is(err, fs.ErrExist) {
 		return program.Misusef("%s is there already: remove it first", local.DefaultFile)
 	}

@@ -36,7 +36,8 @@ func (o *options) startDetached(c *cobra.Command, command []string, sessions reg
 	}
 	defer log.Close()
 	stopShowing := showLog(c.Context(), log.Name(), c.OutOrStdout())
-	child := exec.CommandContext(context.WithoutCancel(c.Context()), self, o.backgroundArgs(command)...) //nolint:gosec // this program
+	//nolint:gosec // this program
+	child := exec.CommandContext(context.WithoutCancel(c.Context()), self, o.backgroundArgs(command)...)
 	child.Env, child.Stdout, child.Stderr, child.SysProcAttr = o.environ, log, log, detachedProcAttr()
 	err = startAndAwaitReady(c.Context(), child, sessions)
 	stopShowing()

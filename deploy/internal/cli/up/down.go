@@ -62,7 +62,8 @@ func stopProjectSessions(ctx context.Context, sessions registry, projectDir stri
 	case stopped:
 		fmt.Fprintln(out, "stopped")
 	case len(others) > 0:
-		fmt.Fprintf(out, "nothing is running for this folder; these are running: %s\n", strings.Join(slices.Compact(others), ", "))
+		fmt.Fprintf(out, "nothing is running for this folder; these are running: %s\n",
+			strings.Join(slices.Compact(others), ", "))
 	default:
 		fmt.Fprintln(out, "nothing is running for this folder")
 	}

@@ -32,7 +32,8 @@ func TestLocateStack(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		m, err := manifest.ReadText(filepath.Join(projectDir, "m.yaml"), []byte("functions: {hello: {command: x}}\n"+c.text+"\n"), nil)
+		m, err := manifest.ReadText(filepath.Join(projectDir, "m.yaml"),
+			[]byte("functions: {hello: {command: x}}\n"+c.text+"\n"), nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -48,7 +49,8 @@ func TestLocateStack(t *testing.T) {
 		case "own":
 			want = statedir.Dedicated("/state/slimfaas", projectDir)
 		}
-		if p.stateDir != want || p.settings.Cluster.Nodes != c.nodes || len(p.settings.Functions) > 0 || len(m.Functions) != 1 {
+		if p.stateDir != want || p.settings.Cluster.Nodes != c.nodes || len(p.settings.Functions) > 0 ||
+			len(m.Functions) != 1 {
 			t.Errorf("%s: %s with %d nodes, want %s with %d", c.name, p.stateDir, p.settings.Cluster.Nodes, want, c.nodes)
 		}
 	}

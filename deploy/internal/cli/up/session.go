@@ -79,7 +79,8 @@ func (s *session) run(ctx context.Context) error {
 			return nil
 		case errors.Is(err, localapi.ErrJoinUnsupported):
 			return errForegroundStack
-		case errors.Is(err, localapi.ErrSupervisorUnavailable) && (unavailableSince.IsZero() || began.Sub(unavailableSince) < supervisorStartTimeout):
+		case errors.Is(err, localapi.ErrSupervisorUnavailable) &&
+			(unavailableSince.IsZero() || began.Sub(unavailableSince) < supervisorStartTimeout):
 			// The stack is stopping, because its last client has just left. Retry with a new one.
 			if unavailableSince.IsZero() {
 				unavailableSince = began
@@ -88,7 +89,8 @@ func (s *session) run(ctx context.Context) error {
 		case errors.As(err, &refused):
 			return err
 		case !crashedAt.IsZero() && time.Since(began) < stableAfter:
-			return fmt.Errorf("SlimFaas has ended again, and this ends, too: %s (its log: %s)", s.location.exitReason(), filepath.Join(s.location.stateDir, supervisorLog))
+			return fmt.Errorf("SlimFaas has ended again, and this ends, too: %s (its log: %s)",
+				s.location.exitReason(), filepath.Join(s.location.stateDir, supervisorLog))
 		default:
 			crashedAt = time.Now()
 			s.out.printf("SlimFaas has ended (%s), and is started again", s.location.exitReason())
@@ -150,7 +152,8 @@ func (s *session) printSummary() {
 	}
 	s.out.printf("dashboard: %s", cmp.Or(s.joined.Dashboard, s.joined.URL))
 	if s.supervisorIsOlder() {
-		s.out.printf("warning: this folder joined a stack of an earlier release, which lets other web sites call your applications " +
+		s.out.printf("warning: this folder joined a stack of an earlier release, " +
+			"which lets other web sites call your applications " +
 			"and may cut their shutdown short. To replace it, stop every `slimfaas up`, then start them again")
 	}
 	s.out.setNames(names)

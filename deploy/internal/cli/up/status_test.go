@@ -36,7 +36,8 @@ func TestStatusTrackerReportsEachChangeOnce(t *testing.T) {
 		{15, 1, replica(wire.LocalReady, ""), []string{"is awake"}},
 	} {
 		at := begin.Add(c.after * time.Second)
-		got := append(tracker.overdueMessages(at), tracker.update(&wire.LocalWorkload{Name: "shop", Wanted: c.wanted, Replicas: c.replicas}, at)...)
+		got := append(tracker.overdueMessages(at),
+			tracker.update(&wire.LocalWorkload{Name: "shop", Wanted: c.wanted, Replicas: c.replicas}, at)...)
 		if !slices.Equal(got, c.want) {
 			t.Errorf("after %d s: %q, want %q", c.after, got, c.want)
 		}

@@ -22,8 +22,9 @@ import (
 // arguments are the state directory and the stack's settings as JSON.
 func NewSupervisor(environ []string) *cobra.Command {
 	return &cobra.Command{
-		Use: SuperviseCommand + " STATE SETTINGS", Short: "Run SlimFaas for those who join it; `slimfaas up` starts this", Hidden: true,
-		Args: cli.ArgsBetween(2, 2, "`slimfaas up` starts this"),
+		Use: SuperviseCommand + " STATE SETTINGS", Short: "Run SlimFaas for those who join it; `slimfaas up` starts this",
+		Hidden: true,
+		Args:   cli.ArgsBetween(2, 2, "`slimfaas up` starts this"),
 		RunE: func(c *cobra.Command, args []string) error {
 			var m manifest.Manifest
 			if err := json.Unmarshal([]byte(args[1]), &m); err != nil {
@@ -36,8 +37,9 @@ func NewSupervisor(environ []string) *cobra.Command {
 			ctx, skipGrace, stop := supervisor.NotifyShutdown(syscall.SIGINT, syscall.SIGTERM)
 			defer stop()
 			return supervisor.Run(ctx, supervisor.Options{
-				Manifest: &m, StateDir: args[0], Environ: environ, AcceptClients: true, SkipGrace: skipGrace, Ready: func(string) {},
-				Log: slog.New(slog.NewTextHandler(c.ErrOrStderr(), nil)),
+				Manifest: &m, StateDir: args[0], Environ: environ, AcceptClients: true, SkipGrace: skipGrace,
+				Ready: func(string) {},
+				Log:   slog.New(slog.NewTextHandler(c.ErrOrStderr(), nil)),
 			})
 		},
 	}

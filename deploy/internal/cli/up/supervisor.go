@@ -65,7 +65,8 @@ func (p stackLocation) connectOrStart(ctx context.Context, environ []string) (*l
 		}
 		if !notify.Pause(ctx, pollInterval) {
 			stop()
-			return nil, fmt.Errorf("waiting for SlimFaas to start: %w (its log: %s)", ctx.Err(), filepath.Join(p.stateDir, supervisorLog))
+			return nil, fmt.Errorf("waiting for SlimFaas to start: %w (its log: %s)",
+				ctx.Err(), filepath.Join(p.stateDir, supervisorLog))
 		}
 	}
 }
@@ -87,7 +88,9 @@ func (p stackLocation) tryConnect(ctx context.Context) *localapi.Client {
 
 // startSupervisor starts a supervisor that is detached from the terminal. exited is closed when it exits.
 // stop terminates it, and is meant for a supervisor that no client has joined.
-func (p stackLocation) startSupervisor(ctx context.Context, environ []string) (exited <-chan struct{}, stop func(), err error) {
+func (p stackLocation) startSupervisor(
+	ctx context.Context, environ []string,
+) (exited <-chan struct{}, stop func(), err error) {
 	program, err := os.Executable()
 	if err != nil {
 		return nil, nil, fmt.Errorf("finding own executable: %w", err)
@@ -96,12 +99,14 @@ func (p stackLocation) startSupervisor(ctx context.Context, environ []string) (e
 	if err != nil {
 		return nil, nil, fmt.Errorf("encoding the settings of the stack: %w", err)
 	}
-	log, err := os.OpenFile(filepath.Join(p.stateDir, supervisorLog), os.O_CREATE|os.O_TRUNC|os.O_WRONLY|os.O_APPEND, 0o600)
+	log, err := os.OpenFile(filepath.Join(p.stateDir, supervisorLog),
+		os.O_CREATE|os.O_TRUNC|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
 		return nil, nil, fmt.Errorf("opening the supervisor's log: %w", err)
 	}
 	defer log.Close()
-	c := exec.CommandContext(context.WithoutCancel(ctx), program, SuperviseCommand, p.stateDir, string(settings)) //nolint:gosec // this program
+	//nolint:gosec // this program
+	c := exec.CommandContext(context.WithoutCancel(ctx), program, SuperviseCommand, p.stateDir, string(settings))
 	c.Env, c.Stdout, c.Stderr, c.SysProcAttr = environ, log, log, detachedProcAttr()
 	if err := c.Start(); err != nil {
 		return nil, nil, fmt.Errorf("starting SlimFaas: %w", err)
@@ -131,4 +136,5 @@ func (p stackLocation) exitReason() string {
 }
 
 // errForegroundStack means that the state directory belongs to a stack that does not accept clients.
-var errForegroundStack = errors.New("a `make run` or `slimfaas local up` of this folder runs: end it with Ctrl-C in its terminal, and then type `slimfaas up` again")
+var errForegroundStack = errors.New("a `make run` or `slimfaas local up` of this folder runs: " +
+	"end it with Ctrl-C in its terminal, and then type `slimfaas up` again")

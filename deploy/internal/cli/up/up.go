@@ -43,13 +43,15 @@ type options struct {
 func New(environ []string) *cobra.Command {
 	o := &options{environ: environ}
 	c := &cobra.Command{
-		Use: "up [-- COMMAND…]", Short: "Run the web application in this folder, and let it sleep when nobody calls it", Long: about, Example: examples,
+		Use: "up [-- COMMAND…]", Short: "Run the web application in this folder, and let it sleep when nobody calls it",
+		Long: about, Example: examples,
 		GroupID: cli.System, ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(c *cobra.Command, args []string) error { return o.run(c, args) },
 	}
 	flags := c.Flags()
 	flags.StringArrayVarP(&o.files, "file", "f", nil, "manifest (default slimfaas.local.yaml, where there is one)")
-	flags.StringArrayVar(&o.envFiles, "env-file", nil, "file of lines NAME=value for ${NAME} in the manifest; the environment counts more")
+	flags.StringArrayVar(&o.envFiles, "env-file", nil,
+		"file of lines NAME=value for ${NAME} in the manifest; the environment counts more")
 	flags.StringVar(&o.name, "name", "", "name of the function (default: that of the folder)")
 	flags.BoolVar(&o.save, "save", false, "write what was found to slimfaas.local.yaml, to be changed there")
 	flags.BoolVar(&o.watch, "watch", false, "restart functions and processes when their files change")
@@ -89,8 +91,9 @@ func (o *options) run(c *cobra.Command, args []string) error {
 		return err
 	}
 	s := &session{
-		app: a, location: p, projectDir: statedir.Canonical(a.manifest.Dir), environ: o.environ, watch: o.watch, detached: o.background,
-		out: newPrinter(c.OutOrStdout()), onReady: func() {},
+		app: a, location: p, projectDir: statedir.Canonical(a.manifest.Dir), environ: o.environ, watch: o.watch,
+		detached: o.background,
+		out:      newPrinter(c.OutOrStdout()), onReady: func() {},
 	}
 	record := sessionRecord{ProjectDir: s.projectDir, WorkingDir: statedir.Canonical(dir)}
 	if o.background {

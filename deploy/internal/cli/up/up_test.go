@@ -22,8 +22,10 @@ func TestSavedManifestReproducesDetectedApplication(t *testing.T) {
 			t.Fatal(err)
 		}
 		detected, loaded := first.manifest.Functions[0], next.manifest.Functions[0]
-		if loaded.Name != detected.Name || name != "" && loaded.Name != name || !slices.Equal(loaded.Command, detected.Command) {
-			t.Errorf("--name %q: %s ran %q, and now %s runs %q", name, detected.Name, detected.Command, loaded.Name, loaded.Command)
+		if loaded.Name != detected.Name || name != "" && loaded.Name != name ||
+			!slices.Equal(loaded.Command, detected.Command) {
+			t.Errorf("--name %q: %s ran %q, and now %s runs %q", name, detected.Name, detected.Command, loaded.Name,
+				loaded.Command)
 		}
 		if saveManifest(dir, first) == nil {
 			t.Error("an existing manifest was overwritten")

@@ -32,7 +32,10 @@ kind: CronJob
 metadata:
   name: nightly
   annotations: {SlimFaas/Job: "true", SlimFaas/Schedule: x}
-`, "1 1", []string{`9: shop: SlimFaas/ReplicasMin="many"`, "9: shop: warning: SlimFaas/ReplicaMin is not known", "17: nightly: warning: SlimFaas/Schedule is no annotation of a job"}},
+`, "1 1", []string{
+			`9: shop: SlimFaas/ReplicasMin="many"`, "9: shop: warning: SlimFaas/ReplicaMin is not known",
+			"17: nightly: warning: SlimFaas/Schedule is no annotation of a job",
+		}},
 		"a compose file": {`
 services:
   web:
@@ -47,14 +50,20 @@ services:
   db:
     image: postgres
     labels: {SlimFaas/DependsOn: x, other: y}
-`, "1 0", []string{"5: web: warning: SlimFaas/SubscribeStream is ignored", "14: db: warning: it has SlimFaas annotations and is no function: SlimFaas/Function: \"true\" is missing",
-			`7: one: warning: it has SlimFaas annotations and is no function: SlimFaas/Function="perhaps" is neither`, "is no function: slimfaas/function has to be written SlimFaas/Function",
-			"9: two: warning: slimfaas/function is not known", `three: warning: it has SlimFaas annotations and is no function: SlimFaas/Function is "no"`}},
+`, "1 0", []string{"5: web: warning: SlimFaas/SubscribeStream is ignored",
+			"14: db: warning: it has SlimFaas annotations and is no function: SlimFaas/Function: \"true\" is missing",
+			`7: one: warning: it has SlimFaas annotations and is no function: SlimFaas/Function="perhaps" is neither`,
+			"is no function: slimfaas/function has to be written SlimFaas/Function",
+			"9: two: warning: slimfaas/function is not known",
+			`three: warning: it has SlimFaas annotations and is no function: SlimFaas/Function is "no"`}},
 		"values of the chart": {`
 jobs: "false"
 edge: {replica: 5, replicas: two}
 global: {x: 1}
-`, "0 0", []string{"edge.replicas", `2: jobs: "false" is no value for it: expected true or false without quotes`, "edge.replica: warning: it is not known and is ignored; did you mean replicas?"}},
+`, "0 0", []string{
+			"edge.replicas", `2: jobs: "false" is no value for it: expected true or false without quotes`,
+			"edge.replica: warning: it is not known and is ignored; did you mean replicas?",
+		}},
 	} {
 		r, err := Read([]byte(c.text))
 		if err != nil || r.Kind != name || fmt.Sprint(r.Functions, r.Jobs) != c.counts {
@@ -80,13 +89,16 @@ global: {x: 1}
 	if _, err := Read([]byte("a: [")); err == nil {
 		t.Error("invalid YAML was accepted")
 	}
-	for text, want := range map[string]string{"a:\n\tb: 1\n": "line 2 is indented with a tab", "a: 1\nb: caf\xe9\n": "line 2 has letters that are not UTF-8"} {
+	for text, want := range map[string]string{
+		"a:\n\tb: 1\n": "line 2 is indented with a tab", "a: 1\nb: caf\xe9\n": "line 2 has letters that are not UTF-8",
+	} {
 		if _, err := Read([]byte(text)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v", text, err)
 		}
 	}
 	for _, text := range []string{"", "# nothing\n", "---\n"} {
-		if r, err := Read([]byte(text)); err != nil || len(r.Findings) != 1 || !strings.Contains(r.Findings[0].String(), "it is empty") {
+		if r, err := Read([]byte(text)); err != nil || len(r.Findings) != 1 ||
+			!strings.Contains(r.Findings[0].String(), "it is empty") {
 			t.Errorf("%q: %+v, %v", text, r, err)
 		}
 	}

@@ -64,7 +64,8 @@ func (r *Report) checkValues(n *yaml.Node) {
 				}
 			}
 			r.Findings = append(r.Findings, Finding{
-				Line: line, Name: strings.Join(cause.InstanceLocation, "."), IsError: true, Text: fmt.Sprintf("%q is no value for it: expected %s", at.Value, describeExpected(cause.InstanceLocation)),
+				Line: line, Name: strings.Join(cause.InstanceLocation, "."), IsError: true,
+				Text: fmt.Sprintf("%q is no value for it: expected %s", at.Value, describeExpected(cause.InstanceLocation)),
 			})
 		}
 	}
@@ -81,7 +82,8 @@ func (r *Report) warnUnknownKeys(n *yaml.Node, section string) {
 	for i := 0; n.Kind == yaml.MappingNode && i < len(n.Content); i += 2 {
 		if name := n.Content[i].Value; !slices.Contains(knownKeys[section], name) {
 			r.Findings = append(r.Findings, Finding{
-				Line: n.Content[i].Line, Name: strings.TrimPrefix(section+"."+name, "."), Text: "it is not known and is ignored" + didYouMean(name, knownKeys[section]),
+				Line: n.Content[i].Line, Name: strings.TrimPrefix(section+"."+name, "."),
+				Text: "it is not known and is ignored" + didYouMean(name, knownKeys[section]),
 			})
 		}
 	}

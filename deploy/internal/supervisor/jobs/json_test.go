@@ -22,7 +22,9 @@ func TestEventAndResultJSONIsStable(t *testing.T) {
 	if err := os.CopyFS(resultsDir, os.DirFS("testdata/ends")); err != nil {
 		t.Fatal(err)
 	}
-	o := Options{Namespace: "test", Host: host, ResultsDir: resultsDir, Environ: os.Environ(), Log: slog.New(slog.DiscardHandler)}
+	o := Options{
+		Namespace: "test", Host: host, ResultsDir: resultsDir, Environ: os.Environ(), Log: slog.New(slog.DiscardHandler),
+	}
 	r := New(o, []manifest.Job{{Name: "script", Command: []string{"sh", "-c", "echo no; exit 3"}, Dir: testDir}})
 	t.Cleanup(r.Stop)
 	watch := r.WatchRuns()

@@ -62,7 +62,9 @@ type run struct {
 
 // New returns a Runner for the jobs, with the stored results of earlier runs loaded.
 func New(o Options, jobs []manifest.Job) *Runner {
-	r := &Runner{opts: o, results: ledger.ResultDir(o.ResultsDir), jobs: map[string]manifest.Job{}, runs: map[string]*run{}}
+	r := &Runner{
+		opts: o, results: ledger.ResultDir(o.ResultsDir), jobs: map[string]manifest.Job{}, runs: map[string]*run{},
+	}
 	var published []wire.LocalJob
 	for _, j := range jobs {
 		r.jobs[j.Name] = j
@@ -97,8 +99,10 @@ func (r *Runner) StartRun(request wire.LocalRunStart) (wire.LocalRun, error) {
 		return r.ledger.Run(request.Name), nil
 	}
 	for _, variable := range j.Configuration.Fill(requested).Environments {
-		if variable.SecretRef != nil || variable.ConfigMapRef != nil || variable.FieldRef != nil || variable.ResourceFieldRef != nil {
-			return wire.LocalRun{}, fmt.Errorf("starting %s: %w: the variable %s refers to an object of Kubernetes", request.Name, localapi.ErrInvalid, variable.Name)
+		if variable.SecretRef != nil || variable.ConfigMapRef != nil || variable.FieldRef != nil ||
+			variable.ResourceFieldRef != nil {
+			return wire.LocalRun{}, fmt.Errorf("starting %s: %w: the variable %s refers to an object of Kubernetes",
+				request.Name, localapi.ErrInvalid, variable.Name)
 		}
 	}
 	rn := &run{name: request.Name, job: request.Job, requested: requested, stop: make(chan struct{})}
@@ -229,7 +233,8 @@ func (r *Runner) runAttempt(
 	})
 	process, err := r.opts.Host.Start(process.Spec{
 		Name: rn.name, Argv: slices.Concat(j.Command, rn.effective.Args), Dir: j.Dir,
-		Env: r.buildEnv(j, rn), TailBytes: wire.LocalRunOutput, Owner: notice.Job(j.Name), Grace: cmp.Or(j.ShutdownTimeout, defaultGrace),
+		Env: r.buildEnv(j, rn), TailBytes: wire.LocalRunOutput, Owner: notice.Job(j.Name),
+		Grace: cmp.Or(j.ShutdownTimeout, defaultGrace),
 	})
 	if err != nil {
 		return 127, err.Error(), "", false

@@ -38,7 +38,10 @@ func testMain(m *testing.M) int {
 			panic(err)
 		}
 	}
-	host, err = process.NewHost(process.Options{StateDir: testDir, PidDir: filepath.Join(testDir, "pids"), LogDir: filepath.Join(testDir, "logs"), Log: slog.New(slog.DiscardHandler)})
+	host, err = process.NewHost(process.Options{
+		StateDir: testDir, PidDir: filepath.Join(testDir, "pids"), LogDir: filepath.Join(testDir, "logs"),
+		Log: slog.New(slog.DiscardHandler),
+	})
 	if err != nil {
 		panic(err)
 	}
@@ -48,14 +51,19 @@ func testMain(m *testing.M) int {
 
 // startScriptRun starts a run of a shell script. The returned function waits until the run reaches a state,
 // or until an event of that type arrives.
-func startScriptRun(t *testing.T, name, script string, request job.Request) (*Runner, func(state string) wire.LocalRun) {
+func startScriptRun(
+	t *testing.T, name, script string, request job.Request,
+) (*Runner, func(state string) wire.LocalRun) {
 	t.Helper()
-	configuration, faults := job.Configuration{Visibility: job.Public, Environments: []job.Variable{{Name: "COLOUR", Value: "red"}}}.Complete()
+	configuration, faults := job.Configuration{
+		Visibility: job.Public, Environments: []job.Variable{{Name: "COLOUR", Value: "red"}},
+	}.Complete()
 	if len(faults) > 0 {
 		t.Fatal(faults)
 	}
 	r := New(Options{
-		Namespace: "test", Host: host, ResultsDir: t.TempDir(), Environ: os.Environ(), URL: "http://127.0.0.1:1", Log: slog.New(slog.DiscardHandler),
+		Namespace: "test", Host: host, ResultsDir: t.TempDir(), Environ: os.Environ(), URL: "http://127.0.0.1:1",
+		Log: slog.New(slog.DiscardHandler),
 	}, []manifest.Job{{
 		Name: "script", Command: []string{"sh", "-c", script, "sh"}, Dir: testDir, Configuration: configuration,
 		Environment: map[string]string{"COLOUR": "red"},
@@ -92,7 +100,9 @@ func startScriptRun(t *testing.T, name, script string, request job.Request) (*Ru
 	}
 }
 
-func newStartRequest(t *testing.T, configuration job.Configuration, name string, request job.Request) wire.LocalRunStart {
+func newStartRequest(
+	t *testing.T, configuration job.Configuration, name string, request job.Request,
+) wire.LocalRunStart {
 	t.Helper()
 	what, err := configuration.Run(request, job.Internal)
 	if err != nil {
@@ -110,7 +120,8 @@ func TestFinishedRunKeepsOutputUntilDropped(t *testing.T) {
 	r, waitForState := startScriptRun(t, "ends", `echo "$COLOUR $SIZE $SLIMFAAS_JOB_NAME $SLIMFAAS_JOB_RUN_NAME $*"`,
 		job.Request{Args: []string{"4 2", "x"}, Environments: []job.Variable{{Name: "SIZE", Value: "big"}}})
 	run := waitForState(wire.LocalRunSucceeded)
-	if run.Output != "red big script ends 4 2 x\n" || run.Attempts != 1 || run.EndedUnixMs < run.StartedUnixMs || run.StartedUnixMs == 0 {
+	if run.Output != "red big script ends 4 2 x\n" || run.Attempts != 1 || run.EndedUnixMs < run.StartedUnixMs ||
+		run.StartedUnixMs == 0 {
 		t.Errorf("%+v", run)
 	}
 	if err := r.DropRun("ends", 4); !errors.Is(err, localapi.ErrEpoch) {
@@ -154,7 +165,8 @@ func TestFailedRunIsRetriedUpToBackoffLimit(t *testing.T) {
 	if run := waitForState(wire.LocalRunRetrying); run.Attempts != 1 || run.ExitCode != 7 || run.EndedUnixMs != 0 {
 		t.Errorf("%+v", run)
 	}
-	if run := waitForState(wire.LocalRunFailed); run.Attempts != 2 || run.ExitCode != 7 || run.Output != "no\n" || run.Detail != "exit status 7" {
+	if run := waitForState(wire.LocalRunFailed); run.Attempts != 2 || run.ExitCode != 7 || run.Output != "no\n" ||
+		run.Detail != "exit status 7" {
 		t.Errorf("%+v", run)
 	}
 }
@@ -171,7 +183,9 @@ func TestRunFailsAfterItsDeadline(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			maxRetries := job.MaxBackoffLimit
-			_, waitForState := startScriptRun(t, name, script, job.Request{ActiveDeadlineSeconds: &second, BackoffLimit: &maxRetries})
+			_, waitForState := startScriptRun(t, name, script, job.Request{
+				ActiveDeadlineSeconds: &second, BackoffLimit: &maxRetries,
+			})
 			run := waitForState(wire.LocalRunFailed)
 			took := run.EndedUnixMs - run.StartedUnixMs
 			if !strings.HasPrefix(run.Detail, job.PastDeadline) || run.Output != "begun\n" || took < 900 || took > 9_000 {
@@ -189,7 +203,8 @@ func TestStartRunIsIdempotent(t *testing.T) {
 	r, waitForState := startScriptRun(t, "same", `exec sleep 600`, job.Request{BackoffLimit: &never})
 	waitForState(wire.LocalRunRunning)
 	configuration := r.jobs["script"].Configuration
-	if again, err := r.StartRun(newStartRequest(t, configuration, "same", job.Request{})); err != nil || again.State != wire.LocalRunRunning || again.Attempts != 1 {
+	if again, err := r.StartRun(newStartRequest(t, configuration, "same", job.Request{})); err != nil ||
+		again.State != wire.LocalRunRunning || again.Attempts != 1 {
 		t.Errorf("%+v, %v", again, err)
 	}
 	if err := r.DropRun("same", 5); err != nil {
@@ -229,9 +244,11 @@ func TestStartRunRejectsInvalidRequests(t *testing.T) {
 // repeated.
 func TestResultsSurviveRestart(t *testing.T) {
 	t.Parallel()
-	r, waitForState := startScriptRun(t, "over", `if [ "$1" = sleep ]; then exec sleep 600; fi; echo done; exit 3`, job.Request{BackoffLimit: new(int)})
+	r, waitForState := startScriptRun(t, "over", `if [ "$1" = sleep ]; then exec sleep 600; fi; echo done; exit 3`,
+		job.Request{BackoffLimit: new(int)})
 	waitForState(wire.LocalRunFailed)
-	if _, err := r.StartRun(newStartRequest(t, r.jobs["script"].Configuration, "interrupted", job.Request{Args: []string{"sleep"}})); err != nil {
+	if _, err := r.StartRun(newStartRequest(t, r.jobs["script"].Configuration, "interrupted",
+		job.Request{Args: []string{"sleep"}})); err != nil {
 		t.Fatal(err)
 	}
 	r.Stop()

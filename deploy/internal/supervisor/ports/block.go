@@ -64,7 +64,8 @@ func checkPrivateDir(dir string) error {
 		return fmt.Errorf("checking the port lock directory: %w", err)
 	}
 	if stat.Mode&unix.S_IFMT != unix.S_IFDIR || int(stat.Uid) != os.Getuid() || stat.Mode&0o022 != 0 {
-		return fmt.Errorf("%s says which ports are taken, so it has to be a directory of user %d to which nobody else can write; it is of user %d, "+
+		return fmt.Errorf("%s says which ports are taken, so it has to be a directory of user %d to which nobody else can "+
+			"write; it is of user %d, "+
 			"with mode %o: remove it, or set TMPDIR to a directory of your own", dir, os.Getuid(), stat.Uid, stat.Mode)
 	}
 	return nil

@@ -27,7 +27,9 @@ func TestHeldByIgnoresBuildDaemons(t *testing.T) {
 	}
 	socket, _ := BestOnPort(listener.Addr().(*net.TCPAddr).Port, all)
 
-	for mainClass, want := range map[string]bool{"com.example.Shop": true, "org.gradle.launcher.daemon.bootstrap.GradleDaemon": false} {
+	for mainClass, want := range map[string]bool{
+		"com.example.Shop": true, "org.gradle.launcher.daemon.bootstrap.GradleDaemon": false,
+	} {
 		cmd := exec.CommandContext(t.Context(), "sh", "-c", "echo started; read line", mainClass)
 		cmd.ExtraFiles = []*os.File{file}
 		stdin, _ := cmd.StdinPipe()

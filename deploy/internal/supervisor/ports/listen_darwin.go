@@ -87,18 +87,21 @@ func HeldBy(pids []int, sockets []Socket) (held []Socket) {
 
 // commandLine returns the arguments of a process, or "" if it has exited.
 func commandLine(pid int) string {
-	out, _ := exec.Command("ps", "-ww", "-o", "command=", "-p", strconv.Itoa(pid)).Output() //nolint:errcheck // see Listening
+	//nolint:errcheck // see Listening
+	out, _ := exec.Command("ps", "-ww", "-o", "command=", "-p", strconv.Itoa(pid)).Output()
 	return string(out)
 }
 
 // Owner returns the pid and name of a process that has the socket open.
 func Owner(socket Socket) (pid int, name string) {
-	out, _ := exec.Command("ps", "-o", "comm=", "-p", strconv.Itoa(socket.PID)).Output() //nolint:errcheck // the name is optional
+	//nolint:errcheck // the name is optional
+	out, _ := exec.Command("ps", "-o", "comm=", "-p", strconv.Itoa(socket.PID)).Output()
 	return socket.PID, strings.TrimSpace(string(out))
 }
 
 // HasConnections reports whether a local TCP port has an established connection.
 func HasConnections(port int) bool {
-	out, _ := exec.Command("lsof", "-nP", "-iTCP:"+strconv.Itoa(port), "-sTCP:ESTABLISHED", "-Fp").Output() //nolint:errcheck // fails if there is none
+	//nolint:errcheck // fails if there is none
+	out, _ := exec.Command("lsof", "-nP", "-iTCP:"+strconv.Itoa(port), "-sTCP:ESTABLISHED", "-Fp").Output()
 	return len(out) > 0
 }

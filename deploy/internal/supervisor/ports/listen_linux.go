@@ -93,7 +93,8 @@ func (d *diagConn) query(msgType uint16, flags uint16, payload []byte, handle fu
 	binary.NativeEndian.PutUint16(request[4:], msgType)
 	binary.NativeEndian.PutUint16(request[6:], unix.NLM_F_REQUEST|flags)
 	binary.NativeEndian.PutUint32(request[8:], d.seq)
-	if err := unix.Sendto(d.fd, append(request, payload...), 0, &unix.SockaddrNetlink{Family: unix.AF_NETLINK}); err != nil {
+	if err := unix.Sendto(d.fd, append(request, payload...), 0,
+		&unix.SockaddrNetlink{Family: unix.AF_NETLINK}); err != nil {
 		return fmt.Errorf("sending sock_diag request: %w", err)
 	}
 	for {
@@ -128,7 +129,8 @@ func (d *diagConn) query(msgType uint16, flags uint16, payload []byte, handle fu
 // parseSocket decodes an inet_diag_msg and its attributes.
 func parseSocket(m []byte) Socket {
 	s := Socket{
-		Port: int(binary.BigEndian.Uint16(m[4:])), UID: int(binary.NativeEndian.Uint32(m[64:])), ID: uint64(binary.NativeEndian.Uint32(m[68:])),
+		Port: int(binary.BigEndian.Uint16(m[4:])), UID: int(binary.NativeEndian.Uint32(m[64:])),
+		ID: uint64(binary.NativeEndian.Uint32(m[68:])),
 	}
 	if m[0] == unix.AF_INET {
 		s.IP = netip.AddrFrom4([4]byte(m[8:12]))

@@ -72,7 +72,9 @@ func BenchmarkOpen(b *testing.B) {
 }
 
 func BenchmarkListening(b *testing.B) {
-	for name, list := range map[string]func() ([]Socket, error){"netlink": listeningFromNetlink, "tables": listeningFromProc} {
+	for name, list := range map[string]func() ([]Socket, error){
+		"netlink": listeningFromNetlink, "tables": listeningFromProc,
+	} {
 		b.Run(name, func(b *testing.B) {
 			for b.Loop() {
 				if _, err := list(); err != nil {

@@ -71,7 +71,9 @@ func (b *Block) Choose(path string, requests []Request, avoid func(port int) boo
 			continue
 		}
 		if !isFree(w.Fixed) {
-			busy = append(busy, &BusyError{Port: w.Fixed, For: w.Process + " (" + w.Use + ")", Holder: DescribeListener(w.Fixed)})
+			busy = append(busy, &BusyError{
+				Port: w.Fixed, For: w.Process + " (" + w.Use + ")", Holder: DescribeListener(w.Fixed),
+			})
 		}
 		assign(w, w.Fixed)
 	}

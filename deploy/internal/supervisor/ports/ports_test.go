@@ -42,8 +42,10 @@ func TestRunningStacksGetDifferentBlocks(t *testing.T) {
 func TestReserveBlockRejectsUnsafeLockDir(t *testing.T) {
 	name := "slimfaas-ports-" + strconv.Itoa(os.Getuid())
 	for what, prepare := range map[string]func(dir string) error{
-		"a directory all can write to": func(dir string) error { return errors.Join(os.Mkdir(dir, 0o700), os.Chmod(dir, 0o777)) },
-		"a link to somewhere else":     func(dir string) error { return os.Symlink(t.TempDir(), dir) },
+		"a directory all can write to": func(dir string) error {
+			return errors.Join(os.Mkdir(dir, 0o700), os.Chmod(dir, 0o777))
+		},
+		"a link to somewhere else": func(dir string) error { return os.Symlink(t.TempDir(), dir) },
 	} {
 		t.Setenv("TMPDIR", t.TempDir())
 		dir := filepath.Join(os.TempDir(), name)
@@ -65,7 +67,9 @@ func TestReserveBlockRejectsUnsafeLockDir(t *testing.T) {
 func TestChooseKeepsPortsAcrossRestartsUnlessBusy(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "ports.json")
-	requests := []Request{{Process: "queue-0", Use: "raft"}, {Process: "queue-0", Use: "api"}, {Process: "edge-0", Use: "admin"}}
+	requests := []Request{
+		{Process: "queue-0", Use: "raft"}, {Process: "queue-0", Use: "api"}, {Process: "edge-0", Use: "admin"},
+	}
 	block := mustReserveBlock(t, path)
 	first, err := block.Choose(path, requests, avoidNone)
 	if err != nil {
@@ -120,7 +124,9 @@ func TestChooseSkipsAvoidedPorts(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "ports.json")
 	block := mustReserveBlock(t, path)
-	assigned, err := block.Choose(path, []Request{{Process: "a", Use: "x"}}, func(port int) bool { return port == block.first })
+	assigned, err := block.Choose(path, []Request{{Process: "a", Use: "x"}}, func(port int) bool {
+		return port == block.first
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

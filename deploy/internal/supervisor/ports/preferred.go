@@ -30,7 +30,9 @@ func legacyPort(w Request, previous Assignments) int {
 
 // keepLegacyPorts records the legacy port of each request that got a preferred port, or 0 if it has no usable
 // one.
-func keepLegacyPorts(requests []Request, assigned, previous Assignments, usable func(int) bool, assign func(Request, int)) {
+func keepLegacyPorts(
+	requests []Request, assigned, previous Assignments, usable func(int) bool, assign func(Request, int),
+) {
 	for _, w := range requests {
 		if w.Preferred > 0 && assigned[w.Process][w.Use] > 0 {
 			port := legacyPort(w, previous)

@@ -14,7 +14,9 @@ import (
 
 // popularPorts are default ports of common applications. They are allocated last, because a function that got
 // one would block an application that insists on it.
-var popularPorts = []int{3000, 3001, 4000, 4200, 5000, 5001, 5173, 5174, 5432, 5500, 5555, 5672, 8000, 8080, 8081, 8888, 9000}
+var popularPorts = []int{
+	3000, 3001, 4000, 4200, 5000, 5001, 5173, 5174, 5432, 5500, 5555, 5672, 8000, 8080, 8081, 8888, 9000,
+}
 
 // Range allocates ports to functions. It starts at a random port and cycles through the range, so that a port
 // is reused as late as possible. A client with the address of a stopped replica then gets a refused

@@ -138,7 +138,8 @@ func NewHost(o Options) (*Host, error) {
 		opts: o, devNull: null,
 		starts: make(chan startRequest), sweeps: notify.New(), sigchld: make(chan os.Signal, 1),
 		closing: make(chan struct{}), quit: make(chan struct{}),
-		running: map[int]*Process{}, liveMarks: map[string]bool{}, logs: map[string]*logFile{}, warnings: map[notice.Owner][]string{},
+		running: map[int]*Process{}, liveMarks: map[string]bool{}, logs: map[string]*logFile{},
+		warnings: map[notice.Owner][]string{},
 	}
 	signal.Notify(h.sigchld, unix.SIGCHLD)
 	h.workers.Go(h.forkLoop)

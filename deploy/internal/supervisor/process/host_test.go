@@ -72,7 +72,9 @@ func waitForExit(t *testing.T, p *Process) {
 
 func TestExitDescription(t *testing.T) {
 	t.Parallel()
-	for script, want := range map[string]string{"exit 0": "exit status 0", "exit 3": "exit status 3", "kill -9 $$": "killed by signal: killed"} {
+	for script, want := range map[string]string{
+		"exit 0": "exit status 0", "exit 3": "exit status 3", "kill -9 $$": "killed by signal: killed",
+	} {
 		p := startCommand(t, "ends-"+fmt.Sprint(len(script)), "sh", "-c", script)
 		waitForExit(t, p)
 		if p.ExitDescription() != want || p.Failed() != (want != "exit status 0") {
@@ -90,14 +92,16 @@ func TestProcessIgnoringSIGTERMIsKilledAfterGracePeriod(t *testing.T) {
 	waitForLog(t, p.Name, "set")
 	began := time.Now()
 	p.Stop(nil)
-	if took := time.Since(began); took < 200*time.Millisecond || took > 5*time.Second || p.ExitDescription() != "killed by signal: killed" {
+	if took := time.Since(began); took < 200*time.Millisecond || took > 5*time.Second ||
+		p.ExitDescription() != "killed by signal: killed" {
 		t.Errorf("%s after %v", p.ExitDescription(), took)
 	}
 }
 
 func TestSuspendedProcessHandlesSIGTERM(t *testing.T) {
 	t.Parallel()
-	p := startCommand(t, "paused", "sh", "-c", "trap 'exit 7' TERM; echo set; kill -STOP $$; while true; do sleep 0.01; done")
+	p := startCommand(t, "paused", "sh", "-c",
+		"trap 'exit 7' TERM; echo set; kill -STOP $$; while true; do sleep 0.01; done")
 	waitForLog(t, p.Name, "set")
 	p.Stop(nil)
 	if p.ExitDescription() != "exit status 7" {
@@ -110,7 +114,8 @@ func TestPidFileHoldsPidAndStartTime(t *testing.T) {
 	p := startCommand(t, "named", "sleep", "1000")
 	path := filepath.Join(testHost.opts.PidDir, p.Name+".pid")
 	pid, start, err := readPidFile(path)
-	if err != nil || pid != p.PID || start != p.StartTicks() || start == 0 || !isAlive(pid, start) || isAlive(pid, start+1) {
+	if err != nil || pid != p.PID || start != p.StartTicks() || start == 0 || !isAlive(pid, start) ||
+		isAlive(pid, start+1) {
 		t.Errorf("pid %d start %d, %v", pid, start, err)
 	}
 	p.Stop(nil)

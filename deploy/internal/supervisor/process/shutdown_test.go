@@ -50,7 +50,8 @@ func TestEveryProcessGetsTheGracePeriod(t *testing.T) {
 
 func TestSurvivorsOfACrashStopGracefully(t *testing.T) {
 	t.Parallel()
-	p, dir := startScript(t, "sh app.sh >out & until grep -qs set out; do sleep 0.01; done; exit 3", Spec{Grace: time.Minute})
+	p, dir := startScript(t, "sh app.sh >out & until grep -qs set out; do sleep 0.01; done; exit 3",
+		Spec{Grace: time.Minute})
 	waitForExit(t, p)
 	if _, err := os.Stat(filepath.Join(dir, "saved")); err != nil || p.ExitCode() != 3 {
 		t.Errorf("exit code %d; the SIGTERM handler's file: %v", p.ExitCode(), err)
@@ -86,7 +87,8 @@ func TestSIGKILLAfterTheGracePeriodIsReported(t *testing.T) {
 			t.Errorf("%s (pid %d) is still running", e.name, pid)
 		}
 	}
-	if !strings.Contains(p.killReport, "300ms after SIGTERM") || !strings.Contains(p.killReport, "shutdown.timeoutSeconds") {
+	if !strings.Contains(p.killReport, "300ms after SIGTERM") ||
+		!strings.Contains(p.killReport, "shutdown.timeoutSeconds") {
 		t.Errorf("the report is %q", p.killReport)
 	}
 	waitForLog(t, notice.LogName, notice.Format(notice.Function(p.Name), p.killReport))

@@ -32,7 +32,8 @@ func readProcess(pid int) (procInfo, error) {
 func procInfoOf(k *unix.KinfoProc) procInfo {
 	began := k.Proc.P_starttime
 	return procInfo{
-		pid: int(k.Proc.P_pid), parent: int(k.Eproc.Ppid), group: int(k.Eproc.Pgid), name: unix.ByteSliceToString(k.Proc.P_comm[:]),
+		pid: int(k.Proc.P_pid), parent: int(k.Eproc.Ppid), group: int(k.Eproc.Pgid),
+		name:  unix.ByteSliceToString(k.Proc.P_comm[:]),
 		start: uint64(began.Sec)*1_000_000 + uint64(began.Usec), zombie: k.Proc.P_stat == statusZombie,
 	}
 }

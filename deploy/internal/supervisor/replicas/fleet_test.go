@@ -51,7 +51,10 @@ func testMain(m *testing.M) int {
 			panic(err)
 		}
 	}
-	host, err = process.NewHost(process.Options{StateDir: testDir, PidDir: filepath.Join(testDir, "pids"), LogDir: filepath.Join(testDir, "logs"), Log: slog.New(slog.DiscardHandler)})
+	host, err = process.NewHost(process.Options{
+		StateDir: testDir, PidDir: filepath.Join(testDir, "pids"), LogDir: filepath.Join(testDir, "logs"),
+		Log: slog.New(slog.DiscardHandler),
+	})
 	if err != nil {
 		panic(err)
 	}
@@ -83,7 +86,10 @@ func newFixture(t *testing.T, configure func(*manifest.Function, *Options)) *fle
 		Spec:   function.Specification{ReplicasAtStart: 2, ProbeEarly: true},
 	}
 	f.Shutdown.Timeout = 5 * time.Second
-	o := Options{Namespace: "test", Host: host, Ports: testPorts, Environ: os.Environ(), URL: "http://127.0.0.1:1", Log: slog.New(slog.DiscardHandler)}
+	o := Options{
+		Namespace: "test", Host: host, Ports: testPorts, Environ: os.Environ(), URL: "http://127.0.0.1:1",
+		Log: slog.New(slog.DiscardHandler),
+	}
 	if configure != nil {
 		configure(&f, &o)
 	}
@@ -146,7 +152,9 @@ func exactlyReady(indexes ...string) func(wire.LocalWorkload) bool {
 func (b *fleetFixture) scale(n int, epoch uint64, victims ...string) {
 	b.t.Helper()
 	_, workloads := b.fleet.Status()
-	scaled, err := b.fleet.Scale(wire.LocalScale{Function: b.name, Replicas: n, Epoch: epoch, IfRevision: workloads[0].Revision, Victims: victims})
+	scaled, err := b.fleet.Scale(wire.LocalScale{
+		Function: b.name, Replicas: n, Epoch: epoch, IfRevision: workloads[0].Revision, Victims: victims,
+	})
 	if err != nil || scaled.Wanted != n {
 		b.t.Fatalf("scaling to %d: %+v, %v", n, scaled, err)
 	}
@@ -212,7 +220,8 @@ func TestWakeScalesOnlyFromZero(t *testing.T) {
 	}
 	b.waitFor("ready", exactlyReady("0", "1"))
 	b.scale(0, 1)
-	if _, err := b.fleet.Wake(wire.LocalWake{Function: b.name, IfRevision: first.Revision}); !errors.Is(err, localapi.ErrConflict) {
+	if _, err := b.fleet.Wake(wire.LocalWake{Function: b.name, IfRevision: first.Revision}); !errors.Is(err,
+		localapi.ErrConflict) {
 		t.Errorf("waking under an old revision: %v, want a conflict", err)
 	}
 	if _, err := b.fleet.Wake(wire.LocalWake{Function: "nobody"}); !errors.Is(err, localapi.ErrUnknown) {
@@ -231,13 +240,23 @@ func TestScaleRejectsStaleEpochAndRevision(t *testing.T) {
 		scale wire.LocalScale
 		want  error
 	}{
-		{"epoch below", wire.LocalScale{Function: b.name, Replicas: 0, Epoch: 6, IfRevision: now.Revision}, localapi.ErrEpoch},
-		{"revision before", wire.LocalScale{Function: b.name, Replicas: 0, Epoch: 7, IfRevision: now.Revision - 1}, localapi.ErrConflict},
+		{"epoch below", wire.LocalScale{
+			Function: b.name, Replicas: 0, Epoch: 6, IfRevision: now.Revision,
+		}, localapi.ErrEpoch},
+		{"revision before", wire.LocalScale{
+			Function: b.name, Replicas: 0, Epoch: 7, IfRevision: now.Revision - 1,
+		}, localapi.ErrConflict},
 		{"revision missing", wire.LocalScale{Function: b.name, Replicas: 0, Epoch: 7}, localapi.ErrConflict},
-		{"negative", wire.LocalScale{Function: b.name, Replicas: -1, Epoch: 7, IfRevision: now.Revision}, localapi.ErrInvalid},
+		{"negative", wire.LocalScale{
+			Function: b.name, Replicas: -1, Epoch: 7, IfRevision: now.Revision,
+		}, localapi.ErrInvalid},
 		{"unknown", wire.LocalScale{Function: "nobody", Replicas: 1, Epoch: 7}, localapi.ErrUnknown},
-		{"epoch above, revision before", wire.LocalScale{Function: b.name, Replicas: 0, Epoch: 9, IfRevision: 1}, localapi.ErrConflict},
-		{"epoch below the refused one", wire.LocalScale{Function: b.name, Replicas: 0, Epoch: 8, IfRevision: now.Revision}, localapi.ErrEpoch},
+		{"epoch above, revision before", wire.LocalScale{
+			Function: b.name, Replicas: 0, Epoch: 9, IfRevision: 1,
+		}, localapi.ErrConflict},
+		{"epoch below the refused one", wire.LocalScale{
+			Function: b.name, Replicas: 0, Epoch: 8, IfRevision: now.Revision,
+		}, localapi.ErrEpoch},
 	} {
 		scaled, err := b.fleet.Scale(c.scale)
 		if !errors.Is(err, c.want) {
@@ -272,7 +291,8 @@ func TestAddressIsNotPublishedBeforeReplicaListens(t *testing.T) {
 	if first := b.seen[2].Replicas[0]; first.Port != 0 {
 		t.Errorf("the first event of a replica already has an address: %+v", first)
 	}
-	if r := b.state.Replicas[0]; r.Port == 0 || r.Host != "127.0.0.1" || r.Health == nil || r.Health.Path != "/health" || !r.WasReady {
+	if r := b.state.Replicas[0]; r.Port == 0 || r.Host != "127.0.0.1" || r.Health == nil || r.Health.Path != "/health" ||
+		!r.WasReady {
 		t.Errorf("it is ready as %+v", r)
 	}
 }
@@ -282,7 +302,9 @@ func TestAddressIsPublishedWhenFirstProbeFailsOrIsSlow(t *testing.T) {
 	t.Parallel()
 	for name, path := range map[string]string{"responds with 503": "/status/503", "responds slowly": "/slow?ms=300"} {
 		b := newFixture(t, func(f *manifest.Function, _ *Options) { f.Spec.ReplicasMin, f.Health.Path = 1, path })
-		b.waitFor(name+": an address", func(w wire.LocalWorkload) bool { return len(w.Replicas) == 1 && w.Replicas[0].Port != 0 })
+		b.waitFor(name+": an address", func(w wire.LocalWorkload) bool {
+			return len(w.Replicas) == 1 && w.Replicas[0].Port != 0
+		})
 		if r := b.state.Replicas[0]; r.State != wire.LocalStarting || r.Health == nil || r.Health.Path != path {
 			t.Errorf("%s: published as %+v", name, r)
 		}
@@ -351,7 +373,9 @@ func TestPythonIsUnbufferedByDefault(t *testing.T) {
 
 func TestStartFailureIsReportedAndRetried(t *testing.T) {
 	t.Parallel()
-	b := newFixture(t, func(f *manifest.Function, _ *Options) { f.Spec.ReplicasMin, f.Command = 1, []string{"./nothing-here"} })
+	b := newFixture(t, func(f *manifest.Function, _ *Options) {
+		f.Spec.ReplicasMin, f.Command = 1, []string{"./nothing-here"}
+	})
 	b.waitFor("the second crash", func(w wire.LocalWorkload) bool {
 		return len(w.Replicas) == 1 && strings.Contains(w.Replicas[0].Detail, "crash 2")
 	})
@@ -368,7 +392,8 @@ func TestAReplicaThatNeverGetsReadyIsReplaced(t *testing.T) {
 	b.waitFor("given up", func(w wire.LocalWorkload) bool {
 		return len(w.Replicas) == 1 && strings.Contains(w.Replicas[0].Detail, "not ready for 300ms")
 	})
-	if detail := b.state.Replicas[0].Detail; !strings.Contains(detail, "start timed out") || !strings.Contains(detail, "startupTimeoutSeconds") {
+	if detail := b.state.Replicas[0].Detail; !strings.Contains(detail, "start timed out") ||
+		!strings.Contains(detail, "startupTimeoutSeconds") {
 		t.Errorf("the reason does not name the timeout and its setting: %q", detail)
 	}
 }
@@ -387,7 +412,9 @@ func TestGrandchildrenDieWithTheirReplica(t *testing.T) {
 	}
 	b.scale(0, 1)
 	b.waitFor("gone", func(w wire.LocalWorkload) bool { return len(w.Replicas) == 0 })
-	testkit.Eventually(t, 5*time.Second, "the grandchildren have exited", func() bool { return countSleeps(mark[8:]) == 0 })
+	testkit.Eventually(t, 5*time.Second, "the grandchildren have exited", func() bool {
+		return countSleeps(mark[8:]) == 0
+	})
 }
 
 // countSleeps counts the sleep processes whose argument ends with mark. It cannot run ps, because the host
@@ -419,7 +446,8 @@ func TestTheShutdownHookIsPostedBeforeTheSignal(t *testing.T) {
 		log, _ = os.ReadFile(filepath.Join(testDir, "logs", name+".log"))
 		return strings.Contains(string(log), "told to end")
 	})
-	if hook := strings.Index(string(log), "asked by the shutdown hook"); hook < 0 || hook > strings.Index(string(log), "told to end") {
+	if hook := strings.Index(string(log), "asked by the shutdown hook"); hook < 0 ||
+		hook > strings.Index(string(log), "told to end") {
 		t.Errorf("want the hook, then the signal; the log is\n%s", log)
 	}
 }
@@ -431,9 +459,12 @@ func TestADebugURLGivesOneReplicaThatIsNeverScaled(t *testing.T) {
 	url := fmt.Sprintf("http://127.0.0.1:%d", b.state.Replicas[0].Port)
 	d := newFixture(t, func(f *manifest.Function, _ *Options) { f.Name, f.DebugURL, f.Command = f.Name+"d", url, nil })
 	d.waitFor("the virtual replica ready", func(w wire.LocalWorkload) bool {
-		return w.Fixed && w.Wanted == 1 && len(w.Replicas) == 1 && w.Replicas[0].State == wire.LocalReady && w.Replicas[0].Name == d.name+"-debug"
+		return w.Fixed && w.Wanted == 1 && len(w.Replicas) == 1 && w.Replicas[0].State == wire.LocalReady &&
+			w.Replicas[0].Name == d.name+"-debug"
 	})
-	if _, err := d.fleet.Scale(wire.LocalScale{Function: d.name, Replicas: 0, Epoch: 1, IfRevision: d.state.Revision}); !errors.Is(err, localapi.ErrInvalid) {
+	if _, err := d.fleet.Scale(wire.LocalScale{
+		Function: d.name, Replicas: 0, Epoch: 1, IfRevision: d.state.Revision,
+	}); !errors.Is(err, localapi.ErrInvalid) {
 		t.Errorf("scaling it: %v", err)
 	}
 	b.scale(0, 1)
@@ -466,7 +497,8 @@ func TestProxySocketIsAcceptedUnlessAnotherFunctionOwnsIt(t *testing.T) {
 	startNonListening := func() (*fleetFixture, string) { // also returns the assigned port
 		file := filepath.Join(t.TempDir(), "port")
 		b := newFixture(t, func(f *manifest.Function, _ *Options) {
-			f.Spec.ReplicasMin, f.Command = 1, []string{"sh", "-c", "echo $PORT >" + file + ".new; mv " + file + ".new " + file + "; exec sleep 1000"}
+			f.Spec.ReplicasMin = 1
+			f.Command = []string{"sh", "-c", "echo $PORT >" + file + ".new; mv " + file + ".new " + file + "; exec sleep 1000"}
 			f.Health = function.Health{Period: 100 * time.Millisecond, Timeout: time.Second, StartupTimeout: time.Minute}
 		})
 		var port []byte
@@ -491,7 +523,9 @@ func TestProxySocketIsAcceptedUnlessAnotherFunctionOwnsIt(t *testing.T) {
 		t.Errorf("it is called at %+v, and listens on %s", at, port)
 	}
 	proxied.waitFor("ready through the proxy socket", exactlyReady("0"))
-	displaced.waitFor("the reason", func(w wire.LocalWorkload) bool { return len(w.Replicas) == 1 && w.Replicas[0].Detail != "" })
+	displaced.waitFor("the reason", func(w wire.LocalWorkload) bool {
+		return len(w.Replicas) == 1 && w.Replicas[0].Detail != ""
+	})
 	if r := displaced.state.Replicas[0]; r.Port != 0 || r.State != wire.LocalStarting {
 		t.Errorf("another function is called in its place: %+v", r)
 	}

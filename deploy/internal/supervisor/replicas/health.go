@@ -130,7 +130,8 @@ func (h *healthState) describeProblem(now time.Time, err error) string {
 		return ""
 	case probe.IsNotFound(err):
 		return err.Error() + ": name a path that answers in health.path"
-	case h.conf.Path != "" && (errors.Is(err, probe.ErrNotHTTP) || errors.Is(err, probe.ErrClosed) || errors.Is(err, context.DeadlineExceeded)):
+	case h.conf.Path != "" &&
+		(errors.Is(err, probe.ErrNotHTTP) || errors.Is(err, probe.ErrClosed) || errors.Is(err, context.DeadlineExceeded)):
 		return err.Error() + "; if this is not an HTTP/1 server, set health: {tcp: true}"
 	}
 	return err.Error()

@@ -130,7 +130,8 @@ func TestMissingGuessedPathFallsBackToTCP(t *testing.T) {
 		}
 		probes := 0
 		for n := 1; n < 100 && probes == 0; n++ {
-			if h.fallBackToTCP(begin.Add(5*time.Second+time.Duration(n)*100*time.Millisecond), &probe.StatusError{Code: c.status}) {
+			if h.fallBackToTCP(begin.Add(5*time.Second+time.Duration(n)*100*time.Millisecond),
+				&probe.StatusError{Code: c.status}) {
 				probes = n
 			}
 		}

@@ -58,7 +58,8 @@ func (e *listenerTracker) scan(maxAge time.Duration, port int, scanAll bool) (ow
 	var unchecked []ports.Socket
 	for _, s := range all {
 		other := e.foreign[s.ID]
-		if !e.own[s.ID] && (port == 0 || port == s.Port) && (other == nil || other.checks < maxOwnerChecks || scanAll && !other.scannedAll) {
+		if !e.own[s.ID] && (port == 0 || port == s.Port) &&
+			(other == nil || other.checks < maxOwnerChecks || scanAll && !other.scannedAll) {
 			unchecked = append(unchecked, s)
 		}
 	}

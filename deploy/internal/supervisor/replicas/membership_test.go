@@ -29,7 +29,9 @@ func TestRemoveDrainsFunctionAndFreesItsName(t *testing.T) {
 	if _, err := b.fleet.Wake(wire.LocalWake{Function: b.name}); err != nil {
 		t.Fatal(err)
 	}
-	b.waitFor("ready", func(w wire.LocalWorkload) bool { return len(w.Replicas) > 0 && w.Replicas[0].State == wire.LocalReady })
+	b.waitFor("ready", func(w wire.LocalWorkload) bool {
+		return len(w.Replicas) > 0 && w.Replicas[0].State == wire.LocalReady
+	})
 	url := fmt.Sprintf("http://127.0.0.1:%d/slow?ms=1000", b.state.Replicas[0].Port)
 	callDone, called := make(chan error, 1), make(chan struct{})
 	go func() {
@@ -43,7 +45,9 @@ func TestRemoveDrainsFunctionAndFreesItsName(t *testing.T) {
 	}()
 	<-called
 	b.fleet.Remove([]string{b.name}, func() {
-		testkit.Eventually(t, 10*time.Second, "the call has come", func() bool { return b.fleet.hasConnections(b.fleet.leaving) })
+		testkit.Eventually(t, 10*time.Second, "the call has come", func() bool {
+			return b.fleet.hasConnections(b.fleet.leaving)
+		})
 		if _, workloads := b.fleet.Status(); len(workloads) != 2 {
 			t.Errorf("while a function leaves, the status has %d functions", len(workloads))
 		}

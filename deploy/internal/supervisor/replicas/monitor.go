@@ -137,7 +137,8 @@ func (m *monitor) run() monitorResult {
 
 // readyWithoutProbe reports whether a listening socket is enough to consider the process ready.
 func (m *monitor) readyWithoutProbe(now time.Time) bool {
-	return m.health.conf.None || m.listeners != nil && m.candidate.Port == 0 && m.health.dueCheck(now).Path == "" && m.health.conf.Port == 0 && !m.needsHold()
+	return m.health.conf.None || m.listeners != nil && m.candidate.Port == 0 && m.health.dueCheck(now).Path == "" &&
+		m.health.conf.Port == 0 && !m.needsHold()
 }
 
 // locate returns the address to probe, and adopts it unless it is only a candidate. It returns
@@ -148,7 +149,12 @@ func (m *monitor) locate(now time.Time) (host string, port int, err error) {
 		return m.host, m.port, nil
 	}
 	pause := m.health.listenPollInterval(now)
-	if m.port == 0 && !m.health.periodicOnly && now.Before(m.nextFullScan) && !slices.ContainsFunc([]int{m.selector.expectedPort(), m.selector.previous}, func(port int) bool { return port != 0 && ports.MayBeListening(port) }) {
+	if m.port == 0 && !m.health.periodicOnly && now.Before(m.nextFullScan) &&
+		!slices.ContainsFunc([]int{m.selector.expectedPort(), m.selector.previous}, func(
+			port int,
+		) bool {
+			return port != 0 && ports.MayBeListening(port)
+		}) {
 		return "", 0, errNotListening
 	}
 	m.nextFullScan = now.Add(pollsPerFullScan * pause)
@@ -257,7 +263,10 @@ func (m *monitor) handleResult(now time.Time, err error) (pause time.Duration, t
 	case h.recordResult(now, err):
 		m.publishReadiness(err)
 	case pathMissing: // one prober is enough, so withhold the check from edges
-		m.fleet.updateReplica(m.workload, m.replica, func(published *wire.LocalReplica) { m.fillAddress(published); published.Health = nil })
+		m.fleet.updateReplica(m.workload, m.replica, func(published *wire.LocalReplica) {
+			m.fillAddress(published)
+			published.Health = nil
+		})
 	default:
 		m.publishAddress()
 		m.reportStartProblem(now, err)
@@ -367,7 +376,8 @@ func (m *monitor) diagnoseNoPort(now time.Time) string {
 	if t.port != 0 {
 		m.diagnosis = t.String()
 	} else if m.selector.declared != 0 && len(open) > 0 {
-		m.diagnosis = fmt.Sprintf("it listens on %s, and not on %d, which %s names: write where it listens, or leave that out",
+		m.diagnosis = fmt.Sprintf(
+			"it listens on %s, and not on %d, which %s names: write where it listens, or leave that out",
 			strings.Join(open, " and "), m.selector.declared, function.AnnotationPort)
 	}
 	return m.diagnosis

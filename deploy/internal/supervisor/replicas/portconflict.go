@@ -16,7 +16,8 @@ import (
 // These patterns match the output of a program whose port is taken. Some programs report the error. Others,
 // such as Express 5, claim to listen and then exit.
 var (
-	portInUsePattern       = regexp.MustCompile(`(?i)EADDRINUSE|address (is )?already in use|port\b.{0,40}\b(in use|taken|occupied)|connection in use`)
+	portInUsePattern = regexp.MustCompile(
+		`(?i)EADDRINUSE|address (is )?already in use|port\b.{0,40}\b(in use|taken|occupied)|connection in use`)
 	claimsListeningPattern = regexp.MustCompile(`(?i)\b(listening|running|started|serving|ready)\b`)
 	// Lines about a debugger are ignored, because callers do not need its port.
 	debuggerLinePattern = regexp.MustCompile(`(?im)^.*\b(inspector|debugger)\b.*$`)
@@ -62,7 +63,8 @@ type portConflict struct {
 
 func (conflict portConflict) String() string {
 	if conflict.sibling {
-		return fmt.Sprintf("only one replica can run, for each of them wants port %d, which %s has: let the application listen on the port in PORT", conflict.port, conflict.holder)
+		return fmt.Sprintf("only one replica can run, for each of them wants port %d, which %s has: "+
+			"let the application listen on the port in PORT", conflict.port, conflict.holder)
 	}
 	return fmt.Sprintf("port %d is taken by %s", conflict.port, conflict.holder)
 }

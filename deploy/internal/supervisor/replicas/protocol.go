@@ -68,7 +68,8 @@ func (g protocolGuess) isSuspect() bool { return g.notHTTP || !g.closedSince.IsZ
 // forwarders are prefixes of the names of programs that listen on behalf of a container or another machine.
 // Rootless engines start them as descendants of the function's process.
 var forwarders = []string{
-	"com.docker.", "conmon", "docker-proxy", "gvproxy", "kubectl", "passt", "pasta", "podman", "rootlesskit", "rootlessport",
+	"com.docker.", "conmon", "docker-proxy", "gvproxy", "kubectl", "passt", "pasta", "podman", "rootlesskit",
+	"rootlessport",
 	"slirp4netns", "vpnkit",
 }
 
@@ -109,7 +110,8 @@ func isForwarder(program string) bool {
 // needsHold reports whether the function's open port, which sufficed at an earlier start, is a port forwarder's
 // and therefore says nothing about the function yet.
 func (m *monitor) needsHold() bool {
-	return m.workload.fn.Guessed && !m.health.guessed && !m.health.wasReady && m.listeners != nil && m.port != 0 && !m.servesDirectly(m.port)
+	return m.workload.fn.Guessed && !m.health.guessed && !m.health.wasReady && m.listeners != nil && m.port != 0 &&
+		!m.servesDirectly(m.port)
 }
 
 // newProbe returns the probe that is due for an address. The probe may run in another goroutine.
@@ -153,7 +155,8 @@ func (m *monitor) acceptOtherProtocol() bool {
 	if h.confirmed && m.port != m.selector.expectedPort() && m.port != m.fleet.opts.Discovery.get(&m.workload.fn).Port {
 		return false // an HTTP server that opens another port first, such as a debugger's
 	}
-	m.fleet.opts.Log.Info("function does not speak HTTP/1; it is ready when its port is open", "fn", m.workload.fn.Name, "port", m.port)
+	m.fleet.opts.Log.Info("function does not speak HTTP/1; it is ready when its port is open",
+		"fn", m.workload.fn.Name, "port", m.port)
 	h.conf, h.guessed = tcpCheck(h.conf), false
 	m.selector.noHTTPProbe = true
 	if m.port != m.selector.expectedPort() {

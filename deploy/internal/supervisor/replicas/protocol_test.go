@@ -128,7 +128,9 @@ func startGuessed(t *testing.T, command []string, configure func(*manifest.Funct
 }
 
 // startTestServer runs testServer and returns a function that counts its HTTP requests.
-func startTestServer(t *testing.T, configure func(*manifest.Function), listeners ...string) (*fleetFixture, func() int) {
+func startTestServer(
+	t *testing.T, configure func(*manifest.Function), listeners ...string,
+) (*fleetFixture, func() int) {
 	t.Helper()
 	log := filepath.Join(t.TempDir(), "requests")
 	b := startGuessed(t, append([]string{"python3", "-c", testServer, log}, listeners...), configure)
@@ -314,6 +316,8 @@ func TestRootlessEnginesAreForwarders(t *testing.T) {
 	if err := os.Symlink(string(python), forwarder); err != nil {
 		t.Fatal(err)
 	}
-	b := startGuessed(t, []string{"sh", "-c", `"$@"; exit`, "sh", forwarder, "-c", testServer, filepath.Join(dir, "log"), "0:close"}, nil)
+	b := startGuessed(t, []string{
+		"sh", "-c", `"$@"; exit`, "sh", forwarder, "-c", testServer, filepath.Join(dir, "log"), "0:close",
+	}, nil)
 	b.awaitDetail("health: {tcp: true}")
 }

@@ -116,7 +116,8 @@ func (f *Fleet) runProcess(w *workload, r *replica) processOutcome {
 	m := f.newMonitor(w, r, p.Started)
 	m.listeners, m.exited = listeners, p.Done()
 	m.selector = portSelector{
-		assigned: port, declared: w.fn.Spec.Port, previous: f.opts.Discovery.get(&w.fn).Port, healthPort: m.health.conf.Port, noHTTPProbe: m.health.conf.None || m.health.conf.Path == "" && !m.health.guessed,
+		assigned: port, declared: w.fn.Spec.Port, previous: f.opts.Discovery.get(&w.fn).Port,
+		healthPort: m.health.conf.Port, noHTTPProbe: m.health.conf.None || m.health.conf.Path == "" && !m.health.guessed,
 	}
 	switch m.run() {
 	case stopRequested:
@@ -249,9 +250,14 @@ func (f *Fleet) processSpec(fn manifest.Function, r *replica, port int) process.
 	own, warnings := fn.LoadEnvironment(slices.Concat(inherits, []string{"PORT=" + number, "SLIMFAAS_URL=" + f.opts.URL}))
 	f.opts.Host.NotifyChanged(notice.Function(fn.Name), warnings)
 	env := mergeEnv(inherits,
-		map[string]string{"ASPNETCORE_URLS": "http://" + net.JoinHostPort(loopback.String(), number), "SLIMFAAS_URL": f.opts.URL},
+		map[string]string{
+			"ASPNETCORE_URLS": "http://" + net.JoinHostPort(loopback.String(), number), "SLIMFAAS_URL": f.opts.URL,
+		},
 		expandAll(own, port, r.index),
-		map[string]string{"PORT": number, "SLIMFAAS_PORT": number, "SLIMFAAS_REPLICA_INDEX": strconv.Itoa(r.index), "SLIMFAAS_FUNCTION": fn.Name},
+		map[string]string{
+			"PORT": number, "SLIMFAAS_PORT": number, "SLIMFAAS_REPLICA_INDEX": strconv.Itoa(r.index),
+			"SLIMFAAS_FUNCTION": fn.Name,
+		},
 	)
 	return process.Spec{
 		Name: r.name, Argv: argv, Dir: manifest.Expand(fn.Dir, port, r.index), Env: env, TailBytes: outputTailBytes,

@@ -18,7 +18,8 @@ var embedded embed.FS
 
 // contentSecurityPolicy restricts the dashboard to its own scripts, styles and edge. It also forbids turning
 // strings into scripts, and showing the dashboard in a frame.
-const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self'; worker-src 'self'; " +
+const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; " +
+	"img-src 'self'; worker-src 'self'; " +
 	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'"
 
 type file struct {

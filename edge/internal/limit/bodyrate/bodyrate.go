@@ -11,7 +11,8 @@ const MinBytesPerSecond = 512
 // bytes so far. It is the earlier of two times: idleTimeout from now, and when the average rate would fall
 // below the minimum.
 func Deadline(start, now time.Time, bytesRead int64, idleTimeout time.Duration) time.Time {
-	idleDeadline, rateDeadline := now.Add(idleTimeout), start.Add(idleTimeout+time.Duration(bytesRead/MinBytesPerSecond)*time.Second)
+	idleDeadline := now.Add(idleTimeout)
+	rateDeadline := start.Add(idleTimeout + time.Duration(bytesRead/MinBytesPerSecond)*time.Second)
 	if rateDeadline.Before(idleDeadline) {
 		return rateDeadline
 	}

@@ -17,7 +17,8 @@ func TestPoolLimitsEachCallerToItsShare(t *testing.T) {
 	if sameNetwork := CallerOf("", netip.MustParseAddr("2001:db8::2")); sameNetwork != external {
 		t.Error("addresses in one /64 count as different callers")
 	}
-	if CallerOf("ci", netip.MustParseAddr("2001:db8::1")) == external || CallerOf("", netip.MustParseAddr("10.0.0.1")) == CallerOf("", netip.MustParseAddr("10.0.0.2")) {
+	if CallerOf("ci", netip.MustParseAddr("2001:db8::1")) == external ||
+		CallerOf("", netip.MustParseAddr("10.0.0.1")) == CallerOf("", netip.MustParseAddr("10.0.0.2")) {
 		t.Error("different callers compare equal")
 	}
 	for range 5 {
@@ -29,7 +30,8 @@ func TestPoolLimitsEachCallerToItsShare(t *testing.T) {
 		t.Errorf("Take beyond the caller's share: %v", err)
 	}
 	_ = p.Take(external, 1)
-	if got := logs.String(); strings.Count(got, "\n") != 1 || !strings.Contains(got, "EDGE_TRUSTED_PROXIES") || !strings.Contains(got, "2001:db8::/64") {
+	if got := logs.String(); strings.Count(got, "\n") != 1 || !strings.Contains(got, "EDGE_TRUSTED_PROXIES") ||
+		!strings.Contains(got, "2001:db8::/64") {
 		t.Errorf("the log says %q", got)
 	}
 	if err := p.Take(CallerOf("ci", netip.Addr{}), 3); err != nil {

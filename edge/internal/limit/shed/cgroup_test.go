@@ -22,12 +22,16 @@ func TestCgroupCPULimitIsLowestInHierarchy(t *testing.T) {
 		files map[string]string
 		want  float64
 	}{
-		"docker run --cpus 1": {map[string]string{"proc/self/cgroup": "0::/\n", "sys/fs/cgroup/cpu.max": "100000 100000\n"}, 1},
+		"docker run --cpus 1": {map[string]string{
+			"proc/self/cgroup": "0::/\n", "sys/fs/cgroup/cpu.max": "100000 100000\n",
+		}, 1},
 		"a pod's container": {map[string]string{
 			"proc/self/cgroup": "0::/kubepods/pod1/c1\n", "sys/fs/cgroup/kubepods/pod1/cpu.max": "50000 100000\n",
 			"sys/fs/cgroup/kubepods/pod1/c1/cpu.max": "max 100000\n",
 		}, 0.5},
-		"no limit":  {map[string]string{"proc/self/cgroup": "0::/user.slice\n", "sys/fs/cgroup/user.slice/cpu.max": "max 100000\n"}, math.Inf(1)},
+		"no limit": {map[string]string{
+			"proc/self/cgroup": "0::/user.slice\n", "sys/fs/cgroup/user.slice/cpu.max": "max 100000\n",
+		}, math.Inf(1)},
 		"cgroup v1": {map[string]string{"proc/self/cgroup": "4:cpu,cpuacct:/docker/x\n"}, math.Inf(1)},
 		"not Linux": {nil, math.Inf(1)},
 	} {

@@ -135,14 +135,17 @@ func normalizeResponses(raw []byte) (all []string) {
 		body, err := io.ReadAll(response.Body)
 		response.Header.Del("Date")
 		all = append(all, fmt.Sprintf("%s %v length %d %v close %v: %q %v %v",
-			response.Status, response.Header, response.ContentLength, response.TransferEncoding, response.Close, body, response.Trailer, err))
+			response.Status, response.Header, response.ContentLength, response.TransferEncoding, response.Close, body,
+			response.Trailer, err))
 	}
 }
 
 // observe executes a plan, and returns the responses that the caller read and the requests that the replica
 // received. With a long idleTimeout it also waits for stragglers on a busy machine, because the edge responds
 // to an incomplete request before the replica has seen it.
-func (e *edge) observe(t testing.TB, function *recorder, plan sendPlan, idleTimeout time.Duration) (responses, backend []string) {
+func (e *edge) observe(
+	t testing.TB, function *recorder, plan sendPlan, idleTimeout time.Duration,
+) (responses, backend []string) {
 	t.Helper()
 	settle := idleTimeout / 5
 	if idleTimeout < time.Second {
@@ -236,7 +239,8 @@ func FuzzFastPathMatchesNetHTTP(f *testing.F) {
 				// HTTP/2 frames have no fixed order, and always come from net/http
 				responsesFast, responsesSlow = nil, nil
 				// An invalid stream is reset at once, but its request may already have been forwarded.
-				requestsFast, requestsSlow = slices.DeleteFunc(requestsFast, hasIncompleteBody), slices.DeleteFunc(requestsSlow, hasIncompleteBody)
+				requestsFast, requestsSlow = slices.DeleteFunc(requestsFast, hasIncompleteBody), slices.DeleteFunc(requestsSlow,
+					hasIncompleteBody)
 			}
 			if slices.Equal(responsesFast, responsesSlow) && slices.Equal(requestsFast, requestsSlow) {
 				return
@@ -246,7 +250,8 @@ func FuzzFastPathMatchesNetHTTP(f *testing.F) {
 					"the caller reads\n%s\nand without the fast path\n%s\n"+
 					"the function sees\n%s\nand without the fast path\n%s",
 					raw, plan.splitAt, end, late, warm,
-					strings.Join(responsesFast, "\n"), strings.Join(responsesSlow, "\n"), strings.Join(requestsFast, "\n"), strings.Join(requestsSlow, "\n"))
+					strings.Join(responsesFast, "\n"), strings.Join(responsesSlow, "\n"), strings.Join(requestsFast, "\n"),
+					strings.Join(requestsSlow, "\n"))
 			}
 		}
 	})

@@ -65,8 +65,10 @@ func TestRequestInBodyIsNotSmuggled(t *testing.T) {
 	backend := newRecorder(t)
 	e := newEdge(t, true, backend.address)
 	inner := get("/smuggled")
-	e.sendAll(t, fmt.Sprintf("POST /function/app/a HTTP/1.1\r\nHost: e\r\nContent-Length: %d\r\n\r\n%s", len(inner), inner), get("/b"))
-	if all := backend.takeRequests(); len(all) != 2 || !strings.Contains(all[0], "POST /a ") || !strings.Contains(all[1], "GET /b ") {
+	e.sendAll(t, fmt.Sprintf("POST /function/app/a HTTP/1.1\r\nHost: e\r\nContent-Length: %d\r\n\r\n%s",
+		len(inner), inner), get("/b"))
+	if all := backend.takeRequests(); len(all) != 2 || !strings.Contains(all[0], "POST /a ") ||
+		!strings.Contains(all[1], "GET /b ") {
 		t.Errorf("the function has seen %q", all)
 	}
 }
@@ -75,7 +77,10 @@ func TestFastPathProtectsEverySpellingOfPrivatePath(t *testing.T) {
 	t.Parallel()
 	backend := newRecorder(t)
 	e := newEdge(t, true, backend.address)
-	for _, path := range []string{"/private", "/Private/x", "//private", "/%70rivate", "/a/../private", "/a/%2e%2e/private", "/./private", "/%2Fprivate", "/private?a", "/private;a"} {
+	for _, path := range []string{
+		"/private", "/Private/x", "//private", "/%70rivate", "/a/../private", "/a/%2e%2e/private", "/./private",
+		"/%2Fprivate", "/private?a", "/private;a",
+	} {
 		if got := e.sendAll(t, get("/public"), get(path)); !slices.Equal(got, []string{"200 ok", "404"}) {
 			t.Errorf("%s: %q", path, got)
 		}
@@ -148,7 +153,9 @@ func TestFastPathDiscardsLeftoversOfInvalidResponse(t *testing.T) {
 	t.Parallel()
 	backend := newRecorder(t)
 	e := newEdge(t, true, backend.address)
-	for path, want := range map[string]string{"/too-long": "200 hi", "/broken": "an incomplete response", "/nonsense": "502"} {
+	for path, want := range map[string]string{
+		"/too-long": "200 hi", "/broken": "an incomplete response", "/nonsense": "502",
+	} {
 		for range 5 {
 			if got := e.sendAll(t, get("/x"), get(path)); got[1] != want {
 				t.Errorf("%s: %q, want %s", path, got, want)

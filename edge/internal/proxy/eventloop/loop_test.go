@@ -120,7 +120,8 @@ func TestCallsAreCountedAndLogged(t *testing.T) {
 	}
 	all, failed := f.Calls.Totals()
 	if all-before != 50 || failed != 50 || e.Loops.CompletedCalls() == made || e.Loads.Open() != 0 {
-		t.Errorf("%d calls, %d failed, %d in the loop, %d open", all-before, failed, e.Loops.CompletedCalls()-made, e.Loads.Open())
+		t.Errorf("%d calls, %d failed, %d in the loop, %d open",
+			all-before, failed, e.Loops.CompletedCalls()-made, e.Loads.Open())
 	}
 	n := log.count("path=/function/app/fails status=500 bytes=4 ")
 	if n != 50 || log.count("caller=127.0.0.2 fn=app") < 50 {
@@ -221,7 +222,9 @@ func TestSlowResponseIsStreamed(t *testing.T) {
 
 func TestCallTimesOut(t *testing.T) {
 	t.Parallel()
-	e, l := startInLoop(t, edgetest.Config{}, startScriptedReplica(t, func(c net.Conn, _ *http.Request) { _, _ = io.Copy(io.Discard, c) }))
+	e, l := startInLoop(t, edgetest.Config{}, startScriptedReplica(t, func(c net.Conn, _ *http.Request) {
+		_, _ = io.Copy(io.Discard, c)
+	}))
 	var spec function.Specification
 	spec.Configuration.DefaultSync.HttpTimeout = 1
 	e.setFunction("app", spec)
@@ -339,7 +342,9 @@ func TestConnectionLimitsApplyToDetachedConnections(t *testing.T) {
 
 func TestIdleDetachedConnectionIsClosed(t *testing.T) {
 	t.Parallel()
-	e, l := startInLoop(t, edgetest.Config{ConfigureServer: func(o *serve.Options) { o.IdleTimeout = 2 * time.Second }}, newRecorder(t).address)
+	e, l := startInLoop(t, edgetest.Config{ConfigureServer: func(o *serve.Options) {
+		o.IdleTimeout = 2 * time.Second
+	}}, newRecorder(t).address)
 	if _, err := l.in.ReadByte(); err != io.EOF {
 		t.Errorf("an idle caller reads %v", err)
 	}
@@ -415,7 +420,9 @@ func TestBusyLoopStartsAnotherLoop(t *testing.T) {
 	wait := e.startCallers(t, 8, &responded)
 	testkit.Eventually(t, 30*time.Second, "another loop starts", func() bool { return e.Loops.Started() > 1 })
 	made := e.Loops.CompletedCalls()
-	testkit.Eventually(t, 30*time.Second, "the loops make calls", func() bool { return e.Loops.CompletedCalls() > made+500 })
+	testkit.Eventually(t, 30*time.Second, "the loops make calls", func() bool {
+		return e.Loops.CompletedCalls() > made+500
+	})
 	if open, _ := e.Server.Conns(); open != 9 {
 		t.Errorf("%d connections are open, want 9", open)
 	}
@@ -440,7 +447,8 @@ func TestLoopAndGoroutinesShareUpstreamConnection(t *testing.T) {
 	began := time.Now()
 	e, l := startInLoop(t, edgetest.Config{}, s.Listener.Addr().String())
 	for range 20 {
-		if ordinary, looped := e.dial(t, 2).roundTrip(get("/x")), l.roundTrip(get("/x")); ordinary.status+looped.status != 400 {
+		if ordinary, looped := e.dial(t, 2).roundTrip(get("/x")),
+			l.roundTrip(get("/x")); ordinary.status+looped.status != 400 {
 			t.Fatalf("%+v, %+v", ordinary, looped)
 		}
 	}

@@ -60,7 +60,8 @@ func (r *recorder) serve(c net.Conn) {
 		if response == "" {
 			return
 		}
-		if _, err := io.WriteString(c, strings.TrimPrefix(response, "close ")); err != nil || strings.HasPrefix(response, "close ") {
+		if _, err := io.WriteString(c, strings.TrimPrefix(response, "close ")); err != nil ||
+			strings.HasPrefix(response, "close ") {
 			return
 		}
 	}
@@ -149,10 +150,12 @@ func init() {
 		"/switched":    "close HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: x\r\n\r\n",
 		"/continue":    "HTTP/1.1 100 Continue\r\n\r\n" + ok + "Content-Length: 2\r\n\r\nhi",
 		"/hints":       "HTTP/1.1 103 Early Hints\r\nLink: </a>\r\n\r\n" + ok + "Content-Length: 2\r\n\r\nhi",
-		"/odd":         "HTTP/1.1 299 Fine\r\nx-a:  1 \r\nX-A: 2\r\nX_B: 3\r\nX C: 4\r\nSet-Cookie: a=1\r\nSet-Cookie: b=2\r\nDate: today\r\nContent-Length: 0\r\n\r\n",
-		"/large":       ok + "Content-Length: 9000\r\n\r\n" + strings.Repeat("large ", 1500),
-		"/redirect":    "HTTP/1.1 302 Found\r\nLocation: /there\r\nContent-Length: 0\r\n\r\n",
-		"/ours":        ok + "SlimFaas-Element-Id: 1\r\nAlt-Svc: h3\r\nKeep-Alive: 1\r\nAccess-Control-Allow-Origin: x\r\nContent-Length: 0\r\n\r\n",
+		"/odd": "HTTP/1.1 299 Fine\r\nx-a:  1 \r\nX-A: 2\r\nX_B: 3\r\nX C: 4\r\nSet-Cookie: a=1\r\n" +
+			"Set-Cookie: b=2\r\nDate: today\r\nContent-Length: 0\r\n\r\n",
+		"/large":    ok + "Content-Length: 9000\r\n\r\n" + strings.Repeat("large ", 1500),
+		"/redirect": "HTTP/1.1 302 Found\r\nLocation: /there\r\nContent-Length: 0\r\n\r\n",
+		"/ours": ok + "SlimFaas-Element-Id: 1\r\nAlt-Svc: h3\r\nKeep-Alive: 1\r\nAccess-Control-Allow-Origin: x\r\n" +
+			"Content-Length: 0\r\n\r\n",
 	} {
 		cannedResponses[path] = response
 	}

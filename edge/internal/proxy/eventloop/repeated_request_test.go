@@ -296,7 +296,9 @@ func TestRepeatedRequestSeesRevokedKey(t *testing.T) {
 	t.Parallel()
 	keys, file := loadKeys(t)
 	runInBackground(t, keys.Run)
-	e := startEdge(t, edgetest.Config{FastPath: true, ConfigureAPI: func(o *httpapi.Options) { o.Keys = keys }}, newRecorder(t).address)
+	e := startEdge(t, edgetest.Config{FastPath: true, ConfigureAPI: func(o *httpapi.Options) {
+		o.Keys = keys
+	}}, newRecorder(t).address)
 	e.setFunction("app", function.Specification{RequireKey: true})
 	request := strings.Replace(get("/x"), "\r\n\r\n", "\r\nAuthorization: Bearer "+partnerKey+"\r\n\r\n", 1)
 	client := e.dial(t, 2)
@@ -317,7 +319,9 @@ func TestRepeatedRequestSeesRevokedKey(t *testing.T) {
 func TestRepeatedRequestIsShedAndCountedOnce(t *testing.T) {
 	t.Parallel()
 	shedder := shed.New(shed.Rule{High: 0, Low: -1, Interval: 100 * time.Millisecond}, func(bool, float64) {})
-	e := startEdge(t, edgetest.Config{FastPath: true, ConfigureAPI: func(o *httpapi.Options) { o.Shed = shedder }}, newRecorder(t).address)
+	e := startEdge(t, edgetest.Config{FastPath: true, ConfigureAPI: func(o *httpapi.Options) {
+		o.Shed = shedder
+	}}, newRecorder(t).address)
 	client := e.dial(t, 2)
 	e.warmUp(client, get("/x"))
 	runInBackground(t, shedder.Run)

@@ -21,11 +21,14 @@ func forwardedFields(r header.Request) string {
 func TestFieldsKeepsForwardedHeadersOnlyFromTrustedProxy(t *testing.T) {
 	t.Parallel()
 	incoming := header.Header{
-		"Accept": {"a", "b"}, "Connection": {"keep-alive, X-Hop"}, "X-Hop": {"1"}, "Keep-Alive": {"5"}, "Http2-Settings": {"AAAA"}, "Upgrade": {"x"},
-		"Slimfaas-Try-Number": {"7"}, "X-Slimfaas-Job": {"j"}, "Slimfaas_element_id": {"forged"}, "X_slimfaas_job": {"forged"},
+		"Accept": {"a", "b"}, "Connection": {"keep-alive, X-Hop"}, "X-Hop": {"1"}, "Keep-Alive": {"5"},
+		"Http2-Settings": {"AAAA"}, "Upgrade": {"x"},
+		"Slimfaas-Try-Number": {"7"}, "X-Slimfaas-Job": {"j"}, "Slimfaas_element_id": {"forged"},
+		"X_slimfaas_job":  {"forged"},
 		"X-Forwarded-For": {"10.0.0.1", "10.0.0.2"}, "X_forwarded_for": {"127.0.0.1"}, "X-Forwarded-Host": {"shop.example"},
 		"X-Forwarded-Proto": {"https"}, "X-Forwarded-Prefix": {"/shop/"}, "Forwarded": {"for=10.0.0.1"},
-		"X-Forwarded-Port": {"666"}, "X-Forwarded-Ssl": {"on"}, "X-Real-Ip": {"10.0.0.1"}, "X_real_ip": {"10.0.0.1"}, "X-Really": {"1"}, "My_field": {"1"},
+		"X-Forwarded-Port": {"666"}, "X-Forwarded-Ssl": {"on"}, "X-Real-Ip": {"10.0.0.1"}, "X_real_ip": {"10.0.0.1"},
+		"X-Really": {"1"}, "My_field": {"1"},
 	}
 	request := header.Request{Header: incoming, Host: "edge:80", Peer: "203.0.113.9", Prefix: "/function/f"}
 	if got, want := forwardedFields(request), `Accept: a
@@ -104,8 +107,11 @@ func TestUpstreamHostAndPath(t *testing.T) {
 func TestFilterUpgrades(t *testing.T) {
 	t.Parallel()
 	for offered, want := range map[string]string{
-		"websocket": "websocket", "h2c": "", "websocket, h2c": "websocket", "H2C,WebSocket": "WebSocket", "TLS/1.0, HTTP/2.0": "",
-		"SPDY/3.1": "SPDY/3.1", "tcp": "tcp", "tailscale-control-protocol": "tailscale-control-protocol", "": "", " , ": "", "HTTP/1.1|websocket": "websocket",
+		"websocket": "websocket", "h2c": "", "websocket, h2c": "websocket", "H2C,WebSocket": "WebSocket",
+		"TLS/1.0, HTTP/2.0": "",
+		"SPDY/3.1":          "SPDY/3.1", "tcp": "tcp", "tailscale-control-protocol": "tailscale-control-protocol",
+		"": "", " , ": "",
+		"HTTP/1.1|websocket": "websocket",
 	} {
 		if got := strings.Join(header.FilterUpgrades(strings.Split(offered, "|")), ","); got != want {
 			t.Errorf("%q: forwarded %q, want %q", offered, got, want)
@@ -153,14 +159,19 @@ func TestRewriteLocationsAndCookies(t *testing.T) {
 			t.Errorf("%s: Refresh became %s", c.name, got)
 		}
 	}
-	cookies := []string{"a=1; Path=/; HttpOnly", "b=2; path=/admin", "c=3", "d=4; Path=/function/f/x", "path=/", "__Host-e=5; Secure; Path=/"}
+	cookies := []string{
+		"a=1; Path=/; HttpOnly", "b=2; path=/admin", "c=3", "d=4; Path=/function/f/x", "path=/", "__Host-e=5; Secure; Path=/",
+	}
 	answer := header.Header{"Set-Cookie": cookies}
 	prefixed.Rewrite(answer)
 	if !slices.Equal(answer["Set-Cookie"], cookies) {
 		t.Errorf("cookies were changed: %q", answer["Set-Cookie"])
 	}
 	fixPaths.Rewrite(answer)
-	if want := []string{"a=1; Path=/function/f; HttpOnly", "b=2; Path=/function/f/admin", "c=3", "d=4; Path=/function/f/x", "path=/", "__Host-e=5; Secure; Path=/"}; !slices.Equal(answer["Set-Cookie"], want) {
+	if want := []string{
+		"a=1; Path=/function/f; HttpOnly", "b=2; Path=/function/f/admin", "c=3", "d=4; Path=/function/f/x",
+		"path=/", "__Host-e=5; Secure; Path=/",
+	}; !slices.Equal(answer["Set-Cookie"], want) {
 		t.Errorf("fixed cookies are %q", answer["Set-Cookie"])
 	}
 }
@@ -171,7 +182,8 @@ func TestOriginWideFieldsAreRemovedOnSharedOrigin(t *testing.T) {
 	for shared, wantFields := range map[bool]int{true: 1, false: 7} {
 		answer := header.Header{
 			"Service-Worker-Allowed": {"/"}, "Clear-Site-Data": {"*"}, "Strict-Transport-Security": {"max-age=1"}, "X": {"1"},
-			"Alt-Svc": {`h2=":8443"`}, "Nel": {`{"report_to":"all","max_age":1}`}, "Report-To": {`{"group":"all","endpoints":[{"url":"https://x"}]}`},
+			"Alt-Svc": {`h2=":8443"`}, "Nel": {`{"report_to":"all","max_age":1}`},
+			"Report-To": {`{"group":"all","endpoints":[{"url":"https://x"}]}`},
 		}
 		place := header.LocationRewriter{SharedOrigin: shared}
 		place.Rewrite(answer)
@@ -186,9 +198,11 @@ func TestResolveCORSKeepsOneSource(t *testing.T) {
 	const origin, credentials, expose = "Access-Control-Allow-Origin", "Access-Control-Allow-Credentials", "Access-Control-Expose-Headers"
 	for name, c := range map[string]struct{ resp, edge, want header.Header }{
 		"the function": {
-			header.Header{origin: {"https://a"}, credentials: {"true"}}, header.Header{origin: {"*"}, expose: {"x"}}, header.Header{origin: {"https://a"}, credentials: {"true"}},
+			header.Header{origin: {"https://a"}, credentials: {"true"}}, header.Header{origin: {"*"}, expose: {"x"}},
+			header.Header{origin: {"https://a"}, credentials: {"true"}},
 		},
-		"the edge":       {header.Header{credentials: {"true"}, "X": {"1"}}, header.Header{origin: {"*"}}, header.Header{origin: {"*"}, "X": {"1"}}},
+		"the edge": {header.Header{credentials: {"true"}, "X": {"1"}}, header.Header{origin: {"*"}},
+			header.Header{origin: {"*"}, "X": {"1"}}},
 		"nobody allowed": {header.Header{credentials: {"true"}}, header.Header{}, header.Header{credentials: {"true"}}},
 	} {
 		header.ResolveCORS(c.resp, c.edge)

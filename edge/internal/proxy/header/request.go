@@ -49,7 +49,8 @@ func (r *Request) ShouldForward(name string) bool {
 }
 
 func (r *Request) shouldForward(name string, connection []string) bool {
-	return !IsHopByHop(name) && !IsReserved(name) && !isSetByEdge(name) && (r.Proxied || !IsProxyOnly(name)) && !ContainsToken(connection, name)
+	return !IsHopByHop(name) && !IsReserved(name) && !isSetByEdge(name) && (r.Proxied || !IsProxyOnly(name)) &&
+		!ContainsToken(connection, name)
 }
 
 // yieldForwardedFields yields the X-Forwarded-* and Forwarded fields. Incoming values are kept only if they
@@ -176,7 +177,8 @@ func IsHopByHop(name string) bool {
 // with underscores.
 func isSetByEdge(name string) bool {
 	switch name {
-	case "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Forwarded-Prefix", "Forwarded", "Content-Length", "Host":
+	case "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Forwarded-Prefix", "Forwarded",
+		"Content-Length", "Host":
 		return true
 	}
 	return strings.IndexByte(name, '_') >= 0 && IsProxyOnly(name)
@@ -185,7 +187,8 @@ func isSetByEdge(name string) bool {
 // IsProxyOnly reports whether a field describes the original client, such as X-Forwarded-Port,
 // X-Forwarded-Ssl or X-Real-IP. Frameworks trust these fields, so only a trusted proxy may send them.
 func IsProxyOnly(name string) bool {
-	return hasFieldPrefix(name, "x-forwarded-") || name == "Forwarded" || len(name) == len("x-real-ip") && hasFieldPrefix(name, "x-real-ip")
+	return hasFieldPrefix(name, "x-forwarded-") || name == "Forwarded" ||
+		len(name) == len("x-real-ip") && hasFieldPrefix(name, "x-real-ip")
 }
 
 // ContainsToken reports whether any of the comma-separated lists contains name, ignoring case.

@@ -131,7 +131,8 @@ func (p *LocationRewriter) rewriteCookie(cookie string) string {
 		name, path, _ := strings.Cut(attribute, "=")
 		path = strings.TrimSpace(path)
 		prefix := p.ProxyPrefix + p.Prefix
-		if !strings.EqualFold(strings.TrimSpace(name), "path") || !strings.HasPrefix(path, "/") || hasPathPrefix(path, prefix) {
+		if !strings.EqualFold(strings.TrimSpace(name), "path") || !strings.HasPrefix(path, "/") ||
+			hasPathPrefix(path, prefix) {
 			continue
 		}
 		// Drop the trailing slash so that the cookie also matches /function/NAME itself.

@@ -58,7 +58,8 @@ func TestFullBacklogIsRedialed(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	start := time.Now()
-	if _, err := openWithRedial(ctx, pool, Peer{Address: listener.Addr().String()}, ReuseAny); !errors.Is(err, context.Canceled) || time.Since(start) > RedialTimeout/2 {
+	if _, err := openWithRedial(ctx, pool, Peer{Address: listener.Addr().String()}, ReuseAny); !errors.Is(err,
+		context.Canceled) || time.Since(start) > RedialTimeout/2 {
 		t.Errorf("cancelled: %v after %v", err, time.Since(start))
 	}
 }

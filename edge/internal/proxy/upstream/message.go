@@ -232,7 +232,8 @@ func (c *Conn) readFinalResponse(on1xx func(*http.Response)) (*http.Response, er
 		case resp.StatusCode == http.StatusSwitchingProtocols && c.upgrade == "":
 			return nil, fmt.Errorf("reading the answer: 101 to a request that asked for no upgrade: %w", ErrInvalidResponse)
 		case resp.StatusCode == http.StatusSwitchingProtocols && !wasOffered(c.upgrade, resp.Header.Get("Upgrade")):
-			return nil, fmt.Errorf("reading the answer: a switch to %q where %q was asked for: %w", resp.Header.Get("Upgrade"), c.upgrade, ErrInvalidResponse)
+			return nil, fmt.Errorf("reading the answer: a switch to %q where %q was asked for: %w",
+				resp.Header.Get("Upgrade"), c.upgrade, ErrInvalidResponse)
 		case resp.StatusCode == http.StatusSwitchingProtocols:
 			return resp, nil
 		case resp.StatusCode < 100 || resp.StatusCode > 999:

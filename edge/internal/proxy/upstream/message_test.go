@@ -24,14 +24,25 @@ func TestRequestHeaderEncoding(t *testing.T) {
 		header RequestHeader
 		want   string
 	}{
-		"plain":                   {RequestHeader{Method: "GET", Target: "/a?b", Host: "h:1"}, "GET /a?b HTTP/1.1\r\nHost: h:1\r\n"},
-		"target is verbatim":      {RequestHeader{Method: "GET", Target: "//a/../%2e%2F;x?&&=%%", Host: "h"}, "GET //a/../%2e%2F;x?&&=%% HTTP/1.1\r\nHost: h\r\n"},
-		"no path":                 {RequestHeader{Method: "GET", Target: "", Host: "h"}, "GET / HTTP/1.1\r\nHost: h\r\n"},
-		"query only":              {RequestHeader{Method: "GET", Target: "?a", Host: "h"}, "GET /?a HTTP/1.1\r\nHost: h\r\n"},
-		"line breaks are escaped": {RequestHeader{Method: "GET", Target: "/a b\r\nX: y\x7f", Host: "h"}, "GET /a%20b%0D%0AX:%20y%7F HTTP/1.1\r\nHost: h\r\n"},
-		"length":                  {RequestHeader{Method: "GET", Target: "/", Host: "h", Length: 5}, "GET / HTTP/1.1\r\nHost: h\r\nContent-Length: 5\r\n"},
-		"no length":               {RequestHeader{Method: "GET", Target: "/", Host: "h", Length: -1}, "GET / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n"},
-		"POST without body":       {RequestHeader{Method: "POST", Target: "/", Host: "h"}, "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 0\r\n"},
+		"plain": {RequestHeader{
+			Method: "GET", Target: "/a?b", Host: "h:1",
+		}, "GET /a?b HTTP/1.1\r\nHost: h:1\r\n"},
+		"target is verbatim": {RequestHeader{
+			Method: "GET", Target: "//a/../%2e%2F;x?&&=%%", Host: "h",
+		}, "GET //a/../%2e%2F;x?&&=%% HTTP/1.1\r\nHost: h\r\n"},
+		"no path":    {RequestHeader{Method: "GET", Target: "", Host: "h"}, "GET / HTTP/1.1\r\nHost: h\r\n"},
+		"query only": {RequestHeader{Method: "GET", Target: "?a", Host: "h"}, "GET /?a HTTP/1.1\r\nHost: h\r\n"},
+		"line breaks are escaped": {RequestHeader{
+			Method: "GET", Target: "/a b\r\nX: y\x7f", Host: "h",
+		}, "GET /a%20b%0D%0AX:%20y%7F HTTP/1.1\r\nHost: h\r\n"},
+		"length": {RequestHeader{
+			Method: "GET", Target: "/", Host: "h", Length: 5,
+		}, "GET / HTTP/1.1\r\nHost: h\r\nContent-Length: 5\r\n"},
+		"no length": {RequestHeader{
+			Method: "GET", Target: "/", Host: "h", Length: -1,
+		}, "GET / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n"},
+		"POST without body": {RequestHeader{Method: "POST", Target: "/", Host: "h"},
+			"POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 0\r\n"},
 	} {
 		if got := string(appendRequestStart(nil, c.header)); got != c.want {
 			t.Errorf("%s: %q, want %q", name, got, c.want)
@@ -48,7 +59,8 @@ func FuzzHead(f *testing.F) {
 	f.Add("/a?b", "value")
 	f.Add("/a HTTP/1.1\r\nX: y\r\n\r\nGET /b", "v\r\nX: y")
 	f.Fuzz(func(t *testing.T, target, value string) {
-		b := http1.AppendField(appendRequestStart(nil, RequestHeader{Method: "GET", Target: target, Host: "h"}), "X-Value", value)
+		b := http1.AppendField(appendRequestStart(nil, RequestHeader{Method: "GET", Target: target, Host: "h"}),
+			"X-Value", value)
 		if lines := bytes.Count(b, []byte("\r\n")); lines != 3 || bytes.Count(b, []byte("\n")) != 3 {
 			t.Fatalf("%q has %d lines", b, lines)
 		}
@@ -84,7 +96,8 @@ func TestSendBody(t *testing.T) {
 		"end with data":  {iotest.DataErrReader(strings.NewReader("hello")), -1, "hello", nil},
 		"empty":          {strings.NewReader(""), -1, "", nil},
 		"short":          {strings.NewReader("hell"), 5, "hell", io.ErrUnexpectedEOF},
-		"broken":         {io.MultiReader(strings.NewReader("he"), iotest.ErrReader(io.ErrClosedPipe)), 5, "he", io.ErrClosedPipe},
+		"broken": {io.MultiReader(strings.NewReader("he"), iotest.ErrReader(io.ErrClosedPipe)), 5, "he",
+			io.ErrClosedPipe},
 	} {
 		s := &bufferConn{}
 		readErr, writeErr := (&Conn{Conn: s}).SendBody(c.body, c.length)
@@ -93,7 +106,8 @@ func TestSendBody(t *testing.T) {
 		}
 		got := s.String()
 		if c.length < 0 {
-			r, err := http.ReadRequest(bufio.NewReader(strings.NewReader("POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n" + got)))
+			r, err := http.ReadRequest(
+				bufio.NewReader(strings.NewReader("POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n" + got)))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -121,23 +135,28 @@ func TestReadResponse(t *testing.T) {
 		num1xx       int
 		reusable     bool
 	}{
-		"length":              {"GET", "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nhi", 200, "hi", 0, true},
-		"chunked":             {"GET", "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nhi\r\n0\r\n\r\n", 200, "hi", 0, true},
-		"until the end":       {"GET", "HTTP/1.1 200 OK\r\n\r\nhi", 200, "hi", 0, false},
-		"told to close":       {"GET", "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 2\r\n\r\nhi", 200, "hi", 0, false},
-		"HTTP/1.0":            {"GET", "HTTP/1.0 200 OK\r\nContent-Length: 2\r\n\r\nhi", 200, "hi", 0, false},
-		"head":                {"HEAD", "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n", 200, "", 0, true},
-		"no content":          {"GET", "HTTP/1.1 204 No Content\r\n\r\n", 204, "", 0, true},
-		"more than one":       {"GET", "HTTP/1.1 204 No Content\r\n\r\nHTTP/1.1 200 OK\r\n\r\n", 204, "", 0, false},
-		"hints":               {"GET", "HTTP/1.1 103 Early Hints\r\nLink: a\r\n\r\nHTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n", 200, "", 2, true},
+		"length": {"GET", "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nhi", 200, "hi", 0, true},
+		"chunked": {"GET", "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nhi\r\n0\r\n\r\n",
+			200, "hi", 0, true},
+		"until the end": {"GET", "HTTP/1.1 200 OK\r\n\r\nhi", 200, "hi", 0, false},
+		"told to close": {"GET", "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 2\r\n\r\nhi",
+			200, "hi", 0, false},
+		"HTTP/1.0":      {"GET", "HTTP/1.0 200 OK\r\nContent-Length: 2\r\n\r\nhi", 200, "hi", 0, false},
+		"head":          {"HEAD", "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n", 200, "", 0, true},
+		"no content":    {"GET", "HTTP/1.1 204 No Content\r\n\r\n", 204, "", 0, true},
+		"more than one": {"GET", "HTTP/1.1 204 No Content\r\n\r\nHTTP/1.1 200 OK\r\n\r\n", 204, "", 0, false},
+		"hints": {"GET", "HTTP/1.1 103 Early Hints\r\nLink: a\r\n\r\nHTTP/1.1 100 Continue\r\n\r\n" +
+			"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n", 200, "", 2, true},
 		"unrequested upgrade": {"GET", "HTTP/1.1 101 Switching Protocols\r\n\r\n", 0, "", 0, false},
 		"no status":           {"GET", "HTTP/1.1 099 Odd\r\n\r\n", 0, "", 0, false},
 		"no HTTP":             {"GET", "SSH-2.0-OpenSSH_9.2\r\n", 0, "", 0, false},
-		"two lengths":         {"GET", "HTTP/1.1 200 OK\r\nContent-Length: 2\r\nContent-Length: 3\r\n\r\nhi", 0, "", 0, false},
-		"oversized header":    {"GET", "HTTP/1.1 200 OK\r\nX: " + strings.Repeat("x", 2000) + "\r\n\r\n", 0, "", 0, false},
-		"endless hints":       {"GET", strings.Repeat("HTTP/1.1 103 Early Hints\r\nLink: a\r\n\r\n", 100), 0, "", -1, false},
-		"large body":          {"GET", "HTTP/1.1 200 OK\r\nContent-Length: 5000\r\n\r\n" + strings.Repeat("x", 5000), 200, strings.Repeat("x", 5000), 0, true},
-		"truncated header":    {"GET", "HTTP/1.1 200 OK\r\nContent-Le", 0, "", 0, false},
+		"two lengths": {"GET", "HTTP/1.1 200 OK\r\nContent-Length: 2\r\nContent-Length: 3\r\n\r\nhi",
+			0, "", 0, false},
+		"oversized header": {"GET", "HTTP/1.1 200 OK\r\nX: " + strings.Repeat("x", 2000) + "\r\n\r\n", 0, "", 0, false},
+		"endless hints":    {"GET", strings.Repeat("HTTP/1.1 103 Early Hints\r\nLink: a\r\n\r\n", 100), 0, "", -1, false},
+		"large body": {"GET", "HTTP/1.1 200 OK\r\nContent-Length: 5000\r\n\r\n" + strings.Repeat("x", 5000), 200,
+			strings.Repeat("x", 5000), 0, true},
+		"truncated header": {"GET", "HTTP/1.1 200 OK\r\nContent-Le", 0, "", 0, false},
 	} {
 		s := &bufferConn{}
 		s.WriteString(c.wire)
@@ -170,14 +189,15 @@ func TestDedupeChunkedField(t *testing.T) {
 	t.Parallel()
 	const ok, line, duplicate = "HTTP/1.1 200 OK\r\n", "Transfer-Encoding: chunked\r\n", "transfer-encoding:CHUNKED\r\n"
 	for input, want := range map[string]string{
-		ok + "A: b\r\n" + line + "C: d\r\n" + duplicate + duplicate + "E: f\r\n\r\n": ok + "A: b\r\n" + line + "C: d\r\nE: f\r\n\r\n",
-		"HTTP/1.1 200 OK\n" + line + "Transfer-Encoding: chunked\n\n":                "HTTP/1.1 200 OK\n" + line + "\n",
-		ok + line + "Transfer-Encoding: chunked\r\n , gzip\r\n\r\n":                  "",
-		ok + line + "Transfer-Encoding: gzip\r\n\r\n":                                "",
-		ok + line + "\r\n" + duplicate + "\r\n":                                      "", // the body is not touched
-		ok + line + "Transf":                                                         "",
-		"SSH-2.0-OpenSSH_9.2\r\n" + line + line:                                      "",
-		"A":                                                                          "",
+		ok + "A: b\r\n" + line + "C: d\r\n" + duplicate + duplicate + "E: f\r\n\r\n": ok + "A: b\r\n" + line +
+			"C: d\r\nE: f\r\n\r\n",
+		"HTTP/1.1 200 OK\n" + line + "Transfer-Encoding: chunked\n\n": "HTTP/1.1 200 OK\n" + line + "\n",
+		ok + line + "Transfer-Encoding: chunked\r\n , gzip\r\n\r\n":   "",
+		ok + line + "Transfer-Encoding: gzip\r\n\r\n":                 "",
+		ok + line + "\r\n" + duplicate + "\r\n":                       "", // the body is not touched
+		ok + line + "Transf":                                          "",
+		"SSH-2.0-OpenSSH_9.2\r\n" + line + line:                       "",
+		"A":                                                           "",
 	} {
 		for name, r := range map[string]io.Reader{
 			"whole": strings.NewReader(input), "by bytes": iotest.OneByteReader(strings.NewReader(input)),
@@ -237,7 +257,9 @@ func TestPoolReusesConnectionsUntilExpiredOrClosed(t *testing.T) {
 	}
 	first.Done(&http.Response{})
 	server.CloseClientConnections()
-	testkit.Eventually(t, 5*time.Second, "the close is visible on the idle connection", func() bool { return !first.peek.isIdle() })
+	testkit.Eventually(t, 5*time.Second, "the close is visible on the idle connection", func() bool {
+		return !first.peek.isIdle()
+	})
 	if fresh := get(); fresh.reused {
 		t.Error("the pool returned a connection that the function had closed")
 	} else {

@@ -78,7 +78,9 @@ const (
 
 // NewPool returns an empty pool.
 func NewPool(o Options) *Pool {
-	return &Pool{options: o, http2: newHTTP2Transport(o), idle: map[string][]idleConn{}, unreliableUntil: map[string]time.Time{}}
+	return &Pool{
+		options: o, http2: newHTTP2Transport(o), idle: map[string][]idleConn{}, unreliableUntil: map[string]time.Time{},
+	}
 }
 
 // Open implements Transport. It uses the most recently used idle connection that the policy allows, or dials.
@@ -267,7 +269,8 @@ func newConn(raw net.Conn, pool *Pool, address string) *Conn {
 // SetResponseDeadline implements Exchange. It keeps the current deadline if that is earlier by at most 5% of
 // the wait, because setting one costs more than everything else the pool does.
 func (c *Conn) SetResponseDeadline(now, deadline time.Time) error {
-	if early := deadline.Sub(c.readDeadline); !c.readDeadline.IsZero() && early >= 0 && early <= deadline.Sub(now)/20 || c.readDeadline.Equal(deadline) {
+	if early := deadline.Sub(c.readDeadline); !c.readDeadline.IsZero() && early >= 0 && early <= deadline.Sub(now)/20 ||
+		c.readDeadline.Equal(deadline) {
 		return nil
 	}
 	c.readDeadline = deadline

@@ -42,7 +42,9 @@ type Peer struct {
 //
 // A replica whose dials time out is considered busy and is redialed until ctx ends or to.Status reports it
 // unusable. Without a Status, the limit is RedialTimeout. A *DialError means that no connection was made.
-func RoundTrip(ctx context.Context, transport Transport, to Peer, h RequestHeader, body Body, read func(*http.Response)) error {
+func RoundTrip(
+	ctx context.Context, transport Transport, to Peer, h RequestHeader, body Body, read func(*http.Response),
+) error {
 	h.Length = body.Size
 	if body.Open == nil && body.Size <= maxInlineBody {
 		h.Body = body.Bytes
@@ -90,7 +92,9 @@ func (p Peer) shouldRedial(start time.Time) bool {
 }
 
 // runExchange sends the request on x, passes the response to read, and releases x.
-func runExchange(ctx context.Context, x Exchange, h RequestHeader, body Body, read func(*http.Response)) (sent bool, err error) {
+func runExchange(
+	ctx context.Context, x Exchange, h RequestHeader, body Body, read func(*http.Response),
+) (sent bool, err error) {
 	stopWatch := context.AfterFunc(ctx, func() { _ = x.Close() })
 	var up *upload
 	reusable := false

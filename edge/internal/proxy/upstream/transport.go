@@ -57,7 +57,8 @@ func ReusePolicyFor(method string, hasBody bool) ReusePolicy {
 // ClosedBeforeResponse reports whether err means that the connection closed before the first byte of a
 // response.
 func ClosedBeforeResponse(x Exchange, err error) bool {
-	return x.NothingReceived() && (errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE))
+	return x.NothingReceived() &&
+		(errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE))
 }
 
 // Exchange carries one request to a replica and its response back. Call Send and ReadResponse, read the

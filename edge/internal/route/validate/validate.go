@@ -109,7 +109,8 @@ func checkSize(h Request, limits Limits) Refusal {
 	if count > MaxHeaders || limits.Header > 0 && bytes > limits.Header {
 		return Refusal{
 			Status: 431, Type: "headers-too-large", Title: "Request header fields too large",
-			Detail: fmt.Sprintf("A request may have %d header lines of %d bytes together (EDGE_MAX_HEADER_BYTES).", MaxHeaders, limits.Header),
+			Detail: fmt.Sprintf("A request may have %d header lines of %d bytes together (EDGE_MAX_HEADER_BYTES).",
+				MaxHeaders, limits.Header),
 		}
 	}
 	return Refusal{}

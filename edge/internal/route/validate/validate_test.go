@@ -80,7 +80,8 @@ func TestCheck(t *testing.T) {
 func TestCrossOrigin(t *testing.T) {
 	t.Parallel()
 	preflightHeader := map[string][]string{
-		"Origin": {"https://a.example"}, "Access-Control-Request-Method": {"PUT"}, "Access-Control-Request-Headers": {"x-one, x-two"},
+		"Origin": {"https://a.example"}, "Access-Control-Request-Method": {"PUT"},
+		"Access-Control-Request-Headers": {"x-one, x-two"},
 	}
 	const exposed = " Access-Control-Expose-Headers=SlimFaas-Element-Id, Retry-After, Preference-Applied, Server-Timing"
 	simpleHeader := map[string][]string{"Origin": {"https://a.example"}}
@@ -96,7 +97,8 @@ func TestCrossOrigin(t *testing.T) {
 			"Access-Control-Allow-Origin=* Access-Control-Allow-Methods=PUT Access-Control-Allow-Headers=x-one, x-two", true,
 		},
 		{"plain OPTIONS is forwarded", "*", "OPTIONS", simpleHeader, "Access-Control-Allow-Origin=*" + exposed, false},
-		{"listed", "https://b.example, https://a.example/", "GET", simpleHeader, "Access-Control-Allow-Origin=https://a.example Vary=Origin" + exposed, false},
+		{"listed", "https://b.example, https://a.example/",
+			"GET", simpleHeader, "Access-Control-Allow-Origin=https://a.example Vary=Origin" + exposed, false},
 		{"not listed, but caches must vary by origin", "https://b.example", "GET", simpleHeader, "Vary=Origin", false},
 		{"an unlisted preflight is still a preflight", "https://b.example", "OPTIONS", preflightHeader, "", true},
 		{"no origin", "*", "GET", nil, "", false},
@@ -137,7 +139,8 @@ func TestAddCacheHeaders(t *testing.T) {
 func FuzzCheck(f *testing.F) {
 	for _, s := range [][4]string{
 		{"GET", "/function/fib/a?b", "Upgrade", "websocket"}, {"POST", "http://user@h/async-function/f", "Host", "x"},
-		{"CONNECT", "h:443", "", ""}, {"OPTIONS", "*", "", ""}, {"GET", "/function/%2e%2e/x", "Upgrade", "h2c"}, {"TRACE", "//", "X", "\x00"},
+		{"CONNECT", "h:443", "", ""}, {"OPTIONS", "*", "", ""}, {"GET", "/function/%2e%2e/x", "Upgrade", "h2c"},
+		{"TRACE", "//", "X", "\x00"},
 	} {
 		f.Add(s[0], s[1], s[2], s[3], "")
 	}
@@ -147,9 +150,12 @@ func FuzzCheck(f *testing.F) {
 			t.Skip()
 		}
 		header := map[string][]string{name: {value}}
-		r, refused := validate.Check(validate.Request{Method: verb, Target: target, Header: header, HostOwner: hostOwner}, limits)
+		r, refused := validate.Check(validate.Request{
+			Method: verb, Target: target, Header: header, HostOwner: hostOwner,
+		}, limits)
 		if refused.Status != 0 {
-			if refused.Status < 400 || refused.Status > 499 || refused.Type == "" || refused.Detail == "" || (refused.Status == 405) != (refused.Allow != nil) {
+			if refused.Status < 400 || refused.Status > 499 || refused.Type == "" || refused.Detail == "" ||
+				(refused.Status == 405) != (refused.Allow != nil) {
 				t.Errorf("%q %q: incomplete refusal: %+v", verb, target, refused)
 			}
 			return
@@ -162,7 +168,8 @@ func FuzzCheck(f *testing.F) {
 			t.Errorf("%q %.80q: over the limits", verb, target)
 		case strings.ContainsRune(target, 0):
 			t.Errorf("%q %q: a NUL", verb, target)
-		case r.Family.CallsFunction() && (r.Name == "" || strings.Trim(r.Name, "abcdefghijklmnopqrstuvwxyz0123456789-._") != ""):
+		case r.Family.CallsFunction() &&
+			(r.Name == "" || strings.Trim(r.Name, "abcdefghijklmnopqrstuvwxyz0123456789-._") != ""):
 			t.Errorf("%q %q: a function named %q", verb, target, r.Name)
 		case r.Query != query:
 			t.Errorf("%q %q: query %q", verb, target, r.Query)

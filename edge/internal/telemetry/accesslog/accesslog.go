@@ -57,7 +57,8 @@ func (l *Log) Write(e Entry) {
 		return
 	}
 	attrs := []slog.Attr{
-		slog.String("method", truncate(e.Method)), slog.String("path", truncate(e.Path)), slog.Int("status", e.Status), slog.Int64("bytes", e.Bytes),
+		slog.String("method", truncate(e.Method)), slog.String("path", truncate(e.Path)), slog.Int("status", e.Status),
+		slog.Int64("bytes", e.Bytes),
 		slog.Float64("ms", float64(now.Sub(e.Start).Microseconds())/1000), slog.String("caller", e.Caller),
 	}
 	if e.Function != "" {

@@ -17,15 +17,17 @@ func TestLineHasAllFieldsAndTruncatedPath(t *testing.T) {
 	start := time.Unix(100, 0)
 	l.now = func() time.Time { return start.Add(1500 * time.Microsecond) }
 	l.Write(Entry{
-		Start: start, Method: "GET", Path: "/function/f/" + strings.Repeat("a", 300), Function: "f", Caller: "192.0.2.1", UserAgent: "curl",
-		Trace: "t", Status: 200, Bytes: 5, Aborted: true,
+		Start: start, Method: "GET", Path: "/function/f/" + strings.Repeat("a", 300), Function: "f", Caller: "192.0.2.1",
+		UserAgent: "curl",
+		Trace:     "t", Status: 200, Bytes: 5, Aborted: true,
 	})
 	var line map[string]any
 	if err := json.Unmarshal(out.Bytes(), &line); err != nil {
 		t.Fatal(err)
 	}
 	for key, want := range map[string]any{
-		"msg": "request", "method": "GET", "status": 200.0, "bytes": 5.0, "ms": 1.5, "caller": "192.0.2.1", "fn": "f", "agent": "curl", "trace": "t", "aborted": true,
+		"msg": "request", "method": "GET", "status": 200.0, "bytes": 5.0, "ms": 1.5, "caller": "192.0.2.1", "fn": "f",
+		"agent": "curl", "trace": "t", "aborted": true,
 	} {
 		if line[key] != want {
 			t.Errorf("%s is %v, want %v", key, line[key], want)
@@ -86,7 +88,10 @@ func TestWriterRecordsOnlyFinalStatus(t *testing.T) {
 	if w.Status != 201 || w.Bytes != 5 || w.Unwrap() != inner {
 		t.Errorf("%+v", w)
 	}
-	if w := (&Writer{ResponseWriter: httptest.NewRecorder()}); func() int { _, _ = w.Write(nil); return w.Status }() != 200 {
+	if w := (&Writer{ResponseWriter: httptest.NewRecorder()}); func() int {
+		_, _ = w.Write(nil)
+		return w.Status
+	}() != 200 {
 		t.Error("Write without WriteHeader was not recorded as 200")
 	}
 }

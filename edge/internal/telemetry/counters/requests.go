@@ -11,7 +11,8 @@ import (
 // methods lists the HTTP methods that are counted separately. All others count as "other", because callers
 // can send arbitrary methods.
 var methods = [...]string{
-	http.MethodGet, http.MethodPost, http.MethodPut, http.MethodDelete, http.MethodPatch, http.MethodHead, http.MethodOptions, "other",
+	http.MethodGet, http.MethodPost, http.MethodPut, http.MethodDelete, http.MethodPatch, http.MethodHead,
+	http.MethodOptions, "other",
 }
 
 // Requests counts requests by method and route. The zero value is ready to use, and it is safe for concurrent
@@ -41,7 +42,8 @@ func (q *Requests) All(yield func(RouteStats) bool) {
 	for family := range q.routes {
 		for i := range methods {
 			calls := q.routes[family][i].Load()
-			if calls != nil && !yield(RouteStats{methods[i], route.Family(family).Endpoint(), calls}) { //nolint:gosec // a Family
+			//nolint:gosec // a Family
+			if calls != nil && !yield(RouteStats{methods[i], route.Family(family).Endpoint(), calls}) {
 				return
 			}
 		}

@@ -11,15 +11,19 @@ import (
 // fewer buckets than the request histogram.
 var (
 	callsDesc = prometheus.NewDesc("slimfaas_edge_calls_total",
-		"Calls of a function that have ended, by class of status (aborted: there was no whole answer) and kind: sync, async (tries), event.", []string{"function", "kind", "code"}, nil)
+		"Calls of a function that have ended, by class of status (aborted: there was no whole answer) and kind: "+
+			"sync, async (tries), event.", []string{"function", "kind", "code"}, nil)
 	callSecondsDesc = prometheus.NewDesc("slimfaas_edge_call_seconds",
-		"How long they took; a sync call from its first byte to the last one of the answer, with the wait for a replica.", []string{"function", "kind"}, nil)
+		"How long they took; a sync call from its first byte to the last one of the answer, with the wait for a replica.",
+		[]string{"function", "kind"}, nil)
 
 	// These names and labels match SlimFaas for .NET. Its labels controller and action are omitted because
 	// they are always empty, which Prometheus treats as absent.
-	requestLabels      = []string{"code", "method", "endpoint"}
-	requestsDesc       = prometheus.NewDesc("http_requests_received_total", "Requests that were answered, by class of status (aborted: there was no whole answer).", requestLabels, nil)
-	requestSecondsDesc = prometheus.NewDesc("http_request_duration_seconds", "How long they took, from the first byte to the last one of the answer.", requestLabels, nil)
+	requestLabels = []string{"code", "method", "endpoint"}
+	requestsDesc  = prometheus.NewDesc("http_requests_received_total",
+		"Requests that were answered, by class of status (aborted: there was no whole answer).", requestLabels, nil)
+	requestSecondsDesc = prometheus.NewDesc("http_request_duration_seconds",
+		"How long they took, from the first byte to the last one of the answer.", requestLabels, nil)
 )
 
 func collectCalls(ch chan<- prometheus.Metric, f *replica.Function) {
@@ -28,7 +32,8 @@ func collectCalls(ch chan<- prometheus.Metric, f *replica.Function) {
 		for _, stats := range all.Stats() {
 			// Export 2xx and 5xx from zero, or Prometheus would not see the first call as an increase.
 			if stats.Count > 0 || stats.Class == counters.Successful || stats.Class == counters.ServerError {
-				ch <- prometheus.MustNewConstMetric(callsDesc, prometheus.CounterValue, float64(stats.Count), f.Name(), kind.String(), stats.Class.String())
+				ch <- prometheus.MustNewConstMetric(callsDesc, prometheus.CounterValue, float64(stats.Count), f.Name(),
+					kind.String(), stats.Class.String())
 			}
 			total.Add(stats)
 		}
@@ -49,7 +54,9 @@ func collectRequests(ch chan<- prometheus.Metric, requests *counters.Requests) {
 }
 
 // collectHistogram sends a histogram made of every step-th bucket of f, starting with the first.
-func collectHistogram(ch chan<- prometheus.Metric, desc *prometheus.Desc, f counters.ClassStats, step int, labels ...string) {
+func collectHistogram(
+	ch chan<- prometheus.Metric, desc *prometheus.Desc, f counters.ClassStats, step int, labels ...string,
+) {
 	buckets := map[float64]uint64{}
 	for i := 0; i < counters.NumBuckets-1; i += step {
 		buckets[counters.BucketBound(i)] = f.Cumulative[i]

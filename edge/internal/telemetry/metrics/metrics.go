@@ -42,25 +42,36 @@ type Collector struct {
 var _ prometheus.Collector = (*Collector)(nil)
 
 var (
-	inFlightDesc       = newDesc("slimfaas_edge_in_flight", "Sync calls under way on this edge.", "function")
-	pendingDesc        = newDesc("slimfaas_edge_parked", "Requests that wait for a replica on this edge.", "function")
-	streamsDesc        = newDesc("slimfaas_edge_streams", "Sync calls whose answer has begun and is still open.", "function")
-	deliveriesDesc     = newDesc("slimfaas_edge_deliveries", "Async tries and event calls under way on this edge.", "function")
-	epochDesc          = newDesc("slimfaas_edge_table_epoch", "Epoch of the newest record this edge has applied.")
-	functionsDesc      = newDesc("slimfaas_edge_functions", "Functions this edge knows.")
-	busConnectedDesc   = newDesc("slimfaas_edge_bus_connected", "1 while this edge has a connection to the bus.")
-	sessionDesc        = newDesc("slimfaas_edge_session", "This edge's session in the queue; 0 while it has none.")
-	attemptsHeldDesc   = newDesc("slimfaas_edge_tries_held", "Async tries this edge holds.")
-	uploadsDesc        = newDesc("slimfaas_edge_uploads", "Bodies over 1 MiB that this edge is taking.")
-	connsDesc          = newDesc("slimfaas_edge_connections", "Connections open on the public listener, upgraded ones left out.")
-	rejectedConnsDesc  = prometheus.NewDesc("slimfaas_edge_connections_turned_away_total", "Connections of the public listener that were closed to keep EDGE_MAX_CONNECTIONS.", nil, nil)
+	inFlightDesc = newDesc("slimfaas_edge_in_flight", "Sync calls under way on this edge.", "function")
+	pendingDesc  = newDesc("slimfaas_edge_parked", "Requests that wait for a replica on this edge.", "function")
+	streamsDesc  = newDesc("slimfaas_edge_streams", "Sync calls whose answer has begun and is still open.",
+		"function")
+	deliveriesDesc = newDesc("slimfaas_edge_deliveries", "Async tries and event calls under way on this edge.",
+		"function")
+	epochDesc        = newDesc("slimfaas_edge_table_epoch", "Epoch of the newest record this edge has applied.")
+	functionsDesc    = newDesc("slimfaas_edge_functions", "Functions this edge knows.")
+	busConnectedDesc = newDesc("slimfaas_edge_bus_connected", "1 while this edge has a connection to the bus.")
+	sessionDesc      = newDesc("slimfaas_edge_session", "This edge's session in the queue; 0 while it has none.")
+	attemptsHeldDesc = newDesc("slimfaas_edge_tries_held", "Async tries this edge holds.")
+	uploadsDesc      = newDesc("slimfaas_edge_uploads", "Bodies over 1 MiB that this edge is taking.")
+	connsDesc        = newDesc("slimfaas_edge_connections",
+		"Connections open on the public listener, upgraded ones left out.")
+	rejectedConnsDesc = prometheus.NewDesc("slimfaas_edge_connections_turned_away_total",
+		"Connections of the public listener that were closed to keep EDGE_MAX_CONNECTIONS.", nil, nil)
 	eventLoopCallsDesc = prometheus.NewDesc("slimfaas_edge_event_loop_calls_total",
 		"Sync calls that the event loop has made from beginning to end (EDGE_EVENT_LOOP).", nil, nil)
-	shedDesc        = prometheus.NewDesc("slimfaas_edge_overload_refused_total", "Requests refused because this edge used too much of its processors (EDGE_RATE_LIMIT).", nil, nil)
-	suspicionsDesc  = prometheus.NewDesc("slimfaas_edge_replica_suspicions_total", "How often a replica was passed over from then on, because connections to it, or calls of it in a row, failed.", nil, nil)
-	eventSharesDesc = prometheus.NewDesc("slimfaas_edge_event_shares_total", "Shares of events offered to other edges, by outcome: helped, not_taken, silent.", []string{"outcome"}, nil)
-	eventsDesc      = prometheus.NewDesc("slimfaas_edge_events_total", "Events published here, by outcome: delivered, failed (at one replica at least), unheard (no replica was ready).", []string{"outcome"}, nil)
-	busOverrunsDesc = prometheus.NewDesc("slimfaas_edge_bus_overruns_total", "How often messages of the bus were dropped because they were taken too slowly.", nil, nil)
+	shedDesc = prometheus.NewDesc("slimfaas_edge_overload_refused_total",
+		"Requests refused because this edge used too much of its processors (EDGE_RATE_LIMIT).", nil, nil)
+	suspicionsDesc = prometheus.NewDesc("slimfaas_edge_replica_suspicions_total",
+		"How often a replica was passed over from then on, because connections to it, or calls of it in a row, failed.",
+		nil, nil)
+	eventSharesDesc = prometheus.NewDesc("slimfaas_edge_event_shares_total",
+		"Shares of events offered to other edges, by outcome: helped, not_taken, silent.", []string{"outcome"}, nil)
+	eventsDesc = prometheus.NewDesc("slimfaas_edge_events_total",
+		"Events published here, by outcome: delivered, failed (at one replica at least), unheard (no replica was ready).",
+		[]string{"outcome"}, nil)
+	busOverrunsDesc = prometheus.NewDesc("slimfaas_edge_bus_overruns_total",
+		"How often messages of the bus were dropped because they were taken too slowly.", nil, nil)
 )
 
 func newDesc(name, help string, labels ...string) *prometheus.Desc {
@@ -70,8 +81,10 @@ func newDesc(name, help string, labels ...string) *prometheus.Desc {
 // Describe implements prometheus.Collector.
 func (c *Collector) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
-		inFlightDesc, pendingDesc, streamsDesc, deliveriesDesc, epochDesc, functionsDesc, busConnectedDesc, sessionDesc, attemptsHeldDesc, uploadsDesc, connsDesc, rejectedConnsDesc, eventLoopCallsDesc,
-		shedDesc, suspicionsDesc, eventSharesDesc, eventsDesc, busOverrunsDesc, callsDesc, callSecondsDesc, requestsDesc, requestSecondsDesc,
+		inFlightDesc, pendingDesc, streamsDesc, deliveriesDesc, epochDesc, functionsDesc, busConnectedDesc, sessionDesc,
+		attemptsHeldDesc, uploadsDesc, connsDesc, rejectedConnsDesc, eventLoopCallsDesc,
+		shedDesc, suspicionsDesc, eventSharesDesc, eventsDesc, busOverrunsDesc, callsDesc, callSecondsDesc, requestsDesc,
+		requestSecondsDesc,
 	} {
 		ch <- d
 	}

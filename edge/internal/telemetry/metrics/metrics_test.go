@@ -41,7 +41,8 @@ func gatherSeries(t *testing.T, c *metrics.Collector) (series []string) {
 				series = append(series, fmt.Sprint(name, " ", m.GetCounter().GetValue()+m.GetGauge().GetValue()))
 				continue
 			}
-			series = append(series, fmt.Sprint(name, " sum ", m.GetHistogram().GetSampleSum()), fmt.Sprint(name, " count ", m.GetHistogram().GetSampleCount()))
+			series = append(series, fmt.Sprint(name, " sum ", m.GetHistogram().GetSampleSum()),
+				fmt.Sprint(name, " count ", m.GetHistogram().GetSampleCount()))
 			for _, b := range m.GetHistogram().GetBucket() {
 				series = append(series, fmt.Sprint(name, " up to ", b.GetUpperBound(), " ", b.GetCumulativeCount()))
 			}
@@ -54,12 +55,15 @@ func gatherSeries(t *testing.T, c *metrics.Collector) (series []string) {
 func newCollector(functions int) *metrics.Collector {
 	set := replica.NewSet(load.NewTracker())
 	for i := range functions {
-		set.Apply(&wire.FunctionRecord{Name: fmt.Sprint("f", i), Version: &wire.Version{Epoch: 1, Seq: 1}}, &function.Specification{})
+		set.Apply(&wire.FunctionRecord{
+			Name: fmt.Sprint("f", i), Version: &wire.Version{Epoch: 1, Seq: 1},
+		}, &function.Specification{})
 	}
 	return &metrics.Collector{
 		Functions: set, Requests: &counters.Requests{},
 		BusConnected: func() bool { return true }, BusOverruns: func() uint64 { return 0 },
-		Delivery: func() (uint64, int) { return 1, 0 }, Uploads: func() int64 { return 0 }, Conns: func() (int, uint64) { return 0, 0 },
+		Delivery: func() (uint64, int) { return 1, 0 }, Uploads: func() int64 { return 0 },
+		Conns:          func() (int, uint64) { return 0, 0 },
 		EventLoopCalls: func() uint64 { return 0 },
 		Shed:           func() uint64 { return 0 },
 		Shares:         func() (_, _, _ uint64) { return }, Events: func() (_, _, _ uint64) { return },
@@ -81,7 +85,8 @@ func TestSleepingFunctionsExportNoSeries(t *testing.T) {
 		awake := len(gatherSeries(t, many)) - before
 		time.Sleep(time.Hour)
 		asleep := len(gatherSeries(t, many)) - before
-		t.Logf("%d series without functions; a function that is called has %d, and %d once it sleeps again", before, awake, asleep)
+		t.Logf("%d series without functions; a function that is called has %d, and %d once it sleeps again",
+			before, awake, asleep)
 		if awake > 21 || asleep > 17 {
 			t.Errorf("one function that was called has %d series, and %d once it sleeps again", awake, asleep)
 		}

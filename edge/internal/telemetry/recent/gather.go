@@ -18,7 +18,9 @@ const gatherTimeout = 250 * time.Millisecond
 // Gather returns the matching attempts from this log and from the other edges. If it returns an error, the
 // attempts are incomplete but include those of this edge.
 func (l *Log) Gather(
-	ctx context.Context, query *wire.AttemptsAsk, askOtherEdges func(context.Context, string, proto.Message, time.Duration) ([][]byte, error),
+	ctx context.Context, query *wire.AttemptsAsk, askOtherEdges func(
+		context.Context, string, proto.Message, time.Duration,
+	) ([][]byte, error),
 ) ([]*wire.Attempt, error) {
 	query.Edge = l.Edge
 	all := l.Find(query).GetAttempts()

@@ -63,7 +63,8 @@ func (l *Log) Add(a *wire.Attempt) {
 func (l *Log) AddEvent(event string, nowUnixMs int64, results []*wire.EventResult) {
 	for _, r := range results {
 		l.Add(&wire.Attempt{
-			Function: r.GetFunction(), Event: event, Replica: r.GetReplica(), Number: r.GetTries(), Status: r.GetStatus(), Error: r.GetError(),
+			Function: r.GetFunction(), Event: event, Replica: r.GetReplica(), Number: r.GetTries(), Status: r.GetStatus(),
+			Error:       r.GetError(),
 			BeganUnixMs: nowUnixMs - int64(r.GetDurationMs()), TookMs: r.GetDurationMs(), //nolint:gosec // a duration
 		})
 	}

@@ -19,17 +19,21 @@ func TestFailuresOutliveSuccesses(t *testing.T) {
 	l := &recent.Log{Edge: "edge-0"}
 	call := []byte("the call")
 	l.Add(&wire.Attempt{Function: "f", Call: call, Number: 1, BeganUnixMs: 1, Error: strings.Repeat("é", 1000)})
-	l.AddEvent("e", 100, []*wire.EventResult{{Function: "f", Replica: "f-1", Status: 200, DurationMs: 10}, {Function: "g", Status: 200}})
+	l.AddEvent("e", 100, []*wire.EventResult{
+		{Function: "f", Replica: "f-1", Status: 200, DurationMs: 10}, {Function: "g", Status: 200},
+	})
 	for i := range int64(5000) {
 		l.Add(&wire.Attempt{Function: "f", Call: []byte("another"), BeganUnixMs: i, Status: 200})
 	}
 	l.Add(&wire.Attempt{Function: "f", Call: call, Number: 2, BeganUnixMs: 9000, Status: 200})
 
 	found := l.Find(&wire.AttemptsAsk{Call: call}).GetAttempts()
-	if len(found) != 2 || found[0].GetNumber() != 2 || found[1].GetNumber() != 1 || found[1].GetEdge() != "edge-0" || len(found[1].GetError()) > 210 {
+	if len(found) != 2 || found[0].GetNumber() != 2 || found[1].GetNumber() != 1 || found[1].GetEdge() != "edge-0" ||
+		len(found[1].GetError()) > 210 {
 		t.Errorf("attempts of the call: %v", found)
 	}
-	if all := l.Find(&wire.AttemptsAsk{Call: []byte("another")}).GetAttempts(); len(all) != 50 || all[0].GetBeganUnixMs() != 4999 {
+	if all := l.Find(&wire.AttemptsAsk{Call: []byte("another")}).GetAttempts(); len(all) != 50 ||
+		all[0].GetBeganUnixMs() != 4999 {
 		t.Errorf("%d of the others, beginning with %v", len(all), all[0])
 	}
 	byFunction := l.Find(&wire.AttemptsAsk{Function: "f"}).GetAttempts()
@@ -44,14 +48,18 @@ func TestGatherMergesOtherEdges(t *testing.T) {
 	one, two := &recent.Log{Edge: "one"}, &recent.Log{Edge: "two"}
 	one.Add(&wire.Attempt{Call: []byte("c"), BeganUnixMs: 1, Status: 500})
 	two.Add(&wire.Attempt{Call: []byte("c"), BeganUnixMs: 2, Status: 200})
-	all, err := one.Gather(t.Context(), &wire.AttemptsAsk{Call: []byte("c")}, func(_ context.Context, _ string, query proto.Message, _ time.Duration) ([][]byte, error) {
+	all, err := one.Gather(t.Context(), &wire.AttemptsAsk{Call: []byte("c")}, func(
+		_ context.Context, _ string, query proto.Message, _ time.Duration,
+	) ([][]byte, error) {
 		resp, err := proto.Marshal(two.Find(query.(*wire.AttemptsAsk)))
 		return [][]byte{resp}, err
 	})
 	if err != nil || len(all) != 2 || all[0].GetEdge() != "two" || all[1].GetEdge() != "one" {
 		t.Errorf("%v, %v", all, err)
 	}
-	all, err = one.Gather(t.Context(), &wire.AttemptsAsk{Call: []byte("c")}, func(context.Context, string, proto.Message, time.Duration) ([][]byte, error) {
+	all, err = one.Gather(t.Context(), &wire.AttemptsAsk{Call: []byte("c")}, func(
+		context.Context, string, proto.Message, time.Duration,
+	) ([][]byte, error) {
 		return nil, errors.New("bus unavailable")
 	})
 	if err == nil || len(all) != 1 {

@@ -58,7 +58,8 @@ func New(ctx context.Context, name, version string, getenv func(string) string, 
 		return nil
 	}
 	res, err := resource.New(ctx,
-		resource.WithAttributes(attribute.String("service.name", "slimfaas-edge"), attribute.String("service.instance.id", name), attribute.String("service.version", version)),
+		resource.WithAttributes(attribute.String("service.name", "slimfaas-edge"),
+			attribute.String("service.instance.id", name), attribute.String("service.version", version)),
 		resource.WithFromEnv(),
 	)
 	if err != nil { // res still has the attributes that could be read
@@ -187,7 +188,9 @@ type AttemptSpan struct{ span trace.Span }
 
 // StartAttempt starts the span of an attempt, in the trace in which its request was accepted. It returns the
 // trace header fields to send to the function, or nil if the stored request's own fields apply.
-func (t *Tracer) StartAttempt(ctx context.Context, request *wire.StoredRequest, function, replica, call string, number uint32) (http.Header, AttemptSpan) {
+func (t *Tracer) StartAttempt(
+	ctx context.Context, request *wire.StoredRequest, function, replica, call string, number uint32,
+) (http.Header, AttemptSpan) {
 	if t == nil {
 		return nil, AttemptSpan{}
 	}

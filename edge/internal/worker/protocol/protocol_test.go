@@ -82,8 +82,10 @@ func TestFingerprintCoversAllSettingsButIgnoresOrder(t *testing.T) {
 		}
 		seen[sum] = configuration
 	}
-	a := mustParseRegistration(t, `{"dependsOn":["a","b"],"subscribeEvents":["a","b"],"pathsStartWithVisibility":{"a":0,"b":1}}`)
-	b := mustParseRegistration(t, `{"dependsOn":["b","a"],"subscribeEvents":["b","a"],"pathsStartWithVisibility":{"b":1,"a":0}}`)
+	a := mustParseRegistration(t,
+		`{"dependsOn":["a","b"],"subscribeEvents":["a","b"],"pathsStartWithVisibility":{"a":0,"b":1}}`)
+	b := mustParseRegistration(t,
+		`{"dependsOn":["b","a"],"subscribeEvents":["b","a"],"pathsStartWithVisibility":{"b":1,"a":0}}`)
 	if !bytes.Equal(a.Fingerprint, b.Fingerprint) {
 		t.Error("list order changed the fingerprint")
 	}
@@ -91,7 +93,8 @@ func TestFingerprintCoversAllSettingsButIgnoresOrder(t *testing.T) {
 
 func TestInvalidRegistrationIsRefusedWithReason(t *testing.T) {
 	for payload, want := range map[string]string{
-		``: RefusalNoName, `null`: RefusalNoName, `{"functionName":7}`: RefusalNoName, `{"functionName":"a/b"}`: "may have letters",
+		``: RefusalNoName, `null`: RefusalNoName, `{"functionName":7}`: RefusalNoName,
+		`{"functionName":"a/b"}`: "may have letters",
 		`{"functionName":"a","configuration":{"numberParallelRequest":0}}`:   "at least 1",
 		`{"functionName":"a","configuration":{"numberParallelRequest":"x"}}`: "cannot be a JSON string",
 	} {
@@ -148,7 +151,8 @@ func FuzzEncodeWorkerMessages(f *testing.F) {
 			if err != nil || !bytes.Equal(m.Payload.Body, body) || prefix.MessageSize(int64(len(body))) != int64(len(encoded)) {
 				t.Errorf("%s: %v", encoded, err)
 			}
-			if maxBody := MaxBodySize(MinMessageLimit, "", target, r.Headers); maxBody > 0 && prefix.MessageSize(maxBody) > MinMessageLimit {
+			if maxBody := MaxBodySize(MinMessageLimit, "", target, r.Headers); maxBody > 0 &&
+				prefix.MessageSize(maxBody) > MinMessageLimit {
 				t.Errorf("%d bytes do not fit", maxBody)
 			}
 		}

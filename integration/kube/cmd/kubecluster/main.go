@@ -39,15 +39,18 @@ func run(ctx context.Context) (err error) {
 		return fmt.Errorf("find the cache: %w", err)
 	}
 	options := cluster.Options{Progress: os.Stderr}
-	flag.StringVar(&options.Dir, "dir", filepath.Join(os.TempDir(), "slimfaas-e2e"), "directory of the run; one cluster at a time")
+	flag.StringVar(&options.Dir, "dir", filepath.Join(os.TempDir(), "slimfaas-e2e"),
+		"directory of the run; one cluster at a time")
 	flag.StringVar(&options.Cache, "cache", filepath.Join(cache, "slimfaas-e2e"), "directory of the built components")
 	flag.StringVar(&options.Source, "components", "components", "directory of the components' modules")
 	flag.BoolVar(&options.Kwok, "kwok", false, "simulate nodes")
 	flag.BoolVar(&options.StockLimits, "stock-limits", false, "leave the controllers' 20 requests a second")
 	logs := flag.Int("logs", 0, "bytes of each part's log to print when the command fails")
 	var images []string
-	flag.Func("image", "name=binary[,VARIABLE=value]…: an image FROM scratch for the registry, repeated", func(s string) error { images = append(images, s); return nil })
-	missing := flag.Bool("missing", false, "print the Debian packages that this machine lacks, say how to install them, and end")
+	flag.Func("image", "name=binary[,VARIABLE=value]…: an image FROM scratch for the registry, repeated",
+		func(s string) error { images = append(images, s); return nil })
+	missing := flag.Bool("missing", false,
+		"print the Debian packages that this machine lacks, say how to install them, and end")
 	flag.Parse()
 	if *missing {
 		if packages := cluster.MissingPackages(); len(packages) > 0 {
@@ -73,7 +76,8 @@ func run(ctx context.Context) (err error) {
 	command := exec.CommandContext(ctx, flag.Arg(0), flag.Args()[1:]...) // running the user's command is the purpose
 	command.Cancel = func() error { return command.Process.Signal(syscall.SIGTERM) }
 	command.Stdin, command.Stdout, command.Stderr = os.Stdin, os.Stdout, os.Stderr
-	command.Env = append(os.Environ(), "KUBECONFIG="+c.Kubeconfig(), "KUBECONFIG_E2E="+c.Kubeconfig(), "E2E_CLUSTER_DIR="+options.Dir)
+	command.Env = append(os.Environ(), "KUBECONFIG="+c.Kubeconfig(), "KUBECONFIG_E2E="+c.Kubeconfig(),
+		"E2E_CLUSTER_DIR="+options.Dir)
 	if err := command.Run(); err != nil {
 		if *logs > 0 {
 			fmt.Fprintln(os.Stderr, c.Logs(*logs))

@@ -151,7 +151,9 @@ func (p *Pool) fairShares(ids []uint64, limit uint32, now time.Time) (targets []
 			byWant = append(byWant, i)
 		}
 	}
-	slices.SortStableFunc(byWant, func(a, b int) int { return cmp.Compare(p.shares[ids[a]].wanted, p.shares[ids[b]].wanted) })
+	slices.SortStableFunc(byWant, func(a, b int) int {
+		return cmp.Compare(p.shares[ids[a]].wanted, p.shares[ids[b]].wanted)
+	})
 	remaining := limit
 	for n, i := range byWant {
 		even := remaining / uint32(len(byWant)-n)

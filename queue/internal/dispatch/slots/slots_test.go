@@ -278,7 +278,8 @@ func (sim *simulation) checkFairnessUnderLoad(t *testing.T, seed uint64) {
 	}
 	for _, e := range sim.edges {
 		if e.startedCalls < minCalls || e.startedCalls > maxCalls {
-			t.Errorf("seed %d: of %d slots, one of %d edges had %d calls in 40 rotations, want %d to %d", seed, sim.limit, n, e.startedCalls, minCalls, maxCalls)
+			t.Errorf("seed %d: of %d slots, one of %d edges had %d calls in 40 rotations, want %d to %d",
+				seed, sim.limit, n, e.startedCalls, minCalls, maxCalls)
 		}
 	}
 }

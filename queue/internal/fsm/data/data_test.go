@@ -223,7 +223,8 @@ func (fx *fixture) wantEmpty() {
 	fx.restart()
 	if records, payloads := len(fx.store[fsm.BucketKind]), len(fx.store[fsm.BucketPayload]); records+payloads > 0 ||
 		fx.state().UsedBytes() > 0 {
-		fx.t.Errorf("%d records and %d payloads are left, and %d bytes are charged", records, payloads, fx.state().UsedBytes())
+		fx.t.Errorf("%d records and %d payloads are left, and %d bytes are charged",
+			records, payloads, fx.state().UsedBytes())
 	}
 }
 
@@ -259,13 +260,15 @@ func TestStorageQuota(t *testing.T) {
 	fx := newFixture(t)
 	fx.maxBytes = 3 * minChargedBytes
 	fx.wantCode("one byte", fx.write(putWrite(setsTable, "a", []byte("x"), 0)), fsm.OK)
-	fx.wantCode("the rest of the quota", fx.write(putWrite(filesTable, "b", make([]byte, 2*minChargedBytes), fx.now+5)), fsm.OK)
+	fx.wantCode("the rest of the quota",
+		fx.write(putWrite(filesTable, "b", make([]byte, 2*minChargedBytes), fx.now+5)), fsm.OK)
 	fx.wantCode("an empty value", fx.write(putWrite(setsTable, "c", nil, 0)), fsm.Full)
 	fx.wantCode("a counter", fx.write(&wire.DataWrite{Table: setsTable, Id: "c", Change: &wire.DataWrite_Add{}}), fsm.Full)
 	fx.wantCode("a part", fx.putPart("u", 0, 1), fsm.Full)
 	fx.wantCode("a value that grows", fx.write(putWrite(setsTable, "a", make([]byte, minChargedBytes+1), 0)), fsm.Full)
 	fx.maxBytes = 0
-	fx.wantCode("a value that does not grow", fx.write(putWrite(setsTable, "a", bytes.Repeat([]byte("y"), minChargedBytes), 0)), fsm.OK)
+	fx.wantCode("a value that does not grow",
+		fx.write(putWrite(setsTable, "a", bytes.Repeat([]byte("y"), minChargedBytes), 0)), fsm.OK)
 	if at, ok := fx.state().NextReclaimTime(); !ok || at != fx.now+5 {
 		t.Errorf("next reclaim time is %d, %t", at, ok)
 	}
@@ -290,7 +293,8 @@ func TestFileUploadIsAtomic(t *testing.T) {
 
 	fx.wantCode("an abandoned upload", fx.putPart("left", 0, wire.PartSize), fsm.OK)
 	fx.wantCode("replacing the file", fx.write(putWrite(filesTable, "f", []byte("new"), fx.now+50)), fsm.OK)
-	if parts := len(fx.store[fsm.BucketPayload]); parts != 4 || fx.state().UsedBytes() != 2*wire.PartSize+7+minChargedBytes {
+	if parts := len(fx.store[fsm.BucketPayload]); parts != 4 ||
+		fx.state().UsedBytes() != 2*wire.PartSize+7+minChargedBytes {
 		t.Errorf("%d payloads and %d bytes: the old file has to stay for its readers", parts, fx.state().UsedBytes())
 	}
 	fx.restart()
@@ -324,7 +328,8 @@ func TestListIsScopedToNamespace(t *testing.T) {
 		}
 	}
 	want := []ExpiringItem{
-		{setsTable, "", "a", 0, 2000}, {setsTable, "a", "a", 0, 2000}, {setsTable, "ab", "a", 0, 2000}, {setsTable, "", "b2", 0, 3000},
+		{setsTable, "", "a", 0, 2000}, {setsTable, "a", "a", 0, 2000}, {setsTable, "ab", "a", 0, 2000},
+		{setsTable, "", "b2", 0, 3000},
 	}
 	if got := fx.state().ExpiringSoon(4, fx.now); !slices.Equal(got, want) {
 		t.Errorf("next items to expire: %v", got)

@@ -73,7 +73,9 @@ func checkIndex(t *testing.T, x *index, want map[string]Item, from string, limit
 }
 
 func FuzzRecord(f *testing.F) {
-	it := Item{Key: Key("team", "id"), ETag: 900, ExpiresAtMs: 1e12, Size: 5, Seq: 17, Parts: 2, Checksum: 7, Inline: "a\nb"}
+	it := Item{
+		Key: Key("team", "id"), ETag: 900, ExpiresAtMs: 1e12, Size: 5, Seq: 17, Parts: 2, Checksum: 7, Inline: "a\nb",
+	}
 	f.Add([]byte(it.encodeRecord()))
 	f.Add([]byte{200})
 	f.Fuzz(func(t *testing.T, raw []byte) {

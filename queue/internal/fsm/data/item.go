@@ -67,7 +67,9 @@ func (it *Item) encodeRecord() record {
 	if it.Seq != 0 {
 		seqDelta = it.ETag + 1 - it.Seq
 	}
-	for _, n := range [...]uint64{uint64(it.ExpiresAtMs), it.ETag, it.Size, seqDelta, uint64(it.Parts), uint64(it.Checksum)} {
+	for _, n := range [...]uint64{
+		uint64(it.ExpiresAtMs), it.ETag, it.Size, seqDelta, uint64(it.Parts), uint64(it.Checksum),
+	} {
 		b = binary.AppendUvarint(b, n)
 	}
 	return append(b, it.Inline...)

@@ -60,7 +60,8 @@ func (s *State) NextReclaimTime() (at int64, ok bool) {
 	if s.totals[tableRetired].count+s.totals[tableUploads].count > 0 {
 		return 0, true
 	}
-	at = min(s.index[tableSets].earliestExpiry(), s.index[tableHashsets].earliestExpiry(), s.index[tableFiles].earliestExpiry())
+	at = min(s.index[tableSets].earliestExpiry(), s.index[tableHashsets].earliestExpiry(),
+		s.index[tableFiles].earliestExpiry())
 	return at, at != never
 }
 
@@ -112,7 +113,9 @@ func (s *State) ExpiringSoon(n int, now int64) []ExpiringItem {
 			}
 			item := ExpiringItem{Table: wire.DataTable(t), Size: it.Size, ExpiresAtMs: it.ExpiresAtMs}
 			item.Namespace, item.ID, _ = strings.Cut(it.Key, "\x00")
-			i, _ := slices.BinarySearchFunc(soon, it.ExpiresAtMs+1, func(e ExpiringItem, end int64) int { return cmp.Compare(e.ExpiresAtMs, end) })
+			i, _ := slices.BinarySearchFunc(soon, it.ExpiresAtMs+1, func(e ExpiringItem, end int64) int {
+				return cmp.Compare(e.ExpiresAtMs, end)
+			})
 			soon = slices.Insert(soon, i, item)
 			if len(soon) >= n {
 				soon = soon[:n]

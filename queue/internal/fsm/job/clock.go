@@ -25,7 +25,8 @@ func (s *State) RewindClock(e *fsm.Entry, fromUnixMs int64) {
 		e.Delete(scheduleKey(schedule))
 		s.lastSchedulePosition++
 		schedule.Place, schedule.LastUnixMs = s.lastSchedulePosition, now
-		schedule.DoneUnixMs, schedule.SucceededUnixMs = min(schedule.GetDoneUnixMs(), now), min(schedule.GetSucceededUnixMs(), now)
+		schedule.DoneUnixMs, schedule.SucceededUnixMs = min(schedule.GetDoneUnixMs(),
+			now), min(schedule.GetSucceededUnixMs(), now)
 		s.saveSchedule(e, schedule)
 	}
 	if s.lastSchedulePosition == oldPosition {

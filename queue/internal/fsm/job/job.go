@@ -94,7 +94,9 @@ type Changed struct {
 }
 
 func newState() *State {
-	return &State{runs: map[raftcmd.ID]*wire.JobRun{}, jobs: map[string]*Job{}, schedulesByID: map[raftcmd.ID]*wire.JobSchedule{}}
+	return &State{
+		runs: map[raftcmd.ID]*wire.JobRun{}, jobs: map[string]*Job{}, schedulesByID: map[raftcmd.ID]*wire.JobSchedule{},
+	}
 }
 
 // Run returns the run with the given ID, or nil. The caller must not modify or retain it.
@@ -160,9 +162,10 @@ func (s *State) submitRun(e *fsm.Entry, c *wire.JobSubmit) fsm.Result {
 	}
 	external := c.GetCallerKind() == wire.CallerKind_CALLER_KIND_OUTSIDE
 	if c.GetIdempotencyKey() != "" {
-		accept := raftcmd.Accept{ID: id, Function: "job/" + c.GetJob(), External: external, AcceptOptions: raftcmd.AcceptOptions{
-			Key: c.GetIdempotencyKey(), KeyUntilUnixMs: e.NowUnixMs() + idempotencyKeyTTLMs,
-		}}
+		accept := raftcmd.Accept{ID: id, Function: "job/" + c.GetJob(), External: external,
+			AcceptOptions: raftcmd.AcceptOptions{
+				Key: c.GetIdempotencyKey(), KeyUntilUnixMs: e.NowUnixMs() + idempotencyKeyTTLMs,
+			}}
 		copy(accept.RequestHash[:], c.GetRequestHash())
 		copy(accept.Caller[:], c.GetCaller())
 		if keyResult := e.ClaimKey(accept); keyResult != nil {
@@ -170,7 +173,8 @@ func (s *State) submitRun(e *fsm.Entry, c *wire.JobSubmit) fsm.Result {
 		}
 	}
 	run := &wire.JobRun{
-		Id: c.GetId(), Job: c.GetJob(), RequestSeq: e.PutPayload(c.GetRequest()), State: wire.JobRunState_JOB_RUN_STATE_QUEUED, Place: s.nextRunPosition(e),
+		Id: c.GetId(), Job: c.GetJob(), RequestSeq: e.PutPayload(c.GetRequest()),
+		State: wire.JobRunState_JOB_RUN_STATE_QUEUED, Place: s.nextRunPosition(e),
 		QueuedUnixMs: e.NowUnixMs(), CallerKind: c.GetCallerKind(),
 	}
 	s.runs[id] = run
@@ -392,7 +396,9 @@ func (s *State) deleteRun(e *fsm.Entry, run *wire.JobRun) {
 func (s *State) CleanupCommand(nowUnixMs int64) []byte {
 	for _, j := range s.jobs {
 		if j.hasExpiredRun(nowUnixMs) {
-			body, err := proto.MarshalOptions{Deterministic: true}.Marshal(&wire.JobChange{Change: &wire.JobChange_Forget{Forget: &wire.JobForget{}}})
+			body, err := proto.MarshalOptions{Deterministic: true}.Marshal(&wire.JobChange{
+				Change: &wire.JobChange_Forget{Forget: &wire.JobForget{}},
+			})
 			if err != nil { // the message has no fields
 				return nil
 			}
@@ -460,7 +466,9 @@ func searchRun(list []*wire.JobRun, run *wire.JobRun) (at int, found bool) {
 	if n := len(list); n == 0 || list[n-1].GetPlace() < run.GetPlace() {
 		return n, false // the usual case: the run is the newest
 	}
-	return slices.BinarySearchFunc(list, run, func(a, b *wire.JobRun) int { return comparePositions(a.GetPlace(), b.GetPlace()) })
+	return slices.BinarySearchFunc(list, run, func(a, b *wire.JobRun) int {
+		return comparePositions(a.GetPlace(), b.GetPlace())
+	})
 }
 
 func comparePositions(a, b uint64) int {

@@ -58,7 +58,11 @@ func (fx *fixture) state() *State { return fsm.StateOf[*State](fx.machine) }
 func testID(n int) []byte { return []byte{15: byte(n), 14: byte(n >> 8)} }
 
 func submitChange(n int) *wire.JobChange {
-	return &wire.JobChange{Change: &wire.JobChange_Submit{Submit: &wire.JobSubmit{Id: testID(n), Job: "daisy", Request: []byte(`{}`), CallerKind: wire.CallerKind(n % 4)}}}
+	return &wire.JobChange{
+		Change: &wire.JobChange_Submit{
+			Submit: &wire.JobSubmit{Id: testID(n), Job: "daisy", Request: []byte(`{}`), CallerKind: wire.CallerKind(n % 4)},
+		},
+	}
 }
 
 func beginChange(n int, epoch uint64) *wire.JobChange {
@@ -66,7 +70,13 @@ func beginChange(n int, epoch uint64) *wire.JobChange {
 }
 
 func reportChange(n int, epoch uint64, state wire.JobRunState) *wire.JobChange {
-	return &wire.JobChange{Change: &wire.JobChange_Report{Report: &wire.JobReport{Epoch: epoch, Run: &wire.JobRun{Id: testID(n), State: state, Attempts: 1, Output: []byte("out")}}}}
+	return &wire.JobChange{
+		Change: &wire.JobChange_Report{
+			Report: &wire.JobReport{
+				Epoch: epoch, Run: &wire.JobRun{Id: testID(n), State: state, Attempts: 1, Output: []byte("out")},
+			},
+		},
+	}
 }
 
 func cancelChange(n int) *wire.JobChange {
@@ -117,7 +127,8 @@ func TestRunLifecycle(t *testing.T) {
 	if again := fx.apply(submitChange(1))[0]; !again.Repeated {
 		t.Errorf("a repeated submit is %+v", again)
 	}
-	if results := fx.apply(cancelChange(1), cancelChange(1)); results[0].Code != fsm.OK || results[1].Code != fsm.NotFound || len(fx.store) != 8 {
+	if results := fx.apply(cancelChange(1), cancelChange(1)); results[0].Code != fsm.OK ||
+		results[1].Code != fsm.NotFound || len(fx.store) != 8 {
 		t.Errorf("cancelling a finished run twice gave %+v, and %d records are left", results, len(fx.store))
 	}
 }
@@ -155,7 +166,8 @@ func TestOldRunsAreDeleted(t *testing.T) {
 	}
 	fx.now += minRetentionMs + 1
 	cleanUp()
-	if j := fx.state().Jobs()["daisy"]; len(j.Finished) != maxFinishedRuns || j.Finished[0].GetId()[15] != 10 || len(fx.state().runs) != maxFinishedRuns {
+	if j := fx.state().Jobs()["daisy"]; len(j.Finished) != maxFinishedRuns || j.Finished[0].GetId()[15] != 10 ||
+		len(fx.state().runs) != maxFinishedRuns {
 		t.Errorf("%d are left", len(j.Finished))
 	}
 	fx.now += maxRetentionMs + 1
@@ -177,8 +189,10 @@ func TestRandomCommandsMatchReloadedState(t *testing.T) {
 			n, epoch := random.IntN(40), uint64(random.IntN(3))
 			fx.now += random.Int64N(100)
 			fx.apply([]*wire.JobChange{
-				submitChange(n), submitChange(n + 100), beginChange(n, epoch), reportChange(n, epoch, wire.JobRunState(random.IntN(6))), cancelChange(n),
-				putChange(n, n+1), dropChange(n), configureChange(epoch, n+50, n+51), fireChange(n, n+200, epoch, fx.now+random.Int64N(100), wire.JobConcurrency(random.IntN(3))),
+				submitChange(n), submitChange(n + 100), beginChange(n, epoch),
+				reportChange(n, epoch, wire.JobRunState(random.IntN(6))), cancelChange(n),
+				putChange(n, n+1), dropChange(n), configureChange(epoch, n+50, n+51),
+				fireChange(n, n+200, epoch, fx.now+random.Int64N(100), wire.JobConcurrency(random.IntN(3))),
 				putWithKeyChange(byte(n%3), wire.CallerKind(n%4), testID(random.IntN(90)), n, n+60),
 			}[random.IntN(10)])
 		}
@@ -199,7 +213,8 @@ func TestRandomCommandsMatchReloadedState(t *testing.T) {
 				t.Fatalf("seed %d: %+v and %d unfinished", seed, j.Counts, j.Unfinished())
 			}
 			other := reloaded.Jobs()[name]
-			if other == nil || j.Counts != other.Counts || j.External != other.External || !equalRuns(j.Queued, other.Queued) || !equalRuns(j.Active, other.Active) || !equalRuns(j.Finished, other.Finished) || s.epoch != reloaded.epoch {
+			if other == nil || j.Counts != other.Counts || j.External != other.External || !equalRuns(j.Queued, other.Queued) ||
+				!equalRuns(j.Active, other.Active) || !equalRuns(j.Finished, other.Finished) || s.epoch != reloaded.epoch {
 				t.Fatalf("seed %d: the records give %+v, the machine has %+v", seed, other, j)
 			}
 		}

@@ -20,7 +20,9 @@ func (s *State) Schedules() []*wire.JobSchedule { return s.schedules }
 
 // SchedulesAfter returns the schedules whose position is higher than the given one.
 func (s *State) SchedulesAfter(position uint64) []*wire.JobSchedule {
-	at, _ := slices.BinarySearchFunc(s.schedules, position+1, func(sched *wire.JobSchedule, position uint64) int { return cmp.Compare(sched.GetPlace(), position) })
+	at, _ := slices.BinarySearchFunc(s.schedules, position+1, func(sched *wire.JobSchedule, position uint64) int {
+		return cmp.Compare(sched.GetPlace(), position)
+	})
 	return s.schedules[at:]
 }
 
@@ -176,7 +178,9 @@ func (s *State) replaceConfiguredSchedules(e *fsm.Entry, configured []*wire.JobS
 			wanted[raftcmd.ID(sched.GetId())] = true
 		}
 	}
-	s.deleteSchedulesFunc(e, func(sched *wire.JobSchedule) bool { return sched.GetConfigured() && !wanted[raftcmd.ID(sched.GetId())] })
+	s.deleteSchedulesFunc(e, func(sched *wire.JobSchedule) bool {
+		return sched.GetConfigured() && !wanted[raftcmd.ID(sched.GetId())]
+	})
 	for _, sched := range configured {
 		if len(sched.GetId()) == len(raftcmd.ID{}) && sched.GetJob() != "" {
 			sched.Configured = true
@@ -226,7 +230,8 @@ func (s *State) recordScheduleSuccess(e *fsm.Entry, run *wire.JobRun) {
 	if sched == nil || run.GetState() != wire.JobRunState_JOB_RUN_STATE_SUCCEEDED {
 		return
 	}
-	sched.SucceededUnixMs, sched.DoneUnixMs = max(sched.GetSucceededUnixMs(), run.GetEndedUnixMs()), max(sched.GetDoneUnixMs(), run.GetInstantUnixMs())
+	sched.SucceededUnixMs, sched.DoneUnixMs = max(sched.GetSucceededUnixMs(), run.GetEndedUnixMs()),
+		max(sched.GetDoneUnixMs(), run.GetInstantUnixMs())
 	s.saveSchedule(e, sched)
 }
 

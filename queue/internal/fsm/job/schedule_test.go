@@ -37,7 +37,9 @@ func putWithKeyChange(key byte, callerKind wire.CallerKind, replaces []byte, ids
 }
 
 func configureChange(epoch uint64, ids ...int) *wire.JobChange {
-	return &wire.JobChange{Change: &wire.JobChange_Configure{Configure: &wire.JobConfigure{Epoch: epoch, Schedules: newSchedules(ids...)}}}
+	return &wire.JobChange{
+		Change: &wire.JobChange_Configure{Configure: &wire.JobConfigure{Epoch: epoch, Schedules: newSchedules(ids...)}},
+	}
 }
 
 func dropChange(n int) *wire.JobChange {
@@ -47,7 +49,9 @@ func dropChange(n int) *wire.JobChange {
 // fireChange returns a change in which a schedule starts run n for the given due time.
 func fireChange(schedule, n int, epoch uint64, dueMs int64, concurrency wire.JobConcurrency) *wire.JobChange {
 	return &wire.JobChange{Change: &wire.JobChange_Fire{Fire: &wire.JobFire{
-		Epoch: epoch, Schedule: testID(schedule), InstantUnixMs: dueMs, Concurrency: concurrency, Run: &wire.JobSubmit{Id: testID(n), Job: "daisy", Request: []byte(`{}`)},
+		Epoch: epoch, Schedule: testID(schedule), InstantUnixMs: dueMs, Concurrency: concurrency, Run: &wire.JobSubmit{
+			Id: testID(n), Job: "daisy", Request: []byte(`{}`),
+		},
 	}}}
 }
 
@@ -110,7 +114,9 @@ func TestConfiguredSchedulesFollowConfiguration(t *testing.T) {
 	if got, want := formatSchedules(), "9:1@0 2:3@60 3:4@100"; got != want {
 		t.Errorf("there are %s, want %s", got, want)
 	}
-	fx.apply(&wire.JobChange{Change: &wire.JobChange_Configure{Configure: &wire.JobConfigure{Epoch: 2, Unavailable: "no rights"}}})
+	fx.apply(&wire.JobChange{
+		Change: &wire.JobChange_Configure{Configure: &wire.JobConfigure{Epoch: 2, Unavailable: "no rights"}},
+	})
 	if got, want := formatSchedules(), "9:1@0 2:3@60 3:4@100"; got != want {
 		t.Errorf("while no job can be run there are %s, want %s", got, want)
 	}
@@ -131,7 +137,8 @@ func TestConfiguredSchedulesFollowConfiguration(t *testing.T) {
 }
 
 func sameSchedules(a, b *State) bool {
-	if len(a.schedules) != len(b.schedules) || len(a.schedulesByID) != len(b.schedulesByID) || a.lastSchedulePosition != b.lastSchedulePosition {
+	if len(a.schedules) != len(b.schedules) || len(a.schedulesByID) != len(b.schedulesByID) ||
+		a.lastSchedulePosition != b.lastSchedulePosition {
 		return false
 	}
 	for i := range a.schedules {
@@ -160,8 +167,10 @@ func TestPutWithKeyReplacesEarlierSchedules(t *testing.T) {
 		{"nothing is inherited from another key", putWithKeyChange(1, internal, testID(2), 5), "2@100 5@100"},
 		{"several", putWithKeyChange(1, internal, nil, 5, 6, 7), "2@100 5@100 6@100 7@100"},
 		{"fewer", putWithKeyChange(1, internal, nil, 7), "2@100 7@100"},
-		{"an external caller cannot replace an internal caller's schedule", putWithKeyChange(1, external, nil, 8), "2@100 7@100 8@100O"},
-		{"an external caller can replace an external caller's schedule", putWithKeyChange(1, external, nil, 9), "2@100 7@100 9@100O"},
+		{"an external caller cannot replace an internal caller's schedule",
+			putWithKeyChange(1, external, nil, 8), "2@100 7@100 8@100O"},
+		{"an external caller can replace an external caller's schedule",
+			putWithKeyChange(1, external, nil, 9), "2@100 7@100 9@100O"},
 		{"an external caller puts an existing schedule", putWithKeyChange(1, external, nil, 7), "2@100 7@100"},
 		{"first put by an external caller", putWithKeyChange(3, external, nil, 10), "2@100 7@100 10@100O"},
 		{"then put by an internal caller", putWithKeyChange(3, internal, nil, 10), "2@100 7@100 10@100"},

@@ -21,14 +21,17 @@ func TestReportsAreCountedAfterClockRewind(t *testing.T) {
 
 	fx.now = correctTime
 	fx.index++
-	_, _, ops := fx.machine.Apply(fx.index, raftcmd.Batch{Commands: []raftcmd.Command{raftcmd.RewindClock{ToUnixMs: correctTime}}})
+	_, _, ops := fx.machine.Apply(fx.index, raftcmd.Batch{
+		Commands: []raftcmd.Command{raftcmd.RewindClock{ToUnixMs: correctTime}},
+	})
 	for _, op := range ops {
 		if op.Bucket == fsm.BucketKind {
 			fx.records[string(op.Key[1:])] = op.Value
 		}
 	}
 	loaded := fx.reloadState()
-	if !proto.Equal(loaded.meta, fx.meta) || !proto.Equal(loaded.functions["f"].StatsFunction, fx.functions["f"].StatsFunction) {
+	if !proto.Equal(loaded.meta, fx.meta) ||
+		!proto.Equal(loaded.functions["f"].StatsFunction, fx.functions["f"].StatsFunction) {
 		t.Error("the records differ from the state")
 	}
 	if r := fx.report(2, termStart, oneReplica, oneCall); r.Code != fsm.OK {

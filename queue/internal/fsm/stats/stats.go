@@ -121,7 +121,9 @@ func (s *State) applyEntry(sender uint64, entry *wire.StatsEntry, at int64) {
 	switch event := entry.GetWhat().(type) {
 	case *wire.StatsEntry_Calls:
 		c := event.Calls
-		s.addToAllRanges(s.getOrCreateFunction(name), at, step{Calls: c.GetCalls(), Errors: c.GetErrors(), CallSeconds: c.GetSeconds()})
+		s.addToAllRanges(s.getOrCreateFunction(name), at, step{
+			Calls: c.GetCalls(), Errors: c.GetErrors(), CallSeconds: c.GetSeconds(),
+		})
 	case *wire.StatsEntry_WakeSeconds:
 		s.addToAllRanges(s.getOrCreateFunction(name), at, step{Wakes: 1, WakeSeconds: event.WakeSeconds})
 	case *wire.StatsEntry_Begins:

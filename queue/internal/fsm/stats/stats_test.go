@@ -168,7 +168,8 @@ func TestNodesAgreeAfterRandomReportsAndRestarts(t *testing.T) {
 	for i := range 1500 {
 		name := fmt.Sprint(random.IntN(6))
 		entry := []*wire.StatsEntry{
-			termStartEntry(name, "1"), termEndEntry(), deletionEntry(name), levelEntry(name, 0), levelEntry(name, 2), levelEntry(name, math.MaxUint32),
+			termStartEntry(name, "1"), termEndEntry(), deletionEntry(name), levelEntry(name, 0), levelEntry(name, 2),
+			levelEntry(name, math.MaxUint32),
 			callsEntry(name, math.MaxUint32, float32(math.NaN())), callsEntry(name, 1, 0.5), {},
 		}[random.IntN(9)]
 		entry.AtMs = 1000 - random.Int64N(2*minute)
@@ -282,7 +283,8 @@ func TestOldestStepsAreDroppedAtSizeLimit(t *testing.T) {
 	fx.now, fx.maxBytes = fx.now+100*hour, 30*pageBytes
 	fx.report(1, levelEntry("f", 2), callsEntry("f", 5, 1))
 	watched, awake := fx.observedAndAwakeMs("f")
-	if fx.Bytes() > fx.maxBytes || watched < 20*hour || watched > 30*hour || awake != watched || fx.total("f", Hour).Calls != 5 {
+	if fx.Bytes() > fx.maxBytes || watched < 20*hour || watched > 30*hour || awake != watched ||
+		fx.total("f", Hour).Calls != 5 {
 		t.Errorf("%d bytes, watched for %d ms, awake for %d, %+v", fx.Bytes(), watched, awake, fx.total("f", Hour))
 	}
 	fx.maxBytes = 0

@@ -45,7 +45,8 @@ func (s *step) add(other step) {
 		return a
 	}
 	*s = step{
-		Calls: addCount(s.Calls, other.Calls), Errors: addCount(s.Errors, other.Errors), Wakes: addCount(s.Wakes, other.Wakes),
+		Calls: addCount(s.Calls, other.Calls), Errors: addCount(s.Errors, other.Errors),
+		Wakes:     addCount(s.Wakes, other.Wakes),
 		ReplicaMs: addCount(s.ReplicaMs, other.ReplicaMs), AwakeMs: addCount(s.AwakeMs, other.AwakeMs),
 		CallSeconds: addSeconds(s.CallSeconds, other.CallSeconds), WakeSeconds: addSeconds(s.WakeSeconds, other.WakeSeconds),
 	}

@@ -15,7 +15,9 @@ import (
 )
 
 func joinCommand(id string, record *wire.WorkerFunction) *wire.WorkerCommand {
-	return &wire.WorkerCommand{Join: &wire.WorkerJoin{Worker: &wire.Worker{Id: id, Function: record.GetName()}, Function: record}}
+	return &wire.WorkerCommand{
+		Join: &wire.WorkerJoin{Worker: &wire.Worker{Id: id, Function: record.GetName()}, Function: record},
+	}
 }
 
 // joinAndLeave advances the clock, and then registers and unregisters a worker, which leaves the function's
@@ -80,7 +82,8 @@ func TestEvictionsPickOldestNamesWithoutCallsPerOwner(t *testing.T) {
 		{1, []string{"old", "older-than-new", "new", "large-1"}, true},
 	} {
 		evict, overQuota := Evictions(fx.machine, c.maxNames)
-		if !slices.Equal(evict, c.evict) || overQuota["key:a"] != c.overQuota || overQuota["key:b"] || overQuota["namespace:team"] {
+		if !slices.Equal(evict, c.evict) || overQuota["key:a"] != c.overQuota || overQuota["key:b"] ||
+			overQuota["namespace:team"] {
 			t.Errorf("cap %d: evict %v, full %v; want %v, %v", c.maxNames, evict, overQuota, c.evict, c.overQuota)
 		}
 	}
@@ -89,7 +92,9 @@ func TestEvictionsPickOldestNamesWithoutCallsPerOwner(t *testing.T) {
 func TestEvictionsFreeSpaceAtTotalSizeLimit(t *testing.T) {
 	fx := newFixture(t)
 	for i := range 4 {
-		fx.joinAndLeave(&wire.WorkerFunction{Name: fmt.Sprint(i), Holder: fmt.Sprint(i), Specification: make([]byte, maxFunctionBytes/4)})
+		fx.joinAndLeave(&wire.WorkerFunction{
+			Name: fmt.Sprint(i), Holder: fmt.Sprint(i), Specification: make([]byte, maxFunctionBytes/4),
+		})
 	}
 	join := joinCommand("1", &wire.WorkerFunction{Name: "new"})
 	if result := fx.applyWorkerCommand(join); result.Code != fsm.Full {
@@ -137,7 +142,9 @@ func TestChangesKeepReaderUpToDate(t *testing.T) {
 		}
 		maps.DeleteFunc(workers, func(_ string, worker *wire.Worker) bool {
 			return functions[worker.GetFunction()] == nil ||
-				slices.ContainsFunc(list.GetFunctions(), func(f *wire.WorkerFunction) bool { return f.GetName() == worker.GetFunction() })
+				slices.ContainsFunc(list.GetFunctions(), func(f *wire.WorkerFunction) bool {
+					return f.GetName() == worker.GetFunction()
+				})
 		})
 		for _, f := range list.GetFunctions() {
 			functions[f.GetName()] = f
@@ -145,9 +152,12 @@ func TestChangesKeepReaderUpToDate(t *testing.T) {
 		for _, worker := range list.GetWorkers() {
 			workers[worker.GetId()] = worker
 		}
-		if !maps.EqualFunc(functions, fx.functions, func(a *wire.WorkerFunction, b *function) bool { return proto.Equal(a, b.record) }) ||
+		if !maps.EqualFunc(functions, fx.functions, func(a *wire.WorkerFunction, b *function) bool {
+			return proto.Equal(a, b.record)
+		}) ||
 			!maps.EqualFunc(workers, fx.workers, func(a, b *wire.Worker) bool { return proto.Equal(a, b) }) {
-			t.Fatalf("round %d: the reader has %v and %v, the state %v and %v", round, functions, workers, fx.functions, fx.workers)
+			t.Fatalf("round %d: the reader has %v and %v, the state %v and %v",
+				round, functions, workers, fx.functions, fx.workers)
 		}
 	}
 	if complete != 2 || len(fx.journal.entries) > maxJournal+2 {

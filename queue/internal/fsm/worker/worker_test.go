@@ -53,7 +53,8 @@ func (fx *fixture) apply(c raftcmd.Command) fsm.Result {
 	same := maps.EqualFunc(loaded.functions, fx.functions, func(a, b *function) bool {
 		return a.workers == b.workers && proto.Equal(a.record, b.record)
 	})
-	if !same || loaded.hashSum != fx.hashSum || loaded.functionBytes != fx.functionBytes || len(loaded.workers) != len(fx.workers) {
+	if !same || loaded.hashSum != fx.hashSum || loaded.functionBytes != fx.functionBytes ||
+		len(loaded.workers) != len(fx.workers) {
 		fx.t.Fatalf("loaded %+v, applied %+v", loaded, fx.State)
 	}
 	return results[0]
@@ -116,7 +117,8 @@ func TestWorkersEndWithSessionAndFunctionExpiresLater(t *testing.T) {
 	fx.apply(raftcmd.EndSession{Session: fx.session, Expired: true})
 	fx.applyWorkerCommand(RemoveOrphansCommand(fx.machine))
 	withoutWorker := fx.List(fx.now+retentionMs-1, withWorker.GetRevision())
-	if len(withoutWorker.GetWorkers()) != 0 || len(withoutWorker.GetFunctions()) != 1 || ExpiredNames(fx.machine, fx.now+retentionMs-1) != nil {
+	if len(withoutWorker.GetWorkers()) != 0 || len(withoutWorker.GetFunctions()) != 1 ||
+		ExpiredNames(fx.machine, fx.now+retentionMs-1) != nil {
 		t.Fatalf("after the edge: %v", withoutWorker)
 	}
 	fx.now += retentionMs

@@ -40,7 +40,8 @@ func (d Directory) InitialState() (State, error) {
 	i := d.Identity
 	switch {
 	case i != nil && i.Node != d.Node:
-		return 0, fmt.Errorf("%s belongs to %q, this node is %q: give each node its own directory back: %w", d.Path, i.Node, d.Node, ErrForeignDir)
+		return 0, fmt.Errorf("%s belongs to %q, this node is %q: give each node its own directory back: %w",
+			d.Path, i.Node, d.Node, ErrForeignDir)
 	case i == nil && !d.HasLog:
 		return d.initialStateIfEmpty(), nil
 	case i != nil && i.Refilling && i.Epoch == 0: // an operator has just run `queue rejoin`
@@ -53,7 +54,8 @@ func (d Directory) InitialState() (State, error) {
 	case i == nil:
 		return Unconfirmed, nil
 	case !d.HasLog && !i.Refilling:
-		return 0, d.refusalError(fmt.Errorf("the raft log is empty although %q has run in the directory: %w", i.Node, ErrLostLog))
+		return 0, d.refusalError(fmt.Errorf("the raft log is empty although %q has run in the directory: %w",
+			i.Node, ErrLostLog))
 	case i.New:
 		return New, nil
 	case i.Refilling:

@@ -130,7 +130,8 @@ func (n *Node) recordStatus(other *Peer, remote Status) {
 		return // the peer's progress has not been confirmed yet
 	}
 	if remote.Incarnation != other.Incarnation {
-		other.Earlier, other.Incarnation, other.Current, n.Dirty = other.expectedProgress(remote.Incarnation), remote.Incarnation, Progress{}, true
+		other.Earlier, other.Incarnation, other.Current, n.Dirty = other.expectedProgress(remote.Incarnation),
+			remote.Incarnation, Progress{}, true
 	}
 	if grown := other.Current.max(remote.Progress); grown != other.Current {
 		other.Current, n.Dirty = grown, true
@@ -161,13 +162,17 @@ func (n *Node) HandleStatusResponse(name string, own, remote Status) (foreign bo
 		}
 		// If most other voters belong to another cluster, this node has the wrong directory.
 		if 2*n.CountVoters(func(o *Peer) bool { return o.OtherCluster }) > len(n.OtherVoters()) {
-			return foreign, fmt.Errorf("%s is of cluster %s, %s says this is cluster %s: %w", n.Dir, own.Cluster, name, remote.Cluster, ErrForeignDir)
+			return foreign, fmt.Errorf("%s is of cluster %s, %s says this is cluster %s: %w",
+				n.Dir, own.Cluster, name, remote.Cluster, ErrForeignDir)
 		}
 		return foreign, nil
 	}
-	if (n.State == Unconfirmed || n.State == Member) && !own.wasSentWhileEmpty() && (remote.RequesterProgress.Commit > n.StartProgress.Commit || remote.RequesterProgress.Term > n.StartProgress.Term) {
-		return false, fmt.Errorf("%s ends at entry %d of term %d, and %s remembers that %q had come to entry %d and term %d: %w. %s",
-			n.Dir, n.StartProgress.Commit, n.StartProgress.Term, name, n.Name, remote.RequesterProgress.Commit, remote.RequesterProgress.Term, ErrOlderCopy, RejoinAdvice(remote.Cluster))
+	if (n.State == Unconfirmed || n.State == Member) && !own.wasSentWhileEmpty() &&
+		(remote.RequesterProgress.Commit > n.StartProgress.Commit || remote.RequesterProgress.Term > n.StartProgress.Term) {
+		return false,
+			fmt.Errorf("%s ends at entry %d of term %d, and %s remembers that %q had come to entry %d and term %d: %w. %s",
+				n.Dir, n.StartProgress.Commit, n.StartProgress.Term, name, n.Name, remote.RequesterProgress.Commit,
+				remote.RequesterProgress.Term, ErrOlderCopy, RejoinAdvice(remote.Cluster))
 	}
 	if other == nil {
 		return false, nil // it was removed meanwhile
@@ -203,8 +208,9 @@ func (n *Node) HandleLeaderStatus(leader string, own, remote Status) (next State
 		n.verifiedLeaders[leader] = true
 	case n.IsAlone() && other && remote.RequesterSuffrage != NoMember:
 		// This node lost its directory and bootstrapped a new cluster on the empty one.
-		return n.State, fmt.Errorf("%s is of cluster %s, which has no other member, and %s says that %q is a member of cluster %s: %w. %s",
-			n.Dir, own.Cluster, leader, n.Name, remote.Cluster, ErrForeignDir, RejoinAdvice(remote.Cluster))
+		return n.State,
+			fmt.Errorf("%s is of cluster %s, which has no other member, and %s says that %q is a member of cluster %s: %w. %s",
+				n.Dir, own.Cluster, leader, n.Name, remote.Cluster, ErrForeignDir, RejoinAdvice(remote.Cluster))
 	}
 	return n.State, nil
 }
@@ -229,7 +235,8 @@ type RefillProgress struct {
 // isComplete reports whether the node has everything that the leader had committed, including an entry from
 // the leader's own term. Until it commits such an entry, a new leader does not know the true commit index.
 func (f RefillProgress) isComplete() bool {
-	return f.Elapsed >= minRefillDuration && f.Leader.Commit != 0 && f.Applied >= f.Leader.Commit && f.Term == f.Leader.Term
+	return f.Elapsed >= minRefillDuration && f.Leader.Commit != 0 && f.Applied >= f.Leader.Commit &&
+		f.Term == f.Leader.Term
 }
 
 // NextState returns the state that the node should move to, or its current state. An error means that it must
@@ -269,7 +276,9 @@ func (n *Node) nextStateFromEmpty() (State, error) {
 	if n.CountVoters(func(o *Peer) bool { return o.WasEmpty }) >= need {
 		return Unconfirmed, nil
 	}
-	if n.CountVoters(func(o *Peer) bool { return o.WasEmpty || !o.Responded || o.LastStatus.State == Waiting.String() }) >= need {
+	if n.CountVoters(func(o *Peer) bool {
+		return o.WasEmpty || !o.Responded || o.LastStatus.State == Waiting.String()
+	}) >= need {
 		return Empty, nil
 	}
 	cluster, known := "", false
@@ -305,7 +314,8 @@ func RejoinAdvice(cluster string) string {
 
 // joinAdvice returns the instructions for a node that the cluster does not know.
 func joinAdvice(name string) string {
-	return "The cluster has no member " + name + ": to add this node under a name that was never used, start it with QUEUE_JOIN=true " +
+	return "The cluster has no member " + name +
+		": to add this node under a name that was never used, start it with QUEUE_JOIN=true " +
 		"and an empty data directory, and run `queue add` at a member (docs/operations.md)"
 }
 

@@ -93,7 +93,10 @@ func (s *scriptRunner) runLine(out *strings.Builder, line string) {
 		}
 		s.node.SetMembers(seats)
 	case words[0] == "filled":
-		s.refill = RefillProgress{Elapsed: time.Duration(f.parseUint("seconds")) * time.Second, Leader: f.parseProgress("leader"), Applied: f.parseUint("applied"), Term: f.parseUint("term")}
+		s.refill = RefillProgress{
+			Elapsed: time.Duration(f.parseUint("seconds")) * time.Second, Leader: f.parseProgress("leader"),
+			Applied: f.parseUint("applied"), Term: f.parseUint("term"),
+		}
 	case words[0] == "next":
 		for {
 			next, err := s.node.NextState(s.refill)
@@ -138,9 +141,15 @@ func (s *scriptRunner) runLine(out *strings.Builder, line string) {
 }
 
 func (s *scriptRunner) startNode(out *strings.Builder, f fields) {
-	d := Directory{Path: "/data", Node: "a", HasLog: f["log"] != "", Rejoin: f["rejoin"] != "", Join: f["join"] != "", OtherMembers: int(f.parseUint("others"))}
+	d := Directory{
+		Path: "/data", Node: "a", HasLog: f["log"] != "", Rejoin: f["rejoin"] != "", Join: f["join"] != "",
+		OtherMembers: int(f.parseUint("others")),
+	}
 	if name, ok := f["identity"]; ok {
-		d.Identity = &Identity{Node: name, Directory: "d", Cluster: f["cluster"], Epoch: f.parseUint("epoch"), Refilling: f["refilled"] != "", New: f["new"] != ""}
+		d.Identity = &Identity{
+			Node: name, Directory: "d", Cluster: f["cluster"], Epoch: f.parseUint("epoch"), Refilling: f["refilled"] != "",
+			New: f["new"] != "",
+		}
 	}
 	if epoch, ok := f["copy"]; ok {
 		directory, number, other := strings.Cut(epoch, "/")
@@ -167,7 +176,9 @@ func (s *scriptRunner) ownStatus() Status {
 
 // summarizeError returns the error's category and its text without the advice for operators.
 func summarizeError(err error) string {
-	for name, sentinel := range map[string]error{"foreign": ErrForeignDir, "lost log": ErrLostLog, "older copy": ErrOlderCopy} {
+	for name, sentinel := range map[string]error{
+		"foreign": ErrForeignDir, "lost log": ErrLostLog, "older copy": ErrOlderCopy,
+	} {
 		if errors.Is(err, sentinel) {
 			before, _, _ := strings.Cut(err.Error(), ". ")
 			return name + ": " + before
@@ -213,7 +224,8 @@ func (f fields) parseProgress(key string) (p Progress) {
 
 func (f fields) parseStatus() Status {
 	return Status{
-		Cluster: f["cluster"], State: cmp.Or(f["standing"], "member"), Progress: f.parseProgress("at"), Incarnation: cmp.Or(f["life"], "1"),
+		Cluster: f["cluster"], State: cmp.Or(f["standing"], "member"), Progress: f.parseProgress("at"),
+		Incarnation:       cmp.Or(f["life"], "1"),
 		RequesterProgress: f.parseProgress("known"), RequesterSuffrage: Suffrage(f["asker"]),
 	}
 }

@@ -139,7 +139,8 @@ func (c *ChecksummedLog) StoreLogs(logs []*raft.Log) error {
 	copies := make([]raft.Log, len(logs))
 	for i, l := range logs {
 		copies[i] = *l
-		copies[i].Extensions = binary.BigEndian.AppendUint32(l.Extensions[:len(l.Extensions):len(l.Extensions)], c.checksum(l))
+		copies[i].Extensions = binary.BigEndian.AppendUint32(l.Extensions[:len(l.Extensions):len(l.Extensions)],
+			c.checksum(l))
 		summed[i] = &copies[i]
 	}
 	store := func() error { return c.file.StoreLogs(summed) }

@@ -90,7 +90,9 @@ func (d *DiskLog) Close() error {
 func OpenDiskLog(dir string, kind LogKind) (_ *DiskLog, err error) {
 	defer RecoverCorruption(&err)()
 	d := &DiskLog{}
-	d.bolt, err = raftboltdb.New(raftboltdb.Options{Path: filepath.Join(dir, BoltFile), BoltOptions: statestore.LogOptions()})
+	d.bolt, err = raftboltdb.New(raftboltdb.Options{
+		Path: filepath.Join(dir, BoltFile), BoltOptions: statestore.LogOptions(),
+	})
 	if err != nil {
 		return nil, fmt.Errorf("opening the raft log (is another process using %s?): %w", dir, err)
 	}
@@ -113,7 +115,8 @@ func OpenDiskLog(dir string, kind LogKind) (_ *DiskLog, err error) {
 			return nil, fmt.Errorf("closing the raft log: %w", err)
 		}
 		if last != 0 {
-			return nil, fmt.Errorf("opening the raft log: %s has entries in segments up to %d; a log does not move back into raft.db", dir, last)
+			return nil, fmt.Errorf(
+				"opening the raft log: %s has entries in segments up to %d; a log does not move back into raft.db", dir, last)
 		}
 		return d, nil
 	}

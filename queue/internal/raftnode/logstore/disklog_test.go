@@ -55,7 +55,8 @@ func TestEntryRoundTrip(t *testing.T) {
 	d := openTestLog(t, t.TempDir(), LogSegments)
 	defer d.Close()
 	want := raft.Log{
-		Index: 5, Term: 7, Type: raft.LogConfiguration, Data: []byte("data"), Extensions: []byte("more"), AppendedAt: time.Unix(3, 4),
+		Index: 5, Term: 7, Type: raft.LogConfiguration, Data: []byte("data"), Extensions: []byte("more"),
+		AppendedAt: time.Unix(3, 4),
 	}
 	if err := d.StoreLog(&want); err != nil {
 		t.Fatal(err)
@@ -97,7 +98,8 @@ func TestBoltLogMigratesToSegmentsButNotBack(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	old := openTestLog(t, dir, LogBolt)
-	if err := errors.Join(old.StoreLogs(makeEntries(3, 12)), old.SetUint64([]byte("CurrentTerm"), 4), old.Close()); err != nil {
+	if err := errors.Join(old.StoreLogs(makeEntries(3, 12)), old.SetUint64([]byte("CurrentTerm"), 4),
+		old.Close()); err != nil {
 		t.Fatal(err)
 	}
 	moved := openTestLog(t, dir, LogSegments)

@@ -16,7 +16,9 @@ func TestSnapshotRecordIsValidAfterInterruptedSave(t *testing.T) {
 	newer := older
 	newer.ID, newer.Index = "newer", older.Index+1
 	snapshots := &SnapshotStore{log: log}
-	for _, s := range []recordChecksums{{checksumRecord(&older), checksumRecord(&newer)}, {nil, checksumRecord(&older)}, {checksumRecord(&older), nil}} {
+	for _, s := range []recordChecksums{
+		{checksumRecord(&older), checksumRecord(&newer)}, {nil, checksumRecord(&older)}, {checksumRecord(&older), nil},
+	} {
 		if err := log.writeRecordChecksums(s); err != nil {
 			t.Fatal(err)
 		}

@@ -68,7 +68,8 @@ func OpenSnapshotStore(dir string, log *ChecksummedLog) (*SnapshotStore, error) 
 		return nil, fmt.Errorf("reading the snapshot's record: %w", errors.Join(statestore.ErrDamaged, err))
 	}
 	if record.Version != snapshotVersion {
-		return nil, fmt.Errorf("snapshot's record has version %d, this program knows %d only", record.Version, snapshotVersion)
+		return nil, fmt.Errorf("snapshot's record has version %d, this program knows %d only",
+			record.Version, snapshotVersion)
 	}
 	if crc32.Checksum(record.Meta, castagnoli) != record.Sum {
 		return nil, fmt.Errorf("checking the snapshot's record: %w", statestore.ErrDamaged)
@@ -233,14 +234,18 @@ func (s *SnapshotStore) saveRecord(meta *raft.SnapshotMeta) error {
 	if err != nil {
 		return fmt.Errorf("encoding the snapshot's record: %w", err)
 	}
-	content, err := json.Marshal(snapshotRecord{Version: snapshotVersion, Sum: crc32.Checksum(encoded, castagnoli), Meta: encoded})
+	content, err := json.Marshal(snapshotRecord{
+		Version: snapshotVersion, Sum: crc32.Checksum(encoded, castagnoli), Meta: encoded,
+	})
 	if err != nil {
 		return fmt.Errorf("encoding the snapshot's record: %w", err)
 	}
 	s.mu.Lock()
 	before := s.latest
 	s.mu.Unlock()
-	if err := s.log.writeRecordChecksums(recordChecksums{Newest: checksumRecord(before), Next: checksumRecord(meta)}); err != nil {
+	if err := s.log.writeRecordChecksums(recordChecksums{
+		Newest: checksumRecord(before), Next: checksumRecord(meta),
+	}); err != nil {
 		return err
 	}
 	if err := disk.ReplaceFile(s.recordPath(), content); err != nil {

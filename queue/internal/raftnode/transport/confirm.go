@@ -55,7 +55,9 @@ func (c *Confirmations) lastConfirmed(node string, term uint64) (sent time.Time)
 
 // CountSince returns how many of the nodes have acknowledged a request in term that was sent after the given
 // time. The channel is closed when the count may have changed.
-func (c *Confirmations) CountSince(nodes []string, term uint64, after time.Time) (confirmed int, changed <-chan struct{}) {
+func (c *Confirmations) CountSince(
+	nodes []string, term uint64, after time.Time,
+) (confirmed int, changed <-chan struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, node := range nodes {

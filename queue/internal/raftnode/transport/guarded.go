@@ -141,7 +141,9 @@ func (g *Guarded) IsRoutineHeartbeat(term uint64) bool {
 }
 
 // RequestVote implements raft.Transport.
-func (g *Guarded) RequestVote(id raft.ServerID, address raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
+func (g *Guarded) RequestVote(
+	id raft.ServerID, address raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse,
+) error {
 	if err := g.gate.CheckCampaign(id); err != nil {
 		return err
 	}
@@ -149,7 +151,9 @@ func (g *Guarded) RequestVote(id raft.ServerID, address raft.ServerAddress, req 
 }
 
 // RequestPreVote implements raft.WithPreVote.
-func (g *Guarded) RequestPreVote(id raft.ServerID, address raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+func (g *Guarded) RequestPreVote(
+	id raft.ServerID, address raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse,
+) error {
 	if err := g.gate.CheckCampaign(id); err != nil {
 		return err
 	}
@@ -160,7 +164,9 @@ func (g *Guarded) RequestPreVote(id raft.ServerID, address raft.ServerAddress, r
 // entries. The library would retry too, but with a backoff of up to 10 s. A node that was down for a few
 // seconds would then respond to heartbeats at once but get its entries much later, when the next node may
 // already be down.
-func (g *Guarded) AppendEntries(id raft.ServerID, address raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+func (g *Guarded) AppendEntries(
+	id raft.ServerID, address raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
+) error {
 	if isHeartbeat(req) {
 		g.Pacer.holdHeartbeat(g.lifetime, g.Confirmations.lastConfirmed(string(id), req.Term))
 	}
@@ -209,7 +215,8 @@ func (g *Guarded) isLeaderIn(term uint64) bool {
 
 // InstallSnapshot implements raft.Transport.
 func (g *Guarded) InstallSnapshot(
-	id raft.ServerID, address raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader,
+	id raft.ServerID, address raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse,
+	data io.Reader,
 ) error {
 	if err := g.gate.CheckOutgoing(id); err != nil {
 		return err

@@ -36,14 +36,18 @@ type guardedPipeline struct {
 }
 
 func newGuardedPipeline(g *Guarded, to raft.ServerID, p raft.AppendPipeline) *guardedPipeline {
-	out := &guardedPipeline{AppendPipeline: p, transport: g, to: to, responses: make(chan raft.AppendFuture), closed: make(chan struct{})}
+	out := &guardedPipeline{
+		AppendPipeline: p, transport: g, to: to, responses: make(chan raft.AppendFuture), closed: make(chan struct{}),
+	}
 	go out.forwardResponses() // until Close, which raft always calls
 	return out
 }
 
 // AppendEntries implements raft.AppendPipeline. A redundant repeat is not sent and returns a nil future,
 // which is safe because Raft only takes futures from Consumer.
-func (p *guardedPipeline) AppendEntries(req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
+func (p *guardedPipeline) AppendEntries(
+	req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
+) (raft.AppendFuture, error) {
 	p.transport.extendBatch(req)
 	for {
 		if err := p.transport.gate.CheckOutgoing(p.to); err != nil {

@@ -41,7 +41,9 @@ func TestOnlyRepeatsToHealthyFollowerAreSkipped(t *testing.T) {
 			tc.change(&second)
 		}
 		now = now.Add(tc.after)
-		c := followerContact{confirmed: now.Add(-tc.sinceConfirmed), failures: tc.failures, electionTimeout: testElectionTimeout}
+		c := followerContact{
+			confirmed: now.Add(-tc.sinceConfirmed), failures: tc.failures, electionTimeout: testElectionTimeout,
+		}
 		if got := r.canSkip(now, &second, c); got != tc.wantSkip {
 			t.Errorf("%s: canSkip = %v, want %v", name, got, tc.wantSkip)
 		}

@@ -51,10 +51,12 @@ type Limits struct {
 // Validate returns an error if the limits are out of range or inconsistent.
 func (l Limits) Validate() error {
 	if l.Refuse > 0 && l.Refuse < 1 || l.HandOver > 0 && l.HandOver < 1 {
-		return fmt.Errorf("disk limits: refuse at %g %%, hand over at %g %%: expected percent, 85 and not 0.85", l.Refuse, l.HandOver)
+		return fmt.Errorf("disk limits: refuse at %g %%, hand over at %g %%: expected percent, 85 and not 0.85",
+			l.Refuse, l.HandOver)
 	}
 	if l.Refuse <= 0 || l.HandOver < l.Refuse || l.HandOver >= 100 || l.Ballast < 0 {
-		return fmt.Errorf("disk limits: refuse at %g %%, hand over at %g %%, ballast of %d bytes: expected 0 < refuse ≤ hand over < 100, ballast ≥ 0",
+		return fmt.Errorf("disk limits: refuse at %g %%, hand over at %g %%, ballast of %d bytes: "+
+			"expected 0 < refuse ≤ hand over < 100, ballast ≥ 0",
 			l.Refuse, l.HandOver, l.Ballast)
 	}
 	return nil
@@ -153,7 +155,8 @@ func (d *Disk) Check() error {
 		d.reserveBallast()
 	}
 	if d.level != before {
-		d.log.Warn("disk usage level changed", "level", d.level.String(), "was", before.String(), "used_percent", int(space.Used), "free_bytes", space.Free)
+		d.log.Warn("disk usage level changed",
+			"level", d.level.String(), "was", before.String(), "used_percent", int(space.Used), "free_bytes", space.Free)
 	}
 	return nil
 }

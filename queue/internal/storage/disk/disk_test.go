@@ -21,7 +21,8 @@ func TestLevelThresholdsAndHysteresis(t *testing.T) {
 		want Level
 	}{
 		{84.9, Normal, Normal}, {85, Normal, Refusing}, {83.1, Refusing, Refusing}, {82.9, Refusing, Normal},
-		{90, Normal, HandOver}, {88.5, HandOver, HandOver}, {87.5, HandOver, Refusing}, {95, Refusing, Halted}, {93.5, Halted, Halted},
+		{90, Normal, HandOver}, {88.5, HandOver, HandOver}, {87.5, HandOver, Refusing}, {95, Refusing, Halted},
+		{93.5, Halted, Halted},
 		{92, Halted, HandOver}, {20, Halted, Normal}, {100, Normal, Halted},
 	} {
 		if got := limits.levelFor(c.used, c.from); got != c.want {
@@ -33,7 +34,9 @@ func TestLevelThresholdsAndHysteresis(t *testing.T) {
 func TestBallastShrinksWhenDiskFillsAndIsRestored(t *testing.T) {
 	t.Parallel()
 	space := Space{Used: 20, Total: 100 << 20}
-	d := &Disk{dir: t.TempDir(), limits: Limits{Refuse: 85, HandOver: 90, Ballast: 1 << 20}, log: slog.New(slog.DiscardHandler),
+	d := &Disk{dir: t.TempDir(), limits: Limits{
+		Refuse: 85, HandOver: 90, Ballast: 1 << 20,
+	}, log: slog.New(slog.DiscardHandler),
 		stat: func(string) (Space, error) { return space, nil }}
 	size := func() int64 {
 		info, err := os.Stat(filepath.Join(d.dir, ballastFile))

@@ -53,14 +53,16 @@ func ReadIdentity(dir string) (Identity, bool, error) {
 	}
 	body, sum, ok := strings.Cut(string(raw), "\n")
 	if !ok || strings.TrimSpace(sum) != checksum(body) {
-		return Identity{}, false, fmt.Errorf("reading the identity file %s: %w", filepath.Join(dir, IdentityFile), ErrIdentity)
+		return Identity{}, false, fmt.Errorf("reading the identity file %s: %w",
+			filepath.Join(dir, IdentityFile), ErrIdentity)
 	}
 	var identity Identity
 	if err := json.Unmarshal([]byte(body), &identity); err != nil {
 		return Identity{}, false, fmt.Errorf("decoding the identity file: %w", errors.Join(ErrIdentity, err))
 	}
 	if identity.Version != identityVersion {
-		return Identity{}, false, fmt.Errorf("identity file has version %d, this program knows %d: %w", identity.Version, identityVersion, ErrIdentity)
+		return Identity{}, false, fmt.Errorf("identity file has version %d, this program knows %d: %w",
+			identity.Version, identityVersion, ErrIdentity)
 	}
 	return identity, true, nil
 }
@@ -72,7 +74,8 @@ func WriteIdentity(dir string, identity Identity) error {
 	if err != nil {
 		return fmt.Errorf("encoding the identity file: %w", err)
 	}
-	if err := ReplaceFile(filepath.Join(dir, IdentityFile), fmt.Appendf(nil, "%s\n%s\n", body, checksum(string(body)))); err != nil {
+	if err := ReplaceFile(filepath.Join(dir, IdentityFile),
+		fmt.Appendf(nil, "%s\n%s\n", body, checksum(string(body)))); err != nil {
 		return fmt.Errorf("writing the identity file: %w", err)
 	}
 	return nil

@@ -148,7 +148,9 @@ func TestOpenCompactsMostlyFreeFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	for index := range uint64(89) {
-		_, _, ops := m.Apply(91+index, raftcmd.Batch{Commands: []raftcmd.Command{raftcmd.Cancel{ID: raftcmd.ID{byte(index + 1)}}}})
+		_, _, ops := m.Apply(91+index, raftcmd.Batch{
+			Commands: []raftcmd.Command{raftcmd.Cancel{ID: raftcmd.ID{byte(index + 1)}}},
+		})
 		if err := s.Commit(91+index, ops); err != nil {
 			t.Fatal(err)
 		}

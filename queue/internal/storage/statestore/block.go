@@ -49,8 +49,14 @@ type blockLayout struct {
 }
 
 var (
-	payloadLayout = blockLayout{bucket: fsm.BucketPayload, blocks: []byte("blocks"), liveBits: []byte("live"), blockChecksumID: 254, liveChecksumID: 253}
-	callLayout    = blockLayout{bucket: fsm.BucketCall, blocks: []byte("records"), liveBits: []byte("records-live"), blockChecksumID: 252, liveChecksumID: 251}
+	payloadLayout = blockLayout{
+		bucket: fsm.BucketPayload, blocks: []byte("blocks"), liveBits: []byte("live"), blockChecksumID: 254,
+		liveChecksumID: 253,
+	}
+	callLayout = blockLayout{
+		bucket: fsm.BucketCall, blocks: []byte("records"), liveBits: []byte("records-live"), blockChecksumID: 252,
+		liveChecksumID: 251,
+	}
 )
 
 // blockLayoutOf returns the layout for a bucket, or false if the bucket does not use blocks.
@@ -115,7 +121,8 @@ func (f blockLayout) readBlock(key, value []byte) (block, error) {
 	}
 	n := uint64(binary.BigEndian.Uint32(value))
 	headerSize := blockCountSize + blockEntrySize*n
-	if n == 0 || headerSize+checksumSize > uint64(len(value)) || binary.BigEndian.Uint32(value[headerSize:]) != valueChecksum(f.blockChecksumID, key, value[:headerSize]) {
+	if n == 0 || headerSize+checksumSize > uint64(len(value)) ||
+		binary.BigEndian.Uint32(value[headerSize:]) != valueChecksum(f.blockChecksumID, key, value[:headerSize]) {
 		return block{}, damaged
 	}
 	b := block{key: key, entries: value[blockCountSize:headerSize], bodies: value[headerSize+checksumSize:]}
@@ -292,7 +299,8 @@ func (w *writeTx) writeBlockBucket(f blockLayout, values []seqValue) error {
 		case p.value == nil:
 		case p.seq < nextUnusedSeq:
 			standalone = append(standalone, p)
-		case f.allowsReferences() && p.source.Index > w.referenceFloor && p.source.Index >= last.index && len(p.value) >= minReferencedBytes:
+		case f.allowsReferences() && p.source.Index > w.referenceFloor && p.source.Index >= last.index &&
+			len(p.value) >= minReferencedBytes:
 			referenced = append(referenced, p)
 			last.index = p.source.Index
 		case len(p.value) > maxBlockValueBytes:

@@ -236,7 +236,9 @@ func (w *payloadModel) check() (blocks int) {
 
 func newPayloadModel(t *testing.T, seed uint64, withLog bool) *payloadModel {
 	t.Helper()
-	w := &payloadModel{t: t, dir: t.TempDir(), rand: rand.New(rand.NewPCG(seed, 1)), live: map[uint64][]byte{}, deleted: map[uint64]bool{}}
+	w := &payloadModel{
+		t: t, dir: t.TempDir(), rand: rand.New(rand.NewPCG(seed, 1)), live: map[uint64][]byte{}, deleted: map[uint64]bool{},
+	}
 	if withLog {
 		w.logDir = t.TempDir()
 		log, err := wal.Open(w.logDir, &newestSegment{})
@@ -287,7 +289,9 @@ func TestRandomPayloadOperationsMatchModel(t *testing.T) {
 // Every flipped bit in a block is detected, and never yields a wrong payload.
 func TestBlockCorruptionIsDetected(t *testing.T) {
 	t.Parallel()
-	values := []seqValue{{seq: 7, value: []byte("one")}, {seq: 9, value: []byte("the other")}, {seq: 12, value: bytes.Repeat([]byte("x"), 99)}}
+	values := []seqValue{
+		{seq: 7, value: []byte("one")}, {seq: 9, value: []byte("the other")}, {seq: 12, value: bytes.Repeat([]byte("x"), 99)},
+	}
 	key, good := payloadLayout.newBlock(values, &arena{})
 	for bit := range len(good) * 8 {
 		value := bytes.Clone(good)
@@ -341,7 +345,8 @@ func TestOpenUpgradesOlderAndRejectsNewerVersion(t *testing.T) {
 			}
 		}
 		key := seqKey(3)
-		return errors.Join(putMeta(tx, keyApplied, 5), tx.Bucket(bucketNames[fsm.BucketPayload]).Put(key, withChecksum(fsm.BucketPayload, key, []byte("old"))))
+		return errors.Join(putMeta(tx, keyApplied, 5),
+			tx.Bucket(bucketNames[fsm.BucketPayload]).Put(key, withChecksum(fsm.BucketPayload, key, []byte("old"))))
 	})
 	s, err := Open(dir, 5, nil)
 	if err != nil {

@@ -42,7 +42,9 @@ func entryAt(index uint64) raftcmd.Batch {
 	random := rand.New(rand.NewPCG(index, 7))
 	for i := range uint64(6) {
 		payload := bytes.Repeat(binary.BigEndian.AppendUint64(nil, random.Uint64()), random.IntN(2<<10))
-		b.Commands = append(b.Commands, raftcmd.Accept{ID: entryID(index, i), Function: fmt.Sprintf("f-%d", i%2), Payload: payload})
+		b.Commands = append(b.Commands, raftcmd.Accept{
+			ID: entryID(index, i), Function: fmt.Sprintf("f-%d", i%2), Payload: payload,
+		})
 	}
 	for i := range uint64(5) { // the sixth call of each entry stays queued
 		if index > 3 {
@@ -51,12 +53,15 @@ func entryAt(index uint64) raftcmd.Batch {
 		if index > 30 {
 			outcome := raftcmd.OutcomeSucceeded + raftcmd.Outcome(i) // the last is a release
 			b.Commands = append(b.Commands, raftcmd.Finish{
-				ID: entryID(index-30, i), Fence: index - 27, Outcome: outcome, Status: 200, NextAttemptUnixMs: int64(index) + 50, Error: "why",
+				ID: entryID(index-30, i), Fence: index - 27, Outcome: outcome, Status: 200, NextAttemptUnixMs: int64(index) + 50,
+				Error: "why",
 			})
 		}
 	}
 	if index%10 == 0 {
-		b.Commands = append(b.Commands, raftcmd.Forget{BeforeUnixMs: int64(index) - 200, DeadBeforeUnixMs: int64(index) - 400})
+		b.Commands = append(b.Commands, raftcmd.Forget{
+			BeforeUnixMs: int64(index) - 200, DeadBeforeUnixMs: int64(index) - 400,
+		})
 	}
 	return b
 }
@@ -147,7 +152,8 @@ func TestKilledProcessLeavesConsistentState(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	t.Logf("at entry %d in the end; %d entries to replay after each kill, on average", replay.machine.Applied(), lost/uint64(rounds))
+	t.Logf("at entry %d in the end; %d entries to replay after each kill, on average",
+		replay.machine.Applied(), lost/uint64(rounds))
 }
 
 // runAndKill starts the child process, kills it after it has printed the given number of lines, and returns

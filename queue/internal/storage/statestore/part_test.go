@@ -35,7 +35,9 @@ func TestBodyPartsAreReadableAndDeletedWithCall(t *testing.T) {
 	for n := range parts {
 		commit(raftcmd.PutPart{ID: id, Session: 1, Number: uint32(n), Data: part(n)})
 	}
-	commit(raftcmd.Accept{ID: id, Function: "f", Payload: []byte("head"), Body: raftcmd.Body{Parts: parts, Size: parts * size}})
+	commit(raftcmd.Accept{
+		ID: id, Function: "f", Payload: []byte("head"), Body: raftcmd.Body{Parts: parts, Size: parts * size},
+	})
 	check := func(m *fsm.Machine) {
 		t.Helper()
 		c, _ := m.Call(id)

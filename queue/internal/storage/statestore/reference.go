@@ -285,7 +285,8 @@ func (s *Store) checkReferences() (err error) {
 		from, to = s.log.Bounds()
 	}
 	if from == 0 || first < from || last > to {
-		return fmt.Errorf("payloads are in entries %d to %d of the log, which has %d to %d: %w", first, last, from, to, ErrLost)
+		return fmt.Errorf("payloads are in entries %d to %d of the log, which has %d to %d: %w",
+			first, last, from, to, ErrLost)
 	}
 	return nil
 }

@@ -61,7 +61,8 @@ func newModelWithReference(t *testing.T) (w *payloadModel, payload []byte) {
 	payload = w.randomBytes(1000)
 	w.index, w.lastSeq = 1, 7
 	op := fsm.Op{Bucket: fsm.BucketPayload, Key: seqKey(7), Value: payload, Source: fsm.Source{Index: 1, Offset: 5}}
-	if err := errors.Join(w.log.Append(1, [][][]byte{{[]byte("entry"), payload}}), w.s.Commit(1, []fsm.Op{op}), w.s.Flush(1)); err != nil {
+	if err := errors.Join(w.log.Append(1, [][][]byte{{[]byte("entry"), payload}}), w.s.Commit(1, []fsm.Op{op}),
+		w.s.Flush(1)); err != nil {
 		t.Fatal(err)
 	}
 	if first, size, err := w.s.Referenced(); first != 1 || size != 1000 || err != nil {

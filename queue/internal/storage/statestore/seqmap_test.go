@@ -26,7 +26,8 @@ func TestSeqMapMatchesBuiltinMap(t *testing.T) {
 			want[number] = value
 			probe := random.Uint64N(span)
 			got, known := n.get(probe)
-			if value, present := want[probe]; known != present || string(got) != string(value) || (got == nil) != (value == nil) {
+			if value, present := want[probe]; known != present || string(got) != string(value) ||
+				(got == nil) != (value == nil) {
 				t.Fatalf("%d is %v (%t), want %v (%t)", probe, got, known, value, present)
 			}
 		}
@@ -35,7 +36,8 @@ func TestSeqMapMatchesBuiltinMap(t *testing.T) {
 			t.Fatalf("%d numbers, want %d", len(all), len(want))
 		}
 		for i, number := range slices.Sorted(maps.Keys(want)) {
-			if all[i].seq != number || string(all[i].value) != string(want[number]) || (all[i].value == nil) != (want[number] == nil) {
+			if all[i].seq != number || string(all[i].value) != string(want[number]) ||
+				(all[i].value == nil) != (want[number] == nil) {
 				t.Fatalf("the %dth is %d, want %d", i, all[i].seq, number)
 			}
 		}

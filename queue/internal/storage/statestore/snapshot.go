@@ -189,7 +189,8 @@ func (i *Incoming) Finish(index uint64) error {
 	if i.finished {
 		return nil
 	}
-	if len(i.header) < snapshotHeader || i.remaining > 0 || len(i.trailer) < checksumSize || binary.BigEndian.Uint32(i.trailer) != i.checksum {
+	if len(i.header) < snapshotHeader || i.remaining > 0 || len(i.trailer) < checksumSize ||
+		binary.BigEndian.Uint32(i.trailer) != i.checksum {
 		return errors.Join(fmt.Errorf("checking the snapshot's checksum: %w", ErrSnapshot), i.Cancel())
 	}
 	i.finished = true

@@ -35,9 +35,11 @@ var (
 	ErrDamaged = errors.New("state on disk is damaged: stop this node, empty its data directory and let it join again")
 	// ErrLost means that the file is older than the start of the log, so the missing entries cannot be
 	// replayed.
-	ErrLost = errors.New("state on disk is missing or older than the log goes back: empty this node's data directory and let it join again")
+	ErrLost = errors.New(
+		"state on disk is missing or older than the log goes back: empty this node's data directory and let it join again")
 	// ErrVersion means that a newer release wrote the file.
-	ErrVersion = errors.New("state on disk is of a version this program does not know: run the program that wrote it, or a newer one")
+	ErrVersion = errors.New(
+		"state on disk is of a version this program does not know: run the program that wrote it, or a newer one")
 )
 
 const (
@@ -255,7 +257,8 @@ func openState(path string) (_ *bbolt.DB, index uint64, err error) {
 
 // initSchema creates the buckets of a new file, or upgrades a file of an older version.
 func initSchema(tx *bbolt.Tx) error {
-	for _, name := range append(slices.Clone(bucketNames[:fsm.BucketKind]), bucketMeta, bucketReferences, payloadLayout.blocks, payloadLayout.liveBits, callLayout.blocks, callLayout.liveBits) {
+	for _, name := range append(slices.Clone(bucketNames[:fsm.BucketKind]), bucketMeta, bucketReferences,
+		payloadLayout.blocks, payloadLayout.liveBits, callLayout.blocks, callLayout.liveBits) {
 		if _, err := tx.CreateBucketIfNotExists(name); err != nil {
 			return fmt.Errorf("making its buckets: %w", err)
 		}
@@ -281,7 +284,8 @@ func getMeta(tx *bbolt.Tx, key []byte) (uint64, error) {
 }
 
 func putMeta(tx *bbolt.Tx, key []byte, n uint64) error {
-	if err := tx.Bucket(bucketMeta).Put(key, withChecksum(metaChecksumID, key, binary.BigEndian.AppendUint64(nil, n))); err != nil {
+	if err := tx.Bucket(bucketMeta).Put(key,
+		withChecksum(metaChecksumID, key, binary.BigEndian.AppendUint64(nil, n))); err != nil {
 		return fmt.Errorf("writing the %s of the state: %w", key, err)
 	}
 	return nil
@@ -474,7 +478,9 @@ func (s *Store) Each(yield func(fsm.Op) error) (err error) {
 				continue
 			}
 			if f, ok := blockLayoutOf(b); ok {
-				if err := f.forEach(tx, func(key, value []byte) error { return yield(fsm.Op{Bucket: b, Key: key, Value: value}) }); err != nil {
+				if err := f.forEach(tx, func(key, value []byte) error {
+					return yield(fsm.Op{Bucket: b, Key: key, Value: value})
+				}); err != nil {
 					return err
 				}
 				continue

@@ -65,7 +65,8 @@ func (l *Log) loadSegments() error {
 		}
 	}
 	if len(l.segments) > 0 && recorded == 0 {
-		return fmt.Errorf("no newest segment is recorded, although %s exists: %w", l.segments[len(l.segments)-1].path, ErrMissing)
+		return fmt.Errorf("no newest segment is recorded, although %s exists: %w",
+			l.segments[len(l.segments)-1].path, ErrMissing)
 	}
 	return nil
 }

@@ -445,6 +445,7 @@ func parseRecord(b []byte, salt [8]byte) (record, bool) {
 	}
 	return record{
 		index: binary.LittleEndian.Uint64(b[8:]), appendOffset: binary.LittleEndian.Uint32(b[16:]),
-		size: align8(recordHeaderSize + length), data: b[recordHeaderSize : recordHeaderSize+length : recordHeaderSize+length],
+		size: align8(recordHeaderSize + length),
+		data: b[recordHeaderSize : recordHeaderSize+length : recordHeaderSize+length],
 	}, true
 }

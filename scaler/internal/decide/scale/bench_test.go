@@ -25,7 +25,8 @@ func TestBenchScale(t *testing.T) {
 			verdict = "short"
 			t.Fail()
 		}
-		fmt.Printf("figure scale-%s ours=%.4g peer=knative:%.4g ratio=%.2f bar=<=%.2f %s\n", name, ours, peer, value, limit, verdict)
+		fmt.Printf("figure scale-%s ours=%.4g peer=knative:%.4g ratio=%.2f bar=<=%.2f %s\n",
+			name, ours, peer, value, limit, verdict)
 	}
 	for _, trace := range traces {
 		var our, peer outcome
@@ -38,15 +39,19 @@ func TestBenchScale(t *testing.T) {
 		reportFigure("pod-seconds-"+trace.name, our.podSeconds, peer.podSeconds, our.podSeconds/peer.podSeconds, 1.5)
 		switch trace.name {
 		case "constant", "batches", "small", "uneven-times":
-			reportFigure("turns-an-hour-"+trace.name, float64(our.reversals)/seeds, float64(peer.reversals)/seeds, float64(our.reversals)/seeds, 10)
+			reportFigure("turns-an-hour-"+trace.name, float64(our.reversals)/seeds, float64(peer.reversals)/seeds,
+				float64(our.reversals)/seeds, 10)
 		case "tenfold", "tenfold-slow-start":
 			needed := 500 * 0.2 / targetConcurrency
-			reportFigure("most-replicas-"+trace.name, float64(our.maxReplicas), float64(peer.maxReplicas), float64(our.maxReplicas)/needed, 2.5)
+			reportFigure("most-replicas-"+trace.name, float64(our.maxReplicas), float64(peer.maxReplicas),
+				float64(our.maxReplicas)/needed, 2.5)
 		}
 		all.add(our)
 		peers.add(peer)
 	}
 	reportFigure("pod-seconds", all.podSeconds, peers.podSeconds, all.podSeconds/peers.podSeconds, 0.8)
-	reportFigure("waiting-calls", float64(all.waited), float64(peers.waited), float64(all.waited)/float64(peers.waited), 0.6)
-	reportFigure("turns", float64(all.reversals), float64(peers.reversals), float64(all.reversals)/float64(peers.reversals), 0.1)
+	reportFigure("waiting-calls", float64(all.waited), float64(peers.waited),
+		float64(all.waited)/float64(peers.waited), 0.6)
+	reportFigure("turns", float64(all.reversals), float64(peers.reversals),
+		float64(all.reversals)/float64(peers.reversals), 0.1)
 }

@@ -90,10 +90,12 @@ func (h *History) applyStabilization(d *Decision, in Input, up, down int) int {
 	lowest, highest := h.low[0], h.high[0]
 	n, asked := min(max(in.Current, lowest.replicas), highest.replicas), min(max(in.Current, up), down)
 	if n < asked {
-		d.addLimit("StabilizationWindowSeconds", n, "%d were enough at %s", lowest.replicas, lowest.at.UTC().Format("15:04:05 UTC"))
+		d.addLimit("StabilizationWindowSeconds", n, "%d were enough at %s",
+			lowest.replicas, lowest.at.UTC().Format("15:04:05 UTC"))
 	}
 	if n > asked {
-		d.addLimit("StabilizationWindowSeconds", n, "%d were needed at %s", highest.replicas, highest.at.UTC().Format("15:04:05 UTC"))
+		d.addLimit("StabilizationWindowSeconds", n, "%d were needed at %s",
+			highest.replicas, highest.at.UTC().Format("15:04:05 UTC"))
 	}
 	return n
 }

@@ -35,7 +35,9 @@ func TestPublishedExamplesOfTheHPA(t *testing.T) {
 		return function.Behavior{ScaleUp: function.ScaleDirection{Policies: p}}
 	}
 	down := func(choice string, window int, p ...function.Policy) function.Behavior {
-		return function.Behavior{ScaleDown: function.ScaleDirection{SelectPolicy: choice, StabilizationWindowSeconds: window, Policies: p}}
+		return function.Behavior{
+			ScaleDown: function.ScaleDirection{SelectPolicy: choice, StabilizationWindowSeconds: window, Policies: p},
+		}
 	}
 	tests := map[string]struct {
 		kind      string
@@ -46,12 +48,15 @@ func TestPublishedExamplesOfTheHPA(t *testing.T) {
 	}{
 		"twice the value, twice the replicas": {"Value", 100, 3, function.Behavior{}, []scriptStep{{0, 200, 6}}},
 		"half the value, half the replicas":   {"Value", 100, 6, function.Behavior{}, []scriptStep{{0, 50, 3}}},
-		"within the tolerance nothing changes": {"Value", 100, 20, function.Behavior{ScaleUp: function.ScaleDirection{Tolerance: 0.1}},
+		"within the tolerance nothing changes": {"Value", 100, 20, function.Behavior{
+			ScaleUp: function.ScaleDirection{Tolerance: 0.1},
+		},
 			[]scriptStep{{0, 109, 20}, {1, 111, 23}}},
-		"80 to 10 by 4 pods or 10 % each time": {"AverageValue", 1, 80, down("Max", 0, pods(4, 60), percent(10, 60)), []scriptStep{
-			{0, 10, 72}, {60, 10, 64}, {60, 10, 57}, {60, 10, 51},
-			{60, 10, 45}, {60, 10, 40}, {60, 10, 36}, {60, 10, 32},
-		}},
+		"80 to 10 by 4 pods or 10 % each time": {"AverageValue", 1, 80, down("Max", 0, pods(4, 60), percent(10, 60)),
+			[]scriptStep{
+				{0, 10, 72}, {60, 10, 64}, {60, 10, 57}, {60, 10, 51},
+				{60, 10, 45}, {60, 10, 40}, {60, 10, 36}, {60, 10, 32},
+			}},
 		"as fast as possible: 900 % a minute": {"AverageValue", 1, 1, up(percent(900, 60)), []scriptStep{
 			{0, 5000, 10}, {30, 5000, 10}, {30, 5000, 100}, {60, 5000, 1000},
 			{60, 5000, 5000},
@@ -71,13 +76,15 @@ func TestPublishedExamplesOfTheHPA(t *testing.T) {
 		"J10":                           {"Value", 10, 10, up(percent(50, 30), pods(3, 30)), []scriptStep{{0, 30, 15}}},
 		"J11: policies without a value": {"Value", 10, 10, up(percent(0, 30), pods(0, 30)), []scriptStep{{0, 30, 10}}},
 		"J14":                           {"Value", 10, 5, down("", 300), []scriptStep{{0, 20, 10}, {10, 1, 10}, {390, 1, 1}}},
-		"J19":                           {"Value", 1, 3, down("", 0, pods(1, 15)), []scriptStep{{0, 0, 2}, {30, 0, 1}, {30, 0, 0}}},
+		"J19": {"Value", 1, 3, down("", 0, pods(1, 15)),
+			[]scriptStep{{0, 0, 2}, {30, 0, 1}, {30, 0, 0}}},
 		"J20": {"AverageValue", 20, 1, up(pods(1, 30)),
 			[]scriptStep{{0, 100, 2}, {2, 100, 2}, {29, 100, 3}}},
 		"J22": {"AverageValue", 1, 2, up(pods(3, 60)), []scriptStep{{0, 10, 5}}},
 		"down, the smallest of all policies": {"AverageValue", 1, 80, down("", 0, pods(4, 60), percent(10, 60)),
 			[]scriptStep{{0, 10, 76}}},
-		"an absurd value is ignored": {"AverageValue", 1e-300, 3, up(pods(4, 15)), []scriptStep{{0, 1e308, 3}, {60, 1e308, 3}}},
+		"an absurd value is ignored": {"AverageValue", 1e-300, 3, up(pods(4, 15)),
+			[]scriptStep{{0, 1e308, 3}, {60, 1e308, 3}}},
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
@@ -120,7 +127,9 @@ func TestHighestTriggerWins(t *testing.T) {
 		"J8: in the other order":      {nil, []scale.Reading{reading(30, 10), reading(10, 10)}, 9},
 	} {
 		var history scale.History
-		d := history.Decide(scale.Input{Now: noon, Scale: &function.Scale{ReplicaMax: tt.replicaMax}, Current: 3, Triggers: tt.readings})
+		d := history.Decide(scale.Input{
+			Now: noon, Scale: &function.Scale{ReplicaMax: tt.replicaMax}, Current: 3, Triggers: tt.readings,
+		})
 		if d.Replicas != tt.want {
 			t.Errorf("%s: %d, want %d", name, d.Replicas, tt.want)
 		}
@@ -131,7 +140,9 @@ func TestHighestTriggerWins(t *testing.T) {
 func TestIncompleteDataNeverScalesDown(t *testing.T) {
 	t.Parallel()
 	reading := func(value float64, unknown string) scale.Reading {
-		return scale.Reading{Trigger: function.Trigger{MetricType: "Value", Query: "q", Threshold: 1}, Value: value, Unknown: unknown}
+		return scale.Reading{
+			Trigger: function.Trigger{MetricType: "Value", Query: "q", Threshold: 1}, Value: value, Unknown: unknown,
+		}
 	}
 	for name, tt := range map[string]struct {
 		readings []scale.Reading
@@ -151,7 +162,9 @@ func TestIncompleteDataNeverScalesDown(t *testing.T) {
 			t.Errorf("%s: %d, want %d", name, d.Replicas, tt.want)
 		}
 	}
-	f := scaledFunction{current: 5, unknown: "edge-2 has not reported", scale: parseScale(t, `{"Target":{"Concurrency":8}}`)}
+	f := scaledFunction{
+		current: 5, unknown: "edge-2 has not reported", scale: parseScale(t, `{"Target":{"Concurrency":8}}`),
+	}
 	for range 200 {
 		f.runSecond(1, 0)
 	}
@@ -169,7 +182,10 @@ func TestIncompleteDataNeverScalesDown(t *testing.T) {
 // An average may cause a scale-down only once its whole window has complete counts.
 func TestGapInCountsIsNotLowLoad(t *testing.T) {
 	t.Parallel()
-	f := scaledFunction{current: 8, scale: parseScale(t, `{"Target":{"Concurrency":8},"Behavior":{"ScaleDown":{"StabilizationWindowSeconds":0}}}`)}
+	f := scaledFunction{
+		current: 8, scale: parseScale(t,
+			`{"Target":{"Concurrency":8},"Behavior":{"ScaleDown":{"StabilizationWindowSeconds":0}}}`),
+	}
 	f.unknown = "edge-0 has not reported"
 	for range 30 {
 		f.runSecond(0, 0)
@@ -186,7 +202,10 @@ func TestGapInCountsIsNotLowLoad(t *testing.T) {
 // A new leader must observe a full averaging window first, even if there is no stabilization window.
 func TestNoScaleDownBeforeFullAveragingWindow(t *testing.T) {
 	t.Parallel()
-	f := scaledFunction{current: 8, scale: parseScale(t, `{"Target":{"Concurrency":8},"Behavior":{"ScaleDown":{"StabilizationWindowSeconds":0}}}`)}
+	f := scaledFunction{
+		current: 8, scale: parseScale(t,
+			`{"Target":{"Concurrency":8},"Behavior":{"ScaleDown":{"StabilizationWindowSeconds":0}}}`),
+	}
 	for second := range 5 {
 		f.runSecond(8, 8)
 		if f.current != 8 {
@@ -232,7 +251,8 @@ func (f *scaledFunction) runSecond(ended, open int) {
 func (f *scaledFunction) decide() {
 	now := noon.Add(f.elapsed)
 	f.last = f.history.Decide(scale.Input{
-		Now: now, Scale: f.scale, Current: f.current, Floor: 1, Counts: f.counts, Unknown: f.unknown, Parallel: 100, PerReplica: 10,
+		Now: now, Scale: f.scale, Current: f.current, Floor: 1, Counts: f.counts, Unknown: f.unknown, Parallel: 100,
+		PerReplica: 10,
 	})
 	if f.last.Replicas != f.current {
 		f.history.RecordChange(now, f.current, f.last.Replicas, f.last.Reason)
@@ -280,7 +300,8 @@ func TestTenfoldLoadDoesNotOvershoot(t *testing.T) {
 		trace := traces[slow]
 		trace.seconds = 400
 		our, peer := simulate(trace, 1, 1, ourAlgorithm()), simulate(trace, 1, 2, knativeAlgorithm())
-		if needed := 500 * 0.2 / targetConcurrency; our.podSeconds > peer.podSeconds || float64(our.maxReplicas) > 2.5*needed || our.maxReplicas < int(needed) {
+		if needed := 500 * 0.2 / targetConcurrency; our.podSeconds > peer.podSeconds ||
+			float64(our.maxReplicas) > 2.5*needed || our.maxReplicas < int(needed) {
 			t.Errorf("%s: ours %+v, Knative's %+v", trace.name, our, peer)
 		}
 	}
@@ -292,7 +313,9 @@ func TestQueueSeconds(t *testing.T) {
 	f.counts.Queued = 1000
 	for range 10 { // ten calls run, each takes half a second: 20 end in a second, and as many arrive
 		f.elapsed += time.Second
-		f.counts.Deliveries = scale.Work{Begun: f.counts.Deliveries.Begun + 20, Open: 10, Busy: f.counts.Deliveries.Busy + 10*time.Second}
+		f.counts.Deliveries = scale.Work{
+			Begun: f.counts.Deliveries.Begun + 20, Open: 10, Busy: f.counts.Deliveries.Busy + 10*time.Second,
+		}
 		f.decide()
 	}
 	// (20 + 1000 ÷ 10) × 0.5 s are 60 calls at one time, and a replica runs ten.
@@ -301,7 +324,8 @@ func TestQueueSeconds(t *testing.T) {
 	}
 	f.counts.Queued = 100_000
 	f.decide()
-	if formula := f.last.Signals[0].Formula(); f.current != 10 || !strings.Contains(formula, "NumberParallelRequest lets 100 run") {
+	if formula := f.last.Signals[0].Formula(); f.current != 10 ||
+		!strings.Contains(formula, "NumberParallelRequest lets 100 run") {
 		t.Errorf("%d replicas, want 10: %s", f.current, formula)
 	}
 }
@@ -344,7 +368,9 @@ func TestOverdueQueuedCallBlocksScaleDown(t *testing.T) {
 	f.counts.Queued, f.counts.Oldest = 1, 11*time.Second
 	step := func() {
 		f.elapsed += time.Second
-		f.counts.Deliveries = scale.Work{Begun: f.counts.Deliveries.Begun + 1, Open: 1, Busy: f.counts.Deliveries.Busy + time.Second}
+		f.counts.Deliveries = scale.Work{
+			Begun: f.counts.Deliveries.Begun + 1, Open: 1, Busy: f.counts.Deliveries.Busy + time.Second,
+		}
 		f.decide()
 	}
 	for range 100 {
@@ -378,14 +404,17 @@ func TestRandomHistoriesMatchReferenceHPA(t *testing.T) {
 		}
 		for range random.IntN(3) {
 			d.Policies = append(d.Policies, function.Policy{
-				Type: []string{"Pods", "Percent"}[random.IntN(2)], Value: 1 + random.IntN(120), PeriodSeconds: []int{15, 30, 60}[random.IntN(3)],
+				Type: []string{"Pods", "Percent"}[random.IntN(2)], Value: 1 + random.IntN(120),
+				PeriodSeconds: []int{15, 30, 60}[random.IntN(3)],
 			})
 		}
 		return d
 	}
 	for number := range randomHistories {
 		replicaMax := 1 + random.IntN(100)
-		rules := &function.Scale{Behavior: function.Behavior{ScaleUp: direction(), ScaleDown: direction()}, ReplicaMax: &replicaMax}
+		rules := &function.Scale{
+			Behavior: function.Behavior{ScaleUp: direction(), ScaleDown: direction()}, ReplicaMax: &replicaMax,
+		}
 		floor, current, now := random.IntN(min(replicaMax, 4)+1), 1+random.IntN(replicaMax), noon
 		var history scale.History
 		reference := referenceHPA{rules: rules, minReplicas: floor}
@@ -395,7 +424,8 @@ func TestRandomHistoriesMatchReferenceHPA(t *testing.T) {
 			for range 1 + random.IntN(2) {
 				readings = append(readings, scale.Reading{
 					Trigger: function.Trigger{
-						Query: "q", MetricType: []string{"Value", "AverageValue"}[random.IntN(2)], Threshold: float64(1 + random.IntN(20)),
+						Query: "q", MetricType: []string{"Value", "AverageValue"}[random.IntN(2)],
+						Threshold: float64(1 + random.IntN(20)),
 					},
 					Value: float64(random.IntN(300)), Unknown: []string{"", "", "", "", "no data"}[random.IntN(5)],
 				})

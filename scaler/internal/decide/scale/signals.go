@@ -125,13 +125,17 @@ func (h *History) measureLoad(mean *float64, work func(sample) Work, waiting fun
 func (h *History) computeSignals(in Input) []Signal {
 	var signals []Signal
 	if t := in.Scale.Target; t != nil {
-		all := h.measureLoad(&h.meanCallSeconds, func(s sample) Work { return s.calls.plus(s.deliveries) }, func(s sample) int { return s.pending })
+		all := h.measureLoad(&h.meanCallSeconds, func(s sample) Work {
+			return s.calls.plus(s.deliveries)
+		}, func(s sample) int { return s.pending })
 		unknown := cmp.Or(in.Unknown, all.unknown)
 		if t.Concurrency > 0 {
-			signals = append(signals, targetSignal("Concurrency", all.neededConcurrency(), t.Concurrency, all.describeConcurrency, unknown))
+			signals = append(signals,
+				targetSignal("Concurrency", all.neededConcurrency(), t.Concurrency, all.describeConcurrency, unknown))
 		}
 		if t.RequestsPerSecond > 0 {
-			signals = append(signals, targetSignal("RequestsPerSecond", all.rate, t.RequestsPerSecond, all.describeRate, unknown))
+			signals = append(signals,
+				targetSignal("RequestsPerSecond", all.rate, t.RequestsPerSecond, all.describeRate, unknown))
 		}
 		if t.QueueSeconds > 0 {
 			signals = append(signals, h.queueSignal(in, t.QueueSeconds))
@@ -150,7 +154,8 @@ func (w Work) plus(other Work) Work {
 func targetSignal(name string, value, targetSignal float64, describe func() string, unknown string) Signal {
 	exact := value / targetSignal * (1 - precision)
 	return Signal{
-		Name: name, Metric: name, Value: value, Target: targetSignal, Replicas: ceilReplicas(exact), ScaleDownFloor: ceilReplicas(exact * scaleDownHeadroom), Unknown: unknown,
+		Name: name, Metric: name, Value: value, Target: targetSignal, Replicas: ceilReplicas(exact),
+		ScaleDownFloor: ceilReplicas(exact * scaleDownHeadroom), Unknown: unknown,
 		Formula: func() string {
 			return fmt.Sprintf("%s ÷ %.4g = %.3g replicas", describe(), targetSignal, value/targetSignal)
 		},
@@ -160,7 +165,9 @@ func targetSignal(name string, value, targetSignal float64, describe func() stri
 // queueSignal recommends enough replicas to clear the backlog within the given seconds while new calls keep
 // arriving.
 func (h *History) queueSignal(in Input, seconds float64) Signal {
-	l := h.measureLoad(&h.meanDeliverySeconds, func(s sample) Work { return s.deliveries }, func(s sample) int { return s.queued })
+	l := h.measureLoad(&h.meanDeliverySeconds, func(s sample) Work { return s.deliveries }, func(s sample) int {
+		return s.queued
+	})
 	backlog := float64(in.Counts.Queued)
 	mean := max(l.meanSeconds, l.openSeconds)
 	slots := l.rate*mean + backlog*mean/seconds
@@ -221,7 +228,8 @@ func triggerSignal(in Input, r Reading) Signal {
 	}
 	// Ignore an absurd value. Scaling towards it would take all capacity from the other functions.
 	if s.Replicas >= maxRecommendation {
-		s.Replicas, s.Unknown = 0, fmt.Sprintf("its value is %.4g, which asks for more than %d replicas", r.Value, maxRecommendation)
+		s.Replicas = 0
+		s.Unknown = fmt.Sprintf("its value is %.4g, which asks for more than %d replicas", r.Value, maxRecommendation)
 		s.Formula = func() string { return "" }
 		return s
 	}

@@ -41,8 +41,14 @@ func plateau(low, high float64) func(float64) float64 {
 
 var traces = []trace{
 	{name: "tenfold", seconds: 1200, rate: plateau(50, 500), maxRate: 500, meanSeconds: constant(0.2), startSeconds: 2},
-	{name: "more-by-half", seconds: 1200, rate: plateau(500, 800), maxRate: 800, meanSeconds: constant(0.2), startSeconds: 2},
-	{name: "tenfold-slow-start", seconds: 1200, rate: plateau(50, 500), maxRate: 500, meanSeconds: constant(0.2), startSeconds: 20},
+	{
+		name: "more-by-half", seconds: 1200, rate: plateau(500, 800), maxRate: 800, meanSeconds: constant(0.2),
+		startSeconds: 2,
+	},
+	{
+		name: "tenfold-slow-start", seconds: 1200, rate: plateau(50, 500), maxRate: 500, meanSeconds: constant(0.2),
+		startSeconds: 20,
+	},
 	{name: "peaks", seconds: 1200, rate: func(at float64) float64 {
 		if math.Mod(at, 60) < 10 {
 			return 600
@@ -53,10 +59,19 @@ var traces = []trace{
 		return 300 + 250*math.Sin(2*math.Pi*at/1200)
 	}, maxRate: 550, meanSeconds: constant(0.2), startSeconds: 2},
 	{name: "constant", seconds: 3600, rate: constant(350), maxRate: 350, meanSeconds: constant(0.2), startSeconds: 2},
-	{name: "batches", seconds: 3600, rate: constant(35), maxRate: 35, batchSize: 10, meanSeconds: constant(0.2), startSeconds: 2},
+	{
+		name: "batches", seconds: 3600, rate: constant(35), maxRate: 35, batchSize: 10, meanSeconds: constant(0.2),
+		startSeconds: 2,
+	},
 	{name: "small", seconds: 3600, rate: constant(30), maxRate: 30, meanSeconds: constant(0.2), startSeconds: 2},
-	{name: "uneven-times", seconds: 3600, rate: constant(350), maxRate: 350, meanSeconds: constant(0.2), spread: 1.5, startSeconds: 2},
-	{name: "slower-calls", seconds: 1200, rate: constant(200), maxRate: 200, meanSeconds: plateau(0.2, 0.8), startSeconds: 2},
+	{
+		name: "uneven-times", seconds: 3600, rate: constant(350), maxRate: 350, meanSeconds: constant(0.2), spread: 1.5,
+		startSeconds: 2,
+	},
+	{
+		name: "slower-calls", seconds: 1200, rate: constant(200), maxRate: 200, meanSeconds: plateau(0.2, 0.8),
+		startSeconds: 2,
+	},
 	{name: "long-calls", seconds: 1800, rate: plateau(1, 5), maxRate: 5, meanSeconds: constant(20), startSeconds: 2},
 }
 
@@ -85,7 +100,9 @@ type algorithm func(simState) int
 func simulate(t trace, seed uint64, interval float64, decide algorithm) outcome {
 	random := rand.New(rand.NewPCG(seed, 1))
 	var o outcome
-	s := simState{requested: max(1, int(math.Ceil(t.rate(0)*float64(max(t.batchSize, 1))*t.meanSeconds(0)/targetConcurrency)))}
+	s := simState{
+		requested: max(1, int(math.Ceil(t.rate(0)*float64(max(t.batchSize, 1))*t.meanSeconds(0)/targetConcurrency))),
+	}
 	s.ready = s.requested
 	var starting []float64 // times at which starting replicas become ready
 	var ends timeHeap

@@ -119,7 +119,9 @@ func (f *Function) StoppedByUser() bool {
 func (f *Function) Finished() bool {
 	originals := f.originals()
 	return f.Wanted() == 0 && len(originals) > 0 &&
-		!slices.ContainsFunc(originals, func(ctr *trackedContainer) bool { return ctr.cause != Completed && ctr.cause != PresumedCompleted })
+		!slices.ContainsFunc(originals, func(ctr *trackedContainer) bool {
+			return ctr.cause != Completed && ctr.cause != PresumedCompleted
+		})
 }
 
 // Causes returns the state that cannot be recovered from the engine, by container ID: which originals
@@ -171,7 +173,8 @@ func (f *Function) sortedContainers(keep func(*trackedContainer) bool) []*tracke
 		if a.Clone != b.Clone {
 			return cmp.Compare(btoi(a.Clone), btoi(b.Clone))
 		}
-		return cmp.Or(cmp.Compare(btoi(a.Replacing), btoi(b.Replacing)), cmp.Compare(a.Number, b.Number), cmp.Compare(a.Name, b.Name))
+		return cmp.Or(cmp.Compare(btoi(a.Replacing), btoi(b.Replacing)), cmp.Compare(a.Number, b.Number),
+			cmp.Compare(a.Name, b.Name))
 	})
 	return some
 }
@@ -226,12 +229,15 @@ func (f *Function) Observe(now time.Time, c Container, cause Cause, fullSync boo
 // Asleep reports whether a container is stopped or paused as intended, with its last exit already classified.
 func (f *Function) Asleep(id string) bool {
 	ctr := f.containers[id]
-	return ctr != nil && !ctr.wanted && !ctr.busy && (ctr.Status == Paused || ctr.hasExited() && ctr.Ended.Equal(ctr.classifiedExit))
+	return ctr != nil && !ctr.wanted && !ctr.busy &&
+		(ctr.Status == Paused || ctr.hasExited() && ctr.Ended.Equal(ctr.classifiedExit))
 }
 
 // addContainer starts tracking a container. It is wanted if it is running.
 func (f *Function) addContainer(now time.Time, c Container, cause Cause) {
-	ctr := &trackedContainer{Container: c, wanted: c.isUp(), cause: cause, classifiedExit: c.Ended, isServer: c.WasReady || cause == Server}
+	ctr := &trackedContainer{
+		Container: c, wanted: c.isUp(), cause: cause, classifiedExit: c.Ended, isServer: c.WasReady || cause == Server,
+	}
 	if f.containers == nil {
 		f.containers, f.pendingClones = map[string]*trackedContainer{}, map[int]*pendingClone{}
 	}
@@ -260,7 +266,8 @@ func (f *Function) classifyExit(now time.Time, ctr *trackedContainer, unseen boo
 		if ctr.delayRemoval {
 			ctr.notBefore = now.Add(userStopHold)
 		}
-	case ctr.signaledAt.After(ctr.Started), ctr.unknownSignalAt.After(ctr.Started) && ctr.Ended.Sub(ctr.unknownSignalAt) < ctr.Grace:
+	case ctr.signaledAt.After(ctr.Started), ctr.unknownSignalAt.After(ctr.Started) &&
+		ctr.Ended.Sub(ctr.unknownSignalAt) < ctr.Grace:
 		f.markStoppedByUser(now, ctr)
 	case ctr.ExitCode == 0 && !ctr.Restarts && !(unseen && ctr.WasReady):
 		ctr.wanted, ctr.cause = false, Completed
@@ -390,7 +397,9 @@ func (f *Function) ForceStop() {
 // count before that observation. If the user has started a sleeping function, it gets atStart replicas, as
 // after a wake. If it already has that many, an additional original replaces a clone on its first start.
 func (f *Function) AdjustAfterUserStart(now time.Time, before, atStart int, firstStart bool) {
-	wanted, clones := f.Wanted(), len(f.pendingClones)+len(f.sortedContainers(func(ctr *trackedContainer) bool { return ctr.wanted && ctr.Clone }))
+	wanted, clones := f.Wanted(), len(f.pendingClones)+len(f.sortedContainers(func(ctr *trackedContainer) bool {
+		return ctr.wanted && ctr.Clone
+	}))
 	switch {
 	case wanted <= before:
 	case before == 0 && wanted < atStart:
@@ -511,7 +520,8 @@ func (ctr *trackedContainer) waitingReason() string {
 	case ctr.failure != "":
 		return ctr.failure
 	case ctr.Status == Restarting, ctr.cause == Crash:
-		return fmt.Sprintf("it ended with exit code %d and is started again; crash %d; docker logs %s says why", ctr.ExitCode, max(ctr.crashes, 1), ctr.Name)
+		return fmt.Sprintf("it ended with exit code %d and is started again; crash %d; docker logs %s says why",
+			ctr.ExitCode, max(ctr.crashes, 1), ctr.Name)
 	}
 	return ""
 }

@@ -26,12 +26,16 @@ type simulation struct {
 }
 
 func newSimulation(t *testing.T) *simulation {
-	return &simulation{t: t, f: Function{IdleTimeout: 5 * time.Minute, Hash: "h"}, now: startTime, containers: map[string]*Container{}}
+	return &simulation{
+		t: t, f: Function{IdleTimeout: 5 * time.Minute, Hash: "h"}, now: startTime, containers: map[string]*Container{},
+	}
 }
 
 // createAndStart creates an original and starts it, as `docker-compose up` does.
 func (sim *simulation) createAndStart(id string) *simulation {
-	sim.containers[id] = &Container{ID: id, Name: id, Number: len(sim.containers) + 1, Status: Created, Grace: 10 * time.Second}
+	sim.containers[id] = &Container{
+		ID: id, Name: id, Number: len(sim.containers) + 1, Status: Created, Grace: 10 * time.Second,
+	}
 	sim.observe(id)
 	return sim.start(id)
 }
@@ -98,7 +102,9 @@ func (sim *simulation) execute(a Action) {
 	sim.actions = append(sim.actions, strings.TrimSpace(fmt.Sprintf("%v %s", a.Kind, a.ID)))
 	if a.Kind == Clone {
 		id := fmt.Sprintf("clone%d", a.Number)
-		sim.containers[id] = &Container{ID: id, Name: sim.f.CloneName(a.Number), Clone: true, Number: a.Number, Hash: sim.f.Hash, Status: Created}
+		sim.containers[id] = &Container{
+			ID: id, Name: sim.f.CloneName(a.Number), Clone: true, Number: a.Number, Hash: sim.f.Hash, Status: Created,
+		}
 		sim.observe(id)
 		sim.f.Done(sim.now, a, "")
 		return
@@ -195,10 +201,18 @@ func TestUserActionsTakePrecedence(t *testing.T) {
 		wantActions  []string
 		wantUserStop bool
 	}{
-		"stops":                            {userAction: func(sim *simulation) { sim.exit("a", 0, true) }, wantUserStop: true},
-		"kills":                            {userAction: func(sim *simulation) { sim.exit("a", 137, true) }, wantUserStop: true},
-		"stops, with only a stop event":    {userAction: func(sim *simulation) { sim.exit("a", 0, false).sendStopEvent("a") }, wantUserStop: true},
-		"stops, with a non-zero exit code": {userAction: func(sim *simulation) { sim.exit("a", 143, false).sendStopEvent("a") }, wantUserStop: true},
+		"stops": {
+			userAction: func(sim *simulation) { sim.exit("a", 0, true) }, wantUserStop: true,
+		},
+		"kills": {
+			userAction: func(sim *simulation) { sim.exit("a", 137, true) }, wantUserStop: true,
+		},
+		"stops, with only a stop event": {
+			userAction: func(sim *simulation) { sim.exit("a", 0, false).sendStopEvent("a") }, wantUserStop: true,
+		},
+		"stops, with a non-zero exit code": {
+			userAction: func(sim *simulation) { sim.exit("a", 143, false).sendStopEvent("a") }, wantUserStop: true,
+		},
 		"restarts, and the stop event is late": {wanted: 1, userAction: func(sim *simulation) {
 			sim.exit("a", 0, true)
 			at := sim.now
@@ -212,14 +226,18 @@ func TestUserActionsTakePrecedence(t *testing.T) {
 			sim.start("a")
 		}},
 		"removes": {userAction: func(sim *simulation) { sim.exit("a", 137, true).remove("a") }},
-		"pauses":  {userAction: func(sim *simulation) { sim.containers["a"].Status = Paused; sim.observe("a") }, wantUserStop: true},
+		"pauses": {
+			userAction: func(sim *simulation) { sim.containers["a"].Status = Paused; sim.observe("a") }, wantUserStop: true,
+		},
 		"pauses and unpauses": {wanted: 1, userAction: func(sim *simulation) {
 			sim.containers["a"].Status = Paused
 			sim.observe("a")
 			sim.containers["a"].Status = Running
 			sim.observe("a")
 		}},
-		"starts a sleeping container": {wanted: 1, userAction: func(sim *simulation) { sim.scale(0).advance(0).start("a") }, wantActions: []string{"stop a"}},
+		"starts a sleeping container": {
+			wanted: 1, userAction: func(sim *simulation) { sim.scale(0).advance(0).start("a") }, wantActions: []string{"stop a"},
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -290,7 +308,9 @@ func TestExitWhileAgentWasDown(t *testing.T) {
 		"a server exited early":               {container: ended(time.Second), cause: Server, startsOnWake: true},
 		"a migration that was seen to finish": {container: ended(time.Hour), cause: Completed, finished: true},
 		"stopped by the user":                 {container: ended(time.Second), cause: User, startsOnWake: true},
-		"a server with restart: always":       {container: func() Container { c := ended(time.Second); c.Restarts = true; return c }(), startsOnWake: true},
+		"a server with restart: always": {
+			container: func() Container { c := ended(time.Second); c.Restarts = true; return c }(), startsOnWake: true,
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -423,7 +443,8 @@ func TestSecondPodmanCleanupMeansStop(t *testing.T) {
 		if stopRequested {
 			f.CleanedUp(end.Add(time.Second), "a", end.Add(time.Second))
 		}
-		if actions, _ := f.Act(end.Add(podmanStopEventDelay)); f.StoppedByUser() != stopRequested || (len(actions) == 0) != stopRequested {
+		if actions, _ := f.Act(end.Add(podmanStopEventDelay)); f.StoppedByUser() != stopRequested ||
+			(len(actions) == 0) != stopRequested {
 			t.Errorf("stop requested: %v; StoppedByUser: %v; actions: %+v", stopRequested, f.StoppedByUser(), actions)
 		}
 	}

@@ -82,7 +82,9 @@ func (d *Driver) Scale(ctx context.Context, request orchestrator.Request) (orche
 
 // Wake implements orchestrator.Orchestrator. It ignores the count, because the agent reads ReplicasAtStart
 // from the same annotations.
-func (d *Driver) Wake(ctx context.Context, function string, ifRevision orchestrator.Revision, _ int) (orchestrator.Scaled, error) {
+func (d *Driver) Wake(
+	ctx context.Context, function string, ifRevision orchestrator.Revision, _ int,
+) (orchestrator.Scaled, error) {
 	revision, err := parseRevision(ifRevision)
 	if err != nil {
 		return orchestrator.Scaled{}, fmt.Errorf("wake %s: %w", function, err)
@@ -110,7 +112,8 @@ func (d *Driver) postScale(ctx context.Context, path, function string, body any)
 	defer response.Body.Close() //nolint:errcheck // a body that was only read
 	raw, err := io.ReadAll(io.LimitReader(response.Body, maxResponseBytes))
 	if err != nil {
-		return orchestrator.Scaled{}, fmt.Errorf("%s %s: read response: %w: %w", path, function, orchestrator.ErrUnreachable, err)
+		return orchestrator.Scaled{}, fmt.Errorf("%s %s: read response: %w: %w",
+			path, function, orchestrator.ErrUnreachable, err)
 	}
 	var scaled wire.LocalScaled
 	decodeErr := json.Unmarshal(raw, &scaled)
@@ -118,7 +121,8 @@ func (d *Driver) postScale(ctx context.Context, path, function string, body any)
 	switch response.StatusCode {
 	case http.StatusOK:
 		if decodeErr != nil {
-			return orchestrator.Scaled{}, fmt.Errorf("%s %s: decode response: %w: %w", path, function, orchestrator.ErrUnreachable, decodeErr)
+			return orchestrator.Scaled{}, fmt.Errorf("%s %s: decode response: %w: %w",
+				path, function, orchestrator.ErrUnreachable, decodeErr)
 		}
 		return state, nil
 	case http.StatusConflict:
@@ -128,7 +132,8 @@ func (d *Driver) postScale(ctx context.Context, path, function string, body any)
 	case http.StatusNotFound:
 		return state, fmt.Errorf("%s %s: %w", path, function, orchestrator.ErrNotFound)
 	default:
-		return state, fmt.Errorf("%s %s: %w: status %d: %s", path, function, orchestrator.ErrRefused, response.StatusCode, errorMessage(scaled.Error, raw))
+		return state, fmt.Errorf("%s %s: %w: status %d: %s", path, function, orchestrator.ErrRefused, response.StatusCode,
+			errorMessage(scaled.Error, raw))
 	}
 }
 

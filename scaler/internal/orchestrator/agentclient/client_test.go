@@ -148,7 +148,8 @@ func TestConformanceOfJobs(t *testing.T) {
 	}
 	stateDir := startSupervisor(t)
 	orchestratortest.RunJobs(t, orchestratortest.Jobs{
-		Runner: newDriver(t, filepath.Join(stateDir, wire.LocalSocket), readToken(t, stateDir)), Echoes: "echoes", Fails: "fails", Endless: "endless",
+		Runner: newDriver(t, filepath.Join(stateDir, wire.LocalSocket), readToken(t, stateDir)), Echoes: "echoes",
+		Fails: "fails", Endless: "endless",
 	})
 }
 

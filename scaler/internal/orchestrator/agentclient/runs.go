@@ -29,7 +29,9 @@ func (d *Driver) StartRun(ctx context.Context, request orchestrator.RunRequest) 
 	if err != nil {
 		return fmt.Errorf("encode the run %s: %w", request.Name, err)
 	}
-	body, err := json.Marshal(wire.LocalRunStart{Name: request.Name, Job: request.Job, ID: request.ID, Epoch: request.Epoch, Run: encodedRun})
+	body, err := json.Marshal(wire.LocalRunStart{
+		Name: request.Name, Job: request.Job, ID: request.ID, Epoch: request.Epoch, Run: encodedRun,
+	})
 	if err != nil {
 		return fmt.Errorf("encode the request for %s: %w", request.Name, err)
 	}
@@ -76,7 +78,8 @@ func responseError(response *http.Response, operation string) error {
 	if response.StatusCode < 300 {
 		return nil
 	}
-	raw, _ := io.ReadAll(io.LimitReader(response.Body, maxResponseBytes)) //nolint:errcheck // only used in the error message
+	//nolint:errcheck // only used in the error message
+	raw, _ := io.ReadAll(io.LimitReader(response.Body, maxResponseBytes))
 	var decoded wire.LocalScaled
 	_ = json.Unmarshal(raw, &decoded) // a body that is not JSON is shown as is
 	sentinel := orchestrator.ErrRefused
@@ -97,11 +100,16 @@ func (d *Driver) Output(ctx context.Context, w io.Writer, name string, lines int
 }
 
 // ReplicaOutput implements orchestrator.Printer.
-func (d *Driver) ReplicaOutput(ctx context.Context, w io.Writer, function, replica string, lines int, follow bool) error {
-	return d.copyOutput(ctx, w, wire.LocalPathOutput, url.Values{"function": {function}, "replica": {replica}}, function, lines, follow)
+func (d *Driver) ReplicaOutput(
+	ctx context.Context, w io.Writer, function, replica string, lines int, follow bool,
+) error {
+	return d.copyOutput(ctx, w, wire.LocalPathOutput, url.Values{"function": {function}, "replica": {replica}}, function,
+		lines, follow)
 }
 
-func (d *Driver) copyOutput(ctx context.Context, w io.Writer, path string, query url.Values, subject string, lines int, follow bool) error {
+func (d *Driver) copyOutput(
+	ctx context.Context, w io.Writer, path string, query url.Values, subject string, lines int, follow bool,
+) error {
 	query.Set("tail", strconv.Itoa(lines))
 	query.Set("follow", strconv.FormatBool(follow))
 	response, err := d.do(ctx, http.MethodGet, path+"?"+query.Encode(), nil)
@@ -121,7 +129,9 @@ func (d *Driver) copyOutput(ctx context.Context, w io.Writer, path string, query
 // WatchRuns implements orchestrator.Runner.
 func (d *Driver) WatchRuns(ctx context.Context, sink orchestrator.RunSink) error {
 	err := d.watch(ctx, wire.LocalPathRuns, func() eventHandler {
-		return &runEventHandler{driver: d, sink: sink, jobs: map[string]orchestrator.Job{}, runs: map[string]orchestrator.Run{}}
+		return &runEventHandler{
+			driver: d, sink: sink, jobs: map[string]orchestrator.Job{}, runs: map[string]orchestrator.Run{},
+		}
 	}, sink.RunsLost)
 	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 		return ctx.Err()
@@ -191,14 +201,17 @@ func jobFromWire(from *wire.LocalJob) (orchestrator.Job, error) {
 }
 
 var runPhases = map[string]orchestrator.RunPhase{
-	wire.LocalRunPending: orchestrator.RunPending, wire.LocalRunRunning: orchestrator.RunRunning, wire.LocalRunRetrying: orchestrator.RunRetrying,
+	wire.LocalRunPending: orchestrator.RunPending, wire.LocalRunRunning: orchestrator.RunRunning,
+	wire.LocalRunRetrying:  orchestrator.RunRetrying,
 	wire.LocalRunSucceeded: orchestrator.RunSucceeded, wire.LocalRunFailed: orchestrator.RunFailed,
 }
 
 func runFromWire(from *wire.LocalRun) orchestrator.Run {
 	return orchestrator.Run{
-		Name: from.Name, ID: from.ID, Job: from.Job, Phase: runPhases[from.State], Attempts: from.Attempts, ExitCode: from.ExitCode, Detail: from.Detail,
-		NoImage: from.NoImage, Host: from.Host, AddressPending: from.Arriving, Started: timeFromUnixMs(from.StartedUnixMs), Ended: timeFromUnixMs(from.EndedUnixMs), Output: from.Output,
+		Name: from.Name, ID: from.ID, Job: from.Job, Phase: runPhases[from.State], Attempts: from.Attempts,
+		ExitCode: from.ExitCode, Detail: from.Detail,
+		NoImage: from.NoImage, Host: from.Host, AddressPending: from.Arriving, Started: timeFromUnixMs(from.StartedUnixMs),
+		Ended: timeFromUnixMs(from.EndedUnixMs), Output: from.Output,
 	}
 }
 

@@ -40,7 +40,9 @@ func (d *Driver) Usage(ctx context.Context) (usage orchestrator.Usage, err error
 	if err := json.NewDecoder(io.LimitReader(response.Body, maxUsageBytes)).Decode(&measured); err != nil {
 		return usage, fmt.Errorf("decode replica usage: %w: %w", orchestrator.ErrUnreachable, err)
 	}
-	usage = orchestrator.Usage{Replicas: make(map[string]orchestrator.Resources, len(measured.Replicas)), Own: resourcesFromWire(measured.Own)}
+	usage = orchestrator.Usage{
+		Replicas: make(map[string]orchestrator.Resources, len(measured.Replicas)), Own: resourcesFromWire(measured.Own),
+	}
 	for function, replicaUse := range measured.Replicas {
 		usage.Replicas[function] = resourcesFromWire(replicaUse)
 	}

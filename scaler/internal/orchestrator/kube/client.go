@@ -34,7 +34,8 @@ var (
 func newScheme() *runtime.Scheme {
 	s := runtime.NewScheme()
 	for _, add := range []func(*runtime.Scheme) error{
-		appsv1.AddToScheme, autoscalingv1.AddToScheme, autoscalingv2.AddToScheme, batchv1.AddToScheme, coordinationv1.AddToScheme, corev1.AddToScheme,
+		appsv1.AddToScheme, autoscalingv1.AddToScheme, autoscalingv2.AddToScheme, batchv1.AddToScheme,
+		coordinationv1.AddToScheme, corev1.AddToScheme,
 	} {
 		utilruntime.Must(add(s))
 	}
@@ -96,7 +97,8 @@ type resourceClient struct {
 
 func (s resourceClient) request(o metav1.ListOptions) *rest.Request {
 	o.LabelSelector = s.selector
-	return s.client.Get().NamespaceIfScoped(s.namespace, s.namespace != "").Resource(s.resource).VersionedParams(&o, parameterCodec)
+	return s.client.Get().NamespaceIfScoped(s.namespace, s.namespace != "").Resource(s.resource).VersionedParams(&o,
+		parameterCodec)
 }
 
 func (s resourceClient) list(ctx context.Context, o metav1.ListOptions) (runtime.Object, error) {
@@ -114,7 +116,9 @@ func (s resourceClient) watch(ctx context.Context, o metav1.ListOptions) (watch.
 	return events, err
 }
 
-func (c *client) get(ctx context.Context, from rest.Interface, namespace, resource, name string, into runtime.Object) error {
+func (c *client) get(
+	ctx context.Context, from rest.Interface, namespace, resource, name string, into runtime.Object,
+) error {
 	return from.Get().Namespace(namespace).Resource(resource).Name(name).Do(ctx).Into(into)
 }
 

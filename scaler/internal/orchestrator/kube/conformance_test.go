@@ -66,10 +66,12 @@ func createTestNamespace(t *testing.T) (namespace string, config *clientcmdapi.C
 		t.Skip("needs a real cluster: make e2e-kube starts one, KUBECONFIG_E2E names another")
 	}
 	namespace = "e2e-" + strings.ToLower(rand.Text()[:8])
-	kubectl(t, fmt.Sprintf(namespaceManifest, namespace)+fmt.Sprintf(deploymentManifest, namespace, "single", 1, "")+fmt.Sprintf(deploymentManifest, namespace, "pair", 2, "")+
+	kubectl(t, fmt.Sprintf(namespaceManifest, namespace)+fmt.Sprintf(deploymentManifest, namespace, "single", 1,
+		"")+fmt.Sprintf(deploymentManifest, namespace, "pair", 2, "")+
 		fmt.Sprintf(deploymentManifest, namespace, "held", 2, "{conditionType: "+readinessGate+"}"), "apply", "-f", "-")
 	t.Cleanup(func() {
-		out, err := exec.Command("kubectl", "--kubeconfig", kubeconfig, "delete", "namespace", namespace, "--wait=false").CombinedOutput()
+		out, err := exec.Command("kubectl", "--kubeconfig", kubeconfig, "delete", "namespace", namespace,
+			"--wait=false").CombinedOutput()
 		if err != nil {
 			t.Errorf("remove the namespace: %v: %s", err, out)
 		}
@@ -102,11 +104,16 @@ func newClusterFixture(t *testing.T) (fixture orchestratortest.Fixture, namespac
 	if err != nil {
 		t.Fatal(err)
 	}
-	fixture.Orchestrator, fixture.Single, fixture.Pair, fixture.Component, fixture.VictimsAreHints = driver, "single", "pair", "edge-0", true
+	fixture.Orchestrator = driver
+	fixture.Single = "single"
+	fixture.Pair = "pair"
+	fixture.Component = "edge-0"
+	fixture.VictimsAreHints = true
 	fixture.Held, fixture.Admit = "held", func(t *testing.T) {
 		pods := strings.Fields(kubectl(t, "", "-n", namespace, "get", "pods", "-l", "app=held", "-o", "name"))
 		for _, pod := range pods {
-			kubectl(t, "", "-n", namespace, "patch", pod, "--subresource=status", "-p", `{"status":{"conditions":[{"type":"`+readinessGate+`","status":"True"}]}}`)
+			kubectl(t, "", "-n", namespace, "patch", pod, "--subresource=status", "-p",
+				`{"status":{"conditions":[{"type":"`+readinessGate+`","status":"True"}]}}`)
 		}
 	}
 	return fixture, namespace
@@ -114,7 +121,8 @@ func newClusterFixture(t *testing.T) (fixture orchestratortest.Fixture, namespac
 
 func kubectl(t *testing.T, input string, args ...string) string {
 	t.Helper()
-	command := exec.CommandContext(t.Context(), "kubectl", append([]string{"--kubeconfig", os.Getenv("KUBECONFIG_E2E")}, args...)...)
+	command := exec.CommandContext(t.Context(), "kubectl",
+		append([]string{"--kubeconfig", os.Getenv("KUBECONFIG_E2E")}, args...)...)
 	command.Stdin = strings.NewReader(input)
 	out, err := command.CombinedOutput()
 	if err != nil {
@@ -149,7 +157,8 @@ spec:
 
 func TestConformanceOfJobs(t *testing.T) {
 	namespace, config := createTestNamespace(t)
-	kubectl(t, fmt.Sprintf(cronJobManifest, namespace, "echoes", "echo")+fmt.Sprintf(cronJobManifest, namespace, "fails", "fail, no such book")+fmt.Sprintf(cronJobManifest, namespace, "endless", "sleep, 10m"), "apply", "-f", "-")
+	kubectl(t, fmt.Sprintf(cronJobManifest, namespace, "echoes", "echo")+fmt.Sprintf(cronJobManifest, namespace, "fails",
+		"fail, no such book")+fmt.Sprintf(cronJobManifest, namespace, "endless", "sleep, 10m"), "apply", "-f", "-")
 	file := filepath.Join(t.TempDir(), "kubeconfig")
 	if err := clientcmd.WriteToFile(*config, file); err != nil {
 		t.Fatal(err)
@@ -158,5 +167,7 @@ func TestConformanceOfJobs(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	orchestratortest.RunJobs(t, orchestratortest.Jobs{Runner: driver, Echoes: "echoes", Fails: "fails", Endless: "endless"})
+	orchestratortest.RunJobs(t, orchestratortest.Jobs{
+		Runner: driver, Echoes: "echoes", Fails: "fails", Endless: "endless",
+	})
 }

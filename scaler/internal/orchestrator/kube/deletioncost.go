@@ -34,7 +34,8 @@ func (d *Driver) markVictims(ctx context.Context, o *object, victims []string) {
 		err := d.patchDeletionCost(ctx, o.namespace, name, `"-1000000"`)
 		switch {
 		case isForbidden(err):
-			d.log.Warn("no permission to set pod deletion cost, so Kubernetes chooses which pods to delete", "namespace", o.namespace, "err", err)
+			d.log.Warn("no permission to set pod deletion cost, so Kubernetes chooses which pods to delete",
+				"namespace", o.namespace, "err", err)
 			return
 		case err == nil:
 			d.mu.Lock()

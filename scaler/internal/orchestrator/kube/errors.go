@@ -28,9 +28,11 @@ func (d *Driver) classifyScaleError(err error, o *object) error {
 	case apierrors.IsNotFound(err):
 		return fmt.Errorf("%w: %w", orchestrator.ErrNotFound, err)
 	case isForbidden(err):
-		d.logMissingPermission(resourceName(o.kind)+"/scale", "apps", o.namespace, "get, patch", "functions of this kind are neither woken nor put to sleep")
+		d.logMissingPermission(resourceName(o.kind)+"/scale", "apps", o.namespace, "get, patch",
+			"functions of this kind are neither woken nor put to sleep")
 		return fmt.Errorf("%w: %w", orchestrator.ErrRefused, err)
-	case apierrors.IsInvalid(err), apierrors.IsBadRequest(err), apierrors.IsTooManyRequests(err), apierrors.IsMethodNotSupported(err):
+	case apierrors.IsInvalid(err), apierrors.IsBadRequest(err), apierrors.IsTooManyRequests(err),
+		apierrors.IsMethodNotSupported(err):
 		return fmt.Errorf("%w: %w", orchestrator.ErrRefused, err)
 	}
 	return fmt.Errorf("%w: %w", orchestrator.ErrUnreachable, err)
@@ -60,5 +62,6 @@ func (d *Driver) logMissingPermission(resource, group, namespace, verbs, impact 
 		return
 	}
 	d.log.Error("a permission is missing", "resource", resource, "namespace", scope, "costs", impact,
-		"add to the "+kind+" of the scaler", fmt.Sprintf("- {apiGroups: [%q], resources: [%q], verbs: [%s]}", group, resource, verbs))
+		"add to the "+kind+" of the scaler", fmt.Sprintf("- {apiGroups: [%q], resources: [%q], verbs: [%s]}",
+			group, resource, verbs))
 }

@@ -87,7 +87,8 @@ func (d *Driver) recordScaleEvent(before *object, replicas int, reason string) {
 	}
 	switch {
 	case replicas == 0:
-		d.recordEvent(before, corev1.EventTypeNormal, reasonSleep, fmt.Sprintf("Scaled from %d to 0%s", before.replicas, reason))
+		d.recordEvent(before, corev1.EventTypeNormal, reasonSleep,
+			fmt.Sprintf("Scaled from %d to 0%s", before.replicas, reason))
 	case before.replicas == 0:
 		d.recordEvent(before, corev1.EventTypeNormal, reasonWake, fmt.Sprintf("Scaled from 0 to %d%s", replicas, reason))
 	}

@@ -35,12 +35,14 @@ const cleanupGrace = time.Hour
 // CronJob's own schedule is ignored.
 func configurationFromCronJob(c *batchv1.CronJob) (configuration job.Configuration, problems []string) {
 	if c.Spec.Suspend == nil || !*c.Spec.Suspend {
-		problems = append(problems, "the CronJob is not suspended, so Kubernetes runs it by its own schedule, too: write suspend: true")
+		problems = append(problems,
+			"the CronJob is not suspended, so Kubernetes runs it by its own schedule, too: write suspend: true")
 	}
 	template := &c.Spec.JobTemplate.Spec
 	base := job.Configuration{
-		BackoffLimit: intPointer(template.BackoffLimit), TtlSecondsAfterFinished: intPointer(template.TTLSecondsAfterFinished),
-		RestartPolicy: job.RestartPolicy(template.Template.Spec.RestartPolicy),
+		BackoffLimit:            intPointer(template.BackoffLimit),
+		TtlSecondsAfterFinished: intPointer(template.TTLSecondsAfterFinished),
+		RestartPolicy:           job.RestartPolicy(template.Template.Spec.RestartPolicy),
 	}
 	// A deadline outside the supported range stays in the template, so it still applies to runs.
 	if limit := template.ActiveDeadlineSeconds; limit != nil && *limit > 0 && *limit <= job.MaxActiveDeadline {
@@ -94,7 +96,8 @@ func variableFromKube(e *corev1.EnvVar) job.Variable {
 		v.FieldRef = &job.FieldRef{FieldPath: from.FieldRef.FieldPath}
 	case from.ResourceFieldRef != nil:
 		v.ResourceFieldRef = &job.ResourceFieldRef{
-			ContainerName: from.ResourceFieldRef.ContainerName, Resource: from.ResourceFieldRef.Resource, Divisor: from.ResourceFieldRef.Divisor.String(),
+			ContainerName: from.ResourceFieldRef.ContainerName, Resource: from.ResourceFieldRef.Resource,
+			Divisor: from.ResourceFieldRef.Divisor.String(),
 		}
 	}
 	return v
@@ -110,18 +113,27 @@ func templateFromConfiguration(name string, c job.Configuration) (*batchv1.JobTe
 		}
 		main.Env = append(main.Env, env)
 	}
-	return &batchv1.JobTemplateSpec{Spec: batchv1.JobSpec{Template: corev1.PodTemplateSpec{Spec: corev1.PodSpec{Containers: []corev1.Container{main}}}}}, nil
+	return &batchv1.JobTemplateSpec{
+		Spec: batchv1.JobSpec{Template: corev1.PodTemplateSpec{Spec: corev1.PodSpec{Containers: []corev1.Container{main}}}},
+	}, nil
 }
 
 // buildJob returns the Kubernetes Job for a run: the template with the request's overrides applied.
-func buildJob(template *batchv1.JobTemplateSpec, c job.Configuration, request orchestrator.RunRequest, ownNamespace string) (*batchv1.Job, error) {
+func buildJob(
+	template *batchv1.JobTemplateSpec, c job.Configuration, request orchestrator.RunRequest, ownNamespace string,
+) (*batchv1.Job, error) {
 	t := template.DeepCopy()
 	run := request.Run
-	t.Labels, t.Spec.Template.Labels = withRunLabels(t.Labels, request, ownNamespace), withRunLabels(t.Spec.Template.Labels, request, ownNamespace)
-	built := &batchv1.Job{ObjectMeta: metav1.ObjectMeta{Name: request.Name, Labels: t.Labels, Annotations: t.Annotations}, Spec: t.Spec}
+	t.Labels, t.Spec.Template.Labels = withRunLabels(t.Labels, request,
+		ownNamespace), withRunLabels(t.Spec.Template.Labels, request, ownNamespace)
+	built := &batchv1.Job{
+		ObjectMeta: metav1.ObjectMeta{Name: request.Name, Labels: t.Labels, Annotations: t.Annotations}, Spec: t.Spec,
+	}
 	built.Spec.Selector, built.Spec.ManualSelector, built.Spec.Suspend = nil, nil, nil
-	built.Spec.BackoffLimit = new(int32(run.BackoffLimit))                                                     //nolint:gosec // at most job.MaxBackoffLimit
-	built.Spec.TTLSecondsAfterFinished = new(int32(run.TtlSecondsAfterFinished + int(cleanupGrace.Seconds()))) //nolint:gosec // at most job.MaxTTL and an hour
+	//nolint:gosec // at most job.MaxBackoffLimit
+	built.Spec.BackoffLimit = new(int32(run.BackoffLimit))
+	//nolint:gosec // at most job.MaxTTL and an hour
+	built.Spec.TTLSecondsAfterFinished = new(int32(run.TtlSecondsAfterFinished + int(cleanupGrace.Seconds())))
 	// A run must never have two pods at the same time.
 	built.Spec.PodReplacementPolicy = new(batchv1.Failed)
 	if limit := c.Deadline(run); limit > 0 {
@@ -190,15 +202,24 @@ func variableToKube(v job.Variable) (corev1.EnvVar, error) {
 	e := corev1.EnvVar{Name: v.Name, Value: v.Value}
 	switch {
 	case v.SecretRef != nil:
-		e.ValueFrom = &corev1.EnvVarSource{SecretKeyRef: &corev1.SecretKeySelector{LocalObjectReference: corev1.LocalObjectReference{Name: v.SecretRef.Name}, Key: v.SecretRef.Key}}
+		e.ValueFrom = &corev1.EnvVarSource{
+			SecretKeyRef: &corev1.SecretKeySelector{
+				LocalObjectReference: corev1.LocalObjectReference{Name: v.SecretRef.Name}, Key: v.SecretRef.Key,
+			},
+		}
 	case v.ConfigMapRef != nil:
-		e.ValueFrom = &corev1.EnvVarSource{ConfigMapKeyRef: &corev1.ConfigMapKeySelector{LocalObjectReference: corev1.LocalObjectReference{Name: v.ConfigMapRef.Name}, Key: v.ConfigMapRef.Key}}
+		e.ValueFrom = &corev1.EnvVarSource{
+			ConfigMapKeyRef: &corev1.ConfigMapKeySelector{
+				LocalObjectReference: corev1.LocalObjectReference{Name: v.ConfigMapRef.Name}, Key: v.ConfigMapRef.Key,
+			},
+		}
 	case v.FieldRef != nil:
 		e.ValueFrom = &corev1.EnvVarSource{FieldRef: &corev1.ObjectFieldSelector{FieldPath: v.FieldRef.FieldPath}}
 	case v.ResourceFieldRef != nil:
 		divisor, err := quantity.ParseQuantity(cmp.Or(v.ResourceFieldRef.Divisor, "0"))
 		if err != nil {
-			return e, fmt.Errorf("%w: the divisor %q of variable %s is no quantity", orchestrator.ErrRefused, v.ResourceFieldRef.Divisor, v.Name)
+			return e, fmt.Errorf("%w: the divisor %q of variable %s is no quantity",
+				orchestrator.ErrRefused, v.ResourceFieldRef.Divisor, v.Name)
 		}
 		e.ValueFrom = &corev1.EnvVarSource{ResourceFieldRef: &corev1.ResourceFieldSelector{
 			ContainerName: v.ResourceFieldRef.ContainerName, Resource: v.ResourceFieldRef.Resource, Divisor: divisor,
@@ -247,11 +268,13 @@ func lastEndedAttempt(j *batchv1.Job, pods map[string]*corev1.Pod) (last *endedA
 		case status.State.Terminated != nil:
 			attempt.ContainerStateTerminated = *status.State.Terminated
 		case status.LastTerminationState.Terminated != nil:
-			attempt.ContainerStateTerminated, attempt.previous = *status.LastTerminationState.Terminated, status.State.Running != nil
+			attempt.ContainerStateTerminated, attempt.previous = *status.LastTerminationState.Terminated,
+				status.State.Running != nil
 		default:
 			continue
 		}
-		if last == nil || last.FinishedAt.Before(&attempt.FinishedAt) || last.FinishedAt.Equal(&attempt.FinishedAt) && last.pod < attempt.pod {
+		if last == nil || last.FinishedAt.Before(&attempt.FinishedAt) || last.FinishedAt.Equal(&attempt.FinishedAt) &&
+			last.pod < attempt.pod {
 			last = attempt
 		}
 	}
@@ -316,7 +339,8 @@ func runFromJob(j *batchv1.Job, pods map[string]*corev1.Pod) orchestrator.Run {
 			run.Ended = j.Status.CompletionTime.Time
 		}
 	case failure != nil:
-		run.Phase, run.Detail, run.Ended, run.Host = orchestrator.RunFailed, describeFailure(failure, last, pods), failure.LastTransitionTime.Time, ""
+		run.Phase, run.Detail, run.Ended, run.Host = orchestrator.RunFailed, describeFailure(failure, last,
+			pods), failure.LastTransitionTime.Time, ""
 	case j.DeletionTimestamp != nil: // it keeps its concurrency slot until its pods have terminated
 		run.Phase, run.Detail, run.NoImage = orchestrator.RunRunning, "it is being stopped", false
 	case running, last != nil && last.ExitCode == 0:
@@ -344,7 +368,10 @@ func trueJobCondition(j *batchv1.Job, kind batchv1.JobConditionType) *batchv1.Jo
 }
 
 // imageErrorReasons are the waiting reasons which mean that a container's image is unavailable.
-var imageErrorReasons = []string{"ErrImagePull", "ImagePullBackOff", "InvalidImageName", "ErrImageNeverPull", "ImageInspectError", "RegistryUnavailable"}
+var imageErrorReasons = []string{
+	"ErrImagePull", "ImagePullBackOff", "InvalidImageName", "ErrImageNeverPull", "ImageInspectError",
+	"RegistryUnavailable",
+}
 
 // pendingReason returns what keeps a pod from running, or "", and whether the cause is an unavailable image.
 func pendingReason(pod *corev1.Pod) (detail string, isImageError bool) {
@@ -422,7 +449,9 @@ func trimCronJob(object any) (any, error) {
 
 func trimJob(object any) (any, error) {
 	if j, ok := object.(*batchv1.Job); ok {
-		j.Spec = batchv1.JobSpec{Template: corev1.PodTemplateSpec{Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: mainContainerName(j)}}}}}
+		j.Spec = batchv1.JobSpec{
+			Template: corev1.PodTemplateSpec{Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: mainContainerName(j)}}}},
+		}
 		j.Annotations = nil
 	}
 	return trimMeta(object)

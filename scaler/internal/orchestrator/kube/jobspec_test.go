@@ -26,16 +26,25 @@ func testCronJob() *batchv1.CronJob {
 	spec.BackoffLimit, spec.ActiveDeadlineSeconds = new(int32(2)), new(int64(60))
 	spec.Template.Labels = map[string]string{"team": "sales"}
 	spec.Template.Spec = corev1.PodSpec{
-		ServiceAccountName: "reporter", RestartPolicy: corev1.RestartPolicyNever, ImagePullSecrets: []corev1.LocalObjectReference{{Name: "registry"}},
-		Volumes: []corev1.Volume{{Name: "data"}},
+		ServiceAccountName: "reporter", RestartPolicy: corev1.RestartPolicyNever,
+		ImagePullSecrets: []corev1.LocalObjectReference{{Name: "registry"}},
+		Volumes:          []corev1.Volume{{Name: "data"}},
 		Containers: []corev1.Container{{
 			Name: "main", Image: "report:1", Command: []string{"report"}, Args: []string{"--all"},
 			Env: []corev1.EnvVar{
 				{Name: "PLACE", Value: "here"},
-				{Name: "TOKEN", ValueFrom: &corev1.EnvVarSource{SecretKeyRef: &corev1.SecretKeySelector{LocalObjectReference: corev1.LocalObjectReference{Name: "keys"}, Key: "token"}}},
+				{
+					Name: "TOKEN", ValueFrom: &corev1.EnvVarSource{
+						SecretKeyRef: &corev1.SecretKeySelector{
+							LocalObjectReference: corev1.LocalObjectReference{Name: "keys"}, Key: "token",
+						},
+					},
+				},
 			},
-			EnvFrom:   []corev1.EnvFromSource{{Prefix: "X_"}},
-			Resources: corev1.ResourceRequirements{Limits: corev1.ResourceList{corev1.ResourceMemory: quantity.MustParse("1Gi")}},
+			EnvFrom: []corev1.EnvFromSource{{Prefix: "X_"}},
+			Resources: corev1.ResourceRequirements{
+				Limits: corev1.ResourceList{corev1.ResourceMemory: quantity.MustParse("1Gi")},
+			},
 		}, {Name: "helper", Image: "helper:1"}},
 	}
 	return c
@@ -44,16 +53,22 @@ func testCronJob() *batchv1.CronJob {
 func TestRunInheritsCronJobTemplate(t *testing.T) {
 	cron := testCronJob()
 	configuration, problems := configurationFromCronJob(cron)
-	if len(problems) > 0 || configuration.Image != "report:1" || configuration.Visibility != job.Public || *configuration.BackoffLimit != 2 || *configuration.TtlSecondsAfterFinished != 60 ||
-		!slices.Equal(configuration.DependsOn, []string{"store"}) || configuration.Resources.Limits["memory"] != "1Gi" || configuration.Environments[1].SecretRef.Name != "keys" {
+	if len(problems) > 0 || configuration.Image != "report:1" || configuration.Visibility != job.Public ||
+		*configuration.BackoffLimit != 2 || *configuration.TtlSecondsAfterFinished != 60 ||
+		!slices.Equal(configuration.DependsOn, []string{"store"}) || configuration.Resources.Limits["memory"] != "1Gi" ||
+		configuration.Environments[1].SecretRef.Name != "keys" {
 		t.Fatalf("%+v %v", configuration, problems)
 	}
-	run, err := configuration.Run(job.Request{Args: []string{"--for", "$(TOKEN)"}, Environments: []job.Variable{{Name: "PLACE", Value: "a$b"}}}, job.Outside)
+	run, err := configuration.Run(job.Request{
+		Args: []string{"--for", "$(TOKEN)"}, Environments: []job.Variable{{Name: "PLACE", Value: "a$b"}},
+	}, job.Outside)
 	if err != nil {
 		t.Fatal(err)
 	}
 	before := cron.DeepCopy()
-	built, err := buildJob(&cron.Spec.JobTemplate, configuration, orchestrator.RunRequest{Name: "report-slimfaas-job-1", Job: "report", ID: "an-id", Run: run}, "home")
+	built, err := buildJob(&cron.Spec.JobTemplate, configuration, orchestrator.RunRequest{
+		Name: "report-slimfaas-job-1", Job: "report", ID: "an-id", Run: run,
+	}, "home")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -68,10 +83,12 @@ func TestRunInheritsCronJobTemplate(t *testing.T) {
 		t.Errorf("the pod is\n%+v, want\n%+v", got, want)
 	}
 	labels := map[string]string{"team": "sales", labelInstallation: "home", labelJob: "report", labelRun: "an-id"}
-	if !reflect.DeepEqual(built.Spec.Template.Labels, labels) || built.Labels[labelInstallation] != "home" || built.Name != "report-slimfaas-job-1" {
+	if !reflect.DeepEqual(built.Spec.Template.Labels, labels) || built.Labels[labelInstallation] != "home" ||
+		built.Name != "report-slimfaas-job-1" {
 		t.Errorf("labelled %v and %v", built.Labels, built.Spec.Template.Labels)
 	}
-	if *built.Spec.BackoffLimit != 2 || *built.Spec.TTLSecondsAfterFinished != 3660 || *built.Spec.PodReplacementPolicy != batchv1.Failed || *built.Spec.ActiveDeadlineSeconds != 60 {
+	if *built.Spec.BackoffLimit != 2 || *built.Spec.TTLSecondsAfterFinished != 3660 ||
+		*built.Spec.PodReplacementPolicy != batchv1.Failed || *built.Spec.ActiveDeadlineSeconds != 60 {
 		t.Errorf("its specification is %+v", built.Spec)
 	}
 
@@ -85,13 +102,15 @@ func TestRunInheritsCronJobTemplate(t *testing.T) {
 	}
 
 	cron.Spec.Suspend = nil
-	if _, problems := configurationFromCronJob(cron); len(problems) != 1 || !strings.Contains(problems[0], "suspend: true") {
+	if _, problems := configurationFromCronJob(cron); len(problems) != 1 ||
+		!strings.Contains(problems[0], "suspend: true") {
 		t.Errorf("not suspended: %v", problems)
 	}
 }
 
 func TestConfiguredJobWithoutCronJob(t *testing.T) {
-	all, errs := job.ParseConfigurations(`{"Configurations":{"Make_It":{"Image":"make:1","Environments":[{"Name":"K","SecretRef":{"Name":"s","Key":"k"}}]},"default":{}}}`)
+	all, errs := job.ParseConfigurations(
+		`{"Configurations":{"Make_It":{"Image":"make:1","Environments":[{"Name":"K","SecretRef":{"Name":"s","Key":"k"}}]},"default":{}}}`)
 	if len(errs) > 0 {
 		t.Fatal(errs)
 	}
@@ -111,7 +130,8 @@ func TestConfiguredJobWithoutCronJob(t *testing.T) {
 		t.Fatal(err)
 	}
 	main := built.Spec.Template.Spec.Containers[0]
-	if main.Name != "make-it" || main.Image != "make:1" || main.Env[0].ValueFrom.SecretKeyRef.Name != "s" || main.Resources.Limits.Memory().String() != "100Mi" {
+	if main.Name != "make-it" || main.Image != "make:1" || main.Env[0].ValueFrom.SecretKeyRef.Name != "s" ||
+		main.Resources.Limits.Memory().String() != "100Mi" {
 		t.Errorf("its container is %+v", main)
 	}
 	if _, err := run("default"); !errors.Is(err, orchestrator.ErrRefused) || !strings.Contains(err.Error(), "image") {
@@ -121,11 +141,15 @@ func TestConfiguredJobWithoutCronJob(t *testing.T) {
 
 // A CronJob takes precedence over the configured job of the same name, and leaves the others available.
 func TestCronJobOverridesOnlySameNamedJob(t *testing.T) {
-	configured, errs := job.ParseConfigurations(`{"Configurations":{"make_it":{"Image":"make:1"},"report":{"Image":"other:1"}}}`)
+	configured, errs := job.ParseConfigurations(
+		`{"Configurations":{"make_it":{"Image":"make:1"},"report":{"Image":"other:1"}}}`)
 	if len(errs) > 0 {
 		t.Fatal(errs)
 	}
-	s := &runSession{Driver: &Driver{ownNamespace: "shop", namespaces: []string{"shop"}, configuredJobs: configured}, cronJobs: map[string]*batchv1.CronJob{"shop/report": testCronJob()}}
+	s := &runSession{
+		Driver:   &Driver{ownNamespace: "shop", namespaces: []string{"shop"}, configuredJobs: configured},
+		cronJobs: map[string]*batchv1.CronJob{"shop/report": testCronJob()},
+	}
 	for name, image := range map[string]string{"make_it": "make:1", "report": "report:1"} {
 		if found, known := s.lookupJob(name); !known || found.Configuration.Image != image {
 			t.Errorf("%s is %+v, want the image %s", name, found.Job, image)
@@ -136,20 +160,29 @@ func TestCronJobOverridesOnlySameNamedJob(t *testing.T) {
 func TestRunFromJob(t *testing.T) {
 	at := func(s int) metav1.Time { return metav1.NewTime(time.Unix(int64(s), 0)) }
 	pod := func(name string, phase corev1.PodPhase, restarts int32, state, last corev1.ContainerState) *corev1.Pod {
-		return &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: name}, Status: corev1.PodStatus{Phase: phase, PodIP: "10.0.0." + name, ContainerStatuses: []corev1.ContainerStatus{
-			{Name: "sidecar", State: corev1.ContainerState{Running: &corev1.ContainerStateRunning{}}},
-			{Name: "main", RestartCount: restarts, State: state, LastTerminationState: last},
-		}}}
+		return &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: name},
+			Status: corev1.PodStatus{Phase: phase, PodIP: "10.0.0." + name, ContainerStatuses: []corev1.ContainerStatus{
+				{Name: "sidecar", State: corev1.ContainerState{Running: &corev1.ContainerStateRunning{}}},
+				{Name: "main", RestartCount: restarts, State: state, LastTerminationState: last},
+			}}}
 	}
 	running := corev1.ContainerState{Running: &corev1.ContainerStateRunning{StartedAt: at(10)}}
 	ended := func(began, code int, reason string) corev1.ContainerState {
-		return corev1.ContainerState{Terminated: &corev1.ContainerStateTerminated{ExitCode: int32(code), Reason: reason, StartedAt: at(began), FinishedAt: at(began + 1)}}
+		return corev1.ContainerState{
+			Terminated: &corev1.ContainerStateTerminated{
+				ExitCode: int32(code), Reason: reason, StartedAt: at(began), FinishedAt: at(began + 1),
+			},
+		}
 	}
 	waiting := func(reason string) corev1.ContainerState {
 		return corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{Reason: reason}}
 	}
 	condition := func(kind batchv1.JobConditionType, reason string) batchv1.JobStatus {
-		return batchv1.JobStatus{Conditions: []batchv1.JobCondition{{Type: kind, Status: corev1.ConditionTrue, Reason: reason, LastTransitionTime: at(99)}}}
+		return batchv1.JobStatus{
+			Conditions: []batchv1.JobCondition{
+				{Type: kind, Status: corev1.ConditionTrue, Reason: reason, LastTransitionTime: at(99)},
+			},
+		}
 	}
 	none := corev1.ContainerState{}
 	for name, test := range map[string]struct {
@@ -157,16 +190,31 @@ func TestRunFromJob(t *testing.T) {
 		pods   []*corev1.Pod
 		want   orchestrator.Run
 	}{
-		"without a pod":    {want: orchestrator.Run{}},
-		"without an image": {pods: []*corev1.Pod{pod("1", corev1.PodPending, 0, waiting("ErrImagePull"), none)}, want: orchestrator.Run{Detail: "container main: ErrImagePull", NoImage: true, Host: "10.0.0.1"}},
-		"running":          {pods: []*corev1.Pod{pod("1", corev1.PodRunning, 0, running, none)}, want: orchestrator.Run{Phase: orchestrator.RunRunning, Attempts: 1, Started: at(10).Time, Host: "10.0.0.1"}},
+		"without a pod": {want: orchestrator.Run{}},
+		"without an image": {
+			pods: []*corev1.Pod{pod("1", corev1.PodPending, 0, waiting("ErrImagePull"), none)},
+			want: orchestrator.Run{Detail: "container main: ErrImagePull", NoImage: true, Host: "10.0.0.1"},
+		},
+		"running": {
+			pods: []*corev1.Pod{pod("1", corev1.PodRunning, 0, running, none)},
+			want: orchestrator.Run{Phase: orchestrator.RunRunning, Attempts: 1, Started: at(10).Time, Host: "10.0.0.1"},
+		},
 		"between two pods": {
 			pods: []*corev1.Pod{pod("1", corev1.PodFailed, 0, ended(5, 3, "Error"), none)},
-			want: orchestrator.Run{Phase: orchestrator.RunRetrying, Attempts: 1, ExitCode: 3, Started: at(5).Time, Detail: "exit status 3; attempt 1, it will be tried again"},
+			want: orchestrator.Run{
+				Phase: orchestrator.RunRetrying, Attempts: 1, ExitCode: 3, Started: at(5).Time,
+				Detail: "exit status 3; attempt 1, it will be tried again",
+			},
 		},
 		"retry without an image": { // NoImage stays false, because the run has already had an attempt
-			pods: []*corev1.Pod{pod("1", corev1.PodFailed, 0, ended(5, 3, "Error"), none), pod("2", corev1.PodPending, 0, waiting("ErrImagePull"), none)},
-			want: orchestrator.Run{Phase: orchestrator.RunRetrying, Attempts: 1, ExitCode: 3, Started: at(5).Time, Detail: "exit status 3; attempt 1, it will be tried again", Host: "10.0.0.2"},
+			pods: []*corev1.Pod{
+				pod("1", corev1.PodFailed, 0, ended(5, 3, "Error"), none),
+				pod("2", corev1.PodPending, 0, waiting("ErrImagePull"), none),
+			},
+			want: orchestrator.Run{
+				Phase: orchestrator.RunRetrying, Attempts: 1, ExitCode: 3, Started: at(5).Time,
+				Detail: "exit status 3; attempt 1, it will be tried again", Host: "10.0.0.2",
+			},
 		},
 		"about to fail": {
 			status: condition(batchv1.JobFailureTarget, batchv1.JobReasonBackoffLimitExceeded),
@@ -181,26 +229,35 @@ func TestRunFromJob(t *testing.T) {
 			want:   orchestrator.Run{Detail: "its Job is suspended (spec.suspend), as by a queue manager"},
 		},
 		"restarted in the same pod": {
-			status: batchv1.JobStatus{StartTime: new(at(1))}, pods: []*corev1.Pod{pod("1", corev1.PodRunning, 2, running, ended(5, 3, "Error"))},
-			want: orchestrator.Run{Phase: orchestrator.RunRunning, Attempts: 3, ExitCode: 3, Started: at(1).Time, Host: "10.0.0.1"},
+			status: batchv1.JobStatus{StartTime: new(at(1))},
+			pods:   []*corev1.Pod{pod("1", corev1.PodRunning, 2, running, ended(5, 3, "Error"))},
+			want: orchestrator.Run{
+				Phase: orchestrator.RunRunning, Attempts: 3, ExitCode: 3, Started: at(1).Time, Host: "10.0.0.1",
+			},
 		},
 		"pod succeeded, Job not yet complete": {
 			pods: []*corev1.Pod{pod("1", corev1.PodSucceeded, 0, ended(5, 0, "Completed"), none)},
 			want: orchestrator.Run{Phase: orchestrator.RunRunning, Attempts: 1, Started: at(5).Time},
 		},
 		"succeeded": {
-			status: condition(batchv1.JobComplete, ""), pods: []*corev1.Pod{pod("1", corev1.PodSucceeded, 0, ended(5, 0, "Completed"), none)},
-			want: orchestrator.Run{Phase: orchestrator.RunSucceeded, Attempts: 1, Started: at(5).Time, Ended: at(99).Time},
+			status: condition(batchv1.JobComplete, ""),
+			pods:   []*corev1.Pod{pod("1", corev1.PodSucceeded, 0, ended(5, 0, "Completed"), none)},
+			want:   orchestrator.Run{Phase: orchestrator.RunSucceeded, Attempts: 1, Started: at(5).Time, Ended: at(99).Time},
 		},
 		"out of memory": {
 			status: condition(batchv1.JobFailed, batchv1.JobReasonBackoffLimitExceeded),
-			pods:   []*corev1.Pod{pod("1", corev1.PodFailed, 0, ended(5, 1, "Error"), none), pod("2", corev1.PodFailed, 0, ended(15, 137, "OOMKilled"), none)},
+			pods: []*corev1.Pod{
+				pod("1", corev1.PodFailed, 0, ended(5, 1, "Error"), none),
+				pod("2", corev1.PodFailed, 0, ended(15, 137, "OOMKilled"), none),
+			},
 			want: orchestrator.Run{
-				Phase: orchestrator.RunFailed, Attempts: 2, ExitCode: 137, Started: at(5).Time, Ended: at(99).Time, Detail: "killed: it needed more memory than its limit (OOMKilled)",
+				Phase: orchestrator.RunFailed, Attempts: 2, ExitCode: 137, Started: at(5).Time, Ended: at(99).Time,
+				Detail: "killed: it needed more memory than its limit (OOMKilled)",
 			},
 		},
 		"killed at the deadline": {
-			status: condition(batchv1.JobFailed, batchv1.JobReasonDeadlineExceeded), pods: []*corev1.Pod{pod("1", corev1.PodFailed, 0, ended(5, 137, "Error"), none)},
+			status: condition(batchv1.JobFailed, batchv1.JobReasonDeadlineExceeded),
+			pods:   []*corev1.Pod{pod("1", corev1.PodFailed, 0, ended(5, 137, "Error"), none)},
 			want: orchestrator.Run{
 				Phase: orchestrator.RunFailed, Attempts: 1, ExitCode: 137, Started: at(5).Time, Ended: at(99).Time,
 				Detail: job.PastDeadline + "; exit status 137 (signal: killed)",
@@ -208,7 +265,10 @@ func TestRunFromJob(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			j := &batchv1.Job{ObjectMeta: metav1.ObjectMeta{Name: "run", Labels: map[string]string{labelRun: "id", labelJob: "report"}}, Status: test.status}
+			j := &batchv1.Job{
+				ObjectMeta: metav1.ObjectMeta{Name: "run", Labels: map[string]string{labelRun: "id", labelJob: "report"}},
+				Status:     test.status,
+			}
 			j.Spec.Template.Spec.Containers = []corev1.Container{{Name: "main"}}
 			pods := map[string]*corev1.Pod{}
 			for _, pod := range test.pods {
@@ -231,19 +291,27 @@ func TestScheduledRunHasPendingAddress(t *testing.T) {
 		addressPending bool
 		host           string
 	}{
-		"without a node":        {scheduled: corev1.ConditionFalse},
-		"with a node":           {scheduled: corev1.ConditionTrue, addressPending: true},
-		"with an address":       {scheduled: corev1.ConditionTrue, status: corev1.PodStatus{PodIP: "10.0.0.1"}, host: "10.0.0.1"},
-		"ended":                 {scheduled: corev1.ConditionTrue, status: corev1.PodStatus{PodIP: "10.0.0.1", Phase: corev1.PodFailed}},
+		"without a node": {scheduled: corev1.ConditionFalse},
+		"with a node":    {scheduled: corev1.ConditionTrue, addressPending: true},
+		"with an address": {
+			scheduled: corev1.ConditionTrue, status: corev1.PodStatus{PodIP: "10.0.0.1"}, host: "10.0.0.1",
+		},
+		"ended": {
+			scheduled: corev1.ConditionTrue, status: corev1.PodStatus{PodIP: "10.0.0.1", Phase: corev1.PodFailed},
+		},
 		"on its node's network": {scheduled: corev1.ConditionTrue, hostNetwork: true},
 	} {
-		pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "p"}, Spec: corev1.PodSpec{HostNetwork: c.hostNetwork, NodeName: "n"}, Status: c.status}
+		pod := &corev1.Pod{
+			ObjectMeta: metav1.ObjectMeta{Name: "p"}, Spec: corev1.PodSpec{HostNetwork: c.hostNetwork, NodeName: "n"},
+			Status: c.status,
+		}
 		pod.Status.Conditions = []corev1.PodCondition{{Type: corev1.PodScheduled, Status: c.scheduled}}
 		kept, err := trimPod(pod)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if run := runFromJob(&batchv1.Job{}, map[string]*corev1.Pod{"p": kept.(*corev1.Pod)}); run.AddressPending != c.addressPending || run.Host != c.host {
+		if run := runFromJob(&batchv1.Job{},
+			map[string]*corev1.Pod{"p": kept.(*corev1.Pod)}); run.AddressPending != c.addressPending || run.Host != c.host {
 			t.Errorf("%s: %+v", name, run)
 		}
 	}

@@ -193,7 +193,8 @@ func parseNamespaces(wanted []string, own string) ([]string, error) {
 	case len(all) == 0:
 		return []string{own}, nil
 	case slices.Contains(all, allNamespaces) && len(all) > 1:
-		return nil, fmt.Errorf("namespaces %s: %q stands for all of them and goes with no other", strings.Join(all, ","), allNamespaces)
+		return nil, fmt.Errorf("namespaces %s: %q stands for all of them and goes with no other",
+			strings.Join(all, ","), allNamespaces)
 	case all[0] == allNamespaces:
 		return []string{""}, nil
 	}

@@ -127,7 +127,10 @@ func claimLease(lease *coordinationv1.Lease, identity string, now time.Time) *co
 		}
 		next.Spec.AcquireTime = &at
 	}
-	next.Spec.HolderIdentity, next.Spec.LeaseDurationSeconds, next.Spec.LeaseTransitions, next.Spec.RenewTime = &identity, &seconds, &transitions, &at
+	next.Spec.HolderIdentity = &identity
+	next.Spec.LeaseDurationSeconds = &seconds
+	next.Spec.LeaseTransitions = &transitions
+	next.Spec.RenewTime = &at
 	return next
 }
 
@@ -174,7 +177,9 @@ func (e *Elector) runTerm(ctx context.Context, lead func(context.Context, electi
 	e.log.Info("leading", "token", token, "lease", leaseName)
 	returned := make(chan error, 1)
 	go func() {
-		returned <- lead(termCtx, election.NewTerm(0, token, func() bool { return termCtx.Err() == nil && time.Now().Before(e.leadDeadline()) }))
+		returned <- lead(termCtx, election.NewTerm(0, token, func() bool {
+			return termCtx.Err() == nil && time.Now().Before(e.leadDeadline())
+		}))
 	}()
 	err := e.renewLoop(ctx, endTerm, returned)
 	reason := context.Cause(termCtx)
@@ -275,13 +280,15 @@ func (c *leaseClient) create(ctx context.Context, lease *coordinationv1.Lease) (
 
 func (c *leaseClient) update(ctx context.Context, lease *coordinationv1.Lease) (*coordinationv1.Lease, error) {
 	var after coordinationv1.Lease
-	err := c.leaseAPI.coordination.Put().Namespace(c.ownNamespace).Resource("leases").Name(leaseName).Body(lease).Do(ctx).Into(&after)
+	err := c.leaseAPI.coordination.Put().Namespace(c.ownNamespace).Resource("leases").Name(leaseName).Body(lease).Do(
+		ctx).Into(&after)
 	return &after, c.logIfForbidden(err)
 }
 
 func (c *leaseClient) logIfForbidden(err error) error {
 	if isForbidden(err) {
-		c.logMissingPermission("leases", "coordination.k8s.io", c.ownNamespace, "get, create, update", "no scaler leads: nothing is put to sleep, and queued calls wake no function")
+		c.logMissingPermission("leases", "coordination.k8s.io", c.ownNamespace, "get, create, update",
+			"no scaler leads: nothing is put to sleep, and queued calls wake no function")
 	}
 	return err
 }

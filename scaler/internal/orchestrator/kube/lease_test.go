@@ -97,7 +97,8 @@ func startCandidate(t *testing.T, name string, client *fakeLeaseClient, stay tim
 	ctx, stop := context.WithCancel(t.Context())
 	c := &candidate{
 		Elector: &Elector{leases: client, identity: name, log: slog.New(slog.DiscardHandler)},
-		terms:   make(chan election.Term, 10), ended: make(chan time.Time, 10), stop: stop, done: make(chan struct{}), shutdownTime: stay,
+		terms:   make(chan election.Term, 10), ended: make(chan time.Time, 10), stop: stop, done: make(chan struct{}),
+		shutdownTime: stay,
 	}
 	go func() {
 		defer close(c.done)

@@ -129,7 +129,8 @@ func probeToHealth(c *corev1.Container, probe *corev1.Probe, port uint32) *funct
 	switch {
 	case probe.SuccessThreshold > 1:
 		return nil // leave counting successes to the kubelet
-	case get != nil && portNumber(c, get.Port) == port && port != 0 && get.Host == "" && (get.Scheme == "" || get.Scheme == corev1.URISchemeHTTP):
+	case get != nil && portNumber(c, get.Port) == port && port != 0 && get.Host == "" &&
+		(get.Scheme == "" || get.Scheme == corev1.URISchemeHTTP):
 		check := &function.Health{Path: "/" + strings.TrimPrefix(get.Path, "/")}
 		for _, h := range get.HTTPHeaders {
 			if check.Headers == nil {
@@ -194,7 +195,9 @@ func wasReadySinceStart(pod *corev1.Pod, status *corev1.ContainerStatus) bool {
 
 // podPhase returns a pod's phase, the reason why it is not ready, and whether the scheduler has no capacity
 // for it.
-func podPhase(pod *corev1.Pod, status *corev1.ContainerStatus, wasReady bool) (p orchestrator.Phase, detail string, unschedulable bool) {
+func podPhase(
+	pod *corev1.Pod, status *corev1.ContainerStatus, wasReady bool,
+) (p orchestrator.Phase, detail string, unschedulable bool) {
 	switch {
 	case pod.DeletionTimestamp != nil:
 		return orchestrator.Gone, "terminating", false
@@ -204,13 +207,15 @@ func podPhase(pod *corev1.Pod, status *corev1.ContainerStatus, wasReady bool) (p
 		return orchestrator.Gone, "its containers ended", false
 	}
 	if scheduled := podCondition(pod, corev1.PodScheduled); scheduled != nil && scheduled.Status == corev1.ConditionFalse {
-		return orchestrator.Pending, fmt.Sprintf("%s: %s", scheduled.Reason, scheduled.Message), scheduled.Reason == corev1.PodReasonUnschedulable
+		return orchestrator.Pending, fmt.Sprintf("%s: %s",
+			scheduled.Reason, scheduled.Message), scheduled.Reason == corev1.PodReasonUnschedulable
 	}
 	// The detail comes from the first container that cannot run. The serving container decides whether calls
 	// are routed.
 	detail = stuckReason(pod)
 	switch {
-	case status != nil && (status.State.Waiting != nil && pod.Status.PodIP != "" && status.RestartCount > 0 || status.State.Terminated != nil):
+	case status != nil && (status.State.Waiting != nil && pod.Status.PodIP != "" && status.RestartCount > 0 ||
+		status.State.Terminated != nil):
 		return orchestrator.Pending, cmp.Or(detail, "its container ended and will be started again"), false
 	case pod.Status.PodIP == "":
 		return orchestrator.Pending, detail, false
@@ -245,7 +250,8 @@ func stuckReason(pod *corev1.Pod) string {
 		for i := range all {
 			status := &all[i]
 			waiting := status.State.Waiting
-			if waiting == nil || waiting.Reason == "ContainerCreating" || waiting.Reason == "PodInitializing" || waiting.Reason == "" {
+			if waiting == nil || waiting.Reason == "ContainerCreating" || waiting.Reason == "PodInitializing" ||
+				waiting.Reason == "" {
 				continue
 			}
 			text := fmt.Sprintf("container %s: %s", status.Name, waiting.Reason)

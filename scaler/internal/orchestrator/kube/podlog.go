@@ -19,7 +19,9 @@ const (
 // readOutputTail returns the last maxOutputBytes of an attempt's output.
 func (s *runSession) readOutputTail(ctx context.Context, request outputRequest) (string, error) {
 	var tail tailBuffer
-	err := s.copyLog(ctx, &tail, request.namespace, request.pod, &corev1.PodLogOptions{Container: request.container, Previous: request.previous, TailLines: new(int64(maxOutputLines))})
+	err := s.copyLog(ctx, &tail, request.namespace, request.pod, &corev1.PodLogOptions{
+		Container: request.container, Previous: request.previous, TailLines: new(int64(maxOutputLines)),
+	})
 	if strings.HasPrefix(string(tail.kept), noLogPrefix) {
 		return "", err // the container never started
 	}
@@ -30,7 +32,8 @@ func (s *runSession) readOutputTail(ctx context.Context, request outputRequest) 
 const noLogPrefix = "unable to retrieve container logs for "
 
 func (d *Driver) copyLog(ctx context.Context, w io.Writer, namespace, pod string, options *corev1.PodLogOptions) error {
-	stream, err := d.jobClient.core.Get().Namespace(namespace).Resource("pods").Name(pod).SubResource("log").VersionedParams(options, parameterCodec).Stream(ctx)
+	stream, err := d.jobClient.core.Get().Namespace(namespace).Resource("pods").Name(pod).SubResource(
+		"log").VersionedParams(options, parameterCodec).Stream(ctx)
 	if err != nil {
 		return err
 	}

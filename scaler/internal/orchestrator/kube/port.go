@@ -117,7 +117,8 @@ func findNamedPort(c *corev1.Container, matches func(name string) bool) (uint32,
 const istioProbePrefix = "/app-health/"
 
 func portByProbe(c *corev1.Container) (uint32, string) {
-	if c.ReadinessProbe == nil || c.ReadinessProbe.HTTPGet == nil || strings.HasPrefix(c.ReadinessProbe.HTTPGet.Path, istioProbePrefix) {
+	if c.ReadinessProbe == nil || c.ReadinessProbe.HTTPGet == nil ||
+		strings.HasPrefix(c.ReadinessProbe.HTTPGet.Path, istioProbePrefix) {
 		return 0, ""
 	}
 	return portNumber(c, c.ReadinessProbe.HTTPGet.Port), "readiness probe"

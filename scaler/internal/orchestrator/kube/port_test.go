@@ -18,7 +18,9 @@ func testContainer(name string, probe intstr.IntOrString, ports ...any) corev1.C
 		c.Ports = append(c.Ports, corev1.ContainerPort{Name: ports[i].(string), ContainerPort: int32(ports[i+1].(int))})
 	}
 	if probe != (intstr.IntOrString{}) {
-		c.ReadinessProbe = &corev1.Probe{ProbeHandler: corev1.ProbeHandler{HTTPGet: &corev1.HTTPGetAction{Path: "/up", Port: probe}}}
+		c.ReadinessProbe = &corev1.Probe{
+			ProbeHandler: corev1.ProbeHandler{HTTPGet: &corev1.HTTPGetAction{Path: "/up", Port: probe}},
+		}
 	}
 	return c
 }
@@ -61,58 +63,130 @@ func TestPortSelection(t *testing.T) {
 		reason     string
 	}{
 		{
-			name: "SlimFaas/Port", annotation: " 9 ", services: []*corev1.Service{webService("web", testServicePort("", 80, 8))}, containers: meshedContainers,
+			name: "SlimFaas/Port", annotation: " 9 ",
+			services: []*corev1.Service{webService("web", testServicePort("", 80, 8))}, containers: meshedContainers,
 			port: 9, reason: "SlimFaas/Port",
 		},
 		{
-			name: "a Service, also to a port that no container names", services: []*corev1.Service{webService("web", testServicePort("", 80, 8))}, containers: meshedContainers,
+			name:     "a Service, also to a port that no container names",
+			services: []*corev1.Service{webService("web", testServicePort("", 80, 8))}, containers: meshedContainers,
 			port: 8, reason: "port 80 of Service web",
 		},
 		{
-			name: "a Service by the name of a port", services: []*corev1.Service{webService("web", testServicePort("", 80, "x"))}, containers: meshedContainers,
+			name:     "a Service by the name of a port",
+			services: []*corev1.Service{webService("web", testServicePort("", 80, "x"))}, containers: meshedContainers,
 			port: 1, reason: "port 80 of Service web",
 		},
-		{name: "a Service without a target", services: []*corev1.Service{webService("web", testServicePort("", 8, nil))}, containers: meshedContainers, port: 8, reason: "port 8 of Service web"},
-		{name: "a Service to a name that is not there", services: []*corev1.Service{webService("web", testServicePort("", 80, "y"))}, containers: meshedContainers, port: 4, reason: "port web of container app"},
+		{
+			name: "a Service without a target", services: []*corev1.Service{webService("web", testServicePort("", 8, nil))},
+			containers: meshedContainers, port: 8, reason: "port 8 of Service web",
+		},
+		{
+			name: "a Service to a name that is not there", services: []*corev1.Service{
+				webService("web", testServicePort("", 80, "y")),
+			}, containers: meshedContainers, port: 4, reason: "port web of container app",
+		},
 		{
 			name: "of several the one named http", containers: meshedContainers,
-			services: []*corev1.Service{webService("web", testServicePort("grpc", 80, 10), testServicePort("https", 443, 11), testServicePort("http2", 90, 12), testServicePort("http", 91, 13))},
-			port:     13, reason: "port http of Service web",
+			services: []*corev1.Service{
+				webService("web", testServicePort("grpc", 80, 10), testServicePort("https", 443, 11),
+					testServicePort("http2", 90, 12), testServicePort("http", 91, 13)),
+			},
+			port: 13, reason: "port http of Service web",
 		},
-		{name: "else named http…", containers: meshedContainers, services: []*corev1.Service{webService("web", testServicePort("grpc", 80, 10), testServicePort("https", 443, 11), testServicePort("http2", 90, 12))}, port: 12, reason: "port http2 of Service web"},
-		{name: "else on 80", containers: meshedContainers, services: []*corev1.Service{webService("web", testServicePort("a", 70, 10), testServicePort("b", 443, 11), testServicePort("c", 80, 12))}, port: 12, reason: "port c of Service web"},
-		{name: "else on 443", containers: meshedContainers, services: []*corev1.Service{webService("web", testServicePort("a", 70, 10), testServicePort("b", 443, 11))}, port: 11, reason: "port b of Service web"},
-		{name: "else the first that is not for metrics", containers: meshedContainers, services: []*corev1.Service{webService("web", testServicePort("metrics", 80, 9), testServicePort("a", 70, 10), testServicePort("b", 60, 11))}, port: 10, reason: "port a of Service web"},
-		{name: "metrics never", containers: meshedContainers, services: []*corev1.Service{webService("web", testServicePort("prometheus", 80, 9), testServicePort("admin", 81, 9))}, port: 4, reason: "port web of container app"},
+		{
+			name: "else named http…", containers: meshedContainers, services: []*corev1.Service{
+				webService("web", testServicePort("grpc", 80, 10), testServicePort("https", 443, 11),
+					testServicePort("http2", 90, 12)),
+			}, port: 12, reason: "port http2 of Service web",
+		},
+		{
+			name: "else on 80", containers: meshedContainers, services: []*corev1.Service{
+				webService("web", testServicePort("a", 70, 10), testServicePort("b", 443, 11), testServicePort("c", 80, 12)),
+			}, port: 12, reason: "port c of Service web",
+		},
+		{
+			name: "else on 443", containers: meshedContainers, services: []*corev1.Service{
+				webService("web", testServicePort("a", 70, 10), testServicePort("b", 443, 11)),
+			}, port: 11, reason: "port b of Service web",
+		},
+		{
+			name: "else the first that is not for metrics", containers: meshedContainers, services: []*corev1.Service{
+				webService("web", testServicePort("metrics", 80, 9), testServicePort("a", 70, 10), testServicePort("b", 60, 11)),
+			}, port: 10, reason: "port a of Service web",
+		},
+		{
+			name: "metrics never", containers: meshedContainers, services: []*corev1.Service{
+				webService("web", testServicePort("prometheus", 80, 9), testServicePort("admin", 81, 9)),
+			}, port: 4, reason: "port web of container app",
+		},
 		{
 			name: "the Service of the same name", containers: meshedContainers,
-			services: []*corev1.Service{webService("a", testServicePort("http", 80, 10)), webService("web", testServicePort("", 5000, 11)), webService("web-metrics", testServicePort("http", 9090, 12))},
-			port:     11, reason: "port 5000 of Service web",
+			services: []*corev1.Service{
+				webService("a", testServicePort("http", 80, 10)), webService("web", testServicePort("", 5000, 11)),
+				webService("web-metrics", testServicePort("http", 9090, 12)),
+			},
+			port: 11, reason: "port 5000 of Service web",
 		},
 		{
 			name: "a Service that selects other pods", containers: meshedContainers,
-			services: []*corev1.Service{{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "web"}, Spec: corev1.ServiceSpec{Selector: map[string]string{"app": "web", "tier": "x"}, Ports: []corev1.ServicePort{testServicePort("http", 80, 9)}}}},
-			port:     4, reason: "port web of container app",
+			services: []*corev1.Service{
+				{
+					ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "web"}, Spec: corev1.ServiceSpec{
+						Selector: map[string]string{"app": "web", "tier": "x"},
+						Ports:    []corev1.ServicePort{testServicePort("http", 80, 9)},
+					},
+				},
+			},
+			port: 4, reason: "port web of container app",
 		},
 		{
 			name: "a Service of another namespace", containers: meshedContainers,
-			services: []*corev1.Service{{ObjectMeta: metav1.ObjectMeta{Namespace: "other", Name: "web"}, Spec: webService("", testServicePort("http", 80, 9)).Spec}},
-			port:     4, reason: "port web of container app",
+			services: []*corev1.Service{
+				{
+					ObjectMeta: metav1.ObjectMeta{Namespace: "other", Name: "web"},
+					Spec:       webService("", testServicePort("http", 80, 9)).Spec,
+				},
+			},
+			port: 4, reason: "port web of container app",
 		},
-		{name: "UDP ports are ignored", services: []*corev1.Service{webService("web", corev1.ServicePort{Name: "http", Port: 80, Protocol: corev1.ProtocolUDP})}, containers: meshedContainers, port: 4, reason: "port web of container app"},
+		{
+			name: "UDP ports are ignored", services: []*corev1.Service{
+				webService("web", corev1.ServicePort{Name: "http", Port: 80, Protocol: corev1.ProtocolUDP}),
+			}, containers: meshedContainers, port: 4, reason: "port web of container app",
+		},
 		{name: "a port named http or web", containers: meshedContainers, port: 4, reason: "port web of container app"},
-		{name: "else http-…", containers: []corev1.Container{meshedContainers[0], testContainer("app", intstr.FromInt32(3), "x", 1, "http-api", 2)}, port: 2, reason: "port http-api of container app"},
-		{name: "else the readiness probe's", containers: []corev1.Container{meshedContainers[0], testContainer("app", intstr.FromInt32(3), "x", 1)}, port: 3, reason: "readiness probe of container app"},
-		{name: "else the first", containers: []corev1.Container{meshedContainers[0], testContainer("app", noProbe, "x", 1, "y", 2)}, port: 1, reason: "first port of container app"},
-		{name: "else none: that of a sidecar is not the app's", containers: []corev1.Container{meshedContainers[0], testContainer("app", noProbe)}},
+		{
+			name: "else http-…", containers: []corev1.Container{
+				meshedContainers[0], testContainer("app", intstr.FromInt32(3), "x", 1, "http-api", 2),
+			}, port: 2, reason: "port http-api of container app",
+		},
+		{
+			name: "else the readiness probe's", containers: []corev1.Container{
+				meshedContainers[0], testContainer("app", intstr.FromInt32(3), "x", 1),
+			}, port: 3, reason: "readiness probe of container app",
+		},
+		{
+			name: "else the first", containers: []corev1.Container{
+				meshedContainers[0], testContainer("app", noProbe, "x", 1, "y", 2),
+			}, port: 1, reason: "first port of container app",
+		},
+		{
+			name:       "else none: that of a sidecar is not the app's",
+			containers: []corev1.Container{meshedContainers[0], testContainer("app", noProbe)},
+		},
 		{
 			name: "a probe that a mesh has rewritten is not the app's",
-			containers: []corev1.Container{{Name: "app", Ports: []corev1.ContainerPort{{ContainerPort: 8080}}, ReadinessProbe: &corev1.Probe{ProbeHandler: corev1.ProbeHandler{
-				HTTPGet: &corev1.HTTPGetAction{Path: "/app-health/app/readyz", Port: intstr.FromInt32(15020)},
-			}}}},
+			containers: []corev1.Container{{Name: "app", Ports: []corev1.ContainerPort{{ContainerPort: 8080}},
+				ReadinessProbe: &corev1.Probe{ProbeHandler: corev1.ProbeHandler{
+					HTTPGet: &corev1.HTTPGetAction{Path: "/app-health/app/readyz", Port: intstr.FromInt32(15020)},
+				}}}},
 			port: 8080, reason: "first port of container app",
 		},
-		{name: "no container matches the template", template: []string{"renamed"}, containers: meshedContainers[:1], port: 4143, reason: "port http of container linkerd-proxy"},
+		{
+			name: "no container matches the template", template: []string{"renamed"}, containers: meshedContainers[:1],
+			port: 4143, reason: "port http of container linkerd-proxy",
+		},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			t.Parallel()
@@ -147,7 +221,8 @@ func TestForbiddenServicesAreNoted(t *testing.T) {
 		v.putObject(testDeployment("web", 1, 1, map[string]string{"SlimFaas/Port": test.port}))
 		v.putPod(testPod())
 		w, _ := v.buildWorkload(ref{"ns", deployment, "web"})
-		if len(w.Notes) != test.notes || test.notes > 0 && !strings.Contains(w.Notes[0], "may not read Services") || w.Replicas[0].Ports[0] != 8080 {
+		if len(w.Notes) != test.notes || test.notes > 0 && !strings.Contains(w.Notes[0], "may not read Services") ||
+			w.Replicas[0].Ports[0] != 8080 {
 			t.Errorf("%+v: %+v", test, w)
 		}
 	}
@@ -165,16 +240,19 @@ func TestPortFollowsServiceChanges(t *testing.T) {
 		w, _ := v.buildWorkload(o.ref)
 		return w.Replicas[0].Ports[0]
 	}
-	if changed := v.workloadsSelectedBy(v.putService(webService("a", testServicePort("", 80, 1)))); !slices.Equal(changed, []ref{o.ref}) || calledPort() != 1 {
+	if changed := v.workloadsSelectedBy(v.putService(webService("a", testServicePort("", 80, 1)))); !slices.Equal(
+		changed, []ref{o.ref}) || calledPort() != 1 {
 		t.Errorf("created: %v, %d is called", changed, calledPort())
 	}
 	elsewhere := webService("a", testServicePort("", 80, 1))
 	elsewhere.Spec.Selector = map[string]string{"app": "other"}
-	if changed := v.workloadsSelectedBy(v.putService(elsewhere)); !slices.Contains(changed, o.ref) || calledPort() != 8080 {
+	if changed := v.workloadsSelectedBy(v.putService(elsewhere)); !slices.Contains(changed, o.ref) ||
+		calledPort() != 8080 {
 		t.Errorf("selector changed: %v, %d is called", changed, calledPort())
 	}
 	v.putService(webService("a", testServicePort("", 80, 2)))
-	if changed := v.workloadsSelectedBy(v.removeService("ns", "a")); !slices.Contains(changed, o.ref) || calledPort() != 8080 || len(v.servicesByLabel) != 0 {
+	if changed := v.workloadsSelectedBy(v.removeService("ns", "a")); !slices.Contains(changed, o.ref) ||
+		calledPort() != 8080 || len(v.servicesByLabel) != 0 {
 		t.Errorf("removed: %v, %d is called, %v is left", changed, calledPort(), v.servicesByLabel)
 	}
 }

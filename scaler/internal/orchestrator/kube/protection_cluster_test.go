@@ -172,7 +172,8 @@ func TestConformanceOfWarnings(t *testing.T) {
 	p.waitFor("sets spec.replicas", notes("single"))
 	kubectl(t, fmt.Sprintf(deploymentManifest, p.namespace, "applied", 1, ""), "apply", "--server-side", "-f", "-")
 	p.waitFor("sets spec.replicas", notes("applied"))
-	kubectl(t, strings.Replace(fmt.Sprintf(deploymentManifest, p.namespace, "clean", 1, ""), "replicas: 0", "", 1), "apply", "-f", "-")
+	kubectl(t, strings.Replace(fmt.Sprintf(deploymentManifest, p.namespace, "clean", 1, ""), "replicas: 0", "", 1),
+		"apply", "-f", "-")
 	p.waitFor("1 []", notes("clean"))
 
 	p.kubectl("expose", "deployment", "clean", "--port=8080")

@@ -22,7 +22,10 @@ func offlineDriver() *Driver {
 		log: slog.New(slog.DiscardHandler), view: newView("ns"), published: map[ref]bool{}, sleeping: sleepRecords{},
 		sleepChanged: notify.New(), pendingEvents: make(chan *corev1.Event, maxPendingEvents),
 	}
-	d.session = &session{Driver: d, sink: &scaleRecorder{scales: map[string]orchestrator.Scaled{}}, pollingRefusal: map[ref]bool{}, startRefusalPoll: func(ref) {}}
+	d.session = &session{
+		Driver: d, sink: &scaleRecorder{scales: map[string]orchestrator.Scaled{}}, pollingRefusal: map[ref]bool{},
+		startRefusalPoll: func(ref) {},
+	}
 	return d
 }
 
@@ -80,11 +83,13 @@ func TestOnlyWorkloadsThatSlimFaasPutToSleepAreRestored(t *testing.T) {
 		want     int
 		events   string
 	}{
-		"still a function":                      {[]*object{asFunction(2, 0), asFunction(3, 0)}, 0, ""},
-		"annotations removed":                   {[]*object{asFunction(2, 0), asNonFunction(3, 0)}, 3, ""},
-		"no new generation":                     {[]*object{asNonFunction(2, 0)}, 3, ""},
-		"after several rollouts":                {[]*object{asFunction(3, 0), asFunction(4, 0), asNonFunction(5, 0)}, 3, ""},
-		"false with another size":               {[]*object{testDeployment("web", 3, 0, map[string]string{"SlimFaas/Function": "false", "SlimFaas/ReplicasAtStart": "2"})}, 2, ""},
+		"still a function":       {[]*object{asFunction(2, 0), asFunction(3, 0)}, 0, ""},
+		"annotations removed":    {[]*object{asFunction(2, 0), asNonFunction(3, 0)}, 3, ""},
+		"no new generation":      {[]*object{asNonFunction(2, 0)}, 3, ""},
+		"after several rollouts": {[]*object{asFunction(3, 0), asFunction(4, 0), asNonFunction(5, 0)}, 3, ""},
+		"false with another size": {[]*object{
+			testDeployment("web", 3, 0, map[string]string{"SlimFaas/Function": "false", "SlimFaas/ReplicasAtStart": "2"}),
+		}, 2, ""},
 		"scaled up by its user":                 {[]*object{asNonFunction(3, 5)}, 0, ""},
 		"scaled to 0 by its user":               {[]*object{asFunction(3, 1), asFunction(4, 0), asNonFunction(5, 0)}, 0, ""},
 		"changed twice while no scaler watched": {[]*object{asNonFunction(4, 0)}, 0, reasonNotRestored},
@@ -111,7 +116,9 @@ func TestPausedWorkloadIsNotRestored(t *testing.T) {
 	d := offlineDriver()
 	d.recordSleep(testDeployment("web", 1, 1, nil))
 	d.applyToView(testDeployment("web", 3, 0, map[string]string{"SlimFaas/Function": "false"}))
-	postponed, err := d.restoreWorkloads(t.Context(), func(name, namespace string) bool { return name == "web" && namespace == "ns" })
+	postponed, err := d.restoreWorkloads(t.Context(), func(name, namespace string) bool {
+		return name == "web" && namespace == "ns"
+	})
 	if !postponed || err != nil {
 		t.Errorf("postponed = %v, err = %v", postponed, err)
 	}
@@ -206,8 +213,11 @@ func TestAnnotatedPodsOfUnscalableOwnersAreExplained(t *testing.T) {
 		{"apps/v1", "ReplicaSet", "web-5d9f", hashLabel, ""},
 	} {
 		pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{
-			Namespace: "ns", Name: "web-0", Labels: map[string]string{c.label: "5d9f"}, Annotations: map[string]string{"SlimFaas/Function": "true"},
-			OwnerReferences: []metav1.OwnerReference{{APIVersion: c.apiVersion, Kind: c.kind, Name: c.owner, Controller: new(true)}},
+			Namespace: "ns", Name: "web-0", Labels: map[string]string{c.label: "5d9f"},
+			Annotations: map[string]string{"SlimFaas/Function": "true"},
+			OwnerReferences: []metav1.OwnerReference{
+				{APIVersion: c.apiVersion, Kind: c.kind, Name: c.owner, Controller: new(true)},
+			},
 		}}
 		if _, err := trimPod(pod); err != nil {
 			t.Fatal(err)

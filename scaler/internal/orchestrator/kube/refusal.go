@@ -46,8 +46,10 @@ var remedies = []struct {
 }{
 	{regexp.MustCompile(`serviceaccount "([^"]+)" not found`),
 		"make it: kubectl -n %[1]s create serviceaccount %[2]s; or take serviceAccountName out of the pod template"},
-	{regexp.MustCompile(`exceeded quota: ([^ ,]+)`), "raise it: kubectl -n %[1]s edit resourcequota %[2]s; or ask for less in resources"},
-	{regexp.MustCompile(`failed calling webhook "([^"]+)"`), "the webhook %[2]s does not answer: repair it, or remove its configuration"},
+	{regexp.MustCompile(`exceeded quota: ([^ ,]+)`),
+		"raise it: kubectl -n %[1]s edit resourcequota %[2]s; or ask for less in resources"},
+	{regexp.MustCompile(`failed calling webhook "([^"]+)"`),
+		"the webhook %[2]s does not answer: repair it, or remove its configuration"},
 }
 
 // describeRefusal turns the API server's message into text for users, with a remedy if one is known.
@@ -93,7 +95,8 @@ func (s *session) pollRefusal(ctx context.Context, r ref) {
 		text, err := s.lastRefusal(ctx, r)
 		switch {
 		case isForbidden(err):
-			s.logMissingPermission("events", "", r.namespace, "list", "the reason why a StatefulSet gets no pods is not reported")
+			s.logMissingPermission("events", "", r.namespace, "list",
+				"the reason why a StatefulSet gets no pods is not reported")
 			text = fmt.Sprintf(`no pod is made, and the scaler may not read why; `+
 				`add to its Role: {apiGroups: [""], resources: [events], verbs: [list]}, `+
 				"or see kubectl -n %s describe statefulset %s", r.namespace, r.name)

@@ -41,7 +41,8 @@ func (d *Driver) StartRun(ctx context.Context, request orchestrator.RunRequest) 
 	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	err = d.jobClient.batch.Post().Namespace(found.Namespace).Resource("jobs").Param("fieldManager", userAgent).Body(built).Do(ctx).Error()
+	err = d.jobClient.batch.Post().Namespace(found.Namespace).Resource("jobs").Param("fieldManager",
+		userAgent).Body(built).Do(ctx).Error()
 	if err != nil && !apierrors.IsAlreadyExists(err) {
 		return wrap(d.classifyStartError(err, found.Namespace))
 	}
@@ -84,7 +85,8 @@ func (d *Driver) classifyStartError(err error, namespace string) error {
 	case isForbidden(err) && isRBACDenial(err.Error()):
 		d.logMissingPermission("jobs", "batch", namespace, "get, list, watch, create, delete", "jobs are not run")
 		return fmt.Errorf("%w: %w", orchestrator.ErrUnreachable, err)
-	case isForbidden(err) && !strings.Contains(err.Error(), "exceeded quota"), apierrors.IsInvalid(err), apierrors.IsBadRequest(err):
+	case isForbidden(err) && !strings.Contains(err.Error(), "exceeded quota"), apierrors.IsInvalid(err),
+		apierrors.IsBadRequest(err):
 		return fmt.Errorf("%w: %w", orchestrator.ErrRefused, err)
 	}
 	return fmt.Errorf("%w: %w", orchestrator.ErrUnreachable, err)
@@ -113,7 +115,9 @@ func (d *Driver) DropRun(ctx context.Context, name string, epoch uint64) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	options := &metav1.DeleteOptions{PropagationPolicy: new(metav1.DeletePropagationForeground), Preconditions: &metav1.Preconditions{UID: &j.UID}}
+	options := &metav1.DeleteOptions{
+		PropagationPolicy: new(metav1.DeletePropagationForeground), Preconditions: &metav1.Preconditions{UID: &j.UID},
+	}
 	err = d.jobClient.batch.Delete().Namespace(j.Namespace).Resource("jobs").Name(name).Body(options).Do(ctx).Error()
 	switch {
 	case err == nil, apierrors.IsNotFound(err), apierrors.IsConflict(err):
@@ -158,7 +162,9 @@ func (d *Driver) Output(ctx context.Context, w io.Writer, name string, lines int
 }
 
 // copyOutput copies the log of a pod's container to w. subject names the run or function in errors.
-func (d *Driver) copyOutput(ctx context.Context, w io.Writer, subject, namespace, pod string, options *corev1.PodLogOptions) error {
+func (d *Driver) copyOutput(
+	ctx context.Context, w io.Writer, subject, namespace, pod string, options *corev1.PodLogOptions,
+) error {
 	err := d.copyLog(ctx, w, namespace, pod, options)
 	switch {
 	case err == nil, apierrors.IsBadRequest(err): // BadRequest means that the container has not started
@@ -166,14 +172,17 @@ func (d *Driver) copyOutput(ctx context.Context, w io.Writer, subject, namespace
 	case apierrors.IsNotFound(err):
 		return fmt.Errorf("read the output of %s: %w: its pod is gone", subject, orchestrator.ErrNotFound)
 	case isForbidden(err):
-		return fmt.Errorf("read the output of %s: %w: add to the scaler's Role in %s: %s", subject, orchestrator.ErrRefused, namespace, outputPermission)
+		return fmt.Errorf("read the output of %s: %w: add to the scaler's Role in %s: %s",
+			subject, orchestrator.ErrRefused, namespace, outputPermission)
 	}
 	return fmt.Errorf("read the output of %s: %w: %w", subject, orchestrator.ErrUnreachable, err)
 }
 
 // ReplicaOutput implements orchestrator.OutputReader. It reads the log of the first container in the
 // function's template.
-func (d *Driver) ReplicaOutput(ctx context.Context, w io.Writer, function, replica string, lines int, follow bool) error {
+func (d *Driver) ReplicaOutput(
+	ctx context.Context, w io.Writer, function, replica string, lines int, follow bool,
+) error {
 	_, o, err := d.lookupFunction(function)
 	if err != nil {
 		return fmt.Errorf("read the output of %s: %w", function, err)
@@ -181,13 +190,15 @@ func (d *Driver) ReplicaOutput(ctx context.Context, w io.Writer, function, repli
 	var pod *corev1.Pod
 	d.mu.Lock()
 	for _, tracked := range d.view.podsByOwner[o.ref] {
-		if tracked.pod.Name == replica || replica == "" && (pod == nil || pod.CreationTimestamp.Before(&tracked.pod.CreationTimestamp)) {
+		if tracked.pod.Name == replica ||
+			replica == "" && (pod == nil || pod.CreationTimestamp.Before(&tracked.pod.CreationTimestamp)) {
 			pod = tracked.pod
 		}
 	}
 	d.mu.Unlock()
 	if pod == nil {
-		return fmt.Errorf("%w: %s has no such pod now, and Kubernetes keeps no output of pods that are gone", orchestrator.ErrNotFound, function)
+		return fmt.Errorf("%w: %s has no such pod now, and Kubernetes keeps no output of pods that are gone",
+			orchestrator.ErrNotFound, function)
 	}
 	var main string // the API server requires a name if the pod has several containers
 	for _, name := range slices.Backward(o.containers) {

@@ -174,12 +174,16 @@ func (d *Driver) watchRunsOnce(ctx context.Context, sink orchestrator.RunSink) (
 	case err != nil:
 		return false, err
 	case len(allowed) == 0:
-		return false, &orchestrator.CannotRun{Remedy: "the scaler may not run jobs: add the component deploy/kubernetes/components/jobs to the overlay, or to the scaler's Role the rules " + jobPermissions}
+		return false, &orchestrator.CannotRun{
+			Remedy: "the scaler may not run jobs: add the component deploy/kubernetes/components/jobs to the overlay, " +
+				"or to the scaler's Role the rules " + jobPermissions,
+		}
 	}
 	ctx, abort := context.WithCancelCause(ctx)
 	defer abort(nil)
 	s := &runSession{
-		Driver: d, sink: sink, cronJobs: map[string]*batchv1.CronJob{}, jobs: map[string]*batchv1.Job{}, pods: map[string]map[string]*corev1.Pod{},
+		Driver: d, sink: sink, cronJobs: map[string]*batchv1.CronJob{}, jobs: map[string]*batchv1.Job{},
+		pods:    map[string]map[string]*corev1.Pod{},
 		outputs: map[string]*attemptOutput{}, podlessReasons: map[string]string{}, jobWaiters: map[string]chan struct{}{},
 	}
 	var work sync.WaitGroup
@@ -212,7 +216,8 @@ func (d *Driver) watchRunsOnce(ctx context.Context, sink orchestrator.RunSink) (
 	defer s.deactivate()
 	work.Go(func() { s.pollPodlessJobs(ctx) })
 	if len(denied) > 0 {
-		d.log.Warn("jobs are not run in some namespaces", "namespaces", denied, "add to the scaler's Role in them", jobPermissions)
+		d.log.Warn("jobs are not run in some namespaces", "namespaces", denied, "add to the scaler's Role in them",
+			jobPermissions)
 		work.Go(func() {
 			for notify.Pause(ctx, d.permissionPollInterval) {
 				if current, _, err := d.jobNamespaces(ctx); err == nil && !slices.Equal(current, allowed) {
@@ -225,7 +230,9 @@ func (d *Driver) watchRunsOnce(ctx context.Context, sink orchestrator.RunSink) (
 	return true, context.Cause(ctx)
 }
 
-func (s *runSession) startInformers(ctx context.Context, work *sync.WaitGroup, abort context.CancelCauseFunc, namespaces []string) (synced []cache.InformerSynced, err error) {
+func (s *runSession) startInformers(
+	ctx context.Context, work *sync.WaitGroup, abort context.CancelCauseFunc, namespaces []string,
+) (synced []cache.InformerSynced, err error) {
 	for _, namespace := range namespaces {
 		cronJobs, jobs, pods := s.jobResources(namespace)
 		for _, resource := range []struct {
@@ -233,9 +240,13 @@ func (s *runSession) startInformers(ctx context.Context, work *sync.WaitGroup, a
 			put    func(any)
 			remove func(namespace, name string)
 		}{
-			{informerSpec{cronJobs, &batchv1.CronJob{}, trimCronJob}, func(o any) { s.putCronJob(o.(*batchv1.CronJob)) }, s.removeCronJob},
+			{informerSpec{cronJobs, &batchv1.CronJob{}, trimCronJob}, func(o any) {
+				s.putCronJob(o.(*batchv1.CronJob))
+			}, s.removeCronJob},
 			{informerSpec{jobs, &batchv1.Job{}, trimJob}, func(o any) { s.putJob(o.(*batchv1.Job)) }, s.removeJob},
-			{informerSpec{pods, &corev1.Pod{}, trimPod}, func(o any) { s.putPod(o.(*corev1.Pod), false) }, func(namespace, name string) {
+			{informerSpec{pods, &corev1.Pod{}, trimPod}, func(o any) {
+				s.putPod(o.(*corev1.Pod), false)
+			}, func(namespace, name string) {
 				s.putPod(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name}}, true)
 			}},
 		} {
@@ -308,7 +319,9 @@ func (s *runSession) lookupJob(name string) (jobDefinition, bool) {
 	case best == nil && !configured:
 		return jobDefinition{}, false
 	case best == nil || configured && name == job.Default:
-		found := jobDefinition{Job: orchestrator.Job{Name: name, Namespace: s.defaultJobNamespace(), Configuration: configuration}}
+		found := jobDefinition{
+			Job: orchestrator.Job{Name: name, Namespace: s.defaultJobNamespace(), Configuration: configuration},
+		}
 		template, err := templateFromConfiguration(name, configuration)
 		if err != nil {
 			found.Problems = append(found.Problems, err.Error())
@@ -320,7 +333,8 @@ func (s *runSession) lookupJob(name string) (jobDefinition, bool) {
 	found := jobDefinition{Job: orchestrator.Job{Name: name, Namespace: best.Namespace}, template: &best.Spec.JobTemplate}
 	found.Configuration, found.Problems = configurationFromCronJob(best)
 	if others > 0 {
-		found.Problems = append(found.Problems, fmt.Sprintf("%d more CronJobs of this name are in other namespaces and are not used: the one of %s is", others, best.Namespace))
+		found.Problems = append(found.Problems, fmt.Sprintf(
+			"%d more CronJobs of this name are in other namespaces and are not used: the one of %s is", others, best.Namespace))
 	}
 	return found, true
 }
@@ -346,7 +360,9 @@ func (s *runSession) runState(name string) orchestrator.Run {
 	if last != nil && (cached == nil || cached.containerID != last.ContainerID) {
 		cached = &attemptOutput{containerID: last.ContainerID}
 		s.outputs[name] = cached
-		s.startOutputRead(outputRequest{run: name, namespace: j.Namespace, container: mainContainerName(j), endedAttempt: last})
+		s.startOutputRead(outputRequest{
+			run: name, namespace: j.Namespace, container: mainContainerName(j), endedAttempt: last,
+		})
 	}
 	switch {
 	case !run.Phase.Ended() || cached == nil:
@@ -506,7 +522,8 @@ func (s *runSession) pollPodlessJobs(ctx context.Context) {
 		var podless []ref
 		s.runMu.Lock()
 		for name, j := range s.jobs {
-			if len(s.pods[name]) == 0 && len(j.Status.Conditions) == 0 && j.DeletionTimestamp == nil && time.Since(j.CreationTimestamp.Time) > podlessPollInterval {
+			if len(s.pods[name]) == 0 && len(j.Status.Conditions) == 0 && j.DeletionTimestamp == nil &&
+				time.Since(j.CreationTimestamp.Time) > podlessPollInterval {
 				podless = append(podless, ref{namespace: j.Namespace, kind: kindJob, name: name})
 			}
 		}

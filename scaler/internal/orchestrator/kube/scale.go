@@ -25,7 +25,11 @@ func (d *Driver) Scale(ctx context.Context, request orchestrator.Request) (orche
 	if d.checkStaleEpoch(request.Epoch) {
 		return orchestrator.Scaled{}, fmt.Errorf("scale %s: %w", request.Function, orchestrator.ErrStaleEpoch)
 	}
-	return d.setReplicas(ctx, request.Function, request.IfRevision, request.Victims, request.Reason, func(orchestrator.Workload, *object) int { return request.Replicas })
+	return d.setReplicas(ctx, request.Function, request.IfRevision, request.Victims, request.Reason, func(
+		orchestrator.Workload, *object,
+	) int {
+		return request.Replicas
+	})
 }
 
 // checkStaleEpoch reports whether this driver has seen a higher epoch, and records epoch if it is the highest
@@ -40,13 +44,18 @@ func (d *Driver) checkStaleEpoch(epoch uint64) bool {
 
 // Wake implements orchestrator.Orchestrator. A function with an autoscaler starts with at least the
 // autoscaler's minimum, to which it would otherwise be raised about twelve seconds later.
-func (d *Driver) Wake(ctx context.Context, function string, ifRevision orchestrator.Revision, replicasAtStart int) (orchestrator.Scaled, error) {
-	return d.setReplicas(ctx, function, ifRevision, nil, "it was called, or is needed by a schedule, a dependent or ReplicasMin", func(w orchestrator.Workload, o *object) int {
-		if o.replicas > 0 {
-			return o.replicas
-		}
-		return max(replicasAtStart, w.AutoscalerMin, 1)
-	})
+func (d *Driver) Wake(
+	ctx context.Context, function string, ifRevision orchestrator.Revision, replicasAtStart int,
+) (orchestrator.Scaled, error) {
+	return d.setReplicas(ctx, function, ifRevision, nil,
+		"it was called, or is needed by a schedule, a dependent or ReplicasMin", func(
+			w orchestrator.Workload, o *object,
+		) int {
+			if o.replicas > 0 {
+				return o.replicas
+			}
+			return max(replicasAtStart, w.AutoscalerMin, 1)
+		})
 }
 
 // lookupFunction returns the function's workload and object from the view.
@@ -66,7 +75,11 @@ func (d *Driver) lookupFunction(function string) (w orchestrator.Workload, o *ob
 
 // setReplicas scales a function to the count that target returns, provided that ifRevision matches. reason
 // goes into the Event.
-func (d *Driver) setReplicas(ctx context.Context, function string, ifRevision orchestrator.Revision, victims []string, reason string, target func(orchestrator.Workload, *object) int) (orchestrator.Scaled, error) {
+func (d *Driver) setReplicas(
+	ctx context.Context, function string, ifRevision orchestrator.Revision, victims []string, reason string, target func(
+		orchestrator.Workload, *object,
+	) int,
+) (orchestrator.Scaled, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	for range maxScaleAttempts {
@@ -82,7 +95,8 @@ func (d *Driver) setReplicas(ctx context.Context, function string, ifRevision or
 			return o.scaleState(), nil
 		}
 		if ifRevision != "" && ifRevision != o.revision() {
-			return o.scaleState(), fmt.Errorf("scale %s: %w", function, &orchestrator.Conflict{Function: function, Current: o.scaleState()})
+			return o.scaleState(), fmt.Errorf("scale %s: %w",
+				function, &orchestrator.Conflict{Function: function, Current: o.scaleState()})
 		}
 		if replicas > 0 && replicas < o.replicas {
 			d.markVictims(ctx, o, victims)
@@ -114,7 +128,8 @@ func (d *Driver) setReplicas(ctx context.Context, function string, ifRevision or
 	if err != nil {
 		return orchestrator.Scaled{}, fmt.Errorf("scale %s: %w", function, err)
 	}
-	return o.scaleState(), fmt.Errorf("scale %s: %w: it changed %d times meanwhile", function, orchestrator.ErrRefused, maxScaleAttempts)
+	return o.scaleState(), fmt.Errorf("scale %s: %w: it changed %d times meanwhile",
+		function, orchestrator.ErrRefused, maxScaleAttempts)
 }
 
 // patchScale sets the replicas of exactly this version of o, and returns the new resourceVersion. The body is
@@ -128,7 +143,8 @@ func (d *Driver) patchScale(ctx context.Context, o *object, replicas int) (resou
 	}
 	body := fmt.Appendf(nil, `{"metadata":{"resourceVersion":%q},"spec":{"replicas":%d}}`, o.resourceVersion, replicas)
 	var after autoscalingv1.Scale
-	err = d.client.apps.Patch(types.MergePatchType).Namespace(o.namespace).Resource(resourceName(o.kind)).Name(o.name).SubResource("scale").
+	err = d.client.apps.Patch(types.MergePatchType).Namespace(o.namespace).Resource(resourceName(o.kind)).Name(
+		o.name).SubResource("scale").
 		Param("fieldManager", userAgent).Body(body).Do(ctx).Into(&after)
 	return after.ResourceVersion, err
 }

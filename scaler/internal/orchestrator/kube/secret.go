@@ -11,7 +11,9 @@ import (
 
 // Secret reads a Secret in the scaler's own namespace. found is false if it does not exist. Pass version to
 // ReplaceSecret.
-func (d *Driver) Secret(ctx context.Context, name string) (data map[string][]byte, version string, found bool, err error) {
+func (d *Driver) Secret(
+	ctx context.Context, name string,
+) (data map[string][]byte, version string, found bool, err error) {
 	var secret corev1.Secret
 	err = d.leaseAPI.get(ctx, d.leaseAPI.core, d.ownNamespace, "secrets", name, &secret)
 	switch {
@@ -25,7 +27,8 @@ func (d *Driver) Secret(ctx context.Context, name string) (data map[string][]byt
 
 // CreateSecret creates a Secret in the scaler's own namespace. created is false if it already exists.
 func (d *Driver) CreateSecret(ctx context.Context, name string, data map[string][]byte) (created bool, err error) {
-	err = d.leaseAPI.core.Post().Namespace(d.ownNamespace).Resource("secrets").Body(newSecret(name, "", data)).Do(ctx).Error()
+	err = d.leaseAPI.core.Post().Namespace(d.ownNamespace).Resource("secrets").Body(
+		newSecret(name, "", data)).Do(ctx).Error()
 	switch {
 	case apierrors.IsAlreadyExists(err):
 		return false, nil
@@ -37,7 +40,8 @@ func (d *Driver) CreateSecret(ctx context.Context, name string, data map[string]
 
 // ReplaceSecret replaces a Secret's data. It fails if the Secret has changed since version was read.
 func (d *Driver) ReplaceSecret(ctx context.Context, name, version string, data map[string][]byte) error {
-	err := d.leaseAPI.core.Put().Namespace(d.ownNamespace).Resource("secrets").Name(name).Body(newSecret(name, version, data)).Do(ctx).Error()
+	err := d.leaseAPI.core.Put().Namespace(d.ownNamespace).Resource("secrets").Name(name).Body(newSecret(name, version,
+		data)).Do(ctx).Error()
 	if err != nil {
 		return fmt.Errorf("replace the Secret %s/%s: %w", d.ownNamespace, name, err)
 	}

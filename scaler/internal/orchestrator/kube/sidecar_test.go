@@ -23,7 +23,10 @@ func TestServiceTargetPortMayBeInSidecar(t *testing.T) {
 	migration := testContainer("migrate", intstr.IntOrString{}, "proxy", 1)
 	app := testContainer("app", intstr.IntOrString{}, "http", 8080)
 	app.Ports = append(app.Ports, corev1.ContainerPort{Name: "proxy", ContainerPort: 53, Protocol: corev1.ProtocolUDP})
-	pod, err := trimPod(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "web"}, Spec: corev1.PodSpec{InitContainers: []corev1.Container{migration, proxy}, Containers: []corev1.Container{app}}})
+	pod, err := trimPod(&corev1.Pod{
+		ObjectMeta: metav1.ObjectMeta{Name: "web"},
+		Spec:       corev1.PodSpec{InitContainers: []corev1.Container{migration, proxy}, Containers: []corev1.Container{app}},
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -38,8 +41,12 @@ func TestServiceTargetPortMayBeInSidecar(t *testing.T) {
 func TestNoProbeDuringPostStartHook(t *testing.T) {
 	t.Parallel()
 	c := testContainer("app", intstr.IntOrString{}, "http", 8080)
-	c.Lifecycle = &corev1.Lifecycle{PostStart: &corev1.LifecycleHandler{Exec: &corev1.ExecAction{Command: []string{"warm-up"}}}}
-	pod, err := trimPod(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "web"}, Spec: corev1.PodSpec{Containers: []corev1.Container{c}}})
+	c.Lifecycle = &corev1.Lifecycle{
+		PostStart: &corev1.LifecycleHandler{Exec: &corev1.ExecAction{Command: []string{"warm-up"}}},
+	}
+	pod, err := trimPod(&corev1.Pod{
+		ObjectMeta: metav1.ObjectMeta{Name: "web"}, Spec: corev1.PodSpec{Containers: []corev1.Container{c}},
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

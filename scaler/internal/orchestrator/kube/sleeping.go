@@ -88,7 +88,9 @@ func (d *Driver) updateSleepRecord(r ref) {
 
 // restoreWorkloads starts the workloads that SlimFaas put to sleep and that are no longer functions.
 // postponed is true if one of them has to wait because it is held at zero.
-func (d *Driver) restoreWorkloads(ctx context.Context, isHeld func(name, namespace string) bool) (postponed bool, err error) {
+func (d *Driver) restoreWorkloads(
+	ctx context.Context, isHeld func(name, namespace string) bool,
+) (postponed bool, err error) {
 	for o, replicas := range d.findAbandoned() {
 		d.mu.Lock()
 		name := d.view.functionName(o.ref)
@@ -192,7 +194,8 @@ func (d *Driver) saveSleepRecords(ctx context.Context, stored sleepRecords) (sle
 	}
 	ctx, cancel := context.WithTimeout(ctx, shortRequestTimeout)
 	defer cancel()
-	err = d.client.core.Patch(types.MergePatchType).Namespace(d.ownNamespace).Resource("configmaps").Name(sleepingConfigMap).
+	err = d.client.core.Patch(types.MergePatchType).Namespace(d.ownNamespace).Resource("configmaps").Name(
+		sleepingConfigMap).
 		Param("fieldManager", userAgent).Body(body).Do(ctx).Error()
 	if err != nil {
 		return stored, fmt.Errorf("write ConfigMap %s: %w", sleepingConfigMap, err)

@@ -15,7 +15,10 @@ import (
 
 func trimDeployment(object any) (any, error) {
 	if d, ok := object.(*appsv1.Deployment); ok {
-		d.Spec = appsv1.DeploymentSpec{Replicas: d.Spec.Replicas, ProgressDeadlineSeconds: d.Spec.ProgressDeadlineSeconds, Template: trimTemplate(&d.Spec.Template)}
+		d.Spec = appsv1.DeploymentSpec{
+			Replicas: d.Spec.Replicas, ProgressDeadlineSeconds: d.Spec.ProgressDeadlineSeconds,
+			Template: trimTemplate(&d.Spec.Template),
+		}
 		d.Status = appsv1.DeploymentStatus{Conditions: trimDeploymentConditions(d.Status.Conditions)}
 		trimWorkloadMeta(&d.ObjectMeta, d.Spec.Template.Annotations)
 		return d, nil
@@ -86,13 +89,20 @@ func trimPod(object any) (any, error) {
 	for i := range p.Spec.InitContainers {
 		c := &p.Spec.InitContainers[i]
 		if c.ReadinessProbe != nil || c.StartupProbe != nil || isSidecar(c) && len(c.Ports) > 0 {
-			sidecars = append(sidecars, corev1.Container{Name: c.Name, Ports: c.Ports, ReadinessProbe: c.ReadinessProbe, StartupProbe: c.StartupProbe})
+			sidecars = append(sidecars, corev1.Container{
+				Name: c.Name, Ports: c.Ports, ReadinessProbe: c.ReadinessProbe, StartupProbe: c.StartupProbe,
+			})
 		}
 	}
-	p.Spec = corev1.PodSpec{HostNetwork: p.Spec.HostNetwork, Containers: containers, InitContainers: sidecars, ReadinessGates: p.Spec.ReadinessGates}
+	p.Spec = corev1.PodSpec{
+		HostNetwork: p.Spec.HostNetwork, Containers: containers, InitContainers: sidecars,
+		ReadinessGates: p.Spec.ReadinessGates,
+	}
 	p.Status = corev1.PodStatus{
 		Phase: p.Status.Phase, PodIP: p.Status.PodIP, Reason: p.Status.Reason, Message: p.Status.Message,
-		Conditions: trimPodConditions(p.Status.Conditions), ContainerStatuses: trimContainerStatuses(p.Status.ContainerStatuses), InitContainerStatuses: trimContainerStatuses(p.Status.InitContainerStatuses),
+		Conditions:            trimPodConditions(p.Status.Conditions),
+		ContainerStatuses:     trimContainerStatuses(p.Status.ContainerStatuses),
+		InitContainerStatuses: trimContainerStatuses(p.Status.InitContainerStatuses),
 	}
 	if hash := p.Labels[hashLabel]; hash != "" {
 		p.Labels = map[string]string{hashLabel: hash}
@@ -134,7 +144,8 @@ func trimContainerStatuses(all []corev1.ContainerStatus) []corev1.ContainerStatu
 	kept := make([]corev1.ContainerStatus, 0, len(all))
 	for i := range all {
 		kept = append(kept, corev1.ContainerStatus{
-			Name: all[i].Name, State: all[i].State, LastTerminationState: all[i].LastTerminationState, RestartCount: all[i].RestartCount, Started: all[i].Started,
+			Name: all[i].Name, State: all[i].State, LastTerminationState: all[i].LastTerminationState,
+			RestartCount: all[i].RestartCount, Started: all[i].Started,
 		})
 	}
 	return kept

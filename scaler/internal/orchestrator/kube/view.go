@@ -112,9 +112,11 @@ type view struct {
 
 func newView(namespace string) *view {
 	return &view{
-		namespace: namespace, objects: map[ref]*object{}, pods: map[string]*trackedPod{}, podsByOwner: map[ref]map[string]*trackedPod{},
+		namespace: namespace, objects: map[ref]*object{}, pods: map[string]*trackedPod{},
+		podsByOwner: map[ref]map[string]*trackedPod{},
 		autoscalers: map[string]*autoscaler{}, autoscalerByTarget: map[ref]*autoscaler{}, dotnetInstalls: map[string]string{},
-		services: map[string][]*servicePort{}, servicesByLabel: map[string][]*servicePort{}, servicesForbidden: map[string]bool{}, markingForbidden: map[string]bool{}, refusals: map[ref]string{},
+		services: map[string][]*servicePort{}, servicesByLabel: map[string][]*servicePort{},
+		servicesForbidden: map[string]bool{}, markingForbidden: map[string]bool{}, refusals: map[ref]string{},
 		ownRequests: map[string]podRequests{}, changes: map[ref][]replicaChange{}, unscalable: map[string]ref{},
 	}
 }
@@ -169,9 +171,11 @@ func replicasOrDefault(n *int32) int {
 
 func objectFromDeployment(d *appsv1.Deployment) *object {
 	o := &object{
-		ref: ref{d.Namespace, deployment, d.Name}, uid: string(d.UID), generation: d.Generation, resourceVersion: d.ResourceVersion,
-		replicas: replicasOrDefault(d.Spec.Replicas), annotations: relevantAnnotations(d.Annotations, d.Spec.Template.Annotations),
-		created: d.CreationTimestamp.Time, refusal: deploymentRefusal(d), requests: requestsOf(&d.Spec.Template.Spec),
+		ref: ref{d.Namespace, deployment, d.Name}, uid: string(d.UID), generation: d.Generation,
+		resourceVersion: d.ResourceVersion,
+		replicas:        replicasOrDefault(d.Spec.Replicas),
+		annotations:     relevantAnnotations(d.Annotations, d.Spec.Template.Annotations),
+		created:         d.CreationTimestamp.Time, refusal: deploymentRefusal(d), requests: requestsOf(&d.Spec.Template.Spec),
 		podLabels: d.Spec.Template.Labels, containers: containerNames(d.Spec.Template.Spec.Containers),
 		templateHash: templateHash(&d.Spec.Template),
 		ownership:    readReplicasOwnership(&d.ObjectMeta),
@@ -191,9 +195,11 @@ func containerNames(containers []corev1.Container) (names []string) {
 
 func objectFromStatefulSet(s *appsv1.StatefulSet) *object {
 	o := &object{
-		ref: ref{s.Namespace, statefulSet, s.Name}, uid: string(s.UID), generation: s.Generation, resourceVersion: s.ResourceVersion,
-		replicas: replicasOrDefault(s.Spec.Replicas), annotations: relevantAnnotations(s.Annotations, s.Spec.Template.Annotations),
-		created: s.CreationTimestamp.Time, requests: requestsOf(&s.Spec.Template.Spec),
+		ref: ref{s.Namespace, statefulSet, s.Name}, uid: string(s.UID), generation: s.Generation,
+		resourceVersion: s.ResourceVersion,
+		replicas:        replicasOrDefault(s.Spec.Replicas),
+		annotations:     relevantAnnotations(s.Annotations, s.Spec.Template.Annotations),
+		created:         s.CreationTimestamp.Time, requests: requestsOf(&s.Spec.Template.Spec),
 		ordered:   s.Spec.PodManagementPolicy != appsv1.ParallelPodManagement,
 		podLabels: s.Spec.Template.Labels, containers: containerNames(s.Spec.Template.Spec.Containers),
 		templateHash: templateHash(&s.Spec.Template),
@@ -369,7 +375,9 @@ func (v *view) removeService(namespace, name string) []*servicePort {
 // workloadsSelectedBy returns the workloads whose pods one of the Services selects.
 func (v *view) workloadsSelectedBy(services []*servicePort) (all []ref) {
 	for r, o := range v.objects {
-		if slices.ContainsFunc(services, func(s *servicePort) bool { return r.namespace == s.namespace && s.selects(o.podLabels) }) {
+		if slices.ContainsFunc(services, func(s *servicePort) bool {
+			return r.namespace == s.namespace && s.selects(o.podLabels)
+		}) {
 			all = append(all, r)
 		}
 	}
@@ -401,8 +409,11 @@ func (v *view) portHintsFor(o *object) portHints {
 	if o == nil {
 		return portHints{}
 	}
-	port, _ := strconv.ParseUint(strings.TrimSpace(o.annotations[function.AnnotationPort]), 10, 16) //nolint:errcheck // 0 means unset
-	return portHints{port: uint32(port), services: v.servicesOf(o), templateContainers: slices.Concat(o.containers, o.previousContainers)}
+	//nolint:errcheck // 0 means unset
+	port, _ := strconv.ParseUint(strings.TrimSpace(o.annotations[function.AnnotationPort]), 10, 16)
+	return portHints{
+		port: uint32(port), services: v.servicesOf(o), templateContainers: slices.Concat(o.containers, o.previousContainers),
+	}
 }
 
 // replicaOf converts a pod to a Replica, using its owner's port hints.
@@ -413,7 +424,8 @@ func (v *view) replicaOf(tracked *trackedPod) orchestrator.Replica {
 func (p *trackedPod) toReplica(h portHints) orchestrator.Replica {
 	target := h.chooseTarget(p.pod)
 	instance := instanceID(p.pod, containerStatus(p.pod, target.container))
-	return replicaFromPod(p.pod, target, p.lastReady != nil && instance == instanceID(p.lastReady, containerStatus(p.lastReady, target.container)))
+	return replicaFromPod(p.pod, target,
+		p.lastReady != nil && instance == instanceID(p.lastReady, containerStatus(p.lastReady, target.container)))
 }
 
 // overridesAutoscaler reports whether SlimFaas/Autoscaler asks SlimFaas to scale o even though its autoscaler
@@ -429,8 +441,10 @@ func (v *view) buildWorkload(r ref) (w orchestrator.Workload, ok bool) {
 		return w, false
 	}
 	w = orchestrator.Workload{
-		Key: r.key(), Name: v.functionName(r), Namespace: r.namespace, Kind: r.kind, Annotations: o.annotations, Created: o.created,
-		Wanted: o.replicas, Revision: o.revision(), StartTimeout: o.progressDeadline, TemplateHash: o.templateHash, NoScaleDown: o.noScaleDownReason(),
+		Key: r.key(), Name: v.functionName(r), Namespace: r.namespace, Kind: r.kind, Annotations: o.annotations,
+		Created: o.created,
+		Wanted:  o.replicas, Revision: o.revision(), StartTimeout: o.progressDeadline, TemplateHash: o.templateHash,
+		NoScaleDown: o.noScaleDownReason(),
 	}
 	if o.replicas > 0 {
 		w.Refusal = cmp.Or(o.refusal, v.refusals[r])
@@ -441,11 +455,14 @@ func (v *view) buildWorkload(r ref) (w orchestrator.Workload, ok bool) {
 			w.Fixed, w.FixedBy = true, fmt.Sprintf("managed by KEDA (HorizontalPodAutoscaler %s)", a.name)
 		} else if a.minReplicas == 0 && !overridesAutoscaler(o) {
 			// Such an autoscaler stays active at 0, and would stop a function that a call has woken.
-			w.Fixed, w.FixedBy = true, fmt.Sprintf("managed by HorizontalPodAutoscaler %s, which scales to 0 itself (minReplicas: 0)", a.name)
+			w.Fixed = true
+			w.FixedBy = fmt.Sprintf("managed by HorizontalPodAutoscaler %s, which scales to 0 itself (minReplicas: 0)", a.name)
 		}
 	}
 	if dotnet := v.dotnetInstalls[r.namespace]; dotnet != "" {
-		w.Fixed, w.FixedBy = true, fmt.Sprintf("an upstream SlimFaas runs in namespace %s (StatefulSet %s): remove it, two would fight", r.namespace, dotnet)
+		w.Fixed = true
+		w.FixedBy = fmt.Sprintf("an upstream SlimFaas runs in namespace %s (StatefulSet %s): remove it, two would fight",
+			r.namespace, dotnet)
 	}
 	members, hints := v.podsByOwner[r], v.portHintsFor(o)
 	for _, name := range slices.Sorted(maps.Keys(members)) {
@@ -479,7 +496,8 @@ func (v *view) isMarkingForbidden(namespace string) bool {
 func flagMissingPort(replicas []orchestrator.Replica) {
 	for i := range replicas {
 		if r := &replicas[i]; len(r.Ports) == 0 && r.Phase != orchestrator.Gone {
-			r.Phase, r.Detail = orchestrator.Pending, `nothing names the port to call: make a Service for it, add ports: [{containerPort: 8080}] to its container, or SlimFaas/Port: "8080"`
+			r.Phase = orchestrator.Pending
+			r.Detail = `nothing names the port to call: make a Service for it, add ports: [{containerPort: 8080}] to its container, or SlimFaas/Port: "8080"`
 		}
 	}
 }

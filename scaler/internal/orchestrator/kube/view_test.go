@@ -19,8 +19,12 @@ func testDeployment(name string, generation int64, replicas int32, annotations m
 		all[k] = v
 	}
 	return objectFromDeployment(&appsv1.Deployment{
-		ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: name, UID: "0123456789", Generation: generation, ResourceVersion: "7"},
-		Spec:       appsv1.DeploymentSpec{Replicas: &replicas, Template: corev1.PodTemplateSpec{ObjectMeta: metav1.ObjectMeta{Annotations: all}}},
+		ObjectMeta: metav1.ObjectMeta{
+			Namespace: "ns", Name: name, UID: "0123456789", Generation: generation, ResourceVersion: "7",
+		},
+		Spec: appsv1.DeploymentSpec{
+			Replicas: &replicas, Template: corev1.PodTemplateSpec{ObjectMeta: metav1.ObjectMeta{Annotations: all}},
+		},
 	})
 }
 
@@ -43,7 +47,8 @@ func TestWorkloadIncludesPodSeenBeforeIt(t *testing.T) {
 	}
 	w, ok := v.buildWorkload(ref{"ns", deployment, "web"})
 	// example.org/team is dropped.
-	if !ok || w.Key != "ns/Deployment/web" || w.Name != "web" || w.Wanted != 1 || w.Revision != "01234567.3" || len(w.Replicas) != 1 || len(w.Annotations) != 2 {
+	if !ok || w.Key != "ns/Deployment/web" || w.Name != "web" || w.Wanted != 1 || w.Revision != "01234567.3" ||
+		len(w.Replicas) != 1 || len(w.Annotations) != 2 {
 		t.Errorf("%v %+v", ok, w)
 	}
 	if changed := v.removePod("ns", "web-5d9f-abcde"); len(changed) != 1 {
@@ -64,7 +69,8 @@ func TestNonFunctionIsNotPublished(t *testing.T) {
 	t.Parallel()
 	v := newView("ns")
 	v.putObject(testDeployment("web", 1, 1, map[string]string{"SlimFaas/Function": "false"}))
-	if _, ok := v.buildWorkload(ref{"ns", deployment, "web"}); ok || len(v.buildWorkloads()) != 0 || v.findFunction("web") != nil {
+	if _, ok := v.buildWorkload(ref{"ns", deployment, "web"}); ok || len(v.buildWorkloads()) != 0 ||
+		v.findFunction("web") != nil {
 		t.Error("a workload that is not a function was published")
 	}
 	var warnings []string
@@ -91,7 +97,8 @@ func TestOlderGenerationIsIgnored(t *testing.T) {
 
 func TestTemplateAnnotationsTakePrecedence(t *testing.T) {
 	t.Parallel()
-	got := relevantAnnotations(map[string]string{"SlimFaas/ReplicasMin": "1", "SlimFaas/Port": "1", "x": "y"}, map[string]string{"SlimFaas/ReplicasMin": "2"})
+	got := relevantAnnotations(map[string]string{"SlimFaas/ReplicasMin": "1", "SlimFaas/Port": "1", "x": "y"},
+		map[string]string{"SlimFaas/ReplicasMin": "2"})
 	if len(got) != 2 || got["SlimFaas/ReplicasMin"] != "2" || got["SlimFaas/Port"] != "1" {
 		t.Errorf("%v", got)
 	}
@@ -128,7 +135,8 @@ func TestPodWithoutPortIsPendingWithHint(t *testing.T) {
 	v := newView("ns")
 	v.putPod(testPod(func(p *corev1.Pod) { p.Spec.Containers[0] = corev1.Container{Name: "web"} }))
 	v.putObject(testDeployment("web", 1, 1, nil))
-	if w, _ := v.buildWorkload(web); w.Replicas[0].Phase != orchestrator.Pending || !strings.Contains(w.Replicas[0].Detail, "SlimFaas/Port") {
+	if w, _ := v.buildWorkload(web); w.Replicas[0].Phase != orchestrator.Pending ||
+		!strings.Contains(w.Replicas[0].Detail, "SlimFaas/Port") {
 		t.Errorf("%+v", w.Replicas[0])
 	}
 	v.putObject(testDeployment("web", 2, 1, map[string]string{"SlimFaas/Port": "80"}))
@@ -141,7 +149,9 @@ func testAutoscaler(keda bool) *autoscaler {
 	minReplicas := int32(2)
 	h := &autoscalingv2.HorizontalPodAutoscaler{
 		ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "h"},
-		Spec:       autoscalingv2.HorizontalPodAutoscalerSpec{MinReplicas: &minReplicas, ScaleTargetRef: autoscalingv2.CrossVersionObjectReference{Kind: deployment, Name: "web"}},
+		Spec: autoscalingv2.HorizontalPodAutoscalerSpec{
+			MinReplicas: &minReplicas, ScaleTargetRef: autoscalingv2.CrossVersionObjectReference{Kind: deployment, Name: "web"},
+		},
 	}
 	if keda {
 		h.OwnerReferences = []metav1.OwnerReference{{Kind: "ScaledObject", Name: "web"}}
@@ -157,7 +167,8 @@ func TestAutoscalers(t *testing.T) {
 	if changed := v.putAutoscaler("ns", testAutoscaler(false)); !slices.Equal(changed, []ref{web}) {
 		t.Errorf("changed %v", changed)
 	}
-	if w, _ := v.buildWorkload(web); w.Fixed || w.AutoscalerMin != 2 || !strings.Contains(w.Autoscaler, "HorizontalPodAutoscaler h") {
+	if w, _ := v.buildWorkload(web); w.Fixed || w.AutoscalerMin != 2 ||
+		!strings.Contains(w.Autoscaler, "HorizontalPodAutoscaler h") {
 		t.Errorf("%+v", w)
 	}
 	v.putAutoscaler("ns", testAutoscaler(true))
@@ -192,11 +203,13 @@ func TestNothingIsScaledBesideSlimFaasForDotnet(t *testing.T) {
 	v := newView("ns")
 	v.putObject(testDeployment("web", 1, 1, nil))
 	for image, isDotnet := range map[string]bool{
-		"axaguildev/slimfaas:latest": true, "docker.io/axaguildev/slimfaas@sha256:ab": true, "localhost:5000/axaguildev/slimfaas:1": true,
-		"axaguildev/slimfaas-mcp:1": false, "slimfaas/queue:dev": false,
+		"axaguildev/slimfaas:latest": true, "docker.io/axaguildev/slimfaas@sha256:ab": true,
+		"localhost:5000/axaguildev/slimfaas:1": true,
+		"axaguildev/slimfaas-mcp:1":            false, "slimfaas/queue:dev": false,
 	} {
 		changed := v.putObject(testStatefulSet("slimfaas", image))
-		if w, _ := v.buildWorkload(web); w.Fixed != isDotnet || isDotnet && !strings.Contains(w.FixedBy, "StatefulSet slimfaas") {
+		if w, _ := v.buildWorkload(web); w.Fixed != isDotnet ||
+			isDotnet && !strings.Contains(w.FixedBy, "StatefulSet slimfaas") {
 			t.Errorf("%s: %+v", image, w)
 		}
 		if isDotnet && !slices.Contains(changed, web) {

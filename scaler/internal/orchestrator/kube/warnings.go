@@ -52,11 +52,13 @@ func replicasManagers(entries []metav1.ManagedFieldsEntry) (kept []metav1.Manage
 				Replicas *struct{} `json:"f:replicas"`
 			} `json:"f:spec"`
 		}
-		if entry.FieldsV1 == nil || json.Unmarshal(entry.FieldsV1.GetRawBytes(), &fields) != nil || fields.Spec.Replicas == nil {
+		if entry.FieldsV1 == nil || json.Unmarshal(entry.FieldsV1.GetRawBytes(), &fields) != nil ||
+			fields.Spec.Replicas == nil {
 			continue
 		}
 		kept = append(kept, metav1.ManagedFieldsEntry{
-			Manager: entry.Manager, Operation: entry.Operation, Subresource: entry.Subresource, FieldsV1: metav1.NewFieldsV1(replicasFields),
+			Manager: entry.Manager, Operation: entry.Operation, Subresource: entry.Subresource,
+			FieldsV1: metav1.NewFieldsV1(replicasFields),
 		})
 	}
 	return kept
@@ -105,7 +107,9 @@ func (v *view) noteReplicaChange(old, o *object) {
 		return
 	}
 	changes := v.changes[o.ref]
-	change := replicaChange{at: time.Now(), generation: o.generation, from: old.replicas, to: o.replicas, manager: o.ownership.manager}
+	change := replicaChange{
+		at: time.Now(), generation: o.generation, from: old.replicas, to: o.replicas, manager: o.ownership.manager,
+	}
 	v.changes[o.ref] = append(changes[max(0, len(changes)+1-maxChanges):], change)
 }
 

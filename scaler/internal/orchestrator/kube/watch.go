@@ -110,9 +110,13 @@ type session struct {
 func (d *Driver) watchOnce(ctx context.Context, sink orchestrator.Sink) error {
 	ctx, abort := context.WithCancelCause(ctx)
 	defer abort(nil)
-	s := &session{Driver: d, sink: sink, abort: abort, components: map[string]orchestrator.Component{}, pollingRefusal: map[ref]bool{}}
+	s := &session{
+		Driver: d, sink: sink, abort: abort, components: map[string]orchestrator.Component{}, pollingRefusal: map[ref]bool{},
+	}
 	s.sessionView = newView(d.singleNamespace())
-	s.sessionView.onMisannotated = func(r ref, why string) { d.log.Warn("workload is not a function", "workload", r.key(), "reason", why) }
+	s.sessionView.onMisannotated = func(r ref, why string) {
+		d.log.Warn("workload is not a function", "workload", r.key(), "reason", why)
+	}
 
 	var work sync.WaitGroup
 	defer work.Wait()
@@ -194,7 +198,8 @@ func (d *Driver) watchedResources() (all []watchedResource) {
 	for _, ns := range d.namespaces {
 		all = append(all,
 			watchedResource{
-				resourceClient: resourceClient{client: d.client.core, resource: "pods", namespace: ns}, required: true, object: &corev1.Pod{}, trim: trimPod,
+				resourceClient: resourceClient{client: d.client.core, resource: "pods", namespace: ns}, required: true,
+				object: &corev1.Pod{}, trim: trimPod,
 				put:    func(s *session, o any) []ref { return s.sessionView.putPod(o.(*corev1.Pod)) },
 				remove: func(s *session, ns, name string) []ref { return s.sessionView.removePod(ns, name) },
 			},
@@ -215,8 +220,10 @@ func (d *Driver) watchedResources() (all []watchedResource) {
 				remove: func(s *session, ns, name string) []ref { return s.sessionView.removeObject(ref{ns, statefulSet, name}) },
 			},
 			watchedResource{
-				resourceClient: resourceClient{client: d.client.autoscaling, resource: "horizontalpodautoscalers", namespace: ns}, group: "autoscaling",
-				impact: "functions with a HorizontalPodAutoscaler or KEDA are scaled as if they had none", object: &autoscalingv2.HorizontalPodAutoscaler{}, trim: trimMeta,
+				resourceClient: resourceClient{client: d.client.autoscaling, resource: "horizontalpodautoscalers", namespace: ns},
+				group:          "autoscaling",
+				impact:         "functions with a HorizontalPodAutoscaler or KEDA are scaled as if they had none",
+				object:         &autoscalingv2.HorizontalPodAutoscaler{}, trim: trimMeta,
 				put: func(s *session, o any) []ref {
 					h := o.(*autoscalingv2.HorizontalPodAutoscaler)
 					return s.sessionView.putAutoscaler(h.Namespace, autoscalerFromHPA(h))
@@ -239,9 +246,11 @@ func (d *Driver) watchedResources() (all []watchedResource) {
 	}
 	if d.ownNamespace != "" {
 		all = append(all, watchedResource{
-			resourceClient: resourceClient{client: d.client.core, resource: "pods", namespace: d.ownNamespace, selector: componentsSelector},
-			impact:         "an edge that crashes delays scale-down for longer",
-			object:         &corev1.Pod{}, trim: trimOwnPod,
+			resourceClient: resourceClient{
+				client: d.client.core, resource: "pods", namespace: d.ownNamespace, selector: componentsSelector,
+			},
+			impact: "an edge that crashes delays scale-down for longer",
+			object: &corev1.Pod{}, trim: trimOwnPod,
 			put: func(s *session, o any) []ref {
 				s.sessionView.putOwnPod(o.(*corev1.Pod))
 				s.putComponent(componentFromPod(o.(*corev1.Pod)))
@@ -265,7 +274,9 @@ type permissionCheck func(context.Context) error
 
 // startInformers starts an informer for each resource that may be watched. It also returns a check for each
 // missing permission.
-func (s *session) startInformers(ctx context.Context, work *sync.WaitGroup) (synced []cache.InformerSynced, missing []permissionCheck, err error) {
+func (s *session) startInformers(
+	ctx context.Context, work *sync.WaitGroup,
+) (synced []cache.InformerSynced, missing []permissionCheck, err error) {
 	skipped := map[string]bool{} // namespaces
 	for _, r := range s.watchedResources() {
 		if skipped[r.namespace] && !r.required && r.selector == "" {
@@ -360,8 +371,14 @@ type informerSpec struct {
 
 // startInformer starts an informer that runs until ctx is done. put and remove are called from a single
 // goroutine.
-func (d *Driver) startInformer(ctx context.Context, work *sync.WaitGroup, spec informerSpec, abort context.CancelCauseFunc, put func(any), remove func(namespace, name string)) (cache.InformerSynced, error) {
-	informer := cache.NewSharedIndexInformer(d.newListWatch(ctx, spec.resourceClient, abort), spec.object, 0, cache.Indexers{})
+func (d *Driver) startInformer(
+	ctx context.Context, work *sync.WaitGroup, spec informerSpec, abort context.CancelCauseFunc,
+	put func(any), remove func(
+		namespace, name string,
+	),
+) (cache.InformerSynced, error) {
+	informer := cache.NewSharedIndexInformer(d.newListWatch(ctx, spec.resourceClient, abort), spec.object, 0,
+		cache.Indexers{})
 	if err := informer.SetTransform(spec.trim); err != nil {
 		return nil, fmt.Errorf("watch %s: %w", spec.resource, err)
 	}
@@ -390,7 +407,9 @@ const maxThrottleDuration = 10 * time.Second
 
 // newListWatch returns a ListerWatcher that aborts the session when a request fails. The informer would retry
 // by itself, but the scaler would not know that its view is stale.
-func (d *Driver) newListWatch(ctx context.Context, r resourceClient, abort context.CancelCauseFunc) cache.ListerWatcher {
+func (d *Driver) newListWatch(
+	ctx context.Context, r resourceClient, abort context.CancelCauseFunc,
+) cache.ListerWatcher {
 	abortOnError := func(verb string, err error) {
 		if err != nil && ctx.Err() == nil && !isRecoverableWatchError(err) {
 			abort(fmt.Errorf("%s %s: %w", verb, r.resource, err))

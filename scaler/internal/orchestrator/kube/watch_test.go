@@ -30,14 +30,22 @@ func TestThrottledWatchDoesNotRelist(t *testing.T) {
 		switch {
 		case r.URL.Query().Get("sendInitialEvents") != "": // streaming lists are not supported
 			w.WriteHeader(http.StatusUnprocessableEntity)
-			_ = json.NewEncoder(w).Encode(metav1.Status{TypeMeta: status, Status: metav1.StatusFailure, Reason: metav1.StatusReasonInvalid, Code: http.StatusUnprocessableEntity})
+			_ = json.NewEncoder(w).Encode(metav1.Status{
+				TypeMeta: status, Status: metav1.StatusFailure, Reason: metav1.StatusReasonInvalid,
+				Code: http.StatusUnprocessableEntity,
+			})
 		case r.URL.Query().Get("watch") == "":
 			lists.Add(1)
-			_ = json.NewEncoder(w).Encode(corev1.ServiceList{TypeMeta: metav1.TypeMeta{Kind: "ServiceList", APIVersion: "v1"}, ListMeta: metav1.ListMeta{ResourceVersion: "7"}})
+			_ = json.NewEncoder(w).Encode(corev1.ServiceList{
+				TypeMeta: metav1.TypeMeta{Kind: "ServiceList", APIVersion: "v1"}, ListMeta: metav1.ListMeta{ResourceVersion: "7"},
+			})
 		case watches.Add(1) == 1:
 			w.Header().Set("Retry-After", "1")
 			w.WriteHeader(http.StatusTooManyRequests)
-			_ = json.NewEncoder(w).Encode(metav1.Status{TypeMeta: status, Status: metav1.StatusFailure, Reason: metav1.StatusReasonTooManyRequests, Code: http.StatusTooManyRequests})
+			_ = json.NewEncoder(w).Encode(metav1.Status{
+				TypeMeta: status, Status: metav1.StatusFailure, Reason: metav1.StatusReasonTooManyRequests,
+				Code: http.StatusTooManyRequests,
+			})
 		default:
 			_ = http.NewResponseController(w).Flush()
 			close(watchRetried)
@@ -46,7 +54,8 @@ func TestThrottledWatchDoesNotRelist(t *testing.T) {
 	}))
 	t.Cleanup(server.Close)
 	config := clientcmdapi.NewConfig()
-	config.Clusters["c"], config.Contexts["c"], config.CurrentContext = &clientcmdapi.Cluster{Server: server.URL}, &clientcmdapi.Context{Cluster: "c"}, "c"
+	config.Clusters["c"], config.Contexts["c"], config.CurrentContext = &clientcmdapi.Cluster{Server: server.URL},
+		&clientcmdapi.Context{Cluster: "c"}, "c"
 	file := filepath.Join(t.TempDir(), "kubeconfig")
 	if err := clientcmd.WriteToFile(*config, file); err != nil {
 		t.Fatal(err)
@@ -60,7 +69,8 @@ func TestThrottledWatchDoesNotRelist(t *testing.T) {
 	defer work.Wait()
 	defer cancel(errors.New("the test is over"))
 	_, err = d.startInformer(ctx, &work, informerSpec{
-		resourceClient: resourceClient{client: d.client.core, resource: "services", namespace: "ns"}, object: &corev1.Service{}, trim: trimMeta,
+		resourceClient: resourceClient{client: d.client.core, resource: "services", namespace: "ns"},
+		object:         &corev1.Service{}, trim: trimMeta,
 	}, cancel, func(any) {}, func(string, string) {})
 	if err != nil {
 		t.Fatal(err)

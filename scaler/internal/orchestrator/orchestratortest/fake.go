@@ -43,7 +43,8 @@ var _ orchestrator.Orchestrator = (*Fake)(nil)
 // NewFake returns an orchestrator without functions.
 func NewFake() *Fake {
 	return &Fake{
-		workloads: map[string]*orchestrator.Workload{}, components: map[string]bool{}, sinks: map[orchestrator.Sink]chan struct{}{}, revision: 1,
+		workloads: map[string]*orchestrator.Workload{}, components: map[string]bool{},
+		sinks: map[orchestrator.Sink]chan struct{}{}, revision: 1,
 	}
 }
 
@@ -174,7 +175,9 @@ func (f *Fake) Watch(ctx context.Context, sink orchestrator.Sink) error {
 }
 
 // Wake implements orchestrator.Orchestrator.
-func (f *Fake) Wake(ctx context.Context, function string, ifRevision orchestrator.Revision, replicasAtStart int) (orchestrator.Scaled, error) {
+func (f *Fake) Wake(
+	ctx context.Context, function string, ifRevision orchestrator.Revision, replicasAtStart int,
+) (orchestrator.Scaled, error) {
 	if f.WakeTime > 0 {
 		select {
 		case <-time.After(f.WakeTime):
@@ -266,7 +269,8 @@ func (f *Fake) setReplicas(w *orchestrator.Workload, wanted int, victims []strin
 		f.instance++
 		instance := strconv.Itoa(f.instance)
 		w.Replicas = append(w.Replicas, orchestrator.Replica{
-			Name: name, Instance: instance, Host: "127.0.0.1", Ports: []uint32{uint32(40000 + f.instance%20000)}, //nolint:gosec // a port
+			//nolint:gosec // a port
+			Name: name, Instance: instance, Host: "127.0.0.1", Ports: []uint32{uint32(40000 + f.instance%20000)},
 			Phase: orchestrator.Starting, Health: &function.Health{Path: "/health"},
 		})
 		time.AfterFunc(f.StartTime, func() { f.markReady(w.Name, instance) })

@@ -15,6 +15,8 @@ func TestFakeConformance(t *testing.T) {
 		fake.Add("single", nil)
 		fake.Add("pair", map[string]string{"SlimFaas/ReplicasAtStart": "2"})
 		fake.SetComponent("edge-0", true)
-		return orchestratortest.Fixture{Orchestrator: fake, Single: "single", Pair: "pair", Component: "edge-0", Interrupt: fake.Interrupt}
+		return orchestratortest.Fixture{
+			Orchestrator: fake, Single: "single", Pair: "pair", Component: "edge-0", Interrupt: fake.Interrupt,
+		}
 	})
 }

@@ -25,13 +25,17 @@ type Jobs struct {
 // RunJobs runs the conformance suite for orchestrator.Runner.
 func RunJobs(t *testing.T, jobs Jobs) {
 	t.Helper()
-	recorder := &runRecorder{changed: make(chan struct{}, 1), jobs: map[string]orchestrator.Job{}, runs: map[string]orchestrator.Run{}}
+	recorder := &runRecorder{
+		changed: make(chan struct{}, 1), jobs: map[string]orchestrator.Job{}, runs: map[string]orchestrator.Run{},
+	}
 	ctx, cancel := context.WithCancel(t.Context())
 	var work sync.WaitGroup
 	t.Cleanup(func() { cancel(); work.Wait() })
 	work.Go(func() { _ = jobs.Runner.WatchRuns(ctx, recorder) })
 	for _, name := range []string{jobs.Echoes, jobs.Fails, jobs.Endless} {
-		recorder.waitUntil(t, "job "+name+" is published", func() bool { return recorder.jobs[name].Configuration.NumberParallelJob == 1 })
+		recorder.waitUntil(t, "job "+name+" is published", func() bool {
+			return recorder.jobs[name].Configuration.NumberParallelJob == 1
+		})
 	}
 	request := func(name string, args ...string) orchestrator.RunRequest {
 		id := uuid.New()
@@ -55,12 +59,14 @@ func RunJobs(t *testing.T, jobs Jobs) {
 		start(t, r)
 		start(t, r)
 		run := recorder.waitForEnd(t, r.Name)
-		if run.Phase != orchestrator.RunSucceeded || run.ID != r.ID || run.Job != r.Job || run.Attempts != 1 || run.Output != "a b c\n" || run.Started.IsZero() || run.Ended.Before(run.Started) {
+		if run.Phase != orchestrator.RunSucceeded || run.ID != r.ID || run.Job != r.Job || run.Attempts != 1 ||
+			run.Output != "a b c\n" || run.Started.IsZero() || run.Ended.Before(run.Started) {
 			t.Errorf("published run = %+v", run)
 		}
 		start(t, r) // as a new leader would that has not yet seen the run end
 		var log strings.Builder
-		if err := jobs.Runner.Output(t.Context(), &log, r.Name, 10, false); err != nil || !strings.Contains(log.String(), "a b c\n") {
+		if err := jobs.Runner.Output(t.Context(), &log, r.Name, 10, false); err != nil ||
+			!strings.Contains(log.String(), "a b c\n") {
 			t.Errorf("its output is %q, %v", log.String(), err)
 		}
 		if again := recorder.waitForEnd(t, r.Name); again != run {
@@ -79,7 +85,8 @@ func RunJobs(t *testing.T, jobs Jobs) {
 	})
 	t.Run("a failing run is retried and reports the reason", func(t *testing.T) {
 		run := recorder.waitForEnd(t, failing.Name)
-		if run.Phase != orchestrator.RunFailed || run.Attempts != 2 || run.ExitCode != 1 || run.Detail != "exit status 1" || !strings.Contains(run.Output, "no such book") {
+		if run.Phase != orchestrator.RunFailed || run.Attempts != 2 || run.ExitCode != 1 || run.Detail != "exit status 1" ||
+			!strings.Contains(run.Output, "no such book") {
 			t.Errorf("published run = %+v", run)
 		}
 		recorder.dropAndWait(t, jobs.Runner, failing)

@@ -72,7 +72,9 @@ func testInitialSnapshot(t *testing.T, fixture Fixture, recorder *Recorder) {
 		}
 	}
 	if fixture.Component != "" {
-		recorder.WaitFor(t, fixture.Component+" to be reported alive", func(r *Recorder) bool { return r.components[fixture.Component] })
+		recorder.WaitFor(t, fixture.Component+" to be reported alive", func(r *Recorder) bool {
+			return r.components[fixture.Component]
+		})
 	}
 }
 
@@ -84,7 +86,9 @@ func testWakeStartsReplicas(t *testing.T, fixture Fixture, recorder *Recorder) {
 		t.Fatalf("wake: %+v, %v", scaled, err)
 	}
 	if fixture.Held != "" {
-		recorder.Wait(t, name, "two starting replicas with their addresses", func(w orchestrator.Workload) bool { return countStarting(w) == 2 })
+		recorder.Wait(t, name, "two starting replicas with their addresses", func(w orchestrator.Workload) bool {
+			return countStarting(w) == 2
+		})
 		fixture.Admit(t)
 	}
 	after := recorder.Wait(t, name, "two ready replicas", func(w orchestrator.Workload) bool {
@@ -135,14 +139,17 @@ func testReplicaOutput(t *testing.T, fixture Fixture, recorder *Recorder) {
 		t.Skip("the driver does not keep replica output")
 	}
 	mustScale(t, fixture, fixture.Single, 1, recorder.Get(t, fixture.Single).Revision)
-	awake := recorder.Wait(t, fixture.Single, "a ready replica", func(w orchestrator.Workload) bool { return countReady(w) == 1 })
+	awake := recorder.Wait(t, fixture.Single, "a ready replica", func(w orchestrator.Workload) bool {
+		return countReady(w) == 1
+	})
 	for _, replica := range []string{"", awake.Replicas[0].Name} {
 		if err := reader.ReplicaOutput(t.Context(), io.Discard, fixture.Single, replica, 10, false); err != nil {
 			t.Errorf("of replica %q: %v", replica, err)
 		}
 	}
 	for function, replica := range map[string]string{"nobody-knows-me": "", fixture.Single: "nobody-knows-me-0"} {
-		if err := reader.ReplicaOutput(t.Context(), io.Discard, function, replica, 10, false); !errors.Is(err, orchestrator.ErrNotFound) {
+		if err := reader.ReplicaOutput(t.Context(), io.Discard, function, replica, 10, false); !errors.Is(err,
+			orchestrator.ErrNotFound) {
 			t.Errorf("of replica %q of %s: %v", replica, function, err)
 		}
 	}
@@ -153,7 +160,8 @@ func testUnknownFunction(t *testing.T, fixture Fixture, _ *Recorder) {
 	if _, err := fixture.Orchestrator.Wake(t.Context(), unknownName, "", 1); !errors.Is(err, orchestrator.ErrNotFound) {
 		t.Errorf("wake: %v", err)
 	}
-	if _, err := fixture.Orchestrator.Scale(t.Context(), orchestrator.Request{Function: unknownName, Replicas: 1, Epoch: 1}); !errors.Is(err, orchestrator.ErrNotFound) {
+	if _, err := fixture.Orchestrator.Scale(t.Context(),
+		orchestrator.Request{Function: unknownName, Replicas: 1, Epoch: 1}); !errors.Is(err, orchestrator.ErrNotFound) {
 		t.Errorf("scale: %v", err)
 	}
 }
@@ -161,7 +169,9 @@ func testUnknownFunction(t *testing.T, fixture Fixture, _ *Recorder) {
 func testScaleConflict(t *testing.T, fixture Fixture, recorder *Recorder) {
 	old := recorder.Get(t, fixture.Single)
 	up := mustScale(t, fixture, fixture.Single, 1, old.Revision)
-	_, err := fixture.Orchestrator.Scale(t.Context(), orchestrator.Request{Function: fixture.Single, Replicas: 0, Epoch: 1, IfRevision: old.Revision})
+	_, err := fixture.Orchestrator.Scale(t.Context(), orchestrator.Request{
+		Function: fixture.Single, Replicas: 0, Epoch: 1, IfRevision: old.Revision,
+	})
 	var conflict *orchestrator.Conflict
 	if !errors.As(err, &conflict) || conflict.Current != up {
 		t.Fatalf("got %v, want a conflict that says %+v", err, up)
@@ -170,11 +180,15 @@ func testScaleConflict(t *testing.T, fixture Fixture, recorder *Recorder) {
 
 func testStaleEpoch(t *testing.T, fixture Fixture, recorder *Recorder) {
 	revision := recorder.Get(t, fixture.Single).Revision
-	up, err := fixture.Orchestrator.Scale(t.Context(), orchestrator.Request{Function: fixture.Single, Replicas: 1, Epoch: 7, IfRevision: revision})
+	up, err := fixture.Orchestrator.Scale(t.Context(), orchestrator.Request{
+		Function: fixture.Single, Replicas: 1, Epoch: 7, IfRevision: revision,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, err = fixture.Orchestrator.Scale(t.Context(), orchestrator.Request{Function: fixture.Single, Replicas: 0, Epoch: 6, IfRevision: up.Revision})
+	_, err = fixture.Orchestrator.Scale(t.Context(), orchestrator.Request{
+		Function: fixture.Single, Replicas: 0, Epoch: 6, IfRevision: up.Revision,
+	})
 	if !errors.Is(err, orchestrator.ErrStaleEpoch) {
 		t.Errorf("got %v, want ErrStaleEpoch", err)
 	}
@@ -185,7 +199,9 @@ func testStaleEpoch(t *testing.T, fixture Fixture, recorder *Recorder) {
 
 func testVictimsStopFirst(t *testing.T, fixture Fixture, recorder *Recorder) {
 	up := mustScale(t, fixture, fixture.Pair, 3, recorder.Get(t, fixture.Pair).Revision)
-	three := recorder.Wait(t, fixture.Pair, "three ready replicas", func(w orchestrator.Workload) bool { return countReady(w) == 3 })
+	three := recorder.Wait(t, fixture.Pair, "three ready replicas", func(w orchestrator.Workload) bool {
+		return countReady(w) == 3
+	})
 	victim := liveReplicaNames(three)[0]
 	_, err := fixture.Orchestrator.Scale(t.Context(), orchestrator.Request{
 		Function: fixture.Pair, Replicas: 2, Victims: []string{victim}, Epoch: 1, IfRevision: up.Revision,
@@ -193,7 +209,9 @@ func testVictimsStopFirst(t *testing.T, fixture Fixture, recorder *Recorder) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	two := recorder.Wait(t, fixture.Pair, "two replicas", func(w orchestrator.Workload) bool { return len(liveReplicaNames(w)) == 2 })
+	two := recorder.Wait(t, fixture.Pair, "two replicas", func(w orchestrator.Workload) bool {
+		return len(liveReplicaNames(w)) == 2
+	})
 	if slices.Contains(liveReplicaNames(two), victim) && !fixture.VictimsAreHints {
 		t.Errorf("victim %s was not stopped; remaining replicas: %v", victim, liveReplicaNames(two))
 	}
@@ -223,9 +241,13 @@ func testWatchResumes(t *testing.T, fixture Fixture, recorder *Recorder) {
 	recorder.Wait(t, fixture.Single, "the change", func(w orchestrator.Workload) bool { return w.Revision == up.Revision })
 }
 
-func mustScale(t *testing.T, fixture Fixture, function string, replicas int, revision orchestrator.Revision) orchestrator.Scaled {
+func mustScale(
+	t *testing.T, fixture Fixture, function string, replicas int, revision orchestrator.Revision,
+) orchestrator.Scaled {
 	t.Helper()
-	scaled, err := fixture.Orchestrator.Scale(t.Context(), orchestrator.Request{Function: function, Replicas: replicas, Epoch: 1, IfRevision: revision})
+	scaled, err := fixture.Orchestrator.Scale(t.Context(), orchestrator.Request{
+		Function: function, Replicas: replicas, Epoch: 1, IfRevision: revision,
+	})
 	if err != nil || scaled.Wanted != replicas {
 		t.Fatalf("scale %s to %d: %+v, %v", function, replicas, scaled, err)
 	}
@@ -281,7 +303,9 @@ var _ orchestrator.Sink = (*Recorder)(nil)
 // ends.
 func Watch(t *testing.T, from orchestrator.Orchestrator) *Recorder {
 	t.Helper()
-	recorder := &Recorder{changed: make(chan struct{}), workloads: map[string]orchestrator.Workload{}, components: map[string]bool{}}
+	recorder := &Recorder{
+		changed: make(chan struct{}), workloads: map[string]orchestrator.Workload{}, components: map[string]bool{},
+	}
 	ctx, cancel := context.WithCancel(t.Context())
 	var wait sync.WaitGroup
 	wait.Go(func() {
