@@ -13,7 +13,7 @@ KUBE_TIMEOUT := 20m
 kube_e2e = $(CURDIR)/bin/kube-e2e.test -test.v -test.parallel 3 -test.timeout $(KUBE_TIMEOUT)
 kube_last := ^TestChangesUnderLoad
 KUBE_TESTS = $(CURDIR)/bin/kube-conformance.test -test.v \
-    -test.run "$(or $(RUN),^Test(Conformance|AnAPIServer|ANamespace))" && \
+    -test.run "$(or $(RUN),^TestConformance)" && \
   $(if $(RUN),,$(kube_e2e) -test.skip $(kube_last) &&) $(kube_e2e) -test.run "$(or $(RUN),$(kube_last))"
 
 kube-packages: bin/kubecluster

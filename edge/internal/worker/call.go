@@ -323,7 +323,7 @@ func (x *call) fail(err error) {
 	x.responseSpool.closeWithError(err)
 }
 
-// AnswerUntil implements upstream.Exchange. The deadline applies to the response header. After that, the
+// SetResponseDeadline implements upstream.Exchange. The deadline applies to the response header. After that, the
 // function's timeout limits each pause in the body.
 func (x *call) SetResponseDeadline(_, deadline time.Time) error {
 	x.deadline = deadline

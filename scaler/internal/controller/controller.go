@@ -35,7 +35,7 @@ const (
 	// queueStateInterval is how often the queue's state is polled, in case a change notice was lost.
 	queueStateInterval = 5 * time.Second
 	// demandInterval is how often the queue's demand is polled. Without the bus, it is how late a queued call
-	// wakes its function, and makes up most of the 2 s delay allowed in that case (TestChaosB1BusGone).
+	// wakes its function, and makes up most of the 2 s delay allowed in that case (TestChaosB1BusOutage).
 	demandInterval = time.Second
 	// idleDemandInterval replaces demandInterval while heartbeats report an empty queue.
 	idleDemandInterval = 10 * time.Second
