@@ -4,6 +4,9 @@ version: "2"
 run:
   timeout: 20m
   build-tags: [bench, compose, pages, timing]
+issues:
+  max-issues-per-linter: 0
+  max-same-issues: 0
 linters:
   default: none
   enable:
@@ -87,6 +90,11 @@ linters:
   exclusions:
     generated: strict
     rules:
+      - source: '`\w+:"' # a struct tag cannot be wrapped
+        linters: [lll]
+      - path: _test\.go|(^|/)integration/
+        source: '["`]|: |# ' # nor can a fixture or a manifest in a string
+        linters: [lll]
       - path: _test\.go
         linters: [gosec, noctx, errcheck, bodyclose] # tests need not be hardened
       - path: (^|/)integration/

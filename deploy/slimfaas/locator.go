@@ -39,20 +39,20 @@ type edgeLocator struct {
 
 // connect returns a client for an edge. In order, it uses the namespace, SLIMFAAS_URL, the local stack of the
 // working directory, and the default ports.
-func (p *edgeLocator) connect(ctx context.Context) (*cli.Edge, error) {
-	address, key := cli.EdgeFromEnv(p.environ)
-	if p.namespace != "" {
-		address, closed, stop, err := openTunnel(ctx, p.namespace)
+func (l *edgeLocator) connect(ctx context.Context) (*cli.Edge, error) {
+	address, key := cli.EdgeFromEnv(l.environ)
+	if l.namespace != "" {
+		address, closed, stop, err := openTunnel(ctx, l.namespace)
 		if err != nil {
 			return nil, err
 		}
-		p.tunnelClosed = closed
+		l.tunnelClosed = closed
 		return cli.NewEdge(address, key, stop)
 	}
 	if address != "" {
 		return cli.NewEdge(address, key, nil)
 	}
-	switch stacks := localStacks(ctx, p.environ); {
+	switch stacks := localStacks(ctx, l.environ); {
 	case len(stacks) == 1:
 		return cli.NewEdge(stacks[0].Status.URL, key, nil)
 	case len(stacks) > 1:
@@ -62,7 +62,7 @@ func (p *edgeLocator) connect(ctx context.Context) (*cli.Edge, error) {
 		}
 		return nil, fmt.Errorf("several local stacks run here: choose one by %s", strings.Join(all, " or "))
 	}
-	for _, port := range p.ports {
+	for _, port := range l.ports {
 		edge, err := cli.NewEdge(fmt.Sprintf("http://127.0.0.1:%d", port), key, nil)
 		if err != nil {
 			return nil, err

@@ -22,7 +22,7 @@ import (
 // extendLogsCommand makes the `logs` command also show logs that no edge can serve, such as those of edge,
 // queue and scaler. They are kept by whatever runs the processes, so it calls kubectl, tail or docker,
 // depending on the installation.
-func (p *edgeLocator) extendLogsCommand(c *cobra.Command) {
+func (l *edgeLocator) extendLogsCommand(c *cobra.Command) {
 	runViaEdge := c.RunE
 	c.Long = c.Short + ". The names edge, queue and scaler mean those programs of SlimFaas."
 	c.RunE = func(c *cobra.Command, args []string) error {
@@ -35,7 +35,7 @@ func (p *edgeLocator) extendLogsCommand(c *cobra.Command) {
 		}
 		follow, _ := c.Flags().GetBool("follow") // both are flags of this command
 		lines, _ := c.Flags().GetInt("tail")
-		commands, err := p.logCommands(c.Context(), args[0], lines, follow)
+		commands, err := l.logCommands(c.Context(), args[0], lines, follow)
 		if err != nil {
 			return cmp.Or(edgeErr, err)
 		}
@@ -60,17 +60,17 @@ func runLogCommand(ctx context.Context, out, stderr io.Writer, argv []string) er
 }
 
 // logCommands returns the command lines that print the logs of a function or component.
-func (p *edgeLocator) logCommands(ctx context.Context, name string, lines int, follow bool) ([][]string, error) {
+func (l *edgeLocator) logCommands(ctx context.Context, name string, lines int, follow bool) ([][]string, error) {
 	count := strconv.Itoa(lines)
-	if p.namespace != "" {
-		selector, err := p.kubectlTarget(ctx, name)
+	if l.namespace != "" {
+		selector, err := l.kubectlTarget(ctx, name)
 		argv := append([]string{"kubectl", "logs", "--all-containers", "--prefix", "--tail", count}, selector...)
 		if follow {
 			argv = append(argv, "--follow")
 		}
 		return [][]string{argv}, err
 	}
-	if stacks := localStacks(ctx, p.environ); len(stacks) > 0 {
+	if stacks := localStacks(ctx, l.environ); len(stacks) > 0 {
 		files, err := logFiles(filepath.Join(stacks[0].Dir, "logs"), name)
 		argv := []string{"tail", "-n", count}
 		if follow {
@@ -94,11 +94,11 @@ func (p *edgeLocator) logCommands(ctx context.Context, name string, lines int, f
 var componentName = regexp.MustCompile(`^(edge|queue|scaler)(-[0-9]+)?$`)
 
 // kubectlTarget returns the kubectl arguments that select a function or a component.
-func (p *edgeLocator) kubectlTarget(ctx context.Context, name string) ([]string, error) {
+func (l *edgeLocator) kubectlTarget(ctx context.Context, name string) ([]string, error) {
 	if component, _, _ := strings.Cut(name, "-"); componentName.MatchString(name) {
-		return []string{"-n", p.namespace, "-l", "app.kubernetes.io/component=" + component}, nil
+		return []string{"-n", l.namespace, "-l", "app.kubernetes.io/component=" + component}, nil
 	}
-	edge, err := p.connect(ctx)
+	edge, err := l.connect(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -111,7 +111,7 @@ func (p *edgeLocator) kubectlTarget(ctx context.Context, name string) ([]string,
 		if f.Name == name {
 			short, namespace, qualified := strings.Cut(name, ".")
 			if !qualified {
-				namespace = p.namespace
+				namespace = l.namespace
 			}
 			return []string{"-n", namespace, strings.ToLower(f.PodType) + "/" + short}, nil
 		}

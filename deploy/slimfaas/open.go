@@ -16,12 +16,12 @@ import (
 
 // openCommand returns the command that opens the dashboard in a browser. It always prints the URL, because
 // the browser may open on another screen, or not at all.
-func (p *edgeLocator) openCommand() *cobra.Command {
+func (l *edgeLocator) openCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "open", Short: "Open the live page in your browser", GroupID: cli.System,
 		Args: cli.ArgsBetween(0, 0, ""), ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(c *cobra.Command, _ []string) error {
-			edge, err := p.connect(c.Context())
+			edge, err := l.connect(c.Context())
 			if err != nil {
 				return err
 			}
@@ -32,14 +32,14 @@ func (p *edgeLocator) openCommand() *cobra.Command {
 			address := resolveDashboardURL(c.Context(), edge.URL()+"/")
 			fmt.Fprintln(c.OutOrStdout(), address)
 			openBrowser(c.Context(), address)
-			if p.namespace == "" {
+			if l.namespace == "" {
 				return nil
 			}
 			fmt.Fprintln(c.ErrOrStderr(), "The page is there until you press Ctrl-C.")
 			select {
 			case <-c.Context().Done():
 				return nil
-			case <-p.tunnelClosed:
+			case <-l.tunnelClosed:
 				if c.Context().Err() != nil { // Ctrl-C ends kubectl, too
 					return nil
 				}

@@ -115,20 +115,20 @@ func TestBenchBacklog(t *testing.T) {
 }
 
 // restartQueueNodes kills the named nodes and returns how long they take to become ready again.
-func (o *localStack) restartQueueNodes(t *testing.T, names ...string) time.Duration {
+func (l *localStack) restartQueueNodes(t *testing.T, names ...string) time.Duration {
 	t.Helper()
 	began := time.Now()
 	before := map[string]int{}
 	for _, name := range names {
-		before[name] = o.PID(name)
-		o.Kill(name)
+		before[name] = l.PID(name)
+		l.Kill(name)
 	}
-	o.Eventually(2*time.Minute, fmt.Sprintf("%v are ready again", names), func() error {
+	l.Eventually(2*time.Minute, fmt.Sprintf("%v are ready again", names), func() error {
 		for _, name := range names {
-			if pid := o.PID(name); pid == 0 || pid == before[name] {
+			if pid := l.PID(name); pid == 0 || pid == before[name] {
 				return fmt.Errorf("%s does not run", name)
 			}
-			res, err := cluster.Client.Get(fmt.Sprintf("http://127.0.0.1:%d/ready", o.Ports()[name]["admin"]))
+			res, err := cluster.Client.Get(fmt.Sprintf("http://127.0.0.1:%d/ready", l.Ports()[name]["admin"]))
 			if err != nil {
 				return err
 			}

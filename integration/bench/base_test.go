@@ -81,15 +81,15 @@ func compareQueues(t *testing.T) {
 }
 
 // measureCase runs the load that k describes.
-func (o *localStack) measureCase(t *testing.T, k queueCase) sample {
+func (l *localStack) measureCase(t *testing.T, k queueCase) sample {
 	t.Helper()
 	switch k.mode {
 	case "client":
-		return o.measureClient(t, k.callers, warmUp, *intervalLength)
+		return l.measureClient(t, k.callers, warmUp, *intervalLength)
 	case "http":
-		return o.measureHTTP(t, k.callers, warmUp, *intervalLength)
+		return l.measureHTTP(t, k.callers, warmUp, *intervalLength)
 	default:
-		return sample{rate: o.deliveryRate(t)}
+		return sample{rate: l.deliveryRate(t)}
 	}
 }
 

@@ -54,11 +54,11 @@ func TestBenchQueueData(t *testing.T) {
 	reportRoundsAtLeast("data_writes_64", "async-accepts", got["write"], got["accept"], 0.5)
 }
 
-func (o *localStack) measureData(t *testing.T, callers int, call func(c *rawHTTPConn, caller, n int) error) sample {
+func (l *localStack) measureData(t *testing.T, callers int, call func(c *rawHTTPConn, caller, n int) error) sample {
 	t.Helper()
-	return o.measureWithLogStats(t, measuredFraction(warmUp, *intervalLength), func() sample {
+	return l.measureWithLogStats(t, measuredFraction(warmUp, *intervalLength), func() sample {
 		return generateLoad(t, callers, warmUp, *intervalLength, func(number int) (callFunc, func()) {
-			c := dial(t, o.edgeAddr)
+			c := dial(t, l.edgeAddr)
 			return func(_ context.Context, n int) error { return call(c, number, n) }, c.close
 		})
 	})

@@ -154,9 +154,9 @@ func TestBenchEdgeWithDashboardViewers(t *testing.T) {
 }
 
 // openDashboardStream reads the dashboard's update stream until the test ends.
-func (f *proxyTarget) openDashboardStream(t *testing.T) {
+func (p *proxyTarget) openDashboardStream(t *testing.T) {
 	t.Helper()
-	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+f.dashboardAddr+"/live", http.NoBody)
+	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+p.dashboardAddr+"/live", http.NoBody)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -266,15 +266,15 @@ func (b *edgeBench) runRound(t *testing.T, round int, cases []edgeCase) {
 }
 
 // measureLoad loads the target from concurrent callers for the given length, after a short warm-up.
-func (f *proxyTarget) measureLoad(
+func (p *proxyTarget) measureLoad(
 	t *testing.T, callers int, length time.Duration, call func(*rawHTTPConn, string) error,
 ) sample {
 	t.Helper()
 	warm := min(warmUp, length/4)
-	return measureWithCPU(f.pids, measuredFraction(warm, length), func() sample {
+	return measureWithCPU(p.pids, measuredFraction(warm, length), func() sample {
 		return generateLoad(t, callers, warm, length, func(int) (callFunc, func()) {
-			c := dial(t, f.addr)
-			return func(context.Context, int) error { return call(c, f.pathPrefix) }, c.close
+			c := dial(t, p.addr)
+			return func(context.Context, int) error { return call(c, p.pathPrefix) }, c.close
 		})
 	})
 }

@@ -76,17 +76,17 @@ func TestBenchQueueEndToEnd(t *testing.T) {
 }
 
 // wakeFunction wakes a function and discards its recorded deliveries.
-func (o *localStack) wakeFunction(t *testing.T, name string) {
+func (l *localStack) wakeFunction(t *testing.T, name string) {
 	t.Helper()
-	o.Eventually(30*time.Second, name+" is awake", func() error {
-		_, err := o.takeDeliveries(name)
+	l.Eventually(30*time.Second, name+" is awake", func() error {
+		_, err := l.takeDeliveries(name)
 		return err
 	})
 }
 
 // takeDeliveries returns the deliveries that a function has recorded since the previous call.
-func (o *localStack) takeDeliveries(name string) ([]delivery, error) {
-	status, body, err := o.Get(0, "/function/"+name+"/stats")
+func (l *localStack) takeDeliveries(name string) ([]delivery, error) {
+	status, body, err := l.Get(0, "/function/"+name+"/stats")
 	if err != nil {
 		return nil, err
 	}
@@ -98,11 +98,11 @@ func (o *localStack) takeDeliveries(name string) ([]delivery, error) {
 }
 
 // waitForDeliveries waits until the function has read the given number of calls and returns them in order.
-func (o *localStack) waitForDeliveries(t *testing.T, name string, calls int) []delivery {
+func (l *localStack) waitForDeliveries(t *testing.T, name string, calls int) []delivery {
 	t.Helper()
 	var all []delivery
-	o.Eventually(drainTimeout, fmt.Sprintf("%s has read %d calls", name, calls), func() error {
-		more, err := o.takeDeliveries(name)
+	l.Eventually(drainTimeout, fmt.Sprintf("%s has read %d calls", name, calls), func() error {
+		more, err := l.takeDeliveries(name)
 		all = append(all, more...)
 		if err == nil && len(all) < calls {
 			err = fmt.Errorf("%d so far", len(all))
@@ -122,12 +122,12 @@ func timestampedPayload(n int) []byte {
 
 // deliveryRate returns the calls delivered per second under saturating load, measured until the queue is
 // empty.
-func (o *localStack) deliveryRate(t *testing.T) float64 {
+func (l *localStack) deliveryRate(t *testing.T) float64 {
 	t.Helper()
 	var mu sync.Mutex
 	accepted := 0
 	generateLoad(t, saturatingCallers, 0, *intervalLength, func(int) (callFunc, func()) {
-		c := dial(t, o.edgeAddr)
+		c := dial(t, l.edgeAddr)
 		return func(_ context.Context, n int) error {
 			err := c.postAsync("/async-function/reads/x", timestampedPayload(n))
 			if err == nil {
@@ -138,16 +138,16 @@ func (o *localStack) deliveryRate(t *testing.T) float64 {
 			return err
 		}, c.close
 	})
-	reads := o.waitForDeliveries(t, "reads", accepted)
+	reads := l.waitForDeliveries(t, "reads", accepted)
 	first, last := reads[0].AtNs, reads[len(reads)-1].AtNs
 	return float64(len(reads)) / time.Duration(last-first).Seconds()
 }
 
 // measureAtRate submits calls at a fixed rate and returns the median accept and end-to-end latencies in ms.
-func (o *localStack) measureAtRate(t *testing.T, rate float64) (accept, endToEnd float64) {
+func (l *localStack) measureAtRate(t *testing.T, rate float64) (accept, endToEnd float64) {
 	t.Helper()
-	all := o.submitAtRate(t, "reads", rate, int(rate*intervalLength.Seconds()))
-	endToEndMs := deliveryLatenciesMs(o.waitForDeliveries(t, "reads", len(all)))
+	all := l.submitAtRate(t, "reads", rate, int(rate*intervalLength.Seconds()))
+	endToEndMs := deliveryLatenciesMs(l.waitForDeliveries(t, "reads", len(all)))
 	return figures.Median(all), figures.Median(endToEndMs)
 }
 
@@ -162,7 +162,7 @@ func deliveryLatenciesMs(reads []delivery) []float64 {
 
 // submitAtRate submits total calls at a fixed rate, regardless of response times. It returns the accept
 // latencies in ms.
-func (o *localStack) submitAtRate(t *testing.T, function string, rate float64, total int) []float64 {
+func (l *localStack) submitAtRate(t *testing.T, function string, rate float64, total int) []float64 {
 	t.Helper()
 	callNumbers := make(chan int, total)
 	var senders sync.WaitGroup
@@ -177,7 +177,7 @@ func (o *localStack) submitAtRate(t *testing.T, function string, rate float64, t
 			}()
 			for n := range callNumbers {
 				if c == nil { // dial late: the edge closes a connection that sends no request for five seconds
-					c = dial(t, o.edgeAddr)
+					c = dial(t, l.edgeAddr)
 				}
 				began := time.Now()
 				if err := c.postAsync("/async-function/"+function+"/x", timestampedPayload(n)); err != nil {
@@ -204,7 +204,7 @@ func (o *localStack) submitAtRate(t *testing.T, function string, rate float64, t
 
 // measureBurst submits a burst. It returns the longest gap between deliveries, the slowest accept and the
 // time until the last delivery, all in ms.
-func (o *localStack) measureBurst(t *testing.T) (longestGap, slowestAccept, drained float64) {
+func (l *localStack) measureBurst(t *testing.T) (longestGap, slowestAccept, drained float64) {
 	t.Helper()
 	callNumbers := make(chan int, burstCalls)
 	for n := range burstCalls {
@@ -216,7 +216,7 @@ func (o *localStack) measureBurst(t *testing.T) (longestGap, slowestAccept, drai
 	began := time.Now()
 	for i := range burstCallers {
 		senders.Go(func() {
-			c := dial(t, o.edgeAddr)
+			c := dial(t, l.edgeAddr)
 			defer c.close()
 			for n := range callNumbers {
 				sent := time.Now()
@@ -229,7 +229,7 @@ func (o *localStack) measureBurst(t *testing.T) (longestGap, slowestAccept, drai
 		})
 	}
 	senders.Wait()
-	reads := o.waitForDeliveries(t, "burst", burstCalls)
+	reads := l.waitForDeliveries(t, "burst", burstCalls)
 	last := began.UnixNano()
 	for _, r := range reads {
 		longestGap = max(longestGap, toMillis(time.Duration(r.AtNs-last)))

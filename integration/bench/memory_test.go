@@ -50,9 +50,9 @@ func TestBenchMemory(t *testing.T) {
 }
 
 // fillQueue adds calls for a function that is not ready, so that they stay queued.
-func (o *localStack) fillQueue(t *testing.T, calls int64) {
+func (l *localStack) fillQueue(t *testing.T, calls int64) {
 	t.Helper()
-	client := o.newQueueClient(t)
+	client := l.newQueueClient(t)
 	defer client.Close()
 	var left atomic.Int64
 	left.Store(calls)
@@ -71,10 +71,10 @@ func (o *localStack) fillQueue(t *testing.T, calls int64) {
 }
 
 // maxNodeMemoryMiB returns the private memory of the largest queue node.
-func (o *localStack) maxNodeMemoryMiB(t *testing.T) (peak float64) {
+func (l *localStack) maxNodeMemoryMiB(t *testing.T) (peak float64) {
 	t.Helper()
-	for _, name := range o.Queues() {
-		peak = max(peak, privateMemoryMiB(t, o.PID(name)))
+	for _, name := range l.Queues() {
+		peak = max(peak, privateMemoryMiB(t, l.PID(name)))
 	}
 	t.Logf("the largest node uses %.0f MiB", peak)
 	return peak

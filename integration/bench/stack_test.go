@@ -101,20 +101,20 @@ func startStackFrom(t *testing.T, dir string, env ...string) *localStack {
 }
 
 // measureClient measures the accept rate through the queue's own client, bypassing the edge.
-func (o *localStack) measureClient(t *testing.T, callers int, warm, length time.Duration) sample {
+func (l *localStack) measureClient(t *testing.T, callers int, warm, length time.Duration) sample {
 	t.Helper()
-	return o.measureClientFor(t, "sink", callers, warm, length, func(uuid.UUID) {})
+	return l.measureClientFor(t, "sink", callers, warm, length, func(uuid.UUID) {})
 }
 
 // measureClientFor is like measureClient for the given function. It calls onAccept concurrently for each
 // accepted call.
-func (o *localStack) measureClientFor(
+func (l *localStack) measureClientFor(
 	t *testing.T, function string, callers int, warm, length time.Duration, onAccept func(uuid.UUID),
 ) sample {
 	t.Helper()
-	client := o.newQueueClient(t)
+	client := l.newQueueClient(t)
 	defer client.Close()
-	return o.measureWithLogStats(t, measuredFraction(warm, length), func() sample {
+	return l.measureWithLogStats(t, measuredFraction(warm, length), func() sample {
 		return generateLoad(t, callers, warm, length, func(int) (callFunc, func()) {
 			return func(ctx context.Context, n int) error {
 				id, err := submitCall(ctx, client, function, n)
@@ -128,14 +128,14 @@ func (o *localStack) measureClientFor(
 }
 
 // newQueueClient returns a client that authenticates as an edge.
-func (o *localStack) newQueueClient(t *testing.T) *queueclient.Client {
+func (l *localStack) newQueueClient(t *testing.T) *queueclient.Client {
 	t.Helper()
-	token, err := os.ReadFile(filepath.Join(o.State, "secrets", "token-edge"))
+	token, err := os.ReadFile(filepath.Join(l.State, "secrets", "token-edge"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	var endpoints []string
-	for name, ports := range o.Ports() {
+	for name, ports := range l.Ports() {
 		if strings.HasPrefix(name, "queue-") {
 			endpoints = append(endpoints, fmt.Sprintf("http://127.0.0.1:%d", ports["api"]))
 		}
@@ -178,27 +178,27 @@ func encodedRequest(n int) []byte {
 }
 
 // measureHTTP measures the accept rate through the edge.
-func (o *localStack) measureHTTP(t *testing.T, callers int, warm, length time.Duration) sample {
+func (l *localStack) measureHTTP(t *testing.T, callers int, warm, length time.Duration) sample {
 	t.Helper()
-	return o.measureWithLogStats(t, measuredFraction(warm, length), func() sample {
-		return generateAsyncHTTPLoad(t, o.edgeAddr, callers, warm, length)
+	return l.measureWithLogStats(t, measuredFraction(warm, length), func() sample {
+		return generateAsyncHTTPLoad(t, l.edgeAddr, callers, warm, length)
 	})
 }
 
 // measureWithLogStats is like measureWithCPU, and also records the leader's fsyncs and Raft entries per call,
 // warm-up included.
-func (o *localStack) measureWithLogStats(t *testing.T, fraction float64, measure func() sample) sample {
+func (l *localStack) measureWithLogStats(t *testing.T, fraction float64, measure func() sample) sample {
 	t.Helper()
-	leader := o.QueueLeader(0)
-	before := o.scrapeMetrics(t, leader)
-	wait := o.startProfiling(t)
+	leader := l.QueueLeader(0)
+	before := l.scrapeMetrics(t, leader)
+	wait := l.startProfiling(t)
 	var pids []int
-	for _, name := range append(o.Names("queue-"), "edge-0", "scaler-0") {
-		pids = append(pids, o.PID(name))
+	for _, name := range append(l.Names("queue-"), "edge-0", "scaler-0") {
+		pids = append(pids, l.PID(name))
 	}
 	s := measureWithCPU(pids, fraction, measure)
 	wait()
-	after := o.scrapeMetrics(t, leader)
+	after := l.scrapeMetrics(t, leader)
 	calls := after["slimfaas_async_accepted_total"] - before["slimfaas_async_accepted_total"]
 	s.fsyncs = (after["slimfaas_raft_log_fsyncs_total"] - before["slimfaas_raft_log_fsyncs_total"]) / calls
 	s.entries = (after["slimfaas_raft_log_entries_total"] - before["slimfaas_raft_log_entries_total"]) / calls
@@ -206,21 +206,21 @@ func (o *localStack) measureWithLogStats(t *testing.T, fraction float64, measure
 }
 
 // startProfiling collects CPU and allocation profiles from the queue nodes and the edge if -profiles is set.
-func (o *localStack) startProfiling(t *testing.T) (wait func()) {
+func (l *localStack) startProfiling(t *testing.T) (wait func()) {
 	t.Helper()
 	var all sync.WaitGroup
 	if *profileDir == "" {
 		return all.Wait
 	}
-	leader := o.QueueLeader(0)
-	for _, name := range append(o.Names("queue-"), "edge-0") {
+	leader := l.QueueLeader(0)
+	for _, name := range append(l.Names("queue-"), "edge-0") {
 		role := map[string]string{leader: "leader", "edge-0": "edge"}[name]
 		if role == "" {
 			role = "follower"
 		}
 		file := filepath.Join(*profileDir, fmt.Sprintf("%s-%s.%d.pprof", role, name, time.Now().UnixMilli()))
 		for what, suffix := range map[string]string{"profile": "", "allocs": ".allocs"} {
-			url := fmt.Sprintf("http://127.0.0.1:%d/debug/pprof/%s?seconds=%d", o.Ports()[name]["admin"], what,
+			url := fmt.Sprintf("http://127.0.0.1:%d/debug/pprof/%s?seconds=%d", l.Ports()[name]["admin"], what,
 				int((*intervalLength + warmUp).Seconds()))
 			all.Go(func() {
 				if err := downloadFile(t.Context(), url, file+suffix); err != nil {
@@ -253,10 +253,10 @@ func downloadFile(ctx context.Context, url, file string) error {
 }
 
 // scrapeMetrics returns the named process's metrics, each summed over its labels.
-func (o *localStack) scrapeMetrics(t *testing.T, name string) map[string]float64 {
+func (l *localStack) scrapeMetrics(t *testing.T, name string) map[string]float64 {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet,
-		fmt.Sprintf("http://127.0.0.1:%d/metrics", o.Ports()[name]["admin"]), nil)
+		fmt.Sprintf("http://127.0.0.1:%d/metrics", l.Ports()[name]["admin"]), nil)
 	if err != nil {
 		t.Fatal(err)
 	}

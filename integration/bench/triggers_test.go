@@ -157,7 +157,7 @@ var otherMetrics = bytes.Repeat([]byte("go_other_metric{with=\"a label\"} 12345\
 
 // serveMetrics responds to the scrapes of one fake replica. It does minimal work so that 3,000 replicas do
 // not take CPU time from the scaler.
-func (c *fakeFleet) serveMetrics(conn net.Conn) {
+func (f *fakeFleet) serveMetrics(conn net.Conn) {
 	defer conn.Close()
 	for request := bufio.NewReaderSize(conn, 512); ; {
 		for line := []byte("GET"); len(line) > 2; { // skip the request header
@@ -172,12 +172,12 @@ func (c *fakeFleet) serveMetrics(conn net.Conn) {
 		if _, err := (&net.Buffers{[]byte(head), []byte(page), otherMetrics}).WriteTo(conn); err != nil {
 			return
 		}
-		c.scrapes.Add(1)
+		f.scrapes.Add(1)
 	}
 }
 
 // proxyWatch sends the fake functions, then forwards the agent's watch events.
-func (c *fakeFleet) proxyWatch(w http.ResponseWriter, r *http.Request, agent http.RoundTripper) {
+func (f *fakeFleet) proxyWatch(w http.ResponseWriter, r *http.Request, agent http.RoundTripper) {
 	request := r.Clone(r.Context())
 	request.URL.Scheme, request.URL.Host, request.RequestURI = "http", "local", ""
 	resp, err := agent.RoundTrip(request)
@@ -198,7 +198,7 @@ func (c *fakeFleet) proxyWatch(w http.ResponseWriter, r *http.Request, agent htt
 		}
 	}()
 	w.WriteHeader(resp.StatusCode)
-	c.writeWorkloads(w, false)
+	f.writeWorkloads(w, false)
 	for {
 		select {
 		case line, more := <-lines:
@@ -206,15 +206,15 @@ func (c *fakeFleet) proxyWatch(w http.ResponseWriter, r *http.Request, agent htt
 				return
 			}
 			fmt.Fprintln(w, line)
-		case withTriggers := <-c.setTriggers:
-			c.writeWorkloads(w, withTriggers)
+		case withTriggers := <-f.setTriggers:
+			f.writeWorkloads(w, withTriggers)
 		}
 		_ = http.NewResponseController(w).Flush()
 	}
 }
 
 // writeWorkloads writes a watch event for each fake function.
-func (c *fakeFleet) writeWorkloads(w http.ResponseWriter, withTriggers bool) {
+func (f *fakeFleet) writeWorkloads(w http.ResponseWriter, withTriggers bool) {
 	annotations := map[string]string{
 		"SlimFaas/Function": "true", "SlimFaas/ReplicasMin": fmt.Sprint(replicasPerFunction), "prometheus.io/scrape": "true",
 	}
@@ -232,7 +232,7 @@ func (c *fakeFleet) writeWorkloads(w http.ResponseWriter, withTriggers bool) {
 		for k := range replicasPerFunction {
 			n := i*replicasPerFunction + k
 			workload.Replicas = append(workload.Replicas, wire.LocalReplica{
-				Name: fmt.Sprintf("%s-%d", workload.Name, k), Instance: "1", Port: c.port, State: wire.LocalReady,
+				Name: fmt.Sprintf("%s-%d", workload.Name, k), Instance: "1", Port: f.port, State: wire.LocalReady,
 				// a distinct address forces a connection per replica, as with pods
 				Host: fmt.Sprintf("127.1.%d.%d", n/250, 1+n%250),
 			})
@@ -242,7 +242,7 @@ func (c *fakeFleet) writeWorkloads(w http.ResponseWriter, withTriggers bool) {
 }
 
 // checkSeriesCount returns an error unless the scaler stores exactly the series that the triggers need.
-func (c *fakeFleet) checkSeriesCount(stack *cluster.Cluster, withTriggers bool) error {
+func (f *fakeFleet) checkSeriesCount(stack *cluster.Cluster, withTriggers bool) error {
 	status, body, err := stack.Get(0, "/debug/store")
 	if err != nil {
 		return err

@@ -139,10 +139,10 @@ func TestBenchEdgeSlowReaders(t *testing.T) {
 
 // readSlowly requests more data than the socket buffers hold, on a connection that the event loop serves. It
 // then reads 40 KB per second until the test ends.
-func (f *proxyTarget) readSlowly(t *testing.T) {
+func (p *proxyTarget) readSlowly(t *testing.T) {
 	t.Helper()
-	c := dial(t, f.addr)
-	if err := c.roundTrip("GET", f.pathPrefix+"small", nil, 200); err != nil {
+	c := dial(t, p.addr)
+	if err := c.roundTrip("GET", p.pathPrefix+"small", nil, 200); err != nil {
 		t.Fatal(err)
 	}
 	done := make(chan struct{})
@@ -150,7 +150,7 @@ func (f *proxyTarget) readSlowly(t *testing.T) {
 	go func() {
 		defer close(done)
 		for range 16 {
-			_, _ = fmt.Fprintf(c.conn, "GET %slarge HTTP/1.1\r\nHost: %s\r\n\r\n", f.pathPrefix, f.addr)
+			_, _ = fmt.Fprintf(c.conn, "GET %slarge HTTP/1.1\r\nHost: %s\r\n\r\n", p.pathPrefix, p.addr)
 		}
 		buf := make([]byte, 4<<10)
 		for tick := time.Tick(100 * time.Millisecond); ; <-tick {

@@ -110,9 +110,9 @@ type delayedReader struct {
 	once sync.Once
 }
 
-func (m *delayedReader) Read(p []byte) (int, error) {
-	m.once.Do(func() { clientPause(time.Millisecond) })
-	return m.Reader.Read(p)
+func (r *delayedReader) Read(p []byte) (int, error) {
+	r.once.Do(func() { clientPause(time.Millisecond) })
+	return r.Reader.Read(p)
 }
 
 // checkEarlyResponsesBehindProxy sends the requests through a Go reverse proxy. Like Traefik and Caddy, it

@@ -474,9 +474,9 @@ func matchesPattern(line, pattern string) bool {
 
 // roundTrip writes the request to a raw connection, so that no client library normalizes it. It returns the
 // response in the line format of requestCase.want.
-func (w endpoint) roundTrip(t *testing.T, send, body string) ([]string, error) {
+func (e endpoint) roundTrip(t *testing.T, send, body string) ([]string, error) {
 	t.Helper()
-	conn, err := net.DialTimeout("tcp", w.called, 30*time.Second)
+	conn, err := net.DialTimeout("tcp", e.called, 30*time.Second)
 	if err != nil {
 		return nil, err
 	}
@@ -492,7 +492,7 @@ func (w endpoint) roundTrip(t *testing.T, send, body string) ([]string, error) {
 		fields += "\n"
 	}
 	if !strings.Contains("\n"+fields, "\nHost: ") {
-		fields += "Host: " + w.called + "\n"
+		fields += "Host: " + e.called + "\n"
 	}
 	if body != "" {
 		fields += fmt.Sprintf("Content-Length: %d\n", len(body))
@@ -500,10 +500,10 @@ func (w endpoint) roundTrip(t *testing.T, send, body string) ([]string, error) {
 	written := make(chan error, 1)
 	go func() {
 		_, err := io.WriteString(conn,
-			method+" "+w.prefix+target+" "+version+"\r\n"+strings.ReplaceAll(fields, "\n", "\r\n")+"\r\n"+body)
+			method+" "+e.prefix+target+" "+version+"\r\n"+strings.ReplaceAll(fields, "\n", "\r\n")+"\r\n"+body)
 		written <- err
 	}()
-	lines, err := w.readResponseLines(conn, method, target)
+	lines, err := e.readResponseLines(conn, method, target)
 	if err != nil {
 		_ = conn.Close()
 		return lines, fmt.Errorf("%w (writing: %v)", err, <-written) //nolint:errorlint // the write error is only informative
@@ -511,7 +511,7 @@ func (w endpoint) roundTrip(t *testing.T, send, body string) ([]string, error) {
 	return lines, nil
 }
 
-func (w endpoint) readResponseLines(conn net.Conn, method, target string) (lines []string, err error) {
+func (e endpoint) readResponseLines(conn net.Conn, method, target string) (lines []string, err error) {
 	in := bufio.NewReader(conn)
 	var resp *http.Response
 	for resp == nil || resp.StatusCode < 200 && resp.StatusCode != http.StatusSwitchingProtocols {
@@ -528,7 +528,7 @@ func (w endpoint) readResponseLines(conn net.Conn, method, target string) (lines
 		}
 	}
 	if to, err := url.Parse(resp.Header.Get("Location")); err == nil && to.String() != "" {
-		base := &url.URL{Scheme: "http", Host: w.called, Path: w.prefix + target}
+		base := &url.URL{Scheme: "http", Host: e.called, Path: e.prefix + target}
 		lines = append(lines, "< leads to "+base.ResolveReference(to).String())
 	}
 	if resp.StatusCode == http.StatusSwitchingProtocols {

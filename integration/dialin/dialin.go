@@ -85,19 +85,19 @@ type wsConn struct {
 	writeMu sync.Mutex
 }
 
-func (l *wsConn) send(kind int, message []byte) error {
-	l.writeMu.Lock()
-	defer l.writeMu.Unlock()
-	return l.WriteMessage(kind, message)
+func (c *wsConn) send(kind int, message []byte) error {
+	c.writeMu.Lock()
+	defer c.writeMu.Unlock()
+	return c.WriteMessage(kind, message)
 }
 
-func (l *wsConn) sendText(kind int, id, payload string) error {
-	return l.send(websocket.TextMessage,
+func (c *wsConn) sendText(kind int, id, payload string) error {
+	return c.send(websocket.TextMessage,
 		fmt.Appendf(nil, `{"type":%d,"correlationId":%q,"payload":%s}`, kind, id, payload))
 }
 
-func (l *wsConn) sendResult(id string, status int) error {
-	return l.sendText(3, id, fmt.Sprintf(`{"elementId":%q,"statusCode":%d}`, id, status))
+func (c *wsConn) sendResult(id string, status int) error {
+	return c.sendText(3, id, fmt.Sprintf(`{"elementId":%q,"statusCode":%d}`, id, status))
 }
 
 // Start starts a worker. The caller must call Stop.

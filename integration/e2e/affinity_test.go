@@ -67,42 +67,42 @@ func newSessionClient(i int) *sessionClient {
 }
 
 // callSameReplica makes calls to the urls in turn, and returns an error if one reaches a different replica.
-func (v *sessionClient) callSameReplica(ctx context.Context, calls int, urls ...string) error {
+func (c *sessionClient) callSameReplica(ctx context.Context, calls int, urls ...string) error {
 	for i := range calls {
-		previous := v.replica
-		if err := v.call(ctx, urls[i%len(urls)]); err != nil {
+		previous := c.replica
+		if err := c.call(ctx, urls[i%len(urls)]); err != nil {
 			return fmt.Errorf("call %d: %w", i, err)
 		}
-		if previous != "" && previous != v.replica {
-			return fmt.Errorf("call %d is at replica %s, the session at %s", i, v.replica, previous)
+		if previous != "" && previous != c.replica {
+			return fmt.Errorf("call %d is at replica %s, the session at %s", i, c.replica, previous)
 		}
 	}
 	return nil
 }
 
-func (v *sessionClient) call(ctx context.Context, url string) error {
+func (c *sessionClient) call(ctx context.Context, url string) error {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return err
 	}
-	if v.sessionHeader != "" {
-		request.Header.Set("X-Session", v.sessionHeader)
+	if c.sessionHeader != "" {
+		request.Header.Set("X-Session", c.sessionHeader)
 	}
-	resp, err := v.client.Do(request)
+	resp, err := c.client.Do(request)
 	if err != nil {
 		return err
 	}
 	_, _ = io.Copy(io.Discard, resp.Body)
 	_ = resp.Body.Close()
-	v.sessionHeader = resp.Header.Get("X-Session")
+	c.sessionHeader = resp.Header.Get("X-Session")
 	replica := resp.Header.Get("X-Replica")
 	switch {
-	case v.replica != "" && v.replica != replica: // the new replica does not know the session
-		v.moves++
-	case v.sessionHeader == "":
+	case c.replica != "" && c.replica != replica: // the new replica does not know the session
+		c.moves++
+	case c.sessionHeader == "":
 		return fmt.Errorf("%s, and no session", resp.Status)
 	}
-	v.replica = replica
+	c.replica = replica
 	return nil
 }
 

@@ -25,12 +25,12 @@ type faultyFunction struct {
 	disconnects atomic.Int64 // connections that the edge closed during a response
 }
 
-func (m *faultyFunction) listen(t *testing.T) {
+func (f *faultyFunction) listen(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	m.url = "http://" + l.Addr().String()
+	f.url = "http://" + l.Addr().String()
 	ctx, cancel := context.WithCancel(t.Context())
 	var conns sync.WaitGroup
 	conns.Go(func() {
@@ -42,7 +42,7 @@ func (m *faultyFunction) listen(t *testing.T) {
 			conns.Go(func() {
 				defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 				defer conn.Close()
-				m.serve(conn)
+				f.serve(conn)
 			})
 		}
 	})
@@ -53,7 +53,7 @@ func (m *faultyFunction) listen(t *testing.T) {
 	})
 }
 
-func (m *faultyFunction) serve(conn net.Conn) {
+func (f *faultyFunction) serve(conn net.Conn) {
 	in := bufio.NewReader(conn)
 	for {
 		r, err := http.ReadRequest(in)
@@ -64,7 +64,7 @@ func (m *faultyFunction) serve(conn net.Conn) {
 		writeSlowly := func(text string, interval time.Duration) bool {
 			for i := range len(text) {
 				if _, err := conn.Write([]byte{text[i]}); err != nil {
-					m.disconnects.Add(1)
+					f.disconnects.Add(1)
 					return false
 				}
 				harness.Sleep(interval)
@@ -75,7 +75,7 @@ func (m *faultyFunction) serve(conn net.Conn) {
 		switch strings.TrimPrefix(r.URL.Path, "/") {
 		case "never":
 			_, _ = io.Copy(io.Discard, in) // until the edge disconnects
-			m.disconnects.Add(1)
+			f.disconnects.Add(1)
 			return
 		case "header-slowly":
 			if !writeSlowly("HTTP/1.1 200 OK\r\nX-A: "+strings.Repeat("a", 1000), 200*time.Millisecond) {
@@ -85,7 +85,7 @@ func (m *faultyFunction) serve(conn net.Conn) {
 			send("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n")
 			for {
 				if _, err := io.WriteString(conn, "5\r\nhello\r\n"); err != nil {
-					m.disconnects.Add(1)
+					f.disconnects.Add(1)
 					return
 				}
 				harness.Sleep(20 * time.Millisecond)

@@ -47,20 +47,20 @@ func newProbeFunction(t *testing.T) *probeFunction {
 // signal returns the channel for one kind of signal in one test case. The function sends "came" when a
 // request has arrived and "gone" when its caller has disconnected. The test sends "next" to let the function
 // continue.
-func (w *probeFunction) signal(kind, caseID string) chan struct{} {
-	c, _ := w.signals.LoadOrStore(kind+" "+caseID, make(chan struct{}, 1))
+func (f *probeFunction) signal(kind, caseID string) chan struct{} {
+	c, _ := f.signals.LoadOrStore(kind+" "+caseID, make(chan struct{}, 1))
 	return c.(chan struct{})
 }
 
-func (w *probeFunction) ServeHTTP(out http.ResponseWriter, r *http.Request) {
+func (f *probeFunction) ServeHTTP(out http.ResponseWriter, r *http.Request) {
 	caseID := r.URL.Query().Get("case")
-	signalGone := func() { w.signal("gone", caseID) <- struct{}{} }
+	signalGone := func() { f.signal("gone", caseID) <- struct{}{} }
 	switch r.URL.Path {
 	case "/health":
 	case "/wait": // respond only when the test signals "next"
-		w.signal("came", caseID) <- struct{}{}
+		f.signal("came", caseID) <- struct{}{}
 		select {
-		case <-w.signal("next", caseID):
+		case <-f.signal("next", caseID):
 		case <-r.Context().Done():
 			signalGone()
 		}
@@ -69,7 +69,7 @@ func (w *probeFunction) ServeHTTP(out http.ResponseWriter, r *http.Request) {
 		_, _ = io.WriteString(out, "data: first\n\n")
 		_ = http.NewResponseController(out).Flush()
 		select {
-		case <-w.signal("next", caseID):
+		case <-f.signal("next", caseID):
 			_, _ = io.WriteString(out, "data: second\n\n")
 		case <-r.Context().Done():
 			signalGone()
@@ -78,7 +78,7 @@ func (w *probeFunction) ServeHTTP(out http.ResponseWriter, r *http.Request) {
 		sum, one := sha256.New(), make([]byte, 1)
 		_, _ = io.ReadFull(r.Body, one)
 		_, _ = sum.Write(one)
-		w.signal("came", caseID) <- struct{}{}
+		f.signal("came", caseID) <- struct{}{}
 		n, err := io.Copy(sum, r.Body)
 		fmt.Fprintf(out, "%x %d %v", sum.Sum(nil), n+1, err)
 	case "/socket":

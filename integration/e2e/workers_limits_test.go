@@ -18,12 +18,12 @@ type concurrencyGauge struct {
 	current, peak int
 }
 
-func (t *concurrencyGauge) add(n int) (peak int) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.current += n
-	t.peak = max(t.peak, t.current)
-	return t.peak
+func (g *concurrencyGauge) add(n int) (peak int) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.current += n
+	g.peak = max(g.peak, g.current)
+	return g.peak
 }
 
 // testWorkerConcurrencyLimits checks that the per-worker limit counts both sync and async calls, and that the

@@ -126,15 +126,15 @@ func startAsyncLoad(c *cluster.Cluster, clients int, wait time.Duration) *asyncL
 }
 
 // call submits one call with a unique key.
-func (f *asyncLoad) call() history.Attempt {
-	a := harness.Enqueue(f.cluster, 0, "work", fmt.Sprintf("%d-0", f.next.Add(1)), "&ms=1")
-	f.Add(a)
+func (l *asyncLoad) call() history.Attempt {
+	a := harness.Enqueue(l.cluster, 0, "work", fmt.Sprintf("%d-0", l.next.Add(1)), "&ms=1")
+	l.Add(a)
 	return a
 }
 
-func (f *asyncLoad) stop() {
-	f.once.Do(func() { close(f.stopped) })
-	f.clients.Wait()
+func (l *asyncLoad) stop() {
+	l.once.Do(func() { close(l.stopped) })
+	l.clients.Wait()
 }
 
 func workFunctionYAML(rec harness.Records) string {

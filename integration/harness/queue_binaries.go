@@ -17,17 +17,17 @@ type QueueBinaries struct {
 func NewQueueBinaries(t *testing.T) QueueBinaries { return QueueBinaries{t, t.TempDir()} }
 
 // Prelude returns the shell prelude for the queue program that applies the selection.
-func (p QueueBinaries) Prelude() string {
-	return fmt.Sprintf(`[ -e '%[1]s'/"$QUEUE_NAME" ] && exec '%[1]s'/"$QUEUE_NAME" "$@"`, p.dir)
+func (b QueueBinaries) Prelude() string {
+	return fmt.Sprintf(`[ -e '%[1]s'/"$QUEUE_NAME" ] && exec '%[1]s'/"$QUEUE_NAME" "$@"`, b.dir)
 }
 
 // Use selects program for the given nodes. An empty program means the cluster's default binary.
-func (p QueueBinaries) Use(program string, nodes ...string) {
-	p.t.Helper()
+func (b QueueBinaries) Use(program string, nodes ...string) {
+	b.t.Helper()
 	for _, node := range nodes {
-		Must(p.t, os.RemoveAll(filepath.Join(p.dir, node)))
+		Must(b.t, os.RemoveAll(filepath.Join(b.dir, node)))
 		if program != "" {
-			Must(p.t, os.Symlink(program, filepath.Join(p.dir, node)))
+			Must(b.t, os.Symlink(program, filepath.Join(b.dir, node)))
 		}
 	}
 }

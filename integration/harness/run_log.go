@@ -23,19 +23,19 @@ func NewRunLog(t *testing.T) RunLog { return RunLog(filepath.Join(t.TempDir(), "
 
 // JobYAML returns a manifest section with the job "write". A run logs its first argument and exits with its
 // second argument as the exit code. more holds additional annotations.
-func (b RunLog) JobYAML(parallel int, more ...string) string {
+func (l RunLog) JobYAML(parallel int, more ...string) string {
 	return fmt.Sprintf(`jobs:
   write:
     command: [sh, -c, 'echo "+ $1" >> %s; sleep 0.05; echo "- $1" >> %[1]s; exit $2', sh]
     backoffLimit: 0
     annotations: {SlimFaas/Job: "true", SlimFaas/NumberParallelJob: "%d"%s}
-`, b, parallel, strings.Join(append([]string{""}, more...), ", "))
+`, l, parallel, strings.Join(append([]string{""}, more...), ", "))
 }
 
 // Read returns how many times each run has started, and the largest number of concurrent runs.
-func (b RunLog) Read(t *testing.T) (starts map[string]int, maxConcurrent int) {
+func (l RunLog) Read(t *testing.T) (starts map[string]int, maxConcurrent int) {
 	t.Helper()
-	text, err := os.ReadFile(string(b))
+	text, err := os.ReadFile(string(l))
 	if err != nil && !os.IsNotExist(err) {
 		t.Fatal(err)
 	}

@@ -31,23 +31,23 @@ func readFile(t *testing.T, path string) string {
 // yamlMap is a YAML mapping. Its accessors return zero values for keys that are missing or of another type.
 type yamlMap map[string]any
 
-func (o yamlMap) mapAt(path ...string) yamlMap {
+func (m yamlMap) mapAt(path ...string) yamlMap {
 	for _, name := range path {
-		inner, _ := o[name].(yamlMap)
-		o = inner
+		inner, _ := m[name].(yamlMap)
+		m = inner
 	}
-	return o
+	return m
 }
 
-func (o yamlMap) stringAt(name string) string {
-	if o[name] == nil {
+func (m yamlMap) stringAt(name string) string {
+	if m[name] == nil {
 		return ""
 	}
-	return fmt.Sprint(o[name])
+	return fmt.Sprint(m[name])
 }
 
-func (o yamlMap) listAt(name string) []any {
-	all, _ := o[name].([]any)
+func (m yamlMap) listAt(name string) []any {
+	all, _ := m[name].([]any)
 	return all
 }
 
@@ -251,13 +251,13 @@ var validationError = regexp.MustCompile(`(?m)^(?:slimfaas local: )?\S+: (\S+): 
 
 // addManifestFacts adds the keys of the local manifest. It discovers them level by level: given an unknown
 // key, `local validate` lists the keys that are valid in its place.
-func (e terminal) addManifestFacts(facts Facts) {
+func (te terminal) addManifestFacts(facts Facts) {
 	const unknownKey = "nobodys"
 	unknown := yamlMap{unknownKey: yamlMap{unknownKey: "1"}}
 	pending := map[string]yamlMap{"": {}} // keys to probe in the next round, by the path of their mapping
 	for round := 0; len(pending) > 0; round++ {
 		if round > 8 {
-			e.t.Fatal("the manifest keys nest too deeply")
+			te.t.Fatal("the manifest keys nest too deeply")
 		}
 		probe := yamlMap{}
 		for path := range pending {
@@ -275,13 +275,13 @@ func (e terminal) addManifestFacts(facts Facts) {
 		}
 		text, err := json.Marshal(probe) // JSON is YAML
 		if err != nil {
-			e.t.Fatal(err)
+			te.t.Fatal(err)
 		}
-		file := filepath.Join(e.t.TempDir(), "manifest.yaml")
+		file := filepath.Join(te.t.TempDir(), "manifest.yaml")
 		if err := os.WriteFile(file, text, 0o600); err != nil {
-			e.t.Fatal(err)
+			te.t.Fatal(err)
 		}
-		_, stderr, _ := e.run("local", nil, "validate", "-f", file)
+		_, stderr, _ := te.run("local", nil, "validate", "-f", file)
 		next := map[string]yamlMap{}
 		for _, found := range validationError.FindAllStringSubmatch(stderr, -1) {
 			path := found[1]

@@ -26,17 +26,17 @@ type terminal struct {
 }
 
 // run runs a program and returns its standard output, standard error and exit status.
-func (e terminal) run(program string, environ []string, args ...string) (out, stderrText string, status int) {
-	ctx, cancel := context.WithTimeout(e.t.Context(), time.Minute)
+func (te terminal) run(program string, environ []string, args ...string) (out, stderrText string, status int) {
+	ctx, cancel := context.WithTimeout(te.t.Context(), time.Minute)
 	defer cancel()
 	c := exec.CommandContext(ctx, filepath.Join(cluster.Bin(), program), args...)
-	c.Dir = e.home
-	c.Env = append([]string{"HOME=" + e.home, "PATH=" + os.Getenv("PATH"), "GORACE=atexit_sleep_ms=0"}, environ...)
+	c.Dir = te.home
+	c.Env = append([]string{"HOME=" + te.home, "PATH=" + os.Getenv("PATH"), "GORACE=atexit_sleep_ms=0"}, environ...)
 	var stdout, stderr bytes.Buffer
 	c.Stdout, c.Stderr = &stdout, &stderr
 	err := c.Run()
 	if failed := (*exec.ExitError)(nil); err != nil && !errors.As(err, &failed) {
-		e.t.Errorf("running %s %s: %v", program, strings.Join(args, " "), err)
+		te.t.Errorf("running %s %s: %v", program, strings.Join(args, " "), err)
 	}
 	return stdout.String(), stderr.String(), c.ProcessState.ExitCode()
 }
@@ -49,26 +49,26 @@ var programsWithHelp = []string{"edge", "queue", "scaler", "local", "slimfaas", 
 var unprobedCommands = []string{"health", "version", "config-doc", "rejoin", "help", "init", "renew", "sweep"}
 
 // addCommandFacts adds the commands and flags that the programs' --help pages list.
-func (e terminal) addCommandFacts(facts Facts) {
+func (te terminal) addCommandFacts(facts Facts) {
 	var mu sync.Mutex // guards facts
 	var wg sync.WaitGroup
-	page, _, _ := e.run("slimfaas", nil, "--help")
+	page, _, _ := te.run("slimfaas", nil, "--help")
 	sharedCommands := append(parseHelp(page, "slimfaas", nil).commands, "status") // edge has most of them but lists few
 	for _, program := range programsWithHelp {
 		var hidden []string
 		if program == "edge" {
 			hidden = sharedCommands
 		}
-		wg.Go(func() { e.addCommandTree(facts, &mu, program, hidden) })
+		wg.Go(func() { te.addCommandTree(facts, &mu, program, hidden) })
 	}
 	wg.Wait()
 }
 
 // addCommandTree adds the facts from one command's --help, and recurses into its subcommands. hidden names
 // subcommands to try although the help does not list them.
-func (e terminal) addCommandTree(facts Facts, mu *sync.Mutex, program string, hidden []string, args ...string) {
+func (te terminal) addCommandTree(facts Facts, mu *sync.Mutex, program string, hidden []string, args ...string) {
 	path := strings.Join(append([]string{program}, args...), " ")
-	text, _, status := e.run(program, nil, append(slices.Clone(args), "--help")...)
+	text, _, status := te.run(program, nil, append(slices.Clone(args), "--help")...)
 	if status != 0 || text == "" {
 		return
 	}
@@ -88,7 +88,7 @@ func (e terminal) addCommandTree(facts Facts, mu *sync.Mutex, program string, hi
 			facts.Add("command %s %s", path, verb)
 			mu.Unlock()
 		} else if verb != program && !slices.Contains(args, verb) {
-			e.addCommandTree(facts, mu, program, nil, append(slices.Clone(args), verb)...)
+			te.addCommandTree(facts, mu, program, nil, append(slices.Clone(args), verb)...)
 		}
 	}
 }
@@ -164,10 +164,10 @@ func describeFlagValue(value, description string) string {
 var settingRow = regexp.MustCompile("^\\| `(\\w+)` \\| (.*?) \\| (.*?) \\| .* \\| ?(.*?) ?\\|$")
 
 // addSettingFacts adds the settings that each program's config-doc lists, with their aliases.
-func (e terminal) addSettingFacts(facts Facts) {
+func (te terminal) addSettingFacts(facts Facts) {
 	names := map[string]string{"edge": "edge", "queue": "queue", "scaler": "scaler", "allinone": "slimfaas"}
 	for program, name := range names {
-		text, _, _ := e.run(program, nil, "config-doc")
+		text, _, _ := te.run(program, nil, "config-doc")
 		for line := range strings.Lines(text) {
 			row := settingRow.FindStringSubmatch(strings.TrimSpace(line))
 			if row == nil {
@@ -184,11 +184,11 @@ func (e terminal) addSettingFacts(facts Facts) {
 }
 
 // addDeclaredFacts adds what the programs' hidden `surface` command prints: routes, JSON fields and metrics.
-func (e terminal) addDeclaredFacts(facts Facts) {
+func (te terminal) addDeclaredFacts(facts Facts) {
 	for _, program := range []string{"edge", "queue", "scaler"} {
-		text, stderrText, status := e.run(program, nil, "surface")
+		text, stderrText, status := te.run(program, nil, "surface")
 		if status != 0 {
-			e.t.Fatalf("%s surface: %s", program, stderrText)
+			te.t.Fatalf("%s surface: %s", program, stderrText)
 		}
 		for fact := range Read(text) {
 			switch kind, rest, _ := strings.Cut(fact, " "); kind {
@@ -209,7 +209,7 @@ func (e terminal) addDeclaredFacts(facts Facts) {
 
 // addExitCodeFacts adds the exit status of sample command lines. The server that they contact always responds
 // with 503.
-func (e terminal) addExitCodeFacts(facts Facts) {
+func (te terminal) addExitCodeFacts(facts Facts) {
 	unready := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.WriteHeader(http.StatusServiceUnavailable)
 	}))
@@ -228,7 +228,7 @@ func (e terminal) addExitCodeFacts(facts Facts) {
 		"slimfaas nonsense", "slimfaas --version", "slimfaas ls", "allinone nonsense", "allinone version",
 	} {
 		args := strings.Fields(strings.ReplaceAll(line, "ADDRESS", address))
-		_, _, status := e.run(args[0], environ, args[1:]...)
+		_, _, status := te.run(args[0], environ, args[1:]...)
 		facts.Add("exit %s | %d", line, status)
 	}
 }

@@ -56,7 +56,7 @@ func scanSources(t *testing.T) sourceLiterals {
 }
 
 // scanFile collects the string literals of one Go file.
-func (w sourceLiterals) scanFile(path string, source []byte, shared bool) error {
+func (l sourceLiterals) scanFile(path string, source []byte, shared bool) error {
 	files := token.NewFileSet()
 	var s scanner.Scanner
 	s.Init(files.AddFile(path, -1, len(source)), source, nil, 0)
@@ -72,9 +72,9 @@ func (w sourceLiterals) scanFile(path string, source []byte, shared bool) error 
 		if err != nil {
 			return fmt.Errorf("%s: %w", path, err)
 		}
-		w.all[text] = true
+		l.all[text] = true
 		if shared && fieldNamePattern.MatchString(text) {
-			w.fieldNames[text] = true
+			l.fieldNames[text] = true
 		}
 	}
 	if !bytes.Contains(source, []byte("Refusal{")) {
@@ -84,12 +84,12 @@ func (w sourceLiterals) scanFile(path string, source []byte, shared bool) error 
 	if err != nil {
 		return fmt.Errorf("reading the refusals: %w", err)
 	}
-	ast.Inspect(file, w.visitRefusal)
+	ast.Inspect(file, l.visitRefusal)
 	return nil
 }
 
 // visitRefusal is an ast.Inspect visitor that records the problem type of each Refusal literal.
-func (w sourceLiterals) visitRefusal(n ast.Node) bool {
+func (l sourceLiterals) visitRefusal(n ast.Node) bool {
 	literal, ok := n.(*ast.CompositeLit)
 	if !ok {
 		return true
@@ -104,7 +104,7 @@ func (w sourceLiterals) visitRefusal(n ast.Node) bool {
 	for _, elt := range literal.Elts {
 		if pair, ok := elt.(*ast.KeyValueExpr); ok && fmt.Sprint(pair.Key) == "Type" {
 			if text, ok := stringLiteral(pair.Value); ok {
-				w.refusalTypes[text] = true
+				l.refusalTypes[text] = true
 			}
 		}
 	}
@@ -132,8 +132,8 @@ var (
 const removedAnnotation = "SlimFaas/ExcludeDeploymentsFromVisibilityPrivate"
 
 // addFacts adds the headers, problem types and annotations among the literals, and the function defaults.
-func (w sourceLiterals) addFacts(facts Facts) {
-	for text := range w.all {
+func (l sourceLiterals) addFacts(facts Facts) {
+	for text := range l.all {
 		switch {
 		case headerPattern.MatchString(text):
 			facts.Add("header %s", strings.ToLower(text))
@@ -148,7 +148,7 @@ func (w sourceLiterals) addFacts(facts Facts) {
 			}
 		}
 	}
-	for text := range w.refusalTypes {
+	for text := range l.refusalTypes {
 		facts.Add("problem urn:slimfaas:%s", text)
 	}
 	for fact := range functionDefaults() {
@@ -156,7 +156,7 @@ func (w sourceLiterals) addFacts(facts Facts) {
 	}
 	for key := range facts {
 		if name, ok := strings.CutPrefix(key, "annotation "); ok && strings.HasSuffix(name, " | JSON") {
-			w.addAnnotationFields(facts, strings.TrimSuffix(name, " | JSON"), "", func(inner string) string { return inner })
+			l.addAnnotationFields(facts, strings.TrimSuffix(name, " | JSON"), "", func(inner string) string { return inner })
 		}
 	}
 }
@@ -232,9 +232,9 @@ func unknownFields(annotation, text, key string) map[string]bool {
 
 // addAnnotationFields adds the fields of the object at path in a JSON annotation. It tries every candidate
 // name and keeps those that the parser knows. wrap embeds the object's JSON in a complete annotation value.
-func (w sourceLiterals) addAnnotationFields(facts Facts, annotation, path string, wrap func(string) string) {
+func (l sourceLiterals) addAnnotationFields(facts Facts, annotation, path string, wrap func(string) string) {
 	const batchSize = 25 // at most 32 warnings are given
-	for batch := range slices.Chunk(slices.Sorted(maps.Keys(w.fieldNames)), batchSize) {
+	for batch := range slices.Chunk(slices.Sorted(maps.Keys(l.fieldNames)), batchSize) {
 		object := map[string]any{}
 		for _, name := range batch {
 			object[name] = nil
@@ -246,7 +246,7 @@ func (w sourceLiterals) addAnnotationFields(facts Facts, annotation, path string
 		unknown := unknownFields(annotation, wrap(string(text)), annotation+path)
 		for _, name := range batch {
 			if !unknown[name] {
-				w.addAnnotationField(facts, annotation, path+"."+name, func(inner string) string {
+				l.addAnnotationField(facts, annotation, path+"."+name, func(inner string) string {
 					return wrap(`{"` + name + `":` + inner + `}`)
 				})
 			}
@@ -255,19 +255,19 @@ func (w sourceLiterals) addAnnotationFields(facts Facts, annotation, path string
 }
 
 // addAnnotationField adds the field at path, and its nested fields if it is an object or an array of objects.
-func (w sourceLiterals) addAnnotationField(facts Facts, annotation, path string, wrap func(string) string) {
+func (l sourceLiterals) addAnnotationField(facts Facts, annotation, path string, wrap func(string) string) {
 	if strings.Count(path, ".") > 8 {
 		panic(path + " has no end")
 	}
 	const probe = `{"nobodys":0}`
 	if unknownFields(annotation, wrap(probe), annotation+path)["nobodys"] {
 		facts.Add("annotation %s %s | object", annotation, path[1:])
-		w.addAnnotationFields(facts, annotation, path, wrap)
+		l.addAnnotationFields(facts, annotation, path, wrap)
 		return
 	}
 	if unknownFields(annotation, wrap("["+probe+"]"), annotation+path+"[0]")["nobodys"] {
 		facts.Add("annotation %s %s | array of objects", annotation, path[1:])
-		w.addAnnotationFields(facts, annotation, path+"[0]", func(inner string) string { return wrap("[" + inner + "]") })
+		l.addAnnotationFields(facts, annotation, path+"[0]", func(inner string) string { return wrap("[" + inner + "]") })
 		return
 	}
 	addAnnotationType(facts, annotation+" "+strings.ReplaceAll(path[1:], "[0]", "[]"),

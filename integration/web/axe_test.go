@@ -62,29 +62,29 @@ func loadAxeScript(t testing.TB) string {
 
 // checkAccessibility runs axe-core, if installed, on the current view in light and dark mode at desktop and
 // phone widths.
-func (p tab) checkAccessibility(view string) {
-	p.t.Helper()
-	script := loadAxeScript(p.t)
+func (ta tab) checkAccessibility(view string) {
+	ta.t.Helper()
+	script := loadAxeScript(ta.t)
 	if script == "" {
 		return
 	}
-	if p.condition("typeof axe === 'object'")() != nil {
-		p.waitFor("axe-core is loaded", script+"\n;typeof axe === 'object'")
+	if ta.condition("typeof axe === 'object'")() != nil {
+		ta.waitFor("axe-core is loaded", script+"\n;typeof axe === 'object'")
 	}
 	for _, scheme := range []string{"light", "dark"} {
 		for _, width := range []int64{1280, 390} {
-			p.emulateDisplay(width, 800, 1, scheme)
-			found, err := evaluate[[]axeViolation](p,
+			ta.emulateDisplay(width, 800, 1, scheme)
+			found, err := evaluate[[]axeViolation](ta,
 				"axe.run(document, {resultTypes: ['violations']}).then((r) => r.violations)")
 			if err != nil {
-				p.t.Fatalf("%s: axe-core: %v", view, err)
+				ta.t.Fatalf("%s: axe-core: %v", view, err)
 			}
 			for _, f := range found {
 				var where []string
 				for _, n := range f.Nodes {
 					where = append(where, n.Html+"\n    "+strings.ReplaceAll(n.FailureSummary, "\n", "\n    "))
 				}
-				p.t.Errorf("%s, %s, %d px: %s (%s)\n  %s",
+				ta.t.Errorf("%s, %s, %d px: %s (%s)\n  %s",
 					view, scheme, width, f.Help, f.Id, strings.Join(where[:min(3, len(where))], "\n  "))
 			}
 		}

@@ -142,19 +142,19 @@ func (b browser) openDashboard(address string) tab {
 }
 
 // runActions runs steps in order. what describes them in a failure message.
-func (p tab) runActions(what string, steps ...chromedp.Action[chromedp.Void]) {
-	p.t.Helper()
-	ctx, cancel := context.WithTimeout(p.ctx, waitTimeout)
+func (ta tab) runActions(what string, steps ...chromedp.Action[chromedp.Void]) {
+	ta.t.Helper()
+	ctx, cancel := context.WithTimeout(ta.ctx, waitTimeout)
 	defer cancel()
 	if err := chromedp.Do(ctx, steps...); err != nil {
-		p.t.Fatalf("%s: %v\n%s", what, err, p.visibleText())
+		ta.t.Fatalf("%s: %v\n%s", what, err, ta.visibleText())
 	}
 }
 
 // pressKeys presses keys in order. As with a real keyboard, no text is typed if the page handles the key
 // itself, whereas chromedp.KeyEvent would type it anyway.
-func (p tab) pressKeys(keys string) {
-	p.t.Helper()
+func (ta tab) pressKeys(keys string) {
+	ta.t.Helper()
 	for _, key := range keys {
 		events := kb.Encode(key)
 		down, up := events[0], events[len(events)-1]
@@ -162,33 +162,33 @@ func (p tab) pressKeys(keys string) {
 			down.Text, down.UnmodifiedText = events[1].Text, events[1].UnmodifiedText
 		}
 		for _, event := range []*input.DispatchKeyEventParams{down, up} {
-			if _, err := chromedp.Call(p.ctx, input.DispatchKeyEvent, *event); err != nil {
-				p.t.Fatalf("pressing %q: %v", key, err)
+			if _, err := chromedp.Call(ta.ctx, input.DispatchKeyEvent, *event); err != nil {
+				ta.t.Fatalf("pressing %q: %v", key, err)
 			}
 		}
 	}
 }
 
 // focusElement waits for an element that matches selector and focuses it.
-func (p tab) focusElement(selector string) {
-	p.t.Helper()
-	p.waitFor(selector+" has the focus",
+func (ta tab) focusElement(selector string) {
+	ta.t.Helper()
+	ta.waitFor(selector+" has the focus",
 		"((e) => (e?.focus(), e === document.activeElement))(document.querySelector("+jsString(selector)+"))")
 }
 
 // waitFor evaluates a JavaScript expression until it is true. Tests also use it to act on the page, through
 // expressions with side effects.
-func (p tab) waitFor(what, expression string) {
-	p.t.Helper()
-	if err := cluster.Poll(p.ctx, waitTimeout, p.condition(expression)); err != nil {
-		p.t.Fatalf("%s: %v\n%s", what, err, p.visibleText())
+func (ta tab) waitFor(what, expression string) {
+	ta.t.Helper()
+	if err := cluster.Poll(ta.ctx, waitTimeout, ta.condition(expression)); err != nil {
+		ta.t.Fatalf("%s: %v\n%s", what, err, ta.visibleText())
 	}
 }
 
 // condition returns a check that fails unless the JavaScript expression is true.
-func (p tab) condition(expression string) func() error {
+func (ta tab) condition(expression string) func() error {
 	return func() error {
-		holds, err := evaluate[bool](p, expression)
+		holds, err := evaluate[bool](ta, expression)
 		if err == nil && !holds {
 			err = errors.New("not true: " + expression)
 		}
@@ -197,8 +197,8 @@ func (p tab) condition(expression string) func() error {
 }
 
 // visibleText returns the page's URL and text for failure messages.
-func (p tab) visibleText() string {
-	text, err := evaluate[string](p, "location.href + ' says:\\n' + document.body?.innerText")
+func (ta tab) visibleText() string {
+	text, err := evaluate[string](ta, "location.href + ' says:\\n' + document.body?.innerText")
 	if err != nil {
 		return fmt.Sprintf("cannot read the page: %v", err)
 	}
@@ -206,14 +206,14 @@ func (p tab) visibleText() string {
 }
 
 // emulateDisplay sets the viewport and the color scheme, "light" or "dark".
-func (p tab) emulateDisplay(width, height int64, scale float64, scheme string) {
-	p.t.Helper()
-	p.runActions("sizing the window", chromedp.EmulateViewport(width, height, chromedp.EmulateScale(scale)))
-	_, err := chromedp.Call(p.ctx, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{
+func (ta tab) emulateDisplay(width, height int64, scale float64, scheme string) {
+	ta.t.Helper()
+	ta.runActions("sizing the window", chromedp.EmulateViewport(width, height, chromedp.EmulateScale(scale)))
+	_, err := chromedp.Call(ta.ctx, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{
 		Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: scheme}},
 	})
 	if err != nil {
-		p.t.Fatalf("choosing %s: %v", scheme, err)
+		ta.t.Fatalf("choosing %s: %v", scheme, err)
 	}
 }
 

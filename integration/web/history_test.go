@@ -134,10 +134,10 @@ func sumColumnsByKeyboard(p tab, plot string) (sum int) {
 }
 
 // moveMouse moves the pointer to a position in the window.
-func (p tab) moveMouse(x, y float64) {
-	p.t.Helper()
+func (ta tab) moveMouse(x, y float64) {
+	ta.t.Helper()
 	move := input.DispatchMouseEventParams{Type: "mouseMoved", X: x, Y: y}
-	if _, err := chromedp.Call(p.ctx, input.DispatchMouseEvent, move); err != nil {
-		p.t.Fatal(err)
+	if _, err := chromedp.Call(ta.ctx, input.DispatchMouseEvent, move); err != nil {
+		ta.t.Fatal(err)
 	}
 }

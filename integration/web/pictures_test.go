@@ -191,15 +191,15 @@ type screenRecording struct {
 }
 
 // recordUntil captures frames until expression is true, and then for the duration after.
-func (f *screenRecording) recordUntil(what, expression string, after time.Duration) {
-	f.p.t.Helper()
+func (r *screenRecording) recordUntil(what, expression string, after time.Duration) {
+	r.p.t.Helper()
 	var seen time.Time
 	for began := time.Now(); seen.IsZero() || time.Since(seen) < after; {
 		if time.Since(began) > 2*waitTimeout {
-			f.p.t.Fatalf("%s: not yet\n%s", what, f.p.visibleText())
+			r.p.t.Fatalf("%s: not yet\n%s", what, r.p.visibleText())
 		}
-		f.frames, f.times = append(f.frames, decodePNG(f.p.t, takeScreenshot(f.p, ""))), append(f.times, time.Now())
-		if seen.IsZero() && f.p.condition(expression)() == nil {
+		r.frames, r.times = append(r.frames, decodePNG(r.p.t, takeScreenshot(r.p, ""))), append(r.times, time.Now())
+		if seen.IsZero() && r.p.condition(expression)() == nil {
 			seen = time.Now()
 		}
 		pause(150 * time.Millisecond)
@@ -208,14 +208,14 @@ func (f *screenRecording) recordUntil(what, expression string, after time.Durati
 
 // encodeGIF writes the recording as a GIF. Each frame holds only the changed region, and an unchanged frame
 // extends the previous one.
-func (f *screenRecording) encodeGIF(w *bytes.Buffer) error {
-	palette := commonColors(f.frames...)
+func (r *screenRecording) encodeGIF(w *bytes.Buffer) error {
+	palette := commonColors(r.frames...)
 	var out gif.GIF
 	var last *image.Paletted
-	for i, frame := range f.frames {
+	for i, frame := range r.frames {
 		delay := 200 // for the last frame, in 10 ms units
-		if i+1 < len(f.frames) {
-			delay = int(min(time.Second, f.times[i+1].Sub(f.times[i])) / (10 * time.Millisecond))
+		if i+1 < len(r.frames) {
+			delay = int(min(time.Second, r.times[i+1].Sub(r.times[i])) / (10 * time.Millisecond))
 		}
 		now := toPaletted(frame, palette)
 		changed := now.Bounds()

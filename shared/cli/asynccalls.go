@@ -36,17 +36,17 @@ type asyncCall struct {
 	LastStatus *int    `json:"LastStatus"`
 }
 
-func (s *asyncCall) tableRow() []string {
+func (c *asyncCall) tableRow() []string {
 	problem := ""
-	if s.LastStatus != nil {
-		problem = strconv.Itoa(*s.LastStatus)
+	if c.LastStatus != nil {
+		problem = strconv.Itoa(*c.LastStatus)
 	}
-	if s.LastError != nil {
-		problem = *s.LastError
+	if c.LastError != nil {
+		problem = *c.LastError
 	}
 	return []string{
-		s.ID, s.Function, s.State, fmt.Sprintf("%d of %d", s.Tries, s.MaxTries), relativeTime(s.EnqueuedAt),
-		relativeTime(cmp.Or(s.FinishedAt, s.NextTryAt)), problem,
+		c.ID, c.Function, c.State, fmt.Sprintf("%d of %d", c.Tries, c.MaxTries), relativeTime(c.EnqueuedAt),
+		relativeTime(cmp.Or(c.FinishedAt, c.NextTryAt)), problem,
 	}
 }
 
@@ -96,12 +96,12 @@ func limitFlag(c *cobra.Command) *int {
 	return c.Flags().Int("limit", 100, "the most calls to list, up to 1000")
 }
 
-func (a commandSet) callsCommand() *cobra.Command {
+func (cs commandSet) callsCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "calls [FUNCTION | ID]", Short: "List async calls that have not ended, or follow one", GroupID: groupStored,
 		Example: "  slimfaas calls fibonacci1 --state waiting\n  slimfaas calls 0193e0a8-… --wait\n" +
 			"  slimfaas calls fibonacci1 --cancel",
-		Args: ArgsBetween(0, 1, ""), ValidArgsFunction: a.completeFunctionNames,
+		Args: ArgsBetween(0, 1, ""), ValidArgsFunction: cs.completeFunctionNames,
 	}
 	state := c.Flags().String("state", "",
 		"only those that are queued, running or waiting (for their time, or another try)")
@@ -117,7 +117,7 @@ func (a commandSet) callsCommand() *cobra.Command {
 		case *cancel && len(args) == 0:
 			return program.Misusef("--cancel needs the name of a function, or the id of a call")
 		}
-		return a.withEdge(c, func(ctx context.Context, e *Edge) error {
+		return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
 			if isID {
 				return e.showOrCancelCall(ctx, c, args[0], *wait, *cancel, *asJSON)
 			}

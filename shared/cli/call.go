@@ -75,13 +75,13 @@ func pathArg(args []string) string {
 	return "/" + strings.TrimPrefix(args[1], "/")
 }
 
-func (a commandSet) callCommand() *cobra.Command {
+func (cs commandSet) callCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "call FUNCTION [PATH]", Short: "Call a function, and print its answer", GroupID: groupFunctions,
 		Example: "  slimfaas call fibonacci1 /hello/world\n  slimfaas call fibonacci1 /fibonacci -d '{\"input\":10}' -H " +
 			"'Content-Type: application/json'\n" +
 			"  slimfaas call fibonacci1 /slow --async      # prints an id for `slimfaas calls ID`",
-		Args: ArgsBetween(1, 2, missingFunctionMessage), ValidArgsFunction: a.completeFunctionNames,
+		Args: ArgsBetween(1, 2, missingFunctionMessage), ValidArgsFunction: cs.completeFunctionNames,
 	}
 	options := addRequestFlags(c)
 	includeHeader := c.Flags().BoolP("include", "i", false, "print the status and the headers, too")
@@ -95,7 +95,7 @@ func (a commandSet) callCommand() *cobra.Command {
 		if *async {
 			routePrefix = "/async-function/"
 		}
-		return a.withEdge(c, func(ctx context.Context, e *Edge) error {
+		return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
 			resp, err := e.send(ctx, method, routePrefix+url.PathEscape(args[0])+pathArg(args), header, body)
 			if err != nil {
 				return err
@@ -143,7 +143,7 @@ func edgeError(resp *http.Response) error {
 	return nil
 }
 
-func (a commandSet) publishCommand() *cobra.Command {
+func (cs commandSet) publishCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "publish EVENT [PATH]", Short: "Send an event to its subscribers, and list who got it", GroupID: groupFunctions,
 		Example:           "  slimfaas publish fibo-public /events -d '{\"a\":1}'",
@@ -161,7 +161,7 @@ func (a commandSet) publishCommand() *cobra.Command {
 			method = http.MethodPost
 		}
 		header.Set("Prefer", "return=representation")
-		return a.withEdge(c, func(ctx context.Context, e *Edge) error {
+		return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
 			resp, err := e.send(ctx, method, "/publish-event/"+url.PathEscape(args[0])+pathArg(args), header, body)
 			if err != nil {
 				return err

@@ -57,8 +57,8 @@ type displayError struct {
 	error
 }
 
-func (t displayError) Error() string { return t.text }
-func (t displayError) Unwrap() error { return t.error }
+func (e displayError) Error() string { return e.text }
+func (e displayError) Unwrap() error { return e.error }
 
 // IDs of the command groups in the help output.
 const (

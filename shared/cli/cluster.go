@@ -11,14 +11,14 @@ import (
 	"github.com/spf13/cobra"
 )
 
-func (a commandSet) clusterCommand() *cobra.Command {
+func (cs commandSet) clusterCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "cluster", Short: "Show which programs of SlimFaas there are, and who leads", GroupID: groupSystem,
 		Args: ArgsBetween(0, 0, ""),
 	}
 	asJSON := JSONFlag(c)
 	c.RunE = func(c *cobra.Command, _ []string) error {
-		return a.withEdge(c, func(ctx context.Context, e *Edge) error {
+		return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
 			var resp json.RawMessage
 			err := e.DoJSON(ctx, http.MethodGet, "/cluster", nil, &resp)
 			switch {

@@ -28,31 +28,31 @@ type dataScope struct {
 }
 
 // path returns the path of an id, or of the table if id is empty.
-func (p *dataScope) path(id string, query url.Values) string {
+func (s *dataScope) path(id string, query url.Values) string {
 	path := "/data/sets"
 	switch {
-	case p.file:
+	case s.file:
 		path = "/data/files"
-	case p.hashset:
+	case s.hashset:
 		path = "/data/hashsets"
 	}
 	if id != "" {
 		path += "/" + id
 	}
-	if p.namespace != "" {
-		query.Set("namespace", p.namespace)
+	if s.namespace != "" {
+		query.Set("namespace", s.namespace)
 	}
 	return strings.TrimSuffix(path+"?"+query.Encode(), "?")
 }
 
-func (a commandSet) dataCommand() *cobra.Command {
+func (cs commandSet) dataCommand() *cobra.Command {
 	c := Group(&cobra.Command{
 		Use: "data", Short: "List, read, write and delete values and files", GroupID: groupStored,
 		Example: "  slimfaas data put session-1 '{\"step\":2}' --ttl 10m\n  slimfaas data get session-1\n" +
 			"  slimfaas data put report @report.pdf --file\n  slimfaas data ls --file",
 	})
 	for _, newCommand := range []func(*dataScope) *cobra.Command{
-		a.listDataCommand, a.getDataCommand, a.putDataCommand, a.removeDataCommand,
+		cs.listDataCommand, cs.getDataCommand, cs.putDataCommand, cs.removeDataCommand,
 	} {
 		scope := &dataScope{}
 		sub := newCommand(scope)
@@ -75,14 +75,14 @@ func dataIDArgs(minArgs, maxArgs int, tooFewMessage string) cobra.PositionalArgs
 	})
 }
 
-func (a commandSet) listDataCommand(scope *dataScope) *cobra.Command {
+func (cs commandSet) listDataCommand(scope *dataScope) *cobra.Command {
 	c := &cobra.Command{Use: "ls [PREFIX]", Short: "List ids, and when they end", Args: ArgsBetween(0, 1, "")}
 	limit := c.Flags().Int("limit", 100, "the most ids to list, up to 10000")
 	after := c.Flags().String("after", "", "only ids that sort behind this one")
 	asJSON := JSONFlag(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		query := url.Values{"limit": {strconv.Itoa(*limit)}, "after": {*after}, "prefix": args}
-		return a.withEdge(c, func(ctx context.Context, e *Edge) error {
+		return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
 			var all []data.Listed
 			if err := e.DoJSON(ctx, http.MethodGet, scope.path("", query), nil, &all); err != nil {
 				return err
@@ -118,12 +118,12 @@ func printIDs(c *cobra.Command, all []data.Listed, limit int) error {
 	return nil
 }
 
-func (a commandSet) getDataCommand(scope *dataScope) *cobra.Command {
+func (cs commandSet) getDataCommand(scope *dataScope) *cobra.Command {
 	return &cobra.Command{
 		Use: "get ID", Short: "Print a value or a file, byte for byte",
 		Args: dataIDArgs(1, 1, "name an id; `slimfaas data ls` lists them"),
 		RunE: func(c *cobra.Command, args []string) error {
-			return a.withEdge(c, func(ctx context.Context, e *Edge) error {
+			return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
 				err := e.transfer(ctx, http.MethodGet, scope.path(args[0], url.Values{}), nil, nil, c.OutOrStdout())
 				if isNotFound(err) && !scope.file {
 					return fmt.Errorf("%w; for a file, add --file", err)
@@ -134,7 +134,7 @@ func (a commandSet) getDataCommand(scope *dataScope) *cobra.Command {
 	}
 }
 
-func (a commandSet) putDataCommand(scope *dataScope) *cobra.Command {
+func (cs commandSet) putDataCommand(scope *dataScope) *cobra.Command {
 	c := &cobra.Command{
 		Use: "put ID TEXT|@FILE|@-", Short: "Store a text, the content of a file, or the standard input",
 		Args: dataIDArgs(2, 2, "name an id, and a text or @FILE"),
@@ -159,7 +159,7 @@ func (a commandSet) putDataCommand(scope *dataScope) *cobra.Command {
 		if name != "" {
 			header.Set("Content-Disposition", mime.FormatMediaType("attachment", map[string]string{"filename": name}))
 		}
-		return a.withEdge(c, func(ctx context.Context, e *Edge) error {
+		return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
 			return e.transfer(ctx, http.MethodPost, scope.path("", query), header, body, io.Discard)
 		})
 	}
@@ -186,11 +186,11 @@ func openDataSource(c *cobra.Command, arg string) (body io.ReadCloser, name stri
 	return file, filepath.Base(path), nil
 }
 
-func (a commandSet) removeDataCommand(scope *dataScope) *cobra.Command {
+func (cs commandSet) removeDataCommand(scope *dataScope) *cobra.Command {
 	return &cobra.Command{
 		Use: "rm ID", Short: "Delete a value or a file", Args: dataIDArgs(1, 1, "name an id; `slimfaas data ls` lists them"),
 		RunE: func(c *cobra.Command, args []string) error {
-			return a.withEdge(c, func(ctx context.Context, e *Edge) error {
+			return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
 				return e.DoJSON(ctx, http.MethodDelete, scope.path(args[0], url.Values{}), nil, nil)
 			})
 		},

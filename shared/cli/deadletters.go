@@ -15,24 +15,24 @@ import (
 	"github.com/slimfaas/slimfaas/shared/program"
 )
 
-func (a commandSet) deadLettersCommand() *cobra.Command {
+func (cs commandSet) deadLettersCommand() *cobra.Command {
 	c := Group(&cobra.Command{
 		Use: "dead-letters", Short: "Async calls that failed for good: list them, send them again, forget them",
 		GroupID: groupStored,
 	})
-	c.AddCommand(a.listDeadLettersCommand(), a.redriveCommand(), a.purgeCommand())
+	c.AddCommand(cs.listDeadLettersCommand(), cs.redriveCommand(), cs.purgeCommand())
 	return c
 }
 
-func (a commandSet) listDeadLettersCommand() *cobra.Command {
+func (cs commandSet) listDeadLettersCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "list [FUNCTION]", Short: "List the dead letters of one function, or of all", Args: ArgsBetween(0, 1, ""),
-		ValidArgsFunction: a.completeFunctionNames,
+		ValidArgsFunction: cs.completeFunctionNames,
 	}
 	limit := limitFlag(c)
 	asJSON := JSONFlag(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
-		return a.withEdge(c, func(ctx context.Context, e *Edge) error {
+		return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
 			all, err := e.listDeadLetters(ctx, args, *limit)
 			if err != nil {
 				return err
@@ -84,26 +84,26 @@ func (e *Edge) listDeadLetters(ctx context.Context, names []string, limit int) (
 
 func deadLettersPath(function string) string { return "/dead-letters/" + url.PathEscape(function) }
 
-func (a commandSet) redriveCommand() *cobra.Command {
+func (cs commandSet) redriveCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "redrive FUNCTION [ID]", Short: "Send dead letters again: one, or all of a function",
-		ValidArgsFunction: a.completeFunctionNames,
+		ValidArgsFunction: cs.completeFunctionNames,
 		Args: ArgsBetween(1, 2,
 			"name the function whose dead letters to send again; `slimfaas dead-letters list` shows them"),
 	}
 	asJSON := JSONFlag(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
-		return a.changeDeadLetters(c, args, *asJSON, http.MethodPost, "/redrive", func(out io.Writer, n int) {
+		return cs.changeDeadLetters(c, args, *asJSON, http.MethodPost, "/redrive", func(out io.Writer, n int) {
 			fmt.Fprintf(out, "%s of %s will be delivered again\n", pluralize(n, "dead letter"), args[0])
 		})
 	}
 	return c
 }
 
-func (a commandSet) purgeCommand() *cobra.Command {
+func (cs commandSet) purgeCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "purge FUNCTION (ID | --all)", Short: "Forget dead letters, with their requests",
-		ValidArgsFunction: a.completeFunctionNames,
+		ValidArgsFunction: cs.completeFunctionNames,
 		Args:              ArgsBetween(1, 2, "name the function whose dead letters to forget, and an id or --all"),
 	}
 	all := c.Flags().Bool("all", false, "forget all of the function")
@@ -112,7 +112,7 @@ func (a commandSet) purgeCommand() *cobra.Command {
 		if *all == (len(args) == 2) {
 			return program.Misusef("write either the id of one dead letter or --all")
 		}
-		return a.changeDeadLetters(c, args, *asJSON, http.MethodDelete, "", func(out io.Writer, n int) {
+		return cs.changeDeadLetters(c, args, *asJSON, http.MethodDelete, "", func(out io.Writer, n int) {
 			fmt.Fprintf(out, "%s of %s forgotten\n", pluralize(n, "dead letter"), args[0])
 		})
 	}
@@ -121,7 +121,7 @@ func (a commandSet) purgeCommand() *cobra.Command {
 
 // changeDeadLetters redrives or purges the dead letters of the function args[0], or only the one with the ID
 // args[1]. It passes the number of affected calls to printResult.
-func (a commandSet) changeDeadLetters(
+func (cs commandSet) changeDeadLetters(
 	c *cobra.Command, args []string, asJSON bool, method, path string, printResult func(out io.Writer, n int),
 ) error {
 	path = deadLettersPath(args[0]) + path
@@ -131,7 +131,7 @@ func (a commandSet) changeDeadLetters(
 		}
 		path += "?id=" + args[1]
 	}
-	return a.withEdge(c, func(ctx context.Context, e *Edge) error {
+	return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
 		ctx, cancel := context.WithTimeout(ctx, maxLongPoll+requestTimeout)
 		defer cancel()
 		var done struct {

@@ -77,16 +77,16 @@ type explanation struct {
 	Warnings []string `json:"Warnings"`
 }
 
-func (a commandSet) explainCommand() *cobra.Command {
+func (cs commandSet) explainCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "explain FUNCTION", Short: "Say why a function sleeps or is awake, and what is wrong with it",
 		GroupID: groupFunctions,
 		Example: "  slimfaas explain fibonacci1\n  slimfaas explain job/greet               # why the runs of a job wait",
-		Args:    ArgsBetween(1, 1, missingFunctionMessage), ValidArgsFunction: a.completeFunctionNames,
+		Args:    ArgsBetween(1, 1, missingFunctionMessage), ValidArgsFunction: cs.completeFunctionNames,
 	}
 	asJSON := JSONFlag(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
-		return a.withEdge(c, func(ctx context.Context, e *Edge) error {
+		return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
 			var resp json.RawMessage
 			job, isJob := strings.CutPrefix(args[0], "job/")
 			path := "/explain/" + url.PathEscape(args[0])

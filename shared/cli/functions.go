@@ -21,8 +21,8 @@ import (
 type commandSet struct{ connect Connect }
 
 // withEdge connects to the edge, calls do, and closes the connection.
-func (a commandSet) withEdge(c *cobra.Command, do func(context.Context, *Edge) error) error {
-	edge, err := a.connect(c.Context())
+func (cs commandSet) withEdge(c *cobra.Command, do func(context.Context, *Edge) error) error {
+	edge, err := cs.connect(c.Context())
 	if err != nil {
 		return err
 	}
@@ -79,11 +79,11 @@ func (e *Edge) operatorOnlyError() error {
 }
 
 // completeFunctionNames provides shell completion for a function name.
-func (a commandSet) completeFunctionNames(
+func (cs commandSet) completeFunctionNames(
 	c *cobra.Command, args []string, _ string,
 ) (names []string, _ cobra.ShellCompDirective) {
 	if len(args) == 0 {
-		_ = a.withEdge(c, func(ctx context.Context, e *Edge) error { // completion ignores errors
+		_ = cs.withEdge(c, func(ctx context.Context, e *Edge) error { // completion ignores errors
 			all, err := e.Functions(ctx)
 			for _, f := range all {
 				names = append(names, f.Name)
@@ -94,7 +94,7 @@ func (a commandSet) completeFunctionNames(
 	return names, cobra.ShellCompDirectiveNoFileComp
 }
 
-func (a commandSet) listCommand() *cobra.Command {
+func (cs commandSet) listCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "ls", Short: "List the functions: which are awake, why, and what is wrong", GroupID: groupFunctions,
 		Aliases: []string{"list", "status", "ps"}, Args: ArgsBetween(0, 0, ""),
@@ -102,7 +102,7 @@ func (a commandSet) listCommand() *cobra.Command {
 	asJSON := JSONFlag(c)
 	watch := c.Flags().BoolP("watch", "w", false, "list them again when something changes, until Ctrl-C")
 	c.RunE = func(c *cobra.Command, _ []string) error {
-		return a.withEdge(c, func(ctx context.Context, e *Edge) error {
+		return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
 			if *watch {
 				return e.watchFunctions(ctx, c.OutOrStdout(), *asJSON)
 			}
@@ -183,10 +183,10 @@ func (e *Edge) watchFunctions(ctx context.Context, out io.Writer, asJSON bool) e
 	}
 }
 
-func (a commandSet) wakeCommand() *cobra.Command {
+func (cs commandSet) wakeCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "wake FUNCTION", Short: "Wake a function that sleeps", GroupID: groupFunctions,
-		Example: "  slimfaas wake fibonacci1 --wait 30s", ValidArgsFunction: a.completeFunctionNames,
+		Example: "  slimfaas wake fibonacci1 --wait 30s", ValidArgsFunction: cs.completeFunctionNames,
 		Args: ArgsBetween(1, 1, missingFunctionMessage),
 	}
 	wait := c.Flags().Duration("wait", 0, "wait until it is ready, for at most 1m")
@@ -194,7 +194,7 @@ func (a commandSet) wakeCommand() *cobra.Command {
 		if *wait < 0 || *wait > maxLongPoll {
 			return program.Misusef("--wait is at most %s", formatDuration(maxLongPoll))
 		}
-		return a.withEdge(c, func(ctx context.Context, e *Edge) error {
+		return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
 			path := "/wake-function/" + url.PathEscape(args[0])
 			message := withProgramName(c.Root(), " wakes; `slimfaas ls` shows when it is ready")
 			if *wait > 0 {
@@ -215,10 +215,10 @@ func (a commandSet) wakeCommand() *cobra.Command {
 	return c
 }
 
-func (a commandSet) scaleCommand() *cobra.Command {
+func (cs commandSet) scaleCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "scale FUNCTION REPLICAS", Short: "Give a function a number of replicas for a while", GroupID: groupFunctions,
-		Example: "  slimfaas scale fibonacci1 3 --for 10m", ValidArgsFunction: a.completeFunctionNames,
+		Example: "  slimfaas scale fibonacci1 3 --for 10m", ValidArgsFunction: cs.completeFunctionNames,
 		Args: ArgsBetween(2, 2, "name a function and a number of replicas, as in `slimfaas scale fibonacci1 3`"),
 	}
 	duration := c.Flags().Duration("for", time.Minute, "how long; then SlimFaas decides again")
@@ -231,7 +231,7 @@ func (a commandSet) scaleCommand() *cobra.Command {
 		if *duration < time.Second {
 			return program.Misusef("--for %s is less than a second", *duration)
 		}
-		return a.withEdge(c, func(ctx context.Context, e *Edge) error {
+		return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
 			var resp json.RawMessage
 			body := map[string]any{"Replicas": replicas, "ForSeconds": int64(*duration / time.Second)}
 			err := e.DoJSON(ctx, http.MethodPut, "/scale/"+url.PathEscape(args[0]), body, &resp)

@@ -27,12 +27,12 @@ type jobRun struct {
 	Output   string `json:"Output"`
 }
 
-func (a commandSet) runCommand() *cobra.Command {
+func (cs commandSet) runCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "run JOB [ARGUMENT]...", Short: "Run a job, with arguments", GroupID: groupStored,
 		Example: "  slimfaas run greet world --logs\n  slimfaas run greet -- --loud world      # what begins with a dash " +
 			"stands behind --",
-		Args: ArgsBetween(1, 1<<20, "name a job; `slimfaas jobs` lists them"), ValidArgsFunction: a.completeJobNames,
+		Args: ArgsBetween(1, 1<<20, "name a job; `slimfaas jobs` lists them"), ValidArgsFunction: cs.completeJobNames,
 	}
 	wait := c.Flags().Bool("wait", false,
 		"wait for the end, and print what the job printed; a failed run ends with status 1")
@@ -56,7 +56,7 @@ func (a commandSet) runCommand() *cobra.Command {
 			}
 			body.Environments = append(body.Environments, variable{name, value})
 		}
-		return a.withEdge(c, func(ctx context.Context, e *Edge) error {
+		return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
 			var resp json.RawMessage
 			var accepted jobRun
 			path := "/job/" + url.PathEscape(args[0])
@@ -129,11 +129,11 @@ type jobStatus struct {
 	Problems    []string   `json:"Problems"`
 }
 
-func (a commandSet) completeJobNames(
+func (cs commandSet) completeJobNames(
 	c *cobra.Command, args []string, _ string,
 ) (names []string, _ cobra.ShellCompDirective) {
 	if len(args) == 0 {
-		_ = a.withEdge(c, func(ctx context.Context, e *Edge) error { // completion ignores errors
+		_ = cs.withEdge(c, func(ctx context.Context, e *Edge) error { // completion ignores errors
 			var all []jobStatus
 			err := e.DoJSON(ctx, http.MethodGet, "/jobs/status", nil, &all)
 			for _, job := range all {
@@ -145,10 +145,10 @@ func (a commandSet) completeJobNames(
 	return names, cobra.ShellCompDirectiveNoFileComp
 }
 
-func (a commandSet) jobsCommand() *cobra.Command {
+func (cs commandSet) jobsCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "jobs [JOB]", Short: "List the jobs, or the runs of one", GroupID: groupStored, Args: ArgsBetween(0, 1, ""),
-		ValidArgsFunction: a.completeJobNames,
+		ValidArgsFunction: cs.completeJobNames,
 	}
 	asJSON := JSONFlag(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
@@ -156,7 +156,7 @@ func (a commandSet) jobsCommand() *cobra.Command {
 		if len(args) == 1 {
 			path, rows = "/job/"+url.PathEscape(args[0]), runRows
 		}
-		return a.withEdge(c, func(ctx context.Context, e *Edge) error {
+		return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
 			var resp json.RawMessage
 			err := e.DoJSON(ctx, http.MethodGet, path, nil, &resp)
 			switch {

@@ -30,7 +30,7 @@ type exitError struct {
 // ExitStatus implements program.Failure.
 func (e exitError) ExitStatus() int { return e.status }
 
-func (a commandSet) lockCommand() *cobra.Command {
+func (cs commandSet) lockCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "lock NAME -- COMMAND [ARGUMENT...]", Short: "Run a command while holding a lock", GroupID: groupStored,
 		Long: `Wait for the lock NAME, run COMMAND, renew the lock while it runs, and release the lock afterwards.
@@ -61,7 +61,7 @@ The exit status is COMMAND's, 75 if the lock is still taken after --wait, and 1 
 		if _, err := exec.LookPath(args[1]); err != nil {
 			return exitError{err, exitCannotRun}
 		}
-		return a.withEdge(c, func(ctx context.Context, e *Edge) error {
+		return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
 			var giveUpAt time.Time
 			if c.Flags().Changed("wait") {
 				giveUpAt = time.Now().Add(*wait)

@@ -22,7 +22,7 @@ type Logs struct {
 	Follow  bool
 }
 
-func (a commandSet) logsCommand() *cobra.Command {
+func (cs commandSet) logsCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "logs NAME [RUN]", Short: "Show what a function or a run of a job has printed", GroupID: groupSystem,
 		Example: "  slimfaas logs fibonacci1 --follow\n  slimfaas logs greet                      # the newest run of a job",
@@ -37,7 +37,7 @@ func (a commandSet) logsCommand() *cobra.Command {
 		if len(args) > 1 {
 			opts.Run = args[1]
 		}
-		return a.withEdge(c, func(ctx context.Context, e *Edge) error { return e.Logs(ctx, c.OutOrStdout(), opts) })
+		return cs.withEdge(c, func(ctx context.Context, e *Edge) error { return e.Logs(ctx, c.OutOrStdout(), opts) })
 	}
 	return c
 }
@@ -46,7 +46,7 @@ func (a commandSet) logsCommand() *cobra.Command {
 // have it.
 type logsUnavailableError struct{ error }
 
-func (n logsUnavailableError) Unwrap() error { return n.error }
+func (e logsUnavailableError) Unwrap() error { return e.error }
 
 // IsLogsUnavailable reports whether an error from Edge.Logs means that no edge can serve the log, so that it
 // must be fetched from the process's supervisor or orchestrator.

@@ -26,7 +26,7 @@ func IsPaused(err error) bool {
 	return errors.As(err, &r) && r.problemType == problem.TypePaused
 }
 
-func (a commandSet) pauseCommand() *cobra.Command {
+func (cs commandSet) pauseCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "pause FUNCTION", Short: "Hold a function at zero replicas for maintenance, until it is resumed",
 		GroupID: groupFunctions,
@@ -34,7 +34,7 @@ func (a commandSet) pauseCommand() *cobra.Command {
 
 Running calls may finish first. New sync calls get a 503, and async calls wait. Nothing wakes the function, and the
 pause survives restarts of SlimFaas. The command returns when the last replica has stopped.`,
-		Example: "  slimfaas pause fibonacci1", ValidArgsFunction: a.completeFunctionNames,
+		Example: "  slimfaas pause fibonacci1", ValidArgsFunction: cs.completeFunctionNames,
 		Args: ArgsBetween(1, 1, missingFunctionMessage),
 	}
 	wait := c.Flags().Duration("wait", defaultPauseWait,
@@ -43,7 +43,7 @@ pause survives restarts of SlimFaas. The command returns when the last replica h
 		if *wait < 0 {
 			return program.Misusef("--wait %s is negative", *wait)
 		}
-		return a.withEdge(c, func(ctx context.Context, e *Edge) error {
+		return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
 			name := args[0]
 			err := e.setPaused(ctx, http.MethodPut, name)
 			if err != nil {
@@ -61,13 +61,13 @@ pause survives restarts of SlimFaas. The command returns when the last replica h
 	return c
 }
 
-func (a commandSet) resumeCommand() *cobra.Command {
+func (cs commandSet) resumeCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "resume FUNCTION", Short: "End the pause of a function", GroupID: groupFunctions,
-		Example: "  slimfaas resume fibonacci1", ValidArgsFunction: a.completeFunctionNames,
+		Example: "  slimfaas resume fibonacci1", ValidArgsFunction: cs.completeFunctionNames,
 		Args: ArgsBetween(1, 1, missingFunctionMessage),
 		RunE: func(c *cobra.Command, args []string) error {
-			return a.withEdge(c, func(ctx context.Context, e *Edge) error {
+			return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
 				err := e.setPaused(ctx, http.MethodDelete, args[0])
 				if err == nil {
 					fmt.Fprintln(c.OutOrStdout(), args[0]+" is resumed; calls wake it again")

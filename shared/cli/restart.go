@@ -16,7 +16,7 @@ import (
 // restartPollInterval is how often the restart command checks whether the restart has finished.
 const restartPollInterval = 50 * time.Millisecond
 
-func (a commandSet) restartCommand() *cobra.Command {
+func (cs commandSet) restartCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "restart FUNCTION", GroupID: groupFunctions,
 		Short: "Replace all replicas of a function by new ones, as after a change of its code",
@@ -24,11 +24,11 @@ func (a commandSet) restartCommand() *cobra.Command {
 
 With several replicas a quarter goes at a time, while the others answer. Calls of a single one wait for its successor.
 The command ends when no call reaches an old replica any more.`,
-		Example: "  slimfaas restart fibonacci1", ValidArgsFunction: a.completeFunctionNames,
+		Example: "  slimfaas restart fibonacci1", ValidArgsFunction: cs.completeFunctionNames,
 		Args: ArgsBetween(1, 1, missingFunctionMessage),
 	}
 	c.RunE = func(c *cobra.Command, args []string) error {
-		return a.withEdge(c, func(ctx context.Context, e *Edge) error {
+		return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
 			name := args[0]
 			var state struct {
 				explanation

@@ -24,17 +24,17 @@ const (
 	sleepPollInterval = 100 * time.Millisecond
 )
 
-func (a commandSet) sleepCommand() *cobra.Command {
+func (cs commandSet) sleepCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "sleep FUNCTION", Aliases: []string{"stop"}, Short: "Send a function to sleep; its next call wakes it",
 		GroupID: groupFunctions,
 		Long: `Send a function to sleep; its next call wakes it.
 
 Work is never interrupted. If calls, streams, a schedule or another function keep it awake, the command says so.`,
-		Example: "  slimfaas sleep fibonacci1", ValidArgsFunction: a.completeFunctionNames,
+		Example: "  slimfaas sleep fibonacci1", ValidArgsFunction: cs.completeFunctionNames,
 		Args: ArgsBetween(1, 1, missingFunctionMessage),
 		RunE: func(c *cobra.Command, args []string) error {
-			return a.withEdge(c, func(ctx context.Context, e *Edge) error { return e.putToSleep(ctx, c.OutOrStdout(), args[0]) })
+			return cs.withEdge(c, func(ctx context.Context, e *Edge) error { return e.putToSleep(ctx, c.OutOrStdout(), args[0]) })
 		},
 	}
 }

@@ -63,8 +63,8 @@ func (e *Edge) explainMissingStats(ctx context.Context, names []string) error {
 		"there are no statistics yet: edges and scalers of an older release keep none, and a scaler must lead")
 }
 
-func (a commandSet) historyCommand() *cobra.Command {
-	return statsCommand(a, &cobra.Command{
+func (cs commandSet) historyCommand() *cobra.Command {
+	return statsCommand(cs, &cobra.Command{
 		Use: "history [FUNCTION]", Short: "Show calls, errors, replicas and wakes of the last hour or week",
 		Example: "  slimfaas history\n  slimfaas history fibonacci1 --range week",
 	}, "hour", showHistory)
@@ -102,13 +102,13 @@ func sparkline[N uint64 | float64](steps []N, first int) string {
 	return line.String()
 }
 
-func (a commandSet) savingsCommand() *cobra.Command {
+func (cs commandSet) savingsCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "savings [FUNCTION]", Short: "Show what sleep has saved, by function and by namespace",
 		Example: "  slimfaas savings\n  slimfaas savings --csv > savings.csv",
 	}
 	asCSV := c.Flags().Bool("csv", false, "print a line for each function, for a spreadsheet")
-	return statsCommand(a, c, "week", func(out io.Writer, s stats.Savings) error {
+	return statsCommand(cs, c, "week", func(out io.Writer, s stats.Savings) error {
 		if *asCSV {
 			return writeSavingsCSV(out, s)
 		}

@@ -20,16 +20,16 @@ const (
 	resizePollInterval = 250 * time.Millisecond
 )
 
-func (a commandSet) topCommand() *cobra.Command {
+func (cs commandSet) topCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "top", Short: "Show what the functions do and what is wrong, until q", GroupID: groupFunctions,
 		Long: "Show what the functions do and what is wrong, until q or Ctrl-C. Without a terminal, print it once.",
 		Args: ArgsBetween(0, 0, ""),
 		RunE: func(c *cobra.Command, _ []string) error {
 			if out, ok := asTerminal(c.OutOrStdout()); ok {
-				return a.runInteractiveTop(c, out)
+				return cs.runInteractiveTop(c, out)
 			}
-			return a.withEdge(c, func(ctx context.Context, e *Edge) error {
+			return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
 				var first int64
 				return e.followLive(ctx, func(s liveState) bool {
 					if first == 0 {
@@ -50,13 +50,13 @@ func (a commandSet) topCommand() *cobra.Command {
 
 // runInteractiveTop redraws the screen on every update until the user quits. It fails if the first connection
 // fails; later failures are shown on the screen.
-func (a commandSet) runInteractiveTop(c *cobra.Command, out *os.File) error {
+func (cs commandSet) runInteractiveTop(c *cobra.Command, out *os.File) error {
 	ctx, quit := context.WithCancel(c.Context())
 	views := make(chan view)
 	var following sync.WaitGroup
 	defer following.Wait()
 	defer quit()
-	following.Go(func() { a.streamViews(ctx, views) })
+	following.Go(func() { cs.streamViews(ctx, views) })
 	shown, ok := <-views
 	if !ok || shown.connErr != nil {
 		return shown.connErr
@@ -80,7 +80,7 @@ func (a commandSet) runInteractiveTop(c *cobra.Command, out *os.File) error {
 
 // streamViews sends a view for each update or connection failure, and closes the channel when ctx is done.
 // After a failure it locates the edge again, because a Kubernetes tunnel dies with the edge that it leads to.
-func (a commandSet) streamViews(ctx context.Context, to chan<- view) {
+func (cs commandSet) streamViews(ctx context.Context, to chan<- view) {
 	defer close(to)
 	var v view
 	send := func() bool {
@@ -92,7 +92,7 @@ func (a commandSet) streamViews(ctx context.Context, to chan<- view) {
 		}
 	}
 	for {
-		edge, err := a.connect(ctx)
+		edge, err := cs.connect(ctx)
 		if err == nil {
 			err = edge.followLive(ctx, func(s liveState) bool {
 				v = view{liveState: s, address: edge.url}

@@ -20,7 +20,7 @@ const DefaultWakeAllTimeout = 90 * time.Second
 
 const wakeAllPollInterval = 250 * time.Millisecond
 
-func (a commandSet) wakeAllCommand() *cobra.Command {
+func (cs commandSet) wakeAllCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "wake-all", Short: "Wake every function and keep it awake, before SlimFaas is uninstalled",
 		GroupID: groupFunctions,
@@ -37,7 +37,7 @@ have been stopped at the same time, as by an uninstall.`,
 		if *timeout < time.Second {
 			return program.Misusef("--timeout %s is less than a second", *timeout)
 		}
-		return a.withEdge(c, func(ctx context.Context, e *Edge) error {
+		return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
 			method, body := http.MethodPut, any(map[string]any{"TimeoutSeconds": int64(*timeout / time.Second)})
 			if *undo {
 				method, body = http.MethodDelete, nil

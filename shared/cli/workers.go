@@ -12,21 +12,21 @@ import (
 	"github.com/slimfaas/slimfaas/shared/printable"
 )
 
-func (a commandSet) workersCommand() *cobra.Command {
+func (cs commandSet) workersCommand() *cobra.Command {
 	c := Group(&cobra.Command{
 		Use: "workers", Short: "List the names that workers have registered, or forget them", GroupID: groupStored,
 	})
-	c.AddCommand(a.listWorkersCommand(), a.forgetWorkersCommand())
+	c.AddCommand(cs.listWorkersCommand(), cs.forgetWorkersCommand())
 	return c
 }
 
-func (a commandSet) listWorkersCommand() *cobra.Command {
+func (cs commandSet) listWorkersCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "list", Short: "List the names of connected and departed workers", Args: ArgsBetween(0, 0, ""),
 	}
 	asJSON := JSONFlag(c)
 	c.RunE = func(c *cobra.Command, _ []string) error {
-		return a.withEdge(c, func(ctx context.Context, e *Edge) error {
+		return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
 			var names []struct {
 				Name     string `json:"Name"`
 				Holder   string `json:"Holder"`
@@ -57,7 +57,7 @@ func (a commandSet) listWorkersCommand() *cobra.Command {
 	return c
 }
 
-func (a commandSet) forgetWorkersCommand() *cobra.Command {
+func (cs commandSet) forgetWorkersCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "forget NAME", Short: "Remove the name of workers that have left; a final * matches any text",
 		Long: `Remove the name of workers that have left. A final * matches any text.
@@ -67,7 +67,7 @@ A name stays while it has connected workers, unfinished async calls or dead lett
 		Example: "  slimfaas workers forget 'reports-*'",
 		Args:    ArgsBetween(1, 1, "name what to forget, such as reports-7 or 'reports-*'"),
 		RunE: func(c *cobra.Command, args []string) error {
-			return a.withEdge(c, func(ctx context.Context, e *Edge) error {
+			return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
 				var result struct {
 					Forgotten int `json:"Forgotten"`
 					Kept      int `json:"Kept"`

@@ -54,27 +54,27 @@ type diagnostics struct {
 	warnings []string
 }
 
-func (r *diagnostics) addProblem(key, value, want string, args ...any) {
-	if len(r.problems) >= maxProblems {
-		r.omitted++
+func (d *diagnostics) addProblem(key, value, want string, args ...any) {
+	if len(d.problems) >= maxProblems {
+		d.omitted++
 		return
 	}
-	r.problems = append(r.problems, Problem{Key: key, Value: truncate(value), Want: fmt.Sprintf(want, args...)})
+	d.problems = append(d.problems, Problem{Key: key, Value: truncate(value), Want: fmt.Sprintf(want, args...)})
 }
 
-func (r *diagnostics) addWarning(text string, args ...any) {
-	if len(r.warnings) < maxProblems {
-		r.warnings = append(r.warnings, printable.Escape(fmt.Sprintf(text, args...)))
+func (d *diagnostics) addWarning(text string, args ...any) {
+	if len(d.warnings) < maxProblems {
+		d.warnings = append(d.warnings, printable.Escape(fmt.Sprintf(text, args...)))
 	}
 }
 
-func (r *diagnostics) allProblems() Problems {
-	if r.omitted > 0 {
-		return append(r.problems, Problem{
-			Key: "SlimFaas/*", Value: fmt.Sprintf("%d more", r.omitted), Want: "fewer problems than can be listed",
+func (d *diagnostics) allProblems() Problems {
+	if d.omitted > 0 {
+		return append(d.problems, Problem{
+			Key: "SlimFaas/*", Value: fmt.Sprintf("%d more", d.omitted), Want: "fewer problems than can be listed",
 		})
 	}
-	return r.problems
+	return d.problems
 }
 
 // truncate limits a value to 80 runes, to keep log lines readable and table records small.

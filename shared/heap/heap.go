@@ -45,31 +45,31 @@ type gcTuner struct {
 	released bool
 }
 
-func (f *gcTuner) adjust() {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.released {
+func (g *gcTuner) adjust() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.released {
 		return
 	}
-	f.setPercent(percentFor(liveBytes()))
+	g.setPercent(percentFor(liveBytes()))
 	// The runtime has no hook for the end of a collection, but it runs the cleanup of a collected object.
-	runtime.AddCleanup(new([16]byte), (*gcTuner).adjust, f)
+	runtime.AddCleanup(new([16]byte), (*gcTuner).adjust, g)
 }
 
-func (f *gcTuner) release() {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.released = true
-	f.setPercent(defaultPercent)
+func (g *gcTuner) release() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.released = true
+	g.setPercent(defaultPercent)
 }
 
 // setPercent changes the GC percentage. That stops the world for some microseconds, so it skips changes of
 // less than a tenth, except a return to the default.
-func (f *gcTuner) setPercent(percent int) {
-	if difference := percent - f.percent; percent == defaultPercent && difference != 0 || difference > f.percent/10 ||
-		-difference > f.percent/10 {
+func (g *gcTuner) setPercent(percent int) {
+	if difference := percent - g.percent; percent == defaultPercent && difference != 0 || difference > g.percent/10 ||
+		-difference > g.percent/10 {
 		debug.SetGCPercent(percent)
-		f.percent = percent
+		g.percent = percent
 	}
 }
 

@@ -36,38 +36,38 @@ func newEventLog(log *slog.Logger, revision uint64) eventLog {
 }
 
 // Revision returns the revision of the last event.
-func (b *eventLog) Revision() uint64 {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.revision
+func (l *eventLog) Revision() uint64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.revision
 }
 
 // Watchers returns the number of open watches.
-func (b *eventLog) Watchers() int { return b.feed.Watchers() }
+func (l *eventLog) Watchers() int { return l.feed.Watchers() }
 
 // Unwatch ends a watch. It does nothing if the watch has already ended.
-func (b *eventLog) Unwatch(w *localapi.Watcher) { b.feed.Unwatch(w) }
+func (l *eventLog) Unwatch(w *localapi.Watcher) { l.feed.Unwatch(w) }
 
 // checkEpoch rejects a request from a deposed leader. Any other request raises the epoch, even if a later
 // check rejects it, because the request proves that a newer leader exists.
-func (b *eventLog) checkEpoch(action, name string, epoch uint64) error {
-	if epoch < b.epoch {
-		return fmt.Errorf("%s %s under epoch %d: %w (%d)", action, name, epoch, localapi.ErrEpoch, b.epoch)
+func (l *eventLog) checkEpoch(action, name string, epoch uint64) error {
+	if epoch < l.epoch {
+		return fmt.Errorf("%s %s under epoch %d: %w (%d)", action, name, epoch, localapi.ErrEpoch, l.epoch)
 	}
-	b.epoch = epoch
+	l.epoch = epoch
 	return nil
 }
 
 // addWatcher starts a watch whose initial events are state. The watcher receives each later change exactly once.
-func (b *eventLog) addWatcher(state []wire.LocalEvent) *localapi.Watcher {
-	return b.feed.Watch(state, b.revision)
+func (l *eventLog) addWatcher(state []wire.LocalEvent) *localapi.Watcher {
+	return l.feed.Watch(state, l.revision)
 }
 
 // broadcast assigns the next revision to e and sends it to all watchers.
-func (b *eventLog) broadcast(e wire.LocalEvent) {
-	b.revision++
-	e.Revision = b.revision
-	b.feed.Send(e)
+func (l *eventLog) broadcast(e wire.LocalEvent) {
+	l.revision++
+	e.Revision = l.revision
+	l.feed.Send(e)
 }
 
 // sortedByKey returns the values of a map, sorted by key.

@@ -20,16 +20,16 @@ import (
 // trace, so the agent saves each result before it notifies any watcher.
 type ResultDir string
 
-func (f ResultDir) path(name string) string { return filepath.Join(string(f), name+".json") }
+func (d ResultDir) path(name string) string { return filepath.Join(string(d), name+".json") }
 
 // Save writes the result of a finished run.
-func (f ResultDir) Save(result wire.LocalRun) error {
-	return writeJSONFile(f.path(result.Name), result)
+func (d ResultDir) Save(result wire.LocalRun) error {
+	return writeJSONFile(d.path(result.Name), result)
 }
 
 // Remove deletes the result of a run. It succeeds if there is none.
-func (f ResultDir) Remove(name string) error {
-	if err := os.Remove(f.path(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+func (d ResultDir) Remove(name string) error {
+	if err := os.Remove(d.path(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("removing run result: %w", err)
 	}
 	return nil
@@ -37,8 +37,8 @@ func (f ResultDir) Remove(name string) error {
 
 // Read returns all readable results, and an error that names the files it could not read. A missing directory
 // has no results.
-func (f ResultDir) Read() (results []wire.LocalRun, err error) {
-	files, err := os.ReadDir(string(f))
+func (d ResultDir) Read() (results []wire.LocalRun, err error) {
+	files, err := os.ReadDir(string(d))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
@@ -48,11 +48,11 @@ func (f ResultDir) Read() (results []wire.LocalRun, err error) {
 			continue
 		}
 		var result wire.LocalRun
-		switch readErr := readJSONFile(f.path(name), &result); {
+		switch readErr := readJSONFile(d.path(name), &result); {
 		case readErr != nil:
 			err = errors.Join(err, readErr)
 		case result.Name != name || !result.Ended():
-			err = errors.Join(err, fmt.Errorf("%s does not hold the result of run %s", f.path(name), name))
+			err = errors.Join(err, fmt.Errorf("%s does not hold the result of run %s", d.path(name), name))
 		default:
 			results = append(results, result)
 		}

@@ -19,17 +19,17 @@ type fakeJoins struct {
 	shutdown chan struct{} // closed to simulate the supervisor's exit
 }
 
-func (d *fakeJoins) Join(ctx context.Context, request wire.LocalJoin, send func(wire.LocalJoined)) error {
+func (j *fakeJoins) Join(ctx context.Context, request wire.LocalJoin, send func(wire.LocalJoined)) error {
 	if request.Folder == "/busy" {
 		return ErrAlreadyRunning
 	}
 	send(wire.LocalJoined{Type: wire.LocalJoinedHere, Names: map[string]string{"shop": request.Folder}})
 	select {
 	case <-ctx.Done():
-	case <-d.shutdown:
+	case <-j.shutdown:
 		return errors.New("the stack ends")
 	}
-	d.left <- request.Folder
+	j.left <- request.Folder
 	return nil
 }
 

@@ -93,17 +93,17 @@ type flushWriter struct {
 	started bool
 }
 
-func (o *flushWriter) Write(p []byte) (int, error) {
-	if !o.started {
-		o.started = true
-		o.w.Header().Set("Content-Type", "text/plain; charset=utf-8")
+func (f *flushWriter) Write(p []byte) (int, error) {
+	if !f.started {
+		f.started = true
+		f.w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	}
-	if err := o.control.SetWriteDeadline(time.Now().Add(writeTimeout)); err != nil {
+	if err := f.control.SetWriteDeadline(time.Now().Add(writeTimeout)); err != nil {
 		return 0, err
 	}
-	n, err := o.w.Write(p)
+	n, err := f.w.Write(p)
 	if err == nil {
-		err = o.control.Flush()
+		err = f.control.Flush()
 	}
 	return n, err
 }

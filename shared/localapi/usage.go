@@ -83,12 +83,12 @@ func (m *usageMeter) measure(ctx context.Context, all []Consumer) wire.LocalUsag
 	return m.aggregate(all)
 }
 
-func (a *consumerState) record(now Reading) {
+func (s *consumerState) record(now Reading) {
 	// CPU time can decrease, when a process exits without being reaped by one of the consumer's processes.
-	if !a.last.At.IsZero() && now.At.After(a.last.At) && now.Processor >= a.last.Processor {
-		a.cores = float64(now.Processor-a.last.Processor) / float64(now.At.Sub(a.last.At))
+	if !s.last.At.IsZero() && now.At.After(s.last.At) && now.Processor >= s.last.Processor {
+		s.cores = float64(now.Processor-s.last.Processor) / float64(now.At.Sub(s.last.At))
 	}
-	a.last = now
+	s.last = now
 }
 
 // usageTotal sums the usage of several consumers, and counts how many of them have each value.

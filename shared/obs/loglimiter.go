@@ -29,41 +29,41 @@ type logWindow struct {
 
 // Write calls write now, or within a second on another goroutine, unless a newer line of the same kind
 // replaces it. repeated is the number of other lines that the written one stands for.
-func (s *LogLimiter) Write(kind string, write func(repeated int)) {
-	s.mu.Lock()
-	k := s.kinds[kind]
-	if k == nil && len(s.kinds) >= maxLogKinds {
+func (l *LogLimiter) Write(kind string, write func(repeated int)) {
+	l.mu.Lock()
+	k := l.kinds[kind]
+	if k == nil && len(l.kinds) >= maxLogKinds {
 		kind = ""
-		k = s.kinds[kind]
+		k = l.kinds[kind]
 	}
 	if k != nil {
 		k.suppressed++
 		k.write = write
-		s.mu.Unlock()
+		l.mu.Unlock()
 		return
 	}
-	if s.kinds == nil {
-		s.kinds = map[string]*logWindow{}
+	if l.kinds == nil {
+		l.kinds = map[string]*logWindow{}
 	}
-	s.kinds[kind] = &logWindow{}
-	s.mu.Unlock()
-	time.AfterFunc(logLimitInterval, func() { s.endWindow(kind) })
+	l.kinds[kind] = &logWindow{}
+	l.mu.Unlock()
+	time.AfterFunc(logLimitInterval, func() { l.endWindow(kind) })
 	write(0)
 }
 
 // endWindow writes the newest suppressed line of a kind and starts a new window. If there is none, it forgets
 // the kind.
-func (s *LogLimiter) endWindow(kind string) {
-	s.mu.Lock()
-	k := s.kinds[kind]
+func (l *LogLimiter) endWindow(kind string) {
+	l.mu.Lock()
+	k := l.kinds[kind]
 	write, suppressed := k.write, k.suppressed
 	if write == nil {
-		delete(s.kinds, kind)
-		s.mu.Unlock()
+		delete(l.kinds, kind)
+		l.mu.Unlock()
 		return
 	}
 	k.write, k.suppressed = nil, 0
-	s.mu.Unlock()
-	time.AfterFunc(logLimitInterval, func() { s.endWindow(kind) })
+	l.mu.Unlock()
+	time.AfterFunc(logLimitInterval, func() { l.endWindow(kind) })
 	write(suppressed - 1)
 }

@@ -68,7 +68,7 @@ func NotFoundRetryDelay(missingFor, minDelay time.Duration) time.Duration {
 // Probe probes the replica at host once, and returns nil if it is ready. port is the replica's port for
 // calls, which health.Port overrides. An error may be a *StatusError, or wrap syscall.ECONNREFUSED,
 // ErrNotHTTP or ErrClosed.
-func (a Prober) Probe(ctx context.Context, host string, port int, health *function.Health) error {
+func (p Prober) Probe(ctx context.Context, host string, port int, health *function.Health) error {
 	if health.None {
 		return nil
 	}
@@ -81,7 +81,7 @@ func (a Prober) Probe(ctx context.Context, host string, port int, health *functi
 		return fmt.Errorf("asking GET %s: %w", health.Path, err)
 	}
 	for range maxRedirects {
-		next, err := a.probeOnce(ctx, target, health)
+		next, err := p.probeOnce(ctx, target, health)
 		if err != nil || next == nil {
 			return err
 		}
@@ -95,8 +95,8 @@ const maxRedirects = 10
 
 // probeOnce probes a single URL. It returns the next URL if the response is a redirect to follow, and nil if
 // the result is final.
-func (a Prober) probeOnce(ctx context.Context, target *url.URL, health *function.Health) (next *url.URL, err error) {
-	conn, err := a.dial(ctx, target.Host)
+func (p Prober) probeOnce(ctx context.Context, target *url.URL, health *function.Health) (next *url.URL, err error) {
+	conn, err := p.dial(ctx, target.Host)
 	if err != nil {
 		return nil, err
 	}
@@ -104,16 +104,16 @@ func (a Prober) probeOnce(ctx context.Context, target *url.URL, health *function
 	if health.Path == "" {
 		return nil, nil
 	}
-	return a.get(ctx, conn, target, health)
+	return p.get(ctx, conn, target, health)
 }
 
-func (a Prober) dial(ctx context.Context, address string) (net.Conn, error) {
-	if a.Connect > 0 {
+func (p Prober) dial(ctx context.Context, address string) (net.Conn, error) {
+	if p.Connect > 0 {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, a.Connect)
+		ctx, cancel = context.WithTimeout(ctx, p.Connect)
 		defer cancel()
 	}
-	dial := a.Dial
+	dial := p.Dial
 	if dial == nil {
 		dial = (&net.Dialer{}).DialContext
 	}
@@ -124,7 +124,7 @@ func (a Prober) dial(ctx context.Context, address string) (net.Conn, error) {
 	return conn, nil
 }
 
-func (a Prober) get(
+func (p Prober) get(
 	ctx context.Context, conn net.Conn, target *url.URL, health *function.Health,
 ) (next *url.URL, err error) {
 	defer context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })()
@@ -133,7 +133,7 @@ func (a Prober) get(
 		return nil, fmt.Errorf("asking GET %s: %w", target.Path, err)
 	}
 	request.Close = true
-	request.Header.Set("User-Agent", a.UserAgent)
+	request.Header.Set("User-Agent", p.UserAgent)
 	for name, value := range health.Headers {
 		if strings.EqualFold(name, "Host") {
 			request.Host = value
@@ -161,7 +161,7 @@ func (a Prober) get(
 		case response.StatusCode < 200 && response.StatusCode != http.StatusSwitchingProtocols:
 			continue // an informational response; the final one follows
 		}
-		if next := sameHostRedirect(target, response); next != nil && !a.Stays {
+		if next := sameHostRedirect(target, response); next != nil && !p.Stays {
 			_ = response.Body.Close()
 			return next, nil
 		}

@@ -48,8 +48,8 @@ func isClosed(err error) bool {
 // Hold connects, sends nothing, and succeeds if the server sends a byte or keeps the connection open for d.
 // It is the TCP probe for a port forwarder, which accepts connections before its target does. The error wraps
 // ErrClosed if the connection was closed earlier.
-func (a Prober) Hold(ctx context.Context, host string, port int, d time.Duration) error {
-	conn, err := a.dial(ctx, net.JoinHostPort(host, strconv.Itoa(port)))
+func (p Prober) Hold(ctx context.Context, host string, port int, d time.Duration) error {
+	conn, err := p.dial(ctx, net.JoinHostPort(host, strconv.Itoa(port)))
 	if err != nil {
 		return err
 	}

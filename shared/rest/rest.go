@@ -75,44 +75,44 @@ type governor struct {
 	enabled    bool       // GOMAXPROCS may be changed
 }
 
-func (s *governor) setEnabled(enabled bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.enabled, s.minProcs = enabled, 0
+func (g *governor) setEnabled(enabled bool) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.enabled, g.minProcs = enabled, 0
 }
 
-func (s *governor) ensureProcs(procs int) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if !s.enabled || procs <= s.minProcs {
+func (g *governor) ensureProcs(procs int) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if !g.enabled || procs <= g.minProcs {
 		return
 	}
-	s.minProcs = procs
-	if s.idleStreak < idleChecks {
-		s.restoreProcs(s.minProcs)
+	g.minProcs = procs
+	if g.idleStreak < idleChecks {
+		g.restoreProcs(g.minProcs)
 	}
 }
 
-func (s *governor) markActive() {
-	if s.idle.Load() {
-		s.leaveIdle()
+func (g *governor) markActive() {
+	if g.idle.Load() {
+		g.leaveIdle()
 	}
 }
 
 // leaveIdle resets the idle streak, and restores GOMAXPROCS if it was lowered.
-func (s *governor) leaveIdle() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.idleStreak == idleChecks {
-		s.restoreProcs(s.minProcs)
+func (g *governor) leaveIdle() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.idleStreak == idleChecks {
+		g.restoreProcs(g.minProcs)
 	}
-	s.idleStreak = 0
-	s.idle.Store(false)
+	g.idleStreak = 0
+	g.idle.Store(false)
 }
 
 // monitor checks for activity until ctx is done. cpuTime returns the program's total CPU time so far.
-func (s *governor) monitor(ctx context.Context, cpuTime func() time.Duration) {
-	defer s.leaveIdle()
+func (g *governor) monitor(ctx context.Context, cpuTime func() time.Duration) {
+	defer g.leaveIdle()
 	tick := notify.NewTicker(checkInterval)
 	defer tick.Stop()
 	for before := cpuTime(); ; {
@@ -123,23 +123,23 @@ func (s *governor) monitor(ctx context.Context, cpuTime func() time.Duration) {
 		}
 		now := cpuTime()
 		if now-before > busyCPUTime {
-			s.leaveIdle()
+			g.leaveIdle()
 		}
 		before = now
-		s.checkIdle()
+		g.checkIdle()
 	}
 }
 
 // checkIdle extends the idle streak if there was no activity, and lowers GOMAXPROCS when it reaches
 // idleChecks.
-func (s *governor) checkIdle() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if !s.idle.Swap(true) || s.idleStreak == idleChecks {
+func (g *governor) checkIdle() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if !g.idle.Swap(true) || g.idleStreak == idleChecks {
 		return
 	}
-	s.idleStreak++
-	if s.idleStreak == idleChecks {
-		s.reduceProcs()
+	g.idleStreak++
+	if g.idleStreak == idleChecks {
+		g.reduceProcs()
 	}
 }

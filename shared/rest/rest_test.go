@@ -36,12 +36,12 @@ func startFakeProgram(t *testing.T) *fakeProgram {
 }
 
 // expectAfter waits for the given number of checks, and then verifies whether GOMAXPROCS is reduced.
-func (w *fakeProgram) expectAfter(checks time.Duration, what string, reduced bool) {
-	w.t.Helper()
+func (p *fakeProgram) expectAfter(checks time.Duration, what string, reduced bool) {
+	p.t.Helper()
 	<-time.After(checks * checkInterval)
 	synctest.Wait()
-	if got := w.reduced.Load(); got != reduced {
-		w.t.Errorf("%s: reduced %v, want %v", what, got, reduced)
+	if got := p.reduced.Load(); got != reduced {
+		p.t.Errorf("%s: reduced %v, want %v", what, got, reduced)
 	}
 }
 

@@ -45,13 +45,13 @@ func newConnTracker(limit, perAddressLimit int, isExempt func(netip.Addr) bool) 
 
 // setState is the http.Server.ConnState hook. A connection is active while a request is in progress,
 // including the reading of its header. An HTTP/2 connection is idle while it has no stream.
-func (s *connTracker) setState(c net.Conn, state http.ConnState) {
+func (ct *connTracker) setState(c net.Conn, state http.ConnState) {
 	tracked := unwrapConn(c)
 	if tracked == nil {
 		return // cannot happen: drainingListener accepts every connection
 	}
 	tracked.setState(state)
-	if victim := s.applyState(tracked, state); victim != nil {
+	if victim := ct.applyState(tracked, state); victim != nil {
 		_ = victim.Close() // its reader will report StateClosed
 	}
 }
@@ -59,27 +59,27 @@ func (s *connTracker) setState(c net.Conn, state http.ConnState) {
 // applyState records the new state. If a new connection exceeds the total or the per-address limit,
 // applyState returns the connection to close: the longest idle one that counts towards that limit, or the new
 // one if none is idle.
-func (s *connTracker) applyState(c *conn, state http.ConnState) (victim *conn) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+func (ct *connTracker) applyState(c *conn, state http.ConnState) (victim *conn) {
+	ct.mu.Lock()
+	defer ct.mu.Unlock()
 	if c.state == http.StateActive {
-		s.activeCount--
+		ct.activeCount--
 	}
 	c.unlink()
 	c.state = state
 	switch state {
 	case http.StateNew:
 		c.acceptedAt = time.Now()
-		if _, known := s.open[c]; known || c.evicted {
+		if _, known := ct.open[c]; known || c.evicted {
 			return nil // already tracked: the fast path has handed it over to net/http
 		}
-		s.open[c], c.wakeMonitor = struct{}{}, s.wakeMonitor
-		overAddressLimit := s.countByAddress(c)
-		if !overAddressLimit && (s.limit == 0 || len(s.open) <= s.limit) {
+		ct.open[c], c.wakeMonitor = struct{}{}, ct.wakeMonitor
+		overAddressLimit := ct.countByAddress(c)
+		if !overAddressLimit && (ct.limit == 0 || len(ct.open) <= ct.limit) {
 			return nil
 		}
 		victim = c
-		for oldest := s.idle.next; oldest != &s.idle; oldest = oldest.next {
+		for oldest := ct.idle.next; oldest != &ct.idle; oldest = oldest.next {
 			if !overAddressLimit || oldest.network == c.network {
 				victim = oldest
 				victim.unlink()
@@ -87,34 +87,34 @@ func (s *connTracker) applyState(c *conn, state http.ConnState) (victim *conn) {
 			}
 		}
 		victim.evicted = true
-		s.remove(victim)
-		s.evictions++
+		ct.remove(victim)
+		ct.evictions++
 		return victim
 	case http.StateActive:
-		s.activeCount++
-		c.linkBefore(&s.active)
+		ct.activeCount++
+		c.linkBefore(&ct.active)
 	case http.StateIdle:
 		c.idleSince = time.Now()
 		if !c.evicted {
-			c.linkBefore(&s.idle)
+			c.linkBefore(&ct.idle)
 		}
 	case http.StateClosed, http.StateHijacked:
-		s.remove(c)
+		ct.remove(c)
 	}
 	return nil
 }
 
 // replace tracks next in place of old, a connection that was detached. It returns false if the server has
 // closed the connection in the meantime.
-func (s *connTracker) replace(old, next *conn) (kept bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+func (ct *connTracker) replace(old, next *conn) (kept bool) {
+	ct.mu.Lock()
+	defer ct.mu.Unlock()
 	next.state, next.acceptedAt, next.idleSince = old.state, old.acceptedAt, old.idleSince
 	next.network, next.evicted, next.wakeMonitor = old.network, old.evicted, old.wakeMonitor
 	next.setState(next.state)
-	if _, open := s.open[old]; open {
-		delete(s.open, old)
-		s.open[next] = struct{}{}
+	if _, open := ct.open[old]; open {
+		delete(ct.open, old)
+		ct.open[next] = struct{}{}
 	}
 	if old.next != nil {
 		next.linkBefore(old.next)
@@ -125,8 +125,8 @@ func (s *connTracker) replace(old, next *conn) (kept bool) {
 
 // countByAddress counts a new connection towards its client address, and reports whether that address now
 // exceeds its limit. s.mu must be held.
-func (s *connTracker) countByAddress(c *conn) (overLimit bool) {
-	if s.perAddressLimit == 0 {
+func (ct *connTracker) countByAddress(c *conn) (overLimit bool) {
+	if ct.perAddressLimit == 0 {
 		return false
 	}
 	peer, ok := c.RemoteAddr().(*net.TCPAddr)
@@ -134,7 +134,7 @@ func (s *connTracker) countByAddress(c *conn) (overLimit bool) {
 		return false
 	}
 	address := peer.AddrPort().Addr().Unmap().WithZone("")
-	if s.isExempt != nil && s.isExempt(address) {
+	if ct.isExempt != nil && ct.isExempt(address) {
 		return false
 	}
 	bits := address.BitLen()
@@ -142,22 +142,22 @@ func (s *connTracker) countByAddress(c *conn) (overLimit bool) {
 		bits = 64 // one IPv6 client usually controls a whole /64
 	}
 	c.network, _ = address.Prefix(bits) // cannot fail for a valid address
-	s.openByNetwork[c.network]++
-	return s.openByNetwork[c.network] > s.perAddressLimit
+	ct.openByNetwork[c.network]++
+	return ct.openByNetwork[c.network] > ct.perAddressLimit
 }
 
 // remove stops tracking a connection that is closed or about to be. s.mu must be held.
-func (s *connTracker) remove(c *conn) {
-	if _, open := s.open[c]; !open {
+func (ct *connTracker) remove(c *conn) {
+	if _, open := ct.open[c]; !open {
 		return
 	}
-	delete(s.open, c)
+	delete(ct.open, c)
 	if !c.network.IsValid() {
 		return
 	}
-	s.openByNetwork[c.network]--
-	if s.openByNetwork[c.network] == 0 {
-		delete(s.openByNetwork, c.network)
+	ct.openByNetwork[c.network]--
+	if ct.openByNetwork[c.network] == 0 {
+		delete(ct.openByNetwork, c.network)
 	}
 }
 
@@ -175,16 +175,16 @@ func (c *conn) unlink() {
 	}
 }
 
-func (s *connTracker) hasNoRequests() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.activeCount == 0
+func (ct *connTracker) hasNoRequests() bool {
+	ct.mu.Lock()
+	defer ct.mu.Unlock()
+	return ct.activeCount == 0
 }
 
 // closeUnused closes the connections that have neither a request in progress nor unread input. It returns how
 // many it left open because of unread input, which may be a request or merely an HTTP/2 acknowledgement.
-func (s *connTracker) closeUnused() (withInput int) {
-	for _, c := range s.filter(func(c *conn) bool { return c.state != http.StateActive }) {
+func (ct *connTracker) closeUnused() (withInput int) {
+	for _, c := range ct.filter(func(c *conn) bool { return c.state != http.StateActive }) {
 		if c.hasUnreadInput() {
 			withInput++
 			continue
@@ -196,8 +196,8 @@ func (s *connTracker) closeUnused() (withInput int) {
 
 // closeIdleHTTP1 closes the idle HTTP/1 connections that have received nothing since they became idle. It
 // returns the number of idle HTTP/1 connections that it found, closed or not.
-func (s *connTracker) closeIdleHTTP1() (found int) {
-	idle := s.filter(func(c *conn) bool { return c.state == http.StateIdle && !c.http2.Load() })
+func (ct *connTracker) closeIdleHTTP1() (found int) {
+	idle := ct.filter(func(c *conn) bool { return c.state == http.StateIdle && !c.http2.Load() })
 	for _, c := range idle {
 		if c.isIdleWithoutInput() {
 			_ = c.Close() // its reader will report StateClosed
@@ -207,17 +207,17 @@ func (s *connTracker) closeIdleHTTP1() (found int) {
 }
 
 // expectsFirstRequest reports whether a recently accepted connection has yet to send its first request.
-func (s *connTracker) expectsFirstRequest() bool {
-	return len(s.filter(func(c *conn) bool {
+func (ct *connTracker) expectsFirstRequest() bool {
+	return len(ct.filter(func(c *conn) bool {
 		return c.state == http.StateNew && time.Since(c.acceptedAt) < firstRequestGrace
 	})) > 0
 }
 
 // filter returns a snapshot of the open connections that match.
-func (s *connTracker) filter(match func(*conn) bool) (all []*conn) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for c := range s.open {
+func (ct *connTracker) filter(match func(*conn) bool) (all []*conn) {
+	ct.mu.Lock()
+	defer ct.mu.Unlock()
+	for c := range ct.open {
 		if match(c) {
 			all = append(all, c)
 		}
@@ -226,8 +226,8 @@ func (s *connTracker) filter(match func(*conn) bool) (all []*conn) {
 }
 
 // stats returns the number of open connections, and the number closed so far to stay within a limit.
-func (s *connTracker) stats() (open int, evicted uint64) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return len(s.open), s.evictions
+func (ct *connTracker) stats() (open int, evicted uint64) {
+	ct.mu.Lock()
+	defer ct.mu.Unlock()
+	return len(ct.open), ct.evictions
 }

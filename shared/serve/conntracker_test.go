@@ -21,18 +21,18 @@ type rawClient struct {
 	in *bufio.Reader
 }
 
-func (d rawClient) sendGet(path string) {
-	d.t.Helper()
-	if _, err := fmt.Fprintf(d, "GET %s HTTP/1.1\r\nHost: x\r\n\r\n", path); err != nil {
-		d.t.Fatal(err)
+func (c rawClient) sendGet(path string) {
+	c.t.Helper()
+	if _, err := fmt.Fprintf(c, "GET %s HTTP/1.1\r\nHost: x\r\n\r\n", path); err != nil {
+		c.t.Fatal(err)
 	}
 }
 
 // readResponse reads one response. It returns false if the connection was closed instead.
-func (d rawClient) readResponse() bool {
-	d.t.Helper()
-	_ = d.SetReadDeadline(time.Now().Add(20 * time.Second))
-	res, err := http.ReadResponse(d.in, nil)
+func (c rawClient) readResponse() bool {
+	c.t.Helper()
+	_ = c.SetReadDeadline(time.Now().Add(20 * time.Second))
+	res, err := http.ReadResponse(c.in, nil)
 	if err != nil {
 		return false
 	}
@@ -136,8 +136,8 @@ func TestConnectionWithPartialRequestIsEvictable(t *testing.T) {
 }
 
 // isOpen reports whether the server has neither sent anything nor closed the connection.
-func (d rawClient) isOpen() bool {
-	_ = d.SetReadDeadline(time.Now().Add(50 * time.Millisecond))
-	_, err := d.in.Peek(1)
+func (c rawClient) isOpen() bool {
+	_ = c.SetReadDeadline(time.Now().Add(50 * time.Millisecond))
+	_, err := c.in.Peek(1)
 	return errors.Is(err, os.ErrDeadlineExceeded)
 }

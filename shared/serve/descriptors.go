@@ -77,10 +77,10 @@ func reclaimDescriptors(cause error) {
 
 // reclaimable returns up to reclaimBatch connections without a request: those that have never sent a byte, or else
 // those that have been idle for longest.
-func (s *connTracker) reclaimable(now time.Time) (found []*conn) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for c := range s.open {
+func (ct *connTracker) reclaimable(now time.Time) (found []*conn) {
+	ct.mu.Lock()
+	defer ct.mu.Unlock()
+	for c := range ct.open {
 		unused := c.state == http.StateNew && c.idleSince.IsZero() && c.bytesRead.Load() == 0
 		if unused && now.Sub(c.acceptedAt) >= firstRequestGrace && !c.closed.Load() && len(found) < reclaimBatch {
 			found = append(found, c)
@@ -89,7 +89,7 @@ func (s *connTracker) reclaimable(now time.Time) (found []*conn) {
 	if len(found) > 0 {
 		return found
 	}
-	for c := s.idle.next; c != &s.idle && now.Sub(c.idleSince) >= minIdleToReclaim &&
+	for c := ct.idle.next; c != &ct.idle && now.Sub(c.idleSince) >= minIdleToReclaim &&
 		len(found) < reclaimBatch; c = c.next {
 		if !c.closed.Load() {
 			found = append(found, c)

@@ -41,21 +41,21 @@ const (
 )
 
 // shouldDetach counts a served request, and reports whether the connection should move to the event loop now.
-func (h *detachBackoff) shouldDetach(detachable bool) bool {
+func (b *detachBackoff) shouldDetach(detachable bool) bool {
 	if !detachable {
-		h.detachableStreak = 0
+		b.detachableStreak = 0
 		return false
 	}
-	h.detachableStreak++
-	return h.shortStays < 2 || h.detachableStreak >= 1<<(2*h.shortStays)
+	b.detachableStreak++
+	return b.shortStays < 2 || b.detachableStreak >= 1<<(2*b.shortStays)
 }
 
 // afterStay returns the backoff that applies after a stay in which served requests were served.
-func (h *detachBackoff) afterStay(served int) detachBackoff {
+func (b *detachBackoff) afterStay(served int) detachBackoff {
 	if served >= minRequestsPerStay {
 		return detachBackoff{}
 	}
-	return detachBackoff{shortStays: min(h.shortStays+1, maxShortStays)}
+	return detachBackoff{shortStays: min(b.shortStays+1, maxShortStays)}
 }
 
 // A DetachedConn is a connection that was removed from Go's network poller and given to an EventLoop. It
@@ -99,52 +99,52 @@ func (p *fastPath) detach(ctx context.Context, c *conn, remote string) bool {
 
 // Begin records that a request has started to arrive. It returns false if the server has closed the
 // connection.
-func (p *DetachedConn) Begin() bool {
-	p.fastPath.server.conns.setState(p.conn, http.StateActive)
-	return !p.conn.closed.Load()
+func (d *DetachedConn) Begin() bool {
+	d.fastPath.server.conns.setState(d.conn, http.StateActive)
+	return !d.conn.closed.Load()
 }
 
 // End records that the response to a request with the given method is complete.
-func (p *DetachedConn) End(method string) {
-	p.served++
-	p.conn.crlf = crlfSkipperAfter(method)
-	p.fastPath.server.conns.setState(p.conn, http.StateIdle)
+func (d *DetachedConn) End(method string) {
+	d.served++
+	d.conn.crlf = crlfSkipperAfter(method)
+	d.fastPath.server.conns.setState(d.conn, http.StateIdle)
 }
 
 // Close closes the connection.
-func (p *DetachedConn) Close() {
-	p.mu.Lock()
-	p.released = true
-	closeSocket(p.FD)
-	p.mu.Unlock()
-	p.fastPath.server.conns.setState(p.conn, http.StateClosed)
-	p.fastPath.conns.Done()
+func (d *DetachedConn) Close() {
+	d.mu.Lock()
+	d.released = true
+	closeSocket(d.FD)
+	d.mu.Unlock()
+	d.fastPath.server.conns.setState(d.conn, http.StateClosed)
+	d.fastPath.conns.Done()
 }
 
 // Return gives the connection back to a goroutine of the server. readAhead is what has already been read of
 // the next request.
-func (p *DetachedConn) Return(readAhead []byte) {
+func (d *DetachedConn) Return(readAhead []byte) {
 	if len(readAhead) > 0 {
-		p.fastPath.server.conns.setState(p.conn, http.StateNew) // makes a shutdown wait for this request
+		d.fastPath.server.conns.setState(d.conn, http.StateNew) // makes a shutdown wait for this request
 	}
-	go p.reattach(readAhead, nil)
+	go d.reattach(readAhead, nil)
 }
 
 // Continue gives the connection back in the middle of a request. handler serves r in place of the server's
 // handler, and is always called. No part of the response may have been written.
-func (p *DetachedConn) Continue(r *http.Request, handler http.HandlerFunc) {
-	p.conn.crlf = crlfSkipperAfter(r.Method)
-	go p.reattach(nil, func(ctx context.Context, c *conn) bool {
+func (d *DetachedConn) Continue(r *http.Request, handler http.HandlerFunc) {
+	d.conn.crlf = crlfSkipperAfter(r.Method)
+	go d.reattach(nil, func(ctx context.Context, c *conn) bool {
 		reqCtx := &requestContext{Context: ctx, conn: c}
-		return p.fastPath.serveRequest(c, r.WithContext(reqCtx), reqCtx, handler)
+		return d.fastPath.serveRequest(c, r.WithContext(reqCtx), reqCtx, handler)
 	})
 }
 
 // Finish gives the connection back together with the unwritten rest of a response. The caller must read the
 // rest within timeout; zero or less means no limit.
-func (p *DetachedConn) Finish(method string, rest []byte, timeout time.Duration) {
-	p.conn.crlf = crlfSkipperAfter(method)
-	go p.reattach(nil, func(_ context.Context, c *conn) bool {
+func (d *DetachedConn) Finish(method string, rest []byte, timeout time.Duration) {
+	d.conn.crlf = crlfSkipperAfter(method)
+	go d.reattach(nil, func(_ context.Context, c *conn) bool {
 		if timeout > 0 && c.SetWriteDeadline(time.Now().Add(timeout)) != nil {
 			return false
 		}
@@ -154,44 +154,44 @@ func (p *DetachedConn) Finish(method string, rest []byte, timeout time.Duration)
 }
 
 // reattach returns the socket to Go's poller and serves the connection on the calling goroutine.
-func (p *DetachedConn) reattach(readAhead []byte, finishRequest func(context.Context, *conn) (reusable bool)) {
-	defer p.fastPath.conns.Done()
-	p.mu.Lock()
-	p.released = true
-	p.mu.Unlock()
-	socket, err := Attach(p.FD)
+func (d *DetachedConn) reattach(readAhead []byte, finishRequest func(context.Context, *conn) (reusable bool)) {
+	defer d.fastPath.conns.Done()
+	d.mu.Lock()
+	d.released = true
+	d.mu.Unlock()
+	socket, err := Attach(d.FD)
 	if err != nil {
 		socket = &net.TCPConn{} // all its methods fail, so the current request ends as if the caller had disconnected
 	}
-	old := p.conn
+	old := d.conn
 	c := &conn{
 		TCPConn: socket, remote: old.remote, lingerer: old.lingerer,
-		servedOnFastPath: true, crlf: old.crlf, readAhead: readAhead, backoff: old.backoff.afterStay(p.served),
+		servedOnFastPath: true, crlf: old.crlf, readAhead: readAhead, backoff: old.backoff.afterStay(d.served),
 	}
 	c.onFastPath.Store(true)
-	if kept := p.fastPath.server.conns.replace(old, c); !kept || err != nil {
+	if kept := d.fastPath.server.conns.replace(old, c); !kept || err != nil {
 		_ = c.Close()
 	}
-	p.fastPath.serve(c, finishRequest)
+	d.fastPath.serve(c, finishRequest)
 }
 
 // shutdown shuts the socket down, so that the event loop reads EOF.
-func (p *DetachedConn) shutdown() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if !p.released {
-		shutdownSocket(p.FD)
+func (d *DetachedConn) shutdown() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if !d.released {
+		shutdownSocket(d.FD)
 	}
 }
 
 // hasUnreadInput reports whether unread bytes have arrived, or the connection is being given back to a
 // goroutine.
-func (p *DetachedConn) hasUnreadInput() bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.released {
+func (d *DetachedConn) hasUnreadInput() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.released {
 		return true
 	}
-	n, err := peekByte(uintptr(p.FD))
+	n, err := peekByte(uintptr(d.FD))
 	return err == nil && n > 0
 }

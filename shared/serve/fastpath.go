@@ -185,9 +185,9 @@ func crlfSkipperAfter(method string) crlfSkipper {
 }
 
 // skip returns b without the leading line ends that may still be skipped.
-func (w *crlfSkipper) skip(b []byte) []byte {
-	for ; w.skipped < w.allowed && len(b) > 0 && (b[0] == '\r' || b[0] == '\n'); b = b[1:] {
-		w.skipped++
+func (s *crlfSkipper) skip(b []byte) []byte {
+	for ; s.skipped < s.allowed && len(b) > 0 && (b[0] == '\r' || b[0] == '\n'); b = b[1:] {
+		s.skipped++
 	}
 	return b
 }
@@ -304,68 +304,68 @@ type requestContext struct {
 }
 
 // Value implements context.Context.
-func (x *requestContext) Value(key any) any {
+func (c *requestContext) Value(key any) any {
 	if key == (connKey{}) {
-		return x.conn
+		return c.conn
 	}
-	return x.current().Value(key)
+	return c.current().Value(key)
 }
 
 // Err implements context.Context.
-func (x *requestContext) Err() error { return x.current().Err() }
+func (c *requestContext) Err() error { return c.current().Err() }
 
 // Done implements context.Context.
-func (x *requestContext) Done() <-chan struct{} {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	x.initCancelCtx()
+func (c *requestContext) Done() <-chan struct{} {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.initCancelCtx()
 	// startPolling fails if the handler has its own Watch, which cancels this context too.
-	if !x.done && !x.watched && !x.conn.ignoreDisconnect.Load() {
-		x.watched = x.watch.startPolling(x.conn)
+	if !c.done && !c.watched && !c.conn.ignoreDisconnect.Load() {
+		c.watched = c.watch.startPolling(c.conn)
 	}
-	return x.cancelCtx.Done()
+	return c.cancelCtx.Done()
 }
 
 // current returns the context that Err and Value delegate to.
-func (x *requestContext) current() context.Context {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	if x.done {
-		x.initCancelCtx()
+func (c *requestContext) current() context.Context {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.done {
+		c.initCancelCtx()
 	}
-	if x.cancelCtx == nil {
-		return x.Context
+	if c.cancelCtx == nil {
+		return c.Context
 	}
-	return x.cancelCtx
+	return c.cancelCtx
 }
 
 // initCancelCtx creates cancelCtx if it does not exist yet. x.mu must be held.
-func (x *requestContext) initCancelCtx() {
-	if x.cancelCtx != nil {
+func (c *requestContext) initCancelCtx() {
+	if c.cancelCtx != nil {
 		return
 	}
-	x.cancelCtx, x.cancel = context.WithCancel(x.Context)
-	if x.done {
-		x.cancel()
+	c.cancelCtx, c.cancel = context.WithCancel(c.Context)
+	if c.done {
+		c.cancel()
 		return
 	}
-	x.conn.cancelRequest.Store(&x.cancel)
-	if x.conn.readFailed.Load() || x.conn.closed.Load() { // the caller has already disconnected
-		x.cancel()
+	c.conn.cancelRequest.Store(&c.cancel)
+	if c.conn.readFailed.Load() || c.conn.closed.Load() { // the caller has already disconnected
+		c.cancel()
 	}
 }
 
 // finish cancels the context after the response, and stops watching the connection.
-func (x *requestContext) finish() {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	x.done = true
-	if x.cancelCtx == nil {
+func (c *requestContext) finish() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.done = true
+	if c.cancelCtx == nil {
 		return
 	}
-	x.cancel()
-	x.conn.cancelRequest.Store(nil)
-	if x.watched {
-		x.watch.Stop()
+	c.cancel()
+	c.conn.cancelRequest.Store(nil)
+	if c.watched {
+		c.watch.Stop()
 	}
 }

@@ -12,13 +12,13 @@ const monitorInterval = 50 * time.Millisecond
 
 // monitor runs until ctx is done. It starts disconnect polling for long-running requests (see Watch), and
 // closes fast path connections that have been idle for idleTimeout.
-func (s *connTracker) monitor(ctx context.Context, idleTimeout time.Duration) {
-	scanRepeatedly(ctx, s.wakeMonitor, func(now time.Time) time.Time {
-		toStart, hasWaiting := s.scanWatches()
+func (ct *connTracker) monitor(ctx context.Context, idleTimeout time.Duration) {
+	scanRepeatedly(ctx, ct.wakeMonitor, func(now time.Time) time.Time {
+		toStart, hasWaiting := ct.scanWatches()
 		for _, w := range toStart {
 			go w.pollForDisconnect() // Stop waits for it
 		}
-		expired, next := s.findIdleExpired(now, idleTimeout)
+		expired, next := ct.findIdleExpired(now, idleTimeout)
 		for _, c := range expired {
 			if c.isIdleWithoutInput() {
 				_ = c.Close() // its reader will report StateClosed
@@ -54,10 +54,10 @@ func scanRepeatedly(ctx context.Context, signal notify.Signal, scan func(now tim
 
 // scanWatches returns the watches that must start polling their connection now. hasWaiting reports whether
 // another watch may have to start at a later scan.
-func (s *connTracker) scanWatches() (toStart []*Watch, hasWaiting bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for c := s.active.next; c != &s.active; c = c.next {
+func (ct *connTracker) scanWatches() (toStart []*Watch, hasWaiting bool) {
+	ct.mu.Lock()
+	defer ct.mu.Unlock()
+	for c := ct.active.next; c != &ct.active; c = c.next {
 		switch w := c.watch.Load(); {
 		case w == nil:
 		case w.advance():
@@ -71,11 +71,11 @@ func (s *connTracker) scanWatches() (toStart []*Watch, hasWaiting bool) {
 
 // findIdleExpired returns the fast path connections that have been idle for idleTimeout, and the earliest
 // time at which another scan is needed. net/http enforces the timeout on its own connections.
-func (s *connTracker) findIdleExpired(now time.Time, idleTimeout time.Duration) (expired []*conn, next time.Time) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	c := s.idle.next
-	for ; c != &s.idle && now.Sub(c.idleSince) >= idleTimeout; c = c.next {
+func (ct *connTracker) findIdleExpired(now time.Time, idleTimeout time.Duration) (expired []*conn, next time.Time) {
+	ct.mu.Lock()
+	defer ct.mu.Unlock()
+	c := ct.idle.next
+	for ; c != &ct.idle && now.Sub(c.idleSince) >= idleTimeout; c = c.next {
 		if c.onFastPath.Load() {
 			expired = append(expired, c)
 		}
@@ -83,7 +83,7 @@ func (s *connTracker) findIdleExpired(now time.Time, idleTimeout time.Duration) 
 	switch {
 	case len(expired) > 0:
 		return expired, now // scan again, because a connection that has just received input stays open
-	case c != &s.idle:
+	case c != &ct.idle:
 		return nil, c.idleSince.Add(idleTimeout)
 	default:
 		return nil, now.Add(idleTimeout)

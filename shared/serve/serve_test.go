@@ -54,10 +54,10 @@ func newBlockingHandler() blockingHandler {
 	return blockingHandler{entered: make(chan struct{}), release: make(chan struct{})}
 }
 
-func (g blockingHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	g.entered <- struct{}{}
+func (h blockingHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	h.entered <- struct{}{}
 	select {
-	case <-g.release:
+	case <-h.release:
 		_, _ = io.WriteString(w, r.Proto)
 	case <-r.Context().Done():
 	}

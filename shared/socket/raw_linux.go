@@ -48,28 +48,28 @@ type transfer struct {
 }
 
 // Read implements net.Conn.
-func (q *rawConn) Read(p []byte) (int, error) {
+func (c *rawConn) Read(p []byte) (int, error) {
 	if len(p) == 0 {
-		return q.TCPConn.Read(p)
+		return c.TCPConn.Read(p)
 	}
-	n, err := q.in.run(p, q.raw.Read)
+	n, err := c.in.run(p, c.raw.Read)
 	if err == nil && n == 0 {
 		return 0, io.EOF
 	}
-	return n, q.wrapError("read", err)
+	return n, c.wrapError("read", err)
 }
 
 // Write implements net.Conn.
-func (q *rawConn) Write(p []byte) (int, error) {
+func (c *rawConn) Write(p []byte) (int, error) {
 	if len(p) == 0 || len(p) > maxRawWrite {
-		return q.TCPConn.Write(p)
+		return c.TCPConn.Write(p)
 	}
-	n, err := q.out.run(p, q.raw.Write)
-	return n, q.wrapError("write", err)
+	n, err := c.out.run(p, c.raw.Write)
+	return n, c.wrapError("write", err)
 }
 
 // wrapError converts err to the error that package net would return.
-func (q *rawConn) wrapError(op string, err error) error {
+func (c *rawConn) wrapError(op string, err error) error {
 	if err == nil {
 		return nil
 	}
@@ -79,7 +79,7 @@ func (q *rawConn) wrapError(op string, err error) error {
 	} else {
 		err = os.NewSyscallError(op, err)
 	}
-	return &net.OpError{Op: op, Net: "tcp", Source: q.LocalAddr(), Addr: q.RemoteAddr(), Err: err}
+	return &net.OpError{Op: op, Net: "tcp", Source: c.LocalAddr(), Addr: c.RemoteAddr(), Err: err}
 }
 
 func (t *transfer) run(p []byte, poll func(step func(fd uintptr) bool) error) (int, error) {

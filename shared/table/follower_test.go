@@ -96,18 +96,18 @@ type fixture struct {
 	pulls  []*wire.Version // the since argument of each pull
 }
 
-func (b *fixture) setSource(source *Table) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.source = source
+func (f *fixture) setSource(source *Table) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.source = source
 }
 
 // takePulls returns and clears the recorded pulls.
-func (b *fixture) takePulls() []*wire.Version {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	defer func() { b.pulls = nil }()
-	return b.pulls
+func (f *fixture) takePulls() []*wire.Version {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	defer func() { f.pulls = nil }()
+	return f.pulls
 }
 
 // withFollower runs f in a synctest bubble, with a follower that has finished its first pull.
@@ -133,12 +133,12 @@ func withFollower(t *testing.T, f func(b *fixture)) {
 	})
 }
 
-func (b *fixture) pull(_ context.Context, since *wire.Version) iter.Seq2[*wire.PullResponse, error] {
+func (f *fixture) pull(_ context.Context, since *wire.Version) iter.Seq2[*wire.PullResponse, error] {
 	return func(yield func(*wire.PullResponse, error) bool) {
-		b.mu.Lock()
-		b.pulls = append(b.pulls, since)
-		source := b.source
-		b.mu.Unlock()
+		f.mu.Lock()
+		f.pulls = append(f.pulls, since)
+		source := f.source
+		f.mu.Unlock()
 		if source == nil {
 			yield(nil, errors.New("broken"))
 			return
@@ -157,38 +157,38 @@ func (b *fixture) pull(_ context.Context, since *wire.Version) iter.Seq2[*wire.P
 }
 
 // changeRecord changes the leader's table, and publishes the record unless lost is set.
-func (b *fixture) changeRecord(name string, deleted, lost bool) {
-	b.seq++
-	r := record(name, b.epoch, b.seq)
+func (f *fixture) changeRecord(name string, deleted, lost bool) {
+	f.seq++
+	r := record(name, f.epoch, f.seq)
 	r.Deleted = deleted
-	b.leader.Apply(r)
+	f.leader.Apply(r)
 	if !lost {
-		b.bus.send(wire.SubjectRecord, &wire.RecordAnnouncement{Record: r})
+		f.bus.send(wire.SubjectRecord, &wire.RecordAnnouncement{Record: r})
 	}
 }
 
 // runWithDigests advances the clock by the given number of seconds, and publishes a digest in each.
-func (b *fixture) runWithDigests(seconds int) {
+func (f *fixture) runWithDigests(seconds int) {
 	for range seconds {
-		d := b.leader.Digest()
+		d := f.leader.Digest()
 		d.Leader = "scaler-0"
-		b.bus.send(wire.SubjectDigest, d)
+		f.bus.send(wire.SubjectDigest, d)
 		time.Sleep(wire.DigestEvery) // fake time
 		synctest.Wait()
 	}
 }
 
-func (b *fixture) expectInSync(what string) {
-	b.Helper()
-	if !proto.Equal(b.leader.Digest(), b.local.Digest()) {
-		b.Errorf("%s: %v, the leader has %v", what, b.local.Digest(), b.leader.Digest())
+func (f *fixture) expectInSync(what string) {
+	f.Helper()
+	if !proto.Equal(f.leader.Digest(), f.local.Digest()) {
+		f.Errorf("%s: %v, the leader has %v", what, f.local.Digest(), f.leader.Digest())
 	}
 }
 
-func (b *fixture) expectPulls(n int, what string) {
-	b.Helper()
-	if pulls := b.takePulls(); len(pulls) != n {
-		b.Errorf("%s: %d pulls (%v), want %d", what, len(pulls), pulls, n)
+func (f *fixture) expectPulls(n int, what string) {
+	f.Helper()
+	if pulls := f.takePulls(); len(pulls) != n {
+		f.Errorf("%s: %d pulls (%v), want %d", what, len(pulls), pulls, n)
 	}
 }
 

@@ -28,20 +28,20 @@ type tailBuffer struct {
 	buf []byte
 }
 
-func (w *tailBuffer) Write(line []byte) (int, error) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if len(w.buf)+len(line) > 2*logTailBytes {
-		cut := max(0, len(w.buf)-logTailBytes)
-		cut += bytes.IndexByte(w.buf[cut:], '\n') + 1
-		w.buf = append(w.buf[:0], w.buf[cut:]...)
+func (b *tailBuffer) Write(line []byte) (int, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if len(b.buf)+len(line) > 2*logTailBytes {
+		cut := max(0, len(b.buf)-logTailBytes)
+		cut += bytes.IndexByte(b.buf[cut:], '\n') + 1
+		b.buf = append(b.buf[:0], b.buf[cut:]...)
 	}
-	w.buf = append(w.buf, line...)
+	b.buf = append(b.buf, line...)
 	return len(line), nil
 }
 
-func (w *tailBuffer) String() string {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return string(w.buf)
+func (b *tailBuffer) String() string {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return string(b.buf)
 }

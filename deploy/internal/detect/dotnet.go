@@ -38,6 +38,6 @@ func detectDotnet(f project) (*startCommand, error) {
 }
 
 // filterByContent returns the files whose content matches a pattern.
-func (f project) filterByContent(files []string, pattern *regexp.Regexp) []string {
-	return slices.DeleteFunc(slices.Clone(files), func(name string) bool { return !pattern.MatchString(f.readFile(name)) })
+func (pr project) filterByContent(files []string, pattern *regexp.Regexp) []string {
+	return slices.DeleteFunc(slices.Clone(files), func(name string) bool { return !pattern.MatchString(pr.readFile(name)) })
 }

@@ -21,8 +21,8 @@ import (
 const idleSeconds = "60"
 
 // generateManifest returns the Application for a plan.
-func (f project) generateManifest(p appPlan) (Application, error) {
-	name := cmp.Or(f.nameOverride, f.defaultName())
+func (pr project) generateManifest(p appPlan) (Application, error) {
+	name := cmp.Or(pr.nameOverride, pr.defaultName())
 	found := Function{Name: name, Command: p.web.displayCommand(), Evidence: p.web.evidence}
 	functions, processes, jobs := mappingNode(), mappingNode(), mappingNode()
 	setField(functions, name, p.web.functionNode())
@@ -66,14 +66,14 @@ func (f project) generateManifest(p appPlan) (Application, error) {
 	return Application{Manifest: out.Bytes(), Functions: []Function{found}}, nil
 }
 
-func (w *startCommand) functionNode() *yaml.Node {
+func (c *startCommand) functionNode() *yaml.Node {
 	node := mappingNode()
-	command := w.argv
-	if w.shellLine != "" {
-		command = shellArgv(w.shellLine)
+	command := c.argv
+	if c.shellLine != "" {
+		command = shellArgv(c.shellLine)
 	}
 	setField(node, "command", listNode(command))
-	setEnvironment(node, w.environment, w.envFile)
+	setEnvironment(node, c.environment, c.envFile)
 	setField(node, "annotations", stringMapNode(map[string]string{
 		function.AnnotationFunction: "true", "SlimFaas/TimeoutSecondBeforeSetReplicasMin": idleSeconds,
 	}))
@@ -81,12 +81,12 @@ func (w *startCommand) functionNode() *yaml.Node {
 }
 
 // displayCommand returns the command as the user would type it in a shell.
-func (w *startCommand) displayCommand() string {
-	if w.shellLine != "" {
-		return w.shellLine
+func (c *startCommand) displayCommand() string {
+	if c.shellLine != "" {
+		return c.shellLine
 	}
-	words := make([]string, len(w.argv))
-	for i, word := range w.argv {
+	words := make([]string, len(c.argv))
+	for i, word := range c.argv {
 		words[i] = strings.ReplaceAll(word, "{port}", "$PORT")
 		if word == "" || strings.ContainsAny(word, " \t\n\"'`\\$&|;<>()*?#~!") {
 			words[i] = "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"

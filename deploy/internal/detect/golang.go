@@ -49,11 +49,11 @@ func detectGo(f project) (*startCommand, error) {
 
 // mainPackageFiles returns the Go files in dir that build on this machine, or nil if dir is not a main
 // package.
-func (f project) mainPackageFiles(dir string) []string {
-	if len(f.listFiles(dir, ".go")) == 0 {
+func (pr project) mainPackageFiles(dir string) []string {
+	if len(pr.listFiles(dir, ".go")) == 0 {
 		return nil
 	}
-	p, err := build.ImportDir(filepath.Join(f.dir, dir), 0)
+	p, err := build.ImportDir(filepath.Join(pr.dir, dir), 0)
 	if err != nil || p.Name != "main" {
 		return nil
 	}
@@ -61,8 +61,8 @@ func (f project) mainPackageFiles(dir string) []string {
 }
 
 // inGoModule reports whether the project is inside a Go module.
-func (f project) inGoModule() bool {
-	for dir := f.dir; ; dir = filepath.Dir(dir) {
+func (pr project) inGoModule() bool {
+	for dir := pr.dir; ; dir = filepath.Dir(dir) {
 		if _, err := os.Stat(filepath.Join(dir, "go.mod")); err == nil {
 			return true
 		}
@@ -73,15 +73,15 @@ func (f project) inGoModule() bool {
 }
 
 // listDirs returns the sorted names of the non-hidden directories in dir.
-func (f project) listDirs(dir string) []string {
-	opened, err := os.Open(filepath.Join(f.dir, dir))
+func (pr project) listDirs(dir string) []string {
+	opened, err := os.Open(filepath.Join(pr.dir, dir))
 	if err != nil {
 		return nil
 	}
 	defer opened.Close()
 	names, _ := opened.Readdirnames(maxDirEntries)
 	names = slices.DeleteFunc(names, func(name string) bool {
-		return strings.HasPrefix(name, ".") || !f.hasDir(filepath.Join(dir, name))
+		return strings.HasPrefix(name, ".") || !pr.hasDir(filepath.Join(dir, name))
 	})
 	slices.Sort(names)
 	return names

@@ -20,14 +20,14 @@ func detectHugo(f project) (*startCommand, error) {
 }
 
 // hugoConfig returns the configuration file of a Hugo site, or "" if the project is not one.
-func (f project) hugoConfig() string {
+func (pr project) hugoConfig() string {
 	for _, dir := range []string{"", "config/_default/"} {
 		for _, extension := range []string{"toml", "yaml", "yml", "json"} {
-			if name := dir + "hugo." + extension; f.hasFile(name) {
+			if name := dir + "hugo." + extension; pr.hasFile(name) {
 				return name
 			}
 			name := dir + "config." + extension // the older name, which many other programs use too
-			if f.hasFile(name) && (f.hasDir("archetypes") || f.hasDir("content") && hugoBaseURL.MatchString(f.readFile(name))) {
+			if pr.hasFile(name) && (pr.hasDir("archetypes") || pr.hasDir("content") && hugoBaseURL.MatchString(pr.readFile(name))) {
 				return name
 			}
 		}
@@ -36,6 +36,6 @@ func (f project) hugoConfig() string {
 }
 
 // isHugoPreview reports whether a page was written by `hugo server`. Its links point to that server's port.
-func (f project) isHugoPreview(page string) bool {
-	return strings.Contains(f.readFile(page), "/livereload.js?") && f.hugoConfig() != ""
+func (pr project) isHugoPreview(page string) bool {
+	return strings.Contains(pr.readFile(page), "/livereload.js?") && pr.hugoConfig() != ""
 }

@@ -93,17 +93,17 @@ func detectGradle(f project) (*startCommand, error) {
 	return found[0], nil
 }
 
-func (f project) gradleApplication(dir string) *startCommand {
+func (pr project) gradleApplication(dir string) *startCommand {
 	for _, name := range gradleFiles {
 		name = path.Join(dir, name)
-		script := gradleInactive.ReplaceAllString(f.readFile(name), "")
+		script := gradleInactive.ReplaceAllString(pr.readFile(name), "")
 		for _, framework := range jvmFrameworks {
 			if !framework.gradle.MatchString(script) {
 				continue
 			}
 			// A shared daemon would run the application outside the function's processes, where it could not be stopped.
 			return &startCommand{
-				argv:        slices.Concat(f.wrapperOr("gradlew", "gradle"), []string{"--no-daemon"}, framework.gradleArgs),
+				argv:        slices.Concat(pr.wrapperOr("gradlew", "gradle"), []string{"--no-daemon"}, framework.gradleArgs),
 				environment: portEnvironment(framework.portVariable),
 				evidence:    name + ", " + framework.name,
 			}
@@ -113,8 +113,8 @@ func (f project) gradleApplication(dir string) *startCommand {
 }
 
 // wrapperOr returns the command for the project's wrapper script if it has one, and the installed tool otherwise.
-func (f project) wrapperOr(wrapper, tool string) []string {
-	info, err := os.Stat(filepath.Join(f.dir, wrapper))
+func (pr project) wrapperOr(wrapper, tool string) []string {
+	info, err := os.Stat(filepath.Join(pr.dir, wrapper))
 	switch {
 	case err != nil || !info.Mode().IsRegular():
 		return []string{tool}

@@ -16,11 +16,11 @@ const (
 )
 
 // defaultName derives the application's name from package.json, or else from the directory.
-func (f project) defaultName() string {
+func (pr project) defaultName() string {
 	var p struct {
 		Name any `json:"Name"`
 	}
-	_ = json.Unmarshal([]byte(f.readFile("package.json")), &p) // the Node detector reports syntax errors
+	_ = json.Unmarshal([]byte(pr.readFile("package.json")), &p) // the Node detector reports syntax errors
 	declared := asString(p.Name)
 	if at := strings.LastIndex(declared, "/"); at >= 0 {
 		declared = declared[at+1:] // @scope/name
@@ -28,7 +28,7 @@ func (f project) defaultName() string {
 	if name := toHostLabel(declared); name != "" {
 		return padShortName(name, "-app")
 	}
-	if name := toHostLabel(filepath.Base(f.dir)); name != "" {
+	if name := toHostLabel(filepath.Base(pr.dir)); name != "" {
 		return padShortName(name, "-app")
 	}
 	return "my-app"

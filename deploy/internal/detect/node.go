@@ -30,9 +30,9 @@ func detectNode(f project) (*startCommand, error) { return f.nodeApplication(tru
 // detectAssetScript is the last resort: without any other application, a plugin of the asset tool may serve the site.
 func detectAssetScript(f project) (*startCommand, error) { return f.nodeApplication(false) }
 
-func (f project) nodeApplication(skipAssetScripts bool) (*startCommand, error) {
+func (pr project) nodeApplication(skipAssetScripts bool) (*startCommand, error) {
 	const name = "package.json"
-	text := f.readFile(name)
+	text := pr.readFile(name)
 	if text == "" {
 		return nil, nil
 	}
@@ -43,30 +43,30 @@ func (f project) nodeApplication(skipAssetScripts bool) (*startCommand, error) {
 	usable := func(script string) bool {
 		return asString(p.Scripts[script]) != "" && (!skipAssetScripts || !p.onlyBuildsAssets(script))
 	}
-	manager := f.packageManager(p)
+	manager := pr.packageManager(p)
 	w := &startCommand{evidence: name}
 	switch {
-	case usable("start") && usable("dev") && f.startLacksBuild(p):
+	case usable("start") && usable("dev") && pr.startLacksBuild(p):
 		w.argv, w.evidence = []string{manager, "run", "dev"}, name+", no production build"
 	case usable("start"):
 		w.argv = map[string][]string{"bun": {"bun", "run", "start"}}[manager]
 		if w.argv == nil {
 			w.argv = []string{manager, "start"}
 		}
-	case f.hasFile("artisan") || f.hasFile("bin/rails") || f.hasFile("manage.py"):
+	case pr.hasFile("artisan") || pr.hasFile("bin/rails") || pr.hasFile("manage.py"):
 		return nil, nil // `dev` builds the assets of another application
 	case usable("dev"):
 		w.argv = []string{manager, "run", "dev"}
 	case asString(p.Scripts["start"])+asString(p.Scripts["dev"]) != "":
 		return nil, nil // only assets
 	default:
-		file := f.mainFile(p)
+		file := pr.mainFile(p)
 		if file == "" {
 			return nil, nil
 		}
 		w.argv = []string{"node", file}
 	}
-	if len(p.Dependencies)+len(p.DevDependencies) > 0 && !f.hasNodeModules() {
+	if len(p.Dependencies)+len(p.DevDependencies) > 0 && !pr.hasNodeModules() {
 		return nil, errors.New(
 			"the libraries that package.json names are not installed: type `" + manager + " install` first",
 		)
@@ -92,12 +92,12 @@ func jsonErrorLine(err error, text string) string {
 }
 
 // packageManager returns the program that runs the scripts: the one that installed the dependencies.
-func (f project) packageManager(p packageJSON) string {
+func (pr project) packageManager(p packageJSON) string {
 	declared, _, _ := strings.Cut(asString(p.PackageManager), "@")
 	for _, m := range []struct{ name, file string }{
 		{"pnpm", "pnpm-lock.yaml"}, {"yarn", "yarn.lock"}, {"bun", "bun.lock"}, {"bun", "bun.lockb"},
 	} {
-		if (declared == m.name || declared == "" && f.hasFile(m.file)) && (f.isInstalled(m.name) || !f.isInstalled("npm")) {
+		if (declared == m.name || declared == "" && pr.hasFile(m.file)) && (pr.isInstalled(m.name) || !pr.isInstalled("npm")) {
 			return m.name
 		}
 	}
@@ -105,9 +105,9 @@ func (f project) packageManager(p packageJSON) string {
 }
 
 // mainFile returns the file to run with node if there is no script, or "".
-func (f project) mainFile(p packageJSON) string {
+func (pr project) mainFile(p packageJSON) string {
 	for _, name := range []string{cmp.Or(asString(p.Main), "index.js"), "server.js", "app.js", "index.js"} {
-		if filepath.IsLocal(name) && f.hasFile(name) && !f.isBrowserScript(name) {
+		if filepath.IsLocal(name) && pr.hasFile(name) && !pr.isBrowserScript(name) {
 			return filepath.ToSlash(filepath.Clean(name))
 		}
 	}
@@ -121,10 +121,10 @@ var (
 
 // isBrowserScript reports whether index.html loads the file. A server may have the same name as a script that
 // it serves from another directory, so a file that looks like a server does not count.
-func (f project) isBrowserScript(name string) bool {
-	for _, tag := range scriptTag.FindAllStringSubmatch(f.readFile("index.html"), -1) {
+func (pr project) isBrowserScript(name string) bool {
+	for _, tag := range scriptTag.FindAllStringSubmatch(pr.readFile("index.html"), -1) {
 		if path.Join("/", tag[1]) == path.Join("/", name) {
-			return !serverCode.MatchString(f.readFile(name))
+			return !serverCode.MatchString(pr.readFile(name))
 		}
 	}
 	return false
@@ -132,8 +132,8 @@ func (f project) isBrowserScript(name string) bool {
 
 // hasNodeModules reports whether Node would find installed dependencies, in the project or, as in workspaces,
 // in a parent directory.
-func (f project) hasNodeModules() bool {
-	for dir := f.dir; ; dir = filepath.Dir(dir) {
+func (pr project) hasNodeModules() bool {
+	for dir := pr.dir; ; dir = filepath.Dir(dir) {
 		for _, name := range []string{"node_modules", ".pnp.cjs"} {
 			if _, err := os.Stat(filepath.Join(dir, name)); err == nil {
 				return true

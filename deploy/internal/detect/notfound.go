@@ -33,28 +33,28 @@ var supportedFiles = []string{
 }
 
 // notFoundError explains what to do in a project where no application was detected.
-func (f project) notFoundError() error {
+func (pr project) notFoundError() error {
 	var advice []string
-	if packages := f.workspaceApplications(); len(packages) > 0 {
+	if packages := pr.workspaceApplications(); len(packages) > 0 {
 		advice = append(advice,
 			fmt.Sprintf("This is the root of a workspace, and its package.json has no `start` or `dev` script. "+
 				"Run `slimfaas up` in the folder of a package: %s", listSome(packages)))
 	}
-	if f.hasFile("pom.xml") {
+	if pr.hasFile("pom.xml") {
 		advice = append(advice, "Run `slimfaas up` in the Maven module that has the application, "+
 			"or give the command, as in `slimfaas up -- java -jar target/app.jar`")
-	} else if slices.ContainsFunc(append([]string{"settings.gradle", "settings.gradle.kts"}, gradleFiles...), f.hasFile) {
+	} else if slices.ContainsFunc(append([]string{"settings.gradle", "settings.gradle.kts"}, gradleFiles...), pr.hasFile) {
 		advice = append(advice, "Give the Gradle task that starts it, as in `slimfaas up -- ./gradlew --no-daemon :app:run`")
 	}
-	if f.hasFile("Cargo.toml") {
+	if pr.hasFile("Cargo.toml") {
 		advice = append(advice,
 			"Cargo.toml has no binary. Give the command, as in `slimfaas up -- cargo run --example server`")
 	}
 	composeFiles := []string{"compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml"}
-	if i := slices.IndexFunc(composeFiles, f.hasFile); i >= 0 {
+	if i := slices.IndexFunc(composeFiles, pr.hasFile); i >= 0 {
 		advice = append(advice,
 			"`slimfaas up` does not read "+composeFiles[i]+". To scale its services to zero, see docs/compose.md")
-	} else if f.hasFile("Dockerfile") || f.hasFile("Containerfile") {
+	} else if pr.hasFile("Dockerfile") || pr.hasFile("Containerfile") {
 		advice = append(advice, "`slimfaas up` does not build images. Build yours and run "+
 			"`slimfaas up -- docker run --rm -p 127.0.0.1:{port}:8080 IMAGE` with the container's port, or see docs/compose.md")
 	}
@@ -63,12 +63,12 @@ func (f project) notFoundError() error {
 			"Say it, as in `slimfaas up -- npm start`. Or add one of these: " + strings.Join(supportedFiles, ", "),
 		}
 	}
-	return errors.New("nothing in " + f.dir + " says how a web application starts. " + strings.Join(advice, ". "))
+	return errors.New("nothing in " + pr.dir + " says how a web application starts. " + strings.Join(advice, ". "))
 }
 
 // workspaceApplications returns the directories of an npm, Yarn or pnpm workspace that have a start or dev
 // script.
-func (f project) workspaceApplications() (dirs []string) {
+func (pr project) workspaceApplications() (dirs []string) {
 	var npm struct {
 		Workspaces []string `json:"Workspaces"`
 	}
@@ -78,15 +78,15 @@ func (f project) workspaceApplications() (dirs []string) {
 		} `json:"Workspaces"`
 	}
 	var pnpm struct{ Packages []string }
-	root := []byte(f.readFile("package.json"))
+	root := []byte(pr.readFile("package.json"))
 	// At most one of the three forms fits, so errors are expected.
 	_ = json.Unmarshal(root, &npm)
 	_ = json.Unmarshal(root, &yarn)
-	_ = yaml.Unmarshal([]byte(f.readFile("pnpm-workspace.yaml")), &pnpm)
+	_ = yaml.Unmarshal([]byte(pr.readFile("pnpm-workspace.yaml")), &pnpm)
 	for _, pattern := range slices.Concat(npm.Workspaces, yarn.Workspaces.Packages, pnpm.Packages) {
-		for _, dir := range f.glob(pattern) {
+		for _, dir := range pr.glob(pattern) {
 			var p packageJSON
-			err := json.Unmarshal([]byte(f.readFile(path.Join(dir, "package.json"))), &p)
+			err := json.Unmarshal([]byte(pr.readFile(path.Join(dir, "package.json"))), &p)
 			if err == nil && asString(p.Scripts["start"])+asString(p.Scripts["dev"]) != "" && !slices.Contains(dirs, dir) {
 				dirs = append(dirs, dir)
 			}

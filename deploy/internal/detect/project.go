@@ -24,23 +24,23 @@ type project struct {
 	nameOverride string // chosen by the user; may be empty
 }
 
-func (f project) hasFile(name string) bool {
-	info, err := os.Stat(filepath.Join(f.dir, name))
+func (pr project) hasFile(name string) bool {
+	info, err := os.Stat(filepath.Join(pr.dir, name))
 	return err == nil && info.Mode().IsRegular()
 }
 
-func (f project) hasDir(name string) bool {
-	info, err := os.Stat(filepath.Join(f.dir, name))
+func (pr project) hasDir(name string) bool {
+	info, err := os.Stat(filepath.Join(pr.dir, name))
 	return err == nil && info.IsDir()
 }
 
 // readFile returns the text of a file with its encoding and line endings normalized, or "" if it cannot be
 // read.
-func (f project) readFile(name string) string {
-	if !f.hasFile(name) { // opening a named pipe would block
+func (pr project) readFile(name string) string {
+	if !pr.hasFile(name) { // opening a named pipe would block
 		return ""
 	}
-	file, err := os.Open(filepath.Join(f.dir, name))
+	file, err := os.Open(filepath.Join(pr.dir, name))
 	if err != nil {
 		return ""
 	}
@@ -53,28 +53,28 @@ func (f project) readFile(name string) string {
 }
 
 // listFiles returns the sorted names of the non-hidden files in dir that end with suffix.
-func (f project) listFiles(dir, suffix string) []string {
-	opened, err := os.Open(filepath.Join(f.dir, dir))
+func (pr project) listFiles(dir, suffix string) []string {
+	opened, err := os.Open(filepath.Join(pr.dir, dir))
 	if err != nil {
 		return nil
 	}
 	defer opened.Close()
 	names, _ := opened.Readdirnames(maxDirEntries) // a partial listing is still useful
 	names = slices.DeleteFunc(names, func(name string) bool {
-		return strings.HasPrefix(name, ".") || !strings.HasSuffix(name, suffix) || !f.hasFile(filepath.Join(dir, name))
+		return strings.HasPrefix(name, ".") || !strings.HasSuffix(name, suffix) || !pr.hasFile(filepath.Join(dir, name))
 	})
 	slices.Sort(names)
 	return names
 }
 
 // isInstalled reports whether a program is in PATH.
-func (f project) isInstalled(program string) bool {
-	_, err := lookpath.Program([]string{program}, f.dir, f.environ)
+func (pr project) isInstalled(program string) bool {
+	_, err := lookpath.Program([]string{program}, pr.dir, pr.environ)
 	return err == nil
 }
 
-func (f project) getenv(name string) string {
-	for _, line := range slices.Backward(f.environ) {
+func (pr project) getenv(name string) string {
+	for _, line := range slices.Backward(pr.environ) {
 		if value, ok := strings.CutPrefix(line, name+"="); ok {
 			return value
 		}

@@ -9,18 +9,18 @@ import (
 
 // hasActiveEnvironment reports whether the user has activated a Python environment. Conda activates base in every
 // shell by default, so base is not a choice.
-func (f project) hasActiveEnvironment() bool {
-	return f.getenv("VIRTUAL_ENV") != "" || f.getenv("CONDA_PREFIX") != "" && f.getenv("CONDA_DEFAULT_ENV") != "base"
+func (pr project) hasActiveEnvironment() bool {
+	return pr.getenv("VIRTUAL_ENV") != "" || pr.getenv("CONDA_PREFIX") != "" && pr.getenv("CONDA_DEFAULT_ENV") != "base"
 }
 
 // virtualenv returns the directory of the project's virtual environment. It returns "" if there is none, or
 // if the user has activated one.
-func (f project) virtualenv() string {
-	if f.hasActiveEnvironment() {
+func (pr project) virtualenv() string {
+	if pr.hasActiveEnvironment() {
 		return ""
 	}
 	for _, dir := range []string{".venv", "venv"} {
-		if f.hasFile(dir + "/bin/python") {
+		if pr.hasFile(dir + "/bin/python") {
 			return dir
 		}
 	}
@@ -29,26 +29,26 @@ func (f project) virtualenv() string {
 
 // withVirtualenv prefixes a shell command with the activation of the project's virtual environment, if it has
 // one.
-func (f project) withVirtualenv(command string) string {
-	if env := f.virtualenv(); env != "" && f.hasFile(env+"/bin/activate") {
+func (pr project) withVirtualenv(command string) string {
+	if env := pr.virtualenv(); env != "" && pr.hasFile(env+"/bin/activate") {
 		return ". " + env + "/bin/activate; " + command
 	}
 	return command
 }
 
 // pythonCommand returns the command for the Python that has the application's libraries.
-func (f project) pythonCommand() []string {
-	if env := f.virtualenv(); env != "" {
+func (pr project) pythonCommand() []string {
+	if env := pr.virtualenv(); env != "" {
 		return []string{env + "/bin/python"}
 	}
 	for _, tool := range []struct{ name, lockFile string }{
 		{"uv", "uv.lock"}, {"poetry", "poetry.lock"}, {"pipenv", "Pipfile.lock"},
 	} {
-		if f.hasFile(tool.lockFile) && f.isInstalled(tool.name) && !f.hasActiveEnvironment() {
+		if pr.hasFile(tool.lockFile) && pr.isInstalled(tool.name) && !pr.hasActiveEnvironment() {
 			return []string{tool.name, "run", "python"}
 		}
 	}
-	if f.getenv("VIRTUAL_ENV") == "" && f.isInstalled("python3") || !f.isInstalled("python") {
+	if pr.getenv("VIRTUAL_ENV") == "" && pr.isInstalled("python3") || !pr.isInstalled("python") {
 		return []string{"python3"}
 	}
 	return []string{"python"}
@@ -128,8 +128,8 @@ func detectPython(f project) (*startCommand, error) {
 
 // commandForPythonFile returns the command that the framework's manual recommends for the application in a
 // file, or nil if the file has none.
-func (f project) commandForPythonFile(name string) *startCommand {
-	text := f.readFile(name)
+func (pr project) commandForPythonFile(name string) *startCommand {
+	text := pr.readFile(name)
 	imports := map[string]bool{}
 	for _, m := range pythonImport.FindAllStringSubmatch(text, -1) {
 		imports[m[1]] = true
@@ -157,7 +157,7 @@ func (f project) commandForPythonFile(name string) *startCommand {
 		default:
 			continue
 		}
-		return &startCommand{argv: append(f.pythonCommand(), args...), evidence: name + ", " + framework.name}
+		return &startCommand{argv: append(pr.pythonCommand(), args...), evidence: name + ", " + framework.name}
 	}
 	return nil
 }

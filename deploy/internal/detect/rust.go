@@ -66,8 +66,8 @@ func chooseServer(names []string, projectName string) (string, bool) {
 }
 
 // cargoBinaries returns the names of the binary targets of the package in dir.
-func (f project) cargoBinaries(dir string) []string {
-	manifest := tomlComment.ReplaceAllString(f.readFile(path.Join(dir, "Cargo.toml")), "")
+func (pr project) cargoBinaries(dir string) []string {
+	manifest := tomlComment.ReplaceAllString(pr.readFile(path.Join(dir, "Cargo.toml")), "")
 	pkg := cargoPackage.FindStringSubmatch(manifest)
 	if pkg == nil {
 		return nil
@@ -82,16 +82,16 @@ func (f project) cargoBinaries(dir string) []string {
 		}
 	}
 	discover := func(name, source string) {
-		if f.hasFile(source) && !slices.Contains(declared, source) && !slices.Contains(names, name) {
+		if pr.hasFile(source) && !slices.Contains(declared, source) && !slices.Contains(names, name) {
 			names = append(names, name)
 		}
 	}
 	discover(pkg[1], path.Join(dir, "src/main.rs"))
 	bin := path.Join(dir, "src/bin")
-	for _, file := range f.listFiles(bin, ".rs") {
+	for _, file := range pr.listFiles(bin, ".rs") {
 		discover(strings.TrimSuffix(file, ".rs"), path.Join(bin, file))
 	}
-	for _, sub := range f.listDirs(bin) {
+	for _, sub := range pr.listDirs(bin) {
 		discover(sub, path.Join(bin, sub, "main.rs"))
 	}
 	return names

@@ -116,9 +116,9 @@ var (
 
 // startLacksBuild reports whether the start script of a web framework serves a production build that does not exist.
 // In doubt it returns false.
-func (f project) startLacksBuild(p packageJSON) bool {
+func (pr project) startLacksBuild(p packageJSON) bool {
 	for _, command := range p.scriptCommands("start") {
-		if f.lacksBuild(p, command) {
+		if pr.lacksBuild(p, command) {
 			return true
 		}
 		if mayBuild.MatchString(command) {
@@ -128,17 +128,17 @@ func (f project) startLacksBuild(p packageJSON) bool {
 	return false
 }
 
-func (f project) lacksBuild(p packageJSON, command string) bool {
+func (pr project) lacksBuild(p packageJSON, command string) bool {
 	if m := nextStart.FindStringSubmatch(command); m != nil {
 		// An argument may be the project's directory.
-		return !slices.ContainsFunc(append(strings.Fields(m[1]), "."), f.hasNextBuild)
+		return !slices.ContainsFunc(append(strings.Fields(m[1]), "."), pr.hasNextBuild)
 	}
 	if m := routerServe.FindStringSubmatch(command); m != nil {
-		return !f.exists(m[1])
+		return !pr.exists(m[1])
 	}
 	for _, server := range productionServers {
 		if server.command.MatchString(command) {
-			return !slices.ContainsFunc(server.builds, f.exists) && !f.movesBuild(command)
+			return !slices.ContainsFunc(server.builds, pr.exists) && !pr.movesBuild(command)
 		}
 	}
 	file := nodeFile.FindStringSubmatch(command)
@@ -146,26 +146,26 @@ func (f project) lacksBuild(p packageJSON, command string) bool {
 	if file == nil || framework == nil || path.IsAbs(file[1]) {
 		return false
 	}
-	if !f.exists(file[1]) && !f.exists(file[1]+".js") {
+	if !pr.exists(file[1]) && !pr.exists(file[1]+".js") {
 		return true
 	}
-	source := f.readFile(file[1]) // a custom server, which loads the build
+	source := pr.readFile(file[1]) // a custom server, which loads the build
 	switch framework[1] {
 	case "next":
 		return nextImport.MatchString(source) && strings.Contains(asString(p.Scripts["start"]), "NODE_ENV=production") &&
-			!f.hasNextBuild(".")
+			!pr.hasNextBuild(".")
 	case "react-router", "remix":
-		return strings.Contains(source, "build/server/") && !f.exists("build/server")
+		return strings.Contains(source, "build/server/") && !pr.exists("build/server")
 	}
 	return false
 }
 
 // movesBuild reports whether the command or a configuration file chooses another directory for the build.
-func (f project) movesBuild(command string) bool {
+func (pr project) movesBuild(command string) bool {
 	text := command
-	for _, name := range f.listFiles(".", "") {
+	for _, name := range pr.listFiles(".", "") {
 		if strings.Contains(name, ".config.") {
-			text += f.readFile(name)
+			text += pr.readFile(name)
 		}
 	}
 	return strings.Contains(text, "outDir") || strings.Contains(text, "buildDir")
@@ -173,27 +173,27 @@ func (f project) movesBuild(command string) bool {
 
 // hasNextBuild reports whether the Next.js project in dir has a production build. `next dev` creates .next as well, but
 // only `next build` writes BUILD_ID.
-func (f project) hasNextBuild(dir string) bool {
-	if f.hasFile(path.Join(dir, ".next/BUILD_ID")) {
+func (pr project) hasNextBuild(dir string) bool {
+	if pr.hasFile(path.Join(dir, ".next/BUILD_ID")) {
 		return true
 	}
 	for _, extension := range []string{"js", "mjs", "cjs", "ts", "mts"} {
-		m := nextDistDir.FindStringSubmatch(f.readFile(path.Join(dir, "next.config."+extension)))
+		m := nextDistDir.FindStringSubmatch(pr.readFile(path.Join(dir, "next.config."+extension)))
 		if m != nil && m[1] != "" {
-			return f.hasFile(path.Join(dir, m[1], "BUILD_ID"))
+			return pr.hasFile(path.Join(dir, m[1], "BUILD_ID"))
 		}
 		if m != nil { // distDir is computed
-			return len(f.glob(path.Join(dir, "*/BUILD_ID")))+len(f.glob(path.Join(dir, "*/*/BUILD_ID"))) > 0
+			return len(pr.glob(path.Join(dir, "*/BUILD_ID")))+len(pr.glob(path.Join(dir, "*/*/BUILD_ID"))) > 0
 		}
 	}
 	return false
 }
 
 // exists reports whether there is a file or directory of this name.
-func (f project) exists(name string) bool { return f.hasFile(name) || f.hasDir(name) }
+func (pr project) exists(name string) bool { return pr.hasFile(name) || pr.hasDir(name) }
 
 // glob returns the relative paths that match a pattern, sorted. An invalid pattern matches nothing.
-func (f project) glob(pattern string) []string {
-	matches, _ := fs.Glob(os.DirFS(f.dir), path.Clean(pattern))
+func (pr project) glob(pattern string) []string {
+	matches, _ := fs.Glob(os.DirFS(pr.dir), path.Clean(pattern))
 	return matches[:min(len(matches), maxDirEntries)]
 }

@@ -22,9 +22,9 @@ func detectStaticSite(f project) (*startCommand, error) {
 
 // hasSiteTemplates reports whether the project holds the sources of a Jekyll or Eleventy site, which is built
 // into _site.
-func (f project) hasSiteTemplates() bool {
+func (pr project) hasSiteTemplates() bool {
 	configs := []string{
 		"_config.yml", "_config.yaml", "_config.toml", ".eleventy.js", "eleventy.config.js", "eleventy.config.mjs",
 	}
-	return slices.ContainsFunc(configs, f.hasFile) || strings.HasPrefix(f.readFile("index.html"), "---\n")
+	return slices.ContainsFunc(configs, pr.hasFile) || strings.HasPrefix(pr.readFile("index.html"), "---\n")
 }

@@ -46,53 +46,53 @@ func newClassifier(o Options) *classifier {
 }
 
 // sampleWrites records the application's write counters, as a baseline for later changes.
-func (a *classifier) sampleWrites() { a.monitor.recordSample(time.Now()) }
+func (c *classifier) sampleWrites() { c.monitor.recordSample(time.Now()) }
 
 // recordReported notes the files whose change is about to restart the application.
-func (a *classifier) recordReported(names []string, now time.Time) {
+func (c *classifier) recordReported(names []string, now time.Time) {
 	streaks := make(map[string]int, len(names))
 	for _, name := range names {
 		streaks[name] = 0
-		if before, again := a.streaks[name]; again && now.Sub(a.reportedAt) < restartWindow {
+		if before, again := c.streaks[name]; again && now.Sub(c.reportedAt) < restartWindow {
 			streaks[name] = before + 1
 		}
 	}
-	a.streaks, a.reportedAt = streaks, now
+	c.streaks, c.reportedAt = streaks, now
 }
 
 // rememberFingerprint takes the fingerprint of a data file if its last page may still be dirty.
-func (a *classifier) rememberFingerprint(name string, info fs.FileInfo) {
+func (c *classifier) rememberFingerprint(name string, info fs.FileInfo) {
 	if !info.Mode().IsRegular() || time.Since(info.ModTime()) > writebackDelay || sourceFiles.MatchString(info.Name()) {
 		return
 	}
-	if len(a.fingerprints) >= maxPaths {
-		clear(a.fingerprints)
+	if len(c.fingerprints) >= maxPaths {
+		clear(c.fingerprints)
 	}
-	a.fingerprints[name] = takeFingerprint(filepath.Join(a.dir, name), info.Size())
+	c.fingerprints[name] = takeFingerprint(filepath.Join(c.dir, name), info.Size())
 }
 
 // isAppWrite reports whether the application made the change that was just seen in a file.
-func (a *classifier) isAppWrite(name string, now time.Time) bool {
+func (c *classifier) isAppWrite(name string, now time.Time) bool {
 	if generatedFiles.MatchString(name) {
 		return true
 	}
-	if a.streaks[name] >= restartsToLearn && now.Sub(a.reportedAt) < restartWindow && len(a.writtenAtStart) < maxPaths {
-		a.writtenAtStart[name] = true
+	if c.streaks[name] >= restartsToLearn && now.Sub(c.reportedAt) < restartWindow && len(c.writtenAtStart) < maxPaths {
+		c.writtenAtStart[name] = true
 	}
-	path := filepath.Join(a.dir, name)
+	path := filepath.Join(c.dir, name)
 	info, err := os.Lstat(path)
 	if err != nil {
-		return a.writtenByApp[name] ||
-			attributeToApp(filepath.Base(name), a.monitor.evidenceFor(path, now, false), a.writtenAtStart[name])
+		return c.writtenByApp[name] ||
+			attributeToApp(filepath.Base(name), c.monitor.evidenceFor(path, now, false), c.writtenAtStart[name])
 	}
-	inPlace := a.writtenByApp[name] || info.Mode().IsRegular() && a.fingerprints[name].extendedTo(path, info.Size())
-	byApp := attributeToApp(filepath.Base(name), a.monitor.evidenceFor(path, now, inPlace), a.writtenAtStart[name])
+	inPlace := c.writtenByApp[name] || info.Mode().IsRegular() && c.fingerprints[name].extendedTo(path, info.Size())
+	byApp := attributeToApp(filepath.Base(name), c.monitor.evidenceFor(path, now, inPlace), c.writtenAtStart[name])
 	if info.Size() > 0 { // the writer of a file that was just truncated is not known yet
-		a.rememberFingerprint(name, info)
-		if len(a.writtenByApp) >= maxPaths {
-			clear(a.writtenByApp)
+		c.rememberFingerprint(name, info)
+		if len(c.writtenByApp) >= maxPaths {
+			clear(c.writtenByApp)
 		}
-		a.writtenByApp[name] = byApp
+		c.writtenByApp[name] = byApp
 	}
 	return byApp
 }

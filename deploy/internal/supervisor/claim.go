@@ -15,16 +15,16 @@ import (
 
 // claimNames frees the function names that a joining project asked for explicitly, if other projects used
 // them earlier. For each name that cannot be freed, it returns the reason and the remedy.
-func (r *stack) claimNames(ctx context.Context, join wire.LocalJoin, functions []manifest.Function) map[string]string {
+func (s *stack) claimNames(ctx context.Context, join wire.LocalJoin, functions []manifest.Function) map[string]string {
 	obstacles := map[string]string{}
 	for _, f := range functions {
-		obstacles[f.Name] = r.claimName(ctx, join, f.Name)
+		obstacles[f.Name] = s.claimName(ctx, join, f.Name)
 	}
 	return obstacles
 }
 
-func (r *stack) claimName(ctx context.Context, join wire.LocalJoin, name string) (obstacle string) {
-	conflicts, running := r.clients.conflictingNames(ctx, join.Folder, name)
+func (s *stack) claimName(ctx context.Context, join wire.LocalJoin, name string) (obstacle string) {
+	conflicts, running := s.clients.conflictingNames(ctx, join.Folder, name)
 	if running != nil {
 		return fmt.Sprintf("%s is running as %s. To free the name, run `slimfaas down` in that folder",
 			running.ProjectDir, running.Name)
@@ -34,7 +34,7 @@ func (r *stack) claimName(ctx context.Context, join wire.LocalJoin, name string)
 			continue // the calls under that name belong to this project
 		}
 		// A stored call must reach the application for which it was accepted, so the name stays when in doubt.
-		commands, err := r.commandsToDiscardCalls(ctx, o.Name, join.Environ)
+		commands, err := s.commandsToDiscardCalls(ctx, o.Name, join.Environ)
 		if err != nil {
 			return fmt.Sprintf("%s used the name %s, and its stored calls could not be listed (%v). "+
 				"If operators need an API key, set SLIMFAAS_API_KEY", o.ProjectDir, o.Name, err)
@@ -44,19 +44,19 @@ func (r *stack) claimName(ctx context.Context, join wire.LocalJoin, name string)
 				o.ProjectDir, o.Name, commands)
 		}
 	}
-	r.clients.forgetNames(conflicts)
+	s.clients.forgetNames(conflicts)
 	return ""
 }
 
 // commandsToDiscardCalls returns the commands that delete the pending calls and dead letters of a function name.
 // The result is empty if there are none.
-func (r *stack) commandsToDiscardCalls(ctx context.Context, name string, environ []string) (string, error) {
+func (s *stack) commandsToDiscardCalls(ctx context.Context, name string, environ []string) (string, error) {
 	select {
 	case <-ctx.Done():
 		return "", ctx.Err()
-	case <-r.ready:
+	case <-s.ready:
 	}
-	edge, err := r.operatorClient(environ)
+	edge, err := s.operatorClient(environ)
 	if err != nil {
 		return "", err
 	}
@@ -80,21 +80,21 @@ func (r *stack) commandsToDiscardCalls(ctx context.Context, name string, environ
 // conflictingNames returns the registry entries that keep a project's function from having its declared name:
 // another owner of that name, and a numbered name that the function got earlier. running is one of them that
 // is in use, if any. It waits for those that are shutting down.
-func (g *clientSet) conflictingNames(ctx context.Context, folder, name string) (all []nameEntry, running *nameEntry) {
+func (c *clientSet) conflictingNames(ctx context.Context, folder, name string) (all []nameEntry, running *nameEntry) {
 	for {
 		all, running = nil, nil
 		leaving := false
-		g.mu.Lock()
-		for _, o := range g.names.entries {
+		c.mu.Lock()
+		for _, o := range c.names.entries {
 			if functionNamed(name)(o) == functionDeclaredAs(folder, name)(o) {
 				continue // unrelated, or the function has its name already
 			}
 			all = append(all, o)
-			if session := g.inUse[o]; session != nil {
+			if session := c.inUse[o]; session != nil {
 				running, leaving = &o, session.leaving
 			}
 		}
-		g.mu.Unlock()
+		c.mu.Unlock()
 		if !leaving || !notify.Pause(ctx, pollInterval) {
 			return all, running
 		}
@@ -103,28 +103,28 @@ func (g *clientSet) conflictingNames(ctx context.Context, folder, name string) (
 
 // forgetNames removes entries from the registry, except those that have come into use since they were looked
 // up.
-func (g *clientSet) forgetNames(owners []nameEntry) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.names.entries = slices.DeleteFunc(g.names.entries, func(o nameEntry) bool {
-		return slices.Contains(owners, o) && g.inUse[o] == nil
+func (c *clientSet) forgetNames(owners []nameEntry) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.names.entries = slices.DeleteFunc(c.names.entries, func(o nameEntry) bool {
+		return slices.Contains(owners, o) && c.inUse[o] == nil
 	})
 }
 
 // explainRenames returns the reason and the remedy for each function that did not get its declared name.
-func (g *clientSet) explainRenames(names, obstacles map[string]string) map[string]string {
-	g.mu.Lock()
-	defer g.mu.Unlock()
+func (c *clientSet) explainRenames(names, obstacles map[string]string) map[string]string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	reasons := map[string]string{}
 	for declared, assigned := range names {
-		other := slices.IndexFunc(g.names.entries, functionNamed(declared))
+		other := slices.IndexFunc(c.names.entries, functionNamed(declared))
 		switch {
 		case declared == assigned:
 		case obstacles[declared] != "":
 			reasons[declared] = obstacles[declared]
 		case other >= 0:
 			reasons[declared] = fmt.Sprintf("the name belongs to %s. To take it over while that folder is not running, "+
-				"run `slimfaas up --name %s`", g.names.entries[other].ProjectDir, declared)
+				"run `slimfaas up --name %s`", c.names.entries[other].ProjectDir, declared)
 		default:
 			reasons[declared] = fmt.Sprintf("another folder had the name first. To take it, run `slimfaas up --name %s`",
 				declared)

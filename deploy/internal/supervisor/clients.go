@@ -56,59 +56,59 @@ func newClientSet(s stateDir, stopStack func(error)) (*clientSet, error) {
 }
 
 // stopIfUnused stops the stack if it has no client after firstClientTimeout.
-func (g *clientSet) stopIfUnused(ctx context.Context) {
+func (c *clientSet) stopIfUnused(ctx context.Context) {
 	notify.Pause(ctx, firstClientTimeout)
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.count == 0 && !g.closed {
-		g.closed = true
-		g.stopStack(errNoClients)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.count == 0 && !c.closed {
+		c.closed = true
+		c.stopStack(errNoClients)
 	}
 }
 
 // admit counts a new client. It returns false if the stack is stopping.
-func (g *clientSet) admit() bool {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if !g.closed {
-		g.count++
+func (c *clientSet) admit() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !c.closed {
+		c.count++
 	}
-	return !g.closed
+	return !c.closed
 }
 
 // leave removes a client, and stops the stack if it was the last. It reports whether the stack keeps running.
 // If it does not, the stack's shutdown stops the client's processes in the proper order. s may be nil.
-func (g *clientSet) leave(s *clientSession) (stackContinues bool) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
+func (c *clientSet) leave(s *clientSession) (stackContinues bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	if s != nil {
 		s.leaving = true
 	}
-	g.count--
-	if g.count == 0 && !g.closed {
-		g.closed = true
-		g.stopStack(errNoClients)
+	c.count--
+	if c.count == 0 && !c.closed {
+		c.closed = true
+		c.stopStack(errNoClients)
 	}
-	return !g.closed
+	return !c.closed
 }
 
 // releaseNames frees the names of a session. Its processes must have exited.
-func (g *clientSet) releaseNames(s *clientSession) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
+func (c *clientSet) releaseNames(s *clientSession) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	for _, name := range s.names {
-		delete(g.inUse, name)
+		delete(c.inUse, name)
 	}
 }
 
 // acquireNames assigns stack-wide names to a project's functions, jobs and processes, and renames them in
 // parts. The returned map goes from kind and declared name to assigned name. It waits for names whose session
 // is leaving, and fails for names that are in use.
-func (g *clientSet) acquireNames(
+func (c *clientSet) acquireNames(
 	ctx context.Context, projectDir string, parts *manifest.Parts,
 ) (*clientSession, map[string]map[string]string, error) {
 	for {
-		s, names, err := g.tryAcquireNames(projectDir, parts)
+		s, names, err := c.tryAcquireNames(projectDir, parts)
 		if s != nil || err != nil {
 			return s, names, err
 		}
@@ -119,15 +119,15 @@ func (g *clientSet) acquireNames(
 }
 
 // tryAcquireNames is one attempt of acquireNames. It returns a nil session and no error if it has to wait.
-func (g *clientSet) tryAcquireNames(
+func (c *clientSet) tryAcquireNames(
 	projectDir string, parts *manifest.Parts,
 ) (*clientSession, map[string]map[string]string, error) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.names.pruneMissingProjects(func(o nameEntry) bool { return g.inUse[o] != nil })
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.names.pruneMissingProjects(func(o nameEntry) bool { return c.inUse[o] != nil })
 	s, names := &clientSession{}, map[string]map[string]string{functionKind: {}, jobKind: {}, processKind: {}}
 	assign := func(kind, declared string) {
-		assigned := g.names.assign(kind, projectDir, declared)
+		assigned := c.names.assign(kind, projectDir, declared)
 		names[kind][declared] = assigned
 		s.names = append(s.names, nameEntry{Kind: kind, Name: assigned, ProjectDir: projectDir, Declared: declared})
 	}
@@ -141,75 +141,75 @@ func (g *clientSet) tryAcquireNames(
 		assign(processKind, parts.Processes[i].Name)
 	}
 	for _, o := range s.names {
-		if other := g.inUse[o]; other != nil && other.leaving {
+		if other := c.inUse[o]; other != nil && other.leaving {
 			return nil, nil, nil
 		} else if other != nil {
 			return nil, nil, fmt.Errorf("the %s %s of %s %w: stop it with `slimfaas down`, or choose another name with --name",
 				o.Kind, o.Declared, projectDir, localapi.ErrAlreadyRunning)
 		}
 	}
-	if err := g.names.write(); err != nil {
+	if err := c.names.write(); err != nil {
 		return nil, nil, err
 	}
 	for _, o := range s.names {
-		g.inUse[o] = s
+		c.inUse[o] = s
 	}
 	parts.Rename(names[functionKind], names[jobKind], names[processKind])
 	return s, names, nil
 }
 
 // Join implements localapi.Joins.
-func (r *stack) Join(ctx context.Context, request wire.LocalJoin, send func(wire.LocalJoined)) error {
+func (s *stack) Join(ctx context.Context, request wire.LocalJoin, send func(wire.LocalJoined)) error {
 	parts, err := manifest.ReadParts(request.Parts, slices.Concat([]string{}, request.Environ))
 	if err != nil {
 		return fmt.Errorf("%w: %w", localapi.ErrInvalid, err)
 	}
-	if !r.clients.admit() {
+	if !s.clients.admit() {
 		return localapi.ErrStopping
 	}
 	obstacles := map[string]string{}
 	if request.ExactNames {
-		obstacles = r.claimNames(ctx, request, parts.Functions)
+		obstacles = s.claimNames(ctx, request, parts.Functions)
 	}
-	session, names, err := r.clients.acquireNames(ctx, request.Folder, &parts)
+	session, names, err := s.clients.acquireNames(ctx, request.Folder, &parts)
 	if err != nil {
-		r.clients.leave(nil)
+		s.clients.leave(nil)
 		return err
 	}
-	defer r.clients.releaseNames(session)
-	r.opts.Log.Info("client attached", "folder", request.Folder)
-	processes, err := r.addParts(parts)
+	defer s.clients.releaseNames(session)
+	s.opts.Log.Info("client attached", "folder", request.Folder)
+	processes, err := s.addParts(parts)
 	if err == nil {
 		send(wire.LocalJoined{
 			Type: wire.LocalJoinedHere, Names: names[functionKind], Processes: names[processKind], Jobs: names[jobKind],
-			Renamed: r.clients.explainRenames(names[functionKind], obstacles),
-			URL:     r.url, Dashboard: r.internalURL(), Notes: slices.Concat(r.notes, r.pauseNotes(parts.Functions)),
+			Renamed: s.clients.explainRenames(names[functionKind], obstacles),
+			URL:     s.url, Dashboard: s.internalURL(), Notes: slices.Concat(s.notes, s.pauseNotes(parts.Functions)),
 		})
-		if r.waitUntilPublished(ctx, parts.Functions) {
-			r.wakeDependents(ctx, parts.Functions, request.Environ)
+		if s.waitUntilPublished(ctx, parts.Functions) {
+			s.wakeDependents(ctx, parts.Functions, request.Environ)
 			send(wire.LocalJoined{Type: wire.LocalJoinedReady})
 		}
 		select {
 		case <-ctx.Done():
-		case <-r.lifetime.Done():
-			err = context.Cause(r.lifetime)
+		case <-s.lifetime.Done():
+			err = context.Cause(s.lifetime)
 			if errors.Is(err, context.Canceled) {
 				err = errors.New("somebody has told it to end")
 			}
 			err = fmt.Errorf("the stack ends: %w", err)
 		}
 	}
-	r.opts.Log.Info("client detached", "folder", request.Folder)
-	if r.clients.leave(session) && r.lifetime.Err() == nil {
-		r.removeParts(parts, processes)
+	s.opts.Log.Info("client detached", "folder", request.Folder)
+	if s.clients.leave(session) && s.lifetime.Err() == nil {
+		s.removeParts(parts, processes)
 	}
 	return err
 }
 
 // pauseNotes returns a note for the client about each of its functions that is paused.
-func (r *stack) pauseNotes(functions []manifest.Function) (notes []string) {
+func (s *stack) pauseNotes(functions []manifest.Function) (notes []string) {
 	for i := range functions {
-		if name := functions[i].Name; r.plan.state.isPaused(name) {
+		if name := functions[i].Name; s.plan.state.isPaused(name) {
 			notes = append(notes, name+" is paused, and does not start until you run `slimfaas resume "+name+"`")
 		}
 	}
@@ -217,7 +217,7 @@ func (r *stack) pauseNotes(functions []manifest.Function) (notes []string) {
 }
 
 // addParts starts a project's functions, jobs and processes, either all of them or none.
-func (r *stack) addParts(parts manifest.Parts) (processes []*restarter, err error) {
+func (s *stack) addParts(parts manifest.Parts) (processes []*restarter, err error) {
 	for i, f := range parts.Functions {
 		parts.Functions[i] = f.WithHost()
 	}
@@ -228,42 +228,42 @@ func (r *stack) addParts(parts manifest.Parts) (processes []*restarter, err erro
 		}
 		processPorts[i] = p.Port
 		if p.AutoPort {
-			processPorts[i], err = r.portRange.Allocate()
+			processPorts[i], err = s.portRange.Allocate()
 			if err != nil {
 				return nil, fmt.Errorf("choosing a port for process %s: %w", p.Name, err)
 			}
 		}
 	}
-	if err := r.fleet.Add(parts.Functions); err != nil {
+	if err := s.fleet.Add(parts.Functions); err != nil {
 		return nil, err
 	}
 	for _, f := range parts.Functions { // start them now: the user wants to see the application run
-		if f.DebugURL == "" && len(f.Spec.DependsOn) == 0 && !r.plan.state.isPaused(f.Name) { // Join wakes the others
-			_, _ = r.fleet.Wake(wire.LocalWake{Function: f.Name}) // cannot fail: it was just added
+		if f.DebugURL == "" && len(f.Spec.DependsOn) == 0 && !s.plan.state.isPaused(f.Name) { // Join wakes the others
+			_, _ = s.fleet.Wake(wire.LocalWake{Function: f.Name}) // cannot fail: it was just added
 		}
 	}
-	if err := r.jobRunner.Add(parts.Jobs); err != nil {
-		r.removeParts(manifest.Parts{Functions: parts.Functions}, nil)
+	if err := s.jobRunner.Add(parts.Jobs); err != nil {
+		s.removeParts(manifest.Parts{Functions: parts.Functions}, nil)
 		return nil, err
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.stopping {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.stopping {
 		return nil, localapi.ErrStopping
 	}
 	for i, p := range parts.Processes {
-		k := r.startProcess(p, processPorts[i])
+		k := s.startProcess(p, processPorts[i])
 		if p.AutoPort {
 			k.port = processPorts[i]
 		}
 		processes = append(processes, k)
 	}
-	r.processes = append(r.processes, processes...)
+	s.processes = append(s.processes, processes...)
 	return processes, nil
 }
 
 // removeParts stops a project's functions, jobs and processes, in the same order as the stack's shutdown.
-func (r *stack) removeParts(parts manifest.Parts, processes []*restarter) {
+func (s *stack) removeParts(parts manifest.Parts, processes []*restarter) {
 	var functions, jobs []string
 	for i := range parts.Functions {
 		functions = append(functions, parts.Functions[i].Name)
@@ -271,52 +271,52 @@ func (r *stack) removeParts(parts manifest.Parts, processes []*restarter) {
 	for i := range parts.Jobs {
 		jobs = append(jobs, parts.Jobs[i].Name)
 	}
-	r.mu.Lock()
-	if r.stopping { // the stack's shutdown stops them
+	s.mu.Lock()
+	if s.stopping { // the stack's shutdown stops them
 		processes = nil
 	}
-	r.processes = slices.DeleteFunc(r.processes, func(k *restarter) bool { return slices.Contains(processes, k) })
-	r.mu.Unlock()
+	s.processes = slices.DeleteFunc(s.processes, func(k *restarter) bool { return slices.Contains(processes, k) })
+	s.mu.Unlock()
 	var work sync.WaitGroup
-	work.Go(func() { r.jobRunner.Remove(jobs) })
-	r.fleet.Remove(functions, func() {
-		ctx, cancel := context.WithTimeout(r.lifetime, unpublishTimeout)
+	work.Go(func() { s.jobRunner.Remove(jobs) })
+	s.fleet.Remove(functions, func() {
+		ctx, cancel := context.WithTimeout(s.lifetime, unpublishTimeout)
 		defer cancel()
 		public := slices.DeleteFunc(slices.Clone(parts.Functions), func(f manifest.Function) bool {
 			return f.Spec.DefaultVisibility == function.Private // the edges do not list these to us
 		})
-		r.pollEdges(ctx, func(missing int) bool { return missing == len(public) }, public)
+		s.pollEdges(ctx, func(missing int) bool { return missing == len(public) }, public)
 		work.Wait() // `slimfaas up` exits when the functions are gone, so the jobs go first
 	})
 	shutdownAll(processes)
 	for _, k := range processes {
-		r.portRange.Release(k.port)
+		s.portRange.Release(k.port)
 	}
 }
 
 // waitUntilPublished waits until the stack is ready and every edge knows the functions, or until
 // publishTimeout has passed. It returns false if ctx is done, or if the stack stops before it is ready.
-func (r *stack) waitUntilPublished(ctx context.Context, functions []manifest.Function) bool {
+func (s *stack) waitUntilPublished(ctx context.Context, functions []manifest.Function) bool {
 	select {
 	case <-ctx.Done():
 		return false
-	case <-r.lifetime.Done():
+	case <-s.lifetime.Done():
 		return false
-	case <-r.ready:
+	case <-s.ready:
 	}
 	limited, cancel := context.WithTimeout(ctx, publishTimeout)
 	defer cancel()
-	if !r.pollEdges(limited, func(missing int) bool { return missing == 0 }, functions) && ctx.Err() == nil {
-		r.opts.Log.Warn("some joined functions are not yet known to the edge")
+	if !s.pollEdges(limited, func(missing int) bool { return missing == 0 }, functions) && ctx.Err() == nil {
+		s.opts.Log.Warn("some joined functions are not yet known to the edge")
 	}
 	return ctx.Err() == nil
 }
 
 // pollEdges polls until done accepts the number of functions that at least one edge does not know. It returns
 // false if ctx is done first.
-func (r *stack) pollEdges(ctx context.Context, done func(missing int) bool, functions []manifest.Function) bool {
+func (s *stack) pollEdges(ctx context.Context, done func(missing int) bool, functions []manifest.Function) bool {
 	client := &http.Client{Timeout: readyRequestTimeout, Transport: &http.Transport{DisableKeepAlives: true}}
-	for !done(len(r.unpublishedFunctions(ctx, client, functions))) {
+	for !done(len(s.unpublishedFunctions(ctx, client, functions))) {
 		if !notify.Pause(ctx, pollInterval) {
 			return false
 		}

@@ -32,31 +32,31 @@ func (p launchPlan) publishedPorts(edge string) string {
 }
 
 // noteDashboardPort logs the dashboard's port and adds a note for clients, if it is not the preferred port.
-func (r *stack) noteDashboardPort() {
-	preferred, actual := dashboardPortRequest(r.plan.cluster, 0).Preferred, r.plan.ports[edgeName(0)]["internal"]
+func (s *stack) noteDashboardPort() {
+	preferred, actual := dashboardPortRequest(s.plan.cluster, 0).Preferred, s.plan.ports[edgeName(0)]["internal"]
 	if preferred == actual {
 		return
 	}
 	holder := cmp.Or(ports.DescribeListener(preferred), "something else")
-	r.opts.Log.Info("dashboard is not on its usual port", "port", actual, "usual", preferred, "taken_by", holder)
-	r.notes = append(r.notes, fmt.Sprintf("the live page has port %d, because %s has port %d", actual, holder, preferred))
+	s.opts.Log.Info("dashboard is not on its usual port", "port", actual, "usual", preferred, "taken_by", holder)
+	s.notes = append(s.notes, fmt.Sprintf("the live page has port %d, because %s has port %d", actual, holder, preferred))
 }
 
 // forwardLegacyPorts forwards the ports that the internal listeners had under an earlier release, until ctx
 // is done. Users have them in bookmarks and scripts. Old and new ports listen only on 127.0.0.1, so the same
 // callers can reach them.
-func (r *stack) forwardLegacyPorts(ctx context.Context, work *sync.WaitGroup) {
-	for i := range r.plan.cluster.Edges {
-		port := r.plan.ports[edgeName(i)][ports.LegacyUse("internal")]
+func (s *stack) forwardLegacyPorts(ctx context.Context, work *sync.WaitGroup) {
+	for i := range s.plan.cluster.Edges {
+		port := s.plan.ports[edgeName(i)][ports.LegacyUse("internal")]
 		if port == 0 {
 			continue
 		}
 		listener, err := net.ListenTCP("tcp4", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: port})
 		if err != nil {
-			r.opts.Log.Warn("cannot forward the dashboard's legacy port", "err", err)
+			s.opts.Log.Warn("cannot forward the dashboard's legacy port", "err", err)
 			continue
 		}
-		forwarder := &portForwarder{listener: listener, target: r.plan.address(edgeName(i), "internal")}
-		work.Go(func() { forwarder.run(ctx, r.opts.Log) })
+		forwarder := &portForwarder{listener: listener, target: s.plan.address(edgeName(i), "internal")}
+		work.Go(func() { forwarder.run(ctx, s.opts.Log) })
 	}
 }

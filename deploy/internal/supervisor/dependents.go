@@ -16,12 +16,12 @@ import (
 const wakeTimeout = 3 * time.Second
 
 // internalURL is the address of the first edge's internal listener, which serves the dashboard and the operator API.
-func (r *stack) internalURL() string { return "http://" + r.plan.address(edgeName(0), "internal") }
+func (s *stack) internalURL() string { return "http://" + s.plan.address(edgeName(0), "internal") }
 
 // operatorClient returns a client for the operator API, with the API key from environ if there is one.
-func (r *stack) operatorClient(environ []string) (*cli.Edge, error) {
+func (s *stack) operatorClient(environ []string) (*cli.Edge, error) {
 	_, key := cli.EdgeFromEnv(environ)
-	return cli.NewEdge(r.internalURL(), key, nil)
+	return cli.NewEdge(s.internalURL(), key, nil)
 }
 
 // alwaysOn returns the functions that never scale to zero.
@@ -31,29 +31,29 @@ func alwaysOn(functions []manifest.Function) []manifest.Function {
 
 // wakeDependents wakes those of the functions that have DependsOn. It goes through the edge, so that the scaler starts
 // their dependencies first, as at every later wake.
-func (r *stack) wakeDependents(ctx context.Context, functions []manifest.Function, environ []string) {
+func (s *stack) wakeDependents(ctx context.Context, functions []manifest.Function, environ []string) {
 	for _, f := range functions {
 		if len(f.Spec.DependsOn) == 0 || f.DebugURL != "" {
 			continue
 		}
-		err := r.wakeViaEdge(ctx, f.Name, environ)
+		err := s.wakeViaEdge(ctx, f.Name, environ)
 		if err == nil || cli.IsPaused(err) || ctx.Err() != nil {
 			continue
 		}
 		// The scaler starts a function with ReplicasMin as soon as its dependencies are ready. Any other function
 		// starts with its first request.
-		r.opts.Log.Warn("could not wake a function through the edge; starting only its dependencies",
+		s.opts.Log.Warn("could not wake a function through the edge; starting only its dependencies",
 			"fn", f.Name, "err", err)
 		for _, name := range f.Spec.DependsOn {
-			if !r.plan.state.isPaused(name) {
-				_, _ = r.fleet.Wake(wire.LocalWake{Function: name}) // the scaler warns about unknown names
+			if !s.plan.state.isPaused(name) {
+				_, _ = s.fleet.Wake(wire.LocalWake{Function: name}) // the scaler warns about unknown names
 			}
 		}
 	}
 }
 
-func (r *stack) wakeViaEdge(ctx context.Context, name string, environ []string) error {
-	edge, err := r.operatorClient(environ)
+func (s *stack) wakeViaEdge(ctx context.Context, name string, environ []string) error {
+	edge, err := s.operatorClient(environ)
 	if err != nil {
 		return err
 	}

@@ -48,26 +48,26 @@ func listenIPv6Loopback(edge string) (*portForwarder, error) {
 const lingerTimeout = 500 * time.Millisecond
 
 // run accepts connections until ctx is done, and then waits for the edge to close the open ones.
-func (l *portForwarder) run(ctx context.Context, log *slog.Logger) {
-	defer l.conns.Wait()
-	defer context.AfterFunc(ctx, func() { _ = l.listener.Close() })()
+func (f *portForwarder) run(ctx context.Context, log *slog.Logger) {
+	defer f.conns.Wait()
+	defer context.AfterFunc(ctx, func() { _ = f.listener.Close() })()
 	for {
-		caller, err := l.listener.AcceptTCP()
+		caller, err := f.listener.AcceptTCP()
 		if errors.Is(err, net.ErrClosed) {
 			return
 		}
 		if err != nil { // one connection failed, or file descriptors ran out
-			log.Warn("accepting connection failed", "address", l.listener.Addr().String(), "err", err)
+			log.Warn("accepting connection failed", "address", f.listener.Addr().String(), "err", err)
 			notify.Pause(ctx, 100*time.Millisecond)
 			continue
 		}
-		l.conns.Go(func() { l.forwardConn(ctx, caller) })
+		f.conns.Go(func() { f.forwardConn(ctx, caller) })
 	}
 }
 
-func (l *portForwarder) forwardConn(ctx context.Context, caller *net.TCPConn) {
+func (f *portForwarder) forwardConn(ctx context.Context, caller *net.TCPConn) {
 	defer func() { _ = caller.Close() }()
-	conn, err := new(net.Dialer).DialContext(ctx, "tcp", l.target)
+	conn, err := new(net.Dialer).DialContext(ctx, "tcp", f.target)
 	if err != nil {
 		_ = caller.SetLinger(0) // send a reset, which cannot be mistaken for an empty response
 		return

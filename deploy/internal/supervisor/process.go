@@ -19,16 +19,16 @@ const crashLoopExits = 3
 func processName(name string) string { return "process-" + name }
 
 // startProcess starts a long-running process of the manifest, and restarts it as its policy says.
-func (r *stack) startProcess(m manifest.Process, port int) *restarter {
-	k := r.newRestarter(processName(m.Name), m.Restart, func() process.Spec { return r.processSpec(m, port) })
+func (s *stack) startProcess(m manifest.Process, port int) *restarter {
+	k := s.newRestarter(processName(m.Name), m.Restart, func() process.Spec { return s.processSpec(m, port) })
 	k.onExit = func(reason string, count int, again bool) {
 		switch owner := notice.Process(m.Name); {
 		case !again:
-			r.host.Notify(owner, fmt.Sprintf("exited (%s)", reason))
+			s.host.Notify(owner, fmt.Sprintf("exited (%s)", reason))
 		case count < crashLoopExits:
-			r.host.Notify(owner, fmt.Sprintf("exited (%s); restarting it", reason))
+			s.host.Notify(owner, fmt.Sprintf("exited (%s); restarting it", reason))
 		case count == crashLoopExits:
-			r.host.Notify(owner, fmt.Sprintf("keeps exiting (%s); it is restarted every second without further notice", reason))
+			s.host.Notify(owner, fmt.Sprintf("keeps exiting (%s); it is restarted every second without further notice", reason))
 		}
 	}
 	k.running.Go(k.run)
@@ -36,18 +36,18 @@ func (r *stack) startProcess(m manifest.Process, port int) *restarter {
 }
 
 // processSpec describes the next start of a process. It reads the env file again.
-func (r *stack) processSpec(m manifest.Process, port int) process.Spec {
+func (s *stack) processSpec(m manifest.Process, port int) process.Spec {
 	inherited := m.Inherits
 	if inherited == nil {
-		inherited = r.opts.Environ
+		inherited = s.opts.Environ
 	}
 	env := manifest.NewVariables(inherited)
-	env["SLIMFAAS_URL"] = r.url
+	env["SLIMFAAS_URL"] = s.url
 	if port > 0 {
 		env["PORT"] = strconv.Itoa(port) // for ${PORT} in the env file
 	}
 	own, warnings := m.LoadEnvironment(envList(env))
-	r.host.NotifyChanged(notice.Process(m.Name), warnings)
+	s.host.NotifyChanged(notice.Process(m.Name), warnings)
 	for name, value := range own {
 		if name != "PORT" || port == 0 {
 			env[name] = manifest.Expand(value, port, 0)
@@ -64,16 +64,16 @@ func (r *stack) processSpec(m manifest.Process, port int) process.Spec {
 }
 
 // handleRestart serves wire.LocalPathRestart.
-func (r *stack) handleRestart(request wire.LocalRestart) error {
+func (s *stack) handleRestart(request wire.LocalRestart) error {
 	if request.Process == "" {
-		return r.fleet.Restart(request.Function)
+		return s.fleet.Restart(request.Function)
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	i := slices.IndexFunc(r.processes, func(k *restarter) bool { return k.name == processName(request.Process) })
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	i := slices.IndexFunc(s.processes, func(k *restarter) bool { return k.name == processName(request.Process) })
 	if i < 0 {
 		return fmt.Errorf("restarting process %q: %w", request.Process, localapi.ErrUnknown)
 	}
-	r.processes[i].restart.Send()
+	s.processes[i].restart.Send()
 	return nil
 }

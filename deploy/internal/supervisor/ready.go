@@ -23,28 +23,28 @@ const (
 
 // awaitReady calls Options.Ready once a call would succeed: all edges and queue nodes and one scaler are
 // ready, and every edge knows the public functions.
-func (r *stack) awaitReady(ctx context.Context) {
+func (s *stack) awaitReady(ctx context.Context) {
 	began := time.Now()
 	loggedAt, allReady := began, time.Time{}
 	client := &http.Client{Timeout: readyRequestTimeout, Transport: &http.Transport{DisableKeepAlives: true}}
 	ticker := time.NewTicker(readyPollInterval)
 	defer ticker.Stop()
 	for {
-		waiting := r.unreadyComponents(ctx, client)
+		waiting := s.unreadyComponents(ctx, client)
 		if len(waiting) == 0 {
 			if allReady.IsZero() {
 				allReady = time.Now()
 			}
-			unknown := r.unpublishedFunctions(ctx, client, r.opts.Manifest.Functions)
+			unknown := s.unpublishedFunctions(ctx, client, s.opts.Manifest.Functions)
 			if len(unknown) == 0 || time.Since(allReady) > publishTimeout {
 				if len(unknown) > 0 {
-					r.opts.Log.Warn("ready, but some functions are not known to the edge yet", "fn", strings.Join(unknown, ", "))
+					s.opts.Log.Warn("ready, but some functions are not known to the edge yet", "fn", strings.Join(unknown, ", "))
 				}
-				r.startup.markReady()
+				s.startup.markReady()
 				if ctx.Err() == nil {
-					r.opts.Log.Info("ready", "after", time.Since(began).Round(time.Millisecond))
-					r.opts.Ready(r.url)
-					close(r.ready)
+					s.opts.Log.Info("ready", "after", time.Since(began).Round(time.Millisecond))
+					s.opts.Ready(s.url)
+					close(s.ready)
 				}
 				return
 			}
@@ -54,7 +54,7 @@ func (r *stack) awaitReady(ctx context.Context) {
 		}
 		if time.Since(loggedAt) > waitingLogInterval {
 			loggedAt = time.Now()
-			r.opts.Log.Warn("still waiting", "for", strings.Join(waiting, ", "), "logs", r.plan.state.path("logs"))
+			s.opts.Log.Warn("still waiting", "for", strings.Join(waiting, ", "), "logs", s.plan.state.path("logs"))
 		}
 		select {
 		case <-ctx.Done():
@@ -65,22 +65,22 @@ func (r *stack) awaitReady(ctx context.Context) {
 }
 
 // unreadyComponents returns the components that are not ready. One ready scaler is enough.
-func (r *stack) unreadyComponents(ctx context.Context, client *http.Client) []string {
+func (s *stack) unreadyComponents(ctx context.Context, client *http.Client) []string {
 	var waiting []string
 	ready := func(name string) bool {
-		return getOK(ctx, client, "http://"+r.plan.address(name, "admin")+"/ready", nil)
+		return getOK(ctx, client, "http://"+s.plan.address(name, "admin")+"/ready", nil)
 	}
-	for i := range r.plan.cluster.Nodes {
+	for i := range s.plan.cluster.Nodes {
 		if !ready(queueName(i)) {
 			waiting = append(waiting, queueName(i))
 		}
 	}
-	for i := range r.plan.cluster.Edges {
+	for i := range s.plan.cluster.Edges {
 		if !ready(edgeName(i)) {
 			waiting = append(waiting, edgeName(i))
 		}
 	}
-	for i := range r.plan.cluster.Scalers {
+	for i := range s.plan.cluster.Scalers {
 		if ready(scalerName(i)) {
 			return waiting
 		}
@@ -91,20 +91,20 @@ func (r *stack) unreadyComponents(ctx context.Context, client *http.Client) []st
 // unpublishedFunctions returns the functions that at least one edge does not know. Private functions are
 // skipped, because the edge may not treat the supervisor as an internal caller. It queries the internal
 // listener, because the public one may use a certificate that cannot be verified here.
-func (r *stack) unpublishedFunctions(ctx context.Context, client *http.Client, functions []manifest.Function) []string {
+func (s *stack) unpublishedFunctions(ctx context.Context, client *http.Client, functions []manifest.Function) []string {
 	edges := map[string]int{} // the number of edges that know each function
-	for i := range r.plan.cluster.Edges {
+	for i := range s.plan.cluster.Edges {
 		var listed []struct {
 			Name string `json:"Name"`
 		}
-		getOK(ctx, client, "http://"+r.plan.address(edgeName(i), "internal")+"/status-functions", &listed)
+		getOK(ctx, client, "http://"+s.plan.address(edgeName(i), "internal")+"/status-functions", &listed)
 		for _, f := range listed {
 			edges[f.Name]++
 		}
 	}
 	var missing []string
 	for _, f := range functions {
-		if f.Spec.DefaultVisibility != function.Private && edges[f.Name] < r.plan.cluster.Edges {
+		if f.Spec.DefaultVisibility != function.Private && edges[f.Name] < s.plan.cluster.Edges {
 			missing = append(missing, f.Name)
 		}
 	}

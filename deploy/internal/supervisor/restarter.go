@@ -49,40 +49,40 @@ type restarter struct {
 }
 
 // shutdown stops the process permanently and waits for it.
-func (k *restarter) shutdown() {
-	close(k.stop)
-	k.running.Wait()
+func (r *restarter) shutdown() {
+	close(r.stop)
+	r.running.Wait()
 }
 
-func (k *restarter) run() {
+func (r *restarter) run() {
 	delay, exits := minRestartDelay, 0
 	for {
 		began := time.Now()
-		reason, failed, stopped := k.runOnce()
+		reason, failed, stopped := r.runOnce()
 		if stopped || time.Since(began) > backoffResetAfter {
 			delay, exits = minRestartDelay, 0
 		}
 		if !stopped {
 			exits++
-			willRestart := k.policy == manifest.RestartAlways || k.policy == manifest.RestartOnFailure && failed
-			k.log.Warn("process exited", "process", k.name, "reason", reason, "again", willRestart)
-			if k.onExit != nil {
-				k.onExit(reason, exits, willRestart)
+			willRestart := r.policy == manifest.RestartAlways || r.policy == manifest.RestartOnFailure && failed
+			r.log.Warn("process exited", "process", r.name, "reason", reason, "again", willRestart)
+			if r.onExit != nil {
+				r.onExit(reason, exits, willRestart)
 			}
 			if !willRestart {
-				<-k.stop
+				<-r.stop
 				return
 			}
 			select {
-			case <-k.stop:
-			case <-k.restart:
+			case <-r.stop:
+			case <-r.restart:
 				exits = 0
 			case <-time.After(delay):
 			}
 			delay = min(2*delay, maxRestartDelay)
 		}
 		select {
-		case <-k.stop:
+		case <-r.stop:
 			return
 		default:
 		}
@@ -90,27 +90,27 @@ func (k *restarter) run() {
 }
 
 // runOnce runs the process until it exits, or until it is stopped by shutdown or for a restart.
-func (k *restarter) runOnce() (reason string, failed, stopped bool) {
+func (r *restarter) runOnce() (reason string, failed, stopped bool) {
 	select {
-	case <-k.restart: // this start serves a request that came during the last shutdown
+	case <-r.restart: // this start serves a request that came during the last shutdown
 	default:
 	}
-	p, err := k.host.Start(k.spec())
+	p, err := r.host.Start(r.spec())
 	if err != nil {
 		return err.Error(), true, false
 	}
-	k.publish(wire.LocalComponent{Name: k.name, PID: p.PID, Alive: true})
-	defer k.publish(wire.LocalComponent{Name: k.name})
+	r.publish(wire.LocalComponent{Name: r.name, PID: p.PID, Alive: true})
+	defer r.publish(wire.LocalComponent{Name: r.name})
 	select {
 	case <-p.Done():
-		if k.onFailure != nil && p.Failed() && p.ExitCode() < 128 {
-			k.onFailure(k.name, p.ExitDescription(), printable.LastLine(string(p.Tail()), maxErrorLineBytes))
+		if r.onFailure != nil && p.Failed() && p.ExitCode() < 128 {
+			r.onFailure(r.name, p.ExitDescription(), printable.LastLine(string(p.Tail()), maxErrorLineBytes))
 		}
 		return p.ExitDescription(), p.Failed(), false
-	case <-k.stop:
-	case <-k.restart:
+	case <-r.stop:
+	case <-r.restart:
 	}
-	p.Stop(k.skipGrace)
+	p.Stop(r.skipGrace)
 	return "", false, true
 }
 

@@ -120,28 +120,28 @@ func Run(ctx context.Context, o Options) (err error) {
 }
 
 // serve opens the agent API, and runs the stack until ctx is done.
-func (r *stack) serve(ctx context.Context, token string) error {
+func (s *stack) serve(ctx context.Context, token string) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	r.lifetime = ctx
+	s.lifetime = ctx
 	options := localapi.Options{
-		Backend: r.fleet, Runs: r.jobRunner, Consumers: r.fleet.Consumers, Restart: r.handleRestart,
-		Token: token, Name: r.opts.Manifest.Name, URL: r.url, Log: r.opts.Log,
+		Backend: s.fleet, Runs: s.jobRunner, Consumers: s.fleet.Consumers, Restart: s.handleRestart,
+		Token: token, Name: s.opts.Manifest.Name, URL: s.url, Log: s.opts.Log,
 	}
-	if r.opts.AcceptClients {
+	if s.opts.AcceptClients {
 		var err error
-		r.clients, err = newClientSet(r.plan.state, cancel)
+		s.clients, err = newClientSet(s.plan.state, cancel)
 		if err != nil {
 			return err
 		}
-		options.Joins = r
+		options.Joins = s
 	}
-	listener, err := localapi.Listen(r.plan.state.dir, 0o600)
+	listener, err := localapi.Listen(s.plan.state.dir, 0o600)
 	if err != nil {
 		return err
 	}
 	server := localapi.New(options)
-	err = r.run(ctx, cancel, func(ctx context.Context) error { return server.Run(ctx, listener) })
+	err = s.run(ctx, cancel, func(ctx context.Context) error { return server.Run(ctx, listener) })
 	if errors.Is(err, errNoClients) {
 		return nil
 	}
@@ -290,7 +290,7 @@ func newStack(
 // run starts all processes, waits for ctx, and stops them in order. The edges go first, so that no new call
 // arrives, then the scalers, then the functions. The queue goes last, because edges and scalers close their
 // sessions with it.
-func (r *stack) run(ctx context.Context, cancel context.CancelCauseFunc, serve func(context.Context) error) error {
+func (s *stack) run(ctx context.Context, cancel context.CancelCauseFunc, serve func(context.Context) error) error {
 	// The API outlives ctx, because the scalers use it until they have stopped.
 	serving, endServing := context.WithCancel(context.WithoutCancel(ctx))
 	defer endServing()
@@ -300,40 +300,40 @@ func (r *stack) run(ctx context.Context, cancel context.CancelCauseFunc, serve f
 			cancel(err)
 		}
 	})
-	if r.opts.DockerDir == "" {
-		if forwarder, err := listenIPv6Loopback(r.plan.publicAddress(0)); err != nil {
-			r.opts.Log.Warn("localhost reaches the edge only over IPv4", "err", err)
+	if s.opts.DockerDir == "" {
+		if forwarder, err := listenIPv6Loopback(s.plan.publicAddress(0)); err != nil {
+			s.opts.Log.Warn("localhost reaches the edge only over IPv4", "err", err)
 		} else if forwarder != nil {
-			work.Go(func() { forwarder.run(ctx, r.opts.Log) })
+			work.Go(func() { forwarder.run(ctx, s.opts.Log) })
 		}
-		r.forwardLegacyPorts(ctx, &work)
+		s.forwardLegacyPorts(ctx, &work)
 	}
-	c := r.plan.cluster
-	r.startup = newStartupMonitor(map[string]int{"queue": c.Nodes, "scaler": c.Scalers, "edge": c.Edges},
-		r.plan.state.path("logs"), cancel)
-	if err := r.startAll(); err != nil {
+	c := s.plan.cluster
+	s.startup = newStartupMonitor(map[string]int{"queue": c.Nodes, "scaler": c.Scalers, "edge": c.Edges},
+		s.plan.state.path("logs"), cancel)
+	if err := s.startAll(); err != nil {
 		cancel(err)
 	}
 	work.Go(func() {
-		r.awaitReady(ctx)
-		r.wakeDependents(ctx, alwaysOn(r.opts.Manifest.Functions), r.opts.Environ)
+		s.awaitReady(ctx)
+		s.wakeDependents(ctx, alwaysOn(s.opts.Manifest.Functions), s.opts.Environ)
 	})
-	if r.clients != nil {
-		work.Go(func() { r.clients.stopIfUnused(ctx) })
+	if s.clients != nil {
+		work.Go(func() { s.clients.stopIfUnused(ctx) })
 	}
 	<-ctx.Done()
-	r.opts.Log.Info("stopping")
-	shutdownAll(r.edges)
-	shutdownAll(r.scalers)
+	s.opts.Log.Info("stopping")
+	shutdownAll(s.edges)
+	shutdownAll(s.scalers)
 	endServing()
-	r.mu.Lock()
-	r.stopping = true
-	r.mu.Unlock()
-	work.Go(func() { shutdownAll(r.processes) })
-	work.Go(r.jobRunner.Stop)
-	r.fleet.Stop()
+	s.mu.Lock()
+	s.stopping = true
+	s.mu.Unlock()
+	work.Go(func() { shutdownAll(s.processes) })
+	work.Go(s.jobRunner.Stop)
+	s.fleet.Stop()
 	work.Wait()
-	shutdownAll(r.queues)
+	shutdownAll(s.queues)
 	if cause := context.Cause(ctx); !errors.Is(cause, context.Canceled) {
 		return cause
 	}
@@ -341,50 +341,50 @@ func (r *stack) run(ctx context.Context, cancel context.CancelCauseFunc, serve f
 }
 
 // startComponent starts a component and keeps it running.
-func (r *stack) startComponent(spec process.Spec, grace time.Duration) *restarter {
+func (s *stack) startComponent(spec process.Spec, grace time.Duration) *restarter {
 	spec.Grace = grace
-	k := r.newRestarter(spec.Name, manifest.RestartAlways, func() process.Spec { return spec })
-	if r.opts.DockerDir == "" {
-		k.onFailure = r.startup.recordFailure
+	k := s.newRestarter(spec.Name, manifest.RestartAlways, func() process.Spec { return spec })
+	if s.opts.DockerDir == "" {
+		k.onFailure = s.startup.recordFailure
 	}
 	k.running.Go(k.run)
 	return k
 }
 
-func (r *stack) newRestarter(name string, policy manifest.RestartPolicy, spec func() process.Spec) *restarter {
-	if r.opts.NoRestart {
+func (s *stack) newRestarter(name string, policy manifest.RestartPolicy, spec func() process.Spec) *restarter {
+	if s.opts.NoRestart {
 		policy = manifest.RestartNever
 	}
 	return &restarter{
 		name: name, spec: spec, policy: policy, restart: notify.New(),
-		host: r.host, publish: r.fleet.SetComponent, skipGrace: r.opts.SkipGrace, log: r.opts.Log, stop: make(chan struct{}),
+		host: s.host, publish: s.fleet.SetComponent, skipGrace: s.opts.SkipGrace, log: s.opts.Log, stop: make(chan struct{}),
 	}
 }
 
-func (r *stack) startAll() error {
-	c := r.plan.cluster
+func (s *stack) startAll() error {
+	c := s.plan.cluster
 	for i := range c.Nodes {
-		r.queues = append(r.queues, r.startComponent(r.plan.queueSpec(i), queueGrace))
+		s.queues = append(s.queues, s.startComponent(s.plan.queueSpec(i), queueGrace))
 	}
 	for i := range c.Scalers {
-		r.scalers = append(r.scalers, r.startComponent(r.plan.scalerSpec(i), scalerGrace))
+		s.scalers = append(s.scalers, s.startComponent(s.plan.scalerSpec(i), scalerGrace))
 	}
 	for i := range c.Edges {
-		r.edges = append(r.edges, r.startComponent(r.plan.edgeSpec(i), r.plan.edgeGrace()))
+		s.edges = append(s.edges, s.startComponent(s.plan.edgeSpec(i), s.plan.edgeGrace()))
 	}
-	r.fleet.Start()
-	for _, p := range r.opts.Manifest.Processes {
+	s.fleet.Start()
+	for _, p := range s.opts.Manifest.Processes {
 		port := p.Port
 		if p.AutoPort {
 			var err error
-			port, err = r.portRange.Allocate()
+			port, err = s.portRange.Allocate()
 			if err != nil {
 				return fmt.Errorf("choosing a port for process %s: %w", p.Name, err)
 			}
 		}
-		r.mu.Lock()
-		r.processes = append(r.processes, r.startProcess(p, port))
-		r.mu.Unlock()
+		s.mu.Lock()
+		s.processes = append(s.processes, s.startProcess(p, port))
+		s.mu.Unlock()
 	}
 	return nil
 }

@@ -26,26 +26,26 @@ func newStartupMonitor(processes map[string]int, logDir string, abort func(error
 }
 
 // markReady ends the monitoring. From now on, failed processes are restarted indefinitely.
-func (r *startupMonitor) markReady() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.done = true
+func (m *startupMonitor) markReady() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.done = true
 }
 
 // recordFailure notes that a process has failed. line is its last line of output.
-func (r *startupMonitor) recordFailure(process, exit, line string) {
+func (m *startupMonitor) recordFailure(process, exit, line string) {
 	program, _, _ := strings.Cut(process, "-")
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.exits[process]++
-	if r.done || r.exits[process] != 2 {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.exits[process]++
+	if m.done || m.exits[process] != 2 {
 		return
 	}
-	r.healthy[program]--
-	if r.healthy[program] == 0 {
-		r.done = true
-		r.abort(fmt.Errorf("starting %s: it ends again and again (%s): %s (logs: %s)",
-			process, exit, errorFromLogLine(line), r.logDir))
+	m.healthy[program]--
+	if m.healthy[program] == 0 {
+		m.done = true
+		m.abort(fmt.Errorf("starting %s: it ends again and again (%s): %s (logs: %s)",
+			process, exit, errorFromLogLine(line), m.logDir))
 	}
 }
 

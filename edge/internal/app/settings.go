@@ -68,8 +68,8 @@ type Access struct {
 }
 
 // Validate implements settings.Validator.
-func (c *Access) Validate() error {
-	for _, part := range c.ProgramAgents {
+func (a *Access) Validate() error {
+	for _, part := range a.ProgramAgents {
 		if (access.Programs{part}).MatchesBrowser() {
 			return fmt.Errorf("EDGE_PROGRAM_USER_AGENTS: %q also matches browsers: "+
 				"expected a part that only your program sends, as in billing/", part)
@@ -79,9 +79,9 @@ func (c *Access) Validate() error {
 }
 
 // RecordGiven implements settings.Recorder.
-func (c *Access) RecordGiven(name string) {
+func (a *Access) RecordGiven(name string) {
 	if name == "CORS_ALLOW_ORIGIN" {
-		c.corsGiven = true
+		a.corsGiven = true
 	}
 }
 
@@ -97,21 +97,21 @@ type Traffic struct {
 	Excluded           []string `env:"RATE_LIMIT_EXCLUDED_PATHS" envDefault:"/health,/metrics,/ready" alias:"SlimFaas__RateLimiting__ExcludedPaths" doc:"Paths that are never refused, comma list, exact, in any case."`
 }
 
-func (c *Traffic) shedRule() shed.Rule {
+func (tr *Traffic) shedRule() shed.Rule {
 	return shed.Rule{
-		High: c.CPUHigh, Low: c.CPULow, Interval: time.Duration(c.IntervalMs) * time.Millisecond,
-		RetryAfter: time.Duration(c.RetryAfter) * time.Second, Excluded: c.Excluded,
+		High: tr.CPUHigh, Low: tr.CPULow, Interval: time.Duration(tr.IntervalMs) * time.Millisecond,
+		RetryAfter: time.Duration(tr.RetryAfter) * time.Second, Excluded: tr.Excluded,
 	}
 }
 
 // Validate implements settings.Validator.
-func (c *Traffic) Validate() error {
+func (tr *Traffic) Validate() error {
 	var errs []error
-	if err := c.shedRule().Validate(); err != nil {
+	if err := tr.shedRule().Validate(); err != nil {
 		errs = append(errs, fmt.Errorf("EDGE_RATE_LIMIT_…: %w", err))
 	}
 	return errors.Join(
-		append(errs, requirePositive(map[string]int64{"ACCESS_LOG_PER_SECOND": int64(c.AccessLogPerSecond)}))...)
+		append(errs, requirePositive(map[string]int64{"ACCESS_LOG_PER_SECOND": int64(tr.AccessLogPerSecond)}))...)
 }
 
 // Sync holds the settings for sync calls.
@@ -145,15 +145,15 @@ type Data struct {
 }
 
 // Validate implements settings.Validator.
-func (c *Data) Validate() error {
-	return requirePositive(map[string]int64{"FILE_TRANSFERS": c.Transfers})
+func (d *Data) Validate() error {
+	return requirePositive(map[string]int64{"FILE_TRANSFERS": d.Transfers})
 }
 
 // isPublic reports whether external callers may use /data. An invalid value means private, as in annotations.
-func (c *Data) isPublic(log *slog.Logger) bool {
-	index := typed.Enum(c.Visibility, "Public", "0", "Private", "1") // SlimFaas for .NET accepts the numbers too
+func (d *Data) isPublic(log *slog.Logger) bool {
+	index := typed.Enum(d.Visibility, "Public", "0", "Private", "1") // SlimFaas for .NET accepts the numbers too
 	if index < 0 {
-		log.Warn("EDGE_DATA_VISIBILITY is neither Public nor Private, so data is private", "value", c.Visibility)
+		log.Warn("EDGE_DATA_VISIBILITY is neither Public nor Private, so data is private", "value", d.Visibility)
 	}
 	return index == 0 || index == 1
 }
@@ -165,55 +165,55 @@ type Drain struct {
 }
 
 // Validate implements settings.Validator.
-func (c *Sync) Validate() error {
+func (s *Sync) Validate() error {
 	err := requirePositive(map[string]int64{
-		"MAX_BODY_BYTES": c.MaxBody, "PARKED_PER_FUNCTION": int64(c.MaxPendingPerFunction),
-		"PARKED_TOTAL": int64(c.MaxPendingTotal),
+		"MAX_BODY_BYTES": s.MaxBody, "PARKED_PER_FUNCTION": int64(s.MaxPendingPerFunction),
+		"PARKED_TOTAL": int64(s.MaxPendingTotal),
 	})
-	if c.CallerIdle != 0 && c.CallerIdle < time.Second {
-		err = errors.Join(err, fmt.Errorf("EDGE_CALLER_IDLE_TIMEOUT=%s: expected 0, or a second or more", c.CallerIdle))
+	if s.CallerIdle != 0 && s.CallerIdle < time.Second {
+		err = errors.Join(err, fmt.Errorf("EDGE_CALLER_IDLE_TIMEOUT=%s: expected 0, or a second or more", s.CallerIdle))
 	}
 	return err
 }
 
 // callerIdleTimeout returns CallerIdle, or function.Never if it is zero.
-func (c *Sync) callerIdleTimeout() time.Duration {
-	if c.CallerIdle == 0 {
+func (s *Sync) callerIdleTimeout() time.Duration {
+	if s.CallerIdle == 0 {
 		return function.NoTimeout
 	}
-	return c.CallerIdle
+	return s.CallerIdle
 }
 
 // Validate implements settings.Validator.
-func (c *Async) Validate() error {
+func (a *Async) Validate() error {
 	return requirePositive(map[string]int64{
-		"DELIVERIES": int64(c.MaxDeliveries), "DELIVERY_BYTES": c.MaxDeliveryBytes, "MAX_ASYNC_BODY": c.MaxBody,
-		"ASYNC_UPLOADS": c.Uploads, "EVENT_MAX_BODY_BYTES": c.EventMaxBody,
-		"ASYNC_TAKING": c.MaxSubmissions, "ASYNC_TAKING_BYTES": c.MaxSubmissionBytes,
-		"EVENT_CONCURRENCY": int64(c.EventConcurrency),
+		"DELIVERIES": int64(a.MaxDeliveries), "DELIVERY_BYTES": a.MaxDeliveryBytes, "MAX_ASYNC_BODY": a.MaxBody,
+		"ASYNC_UPLOADS": a.Uploads, "EVENT_MAX_BODY_BYTES": a.EventMaxBody,
+		"ASYNC_TAKING": a.MaxSubmissions, "ASYNC_TAKING_BYTES": a.MaxSubmissionBytes,
+		"EVENT_CONCURRENCY": int64(a.EventConcurrency),
 	})
 }
 
 // Validate implements settings.Validator.
-func (c *Listen) Validate() error {
+func (l *Listen) Validate() error {
 	var errs []error
-	if c.MaxConnections < 0 {
-		errs = append(errs, fmt.Errorf("EDGE_MAX_CONNECTIONS=%d: expected a number, at least 0", c.MaxConnections))
+	if l.MaxConnections < 0 {
+		errs = append(errs, fmt.Errorf("EDGE_MAX_CONNECTIONS=%d: expected a number, at least 0", l.MaxConnections))
 	}
-	if c.CallerPercent < 1 || c.CallerPercent > 100 {
-		errs = append(errs, fmt.Errorf("EDGE_CALLER_PERCENT=%d: expected a percentage from 1 to 100", c.CallerPercent))
+	if l.CallerPercent < 1 || l.CallerPercent > 100 {
+		errs = append(errs, fmt.Errorf("EDGE_CALLER_PERCENT=%d: expected a percentage from 1 to 100", l.CallerPercent))
 	}
 	errs = append(errs,
-		requirePositive(map[string]int64{"MAX_UPGRADED": int64(c.MaxUpgraded), "MAX_POLLS": int64(c.MaxPolls)}))
-	if c.IdleTimeout <= 0 {
-		errs = append(errs, fmt.Errorf("EDGE_IDLE_TIMEOUT=%v: expected a time greater than 0", c.IdleTimeout))
+		requirePositive(map[string]int64{"MAX_UPGRADED": int64(l.MaxUpgraded), "MAX_POLLS": int64(l.MaxPolls)}))
+	if l.IdleTimeout <= 0 {
+		errs = append(errs, fmt.Errorf("EDGE_IDLE_TIMEOUT=%v: expected a time greater than 0", l.IdleTimeout))
 	}
 	return errors.Join(errs...)
 }
 
 // Validate implements settings.Validator.
-func (c *Drain) Validate() error {
-	if c.Delay < 0 || c.Timeout < 0 {
+func (d *Drain) Validate() error {
+	if d.Delay < 0 || d.Timeout < 0 {
 		return errors.New("EDGE_DRAIN_DELAY and EDGE_DRAIN cannot be negative")
 	}
 	return nil
@@ -230,21 +230,21 @@ func requirePositive(values map[string]int64) error {
 }
 
 // publicPort returns the configured port of the public listener, or 0 if any port will do.
-func (c *Listen) publicPort() int {
-	_, text, _ := net.SplitHostPort(c.Public) // Listen reports an invalid address
+func (l *Listen) publicPort() int {
+	_, text, _ := net.SplitHostPort(l.Public) // Listen reports an invalid address
 	port, _ := strconv.Atoi(text)
 	return port
 }
 
-func (c *Listen) requestLimits() validate.Limits {
-	return validate.Limits{Header: c.MaxHeaderBytes, URI: c.MaxURIBytes}
+func (l *Listen) requestLimits() validate.Limits {
+	return validate.Limits{Header: l.MaxHeaderBytes, URI: l.MaxURIBytes}
 }
 
 // deliveryLimit returns the maximum number of concurrent async deliveries, which is 0 if delivery is
 // disabled.
-func (c *Async) deliveryLimit() uint32 {
-	if !c.Deliver {
+func (a *Async) deliveryLimit() uint32 {
+	if !a.Deliver {
 		return 0
 	}
-	return c.MaxDeliveries
+	return a.MaxDeliveries
 }

@@ -31,13 +31,13 @@ type Workers struct {
 }
 
 // Validate implements settings.Validator.
-func (c *Workers) Validate() error {
-	errs := []error{requirePositive(map[string]int64{"MAX_WORKERS": int64(c.MaxWorkers)})}
-	if _, err := worker.ParseNames(c.Names); err != nil {
+func (w *Workers) Validate() error {
+	errs := []error{requirePositive(map[string]int64{"MAX_WORKERS": int64(w.MaxWorkers)})}
+	if _, err := worker.ParseNames(w.Names); err != nil {
 		errs = append(errs, fmt.Errorf("EDGE_WORKERS: %w", err))
 	}
-	if _, err := strconv.ParseUint(c.Port, 10, 16); c.Port != "" && err != nil {
-		errs = append(errs, fmt.Errorf("EDGE_WEBSOCKET_PORT=%s: expected a port, or 0", c.Port))
+	if _, err := strconv.ParseUint(w.Port, 10, 16); w.Port != "" && err != nil {
+		errs = append(errs, fmt.Errorf("EDGE_WEBSOCKET_PORT=%s: expected a port, or 0", w.Port))
 	}
 	return errors.Join(errs...)
 }

@@ -162,7 +162,7 @@ type upload struct {
 
 // sendParts reads body to its end and submits it in parts. It returns once the queue has stored all parts or,
 // after a failure, once no part is in flight.
-func (x *upload) sendParts(ctx context.Context, body Body) error {
+func (u *upload) sendParts(ctx context.Context, body Body) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	var sending sync.WaitGroup
 	defer sending.Wait()
@@ -184,21 +184,21 @@ func (x *upload) sendParts(ctx context.Context, body Body) error {
 		}
 		last := errors.Is(err, io.EOF)
 		if err != nil && !last {
-			return fmt.Errorf("reading the body of upload %s: %w", x.id, err)
+			return fmt.Errorf("reading the body of upload %s: %w", u.id, err)
 		}
 		data = data[:n]
 		if n > 0 {
-			number, previous, done := x.partCount, previousStored, make(chan struct{})
-			x.partCount++
-			x.size += uint64(n)
-			_, _ = x.sum.Write(data) // a hash never fails
-			if x.hash != nil {
-				_, _ = x.hash.Write(data)
+			number, previous, done := u.partCount, previousStored, make(chan struct{})
+			u.partCount++
+			u.size += uint64(n)
+			_, _ = u.sum.Write(data) // a hash never fails
+			if u.hash != nil {
+				_, _ = u.hash.Write(data)
 			}
 			previousStored = done
 			sending.Go(func() {
 				defer func() { <-slots }()
-				if err := x.putPart(ctx, number, data, previous); err != nil {
+				if err := u.putPart(ctx, number, data, previous); err != nil {
 					cancel(err)
 					return
 				}
@@ -229,12 +229,12 @@ func readPart(data []byte, body io.Reader) (n int, err error) {
 
 // putPart submits one part. If the queue rejects it because it overtook the previous part, putPart waits for
 // previousStored and submits it again. The error is a *RefusedError.
-func (x *upload) putPart(ctx context.Context, number uint32, data []byte, previousStored <-chan struct{}) error {
+func (u *upload) putPart(ctx context.Context, number uint32, data []byte, previousStored <-chan struct{}) error {
 	ctx, stop := context.WithTimeout(ctx, partSubmitTimeout)
 	defer stop()
 	for inOrder := number == 0; ; {
-		result, err := x.submitPart(ctx, &wire.Op{Op: &wire.Op_PutPart{PutPart: &wire.PutPart{
-			Id: x.id[:], Number: number, Data: data, Session: x.session, CallerKind: x.callerKind, File: x.isFile,
+		result, err := u.submitPart(ctx, &wire.Op{Op: &wire.Op_PutPart{PutPart: &wire.PutPart{
+			Id: u.id[:], Number: number, Data: data, Session: u.session, CallerKind: u.callerKind, File: u.isFile,
 		}}})
 		code := result.GetCode()
 		switch {
@@ -251,7 +251,7 @@ func (x *upload) putPart(ctx context.Context, number uint32, data []byte, previo
 			continue // keep waiting for a leader until partSubmitTimeout
 		}
 		refusal := &RefusedError{
-			id: x.id, code: wire.Code_CODE_UNAVAILABLE, err: fmt.Errorf("part %d of the body: %w", number, err),
+			id: u.id, code: wire.Code_CODE_UNAVAILABLE, err: fmt.Errorf("part %d of the body: %w", number, err),
 		}
 		switch {
 		case err == nil:
@@ -266,22 +266,22 @@ func (x *upload) putPart(ctx context.Context, number uint32, data []byte, previo
 	}
 }
 
-func (x *upload) submitPart(ctx context.Context, op *wire.Op) (*wire.OpResult, error) {
+func (u *upload) submitPart(ctx context.Context, op *wire.Op) (*wire.OpResult, error) {
 	select {
-	case x.partSlots <- struct{}{}:
-		defer func() { <-x.partSlots }()
-		return x.Submit(ctx, op)
+	case u.partSlots <- struct{}{}:
+		defer func() { <-u.partSlots }()
+		return u.Submit(ctx, op)
 	case <-ctx.Done():
 		return nil, fmt.Errorf("%w: %w", queueclient.ErrNotHandedOver, ctx.Err())
 	}
 }
 
 // abortUpload tells the queue to drop the parts. It runs even if ctx is canceled.
-func (x *upload) abortUpload(ctx context.Context) {
-	if x.partCount == 0 {
+func (u *upload) abortUpload(ctx context.Context) {
+	if u.partCount == 0 {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortTimeout)
 	defer cancel()
-	_, _ = x.Submit(ctx, &wire.Op{Op: &wire.Op_DropUpload{DropUpload: &wire.DropUpload{Id: x.id[:], File: x.isFile}}})
+	_, _ = u.Submit(ctx, &wire.Op{Op: &wire.Op_DropUpload{DropUpload: &wire.DropUpload{Id: u.id[:], File: u.isFile}}})
 }

@@ -35,29 +35,29 @@ type fakeUploadQueue struct {
 	intercept func(*wire.Op) (*wire.OpResult, error)
 }
 
-func (p *fakeUploadQueue) submit(_ context.Context, op *wire.Op) (*wire.OpResult, error) {
-	if p.intercept != nil {
-		if r, err := p.intercept(op); r != nil || err != nil {
+func (q *fakeUploadQueue) submit(_ context.Context, op *wire.Op) (*wire.OpResult, error) {
+	if q.intercept != nil {
+		if r, err := q.intercept(op); r != nil || err != nil {
 			return r, err
 		}
 	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
+	q.mu.Lock()
+	defer q.mu.Unlock()
 	switch {
 	case op.GetPutPart() != nil:
 		part := op.GetPutPart()
-		if part.GetNumber() > p.nextPart {
-			p.outOfOrder++
+		if part.GetNumber() > q.nextPart {
+			q.outOfOrder++
 			return &wire.OpResult{Code: wire.Code_CODE_CONFLICT}, nil
 		}
-		if part.GetNumber() == p.nextPart {
-			p.stored = append(p.stored, part.GetData()...)
-			p.nextPart++
+		if part.GetNumber() == q.nextPart {
+			q.stored = append(q.stored, part.GetData()...)
+			q.nextPart++
 		}
 	case op.GetAccept() != nil:
-		p.accept = op.GetAccept()
+		q.accept = op.GetAccept()
 	case op.GetDropUpload() != nil:
-		p.dropped++
+		q.dropped++
 	}
 	return &wire.OpResult{Code: wire.Code_CODE_OK}, nil
 }

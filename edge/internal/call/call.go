@@ -43,25 +43,25 @@ type Handler struct {
 }
 
 // Serve makes a sync call. It is an httpapi.Handler.
-func (c *Handler) Serve(w http.ResponseWriter, r *http.Request, in *httpapi.Request) {
+func (h *Handler) Serve(w http.ResponseWriter, r *http.Request, in *httpapi.Request) {
 	if r.Header["Upgrade"] != nil {
-		if !c.acquireUpgradeSlot(w, in) {
+		if !h.acquireUpgradeSlot(w, in) {
 			return
 		}
-		defer c.Upgraded.Release(in.QuotaKey(), 1)
+		defer h.Upgraded.Release(in.QuotaKey(), 1)
 	}
 	timeout := callTimeout(in.Function.Spec())
 	if !shouldWake(r, in) {
-		c.serveWithoutWake(w, r, in, timeout)
+		h.serveWithoutWake(w, r, in, timeout)
 		return
 	}
-	c.serveAndWake(w, r, in, waitPolicyFor(r, in, timeout))
+	h.serveAndWake(w, r, in, waitPolicyFor(r, in, timeout))
 }
 
 // TryBegin is the non-blocking counterpart of Serve for the event loop. If a replica is available now and the
 // response can be relayed unchanged, it returns a call that holds a lease on that replica. Otherwise it
 // returns false, and the request must go to Serve.
-func (c *Handler) TryBegin(r *http.Request, in *httpapi.Request) (proxy.Call, bool) {
+func (h *Handler) TryBegin(r *http.Request, in *httpapi.Request) (proxy.Call, bool) {
 	policy := waitPolicyFor(r, in, callTimeout(in.Function.Spec()))
 	if r.Header["Upgrade"] != nil || !shouldWake(r, in) || policy.showPage {
 		return proxy.Call{}, false
@@ -82,8 +82,8 @@ func (c *Handler) TryBegin(r *http.Request, in *httpapi.Request) (proxy.Call, bo
 }
 
 // Continue finishes a call that TryBegin started, on a goroutine that may block.
-func (c *Handler) Continue(w http.ResponseWriter, r *http.Request, in *httpapi.Request, call proxy.Call) {
-	c.forwardWithFailover(w, r, in, load.Sync, call)
+func (h *Handler) Continue(w http.ResponseWriter, r *http.Request, in *httpapi.Request, call proxy.Call) {
+	h.forwardWithFailover(w, r, in, load.Sync, call)
 }
 
 // shouldWake reports whether a request wakes its function and keeps it awake.
@@ -143,24 +143,24 @@ func preferredWait(prefer httpapi.Preferences, timeout time.Duration) time.Durat
 }
 
 // serveAndWake serves a request that wakes its function and keeps it awake.
-func (c *Handler) serveAndWake(w http.ResponseWriter, r *http.Request, in *httpapi.Request, policy waitPolicy) {
+func (h *Handler) serveAndWake(w http.ResponseWriter, r *http.Request, in *httpapi.Request, policy waitPolicy) {
 	if policy.showPage {
 		w = &startupErrorWriter{
-			ResponseWriter: w, function: in.Function, writePage: func(w http.ResponseWriter) { c.writeWaitingPage(w, in) },
+			ResponseWriter: w, function: in.Function, writePage: func(w http.ResponseWriter) { h.writeWaitingPage(w, in) },
 		}
 	}
 	sticky := parseAffinity(r, in.Function.Spec())
 	if lease, ok := sticky.leaseReplica(r.Context(), in, policy.maxWait); ok {
-		c.forwardCall(w, r, in, lease, load.Sync, policy.timeout, sticky)
+		h.forwardCall(w, r, in, lease, load.Sync, policy.timeout, sticky)
 		return
 	}
-	acquire := c.Waker.Acquire
+	acquire := h.Waker.Acquire
 	if policy.explicitWait {
-		acquire = c.Waker.AcquireDespiteCrashLoop
+		acquire = h.Waker.AcquireDespiteCrashLoop
 	}
 	lease, waited, err := acquire(r.Context(), in.Function, in.QuotaKey(), policy.maxWait)
 	if err != nil {
-		c.handleNoReplica(w, r, in, policy, err)
+		h.handleNoReplica(w, r, in, policy, err)
 		return
 	}
 	if waited != (replica.WaitTimes{}) {
@@ -170,12 +170,12 @@ func (c *Handler) serveAndWake(w http.ResponseWriter, r *http.Request, in *httpa
 			tracing.Phase{Name: "start", Duration: waited.Start},
 			tracing.Phase{Name: "probe", Duration: waited.Probe})
 	}
-	c.forwardCall(w, r, in, lease, load.Sync, policy.timeout, sticky)
+	h.forwardCall(w, r, in, lease, load.Sync, policy.timeout, sticky)
 }
 
 // handleNoReplica responds to a call that could not acquire a replica: it enqueues the call, shows the
 // waiting page, or reports the error.
-func (c *Handler) handleNoReplica(
+func (h *Handler) handleNoReplica(
 	w http.ResponseWriter, r *http.Request, in *httpapi.Request, policy waitPolicy, err error,
 ) {
 	crashes := errors.Is(err, replica.ErrCrashLoop)
@@ -187,34 +187,34 @@ func (c *Handler) handleNoReplica(
 		r.Header.Del("Prefer")
 		w.Header().Set("Preference-Applied", "respond-async")
 		in.ExpectedUnavailable = true
-		c.Enqueue(w, r, in)
+		h.Enqueue(w, r, in)
 		return
 	}
 	returnsEarly := notReady && (crashes || policy.maxWait < policy.timeout)
 	if returnsEarly {
 		in.ExpectedUnavailable = !crashes && len(in.Function.Ready()) == 0
-		c.Waker.Wake(in.Function) // keep starting the function, because the caller will retry
+		h.Waker.Wake(in.Function) // keep starting the function, because the caller will retry
 	}
 	if policy.showPage && (returnsEarly || errors.Is(err, replica.ErrInvalidConfig)) {
-		c.writeWaitingPage(w, in)
+		h.writeWaitingPage(w, in)
 		return
 	}
-	c.writeNoReplicaError(w, in, policy.maxWait, err)
+	h.writeNoReplicaError(w, in, policy.maxWait, err)
 }
 
-func (c *Handler) writeWaitingPage(w http.ResponseWriter, in *httpapi.Request) {
+func (h *Handler) writeWaitingPage(w http.ResponseWriter, in *httpapi.Request) {
 	in.ExpectedUnavailable = true
-	c.WaitingPage.write(w, in.Function, c.Waker.TypicalStart(in.Function), in.Caller.Internal)
+	h.WaitingPage.write(w, in.Function, h.Waker.TypicalStart(in.Function), in.Caller.Internal)
 }
 
 // Await responds with 204 once a replica of the function is ready, or with an error if wait expires first.
-func (c *Handler) Await(w http.ResponseWriter, r *http.Request, in *httpapi.Request, wait time.Duration) {
+func (h *Handler) Await(w http.ResponseWriter, r *http.Request, in *httpapi.Request, wait time.Duration) {
 	if len(in.Function.Ready()) == 0 {
-		lease, _, err := c.Waker.AcquireDespiteCrashLoop(r.Context(), in.Function, in.QuotaKey(), wait)
+		lease, _, err := h.Waker.AcquireDespiteCrashLoop(r.Context(), in.Function, in.QuotaKey(), wait)
 		if err == nil {
 			lease.End()
 		} else if len(in.Function.Ready()) == 0 { // otherwise replicas are ready, but all busy
-			c.writeNoReplicaError(w, in, wait, err)
+			h.writeNoReplicaError(w, in, wait, err)
 			return
 		}
 	}
@@ -223,8 +223,8 @@ func (c *Handler) Await(w http.ResponseWriter, r *http.Request, in *httpapi.Requ
 
 // acquireUpgradeSlot takes a slot for an upgraded connection, or refuses the request and returns false. These
 // connections are limited because they last as long as their callers like.
-func (c *Handler) acquireUpgradeSlot(w http.ResponseWriter, in *httpapi.Request) bool {
-	switch err := c.Upgraded.Take(in.QuotaKey(), 1); {
+func (h *Handler) acquireUpgradeSlot(w http.ResponseWriter, in *httpapi.Request) bool {
+	switch err := h.Upgraded.Take(in.QuotaKey(), 1); {
 	case err == nil:
 		return true
 	case errors.Is(err, quota.ErrCallerLimit):
@@ -240,14 +240,14 @@ func (c *Handler) acquireUpgradeSlot(w http.ResponseWriter, in *httpapi.Request)
 }
 
 // serveWithoutWake serves a non-waking request.
-func (c *Handler) serveWithoutWake(w http.ResponseWriter, r *http.Request, in *httpapi.Request, timeout time.Duration) {
+func (h *Handler) serveWithoutWake(w http.ResponseWriter, r *http.Request, in *httpapi.Request, timeout time.Duration) {
 	lease, ok := in.Function.Choose(load.NonWaking, nil)
 	if !ok && in.Function.PausedBy() != "" {
-		c.writeNoReplicaError(w, in, 0, replica.ErrPaused)
+		h.writeNoReplicaError(w, in, 0, replica.ErrPaused)
 		return
 	}
 	if !ok && in.Function.HasFullBacklog() {
-		lease, ok = c.awaitFreeReplica(r.Context(), in.Function)
+		lease, ok = h.awaitFreeReplica(r.Context(), in.Function)
 		if !ok {
 			problem.Write(w, proxy.DialTimedOut(in.Function))
 			return
@@ -262,15 +262,15 @@ func (c *Handler) serveWithoutWake(w http.ResponseWriter, r *http.Request, in *h
 		writeAsleep(w, r, in.Function)
 		return
 	}
-	c.forwardCall(w, r, in, lease, load.NonWaking, timeout, nil)
+	h.forwardCall(w, r, in, lease, load.NonWaking, timeout, nil)
 }
 
 // forwardCall proxies the request, starting with the replica that is leased by first.
-func (c *Handler) forwardCall(
+func (h *Handler) forwardCall(
 	w http.ResponseWriter, r *http.Request, in *httpapi.Request,
 	first *replica.Lease, kind load.Kind, timeout time.Duration, sticky *affinity,
 ) {
-	c.forwardWithFailover(w, r, in, kind, newProxyCall(r, in, time.Now(), first, timeout, sticky))
+	h.forwardWithFailover(w, r, in, kind, newProxyCall(r, in, time.Now(), first, timeout, sticky))
 }
 
 // newProxyCall builds the proxy's description of a call whose first replica is already leased.
@@ -296,28 +296,28 @@ func newProxyCall(
 
 // forwardWithFailover proxies a call. It fails over to other replicas as long as none has received any of the
 // request.
-func (c *Handler) forwardWithFailover(
+func (h *Handler) forwardWithFailover(
 	w http.ResponseWriter, r *http.Request, in *httpapi.Request, kind load.Kind, call proxy.Call,
 ) {
 	began, retryTimeout := call.Start, call.ConnectTimeout
 	next := func(tried func(*replica.Replica) bool) (*replica.Lease, bool) { return in.Function.Choose(kind, tried) }
 	wait := func() (*replica.Lease, bool) {
 		if kind != load.Sync {
-			return c.awaitFreeReplica(r.Context(), in.Function)
+			return h.awaitFreeReplica(r.Context(), in.Function)
 		}
 		usable := len(in.Function.PendingDependencies()) == 0 &&
 			slices.ContainsFunc(in.Function.Replicas(), (*replica.Replica).Usable)
 		if usable && (time.Since(began) >= retryTimeout ||
-			!in.Function.HasFullBacklog() && !c.waitForRestart(r.Context(), in)) {
+			!in.Function.HasFullBacklog() && !h.waitForRestart(r.Context(), in)) {
 			return nil, false // all replicas were tried
 		}
 		// The replicas that refused the connection are gone or were never ready, or a replica is busy. Wait
 		// for a replica as a new call would.
-		lease, _, err := c.Waker.Acquire(r.Context(), in.Function, in.QuotaKey(), retryTimeout-time.Since(began))
+		lease, _, err := h.Waker.Acquire(r.Context(), in.Function, in.QuotaKey(), retryTimeout-time.Since(began))
 		return lease, err == nil
 	}
 	call.Next, call.Wait = next, wait
-	c.Forwarder.Serve(w, r, call)
+	h.Forwarder.Serve(w, r, call)
 }
 
 const (
@@ -328,7 +328,7 @@ const (
 
 // awaitFreeReplica polls for a replica on behalf of a non-waking request. The request is not counted as
 // pending, because pending requests wake the function.
-func (c *Handler) awaitFreeReplica(ctx context.Context, f *replica.Function) (*replica.Lease, bool) {
+func (h *Handler) awaitFreeReplica(ctx context.Context, f *replica.Function) (*replica.Lease, bool) {
 	for began := time.Now(); f.HasFullBacklog() && time.Since(began) < nonWakingTimeout &&
 		notify.Pause(ctx, nonWakingPollInterval); {
 		if lease, ok := f.Choose(load.NonWaking, nil); ok {
@@ -344,11 +344,11 @@ const reconnectDelay = 100 * time.Millisecond
 // waitForRestart waits briefly for a function whose replicas all refuse connections because they are
 // restarting. Nothing has been sent yet, so the call may wait as if the function were asleep. It returns
 // false if no restart is expected or too many requests are already pending.
-func (c *Handler) waitForRestart(ctx context.Context, in *httpapi.Request) bool {
+func (h *Handler) waitForRestart(ctx context.Context, in *httpapi.Request) bool {
 	if !in.Function.MayBeRestarting() {
 		return false
 	}
-	release, err := c.Waker.ReservePending(in.QuotaKey())
+	release, err := h.Waker.ReservePending(in.QuotaKey())
 	if err != nil {
 		return false
 	}

@@ -25,10 +25,10 @@ const maxRetryAfter = time.Minute
 const crashRetryAfter = 30 * time.Second
 
 // writeNoReplicaError explains why a call got no replica. waited is how long the caller waited.
-func (c *Handler) writeNoReplicaError(w http.ResponseWriter, in *httpapi.Request, waited time.Duration, err error) {
+func (h *Handler) writeNoReplicaError(w http.ResponseWriter, in *httpapi.Request, waited time.Duration, err error) {
 	f := in.Function
 	p := problem.Problem{Status: http.StatusServiceUnavailable, Type: problem.TypeNoReplica, Title: "No replica is ready"}
-	remaining, known := c.Waker.EstimateRemaining(f)
+	remaining, known := h.Waker.EstimateRemaining(f)
 	retryAfter := func(fallback time.Duration) time.Duration {
 		if known {
 			return min(max(remaining, time.Second), maxRetryAfter)

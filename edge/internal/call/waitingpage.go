@@ -107,29 +107,29 @@ type startupErrorWriter struct {
 }
 
 // WriteHeader implements http.ResponseWriter.
-func (b *startupErrorWriter) WriteHeader(status int) {
-	if status < http.StatusOK || b.wroteHeader {
-		b.ResponseWriter.WriteHeader(status)
+func (w *startupErrorWriter) WriteHeader(status int) {
+	if status < http.StatusOK || w.wroteHeader {
+		w.ResponseWriter.WriteHeader(status)
 		return
 	}
-	b.wroteHeader = true
-	b.replaced = (status == http.StatusNotFound || status >= http.StatusInternalServerError) &&
-		b.function.WokeWithin(startupGracePeriod)
-	if !b.replaced {
-		b.ResponseWriter.WriteHeader(status)
+	w.wroteHeader = true
+	w.replaced = (status == http.StatusNotFound || status >= http.StatusInternalServerError) &&
+		w.function.WokeWithin(startupGracePeriod)
+	if !w.replaced {
+		w.ResponseWriter.WriteHeader(status)
 		return
 	}
-	clear(b.Header())
-	b.writePage(b.ResponseWriter)
+	clear(w.Header())
+	w.writePage(w.ResponseWriter)
 }
 
-func (b *startupErrorWriter) Write(p []byte) (int, error) {
-	if b.replaced {
+func (w *startupErrorWriter) Write(p []byte) (int, error) {
+	if w.replaced {
 		return len(p), nil // discard the replaced response's body
 	}
-	b.wroteHeader = true
-	return b.ResponseWriter.Write(p)
+	w.wroteHeader = true
+	return w.ResponseWriter.Write(p)
 }
 
 // Unwrap is for http.ResponseController.
-func (b *startupErrorWriter) Unwrap() http.ResponseWriter { return b.ResponseWriter }
+func (w *startupErrorWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }

@@ -85,25 +85,25 @@ func (c *Checker) startCheck() <-chan struct{} {
 }
 
 // pollOnce queries the queue and the other edges once, and waits for their responses.
-func (l *Collector) pollOnce(ctx context.Context) {
+func (co *Collector) pollOnce(ctx context.Context) {
 	var queue sync.WaitGroup
-	queue.Go(func() { l.pollQueue(ctx) })
+	queue.Go(func() { co.pollQueue(ctx) })
 	defer queue.Wait()
-	l.peers.reset()
-	others := l.OtherEdges()
+	co.peers.reset()
+	others := co.OtherEdges()
 	if len(others) == 0 {
 		return
 	}
 	waitCtx, stopWaiting := context.WithCancel(ctx)
 	defer stopWaiting()
-	defer l.SubscribeLoads(func(m *wire.LoadReport) {
-		l.peers.applyReport(time.Now(), m)
-		if !l.peers.lacksFullReport(others) {
+	defer co.SubscribeLoads(func(m *wire.LoadReport) {
+		co.peers.applyReport(time.Now(), m)
+		if !co.peers.lacksFullReport(others) {
 			stopWaiting()
 		}
 	})()
 	for range maxReportRequests {
-		l.RequestLoads()
+		co.RequestLoads()
 		if !notify.Pause(waitCtx, reportTimeout) {
 			return
 		}

@@ -67,38 +67,38 @@ type backlog struct {
 }
 
 // Collect takes a snapshot. It must be called from only one goroutine.
-func (l *Collector) Collect(now time.Time) Snapshot {
-	l.mu.Lock()
-	backlogs, system := l.backlogs, System{
-		QueueLeader: l.queueLeader, QueueNodes: l.queueNodes, QueuePolled: now.Sub(l.polledAt) < maxQueueDataAge,
+func (co *Collector) Collect(now time.Time) Snapshot {
+	co.mu.Lock()
+	backlogs, system := co.backlogs, System{
+		QueueLeader: co.queueLeader, QueueNodes: co.queueNodes, QueuePolled: now.Sub(co.polledAt) < maxQueueDataAge,
 	}
-	demand := l.demand
-	if system.QueueLeader == "" || now.Sub(l.demandAt) > maxQueueDataAge {
+	demand := co.demand
+	if system.QueueLeader == "" || now.Sub(co.demandAt) > maxQueueDataAge {
 		demand = nil
 	}
-	l.mu.Unlock()
+	co.mu.Unlock()
 	if !system.QueuePolled { // the data is left over from earlier viewers
 		backlogs = nil
 	}
-	others := l.OtherEdges()
-	system.Edge, system.Version, system.Edges = l.Edge, l.Version, len(others)+1
-	system.ScalerLeader, system.Synced = l.Digest().GetLeader(), l.Synced()
-	all := l.Functions.All()
-	l.sampleCallCounts(all, now)
+	others := co.OtherEdges()
+	system.Edge, system.Version, system.Edges = co.Edge, co.Version, len(others)+1
+	system.ScalerLeader, system.Synced = co.Digest().GetLeader(), co.Synced()
+	all := co.Functions.All()
+	co.sampleCallCounts(all, now)
 	snapshot := Snapshot{Now: now.UnixMilli(), System: system, Functions: make([]Function, 0, len(all))}
-	input := l.systemHealthInput(system, demand, now)
+	input := co.systemHealthInput(system, demand, now)
 	input.Functions = make([]health.Function, 0, len(all))
 	for _, f := range all {
 		row := Describe(f)
-		total := l.localLoad(f, now)
-		l.peers.addTo(&total, now, others, row.Name)
+		total := co.localLoad(f, now)
+		co.peers.addTo(&total, now, others, row.Name)
 		row.InFlight, row.Pending = total.inFlight, total.pending
 		row.Calls, row.Errors = roundToTenths(total.calls), roundToTenths(total.errors)
 		w := backlogs[row.Name]
 		row.Queued, row.DeadLetters, row.OldestDueAt = w.queued, w.dead, unixMilliOrZero(w.oldestDue)
 		switch {
 		case row.State == Starting:
-			row.TypicalStartMs = l.TypicalStart(f).Round(100 * time.Millisecond).Milliseconds()
+			row.TypicalStartMs = co.TypicalStart(f).Round(100 * time.Millisecond).Milliseconds()
 		case row.State == Ready && row.Idle && !total.incomplete &&
 			total.inFlight+total.pending == 0 && row.Calls == 0 && row.Queued == 0:
 			row.SleepsAt = unixMilliOrZero(predictSleep(f, total.lastActive, now))
@@ -112,43 +112,43 @@ func (l *Collector) Collect(now time.Time) Snapshot {
 
 // Poll keeps the data from the queue and the other edges up to date until ctx is done. Run it while there are
 // viewers.
-func (l *Collector) Poll(ctx context.Context) {
-	l.peers.reset()
-	defer l.SubscribeLoads(func(m *wire.LoadReport) { l.peers.applyReport(time.Now(), m) })()
+func (co *Collector) Poll(ctx context.Context) {
+	co.peers.reset()
+	defer co.SubscribeLoads(func(m *wire.LoadReport) { co.peers.applyReport(time.Now(), m) })()
 	for {
-		if l.peers.lacksFullReport(l.OtherEdges()) {
-			l.RequestLoads()
+		if co.peers.lacksFullReport(co.OtherEdges()) {
+			co.RequestLoads()
 		}
-		l.pollQueue(ctx)
+		co.pollQueue(ctx)
 		if !notify.Pause(ctx, queuePollInterval) {
 			return
 		}
 	}
 }
 
-func (l *Collector) pollQueue(parent context.Context) {
+func (co *Collector) pollQueue(parent context.Context) {
 	ctx, cancel := context.WithTimeout(parent, queueTimeout)
 	defer cancel()
-	cluster, err := l.Cluster(ctx)
+	cluster, err := co.Cluster(ctx)
 	if err != nil {
 		cluster = &wire.ClusterResponse{}
 	}
 	var demand *wire.DemandReport
 	if cluster.GetLeader() != "" {
-		demand, err = l.Demand(ctx)
+		demand, err = co.Demand(ctx)
 	}
 	if parent.Err() != nil { // the last viewer has left, which says nothing about the queue
 		return
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.polledAt, l.queueLeader = time.Now(), cluster.GetLeader()
+	co.mu.Lock()
+	defer co.mu.Unlock()
+	co.polledAt, co.queueLeader = time.Now(), cluster.GetLeader()
 	if n := len(cluster.GetMembers()); n > 0 {
-		l.queueNodes = n
+		co.queueNodes = n
 	}
 	if err == nil && demand != nil { // keep the previous counts while the queue is unreachable
-		l.backlogs = toBacklogs(demand, l.backlogs, l.polledAt)
-		l.demand, l.demandAt = demand, l.polledAt
+		co.backlogs = toBacklogs(demand, co.backlogs, co.polledAt)
+		co.demand, co.demandAt = demand, co.polledAt
 	}
 }
 
@@ -232,11 +232,11 @@ func predictSleep(f *replica.Function, lastActive, now time.Time) time.Time {
 }
 
 // localLoad returns the load of a function on this edge.
-func (l *Collector) localLoad(f *replica.Function, now time.Time) (s loadTotal) {
+func (co *Collector) localLoad(f *replica.Function, now time.Time) (s loadTotal) {
 	figures := f.Load().Counts()
 	s.inFlight, s.pending = figures.InFlight+figures.Deliveries, figures.Pending
 	s.outcomes, s.pendingSince = f.Outcomes.Snapshot(now), f.Load().PendingSince()
-	if c := l.callCounts[f.Name()]; c != nil {
+	if c := co.callCounts[f.Name()]; c != nil {
 		s.calls, s.errors = c.rate()
 	}
 	if since, ok := f.Load().IdleFor(); ok {
@@ -246,20 +246,20 @@ func (l *Collector) localLoad(f *replica.Function, now time.Time) (s loadTotal) 
 }
 
 // sampleCallCounts records each function's call counters, at most once per sampleInterval.
-func (l *Collector) sampleCallCounts(all []*replica.Function, now time.Time) {
-	switch age := now.Sub(l.sampledAt); {
+func (co *Collector) sampleCallCounts(all []*replica.Function, now time.Time) {
+	switch age := now.Sub(co.sampledAt); {
 	case age < sampleInterval:
 		return
 	case age > rateWindowSamples*sampleInterval: // the samples are stale
-		l.callCounts = make(map[string]*counterHistory, len(all))
+		co.callCounts = make(map[string]*counterHistory, len(all))
 	}
-	l.sampledAt = now
+	co.sampledAt = now
 	for _, f := range all {
 		n, failed := f.Calls.Totals()
-		c := l.callCounts[f.Name()]
+		c := co.callCounts[f.Name()]
 		if c == nil {
 			c = &counterHistory{}
-			l.callCounts[f.Name()] = c
+			co.callCounts[f.Name()] = c
 		}
 		c.add(counterSample{at: time.Duration(now.UnixNano()), ended: n, failed: failed})
 	}

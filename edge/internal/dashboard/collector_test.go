@@ -183,18 +183,18 @@ type fakePeer struct {
 	publish  func(*wire.LoadReport)
 }
 
-func (r *fakePeer) report(full bool, open uint32, ended uint64) {
-	r.sequence++
-	r.ended += ended
-	m := &wire.LoadReport{Edge: r.name, Incarnation: r.name, Sequence: r.sequence, Full: full,
+func (p *fakePeer) report(full bool, open uint32, ended uint64) {
+	p.sequence++
+	p.ended += ended
+	m := &wire.LoadReport{Edge: p.name, Incarnation: p.name, Sequence: p.sequence, Full: full,
 		Functions: []*wire.FunctionLoad{{
-			Function: "f", InFlight: open, ActiveBefore: r.ended > 0, Ended: r.ended, Failed: r.ended / 2,
-			ReadAtUs: uint64(time.Since(r.began).Microseconds()),
+			Function: "f", InFlight: open, ActiveBefore: p.ended > 0, Ended: p.ended, Failed: p.ended / 2,
+			ReadAtUs: uint64(time.Since(p.began).Microseconds()),
 		}}}
 	if full {
 		m.Parts = 1
 	}
-	r.publish(m)
+	p.publish(m)
 }
 
 func TestLoadIsSummedAcrossEdges(t *testing.T) {

@@ -44,7 +44,7 @@ func runWithFeed(t *testing.T, f func(t *testing.T, s *feedFixture)) {
 	})
 }
 
-func (s *feedFixture) setFunctions(all ...dashboard.Function) { s.functions.Store(&all) }
+func (f *feedFixture) setFunctions(all ...dashboard.Function) { f.functions.Store(&all) }
 
 // viewer collects the messages of a feed. It blocks after the first one until unblock is closed.
 type viewer struct {
@@ -54,17 +54,17 @@ type viewer struct {
 	result  chan error
 }
 
-func (s *feedFixture) addViewer(t *testing.T) *viewer {
+func (f *feedFixture) addViewer(t *testing.T) *viewer {
 	ctx, cancel := context.WithCancel(t.Context())
 	v := &viewer{got: make(chan []byte, 1000), unblock: make(chan struct{}), cancel: cancel, result: make(chan error, 1)}
 	close(v.unblock)
-	s.follow(ctx, v)
+	f.follow(ctx, v)
 	return v
 }
 
-func (s *feedFixture) follow(ctx context.Context, v *viewer) {
+func (f *feedFixture) follow(ctx context.Context, v *viewer) {
 	go func() {
-		v.result <- s.feed.Follow(ctx, func(message []byte) error {
+		v.result <- f.feed.Follow(ctx, func(message []byte) error {
 			v.got <- message
 			<-v.unblock
 			return nil

@@ -15,10 +15,10 @@ const scalerDiscoveryTimeout = 3 * wire.DigestEvery
 
 // systemHealthInput returns the system-wide input for health.Find. demand is the queue's current report, or
 // nil.
-func (l *Collector) systemHealthInput(system System, demand *wire.DemandReport, now time.Time) health.Input {
+func (co *Collector) systemHealthInput(system System, demand *wire.DemandReport, now time.Time) health.Input {
 	input := health.Input{
 		NoTable: !system.Synced, NoLeader: system.QueuePolled && system.QueueLeader == "",
-		NoScaler:  system.ScalerLeader == "" && now.Sub(l.StartedAt) > scalerDiscoveryTimeout,
+		NoScaler:  system.ScalerLeader == "" && now.Sub(co.StartedAt) > scalerDiscoveryTimeout,
 		Unwatched: demand.GetUnwatched(),
 	}
 	for _, m := range demand.GetMembers() {

@@ -49,22 +49,22 @@ func newFixture(t *testing.T, concurrency int) *fixture {
 
 // addFunction adds a function with one replica per handler. A nil handler stands for a replica that is still
 // starting.
-func (b *fixture) addFunction(name string, spec function.Specification, replicas ...http.HandlerFunc) {
-	b.seq++
-	record := &wire.FunctionRecord{Name: name, Version: &wire.Version{Epoch: 1, Seq: b.seq}, Wanted: int32(len(replicas))}
+func (f *fixture) addFunction(name string, spec function.Specification, replicas ...http.HandlerFunc) {
+	f.seq++
+	record := &wire.FunctionRecord{Name: name, Version: &wire.Version{Epoch: 1, Seq: f.seq}, Wanted: int32(len(replicas))}
 	for i, handler := range replicas {
 		state := wire.ReplicaState_REPLICA_STATE_READY
 		if handler == nil {
 			state = wire.ReplicaState_REPLICA_STATE_STARTING
 			handler = func(http.ResponseWriter, *http.Request) {
-				b.t.Errorf("%s: a replica that is not ready was called", name)
+				f.t.Errorf("%s: a replica that is not ready was called", name)
 			}
 		}
 		server := httptest.NewServer(handler)
-		b.t.Cleanup(server.Close)
+		f.t.Cleanup(server.Close)
 		record.Replicas = append(record.Replicas, newReplica(fmt.Sprintf("fn-%s-%d", name, i), server.Listener.Addr(), state))
 	}
-	b.set.Apply(record, &spec)
+	f.set.Apply(record, &spec)
 }
 
 func newReplica(name string, address net.Addr, state wire.ReplicaState) *wire.Replica {
@@ -73,14 +73,14 @@ func newReplica(name string, address net.Addr, state wire.ReplicaState) *wire.Re
 	return &wire.Replica{Name: name, Host: host, Ports: []uint32{uint32(number)}, State: state, Instance: "1"}
 }
 
-func (b *fixture) mustPublish(event string, internal bool) (<-chan []*wire.EventResult, bool) {
-	b.t.Helper()
-	report, permitted, err := b.publisher.Publish(b.t.Context(), event, access.Caller{Internal: internal}, false,
+func (f *fixture) mustPublish(event string, internal bool) (<-chan []*wire.EventResult, bool) {
+	f.t.Helper()
+	report, permitted, err := f.publisher.Publish(f.t.Context(), event, access.Caller{Internal: internal}, false,
 		&wire.StoredRequest{
 			Method: "POST", Path: "/hello", Query: "x=1", Body: []byte("body"),
-		}, func() { b.doneCalls.Add(1) })
+		}, func() { f.doneCalls.Add(1) })
 	if err != nil {
-		b.t.Fatal(err)
+		f.t.Fatal(err)
 	}
 	return report, permitted
 }

@@ -29,46 +29,46 @@ type fakeBus struct {
 	sent        atomic.Int32 // messages sent by origins
 }
 
-func (x *fakeBus) Publish(subject string, m proto.Message) error {
-	x.routeToEdge(subject, m, "")
+func (b *fakeBus) Publish(subject string, m proto.Message) error {
+	b.routeToEdge(subject, m, "")
 	return nil
 }
 
-func (x *fakeBus) routeToEdge(subject string, m proto.Message, reply string) {
-	x.sent.Add(1)
-	x.mu.Lock()
-	to := x.edges[strings.TrimPrefix(subject, wire.SubjectEventShare+".")]
-	x.mu.Unlock()
+func (b *fakeBus) routeToEdge(subject string, m proto.Message, reply string) {
+	b.sent.Add(1)
+	b.mu.Lock()
+	to := b.edges[strings.TrimPrefix(subject, wire.SubjectEventShare+".")]
+	b.mu.Unlock()
 	if to != nil {
 		to.HandleShare(proto.Clone(m).(*wire.EventShare), reply)
 	}
 }
 
-func (x *fakeBus) Respond(reply string, m proto.Message) error {
+func (b *fakeBus) Respond(reply string, m proto.Message) error {
 	raw, err := proto.Marshal(m)
 	if err != nil {
 		return err
 	}
-	x.mu.Lock()
-	inbox := x.inboxes[reply]
-	x.mu.Unlock()
+	b.mu.Lock()
+	inbox := b.inboxes[reply]
+	b.mu.Unlock()
 	inbox <- raw
 	return nil
 }
 
-func (x *fakeBus) RequestStream(subject string, m proto.Message, handle func([]byte, error)) (func(), error) {
-	x.mu.Lock()
-	x.next++
-	reply := fmt.Sprint(x.next)
+func (b *fakeBus) RequestStream(subject string, m proto.Message, handle func([]byte, error)) (func(), error) {
+	b.mu.Lock()
+	b.next++
+	reply := fmt.Sprint(b.next)
 	inbox, stopped := make(chan []byte, 1000), make(chan struct{})
-	x.inboxes[reply] = inbox
-	x.mu.Unlock()
+	b.inboxes[reply] = inbox
+	b.mu.Unlock()
 	go func() {
 		for n := 0; ; n++ {
 			select {
 			case raw := <-inbox:
-				if x.beforeReply != nil {
-					x.beforeReply(n)
+				if b.beforeReply != nil {
+					b.beforeReply(n)
 				}
 				handle(raw, nil)
 			case <-stopped:
@@ -76,7 +76,7 @@ func (x *fakeBus) RequestStream(subject string, m proto.Message, handle func([]b
 			}
 		}
 	}()
-	x.routeToEdge(subject, m, reply)
+	b.routeToEdge(subject, m, reply)
 	return func() { close(stopped) }, nil
 }
 

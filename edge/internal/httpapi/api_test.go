@@ -90,14 +90,14 @@ func setup(t testing.TB) *fixture {
 }
 
 // addFunction adds a function to the function table.
-func (b *fixture) addFunction(name string, spec function.Specification, rec *wire.FunctionRecord) {
+func (f *fixture) addFunction(name string, spec function.Specification, rec *wire.FunctionRecord) {
 	rec.Name, rec.Version = name, &wire.Version{Epoch: 1, Seq: 1}
-	b.functions.Apply(rec, &spec)
+	f.functions.Apply(rec, &spec)
 }
 
 // addHooksFunction adds a function with its own host name, async paths and body limit.
-func (b *fixture) addHooksFunction() {
-	b.addFunction("hooks", function.Specification{
+func (f *fixture) addHooksFunction() {
+	f.addFunction("hooks", function.Specification{
 		Hosts: []string{"hooks.example"}, AsyncPaths: []string{"hook", "keel"}, AsyncStatuses: map[string]int{"keel": 200},
 		MaxBodySize: 200,
 		AsyncExcept: []function.RequestFilter{

@@ -69,13 +69,13 @@ type throttledLog struct {
 	suppressed atomic.Int64
 }
 
-func (s *throttledLog) warn(log *slog.Logger, text string, err error) {
-	now, last := time.Now().UnixNano(), s.last.Load()
-	if now-last < int64(time.Second) || !s.last.CompareAndSwap(last, now) {
-		s.suppressed.Add(1)
+func (l *throttledLog) warn(log *slog.Logger, text string, err error) {
+	now, last := time.Now().UnixNano(), l.last.Load()
+	if now-last < int64(time.Second) || !l.last.CompareAndSwap(last, now) {
+		l.suppressed.Add(1)
 		return
 	}
-	log.Warn(text, "err", err, "more", s.suppressed.Swap(0)) //nolint:sloglint // the callers' texts are constants
+	log.Warn(text, "err", err, "more", l.suppressed.Swap(0)) //nolint:sloglint // the callers' texts are constants
 }
 
 // AcceptError is the error for a call whose acceptance the queue did not confirm.
@@ -113,37 +113,37 @@ func inlineBodyLimit(limits validate.Limits) int64 {
 }
 
 // serveSubmit enqueues the request as an async call.
-func (o Async) serveSubmit(w http.ResponseWriter, r *http.Request, in *Request) {
+func (a Async) serveSubmit(w http.ResponseWriter, r *http.Request, in *Request) {
 	options, err := message.ParseCallOptions(r.Header)
 	if err != nil {
 		badRequest(w, err.Error())
 		return
 	}
-	options.From, options.Caller = o.api.classifyCaller(r, in)
+	options.From, options.Caller = a.api.classifyCaller(r, in)
 	options.Workload = in.Function.Record().GetWorkload()
-	if !o.checkDelay(w, options) || !checkCallFitsWorkers(w, r, in) {
+	if !a.checkDelay(w, options) || !checkCallFitsWorkers(w, r, in) {
 		return
 	}
-	share, err := o.Budget.Reserve(in.QuotaKey())
+	share, err := a.Budget.Reserve(in.QuotaKey())
 	if err != nil {
 		refuseBody(w, r, err, in.bodyLimit)
 		return
 	}
 	defer share.Release()
 	serve.IgnoreDisconnect(r) // a call sent to the queue is accepted even if the caller disconnects
-	body, rest, err := message.ReadOrStreamBody(w, r, o.maxInlineBody, in.bodyLimit.Bytes, share)
+	body, rest, err := message.ReadOrStreamBody(w, r, a.maxInlineBody, in.bodyLimit.Bytes, share)
 	switch {
 	case err != nil:
 		refuseBody(w, r, err, in.bodyLimit)
 		return
 	case rest != nil:
-		o.submitLargeBody(w, r, in, rest, options)
+		a.submitLargeBody(w, r, in, rest, options)
 		return
 	}
-	id, err := o.Accept(r.Context(), in.Function.Name(),
+	id, err := a.Accept(r.Context(), in.Function.Name(),
 		message.NewStoredRequest(r, in.Rest, in.Query, body, in.Prefix(), in.Caller.ViaProxy), options)
 	if err != nil {
-		o.writeAcceptError(w, err, options.IdempotencyKey != "")
+		a.writeAcceptError(w, err, options.IdempotencyKey != "")
 		return
 	}
 	writeAccepted(w, in, id)
@@ -156,11 +156,11 @@ func writeAccepted(w http.ResponseWriter, in *Request, id string) {
 }
 
 // submitLargeBody enqueues a call whose body is streamed to the queue.
-func (o Async) submitLargeBody(
+func (a Async) submitLargeBody(
 	w http.ResponseWriter, r *http.Request, in *Request, body *message.BodyStream, options message.CallOptions,
 ) {
 	defer body.Close()
-	uploadSlot, err := o.Uploads.Reserve(in.QuotaKey())
+	uploadSlot, err := a.Uploads.Reserve(in.QuotaKey())
 	if errors.Is(err, message.ErrCallerQuota) {
 		body.Abandon()
 		RefuseOverQuota(w, "bodies over 1 MiB being taken")
@@ -177,7 +177,7 @@ func (o Async) submitLargeBody(
 		return
 	}
 	defer uploadSlot.Release()
-	id, err := o.AcceptLarge(r.Context(), in.Function.Name(),
+	id, err := a.AcceptLarge(r.Context(), in.Function.Name(),
 		message.NewStoredRequest(r, in.Rest, in.Query, nil, in.Prefix(), in.Caller.ViaProxy), body, options)
 	var refusal AcceptError
 	switch {
@@ -185,7 +185,7 @@ func (o Async) submitLargeBody(
 		writeAccepted(w, in, id)
 	case errors.As(err, &refusal):
 		body.Abandon()
-		o.writeAcceptError(w, err, options.IdempotencyKey != "")
+		a.writeAcceptError(w, err, options.IdempotencyKey != "")
 	default:
 		body.Abandon()
 		refuseBody(w, r, err, in.bodyLimit)
@@ -194,10 +194,10 @@ func (o Async) submitLargeBody(
 
 // writeAcceptError tells the caller whether a call that failed with err was enqueued, and how to retry. keyed
 // is true if the call had an idempotency key.
-func (o Async) writeAcceptError(w http.ResponseWriter, err error, keyed bool) {
+func (a Async) writeAcceptError(w http.ResponseWriter, err error, keyed bool) {
 	var refusal AcceptError
 	if !errors.As(err, &refusal) {
-		o.Log.Error("accepting a call", "err", err)
+		a.Log.Error("accepting a call", "err", err)
 		problem.Write(w,
 			problem.FromCode(wire.Code_CODE_INTERNAL, "The call was not enqueued; the reason is in the log of this edge."))
 		return
@@ -228,12 +228,12 @@ func (o Async) writeAcceptError(w http.ResponseWriter, err error, keyed bool) {
 		})
 		return
 	case code != wire.Code_CODE_UNAVAILABLE:
-		o.warnings.warn(o.Log, "queue rejected an async call as invalid", err)
+		a.warnings.warn(a.Log, "queue rejected an async call as invalid", err)
 		code, detail = wire.Code_CODE_INTERNAL,
 			"Nothing was enqueued: the queue did not understand this edge. Are both of the same release?"
 	}
 	if code == wire.Code_CODE_UNKNOWN || code == wire.Code_CODE_UNAVAILABLE {
-		o.warnings.warn(o.Log, "async calls are not being accepted", err)
+		a.warnings.warn(a.Log, "async calls are not being accepted", err)
 	}
 	w.Header().Set(headerOutcome, outcome)
 	p := problem.FromCode(code, detail)
@@ -243,7 +243,7 @@ func (o Async) writeAcceptError(w http.ResponseWriter, err error, keyed bool) {
 
 // serveCallback completes a call whose function responded with 202. Like SlimFaas for .NET, it responds with
 // 200 whether or not the call exists.
-func (o Async) serveCallback(w http.ResponseWriter, r *http.Request, in *Request) {
+func (a Async) serveCallback(w http.ResponseWriter, r *http.Request, in *Request) {
 	id, err := callid.Parse(in.Params[0])
 	if err != nil {
 		refuseInvalidCallID(w)
@@ -251,11 +251,11 @@ func (o Async) serveCallback(w http.ResponseWriter, r *http.Request, in *Request
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), queueTimeout)
 	defer cancel()
-	result, err := o.Do(ctx, &wire.Op{Op: &wire.Op_Callback{Callback: &wire.Callback{
+	result, err := a.Do(ctx, &wire.Op{Op: &wire.Op_Callback{Callback: &wire.Callback{
 		Id: id[:], Function: in.Function.Name(), Success: strings.EqualFold(in.Params[1], "success"),
 	}}})
 	if err != nil {
-		o.Log.Warn("callback not recorded", "call", id.String(), "fn", in.Function.Name(), "err", err)
+		a.Log.Warn("callback not recorded", "call", id.String(), "fn", in.Function.Name(), "err", err)
 		problem.Write(w, problem.FromCode(wire.Code_CODE_UNAVAILABLE,
 			"The queue did not confirm the callback. Send it again; a second one changes nothing."))
 		return
@@ -263,7 +263,7 @@ func (o Async) serveCallback(w http.ResponseWriter, r *http.Request, in *Request
 	switch code := result.GetCode(); code {
 	case wire.Code_CODE_UNAVAILABLE, wire.Code_CODE_UNKNOWN, wire.Code_CODE_FULL, wire.Code_CODE_INTERNAL,
 		wire.Code_CODE_INVALID:
-		o.Log.Warn("callback refused", "call", id.String(), "fn", in.Function.Name(), "code", code.String(),
+		a.Log.Warn("callback refused", "call", id.String(), "fn", in.Function.Name(), "code", code.String(),
 			"detail", result.GetDetail())
 		problem.Write(w, problem.FromCode(wire.Code_CODE_UNAVAILABLE,
 			"The queue did not record the callback. Send it again; a second one changes nothing."))

@@ -35,10 +35,10 @@ type fakeAcceptError struct {
 	unknown bool
 }
 
-func (r fakeAcceptError) Error() string        { return "made up" }
-func (r fakeAcceptError) ID() string           { return callID }
-func (r fakeAcceptError) Code() wire.Code      { return r.code }
-func (r fakeAcceptError) OutcomeUnknown() bool { return r.unknown }
+func (e fakeAcceptError) Error() string        { return "made up" }
+func (e fakeAcceptError) ID() string           { return callID }
+func (e fakeAcceptError) Code() wire.Code      { return e.code }
+func (e fakeAcceptError) OutcomeUnknown() bool { return e.unknown }
 
 // asyncFixture is an API with a fake queue.
 type asyncFixture struct {

@@ -61,11 +61,11 @@ func (a *API) serveCancelCall(o Async, w http.ResponseWriter, r *http.Request, i
 }
 
 // writeReadError responds with 503 after reading a call from the queue has failed.
-func (o Async) writeReadError(w http.ResponseWriter, r *http.Request, id callid.ID, err error) {
+func (a Async) writeReadError(w http.ResponseWriter, r *http.Request, id callid.ID, err error) {
 	if r.Context().Err() != nil {
 		panic(http.ErrAbortHandler) // the caller has gone
 	}
-	o.Log.Warn("reading a call", "call", id.String(), "err", err)
+	a.Log.Warn("reading a call", "call", id.String(), "err", err)
 	problem.Write(w, problem.FromCode(wire.Code_CODE_UNAVAILABLE, "The queue did not answer. Ask again."))
 }
 

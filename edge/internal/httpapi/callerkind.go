@@ -53,14 +53,14 @@ func (a *API) namespaceTrust(in *Request, kind wire.CallerKind) *wire.JobNeighbo
 
 // checkDelay reports whether the caller may delay a call for so long, and refuses the request if not. If API
 // keys are configured, callers without one must not be able to occupy the queue for a month.
-func (o Async) checkDelay(w http.ResponseWriter, options message.CallOptions) bool {
-	if o.api.Keys == nil || o.MaxKeylessDelay <= 0 || options.From != wire.CallerKind_CALLER_KIND_OUTSIDE ||
-		options.Delay <= o.MaxKeylessDelay {
+func (a Async) checkDelay(w http.ResponseWriter, options message.CallOptions) bool {
+	if a.api.Keys == nil || a.MaxKeylessDelay <= 0 || options.From != wire.CallerKind_CALLER_KIND_OUTSIDE ||
+		options.Delay <= a.MaxKeylessDelay {
 		return true
 	}
 	Refuse(w, validate.Refusal{
 		Status: http.StatusForbidden, Type: "key-required", Title: "A key is required for such a delay",
-		Detail: "Without a key SlimFaas-Delay is at most " + o.MaxKeylessDelay.Round(time.Second).String() +
+		Detail: "Without a key SlimFaas-Delay is at most " + a.MaxKeylessDelay.Round(time.Second).String() +
 			" (EDGE_KEYLESS_MAX_DELAY). Show a key in the header SlimFaas-Api-Key, or as Authorization: Bearer.",
 	})
 	return false

@@ -110,6 +110,6 @@ func BenchmarkRequest(b *testing.B) {
 // discardWriter is an http.ResponseWriter that discards the response.
 type discardWriter http.Header
 
-func (s discardWriter) Header() http.Header         { return http.Header(s) }
-func (s discardWriter) Write(p []byte) (int, error) { return len(p), nil }
-func (s discardWriter) WriteHeader(int)             {}
+func (w discardWriter) Header() http.Header         { return http.Header(w) }
+func (w discardWriter) Write(p []byte) (int, error) { return len(p), nil }
+func (w discardWriter) WriteHeader(int)             {}

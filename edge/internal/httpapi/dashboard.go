@@ -40,14 +40,14 @@ func (a *API) HandleDashboard(f Dashboard) {
 	})
 }
 
-func (f *Dashboard) serveStream(w http.ResponseWriter, r *http.Request, _ *Request) {
+func (d *Dashboard) serveStream(w http.ResponseWriter, r *http.Request, _ *Request) {
 	h := w.Header()
 	h.Set("Content-Type", "text/event-stream")
 	h.Set("Cache-Control", "no-store")
 	h.Set("X-Accel-Buffering", "no") // disable buffering in nginx
 	once := r.URL.Query().Has("once")
 	control := http.NewResponseController(w)
-	_ = f.Follow(r.Context(), func(message []byte) error { // returns on disconnect or shutdown
+	_ = d.Follow(r.Context(), func(message []byte) error { // returns on disconnect or shutdown
 		if err := control.SetWriteDeadline(time.Now().Add(streamWriteTimeout)); err != nil &&
 			!errors.Is(err, http.ErrNotSupported) {
 			return err

@@ -173,7 +173,7 @@ func toByteSlices(values []string) (all [][]byte) {
 	return all
 }
 
-func (o Data) serve(w http.ResponseWriter, r *http.Request, in *Request) {
+func (d Data) serve(w http.ResponseWriter, r *http.Request, in *Request) {
 	request := parseDataRequest(w, r, in)
 	if request == nil {
 		return
@@ -185,14 +185,14 @@ func (o Data) serve(w http.ResponseWriter, r *http.Request, in *Request) {
 	var changed *wire.DataResponse
 	if request.GetMethod() == http.MethodGet && in.Name != "" {
 		var ok bool
-		changed, ok = o.waitForChange(w, r, in, request)
+		changed, ok = d.waitForChange(w, r, in, request)
 		if !ok {
 			return
 		}
 	}
-	budget := o.Values
+	budget := d.Values
 	if in.Family == route.Files || r.Method == http.MethodPut {
-		budget = o.Files
+		budget = d.Files
 	}
 	share, err := budget.Reserve(in.QuotaKey())
 	if err != nil {
@@ -202,10 +202,10 @@ func (o Data) serve(w http.ResponseWriter, r *http.Request, in *Request) {
 	defer share.Release()
 	switch {
 	case changed != nil:
-		o.writeResponse(w, r, in, changed, share)
+		d.writeResponse(w, r, in, changed, share)
 		return
 	case r.Method == http.MethodPost && in.Family == route.Files, r.Method == http.MethodPut:
-		o.putFile(w, r, in, request, share)
+		d.putFile(w, r, in, request, share)
 		return
 	case r.Method == http.MethodPost && in.Family != route.Counter:
 		serve.IgnoreDisconnect(r) // a write sent to the queue is applied even if the caller disconnects
@@ -215,24 +215,24 @@ func (o Data) serve(w http.ResponseWriter, r *http.Request, in *Request) {
 			return
 		}
 	}
-	if response := o.queryLeader(w, r, request); response != nil {
-		o.writeResponse(w, r, in, response, share)
+	if response := d.queryLeader(w, r, request); response != nil {
+		d.writeResponse(w, r, in, response, share)
 	}
 }
 
 // queryLeader sends a request to the queue's leader. On failure it writes the error response and returns nil.
-func (o Data) queryLeader(w http.ResponseWriter, r *http.Request, request *wire.DataRequest) *wire.DataResponse {
+func (d Data) queryLeader(w http.ResponseWriter, r *http.Request, request *wire.DataRequest) *wire.DataResponse {
 	ctx, cancel := context.WithTimeout(r.Context(), dataTimeout)
 	defer cancel()
-	response, err := o.Ask(ctx, request)
+	response, err := d.Ask(ctx, request)
 	if err != nil {
-		o.writeQueueError(w, r, request, err)
+		d.writeQueueError(w, r, request, err)
 		return nil
 	}
 	return response
 }
 
-func (o Data) writeQueueError(w http.ResponseWriter, r *http.Request, request *wire.DataRequest, err error) {
+func (d Data) writeQueueError(w http.ResponseWriter, r *http.Request, request *wire.DataRequest, err error) {
 	p := data.Unavailable("the queue has no majority or cannot be reached. Ask again.")
 	switch {
 	case errors.Is(err, queueclient.ErrUnknown):
@@ -243,25 +243,25 @@ func (o Data) writeQueueError(w http.ResponseWriter, r *http.Request, request *w
 		p = data.Unavailable(data.ReasonOutdatedQueue)
 	}
 	if r.Context().Err() == nil {
-		o.warnings.warn(o.Log, "data request to the queue failed", err)
+		d.warnings.warn(d.Log, "data request to the queue failed", err)
 	}
 	data.WriteProblem(w, p)
 }
 
 // writeResponse relays the leader's response. A large body is charged to share while the caller reads it.
-func (o Data) writeResponse(
+func (d Data) writeResponse(
 	w http.ResponseWriter, r *http.Request, in *Request, response *wire.DataResponse, share *message.Reservation,
 ) {
 	if response.GetFile() != nil {
 		share.Release()
-		o.sendFile(w, r, in, response)
+		d.sendFile(w, r, in, response)
 		return
 	}
 	reply := response.GetAnswer()
 	size := len(reply.GetBody())
 	if size > maxUnbudgetedResponse {
-		if _, counted := o.largeResponses.LoadOrStore(reply, nil); !counted { // long polls share one response
-			defer o.largeResponses.Delete(reply)
+		if _, counted := d.largeResponses.LoadOrStore(reply, nil); !counted { // long polls share one response
+			defer d.largeResponses.Delete(reply)
 			if err := share.Grow(int64(size)); err != nil {
 				refuseData(w, r, in, err)
 				return

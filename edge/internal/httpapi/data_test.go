@@ -18,9 +18,9 @@ import (
 
 // handleData registers the /data routes with a fake queue that echoes the namespace of each request, or
 // returns failure.
-func (b *fixture) handleData(public bool, failure error) {
+func (f *fixture) handleData(public bool, failure error) {
 	rule := quota.Rule{Percent: 100}
-	b.api.HandleData(httpapi.Data{
+	f.api.HandleData(httpapi.Data{
 		Public: public, Log: slog.New(slog.DiscardHandler),
 		Values: message.NewBudget(10, 1<<20, rule), Files: message.NewBudget(10, 1<<20, rule),
 		Ask: func(_ context.Context, r *wire.DataRequest) (*wire.DataResponse, error) {

@@ -13,10 +13,10 @@ import (
 
 // waitForChange blocks until the value changes, if the request has ?wait=. A nil response means that the
 // current value should be read. ok is false if an error response has been written.
-func (o Data) waitForChange(
+func (d Data) waitForChange(
 	w http.ResponseWriter, r *http.Request, in *Request, request *wire.DataRequest,
 ) (response *wire.DataResponse, ok bool) {
-	wait, release, ok := beginLongPoll(w, in, o.Polls, "data")
+	wait, release, ok := beginLongPoll(w, in, d.Polls, "data")
 	if !ok {
 		return nil, false
 	}
@@ -28,21 +28,21 @@ func (o Data) waitForChange(
 	defer cancel()
 	go func() {
 		select {
-		case <-o.Shutdown: // long polls must not delay the shutdown
+		case <-d.Shutdown: // long polls must not delay the shutdown
 			cancel()
 		case <-ctx.Done():
 		}
 	}()
 	var err error
 	if in.Family != route.File && waitsForOneVersion(request) {
-		response, err = o.waitOnSharedWatch(ctx, request, wait)
+		response, err = d.waitOnSharedWatch(ctx, request, wait)
 	} else {
 		request.WaitMs = uint64(wait.Milliseconds())
-		response, err = o.Ask(ctx, request)
+		response, err = d.Ask(ctx, request)
 		request.WaitMs = 0
 	}
 	if err != nil && (r.Context().Err() != nil || ctx.Err() == nil) {
-		o.writeQueueError(w, r, request, err)
+		d.writeQueueError(w, r, request, err)
 		return nil, false
 	}
 	return response, true
@@ -57,15 +57,15 @@ func waitsForOneVersion(request *wire.DataRequest) bool {
 // waitOnSharedWatch shares one long poll to the queue among all requests that wait for the same version to be
 // replaced. Each request first confirms that this version is still current. Versions are never reused, so the
 // shared response is then newer than the request. A nil response means that the wait timed out.
-func (o Data) waitOnSharedWatch(
+func (d Data) waitOnSharedWatch(
 	ctx context.Context, request *wire.DataRequest, wait time.Duration,
 ) (*wire.DataResponse, error) {
 	timer := time.NewTimer(wait)
 	defer timer.Stop()
-	if response, err := o.Ask(ctx, request); err != nil || !isNotModified(response) {
+	if response, err := d.Ask(ctx, request); err != nil || !isNotModified(response) {
 		return response, err
 	}
-	shared, leave := o.watches.join(ctx, o, request)
+	shared, leave := d.watches.join(ctx, d, request)
 	defer leave()
 	select {
 	case <-shared.done:

@@ -55,20 +55,20 @@ type eventResult struct {
 	DurationMs uint64 `json:"DurationMs"`
 }
 
-func (o Events) servePublish(w http.ResponseWriter, r *http.Request, in *Request) {
-	share, err := o.Budget.Reserve(in.QuotaKey())
+func (e Events) servePublish(w http.ResponseWriter, r *http.Request, in *Request) {
+	share, err := e.Budget.Reserve(in.QuotaKey())
 	if err != nil {
 		refuseBody(w, r, err, in.bodyLimit)
 		return
 	}
 	body, ok := readBody(w, r, in.bodyLimit, share)
-	if !ok || !o.checkEventFitsWorkers(w, r, in, int64(len(body))) {
+	if !ok || !e.checkEventFitsWorkers(w, r, in, int64(len(body))) {
 		share.Release()
 		return
 	}
 	request := message.NewStoredRequest(r, in.Rest, in.Query, body, "", in.Caller.ViaProxy)
 	credentials := strings.EqualFold(r.Header.Get(headerForwardCredentials), "true")
-	report, permitted, err := o.Publish(r.Context(), in.Name, in.Caller, credentials, request, share.Release)
+	report, permitted, err := e.Publish(r.Context(), in.Name, in.Caller, credentials, request, share.Release)
 	switch {
 	case err != nil:
 		problem.Write(w,

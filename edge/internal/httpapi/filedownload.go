@@ -55,25 +55,25 @@ func sendSmallFile(w http.ResponseWriter, r *http.Request, full *wire.AskRespons
 
 // sendFile streams a file from the queue. If a part cannot be read, it aborts the response so that the caller
 // notices.
-func (o Data) sendFile(w http.ResponseWriter, r *http.Request, in *Request, response *wire.DataResponse) {
+func (d Data) sendFile(w http.ResponseWriter, r *http.Request, in *Request, response *wire.DataResponse) {
 	stored := response.GetFile()
 	reply, part, ok := selectFileRange(w, r, response.GetAnswer(), stored.GetSize())
 	if !ok || r.Method == http.MethodHead {
-		o.releaseFile(r.Context(), stored)
+		d.releaseFile(r.Context(), stored)
 		if ok {
 			relayResponse(w, reply)
 		}
 		return
 	}
-	if !acquireTransferSlot(w, in, o.Downloads) {
+	if !acquireTransferSlot(w, in, d.Downloads) {
 		return
 	}
-	defer o.Downloads.Release(in.QuotaKey(), 1)
+	defer d.Downloads.Release(in.QuotaKey(), 1)
 	var file io.ReadCloser
 	if part.Length == stored.GetSize() {
-		file = o.Download(r.Context(), stored)
+		file = d.Download(r.Context(), stored)
 	} else {
-		file = o.DownloadRange(r.Context(), stored, part.Offset, part.Length)
+		file = d.DownloadRange(r.Context(), stored, part.Offset, part.Length)
 	}
 	defer file.Close()
 	control := http.NewResponseController(w)
@@ -87,7 +87,7 @@ func (o Data) sendFile(w http.ResponseWriter, r *http.Request, in *Request, resp
 		}
 		if err != nil {
 			if r.Context().Err() == nil {
-				o.warnings.warn(o.Log, "file download from the queue failed", err)
+				d.warnings.warn(d.Log, "file download from the queue failed", err)
 			}
 			panic(http.ErrAbortHandler)
 		}
@@ -100,8 +100,8 @@ func (o Data) sendFile(w http.ResponseWriter, r *http.Request, in *Request, resp
 
 // releaseFile tells the leader that no download follows, by reading the last byte. The leader would otherwise keep this
 // version of the file for some seconds, and polling a file that is often replaced would fill the store.
-func (o Data) releaseFile(ctx context.Context, stored *wire.StoredFile) {
-	last := o.DownloadRange(ctx, stored, stored.GetSize()-1, 1)
+func (d Data) releaseFile(ctx context.Context, stored *wire.StoredFile) {
+	last := d.DownloadRange(ctx, stored, stored.GetSize()-1, 1)
 	defer last.Close()
 	_, _ = io.Copy(io.Discard, last) // after a failure, the version is only kept longer
 }

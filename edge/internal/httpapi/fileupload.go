@@ -25,7 +25,7 @@ func acquireTransferSlot(w http.ResponseWriter, in *Request, pool *quota.Pool) b
 }
 
 // putFile stores a file. A file that fits into one part is sent inline, like a value.
-func (o Data) putFile(
+func (d Data) putFile(
 	w http.ResponseWriter, r *http.Request, in *Request, request *wire.DataRequest, share *message.Reservation,
 ) {
 	request.ContentType = []byte(r.Header.Get("Content-Type"))
@@ -40,13 +40,13 @@ func (o Data) putFile(
 		// Any response that is sent before the whole body has been read must close the connection.
 		closeConn := w.Header().Get("Connection") != ""
 		rest.Abandon()
-		if acquireTransferSlot(w, in, o.Uploads) {
-			defer o.Uploads.Release(in.QuotaKey(), 1)
-			o.streamUpload(w, r, in, request, rest, closeConn)
+		if acquireTransferSlot(w, in, d.Uploads) {
+			defer d.Uploads.Release(in.QuotaKey(), 1)
+			d.streamUpload(w, r, in, request, rest, closeConn)
 		}
 	default:
 		request.Body = body
-		if response := o.queryLeader(w, r, request); response != nil {
+		if response := d.queryLeader(w, r, request); response != nil {
 			relayResponse(w, response.GetAnswer())
 		}
 	}
@@ -54,20 +54,20 @@ func (o Data) putFile(
 
 // streamUpload forwards a file to the queue while it is being received. closeConn is true if the connection
 // is to be closed even after a complete upload.
-func (o Data) streamUpload(
+func (d Data) streamUpload(
 	w http.ResponseWriter, r *http.Request, in *Request, request *wire.DataRequest, body *message.BodyStream,
 	closeConn bool,
 ) {
-	if !o.checkUpload(w, r, request, uint64(max(r.ContentLength, wire.PartSize))) {
+	if !d.checkUpload(w, r, request, uint64(max(r.ContentLength, wire.PartSize))) {
 		return
 	}
-	size, err := o.Upload(r.Context(), body, request.GetIdempotencyKey() != "", func(upload *wire.DataUpload) {
+	size, err := d.Upload(r.Context(), body, request.GetIdempotencyKey() != "", func(upload *wire.DataUpload) {
 		body.Close()
 		if !closeConn {
 			w.Header().Del("Connection")
 		}
 		request.Upload = upload
-		if response := o.queryLeader(w, r, request); response != nil {
+		if response := d.queryLeader(w, r, request); response != nil {
 			relayResponse(w, response.GetAnswer())
 		}
 	})
@@ -75,11 +75,11 @@ func (o Data) streamUpload(
 	switch {
 	case err == nil:
 	case errors.Is(err, async.ErrQueueFull):
-		if o.checkUpload(w, r, request, max(size, uint64(max(r.ContentLength, 0)))) { // other uploads used up the space
+		if d.checkUpload(w, r, request, max(size, uint64(max(r.ContentLength, 0)))) { // other uploads used up the space
 			data.WriteProblem(w, data.Busy("other files took the room (QUEUE_STORE_BYTES). Send the file again.", time.Second))
 		}
 	case refused:
-		o.warnings.warn(o.Log, "queue rejected a part of a file", err)
+		d.warnings.warn(d.Log, "queue rejected a part of a file", err)
 		data.WriteProblem(w, data.Unavailable("the queue did not take all parts of the file. Send the file again."))
 	default:
 		refuseData(w, r, in, err)
@@ -88,9 +88,9 @@ func (o Data) streamUpload(
 
 // checkUpload asks the queue, in a dry run, whether it would accept a file of this size. If not, it relays
 // the refusal and returns false.
-func (o Data) checkUpload(w http.ResponseWriter, r *http.Request, request *wire.DataRequest, size uint64) bool {
+func (d Data) checkUpload(w http.ResponseWriter, r *http.Request, request *wire.DataRequest, size uint64) bool {
 	request.Trial, request.Upload = true, &wire.DataUpload{Size: size}
-	response := o.queryLeader(w, r, request)
+	response := d.queryLeader(w, r, request)
 	request.Trial = false
 	if response == nil {
 		return false

@@ -96,7 +96,7 @@ func readJSONBody(w http.ResponseWriter, r *http.Request, example string) (body 
 }
 
 // submitRun enqueues a run. The queue validates the request against the job's configuration.
-func (o Jobs) submitRun(w http.ResponseWriter, r *http.Request, in *Request, name string) {
+func (j Jobs) submitRun(w http.ResponseWriter, r *http.Request, in *Request, name string) {
 	body, ok := readJSONBody(w, r, `{"Args":["42"]} or {}`)
 	if !ok {
 		return
@@ -108,22 +108,22 @@ func (o Jobs) submitRun(w http.ResponseWriter, r *http.Request, in *Request, nam
 	}
 	id, err := callid.New()
 	if err != nil {
-		o.writeQueueError(w, "", err)
+		j.writeQueueError(w, "", err)
 		return
 	}
 	submit := &wire.JobSubmit{Id: id[:], Job: name, Request: body}
-	kind, callerID := o.api.classifyCaller(r, in)
-	submit.CallerKind, submit.Neighbor = kind, o.api.namespaceTrust(in, kind)
+	kind, callerID := j.api.classifyCaller(r, in)
+	submit.CallerKind, submit.Neighbor = kind, j.api.namespaceTrust(in, kind)
 	if options.IdempotencyKey != "" {
 		hash := sha256.Sum256(body)
 		submit.IdempotencyKey = options.IdempotencyKey
 		submit.RequestHash = hash[:wire.RequestHashSize]
 		submit.Caller = callerID[:]
 	}
-	result, err := o.applyChange(r, &wire.JobChange{Change: &wire.JobChange_Submit{Submit: submit}})
+	result, err := j.applyChange(r, &wire.JobChange{Change: &wire.JobChange_Submit{Submit: submit}})
 	switch {
 	case err != nil:
-		o.writeQueueError(w, id.String(), err)
+		j.writeQueueError(w, id.String(), err)
 	case result.GetCode() == wire.Code_CODE_CONFLICT:
 		problem.Write(w, problem.Problem{
 			Type: "urn:slimfaas:idempotency-key-reused", Title: "The idempotency key was used for another request",
@@ -147,10 +147,10 @@ func (o Jobs) submitRun(w http.ResponseWriter, r *http.Request, in *Request, nam
 }
 
 // applyChange submits one change to the queue and returns its result.
-func (o Jobs) applyChange(r *http.Request, change *wire.JobChange) (*wire.OpResult, error) {
+func (j Jobs) applyChange(r *http.Request, change *wire.JobChange) (*wire.OpResult, error) {
 	ctx, cancel := context.WithTimeout(r.Context(), queueTimeout)
 	defer cancel()
-	results, err := o.Change(ctx, []*wire.JobChange{change})
+	results, err := j.Change(ctx, []*wire.JobChange{change})
 	if err != nil {
 		return nil, err
 	}
@@ -162,8 +162,8 @@ func (o Jobs) applyChange(r *http.Request, change *wire.JobChange) (*wire.OpResu
 
 // writeQueueError responds to a request to the queue that failed with err. id is the ID of a run that may
 // have been accepted nevertheless, or empty.
-func (o Jobs) writeQueueError(w http.ResponseWriter, id string, err error) {
-	o.Log.Warn("job request to the queue failed", "err", err)
+func (j Jobs) writeQueueError(w http.ResponseWriter, id string, err error) {
+	j.Log.Warn("job request to the queue failed", "err", err)
 	if errors.Is(err, queueclient.ErrLeaderTooOld) {
 		problem.Write(w,
 			problem.FromCode(wire.Code_CODE_UNAVAILABLE,
@@ -183,16 +183,16 @@ func (o Jobs) writeQueueError(w http.ResponseWriter, id string, err error) {
 	problem.Write(w, p)
 }
 
-func (o Jobs) cancelRun(w http.ResponseWriter, r *http.Request, in *Request, name string, id callid.ID) {
-	kind, _ := o.api.classifyCaller(r, in)
-	result, err := o.applyChange(r, &wire.JobChange{
+func (j Jobs) cancelRun(w http.ResponseWriter, r *http.Request, in *Request, name string, id callid.ID) {
+	kind, _ := j.api.classifyCaller(r, in)
+	result, err := j.applyChange(r, &wire.JobChange{
 		Change: &wire.JobChange_Cancel{
-			Cancel: &wire.JobCancel{Id: id[:], Job: name, CallerKind: kind, Neighbor: o.api.namespaceTrust(in, kind)},
+			Cancel: &wire.JobCancel{Id: id[:], Job: name, CallerKind: kind, Neighbor: j.api.namespaceTrust(in, kind)},
 		},
 	})
 	switch {
 	case err != nil:
-		o.refuseDeletion(w, err)
+		j.refuseDeletion(w, err)
 	case result.GetCode() == wire.Code_CODE_NOT_FOUND:
 		Refuse(w, validate.NotFound())
 	case result.GetCode() != wire.Code_CODE_OK:
@@ -202,23 +202,23 @@ func (o Jobs) cancelRun(w http.ResponseWriter, r *http.Request, in *Request, nam
 	}
 }
 
-func (o Jobs) serveRunStatus(w http.ResponseWriter, r *http.Request, in *Request, name string, id callid.ID) {
-	wait, release, ok := beginLongPoll(w, in, o.Polls, "runs")
+func (j Jobs) serveRunStatus(w http.ResponseWriter, r *http.Request, in *Request, name string, id callid.ID) {
+	wait, release, ok := beginLongPoll(w, in, j.Polls, "runs")
 	if !ok {
 		return
 	}
 	defer release()
 	ctx, cancel := context.WithTimeout(r.Context(), wait+queueTimeout)
 	defer cancel()
-	kind, _ := o.api.classifyCaller(r, in)
-	response, err := o.GetRun(ctx, &wire.GetJobRunRequest{
-		Id: id[:], Job: name, CallerKind: kind, Neighbor: o.api.namespaceTrust(in, kind), WaitMs: uint64(wait.Milliseconds()),
+	kind, _ := j.api.classifyCaller(r, in)
+	response, err := j.GetRun(ctx, &wire.GetJobRunRequest{
+		Id: id[:], Job: name, CallerKind: kind, Neighbor: j.api.namespaceTrust(in, kind), WaitMs: uint64(wait.Milliseconds()),
 	})
 	if err != nil {
 		if r.Context().Err() != nil {
 			panic(http.ErrAbortHandler) // the caller has gone
 		}
-		o.writeQueueError(w, "", err)
+		j.writeQueueError(w, "", err)
 		return
 	}
 	run := response.GetRun()
@@ -253,16 +253,16 @@ func dotNetTicks(unixMs int64) int64 {
 	return atUnixEpoch + unixMs*int64(time.Millisecond/100)
 }
 
-func (o Jobs) listRuns(w http.ResponseWriter, r *http.Request, in *Request, name string) {
+func (j Jobs) listRuns(w http.ResponseWriter, r *http.Request, in *Request, name string) {
 	ctx, cancel := context.WithTimeout(r.Context(), queueTimeout)
 	defer cancel()
-	kind, _ := o.api.classifyCaller(r, in)
-	response, err := o.ListRuns(ctx, &wire.ListJobRunsRequest{
-		Job: name, CallerKind: kind, Neighbor: o.api.namespaceTrust(in, kind),
+	kind, _ := j.api.classifyCaller(r, in)
+	response, err := j.ListRuns(ctx, &wire.ListJobRunsRequest{
+		Job: name, CallerKind: kind, Neighbor: j.api.namespaceTrust(in, kind),
 	})
 	switch {
 	case err != nil:
-		o.writeQueueError(w, "", err)
+		j.writeQueueError(w, "", err)
 		return
 	case !response.GetFound():
 		Refuse(w, validate.NotFound())
@@ -311,14 +311,14 @@ type runningJob struct {
 	StartTimestamp   int64  `json:"StartTimestamp"`
 }
 
-func (o Jobs) serveJobsStatus(w http.ResponseWriter, r *http.Request, in *Request) {
+func (j Jobs) serveJobsStatus(w http.ResponseWriter, r *http.Request, in *Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), queueTimeout)
 	defer cancel()
-	kind, _ := o.api.classifyCaller(r, in)
-	response, err := o.List(ctx, &wire.ListJobsRequest{CallerKind: kind, Neighbor: o.api.namespaceTrust(in, kind)})
+	kind, _ := j.api.classifyCaller(r, in)
+	response, err := j.List(ctx, &wire.ListJobsRequest{CallerKind: kind, Neighbor: j.api.namespaceTrust(in, kind)})
 	switch {
 	case err != nil:
-		o.writeQueueError(w, "", err)
+		j.writeQueueError(w, "", err)
 		return
 	case response.GetUnavailable() != "":
 		problem.Write(w, problem.FromCode(wire.Code_CODE_UNAVAILABLE, "There are no jobs: "+response.GetUnavailable()+"."))
@@ -328,7 +328,7 @@ func (o Jobs) serveJobsStatus(w http.ResponseWriter, r *http.Request, in *Reques
 	for _, entry := range response.GetJobs() {
 		var configuration job.Configuration
 		if err := json.Unmarshal(entry.GetJob().GetConfiguration(), &configuration); err != nil {
-			o.Log.Error("invalid job configuration", "job", entry.GetJob().GetName(), "err", err)
+			j.Log.Error("invalid job configuration", "job", entry.GetJob().GetName(), "err", err)
 			continue
 		}
 		item := jobStatus{
@@ -352,12 +352,12 @@ func (o Jobs) serveJobsStatus(w http.ResponseWriter, r *http.Request, in *Reques
 }
 
 // refuseDeletion responds to a DELETE that the queue did not confirm.
-func (o Jobs) refuseDeletion(w http.ResponseWriter, err error) {
+func (j Jobs) refuseDeletion(w http.ResponseWriter, err error) {
 	if errors.Is(err, queueclient.ErrNotHandedOver) {
-		o.writeQueueError(w, "", err)
+		j.writeQueueError(w, "", err)
 		return
 	}
-	o.Log.Warn("job request to the queue failed", "err", err)
+	j.Log.Warn("job request to the queue failed", "err", err)
 	p := problem.FromCode(wire.Code_CODE_UNKNOWN, "The queue may have carried out the request. Asking again does no harm.")
 	p.Extra = map[string]any{"outcome": "unknown"}
 	problem.Write(w, p)

@@ -100,7 +100,7 @@ func parseLogQuery(query string) (opts logQuery, err error) {
 var errLogSourceNotFound = errors.New("not found")
 
 // serve parses the query and streams the output of read to the caller.
-func (o Logs) serve(
+func (l Logs) serve(
 	w http.ResponseWriter, r *http.Request, in *Request, read func(context.Context, logQuery, *logStream) error,
 ) {
 	opts, err := parseLogQuery(in.Query)
@@ -108,11 +108,11 @@ func (o Logs) serve(
 		badRequest(w, err.Error()+".")
 		return
 	}
-	if err := o.Polls.Take(in.QuotaKey(), 1); err != nil {
+	if err := l.Polls.Take(in.QuotaKey(), 1); err != nil {
 		RefuseOverQuota(w, "requests that wait for something")
 		return
 	}
-	defer o.Polls.Release(in.QuotaKey(), 1)
+	defer l.Polls.Release(in.QuotaKey(), 1)
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
 	out := &logStream{w: w, control: http.NewResponseController(w)}
@@ -123,7 +123,7 @@ func (o Logs) serve(
 		defer close(ended)
 		go func() {
 			select {
-			case <-o.Shutdown:
+			case <-l.Shutdown:
 				cancel()
 			case <-ended:
 			}
@@ -131,16 +131,16 @@ func (o Logs) serve(
 	}
 	err = read(ctx, opts, out)
 	if !out.close() { // nothing has been sent yet
-		o.writeResultWithoutOutput(w, err)
+		l.writeResultWithoutOutput(w, err)
 		return
 	}
 	if err != nil && ctx.Err() == nil {
-		o.Log.Warn("log stream interrupted", "path", r.URL.Path, "err", err)
+		l.Log.Warn("log stream interrupted", "path", r.URL.Path, "err", err)
 		panic(http.ErrAbortHandler) // shows the reader that the log is incomplete
 	}
 }
 
-func (o Logs) writeResultWithoutOutput(w http.ResponseWriter, err error) {
+func (l Logs) writeResultWithoutOutput(w http.ResponseWriter, err error) {
 	switch {
 	case err == nil:
 		setLogHeaders(w)
@@ -160,7 +160,7 @@ func (o Logs) writeResultWithoutOutput(w http.ResponseWriter, err error) {
 	case errors.Is(err, queueclient.ErrLogBusy):
 		problem.Write(w, problem.FromCode(wire.Code_CODE_FULL, err.Error()+"."))
 	default:
-		o.Log.Warn("reading a log failed", "err", err)
+		l.Log.Warn("reading a log failed", "err", err)
 		problem.Write(w, problem.Problem{
 			Status: http.StatusServiceUnavailable, Type: problem.TypeUnavailable, Title: "Nobody can read the output now",
 			RetryAfter: time.Second,
@@ -222,44 +222,44 @@ type linePrefixer struct {
 	buf  []byte
 }
 
-func (n *linePrefixer) Write(text []byte) (int, error) {
-	n.buf = append(n.buf, text...)
-	end := bytes.LastIndexByte(n.buf, '\n') + 1
-	if len(n.buf)-end > maxBufferedLine {
-		end = len(n.buf)
+func (p *linePrefixer) Write(text []byte) (int, error) {
+	p.buf = append(p.buf, text...)
+	end := bytes.LastIndexByte(p.buf, '\n') + 1
+	if len(p.buf)-end > maxBufferedLine {
+		end = len(p.buf)
 	}
-	if err := n.writeLines(end); err != nil {
+	if err := p.writeLines(end); err != nil {
 		return 0, err
 	}
 	return len(text), nil
 }
 
 // flush writes a last, unterminated line.
-func (n *linePrefixer) flush() error { return n.writeLines(len(n.buf)) }
+func (p *linePrefixer) flush() error { return p.writeLines(len(p.buf)) }
 
 // writeLines writes the first end bytes of the buffer.
-func (n *linePrefixer) writeLines(end int) error {
+func (p *linePrefixer) writeLines(end int) error {
 	if end == 0 {
 		return nil
 	}
 	var lines bytes.Buffer
-	for line := range bytes.Lines(n.buf[:end]) {
-		fmt.Fprintf(&lines, "%s | %s\n", n.name, bytes.TrimSuffix(line, []byte("\n")))
+	for line := range bytes.Lines(p.buf[:end]) {
+		fmt.Fprintf(&lines, "%s | %s\n", p.name, bytes.TrimSuffix(line, []byte("\n")))
 	}
-	n.buf = append(n.buf[:0], n.buf[end:]...)
-	_, err := n.dst.Write(lines.Bytes())
+	p.buf = append(p.buf[:0], p.buf[end:]...)
+	_, err := p.dst.Write(lines.Bytes())
 	return err
 }
 
 // streamRunLogs writes the output of a job run to out. When following a queued run, it waits for the run to
 // start.
-func (o Logs) streamRunLogs(ctx context.Context, name, runID string, opts logQuery, out *logStream) error {
+func (l Logs) streamRunLogs(ctx context.Context, name, runID string, opts logQuery, out *logStream) error {
 	id, err := callid.Parse(runID)
 	if err != nil {
 		return errLogSourceNotFound // no run has such an id
 	}
 	for wait := time.Duration(0); ; wait = runPollInterval {
-		response, err := o.GetRun(ctx, &wire.GetJobRunRequest{Id: id[:], Job: name, WaitMs: uint64(wait.Milliseconds())})
+		response, err := l.GetRun(ctx, &wire.GetJobRunRequest{Id: id[:], Job: name, WaitMs: uint64(wait.Milliseconds())})
 		run := response.GetRun()
 		switch {
 		case err != nil:
@@ -270,7 +270,7 @@ func (o Logs) streamRunLogs(ctx context.Context, name, runID string, opts logQue
 		ended := run.GetEndedUnixMs() > 0
 		if run.GetState() != wire.JobRunState_JOB_RUN_STATE_QUEUED {
 			what := &wire.ReadLogRequest{Run: job.RunName(run.GetJob(), id), Lines: opts.lines, Follow: opts.follow && !ended}
-			err = o.Read(ctx, what, &printable.Writer{W: out})
+			err = l.Read(ctx, what, &printable.Writer{W: out})
 		}
 		switch {
 		case out.hasOutput():

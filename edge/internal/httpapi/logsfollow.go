@@ -32,14 +32,14 @@ type replicaTail struct {
 	out       io.Writer
 }
 
-func (f *replicaTail) Write(text []byte) (int, error) {
-	f.hasOutput = true
-	return f.out.Write(text)
+func (r *replicaTail) Write(text []byte) (int, error) {
+	r.hasOutput = true
+	return r.out.Write(text)
 }
 
-func (f *replicaTail) isDone() bool {
+func (r *replicaTail) isDone() bool {
 	select {
-	case <-f.done:
+	case <-r.done:
 		return true
 	default:
 		return false
@@ -49,12 +49,12 @@ func (f *replicaTail) isDone() bool {
 // needsRestart reports whether the tail has ended and must be started again. With the local supervisor and
 // Docker, a tail survives restarts of the replica. On Kubernetes it ends with the container, and there is
 // nothing to read before the container runs.
-func (f *replicaTail) needsRestart(current *wire.Replica) bool {
-	if !f.isDone() {
+func (r *replicaTail) needsRestart(current *wire.Replica) bool {
+	if !r.isDone() {
 		return false
 	}
-	recovered := isReady(current) && !isReady(f.lastSeen)
-	return !f.hasOutput || recovered || current.GetInstance() != f.lastSeen.GetInstance()
+	recovered := isReady(current) && !isReady(r.lastSeen)
+	return !r.hasOutput || recovered || current.GetInstance() != r.lastSeen.GetInstance()
 }
 
 func isReady(r *wire.Replica) bool { return r.GetState() == wire.ReplicaState_REPLICA_STATE_READY }

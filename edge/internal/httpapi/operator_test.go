@@ -116,11 +116,11 @@ func setupOperator(t *testing.T) *operatorFixture {
 	return b
 }
 
-func (b *operatorFixture) scale(peer, name, body string) *httptest.ResponseRecorder {
+func (f *operatorFixture) scale(peer, name, body string) *httptest.ResponseRecorder {
 	r := httptest.NewRequest("PUT", "/scale/"+name, strings.NewReader(body))
 	r.RemoteAddr, r.Host = peer, "e"
 	w := httptest.NewRecorder()
-	b.api.Internal().ServeHTTP(w, r)
+	f.api.Internal().ServeHTTP(w, r)
 	return w
 }
 

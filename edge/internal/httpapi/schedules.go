@@ -20,19 +20,19 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-func (o Jobs) handleSchedules() {
-	o.api.Handle(route.JobSchedules, func(w http.ResponseWriter, r *http.Request, in *Request) {
+func (j Jobs) handleSchedules() {
+	j.api.Handle(route.JobSchedules, func(w http.ResponseWriter, r *http.Request, in *Request) {
 		name, err := job.ParseName(in.Name)
 		switch {
 		case err != nil:
 			badRequest(w, "The "+err.Error()+".")
 		case r.Method == http.MethodPost:
-			o.putSchedules(w, r, in, name)
+			j.putSchedules(w, r, in, name)
 		default:
-			o.listSchedules(w, r, in, name)
+			j.listSchedules(w, r, in, name)
 		}
 	})
-	o.api.Handle(route.JobSchedule, func(w http.ResponseWriter, r *http.Request, in *Request) {
+	j.api.Handle(route.JobSchedule, func(w http.ResponseWriter, r *http.Request, in *Request) {
 		name, err := job.ParseName(in.Name)
 		if err != nil {
 			badRequest(w, "The "+err.Error()+".")
@@ -43,7 +43,7 @@ func (o Jobs) handleSchedules() {
 			Refuse(w, validate.NotFound()) // no schedule has such an id
 			return
 		}
-		o.deleteSchedule(w, r, in, name, id)
+		j.deleteSchedule(w, r, in, name, id)
 	})
 }
 
@@ -53,7 +53,7 @@ type scheduleID struct {
 
 // putSchedules atomically adds a schedule or a list of schedules. With an idempotency key, they replace any
 // schedules that were stored under the same key.
-func (o Jobs) putSchedules(w http.ResponseWriter, r *http.Request, in *Request, name string) {
+func (j Jobs) putSchedules(w http.ResponseWriter, r *http.Request, in *Request, name string) {
 	body, ok := readJSONBody(w, r, `{"Schedule":"0 8 * * 1-5","Args":["42"]}`)
 	if !ok {
 		return
@@ -70,28 +70,28 @@ func (o Jobs) putSchedules(w http.ResponseWriter, r *http.Request, in *Request, 
 		badRequest(w, "Nothing was scheduled: "+err.Error()+".")
 		return
 	}
-	kind, _ := o.api.classifyCaller(r, in)
+	kind, _ := j.api.classifyCaller(r, in)
 	put, err := newJobPut(name, options.IdempotencyKey, schedules)
 	if err != nil {
-		o.writeQueueError(w, "", err)
+		j.writeQueueError(w, "", err)
 		return
 	}
-	put.Neighbor = o.api.namespaceTrust(in, kind)
+	put.Neighbor = j.api.namespaceTrust(in, kind)
 	ids := make([]scheduleID, 0, len(schedules))
 	for _, entry := range put.GetSchedules() {
 		entry.CallerKind = kind
 		ids = append(ids, scheduleID{callid.ID(entry.GetId()).String()})
 	}
-	result, err := o.applyChange(r, &wire.JobChange{Change: &wire.JobChange_Put{Put: put}})
+	result, err := j.applyChange(r, &wire.JobChange{Change: &wire.JobChange_Put{Put: put}})
 	switch {
 	case err != nil && !errors.Is(err, queueclient.ErrNotHandedOver):
-		o.Log.Warn("schedule request to the queue failed", "err", err)
+		j.Log.Warn("schedule request to the queue failed", "err", err)
 		p := problem.FromCode(wire.Code_CODE_UNKNOWN,
 			"This was handed to the queue, and whether it is there is not known. GET /job-schedules/"+name+" tells.")
 		p.Extra = map[string]any{"outcome": "unknown", "ids": ids}
 		problem.Write(w, p)
 	case err != nil:
-		o.writeQueueError(w, "", err)
+		j.writeQueueError(w, "", err)
 	case result.GetCode() != wire.Code_CODE_OK:
 		problem.Write(w, problem.FromCode(result.GetCode(), "Nothing was scheduled: "+result.GetDetail()+"."))
 	default:
@@ -178,16 +178,16 @@ type listedSchedule struct {
 	Problem string `json:"Problem,omitempty"`
 }
 
-func (o Jobs) listSchedules(w http.ResponseWriter, r *http.Request, in *Request, name string) {
+func (j Jobs) listSchedules(w http.ResponseWriter, r *http.Request, in *Request, name string) {
 	ctx, cancel := context.WithTimeout(r.Context(), queueTimeout)
 	defer cancel()
-	kind, _ := o.api.classifyCaller(r, in)
-	response, err := o.ListSchedules(ctx, &wire.ListJobSchedulesRequest{
-		Job: name, CallerKind: kind, Neighbor: o.api.namespaceTrust(in, kind),
+	kind, _ := j.api.classifyCaller(r, in)
+	response, err := j.ListSchedules(ctx, &wire.ListJobSchedulesRequest{
+		Job: name, CallerKind: kind, Neighbor: j.api.namespaceTrust(in, kind),
 	})
 	switch {
 	case err != nil:
-		o.writeQueueError(w, "", err)
+		j.writeQueueError(w, "", err)
 		return
 	case !response.GetFound():
 		Refuse(w, validate.NotFound())
@@ -197,7 +197,7 @@ func (o Jobs) listSchedules(w http.ResponseWriter, r *http.Request, in *Request,
 	for _, entry := range response.GetSchedules() {
 		s, err := job.ParseSchedule(entry.GetSchedule())
 		if err != nil {
-			o.Log.Error("invalid stored schedule", "job", entry.GetJob(), "err", err)
+			j.Log.Error("invalid stored schedule", "job", entry.GetJob(), "err", err)
 			continue
 		}
 		list = append(list, listedSchedule{
@@ -213,16 +213,16 @@ func (o Jobs) listSchedules(w http.ResponseWriter, r *http.Request, in *Request,
 	WriteJSON(w, list)
 }
 
-func (o Jobs) deleteSchedule(w http.ResponseWriter, r *http.Request, in *Request, name string, id callid.ID) {
-	kind, _ := o.api.classifyCaller(r, in)
-	result, err := o.applyChange(r, &wire.JobChange{
+func (j Jobs) deleteSchedule(w http.ResponseWriter, r *http.Request, in *Request, name string, id callid.ID) {
+	kind, _ := j.api.classifyCaller(r, in)
+	result, err := j.applyChange(r, &wire.JobChange{
 		Change: &wire.JobChange_Drop{
-			Drop: &wire.JobDrop{Id: id[:], Job: name, CallerKind: kind, Neighbor: o.api.namespaceTrust(in, kind)},
+			Drop: &wire.JobDrop{Id: id[:], Job: name, CallerKind: kind, Neighbor: j.api.namespaceTrust(in, kind)},
 		},
 	})
 	switch {
 	case err != nil:
-		o.refuseDeletion(w, err)
+		j.refuseDeletion(w, err)
 	case result.GetCode() == wire.Code_CODE_NOT_FOUND:
 		Refuse(w, validate.NotFound())
 	case result.GetCode() != wire.Code_CODE_OK:

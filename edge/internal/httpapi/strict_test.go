@@ -51,7 +51,7 @@ func setupStrict(t *testing.T) *asyncFixture {
 
 // declare adds a function that has the host name NAME.localhost and subscribes to the events NAME
 // and "all". annotations alternate between keys and values.
-func (b *fixture) declare(t *testing.T, name string, annotations ...string) {
+func (f *fixture) declare(t *testing.T, name string, annotations ...string) {
 	t.Helper()
 	all := map[string]string{
 		function.AnnotationHost: name + ".localhost", function.AnnotationSubscribeEvents: name + ",all",
@@ -63,7 +63,7 @@ func (b *fixture) declare(t *testing.T, name string, annotations ...string) {
 	if len(problems) > 0 {
 		t.Fatal(problems)
 	}
-	b.addFunction(name, spec, &wire.FunctionRecord{})
+	f.addFunction(name, spec, &wire.FunctionRecord{})
 }
 
 // localRequest makes a request from loopback. line is a method and a target, and headers are "Name: value".

@@ -120,11 +120,11 @@ func checkCallFitsWorkers(w http.ResponseWriter, r *http.Request, in *Request) b
 
 // checkEventFitsWorkers refuses an event that is too large for a subscribed worker, and returns false in that
 // case.
-func (o Events) checkEventFitsWorkers(w http.ResponseWriter, r *http.Request, in *Request, size int64) bool {
-	if size < protocol.MinMessageLimit/4 || o.MaxMessage == nil {
+func (e Events) checkEventFitsWorkers(w http.ResponseWriter, r *http.Request, in *Request, size int64) bool {
+	if size < protocol.MinMessageLimit/4 || e.MaxMessage == nil {
 		return true
 	}
-	maxMessage := o.MaxMessage(in.Name, in.Caller)
+	maxMessage := e.MaxMessage(in.Name, in.Caller)
 	if limit := workerBodyLimit(maxMessage, r); maxMessage > 0 && size > limit.Bytes {
 		problem.Write(w, limit.TooLarge())
 		return false

@@ -22,18 +22,18 @@ type busyTime struct {
 // second.
 const openBits = 20
 
-func (c *busyTime) begin(nowUs uint64) { c.packed.Add(1 - nowUs<<openBits) }
+func (b *busyTime) begin(nowUs uint64) { b.packed.Add(1 - nowUs<<openBits) }
 
-func (c *busyTime) end(nowUs uint64) { c.packed.Add(nowUs<<openBits - 1) }
+func (b *busyTime) end(nowUs uint64) { b.packed.Add(nowUs<<openBits - 1) }
 
 // read returns the total duration of all calls in microseconds. It calls now after loading the counter, so
 // that no counted call starts later than that time.
-func (c *busyTime) read(now func() uint64) (busy uint64) {
-	packed := c.packed.Load()
+func (b *busyTime) read(now func() uint64) (busy uint64) {
+	packed := b.packed.Load()
 	open := packed & (1<<openBits - 1)
 	sum := packed>>openBits + open*now()
 	// The difference is signed, because a call may have ended just before the last read.
-	c.totalUs += int64((sum-c.lastSum)<<openBits) >> openBits
-	c.lastSum = sum
-	return uint64(max(c.totalUs, 0))
+	b.totalUs += int64((sum-b.lastSum)<<openBits) >> openBits
+	b.lastSum = sum
+	return uint64(max(b.totalUs, 0))
 }

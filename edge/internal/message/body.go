@@ -61,11 +61,11 @@ func (b *Budget) Reserve(caller quota.Caller) (*Reservation, error) {
 }
 
 // Grow adds n bytes to the reservation. It fails with the same errors as Reserve, and then adds nothing.
-func (s *Reservation) Grow(n int64) error {
-	if err := s.budget.bytes.Take(s.caller, n); err != nil {
+func (r *Reservation) Grow(n int64) error {
+	if err := r.budget.bytes.Take(r.caller, n); err != nil {
 		return budgetError(err)
 	}
-	s.bytes += n
+	r.bytes += n
 	return nil
 }
 
@@ -77,13 +77,13 @@ func budgetError(err error) error {
 }
 
 // Release returns the reservation to its Budget. Further calls do nothing.
-func (s *Reservation) Release() {
-	if s.budget == nil {
+func (r *Reservation) Release() {
+	if r.budget == nil {
 		return
 	}
-	s.budget.bytes.Release(s.caller, s.bytes)
-	s.budget.calls.Release(s.caller, 1)
-	s.budget = nil
+	r.budget.bytes.Release(r.caller, r.bytes)
+	r.budget.calls.Release(r.caller, 1)
+	r.budget = nil
 }
 
 // ReadBody reads the whole body of r, up to limit bytes, and charges it to memory. After an error, the
@@ -164,48 +164,48 @@ func newBodyStream(w http.ResponseWriter, r *http.Request, limit int64) *BodyStr
 
 // SetReadTimeout limits the total time of the following reads, so that a caller that trickles its body cannot
 // hold resources forever.
-func (r *BodyStream) SetReadTimeout(t time.Duration) { r.deadline = time.Now().Add(t) }
+func (s *BodyStream) SetReadTimeout(t time.Duration) { s.deadline = time.Now().Add(t) }
 
 // Read implements io.Reader.
-func (r *BodyStream) Read(p []byte) (int, error) {
-	if len(r.buffered) > 0 {
-		n := copy(p, r.buffered)
-		r.buffered = r.buffered[n:]
-		if len(r.buffered) == 0 {
-			r.buffered = nil // free the buffer
+func (s *BodyStream) Read(p []byte) (int, error) {
+	if len(s.buffered) > 0 {
+		n := copy(p, s.buffered)
+		s.buffered = s.buffered[n:]
+		if len(s.buffered) == 0 {
+			s.buffered = nil // free the buffer
 		}
 		return n, nil
 	}
-	deadline := bodyrate.Deadline(r.began, time.Now(), r.bytesRead, bodyIdleTimeout)
-	if !r.deadline.IsZero() && r.deadline.Before(deadline) {
-		deadline = r.deadline
+	deadline := bodyrate.Deadline(s.began, time.Now(), s.bytesRead, bodyIdleTimeout)
+	if !s.deadline.IsZero() && s.deadline.Before(deadline) {
+		deadline = s.deadline
 	}
-	_ = r.control.SetReadDeadline(deadline)
-	n, err := r.source.Read(p)
-	r.bytesRead += int64(n)
+	_ = s.control.SetReadDeadline(deadline)
+	n, err := s.source.Read(p)
+	s.bytesRead += int64(n)
 	var tooLarge *http.MaxBytesError
 	switch {
 	case err == nil, errors.Is(err, io.EOF):
 		return n, err
 	case errors.As(err, &tooLarge):
-		return n, r.closeAfterResponse(ErrTooLarge)
+		return n, s.closeAfterResponse(ErrTooLarge)
 	default:
-		return n, r.closeAfterResponse(fmt.Errorf("reading the request body: %w", err))
+		return n, s.closeAfterResponse(fmt.Errorf("reading the request body: %w", err))
 	}
 }
 
 // closeAfterResponse makes the server close the connection after the response instead of reading the rest of
 // the body. It returns err.
-func (r *BodyStream) closeAfterResponse(err error) error {
-	r.w.Header().Set("Connection", "close")
+func (s *BodyStream) closeAfterResponse(err error) error {
+	s.w.Header().Set("Connection", "close")
 	return err
 }
 
 // Abandon gives up on the rest of the body. The connection is closed after the response.
-func (r *BodyStream) Abandon() { _ = r.closeAfterResponse(nil) }
+func (s *BodyStream) Abandon() { _ = s.closeAfterResponse(nil) }
 
 // Close clears the read deadline, so that net/http can detect a disconnect of the caller again.
-func (r *BodyStream) Close() { _ = r.control.SetReadDeadline(time.Time{}) }
+func (s *BodyStream) Close() { _ = s.control.SetReadDeadline(time.Time{}) }
 
 func readAllWithinBudget(w http.ResponseWriter, r *http.Request, limit int64, memory *Reservation) ([]byte, error) {
 	control := http.NewResponseController(w)

@@ -19,8 +19,8 @@ import (
 // infiniteReader never ends, and counts the bytes read from it.
 type infiniteReader struct{ read atomic.Int64 }
 
-func (e *infiniteReader) Read(p []byte) (int, error) {
-	e.read.Add(int64(len(p)))
+func (r *infiniteReader) Read(p []byte) (int, error) {
+	r.read.Add(int64(len(p)))
 	return len(p), nil
 }
 

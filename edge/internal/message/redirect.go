@@ -19,22 +19,22 @@ type redirect struct {
 }
 
 // parseRedirect returns the location of a 3xx response. ok is false if it is missing or invalid.
-func (s *requestView) parseRedirect(resp *http.Response) (to redirect, ok bool) {
+func (v *requestView) parseRedirect(resp *http.Response) (to redirect, ok bool) {
 	location := resp.Header.Get("Location")
 	if location == "" {
 		return to, false
 	}
-	path, _, _ := strings.Cut(s.path, "?")
+	path, _, _ := strings.Cut(v.path, "?")
 	requestURL, err := url.ParseRequestURI(path)
 	if err != nil {
 		requestURL = &url.URL{Path: "/"}
 	}
-	requestURL.Scheme, requestURL.Host = "http", s.host
+	requestURL.Scheme, requestURL.Host = "http", v.host
 	to.URL, err = requestURL.Parse(location)
 	if err != nil {
 		return to, false
 	}
-	for _, host := range []string{s.host, s.rewriter.Replica, s.rewriter.Host, s.forwardedHost} {
+	for _, host := range []string{v.host, v.rewriter.Replica, v.rewriter.Host, v.forwardedHost} {
 		to.sameFunction = to.sameFunction || host != "" && strings.EqualFold(trimDefaultPort(to.Host), trimDefaultPort(host))
 	}
 	to.sameFunction = to.sameFunction && (to.Scheme == "http" || to.Scheme == "https")
@@ -73,18 +73,18 @@ func mayRepeat(status int, method string) bool {
 // followSlashRedirect returns the view for repeating the request, if the redirect only adds or removes a
 // trailing slash. Otherwise it returns nil. It never follows a second redirect, nor one from a public path to
 // a private one, for which the caller was not authorized.
-func (s *requestView) followSlashRedirect(
+func (v *requestView) followSlashRedirect(
 	to redirect, status int, spec *function.Specification, stored *wire.StoredRequest,
 ) *requestView {
-	if !mayRepeat(status, stored.GetMethod()) || s.followedRedirect || !to.sameFunction {
+	if !mayRepeat(status, stored.GetMethod()) || v.followedRedirect || !to.sameFunction {
 		return nil
 	}
-	path, emptyQuery := strings.CutSuffix(s.path, "?") // an empty query is preserved
+	path, emptyQuery := strings.CutSuffix(v.path, "?") // an empty query is preserved
 	path = toggleTrailingSlash(path)
 	redirectPath := to.EscapedPath()
 	if path == "" || !equalUnescaped(to.RawQuery, stored.GetQuery(), url.QueryUnescape) ||
 		!equalUnescaped(redirectPath, path, url.PathUnescape) &&
-			!equalUnescaped(redirectPath, strings.TrimSuffix(s.forwardedPrefix, "/")+path, url.PathUnescape) {
+			!equalUnescaped(redirectPath, strings.TrimSuffix(v.forwardedPrefix, "/")+path, url.PathUnescape) {
 		return nil
 	}
 	originalPath, _ := strings.CutSuffix(stored.GetPath(), "?")
@@ -92,7 +92,7 @@ func (s *requestView) followSlashRedirect(
 		spec.PathVisibility(toggleTrailingSlash(originalPath)) != function.Public {
 		return nil
 	}
-	next := *s
+	next := *v
 	next.path, next.followedRedirect = path, true
 	if emptyQuery {
 		next.path += "?"

@@ -82,21 +82,21 @@ func newHeaderBuilder(capacity int) *headerBuilder {
 }
 
 // add adds one value. The values of a field must be added consecutively.
-func (f *headerBuilder) add(name, value string) {
-	n := len(f.headers)
-	if n > 0 && f.headers[n-1].GetName() == name {
-		f.headers[n-1].Values = append(f.headers[n-1].Values, value)
+func (h *headerBuilder) add(name, value string) {
+	n := len(h.headers)
+	if n > 0 && h.headers[n-1].GetName() == name {
+		h.headers[n-1].Values = append(h.headers[n-1].Values, value)
 		return
 	}
-	f.valueStorage = append(f.valueStorage, value)
-	field := &f.headerStorage[n]
-	field.Name, field.Values = name, f.valueStorage[n:n+1:n+1]
-	f.headers = append(f.headers, field)
+	h.valueStorage = append(h.valueStorage, value)
+	field := &h.headerStorage[n]
+	field.Name, field.Values = name, h.valueStorage[n:n+1:n+1]
+	h.headers = append(h.headers, field)
 }
 
-func (f *headerBuilder) sortedHeaders() []*wire.Header {
-	slices.SortFunc(f.headers, func(a, b *wire.Header) int { return strings.Compare(a.GetName(), b.GetName()) })
-	return f.headers
+func (h *headerBuilder) sortedHeaders() []*wire.Header {
+	slices.SortFunc(h.headers, func(a, b *wire.Header) int { return strings.Compare(a.GetName(), b.GetName()) })
+	return h.headers
 }
 
 // storableResponseHeaders returns the end-to-end headers of a function's response, sorted by name.
@@ -187,12 +187,12 @@ func headerValue(stored *wire.StoredRequest, name string) string {
 
 // buildHead returns the request line and header for the replica. Path and query are sent byte for byte.
 // Fields in extra override those of the stored request.
-func (s *requestView) buildHead(stored *wire.StoredRequest, extra http.Header) upstream.RequestHeader {
-	target := s.path
+func (v *requestView) buildHead(stored *wire.StoredRequest, extra http.Header) upstream.RequestHeader {
+	target := v.path
 	if query := stored.GetQuery(); query != "" {
 		target += "?" + query
 	}
-	return upstream.RequestHeader{Method: stored.GetMethod(), Target: target, Host: s.host, Fields: func(
+	return upstream.RequestHeader{Method: stored.GetMethod(), Target: target, Host: v.host, Fields: func(
 		yield func(name, value string),
 	) {
 		for _, h := range stored.GetHeaders() {
@@ -205,8 +205,8 @@ func (s *requestView) buildHead(stored *wire.StoredRequest, extra http.Header) u
 				yield(name, value)
 			}
 		}
-		if s.forwardedPrefix != "" {
-			yield("X-Forwarded-Prefix", s.forwardedPrefix)
+		if v.forwardedPrefix != "" {
+			yield("X-Forwarded-Prefix", v.forwardedPrefix)
 		}
 		for name, values := range extra {
 			for _, value := range values {

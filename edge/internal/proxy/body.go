@@ -81,37 +81,37 @@ type bodyRateLimit struct {
 }
 
 // setReadDeadline sets the deadline for the next read, given the number of bytes read so far.
-func (p *bodyRateLimit) setReadDeadline(read int64) {
-	if p.idleTimeout <= 0 {
+func (l *bodyRateLimit) setReadDeadline(read int64) {
+	if l.idleTimeout <= 0 {
 		return
 	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	now := time.Now()
 	// A pause restarts the measurement, because a source such as a database dump may pause repeatedly.
-	if p.lastRead.IsZero() || now.Sub(p.lastRead) > p.idleTimeout/2 {
-		p.windowStart, p.bytesBeforeWindow = now, read
+	if l.lastRead.IsZero() || now.Sub(l.lastRead) > l.idleTimeout/2 {
+		l.windowStart, l.bytesBeforeWindow = now, read
 	}
-	p.lastRead = now
-	if p.stopped || now.Sub(p.deadlineSetAt) < min(time.Second, p.idleTimeout/4) { // avoid a deadline update per read
+	l.lastRead = now
+	if l.stopped || now.Sub(l.deadlineSetAt) < min(time.Second, l.idleTimeout/4) { // avoid a deadline update per read
 		return
 	}
-	if p.control.SetReadDeadline(bodyrate.Deadline(p.windowStart, now, read-p.bytesBeforeWindow, p.idleTimeout)) == nil {
-		p.deadlineSetAt = now
+	if l.control.SetReadDeadline(bodyrate.Deadline(l.windowStart, now, read-l.bytesBeforeWindow, l.idleTimeout)) == nil {
+		l.deadlineSetAt = now
 	}
 }
 
 // stop clears the read deadline so that it affects neither the body nor the connection's next request.
-func (p *bodyRateLimit) stop() {
-	if p == nil {
+func (l *bodyRateLimit) stop() {
+	if l == nil {
 		return
 	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if !p.stopped && !p.deadlineSetAt.IsZero() {
-		_ = p.control.SetReadDeadline(time.Time{}) // fails when the connection is gone
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !l.stopped && !l.deadlineSetAt.IsZero() {
+		_ = l.control.SetReadDeadline(time.Time{}) // fails when the connection is gone
 	}
-	p.stopped = true
+	l.stopped = true
 }
 
 // These limits apply when a response begins before the request body has been read. See decideKeepAlive.

@@ -23,60 +23,60 @@ type idleStream struct {
 }
 
 // start begins to watch a stream whose response header has just arrived.
-func (r *idleStream) start(lease *replica.Lease) {
-	if r == nil {
+func (s *idleStream) start(lease *replica.Lease) {
+	if s == nil {
 		return
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.lastActivity.Store(time.Now().UnixNano())
-	r.lease = lease
-	r.timer = time.AfterFunc(r.timeout, r.checkIdle)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.lastActivity.Store(time.Now().UnixNano())
+	s.lease = lease
+	s.timer = time.AfterFunc(s.timeout, s.checkIdle)
 }
 
 // checkIdle marks the lease as idle if the timeout has passed since the last byte, and rearms the timer
 // otherwise.
-func (r *idleStream) checkIdle() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.timer == nil || r.isIdle.Load() {
+func (s *idleStream) checkIdle() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.timer == nil || s.isIdle.Load() {
 		return
 	}
-	if remaining := r.timeout - time.Since(time.Unix(0, r.lastActivity.Load())); remaining > 0 {
-		r.timer.Reset(remaining)
+	if remaining := s.timeout - time.Since(time.Unix(0, s.lastActivity.Load())); remaining > 0 {
+		s.timer.Reset(remaining)
 		return
 	}
-	r.lease.MarkIdle()
-	r.isIdle.Store(true)
+	s.lease.MarkIdle()
+	s.isIdle.Store(true)
 }
 
 // recordActivity notes that a byte passed in either direction, and reactivates an idle stream.
-func (r *idleStream) recordActivity() {
-	if r == nil {
+func (s *idleStream) recordActivity() {
+	if s == nil {
 		return
 	}
-	r.lastActivity.Store(time.Now().UnixNano())
-	if !r.isIdle.Load() {
+	s.lastActivity.Store(time.Now().UnixNano())
+	if !s.isIdle.Load() {
 		return
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.timer != nil && r.isIdle.Swap(false) {
-		r.lease.MarkActive()
-		r.timer.Reset(r.timeout)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.timer != nil && s.isIdle.Swap(false) {
+		s.lease.MarkActive()
+		s.timer.Reset(s.timeout)
 	}
 }
 
 // stop ends the watch. It must be called before the lease ends.
-func (r *idleStream) stop() {
-	if r == nil {
+func (s *idleStream) stop() {
+	if s == nil {
 		return
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.timer != nil {
-		r.timer.Stop()
-		r.timer = nil
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.timer != nil {
+		s.timer.Stop()
+		s.timer = nil
 	}
 }
 

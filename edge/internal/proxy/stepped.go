@@ -80,8 +80,8 @@ type bufferConn struct {
 	bytes    []byte
 }
 
-func (o *bufferConn) Write(p []byte) (int, error) {
-	o.bytes = append(o.bytes, p...)
+func (c *bufferConn) Write(p []byte) (int, error) {
+	c.bytes = append(c.bytes, p...)
 	return len(p), nil
 }
 

@@ -19,49 +19,49 @@ type deadlineWriter struct {
 }
 
 // controller creates the response's controller on first use. Small responses need none.
-func (g *deadlineWriter) controller() *http.ResponseController {
-	if g.control == nil {
-		g.control = http.NewResponseController(g.ResponseWriter)
+func (w *deadlineWriter) controller() *http.ResponseController {
+	if w.control == nil {
+		w.control = http.NewResponseController(w.ResponseWriter)
 	}
-	return g.control
+	return w.control
 }
 
 // maxBufferedBody is the largest body, in bytes, that net/http buffers until the handler returns.
 const maxBufferedBody = 2 << 10
 
 // WriteHeader implements http.ResponseWriter. It also decides whether the connection is kept alive.
-func (g *deadlineWriter) WriteHeader(status int) {
+func (w *deadlineWriter) WriteHeader(status int) {
 	if status >= http.StatusOK {
-		g.exchange.decideKeepAlive(status)
+		w.exchange.decideKeepAlive(status)
 	}
-	g.ResponseWriter.WriteHeader(status)
+	w.ResponseWriter.WriteHeader(status)
 }
 
-func (g *deadlineWriter) Write(p []byte) (int, error) {
-	g.setDeadline()
-	return g.ResponseWriter.Write(p)
+func (w *deadlineWriter) Write(p []byte) (int, error) {
+	w.setDeadline()
+	return w.ResponseWriter.Write(p)
 }
 
 // setDeadline sets the deadline of the next write.
-func (g *deadlineWriter) setDeadline() {
-	if g.skipDeadline || g.timeout <= 0 {
+func (w *deadlineWriter) setDeadline() {
+	if w.skipDeadline || w.timeout <= 0 {
 		return
 	}
 	// Avoid a deadline update per write.
-	if now := time.Now(); now.Sub(g.deadlineSetAt) > min(time.Second, g.timeout/4) {
-		if g.controller().SetWriteDeadline(now.Add(g.timeout)) == nil {
-			g.deadlineSetAt = now
+	if now := time.Now(); now.Sub(w.deadlineSetAt) > min(time.Second, w.timeout/4) {
+		if w.controller().SetWriteDeadline(now.Add(w.timeout)) == nil {
+			w.deadlineSetAt = now
 		}
 	}
 }
 
 // Unwrap is for http.ResponseController: flush, hijack, deadlines.
-func (g *deadlineWriter) Unwrap() http.ResponseWriter { return g.ResponseWriter }
+func (w *deadlineWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
 // clearDeadline removes the write deadline before the connection's next request.
-func (g *deadlineWriter) clearDeadline() {
-	if !g.deadlineSetAt.IsZero() {
-		_ = g.controller().SetWriteDeadline(time.Time{}) // fails when the connection is gone
+func (w *deadlineWriter) clearDeadline() {
+	if !w.deadlineSetAt.IsZero() {
+		_ = w.controller().SetWriteDeadline(time.Time{}) // fails when the connection is gone
 	}
 }
 
@@ -78,56 +78,56 @@ type http2Writer struct {
 	stopped bool
 }
 
-func (s *http2Writer) beginWrite() {
-	s.writeStart.Store(time.Now().UnixNano())
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.timer == nil && !s.stopped {
-		s.timer = time.AfterFunc(s.timeout, s.checkStalled)
+func (w *http2Writer) beginWrite() {
+	w.writeStart.Store(time.Now().UnixNano())
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.timer == nil && !w.stopped {
+		w.timer = time.AfterFunc(w.timeout, w.checkStalled)
 	}
 }
 
 // checkStalled checks the current write and disconnects a stalled caller.
-func (s *http2Writer) checkStalled() {
-	remaining := s.timeout
-	if since := s.writeStart.Load(); since != 0 {
+func (w *http2Writer) checkStalled() {
+	remaining := w.timeout
+	if since := w.writeStart.Load(); since != 0 {
 		remaining -= time.Since(time.Unix(0, since))
 		if remaining <= 0 {
-			_ = s.control.SetWriteDeadline(time.Unix(1, 0)) // fails on a stream that has ended
+			_ = w.control.SetWriteDeadline(time.Unix(1, 0)) // fails on a stream that has ended
 			return
 		}
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if !s.stopped {
-		s.timer.Reset(remaining)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if !w.stopped {
+		w.timer.Reset(remaining)
 	}
 }
 
-func (s *http2Writer) stop() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.stopped = true
-	if s.timer != nil {
-		s.timer.Stop()
+func (w *http2Writer) stop() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.stopped = true
+	if w.timer != nil {
+		w.timer.Stop()
 	}
 }
 
-func (s *http2Writer) Write(p []byte) (int, error) {
-	s.beginWrite()
-	defer s.writeStart.Store(0)
-	return s.ResponseWriter.Write(p)
+func (w *http2Writer) Write(p []byte) (int, error) {
+	w.beginWrite()
+	defer w.writeStart.Store(0)
+	return w.ResponseWriter.Write(p)
 }
 
 // FlushError is for http.ResponseController.
-func (s *http2Writer) FlushError() error {
-	s.beginWrite()
-	defer s.writeStart.Store(0)
-	return s.control.Flush()
+func (w *http2Writer) FlushError() error {
+	w.beginWrite()
+	defer w.writeStart.Store(0)
+	return w.control.Flush()
 }
 
 // Unwrap is for http.ResponseController: deadlines.
-func (s *http2Writer) Unwrap() http.ResponseWriter { return s.ResponseWriter }
+func (w *http2Writer) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
 // bufferPool recycles 32 KiB copy buffers.
 type bufferPool struct{ pool sync.Pool }

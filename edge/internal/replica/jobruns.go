@@ -25,14 +25,14 @@ type expectedRuns struct {
 
 // update recomputes the deadline after a job's record has changed, and wakes the waiters. previous is that
 // job's former view, or nil if it is new.
-func (a *expectedRuns) update(now time.Time, previous *view, jobs map[string]*view) {
+func (e *expectedRuns) update(now time.Time, previous *view, jobs map[string]*view) {
 	until := int64(0)
 	for _, v := range jobs {
 		for _, run := range v.record.GetReplicas() {
 			if !lacksAddress(run) {
 				continue
 			}
-			until = max(until, a.until.Load())
+			until = max(until, e.until.Load())
 			if previous == nil || !slices.ContainsFunc(previous.record.GetReplicas(), func(r *wire.Replica) bool {
 				return r.GetName() == run.GetName()
 			}) {
@@ -40,12 +40,12 @@ func (a *expectedRuns) update(now time.Time, previous *view, jobs map[string]*vi
 			}
 		}
 	}
-	a.until.Store(until)
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if a.changed != nil {
-		close(a.changed)
-		a.changed = nil
+	e.until.Store(until)
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.changed != nil {
+		close(e.changed)
+		e.changed = nil
 	}
 }
 
@@ -53,13 +53,13 @@ func lacksAddress(run *wire.Replica) bool {
 	return run.GetHost() == "" && run.GetState() == wire.ReplicaState_REPLICA_STATE_STARTING
 }
 
-func (a *expectedRuns) changeSignal() <-chan struct{} {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if a.changed == nil {
-		a.changed = make(chan struct{})
+func (e *expectedRuns) changeSignal() <-chan struct{} {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.changed == nil {
+		e.changed = make(chan struct{})
 	}
-	return a.changed
+	return e.changed
 }
 
 // MayBeNewRun reports whether a caller at addr could be a job run whose address is not in the table yet.

@@ -15,33 +15,33 @@ import (
 // in use. The zero value has none.
 type slotPool struct{ granted, used atomic.Int64 }
 
-func (g *slotPool) hasCapacity() bool { return g.used.Load() < g.granted.Load() }
+func (p *slotPool) hasCapacity() bool { return p.used.Load() < p.granted.Load() }
 
 // held returns the number of slots that other edges cannot use.
-func (g *slotPool) held() int64 { return max(g.granted.Load(), g.used.Load()) }
+func (p *slotPool) held() int64 { return max(p.granted.Load(), p.used.Load()) }
 
 // acquire takes a slot. revoked reports that the grant was lowered concurrently, which must be reported to
 // the queue.
-func (g *slotPool) acquire() (ok, revoked bool) {
+func (p *slotPool) acquire() (ok, revoked bool) {
 	for {
-		used := g.used.Load()
-		if used >= g.granted.Load() {
+		used := p.used.Load()
+		if used >= p.granted.Load() {
 			return false, false
 		}
-		if !g.used.CompareAndSwap(used, used+1) {
+		if !p.used.CompareAndSwap(used, used+1) {
 			continue
 		}
 		// Check again after counting, so that whoever lowers granted and then reads used sees every call.
-		if used < g.granted.Load() {
+		if used < p.granted.Load() {
 			return true, false
 		}
-		g.used.Add(-1)
+		p.used.Add(-1)
 		return false, true
 	}
 }
 
 // release frees a slot. It returns true if the slot had been revoked, which must be reported to the queue.
-func (g *slotPool) release() bool { return g.used.Add(-1) >= g.granted.Load() }
+func (p *slotPool) release() bool { return p.used.Add(-1) >= p.granted.Load() }
 
 // syncLimits returns the function's concurrency limits for sync calls. Zero means no limit.
 func (f *Function) syncLimits() (perFunction, perReplica int) {

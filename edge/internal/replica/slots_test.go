@@ -30,31 +30,31 @@ func newSlotFixture(t *testing.T, perFunction, perReplica int) *slotFixture {
 	return l
 }
 
-func (l *slotFixture) setReplicaState(state wire.ReplicaState) {
-	l.seq++
-	l.Apply(&wire.FunctionRecord{Name: "f", Version: &wire.Version{Epoch: 1, Seq: l.seq}, Replicas: []*wire.Replica{
+func (s *slotFixture) setReplicaState(state wire.ReplicaState) {
+	s.seq++
+	s.Apply(&wire.FunctionRecord{Name: "f", Version: &wire.Version{Epoch: 1, Seq: s.seq}, Replicas: []*wire.Replica{
 		{Name: "f-0", Instance: "life", Host: "127.0.0.1", Ports: []uint32{80}, State: state},
-	}}, &l.spec)
+	}}, &s.spec)
 }
 
-func (l *slotFixture) function() *Function {
-	f, _ := l.Get("f")
+func (s *slotFixture) function() *Function {
+	f, _ := s.Get("f")
 	return f
 }
 
-func (l *slotFixture) grantSlots(function, replica string, granted uint32) {
+func (s *slotFixture) grantSlots(function, replica string, granted uint32) {
 	share := &wire.SlotShare{Function: function, Replica: replica, Given: granted}
 	if replica != "" {
 		share.Instance = "life"
 	}
-	l.ApplySlotOrder(&wire.SlotOrder{Version: 1, Shares: []*wire.SlotShare{share}})
+	s.ApplySlotOrder(&wire.SlotOrder{Version: 1, Shares: []*wire.SlotShare{share}})
 }
 
 // formatReport formats SlotReport as each function's name followed by replica=held/wanted for each pool. The
 // function-wide pool has an empty replica name.
-func (l *slotFixture) formatReport(full bool) string {
+func (s *slotFixture) formatReport(full bool) string {
 	var text []string
-	for _, f := range l.SlotReport(full) {
+	for _, f := range s.SlotReport(full) {
 		text = append(text, f.GetFunction())
 		for _, p := range f.GetPools() {
 			text = append(text, fmt.Sprintf("%s=%d/%d", p.GetReplica(), p.GetHeld(), p.GetWanted()))
@@ -63,10 +63,10 @@ func (l *slotFixture) formatReport(full bool) string {
 	return strings.Join(text, " ")
 }
 
-func (l *slotFixture) wantReport(full bool, want string) {
-	l.Helper()
-	if got := l.formatReport(full); got != want {
-		l.Fatalf("report %q, want %q", got, want)
+func (s *slotFixture) wantReport(full bool, want string) {
+	s.Helper()
+	if got := s.formatReport(full); got != want {
+		s.Fatalf("report %q, want %q", got, want)
 	}
 }
 

@@ -32,33 +32,33 @@ func isStarting(r *wire.Replica) bool {
 }
 
 // withRecord returns the history updated with a new record.
-func (c StartHistory) withRecord(record *wire.FunctionRecord, now time.Time) StartHistory {
-	next := StartHistory{TypicalStart: c.TypicalStart, hasRecord: true}
+func (h StartHistory) withRecord(record *wire.FunctionRecord, now time.Time) StartHistory {
+	next := StartHistory{TypicalStart: h.TypicalStart, hasRecord: true}
 	for _, r := range record.GetReplicas() {
 		switch {
 		case !isStarting(r):
 		case IsCrashDetail(r.GetDetail()):
 			next.crashedReplica, next.Crash = r.GetName(), r.GetDetail()
-		case r.GetName() == c.crashedReplica: // the record omits the crash while the replica restarts
-			next.crashedReplica, next.Crash = c.crashedReplica, c.Crash
+		case r.GetName() == h.crashedReplica: // the record omits the crash while the replica restarts
+			next.crashedReplica, next.Crash = h.crashedReplica, h.Crash
 		}
 	}
 	switch {
 	case slices.ContainsFunc(record.GetReplicas(), isReady):
-		next.ReadySince, next.StartSeen = c.ReadySince, c.StartSeen
-		if c.ReadySince.IsZero() {
-			next.ReadySince, next.StartSeen = now, c.hasRecord
+		next.ReadySince, next.StartSeen = h.ReadySince, h.StartSeen
+		if h.ReadySince.IsZero() {
+			next.ReadySince, next.StartSeen = now, h.hasRecord
 		}
-		if took := now.Sub(c.StartingSince); c.measurable && c.TypicalStart == 0 {
+		if took := now.Sub(h.StartingSince); h.measurable && h.TypicalStart == 0 {
 			next.TypicalStart = took
-		} else if c.measurable {
-			next.TypicalStart = (2*c.TypicalStart + took) / 3
+		} else if h.measurable {
+			next.TypicalStart = (2*h.TypicalStart + took) / 3
 		}
 	case record.GetWanted() == 0:
-	case c.StartingSince.IsZero():
-		next.StartingSince, next.measurable = now, c.hasRecord && c.ReadySince.IsZero() && next.Crash == ""
+	case h.StartingSince.IsZero():
+		next.StartingSince, next.measurable = now, h.hasRecord && h.ReadySince.IsZero() && next.Crash == ""
 	default:
-		next.StartingSince, next.measurable = c.StartingSince, c.measurable && next.Crash == ""
+		next.StartingSince, next.measurable = h.StartingSince, h.measurable && next.Crash == ""
 	}
 	return next
 }

@@ -24,61 +24,61 @@ func (s *Set) Subscribers(event string) []*Function { return s.events.lookup(eve
 // HasMultipleNamespaces reports whether the functions are in more than one namespace.
 func (s *Set) HasMultipleNamespaces() bool { return s.events.multiple.Load() }
 
-func (x *eventIndex) lookup(event string) []*Function {
-	value, _ := x.subscribers.Load(event)
+func (e *eventIndex) lookup(event string) []*Function {
+	value, _ := e.subscribers.Load(event)
 	functions, _ := value.([]*Function)
 	return functions
 }
 
 // update records that a function has changed from one view to another. A nil view means that it does not exist.
-func (x *eventIndex) update(f *Function, before, after *view) {
+func (e *eventIndex) update(f *Function, before, after *view) {
 	var current []function.Subscription
 	if after != nil {
 		current = after.spec.SubscribeEvents
 	}
 	for _, subscription := range current {
-		x.setSubscribed(f, subscription.Name, true)
+		e.setSubscribed(f, subscription.Name, true)
 	}
 	if before != nil {
 		for _, old := range before.spec.SubscribeEvents {
 			if !slices.ContainsFunc(current, func(s function.Subscription) bool { return s.Name == old.Name }) {
-				x.setSubscribed(f, old.Name, false)
+				e.setSubscribed(f, old.Name, false)
 			}
 		}
 	}
-	x.countNamespace(f, after)
+	e.countNamespace(f, after)
 }
 
-func (x *eventIndex) countNamespace(f *Function, after *view) {
-	if x.namespaces == nil {
-		x.namespaces, x.namespaceOf = map[string]int{}, map[*Function]string{}
+func (e *eventIndex) countNamespace(f *Function, after *view) {
+	if e.namespaces == nil {
+		e.namespaces, e.namespaceOf = map[string]int{}, map[*Function]string{}
 	}
-	if old, counted := x.namespaceOf[f]; counted {
-		delete(x.namespaceOf, f)
-		x.namespaces[old]--
-		if x.namespaces[old] == 0 {
-			delete(x.namespaces, old)
+	if old, counted := e.namespaceOf[f]; counted {
+		delete(e.namespaceOf, f)
+		e.namespaces[old]--
+		if e.namespaces[old] == 0 {
+			delete(e.namespaces, old)
 		}
 	}
 	if after != nil {
-		x.namespaceOf[f] = after.record.GetNamespace()
-		x.namespaces[after.record.GetNamespace()]++
+		e.namespaceOf[f] = after.record.GetNamespace()
+		e.namespaces[after.record.GetNamespace()]++
 	}
-	x.multiple.Store(len(x.namespaces) > 1)
+	e.multiple.Store(len(e.namespaces) > 1)
 }
 
-func (x *eventIndex) setSubscribed(f *Function, event string, subscribed bool) {
-	all := x.lookup(event)
+func (e *eventIndex) setSubscribed(f *Function, event string, subscribed bool) {
+	all := e.lookup(event)
 	i, found := slices.BinarySearchFunc(all, f.name, func(g *Function, name string) int {
 		return cmp.Compare(g.name, name)
 	})
 	switch {
 	case found == subscribed:
 	case subscribed:
-		x.subscribers.Store(event, slices.Concat(all[:i], []*Function{f}, all[i:]))
+		e.subscribers.Store(event, slices.Concat(all[:i], []*Function{f}, all[i:]))
 	case len(all) == 1:
-		x.subscribers.Delete(event)
+		e.subscribers.Delete(event)
 	default:
-		x.subscribers.Store(event, slices.Concat(all[:i], all[i+1:]))
+		e.subscribers.Store(event, slices.Concat(all[:i], all[i+1:]))
 	}
 }

@@ -25,30 +25,30 @@ const (
 
 // startProbes starts a probe on each replica that needs one and has fewer than maxOpenProbes open. It reports
 // whether any replica still needs probing.
-func (l *waitQueue) startProbes(ctx context.Context, running *sync.WaitGroup) bool {
+func (wq *waitQueue) startProbes(ctx context.Context, running *sync.WaitGroup) bool {
 	probing := false
-	for _, r := range l.f.Replicas() {
+	for _, r := range wq.f.Replicas() {
 		if !r.NeedsProbe() {
 			continue
 		}
 		probing = true
-		if l.backoff.isBackingOff(r, time.Now()) {
+		if wq.backoff.isBackingOff(r, time.Now()) {
 			continue
 		}
 		nth := r.BeginProbe(maxOpenProbes)
 		if nth == 0 {
 			continue
 		}
-		p := l.w.fastProber
+		p := wq.w.fastProber
 		if nth == 1 {
-			p = l.w.slowProber
+			p = wq.w.slowProber
 		}
 		running.Go(func() {
 			ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 			defer cancel()
 			err := p.probeReplica(ctx, r)
-			l.backoff.record(r, time.Now(), err)
-			r.EndProbe(l.f, err == nil)
+			wq.backoff.record(r, time.Now(), err)
+			r.EndProbe(wq.f, err == nil)
 		})
 	}
 	return probing
@@ -65,35 +65,35 @@ type probeBackoff struct {
 type backoffWindow struct{ since, until time.Time }
 
 // record extends the replica's backoff if err shows that the probe's path is missing.
-func (m *probeBackoff) record(r *replica.Replica, now time.Time, err error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
+func (b *probeBackoff) record(r *replica.Replica, now time.Time, err error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
 	if !probe.IsNotFound(err) {
 		return
 	}
-	p := m.byReplica[r.IncarnationKey()]
+	p := b.byReplica[r.IncarnationKey()]
 	if p.since.IsZero() {
 		p.since = now
 	}
 	p.until = now.Add(probe.NotFoundRetryDelay(now.Sub(p.since), probeInterval))
-	if m.byReplica == nil {
-		m.byReplica = map[string]backoffWindow{}
+	if b.byReplica == nil {
+		b.byReplica = map[string]backoffWindow{}
 	}
-	m.byReplica[r.IncarnationKey()] = p
+	b.byReplica[r.IncarnationKey()] = p
 }
 
 // isBackingOff reports whether it is too early to probe the replica again.
-func (m *probeBackoff) isBackingOff(r *replica.Replica, now time.Time) bool {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return now.Before(m.byReplica[r.IncarnationKey()].until)
+func (b *probeBackoff) isBackingOff(r *replica.Replica, now time.Time) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return now.Before(b.byReplica[r.IncarnationKey()].until)
 }
 
 // reset discards the backoffs of an earlier start.
-func (m *probeBackoff) reset() {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	clear(m.byReplica)
+func (b *probeBackoff) reset() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	clear(b.byReplica)
 }
 
 // prober runs probes, each on a new connection.

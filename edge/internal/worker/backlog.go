@@ -70,46 +70,46 @@ func (c *conn) nextStateChange() <-chan struct{} {
 // offerToBacklog queues an event. If the backlog is full, it rejects the event for an unresponsive worker and
 // waits for space otherwise. It returns false if the event does not fit even though the backlog is empty; the
 // event must then be written while its publisher waits.
-func (x *call) offerToBacklog(body []byte) (handled bool) {
-	c := x.conn
-	size := int64(len(x.prefix)+len(body)) + eventOverhead
+func (ca *call) offerToBacklog(body []byte) (handled bool) {
+	c := ca.conn
+	size := int64(len(ca.prefix)+len(body)) + eventOverhead
 	for !c.reserveBacklog(size) {
 		changed := c.nextStateChange()
 		switch {
 		case c.unresponsive.Load():
-			x.respondWithStatus(message.StatusEventBacklogFull)
+			ca.respondWithStatus(message.StatusEventBacklogFull)
 			return true
 		case c.backlogBytes.Load() == 0:
 			return false
 		}
 		select {
 		case <-changed:
-		case <-x.ctx.Done():
+		case <-ca.ctx.Done():
 			return true
 		}
 	}
-	x.queueEvent(body, size)
+	ca.queueEvent(body, size)
 	return true
 }
 
 // queueEvent passes an event, for which size bytes are reserved, to the writer. The event outlives the
 // exchange.
-func (x *call) queueEvent(body []byte, size int64) {
-	c := x.conn
+func (ca *call) queueEvent(body []byte, size int64) {
+	c := ca.conn
 	if c.unresponsive.Load() {
-		x.respondWithStatus(message.StatusEventQueued)
+		ca.respondWithStatus(message.StatusEventQueued)
 	}
-	slow := time.AfterFunc(eventWriteWait, func() { x.respondWithStatus(message.StatusEventQueued) })
+	slow := time.AfterFunc(eventWriteWait, func() { ca.respondWithStatus(message.StatusEventQueued) })
 	c.out.send(outgoingMessage{
-		messageType: websocket.TextMessage, prefix: x.prefix, body: body, base64Body: true,
+		messageType: websocket.TextMessage, prefix: ca.prefix, body: body, base64Body: true,
 		onWritten: func(err error) {
 			slow.Stop()
 			c.releaseBacklog(size)
 			if err == nil {
-				x.respondWithStatus(message.StatusEventSent)
+				ca.respondWithStatus(message.StatusEventSent)
 				return
 			}
-			x.fail(errDisconnected)
+			ca.fail(errDisconnected)
 			c.warnLostEvents.Do(func() {
 				c.hub.Log.Warn("worker disconnected before receiving its queued events",
 					"fn", c.function.GetName(), "replica", wire.WorkerName(c.id))

@@ -86,7 +86,7 @@ func (c *conn) newCall() *call {
 
 // buildRequest converts h to the worker protocol, and sets the call's kind, ID and message prefix. The kind
 // follows from internal header fields, which only an edge can set.
-func (x *call) buildRequest(h *upstream.RequestHeader) protocol.Request {
+func (ca *call) buildRequest(h *upstream.RequestHeader) protocol.Request {
 	r, internalHeader := protocol.NewRequest(h.Method, h.Target), http.Header{}
 	if h.Fields != nil {
 		h.Fields(func(name, value string) {
@@ -104,86 +104,86 @@ func (x *call) buildRequest(h *upstream.RequestHeader) protocol.Request {
 	if h.Length > 0 { // lets a handler detect a truncated body
 		r.Headers["Content-Length"] = []string{strconv.FormatInt(h.Length, 10)}
 	}
-	x.method = h.Method
-	x.id = internalHeader.Get(message.HeaderElementID)
-	if x.id != "" {
+	ca.method = h.Method
+	ca.id = internalHeader.Get(message.HeaderElementID)
+	if ca.id != "" {
 		attempt, _ := strconv.Atoi(internalHeader.Get(message.HeaderTryNumber))
-		x.kind, x.prefix = kindAsync, r.AsyncPrefix(x.id, attempt, internalHeader.Get(message.HeaderLastTry) == "true")
+		ca.kind, ca.prefix = kindAsync, r.AsyncPrefix(ca.id, attempt, internalHeader.Get(message.HeaderLastTry) == "true")
 	} else if name, _ := url.QueryUnescape(internalHeader.Get(message.HeaderEvent)); name != "" {
-		if x.conn.isExternal() {
-			x.withheld = internalHeader.Get(message.HeaderEventPublic) != "true"
+		if ca.conn.isExternal() {
+			ca.withheld = internalHeader.Get(message.HeaderEventPublic) != "true"
 			removeCredentials(r)
 		}
-		x.kind, x.prefix = kindEvent, r.EventPrefix(newID(), name)
+		ca.kind, ca.prefix = kindEvent, r.EventPrefix(newID(), name)
 	} else {
-		x.id = uuid.NewString()
+		ca.id = uuid.NewString()
 	}
 	return r
 }
 
 // Send implements upstream.Exchange. It waits for a concurrency slot. If the worker disconnects or drains in
 // the meantime, Send reports that nothing was sent, so the call can go to another replica.
-func (x *call) Send(h upstream.RequestHeader) (sent bool, err error) {
-	x.sending.Lock()
-	defer x.sending.Unlock()
-	if x.ctx.Err() != nil {
+func (ca *call) Send(h upstream.RequestHeader) (sent bool, err error) {
+	ca.sending.Lock()
+	defer ca.sending.Unlock()
+	if ca.ctx.Err() != nil {
 		return false, errAborted
 	}
-	request := x.buildRequest(&h)
-	if x.withheld {
-		x.respondWithStatus(message.StatusEventWithheld)
+	request := ca.buildRequest(&h)
+	if ca.withheld {
+		ca.respondWithStatus(message.StatusEventWithheld)
 		return true, nil
 	}
-	if x.kind != kindSync && (h.Length < 0 || x.prefix.MessageSize(h.Length) > x.conn.maxMessage) {
-		x.respondWithStatus(http.StatusRequestEntityTooLarge) // the worker's client would close the connection
+	if ca.kind != kindSync && (h.Length < 0 || ca.prefix.MessageSize(h.Length) > ca.conn.maxMessage) {
+		ca.respondWithStatus(http.StatusRequestEntityTooLarge) // the worker's client would close the connection
 		return true, nil
 	}
-	if err := x.acquireSlot(); errors.Is(err, os.ErrDeadlineExceeded) {
-		x.fail(err)
+	if err := ca.acquireSlot(); errors.Is(err, os.ErrDeadlineExceeded) {
+		ca.fail(err)
 		return true, nil
 	} else if err != nil {
 		return false, err
 	}
 	inline := h.Length == 0 || h.Body != nil
 	switch {
-	case x.kind == kindSync:
-		x.startSyncCall(request, h.Body, inline)
+	case ca.kind == kindSync:
+		ca.startSyncCall(request, h.Body, inline)
 	case inline:
-		x.sendMessage(h.Body, 0)
+		ca.sendMessage(h.Body, 0)
 	}
 	return true, nil
 }
 
 // acquireSlot waits until the call may be sent to the worker.
-func (x *call) acquireSlot() (err error) {
-	if !x.conn.enqueueCall(x) {
+func (ca *call) acquireSlot() (err error) {
+	if !ca.conn.enqueueCall(ca) {
 		return errNotAccepted
 	}
 	select {
-	case ok := <-x.admitted:
+	case ok := <-ca.admitted:
 		if ok {
 			return nil
 		}
 		return errNotAccepted
-	case <-x.ctx.Done():
+	case <-ca.ctx.Done():
 		err = errAborted
-	case <-x.deadlineChan():
+	case <-ca.deadlineChan():
 		err = os.ErrDeadlineExceeded
 	}
-	x.conn.releaseCall(x)
+	ca.conn.releaseCall(ca)
 	return err
 }
 
 // deadlineChan returns a channel that receives at the call's deadline, or nil if there is no deadline.
-func (x *call) deadlineChan() <-chan time.Time {
-	if x.deadline.IsZero() {
+func (ca *call) deadlineChan() <-chan time.Time {
+	if ca.deadline.IsZero() {
 		return nil
 	}
-	return time.After(time.Until(x.deadline))
+	return time.After(time.Until(ca.deadline))
 }
 
-func (x *call) newFrame(t protocol.FrameType, payload []byte) outgoingMessage {
-	f := protocol.Frame{Type: t, ID: x.id, Length: int64(len(payload))}
+func (ca *call) newFrame(t protocol.FrameType, payload []byte) outgoingMessage {
+	f := protocol.Frame{Type: t, ID: ca.id, Length: int64(len(payload))}
 	return outgoingMessage{
 		messageType: websocket.BinaryMessage, prefix: f.Append(make([]byte, 0, protocol.FrameHeaderSize)), body: payload,
 	}
@@ -191,82 +191,82 @@ func (x *call) newFrame(t protocol.FrameType, payload []byte) outgoingMessage {
 
 // startSyncCall sends the first frames of a sync call. If inline is set, body is complete and the request is
 // ended too.
-func (x *call) startSyncCall(request protocol.Request, body []byte, inline bool) {
+func (ca *call) startSyncCall(request protocol.Request, body []byte, inline bool) {
 	frames := append(make([]outgoingMessage, 0, 3), outgoingMessage{
-		messageType: websocket.BinaryMessage, prefix: request.StartFrame(x.id),
+		messageType: websocket.BinaryMessage, prefix: request.StartFrame(ca.id),
 	})
 	body = append([]byte(nil), body...) // the caller reuses its buffer when the call ends
 	for ; len(body) > 0; body = body[min(len(body), chunkSize):] {
-		frames = append(frames, x.newFrame(protocol.RequestChunk, body[:min(len(body), chunkSize)]))
+		frames = append(frames, ca.newFrame(protocol.RequestChunk, body[:min(len(body), chunkSize)]))
 	}
 	if inline {
-		frames = append(frames, x.newFrame(protocol.RequestEnd, nil))
+		frames = append(frames, ca.newFrame(protocol.RequestEnd, nil))
 	}
-	x.sent.Store(true)
-	x.fullySent.Store(inline)
-	x.conn.out.send(frames...)
+	ca.sent.Store(true)
+	ca.fullySent.Store(inline)
+	ca.conn.out.send(frames...)
 }
 
 // sendMessage sends an async call or an event as one text message. reserved is the number of bytes that body
 // holds in Hub.largeBodies; they are released when the message has been written or added to the backlog.
-func (x *call) sendMessage(body []byte, reserved int64) {
-	x.sent.Store(true)
-	x.fullySent.Store(true)
-	if x.kind == kindEvent && x.offerToBacklog(body) {
-		x.conn.hub.largeBodies.Release(reserved)
+func (ca *call) sendMessage(body []byte, reserved int64) {
+	ca.sent.Store(true)
+	ca.fullySent.Store(true)
+	if ca.kind == kindEvent && ca.offerToBacklog(body) {
+		ca.conn.hub.largeBodies.Release(reserved)
 		return
 	}
-	x.conn.out.send(outgoingMessage{
-		messageType: websocket.TextMessage, prefix: x.prefix, body: body, base64Body: true, ctx: x.ctx,
+	ca.conn.out.send(outgoingMessage{
+		messageType: websocket.TextMessage, prefix: ca.prefix, body: body, base64Body: true, ctx: ca.ctx,
 		onWritten: func(err error) {
-			x.conn.hub.largeBodies.Release(reserved)
+			ca.conn.hub.largeBodies.Release(reserved)
 			if err != nil {
-				x.fail(errDisconnected)
-			} else if x.kind == kindEvent {
-				x.respondWithStatus(message.StatusEventSent)
+				ca.fail(errDisconnected)
+			} else if ca.kind == kindEvent {
+				ca.respondWithStatus(message.StatusEventSent)
 			}
 		},
 	})
 }
 
 // SendBody implements upstream.Exchange.
-func (x *call) SendBody(body io.Reader, length int64) (readErr, writeErr error) {
-	if x.isSettled() && !x.sent.Load() {
+func (ca *call) SendBody(body io.Reader, length int64) (readErr, writeErr error) {
+	if ca.isSettled() && !ca.sent.Load() {
 		return nil, errAborted
 	}
-	if x.kind == kindSync {
-		return x.streamBody(body, length)
+	if ca.kind == kindSync {
+		return ca.streamBody(body, length)
 	}
 	// Read the whole body first: a message that is cut short would break the connection.
 	reserved := length
 	if length <= protocol.MinMessageLimit {
 		reserved = 0 // small bodies are bounded by the limits on concurrent attempts and events
-	} else if err := x.conn.hub.largeBodies.Acquire(x.ctx, reserved); err != nil {
+	} else if err := ca.conn.hub.largeBodies.Acquire(ca.ctx, reserved); err != nil {
 		return nil, errAborted
 	}
 	buffered := make([]byte, length)
 	if _, err := io.ReadFull(body, buffered); err != nil {
-		x.conn.hub.largeBodies.Release(reserved)
+		ca.conn.hub.largeBodies.Release(reserved)
 		return fmt.Errorf("reading the body: %w", err), nil
 	}
-	x.sendMessage(buffered, reserved)
+	ca.sendMessage(buffered, reserved)
 	return nil, nil
 }
 
 // streamBody sends the body of a sync call. Only one chunk is queued at a time, so other calls are not
 // starved.
-func (x *call) streamBody(body io.Reader, length int64) (readErr, writeErr error) {
+func (ca *call) streamBody(body io.Reader, length int64) (readErr, writeErr error) {
 	buffer, written := chunkPool.Get().(*[chunkSize]byte), make(chan error, 1)
 	for sent := int64(0); ; {
 		n, err := body.Read(buffer[:])
 		sent += int64(n)
 		if n > 0 {
-			chunk := x.newFrame(protocol.RequestChunk, buffer[:n])
-			chunk.ctx, chunk.onWritten = x.ctx, func(err error) { written <- err }
-			x.conn.out.send(chunk)
+			chunk := ca.newFrame(protocol.RequestChunk, buffer[:n])
+			chunk.ctx, chunk.onWritten = ca.ctx, func(err error) { written <- err }
+			ca.conn.out.send(chunk)
 			select {
 			case writeErr = <-written:
-			case <-x.ctx.Done():
+			case <-ca.ctx.Done():
 				writeErr = errAborted
 			}
 			if writeErr != nil {
@@ -283,28 +283,28 @@ func (x *call) streamBody(body io.Reader, length int64) (readErr, writeErr error
 		if sent < length {
 			return io.ErrUnexpectedEOF, nil
 		}
-		x.fullySent.Store(true)
-		x.conn.out.send(x.newFrame(protocol.RequestEnd, nil))
+		ca.fullySent.Store(true)
+		ca.conn.out.send(ca.newFrame(protocol.RequestEnd, nil))
 		return nil, nil
 	}
 }
 
 // settle sets the outcome of the call, a response or a failure. Only the first outcome counts, and settle
 // reports whether this was the first.
-func (x *call) settle(response *http.Response, failure error) bool {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	if x.isSettled() {
+func (ca *call) settle(response *http.Response, failure error) bool {
+	ca.mu.Lock()
+	defer ca.mu.Unlock()
+	if ca.isSettled() {
 		return false
 	}
-	x.response, x.failure = response, failure
-	close(x.settled)
+	ca.response, ca.failure = response, failure
+	close(ca.settled)
 	return true
 }
 
-func (x *call) isSettled() bool {
+func (ca *call) isSettled() bool {
 	select {
-	case <-x.settled:
+	case <-ca.settled:
 		return true
 	default:
 		return false
@@ -313,48 +313,48 @@ func (x *call) isSettled() bool {
 
 // respondWithStatus settles the call with a response that has no body. It returns false if the call was
 // already settled.
-func (x *call) respondWithStatus(status int) bool {
-	return x.settle(&http.Response{StatusCode: status, Header: http.Header{}, Body: http.NoBody}, nil)
+func (ca *call) respondWithStatus(status int) bool {
+	return ca.settle(&http.Response{StatusCode: status, Header: http.Header{}, Body: http.NoBody}, nil)
 }
 
 // fail settles the call with err, or truncates its response body with err if the response has begun.
-func (x *call) fail(err error) {
-	x.settle(nil, err)
-	x.responseSpool.closeWithError(err)
+func (ca *call) fail(err error) {
+	ca.settle(nil, err)
+	ca.responseSpool.closeWithError(err)
 }
 
 // SetResponseDeadline implements upstream.Exchange. The deadline applies to the response header. After that, the
 // function's timeout limits each pause in the body.
-func (x *call) SetResponseDeadline(_, deadline time.Time) error {
-	x.deadline = deadline
+func (ca *call) SetResponseDeadline(_, deadline time.Time) error {
+	ca.deadline = deadline
 	return nil
 }
 
-// Answer implements upstream.Exchange.
-func (x *call) ReadResponse(func(*http.Response)) (*http.Response, error) {
+// ReadResponse implements upstream.Exchange.
+func (ca *call) ReadResponse(func(*http.Response)) (*http.Response, error) {
 	select {
-	case <-x.settled:
-	case <-x.deadlineChan():
-		x.fail(os.ErrDeadlineExceeded)
+	case <-ca.settled:
+	case <-ca.deadlineChan():
+		ca.fail(os.ErrDeadlineExceeded)
 	}
-	if x.failure != nil {
-		return nil, x.failure
+	if ca.failure != nil {
+		return nil, ca.failure
 	}
-	if body, ok := x.response.Body.(*responseBody); ok && body.remaining < 0 {
-		if n, endErr := x.responseSpool.unread(); endErr == io.EOF { //nolint:errorlint // the spool does not wrap EOF
-			body.remaining, x.response.ContentLength = n, n
-			x.response.Header.Set("Content-Length", strconv.FormatInt(n, 10))
+	if body, ok := ca.response.Body.(*responseBody); ok && body.remaining < 0 {
+		if n, endErr := ca.responseSpool.unread(); endErr == io.EOF { //nolint:errorlint // the spool does not wrap EOF
+			body.remaining, ca.response.ContentLength = n, n
+			ca.response.Header.Set("Content-Length", strconv.FormatInt(n, 10))
 		}
 	}
-	return x.response, nil
+	return ca.response, nil
 }
 
-// Silent implements upstream.Exchange.
-func (x *call) NothingReceived() bool { return !x.isSettled() || x.response == nil }
+// NothingReceived implements upstream.Exchange.
+func (ca *call) NothingReceived() bool { return !ca.isSettled() || ca.response == nil }
 
 // Buffered implements upstream.Exchange.
-func (x *call) Buffered() int {
-	n, _ := x.responseSpool.unread()
+func (ca *call) Buffered() int {
+	n, _ := ca.responseSpool.unread()
 	return int(min(n, spoolMemoryBytes))
 }
 
@@ -362,29 +362,29 @@ func (x *call) Buffered() int {
 func (*call) Detach() (net.Conn, []byte) { return nil, nil }
 
 // Done implements upstream.Exchange.
-func (x *call) Done(*http.Response) { x.endExchange(!x.fullySent.Load()) }
+func (ca *call) Done(*http.Response) { ca.endExchange(!ca.fullySent.Load()) }
 
 // Close implements upstream.Exchange.
-func (x *call) Close() error {
-	x.endExchange(true)
+func (ca *call) Close() error {
+	ca.endExchange(true)
 	return nil
 }
 
 // endExchange ends the call on the edge's side. It is idempotent. If sendCancel is set, a worker that is
 // still handling a sync call is told to cancel it.
-func (x *call) endExchange(sendCancel bool) {
-	x.mu.Lock()
-	alreadyEnded := x.ctx.Err() != nil
-	x.cancel()
-	x.mu.Unlock()
+func (ca *call) endExchange(sendCancel bool) {
+	ca.mu.Lock()
+	alreadyEnded := ca.ctx.Err() != nil
+	ca.cancel()
+	ca.mu.Unlock()
 	if alreadyEnded {
 		return
 	}
-	x.fail(errAborted)
-	x.responseSpool.discard(errAborted)
-	x.sending.Lock()
-	defer x.sending.Unlock()
-	x.conn.abandonCall(x, sendCancel)
+	ca.fail(errAborted)
+	ca.responseSpool.discard(errAborted)
+	ca.sending.Lock()
+	defer ca.sending.Unlock()
+	ca.conn.abandonCall(ca, sendCancel)
 }
 
 // abandonCall frees the slot of a call that the edge has ended but the worker has not: immediately if nothing

@@ -12,12 +12,12 @@ import (
 
 // authorize decides whether the caller may register name, and whether it is then an external worker. If it
 // may not, refusal gives the reason.
-func (a Identity) authorize(names Names, name string) (external bool, refusal string) {
-	if a.Holder == "" {
-		return a.AllowExternal, ""
+func (i Identity) authorize(names Names, name string) (external bool, refusal string) {
+	if i.Holder == "" {
+		return i.AllowExternal, ""
 	}
-	refusal = names.checkAllowed(a.Holder, name)
-	if refusal != "" && a.AllowExternal {
+	refusal = names.checkAllowed(i.Holder, name)
+	if refusal != "" && i.AllowExternal {
 		return true, ""
 	}
 	return false, refusal
@@ -25,11 +25,11 @@ func (a Identity) authorize(names Names, name string) (external bool, refusal st
 
 // quotaHolder returns the value of wire.WorkerFunction.Holder, the party whose quota the registered name
 // counts against.
-func (a Identity) quotaHolder() string {
+func (i Identity) quotaHolder() string {
 	switch {
-	case a.Holder != "":
-		return "key:" + a.Holder
-	case a.AllowExternal:
+	case i.Holder != "":
+		return "key:" + i.Holder
+	case i.AllowExternal:
 		return "external"
 	}
 	return ""

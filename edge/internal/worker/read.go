@@ -32,7 +32,7 @@ type closeError struct {
 	reason string
 }
 
-func (f closeError) Error() string { return fmt.Sprintf("closed with %d: %s", f.code, f.reason) }
+func (e closeError) Error() string { return fmt.Sprintf("closed with %d: %s", e.code, e.reason) }
 
 // readLoop handles messages until the connection fails or must be closed.
 func (c *conn) readLoop() error {

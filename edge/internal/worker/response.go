@@ -15,17 +15,17 @@ import (
 
 // startResponse settles a sync call with the status and header in payload. A second ResponseStart frame is
 // ignored.
-func (x *call) startResponse(payload []byte) {
+func (ca *call) startResponse(payload []byte) {
 	response, err := parseResponseHeader(payload) //nolint:bodyclose // the end of the call frees the body
 	if err != nil {
-		x.settle(nil, fmt.Errorf("%w: %w", upstream.ErrInvalidResponse, err))
+		ca.settle(nil, fmt.Errorf("%w: %w", upstream.ErrInvalidResponse, err))
 		return
 	}
-	if status := response.StatusCode; x.method != http.MethodHead &&
+	if status := response.StatusCode; ca.method != http.MethodHead &&
 		status != http.StatusNoContent && status != http.StatusNotModified {
-		response.Body = &responseBody{call: x, remaining: response.ContentLength}
+		response.Body = &responseBody{call: ca, remaining: response.ContentLength}
 	}
-	x.settle(response, nil)
+	ca.settle(response, nil)
 }
 
 // parseResponseHeader converts the payload of a ResponseStart frame to a response without a body, and checks

@@ -19,22 +19,22 @@ type spoolSpace struct {
 	files sync.Map     // the set of spools that have a file
 }
 
-func (d *spoolSpace) newSpool() *spool {
-	return &spool{space: d, readable: notify.New(), writable: notify.New()}
+func (ss *spoolSpace) newSpool() *spool {
+	return &spool{space: ss, readable: notify.New(), writable: notify.New()}
 }
 
 // evictLargest discards the spool with the most unread bytes to make space for the spool full, which may
 // itself be the victim. cause is the error that the write to full returned.
-func (d *spoolSpace) evictLargest(full *spool, cause error) {
+func (ss *spoolSpace) evictLargest(full *spool, cause error) {
 	victim := full
 	largest, _ := full.unread()
-	for key := range d.files.Range {
+	for key := range ss.files.Range {
 		s := key.(*spool)
 		if n, _ := s.unread(); n > largest {
 			victim, largest = s, n
 		}
 	}
 	victim.discard(errSlowCaller)
-	d.log.Warn("no space to buffer a worker's response, so the slowest caller is disconnected; TMPDIR may be too small",
+	ss.log.Warn("no space to buffer a worker's response, so the slowest caller is disconnected; TMPDIR may be too small",
 		"fn", victim.function, "unread_bytes", largest, "err", cause)
 }

@@ -33,38 +33,38 @@ type Transport struct {
 }
 
 // ForEvents returns a transport for events. Unlike c, it also reaches unresponsive workers.
-func (c *Transport) ForEvents() *Transport {
-	return &Transport{Hub: c.Hub, Direct: c.Direct, Peers: c.Peers, Token: c.Token, kind: kindEvent}
+func (tr *Transport) ForEvents() *Transport {
+	return &Transport{Hub: tr.Hub, Direct: tr.Direct, Peers: tr.Peers, Token: tr.Token, kind: kindEvent}
 }
 
 // Open implements upstream.Transport.
-func (c *Transport) Open(ctx context.Context, address string, want upstream.ReusePolicy) (upstream.Exchange, error) {
+func (tr *Transport) Open(ctx context.Context, address string, want upstream.ReusePolicy) (upstream.Exchange, error) {
 	id, edge, isWorker := replica.ParseWorkerAddress(address)
 	if !isWorker {
-		return c.Direct.Open(ctx, address, want)
+		return tr.Direct.Open(ctx, address, want)
 	}
-	if local := c.Hub.connByID(id); local != nil {
-		return local.openCall(c.kind)
+	if local := tr.Hub.connByID(id); local != nil {
+		return local.openCall(tr.kind)
 	}
-	if edge == "" || c.isBackingOff(id) {
+	if edge == "" || tr.isBackingOff(id) {
 		return nil, upstream.NewDialError(errNotAccepted)
 	}
 	if want == upstream.ReuseIfReliable {
 		want = upstream.ReuseAny // an edge does not close idle connections unexpectedly
 	}
-	x, err := c.Peers.Open(ctx, edge, want)
+	x, err := tr.Peers.Open(ctx, edge, want)
 	if err != nil {
 		return nil, err
 	}
-	return &relayedCall{Exchange: x, transport: c, workerID: id, responded: make(chan struct{})}, nil
+	return &relayedCall{Exchange: x, transport: tr, workerID: id, responded: make(chan struct{})}, nil
 }
 
-// GRPC implements upstream.Transport. Workers do not support gRPC.
-func (c *Transport) RoundTripGRPC(request *http.Request) (*http.Response, error) {
+// RoundTripGRPC implements upstream.Transport. Workers do not support gRPC.
+func (tr *Transport) RoundTripGRPC(request *http.Request) (*http.Response, error) {
 	if _, _, isWorker := replica.ParseWorkerAddress(request.URL.Host); isWorker {
 		return nil, errors.New("a worker takes no gRPC")
 	}
-	return c.Direct.RoundTripGRPC(request)
+	return tr.Direct.RoundTripGRPC(request)
 }
 
 func (c *conn) openCall(k callKind) (upstream.Exchange, error) {
@@ -76,22 +76,22 @@ func (c *conn) openCall(k callKind) (upstream.Exchange, error) {
 	return c.newCall(), nil
 }
 
-func (c *Transport) isBackingOff(id string) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	until, ok := c.backoffUntil[id]
+func (tr *Transport) isBackingOff(id string) bool {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	until, ok := tr.backoffUntil[id]
 	return ok && time.Now().Before(until)
 }
 
-func (c *Transport) startBackoff(id string) {
+func (tr *Transport) startBackoff(id string) {
 	now := time.Now()
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.backoffUntil == nil {
-		c.backoffUntil = map[string]time.Time{}
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	if tr.backoffUntil == nil {
+		tr.backoffUntil = map[string]time.Time{}
 	}
-	maps.DeleteFunc(c.backoffUntil, func(_ string, until time.Time) bool { return now.After(until) })
-	c.backoffUntil[id] = now.Add(rejectionBackoff)
+	maps.DeleteFunc(tr.backoffUntil, func(_ string, until time.Time) bool { return now.After(until) })
+	tr.backoffUntil[id] = now.Add(rejectionBackoff)
 }
 
 // relayedCall is the upstream.Exchange with a worker that is connected to another edge.
@@ -107,11 +107,11 @@ type relayedCall struct {
 
 // Send implements upstream.Exchange. It returns only once the other edge has reported whether the worker
 // accepts the call, so that a rejected call can go to another worker with its body unread.
-func (x *relayedCall) Send(h upstream.RequestHeader) (sent bool, err error) {
+func (c *relayedCall) Send(h upstream.RequestHeader) (sent bool, err error) {
 	streams, fields, target := h.Length != 0 && h.Body == nil, h.Fields, h.Host+" "+h.Target
-	h.Target, h.Host, h.Upgrade, h.Trailer = "/"+x.workerID, "edge", "", nil
+	h.Target, h.Host, h.Upgrade, h.Trailer = "/"+c.workerID, "edge", "", nil
 	h.Fields = func(yield func(name, value string)) {
-		yield(headerToken, x.transport.Token)
+		yield(headerToken, c.transport.Token)
 		yield(headerTarget, url.QueryEscape(target))
 		if streams {
 			yield(headerStreams, "true")
@@ -125,61 +125,61 @@ func (x *relayedCall) Send(h upstream.RequestHeader) (sent bool, err error) {
 			}
 		})
 	}
-	sent, err = x.Exchange.Send(h)
+	sent, err = c.Exchange.Send(h)
 	if err != nil {
 		return sent, err
 	}
 	if streams {
 		accepted := make(chan struct{})
-		go x.awaitResponse(sync.OnceFunc(func() { close(accepted) }))
+		go c.awaitResponse(sync.OnceFunc(func() { close(accepted) }))
 		select {
 		case <-accepted:
 			return true, nil
-		case <-x.responded:
+		case <-c.responded:
 		}
 	} else {
-		x.awaitResponse(func() {})
+		c.awaitResponse(func() {})
 	}
-	if errors.Is(x.failure, errNotAccepted) {
-		x.transport.startBackoff(x.workerID)
-		return false, x.failure
+	if errors.Is(c.failure, errNotAccepted) {
+		c.transport.startBackoff(c.workerID)
+		return false, c.failure
 	}
 	return true, nil
 }
 
 // awaitResponse reads the response header from the other edge. It calls onAccepted for each informational
 // response.
-func (x *relayedCall) awaitResponse(onAccepted func()) {
-	defer close(x.responded)
+func (c *relayedCall) awaitResponse(onAccepted func()) {
+	defer close(c.responded)
 	//nolint:bodyclose // the caller of Answer gets the body
-	x.response, x.failure = x.Exchange.ReadResponse(func(*http.Response) { onAccepted() })
-	if x.failure != nil {
+	c.response, c.failure = c.Exchange.ReadResponse(func(*http.Response) { onAccepted() })
+	if c.failure != nil {
 		return
 	}
-	switch outcome := x.response.Header.Get(headerOutcome); outcome {
+	switch outcome := c.response.Header.Get(headerOutcome); outcome {
 	case outcomeResponded:
-		delete(x.response.Header, headerOutcome)
+		delete(c.response.Header, headerOutcome)
 	case outcomeDisconnected:
-		x.failure = errDisconnected
+		c.failure = errDisconnected
 	case outcomeInvalid:
-		x.failure = fmt.Errorf("the worker's edge has read the answer: %w", upstream.ErrInvalidResponse)
+		c.failure = fmt.Errorf("the worker's edge has read the answer: %w", upstream.ErrInvalidResponse)
 	case outcomeFailed:
-		x.failure = errWorkerCanceled
+		c.failure = errWorkerCanceled
 	default: // the response comes from the other edge itself, not from the worker
-		x.failure = errNotAccepted
+		c.failure = errNotAccepted
 	}
 }
 
-// Answer implements upstream.Exchange.
-func (x *relayedCall) ReadResponse(func(*http.Response)) (*http.Response, error) {
-	<-x.responded
-	if x.failure != nil {
-		return nil, x.failure
+// ReadResponse implements upstream.Exchange.
+func (c *relayedCall) ReadResponse(func(*http.Response)) (*http.Response, error) {
+	<-c.responded
+	if c.failure != nil {
+		return nil, c.failure
 	}
-	return x.response, nil
+	return c.response, nil
 }
 
-// Silent implements upstream.Exchange.
-func (x *relayedCall) NothingReceived() bool {
-	return errors.Is(x.failure, errDisconnected) || x.Exchange.NothingReceived()
+// NothingReceived implements upstream.Exchange.
+func (c *relayedCall) NothingReceived() bool {
+	return errors.Is(c.failure, errDisconnected) || c.Exchange.NothingReceived()
 }

@@ -23,18 +23,18 @@ type tenant struct {
 	namespace string
 }
 
-func (n tenant) applyManifest(manifest string) {
-	n.t.Helper()
-	if _, err := tryKubectl(n.t.Context(), manifest, "apply", "-n", n.namespace, "-f", "-"); err != nil {
-		n.t.Fatal(err)
+func (te tenant) applyManifest(manifest string) {
+	te.t.Helper()
+	if _, err := tryKubectl(te.t.Context(), manifest, "apply", "-n", te.namespace, "-f", "-"); err != nil {
+		te.t.Fatal(err)
 	}
 }
 
 // waitForPod waits for a function's pod to be ready and returns its name and IP address.
-func (n tenant) waitForPod(function string) (name, address string) {
-	n.t.Helper()
-	eventually(n.t, 90*time.Second, function+" has a pod in "+n.namespace, func() error {
-		out, err := tryKubectl(n.t.Context(), "", "get", "pods", "-n", n.namespace, "-l", "app="+function, "-o",
+func (te tenant) waitForPod(function string) (name, address string) {
+	te.t.Helper()
+	eventually(te.t, 90*time.Second, function+" has a pod in "+te.namespace, func() error {
+		out, err := tryKubectl(te.t.Context(), "", "get", "pods", "-n", te.namespace, "-l", "app="+function, "-o",
 			`jsonpath={range .items[?(@.status.containerStatuses[0].ready==true)]}{.metadata.name} {.status.podIP}{"\n"}{end}`)
 		if fields := strings.Fields(out); err == nil && len(fields) == 2 {
 			name, address = fields[0], fields[1]
@@ -47,14 +47,14 @@ func (n tenant) waitForPod(function string) (name, address string) {
 
 // curlFromPod runs curl in the network namespace of a function's pod, so that the request has the pod's
 // source address.
-func (n tenant) curlFromPod(function, url string, args ...string) (status, body string) {
-	n.t.Helper()
-	pod, _ := n.waitForPod(function)
-	pid, err := podPIDInNamespace(n.t, n.namespace, pod)
+func (te tenant) curlFromPod(function, url string, args ...string) (status, body string) {
+	te.t.Helper()
+	pod, _ := te.waitForPod(function)
+	pid, err := podPIDInNamespace(te.t, te.namespace, pod)
 	if err != nil {
-		n.t.Fatal(err)
+		te.t.Fatal(err)
 	}
-	return curl(n.t, []string{"nsenter", "--net=/proc/" + fmt.Sprint(pid) + "/ns/net"}, url, args...)
+	return curl(te.t, []string{"nsenter", "--net=/proc/" + fmt.Sprint(pid) + "/ns/net"}, url, args...)
 }
 
 func curl(t *testing.T, commandPrefix []string, url string, args ...string) (status, body string) {
@@ -69,17 +69,17 @@ func curl(t *testing.T, commandPrefix []string, url string, args ...string) (sta
 }
 
 // eventCount returns the number of events that a function's pod has received.
-func (n tenant) eventCount(function string) int {
-	n.t.Helper()
-	_, address := n.waitForPod(function)
+func (te tenant) eventCount(function string) int {
+	te.t.Helper()
+	_, address := te.waitForPod(function)
 	resp, err := client.Get("http://" + address + ":8080/events")
 	if err != nil {
-		n.t.Fatal(err)
+		te.t.Fatal(err)
 	}
 	defer resp.Body.Close()
 	var events struct{ Total int }
 	if err := json.NewDecoder(resp.Body).Decode(&events); err != nil {
-		n.t.Fatal(err)
+		te.t.Fatal(err)
 	}
 	return events.Total
 }

@@ -42,10 +42,10 @@ func watchReplicas(t *testing.T, deployment string) replicaChanges {
 }
 
 // waitForNext returns the next change.
-func (n replicaChanges) waitForNext(t *testing.T, timeout time.Duration) replicaChange {
+func (c replicaChanges) waitForNext(t *testing.T, timeout time.Duration) replicaChange {
 	t.Helper()
 	select {
-	case now := <-n:
+	case now := <-c:
 		return now
 	case <-time.After(timeout):
 		dumpDiagnostics(t)
@@ -55,10 +55,10 @@ func (n replicaChanges) waitForNext(t *testing.T, timeout time.Duration) replica
 }
 
 // waitForCount skips changes until spec.replicas has the given value.
-func (n replicaChanges) waitForCount(t *testing.T, timeout time.Duration, replicas int) replicaChange {
+func (c replicaChanges) waitForCount(t *testing.T, timeout time.Duration, replicas int) replicaChange {
 	t.Helper()
 	for deadline := time.Now().Add(timeout); ; {
-		if now := n.waitForNext(t, time.Until(deadline)); now.replicas == replicas {
+		if now := c.waitForNext(t, time.Until(deadline)); now.replicas == replicas {
 			return now
 		}
 	}
@@ -66,10 +66,10 @@ func (n replicaChanges) waitForCount(t *testing.T, timeout time.Duration, replic
 
 // expectUnchanged fails the test if an unread change is pending. suspect names the likely cause in the
 // message.
-func (n replicaChanges) expectUnchanged(t *testing.T, suspect string) {
+func (c replicaChanges) expectUnchanged(t *testing.T, suspect string) {
 	t.Helper()
 	select {
-	case now := <-n:
+	case now := <-c:
 		t.Fatalf("%s changed spec.replicas to %d", suspect, now.replicas)
 	default:
 	}

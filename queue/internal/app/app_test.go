@@ -90,16 +90,16 @@ func (c *cluster) startNode(config Config) *testNode {
 	return r
 }
 
-func (r *testNode) shutdown(t *testing.T) {
-	r.cancel()
+func (n *testNode) shutdown(t *testing.T) {
+	n.cancel()
 	select {
-	case err := <-r.runErr:
+	case err := <-n.runErr:
 		if err != nil {
-			t.Errorf("%s ended with: %v", r.config.Name, err)
+			t.Errorf("%s ended with: %v", n.config.Name, err)
 		}
-		r.runErr <- nil
+		n.runErr <- nil
 	case <-time.After(30 * time.Second):
-		t.Errorf("%s does not stop", r.config.Name)
+		t.Errorf("%s does not stop", n.config.Name)
 	}
 }
 
@@ -460,9 +460,9 @@ func (e *fakeEdge) startHeartbeats(ctx context.Context) {
 	})
 }
 
-func (r *testNode) scrapeMetrics(t *testing.T) string {
+func (n *testNode) scrapeMetrics(t *testing.T) string {
 	t.Helper()
-	_, admin := r.Addr()
+	_, admin := n.Addr()
 	resp, err := testkit.Client.Get("http://" + admin.String() + "/metrics")
 	if err != nil {
 		t.Fatal(err)

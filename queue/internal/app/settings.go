@@ -29,11 +29,11 @@ type Node struct {
 }
 
 // Complete defaults Name to the host name.
-func (c *Node) Complete() (err error) {
-	if c.Name != "" {
+func (no *Node) Complete() (err error) {
+	if no.Name != "" {
 		return nil
 	}
-	c.Name, err = os.Hostname()
+	no.Name, err = os.Hostname()
 	if err != nil {
 		return fmt.Errorf("QUEUE_NAME is not set, and the host has no name: %w", err)
 	}
@@ -81,15 +81,15 @@ type Safety struct {
 }
 
 // Validate implements settings.Validator.
-func (c *Safety) Validate() error {
-	if c.ElectionTimeout < 100*time.Millisecond || c.ElectionTimeout > 30*time.Second {
-		return fmt.Errorf("reading %sELECTION_TIMEOUT=%s: expected 100ms to 30s", settingsPrefix, c.ElectionTimeout)
+func (s *Safety) Validate() error {
+	if s.ElectionTimeout < 100*time.Millisecond || s.ElectionTimeout > 30*time.Second {
+		return fmt.Errorf("reading %sELECTION_TIMEOUT=%s: expected 100ms to 30s", settingsPrefix, s.ElectionTimeout)
 	}
-	if c.WriteTimeout < 500*time.Millisecond {
-		return fmt.Errorf("reading %sWRITE_TIMEOUT=%s: expected 500ms or more", settingsPrefix, c.WriteTimeout)
+	if s.WriteTimeout < 500*time.Millisecond {
+		return fmt.Errorf("reading %sWRITE_TIMEOUT=%s: expected 500ms or more", settingsPrefix, s.WriteTimeout)
 	}
 	if err := (disk.Limits{
-		Refuse: c.DiskRefuse, HandOver: c.DiskHandOver, Ballast: c.DiskBallast,
+		Refuse: s.DiskRefuse, HandOver: s.DiskHandOver, Ballast: s.DiskBallast,
 	}).Validate(); err != nil {
 		return fmt.Errorf("reading %sDISK_REFUSE_PERCENT, %sDISK_HANDOVER_PERCENT, %sDISK_BALLAST_BYTES: %w",
 			settingsPrefix, settingsPrefix, settingsPrefix, err)
@@ -98,11 +98,11 @@ func (c *Safety) Validate() error {
 }
 
 // Validate implements settings.Validator.
-func (c *Listen) Validate() error {
+func (l *Listen) Validate() error {
 	var errs []error
 	for _, a := range []struct{ name, address string }{
-		{"RAFT", c.RaftAddress}, {"API", c.APIAddress}, {"BUS", c.BusAddress}, {"ROUTES", c.RoutesAddress},
-		{"ADMIN", c.AdminAddress},
+		{"RAFT", l.RaftAddress}, {"API", l.APIAddress}, {"BUS", l.BusAddress}, {"ROUTES", l.RoutesAddress},
+		{"ADMIN", l.AdminAddress},
 	} {
 		if _, _, err := net.SplitHostPort(a.address); err != nil {
 			errs = append(errs,
@@ -113,12 +113,12 @@ func (c *Listen) Validate() error {
 }
 
 // Validate implements settings.Validator.
-func (c *Node) Validate() error {
-	switch n := len(c.Members); {
-	case c.Join && n < 2:
+func (no *Node) Validate() error {
+	switch n := len(no.Members); {
+	case no.Join && n < 2:
 		return fmt.Errorf("reading %sMEMBERS: %d members: expected this node and members of the cluster it joins (%sJOIN)",
 			settingsPrefix, n, settingsPrefix)
-	case !c.Join && n != 0 && n != 1 && n != 3 && n != 5:
+	case !no.Join && n != 0 && n != 1 && n != 3 && n != 5:
 		return fmt.Errorf("reading %sMEMBERS: %d members: expected 1, 3 or 5 (an even number survives no more "+
 			"deaths than one less)", settingsPrefix, n)
 	}
@@ -126,23 +126,23 @@ func (c *Node) Validate() error {
 }
 
 // Validate implements settings.Validator.
-func (c *Retention) Validate() error {
+func (r *Retention) Validate() error {
 	switch {
-	case c.SharePercent < 1 || c.SharePercent > 100:
-		return fmt.Errorf("reading %sSHARE_PERCENT=%d: expected 1 to 100", settingsPrefix, c.SharePercent)
-	case c.HistoryAge < 10*time.Minute:
+	case r.SharePercent < 1 || r.SharePercent > 100:
+		return fmt.Errorf("reading %sSHARE_PERCENT=%d: expected 1 to 100", settingsPrefix, r.SharePercent)
+	case r.HistoryAge < 10*time.Minute:
 		return fmt.Errorf("reading %sHISTORY_AGE=%s: expected 10m or more, in which a repeated accept is recognised",
-			settingsPrefix, c.HistoryAge)
-	case c.StatsBytes < 0:
-		return fmt.Errorf("reading %sSTATS_BYTES=%d: expected 0 or more", settingsPrefix, c.StatsBytes)
-	case c.DeadAge <= 0:
-		return fmt.Errorf("reading %sDEAD_AGE=%s: expected more than 0", settingsPrefix, c.DeadAge)
-	case c.UploadIdle <= 0:
-		return fmt.Errorf("reading %sUPLOAD_IDLE=%s: expected more than 0", settingsPrefix, c.UploadIdle)
-	case c.MaxDepartedNames < 0:
-		return fmt.Errorf("reading %sMAX_DEPARTED_NAMES=%d: expected 0 or more", settingsPrefix, c.MaxDepartedNames)
-	case c.OrphanDeadAfter <= 0:
-		return fmt.Errorf("reading %sORPHAN_DEAD_AFTER=%s: expected more than 0", settingsPrefix, c.OrphanDeadAfter)
+			settingsPrefix, r.HistoryAge)
+	case r.StatsBytes < 0:
+		return fmt.Errorf("reading %sSTATS_BYTES=%d: expected 0 or more", settingsPrefix, r.StatsBytes)
+	case r.DeadAge <= 0:
+		return fmt.Errorf("reading %sDEAD_AGE=%s: expected more than 0", settingsPrefix, r.DeadAge)
+	case r.UploadIdle <= 0:
+		return fmt.Errorf("reading %sUPLOAD_IDLE=%s: expected more than 0", settingsPrefix, r.UploadIdle)
+	case r.MaxDepartedNames < 0:
+		return fmt.Errorf("reading %sMAX_DEPARTED_NAMES=%d: expected 0 or more", settingsPrefix, r.MaxDepartedNames)
+	case r.OrphanDeadAfter <= 0:
+		return fmt.Errorf("reading %sORPHAN_DEAD_AFTER=%s: expected more than 0", settingsPrefix, r.OrphanDeadAfter)
 	}
 	return nil
 }
@@ -221,15 +221,15 @@ func ParseMember(item string) (Member, error) {
 }
 
 // dispatchLimits returns the retention limits that the dispatcher enforces.
-func (c *Retention) dispatchLimits() dispatch.Limits {
+func (r *Retention) dispatchLimits() dispatch.Limits {
 	return dispatch.Limits{
-		HistoryAge: c.HistoryAge, MaxFinishedCalls: c.HistoryCount, MaxDeadLetters: c.DeadCount,
-		MaxDeadLettersPerFunction: c.DeadPerFunction, DeadAge: c.DeadAge,
-		OrphanDeadAge: c.OrphanDeadAfter, UploadIdleTimeout: c.UploadIdle,
+		HistoryAge: r.HistoryAge, MaxFinishedCalls: r.HistoryCount, MaxDeadLetters: r.DeadCount,
+		MaxDeadLettersPerFunction: r.DeadPerFunction, DeadAge: r.DeadAge,
+		OrphanDeadAge: r.OrphanDeadAfter, UploadIdleTimeout: r.UploadIdle,
 	}
 }
 
 // diskLimits returns the disk usage thresholds.
-func (c *Safety) diskLimits() disk.Limits {
-	return disk.Limits{Refuse: c.DiskRefuse, HandOver: c.DiskHandOver, Ballast: c.DiskBallast}
+func (s *Safety) diskLimits() disk.Limits {
+	return disk.Limits{Refuse: s.DiskRefuse, HandOver: s.DiskHandOver, Ballast: s.DiskBallast}
 }

@@ -22,22 +22,22 @@ type tableAdapter struct {
 	names *naming.Resolver
 }
 
-func (f tableAdapter) Synced() bool { return f.table.Synced() }
+func (a tableAdapter) Synced() bool { return a.table.Synced() }
 
-func (f tableAdapter) Function(stored string) (dispatch.Function, bool) {
-	e, ok := f.names.Lookup(stored)
+func (a tableAdapter) Function(stored string) (dispatch.Function, bool) {
+	e, ok := a.names.Lookup(stored)
 	if !ok {
 		return dispatch.Function{Name: stored}, false
 	}
 	return toDispatchFunction(stored, e), true
 }
 
-func (f tableAdapter) ByTableName(name string) (dispatch.Function, bool) {
-	e, ok := f.table.Get(name)
+func (a tableAdapter) ByTableName(name string) (dispatch.Function, bool) {
+	e, ok := a.table.Get(name)
 	if !ok {
 		return dispatch.Function{Name: name}, false
 	}
-	return toDispatchFunction(f.names.Stored(name, e.Record.GetWorkload()), e), true
+	return toDispatchFunction(a.names.Stored(name, e.Record.GetWorkload()), e), true
 }
 
 // toDispatchFunction converts a table entry whose calls are stored under the given name.

@@ -89,7 +89,7 @@ type dataRequest struct {
 // problemError is an error that is sent to the caller as a problem response.
 type problemError problem.Problem
 
-func (r *problemError) Error() string { return r.Detail }
+func (e *problemError) Error() string { return e.Detail }
 
 func newProblemError(p problem.Problem) error { return (*problemError)(&p) }
 

@@ -28,23 +28,23 @@ type edgeStream struct {
 
 func newEdgeStream() *edgeStream { return &edgeStream{wake: notify.New(), done: make(chan struct{})} }
 
-func (l *edgeStream) enqueue(item outboundItem) {
-	if l.closed {
+func (s *edgeStream) enqueue(item outboundItem) {
+	if s.closed {
 		return
 	}
-	l.outbox = append(l.outbox, item)
-	if len(l.outbox) > maxOutboundItems {
-		l.close() // The edge is not reading. When it reconnects, it lists the grants that it holds.
+	s.outbox = append(s.outbox, item)
+	if len(s.outbox) > maxOutboundItems {
+		s.close() // The edge is not reading. When it reconnects, it lists the grants that it holds.
 	}
-	l.wake.Send()
+	s.wake.Send()
 }
 
-func (l *edgeStream) close() {
-	if !l.closed {
-		l.closed = true
-		close(l.done)
+func (s *edgeStream) close() {
+	if !s.closed {
+		s.closed = true
+		close(s.done)
 	}
-	l.wake.Send()
+	s.wake.Send()
 }
 
 func newResultAck(id raftcmd.ID, fence uint64, code wire.Code) outboundItem {

@@ -41,11 +41,11 @@ type attemptResult struct {
 }
 
 // clampedRetryAfter returns Retry-After within the allowed range, or 0 if the response had none.
-func (e attemptResult) clampedRetryAfter() time.Duration {
-	if e.retryAfter <= 0 {
+func (r attemptResult) clampedRetryAfter() time.Duration {
+	if r.retryAfter <= 0 {
 		return 0
 	}
-	return min(max(e.retryAfter, minRetryAfter), maxRetryAfter)
+	return min(max(r.retryAfter, minRetryAfter), maxRetryAfter)
 }
 
 func noResponseResult(text string) attemptResult {

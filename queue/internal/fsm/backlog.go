@@ -43,7 +43,7 @@ type compactCall struct {
 // need this bit.
 const externalBit = 1 << 31
 
-func (p *compactCall) isExternal() bool { return p.size&externalBit != 0 }
+func (c *compactCall) isExternal() bool { return c.size&externalBit != 0 }
 
 func (b *backlog) callAt(position uint32) *compactCall {
 	return &b.chunks[position/chunkSize].calls[position%chunkSize]

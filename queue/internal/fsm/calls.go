@@ -236,32 +236,32 @@ func (a *applier) setCallState(c *call, state State) {
 }
 
 // countTransition updates the counters for a call that changes state. from is 0 for a new call.
-func (n *Counters) countTransition(from, to State) {
+func (c *Counters) countTransition(from, to State) {
 	switch from {
 	case Queued:
-		n.Queued--
+		c.Queued--
 	case Running:
-		n.Running--
+		c.Running--
 	case Awaiting:
-		n.Awaiting--
+		c.Awaiting--
 	case Waiting:
-		n.Waiting--
+		c.Waiting--
 	}
 	switch to {
 	case Queued:
-		n.Queued++
+		c.Queued++
 	case Running:
-		n.Running++
+		c.Running++
 	case Awaiting:
-		n.Awaiting++
+		c.Awaiting++
 	case Waiting:
-		n.Waiting++
+		c.Waiting++
 	case Succeeded:
-		n.Succeeded++
+		c.Succeeded++
 	case Dead:
-		n.Dead++
+		c.Dead++
 	case Cancelled:
-		n.Cancelled++
+		c.Cancelled++
 	}
 }
 

@@ -184,9 +184,9 @@ type Counters struct {
 }
 
 // Unfinished returns the number of calls that have not reached a final state.
-func (n Counters) Unfinished() uint64 { return n.Queued + n.Running + n.Awaiting + n.Waiting }
+func (c Counters) Unfinished() uint64 { return c.Queued + c.Running + c.Awaiting + c.Waiting }
 
 // IsBalanced reports whether the counters satisfy the equation in the documentation of Counters.
-func (n Counters) IsBalanced() bool {
-	return n.Accepted+n.Redriven == n.Succeeded+n.Dead+n.Cancelled+n.Unfinished()
+func (c Counters) IsBalanced() bool {
+	return c.Accepted+c.Redriven == c.Succeeded+c.Dead+c.Cancelled+c.Unfinished()
 }

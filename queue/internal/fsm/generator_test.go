@@ -12,23 +12,23 @@ import (
 // memStore is an in-memory store to which the machine's operations are applied.
 type memStore map[Bucket]map[string][]byte
 
-func (d memStore) applyOps(ops []Op) {
+func (s memStore) applyOps(ops []Op) {
 	for _, o := range ops {
-		if d[o.Bucket] == nil {
-			d[o.Bucket] = map[string][]byte{}
+		if s[o.Bucket] == nil {
+			s[o.Bucket] = map[string][]byte{}
 		}
 		if o.Value == nil {
-			delete(d[o.Bucket], string(o.Key))
+			delete(s[o.Bucket], string(o.Key))
 		} else {
-			d[o.Bucket][string(o.Key)] = bytes.Clone(o.Value)
+			s[o.Bucket][string(o.Key)] = bytes.Clone(o.Value)
 		}
 	}
 }
 
-func (d memStore) forEachRecord(yield func(Op) error) error {
+func (s memStore) forEachRecord(yield func(Op) error) error {
 	for b := range NumBuckets {
-		keys := make([]string, 0, len(d[Bucket(b)]))
-		for k := range d[Bucket(b)] {
+		keys := make([]string, 0, len(s[Bucket(b)]))
+		for k := range s[Bucket(b)] {
 			keys = append(keys, k)
 		}
 		slices.Sort(keys)
@@ -36,7 +36,7 @@ func (d memStore) forEachRecord(yield func(Op) error) error {
 			if Bucket(b) == BucketPayload {
 				continue
 			}
-			if err := yield(Op{Bucket: Bucket(b), Key: []byte(k), Value: d[Bucket(b)][k]}); err != nil {
+			if err := yield(Op{Bucket: Bucket(b), Key: []byte(k), Value: s[Bucket(b)][k]}); err != nil {
 				return err
 			}
 		}

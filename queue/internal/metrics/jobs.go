@@ -91,8 +91,8 @@ func snapshotJobs(m *fsm.Machine, withSchedules bool) (f jobSnapshot) {
 	return f
 }
 
-func (f jobSnapshot) collect(out chan<- prometheus.Metric, now time.Time) {
-	for name, c := range f.counts {
+func (s jobSnapshot) collect(out chan<- prometheus.Metric, now time.Time) {
+	for name, c := range s.counts {
 		for d, n := range map[*prometheus.Desc]uint64{
 			runsAccepted: c.Accepted - c.Fired, runsFired: c.Fired, runsSucceeded: c.Succeeded, runsFailed: c.Failed,
 			runsCancelled: c.Cancelled,
@@ -103,8 +103,8 @@ func (f jobSnapshot) collect(out chan<- prometheus.Metric, now time.Time) {
 		out <- prometheus.MustNewConstMetric(runsRunning, prometheus.GaugeValue, float64(c.running), name)
 		out <- prometheus.MustNewConstSummary(runsWait, c.Started, float64(c.WaitedMs)/1000, nil, name)
 	}
-	for i := range f.schedules {
-		sched := &f.schedules[i]
+	for i := range s.schedules {
+		sched := &s.schedules[i]
 		schedule, err := job.ParseSchedule(sched.definition)
 		if err != nil {
 			continue // it was valid when it was accepted

@@ -41,12 +41,12 @@ type clusterClient struct {
 	endpoints []string // base URLs; grows as members are discovered
 }
 
-func (c *invocation) newClient() (*clusterClient, error) {
-	token, err := secret.Read(c.secretsDir, "token-queue")
+func (i *invocation) newClient() (*clusterClient, error) {
+	token, err := secret.Read(i.secretsDir, "token-queue")
 	if err != nil {
 		return nil, err
 	}
-	files, err := tlsconf.Open(c.secretsDir, c.log, rpc.RoleQueue)
+	files, err := tlsconf.Open(i.secretsDir, i.log, rpc.RoleQueue)
 	if err != nil {
 		return nil, err
 	}
@@ -56,14 +56,14 @@ func (c *invocation) newClient() (*clusterClient, error) {
 		// Verify the role instead of a member name, because the initial endpoints may be bare addresses.
 		out.scheme, tlsConfig = "https://", files.Client(tlsconf.Names(rpc.RoleQueue))
 	}
-	for _, e := range strings.Split(c.apiEndpoints, ",") {
+	for _, e := range strings.Split(i.apiEndpoints, ",") {
 		out.addEndpoint(e)
 	}
 	if len(out.endpoints) == 0 {
-		for _, m := range c.Members {
+		for _, m := range i.Members {
 			out.addEndpoint(m.APIAddress)
 		}
-		out.addEndpoint(localAddress(c.API))
+		out.addEndpoint(localAddress(i.API))
 	}
 	if len(out.endpoints) == 0 {
 		return nil, usagef("no API is known: give --api or set QUEUE_MEMBERS")

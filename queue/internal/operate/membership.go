@@ -46,13 +46,13 @@ func runAdd(ctx context.Context, c *invocation) error {
 	return c.addMembers(ctx, nodes, wanted, c.allowEven || c.nonVoter)
 }
 
-func (c *invocation) parseMembers(arguments []string) ([]*wire.Member, error) {
+func (i *invocation) parseMembers(arguments []string) ([]*wire.Member, error) {
 	if len(arguments) == 0 {
 		return nil, usagef("expected NAME=HOST[:RAFT:API:ROUTES]")
 	}
 	var list []*wire.Member
 	for _, text := range arguments {
-		m, err := c.ParseMember(text)
+		m, err := i.ParseMember(text)
 		if err != nil {
 			return nil, Failure{ExitUsage, err}
 		}
@@ -65,7 +65,7 @@ func (c *invocation) parseMembers(arguments []string) ([]*wire.Member, error) {
 
 // addMembers adds the wanted nodes as non-voters and then promotes them one by one, unless --non-voter is
 // set.
-func (c *invocation) addMembers(
+func (i *invocation) addMembers(
 	ctx context.Context, nodes *clusterClient, wanted []*wire.Member, allowEven bool,
 ) error {
 	checked := false
@@ -91,7 +91,7 @@ func (c *invocation) addMembers(
 			if existing := findMember(view, m.GetName()); existing != nil && existing.GetRaftAddress() == m.GetRaftAddress() &&
 				!view.GetConfigurationPending() {
 				if !reported {
-					c.printLine("%s is a member, and gets the log", m.GetName())
+					i.printLine("%s is a member, and gets the log", m.GetName())
 				}
 				reported = true
 				return true, nil
@@ -104,11 +104,11 @@ func (c *invocation) addMembers(
 			return fmt.Errorf("adding %s: %w", m.GetName(), err)
 		}
 	}
-	if c.nonVoter {
+	if i.nonVoter {
 		return nil
 	}
 	for _, m := range wanted {
-		if err := c.promoteMember(ctx, nodes, m.GetName()); err != nil {
+		if err := i.promoteMember(ctx, nodes, m.GetName()); err != nil {
 			return fmt.Errorf("promoting %s (it is a member without a vote; repeat the command, or remove it): %w",
 				m.GetName(), err)
 		}
@@ -117,7 +117,7 @@ func (c *invocation) addMembers(
 }
 
 // promoteMember makes a non-voter a voter. The leader refuses until the node has caught up, so it retries.
-func (c *invocation) promoteMember(ctx context.Context, nodes *clusterClient, name string) error {
+func (i *invocation) promoteMember(ctx context.Context, nodes *clusterClient, name string) error {
 	lastReported := ""
 	return nodes.retryOnLeader(ctx, func(
 		ctx context.Context, leader wireconnect.AdminServiceClient, view *wire.NodeResponse, _ []nodeStatus,
@@ -126,7 +126,7 @@ func (c *invocation) promoteMember(ctx context.Context, nodes *clusterClient, na
 		case member == nil:
 			return true, errors.New("it is no member any more")
 		case member.GetVoter() && !view.GetConfigurationPending():
-			c.printLine("%s votes: %d voters", name, len(voterNames(view)))
+			i.printLine("%s votes: %d voters", name, len(voterNames(view)))
 			return true, nil
 		case member.GetVoter():
 			return false, nil
@@ -135,7 +135,7 @@ func (c *invocation) promoteMember(ctx context.Context, nodes *clusterClient, na
 			newRequest(nodes, &wire.PromoteMemberRequest{Name: name, ConfigurationVersion: view.GetConfigurationVersion()}))
 		if connect.CodeOf(err) == connect.CodeUnavailable && err.Error() != lastReported {
 			lastReported = err.Error()
-			c.printLine("%s does not vote yet: %s", name, lastReported)
+			i.printLine("%s does not vote yet: %s", name, lastReported)
 		}
 		return false, err
 	})
@@ -155,7 +155,7 @@ func runRemove(ctx context.Context, c *invocation) error {
 }
 
 // removeMembers removes the named members one by one. A leader among them first transfers its leadership.
-func (c *invocation) removeMembers(ctx context.Context, nodes *clusterClient, names []string, allowEven bool) error {
+func (i *invocation) removeMembers(ctx context.Context, nodes *clusterClient, names []string, allowEven bool) error {
 	checked := false
 	for _, name := range names {
 		requested := false
@@ -172,24 +172,24 @@ func (c *invocation) removeMembers(ctx context.Context, nodes *clusterClient, na
 			case findMember(view, name) == nil && view.GetConfigurationPending():
 				return false, nil
 			case findMember(view, name) == nil && requested:
-				c.printLine("%s is no member any more: %d voters; stop it, and throw its data directory away",
+				i.printLine("%s is no member any more: %d voters; stop it, and throw its data directory away",
 					name, len(voterNames(view)))
 				return true, nil
 			case findMember(view, name) == nil:
-				c.printLine("%s is no member", name)
+				i.printLine("%s is no member", name)
 				return true, nil
 			case view.GetCluster().GetNode() == name:
 				to, err := chooseSuccessor(view, all, names)
 				if err != nil {
 					return true, err
 				}
-				c.printLine("%s leads: %s takes over", name, to)
+				i.printLine("%s leads: %s takes over", name, to)
 				_, err = leader.Transfer(ctx, newRequest(nodes, &wire.TransferRequest{To: to}))
 				return false, err
 			}
 			requested = true
 			_, err := leader.RemoveMember(ctx, newRequest(nodes, &wire.RemoveMemberRequest{
-				Name: name, ConfigurationVersion: view.GetConfigurationVersion(), Force: c.force,
+				Name: name, ConfigurationVersion: view.GetConfigurationVersion(), Force: i.force,
 			}))
 			return false, err
 		})

@@ -115,9 +115,9 @@ func withTempDir(use func(dir string) error) (err error) {
 	return use(dir)
 }
 
-func (c *invocation) inspectDirectory(path string) (out *inspectReport, err error) {
+func (i *invocation) inspectDirectory(path string) (out *inspectReport, err error) {
 	err = withTempDir(func(scratch string) error {
-		r, err := raftnode.Inspect(path, scratch, c.log)
+		r, err := raftnode.Inspect(path, scratch, i.log)
 		if err != nil {
 			return err
 		}
@@ -139,7 +139,7 @@ func (c *invocation) inspectDirectory(path string) (out *inspectReport, err erro
 	return out, err
 }
 
-func (c *invocation) inspectBackup(path string) (out *inspectReport, err error) {
+func (i *invocation) inspectBackup(path string) (out *inspectReport, err error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, fmt.Errorf("opening the backup: %w", err)
@@ -150,7 +150,7 @@ func (c *invocation) inspectBackup(path string) (out *inspectReport, err error) 
 		return nil, err
 	}
 	err = withTempDir(func(scratch string) error {
-		state, err := raftnode.ReadState(content, content.Header.Index, scratch, c.log)
+		state, err := raftnode.ReadState(content, content.Header.Index, scratch, i.log)
 		if err != nil {
 			return err
 		}
@@ -176,9 +176,9 @@ func newInspectReport(state *fsm.Machine, index uint64) *inspectReport {
 	return out
 }
 
-func (c *invocation) printInspectReport(report *inspectReport) {
+func (i *invocation) printInspectReport(report *inspectReport) {
 	if b := report.Backup; b != nil {
-		c.printLine("backup by %s (%s) at %s: entry %d, term %d, %d bytes, checksum right", b.Node, b.Version,
+		i.printLine("backup by %s (%s) at %s: entry %d, term %d, %d bytes, checksum right", b.Node, b.Version,
 			time.UnixMilli(b.CreatedUnixMs).UTC().Format(time.RFC3339), b.Index, b.Term, b.Size)
 	}
 	if d := report.Directory; d != nil {
@@ -186,29 +186,29 @@ func (c *invocation) printInspectReport(report *inspectReport) {
 		if node == "" {
 			node = "nobody yet"
 		}
-		c.printLine("%s belongs to %s", d.Path, node)
-		c.printLine("term %d, voted for %q in term %d", d.Term, d.VotedFor, d.VotedTerm)
-		c.printLine("log %d to %d (last term %d), file of %d bytes", d.FirstLog, d.LastLog, d.LogTerm, d.LogFileBytes)
-		c.printLine("payloads that the state has in the log only: %d bytes", d.LogPayloadBytes)
+		i.printLine("%s belongs to %s", d.Path, node)
+		i.printLine("term %d, voted for %q in term %d", d.Term, d.VotedFor, d.VotedTerm)
+		i.printLine("log %d to %d (last term %d), file of %d bytes", d.FirstLog, d.LastLog, d.LogTerm, d.LogFileBytes)
+		i.printLine("payloads that the state has in the log only: %d bytes", d.LogPayloadBytes)
 		for _, s := range d.Snapshots {
-			c.printLine("snapshot %s: entry %d, term %d, %d bytes", s.ID, s.Index, s.Term, s.Size)
+			i.printLine("snapshot %s: entry %d, term %d, %d bytes", s.ID, s.Index, s.Term, s.Size)
 		}
 		for _, m := range d.Members {
 			role := "voter"
 			if !m.Voter {
 				role = "non-voter"
 			}
-			c.printLine("member since entry %d: %s, %s, raft %s api %s routes %s",
+			i.printLine("member since entry %d: %s, %s, raft %s api %s routes %s",
 				d.MembersIndex, m.Name, role, m.RaftAddress, m.APIAddress, m.RoutesAddress)
 		}
 	}
 	if d := report.Directory; d != nil {
 		for _, p := range d.Problems {
-			c.printLine("PROBLEM: %s", p)
+			i.printLine("PROBLEM: %s", p)
 		}
 	}
-	c.printLine("installation %s, state after entry %d, hash %s", report.Installation, report.Index, report.Hash)
-	t := tabwriter.NewWriter(c.Out, 0, 0, 2, ' ', 0)
+	i.printLine("installation %s, state after entry %d, hash %s", report.Installation, report.Index, report.Hash)
+	t := tabwriter.NewWriter(i.Out, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(t,
 		"FUNCTION\tQUEUED\tRUNNING\tAWAITING\tWAITING\tACCEPTED\tREDRIVEN\tSUCCEEDED\tDEAD\tCANCELLED\tCONSERVED")
 	for _, f := range report.Functions {

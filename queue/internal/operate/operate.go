@@ -149,41 +149,41 @@ func Run(ctx context.Context, args []string, s Settings, t Terminal) error {
 }
 
 // newFlagSet returns the flags that command accepts, bound to the fields of c.
-func (c *invocation) newFlagSet(command command) *flag.FlagSet {
+func (i *invocation) newFlagSet(command command) *flag.FlagSet {
 	f := flag.NewFlagSet(command.name, flag.ContinueOnError)
 	f.SetOutput(io.Discard)
 	offline := command.name == "restore" || command.name == "recover" || command.name == "inspect"
 	if offline {
-		f.StringVar(&c.dataDir, "data-dir", c.DataDir, "the data `directory` (QUEUE_DATA_DIR)")
+		f.StringVar(&i.dataDir, "data-dir", i.DataDir, "the data `directory` (QUEUE_DATA_DIR)")
 	} else {
-		f.StringVar(&c.apiEndpoints, "api", "",
+		f.StringVar(&i.apiEndpoints, "api", "",
 			"APIs to begin with, comma list of host:port or URLs (default: those of QUEUE_MEMBERS, and QUEUE_API_ADDRESS)")
-		f.StringVar(&c.secretsDir, "secrets", c.SecretsDir,
+		f.StringVar(&i.secretsDir, "secrets", i.SecretsDir,
 			"`directory` with token-queue, and the certificates when internal links use TLS (QUEUE_SECRETS_DIR)")
-		f.DurationVar(&c.timeout, "wait", defaultTimeout(command.name), "how long to try before giving up")
+		f.DurationVar(&i.timeout, "wait", defaultTimeout(command.name), "how long to try before giving up")
 	}
 	switch command.name {
 	case "status", "inspect":
-		f.BoolVar(&c.json, "json", false, "print JSON")
+		f.BoolVar(&i.json, "json", false, "print JSON")
 	case "members":
-		f.BoolVar(&c.json, "json", false, "print JSON")
-		f.BoolVar(&c.env, "env", false, "print a value for QUEUE_MEMBERS")
+		f.BoolVar(&i.json, "json", false, "print JSON")
+		f.BoolVar(&i.env, "env", false, "print a value for QUEUE_MEMBERS")
 	case "add":
-		f.BoolVar(&c.allowEven, "allow-even", false, "also if an even number of voters is the result")
-		f.BoolVar(&c.nonVoter, "non-voter", false, "leave them non-voters")
+		f.BoolVar(&i.allowEven, "allow-even", false, "also if an even number of voters is the result")
+		f.BoolVar(&i.nonVoter, "non-voter", false, "leave them non-voters")
 	case "remove":
-		f.BoolVar(&c.allowEven, "allow-even", false, "also if an even number of voters is the result")
-		f.BoolVar(&c.force, "force", false, "also if the remaining voters do not answer")
+		f.BoolVar(&i.allowEven, "allow-even", false, "also if an even number of voters is the result")
+		f.BoolVar(&i.force, "force", false, "also if the remaining voters do not answer")
 	case "replace":
-		f.BoolVar(&c.allowEven, "allow-even", false, "also in a cluster of one, which is then two for a moment")
+		f.BoolVar(&i.allowEven, "allow-even", false, "also in a cluster of one, which is then two for a moment")
 	case "transfer":
-		f.StringVar(&c.transferTo, "to", "", "`name` of the voter that shall lead (default: whoever has most of the log)")
+		f.StringVar(&i.transferTo, "to", "", "`name` of the voter that shall lead (default: whoever has most of the log)")
 	case "backup":
-		f.BoolVar(&c.force, "force", false, "replace FILE if it exists")
+		f.BoolVar(&i.force, "force", false, "replace FILE if it exists")
 	case "restore":
-		f.BoolVar(&c.moveAside, "move-aside", false, "move existing data to a subdirectory instead of refusing it")
+		f.BoolVar(&i.moveAside, "move-aside", false, "move existing data to a subdirectory instead of refusing it")
 	case "recover":
-		f.StringVar(&c.installation, "installation", "", "the installation `id`, instead of typing it")
+		f.StringVar(&i.installation, "installation", "", "the installation `id`, instead of typing it")
 	}
 	return f
 }
@@ -200,30 +200,30 @@ func defaultTimeout(name string) time.Duration {
 	return 5 * time.Minute
 }
 
-func (c *invocation) printHelp(command command, flags *flag.FlagSet) error {
-	fmt.Fprintf(c.Out, "queue %s %s\n\n%s\nFlags:\n", command.name, command.arguments, command.help)
-	flags.SetOutput(c.Out)
+func (i *invocation) printHelp(command command, flags *flag.FlagSet) error {
+	fmt.Fprintf(i.Out, "queue %s %s\n\n%s\nFlags:\n", command.name, command.arguments, command.help)
+	flags.SetOutput(i.Out)
 	flags.PrintDefaults()
-	fmt.Fprintf(c.Out, "\nExit status: 0 done, 1 it did not work, 2 wrong usage%s. See docs/operations.md.\n",
+	fmt.Fprintf(i.Out, "\nExit status: 0 done, 1 it did not work, 2 wrong usage%s. See docs/operations.md.\n",
 		map[bool]string{true: ", 3 answers and is not whole"}[command.name == "status"])
 	return nil
 }
 
 // printLine writes one formatted line to standard output.
-func (c *invocation) printLine(format string, args ...any) { fmt.Fprintf(c.Out, format+"\n", args...) }
+func (i *invocation) printLine(format string, args ...any) { fmt.Fprintf(i.Out, format+"\n", args...) }
 
 // requireNoArgs returns a usage error if there are positional arguments.
-func (c *invocation) requireNoArgs() error {
-	if len(c.positional) > 0 {
-		return usagef("unexpected argument %q", c.positional[0])
+func (i *invocation) requireNoArgs() error {
+	if len(i.positional) > 0 {
+		return usagef("unexpected argument %q", i.positional[0])
 	}
 	return nil
 }
 
 // fileArg returns the only positional argument, or a usage error if there is not exactly one.
-func (c *invocation) fileArg() (string, error) {
-	if len(c.positional) != 1 {
-		return "", usagef("expected one FILE, got %d arguments", len(c.positional))
+func (i *invocation) fileArg() (string, error) {
+	if len(i.positional) != 1 {
+		return "", usagef("expected one FILE, got %d arguments", len(i.positional))
 	}
-	return c.positional[0], nil
+	return i.positional[0], nil
 }

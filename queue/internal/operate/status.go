@@ -158,13 +158,13 @@ func runStatus(ctx context.Context, c *invocation) error {
 	return nil
 }
 
-func (c *invocation) printStatusTable(o clusterStatus) {
+func (i *invocation) printStatusTable(o clusterStatus) {
 	leader := o.Leader
 	if leader == "" {
 		leader = "nobody"
 	}
-	c.printLine("installation %s   leader %s   term %d   committed %d", o.Installation, leader, o.Term, o.Commit)
-	t := tabwriter.NewWriter(c.Out, 0, 0, 2, ' ', 0)
+	i.printLine("installation %s   leader %s   term %d   committed %d", o.Installation, leader, o.Term, o.Commit)
+	t := tabwriter.NewWriter(i.Out, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(t, "NODE\tROLE\tAPI\tAPPLIED\tLAG\tCONTACT\tUNFINISHED\tDEAD\tVERSION\tSTATE")
 	for _, n := range o.Nodes {
 		state, contact := "ok", (time.Duration(n.ContactMs) * time.Millisecond).String()
@@ -186,8 +186,8 @@ func (c *invocation) printStatusTable(o clusterStatus) {
 	_ = t.Flush() // a failed write to the terminal cannot be reported
 }
 
-func (c *invocation) printJSON(v any) error {
-	encoder := json.NewEncoder(c.Out)
+func (i *invocation) printJSON(v any) error {
+	encoder := json.NewEncoder(i.Out)
 	encoder.SetIndent("", "  ")
 	return encoder.Encode(v)
 }

@@ -114,28 +114,28 @@ const (
 	opRewindClock
 )
 
-func (c Accept) opcode() opcode {
-	if c.External || c.Caller != (Caller{}) {
+func (a Accept) opcode() opcode {
+	if a.External || a.Caller != (Caller{}) {
 		return opAcceptWithCaller
 	}
-	if c.Body != (Body{}) {
+	if a.Body != (Body{}) {
 		return opAcceptWithBody
 	}
-	if c.AcceptOptions != (AcceptOptions{}) {
+	if a.AcceptOptions != (AcceptOptions{}) {
 		return opAcceptWithOptions
 	}
 	return opAccept
 }
 
-func (c Finish) opcode() opcode {
-	if c.Outcome == OutcomePostponed || len(c.Response) > 0 {
+func (f Finish) opcode() opcode {
+	if f.Outcome == OutcomePostponed || len(f.Response) > 0 {
 		return opFinishExtended
 	}
 	return opFinish
 }
 
-func (c Forget) opcode() opcode {
-	if c.DeadKeepCount > 0 {
+func (f Forget) opcode() opcode {
+	if f.DeadKeepCount > 0 {
 		return opForgetWithDeadLimit
 	}
 	return opForget
@@ -504,20 +504,20 @@ const (
 	flagCaller
 )
 
-func (c Accept) encodingFlags() (flags acceptFlags) {
-	if c.External {
+func (a Accept) encodingFlags() (flags acceptFlags) {
+	if a.External {
 		flags |= flagExternal
 	}
-	if c.AcceptOptions != (AcceptOptions{}) {
+	if a.AcceptOptions != (AcceptOptions{}) {
 		flags |= flagOptions
 	}
-	if c.Body != (Body{}) {
+	if a.Body != (Body{}) {
 		flags |= flagBody
-		if !c.External && c.Caller == (Caller{}) {
+		if !a.External && a.Caller == (Caller{}) {
 			flags |= flagOptions // opAcceptWithBody always includes the options
 		}
 	}
-	if c.Caller != (Caller{}) {
+	if a.Caller != (Caller{}) {
 		flags |= flagCaller
 	}
 	return flags

@@ -12,15 +12,15 @@ type contactTimes struct {
 }
 
 // track starts tracking a member, counting from now.
-func (s *contactTimes) track(name string) { s.last.Store(name, time.Now()) }
+func (c *contactTimes) track(name string) { c.last.Store(name, time.Now()) }
 
 // forget stops tracking a removed member.
-func (s *contactTimes) forget(name string) { s.last.Delete(name) }
+func (c *contactTimes) forget(name string) { c.last.Delete(name) }
 
 // touch records contact with a node. It ignores nodes that are not tracked.
-func (s *contactTimes) touch(name string) {
-	if previous, tracked := s.last.Load(name); tracked {
-		s.last.CompareAndSwap(name, previous, time.Now())
+func (c *contactTimes) touch(name string) {
+	if previous, tracked := c.last.Load(name); tracked {
+		c.last.CompareAndSwap(name, previous, time.Now())
 	}
 }
 

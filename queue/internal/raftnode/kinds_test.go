@@ -36,11 +36,11 @@ func writeNote(name, text string, expiresAtMs int64) []raftcmd.Command {
 	return []raftcmd.Command{raftcmd.KindCommand{Kind: noteKind.Number, Body: append(body, name+"="+text...)}}
 }
 
-func (b *notebook) Apply(e *fsm.Entry, body []byte) fsm.Result {
+func (no *notebook) Apply(e *fsm.Entry, body []byte) fsm.Result {
 	if bytes.Equal(body, []byte("expire")) {
-		for name, n := range b.notes { // deletes one expired note per command
+		for name, n := range no.notes { // deletes one expired note per command
 			if n.expiresAtMs <= e.NowUnixMs() {
-				delete(b.notes, name)
+				delete(no.notes, name)
 				e.Delete([]byte(name))
 				e.DeletePayload(n.seq)
 				return fsm.Result{More: true}
@@ -58,7 +58,7 @@ func (b *notebook) Apply(e *fsm.Entry, body []byte) fsm.Result {
 		return *known
 	}
 	n := note{text: string(text), expiresAtMs: int64(binary.BigEndian.Uint64(body[1:])), seq: e.PutPayload(text)}
-	b.notes[string(name)] = n
+	no.notes[string(name)] = n
 	e.Put(name, append(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, n.seq), uint64(n.expiresAtMs)),
 		text...))
 	e.Notify(string(name))
@@ -68,18 +68,18 @@ func (b *notebook) Apply(e *fsm.Entry, body []byte) fsm.Result {
 	return fsm.Result{Index: e.Index()}
 }
 
-func (b *notebook) Load(key, value []byte) error {
+func (no *notebook) Load(key, value []byte) error {
 	if len(value) < 16 {
 		return errors.New("note is too short")
 	}
-	b.notes[string(key)] = note{
+	no.notes[string(key)] = note{
 		seq: binary.BigEndian.Uint64(value), expiresAtMs: int64(binary.BigEndian.Uint64(value[8:])), text: string(value[16:]),
 	}
 	return nil
 }
 
-func (b *notebook) CleanupCommand(nowUnixMs int64) []byte {
-	for _, n := range b.notes {
+func (no *notebook) CleanupCommand(nowUnixMs int64) []byte {
+	for _, n := range no.notes {
 		if n.expiresAtMs <= nowUnixMs {
 			return []byte("expire")
 		}

@@ -24,36 +24,36 @@ type logGrowth struct {
 	snapshotDue  notify.Signal // sent when a limit is reached
 }
 
-func (s *logGrowth) add(logs []*raft.Log) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+func (g *logGrowth) add(logs []*raft.Log) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
 	for _, l := range logs {
-		s.entrySizes[s.next] = uint32(len(l.Data))
-		s.next = (s.next + 1) % maxTrailingEntries
-		s.bytes += int64(len(l.Data))
+		g.entrySizes[g.next] = uint32(len(l.Data))
+		g.next = (g.next + 1) % maxTrailingEntries
+		g.bytes += int64(len(l.Data))
 	}
-	s.entries += len(logs)
-	if s.limitBytes == 0 {
+	g.entries += len(logs)
+	if g.limitBytes == 0 {
 		return // runSnapshots has not started yet
 	}
-	if s.bytes >= s.limitBytes || s.entries >= s.limitEntries {
-		s.snapshotDue.Send()
+	if g.bytes >= g.limitBytes || g.entries >= g.limitEntries {
+		g.snapshotDue.Send()
 	}
 }
 
 // startSnapshot resets the counters and returns the number of entries in the last trailingBytes of the log,
 // but at least MaxAppendEntries.
-func (s *logGrowth) startSnapshot(trailingBytes int64) (trailing uint64) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.bytes, s.entries = 0, 0
+func (g *logGrowth) startSnapshot(trailingBytes int64) (trailing uint64) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.bytes, g.entries = 0, 0
 	select {
-	case <-s.snapshotDue: // drop a signal sent in the meantime
+	case <-g.snapshotDue: // drop a signal sent in the meantime
 	default:
 	}
 	left := trailingBytes
 	for i := range maxTrailingEntries {
-		left -= int64(s.entrySizes[(s.next-1-i+maxTrailingEntries)%maxTrailingEntries])
+		left -= int64(g.entrySizes[(g.next-1-i+maxTrailingEntries)%maxTrailingEntries])
 		if left < 0 {
 			break
 		}
@@ -62,16 +62,16 @@ func (s *logGrowth) startSnapshot(trailingBytes int64) (trailing uint64) {
 	return max(trailing, transport.MaxAppendEntries)
 }
 
-func (s *logGrowth) reset() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.bytes, s.entries = 0, 0
+func (g *logGrowth) reset() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.bytes, g.entries = 0, 0
 }
 
-func (s *logGrowth) setLimits(bytes int64, entries int) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.limitBytes, s.limitEntries = bytes, entries
+func (g *logGrowth) setLimits(bytes int64, entries int) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.limitBytes, g.limitEntries = bytes, entries
 }
 
 // runSnapshots takes a snapshot whenever the log has grown enough, until the node stops.

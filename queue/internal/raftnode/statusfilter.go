@@ -37,45 +37,45 @@ type statusExchange struct {
 }
 
 // recordResponse records a successful poll by this node.
-func (c *statusPollFilter) recordResponse(peer string, now time.Time, own, remote admission.Status) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.last == nil {
-		c.last = map[string]statusExchange{}
+func (f *statusPollFilter) recordResponse(peer string, now time.Time, own, remote admission.Status) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.last == nil {
+		f.last = map[string]statusExchange{}
 	}
-	c.last[peer] = statusExchange{now, summarizeStatus(own), summarizeStatus(remote)}
+	f.last[peer] = statusExchange{now, summarizeStatus(own), summarizeStatus(remote)}
 }
 
 // recordRequest handles a poll from a peer. Admission relies on responses only, so if the request shows a
 // changed status, this node must poll the peer in return.
-func (c *statusPollFilter) recordRequest(peer string, remote admission.Status) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.last[peer].remote != summarizeStatus(remote) {
-		delete(c.last, peer)
+func (f *statusPollFilter) recordRequest(peer string, remote admission.Status) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.last[peer].remote != summarizeStatus(remote) {
+		delete(f.last, peer)
 	}
 }
 
 // reset forces the next poll of the peer.
-func (c *statusPollFilter) reset(peer string) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	delete(c.last, peer)
+func (f *statusPollFilter) reset(peer string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	delete(f.last, peer)
 }
 
 // canSkip reports whether the node with the given name and status can skip polling peer now.
-func (c *statusPollFilter) canSkip(name, peer string, now time.Time, own admission.Status) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
+func (f *statusPollFilter) canSkip(name, peer string, now time.Time, own admission.Status) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
 	interval := idleReversePollInterval
 	if name < peer {
 		interval = idlePollInterval
 	}
-	last, member := c.last[peer], admission.Member.String()
+	last, member := f.last[peer], admission.Member.String()
 	if last.own == summarizeStatus(own) && own.State == member && last.remote.state == member &&
 		now.Sub(last.at) < interval-statusInterval/2 {
 		return true
 	}
-	delete(c.last, peer) // keep polling until a poll succeeds
+	delete(f.last, peer) // keep polling until a poll succeeds
 	return false
 }

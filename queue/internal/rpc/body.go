@@ -15,41 +15,41 @@ import (
 )
 
 // putPart proposes one part of an upload: of a file, or of the body of a call that is accepted later.
-func (b *submission) putPart(p *wire.PutPart, i int) {
-	id, ok := b.parseID(p.GetId(), i, 1)
+func (su *submission) putPart(p *wire.PutPart, i int) {
+	id, ok := su.parseID(p.GetId(), i, 1)
 	if !ok {
 		return
 	}
 	if n := len(p.GetData()); n == 0 || n > wire.PartSize {
-		b.refuseOps(i, 1, wire.Code_CODE_INVALID, fmt.Sprintf("part has %d bytes, 1 to %d are allowed", n, wire.PartSize))
+		su.refuseOps(i, 1, wire.Code_CODE_INVALID, fmt.Sprintf("part has %d bytes, 1 to %d are allowed", n, wire.PartSize))
 		return
 	}
 	if p.GetFile() {
-		c, err := b.server.data.PutPart(p)
-		b.proposeFileCommand(i, c, err)
+		c, err := su.server.data.PutPart(p)
+		su.proposeFileCommand(i, c, err)
 		return
 	}
 	part := raftcmd.PutPart{
-		ID: id, Session: p.GetSession(), Number: p.GetNumber(), Data: p.GetData(), MaxBytes: b.server.config.MaxUploadBytes,
+		ID: id, Session: p.GetSession(), Number: p.GetNumber(), Data: p.GetData(), MaxBytes: su.server.config.MaxUploadBytes,
 		MaxUploads: maxUploads,
 	}
-	if c := &b.server.config; p.GetCallerKind() == wire.CallerKind_CALLER_KIND_OUTSIDE {
+	if c := &su.server.config; p.GetCallerKind() == wire.CallerKind_CALLER_KIND_OUTSIDE {
 		// Apply the quota, or anonymous callers could block all uploads with bodies that they never finish.
 		part.MaxBytes, part.MaxUploads = cmp.Or(c.quotaOf(part.MaxBytes), part.MaxBytes), cmp.Or(c.quotaOf(part.MaxUploads),
 			part.MaxUploads)
 	}
-	b.addCommand(part, commandOrigin{first: i, count: 1})
+	su.addCommand(part, commandOrigin{first: i, count: 1})
 }
 
-func (b *submission) dropUpload(d *wire.DropUpload, i int) {
-	id, ok := b.parseID(d.GetId(), i, 1)
+func (su *submission) dropUpload(d *wire.DropUpload, i int) {
+	id, ok := su.parseID(d.GetId(), i, 1)
 	switch {
 	case !ok:
 	case d.GetFile():
 		c, err := dataapi.DropUpload(d.GetId())
-		b.proposeFileCommand(i, c, err)
+		su.proposeFileCommand(i, c, err)
 	default:
-		b.addCommand(raftcmd.DropUpload{ID: id}, commandOrigin{first: i, count: 1})
+		su.addCommand(raftcmd.DropUpload{ID: id}, commandOrigin{first: i, count: 1})
 	}
 }
 

@@ -21,10 +21,10 @@ type newLeaderNode struct {
 	machine, committed *fsm.Machine
 }
 
-func (s *newLeaderNode) View(read func(*fsm.Machine)) { read(s.machine) }
+func (n *newLeaderNode) View(read func(*fsm.Machine)) { read(n.machine) }
 
-func (s *newLeaderNode) ReadBarrier(context.Context) error {
-	s.machine = s.committed
+func (n *newLeaderNode) ReadBarrier(context.Context) error {
+	n.machine = n.committed
 	return nil
 }
 

@@ -20,7 +20,7 @@ import (
 // long.
 const cancelBatchSize = 5000
 
-// Unfinished lists unfinished calls, oldest first.
+// ListUnfinished lists unfinished calls, oldest first.
 func (l leaderAPI) ListUnfinished(
 	ctx context.Context, selection fsm.Selection, page httpapi.Page,
 ) ([]*wire.Call, error) {
@@ -50,7 +50,7 @@ func (l leaderAPI) listPage(
 	return l.describeCalls(calls), nil
 }
 
-// Cancel cancels the selected calls of one function that are currently queued or waiting, and returns their
+// CancelWaiting cancels the selected calls of one function that are currently queued or waiting, and returns their
 // number. A call whose attempt starts in the meantime is not canceled.
 func (l leaderAPI) CancelWaiting(ctx context.Context, selection fsm.Selection, which httpapi.Page) (uint64, error) {
 	if selection.Function == "" || slices.Contains(selection.States, fsm.Running) {

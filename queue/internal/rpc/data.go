@@ -27,39 +27,39 @@ func (s *Server) ReadData(
 }
 
 // writeData adds a write of the /data API to the batch, or refuses it.
-func (b *submission) writeData(ctx context.Context, r *wire.DataRequest, i int) error {
-	if reason := b.logFullReason(); reason != "" {
-		b.results[i] = &wire.OpResult{Code: wire.Code_CODE_INVALID, Data: diskFullResponse(reason)}
+func (su *submission) writeData(ctx context.Context, r *wire.DataRequest, i int) error {
+	if reason := su.logFullReason(); reason != "" {
+		su.results[i] = &wire.OpResult{Code: wire.Code_CODE_INVALID, Data: diskFullResponse(reason)}
 		return nil
 	}
-	write, refusal, err := b.server.data.Prepare(r, func() error {
-		if b.barrierDone { // one barrier covers all writes of the batch, which arrived before it
+	write, refusal, err := su.server.data.Prepare(r, func() error {
+		if su.barrierDone { // one barrier covers all writes of the batch, which arrived before it
 			return nil
 		}
-		b.barrierDone = true
-		return b.server.config.Node.ReadBarrier(ctx)
+		su.barrierDone = true
+		return su.server.config.Node.ReadBarrier(ctx)
 	})
 	switch {
 	case err != nil:
 		return err
 	case refusal != nil:
-		b.results[i] = &wire.OpResult{Code: wire.Code_CODE_INVALID, Data: refusal}
+		su.results[i] = &wire.OpResult{Code: wire.Code_CODE_INVALID, Data: refusal}
 	default:
-		b.addCommand(write.Command, commandOrigin{first: i, count: 1, write: write})
+		su.addCommand(write.Command, commandOrigin{first: i, count: 1, write: write})
 	}
 	return nil
 }
 
 // logFullReason returns Node.LogFull, evaluated once per batch. On a follower it returns "", so that the
 // client is redirected whatever the state of the disk.
-func (b *submission) logFullReason() string {
-	if !b.logFullChecked {
-		b.logFullChecked = true
-		if reason := b.server.config.Node.LogFull(); reason != "" && b.server.config.Node.IsLeader() {
-			b.cachedLogFull = reason
+func (su *submission) logFullReason() string {
+	if !su.logFullChecked {
+		su.logFullChecked = true
+		if reason := su.server.config.Node.LogFull(); reason != "" && su.server.config.Node.IsLeader() {
+			su.cachedLogFull = reason
 		}
 	}
-	return b.cachedLogFull
+	return su.cachedLogFull
 }
 
 // diskFullResponse returns the response that refuses a write immediately. The edge would otherwise retry the
@@ -89,18 +89,18 @@ func (s *Server) ReadFile(
 // RunDataSweeper removes expired data until ctx is canceled. It must run while this node is the leader.
 func (s *Server) RunDataSweeper(ctx context.Context) { s.data.RunSweeper(ctx) }
 
-// Data summarizes the stored values and files.
+// DataSummary summarizes the stored values and files.
 func (l leaderAPI) DataSummary(m *fsm.Machine) data.Summary { return l.data.Summary(m) }
 
 // proposeFileCommand adds a command of a file upload to the batch. If err is not nil, it refuses the
 // operation instead.
-func (b *submission) proposeFileCommand(i int, c raftcmd.Command, err error) {
+func (su *submission) proposeFileCommand(i int, c raftcmd.Command, err error) {
 	switch {
 	case err != nil:
-		b.refuseOps(i, 1, wire.Code_CODE_INVALID, err.Error())
-	case b.server.config.Node.KindVersion(datafsm.Kind.Name) == 0: // an older member would block the whole batch
-		b.refuseOps(i, 1, wire.Code_CODE_INVALID, data.ReasonOutdatedQueue)
+		su.refuseOps(i, 1, wire.Code_CODE_INVALID, err.Error())
+	case su.server.config.Node.KindVersion(datafsm.Kind.Name) == 0: // an older member would block the whole batch
+		su.refuseOps(i, 1, wire.Code_CODE_INVALID, data.ReasonOutdatedQueue)
 	default:
-		b.addCommand(c, commandOrigin{first: i, count: 1})
+		su.addCommand(c, commandOrigin{first: i, count: 1})
 	}
 }

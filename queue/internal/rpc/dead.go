@@ -28,7 +28,7 @@ func pageSize(limit uint32) int {
 	return int(min(limit, httpapi.MaxPageSize))
 }
 
-// Dead lists dead letters, newest first.
+// ListDeadLetters lists dead letters, newest first.
 func (l leaderAPI) ListDeadLetters(ctx context.Context, function string, page httpapi.Page) ([]*wire.Call, error) {
 	return l.listPage(ctx, func(m *fsm.Machine) (selected []fsm.Call, found bool) {
 		calls, found := m.DeadLettersOf(l.config.Names.Parse(m, function), page.After)

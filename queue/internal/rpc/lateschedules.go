@@ -86,13 +86,13 @@ type dueTime struct {
 }
 
 // findLate returns the overdue schedules: first those whose run failed, then the others, most overdue first.
-func (k *dueTimeCache) findLate(all []scheduleProgress, now time.Time) []*wire.LateSchedule {
-	k.mu.Lock()
-	defer k.mu.Unlock()
+func (c *dueTimeCache) findLate(all []scheduleProgress, now time.Time) []*wire.LateSchedule {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	known := make(map[scheduleCursor]dueTime, len(all))
 	var failed, others []*wire.LateSchedule
 	for _, progress := range all {
-		next, ok := k.entries[progress.scheduleCursor]
+		next, ok := c.entries[progress.scheduleCursor]
 		if !ok {
 			next = progress.nextDueTime()
 		}
@@ -110,7 +110,7 @@ func (k *dueTimeCache) findLate(all []scheduleProgress, now time.Time) []*wire.L
 			others = append(others, late)
 		}
 	}
-	k.entries = known
+	c.entries = known
 	slices.SortStableFunc(others, func(a, b *wire.LateSchedule) int {
 		return cmp.Compare(b.GetOverdueMs(), a.GetOverdueMs())
 	})

@@ -23,35 +23,35 @@ type admission struct {
 
 // refuseOverQuota removes the accepts that exceed a limit from the batch. Duplicates of stored calls stay,
 // because they enqueue nothing.
-func (b *submission) refuseOverQuota() {
-	freeBytes := b.server.config.Node.AvailableBytes()
-	b.server.config.Node.View(func(m *fsm.Machine) {
-		a := admission{machine: m, config: &b.server.config, total: m.TotalUsage(), outside: m.ExternalUsage()}
+func (su *submission) refuseOverQuota() {
+	freeBytes := su.server.config.Node.AvailableBytes()
+	su.server.config.Node.View(func(m *fsm.Machine) {
+		a := admission{machine: m, config: &su.server.config, total: m.TotalUsage(), outside: m.ExternalUsage()}
 		a.quota = a.computeQuota(freeBytes)
-		if a.fitsEveryLimit(b.commands) {
+		if a.fitsEveryLimit(su.commands) {
 			return
 		}
 		a.added = map[string]fsm.Usage{}
 		kept, refused := 0, false
-		for i, c := range b.commands {
-			if b.origins[i].reservation != nil && refused { // a grant whose accept was just refused
-				b.releaseReservation(&b.origins[i])
+		for i, c := range su.commands {
+			if su.origins[i].reservation != nil && refused { // a grant whose accept was just refused
+				su.releaseReservation(&su.origins[i])
 				continue
 			}
 			refused = false
 			if reason, detail := a.checkCommand(c); detail != "" {
-				o := b.origins[i]
-				b.refuseOps(o.first, o.count, wire.Code_CODE_FULL, detail)
+				o := su.origins[i]
+				su.refuseOps(o.first, o.count, wire.Code_CODE_FULL, detail)
 				for j := range o.count {
-					b.results[o.first+j].Reason = reason
+					su.results[o.first+j].Reason = reason
 				}
 				refused = true
 				continue
 			}
-			b.commands[kept], b.origins[kept] = c, b.origins[i]
+			su.commands[kept], su.origins[kept] = c, su.origins[i]
 			kept++
 		}
-		b.commands, b.origins = b.commands[:kept], b.origins[:kept]
+		su.commands, su.origins = su.commands[:kept], su.origins[:kept]
 	})
 }
 

@@ -23,18 +23,18 @@ func principalOf(request interface {
 
 // accessTo returns how the caller is classified for one job, which can depend on the job's namespace.
 // jobConfig is nil if the job no longer exists. If visible is false, the job must be hidden from the caller.
-func (a principal) accessTo(
+func (p principal) accessTo(
 	catalog *wire.JobConfigure, jobConfig *wire.JobConfiguration,
 ) (kind wire.CallerKind, visible bool) {
-	if a.neighbor == nil || !catalog.GetNamespacesApart() ||
-		jobConfig != nil && slices.Contains(a.neighbor.GetNamespaces(), jobConfig.GetNamespace()) {
-		return a.kind, true
+	if p.neighbor == nil || !catalog.GetNamespacesApart() ||
+		jobConfig != nil && slices.Contains(p.neighbor.GetNamespaces(), jobConfig.GetNamespace()) {
+		return p.kind, true
 	}
 	kind = wire.CallerKind_CALLER_KIND_OUTSIDE
-	if a.neighbor.GetElsewhere() == wire.CallerKind_CALLER_KIND_KEY {
-		kind = a.neighbor.GetElsewhere()
+	if p.neighbor.GetElsewhere() == wire.CallerKind_CALLER_KIND_KEY {
+		kind = p.neighbor.GetElsewhere()
 	}
-	return kind, !a.neighbor.GetLockedOut()
+	return kind, !p.neighbor.GetLockedOut()
 }
 
 // jobCallerOf maps a caller kind to its permissions for jobs. An API key grants access to the edge, but not
@@ -68,7 +68,7 @@ func visibleJobName(catalog *wire.JobConfigure, name string, caller principal) s
 //
 // Anonymous external callers see only the schedules of such callers, because the others hold data that
 // internal callers wrote.
-func (a principal) canSeeSchedule(
+func (p principal) canSeeSchedule(
 	catalog *wire.JobConfigure, schedule *wire.JobSchedule, requestedName, resolvedName string,
 ) bool {
 	if schedule.GetConfigured() || schedule.GetJob() != resolvedName && schedule.GetJob() != requestedName {
@@ -78,7 +78,7 @@ func (a principal) canSeeSchedule(
 	if jobConfig.GetName() != schedule.GetJob() {
 		jobConfig = nil // the job is gone, so its namespace is unknown
 	}
-	kind, visible := a.accessTo(catalog, jobConfig)
+	kind, visible := p.accessTo(catalog, jobConfig)
 	return visible && (resolvedName != "" || jobCallerOf(kind) != job.Outside) &&
 		(kind != wire.CallerKind_CALLER_KIND_OUTSIDE || schedule.GetCallerKind() == kind)
 }

@@ -62,11 +62,11 @@ func authorizeOps(role string, ops []*wire.Op) error {
 
 // ownsSession reports whether the caller opened the session: it has the role for the session's kind and knows
 // the incarnation. It returns true for an unknown session, which the state machine then reports.
-func (b *submission) ownsSession(c *wire.CloseSession) bool {
+func (su *submission) ownsSession(c *wire.CloseSession) bool {
 	owned := true
-	b.server.config.Node.View(func(m *fsm.Machine) {
+	su.server.config.Node.View(func(m *fsm.Machine) {
 		if s, ok := m.Session(c.GetSession()); ok {
-			owned = roleOfSession(wire.SessionKind(s.Kind)) == b.role && s.Incarnation == c.GetIncarnation()
+			owned = roleOfSession(wire.SessionKind(s.Kind)) == su.role && s.Incarnation == c.GetIncarnation()
 		}
 	})
 	return owned
@@ -74,8 +74,8 @@ func (b *submission) ownsSession(c *wire.CloseSession) bool {
 
 // isSessionNameTaken reports whether a live session of another kind has the name. Opening the new session
 // would end that one.
-func (b *submission) isSessionNameTaken(o *wire.OpenSession) (taken bool) {
-	b.server.config.Node.View(func(m *fsm.Machine) {
+func (su *submission) isSessionNameTaken(o *wire.OpenSession) (taken bool) {
+	su.server.config.Node.View(func(m *fsm.Machine) {
 		s, ok := m.SessionNamed(o.GetName())
 		taken = ok && !s.Expired && wire.SessionKind(s.Kind) != o.GetKind()
 	})
@@ -138,9 +138,9 @@ func (roleInterceptor) authorize(ctx context.Context, procedure string) error {
 	return connect.NewError(connect.CodePermissionDenied, errors.New("role "+role+" may not call "+procedure))
 }
 
-func (g roleInterceptor) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
+func (i roleInterceptor) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 	return func(ctx context.Context, r connect.AnyRequest) (connect.AnyResponse, error) {
-		if err := g.authorize(ctx, r.Spec().Procedure); err != nil {
+		if err := i.authorize(ctx, r.Spec().Procedure); err != nil {
 			return nil, err
 		}
 		return next(ctx, r)
@@ -151,9 +151,9 @@ func (roleInterceptor) WrapStreamingClient(next connect.StreamingClientFunc) con
 	return next
 }
 
-func (g roleInterceptor) WrapStreamingHandler(next connect.StreamingHandlerFunc) connect.StreamingHandlerFunc {
+func (i roleInterceptor) WrapStreamingHandler(next connect.StreamingHandlerFunc) connect.StreamingHandlerFunc {
 	return func(ctx context.Context, c connect.StreamingHandlerConn) error {
-		if err := g.authorize(ctx, c.Spec().Procedure); err != nil {
+		if err := i.authorize(ctx, c.Spec().Procedure); err != nil {
 			return err
 		}
 		return next(ctx, c)

@@ -92,101 +92,101 @@ type commandOrigin struct {
 
 // addOp turns the operation at i into a command or a refusal. It returns how many operations it consumed,
 // which is more than 1 for an accept with frames.
-func (b *submission) addOp(ctx context.Context, ops []*wire.Op, i int) (n int, err error) {
+func (su *submission) addOp(ctx context.Context, ops []*wire.Op, i int) (n int, err error) {
 	switch op := ops[i].GetOp().(type) {
 	case *wire.Op_Accept:
-		stored, err := b.server.storedName(ctx, op.Accept.GetFunction(), op.Accept.GetWorkload())
+		stored, err := su.server.storedName(ctx, op.Accept.GetFunction(), op.Accept.GetWorkload())
 		if err != nil {
 			return 0, err
 		}
-		return b.addAccept(op.Accept, stored, ops, i), nil
+		return su.addAccept(op.Accept, stored, ops, i), nil
 	case *wire.Op_AcceptFrame:
-		b.refuseOps(i, 1, wire.Code_CODE_INVALID, "frame does not follow its accept")
+		su.refuseOps(i, 1, wire.Code_CODE_INVALID, "frame does not follow its accept")
 	case *wire.Op_PutPart:
-		b.putPart(op.PutPart, i)
+		su.putPart(op.PutPart, i)
 	case *wire.Op_DropUpload:
-		b.dropUpload(op.DropUpload, i)
+		su.dropUpload(op.DropUpload, i)
 	case *wire.Op_WriteData:
-		return 1, b.writeData(ctx, op.WriteData, i)
+		return 1, su.writeData(ctx, op.WriteData, i)
 	case *wire.Op_Callback:
-		return 1, b.addCallback(ctx, op.Callback, i)
+		return 1, su.addCallback(ctx, op.Callback, i)
 	case *wire.Op_Cancel:
-		if id, ok := b.parseID(op.Cancel.GetId(), i, 1); ok {
-			b.addCommand(raftcmd.Cancel{ID: id}, commandOrigin{first: i, count: 1})
+		if id, ok := su.parseID(op.Cancel.GetId(), i, 1); ok {
+			su.addCommand(raftcmd.Cancel{ID: id}, commandOrigin{first: i, count: 1})
 		}
 	case *wire.Op_OpenSession:
 		o := op.OpenSession
 		if o.GetKind() != wire.SessionKind_SESSION_KIND_EDGE && o.GetKind() != wire.SessionKind_SESSION_KIND_SCALER {
-			b.refuseOps(i, 1, wire.Code_CODE_INVALID, "session needs a kind")
+			su.refuseOps(i, 1, wire.Code_CODE_INVALID, "session needs a kind")
 			break
 		}
-		if b.checkName("session", o.GetName(), i) && b.checkName("incarnation", o.GetIncarnation(), i) &&
-			b.checkLength("address", o.GetAddress(), i) {
-			if b.isSessionNameTaken(o) {
-				b.refuseOps(i, 1, wire.Code_CODE_CONFLICT, "the name is that of a live session of another kind")
+		if su.checkName("session", o.GetName(), i) && su.checkName("incarnation", o.GetIncarnation(), i) &&
+			su.checkLength("address", o.GetAddress(), i) {
+			if su.isSessionNameTaken(o) {
+				su.refuseOps(i, 1, wire.Code_CODE_CONFLICT, "the name is that of a live session of another kind")
 				break
 			}
-			b.addCommand(raftcmd.OpenSession{
+			su.addCommand(raftcmd.OpenSession{
 				Name: o.GetName(), Incarnation: o.GetIncarnation(), Kind: uint8(o.GetKind()), Address: o.GetAddress(),
 			}, commandOrigin{first: i, count: 1})
 		}
 	case *wire.Op_CloseSession:
-		if !b.ownsSession(op.CloseSession) {
-			b.refuseOps(i, 1, wire.Code_CODE_NOT_FOUND,
+		if !su.ownsSession(op.CloseSession) {
+			su.refuseOps(i, 1, wire.Code_CODE_NOT_FOUND,
 				"the caller has no such session: a session is closed by who opened it, with its incarnation")
 			break
 		}
-		b.addCommand(raftcmd.EndSession{Session: op.CloseSession.GetSession()}, commandOrigin{first: i, count: 1})
+		su.addCommand(raftcmd.EndSession{Session: op.CloseSession.GetSession()}, commandOrigin{first: i, count: 1})
 	case *wire.Op_AcquireLock:
-		return 1, b.acquireLock(ctx, op.AcquireLock, i)
+		return 1, su.acquireLock(ctx, op.AcquireLock, i)
 	case *wire.Op_ReleaseLock:
-		if b.checkName("lock", op.ReleaseLock.GetLock(), i) {
-			b.addCommand(raftcmd.ReleaseLock{Lock: op.ReleaseLock.GetLock(), Session: op.ReleaseLock.GetSession()},
+		if su.checkName("lock", op.ReleaseLock.GetLock(), i) {
+			su.addCommand(raftcmd.ReleaseLock{Lock: op.ReleaseLock.GetLock(), Session: op.ReleaseLock.GetSession()},
 				commandOrigin{first: i, count: 1})
 		}
 	case *wire.Op_RecordActivity:
-		b.addActivity(op.RecordActivity, i)
+		su.addActivity(op.RecordActivity, i)
 	case *wire.Op_SetScale:
-		b.addScaleOverride(op.SetScale, i)
+		su.addScaleOverride(op.SetScale, i)
 	default:
-		b.refuseOps(i, 1, wire.Code_CODE_INVALID, "operation is empty, or not known to this node")
+		su.refuseOps(i, 1, wire.Code_CODE_INVALID, "operation is empty, or not known to this node")
 	}
 	return 1, nil
 }
 
-func (b *submission) addCommand(c raftcmd.Command, o commandOrigin) {
-	b.commands = append(b.commands, c)
-	b.origins = append(b.origins, o)
+func (su *submission) addCommand(c raftcmd.Command, o commandOrigin) {
+	su.commands = append(su.commands, c)
+	su.origins = append(su.origins, o)
 }
 
-func (b *submission) refuseOps(i, count int, code wire.Code, detail string) {
+func (su *submission) refuseOps(i, count int, code wire.Code, detail string) {
 	for j := range count {
-		b.results[i+j] = &wire.OpResult{Code: code, Detail: detail}
+		su.results[i+j] = &wire.OpResult{Code: code, Detail: detail}
 	}
 }
 
 // parseID converts raw to a call ID. If it is malformed, parseID refuses count operations from i on.
-func (b *submission) parseID(raw []byte, i, count int) (id raftcmd.ID, ok bool) {
+func (su *submission) parseID(raw []byte, i, count int) (id raftcmd.ID, ok bool) {
 	if len(raw) != len(id) {
-		b.refuseOps(i, count, wire.Code_CODE_INVALID, fmt.Sprintf("id has %d bytes, want %d", len(raw), len(id)))
+		su.refuseOps(i, count, wire.Code_CODE_INVALID, fmt.Sprintf("id has %d bytes, want %d", len(raw), len(id)))
 		return id, false
 	}
 	return raftcmd.ID(raw), true
 }
 
 // checkName reports whether value is a valid name, and refuses operation i if not.
-func (b *submission) checkName(what, value string, i int) bool {
+func (su *submission) checkName(what, value string, i int) bool {
 	if value == "" {
-		b.refuseOps(i, 1, wire.Code_CODE_INVALID, what+" is empty")
+		su.refuseOps(i, 1, wire.Code_CODE_INVALID, what+" is empty")
 		return false
 	}
-	return b.checkLength(what, value, i)
+	return su.checkLength(what, value, i)
 }
 
 // checkLength reports whether value is at most maxName bytes long, and refuses operation i if not.
-func (b *submission) checkLength(what, value string, i int) bool {
+func (su *submission) checkLength(what, value string, i int) bool {
 	if len(value) > maxName {
-		b.refuseOps(i, 1, wire.Code_CODE_INVALID,
+		su.refuseOps(i, 1, wire.Code_CODE_INVALID,
 			fmt.Sprintf("%s has %d bytes, at most %d are allowed", what, len(value), maxName))
 		return false
 	}
@@ -195,17 +195,17 @@ func (b *submission) checkLength(what, value string, i int) bool {
 
 // addAccept adds an accept together with the frames that follow it, and returns the number of operations
 // consumed. stored is the function name under which the call is stored.
-func (b *submission) addAccept(a *wire.Accept, stored string, ops []*wire.Op, i int) (n int) {
+func (su *submission) addAccept(a *wire.Accept, stored string, ops []*wire.Op, i int) (n int) {
 	n = 1
 	for i+n < len(ops) && bytes.Equal(ops[i+n].GetAcceptFrame().GetId(), a.GetId()) && ops[i+n].GetAcceptFrame() != nil {
 		n++
 	}
-	id, ok := b.parseID(a.GetId(), i, n)
+	id, ok := su.parseID(a.GetId(), i, n)
 	if !ok {
 		return n
 	}
 	refuse := func(code wire.Code, detail string) int {
-		b.refuseOps(i, n, code, detail)
+		su.refuseOps(i, n, code, detail)
 		return n
 	}
 	switch {
@@ -216,13 +216,13 @@ func (b *submission) addAccept(a *wire.Accept, stored string, ops []*wire.Op, i 
 			fmt.Sprintf("function has %d bytes, at most %d are allowed", len(a.GetFunction()), maxName))
 	case stored == "" || len(stored) > maxStoredName:
 		return refuse(wire.Code_CODE_INVALID, "workload is not of the form name.namespace")
-	case b.refuseIfDiskFull(id, i, n):
+	case su.refuseIfDiskFull(id, i, n):
 		return n
 	case max(a.GetSize(), uint64(len(a.GetPayload()))) > wire.MaxPayload:
 		return refuse(wire.Code_CODE_TOO_LARGE, fmt.Sprintf("payload has %d bytes, at most %d are allowed",
 			max(a.GetSize(), uint64(len(a.GetPayload()))), wire.MaxPayload))
 	}
-	options, invalid := b.acceptOptions(a)
+	options, invalid := su.acceptOptions(a)
 	if invalid != "" {
 		return refuse(wire.Code_CODE_INVALID, invalid)
 	}
@@ -247,38 +247,38 @@ func (b *submission) addAccept(a *wire.Accept, stored string, ops []*wire.Op, i 
 		return refuse(wire.Code_CODE_INVALID, "parts and size of the body do not go together")
 	}
 	accept := raftcmd.Accept{ID: id, Function: stored, Payload: payload, AcceptOptions: options, Body: body}
-	if b.server.config.Node.Encoding() >= raftcmd.VersionCallers {
+	if su.server.config.Node.Encoding() >= raftcmd.VersionCallers {
 		accept.External = a.GetCallerKind() == wire.CallerKind_CALLER_KIND_OUTSIDE
 		if options.Key != "" {
 			copy(accept.Caller[:], a.GetCaller())
 		}
 	}
-	b.addCommand(accept, commandOrigin{first: i, count: n})
+	su.addCommand(accept, commandOrigin{first: i, count: n})
 	if a.GetRunSession() != 0 && options.NotBeforeUnixMs == 0 && body.Parts == 0 {
-		if reservation := b.server.config.Dispatcher.Reserve(id, stored, a.GetRunSession()); reservation != nil {
-			b.addCommand(reservation.Grant(), commandOrigin{first: i, reservation: reservation})
+		if reservation := su.server.config.Dispatcher.Reserve(id, stored, a.GetRunSession()); reservation != nil {
+			su.addCommand(reservation.Grant(), commandOrigin{first: i, reservation: reservation})
 		}
 	}
 	return n
 }
 
 // releaseReservations releases the slots of grants that were not proposed, or whose outcome is unknown.
-func (b *submission) releaseReservations() {
-	for i := range b.origins {
-		b.releaseReservation(&b.origins[i])
+func (su *submission) releaseReservations() {
+	for i := range su.origins {
+		su.releaseReservation(&su.origins[i])
 	}
 }
 
-func (b *submission) releaseReservation(o *commandOrigin) {
+func (su *submission) releaseReservation(o *commandOrigin) {
 	if o.reservation != nil {
-		b.server.config.Dispatcher.Settle(o.reservation, nil)
+		su.server.config.Dispatcher.Settle(o.reservation, nil)
 		o.reservation = nil
 	}
 }
 
 // acceptOptions validates the caller's options and converts durations to times on this leader's clock.
 // invalid is empty on success, and otherwise the reason.
-func (b *submission) acceptOptions(a *wire.Accept) (o raftcmd.AcceptOptions, invalid string) {
+func (su *submission) acceptOptions(a *wire.Accept) (o raftcmd.AcceptOptions, invalid string) {
 	for _, x := range []struct {
 		what  string
 		ms    uint64
@@ -291,9 +291,9 @@ func (b *submission) acceptOptions(a *wire.Accept) (o raftcmd.AcceptOptions, inv
 			return o, fmt.Sprintf("%s is %d ms, at most %s is allowed", x.what, x.ms, x.limit)
 		}
 	}
-	now := b.now.UnixMilli()
+	now := su.now.UnixMilli()
 	if ms := a.GetDelayMs(); ms > 0 {
-		o.NotBeforeUnixMs = b.stateTime() + int64(ms)
+		o.NotBeforeUnixMs = su.stateTime() + int64(ms)
 	}
 	if ms := a.GetMaxAgeMs(); ms > 0 {
 		o.ExpireUnixMs = now + int64(ms)
@@ -309,99 +309,99 @@ func (b *submission) acceptOptions(a *wire.Accept) (o raftcmd.AcceptOptions, inv
 		return o, fmt.Sprintf("request hash has %d bytes, want %d", len(a.GetRequestHash()), len(o.RequestHash))
 	}
 	o.Key, o.RequestHash = key, raftcmd.Hash(a.GetRequestHash())
-	o.KeyUntilUnixMs, o.MaxKeys = b.stateTime()+wire.IdempotencyWindow.Milliseconds(), b.server.config.MaxKeys
+	o.KeyUntilUnixMs, o.MaxKeys = su.stateTime()+wire.IdempotencyWindow.Milliseconds(), su.server.config.MaxKeys
 	return o, ""
 }
 
 // stateTime returns the time, in Unix milliseconds, against which the state machine will compare delays and
 // idempotency keys. It is later than the wall clock if a previous leader's clock was ahead, until the state's
 // clock is rewound.
-func (b *submission) stateTime() int64 {
-	if b.stateUnixMs == 0 {
-		b.server.config.Node.View(func(m *fsm.Machine) { b.stateUnixMs = max(m.Now(), b.now.UnixMilli()) })
+func (su *submission) stateTime() int64 {
+	if su.stateUnixMs == 0 {
+		su.server.config.Node.View(func(m *fsm.Machine) { su.stateUnixMs = max(m.Now(), su.now.UnixMilli()) })
 	}
-	return b.stateUnixMs
+	return su.stateUnixMs
 }
 
 // refuseIfDiskFull refuses an accept while the disk is nearly full, and reports whether it did. A call that
 // is already stored passes, so that its retry is still confirmed.
-func (b *submission) refuseIfDiskFull(id raftcmd.ID, i, count int) bool {
-	if !b.diskChecked { // once per batch, because it checks the disks of all members
-		b.diskChecked, b.diskRefusal = true, b.server.config.Node.Refusal()
+func (su *submission) refuseIfDiskFull(id raftcmd.ID, i, count int) bool {
+	if !su.diskChecked { // once per batch, because it checks the disks of all members
+		su.diskChecked, su.diskRefusal = true, su.server.config.Node.Refusal()
 	}
-	detail := b.diskRefusal
+	detail := su.diskRefusal
 	if detail == "" {
 		return false
 	}
 	known := false
-	b.server.config.Node.View(func(m *fsm.Machine) { _, known = m.Call(id) })
+	su.server.config.Node.View(func(m *fsm.Machine) { _, known = m.Call(id) })
 	if known {
 		return false
 	}
-	b.refuseOps(i, count, wire.Code_CODE_FULL, detail)
+	su.refuseOps(i, count, wire.Code_CODE_FULL, detail)
 	for j := range count {
-		b.results[i+j].Reason = wire.Reason_REASON_DISK
+		su.results[i+j].Reason = wire.Reason_REASON_DISK
 	}
 	return true
 }
 
 // addCallback adds the command that finishes the attempt a callback refers to. Before it reports that there
 // is no such attempt, it confirms the leadership with a read barrier.
-func (b *submission) addCallback(ctx context.Context, c *wire.Callback, i int) error {
-	id, ok := b.parseID(c.GetId(), i, 1)
+func (su *submission) addCallback(ctx context.Context, c *wire.Callback, i int) error {
+	id, ok := su.parseID(c.GetId(), i, 1)
 	if !ok {
 		return nil
 	}
-	dispatcher, stored := b.server.config.Dispatcher, b.server.resolveStoredName(c.GetFunction())
+	dispatcher, stored := su.server.config.Dispatcher, su.server.resolveStoredName(c.GetFunction())
 	f, found, err := dispatcher.Callback(id, stored, c.GetSuccess())
 	if err == nil && !found {
-		if err := b.server.config.Node.ReadBarrier(ctx); err != nil {
+		if err := su.server.config.Node.ReadBarrier(ctx); err != nil {
 			return err
 		}
-		f, found, err = dispatcher.Callback(id, b.server.resolveStoredName(c.GetFunction()), c.GetSuccess())
+		f, found, err = dispatcher.Callback(id, su.server.resolveStoredName(c.GetFunction()), c.GetSuccess())
 	}
 	if err != nil {
 		return ErrNotLeader
 	}
 	if !found {
-		b.refuseOps(i, 1, wire.Code_CODE_NOT_FOUND, noAttemptDetail)
+		su.refuseOps(i, 1, wire.Code_CODE_NOT_FOUND, noAttemptDetail)
 		return nil
 	}
-	b.addCommand(f, commandOrigin{first: i, count: 1, isCallback: true})
+	su.addCommand(f, commandOrigin{first: i, count: 1, isCallback: true})
 	return nil
 }
 
 const noAttemptDetail = "no try of this call of this function is under way"
 
-func (b *submission) addActivity(a *wire.RecordActivity, i int) {
+func (su *submission) addActivity(a *wire.RecordActivity, i int) {
 	list := make([]raftcmd.Activity, 0, len(a.GetActivities()))
 	for _, x := range a.GetActivities() {
-		if !b.checkName("function", x.GetFunction(), i) {
+		if !su.checkName("function", x.GetFunction(), i) {
 			return
 		}
 		age := time.Duration(min(x.GetAgeMs(), uint64(10*365*24*time.Hour/time.Millisecond))) * time.Millisecond
-		list = append(list, raftcmd.Activity{Function: x.GetFunction(), AtUnixMs: b.now.Add(-age).UnixMilli()})
+		list = append(list, raftcmd.Activity{Function: x.GetFunction(), AtUnixMs: su.now.Add(-age).UnixMilli()})
 	}
-	b.addCommand(raftcmd.RecordActivity{Activities: list}, commandOrigin{first: i, count: 1})
+	su.addCommand(raftcmd.RecordActivity{Activities: list}, commandOrigin{first: i, count: 1})
 }
 
-func (b *submission) addScaleOverride(o *wire.SetScale, i int) {
-	if !b.checkName("function", o.GetFunction(), i) {
+func (su *submission) addScaleOverride(o *wire.SetScale, i int) {
+	if !su.checkName("function", o.GetFunction(), i) {
 		return
 	}
 	length := time.Duration(min(o.GetForMs(), uint64(10*365*24*time.Hour/time.Millisecond))) * time.Millisecond
-	b.addCommand(raftcmd.SetOverride{
-		Function: o.GetFunction(), Replicas: o.GetReplicas(), UntilUnixMs: b.now.Add(length).UnixMilli(),
+	su.addCommand(raftcmd.SetOverride{
+		Function: o.GetFunction(), Replicas: o.GetReplicas(), UntilUnixMs: su.now.Add(length).UnixMilli(),
 	}, commandOrigin{first: i, count: 1})
 }
 
 // setResults maps the results of the committed commands back to their operations.
-func (b *submission) setResults(results []fsm.Result, index uint64) {
-	slab := make([]wire.OpResult, len(b.origins)) // one allocation for all results
-	for i, o := range b.origins {
+func (su *submission) setResults(results []fsm.Result, index uint64) {
+	slab := make([]wire.OpResult, len(su.origins)) // one allocation for all results
+	for i, o := range su.origins {
 		if o.reservation != nil {
-			b.origins[i].reservation = nil
-			b.results[o.first].Run = b.server.config.Dispatcher.Settle(o.reservation, &results[i])
+			su.origins[i].reservation = nil
+			su.results[o.first].Run = su.server.config.Dispatcher.Settle(o.reservation, &results[i])
 			continue
 		}
 		r := &slab[i]
@@ -412,7 +412,7 @@ func (b *submission) setResults(results []fsm.Result, index uint64) {
 		if results[i].Index != 0 {
 			r.Index = results[i].Index
 		}
-		if a, ok := b.commands[i].(raftcmd.Accept); ok && results[i].Repeated && results[i].ID != a.ID {
+		if a, ok := su.commands[i].(raftcmd.Accept); ok && results[i].Repeated && results[i].ID != a.ID {
 			id := results[i].ID
 			r.Id = id[:]
 		}
@@ -423,14 +423,14 @@ func (b *submission) setResults(results []fsm.Result, index uint64) {
 			r.Code, r.Detail = wire.Code_CODE_NOT_FOUND, noAttemptDetail
 		}
 		for j := range o.count {
-			b.results[o.first+j] = r
+			su.results[o.first+j] = r
 		}
 	}
 }
 
-func (b *submission) failProposed(c wire.Code, detail string) {
-	for _, o := range b.origins {
-		b.refuseOps(o.first, o.count, c, detail)
+func (su *submission) failProposed(c wire.Code, detail string) {
+	for _, o := range su.origins {
+		su.refuseOps(o.first, o.count, c, detail)
 	}
 }
 

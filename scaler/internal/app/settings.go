@@ -30,13 +30,13 @@ type Neighbours struct {
 }
 
 // Validate implements settings.Validator.
-func (c *Neighbours) Validate() error {
+func (n *Neighbours) Validate() error {
 	var errs []error
-	if len(c.QueueAPI) == 0 {
+	if len(n.QueueAPI) == 0 {
 		errs = append(errs, fmt.Errorf(
 			"%sQUEUE_API is empty: a scaler needs at least one queue node, such as http://queue-0:3263", settingsPrefix))
 	}
-	if len(c.BusURLs) == 0 {
+	if len(n.BusURLs) == 0 {
 		errs = append(errs, fmt.Errorf("%sBUS_URLS is empty: a scaler needs the bus, such as nats://queue-0:4222",
 			settingsPrefix))
 	}

@@ -54,19 +54,19 @@ func newBenchLeader(annotations map[string]string) *benchLeader {
 }
 
 // runSecond applies one second's load report and times the reconcile pass that follows.
-func (m *benchLeader) runSecond(t *testing.T, now time.Time) {
-	m.sequence++
-	report := &wire.LoadReport{Edge: "edge-0", Incarnation: "1", Sequence: m.sequence, Full: true, Parts: 1}
+func (l *benchLeader) runSecond(t *testing.T, now time.Time) {
+	l.sequence++
+	report := &wire.LoadReport{Edge: "edge-0", Incarnation: "1", Sequence: l.sequence, Full: true, Parts: 1}
 	for i := range benchActiveFunctions { // four calls are open all the time, each for 0.1 s
 		report.Functions = append(report.Functions, &wire.FunctionLoad{
-			Function: fmt.Sprintf("function-%d", i), InFlight: 4, ReadAtUs: m.sequence * 1_000_000,
-			Calls: &wire.WorkCount{Begun: 40 * m.sequence, BusyUs: 4_000_000 * m.sequence},
+			Function: fmt.Sprintf("function-%d", i), InFlight: 4, ReadAtUs: l.sequence * 1_000_000,
+			Calls: &wire.WorkCount{Begun: 40 * l.sequence, BusyUs: 4_000_000 * l.sequence},
 		})
 	}
-	m.Loads.Apply(now, report)
+	l.Loads.Apply(now, report)
 	began := time.Now()
-	m.reconcile(t.Context(), now, m.sequence == 1)
-	m.passes = append(m.passes, time.Since(began))
+	l.reconcile(t.Context(), now, l.sequence == 1)
+	l.passes = append(l.passes, time.Since(began))
 }
 
 // TestBenchPassWithTargets measures the time and memory that Target rules on 10,000 functions cost the

@@ -46,12 +46,12 @@ func newQueuePoller(queue Queue, log *slog.Logger) *queuePoller {
 	return &queuePoller{queue: queue, log: log, refresh: notify.New(), snapshots: make(chan queueSnapshot)}
 }
 
-func (r *queuePoller) run(ctx context.Context, hint <-chan struct{}) {
+func (p *queuePoller) run(ctx context.Context, hint <-chan struct{}) {
 	failures := 0
 	for {
 		snapshot := queueSnapshot{began: time.Now()}
 		requestCtx, cancel := context.WithTimeout(ctx, queueTimeout)
-		response, err := r.queue.Facts(requestCtx)
+		response, err := p.queue.Facts(requestCtx)
 		cancel()
 		snapshot.ended, snapshot.response = time.Now(), response
 		delay := time.Until(notify.AlignedDeadline(queueStateInterval))
@@ -59,18 +59,18 @@ func (r *queuePoller) run(ctx context.Context, hint <-chan struct{}) {
 			failures++
 			delay = min(time.Duration(failures)*queueStateInterval/20, queueStateInterval)
 			if failures == 1 {
-				r.log.Warn("cannot read the queue's state; scale-down is suspended", "err", err)
+				p.log.Warn("cannot read the queue's state; scale-down is suspended", "err", err)
 			}
 		} else {
 			failures = 0
 			select {
-			case r.snapshots <- snapshot:
+			case p.snapshots <- snapshot:
 			case <-ctx.Done():
 				return
 			}
 		}
 		timer := time.NewTimer(delay)
-		refresh, hint := r.refresh, hint
+		refresh, hint := p.refresh, hint
 		if failures > 0 {
 			refresh, hint = nil, nil // retry only after the backoff
 		}

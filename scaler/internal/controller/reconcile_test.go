@@ -81,9 +81,9 @@ type recordingBus struct {
 	names []string
 }
 
-func (p *recordingBus) Publish(_ string, m proto.Message) error {
+func (b *recordingBus) Publish(_ string, m proto.Message) error {
 	if record, ok := m.(*wire.RecordAnnouncement); ok {
-		p.names = append(p.names, record.GetName())
+		b.names = append(b.names, record.GetName())
 	}
 	return nil
 }

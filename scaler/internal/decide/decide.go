@@ -47,7 +47,7 @@ type Decision struct {
 }
 
 // Decide returns how many replicas f should have. f must be one of the functions passed to NewFacts.
-func (s *Facts) Decide(f *Function) Decision {
+func (fa *Facts) Decide(f *Function) Decision {
 	if f.Paused && !f.Broken && !f.Fixed {
 		return decidePaused(f)
 	}
@@ -69,22 +69,22 @@ func (s *Facts) Decide(f *Function) Decision {
 			WhatWouldChangeIt: "its user, who may start it again",
 		}
 	}
-	waiting, warnings := s.unreadyDependencies(f)
+	waiting, warnings := fa.unreadyDependencies(f)
 	startAfter := waiting // what must be ready before f starts
 	switch f.KeepAwake {
 	case WakeInOrder: // waiting for a paused function would leave f at zero after an uninstall
-		startAfter = slices.DeleteFunc(slices.Clone(waiting), func(name string) bool { return s.byName[name].Paused })
+		startAfter = slices.DeleteFunc(slices.Clone(waiting), func(name string) bool { return fa.byName[name].Paused })
 	case WakeNow:
 		startAfter = nil
 	}
-	d := s.decideReplicas(f, startAfter)
-	d.Warnings, d.PausedBy = warnings, s.pausedDependency(f)
+	d := fa.decideReplicas(f, startAfter)
+	d.Warnings, d.PausedBy = warnings, fa.pausedDependency(f)
 	for _, name := range waiting {
-		dep := s.byName[name]
+		dep := fa.byName[name]
 		switch {
 		case f.Wanted == 0: // it starts after them
 		case dep.Ready > 0, dep.Paused, dep.StoppedByUser && dep.Wanted == 0:
-		case dep.isStartOverdue(s.now): // the function may do without it
+		case dep.isStartOverdue(fa.now): // the function may do without it
 		default:
 			d.CallsWaitFor = append(d.CallsWaitFor, name)
 			if dep.Wanted > 0 && !dep.UnreadySince.IsZero() {
@@ -94,7 +94,7 @@ func (s *Facts) Decide(f *Function) Decision {
 	}
 	// NextScheduled loads a time zone, so skip it when there are no rules.
 	if rules := f.Spec.Schedule.Default; len(rules.WakeUp)+len(rules.ScaleDownTimeout) > 0 {
-		if next, ok := f.Spec.NextScheduled(s.now); ok {
+		if next, ok := f.Spec.NextScheduled(fa.now); ok {
 			d.Next = earliest(d.Next, next)
 		}
 	}
@@ -112,17 +112,17 @@ func (s *Facts) Decide(f *Function) Decision {
 
 // decideReplicas applies overrides, wakes, the idle timeout and autoscaling, in that order. waiting lists the
 // dependencies that must be ready before f starts.
-func (s *Facts) decideReplicas(f *Function, waiting []string) Decision {
-	n := s.needs[f.Name]
+func (fa *Facts) decideReplicas(f *Function, waiting []string) Decision {
+	n := fa.needs[f.Name]
 	start, floor := StartCount(f.Spec), f.Spec.ReplicasMin
-	timeout := f.Spec.IdleTimeout(s.now)
-	idle := !s.now.Before(n.activity.Add(timeout)) && n.cause == ""
-	needed := n.cause != "" || (n.othersActivity.After(f.PutToSleep) && s.now.Before(n.othersActivity.Add(timeout)))
+	timeout := f.Spec.IdleTimeout(fa.now)
+	idle := !fa.now.Before(n.activity.Add(timeout)) && n.cause == ""
+	needed := n.cause != "" || (n.othersActivity.After(f.PutToSleep) && fa.now.Before(n.othersActivity.Add(timeout)))
 
-	if pinned, ok := f.activeOverride(s.now); ok && (pinned > 0 || f.KeepAwake == MaySleep) {
-		return s.decideOverride(f, n, pinned, start)
+	if pinned, ok := f.activeOverride(fa.now); ok && (pinned > 0 || f.KeepAwake == MaySleep) {
+		return fa.decideOverride(f, n, pinned, start)
 	}
-	if f.StoppedByUser && f.Wanted < max(floor, 1) && s.workCause(f) == "" {
+	if f.StoppedByUser && f.Wanted < max(floor, 1) && fa.workCause(f) == "" {
 		return Decision{
 			Replicas: f.Wanted, Reason: "its user stopped it",
 			WhatWouldChangeIt: "a call, a wake, or its user, who may start it again",
@@ -134,8 +134,8 @@ func (s *Facts) decideReplicas(f *Function, waiting []string) Decision {
 			WhatWouldChangeIt: "another ReplicasMin",
 		}
 		if needed {
-			d.Replicas, d.Reason, d.WhatWouldChangeIt = start, s.awakeReason(n), s.describeSleep(n, floor, timeout)
-			if _, triggered := f.Triggered(); triggered > 0 && s.workCause(f) == "" {
+			d.Replicas, d.Reason, d.WhatWouldChangeIt = start, fa.awakeReason(n), fa.describeSleep(n, floor, timeout)
+			if _, triggered := f.Triggered(); triggered > 0 && fa.workCause(f) == "" {
 				d.Replicas = max(triggered, floor)
 			}
 			if n.cause == causeDeployed {
@@ -151,15 +151,15 @@ func (s *Facts) decideReplicas(f *Function, waiting []string) Decision {
 		return d
 	}
 	// One replica was started to verify a deployment, and now there are calls.
-	if f.Wanted == 1 && start > 1 && f.isVerifyingDeploy(s.now) && s.workCause(f) != "" {
+	if f.Wanted == 1 && start > 1 && f.isVerifyingDeploy(fa.now) && fa.workCause(f) != "" {
 		return Decision{
-			Replicas: start, Kind: Raise, Reason: s.awakeReason(n), WhatWouldChangeIt: s.describeSleep(n, floor, timeout),
+			Replicas: start, Kind: Raise, Reason: fa.awakeReason(n), WhatWouldChangeIt: fa.describeSleep(n, floor, timeout),
 		}
 	}
 	if idle && f.Wanted > floor {
 		until := latest(n.activity, f.LastWake).Add(max(timeout, f.effectiveStartTimeout()))
 		switch {
-		case f.Ready == 0 && s.now.Before(until):
+		case f.Ready == 0 && fa.now.Before(until):
 			return Decision{
 				Replicas: f.Wanted, Next: until,
 				Reason:            "it is starting: its idle time begins when a replica is ready",
@@ -173,7 +173,7 @@ func (s *Facts) decideReplicas(f *Function, waiting []string) Decision {
 		}
 	}
 	attemptDueSoon := f.Demand.Waiting > 0 && !f.Demand.NextAttempt.IsZero() &&
-		s.now.Add(nextAttemptWindow).After(f.Demand.NextAttempt)
+		fa.now.Add(nextAttemptWindow).After(f.Demand.NextAttempt)
 	switch {
 	case idle && f.Wanted > floor && attemptDueSoon:
 		return Decision{
@@ -196,25 +196,25 @@ func (s *Facts) decideReplicas(f *Function, waiting []string) Decision {
 			WhatWouldChangeIt: "another ReplicasMin", Next: f.Demand.NextAttempt,
 		}
 	default:
-		d := Decision{Replicas: f.Wanted, Reason: s.awakeReason(n), WhatWouldChangeIt: s.describeSleep(n, floor, timeout)}
+		d := Decision{Replicas: f.Wanted, Reason: fa.awakeReason(n), WhatWouldChangeIt: fa.describeSleep(n, floor, timeout)}
 		if n.cause == "" || !f.LastWake.IsZero() {
 			d.Next = latest(n.activity.Add(timeout), f.LastWake.Add(WakeTTL))
 		}
-		if f.Demand.NextAttempt.After(s.now) {
+		if f.Demand.NextAttempt.After(fa.now) {
 			d.Next = earliest(d.Next, f.Demand.NextAttempt)
 		}
-		s.applyAutoscaling(f, &d)
+		fa.applyAutoscaling(f, &d)
 		return d
 	}
 }
 
 // applyAutoscaling adjusts d to the load of an awake function that has a Target or triggers.
-func (s *Facts) applyAutoscaling(f *Function, d *Decision) {
+func (fa *Facts) applyAutoscaling(f *Function, d *Decision) {
 	if f.Scaling == nil || f.Autoscaler != "" {
 		return
 	}
 	in := scale.Input{
-		Now: s.now, Scale: f.Spec.Scale, Current: f.Wanted, Floor: StartCount(f.Spec), Counts: f.Scaling.Counts,
+		Now: fa.now, Scale: f.Spec.Scale, Current: f.Wanted, Floor: StartCount(f.Spec), Counts: f.Scaling.Counts,
 		Unknown:  f.Scaling.Unknown,
 		Parallel: f.Spec.NumberParallelRequest, PerReplica: f.asyncCallsPerReplica(), Triggers: f.Scaling.Triggers,
 	}
@@ -228,7 +228,7 @@ func (s *Facts) applyAutoscaling(f *Function, d *Decision) {
 
 // decideOverride returns the decision while an operator's override is active. Pending work takes precedence
 // over an override of zero: the function runs, and returns to zero as soon as the work is done.
-func (s *Facts) decideOverride(f *Function, n wakeNeed, replicas, start int) Decision {
+func (fa *Facts) decideOverride(f *Function, n wakeNeed, replicas, start int) Decision {
 	d := Decision{
 		Replicas: replicas, Kind: Operator, Next: f.Override.Until,
 		Reason:            fmt.Sprintf("an operator asked for %d", f.Override.Replicas),
@@ -248,7 +248,7 @@ func (s *Facts) decideOverride(f *Function, n wakeNeed, replicas, start int) Dec
 const ReasonIdle = "it was active within its idle time"
 
 // awakeReason explains why a function is awake.
-func (s *Facts) awakeReason(n wakeNeed) string {
+func (fa *Facts) awakeReason(n wakeNeed) string {
 	switch {
 	case n.cause != "":
 		return n.cause
@@ -260,7 +260,7 @@ func (s *Facts) awakeReason(n wakeNeed) string {
 }
 
 // describeSleep explains when an awake function will scale down.
-func (s *Facts) describeSleep(n wakeNeed, floor int, timeout time.Duration) string {
+func (fa *Facts) describeSleep(n wakeNeed, floor int, timeout time.Duration) string {
 	then := fmt.Sprintf("then %d replicas", floor)
 	if floor == 1 {
 		then = "then 1 replica"
@@ -281,28 +281,28 @@ func earliest(a, b time.Time) time.Time {
 
 // Activity returns the latest activity of a function or of those that depend on it, or zero if there was
 // none.
-func (s *Facts) Activity(name string) time.Time { return s.needs[name].activity }
+func (fa *Facts) Activity(name string) time.Time { return fa.needs[name].activity }
 
 // StartOrder returns the functions to wake now so that the named one can run: those of it and its transitive
 // dependencies that are asleep and whose own dependencies are ready. It is empty if there is nothing to wake
 // yet.
-func (s *Facts) StartOrder(name string) []string {
-	f, known := s.byName[name]
+func (fa *Facts) StartOrder(name string) []string {
+	f, known := fa.byName[name]
 	if !known || f.Broken || f.Fixed || f.Paused {
 		return nil
 	}
 	var raise []string
-	order := s.transitiveDependencies(f)
+	order := fa.transitiveDependencies(f)
 	if !slices.Contains(order, name) {
 		order = append(order, name)
 	}
 	for _, other := range order {
-		dep := s.byName[other]
+		dep := fa.byName[other]
 		if dep.Broken || dep.Fixed || dep.Paused || dep.Wanted > 0 || dep.StartFailure != "" ||
 			(dep.Finished || dep.StoppedByUser) && other != name {
 			continue
 		}
-		if waiting, _ := s.unreadyDependencies(dep); len(waiting) == 0 {
+		if waiting, _ := fa.unreadyDependencies(dep); len(waiting) == 0 {
 			raise = append(raise, other)
 		}
 	}

@@ -58,24 +58,24 @@ func NewFacts(now time.Time, functions []*Function) *Facts {
 }
 
 // ownNeed returns f's need without that of its dependents.
-func (s *Facts) ownNeed(f *Function) wakeNeed {
+func (fa *Facts) ownNeed(f *Function) wakeNeed {
 	if f.Paused { // its waiting calls must not keep its dependencies awake
 		return wakeNeed{}
 	}
 	n := wakeNeed{
-		cause: s.wakeCause(f), activity: latest(f.Seen, f.LastActive, f.LastWake, f.ReadySince),
+		cause: fa.wakeCause(f), activity: latest(f.Seen, f.LastActive, f.LastWake, f.ReadySince),
 		wakingActivity: latest(f.LastReported, f.LastWake),
 	}
 	if n.cause != "" {
-		n.activity, n.wakingActivity = s.now, s.now
+		n.activity, n.wakingActivity = fa.now, fa.now
 		return n
 	}
 	if f.Broken {
 		return n
 	}
-	if woken, ok := f.Spec.LastWake(s.now); ok {
+	if woken, ok := f.Spec.LastWake(fa.now); ok {
 		n.activity, n.wakingActivity = latest(n.activity, woken), latest(n.wakingActivity, woken)
-		if s.now.Before(woken.Add(f.Spec.IdleTimeout(s.now))) {
+		if fa.now.Before(woken.Add(f.Spec.IdleTimeout(fa.now))) {
 			n.cause = "its schedule woke it"
 		}
 	}
@@ -85,21 +85,21 @@ func (s *Facts) ownNeed(f *Function) wakeNeed {
 const causeDeployed = "its pod template changed (SlimFaas/WakeOnDeploy)"
 
 // wakeCause returns why f itself must run now, or "".
-func (s *Facts) wakeCause(f *Function) string {
-	if called := s.workCause(f); called != "" {
+func (fa *Facts) wakeCause(f *Function) string {
+	if called := fa.workCause(f); called != "" {
 		return called
 	}
 	if by, replicas := f.Triggered(); replicas > 0 {
 		return "its trigger " + by + " asks for replicas"
 	}
-	if f.Wanted == 0 && f.isVerifyingDeploy(s.now) {
+	if f.Wanted == 0 && f.isVerifyingDeploy(fa.now) {
 		return causeDeployed
 	}
 	return ""
 }
 
 // workCause describes the work or wake request that f must run for, or returns "".
-func (s *Facts) workCause(f *Function) string {
+func (fa *Facts) workCause(f *Function) string {
 	switch {
 	case f.Open.Pending > 0:
 		return "calls wait for a replica"
@@ -113,9 +113,9 @@ func (s *Facts) workCause(f *Function) string {
 		return "calls are queued"
 	case f.Demand.Awaiting > 0:
 		return "queued calls await their callback"
-	case f.Demand.Waiting > 0 && !f.Demand.NextAttempt.IsZero() && !s.now.Before(f.Demand.NextAttempt):
+	case f.Demand.Waiting > 0 && !f.Demand.NextAttempt.IsZero() && !fa.now.Before(f.Demand.NextAttempt):
 		return "a waiting call is due"
-	case !f.LastWake.IsZero() && s.now.Before(f.LastWake.Add(WakeTTL)):
+	case !f.LastWake.IsZero() && fa.now.Before(f.LastWake.Add(WakeTTL)):
 		return "a wake was asked for"
 	case f.KeepAwake != MaySleep:
 		return causeKeepAwake
@@ -124,11 +124,11 @@ func (s *Facts) workCause(f *Function) string {
 }
 
 // propagateNeeds merges every function's need into those of its transitive dependencies.
-func (s *Facts) propagateNeeds(functions []*Function) {
+func (fa *Facts) propagateNeeds(functions []*Function) {
 	own := make(map[string]wakeNeed, len(functions))
 	for _, f := range functions {
 		if len(f.Spec.DependsOn) > 0 {
-			own[f.Name] = s.needs[f.Name]
+			own[f.Name] = fa.needs[f.Name]
 		}
 	}
 	for _, f := range functions {
@@ -139,34 +139,34 @@ func (s *Facts) propagateNeeds(functions []*Function) {
 		if dependentNeed.cause == "" && f.Wanted > 0 { // an awake function may use its dependencies at any moment
 			dependentNeed.cause = "it is awake"
 		}
-		reached := s.transitiveDependencies(f)
+		reached := fa.transitiveDependencies(f)
 		if slices.Contains(reached, f.Name) {
-			s.cycles[f.Name] = s.cycleMembers(f.Name, reached)
+			fa.cycles[f.Name] = fa.cycleMembers(f.Name, reached)
 		}
 		for _, name := range reached {
 			if name == f.Name {
 				continue
 			}
-			dependencyNeed := s.needs[name]
+			dependencyNeed := fa.needs[name]
 			switch {
-			case slices.Contains(s.cycles[f.Name], name): // on a cycle only real work counts, or no member could sleep
+			case slices.Contains(fa.cycles[f.Name], name): // on a cycle only real work counts, or no member could sleep
 				dependencyNeed.merge(f.Name, own[f.Name], f.Name+", which depends on it, has work")
 			case own[f.Name].cause == "":
 				dependencyNeed.merge(f.Name, dependentNeed, f.Name+", which depends on it, is awake")
 			default:
 				dependencyNeed.merge(f.Name, dependentNeed, f.Name+", which depends on it, has work")
 			}
-			if f.Existing > 0 && !slices.Contains(s.cycles[f.Name], name) {
+			if f.Existing > 0 && !slices.Contains(fa.cycles[f.Name], name) {
 				dependencyNeed.runningDependent = f.Name
 			}
-			s.needs[name] = dependencyNeed
+			fa.needs[name] = dependencyNeed
 		}
 	}
 }
 
 // transitiveDependencies returns the sorted names of all functions that f depends on. It includes f only if f
 // is on a cycle.
-func (s *Facts) transitiveDependencies(f *Function) []string {
+func (fa *Facts) transitiveDependencies(f *Function) []string {
 	var reached []string
 	next := slices.Clone(f.Spec.DependsOn)
 	for len(next) > 0 {
@@ -175,7 +175,7 @@ func (s *Facts) transitiveDependencies(f *Function) []string {
 		if slices.Contains(reached, name) {
 			continue
 		}
-		dep, known := s.byName[name]
+		dep, known := fa.byName[name]
 		if !known {
 			continue
 		}
@@ -188,10 +188,10 @@ func (s *Facts) transitiveDependencies(f *Function) []string {
 
 // cycleMembers returns the members of name's cycle: those of its dependencies, reached, that also depend on
 // it.
-func (s *Facts) cycleMembers(name string, reached []string) []string {
+func (fa *Facts) cycleMembers(name string, reached []string) []string {
 	var members []string
 	for _, other := range reached {
-		if other == name || slices.Contains(s.transitiveDependencies(s.byName[other]), name) {
+		if other == name || slices.Contains(fa.transitiveDependencies(fa.byName[other]), name) {
 			members = append(members, other)
 		}
 	}
@@ -218,16 +218,16 @@ func (n *wakeNeed) merge(from string, other wakeNeed, causeText string) {
 
 // unreadyDependencies returns the dependencies that f must wait for before it starts, and warnings about
 // those that are unknown, cyclic, broken or stopped.
-func (s *Facts) unreadyDependencies(f *Function) (waiting, warnings []string) {
+func (fa *Facts) unreadyDependencies(f *Function) (waiting, warnings []string) {
 	for _, name := range f.Spec.DependsOn {
-		dep, known := s.byName[name]
+		dep, known := fa.byName[name]
 		switch {
 		case strings.HasPrefix(strings.ToLower(name), "processes:"):
 		case !known:
 			warnings = append(warnings, "DependsOn names "+name+", which is no function here: it counts as ready")
-		case slices.Contains(s.cycles[f.Name], name):
+		case slices.Contains(fa.cycles[f.Name], name):
 			warnings = append(warnings,
-				"DependsOn is a cycle ("+strings.Join(s.cycles[f.Name], ", ")+"): the order of start among them is ignored")
+				"DependsOn is a cycle ("+strings.Join(fa.cycles[f.Name], ", ")+"): the order of start among them is ignored")
 		case dep.Paused:
 			warnings = append(warnings,
 				"DependsOn names "+name+", which an operator paused: this function cannot start until it is resumed")
@@ -238,7 +238,7 @@ func (s *Facts) unreadyDependencies(f *Function) (waiting, warnings []string) {
 		case dep.StoppedByUser && dep.Wanted == 0:
 			warnings = append(warnings, "DependsOn names "+name+", which its user stopped: start it again, or wake it")
 			waiting = append(waiting, name)
-		case dep.Ready < s.readyThreshold(dep):
+		case dep.Ready < fa.readyThreshold(dep):
 			waiting = append(waiting, name)
 		}
 	}
@@ -247,7 +247,7 @@ func (s *Facts) unreadyDependencies(f *Function) (waiting, warnings []string) {
 
 // readyThreshold returns how many ready replicas f needs before its dependents may start: its start count,
 // unless it is meant to have fewer.
-func (s *Facts) readyThreshold(f *Function) int {
+func (fa *Facts) readyThreshold(f *Function) int {
 	threshold := StartCount(f.Spec)
 	if f.Fixed {
 		threshold = 1
@@ -255,7 +255,7 @@ func (s *Facts) readyThreshold(f *Function) int {
 	if f.Wanted > 0 {
 		threshold = min(threshold, f.Wanted)
 	}
-	if n, pinned := f.activeOverride(s.now); pinned {
+	if n, pinned := f.activeOverride(fa.now); pinned {
 		threshold = min(threshold, n)
 	}
 	return threshold

@@ -32,16 +32,16 @@ func decidePaused(f *Function) Decision {
 }
 
 // pausedDependency returns a paused function without which the sleeping function f cannot start, or "".
-func (s *Facts) pausedDependency(f *Function) string {
-	if !s.anyPaused || f.Wanted > 0 {
+func (fa *Facts) pausedDependency(f *Function) string {
+	if !fa.anyPaused || f.Wanted > 0 {
 		return ""
 	}
-	waiting, _ := s.unreadyDependencies(f) // excludes cycles, so the recursion ends
+	waiting, _ := fa.unreadyDependencies(f) // excludes cycles, so the recursion ends
 	for _, name := range waiting {
-		if s.byName[name].Paused {
+		if fa.byName[name].Paused {
 			return name
 		}
-		if paused := s.pausedDependency(s.byName[name]); paused != "" {
+		if paused := fa.pausedDependency(fa.byName[name]); paused != "" {
 			return paused
 		}
 	}

@@ -269,10 +269,10 @@ func (r *runManager) deleteRun(tracked *run) {
 // tailBuffer is a writer that keeps the last wire.LocalRunOutput bytes written to it.
 type tailBuffer []byte
 
-func (l *tailBuffer) Write(p []byte) (int, error) {
-	*l = append(*l, p...)
-	if excess := len(*l) - wire.LocalRunOutput; excess > 0 {
-		*l = append((*l)[:0], (*l)[excess:]...)
+func (b *tailBuffer) Write(p []byte) (int, error) {
+	*b = append(*b, p...)
+	if excess := len(*b) - wire.LocalRunOutput; excess > 0 {
+		*b = append((*b)[:0], (*b)[excess:]...)
 	}
 	return len(p), nil
 }

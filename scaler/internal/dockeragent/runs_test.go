@@ -52,42 +52,42 @@ type runRecorder struct {
 	jobs map[string]orchestrator.Job
 }
 
-func (f *runRecorder) applyChange(change func()) {
-	f.mu.Lock()
+func (r *runRecorder) applyChange(change func()) {
+	r.mu.Lock()
 	change()
-	f.mu.Unlock()
-	f.changed.Send()
+	r.mu.Unlock()
+	r.changed.Send()
 }
 
-func (f *runRecorder) ResetRuns(jobs []orchestrator.Job, runs []orchestrator.Run) {
-	f.applyChange(func() {
-		f.runs, f.jobs = map[string]orchestrator.Run{}, map[string]orchestrator.Job{}
+func (r *runRecorder) ResetRuns(jobs []orchestrator.Job, runs []orchestrator.Run) {
+	r.applyChange(func() {
+		r.runs, r.jobs = map[string]orchestrator.Run{}, map[string]orchestrator.Job{}
 		for _, run := range runs {
-			f.runs[run.Name] = run
+			r.runs[run.Name] = run
 		}
 		for _, job := range jobs {
-			f.jobs[job.Name] = job
+			r.jobs[job.Name] = job
 		}
 	})
 }
-func (f *runRecorder) Job(job orchestrator.Job) { f.applyChange(func() { f.jobs[job.Name] = job }) }
-func (f *runRecorder) JobDeleted(name string)   { f.applyChange(func() { delete(f.jobs, name) }) }
-func (f *runRecorder) Run(run orchestrator.Run) { f.applyChange(func() { f.runs[run.Name] = run }) }
-func (f *runRecorder) RunDeleted(name string)   { f.applyChange(func() { delete(f.runs, name) }) }
-func (f *runRecorder) RunsLost(error)           {}
+func (r *runRecorder) Job(job orchestrator.Job) { r.applyChange(func() { r.jobs[job.Name] = job }) }
+func (r *runRecorder) JobDeleted(name string)   { r.applyChange(func() { delete(r.jobs, name) }) }
+func (r *runRecorder) Run(run orchestrator.Run) { r.applyChange(func() { r.runs[run.Name] = run }) }
+func (r *runRecorder) RunDeleted(name string)   { r.applyChange(func() { delete(r.runs, name) }) }
+func (r *runRecorder) RunsLost(error)           {}
 
 // waitForRun waits until the named run satisfies match, and returns it.
-func (f *runRecorder) waitForRun(t *testing.T, name, what string, match func(orchestrator.Run) bool) orchestrator.Run {
+func (r *runRecorder) waitForRun(t *testing.T, name, what string, match func(orchestrator.Run) bool) orchestrator.Run {
 	t.Helper()
 	for timeout := time.After(time.Minute); ; {
-		f.mu.Lock()
-		run, exists := f.runs[name]
-		f.mu.Unlock()
+		r.mu.Lock()
+		run, exists := r.runs[name]
+		r.mu.Unlock()
 		if exists && match(run) {
 			return run
 		}
 		select {
-		case <-f.changed:
+		case <-r.changed:
 		case <-timeout:
 			t.Fatalf("run %s is not %s: %+v", name, what, run)
 		}
@@ -95,17 +95,17 @@ func (f *runRecorder) waitForRun(t *testing.T, name, what string, match func(orc
 }
 
 // waitForDeletion waits until the named run has been deleted.
-func (f *runRecorder) waitForDeletion(t *testing.T, name string) {
+func (r *runRecorder) waitForDeletion(t *testing.T, name string) {
 	t.Helper()
 	for timeout := time.After(time.Minute); ; {
-		f.mu.Lock()
-		_, exists := f.runs[name]
-		f.mu.Unlock()
+		r.mu.Lock()
+		_, exists := r.runs[name]
+		r.mu.Unlock()
 		if !exists {
 			return
 		}
 		select {
-		case <-f.changed:
+		case <-r.changed:
 		case <-timeout:
 			t.Fatalf("run %s was not deleted", name)
 		}
@@ -363,17 +363,17 @@ func TestJobDependsOnIsDerivedFromCompose(t *testing.T) {
 }
 
 // waitForJobDependencies waits until a job depends on exactly these functions.
-func (f *runRecorder) waitForJobDependencies(t *testing.T, name string, functions ...string) {
+func (r *runRecorder) waitForJobDependencies(t *testing.T, name string, functions ...string) {
 	t.Helper()
 	for timeout := time.After(10 * time.Second); ; { // shorter than fullSyncInterval
-		f.mu.Lock()
-		published, exists := f.jobs[name]
-		f.mu.Unlock()
+		r.mu.Lock()
+		published, exists := r.jobs[name]
+		r.mu.Unlock()
 		if exists && slices.Equal(published.Configuration.DependsOn, functions) {
 			return
 		}
 		select {
-		case <-f.changed:
+		case <-r.changed:
 		case <-timeout:
 			t.Fatalf("job %s = %+v, want the dependencies %v", name, published, functions)
 		}

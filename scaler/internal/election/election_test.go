@@ -127,10 +127,10 @@ type candidate struct {
 	resign chan error
 }
 
-func (s *candidate) isLeading() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.leads
+func (c *candidate) isLeading() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.leads
 }
 
 func startCandidate(t *testing.T, q election.Queue, name, incarnation string) *candidate {
@@ -278,32 +278,32 @@ type partitionedQueue struct {
 	cut bool
 }
 
-func (d *partitionedQueue) isCut() bool {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.cut
+func (q *partitionedQueue) isCut() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.cut
 }
 
-func (d *partitionedQueue) setCut(cut bool) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.cut = cut
+func (q *partitionedQueue) setCut(cut bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.cut = cut
 }
 
-func (d *partitionedQueue) Do(ctx context.Context, op *wire.Op) (*wire.OpResult, error) {
-	if d.isCut() {
+func (q *partitionedQueue) Do(ctx context.Context, op *wire.Op) (*wire.OpResult, error) {
+	if q.isCut() {
 		<-ctx.Done()
 		return nil, ctx.Err()
 	}
-	return d.fakeQueue.Do(ctx, op)
+	return q.fakeQueue.Do(ctx, op)
 }
 
-func (d *partitionedQueue) Heartbeat(ctx context.Context, r *wire.HeartbeatRequest) (*wire.HeartbeatResponse, error) {
-	if d.isCut() {
+func (q *partitionedQueue) Heartbeat(ctx context.Context, r *wire.HeartbeatRequest) (*wire.HeartbeatResponse, error) {
+	if q.isCut() {
 		<-ctx.Done()
 		return nil, ctx.Err()
 	}
-	return d.fakeQueue.Heartbeat(ctx, r)
+	return q.fakeQueue.Heartbeat(ctx, r)
 }
 
 func TestPartitionedLeaderStopsBeforeAnotherStarts(t *testing.T) {

@@ -64,8 +64,8 @@ type recordingQueue struct {
 	setup *wire.JobConfigure
 }
 
-func (s *recordingQueue) ChangeJobs(_ context.Context, changes []*wire.JobChange) ([]*wire.OpResult, error) {
-	s.setup = changes[0].GetConfigure()
+func (q *recordingQueue) ChangeJobs(_ context.Context, changes []*wire.JobChange) ([]*wire.OpResult, error) {
+	q.setup = changes[0].GetConfigure()
 	return []*wire.OpResult{{Code: wire.Code_CODE_OK}}, nil
 }
 

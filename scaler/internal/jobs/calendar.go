@@ -136,21 +136,21 @@ func (c *Calendar) Remove(id [16]byte) {
 // entryHeap is a heap.Interface with the earliest on top.
 type entryHeap []*entry
 
-func (q entryHeap) Len() int           { return len(q) }
-func (q entryHeap) Less(i, j int) bool { return q[i].checkAt.Before(q[j].checkAt) }
-func (q entryHeap) Swap(i, j int) {
-	q[i], q[j] = q[j], q[i]
-	q[i].index, q[j].index = i, j
+func (h entryHeap) Len() int           { return len(h) }
+func (h entryHeap) Less(i, j int) bool { return h[i].checkAt.Before(h[j].checkAt) }
+func (h entryHeap) Swap(i, j int) {
+	h[i], h[j] = h[j], h[i]
+	h[i].index, h[j].index = i, j
 }
-func (q *entryHeap) Push(x any) { // heap gives back what it was given
+func (h *entryHeap) Push(x any) { // heap gives back what it was given
 	e := x.(*entry)
-	e.index = len(*q)
-	*q = append(*q, e)
+	e.index = len(*h)
+	*h = append(*h, e)
 }
-func (q *entryHeap) Pop() any {
-	old := *q
+func (h *entryHeap) Pop() any {
+	old := *h
 	e := old[len(old)-1]
 	old[len(old)-1] = nil
-	*q = old[:len(old)-1]
+	*h = old[:len(old)-1]
 	return e
 }

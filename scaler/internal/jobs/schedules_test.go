@@ -27,25 +27,25 @@ type fakeQueue struct {
 	reads     int
 }
 
-func (l *fakeQueue) addSchedule(schedule string) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	n := len(l.schedules) + 1
+func (q *fakeQueue) addSchedule(schedule string) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	n := len(q.schedules) + 1
 	text, err := json.Marshal(job.Schedule{Schedule: schedule})
 	if err != nil {
 		panic(err)
 	}
-	l.schedules = append(l.schedules, &wire.JobSchedule{
+	q.schedules = append(q.schedules, &wire.JobSchedule{
 		Id: []byte{15: byte(n)}, Job: "j", Schedule: text, Place: uint64(n), LastUnixMs: time.Now().UnixMilli(),
 	})
 }
 
-func (l *fakeQueue) JobWork(_ context.Context, r *wire.JobWorkRequest) (*wire.JobWorkResponse, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.reads++
-	response := &wire.JobWorkResponse{ScheduleCount: uint64(len(l.schedules))}
-	for _, one := range l.schedules {
+func (q *fakeQueue) JobWork(_ context.Context, r *wire.JobWorkRequest) (*wire.JobWorkResponse, error) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.reads++
+	response := &wire.JobWorkResponse{ScheduleCount: uint64(len(q.schedules))}
+	for _, one := range q.schedules {
 		if one.GetPlace() > r.GetSchedulesAfter() {
 			response.Schedules = append(response.Schedules, &wire.JobSchedule{
 				Id: one.GetId(), Job: one.GetJob(), Schedule: one.GetSchedule(), Place: one.GetPlace(),
@@ -56,13 +56,13 @@ func (l *fakeQueue) JobWork(_ context.Context, r *wire.JobWorkRequest) (*wire.Jo
 	return response, nil
 }
 
-func (l *fakeQueue) ChangeJobs(_ context.Context, changes []*wire.JobChange) (results []*wire.OpResult, err error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+func (q *fakeQueue) ChangeJobs(_ context.Context, changes []*wire.JobChange) (results []*wire.OpResult, err error) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
 	fires := len(changes) > 0 && changes[0].GetFire() != nil
-	if fires && l.failFires > 0 {
-		l.failFires--
-		if l.failFires > 0 {
+	if fires && q.failFires > 0 {
+		q.failFires--
+		if q.failFires > 0 {
 			return nil, errors.New("no leader")
 		}
 		defer func() { results, err = nil, errors.New("the leader died") }()
@@ -70,15 +70,15 @@ func (l *fakeQueue) ChangeJobs(_ context.Context, changes []*wire.JobChange) (re
 	for _, change := range changes {
 		code := wire.Code_CODE_OK
 		if fire := change.GetFire(); fire != nil {
-			one := l.schedules[fire.GetSchedule()[15]-1]
+			one := q.schedules[fire.GetSchedule()[15]-1]
 			switch {
 			case fire.GetInstantUnixMs() <= one.GetLastUnixMs():
 				code = wire.Code_CODE_CONFLICT
-			case l.full:
+			case q.full:
 				code = wire.Code_CODE_FULL
 			default:
 				one.LastUnixMs = fire.GetInstantUnixMs()
-				l.fired = append(l.fired, fmt.Sprintf("%d of %s at %s",
+				q.fired = append(q.fired, fmt.Sprintf("%d of %s at %s",
 					one.GetPlace(), time.UnixMilli(one.GetLastUnixMs()).UTC().Format("15:04"), time.Now().UTC().Format("15:04:05")))
 			}
 		}

@@ -52,7 +52,7 @@ type CannotRun struct {
 	Remedy string // what is missing and how to fix it, for callers and operators
 }
 
-func (e *CannotRun) Error() string { return e.Remedy }
+func (r *CannotRun) Error() string { return r.Remedy }
 
 // Job is one job that the orchestrator can run.
 type Job struct {

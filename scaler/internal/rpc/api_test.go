@@ -20,11 +20,11 @@ type fakeTable struct {
 	since *wire.Version
 }
 
-func (p *fakeTable) Pages(since *wire.Version) (iter.Seq[*wire.PullResponse], error) {
-	p.since = since
+func (f *fakeTable) Pages(since *wire.Version) (iter.Seq[*wire.PullResponse], error) {
+	f.since = since
 	return slices.Values([]*wire.PullResponse{
 		{Digest: &wire.TableDigest{Leader: "scaler-0"}, Full: true}, {Records: []*wire.FunctionRecord{{Name: "a"}}},
-	}), p.err
+	}), f.err
 }
 
 func pull(t *testing.T, table rpc.Table, token string) (records int, err error) {

@@ -140,7 +140,7 @@ func (s *ScrapeStats) add(now time.Time, took time.Duration, err error) {
 // scrapeError is a failed scrape. reason is a metric label value, as in SlimFaas for .NET.
 type scrapeError struct{ reason, text string }
 
-func (f *scrapeError) Error() string { return f.text }
+func (e *scrapeError) Error() string { return e.text }
 
 func newScrapeError(reason, format string, values ...any) error {
 	return &scrapeError{reason, fmt.Sprintf(format, values...)}

@@ -50,7 +50,7 @@ func newFixture(t *testing.T, local bool) *fixture {
 
 // setFunction adds or replaces a function with the given SlimFaas/Scale annotation and one replica at each
 // address.
-func (w *fixture) setFunction(name, scaling string, wanted int, replicas ...string) {
+func (f *fixture) setFunction(name, scaling string, wanted int, replicas ...string) {
 	one := orchestrator.Workload{Key: name, Name: name, Namespace: "d", Kind: "Deployment", Wanted: wanted,
 		Annotations: map[string]string{
 			"SlimFaas/Function": "true", "SlimFaas/Scale": scaling, "prometheus.io/scrape": "true", "prometheus.io/port": "9090",
@@ -58,34 +58,34 @@ func (w *fixture) setFunction(name, scaling string, wanted int, replicas ...stri
 	for i, address := range replicas {
 		host, port, err := net.SplitHostPort(address)
 		if err != nil {
-			w.t.Fatal(err)
+			f.t.Fatal(err)
 		}
 		number, err := strconv.ParseUint(port, 10, 16)
 		if err != nil {
-			w.t.Fatal(err)
+			f.t.Fatal(err)
 		}
 		one.Replicas = append(one.Replicas, orchestrator.Replica{
 			Name: fmt.Sprintf("%s-%d", name, i), Host: host, Ports: []uint32{uint32(number)}, Phase: orchestrator.Ready,
 		})
 	}
-	w.view.Workload(one)
+	f.view.Workload(one)
 }
 
 // waitForReading waits until the reading of a function's first trigger satisfies cond. It checks only when
 // Triggers calls Changed, so it also verifies that notification.
-func (w *fixture) waitForReading(name, what string, cond func(scale.Reading) bool) scale.Reading {
-	w.t.Helper()
+func (f *fixture) waitForReading(name, what string, cond func(scale.Reading) bool) scale.Reading {
+	f.t.Helper()
 	deadline := time.After(20 * time.Second)
 	for {
-		one := w.view.View().Functions[name]
-		r := w.triggers.Readings(time.Now(), name, one.Spec.Scale)[0]
+		one := f.view.View().Functions[name]
+		r := f.triggers.Readings(time.Now(), name, one.Spec.Scale)[0]
 		if cond(r) {
 			return r
 		}
 		select {
-		case <-w.changed:
+		case <-f.changed:
 		case <-deadline:
-			w.t.Fatalf("%s: timed out waiting for %q: %+v", name, what, r)
+			f.t.Fatalf("%s: timed out waiting for %q: %+v", name, what, r)
 		}
 	}
 }

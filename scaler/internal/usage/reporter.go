@@ -190,12 +190,12 @@ type meanAccumulator struct {
 	known    bool // there has been a sample
 }
 
-func (s *meanAccumulator) add(value int64) {
-	*s = meanAccumulator{total: s.total + value, n: s.n + 1, known: true}
+func (a *meanAccumulator) add(value int64) {
+	*a = meanAccumulator{total: a.total + value, n: a.n + 1, known: true}
 }
 
-func (s *meanAccumulator) takeMean() *wire.StatsMean {
-	mean := &wire.StatsMean{Value: s.total / max(1, s.n), Samples: s.n}
-	s.total, s.n = 0, 0
+func (a *meanAccumulator) takeMean() *wire.StatsMean {
+	mean := &wire.StatsMean{Value: a.total / max(1, a.n), Samples: a.n}
+	a.total, a.n = 0, 0
 	return mean
 }

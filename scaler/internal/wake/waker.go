@@ -84,30 +84,30 @@ type refusal struct {
 }
 
 // isOverruledByStop reports whether the user stopped the function after the wake, which cancels the wake.
-func (a *pendingWake) isOverruledByStop(f *workload.Function, now time.Time) bool {
-	return a.wasUp && !a.inFlight && f.Wanted == 0 && f.StoppedByUser &&
-		now.Sub(a.expiresAt.Add(-decide.WakeTTL)) > userStopLag
+func (w *pendingWake) isOverruledByStop(f *workload.Function, now time.Time) bool {
+	return w.wasUp && !w.inFlight && f.Wanted == 0 && f.StoppedByUser &&
+		now.Sub(w.expiresAt.Add(-decide.WakeTTL)) > userStopLag
 }
 
 // isFulfilled reports whether the function has been up since it was last wanted, so that a later stop must
 // not be undone. A wake from the bus still lasts for WakeTTL, because its call may have arrived during the
 // stop.
-func (a *pendingWake) isFulfilled(lastWake, now time.Time) bool {
-	return a.wasUp && !a.inFlight && !now.Before(lastWake.Add(decide.WakeTTL))
+func (w *pendingWake) isFulfilled(lastWake, now time.Time) bool {
+	return w.wasUp && !w.inFlight && !now.Before(lastWake.Add(decide.WakeTTL))
 }
 
 // comparePriority orders wakes when there are too many to send at once. Those assigned to this scaler come
 // first, oldest first. The rest follow newest first, since their own scalers will reach those last.
-func (a *pendingWake) comparePriority(b *pendingWake) int {
+func (w *pendingWake) comparePriority(b *pendingWake) int {
 	switch {
-	case a.assigned != b.assigned && a.assigned:
+	case w.assigned != b.assigned && w.assigned:
 		return -1
-	case a.assigned != b.assigned:
+	case w.assigned != b.assigned:
 		return 1
-	case a.assigned:
-		return a.actAt.Compare(b.actAt)
+	case w.assigned:
+		return w.actAt.Compare(b.actAt)
 	default:
-		return b.actAt.Compare(a.actAt)
+		return b.actAt.Compare(w.actAt)
 	}
 }
 

@@ -21,11 +21,11 @@ const maxReusedFields = 32
 
 // parse parses n header lines, each ending in CRLF. It returns nil if Field rejects a line or accept rejects
 // a field.
-func (f *headerParser) parse(lines string, n int, accept func(name, value string) bool) http.Header {
-	if f.header == nil || n > len(f.values) || len(f.values) > maxReusedFields {
-		f.header, f.values = make(http.Header, n), make([]string, n)
+func (p *headerParser) parse(lines string, n int, accept func(name, value string) bool) http.Header {
+	if p.header == nil || n > len(p.values) || len(p.values) > maxReusedFields {
+		p.header, p.values = make(http.Header, n), make([]string, n)
 	}
-	header, values := f.header, f.values
+	header, values := p.header, p.values
 	clear(header)
 	for i := 0; lines != ""; i++ {
 		var line string

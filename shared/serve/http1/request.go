@@ -58,7 +58,7 @@ type Requests struct {
 }
 
 // Read is like ReadRequest, but the request is valid only until the next Read. Its strings stay valid.
-func (q *Requests) Read(ctx context.Context, b []byte) (r *http.Request, size int) {
+func (re *Requests) Read(ctx context.Context, b []byte) (r *http.Request, size int) {
 	end, lines := findHeaderEnd(b)
 	if end < 0 {
 		return nil, 0
@@ -68,17 +68,17 @@ func (q *Requests) Read(ctx context.Context, b []byte) (r *http.Request, size in
 	if !ok {
 		return nil, 0
 	}
-	targetURL := q.parseTarget(target)
+	targetURL := re.parseTarget(target)
 	if targetURL == nil {
 		return nil, 0
 	}
-	header := q.parser.parse(fields, lines-1, isSimpleRequestField)
+	header := re.parser.parse(fields, lines-1, isSimpleRequestField)
 	host, lengths := header["Host"], header["Content-Length"]
 	if len(host) != 1 || len(lengths) > 1 {
 		return nil, 0
 	}
 	delete(header, "Host")
-	r = &q.request
+	r = &re.request
 	*r = *(&http.Request{
 		Method: method, URL: targetURL, RequestURI: target, Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1,
 		Host: host[0], Header: header, Body: http.NoBody,
@@ -94,7 +94,7 @@ func (q *Requests) Read(ctx context.Context, b []byte) (r *http.Request, size in
 		if size > len(b) {
 			return nil, size
 		}
-		r.Body = q.body.resetTo(b[from:size:size])
+		r.Body = re.body.resetTo(b[from:size:size])
 	}
 	return r, size
 }
@@ -121,7 +121,7 @@ func parseRequestLine(line string) (method, target string, ok bool) {
 
 // parseTarget is url.ParseRequestURI with a shortcut for the common paths that need no decoding. It returns
 // nil if the target is invalid.
-func (q *Requests) parseTarget(target string) *url.URL {
+func (re *Requests) parseTarget(target string) *url.URL {
 	path, query, hasQuery := strings.Cut(target, "?")
 	for _, c := range []byte(path) {
 		switch {
@@ -131,8 +131,8 @@ func (q *Requests) parseTarget(target string) *url.URL {
 			return targetURL
 		}
 	}
-	q.url = url.URL{Path: path, RawQuery: query, ForceQuery: hasQuery && query == ""}
-	return &q.url
+	re.url = url.URL{Path: path, RawQuery: query, ForceQuery: hasQuery && query == ""}
+	return &re.url
 }
 
 // isSimpleRequestField reports whether a simple request may have this header field.

@@ -31,7 +31,7 @@ type Responses struct {
 // Read is like ReadResponse for the response at the start of b, and also returns its size in bytes. A nil
 // response with a positive size is simple but incomplete. The response is valid until the next Read, and its
 // body points into b.
-func (s *Responses) Read(b []byte) (resp *http.Response, size int) {
+func (r *Responses) Read(b []byte) (resp *http.Response, size int) {
 	end, lines := findHeaderEnd(b)
 	if end < 0 {
 		return nil, 0
@@ -41,7 +41,7 @@ func (s *Responses) Read(b []byte) (resp *http.Response, size int) {
 	if status == 0 {
 		return nil, 0
 	}
-	header := s.parser.parse(fields, lines-1, isSimpleResponseField)
+	header := r.parser.parse(fields, lines-1, isSimpleResponseField)
 	lengths := header["Content-Length"]
 	if len(lengths) != 1 {
 		return nil, 0
@@ -51,14 +51,14 @@ func (s *Responses) Read(b []byte) (resp *http.Response, size int) {
 	if length > int64(len(b)-from) {
 		return nil, size
 	}
-	s.response = http.Response{
+	r.response = http.Response{
 		Status: line[len(statusLinePrefix):], StatusCode: status, Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1,
 		Header: header, ContentLength: length, Body: http.NoBody,
 	}
 	if length > 0 {
-		s.response.Body = s.body.resetTo(b[from:size:size])
+		r.response.Body = r.body.resetTo(b[from:size:size])
 	}
-	return &s.response, size
+	return &r.response, size
 }
 
 const statusLinePrefix = "HTTP/1.1 "

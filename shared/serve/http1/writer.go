@@ -55,71 +55,71 @@ func NewResponseWriter(conn net.Conn, shuttingDown *atomic.Bool) *ResponseWriter
 }
 
 // Reset prepares the writer for another response after End or Drop, reusing its memory.
-func (a *ResponseWriter) Reset() {
-	header := a.header
+func (w *ResponseWriter) Reset() {
+	header := w.header
 	if len(header) > maxReusedFields {
 		header = make(http.Header, 8)
 	}
 	clear(header)
-	*a = ResponseWriter{conn: a.conn, shuttingDown: a.shuttingDown, header: header, length: -1}
+	*w = ResponseWriter{conn: w.conn, shuttingDown: w.shuttingDown, header: header, length: -1}
 }
 
 // Header implements http.ResponseWriter.
-func (a *ResponseWriter) Header() http.Header { return a.header }
+func (w *ResponseWriter) Header() http.Header { return w.header }
 
 // WriteHeader implements http.ResponseWriter.
-func (a *ResponseWriter) WriteHeader(status int) {
-	if a.status != 0 {
+func (w *ResponseWriter) WriteHeader(status int) {
+	if w.status != 0 {
 		return
 	}
-	if a.pooled == nil {
-		a.pooled = writeBuffers.Get().(*[]byte)
-		a.out = (*a.pooled)[:0]
+	if w.pooled == nil {
+		w.pooled = writeBuffers.Get().(*[]byte)
+		w.out = (*w.pooled)[:0]
 	}
-	a.out = appendStatus(a.out, status)
+	w.out = appendStatus(w.out, status)
 	if status < http.StatusOK { // informational: the final status follows
-		for name, values := range a.header {
+		for name, values := range w.header {
 			if name != "Content-Length" && name != "Transfer-Encoding" {
-				a.appendFields(name, values)
+				w.appendFields(name, values)
 			}
 		}
-		a.out = append(a.out, "\r\n"...)
-		a.flush()
+		w.out = append(w.out, "\r\n"...)
+		w.flush()
 		return
 	}
-	a.status, a.headerOpen = status, true
-	a.skipSniffing = !a.allowsBody()
-	for name, values := range a.header {
+	w.status, w.headerOpen = status, true
+	w.skipSniffing = !w.allowsBody()
+	for name, values := range w.header {
 		switch name {
 		case "Content-Length":
-			a.length = declaredLength(values)
-			if a.length < 0 || !a.allowsBody() {
+			w.length = declaredLength(values)
+			if w.length < 0 || !w.allowsBody() {
 				continue
 			}
 		case "Transfer-Encoding":
 			continue
 		case "Connection":
 			if len(values) > 0 && values[0] == "close" {
-				a.closeAfter = true
+				w.closeAfter = true
 				continue
 			}
 		case "Date":
-			a.hasDate = len(values) > 0
+			w.hasDate = len(values) > 0
 		case "Content-Type":
-			a.skipSniffing = true
+			w.skipSniffing = true
 			if status == http.StatusNotModified {
 				continue
 			}
 		case "Content-Encoding":
-			a.skipSniffing = a.skipSniffing || len(values) > 0 && values[0] != ""
+			w.skipSniffing = w.skipSniffing || len(values) > 0 && values[0] != ""
 		case "Trailer":
-			a.declareTrailers(values)
+			w.declareTrailers(values)
 		}
 		if strings.HasPrefix(name, http.TrailerPrefix) {
-			a.hasTrailers = true
+			w.hasTrailers = true
 			continue
 		}
-		a.appendFields(name, values)
+		w.appendFields(name, values)
 	}
 }
 
@@ -138,25 +138,25 @@ func declaredLength(values []string) int64 {
 	return n
 }
 
-func (a *ResponseWriter) declareTrailers(lists []string) {
+func (w *ResponseWriter) declareTrailers(lists []string) {
 	for _, list := range lists {
 		for name := range strings.SplitSeq(list, ",") {
 			name = strings.TrimSpace(name)
 			if name != "" {
-				a.hasTrailers, a.trailers = true, append(a.trailers, http.CanonicalHeaderKey(name))
+				w.hasTrailers, w.trailers = true, append(w.trailers, http.CanonicalHeaderKey(name))
 			}
 		}
 	}
 }
 
 // allowsBody reports whether the response's status permits a body.
-func (a *ResponseWriter) allowsBody() bool {
-	return a.status != http.StatusNoContent && a.status != http.StatusNotModified
+func (w *ResponseWriter) allowsBody() bool {
+	return w.status != http.StatusNoContent && w.status != http.StatusNotModified
 }
 
 // appendFields appends one line per value. It drops a field with an invalid name, which can reach it because
 // net/http's client accepts responses with a space in a field name.
-func (a *ResponseWriter) appendFields(name string, values []string) {
+func (w *ResponseWriter) appendFields(name string, values []string) {
 	for _, c := range []byte(name) {
 		if c == ' ' || c == '\t' || c == '\r' || c == '\n' || c == ':' {
 			return
@@ -166,7 +166,7 @@ func (a *ResponseWriter) appendFields(name string, values []string) {
 		if value != "" && (value[0] <= ' ' || value[len(value)-1] <= ' ') {
 			value = strings.Trim(value, " \t\r\n")
 		}
-		a.out = AppendField(a.out, name, value)
+		w.out = AppendField(w.out, name, value)
 	}
 }
 
@@ -187,28 +187,28 @@ func appendStatus(b []byte, status int) []byte {
 
 // finishHeader chooses the body's framing and ends the header. p is the start of the body, or all of it if
 // complete is set.
-func (a *ResponseWriter) finishHeader(p []byte, complete bool) {
-	a.headerOpen = false
-	if !a.skipSniffing && len(p) > 0 {
-		a.out = AppendField(a.out, "Content-Type", http.DetectContentType(p))
+func (w *ResponseWriter) finishHeader(p []byte, complete bool) {
+	w.headerOpen = false
+	if !w.skipSniffing && len(p) > 0 {
+		w.out = AppendField(w.out, "Content-Type", http.DetectContentType(p))
 	}
-	if !a.hasDate {
-		a.out = append(a.out, dateLine()...)
+	if !w.hasDate {
+		w.out = append(w.out, dateLine()...)
 	}
 	switch {
-	case !a.allowsBody() || a.length >= 0:
-	case complete && !a.hasTrailers:
-		a.length = int64(len(p))
-		a.out = append(strconv.AppendInt(append(a.out, "Content-Length: "...), a.length, 10), "\r\n"...)
+	case !w.allowsBody() || w.length >= 0:
+	case complete && !w.hasTrailers:
+		w.length = int64(len(p))
+		w.out = append(strconv.AppendInt(append(w.out, "Content-Length: "...), w.length, 10), "\r\n"...)
 	default:
-		a.chunked = true
-		a.out = append(a.out, "Transfer-Encoding: chunked\r\n"...)
+		w.chunked = true
+		w.out = append(w.out, "Transfer-Encoding: chunked\r\n"...)
 	}
-	a.closeAfter = a.closeAfter || a.shuttingDown.Load()
-	if a.closeAfter {
-		a.out = append(a.out, "Connection: close\r\n"...)
+	w.closeAfter = w.closeAfter || w.shuttingDown.Load()
+	if w.closeAfter {
+		w.out = append(w.out, "Connection: close\r\n"...)
 	}
-	a.out = append(a.out, "\r\n"...)
+	w.out = append(w.out, "\r\n"...)
 }
 
 // cachedDate is the formatted Date header line for one second.
@@ -232,126 +232,126 @@ func dateLine() string {
 }
 
 // Write implements http.ResponseWriter.
-func (a *ResponseWriter) Write(p []byte) (int, error) {
-	if a.status == 0 {
-		a.WriteHeader(http.StatusOK)
+func (w *ResponseWriter) Write(p []byte) (int, error) {
+	if w.status == 0 {
+		w.WriteHeader(http.StatusOK)
 	}
 	switch {
 	case len(p) == 0:
 		return 0, nil
-	case !a.allowsBody():
+	case !w.allowsBody():
 		return 0, http.ErrBodyNotAllowed
 	}
-	a.written += int64(len(p))
-	if a.length >= 0 && a.written > a.length {
+	w.written += int64(len(p))
+	if w.length >= 0 && w.written > w.length {
 		return 0, http.ErrContentLength
 	}
-	if a.headerOpen && a.length < 0 && a.written <= maxHeldBody {
-		a.heldBody = append(a.heldBody, p...)
+	if w.headerOpen && w.length < 0 && w.written <= maxHeldBody {
+		w.heldBody = append(w.heldBody, p...)
 		return len(p), nil
 	}
-	a.startBody(p, false)
-	a.writeBody(p)
-	return len(p), a.err
+	w.startBody(p, false)
+	w.writeBody(p)
+	return len(p), w.err
 }
 
 // startBody finishes the header if it is still open, and writes the held part of the body. next is the data
 // that will follow, and is used only to detect the content type.
-func (a *ResponseWriter) startBody(next []byte, complete bool) {
-	if !a.headerOpen {
+func (w *ResponseWriter) startBody(next []byte, complete bool) {
+	if !w.headerOpen {
 		return
 	}
-	held := a.heldBody
-	a.heldBody = nil
+	held := w.heldBody
+	w.heldBody = nil
 	if len(held) > 0 {
 		next = held
 	}
-	a.finishHeader(next, complete)
-	a.writeBody(held)
+	w.finishHeader(next, complete)
+	w.writeBody(held)
 }
 
 // writeBody buffers or sends p, as a chunk if the response is chunked.
-func (a *ResponseWriter) writeBody(p []byte) {
+func (w *ResponseWriter) writeBody(p []byte) {
 	if len(p) == 0 {
 		return
 	}
-	if a.chunked {
-		a.out = append(strconv.AppendInt(a.out, int64(len(p)), 16), "\r\n"...)
+	if w.chunked {
+		w.out = append(strconv.AppendInt(w.out, int64(len(p)), 16), "\r\n"...)
 	}
-	if len(a.out)+len(p) <= writeBufferSize {
-		a.out = append(a.out, p...)
-	} else if a.err == nil {
-		pieces := net.Buffers{a.out, p}
-		_, a.err = pieces.WriteTo(a.conn)
-		a.out = a.out[:0]
+	if len(w.out)+len(p) <= writeBufferSize {
+		w.out = append(w.out, p...)
+	} else if w.err == nil {
+		pieces := net.Buffers{w.out, p}
+		_, w.err = pieces.WriteTo(w.conn)
+		w.out = w.out[:0]
 	}
-	if a.chunked {
-		a.out = append(a.out, "\r\n"...)
+	if w.chunked {
+		w.out = append(w.out, "\r\n"...)
 	}
 }
 
 // flush sends the buffered output.
-func (a *ResponseWriter) flush() {
-	if len(a.out) > 0 && a.err == nil {
-		_, a.err = a.conn.Write(a.out)
+func (w *ResponseWriter) flush() {
+	if len(w.out) > 0 && w.err == nil {
+		_, w.err = w.conn.Write(w.out)
 	}
-	a.out = a.out[:0]
+	w.out = w.out[:0]
 }
 
 // FlushError sends the header and all buffered data. It is called by http.ResponseController.
-func (a *ResponseWriter) FlushError() error {
-	if a.status == 0 {
-		a.WriteHeader(http.StatusOK)
+func (w *ResponseWriter) FlushError() error {
+	if w.status == 0 {
+		w.WriteHeader(http.StatusOK)
 	}
-	a.startBody(nil, false)
-	a.flush()
-	return a.err
+	w.startBody(nil, false)
+	w.flush()
+	return w.err
 }
 
 // SetReadDeadline sets the connection's read deadline. It is called by http.ResponseController.
-func (a *ResponseWriter) SetReadDeadline(t time.Time) error {
-	a.hasDeadline = true
-	return a.conn.SetReadDeadline(t)
+func (w *ResponseWriter) SetReadDeadline(t time.Time) error {
+	w.hasDeadline = true
+	return w.conn.SetReadDeadline(t)
 }
 
 // SetWriteDeadline sets the connection's write deadline. It is called by http.ResponseController.
-func (a *ResponseWriter) SetWriteDeadline(t time.Time) error {
-	a.hasDeadline = true
-	return a.conn.SetWriteDeadline(t)
+func (w *ResponseWriter) SetWriteDeadline(t time.Time) error {
+	w.hasDeadline = true
+	return w.conn.SetWriteDeadline(t)
 }
 
 // End completes the response, and reports whether the connection can carry another request. The writer must
 // not be used afterwards.
-func (a *ResponseWriter) End() (reusable bool) {
-	if a.status == 0 {
-		a.WriteHeader(http.StatusOK)
+func (w *ResponseWriter) End() (reusable bool) {
+	if w.status == 0 {
+		w.WriteHeader(http.StatusOK)
 	}
-	a.startBody(nil, true)
-	if a.chunked {
-		a.out = append(a.out, "0\r\n"...)
-		for name, values := range a.header {
-			if rest, ok := strings.CutPrefix(name, http.TrailerPrefix); ok || slices.Contains(a.trailers, name) {
-				a.appendFields(rest, values)
+	w.startBody(nil, true)
+	if w.chunked {
+		w.out = append(w.out, "0\r\n"...)
+		for name, values := range w.header {
+			if rest, ok := strings.CutPrefix(name, http.TrailerPrefix); ok || slices.Contains(w.trailers, name) {
+				w.appendFields(rest, values)
 			}
 		}
-		a.out = append(a.out, "\r\n"...)
+		w.out = append(w.out, "\r\n"...)
 	}
-	a.flush()
-	defer a.Drop()
-	if a.hasDeadline && a.conn.SetDeadline(time.Time{}) != nil {
+	w.flush()
+	defer w.Drop()
+	if w.hasDeadline && w.conn.SetDeadline(time.Time{}) != nil {
 		return false
 	}
-	return a.err == nil && !a.closeAfter && (!a.allowsBody() || a.length < 0 || a.length == a.written)
+	return w.err == nil && !w.closeAfter && (!w.allowsBody() || w.length < 0 || w.length == w.written)
 }
 
 // errResponseEnded is returned by writes after End or Drop.
 var errResponseEnded = errors.New("response has already ended")
 
 // Drop abandons the response and releases its buffer. Later writes are discarded.
-func (a *ResponseWriter) Drop() {
-	if a.pooled != nil && cap(a.out) <= 4*writeBufferSize {
-		*a.pooled = a.out[:0]
-		writeBuffers.Put(a.pooled)
+func (w *ResponseWriter) Drop() {
+	if w.pooled != nil && cap(w.out) <= 4*writeBufferSize {
+		*w.pooled = w.out[:0]
+		writeBuffers.Put(w.pooled)
 	}
-	a.pooled, a.out, a.err = nil, nil, errResponseEnded
+	w.pooled, w.out, w.err = nil, nil, errResponseEnded
 }

@@ -157,13 +157,13 @@ func (s siteFS) serveNotFoundPage(w http.ResponseWriter) bool {
 type filteredDir struct{ *os.File }
 
 // ReadDir lists the names that are served.
-func (l filteredDir) ReadDir(n int) ([]fs.DirEntry, error) {
-	all, err := l.File.ReadDir(n)
+func (d filteredDir) ReadDir(n int) ([]fs.DirEntry, error) {
+	all, err := d.File.ReadDir(n)
 	return slices.DeleteFunc(all, func(e fs.DirEntry) bool { return strings.HasPrefix(e.Name(), ".") }), err
 }
 
 // Readdir is like ReadDir. Without this override, the embedded method would list hidden entries.
-func (l filteredDir) Readdir(n int) ([]fs.FileInfo, error) {
-	all, err := l.File.Readdir(n)
+func (d filteredDir) Readdir(n int) ([]fs.FileInfo, error) {
+	all, err := d.File.Readdir(n)
 	return slices.DeleteFunc(all, func(e fs.FileInfo) bool { return strings.HasPrefix(e.Name(), ".") }), err
 }

@@ -80,16 +80,16 @@ func (r registry) register(record sessionRecord) (*registration, error) {
 	return &registration{registry: r, file: file}, nil
 }
 
-func (e *registration) markReady() {
+func (r *registration) markReady() {
 	// The rename fails only if the state directory was deleted.
-	_ = os.Rename(e.registry.path(os.Getpid(), startingExt), e.registry.path(os.Getpid(), readyExt))
+	_ = os.Rename(r.registry.path(os.Getpid(), startingExt), r.registry.path(os.Getpid(), readyExt))
 }
 
-func (e *registration) remove() {
+func (r *registration) remove() {
 	for _, ext := range []string{startingExt, readyExt} {
-		_ = os.Remove(e.registry.path(os.Getpid(), ext)) // only one of them exists
+		_ = os.Remove(r.registry.path(os.Getpid(), ext)) // only one of them exists
 	}
-	e.file.Close()
+	r.file.Close()
 }
 
 // runningSession is another process's entry in the registry. The caller closes file.

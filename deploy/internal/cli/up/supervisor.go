@@ -36,50 +36,50 @@ const SuperviseCommand = "supervise"
 
 // connectOrStart returns a client for the stack's supervisor, and starts the supervisor if necessary. A file
 // lock ensures that only one of several concurrent callers starts it.
-func (p stackLocation) connectOrStart(ctx context.Context, environ []string) (*localapi.Client, error) {
+func (l stackLocation) connectOrStart(ctx context.Context, environ []string) (*localapi.Client, error) {
 	ctx, cancel := context.WithTimeout(ctx, supervisorStartTimeout)
 	defer cancel()
-	if err := os.MkdirAll(p.stateDir, 0o700); err != nil {
+	if err := os.MkdirAll(l.stateDir, 0o700); err != nil {
 		return nil, fmt.Errorf("making the state directory: %w; XDG_STATE_HOME can name another place", err)
 	}
-	release, err := lockFile(ctx, filepath.Join(p.stateDir, "start.lock"))
+	release, err := lockFile(ctx, filepath.Join(l.stateDir, "start.lock"))
 	if err != nil {
 		return nil, err
 	}
 	defer release()
-	if client := p.tryConnect(ctx); client != nil {
+	if client := l.tryConnect(ctx); client != nil {
 		return client, nil
 	}
-	exited, stop, err := p.startSupervisor(ctx, environ)
+	exited, stop, err := l.startSupervisor(ctx, environ)
 	if err != nil {
 		return nil, err
 	}
 	for {
-		if client := p.tryConnect(ctx); client != nil {
+		if client := l.tryConnect(ctx); client != nil {
 			return client, nil
 		}
 		select {
 		case <-exited:
-			return nil, fmt.Errorf("SlimFaas does not start: %s", p.exitReason())
+			return nil, fmt.Errorf("SlimFaas does not start: %s", l.exitReason())
 		default:
 		}
 		if !notify.Pause(ctx, pollInterval) {
 			stop()
 			return nil, fmt.Errorf("waiting for SlimFaas to start: %w (its log: %s)",
-				ctx.Err(), filepath.Join(p.stateDir, supervisorLog))
+				ctx.Err(), filepath.Join(l.stateDir, supervisorLog))
 		}
 	}
 }
 
 // tryConnect returns a client for the running supervisor, or nil if none responds.
-func (p stackLocation) tryConnect(ctx context.Context) *localapi.Client {
-	token, err := secret.Read(filepath.Join(p.stateDir, "secrets"), keys.Local)
+func (l stackLocation) tryConnect(ctx context.Context) *localapi.Client {
+	token, err := secret.Read(filepath.Join(l.stateDir, "secrets"), keys.Local)
 	if err != nil {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	client := localapi.NewClient(p.stateDir, token)
+	client := localapi.NewClient(l.stateDir, token)
 	if _, err := client.Status(ctx); err != nil {
 		return nil
 	}
@@ -88,25 +88,25 @@ func (p stackLocation) tryConnect(ctx context.Context) *localapi.Client {
 
 // startSupervisor starts a supervisor that is detached from the terminal. exited is closed when it exits.
 // stop terminates it, and is meant for a supervisor that no client has joined.
-func (p stackLocation) startSupervisor(
+func (l stackLocation) startSupervisor(
 	ctx context.Context, environ []string,
 ) (exited <-chan struct{}, stop func(), err error) {
 	program, err := os.Executable()
 	if err != nil {
 		return nil, nil, fmt.Errorf("finding own executable: %w", err)
 	}
-	settings, err := json.Marshal(p.settings)
+	settings, err := json.Marshal(l.settings)
 	if err != nil {
 		return nil, nil, fmt.Errorf("encoding the settings of the stack: %w", err)
 	}
-	log, err := os.OpenFile(filepath.Join(p.stateDir, supervisorLog),
+	log, err := os.OpenFile(filepath.Join(l.stateDir, supervisorLog),
 		os.O_CREATE|os.O_TRUNC|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
 		return nil, nil, fmt.Errorf("opening the supervisor's log: %w", err)
 	}
 	defer log.Close()
 	//nolint:gosec // this program
-	c := exec.CommandContext(context.WithoutCancel(ctx), program, SuperviseCommand, p.stateDir, string(settings))
+	c := exec.CommandContext(context.WithoutCancel(ctx), program, SuperviseCommand, l.stateDir, string(settings))
 	c.Env, c.Stdout, c.Stderr, c.SysProcAttr = environ, log, log, detachedProcAttr()
 	if err := c.Start(); err != nil {
 		return nil, nil, fmt.Errorf("starting SlimFaas: %w", err)
@@ -123,8 +123,8 @@ func (p stackLocation) startSupervisor(
 }
 
 // exitReason returns why the supervisor exited, taken from the last line of its log.
-func (p stackLocation) exitReason() string {
-	text, err := os.ReadFile(filepath.Join(p.stateDir, supervisorLog))
+func (l stackLocation) exitReason() string {
+	text, err := os.ReadFile(filepath.Join(l.stateDir, supervisorLog))
 	if err != nil {
 		return err.Error()
 	}

@@ -175,11 +175,11 @@ func writeAssignments(path string, assigned Assignments) error {
 }
 
 // String lists the assignments in sorted order, for messages.
-func (b Assignments) String() string {
+func (a Assignments) String() string {
 	var parts []string
-	for _, process := range slices.Sorted(maps.Keys(b)) {
-		for _, use := range slices.Sorted(maps.Keys(b[process])) {
-			parts = append(parts, fmt.Sprintf("%s.%s=%d", process, use, b[process][use]))
+	for _, process := range slices.Sorted(maps.Keys(a)) {
+		for _, use := range slices.Sorted(maps.Keys(a[process])) {
+			parts = append(parts, fmt.Sprintf("%s.%s=%d", process, use, a[process][use]))
 		}
 	}
 	return strings.Join(parts, " ")

@@ -62,15 +62,15 @@ func (r *Range) Allocate() (int, error) {
 	return 0, fmt.Errorf("no port of processPorts %d–%d is free (%d are ours)", r.from, r.to, len(r.allocated))
 }
 
-func (c *portLocks) open() error {
-	if c.file != nil {
+func (l *portLocks) open() error {
+	if l.file != nil {
 		return nil
 	}
 	dir, err := lockDir()
 	if err != nil {
 		return err
 	}
-	c.file, err = os.OpenFile(filepath.Join(dir, "functions"), os.O_CREATE|os.O_RDWR, 0o600)
+	l.file, err = os.OpenFile(filepath.Join(dir, "functions"), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
 		return fmt.Errorf("opening the port lock file: %w", err)
 	}
@@ -78,9 +78,9 @@ func (c *portLocks) open() error {
 }
 
 // lock locks or unlocks a port, depending on lockType. It returns false if another stack holds the lock.
-func (c *portLocks) lock(port int, lockType int16) bool {
+func (l *portLocks) lock(port int, lockType int16) bool {
 	for {
-		err := unix.FcntlFlock(c.file.Fd(), setLock, &unix.Flock_t{Type: lockType, Start: int64(port), Len: 1})
+		err := unix.FcntlFlock(l.file.Fd(), setLock, &unix.Flock_t{Type: lockType, Start: int64(port), Len: 1})
 		if !errors.Is(err, unix.EINTR) {
 			return err == nil
 		}
@@ -88,12 +88,12 @@ func (c *portLocks) lock(port int, lockType int16) bool {
 }
 
 // claim reserves a port. It returns false if another stack has reserved it or something listens on it.
-func (c *portLocks) claim(port int) bool {
-	if !c.lock(port, unix.F_WRLCK) {
+func (l *portLocks) claim(port int) bool {
+	if !l.lock(port, unix.F_WRLCK) {
 		return false
 	}
 	if !isFree(port) {
-		c.lock(port, unix.F_UNLCK)
+		l.lock(port, unix.F_UNLCK)
 		return false
 	}
 	return true

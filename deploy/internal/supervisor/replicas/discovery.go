@@ -65,43 +65,43 @@ func cacheKey(fn *manifest.Function) string {
 	return hex.EncodeToString(sum[:8])
 }
 
-func (h *DiscoveryCache) get(fn *manifest.Function) discovered {
-	if h == nil {
+func (c *DiscoveryCache) get(fn *manifest.Function) discovered {
+	if c == nil {
 		return discovered{}
 	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return h.entries[cacheKey(fn)]
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.entries[cacheKey(fn)]
 }
 
 // update changes the entry of a function, and saves the file if the entry differs.
-func (h *DiscoveryCache) update(fn *manifest.Function, change func(*discovered)) {
-	if h == nil {
+func (c *DiscoveryCache) update(fn *manifest.Function, change func(*discovered)) {
+	if c == nil {
 		return
 	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	before := h.entries[cacheKey(fn)]
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	before := c.entries[cacheKey(fn)]
 	after := before
 	change(&after)
 	if after == before {
 		return
 	}
-	h.entries[cacheKey(fn)] = after
-	for other := range maps.Keys(h.entries) {
-		if len(h.entries) > maxCacheEntries && other != cacheKey(fn) {
-			delete(h.entries, other)
+	c.entries[cacheKey(fn)] = after
+	for other := range maps.Keys(c.entries) {
+		if len(c.entries) > maxCacheEntries && other != cacheKey(fn) {
+			delete(c.entries, other)
 		}
 	}
-	if err := h.write(); err != nil {
-		h.log.Warn("saving discovery cache failed", "fn", fn.Name, "err", err)
+	if err := c.write(); err != nil {
+		c.log.Warn("saving discovery cache failed", "fn", fn.Name, "err", err)
 	}
 }
 
-func (h *DiscoveryCache) write() error {
-	content, err := json.MarshalIndent(h.entries, "", "  ")
+func (c *DiscoveryCache) write() error {
+	content, err := json.MarshalIndent(c.entries, "", "  ")
 	if err != nil {
 		return fmt.Errorf("encoding the discovery cache: %w", err)
 	}
-	return atomicfile.Write(h.path, append(content, '\n'))
+	return atomicfile.Write(c.path, append(content, '\n'))
 }

@@ -103,30 +103,30 @@ func newFixture(t *testing.T, configure func(*manifest.Function, *Options)) *fle
 	return b
 }
 
-func (b *fleetFixture) applyEvent(line []byte) {
+func (f *fleetFixture) applyEvent(line []byte) {
 	var e wire.LocalEvent
 	if err := json.Unmarshal(line, &e); err != nil {
-		b.t.Fatalf("event %q: %v", line, err)
+		f.t.Fatalf("event %q: %v", line, err)
 	}
 	if e.Type == wire.LocalEventWorkload {
-		b.state = *e.Workload
-		b.seen = append(b.seen, b.state)
+		f.state = *e.Workload
+		f.seen = append(f.seen, f.state)
 	}
 }
 
 // waitFor applies events until ok accepts the state.
-func (b *fleetFixture) waitFor(what string, ok func(wire.LocalWorkload) bool) {
-	b.t.Helper()
+func (f *fleetFixture) waitFor(what string, ok func(wire.LocalWorkload) bool) {
+	f.t.Helper()
 	deadline := time.After(20 * time.Second)
-	for !ok(b.state) {
+	for !ok(f.state) {
 		select {
-		case line, open := <-b.watch.Next:
+		case line, open := <-f.watch.Next:
 			if !open {
-				b.t.Fatalf("waiting for %s: the watch was cut", what)
+				f.t.Fatalf("waiting for %s: the watch was cut", what)
 			}
-			b.applyEvent(line)
+			f.applyEvent(line)
 		case <-deadline:
-			b.t.Fatalf("waiting for %s: the state is %+v", what, b.state)
+			f.t.Fatalf("waiting for %s: the state is %+v", what, f.state)
 		}
 	}
 }
@@ -149,14 +149,14 @@ func exactlyReady(indexes ...string) func(wire.LocalWorkload) bool {
 	}
 }
 
-func (b *fleetFixture) scale(n int, epoch uint64, victims ...string) {
-	b.t.Helper()
-	_, workloads := b.fleet.Status()
-	scaled, err := b.fleet.Scale(wire.LocalScale{
-		Function: b.name, Replicas: n, Epoch: epoch, IfRevision: workloads[0].Revision, Victims: victims,
+func (f *fleetFixture) scale(n int, epoch uint64, victims ...string) {
+	f.t.Helper()
+	_, workloads := f.fleet.Status()
+	scaled, err := f.fleet.Scale(wire.LocalScale{
+		Function: f.name, Replicas: n, Epoch: epoch, IfRevision: workloads[0].Revision, Victims: victims,
 	})
 	if err != nil || scaled.Wanted != n {
-		b.t.Fatalf("scaling to %d: %+v, %v", n, scaled, err)
+		f.t.Fatalf("scaling to %d: %+v, %v", n, scaled, err)
 	}
 }
 

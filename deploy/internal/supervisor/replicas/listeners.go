@@ -50,44 +50,44 @@ func newListenerTracker() (*listenerTracker, error) {
 // scan returns the listening sockets of the process tree, and all others. The socket list may be up to maxAge
 // old. If port is not 0, only new sockets on that port are attributed. scanAll also finds processes that a
 // system service started on behalf of the tree, and takes a few milliseconds.
-func (e *listenerTracker) scan(maxAge time.Duration, port int, scanAll bool) (own, others []ports.Socket, err error) {
+func (l *listenerTracker) scan(maxAge time.Duration, port int, scanAll bool) (own, others []ports.Socket, err error) {
 	all, err := ports.ListeningCached(maxAge)
 	if err != nil {
 		return nil, nil, err
 	}
 	var unchecked []ports.Socket
 	for _, s := range all {
-		other := e.foreign[s.ID]
-		if !e.own[s.ID] && (port == 0 || port == s.Port) &&
+		other := l.foreign[s.ID]
+		if !l.own[s.ID] && (port == 0 || port == s.Port) &&
 			(other == nil || other.checks < maxOwnerChecks || scanAll && !other.scannedAll) {
 			unchecked = append(unchecked, s)
 		}
 	}
 	if len(unchecked) > 0 {
-		held := ports.HeldBy([]int{e.process.PID}, unchecked)
+		held := ports.HeldBy([]int{l.process.PID}, unchecked)
 		if len(held) < len(unchecked) { // usually the root process itself listens
-			held = append(held, ports.HeldBy(e.process.TreePIDs(scanAll), unchecked)...)
+			held = append(held, ports.HeldBy(l.process.TreePIDs(scanAll), unchecked)...)
 		}
 		for _, s := range unchecked {
 			if slices.Contains(held, s) {
-				e.own[s.ID] = true
-				delete(e.foreign, s.ID)
+				l.own[s.ID] = true
+				delete(l.foreign, s.ID)
 				continue
 			}
-			if e.foreign[s.ID] == nil {
-				e.foreign[s.ID] = &foreignSocket{since: time.Now()}
+			if l.foreign[s.ID] == nil {
+				l.foreign[s.ID] = &foreignSocket{since: time.Now()}
 			}
-			e.foreign[s.ID].checks++
-			e.foreign[s.ID].scannedAll = scanAll
+			l.foreign[s.ID].checks++
+			l.foreign[s.ID].scannedAll = scanAll
 		}
 	}
-	if len(e.foreign) > 2*len(all)+maxClosedSockets {
-		maps.DeleteFunc(e.foreign, func(id uint64, _ *foreignSocket) bool {
+	if len(l.foreign) > 2*len(all)+maxClosedSockets {
+		maps.DeleteFunc(l.foreign, func(id uint64, _ *foreignSocket) bool {
 			return !slices.ContainsFunc(all, func(s ports.Socket) bool { return s.ID == id })
 		})
 	}
 	for _, s := range all {
-		if e.own[s.ID] {
+		if l.own[s.ID] {
 			own = append(own, s)
 		} else {
 			others = append(others, s)
@@ -99,9 +99,9 @@ func (e *listenerTracker) scan(maxAge time.Duration, port int, scanAll bool) (ow
 // findProxySocket looks for a foreign socket that listens on behalf of the process. It must be on the port
 // assigned to the process, be younger than the process, and not belong to another supervised process. With
 // `docker run -p {port}:80` the engine listens, and some programs hide their open files.
-func (e *listenerTracker) findProxySocket(port int, others []ports.Socket, now time.Time) (ports.Socket, bool) {
+func (l *listenerTracker) findProxySocket(port int, others []ports.Socket, now time.Time) (ports.Socket, bool) {
 	for _, s := range others {
-		other := e.foreign[s.ID]
+		other := l.foreign[s.ID]
 		if s.Port != port || other == nil || other.since.IsZero() || now.Sub(other.since) < proxySocketDelay {
 			continue
 		}

@@ -140,16 +140,16 @@ func startTestServer(
 	}
 }
 
-func (b *fleetFixture) sleepAndWake() {
-	b.t.Helper()
-	b.scale(0, 1)
-	b.waitFor("asleep", func(w wire.LocalWorkload) bool { return len(w.Replicas) == 0 })
-	b.scale(1, 1)
+func (f *fleetFixture) sleepAndWake() {
+	f.t.Helper()
+	f.scale(0, 1)
+	f.waitFor("asleep", func(w wire.LocalWorkload) bool { return len(w.Replicas) == 0 })
+	f.scale(1, 1)
 }
 
-func (b *fleetFixture) awaitDetail(text string) {
-	b.t.Helper()
-	b.waitFor(text, func(w wire.LocalWorkload) bool {
+func (f *fleetFixture) awaitDetail(text string) {
+	f.t.Helper()
+	f.waitFor(text, func(w wire.LocalWorkload) bool {
 		return len(w.Replicas) == 1 && strings.Contains(w.Replicas[0].Detail, text)
 	})
 }

@@ -221,11 +221,11 @@ func (l *loop) handOff(c *callerConn) {
 }
 
 // resumeCall completes a call on the caller's goroutine.
-func (s *Loops) resumeCall(w http.ResponseWriter, r *http.Request, x *exchange) {
+func (lo *Loops) resumeCall(w http.ResponseWriter, r *http.Request, x *exchange) {
 	if x.replica != nil {
-		x.call.Sent = s.Pool.Resume(x.replica, x.unsent, x.rawResponse)
+		x.call.Sent = lo.Pool.Resume(x.replica, x.unsent, x.rawResponse)
 	}
-	s.API.Continue(w, r, &x.admitted, func(w http.ResponseWriter, r *http.Request, in *httpapi.Request) {
-		s.Calls.Continue(w, r, in, x.call)
+	lo.API.Continue(w, r, &x.admitted, func(w http.ResponseWriter, r *http.Request, in *httpapi.Request) {
+		lo.Calls.Continue(w, r, in, x.call)
 	})
 }

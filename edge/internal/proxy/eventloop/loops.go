@@ -55,16 +55,16 @@ func New(o Options) *Loops {
 }
 
 // Park takes over an idle connection from the HTTP server.
-func (s *Loops) Park(p *serve.DetachedConn) { s.assignConn(newCallerConn(p), nil) }
+func (lo *Loops) Park(p *serve.DetachedConn) { lo.assignConn(newCallerConn(p), nil) }
 
 // assignConn assigns an idle connection to a loop. If to is nil, pickLoop chooses one.
-func (s *Loops) assignConn(c *callerConn, to *loop) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+func (lo *Loops) assignConn(c *callerConn, to *loop) {
+	lo.mu.Lock()
+	defer lo.mu.Unlock()
 	if to == nil {
-		to = s.pickLoop(time.Now())
+		to = lo.pickLoop(time.Now())
 	}
-	if s.closed || to == nil {
+	if lo.closed || to == nil {
 		c.Return(nil)
 		return
 	}
@@ -76,32 +76,32 @@ func (s *Loops) assignConn(c *callerConn, to *loop) {
 
 // pickLoop returns the first loop that is not busy, or else the last one. It returns nil if no loop can run.
 // s.mu must be held.
-func (s *Loops) pickLoop(now time.Time) *loop {
-	if len(s.loops) == 0 {
-		return s.startLoop()
+func (lo *Loops) pickLoop(now time.Time) *loop {
+	if len(lo.loops) == 0 {
+		return lo.startLoop()
 	}
-	for _, l := range s.loops {
-		if l.usage.busyFraction(now) <= s.BusyThreshold {
+	for _, l := range lo.loops {
+		if l.usage.busyFraction(now) <= lo.BusyThreshold {
 			return l
 		}
 	}
-	return s.loops[len(s.loops)-1]
+	return lo.loops[len(lo.loops)-1]
 }
 
 // pickSpareLoop returns a loop that can take half of the overloaded loop's work, starting one if needed. It
 // returns nil if there is none.
-func (s *Loops) pickSpareLoop(overloaded *loop, now time.Time) *loop {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, l := range s.loops {
-		if l != overloaded && l.usage.busyFraction(now) < s.BusyThreshold/2 {
+func (lo *Loops) pickSpareLoop(overloaded *loop, now time.Time) *loop {
+	lo.mu.Lock()
+	defer lo.mu.Unlock()
+	for _, l := range lo.loops {
+		if l != overloaded && l.usage.busyFraction(now) < lo.BusyThreshold/2 {
 			return l
 		}
 	}
-	if len(s.loops) >= maxLoops(runtime.GOMAXPROCS(0)) {
+	if len(lo.loops) >= maxLoops(runtime.GOMAXPROCS(0)) {
 		return nil
 	}
-	return s.startLoop()
+	return lo.startLoop()
 }
 
 // maxLoops returns the limit on loops. With more than two CPUs it leaves a quarter to the rest of the
@@ -109,56 +109,56 @@ func (s *Loops) pickSpareLoop(overloaded *loop, now time.Time) *loop {
 func maxLoops(procs int) int { return max(min(procs, 2), procs*3/4) }
 
 // startLoop starts another loop, or returns nil if it cannot. s.mu must be held.
-func (s *Loops) startLoop() *loop {
-	if s.closed {
+func (lo *Loops) startLoop() *loop {
+	if lo.closed {
 		return nil
 	}
 	p, err := newPoller()
 	if err != nil {
-		s.Log.Warn("event loop not started; serving its calls on goroutines", "err", err)
-		s.closed = len(s.loops) == 0
+		lo.Log.Warn("event loop not started; serving its calls on goroutines", "err", err)
+		lo.closed = len(lo.loops) == 0
 		return nil
 	}
-	l := newLoop(s, p)
-	s.loops = append(s.loops, l)
-	if started := s.started.Add(1); started > 1 {
+	l := newLoop(lo, p)
+	lo.loops = append(lo.loops, l)
+	if started := lo.started.Add(1); started > 1 {
 		rest.EnsureProcs(int(started) + 1) // each busy loop holds a P; see poller.wait
 	}
-	s.running.Go(l.run)
+	lo.running.Go(l.run)
 	return l
 }
 
 // takeIncoming returns the connections newly assigned to l, and whether l must shut down.
-func (s *Loops) takeIncoming(l *loop) (incoming []*callerConn, closed bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+func (lo *Loops) takeIncoming(l *loop) (incoming []*callerConn, closed bool) {
+	lo.mu.Lock()
+	defer lo.mu.Unlock()
 	incoming, l.incoming = l.incoming, nil
-	return incoming, s.closed
+	return incoming, lo.closed
 }
 
 // Recall returns all connections to the HTTP server and waits for the loops to exit.
-func (s *Loops) Recall() {
-	s.mu.Lock()
-	s.closed = true
-	for _, l := range s.loops {
+func (lo *Loops) Recall() {
+	lo.mu.Lock()
+	lo.closed = true
+	for _, l := range lo.loops {
 		l.poller.wake()
 	}
-	s.mu.Unlock()
-	s.running.Wait()
+	lo.mu.Unlock()
+	lo.running.Wait()
 }
 
 // Started returns the number of loops that have been started.
-func (s *Loops) Started() int { return int(s.started.Load()) }
+func (lo *Loops) Started() int { return int(lo.started.Load()) }
 
 // CompletedCalls returns the number of calls that the loops served without a handoff. It returns 0 if s is
 // nil.
-func (s *Loops) CompletedCalls() (calls uint64) {
-	if s == nil {
+func (lo *Loops) CompletedCalls() (calls uint64) {
+	if lo == nil {
 		return 0
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, l := range s.loops {
+	lo.mu.Lock()
+	defer lo.mu.Unlock()
+	for _, l := range lo.loops {
 		calls += l.completed.Load()
 	}
 	return calls

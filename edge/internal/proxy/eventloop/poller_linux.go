@@ -57,7 +57,7 @@ func (p *poller) Watch(fd int) error {
 	return nil
 }
 
-// Forget implements upstream.Watcher.
+// Unwatch implements upstream.Watcher.
 func (p *poller) Unwatch(fd int) {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
@@ -66,7 +66,7 @@ func (p *poller) Unwatch(fd int) {
 	}
 }
 
-// Quiet implements upstream.Watcher.
+// IsIdle implements upstream.Watcher.
 func (*poller) IsIdle(fd int) bool {
 	var one [1]byte
 	_, errno := socketIO(unix.SYS_RECVFROM, fd, one[:], unix.MSG_PEEK)

@@ -16,14 +16,14 @@ var seed = maphash.MakeSeed()
 
 // store caches a finished exchange if its header repeats the previous one, and returns it to the pool
 // otherwise.
-func (l *requestCache) store(x *exchange) {
+func (c *requestCache) store(x *exchange) {
 	sum := maphash.Bytes(seed, x.rawRequest[:x.headerLen])
-	if sum != l.headerHash {
-		l.headerHash = sum
+	if sum != c.headerHash {
+		c.headerHash = sum
 		exchangePool.Put(x)
 		return
 	}
-	l.x, x.rawResponse = x, nil // an idle connection holds little memory
+	c.x, x.rawResponse = x, nil // an idle connection holds little memory
 }
 
 // isRepeatedBy reports whether data equals the exchange's request except for the content of its body.

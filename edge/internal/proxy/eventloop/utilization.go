@@ -30,27 +30,27 @@ const (
 )
 
 // record adds one iteration's waiting and working time, and reports whether that completed a period.
-func (b *utilization) record(waited, worked time.Duration, now time.Time) (periodEnded bool) {
-	b.avgWait += (min(waited, maxHeldWait) - b.avgWait) / 16
-	b.avgWork += (worked - b.avgWork) / 16
-	b.worked += worked
-	length := now.Sub(b.periodStart)
+func (u *utilization) record(waited, worked time.Duration, now time.Time) (periodEnded bool) {
+	u.avgWait += (min(waited, maxHeldWait) - u.avgWait) / 16
+	u.avgWork += (worked - u.avgWork) / 16
+	u.worked += worked
+	length := now.Sub(u.periodStart)
 	if length < periodLength {
 		return false
 	}
-	b.last.Store(&period{end: now, busyFraction: float64(b.worked) / float64(length)})
-	b.periodStart, b.worked = now, 0
+	u.last.Store(&period{end: now, busyFraction: float64(u.worked) / float64(length)})
+	u.periodStart, u.worked = now, 0
 	return true
 }
 
 // isHot reports whether the loop has recently worked more than a fifth of the time. Only a hot loop may hold
 // on to its scheduler P while waiting; see poller.wait.
-func (b *utilization) isHot() bool { return b.avgWait < 4*b.avgWork }
+func (u *utilization) isHot() bool { return u.avgWait < 4*u.avgWork }
 
 // busyFraction returns the result of the last period, or 0 if that is stale because the loop has had no
 // events.
-func (b *utilization) busyFraction(now time.Time) float64 {
-	if last := b.last.Load(); last != nil && now.Sub(last.end) < 2*periodLength {
+func (u *utilization) busyFraction(now time.Time) float64 {
+	if last := u.last.Load(); last != nil && now.Sub(last.end) < 2*periodLength {
 		return last.busyFraction
 	}
 	return 0

@@ -39,25 +39,25 @@ func affectsWholeOrigin(name string) bool {
 //   - A URL with the replica's own address, which callers cannot reach, becomes a path, as in nginx.
 //   - With FixPaths, the paths of redirects and cookies get the prefix.
 //   - On a shared origin, fields that would affect the other functions are removed.
-func (p *LocationRewriter) Rewrite(resp Header) {
+func (r *LocationRewriter) Rewrite(resp Header) {
 	for name, values := range resp { // cheaper than a lookup per name, as headers are small
 		switch {
-		case p.SharedOrigin && affectsWholeOrigin(name):
+		case r.SharedOrigin && affectsWholeOrigin(name):
 			delete(resp, name)
 		case name == "Location" && len(values) == 1:
-			if location, changed := p.rewriteURL(values[0]); changed {
+			if location, changed := r.rewriteURL(values[0]); changed {
 				resp[name] = []string{location}
 			}
 		case name == "Refresh" && len(values) == 1:
 			if wait, location, ok := cutFold(values[0], "url="); ok {
-				if location, changed := p.rewriteURL(location); changed {
+				if location, changed := r.rewriteURL(location); changed {
 					resp[name] = []string{wait + "url=" + location}
 				}
 			}
-		case name == "Set-Cookie" && p.FixPaths && p.Prefix != "":
+		case name == "Set-Cookie" && r.FixPaths && r.Prefix != "":
 			cookies := slices.Clone(values)
 			for i := range cookies {
-				cookies[i] = p.rewriteCookie(cookies[i])
+				cookies[i] = r.rewriteCookie(cookies[i])
 			}
 			resp[name] = cookies
 		}
@@ -65,27 +65,27 @@ func (p *LocationRewriter) Rewrite(resp Header) {
 }
 
 // rewriteURL rewrites one URL reference and reports whether it changed.
-func (p *LocationRewriter) rewriteURL(location string) (rewritten string, changed bool) {
+func (r *LocationRewriter) rewriteURL(location string) (rewritten string, changed bool) {
 	authority, path := splitAuthority(location)
 	switch {
-	case authority != "" && strings.EqualFold(authority, p.Replica):
-		return p.externalPath(path), true
-	case !p.FixPaths || p.Prefix == "" || !strings.HasPrefix(path, "/") || hasPathPrefix(path, p.ProxyPrefix+p.Prefix):
+	case authority != "" && strings.EqualFold(authority, r.Replica):
+		return r.externalPath(path), true
+	case !r.FixPaths || r.Prefix == "" || !strings.HasPrefix(path, "/") || hasPathPrefix(path, r.ProxyPrefix+r.Prefix):
 		return location, false
 	case authority == "":
-		return p.externalPath(path), true
-	case strings.EqualFold(authority, p.Host):
-		return location[:len(location)-len(path)] + p.externalPath(path), true
+		return r.externalPath(path), true
+	case strings.EqualFold(authority, r.Host):
+		return location[:len(location)-len(path)] + r.externalPath(path), true
 	}
 	return location, false
 }
 
 // externalPath converts a path of the function into the path that the caller must use.
-func (p *LocationRewriter) externalPath(path string) string {
+func (r *LocationRewriter) externalPath(path string) string {
 	if path == "" || path[0] != '/' {
 		path = "/" + path
 	}
-	if prefix := p.ProxyPrefix + p.Prefix; !hasPathPrefix(path, prefix) {
+	if prefix := r.ProxyPrefix + r.Prefix; !hasPathPrefix(path, prefix) {
 		path = prefix + path
 	}
 	if strings.HasPrefix(path, "//") { // would be parsed as a host
@@ -121,7 +121,7 @@ func splitAuthority(location string) (authority, path string) {
 // rewriteCookie adds the prefix to a cookie's Path. A cookie without a Path defaults to that of the request,
 // which is already correct. __Host- cookies are left alone, because browsers reject them unless their Path is
 // / (RFC 6265bis).
-func (p *LocationRewriter) rewriteCookie(cookie string) string {
+func (r *LocationRewriter) rewriteCookie(cookie string) string {
 	const hostPrefix = "__Host-"
 	if len(cookie) > len(hostPrefix) && strings.EqualFold(cookie[:len(hostPrefix)], hostPrefix) {
 		return cookie
@@ -130,7 +130,7 @@ func (p *LocationRewriter) rewriteCookie(cookie string) string {
 	for i, attribute := range attributes[1:] {
 		name, path, _ := strings.Cut(attribute, "=")
 		path = strings.TrimSpace(path)
-		prefix := p.ProxyPrefix + p.Prefix
+		prefix := r.ProxyPrefix + r.Prefix
 		if !strings.EqualFold(strings.TrimSpace(name), "path") || !strings.HasPrefix(path, "/") ||
 			hasPathPrefix(path, prefix) {
 			continue

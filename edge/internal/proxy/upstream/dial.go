@@ -67,7 +67,7 @@ func handshakeTLS(ctx context.Context, raw net.Conn, config *tls.Config) (net.Co
 // tlsConn is a TLS connection whose Close never waits for the other side.
 type tlsConn struct{ *tls.Conn }
 
-func (s tlsConn) Close() error { return s.NetConn().Close() }
+func (c tlsConn) Close() error { return c.NetConn().Close() }
 
 // checkDialAddress rejects resolved addresses that no replica can have: link-local (which includes cloud
 // metadata services), multicast and unspecified.

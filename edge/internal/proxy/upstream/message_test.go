@@ -76,8 +76,8 @@ type bufferConn struct {
 	bytes.Buffer
 }
 
-func (s *bufferConn) Write(p []byte) (int, error) { return s.Buffer.Write(p) }
-func (s *bufferConn) Read(p []byte) (int, error)  { return s.Buffer.Read(p) }
+func (c *bufferConn) Write(p []byte) (int, error) { return c.Buffer.Write(p) }
+func (c *bufferConn) Read(p []byte) (int, error)  { return c.Buffer.Read(p) }
 
 func TestSendBody(t *testing.T) {
 	t.Parallel()

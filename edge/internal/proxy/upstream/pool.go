@@ -59,11 +59,11 @@ type idleConn struct {
 	since   time.Time
 }
 
-func (u idleConn) close() {
-	if u.conn != nil {
-		_ = u.conn.Close()
+func (c idleConn) close() {
+	if c.conn != nil {
+		_ = c.conn.Close()
 	} else {
-		u.raw.Close()
+		c.raw.Close()
 	}
 }
 

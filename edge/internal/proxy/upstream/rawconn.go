@@ -33,7 +33,7 @@ type RawConn struct {
 }
 
 // Close closes the socket.
-func (b *RawConn) Close() { _ = syscall.Close(b.FD) }
+func (c *RawConn) Close() { _ = syscall.Close(c.FD) }
 
 // TakeRaw takes an idle connection to address and registers it with watcher. It returns nil if a new
 // connection would have to be dialed. Release the result with PutRaw, Resume or Close.

@@ -85,11 +85,11 @@ func (c *Calls) Stats() (all [numClasses]ClassStats) {
 }
 
 // Add adds the counts of other to f. It leaves f.Class unchanged.
-func (f *ClassStats) Add(other ClassStats) {
-	f.Count += other.Count
-	f.Seconds += other.Seconds
+func (s *ClassStats) Add(other ClassStats) {
+	s.Count += other.Count
+	s.Seconds += other.Seconds
 	for i, n := range other.Cumulative {
-		f.Cumulative[i] += n
+		s.Cumulative[i] += n
 	}
 }
 

@@ -22,12 +22,12 @@ type Requests struct {
 }
 
 // Count records a completed request.
-func (q *Requests) Count(family route.Family, method string, class Class, took time.Duration) {
+func (r *Requests) Count(family route.Family, method string, class Class, took time.Duration) {
 	i := 0
 	for i < len(methods)-1 && methods[i] != method {
 		i++
 	}
-	loadOrCreate(&q.routes[family][i]).Count(class, took)
+	loadOrCreate(&r.routes[family][i]).Count(class, took)
 }
 
 // RouteStats holds the counters for one method and route.
@@ -38,10 +38,10 @@ type RouteStats struct {
 }
 
 // All yields the counters of each method and route that has had a request.
-func (q *Requests) All(yield func(RouteStats) bool) {
-	for family := range q.routes {
+func (r *Requests) All(yield func(RouteStats) bool) {
+	for family := range r.routes {
 		for i := range methods {
-			calls := q.routes[family][i].Load()
+			calls := r.routes[family][i].Load()
 			//nolint:gosec // a Family
 			if calls != nil && !yield(RouteStats{methods[i], route.Family(family).Endpoint(), calls}) {
 				return

@@ -42,25 +42,25 @@ type totals struct {
 	seconds       float64
 }
 
-func (r *sampler) sampleAll(now time.Time) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	middle := now.Add(-now.Sub(r.lastSample) / 2) // falls in the right interval despite small clock skew
-	current := make(map[*replica.Function]totals, len(r.previous))
-	for _, f := range r.functions.All() {
-		current[f] = r.submitDelta(f, middle)
+func (s *sampler) sampleAll(now time.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	middle := now.Add(-now.Sub(s.lastSample) / 2) // falls in the right interval despite small clock skew
+	current := make(map[*replica.Function]totals, len(s.previous))
+	for _, f := range s.functions.All() {
+		current[f] = s.submitDelta(f, middle)
 	}
-	for f := range r.previous {
+	for f := range s.previous {
 		if _, exists := current[f]; !exists {
-			r.submitDelta(f, middle) // the last calls of a removed function
+			s.submitDelta(f, middle) // the last calls of a removed function
 		}
 	}
-	r.lastSample, r.previous = now, current
+	s.lastSample, s.previous = now, current
 }
 
 // submitDelta adds an entry if the function was called since the last sample, and returns its current totals.
-func (r *sampler) submitDelta(f *replica.Function, at time.Time) (current totals) {
-	before := r.previous[f]
+func (s *sampler) submitDelta(f *replica.Function, at time.Time) (current totals) {
+	before := s.previous[f]
 	current.calls, current.errors = f.Calls.Totals()
 	if current.calls == before.calls {
 		return before
@@ -70,7 +70,7 @@ func (r *sampler) submitDelta(f *replica.Function, at time.Time) (current totals
 			current.seconds += class.Seconds
 		}
 	}
-	r.add(at, &wire.StatsEntry{Function: f.Name(), What: &wire.StatsEntry_Calls{Calls: &wire.StatsCalls{
+	s.add(at, &wire.StatsEntry{Function: f.Name(), What: &wire.StatsEntry_Calls{Calls: &wire.StatsCalls{
 		Calls: uint32(current.calls - before.calls), Errors: uint32(current.errors - before.errors),
 		Seconds: float32(current.seconds - before.seconds),
 	}}})

@@ -69,12 +69,12 @@ type ResponseHeader struct {
 // headerValues holds the values of a header field. In JSON it is an array of strings or a single string.
 type headerValues []string
 
-func (l *headerValues) UnmarshalJSON(b []byte) error {
+func (v *headerValues) UnmarshalJSON(b []byte) error {
 	if b[0] == '"' {
-		*l = headerValues{""}
-		return json.Unmarshal(b, &(*l)[0])
+		*v = headerValues{""}
+		return json.Unmarshal(b, &(*v)[0])
 	}
-	return json.Unmarshal(b, (*[]string)(l))
+	return json.Unmarshal(b, (*[]string)(v))
 }
 
 // ParseResponseHeader decodes the payload of a ResponseStart frame. The status defaults to 200.

@@ -151,8 +151,8 @@ type MessagePrefix []byte
 const MessageSuffix = `"}}`
 
 // MessageSize returns the size of the complete message for a body of the given length.
-func (o MessagePrefix) MessageSize(body int64) int64 {
-	return int64(len(o) + base64.StdEncoding.EncodedLen(int(body)) + len(MessageSuffix))
+func (p MessagePrefix) MessageSize(body int64) int64 {
+	return int64(len(p) + base64.StdEncoding.EncodedLen(int(body)) + len(MessageSuffix))
 }
 
 // AsyncPrefix returns the message prefix for an async call. Attempts are numbered from 0.

@@ -53,25 +53,25 @@ type configuration struct {
 // enumValue is the value of a .NET enum, given by name or by number. It is empty if the field was not set.
 type enumValue string
 
-func (w *enumValue) UnmarshalJSON(b []byte) error {
-	if json.Unmarshal(b, (*string)(w)) != nil {
-		*w = enumValue(b)
+func (v *enumValue) UnmarshalJSON(b []byte) error {
+	if json.Unmarshal(b, (*string)(v)) != nil {
+		*v = enumValue(b)
 	}
 	return nil
 }
 
 // isRestrictive reports whether w is anything other than the permissive value, which has the given name or
 // the number 0. An unrecognized value thus fails closed. If w is empty, the result is ifUnset.
-func (w enumValue) isRestrictive(permissive string, ifUnset bool) bool {
-	text := strings.TrimSpace(string(w))
+func (v enumValue) isRestrictive(permissive string, ifUnset bool) bool {
+	text := strings.TrimSpace(string(v))
 	if text == "" {
 		return ifUnset
 	}
 	return text != "0" && !strings.EqualFold(text, permissive)
 }
 
-func (w enumValue) toVisibility(ifUnset function.Visibility) function.Visibility {
-	if w.isRestrictive("Public", ifUnset != function.Public) {
+func (v enumValue) toVisibility(ifUnset function.Visibility) function.Visibility {
+	if v.isRestrictive("Public", ifUnset != function.Public) {
 		return function.Private
 	}
 	return function.Public
@@ -85,21 +85,21 @@ type visibilityRule struct {
 	Visibility enumValue `json:"Visibility"`
 }
 
-func (i *visibilityRule) UnmarshalJSON(b []byte) error {
+func (r *visibilityRule) UnmarshalJSON(b []byte) error {
 	if b[0] == '"' {
-		return json.Unmarshal(b, &i.Name)
+		return json.Unmarshal(b, &r.Name)
 	}
 	type plain visibilityRule
-	return json.Unmarshal(b, (*plain)(i))
+	return json.Unmarshal(b, (*plain)(r))
 }
 
 // pathRules is an ordered list of rules for paths. Older clients send a JSON object, whose field order is
 // significant.
 type pathRules []visibilityRule
 
-func (l *pathRules) UnmarshalJSON(b []byte) error {
+func (r *pathRules) UnmarshalJSON(b []byte) error {
 	if b[0] != '{' {
-		return json.Unmarshal(b, (*[]visibilityRule)(l))
+		return json.Unmarshal(b, (*[]visibilityRule)(r))
 	}
 	d := json.NewDecoder(bytes.NewReader(b))
 	_, err := d.Token()
@@ -109,7 +109,7 @@ func (l *pathRules) UnmarshalJSON(b []byte) error {
 		if err == nil {
 			rule := visibilityRule{Path: fmt.Sprint(path)}
 			err = d.Decode(&rule.Visibility)
-			*l = append(*l, rule)
+			*r = append(*r, rule)
 		}
 	}
 	return err

@@ -106,54 +106,54 @@ func (s *State) addToIndex(t table, it *Item, r record) {
 }
 
 // addItem indexes and stores the record of an item whose key is not in use.
-func (c applier) addItem(t table, it *Item) {
+func (a applier) addItem(t table, it *Item) {
 	r := it.encodeRecord()
-	c.addToIndex(t, it, r)
-	c.entry.Add(storeKeyValue(t, it.ETag, r))
+	a.addToIndex(t, it, r)
+	a.entry.Add(storeKeyValue(t, it.ETag, r))
 	if it.ExpiresAtMs != 0 || t == tableRetired {
-		c.entry.Notify(ExpiryScheduled(it.ExpiresAtMs))
+		a.entry.Notify(ExpiryScheduled(it.ExpiresAtMs))
 	}
 }
 
 // removeItemRecord removes the record of an item, but leaves its content in the store.
-func (c applier) removeItemRecord(t table, it *Item) {
-	c.index[t].remove(it.Key)
-	c.totals[t].count--
-	c.totals[t].bytes -= it.Size
+func (a applier) removeItemRecord(t table, it *Item) {
+	a.index[t].remove(it.Key)
+	a.totals[t].count--
+	a.totals[t].bytes -= it.Size
 	if t != tableIdempotencyKeys {
-		c.usedBytes -= ChargedBytes(it.Size)
+		a.usedBytes -= ChargedBytes(it.Size)
 	}
-	c.entry.Remove(storeKeyValue(t, it.ETag, it.encodeRecord()))
+	a.entry.Remove(storeKeyValue(t, it.ETag, it.encodeRecord()))
 }
 
 // dropItem removes an item and its content. The parts of a file are moved to the retired table instead, and
 // stay there until the leader frees them, because a download may still be in progress.
-func (c applier) dropItem(t table, it *Item) {
-	c.removeItemRecord(t, it)
+func (a applier) dropItem(t table, it *Item) {
+	a.removeItemRecord(t, it)
 	switch {
 	case t == tableFiles && it.Parts > 0:
-		c.addItem(tableRetired, &Item{Key: seqKey(it.Seq), ETag: it.Seq, Seq: it.Seq, Size: it.Size, Parts: it.Parts})
+		a.addItem(tableRetired, &Item{Key: seqKey(it.Seq), ETag: it.Seq, Seq: it.Seq, Size: it.Size, Parts: it.Parts})
 	case it.Parts > 0:
-		c.entry.DeleteParts(it.Seq, it.Parts)
+		a.entry.DeleteParts(it.Seq, it.Parts)
 	case it.Seq != 0:
-		c.entry.DeletePayload(it.Seq)
+		a.entry.DeletePayload(it.Seq)
 	}
 }
 
-func (c applier) dropKey(t table, key string) fsm.Result {
-	it, ok := c.getItem(t, key)
+func (a applier) dropKey(t table, key string) fsm.Result {
+	it, ok := a.getItem(t, key)
 	if !ok {
 		return fsm.Result{Code: fsm.NotFound, Detail: "it is gone already"}
 	}
-	c.dropItem(t, &it)
+	a.dropItem(t, &it)
 	return fsm.Result{}
 }
 
 // expireItems drops expired items. Each item and each of its parts counts against limit.
-func (c applier) expireItems(limit int) fsm.Result {
+func (a applier) expireItems(limit int) fsm.Result {
 	for t := tableSets; t < numTables && limit > 0; t++ {
 		var expired []Item
-		for r := range c.index[t].expiringBy(&c.nowMs) {
+		for r := range a.index[t].expiringBy(&a.nowMs) {
 			it, _ := r.decodeItem()
 			expired = append(expired, it)
 			limit -= 1 + int(it.Parts)
@@ -162,16 +162,16 @@ func (c applier) expireItems(limit int) fsm.Result {
 			}
 		}
 		for i := range expired {
-			c.dropItem(t, &expired[i])
+			a.dropItem(t, &expired[i])
 		}
 	}
 	return fsm.Result{More: limit <= 0}
 }
 
 // putPart stores one part of a file upload.
-func (c applier) putPart(p *wire.DataPart) fsm.Result {
+func (a applier) putPart(p *wire.DataPart) fsm.Result {
 	size := uint64(len(p.GetData()))
-	u, exists := c.getItem(tableUploads, string(p.GetId()))
+	u, exists := a.getItem(tableUploads, string(p.GetId()))
 	switch {
 	case size == 0 || size > wire.PartSize || p.GetEndUnixMs() <= 0:
 		return fsm.Result{Code: fsm.Invalid, Detail: "part is empty or too large, or has no end"}
@@ -179,18 +179,18 @@ func (c applier) putPart(p *wire.DataPart) fsm.Result {
 		return fsm.Result{Repeated: true}
 	case p.GetNumber() > u.Parts || u.Size%wire.PartSize != 0:
 		return fsm.Result{Code: fsm.Conflict, Detail: "part does not follow the last one"}
-	case c.usedBytes+ChargedBytes(u.Size+size) > c.maxBytes+u.Size:
+	case a.usedBytes+ChargedBytes(u.Size+size) > a.maxBytes+u.Size:
 		return fsm.Result{Code: fsm.Full, Detail: DetailQuotaExceeded}
 	}
 	if exists {
-		c.removeItemRecord(tableUploads, &u)
+		a.removeItemRecord(tableUploads, &u)
 	} else {
-		seq := c.entry.NextSeq()
+		seq := a.entry.NextSeq()
 		u = Item{Key: string(p.GetId()), ETag: seq, Seq: seq}
 	}
-	c.entry.PutPart(u.Seq, u.Parts, p.GetData())
+	a.entry.PutPart(u.Seq, u.Parts, p.GetData())
 	u.Size, u.ExpiresAtMs = u.Size+size, p.GetEndUnixMs()
 	u.Parts = partCount(u.Size)
-	c.addItem(tableUploads, &u)
+	a.addItem(tableUploads, &u)
 	return fsm.Result{}
 }

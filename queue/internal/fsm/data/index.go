@@ -62,12 +62,12 @@ func (p *page) records(yield func(record) bool) {
 
 // locateKey returns the page in which key belongs, and the byte range of its record within that page. If
 // there is no such record, from and to both equal the insertion point. The index must not be empty.
-func (x *index) locateKey(key string) (i, from, to int) {
-	i = sort.Search(len(x.pages)-1, func(i int) bool {
-		first, _ := cutLengthPrefixed(x.pages[i+1].data)
+func (in *index) locateKey(key string) (i, from, to int) {
+	i = sort.Search(len(in.pages)-1, func(i int) bool {
+		first, _ := cutLengthPrefixed(in.pages[i+1].data)
 		return string(record(first).key()) > key
 	})
-	data := x.pages[i].data
+	data := in.pages[i].data
 	for from < len(data) {
 		r, rest := cutLengthPrefixed(data[from:])
 		to = len(data) - len(rest)
@@ -82,38 +82,38 @@ func (x *index) locateKey(key string) (i, from, to int) {
 }
 
 // get returns the record of a key, or nil. The record's memory is valid until the next change.
-func (x *index) get(key string) record {
-	if len(x.pages) == 0 {
+func (in *index) get(key string) record {
+	if len(in.pages) == 0 {
 		return nil
 	}
-	i, from, to := x.locateKey(key)
+	i, from, to := in.locateKey(key)
 	if from == to {
 		return nil
 	}
-	r, _ := cutLengthPrefixed(x.pages[i].data[from:])
+	r, _ := cutLengthPrefixed(in.pages[i].data[from:])
 	return r
 }
 
 // add inserts a record. The key must not be in the index.
-func (x *index) add(key string, r record) {
+func (in *index) add(key string, r record) {
 	framed := append(binary.AppendUvarint(make([]byte, 0, len(r)+2), uint64(len(r))), r...)
-	if len(x.pages) == 0 {
-		x.pages = []page{newPage(framed)}
+	if len(in.pages) == 0 {
+		in.pages = []page{newPage(framed)}
 		return
 	}
-	i, at, _ := x.locateKey(key)
-	p := &x.pages[i]
+	i, at, _ := in.locateKey(key)
+	p := &in.pages[i]
 	if size := len(p.data) + len(framed); size > cap(p.data) {
 		p.data = append(allocPageBuffer(size), p.data...)
 	}
 	p.data, p.earliestExpiry = slices.Insert(p.data, at, framed...), min(p.earliestExpiry, expiryOrNever(r))
 	if len(p.data) > maxPageBytes {
-		x.splitPage(i)
+		in.splitPage(i)
 	}
 }
 
-func (x *index) splitPage(i int) {
-	data := x.pages[i].data
+func (in *index) splitPage(i int) {
+	data := in.pages[i].data
 	_, second := cutLengthPrefixed(data)
 	for len(second) > len(data)/2 {
 		_, rest := cutLengthPrefixed(second)
@@ -123,22 +123,22 @@ func (x *index) splitPage(i int) {
 		second = rest
 	}
 	if len(second) > 0 {
-		x.pages = slices.Replace(x.pages, i, i+1, newPage(data[:len(data)-len(second)]), newPage(second))
+		in.pages = slices.Replace(in.pages, i, i+1, newPage(data[:len(data)-len(second)]), newPage(second))
 	}
 }
 
 // remove deletes the record of a key, which must be in the index.
-func (x *index) remove(key string) {
-	i, from, to := x.locateKey(key)
-	p := &x.pages[i]
+func (in *index) remove(key string) {
+	i, from, to := in.locateKey(key)
+	p := &in.pages[i]
 	r, _ := cutLengthPrefixed(p.data[from:])
 	expiry := expiryOrNever(r)
 	p.data = slices.Delete(p.data, from, to)
 	switch {
 	case len(p.data) == 0:
-		x.pages = slices.Delete(x.pages, i, i+1)
-	case i > 0 && len(x.pages[i-1].data)+len(p.data) < maxPageBytes/2:
-		x.pages = slices.Replace(x.pages, i-1, i+1, newPage(slices.Concat(x.pages[i-1].data, p.data)))
+		in.pages = slices.Delete(in.pages, i, i+1)
+	case i > 0 && len(in.pages[i-1].data)+len(p.data) < maxPageBytes/2:
+		in.pages = slices.Replace(in.pages, i-1, i+1, newPage(slices.Concat(in.pages[i-1].data, p.data)))
 	case len(p.data)+pageGrowthBytes < cap(p.data)/2:
 		*p = newPage(p.data)
 	case expiry == p.earliestExpiry && expiry != never:
@@ -150,13 +150,13 @@ func (x *index) remove(key string) {
 }
 
 // recordsFrom yields the records whose keys are greater than or equal to key, in key order.
-func (x *index) recordsFrom(key string) iter.Seq[record] {
+func (in *index) recordsFrom(key string) iter.Seq[record] {
 	return func(yield func(record) bool) {
-		if len(x.pages) == 0 {
+		if len(in.pages) == 0 {
 			return
 		}
-		first, at, _ := x.locateKey(key)
-		for _, p := range x.pages[first:] {
+		first, at, _ := in.locateKey(key)
+		for _, p := range in.pages[first:] {
 			p.data, at = p.data[at:], 0
 			for r := range p.records {
 				if !yield(r) {
@@ -169,10 +169,10 @@ func (x *index) recordsFrom(key string) iter.Seq[record] {
 
 // expiringBy yields the records that expire at or before *limit, in key order. The caller may lower *limit
 // during the iteration.
-func (x *index) expiringBy(limit *int64) iter.Seq[record] {
+func (in *index) expiringBy(limit *int64) iter.Seq[record] {
 	return func(yield func(record) bool) {
-		for i := range x.pages {
-			if p := &x.pages[i]; p.earliestExpiry <= *limit {
+		for i := range in.pages {
+			if p := &in.pages[i]; p.earliestExpiry <= *limit {
 				for r := range p.records {
 					if expiryOrNever(r) <= *limit && !yield(r) {
 						return
@@ -184,10 +184,10 @@ func (x *index) expiringBy(limit *int64) iter.Seq[record] {
 }
 
 // earliestExpiry returns the earliest expiry time of any record, or never.
-func (x *index) earliestExpiry() int64 {
+func (in *index) earliestExpiry() int64 {
 	earliest := int64(never)
-	for i := range x.pages {
-		earliest = min(earliest, x.pages[i].earliestExpiry)
+	for i := range in.pages {
+		earliest = min(earliest, in.pages[i].earliestExpiry)
 	}
 	return earliest
 }

@@ -21,28 +21,28 @@ const (
 // applyWrite executes a write unless its idempotency key marks it as a duplicate. In the result, Index is the
 // ETag and Detail is the item's ID or the counter's new value. A failed precondition yields fsm.Stale with
 // the current ETag.
-func (c applier) applyWrite(w *wire.DataWrite) fsm.Result {
+func (a applier) applyWrite(w *wire.DataWrite) fsm.Result {
 	t := table(w.GetTable())
 	if t < tableSets || t > tableFiles || w.GetChange() == nil {
 		return fsm.Result{Code: fsm.Invalid, Detail: "the write names no table or no change"}
 	}
 	key := w.GetKey()
-	keyItem, keyExists := c.getItem(tableIdempotencyKeys, string(key.GetDigest()))
+	keyItem, keyExists := a.getItem(tableIdempotencyKeys, string(key.GetDigest()))
 	switch {
 	case key == nil:
-		return c.executeWrite(t, w)
-	case keyExists && !keyItem.IsExpired(c.nowMs):
+		return a.executeWrite(t, w)
+	case keyExists && !keyItem.IsExpired(a.nowMs):
 		return replayResult(&keyItem, key)
-	case !keyExists && key.GetMaxKeys() > 0 && c.totals[tableIdempotencyKeys].count >= key.GetMaxKeys():
+	case !keyExists && key.GetMaxKeys() > 0 && a.totals[tableIdempotencyKeys].count >= key.GetMaxKeys():
 		return fsm.Result{Code: fsm.Full, Detail: DetailTooManyKeys}
 	}
-	result := c.executeWrite(t, w)
+	result := a.executeWrite(t, w)
 	if result.Code == fsm.OK { // a rejected write has no effect, so it may be retried with the same key
 		if keyExists {
-			c.dropItem(tableIdempotencyKeys, &keyItem)
+			a.dropItem(tableIdempotencyKeys, &keyItem)
 		}
-		c.addItem(tableIdempotencyKeys, &Item{
-			Key: string(key.GetDigest()), ETag: c.entry.NextSeq(), ExpiresAtMs: key.GetEndUnixMs(),
+		a.addItem(tableIdempotencyKeys, &Item{
+			Key: string(key.GetDigest()), ETag: a.entry.NextSeq(), ExpiresAtMs: key.GetEndUnixMs(),
 			Inline: string(key.GetRequest()) + strconv.FormatUint(result.Index, 10) + " " + result.Detail,
 		})
 	}
@@ -68,40 +68,40 @@ func Matches(tags *wire.DataTags, etag uint64) bool {
 }
 
 // executeWrite executes a write that is not a duplicate.
-func (c applier) executeWrite(t table, w *wire.DataWrite) fsm.Result {
+func (a applier) executeWrite(t table, w *wire.DataWrite) fsm.Result {
 	key := Key(w.GetNamespace(), w.GetId())
-	old, exists := c.getItem(t, key)
+	old, exists := a.getItem(t, key)
 	live := old
-	if old.IsExpired(c.nowMs) {
+	if old.IsExpired(a.nowMs) {
 		live = Item{}
 	}
 	if w.GetIfMatch() != nil && !Matches(w.GetIfMatch(), live.ETag) || Matches(w.GetIfNoneMatch(), live.ETag) {
 		return fsm.Result{Code: fsm.Stale, Index: live.ETag}
 	}
-	it, detail, rejection := c.prepareItem(t, w, &live)
+	it, detail, rejection := a.prepareItem(t, w, &live)
 	switch {
 	case rejection != nil:
 		return *rejection
-	case it != nil && w.GetUpload() == nil && !c.hasCapacity(t, key, it.Size, c.maxBytes):
+	case it != nil && w.GetUpload() == nil && !a.hasCapacity(t, key, it.Size, a.maxBytes):
 		return fsm.Result{Code: fsm.Full, Detail: DetailQuotaExceeded}
 	}
 	if exists {
-		c.dropItem(t, &old)
+		a.dropItem(t, &old)
 	}
-	c.entry.Notify(Changed{Table: w.GetTable(), Key: key})
+	a.entry.Notify(Changed{Table: w.GetTable(), Key: key})
 	if it == nil {
-		return fsm.Result{Index: c.entry.NextSeq(), Detail: detail}
+		return fsm.Result{Index: a.entry.NextSeq(), Detail: detail}
 	}
-	c.storeContent(t, w, it)
+	a.storeContent(t, w, it)
 	it.Key = key
-	c.addItem(t, it)
+	a.addItem(t, it)
 	return fsm.Result{Index: it.ETag, Detail: detail}
 }
 
 // prepareItem computes the item that results from a write, without its key and ETag, and the Detail of the
 // result. The item is nil for a deletion. live is the current item, or the zero Item if there is none.
 // prepareItem does not modify the state.
-func (c applier) prepareItem(t table, w *wire.DataWrite, live *Item) (it *Item, detail string, rejection *fsm.Result) {
+func (a applier) prepareItem(t table, w *wire.DataWrite, live *Item) (it *Item, detail string, rejection *fsm.Result) {
 	it = &Item{ExpiresAtMs: w.GetEndUnixMs()}
 	if t == tableFiles {
 		it.Inline = w.GetContentType() + "\n" + w.GetName()
@@ -116,7 +116,7 @@ func (c applier) prepareItem(t table, w *wire.DataWrite, live *Item) (it *Item, 
 		}
 		return it, w.GetId(), nil
 	case *wire.DataWrite_Upload:
-		u, ok := c.getItem(tableUploads, string(change.Upload.GetId()))
+		u, ok := a.getItem(tableUploads, string(change.Upload.GetId()))
 		if !ok || t != tableFiles || u.Size != change.Upload.GetSize() {
 			return nil, "", &fsm.Result{Code: fsm.NotFound, Detail: DetailUploadIncomplete}
 		}
@@ -142,17 +142,17 @@ func (c applier) prepareItem(t table, w *wire.DataWrite, live *Item) (it *Item, 
 }
 
 // storeContent stores an item's content and assigns its ETag.
-func (c applier) storeContent(t table, w *wire.DataWrite, it *Item) {
+func (a applier) storeContent(t table, w *wire.DataWrite, it *Item) {
 	switch {
 	case w.GetUpload() != nil:
-		u, _ := c.getItem(tableUploads, string(w.GetUpload().GetId()))
-		c.removeItemRecord(tableUploads, &u)
+		u, _ := a.getItem(tableUploads, string(w.GetUpload().GetId()))
+		a.removeItemRecord(tableUploads, &u)
 	case it.Size > 0 && (t == tableFiles || it.Inline == ""):
-		it.Seq = c.entry.PutPayload(w.GetBody())
+		it.Seq = a.entry.PutPayload(w.GetBody())
 		it.ETag = it.Seq
 		return
 	}
-	it.ETag = c.entry.NextSeq()
+	it.ETag = a.entry.NextSeq()
 }
 
 // hasCapacity reports whether an item of the given size can be stored under key within the quota. A write

@@ -392,7 +392,7 @@ func (s *State) deleteRun(e *fsm.Entry, run *wire.JobRun) {
 	}
 }
 
-// Expired implements fsm.KindState.
+// CleanupCommand implements fsm.KindState.
 func (s *State) CleanupCommand(nowUnixMs int64) []byte {
 	for _, j := range s.jobs {
 		if j.hasExpiredRun(nowUnixMs) {

@@ -234,9 +234,9 @@ type RefillProgress struct {
 
 // isComplete reports whether the node has everything that the leader had committed, including an entry from
 // the leader's own term. Until it commits such an entry, a new leader does not know the true commit index.
-func (f RefillProgress) isComplete() bool {
-	return f.Elapsed >= minRefillDuration && f.Leader.Commit != 0 && f.Applied >= f.Leader.Commit &&
-		f.Term == f.Leader.Term
+func (p RefillProgress) isComplete() bool {
+	return p.Elapsed >= minRefillDuration && p.Leader.Commit != 0 && p.Applied >= p.Leader.Commit &&
+		p.Term == p.Leader.Term
 }
 
 // NextState returns the state that the node should move to, or its current state. An error means that it must

@@ -129,11 +129,11 @@ type PeerRecord struct {
 
 // expectedProgress returns the minimum progress that the given incarnation should have found on its disk at
 // startup.
-func (m PeerRecord) expectedProgress(incarnation string) Progress {
-	if incarnation == m.Incarnation {
-		return m.Earlier
+func (r PeerRecord) expectedProgress(incarnation string) Progress {
+	if incarnation == r.Incarnation {
+		return r.Earlier
 	}
-	return m.Earlier.max(m.Current)
+	return r.Earlier.max(r.Current)
 }
 
 // Peer is this node's view of another member.

@@ -36,8 +36,8 @@ func checksumRecord(m *raft.SnapshotMeta) *recordChecksum {
 	return &recordChecksum{m.ID, crc32.Checksum(raw, castagnoli)}
 }
 
-func (s *recordChecksum) equal(other *recordChecksum) bool {
-	return s == nil && other == nil || s != nil && other != nil && *s == *other
+func (c *recordChecksum) equal(other *recordChecksum) bool {
+	return c == nil && other == nil || c != nil && other != nil && *c == *other
 }
 
 func (c *ChecksummedLog) readRecordChecksums() (s recordChecksums, err error) {

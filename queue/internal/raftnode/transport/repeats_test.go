@@ -65,10 +65,10 @@ func (p *countedPipeline) Close() error                       { return nil }
 // unreachableStream is a raft.StreamLayer on which every dial fails.
 type unreachableStream struct{ closed chan struct{} }
 
-func (w unreachableStream) Accept() (net.Conn, error) { <-w.closed; return nil, net.ErrClosed }
-func (w unreachableStream) Close() error              { close(w.closed); return nil }
-func (w unreachableStream) Addr() net.Addr            { return advertisedAddr("leader:1") }
-func (w unreachableStream) Dial(raft.ServerAddress, time.Duration) (net.Conn, error) {
+func (s unreachableStream) Accept() (net.Conn, error) { <-s.closed; return nil, net.ErrClosed }
+func (s unreachableStream) Close() error              { close(s.closed); return nil }
+func (s unreachableStream) Addr() net.Addr            { return advertisedAddr("leader:1") }
+func (s unreachableStream) Dial(raft.ServerAddress, time.Duration) (net.Conn, error) {
 	return nil, net.ErrClosed
 }
 

@@ -148,27 +148,27 @@ type incomingTLSConn struct {
 	handshakeErr error
 }
 
-func (a *incomingTLSConn) Read(p []byte) (int, error) {
-	a.once.Do(func() {
-		defer a.layer.handshakes.Add(-1)
-		ctx, cancel := context.WithTimeout(a.layer.lifetime, IOTimeout)
+func (c *incomingTLSConn) Read(p []byte) (int, error) {
+	c.once.Do(func() {
+		defer c.layer.handshakes.Add(-1)
+		ctx, cancel := context.WithTimeout(c.layer.lifetime, IOTimeout)
 		defer cancel()
-		a.handshakeErr = a.HandshakeContext(ctx)
-		if a.handshakeErr != nil {
-			a.handshakeErr = fmt.Errorf("TLS with %s: %w", a.RemoteAddr(), a.handshakeErr)
+		c.handshakeErr = c.HandshakeContext(ctx)
+		if c.handshakeErr != nil {
+			c.handshakeErr = fmt.Errorf("TLS with %s: %w", c.RemoteAddr(), c.handshakeErr)
 		}
 	})
-	if a.handshakeErr != nil {
-		return 0, a.handshakeErr
+	if c.handshakeErr != nil {
+		return 0, c.handshakeErr
 	}
-	return a.Conn.Read(p)
+	return c.Conn.Read(p)
 }
 
 // Close closes the connection, and releases its handshake slot if it was never read.
-func (a *incomingTLSConn) Close() error {
-	a.once.Do(func() {
-		a.layer.handshakes.Add(-1)
-		a.handshakeErr = net.ErrClosed
+func (c *incomingTLSConn) Close() error {
+	c.once.Do(func() {
+		c.layer.handshakes.Add(-1)
+		c.handshakeErr = net.ErrClosed
 	})
-	return a.Conn.Close()
+	return c.Conn.Close()
 }

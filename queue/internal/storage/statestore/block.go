@@ -71,8 +71,8 @@ func blockLayoutOf(b fsm.Bucket) (blockLayout, bool) {
 	}
 }
 
-func (f blockLayout) standaloneBucket(tx *bbolt.Tx) *bbolt.Bucket {
-	return tx.Bucket(bucketNames[f.bucket])
+func (l blockLayout) standaloneBucket(tx *bbolt.Tx) *bbolt.Bucket {
+	return tx.Bucket(bucketNames[l.bucket])
 }
 
 func seqKey(seq uint64) []byte { return binary.BigEndian.AppendUint64(nil, seq) }
@@ -85,7 +85,7 @@ type seqValue struct {
 }
 
 // newBlock encodes values, which must be sorted by sequence number, as a block.
-func (f blockLayout) newBlock(values []seqValue, memory *arena) (key, value []byte) {
+func (l blockLayout) newBlock(values []seqValue, memory *arena) (key, value []byte) {
 	key = seqKey(values[0].seq)
 	size := blockCountSize + blockEntrySize*len(values) + checksumSize
 	for _, p := range values {
@@ -98,11 +98,11 @@ func (f blockLayout) newBlock(values []seqValue, memory *arena) (key, value []by
 		b = binary.BigEndian.AppendUint64(b, p.seq)
 		b = binary.BigEndian.AppendUint32(b, uint32(end))
 	}
-	b = binary.BigEndian.AppendUint32(b, valueChecksum(f.blockChecksumID, key, b))
+	b = binary.BigEndian.AppendUint32(b, valueChecksum(l.blockChecksumID, key, b))
 	var seq [seqKeySize]byte
 	for _, p := range values {
 		binary.BigEndian.PutUint64(seq[:], p.seq)
-		b = appendWithChecksum(b, f.bucket, seq[:], p.value)
+		b = appendWithChecksum(b, l.bucket, seq[:], p.value)
 	}
 	return key, b
 }
@@ -114,7 +114,7 @@ type block struct {
 	bodies  []byte
 }
 
-func (f blockLayout) readBlock(key, value []byte) (block, error) {
+func (l blockLayout) readBlock(key, value []byte) (block, error) {
 	damaged := fmt.Errorf("checking the block at %x: %w", key, ErrDamaged)
 	if len(value) < blockCountSize {
 		return block{}, damaged
@@ -122,7 +122,7 @@ func (f blockLayout) readBlock(key, value []byte) (block, error) {
 	n := uint64(binary.BigEndian.Uint32(value))
 	headerSize := blockCountSize + blockEntrySize*n
 	if n == 0 || headerSize+checksumSize > uint64(len(value)) ||
-		binary.BigEndian.Uint32(value[headerSize:]) != valueChecksum(f.blockChecksumID, key, value[:headerSize]) {
+		binary.BigEndian.Uint32(value[headerSize:]) != valueChecksum(l.blockChecksumID, key, value[:headerSize]) {
 		return block{}, damaged
 	}
 	b := block{key: key, entries: value[blockCountSize:headerSize], bodies: value[headerSize+checksumSize:]}
@@ -172,12 +172,12 @@ func seekUpTo(c *bbolt.Cursor, seq uint64) (key, value []byte) {
 
 // findBlock returns the last block that starts at or before seq. If it contains seq, ok is true and i is the
 // position.
-func (f blockLayout) findBlock(c *bbolt.Cursor, seq uint64) (b block, i int, ok bool, err error) {
+func (l blockLayout) findBlock(c *bbolt.Cursor, seq uint64) (b block, i int, ok bool, err error) {
 	key, value := seekUpTo(c, seq)
 	if key == nil {
 		return block{}, 0, false, nil
 	}
-	if b, err = f.readBlock(key, value); err != nil {
+	if b, err = l.readBlock(key, value); err != nil {
 		return block{}, 0, false, err
 	}
 	i, ok = b.find(seq)
@@ -185,13 +185,13 @@ func (f blockLayout) findBlock(c *bbolt.Cursor, seq uint64) (b block, i int, ok 
 }
 
 // readLiveBits returns a copy of the block's bitmap of live values.
-func (f blockLayout) readLiveBits(tx *bbolt.Tx, b block) ([]byte, error) {
+func (l blockLayout) readLiveBits(tx *bbolt.Tx, b block) ([]byte, error) {
 	size := (b.len() + 7) / 8
-	stored := tx.Bucket(f.liveBits).Get(b.key)
+	stored := tx.Bucket(l.liveBits).Get(b.key)
 	if stored == nil {
 		return bytes.Repeat([]byte{0xff}, size), nil
 	}
-	bits, err := verifyChecksum(f.liveChecksumID, b.key, stored)
+	bits, err := verifyChecksum(l.liveChecksumID, b.key, stored)
 	if err != nil {
 		return nil, err
 	}
@@ -205,47 +205,47 @@ func isLive(bits []byte, i int) bool { return bits[i/8]&(1<<(i%8)) != 0 }
 
 // get returns the value of a key, without copying it out of bbolt's memory. It fails with ErrNotFound or
 // ErrDamaged.
-func (f blockLayout) get(tx *bbolt.Tx, key []byte) ([]byte, error) {
-	if stored := f.standaloneBucket(tx).Get(key); stored != nil {
-		return verifyChecksum(f.bucket, key, stored)
+func (l blockLayout) get(tx *bbolt.Tx, key []byte) ([]byte, error) {
+	if stored := l.standaloneBucket(tx).Get(key); stored != nil {
+		return verifyChecksum(l.bucket, key, stored)
 	}
 	if len(key) != seqKeySize { // parts of a body are always standalone
 		return nil, ErrNotFound
 	}
-	b, i, ok, err := f.findBlock(tx.Bucket(f.blocks).Cursor(), binary.BigEndian.Uint64(key))
+	b, i, ok, err := l.findBlock(tx.Bucket(l.blocks).Cursor(), binary.BigEndian.Uint64(key))
 	if err != nil {
 		return nil, err
 	}
 	if !ok {
 		return nil, ErrNotFound
 	}
-	bits, err := f.readLiveBits(tx, b)
+	bits, err := l.readLiveBits(tx, b)
 	if err != nil {
 		return nil, err
 	}
 	if !isLive(bits, i) {
 		return nil, ErrNotFound
 	}
-	return verifyChecksum(f.bucket, key, b.storedValue(i))
+	return verifyChecksum(l.bucket, key, b.storedValue(i))
 }
 
 // forEach verifies and yields every pair in key order, merging blocks and standalone values.
-func (f blockLayout) forEach(tx *bbolt.Tx, yield func(key, value []byte) error) error {
+func (l blockLayout) forEach(tx *bbolt.Tx, yield func(key, value []byte) error) error {
 	verifyAndYield := func(key, stored []byte) error {
-		value, err := verifyChecksum(f.bucket, key, stored)
+		value, err := verifyChecksum(l.bucket, key, stored)
 		if err != nil {
 			return err
 		}
 		return yield(key, value)
 	}
-	cursor := f.standaloneBucket(tx).Cursor()
+	cursor := l.standaloneBucket(tx).Cursor()
 	standaloneKey, stored := cursor.First()
-	err := tx.Bucket(f.blocks).ForEach(func(key, value []byte) error {
-		b, err := f.readBlock(key, value)
+	err := tx.Bucket(l.blocks).ForEach(func(key, value []byte) error {
+		b, err := l.readBlock(key, value)
 		if err != nil {
 			return err
 		}
-		bits, err := f.readLiveBits(tx, b)
+		bits, err := l.readLiveBits(tx, b)
 		if err != nil {
 			return err
 		}
@@ -352,12 +352,12 @@ func (w *writeTx) insertValues(f blockLayout, small, standalone []seqValue) erro
 }
 
 // seqAfterBlocks returns the first sequence number after all blocks.
-func (f blockLayout) seqAfterBlocks(blocks *bbolt.Bucket) (uint64, error) {
+func (l blockLayout) seqAfterBlocks(blocks *bbolt.Bucket) (uint64, error) {
 	key, value := blocks.Cursor().Last()
 	if key == nil {
 		return 0, nil
 	}
-	b, err := f.readBlock(key, value)
+	b, err := l.readBlock(key, value)
 	if err != nil {
 		return 0, err
 	}

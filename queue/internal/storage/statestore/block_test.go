@@ -32,84 +32,84 @@ type payloadModel struct {
 	logDir  string
 }
 
-func (w *payloadModel) randomBytes(size int) []byte {
+func (m *payloadModel) randomBytes(size int) []byte {
 	b := make([]byte, size)
 	for i := range b {
-		b[i] = byte(w.rand.Uint32())
+		b[i] = byte(m.rand.Uint32())
 	}
 	return b
 }
 
 // commitRandomLayer commits random insertions and deletions as one entry, and flushes them.
-func (w *payloadModel) commitRandomLayer() {
-	w.t.Helper()
+func (m *payloadModel) commitRandomLayer() {
+	m.t.Helper()
 	var ops []fsm.Op
-	w.index++
+	m.index++
 	entry := []byte("an entry")
 	put := func(seq uint64, payload []byte) {
-		w.live[seq] = payload
-		delete(w.deleted, seq)
+		m.live[seq] = payload
+		delete(m.deleted, seq)
 		op := fsm.Op{Bucket: fsm.BucketPayload, Key: seqKey(seq), Value: payload}
-		if w.log != nil && w.rand.IntN(8) > 0 { // the rest stand for stored responses, which have no source in the log
-			op.Source = fsm.Source{Index: w.index, Offset: uint32(len(entry))}
+		if m.log != nil && m.rand.IntN(8) > 0 { // the rest stand for stored responses, which have no source in the log
+			op.Source = fsm.Source{Index: m.index, Offset: uint32(len(entry))}
 			entry = append(entry, payload...)
 		}
 		ops = append(ops, op)
 	}
 	remove := func(seq uint64) {
-		delete(w.live, seq)
-		w.deleted[seq] = true
+		delete(m.live, seq)
+		m.deleted[seq] = true
 		ops = append(ops, fsm.Op{Bucket: fsm.BucketPayload, Key: seqKey(seq)})
 	}
-	for range w.rand.IntN(300) {
-		w.lastSeq += 1 + w.rand.Uint64N(3)
-		size := w.rand.IntN(2000)
-		if w.rand.IntN(10) == 0 {
-			size = w.rand.IntN(2 * maxBlockValueBytes)
+	for range m.rand.IntN(300) {
+		m.lastSeq += 1 + m.rand.Uint64N(3)
+		size := m.rand.IntN(2000)
+		if m.rand.IntN(10) == 0 {
+			size = m.rand.IntN(2 * maxBlockValueBytes)
 		}
-		put(w.lastSeq, w.randomBytes(size))
-		if w.rand.IntN(5) == 0 { // deleted within the same layer
-			remove(w.lastSeq)
+		put(m.lastSeq, m.randomBytes(size))
+		if m.rand.IntN(5) == 0 { // deleted within the same layer
+			remove(m.lastSeq)
 		}
 	}
-	seqs := slices.Sorted(maps.Keys(w.live))
-	switch w.rand.IntN(4) {
+	seqs := slices.Sorted(maps.Keys(m.live))
+	switch m.rand.IntN(4) {
 	case 0: // the oldest, as a queue does
-		for _, seq := range seqs[:w.rand.IntN(len(seqs)+1)] {
+		for _, seq := range seqs[:m.rand.IntN(len(seqs)+1)] {
 			remove(seq)
 		}
 	case 1: // nearly all, which leaves sparse blocks
 		for _, seq := range seqs {
-			if w.rand.IntN(10) > 0 {
+			if m.rand.IntN(10) > 0 {
 				remove(seq)
 			}
 		}
 	default:
 		for _, seq := range seqs {
-			if w.rand.IntN(5) == 0 {
+			if m.rand.IntN(5) == 0 {
 				remove(seq)
 			}
 		}
 	}
-	if w.lastSeq > 0 && w.rand.IntN(3) == 0 { // unusual: write a sequence number below existing ones
-		put(1+w.rand.Uint64N(w.lastSeq), w.randomBytes(w.rand.IntN(2000)))
+	if m.lastSeq > 0 && m.rand.IntN(3) == 0 { // unusual: write a sequence number below existing ones
+		put(1+m.rand.Uint64N(m.lastSeq), m.randomBytes(m.rand.IntN(2000)))
 	}
-	if w.log != nil {
-		if err := w.log.Append(w.index, [][][]byte{{entry}}); err != nil {
-			w.t.Fatal(err)
+	if m.log != nil {
+		if err := m.log.Append(m.index, [][][]byte{{entry}}); err != nil {
+			m.t.Fatal(err)
 		}
 	}
-	if err := errors.Join(w.s.Commit(w.index, ops), w.s.Flush(w.index)); err != nil {
-		w.t.Fatal(err)
+	if err := errors.Join(m.s.Commit(m.index, ops), m.s.Flush(m.index)); err != nil {
+		m.t.Fatal(err)
 	}
 }
 
 // compactLog compacts the log up to a random index, as a node does.
-func (w *payloadModel) compactLog() {
-	w.t.Helper()
-	upTo := w.rand.Uint64N(w.index + 1)
-	if err := errors.Join(w.s.ReleaseLog(upTo), w.log.TruncateFront(upTo)); err != nil {
-		w.t.Fatal(err)
+func (m *payloadModel) compactLog() {
+	m.t.Helper()
+	upTo := m.rand.Uint64N(m.index + 1)
+	if err := errors.Join(m.s.ReleaseLog(upTo), m.log.TruncateFront(upTo)); err != nil {
+		m.t.Fatal(err)
 	}
 }
 
@@ -129,45 +129,45 @@ type newestSegment struct{ first uint64 }
 func (n *newestSegment) Load() (uint64, error)    { return n.first, nil }
 func (n *newestSegment) Store(first uint64) error { n.first = first; return nil }
 
-func (w *payloadModel) open() {
-	w.t.Helper()
+func (m *payloadModel) open() {
+	m.t.Helper()
 	var log Log
-	if w.log != nil {
-		log = readableLog{w.log}
+	if m.log != nil {
+		log = readableLog{m.log}
 	}
-	s, err := Open(w.dir, w.index, log)
+	s, err := Open(m.dir, m.index, log)
 	if err != nil {
-		w.t.Fatal(err)
+		m.t.Fatal(err)
 	}
-	w.s = s
+	m.s = s
 }
 
-func (w *payloadModel) reopen() {
-	w.t.Helper()
-	if err := w.s.Close(); err != nil {
-		w.t.Fatal(err)
+func (m *payloadModel) reopen() {
+	m.t.Helper()
+	if err := m.s.Close(); err != nil {
+		m.t.Fatal(err)
 	}
-	w.open()
+	m.open()
 }
 
 // check compares the store with the model, and verifies that no payload is stored twice. It returns the
 // number of blocks.
-func (w *payloadModel) check() (blocks int) {
-	w.t.Helper()
-	for seq, want := range w.live {
-		if got, err := w.s.Payload(seq); err != nil || !bytes.Equal(got, want) {
-			w.t.Fatalf("payload %d: %d bytes, want %d: %v", seq, len(got), len(want), err)
+func (m *payloadModel) check() (blocks int) {
+	m.t.Helper()
+	for seq, want := range m.live {
+		if got, err := m.s.Payload(seq); err != nil || !bytes.Equal(got, want) {
+			m.t.Fatalf("payload %d: %d bytes, want %d: %v", seq, len(got), len(want), err)
 		}
-		if size, err := w.s.PayloadSize(seq); err != nil || size != uint64(len(want)) {
-			w.t.Fatalf("payload %d: its size is %d, want %d: %v", seq, size, len(want), err)
-		}
-	}
-	for seq := range w.deleted {
-		if _, err := w.s.Payload(seq); !errors.Is(err, ErrNotFound) {
-			w.t.Fatalf("payload %d, which is gone: %v", seq, err)
+		if size, err := m.s.PayloadSize(seq); err != nil || size != uint64(len(want)) {
+			m.t.Fatalf("payload %d: its size is %d, want %d: %v", seq, size, len(want), err)
 		}
 	}
-	err := w.s.db.View(func(tx *bbolt.Tx) error {
+	for seq := range m.deleted {
+		if _, err := m.s.Payload(seq); !errors.Is(err, ErrNotFound) {
+			m.t.Fatalf("payload %d, which is gone: %v", seq, err)
+		}
+	}
+	err := m.s.db.View(func(tx *bbolt.Tx) error {
 		found, last := 0, uint64(0)
 		err := tx.Bucket(payloadLayout.blocks).ForEach(func(key, value []byte) error {
 			b, err := payloadLayout.readBlock(key, value)
@@ -181,19 +181,19 @@ func (w *payloadModel) check() (blocks int) {
 			liveBytes := 0
 			for i := range b.len() {
 				if b.seqAt(i) <= last {
-					w.t.Errorf("the block at %x has seq %d, which is not beyond %d", key, b.seqAt(i), last)
+					m.t.Errorf("the block at %x has seq %d, which is not beyond %d", key, b.seqAt(i), last)
 				}
 				last = b.seqAt(i)
 				if isLive(bits, i) {
 					found++
 					liveBytes += len(b.storedValue(i))
-					if _, ok := w.live[b.seqAt(i)]; !ok || tx.Bucket(bucketNames[fsm.BucketPayload]).Get(seqKey(b.seqAt(i))) != nil {
-						w.t.Errorf("payload %d of the block at %x was deleted, or is stored twice", b.seqAt(i), key)
+					if _, ok := m.live[b.seqAt(i)]; !ok || tx.Bucket(bucketNames[fsm.BucketPayload]).Get(seqKey(b.seqAt(i))) != nil {
+						m.t.Errorf("payload %d of the block at %x was deleted, or is stored twice", b.seqAt(i), key)
 					}
 				}
 			}
 			if liveBytes*sparseBlockRatio < len(b.bodies) {
-				w.t.Errorf("the block at %x has %d bytes alive of %d", key, liveBytes, len(b.bodies))
+				m.t.Errorf("the block at %x has %d bytes alive of %d", key, liveBytes, len(b.bodies))
 			}
 			blocks++
 			return nil
@@ -209,27 +209,27 @@ func (w *payloadModel) check() (blocks int) {
 				found++
 				referenced += int64(list.at(i).length)
 				if _, err := payloadLayout.get(tx, seqKey(list.at(i).seq)); !errors.Is(err, ErrNotFound) {
-					w.t.Errorf("payload %d is both stored and referenced: %v", list.at(i).seq, err)
+					m.t.Errorf("payload %d is both stored and referenced: %v", list.at(i).seq, err)
 				}
 			}
 			return nil
 		}))
-		if referenced != w.s.referencedBytes.Load() {
-			w.t.Errorf("references to %d bytes, counted as %d", referenced, w.s.referencedBytes.Load())
+		if referenced != m.s.referencedBytes.Load() {
+			m.t.Errorf("references to %d bytes, counted as %d", referenced, m.s.referencedBytes.Load())
 		}
-		if found != len(w.live) {
-			w.t.Errorf("the file has %d payloads, want %d", found, len(w.live))
+		if found != len(m.live) {
+			m.t.Errorf("the file has %d payloads, want %d", found, len(m.live))
 		}
 		if n := tx.Bucket(payloadLayout.liveBits).Stats().KeyN; n > blocks {
-			w.t.Errorf("%d bitmaps for %d blocks", n, blocks)
+			m.t.Errorf("%d bitmaps for %d blocks", n, blocks)
 		}
 		return err
 	})
 	if err != nil {
-		w.t.Fatal(err)
+		m.t.Fatal(err)
 	}
-	if w.t.Failed() {
-		w.t.FailNow()
+	if m.t.Failed() {
+		m.t.FailNow()
 	}
 	return blocks
 }

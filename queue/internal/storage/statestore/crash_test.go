@@ -106,15 +106,15 @@ type memoryModel struct {
 	records map[string][]byte
 }
 
-func (p *memoryModel) advanceTo(index uint64) {
-	for next := p.machine.Applied() + 1; next <= index; next++ {
-		_, _, ops := p.machine.Apply(next, entryAt(next))
+func (m *memoryModel) advanceTo(index uint64) {
+	for next := m.machine.Applied() + 1; next <= index; next++ {
+		_, _, ops := m.machine.Apply(next, entryAt(next))
 		for _, op := range ops {
 			key := string([]byte{byte(op.Bucket)}) + string(op.Key)
 			if op.Value == nil {
-				delete(p.records, key)
+				delete(m.records, key)
 			} else {
-				p.records[key] = op.Value
+				m.records[key] = op.Value
 			}
 		}
 	}

@@ -57,7 +57,7 @@ type reference struct {
 }
 
 // allowsReferences reports whether values of this type may be stored as references to the log.
-func (f blockLayout) allowsReferences() bool { return f.bucket == fsm.BucketPayload }
+func (l blockLayout) allowsReferences() bool { return l.bucket == fsm.BucketPayload }
 
 func appendReference(to []byte, r reference) []byte {
 	to = binary.BigEndian.AppendUint64(to, r.seq)
@@ -410,9 +410,9 @@ func (w *writeTx) writePayloads(values []seqValue) error {
 }
 
 // isRangeFree reports whether no block overlaps the sequence numbers from first to last.
-func (f blockLayout) isRangeFree(blocks *bbolt.Bucket, first, last uint64) (bool, error) {
+func (l blockLayout) isRangeFree(blocks *bbolt.Bucket, first, last uint64) (bool, error) {
 	c := blocks.Cursor()
-	b, _, _, err := f.findBlock(c, first)
+	b, _, _, err := l.findBlock(c, first)
 	if err != nil {
 		return false, err
 	}

@@ -32,34 +32,34 @@ type seqPage struct {
 	sources *[seqPageSize]fsm.Source // nil until a value has a source
 }
 
-func (n *seqMap) findPage(seq uint64) *seqPage {
-	if key := seq / seqPageSize; n.last == nil || n.lastKey != key {
-		p := n.pages[key]
+func (m *seqMap) findPage(seq uint64) *seqPage {
+	if key := seq / seqPageSize; m.last == nil || m.lastKey != key {
+		p := m.pages[key]
 		if p == nil {
 			return nil
 		}
-		n.last, n.lastKey = p, key
+		m.last, m.lastKey = p, key
 	}
-	return n.last
+	return m.last
 }
 
 // put stores a value and its position in the log. It returns an estimate of the bytes that it allocated.
-func (n *seqMap) put(seq uint64, value []byte, source fsm.Source) (allocated int) {
-	p := n.findPage(seq)
+func (m *seqMap) put(seq uint64, value []byte, source fsm.Source) (allocated int) {
+	p := m.findPage(seq)
 	if p == nil {
-		if n.pages == nil {
-			n.pages = map[uint64]*seqPage{}
+		if m.pages == nil {
+			m.pages = map[uint64]*seqPage{}
 		}
 		p = &seqPage{}
 		key := seq / seqPageSize
-		n.pages[key] = p
-		n.last, n.lastKey = p, key
+		m.pages[key] = p
+		m.last, m.lastKey = p, key
 		allocated = seqPageBytes
 	}
 	i := seq % seqPageSize
 	if p.present&(1<<i) == 0 {
 		p.present |= 1 << i
-		n.size++
+		m.size++
 	}
 	p.values[i] = value
 	if p.sources == nil && source != (fsm.Source{}) {
@@ -72,8 +72,8 @@ func (n *seqMap) put(seq uint64, value []byte, source fsm.Source) (allocated int
 	return allocated
 }
 
-func (n *seqMap) get(seq uint64) (value []byte, known bool) {
-	p := n.findPage(seq)
+func (m *seqMap) get(seq uint64) (value []byte, known bool) {
+	p := m.findPage(seq)
 	if p == nil {
 		return nil, false
 	}
@@ -82,10 +82,10 @@ func (n *seqMap) get(seq uint64) (value []byte, known bool) {
 }
 
 // sorted returns all values, ordered by sequence number.
-func (n *seqMap) sorted() []seqValue {
-	all := make([]seqValue, 0, n.size)
-	for _, key := range slices.Sorted(maps.Keys(n.pages)) {
-		p := n.pages[key]
+func (m *seqMap) sorted() []seqValue {
+	all := make([]seqValue, 0, m.size)
+	for _, key := range slices.Sorted(maps.Keys(m.pages)) {
+		p := m.pages[key]
 		for left := p.present; left != 0; left &= left - 1 {
 			i := bits.TrailingZeros64(left)
 			next := seqValue{seq: key*seqPageSize + uint64(i), value: p.values[i]}

@@ -52,78 +52,78 @@ func newTestLog(t *testing.T) *testLog {
 	return b
 }
 
-func (b *testLog) reopen() {
-	b.t.Helper()
-	if err := b.tryReopen(); err != nil {
-		b.t.Fatal(err)
+func (l *testLog) reopen() {
+	l.t.Helper()
+	if err := l.tryReopen(); err != nil {
+		l.t.Fatal(err)
 	}
 }
 
-func (b *testLog) tryReopen() (err error) {
-	b.t.Helper()
-	if b.Log != nil {
-		if err := b.Close(); err != nil {
-			b.t.Fatal(err)
+func (l *testLog) tryReopen() (err error) {
+	l.t.Helper()
+	if l.Log != nil {
+		if err := l.Close(); err != nil {
+			l.t.Fatal(err)
 		}
 	}
-	b.Log, err = open(b.dir, b.newestStore, smallSegment)
+	l.Log, err = open(l.dir, l.newestStore, smallSegment)
 	return err
 }
 
-func (b *testLog) append(first uint64, data ...string) {
-	b.t.Helper()
+func (l *testLog) append(first uint64, data ...string) {
+	l.t.Helper()
 	var records [][][]byte
 	for _, d := range data {
 		records = append(records, [][]byte{[]byte(d[:len(d)/2]), []byte(d[len(d)/2:])})
 	}
-	if err := b.Append(first, records); err != nil {
-		b.t.Fatal(err)
+	if err := l.Append(first, records); err != nil {
+		l.t.Fatal(err)
 	}
 }
 
 // wantRecords checks that the log holds exactly data, starting at index first.
-func (b *testLog) wantRecords(first uint64, data ...string) {
-	b.t.Helper()
-	gotFirst, gotLast := b.Bounds()
+func (l *testLog) wantRecords(first uint64, data ...string) {
+	l.t.Helper()
+	gotFirst, gotLast := l.Bounds()
 	if len(data) == 0 {
 		if gotFirst != 0 || gotLast != 0 {
-			b.t.Fatalf("bounds %d to %d, want an empty log", gotFirst, gotLast)
+			l.t.Fatalf("bounds %d to %d, want an empty log", gotFirst, gotLast)
 		}
 		return
 	}
 	if gotFirst != first || gotLast != first+uint64(len(data))-1 {
-		b.t.Fatalf("bounds %d to %d, want %d to %d", gotFirst, gotLast, first, first+uint64(len(data))-1)
+		l.t.Fatalf("bounds %d to %d, want %d to %d", gotFirst, gotLast, first, first+uint64(len(data))-1)
 	}
 	for i, d := range data {
-		got, err := b.Read(first + uint64(i))
+		got, err := l.Read(first + uint64(i))
 		if err != nil || string(got) != d {
-			b.t.Fatalf("record %d: %q %v, want %q", first+uint64(i), got, err, d)
+			l.t.Fatalf("record %d: %q %v, want %q", first+uint64(i), got, err, d)
 		}
 	}
 	for _, outside := range []uint64{first - 1, gotLast + 1} {
-		if _, err := b.Read(outside); !errors.Is(err, ErrNotFound) {
-			b.t.Fatalf("record %d outside: %v", outside, err)
+		if _, err := l.Read(outside); !errors.Is(err, ErrNotFound) {
+			l.t.Fatalf("record %d outside: %v", outside, err)
 		}
 	}
 }
 
 // newestFile returns the path of the newest segment.
-func (b *testLog) newestFile() string {
-	paths, _ := filepath.Glob(filepath.Join(b.dir, "*.log"))
+func (l *testLog) newestFile() string {
+	paths, _ := filepath.Glob(filepath.Join(l.dir, "*.log"))
 	slices.Sort(paths)
 	return paths[len(paths)-1]
 }
 
 // editFile modifies a file without going through the log.
-func (b *testLog) editFile(path string, f func(content []byte)) {
-	b.t.Helper()
+func (l *testLog) editFile(path string, f func(content []byte)) {
+	l.t.Helper()
 	content, err := os.ReadFile(path)
 	if err != nil {
-		b.t.Fatal(err)
+		l.t.Fatal(err)
 	}
 	f(content)
 	if err := os.WriteFile(path, content, 0o600); err != nil {
-		b.t.Fatal(err)
+		l.t.Fatal(err)
 	}
 }
 

@@ -95,21 +95,21 @@ type resourceClient struct {
 	selector            string // label selector; empty selects everything
 }
 
-func (s resourceClient) request(o metav1.ListOptions) *rest.Request {
-	o.LabelSelector = s.selector
-	return s.client.Get().NamespaceIfScoped(s.namespace, s.namespace != "").Resource(s.resource).VersionedParams(&o,
+func (c resourceClient) request(o metav1.ListOptions) *rest.Request {
+	o.LabelSelector = c.selector
+	return c.client.Get().NamespaceIfScoped(c.namespace, c.namespace != "").Resource(c.resource).VersionedParams(&o,
 		parameterCodec)
 }
 
-func (s resourceClient) list(ctx context.Context, o metav1.ListOptions) (runtime.Object, error) {
-	return s.request(o).Do(ctx).Get()
+func (c resourceClient) list(ctx context.Context, o metav1.ListOptions) (runtime.Object, error) {
+	return c.request(o).Do(ctx).Get()
 }
 
-func (s resourceClient) watch(ctx context.Context, o metav1.ListOptions) (watch.Interface, error) {
+func (c resourceClient) watch(ctx context.Context, o metav1.ListOptions) (watch.Interface, error) {
 	o.Watch = true
 	// Report a watch that cannot be opened. By default client-go retries silently for ten seconds, and
 	// returns an empty watch instead of an error if the connection closes or times out before the response.
-	events, err := s.request(o).MaxRetries(0).Watch(ctx)
+	events, err := c.request(o).MaxRetries(0).Watch(ctx)
 	if err == nil && reflect.TypeOf(events) == emptyWatchType {
 		return nil, errNoResponse
 	}

@@ -47,10 +47,10 @@ func (d *Driver) copyLog(ctx context.Context, w io.Writer, namespace, pod string
 // tailBuffer is a writer that keeps the last maxOutputBytes written to it.
 type tailBuffer struct{ kept []byte }
 
-func (l *tailBuffer) Write(p []byte) (int, error) {
-	l.kept = append(l.kept, p...)
-	if excess := len(l.kept) - maxOutputBytes; excess > 0 {
-		l.kept = append(l.kept[:0], l.kept[excess:]...)
+func (b *tailBuffer) Write(p []byte) (int, error) {
+	b.kept = append(b.kept, p...)
+	if excess := len(b.kept) - maxOutputBytes; excess > 0 {
+		b.kept = append(b.kept[:0], b.kept[excess:]...)
 	}
 	return len(p), nil
 }

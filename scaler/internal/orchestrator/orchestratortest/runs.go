@@ -115,67 +115,67 @@ type runRecorder struct {
 	runs map[string]orchestrator.Run
 }
 
-func (b *runRecorder) applyChange(change func()) {
-	b.mu.Lock()
+func (rr *runRecorder) applyChange(change func()) {
+	rr.mu.Lock()
 	change()
-	b.mu.Unlock()
+	rr.mu.Unlock()
 	select {
-	case b.changed <- struct{}{}:
+	case rr.changed <- struct{}{}:
 	default:
 	}
 }
 
-func (b *runRecorder) ResetRuns(jobs []orchestrator.Job, runs []orchestrator.Run) {
-	b.applyChange(func() {
-		clear(b.jobs)
-		clear(b.runs)
+func (rr *runRecorder) ResetRuns(jobs []orchestrator.Job, runs []orchestrator.Run) {
+	rr.applyChange(func() {
+		clear(rr.jobs)
+		clear(rr.runs)
 		for _, job := range jobs {
-			b.jobs[job.Name] = job
+			rr.jobs[job.Name] = job
 		}
 		for _, run := range runs {
-			b.runs[run.Name] = run
+			rr.runs[run.Name] = run
 		}
 	})
 }
-func (b *runRecorder) Job(job orchestrator.Job) { b.applyChange(func() { b.jobs[job.Name] = job }) }
-func (b *runRecorder) JobDeleted(name string)   { b.applyChange(func() { delete(b.jobs, name) }) }
-func (b *runRecorder) Run(run orchestrator.Run) { b.applyChange(func() { b.runs[run.Name] = run }) }
-func (b *runRecorder) RunDeleted(name string)   { b.applyChange(func() { delete(b.runs, name) }) }
-func (b *runRecorder) RunsLost(error)           {}
+func (rr *runRecorder) Job(job orchestrator.Job) { rr.applyChange(func() { rr.jobs[job.Name] = job }) }
+func (rr *runRecorder) JobDeleted(name string)   { rr.applyChange(func() { delete(rr.jobs, name) }) }
+func (rr *runRecorder) Run(run orchestrator.Run) { rr.applyChange(func() { rr.runs[run.Name] = run }) }
+func (rr *runRecorder) RunDeleted(name string)   { rr.applyChange(func() { delete(rr.runs, name) }) }
+func (rr *runRecorder) RunsLost(error)           {}
 
 // waitUntil waits until condition, which is called with mu held after each change, returns true.
-func (b *runRecorder) waitUntil(t *testing.T, what string, condition func() bool) {
+func (rr *runRecorder) waitUntil(t *testing.T, what string, condition func() bool) {
 	t.Helper()
 	for timeout := time.After(waitTimeout); ; {
-		b.mu.Lock()
+		rr.mu.Lock()
 		done := condition()
-		b.mu.Unlock()
+		rr.mu.Unlock()
 		if done {
 			return
 		}
 		select {
-		case <-b.changed:
+		case <-rr.changed:
 		case <-timeout:
-			b.mu.Lock()
-			defer b.mu.Unlock()
-			t.Fatalf("timed out after %v waiting until %s: %+v", waitTimeout, what, b.runs)
+			rr.mu.Lock()
+			defer rr.mu.Unlock()
+			t.Fatalf("timed out after %v waiting until %s: %+v", waitTimeout, what, rr.runs)
 		}
 	}
 }
 
-func (b *runRecorder) waitForEnd(t *testing.T, name string) (run orchestrator.Run) {
+func (rr *runRecorder) waitForEnd(t *testing.T, name string) (run orchestrator.Run) {
 	t.Helper()
-	b.waitUntil(t, name+" has ended", func() bool {
-		run = b.runs[name]
+	rr.waitUntil(t, name+" has ended", func() bool {
+		run = rr.runs[name]
 		return run.Phase.Ended()
 	})
 	return run
 }
 
-func (b *runRecorder) dropAndWait(t *testing.T, runner orchestrator.Runner, r orchestrator.RunRequest) {
+func (rr *runRecorder) dropAndWait(t *testing.T, runner orchestrator.Runner, r orchestrator.RunRequest) {
 	t.Helper()
 	if err := runner.DropRun(t.Context(), r.Name, r.Epoch); err != nil {
 		t.Fatal(err)
 	}
-	b.waitUntil(t, r.Name+" is deleted", func() bool { _, exists := b.runs[r.Name]; return !exists })
+	rr.waitUntil(t, r.Name+" is deleted", func() bool { _, exists := rr.runs[r.Name]; return !exists })
 }
