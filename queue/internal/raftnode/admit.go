@@ -11,45 +11,46 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/logstore"
 )
 
-// runAdmission performs the state transitions that package admission decides on, until this node is a member.
+// runAdmission performs the state transitions that package admission decides on, until this node is admitted:
+// until its data directory is known to be complete, so that it may vote.
 func (p *peers) runAdmission(ctx context.Context) {
 	tick := time.NewTicker(admissionStatusInterval / 2)
 	defer tick.Stop()
-	began := time.Now()
-	var refillStart time.Time
+	startedAt := time.Now()
+	var refillStartedAt time.Time
 	warned := false
 	for {
 		var refill admission.RefillProgress
 		if leaderProgress := p.node.gate.leaderProgress.Load(); leaderProgress != nil {
-			if refillStart.IsZero() {
-				refillStart = time.Now()
+			if refillStartedAt.IsZero() {
+				refillStartedAt = time.Now()
 			}
 			refill = p.refillProgress(*leaderProgress)
-			refill.Elapsed = time.Since(refillStart)
+			refill.Elapsed = time.Since(refillStartedAt)
 		}
-		var state, next admission.State
+		var state, nextState admission.State
 		var err error
-		p.withAdmission(func(rules *admission.Node) {
-			state = rules.State
-			next, err = rules.NextState(refill)
+		p.withAdmission(func(adm *admission.Node) {
+			state = adm.State
+			nextState, err = adm.NextState(refill)
 		})
-		if err == nil && next != state {
-			err = p.node.transitionState(state, next)
+		if err == nil && nextState != state {
+			err = p.node.transitionState(state, nextState)
 		}
 		if err != nil {
 			p.node.fail(err)
 			return
 		}
-		if next == admission.Member {
-			p.node.log.Info("node admitted as a member", "after", time.Since(began).String())
+		if nextState == admission.Admitted {
+			p.node.log.Info("node admitted as a member", "after", time.Since(startedAt).String())
 			return
 		}
-		if trusted, waitsFor := p.node.Trusted(); !trusted && !warned && time.Since(began) > 5*time.Second {
+		if mayVote, reason := p.node.Trusted(); !mayVote && !warned && time.Since(startedAt) > 5*time.Second {
 			warned = true
-			p.node.log.Warn("node cannot vote yet", "standing", state.String(), "why", waitsFor,
-				"answered", p.countVoters(func(o *admission.Peer) bool { return o.Responded }))
+			p.node.log.Warn("node cannot vote yet", "standing", state.String(), "why", reason,
+				"answered", p.countVoters(func(peer *admission.Peer) bool { return peer.HasResponded }))
 		}
-		if next != state {
+		if nextState != state {
 			continue
 		}
 		select {
@@ -65,7 +66,7 @@ func (n *Node) transitionState(from, to admission.State) error {
 	switch from {
 	case admission.Empty:
 		return n.bootstrapCluster()
-	case admission.Refilling, admission.New:
+	case admission.Refilling, admission.NewlyAdded:
 		return n.finishRefill()
 	default:
 		n.peers.setState(to)
@@ -73,25 +74,26 @@ func (n *Node) transitionState(from, to admission.State) error {
 	}
 }
 
-// refillProgress returns how much of the leader's committed log this node has.
+// refillProgress returns how much of the leader's committed log this node has received while the leader
+// refills its empty data directory.
 func (p *peers) refillProgress(leader admission.Progress) admission.RefillProgress {
-	f := admission.RefillProgress{Leader: leader}
+	progress := admission.RefillProgress{LeaderProgress: leader}
 	r := p.node.addresses.raft.Load()
 	if r == nil {
-		return f
+		return progress
 	}
-	f.Applied = r.AppliedIndex()
-	if f.Applied < leader.Commit {
-		return f
+	progress.AppliedIndex = r.AppliedIndex()
+	if progress.AppliedIndex < leader.CommitIndex {
+		return progress
 	}
-	var l raft.Log
-	switch err := p.node.checksummed.GetLog(leader.Commit, &l); {
+	var entry raft.Log
+	switch err := p.node.checksummedLog.GetLog(leader.CommitIndex, &entry); {
 	case err == nil:
-		f.Term = l.Term
+		progress.TermAtLeaderCommit = entry.Term
 	case errors.Is(err, raft.ErrLogNotFound):
-		if index, term, err := logstore.LatestSnapshot(p.node.snapshots); err == nil && index == leader.Commit {
-			f.Term = term
+		if index, term, err := logstore.LatestSnapshot(p.node.snapshots); err == nil && index == leader.CommitIndex {
+			progress.TermAtLeaderCommit = term
 		}
 	}
-	return f
+	return progress
 }

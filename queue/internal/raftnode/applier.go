@@ -19,18 +19,18 @@ import (
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
-// maxTrailingEntries is the number of recent entries whose sizes are tracked, and the limit on the trailing
-// log when it is derived from those sizes.
+// maxTrailingEntries is the number of recent entries whose sizes logGrowth tracks. It also limits the number
+// of entries kept in the log after a snapshot, when that number is computed from those sizes.
 const maxTrailingEntries = 8192
 
-var errFailed = errors.New("node has failed, see its log")
+var errNodeFailed = errors.New("node has failed, see its log")
 
 // applier implements raft.FSM on top of the state machine and its store. Raft calls it from one goroutine,
 // and calls Persist from another.
 type applier struct {
-	store *statestore.Store
-	log   *slog.Logger
-	fail  func(error)
+	store    *statestore.Store
+	log      *slog.Logger
+	failNode func(error)
 
 	// commitMu is held while the machine has applied entries that are not all in the store yet. Lock it
 	// before mu.
@@ -40,8 +40,8 @@ type applier struct {
 
 	failed            atomic.Bool
 	listeners         atomic.Pointer[[]func(uint64, []fsm.Change)]
-	applied           watchedIndex
-	growth            logGrowth
+	appliedIndex      watchedIndex
+	logGrowth         logGrowth
 	membershipVersion atomic.Uint64 // of the last applied membership entry; 0 if none since startup
 }
 
@@ -56,17 +56,17 @@ func newApplier(s *statestore.Store, log *slog.Logger, fail func(error)) (*appli
 	if err != nil {
 		return nil, fmt.Errorf("loading the state: %w", err)
 	}
-	a := &applier{store: s, log: log, fail: fail, machine: machine}
+	a := &applier{store: s, log: log, failNode: fail, machine: machine}
 	a.listeners.Store(&[]func(uint64, []fsm.Change){})
-	a.applied.init()
-	a.applied.advance(machine.Applied())
-	a.growth.snapshotDue = notify.New()
+	a.appliedIndex.init()
+	a.appliedIndex.advance(machine.Applied())
+	a.logGrowth.snapshotDue = notify.New()
 	return a, nil
 }
 
 // loadMachine builds a state machine from the store's file.
 func loadMachine(s *statestore.Store) (*fsm.Machine, error) {
-	machine, err := fsm.Load(s.Durable(), s.Each, kinds...)
+	machine, err := fsm.Load(s.DurableIndex(), s.ForEachRecord, kinds...)
 	if err != nil {
 		return nil, err
 	}
@@ -81,20 +81,20 @@ func (a *applier) Apply(l *raft.Log) any { return a.ApplyBatch([]*raft.Log{l})[0
 func (a *applier) ApplyBatch(logs []*raft.Log) []any {
 	responses := make([]any, len(logs))
 	for i := range responses {
-		responses[i] = errFailed
+		responses[i] = errNodeFailed
 	}
 	if a.failed.Load() {
 		return responses
 	}
 	if err := a.applyBatch(logs, responses); err != nil {
 		a.failed.Store(true)
-		a.fail(err)
+		a.failNode(err)
 	}
 	return responses
 }
 
 func (a *applier) applyBatch(logs []*raft.Log, responses []any) (err error) {
-	a.growth.add(logs)
+	a.logGrowth.add(logs)
 	for _, l := range logs {
 		if l.Type == raft.LogConfiguration {
 			a.membershipVersion.Store(hashMembership(l.Data))
@@ -110,7 +110,7 @@ func (a *applier) applyBatch(logs []*raft.Log, responses []any) (err error) {
 			continue
 		}
 		if batches[i], err = a.decodeEntry(l.Data); err != nil {
-			// The entries before it are not applied here. The next start applies them.
+			// The batch's earlier entries are not applied either. The next start replays them from the log.
 			return fmt.Errorf("reading entry %d (term %d): %w", l.Index, l.Term, err)
 		}
 	}
@@ -125,7 +125,7 @@ func (a *applier) applyBatch(logs []*raft.Log, responses []any) (err error) {
 			a.notifyListeners(l.Index, changes[i])
 		}
 	}
-	a.applied.advance(logs[len(logs)-1].Index)
+	a.appliedIndex.advance(logs[len(logs)-1].Index)
 	return nil
 }
 
@@ -133,7 +133,7 @@ func (a *applier) applyBatch(logs []*raft.Log, responses []any) (err error) {
 func (a *applier) decodeEntry(entry []byte) (b raftcmd.Batch, err error) {
 	b, err = raftcmd.Decode(entry)
 	if err == nil && entry[0] >= raftcmd.VersionKinds {
-		a.view(func(m *fsm.Machine) { err = m.CheckKinds(b) })
+		a.readMachine(func(m *fsm.Machine) { err = m.CheckKinds(b) })
 	}
 	return b, err
 }
@@ -142,13 +142,13 @@ func (a *applier) decodeEntry(entry []byte) (b raftcmd.Batch, err error) {
 // restart, and after a snapshot whose state was ahead of its index. No proposer is waiting for their
 // responses.
 func (a *applier) skipApplied(logs []*raft.Log, responses []any) ([]*raft.Log, []any) {
-	known := 0
-	a.view(func(m *fsm.Machine) {
-		for known < len(logs) && logs[known].Index <= m.Applied() {
-			known++
+	skipCount := 0
+	a.readMachine(func(m *fsm.Machine) {
+		for skipCount < len(logs) && logs[skipCount].Index <= m.Applied() {
+			skipCount++
 		}
 	})
-	return logs[known:], responses[known:]
+	return logs[skipCount:], responses[skipCount:]
 }
 
 // applyAndStore applies the batches to the machine and commits the resulting writes to the store.
@@ -163,8 +163,8 @@ func (a *applier) applyAndStore(
 	}()
 	a.commitMu.Lock()
 	defer a.commitMu.Unlock()
-	var all []fsm.Op
-	last := uint64(0)
+	var allOps []fsm.Op
+	lastCommandIndex := uint64(0)
 	func() {
 		a.mu.Lock()
 		defer a.mu.Unlock()
@@ -172,24 +172,24 @@ func (a *applier) applyAndStore(
 			if l.Type != raft.LogCommand {
 				continue
 			}
-			r, c, ops := a.machine.Apply(l.Index, batches[i])
-			results[i], changes[i] = r, c
+			entryResults, entryChanges, ops := a.machine.Apply(l.Index, batches[i])
+			results[i], changes[i] = entryResults, entryChanges
 			if changes[i] == nil {
 				changes[i] = []fsm.Change{}
 			}
-			if all == nil {
-				all = ops
+			if allOps == nil {
+				allOps = ops
 			} else {
-				all = append(all, ops...)
+				allOps = append(allOps, ops...)
 			}
-			last = l.Index
+			lastCommandIndex = l.Index
 		}
 	}()
-	if last == 0 {
+	if lastCommandIndex == 0 {
 		return nil
 	}
-	if err := a.store.Commit(last, all); err != nil {
-		return fmt.Errorf("storing entries up to %d: %w", last, err)
+	if err := a.store.Commit(lastCommandIndex, allOps); err != nil {
+		return fmt.Errorf("storing entries up to %d: %w", lastCommandIndex, err)
 	}
 	return nil
 }
@@ -203,14 +203,14 @@ func (a *applier) notifyListeners(index uint64, changes []fsm.Change) {
 func (a *applier) addListener(f func(uint64, []fsm.Change)) {
 	for {
 		old := a.listeners.Load()
-		added := append(slices.Clone(*old), f)
-		if a.listeners.CompareAndSwap(old, &added) {
+		extended := append(slices.Clone(*old), f)
+		if a.listeners.CompareAndSwap(old, &extended) {
 			return
 		}
 	}
 }
 
-func (a *applier) view(read func(*fsm.Machine)) {
+func (a *applier) readMachine(read func(*fsm.Machine)) {
 	a.mu.RLock()
 	defer a.mu.RUnlock()
 	read(a.machine)
@@ -221,9 +221,9 @@ func (a *applier) readPayload(seq uint64) ([]byte, error) {
 	return a.readFromStore(func() ([]byte, error) { return a.store.Payload(seq) })
 }
 
-// readPart is like readPayload for one part of a multi-part body.
+// readPart is like readPayload, for one part of a large request body that is stored in numbered parts.
 func (a *applier) readPart(seq uint64, number uint32) ([]byte, error) {
-	return a.readFromStore(func() ([]byte, error) { return a.store.Part(seq, number) })
+	return a.readFromStore(func() ([]byte, error) { return a.store.BodyPart(seq, number) })
 }
 
 // readFromStore calls read, retries it if a commit may be in progress, and stops the node on corruption.
@@ -237,7 +237,7 @@ func (a *applier) readFromStore(read func() ([]byte, error)) ([]byte, error) {
 	}
 	if errors.Is(err, statestore.ErrDamaged) {
 		a.failed.Store(true)
-		a.fail(err)
+		a.failNode(err)
 	}
 	return payload, err
 }
@@ -245,18 +245,18 @@ func (a *applier) readFromStore(read func() ([]byte, error)) ([]byte, error) {
 // Snapshot returns a reference to the store's file, once the file is flushed.
 func (a *applier) Snapshot() (raft.FSMSnapshot, error) {
 	if a.failed.Load() {
-		return nil, errFailed // a failed node's state must not reach other nodes
+		return nil, errNodeFailed // a failed node's state must not reach other nodes
 	}
 	return fsmSnapshot{a}, nil
 }
 
-// fsmSnapshot is a snapshot by reference: it copies no data. See SnapshotStore.
+// fsmSnapshot is a snapshot by reference: it copies no data. See logstore.SnapshotStore.
 type fsmSnapshot struct{ a *applier }
 
 // Persist makes the store's file durable up to the sink's index, because Raft compacts the log next.
 func (s fsmSnapshot) Persist(sink raft.SnapshotSink) error {
 	if s.a.failed.Load() {
-		return errors.Join(errFailed, sink.Cancel())
+		return errors.Join(errNodeFailed, sink.Cancel())
 	}
 	if err := sink.Close(); err != nil {
 		return fmt.Errorf("finishing the snapshot: %w", err)
@@ -277,26 +277,26 @@ func (a *applier) Restore(r io.ReadCloser) error {
 	if !a.store.HasIncoming() {
 		return nil
 	}
-	if err := a.store.Adopt(); err != nil {
+	if err := a.store.InstallIncoming(); err != nil {
 		a.failed.Store(true)
-		a.fail(err)
+		a.failNode(err)
 		return err
 	}
-	index := a.store.Durable()
-	restored, err := loadMachine(a.store)
+	index := a.store.DurableIndex()
+	restoredMachine, err := loadMachine(a.store)
 	if err != nil {
 		a.failed.Store(true)
 		err = fmt.Errorf("loading the restored state: %w", err)
-		a.fail(err)
+		a.failNode(err)
 		return err
 	}
 	a.mu.Lock()
-	a.machine = restored
+	a.machine = restoredMachine
 	a.mu.Unlock()
-	a.growth.reset()
+	a.logGrowth.reset()
 	a.membershipVersion.Store(0)
 	a.notifyListeners(index, nil)
-	a.applied.advance(index)
+	a.appliedIndex.advance(index)
 	return nil
 }
 

@@ -17,24 +17,24 @@ import (
 )
 
 const (
-	// batchesInFlight is the number of entries being committed at a time. Meanwhile the next batch
+	// maxBatchesInFlight is the number of entries being committed at a time. Meanwhile the next batch
 	// accumulates, so batching needs no timer.
-	batchesInFlight = wire.MaxBatchesInFlight
+	maxBatchesInFlight = wire.MaxBatchesInFlight
 	// proposeTimeout bounds how long Propose may take.
 	proposeTimeout = 5 * time.Second
 	// enqueueTimeout bounds the wait for Raft to accept an entry.
 	enqueueTimeout = 2 * time.Second
-	// maxWaitingBytes and maxWaiting limit the size and number of queued proposals.
-	maxWaitingBytes = 64 << 20
-	maxWaiting      = 64 << 10
+	// maxQueuedBytes and maxQueuedProposals limit the total size and the number of queued proposals.
+	maxQueuedBytes     = 64 << 20
+	maxQueuedProposals = 64 << 10
 )
 
 // proposal holds one caller's encoded commands, which go into a single entry.
 type proposal struct {
-	commands [][]byte
-	size     int
-	result   chan proposalResult // buffered; receives one value
-	state    proposalState
+	commands  [][]byte
+	sizeBytes int
+	result    chan proposalResult // buffered; receives one value
+	state     proposalState
 }
 
 type proposalResult struct {
@@ -46,23 +46,23 @@ type proposalResult struct {
 type proposalState uint8
 
 const (
-	proposalWaiting   proposalState = iota
+	proposalQueued    proposalState = iota
 	proposalSubmitted               // passed to Raft; can no longer be withdrawn
 	proposalAbandoned
 )
 
-// batcher combines the commands of concurrent Propose calls into log entries. Each of its batchesInFlight
+// batcher combines the commands of concurrent Propose calls into log entries. Each of its maxBatchesInFlight
 // workers commits one entry at a time.
 type batcher struct {
 	node      *Node
 	workReady notify.Signal // the queue is not empty
 
-	mu       sync.Mutex // guards the fields below, and proposal.state
-	queue    []*proposal
-	bytes    int
-	closed   bool
-	inFlight int
-	idle     chan struct{} // not nil while close waits; closed when nothing is in flight
+	mu            sync.Mutex // guards the fields below, and proposal.state
+	queue         []*proposal
+	queuedBytes   int
+	closed        bool
+	inFlightCount int
+	idle          chan struct{} // not nil while close waits; closed when nothing is in flight
 
 	raftStopped chan struct{} // closed after Raft has shut down; pending futures will never complete
 }
@@ -74,15 +74,15 @@ func newBatcher(n *Node) *batcher {
 // Propose appends the commands to the log, in order. It returns their results and the index of the last entry
 // once a majority has them on disk and this node has applied them. The commands share one entry if they fit.
 //
-// With ErrNotLeader, ErrBusy, ErrFull, ErrStopped, ErrNotYet or the context's error, nothing was submitted to
-// Raft. With raftcmd.ErrTooLarge and similar errors, a command cannot be encoded. With ErrUnknown, some of
-// the commands may have been applied, or may still be.
+// With ErrNotLeader, ErrBusy, ErrDiskFull, ErrStopped, ErrKindUnsupported or the context's error, nothing was
+// submitted to Raft. With raftcmd.ErrTooLarge and similar errors, a command cannot be encoded. With
+// ErrOutcomeUnknown, some of the commands may have been applied, or may still be.
 func (n *Node) Propose(ctx context.Context, commands []raftcmd.Command) ([]fsm.Result, uint64, error) {
 	if !n.IsLeader() {
 		return nil, 0, n.notLeaderError()
 	}
-	if n.disk.Level() >= disk.Halted {
-		return nil, 0, ErrFull
+	if n.disk.Level() >= disk.LevelHaltLog {
+		return nil, 0, ErrDiskFull
 	}
 	if len(commands) == 0 {
 		return nil, 0, nil
@@ -100,26 +100,27 @@ func (n *Node) Propose(ctx context.Context, commands []raftcmd.Command) ([]fsm.R
 		return nil, 0, fmt.Errorf("encoding the commands: %w", err)
 	}
 	results := make([]fsm.Result, 0, len(commands))
-	for first := true; ; first = false {
-		var part [][]byte
-		part, encoded = splitEntry(encoded)
-		a := n.batcher.propose(ctx, part)
-		if a.err != nil {
-			if !first {
-				a.err = fmt.Errorf("proposing the first %d of %d commands went well, then: %w (%w)", len(results), len(commands),
-					ErrUnknown, a.err)
+	for isFirstEntry := true; ; isFirstEntry = false {
+		var entryCommands [][]byte
+		entryCommands, encoded = splitEntry(encoded)
+		result := n.batcher.propose(ctx, entryCommands)
+		if result.err != nil {
+			if !isFirstEntry {
+				result.err = fmt.Errorf("proposing the first %d of %d commands went well, then: %w (%w)",
+					len(results), len(commands),
+					ErrUnknown, result.err)
 			}
-			return nil, 0, a.err
+			return nil, 0, result.err
 		}
-		results = append(results, a.results...)
+		results = append(results, result.results...)
 		if len(encoded) == 0 {
-			return results, a.index, nil
+			return results, result.index, nil
 		}
 	}
 }
 
 // splitEntry splits off as many commands as fit into one entry, but at least one.
-func splitEntry(encoded [][]byte) (part, rest [][]byte) {
+func splitEntry(encoded [][]byte) (entryCommands, remaining [][]byte) {
 	size := 0
 	for i, c := range encoded {
 		size += len(c)
@@ -133,14 +134,14 @@ func splitEntry(encoded [][]byte) (part, rest [][]byte) {
 func (b *batcher) propose(ctx context.Context, commands [][]byte) proposalResult {
 	p := &proposal{commands: commands, result: make(chan proposalResult, 1)}
 	for _, c := range commands {
-		p.size += len(c)
+		p.sizeBytes += len(c)
 	}
 	if err := b.enqueue(p); err != nil {
 		return proposalResult{err: err}
 	}
 	select {
-	case a := <-p.result:
-		return a
+	case result := <-p.result:
+		return result
 	case <-ctx.Done():
 	}
 	if b.withdraw(p) {
@@ -150,8 +151,8 @@ func (b *batcher) propose(ctx context.Context, commands [][]byte) proposalResult
 		return proposalResult{err: ctx.Err()}
 	}
 	select {
-	case a := <-p.result: // the result arrived at the same moment
-		return a
+	case result := <-p.result: // the result arrived at the same moment
+		return result
 	default:
 		return proposalResult{err: ErrUnknown}
 	}
@@ -163,11 +164,11 @@ func (b *batcher) enqueue(p *proposal) error {
 	switch {
 	case b.closed:
 		return ErrStopped
-	case len(b.queue) >= maxWaiting || b.bytes+p.size > maxWaitingBytes:
+	case len(b.queue) >= maxQueuedProposals || b.queuedBytes+p.sizeBytes > maxQueuedBytes:
 		return ErrBusy
 	}
 	b.queue = append(b.queue, p)
-	b.bytes += p.size
+	b.queuedBytes += p.sizeBytes
 	b.workReady.Send()
 	return nil
 }
@@ -177,7 +178,7 @@ func (b *batcher) enqueue(p *proposal) error {
 func (b *batcher) withdraw(p *proposal) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if p.state != proposalWaiting {
+	if p.state != proposalQueued {
 		return false
 	}
 	p.state = proposalAbandoned
@@ -190,29 +191,29 @@ func (b *batcher) takeBatch() []*proposal {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	var batch []*proposal
-	size, commands, taken := 0, 0, 0
+	size, commandCount, dequeuedCount := 0, 0, 0
 	for _, p := range b.queue {
-		if p.state == proposalWaiting {
-			if len(batch) > 0 && (size+p.size > wire.MaxBatchBytes || commands+len(p.commands) > wire.MaxBatchOps) {
+		if p.state == proposalQueued {
+			if len(batch) > 0 && (size+p.sizeBytes > wire.MaxBatchBytes || commandCount+len(p.commands) > wire.MaxBatchOps) {
 				break
 			}
 			p.state = proposalSubmitted
 			batch = append(batch, p)
-			size += p.size
-			commands += len(p.commands)
+			size += p.sizeBytes
+			commandCount += len(p.commands)
 		}
-		b.bytes -= p.size
-		taken++
+		b.queuedBytes -= p.sizeBytes
+		dequeuedCount++
 	}
-	clear(b.queue[:taken])
-	b.queue = b.queue[taken:]
+	clear(b.queue[:dequeuedCount])
+	b.queue = b.queue[dequeuedCount:]
 	if len(b.queue) == 0 {
 		b.queue = nil // frees the array
 	} else {
 		b.workReady.Send()
 	}
 	if len(batch) > 0 {
-		b.inFlight++
+		b.inFlightCount++
 	} else {
 		b.signalIfIdle()
 	}
@@ -222,13 +223,13 @@ func (b *batcher) takeBatch() []*proposal {
 func (b *batcher) finishBatch() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.inFlight--
+	b.inFlightCount--
 	b.signalIfIdle()
 }
 
 // signalIfIdle wakes close once no proposals are queued or in flight. The caller holds mu.
 func (b *batcher) signalIfIdle() {
-	if b.idle != nil && b.inFlight == 0 && len(b.queue) == 0 {
+	if b.idle != nil && b.inFlightCount == 0 && len(b.queue) == 0 {
 		close(b.idle)
 		b.idle = nil
 	}
@@ -239,7 +240,7 @@ func (b *batcher) runWorker() {
 	for {
 		select {
 		case <-b.node.lifetime.Done():
-			b.rejectWaiting()
+			b.rejectQueued()
 			return
 		case <-b.workReady:
 		}
@@ -250,17 +251,17 @@ func (b *batcher) runWorker() {
 	}
 }
 
-// rejectWaiting fails all queued proposals with ErrStopped.
-func (b *batcher) rejectWaiting() {
+// rejectQueued fails all queued proposals with ErrStopped.
+func (b *batcher) rejectQueued() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, p := range b.queue {
-		if p.state == proposalWaiting {
+		if p.state == proposalQueued {
 			p.state = proposalAbandoned
 			p.result <- proposalResult{err: ErrStopped}
 		}
 	}
-	b.queue, b.bytes = nil, 0
+	b.queue, b.queuedBytes = nil, 0
 	b.signalIfIdle()
 }
 
@@ -277,13 +278,13 @@ func (b *batcher) commitBatch(batch []*proposal) {
 	}
 	entry := raftcmd.Assemble(now.UnixMilli(), commands)
 	future := b.node.raft.Apply(entry, enqueueTimeout)
-	failed := make(chan error, 1)
+	applyDone := make(chan error, 1)
 	// This goroutine leaks only if Raft shuts down with the entry pending, because the future then never
 	// completes.
-	go func() { failed <- future.Error() }()
+	go func() { applyDone <- future.Error() }()
 	var err error
 	select {
-	case err = <-failed:
+	case err = <-applyDone:
 	case <-b.raftStopped:
 		err = raft.ErrRaftShutdown
 	}
@@ -305,9 +306,9 @@ func (b *batcher) commitBatch(batch []*proposal) {
 	}
 }
 
-func (b *batcher) completeAll(batch []*proposal, a proposalResult) {
+func (b *batcher) completeAll(batch []*proposal, result proposalResult) {
 	for _, p := range batch {
-		p.result <- a
+		p.result <- result
 	}
 }
 
@@ -340,5 +341,6 @@ func (b *batcher) close(ctx context.Context) {
 	}
 }
 
-// abandonInFlight fails the proposals still in flight with ErrUnknown. Call it after Raft has shut down.
+// abandonInFlight fails the proposals still in flight with ErrOutcomeUnknown. Call it after Raft has shut
+// down.
 func (b *batcher) abandonInFlight() { close(b.raftStopped) }

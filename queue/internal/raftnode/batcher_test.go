@@ -13,7 +13,7 @@ import (
 )
 
 func newProposal(commands, size int) *proposal {
-	return &proposal{commands: make([][]byte, commands), size: size, result: make(chan proposalResult, 1)}
+	return &proposal{commands: make([][]byte, commands), sizeBytes: size, result: make(chan proposalResult, 1)}
 }
 
 func TestTakeBatchRespectsEntryLimits(t *testing.T) {
@@ -45,8 +45,8 @@ func TestTakeBatchRespectsEntryLimits(t *testing.T) {
 			for batch := b.takeBatch(); len(batch) > 0; batch = b.takeBatch() {
 				got = append(got, len(batch))
 			}
-			if !slices.Equal(got, test.want) || b.bytes != 0 {
-				t.Fatalf("entries of %v, want %v; %d bytes left", got, test.want, b.bytes)
+			if !slices.Equal(got, test.want) || b.queuedBytes != 0 {
+				t.Fatalf("entries of %v, want %v; %d bytes left", got, test.want, b.queuedBytes)
 			}
 		})
 	}
@@ -75,7 +75,7 @@ func TestOnlyWaitingProposalCanBeWithdrawn(t *testing.T) {
 func TestBatcherRejectsWhenFullOrClosed(t *testing.T) {
 	t.Parallel()
 	b := newBatcher(nil)
-	if err := b.enqueue(newProposal(1, maxWaitingBytes)); err != nil {
+	if err := b.enqueue(newProposal(1, maxQueuedBytes)); err != nil {
 		t.Fatal(err)
 	}
 	if err := b.enqueue(newProposal(1, 1)); !errors.Is(err, ErrBusy) {

@@ -16,7 +16,7 @@ const day = 24 * time.Hour
 
 func voterReadings(offsets ...time.Duration) (readings []clockReading) {
 	for i, offset := range offsets {
-		readings = append(readings, clockReading{name: string(rune('a' + i)), voter: true, offset: offset})
+		readings = append(readings, clockReading{name: string(rune('a' + i)), isVoter: true, offset: offset})
 	}
 	return readings
 }
@@ -124,7 +124,7 @@ func (c *clockCluster) wantStateClock(id uint64, want time.Duration) {
 func (c *clockCluster) forbidFutureState() {
 	for _, n := range c.nodes {
 		n.OnChange(func(index uint64, _ []fsm.Change) {
-			if lead := n.stateClockLead(time.Now()); lead > time.Minute {
+			if lead := n.stateClockAheadBy(time.Now()); lead > time.Minute {
 				c.t.Errorf("entry %d moved the state's clock %s ahead", index, lead)
 			}
 		})
@@ -216,7 +216,7 @@ func TestLogFullNamesTheDisk(t *testing.T) {
 	var used atomic.Int64
 	n := newCluster(t, 1, func(config *Config) {
 		config.statDisk = func(string) (disk.Space, error) {
-			return disk.Space{Used: float64(used.Load()), Free: 1 << 30, Total: 2 << 30}, nil
+			return disk.Space{Used: float64(used.Load()), FreeBytes: 1 << 30, TotalBytes: 2 << 30}, nil
 		}
 	}).nodes[0]
 	for _, step := range []struct {

@@ -11,39 +11,44 @@ const clockTolerance = 5 * time.Second
 
 // clockReading is one member's wall clock.
 type clockReading struct {
-	name   string
-	voter  bool
-	offset time.Duration // ahead of this node's clock
+	name    string
+	isVoter bool
+	offset  time.Duration // how far the member's clock is ahead of this node's
 }
 
 func clocksAgree(a, b time.Duration) bool { return (a - b).Abs() <= clockTolerance }
 
-// findSkewedClocks returns the members whose clocks are not trusted, each with its distance from a trusted clock.
-// stateOffset is the offset of the state machine's clock.
+// findSkewedClocks returns the members whose clocks are not trusted, each with its distance from a trusted
+// clock. stateClockOffset is how far the replicated state's time (that of the latest log entry) is ahead of
+// this node's clock.
 //
-// A clock is trusted if a majority of voters agrees with it. Without such a clock, the nodes still need a leader, and
-// all must choose alike or they would pass the leadership around. They trust the largest group. Among equal groups,
-// they trust the earliest clock that has not fallen behind the state, because a clock that is ahead destroys data.
-func findSkewedClocks(readings []clockReading, majority int, stateOffset time.Duration) map[string]time.Duration {
-	votes := func(r clockReading) (n int) {
+// A clock is trusted if a majority of voters agrees with it. Without such a clock, the nodes still need a
+// leader, and all must choose alike or they would pass the leadership around. They trust the largest group of
+// clocks that agree. Among equal groups, they trust the earliest clock that has not fallen behind the state's
+// time, because a clock that is ahead makes stored data expire early.
+func findSkewedClocks(
+	readings []clockReading, quorumSize int, stateClockOffset time.Duration,
+) map[string]time.Duration {
+	agreeingVoters := func(r clockReading) (n int) {
 		for _, other := range readings {
-			if other.voter && clocksAgree(r.offset, other.offset) {
+			if other.isVoter && clocksAgree(r.offset, other.offset) {
 				n++
 			}
 		}
 		return n
 	}
-	lag := func(r clockReading) time.Duration { return max(0, stateOffset-clockTolerance-r.offset) }
-	voters := slices.DeleteFunc(slices.Clone(readings), func(r clockReading) bool { return !r.voter })
+	lagBehindState := func(r clockReading) time.Duration { return max(0, stateClockOffset-clockTolerance-r.offset) }
+	voters := slices.DeleteFunc(slices.Clone(readings), func(r clockReading) bool { return !r.isVoter })
 	if len(voters) == 0 {
 		return nil
 	}
 	reference := slices.MinFunc(voters, func(a, b clockReading) int {
-		return cmp.Or(cmp.Compare(votes(b), votes(a)), cmp.Compare(lag(a), lag(b)), cmp.Compare(a.offset, b.offset))
+		return cmp.Or(cmp.Compare(agreeingVoters(b), agreeingVoters(a)), cmp.Compare(lagBehindState(a), lagBehindState(b)),
+			cmp.Compare(a.offset, b.offset))
 	})
 	skewed := map[string]time.Duration{}
 	for _, r := range readings {
-		if votes(r) < majority && !clocksAgree(r.offset, reference.offset) {
+		if agreeingVoters(r) < quorumSize && !clocksAgree(r.offset, reference.offset) {
 			skewed[r.name] = r.offset - reference.offset
 		}
 	}

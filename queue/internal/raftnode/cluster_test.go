@@ -89,7 +89,7 @@ func (c *cluster) kill(i int) {
 		n.background.Wait()
 		_ = n.network.Close()
 		_ = n.store.Close()
-		_ = n.logStore.Close()
+		_ = n.diskLog.Close()
 	})
 }
 

@@ -7,30 +7,31 @@ import (
 )
 
 const (
-	// defaultPayloadLogBytes is the default of Config.PayloadLogBytes on a large disk.
+	// defaultPayloadLogBytes is the default of Config.MaxPayloadLogBytes on a large disk.
 	defaultPayloadLogBytes = 2 << 30
 	// On a small disk, the default is the disk's size divided by payloadLogDiskDivisor.
 	payloadLogDiskDivisor = 4
-	// payloadLogFactor limits the log kept for payloads to this multiple of their size. If most of the log
-	// belongs to finished calls, the remaining payloads are copied into the state instead.
-	payloadLogFactor = 4
+	// maxLogToPayloadRatio limits the log kept for payloads to this multiple of their size. If most of the
+	// log belongs to finished calls, the remaining payloads are copied into the state store instead.
+	maxLogToPayloadRatio = 4
 )
 
-// prepareCompaction returns the index up to which the log may be compacted when Raft asks for last. It keeps
-// as much log for payloads as the limits allow, and copies the older payloads into the state before it
-// returns.
-func (n *Node) prepareCompaction(last uint64) (uint64, error) {
-	first, size, err := n.store.Referenced()
+// prepareCompaction returns the index up to which the log may be compacted, which is at most the index that
+// Raft asks for. The state store does not copy the payloads of unfinished calls, but references them in the
+// log. prepareCompaction keeps as much log for these payloads as the limits allow, and has the store copy the
+// older ones before it returns.
+func (n *Node) prepareCompaction(compactUpTo uint64) (uint64, error) {
+	firstReferencedIndex, referencedBytes, err := n.store.OldestReference()
 	if err != nil {
 		return 0, err
 	}
-	if first != 0 && first <= last {
-		keep := min(max(n.config.TrailingBytes, payloadLogFactor*size), n.config.PayloadLogBytes)
-		last = min(last, max(first, n.logStore.Tail(keep))-1)
+	if firstReferencedIndex != 0 && firstReferencedIndex <= compactUpTo {
+		keepBytes := min(max(n.config.TrailingBytes, maxLogToPayloadRatio*referencedBytes), n.config.MaxPayloadLogBytes)
+		compactUpTo = min(compactUpTo, max(firstReferencedIndex, n.diskLog.TailStartIndex(keepBytes))-1)
 	}
-	err = n.store.ReleaseLog(last)
+	err = n.store.ReleaseLog(compactUpTo)
 	if errors.Is(err, statestore.ErrDamaged) {
-		n.fail(err) // stop now, even if the payload is never read
+		n.fail(err) // stop the node now, instead of when the corrupt payload is next read
 	}
-	return last, err
+	return compactUpTo, err
 }

@@ -22,8 +22,8 @@ type Config struct {
 	// Members is the initial membership, including this node. It must be the same on every node. After the
 	// first start, the log determines the membership and this list only supplies addresses.
 	Members []Member
-	// Join makes a node with an empty directory wait to be added to a cluster instead of bootstrapping one.
-	Join bool
+	// JoinExisting makes a node with an empty directory wait to be added to a cluster instead of bootstrapping one.
+	Join/*→JoinExisting*/ bool
 	// ListenAddress is the host:port on which the node accepts Raft connections.
 	ListenAddress string
 	// TLS secures connections between nodes; nil disables it. Each node's certificate must carry its name.
@@ -47,30 +47,30 @@ type Config struct {
 	// TrailingBytes is how much log is kept after a snapshot, so that a node that was briefly down can catch
 	// up from the log. The default is 64 MiB.
 	TrailingBytes int64
-	// PayloadLogBytes limits how much log is kept because it holds payloads of unfinished calls. At most four
+	// MaxPayloadLogBytes limits how much log is kept because it holds payloads of unfinished calls. At most four
 	// times the size of those payloads is kept. The default is 2 GiB or a quarter of the disk, whichever is
 	// less.
-	PayloadLogBytes int64
+	MaxPayloadLogBytes int64
 
 	// ElectionTimeout is how long followers wait for the leader before starting an election, and how long a
 	// leader waits for a majority before stepping down. It must be the same on every node. The default is 500
 	// ms, which replaces a dead leader in about a second.
 	ElectionTimeout time.Duration
-	// WriteTimeout is how long a disk write may take before the node mutes itself, so that another leader can
-	// be elected. The default is 3 s.
+	// WriteTimeout is how long a disk write may take before the node stops sending and accepting Raft
+	// messages, so that another leader can be elected. The default is 3 s.
 	WriteTimeout time.Duration
-	// Disk sets the disk usage limits. The defaults reject calls at 85 %, transfer leadership at 90 %, and
-	// reserve 64 MiB of ballast.
-	Disk disk.Limits
-	// Rejoin is the installation ID of the cluster that should refill an empty directory. Without it, an
-	// empty directory is rejected if the cluster already exists.
-	Rejoin string
+	// DiskLimits sets the disk usage limits. The defaults reject calls at 85 %, transfer leadership at 90 %,
+	// and reserve 64 MiB in a ballast file, which is deleted to make space when the disk fills up.
+	Disk/*→DiskLimits*/ disk.Limits
+	// RejoinClusterID is the installation ID of the cluster whose leader should fill an empty directory with
+	// its data. Without it, an empty directory is rejected if the cluster already exists.
+	Rejoin/*→RejoinClusterID*/ string
 
 	// Tests set these to inject disk faults.
 	statDisk    func(dir string) (disk.Space, error)
 	wrapLogFile func(logstore.File) logstore.File
 	// Tests set this to override membershipResyncInterval.
-	membershipResync time.Duration
+	membershipResyncOverride time.Duration
 }
 
 // withDefaults fills in the defaults and validates the result.
@@ -99,8 +99,8 @@ func (c Config) withDefaults() (Config, error) {
 	if c.WriteTimeout == 0 {
 		c.WriteTimeout = 3 * time.Second
 	}
-	if c.membershipResync == 0 {
-		c.membershipResync = membershipResyncInterval
+	if c.membershipResyncOverride == 0 {
+		c.membershipResyncOverride = membershipResyncInterval
 	}
 	if c.statDisk == nil {
 		c.statDisk = disk.Stat

@@ -8,27 +8,27 @@ import (
 // contactTimes records when this node last exchanged a status with each other member. It is safe for
 // concurrent use.
 type contactTimes struct {
-	last sync.Map // name → time.Time
+	lastContactAt sync.Map // name → time.Time
 }
 
 // track starts tracking a member, counting from now.
-func (c *contactTimes) track(name string) { c.last.Store(name, time.Now()) }
+func (c *contactTimes) track(name string) { c.lastContactAt.Store(name, time.Now()) }
 
-// forget stops tracking a removed member.
-func (c *contactTimes) forget(name string) { c.last.Delete(name) }
+// untrack stops tracking a removed member.
+func (c *contactTimes) untrack(name string) { c.lastContactAt.Delete(name) }
 
-// touch records contact with a node. It ignores nodes that are not tracked.
-func (c *contactTimes) touch(name string) {
-	if previous, tracked := c.last.Load(name); tracked {
-		c.last.CompareAndSwap(name, previous, time.Now())
+// recordContact records contact with a node. It ignores nodes that are not tracked.
+func (c *contactTimes) recordContact(name string) {
+	if contactAt, tracked := c.lastContactAt.Load(name); tracked {
+		c.lastContactAt.CompareAndSwap(name, contactAt, time.Now())
 	}
 }
 
-// Silence returns the time since this node last had contact with the named member. It returns 0 for this node
+// TimeSinceContact returns the time since this node last had contact with the named member. It returns 0 for this node
 // itself.
-func (n *Node) Silence(name string) time.Duration {
-	if previous, tracked := n.peers.contacts.last.Load(name); tracked {
-		return time.Since(previous.(time.Time))
+func (n *Node) Silence /*→TimeSinceContact*/ (name string) time.Duration {
+	if contactAt, tracked := n.peers.contacts.lastContactAt.Load(name); tracked {
+		return time.Since(contactAt.(time.Time))
 	}
 	return 0
 }

@@ -12,7 +12,9 @@ func TestNewEncodingRequiresSupportFromAllMembers(t *testing.T) {
 	t.Parallel()
 	n := &Node{}
 	n.peers = &peers{
-		node: n, admission: admission.Node{FormerPeers: map[string]admission.PeerRecord{"c": {Encoding: raftcmd.Version}}},
+		node: n, admission: admission.Node{
+			FormerPeers: map[string]admission.PeerRecord{"c": {EncodingVersion: raftcmd.Version}},
+		},
 	}
 	want := func(what string, encoding byte) {
 		t.Helper()
@@ -23,7 +25,7 @@ func TestNewEncodingRequiresSupportFromAllMembers(t *testing.T) {
 	others := []admission.Server{{Name: "a"}, {Name: "b"}}
 	report := func(name string, encoding byte) {
 		n.peers.admission.HandleStatusRequest(name, admission.Status{}, admission.Status{
-			State: admission.Member.String(), Incarnation: "1", Encoding: encoding,
+			State: admission.Admitted.String(), Incarnation: "1", EncodingVersion: encoding,
 		})
 		n.peers.setMembers(others)
 	}

@@ -2,14 +2,15 @@ package raftnode
 
 import "errors"
 
-// Errors returned by Propose. All except ErrUnknown guarantee that the proposal was not submitted to Raft.
+// Errors returned by Propose. All except ErrOutcomeUnknown guarantee that the proposal was not submitted to
+// Raft.
 var (
-	// ErrUnknown means that the proposal was submitted, but may or may not be committed.
-	ErrUnknown = errors.New("outcome unknown: handed over, not known to be committed")
+	// ErrOutcomeUnknown means that the proposal was submitted, but may or may not be committed.
+	ErrUnknown = /*→ErrOutcomeUnknown*/ errors.New("outcome unknown: handed over, not known to be committed")
 	// ErrBusy means that too many proposals are queued, or that the proposal timed out in the queue.
 	ErrBusy = errors.New("not handed over: too much is waiting")
-	// ErrFull means that the disk is too full for the log to grow.
-	ErrFull = errors.New("not handed over: the disk of this node is full")
+	// ErrDiskFull means that the disk is too full for the log to grow.
+	ErrDiskFull = errors.New("not handed over: the disk of this node is full")
 	// ErrStopped means that the node is stopping.
 	ErrStopped = errors.New("not handed over: node is stopping")
 )

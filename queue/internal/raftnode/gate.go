@@ -10,15 +10,16 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
 )
 
-// admissionGate implements transport.Gate. It decides which Raft messages this node may send and receive, based on
-// its admission state and the health of its disk.
+// admissionGate implements transport.Gate. It decides which Raft messages this node may send and receive,
+// based on the health of its disk and on its admission state, which says whether its data is known to be
+// complete.
 type admissionGate struct {
 	node *Node
 
-	// muted is set while a disk write is stalled. The node then neither sends nor accepts Raft messages.
-	muted atomic.Bool
-	// leaderProgress is the leader's latest term and commit index. It is only recorded while this node is
-	// being filled.
+	// isolated is set while a disk write is stalled. The node then neither sends nor accepts Raft messages.
+	isolated atomic.Bool
+	// leaderProgress is the leader's latest term and commit index. It is only recorded while the leader fills
+	// this node's empty data directory.
 	leaderProgress atomic.Pointer[admission.Progress]
 	// rejectedLeader is the last leader whose messages were rejected because this node is not admitted to its
 	// cluster. On a single-node cluster, it may also be the last member of another cluster that requested
@@ -33,22 +34,22 @@ func (g *admissionGate) HandleStatusRequest(req *raft.RequestPreVoteRequest) *ra
 
 // IsMember implements transport.Gate.
 func (g *admissionGate) IsMember(id raft.ServerID) bool {
-	return g.node.addresses.suffrageOf(string(id)) != admission.NoMember
+	return g.node.addresses.suffrageOf(string(id)) != admission.NotMember
 }
 
 // RejectIncoming implements transport.Gate.
 func (g *admissionGate) RejectIncoming(message any) (response any, err error) {
-	m, known := classifyMessage(message)
-	if !known {
+	messageType, isGated := classifyMessage(message)
+	if !isGated {
 		return nil, nil
 	}
-	from := ""
+	sender := ""
 	if header, ok := message.(raft.WithRPCHeader); ok {
-		from = string(header.GetRPCHeader().ID)
+		sender = string(header.GetRPCHeader().ID)
 	}
 	var state admission.State
-	g.node.peers.withAdmission(func(rules *admission.Node) {
-		state, err = rules.State, rules.CheckIncoming(m, from, g.diskHealth())
+	g.node.peers.withAdmission(func(adm *admission.Node) {
+		state, err = adm.State, adm.CheckIncoming(messageType, sender, g.diskHealth())
 	})
 	switch req := message.(type) {
 	case *raft.RequestVoteRequest:
@@ -61,19 +62,19 @@ func (g *admissionGate) RejectIncoming(message any) (response any, err error) {
 		}
 	case *raft.AppendEntriesRequest:
 		switch {
-		case errors.Is(err, admission.ErrNotAccepting), errors.Is(err, admission.ErrAlone),
-			errors.Is(err, admission.ErrUnknownLeader):
+		case errors.Is(err, admission.ErrNotAcceptingEntries), errors.Is(err, admission.ErrSingleNodeCluster),
+			errors.Is(err, admission.ErrLeaderClusterUnknown):
 			g.recordRejectedLeader(req)
-		case err == nil && req.LeaderCommitIndex > 0 && (state == admission.Refilling || state == admission.New):
+		case err == nil && req.LeaderCommitIndex > 0 && (state == admission.Refilling || state == admission.NewlyAdded):
 			// Heartbeats carry no commit index, so they are not recorded.
-			g.leaderProgress.Store(&admission.Progress{Term: req.Term, Commit: req.LeaderCommitIndex})
+			g.leaderProgress.Store(&admission.Progress{Term: req.Term, CommitIndex: req.LeaderCommitIndex})
 		}
 	}
 	return nil, err
 }
 
-// classifyMessage returns the type of a message. known is false for messages that are never rejected.
-func classifyMessage(message any) (m admission.Message, known bool) {
+// classifyMessage returns the type of a message. isGated is false for messages that are never rejected.
+func classifyMessage(message any) (messageType admission.MessageType, isGated bool) {
 	switch req := message.(type) {
 	case *raft.RequestVoteRequest, *raft.RequestPreVoteRequest:
 		return admission.VoteRequest, true
@@ -92,15 +93,15 @@ func classifyMessage(message any) (m admission.Message, known bool) {
 }
 
 func (g *admissionGate) diskHealth() admission.DiskHealth {
-	return admission.DiskHealth{Muted: g.muted.Load(), DiskFull: g.node.disk.Level() >= disk.Halted}
+	return admission.DiskHealth{WriteStalled: g.isolated.Load(), DiskFull: g.node.disk.Level() >= disk.LevelHaltLog}
 }
 
 // recordRejectedLeader records the sender of a rejected request, and wakes the goroutine that will query its
 // status.
-func (g *admissionGate) recordRejectedLeader(m *raft.AppendEntriesRequest) {
-	address, _, _ := decodeAddress(raft.ServerAddress(m.Addr))
-	g.rejectedLeader.Store(&Member{Name: string(m.ID), RaftAddress: address})
-	g.node.peers.recheck.Send()
+func (g *admissionGate) recordRejectedLeader(req *raft.AppendEntriesRequest) {
+	address, _, _ := decodeAddress(raft.ServerAddress(req.Addr))
+	g.rejectedLeader.Store(&Member{Name: string(req.ID), RaftAddress: address})
+	g.node.peers.recheckMembership.Send()
 }
 
 func (g *admissionGate) rpcHeader() raft.RPCHeader {
@@ -114,7 +115,7 @@ func (g *admissionGate) CheckCampaign(to raft.ServerID) error {
 	switch {
 	case !g.node.peers.state().MayVote():
 		return admission.ErrNoVote
-	case g.node.disk.Level() >= disk.Halted && g.node.peers.hasVoterWithSpace():
+	case g.node.disk.Level() >= disk.LevelHaltLog && g.node.peers.hasVoterWithSpace():
 		return admission.ErrDiskFull
 	}
 	return g.CheckOutgoing(to)
@@ -124,5 +125,5 @@ func (g *admissionGate) CheckCampaign(to raft.ServerID) error {
 func (g *admissionGate) CheckOutgoing(to raft.ServerID) error {
 	g.node.peers.mu.Lock()
 	defer g.node.peers.mu.Unlock()
-	return g.node.peers.admission.CheckOutgoing(string(to), admission.DiskHealth{Muted: g.muted.Load()})
+	return g.node.peers.admission.CheckOutgoing(string(to), admission.DiskHealth{WriteStalled: g.isolated.Load()})
 }

@@ -17,26 +17,27 @@ const (
 	electionWindow, tooManyElections = time.Minute, 5
 )
 
-// watchWrites mutes the node while a disk write is stalled, as if it were partitioned. A leader's main loop
-// is stuck in the write and cannot transfer leadership, while its heartbeats would keep it in office. Once it
-// is muted, the others elect a new leader, and this node rejoins as a follower when the write returns.
+// watchWrites isolates the node while a disk write is stalled: it neither sends nor accepts Raft messages, as
+// if it were partitioned. A leader's main loop is stuck in the write and cannot transfer leadership, while
+// its heartbeats would prevent an election. Once it is isolated, the others elect a new leader, and this node
+// rejoins as a follower when the write returns.
 func (n *Node) watchWrites() {
-	minMuteDuration := 2 * n.config.ElectionTimeout // long enough for the others to elect a leader, if they can
+	minIsolationDuration := 2 * n.config.ElectionTimeout // long enough for the others to elect a leader, if they can
 	var stalledSince time.Time
-	n.writeWatch.Monitor(n.lifetime, n.config.WriteTimeout, func(longest time.Duration) (alarmed bool) {
-		switch stalled := longest > n.config.WriteTimeout; {
+	n.writeWatch.Monitor(n.lifetime, n.config.WriteTimeout, func(oldestWriteAge time.Duration) (isStalled bool) {
+		switch stalled := oldestWriteAge > n.config.WriteTimeout; {
 		case stalled && stalledSince.IsZero():
 			stalledSince = time.Now()
 			n.log.Error("write to the data directory is stalled",
-				"for", longest.String(), "dir", n.config.Dir, "leading", n.IsLeader())
+				"for", oldestWriteAge.String(), "dir", n.config.Dir, "leading", n.IsLeader())
 			if n.voterCount() > 1 { // otherwise no other node could take over
-				n.gate.muted.Store(true)
+				n.gate.isolated.Store(true)
 				n.leadership.stopLeading()
 			}
-		case !stalled && !stalledSince.IsZero() && longest == 0 && time.Since(stalledSince) > minMuteDuration &&
-			(!n.gate.muted.Load() || n.raft.State() != raft.Leader):
+		case !stalled && !stalledSince.IsZero() && oldestWriteAge == 0 && time.Since(stalledSince) > minIsolationDuration &&
+			(!n.gate.isolated.Load() || n.raft.State() != raft.Leader):
 			n.log.Warn("writes to the data directory have resumed", "after", time.Since(stalledSince).String())
-			n.gate.muted.Store(false)
+			n.gate.isolated.Store(false)
 			stalledSince = time.Time{}
 		}
 		return !stalledSince.IsZero()
@@ -58,16 +59,16 @@ func (n *Node) watchDisk() {
 			n.log.Warn("failed to check disk usage", "err", err)
 			continue
 		}
-		if n.disk.Level() < disk.HandOver || n.raft.State() != raft.Leader {
+		if n.disk.Level() < disk.LevelTransferLeadership || n.raft.State() != raft.Leader {
 			continue
 		}
-		to := n.peers.voterWithMostSpace()
-		if to == "" {
+		successor := n.peers.voterWithMostSpace()
+		if successor == "" {
 			continue // no other node has enough space
 		}
-		n.log.Warn("disk nearly full; transferring leadership", "to", to, "used_percent", int(n.disk.Space().Used))
-		if err := n.transferLeadership(n.lifetime, to); err != nil {
-			n.log.Warn("leadership transfer failed", "to", to, "err", err)
+		n.log.Warn("disk nearly full; transferring leadership", "to", successor, "used_percent", int(n.disk.Space().Used))
+		if err := n.transferLeadership(n.lifetime, successor); err != nil {
+			n.log.Warn("leadership transfer failed", "to", successor, "err", err)
 		}
 	}
 }
@@ -77,41 +78,41 @@ func (n *Node) watchDisk() {
 func (n *Node) watchElections() {
 	tick := time.NewTicker(electionWindow)
 	defer tick.Stop()
-	for before := n.raft.CurrentTerm(); ; {
+	for previousTerm := n.raft.CurrentTerm(); ; {
 		select {
 		case <-tick.C:
 		case <-n.lifetime.Done():
 			return
 		}
 		term := n.raft.CurrentTerm()
-		if elections := term - before; elections >= tooManyElections {
+		if elections := term - previousTerm; elections >= tooManyElections {
 			n.log.Warn("frequent leader elections: give the queue nodes more CPU, a faster disk or network, "+
 				"or raise QUEUE_ELECTION_TIMEOUT",
 				"elections", elections, "within", electionWindow.String(), "election_timeout", n.config.ElectionTimeout.String())
 		}
-		before = term
+		previousTerm = term
 	}
 }
 
-// Refusal returns the reason why this node currently rejects new calls, or "" if it accepts them. It rejects
-// calls when its own disk is nearly full, or when no majority of nodes has enough space.
-func (n *Node) Refusal() string {
-	if n.disk.Level() >= disk.Refusing {
+// CallRejectionReason returns the reason why this node currently rejects new calls, or "" if it accepts them.
+// It rejects calls when its own disk is nearly full, or when no majority of nodes has enough space.
+func (n *Node) Refusal /*→CallRejectionReason*/ () string {
+	if n.disk.Level() >= disk.LevelRejectCalls {
 		return fmt.Sprintf("the disk of %s is %.0f %% full", n.config.Name, n.disk.Space().Used)
 	}
-	if n.peers.lacksQuorumBelow(disk.Refusing) {
+	if n.peers.diskLevelBlocksQuorum(disk.LevelRejectCalls) {
 		return "the disks of most nodes are nearly full"
 	}
 	return ""
 }
 
-// LogFull returns the reason why the log accepts no entries at all, or "" if it can grow. The log stops when
+// LogFullReason returns the reason why the log accepts no entries at all, or "" if it can grow. The log stops when
 // this node's disk is full, or when no majority of nodes has space.
-func (n *Node) LogFull() string {
-	if n.disk.Level() >= disk.Halted {
+func (n *Node) LogFull /*→LogFullReason*/ () string {
+	if n.disk.Level() >= disk.LevelHaltLog {
 		return fmt.Sprintf("the disk of the queue node %s is %.0f %% full", n.config.Name, n.disk.Space().Used)
 	}
-	if n.peers.lacksQuorumBelow(disk.Halted) {
+	if n.peers.diskLevelBlocksQuorum(disk.LevelHaltLog) {
 		return "the disks of most queue nodes are full"
 	}
 	return ""
@@ -120,40 +121,41 @@ func (n *Node) LogFull() string {
 // AvailableBytes returns how many more bytes fit on the disk before this node rejects calls.
 func (n *Node) AvailableBytes() int64 {
 	space := n.disk.Space()
-	return int64(max(0, n.config.Disk.Refuse-space.Used) / 100 * float64(space.Total))
+	return int64(max(0, n.config.Disk.Refuse-space.Used) / 100 * float64(space.TotalBytes))
 }
 
-// Disk returns the disk usage and level from the last check, and the size of the ballast file in bytes.
-func (n *Node) Disk() (space disk.Space, level disk.Level, ballast int64) {
-	return n.disk.Space(), n.disk.Level(), n.disk.Ballast()
+// DiskStatus returns the disk usage and level from the last check, and the size of the ballast file, which
+// reserves space for essential writes.
+func (n *Node) Disk /*→DiskStatus*/ () (space disk.Space, level disk.Level, ballastBytes int64) {
+	return n.disk.Space(), n.disk.Level(), n.disk.BallastBytes()
 }
 
 // WriteStall returns the duration of the longest write in progress if it exceeds WriteTimeout, and 0
 // otherwise.
 func (n *Node) WriteStall() time.Duration {
-	if longest := n.writeWatch.Longest(); longest > n.config.WriteTimeout {
-		return longest
+	if oldestWriteAge := n.writeWatch.OldestWriteAge(); oldestWriteAge > n.config.WriteTimeout {
+		return oldestWriteAge
 	}
 	return 0
 }
 
-// Votes reports whether this node takes part in elections, and returns the name of its admission state.
-func (n *Node) Votes() (votes bool, standing string) {
-	_, votes = n.Member()
+// VotingStatus reports whether this node takes part in elections, and returns the name of its admission state.
+func (n *Node) Votes /*→VotingStatus*/ () (isVoting bool, stateName string) {
+	_, isVoting = n.Member()
 	state := n.peers.state()
-	return votes && state.MayVote(), state.String()
+	return isVoting && state.MayVote(), state.String()
 }
 
-// Trusted reports whether admission allows this node to vote. If not, waitsFor explains what the node is
-// waiting for.
-func (n *Node) Trusted() (trusted bool, waitsFor string) {
+// AdmissionStatus reports whether this node's data directory is known to be complete, so that the node may
+// vote. If not, waitReason explains what the node is waiting for.
+func (n *Node) Trusted /*→AdmissionStatus*/ () (mayVote bool, waitReason string) {
 	switch state := n.peers.state(); state {
 	case admission.Empty:
 		return false, "the data directory is empty: waits until all other nodes of the first start are up"
-	case admission.Waiting:
+	case admission.AwaitingAdd:
 		return false, "not a member yet: waits for `queue add` at a member"
 	case admission.Refilling:
-		if known, _ := n.Member(); !known {
+		if isMember, _ := n.Member(); !isMember {
 			return false, "the leader has not begun to fill the data directory (has the cluster a member " + n.config.Name +
 				"? `queue members`)"
 		}

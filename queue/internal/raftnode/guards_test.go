@@ -40,7 +40,7 @@ func (c *cluster) waitForAdmission() {
 	}()
 	eventually(c.t, "admission of every node", func() bool {
 		for _, n := range c.nodes {
-			if n != nil && n.peers.state() != admission.Member {
+			if n != nil && n.peers.state() != admission.Admitted {
 				return false
 			}
 		}
@@ -60,7 +60,7 @@ func (c *cluster) startExpectingRefusal(i int) error {
 	defer c.kill(i)
 	select {
 	case err := <-n.Done():
-		if n.peers.state() == admission.Member {
+		if n.peers.state() == admission.Admitted {
 			c.t.Error("a node that refuses its directory has had a vote")
 		}
 		return err
@@ -73,7 +73,7 @@ func (c *cluster) startExpectingRefusal(i int) error {
 func TestLostOrRolledBackDirectoryIsRejectedUntilRejoin(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, func(config *Config) {
-		config.SnapshotEntries, config.TrailingBytes, config.PayloadLogBytes = 50, 4<<10, 4<<10
+		config.SnapshotEntries, config.TrailingBytes, config.MaxPayloadLogBytes = 50, 4<<10, 4<<10
 	})
 	c.waitForLeader()
 	c.waitForAdmission()
@@ -96,7 +96,7 @@ func TestLostOrRolledBackDirectoryIsRejectedUntilRejoin(t *testing.T) {
 				continue
 			}
 			n.peers.mu.Lock()
-			recorded := n.peers.admission.Peers[c.configs[victim].Name].Current.Commit
+			recorded := n.peers.admission.Peers[c.configs[victim].Name].CurrentProgress.CommitIndex
 			n.peers.mu.Unlock()
 			if recorded < c.nodes[victim].Commit() {
 				return false
@@ -147,7 +147,7 @@ func TestLostOrRolledBackDirectoryIsRejectedUntilRejoin(t *testing.T) {
 			for i, n := range c.nodes {
 				if i != victim {
 					n.peers.mu.Lock()
-					ok = ok && n.peers.admission.Peers[c.configs[victim].Name].Current.Commit >= c.nodes[victim].Commit()
+					ok = ok && n.peers.admission.Peers[c.configs[victim].Name].CurrentProgress.CommitIndex >= c.nodes[victim].Commit()
 					n.peers.mu.Unlock()
 				}
 			}
@@ -210,7 +210,7 @@ func TestEmptyNodeDoesNotVote(t *testing.T) {
 	laggingPeers := c.nodes[lagging].peers
 	eventually(t, "status exchange with the refilling node", func() bool {
 		return laggingPeers.countVoters(func(o *admission.Peer) bool {
-			return o.Responded && o.LastStatus.State == admission.Refilling.String()
+			return o.HasResponded && o.LastStatus.State == admission.Refilling.String()
 		}) == 1
 	})
 	c.start(leader)
@@ -378,7 +378,7 @@ func TestLeaderWithStalledWritesIsReplaced(t *testing.T) {
 	t.Logf("another leads after %v", time.Since(began).Round(time.Millisecond))
 	caller.Wait()
 	resume()
-	eventually(t, "the old one follows", func() bool { return !n.gate.muted.Load() && n.WriteStall() == 0 })
+	eventually(t, "the old one follows", func() bool { return !n.gate.isolated.Load() && n.WriteStall() == 0 })
 	c.mustPropose(acceptCall(2, nil))
 	c.waitForEqualStates()
 }
@@ -404,7 +404,7 @@ func TestFillingDiskRejectsCallsThenTransfersThenHalts(t *testing.T) {
 		used := &all[next.Add(1)-1]
 		config.Log = slog.New(slog.NewTextHandler(&logs, nil))
 		config.statDisk = func(string) (disk.Space, error) {
-			return disk.Space{Used: float64(used.Load()), Free: 1 << 30, Total: 2 << 30}, nil
+			return disk.Space{Used: float64(used.Load()), FreeBytes: 1 << 30, TotalBytes: 2 << 30}, nil
 		}
 	})
 	c.waitForAdmission()
@@ -412,7 +412,7 @@ func TestFillingDiskRejectsCallsThenTransfersThenHalts(t *testing.T) {
 	n, used := c.nodes[leader], &all[leader]
 	used.Store(86)
 	eventually(t, "refusal", func() bool { return n.Refusal() != "" })
-	if n.disk.Level() != disk.Refusing || !n.Leading() {
+	if n.disk.Level() != disk.LevelRejectCalls || !n.Leading() {
 		t.Fatalf("at 86 %%: %v", n.disk.Level())
 	}
 	used.Store(91)
@@ -422,15 +422,15 @@ func TestFillingDiskRejectsCallsThenTransfersThenHalts(t *testing.T) {
 	}
 	c.mustPropose(acceptCall(1, nil))
 	used.Store(97)
-	eventually(t, "halt", func() bool { return n.disk.Level() == disk.Halted })
-	before, err := n.logStore.LastIndex()
+	eventually(t, "halt", func() bool { return n.disk.Level() == disk.LevelHaltLog })
+	before, err := n.diskLog.LastIndex()
 	if err != nil {
 		t.Fatal(err)
 	}
 	for i := range uint64(20) {
 		c.mustPropose(acceptCall(10+i, nil))
 	}
-	if after, _ := n.logStore.LastIndex(); after > before+2 { // one message may have been on its way
+	if after, _ := n.diskLog.LastIndex(); after > before+2 { // one message may have been on its way
 		t.Errorf("the log of the full node grew from %d to %d", before, after)
 	}
 	used.Store(20)

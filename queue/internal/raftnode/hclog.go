@@ -43,9 +43,9 @@ func (s *slogSink) Accept(_ string, level hclog.Level, message string, args ...a
 		s.log.Debug(message, args...) //nolint:sloglint // the message is the library's
 		return
 	}
-	s.limiter.Write(message, func(repeated int) {
-		if repeated > 0 {
-			args = append(args, "repeated", repeated)
+	s.limiter.Write(message, func(suppressedCount int) {
+		if suppressedCount > 0 {
+			args = append(args, "repeated", suppressedCount)
 		}
 		s.log.Log(context.Background(), slogLevel, message, args...) //nolint:sloglint // as above
 	})

@@ -20,11 +20,12 @@ import (
 var (
 	ErrForeignDir = admission.ErrForeignDir
 	ErrLostLog    = admission.ErrLostLog
-	ErrOlderCopy  = admission.ErrOlderCopy
+	ErrOlderCopy  = admission.ErrRolledBackDir
 )
 
-// firstRefilledEpoch is the first epoch of a directory that was refilled or restored. It is above 1 because a
-// log at epoch 1 without an identity file is taken for an interrupted first start.
+// firstRefilledEpoch is the first epoch (count of starts) of a directory that was filled by the leader or
+// restored from a backup. It is above 1 because a log at epoch 1 without an identity file is taken for an
+// interrupted first start.
 const firstRefilledEpoch = 2
 
 func randomID() string {
@@ -33,84 +34,87 @@ func randomID() string {
 	return hex.EncodeToString(id[:])
 }
 
-// checkDataDir verifies the data directory's identity and log, and sets the node's initial admission state.
-func (n *Node) checkDataDir(rc *raft.Config) error {
+// checkDataDir verifies that the data directory's identity file matches the copy of it that is stored with
+// the Raft log, verifies the log, and sets the node's initial admission state.
+func (n *Node) checkDataDir(libraryConfig *raft.Config) error {
 	dir := n.config.Dir
 	identity, hasIdentity, err := disk.ReadIdentity(dir)
 	if err != nil {
 		return fmt.Errorf("%w. %s", err, admission.RejoinAdvice(""))
 	}
-	stored, hasCopy, err := n.checksummed.ReadIdentityCopy()
+	logCopy, hasCopy, err := n.checksummedLog.ReadIdentityCopy()
 	if err != nil {
-		return fmt.Errorf("%w. %s", err, admission.RejoinAdvice(identity.Cluster))
+		return fmt.Errorf("%w. %s", err, admission.RejoinAdvice(identity.ClusterID))
 	}
-	hasLog, err := raft.HasExistingState(n.checksummed, n.checksummed, n.snapshots)
+	hasLog, err := raft.HasExistingState(n.checksummedLog, n.checksummedLog, n.snapshots)
 	if err != nil {
-		return fmt.Errorf("looking for state: %w. %s", err, admission.RejoinAdvice(identity.Cluster))
+		return fmt.Errorf("looking for state: %w. %s", err, admission.RejoinAdvice(identity.ClusterID))
 	}
-	found := admission.Directory{
-		Path: dir, Node: n.config.Name, HasLog: hasLog, Rejoin: n.config.Rejoin != "", Join: n.config.Join,
-		OtherMembers: len(n.config.Members) - 1,
+	contents := admission.Directory{
+		Path: dir, NodeName: n.config.Name, HasLog: hasLog, RejoinRequested: n.config.Rejoin != "",
+		JoinRequested:    n.config.Join,
+		OtherMemberCount: len(n.config.Members) - 1,
 	}
 	if hasIdentity {
-		found.Identity = toAdmissionIdentity(identity)
+		contents.Identity = toAdmissionIdentity(identity)
 	}
 	if hasCopy {
-		found.IdentityCopy = &stored
+		contents.IdentityCopy = &logCopy
 	}
-	state, err := found.InitialState()
+	state, err := contents.InitialState()
 	switch {
 	case err != nil:
 		return err
 	case !hasIdentity && !hasLog:
-		return n.initEmptyDir(rc, state)
-	case hasIdentity && identity.Joining && identity.Epoch == 0: // written by PrepareRejoin
+		return n.initEmptyDir(libraryConfig, state)
+	case hasIdentity && identity.IsRefilling && identity.Epoch == 0: // written by PrepareRejoin
 		n.peers.setState(state)
 		return n.startEpoch(identity)
 	}
-	refusalError := func(err error) error {
-		return fmt.Errorf("%s: %w. %s", dir, err, admission.RejoinAdvice(identity.Cluster))
+	withRejoinAdvice := func(err error) error {
+		return fmt.Errorf("%s: %w. %s", dir, err, admission.RejoinAdvice(identity.ClusterID))
 	}
 	if err := n.snapshots.VerifyRecord(); err != nil {
-		return refusalError(err)
+		return withRejoinAdvice(err)
 	}
-	commit, term, err := n.checksummed.Verify(n.snapshots)
+	lastIndex, term, err := n.checksummedLog.Verify(n.snapshots)
 	if err != nil {
-		return refusalError(fmt.Errorf("reading the raft log: %w", err))
+		return withRejoinAdvice(fmt.Errorf("reading the raft log: %w", err))
 	}
-	if current, err := n.checksummed.GetUint64(keyCurrentTerm); err == nil {
-		term = max(term, current)
+	if currentTerm, err := n.checksummedLog.GetUint64(keyCurrentTerm); err == nil {
+		term = max(term, currentTerm)
 	}
-	// Continue from the identity file's epoch, not the log's. Starts that failed after writing only the log's
-	// copy then do not widen the gap, however many there are.
-	identity.Node = n.config.Name
-	if stored.Directory != "" {
-		identity.Directory = stored.Directory
+	// Continue from the identity file's epoch, not the log's. The log's copy is written first and may be at
+	// most one ahead, which then stays true even if several starts in a row fail between the two writes.
+	identity.NodeName = n.config.Name
+	if logCopy.DirectoryID != "" {
+		identity.DirectoryID = logCopy.DirectoryID
 	}
-	n.peers.admission.StartProgress = admission.Progress{Term: term, Commit: commit}
+	n.peers.admission.ProgressAtStart = admission.Progress{Term: term, CommitIndex: lastIndex}
 	n.peers.setState(state)
 	return n.startEpoch(identity)
 }
 
-func toAdmissionIdentity(m disk.Identity) *admission.Identity {
+func toAdmissionIdentity(identity disk.Identity) *admission.Identity {
 	return &admission.Identity{
-		Node: m.Node, Directory: m.Directory, Cluster: m.Cluster, Epoch: m.Epoch, Refilling: m.Joining, New: m.Added,
+		NodeName: identity.NodeName, DirectoryID: identity.DirectoryID, ClusterID: identity.ClusterID,
+		Epoch: identity.Epoch, IsRefilling: identity.IsRefilling, IsNewNode: identity.IsNewNode,
 	}
 }
 
 // initEmptyDir prepares an empty data directory for the given initial state.
-func (n *Node) initEmptyDir(rc *raft.Config, state admission.State) error {
+func (n *Node) initEmptyDir(libraryConfig *raft.Config, state admission.State) error {
 	n.peers.setState(state)
 	switch state {
 	case admission.Refilling:
 		n.log.Warn("rejoining with an empty data directory; the leader will fill it", "cluster", n.config.Rejoin)
-		return n.startEpoch(disk.Identity{Node: n.config.Name, Cluster: n.config.Rejoin, Joining: true})
+		return n.startEpoch(disk.Identity{NodeName: n.config.Name, ClusterID: n.config.Rejoin, IsRefilling: true})
 	case admission.Unconfirmed: // a single-node cluster
-		if err := raft.BootstrapCluster(rc, n.checksummed, n.checksummed, n.snapshots, n.network,
+		if err := raft.BootstrapCluster(libraryConfig, n.checksummedLog, n.checksummedLog, n.snapshots, n.network,
 			toRaftConfiguration(n.config.Members)); err != nil {
 			return fmt.Errorf("bootstrapping: %w", err)
 		}
-		return n.startEpoch(disk.Identity{Node: n.config.Name})
+		return n.startEpoch(disk.Identity{NodeName: n.config.Name})
 	default: // nothing is written, because there is nothing yet that could be lost
 		return nil
 	}
@@ -123,7 +127,7 @@ func (n *Node) bootstrapCluster() error {
 	if err != nil && !errors.Is(err, raft.ErrRaftShutdown) {
 		return fmt.Errorf("bootstrapping: %w", err)
 	}
-	if err := n.startEpoch(disk.Identity{Node: n.config.Name}); err != nil {
+	if err := n.startEpoch(disk.Identity{NodeName: n.config.Name}); err != nil {
 		return err
 	}
 	n.peers.setState(admission.Unconfirmed)
@@ -132,29 +136,33 @@ func (n *Node) bootstrapCluster() error {
 
 // joinCluster records that this node has been added to the cluster as a new node.
 func (n *Node) joinCluster(cluster string) error {
-	if err := n.startEpoch(disk.Identity{Node: n.config.Name, Cluster: cluster, Joining: true, Added: true}); err != nil {
+	if err := n.startEpoch(disk.Identity{
+		NodeName: n.config.Name, ClusterID: cluster, IsRefilling: true, IsNewNode: true,
+	}); err != nil {
 		return err
 	}
-	n.peers.setState(admission.New)
+	n.peers.setState(admission.NewlyAdded)
 	return nil
 }
 
 // finishRefill records that this node has caught up and is a full member.
 func (n *Node) finishRefill() error {
-	if err := n.updateIdentity(func(m *disk.Identity) { m.Joining, m.Added = false, false }); err != nil {
+	if err := n.updateIdentity(func(identity *disk.Identity) {
+		identity.IsRefilling, identity.IsNewNode = false, false
+	}); err != nil {
 		return err
 	}
-	n.peers.setState(admission.Member)
+	n.peers.setState(admission.Admitted)
 	return nil
 }
 
 // updateIdentity modifies the identity file without starting a new epoch.
-func (n *Node) updateIdentity(change func(*disk.Identity)) error {
+func (n *Node) updateIdentity(modify func(*disk.Identity)) error {
 	n.identityMu.Lock()
 	defer n.identityMu.Unlock()
 	identity := *n.identity.Load()
-	change(&identity)
-	if err := n.disk.Write(func() error { return disk.WriteIdentity(n.config.Dir, identity) }); err != nil {
+	modify(&identity)
+	if err := n.disk.WriteUsingBallast(func() error { return disk.WriteIdentity(n.config.Dir, identity) }); err != nil {
 		return err
 	}
 	n.identity.Store(&identity)
@@ -164,14 +172,14 @@ func (n *Node) updateIdentity(change func(*disk.Identity)) error {
 // recordClusterID writes the installation ID to the identity file once it is known. It stops the node if the
 // state belongs to another installation.
 func (n *Node) recordClusterID() {
-	known, identity := n.clusterID(), n.identity.Load()
+	clusterID, identity := n.clusterID(), n.identity.Load()
 	switch {
-	case known == "" || identity.Epoch == 0 || known == identity.Cluster:
-	case identity.Cluster != "":
+	case clusterID == "" || identity.Epoch == 0 || clusterID == identity.ClusterID:
+	case identity.ClusterID != "":
 		n.fail(fmt.Errorf("%s is of cluster %s and has the state of cluster %s: %w",
-			n.config.Dir, identity.Cluster, known, ErrForeignDir))
+			n.config.Dir, identity.ClusterID, clusterID, ErrForeignDir))
 	default:
-		if err := n.updateIdentity(func(m *disk.Identity) { m.Cluster = known }); err != nil {
+		if err := n.updateIdentity(func(identity *disk.Identity) { identity.ClusterID = clusterID }); err != nil {
 			n.log.Warn("failed to write the cluster ID to the identity file", "err", err)
 		}
 	}
@@ -182,18 +190,18 @@ func (n *Node) recordClusterID() {
 func (n *Node) startEpoch(identity disk.Identity) error {
 	n.identityMu.Lock()
 	defer n.identityMu.Unlock()
-	if identity.Directory == "" {
-		identity.Directory = randomID()
+	if identity.DirectoryID == "" {
+		identity.DirectoryID = randomID()
 	}
 	identity.Epoch++
-	if identity.Joining {
+	if identity.IsRefilling {
 		identity.Epoch = max(identity.Epoch, firstRefilledEpoch)
 	}
-	if err := n.checksummed.WriteIdentityCopy(identity); err != nil {
+	if err := n.checksummedLog.WriteIdentityCopy(identity); err != nil {
 		return err
 	}
 	write := func() error { return disk.WriteIdentity(n.config.Dir, identity) }
-	if err := n.disk.Write(write); err != nil {
+	if err := n.disk.WriteUsingBallast(write); err != nil {
 		return err
 	}
 	n.identity.Store(&identity)
@@ -206,7 +214,7 @@ func resetIdentity(dir string, log *logstore.ChecksummedLog, identity disk.Ident
 	if err := os.RemoveAll(filepath.Join(dir, peersFile)); err != nil {
 		return fmt.Errorf("forgetting the other nodes: %w", err)
 	}
-	identity.Directory, identity.Epoch = randomID(), firstRefilledEpoch
+	identity.DirectoryID, identity.Epoch = randomID(), firstRefilledEpoch
 	if err := log.WriteIdentityCopy(identity); err != nil {
 		return err
 	}
@@ -216,7 +224,7 @@ func resetIdentity(dir string, log *logstore.ChecksummedLog, identity disk.Ident
 // startRaft starts Raft. The library panics if it cannot read its log; startRaft returns an error instead.
 func startRaft(
 	c *raft.Config, a *applier, logs raft.LogStore, stable raft.StableStore, snapshots raft.SnapshotStore,
-	g *transport.Guarded,
+	g *transport.GuardedTransport,
 ) (r *raft.Raft, err error) {
 	defer logstore.RecoverCorruption(&err)()
 	if r, err = raft.NewRaft(c, a, logs, stable, snapshots, g); err != nil {

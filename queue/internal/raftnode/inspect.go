@@ -21,22 +21,28 @@ import (
 
 // Report describes the data directory of a stopped node.
 type Report struct {
-	Name                       string // of the owning node; empty if the directory has no identity
-	Term                       uint64
-	VotedTerm                  uint64
-	VotedFor                   string
-	FirstLog, LastLog, LogTerm uint64         // 0 if the log is empty; LogTerm is the last entry's term
-	LogFileBytes               int64          // total size of the log's files
-	LogPayloadBytes            int64          // total size of the payloads stored only in the log
-	Snapshots                  []SnapshotInfo // the latest snapshot, if any
-	Members                    []Member       // the latest membership, committed or not
-	MembersIndex               uint64
+	// of the owning node; empty if the directory has no identity
+	Name                                                                                   string
+	Term                                                                                   uint64
+	VotedTerm                                                                              uint64
+	VotedFor                                                                               string
+	FirstLog /*→FirstLogIndex*/, LastLog /*→LastLogIndex*/, LogTerm/*→LastLogTerm*/ uint64 // 0 if the log is empty
+	// total size of the log's files
+	LogFileBytes int64
+	// total size of the payloads stored only in the log
+	LogPayloadBytes int64
+	// the latest snapshot, if any
+	Snapshots []SnapshotInfo
+	// the latest membership, committed or not
+	Members []Member
+	// MembersIndex is the index of the log entry that set Members.
+	MembersIndex uint64
 	// State is the state after the last log entry, including entries that may not be committed.
 	State *fsm.Machine
 	// StateIndex is the last entry in State.
 	StateIndex uint64
-	// Problems lists the reasons why a node would reject the directory, and notes an unfinished refill. If an
-	// entry is corrupt, State ends before it.
+	// Problems lists the reasons why a node would reject the directory, and notes if the leader had not
+	// finished filling it. If an entry is corrupt, State ends before that entry.
 	Problems []error
 }
 
@@ -49,24 +55,24 @@ type SnapshotInfo struct {
 }
 
 // Inspect reports on a stopped node's data directory. Opening a directory repairs crash damage, so Inspect
-// works on a copy in scratch, which must be an empty directory.
-func Inspect(dir, scratch string, log *slog.Logger) (r *Report, err error) {
-	if err := copyDataDir(dir, scratch); err != nil {
+// works on a copy in scratchDir, which must be empty.
+func Inspect(dir, scratchDir string, log *slog.Logger) (r *Report, err error) {
+	if err := copyDataDir(dir, scratchDir); err != nil {
 		return nil, err
 	}
-	d, err := openOffline(scratch, log)
+	dataDir, err := openOffline(scratchDir, log)
 	if err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, d.close()) }()
-	r = &Report{Name: d.identity.Node, Problems: d.findProblems()}
+	defer func() { err = errors.Join(err, dataDir.close()) }()
+	r = &Report{Name: dataDir.identity.NodeName, Problems: dataDir.findProblems()}
 	if r.LogFileBytes, err = logSizeOnDisk(dir); err != nil {
 		return nil, err
 	}
-	if err := r.recordIfDamaged(d.describeLog(r)); err != nil {
+	if err := r.recordIfDamaged(dataDir.describeLog(r)); err != nil {
 		return nil, err
 	}
-	return r, r.recordIfDamaged(d.replayLog(r))
+	return r, r.recordIfDamaged(dataDir.replayLog(r))
 }
 
 // recordIfDamaged adds a corruption error to Problems and returns nil, so that the rest of the report is
@@ -82,37 +88,37 @@ func (r *Report) recordIfDamaged(err error) error {
 }
 
 // findProblems checks the directory's identity and snapshot record.
-func (d *offlineDir) findProblems() (found []error) {
+func (d *offlineDir) findProblems() (problems []error) {
 	add := func(err error) {
 		if err != nil {
-			found = append(found, err)
+			problems = append(problems, err)
 		}
 	}
 	add(d.identityErr)
-	stored, hasCopy, err := d.checksummed.ReadIdentityCopy()
+	storedCopy, hasCopy, err := d.checksummedLog.ReadIdentityCopy()
 	add(err)
 	if err == nil && d.identityErr == nil {
-		var c *admission.IdentityCopy
+		var logCopy *admission.IdentityCopy
 		if hasCopy {
-			c = &stored
+			logCopy = &storedCopy
 		}
-		add(admission.CheckIdentity(toAdmissionIdentity(d.identity), c))
+		add(admission.CheckIdentity(toAdmissionIdentity(d.identity), logCopy))
 	}
-	if d.identity.Joining {
+	if d.identity.IsRefilling {
 		add(errors.New("the leader was filling the directory: it may lack what was accepted"))
 	}
 	add(d.snapshots.VerifyRecord())
-	return found
+	return problems
 }
 
 // replayLog applies the entries that the stored state lacks, and puts the resulting state into the report.
 func (d *offlineDir) replayLog(r *Report) error {
-	var failure error
-	a, err := newApplier(d.store, d.log, func(err error) { failure = err })
+	var applyErr error
+	a, err := newApplier(d.store, d.log, func(err error) { applyErr = err })
 	if err != nil {
 		return err
 	}
-	r.StateIndex = d.store.Durable()
+	r.StateIndex = d.store.DurableIndex()
 	err = d.forEachEntry(max(r.FirstLog, r.StateIndex+1), r.LastLog, func(l *raft.Log) error {
 		if l.Index > r.StateIndex+1 {
 			return fmt.Errorf("entries %d to %d are missing", r.StateIndex+1, l.Index-1)
@@ -121,20 +127,20 @@ func (d *offlineDir) replayLog(r *Report) error {
 			a.Apply(l)
 		}
 		r.StateIndex = l.Index
-		return failure
+		return applyErr
 	})
-	a.view(func(m *fsm.Machine) { r.State = m })
+	a.readMachine(func(m *fsm.Machine) { r.State = m })
 	return err
 }
 
 // copyDataDir copies the files that make up a node's data. It locks raft.db, so it fails if a node is
 // running.
-func copyDataDir(dir, to string) (err error) {
+func copyDataDir(dir, dst string) (err error) {
 	path := filepath.Join(dir, logstore.BoltFile)
 	if _, err := os.Stat(path); errors.Is(err, os.ErrNotExist) {
-		return fmt.Errorf("%s: %w", dir, ErrNoState)
+		return fmt.Errorf("%s: %w", dir, ErrNoRaftLog)
 	}
-	options := statestore.LogOptions()
+	options := statestore.RaftLogBoltOptions()
 	options.ReadOnly = true
 	lock, err := raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: options})
 	if err != nil {
@@ -144,28 +150,28 @@ func copyDataDir(dir, to string) (err error) {
 	for _, name := range []string{
 		logstore.BoltFile, disk.IdentityFile, logstore.SnapshotFile, logstore.SegmentsDir, stateDir,
 	} {
-		if err := copyFileOrDir(filepath.Join(dir, name), filepath.Join(to, name)); err != nil {
+		if err := copyFileOrDir(filepath.Join(dir, name), filepath.Join(dst, name)); err != nil {
 			return fmt.Errorf("copying the data directory: %w", err)
 		}
 	}
 	return nil
 }
 
-// copyFileOrDir copies a file, or a directory's regular files. It does nothing if from does not exist.
-func copyFileOrDir(from, to string) error {
-	info, err := os.Stat(from)
+// copyFileOrDir copies a file, or a directory's regular files. It does nothing if src does not exist.
+func copyFileOrDir(src, dst string) error {
+	info, err := os.Stat(src)
 	switch {
 	case errors.Is(err, os.ErrNotExist):
 		return nil
 	case err != nil:
 		return err
 	case !info.IsDir():
-		return copyFile(from, to)
+		return copyFile(src, dst)
 	}
-	if err := os.Mkdir(to, 0o700); err != nil {
+	if err := os.Mkdir(dst, 0o700); err != nil {
 		return err
 	}
-	entries, err := os.ReadDir(from)
+	entries, err := os.ReadDir(src)
 	if err != nil {
 		return err
 	}
@@ -173,20 +179,20 @@ func copyFileOrDir(from, to string) error {
 		if !e.Type().IsRegular() {
 			continue
 		}
-		if err := copyFile(filepath.Join(from, e.Name()), filepath.Join(to, e.Name())); err != nil {
+		if err := copyFile(filepath.Join(src, e.Name()), filepath.Join(dst, e.Name())); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func copyFile(from, to string) (err error) {
-	in, err := os.Open(from)
+func copyFile(src, dst string) (err error) {
+	in, err := os.Open(src)
 	if err != nil {
 		return err
 	}
 	defer in.Close()
-	out, err := os.OpenFile(to, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
+	out, err := os.OpenFile(dst, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}
@@ -195,21 +201,21 @@ func copyFile(from, to string) (err error) {
 	return err
 }
 
-func logSizeOnDisk(dir string) (sum int64, err error) {
-	names := []string{filepath.Join(dir, logstore.BoltFile)}
+func logSizeOnDisk(dir string) (totalBytes int64, err error) {
+	paths := []string{filepath.Join(dir, logstore.BoltFile)}
 	segments, err := os.ReadDir(filepath.Join(dir, logstore.SegmentsDir))
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return 0, fmt.Errorf("measuring the log: %w", err)
 	}
 	for _, e := range segments {
-		names = append(names, filepath.Join(dir, logstore.SegmentsDir, e.Name()))
+		paths = append(paths, filepath.Join(dir, logstore.SegmentsDir, e.Name()))
 	}
-	for _, name := range names {
+	for _, name := range paths {
 		info, err := os.Stat(name)
 		if err != nil {
 			return 0, fmt.Errorf("measuring the log: %w", err)
 		}
-		sum += info.Size()
+		totalBytes += info.Size()
 	}
-	return sum, nil
+	return totalBytes, nil
 }

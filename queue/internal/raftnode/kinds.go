@@ -17,9 +17,9 @@ import (
 // (docs/extending.md).
 var kinds = []fsm.Kind{job.Kind, stats.Kind, data.Kind, worker.Kind}
 
-// ErrNotYet means that a proposal was not submitted because a member runs a release that does not know its
+// ErrKindUnsupported means that a proposal was not submitted because a member runs a release that does not know its
 // kind.
-var ErrNotYet = errors.New(
+var ErrKindUnsupported = errors.New(
 	"not handed over: a member of the cluster runs a release that does not know this command yet")
 
 // kindVersions returns the newest command version that this release can read for each kind.
@@ -32,25 +32,26 @@ func kindVersions() map[string]uint8 {
 }
 
 // KindVersion returns the newest command version of a kind that every member can read. For a member that is
-// down, its last report counts. It returns 0 if some member does not know the kind; such commands fail with
-// ErrNotYet.
+// down, its last report is used. It returns 0 if some member does not know the kind; such commands fail with
+// ErrKindUnsupported.
 func (n *Node) KindVersion(name string) uint8 {
-	if all := n.peers.kinds.Load(); all != nil {
-		return (*all)[name]
+	if versions := n.peers.commonKindVersions.Load(); versions != nil {
+		return (*versions)[name]
 	}
 	return 0
 }
 
-// checkKindsSupported returns ErrNotYet if a command belongs to a kind that some member does not know.
+// checkKindsSupported returns ErrKindUnsupported if a command belongs to a kind that some member does not
+// know.
 func (n *Node) checkKindsSupported(commands []raftcmd.Command) error {
 	for _, c := range commands {
-		to, ok := c.(raftcmd.KindCommand)
+		kindCommand, ok := c.(raftcmd.KindCommand)
 		if !ok {
 			continue
 		}
 		for _, k := range kinds {
-			if k.Number == to.Kind && n.KindVersion(k.Name) == 0 {
-				return fmt.Errorf("command of kind %q: %w", k.Name, ErrNotYet)
+			if k.Number == kindCommand.Kind && n.KindVersion(k.Name) == 0 {
+				return fmt.Errorf("command of kind %q: %w", k.Name, ErrKindUnsupported)
 			}
 		}
 	}
@@ -59,12 +60,12 @@ func (n *Node) checkKindsSupported(commands []raftcmd.Command) error {
 
 // commonKinds returns the kinds present in both a and b, each with the lower version.
 func commonKinds(a, b map[string]uint8) map[string]uint8 {
-	both := maps.Clone(a)
-	for name, version := range both {
-		both[name] = min(version, b[name])
-		if both[name] == 0 {
-			delete(both, name)
+	common := maps.Clone(a)
+	for name, version := range common {
+		common[name] = min(version, b[name])
+		if common[name] == 0 {
+			delete(common, name)
 		}
 	}
-	return both
+	return common
 }

@@ -92,7 +92,7 @@ func (no *notebook) CleanupCommand(nowUnixMs int64) []byte {
 func TestCustomKindSurvivesRestartSnapshotAndRestore(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, func(config *Config) {
-		config.SnapshotBytes, config.TrailingBytes, config.PayloadLogBytes = 1<<20, 64<<10, 64<<10
+		config.SnapshotBytes, config.TrailingBytes, config.MaxPayloadLogBytes = 1<<20, 64<<10, 64<<10
 	})
 	waitForKindSupport := func() {
 		t.Helper()
@@ -175,7 +175,7 @@ func TestCustomKindSurvivesRestartSnapshotAndRestore(t *testing.T) {
 	}
 	leader := c.nodes[c.waitForLeader()]
 	eventually(t, "log compaction", func() bool {
-		first, err := leader.logStore.FirstIndex()
+		first, err := leader.diskLog.FirstIndex()
 		return err == nil && first > 10
 	})
 	c.start(lagging)
@@ -229,13 +229,13 @@ func TestKindRequiresSupportFromAllMembers(t *testing.T) {
 		if got := n.KindVersion("note"); got != version {
 			t.Errorf("%s: version %d, want %d", what, got, version)
 		}
-		if err := n.checkKindsSupported(writeNote("a", "b", 0)); errors.Is(err, ErrNotYet) != (version == 0) {
+		if err := n.checkKindsSupported(writeNote("a", "b", 0)); errors.Is(err, ErrKindUnsupported) != (version == 0) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
 	report := func(name string, versions map[string]uint8) {
 		n.peers.admission.HandleStatusRequest(name, admission.Status{}, admission.Status{
-			State: admission.Member.String(), Incarnation: "1", Kinds: versions,
+			State: admission.Admitted.String(), Incarnation: "1", KindVersions: versions,
 		})
 		n.peers.setMembers(others)
 	}

@@ -2,12 +2,12 @@ package raftnode
 
 import "sync"
 
-// leaderChecks lets concurrent readers share calls of Raft's VerifyLeader. Safe for concurrent use.
+// sharedLeaderChecks lets concurrent readers share calls of Raft's VerifyLeader. Safe for concurrent use.
 //
 // The library queues these calls in a channel of 64, which only its main loop empties, and that loop also writes the
 // log. If the channel fills up while the disk stalls, the heartbeats block on it, and the followers elect a new leader.
 // So only one check is under way at a time, and all readers who arrive meanwhile share the next one.
-type leaderChecks struct {
+type sharedLeaderChecks struct {
 	verify func() error
 
 	mu      sync.Mutex   // guards the fields below
@@ -21,9 +21,9 @@ type leaderCheck struct {
 	err  error // valid once done is closed
 }
 
-// join returns a check that begins after the call. A check that is under way could have been confirmed before the
-// reader arrived, so it is never returned. join does not block.
-func (c *leaderChecks) join() *leaderCheck {
+// joinNextCheck returns a check that begins after the call. It never returns the check that is under way,
+// because the followers may have confirmed that one before the reader arrived. It does not block.
+func (c *sharedLeaderChecks) joinNextCheck() *leaderCheck {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.next == nil {
@@ -31,20 +31,23 @@ func (c *leaderChecks) join() *leaderCheck {
 	}
 	if !c.running {
 		c.running = true
-		go c.run() // Stop does not wait for it: the library may leave a check unanswered at its shutdown
+		// Node.Stop does not wait for this goroutine, because VerifyLeader may never return once Raft has
+		// shut down.
+		go c.run()
 	}
 	return c.next
 }
 
-func (c *leaderChecks) run() {
+func (c *sharedLeaderChecks) run() {
 	for check := c.takeNext(); check != nil; check = c.takeNext() {
 		check.err = c.verify()
 		close(check.done)
 	}
 }
 
-// takeNext closes the next check to further readers and returns it. If there is none, run has to end.
-func (c *leaderChecks) takeNext() *leaderCheck {
+// takeNext removes and returns the next check, so that later readers get a new one. If there is none, it
+// returns nil and clears running, and the caller must exit.
+func (c *sharedLeaderChecks) takeNext() *leaderCheck {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	check := c.next

@@ -15,10 +15,10 @@ import (
 func TestReadersShareOnlyChecksThatBeginAfterThem(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		results := make(chan error)
-		checks := &leaderChecks{verify: func() error { return <-results }}
-		first := checks.join()
+		checks := &sharedLeaderChecks{verify: func() error { return <-results }}
+		first := checks.joinNextCheck()
 		synctest.Wait() // the first check is under way
-		second, third := checks.join(), checks.join()
+		second, third := checks.joinNextCheck(), checks.joinNextCheck()
 		if second == first || third != second {
 			t.Fatal("readers who arrive during a check must share the next one")
 		}
@@ -37,7 +37,7 @@ func TestReadersShareOnlyChecksThatBeginAfterThem(t *testing.T) {
 			t.Errorf("the checks ended with %v and %v", first.err, second.err)
 		}
 		synctest.Wait()
-		last := checks.join() // after a time without readers
+		last := checks.joinNextCheck() // after a time without readers
 		results <- nil
 		<-last.done
 	})

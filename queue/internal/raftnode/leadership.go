@@ -8,8 +8,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// barrierRetryInterval is the delay before a new leader retries a rejected barrier, as during a leadership
-// transfer.
+// barrierRetryInterval is the delay before a new leader retries a barrier that Raft rejected, as it does
+// during a leadership transfer. A barrier is an empty entry that completes once all earlier entries are
+// applied.
 const barrierRetryInterval = 20 * time.Millisecond
 
 // leadership runs the leader's duties, which are the functions registered with OnLeading. They start once the
@@ -20,27 +21,27 @@ type leadership struct {
 
 	mu           sync.Mutex // guards the fields below
 	duties       []func(context.Context)
-	cancel       context.CancelFunc // cancels the current term; may be nil
+	cancelTerm   context.CancelFunc // cancels the current term; may be nil
 	prevTermDone chan struct{}      // closed when the last term's duties have returned
 	closed       bool
 	term         *leaderTerm   // nil unless the node is serving as leader
-	changed      chan struct{} // closed and replaced when term changes
+	termChanged  chan struct{} // closed and replaced when term changes
 }
 
-// leaderTerm is a period in which this node serves as leader. A clock jump starts a new one within the same
-// Raft term.
+// leaderTerm is a period in which this node serves as leader. When the wall clock jumps, the leader has to
+// compare it with the other nodes' clocks again, and then starts a new leaderTerm within the same Raft term.
 type leaderTerm struct {
-	number uint64
-	ctx    context.Context
-	cancel context.CancelFunc
-	clock  clockLease
-	duties sync.WaitGroup
+	raftTerm      uint64
+	ctx           context.Context
+	cancel        context.CancelFunc
+	clockLease    clockLease
+	runningDuties sync.WaitGroup
 }
 
 func newLeadership(n *Node) *leadership {
-	first := make(chan struct{})
-	close(first)
-	return &leadership{node: n, prevTermDone: first, changed: make(chan struct{})}
+	alreadyDone := make(chan struct{})
+	close(alreadyDone)
+	return &leadership{node: n, prevTermDone: alreadyDone, termChanged: make(chan struct{})}
 }
 
 func (l *leadership) addDuty(duty func(context.Context)) {
@@ -48,7 +49,7 @@ func (l *leadership) addDuty(duty func(context.Context)) {
 	defer l.mu.Unlock()
 	l.duties = append(l.duties, duty)
 	if t := l.term; t != nil {
-		t.duties.Go(func() { duty(t.ctx) })
+		t.runningDuties.Go(func() { duty(t.ctx) })
 	}
 }
 
@@ -57,17 +58,17 @@ func (l *leadership) addDuty(duty func(context.Context)) {
 func (l *leadership) run(leaderCh <-chan bool) {
 	for {
 		select {
-		case leading := <-leaderCh:
+		case isLeader := <-leaderCh:
 			l.stopLeading()
-			if leading {
+			if isLeader {
 				l.startLeading()
 			}
 		case <-l.node.lifetime.Done():
 			l.close()
 			l.mu.Lock()
-			last := l.prevTermDone
+			lastTermDone := l.prevTermDone
 			l.mu.Unlock()
-			<-last
+			<-lastTermDone
 			return
 		}
 	}
@@ -84,9 +85,9 @@ func (l *leadership) close() {
 func (l *leadership) stopLeading() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.cancel != nil {
-		l.cancel()
-		l.cancel = nil
+	if l.cancelTerm != nil {
+		l.cancelTerm()
+		l.cancelTerm = nil
 	}
 }
 
@@ -97,7 +98,7 @@ func (l *leadership) startLeading() {
 		return
 	}
 	ctx, cancel := context.WithCancel(l.node.lifetime)
-	l.cancel = cancel
+	l.cancelTerm = cancel
 	prevDone, done := l.prevTermDone, make(chan struct{})
 	l.prevTermDone = done
 	l.node.background.Go(func() {
@@ -110,9 +111,9 @@ func (l *leadership) startLeading() {
 
 // serveTerm serves one Raft term, from the initial barrier until the last duty returns.
 func (l *leadership) serveTerm(ctx context.Context) {
-	defer l.setTerm(nil) // releases the requests that wait for a term which never began
+	defer l.setTerm(nil) // wakes requests in awaitLeaderTerm, even if this node never began to serve
 	for restarted := false; ; restarted = true {
-		number, ok := l.awaitBarrier(ctx)
+		raftTerm, ok := l.awaitBarrier(ctx)
 		if !ok {
 			return
 		}
@@ -120,25 +121,26 @@ func (l *leadership) serveTerm(ctx context.Context) {
 		if !ok {
 			return
 		}
-		lease.disturbed = lease.disturbed || restarted
-		l.runDuties(ctx, number, lease)
+		lease.clockWasInDoubt = lease.clockWasInDoubt || restarted
+		l.runDuties(ctx, raftTerm, lease)
 	}
 }
 
-// runDuties runs the leader's duties until ctx or the clock lease ends.
-func (l *leadership) runDuties(ctx context.Context, number uint64, lease clockLease) {
-	t := &leaderTerm{number: number, clock: lease}
+// runDuties runs the leader's duties until ctx is done, or the clock lease (the permission to use this node's
+// wall clock) is no longer valid.
+func (l *leadership) runDuties(ctx context.Context, raftTerm uint64, lease clockLease) {
+	t := &leaderTerm{raftTerm: raftTerm, clockLease: lease}
 	t.ctx, t.cancel = context.WithCancel(ctx)
 	l.setTerm(t)
-	l.node.log.Info("became leader", "term", number)
-	l.node.holdClockLease(t.ctx, lease)
+	l.node.log.Info("became leader", "term", raftTerm)
+	l.node.monitorClockLease(t.ctx, lease)
 	t.cancel()
 	if ctx.Err() == nil {
-		l.node.log.Warn("clock change detected; comparing clocks before resuming as leader", "term", number)
+		l.node.log.Warn("clock change detected; comparing clocks before resuming as leader", "term", raftTerm)
 	}
 	l.setTerm(nil)
-	t.duties.Wait()
-	l.node.log.Info("no longer leader", "term", number)
+	t.runningDuties.Wait()
+	l.node.log.Info("no longer leader", "term", raftTerm)
 }
 
 // setTerm publishes the current term and, unless t is nil, starts the duties.
@@ -146,11 +148,11 @@ func (l *leadership) setTerm(t *leaderTerm) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.term = t
-	close(l.changed)
-	l.changed = make(chan struct{})
+	close(l.termChanged)
+	l.termChanged = make(chan struct{})
 	if t != nil {
 		for _, duty := range l.duties {
-			t.duties.Go(func() { duty(t.ctx) })
+			t.runningDuties.Go(func() { duty(t.ctx) })
 		}
 	}
 }
@@ -158,7 +160,7 @@ func (l *leadership) setTerm(t *leaderTerm) {
 func (l *leadership) currentTerm() (*leaderTerm, <-chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.term, l.changed
+	return l.term, l.termChanged
 }
 
 // awaitBarrier waits until everything committed before this term has been applied locally. It advances the
@@ -186,7 +188,7 @@ func (l *leadership) awaitBarrier(ctx context.Context) (term uint64, ok bool) {
 			continue
 		}
 		if entry, indexed := future.(raft.IndexFuture); indexed {
-			l.node.applier.applied.advance(entry.Index())
+			l.node.applier.appliedIndex.advance(entry.Index())
 		}
 		return term, true
 	}

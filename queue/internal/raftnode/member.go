@@ -14,11 +14,13 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/admission"
 )
 
-// ErrChanged means that the membership no longer has the expected version. Nothing was changed.
-var ErrChanged = errors.New("the membership has changed meanwhile")
+// ErrMembershipChanged means that the membership no longer has the expected version. Nothing was changed.
+var ErrChanged = /*→ErrMembershipChanged*/ errors.New("the membership has changed meanwhile")
 
-// Member is a member of the cluster. Addresses are host:port, and are resolved at each dial. API and routes are empty
-// if an older version wrote the member into the log, and this node's configuration does not list it.
+// Member is a member of the cluster. Addresses are host:port, and are resolved at each dial. RoutesAddress is
+// where the member's embedded message bus accepts connections from those of other members. It and APIAddress
+// are empty if an older release wrote the member into the log, and this node's configuration does not list
+// it.
 type Member struct {
 	Name          string `json:"Name"`
 	RaftAddress   string `json:"RaftAddress"`
@@ -58,18 +60,18 @@ func decodeMember(s raft.Server) Member {
 	return m
 }
 
-func decodeAddress(a raft.ServerAddress) (raftAddress, api, routes string) {
+func decodeAddress(a raft.ServerAddress) (raftAddress, apiAddress, routesAddress string) {
 	raftAddress, rest, _ := strings.Cut(string(a), ",")
-	api, routes, _ = strings.Cut(rest, ",")
-	return raftAddress, api, routes
+	apiAddress, routesAddress, _ = strings.Cut(rest, ",")
+	return raftAddress, apiAddress, routesAddress
 }
 
 func decodeMembers(c raft.Configuration) []Member {
-	list := make([]Member, 0, len(c.Servers))
+	members := make([]Member, 0, len(c.Servers))
 	for _, s := range c.Servers {
-		list = append(list, decodeMember(s))
+		members = append(members, decodeMember(s))
 	}
-	return list
+	return members
 }
 
 func toRaftConfiguration(members []Member) raft.Configuration {
@@ -93,13 +95,13 @@ func (a *addressResolver) allKnown() []Member {
 	if r == nil {
 		return a.configured
 	}
-	all := slices.Clone(a.configured)
+	members := slices.Clone(a.configured)
 	for _, m := range decodeMembers(r.GetConfiguration().Configuration()) {
-		if !slices.ContainsFunc(a.configured, func(l Member) bool { return l.Name == m.Name }) {
-			all = append(all, m)
+		if !slices.ContainsFunc(a.configured, func(configured Member) bool { return configured.Name == m.Name }) {
+			members = append(members, m)
 		}
 	}
-	return all
+	return members
 }
 
 // currentMembers returns the latest membership in the log, committed or not, because that is the one Raft
@@ -110,11 +112,11 @@ func (a *addressResolver) currentMembers() []Member {
 		c = r.GetConfiguration().Configuration()
 	}
 	if len(c.Servers) == 0 {
-		list := slices.Clone(a.configured)
-		for i := range list {
-			list[i].Voter = true
+		members := slices.Clone(a.configured)
+		for i := range members {
+			members[i].Voter = true
 		}
-		return list
+		return members
 	}
 	return a.withConfiguredAddresses(decodeMembers(c))
 }
@@ -122,10 +124,10 @@ func (a *addressResolver) currentMembers() []Member {
 // withConfiguredAddresses overwrites the addresses of those members that the node's configuration lists.
 func (a *addressResolver) withConfiguredAddresses(members []Member) []Member {
 	for i, m := range members {
-		for _, l := range a.configured {
-			if l.Name == m.Name {
-				l.Voter = m.Voter
-				members[i] = l
+		for _, configured := range a.configured {
+			if configured.Name == m.Name {
+				configured.Voter = m.Voter
+				members[i] = configured
 			}
 		}
 	}
@@ -136,7 +138,7 @@ func (a *addressResolver) withConfiguredAddresses(members []Member) []Member {
 func (a *addressResolver) suffrageOf(name string) admission.Suffrage {
 	r := a.raft.Load()
 	if r == nil {
-		return admission.NoMember
+		return admission.NotMember
 	}
 	for _, s := range r.GetConfiguration().Configuration().Servers {
 		switch {
@@ -147,7 +149,7 @@ func (a *addressResolver) suffrageOf(name string) admission.Suffrage {
 			return admission.NonVoter
 		}
 	}
-	return admission.NoMember
+	return admission.NotMember
 }
 
 // ServerAddr implements raft.ServerAddressProvider.
@@ -165,8 +167,8 @@ func (a *addressResolver) ServerAddr(id raft.ServerID) (raft.ServerAddress, erro
 
 // DialAddress returns the host:port for Raft from an address that encodeAddress may have packed.
 func (a *addressResolver) DialAddress(address raft.ServerAddress) string {
-	host, _, _ := decodeAddress(address)
-	return host
+	raftAddress, _, _ := decodeAddress(address)
+	return raftAddress
 }
 
 // MemberNames returns the names of all known members. A peer's certificate must carry one of them.
@@ -182,9 +184,9 @@ func (a *addressResolver) MemberNames() []string {
 // ExpectedNames returns the certificate names to accept from address: the name of the member with that
 // address or, if there is none (as after a removal), any member's name.
 func (a *addressResolver) ExpectedNames(address raft.ServerAddress) []string {
-	host, _, _ := decodeAddress(address)
+	raftAddress, _, _ := decodeAddress(address)
 	for _, m := range a.allKnown() {
-		if m.RaftAddress == host {
+		if m.RaftAddress == raftAddress {
 			return []string{m.Name}
 		}
 	}
@@ -199,18 +201,18 @@ func (n *Node) Membership() Membership {
 	if len(c.Servers) > 0 {
 		m.Version = hashMembership(raft.EncodeConfiguration(c))
 	}
-	applied := n.applier.membershipVersion.Load()
-	m.Pending = applied != 0 && applied != m.Version
+	appliedVersion := n.applier.membershipVersion.Load()
+	m.Pending = appliedVersion != 0 && appliedVersion != m.Version
 	return m
 }
 
 // Members returns the members of Membership.
 func (n *Node) Members() []Member { return n.Membership().Members }
 
-// Member reports whether this node is in the latest membership it knows, and whether it is a voter.
-func (n *Node) Member() (isMember, votes bool) {
+// OwnRole reports whether this node is in the latest membership it knows, and whether it is a voter.
+func (n *Node) Member /*→OwnRole*/ () (isMember, isVoter bool) {
 	s := n.addresses.suffrageOf(n.config.Name)
-	return s != admission.NoMember, s == admission.Voter
+	return s != admission.NotMember, s == admission.Voter
 }
 
 func (n *Node) voterCount() int {
@@ -224,7 +226,8 @@ func (n *Node) voterCount() int {
 }
 
 // AddNonvoter adds a non-voting member, provided that the membership still has expectedVersion. It fails with
-// ErrNotLeader, ErrChanged, ErrUnknown or the context's error; after the last two, the outcome is unknown.
+// ErrNotLeader, ErrMembershipChanged, ErrOutcomeUnknown or the context's error; after the last two, the
+// change may still take effect.
 func (n *Node) AddNonvoter(ctx context.Context, m Member, expectedVersion uint64) error {
 	return n.changeMembership(ctx, "adding a member", expectedVersion, func() raft.IndexFuture {
 		return n.raft.AddNonvoter(raft.ServerID(m.Name), encodeAddress(m), 0, enqueueTimeout)
@@ -254,7 +257,7 @@ func (n *Node) Remove(ctx context.Context, name string, expectedVersion uint64) 
 // changeMembership holds n.membershipMu until the change is committed or abandoned, so that two changes based
 // on the same version cannot both succeed.
 func (n *Node) changeMembership(
-	ctx context.Context, step string, expectedVersion uint64, begin func() raft.IndexFuture,
+	ctx context.Context, operation string, expectedVersion uint64, startChange func() raft.IndexFuture,
 ) error {
 	n.membershipMu.Lock()
 	defer n.membershipMu.Unlock()
@@ -262,27 +265,27 @@ func (n *Node) changeMembership(
 		return n.notLeaderError()
 	}
 	if n.Membership().Version != expectedVersion {
-		return fmt.Errorf("%s: %w", step, ErrChanged)
+		return fmt.Errorf("%s: %w", operation, ErrChanged)
 	}
-	err := n.awaitFuture(ctx, func() error { return begin().Error() })
+	err := n.awaitFuture(ctx, func() error { return startChange().Error() })
 	switch {
 	case err == nil:
 		return nil
 	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipTransferInProgress):
 		return n.notLeaderError()
 	case errors.Is(err, raft.ErrEnqueueTimeout):
-		return fmt.Errorf("%s: %w", step, ErrBusy)
+		return fmt.Errorf("%s: %w", operation, ErrBusy)
 	case errors.Is(err, raft.ErrLeadershipLost), errors.Is(err, raft.ErrRaftShutdown), errors.Is(err, ctx.Err()):
-		return fmt.Errorf("%s: %w (%w)", step, ErrUnknown, err)
+		return fmt.Errorf("%s: %w (%w)", operation, ErrUnknown, err)
 	default:
-		return fmt.Errorf("%s: %w", step, err)
+		return fmt.Errorf("%s: %w", operation, err)
 	}
 }
 
 // awaitFuture waits for a Raft future, which may block forever, or until ctx is done.
-func (n *Node) awaitFuture(ctx context.Context, future func() error) error {
+func (n *Node) awaitFuture(ctx context.Context, waitForFuture func() error) error {
 	result := make(chan error, 1)
-	go func() { result <- future() }() // leaks only if Raft shuts down with the future pending
+	go func() { result <- waitForFuture() }() // leaks only if Raft shuts down with the future pending
 	select {
 	case err := <-result:
 		return err

@@ -95,7 +95,7 @@ func TestJoiningNodeDoesNotBootstrapAndRecordsBeingAdded(t *testing.T) {
 	c.mustPropose(acceptCall(1, []byte("x")))
 	eventually(t, "the entry on the new node", func() bool { return n.Applied() >= leader.Applied() })
 	identity, found, err := disk.ReadIdentity(config.Dir)
-	if err != nil || !found || identity.Node != "queue-9" || !identity.Added {
+	if err != nil || !found || identity.NodeName != "queue-9" || !identity.IsNewNode {
 		t.Errorf("%v %v: identified as %+v", found, err, identity)
 	}
 	if member, voter := n.Member(); !member || voter {

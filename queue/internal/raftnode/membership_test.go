@@ -70,20 +70,20 @@ func (c *cluster) addVoters(nodes ...int) {
 func TestClusterGrowsAndShrinksDespiteCrashes(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, func(config *Config) {
-		config.SnapshotEntries, config.TrailingBytes, config.PayloadLogBytes = 20, 1<<10, 1<<10
+		config.SnapshotEntries, config.TrailingBytes, config.MaxPayloadLogBytes = 20, 1<<10, 1<<10
 	})
 	c.mustPropose([]raftcmd.Command{raftcmd.SetInstallation{ID: "the-cluster"}})
 	for i := range uint64(50) { // more than the log keeps: the first node that is added gets a snapshot
 		c.mustPropose(acceptCall(i+1, make([]byte, 100)))
 	}
 	one, two := c.startJoiner("queue-1"), c.startJoiner("queue-2")
-	if state := c.nodes[one].peers.state(); state != admission.Waiting {
+	if state := c.nodes[one].peers.state(); state != admission.AwaitingAdd {
 		t.Fatalf("a node that waits is %v", state)
 	}
 	c.changeMembership("addition", func(leader *Node, version uint64) error {
 		return leader.AddNonvoter(t.Context(), c.member(one), version)
 	})
-	eventually(t, "first entry", func() bool { return c.nodes[one].peers.state() != admission.Waiting })
+	eventually(t, "first entry", func() bool { return c.nodes[one].peers.state() != admission.AwaitingAdd })
 	c.kill(one) // during the refill
 	c.configs[one].Join = false
 	c.start(one)
@@ -97,8 +97,9 @@ func TestClusterGrowsAndShrinksDespiteCrashes(t *testing.T) {
 		c.mustPropose(acceptCall(100, nil))
 		c.waitForAdmission()
 	}
-	if identity, _, err := disk.ReadIdentity(c.configs[two].Dir); err != nil || identity.Joining || identity.Added ||
-		identity.Node != "queue-2" {
+	if identity, _, err := disk.ReadIdentity(c.configs[two].Dir); err != nil || identity.IsRefilling ||
+		identity.IsNewNode ||
+		identity.NodeName != "queue-2" {
 		t.Errorf("identified as %+v, %v", identity, err)
 	}
 	c.kill(c.waitForLeader())
@@ -145,7 +146,7 @@ func TestPromotedNodeVotesImmediately(t *testing.T) {
 	c := newCluster(t, 1, nil)
 	c.mustPropose(acceptCall(1, nil))
 	c.addVoters(c.startJoiner("queue-1"))
-	if state := c.nodes[1].peers.state(); state != admission.New {
+	if state := c.nodes[1].peers.state(); state != admission.NewlyAdded {
 		t.Logf("this machine is slow: the node is %v already", state)
 	}
 	// The leader may commit the promotion before the new voter has received it.
@@ -180,7 +181,7 @@ func TestEmptyDirectoryErrorAdvisesJoinOrRejoin(t *testing.T) {
 		n := c.nodes[0]
 		n.peers.mu.Lock()
 		defer n.peers.mu.Unlock()
-		return n.peers.admission.Peers[first[victim].Name].Current.Commit > 0
+		return n.peers.admission.Peers[first[victim].Name].CurrentProgress.CommitIndex > 0
 	})
 	c.kill(victim)
 	replaceDir(t, first[victim].Dir, "")
@@ -253,8 +254,8 @@ func TestWipedFirstNodeDetectsClusterFromStatusRequest(t *testing.T) {
 	_, _, stopErr := wipeAndRestartFirstNode(t, func(c *cluster) {
 		for _, other := range c.nodes[1:] {
 			other.peers.withAdmission(func(rules *admission.Node) {
-				_, _ = rules.HandleStatusResponse(c.configs[0].Name, admission.Status{Cluster: "the-cluster"},
-					admission.Status{Cluster: "another"})
+				_, _ = rules.HandleStatusResponse(c.configs[0].Name, admission.Status{ClusterID: "the-cluster"},
+					admission.Status{ClusterID: "another"})
 			})
 		}
 	})
@@ -307,13 +308,13 @@ func TestRemovedNodeRecordsAreIgnored(t *testing.T) {
 		return len(c.nodes[leader].Members()) == 2 && len(c.nodes[other].Members()) == 2
 	})
 	removedPeers.mu.Lock()
-	removedPeers.admission.Peers[c.configs[other].Name].Earlier = admission.Progress{
-		Term: math.MaxUint64, Commit: math.MaxUint64,
+	removedPeers.admission.Peers[c.configs[other].Name].EarlierProgress = admission.Progress{
+		Term: math.MaxUint64, CommitIndex: math.MaxUint64,
 	}
 	removedPeers.mu.Unlock()
 	c.kill(other)
 	n := c.start(other)
-	eventually(t, "its vote", func() bool { return n.peers.state() == admission.Member })
+	eventually(t, "its vote", func() bool { return n.peers.state() == admission.Admitted })
 	c.mustPropose(acceptCall(1, nil))
 	select {
 	case err := <-n.Done():
@@ -350,7 +351,7 @@ func TestForeignNodeStopsOnlyItself(t *testing.T) {
 		default:
 		}
 	}
-	if last, err := n.checksummed.LastIndex(); last != 0 || err != nil {
+	if last, err := n.checksummedLog.LastIndex(); last != 0 || err != nil {
 		t.Errorf("it was sent entries up to %d, %v", last, err)
 	}
 }
@@ -400,7 +401,7 @@ func TestRestoredDirectoriesGetNewIDsAndFormCluster(t *testing.T) {
 		upToDate := 0
 		for _, n := range c.nodes[1:] {
 			n.peers.mu.Lock()
-			if n.peers.admission.Peers["queue-0"].Current.Commit >= c.nodes[0].Commit() {
+			if n.peers.admission.Peers["queue-0"].CurrentProgress.CommitIndex >= c.nodes[0].Commit() {
 				upToDate++
 			}
 			n.peers.mu.Unlock()
@@ -418,10 +419,10 @@ func TestRestoredDirectoriesGetNewIDsAndFormCluster(t *testing.T) {
 			t.Fatal(err)
 		}
 		identity, _, err := disk.ReadIdentity(config.Dir)
-		if err != nil || identity.Cluster != "the-cluster" || identity.Node != config.Name {
+		if err != nil || identity.ClusterID != "the-cluster" || identity.NodeName != config.Name {
 			t.Fatalf("identified as %+v, %v", identity, err)
 		}
-		ids[old.Directory], ids[identity.Directory] = true, true
+		ids[old.DirectoryID], ids[identity.DirectoryID] = true, true
 	}
 	if len(ids) != 6 {
 		t.Errorf("%d ids of six directories", len(ids))

@@ -47,31 +47,31 @@ const stateDir = "state"
 
 // Node is one member of the cluster. Its methods are safe for concurrent use until Stop has returned.
 type Node struct {
-	config       Config
-	log          *slog.Logger
-	raft         *raft.Raft
-	network      *raft.NetworkTransport
-	logStore     *logstore.DiskLog
-	counted      *logstore.CountedLog // wraps checksummed
-	store        *statestore.Store
-	checksummed  *logstore.ChecksummedLog
-	snapshots    *logstore.SnapshotStore
-	disk         *disk.Disk
-	writeWatch   *disk.Watch
-	transport    *transport.Guarded // wraps network
-	gate         *admissionGate
-	peers        *peers
-	incarnation  string // random for each Open
-	identity     atomic.Pointer[disk.Identity]
-	identityMu   sync.Mutex // held while the identity is changed
-	addresses    *addressResolver
-	applier      *applier
-	batcher      *batcher
-	leadership   *leadership
-	leaderChecks leaderChecks
-	membershipMu sync.Mutex // serializes membership changes, including their I/O
+	config         Config
+	log            *slog.Logger
+	raft           *raft.Raft
+	network        *raft.NetworkTransport
+	diskLog        *logstore.DiskLog
+	countedLog     *logstore.CountedLog // wraps checksummedLog
+	store          *statestore.Store
+	checksummedLog *logstore.ChecksummedLog
+	snapshots      *logstore.SnapshotStore
+	disk           *disk.Disk
+	writeWatch     *disk.WriteWatch
+	transport      *transport.GuardedTransport // wraps network
+	gate           *admissionGate
+	peers          *peers
+	incarnation    string // identifies this run of the node; random for each Open
+	identity       atomic.Pointer[disk.Identity]
+	identityMu     sync.Mutex // held while the identity is changed
+	addresses      *addressResolver
+	applier        *applier
+	batcher        *batcher
+	leadership     *leadership
+	leaderChecks   sharedLeaderChecks
+	membershipMu   sync.Mutex // serializes membership changes, including their I/O
 
-	done     chan error // buffered; receives the first fatal error
+	fatalErr chan error // buffered; receives the first fatal error
 	failOnce sync.Once
 	// lifetime is canceled during Stop, which then waits for the goroutines in background.
 	lifetime       context.Context
@@ -89,7 +89,7 @@ func Open(config Config) (_ *Node, err error) {
 	if err != nil {
 		return nil, err
 	}
-	n := &Node{config: config, log: config.Log, done: make(chan error, 1), incarnation: randomID()}
+	n := &Node{config: config, log: config.Log, fatalErr: make(chan error, 1), incarnation: randomID()}
 	n.identity.Store(&disk.Identity{})
 	// The lifetime is independent of any caller's context, because Stop needs a working node to shut down
 	// cleanly.
@@ -109,39 +109,39 @@ func Open(config Config) (_ *Node, err error) {
 	if err := os.MkdirAll(config.Dir, 0o700); err != nil {
 		return nil, fmt.Errorf("making the data directory: %w", err)
 	}
-	dropped, err := disk.DropCacheIfMarked(config.Dir)
+	cacheDropped, err := disk.DropCacheIfMarked(config.Dir)
 	if err != nil {
 		return nil, err
 	}
-	if dropped {
+	if cacheDropped {
 		config.Log.Warn("a write failed in an earlier run; rereading the data directory from disk", "dir", config.Dir)
 	}
 	if n.disk, err = disk.NewDisk(config.Dir, config.Disk, config.statDisk, config.Log); err != nil {
 		return nil, fmt.Errorf("checking the disk: %w", err)
 	}
-	if n.config.PayloadLogBytes == 0 {
-		n.config.PayloadLogBytes = min(defaultPayloadLogBytes, n.disk.Space().Total/payloadLogDiskDivisor)
+	if n.config.MaxPayloadLogBytes == 0 {
+		n.config.MaxPayloadLogBytes = min(defaultPayloadLogBytes, n.disk.Space().TotalBytes/payloadLogDiskDivisor)
 	}
-	n.writeWatch = disk.NewWatch(logstore.WriteSlots)
-	if n.logStore, err = logstore.OpenDiskLog(config.Dir, config.LogKind); err != nil {
+	n.writeWatch = disk.NewWriteWatch(logstore.WriteSlotCount)
+	if n.diskLog, err = logstore.OpenDiskLog(config.Dir, config.LogKind); err != nil {
 		return nil, fmt.Errorf("%w. %s", err, admission.RejoinAdvice(""))
 	}
-	closers = append(closers, n.logStore.Close)
-	file := logstore.File(n.logStore)
+	closers = append(closers, n.diskLog.Close)
+	file := logstore.File(n.diskLog)
 	if config.wrapLogFile != nil {
 		file = config.wrapLogFile(file)
 	}
-	n.checksummed = logstore.NewChecksummedLog(file, n.disk, n.writeWatch, n.fail)
-	if n.snapshots, err = logstore.OpenSnapshotStore(config.Dir, n.checksummed); err != nil {
+	n.checksummedLog = logstore.NewChecksummedLog(file, n.disk, n.writeWatch, n.fail)
+	if n.snapshots, err = logstore.OpenSnapshotStore(config.Dir, n.checksummedLog); err != nil {
 		return nil, fmt.Errorf("%w. %s", err, admission.RejoinAdvice(""))
 	}
 	if n.store, err = statestore.Open(filepath.Join(config.Dir, stateDir), n.snapshots.LatestIndex(),
-		n.logStore.PayloadReader()); err != nil {
+		n.diskLog.PayloadReader()); err != nil {
 		return nil, fmt.Errorf("opening the store: %w. %s", err, admission.RejoinAdvice(""))
 	}
 	closers = append(closers, n.store.Close)
-	n.snapshots.State = n.store
-	n.checksummed.BeforeCompact = n.prepareCompaction
+	n.snapshots.StateStore = n.store
+	n.checksummedLog.BeforeCompact = n.prepareCompaction
 	if n.applier, err = newApplier(n.store, config.Log, n.fail); err != nil {
 		return nil, fmt.Errorf("%w. %s", err, admission.RejoinAdvice(""))
 	}
@@ -164,28 +164,28 @@ func Open(config Config) (_ *Node, err error) {
 	})
 	closers = append(closers, n.network.Close)
 	n.gate = &admissionGate{node: n}
-	n.transport = transport.NewGuarded(n.lifetime, n.network, transport.Options{
+	n.transport = transport.NewGuardedTransport(n.lifetime, n.network, transport.Options{
 		Gate: n.gate, Raft: n.addresses.raft.Load, ElectionTimeout: config.ElectionTimeout,
 	})
 
 	leaderCh := make(chan bool, 16)
-	rc := raftConfig(config, logger)
-	rc.NotifyCh = leaderCh
+	libraryConfig := raftConfig(config, logger)
+	libraryConfig.NotifyCh = leaderCh
 
 	n.peers = newPeers(n)
-	if err := n.checkDataDir(rc); err != nil {
+	if err := n.checkDataDir(libraryConfig); err != nil {
 		return nil, err
 	}
-	n.counted = &logstore.CountedLog{
-		LogStore: n.checksummed, FsyncsPerAppend: n.logStore.FsyncsPerAppend(),
+	n.countedLog = &logstore.CountedLog{
+		LogStore: n.checksummedLog, FsyncsPerAppend: n.diskLog.FsyncsPerAppend(),
 		BeforeAppend: n.transport.Pacer.NoteAppend,
 	}
-	cache, err := raft.NewLogCache(logCacheEntries, n.counted)
+	cache, err := raft.NewLogCache(logCacheEntries, n.countedLog)
 	if err != nil {
 		return nil, fmt.Errorf("making the log cache: %w", err)
 	}
 	n.transport.Log = cache
-	if n.raft, err = startRaft(rc, n.applier, cache, n.checksummed, n.snapshots, n.transport); err != nil {
+	if n.raft, err = startRaft(libraryConfig, n.applier, cache, n.checksummedLog, n.snapshots, n.transport); err != nil {
 		return nil, err
 	}
 	n.leaderChecks.verify = func() error { return n.raft.VerifyLeader().Error() }
@@ -206,27 +206,28 @@ func Open(config Config) (_ *Node, err error) {
 	n.background.Go(n.watchElections)
 	n.background.Go(func() { n.leadership.run(leaderCh) })
 	n.background.Go(n.runSnapshots)
-	for range batchesInFlight {
+	for range maxBatchesInFlight {
 		n.background.Go(n.batcher.runWorker)
 	}
 	return n, nil
 }
 
-// campaignNow starts an election unless a leader has been in contact. It relies on Raft checking the leader's
-// liveness immediately whenever its timeout is shortened.
+// campaignNow starts an election at once, unless a leader has been in contact. Raft has no call for this, but
+// it checks the leader's liveness immediately whenever its timeout is shortened. So campaignNow lengthens the
+// timeouts by a nanosecond and restores them.
 func (n *Node) campaignNow() {
-	usual := n.raft.ReloadableConfig()
-	longer := usual
-	longer.HeartbeatTimeout++
-	longer.ElectionTimeout++
-	if err := errors.Join(n.raft.ReloadConfig(longer), n.raft.ReloadConfig(usual)); err != nil {
+	normalConfig := n.raft.ReloadableConfig()
+	longerTimeouts := normalConfig
+	longerTimeouts.HeartbeatTimeout++
+	longerTimeouts.ElectionTimeout++
+	if err := errors.Join(n.raft.ReloadConfig(longerTimeouts), n.raft.ReloadConfig(normalConfig)); err != nil {
 		n.log.Warn("failed to start the first election early", "err", err)
 	}
 }
 
-// Done returns a channel that receives the node's fatal error, such as an unreadable entry, a panic while
+// FatalError returns a channel that receives the node's fatal error, such as an unreadable entry, a panic while
 // applying, or a failed write. Nothing more is applied after that, and the program must exit.
-func (n *Node) Done() <-chan error { return n.done }
+func (n *Node) Done /*→FatalError*/ () <-chan error { return n.fatalErr }
 
 // markDirIfDiskError makes the next start bypass the page cache if err is a disk failure.
 func (n *Node) markDirIfDiskError(err error) {
@@ -238,11 +239,11 @@ func (n *Node) markDirIfDiskError(err error) {
 	}
 }
 
-// fail reports a fatal error on Done. Only the first call has an effect.
+// fail reports a fatal error on the FatalError channel. Only the first call has an effect.
 func (n *Node) fail(err error) {
 	n.failOnce.Do(func() {
 		n.log.Error("queue node failed", "err", err)
-		n.done <- err
+		n.fatalErr <- err
 		n.markDirIfDiskError(err)
 	})
 }
@@ -270,30 +271,33 @@ func (n *Node) stop(ctx context.Context) error {
 	n.batcher.abandonInFlight()
 	n.background.Wait()
 	n.peers.saveRecords()
-	err = errors.Join(err, n.network.Close(), n.store.Close(), n.logStore.Close())
+	err = errors.Join(err, n.network.Close(), n.store.Close(), n.diskLog.Close())
 	n.markDirIfDiskError(err)
 	return err
 }
 
 // View calls read with the state machine locked for reading. read must return quickly and must not retain
 // references into the machine.
-func (n *Node) View(read func(*fsm.Machine)) { n.applier.view(read) }
+func (n *Node) View(read func(*fsm.Machine)) { n.applier.readMachine(read) }
 
 // Payload returns the payload of the call with this sequence number, or statestore.ErrNotFound if it was
 // deleted.
 func (n *Node) Payload(seq uint64) ([]byte, error) { return n.applier.readPayload(seq) }
 
 // LogStats returns what this node has written to its log since it started.
-func (n *Node) LogStats() LogStats { return n.counted.Stats() }
+func (n *Node) LogStats() LogStats { return n.countedLog.Stats() }
 
 // StateSize returns the size of the state file and the free space within it, in bytes.
-func (n *Node) StateSize() (file, free int64) { return n.applier.store.Space() }
+func (n *Node) StateSize() (fileBytes, freeBytes int64) { return n.applier.store.Space() }
 
-// PayloadsInLog returns the total size of the payloads that are stored only in the log.
-func (n *Node) PayloadsInLog() int64 { return n.applier.store.ReferencedBytes() }
+// PayloadBytesInLog returns the total size of the payloads that are stored only in the log.
+func (n *Node) PayloadsInLog /*→PayloadBytesInLog*/ () int64 {
+	return n.applier.store.ReferencedBytes()
+}
 
-// Part returns one part of the body with this sequence number, or statestore.ErrNotFound if it was deleted.
-func (n *Node) Part(seq uint64, number uint32) ([]byte, error) {
+// BodyPart returns one numbered part of a large request body, which is identified by its sequence number. It
+// returns statestore.ErrNotFound if the body was deleted.
+func (n *Node) Part /*→BodyPart*/ (seq uint64, number uint32) ([]byte, error) {
 	return n.applier.readPart(seq, number)
 }
 

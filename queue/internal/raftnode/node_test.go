@@ -22,7 +22,7 @@ import (
 func TestProposalOutcomesHoldWhenLeadersCrash(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, func(config *Config) {
-		config.SnapshotEntries, config.TrailingBytes, config.PayloadLogBytes = 200, 64<<10, 64<<10
+		config.SnapshotEntries, config.TrailingBytes, config.MaxPayloadLogBytes = 200, 64<<10, 64<<10
 	})
 	c.waitForLeader()
 
@@ -158,7 +158,7 @@ func TestRestartAndSnapshotGiveTheSameState(t *testing.T) {
 func TestLaggingFollowerCatchesUpBySnapshot(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, func(config *Config) {
-		config.SnapshotBytes, config.TrailingBytes, config.PayloadLogBytes = 1<<20, 64<<10, 64<<10
+		config.SnapshotBytes, config.TrailingBytes, config.MaxPayloadLogBytes = 1<<20, 64<<10, 64<<10
 	})
 	lagging := (c.waitForLeader() + 1) % 3
 	c.mustPropose(acceptCall(1, nil))
@@ -168,7 +168,7 @@ func TestLaggingFollowerCatchesUpBySnapshot(t *testing.T) {
 	}
 	leader := c.nodes[c.waitForLeader()]
 	eventually(t, "compacted log", func() bool {
-		first, err := leader.logStore.FirstIndex()
+		first, err := leader.diskLog.FirstIndex()
 		return err == nil && first > 10
 	})
 	restarted := c.start(lagging)

@@ -17,44 +17,44 @@ import (
 
 // Errors from the functions that work on a stopped node's directory.
 var (
-	ErrNoState  = errors.New("the data directory holds no raft log")
-	ErrHasState = errors.New("the data directory is not empty")
+	ErrNoRaftLog = errors.New("the data directory holds no raft log")
+	ErrHasState  = /*→ErrDirNotEmpty*/ errors.New("the data directory is not empty")
 )
 
 // Keys under which Raft stores its term and vote.
 var (
-	keyCurrentTerm  = []byte("CurrentTerm")
-	keyLastVoteTerm = []byte("LastVoteTerm")
-	keyLastVoteCand = []byte("LastVoteCand")
+	keyCurrentTerm       = []byte("CurrentTerm")
+	keyLastVoteTerm      = []byte("LastVoteTerm")
+	keyLastVoteCandidate = []byte("LastVoteCand")
 )
 
 // offlineDir is the opened data directory of a stopped node.
 type offlineDir struct {
-	identity    disk.Identity
-	identityErr error // why identity could not be read
-	logs        *logstore.DiskLog
-	checksummed *logstore.ChecksummedLog // wraps logs
-	snapshots   *logstore.SnapshotStore
-	store       *statestore.Store
-	transport   raft.Transport
-	log         *slog.Logger
+	identity       disk.Identity
+	identityErr    error // why identity could not be read
+	diskLog        *logstore.DiskLog
+	checksummedLog *logstore.ChecksummedLog // wraps diskLog
+	snapshots      *logstore.SnapshotStore
+	store          *statestore.Store
+	transport      raft.Transport
+	log            *slog.Logger
 }
 
 func openOffline(dir string, log *slog.Logger) (_ *offlineDir, err error) {
 	if _, err := os.Stat(filepath.Join(dir, logstore.BoltFile)); errors.Is(err, os.ErrNotExist) {
-		return nil, fmt.Errorf("%s: %w", dir, ErrNoState)
+		return nil, fmt.Errorf("%s: %w", dir, ErrNoRaftLog)
 	}
 	if _, err := disk.DropCacheIfMarked(dir); err != nil {
 		return nil, err
 	}
 	d := &offlineDir{log: log}
-	identity, identified, err := disk.ReadIdentity(dir)
+	identity, hasIdentity, err := disk.ReadIdentity(dir)
 	switch {
-	case errors.Is(err, disk.ErrIdentity):
+	case errors.Is(err, disk.ErrInvalidIdentity):
 		d.identityErr = err
 	case err != nil:
 		return nil, err
-	case !identified:
+	case !hasIdentity:
 		d.identityErr = errors.New("there is no identity file")
 	default:
 		d.identity = identity
@@ -64,23 +64,24 @@ func openOffline(dir string, log *slog.Logger) (_ *offlineDir, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if d.logs, err = logstore.OpenDiskLog(dir, kind); err != nil {
+	if d.diskLog, err = logstore.OpenDiskLog(dir, kind); err != nil {
 		return nil, fmt.Errorf("%w (does a node run on it?)", err)
 	}
-	d.checksummed = logstore.NewOfflineLog(d.logs)
-	if d.snapshots, err = logstore.OpenSnapshotStore(dir, d.checksummed); err != nil {
-		return nil, errors.Join(err, d.logs.Close())
+	d.checksummedLog = logstore.NewOfflineLog(d.diskLog)
+	if d.snapshots, err = logstore.OpenSnapshotStore(dir, d.checksummedLog); err != nil {
+		return nil, errors.Join(err, d.diskLog.Close())
 	}
 	if d.store, err = statestore.Open(filepath.Join(dir, stateDir), d.snapshots.LatestIndex(),
-		d.logs.PayloadReader()); err != nil {
-		return nil, errors.Join(fmt.Errorf("opening the store: %w", err), d.logs.Close())
+		d.diskLog.PayloadReader()); err != nil {
+		return nil, errors.Join(fmt.Errorf("opening the store: %w", err), d.diskLog.Close())
 	}
-	d.snapshots.State = d.store
-	d.checksummed.BeforeCompact = func(last uint64) (uint64, error) { return last, d.store.ReleaseLog(last) }
+	d.snapshots.StateStore = d.store
+	d.checksummedLog.BeforeCompact = func(last uint64) (uint64, error) { return last, d.store.ReleaseLog(last) }
 	return d, nil
 }
 
-// detectLogKind returns the kind of log in dir, so that opening it does not migrate the entries.
+// detectLogKind reports whether the log in dir is stored in segment files or in raft.db. Opening a raft.db
+// log as LogSegments would migrate its entries, which an offline command must not do.
 func detectLogKind(dir string) (LogKind, error) {
 	segments, err := os.ReadDir(filepath.Join(dir, logstore.SegmentsDir))
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
@@ -92,35 +93,35 @@ func detectLogKind(dir string) (LogKind, error) {
 	return LogBolt, nil
 }
 
-func (d *offlineDir) close() error { return errors.Join(d.store.Close(), d.logs.Close()) }
+func (d *offlineDir) close() error { return errors.Join(d.store.Close(), d.diskLog.Close()) }
 
 // describeLog fills in the report's term, vote, log range, snapshots and membership.
 func (d *offlineDir) describeLog(r *Report) (err error) {
 	r.LogPayloadBytes = d.store.ReferencedBytes()
-	if r.Term, err = zeroIfNotFound(d.checksummed.GetUint64(keyCurrentTerm)); err != nil {
+	if r.Term, err = zeroIfNotFound(d.checksummedLog.GetUint64(keyCurrentTerm)); err != nil {
 		return fmt.Errorf("reading the term: %w", err)
 	}
-	if r.VotedTerm, err = zeroIfNotFound(d.checksummed.GetUint64(keyLastVoteTerm)); err != nil {
+	if r.VotedTerm, err = zeroIfNotFound(d.checksummedLog.GetUint64(keyLastVoteTerm)); err != nil {
 		return fmt.Errorf("reading the vote: %w", err)
 	}
-	if candidate, err := d.checksummed.Get(keyLastVoteCand); err == nil {
+	if candidate, err := d.checksummedLog.Get(keyLastVoteCandidate); err == nil {
 		r.VotedFor, _, _ = decodeAddress(raft.ServerAddress(candidate))
 	}
-	if r.FirstLog, err = d.checksummed.FirstIndex(); err == nil {
-		r.LastLog, err = d.checksummed.LastIndex()
+	if r.FirstLog, err = d.checksummedLog.FirstIndex(); err == nil {
+		r.LastLog, err = d.checksummedLog.LastIndex()
 	}
 	if err != nil {
 		return fmt.Errorf("reading the range of the log: %w", err)
 	}
-	list, err := d.snapshots.List()
+	snapshots, err := d.snapshots.List()
 	if err != nil {
 		return fmt.Errorf("listing the snapshots: %w", err)
 	}
-	for _, s := range list {
+	for _, s := range snapshots {
 		r.Snapshots = append(r.Snapshots, SnapshotInfo{ID: s.ID, Index: s.Index, Term: s.Term, Size: d.store.Size()})
 	}
-	if len(list) > 0 {
-		r.Members, r.MembersIndex = decodeMembers(list[0].Configuration), list[0].ConfigurationIndex
+	if len(snapshots) > 0 {
+		r.Members, r.MembersIndex = decodeMembers(snapshots[0].Configuration), snapshots[0].ConfigurationIndex
 	}
 	err = d.forEachEntry(r.FirstLog, r.LastLog, func(l *raft.Log) error {
 		r.LogTerm = l.Term
@@ -155,7 +156,7 @@ func zeroIfNotFound(n uint64, err error) (uint64, error) {
 func (d *offlineDir) forEachEntry(first, last uint64, f func(*raft.Log) error) error {
 	for i := first; i <= last && i > 0; i++ {
 		var l raft.Log
-		if err := d.checksummed.GetLog(i, &l); err != nil {
+		if err := d.checksummedLog.GetLog(i, &l); err != nil {
 			return fmt.Errorf("reading entry %d: %w", i, err)
 		}
 		if err := f(&l); err != nil {

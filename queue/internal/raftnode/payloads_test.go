@@ -17,7 +17,7 @@ import (
 func TestLogIsRetainedForPayloads(t *testing.T) {
 	t.Parallel()
 	const calls, size = 40, 100 << 10
-	c := newCluster(t, 1, func(config *Config) { config.TrailingBytes, config.PayloadLogBytes = 64<<10, 64<<20 })
+	c := newCluster(t, 1, func(config *Config) { config.TrailingBytes, config.MaxPayloadLogBytes = 64<<10, 64<<20 })
 	payload := func(i uint64) []byte { return bytes.Repeat([]byte{byte(i)}, size) }
 	for i := range uint64(calls) {
 		c.mustPropose(acceptCall(i+1, payload(i+1)))
@@ -34,8 +34,8 @@ func TestLogIsRetainedForPayloads(t *testing.T) {
 	if err := n.takeSnapshot(); err != nil {
 		t.Fatal(err)
 	}
-	first, referenced, err := n.store.Referenced()
-	if firstIndex, _ := n.logStore.FirstIndex(); err != nil || referenced != calls*size || firstIndex != first {
+	first, referenced, err := n.store.OldestReference()
+	if firstIndex, _ := n.diskLog.FirstIndex(); err != nil || referenced != calls*size || firstIndex != first {
 		t.Fatalf("%d bytes are referred to from entry %d on, the log begins at %d: %v", referenced, first, firstIndex, err)
 	}
 	if file, _ := n.StateSize(); file > calls*size {
@@ -62,10 +62,10 @@ func TestLogIsRetainedForPayloads(t *testing.T) {
 	if err := n.takeSnapshot(); err != nil {
 		t.Fatal(err)
 	}
-	if firstIndex, err := n.logStore.FirstIndex(); err != nil || firstIndex < first+calls/2 {
+	if firstIndex, err := n.diskLog.FirstIndex(); err != nil || firstIndex < first+calls/2 {
 		t.Errorf("the log is kept from entry %d on for two payloads: %v", firstIndex, err)
 	}
-	if _, referenced, err := n.store.Referenced(); err != nil || referenced > size {
+	if _, referenced, err := n.store.OldestReference(); err != nil || referenced > size {
 		t.Errorf("%d bytes are referred to: %v", referenced, err)
 	}
 	check(n, 1, calls)
@@ -73,7 +73,7 @@ func TestLogIsRetainedForPayloads(t *testing.T) {
 
 func TestCorruptPayloadStopsNodeDuringCompaction(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 1, func(config *Config) { config.TrailingBytes, config.PayloadLogBytes = 1, 1 })
+	c := newCluster(t, 1, func(config *Config) { config.TrailingBytes, config.MaxPayloadLogBytes = 1, 1 })
 	payload := bytes.Repeat([]byte("a payload that is easily found "), 10)
 	c.mustPropose(acceptCall(1, payload))
 	for i := range uint64(40) { // so that the log can be compacted

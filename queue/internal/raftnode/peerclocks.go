@@ -21,27 +21,27 @@ type peerClocks struct {
 // clockSample is what a peer's wall clock showed at a moment of this node's monotonic clock.
 type clockSample struct {
 	unixMs    int64 // 0: the peer does not report its time
-	at        time.Time
+	sampledAt time.Time
 	reachable bool // the last status request was answered
 }
 
-// offset returns how far the peer's clock is ahead of wall, which is this node's time now.
-func (s clockSample) offset(wall time.Time) time.Duration {
+// offset returns how far the peer's clock is ahead of wallNow, this node's current time.
+func (s clockSample) offset(wallNow time.Time) time.Duration {
 	if s.unixMs == 0 {
 		return 0
 	}
-	return time.UnixMilli(s.unixMs).Add(time.Since(s.at)).Sub(wall)
+	return time.UnixMilli(s.unixMs).Add(time.Since(s.sampledAt)).Sub(wallNow)
 }
 
-// record stores the time in the response to a request that was sent at sent. A response slower than maxRoundTrip is too
-// imprecise to replace a sample.
-func (c *peerClocks) record(name string, unixMs int64, sent time.Time, maxRoundTrip time.Duration) {
-	roundTrip := time.Since(sent)
+// record stores unixMs, the time that a peer reported in response to a request sent at sentAt. A response
+// slower than maxRoundTrip is too imprecise to replace a sample.
+func (c *peerClocks) record(name string, unixMs int64, sentAt time.Time, maxRoundTrip time.Duration) {
+	roundTrip := time.Since(sentAt)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	sample, known := c.samples[name]
-	if !known || roundTrip <= maxRoundTrip {
-		sample = clockSample{unixMs: unixMs, at: sent.Add(roundTrip / 2)}
+	sample, hasSample := c.samples[name]
+	if !hasSample || roundTrip <= maxRoundTrip {
+		sample = clockSample{unixMs: unixMs, sampledAt: sentAt.Add(roundTrip / 2)}
 	}
 	sample.reachable = true
 	if c.samples == nil {
@@ -53,80 +53,85 @@ func (c *peerClocks) record(name string, unixMs int64, sent time.Time, maxRoundT
 func (c *peerClocks) markUnreachable(name string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if sample, known := c.samples[name]; known {
+	if sample, hasSample := c.samples[name]; hasSample {
 		sample.reachable = false
 		c.samples[name] = sample
 	}
 }
 
-func (c *peerClocks) forget(name string) {
+func (c *peerClocks) remove(name string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	delete(c.samples, name)
 }
 
-func (c *peerClocks) get(name string) (sample clockSample, known bool) {
+func (c *peerClocks) get(name string) (sample clockSample, hasSample bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	sample, known = c.samples[name]
-	return sample, known
+	sample, hasSample = c.samples[name]
+	return sample, hasSample
 }
 
 // hasJumped reports whether a peer that reports unixMs now has had its clock set since the last sample.
 func (c *peerClocks) hasJumped(name string, unixMs int64) bool {
-	sample, known := c.get(name)
-	return known && !clocksAgree(sample.offset(time.UnixMilli(unixMs)), 0)
+	sample, hasSample := c.get(name)
+	return hasSample && !clocksAgree(sample.offset(time.UnixMilli(unixMs)), 0)
 }
 
-// clockVerdict is this node's opinion of the members' clocks.
+// clockVerdict says which members' clocks this node trusts. A clock is trusted if it agrees with those of a
+// majority of voters; see findSkewedClocks. Only a node with a trusted clock may lead.
 type clockVerdict struct {
-	skewed     map[string]time.Duration // see findSkewedClocks
-	quorum     bool                     // the clocks of a majority of voters are known
-	majority   bool                     // a majority of voters is trusted
-	successors []string                 // other voters that are reachable and trusted
+	skewed             map[string]time.Duration // untrusted members, with their distance from a trusted clock
+	hasQuorumOfSamples bool                     // the clocks of a majority of voters are known
+	hasTrustedMajority bool                     // a majority of voters is trusted
+	successors         []string                 // other voters that are reachable and trusted
 }
 
 // allowsLeader reports whether the named node may lead.
-func (v clockVerdict) allowsLeader(name string) bool { return v.quorum && v.skewed[name] == 0 }
+func (v clockVerdict) allowsLeader(name string) bool {
+	return v.hasQuorumOfSamples && v.skewed[name] == 0
+}
 
-// compareClocks compares the clocks of the reachable members. If these are no majority, which for a leader lasts only
-// until the next status request, it also uses the last samples of the others.
+// compareClocks compares the clocks of the reachable members. If they are fewer than a majority, it also uses
+// the last samples of the unreachable ones. A leader needs this only briefly: it is in contact with a
+// majority, so its next status requests will succeed.
 func (n *Node) compareClocks() clockVerdict {
 	var stateUnixMs int64
 	n.View(func(m *fsm.Machine) { stateUnixMs = m.Now() })
-	wall := n.config.Clock()
+	wallNow := n.config.Clock()
 	var reachable, unreachable []clockReading
-	voters := 0
+	voterCount := 0
 	for _, server := range n.peers.servers() {
 		if server.Voter {
-			voters++
+			voterCount++
 		}
-		sample, known := n.peers.clocks.get(server.Name)
-		reading := clockReading{name: server.Name, voter: server.Voter, offset: sample.offset(wall)}
+		sample, hasSample := n.peers.clocks.get(server.Name)
+		reading := clockReading{name: server.Name, isVoter: server.Voter, offset: sample.offset(wallNow)}
 		switch {
 		case server.Name == n.config.Name, sample.reachable:
 			reachable = append(reachable, reading)
-		case known:
+		case hasSample:
 			unreachable = append(unreachable, reading)
 		}
 	}
-	majority, readings := voters/2+1, reachable
-	if countVoters(readings, nil) < majority {
+	quorumSize, readings := voterCount/2+1, reachable
+	if countVoters(readings, nil) < quorumSize {
 		readings = append(readings, unreachable...)
 	}
-	v := clockVerdict{skewed: findSkewedClocks(readings, majority, time.UnixMilli(stateUnixMs).Sub(wall))}
-	v.quorum, v.majority = countVoters(readings, nil) >= majority, countVoters(readings, v.skewed) >= majority
+	v := clockVerdict{skewed: findSkewedClocks(readings, quorumSize, time.UnixMilli(stateUnixMs).Sub(wallNow))}
+	v.hasQuorumOfSamples = countVoters(readings, nil) >= quorumSize
+	v.hasTrustedMajority = countVoters(readings, v.skewed) >= quorumSize
 	for _, r := range reachable {
-		if r.voter && r.name != n.config.Name && v.skewed[r.name] == 0 {
+		if r.isVoter && r.name != n.config.Name && v.skewed[r.name] == 0 {
 			v.successors = append(v.successors, r.name)
 		}
 	}
 	return v
 }
 
-func countVoters(readings []clockReading, except map[string]time.Duration) (n int) {
+func countVoters(readings []clockReading, excluded map[string]time.Duration) (n int) {
 	for _, r := range readings {
-		if r.voter && except[r.name] == 0 {
+		if r.isVoter && excluded[r.name] == 0 {
 			n++
 		}
 	}
@@ -138,19 +143,19 @@ func countVoters(readings []clockReading, except map[string]time.Duration) (n in
 func (n *Node) SkewedClocks() map[string]time.Duration { return n.compareClocks().skewed }
 
 // exchangeStatus sends this node's status to a member, and samples the member's clock from the response.
-func (p *peers) exchangeStatus(name string, own admission.Status) (remote admission.Status, err error) {
+func (p *peers) exchangeStatus(name string, ownStatus admission.Status) (peerStatus admission.Status, err error) {
 	address, err := p.node.addresses.ServerAddr(raft.ServerID(name))
 	if err != nil {
-		return remote, err
+		return peerStatus, err
 	}
-	sent := time.Now()
-	remote, err = p.requestStatus(Member{Name: name, RaftAddress: string(address)}, own)
-	if err != nil || remote.IsOtherCluster(own) {
+	sentAt := time.Now()
+	peerStatus, err = p.requestStatus(Member{Name: name, RaftAddress: string(address)}, ownStatus)
+	if err != nil || peerStatus.IsOtherCluster(ownStatus) {
 		p.clocks.markUnreachable(name)
-		return remote, err
+		return peerStatus, err
 	}
-	p.clocks.record(name, remote.UnixMs, sent, max(time.Second, p.node.config.ElectionTimeout))
-	return remote, nil
+	p.clocks.record(name, peerStatus.UnixMs, sentAt, max(time.Second, p.node.config.ElectionTimeout))
+	return peerStatus, nil
 }
 
 // sampleClocks samples the clocks of all other voters now. It waits for at most an election timeout.

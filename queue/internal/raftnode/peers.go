@@ -21,14 +21,14 @@ import (
 )
 
 const (
-	// Peers are polled every statusInterval, or every admissionStatusInterval while this node is waiting for
-	// admission. See also statusPollFilter.
+	// Peers are polled every statusInterval, or every admissionStatusInterval while this node is not yet
+	// admitted (allowed to vote). statusPollFilter skips polls while nothing changes.
 	statusInterval          = time.Second
 	admissionStatusInterval = 50 * time.Millisecond
-	// The membership is rechecked on demand, at most every membershipMinInterval and at least every
+	// The membership is rechecked on demand, at most every minMembershipCheckInterval and at least every
 	// membershipResyncInterval.
-	membershipMinInterval    = 100 * time.Millisecond
-	membershipResyncInterval = time.Second
+	minMembershipCheckInterval = 100 * time.Millisecond
+	membershipResyncInterval   = time.Second
 	// peerSaveInterval is how often the peer records are saved.
 	peerSaveInterval = 5 * time.Second
 	// maxSkew is how far the clocks of two nodes may differ before there is a warning.
@@ -44,24 +44,28 @@ type peers struct {
 	contacts   contactTimes
 	pollFilter statusPollFilter
 	clocks     peerClocks
-	recheck    notify.Signal // wakes watchMembership after a membership change or a rejected leader
+	// wakes watchMembership; sent when the membership changes, or when this node rejects a leader's message
+	recheckMembership notify.Signal
 
 	mu          sync.Mutex // guards admission and lastServers
 	admission   admission.Node
 	lastServers []admission.Server // as of the last setMembers
 
-	// encoding is the newest command encoding that all members can read; 0 until it is first computed.
-	encoding atomic.Uint32
-	// kinds holds the kinds that all members know, with their common versions; nil until it is first
-	// computed.
-	kinds atomic.Pointer[map[string]uint8]
+	// commonEncoding is the newest command encoding that all members can read; 0 until it is first computed.
+	commonEncoding atomic.Uint32
+	// commonKindVersions holds the kinds (pluggable state machines) that all members know, each with the
+	// newest command version that all can read; nil until it is first computed.
+	commonKindVersions atomic.Pointer[map[string]uint8]
 }
 
-// oldestEncoding is assumed for a node that has not reported its encoding.
+// oldestEncoding is the command encoding assumed for a node that has not reported one. Releases that do not
+// report it can read version 3, the last one before calls identified their caller.
 const oldestEncoding = raftcmd.VersionCallers - 1
 
 func newPeers(n *Node) *peers {
-	p := &peers{node: n, recheck: notify.New(), admission: admission.Node{Name: n.config.Name, Dir: n.config.Dir}}
+	p := &peers{
+		node: n, recheckMembership: notify.New(), admission: admission.Node{Name: n.config.Name, Dir: n.config.Dir},
+	}
 	raw, err := os.ReadFile(p.filePath())
 	if err != nil {
 		return p
@@ -75,21 +79,21 @@ func newPeers(n *Node) *peers {
 // servers returns all members, including this node.
 func (p *peers) servers() []admission.Server {
 	members := p.node.addresses.currentMembers()
-	seats := make([]admission.Server, len(members))
+	servers := make([]admission.Server, len(members))
 	for i, m := range members {
-		seats[i] = admission.Server{Name: m.Name, Voter: m.Voter}
+		servers[i] = admission.Server{Name: m.Name, Voter: m.Voter}
 	}
-	return seats
+	return servers
 }
 
 // withAdmission calls f with the admission state locked and its membership up to date. Every message from a
 // leader passes through here, so this is also where a follower notices membership changes.
-func (p *peers) withAdmission(f func(rules *admission.Node)) {
+func (p *peers) withAdmission(f func(adm *admission.Node)) {
 	servers := p.servers()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !slices.Equal(servers, p.lastServers) {
-		p.recheck.Send()
+		p.recheckMembership.Send()
 	}
 	p.admission.Members = servers
 	f(&p.admission)
@@ -109,9 +113,9 @@ func (p *peers) setState(s admission.State) {
 }
 
 // otherVoters returns the names of the other voters and the quorum size.
-func (p *peers) otherVoters() (others []string, majority int) {
-	p.withAdmission(func(rules *admission.Node) { others, majority = rules.OtherVoters(), rules.Majority() })
-	return others, majority
+func (p *peers) otherVoters() (others []string, quorumSize int) {
+	p.withAdmission(func(adm *admission.Node) { others, quorumSize = adm.OtherVoters(), adm.Majority() })
+	return others, quorumSize
 }
 
 // setMembers updates the membership and the versions that all members can read.
@@ -125,18 +129,20 @@ func (p *peers) setMembers(servers []admission.Server) {
 
 // updateCommonVersions recomputes the encoding and kinds that all members can read. The caller holds mu.
 func (p *peers) updateCommonVersions() {
-	all, allKinds := byte(raftcmd.Version), kindVersions()
-	for _, other := range p.admission.Peers {
-		all = min(all, max(other.Encoding, oldestEncoding))
-		allKinds = commonKinds(allKinds, other.Kinds)
+	commonEncoding, commonKindVersions := byte(raftcmd.Version), kindVersions()
+	for _, peer := range p.admission.Peers {
+		commonEncoding = min(commonEncoding, max(peer.EncodingVersion, oldestEncoding))
+		commonKindVersions = commonKinds(commonKindVersions, peer.KindVersions)
 	}
-	p.encoding.Store(uint32(all))
-	p.kinds.Store(&allKinds)
+	p.commonEncoding.Store(uint32(commonEncoding))
+	p.commonKindVersions.Store(&commonKindVersions)
 }
 
-// Encoding returns the newest command encoding that every member can read. For a member that is down, its
-// last report counts. An entry in a newer encoding would stop the members that cannot read it.
-func (n *Node) Encoding() byte { return max(byte(n.peers.encoding.Load()), oldestEncoding) }
+// CommonEncoding returns the newest command encoding that every member can read. For a member that is down,
+// its last report is used. An entry in a newer encoding would stop the members that cannot read it.
+func (n *Node) Encoding /*→CommonEncoding*/ () byte {
+	return max(byte(n.peers.commonEncoding.Load()), oldestEncoding)
+}
 
 func (p *peers) filePath() string { return filepath.Join(p.node.config.Dir, peersFile) }
 
@@ -145,12 +151,13 @@ func (p *peers) ownStatus() admission.Status {
 	n := p.node
 	space := n.disk.Space()
 	s := admission.Status{
-		Cluster: n.clusterID(), State: p.state().String(), DiskPercent: space.Used, DiskLevel: uint8(n.disk.Level()),
-		UnixMs: n.config.Clock().UnixMilli(), Incarnation: n.incarnation, Encoding: raftcmd.Version, Kinds: kindVersions(),
+		ClusterID: n.clusterID(), State: p.state().String(), DiskUsedPercent: space.Used, DiskLevel: uint8(n.disk.Level()),
+		UnixMs: n.config.Clock().UnixMilli(), Incarnation: n.incarnation, EncodingVersion: raftcmd.Version,
+		KindVersions: kindVersions(),
 	}
 	s.Address, _, _ = decodeAddress(n.transport.LocalAddr())
 	if r := n.addresses.raft.Load(); r != nil {
-		s.Progress = admission.Progress{Term: r.CurrentTerm(), Commit: r.CommitIndex()}
+		s.Progress = admission.Progress{Term: r.CurrentTerm(), CommitIndex: r.CommitIndex()}
 	}
 	return s
 }
@@ -158,31 +165,32 @@ func (p *peers) ownStatus() admission.Status {
 // handleStatusRequest records a peer's status and responds with this node's. Statuses travel in pre-vote
 // messages for term 0, which Raft itself never sends, so nodes need no second protocol.
 func (p *peers) handleStatusRequest(req *raft.RequestPreVoteRequest) *raft.RequestPreVoteResponse {
-	own := p.ownStatus()
-	own.RequesterSuffrage = p.node.addresses.suffrageOf(string(req.ID))
-	var remote admission.Status
-	if err := json.Unmarshal(req.Addr, &remote); err == nil {
-		if !remote.IsOtherCluster(own) {
-			p.contacts.touch(string(req.ID))
+	ownStatus := p.ownStatus()
+	ownStatus.RequesterSuffrage = p.node.addresses.suffrageOf(string(req.ID))
+	var peerStatus admission.Status
+	if err := json.Unmarshal(req.Addr, &peerStatus); err == nil {
+		if !peerStatus.IsOtherCluster(ownStatus) {
+			p.contacts.recordContact(string(req.ID))
 		}
-		p.pollFilter.recordRequest(string(req.ID), remote)
-		if p.clocks.hasJumped(string(req.ID), remote.UnixMs) {
+		p.pollFilter.recordRequest(string(req.ID), peerStatus)
+		if p.clocks.hasJumped(string(req.ID), peerStatus.UnixMs) {
 			p.pollFilter.reset(string(req.ID))
 		}
-		p.withAdmission(func(rules *admission.Node) {
-			if remote.IsOtherCluster(own) && remote.Address != "" && rules.IsAlone() {
-				// The peer's cluster may already treat this node as foreign, and then its leader sends
-				// nothing. Query the peer instead.
-				p.node.gate.rejectedLeader.Store(&Member{Name: string(req.ID), RaftAddress: remote.Address})
-				p.recheck.Send()
+		p.withAdmission(func(adm *admission.Node) {
+			if peerStatus.IsOtherCluster(ownStatus) && peerStatus.Address != "" && adm.IsOnlyMember() {
+				// This node may have lost its directory and bootstrapped a cluster of its own. The peer's
+				// cluster then ignores it, so no message from that cluster's leader will reveal the mistake.
+				// Query the peer instead.
+				p.node.gate.rejectedLeader.Store(&Member{Name: string(req.ID), RaftAddress: peerStatus.Address})
+				p.recheckMembership.Send()
 			}
-			own.RequesterProgress = rules.HandleStatusRequest(string(req.ID), own, remote)
+			ownStatus.RequesterProgress = adm.HandleStatusRequest(string(req.ID), ownStatus, peerStatus)
 			p.updateCommonVersions()
 		})
 	}
 	header := p.node.gate.rpcHeader()
-	header.Addr, _ = json.Marshal(own) // cannot fail with these fields
-	return &raft.RequestPreVoteResponse{RPCHeader: header, Term: own.Term}
+	header.Addr, _ = json.Marshal(ownStatus) // cannot fail with these fields
+	return &raft.RequestPreVoteResponse{RPCHeader: header, Term: ownStatus.Term}
 }
 
 // watchMembership keeps one polling goroutine running for each other member, until ctx is done.
@@ -192,20 +200,20 @@ func (p *peers) watchMembership(ctx context.Context) {
 	defer wg.Wait()
 	// On a leader, Raft emits an observation for each added or removed member. Only the wake-up is needed.
 	observer := raft.NewObserver(nil, false, func(*raft.Observation) bool {
-		p.recheck.Send()
+		p.recheckMembership.Send()
 		return false
 	})
 	p.node.raft.RegisterObserver(observer)
 	defer p.node.raft.DeregisterObserver(observer)
-	runOnSignal(ctx, p.recheck, p.node.config.membershipResync, func() (soon bool) {
+	runOnSignal(ctx, p.recheckMembership, p.node.config.membershipResyncOverride, func() (soon bool) {
 		servers := p.servers()
 		p.setMembers(servers)
 		for name, cancel := range pollers {
 			if !slices.ContainsFunc(servers, func(s admission.Server) bool { return s.Name == name }) {
 				cancel()
 				delete(pollers, name)
-				p.contacts.forget(name)
-				p.clocks.forget(name)
+				p.contacts.untrack(name)
+				p.clocks.remove(name)
 			}
 		}
 		for _, s := range servers {
@@ -220,18 +228,18 @@ func (p *peers) watchMembership(ctx context.Context) {
 			}
 		}
 		retry := p.queryRejectedLeader()
-		return retry || p.state() != admission.Member
+		return retry || p.state() != admission.Admitted
 	})
 }
 
-// runOnSignal calls check until ctx is done: immediately, after each signal on wake, and at aligned ticks of
-// idleInterval. Calls start at least membershipMinInterval apart. If check returns true, it is called again
-// after that minimum.
+// runOnSignal calls check until ctx is done: immediately, after each signal on wake, and about every
+// idleInterval. Calls start at least minMembershipCheckInterval apart. If check returns true, it is called
+// again after that minimum.
 func runOnSignal(ctx context.Context, wake notify.Signal, idleInterval time.Duration, check func() (soon bool)) {
 	idle := time.NewTimer(idleInterval)
 	defer idle.Stop()
 	for {
-		earliest := time.Now().Add(membershipMinInterval)
+		earliestNextAt := time.Now().Add(minMembershipCheckInterval)
 		if soon := check(); !soon {
 			idle.Reset(time.Until(notify.AlignedDeadline(idleInterval)))
 			select {
@@ -240,7 +248,7 @@ func runOnSignal(ctx context.Context, wake notify.Signal, idleInterval time.Dura
 			case <-ctx.Done():
 			}
 		}
-		if !notify.Pause(ctx, time.Until(earliest)) || ctx.Err() != nil {
+		if !notify.Pause(ctx, time.Until(earliestNextAt)) || ctx.Err() != nil {
 			return
 		}
 	}
@@ -254,28 +262,28 @@ func (p *peers) queryRejectedLeader() (retry bool) {
 		return false
 	}
 	mustQuery := false
-	p.withAdmission(func(rules *admission.Node) { mustQuery = rules.MustQueryLeader(leader.Name) })
+	p.withAdmission(func(adm *admission.Node) { mustQuery = adm.MustQueryLeader(leader.Name) })
 	if !mustQuery {
 		return false
 	}
-	own := p.ownStatus()
-	remote, err := p.requestStatus(*leader, own)
+	ownStatus := p.ownStatus()
+	peerStatus, err := p.requestStatus(*leader, ownStatus)
 	if err != nil {
 		p.node.log.Debug("status request to the leader failed", "peer", leader.Name, "err", err)
 		return true
 	}
 	p.node.gate.rejectedLeader.CompareAndSwap(leader, nil) // until the next rejected message
-	var next admission.State
-	p.withAdmission(func(rules *admission.Node) {
-		next, err = rules.HandleLeaderStatus(leader.Name, own, remote)
-		if next == rules.State {
-			next = 0
+	var nextState admission.State
+	p.withAdmission(func(adm *admission.Node) {
+		nextState, err = adm.HandleLeaderStatus(leader.Name, ownStatus, peerStatus)
+		if nextState == adm.State {
+			nextState = 0
 		}
 	})
-	if err == nil && next == admission.New {
+	if err == nil && nextState == admission.NewlyAdded {
 		p.node.log.Info("added to a cluster; the leader will fill the data directory",
-			"leader", leader.Name, "cluster", remote.Cluster)
-		err = p.node.joinCluster(remote.Cluster)
+			"leader", leader.Name, "cluster", peerStatus.ClusterID)
+		err = p.node.joinCluster(peerStatus.ClusterID)
 	}
 	if err != nil {
 		p.node.fail(err)
@@ -289,69 +297,70 @@ func (p *peers) pollPeer(ctx context.Context, name string) {
 		if err := p.pollPeerOnce(name); err != nil && ctx.Err() == nil {
 			p.node.log.Debug("status request failed", "peer", name, "err", err)
 		}
-		pause := time.Until(notify.AlignedDeadline(statusInterval))
-		// A Waiting node depends only on the leader, so it need not poll faster.
-		if state := p.state(); state != admission.Member && state != admission.Waiting {
-			pause = admissionStatusInterval
+		delay := time.Until(notify.AlignedDeadline(statusInterval))
+		// A node that waits to be added is admitted by the leader, not by its peers, so it need not poll
+		// faster.
+		if state := p.state(); state != admission.Admitted && state != admission.AwaitingAdd {
+			delay = admissionStatusInterval
 		}
-		if !notify.Pause(ctx, pause) {
+		if !notify.Pause(ctx, delay) {
 			return
 		}
 	}
 }
 
-// requestStatus sends own to m, which need not be a known member, and returns m's status.
-func (p *peers) requestStatus(m Member, own admission.Status) (remote admission.Status, err error) {
+// requestStatus sends ownStatus to m, which need not be a known member, and returns m's status.
+func (p *peers) requestStatus(m Member, ownStatus admission.Status) (peerStatus admission.Status, err error) {
 	header := p.node.gate.rpcHeader()
-	header.Addr, _ = json.Marshal(own) // cannot fail with these fields
+	header.Addr, _ = json.Marshal(ownStatus) // cannot fail with these fields
 	var response raft.RequestPreVoteResponse
 	err = p.node.transport.NetworkTransport.RequestPreVote(raft.ServerID(m.Name), raft.ServerAddress(m.RaftAddress),
 		&raft.RequestPreVoteRequest{RPCHeader: header}, &response)
 	if err != nil {
-		return remote, err // the library adds context
+		return peerStatus, err // the library adds context
 	}
-	if err := json.Unmarshal(response.Addr, &remote); err != nil {
-		return remote, fmt.Errorf("decoding the status response: %w", err)
+	if err := json.Unmarshal(response.Addr, &peerStatus); err != nil {
+		return peerStatus, fmt.Errorf("decoding the status response: %w", err)
 	}
-	return remote, nil
+	return peerStatus, nil
 }
 
 func (p *peers) pollPeerOnce(name string) error {
-	own := p.ownStatus()
-	if p.pollFilter.canSkip(p.node.config.Name, name, time.Now(), own) {
+	ownStatus := p.ownStatus()
+	if p.pollFilter.canSkip(p.node.config.Name, name, time.Now(), ownStatus) {
 		return nil
 	}
-	began := p.node.config.Clock()
-	remote, err := p.exchangeStatus(name, own)
+	sentAt := p.node.config.Clock()
+	peerStatus, err := p.exchangeStatus(name, ownStatus)
 	if err != nil {
 		return err
 	}
-	took := p.node.config.Clock().Sub(began)
-	var foreign, skewed bool
+	roundTrip := p.node.config.Clock().Sub(sentAt)
+	var isNewlyForeign, isNewlySkewed bool
 	var skew time.Duration
-	p.withAdmission(func(rules *admission.Node) {
-		foreign, err = rules.HandleStatusResponse(name, own, remote)
-		if err != nil || remote.IsOtherCluster(own) {
+	p.withAdmission(func(adm *admission.Node) {
+		isNewlyForeign, err = adm.HandleStatusResponse(name, ownStatus, peerStatus)
+		if err != nil || peerStatus.IsOtherCluster(ownStatus) {
 			return
 		}
 		p.updateCommonVersions()
-		p.contacts.touch(name)
-		p.pollFilter.recordResponse(name, time.Now(), own, remote)
-		if other := rules.Peers[name]; other != nil && remote.UnixMs != 0 {
-			skew = time.UnixMilli(remote.UnixMs).Sub(began.Add(took / 2))
-			was := other.Skewed
-			other.Skew, other.Skewed = skew, skew.Abs() > maxSkew+took/2
-			skewed = other.Skewed && !was
+		p.contacts.recordContact(name)
+		p.pollFilter.recordResponse(name, time.Now(), ownStatus, peerStatus)
+		if peer := adm.Peers[name]; peer != nil && peerStatus.UnixMs != 0 {
+			skew = time.UnixMilli(peerStatus.UnixMs).Sub(sentAt.Add(roundTrip / 2))
+			wasSkewed := peer.IsClockSkewed
+			peer.ClockSkew, peer.IsClockSkewed = skew, skew.Abs() > maxSkew+roundTrip/2
+			isNewlySkewed = peer.IsClockSkewed && !wasSkewed
 		}
 	})
 	switch {
 	case err != nil:
 		p.node.fail(err)
-	case foreign:
+	case isNewlyForeign:
 		p.node.log.Error(
 			"member belongs to another cluster and is ignored: restore its own data directory, or have it rejoin",
-			"peer", name, "cluster", own.Cluster, "says", remote.Cluster)
-	case skewed:
+			"peer", name, "cluster", ownStatus.ClusterID, "says", peerStatus.ClusterID)
+	case isNewlySkewed:
 		p.node.log.Warn(
 			"clocks of two nodes differ: synchronize them. A node whose clock is too far from the others' does not lead",
 			"peer", name, "skew", skew.String(), "tolerance", clockTolerance.String())
@@ -361,7 +370,7 @@ func (p *peers) pollPeerOnce(name string) error {
 
 // countVoters returns the number of other voters for which match returns true.
 func (p *peers) countVoters(match func(*admission.Peer) bool) (n int) {
-	p.withAdmission(func(rules *admission.Node) { n = rules.CountVoters(match) })
+	p.withAdmission(func(adm *admission.Node) { n = adm.CountVoters(match) })
 	return n
 }
 
@@ -371,30 +380,32 @@ func (p *peers) hasVoterWithSpace() bool { return p.voterWithMostSpace() != "" }
 // voterWithMostSpace returns the other voter with the lowest disk usage among those whose clock allows them
 // to lead. It returns "" if none is below the level at which leadership is transferred.
 func (p *peers) voterWithMostSpace() (name string) {
-	best, skewed := 101.0, p.node.SkewedClocks()
-	p.withAdmission(func(rules *admission.Node) {
-		for _, voter := range rules.OtherVoters() {
-			if skewed[voter] != 0 {
+	lowestUsedPercent, skewedClocks := 101.0, p.node.SkewedClocks()
+	p.withAdmission(func(adm *admission.Node) {
+		for _, voter := range adm.OtherVoters() {
+			if skewedClocks[voter] != 0 {
 				continue
 			}
-			other := rules.Peers[voter]
-			if other != nil && other.Responded && other.LastStatus.State == admission.Member.String() &&
-				disk.Level(other.LastStatus.DiskLevel) < disk.HandOver && other.LastStatus.DiskPercent < best {
-				name, best = voter, other.LastStatus.DiskPercent
+			peer := adm.Peers[voter]
+			if peer != nil && peer.HasResponded && peer.LastStatus.State == admission.Admitted.String() &&
+				disk.Level(peer.LastStatus.DiskLevel) < disk.LevelTransferLeadership &&
+				peer.LastStatus.DiskUsedPercent < lowestUsedPercent {
+				name, lowestUsedPercent = voter, peer.LastStatus.DiskUsedPercent
 			}
 		}
 	})
 	return name
 }
 
-// lacksQuorumBelow reports whether so many other voters have reached this disk level that no majority is
-// below it. It assumes that this node is below the level, so callers check the local disk first.
-func (p *peers) lacksQuorumBelow(level disk.Level) bool {
-	others, majority := p.otherVoters()
-	full := p.countVoters(func(o *admission.Peer) bool {
-		return o.Responded && disk.Level(o.LastStatus.DiskLevel) >= level
+// diskLevelBlocksQuorum reports whether so many other voters' disks have reached this usage level that the
+// remaining voters are no majority. It assumes that this node is below the level, so callers check the local
+// disk first.
+func (p *peers) diskLevelBlocksQuorum(level disk.Level) bool {
+	others, quorumSize := p.otherVoters()
+	votersAtLevel := p.countVoters(func(peer *admission.Peer) bool {
+		return peer.HasResponded && disk.Level(peer.LastStatus.DiskLevel) >= level
 	})
-	return len(others)+1-full < majority
+	return len(others)+1-votersAtLevel < quorumSize
 }
 
 // savePeriodically saves the peer records and the cluster ID until ctx is done.
@@ -407,7 +418,7 @@ func (p *peers) savePeriodically(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		if p.node.disk.Level() < disk.Halted {
+		if p.node.disk.Level() < disk.LevelHaltLog {
 			p.saveRecords()
 			p.node.recordClusterID()
 		}
@@ -416,8 +427,8 @@ func (p *peers) savePeriodically(ctx context.Context) {
 
 func (p *peers) saveRecords() {
 	p.mu.Lock()
-	changed, records := p.admission.Dirty, p.admission.PeerRecords()
-	p.admission.Dirty = false
+	changed, records := p.admission.HasUnsavedRecords, p.admission.PeerRecords()
+	p.admission.HasUnsavedRecords = false
 	p.mu.Unlock()
 	if !changed {
 		return
@@ -431,14 +442,14 @@ func (p *peers) saveRecords() {
 	}
 }
 
-// Skews returns, for each peer that has responded, how far its clock is ahead of this node's.
-func (n *Node) Skews() map[string]time.Duration {
+// ClockSkews returns, for each peer that has responded, how far its clock is ahead of this node's.
+func (n *Node) Skews /*→ClockSkews*/ () map[string]time.Duration {
 	n.peers.mu.Lock()
 	defer n.peers.mu.Unlock()
 	skews := map[string]time.Duration{}
-	for name, other := range n.peers.admission.Peers {
-		if other.Responded {
-			skews[name] = other.Skew
+	for name, peer := range n.peers.admission.Peers {
+		if peer.HasResponded {
+			skews[name] = peer.ClockSkew
 		}
 	}
 	return skews
@@ -448,7 +459,7 @@ func (n *Node) Skews() map[string]time.Duration {
 func (n *Node) clusterID() (id string) {
 	n.View(func(m *fsm.Machine) { id = m.Installation() })
 	if id == "" {
-		id = n.identity.Load().Cluster
+		id = n.identity.Load().ClusterID
 	}
 	return id
 }

@@ -38,7 +38,7 @@ func TestRunOnSignalSchedule(t *testing.T) {
 // The periodic resync is only a safety net. Every node must notice membership changes without it.
 func TestMembershipChangesAreNoticedWithoutResync(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 1, func(c *Config) { c.membershipResync = time.Hour })
+	c := newCluster(t, 1, func(c *Config) { c.membershipResyncOverride = time.Hour })
 	c.mustPropose([]raftcmd.Command{raftcmd.SetInstallation{ID: "the-cluster"}})
 	waitForAllNodes := func(what string, cond func(*Node) bool) {
 		t.Helper()
@@ -63,11 +63,11 @@ func TestMembershipChangesAreNoticedWithoutResync(t *testing.T) {
 			return hasNewestEncoding(n) && n.Silence(unreachable.Name) == 0
 		})
 	}
-	waitForAllNodes("member", func(n *Node) bool { return n.peers.state() == admission.Member })
+	waitForAllNodes("member", func(n *Node) bool { return n.peers.state() == admission.Admitted })
 	addAndRemoveMember() // a single-node leader receives no messages that could wake it
 	c.addVoters(c.startJoiner("queue-1"), c.startJoiner("queue-2"))
 	waitForAllNodes("answers of both others", func(n *Node) bool {
-		return n.peers.state() == admission.Member && len(n.Skews()) == 2 && hasNewestEncoding(n)
+		return n.peers.state() == admission.Admitted && len(n.Skews()) == 2 && hasNewestEncoding(n)
 	})
 	addAndRemoveMember()
 }

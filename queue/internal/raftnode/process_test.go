@@ -72,10 +72,10 @@ func runNodeProcess(encoded string) error {
 	}
 	self := Config{
 		Name: config.Name, Members: config.Members, Dir: config.Dir, Log: processLog(), SnapshotEntries: 500,
-		TrailingBytes: 64 << 10, PayloadLogBytes: 256 << 10,
+		TrailingBytes: 64 << 10, MaxPayloadLogBytes: 256 << 10,
 	}
 	if config.DefaultLimits {
-		self.SnapshotEntries, self.TrailingBytes, self.PayloadLogBytes = 0, 0, 0
+		self.SnapshotEntries, self.TrailingBytes, self.MaxPayloadLogBytes = 0, 0, 0
 	}
 	self.SnapshotEntries = cmp.Or(config.SnapshotEntries, self.SnapshotEntries)
 	for _, m := range config.Members {

@@ -23,13 +23,13 @@ const readTimeout = 2 * time.Second
 func (n *Node) ReadBarrier(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
-	t, err := n.awaitLeaderTerm(ctx)
+	term, err := n.awaitLeaderTerm(ctx)
 	if err != nil {
 		return err
 	}
-	commit := n.raft.CommitIndex()
-	start := time.Now()
-	check := n.leaderChecks.join()
+	commitIndex := n.raft.CommitIndex()
+	startedAt := time.Now()
+	check := n.leaderChecks.joinNextCheck()
 	defer n.transport.Pacer.BeginRead()()
 	select {
 	case <-check.done:
@@ -39,26 +39,26 @@ func (n *Node) ReadBarrier(ctx context.Context) error {
 	case <-ctx.Done():
 		return fmt.Errorf("confirming the leadership: %w", ctx.Err())
 	}
-	if err := n.awaitConfirmation(ctx, t.number, start); err != nil {
+	if err := n.awaitConfirmation(ctx, term.raftTerm, startedAt); err != nil {
 		return err
 	}
 	_, isLeader := n.leaderTime()
-	if !isLeader || n.raft.CurrentTerm() != t.number || t.ctx.Err() != nil {
+	if !isLeader || n.raft.CurrentTerm() != term.raftTerm || term.ctx.Err() != nil {
 		return n.notLeaderError()
 	}
-	return n.applier.applied.wait(ctx, commit)
+	return n.applier.appliedIndex.wait(ctx, commitIndex)
 }
 
 // awaitConfirmation waits until a majority of voters has acknowledged term in response to requests sent after
 // the given time. It sends nothing itself; VerifyLeader triggers the heartbeats.
-func (n *Node) awaitConfirmation(ctx context.Context, term uint64, after time.Time) error {
-	others, needed := n.peers.otherVoters()
+func (n *Node) awaitConfirmation(ctx context.Context, term uint64, sentAfter time.Time) error {
+	otherVoters, neededConfirmations := n.peers.otherVoters()
 	if n.addresses.suffrageOf(n.config.Name) == admission.Voter {
-		needed-- // this node confirms itself
+		neededConfirmations-- // this node confirms itself
 	}
 	for {
-		count, changed := n.transport.Confirmations.CountSince(others, term, after)
-		if count >= needed {
+		count, changed := n.transport.Confirmations.CountSince(otherVoters, term, sentAfter)
+		if count >= neededConfirmations {
 			return nil
 		}
 		select {
@@ -73,12 +73,12 @@ func (n *Node) awaitConfirmation(ctx context.Context, term uint64, after time.Ti
 // term.
 func (n *Node) awaitLeaderTerm(ctx context.Context) (*leaderTerm, error) {
 	for {
-		t, changed := n.leadership.currentTerm()
+		term, changed := n.leadership.currentTerm()
 		if !n.IsLeader() {
 			return nil, n.notLeaderError()
 		}
-		if t != nil && t.ctx.Err() == nil {
-			return t, nil
+		if term != nil && term.ctx.Err() == nil {
+			return term, nil
 		}
 		select {
 		case <-changed:
@@ -104,46 +104,48 @@ func (n *Node) Leader() string {
 
 // IsLeader reports whether this node believes that it is the leader. It may still be applying earlier
 // entries.
-func (n *Node) IsLeader() bool { return n.raft.State() == raft.Leader && !n.gate.muted.Load() }
+func (n *Node) IsLeader() bool { return n.raft.State() == raft.Leader && !n.gate.isolated.Load() }
 
-// Leading reports whether this node is the leader and has applied everything committed before its term.
-func (n *Node) Leading() bool {
-	t, _ := n.leadership.currentTerm()
-	return t != nil
+// IsServingAsLeader reports whether this node is the leader and has applied everything committed before its term.
+func (n *Node) Leading /*→IsServingAsLeader*/ () bool {
+	term, _ := n.leadership.currentTerm()
+	return term != nil
 }
 
 // Term returns Raft's current term.
 func (n *Node) Term() uint64 { return n.raft.CurrentTerm() }
 
-// Applied returns the index up to which entries are visible through View and Payload. Raft's internal entries
+// AppliedIndex returns the index up to which entries are visible through View and Payload. Raft's internal entries
 // may be above it.
-func (n *Node) Applied() uint64 {
-	index, _ := n.applier.applied.get()
+func (n *Node) Applied /*→AppliedIndex*/ () uint64 {
+	index, _ := n.applier.appliedIndex.get()
 	return index
 }
 
-// Commit returns the highest index that this node knows to be committed.
-func (n *Node) Commit() uint64 { return n.raft.CommitIndex() }
+// CommitIndex returns the highest index that this node knows to be committed.
+func (n *Node) Commit /*→CommitIndex*/ () uint64 { return n.raft.CommitIndex() }
 
-// LastContact returns the time since this follower last heard from its leader. It is 0 on the leader, and
+// TimeSinceLeaderContact returns the time since this follower last heard from its leader. It is 0 on the leader, and
 // negative if there has been no contact.
-func (n *Node) LastContact() time.Duration {
+func (n *Node) LastContact /*→TimeSinceLeaderContact*/ () time.Duration {
 	if n.IsLeader() {
 		return 0
 	}
-	last := n.raft.LastContact()
-	if last.IsZero() {
+	lastContactAt := n.raft.LastContact()
+	if lastContactAt.IsZero() {
 		return -1
 	}
-	return time.Since(last)
+	return time.Since(lastContactAt)
 }
 
-// minStaleAfter is the lower bound of StaleAfter.
-const minStaleAfter = 3 * time.Second
+// minLeaderContactTimeout is the lower bound of LeaderContactTimeout.
+const minLeaderContactTimeout = 3 * time.Second
 
-// StaleAfter returns the LastContact above which a follower has lost its leader. It allows for two heartbeats, whose
-// interval grows with the election timeout.
-func (n *Node) StaleAfter() time.Duration { return max(minStaleAfter, 2*n.transport.Pacer.Interval()) }
+// LeaderContactTimeout returns the TimeSinceLeaderContact above which a follower counts as having lost its
+// leader. It allows for two heartbeats, whose interval grows with the election timeout.
+func (n *Node) StaleAfter /*→LeaderContactTimeout*/ () time.Duration {
+	return max(minLeaderContactTimeout, 2*n.transport.Pacer.Interval())
+}
 
 // Name returns the name of this node.
 func (n *Node) Name() string { return n.config.Name }

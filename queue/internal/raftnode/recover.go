@@ -12,59 +12,60 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
 )
 
-// Recovered is the result of Recover.
-type Recovered struct {
-	Index, Term uint64 // of the last entry it kept
+// RecoveryResult is the result of Recover.
+type RecoveryResult struct {
+	Index, Term uint64 // of the last log entry that Recover kept
 	Member      Member // the cluster's only member
 }
 
 // Recover turns a stopped node into the only member of its cluster. Entries that only other nodes had are
-// lost, and uncommitted entries in this node's log become committed. self supplies the member's addresses, if
-// it has any, and its name, if the identity file is lost. A corrupt directory is rejected before anything is
-// changed.
-func Recover(dir string, self Member, log *slog.Logger) (out *Recovered, err error) {
-	d, err := openOffline(dir, log)
+// lost, and uncommitted entries in this node's log become committed. The addresses in self, if set, replace
+// those in the log; self.Name is used if the identity file is lost. A corrupt directory is rejected before
+// anything is changed.
+func Recover(dir string, self Member, log *slog.Logger) (result *RecoveryResult, err error) {
+	dataDir, err := openOffline(dir, log)
 	if err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, d.close()) }()
-	if err := d.snapshots.VerifyRecord(); err != nil {
+	defer func() { err = errors.Join(err, dataDir.close()) }()
+	if err := dataDir.snapshots.VerifyRecord(); err != nil {
 		return nil, err
 	}
-	if _, _, err := d.checksummed.Verify(d.snapshots); err != nil {
+	if _, _, err := dataDir.checksummedLog.Verify(dataDir.snapshots); err != nil {
 		return nil, fmt.Errorf("reading the raft log: %w", err)
 	}
-	var r Report
-	if err := d.describeLog(&r); err != nil {
+	var report Report
+	if err := dataDir.describeLog(&report); err != nil {
 		return nil, err
 	}
-	only, err := resolveSurvivor(d.identity.Node, self, r.Members)
+	survivor, err := resolveSurvivor(dataDir.identity.NodeName, self, report.Members)
 	if err != nil {
 		return nil, err
 	}
-	var failure error
-	applier, err := newApplier(d.store, log, func(err error) { failure = err })
+	var applyErr error
+	applier, err := newApplier(dataDir.store, log, func(err error) { applyErr = err })
 	if err != nil {
 		return nil, err
 	}
 	machine := recoveryFSM{applier}
-	rc := raftConfig(Config{Name: only.Name, ElectionTimeout: defaultElectionTimeout}, newRaftLogger(log))
-	if err := raft.RecoverCluster(rc, machine, d.checksummed, d.checksummed, d.snapshots, d.transport,
-		toRaftConfiguration([]Member{only})); err != nil {
-		return nil, fmt.Errorf("recovering: %w", errors.Join(err, failure))
+	libraryConfig := raftConfig(Config{Name: survivor.Name, ElectionTimeout: defaultElectionTimeout}, newRaftLogger(log))
+	if err := raft.RecoverCluster(libraryConfig, machine, dataDir.checksummedLog, dataDir.checksummedLog,
+		dataDir.snapshots, dataDir.transport,
+		toRaftConfiguration([]Member{survivor})); err != nil {
+		return nil, fmt.Errorf("recovering: %w", errors.Join(err, applyErr))
 	}
-	list, err := d.snapshots.List()
-	if err != nil || len(list) == 0 {
-		return nil, fmt.Errorf("looking for the recovered state: %w", errors.Join(err, ErrNoState))
+	snapshots, err := dataDir.snapshots.List()
+	if err != nil || len(snapshots) == 0 {
+		return nil, fmt.Errorf("looking for the recovered state: %w", errors.Join(err, ErrNoRaftLog))
 	}
-	identity := disk.Identity{Node: only.Name}
-	applier.view(func(m *fsm.Machine) {
-		identity.Cluster, identity.SequenceFloor = m.Installation(), chooseSequenceFloor(m.Sequence(), time.Now())
+	identity := disk.Identity{NodeName: survivor.Name}
+	applier.readMachine(func(m *fsm.Machine) {
+		identity.ClusterID, identity.SequenceFloor = m.Installation(), chooseSequenceFloor(m.Sequence(), time.Now())
 	})
-	if err := resetIdentity(dir, d.checksummed, identity); err != nil {
+	if err := resetIdentity(dir, dataDir.checksummedLog, identity); err != nil {
 		return nil, err
 	}
-	return &Recovered{Index: list[0].Index, Term: list[0].Term, Member: only}, nil
+	return &RecoveryResult{Index: snapshots[0].Index, Term: snapshots[0].Term, Member: survivor}, nil
 }
 
 // recoveryFSM returns snapshots that release themselves once persisted, because raft.RecoverCluster never
@@ -90,7 +91,7 @@ func (selfReleasingSnapshot) Release() {}
 
 // resolveSurvivor returns the member that remains after Recover. name comes from the identity file and may be
 // empty.
-func resolveSurvivor(name string, self Member, known []Member) (Member, error) {
+func resolveSurvivor(name string, self Member, lastMembers []Member) (Member, error) {
 	if name == "" {
 		name = self.Name
 	}
@@ -100,7 +101,7 @@ func resolveSurvivor(name string, self Member, known []Member) (Member, error) {
 	if self.RaftAddress != "" {
 		return self, nil
 	}
-	for _, m := range known {
+	for _, m := range lastMembers {
 		if m.Name == name {
 			return m, nil
 		}

@@ -11,25 +11,25 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
 )
 
-// PrepareRejoin discards the contents of a data directory, so that the leader refills the node at its next
-// start. cluster is the installation ID given by the operator; it must match the directory's identity, if
-// that is readable. The node must not be running.
-func PrepareRejoin(dir, name, cluster string) error {
-	if cluster == "" {
+// PrepareRejoin discards the contents of a data directory, so that the leader sends the node a full copy of
+// the data at its next start. clusterID is the installation ID given by the operator; it must match the
+// directory's identity file, if that is readable. The node must not be running.
+func PrepareRejoin(dir, nodeName, clusterID string) error {
+	if clusterID == "" {
 		return errors.New("giving up a data directory: the installation id of the cluster is needed")
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return fmt.Errorf("making the data directory: %w", err)
 	}
-	identity, found, err := disk.ReadIdentity(dir)
+	identity, hasIdentity, err := disk.ReadIdentity(dir)
 	switch {
-	case errors.Is(err, disk.ErrIdentity): // a corrupt identity file is no obstacle
+	case errors.Is(err, disk.ErrInvalidIdentity): // a corrupt identity file is simply replaced below
 	case err != nil:
 		return err
-	case found && identity.Node != name:
-		return fmt.Errorf("%s belongs to %q, this node is %q: %w", dir, identity.Node, name, ErrForeignDir)
-	case found && identity.Cluster != "" && identity.Cluster != cluster:
-		return fmt.Errorf("%s is of cluster %s: %w", dir, identity.Cluster, ErrForeignDir)
+	case hasIdentity && identity.NodeName != nodeName:
+		return fmt.Errorf("%s belongs to %q, this node is %q: %w", dir, identity.NodeName, nodeName, ErrForeignDir)
+	case hasIdentity && identity.ClusterID != "" && identity.ClusterID != clusterID:
+		return fmt.Errorf("%s is of cluster %s: %w", dir, identity.ClusterID, ErrForeignDir)
 	}
 	logPath := filepath.Join(dir, logstore.BoltFile)
 	if f, err := os.OpenFile(logPath, os.O_RDWR, 0); err == nil {
@@ -49,5 +49,5 @@ func PrepareRejoin(dir, name, cluster string) error {
 			return fmt.Errorf("removing what is given up: %w", err)
 		}
 	}
-	return disk.WriteIdentity(dir, disk.Identity{Node: name, Cluster: cluster, Joining: true})
+	return disk.WriteIdentity(dir, disk.Identity{NodeName: nodeName, ClusterID: clusterID, IsRefilling: true})
 }

@@ -57,11 +57,11 @@ func TestPacingDoesNotDelayReadsOrWrites(t *testing.T) {
 	c.nodes[0].campaignNow()
 	leader := c.nodes[c.waitForLeader()]
 	heartbeatHeld := func() bool {
-		held, _ := leader.transport.Pacer.Held()
+		held, _ := leader.transport.Pacer.DelayedMessages()
 		return held
 	}
 	repeatHeld := func() bool {
-		_, held := leader.transport.Pacer.Held()
+		_, held := leader.transport.Pacer.DelayedMessages()
 		return held
 	}
 	for i := range uint64(3) {
@@ -136,9 +136,9 @@ func TestAppendRequestSizeIsBounded(t *testing.T) { // not parallel: heavy
 		t.Errorf("no message was long: %d entries at most", entries.Load())
 	}
 	if limit := int64(transport.MaxAppendEntries * raftcmd.MaxEntry); largest.Load() < limit/2 ||
-		largest.Load() > limit || entries.Load() > transport.MaxMessageEntries {
+		largest.Load() > limit || entries.Load() > transport.MaxExtendedEntries {
 		t.Errorf("largest message: %d entries, %d bytes, limits %d and %d",
-			entries.Load(), largest.Load(), transport.MaxMessageEntries, limit)
+			entries.Load(), largest.Load(), transport.MaxExtendedEntries, limit)
 	}
 }
 

@@ -3,25 +3,26 @@ package raftnode
 import "time"
 
 const (
-	// maxClockFloor bounds the floor that a wrong clock can cause. Records of data have 56 bits for an ETag, and
-	// JavaScript's numbers are exact up to 53 bits.
+	// maxClockFloor caps the floor, in case the clock is far ahead. Sequence numbers serve as the ETags of
+	// stored data: a record has 56 bits for one, and JavaScript clients represent only 53 bits exactly.
 	maxClockFloor = 1 << 52
-	// fallbackJump is how far the sequence advances if the clock is not ahead of it.
-	fallbackJump = 1 << 40
+	// fallbackSequenceJump is how far the sequence advances if the clock is not ahead of it.
+	fallbackSequenceJump = 1 << 40
 )
 
-// chooseSequenceFloor returns a number above all sequence numbers that may have been issued after last and
-// then lost in a restore or recovery. The floor is the time in microseconds. A queue issues less than one
-// number per microsecond, so the clock stays ahead of every history, including that of an earlier restore of
-// the same backup.
-func chooseSequenceFloor(last uint64, now time.Time) uint64 {
+// chooseSequenceFloor returns a number above all sequence numbers that may have been issued after
+// lastSequence and then lost in a restore or recovery, so that no ETag is issued twice. The floor is the
+// current time in microseconds. A queue issues less than one number per microsecond, so the floor exceeds
+// every number issued so far, even those issued after an earlier restore of the same backup.
+func chooseSequenceFloor(lastSequence uint64, now time.Time) uint64 {
 	floor := uint64(min(max(now.UnixMicro(), 0), maxClockFloor)) //nolint:gosec // not negative
-	if floor <= last {
-		return last + fallbackJump
+	if floor <= lastSequence {
+		return lastSequence + fallbackSequenceJump
 	}
 	return floor
 }
 
-// SequenceFloor returns the number that new ETags must exceed because this node was restored or recovered, or 0.
-// The floors of nodes differ, so a floor reaches the state only through the log.
+// SequenceFloor returns the number that new ETags must exceed because this node was restored or recovered, or
+// 0. Each node computes its own floor from its clock, so a floor must not be applied to the replicated state
+// directly; it has to be proposed as a log entry.
 func (n *Node) SequenceFloor() uint64 { return n.identity.Load().SequenceFloor }

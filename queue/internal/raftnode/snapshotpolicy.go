@@ -13,11 +13,11 @@ import (
 // logGrowth measures the log's growth since the last snapshot, to decide when the next one is needed. Raft's
 // own threshold counts only entries, not bytes.
 type logGrowth struct {
-	mu         sync.Mutex // guards the fields below, except snapshotDue
-	entrySizes [maxTrailingEntries]uint32
-	next       int   // next position in the ring buffer entrySizes
-	bytes      int64 // applied since the last snapshot
-	entries    int   // the same, in entries
+	mu                   sync.Mutex // guards the fields below, except snapshotDue
+	entrySizes           [maxTrailingEntries]uint32
+	nextSlot             int // next position in the ring buffer entrySizes
+	bytesSinceSnapshot   int64
+	entriesSinceSnapshot int
 
 	limitBytes   int64
 	limitEntries int
@@ -28,44 +28,44 @@ func (g *logGrowth) add(logs []*raft.Log) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for _, l := range logs {
-		g.entrySizes[g.next] = uint32(len(l.Data))
-		g.next = (g.next + 1) % maxTrailingEntries
-		g.bytes += int64(len(l.Data))
+		g.entrySizes[g.nextSlot] = uint32(len(l.Data))
+		g.nextSlot = (g.nextSlot + 1) % maxTrailingEntries
+		g.bytesSinceSnapshot += int64(len(l.Data))
 	}
-	g.entries += len(logs)
+	g.entriesSinceSnapshot += len(logs)
 	if g.limitBytes == 0 {
 		return // runSnapshots has not started yet
 	}
-	if g.bytes >= g.limitBytes || g.entries >= g.limitEntries {
+	if g.bytesSinceSnapshot >= g.limitBytes || g.entriesSinceSnapshot >= g.limitEntries {
 		g.snapshotDue.Send()
 	}
 }
 
 // startSnapshot resets the counters and returns the number of entries in the last trailingBytes of the log,
 // but at least MaxAppendEntries.
-func (g *logGrowth) startSnapshot(trailingBytes int64) (trailing uint64) {
+func (g *logGrowth) startSnapshot(trailingBytes int64) (trailingEntries uint64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.bytes, g.entries = 0, 0
+	g.bytesSinceSnapshot, g.entriesSinceSnapshot = 0, 0
 	select {
 	case <-g.snapshotDue: // drop a signal sent in the meantime
 	default:
 	}
-	left := trailingBytes
+	remainingBytes := trailingBytes
 	for i := range maxTrailingEntries {
-		left -= int64(g.entrySizes[(g.next-1-i+maxTrailingEntries)%maxTrailingEntries])
-		if left < 0 {
+		remainingBytes -= int64(g.entrySizes[(g.nextSlot-1-i+maxTrailingEntries)%maxTrailingEntries])
+		if remainingBytes < 0 {
 			break
 		}
-		trailing++
+		trailingEntries++
 	}
-	return max(trailing, transport.MaxAppendEntries)
+	return max(trailingEntries, transport.MaxAppendEntries)
 }
 
 func (g *logGrowth) reset() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.bytes, g.entries = 0, 0
+	g.bytesSinceSnapshot, g.entriesSinceSnapshot = 0, 0
 }
 
 func (g *logGrowth) setLimits(bytes int64, entries int) {
@@ -76,7 +76,7 @@ func (g *logGrowth) setLimits(bytes int64, entries int) {
 
 // runSnapshots takes a snapshot whenever the log has grown enough, until the node stops.
 func (n *Node) runSnapshots() {
-	growth := &n.applier.growth
+	growth := &n.applier.logGrowth
 	growth.setLimits(n.config.SnapshotBytes, n.config.SnapshotEntries)
 	for {
 		select {
@@ -92,12 +92,12 @@ func (n *Node) runSnapshots() {
 
 // takeSnapshot takes a snapshot and compacts the log down to about Config.TrailingBytes.
 func (n *Node) takeSnapshot() error {
-	reload := n.raft.ReloadableConfig()
-	reload.TrailingLogs = n.applier.growth.startSnapshot(n.config.TrailingBytes)
-	if entries, ok := n.logStore.TrailingEntries(n.config.TrailingBytes); ok {
-		reload.TrailingLogs = max(entries, transport.MaxAppendEntries)
+	reloadable := n.raft.ReloadableConfig()
+	reloadable.TrailingLogs = n.applier.logGrowth.startSnapshot(n.config.TrailingBytes)
+	if entries, ok := n.diskLog.TrailingEntries(n.config.TrailingBytes); ok {
+		reloadable.TrailingLogs = max(entries, transport.MaxAppendEntries)
 	}
-	if err := n.raft.ReloadConfig(reload); err != nil {
+	if err := n.raft.ReloadConfig(reloadable); err != nil {
 		return err
 	}
 	err := n.raft.Snapshot().Error()

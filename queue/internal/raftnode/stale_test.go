@@ -18,7 +18,9 @@ func TestIdleFollowerIsNotStaleWithALongElectionTimeout(t *testing.T) {
 	})
 	c.nodes[0].campaignNow()
 	follower := c.nodes[(c.waitForLeader()+1)%3]
-	eventually(t, "a long pause between two heartbeats", func() bool { return follower.LastContact() > minStaleAfter })
+	eventually(t, "a long pause between two heartbeats", func() bool {
+		return follower.LastContact() > minLeaderContactTimeout
+	})
 	if contact := follower.LastContact(); contact > follower.StaleAfter() {
 		t.Errorf("the follower counts as stale after %v", contact)
 	}

@@ -60,7 +60,7 @@ func TestMissingStateOrCorruptRecordIsRejectedAfterCompaction(t *testing.T) {
 	if err := os.Rename(filepath.Join(dir, "state"), kept); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Open(c.configs[0]); !errors.Is(err, statestore.ErrLost) {
+	if _, err := Open(c.configs[0]); !errors.Is(err, statestore.ErrBehindLog) {
 		t.Fatalf("without its state: %v", err)
 	}
 	record, err := os.ReadFile(filepath.Join(dir, logstore.SnapshotFile))
@@ -114,14 +114,14 @@ func TestReplayedEntriesAreNotAppliedTwice(t *testing.T) {
 // After a snapshot and a kill -9, the stored state must include every entry that was compacted.
 func TestStateIsDurableBeforeCompaction(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 1, func(config *Config) { config.TrailingBytes, config.PayloadLogBytes = 1, 1 })
+	c := newCluster(t, 1, func(config *Config) { config.TrailingBytes, config.MaxPayloadLogBytes = 1, 1 })
 	for i := range uint64(40) {
 		c.mustPropose(acceptCall(i+1, []byte("payload")))
 	}
 	if err := c.nodes[0].takeSnapshot(); err != nil {
 		t.Fatal(err)
 	}
-	first, err := c.nodes[0].logStore.FirstIndex()
+	first, err := c.nodes[0].diskLog.FirstIndex()
 	if err != nil || first < 10 {
 		t.Fatalf("the log was not compacted: begins at %d, %v", first, err)
 	}

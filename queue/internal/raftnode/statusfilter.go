@@ -20,19 +20,19 @@ type statusSummary struct {
 }
 
 func summarizeStatus(s admission.Status) statusSummary {
-	return statusSummary{s.Incarnation, s.Cluster, s.State, s.Progress, s.DiskLevel}
+	return statusSummary{s.Incarnation, s.ClusterID, s.State, s.Progress, s.DiskLevel}
 }
 
 // statusPollFilter polls a peer less often while neither node's status changes. The zero value is ready to
 // use and safe for concurrent use.
 type statusPollFilter struct {
-	mu   sync.Mutex
-	last map[string]statusExchange // by peer name; without an entry, the next poll is required
+	mu           sync.Mutex
+	lastExchange map[string]statusExchange // by peer name; without an entry, the next poll is required
 }
 
 // statusExchange records the statuses from a successful poll.
 type statusExchange struct {
-	at          time.Time
+	polledAt    time.Time
 	own, remote statusSummary
 }
 
@@ -40,19 +40,19 @@ type statusExchange struct {
 func (f *statusPollFilter) recordResponse(peer string, now time.Time, own, remote admission.Status) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.last == nil {
-		f.last = map[string]statusExchange{}
+	if f.lastExchange == nil {
+		f.lastExchange = map[string]statusExchange{}
 	}
-	f.last[peer] = statusExchange{now, summarizeStatus(own), summarizeStatus(remote)}
+	f.lastExchange[peer] = statusExchange{now, summarizeStatus(own), summarizeStatus(remote)}
 }
 
-// recordRequest handles a poll from a peer. Admission relies on responses only, so if the request shows a
-// changed status, this node must poll the peer in return.
+// recordRequest handles a poll from a peer. This node updates its record of a peer's admission state only
+// from responses to its own polls, so if the request shows a changed status, it must poll the peer in return.
 func (f *statusPollFilter) recordRequest(peer string, remote admission.Status) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.last[peer].remote != summarizeStatus(remote) {
-		delete(f.last, peer)
+	if f.lastExchange[peer].remote != summarizeStatus(remote) {
+		delete(f.lastExchange, peer)
 	}
 }
 
@@ -60,22 +60,22 @@ func (f *statusPollFilter) recordRequest(peer string, remote admission.Status) {
 func (f *statusPollFilter) reset(peer string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	delete(f.last, peer)
+	delete(f.lastExchange, peer)
 }
 
-// canSkip reports whether the node with the given name and status can skip polling peer now.
-func (f *statusPollFilter) canSkip(name, peer string, now time.Time, own admission.Status) bool {
+// canSkip reports whether this node, whose status is own, can skip polling peer now.
+func (f *statusPollFilter) canSkip(ownName, peer string, now time.Time, own admission.Status) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	interval := idleReversePollInterval
-	if name < peer {
+	if ownName < peer {
 		interval = idlePollInterval
 	}
-	last, member := f.last[peer], admission.Member.String()
-	if last.own == summarizeStatus(own) && own.State == member && last.remote.state == member &&
-		now.Sub(last.at) < interval-statusInterval/2 {
+	previous, admittedState := f.lastExchange[peer], admission.Admitted.String()
+	if previous.own == summarizeStatus(own) && own.State == admittedState && previous.remote.state == admittedState &&
+		now.Sub(previous.polledAt) < interval-statusInterval/2 {
 		return true
 	}
-	delete(f.last, peer) // keep polling until a poll succeeds
+	delete(f.lastExchange, peer) // keep polling until a poll succeeds
 	return false
 }

@@ -18,18 +18,18 @@ func TestStatusPollIsSkippedOnlyWithoutChanges(t *testing.T) {
 		wantSkip    bool
 	}{
 		"no change":                  {"a", statusInterval, same, same, true},
-		"clock and disk move a bit":  {"a", statusInterval, func(s *status) { s.UnixMs++; s.DiskPercent++ }, same, true},
+		"clock and disk move a bit":  {"a", statusInterval, func(s *status) { s.UnixMs++; s.DiskUsedPercent++ }, same, true},
 		"the lower name's turn":      {"a", idlePollInterval, same, same, false},
 		"the higher name waits":      {"z", idleReversePollInterval - statusInterval, same, same, true},
 		"the higher name's turn":     {"z", idleReversePollInterval, same, same, false},
-		"more is committed":          {"z", statusInterval, func(s *status) { s.Commit++ }, same, false},
+		"more is committed":          {"z", statusInterval, func(s *status) { s.CommitIndex++ }, same, false},
 		"this disk fills":            {"z", statusInterval, func(s *status) { s.DiskLevel++ }, same, false},
 		"the other disk fills":       {"z", statusInterval, same, func(s *status) { s.DiskLevel++ }, false},
 		"the other node has started": {"z", statusInterval, same, func(s *status) { s.Incarnation = "new" }, false},
 	} {
 		var c statusPollFilter
 		now := time.Unix(1000, 0)
-		own := status{State: admission.Member.String()}
+		own := status{State: admission.Admitted.String()}
 		remote := own
 		if c.canSkip(tc.name, "m", now, own) {
 			t.Fatal("the first poll was skipped")
@@ -48,7 +48,7 @@ func TestStatusPollIsSkippedOnlyWithoutChanges(t *testing.T) {
 
 func TestStatusPollIsNeverSkippedBeforeAdmission(t *testing.T) {
 	t.Parallel()
-	member := admission.Status{State: admission.Member.String()}
+	member := admission.Status{State: admission.Admitted.String()}
 	other := admission.Status{State: admission.Unconfirmed.String()}
 	for _, pair := range [][2]admission.Status{{member, other}, {other, member}} {
 		var c statusPollFilter

@@ -4,81 +4,81 @@ import "fmt"
 
 // Identity is the content of a data directory's identity file.
 type Identity struct {
-	Node      string
-	Directory string // random ID, chosen when the directory is created
-	Cluster   string // installation ID; empty if not known yet
+	NodeName    string
+	DirectoryID string // random ID, chosen when the directory is created
+	ClusterID   string // installation ID; empty if not known yet
 	// Epoch counts how often a node has started on the directory.
 	Epoch uint64
-	// Refilling is set while the leader fills the directory. New is set in addition if no node of this name
-	// was a voter when the directory was created.
-	Refilling, New bool
+	// IsRefilling is set while the leader copies its data into the directory. IsNewNode is set in addition if
+	// no node of this name was a voter when the directory was created.
+	IsRefilling, IsNewNode bool
 }
 
 // IdentityCopy is the copy of the identity that is stored with the Raft log. It is written before the
 // identity file, so its epoch may be one ahead but never behind.
 type IdentityCopy struct {
-	Directory string `json:"directory"`
-	Epoch     uint64 `json:"epoch"`
+	DirectoryID string `json:"directory"`
+	Epoch       uint64 `json:"epoch"`
 }
 
 // Directory describes what a node finds in its data directory at startup, and the settings that apply if the
 // directory is empty.
 type Directory struct {
 	Path         string
-	Node         string        // name of the starting node
+	NodeName     string        // name of the starting node
 	Identity     *Identity     // nil if there is no identity file
 	IdentityCopy *IdentityCopy // nil if the log has no copy
 	HasLog       bool
 
-	Rejoin       bool // an operator has discarded the lost directory, so the leader should fill this one
-	Join         bool // the node is to be added to a cluster
-	OtherMembers int  // number of other members in the settings
+	RejoinRequested  bool // an operator has discarded the lost directory, so the leader should fill this one
+	JoinRequested    bool // the node is to be added to a cluster
+	OtherMemberCount int  // number of other members in the settings
 }
 
 // InitialState returns the state in which the node starts, or an error if it must not start.
 func (d Directory) InitialState() (State, error) {
-	i := d.Identity
+	identity := d.Identity
 	switch {
-	case i != nil && i.Node != d.Node:
+	case identity != nil && identity.NodeName != d.NodeName:
 		return 0, fmt.Errorf("%s belongs to %q, this node is %q: give each node its own directory back: %w",
-			d.Path, i.Node, d.Node, ErrForeignDir)
-	case i == nil && !d.HasLog:
+			d.Path, identity.NodeName, d.NodeName, ErrForeignDir)
+	case identity == nil && !d.HasLog:
 		return d.initialStateIfEmpty(), nil
-	case i != nil && i.Refilling && i.Epoch == 0: // an operator has just run `queue rejoin`
+	case identity != nil && identity.IsRefilling && identity.Epoch == 0: // an operator has just run `queue rejoin`
 		return Refilling, nil
 	}
-	if err := CheckIdentity(i, d.IdentityCopy); err != nil {
-		return 0, d.refusalError(err)
+	if err := CheckIdentity(identity, d.IdentityCopy); err != nil {
+		return 0, d.withRejoinAdvice(err)
 	}
 	switch {
-	case i == nil:
+	case identity == nil:
 		return Unconfirmed, nil
-	case !d.HasLog && !i.Refilling:
-		return 0, d.refusalError(fmt.Errorf("the raft log is empty although %q has run in the directory: %w",
-			i.Node, ErrLostLog))
-	case i.New:
-		return New, nil
-	case i.Refilling:
+	case !d.HasLog && !identity.IsRefilling:
+		return 0, d.withRejoinAdvice(fmt.Errorf("the raft log is empty although %q has run in the directory: %w",
+			identity.NodeName, ErrLostLog))
+	case identity.IsNewNode:
+		return NewlyAdded, nil
+	case identity.IsRefilling:
 		return Refilling, nil
 	}
 	return Unconfirmed, nil
 }
 
-func (d Directory) refusalError(cause error) error {
+func (d Directory) withRejoinAdvice(cause error) error {
 	cluster := ""
 	if d.Identity != nil {
-		cluster = d.Identity.Cluster
+		cluster = d.Identity.ClusterID
 	}
 	return fmt.Errorf("%s: %w. %s", d.Path, cause, RejoinAdvice(cluster))
 }
 
 func (d Directory) initialStateIfEmpty() State {
 	switch {
-	case d.Rejoin:
+	case d.RejoinRequested:
 		return Refilling
-	case d.Join:
-		return Waiting
-	case d.OtherMembers == 0:
+	case d.JoinRequested:
+		return AwaitingAdd
+	case d.OtherMemberCount == 0:
 		return Unconfirmed // the node bootstraps a single-node cluster
 	default:
 		return Empty
@@ -87,18 +87,19 @@ func (d Directory) initialStateIfEmpty() State {
 
 // CheckIdentity returns an error if the identity file and the log's copy come from different directories or
 // different starts. It returns nil if they match, or if the first start ended before it had written both.
-func CheckIdentity(i *Identity, c *IdentityCopy) error {
+func CheckIdentity(identity *Identity, logCopy *IdentityCopy) error {
 	switch {
-	case i == nil && c != nil && c.Epoch > 1:
+	case identity == nil && logCopy != nil && logCopy.Epoch > 1:
 		return fmt.Errorf("there is a raft log and no identity file: %w", ErrLostLog)
-	case i == nil:
+	case identity == nil:
 		return nil
-	case c == nil:
-		return fmt.Errorf("there is no raft log although %q has run in the directory: %w", i.Node, ErrLostLog)
-	case c.Directory != i.Directory:
+	case logCopy == nil:
+		return fmt.Errorf("there is no raft log although %q has run in the directory: %w", identity.NodeName, ErrLostLog)
+	case logCopy.DirectoryID != identity.DirectoryID:
 		return fmt.Errorf("the raft log is of another directory than the identity file: %w", ErrForeignDir)
-	case c.Epoch != i.Epoch && c.Epoch != i.Epoch+1:
-		return fmt.Errorf("the raft log is of start %d, the identity file of start %d: %w", c.Epoch, i.Epoch, ErrOlderCopy)
+	case logCopy.Epoch != identity.Epoch && logCopy.Epoch != identity.Epoch+1:
+		return fmt.Errorf("the raft log is of start %d, the identity file of start %d: %w",
+			logCopy.Epoch, identity.Epoch, ErrRolledBackDir)
 	}
 	return nil
 }

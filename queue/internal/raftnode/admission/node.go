@@ -10,26 +10,27 @@ import (
 )
 
 // minRefillDuration is the minimum time between a refilling node's first contact with the leader and its
-// first vote. By then, acknowledgements that it sent before losing its directory have reached the leader.
+// first vote. (A node is refilling while the leader replaces its lost data directory.) By then,
+// acknowledgements that it sent before losing its directory have reached the leader.
 const minRefillDuration = 2 * time.Second
 
-// Node holds all inputs to the admission decisions for one node. It reads no clock and does no I/O. It is not
-// safe for concurrent use.
+// Node holds all inputs to one node's admission decisions: whether it may accept log entries, may vote, or
+// must stop. It reads no clock and does no I/O. It is not safe for concurrent use.
 type Node struct {
 	Name  string
 	Dir   string // data directory, used in error messages
 	State State
-	// StartProgress is the end of the log at the time the node started.
-	StartProgress Progress
+	// ProgressAtStart is the end of the log at the time the node started.
+	ProgressAtStart Progress
 	// Members is the latest membership in the log, including this node. The caller keeps it up to date.
 	Members []Server
 	// Peers are the other members, by name.
 	Peers map[string]*Peer
-	// FormerPeers holds records saved before the last restart for nodes that are not members now. Entries
-	// that have yet to be read may make them members.
+	// FormerPeers holds records saved before the last restart for nodes that are not members now. They are
+	// kept because log entries that this node has yet to read may make those nodes members again.
 	FormerPeers map[string]PeerRecord
-	// Dirty is set when the peer records have changed since they were last saved.
-	Dirty bool
+	// HasUnsavedRecords is set when the peer records have changed since they were last saved.
+	HasUnsavedRecords bool
 
 	// verifiedLeaders are leaders that are not known members but have reported this node's cluster ID.
 	verifiedLeaders map[string]bool
@@ -48,7 +49,7 @@ func (n *Node) SetMembers(members []Server) {
 	for name := range n.Peers {
 		if !slices.ContainsFunc(members, func(s Server) bool { return s.Name == name }) {
 			delete(n.Peers, name)
-			n.Dirty = true
+			n.HasUnsavedRecords = true
 		}
 	}
 	for _, s := range members {
@@ -64,14 +65,14 @@ func (n *Node) SetMembers(members []Server) {
 
 // PeerRecords returns the records of all other nodes, for saving to disk.
 func (n *Node) PeerRecords() map[string]PeerRecord {
-	all := maps.Clone(n.FormerPeers)
-	if all == nil {
-		all = map[string]PeerRecord{}
+	records := maps.Clone(n.FormerPeers)
+	if records == nil {
+		records = map[string]PeerRecord{}
 	}
-	for name, other := range n.Peers {
-		all[name] = other.PeerRecord
+	for name, peer := range n.Peers {
+		records[name] = peer.PeerRecord
 	}
-	return all
+	return records
 }
 
 // Majority returns the number of voters that form a quorum.
@@ -105,112 +106,118 @@ func (n *Node) CountVoters(match func(*Peer) bool) (count int) {
 	return count
 }
 
-// IsAlone reports whether this node is the only member, so that no other node can be its leader. It is false
+// IsOnlyMember reports whether this node is the only member, so that no other node can be its leader. It is false
 // during a refill, when the node may be replaying a single-node membership from the cluster's past.
-func (n *Node) IsAlone() bool {
-	return (n.State == Unconfirmed || n.State == Member) && len(n.Members) == 1 && n.Members[0].Name == n.Name
+func (n *Node) IsOnlyMember() bool {
+	return (n.State == Unconfirmed || n.State == Admitted) && len(n.Members) == 1 && n.Members[0].Name == n.Name
 }
 
-// SetState changes the node's state. A directory that the leader fills is exempt from the rollback check,
-// because what peers remember refers to the lost directory.
+// SetState changes the node's state. In the states in which the leader fills the directory, it sets
+// ProgressAtStart to the maximum. This disables the check for a rolled-back directory, because the progress
+// that peers remember belongs to the lost directory.
 func (n *Node) SetState(s State) {
-	if s == Refilling || s == New {
-		n.StartProgress = Progress{Term: math.MaxUint64, Commit: math.MaxUint64}
+	if s == Refilling || s == NewlyAdded {
+		n.ProgressAtStart = Progress{Term: math.MaxUint64, CommitIndex: math.MaxUint64}
 	}
 	n.State = s
 }
 
 // recordStatus updates a peer's record from the status that the peer reported.
-func (n *Node) recordStatus(other *Peer, remote Status) {
-	other.WasEmpty = other.WasEmpty || remote.hasNeverCommitted()
-	if remote.Encoding != other.Encoding || !maps.Equal(remote.Kinds, other.Kinds) {
-		other.Encoding, other.Kinds, n.Dirty = remote.Encoding, remote.Kinds, true
+func (n *Node) recordStatus(peer *Peer, peerStatus Status) {
+	peer.ReportedEmptyDir = peer.ReportedEmptyDir || peerStatus.hasNeverCommitted()
+	if peerStatus.EncodingVersion != peer.EncodingVersion || !maps.Equal(peerStatus.KindVersions, peer.KindVersions) {
+		peer.EncodingVersion = peerStatus.EncodingVersion
+		peer.KindVersions = peerStatus.KindVersions
+		n.HasUnsavedRecords = true
 	}
-	if remote.State != Member.String() {
-		return // the peer's progress has not been confirmed yet
+	if peerStatus.State != Admitted.String() {
+		return // only a fully admitted peer's progress is worth remembering
 	}
-	if remote.Incarnation != other.Incarnation {
-		other.Earlier, other.Incarnation, other.Current, n.Dirty = other.expectedProgress(remote.Incarnation),
-			remote.Incarnation, Progress{}, true
+	if peerStatus.Incarnation != peer.Incarnation {
+		peer.EarlierProgress, peer.Incarnation, peer.CurrentProgress, n.HasUnsavedRecords = peer.expectedProgress(
+			peerStatus.Incarnation),
+			peerStatus.Incarnation, Progress{}, true
 	}
-	if grown := other.Current.max(remote.Progress); grown != other.Current {
-		other.Current, n.Dirty = grown, true
+	if highest := peer.CurrentProgress.max(peerStatus.Progress); highest != peer.CurrentProgress {
+		peer.CurrentProgress, n.HasUnsavedRecords = highest, true
 	}
 }
 
 // HandleStatusRequest records the status that a peer sent in a request. It returns the progress that this
 // node remembers from the peer's earlier incarnations, for use in the response.
-func (n *Node) HandleStatusRequest(name string, own, remote Status) (known Progress) {
-	other := n.Peers[name]
-	if other == nil || remote.IsOtherCluster(own) {
+func (n *Node) HandleStatusRequest(name string, ownStatus, peerStatus Status) (rememberedProgress Progress) {
+	peer := n.Peers[name]
+	if peer == nil || peerStatus.IsOtherCluster(ownStatus) {
 		return Progress{}
 	}
-	known = other.expectedProgress(remote.Incarnation)
-	n.recordStatus(other, remote)
-	return known
+	rememberedProgress = peer.expectedProgress(peerStatus.Incarnation)
+	n.recordStatus(peer, peerStatus)
+	return rememberedProgress
 }
 
-// HandleStatusResponse records a member's response to the status own. An error means that this node must
-// stop. foreign is true the first time the member reports a different cluster ID; from then on, no Raft
-// messages are exchanged with it.
-func (n *Node) HandleStatusResponse(name string, own, remote Status) (foreign bool, err error) {
-	other := n.Peers[name]
-	if remote.IsOtherCluster(own) {
-		if other != nil {
-			foreign = !other.OtherCluster
-			other.OtherCluster, other.Confirmed = true, false
+// HandleStatusResponse records peerStatus, a member's response to a request that carried ownStatus. An error
+// means that this node must stop. isNewlyForeign is true the first time the member reports a different
+// cluster ID; from then on, no Raft messages are exchanged with it.
+func (n *Node) HandleStatusResponse(name string, ownStatus, peerStatus Status) (isNewlyForeign bool, err error) {
+	peer := n.Peers[name]
+	if peerStatus.IsOtherCluster(ownStatus) {
+		if peer != nil {
+			isNewlyForeign = !peer.InOtherCluster
+			peer.InOtherCluster, peer.ConfirmedOurLog = true, false
 		}
 		// If most other voters belong to another cluster, this node has the wrong directory.
-		if 2*n.CountVoters(func(o *Peer) bool { return o.OtherCluster }) > len(n.OtherVoters()) {
-			return foreign, fmt.Errorf("%s is of cluster %s, %s says this is cluster %s: %w",
-				n.Dir, own.Cluster, name, remote.Cluster, ErrForeignDir)
+		if 2*n.CountVoters(func(peer *Peer) bool { return peer.InOtherCluster }) > len(n.OtherVoters()) {
+			return isNewlyForeign, fmt.Errorf("%s is of cluster %s, %s says this is cluster %s: %w",
+				n.Dir, ownStatus.ClusterID, name, peerStatus.ClusterID, ErrForeignDir)
 		}
-		return foreign, nil
+		return isNewlyForeign, nil
 	}
-	if (n.State == Unconfirmed || n.State == Member) && !own.wasSentWhileEmpty() &&
-		(remote.RequesterProgress.Commit > n.StartProgress.Commit || remote.RequesterProgress.Term > n.StartProgress.Term) {
+	if (n.State == Unconfirmed || n.State == Admitted) && !ownStatus.wasSentWhileEmpty() &&
+		(peerStatus.RequesterProgress.CommitIndex > n.ProgressAtStart.CommitIndex ||
+			peerStatus.RequesterProgress.Term > n.ProgressAtStart.Term) {
 		return false,
 			fmt.Errorf("%s ends at entry %d of term %d, and %s remembers that %q had come to entry %d and term %d: %w. %s",
-				n.Dir, n.StartProgress.Commit, n.StartProgress.Term, name, n.Name, remote.RequesterProgress.Commit,
-				remote.RequesterProgress.Term, ErrOlderCopy, RejoinAdvice(remote.Cluster))
+				n.Dir, n.ProgressAtStart.CommitIndex, n.ProgressAtStart.Term, name, n.Name,
+				peerStatus.RequesterProgress.CommitIndex,
+				peerStatus.RequesterProgress.Term, ErrRolledBackDir, RejoinAdvice(peerStatus.ClusterID))
 	}
-	if other == nil {
+	if peer == nil {
 		return false, nil // it was removed meanwhile
 	}
-	n.recordStatus(other, remote)
-	other.LastStatus, other.Responded, other.OtherCluster = remote, true, false
-	other.Confirmed = other.Confirmed || !own.wasSentWhileEmpty()
+	n.recordStatus(peer, peerStatus)
+	peer.LastStatus, peer.HasResponded, peer.InOtherCluster = peerStatus, true, false
+	peer.ConfirmedOurLog = peer.ConfirmedOurLog || !ownStatus.wasSentWhileEmpty()
 	return false, nil
 }
 
 // MustQueryLeader reports whether this node must ask a leader whose message it rejected for the leader's
 // cluster ID and for its own role in that cluster.
 func (n *Node) MustQueryLeader(leader string) bool {
-	return n.State == Waiting || n.State == Refilling && n.isClusterUnknown(leader) || n.IsAlone()
+	return n.State == AwaitingAdd || n.State == Refilling && n.isClusterUnknown(leader) || n.IsOnlyMember()
 }
 
-// HandleLeaderStatus processes the response to such a query and returns the node's next state. An error means
-// that this node must stop.
-func (n *Node) HandleLeaderStatus(leader string, own, remote Status) (next State, err error) {
-	other := remote.IsOtherCluster(own)
+// HandleLeaderStatus processes the leader's response to the query that MustQueryLeader demands, and returns
+// the node's next state. An error means that this node must stop.
+func (n *Node) HandleLeaderStatus(leader string, ownStatus, peerStatus Status) (next State, err error) {
+	isOtherCluster := peerStatus.IsOtherCluster(ownStatus)
 	switch {
-	case n.State == Waiting && remote.RequesterSuffrage == NonVoter:
-		return New, nil
-	case n.State == Waiting && remote.RequesterSuffrage == Voter:
-		return n.State, n.lostVoterError(remote.Cluster)
-	case n.State == Refilling && other:
+	case n.State == AwaitingAdd && peerStatus.RequesterSuffrage == NonVoter:
+		return NewlyAdded, nil
+	case n.State == AwaitingAdd && peerStatus.RequesterSuffrage == Voter:
+		return n.State, n.lostVoterError(peerStatus.ClusterID)
+	case n.State == Refilling && isOtherCluster:
 		return n.State, fmt.Errorf("%s was given up for cluster %s, and its leader %s says that it is cluster %s: %w. %s",
-			n.Dir, own.Cluster, leader, remote.Cluster, ErrForeignDir, RejoinAdvice(remote.Cluster))
-	case n.State == Refilling && remote.Cluster != "": // an empty ID means that the leader does not know it yet
+			n.Dir, ownStatus.ClusterID, leader, peerStatus.ClusterID, ErrForeignDir, RejoinAdvice(peerStatus.ClusterID))
+	case n.State == Refilling && peerStatus.ClusterID != "": // an empty ID means that the leader does not know it yet
 		if n.verifiedLeaders == nil {
 			n.verifiedLeaders = map[string]bool{}
 		}
 		n.verifiedLeaders[leader] = true
-	case n.IsAlone() && other && remote.RequesterSuffrage != NoMember:
+	case n.IsOnlyMember() && isOtherCluster && peerStatus.RequesterSuffrage != NotMember:
 		// This node lost its directory and bootstrapped a new cluster on the empty one.
 		return n.State,
 			fmt.Errorf("%s is of cluster %s, which has no other member, and %s says that %q is a member of cluster %s: %w. %s",
-				n.Dir, own.Cluster, leader, n.Name, remote.Cluster, ErrForeignDir, RejoinAdvice(remote.Cluster))
+				n.Dir, ownStatus.ClusterID, leader, n.Name, peerStatus.ClusterID, ErrForeignDir, RejoinAdvice(peerStatus.ClusterID))
 	}
 	return n.State, nil
 }
@@ -218,7 +225,7 @@ func (n *Node) HandleLeaderStatus(leader string, own, remote Status) (next State
 // isClusterUnknown reports whether the named node has yet to report its cluster ID, which a node that has
 // just started may not know. A rejoining node accepts nothing from such a node.
 func (n *Node) isClusterUnknown(name string) bool {
-	if other := n.Peers[name]; other != nil && other.LastStatus.Cluster != "" {
+	if peer := n.Peers[name]; peer != nil && peer.LastStatus.ClusterID != "" {
 		return false
 	}
 	return !n.verifiedLeaders[name]
@@ -226,44 +233,45 @@ func (n *Node) isClusterUnknown(name string) bool {
 
 // RefillProgress describes how much of the leader's committed log a node has.
 type RefillProgress struct {
-	Elapsed time.Duration // since the leader first sent its commit index; 0 if it has not
-	Leader  Progress      // the leader's latest term and commit index
-	Applied uint64        // index of the last entry that the node has applied
-	Term    uint64        // term of the node's own entry at Leader.Commit; 0 if it has none
+	Elapsed            time.Duration // since the leader first sent its commit index; 0 if it has not
+	LeaderProgress     Progress      // the leader's latest term and commit index
+	AppliedIndex       uint64        // index of the last entry that the node has applied
+	TermAtLeaderCommit uint64        // term of the node's own entry at LeaderProgress.Commit; 0 if it has none
 }
 
 // isComplete reports whether the node has everything that the leader had committed, including an entry from
 // the leader's own term. Until it commits such an entry, a new leader does not know the true commit index.
 func (p RefillProgress) isComplete() bool {
-	return p.Elapsed >= minRefillDuration && p.Leader.Commit != 0 && p.Applied >= p.Leader.Commit &&
-		p.Term == p.Leader.Term
+	return p.Elapsed >= minRefillDuration && p.LeaderProgress.CommitIndex != 0 &&
+		p.AppliedIndex >= p.LeaderProgress.CommitIndex &&
+		p.TermAtLeaderCommit == p.LeaderProgress.Term
 }
 
 // NextState returns the state that the node should move to, or its current state. An error means that it must
 // stop.
-func (n *Node) NextState(f RefillProgress) (State, error) {
+func (n *Node) NextState(refill RefillProgress) (State, error) {
 	switch n.State {
 	case Empty:
 		return n.nextStateFromEmpty()
-	case Waiting:
-		for _, other := range n.Peers {
-			if other.LastStatus.RequesterSuffrage == Voter {
-				return n.State, n.lostVoterError(other.LastStatus.Cluster)
+	case AwaitingAdd:
+		for _, peer := range n.Peers {
+			if peer.LastStatus.RequesterSuffrage == Voter {
+				return n.State, n.lostVoterError(peer.LastStatus.ClusterID)
 			}
 		}
-	case Refilling, New:
-		if f.isComplete() {
-			return Member, nil
+	case Refilling, NewlyAdded:
+		if refill.isComplete() {
+			return Admitted, nil
 		}
 	case Unconfirmed:
-		confirmed := n.CountVoters(func(o *Peer) bool { return o.Confirmed })
+		confirmations := n.CountVoters(func(peer *Peer) bool { return peer.ConfirmedOurLog })
 		if slices.Contains(n.Members, Server{Name: n.Name, Voter: true}) {
-			confirmed++ // a voter confirms itself
+			confirmations++ // a voter confirms itself
 		}
-		if confirmed >= n.Majority() {
-			return Member, nil
+		if confirmations >= n.Majority() {
+			return Admitted, nil
 		}
-	case Member:
+	case Admitted:
 	}
 	return n.State, nil
 }
@@ -272,31 +280,32 @@ func (n *Node) NextState(f RefillProgress) (State, error) {
 // directories, which proves that no cluster exists. A large majority (four of five) would prove it too, but a
 // node starting a moment later would then find a running cluster and conclude that it had lost its data.
 func (n *Node) nextStateFromEmpty() (State, error) {
-	need := len(n.OtherVoters())
-	if n.CountVoters(func(o *Peer) bool { return o.WasEmpty }) >= need {
+	otherVoterCount := len(n.OtherVoters())
+	if n.CountVoters(func(peer *Peer) bool { return peer.ReportedEmptyDir }) >= otherVoterCount {
 		return Unconfirmed, nil
 	}
-	if n.CountVoters(func(o *Peer) bool {
-		return o.WasEmpty || !o.Responded || o.LastStatus.State == Waiting.String()
-	}) >= need {
+	if n.CountVoters(func(peer *Peer) bool {
+		return peer.ReportedEmptyDir || !peer.HasResponded || peer.LastStatus.State == AwaitingAdd.String()
+	}) >= otherVoterCount {
 		return Empty, nil
 	}
-	cluster, known := "", false
-	for _, other := range n.Peers {
-		if other.LastStatus.Cluster != "" {
-			cluster = other.LastStatus.Cluster
+	cluster, isKnownMember := "", false
+	for _, peer := range n.Peers {
+		if peer.LastStatus.ClusterID != "" {
+			cluster = peer.LastStatus.ClusterID
 		}
-		known = known || other.LastStatus.RequesterSuffrage != NoMember
+		isKnownMember = isKnownMember || peer.LastStatus.RequesterSuffrage != NotMember
 	}
 	advice := RejoinAdvice(cluster)
-	if !known {
+	if !isKnownMember {
 		advice = joinAdvice(n.Name)
 	}
 	return Empty, fmt.Errorf("%s is empty, and the other nodes are a cluster already: %w. %s", n.Dir, ErrLostLog, advice)
 }
 
-// lostVoterError is the error for a node that waits to be added although its name already has a vote. Its
-// empty directory replaces a lost one, and joining as a new node would forget that voter's promises.
+// lostVoterError returns the error for a node that waits to be added although a node of its name is already a
+// voter. Its empty directory replaces a lost one. If it joined as a new node, it would not know the earlier
+// voter's votes and acknowledgements, and could contradict them.
 func (n *Node) lostVoterError(cluster string) error {
 	return fmt.Errorf("%s is empty, and %q has a vote in the cluster: it is no new node, it has lost its data: %w. %s",
 		n.Dir, n.Name, ErrLostLog, RejoinAdvice(cluster))
@@ -321,39 +330,39 @@ func joinAdvice(name string) string {
 
 // Reasons for rejecting a Raft message.
 var (
-	ErrNoVote        = errors.New("this node has no vote yet")
-	ErrNotAccepting  = errors.New("this node's directory is empty and it takes nothing yet")
-	ErrMuted         = errors.New("a write of this node hangs, it is mute")
-	ErrDiskFull      = errors.New("this node's disk is full")
-	ErrAlone         = errors.New("this node has a cluster of its own, and no other member")
-	ErrOtherCluster  = errors.New("the other node is of another cluster")
-	ErrUnknownLeader = errors.New("the other node has not said yet which cluster it is of")
+	ErrNoVote               = errors.New("this node has no vote yet")
+	ErrNotAcceptingEntries  = errors.New("this node's directory is empty and it takes nothing yet")
+	ErrWriteStalled         = errors.New("a write of this node hangs, it is mute")
+	ErrDiskFull             = errors.New("this node's disk is full")
+	ErrSingleNodeCluster    = errors.New("this node has a cluster of its own, and no other member")
+	ErrOtherCluster         = errors.New("the other node is of another cluster")
+	ErrLeaderClusterUnknown = errors.New("the other node has not said yet which cluster it is of")
 )
 
-// Message is the type of an incoming Raft message.
-type Message uint8
+// MessageType is the type of an incoming Raft message.
+type MessageType uint8
 
 // Values of Message.
 const (
-	VoteRequest Message = iota // a vote or pre-vote request
-	TimeoutNow                 // an order to start an election immediately
-	Heartbeat                  // any AppendEntries request without entries
+	VoteRequest MessageType = iota // a vote or pre-vote request
+	TimeoutNow                     // an order to start an election immediately
+	Heartbeat                      // any AppendEntries request without entries
 	Entries
 	Snapshot
 )
 
 // DiskHealth describes local disk problems that make a node reject messages it would otherwise accept.
 type DiskHealth struct {
-	Muted    bool // a write is stalled, so the node behaves as if it were partitioned
-	DiskFull bool
+	WriteStalled bool // a write is stalled, so the node behaves as if it were partitioned
+	DiskFull     bool
 }
 
 // CheckIncoming returns an error if the message must not reach Raft.
-func (n *Node) CheckIncoming(m Message, from string, health DiskHealth) error {
+func (n *Node) CheckIncoming(messageType MessageType, from string, health DiskHealth) error {
 	if err := n.CheckOutgoing(from, health); err != nil {
 		return err
 	}
-	switch m {
+	switch messageType {
 	case VoteRequest, TimeoutNow:
 		if !n.State.MayVote() {
 			return ErrNoVote
@@ -363,12 +372,12 @@ func (n *Node) CheckIncoming(m Message, from string, health DiskHealth) error {
 	}
 	switch {
 	case n.State.rejectsEntries():
-		return ErrNotAccepting
-	case n.IsAlone():
-		return ErrAlone
+		return ErrNotAcceptingEntries
+	case n.IsOnlyMember():
+		return ErrSingleNodeCluster
 	case n.State == Refilling && n.isClusterUnknown(from):
-		return ErrUnknownLeader
-	case m != Heartbeat && health.DiskFull:
+		return ErrLeaderClusterUnknown
+	case messageType != Heartbeat && health.DiskFull:
 		return ErrDiskFull
 	}
 	return nil
@@ -376,11 +385,11 @@ func (n *Node) CheckIncoming(m Message, from string, health DiskHealth) error {
 
 // CheckOutgoing returns an error if this node must not send Raft messages to the named node.
 func (n *Node) CheckOutgoing(to string, health DiskHealth) error {
-	other := n.Peers[to]
+	peer := n.Peers[to]
 	switch {
-	case health.Muted:
-		return ErrMuted
-	case other != nil && other.OtherCluster:
+	case health.WriteStalled:
+		return ErrWriteStalled
+	case peer != nil && peer.InOtherCluster:
 		return ErrOtherCluster
 	}
 	return nil

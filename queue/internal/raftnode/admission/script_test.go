@@ -94,8 +94,8 @@ func (s *scriptRunner) runLine(out *strings.Builder, line string) {
 		s.node.SetMembers(seats)
 	case words[0] == "filled":
 		s.refill = RefillProgress{
-			Elapsed: time.Duration(f.parseUint("seconds")) * time.Second, Leader: f.parseProgress("leader"),
-			Applied: f.parseUint("applied"), Term: f.parseUint("term"),
+			Elapsed: time.Duration(f.parseUint("seconds")) * time.Second, LeaderProgress: f.parseProgress("leader"),
+			AppliedIndex: f.parseUint("applied"), TermAtLeaderCommit: f.parseUint("term"),
 		}
 	case words[0] == "next":
 		for {
@@ -112,9 +112,9 @@ func (s *scriptRunner) runLine(out *strings.Builder, line string) {
 			s.node.SetState(next)
 		}
 	case words[0] == "take":
-		own := DiskHealth{Muted: f["silent"] != "", DiskFull: f["full"] != ""}
+		own := DiskHealth{WriteStalled: f["silent"] != "", DiskFull: f["full"] != ""}
 		for m, name := range []string{"a request for its vote", "the order to stand", "heartbeats", "entries", "a snapshot"} {
-			fmt.Fprintf(out, "%s: %s\n", name, cmp.Or(errorText(s.node.CheckIncoming(Message(m), words[1], own)), "yes"))
+			fmt.Fprintf(out, "%s: %s\n", name, cmp.Or(errorText(s.node.CheckIncoming(MessageType(m), words[1], own)), "yes"))
 		}
 	case words[1] == "says":
 		foreign, err := s.node.HandleStatusResponse(words[0], s.ownStatus(), f.parseStatus())
@@ -142,13 +142,15 @@ func (s *scriptRunner) runLine(out *strings.Builder, line string) {
 
 func (s *scriptRunner) startNode(out *strings.Builder, f fields) {
 	d := Directory{
-		Path: "/data", Node: "a", HasLog: f["log"] != "", Rejoin: f["rejoin"] != "", Join: f["join"] != "",
-		OtherMembers: int(f.parseUint("others")),
+		Path: "/data", NodeName: "a", HasLog: f["log"] != "", RejoinRequested: f["rejoin"] != "",
+		JoinRequested:    f["join"] != "",
+		OtherMemberCount: int(f.parseUint("others")),
 	}
 	if name, ok := f["identity"]; ok {
 		d.Identity = &Identity{
-			Node: name, Directory: "d", Cluster: f["cluster"], Epoch: f.parseUint("epoch"), Refilling: f["refilled"] != "",
-			New: f["new"] != "",
+			NodeName: name, DirectoryID: "d", ClusterID: f["cluster"], Epoch: f.parseUint("epoch"),
+			IsRefilling: f["refilled"] != "",
+			IsNewNode:   f["new"] != "",
 		}
 	}
 	if epoch, ok := f["copy"]; ok {
@@ -157,27 +159,27 @@ func (s *scriptRunner) startNode(out *strings.Builder, f fields) {
 			directory, number = "d", epoch
 		}
 		n, _ := strconv.ParseUint(number, 10, 64)
-		d.IdentityCopy = &IdentityCopy{Directory: directory, Epoch: n}
+		d.IdentityCopy = &IdentityCopy{DirectoryID: directory, Epoch: n}
 	}
 	state, err := d.InitialState()
 	if err != nil {
 		fmt.Fprintf(out, "does not start: %s\n", summarizeError(err))
 		return
 	}
-	s.node = Node{Name: "a", Dir: "/data", StartProgress: f.parseProgress("at")}
+	s.node = Node{Name: "a", Dir: "/data", ProgressAtStart: f.parseProgress("at")}
 	s.node.SetState(state)
 	fmt.Fprintf(out, "starts as %s\n", state)
 }
 
 // ownStatus returns the status that the node under test sends.
 func (s *scriptRunner) ownStatus() Status {
-	return Status{Cluster: "ours", State: s.node.State.String()}
+	return Status{ClusterID: "ours", State: s.node.State.String()}
 }
 
 // summarizeError returns the error's category and its text without the advice for operators.
 func summarizeError(err error) string {
 	for name, sentinel := range map[string]error{
-		"foreign": ErrForeignDir, "lost log": ErrLostLog, "older copy": ErrOlderCopy,
+		"foreign": ErrForeignDir, "lost log": ErrLostLog, "older copy": ErrRolledBackDir,
 	} {
 		if errors.Is(err, sentinel) {
 			before, _, _ := strings.Cut(err.Error(), ". ")
@@ -218,13 +220,13 @@ func (f fields) parseUint(key string) uint64 {
 func (f fields) parseProgress(key string) (p Progress) {
 	term, commit, _ := strings.Cut(f[key], "/")
 	p.Term, _ = strconv.ParseUint(term, 10, 64)
-	p.Commit, _ = strconv.ParseUint(commit, 10, 64)
+	p.CommitIndex, _ = strconv.ParseUint(commit, 10, 64)
 	return p
 }
 
 func (f fields) parseStatus() Status {
 	return Status{
-		Cluster: f["cluster"], State: cmp.Or(f["standing"], "member"), Progress: f.parseProgress("at"),
+		ClusterID: f["cluster"], State: cmp.Or(f["standing"], "member"), Progress: f.parseProgress("at"),
 		Incarnation:       cmp.Or(f["life"], "1"),
 		RequesterProgress: f.parseProgress("known"), RequesterSuffrage: Suffrage(f["asker"]),
 	}

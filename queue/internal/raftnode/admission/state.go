@@ -23,20 +23,20 @@ const (
 	// Empty means that the data directory is empty. The node neither accepts entries nor votes until all
 	// other nodes have reported empty directories too.
 	Empty State = iota
-	// Waiting means that the data directory is empty and the node is to be added to a cluster. It neither
+	// AwaitingAdd means that the data directory is empty and the node is to be added to a cluster. It neither
 	// accepts entries nor votes until the leader confirms that its name is not already a voter.
-	Waiting
+	AwaitingAdd
 	// Refilling means that an operator has declared the data directory lost. The node accepts entries, but
 	// does not vote until it has caught up with the leader.
 	Refilling
-	// New means that both the node and its directory are new. The node accepts entries and votes as soon as
-	// Raft lets it, because it has no earlier promises to forget.
-	New
-	// Unconfirmed means that the node has a log. It does not vote until a majority confirms that the log is
-	// no older than they remember.
+	// NewlyAdded means that both the node and its directory are new. The node accepts entries and votes as
+	// soon as Raft lets it, because it has no earlier votes or acknowledgements that it could contradict.
+	NewlyAdded
+	// Unconfirmed means that the node has a log. It does not vote until a majority of voters confirms that
+	// the log reaches as far as they remember, which shows that the directory was not rolled back.
 	Unconfirmed
-	// Member means that the node is fully admitted, and votes if it is a voter.
-	Member
+	// Admitted means that the node is fully admitted, and votes if it is a voter.
+	Admitted
 )
 
 // String returns the name that nodes exchange and operators see. These names must not change.
@@ -45,16 +45,16 @@ func (s State) String() string {
 }
 
 // MayVote reports whether a node in this state is allowed to vote. Whether it is a voter is up to Raft.
-func (s State) MayVote() bool { return s == New || s == Member }
+func (s State) MayVote() bool { return s == NewlyAdded || s == Admitted }
 
 // rejectsEntries reports whether a node in this state has no entries and accepts none.
-func (s State) rejectsEntries() bool { return s == Empty || s == Waiting }
+func (s State) rejectsEntries() bool { return s == Empty || s == AwaitingAdd }
 
 // Reasons why a node must stop. They are wrapped in errors that tell the operator what to do.
 var (
-	ErrForeignDir = errors.New("the data directory is another node's")
-	ErrLostLog    = errors.New("the data directory has lost its raft log")
-	ErrOlderCopy  = errors.New("the data directory is an older copy")
+	ErrForeignDir    = errors.New("the data directory is another node's")
+	ErrLostLog       = errors.New("the data directory has lost its raft log")
+	ErrRolledBackDir = errors.New("the data directory is an older copy")
 )
 
 // Suffrage is a node's role in the membership.
@@ -62,36 +62,37 @@ type Suffrage string
 
 // Values of Suffrage. They are sent between nodes.
 const (
-	NoMember Suffrage = ""
-	NonVoter Suffrage = "non-voter"
-	Voter    Suffrage = "voter"
+	NotMember Suffrage = ""
+	NonVoter  Suffrage = "non-voter"
+	Voter     Suffrage = "voter"
 )
 
 // Progress is a node's position in the log. It never decreases unless the data directory is lost or rolled
 // back.
 type Progress struct {
-	Term   uint64 `json:"term"`
-	Commit uint64 `json:"commit"` // index of the last committed entry on the node's disk
+	Term        uint64 `json:"term"`
+	CommitIndex uint64 `json:"commit"` // index of the last committed entry on the node's disk
 }
 
 func (p Progress) max(other Progress) Progress {
-	return Progress{max(p.Term, other.Term), max(p.Commit, other.Commit)}
+	return Progress{max(p.Term, other.Term), max(p.CommitIndex, other.CommitIndex)}
 }
 
 // Status is the report that nodes exchange up to once a second, in both the request and the response.
 type Status struct {
-	Cluster string `json:"cluster,omitempty"` // installation ID, if known
-	Address string `json:"address,omitempty"` // the node's Raft address
-	State   string `json:"standing"`
+	ClusterID string `json:"cluster,omitempty"` // installation ID, if known
+	Address   string `json:"address,omitempty"` // the node's Raft address
+	State     string `json:"standing"`
 	Progress
-	Incarnation string  `json:"life"` // random for each process start
-	DiskPercent float64 `json:"disk_percent"`
-	DiskLevel   uint8   `json:"disk_level"`
-	UnixMs      int64   `json:"unix_ms"`
-	// Encoding is the newest command encoding that the node can read. Releases that omit it read version 3.
-	Encoding byte `json:"encoding,omitempty"`
-	// Kinds maps each kind that the node knows to the newest command version that it can read.
-	Kinds map[string]uint8 `json:"kinds,omitempty"`
+	Incarnation     string  `json:"life"` // random for each process start
+	DiskUsedPercent float64 `json:"disk_percent"`
+	DiskLevel       uint8   `json:"disk_level"`
+	UnixMs          int64   `json:"unix_ms"`
+	// EncodingVersion is the newest command encoding that the node can read. Releases that omit it read version 3.
+	EncodingVersion byte `json:"encoding,omitempty"`
+	// KindVersions maps each kind (pluggable state machine) that the node knows to the newest command version
+	// that it can read.
+	KindVersions map[string]uint8 `json:"kinds,omitempty"`
 	// RequesterProgress is what the responder remembers of the requester's earlier incarnations. It is only
 	// set in responses.
 	RequesterProgress Progress `json:"known"`
@@ -103,49 +104,50 @@ type Status struct {
 // hasNeverCommitted reports whether the node cannot have taken part in a commit, because it is empty or has
 // only just bootstrapped.
 func (s Status) hasNeverCommitted() bool {
-	return s.State == Empty.String() || s.State == Unconfirmed.String() && s.Term <= 1 && s.Commit <= 1
+	return s.State == Empty.String() || s.State == Unconfirmed.String() && s.Term <= 1 && s.CommitIndex <= 1
 }
 
 // wasSentWhileEmpty reports whether the sender had no data yet. The response to such a status proves nothing
 // about the data that the sender has now.
 func (s Status) wasSentWhileEmpty() bool {
-	return s.State == Empty.String() || s.State == Waiting.String()
+	return s.State == Empty.String() || s.State == AwaitingAdd.String()
 }
 
 // IsOtherCluster reports whether the two nodes are known to belong to different clusters.
 func (s Status) IsOtherCluster(other Status) bool {
-	return s.Cluster != "" && other.Cluster != "" && s.Cluster != other.Cluster
+	return s.ClusterID != "" && other.ClusterID != "" && s.ClusterID != other.ClusterID
 }
 
 // PeerRecord is what a node remembers about another node across restarts.
 type PeerRecord struct {
-	Earlier     Progress `json:"before"` // highest progress before Incarnation
-	Incarnation string   `json:"life"`   // the latest incarnation seen
-	Current     Progress `json:"now"`    // highest progress in Incarnation
-	// Encoding and Kinds are the versions that the node last reported it can read.
-	Encoding byte             `json:"encoding,omitempty"`
-	Kinds    map[string]uint8 `json:"kinds,omitempty"`
+	EarlierProgress Progress `json:"before"` // highest progress before Incarnation
+	Incarnation     string   `json:"life"`   // the latest incarnation seen
+	CurrentProgress Progress `json:"now"`    // highest progress in Incarnation
+	// EncodingVersion and KindVersions are the newest command versions that the node last reported it can
+	// read.
+	EncodingVersion byte             `json:"encoding,omitempty"`
+	KindVersions    map[string]uint8 `json:"kinds,omitempty"`
 }
 
 // expectedProgress returns the minimum progress that the given incarnation should have found on its disk at
 // startup.
 func (r PeerRecord) expectedProgress(incarnation string) Progress {
 	if incarnation == r.Incarnation {
-		return r.Earlier
+		return r.EarlierProgress
 	}
-	return r.Earlier.max(r.Current)
+	return r.EarlierProgress.max(r.CurrentProgress)
 }
 
 // Peer is this node's view of another member.
 type Peer struct {
 	PeerRecord
-	Responded  bool   // the peer has responded since this node started
-	LastStatus Status // its latest response
+	HasResponded bool   // the peer has responded since this node started
+	LastStatus   Status // its latest response
 
-	WasEmpty     bool // it has reported an empty directory since this node started
-	Confirmed    bool // it remembers no more progress of this node than this node has
-	OtherCluster bool // it reports a different cluster ID
+	ReportedEmptyDir bool // it has reported an empty directory since this node started
+	ConfirmedOurLog  bool // it has confirmed that this node's log reaches as far as it remembers
+	InOtherCluster   bool // it reports a different cluster ID
 
-	Skew   time.Duration // how far its wall clock is ahead of this node's
-	Skewed bool          // Skew is large enough for a warning
+	ClockSkew     time.Duration // how far its wall clock is ahead of this node's
+	IsClockSkewed bool          // ClockSkew is large enough for a warning
 }

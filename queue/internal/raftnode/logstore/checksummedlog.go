@@ -16,13 +16,14 @@ import (
 // ErrDamaged means that data read from the log differs from what was written.
 var ErrDamaged = errors.New("the raft log is damaged")
 
-// Slots in the disk.Watch, one for each kind of write. At most one write of each kind is in progress.
+// Slots in the disk.Watch that times writes, one for each type of write. At most one write of each type is in
+// progress.
 const (
 	slotAppend = iota
 	slotTruncate
-	slotStable
-	// WriteSlots is the number of slots that a ChecksummedLog needs.
-	WriteSlots
+	slotStableStore
+	// WriteSlotCount is the number of slots that a ChecksummedLog needs.
+	WriteSlotCount
 )
 
 // checksumSize is in bytes.
@@ -43,15 +44,15 @@ type File interface {
 // checksum follows the value.
 //
 // Raft copes with an append that fails on a full disk. But it panics if it cannot save its term, and the
-// append after a truncation must not fail either, so these writes may use the space reserved by the ballast
-// file. After any other write error the disk's contents are unknown, yet Raft would carry on. The node must
-// therefore stop, and its next start checks the disk.
+// append after a truncation must not fail either. For these writes the ballast, a file that only reserves
+// disk space, is deleted if necessary. After any other write error the disk's contents are unknown, yet Raft
+// would carry on. The node must therefore stop, and its next start checks the disk.
 type ChecksummedLog struct {
-	file  File
-	disk  *disk.Disk // nil in offline use, where there is no ballast to release
-	watch *disk.Watch
-	// fail is called on checksum mismatches and failed writes. It must stop the node.
-	fail func(error)
+	file       File
+	disk       *disk.Disk // nil in offline use, where there is no ballast to release
+	writeWatch *disk.WriteWatch
+	// failNode is called on checksum mismatches and failed writes. It must stop the node.
+	failNode func(error)
 	// BeforeCompact, if not nil, is called before the entries up to last are removed from the front of the
 	// log. It returns the index up to which they may actually be removed.
 	BeforeCompact func(last uint64) (uint64, error)
@@ -66,30 +67,30 @@ var (
 	_ raft.StableStore       = (*ChecksummedLog)(nil)
 )
 
-// NewChecksummedLog wraps the log of a running node. watch must have WriteSlots slots. fail is called on corruption
-// and on fatal write errors, and must stop the node.
-func NewChecksummedLog(file File, d *disk.Disk, watch *disk.Watch, fail func(error)) *ChecksummedLog {
-	return &ChecksummedLog{file: file, disk: d, watch: watch, fail: fail}
+// NewChecksummedLog wraps the log of a running node. watch must have WriteSlotCount slots. fail is called on
+// corruption and on fatal write errors, and must stop the node.
+func NewChecksummedLog(file File, d *disk.Disk, watch *disk.WriteWatch, fail func(error)) *ChecksummedLog {
+	return &ChecksummedLog{file: file, disk: d, writeWatch: watch, failNode: fail}
 }
 
 // NewOfflineLog wraps the log of a directory on which no node is running.
 func NewOfflineLog(file File) *ChecksummedLog {
 	fail := func(error) {} // the error is also returned to the caller
-	return &ChecksummedLog{file: file, watch: disk.NewWatch(WriteSlots), fail: fail}
+	return &ChecksummedLog{file: file, writeWatch: disk.NewWriteWatch(WriteSlotCount), failNode: fail}
 }
 
 // writeWithBallast runs a write that must not fail for lack of space, releasing ballast if necessary.
-func (c *ChecksummedLog) writeWithBallast(slot int, f func() error) error {
+func (c *ChecksummedLog) writeWithBallast(slot int, write func() error) error {
 	if c.disk == nil {
-		return f()
+		return write()
 	}
-	return c.checkWriteError(c.watch.Slot(slot).Write(func() error { return c.disk.Write(f) }))
+	return c.checkWriteError(c.writeWatch.Slot(slot).TrackWrite(func() error { return c.disk.WriteUsingBallast(write) }))
 }
 
 // checkWriteError stops the node if a write failed for any reason other than a full disk. It returns err.
 func (c *ChecksummedLog) checkWriteError(err error) error {
 	if err != nil && (!disk.IsFull(err) || errors.Is(err, wal.ErrFailed)) {
-		c.fail(fmt.Errorf("writing the raft log: %w", err))
+		c.failNode(fmt.Errorf("writing the raft log: %w", err))
 	}
 	return err
 }
@@ -97,7 +98,7 @@ func (c *ChecksummedLog) checkWriteError(err error) error {
 // reportCorruption stops the node with an error that wraps ErrDamaged, and returns that error.
 func (c *ChecksummedLog) reportCorruption(format string, args ...any) error {
 	err := fmt.Errorf("%s: %w", fmt.Sprintf(format, args...), ErrDamaged)
-	c.fail(err)
+	c.failNode(err)
 	return err
 }
 
@@ -114,17 +115,18 @@ func (c *ChecksummedLog) LastIndex() (uint64, error) { return c.file.LastIndex()
 func (c *ChecksummedLog) GetLog(index uint64, l *raft.Log) error {
 	err := c.file.GetLog(index, l)
 	if errors.Is(err, raft.ErrLogNotFound) {
-		return err // normal when a leader checks whether a follower needs a snapshot; verify detects gaps
+		return err // normal when a leader checks whether a follower needs a snapshot; Verify detects gaps
 	}
 	if err != nil {
 		return c.reportCorruption("reading entry %d: %v", index, err)
 	}
-	n := len(l.Extensions) - checksumSize
-	if l.Index != index || n < 0 || !c.checksumMatches(l, l.Extensions[:n], binary.BigEndian.Uint32(l.Extensions[n:])) {
+	checksumOffset := len(l.Extensions) - checksumSize
+	if l.Index != index || checksumOffset < 0 ||
+		!c.checksumMatches(l, l.Extensions[:checksumOffset], binary.BigEndian.Uint32(l.Extensions[checksumOffset:])) {
 		return c.reportCorruption("entry %d fails its checksum", index)
 	}
-	l.Extensions = l.Extensions[:n]
-	if n == 0 {
+	l.Extensions = l.Extensions[:checksumOffset]
+	if checksumOffset == 0 {
 		l.Extensions = nil
 	}
 	return nil
@@ -135,21 +137,21 @@ func (c *ChecksummedLog) StoreLog(l *raft.Log) error { return c.StoreLogs([]*raf
 
 // StoreLogs implements raft.LogStore. It does not change the given entries, because others read them at the same time.
 func (c *ChecksummedLog) StoreLogs(logs []*raft.Log) error {
-	summed := make([]*raft.Log, len(logs))
+	withChecksums := make([]*raft.Log, len(logs))
 	copies := make([]raft.Log, len(logs))
 	for i, l := range logs {
 		copies[i] = *l
 		copies[i].Extensions = binary.BigEndian.AppendUint32(l.Extensions[:len(l.Extensions):len(l.Extensions)],
 			c.checksum(l))
-		summed[i] = &copies[i]
+		withChecksums[i] = &copies[i]
 	}
-	store := func() error { return c.file.StoreLogs(summed) }
+	store := func() error { return c.file.StoreLogs(withChecksums) }
 	if !c.tailTruncated.Load() {
-		return c.checkWriteError(c.watch.Slot(slotAppend).Write(store))
+		return c.checkWriteError(c.writeWatch.Slot(slotAppend).TrackWrite(store))
 	}
 	err := c.writeWithBallast(slotAppend, store)
 	if err != nil {
-		c.fail(fmt.Errorf("writing the raft log, behind entries that were replaced: %w", err))
+		c.failNode(fmt.Errorf("writing the raft log, behind entries that were replaced: %w", err))
 	}
 	c.tailTruncated.Store(err != nil)
 	return err
@@ -157,27 +159,28 @@ func (c *ChecksummedLog) StoreLogs(logs []*raft.Log) error {
 
 // DeleteRange implements raft.LogStore.
 func (c *ChecksummedLog) DeleteRange(first, last uint64) error {
-	from, err := c.file.FirstIndex()
+	oldestIndex, err := c.file.FirstIndex()
 	if err != nil {
 		return err
 	}
-	if c.BeforeCompact != nil && first <= from {
-		wanted := last
-		if last, err = c.BeforeCompact(wanted); err != nil {
-			return fmt.Errorf("before cutting the log up to %d: %w", wanted, err)
+	if c.BeforeCompact != nil && first <= oldestIndex {
+		requestedLast := last
+		if last, err = c.BeforeCompact(requestedLast); err != nil {
+			return fmt.Errorf("before cutting the log up to %d: %w", requestedLast, err)
 		}
 		if last < first {
 			return nil
 		}
 	}
-	if from != 0 && first > from {
+	if oldestIndex != 0 && first > oldestIndex {
 		c.tailTruncated.Store(true)
 	}
 	return c.writeWithBallast(slotTruncate, func() error { return c.file.DeleteRange(first, last) })
 }
 
-// checksum returns the checksum to store with an entry. Segments already checksum each record, so for them it
-// only has to prove that the record holds the right entry.
+// checksum returns the checksum to store with an entry. A monotonic log is stored in segment files, which
+// already checksum each record's data, so there this checksum only has to prove that the record holds the
+// right entry.
 func (c *ChecksummedLog) checksum(l *raft.Log) uint32 {
 	if c.IsMonotonic() {
 		return metadataChecksum(l, l.Extensions)
@@ -213,7 +216,7 @@ func headerChecksum(l *raft.Log) uint32 {
 // Set implements raft.StableStore.
 func (c *ChecksummedLog) Set(key, value []byte) error {
 	stored := binary.BigEndian.AppendUint32(value[:len(value):len(value)], valueChecksum(key, value))
-	return c.writeWithBallast(slotStable, func() error { return c.file.Set(key, stored) })
+	return c.writeWithBallast(slotStableStore, func() error { return c.file.Set(key, stored) })
 }
 
 // Get implements raft.StableStore.
@@ -222,11 +225,12 @@ func (c *ChecksummedLog) Get(key []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err // raft compares "not found" with ==
 	}
-	n := len(stored) - checksumSize
-	if n < 0 || binary.BigEndian.Uint32(stored[n:]) != valueChecksum(key, stored[:n]) {
+	checksumOffset := len(stored) - checksumSize
+	if checksumOffset < 0 ||
+		binary.BigEndian.Uint32(stored[checksumOffset:]) != valueChecksum(key, stored[:checksumOffset]) {
 		return nil, c.reportCorruption("value %q fails its checksum", key)
 	}
-	return stored[:n], nil
+	return stored[:checksumOffset], nil
 }
 
 // SetUint64 implements raft.StableStore.
@@ -254,10 +258,10 @@ func valueChecksum(key, value []byte) uint32 {
 // starts. Older entries are checked when a follower needs them. It returns the index and term of the last
 // entry, or of the snapshot if that is newer.
 //
-// A log that ends before the snapshot was left by a crash while installing a snapshot from the leader. verify
-// removes it, as Raft would have done, because the next entries would leave a gap.
+// A log that ends before the snapshot was left by a crash while installing a snapshot from the leader. Verify
+// removes that log, as Raft would have done, because the next entries would leave a gap.
 func (c *ChecksummedLog) Verify(snapshots raft.SnapshotStore) (last, term uint64, err error) {
-	snapshot, term, err := LatestSnapshot(snapshots)
+	snapshotIndex, term, err := LatestSnapshot(snapshots)
 	if err != nil {
 		return 0, 0, err
 	}
@@ -268,21 +272,22 @@ func (c *ChecksummedLog) Verify(snapshots raft.SnapshotStore) (last, term uint64
 	if last, err = c.file.LastIndex(); err != nil {
 		return 0, 0, fmt.Errorf("finding the last entry: %w", err)
 	}
-	if last != 0 && last < snapshot && c.IsMonotonic() {
+	if last != 0 && last < snapshotIndex && c.IsMonotonic() {
 		if err := c.DeleteRange(first, last); err != nil {
 			return 0, 0, fmt.Errorf("removing the log before the newest snapshot: %w", err)
 		}
 	}
-	if last <= snapshot {
-		return snapshot, term, nil
+	if last <= snapshotIndex {
+		return snapshotIndex, term, nil
 	}
-	if first > snapshot+1 {
-		return 0, 0, fmt.Errorf("the log begins at entry %d, the newest snapshot ends at %d: %w", first, snapshot, ErrDamaged)
+	if first > snapshotIndex+1 {
+		return 0, 0, fmt.Errorf("the log begins at entry %d, the newest snapshot ends at %d: %w",
+			first, snapshotIndex, ErrDamaged)
 	}
-	for index := snapshot + 1; index <= last; index++ {
+	for index := snapshotIndex + 1; index <= last; index++ {
 		var l raft.Log
 		if err := c.GetLog(index, &l); errors.Is(err, raft.ErrLogNotFound) {
-			return 0, 0, fmt.Errorf("entry %d of %d to %d is missing: %w", index, snapshot+1, last, ErrDamaged)
+			return 0, 0, fmt.Errorf("entry %d of %d to %d is missing: %w", index, snapshotIndex+1, last, ErrDamaged)
 		} else if err != nil {
 			return 0, 0, err
 		}

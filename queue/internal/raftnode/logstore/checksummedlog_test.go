@@ -24,7 +24,7 @@ func TestWhichWriteErrorsAreFatal(t *testing.T) {
 		{errors.Join(wal.ErrFailed, syscall.ENOSPC), true},
 	} {
 		var fatalErr error
-		log := &ChecksummedLog{fail: func(err error) { fatalErr = err }}
+		log := &ChecksummedLog{failNode: func(err error) { fatalErr = err }}
 		if got := log.checkWriteError(c.err); !errors.Is(got, c.err) || (fatalErr != nil) != c.fatal {
 			t.Errorf("%v: returned %v, fatal error %v", c.err, got, fatalErr)
 		}
@@ -37,7 +37,7 @@ func TestAppendAfterTruncationUsesBallast(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	full := fmt.Errorf("writing: %w", syscall.ENOSPC)
-	stat := func(string) (disk.Space, error) { return disk.Space{Used: 20, Total: 1 << 30}, nil }
+	stat := func(string) (disk.Space, error) { return disk.Space{Used: 20, TotalBytes: 1 << 30}, nil }
 	limits := disk.Limits{Refuse: 85, HandOver: 90, Ballast: 4096}
 	d, err := disk.NewDisk(dir, limits, stat, slog.New(slog.DiscardHandler))
 	if err != nil {
@@ -47,20 +47,20 @@ func TestAppendAfterTruncationUsesBallast(t *testing.T) {
 	defer segments.Close()
 	var fatalErr error
 	log := &ChecksummedLog{
-		file: fullFile{segments, func() bool { return d.Ballast() > 0 }, full},
-		disk: d, watch: disk.NewWatch(WriteSlots), fail: func(err error) { fatalErr = err },
+		file: fullFile{segments, func() bool { return d.BallastBytes() > 0 }, full},
+		disk: d, writeWatch: disk.NewWriteWatch(WriteSlotCount), failNode: func(err error) { fatalErr = err },
 	}
 	if err := segments.StoreLogs(makeEntries(1, 9)); err != nil {
 		t.Fatal(err)
 	}
-	if err := log.StoreLogs(makeEntries(10, 10)); !errors.Is(err, syscall.ENOSPC) || d.Ballast() == 0 {
-		t.Fatalf("an ordinary append: %v, a ballast of %d bytes", err, d.Ballast())
+	if err := log.StoreLogs(makeEntries(10, 10)); !errors.Is(err, syscall.ENOSPC) || d.BallastBytes() == 0 {
+		t.Fatalf("an ordinary append: %v, a ballast of %d bytes", err, d.BallastBytes())
 	}
 	if err := log.DeleteRange(5, 9); err != nil {
 		t.Fatal(err)
 	}
-	if err := log.StoreLogs(makeEntries(5, 6)); err != nil || d.Ballast() != 0 || fatalErr != nil {
-		t.Fatalf("append after truncation: %v, ballast %d bytes, fatal error %v", err, d.Ballast(), fatalErr)
+	if err := log.StoreLogs(makeEntries(5, 6)); err != nil || d.BallastBytes() != 0 || fatalErr != nil {
+		t.Fatalf("append after truncation: %v, ballast %d bytes, fatal error %v", err, d.BallastBytes(), fatalErr)
 	}
 	// Without ballast the append fails, and only a restart corrects Raft's cached last entry.
 	log.file = fullFile{segments, func() bool { return true }, full}

@@ -14,7 +14,7 @@ type CountedLog struct {
 	// BeforeAppend, if not nil, is called with the index of the last entry before entries are written.
 	BeforeAppend func(lastIndex uint64)
 
-	appends, entries, bytes, nanoseconds atomic.Uint64
+	appends, entries, bytes, appendNanoseconds atomic.Uint64
 }
 
 // StoreLog appends one entry.
@@ -25,18 +25,18 @@ func (c *CountedLog) StoreLogs(logs []*raft.Log) error {
 	if len(logs) > 0 && c.BeforeAppend != nil {
 		c.BeforeAppend(logs[len(logs)-1].Index)
 	}
-	began := time.Now()
+	startedAt := time.Now()
 	if err := c.LogStore.StoreLogs(logs); err != nil {
 		return err
 	}
-	size := uint64(0)
+	dataBytes := uint64(0)
 	for _, l := range logs {
-		size += uint64(len(l.Data))
+		dataBytes += uint64(len(l.Data))
 	}
 	c.appends.Add(1)
 	c.entries.Add(uint64(len(logs)))
-	c.bytes.Add(size)
-	c.nanoseconds.Add(uint64(time.Since(began)))
+	c.bytes.Add(dataBytes)
+	c.appendNanoseconds.Add(uint64(time.Since(startedAt)))
 	return nil
 }
 
@@ -48,8 +48,8 @@ func (c *CountedLog) IsMonotonic() bool {
 
 // LogStats is what this node has written to its log since it started.
 type LogStats struct {
-	Appends, Fsyncs, Entries, Bytes uint64
-	Spent                           time.Duration // total time in appends, including fsyncs
+	Appends, Fsyncs, Entries, Bytes        uint64
+	Spent/*→AppendDuration*/ time.Duration // total time in appends, including fsyncs
 }
 
 // Stats returns the statistics of all successful appends.
@@ -57,6 +57,6 @@ func (c *CountedLog) Stats() LogStats {
 	appends := c.appends.Load()
 	return LogStats{
 		Appends: appends, Fsyncs: appends * c.FsyncsPerAppend, Entries: c.entries.Load(), Bytes: c.bytes.Load(),
-		Spent: time.Duration(c.nanoseconds.Load()),
+		Spent: time.Duration(c.appendNanoseconds.Load()),
 	}
 }

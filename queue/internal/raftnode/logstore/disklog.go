@@ -16,9 +16,9 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/storage/wal"
 )
 
-// boltFsyncs is the number of fsyncs in a bbolt transaction: one for its data pages and one for its meta
+// fsyncsPerBoltCommit is the number of fsyncs in a bbolt transaction: one for its data pages and one for its meta
 // page.
-const boltFsyncs = 2
+const fsyncsPerBoltCommit = 2
 
 // LogKind selects where Raft log entries are stored (ADR 13). The term and vote are always in raft.db.
 type LogKind string
@@ -60,18 +60,19 @@ type DiskLog struct {
 // installing a snapshot.
 func (d *DiskLog) IsMonotonic() bool { return d.segments != nil }
 
-// TrailingEntries returns the number of entries in the last size bytes of the log. known is false with
-// LogBolt.
-func (d *DiskLog) TrailingEntries(size int64) (entries uint64, known bool) {
+// TrailingEntries returns the number of entries in the last tailBytes of the log. ok is false with LogBolt,
+// which does not track sizes.
+func (d *DiskLog) TrailingEntries(tailBytes int64) (count uint64, ok bool) {
 	if d.segments == nil {
 		return 0, false
 	}
 	_, last := d.segments.Bounds()
-	return last + 1 - d.segments.Tail(size), true
+	return last + 1 - d.segments.TailStartIndex(tailBytes), true
 }
 
-// Tail returns the first index of the last size bytes of the log; see wal.Log.Tail. It requires LogSegments.
-func (d *DiskLog) Tail(size int64) uint64 { return d.segments.Tail(size) }
+// TailStartIndex returns the index of the first entry in the last tailBytes of the log. It requires
+// LogSegments.
+func (d *DiskLog) TailStartIndex(tailBytes int64) uint64 { return d.segments.TailStartIndex(tailBytes) }
 
 // FsyncsPerAppend returns the number of fsyncs that one append takes.
 func (d *DiskLog) FsyncsPerAppend() uint64 { return d.fsyncsPerAppend }
@@ -91,12 +92,12 @@ func OpenDiskLog(dir string, kind LogKind) (_ *DiskLog, err error) {
 	defer RecoverCorruption(&err)()
 	d := &DiskLog{}
 	d.bolt, err = raftboltdb.New(raftboltdb.Options{
-		Path: filepath.Join(dir, BoltFile), BoltOptions: statestore.LogOptions(),
+		Path: filepath.Join(dir, BoltFile), BoltOptions: statestore.RaftLogBoltOptions(),
 	})
 	if err != nil {
 		return nil, fmt.Errorf("opening the raft log (is another process using %s?): %w", dir, err)
 	}
-	d.LogStore, d.StableStore, d.fsyncsPerAppend = d.bolt, d.bolt, boltFsyncs
+	d.LogStore, d.StableStore, d.fsyncsPerAppend = d.bolt, d.bolt, fsyncsPerBoltCommit
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, d.Close())
@@ -120,9 +121,9 @@ func OpenDiskLog(dir string, kind LogKind) (_ *DiskLog, err error) {
 		}
 		return d, nil
 	}
-	entries := segmentLog{segments}
-	d.segments, d.LogStore, d.fsyncsPerAppend = segments, entries, 1
-	if err := migrateToSegments(d.bolt, entries); err != nil {
+	segmentEntries := segmentLog{segments}
+	d.segments, d.LogStore, d.fsyncsPerAppend = segments, segmentEntries, 1
+	if err := migrateToSegments(d.bolt, segmentEntries); err != nil {
 		return nil, fmt.Errorf("moving the raft log into segments: %w", err)
 	}
 	return d, nil
@@ -133,32 +134,33 @@ const migrationBatchSize = 64
 
 // migrateToSegments copies the entries from raft.db and then deletes them there. After a crash in between, it
 // starts over.
-func migrateToSegments(from *raftboltdb.BoltStore, to segmentLog) error {
-	first, err := from.FirstIndex()
+func migrateToSegments(src *raftboltdb.BoltStore, dst segmentLog) error {
+	first, err := src.FirstIndex()
 	if err != nil || first == 0 {
 		return err
 	}
-	last, err := from.LastIndex()
+	last, err := src.LastIndex()
 	if err != nil {
 		return err
 	}
-	if err := to.log.TruncateFront(last); err != nil { // left by an interrupted migration
+	if err := dst.log.TruncateFront(last); err != nil {
+		// discards entries that an interrupted migration has already copied
 		return err
 	}
 	for next := first; next <= last; {
 		var logs []*raft.Log
 		for ; next <= last && len(logs) < migrationBatchSize; next++ {
 			l := &raft.Log{}
-			if err := from.GetLog(next, l); err != nil {
+			if err := src.GetLog(next, l); err != nil {
 				return fmt.Errorf("reading entry %d: %w", next, err)
 			}
 			logs = append(logs, l)
 		}
-		if err := to.StoreLogs(logs); err != nil {
+		if err := dst.StoreLogs(logs); err != nil {
 			return err
 		}
 	}
-	return from.DeleteRange(first, last)
+	return src.DeleteRange(first, last)
 }
 
 // newestSegmentStore keeps the first index of the newest segment in raft.db, so that a lost segment is
@@ -216,12 +218,12 @@ func (s segmentLog) GetLog(index uint64, l *raft.Log) error {
 	if appendedAt := int64(binary.BigEndian.Uint64(raw[8:])); appendedAt != 0 {
 		l.AppendedAt = time.Unix(0, appendedAt)
 	}
-	rest := raw[entryHeaderSize:]
+	body := raw[entryHeaderSize:]
 	if n := binary.BigEndian.Uint32(raw[17:]); n > 0 {
-		l.Extensions, rest = rest[:n:n], rest[n:]
+		l.Extensions, body = body[:n:n], body[n:]
 	}
-	if len(rest) > 0 {
-		l.Data = rest
+	if len(body) > 0 {
+		l.Data = body
 	}
 	return nil
 }
@@ -244,28 +246,28 @@ func (s segmentLog) StoreLogs(logs []*raft.Log) error {
 		if !l.AppendedAt.IsZero() {
 			appendedAt = l.AppendedAt.UnixNano()
 		}
-		from := len(headers)
+		headerStart := len(headers)
 		headers = binary.BigEndian.AppendUint64(headers, l.Term)
 		headers = binary.BigEndian.AppendUint64(headers, uint64(appendedAt))
 		headers = append(headers, byte(l.Type))
 		headers = binary.BigEndian.AppendUint32(headers, uint32(len(l.Extensions)))
-		records[i] = [][]byte{headers[from:], l.Extensions, l.Data}
+		records[i] = [][]byte{headers[headerStart:], l.Extensions, l.Data}
 	}
 	return s.log.Append(logs[0].Index, records)
 }
 
 // DeleteRange implements raft.LogStore. Raft deletes only at the ends.
 func (s segmentLog) DeleteRange(first, last uint64) error {
-	from, to := s.log.Bounds()
+	oldestIndex, newestIndex := s.log.Bounds()
 	switch {
-	case to == 0 || last < from || first > to:
+	case newestIndex == 0 || last < oldestIndex || first > newestIndex:
 		return nil
-	case first <= from:
+	case first <= oldestIndex:
 		return s.log.TruncateFront(last)
-	case last >= to:
+	case last >= newestIndex:
 		return s.log.TruncateBack(first)
 	default:
-		return fmt.Errorf("deleting entries %d to %d in the middle of %d to %d", first, last, from, to)
+		return fmt.Errorf("deleting entries %d to %d in the middle of %d to %d", first, last, oldestIndex, newestIndex)
 	}
 }
 
@@ -274,9 +276,9 @@ func (s segmentLog) DeleteRange(first, last uint64) error {
 //
 //	defer RecoverCorruption(&err)()
 func RecoverCorruption(err *error) func() {
-	before := debug.SetPanicOnFault(true)
+	previousSetting := debug.SetPanicOnFault(true)
 	return func() {
-		debug.SetPanicOnFault(before)
+		debug.SetPanicOnFault(previousSetting)
 		if p := recover(); p != nil {
 			*err = fmt.Errorf("reading the raft log: %v: %w. %s", p, ErrDamaged, admission.RejoinAdvice(""))
 		}

@@ -11,12 +11,14 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
 )
 
-// identityCopyKey is the stable store key under which the log records its directory ID and epoch.
+// identityCopyKey is the stable store key under which the log keeps a copy of two fields of the data
+// directory's identity file: the directory's ID and its epoch (count of starts). A mismatch with the file
+// shows that one of the two was replaced or rolled back.
 var identityCopyKey = []byte("slimfaas-directory")
 
 // WriteIdentityCopy stores the directory ID and epoch in the log's stable store.
-func (c *ChecksummedLog) WriteIdentityCopy(m disk.Identity) error {
-	raw, err := json.Marshal(admission.IdentityCopy{Directory: m.Directory, Epoch: m.Epoch})
+func (c *ChecksummedLog) WriteIdentityCopy(identity disk.Identity) error {
+	raw, err := json.Marshal(admission.IdentityCopy{DirectoryID: identity.DirectoryID, Epoch: identity.Epoch})
 	if err != nil {
 		return fmt.Errorf("encoding the log's copy of the identity: %w", err)
 	}
@@ -27,16 +29,16 @@ func (c *ChecksummedLog) WriteIdentityCopy(m disk.Identity) error {
 }
 
 // ReadIdentityCopy returns what WriteIdentityCopy stored. found is false if it was never called.
-func (c *ChecksummedLog) ReadIdentityCopy() (i admission.IdentityCopy, found bool, err error) {
+func (c *ChecksummedLog) ReadIdentityCopy() (logCopy admission.IdentityCopy, found bool, err error) {
 	raw, err := c.Get(identityCopyKey)
 	if errors.Is(err, raftboltdb.ErrKeyNotFound) {
-		return i, false, nil
+		return logCopy, false, nil
 	}
 	if err != nil {
-		return i, false, fmt.Errorf("reading the log's copy of the identity: %w", err)
+		return logCopy, false, fmt.Errorf("reading the log's copy of the identity: %w", err)
 	}
-	if err := json.Unmarshal(raw, &i); err != nil {
-		return i, false, fmt.Errorf("decoding the log's copy of the identity: %w", err)
+	if err := json.Unmarshal(raw, &logCopy); err != nil {
+		return logCopy, false, fmt.Errorf("decoding the log's copy of the identity: %w", err)
 	}
-	return i, true, nil
+	return logCopy, true, nil
 }

@@ -7,7 +7,8 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/storage/wal"
 )
 
-// payloadLog lets the store read payloads from the log (ADR 32).
+// payloadLog lets the state store read the payloads of calls from the Raft log, so that it need not store a
+// second copy (ADR 32).
 type payloadLog struct{ segments *wal.Log }
 
 // PayloadReader returns the state store's view of the log. It returns nil with LogBolt, so that the store
@@ -23,8 +24,8 @@ func (d *DiskLog) PayloadReader() statestore.Log {
 func (p payloadLog) Bounds() (first, last uint64) { return p.segments.Bounds() }
 
 // ReadData implements statestore.Log. An entry's data follows its header and checksum.
-func (p payloadLog) ReadData(index uint64, offset uint32, part []byte) error {
-	err := p.segments.ReadPart(index, entryHeaderSize+checksumSize+int64(offset), part)
+func (p payloadLog) ReadData(index uint64, offset uint32, buf []byte) error {
+	err := p.segments.ReadPart(index, entryHeaderSize+checksumSize+int64(offset), buf)
 	switch {
 	case errors.Is(err, wal.ErrNotFound):
 		return statestore.ErrCompacted

@@ -10,7 +10,8 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 )
 
-// recordChecksumKey is the stable store key for the checksums of the snapshot record.
+// recordChecksumKey is the stable store key for the checksums of the snapshot record, the file that holds the
+// latest snapshot's metadata.
 var recordChecksumKey = []byte("slimfaas-snapshots")
 
 // recordChecksum identifies a snapshot record. The record's own checksum detects corruption. This one is
@@ -24,38 +25,38 @@ type recordChecksum struct {
 // recordChecksums holds the checksums of the valid records. While the record is being replaced, both the old
 // and the new one are valid.
 type recordChecksums struct {
-	Newest *recordChecksum `json:"newest,omitempty"`
-	Next   *recordChecksum `json:"next,omitempty"`
+	Current     *recordChecksum `json:"newest,omitempty"`
+	Replacement *recordChecksum `json:"next,omitempty"`
 }
 
-func checksumRecord(m *raft.SnapshotMeta) *recordChecksum {
-	if m == nil {
+func checksumRecord(meta *raft.SnapshotMeta) *recordChecksum {
+	if meta == nil {
 		return nil
 	}
-	raw, _ := json.Marshal(m) // cannot fail with these fields
-	return &recordChecksum{m.ID, crc32.Checksum(raw, castagnoli)}
+	raw, _ := json.Marshal(meta) // cannot fail with these fields
+	return &recordChecksum{meta.ID, crc32.Checksum(raw, castagnoli)}
 }
 
 func (c *recordChecksum) equal(other *recordChecksum) bool {
 	return c == nil && other == nil || c != nil && other != nil && *c == *other
 }
 
-func (c *ChecksummedLog) readRecordChecksums() (s recordChecksums, err error) {
+func (c *ChecksummedLog) readRecordChecksums() (checksums recordChecksums, err error) {
 	raw, err := c.Get(recordChecksumKey)
 	if errors.Is(err, raftboltdb.ErrKeyNotFound) {
-		return s, nil
+		return checksums, nil
 	}
 	if err == nil {
-		err = json.Unmarshal(raw, &s)
+		err = json.Unmarshal(raw, &checksums)
 	}
 	if err != nil {
-		return s, fmt.Errorf("reading the checksums of the snapshot's record: %w", err)
+		return checksums, fmt.Errorf("reading the checksums of the snapshot's record: %w", err)
 	}
-	return s, nil
+	return checksums, nil
 }
 
-func (c *ChecksummedLog) writeRecordChecksums(s recordChecksums) error {
-	raw, err := json.Marshal(s)
+func (c *ChecksummedLog) writeRecordChecksums(checksums recordChecksums) error {
+	raw, err := json.Marshal(checksums)
 	if err != nil {
 		return fmt.Errorf("encoding the checksums of the snapshot's record: %w", err)
 	}
@@ -67,19 +68,19 @@ func (c *ChecksummedLog) writeRecordChecksums(s recordChecksums) error {
 
 // VerifyRecord checks the snapshot record against the checksums stored with the log.
 func (s *SnapshotStore) VerifyRecord() error {
-	stored, err := s.log.readRecordChecksums()
+	valid, err := s.log.readRecordChecksums()
 	if err != nil {
 		return err
 	}
 	s.mu.Lock()
-	found := checksumRecord(s.latest)
+	onDisk := checksumRecord(s.latest)
 	s.mu.Unlock()
 	switch {
-	case found.equal(stored.Newest), found.equal(stored.Next) && found != nil:
+	case onDisk.equal(valid.Current), onDisk.equal(valid.Replacement) && onDisk != nil:
 		return nil
-	case found == nil:
-		return s.log.reportCorruption("the record of snapshot %s is missing", stored.Newest.ID)
+	case onDisk == nil:
+		return s.log.reportCorruption("the record of snapshot %s is missing", valid.Current.ID)
 	default:
-		return s.log.reportCorruption("the record of snapshot %s is not the one this log was cut by", found.ID)
+		return s.log.reportCorruption("the record of snapshot %s is not the one this log was cut by", onDisk.ID)
 	}
 }

@@ -26,13 +26,13 @@ func TestSnapshotRecordIsValidAfterInterruptedSave(t *testing.T) {
 		if err := snapshots.VerifyRecord(); err != nil {
 			t.Errorf("the older one: %v", err)
 		}
-		if s.Next.equal(checksumRecord(&newer)) {
+		if s.Replacement.equal(checksumRecord(&newer)) {
 			snapshots.latest = &newer
 			if err := snapshots.VerifyRecord(); err != nil {
 				t.Errorf("the newer one: %v", err)
 			}
 		}
-		if s.Newest == nil {
+		if s.Current == nil {
 			snapshots.latest = nil
 			if err := snapshots.VerifyRecord(); err != nil {
 				t.Errorf("before the first: %v", err)

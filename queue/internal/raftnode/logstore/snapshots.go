@@ -33,8 +33,9 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 type SnapshotStore struct {
 	dir string
 	log *ChecksummedLog // holds the record's checksums
-	// State must be set before the store is passed to Raft. It can only be opened once LatestIndex is known.
-	State *statestore.Store
+	// StateStore must be set before the SnapshotStore is passed to Raft. It is not a constructor argument,
+	// because opening the state store requires LatestIndex.
+	StateStore *statestore.Store
 
 	mu     sync.Mutex // guards latest
 	latest *raft.SnapshotMeta
@@ -112,17 +113,18 @@ func (s *SnapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 	}
 	meta := *s.latest
 	s.mu.Unlock()
-	if s.State.HasIncoming() {
-		// Raft opens what it has just received. Restore then adopts it.
+	if s.StateStore.HasIncoming() {
+		// Raft opens a snapshot that it has just received in order to pass it to FSM.Restore, which installs
+		// the received file directly and reads nothing.
 		return &meta, io.NopCloser(emptyReader{}), nil
 	}
-	snapshot, err := s.State.Snapshot(statestore.Replica)
+	snapshot, err := s.StateStore.Snapshot(statestore.ForFollower)
 	if err != nil {
 		return nil, nil, err
 	}
-	if snapshot.Index() < meta.Index { // cannot happen: the state was flushed or adopted before
+	if snapshot.Index() < meta.Index { // cannot happen: the state was made durable before the snapshot was recorded
 		snapshot.Release()
-		return nil, nil, fmt.Errorf("opening snapshot %s of state at %d: %w", id, snapshot.Index(), statestore.ErrLost)
+		return nil, nil, fmt.Errorf("opening snapshot %s of state at %d: %w", id, snapshot.Index(), statestore.ErrBehindLog)
 	}
 	meta.Size = snapshot.Size()
 	return &meta, StreamSnapshot(snapshot), nil
@@ -175,7 +177,7 @@ func (s *SnapshotStore) Create(version raft.SnapshotVersion, index, term uint64,
 type snapshotSink struct {
 	parent   *SnapshotStore
 	meta     raft.SnapshotMeta
-	incoming *statestore.Incoming
+	incoming *statestore.IncomingSnapshot
 	finished bool
 	err      error
 }
@@ -184,7 +186,7 @@ func (sink *snapshotSink) ID() string { return sink.meta.ID }
 
 func (sink *snapshotSink) Write(p []byte) (int, error) {
 	if sink.incoming == nil {
-		incoming, err := sink.parent.State.Receive()
+		incoming, err := sink.parent.StateStore.Receive()
 		if err != nil {
 			return 0, err
 		}
@@ -195,7 +197,7 @@ func (sink *snapshotSink) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// Close makes the snapshot the newest one. Raft and Persist both call it.
+// Close makes the snapshot the newest one. It may be called twice, by FSMSnapshot.Persist and by Raft.
 func (sink *snapshotSink) Close() error {
 	if sink.finished {
 		return sink.err
@@ -210,7 +212,7 @@ func (sink *snapshotSink) finish() error {
 		if err := sink.incoming.Finish(sink.meta.Index); err != nil {
 			return err
 		}
-	} else if err := sink.parent.State.Flush(sink.meta.Index); err != nil {
+	} else if err := sink.parent.StateStore.Flush(sink.meta.Index); err != nil {
 		return fmt.Errorf("flushing the state up to %d: %w", sink.meta.Index, err)
 	}
 	return sink.parent.saveRecord(&sink.meta)
@@ -241,10 +243,10 @@ func (s *SnapshotStore) saveRecord(meta *raft.SnapshotMeta) error {
 		return fmt.Errorf("encoding the snapshot's record: %w", err)
 	}
 	s.mu.Lock()
-	before := s.latest
+	previous := s.latest
 	s.mu.Unlock()
 	if err := s.log.writeRecordChecksums(recordChecksums{
-		Newest: checksumRecord(before), Next: checksumRecord(meta),
+		Current: checksumRecord(previous), Replacement: checksumRecord(meta),
 	}); err != nil {
 		return err
 	}
@@ -254,5 +256,5 @@ func (s *SnapshotStore) saveRecord(meta *raft.SnapshotMeta) error {
 	s.mu.Lock()
 	s.latest = meta
 	s.mu.Unlock()
-	return s.log.writeRecordChecksums(recordChecksums{Newest: checksumRecord(meta)})
+	return s.log.writeRecordChecksums(recordChecksums{Current: checksumRecord(meta)})
 }

@@ -18,8 +18,8 @@ type Confirmations struct {
 
 // confirmation records that a node was still in term when it responded to a request sent at the given time.
 type confirmation struct {
-	term uint64
-	sent time.Time // on this node's monotonic clock
+	term   uint64
+	sentAt time.Time // on this node's monotonic clock
 }
 
 // Record notes a node's response to a request of the given term. It ignores responses from another term.
@@ -29,7 +29,7 @@ func (c *Confirmations) Record(node string, sent time.Time, term, responseTerm u
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if last := c.byNode[node]; last.term > term || last.term == term && !sent.After(last.sent) {
+	if last := c.byNode[node]; last.term > term || last.term == term && !sent.After(last.sentAt) {
 		return
 	}
 	if c.byNode == nil {
@@ -42,13 +42,13 @@ func (c *Confirmations) Record(node string, sent time.Time, term, responseTerm u
 	}
 }
 
-// lastConfirmed returns the send time of the latest request in term that the node acknowledged, or the zero
+// lastConfirmedAt returns the send time of the latest request in term that the node acknowledged, or the zero
 // time.
-func (c *Confirmations) lastConfirmed(node string, term uint64) (sent time.Time) {
+func (c *Confirmations) lastConfirmedAt(node string, term uint64) (sent time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if last := c.byNode[node]; last.term == term {
-		return last.sent
+		return last.sentAt
 	}
 	return time.Time{}
 }
@@ -56,17 +56,17 @@ func (c *Confirmations) lastConfirmed(node string, term uint64) (sent time.Time)
 // CountSince returns how many of the nodes have acknowledged a request in term that was sent after the given
 // time. The channel is closed when the count may have changed.
 func (c *Confirmations) CountSince(
-	nodes []string, term uint64, after time.Time,
-) (confirmed int, changed <-chan struct{}) {
+	nodes []string, term uint64, sentAfter time.Time,
+) (count int, changed <-chan struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, node := range nodes {
-		if last := c.byNode[node]; last.term == term && last.sent.After(after) {
-			confirmed++
+		if last := c.byNode[node]; last.term == term && last.sentAt.After(sentAfter) {
+			count++
 		}
 	}
 	if c.changed == nil {
 		c.changed = make(chan struct{})
 	}
-	return confirmed, c.changed
+	return count, c.changed
 }

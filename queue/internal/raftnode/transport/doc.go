@@ -1,17 +1,18 @@
-// Package transport carries Raft messages between queue nodes. StreamLayer provides the TCP and TLS connections, and
-// Guarded wraps the library's NetworkTransport.
+// Package transport carries Raft messages between queue nodes. StreamLayer provides the TCP and TLS
+// connections, and GuardedTransport wraps the library's NetworkTransport.
 //
-// Guarded works around the following behaviour of hashicorp/raft. Review each item when upgrading the library:
+// GuardedTransport works around the following behaviour of hashicorp/raft. Review each item when upgrading
+// the library:
 //
-//   - Any node may vote, and a leader keeps sending heartbeats while its disk is stalled. See Gate.
-//   - Heartbeats are handled concurrently with the main loop, even if they depose a leader. See
-//     Guarded.SetHeartbeatHandler.
-//   - Replication to an unreachable follower backs off for up to 10 s. See Guarded.AppendEntries.
+// - Any node may vote, and a leader keeps sending heartbeats while its disk is stalled. See Gate.
+//   - Heartbeats are handled concurrently with the main loop, even if they depose a leader. See SetHeartbeatHandler.
+//   - Replication to an unreachable follower backs off for up to 10 s. See GuardedTransport.AppendEntries.
 //   - A pipeline blocks forever after a rejected request. See guardedPipeline.
-//   - Requests are limited by entry count, not by size. See Guarded.extendBatch.
+//   - Requests are limited by entry count, not by size. See GuardedTransport.extendBatch.
 //   - VerifyLeader accepts responses to requests that were sent before it was called. See Confirmations.
 //   - An idle leader resends its commit index every 50 to 100 ms. See repeatFilter.
 //   - An idle leader wakes up separately for each follower's timers. See Pacer.
 //
-// One more workaround, for the bounded queue of VerifyLeader calls, is leaderChecks in package raftnode.
+// One more workaround, for the bounded queue of VerifyLeader calls, is sharedLeaderChecks in package
+// raftnode.
 package transport

@@ -10,8 +10,8 @@ import (
 const testElectionTimeout = 500 * time.Millisecond
 
 // newTestGuarded returns a transport that may send to anyone, and whose Raft instance has not started.
-func newTestGuarded(t *testing.T, network *raft.NetworkTransport) *Guarded {
-	return NewGuarded(t.Context(), network, Options{
+func newTestGuarded(t *testing.T, network *raft.NetworkTransport) *GuardedTransport {
+	return NewGuardedTransport(t.Context(), network, Options{
 		Gate: openGate{}, Raft: func() *raft.Raft { return nil }, ElectionTimeout: testElectionTimeout,
 	})
 }

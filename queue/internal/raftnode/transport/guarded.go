@@ -32,10 +32,10 @@ type Gate interface {
 	IsMember(id raft.ServerID) bool
 }
 
-// Guarded wraps the library's network transport and blocks the messages that this node must not send
+// GuardedTransport wraps the library's network transport and blocks the messages that this node must not send
 // or receive. The library lets any node vote, even one that has lost its data, and keeps sending heartbeats
 // while its disk is stalled (ADR 15).
-type Guarded struct {
+type GuardedTransport struct {
 	*raft.NetworkTransport
 	// Log is the log from which requests are extended; see extendBatch. Set it before Raft starts.
 	Log raft.LogStore
@@ -49,13 +49,13 @@ type Guarded struct {
 	raft            func() *raft.Raft // returns nil until Raft runs
 	electionTimeout time.Duration
 	incoming        chan raft.RPC
-	// failures counts the heartbeats and other non-pipelined AppendEntries requests that failed.
-	failures atomic.Uint64
+	// failedRequests counts the heartbeats and other non-pipelined AppendEntries requests that failed.
+	failedRequests atomic.Uint64
 }
 
 var (
-	_ raft.Transport   = (*Guarded)(nil)
-	_ raft.WithPreVote = (*Guarded)(nil)
+	_ raft.Transport   = (*GuardedTransport)(nil)
+	_ raft.WithPreVote = (*GuardedTransport)(nil)
 )
 
 // Options configures a Guarded transport. All fields are required.
@@ -66,11 +66,12 @@ type Options struct {
 	ElectionTimeout time.Duration
 }
 
-// NewGuarded wraps network. lifetime must be canceled when the node stops. The caller must run ForwardIncoming.
-func NewGuarded(lifetime context.Context, network *raft.NetworkTransport, options Options) *Guarded {
-	return &Guarded{
+// NewGuardedTransport wraps network. lifetime must be canceled when the node stops. The caller must run
+// ForwardIncoming.
+func NewGuardedTransport(lifetime context.Context, network *raft.NetworkTransport, options Options) *GuardedTransport {
+	return &GuardedTransport{
 		NetworkTransport: network,
-		Pacer:            Pacer{interval: options.ElectionTimeout / TicksPerTimeout, heartbeatHeld: notify.New()},
+		Pacer:            Pacer{interval: options.ElectionTimeout / TicksPerTimeout, heartbeatDelayed: notify.New()},
 		lifetime:         lifetime,
 		gate:             options.Gate,
 		raft:             options.Raft,
@@ -80,10 +81,10 @@ func NewGuarded(lifetime context.Context, network *raft.NetworkTransport, option
 }
 
 // Consumer implements raft.Transport.
-func (g *Guarded) Consumer() <-chan raft.RPC { return g.incoming }
+func (g *GuardedTransport) Consumer() <-chan raft.RPC { return g.incoming }
 
 // ForwardIncoming passes permitted RPCs on to Raft until ctx is done. It responds to status requests itself.
-func (g *Guarded) ForwardIncoming(ctx context.Context) {
+func (g *GuardedTransport) ForwardIncoming(ctx context.Context) {
 	for {
 		select {
 		case rpc := <-g.NetworkTransport.Consumer():
@@ -111,7 +112,7 @@ func (g *Guarded) ForwardIncoming(ctx context.Context) {
 // library runs the handler concurrently with that loop. If a heartbeat deposed a leader between two steps of
 // the loop, the leader would write its next entry with its successor's term. Raft cannot distinguish two
 // entries with the same index and term, so the nodes' states would diverge permanently (ADR 28).
-func (g *Guarded) SetHeartbeatHandler(handle func(raft.RPC)) {
+func (g *GuardedTransport) SetHeartbeatHandler(handle func(raft.RPC)) {
 	g.NetworkTransport.SetHeartbeatHandler(func(rpc raft.RPC) {
 		if response, err := g.gate.RejectIncoming(rpc.Command); response != nil || err != nil {
 			rpc.Respond(response, err)
@@ -131,17 +132,17 @@ func (g *Guarded) SetHeartbeatHandler(handle func(raft.RPC)) {
 
 // IsRoutineHeartbeat reports whether a heartbeat of this term changes neither this node's Raft state nor its
 // term.
-func (g *Guarded) IsRoutineHeartbeat(term uint64) bool {
+func (g *GuardedTransport) IsRoutineHeartbeat(term uint64) bool {
 	r := g.raft()
 	if r == nil {
 		return false
 	}
-	own := r.CurrentTerm()
-	return term < own || term == own && r.State() == raft.Follower
+	ownTerm := r.CurrentTerm()
+	return term < ownTerm || term == ownTerm && r.State() == raft.Follower
 }
 
 // RequestVote implements raft.Transport.
-func (g *Guarded) RequestVote(
+func (g *GuardedTransport) RequestVote(
 	id raft.ServerID, address raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse,
 ) error {
 	if err := g.gate.CheckCampaign(id); err != nil {
@@ -151,7 +152,7 @@ func (g *Guarded) RequestVote(
 }
 
 // RequestPreVote implements raft.WithPreVote.
-func (g *Guarded) RequestPreVote(
+func (g *GuardedTransport) RequestPreVote(
 	id raft.ServerID, address raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse,
 ) error {
 	if err := g.gate.CheckCampaign(id); err != nil {
@@ -164,26 +165,26 @@ func (g *Guarded) RequestPreVote(
 // entries. The library would retry too, but with a backoff of up to 10 s. A node that was down for a few
 // seconds would then respond to heartbeats at once but get its entries much later, when the next node may
 // already be down.
-func (g *Guarded) AppendEntries(
+func (g *GuardedTransport) AppendEntries(
 	id raft.ServerID, address raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
 ) error {
 	if isHeartbeat(req) {
-		g.Pacer.holdHeartbeat(g.lifetime, g.Confirmations.lastConfirmed(string(id), req.Term))
+		g.Pacer.delayHeartbeat(g.lifetime, g.Confirmations.lastConfirmedAt(string(id), req.Term))
 	}
 	g.extendBatch(req)
 	for {
 		if err := g.gate.CheckOutgoing(id); err != nil {
 			return err
 		}
-		sent := time.Now()
+		sentAt := time.Now()
 		err := g.NetworkTransport.AppendEntries(id, address, req, resp)
 		if err == nil {
-			g.Confirmations.Record(string(id), sent, req.Term, resp.Term)
+			g.Confirmations.Record(string(id), sentAt, req.Term, resp.Term)
 		} else {
-			g.failures.Add(1)
+			g.failedRequests.Add(1)
 		}
-		var op *net.OpError
-		if err == nil || isHeartbeat(req) || !errors.As(err, &op) || op.Op != "dial" || !g.waitToRedial(id, req.Term) {
+		var opErr *net.OpError
+		if err == nil || isHeartbeat(req) || !errors.As(err, &opErr) || opErr.Op != "dial" || !g.waitToRedial(id, req.Term) {
 			return err
 		}
 	}
@@ -196,7 +197,7 @@ func isHeartbeat(req *raft.AppendEntriesRequest) bool {
 
 // waitToRedial waits for redialInterval, then reports whether this node still leads in term and peer is still
 // a member.
-func (g *Guarded) waitToRedial(peer raft.ServerID, term uint64) bool {
+func (g *GuardedTransport) waitToRedial(peer raft.ServerID, term uint64) bool {
 	timer := time.NewTimer(redialInterval)
 	defer timer.Stop()
 	select {
@@ -208,13 +209,13 @@ func (g *Guarded) waitToRedial(peer raft.ServerID, term uint64) bool {
 }
 
 // isLeaderIn reports whether this node is the leader in the given term.
-func (g *Guarded) isLeaderIn(term uint64) bool {
+func (g *GuardedTransport) isLeaderIn(term uint64) bool {
 	r := g.raft()
 	return r != nil && r.State() == raft.Leader && r.CurrentTerm() == term
 }
 
 // InstallSnapshot implements raft.Transport.
-func (g *Guarded) InstallSnapshot(
+func (g *GuardedTransport) InstallSnapshot(
 	id raft.ServerID, address raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse,
 	data io.Reader,
 ) error {

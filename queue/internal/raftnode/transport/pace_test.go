@@ -40,11 +40,11 @@ func TestHeartbeatIsHeldOnlyWhileIdle(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
-		p := &Pacer{interval: testTick, heartbeatHeld: notify.New()}
-		holdOnTime := func() { p.holdHeartbeat(ctx, time.Now().Add(-smallDelay)) }
+		p := &Pacer{interval: testTick, heartbeatDelayed: notify.New()}
+		holdOnTime := func() { p.delayHeartbeat(ctx, time.Now().Add(-smallDelay)) }
 		wantHeld(t, "idle cluster", measureHold(holdOnTime, nil), untilNextTick)
-		wantHeld(t, "a new leader", measureHold(func() { p.holdHeartbeat(ctx, time.Time{}) }, nil), 0)
-		wantHeld(t, "a late follower", measureHold(func() { p.holdHeartbeat(ctx, time.Now().Add(-testTick)) }, nil), 0)
+		wantHeld(t, "a new leader", measureHold(func() { p.delayHeartbeat(ctx, time.Time{}) }, nil), 0)
+		wantHeld(t, "a late follower", measureHold(func() { p.delayHeartbeat(ctx, time.Now().Add(-testTick)) }, nil), 0)
 		done := make(chan func(), 1)
 		wantHeld(t, "a reader comes", measureHold(holdOnTime, func() { done <- p.BeginRead() }), smallDelay)
 		p.BeginRead()()
@@ -58,14 +58,14 @@ func TestHeartbeatIsHeldOnlyWhileIdle(t *testing.T) {
 func TestBlockedTriggerDoesNotDelayHeartbeats(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		p := &Pacer{interval: testTick, heartbeatHeld: notify.New()}
+		p := &Pacer{interval: testTick, heartbeatDelayed: notify.New()}
 		triggered := notify.New()
 		go p.TriggerHeartbeats(t.Context(), func() {
 			triggered.Send()
 			<-t.Context().Done()
 		})
 		for range 3 {
-			wantHeld(t, "the disk hangs", measureHold(func() { p.holdHeartbeat(t.Context(), time.Now()) }, nil), untilNextTick)
+			wantHeld(t, "the disk hangs", measureHold(func() { p.delayHeartbeat(t.Context(), time.Now()) }, nil), untilNextTick)
 		}
 		if len(triggered) == 0 {
 			t.Error("the next heartbeat was not triggered")
@@ -79,7 +79,7 @@ func TestRepeatIsHeldUntilLogGrows(t *testing.T) {
 		p, stop := &Pacer{interval: testTick}, make(chan struct{})
 		repeat := func(index uint64, want bool) func() {
 			return func() {
-				if got := p.holdRepeat(stop, index); got != want {
+				if got := p.delayRepeat(stop, index); got != want {
 					t.Errorf("holdRepeat(%d) = %v, want %v", index, got, want)
 				}
 			}

@@ -8,7 +8,9 @@ import (
 )
 
 // AppendEntriesPipeline implements raft.Transport.
-func (g *Guarded) AppendEntriesPipeline(id raft.ServerID, address raft.ServerAddress) (raft.AppendPipeline, error) {
+func (g *GuardedTransport) AppendEntriesPipeline(
+	id raft.ServerID, address raft.ServerAddress,
+) (raft.AppendPipeline, error) {
 	if err := g.gate.CheckOutgoing(id); err != nil {
 		return nil, err
 	}
@@ -27,54 +29,55 @@ func (g *Guarded) AppendEntriesPipeline(id raft.ServerID, address raft.ServerAdd
 // never receives another entry.
 type guardedPipeline struct {
 	raft.AppendPipeline
-	transport *Guarded
-	to        raft.ServerID
+	transport *GuardedTransport
+	follower  raft.ServerID
 	responses chan raft.AppendFuture
 	closed    chan struct{}
-	once      sync.Once
+	closeOnce sync.Once
 	repeats   repeatFilter // used only by Raft's sending goroutine
 }
 
-func newGuardedPipeline(g *Guarded, to raft.ServerID, p raft.AppendPipeline) *guardedPipeline {
-	out := &guardedPipeline{
-		AppendPipeline: p, transport: g, to: to, responses: make(chan raft.AppendFuture), closed: make(chan struct{}),
+func newGuardedPipeline(g *GuardedTransport, to raft.ServerID, p raft.AppendPipeline) *guardedPipeline {
+	pipeline := &guardedPipeline{
+		AppendPipeline: p, transport: g, follower: to, responses: make(chan raft.AppendFuture), closed: make(chan struct{}),
 	}
-	go out.forwardResponses() // until Close, which raft always calls
-	return out
+	go pipeline.forwardResponses() // until Close, which raft always calls
+	return pipeline
 }
 
-// AppendEntries implements raft.AppendPipeline. A redundant repeat is not sent and returns a nil future,
-// which is safe because Raft only takes futures from Consumer.
+// AppendEntries implements raft.AppendPipeline. A redundant repeat, which is a request without entries that
+// equals the previous one, is not sent. It returns a nil future, which is safe because Raft only takes
+// futures from Consumer.
 func (p *guardedPipeline) AppendEntries(
 	req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
 ) (raft.AppendFuture, error) {
 	p.transport.extendBatch(req)
 	for {
-		if err := p.transport.gate.CheckOutgoing(p.to); err != nil {
+		if err := p.transport.gate.CheckOutgoing(p.follower); err != nil {
 			return nil, err
 		}
 		if !p.repeats.canSkip(time.Now(), req, p.followerContact(req.Term)) {
 			return p.AppendPipeline.AppendEntries(req, resp)
 		}
-		if !p.holdRepeat(req) {
+		if !p.delayRepeat(req) {
 			return nil, nil
 		}
 	}
 }
 
-// holdRepeat holds a redundant repeat until the next tick, and reports whether there is still nothing new to
-// send. Returning to Raft would only set a timer for the same repeat. Once everything is committed, only a
-// new entry can change the request.
-func (p *guardedPipeline) holdRepeat(req *raft.AppendEntriesRequest) bool {
+// delayRepeat blocks until the Pacer's next tick, and reports whether there is still nothing new to send.
+// Returning to Raft instead would only make it set a timer for the same request. It blocks only if everything
+// is committed, because then nothing but a new entry can change the request.
+func (p *guardedPipeline) delayRepeat(req *raft.AppendEntriesRequest) bool {
 	return req.LeaderCommitIndex == req.PrevLogEntry && p.transport.isLeaderIn(req.Term) &&
-		p.transport.Pacer.holdRepeat(p.closed, req.PrevLogEntry) && p.transport.isLeaderIn(req.Term)
+		p.transport.Pacer.delayRepeat(p.closed, req.PrevLogEntry) && p.transport.isLeaderIn(req.Term)
 }
 
 func (p *guardedPipeline) followerContact(term uint64) followerContact {
 	return followerContact{
-		confirmed:       p.transport.Confirmations.lastConfirmed(string(p.to), term),
-		failures:        p.transport.failures.Load(),
-		electionTimeout: p.transport.electionTimeout,
+		confirmedAt:      p.transport.Confirmations.lastConfirmedAt(string(p.follower), term),
+		failedHeartbeats: p.transport.failedRequests.Load(),
+		electionTimeout:  p.transport.electionTimeout,
 	}
 }
 
@@ -83,7 +86,7 @@ func (p *guardedPipeline) Consumer() <-chan raft.AppendFuture { return p.respons
 
 // Close implements raft.AppendPipeline.
 func (p *guardedPipeline) Close() error {
-	p.once.Do(func() { close(p.closed) })
+	p.closeOnce.Do(func() { close(p.closed) })
 	return p.AppendPipeline.Close()
 }
 
@@ -93,7 +96,7 @@ func (p *guardedPipeline) forwardResponses() {
 	for {
 		select {
 		case future := <-p.AppendPipeline.Consumer():
-			p.transport.Confirmations.Record(string(p.to), future.Start(), future.Request().Term, future.Response().Term)
+			p.transport.Confirmations.Record(string(p.follower), future.Start(), future.Request().Term, future.Response().Term)
 			accepted := future.Response().Success
 			select {
 			case p.responses <- future:

@@ -20,7 +20,7 @@ func TestPipelineClosesAfterFirstRejection(t *testing.T) {
 		}
 		out := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 			Stream: &StreamLayer{
-				Listener: l, advertise: advertisedAddr(l.Addr().String()), lifetime: t.Context(), members: plainAddresses{},
+				Listener: l, advertisedAddr: advertisedAddr(l.Addr().String()), lifetime: t.Context(), members: plainAddresses{},
 			},
 			MaxPool: 1, Timeout: IOTimeout,
 			Logger: hclog.NewNullLogger(),

@@ -17,19 +17,19 @@ const RepeatInterval = 10 * time.Second
 // follower needs before it can apply an entry. So the first request goes out on the library's schedule, and
 // only repeats are dropped.
 type repeatFilter struct {
-	last     logPosition // of the last request sent
-	sent     time.Time   // zero if nothing was sent, or if the last request had entries
-	failures uint64      // followerContact.failures at that time
+	lastPosition   logPosition // of the last request sent
+	sentAt         time.Time   // zero if nothing was sent, or if the last request had entries
+	failuresAtSend uint64      // followerContact.failedHeartbeats when the last request was sent
 }
 
 // logPosition is the entire content of a request without entries.
-type logPosition struct{ term, entry, entryTerm, commit uint64 }
+type logPosition struct{ term, prevIndex, prevTerm, commitIndex uint64 }
 
 // followerContact describes the health of the leader's connection to a follower.
 type followerContact struct {
-	confirmed       time.Time     // send time of the last acknowledged request
-	failures        uint64        // number of failed heartbeats
-	electionTimeout time.Duration // heartbeats are at most a quarter of this apart
+	confirmedAt      time.Time     // send time of the last acknowledged request
+	failedHeartbeats uint64        // number of failed heartbeats
+	electionTimeout  time.Duration // heartbeats are at most a quarter of this apart
 }
 
 // canSkip reports whether req can be dropped. If not, it records req as sent.
@@ -37,16 +37,16 @@ type followerContact struct {
 // Repeats are sent while heartbeats are late, because they renew the leader's lease as heartbeats do. A
 // repeat is also sent after a failed heartbeat: the follower may have restarted, and only sending reveals a
 // broken pipeline.
-func (r *repeatFilter) canSkip(now time.Time, req *raft.AppendEntriesRequest, c followerContact) bool {
+func (r *repeatFilter) canSkip(now time.Time, req *raft.AppendEntriesRequest, contact followerContact) bool {
 	if len(req.Entries) > 0 {
 		*r = repeatFilter{}
 		return false
 	}
 	position := logPosition{req.Term, req.PrevLogEntry, req.PrevLogTerm, req.LeaderCommitIndex}
-	healthy := c.failures == r.failures && now.Sub(c.confirmed) < c.electionTimeout/3
-	if healthy && position == r.last && now.Sub(r.sent) < RepeatInterval {
+	healthy := contact.failedHeartbeats == r.failuresAtSend && now.Sub(contact.confirmedAt) < contact.electionTimeout/3
+	if healthy && position == r.lastPosition && now.Sub(r.sentAt) < RepeatInterval {
 		return true
 	}
-	*r = repeatFilter{last: position, sent: now, failures: c.failures}
+	*r = repeatFilter{lastPosition: position, sentAt: now, failuresAtSend: contact.failedHeartbeats}
 	return false
 }

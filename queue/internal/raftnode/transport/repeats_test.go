@@ -33,7 +33,7 @@ func TestOnlyRepeatsToHealthyFollowerAreSkipped(t *testing.T) {
 	} {
 		var r repeatFilter
 		now := time.Unix(1000, 0)
-		if r.canSkip(now, &first, followerContact{confirmed: now, electionTimeout: testElectionTimeout}) {
+		if r.canSkip(now, &first, followerContact{confirmedAt: now, electionTimeout: testElectionTimeout}) {
 			t.Fatal("the first request of a pipeline was skipped")
 		}
 		second := first
@@ -42,7 +42,7 @@ func TestOnlyRepeatsToHealthyFollowerAreSkipped(t *testing.T) {
 		}
 		now = now.Add(tc.after)
 		c := followerContact{
-			confirmed: now.Add(-tc.sinceConfirmed), failures: tc.failures, electionTimeout: testElectionTimeout,
+			confirmedAt: now.Add(-tc.sinceConfirmed), failedHeartbeats: tc.failures, electionTimeout: testElectionTimeout,
 		}
 		if got := r.canSkip(now, &second, c); got != tc.wantSkip {
 			t.Errorf("%s: canSkip = %v, want %v", name, got, tc.wantSkip)

@@ -26,15 +26,15 @@ const MaxHandshakes = 64
 // no authentication of its own, so anyone who gets through this layer can write to the log.
 type StreamLayer struct {
 	net.Listener
-	advertise advertisedAddr
+	advertisedAddr advertisedAddr
 	// lifetime cancels dials when the node stops; the library's interface has no context.
 	lifetime context.Context
 	// tls is nil without encryption.
 	tls     *tlsconf.Files
 	members Members
 
-	serverTLS  *tls.Config
-	handshakes atomic.Int32
+	serverTLS        *tls.Config
+	activeHandshakes atomic.Int32
 }
 
 var _ raft.StreamLayer = (*StreamLayer)(nil)
@@ -71,7 +71,7 @@ func NewStreamLayer(lifetime context.Context, options StreamOptions) (*StreamLay
 		return nil, fmt.Errorf("listening for raft: %w", err)
 	}
 	s := &StreamLayer{
-		Listener: listener, advertise: advertisedAddr(options.AdvertiseAddress), lifetime: lifetime,
+		Listener: listener, advertisedAddr: advertisedAddr(options.AdvertiseAddress), lifetime: lifetime,
 		tls: options.TLS, members: options.Members,
 	}
 	if s.tls != nil {
@@ -81,7 +81,7 @@ func NewStreamLayer(lifetime context.Context, options StreamOptions) (*StreamLay
 }
 
 // Addr is the address that others dial, not the one on which this node listens.
-func (s *StreamLayer) Addr() net.Addr { return s.advertise }
+func (s *StreamLayer) Addr() net.Addr { return s.advertisedAddr }
 
 // Accept returns the next connection without waiting for its TLS handshake. The handshake runs on the first
 // Read, so a slow peer delays no other.
@@ -95,8 +95,8 @@ func (s *StreamLayer) Accept() (net.Conn, error) {
 		if s.tls == nil {
 			return conn, nil
 		}
-		if s.handshakes.Add(1) > MaxHandshakes {
-			s.handshakes.Add(-1)
+		if s.activeHandshakes.Add(1) > MaxHandshakes {
+			s.activeHandshakes.Add(-1)
 			_ = conn.Close()
 			continue
 		}
@@ -110,20 +110,20 @@ func (s *StreamLayer) Dial(address raft.ServerAddress, timeout time.Duration) (n
 	ctx, cancel := context.WithTimeout(s.lifetime, timeout)
 	defer cancel()
 	host := s.members.DialAddress(address)
-	raw, err := (&socket.Dialer{}).DialContext(ctx, "tcp", host)
+	tcpConn, err := (&socket.Dialer{}).DialContext(ctx, "tcp", host)
 	if err != nil {
 		return nil, err // the library adds context
 	}
-	c := &outgoingConn{Conn: raw, stopAfterFunc: context.AfterFunc(s.lifetime, func() { _ = raw.Close() })}
+	c := &outgoingConn{Conn: tcpConn, cancelCloseOnStop: context.AfterFunc(s.lifetime, func() { _ = tcpConn.Close() })}
 	if s.tls == nil {
 		return c, nil
 	}
-	secure := tls.Client(raw, s.tls.Client(func() []string { return s.members.ExpectedNames(address) }))
-	if err := secure.HandshakeContext(ctx); err != nil {
+	tlsConn := tls.Client(tcpConn, s.tls.Client(func() []string { return s.members.ExpectedNames(address) }))
+	if err := tlsConn.HandshakeContext(ctx); err != nil {
 		_ = c.Close()
 		return nil, fmt.Errorf("TLS with %s: %w", address, err)
 	}
-	c.Conn = secure
+	c.Conn = tlsConn
 	return c, nil
 }
 
@@ -131,11 +131,11 @@ func (s *StreamLayer) Dial(address raft.ServerAddress, timeout time.Duration) (n
 // an unresponsive peer would otherwise block it.
 type outgoingConn struct {
 	net.Conn
-	stopAfterFunc func() bool
+	cancelCloseOnStop func() bool
 }
 
 func (c *outgoingConn) Close() error {
-	c.stopAfterFunc()
+	c.cancelCloseOnStop()
 	return c.Conn.Close()
 }
 
@@ -143,14 +143,14 @@ func (c *outgoingConn) Close() error {
 // that.
 type incomingTLSConn struct {
 	*tls.Conn
-	layer        *StreamLayer
-	once         sync.Once
-	handshakeErr error
+	layer         *StreamLayer
+	handshakeOnce sync.Once
+	handshakeErr  error
 }
 
 func (c *incomingTLSConn) Read(p []byte) (int, error) {
-	c.once.Do(func() {
-		defer c.layer.handshakes.Add(-1)
+	c.handshakeOnce.Do(func() {
+		defer c.layer.activeHandshakes.Add(-1)
 		ctx, cancel := context.WithTimeout(c.layer.lifetime, IOTimeout)
 		defer cancel()
 		c.handshakeErr = c.HandshakeContext(ctx)
@@ -166,8 +166,8 @@ func (c *incomingTLSConn) Read(p []byte) (int, error) {
 
 // Close closes the connection, and releases its handshake slot if it was never read.
 func (c *incomingTLSConn) Close() error {
-	c.once.Do(func() {
-		c.layer.handshakes.Add(-1)
+	c.handshakeOnce.Do(func() {
+		c.layer.activeHandshakes.Add(-1)
 		c.handshakeErr = net.ErrClosed
 	})
 	return c.Conn.Close()

@@ -26,15 +26,15 @@ type Level uint8
 
 // The levels, in the order they are reached.
 const (
-	// Normal means that there are no restrictions.
-	Normal Level = iota
-	// Refusing means that new calls are rejected.
-	Refusing
-	// HandOver means that another node should lead. Half of the ballast is released.
-	HandOver
-	// Halted means that the log stops growing. It begins halfway between the HandOver threshold and a full
-	// disk.
-	Halted
+	// LevelNormal means that there are no restrictions.
+	LevelNormal Level = iota
+	// LevelRejectCalls means that new calls are rejected.
+	LevelRejectCalls
+	// LevelTransferLeadership means that another node should lead. Half of the ballast is released.
+	LevelTransferLeadership
+	// LevelHaltLog means that the Raft log stops growing. It begins halfway between TransferLeadershipPercent
+	// and a full disk.
+	LevelHaltLog
 )
 
 func (l Level) String() string {
@@ -43,9 +43,9 @@ func (l Level) String() string {
 
 // Limits configures the usage thresholds and the ballast.
 type Limits struct {
-	Refuse   float64 // usage in percent at which calls are rejected
-	HandOver float64 // usage in percent at which leadership is transferred
-	Ballast  int64   // bytes to reserve, at most a twentieth of the disk; 0 for none
+	Refuse/*→RejectCallsPercent*/ float64          // usage in percent at which calls are rejected
+	HandOver/*→TransferLeadershipPercent*/ float64 // usage in percent at which leadership is transferred
+	Ballast/*→BallastBytes*/ int64                 // bytes to reserve, at most a twentieth of the disk; 0 for none
 }
 
 // Validate returns an error if the limits are out of range or inconsistent.
@@ -64,9 +64,9 @@ func (l Limits) Validate() error {
 
 // Space is the usage of a file system.
 type Space struct {
-	Used  float64 // percent of the space available to unprivileged processes
-	Free  int64   // bytes
-	Total int64   // bytes
+	Used/*→UsedPercent*/ float64 // percent of the space available to unprivileged processes
+	FreeBytes                    int64 // bytes
+	TotalBytes                   int64 // bytes
 }
 
 // Stat returns the usage of the file system that contains dir.
@@ -79,11 +79,11 @@ func Stat(dir string) (Space, error) {
 }
 
 func spaceFromStatfs(s *syscall.Statfs_t) Space {
-	used := s.Blocks - s.Bfree
-	size := blockSize(s)
-	space := Space{Free: int64(s.Bavail) * size, Total: int64(s.Blocks) * size}
-	if all := used + s.Bavail; all > 0 {
-		space.Used = 100 * float64(used) / float64(all)
+	usedBlocks := s.Blocks - s.Bfree
+	bytesPerBlock := blockSize(s)
+	space := Space{FreeBytes: int64(s.Bavail) * bytesPerBlock, TotalBytes: int64(s.Blocks) * bytesPerBlock}
+	if usableBlocks := usedBlocks + s.Bavail; usableBlocks > 0 {
+		space.Used = 100 * float64(usedBlocks) / float64(usableBlocks)
 	}
 	return space
 }
@@ -100,10 +100,10 @@ type Disk struct {
 	log    *slog.Logger
 	stat   func(dir string) (Space, error)
 
-	mu      sync.Mutex // guards the fields below and the ballast file
-	space   Space
-	level   Level
-	ballast int64 // current size in bytes
+	mu           sync.Mutex // guards the fields below and the ballast file
+	space        Space
+	level        Level
+	ballastBytes int64 // current size in bytes
 }
 
 // NewDisk checks the usage once and reserves the ballast if there is enough space. stat is Stat, except in
@@ -111,7 +111,7 @@ type Disk struct {
 func NewDisk(dir string, limits Limits, stat func(dir string) (Space, error), log *slog.Logger) (*Disk, error) {
 	d := &Disk{dir: dir, limits: limits, log: log, stat: stat}
 	if info, err := os.Stat(d.ballastPath()); err == nil {
-		d.ballast = info.Size()
+		d.ballastBytes = info.Size()
 	}
 	return d, d.Check()
 }
@@ -132,11 +132,11 @@ func (d *Disk) Space() Space {
 	return d.space
 }
 
-// Ballast returns the current size of the ballast in bytes.
-func (d *Disk) Ballast() int64 {
+// BallastBytes returns the current size of the ballast in bytes.
+func (d *Disk) BallastBytes() int64 {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.ballast
+	return d.ballastBytes
 }
 
 // Check measures the usage, updates the level, and shrinks or restores the ballast accordingly.
@@ -147,37 +147,41 @@ func (d *Disk) Check() error {
 	if err != nil {
 		return err
 	}
-	before := d.level
+	previousLevel := d.level
 	d.space, d.level = space, d.limits.levelFor(space.Used, d.level)
-	if d.level >= HandOver && before < HandOver {
-		d.shrinkBallast(d.ballast / 2)
-	} else if d.level == Normal {
+	if d.level >= LevelTransferLeadership && previousLevel < LevelTransferLeadership {
+		d.shrinkBallast(d.ballastBytes / 2)
+	} else if d.level == LevelNormal {
 		d.reserveBallast()
 	}
-	if d.level != before {
+	if d.level != previousLevel {
 		d.log.Warn("disk usage level changed",
-			"level", d.level.String(), "was", before.String(), "used_percent", int(space.Used), "free_bytes", space.Free)
+			"level", d.level.String(), "was", previousLevel.String(), "used_percent", int(space.Used),
+			"free_bytes", space.FreeBytes)
 	}
 	return nil
 }
 
 // levelFor returns the level for a usage in percent, given the previous level.
-func (l Limits) levelFor(used float64, from Level) Level {
-	thresholds := [...]float64{Refusing: l.Refuse, HandOver: l.HandOver, Halted: (l.HandOver + 100) / 2}
-	for level := Halted; level > Normal; level-- {
+func (l Limits) levelFor(usedPercent float64, previousLevel Level) Level {
+	thresholds := [...]float64{
+		LevelRejectCalls: l.Refuse, LevelTransferLeadership: l.HandOver, LevelHaltLog: (l.HandOver + 100) / 2,
+	}
+	for level := LevelHaltLog; level > LevelNormal; level-- {
 		threshold := thresholds[level]
-		if level <= from {
+		if level <= previousLevel {
 			threshold -= hysteresisPercent
 		}
-		if used >= threshold {
+		if usedPercent >= threshold {
 			return level
 		}
 	}
-	return Normal
+	return LevelNormal
 }
 
-// Write runs a write that the node depends on. If the disk is full, it releases all ballast and retries once.
-func (d *Disk) Write(write func() error) error {
+// WriteUsingBallast runs a write that the node depends on. If the disk is full, it releases all ballast and
+// retries once.
+func (d *Disk) WriteUsingBallast(write func() error) error {
 	err := write()
 	if !IsFull(err) || !d.releaseAllBallast() {
 		return err
@@ -194,33 +198,34 @@ func (d *Disk) releaseAllBallast() bool {
 	return d.shrinkBallast(0)
 }
 
-// shrinkBallast shrinks the ballast to keep bytes, and reports whether that freed any space. The caller holds
+// shrinkBallast shrinks the ballast to keepBytes, and reports whether that freed any space. The caller holds
 // mu.
-func (d *Disk) shrinkBallast(keep int64) (released bool) {
-	if d.ballast <= keep {
+func (d *Disk) shrinkBallast(keepBytes int64) (released bool) {
+	if d.ballastBytes <= keepBytes {
 		return false
 	}
-	err := os.Truncate(d.ballastPath(), keep)
-	if keep == 0 {
+	err := os.Truncate(d.ballastPath(), keepBytes)
+	if keepBytes == 0 {
 		err = os.Remove(d.ballastPath())
 	}
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		d.log.Error("failed to release the ballast", "err", err)
 		return false
 	}
-	d.log.Warn("disk nearly full; ballast released", "bytes", d.ballast-keep, "left_bytes", keep)
-	d.ballast = keep
+	d.log.Warn("disk nearly full; ballast released", "bytes", d.ballastBytes-keepBytes, "left_bytes", keepBytes)
+	d.ballastBytes = keepBytes
 	return true
 }
 
-// reserveBallast creates the ballast, unless that would bring usage close to the Refuse threshold. A failure
-// is only logged, because the node does not need the ballast until the disk fills. The caller holds mu.
+// reserveBallast creates the ballast, unless that would bring usage close to RejectCallsPercent. A failure is
+// only logged, because the node does not need the ballast until the disk fills. The caller holds mu.
 func (d *Disk) reserveBallast() {
-	size := min(d.limits.Ballast, d.space.Total/ballastDiskDivisor)
-	if d.ballast >= size || size <= 0 {
+	size := min(d.limits.Ballast, d.space.TotalBytes/ballastDiskDivisor)
+	if d.ballastBytes >= size || size <= 0 {
 		return
 	}
-	if after := d.space.Used + 100*float64(size)/float64(d.space.Total); after >= d.limits.Refuse-hysteresisPercent {
+	if percentWithBallast := d.space.Used +
+		100*float64(size)/float64(d.space.TotalBytes); percentWithBallast >= d.limits.Refuse-hysteresisPercent {
 		return
 	}
 	if err := allocate(d.ballastPath(), size); err != nil {
@@ -228,5 +233,5 @@ func (d *Disk) reserveBallast() {
 		d.log.Warn("failed to reserve the ballast", "bytes", size, "err", err)
 		return
 	}
-	d.ballast = size
+	d.ballastBytes = size
 }

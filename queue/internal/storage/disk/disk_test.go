@@ -20,10 +20,12 @@ func TestLevelThresholdsAndHysteresis(t *testing.T) {
 		from Level
 		want Level
 	}{
-		{84.9, Normal, Normal}, {85, Normal, Refusing}, {83.1, Refusing, Refusing}, {82.9, Refusing, Normal},
-		{90, Normal, HandOver}, {88.5, HandOver, HandOver}, {87.5, HandOver, Refusing}, {95, Refusing, Halted},
-		{93.5, Halted, Halted},
-		{92, Halted, HandOver}, {20, Halted, Normal}, {100, Normal, Halted},
+		{84.9, LevelNormal, LevelNormal}, {85, LevelNormal, LevelRejectCalls}, {83.1, LevelRejectCalls, LevelRejectCalls},
+		{82.9, LevelRejectCalls, LevelNormal},
+		{90, LevelNormal, LevelTransferLeadership}, {88.5, LevelTransferLeadership, LevelTransferLeadership},
+		{87.5, LevelTransferLeadership, LevelRejectCalls}, {95, LevelRejectCalls, LevelHaltLog},
+		{93.5, LevelHaltLog, LevelHaltLog},
+		{92, LevelHaltLog, LevelTransferLeadership}, {20, LevelHaltLog, LevelNormal}, {100, LevelNormal, LevelHaltLog},
 	} {
 		if got := limits.levelFor(c.used, c.from); got != c.want {
 			t.Errorf("%g %% from %v: %v, want %v", c.used, c.from, got, c.want)
@@ -33,7 +35,7 @@ func TestLevelThresholdsAndHysteresis(t *testing.T) {
 
 func TestBallastShrinksWhenDiskFillsAndIsRestored(t *testing.T) {
 	t.Parallel()
-	space := Space{Used: 20, Total: 100 << 20}
+	space := Space{Used: 20, TotalBytes: 100 << 20}
 	d := &Disk{dir: t.TempDir(), limits: Limits{
 		Refuse: 85, HandOver: 90, Ballast: 1 << 20,
 	}, log: slog.New(slog.DiscardHandler),
@@ -53,8 +55,8 @@ func TestBallastShrinksWhenDiskFillsAndIsRestored(t *testing.T) {
 		if err := d.Check(); err != nil {
 			t.Fatal(err)
 		}
-		if got := size(); got != step.want || got != d.Ballast() {
-			t.Fatalf("at %g %%: a ballast of %d bytes on disk, %d known, want %d", step.used, got, d.Ballast(), step.want)
+		if got := size(); got != step.want || got != d.BallastBytes() {
+			t.Fatalf("at %g %%: a ballast of %d bytes on disk, %d known, want %d", step.used, got, d.BallastBytes(), step.want)
 		}
 	}
 }
@@ -65,22 +67,22 @@ func TestWriteRetriesAfterReleasingBallast(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if d.Ballast() == 0 {
+	if d.BallastBytes() == 0 {
 		t.Skip("this machine's disk is too full for a ballast")
 	}
 	attempts := 0
 	full := fmt.Errorf("writing: %w", syscall.ENOSPC)
 	write := func() error {
 		attempts++
-		if d.Ballast() > 0 {
+		if d.BallastBytes() > 0 {
 			return full
 		}
 		return nil
 	}
-	if err := d.Write(write); err != nil || attempts != 2 {
+	if err := d.WriteUsingBallast(write); err != nil || attempts != 2 {
 		t.Fatalf("%d attempts, %v", attempts, err)
 	}
-	if err := d.Write(func() error { return full }); !errors.Is(err, syscall.ENOSPC) {
+	if err := d.WriteUsingBallast(func() error { return full }); !errors.Is(err, syscall.ENOSPC) {
 		t.Fatalf("without a ballast: %v", err)
 	}
 }
@@ -88,18 +90,18 @@ func TestWriteRetriesAfterReleasingBallast(t *testing.T) {
 func TestWatchReportsLongestWrite(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		w := NewWatch(2)
+		w := NewWriteWatch(2)
 		release := make(chan struct{})
-		go func() { _ = w.Slot(0).Write(func() error { <-release; return nil }) }()
+		go func() { _ = w.Slot(0).TrackWrite(func() error { <-release; return nil }) }()
 		time.Sleep(2 * time.Second) // fake time
-		go func() { _ = w.Slot(1).Write(func() error { <-release; return nil }) }()
+		go func() { _ = w.Slot(1).TrackWrite(func() error { <-release; return nil }) }()
 		time.Sleep(time.Second)
-		if got := w.Longest(); got != 3*time.Second {
+		if got := w.OldestWriteAge(); got != 3*time.Second {
 			t.Errorf("longest %v", got)
 		}
 		close(release)
 		synctest.Wait()
-		if got := w.Longest(); got != 0 {
+		if got := w.OldestWriteAge(); got != 0 {
 			t.Errorf("after the end %v", got)
 		}
 	})
@@ -111,7 +113,9 @@ func TestIdentityRoundTripAndCorruption(t *testing.T) {
 	if _, found, err := ReadIdentity(dir); found || err != nil {
 		t.Fatalf("in an empty directory: %v, %v", found, err)
 	}
-	want := Identity{Version: identityVersion, Node: "queue-0", Directory: "d", Cluster: "c", Epoch: 7, Joining: true}
+	want := Identity{
+		Version: identityVersion, NodeName: "queue-0", DirectoryID: "d", ClusterID: "c", Epoch: 7, IsRefilling: true,
+	}
 	if err := WriteIdentity(dir, want); err != nil {
 		t.Fatal(err)
 	}
@@ -129,7 +133,7 @@ func TestIdentityRoundTripAndCorruption(t *testing.T) {
 		if err := os.WriteFile(path, bad, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if got, _, err := ReadIdentity(dir); !errors.Is(err, ErrIdentity) && got != want {
+		if got, _, err := ReadIdentity(dir); !errors.Is(err, ErrInvalidIdentity) && got != want {
 			t.Fatalf("byte %d flipped: %+v, %v", at, got, err)
 		}
 	}

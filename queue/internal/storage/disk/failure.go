@@ -31,8 +31,7 @@ func MarkWriteFailure(dir string) error {
 
 // DropCacheIfMarked evicts the directory's files from the page cache if MarkWriteFailure was called on it, so
 // that later reads see what is on disk. It then removes the marker. No process may have the files in use.
-// dropped reports whether the marker was present.
-func DropCacheIfMarked(dir string) (dropped bool, err error) {
+func DropCacheIfMarked(dir string) (wasMarked bool, err error) {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
 		return false, fmt.Errorf("opening the data directory: %w", err)
@@ -43,7 +42,7 @@ func DropCacheIfMarked(dir string) (dropped bool, err error) {
 	}
 	err = fs.WalkDir(root.FS(), ".", func(path string, entry fs.DirEntry, err error) error {
 		if errors.Is(err, fs.ErrPermission) {
-			return nil // lost+found is not ours
+			return nil // skip directories of other users, such as lost+found
 		}
 		if err != nil || !entry.Type().IsRegular() {
 			return err

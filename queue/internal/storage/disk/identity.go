@@ -10,35 +10,36 @@ import (
 	"strings"
 )
 
-// IdentityFile is the file that records which node and which log a data directory belongs to. It is needed
-// because a log store opens a missing or truncated file as an empty log, and the node would then vote as if
-// it had never promised anything (ADR 15).
+// IdentityFile is the file that records which node and which Raft log a data directory belongs to. It is
+// needed because a log store opens a missing or truncated file as an empty log. The node would then not know
+// its earlier votes and acknowledgements, and could contradict them (ADR 15).
 const IdentityFile = "member"
 
 const identityVersion = 1
 
-// ErrIdentity means that the identity file is corrupt or has an unknown version.
-var ErrIdentity = errors.New("the identity file is damaged")
+// ErrInvalidIdentity means that the identity file is corrupt or has an unknown version.
+var ErrInvalidIdentity = errors.New("the identity file is damaged")
 
-// Identity is the content of IdentityFile. The log stores a copy of Directory and Epoch; a mismatch means
-// that the two come from different directories or different starts.
+// Identity is the content of IdentityFile. The Raft log stores a copy of DirectoryID and Epoch; a mismatch
+// means that the file and the log come from different directories or different starts.
 type Identity struct {
-	Version   int    `json:"version"`
-	Node      string `json:"node"`
-	Directory string `json:"directory"` // random ID, chosen at creation
-	// Cluster is the installation ID. It is empty until the node has learned it.
-	Cluster string `json:"cluster,omitempty"`
+	Version     int    `json:"version"`
+	NodeName    string `json:"node"`
+	DirectoryID string `json:"directory"` // random ID, chosen at creation
+	// ClusterID is the installation ID. It is empty until the node has learned it.
+	ClusterID string `json:"cluster,omitempty"`
 	// Epoch counts the starts on this directory. The log's copy is written first, so it may be one ahead but
 	// never behind.
 	Epoch uint64 `json:"epoch"`
-	// Joining is set while the leader fills the directory. Meanwhile the node may have less than its peers
-	// remember.
-	Joining bool `json:"joining,omitempty"`
-	// Added is set with Joining if no node of this name was a voter when the directory was created, so the
-	// node may vote at once. Otherwise the directory replaces a lost one, and the node must catch up before
-	// it votes.
-	Added bool `json:"added,omitempty"`
-	// SequenceFloor is set by a restore or a recovery: new ETags must be higher, because lower ones may have been lost.
+	// IsRefilling is set while the leader copies its data into the directory. Meanwhile the node's log may be
+	// shorter than its peers remember.
+	IsRefilling bool `json:"joining,omitempty"`
+	// IsNewNode is set with IsRefilling if no node of this name was a voter when the directory was created,
+	// so the node may vote at once. Otherwise the directory replaces a lost one, and the node must catch up
+	// before it votes.
+	IsNewNode bool `json:"added,omitempty"`
+	// SequenceFloor is set by a restore or a recovery. New sequence numbers, which clients see as ETags, must
+	// exceed it, because lower ones may have been issued for data that was lost.
 	SequenceFloor uint64 `json:"sequenceFloor,omitempty"`
 }
 
@@ -54,15 +55,15 @@ func ReadIdentity(dir string) (Identity, bool, error) {
 	body, sum, ok := strings.Cut(string(raw), "\n")
 	if !ok || strings.TrimSpace(sum) != checksum(body) {
 		return Identity{}, false, fmt.Errorf("reading the identity file %s: %w",
-			filepath.Join(dir, IdentityFile), ErrIdentity)
+			filepath.Join(dir, IdentityFile), ErrInvalidIdentity)
 	}
 	var identity Identity
 	if err := json.Unmarshal([]byte(body), &identity); err != nil {
-		return Identity{}, false, fmt.Errorf("decoding the identity file: %w", errors.Join(ErrIdentity, err))
+		return Identity{}, false, fmt.Errorf("decoding the identity file: %w", errors.Join(ErrInvalidIdentity, err))
 	}
 	if identity.Version != identityVersion {
 		return Identity{}, false, fmt.Errorf("identity file has version %d, this program knows %d: %w",
-			identity.Version, identityVersion, ErrIdentity)
+			identity.Version, identityVersion, ErrInvalidIdentity)
 	}
 	return identity, true, nil
 }

@@ -23,11 +23,11 @@ func dropPageCache(root *os.Root, path string) error {
 	if err := unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED); err != nil {
 		return err
 	}
-	lost, err := findLostRanges(f)
-	if err != nil || len(lost) == 0 {
+	lostRanges, err := findLostRanges(f)
+	if err != nil || len(lostRanges) == 0 {
 		return err
 	}
-	if err := zeroRanges(root, path, lost); err != nil {
+	if err := zeroRanges(root, path, lostRanges); err != nil {
 		return fmt.Errorf("clearing the blocks of %s which never reached the disk: %w", path, err)
 	}
 	return nil
@@ -38,19 +38,19 @@ func dropPageCache(root *os.Root, path string) error {
 // Nothing was ever stored for it. An unreadable block that is allocated on disk is not included, and remains
 // an error for its reader.
 func findLostRanges(f *os.File) ([]byteRange, error) {
-	delayed, err := findDelayedRanges(f)
+	delayedRanges, err := findDelayedAllocations(f)
 	if err != nil {
 		return nil, err
 	}
-	var lost []byteRange
-	for _, r := range delayed {
+	var lostRanges []byteRange
+	for _, r := range delayedRanges {
 		for offset := r.offset; offset < r.offset+r.length; offset += int64(os.Getpagesize()) {
 			if _, err := f.ReadAt(make([]byte, 1), offset); errors.Is(err, unix.EIO) {
-				lost = append(lost, byteRange{offset, min(int64(os.Getpagesize()), r.offset+r.length-offset)})
+				lostRanges = append(lostRanges, byteRange{offset, min(int64(os.Getpagesize()), r.offset+r.length-offset)})
 			}
 		}
 	}
-	return lost, nil
+	return lostRanges, nil
 }
 
 // zeroRanges makes ranges of a file read as zeros, and keeps their blocks reserved.
@@ -71,9 +71,9 @@ func zeroRanges(root *os.Root, path string, ranges []byteRange) error {
 
 // extentMap is struct fiemap from linux/fiemap.h, followed by space for 64 extents.
 type extentMap struct {
-	start, length              uint64
-	flags, mapped, capacity, _ uint32
-	extents                    [64]struct {
+	start, length                     uint64
+	flags, mappedExtents, capacity, _ uint32
+	extents                           [64]struct {
 		logical, physical, length uint64
 		_                         [2]uint64
 		flags                     uint32
@@ -81,14 +81,14 @@ type extentMap struct {
 	}
 }
 
-// findDelayedRanges returns the parts of a file for which no disk blocks have been allocated yet.
-func findDelayedRanges(f *os.File) ([]byteRange, error) {
+// findDelayedAllocations returns the parts of a file for which no disk blocks have been allocated yet.
+func findDelayedAllocations(f *os.File) ([]byteRange, error) {
 	const (
 		ioctlFiemap   = 0xc020660b // FS_IOC_FIEMAP
 		extentLast    = 0x1        // FIEMAP_EXTENT_LAST
 		extentDelayed = 0x4        // FIEMAP_EXTENT_DELALLOC
 	)
-	var delayed []byteRange
+	var delayedRanges []byteRange
 	for start := uint64(0); ; {
 		m := extentMap{start: start, length: ^uint64(0)}
 		m.capacity = uint32(len(m.extents))
@@ -97,15 +97,15 @@ func findDelayedRanges(f *os.File) ([]byteRange, error) {
 		if errno == unix.EIO {
 			return nil, fmt.Errorf("listing the extents of %s: %w", f.Name(), errno)
 		}
-		if errno != 0 || m.mapped == 0 { // many file systems do not support FIEMAP
-			return delayed, nil
+		if errno != 0 || m.mappedExtents == 0 { // many file systems do not support FIEMAP
+			return delayedRanges, nil
 		}
-		for _, e := range m.extents[:m.mapped] {
+		for _, e := range m.extents[:m.mappedExtents] {
 			if e.flags&extentDelayed != 0 {
-				delayed = append(delayed, byteRange{int64(e.logical), int64(e.length)})
+				delayedRanges = append(delayedRanges, byteRange{int64(e.logical), int64(e.length)})
 			}
 			if e.flags&extentLast != 0 || e.logical+e.length <= start {
-				return delayed, nil
+				return delayedRanges, nil
 			}
 			start = e.logical + e.length
 		}

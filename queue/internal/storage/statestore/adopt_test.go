@@ -45,8 +45,8 @@ func TestReceivedSnapshotIsInstalledOnlyIfOpenRequiresIt(t *testing.T) {
 		t.Fatal(err)
 	}
 	s = reopen(0)
-	if _, err := os.Stat(s.path(incomingFile)); !errors.Is(err, os.ErrNotExist) || s.Durable() != 2 {
-		t.Fatalf("at %d, %v", s.Durable(), err)
+	if _, err := os.Stat(s.path(incomingFile)); !errors.Is(err, os.ErrNotExist) || s.DurableIndex() != 2 {
+		t.Fatalf("at %d, %v", s.DurableIndex(), err)
 	}
 	// Crash before Raft has recorded the snapshot: it is discarded.
 	if err := receiveSnapshot(s, bytes.NewReader(sent), 5); err != nil || !s.HasIncoming() {
@@ -56,8 +56,8 @@ func TestReceivedSnapshotIsInstalledOnlyIfOpenRequiresIt(t *testing.T) {
 		t.Fatal(err)
 	}
 	s = reopen(0)
-	if s.Durable() != 2 || s.HasIncoming() {
-		t.Fatalf("at %d", s.Durable())
+	if s.DurableIndex() != 2 || s.HasIncoming() {
+		t.Fatalf("at %d", s.DurableIndex())
 	}
 	// Crash after Raft has recorded it: Open requires its index and installs it.
 	if err := receiveSnapshot(s, bytes.NewReader(sent), 7); err != nil {
@@ -67,14 +67,14 @@ func TestReceivedSnapshotIsInstalledOnlyIfOpenRequiresIt(t *testing.T) {
 		t.Fatal(err)
 	}
 	s = reopen(7)
-	if s.Durable() != 7 || flushAndLoad(t, s).Hash() != m.Hash() {
-		t.Fatalf("at %d", s.Durable())
+	if s.DurableIndex() != 7 || flushAndLoad(t, s).Hash() != m.Hash() {
+		t.Fatalf("at %d", s.DurableIndex())
 	}
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
 	// The log was compacted beyond the state, so the gap cannot be replayed.
-	if _, err := Open(dir, 8, nil); !errors.Is(err, ErrLost) {
+	if _, err := Open(dir, 8, nil); !errors.Is(err, ErrBehindLog) {
 		t.Fatalf("older than the log goes back: %v", err)
 	}
 	s = reopen(7)
@@ -91,7 +91,7 @@ func TestAdoptedIndexDependsOnPurpose(t *testing.T) {
 	for _, c := range []struct {
 		purpose Purpose
 		want    uint64
-	}{{Replica, 500}, {Backup, 3}} {
+	}{{ForFollower, 500}, {ForBackup, 3}} {
 		snapshot, err := source.Snapshot(c.purpose)
 		if err != nil {
 			t.Fatal(err)
@@ -102,11 +102,11 @@ func TestAdoptedIndexDependsOnPurpose(t *testing.T) {
 		}
 		snapshot.Release()
 		s := openTestStore(t)
-		if err := errors.Join(receiveSnapshot(s, &b, 3), s.Adopt()); err != nil {
+		if err := errors.Join(receiveSnapshot(s, &b, 3), s.InstallIncoming()); err != nil {
 			t.Fatal(err)
 		}
-		if s.Durable() != c.want {
-			t.Fatalf("purpose %d is at %d, want %d", c.purpose, s.Durable(), c.want)
+		if s.DurableIndex() != c.want {
+			t.Fatalf("purpose %d is at %d, want %d", c.purpose, s.DurableIndex(), c.want)
 		}
 	}
 }
@@ -117,15 +117,15 @@ func TestFullLayersAreWrittenInBackground(t *testing.T) {
 	payload := string(make([]byte, 1<<20))
 	for index := range uint64(64) { // many layers
 		commitCall(t, m, s, index+1, payload)
-		if s.Applied() != index+1 || s.Durable() > index+1 {
-			t.Fatalf("applied %d, durable %d", s.Applied(), s.Durable())
+		if s.AppliedIndex() != index+1 || s.DurableIndex() > index+1 {
+			t.Fatalf("applied %d, durable %d", s.AppliedIndex(), s.DurableIndex())
 		}
 	}
-	if s.Durable() < 30 {
-		t.Fatalf("durable is %d of 64 MiB", s.Durable())
+	if s.DurableIndex() < 30 {
+		t.Fatalf("durable is %d of 64 MiB", s.DurableIndex())
 	}
-	if err := s.Flush(70); err != nil || s.Durable() != 70 { // entries 65 to 70 stand for Raft's internal entries
-		t.Fatalf("durable %d: %v", s.Durable(), err)
+	if err := s.Flush(70); err != nil || s.DurableIndex() != 70 { // entries 65 to 70 stand for Raft's internal entries
+		t.Fatalf("durable %d: %v", s.DurableIndex(), err)
 	}
 	if flushAndLoad(t, s).Hash() != m.Hash() {
 		t.Fatal("state differs")

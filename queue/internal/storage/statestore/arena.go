@@ -13,46 +13,46 @@ const arenaChunkSize = 1 << 20
 // arena holds the values written in one transaction, which bbolt references until it commits. The next
 // transaction reuses as many chunks as this one needed.
 type arena struct {
-	chunks [][]byte
-	used   int // number of chunks in use; only the last has free space
+	chunks     [][]byte
+	usedChunks int // number of chunks in use; only the last has free space
 }
 
 // alloc returns a slice with length 0 and capacity n.
 func (a *arena) alloc(n int) []byte {
-	if a.used > 0 {
-		if chunk := a.chunks[a.used-1]; cap(chunk)-len(chunk) >= n {
+	if a.usedChunks > 0 {
+		if chunk := a.chunks[a.usedChunks-1]; cap(chunk)-len(chunk) >= n {
 			return a.allocFromLast(n)
 		}
 	}
-	if a.used == len(a.chunks) {
+	if a.usedChunks == len(a.chunks) {
 		a.chunks = append(a.chunks, nil)
 	}
-	if cap(a.chunks[a.used]) < n {
-		a.chunks[a.used] = make([]byte, 0, max(n, arenaChunkSize))
+	if cap(a.chunks[a.usedChunks]) < n {
+		a.chunks[a.usedChunks] = make([]byte, 0, max(n, arenaChunkSize))
 	}
-	a.used++
+	a.usedChunks++
 	return a.allocFromLast(n)
 }
 
 func (a *arena) allocFromLast(n int) []byte {
-	chunk := &a.chunks[a.used-1]
-	from := len(*chunk)
-	*chunk = (*chunk)[:from+n]
-	return (*chunk)[from : from : from+n]
+	chunk := &a.chunks[a.usedChunks-1]
+	start := len(*chunk)
+	*chunk = (*chunk)[:start+n]
+	return (*chunk)[start : start : start+n]
 }
 
 // reset makes the memory available for the next transaction.
 func (a *arena) reset() {
-	a.chunks = a.chunks[:a.used:a.used]
+	a.chunks = a.chunks[:a.usedChunks:a.usedChunks]
 	for i, chunk := range a.chunks {
 		a.chunks[i] = chunk[:0]
 	}
-	a.used = 0
+	a.usedChunks = 0
 }
 
 // copyWithChecksum returns a copy of value in the arena, followed by its checksum.
-func (a *arena) copyWithChecksum(b fsm.Bucket, key, value []byte) []byte {
-	return appendWithChecksum(a.alloc(len(value)+checksumSize), b, key, value)
+func (a *arena) copyWithChecksum(bucket fsm.Bucket, key, value []byte) []byte {
+	return appendWithChecksum(a.alloc(len(value)+checksumSize), bucket, key, value)
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -61,16 +61,16 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 const checksumSize = 4
 
 // valueChecksum covers a value together with its bucket and key, so that a misplaced value is detected too.
-func valueChecksum(b fsm.Bucket, key, value []byte) uint32 {
-	c := crc32.Update(uint32(b), castagnoli, key)
+func valueChecksum(bucket fsm.Bucket, key, value []byte) uint32 {
+	c := crc32.Update(uint32(bucket), castagnoli, key)
 	return crc32.Update(c, castagnoli, value)
 }
 
-func appendWithChecksum(to []byte, b fsm.Bucket, key, value []byte) []byte {
-	return binary.BigEndian.AppendUint32(append(to, value...), valueChecksum(b, key, value))
+func appendWithChecksum(dst []byte, bucket fsm.Bucket, key, value []byte) []byte {
+	return binary.BigEndian.AppendUint32(append(dst, value...), valueChecksum(bucket, key, value))
 }
 
 // withChecksum returns a newly allocated copy of value, followed by its checksum.
-func withChecksum(b fsm.Bucket, key, value []byte) []byte {
-	return appendWithChecksum(make([]byte, 0, len(value)+checksumSize), b, key, value)
+func withChecksum(bucket fsm.Bucket, key, value []byte) []byte {
+	return appendWithChecksum(make([]byte, 0, len(value)+checksumSize), bucket, key, value)
 }

@@ -42,20 +42,22 @@ const (
 
 // blockLayout names the buckets that hold one type of value that can be packed into blocks.
 type blockLayout struct {
-	bucket           fsm.Bucket // holds the standalone values
-	blocks, liveBits []byte     // names of the buckets for blocks and their bitmaps
-	blockChecksumID  fsm.Bucket // identify those two buckets in checksums
-	liveChecksumID   fsm.Bucket
+	bucket                               fsm.Bucket // holds the standalone values
+	blocksBucketName, liveBitsBucketName []byte
+	blocksChecksumID                     fsm.Bucket // stand for the two buckets above in checksums
+	liveBitsChecksumID                   fsm.Bucket
 }
 
 var (
 	payloadLayout = blockLayout{
-		bucket: fsm.BucketPayload, blocks: []byte("blocks"), liveBits: []byte("live"), blockChecksumID: 254,
-		liveChecksumID: 253,
+		bucket: fsm.BucketPayload, blocksBucketName: []byte("blocks"), liveBitsBucketName: []byte("live"),
+		blocksChecksumID:   254,
+		liveBitsChecksumID: 253,
 	}
 	callLayout = blockLayout{
-		bucket: fsm.BucketCall, blocks: []byte("records"), liveBits: []byte("records-live"), blockChecksumID: 252,
-		liveChecksumID: 251,
+		bucket: fsm.BucketCall, blocksBucketName: []byte("records"), liveBitsBucketName: []byte("records-live"),
+		blocksChecksumID:   252,
+		liveBitsChecksumID: 251,
 	}
 )
 
@@ -79,92 +81,92 @@ func seqKey(seq uint64) []byte { return binary.BigEndian.AppendUint64(nil, seq) 
 
 // seqValue is a value with its sequence number and, if known, its position in the log.
 type seqValue struct {
-	seq    uint64
-	value  []byte
-	source fsm.Source
+	seq         uint64
+	value       []byte
+	logPosition fsm.Source
 }
 
 // newBlock encodes values, which must be sorted by sequence number, as a block.
-func (l blockLayout) newBlock(values []seqValue, memory *arena) (key, value []byte) {
+func (l blockLayout) newBlock(values []seqValue, valueArena *arena) (key, value []byte) {
 	key = seqKey(values[0].seq)
 	size := blockCountSize + blockEntrySize*len(values) + checksumSize
-	for _, p := range values {
-		size += len(p.value) + checksumSize
+	for _, item := range values {
+		size += len(item.value) + checksumSize
 	}
-	b := binary.BigEndian.AppendUint32(memory.alloc(size), uint32(len(values)))
+	b := binary.BigEndian.AppendUint32(valueArena.alloc(size), uint32(len(values)))
 	end := 0
-	for _, p := range values {
-		end += len(p.value) + checksumSize
-		b = binary.BigEndian.AppendUint64(b, p.seq)
+	for _, item := range values {
+		end += len(item.value) + checksumSize
+		b = binary.BigEndian.AppendUint64(b, item.seq)
 		b = binary.BigEndian.AppendUint32(b, uint32(end))
 	}
-	b = binary.BigEndian.AppendUint32(b, valueChecksum(l.blockChecksumID, key, b))
+	b = binary.BigEndian.AppendUint32(b, valueChecksum(l.blocksChecksumID, key, b))
 	var seq [seqKeySize]byte
-	for _, p := range values {
-		binary.BigEndian.PutUint64(seq[:], p.seq)
-		b = appendWithChecksum(b, l.bucket, seq[:], p.value)
+	for _, item := range values {
+		binary.BigEndian.PutUint64(seq[:], item.seq)
+		b = appendWithChecksum(b, l.bucket, seq[:], item.value)
 	}
 	return key, b
 }
 
 // block is a parsed block. It points into bbolt's memory and is only valid during the transaction.
 type block struct {
-	key     []byte
-	entries []byte
-	bodies  []byte
+	key          []byte
+	indexEntries []byte
+	valueArea    []byte
 }
 
 func (l blockLayout) readBlock(key, value []byte) (block, error) {
-	damaged := fmt.Errorf("checking the block at %x: %w", key, ErrDamaged)
+	errDamaged := fmt.Errorf("checking the block at %x: %w", key, ErrDamaged)
 	if len(value) < blockCountSize {
-		return block{}, damaged
+		return block{}, errDamaged
 	}
 	n := uint64(binary.BigEndian.Uint32(value))
 	headerSize := blockCountSize + blockEntrySize*n
 	if n == 0 || headerSize+checksumSize > uint64(len(value)) ||
-		binary.BigEndian.Uint32(value[headerSize:]) != valueChecksum(l.blockChecksumID, key, value[:headerSize]) {
-		return block{}, damaged
+		binary.BigEndian.Uint32(value[headerSize:]) != valueChecksum(l.blocksChecksumID, key, value[:headerSize]) {
+		return block{}, errDamaged
 	}
-	b := block{key: key, entries: value[blockCountSize:headerSize], bodies: value[headerSize+checksumSize:]}
-	if b.endOffset(b.len()-1) != len(b.bodies) {
-		return block{}, damaged
+	b := block{key: key, indexEntries: value[blockCountSize:headerSize], valueArea: value[headerSize+checksumSize:]}
+	if b.endOffset(b.len()-1) != len(b.valueArea) {
+		return block{}, errDamaged
 	}
 	return b, nil
 }
 
-func (b block) len() int           { return len(b.entries) / blockEntrySize }
-func (b block) seqAt(i int) uint64 { return binary.BigEndian.Uint64(b.entries[i*blockEntrySize:]) }
+func (b block) len() int           { return len(b.indexEntries) / blockEntrySize }
+func (b block) seqAt(i int) uint64 { return binary.BigEndian.Uint64(b.indexEntries[i*blockEntrySize:]) }
 func (b block) lastSeq() uint64    { return b.seqAt(b.len() - 1) }
 
-// endOffset returns the offset in bodies at which value i and its checksum end. For i = -1 it returns 0.
+// endOffset returns the offset in valueArea at which value i and its checksum end. For i = -1 it returns 0.
 func (b block) endOffset(i int) int {
 	if i < 0 {
 		return 0
 	}
-	return int(binary.BigEndian.Uint32(b.entries[i*blockEntrySize+8:]))
+	return int(binary.BigEndian.Uint32(b.indexEntries[i*blockEntrySize+8:]))
 }
 
 // storedValue returns value i followed by its checksum.
-func (b block) storedValue(i int) []byte { return b.bodies[b.endOffset(i-1):b.endOffset(i)] }
+func (b block) storedValue(i int) []byte { return b.valueArea[b.endOffset(i-1):b.endOffset(i)] }
 
 func (b block) find(seq uint64) (i int, ok bool) {
 	return findSeq(b.len(), seq, b.seqAt)
 }
 
 // findSeq does a binary search for seq among n sorted sequence numbers.
-func findSeq(n int, seq uint64, at func(i int) uint64) (i int, ok bool) {
-	i = sort.Search(n, func(i int) bool { return at(i) >= seq })
-	return i, i < n && at(i) == seq
+func findSeq(n int, seq uint64, seqAt func(i int) uint64) (i int, ok bool) {
+	i = sort.Search(n, func(i int) bool { return seqAt(i) >= seq })
+	return i, i < n && seqAt(i) == seq
 }
 
-// seekUpTo returns the last pair whose key is at most seq. The key is nil if there is none.
-func seekUpTo(c *bbolt.Cursor, seq uint64) (key, value []byte) {
-	want := seqKey(seq)
-	key, value = c.Seek(want)
+// seekAtOrBefore returns the last pair whose key is at most seq. The key is nil if there is none.
+func seekAtOrBefore(c *bbolt.Cursor, seq uint64) (key, value []byte) {
+	wantedKey := seqKey(seq)
+	key, value = c.Seek(wantedKey)
 	switch {
 	case key == nil:
 		return c.Last()
-	case !bytes.Equal(key, want):
+	case !bytes.Equal(key, wantedKey):
 		return c.Prev()
 	}
 	return key, value
@@ -173,7 +175,7 @@ func seekUpTo(c *bbolt.Cursor, seq uint64) (key, value []byte) {
 // findBlock returns the last block that starts at or before seq. If it contains seq, ok is true and i is the
 // position.
 func (l blockLayout) findBlock(c *bbolt.Cursor, seq uint64) (b block, i int, ok bool, err error) {
-	key, value := seekUpTo(c, seq)
+	key, value := seekAtOrBefore(c, seq)
 	if key == nil {
 		return block{}, 0, false, nil
 	}
@@ -187,11 +189,11 @@ func (l blockLayout) findBlock(c *bbolt.Cursor, seq uint64) (b block, i int, ok 
 // readLiveBits returns a copy of the block's bitmap of live values.
 func (l blockLayout) readLiveBits(tx *bbolt.Tx, b block) ([]byte, error) {
 	size := (b.len() + 7) / 8
-	stored := tx.Bucket(l.liveBits).Get(b.key)
+	stored := tx.Bucket(l.liveBitsBucketName).Get(b.key)
 	if stored == nil {
 		return bytes.Repeat([]byte{0xff}, size), nil
 	}
-	bits, err := verifyChecksum(l.liveChecksumID, b.key, stored)
+	bits, err := verifyChecksum(l.liveBitsChecksumID, b.key, stored)
 	if err != nil {
 		return nil, err
 	}
@@ -209,10 +211,10 @@ func (l blockLayout) get(tx *bbolt.Tx, key []byte) ([]byte, error) {
 	if stored := l.standaloneBucket(tx).Get(key); stored != nil {
 		return verifyChecksum(l.bucket, key, stored)
 	}
-	if len(key) != seqKeySize { // parts of a body are always standalone
+	if len(key) != seqKeySize { // a longer key names one part of a large request body, which is always standalone
 		return nil, ErrNotFound
 	}
-	b, i, ok, err := l.findBlock(tx.Bucket(l.blocks).Cursor(), binary.BigEndian.Uint64(key))
+	b, i, ok, err := l.findBlock(tx.Bucket(l.blocksBucketName).Cursor(), binary.BigEndian.Uint64(key))
 	if err != nil {
 		return nil, err
 	}
@@ -240,7 +242,7 @@ func (l blockLayout) forEach(tx *bbolt.Tx, yield func(key, value []byte) error) 
 	}
 	cursor := l.standaloneBucket(tx).Cursor()
 	standaloneKey, stored := cursor.First()
-	err := tx.Bucket(l.blocks).ForEach(func(key, value []byte) error {
+	err := tx.Bucket(l.blocksBucketName).ForEach(func(key, value []byte) error {
 		b, err := l.readBlock(key, value)
 		if err != nil {
 			return err
@@ -271,80 +273,84 @@ func (l blockLayout) forEach(tx *bbolt.Tx, yield func(key, value []byte) error) 
 	return err
 }
 
-// writeBlockBucket writes a layer's values, which are sorted by sequence number. A nil value is a deletion.
-// New values are stored as log references, in blocks, or standalone.
-func (w *writeTx) writeBlockBucket(f blockLayout, values []seqValue) error {
-	standaloneBucket, blocks := f.standaloneBucket(w.tx), w.tx.Bucket(f.blocks)
+// writeBlockBucket writes the values from an in-memory write buffer, which are sorted by sequence number. A
+// nil value is a deletion. New values are stored as references to the Raft log (see reference.go), in blocks,
+// or standalone.
+func (w *writeTx) writeBlockBucket(layout blockLayout, values []seqValue) error {
+	standaloneBucket, blocks := layout.standaloneBucket(w.tx), w.tx.Bucket(layout.blocksBucketName)
 	standaloneBucket.FillPercent, blocks.FillPercent = fillPercent, fillPercent
-	nextBlockSeq, err := f.seqAfterBlocks(blocks)
+	nextBlockSeq, err := layout.seqAfterBlocks(blocks)
 	if err != nil {
 		return err
 	}
-	var last reference
-	if f.allowsReferences() {
-		if last, err = lastReference(w.tx); err != nil {
+	var lastRef reference
+	if layout.allowsReferences() {
+		if lastRef, err = lastReference(w.tx); err != nil {
 			return err
 		}
-		nextBlockSeq = max(nextBlockSeq, last.seq+1)
+		nextBlockSeq = max(nextBlockSeq, lastRef.seq+1)
 	}
 	nextUnusedSeq := max(nextBlockSeq, seqAfterStandalone(standaloneBucket))
-	var deleted []uint64
+	var deletedSeqs []uint64
 	var standalone, referenced []seqValue
-	small := make([]seqValue, 0, len(values))
-	for _, p := range values {
-		if p.value == nil && p.seq < nextUnusedSeq || p.seq < nextBlockSeq { // otherwise the file has nothing to delete
-			deleted = append(deleted, p.seq)
+	packable := make([]seqValue, 0, len(values))
+	for _, item := range values {
+		if item.value == nil && item.seq < nextUnusedSeq || item.seq < nextBlockSeq {
+			// Remove the stored value if this deletes or replaces one. Higher numbers have never been stored.
+			deletedSeqs = append(deletedSeqs, item.seq)
 		}
 		switch {
-		case p.value == nil:
-		case p.seq < nextUnusedSeq:
-			standalone = append(standalone, p)
-		case f.allowsReferences() && p.source.Index > w.referenceFloor && p.source.Index >= last.index &&
-			len(p.value) >= minReferencedBytes:
-			referenced = append(referenced, p)
-			last.index = p.source.Index
-		case len(p.value) > maxBlockValueBytes:
-			standalone = append(standalone, p)
+		case item.value == nil:
+		case item.seq < nextUnusedSeq:
+			standalone = append(standalone, item)
+		case layout.allowsReferences() && item.logPosition.Index > w.referenceFloor &&
+			item.logPosition.Index >= lastRef.index &&
+			len(item.value) >= minReferencedBytes:
+			referenced = append(referenced, item)
+			lastRef.index = item.logPosition.Index
+		case len(item.value) > maxBlockValueBytes:
+			standalone = append(standalone, item)
 		default:
-			small = append(small, p)
+			packable = append(packable, item)
 		}
 	}
-	if f.allowsReferences() {
-		if deleted, err = w.removeReferences(deleted); err != nil {
+	if layout.allowsReferences() {
+		if deletedSeqs, err = w.removeReferences(deletedSeqs); err != nil {
 			return err
 		}
 		if err := w.addReferences(referenced); err != nil {
 			return err
 		}
 	}
-	removal, err := w.planRemoval(f, deleted)
+	removal, err := w.planRemoval(layout, deletedSeqs)
 	if err != nil {
 		return err
 	}
-	if err := w.applyRemoval(f, removal); err != nil {
+	if err := w.applyRemoval(layout, removal); err != nil {
 		return err
 	}
-	return w.insertValues(f, small, standalone)
+	return w.insertValues(layout, packable, standalone)
 }
 
-// insertValues writes new values. It packs small into blocks, whose range must not overlap existing blocks.
-func (w *writeTx) insertValues(f blockLayout, small, standalone []seqValue) error {
-	standaloneBucket, blocks := f.standaloneBucket(w.tx), w.tx.Bucket(f.blocks)
-	for len(small) > 0 {
+// insertValues writes new values. It packs those in packable into blocks; their range of sequence numbers
+// must not overlap an existing block.
+func (w *writeTx) insertValues(layout blockLayout, packable, standalone []seqValue) error {
+	standaloneBucket, blocks := layout.standaloneBucket(w.tx), w.tx.Bucket(layout.blocksBucketName)
+	for len(packable) > 0 {
 		n, size := 0, 0
-		for n < len(small) && size < targetBlockBytes {
-			size += blockEntrySize + len(small[n].value) + checksumSize
+		for n < len(packable) && size < targetBlockBytes {
+			size += blockEntrySize + len(packable[n].value) + checksumSize
 			n++
 		}
 		if n < minBlockValues {
-			standalone = append(standalone, small[:n]...)
-		} else if err := blocks.Put(f.newBlock(small[:n], w.arena)); err != nil {
+			standalone = append(standalone, packable[:n]...)
+		} else if err := blocks.Put(layout.newBlock(packable[:n], w.arena)); err != nil {
 			return fmt.Errorf("writing a block: %w", err)
 		}
-		small = small[n:]
+		packable = packable[n:]
 	}
-	for _, p := range standalone {
-		if err := w.put(standaloneBucket, f.bucket, seqKey(p.seq), p.value); err != nil {
+	for _, item := range standalone {
+		if err := w.put(standaloneBucket, layout.bucket, seqKey(item.seq), item.value); err != nil {
 			return err
 		}
 	}
@@ -370,7 +376,7 @@ func seqAfterStandalone(standaloneBucket *bbolt.Bucket) uint64 {
 	if len(key) < seqKeySize {
 		return 0
 	}
-	return binary.BigEndian.Uint64(key) + 1 // a part's key starts with its sequence number
+	return binary.BigEndian.Uint64(key) + 1 // the longer key of a body part also starts with a sequence number
 }
 
 // removalPlan lists the changes needed to delete some values. It is completed before anything is written,
@@ -385,10 +391,10 @@ type removalPlan struct {
 type keyValue struct{ key, value []byte }
 
 // planRemoval plans the deletion of the values with the given sorted sequence numbers.
-func (w *writeTx) planRemoval(f blockLayout, seqs []uint64) (r removalPlan, err error) {
-	cursor := w.tx.Bucket(f.blocks).Cursor()
+func (w *writeTx) planRemoval(layout blockLayout, seqs []uint64) (r removalPlan, err error) {
+	cursor := w.tx.Bucket(layout.blocksBucketName).Cursor()
 	for len(seqs) > 0 {
-		b, _, inBlock, err := f.findBlock(cursor, seqs[0])
+		b, _, inBlock, err := layout.findBlock(cursor, seqs[0])
 		if err != nil {
 			return r, err
 		}
@@ -401,7 +407,7 @@ func (w *writeTx) planRemoval(f blockLayout, seqs []uint64) (r removalPlan, err 
 		for n < len(seqs) && seqs[n] <= b.lastSeq() {
 			n++
 		}
-		if err := r.addBlock(f, w.tx, b, seqs[:n]); err != nil {
+		if err := r.addBlock(layout, w.tx, b, seqs[:n]); err != nil {
 			return r, err
 		}
 		seqs = seqs[n:]
@@ -410,8 +416,8 @@ func (w *writeTx) planRemoval(f blockLayout, seqs []uint64) (r removalPlan, err 
 }
 
 // addBlock plans the deletion of seqs, which all lie within the range of block b.
-func (r *removalPlan) addBlock(f blockLayout, tx *bbolt.Tx, b block, seqs []uint64) error {
-	bits, err := f.readLiveBits(tx, b)
+func (r *removalPlan) addBlock(layout blockLayout, tx *bbolt.Tx, b block, seqs []uint64) error {
+	bits, err := layout.readLiveBits(tx, b)
 	if err != nil {
 		return err
 	}
@@ -429,7 +435,7 @@ func (r *removalPlan) addBlock(f blockLayout, tx *bbolt.Tx, b block, seqs []uint
 		}
 	}
 	key := bytes.Clone(b.key)
-	if liveBytes*sparseBlockRatio >= len(b.bodies) {
+	if liveBytes*sparseBlockRatio >= len(b.valueArea) {
 		r.bitmaps = append(r.bitmaps, keyValue{key, bits})
 		return nil
 	}
@@ -443,8 +449,9 @@ func (r *removalPlan) addBlock(f blockLayout, tx *bbolt.Tx, b block, seqs []uint
 }
 
 // applyRemoval executes a removalPlan.
-func (w *writeTx) applyRemoval(f blockLayout, r removalPlan) error {
-	standaloneBucket, blocks, live := f.standaloneBucket(w.tx), w.tx.Bucket(f.blocks), w.tx.Bucket(f.liveBits)
+func (w *writeTx) applyRemoval(layout blockLayout, r removalPlan) error {
+	standaloneBucket, blocks, live := layout.standaloneBucket(w.tx), w.tx.Bucket(layout.blocksBucketName),
+		w.tx.Bucket(layout.liveBitsBucketName)
 	for _, seq := range r.standalone {
 		if err := standaloneBucket.Delete(seqKey(seq)); err != nil {
 			return fmt.Errorf("removing the value at %d: %w", seq, err)
@@ -455,13 +462,13 @@ func (w *writeTx) applyRemoval(f blockLayout, r removalPlan) error {
 			return fmt.Errorf("removing the block at %x: %w", key, err)
 		}
 	}
-	for _, p := range r.survivors {
-		if err := standaloneBucket.Put(seqKey(p.seq), p.value); err != nil {
-			return fmt.Errorf("moving the value at %d out of its block: %w", p.seq, err)
+	for _, item := range r.survivors {
+		if err := standaloneBucket.Put(seqKey(item.seq), item.value); err != nil {
+			return fmt.Errorf("moving the value at %d out of its block: %w", item.seq, err)
 		}
 	}
-	for _, n := range r.bitmaps {
-		if err := w.put(live, f.liveChecksumID, n.key, n.value); err != nil {
+	for _, bitmap := range r.bitmaps {
+		if err := w.put(live, layout.liveBitsChecksumID, bitmap.key, bitmap.value); err != nil {
 			return err
 		}
 	}

@@ -169,7 +169,7 @@ func (m *payloadModel) check() (blocks int) {
 	}
 	err := m.s.db.View(func(tx *bbolt.Tx) error {
 		found, last := 0, uint64(0)
-		err := tx.Bucket(payloadLayout.blocks).ForEach(func(key, value []byte) error {
+		err := tx.Bucket(payloadLayout.blocksBucketName).ForEach(func(key, value []byte) error {
 			b, err := payloadLayout.readBlock(key, value)
 			if err != nil {
 				return err
@@ -192,8 +192,8 @@ func (m *payloadModel) check() (blocks int) {
 					}
 				}
 			}
-			if liveBytes*sparseBlockRatio < len(b.bodies) {
-				m.t.Errorf("the block at %x has %d bytes alive of %d", key, liveBytes, len(b.bodies))
+			if liveBytes*sparseBlockRatio < len(b.valueArea) {
+				m.t.Errorf("the block at %x has %d bytes alive of %d", key, liveBytes, len(b.valueArea))
 			}
 			blocks++
 			return nil
@@ -220,7 +220,7 @@ func (m *payloadModel) check() (blocks int) {
 		if found != len(m.live) {
 			m.t.Errorf("the file has %d payloads, want %d", found, len(m.live))
 		}
-		if n := tx.Bucket(payloadLayout.liveBits).Stats().KeyN; n > blocks {
+		if n := tx.Bucket(payloadLayout.liveBitsBucketName).Stats().KeyN; n > blocks {
 			m.t.Errorf("%d bitmaps for %d blocks", n, blocks)
 		}
 		return err
@@ -352,14 +352,14 @@ func TestOpenUpgradesOlderAndRejectsNewerVersion(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, err := s.Payload(3); string(got) != "old" || s.Durable() != 5 {
-		t.Errorf("payload %q, %v, of a state at %d", got, err, s.Durable())
+	if got, err := s.Payload(3); string(got) != "old" || s.DurableIndex() != 5 {
+		t.Errorf("payload %q, %v, of a state at %d", got, err, s.DurableIndex())
 	}
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
 	editFile(func(tx *bbolt.Tx) error { return putMeta(tx, keyVersion, kindsVersion+1) })
-	if _, err := Open(dir, 5, nil); !errors.Is(err, ErrVersion) {
+	if _, err := Open(dir, 5, nil); !errors.Is(err, ErrNewerVersion) {
 		t.Errorf("a newer version: %v", err)
 	}
 }
@@ -439,7 +439,7 @@ func TestRandomCallRecordOperationsMatchModel(t *testing.T) {
 			}
 		}
 		want := slices.Sorted(maps.Keys(model))
-		err := s.Each(func(op fsm.Op) error {
+		err := s.ForEachRecord(func(op fsm.Op) error {
 			if len(want) == 0 || string(op.Key) != string(seqKey(want[0])) || string(op.Value) != model[want[0]] {
 				return fmt.Errorf("round %d: %x is %.40q, want the record of %v", round, op.Key, op.Value, want[:min(1, len(want))])
 			}
@@ -450,7 +450,7 @@ func TestRandomCallRecordOperationsMatchModel(t *testing.T) {
 			t.Fatalf("round %d: %d records are missing: %v", round, len(want), err)
 		}
 		_ = s.db.View(func(tx *bbolt.Tx) error {
-			maxBlocks = max(maxBlocks, tx.Bucket(callLayout.blocks).Stats().KeyN)
+			maxBlocks = max(maxBlocks, tx.Bucket(callLayout.blocksBucketName).Stats().KeyN)
 			return nil
 		})
 	}

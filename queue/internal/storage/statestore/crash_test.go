@@ -78,7 +78,7 @@ func applyUntilKilled(dir string, out io.Writer) error {
 	if err != nil {
 		return err
 	}
-	m, err := fsm.Load(s.Durable(), s.Each)
+	m, err := fsm.Load(s.DurableIndex(), s.ForEachRecord)
 	if err != nil {
 		return err
 	}
@@ -141,7 +141,7 @@ func TestKilledProcessLeavesConsistentState(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		at := s.Durable()
+		at := s.DurableIndex()
 		if at > committed+1 || at < replay.machine.Applied() {
 			t.Fatalf("state is at %d, was at %d before, %d was committed", at, replay.machine.Applied(), committed)
 		}
@@ -195,15 +195,15 @@ func runAndKill(t *testing.T, dir string, lines int) (committed, flushed uint64)
 
 func checkMatchesModel(t *testing.T, s *Store, want *memoryModel) {
 	t.Helper()
-	loaded, err := fsm.Load(s.Durable(), s.Each)
+	loaded, err := fsm.Load(s.DurableIndex(), s.ForEachRecord)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if loaded.Hash() != want.machine.Hash() {
-		t.Fatalf("state at %d differs from the replay's", s.Durable())
+		t.Fatalf("state at %d differs from the replay's", s.DurableIndex())
 	}
 	found := 0
-	err = s.Each(func(op fsm.Op) error {
+	err = s.ForEachRecord(func(op fsm.Op) error {
 		found++
 		if record, ok := want.records[string([]byte{byte(op.Bucket)})+string(op.Key)]; !ok || !bytes.Equal(record, op.Value) {
 			return fmt.Errorf("record %x of bucket %d is not the replay's", op.Key, op.Bucket)
@@ -263,7 +263,7 @@ func TestFlippedBitIsDetected(t *testing.T) {
 			t.Fatal(err)
 		}
 		payload, payloadErr := s.Payload(1)
-		_, loadErr := fsm.Load(s.Durable(), s.Each)
+		_, loadErr := fsm.Load(s.DurableIndex(), s.ForEachRecord)
 		if i == 0 && (!errors.Is(payloadErr, ErrDamaged) || payload != nil || loadErr != nil) {
 			t.Errorf("payload: %q, %v, %v", payload, payloadErr, loadErr)
 		}

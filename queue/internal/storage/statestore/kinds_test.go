@@ -51,7 +51,7 @@ func TestFirstKindRecordRaisesFileVersion(t *testing.T) {
 	}
 	defer func() { _ = s.Close() }()
 	found := ""
-	if err := s.Each(func(op fsm.Op) error {
+	if err := s.ForEachRecord(func(op fsm.Op) error {
 		if op.Bucket == fsm.BucketKind {
 			found += string(op.Key[1:]) + string(op.Value)
 		}

@@ -16,10 +16,10 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/storage/disk"
 )
 
-// maxLayerBytes is the size at which a layer is full. Overwritten values count too, because they may share an
-// allocation with values still in use: all payloads of an entry share one. There are at most two layers,
-// which bounds the log to replay after a crash. A call that is accepted and finished within one layer never
-// has its payload written.
+// maxLayerBytes is the size at which a layer (an in-memory write buffer) is full. Overwritten values count
+// too, because they may share an allocation with values still in use: all payloads of a log entry share one
+// allocation. There are at most two layers, which bounds the log to replay after a crash. A call that is
+// accepted and finished within one layer never has its payload written.
 const maxLayerBytes = 8 << 20
 
 // seqKeySize is the size of a numeric key, in bytes.
@@ -33,39 +33,39 @@ const opOverheadBytes = 40
 
 // layer is an in-memory write buffer. It holds the latest value of each key, or nil if the key was deleted.
 type layer struct {
-	bySeq  [fsm.NumBuckets]seqMap            // for keys of eight bytes, which nearly all are
-	byName [fsm.NumBuckets]map[string][]byte // for all other keys
-	bytes  int
-	index  uint64 // log index of the state including this layer; 0 if empty
+	bySeq     [fsm.NumBuckets]seqMap            // for keys of eight bytes, which nearly all are
+	byName    [fsm.NumBuckets]map[string][]byte // for all other keys
+	sizeBytes int
+	index     uint64 // log index of the state including this layer; 0 if empty
 }
 
 func newLayer() *layer { return &layer{} }
 
-func (l *layer) isFull() bool { return l.bytes >= maxLayerBytes }
+func (l *layer) isFull() bool { return l.sizeBytes >= maxLayerBytes }
 
 func (l *layer) put(op fsm.Op) {
 	if len(op.Key) == seqKeySize {
-		l.bytes += l.bySeq[op.Bucket].put(binary.BigEndian.Uint64(op.Key), op.Value, op.Source)
+		l.sizeBytes += l.bySeq[op.Bucket].put(binary.BigEndian.Uint64(op.Key), op.Value, op.Source)
 	} else {
 		if l.byName[op.Bucket] == nil {
 			l.byName[op.Bucket] = map[string][]byte{}
 		}
 		l.byName[op.Bucket][string(op.Key)] = op.Value
 	}
-	l.bytes += opOverheadBytes + len(op.Key) + len(op.Value)
+	l.sizeBytes += opOverheadBytes + len(op.Key) + len(op.Value)
 }
 
-// get returns a copy of a key's value. known is false if the layer has no operation on the key.
-func (l *layer) get(b fsm.Bucket, key []byte) (value []byte, known bool) {
+// get returns a copy of a key's value. found is false if the layer has no operation on the key.
+func (l *layer) get(b fsm.Bucket, key []byte) (value []byte, found bool) {
 	if len(key) == seqKeySize {
-		value, known = l.bySeq[b].get(binary.BigEndian.Uint64(key))
+		value, found = l.bySeq[b].get(binary.BigEndian.Uint64(key))
 	} else {
-		value, known = l.byName[b][string(key)]
+		value, found = l.byName[b][string(key)]
 	}
 	if value != nil {
 		value = append([]byte{}, value...)
 	}
-	return value, known
+	return value, found
 }
 
 // runWriter writes layers to the file until the store is closed or a write fails.
@@ -83,7 +83,7 @@ func (s *Store) runWriter() {
 		if err != nil {
 			s.err = fmt.Errorf("writing the state up to %d: %w", l.index, err)
 		} else {
-			s.sealed, s.durable = nil, l.index
+			s.sealed, s.durableIndex = nil, l.index
 		}
 		s.changed.Broadcast()
 		s.mu.Unlock()
@@ -114,13 +114,13 @@ func (s *Store) awaitSealedLayer() *layer {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for {
-		mustWrite := s.active.isFull() || s.flushTarget > s.durable || s.closing
+		mustWrite := s.active.isFull() || s.flushTarget > s.durableIndex || s.closing
 		switch {
-		case mustWrite && !s.adopting && s.active.index != 0:
+		case mustWrite && !s.installingSnapshot && s.active.index != 0:
 			s.sealed, s.active = s.active, newLayer()
 			s.changed.Broadcast()
 			return s.sealed
-		case s.closing && !s.adopting:
+		case s.closing && !s.installingSnapshot:
 			return nil
 		}
 		s.changed.Wait()
@@ -144,7 +144,7 @@ func (s *Store) writeLayer(l *layer) (err error) {
 		return putMeta(tx, keyApplied, l.index)
 	})
 	if err == nil {
-		s.referencedBytes.Add(w.referencedDelta)
+		s.referencedBytes.Add(w.referencedBytesDelta)
 	}
 	return err
 }
@@ -153,16 +153,17 @@ func (s *Store) writeLayer(l *layer) (err error) {
 type writeTx struct {
 	tx    *bbolt.Tx
 	arena *arena
-	// referenceFloor is the log index above which entries may be referenced; maxIndex forbids all references.
-	referenceFloor  uint64
-	referencedDelta int64 // change in the total size of referenced payloads
+	// referenceFloor is the Raft log index above which a payload may be stored as a reference to its log
+	// entry instead of being copied. maxLogIndex forbids all references.
+	referenceFloor       uint64
+	referencedBytesDelta int64 // change in the total size of referenced payloads
 }
 
-// maxIndex is higher than the index of any entry.
-const maxIndex = math.MaxUint64
+// maxLogIndex is higher than the index of any entry.
+const maxLogIndex = math.MaxUint64
 
-func (w *writeTx) writeBucket(bucket fsm.Bucket, numbers []seqValue, names map[string][]byte) error {
-	if len(numbers)+len(names) == 0 {
+func (w *writeTx) writeBucket(bucket fsm.Bucket, seqValues []seqValue, namedValues map[string][]byte) error {
+	if len(seqValues)+len(namedValues) == 0 {
 		return nil
 	}
 	b, err := w.openBucket(bucket)
@@ -170,29 +171,29 @@ func (w *writeTx) writeBucket(bucket fsm.Bucket, numbers []seqValue, names map[s
 		return err
 	}
 	b.FillPercent = fillPercent
-	if f, ok := blockLayoutOf(bucket); ok {
-		if err := w.writeBlockBucket(f, numbers); err != nil {
+	if layout, ok := blockLayoutOf(bucket); ok {
+		if err := w.writeBlockBucket(layout, seqValues); err != nil {
 			return err
 		}
 	} else {
 		var key [seqKeySize]byte
-		for _, n := range numbers {
-			binary.BigEndian.PutUint64(key[:], n.seq)
-			if err := w.put(b, bucket, key[:], n.value); err != nil {
+		for _, item := range seqValues {
+			binary.BigEndian.PutUint64(key[:], item.seq)
+			if err := w.put(b, bucket, key[:], item.value); err != nil {
 				return err
 			}
 		}
 	}
-	for _, name := range slices.Sorted(maps.Keys(names)) {
-		if err := w.put(b, bucket, []byte(name), names[name]); err != nil {
+	for _, name := range slices.Sorted(maps.Keys(namedValues)) {
+		if err := w.put(b, bucket, []byte(name), namedValues[name]); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// openBucket returns a bucket for writing. The bucket for kinds is created on first use, which raises the
-// file's version.
+// openBucket returns a bucket for writing. The bucket for the records of kinds (pluggable state machines) is
+// created on first use. That raises the file's version, so that releases without kinds reject the file.
 func (w *writeTx) openBucket(bucket fsm.Bucket) (*bbolt.Bucket, error) {
 	b := w.tx.Bucket(bucketNames[bucket])
 	if b != nil || bucket != fsm.BucketKind {
@@ -220,11 +221,12 @@ func (w *writeTx) put(b *bbolt.Bucket, bucket fsm.Bucket, key, value []byte) (er
 
 // verifyChecksum checks a stored value and returns it without its checksum.
 func verifyChecksum(b fsm.Bucket, key, stored []byte) ([]byte, error) {
-	at := len(stored) - checksumSize
-	if at < 0 || binary.BigEndian.Uint32(stored[at:]) != valueChecksum(b, key, stored[:at]) {
+	checksumOffset := len(stored) - checksumSize
+	if checksumOffset < 0 ||
+		binary.BigEndian.Uint32(stored[checksumOffset:]) != valueChecksum(b, key, stored[:checksumOffset]) {
 		return nil, fmt.Errorf("checking key %x of bucket %d: %w", key, b, ErrDamaged)
 	}
-	return stored[:at:at], nil
+	return stored[:checksumOffset:checksumOffset], nil
 }
 
 // recoverBoltPanic turns a panic into an error that wraps ErrDamaged, because bbolt panics on corrupt pages.

@@ -42,7 +42,7 @@ func TestBodyPartsAreReadableAndDeletedWithCall(t *testing.T) {
 		t.Helper()
 		c, _ := m.Call(id)
 		for n := range parts {
-			if got, err := s.Part(c.Body.Seq, uint32(n)); err != nil || !bytes.Equal(got, part(n)) {
+			if got, err := s.BodyPart(c.Body.Seq, uint32(n)); err != nil || !bytes.Equal(got, part(n)) {
 				t.Fatalf("part %d: %d bytes, %v", n, len(got), err)
 			}
 		}
@@ -60,7 +60,7 @@ func TestBodyPartsAreReadableAndDeletedWithCall(t *testing.T) {
 	commit(raftcmd.Cancel{ID: id})
 	wantDeleted := func() {
 		t.Helper()
-		if _, err := s.Part(c.Body.Seq, parts-1); !errors.Is(err, ErrNotFound) {
+		if _, err := s.BodyPart(c.Body.Seq, parts-1); !errors.Is(err, ErrNotFound) {
 			t.Errorf("part of a canceled call: %v", err)
 		}
 	}

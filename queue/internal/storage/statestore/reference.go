@@ -24,9 +24,9 @@ import (
 
 // Log gives the store access to referenced payloads. Its methods must be safe for concurrent use.
 type Log interface {
-	// ReadData fills part with an entry's data, starting at offset. It returns ErrCompacted if the log does
+	// ReadData fills buf with an entry's data, starting at offset. It returns ErrCompacted if the log does
 	// not have the entry.
-	ReadData(index uint64, offset uint32, part []byte) error
+	ReadData(index uint64, offset uint32, buf []byte) error
 	// Bounds returns the indexes of the first and last entries, or zeros if the log is empty.
 	Bounds() (first, last uint64)
 }
@@ -59,12 +59,12 @@ type reference struct {
 // allowsReferences reports whether values of this type may be stored as references to the log.
 func (l blockLayout) allowsReferences() bool { return l.bucket == fsm.BucketPayload }
 
-func appendReference(to []byte, r reference) []byte {
-	to = binary.BigEndian.AppendUint64(to, r.seq)
-	to = binary.BigEndian.AppendUint64(to, r.index)
-	to = binary.BigEndian.AppendUint32(to, r.offset)
-	to = binary.BigEndian.AppendUint32(to, r.length)
-	return binary.BigEndian.AppendUint32(to, r.checksum)
+func appendReference(dst []byte, r reference) []byte {
+	dst = binary.BigEndian.AppendUint64(dst, r.seq)
+	dst = binary.BigEndian.AppendUint64(dst, r.index)
+	dst = binary.BigEndian.AppendUint32(dst, r.offset)
+	dst = binary.BigEndian.AppendUint32(dst, r.length)
+	return binary.BigEndian.AppendUint32(dst, r.checksum)
 }
 
 // referenceList is an encoded list of references, without its checksum.
@@ -97,7 +97,7 @@ func (r referenceList) find(seq uint64) (i int, ok bool) {
 
 // seekReferences returns the last list that starts at or before seq. The key is nil if there is none.
 func seekReferences(c *bbolt.Cursor, seq uint64) (key []byte, list referenceList, err error) {
-	key, stored := seekUpTo(c, seq)
+	key, stored := seekAtOrBefore(c, seq)
 	if key == nil {
 		return nil, nil, nil
 	}
@@ -107,7 +107,7 @@ func seekReferences(c *bbolt.Cursor, seq uint64) (key []byte, list referenceList
 
 // findReference returns the reference for a key. ok is false if there is none.
 func findReference(tx *bbolt.Tx, key []byte) (r reference, ok bool, err error) {
-	if len(key) != seqKeySize { // parts of a body are never referenced
+	if len(key) != seqKeySize { // a longer key names one part of a large request body, which is never referenced
 		return reference{}, false, nil
 	}
 	seq := binary.BigEndian.Uint64(key)
@@ -144,13 +144,13 @@ func (w *writeTx) addReferences(values []seqValue) error {
 		n := min(len(values), referencesPerList)
 		list := w.arena.alloc(n*referenceSize + checksumSize)
 		var seq [seqKeySize]byte
-		for _, p := range values[:n] {
-			binary.BigEndian.PutUint64(seq[:], p.seq)
+		for _, item := range values[:n] {
+			binary.BigEndian.PutUint64(seq[:], item.seq)
 			list = appendReference(list, reference{
-				seq: p.seq, index: p.source.Index, offset: p.source.Offset, length: uint32(len(p.value)),
-				checksum: valueChecksum(fsm.BucketPayload, seq[:], p.value),
+				seq: item.seq, index: item.logPosition.Index, offset: item.logPosition.Offset, length: uint32(len(item.value)),
+				checksum: valueChecksum(fsm.BucketPayload, seq[:], item.value),
 			})
-			w.referencedDelta += int64(len(p.value))
+			w.referencedBytesDelta += int64(len(item.value))
 		}
 		if err := w.putReferences(b, seqKey(values[0].seq), list); err != nil {
 			return err
@@ -173,7 +173,8 @@ func (w *writeTx) putReferences(b *bbolt.Bucket, key, list []byte) error {
 func (w *writeTx) removeReferences(seqs []uint64) (notFound []uint64, err error) {
 	b := w.tx.Bucket(bucketReferences)
 	cursor := b.Cursor()
-	var changed []keyValue // collected before writing; see removalPlan
+	// written after the loop, because a bbolt cursor can hang on pages that its transaction has emptied
+	var updatedLists []keyValue
 	for len(seqs) > 0 {
 		key, list, err := seekReferences(cursor, seqs[0])
 		if err != nil {
@@ -183,8 +184,8 @@ func (w *writeTx) removeReferences(seqs []uint64) (notFound []uint64, err error)
 			notFound, seqs = append(notFound, seqs[0]), seqs[1:]
 			continue
 		}
-		kept := w.arena.alloc(len(list) + checksumSize)
-		removed := 0
+		keptList := w.arena.alloc(len(list) + checksumSize)
+		removedCount := 0
 		for i := range list.len() {
 			r := list.at(i)
 			for len(seqs) > 0 && seqs[0] < r.seq {
@@ -192,24 +193,24 @@ func (w *writeTx) removeReferences(seqs []uint64) (notFound []uint64, err error)
 			}
 			if len(seqs) > 0 && seqs[0] == r.seq {
 				seqs = seqs[1:]
-				w.referencedDelta -= int64(r.length)
-				removed++
+				w.referencedBytesDelta -= int64(r.length)
+				removedCount++
 				continue
 			}
-			kept = append(kept, list[i*referenceSize:(i+1)*referenceSize]...)
+			keptList = append(keptList, list[i*referenceSize:(i+1)*referenceSize]...)
 		}
-		if removed > 0 {
-			changed = append(changed, keyValue{bytes.Clone(key), kept})
+		if removedCount > 0 {
+			updatedLists = append(updatedLists, keyValue{bytes.Clone(key), keptList})
 		}
 	}
-	for _, n := range changed {
-		if len(n.value) == 0 {
-			err = b.Delete(n.key)
+	for _, update := range updatedLists {
+		if len(update.value) == 0 {
+			err = b.Delete(update.key)
 		} else {
-			err = w.putReferences(b, n.key, n.value)
+			err = w.putReferences(b, update.key, update.value)
 		}
 		if err != nil {
-			return nil, fmt.Errorf("removing references at %x: %w", n.key, err)
+			return nil, fmt.Errorf("removing references at %x: %w", update.key, err)
 		}
 	}
 	return notFound, nil
@@ -219,8 +220,8 @@ func (w *writeTx) removeReferences(seqs []uint64) (notFound []uint64, err error)
 func (s *Store) referenceFloor() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.log == nil || s.snapshotUsers > 0 {
-		return maxIndex
+	if s.log == nil || s.pendingSnapshots > 0 {
+		return maxLogIndex
 	}
 	return s.releasedIndex
 }
@@ -228,9 +229,9 @@ func (s *Store) referenceFloor() uint64 {
 // ReferencedBytes returns the total size of the payloads that are stored only in the log.
 func (s *Store) ReferencedBytes() int64 { return s.referencedBytes.Load() }
 
-// Referenced returns the index of the first referenced log entry and the total size of the referenced
+// OldestReference returns the index of the first referenced log entry and the total size of the referenced
 // payloads. Both are 0 if there are no references.
-func (s *Store) Referenced() (first uint64, size int64, err error) {
+func (s *Store) OldestReference() (firstIndex uint64, totalBytes int64, err error) {
 	s.dbMu.RLock()
 	defer s.dbMu.RUnlock()
 	defer recoverBoltPanic(&err)
@@ -243,30 +244,30 @@ func (s *Store) Referenced() (first uint64, size int64, err error) {
 		if err != nil {
 			return err
 		}
-		first, size = list.at(0).index, s.referencedBytes.Load()
+		firstIndex, totalBytes = list.at(0).index, s.referencedBytes.Load()
 		return nil
 	})
 	if err != nil {
 		return 0, 0, fmt.Errorf("looking for the oldest reference: %w", err)
 	}
-	return first, size, nil
+	return firstIndex, totalBytes, nil
 }
 
 // checkReferences totals the referenced bytes, and checks that the log still has the referenced entries.
 func (s *Store) checkReferences() (err error) {
 	defer recoverBoltPanic(&err)
 	var size int64
-	var first, last uint64
+	var firstReferenced, lastReferenced uint64
 	err = s.db.View(func(tx *bbolt.Tx) error {
 		return tx.Bucket(bucketReferences).ForEach(func(key, stored []byte) error {
 			list, err := readReferences(key, stored)
 			if err != nil {
 				return err
 			}
-			if first == 0 {
-				first = list.at(0).index
+			if firstReferenced == 0 {
+				firstReferenced = list.at(0).index
 			}
-			last = list.last().index
+			lastReferenced = list.last().index
 			for i := range list.len() {
 				size += int64(list.at(i).length)
 			}
@@ -277,16 +278,16 @@ func (s *Store) checkReferences() (err error) {
 		return fmt.Errorf("reading the references: %w", err)
 	}
 	s.referencedBytes.Store(size)
-	if first == 0 {
+	if firstReferenced == 0 {
 		return nil
 	}
-	var from, to uint64
+	var logFirst, logLast uint64
 	if s.log != nil {
-		from, to = s.log.Bounds()
+		logFirst, logLast = s.log.Bounds()
 	}
-	if from == 0 || first < from || last > to {
+	if logFirst == 0 || firstReferenced < logFirst || lastReferenced > logLast {
 		return fmt.Errorf("payloads are in entries %d to %d of the log, which has %d to %d: %w",
-			first, last, from, to, ErrLost)
+			firstReferenced, lastReferenced, logFirst, logLast, ErrBehindLog)
 	}
 	return nil
 }
@@ -302,25 +303,25 @@ func (s *Store) ReleaseLog(upTo uint64) error {
 
 func (s *Store) copyAllFromLog(upTo uint64) error {
 	for {
-		more, err := s.copyBatchFromLog(upTo)
+		hasMore, err := s.copyBatchFromLog(upTo)
 		if err != nil {
 			return fmt.Errorf("copying payloads from log entries up to %d into the state: %w", upTo, err)
 		}
-		if !more {
+		if !hasMore {
 			return nil
 		}
 	}
 }
 
-// copyBatchFromLog copies one batch of payloads from entries up to upTo into the file. more reports whether
-// any remain.
-func (s *Store) copyBatchFromLog(upTo uint64) (more bool, err error) {
+// copyBatchFromLog copies one batch of payloads from entries up to upTo into the file. hasMore reports
+// whether any remain.
+func (s *Store) copyBatchFromLog(upTo uint64) (hasMore bool, err error) {
 	s.dbMu.RLock()
 	defer s.dbMu.RUnlock()
 	defer recoverBoltPanic(&err)
 	w := writeTx{arena: &arena{}}
 	err = s.db.Update(func(tx *bbolt.Tx) error {
-		w.tx, w.referencedDelta, more = tx, 0, false
+		w.tx, w.referencedBytesDelta, hasMore = tx, 0, false
 		var keys [][]byte
 		var values []seqValue
 		size := 0
@@ -335,7 +336,7 @@ func (s *Store) copyBatchFromLog(upTo uint64) (more bool, err error) {
 				break
 			}
 			if size >= copyBatchBytes {
-				more = true
+				hasMore = true
 				break
 			}
 			for i := range list.len() {
@@ -354,13 +355,13 @@ func (s *Store) copyBatchFromLog(upTo uint64) (more bool, err error) {
 				return fmt.Errorf("removing references at %x: %w", key, err)
 			}
 		}
-		w.referencedDelta = -int64(size)
+		w.referencedBytesDelta = -int64(size)
 		return w.writePayloads(values)
 	})
 	if err == nil {
-		s.referencedBytes.Add(w.referencedDelta)
+		s.referencedBytes.Add(w.referencedBytesDelta)
 	}
-	return more, err
+	return hasMore, err
 }
 
 // readFromLog reads and verifies a referenced payload. value must have the payload's length.
@@ -377,11 +378,12 @@ func (s *Store) readFromLog(r reference, value []byte) error {
 	return nil
 }
 
-// writePayloads stores payloads copied from the log, sorted by sequence number. Blocks must not overlap, so
-// payloads in a range that an existing block touches are stored standalone.
+// writePayloads stores payloads copied from the log, sorted by sequence number. Small ones are packed into
+// blocks (see block.go). Blocks must not overlap, so payloads in a range that an existing block touches are
+// stored standalone, each under its own key.
 func (w *writeTx) writePayloads(values []seqValue) error {
-	blocks := w.tx.Bucket(payloadLayout.blocks)
-	var small, standalone []seqValue
+	blocks := w.tx.Bucket(payloadLayout.blocksBucketName)
+	var packable, standalone []seqValue
 	for len(values) > 0 {
 		n, size := 0, 0
 		for n < len(values) && size < targetBlockBytes && len(values[n].value) <= maxBlockValueBytes {
@@ -392,19 +394,19 @@ func (w *writeTx) writePayloads(values []seqValue) error {
 			standalone, values = append(standalone, values[0]), values[1:]
 			continue
 		}
-		free, err := payloadLayout.isRangeFree(blocks, values[0].seq, values[n-1].seq)
+		isFree, err := payloadLayout.isRangeFree(blocks, values[0].seq, values[n-1].seq)
 		if err != nil {
 			return err
 		}
-		if free {
-			small = append(small, values[:n]...)
+		if isFree {
+			packable = append(packable, values[:n]...)
 		} else {
 			standalone = append(standalone, values[:n]...)
 		}
-		if err := w.insertValues(payloadLayout, small, standalone); err != nil {
+		if err := w.insertValues(payloadLayout, packable, standalone); err != nil {
 			return err
 		}
-		small, standalone, values = small[:0], standalone[:0], values[n:]
+		packable, standalone, values = packable[:0], standalone[:0], values[n:]
 	}
 	return w.insertValues(payloadLayout, nil, standalone)
 }

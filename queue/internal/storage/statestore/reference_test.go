@@ -26,7 +26,7 @@ func TestPayloadsAreReferencedUntilCompaction(t *testing.T) {
 	for i := range 60 {
 		w.commitRandomLayer()
 		w.check()
-		_, size, err := w.s.Referenced()
+		_, size, err := w.s.OldestReference()
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -49,7 +49,7 @@ func TestPayloadsAreReferencedUntilCompaction(t *testing.T) {
 		t.Fatal(err)
 	}
 	w.check()
-	if first, size, err := w.s.Referenced(); first != 0 || size != 0 || err != nil {
+	if first, size, err := w.s.OldestReference(); first != 0 || size != 0 || err != nil {
 		t.Errorf("%d bytes from entry %d on are still in the log: %v", size, first, err)
 	}
 }
@@ -65,7 +65,7 @@ func newModelWithReference(t *testing.T) (w *payloadModel, payload []byte) {
 		w.s.Flush(1)); err != nil {
 		t.Fatal(err)
 	}
-	if first, size, err := w.s.Referenced(); first != 1 || size != 1000 || err != nil {
+	if first, size, err := w.s.OldestReference(); first != 1 || size != 1000 || err != nil {
 		t.Fatalf("%d bytes are referred to, from entry %d on: %v", size, first, err)
 	}
 	return w, payload
@@ -74,7 +74,7 @@ func newModelWithReference(t *testing.T) (w *payloadModel, payload []byte) {
 func TestSnapshotIncludesReferencedPayloads(t *testing.T) {
 	t.Parallel()
 	w, payload := newModelWithReference(t)
-	snapshot, err := w.s.Snapshot(Replica)
+	snapshot, err := w.s.Snapshot(ForFollower)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -91,7 +91,7 @@ func TestSnapshotIncludesReferencedPayloads(t *testing.T) {
 	if _, err := io.Copy(incoming, &content); err != nil {
 		t.Fatal(err)
 	}
-	if err := errors.Join(incoming.Finish(1), other.s.Adopt()); err != nil {
+	if err := errors.Join(incoming.Finish(1), other.s.InstallIncoming()); err != nil {
 		t.Fatal(err)
 	}
 	for _, s := range []*Store{w.s, other.s} {
@@ -100,7 +100,7 @@ func TestSnapshotIncludesReferencedPayloads(t *testing.T) {
 		}
 	}
 	w.commitRandomLayer() // references are written again after the snapshot
-	if _, size, err := w.s.Referenced(); size == 0 || err != nil {
+	if _, size, err := w.s.OldestReference(); size == 0 || err != nil {
 		t.Errorf("%d bytes are referred to after the snapshot: %v", size, err)
 	}
 }
@@ -117,10 +117,10 @@ func TestDanglingReferenceIsAnError(t *testing.T) {
 	if err := w.s.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Open(w.dir, 1, readableLog{w.log}); !errors.Is(err, ErrLost) {
+	if _, err := Open(w.dir, 1, readableLog{w.log}); !errors.Is(err, ErrBehindLog) {
 		t.Errorf("opening it: %v", err)
 	}
-	if _, err := Open(w.dir, 1, nil); !errors.Is(err, ErrLost) {
+	if _, err := Open(w.dir, 1, nil); !errors.Is(err, ErrBehindLog) {
 		t.Errorf("opening it without a log: %v", err)
 	}
 }

@@ -12,39 +12,39 @@ import (
 // stores them in pages of consecutive numbers; a plain map was four times slower and needed sorting. The zero
 // value is an empty map.
 type seqMap struct {
-	pages   map[uint64]*seqPage // by seq/seqPageSize
-	last    *seqPage            // most recently used page; lastKey is its key
-	lastKey uint64
-	size    int
+	pages         map[uint64]*seqPage // by seq/seqPageSize
+	cachedPage    *seqPage            // most recently used page
+	cachedPageKey uint64
+	count         int
 }
 
 const (
 	seqPageSize = 64
 	// seqPageBytes estimates the memory of a page.
 	seqPageBytes = seqPageSize*24 + 64
-	// sourceBytes estimates the additional memory of a page with sources.
-	sourceBytes = seqPageSize * 16
+	// pageSourcesBytes estimates the memory of a page's sources array.
+	pageSourcesBytes = seqPageSize * 16
 )
 
 type seqPage struct {
 	present uint64 // one bit for each value
 	values  [seqPageSize][]byte
-	sources *[seqPageSize]fsm.Source // nil until a value has a source
+	sources *[seqPageSize]fsm.Source // where each value is in the Raft log; nil until one is known
 }
 
 func (m *seqMap) findPage(seq uint64) *seqPage {
-	if key := seq / seqPageSize; m.last == nil || m.lastKey != key {
+	if key := seq / seqPageSize; m.cachedPage == nil || m.cachedPageKey != key {
 		p := m.pages[key]
 		if p == nil {
 			return nil
 		}
-		m.last, m.lastKey = p, key
+		m.cachedPage, m.cachedPageKey = p, key
 	}
-	return m.last
+	return m.cachedPage
 }
 
 // put stores a value and its position in the log. It returns an estimate of the bytes that it allocated.
-func (m *seqMap) put(seq uint64, value []byte, source fsm.Source) (allocated int) {
+func (m *seqMap) put(seq uint64, value []byte, source fsm.Source) (allocatedBytes int) {
 	p := m.findPage(seq)
 	if p == nil {
 		if m.pages == nil {
@@ -53,26 +53,26 @@ func (m *seqMap) put(seq uint64, value []byte, source fsm.Source) (allocated int
 		p = &seqPage{}
 		key := seq / seqPageSize
 		m.pages[key] = p
-		m.last, m.lastKey = p, key
-		allocated = seqPageBytes
+		m.cachedPage, m.cachedPageKey = p, key
+		allocatedBytes = seqPageBytes
 	}
 	i := seq % seqPageSize
 	if p.present&(1<<i) == 0 {
 		p.present |= 1 << i
-		m.size++
+		m.count++
 	}
 	p.values[i] = value
 	if p.sources == nil && source != (fsm.Source{}) {
 		p.sources = &[seqPageSize]fsm.Source{}
-		allocated += sourceBytes
+		allocatedBytes += pageSourcesBytes
 	}
 	if p.sources != nil {
 		p.sources[i] = source
 	}
-	return allocated
+	return allocatedBytes
 }
 
-func (m *seqMap) get(seq uint64) (value []byte, known bool) {
+func (m *seqMap) get(seq uint64) (value []byte, found bool) {
 	p := m.findPage(seq)
 	if p == nil {
 		return nil, false
@@ -83,17 +83,17 @@ func (m *seqMap) get(seq uint64) (value []byte, known bool) {
 
 // sorted returns all values, ordered by sequence number.
 func (m *seqMap) sorted() []seqValue {
-	all := make([]seqValue, 0, m.size)
+	values := make([]seqValue, 0, m.count)
 	for _, key := range slices.Sorted(maps.Keys(m.pages)) {
 		p := m.pages[key]
-		for left := p.present; left != 0; left &= left - 1 {
-			i := bits.TrailingZeros64(left)
-			next := seqValue{seq: key*seqPageSize + uint64(i), value: p.values[i]}
+		for remainingBits := p.present; remainingBits != 0; remainingBits &= remainingBits - 1 {
+			i := bits.TrailingZeros64(remainingBits)
+			item := seqValue{seq: key*seqPageSize + uint64(i), value: p.values[i]}
 			if p.sources != nil {
-				next.source = p.sources[i]
+				item.logPosition = p.sources[i]
 			}
-			all = append(all, next)
+			values = append(values, item)
 		}
 	}
-	return all
+	return values
 }

@@ -16,26 +16,27 @@ import (
 // length (8 bytes each), then the state file, then a CRC-32C of everything before it (4 bytes). Integers are
 // big-endian.
 const (
-	snapshotMagic  = "SLIMQ\x00\x00\x04"
-	snapshotHeader = 32
+	snapshotMagic      = "SLIMQ\x00\x00\x04"
+	snapshotHeaderSize = 32
 )
 
-// olderMagics are also accepted. They mark files without blocks for call records, and without any blocks.
+// olderMagics mark the snapshots of earlier releases, which are also accepted. Version 3 does not pack call
+// records into blocks, and version 2 packs no values at all.
 var olderMagics = []string{"SLIMQ\x00\x00\x03", "SLIMQ\x00\x00\x02"}
 
-// ErrSnapshot means that a snapshot is damaged, incomplete, or of an unknown version.
-var ErrSnapshot = errors.New("snapshot cannot be used")
+// ErrInvalidSnapshot means that a snapshot is damaged, incomplete, or of an unknown version.
+var ErrInvalidSnapshot = errors.New("snapshot cannot be used")
 
 // Purpose says what a snapshot is for, which determines its index after it is installed.
 type Purpose uint64
 
 // Values of Purpose.
 const (
-	// Replica is for another node with the same log. The installed state gets the higher of the snapshot's
+	// ForFollower is for another node with the same log. The installed state gets the higher of the snapshot's
 	// index and the index passed to Finish.
-	Replica Purpose = 1 + iota
-	// Backup is for a node with any log. The installed state gets the index passed to Finish.
-	Backup
+	ForFollower Purpose = 1 + iota
+	// ForBackup is for a node with any log. The installed state gets the index passed to Finish.
+	ForBackup
 )
 
 // Snapshot is a consistent view of the state at one index. Call Release promptly, because the file cannot
@@ -46,15 +47,16 @@ type Snapshot struct {
 	purpose Purpose
 }
 
-// Snapshot returns a snapshot of everything committed so far. It flushes the layers and copies all referenced
-// payloads into the file. The file itself is not read until WriteTo.
+// Snapshot returns a snapshot of everything committed so far. It flushes the in-memory write buffers
+// (layers), and copies into the file all payloads that it only references in the Raft log. The file itself is
+// not read until WriteTo.
 func (s *Store) Snapshot(purpose Purpose) (*Snapshot, error) {
-	s.addSnapshotUser(1)
-	defer s.addSnapshotUser(-1)
-	if err := s.Flush(s.Applied()); err != nil { // also waits for layers already being written
+	s.addPendingSnapshots(1)
+	defer s.addPendingSnapshots(-1)
+	if err := s.Flush(s.AppliedIndex()); err != nil { // also waits for layers already being written
 		return nil, fmt.Errorf("flushing for a snapshot: %w", err)
 	}
-	if err := s.copyAllFromLog(maxIndex); err != nil {
+	if err := s.copyAllFromLog(maxLogIndex); err != nil {
 		return nil, fmt.Errorf("completing the file for a snapshot: %w", err)
 	}
 	s.dbMu.RLock()
@@ -70,24 +72,25 @@ func (s *Store) Snapshot(purpose Purpose) (*Snapshot, error) {
 	return &Snapshot{tx: tx, index: index, purpose: purpose}, nil
 }
 
-// addSnapshotUser adjusts the number of callers that need a file without references.
-func (s *Store) addSnapshotUser(delta int) {
+// addPendingSnapshots adjusts the number of snapshots being prepared. While there are any, no new references
+// to the Raft log are written, because a snapshot must be self-contained.
+func (s *Store) addPendingSnapshots(delta int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.snapshotUsers += delta
+	s.pendingSnapshots += delta
 }
 
 // Index returns the log index of the snapshot's state.
 func (s *Snapshot) Index() uint64 { return s.index }
 
 // Size returns the number of bytes that WriteTo writes.
-func (s *Snapshot) Size() int64 { return snapshotHeader + s.tx.Size() + checksumSize }
+func (s *Snapshot) Size() int64 { return snapshotHeaderSize + s.tx.Size() + checksumSize }
 
 // WriteTo writes the snapshot.
 func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
 	sum := crc32.New(castagnoli)
 	out := &countingWriter{w: io.MultiWriter(w, sum)}
-	header := make([]byte, 0, snapshotHeader)
+	header := make([]byte, 0, snapshotHeaderSize)
 	header = append(header, snapshotMagic...)
 	header = binary.BigEndian.AppendUint64(header, uint64(s.purpose))
 	header = binary.BigEndian.AppendUint64(header, s.index)
@@ -121,77 +124,77 @@ func (c *countingWriter) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// Incoming is a snapshot being received into a separate file. After Finish, it replaces the state at
-// Store.Adopt or at the next Open.
-type Incoming struct {
-	store     *Store
-	file      *os.File
-	checksum  uint32
-	header    []byte
-	purpose   Purpose
-	remaining int64 // bytes of the state file still expected
-	trailer   []byte
-	finished  bool
+// IncomingSnapshot is a snapshot being received into a separate file. After Finish, it replaces the state at
+// Store.InstallIncoming or at the next Open.
+type IncomingSnapshot struct {
+	store          *Store
+	file           *os.File
+	checksum       uint32
+	header         []byte
+	purpose        Purpose
+	remainingBytes int64 // bytes of the state file still expected
+	trailer        []byte
+	finished       bool
 }
 
-// Receive starts receiving a snapshot. It discards any earlier one that was not adopted.
-func (s *Store) Receive() (*Incoming, error) {
+// Receive starts receiving a snapshot. It discards any earlier one that was not installed.
+func (s *Store) Receive() (*IncomingSnapshot, error) {
 	f, err := os.OpenFile(s.path(incomingFile), os.O_CREATE|os.O_TRUNC|os.O_WRONLY, fileMode)
 	if err != nil {
 		return nil, fmt.Errorf("making the received state's file: %w", err)
 	}
 	s.setIncoming(false)
-	return &Incoming{store: s, file: f}, nil
+	return &IncomingSnapshot{store: s, file: f}, nil
 }
 
-// Write consumes the next bytes of the snapshot. It fails with ErrSnapshot or a disk error.
-func (i *Incoming) Write(p []byte) (int, error) {
+// Write consumes the next bytes of the snapshot. It fails with ErrInvalidSnapshot or a disk error.
+func (i *IncomingSnapshot) Write(p []byte) (int, error) {
 	n := len(p)
-	if len(i.header) < snapshotHeader {
-		part := p[:min(len(p), snapshotHeader-len(i.header))]
+	if len(i.header) < snapshotHeaderSize {
+		part := p[:min(len(p), snapshotHeaderSize-len(i.header))]
 		i.header, p = append(i.header, part...), p[len(part):]
-		if len(i.header) < snapshotHeader {
+		if len(i.header) < snapshotHeaderSize {
 			return n, nil
 		}
 		if err := i.parseHeader(); err != nil {
 			return 0, err
 		}
 	}
-	part := p[:min(int64(len(p)), i.remaining)]
+	part := p[:min(int64(len(p)), i.remainingBytes)]
 	if _, err := i.file.Write(part); err != nil {
 		return 0, fmt.Errorf("writing the received state: %w", err)
 	}
 	i.checksum = crc32.Update(i.checksum, castagnoli, part)
-	i.remaining -= int64(len(part))
+	i.remainingBytes -= int64(len(part))
 	i.trailer = append(i.trailer, p[len(part):]...)
 	if len(i.trailer) > checksumSize {
-		return 0, fmt.Errorf("snapshot has trailing data: %w", ErrSnapshot)
+		return 0, fmt.Errorf("snapshot has trailing data: %w", ErrInvalidSnapshot)
 	}
 	return n, nil
 }
 
-func (i *Incoming) parseHeader() error {
+func (i *IncomingSnapshot) parseHeader() error {
 	if magic := string(i.header[:8]); magic != snapshotMagic && !slices.Contains(olderMagics, magic) {
-		return fmt.Errorf("snapshot begins with %q, want %q: %w", i.header[:8], snapshotMagic, ErrSnapshot)
+		return fmt.Errorf("snapshot begins with %q, want %q: %w", i.header[:8], snapshotMagic, ErrInvalidSnapshot)
 	}
 	i.purpose = Purpose(binary.BigEndian.Uint64(i.header[8:]))
-	i.remaining = int64(binary.BigEndian.Uint64(i.header[24:]))
-	if i.remaining <= 0 || i.purpose != Replica && i.purpose != Backup {
-		return fmt.Errorf("snapshot says it has %d bytes for purpose %d: %w", i.remaining, i.purpose, ErrSnapshot)
+	i.remainingBytes = int64(binary.BigEndian.Uint64(i.header[24:]))
+	if i.remainingBytes <= 0 || i.purpose != ForFollower && i.purpose != ForBackup {
+		return fmt.Errorf("snapshot says it has %d bytes for purpose %d: %w", i.remainingBytes, i.purpose, ErrInvalidSnapshot)
 	}
 	i.checksum = crc32.Checksum(i.header, castagnoli)
 	return nil
 }
 
 // Finish verifies the snapshot and makes it durable at the given log index. The state does not change until
-// Adopt.
-func (i *Incoming) Finish(index uint64) error {
+// Store.InstallIncoming.
+func (i *IncomingSnapshot) Finish(index uint64) error {
 	if i.finished {
 		return nil
 	}
-	if len(i.header) < snapshotHeader || i.remaining > 0 || len(i.trailer) < checksumSize ||
+	if len(i.header) < snapshotHeaderSize || i.remainingBytes > 0 || len(i.trailer) < checksumSize ||
 		binary.BigEndian.Uint32(i.trailer) != i.checksum {
-		return errors.Join(fmt.Errorf("checking the snapshot's checksum: %w", ErrSnapshot), i.Cancel())
+		return errors.Join(fmt.Errorf("checking the snapshot's checksum: %w", ErrInvalidSnapshot), i.Cancel())
 	}
 	i.finished = true
 	if err := errors.Join(i.file.Sync(), i.file.Close()); err != nil {
@@ -207,38 +210,38 @@ func (i *Incoming) Finish(index uint64) error {
 	return nil
 }
 
-func (i *Incoming) path() string { return i.store.path(incomingFile) }
+func (i *IncomingSnapshot) path() string { return i.store.path(incomingFile) }
 
 // writeIndex sets the applied index in the received file.
-func (i *Incoming) writeIndex(index uint64) error {
-	db, applied, err := openState(i.path())
+func (i *IncomingSnapshot) writeIndex(index uint64) error {
+	db, appliedIndex, err := openState(i.path())
 	if err != nil {
 		return err
 	}
-	if i.purpose == Replica {
-		index = max(index, applied)
+	if i.purpose == ForFollower {
+		index = max(index, appliedIndex)
 	}
-	if index != applied {
+	if index != appliedIndex {
 		err = db.Update(func(tx *bbolt.Tx) error { return putMeta(tx, keyApplied, index) })
 	}
 	return errors.Join(err, db.Close())
 }
 
-// HasIncoming reports whether a received snapshot is waiting for Adopt.
+// HasIncoming reports whether a received snapshot is waiting for InstallIncoming.
 func (s *Store) HasIncoming() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.incoming
+	return s.hasIncoming
 }
 
 func (s *Store) setIncoming(finished bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.incoming = finished
+	s.hasIncoming = finished
 }
 
 // Cancel deletes what was received. After Finish it does nothing.
-func (i *Incoming) Cancel() error {
+func (i *IncomingSnapshot) Cancel() error {
 	if i.finished {
 		return nil
 	}
@@ -246,33 +249,33 @@ func (i *Incoming) Cancel() error {
 	return errors.Join(i.file.Close(), removeIfExists(i.path()))
 }
 
-// Adopt replaces the state with the received snapshot. It waits until all open snapshots are released. After
+// InstallIncoming replaces the state with the received snapshot. It waits until all open snapshots are released. After
 // an error, the store is unusable.
-func (s *Store) Adopt() error {
+func (s *Store) InstallIncoming() error {
 	s.mu.Lock()
-	s.adopting = true
+	s.installingSnapshot = true
 	for s.sealed != nil && s.err == nil {
 		s.changed.Wait()
 	}
 	err := s.err
 	s.mu.Unlock()
-	var applied uint64
+	var appliedIndex uint64
 	if err == nil {
-		applied, err = s.replaceFile()
+		appliedIndex, err = s.replaceFile()
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.adopting, s.incoming = false, false
+	s.installingSnapshot, s.hasIncoming = false, false
 	s.changed.Broadcast()
 	if err != nil {
 		s.err = fmt.Errorf("adopting the received state: %w", err)
 		return s.err
 	}
-	s.active, s.applied, s.durable, s.flushTarget = newLayer(), applied, applied, applied
+	s.active, s.appliedIndex, s.durableIndex, s.flushTarget = newLayer(), appliedIndex, appliedIndex, appliedIndex
 	return nil
 }
 
-func (s *Store) replaceFile() (applied uint64, err error) {
+func (s *Store) replaceFile() (appliedIndex uint64, err error) {
 	s.dbMu.Lock()
 	defer s.dbMu.Unlock()
 	if err := s.db.Close(); err != nil {
@@ -281,12 +284,12 @@ func (s *Store) replaceFile() (applied uint64, err error) {
 	if err := s.installIncoming(); err != nil {
 		return 0, err
 	}
-	db, applied, err := openState(s.path(stateFile))
+	db, appliedIndex, err := openState(s.path(stateFile))
 	if err != nil {
 		return 0, err
 	}
 	s.db = db
-	return applied, s.checkReferences()
+	return appliedIndex, s.checkReferences()
 }
 
 func removeIfExists(path string) error {

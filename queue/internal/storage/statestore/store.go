@@ -33,12 +33,12 @@ var (
 	ErrNotFound = errors.New("payload not found")
 	// ErrDamaged means that the file is corrupt. The node must stop, and its directory must be emptied.
 	ErrDamaged = errors.New("state on disk is damaged: stop this node, empty its data directory and let it join again")
-	// ErrLost means that the file is older than the start of the log, so the missing entries cannot be
+	// ErrBehindLog means that the file is older than the start of the log, so the missing entries cannot be
 	// replayed.
-	ErrLost = errors.New(
+	ErrBehindLog = errors.New(
 		"state on disk is missing or older than the log goes back: empty this node's data directory and let it join again")
-	// ErrVersion means that a newer release wrote the file.
-	ErrVersion = errors.New(
+	// ErrNewerVersion means that a newer release wrote the file.
+	ErrNewerVersion = errors.New(
 		"state on disk is of a version this program does not know: run the program that wrote it, or a newer one")
 )
 
@@ -47,9 +47,9 @@ const (
 	fileMode = 0o600
 	// lockTimeout is how long to wait for a file that another process has open.
 	lockTimeout = 2 * time.Second
-	// mapSize is the initial size of the memory map. It reserves address space, not memory. It is large
+	// initialMmapSize is the initial size of the memory map. It reserves address space, not memory. It is large
 	// because growing the map would have to wait for any open snapshot.
-	mapSize = 32 << 30
+	initialMmapSize = 32 << 30
 	// fillPercent packs pages nearly full, which suits keys that only increase.
 	fillPercent = 0.9
 
@@ -75,19 +75,20 @@ var (
 	keyVersion = []byte("version")
 )
 
-// stateVersion is the version of a new file. Version 1 has no blocks and does not record its version, 2 has no blocks
-// of records, and 3 has no references.
+// stateVersion is the version of a new file. Version 1 has no blocks and does not record its version, 2 has
+// no blocks of call records, and 3 has no references to the log.
 const stateVersion = 4
 
-// kindsVersion is the version of a file that contains records of kinds. The version is only raised with the
-// first such record, so that a release without kinds can open the file until then, and rejects it afterwards.
+// kindsVersion is the version of a file that contains records of kinds (pluggable state machines). The
+// version is only raised with the first such record, so that a release without kinds can open the file until
+// then, and rejects it afterwards.
 const kindsVersion = 5
 
 // metaChecksumID identifies bucketMeta in checksums.
 const metaChecksumID fsm.Bucket = 255
 
-// Store is the persistent state of one node. Commit and Adopt must be called from a single goroutine; the
-// other methods are safe for concurrent use.
+// Store is the persistent state of one node. Commit and InstallIncoming must be called from a single
+// goroutine; the other methods are safe for concurrent use.
 type Store struct {
 	dir string
 	log Log // if nil, all payloads are stored in the file
@@ -106,28 +107,29 @@ type Store struct {
 	dbMu sync.RWMutex
 	db   *bbolt.DB
 
-	mu          sync.Mutex // guards the fields below
-	changed     sync.Cond  // broadcast when any of them changes
-	active      *layer     // receives new operations
-	sealed      *layer     // being written to the file; may be nil
-	applied     uint64     // index of the last Commit
-	durable     uint64     // index of the synced file
-	flushTarget uint64     // index that durable must reach, even if the active layer is not full
-	err         error      // the write error that stopped the store
-	closing     bool
-	// adopting is set while the file is being replaced. No layer is written meanwhile.
-	adopting bool
-	incoming bool // a received snapshot waits for Adopt
+	mu           sync.Mutex // guards the fields below
+	changed      sync.Cond  // broadcast when any of them changes
+	active       *layer     // receives new operations
+	sealed       *layer     // being written to the file; may be nil
+	appliedIndex uint64     // index of the last Commit
+	durableIndex uint64     // index of the synced file
+	flushTarget  uint64     // index that durableIndex must reach, even if the active layer is not full
+	err          error      // the write error that stopped the store
+	closing      bool
+	// installingSnapshot is set while the file is being replaced. No layer is written meanwhile.
+	installingSnapshot bool
+	hasIncoming        bool // a received snapshot waits for InstallIncoming
 	// Log entries up to releasedIndex may be deleted, so the file must not reference them. While
-	// snapshotUsers is above 0, a snapshot needs a self-contained file, so no references are written at all.
-	releasedIndex uint64
-	snapshotUsers int
-	writer        sync.WaitGroup
+	// pendingSnapshots is above 0, a snapshot needs a self-contained file, so no references are written at
+	// all.
+	releasedIndex    uint64
+	pendingSnapshots int
+	writer           sync.WaitGroup
 }
 
 // Open opens the state in dir, creating dir if needed. If the state's index is below minIndex, Open installs
-// a received snapshot that reaches minIndex, or else returns ErrLost. Payloads that are in log are stored as
-// references; if log is nil, all payloads must be in the file.
+// a received snapshot that reaches minIndex, or else returns ErrBehindLog. Payloads that are in log are
+// stored as references; if log is nil, all payloads must be in the file.
 func Open(dir string, minIndex uint64, log Log) (*Store, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("making the state directory: %w", err)
@@ -153,7 +155,7 @@ func Open(dir string, minIndex uint64, log Log) (*Store, error) {
 	if db, err = s.compact(db); err != nil {
 		return nil, err
 	}
-	s.db, s.applied, s.durable = db, applied, applied
+	s.db, s.appliedIndex, s.durableIndex = db, applied, applied
 	if err := s.checkReferences(); err != nil {
 		return nil, errors.Join(err, db.Close())
 	}
@@ -165,17 +167,17 @@ func Open(dir string, minIndex uint64, log Log) (*Store, error) {
 func (s *Store) openIncoming(minIndex uint64) (*bbolt.DB, uint64, error) {
 	path := s.path(incomingFile)
 	if _, err := os.Stat(path); err != nil {
-		return nil, 0, errors.Join(ErrLost, err)
+		return nil, 0, errors.Join(ErrBehindLog, err)
 	}
 	db, applied, err := openState(path)
 	if err != nil {
-		return nil, 0, errors.Join(ErrLost, err)
+		return nil, 0, errors.Join(ErrBehindLog, err)
 	}
 	if err := db.Close(); err != nil {
 		return nil, applied, fmt.Errorf("closing the received snapshot: %w", err)
 	}
 	if applied < minIndex {
-		return nil, applied, ErrLost
+		return nil, applied, ErrBehindLog
 	}
 	if err := s.installIncoming(); err != nil {
 		return nil, applied, err
@@ -186,12 +188,12 @@ func (s *Store) openIncoming(minIndex uint64) (*bbolt.DB, uint64, error) {
 // compact rewrites the file if it is mostly free, as after a drained backlog. bbolt never shrinks a file by
 // itself.
 func (s *Store) compact(db *bbolt.DB) (*bbolt.DB, error) {
-	var size, free int64
+	var size, freeBytes int64
 	err := db.View(func(tx *bbolt.Tx) error {
-		size, free = tx.Size(), int64(db.Stats().FreePageN)*int64(db.Info().PageSize)
+		size, freeBytes = tx.Size(), int64(db.Stats().FreePageN)*int64(db.Info().PageSize)
 		return nil
 	})
-	if err != nil || free < minFreeBytesToCompact || free < size/4*3 {
+	if err != nil || freeBytes < minFreeBytesToCompact || freeBytes < size/4*3 {
 		return db, err
 	}
 	compacted, err := bbolt.Open(s.path(compactedFile), fileMode, &bbolt.Options{
@@ -228,7 +230,7 @@ func (s *Store) path(name string) string { return filepath.Join(s.dir, name) }
 func openState(path string) (_ *bbolt.DB, index uint64, err error) {
 	defer recoverBoltPanic(&err)
 	db, err := bbolt.Open(path, fileMode, &bbolt.Options{
-		NoFreelistSync: true, FreelistType: bbolt.FreelistMapType, Timeout: lockTimeout, InitialMmapSize: mapSize,
+		NoFreelistSync: true, FreelistType: bbolt.FreelistMapType, Timeout: lockTimeout, InitialMmapSize: initialMmapSize,
 	})
 	if err != nil {
 		return nil, 0, fmt.Errorf("opening %s (is another process using it?): %w", filepath.Base(path), err)
@@ -240,7 +242,7 @@ func openState(path string) (_ *bbolt.DB, index uint64, err error) {
 			return err
 		}
 		if version > kindsVersion {
-			return fmt.Errorf("version %d, this program knows %d: %w", version, kindsVersion, ErrVersion)
+			return fmt.Errorf("version %d, this program knows %d: %w", version, kindsVersion, ErrNewerVersion)
 		}
 		outdated = version < stateVersion
 		index, err = getMeta(tx, keyApplied)
@@ -258,7 +260,8 @@ func openState(path string) (_ *bbolt.DB, index uint64, err error) {
 // initSchema creates the buckets of a new file, or upgrades a file of an older version.
 func initSchema(tx *bbolt.Tx) error {
 	for _, name := range append(slices.Clone(bucketNames[:fsm.BucketKind]), bucketMeta, bucketReferences,
-		payloadLayout.blocks, payloadLayout.liveBits, callLayout.blocks, callLayout.liveBits) {
+		payloadLayout.blocksBucketName, payloadLayout.liveBitsBucketName, callLayout.blocksBucketName,
+		callLayout.liveBitsBucketName) {
 		if _, err := tx.CreateBucketIfNotExists(name); err != nil {
 			return fmt.Errorf("making its buckets: %w", err)
 		}
@@ -291,9 +294,9 @@ func putMeta(tx *bbolt.Tx, key []byte, n uint64) error {
 	return nil
 }
 
-// LogOptions returns the bbolt options for the Raft log's file: fsync on, the freelist in memory only, and a
+// RaftLogBoltOptions returns the bbolt options for the Raft log's file: fsync on, the freelist in memory only, and a
 // timeout for the file lock.
-func LogOptions() *bbolt.Options {
+func RaftLogBoltOptions() *bbolt.Options {
 	return &bbolt.Options{NoFreelistSync: true, FreelistType: bbolt.FreelistMapType, Timeout: lockTimeout}
 }
 
@@ -315,7 +318,7 @@ func (s *Store) Commit(index uint64, ops []fsm.Op) error {
 	for _, op := range ops {
 		s.active.put(op)
 	}
-	s.active.index, s.applied = index, index
+	s.active.index, s.appliedIndex = index, index
 	if s.active.isFull() {
 		s.changed.Broadcast()
 	}
@@ -328,14 +331,14 @@ func (s *Store) Flush(index uint64) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.active.index < index {
-		s.active.index = max(s.applied, index)
+		s.active.index = max(s.appliedIndex, index)
 	}
 	s.flushTarget = max(s.flushTarget, index)
 	s.changed.Broadcast()
-	for s.durable < index && s.err == nil && !s.closing {
+	for s.durableIndex < index && s.err == nil && !s.closing {
 		s.changed.Wait()
 	}
-	if s.durable < index {
+	if s.durableIndex < index {
 		return errors.Join(errors.New("store is closed"), s.err)
 	}
 	return nil
@@ -350,8 +353,8 @@ func (s *Store) Payload(seq uint64) ([]byte, error) {
 	return payload, nil
 }
 
-// PayloadSize returns the length of a payload in bytes, without copying it. Like Each, it ignores unflushed
-// layers.
+// PayloadSize returns the length of a payload in bytes, without copying it. Like ForEachRecord, it ignores
+// unflushed layers.
 func (s *Store) PayloadSize(seq uint64) (size uint64, err error) {
 	s.dbMu.RLock()
 	defer s.dbMu.RUnlock()
@@ -377,9 +380,9 @@ func (s *Store) PayloadSize(seq uint64) (size uint64, err error) {
 	return size, nil
 }
 
-// Part returns a copy of one part of a large body. Bodies are stored in parts so that they need not fit in
+// BodyPart returns a copy of one part of a large body. Bodies are stored in parts so that they need not fit in
 // memory. It fails with ErrNotFound or ErrDamaged.
-func (s *Store) Part(seq uint64, number uint32) ([]byte, error) {
+func (s *Store) BodyPart(seq uint64, number uint32) ([]byte, error) {
 	part, err := s.lookupPayload(fsm.PartKey(seq, number))
 	if err != nil {
 		return nil, fmt.Errorf("reading part %d of the body at %d: %w", number, seq, err)
@@ -389,7 +392,7 @@ func (s *Store) Part(seq uint64, number uint32) ([]byte, error) {
 
 func (s *Store) lookupPayload(key []byte) ([]byte, error) {
 	// Search from newest to oldest, so that a value that is flushed meanwhile is found in the next place.
-	if value, known := s.getFromLayers(fsm.BucketPayload, key); known {
+	if value, found := s.getFromLayers(fsm.BucketPayload, key); found {
 		if value == nil {
 			return nil, ErrNotFound
 		}
@@ -407,17 +410,17 @@ func (s *Store) lookupPayload(key []byte) ([]byte, error) {
 // been compacted, because the payload is then in the file.
 const maxReadAttempts = 3
 
-// getFromLayers looks a key up in the in-memory layers. If known is true and value is nil, the key was
+// getFromLayers looks a key up in the in-memory layers. If found is true and value is nil, the key was
 // deleted.
-func (s *Store) getFromLayers(b fsm.Bucket, key []byte) (value []byte, known bool) {
+func (s *Store) getFromLayers(b fsm.Bucket, key []byte) (value []byte, found bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, l := range []*layer{s.active, s.sealed} {
 		if l == nil {
 			continue
 		}
-		value, known = l.get(b, key)
-		if known {
+		value, found = l.get(b, key)
+		if found {
 			return value, true
 		}
 	}
@@ -430,7 +433,7 @@ func (s *Store) readStoredPayload(key []byte) (value []byte, err error) {
 	defer s.dbMu.RUnlock()
 	defer recoverBoltPanic(&err)
 	err = s.db.View(func(tx *bbolt.Tx) error {
-		found, err := payloadLayout.get(tx, key)
+		storedValue, err := payloadLayout.get(tx, key)
 		if errors.Is(err, ErrNotFound) {
 			r, isReference, refErr := findReference(tx, key)
 			if refErr != nil {
@@ -441,7 +444,7 @@ func (s *Store) readStoredPayload(key []byte) (value []byte, err error) {
 				return s.readFromLog(r, value)
 			}
 		}
-		value = append([]byte{}, found...)
+		value = append([]byte{}, storedValue...)
 		return err
 	})
 	if err != nil {
@@ -450,24 +453,24 @@ func (s *Store) readStoredPayload(key []byte) (value []byte, err error) {
 	return value, nil
 }
 
-// Applied returns the index of the last Commit, or 0 for a new state.
-func (s *Store) Applied() uint64 {
+// AppliedIndex returns the index of the last Commit, or 0 for a new state.
+func (s *Store) AppliedIndex() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.applied
+	return s.appliedIndex
 }
 
-// Durable returns the index of the state in the file, which is what survives a crash.
-func (s *Store) Durable() uint64 {
+// DurableIndex returns the index of the state in the file, which is what survives a crash.
+func (s *Store) DurableIndex() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.durable
+	return s.durableIndex
 }
 
-// Each verifies and yields every pair in the file except payloads, ordered by bucket and key. They form the
-// state at index Durable, as input for fsm.Load. An operation's memory is only valid during the call to
-// yield. Nothing may be committed meanwhile.
-func (s *Store) Each(yield func(fsm.Op) error) (err error) {
+// ForEachRecord verifies and yields every key-value pair in the file except payloads, ordered by bucket and
+// key. They form the state at DurableIndex, as input for fsm.Load. An operation's memory is only valid during
+// the call to yield. Nothing may be committed meanwhile.
+func (s *Store) ForEachRecord(yield func(fsm.Op) error) (err error) {
 	s.dbMu.RLock()
 	defer s.dbMu.RUnlock()
 	defer recoverBoltPanic(&err)
@@ -477,8 +480,8 @@ func (s *Store) Each(yield func(fsm.Op) error) (err error) {
 			if b == fsm.BucketPayload {
 				continue
 			}
-			if f, ok := blockLayoutOf(b); ok {
-				if err := f.forEach(tx, func(key, value []byte) error {
+			if layout, ok := blockLayoutOf(b); ok {
+				if err := layout.forEach(tx, func(key, value []byte) error {
 					return yield(fsm.Op{Bucket: b, Key: key, Value: value})
 				}); err != nil {
 					return err
@@ -525,7 +528,7 @@ func (s *Store) usedBytes() (size int64) {
 
 // Space returns the size of the state file and the free space within it, in bytes. It ignores unflushed
 // layers.
-func (s *Store) Space() (file, free int64) {
+func (s *Store) Space() (fileBytes, freeBytes int64) {
 	s.dbMu.RLock()
 	defer s.dbMu.RUnlock()
 	stats := s.db.Stats()

@@ -34,10 +34,10 @@ func commitCall(t *testing.T, m *fsm.Machine, s *Store, index uint64, payload st
 
 func flushAndLoad(t *testing.T, s *Store) *fsm.Machine {
 	t.Helper()
-	if err := s.Flush(s.Applied()); err != nil {
+	if err := s.Flush(s.AppliedIndex()); err != nil {
 		t.Fatal(err)
 	}
-	m, err := fsm.Load(s.Durable(), s.Each)
+	m, err := fsm.Load(s.DurableIndex(), s.ForEachRecord)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -46,7 +46,7 @@ func flushAndLoad(t *testing.T, s *Store) *fsm.Machine {
 
 func encodeSnapshot(t *testing.T, s *Store) []byte {
 	t.Helper()
-	snapshot, err := s.Snapshot(Replica)
+	snapshot, err := s.Snapshot(ForFollower)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -96,7 +96,7 @@ func TestSnapshotIsIsolatedAndRestorable(t *testing.T) {
 	s, m := openTestStore(t), fsm.New()
 	commitCall(t, m, s, 1, "one")
 	want := m.Hash()
-	snapshot, err := s.Snapshot(Replica)
+	snapshot, err := s.Snapshot(ForFollower)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -115,7 +115,7 @@ func TestSnapshotIsIsolatedAndRestorable(t *testing.T) {
 	if err := receiveSnapshot(other, &b, 0); err != nil {
 		t.Fatal(err)
 	}
-	if err := other.Adopt(); err != nil {
+	if err := other.InstallIncoming(); err != nil {
 		t.Fatal(err)
 	}
 	if got := flushAndLoad(t, other); got.Hash() != want || got.Applied() != 1 {
@@ -139,15 +139,17 @@ func TestDamagedSnapshotIsRefusedAndChangesNothing(t *testing.T) {
 
 	s, own := openTestStore(t), fsm.New()
 	commitCall(t, own, s, 3, "own")
-	for _, at := range []int{0, 7, 9, 17, 23, snapshotHeader, snapshotHeader + 4096, len(good) - 5, len(good) - 1} {
+	for _, at := range []int{
+		0, 7, 9, 17, 23, snapshotHeaderSize, snapshotHeaderSize + 4096, len(good) - 5, len(good) - 1,
+	} {
 		damaged := bytes.Clone(good)
 		damaged[at] ^= 1
-		if err := receiveSnapshot(s, bytes.NewReader(damaged), 0); !errors.Is(err, ErrSnapshot) {
+		if err := receiveSnapshot(s, bytes.NewReader(damaged), 0); !errors.Is(err, ErrInvalidSnapshot) {
 			t.Fatalf("byte %d: %v", at, err)
 		}
 	}
-	for _, cut := range []int{0, 5, snapshotHeader, len(good) / 2, len(good) - 1} {
-		if err := receiveSnapshot(s, bytes.NewReader(good[:cut]), 0); !errors.Is(err, ErrSnapshot) {
+	for _, cut := range []int{0, 5, snapshotHeaderSize, len(good) / 2, len(good) - 1} {
+		if err := receiveSnapshot(s, bytes.NewReader(good[:cut]), 0); !errors.Is(err, ErrInvalidSnapshot) {
 			t.Fatalf("cut at %d: %v", cut, err)
 		}
 	}

@@ -107,7 +107,7 @@ func TestAppendAndTruncateOnFullDisk(t *testing.T) {
 	b.reopen()
 	b.wantRecords(1, "a")
 	b.append(2, "d")
-	b.segments[len(b.segments)-1].size = 1 << 20 // too large to preallocate again after truncation
+	b.segments[len(b.segments)-1].fileSize = 1 << 20 // too large to preallocate again after truncation
 	if err := b.TruncateBack(2); err != nil {
 		t.Fatal(err)
 	}

@@ -21,12 +21,12 @@ func (l *Log) loadSegments() error {
 		return fmt.Errorf("listing segments: %w", err)
 	}
 	slices.Sort(paths)
-	recorded, err := l.newest.Load()
+	recordedNewest, err := l.newestStore.Load()
 	if err != nil {
 		return fmt.Errorf("looking up the newest segment: %w", err)
 	}
-	if recorded != 0 && (len(paths) == 0 || filepath.Base(paths[len(paths)-1]) < segmentName(recorded)) {
-		return fmt.Errorf("segment %s of %s: %w", segmentName(recorded), l.dir, ErrMissing)
+	if recordedNewest != 0 && (len(paths) == 0 || filepath.Base(paths[len(paths)-1]) < segmentName(recordedNewest)) {
+		return fmt.Errorf("segment %s of %s: %w", segmentName(recordedNewest), l.dir, ErrMissing)
 	}
 	for i, path := range paths {
 		isNewest := i == len(paths)-1
@@ -35,8 +35,9 @@ func (l *Log) loadSegments() error {
 			return err
 		}
 		if s == nil { // a crash interrupted the creation of this file
-			// A segment is only recorded once its header is synced, so a recorded one must be corrupt.
-			if recorded != 0 && filepath.Base(path) == segmentName(recorded) {
+			// A segment is only saved as the newest once its header is synced, so in that case this is
+			// corruption.
+			if recordedNewest != 0 && filepath.Base(path) == segmentName(recordedNewest) {
 				return fmt.Errorf("header of %s: %w", filepath.Base(path), ErrDamaged)
 			}
 			if err := l.removeEmptySegment(path); err != nil {
@@ -49,9 +50,9 @@ func (l *Log) loadSegments() error {
 			return fmt.Errorf("reading %s: %w", filepath.Base(path), err)
 		}
 		if len(s.offsets) > 0 {
-			if i > 0 && s.first != l.segments[i-1].lastIndex()+1 {
+			if i > 0 && s.firstIndex != l.segments[i-1].lastIndex()+1 {
 				return fmt.Errorf("%s begins at record %d, the one before it ends at %d: %w",
-					filepath.Base(path), s.first, l.segments[i-1].lastIndex(), ErrDamaged)
+					filepath.Base(path), s.firstIndex, l.segments[i-1].lastIndex(), ErrDamaged)
 			}
 			continue
 		}
@@ -64,7 +65,7 @@ func (l *Log) loadSegments() error {
 			return err
 		}
 	}
-	if len(l.segments) > 0 && recorded == 0 {
+	if len(l.segments) > 0 && recordedNewest == 0 {
 		return fmt.Errorf("no newest segment is recorded, although %s exists: %w",
 			l.segments[len(l.segments)-1].path, ErrMissing)
 	}
@@ -73,7 +74,7 @@ func (l *Log) loadSegments() error {
 
 // removeEmptySegment deletes a newest segment that has no records.
 func (l *Log) removeEmptySegment(path string) error {
-	if err := l.recordNewest(l.segments); err != nil {
+	if err := l.saveNewestSegment(l.segments); err != nil {
 		return err
 	}
 	if err := os.Remove(path); err != nil {
@@ -82,16 +83,16 @@ func (l *Log) removeEmptySegment(path string) error {
 	return syncDir(l.dir)
 }
 
-// recordNewest stores the first index of the last of these segments, or 0 if there is none. The caller holds
-// writeMu, or is Open.
-func (l *Log) recordNewest(segments []*segment) error {
-	first := uint64(0)
+// saveNewestSegment saves the first index of the last of these segments, or 0 if there is none, outside the
+// log's directory, so that Open can detect a lost file. The caller holds writeMu, or is Open.
+func (l *Log) saveNewestSegment(segments []*segment) error {
+	firstIndex := uint64(0)
 	if n := len(segments); n > 0 {
-		first = segments[n-1].first
+		firstIndex = segments[n-1].firstIndex
 	}
-	recorded, err := l.newest.Load()
-	if err == nil && recorded != first {
-		err = l.newest.Store(first)
+	recordedNewest, err := l.newestStore.Load()
+	if err == nil && recordedNewest != firstIndex {
+		err = l.newestStore.Store(firstIndex)
 	}
 	if err != nil {
 		return fmt.Errorf("recording the newest segment: %w", err)
@@ -99,8 +100,8 @@ func (l *Log) recordNewest(segments []*segment) error {
 	return nil
 }
 
-// segmentName returns the file name of the segment that starts at index first.
-func segmentName(first uint64) string { return fmt.Sprintf("%020d.log", first) }
+// segmentName returns the file name of the segment that starts at firstIndex.
+func segmentName(firstIndex uint64) string { return fmt.Sprintf("%020d.log", firstIndex) }
 
 // readSegment opens a segment and returns its content. It returns a nil segment if the newest file is all
 // zeros.
@@ -118,8 +119,8 @@ func readSegment(path string, isNewest bool) (_ *segment, _ []byte, err error) {
 		return nil, nil, fmt.Errorf("header of %s: %w", filepath.Base(path), ErrDamaged)
 	}
 	s := &segment{
-		path: path, first: binary.LittleEndian.Uint64(content[8:]), salt: [8]byte(content[16:24]),
-		end: segmentHeaderSize, size: int64(len(content)),
+		path: path, firstIndex: binary.LittleEndian.Uint64(content[8:]), salt: [8]byte(content[16:24]),
+		endOffset: segmentHeaderSize, fileSize: int64(len(content)),
 	}
 	if s.file, err = os.OpenFile(path, os.O_RDWR, fileMode); err != nil {
 		return nil, nil, fmt.Errorf("opening a segment: %w", err)
@@ -128,27 +129,27 @@ func readSegment(path string, isNewest bool) (_ *segment, _ []byte, err error) {
 }
 
 // scanRecords indexes the records of a segment. The newest segment may end in a torn append, which is
-// discarded. An append only starts after the previous one is synced, so an intact record from a later append
-// proves corruption.
+// discarded. An append only starts after the previous one is synced. So if an intact record from a later
+// append follows the invalid data, that data had been synced and is corrupt, not torn.
 func (l *Log) scanRecords(s *segment, content []byte, isNewest bool) error {
-	for s.end < int64(len(content)) {
-		r, ok := parseRecord(content[s.end:], s.salt)
-		if !ok || r.index != s.first+uint64(len(s.offsets)) {
+	for s.endOffset < int64(len(content)) {
+		r, ok := parseRecord(content[s.endOffset:], s.salt)
+		if !ok || r.index != s.firstIndex+uint64(len(s.offsets)) {
 			break
 		}
-		s.offsets = append(s.offsets, uint32(s.end))
-		s.end = min(s.end+r.size, int64(len(content)))
+		s.offsets = append(s.offsets, uint32(s.endOffset))
+		s.endOffset = min(s.endOffset+r.size, int64(len(content)))
 	}
-	rest := content[s.end:]
-	if allZero(rest) {
+	tail := content[s.endOffset:]
+	if allZero(tail) {
 		return nil
 	}
 	if !isNewest {
-		return fmt.Errorf("at %d: %w", s.end, ErrDamaged)
+		return fmt.Errorf("at %d: %w", s.endOffset, ErrDamaged)
 	}
-	for at := int64(0); at < int64(len(rest)); at += 8 {
-		if r, ok := parseRecord(rest[at:], s.salt); ok && int64(r.appendOffset) > s.end {
-			return fmt.Errorf("at %d, followed by record %d from a later append: %w", s.end, r.index, ErrDamaged)
+	for offset := int64(0); offset < int64(len(tail)); offset += 8 {
+		if r, ok := parseRecord(tail[offset:], s.salt); ok && int64(r.appendOffset) > s.endOffset {
+			return fmt.Errorf("at %d, followed by record %d from a later append: %w", s.endOffset, r.index, ErrDamaged)
 		}
 	}
 	return s.zeroTail()
@@ -157,11 +158,11 @@ func (l *Log) scanRecords(s *segment, content []byte, isNewest bool) error {
 // zeroTail durably zeroes everything after the last record, so that leftovers cannot be mistaken for new
 // records.
 func (s *segment) zeroTail() error {
-	if err := s.file.Truncate(s.end); err != nil {
+	if err := s.file.Truncate(s.endOffset); err != nil {
 		return fmt.Errorf("truncating a segment: %w", err)
 	}
-	if err := preallocate(s.file, s.size); disk.IsFull(err) {
-		s.size = s.end // the next append will start a new segment
+	if err := preallocate(s.file, s.fileSize); disk.IsFull(err) {
+		s.fileSize = s.endOffset // the next append will start a new segment
 	} else if err != nil {
 		return fmt.Errorf("reserving the rest of a segment: %w", err)
 	}

@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	// maxSpares is the number of obsolete files kept for reuse. With a snapshot after every 64 MiB of log,
-	// that many segments are filled before the next ones become obsolete.
+	// maxSpares is the number of obsolete files kept for reuse. The log is compacted after every 64 MiB by
+	// default, so four segments of 16 MiB are filled before the next ones become obsolete.
 	maxSpares = 4
 	// spareSuffix replaces ".log" in the name of a spare file.
 	spareSuffix = ".spare"
@@ -27,7 +27,7 @@ type spareFile struct {
 
 // retireSegment keeps an obsolete segment's file as a spare, or deletes it. The caller holds writeMu.
 func (l *Log) retireSegment(s *segment) error {
-	if len(l.spares) >= maxSpares || s.size > l.segmentSize {
+	if len(l.spares) >= maxSpares || s.fileSize > l.segmentSize {
 		return deleteSegment(s)
 	}
 	path := strings.TrimSuffix(s.path, ".log") + spareSuffix
@@ -40,8 +40,11 @@ func (l *Log) retireSegment(s *segment) error {
 
 // reuseSpare turns a spare file into a segment. It syncs the new header before renaming the file, and syncs
 // the new name before returning.
-func reuseSpare(spare spareFile, dir string, first uint64, size int64) (_ *segment, err error) {
-	s := &segment{file: spare.file, path: spare.path, first: first, size: size, end: segmentHeaderSize, reused: true}
+func reuseSpare(spare spareFile, dir string, firstIndex uint64, size int64) (_ *segment, err error) {
+	s := &segment{
+		file: spare.file, path: spare.path, firstIndex: firstIndex, fileSize: size, endOffset: segmentHeaderSize,
+		reused: true,
+	}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, s.file.Close(), os.Remove(s.path))
@@ -53,7 +56,7 @@ func reuseSpare(spare spareFile, dir string, first uint64, size int64) (_ *segme
 	if err := s.writeHeader(); err != nil {
 		return nil, err
 	}
-	path := filepath.Join(dir, segmentName(first))
+	path := filepath.Join(dir, segmentName(firstIndex))
 	if err := os.Rename(s.path, path); err != nil {
 		return nil, fmt.Errorf("naming a segment: %w", err)
 	}
@@ -64,13 +67,13 @@ func reuseSpare(spare spareFile, dir string, first uint64, size int64) (_ *segme
 // trimTail removes old data after the last record of a reused segment, before the next segment is started.
 // Only the newest segment may have anything but zeros there.
 func (s *segment) trimTail() error {
-	if !s.reused || s.size == s.end {
+	if !s.reused || s.fileSize == s.endOffset {
 		return nil
 	}
-	if err := s.file.Truncate(s.end); err != nil {
+	if err := s.file.Truncate(s.endOffset); err != nil {
 		return fmt.Errorf("trimming a segment: %w", err)
 	}
-	s.size = s.end
+	s.fileSize = s.endOffset
 	if err := s.file.Sync(); err != nil {
 		return fmt.Errorf("syncing a full segment: %w", err)
 	}
@@ -83,8 +86,8 @@ func (s *segment) padToPage(b []byte) []byte {
 	if !s.reused {
 		return b
 	}
-	end := s.end + int64(len(b))
-	paddedEnd := min((end+pageSize-1)/pageSize*pageSize, s.size)
+	end := s.endOffset + int64(len(b))
+	paddedEnd := min((end+pageSize-1)/pageSize*pageSize, s.fileSize)
 	return append(b, make([]byte, paddedEnd-end)...)
 }
 

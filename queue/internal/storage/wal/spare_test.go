@@ -62,7 +62,7 @@ func TestObsoleteSegmentFilesAreReused(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if end := b.segments[len(b.segments)-2].end; sealed.Size() != end {
+	if end := b.segments[len(b.segments)-2].endOffset; sealed.Size() != end {
 		t.Errorf("a full segment that was used before has %d bytes, of which %d are records", sealed.Size(), end)
 	}
 	b.append(last+1, "short") // fits into the rest of a reused file

@@ -10,25 +10,26 @@ import (
 )
 
 // TruncateFront removes the records up to and including last. A segment file is only released once all its
-// records are removed, so the others may reappear after the next Open.
+// records are removed, so removed records that share a file with remaining ones may reappear after the next
+// Open.
 func (l *Log) TruncateFront(last uint64) error {
 	l.writeMu.Lock()
 	defer l.writeMu.Unlock()
-	if l.failed != nil {
-		return fmt.Errorf("truncating the log: %w", l.failed)
+	if l.writeErr != nil {
+		return fmt.Errorf("truncating the log: %w", l.writeErr)
 	}
-	count := 0
-	for count < len(l.segments) && l.segments[count].lastIndex() <= last {
-		count++
+	obsoleteCount := 0
+	for obsoleteCount < len(l.segments) && l.segments[obsoleteCount].lastIndex() <= last {
+		obsoleteCount++
 	}
-	if err := l.recordNewest(l.segments[count:]); err != nil {
+	if err := l.saveNewestSegment(l.segments[obsoleteCount:]); err != nil {
 		return l.failUnlessFull(err)
 	}
 	l.mu.Lock()
-	removed := l.segments[:count]
-	l.segments = l.segments[count:]
+	removed := l.segments[:obsoleteCount]
+	l.segments = l.segments[obsoleteCount:]
 	if len(l.segments) > 0 {
-		l.first = max(l.first, last+1)
+		l.firstIndex = max(l.firstIndex, last+1)
 	}
 	l.mu.Unlock()
 	return l.disposeSegments(removed, l.retireSegment)
@@ -38,32 +39,32 @@ func (l *Log) TruncateFront(last uint64) error {
 func (l *Log) TruncateBack(first uint64) error {
 	l.writeMu.Lock()
 	defer l.writeMu.Unlock()
-	if l.failed != nil {
-		return fmt.Errorf("truncating the log: %w", l.failed)
+	if l.writeErr != nil {
+		return fmt.Errorf("truncating the log: %w", l.writeErr)
 	}
-	kept := len(l.segments)
-	for kept > 0 && (l.segments[kept-1].first >= first || first <= l.first) {
-		kept--
+	keptCount := len(l.segments)
+	for keptCount > 0 && (l.segments[keptCount-1].firstIndex >= first || first <= l.firstIndex) {
+		keptCount--
 	}
-	if err := l.recordNewest(l.segments[:kept]); err != nil {
+	if err := l.saveNewestSegment(l.segments[:keptCount]); err != nil {
 		return l.failUnlessFull(err)
 	}
 	l.mu.Lock()
-	removed := slices.Clone(l.segments[kept:])
+	removed := slices.Clone(l.segments[keptCount:])
 	slices.Reverse(removed) // newest first, so that a crash in between leaves no gap
-	l.segments = l.segments[:kept]
-	var partial *segment
-	if kept > 0 && l.segments[kept-1].lastIndex() >= first {
-		partial = l.segments[kept-1]
-		records := first - partial.first
-		partial.end = int64(partial.offsets[records])
-		partial.offsets = partial.offsets[:records]
+	l.segments = l.segments[:keptCount]
+	var cutSegment *segment
+	if keptCount > 0 && l.segments[keptCount-1].lastIndex() >= first {
+		cutSegment = l.segments[keptCount-1]
+		keptRecords := first - cutSegment.firstIndex
+		cutSegment.endOffset = int64(cutSegment.offsets[keptRecords])
+		cutSegment.offsets = cutSegment.offsets[:keptRecords]
 	}
 	l.mu.Unlock()
 	err := l.disposeSegments(removed, deleteSegment)
-	if err == nil && partial != nil {
-		partial.awaitReaders() // the removed records are about to be zeroed
-		err = partial.zeroTail()
+	if err == nil && cutSegment != nil {
+		cutSegment.awaitReaders() // the removed records are about to be zeroed
+		err = cutSegment.zeroTail()
 	}
 	if err != nil {
 		return l.fail(err)

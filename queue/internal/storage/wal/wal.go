@@ -28,8 +28,8 @@ import (
 const (
 	// SegmentSize is the size of a new segment, in bytes. A larger append gets a segment of its own size.
 	SegmentSize = 16 << 20
-	// MaxRecord is the maximum size of a record's data, in bytes.
-	MaxRecord = 1 << 30
+	// MaxRecordSize is the maximum size of a record's data, in bytes.
+	MaxRecordSize = 1 << 30
 
 	segmentHeaderSize = 32
 	recordHeaderSize  = 24
@@ -62,28 +62,28 @@ type NewestSegmentStore interface {
 // Log is a write-ahead log. It is safe for concurrent use.
 type Log struct {
 	dir         string
-	newest      NewestSegmentStore
+	newestStore NewestSegmentStore
 	segmentSize int64 // SegmentSize, except in tests
 
-	writeMu sync.Mutex  // held while files are modified; lock it before mu
-	buffer  []byte      // guarded by writeMu
-	failed  error       // guarded by writeMu
-	spares  []spareFile // guarded by writeMu
+	writeMu  sync.Mutex  // held while files are modified; lock it before mu
+	buffer   []byte      // guarded by writeMu
+	writeErr error       // if set, all writes are rejected; guarded by writeMu
+	spares   []spareFile // files of obsolete segments, kept for reuse; guarded by writeMu
 
-	mu       sync.RWMutex // guards the fields below; not held during disk writes
-	segments []*segment   // oldest first; empty if the log is empty
-	first    uint64       // index of the first record that has not been truncated
+	mu         sync.RWMutex // guards the fields below; not held during disk writes
+	segments   []*segment   // oldest first; empty if the log is empty
+	firstIndex uint64       // index of the first record that has not been truncated
 }
 
 // segment is one open file of the log.
 type segment struct {
-	file    *os.File
-	path    string
-	first   uint64
-	salt    [8]byte
-	offsets []uint32 // of the records, in order; guarded by Log.mu
-	end     int64    // where the last record ends; guarded by Log.mu
-	size    int64    // of the file
+	file       *os.File
+	path       string
+	firstIndex uint64
+	salt       [8]byte
+	offsets    []uint32 // of the records, in order; guarded by Log.mu
+	endOffset  int64    // where the last record ends; guarded by Log.mu
+	fileSize   int64
 	// reused is set if the file held an earlier segment, so old data may follow the last record.
 	reused bool
 	// readMu is read-locked while the file is being read. Readers do not hold Log.mu, because a slow read
@@ -98,7 +98,7 @@ func (s *segment) awaitReaders() {
 	defer s.readMu.Unlock()
 }
 
-func (s *segment) lastIndex() uint64 { return s.first + uint64(len(s.offsets)) - 1 }
+func (s *segment) lastIndex() uint64 { return s.firstIndex + uint64(len(s.offsets)) - 1 }
 
 // Open opens the log in dir, creating dir if needed. It discards an incomplete final append, and reports any
 // other inconsistency as ErrDamaged or ErrMissing.
@@ -111,7 +111,7 @@ func open(dir string, newest NewestSegmentStore, size int64) (_ *Log, err error)
 	if err := syncDir(filepath.Dir(dir)); err != nil {
 		return nil, err
 	}
-	l := &Log{dir: dir, newest: newest, segmentSize: size}
+	l := &Log{dir: dir, newestStore: newest, segmentSize: size}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, l.Close())
@@ -121,7 +121,7 @@ func open(dir string, newest NewestSegmentStore, size int64) (_ *Log, err error)
 		return nil, err
 	}
 	if len(l.segments) > 0 {
-		l.first = l.segments[0].first
+		l.firstIndex = l.segments[0].firstIndex
 	}
 	return l, nil
 }
@@ -141,7 +141,7 @@ func (l *Log) Close() error {
 		errs = append(errs, s.file.Close())
 	}
 	l.spares = nil
-	l.segments, l.failed = nil, errors.New("the log is closed")
+	l.segments, l.writeErr = nil, errors.New("the log is closed")
 	return errors.Join(errs...)
 }
 
@@ -152,23 +152,23 @@ func (l *Log) Bounds() (first, last uint64) {
 	if len(l.segments) == 0 {
 		return 0, 0
 	}
-	return l.first, l.segments[len(l.segments)-1].lastIndex()
+	return l.firstIndex, l.segments[len(l.segments)-1].lastIndex()
 }
 
 // Read returns a copy of the record, or ErrNotFound.
 func (l *Log) Read(index uint64) ([]byte, error) {
-	s, from, to, err := l.locateForRead(index)
+	s, start, end, err := l.locateForRead(index)
 	if err != nil {
 		return nil, err
 	}
 	defer s.readMu.RUnlock()
-	raw := make([]byte, to-from)
-	if _, err := s.file.ReadAt(raw, from); err != nil {
+	raw := make([]byte, end-start)
+	if _, err := s.file.ReadAt(raw, start); err != nil {
 		return nil, fmt.Errorf("reading record %d of %s: %w", index, filepath.Base(s.path), err)
 	}
 	r, ok := parseRecord(raw, s.salt)
 	if !ok || r.index != index {
-		return nil, fmt.Errorf("record %d at %d of %s: %w", index, from, filepath.Base(s.path), ErrDamaged)
+		return nil, fmt.Errorf("record %d at %d of %s: %w", index, start, filepath.Base(s.path), ErrDamaged)
 	}
 	return r.data, nil
 }
@@ -176,33 +176,33 @@ func (l *Log) Read(index uint64) ([]byte, error) {
 // ReadPart fills part with a record's data, starting at offset, or returns ErrNotFound. It does not verify
 // the data, because the checksum covers the whole record.
 func (l *Log) ReadPart(index uint64, offset int64, part []byte) error {
-	s, from, to, err := l.locateForRead(index)
+	s, start, end, err := l.locateForRead(index)
 	if err != nil {
 		return err
 	}
 	defer s.readMu.RUnlock()
-	from += recordHeaderSize + offset
-	if offset < 0 || from+int64(len(part)) > to {
+	start += recordHeaderSize + offset
+	if offset < 0 || start+int64(len(part)) > end {
 		return fmt.Errorf("reading %d bytes at %d of record %d, past its end: %w", len(part), offset, index, ErrDamaged)
 	}
-	if _, err := s.file.ReadAt(part, from); err != nil {
+	if _, err := s.file.ReadAt(part, start); err != nil {
 		return fmt.Errorf("reading a part of record %d of %s: %w", index, filepath.Base(s.path), err)
 	}
 	return nil
 }
 
 // locateForRead returns a record's segment and byte range. On success, the caller must call s.readMu.RUnlock.
-func (l *Log) locateForRead(index uint64) (s *segment, from, to int64, err error) {
+func (l *Log) locateForRead(index uint64) (s *segment, start, end int64, err error) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	if len(l.segments) == 0 || index < l.first || index > l.segments[len(l.segments)-1].lastIndex() {
+	if len(l.segments) == 0 || index < l.firstIndex || index > l.segments[len(l.segments)-1].lastIndex() {
 		return nil, 0, 0, ErrNotFound
 	}
-	at, found := slices.BinarySearchFunc(l.segments, index, func(s *segment, i uint64) int {
+	position, found := slices.BinarySearchFunc(l.segments, index, func(s *segment, i uint64) int {
 		switch {
 		case s.lastIndex() < i:
 			return -1
-		case s.first > i:
+		case s.firstIndex > i:
 			return 1
 		}
 		return 0
@@ -210,25 +210,25 @@ func (l *Log) locateForRead(index uint64) (s *segment, from, to int64, err error
 	if !found {
 		return nil, 0, 0, ErrNotFound
 	}
-	s = l.segments[at]
-	n := index - s.first
-	from, to = int64(s.offsets[n]), s.end
+	s = l.segments[position]
+	n := index - s.firstIndex
+	start, end = int64(s.offsets[n]), s.endOffset
 	if n+1 < uint64(len(s.offsets)) {
-		to = int64(s.offsets[n+1])
+		end = int64(s.offsets[n+1])
 	}
 	s.readMu.RLock()
-	return s, from, to, nil
+	return s, start, end, nil
 }
 
-// Tail returns the first index of the longest suffix of the log that fits into size bytes. That is the last
-// index plus one if even the last record is too large, and 0 if the log is empty.
-func (l *Log) Tail(size int64) (first uint64) {
+// TailStartIndex returns the first index of the longest suffix of the log that fits into tailBytes. That is
+// the last index plus one if even the last record is too large, and 0 if the log is empty.
+func (l *Log) TailStartIndex(tailBytes int64) (first uint64) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	for _, s := range slices.Backward(l.segments) {
-		i, _ := slices.BinarySearch(s.offsets, uint32(max(s.end-size, 0)))
-		first = max(s.first+uint64(i), l.first)
-		size -= s.end
+		i, _ := slices.BinarySearch(s.offsets, uint32(max(s.endOffset-tailBytes, 0)))
+		first = max(s.firstIndex+uint64(i), l.firstIndex)
+		tailBytes -= s.endOffset
 		if i > 0 {
 			break
 		}
@@ -247,8 +247,8 @@ func (l *Log) Append(first uint64, records [][][]byte) error {
 	}
 	l.writeMu.Lock()
 	defer l.writeMu.Unlock()
-	if l.failed != nil {
-		return fmt.Errorf("appending record %d: %w", first, l.failed)
+	if l.writeErr != nil {
+		return fmt.Errorf("appending record %d: %w", first, l.writeErr)
 	}
 	if _, last := l.Bounds(); last != 0 && first != last+1 {
 		return fmt.Errorf("record %d does not follow record %d", first, last)
@@ -264,8 +264,8 @@ func (l *Log) appendLocked(first uint64, records [][][]byte) error {
 		for _, part := range r {
 			length += len(part)
 		}
-		if length > MaxRecord {
-			return fmt.Errorf("appending a record of %d bytes, more than %d", length, MaxRecord)
+		if length > MaxRecordSize {
+			return fmt.Errorf("appending a record of %d bytes, more than %d", length, MaxRecordSize)
 		}
 		totalSize += align8(int64(recordHeaderSize + length))
 	}
@@ -273,8 +273,8 @@ func (l *Log) appendLocked(first uint64, records [][][]byte) error {
 	if len(l.segments) > 0 {
 		s = l.segments[len(l.segments)-1]
 	}
-	created := s == nil || s.end+totalSize > s.size
-	if created {
+	isNewSegment := s == nil || s.endOffset+totalSize > s.fileSize
+	if isNewSegment {
 		if s != nil {
 			if err := s.trimTail(); err != nil {
 				return l.fail(err)
@@ -284,17 +284,17 @@ func (l *Log) appendLocked(first uint64, records [][][]byte) error {
 		if s, err = l.nextSegment(first, max(l.segmentSize, segmentHeaderSize+totalSize)); err != nil {
 			return err
 		}
-		if err := l.newest.Store(first); err != nil {
-			return l.undoAppend(s, created, fmt.Errorf("recording the new segment: %w", err))
+		if err := l.newestStore.Store(first); err != nil {
+			return l.undoAppend(s, isNewSegment, fmt.Errorf("recording the new segment: %w", err))
 		}
 	}
 	l.buffer = slices.Grow(l.buffer[:0], int(totalSize)+pageSize) // with space for padToPage
 	offsets := make([]uint32, 0, len(records))
 	for i, r := range records {
-		offsets = append(offsets, uint32(s.end+int64(len(l.buffer))))
-		l.buffer = appendRecord(l.buffer, first+uint64(i), uint32(s.end), s.salt, r)
+		offsets = append(offsets, uint32(s.endOffset+int64(len(l.buffer))))
+		l.buffer = appendRecord(l.buffer, first+uint64(i), uint32(s.endOffset), s.salt, r)
 	}
-	if err := l.writeAndSync(s, created); err != nil {
+	if err := l.writeAndSync(s, isNewSegment); err != nil {
 		return err
 	}
 	if cap(l.buffer) > 4<<20 {
@@ -303,10 +303,10 @@ func (l *Log) appendLocked(first uint64, records [][][]byte) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	s.offsets = append(s.offsets, offsets...)
-	s.end += totalSize
-	if created {
+	s.endOffset += totalSize
+	if isNewSegment {
 		if len(l.segments) == 0 {
-			l.first = first
+			l.firstIndex = first
 		}
 		l.segments = append(l.segments, s)
 	}
@@ -315,9 +315,9 @@ func (l *Log) appendLocked(first uint64, records [][][]byte) error {
 
 // writeAndSync writes the buffer at the end of s. A failed fsync is fatal, because the disk's contents are
 // then unknown.
-func (l *Log) writeAndSync(s *segment, created bool) error {
-	if _, err := s.file.WriteAt(s.padToPage(l.buffer), s.end); err != nil {
-		return l.undoAppend(s, created, fmt.Errorf("writing to %s: %w", filepath.Base(s.path), err))
+func (l *Log) writeAndSync(s *segment, isNewSegment bool) error {
+	if _, err := s.file.WriteAt(s.padToPage(l.buffer), s.endOffset); err != nil {
+		return l.undoAppend(s, isNewSegment, fmt.Errorf("writing to %s: %w", filepath.Base(s.path), err))
 	}
 	if err := datasync(s.file); err != nil {
 		return l.fail(fmt.Errorf("syncing %s: %w", filepath.Base(s.path), err))
@@ -328,12 +328,12 @@ func (l *Log) writeAndSync(s *segment, created bool) error {
 // undoAppend cleans up after an append that failed on a full disk, so that Open does not mistake the partial
 // data for records. It deletes a segment created for the append, because the next records may fit into the
 // previous one. Any other error marks the log as failed.
-func (l *Log) undoAppend(s *segment, created bool, err error) error {
+func (l *Log) undoAppend(s *segment, isNewSegment bool, err error) error {
 	var undoErr error
 	switch {
 	case !disk.IsFull(err):
 		return l.fail(err)
-	case created:
+	case isNewSegment:
 		undoErr = errors.Join(s.file.Close(), l.removeEmptySegment(s.path))
 	default:
 		undoErr = s.zeroTail()
@@ -346,7 +346,7 @@ func (l *Log) undoAppend(s *segment, created bool, err error) error {
 
 // fail marks the log as failed, so that it rejects further writes.
 func (l *Log) fail(err error) error {
-	l.failed = ErrFailed
+	l.writeErr = ErrFailed
 	return fmt.Errorf("%w: %w", ErrFailed, err)
 }
 
@@ -362,7 +362,9 @@ func (l *Log) nextSegment(first uint64, size int64) (*segment, error) {
 
 // createSegment creates a segment in a new, preallocated file, and syncs its directory entry.
 func createSegment(dir string, first uint64, size int64) (_ *segment, err error) {
-	s := &segment{path: filepath.Join(dir, segmentName(first)), first: first, size: size, end: segmentHeaderSize}
+	s := &segment{
+		path: filepath.Join(dir, segmentName(first)), firstIndex: first, fileSize: size, endOffset: segmentHeaderSize,
+	}
 	// If a file of this name exists, it holds no records, so it is safe to truncate.
 	if s.file, err = os.OpenFile(s.path, os.O_CREATE|os.O_RDWR|os.O_TRUNC, fileMode); err != nil {
 		return nil, fmt.Errorf("making a segment: %w", err)
@@ -388,7 +390,7 @@ func (s *segment) writeHeader() (err error) {
 	}
 	header := make([]byte, segmentHeaderSize)
 	copy(header, magic[:])
-	binary.LittleEndian.PutUint64(header[8:], s.first)
+	binary.LittleEndian.PutUint64(header[8:], s.firstIndex)
 	copy(header[16:], s.salt[:])
 	binary.LittleEndian.PutUint32(header[24:], crc32.Checksum(header[:24], castagnoli))
 	if _, err := s.file.WriteAt(header, 0); err != nil {
@@ -403,7 +405,7 @@ func (s *segment) writeHeader() (err error) {
 func align8(n int64) int64 { return (n + 7) &^ 7 }
 
 func appendRecord(b []byte, index uint64, appendOffset uint32, salt [8]byte, parts [][]byte) []byte {
-	at := len(b)
+	recordStart := len(b)
 	b = append(b, 0, 0, 0, 0)
 	length := 0
 	for _, part := range parts {
@@ -416,7 +418,7 @@ func appendRecord(b []byte, index uint64, appendOffset uint32, salt [8]byte, par
 	for _, part := range parts {
 		b = append(b, part...)
 	}
-	binary.LittleEndian.PutUint32(b[at:], crc32.Checksum(b[at+4:], castagnoli))
+	binary.LittleEndian.PutUint32(b[recordStart:], crc32.Checksum(b[recordStart+4:], castagnoli))
 	for len(b)%8 != 0 {
 		b = append(b, 0)
 	}
@@ -425,7 +427,8 @@ func appendRecord(b []byte, index uint64, appendOffset uint32, salt [8]byte, par
 
 // record is a parsed record.
 type record struct {
-	index        uint64
+	index uint64
+	// appendOffset is the file offset at which the Append call that wrote this record began.
 	appendOffset uint32
 	size         int64 // with header and padding
 	data         []byte
@@ -437,7 +440,7 @@ func parseRecord(b []byte, salt [8]byte) (record, bool) {
 		return record{}, false
 	}
 	length := int64(binary.LittleEndian.Uint32(b[4:]))
-	if length > MaxRecord || int64(len(b)) < recordHeaderSize+length {
+	if length > MaxRecordSize || int64(len(b)) < recordHeaderSize+length {
 		return record{}, false
 	}
 	if crc32.Checksum(b[4:recordHeaderSize+length], castagnoli) != binary.LittleEndian.Uint32(b) {

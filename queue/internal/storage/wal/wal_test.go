@@ -215,7 +215,7 @@ func testTornAppend(t *testing.T, reused bool) {
 	before := read()
 	b.append(first+5, late...)
 	after := read()
-	end := b.segments[0].end
+	end := b.segments[0].endOffset
 	if reused != b.segments[0].reused {
 		t.Fatalf("used: %t, want %t", b.segments[0].reused, reused)
 	}
@@ -400,10 +400,10 @@ func TestFailedAppendLeavesNoRecords(t *testing.T) {
 	}
 	s.file = writable
 	_ = readOnly.Close()
-	if b.failed == nil { // an error other than a full disk is fatal
+	if b.writeErr == nil { // an error other than a full disk is fatal
 		t.Error("the log was not marked as failed")
 	}
-	b.failed = nil // continue as if the error had been recoverable
+	b.writeErr = nil // continue as if the error had been recoverable
 	b.append(2, "B")
 	b.reopen()
 	b.wantRecords(1, "a", "B")
