@@ -19,7 +19,8 @@ import (
 // backlogEnv sets the number of calls that TestBacklog queues. The test is skipped if it is not set.
 const backlogEnv = "QUEUE_TEST_BACKLOG"
 
-// handleBacklogCommand runs the control commands "fill", "state" and "payloads"; see runNodeProcess.
+// handleBacklogCommand runs three commands that the test sends to a node process. "fill" queues number calls,
+// "state" returns the applied index, state hash and call count, and "payloads" reads every hundredth payload.
 func handleBacklogCommand(n *Node, verb string, number uint64) string {
 	switch verb {
 	case "fill":
@@ -37,36 +38,36 @@ func handleBacklogCommand(n *Node, verb string, number uint64) string {
 	case "payloads":
 		var calls []fsm.Call
 		n.View(func(m *fsm.Machine) {
-			seen := 0
+			callCount := 0
 			for c := range m.Unfinished() {
-				seen++
-				if seen%100 == 0 {
+				callCount++
+				if callCount%100 == 0 {
 					calls = append(calls, c)
 				}
 			}
 		})
-		begin := time.Now()
+		startedAt := time.Now()
 		for _, c := range calls {
 			if payload, err := n.Payload(c.Seq); err != nil || uint32(len(payload)) != c.Size {
 				return fmt.Sprintf("payload of %d: %d bytes, %v", c.Seq, len(payload), err)
 			}
 		}
-		return fmt.Sprintf("ok %d payloads, %v each", len(calls), time.Since(begin)/time.Duration(max(1, len(calls))))
+		return fmt.Sprintf("ok %d payloads, %v each", len(calls), time.Since(startedAt)/time.Duration(max(1, len(calls))))
 	}
 	return "unknown command"
 }
 
 // fillBacklog queues the given number of additional calls.
 func fillBacklog(n *Node, calls uint64) error {
-	var next atomic.Uint64
+	var lastCallNumber atomic.Uint64
 	n.View(func(m *fsm.Machine) {
 		unfinished, _, _ := m.CallCounts()
-		next.Store(uint64(unfinished))
+		lastCallNumber.Store(uint64(unfinished))
 	})
-	end := next.Load() + calls
+	endCallNumber := lastCallNumber.Load() + calls
 	errs := make(chan error, 8)
 	for range cap(errs) {
-		go func() { errs <- proposeUntil(n, &next, end) }()
+		go func() { errs <- proposeCallsUpTo(n, &lastCallNumber, endCallNumber) }()
 	}
 	for range cap(errs) {
 		if err := <-errs; err != nil {
@@ -76,18 +77,20 @@ func fillBacklog(n *Node, calls uint64) error {
 	return nil
 }
 
-func proposeUntil(n *Node, next *atomic.Uint64, end uint64) error {
+// proposeCallsUpTo queues calls of 1 KiB in batches of 200, numbered from the shared counter, up to
+// endCallNumber.
+func proposeCallsUpTo(n *Node, lastCallNumber *atomic.Uint64, endCallNumber uint64) error {
 	random := rand.NewChaCha8([32]byte{byte(rand.Uint32())})
 	for {
-		last := next.Add(200)
-		if last > end {
+		batchEnd := lastCallNumber.Add(200)
+		if batchEnd > endCallNumber {
 			return nil
 		}
 		commands := make([]raftcmd.Command, 200)
 		for i := range commands {
 			payload := make([]byte, 1024)
 			_, _ = random.Read(payload)
-			commands[i] = raftcmd.Accept{ID: callID(last - uint64(i)), Function: "asleep", Payload: payload}
+			commands[i] = raftcmd.Accept{ID: callID(batchEnd - uint64(i)), Function: "asleep", Payload: payload}
 		}
 		if _, _, err := n.Propose(context.Background(), commands); err != nil {
 			return err
@@ -101,15 +104,16 @@ func TestBacklog(t *testing.T) {
 	if err != nil {
 		t.Skipf("set %s to a number of calls", backlogEnv)
 	}
-	nodes := startProcesses(t, 3, func(c *processConfig) { c.DefaultLimits = true })
+	nodes := startProcesses(t, 3, func(c *processConfig) { c.UseDefaultLimits = true })
 	leader := waitForLeaderProcess(t, nodes)
-	for step := range 4 {
-		begin, cpu := time.Now(), cpuTime(t, nodes)
+	for quarter := range 4 {
+		startedAt, cpuBefore := time.Now(), cpuTime(t, nodes)
 		if resp, _, err := leader.request(fmt.Sprintf("fill %d", calls/4), time.Minute*5); err != nil || resp != "ok" {
 			t.Fatal(resp, err)
 		}
-		t.Logf("filled quarter %d: %.0f calls/s, %.1f µs CPU of all three nodes a call", step+1,
-			float64(calls/4)/time.Since(begin).Seconds(), float64((cpuTime(t, nodes)-cpu).Microseconds())/float64(calls/4))
+		t.Logf("filled quarter %d: %.0f calls/s, %.1f µs CPU of all three nodes a call", quarter+1,
+			float64(calls/4)/time.Since(startedAt).Seconds(),
+			float64((cpuTime(t, nodes)-cpuBefore).Microseconds())/float64(calls/4))
 	}
 	state := waitForEqualStates(t, nodes)
 	t.Logf("state: applied, hash, calls: %s", state)
@@ -123,12 +127,13 @@ func TestBacklog(t *testing.T) {
 		if n != leader {
 			n.kill()
 			n.start()
-			begin := time.Now()
+			startedAt := time.Now()
 			eventually(t, "the old state after a kill", func() bool {
 				resp, _, err := n.request("state", time.Second)
 				return err == nil && resp == state
 			})
-			t.Logf("%s killed, at the same state again after %v: %s", n.config.Name, time.Since(begin).Round(time.Millisecond),
+			t.Logf("%s killed, at the same state again after %v: %s",
+				n.config.Name, time.Since(startedAt).Round(time.Millisecond),
 				memoryUsage(t, n))
 			break
 		}
@@ -136,7 +141,7 @@ func TestBacklog(t *testing.T) {
 	for _, n := range nodes {
 		n.kill()
 	}
-	begin := time.Now()
+	startedAt := time.Now()
 	for _, n := range nodes {
 		n.start()
 	}
@@ -148,7 +153,7 @@ func TestBacklog(t *testing.T) {
 		}
 		return false
 	})
-	t.Logf("all three killed, a leader that has caught up after %v", time.Since(begin).Round(time.Millisecond))
+	t.Logf("all three killed, a leader that has caught up after %v", time.Since(startedAt).Round(time.Millisecond))
 	for _, n := range nodes {
 		t.Logf("%s: %s", n.config.Name, memoryUsage(t, n))
 	}
@@ -157,15 +162,15 @@ func TestBacklog(t *testing.T) {
 func waitForEqualStates(t *testing.T, nodes []*nodeProcess) (state string) {
 	t.Helper()
 	eventually(t, "equal states", func() bool {
-		seen := map[string]bool{}
+		distinctStates := map[string]bool{}
 		for _, n := range nodes {
 			resp, _, err := n.request("state", time.Second)
 			if err != nil {
 				return false
 			}
-			seen[resp], state = true, resp
+			distinctStates[resp], state = true, resp
 		}
-		return len(seen) == 1
+		return len(distinctStates) == 1
 	})
 	return state
 }

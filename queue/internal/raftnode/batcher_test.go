@@ -12,22 +12,26 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-func newProposal(commands, size int) *proposal {
-	return &proposal{commands: make([][]byte, commands), sizeBytes: size, result: make(chan proposalResult, 1)}
+func newProposal(commandCount, sizeBytes int) *proposal {
+	return &proposal{commands: make([][]byte, commandCount), sizeBytes: sizeBytes, result: make(chan proposalResult, 1)}
 }
 
 func TestTakeBatchRespectsEntryLimits(t *testing.T) {
 	t.Parallel()
 	const maxBytes = wire.MaxBatchBytes
 	tests := []struct {
-		name    string
-		waiting []*proposal
-		want    []int // proposals per entry
+		name           string
+		queued         []*proposal
+		wantBatchSizes []int // proposals per entry
 	}{
-		{"nothing", nil, nil},
+		{"empty queue", nil, nil},
 		{"all fit into one entry", []*proposal{newProposal(1, 10), newProposal(5, 10), newProposal(1, 10)}, []int{3}},
-		{"by bytes", []*proposal{newProposal(1, maxBytes/2), newProposal(1, maxBytes/2), newProposal(1, 1)}, []int{2, 1}},
-		{"by commands", []*proposal{newProposal(1000, 10), newProposal(24, 10), newProposal(1, 10)}, []int{2, 1}},
+		{"split at the byte limit", []*proposal{
+			newProposal(1, maxBytes/2), newProposal(1, maxBytes/2), newProposal(1, 1),
+		}, []int{2, 1}},
+		{"split at the command limit", []*proposal{
+			newProposal(1000, 10), newProposal(24, 10), newProposal(1, 10),
+		}, []int{2, 1}},
 		{"oversized proposal gets its own entry", []*proposal{
 			newProposal(1, 10), newProposal(1, 2*maxBytes), newProposal(1, 10),
 		}, []int{1, 1, 1}},
@@ -36,7 +40,7 @@ func TestTakeBatchRespectsEntryLimits(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			t.Parallel()
 			b := newBatcher(nil)
-			for _, p := range test.waiting {
+			for _, p := range test.queued {
 				if err := b.enqueue(p); err != nil {
 					t.Fatal(err)
 				}
@@ -45,8 +49,8 @@ func TestTakeBatchRespectsEntryLimits(t *testing.T) {
 			for batch := b.takeBatch(); len(batch) > 0; batch = b.takeBatch() {
 				got = append(got, len(batch))
 			}
-			if !slices.Equal(got, test.want) || b.queuedBytes != 0 {
-				t.Fatalf("entries of %v, want %v; %d bytes left", got, test.want, b.queuedBytes)
+			if !slices.Equal(got, test.wantBatchSizes) || b.queuedBytes != 0 {
+				t.Fatalf("entries of %v, want %v; %d bytes left", got, test.wantBatchSizes, b.queuedBytes)
 			}
 		})
 	}
@@ -91,38 +95,38 @@ func TestBatcherRejectsWhenFullOrClosed(t *testing.T) {
 
 func TestLogGrowthTriggersSnapshot(t *testing.T) {
 	t.Parallel()
-	s := &logGrowth{snapshotDue: make(chan struct{}, 1)}
-	s.setLimits(1000, 100)
-	entry := func(size int) []*raft.Log { return []*raft.Log{{Data: make([]byte, size)}} }
-	isDue := func() bool {
+	growth := &logGrowth{snapshotDue: make(chan struct{}, 1)}
+	growth.setLimits(1000, 100)
+	entry := func(sizeBytes int) []*raft.Log { return []*raft.Log{{Data: make([]byte, sizeBytes)}} }
+	isSnapshotDue := func() bool {
 		select {
-		case <-s.snapshotDue:
+		case <-growth.snapshotDue:
 			return true
 		default:
 			return false
 		}
 	}
-	s.add(entry(999))
-	if isDue() {
+	growth.add(entry(999))
+	if isSnapshotDue() {
 		t.Fatal("due below the limit")
 	}
-	s.add(entry(1))
-	if !isDue() {
+	growth.add(entry(1))
+	if !isSnapshotDue() {
 		t.Fatal("not due at the limit")
 	}
 	for range 40 {
-		s.add(entry(10))
+		growth.add(entry(10))
 	}
-	if got := s.startSnapshot(250); got != 25 {
+	if got := growth.startSnapshot(250); got != 25 {
 		t.Fatalf("250 trailing bytes of 10-byte entries are %d entries", got)
 	}
 	for range 100 {
-		s.add(entry(1))
+		growth.add(entry(1))
 	}
-	if !isDue() {
+	if !isSnapshotDue() {
 		t.Fatal("not due at the limit of entries")
 	}
-	if got := s.startSnapshot(1); got != transport.MaxAppendEntries {
+	if got := growth.startSnapshot(1); got != transport.MaxAppendEntries {
 		t.Fatalf("at least one message of entries is kept, got %d", got)
 	}
 }

@@ -25,28 +25,28 @@ func TestFindSkewedClocks(t *testing.T) {
 	t.Parallel()
 	type skews = map[string]time.Duration
 	for name, c := range map[string]struct {
-		readings []clockReading
-		majority int
-		state    time.Duration
-		want     skews
+		readings         []clockReading
+		quorumSize       int
+		stateClockOffset time.Duration
+		wantSkewed       skews
 	}{
-		"alone":                    {voterReadings(0), 1, day, nil},
-		"within the tolerance":     {voterReadings(0, time.Second, -3*time.Second), 2, 0, nil},
-		"each agrees with another": {voterReadings(0, 4*time.Second, 8*time.Second), 2, 0, nil},
-		"one ahead":                {voterReadings(0, 0, day), 2, 0, skews{"c": day}},
-		"one behind":               {voterReadings(0, day, day), 2, 0, skews{"a": -day}},
-		"majority beats the state": {voterReadings(0, 0, day), 2, day, skews{"c": day}},
-		"tie: the earlier clock":   {voterReadings(0, day), 2, 0, skews{"b": day}},
-		"tie: not behind state":    {voterReadings(0, -day), 2, 0, skews{"b": -day}},
-		"tie: all behind state":    {voterReadings(0, day), 2, 3 * day, skews{"a": -day}},
-		"no majority: largest":     {voterReadings(0, day, day), 3, 0, skews{"a": -day}},
+		"single node":                                    {voterReadings(0), 1, day, nil},
+		"all clocks within the tolerance":                {voterReadings(0, time.Second, -3*time.Second), 2, 0, nil},
+		"each clock agrees with its neighbor":            {voterReadings(0, 4*time.Second, 8*time.Second), 2, 0, nil},
+		"one clock is ahead":                             {voterReadings(0, 0, day), 2, 0, skews{"c": day}},
+		"one clock is behind":                            {voterReadings(0, day, day), 2, 0, skews{"a": -day}},
+		"majority is trusted even if behind the state":   {voterReadings(0, 0, day), 2, day, skews{"c": day}},
+		"in a tie, the earlier clock is trusted":         {voterReadings(0, day), 2, 0, skews{"b": day}},
+		"in a tie, a clock behind the state loses":       {voterReadings(0, -day), 2, 0, skews{"b": -day}},
+		"if all are behind the state, the latest wins":   {voterReadings(0, day), 2, 3 * day, skews{"a": -day}},
+		"without a majority, the largest group is right": {voterReadings(0, day, day), 3, 0, skews{"a": -day}},
 		"non-voters do not count": {
 			append(voterReadings(0), clockReading{name: "x", offset: day}, clockReading{name: "y", offset: day}), 1, 0,
 			skews{"x": day, "y": day},
 		},
 	} {
-		if got := findSkewedClocks(c.readings, c.majority, c.state); !maps.Equal(got, c.want) {
-			t.Errorf("%s: got %v, want %v", name, got, c.want)
+		if got := findSkewedClocks(c.readings, c.quorumSize, c.stateClockOffset); !maps.Equal(got, c.wantSkewed) {
+			t.Errorf("%s: got %v, want %v", name, got, c.wantSkewed)
 		}
 	}
 }
@@ -66,14 +66,14 @@ func TestAllNodesAgreeOnATrustedClock(t *testing.T) {
 		if len(want) == len(offsets) {
 			t.Fatalf("offsets %v: no clock is trusted", offsets)
 		}
-		for _, own := range offsets {
-			seen := voterReadings(offsets...)
-			for i := range seen {
-				seen[i].offset -= own
+		for _, observerOffset := range offsets {
+			observed := voterReadings(offsets...)
+			for i := range observed {
+				observed[i].offset -= observerOffset
 			}
-			random.Shuffle(len(seen), func(i, j int) { seen[i], seen[j] = seen[j], seen[i] })
-			if got := findSkewedClocks(seen, majority, state-own); !maps.Equal(got, want) {
-				t.Fatalf("offsets %v: the node at %s finds %v, another %v", offsets, own, got, want)
+			random.Shuffle(len(observed), func(i, j int) { observed[i], observed[j] = observed[j], observed[i] })
+			if got := findSkewedClocks(observed, majority, state-observerOffset); !maps.Equal(got, want) {
+				t.Fatalf("offsets %v: the node at %s finds %v, another %v", offsets, observerOffset, got, want)
 			}
 		}
 	}
@@ -96,11 +96,11 @@ type clockCluster struct {
 
 func newClockCluster(t *testing.T, offsets ...time.Duration) *clockCluster {
 	t.Helper()
-	c, next := &clockCluster{offsets: make([]atomic.Int64, len(offsets))}, 0
+	c, nextNode := &clockCluster{offsets: make([]atomic.Int64, len(offsets))}, 0
 	c.cluster = newCluster(t, len(offsets), func(config *Config) {
-		offset := &c.offsets[next]
-		offset.Store(int64(offsets[next]))
-		next++
+		offset := &c.offsets[nextNode]
+		offset.Store(int64(offsets[nextNode]))
+		nextNode++
 		config.Clock = func() time.Time { return time.Now().Add(time.Duration(offset.Load())) }
 	})
 	return c
@@ -108,10 +108,11 @@ func newClockCluster(t *testing.T, offsets ...time.Duration) *clockCluster {
 
 func (c *clockCluster) setClock(i int, offset time.Duration) { c.offsets[i].Store(int64(offset)) }
 
-// wantStateClock proposes a call, and checks the offset of the time that the state gives it.
-func (c *clockCluster) wantStateClock(id uint64, want time.Duration) {
+// proposeAndCheckClockOffset proposes a call, and checks that its enqueue time is want ahead of the real
+// time.
+func (c *clockCluster) proposeAndCheckClockOffset(id uint64, want time.Duration) {
 	c.t.Helper()
-	c.mustPropose(acceptCall(id, nil))
+	c.mustPropose(acceptCallCommands(id, nil))
 	var call fsm.Call
 	c.waitForEqualStates()
 	c.nodes[c.waitForLeader()].View(func(m *fsm.Machine) { call, _ = m.Call(callID(id)) })
@@ -120,12 +121,13 @@ func (c *clockCluster) wantStateClock(id uint64, want time.Duration) {
 	}
 }
 
-// forbidFutureState fails the test if any entry moves a node's state clock into the future.
-func (c *clockCluster) forbidFutureState() {
+// failIfStateClockRunsAhead fails the test if any entry moves the time in a node's replicated state into the
+// future.
+func (c *clockCluster) failIfStateClockRunsAhead() {
 	for _, n := range c.nodes {
 		n.OnChange(func(index uint64, _ []fsm.Change) {
-			if lead := n.stateClockAheadBy(time.Now()); lead > time.Minute {
-				c.t.Errorf("entry %d moved the state's clock %s ahead", index, lead)
+			if aheadBy := n.stateClockAheadBy(time.Now()); aheadBy > time.Minute {
+				c.t.Errorf("entry %d moved the state's clock %s ahead", index, aheadBy)
 			}
 		})
 	}
@@ -135,20 +137,20 @@ func TestLeaderWithClockJumpWritesNothingAndTransfersLeadership(t *testing.T) {
 	t.Parallel()
 	c := newClockCluster(t, 0, 0, 0)
 	c.waitForAdmission()
-	c.forbidFutureState()
+	c.failIfStateClockRunsAhead()
 	for i, jump := range []time.Duration{30 * day, -day} {
-		old := c.waitForLeader()
-		n := c.nodes[old]
+		oldLeader := c.waitForLeader()
+		n := c.nodes[oldLeader]
 		eventually(t, "samples of all clocks", func() bool { return len(n.compareClocks().successors) == 2 })
-		c.setClock(old, jump)
+		c.setClock(oldLeader, jump)
 		if err := n.ReadBarrier(t.Context()); err == nil {
 			t.Errorf("a read passed after a jump of %s", jump)
 		}
-		if _, _, err := n.Propose(t.Context(), acceptCall(100, nil)); !isNotSubmitted(err) {
+		if _, _, err := n.Propose(t.Context(), acceptCallCommands(100, nil)); !isNotSubmitted(err) {
 			t.Errorf("a proposal after a jump of %s: %v", jump, err)
 		}
-		eventually(t, "another leader", func() bool { return c.waitForLeader() != old })
-		c.wantStateClock(uint64(i), 0)
+		eventually(t, "another leader", func() bool { return c.waitForLeader() != oldLeader })
+		c.proposeAndCheckClockOffset(uint64(i), 0)
 		for _, other := range c.nodes {
 			eventually(t, "a report of the skew", func() bool {
 				skewed := other.SkewedClocks()
@@ -158,7 +160,7 @@ func TestLeaderWithClockJumpWritesNothingAndTransfersLeadership(t *testing.T) {
 		if err := c.nodes[c.waitForLeader()].TransferTo(t.Context(), n.Name()); err == nil {
 			t.Error("the leadership was transferred to the skewed node")
 		}
-		c.setClock(old, 0)
+		c.setClock(oldLeader, 0)
 		for _, other := range c.nodes {
 			eventually(t, "the end of the report", func() bool { return len(other.SkewedClocks()) == 0 })
 		}
@@ -171,24 +173,24 @@ func TestSkewedElectionWinnerDoesNotServe(t *testing.T) {
 	skewed := c.nodes[2]
 	skewed.OnLeading(func(context.Context) { t.Error("the skewed node served as the leader") })
 	c.waitForAdmission()
-	c.forbidFutureState()
+	c.failIfStateClockRunsAhead()
 	eventually(t, "an election of the skewed node", func() bool {
 		return c.nodes[c.waitForLeader()].transferLeadership(t.Context(), skewed.Name()) == nil
 	})
-	c.wantStateClock(1, 0)
+	c.proposeAndCheckClockOffset(1, 0)
 
 	// The two nodes that are left disagree, and the skewed one wins again.
 	c.kill(0)
 	eventually(t, "an election of the skewed node", func() bool {
 		return c.nodes[c.waitForLeader()].transferLeadership(t.Context(), skewed.Name()) == nil
 	})
-	c.wantStateClock(2, 0)
+	c.proposeAndCheckClockOffset(2, 0)
 }
 
 func TestNodesThatAllDisagreeElectALeader(t *testing.T) {
 	t.Parallel()
 	c := newClockCluster(t, day, 0, 2*day)
-	c.wantStateClock(1, 0)
+	c.proposeAndCheckClockOffset(1, 0)
 }
 
 func TestTheStateClockFollowsACorrection(t *testing.T) {
@@ -199,14 +201,14 @@ func TestTheStateClockFollowsACorrection(t *testing.T) {
 			for i := range size {
 				c.setClock(i, offset)
 			}
-			c.wantStateClock(uint64(id), offset)
+			c.proposeAndCheckClockOffset(uint64(id), offset)
 		}
 		hash := c.waitForEqualStates()
 		c.kill(0)
 		c.start(0)
 		c.waitForLeader()
-		if again := c.waitForEqualStates(); again != hash {
-			t.Errorf("%d nodes: the state's hash is %x after a restart, and was %x", size, again, hash)
+		if hashAfterRestart := c.waitForEqualStates(); hashAfterRestart != hash {
+			t.Errorf("%d nodes: the state's hash is %x after a restart, and was %x", size, hashAfterRestart, hash)
 		}
 	}
 }
@@ -220,10 +222,10 @@ func TestLogFullNamesTheDisk(t *testing.T) {
 		}
 	}).nodes[0]
 	for _, step := range []struct {
-		used int64
-		want string
+		usedPercent int64
+		want        string
 	}{{98, "the disk of the queue node queue-0 is 98 % full"}, {86, ""}} {
-		used.Store(step.used)
+		used.Store(step.usedPercent)
 		eventually(t, "the reason "+step.want, func() bool { return n.LogFull() == step.want })
 	}
 }

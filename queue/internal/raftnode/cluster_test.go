@@ -23,7 +23,7 @@ type cluster struct {
 	nodes   []*Node // nil while the node is down
 }
 
-func newCluster(t testing.TB, size int, adjust func(*Config)) *cluster {
+func newCluster(t testing.TB, size int, adjustConfig func(*Config)) *cluster {
 	t.Helper()
 	c := &cluster{t: t, nodes: make([]*Node, size)}
 	var members []Member
@@ -37,8 +37,8 @@ func newCluster(t testing.TB, size int, adjust func(*Config)) *cluster {
 			Name: members[i].Name, Members: members, ListenAddress: members[i].RaftAddress,
 			Dir: filepath.Join(dir, members[i].Name), Log: log,
 		}
-		if adjust != nil {
-			adjust(&config)
+		if adjustConfig != nil {
+			adjustConfig(&config)
 		}
 		c.configs = append(c.configs, config)
 	}
@@ -96,17 +96,17 @@ func (c *cluster) kill(i int) {
 // waitForLeader waits for a leader that has caught up, and returns its index.
 func (c *cluster) waitForLeader() int {
 	c.t.Helper()
-	found := -1
+	leaderIndex := -1
 	eventually(c.t, "a leader that has caught up", func() bool {
 		for i, n := range c.nodes {
 			if n != nil && n.Leading() {
-				found = i
+				leaderIndex = i
 				return true
 			}
 		}
 		return false
 	})
-	return found
+	return leaderIndex
 }
 
 // waitForEqualStates waits until all running nodes have the same state, and returns its hash.
@@ -131,9 +131,9 @@ func (c *cluster) waitForEqualStates() (hash uint64) {
 }
 
 // eventually waits up to 20 s for cond. These tests run in real time, because Raft's timers cannot be faked.
-func eventually(t testing.TB, what string, cond func() bool) {
+func eventually(t testing.TB, description string, cond func() bool) {
 	t.Helper()
-	testkit.Eventually(t, 20*time.Second, what, cond)
+	testkit.Eventually(t, 20*time.Second, description, cond)
 }
 
 func callID(n uint64) (id raftcmd.ID) {
@@ -141,8 +141,8 @@ func callID(n uint64) (id raftcmd.ID) {
 	return id
 }
 
-// acceptCall returns the command that queues a call with the ID callID(n).
-func acceptCall(n uint64, payload []byte) []raftcmd.Command {
+// acceptCallCommands returns the command that queues a call with the ID callID(n).
+func acceptCallCommands(n uint64, payload []byte) []raftcmd.Command {
 	return []raftcmd.Command{raftcmd.Accept{ID: callID(n), Function: "f", Payload: payload}}
 }
 

@@ -70,7 +70,7 @@ type Config struct {
 	statDisk    func(dir string) (disk.Space, error)
 	wrapLogFile func(logstore.File) logstore.File
 	// Tests set this to override membershipResyncInterval.
-	membershipResyncOverride time.Duration
+	membershipResyncInterval time.Duration
 }
 
 // withDefaults fills in the defaults and validates the result.
@@ -99,8 +99,8 @@ func (c Config) withDefaults() (Config, error) {
 	if c.WriteTimeout == 0 {
 		c.WriteTimeout = 3 * time.Second
 	}
-	if c.membershipResyncOverride == 0 {
-		c.membershipResyncOverride = membershipResyncInterval
+	if c.membershipResyncInterval == 0 {
+		c.membershipResyncInterval = membershipResyncInterval
 	}
 	if c.statDisk == nil {
 		c.statDisk = disk.Stat

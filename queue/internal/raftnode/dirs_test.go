@@ -12,36 +12,36 @@ import (
 )
 
 // copyDir copies a directory that no node has open.
-func copyDir(t *testing.T, from string) string {
+func copyDir(t *testing.T, srcDir string) string {
 	t.Helper()
-	return copyFiles(t, os.DirFS(from))
+	return copyFiles(t, os.DirFS(srcDir))
 }
 
 // copyOpenDir copies the directory of a running but idle node, as kill -9 would leave it. An idle node still
 // replaces a file now and then, so the directory is read until two passes match.
-func copyOpenDir(t *testing.T, from string) string {
+func copyOpenDir(t *testing.T, srcDir string) string {
 	t.Helper()
-	var last fstest.MapFS
+	var latestPass fstest.MapFS
 	eventually(t, "an unchanged directory", func() bool {
-		before := last
-		last = readDir(t, from)
-		return last != nil && before != nil &&
-			maps.EqualFunc(before, last, func(a, b *fstest.MapFile) bool { return bytes.Equal(a.Data, b.Data) })
+		previousPass := latestPass
+		latestPass = readDir(t, srcDir)
+		return latestPass != nil && previousPass != nil &&
+			maps.EqualFunc(previousPass, latestPass, func(a, b *fstest.MapFile) bool { return bytes.Equal(a.Data, b.Data) })
 	})
-	return copyFiles(t, last)
+	return copyFiles(t, latestPass)
 }
 
-// readDir reads all files of a directory. readDir returns nil if a file has vanished meanwhile.
+// readDir reads all files of a directory. It returns nil if a file vanishes while it is reading.
 func readDir(t *testing.T, dir string) fstest.MapFS {
 	t.Helper()
-	from, files := os.DirFS(dir), fstest.MapFS{}
-	err := fs.WalkDir(from, ".", func(name string, entry fs.DirEntry, err error) error {
+	dirFS, files := os.DirFS(dir), fstest.MapFS{}
+	err := fs.WalkDir(dirFS, ".", func(name string, entry fs.DirEntry, err error) error {
 		if err != nil {
 			return err
 		}
 		files[name] = &fstest.MapFile{Mode: entry.Type()}
 		if !entry.IsDir() {
-			files[name].Data, err = fs.ReadFile(from, name)
+			files[name].Data, err = fs.ReadFile(dirFS, name)
 		}
 		return err
 	})
@@ -56,11 +56,11 @@ func readDir(t *testing.T, dir string) fstest.MapFS {
 
 func copyFiles(t *testing.T, files fs.FS) string {
 	t.Helper()
-	to := filepath.Join(t.TempDir(), "copy")
-	if err := os.CopyFS(to, files); err != nil {
+	dstDir := filepath.Join(t.TempDir(), "copy")
+	if err := os.CopyFS(dstDir, files); err != nil {
 		t.Fatal(err)
 	}
-	return to
+	return dstDir
 }
 
 // replaceDir replaces dir with a copy of source, which no node may have open. If source is empty, it only

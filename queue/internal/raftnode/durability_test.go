@@ -14,56 +14,61 @@ import (
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
-// writeLedger records the outcome of every write. It lives in the test process, which is never killed.
-type writeLedger struct {
-	next atomic.Uint64
+// writeHistory records the outcome of every write. It lives in the test process, which is never killed.
+type writeHistory struct {
+	lastID atomic.Uint64
 
-	mu                   sync.Mutex // guards the rest
-	ok, refused, unknown []uint64
-	lastOK               time.Time
-	longestGap           time.Duration
-	staleReads           []string
+	mu                                              sync.Mutex // guards the rest
+	acknowledgedIDs, rejectedIDs, unknownOutcomeIDs []uint64
+	lastAcknowledgedAt                              time.Time
+	longestGapBetweenAcks                           time.Duration
+	staleReads                                      []string
 }
 
-func (l *writeLedger) record(id uint64, resp string) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+func (history *writeHistory) record(id uint64, resp string) {
+	history.mu.Lock()
+	defer history.mu.Unlock()
 	switch resp {
 	case "ok":
-		if gap := time.Since(l.lastOK); !l.lastOK.IsZero() && gap > l.longestGap {
-			l.longestGap = gap
+		if gap := time.Since(history.lastAcknowledgedAt); !history.lastAcknowledgedAt.IsZero() &&
+			gap > history.longestGapBetweenAcks {
+			history.longestGapBetweenAcks = gap
 		}
-		l.lastOK = time.Now()
-		l.ok = append(l.ok, id)
-	case "none":
-		l.refused = append(l.refused, id)
+		history.lastAcknowledgedAt = time.Now()
+		history.acknowledgedIDs = append(history.acknowledgedIDs, id)
+	case "none": // the proposal was not submitted to Raft
+		history.rejectedIDs = append(history.rejectedIDs, id)
 	default:
-		l.unknown = append(l.unknown, id)
+		history.unknownOutcomeIDs = append(history.unknownOutcomeIDs, id)
 	}
 }
 
-func (l *writeLedger) acknowledgedCount() int {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return len(l.ok)
+func (history *writeHistory) acknowledgedCount() int {
+	history.mu.Lock()
+	defer history.mu.Unlock()
+	return len(history.acknowledgedIDs)
 }
 
 // startWriters starts concurrent writers. stopWriters stops them and waits for them to return.
-func startWriters(nodes []*nodeProcess, writers int) (l *writeLedger, stopWriters func()) {
-	l = &writeLedger{}
+func startWriters(nodes []*nodeProcess, writers int) (history *writeHistory, stopWriters func()) {
+	history = &writeHistory{}
 	stop := make(chan struct{})
-	var all sync.WaitGroup
+	var wg sync.WaitGroup
 	for w := range writers {
-		all.Go(func() { runWriter(nodes, l, w, stop) })
+		wg.Go(func() { runWriter(nodes, history, w, stop) })
 	}
-	return l, sync.OnceFunc(func() { close(stop); all.Wait() })
+	return history, sync.OnceFunc(func() { close(stop); wg.Wait() })
 }
 
-// waitForWrites waits until more further writes have been acknowledged.
-func (l *writeLedger) waitForWrites(t *testing.T, limit time.Duration, what string, more int) {
+// waitForWrites waits until the given number of additional writes has been acknowledged.
+func (history *writeHistory) waitForWrites(
+	t *testing.T, timeout time.Duration, description string, additionalWrites int,
+) {
 	t.Helper()
-	before := l.acknowledgedCount()
-	testkit.Eventually(t, limit, what, func() bool { return l.acknowledgedCount() >= before+more })
+	countBefore := history.acknowledgedCount()
+	testkit.Eventually(t, timeout, description, func() bool {
+		return history.acknowledgedCount() >= countBefore+additionalWrites
+	})
 }
 
 // Three processes serve 32 writers while the leader is alternately killed and paused. At the end, every node
@@ -74,9 +79,12 @@ func TestAcknowledgedWritesSurviveKilledAndPausedLeaders(t *testing.T) {
 		t.Skip("takes about 20 s")
 	}
 	nodes := startProcesses(t, 3, nil)
-	ledger, stopWriters := startWriters(nodes, 32)
+	history, stopWriters := startWriters(nodes, 32)
 	defer stopWriters()
-	waitForWrites := func(what string, more int) { t.Helper(); ledger.waitForWrites(t, 20*time.Second, what, more) }
+	waitForWrites := func(description string, additionalWrites int) {
+		t.Helper()
+		history.waitForWrites(t, 20*time.Second, description, additionalWrites)
+	}
 
 	for round := range 3 {
 		waitForWrites("writes before a fault", 500)
@@ -96,27 +104,28 @@ func TestAcknowledgedWritesSurviveKilledAndPausedLeaders(t *testing.T) {
 
 	var hash string
 	eventually(t, "equal states", func() bool {
-		seen := map[string]bool{}
+		distinctHashes := map[string]bool{}
 		for _, n := range nodes {
 			resp, _, err := n.request("hash", time.Second)
 			if err != nil {
 				return false
 			}
-			seen[resp], hash = true, resp
+			distinctHashes[resp], hash = true, resp
 		}
-		return len(seen) == 1
+		return len(distinctHashes) == 1
 	})
-	t.Logf("acknowledged %d, refused %d, unknown %d, longest gap %v, state %s", len(ledger.ok), len(ledger.refused),
-		len(ledger.unknown), ledger.longestGap.Round(time.Millisecond), hash)
-	for _, s := range ledger.staleReads {
+	t.Logf("acknowledged %d, refused %d, unknown %d, longest gap %v, state %s",
+		len(history.acknowledgedIDs), len(history.rejectedIDs),
+		len(history.unknownOutcomeIDs), history.longestGapBetweenAcks.Round(time.Millisecond), hash)
+	for _, s := range history.staleReads {
 		t.Error(s)
 	}
 	for _, n := range nodes {
-		checkLedger(t, n, ledger)
+		checkNodeMatchesHistory(t, n, history)
 	}
 }
 
-func checkLedger(t *testing.T, n *nodeProcess, l *writeLedger) {
+func checkNodeMatchesHistory(t *testing.T, n *nodeProcess, history *writeHistory) {
 	t.Helper()
 	resp, _, err := n.request("ids", 10*time.Second)
 	if err != nil {
@@ -126,18 +135,18 @@ func checkLedger(t *testing.T, n *nodeProcess, l *writeLedger) {
 	for id := range strings.FieldsSeq(resp) {
 		present[id] = true
 	}
-	for _, id := range l.ok {
+	for _, id := range history.acknowledgedIDs {
 		if !present[fmt.Sprint(id)] {
 			t.Errorf("%s lost acknowledged %d", n.config.Name, id)
 		}
 		delete(present, fmt.Sprint(id))
 	}
-	for _, id := range l.refused {
+	for _, id := range history.rejectedIDs {
 		if present[fmt.Sprint(id)] {
 			t.Errorf("%s has %d, which was reported as not submitted", n.config.Name, id)
 		}
 	}
-	for _, id := range l.unknown {
+	for _, id := range history.unknownOutcomeIDs {
 		delete(present, fmt.Sprint(id))
 	}
 	if len(present) > 0 {
@@ -147,7 +156,7 @@ func checkLedger(t *testing.T, n *nodeProcess, l *writeLedger) {
 
 // runWriter proposes calls until stop is closed, moving to the next node after each failure. It reads every
 // tenth acknowledged call back from one of the nodes.
-func runWriter(nodes []*nodeProcess, l *writeLedger, writer int, stop <-chan struct{}) {
+func runWriter(nodes []*nodeProcess, history *writeHistory, writer int, stop <-chan struct{}) {
 	nodeIndex := writer
 	var conn net.Conn
 	defer func() {
@@ -170,19 +179,19 @@ func runWriter(nodes []*nodeProcess, l *writeLedger, writer int, stop <-chan str
 		}
 		if conn == nil {
 			var err error
-			if conn, err = net.DialTimeout("tcp", nodes[nodeIndex%len(nodes)].config.Control, time.Second); err != nil {
+			if conn, err = net.DialTimeout("tcp", nodes[nodeIndex%len(nodes)].config.ControlAddress, time.Second); err != nil {
 				conn = nil
 				switchNode()
 				time.Sleep(20 * time.Millisecond) // a client's pause
 				continue
 			}
 		}
-		id := l.next.Add(1)
+		id := history.lastID.Add(1)
 		resp, _, err := roundTrip(conn, fmt.Sprintf("propose %d", id), time.Second)
 		if err != nil {
 			resp = "unknown" // the node may have received the request
 		}
-		l.record(id, resp)
+		history.record(id, resp)
 		if resp != "ok" {
 			switchNode()
 			time.Sleep(20 * time.Millisecond)
@@ -191,10 +200,10 @@ func runWriter(nodes []*nodeProcess, l *writeLedger, writer int, stop <-chan str
 		if id%10 == 0 {
 			reader := nodes[int(id/10)%len(nodes)]
 			if resp, _, err := reader.request(fmt.Sprintf("read %d", id), time.Second); err == nil && resp == "no" {
-				l.mu.Lock()
-				l.staleReads = append(l.staleReads,
+				history.mu.Lock()
+				history.staleReads = append(history.staleReads,
 					fmt.Sprintf("%s read linearizably and missed acknowledged %d", reader.config.Name, id))
-				l.mu.Unlock()
+				history.mu.Unlock()
 			}
 		}
 	}
@@ -225,15 +234,15 @@ func startProcesses(t *testing.T, size int, mutate func(*processConfig)) (nodes 
 	t.Helper()
 	dir := t.TempDir()
 	var members []Member
-	var controls []string
+	var controlAddresses []string
 	for i := range size {
 		addresses := testkit.FreeAddresses(t, 2)
 		members = append(members, Member{Name: fmt.Sprintf("queue-%d", i), RaftAddress: addresses[0]})
-		controls = append(controls, addresses[1])
+		controlAddresses = append(controlAddresses, addresses[1])
 	}
 	for i, m := range members {
 		p := &nodeProcess{t: t, config: processConfig{
-			Name: m.Name, Members: members, Dir: filepath.Join(dir, m.Name), Control: controls[i],
+			Name: m.Name, Members: members, Dir: filepath.Join(dir, m.Name), ControlAddress: controlAddresses[i],
 		}}
 		if mutate != nil {
 			mutate(&p.config)

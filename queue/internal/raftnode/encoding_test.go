@@ -16,32 +16,32 @@ func TestNewEncodingRequiresSupportFromAllMembers(t *testing.T) {
 			FormerPeers: map[string]admission.PeerRecord{"c": {EncodingVersion: raftcmd.Version}},
 		},
 	}
-	want := func(what string, encoding byte) {
+	wantEncoding := func(situation string, encoding byte) {
 		t.Helper()
 		if got := n.Encoding(); got != encoding {
-			t.Errorf("%s: version %d, want %d", what, got, encoding)
+			t.Errorf("%s: version %d, want %d", situation, got, encoding)
 		}
 	}
 	others := []admission.Server{{Name: "a"}, {Name: "b"}}
-	report := func(name string, encoding byte) {
+	reportEncoding := func(name string, encoding byte) {
 		n.peers.admission.HandleStatusRequest(name, admission.Status{}, admission.Status{
 			State: admission.Admitted.String(), Incarnation: "1", EncodingVersion: encoding,
 		})
 		n.peers.setMembers(others)
 	}
-	want("before the membership is known", oldestEncoding)
+	wantEncoding("before the membership is known", oldestEncoding)
 	n.peers.setMembers(nil)
-	want("alone", raftcmd.Version)
+	wantEncoding("no other members", raftcmd.Version)
 	n.peers.setMembers(others)
-	want("no peer has reported", oldestEncoding)
-	report("a", raftcmd.Version)
-	want("one peer has reported", oldestEncoding)
-	report("b", raftcmd.Version)
-	want("all peers have reported", raftcmd.Version)
-	report("a", 0)
-	want("one peer was downgraded", oldestEncoding)
-	report("a", raftcmd.Version)
+	wantEncoding("no peer has reported", oldestEncoding)
+	reportEncoding("a", raftcmd.Version)
+	wantEncoding("one peer has reported", oldestEncoding)
+	reportEncoding("b", raftcmd.Version)
+	wantEncoding("all peers have reported", raftcmd.Version)
+	reportEncoding("a", 0)
+	wantEncoding("one peer was downgraded", oldestEncoding)
+	reportEncoding("a", raftcmd.Version)
 	others = append(others, admission.Server{Name: "c"})
 	n.peers.setMembers(others)
-	want("new member known from before the restart", raftcmd.Version)
+	wantEncoding("new member known from before the restart", raftcmd.Version)
 }

@@ -45,22 +45,22 @@ func TestLogWriteErrorStopsNodeUnlessDiskIsFull(t *testing.T) {
 		config.wrapLogFile = func(f logstore.File) logstore.File { return faultyFile{f, &appendErr, &setErr} }
 	})
 	n := c.nodes[c.waitForLeader()]
-	full := fmt.Errorf("writing: %w", syscall.ENOSPC)
-	appendErr.Store(&full)
-	if _, _, err := n.Propose(t.Context(), acceptCall(1, nil)); err == nil {
+	diskFullErr := fmt.Errorf("writing: %w", syscall.ENOSPC)
+	appendErr.Store(&diskFullErr)
+	if _, _, err := n.Propose(t.Context(), acceptCallCommands(1, nil)); err == nil {
 		t.Fatal("accepted on a full disk")
 	}
 	appendErr.Store(nil)
 	c.waitForLeader()
-	c.mustPropose(acceptCall(2, nil))
+	c.mustPropose(acceptCallCommands(2, nil))
 	select {
 	case err := <-n.Done():
 		t.Fatalf("a full disk stopped the node: %v", err)
 	default:
 	}
-	failed := fmt.Errorf("syncing: %w", syscall.EIO)
-	appendErr.Store(&failed)
-	_, _, _ = n.Propose(t.Context(), acceptCall(3, nil))
+	ioErr := fmt.Errorf("syncing: %w", syscall.EIO)
+	appendErr.Store(&ioErr)
+	_, _, _ = n.Propose(t.Context(), acceptCallCommands(3, nil))
 	select {
 	case err := <-n.Done():
 		if !errors.Is(err, syscall.EIO) {
@@ -71,7 +71,7 @@ func TestLogWriteErrorStopsNodeUnlessDiskIsFull(t *testing.T) {
 	}
 	appendErr.Store(nil)
 	// Later starts bypass the page cache, until one of them succeeds.
-	wantMarked := func(want bool) {
+	stopAndCheckFailureMarker := func(want bool) {
 		t.Helper()
 		c.kill(0)
 		eventually(t, fmt.Sprintf("disk failure marker present: %t", want), func() bool {
@@ -79,16 +79,16 @@ func TestLogWriteErrorStopsNodeUnlessDiskIsFull(t *testing.T) {
 			return marked == want && err == nil
 		})
 	}
-	wantMarked(true)
-	setErr.Store(&failed)
+	stopAndCheckFailureMarker(true)
+	setErr.Store(&ioErr)
 	if n, err := Open(c.configs[0]); err == nil {
 		c.nodes[0] = n
 		t.Fatal("started without writing to its log")
 	}
-	wantMarked(true)
+	stopAndCheckFailureMarker(true)
 	setErr.Store(nil)
 	c.start(0)
-	wantMarked(false)
+	stopAndCheckFailureMarker(false)
 }
 
 // Several failed starts in a row must not make the directory look like a foreign or rolled-back one.
@@ -104,8 +104,9 @@ func TestRepeatedFailedStartsKeepDirectoryUsable(t *testing.T) {
 			c.start(0)
 			c.kill(0)
 		}
-		obstacle := filepath.Join(dir, disk.IdentityFile+".new")
-		if err := os.Mkdir(obstacle, 0o700); err != nil {
+		// A directory with the name of the identity file's temporary file makes writing that file fail.
+		blockingDir := filepath.Join(dir, disk.IdentityFile+".new")
+		if err := os.Mkdir(blockingDir, 0o700); err != nil {
 			t.Fatal(err)
 		}
 		for range 3 {
@@ -115,7 +116,7 @@ func TestRepeatedFailedStartsKeepDirectoryUsable(t *testing.T) {
 				t.Fatal("started without writing the identity file")
 			}
 		}
-		if err := os.Remove(obstacle); err != nil {
+		if err := os.Remove(blockingDir); err != nil {
 			t.Fatal(err)
 		}
 		c.start(0)

@@ -27,7 +27,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
-// waitForAdmission waits until every running node has reached the state Member.
+// waitForAdmission waits until every running node is admitted: its data directory is verified and it may
+// vote.
 func (c *cluster) waitForAdmission() {
 	c.t.Helper()
 	defer func() {
@@ -48,9 +49,9 @@ func (c *cluster) waitForAdmission() {
 	})
 }
 
-// startExpectingRefusal starts node i and returns the error with which it rejects its directory, either in
+// startExpectingRejectedDir starts node i and returns the error with which it rejects its directory, either in
 // Open or after consulting its peers.
-func (c *cluster) startExpectingRefusal(i int) error {
+func (c *cluster) startExpectingRejectedDir(i int) error {
 	c.t.Helper()
 	n, err := Open(c.configs[i])
 	if err != nil {
@@ -79,15 +80,15 @@ func TestLostOrRolledBackDirectoryIsRejectedUntilRejoin(t *testing.T) {
 	c.waitForAdmission()
 	c.mustPropose([]raftcmd.Command{raftcmd.SetInstallation{ID: "the-cluster"}})
 	for i := range uint64(30) {
-		c.mustPropose(acceptCall(i+1, []byte("payload")))
+		c.mustPropose(acceptCallCommands(i+1, []byte("payload")))
 	}
 	const victim = 1
 	dir := c.configs[victim].Dir
 	c.kill(victim)
-	older := copyDir(t, dir)
+	olderCopyDir := copyDir(t, dir)
 	c.start(victim)
 	for i := range uint64(200) {
-		c.mustPropose(acceptCall(1000+i, []byte("payload")))
+		c.mustPropose(acceptCallCommands(1000+i, []byte("payload")))
 	}
 	c.waitForEqualStates()
 	eventually(t, "peers to record the node's progress", func() bool {
@@ -109,20 +110,20 @@ func TestLostOrRolledBackDirectoryIsRejectedUntilRejoin(t *testing.T) {
 		prepare func()
 		want    error
 	}{
-		{"log older", func() {
-			replaceFile(t, filepath.Join(dir, "raft.db"), filepath.Join(older, "raft.db"))
+		{"raft.db rolled back", func() {
+			replaceFile(t, filepath.Join(dir, "raft.db"), filepath.Join(olderCopyDir, "raft.db"))
 		}, ErrOlderCopy},
-		{"older copy", func() { replaceDir(t, dir, older) }, ErrOlderCopy},
-		{"missing", func() { replaceDir(t, dir, "") }, ErrLostLog},
+		{"directory rolled back", func() { replaceDir(t, dir, olderCopyDir) }, ErrOlderCopy},
+		{"directory deleted", func() { replaceDir(t, dir, "") }, ErrLostLog},
 		{"log emptied", func() { _ = os.Truncate(filepath.Join(dir, "raft.db"), 0) }, ErrLostLog},
 		{"identity lost", func() { _ = os.Remove(filepath.Join(dir, "member")) }, ErrLostLog},
-		{"another's dir", func() { replaceDir(t, dir, copyOpenDir(t, c.configs[2].Dir)) }, ErrForeignDir},
+		{"directory of another node", func() { replaceDir(t, dir, copyOpenDir(t, c.configs[2].Dir)) }, ErrForeignDir},
 	} {
 		name := damage.name
 		c.kill(victim)
 		damage.prepare()
-		err := c.startExpectingRefusal(victim)
-		if name == "log older" && errors.Is(err, ErrLostLog) {
+		err := c.startExpectingRejectedDir(victim)
+		if name == "raft.db rolled back" && errors.Is(err, ErrLostLog) {
 			t.Log("the older raft.db refers to a segment that has been compacted, so ErrLostLog is correct")
 			damage.want = ErrLostLog
 		}
@@ -130,18 +131,18 @@ func TestLostOrRolledBackDirectoryIsRejectedUntilRejoin(t *testing.T) {
 			(!errors.Is(damage.want, ErrForeignDir) && !strings.Contains(err.Error(), "queue rejoin ")) {
 			t.Fatalf("%s: rejected with %v, want %v and rejoin advice", name, err, damage.want)
 		}
-		if name == "another's dir" {
+		if name == "directory of another node" {
 			replaceDir(t, dir, "")
 		}
 		if err := PrepareRejoin(dir, c.configs[victim].Name, "the-cluster"); err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
-		began := time.Now()
+		startedAt := time.Now()
 		c.start(victim)
 		c.waitForAdmission()
 		c.waitForEqualStates()
-		t.Logf("%s: refused, rejoined after %v", name, time.Since(began).Round(10*time.Millisecond))
-		c.mustPropose(acceptCall(uint64(10_000+began.UnixNano()), nil))
+		t.Logf("%s: refused, rejoined after %v", name, time.Since(startedAt).Round(10*time.Millisecond))
+		c.mustPropose(acceptCallCommands(uint64(10_000+startedAt.UnixNano()), nil))
 		eventually(t, "peers to record the node's new progress", func() bool {
 			ok := true
 			for i, n := range c.nodes {
@@ -159,7 +160,7 @@ func TestLostOrRolledBackDirectoryIsRejectedUntilRejoin(t *testing.T) {
 	if err := PrepareRejoin(c.configs[victim].Dir, c.configs[victim].Name, "another-cluster"); err != nil {
 		t.Fatal(err)
 	}
-	if err := c.startExpectingRefusal(victim); !errors.Is(err, ErrForeignDir) {
+	if err := c.startExpectingRejectedDir(victim); !errors.Is(err, ErrForeignDir) {
 		t.Fatalf("joining another cluster: %v", err)
 	}
 }
@@ -184,7 +185,7 @@ func TestEmptyNodeDoesNotVote(t *testing.T) {
 	c.mustPropose([]raftcmd.Command{raftcmd.SetInstallation{ID: "the-cluster"}}) // what a leader does first
 	lagging, wiped := (leader+1)%3, (leader+2)%3
 	c.kill(lagging)
-	c.mustPropose(acceptCall(1, nil)) // reaches only the leader and the node that will be wiped
+	c.mustPropose(acceptCallCommands(1, nil)) // reaches only the leader and the node that will be wiped
 	c.kill(leader)
 	c.kill(wiped)
 	replaceDir(t, c.configs[wiped].Dir, "")
@@ -229,7 +230,7 @@ func TestFlippedBitsAreNeverServed(t *testing.T) {
 	c := newCluster(t, 1, func(config *Config) { config.SnapshotEntries = 60 })
 	c.waitForLeader()
 	for i := range uint64(100) {
-		c.mustPropose(acceptCall(i+1, []byte(strings.Repeat("payload ", 40))))
+		c.mustPropose(acceptCallCommands(i+1, []byte(strings.Repeat("payload ", 40))))
 	}
 	sum, err := payloadChecksum(c.nodes[0])
 	if err != nil {
@@ -237,31 +238,31 @@ func TestFlippedBitsAreNeverServed(t *testing.T) {
 	}
 	want := strconv.FormatUint(sum, 10) + "-" + strconv.FormatUint(c.waitForEqualStates(), 10)
 	c.kill(0)
-	good := copyDir(t, c.configs[0].Dir)
+	intactDir := copyDir(t, c.configs[0].Dir)
 	const seed = 7
 	random := rand.New(rand.NewPCG(seed, seed))
 	cases := 8
 	if os.Getenv("SLIMFAAS_FULL") != "" {
 		cases = 200
 	}
-	var refused, same atomic.Int32
+	var refusedCount, unchangedCount atomic.Int32
 	t.Run("cases", func(t *testing.T) {
 		for i := range cases {
-			dir := copyDir(t, good)
+			dir := copyDir(t, intactDir)
 			name := flipBits(t, dir, random)
 			t.Run(fmt.Sprintf("%d in %s (seed %d)", i, name, seed), func(t *testing.T) {
 				t.Parallel() // each waits for an election most of its time
 				got, stderr := startAndReadHash(t, processConfig{Name: c.configs[0].Name, Members: c.configs[0].Members, Dir: dir})
 				switch {
 				case got == "":
-					refused.Add(1)
+					refusedCount.Add(1)
 					if stderr == "" {
 						t.Error("exited without an error message")
 					}
 				case got != want:
 					t.Error("served another state")
 				default:
-					same.Add(1)
+					unchangedCount.Add(1)
 				}
 				if err := os.RemoveAll(dir); err != nil {
 					t.Error(err)
@@ -269,8 +270,8 @@ func TestFlippedBitsAreNeverServed(t *testing.T) {
 			})
 		}
 	})
-	t.Logf("%d refused, %d unharmed", refused.Load(), same.Load())
-	if refused.Load() == 0 {
+	t.Logf("%d refused, %d unharmed", refusedCount.Load(), unchangedCount.Load())
+	if refusedCount.Load() == 0 {
 		t.Error("nothing was ever refused")
 	}
 }
@@ -286,9 +287,9 @@ func flipBits(t *testing.T, dir string, random *rand.Rand) (name string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	used := len(bytes.TrimRight(raw, "\x00")) // segments are preallocated
+	usedBytes := len(bytes.TrimRight(raw, "\x00")) // segments are preallocated
 	for range 1 + random.IntN(16) {
-		raw[random.IntN(used)] ^= 1 << random.IntN(8)
+		raw[random.IntN(usedBytes)] ^= 1 << random.IntN(8)
 	}
 	if err := os.WriteFile(path, raw, 0o600); err != nil {
 		t.Fatal(err)
@@ -301,7 +302,7 @@ func flipBits(t *testing.T, dir string, random *rand.Rand) (name string) {
 // own goroutines.
 func startAndReadHash(t *testing.T, config processConfig) (hash, stderr string) {
 	t.Helper()
-	config.Control = testkit.FreeAddresses(t, 1)[0]
+	config.ControlAddress = testkit.FreeAddresses(t, 1)[0]
 	p := &nodeProcess{t: t, config: config}
 	encoded, err := json.Marshal(config)
 	if err != nil {
@@ -343,30 +344,30 @@ func startAndReadHash(t *testing.T, config processConfig) (hash, stderr string) 
 // A leader with a stalled disk is replaced within seconds, and its pending proposals fail in time.
 func TestLeaderWithStalledWritesIsReplaced(t *testing.T) {
 	t.Parallel()
-	var hangs [3]sync.RWMutex // held for writing: the disk hangs
-	var next atomic.Int32
+	var diskLocks [3]sync.RWMutex // locking one for writing stalls that node's disk
+	var nextNode atomic.Int32
 	c := newCluster(t, 3, func(config *Config) {
 		config.WriteTimeout = 500 * time.Millisecond
-		disk := &hangs[next.Add(1)-1]
-		config.wrapLogFile = func(f logstore.File) logstore.File { return hangingFile{f, disk} }
+		diskLock := &diskLocks[nextNode.Add(1)-1]
+		config.wrapLogFile = func(f logstore.File) logstore.File { return hangingFile{f, diskLock} }
 	})
 	c.waitForAdmission()
-	old := c.waitForLeader()
-	n := c.nodes[old]
-	hangs[old].Lock()
-	resume := sync.OnceFunc(hangs[old].Unlock)
+	oldLeader := c.waitForLeader()
+	n := c.nodes[oldLeader]
+	diskLocks[oldLeader].Lock()
+	resume := sync.OnceFunc(diskLocks[oldLeader].Unlock)
 	defer resume()
-	began := time.Now()
-	var caller sync.WaitGroup
-	caller.Go(func() {
-		_, _, err := n.Propose(t.Context(), acceptCall(1, nil))
-		if took := time.Since(began); took > proposeTimeout+time.Second || !errors.Is(err, ErrUnknown) {
+	startedAt := time.Now()
+	var proposer sync.WaitGroup
+	proposer.Go(func() {
+		_, _, err := n.Propose(t.Context(), acceptCallCommands(1, nil))
+		if took := time.Since(startedAt); took > proposeTimeout+time.Second || !errors.Is(err, ErrUnknown) {
 			t.Errorf("the caller was answered %v after %v", err, took)
 		}
 	})
 	eventually(t, "another leader", func() bool {
 		for i, other := range c.nodes {
-			if i != old && other.Leading() {
+			if i != oldLeader && other.Leading() {
 				return true
 			}
 		}
@@ -375,65 +376,66 @@ func TestLeaderWithStalledWritesIsReplaced(t *testing.T) {
 	if n.Leading() || n.IsLeader() {
 		t.Error("the hung node still says that it leads")
 	}
-	t.Logf("another leads after %v", time.Since(began).Round(time.Millisecond))
-	caller.Wait()
+	t.Logf("another leads after %v", time.Since(startedAt).Round(time.Millisecond))
+	proposer.Wait()
 	resume()
 	eventually(t, "the old one follows", func() bool { return !n.gate.isolated.Load() && n.WriteStall() == 0 })
-	c.mustPropose(acceptCall(2, nil))
+	c.mustPropose(acceptCallCommands(2, nil))
 	c.waitForEqualStates()
 }
 
-// hangingFile blocks appends while disk is locked for writing.
+// hangingFile blocks appends while diskLock is locked for writing.
 type hangingFile struct {
 	logstore.File
-	disk *sync.RWMutex
+	diskLock *sync.RWMutex
 }
 
 func (h hangingFile) StoreLogs(logs []*raft.Log) error {
-	h.disk.RLock()
-	defer h.disk.RUnlock()
+	h.diskLock.RLock()
+	defer h.diskLock.RUnlock()
 	return h.File.StoreLogs(logs)
 }
 
 func TestFillingDiskRejectsCallsThenTransfersThenHalts(t *testing.T) {
 	t.Parallel()
 	var logs logBuffer
-	var all [3]atomic.Int64
-	var next atomic.Int32
+	var diskUsedPercents [3]atomic.Int64
+	var nextNode atomic.Int32
 	c := newCluster(t, 3, func(config *Config) {
-		used := &all[next.Add(1)-1]
+		usedPercent := &diskUsedPercents[nextNode.Add(1)-1]
 		config.Log = slog.New(slog.NewTextHandler(&logs, nil))
 		config.statDisk = func(string) (disk.Space, error) {
-			return disk.Space{Used: float64(used.Load()), FreeBytes: 1 << 30, TotalBytes: 2 << 30}, nil
+			return disk.Space{Used: float64(usedPercent.Load()), FreeBytes: 1 << 30, TotalBytes: 2 << 30}, nil
 		}
 	})
 	c.waitForAdmission()
 	leader := c.waitForLeader()
-	n, used := c.nodes[leader], &all[leader]
-	used.Store(86)
+	n, usedPercent := c.nodes[leader], &diskUsedPercents[leader]
+	usedPercent.Store(86)
 	eventually(t, "refusal", func() bool { return n.Refusal() != "" })
 	if n.disk.Level() != disk.LevelRejectCalls || !n.Leading() {
 		t.Fatalf("at 86 %%: %v", n.disk.Level())
 	}
-	used.Store(91)
+	usedPercent.Store(91)
 	eventually(t, "another leader", func() bool { return !n.IsLeader() })
-	if !logs.contains("disk nearly full; transferring leadership") { // rather than lost under load
+	if !logs.contains("disk nearly full; transferring leadership") {
+		// The log line proves a deliberate transfer; leadership could also have been lost on a busy machine.
 		t.Error("the leadership was not handed over")
 	}
-	c.mustPropose(acceptCall(1, nil))
-	used.Store(97)
+	c.mustPropose(acceptCallCommands(1, nil))
+	usedPercent.Store(97)
 	eventually(t, "halt", func() bool { return n.disk.Level() == disk.LevelHaltLog })
 	before, err := n.diskLog.LastIndex()
 	if err != nil {
 		t.Fatal(err)
 	}
 	for i := range uint64(20) {
-		c.mustPropose(acceptCall(10+i, nil))
+		c.mustPropose(acceptCallCommands(10+i, nil))
 	}
 	if after, _ := n.diskLog.LastIndex(); after > before+2 { // one message may have been on its way
 		t.Errorf("the log of the full node grew from %d to %d", before, after)
 	}
-	used.Store(20)
+	usedPercent.Store(20)
 	c.waitForEqualStates()
 	eventually(t, "calls to be accepted again", func() bool { return n.Refusal() == "" })
 }

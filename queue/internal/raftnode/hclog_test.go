@@ -24,6 +24,6 @@ func TestRepeatedRaftLogMessageIsRateLimited(t *testing.T) {
 			!strings.Contains(out.String(), "starting election") {
 			t.Errorf("%d lines:\n%.2000s", lines, out.String())
 		}
-		time.Sleep(2 * time.Second) // the timers end
+		time.Sleep(2 * time.Second) // lets the rate limiter's timers expire before the test ends
 	})
 }

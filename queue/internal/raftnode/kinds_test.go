@@ -13,8 +13,8 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/admission"
 )
 
-// noteKind is an example kind, defined entirely in this file. A note has a name, a text, and a payload with
-// the same text. Writing the note named "notify" also queues a call.
+// noteKind is an example of a kind (a pluggable state machine), defined entirely in this file. A note has a
+// name, a text, and a payload with the same text. Writing the note named "notify" also queues a call.
 var noteKind = fsm.Kind{
 	Number: fsm.MaxKind, Name: "note", Version: 2,
 	New: func() fsm.KindState { return &notebook{notes: map[string]note{}} },
@@ -36,11 +36,11 @@ func writeNote(name, text string, expiresAtMs int64) []raftcmd.Command {
 	return []raftcmd.Command{raftcmd.KindCommand{Kind: noteKind.Number, Body: append(body, name+"="+text...)}}
 }
 
-func (no *notebook) Apply(e *fsm.Entry, body []byte) fsm.Result {
+func (book *notebook) Apply(e *fsm.Entry, body []byte) fsm.Result {
 	if bytes.Equal(body, []byte("expire")) {
-		for name, n := range no.notes { // deletes one expired note per command
+		for name, n := range book.notes { // deletes one expired note per command
 			if n.expiresAtMs <= e.NowUnixMs() {
-				delete(no.notes, name)
+				delete(book.notes, name)
 				e.Delete([]byte(name))
 				e.DeletePayload(n.seq)
 				return fsm.Result{More: true}
@@ -52,13 +52,15 @@ func (no *notebook) Apply(e *fsm.Entry, body []byte) fsm.Result {
 		return fsm.Result{Code: fsm.Invalid, Detail: "unknown note command"}
 	}
 	name, text, _ := bytes.Cut(body[9:], []byte("="))
-	if known := e.ClaimKey(raftcmd.Accept{Function: "note", ID: callID(e.Index()), AcceptOptions: raftcmd.AcceptOptions{
-		Key: string(name), KeyUntilUnixMs: e.NowUnixMs() + 1e6,
-	}}); known != nil {
-		return *known
+	// The note's name serves as an idempotency key, so a second write returns the first one's result.
+	if earlierResult := e.ClaimKey(raftcmd.Accept{Function: "note", ID: callID(e.Index()),
+		AcceptOptions: raftcmd.AcceptOptions{
+			Key: string(name), KeyUntilUnixMs: e.NowUnixMs() + 1e6,
+		}}); earlierResult != nil {
+		return *earlierResult
 	}
 	n := note{text: string(text), expiresAtMs: int64(binary.BigEndian.Uint64(body[1:])), seq: e.PutPayload(text)}
-	no.notes[string(name)] = n
+	book.notes[string(name)] = n
 	e.Put(name, append(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, n.seq), uint64(n.expiresAtMs)),
 		text...))
 	e.Notify(string(name))
@@ -68,18 +70,18 @@ func (no *notebook) Apply(e *fsm.Entry, body []byte) fsm.Result {
 	return fsm.Result{Index: e.Index()}
 }
 
-func (no *notebook) Load(key, value []byte) error {
+func (book *notebook) Load(key, value []byte) error {
 	if len(value) < 16 {
 		return errors.New("note is too short")
 	}
-	no.notes[string(key)] = note{
+	book.notes[string(key)] = note{
 		seq: binary.BigEndian.Uint64(value), expiresAtMs: int64(binary.BigEndian.Uint64(value[8:])), text: string(value[16:]),
 	}
 	return nil
 }
 
-func (no *notebook) CleanupCommand(nowUnixMs int64) []byte {
-	for _, n := range no.notes {
+func (book *notebook) CleanupCommand(nowUnixMs int64) []byte {
+	for _, n := range book.notes {
 		if n.expiresAtMs <= nowUnixMs {
 			return []byte("expire")
 		}
@@ -101,24 +103,24 @@ func TestCustomKindSurvivesRestartSnapshotAndRestore(t *testing.T) {
 		})
 	}
 	waitForKindSupport()
-	changed := make(chan any, 10)
+	kindEvents := make(chan any, 10)
 	c.nodes[0].OnChange(func(_ uint64, changes []fsm.Change) {
 		for _, change := range changes {
 			if change.Topic == fsm.TopicKind {
-				changed <- change.Kind.Event
+				kindEvents <- change.Kind.Event
 			}
 		}
 	})
-	const forever = 1 << 60
-	want := map[string]string{}
-	put := func(name, text string) {
+	const neverExpires = 1 << 60
+	wantNotes := map[string]string{}
+	putNote := func(name, text string) {
 		t.Helper()
-		if r := c.mustPropose(writeNote(name, text, forever))[0]; r.Code != fsm.OK {
+		if r := c.mustPropose(writeNote(name, text, neverExpires))[0]; r.Code != fsm.OK {
 			t.Fatalf("%s: %+v", name, r)
 		}
-		want[name] = text
+		wantNotes[name] = text
 	}
-	check := func(where string) {
+	checkNotes := func(stage string) {
 		t.Helper()
 		c.waitForEqualStates() // equal hashes of all nodes
 		for i, n := range c.nodes {
@@ -133,24 +135,24 @@ func TestCustomKindSurvivesRestartSnapshotAndRestore(t *testing.T) {
 					seq = note.seq
 				}
 				if call, ok := m.Call(callID(1000)); !ok || call.Function != "notifier" {
-					t.Errorf("%s: node %d lacks the call queued by a note: %+v", where, i, call)
+					t.Errorf("%s: node %d lacks the call queued by a note: %+v", stage, i, call)
 				}
 			})
-			if !maps.Equal(got, want) {
-				t.Errorf("%s: node %d has %v, want %v", where, i, got, want)
+			if !maps.Equal(got, wantNotes) {
+				t.Errorf("%s: node %d has %v, want %v", stage, i, got, wantNotes)
 			}
 			if _, err := n.Payload(seq); err != nil {
-				t.Errorf("%s: node %d has no attachment: %v", where, i, err)
+				t.Errorf("%s: node %d has no attachment: %v", stage, i, err)
 			}
 		}
 	}
-	put("notify", "hello")
-	put("a", "1")
-	check("applied")
-	if first, second := <-changed, <-changed; first != "notify" || second != "a" {
+	putNote("notify", "hello")
+	putNote("a", "1")
+	checkNotes("applied")
+	if first, second := <-kindEvents, <-kindEvents; first != "notify" || second != "a" {
 		t.Errorf("got changes %v and %v", first, second)
 	}
-	if r := c.mustPropose(writeNote("a", "2", forever))[0]; !r.Repeated {
+	if r := c.mustPropose(writeNote("a", "2", neverExpires))[0]; !r.Repeated {
 		t.Errorf("the key of a note: %+v", r)
 	}
 	if r := c.mustPropose([]raftcmd.Command{raftcmd.KindCommand{Kind: noteKind.Number, Body: []byte("?")}})[0]; r.Code !=
@@ -164,14 +166,14 @@ func TestCustomKindSurvivesRestartSnapshotAndRestore(t *testing.T) {
 	for i := range c.nodes {
 		c.start(i)
 	}
-	check("after a restart")
+	checkNotes("after a restart")
 
 	waitForKindSupport()
 	lagging := (c.waitForLeader() + 1) % 3
 	c.kill(lagging)
-	put("while one was away", "3")
+	putNote("while one was away", "3")
 	for i := range uint64(40) {
-		c.mustPropose(acceptCall(100+i, make([]byte, 100<<10)))
+		c.mustPropose(acceptCallCommands(100+i, make([]byte, 100<<10)))
 	}
 	leader := c.nodes[c.waitForLeader()]
 	eventually(t, "log compaction", func() bool {
@@ -179,7 +181,7 @@ func TestCustomKindSurvivesRestartSnapshotAndRestore(t *testing.T) {
 		return err == nil && first > 10
 	})
 	c.start(lagging)
-	check("after a snapshot")
+	checkNotes("after a snapshot")
 
 	eventually(t, "votes of all", func() bool { // wait until the restarted node is admitted
 		voting, _ := c.nodes[lagging].Votes()
@@ -193,20 +195,20 @@ func TestCustomKindSurvivesRestartSnapshotAndRestore(t *testing.T) {
 		c.start(i)
 	}
 	c.waitForLeader()
-	check("after a restored backup")
+	checkNotes("after a restored backup")
 }
 
 func TestKindDeletesExpiredRecords(t *testing.T) {
 	t.Parallel()
 	m := fsm.New(noteKind)
-	empty := m.Hash()
+	emptyHash := m.Hash()
 	apply := func(index uint64, commands []raftcmd.Command) fsm.Result {
 		results, _, _ := m.Apply(index, raftcmd.Batch{NowUnixMs: 100, Commands: commands})
 		return results[0]
 	}
 	apply(1, writeNote("soon", "x", 50))
 	apply(2, writeNote("later", "y", 200))
-	if m.Hash() == empty || len(m.CleanupCommands(49)) != 0 {
+	if m.Hash() == emptyHash || len(m.CleanupCommands(49)) != 0 {
 		t.Fatal("the hash did not change, or a note expired early")
 	}
 	if r := apply(3, m.CleanupCommands(100)); !r.More {
@@ -224,33 +226,33 @@ func TestKindRequiresSupportFromAllMembers(t *testing.T) {
 	n := &Node{}
 	n.peers = &peers{node: n}
 	others := []admission.Server{{Name: "a"}, {Name: "b"}}
-	want := func(what string, version uint8) {
+	wantVersion := func(situation string, version uint8) {
 		t.Helper()
 		if got := n.KindVersion("note"); got != version {
-			t.Errorf("%s: version %d, want %d", what, got, version)
+			t.Errorf("%s: version %d, want %d", situation, got, version)
 		}
 		if err := n.checkKindsSupported(writeNote("a", "b", 0)); errors.Is(err, ErrKindUnsupported) != (version == 0) {
-			t.Errorf("%s: %v", what, err)
+			t.Errorf("%s: %v", situation, err)
 		}
 	}
-	report := func(name string, versions map[string]uint8) {
+	reportVersions := func(name string, versions map[string]uint8) {
 		n.peers.admission.HandleStatusRequest(name, admission.Status{}, admission.Status{
 			State: admission.Admitted.String(), Incarnation: "1", KindVersions: versions,
 		})
 		n.peers.setMembers(others)
 	}
-	want("before the membership is known", 0)
+	wantVersion("before the membership is known", 0)
 	n.peers.setMembers(nil)
-	want("alone", 2)
+	wantVersion("no other members", 2)
 	n.peers.setMembers(others)
-	want("no peer has reported", 0)
-	report("a", kindVersions())
-	report("b", nil)
-	want("one does not know it", 0)
-	report("b", map[string]uint8{"note": 1})
-	want("one knows an older version", 1)
-	report("b", kindVersions())
-	want("all know it", 2)
+	wantVersion("no peer has reported", 0)
+	reportVersions("a", kindVersions())
+	reportVersions("b", nil)
+	wantVersion("one peer does not know the kind", 0)
+	reportVersions("b", map[string]uint8{"note": 1})
+	wantVersion("one peer knows an older version", 1)
+	reportVersions("b", kindVersions())
+	wantVersion("all peers know the newest version", 2)
 }
 
 func TestUnknownKindIsAnError(t *testing.T) {

@@ -29,11 +29,11 @@ func TestReadersShareOnlyChecksThatBeginAfterThem(t *testing.T) {
 			t.Fatal("a reader was confirmed by a check that began before it arrived")
 		default:
 		}
-		deposed := errors.New("deposed")
-		results <- deposed
+		errDeposed := errors.New("deposed")
+		results <- errDeposed
 		<-first.done
 		<-second.done
-		if first.err != nil || !errors.Is(second.err, deposed) {
+		if first.err != nil || !errors.Is(second.err, errDeposed) {
 			t.Errorf("the checks ended with %v and %v", first.err, second.err)
 		}
 		synctest.Wait()
@@ -46,25 +46,25 @@ func TestReadersShareOnlyChecksThatBeginAfterThem(t *testing.T) {
 func TestManyReadersDuringADiskStallCauseNoElection(t *testing.T) {
 	t.Parallel()
 	const electionTimeout = 2 * time.Second
-	var disks [3]sync.RWMutex
-	var opened atomic.Int32
+	var diskLocks [3]sync.RWMutex
+	var openedNodes atomic.Int32
 	c := newCluster(t, 3, func(config *Config) {
 		config.ElectionTimeout, config.WriteTimeout = electionTimeout, time.Minute
-		disk := &disks[opened.Add(1)-1]
-		config.wrapLogFile = func(f logstore.File) logstore.File { return hangingFile{f, disk} }
+		diskLock := &diskLocks[openedNodes.Add(1)-1]
+		config.wrapLogFile = func(f logstore.File) logstore.File { return hangingFile{f, diskLock} }
 	})
 	c.waitForAdmission()
-	at := c.waitForLeader()
-	leader, follower := c.nodes[at], c.nodes[(at+1)%3]
+	leaderIndex := c.waitForLeader()
+	leader, follower := c.nodes[leaderIndex], c.nodes[(leaderIndex+1)%3]
 	term := leader.Term()
 
 	ctx, cancel := context.WithCancel(t.Context())
-	var all sync.WaitGroup
-	defer all.Wait()
+	var wg sync.WaitGroup
+	defer wg.Wait()
 	defer cancel()
 	var reads, timeouts atomic.Int64
 	for range 200 {
-		all.Go(func() {
+		wg.Go(func() {
 			for ctx.Err() == nil && leader.IsLeader() {
 				err := leader.ReadBarrier(ctx)
 				if err == nil {
@@ -76,10 +76,10 @@ func TestManyReadersDuringADiskStallCauseNoElection(t *testing.T) {
 		})
 	}
 	eventually(t, "reads", func() bool { return reads.Load() > 1000 })
-	disks[at].Lock()
-	resume := sync.OnceFunc(disks[at].Unlock)
+	diskLocks[leaderIndex].Lock()
+	resume := sync.OnceFunc(diskLocks[leaderIndex].Unlock)
 	defer resume()
-	all.Go(func() { _, _, _ = leader.Propose(ctx, acceptCall(1, nil)) })
+	wg.Go(func() { _, _, _ = leader.Propose(ctx, acceptCallCommands(1, nil)) })
 	// Each reader times out twice, which takes two election timeouts.
 	eventually(t, "timeouts or an election", func() bool {
 		return timeouts.Load() >= 2*200 || follower.Leader() != leader.Name()
@@ -88,6 +88,6 @@ func TestManyReadersDuringADiskStallCauseNoElection(t *testing.T) {
 		t.Fatalf("the follower is in term %d with the leader %q", follower.Term(), follower.Leader())
 	}
 	resume()
-	before := reads.Load()
-	eventually(t, "reads after the stall", func() bool { return reads.Load() > before })
+	readsBefore := reads.Load()
+	eventually(t, "reads after the stall", func() bool { return reads.Load() > readsBefore })
 }

@@ -33,24 +33,24 @@ func TestMembershipChangeWithStaleVersionIsRejected(t *testing.T) {
 	leader := c.nodes[c.waitForLeader()]
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
-	first := leader.Membership()
-	if len(first.Members) != 3 || first.Version == 0 || first.Pending {
-		t.Fatalf("%+v", first)
+	initial := leader.Membership()
+	if len(initial.Members) != 3 || initial.Version == 0 || initial.Pending {
+		t.Fatalf("%+v", initial)
 	}
 	added := Member{Name: "queue-9", RaftAddress: "127.0.0.1:1", APIAddress: "127.0.0.1:2", RoutesAddress: "127.0.0.1:3"}
-	if err := leader.AddNonvoter(ctx, added, first.Version); err != nil {
+	if err := leader.AddNonvoter(ctx, added, initial.Version); err != nil {
 		t.Fatal(err)
 	}
-	if err := leader.Remove(ctx, "queue-9", first.Version); !errors.Is(err, ErrChanged) {
+	if err := leader.Remove(ctx, "queue-9", initial.Version); !errors.Is(err, ErrChanged) {
 		t.Fatalf("change with a stale version: %v", err)
 	}
-	second := leader.Membership()
-	if second.Members[3] != added {
-		t.Fatalf("%+v", second)
+	afterAdd := leader.Membership()
+	if afterAdd.Members[3] != added {
+		t.Fatalf("%+v", afterAdd)
 	}
 	eventually(t, "the same membership on all", func() bool {
 		for _, n := range c.nodes {
-			if m := n.Membership(); m.Version != second.Version || m.Pending {
+			if m := n.Membership(); m.Version != afterAdd.Version || m.Pending {
 				return false
 			}
 		}
@@ -58,7 +58,7 @@ func TestMembershipChangeWithStaleVersionIsRejected(t *testing.T) {
 	})
 	for _, n := range c.nodes {
 		var notLeader ErrNotLeader
-		if err := n.Remove(ctx, "queue-9", second.Version); n != leader && !errors.As(err, &notLeader) {
+		if err := n.Remove(ctx, "queue-9", afterAdd.Version); n != leader && !errors.As(err, &notLeader) {
 			t.Errorf("a follower changes the membership: %v", err)
 		}
 	}
@@ -92,7 +92,7 @@ func TestJoiningNodeDoesNotBootstrapAndRecordsBeingAdded(t *testing.T) {
 	if err := leader.AddNonvoter(t.Context(), config.Members[0], leader.Membership().Version); err != nil {
 		t.Fatal(err)
 	}
-	c.mustPropose(acceptCall(1, []byte("x")))
+	c.mustPropose(acceptCallCommands(1, []byte("x")))
 	eventually(t, "the entry on the new node", func() bool { return n.Applied() >= leader.Applied() })
 	identity, found, err := disk.ReadIdentity(config.Dir)
 	if err != nil || !found || identity.NodeName != "queue-9" || !identity.IsNewNode {

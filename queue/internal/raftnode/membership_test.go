@@ -38,11 +38,11 @@ func (c *cluster) member(i int) Member {
 }
 
 // changeMembership runs step on the current leader until it succeeds.
-func (c *cluster) changeMembership(what string, step func(leader *Node, version uint64) error) {
+func (c *cluster) changeMembership(description string, change func(leader *Node, version uint64) error) {
 	c.t.Helper()
-	eventually(c.t, what, func() bool {
+	eventually(c.t, description, func() bool {
 		leader := c.nodes[c.waitForLeader()]
-		return step(leader, leader.Membership().Version) == nil
+		return change(leader, leader.Membership().Version) == nil
 	})
 }
 
@@ -74,48 +74,48 @@ func TestClusterGrowsAndShrinksDespiteCrashes(t *testing.T) {
 	})
 	c.mustPropose([]raftcmd.Command{raftcmd.SetInstallation{ID: "the-cluster"}})
 	for i := range uint64(50) { // more than the log keeps: the first node that is added gets a snapshot
-		c.mustPropose(acceptCall(i+1, make([]byte, 100)))
+		c.mustPropose(acceptCallCommands(i+1, make([]byte, 100)))
 	}
-	one, two := c.startJoiner("queue-1"), c.startJoiner("queue-2")
-	if state := c.nodes[one].peers.state(); state != admission.AwaitingAdd {
+	node1, node2 := c.startJoiner("queue-1"), c.startJoiner("queue-2")
+	if state := c.nodes[node1].peers.state(); state != admission.AwaitingAdd {
 		t.Fatalf("a node that waits is %v", state)
 	}
 	c.changeMembership("addition", func(leader *Node, version uint64) error {
-		return leader.AddNonvoter(t.Context(), c.member(one), version)
+		return leader.AddNonvoter(t.Context(), c.member(node1), version)
 	})
-	eventually(t, "first entry", func() bool { return c.nodes[one].peers.state() != admission.AwaitingAdd })
-	c.kill(one) // during the refill
-	c.configs[one].Join = false
-	c.start(one)
-	c.addVoters(one, two)
-	for range 2 { // before and after they have everything
-		if votes, standing := c.nodes[one].Votes(); !votes {
-			t.Errorf("a voter with a new directory has no vote: %s", standing)
+	eventually(t, "first entry", func() bool { return c.nodes[node1].peers.state() != admission.AwaitingAdd })
+	c.kill(node1) // during the refill
+	c.configs[node1].Join = false
+	c.start(node1)
+	c.addVoters(node1, node2)
+	for range 2 { // once while the new nodes may still be catching up, and once after
+		if votes, stateName := c.nodes[node1].Votes(); !votes {
+			t.Errorf("a voter with a new directory has no vote: %s", stateName)
 		}
-		c.kill(one)
-		c.start(one)
-		c.mustPropose(acceptCall(100, nil))
+		c.kill(node1)
+		c.start(node1)
+		c.mustPropose(acceptCallCommands(100, nil))
 		c.waitForAdmission()
 	}
-	if identity, _, err := disk.ReadIdentity(c.configs[two].Dir); err != nil || identity.IsRefilling ||
+	if identity, _, err := disk.ReadIdentity(c.configs[node2].Dir); err != nil || identity.IsRefilling ||
 		identity.IsNewNode ||
 		identity.NodeName != "queue-2" {
 		t.Errorf("identified as %+v, %v", identity, err)
 	}
 	c.kill(c.waitForLeader())
-	c.mustPropose(acceptCall(101, nil)) // the nodes that were added are a majority
+	c.mustPropose(acceptCallCommands(101, nil)) // the nodes that were added are a majority
 
-	three, four := c.startJoiner("queue-3"), c.startJoiner("queue-4")
+	node3, node4 := c.startJoiner("queue-3"), c.startJoiner("queue-4")
 	for i := range c.nodes {
 		if c.nodes[i] == nil {
 			c.start(i)
 		}
 	}
-	c.addVoters(three, four)
+	c.addVoters(node3, node4)
 	c.waitForAdmission()
 	for _, name := range []string{"queue-1", "queue-3"} {
-		if lead := c.nodes[c.waitForLeader()]; lead.Name() == name {
-			if err := lead.TransferTo(t.Context(), "queue-2"); err != nil {
+		if leaderNode := c.nodes[c.waitForLeader()]; leaderNode.Name() == name {
+			if err := leaderNode.TransferTo(t.Context(), "queue-2"); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -124,7 +124,7 @@ func TestClusterGrowsAndShrinksDespiteCrashes(t *testing.T) {
 		})
 	}
 	eventually(t, "removed nodes to be forgotten", func() bool {
-		for _, i := range []int{0, two, four} {
+		for _, i := range []int{0, node2, node4} {
 			if skews := c.nodes[i].Skews(); len(skews) != 2 {
 				return false
 			}
@@ -134,17 +134,17 @@ func TestClusterGrowsAndShrinksDespiteCrashes(t *testing.T) {
 		}
 		return true
 	})
-	c.kill(one)
-	c.kill(three)
+	c.kill(node1)
+	c.kill(node3)
 	c.kill(c.waitForLeader())
-	c.mustPropose(acceptCall(102, nil)) // two of three
+	c.mustPropose(acceptCallCommands(102, nil)) // two of the three remaining voters are a majority
 }
 
 // In a cluster of two, the first node needs the newly promoted node's vote after a restart.
 func TestPromotedNodeVotesImmediately(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, nil)
-	c.mustPropose(acceptCall(1, nil))
+	c.mustPropose(acceptCallCommands(1, nil))
 	c.addVoters(c.startJoiner("queue-1"))
 	if state := c.nodes[1].peers.state(); state != admission.NewlyAdded {
 		t.Logf("this machine is slow: the node is %v already", state)
@@ -156,7 +156,7 @@ func TestPromotedNodeVotesImmediately(t *testing.T) {
 	})
 	c.kill(0)
 	c.start(0)
-	c.mustPropose(acceptCall(2, nil))
+	c.mustPropose(acceptCallCommands(2, nil))
 	c.waitForAdmission()
 	c.waitForEqualStates()
 }
@@ -166,12 +166,12 @@ func TestEmptyDirectoryErrorAdvisesJoinOrRejoin(t *testing.T) {
 	c := newCluster(t, 3, nil)
 	c.mustPropose([]raftcmd.Command{raftcmd.SetInstallation{ID: "the-cluster"}})
 	c.waitForAdmission()
-	first := c.configs
+	originalConfigs := c.configs
 
 	nonMember := c.startJoiner("queue-9")
 	c.kill(nonMember)
 	c.configs[nonMember].Join = false
-	if err := c.startExpectingRefusal(nonMember); !errors.Is(err, ErrLostLog) ||
+	if err := c.startExpectingRejectedDir(nonMember); !errors.Is(err, ErrLostLog) ||
 		!strings.Contains(err.Error(), "QUEUE_JOIN") || strings.Contains(err.Error(), "queue rejoin") {
 		t.Errorf("a node the cluster does not know: %v", err)
 	}
@@ -181,13 +181,13 @@ func TestEmptyDirectoryErrorAdvisesJoinOrRejoin(t *testing.T) {
 		n := c.nodes[0]
 		n.peers.mu.Lock()
 		defer n.peers.mu.Unlock()
-		return n.peers.admission.Peers[first[victim].Name].CurrentProgress.CommitIndex > 0
+		return n.peers.admission.Peers[originalConfigs[victim].Name].CurrentProgress.CommitIndex > 0
 	})
 	c.kill(victim)
-	replaceDir(t, first[victim].Dir, "")
+	replaceDir(t, originalConfigs[victim].Dir, "")
 	for _, join := range []bool{true, false} {
 		c.configs[victim].Join = join
-		if err := c.startExpectingRefusal(victim); !errors.Is(err, ErrLostLog) ||
+		if err := c.startExpectingRejectedDir(victim); !errors.Is(err, ErrLostLog) ||
 			!strings.Contains(err.Error(), "queue rejoin the-cluster") {
 			t.Errorf("a voter that lost its directory, QUEUE_JOIN=%v: %v", join, err)
 		}
@@ -209,7 +209,7 @@ func TestNodeRejoinsGrownCluster(t *testing.T) {
 	if err := c.nodes[c.waitForLeader()].TransferTo(t.Context(), "queue-2"); err != nil && !isNotSubmitted(err) {
 		t.Fatal(err)
 	}
-	c.mustPropose(acceptCall(1, nil))
+	c.mustPropose(acceptCallCommands(1, nil))
 	c.kill(0)
 	if err := PrepareRejoin(c.configs[0].Dir, c.configs[0].Name, "the-cluster"); err != nil {
 		t.Fatal(err)
@@ -226,7 +226,7 @@ func TestNodeRejoinsGrownCluster(t *testing.T) {
 
 // If the first node of a grown cluster restarts with an empty directory and its original configuration, it
 // bootstraps a new cluster. It must stop without accepting entries from the old one, where it would be a
-// voter that has forgotten its promises.
+// voter that no longer knows its earlier votes and acknowledgements.
 func TestWipedFirstNodeStopsInsteadOfFormingSecondCluster(t *testing.T) {
 	t.Parallel()
 	c, n, stopErr := wipeAndRestartFirstNode(t, func(*cluster) {})
@@ -247,14 +247,14 @@ func TestWipedFirstNodeStopsInsteadOfFormingSecondCluster(t *testing.T) {
 	}
 }
 
-// As above, but the others already treat the node as foreign and send it only status requests. These must be
-// enough.
+// A wiped first node bootstraps a second cluster, but here the others already know that its cluster ID
+// differs, and send it only status requests. These must be enough to make it stop.
 func TestWipedFirstNodeDetectsClusterFromStatusRequest(t *testing.T) {
 	t.Parallel()
 	_, _, stopErr := wipeAndRestartFirstNode(t, func(c *cluster) {
 		for _, other := range c.nodes[1:] {
-			other.peers.withAdmission(func(rules *admission.Node) {
-				_, _ = rules.HandleStatusResponse(c.configs[0].Name, admission.Status{ClusterID: "the-cluster"},
+			other.peers.withAdmission(func(adm *admission.Node) {
+				_, _ = adm.HandleStatusResponse(c.configs[0].Name, admission.Status{ClusterID: "the-cluster"},
 					admission.Status{ClusterID: "another"})
 			})
 		}
@@ -274,7 +274,7 @@ func wipeAndRestartFirstNode(t *testing.T, prepare func(*cluster)) (c *cluster, 
 	c.addVoters(c.startJoiner("queue-1"), c.startJoiner("queue-2"))
 	c.waitForAdmission()
 	c.kill(0)
-	c.mustPropose(acceptCall(1, nil))
+	c.mustPropose(acceptCallCommands(1, nil))
 	prepare(c)
 	replaceDir(t, c.configs[0].Dir, "")
 	n, err := Open(c.configs[0])
@@ -315,7 +315,7 @@ func TestRemovedNodeRecordsAreIgnored(t *testing.T) {
 	c.kill(other)
 	n := c.start(other)
 	eventually(t, "its vote", func() bool { return n.peers.state() == admission.Admitted })
-	c.mustPropose(acceptCall(1, nil))
+	c.mustPropose(acceptCallCommands(1, nil))
 	select {
 	case err := <-n.Done():
 		t.Errorf("a removed node has stopped a member: %v", err)
@@ -343,7 +343,7 @@ func TestForeignNodeStopsOnlyItself(t *testing.T) {
 	if err := <-n.Done(); !errors.Is(err, ErrForeignDir) {
 		t.Errorf("it stops with %v", err)
 	}
-	c.mustPropose(acceptCall(1, nil))
+	c.mustPropose(acceptCallCommands(1, nil))
 	for _, healthy := range c.nodes[:2] {
 		select {
 		case err := <-healthy.Done():
@@ -389,12 +389,12 @@ func TestRestoredDirectoriesGetNewIDsAndFormCluster(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)
 	c.mustPropose([]raftcmd.Command{raftcmd.SetInstallation{ID: "the-cluster"}})
-	c.mustPropose(acceptCall(1, []byte("payload")))
+	c.mustPropose(acceptCallCommands(1, []byte("payload")))
 	c.waitForAdmission()
-	before := [3]Config(c.configs)
+	originalConfigs := [3]Config(c.configs)
 	c.restoreFromBackup()
 	for i := range uint64(20) {
-		c.mustPropose(acceptCall(i+10, nil))
+		c.mustPropose(acceptCallCommands(i+10, nil))
 	}
 	c.waitForEqualStates()
 	eventually(t, "both peers to record the node's progress, so that neither confirms an older copy", func() bool {
@@ -414,7 +414,7 @@ func TestRestoredDirectoriesGetNewIDsAndFormCluster(t *testing.T) {
 	}
 	ids := map[string]bool{}
 	for i, config := range c.configs {
-		old, _, err := disk.ReadIdentity(before[i].Dir)
+		old, _, err := disk.ReadIdentity(originalConfigs[i].Dir)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -432,7 +432,7 @@ func TestRestoredDirectoriesGetNewIDsAndFormCluster(t *testing.T) {
 			c.start(i)
 		}
 		c.waitForAdmission()
-		c.mustPropose(acceptCall(2, nil))
+		c.mustPropose(acceptCallCommands(2, nil))
 		c.waitForEqualStates()
 		for i := range c.nodes {
 			c.kill(i)
@@ -440,11 +440,11 @@ func TestRestoredDirectoriesGetNewIDsAndFormCluster(t *testing.T) {
 	}
 	for i := range c.configs { // next to the original nodes, a restored node counts as an older copy
 		if i > 0 {
-			c.configs[i].Dir = before[i].Dir
+			c.configs[i].Dir = originalConfigs[i].Dir
 			c.start(i)
 		}
 	}
-	if err := c.startExpectingRefusal(0); !errors.Is(err, ErrOlderCopy) {
+	if err := c.startExpectingRejectedDir(0); !errors.Is(err, ErrOlderCopy) {
 		t.Errorf("a restored node beside old ones: %v", err)
 	}
 }
@@ -454,8 +454,8 @@ func TestCorruptDirectoryCanBeInspectedButNotRecovered(t *testing.T) {
 	c := newCluster(t, 1, func(config *Config) { config.LogKind = LogBolt })
 	c.mustPropose([]raftcmd.Command{raftcmd.SetInstallation{ID: "the-cluster"}})
 	payload := []byte("a payload that is easy to find")
-	c.mustPropose(acceptCall(1, nil))
-	c.mustPropose(acceptCall(2, payload))
+	c.mustPropose(acceptCallCommands(1, nil))
+	c.mustPropose(acceptCallCommands(2, payload))
 	c.kill(0)
 	dir := c.configs[0].Dir
 	if r, err := Inspect(dir, t.TempDir(), testLog(t)); err != nil || len(r.Problems) != 0 ||

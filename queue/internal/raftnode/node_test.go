@@ -28,18 +28,18 @@ func TestProposalOutcomesHoldWhenLeadersCrash(t *testing.T) {
 
 	// Each attempt has its own ID, so that its reported outcome can be compared with the final state.
 	var (
-		mu                      sync.Mutex
-		acked, refused, unknown []uint64
-		next                    atomic.Uint64
-		stop                    = make(chan struct{})
-		writers                 sync.WaitGroup
-		nodes                   atomic.Pointer[[]*Node]
+		mu                                       sync.Mutex
+		ackedIDs, rejectedIDs, unknownOutcomeIDs []uint64
+		lastID                                   atomic.Uint64
+		stop                                     = make(chan struct{})
+		writers                                  sync.WaitGroup
+		nodes                                    atomic.Pointer[[]*Node]
 	)
-	publish := func() {
-		up := slices.Clone(c.nodes)
-		nodes.Store(&up)
+	publishNodes := func() {
+		runningNodes := slices.Clone(c.nodes)
+		nodes.Store(&runningNodes)
 	}
-	publish()
+	publishNodes()
 	for w := range 64 {
 		writers.Go(func() {
 			for attempt := w; ; attempt++ {
@@ -48,22 +48,22 @@ func TestProposalOutcomesHoldWhenLeadersCrash(t *testing.T) {
 					return
 				default:
 				}
-				up := *nodes.Load()
-				n := up[attempt%len(up)]
+				runningNodes := *nodes.Load()
+				n := runningNodes[attempt%len(runningNodes)]
 				if n == nil || !n.IsLeader() && attempt%50 != 0 {
 					time.Sleep(time.Millisecond) // a client's pause
 					continue
 				}
-				id := next.Add(1)
-				_, _, err := n.Propose(t.Context(), acceptCall(id, bytes.Repeat([]byte{byte(id)}, 300)))
+				id := lastID.Add(1)
+				_, _, err := n.Propose(t.Context(), acceptCallCommands(id, bytes.Repeat([]byte{byte(id)}, 300)))
 				mu.Lock()
 				switch {
 				case err == nil:
-					acked = append(acked, id)
+					ackedIDs = append(ackedIDs, id)
 				case isNotSubmitted(err):
-					refused = append(refused, id)
+					rejectedIDs = append(rejectedIDs, id)
 				case errors.Is(err, ErrUnknown):
-					unknown = append(unknown, id)
+					unknownOutcomeIDs = append(unknownOutcomeIDs, id)
 				default:
 					t.Errorf("unexpected: %v", err)
 				}
@@ -71,36 +71,36 @@ func TestProposalOutcomesHoldWhenLeadersCrash(t *testing.T) {
 			}
 		})
 	}
-	count := func() int {
+	ackedCount := func() int {
 		mu.Lock()
 		defer mu.Unlock()
-		return len(acked)
+		return len(ackedIDs)
 	}
 	for range 3 {
-		before := count()
-		eventually(t, "progress", func() bool { return count() > before+2000 })
+		before := ackedCount()
+		eventually(t, "progress", func() bool { return ackedCount() > before+2000 })
 		victim := c.waitForLeader()
 		c.kill(victim)
-		publish()
-		before = count()
-		eventually(t, "progress without it", func() bool { return count() > before+500 })
+		publishNodes()
+		before = ackedCount()
+		eventually(t, "progress without it", func() bool { return ackedCount() > before+500 })
 		c.start(victim)
-		publish()
+		publishNodes()
 	}
 	close(stop)
 	writers.Wait()
-	c.mustPropose(acceptCall(next.Add(1), nil)) // propagates the last commit index
+	c.mustPropose(acceptCallCommands(lastID.Add(1), nil)) // propagates the last commit index
 	c.waitForEqualStates()
 
-	t.Logf("acknowledged %d, refused %d, unknown %d", len(acked), len(refused), len(unknown))
+	t.Logf("acknowledged %d, refused %d, unknown %d", len(ackedIDs), len(rejectedIDs), len(unknownOutcomeIDs))
 	for i, n := range c.nodes {
 		n.View(func(m *fsm.Machine) {
-			for _, id := range acked {
+			for _, id := range ackedIDs {
 				if _, ok := m.Call(callID(id)); !ok {
 					t.Fatalf("node %d lost acknowledged call %d", i, id)
 				}
 			}
-			for _, id := range refused {
+			for _, id := range rejectedIDs {
 				if _, ok := m.Call(callID(id)); ok {
 					t.Fatalf("node %d has call %d, which was reported as not submitted", i, id)
 				}
@@ -132,7 +132,7 @@ func TestRestartAndSnapshotGiveTheSameState(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)
 	for i := range uint64(50) {
-		c.mustPropose(acceptCall(i+1, []byte("payload")))
+		c.mustPropose(acceptCallCommands(i+1, []byte("payload")))
 	}
 	want := c.waitForEqualStates()
 	for i := range c.nodes {
@@ -150,7 +150,7 @@ func TestRestartAndSnapshotGiveTheSameState(t *testing.T) {
 	if payload, err := c.nodes[0].Payload(50); err != nil || string(payload) != "payload" {
 		t.Fatalf("payload %q, %v", payload, err)
 	}
-	if results := c.mustPropose(acceptCall(7, nil)); !results[0].Repeated {
+	if results := c.mustPropose(acceptCallCommands(7, nil)); !results[0].Repeated {
 		t.Fatalf("an id from before the restart: %+v", results)
 	}
 }
@@ -161,10 +161,10 @@ func TestLaggingFollowerCatchesUpBySnapshot(t *testing.T) {
 		config.SnapshotBytes, config.TrailingBytes, config.MaxPayloadLogBytes = 1<<20, 64<<10, 64<<10
 	})
 	lagging := (c.waitForLeader() + 1) % 3
-	c.mustPropose(acceptCall(1, nil))
+	c.mustPropose(acceptCallCommands(1, nil))
 	c.kill(lagging)
 	for i := range uint64(40) {
-		c.mustPropose(acceptCall(100+i, make([]byte, 100<<10)))
+		c.mustPropose(acceptCallCommands(100+i, make([]byte, 100<<10)))
 	}
 	leader := c.nodes[c.waitForLeader()]
 	eventually(t, "compacted log", func() bool {
@@ -196,7 +196,7 @@ func TestOnLeadingStartsAfterCatchUpAndEndsWithLeadership(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)
 	leader := c.waitForLeader()
-	c.mustPropose(acceptCall(1, nil))
+	c.mustPropose(acceptCallCommands(1, nil))
 
 	type event struct {
 		node    int
@@ -216,7 +216,7 @@ func TestOnLeadingStartsAfterCatchUpAndEndsWithLeadership(t *testing.T) {
 	if e := <-events; e != (event{leader, true, 1}) {
 		t.Fatalf("%+v", e)
 	}
-	begin := time.Now()
+	startedAt := time.Now()
 	if err := c.nodes[leader].Stop(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -229,7 +229,7 @@ func TestOnLeadingStartsAfterCatchUpAndEndsWithLeadership(t *testing.T) {
 	if first != (event{leader, false, 0}) || second.node == leader || !second.leading || second.calls != 1 {
 		t.Fatalf("%+v, %+v", first, second)
 	}
-	t.Logf("hand-over on stop took %v", time.Since(begin).Round(time.Millisecond))
+	t.Logf("hand-over on stop took %v", time.Since(startedAt).Round(time.Millisecond))
 }
 
 func TestFollowerReturnsErrNotLeader(t *testing.T) {
@@ -239,7 +239,7 @@ func TestFollowerReturnsErrNotLeader(t *testing.T) {
 	follower := c.nodes[(leader+1)%3]
 	want := ErrNotLeader{Leader: fmt.Sprintf("queue-%d", leader)}
 	eventually(t, "known leader", func() bool { return follower.Leader() == want.Leader })
-	if _, _, err := follower.Propose(t.Context(), acceptCall(1, nil)); !errors.Is(err, want) {
+	if _, _, err := follower.Propose(t.Context(), acceptCallCommands(1, nil)); !errors.Is(err, want) {
 		t.Fatalf("propose: %v", err)
 	}
 	if err := follower.ReadBarrier(t.Context()); !errors.Is(err, want) {
@@ -253,10 +253,10 @@ func TestFollowerReturnsErrNotLeader(t *testing.T) {
 func TestReadBarrierShowsWhatWasCommittedBefore(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)
-	read := 0
-	for i := uint64(0); read < 200; i++ {
+	successfulReads := 0
+	for i := uint64(0); successfulReads < 200; i++ {
 		n := c.nodes[c.waitForLeader()]
-		if _, _, err := n.Propose(t.Context(), acceptCall(i+1, nil)); err != nil {
+		if _, _, err := n.Propose(t.Context(), acceptCallCommands(i+1, nil)); err != nil {
 			if t.Context().Err() != nil || !errors.Is(err, ErrUnknown) && !isNotSubmitted(err) {
 				t.Fatal(err)
 			}
@@ -268,7 +268,7 @@ func TestReadBarrierShowsWhatWasCommittedBefore(t *testing.T) {
 			}
 			continue
 		}
-		read++
+		successfulReads++
 		n.View(func(m *fsm.Machine) {
 			if _, ok := m.Call(callID(i + 1)); !ok {
 				t.Fatalf("call %d missing", i+1)
@@ -282,57 +282,57 @@ func TestProposalsFailInTimeWithoutQuorum(t *testing.T) {
 	c := newCluster(t, 3, nil)
 	leader := c.waitForLeader()
 	n := c.nodes[leader]
-	c.mustPropose(acceptCall(1, nil))
+	c.mustPropose(acceptCallCommands(1, nil))
 	c.kill((leader + 1) % 3)
 	c.kill((leader + 2) % 3)
-	begin := time.Now()
+	startedAt := time.Now()
 	var calls sync.WaitGroup
 	for i := range uint64(100) {
 		calls.Go(func() {
-			_, _, err := n.Propose(t.Context(), acceptCall(10+i, nil))
+			_, _, err := n.Propose(t.Context(), acceptCallCommands(10+i, nil))
 			if err == nil || !errors.Is(err, ErrUnknown) && !isNotSubmitted(err) {
 				t.Errorf("got %v", err)
 			}
 		})
 	}
 	calls.Wait()
-	if took := time.Since(begin); took > proposeTimeout+time.Second {
+	if took := time.Since(startedAt); took > proposeTimeout+time.Second {
 		t.Errorf("answers took %v", took)
 	}
 	if err := n.ReadBarrier(t.Context()); err == nil {
 		t.Error("a read succeeded without a quorum")
 	}
-	begin = time.Now()
+	startedAt = time.Now()
 	if err := n.Stop(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	c.nodes[leader] = nil
-	t.Logf("stop took %v", time.Since(begin).Round(time.Millisecond))
+	t.Logf("stop took %v", time.Since(startedAt).Round(time.Millisecond))
 }
 
 func TestUnresponsivePeerDoesNotDelayStop(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)
 	leader := c.waitForLeader()
-	hung := (leader + 1) % 3
-	c.kill(hung)
-	l, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", c.configs[hung].ListenAddress)
+	hungPeer := (leader + 1) % 3
+	c.kill(hungPeer)
+	l, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", c.configs[hungPeer].ListenAddress)
 	if err != nil {
 		t.Fatal(err)
 	}
 	dialled := make(chan struct{}, 64)
 	var accepting sync.WaitGroup
 	accepting.Go(func() {
-		var open []net.Conn // accepted, never answered
+		var openConns []net.Conn // accepted, never answered
 		for {
 			conn, err := l.Accept()
 			if err != nil {
-				for _, conn := range open {
+				for _, conn := range openConns {
 					_ = conn.Close()
 				}
 				return
 			}
-			open = append(open, conn)
+			openConns = append(openConns, conn)
 			select {
 			case dialled <- struct{}{}:
 			default:
@@ -341,12 +341,12 @@ func TestUnresponsivePeerDoesNotDelayStop(t *testing.T) {
 	})
 	<-dialled
 	<-dialled // heartbeat and append each wait on a connection of their own
-	begin := time.Now()
+	startedAt := time.Now()
 	if err := c.nodes[leader].Stop(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	c.nodes[leader] = nil
-	if took := time.Since(begin); took > transport.IOTimeout/2 {
+	if took := time.Since(startedAt); took > transport.IOTimeout/2 {
 		t.Errorf("stop took %v", took)
 	}
 	_ = l.Close()
@@ -359,7 +359,7 @@ func TestLargeProposalIsSplitAndOversizedCommandRejected(t *testing.T) {
 	n := c.nodes[c.waitForLeader()]
 	var commands []raftcmd.Command
 	for i := range uint64(2500) {
-		commands = append(commands, acceptCall(i+1, make([]byte, 1000))...)
+		commands = append(commands, acceptCallCommands(i+1, make([]byte, 1000))...)
 	}
 	results, _, err := n.Propose(t.Context(), commands)
 	if err != nil || len(results) != len(commands) {
@@ -372,10 +372,11 @@ func TestLargeProposalIsSplitAndOversizedCommandRejected(t *testing.T) {
 		}
 		last = call.Seq
 	}
-	if _, _, err := n.Propose(t.Context(), acceptCall(9999, make([]byte, 1<<20+64<<10))); err != nil {
+	if _, _, err := n.Propose(t.Context(), acceptCallCommands(9999, make([]byte, 1<<20+64<<10))); err != nil {
 		t.Fatalf("the largest payload: %v", err)
 	}
-	if _, _, err := n.Propose(t.Context(), acceptCall(9998, make([]byte, 2<<20))); !errors.Is(err, raftcmd.ErrTooLarge) {
+	if _, _, err := n.Propose(t.Context(), acceptCallCommands(9998, make([]byte, 2<<20))); !errors.Is(err,
+		raftcmd.ErrTooLarge) {
 		t.Fatalf("too large: %v", err)
 	}
 }
@@ -384,7 +385,7 @@ func TestUnreadableEntryStopsNode(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, nil)
 	n := c.nodes[c.waitForLeader()]
-	c.mustPropose(acceptCall(1, nil))
+	c.mustPropose(acceptCallCommands(1, nil))
 	var before uint64
 	n.View(func(m *fsm.Machine) { before = m.Hash() })
 	future := n.raft.Apply([]byte{99, 1, 2, 3}, time.Second)
@@ -395,7 +396,7 @@ func TestUnreadableEntryStopsNode(t *testing.T) {
 	if err := <-n.Done(); !errors.As(err, &version) || version.Version != 99 {
 		t.Fatalf("done: %v", err)
 	}
-	if _, _, err := n.Propose(t.Context(), acceptCall(2, nil)); !errors.Is(err, ErrUnknown) {
+	if _, _, err := n.Propose(t.Context(), acceptCallCommands(2, nil)); !errors.Is(err, ErrUnknown) {
 		t.Fatalf("propose on a failed node: %v", err)
 	}
 	n.View(func(m *fsm.Machine) {
@@ -434,14 +435,14 @@ func BenchmarkPropose(b *testing.B) {
 		b.Run(fmt.Sprintf("callers=%d", callers), func(b *testing.B) {
 			c := newCluster(b, 3, nil)
 			n := c.nodes[c.waitForLeader()]
-			var next atomic.Uint64
+			var lastID atomic.Uint64
 			payload := make([]byte, 1024)
 			b.ResetTimer()
 			var group sync.WaitGroup
 			for range callers {
 				group.Go(func() {
-					for id := next.Add(1); id <= uint64(b.N); id = next.Add(1) {
-						if _, _, err := n.Propose(b.Context(), acceptCall(id, payload)); err != nil {
+					for id := lastID.Add(1); id <= uint64(b.N); id = lastID.Add(1) {
+						if _, _, err := n.Propose(b.Context(), acceptCallCommands(id, payload)); err != nil {
 							b.Error(err)
 							return
 						}

@@ -24,16 +24,19 @@ func TestPausedLeaderServesNoStaleReads(t *testing.T) {
 	}
 	const readers = 100
 	nodes := startProcesses(t, 3, nil)
-	ledger, stopWriters := startWriters(nodes, 16)
+	history, stopWriters := startWriters(nodes, 16)
 	defer stopWriters()
-	waitForWrites := func(what string, more int) { t.Helper(); ledger.waitForWrites(t, 20*time.Second, what, more) }
-	stale := 0
+	waitForWrites := func(description string, additionalWrites int) {
+		t.Helper()
+		history.waitForWrites(t, 20*time.Second, description, additionalWrites)
+	}
+	staleReads := 0
 	for round := range rounds {
 		waitForWrites("writes before the pause", 300)
 		paused := waitForLeaderProcess(t, nodes)
 		conns := make([]net.Conn, readers)
 		for i := range conns { // each connection gets a goroutine in the node before the pause
-			c, err := net.DialTimeout("tcp", paused.config.Control, time.Second)
+			c, err := net.DialTimeout("tcp", paused.config.ControlAddress, time.Second)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -52,11 +55,11 @@ func TestPausedLeaderServesNoStaleReads(t *testing.T) {
 		}
 		waitForLeaderProcess(t, others)
 		waitForWrites(fmt.Sprintf("writes in pause %d", round), 50)
-		ledger.mu.Lock()
-		newest := ledger.ok[len(ledger.ok)-1]
-		ledger.mu.Unlock()
+		history.mu.Lock()
+		newestAckedID := history.acknowledgedIDs[len(history.acknowledgedIDs)-1]
+		history.mu.Unlock()
 		for _, c := range conns {
-			if _, err := fmt.Fprintf(c, "read %d\n", newest); err != nil {
+			if _, err := fmt.Fprintf(c, "read %d\n", newestAckedID); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -69,13 +72,14 @@ func TestPausedLeaderServesNoStaleReads(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+			// "no" means that the read succeeded but did not find the acknowledged call.
 			if strings.TrimSpace(resp) == "no" {
-				stale++
+				staleReads++
 			}
 			_ = c.Close()
 		}
 	}
-	if stale > 0 {
-		t.Errorf("%d of %d reads missed what another leader had acknowledged", stale, rounds*readers)
+	if staleReads > 0 {
+		t.Errorf("%d of %d reads missed what another leader had acknowledged", staleReads, rounds*readers)
 	}
 }

@@ -16,13 +16,13 @@ import (
 // compacted and the remaining payloads are copied into the state.
 func TestLogIsRetainedForPayloads(t *testing.T) {
 	t.Parallel()
-	const calls, size = 40, 100 << 10
+	const calls, payloadBytes = 40, 100 << 10
 	c := newCluster(t, 1, func(config *Config) { config.TrailingBytes, config.MaxPayloadLogBytes = 64<<10, 64<<20 })
-	payload := func(i uint64) []byte { return bytes.Repeat([]byte{byte(i)}, size) }
+	payload := func(i uint64) []byte { return bytes.Repeat([]byte{byte(i)}, payloadBytes) }
 	for i := range uint64(calls) {
-		c.mustPropose(acceptCall(i+1, payload(i+1)))
+		c.mustPropose(acceptCallCommands(i+1, payload(i+1)))
 	}
-	check := func(n *Node, seqs ...uint64) {
+	checkPayloads := func(n *Node, seqs ...uint64) {
 		t.Helper()
 		for _, seq := range seqs {
 			if got, err := n.Payload(seq); err != nil || !bytes.Equal(got, payload(seq)) {
@@ -34,25 +34,27 @@ func TestLogIsRetainedForPayloads(t *testing.T) {
 	if err := n.takeSnapshot(); err != nil {
 		t.Fatal(err)
 	}
-	first, referenced, err := n.store.OldestReference()
-	if firstIndex, _ := n.diskLog.FirstIndex(); err != nil || referenced != calls*size || firstIndex != first {
-		t.Fatalf("%d bytes are referred to from entry %d on, the log begins at %d: %v", referenced, first, firstIndex, err)
+	firstReferencedIndex, referencedBytes, err := n.store.OldestReference()
+	if firstIndex, _ := n.diskLog.FirstIndex(); err != nil || referencedBytes != calls*payloadBytes ||
+		firstIndex != firstReferencedIndex {
+		t.Fatalf("%d bytes are referred to from entry %d on, the log begins at %d: %v",
+			referencedBytes, firstReferencedIndex, firstIndex, err)
 	}
-	if file, _ := n.StateSize(); file > calls*size {
-		t.Errorf("the state file has %d bytes, so it holds the payloads too", file)
+	if stateFileBytes, _ := n.StateSize(); stateFileBytes > calls*payloadBytes {
+		t.Errorf("the state file has %d bytes, so it holds the payloads too", stateFileBytes)
 	}
-	all := make([]uint64, calls)
-	for i := range all {
-		all[i] = uint64(i) + 1
+	allSeqs := make([]uint64, calls)
+	for i := range allSeqs {
+		allSeqs[i] = uint64(i) + 1
 	}
-	check(n, all...)
+	checkPayloads(n, allSeqs...)
 
 	crashImage := copyOpenDir(t, c.configs[0].Dir)
 	c.kill(0)
 	c.configs[0].Dir = crashImage // as kill -9 would leave it
 	n = c.start(0)
 	eventually(t, "leading", n.Leading)
-	check(n, all...)
+	checkPayloads(n, allSeqs...)
 
 	for i := range uint64(calls) {
 		if i+1 != 1 && i+1 != calls {
@@ -62,22 +64,22 @@ func TestLogIsRetainedForPayloads(t *testing.T) {
 	if err := n.takeSnapshot(); err != nil {
 		t.Fatal(err)
 	}
-	if firstIndex, err := n.diskLog.FirstIndex(); err != nil || firstIndex < first+calls/2 {
+	if firstIndex, err := n.diskLog.FirstIndex(); err != nil || firstIndex < firstReferencedIndex+calls/2 {
 		t.Errorf("the log is kept from entry %d on for two payloads: %v", firstIndex, err)
 	}
-	if _, referenced, err := n.store.OldestReference(); err != nil || referenced > size {
-		t.Errorf("%d bytes are referred to: %v", referenced, err)
+	if _, referencedBytes, err := n.store.OldestReference(); err != nil || referencedBytes > payloadBytes {
+		t.Errorf("%d bytes are referred to: %v", referencedBytes, err)
 	}
-	check(n, 1, calls)
+	checkPayloads(n, 1, calls)
 }
 
 func TestCorruptPayloadStopsNodeDuringCompaction(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, func(config *Config) { config.TrailingBytes, config.MaxPayloadLogBytes = 1, 1 })
 	payload := bytes.Repeat([]byte("a payload that is easily found "), 10)
-	c.mustPropose(acceptCall(1, payload))
+	c.mustPropose(acceptCallCommands(1, payload))
 	for i := range uint64(40) { // so that the log can be compacted
-		c.mustPropose(acceptCall(i+2, nil))
+		c.mustPropose(acceptCallCommands(i+2, nil))
 	}
 	n := c.nodes[0]
 	files, err := filepath.Glob(filepath.Join(c.configs[0].Dir, logstore.SegmentsDir, "*.log"))
@@ -98,7 +100,7 @@ func TestCorruptPayloadStopsNodeDuringCompaction(t *testing.T) {
 	if err := f.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if err := n.takeSnapshot(); err == nil { // raft does not wrap it
+	if err := n.takeSnapshot(); err == nil { // errors.Is would not work here, because Raft does not wrap the cause
 		t.Error("the log was compacted past a corrupt payload")
 	}
 	if err := <-n.Done(); !errors.Is(err, statestore.ErrDamaged) {

@@ -205,7 +205,7 @@ func (p *peers) watchMembership(ctx context.Context) {
 	})
 	p.node.raft.RegisterObserver(observer)
 	defer p.node.raft.DeregisterObserver(observer)
-	runOnSignal(ctx, p.recheckMembership, p.node.config.membershipResyncOverride, func() (soon bool) {
+	runOnSignal(ctx, p.recheckMembership, p.node.config.membershipResyncInterval, func() (checkAgain bool) {
 		servers := p.servers()
 		p.setMembers(servers)
 		for name, cancel := range pollers {
@@ -235,12 +235,12 @@ func (p *peers) watchMembership(ctx context.Context) {
 // runOnSignal calls check until ctx is done: immediately, after each signal on wake, and about every
 // idleInterval. Calls start at least minMembershipCheckInterval apart. If check returns true, it is called
 // again after that minimum.
-func runOnSignal(ctx context.Context, wake notify.Signal, idleInterval time.Duration, check func() (soon bool)) {
+func runOnSignal(ctx context.Context, wake notify.Signal, idleInterval time.Duration, check func() (checkAgain bool)) {
 	idle := time.NewTimer(idleInterval)
 	defer idle.Stop()
 	for {
 		earliestNextAt := time.Now().Add(minMembershipCheckInterval)
-		if soon := check(); !soon {
+		if checkAgain := check(); !checkAgain {
 			idle.Reset(time.Until(notify.AlignedDeadline(idleInterval)))
 			select {
 			case <-wake:

@@ -14,18 +14,18 @@ import (
 func TestRunOnSignalSchedule(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		began, wake, checks := time.Now(), notify.New(), make(chan int64, 100)
-		go runOnSignal(t.Context(), wake, membershipResyncInterval, func() (soon bool) {
-			checks <- time.Since(began).Milliseconds()
-			return len(checks) < 3
+		startedAt, wake, checkTimesMs := time.Now(), notify.New(), make(chan int64, 100)
+		go runOnSignal(t.Context(), wake, membershipResyncInterval, func() (retry bool) {
+			checkTimesMs <- time.Since(startedAt).Milliseconds()
+			return len(checkTimesMs) < 3
 		})
 		for _, ms := range []time.Duration{1510, 1520, 1530} {
 			time.AfterFunc(ms*time.Millisecond, wake.Send)
 		}
 		<-time.After(3500 * time.Millisecond)
 		var got []int64
-		for len(checks) > 0 {
-			got = append(got, <-checks)
+		for len(checkTimesMs) > 0 {
+			got = append(got, <-checkTimesMs)
 		}
 		// The signal at 1530 ms arrives after the one at 1520 ms was consumed, so it causes its own check.
 		// Idle checks are aligned on whole seconds.
@@ -38,7 +38,7 @@ func TestRunOnSignalSchedule(t *testing.T) {
 // The periodic resync is only a safety net. Every node must notice membership changes without it.
 func TestMembershipChangesAreNoticedWithoutResync(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 1, func(c *Config) { c.membershipResyncOverride = time.Hour })
+	c := newCluster(t, 1, func(c *Config) { c.membershipResyncInterval = time.Hour })
 	c.mustPropose([]raftcmd.Command{raftcmd.SetInstallation{ID: "the-cluster"}})
 	waitForAllNodes := func(what string, cond func(*Node) bool) {
 		t.Helper()

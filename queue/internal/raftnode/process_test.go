@@ -30,11 +30,11 @@ import (
 const nodeProcessEnv = "RAFTNODE_TEST_PROCESS"
 
 type processConfig struct {
-	Name          string
-	Members       []Member
-	Dir           string
-	Control       string // address of the line protocol below
-	DefaultLimits bool   // use the production log limits instead of small ones
+	Name             string
+	Members          []Member
+	Dir              string
+	ControlAddress   string // where the node serves the control protocol; see runNodeProcess
+	UseDefaultLimits bool   // use the production log limits instead of small ones
 	// SnapshotEntries defaults to 500. PayloadBytes is the size of each proposed payload and defaults to 7.
 	SnapshotEntries int
 	PayloadBytes    int
@@ -42,7 +42,7 @@ type processConfig struct {
 
 func TestMain(m *testing.M) {
 	if config := os.Getenv(nodeProcessEnv); config != "" {
-		defer heap.HoldFloor()() // as the program does
+		defer heap.HoldFloor()() // tunes the garbage collector as the queue's main function does
 		if err := runNodeProcess(config); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			os.Exit(1)
@@ -70,20 +70,20 @@ func runNodeProcess(encoded string) error {
 	if err := json.Unmarshal([]byte(encoded), &config); err != nil {
 		return err
 	}
-	self := Config{
+	nodeConfig := Config{
 		Name: config.Name, Members: config.Members, Dir: config.Dir, Log: processLog(), SnapshotEntries: 500,
 		TrailingBytes: 64 << 10, MaxPayloadLogBytes: 256 << 10,
 	}
-	if config.DefaultLimits {
-		self.SnapshotEntries, self.TrailingBytes, self.MaxPayloadLogBytes = 0, 0, 0
+	if config.UseDefaultLimits {
+		nodeConfig.SnapshotEntries, nodeConfig.TrailingBytes, nodeConfig.MaxPayloadLogBytes = 0, 0, 0
 	}
-	self.SnapshotEntries = cmp.Or(config.SnapshotEntries, self.SnapshotEntries)
+	nodeConfig.SnapshotEntries = cmp.Or(config.SnapshotEntries, nodeConfig.SnapshotEntries)
 	for _, m := range config.Members {
 		if m.Name == config.Name {
-			self.ListenAddress = m.RaftAddress
+			nodeConfig.ListenAddress = m.RaftAddress
 		}
 	}
-	n, err := Open(self)
+	n, err := Open(nodeConfig)
 	if err != nil {
 		return err
 	}
@@ -91,13 +91,13 @@ func runNodeProcess(encoded string) error {
 	if config.PayloadBytes > 0 {
 		payload = bytes.Repeat([]byte{'x'}, config.PayloadBytes)
 	}
-	var restored atomic.Uint64
+	var snapshotsInstalled atomic.Uint64
 	n.OnChange(func(_ uint64, changes []fsm.Change) {
 		if changes == nil {
-			restored.Add(1)
+			snapshotsInstalled.Add(1)
 		}
 	})
-	listener, err := net.Listen("tcp", config.Control)
+	listener, err := net.Listen("tcp", config.ControlAddress)
 	if err != nil {
 		return err
 	}
@@ -107,7 +107,7 @@ func runNodeProcess(encoded string) error {
 			if err != nil {
 				return
 			}
-			go serveControl(&controlledNode{n, payload, &restored}, conn)
+			go serveControl(&controlledNode{n, payload, &snapshotsInstalled}, conn)
 		}
 	}()
 	stdinClosed := make(chan struct{})
@@ -126,8 +126,8 @@ func runNodeProcess(encoded string) error {
 // controlledNode is a node with the payload that it proposes and a count of the snapshots it has installed.
 type controlledNode struct {
 	*Node
-	payload  []byte
-	restored *atomic.Uint64
+	payload            []byte
+	snapshotsInstalled *atomic.Uint64
 }
 
 func serveControl(n *controlledNode, conn net.Conn) {
@@ -146,7 +146,7 @@ func handleControlCommand(n *controlledNode, verb string, id uint64) string {
 	yesNo := map[bool]string{true: "yes", false: "no"}
 	switch verb {
 	case "propose":
-		_, _, err := n.Propose(context.Background(), acceptCall(id, n.payload))
+		_, _, err := n.Propose(context.Background(), acceptCallCommands(id, n.payload))
 		switch {
 		case err == nil:
 			return "ok"
@@ -159,9 +159,9 @@ func handleControlCommand(n *controlledNode, verb string, id uint64) string {
 		if err := n.ReadBarrier(context.Background()); err != nil {
 			return "none"
 		}
-		known := false
-		n.View(func(m *fsm.Machine) { _, known = m.Call(callID(id)) })
-		return yesNo[known]
+		found := false
+		n.View(func(m *fsm.Machine) { _, found = m.Call(callID(id)) })
+		return yesNo[found]
 	case "leading":
 		return yesNo[n.Leading()]
 	case "hash":
@@ -181,7 +181,7 @@ func handleControlCommand(n *controlledNode, verb string, id uint64) string {
 		})
 		return out.String()
 	case "restored":
-		return strconv.FormatUint(n.restored.Load(), 10)
+		return strconv.FormatUint(n.snapshotsInstalled.Load(), 10)
 	}
 	return handleBacklogCommand(n.Node, verb, id)
 }
@@ -236,7 +236,7 @@ func (p *nodeProcess) kill() {
 
 // request sends one control command on a new connection. sent is false if the node cannot have received it.
 func (p *nodeProcess) request(line string, timeout time.Duration) (resp string, sent bool, err error) {
-	conn, err := net.DialTimeout("tcp", p.config.Control, timeout)
+	conn, err := net.DialTimeout("tcp", p.config.ControlAddress, timeout)
 	if err != nil {
 		return "", false, err
 	}

@@ -31,11 +31,11 @@ func TestReadIsNotConfirmedByEarlierResponses(t *testing.T) {
 func TestVerifyLeaderAloneAllowsNoRead(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)
-	c.mustPropose(acceptCall(1, []byte("x")))
-	const never = math.MaxUint64 // a response in this term masks all real ones
+	c.mustPropose(acceptCallCommands(1, []byte("x")))
+	const futureTerm = math.MaxUint64 // once a response in this term is recorded, those in real terms are ignored as older
 	for _, n := range c.nodes {
 		for _, config := range c.configs {
-			n.transport.Confirmations.Record(config.Name, time.Now(), never, never)
+			n.transport.Confirmations.Record(config.Name, time.Now(), futureTerm, futureTerm)
 		}
 	}
 	eventually(t, "a read that times out waiting for confirmation", func() bool {

@@ -17,16 +17,16 @@ import (
 func TestOnlyRoutineHeartbeatsBypassMainLoop(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)
-	c.mustPropose(acceptCall(1, nil))
+	c.mustPropose(acceptCallCommands(1, nil))
 	leaderIndex := c.waitForLeader()
 	leader, follower := c.nodes[leaderIndex], c.nodes[(leaderIndex+1)%3]
 	eventually(t, "one term", func() bool { return follower.Term() == leader.Term() })
 	term := leader.Term()
 	for _, tc := range []struct {
-		name string
-		node *Node
-		term uint64
-		want bool
+		name        string
+		node        *Node
+		term        uint64
+		wantRoutine bool
 	}{
 		{"follower, current term", follower, term, true},
 		{"follower, older term", follower, term - 1, true},
@@ -35,13 +35,15 @@ func TestOnlyRoutineHeartbeatsBypassMainLoop(t *testing.T) {
 		{"leader, current term", leader, term, false},
 		{"leader, newer term", leader, term + 1, false},
 	} {
-		if got := tc.node.transport.IsRoutineHeartbeat(tc.term); got != tc.want {
+		if got := tc.node.transport.IsRoutineHeartbeat(tc.term); got != tc.wantRoutine {
 			t.Errorf("%s: routine is %t", tc.name, got)
 		}
 	}
 }
 
-// Ticks are 7.5 s apart here, so waiting for one is noticeable even on a busy machine.
+// An idle leader delays heartbeats, and repeats of its commit index, until the next tick of its Pacer. Reads
+// and writes must not wait for that tick. Ticks are 7.5 s apart here, so such a wait is noticeable even on a
+// busy machine.
 func TestPacingDoesNotDelayReadsOrWrites(t *testing.T) {
 	t.Parallel()
 	const timeout = 30 * time.Second
@@ -56,25 +58,25 @@ func TestPacingDoesNotDelayReadsOrWrites(t *testing.T) {
 	})
 	c.nodes[0].campaignNow()
 	leader := c.nodes[c.waitForLeader()]
-	heartbeatHeld := func() bool {
-		held, _ := leader.transport.Pacer.DelayedMessages()
-		return held
+	isHeartbeatDelayed := func() bool {
+		delayed, _ := leader.transport.Pacer.DelayedMessages()
+		return delayed
 	}
-	repeatHeld := func() bool {
-		_, held := leader.transport.Pacer.DelayedMessages()
-		return held
+	isRepeatDelayed := func() bool {
+		_, delayed := leader.transport.Pacer.DelayedMessages()
+		return delayed
 	}
 	for i := range uint64(3) {
 		leader.raft.VerifyLeader()
-		eventually(t, "held heartbeat", heartbeatHeld)
+		eventually(t, "held heartbeat", isHeartbeatDelayed)
 		if err := leader.ReadBarrier(t.Context()); err != nil { // which gives up after 2 s
 			t.Fatal(err)
 		}
-		eventually(t, "held repeat", repeatHeld)
-		began := time.Now()
-		c.mustPropose(acceptCall(i+1, []byte("x")))
+		eventually(t, "held repeat", isRepeatDelayed)
+		startedAt := time.Now()
+		c.mustPropose(acceptCallCommands(i+1, []byte("x")))
 		c.waitForEqualStates()
-		if took := time.Since(began); took > timeout/transport.TicksPerTimeout/2 {
+		if took := time.Since(startedAt); took > timeout/transport.TicksPerTimeout/2 {
 			t.Errorf("the followers have applied a write after %v", took)
 		}
 	}
@@ -85,7 +87,7 @@ func TestPacingDoesNotDelayReadsOrWrites(t *testing.T) {
 func TestRestartedFollowerInIdleClusterAppliesItsLog(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)
-	c.mustPropose(acceptCall(1, []byte("x")))
+	c.mustPropose(acceptCallCommands(1, []byte("x")))
 	c.waitForEqualStates()
 	follower := (c.waitForLeader() + 1) % 3
 	c.kill(follower)
@@ -103,7 +105,7 @@ func TestUnreachableFollowerCausesNoReplicationBackoff(t *testing.T) {
 	c.waitForAdmission()
 	lagging := (c.waitForLeader() + 1) % 3
 	c.kill(lagging)
-	c.mustPropose(acceptCall(1, nil))
+	c.mustPropose(acceptCallCommands(1, nil))
 	eventually(t, "three seconds of failed heartbeats", func() bool { return log.count("failed to heartbeat to") >= 15 })
 	if n := log.count("failed to appendEntries to"); n > 4 {
 		t.Errorf("the library saw %d failed appends, and backs off for %v", n, 10*time.Millisecond<<(n-2))
@@ -115,30 +117,32 @@ func TestUnreachableFollowerCausesNoReplicationBackoff(t *testing.T) {
 // Requests to a lagging follower stay within the size limit for large entries, and are extended for small
 // ones.
 func TestAppendRequestSizeIsBounded(t *testing.T) { // not parallel: heavy
-	var largest, entries atomic.Int64
+	var maxAppendBytes, maxAppendEntries atomic.Int64
 	c := newCluster(t, 3, func(config *Config) {
-		config.wrapLogFile = func(f logstore.File) logstore.File { return measuredFile{f, &largest, &entries} }
+		config.wrapLogFile = func(f logstore.File) logstore.File {
+			return measuredFile{f, &maxAppendBytes, &maxAppendEntries}
+		}
 	})
 	c.waitForAdmission()
 	leader := c.waitForLeader()
 	lagging := (leader + 1) % 3
 	c.kill(lagging)
 	for i := range uint64(18) {
-		c.mustPropose(acceptCall(i+1, make([]byte, 1<<20)))
+		c.mustPropose(acceptCallCommands(i+1, make([]byte, 1<<20)))
 	}
 	for i := range uint64(10 * transport.MaxAppendEntries) {
-		c.mustPropose(acceptCall(i+100, nil))
+		c.mustPropose(acceptCallCommands(i+100, nil))
 	}
-	largest.Store(0)
+	maxAppendBytes.Store(0)
 	c.start(lagging)
 	c.waitForEqualStates()
-	if entries.Load() < 5*transport.MaxAppendEntries {
-		t.Errorf("no message was long: %d entries at most", entries.Load())
+	if maxAppendEntries.Load() < 5*transport.MaxAppendEntries {
+		t.Errorf("no message was long: %d entries at most", maxAppendEntries.Load())
 	}
-	if limit := int64(transport.MaxAppendEntries * raftcmd.MaxEntry); largest.Load() < limit/2 ||
-		largest.Load() > limit || entries.Load() > transport.MaxExtendedEntries {
+	if limit := int64(transport.MaxAppendEntries * raftcmd.MaxEntry); maxAppendBytes.Load() < limit/2 ||
+		maxAppendBytes.Load() > limit || maxAppendEntries.Load() > transport.MaxExtendedEntries {
 		t.Errorf("largest message: %d entries, %d bytes, limits %d and %d",
-			entries.Load(), largest.Load(), transport.MaxExtendedEntries, limit)
+			maxAppendEntries.Load(), maxAppendBytes.Load(), transport.MaxExtendedEntries, limit)
 	}
 }
 
@@ -146,7 +150,7 @@ func TestAppendRequestSizeIsBounded(t *testing.T) { // not parallel: heavy
 // append.
 type measuredFile struct {
 	logstore.File
-	largest, entries *atomic.Int64
+	maxAppendBytes, maxAppendEntries *atomic.Int64
 }
 
 func (m measuredFile) StoreLogs(logs []*raft.Log) error {
@@ -154,7 +158,7 @@ func (m measuredFile) StoreLogs(logs []*raft.Log) error {
 	for _, l := range logs {
 		bytes += int64(len(l.Data))
 	}
-	m.largest.Store(max(m.largest.Load(), bytes))
-	m.entries.Store(max(m.entries.Load(), int64(len(logs))))
+	m.maxAppendBytes.Store(max(m.maxAppendBytes.Load(), bytes))
+	m.maxAppendEntries.Store(max(m.maxAppendEntries.Load(), int64(len(logs))))
 	return m.File.StoreLogs(logs)
 }

@@ -7,22 +7,22 @@ import (
 
 func TestSequenceFloorExceedsLostNumbers(t *testing.T) {
 	t.Parallel()
-	const perSecond = 500_000
+	const numbersPerSecond = 500_000
 	now := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
-	first := chooseSequenceFloor(7, now)
+	firstFloor := chooseSequenceFloor(7, now)
 	for name, c := range map[string]struct {
-		last, lost uint64
-		now        time.Time
+		lastInBackup, highestLost uint64
+		now                       time.Time
 	}{
 		"first restore":               {7, 1 << 40, now},
-		"same backup a second later":  {7, first + perSecond, now.Add(time.Second)},
-		"backup of a restored queue":  {first + 7, first + 60*perSecond, now.Add(time.Minute)},
-		"clock behind the last floor": {first + 7, first + 86_400*perSecond, now.Add(-time.Hour)},
+		"same backup a second later":  {7, firstFloor + numbersPerSecond, now.Add(time.Second)},
+		"backup of a restored queue":  {firstFloor + 7, firstFloor + 60*numbersPerSecond, now.Add(time.Minute)},
+		"clock behind the last floor": {firstFloor + 7, firstFloor + 86_400*numbersPerSecond, now.Add(-time.Hour)},
 		"clock not set":               {7, 1 << 32, time.Time{}},
 		"clock far ahead":             {7, 1 << 40, now.AddDate(7000, 0, 0)},
 	} {
-		if got := chooseSequenceFloor(c.last, c.now); got <= c.lost || got >= 1<<53 {
-			t.Errorf("%s: the floor is %d, want above %d and below 2^53", name, got, c.lost)
+		if got := chooseSequenceFloor(c.lastInBackup, c.now); got <= c.highestLost || got >= 1<<53 {
+			t.Errorf("%s: the floor is %d, want above %d and below 2^53", name, got, c.highestLost)
 		}
 	}
 }

@@ -29,19 +29,19 @@ func TestNodesAreKilledWhileTheyMakeAndRestoreSnapshots(t *testing.T) {
 	t.Logf("seed %d", seed)
 	random := rand.New(rand.NewPCG(seed, 13))
 	nodes := startProcesses(t, 3, func(c *processConfig) { c.SnapshotEntries, c.PayloadBytes = 100, 2<<10 })
-	ledger, stopWriters := startWriters(nodes, 16)
+	history, stopWriters := startWriters(nodes, 16)
 	defer stopWriters()
-	waitForWrites := func(what string, more int, limit time.Duration) {
+	waitForWrites := func(description string, additionalWrites int, timeout time.Duration) {
 		t.Helper()
-		ledger.waitForWrites(t, limit, what, more)
+		history.waitForWrites(t, timeout, description, additionalWrites)
 	}
 	waitForWrites("state to be restored", calls, 5*time.Minute)
 
-	var slowest time.Duration
-	restored := 0
-	countRestore := func(n *nodeProcess) {
+	var slowestCatchUp time.Duration
+	installsObserved := 0
+	countSnapshotInstall := func(n *nodeProcess) {
 		if resp, _, err := n.request("restored", time.Second); err == nil && resp != "0" {
-			restored++
+			installsObserved++
 		}
 	}
 	for round := range rounds {
@@ -54,21 +54,21 @@ func TestNodesAreKilledWhileTheyMakeAndRestoreSnapshots(t *testing.T) {
 		waitForWrites("writes that the follower misses", 3000, time.Minute)
 		follower.start()
 		// Kill it again during or just after the install.
-		<-time.After(time.Duration(random.Int64N(int64(500*time.Millisecond + slowest))))
-		countRestore(follower)
+		<-time.After(time.Duration(random.Int64N(int64(500*time.Millisecond + slowestCatchUp))))
+		countSnapshotInstall(follower)
 		follower.kill()
 		follower.start()
-		began := time.Now()
-		var target uint64
+		startedAt := time.Now()
+		var leaderIndex uint64
 		testkit.Eventually(t, time.Minute, "index to be reached", func() bool {
-			target = appliedIndex(waitForLeaderProcess(t, nodes))
-			return target > 0
+			leaderIndex = appliedIndex(waitForLeaderProcess(t, nodes))
+			return leaderIndex > 0
 		})
 		testkit.Eventually(t, time.Minute, fmt.Sprintf("node that has caught up in round %d", round), func() bool {
-			return appliedIndex(follower) >= target
+			return appliedIndex(follower) >= leaderIndex
 		})
-		slowest = max(slowest, time.Since(began))
-		countRestore(follower)
+		slowestCatchUp = max(slowestCatchUp, time.Since(startedAt))
+		countSnapshotInstall(follower)
 		waitForWrites("writes before the leader is killed", 100+random.IntN(1000), time.Minute)
 		victim := waitForLeaderProcess(t, nodes)
 		victim.kill()
@@ -77,26 +77,27 @@ func TestNodesAreKilledWhileTheyMakeAndRestoreSnapshots(t *testing.T) {
 	}
 	stopWriters()
 	testkit.Eventually(t, time.Minute, "equal states", func() bool {
-		seen := map[string]bool{}
+		distinctHashes := map[string]bool{}
 		for _, n := range nodes {
 			resp, _, err := n.request("hash", 20*time.Second)
 			if err != nil {
 				return false
 			}
-			seen[resp] = true
+			distinctHashes[resp] = true
 		}
-		return len(seen) == 1
+		return len(distinctHashes) == 1
 	})
 	t.Logf("%d rounds, %d acknowledged, longest gap %v; caught up after at most %v, snapshots restored %d",
-		rounds, len(ledger.ok), ledger.longestGap.Round(time.Millisecond), slowest.Round(time.Millisecond), restored)
-	if restored == 0 {
+		rounds, len(history.acknowledgedIDs), history.longestGapBetweenAcks.Round(time.Millisecond),
+		slowestCatchUp.Round(time.Millisecond), installsObserved)
+	if installsObserved == 0 {
 		t.Error("no snapshot was restored: this tests nothing")
 	}
-	for _, s := range ledger.staleReads {
+	for _, s := range history.staleReads {
 		t.Error(s)
 	}
 	for _, n := range nodes {
-		checkLedger(t, n, ledger)
+		checkNodeMatchesHistory(t, n, history)
 	}
 }
 
@@ -107,6 +108,6 @@ func appliedIndex(n *nodeProcess) uint64 {
 		return 0
 	}
 	index, _, _ := strings.Cut(resp, " ")
-	at, _ := strconv.ParseUint(index, 10, 64)
-	return at
+	parsed, _ := strconv.ParseUint(index, 10, 64)
+	return parsed
 }

@@ -21,7 +21,7 @@ func TestIdleFollowerIsNotStaleWithALongElectionTimeout(t *testing.T) {
 	eventually(t, "a long pause between two heartbeats", func() bool {
 		return follower.LastContact() > minLeaderContactTimeout
 	})
-	if contact := follower.LastContact(); contact > follower.StaleAfter() {
-		t.Errorf("the follower counts as stale after %v", contact)
+	if sinceContact := follower.LastContact(); sinceContact > follower.StaleAfter() {
+		t.Errorf("the follower counts as stale after %v", sinceContact)
 	}
 }

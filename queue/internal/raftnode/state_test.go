@@ -21,7 +21,7 @@ func TestRestartResumesFromStoredState(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)
 	for i := range uint64(20) {
-		c.mustPropose(acceptCall(i+1, []byte("payload")))
+		c.mustPropose(acceptCallCommands(i+1, []byte("payload")))
 	}
 	c.waitForEqualStates()
 	var hash, applied uint64
@@ -29,35 +29,35 @@ func TestRestartResumesFromStoredState(t *testing.T) {
 	for i := range c.nodes {
 		c.kill(i)
 	}
-	alone := c.start(0) // without a quorum, no entry can be applied from the log
-	alone.View(func(m *fsm.Machine) {
+	restarted := c.start(0) // without a quorum, no entry can be applied from the log
+	restarted.View(func(m *fsm.Machine) {
 		if m.Hash() != hash || m.Applied() != applied {
 			t.Fatalf("at %d, was at %d", m.Applied(), applied)
 		}
 	})
-	if alone.Applied() != applied {
-		t.Fatalf("Applied() = %d", alone.Applied())
+	if restarted.Applied() != applied {
+		t.Fatalf("Applied() = %d", restarted.Applied())
 	}
-	if payload, err := alone.Payload(20); err != nil || string(payload) != "payload" {
+	if payload, err := restarted.Payload(20); err != nil || string(payload) != "payload" {
 		t.Fatalf("payload %q, %v", payload, err)
 	}
 	c.start(1)
-	c.mustPropose(acceptCall(21, nil))
+	c.mustPropose(acceptCallCommands(21, nil))
 }
 
 func TestMissingStateOrCorruptRecordIsRejectedAfterCompaction(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, nil)
 	for i := range uint64(20) {
-		c.mustPropose(acceptCall(i+1, nil))
+		c.mustPropose(acceptCallCommands(i+1, nil))
 	}
 	dir := c.configs[0].Dir
 	if err := c.nodes[0].takeSnapshot(); err != nil {
 		t.Fatal(err)
 	}
 	c.kill(0)
-	kept := filepath.Join(dir, "kept")
-	if err := os.Rename(filepath.Join(dir, "state"), kept); err != nil {
+	movedStateDir := filepath.Join(dir, "kept")
+	if err := os.Rename(filepath.Join(dir, "state"), movedStateDir); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := Open(c.configs[0]); !errors.Is(err, statestore.ErrBehindLog) {
@@ -68,27 +68,29 @@ func TestMissingStateOrCorruptRecordIsRejectedAfterCompaction(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := errors.Join(os.RemoveAll(filepath.Join(dir, "state")),
-		os.Rename(kept, filepath.Join(dir, "state"))); err != nil {
+		os.Rename(movedStateDir, filepath.Join(dir, "state"))); err != nil {
 		t.Fatal(err)
 	}
-	for at := range record {
+	for offset := range record {
 		damaged := bytes.Clone(record)
-		damaged[at] ^= 1
+		damaged[offset] ^= 1
 		if err := os.WriteFile(filepath.Join(dir, logstore.SnapshotFile), damaged, 0o600); err != nil {
 			t.Fatal(err)
 		}
 		if s, err := logstore.OpenSnapshotStore(dir, nil); err == nil {
-			t.Fatalf("flipped bit in byte %d: read as a snapshot at index %d", at, s.LatestIndex())
+			t.Fatalf("flipped bit in byte %d: read as a snapshot at index %d", offset, s.LatestIndex())
 		}
 	}
 	if err := os.WriteFile(filepath.Join(dir, logstore.SnapshotFile), record, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	c.start(0)
-	c.mustPropose(acceptCall(21, nil))
+	c.mustPropose(acceptCallCommands(21, nil))
 }
 
-// Applying an entry twice would change the state: a session's older incarnation would end the newer one.
+// Applying an entry twice would change the state. Each entry here opens an edge's session with a new
+// incarnation (process run) and ends the previous session, so replaying an old entry would end the newest
+// session.
 func TestReplayedEntriesAreNotAppliedTwice(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, nil)
@@ -116,7 +118,7 @@ func TestStateIsDurableBeforeCompaction(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, func(config *Config) { config.TrailingBytes, config.MaxPayloadLogBytes = 1, 1 })
 	for i := range uint64(40) {
-		c.mustPropose(acceptCall(i+1, []byte("payload")))
+		c.mustPropose(acceptCallCommands(i+1, []byte("payload")))
 	}
 	if err := c.nodes[0].takeSnapshot(); err != nil {
 		t.Fatal(err)
@@ -140,7 +142,7 @@ func TestCorruptPayloadStopsNodeInsteadOfBeingServed(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, nil)
 	payload := []byte("a payload that is easily found")
-	c.mustPropose(acceptCall(1, payload))
+	c.mustPropose(acceptCallCommands(1, payload))
 	c.kill(0)
 	file := filepath.Join(c.configs[0].Dir, "state", "state.db")
 	content, err := os.ReadFile(file)
@@ -169,7 +171,7 @@ func TestRecoverFromSingleNode(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		c.mustPropose(acceptCall(i+1, bytes.Repeat([]byte{byte(i + 1)}, 1000)))
+		c.mustPropose(acceptCallCommands(i+1, bytes.Repeat([]byte{byte(i + 1)}, 1000)))
 	}
 	c.waitForEqualStates()
 	for i := range c.nodes {
@@ -193,7 +195,7 @@ func TestRecoverFromSingleNode(t *testing.T) {
 			}
 		})
 	}
-	if _, _, err := n.Propose(t.Context(), acceptCall(21, nil)); err != nil {
+	if _, _, err := n.Propose(t.Context(), acceptCallCommands(21, nil)); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -202,42 +204,43 @@ func TestHashesAreEqualAtEqualIndex(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)
 	var mu sync.Mutex
-	seen := map[uint64]map[int]uint64{} // index → node → hash; guarded by mu
+	hashesByIndex := map[uint64]map[int]uint64{} // index → node → hash; guarded by mu
 	for i, n := range c.nodes {
 		n.OnChange(func(uint64, []fsm.Change) {
 			n.View(func(m *fsm.Machine) {
 				mu.Lock()
 				defer mu.Unlock()
-				if seen[m.Applied()] == nil {
-					seen[m.Applied()] = map[int]uint64{}
+				if hashesByIndex[m.Applied()] == nil {
+					hashesByIndex[m.Applied()] = map[int]uint64{}
 				}
-				seen[m.Applied()][i] = m.Hash()
+				hashesByIndex[m.Applied()][i] = m.Hash()
 			})
 		})
 	}
 	for i := range uint64(30) {
-		c.mustPropose(acceptCall(i+1, []byte("payload")))
+		c.mustPropose(acceptCallCommands(i+1, []byte("payload")))
 	}
 	c.waitForEqualStates()
 	mu.Lock()
 	defer mu.Unlock()
-	compared, different := 0, map[uint64]bool{}
-	for index, nodes := range seen {
+	comparedCount, distinctHashes := 0, map[uint64]bool{}
+	for index, nodes := range hashesByIndex {
 		hashes := slices.Compact(slices.Sorted(maps.Values(nodes)))
 		if len(hashes) != 1 {
 			t.Errorf("%d different states at entry %d", len(hashes), index)
 		}
-		different[hashes[0]] = true
+		distinctHashes[hashes[0]] = true
 		if len(nodes) > 1 {
-			compared++
+			comparedCount++
 		}
 	}
-	if compared < 20 || len(different) < 20 {
-		t.Errorf("%d entries were compared, and there were %d different states", compared, len(different))
+	if comparedCount < 20 || len(distinctHashes) < 20 {
+		t.Errorf("%d entries were compared, and there were %d different states", comparedCount, len(distinctHashes))
 	}
 }
 
-// An intact record from the same node may still be older than the snapshot at which the log was compacted.
+// The snapshot record is the file with the latest snapshot's metadata. An intact one from the same node may
+// still be older than the snapshot at which the log was compacted.
 func TestStaleOrMissingSnapshotRecordIsRejected(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []LogKind{LogSegments, LogBolt} {
@@ -246,7 +249,7 @@ func TestStaleOrMissingSnapshotRecordIsRejected(t *testing.T) {
 		var records [2][]byte
 		for i := range records {
 			for j := range uint64(20) {
-				c.mustPropose(acceptCall(100*uint64(i)+j+1, nil))
+				c.mustPropose(acceptCallCommands(100*uint64(i)+j+1, nil))
 			}
 			if err := c.nodes[0].takeSnapshot(); err != nil {
 				t.Fatal(err)
@@ -257,14 +260,14 @@ func TestStaleOrMissingSnapshotRecordIsRejected(t *testing.T) {
 			}
 		}
 		c.kill(0)
-		wantRejected := func(what string) {
+		wantRejected := func(situation string) {
 			t.Helper()
 			n, err := Open(c.configs[0])
 			if err == nil {
 				_ = n.Stop(t.Context())
 			}
 			if !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), "queue rejoin ") {
-				t.Errorf("%s, %s: %v", kind, what, err)
+				t.Errorf("%s, %s: %v", kind, situation, err)
 			}
 		}
 		if err := os.WriteFile(record, records[0], 0o600); err != nil {
@@ -279,6 +282,6 @@ func TestStaleOrMissingSnapshotRecordIsRejected(t *testing.T) {
 			t.Fatal(err)
 		}
 		c.start(0)
-		c.mustPropose(acceptCall(1000, nil))
+		c.mustPropose(acceptCallCommands(1000, nil))
 	}
 }

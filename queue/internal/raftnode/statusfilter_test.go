@@ -10,36 +10,39 @@ import (
 func TestStatusPollIsSkippedOnlyWithoutChanges(t *testing.T) {
 	t.Parallel()
 	type status = admission.Status
-	same := func(*status) {}
+	noChange := func(*status) {}
 	for name, tc := range map[string]struct {
-		name        string // the other node is "m"
-		after       time.Duration
-		own, remote func(*status)
-		wantSkip    bool
+		ownName                 string // the peer is named "m"; the node with the lower name polls more often
+		elapsed                 time.Duration
+		changeOwn, changeRemote func(*status)
+		wantSkip                bool
 	}{
-		"no change":                  {"a", statusInterval, same, same, true},
-		"clock and disk move a bit":  {"a", statusInterval, func(s *status) { s.UnixMs++; s.DiskUsedPercent++ }, same, true},
-		"the lower name's turn":      {"a", idlePollInterval, same, same, false},
-		"the higher name waits":      {"z", idleReversePollInterval - statusInterval, same, same, true},
-		"the higher name's turn":     {"z", idleReversePollInterval, same, same, false},
-		"more is committed":          {"z", statusInterval, func(s *status) { s.CommitIndex++ }, same, false},
-		"this disk fills":            {"z", statusInterval, func(s *status) { s.DiskLevel++ }, same, false},
-		"the other disk fills":       {"z", statusInterval, same, func(s *status) { s.DiskLevel++ }, false},
-		"the other node has started": {"z", statusInterval, same, func(s *status) { s.Incarnation = "new" }, false},
+		"no change": {"a", statusInterval, noChange, noChange, true},
+		"clock and disk move a bit": {"a", statusInterval, func(s *status) {
+			s.UnixMs++
+			s.DiskUsedPercent++
+		}, noChange, true},
+		"lower name, interval over":  {"a", idlePollInterval, noChange, noChange, false},
+		"higher name, too early":     {"z", idleReversePollInterval - statusInterval, noChange, noChange, true},
+		"higher name, interval over": {"z", idleReversePollInterval, noChange, noChange, false},
+		"own commit index grows":     {"z", statusInterval, func(s *status) { s.CommitIndex++ }, noChange, false},
+		"own disk level rises":       {"z", statusInterval, func(s *status) { s.DiskLevel++ }, noChange, false},
+		"peer's disk level rises":    {"z", statusInterval, noChange, func(s *status) { s.DiskLevel++ }, false},
+		"peer has restarted":         {"z", statusInterval, noChange, func(s *status) { s.Incarnation = "new" }, false},
 	} {
-		var c statusPollFilter
+		var filter statusPollFilter
 		now := time.Unix(1000, 0)
 		own := status{State: admission.Admitted.String()}
 		remote := own
-		if c.canSkip(tc.name, "m", now, own) {
+		if filter.canSkip(tc.ownName, "m", now, own) {
 			t.Fatal("the first poll was skipped")
 		}
-		c.recordResponse("m", now, own, remote)
-		tc.own(&own)
-		tc.remote(&remote)
-		c.recordRequest("m", remote)
+		filter.recordResponse("m", now, own, remote)
+		tc.changeOwn(&own)
+		tc.changeRemote(&remote)
+		filter.recordRequest("m", remote)
 		for range 2 { // an unanswered poll is required again
-			if got := c.canSkip(tc.name, "m", now.Add(tc.after), own); got != tc.wantSkip {
+			if got := filter.canSkip(tc.ownName, "m", now.Add(tc.elapsed), own); got != tc.wantSkip {
 				t.Errorf("%s: canSkip = %v, want %v", name, got, tc.wantSkip)
 			}
 		}
@@ -48,13 +51,13 @@ func TestStatusPollIsSkippedOnlyWithoutChanges(t *testing.T) {
 
 func TestStatusPollIsNeverSkippedBeforeAdmission(t *testing.T) {
 	t.Parallel()
-	member := admission.Status{State: admission.Admitted.String()}
-	other := admission.Status{State: admission.Unconfirmed.String()}
-	for _, pair := range [][2]admission.Status{{member, other}, {other, member}} {
-		var c statusPollFilter
+	admitted := admission.Status{State: admission.Admitted.String()}
+	unconfirmed := admission.Status{State: admission.Unconfirmed.String()}
+	for _, pair := range [][2]admission.Status{{admitted, unconfirmed}, {unconfirmed, admitted}} {
+		var filter statusPollFilter
 		now := time.Unix(1000, 0)
-		c.recordResponse("m", now, pair[0], pair[1])
-		if c.canSkip("z", "m", now, pair[0]) {
+		filter.recordResponse("m", now, pair[0], pair[1])
+		if filter.canSkip("z", "m", now, pair[0]) {
 			t.Errorf("a node in state %s skipped polling a node in state %s", pair[0].State, pair[1].State)
 		}
 	}

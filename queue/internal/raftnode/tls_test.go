@@ -44,7 +44,7 @@ func TestOnlyMembersMayConnect(t *testing.T) {
 	t.Parallel()
 	ca := tlstest.NewAuthority(t)
 	c, _ := newTLSCluster(t, ca)
-	c.mustPropose(acceptCall(1, []byte("x")))
+	c.mustPropose(acceptCallCommands(1, []byte("x")))
 	c.waitForEqualStates()
 	address := c.configs[0].Members[0].RaftAddress
 	member, _ := issueCert(t, ca, "queue", "queue-1")
@@ -52,7 +52,7 @@ func TestOnlyMembersMayConnect(t *testing.T) {
 	edge, _ := issueCert(t, ca, "edge")
 	otherCA, _ := issueCert(t, tlstest.NewAuthority(t), "queue-1")
 	for _, tc := range []struct {
-		what         string
+		name         string
 		config       *tls.Config // nil: no TLS
 		wantAccepted bool
 	}{
@@ -82,7 +82,7 @@ func TestOnlyMembersMayConnect(t *testing.T) {
 		}
 		_, err = io.ReadFull(conn, make([]byte, 1))
 		if accepted := isTimeout(err); accepted != tc.wantAccepted {
-			t.Errorf("%s: %v", tc.what, err)
+			t.Errorf("%s: %v", tc.name, err)
 		}
 		_ = raw.Close()
 	}
@@ -103,7 +103,7 @@ func TestDialVerifiesMemberName(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	own, _ := issueCert(t, ca, "queue", "queue-0")
+	ownCert, _ := issueCert(t, ca, "queue", "queue-0")
 	go func() { // ends with the listener
 		for {
 			conn, err := l.Accept()
@@ -118,7 +118,7 @@ func TestDialVerifiesMemberName(t *testing.T) {
 		members := []Member{{Name: "queue-0"}, {Name: "queue-1"}, {Name: "queue-2"}}
 		members[slices.IndexFunc(members, func(m Member) bool { return m.Name == name })].RaftAddress = l.Addr().String()
 		s, err := transport.NewStreamLayer(t.Context(), transport.StreamOptions{
-			ListenAddress: "127.0.0.1:0", TLS: own, Members: &addressResolver{configured: members},
+			ListenAddress: "127.0.0.1:0", TLS: ownCert, Members: &addressResolver{configured: members},
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -138,28 +138,28 @@ func TestStalledHandshakesTimeOutAndBlockNoMember(t *testing.T) {
 	t.Parallel()
 	ca := tlstest.NewAuthority(t)
 	c, _ := newTLSCluster(t, ca)
-	first := c.waitForLeader()
-	address := c.configs[first].Members[first].RaftAddress
-	var silent []net.Conn
+	leader := c.waitForLeader()
+	address := c.configs[leader].Members[leader].RaftAddress
+	var idleConns []net.Conn
 	for range 2 * transport.MaxHandshakes {
 		conn, err := (&net.Dialer{}).DialContext(t.Context(), "tcp", address)
 		if err != nil {
 			t.Fatal(err)
 		}
-		silent = append(silent, conn)
+		idleConns = append(idleConns, conn)
 	}
-	c.mustPropose(acceptCall(1, []byte("x"))) // established connections are not affected by the limit
-	for _, conn := range silent {
+	c.mustPropose(acceptCallCommands(1, []byte("x"))) // established connections are not affected by the limit
+	for _, conn := range idleConns {
 		_ = conn.SetReadDeadline(time.Now().Add(2 * transport.IOTimeout))
 		if _, err := conn.Read(make([]byte, 1)); isTimeout(err) {
 			t.Fatal("a silent connection is still open")
 		}
 		_ = conn.Close()
 	}
-	next := (first + 1) % 3
-	c.kill(next) // forces new connections
-	c.start(next)
-	c.mustPropose(acceptCall(2, []byte("y")))
+	follower := (leader + 1) % 3
+	c.kill(follower) // forces new connections
+	c.start(follower)
+	c.mustPropose(acceptCallCommands(2, []byte("y")))
 	c.waitForEqualStates()
 }
 
@@ -170,15 +170,15 @@ func isTimeout(err error) bool {
 
 func TestCertificatesAndCARotateWithoutRestart(t *testing.T) {
 	t.Parallel()
-	old, next := tlstest.NewAuthority(t), tlstest.NewAuthority(t)
-	c, dirs := newTLSCluster(t, old)
-	c.mustPropose(acceptCall(1, []byte("x")))
-	both := append(append([]byte{}, old.PEM()...), next.PEM()...)
-	until := time.Now().Add(time.Hour)
+	oldCA, newCA := tlstest.NewAuthority(t), tlstest.NewAuthority(t)
+	c, dirs := newTLSCluster(t, oldCA)
+	c.mustPropose(acceptCallCommands(1, []byte("x")))
+	bothCAsPEM := append(append([]byte{}, oldCA.PEM()...), newCA.PEM()...)
+	expiresAt := time.Now().Add(time.Hour)
 	for _, step := range []func(dir, name string) error{
-		func(dir, name string) error { return old.Write(dir, both, until, "queue", name) },
-		func(dir, name string) error { return next.Write(dir, both, until, "queue", name) },
-		func(dir, name string) error { return next.Write(dir, nil, until, "queue", name) },
+		func(dir, name string) error { return oldCA.Write(dir, bothCAsPEM, expiresAt, "queue", name) },
+		func(dir, name string) error { return newCA.Write(dir, bothCAsPEM, expiresAt, "queue", name) },
+		func(dir, name string) error { return newCA.Write(dir, nil, expiresAt, "queue", name) },
 	} {
 		for i, dir := range dirs {
 			if err := step(dir, c.configs[i].Name); err != nil {
@@ -189,14 +189,14 @@ func TestCertificatesAndCARotateWithoutRestart(t *testing.T) {
 			}
 		}
 	}
-	first := c.waitForLeader()
-	c.kill(first) // the other two continue with the reloaded certificates
-	c.mustPropose(acceptCall(2, []byte("y")))
-	c.start(first)
-	c.mustPropose(acceptCall(3, []byte("z")))
+	leader := c.waitForLeader()
+	c.kill(leader) // the other two continue with the reloaded certificates
+	c.mustPropose(acceptCallCommands(2, []byte("y")))
+	c.start(leader)
+	c.mustPropose(acceptCallCommands(3, []byte("z")))
 	c.waitForEqualStates()
-	outdated, _ := issueCert(t, old, "queue", "queue-1")
-	conn, err := tls.Dial("tcp", c.configs[0].Members[0].RaftAddress, clientWithoutVerification(outdated))
+	retiredCert, _ := issueCert(t, oldCA, "queue", "queue-1")
+	conn, err := tls.Dial("tcp", c.configs[0].Members[0].RaftAddress, clientWithoutVerification(retiredCert))
 	if err == nil {
 		_ = conn.SetDeadline(time.Now().Add(5 * time.Second))
 		_, err = conn.Read(make([]byte, 1))

@@ -17,21 +17,21 @@ func TestLeadershipTransferDuringWritesDoesNotBlock(t *testing.T) {
 	c := newCluster(t, 3, func(config *Config) { config.ElectionTimeout = 30 * time.Second })
 	c.waitForAdmission()
 	c.nodes[0].campaignNow()
-	var written atomic.Uint64
+	var lastCallNumber atomic.Uint64
 	for round := range 20 {
 		leader := c.nodes[round%3]
 		eventually(t, "leader", leader.Leading)
 		ctx, cancel := context.WithTimeout(t.Context(), transport.RepeatInterval/2)
 		var writers sync.WaitGroup
-		before := leader.Commit()
+		commitBefore := leader.Commit()
 		for range 4 {
 			writers.Go(func() {
 				for err := error(nil); err == nil; {
-					_, _, err = leader.Propose(ctx, acceptCall(written.Add(1), []byte("x")))
+					_, _, err = leader.Propose(ctx, acceptCallCommands(lastCallNumber.Add(1), []byte("x")))
 				}
 			})
 		}
-		eventually(t, "writes", func() bool { return leader.Commit() > before+2 })
+		eventually(t, "writes", func() bool { return leader.Commit() > commitBefore+2 })
 		err := leader.TransferTo(ctx, c.configs[(round+1)%3].Name)
 		cancel()
 		writers.Wait()

@@ -99,7 +99,7 @@ func (n *Node) OtherVoters() (others []string) {
 // CountVoters returns the number of other voters for which match returns true.
 func (n *Node) CountVoters(match func(*Peer) bool) (count int) {
 	for _, name := range n.OtherVoters() {
-		if other := n.Peers[name]; other != nil && match(other) {
+		if peer := n.Peers[name]; peer != nil && match(peer) {
 			count++
 		}
 	}

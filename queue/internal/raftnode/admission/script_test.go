@@ -15,16 +15,21 @@ import (
 
 var update = flag.Bool("update", false, "rewrite the expected output in testdata/*.txt")
 
-// TestScripts runs the scripts in testdata. A script consists of blocks separated by empty lines; each block has
-// input lines, "----", and the expected output. An input line is a command followed by key=value fields:
-//
-//	start …         start the node on a directory: identity=, copy=epoch, log, rejoin, join, epoch=, refilled, new
-//	members a,b,c+  set the membership; + marks a non-voter
-//	NAME says …     deliver a status response: standing= cluster= at=term/commit known=term/commit asker= life=
-//	NAME leads …    deliver the status of a leader whose messages this node rejects
-//	filled …        set the refill progress: seconds= leader=term/commit applied= term=
-//	next            advance the state until it is stable
-//	take NAME …     print which messages from NAME are accepted, given the disk problems: silent, full
+// TestScripts runs the scripts in testdata against one node named "a". A script consists of blocks separated
+// by empty lines; each block has input lines, "----", and the expected output. An input line is a command
+// followed by key=value fields. The commands are:
+//   - "start": start the node on a data directory. identity= (node name), epoch=, refilled and new describe its
+//     identity file, copy= is the epoch in the log's copy of that file, and log means that there is a Raft log.
+//     rejoin and join are the node's settings.
+//   - "members a,b,c+": set the membership; + marks a non-voter.
+//   - "NAME says": deliver a status response from NAME. standing= is its admission state, cluster= its cluster ID,
+//     at= its term/commit, and life= its incarnation. known= is the term/commit that it remembers of this node, and
+//     asker= is this node's role in its membership.
+//   - "NAME leads": deliver, with the same fields, the status of a leader whose messages this node rejects.
+//   - "filled": set how far the leader has refilled the directory: seconds= leader=term/commit applied= term=.
+//   - "next": advance the admission state until it is stable.
+//   - "take NAME": print which messages from NAME are accepted. silent means that a disk write is stalled, and full
+//     that the disk is full.
 func TestScripts(t *testing.T) {
 	t.Parallel()
 	files, err := filepath.Glob("testdata/*.txt")
@@ -87,11 +92,11 @@ func (s *scriptRunner) runLine(out *strings.Builder, line string) {
 	case words[0] == "start":
 		s.startNode(out, f)
 	case words[0] == "members":
-		var seats []Server
+		var servers []Server
 		for name := range strings.SplitSeq(words[1], ",") {
-			seats = append(seats, Server{Name: strings.TrimSuffix(name, "+"), Voter: !strings.HasSuffix(name, "+")})
+			servers = append(servers, Server{Name: strings.TrimSuffix(name, "+"), Voter: !strings.HasSuffix(name, "+")})
 		}
-		s.node.SetMembers(seats)
+		s.node.SetMembers(servers)
 	case words[0] == "filled":
 		s.refill = RefillProgress{
 			Elapsed: time.Duration(f.parseUint("seconds")) * time.Second, LeaderProgress: f.parseProgress("leader"),
@@ -112,15 +117,18 @@ func (s *scriptRunner) runLine(out *strings.Builder, line string) {
 			s.node.SetState(next)
 		}
 	case words[0] == "take":
-		own := DiskHealth{WriteStalled: f["silent"] != "", DiskFull: f["full"] != ""}
-		for m, name := range []string{"a request for its vote", "the order to stand", "heartbeats", "entries", "a snapshot"} {
-			fmt.Fprintf(out, "%s: %s\n", name, cmp.Or(errorText(s.node.CheckIncoming(MessageType(m), words[1], own)), "yes"))
+		diskHealth := DiskHealth{WriteStalled: f["silent"] != "", DiskFull: f["full"] != ""}
+		for messageType, name := range []string{
+			"a request for its vote", "the order to stand", "heartbeats", "entries", "a snapshot",
+		} {
+			fmt.Fprintf(out, "%s: %s\n",
+				name, cmp.Or(errorText(s.node.CheckIncoming(MessageType(messageType), words[1], diskHealth)), "yes"))
 		}
 	case words[1] == "says":
-		foreign, err := s.node.HandleStatusResponse(words[0], s.ownStatus(), f.parseStatus())
+		isNewlyForeign, err := s.node.HandleStatusResponse(words[0], s.ownStatus(), f.parseStatus())
 		if err != nil {
 			fmt.Fprintf(out, "stops: %s\n", summarizeError(err))
-		} else if foreign {
+		} else if isNewlyForeign {
 			fmt.Fprintf(out, "%s is of another cluster\n", words[0])
 		}
 	case words[1] == "leads":
@@ -140,7 +148,7 @@ func (s *scriptRunner) runLine(out *strings.Builder, line string) {
 	}
 }
 
-func (s *scriptRunner) startNode(out *strings.Builder, f fields) {
+func (s *scriptRunner) startNode(out *strings.Builder, f lineFields) {
 	d := Directory{
 		Path: "/data", NodeName: "a", HasLog: f["log"] != "", RejoinRequested: f["rejoin"] != "",
 		JoinRequested:    f["join"] != "",
@@ -154,8 +162,8 @@ func (s *scriptRunner) startNode(out *strings.Builder, f fields) {
 		}
 	}
 	if epoch, ok := f["copy"]; ok {
-		directory, number, other := strings.Cut(epoch, "/")
-		if !other {
+		directory, number, hasDirectoryID := strings.Cut(epoch, "/")
+		if !hasDirectoryID {
 			directory, number = "d", epoch
 		}
 		n, _ := strconv.ParseUint(number, 10, 64)
@@ -182,8 +190,8 @@ func summarizeError(err error) string {
 		"foreign": ErrForeignDir, "lost log": ErrLostLog, "older copy": ErrRolledBackDir,
 	} {
 		if errors.Is(err, sentinel) {
-			before, _, _ := strings.Cut(err.Error(), ". ")
-			return name + ": " + before
+			summary, _, _ := strings.Cut(err.Error(), ". ")
+			return name + ": " + summary
 		}
 	}
 	return err.Error()
@@ -196,11 +204,11 @@ func errorText(err error) string {
 	return err.Error()
 }
 
-// fields are the key=value pairs of an input line. A bare key has the value "yes".
-type fields map[string]string
+// lineFields are the key=value pairs of an input line. A bare key has the value "yes".
+type lineFields map[string]string
 
-func parseFields(words []string) fields {
-	f := fields{}
+func parseFields(words []string) lineFields {
+	f := lineFields{}
 	for _, word := range words[1:] {
 		key, value, ok := strings.Cut(word, "=")
 		if !ok {
@@ -211,20 +219,20 @@ func parseFields(words []string) fields {
 	return f
 }
 
-func (f fields) parseUint(key string) uint64 {
+func (f lineFields) parseUint(key string) uint64 {
 	n, _ := strconv.ParseUint(f[key], 10, 64)
 	return n
 }
 
 // parseProgress parses a field of the form term/commit.
-func (f fields) parseProgress(key string) (p Progress) {
+func (f lineFields) parseProgress(key string) (p Progress) {
 	term, commit, _ := strings.Cut(f[key], "/")
 	p.Term, _ = strconv.ParseUint(term, 10, 64)
 	p.CommitIndex, _ = strconv.ParseUint(commit, 10, 64)
 	return p
 }
 
-func (f fields) parseStatus() Status {
+func (f lineFields) parseStatus() Status {
 	return Status{
 		ClusterID: f["cluster"], State: cmp.Or(f["standing"], "member"), Progress: f.parseProgress("at"),
 		Incarnation:       cmp.Or(f["life"], "1"),

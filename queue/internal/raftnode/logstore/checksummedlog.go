@@ -16,7 +16,7 @@ import (
 // ErrDamaged means that data read from the log differs from what was written.
 var ErrDamaged = errors.New("the raft log is damaged")
 
-// Slots in the disk.Watch that times writes, one for each type of write. At most one write of each type is in
+// Slots in the disk.WriteWatch that times writes, one for each type of write. At most one write of each type is in
 // progress.
 const (
 	slotAppend = iota

@@ -17,26 +17,26 @@ import (
 func TestWhichWriteErrorsAreFatal(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
-		err   error
-		fatal bool
+		err       error
+		wantFatal bool
 	}{
 		{nil, false}, {syscall.ENOSPC, false}, {syscall.EDQUOT, false}, {syscall.EIO, true}, {errors.New("a gap"), true},
 		{errors.Join(wal.ErrFailed, syscall.ENOSPC), true},
 	} {
 		var fatalErr error
 		log := &ChecksummedLog{failNode: func(err error) { fatalErr = err }}
-		if got := log.checkWriteError(c.err); !errors.Is(got, c.err) || (fatalErr != nil) != c.fatal {
+		if got := log.checkWriteError(c.err); !errors.Is(got, c.err) || (fatalErr != nil) != c.wantFatal {
 			t.Errorf("%v: returned %v, fatal error %v", c.err, got, fatalErr)
 		}
 	}
 }
 
 // After truncating the log's tail, Raft's cached last entry is wrong until the next append. That append must
-// not fail, so it may use the ballast.
+// not fail, so on a full disk it may delete the ballast, a file that reserves space.
 func TestAppendAfterTruncationUsesBallast(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	full := fmt.Errorf("writing: %w", syscall.ENOSPC)
+	diskFullErr := fmt.Errorf("writing: %w", syscall.ENOSPC)
 	stat := func(string) (disk.Space, error) { return disk.Space{Used: 20, TotalBytes: 1 << 30}, nil }
 	limits := disk.Limits{Refuse: 85, HandOver: 90, Ballast: 4096}
 	d, err := disk.NewDisk(dir, limits, stat, slog.New(slog.DiscardHandler))
@@ -47,7 +47,7 @@ func TestAppendAfterTruncationUsesBallast(t *testing.T) {
 	defer segments.Close()
 	var fatalErr error
 	log := &ChecksummedLog{
-		file: fullFile{segments, func() bool { return d.BallastBytes() > 0 }, full},
+		file: fullDiskFile{segments, func() bool { return d.BallastBytes() > 0 }, diskFullErr},
 		disk: d, writeWatch: disk.NewWriteWatch(WriteSlotCount), failNode: func(err error) { fatalErr = err },
 	}
 	if err := segments.StoreLogs(makeEntries(1, 9)); err != nil {
@@ -63,7 +63,7 @@ func TestAppendAfterTruncationUsesBallast(t *testing.T) {
 		t.Fatalf("append after truncation: %v, ballast %d bytes, fatal error %v", err, d.BallastBytes(), fatalErr)
 	}
 	// Without ballast the append fails, and only a restart corrects Raft's cached last entry.
-	log.file = fullFile{segments, func() bool { return true }, full}
+	log.file = fullDiskFile{segments, func() bool { return true }, diskFullErr}
 	if err := errors.Join(log.StoreLogs(makeEntries(7, 7)), fatalErr); !errors.Is(err, syscall.ENOSPC) || fatalErr != nil {
 		t.Fatalf("ordinary append: %v, fatal error %v", err, fatalErr)
 	}
@@ -75,15 +75,15 @@ func TestAppendAfterTruncationUsesBallast(t *testing.T) {
 	}
 }
 
-// fullFile fails appends with err while full returns true.
-type fullFile struct {
+// fullDiskFile fails appends with err while isFull returns true.
+type fullDiskFile struct {
 	File
-	full func() bool
-	err  error
+	isFull func() bool
+	err    error
 }
 
-func (f fullFile) StoreLogs(logs []*raft.Log) error {
-	if f.full() {
+func (f fullDiskFile) StoreLogs(logs []*raft.Log) error {
+	if f.isFull() {
 		return f.err
 	}
 	return f.File.StoreLogs(logs)
@@ -101,7 +101,7 @@ func TestVerifyRemovesLogOlderThanSnapshot(t *testing.T) {
 	snapshot := func(index uint64) raft.SnapshotStore {
 		return &SnapshotStore{latest: &raft.SnapshotMeta{ID: "s", Index: index, Term: 7}}
 	}
-	if last, _, err := log.Verify(snapshot(10)); err != nil || last != 10 || len(checkedIndexes(t, d)) != 10 {
+	if last, _, err := log.Verify(snapshot(10)); err != nil || last != 10 || len(verifyAndListIndexes(t, d)) != 10 {
 		t.Fatalf("with a snapshot at its end, the log ends at %d (%v)", last, err)
 	}
 	if last, term, err := log.Verify(snapshot(100)); err != nil || last != 100 || term != 7 {

@@ -22,8 +22,8 @@ func openTestLog(t *testing.T, dir string, kind LogKind) *DiskLog {
 	return d
 }
 
-// checkedIndexes verifies that all entries in s match makeEntries, and returns their indexes.
-func checkedIndexes(t *testing.T, s raft.LogStore) (all []uint64) {
+// verifyAndListIndexes verifies that all entries in s match makeEntries, and returns their indexes.
+func verifyAndListIndexes(t *testing.T, s raft.LogStore) (indexes []uint64) {
 	t.Helper()
 	first, err := s.FirstIndex()
 	if err != nil {
@@ -38,9 +38,9 @@ func checkedIndexes(t *testing.T, s raft.LogStore) (all []uint64) {
 		if err := s.GetLog(i, &l); err != nil || l.Index != i || string(l.Data) != string(rune('a'+i)) {
 			t.Fatalf("entry %d: %+v %v", i, l, err)
 		}
-		all = append(all, i)
+		indexes = append(indexes, i)
 	}
-	return all
+	return indexes
 }
 
 func makeEntries(first, last uint64) (logs []*raft.Log) {
@@ -89,7 +89,7 @@ func TestEntriesAreDeletedAtTheEndsOnly(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if got := checkedIndexes(t, d); !slices.Equal(got, []uint64{3, 4, 5, 6, 7}) {
+	if got := verifyAndListIndexes(t, d); !slices.Equal(got, []uint64{3, 4, 5, 6, 7}) {
 		t.Errorf("entries %v", got)
 	}
 }
@@ -97,40 +97,41 @@ func TestEntriesAreDeletedAtTheEndsOnly(t *testing.T) {
 func TestBoltLogMigratesToSegmentsButNotBack(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	old := openTestLog(t, dir, LogBolt)
-	if err := errors.Join(old.StoreLogs(makeEntries(3, 12)), old.SetUint64([]byte("CurrentTerm"), 4),
-		old.Close()); err != nil {
+	boltLog := openTestLog(t, dir, LogBolt)
+	if err := errors.Join(boltLog.StoreLogs(makeEntries(3, 12)), boltLog.SetUint64([]byte("CurrentTerm"), 4),
+		boltLog.Close()); err != nil {
 		t.Fatal(err)
 	}
-	moved := openTestLog(t, dir, LogSegments)
-	if got := checkedIndexes(t, moved); len(got) != 10 || got[0] != 3 {
+	migratedLog := openTestLog(t, dir, LogSegments)
+	if got := verifyAndListIndexes(t, migratedLog); len(got) != 10 || got[0] != 3 {
 		t.Errorf("entries %v", got)
 	}
-	if term, err := moved.GetUint64([]byte("CurrentTerm")); err != nil || term != 4 {
+	if term, err := migratedLog.GetUint64([]byte("CurrentTerm")); err != nil || term != 4 {
 		t.Errorf("term %d, %v", term, err)
 	}
-	if left, err := moved.bolt.FirstIndex(); err != nil || left != 0 {
-		t.Errorf("raft.db still has entry %d (%v)", left, err)
+	if firstInBolt, err := migratedLog.bolt.FirstIndex(); err != nil || firstInBolt != 0 {
+		t.Errorf("raft.db still has entry %d (%v)", firstInBolt, err)
 	}
-	if err := moved.Close(); err != nil {
+	if err := migratedLog.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if back, err := OpenDiskLog(dir, LogBolt); err == nil {
-		_ = back.Close()
+	if reopened, err := OpenDiskLog(dir, LogBolt); err == nil {
+		_ = reopened.Close()
 		t.Error("the entries in segments were overlooked")
 	}
 }
 
 func TestMissingBoltFileOrSegmentsAreDetected(t *testing.T) {
 	t.Parallel()
-	for _, part := range []string{"raft.db", "log"} {
+	for _, removedName := range []string{"raft.db", "log"} {
 		dir := t.TempDir()
 		d := openTestLog(t, dir, LogSegments)
-		if err := errors.Join(d.StoreLogs(makeEntries(1, 3)), d.Close(), os.RemoveAll(filepath.Join(dir, part))); err != nil {
+		if err := errors.Join(d.StoreLogs(makeEntries(1, 3)), d.Close(),
+			os.RemoveAll(filepath.Join(dir, removedName))); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := OpenDiskLog(dir, LogSegments); !errors.Is(err, admission.ErrLostLog) {
-			t.Errorf("without %s: %v", part, err)
+			t.Errorf("without %s: %v", removedName, err)
 		}
 	}
 }

@@ -10,18 +10,18 @@ func TestOnlyResponsesToLaterRequestsConfirm(t *testing.T) {
 	var c Confirmations
 	start := time.Now()
 	nodes := []string{"b", "c"}
-	want := func(what string, term uint64, n int) {
+	wantConfirmations := func(situation string, term uint64, wantCount int) {
 		t.Helper()
-		if got, _ := c.CountSince(nodes, term, start); got != n {
-			t.Errorf("%s: %d confirm term %d, want %d", what, got, term, n)
+		if got, _ := c.CountSince(nodes, term, start); got != wantCount {
+			t.Errorf("%s: %d confirm term %d, want %d", situation, got, term, wantCount)
 		}
 	}
-	want("no responses", 3, 0)
+	wantConfirmations("no responses", 3, 0)
 	c.Record("b", start.Add(-time.Second), 3, 3)
 	c.Record("c", start, 3, 3)
-	want("responses to requests sent at or before the start", 3, 0)
+	wantConfirmations("responses to requests sent at or before the start", 3, 0)
 	c.Record("b", start.Add(time.Millisecond), 3, 4)
-	want("response from a later term", 3, 0)
+	wantConfirmations("response from a later term", 3, 0)
 	_, changed := c.CountSince(nodes, 3, start)
 	c.Record("b", start.Add(time.Millisecond), 3, 3)
 	select {
@@ -29,16 +29,16 @@ func TestOnlyResponsesToLaterRequestsConfirm(t *testing.T) {
 	default:
 		t.Error("the waiter was not notified")
 	}
-	want("one response", 3, 1)
-	want("one response, counted for another term", 2, 0)
+	wantConfirmations("one response", 3, 1)
+	wantConfirmations("one response, counted for another term", 2, 0)
 	c.Record("b", start.Add(-time.Second), 3, 3)
-	want("older response arrives late", 3, 1)
+	wantConfirmations("older response arrives late", 3, 1)
 	c.Record("x", start.Add(time.Millisecond), 3, 3)
-	want("response from a non-voter", 3, 1)
+	wantConfirmations("response from a non-voter", 3, 1)
 	c.Record("c", start.Add(time.Millisecond), 3, 3)
-	want("both", 3, 2)
+	wantConfirmations("both voters have responded", 3, 2)
 	c.Record("b", start.Add(2*time.Millisecond), 5, 5)
 	c.Record("b", start.Add(3*time.Millisecond), 3, 3)
-	want("one node has moved to a later term", 3, 1)
-	want("in the next term", 5, 1)
+	wantConfirmations("one node has moved to a later term", 3, 1)
+	wantConfirmations("in the next term", 5, 1)
 }

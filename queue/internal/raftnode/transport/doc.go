@@ -4,7 +4,7 @@
 // GuardedTransport works around the following behaviour of hashicorp/raft. Review each item when upgrading
 // the library:
 //
-// - Any node may vote, and a leader keeps sending heartbeats while its disk is stalled. See Gate.
+//   - Any node may vote, and a leader keeps sending heartbeats while its disk is stalled. See Gate.
 //   - Heartbeats are handled concurrently with the main loop, even if they depose a leader. See SetHeartbeatHandler.
 //   - Replication to an unreachable follower backs off for up to 10 s. See GuardedTransport.AppendEntries.
 //   - A pipeline blocks forever after a rejected request. See guardedPipeline.

@@ -9,8 +9,8 @@ import (
 
 const testElectionTimeout = 500 * time.Millisecond
 
-// newTestGuarded returns a transport that may send to anyone, and whose Raft instance has not started.
-func newTestGuarded(t *testing.T, network *raft.NetworkTransport) *GuardedTransport {
+// newTestTransport returns a transport that may send to anyone, and whose Raft instance has not started.
+func newTestTransport(t *testing.T, network *raft.NetworkTransport) *GuardedTransport {
 	return NewGuardedTransport(t.Context(), network, Options{
 		Gate: openGate{}, Raft: func() *raft.Raft { return nil }, ElectionTimeout: testElectionTimeout,
 	})

@@ -58,7 +58,7 @@ var (
 	_ raft.WithPreVote = (*GuardedTransport)(nil)
 )
 
-// Options configures a Guarded transport. All fields are required.
+// Options configures a GuardedTransport. All fields are required.
 type Options struct {
 	Gate Gate
 	// Raft returns the Raft instance that uses the transport, or nil until it has started.

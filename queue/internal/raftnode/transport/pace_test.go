@@ -11,28 +11,28 @@ import (
 
 const (
 	testTick = testElectionTimeout / TicksPerTimeout
-	// smallDelay is the time from a tick to the start of a hold, and from there to the event that interrupts
+	// smallDelay is the time from a tick to the start of a wait, and from there to the event that interrupts
 	// it.
 	smallDelay    = testTick / 10
 	untilNextTick = testTick - smallDelay
 )
 
-// measureHold calls hold shortly after a tick and returns how long it blocked. If meanwhile is not nil, it is
-// called shortly after hold starts.
-func measureHold(hold, meanwhile func()) time.Duration {
+// measureDelay calls wait shortly after a tick and returns how long it blocked. If interrupt is not nil, it
+// is called shortly after wait starts.
+func measureDelay(wait, interrupt func()) time.Duration {
 	<-time.After(time.Until(notify.Next(time.Now(), testTick).Add(smallDelay)))
-	if meanwhile != nil {
-		defer time.AfterFunc(smallDelay, meanwhile).Stop()
+	if interrupt != nil {
+		defer time.AfterFunc(smallDelay, interrupt).Stop()
 	}
-	began := time.Now()
-	hold()
-	return time.Since(began)
+	startedAt := time.Now()
+	wait()
+	return time.Since(startedAt)
 }
 
-func wantHeld(t *testing.T, what string, got, want time.Duration) {
+func wantDelay(t *testing.T, situation string, got, want time.Duration) {
 	t.Helper()
 	if got != want {
-		t.Errorf("%s: held for %v, want %v", what, got, want)
+		t.Errorf("%s: delayed for %v, want %v", situation, got, want)
 	}
 }
 
@@ -41,17 +41,17 @@ func TestHeartbeatIsHeldOnlyWhileIdle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		p := &Pacer{interval: testTick, heartbeatDelayed: notify.New()}
-		holdOnTime := func() { p.delayHeartbeat(ctx, time.Now().Add(-smallDelay)) }
-		wantHeld(t, "idle cluster", measureHold(holdOnTime, nil), untilNextTick)
-		wantHeld(t, "a new leader", measureHold(func() { p.delayHeartbeat(ctx, time.Time{}) }, nil), 0)
-		wantHeld(t, "a late follower", measureHold(func() { p.delayHeartbeat(ctx, time.Now().Add(-testTick)) }, nil), 0)
+		delayRecentHeartbeat := func() { p.delayHeartbeat(ctx, time.Now().Add(-smallDelay)) }
+		wantDelay(t, "idle cluster", measureDelay(delayRecentHeartbeat, nil), untilNextTick)
+		wantDelay(t, "a new leader", measureDelay(func() { p.delayHeartbeat(ctx, time.Time{}) }, nil), 0)
+		wantDelay(t, "a late follower", measureDelay(func() { p.delayHeartbeat(ctx, time.Now().Add(-testTick)) }, nil), 0)
 		done := make(chan func(), 1)
-		wantHeld(t, "a reader comes", measureHold(holdOnTime, func() { done <- p.BeginRead() }), smallDelay)
+		wantDelay(t, "a read begins", measureDelay(delayRecentHeartbeat, func() { done <- p.BeginRead() }), smallDelay)
 		p.BeginRead()()
-		wantHeld(t, "one of two readers is left", measureHold(holdOnTime, nil), 0)
+		wantDelay(t, "one of two readers is left", measureDelay(delayRecentHeartbeat, nil), 0)
 		(<-done)()
-		wantHeld(t, "no reader is left", measureHold(holdOnTime, nil), untilNextTick)
-		wantHeld(t, "the node stops", measureHold(holdOnTime, cancel), smallDelay)
+		wantDelay(t, "no reader is left", measureDelay(delayRecentHeartbeat, nil), untilNextTick)
+		wantDelay(t, "the node stops", measureDelay(delayRecentHeartbeat, cancel), smallDelay)
 	})
 }
 
@@ -65,7 +65,9 @@ func TestBlockedTriggerDoesNotDelayHeartbeats(t *testing.T) {
 			<-t.Context().Done()
 		})
 		for range 3 {
-			wantHeld(t, "the disk hangs", measureHold(func() { p.delayHeartbeat(t.Context(), time.Now()) }, nil), untilNextTick)
+			wantDelay(t, "the disk hangs", measureDelay(func() {
+				p.delayHeartbeat(t.Context(), time.Now())
+			}, nil), untilNextTick)
 		}
 		if len(triggered) == 0 {
 			t.Error("the next heartbeat was not triggered")
@@ -73,26 +75,29 @@ func TestBlockedTriggerDoesNotDelayHeartbeats(t *testing.T) {
 	})
 }
 
+// A repeat is a request that only resends an unchanged commit index.
 func TestRepeatIsHeldUntilLogGrows(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		p, stop := &Pacer{interval: testTick}, make(chan struct{})
-		repeat := func(index uint64, want bool) func() {
+		delayRepeatAt := func(index uint64, wantReachedTick bool) func() {
 			return func() {
-				if got := p.delayRepeat(stop, index); got != want {
-					t.Errorf("holdRepeat(%d) = %v, want %v", index, got, want)
+				if got := p.delayRepeat(stop, index); got != wantReachedTick {
+					t.Errorf("delayRepeat(%d) = %v, want %v", index, got, wantReachedTick)
 				}
 			}
 		}
 		p.NoteAppend(7)
-		wantHeld(t, "nothing happens", measureHold(repeat(7, true), nil), untilNextTick)
-		wantHeld(t, "an entry comes", measureHold(repeat(7, false), func() { p.NoteAppend(8) }), smallDelay)
-		wantHeld(t, "an entry has come", measureHold(repeat(7, false), nil), 0)
+		wantDelay(t, "nothing happens", measureDelay(delayRepeatAt(7, true), nil), untilNextTick)
+		wantDelay(t, "an entry is appended", measureDelay(delayRepeatAt(7, false), func() { p.NoteAppend(8) }), smallDelay)
+		wantDelay(t, "an entry was appended before", measureDelay(delayRepeatAt(7, false), nil), 0)
 		done := make(chan func(), 1)
-		wantHeld(t, "a transfer begins", measureHold(repeat(8, false), func() { done <- p.BeginTransfer() }), smallDelay)
-		wantHeld(t, "a transfer is in progress", measureHold(repeat(8, false), nil), 0)
+		wantDelay(t, "a transfer begins", measureDelay(delayRepeatAt(8, false), func() {
+			done <- p.BeginTransfer()
+		}), smallDelay)
+		wantDelay(t, "a transfer is in progress", measureDelay(delayRepeatAt(8, false), nil), 0)
 		(<-done)()
-		wantHeld(t, "a transfer has failed", measureHold(repeat(8, true), nil), untilNextTick)
-		wantHeld(t, "the pipeline ends", measureHold(repeat(8, false), func() { close(stop) }), smallDelay)
+		wantDelay(t, "a transfer has failed", measureDelay(delayRepeatAt(8, true), nil), untilNextTick)
+		wantDelay(t, "the pipeline ends", measureDelay(delayRepeatAt(8, false), func() { close(stop) }), smallDelay)
 	})
 }

@@ -18,15 +18,15 @@ func TestPipelineClosesAfterFirstRejection(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		out := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+		network := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 			Stream: &StreamLayer{
 				Listener: l, advertisedAddr: advertisedAddr(l.Addr().String()), lifetime: t.Context(), members: plainAddresses{},
 			},
 			MaxPool: 1, Timeout: IOTimeout,
 			Logger: hclog.NewNullLogger(),
 		})
-		t.Cleanup(func() { _ = out.Close() })
-		return out
+		t.Cleanup(func() { _ = network.Close() })
+		return network
 	}
 	leader, follower := newNetwork(), newNetwork()
 	go func() {
@@ -43,7 +43,7 @@ func TestPipelineClosesAfterFirstRejection(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	guarded := newTestGuarded(t, leader)
+	guarded := newTestTransport(t, leader)
 	p := newGuardedPipeline(guarded, "follower", inner)
 	defer func() { _ = p.Close() }()
 	send := func() error {

@@ -10,26 +10,27 @@ import (
 	"github.com/hashicorp/raft"
 )
 
+// A repeat is an AppendEntries request without entries that is identical to the previous one.
 func TestOnlyRepeatsToHealthyFollowerAreSkipped(t *testing.T) {
 	t.Parallel()
 	type message = raft.AppendEntriesRequest
-	const soon, fresh = 75 * time.Millisecond, 100 * time.Millisecond
+	const shortDelay, recentAck = 75 * time.Millisecond, 100 * time.Millisecond
 	first := message{Term: 2, PrevLogEntry: 7, PrevLogTerm: 2, LeaderCommitIndex: 6}
 	for name, tc := range map[string]struct {
-		change                func(*message)
-		after, sinceConfirmed time.Duration
-		failures              uint64
-		wantSkip              bool
+		change                     func(*message)
+		sinceFirst, sinceConfirmed time.Duration
+		failures                   uint64
+		wantSkip                   bool
 	}{
-		"the same":               {nil, soon, fresh, 0, true},
-		"much later":             {nil, RepeatInterval, fresh, 0, false},
-		"heartbeats are late":    {nil, soon, testElectionTimeout / 3, 0, false},
-		"a heartbeat has failed": {nil, soon, fresh, 1, false},
-		"more is committed":      {func(q *message) { q.LeaderCommitIndex++ }, soon, fresh, 0, false},
-		"another entry":          {func(q *message) { q.PrevLogEntry++ }, soon, fresh, 0, false},
-		"another entry's term":   {func(q *message) { q.PrevLogTerm++ }, soon, fresh, 0, false},
-		"another term":           {func(q *message) { q.Term++ }, soon, fresh, 0, false},
-		"entries":                {func(q *message) { q.Entries = []*raft.Log{{}} }, soon, fresh, 0, false},
+		"identical request":      {nil, shortDelay, recentAck, 0, true},
+		"repeat interval over":   {nil, RepeatInterval, recentAck, 0, false},
+		"heartbeats are late":    {nil, shortDelay, testElectionTimeout / 3, 0, false},
+		"a heartbeat has failed": {nil, shortDelay, recentAck, 1, false},
+		"higher commit index":    {func(req *message) { req.LeaderCommitIndex++ }, shortDelay, recentAck, 0, false},
+		"other previous index":   {func(req *message) { req.PrevLogEntry++ }, shortDelay, recentAck, 0, false},
+		"other previous term":    {func(req *message) { req.PrevLogTerm++ }, shortDelay, recentAck, 0, false},
+		"another term":           {func(req *message) { req.Term++ }, shortDelay, recentAck, 0, false},
+		"request has entries":    {func(req *message) { req.Entries = []*raft.Log{{}} }, shortDelay, recentAck, 0, false},
 	} {
 		var r repeatFilter
 		now := time.Unix(1000, 0)
@@ -40,7 +41,7 @@ func TestOnlyRepeatsToHealthyFollowerAreSkipped(t *testing.T) {
 		if tc.change != nil {
 			tc.change(&second)
 		}
-		now = now.Add(tc.after)
+		now = now.Add(tc.sinceFirst)
 		c := followerContact{
 			confirmedAt: now.Add(-tc.sinceConfirmed), failedHeartbeats: tc.failures, electionTimeout: testElectionTimeout,
 		}
@@ -51,12 +52,12 @@ func TestOnlyRepeatsToHealthyFollowerAreSkipped(t *testing.T) {
 }
 
 // countedPipeline counts requests and never responds.
-type countedPipeline struct{ sent int }
+type countedPipeline struct{ sentCount int }
 
 func (p *countedPipeline) AppendEntries(
 	*raft.AppendEntriesRequest, *raft.AppendEntriesResponse,
 ) (raft.AppendFuture, error) {
-	p.sent++
+	p.sentCount++
 	return nil, nil
 }
 func (p *countedPipeline) Consumer() <-chan raft.AppendFuture { return nil }
@@ -79,32 +80,32 @@ func TestIdlePipelineSkipsRepeatsWhileHeartbeatsSucceed(t *testing.T) {
 			Stream: unreachableStream{make(chan struct{})}, Logger: hclog.NewNullLogger(),
 		})
 		defer func() { _ = network.Close() }()
-		guarded := newTestGuarded(t, network)
+		guarded := newTestTransport(t, network)
 		inner := &countedPipeline{}
 		p := newGuardedPipeline(guarded, "follower", inner)
 		defer func() { _ = p.Close() }()
-		repeat := func(what string, times int, responder string, want int) {
+		sendRepeats := func(situation string, times int, responder string, wantSent int) {
 			t.Helper()
-			inner.sent = 0
+			inner.sentCount = 0
 			for range times {
 				guarded.Confirmations.Record(responder, time.Now(), 2, 2)
 				<-time.After(100 * time.Millisecond)
-				q := &raft.AppendEntriesRequest{Term: 2, PrevLogEntry: 7, PrevLogTerm: 2, LeaderCommitIndex: 7}
-				if _, err := p.AppendEntries(q, &raft.AppendEntriesResponse{}); err != nil {
+				req := &raft.AppendEntriesRequest{Term: 2, PrevLogEntry: 7, PrevLogTerm: 2, LeaderCommitIndex: 7}
+				if _, err := p.AppendEntries(req, &raft.AppendEntriesResponse{}); err != nil {
 					t.Fatal(err)
 				}
 			}
-			if inner.sent != want {
-				t.Errorf("%s: %d of %d messages are sent, want %d", what, inner.sent, times, want)
+			if inner.sentCount != wantSent {
+				t.Errorf("%s: %d of %d messages are sent, want %d", situation, inner.sentCount, times, wantSent)
 			}
 		}
-		repeat("healthy follower", 290, "follower", 3)
-		repeat("only another node responds", 5, "other", 5)
-		repeat("the follower responds again", 3, "follower", 0)
+		sendRepeats("healthy follower", 290, "follower", 3)
+		sendRepeats("only another node responds", 5, "other", 5)
+		sendRepeats("the follower responds again", 3, "follower", 0)
 		heartbeat := &raft.AppendEntriesRequest{Term: 2}
 		if guarded.AppendEntries("follower", "follower:1", heartbeat, &raft.AppendEntriesResponse{}) == nil {
 			t.Fatal("the heartbeat succeeded unexpectedly")
 		}
-		repeat("after a failed heartbeat", 3, "follower", 1)
+		sendRepeats("after a failed heartbeat", 3, "follower", 1)
 	})
 }

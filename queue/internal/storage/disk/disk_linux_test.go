@@ -16,15 +16,15 @@ import (
 func TestSpaceUsesFragmentSize(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
-		frsize, bsize int64
-		total, free   int64
+		frsize, bsize       int64
+		wantTotal, wantFree int64
 	}{
 		"host directory on virtiofs": {4 << 10, 1 << 20, 4_096_000, 1_638_400},
 		"ext4":                       {4 << 10, 4 << 10, 4_096_000, 1_638_400},
 		"no fragment size":           {0, 512, 512_000, 204_800},
 	} {
 		s := &syscall.Statfs_t{Frsize: c.frsize, Bsize: c.bsize, Blocks: 1000, Bfree: 400, Bavail: 400}
-		want := Space{Used: 60, FreeBytes: c.free, TotalBytes: c.total}
+		want := Space{Used: 60, FreeBytes: c.wantFree, TotalBytes: c.wantTotal}
 		if got := spaceFromStatfs(s); got != want {
 			t.Errorf("%s: %+v, want %+v", name, got, want)
 		}
@@ -71,22 +71,22 @@ func TestMarkedDirectoryIsReadFromDisk(t *testing.T) {
 // and the next write to the same offset must reach the disk.
 func TestBlockIsUsableAfterFailedFirstWrite(t *testing.T) {
 	t.Parallel()
-	for name, reserved := range map[string]int64{"reserved": 1 << 20, "past the end": 1} {
+	for name, preallocatedBytes := range map[string]int64{"reserved": 1 << 20, "past the end": 1} {
 		t.Run(name, func(t *testing.T) {
 			dir := filepath.Join(t.TempDir(), "mount")
-			fragile := testkit.NewFragileDisk(t, dir)
+			faultyDisk := testkit.NewFragileDisk(t, dir)
 			path := filepath.Join(dir, "segment")
-			kept := bytes.Repeat([]byte("k"), 5000)
-			lost, next := bytes.Repeat([]byte("l"), 9000), bytes.Repeat([]byte("n"), 9000)
-			write := func(b []byte, at int) error {
+			syncedData := bytes.Repeat([]byte("k"), 5000)
+			failedData, laterData := bytes.Repeat([]byte("l"), 9000), bytes.Repeat([]byte("n"), 9000)
+			write := func(b []byte, offset int) error {
 				f, err := os.OpenFile(path, os.O_WRONLY, 0)
 				if err != nil {
 					t.Fatal(err)
 				}
-				_, err = f.WriteAt(b, int64(at))
+				_, err = f.WriteAt(b, int64(offset))
 				return errors.Join(err, unix.Fdatasync(int(f.Fd())), f.Close())
 			}
-			check := func(when string, want []byte) {
+			checkContent := func(when string, want []byte) {
 				t.Helper()
 				got, err := os.ReadFile(path)
 				got = bytes.TrimRight(got, "\x00")
@@ -94,28 +94,28 @@ func TestBlockIsUsableAfterFailedFirstWrite(t *testing.T) {
 					t.Fatalf("%s, the file has %d bytes before its zeros, want %d: %v", when, len(got), len(want), err)
 				}
 			}
-			if err := errors.Join(allocate(path, reserved), write(kept, 0)); err != nil {
+			if err := errors.Join(allocate(path, preallocatedBytes), write(syncedData, 0)); err != nil {
 				t.Fatal(err)
 			}
 
-			fragile.Fail()
-			if err := write(lost, len(kept)); !IsDiskError(err) {
+			faultyDisk.Fail()
+			if err := write(failedData, len(syncedData)); !IsDiskError(err) {
 				t.Fatalf("a write to the failing disk returned %v", err)
 			}
-			fragile.Recover()
+			faultyDisk.Recover()
 			if err := MarkWriteFailure(dir); err != nil {
 				t.Fatal(err)
 			}
 			if _, err := DropCacheIfMarked(dir); err != nil {
 				t.Fatal(err)
 			}
-			check("after the failure", kept)
+			checkContent("after the failure", syncedData)
 
-			if err := write(next, len(kept)); err != nil {
+			if err := write(laterData, len(syncedData)); err != nil {
 				t.Fatal(err)
 			}
-			fragile.DropCache()
-			check("after the next mount", append(kept, next...))
+			faultyDisk.DropCache()
+			checkContent("after the next mount", append(syncedData, laterData...))
 		})
 	}
 }

@@ -16,9 +16,9 @@ func TestLevelThresholdsAndHysteresis(t *testing.T) {
 	t.Parallel()
 	limits := Limits{Refuse: 85, HandOver: 90}
 	for _, c := range []struct {
-		used float64
-		from Level
-		want Level
+		usedPercent   float64
+		previousLevel Level
+		want          Level
 	}{
 		{84.9, LevelNormal, LevelNormal}, {85, LevelNormal, LevelRejectCalls}, {83.1, LevelRejectCalls, LevelRejectCalls},
 		{82.9, LevelRejectCalls, LevelNormal},
@@ -27,12 +27,13 @@ func TestLevelThresholdsAndHysteresis(t *testing.T) {
 		{93.5, LevelHaltLog, LevelHaltLog},
 		{92, LevelHaltLog, LevelTransferLeadership}, {20, LevelHaltLog, LevelNormal}, {100, LevelNormal, LevelHaltLog},
 	} {
-		if got := limits.levelFor(c.used, c.from); got != c.want {
-			t.Errorf("%g %% from %v: %v, want %v", c.used, c.from, got, c.want)
+		if got := limits.levelFor(c.usedPercent, c.previousLevel); got != c.want {
+			t.Errorf("%g %% from %v: %v, want %v", c.usedPercent, c.previousLevel, got, c.want)
 		}
 	}
 }
 
+// The ballast is a file that reserves space, and is released to let essential writes succeed on a full disk.
 func TestBallastShrinksWhenDiskFillsAndIsRestored(t *testing.T) {
 	t.Parallel()
 	space := Space{Used: 20, TotalBytes: 100 << 20}
@@ -40,7 +41,7 @@ func TestBallastShrinksWhenDiskFillsAndIsRestored(t *testing.T) {
 		Refuse: 85, HandOver: 90, Ballast: 1 << 20,
 	}, log: slog.New(slog.DiscardHandler),
 		stat: func(string) (Space, error) { return space, nil }}
-	size := func() int64 {
+	ballastFileSize := func() int64 {
 		info, err := os.Stat(filepath.Join(d.dir, ballastFile))
 		if errors.Is(err, os.ErrNotExist) {
 			return 0
@@ -48,15 +49,16 @@ func TestBallastShrinksWhenDiskFillsAndIsRestored(t *testing.T) {
 		return info.Size()
 	}
 	for _, step := range []struct {
-		used float64
-		want int64
+		usedPercent      float64
+		wantBallastBytes int64
 	}{{20, 1 << 20}, {86, 1 << 20}, {91, 1 << 19}, {92, 1 << 19}, {86, 1 << 19}, {82.5, 1 << 19}, {50, 1 << 20}} {
-		space.Used = step.used
+		space.Used = step.usedPercent
 		if err := d.Check(); err != nil {
 			t.Fatal(err)
 		}
-		if got := size(); got != step.want || got != d.BallastBytes() {
-			t.Fatalf("at %g %%: a ballast of %d bytes on disk, %d known, want %d", step.used, got, d.BallastBytes(), step.want)
+		if got := ballastFileSize(); got != step.wantBallastBytes || got != d.BallastBytes() {
+			t.Fatalf("at %g %%: a ballast of %d bytes on disk, %d known, want %d",
+				step.usedPercent, got, d.BallastBytes(), step.wantBallastBytes)
 		}
 	}
 }
@@ -71,18 +73,18 @@ func TestWriteRetriesAfterReleasingBallast(t *testing.T) {
 		t.Skip("this machine's disk is too full for a ballast")
 	}
 	attempts := 0
-	full := fmt.Errorf("writing: %w", syscall.ENOSPC)
+	diskFullErr := fmt.Errorf("writing: %w", syscall.ENOSPC)
 	write := func() error {
 		attempts++
 		if d.BallastBytes() > 0 {
-			return full
+			return diskFullErr
 		}
 		return nil
 	}
 	if err := d.WriteUsingBallast(write); err != nil || attempts != 2 {
 		t.Fatalf("%d attempts, %v", attempts, err)
 	}
-	if err := d.WriteUsingBallast(func() error { return full }); !errors.Is(err, syscall.ENOSPC) {
+	if err := d.WriteUsingBallast(func() error { return diskFullErr }); !errors.Is(err, syscall.ENOSPC) {
 		t.Fatalf("without a ballast: %v", err)
 	}
 }
@@ -127,14 +129,14 @@ func TestIdentityRoundTripAndCorruption(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for at := range len(good) - 1 { // skip the final newline
+	for offset := range len(good) - 1 { // skip the final newline
 		bad := append([]byte{}, good...)
-		bad[at] ^= 4
+		bad[offset] ^= 4
 		if err := os.WriteFile(path, bad, 0o600); err != nil {
 			t.Fatal(err)
 		}
 		if got, _, err := ReadIdentity(dir); !errors.Is(err, ErrInvalidIdentity) && got != want {
-			t.Fatalf("byte %d flipped: %+v, %v", at, got, err)
+			t.Fatalf("byte %d flipped: %+v, %v", offset, got, err)
 		}
 	}
 }
@@ -145,7 +147,7 @@ func TestCacheIsDroppedOncePerMarker(t *testing.T) {
 	if err := os.Mkdir(filepath.Join(dir, "lost+found"), 0); err != nil { // unreadable, like the real one
 		t.Fatal(err)
 	}
-	for _, step := range []struct{ mark, want bool }{{false, false}, {true, true}, {false, false}} {
+	for _, step := range []struct{ markFailure, wantDropped bool }{{false, false}, {true, true}, {false, false}} {
 		if err := os.MkdirAll(filepath.Join(dir, "log"), 0o700); err != nil {
 			t.Fatal(err)
 		}
@@ -153,13 +155,13 @@ func TestCacheIsDroppedOncePerMarker(t *testing.T) {
 		if err := os.WriteFile(path, []byte("written"), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if step.mark {
+		if step.markFailure {
 			if err := errors.Join(MarkWriteFailure(dir), MarkWriteFailure(dir)); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if dropped, err := DropCacheIfMarked(dir); dropped != step.want || err != nil {
-			t.Errorf("marked %t: dropped %t, %v", step.mark, dropped, err)
+		if dropped, err := DropCacheIfMarked(dir); dropped != step.wantDropped || err != nil {
+			t.Errorf("marked %t: dropped %t, %v", step.markFailure, dropped, err)
 		}
 		if content, err := os.ReadFile(path); string(content) != "written" {
 			t.Errorf("a file has %q now, %v", content, err)

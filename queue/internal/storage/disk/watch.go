@@ -27,7 +27,7 @@ type Slot struct {
 	startedAt atomic.Int64 // nanoseconds after WriteWatch.createdAt, plus one; 0 if idle
 }
 
-// NewWriteWatch returns a Watch with one slot for each writer.
+// NewWriteWatch returns a WriteWatch with one slot for each writer.
 func NewWriteWatch(writerCount int) *WriteWatch {
 	w := &WriteWatch{createdAt: time.Now()}
 	for range writerCount {

@@ -11,19 +11,19 @@ const stallLimit = 3 * time.Second
 
 func TestMonitorDetectsStallPromptly(t *testing.T) {
 	t.Parallel()
-	for start := time.Duration(0); start < 3*stallLimit; start += 50 * time.Millisecond {
+	for writeDelay := time.Duration(0); writeDelay < 3*stallLimit; writeDelay += 50 * time.Millisecond {
 		synctest.Test(t, func(t *testing.T) {
-			w, noticed := NewWriteWatch(1), make(chan time.Duration, 100)
-			go w.Monitor(t.Context(), stallLimit, func(longest time.Duration) bool {
-				if longest > stallLimit {
-					noticed <- longest
+			w, stallReports := NewWriteWatch(1), make(chan time.Duration, 100)
+			go w.Monitor(t.Context(), stallLimit, func(oldestAge time.Duration) bool {
+				if oldestAge > stallLimit {
+					stallReports <- oldestAge
 				}
 				return false
 			})
-			<-time.After(start)
+			<-time.After(writeDelay)
 			_ = w.Slot(0).TrackWrite(func() error {
-				if after := <-noticed; after > stallLimit+stallLimit/10 {
-					t.Errorf("a write that begins at %v is noticed after %v", start, after)
+				if reportedAge := <-stallReports; reportedAge > stallLimit+stallLimit/10 {
+					t.Errorf("a write that begins at %v is noticed after %v", writeDelay, reportedAge)
 				}
 				return nil
 			})
@@ -33,16 +33,16 @@ func TestMonitorDetectsStallPromptly(t *testing.T) {
 
 func TestMonitorPollsFasterOnlyWhenAlarmed(t *testing.T) {
 	t.Parallel()
-	for alarmed, want := range map[bool]int32{false: 10, true: 100} {
+	for keepPolling, wantReports := range map[bool]int32{false: 10, true: 100} {
 		synctest.Test(t, func(t *testing.T) {
 			var reports atomic.Int32
 			go NewWriteWatch(1).Monitor(t.Context(), stallLimit, func(time.Duration) bool {
 				reports.Add(1)
-				return alarmed
+				return keepPolling
 			})
 			<-time.After(10*stallLimit + time.Millisecond)
-			if got := reports.Load(); got != want {
-				t.Errorf("alarmed %v: %d reports, want %d", alarmed, got, want)
+			if got := reports.Load(); got != wantReports {
+				t.Errorf("alarmed %v: %d reports, want %d", keepPolling, got, wantReports)
 			}
 		})
 	}

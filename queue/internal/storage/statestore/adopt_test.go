@@ -14,13 +14,13 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
-// The process crashes at each step between receiving a snapshot and adopting it.
+// The process crashes at each step between receiving a snapshot and installing it.
 func TestReceivedSnapshotIsInstalledOnlyIfOpenRequiresIt(t *testing.T) {
 	t.Parallel()
 	source, m := openTestStore(t), fsm.New()
 	commitCall(t, m, source, 1, "one")
 	commitCall(t, m, source, 5, "five")
-	sent := encodeSnapshot(t, source)
+	encodedSnapshot := encodeSnapshot(t, source)
 
 	dir := t.TempDir()
 	reopen := func(minIndex uint64) *Store {
@@ -31,13 +31,13 @@ func TestReceivedSnapshotIsInstalledOnlyIfOpenRequiresIt(t *testing.T) {
 		}
 		return s
 	}
-	s, own := reopen(0), fsm.New()
-	commitCall(t, own, s, 2, "own")
-	in, err := s.Receive()
+	s, receiverMachine := reopen(0), fsm.New()
+	commitCall(t, receiverMachine, s, 2, "own")
+	incoming, err := s.Receive()
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := in.Write(sent[:len(sent)-10]); err != nil {
+	if _, err := incoming.Write(encodedSnapshot[:len(encodedSnapshot)-10]); err != nil {
 		t.Fatal(err)
 	}
 	// Crash while receiving: the snapshot is discarded.
@@ -49,7 +49,7 @@ func TestReceivedSnapshotIsInstalledOnlyIfOpenRequiresIt(t *testing.T) {
 		t.Fatalf("at %d, %v", s.DurableIndex(), err)
 	}
 	// Crash before Raft has recorded the snapshot: it is discarded.
-	if err := receiveSnapshot(s, bytes.NewReader(sent), 5); err != nil || !s.HasIncoming() {
+	if err := receiveSnapshot(s, bytes.NewReader(encodedSnapshot), 5); err != nil || !s.HasIncoming() {
 		t.Fatal(err)
 	}
 	if err := s.Close(); err != nil {
@@ -60,7 +60,7 @@ func TestReceivedSnapshotIsInstalledOnlyIfOpenRequiresIt(t *testing.T) {
 		t.Fatalf("at %d", s.DurableIndex())
 	}
 	// Crash after Raft has recorded it: Open requires its index and installs it.
-	if err := receiveSnapshot(s, bytes.NewReader(sent), 7); err != nil {
+	if err := receiveSnapshot(s, bytes.NewReader(encodedSnapshot), 7); err != nil {
 		t.Fatal(err)
 	}
 	if err := s.Close(); err != nil {
@@ -84,13 +84,13 @@ func TestReceivedSnapshotIsInstalledOnlyIfOpenRequiresIt(t *testing.T) {
 	}
 }
 
-func TestAdoptedIndexDependsOnPurpose(t *testing.T) {
+func TestInstalledIndexDependsOnPurpose(t *testing.T) {
 	t.Parallel()
 	source, m := openTestStore(t), fsm.New()
 	commitCall(t, m, source, 500, "one")
 	for _, c := range []struct {
-		purpose Purpose
-		want    uint64
+		purpose   Purpose
+		wantIndex uint64
 	}{{ForFollower, 500}, {ForBackup, 3}} {
 		snapshot, err := source.Snapshot(c.purpose)
 		if err != nil {
@@ -105,12 +105,13 @@ func TestAdoptedIndexDependsOnPurpose(t *testing.T) {
 		if err := errors.Join(receiveSnapshot(s, &b, 3), s.InstallIncoming()); err != nil {
 			t.Fatal(err)
 		}
-		if s.DurableIndex() != c.want {
-			t.Fatalf("purpose %d is at %d, want %d", c.purpose, s.DurableIndex(), c.want)
+		if s.DurableIndex() != c.wantIndex {
+			t.Fatalf("purpose %d is at %d, want %d", c.purpose, s.DurableIndex(), c.wantIndex)
 		}
 	}
 }
 
+// A layer is the store's in-memory write buffer.
 func TestFullLayersAreWrittenInBackground(t *testing.T) {
 	t.Parallel()
 	s, m := openTestStore(t), fsm.New()
@@ -155,7 +156,7 @@ func TestOpenCompactsMostlyFreeFile(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	before := s.Size()
+	sizeBefore := s.Size()
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -164,8 +165,8 @@ func TestOpenCompactsMostlyFreeFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = s.Close() }()
-	if s.Size() > before/8 || flushAndLoad(t, s).Hash() != m.Hash() {
-		t.Fatalf("%d bytes, were %d; or another state", s.Size(), before)
+	if s.Size() > sizeBefore/8 || flushAndLoad(t, s).Hash() != m.Hash() {
+		t.Fatalf("%d bytes, were %d; or another state", s.Size(), sizeBefore)
 	}
 	if p, err := s.Payload(90); err != nil || string(p) != payload {
 		t.Fatalf("%d bytes, %v", len(p), err)
@@ -175,7 +176,7 @@ func TestOpenCompactsMostlyFreeFile(t *testing.T) {
 
 func TestFullDiskIsRetriedButIOErrorIsFatal(t *testing.T) {
 	t.Parallel()
-	full := fmt.Errorf("write state.db: %w", syscall.ENOSPC)
+	diskFullErr := fmt.Errorf("write state.db: %w", syscall.ENOSPC)
 	synctest.Test(t, func(t *testing.T) {
 		s, err := Open(t.TempDir(), 0, nil)
 		if err != nil {
@@ -187,16 +188,16 @@ func TestFullDiskIsRetriedButIOErrorIsFatal(t *testing.T) {
 		s.writeLayerFunc = func(l *layer) error {
 			failuresLeft--
 			if failuresLeft >= 0 {
-				return full
+				return diskFullErr
 			}
 			return errors.Join(injectedErr, s.writeLayer(l))
 		}
 		s.mu.Unlock()
 		m := fsm.New()
 		commitCall(t, m, s, 1, "one")
-		begin := time.Now()
-		if err := s.Flush(1); err != nil || failuresLeft != -1 || time.Since(begin) != 3*diskFullRetryInterval {
-			t.Fatalf("after %v, %d attempts left: %v", time.Since(begin), failuresLeft, err)
+		startedAt := time.Now()
+		if err := s.Flush(1); err != nil || failuresLeft != -1 || time.Since(startedAt) != 3*diskFullRetryInterval {
+			t.Fatalf("after %v, %d attempts left: %v", time.Since(startedAt), failuresLeft, err)
 		}
 		injectedErr = syscall.EIO
 		commitCall(t, m, s, 2, "two")
@@ -216,7 +217,7 @@ func TestFullDiskIsRetriedButIOErrorIsFatal(t *testing.T) {
 			t.Fatal(err)
 		}
 		s.mu.Lock()
-		s.writeLayerFunc = func(*layer) error { return full }
+		s.writeLayerFunc = func(*layer) error { return diskFullErr }
 		s.mu.Unlock()
 		commitCall(t, fsm.New(), s, 1, "one")
 		if err := s.Close(); !errors.Is(err, syscall.ENOSPC) { // does not wait for space

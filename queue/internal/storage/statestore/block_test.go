@@ -21,7 +21,7 @@ import (
 // payloadModel is a store together with a model of the payloads that it should contain.
 type payloadModel struct {
 	t       *testing.T
-	s       *Store
+	store   *Store
 	dir     string
 	rand    *rand.Rand
 	live    map[uint64][]byte
@@ -40,7 +40,8 @@ func (m *payloadModel) randomBytes(size int) []byte {
 	return b
 }
 
-// commitRandomLayer commits random insertions and deletions as one entry, and flushes them.
+// commitRandomLayer commits random insertions and deletions as one entry, and flushes that layer (in-memory
+// write buffer) to the file.
 func (m *payloadModel) commitRandomLayer() {
 	m.t.Helper()
 	var ops []fsm.Op
@@ -99,7 +100,7 @@ func (m *payloadModel) commitRandomLayer() {
 			m.t.Fatal(err)
 		}
 	}
-	if err := errors.Join(m.s.Commit(m.index, ops), m.s.Flush(m.index)); err != nil {
+	if err := errors.Join(m.store.Commit(m.index, ops), m.store.Flush(m.index)); err != nil {
 		m.t.Fatal(err)
 	}
 }
@@ -108,7 +109,7 @@ func (m *payloadModel) commitRandomLayer() {
 func (m *payloadModel) compactLog() {
 	m.t.Helper()
 	upTo := m.rand.Uint64N(m.index + 1)
-	if err := errors.Join(m.s.ReleaseLog(upTo), m.log.TruncateFront(upTo)); err != nil {
+	if err := errors.Join(m.store.ReleaseLog(upTo), m.log.TruncateFront(upTo)); err != nil {
 		m.t.Fatal(err)
 	}
 }
@@ -139,36 +140,36 @@ func (m *payloadModel) open() {
 	if err != nil {
 		m.t.Fatal(err)
 	}
-	m.s = s
+	m.store = s
 }
 
 func (m *payloadModel) reopen() {
 	m.t.Helper()
-	if err := m.s.Close(); err != nil {
+	if err := m.store.Close(); err != nil {
 		m.t.Fatal(err)
 	}
 	m.open()
 }
 
-// check compares the store with the model, and verifies that no payload is stored twice. It returns the
-// number of blocks.
-func (m *payloadModel) check() (blocks int) {
+// checkStore compares the store with the model, and verifies that no payload is stored twice. It returns the
+// number of blocks, which are bbolt values that each pack several small payloads.
+func (m *payloadModel) checkStore() (blocks int) {
 	m.t.Helper()
 	for seq, want := range m.live {
-		if got, err := m.s.Payload(seq); err != nil || !bytes.Equal(got, want) {
+		if got, err := m.store.Payload(seq); err != nil || !bytes.Equal(got, want) {
 			m.t.Fatalf("payload %d: %d bytes, want %d: %v", seq, len(got), len(want), err)
 		}
-		if size, err := m.s.PayloadSize(seq); err != nil || size != uint64(len(want)) {
+		if size, err := m.store.PayloadSize(seq); err != nil || size != uint64(len(want)) {
 			m.t.Fatalf("payload %d: its size is %d, want %d: %v", seq, size, len(want), err)
 		}
 	}
 	for seq := range m.deleted {
-		if _, err := m.s.Payload(seq); !errors.Is(err, ErrNotFound) {
+		if _, err := m.store.Payload(seq); !errors.Is(err, ErrNotFound) {
 			m.t.Fatalf("payload %d, which is gone: %v", seq, err)
 		}
 	}
-	err := m.s.db.View(func(tx *bbolt.Tx) error {
-		found, last := 0, uint64(0)
+	err := m.store.db.View(func(tx *bbolt.Tx) error {
+		payloadCount, last := 0, uint64(0)
 		err := tx.Bucket(payloadLayout.blocksBucketName).ForEach(func(key, value []byte) error {
 			b, err := payloadLayout.readBlock(key, value)
 			if err != nil {
@@ -185,7 +186,7 @@ func (m *payloadModel) check() (blocks int) {
 				}
 				last = b.seqAt(i)
 				if isLive(bits, i) {
-					found++
+					payloadCount++
 					liveBytes += len(b.storedValue(i))
 					if _, ok := m.live[b.seqAt(i)]; !ok || tx.Bucket(bucketNames[fsm.BucketPayload]).Get(seqKey(b.seqAt(i))) != nil {
 						m.t.Errorf("payload %d of the block at %x was deleted, or is stored twice", b.seqAt(i), key)
@@ -198,27 +199,27 @@ func (m *payloadModel) check() (blocks int) {
 			blocks++
 			return nil
 		})
-		found += tx.Bucket(bucketNames[fsm.BucketPayload]).Stats().KeyN
-		referenced := int64(0)
+		payloadCount += tx.Bucket(bucketNames[fsm.BucketPayload]).Stats().KeyN
+		referencedBytes := int64(0)
 		err = errors.Join(err, tx.Bucket(bucketReferences).ForEach(func(key, stored []byte) error {
 			list, err := readReferences(key, stored)
 			if err != nil {
 				return err
 			}
 			for i := range list.len() {
-				found++
-				referenced += int64(list.at(i).length)
+				payloadCount++
+				referencedBytes += int64(list.at(i).length)
 				if _, err := payloadLayout.get(tx, seqKey(list.at(i).seq)); !errors.Is(err, ErrNotFound) {
 					m.t.Errorf("payload %d is both stored and referenced: %v", list.at(i).seq, err)
 				}
 			}
 			return nil
 		}))
-		if referenced != m.s.referencedBytes.Load() {
-			m.t.Errorf("references to %d bytes, counted as %d", referenced, m.s.referencedBytes.Load())
+		if referencedBytes != m.store.referencedBytes.Load() {
+			m.t.Errorf("references to %d bytes, counted as %d", referencedBytes, m.store.referencedBytes.Load())
 		}
-		if found != len(m.live) {
-			m.t.Errorf("the file has %d payloads, want %d", found, len(m.live))
+		if payloadCount != len(m.live) {
+			m.t.Errorf("the file has %d payloads, want %d", payloadCount, len(m.live))
 		}
 		if n := tx.Bucket(payloadLayout.liveBitsBucketName).Stats().KeyN; n > blocks {
 			m.t.Errorf("%d bitmaps for %d blocks", n, blocks)
@@ -236,21 +237,21 @@ func (m *payloadModel) check() (blocks int) {
 
 func newPayloadModel(t *testing.T, seed uint64, withLog bool) *payloadModel {
 	t.Helper()
-	w := &payloadModel{
+	model := &payloadModel{
 		t: t, dir: t.TempDir(), rand: rand.New(rand.NewPCG(seed, 1)), live: map[uint64][]byte{}, deleted: map[uint64]bool{},
 	}
 	if withLog {
-		w.logDir = t.TempDir()
-		log, err := wal.Open(w.logDir, &newestSegment{})
+		model.logDir = t.TempDir()
+		log, err := wal.Open(model.logDir, &newestSegment{})
 		if err != nil {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { _ = log.Close() })
-		w.log = log
+		model.log = log
 	}
-	w.open()
-	t.Cleanup(func() { _ = w.s.Close() })
-	return w
+	model.open()
+	t.Cleanup(func() { _ = model.store.Close() })
+	return model
 }
 
 func TestRandomPayloadOperationsMatchModel(t *testing.T) {
@@ -258,30 +259,30 @@ func TestRandomPayloadOperationsMatchModel(t *testing.T) {
 	t.Parallel()
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
-	w := newPayloadModel(t, seed, false)
+	model := newPayloadModel(t, seed, false)
 	maxBlocks := 0
 	for i := range 60 {
-		w.commitRandomLayer()
-		maxBlocks = max(maxBlocks, w.check())
+		model.commitRandomLayer()
+		maxBlocks = max(maxBlocks, model.checkStore())
 		if i%10 == 9 {
-			w.reopen()
-			w.check()
+			model.reopen()
+			model.checkStore()
 		}
 	}
 	if maxBlocks < 3 {
 		t.Errorf("never more than %d blocks: this tests nothing", maxBlocks)
 	}
 	var ops []fsm.Op
-	for seq := range w.live {
+	for seq := range model.live {
 		ops = append(ops, fsm.Op{Bucket: fsm.BucketPayload, Key: seqKey(seq)})
-		w.deleted[seq] = true
+		model.deleted[seq] = true
 	}
-	clear(w.live)
-	w.index++
-	if err := errors.Join(w.s.Commit(w.index, ops), w.s.Flush(w.index)); err != nil {
+	clear(model.live)
+	model.index++
+	if err := errors.Join(model.store.Commit(model.index, ops), model.store.Flush(model.index)); err != nil {
 		t.Fatal(err)
 	}
-	if blocks := w.check(); blocks != 0 {
+	if blocks := model.checkStore(); blocks != 0 {
 		t.Errorf("%d blocks remain after deleting all payloads", blocks)
 	}
 }
@@ -300,17 +301,17 @@ func TestBlockCorruptionIsDetected(t *testing.T) {
 		if err != nil {
 			continue
 		}
-		intact := 0
+		intactCount := 0
 		for i, p := range values {
 			got, err := verifyChecksum(fsm.BucketPayload, seqKey(p.seq), b.storedValue(i))
 			if err == nil && !bytes.Equal(got, p.value) {
 				t.Fatalf("bit %d: payload %d is %q", bit, p.seq, got)
 			}
 			if err == nil {
-				intact++
+				intactCount++
 			}
 		}
-		if intact == len(values) {
+		if intactCount == len(values) {
 			t.Fatalf("flipping bit %d was not detected", bit)
 		}
 	}
@@ -388,8 +389,8 @@ func BenchmarkWriteLayer(b *testing.B) {
 	b.ReportMetric(float64(b.Elapsed().Microseconds())/float64(b.N)/calls, "µs/call")
 }
 
-// A call's record is rewritten at each step of the call. After any sequence of writes and deletions, Each
-// must yield the latest version of every record exactly once, in order.
+// A call's record is rewritten at each step of the call. After any sequence of writes and deletions,
+// ForEachRecord must yield the latest version of every record exactly once, in order.
 func TestRandomCallRecordOperationsMatchModel(t *testing.T) {
 	t.Parallel()
 	seed := rand.Uint64()
@@ -404,26 +405,26 @@ func TestRandomCallRecordOperationsMatchModel(t *testing.T) {
 	model, seq, index, maxBlocks := map[uint64]string{}, uint64(0), uint64(0), 0
 	for round := range 80 {
 		var ops []fsm.Op
-		put := func(at uint64) {
-			value := fmt.Sprintf("%d in round %d %s", at, round, strings.Repeat("x", random.IntN(200)))
-			model[at] = value
-			ops = append(ops, fsm.Op{Bucket: fsm.BucketCall, Key: seqKey(at), Value: []byte(value)})
+		put := func(recordSeq uint64) {
+			value := fmt.Sprintf("%d in round %d %s", recordSeq, round, strings.Repeat("x", random.IntN(200)))
+			model[recordSeq] = value
+			ops = append(ops, fsm.Op{Bucket: fsm.BucketCall, Key: seqKey(recordSeq), Value: []byte(value)})
 		}
 		for range []int{0, 1, 2, 700}[random.IntN(4)] {
 			seq += 1 + random.Uint64N(3)
 			put(seq)
 		}
-		all := slices.Sorted(maps.Keys(model))
-		recent := all[max(0, len(all)-random.IntN(900)):]
-		for _, at := range recent {
+		allSeqs := slices.Sorted(maps.Keys(model))
+		recent := allSeqs[max(0, len(allSeqs)-random.IntN(900)):]
+		for _, recordSeq := range recent {
 			if random.IntN(3) == 0 {
-				put(at)
+				put(recordSeq)
 			}
 		}
-		for _, at := range all[:random.IntN(len(all)+1)] {
+		for _, recordSeq := range allSeqs[:random.IntN(len(allSeqs)+1)] {
 			if random.IntN(2) == 0 {
-				delete(model, at)
-				ops = append(ops, fsm.Op{Bucket: fsm.BucketCall, Key: seqKey(at)})
+				delete(model, recordSeq)
+				ops = append(ops, fsm.Op{Bucket: fsm.BucketCall, Key: seqKey(recordSeq)})
 			}
 		}
 		index++

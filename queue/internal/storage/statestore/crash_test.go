@@ -43,21 +43,23 @@ func entryAt(index uint64) raftcmd.Batch {
 	for i := range uint64(6) {
 		payload := bytes.Repeat(binary.BigEndian.AppendUint64(nil, random.Uint64()), random.IntN(2<<10))
 		b.Commands = append(b.Commands, raftcmd.Accept{
-			ID: entryID(index, i), Function: fmt.Sprintf("f-%d", i%2), Payload: payload,
+			ID: callIDAt(index, i), Function: fmt.Sprintf("f-%d", i%2), Payload: payload,
 		})
 	}
 	for i := range uint64(5) { // the sixth call of each entry stays queued
 		if index > 3 {
-			b.Commands = append(b.Commands, raftcmd.Grant{ID: entryID(index-3, i), Session: 1, Replica: "r-0", MaxAttempts: 2})
+			b.Commands = append(b.Commands, raftcmd.Grant{ID: callIDAt(index-3, i), Session: 1, Replica: "r-0", MaxAttempts: 2})
 		}
 		if index > 30 {
-			outcome := raftcmd.OutcomeSucceeded + raftcmd.Outcome(i) // the last is a release
+			// varies the outcome; the fifth one returns the call to the queue
+			outcome := raftcmd.OutcomeSucceeded + raftcmd.Outcome(i)
 			b.Commands = append(b.Commands, raftcmd.Finish{
-				ID: entryID(index-30, i), Fence: index - 27, Outcome: outcome, Status: 200, NextAttemptUnixMs: int64(index) + 50,
+				ID: callIDAt(index-30, i), Fence: index - 27, Outcome: outcome, Status: 200, NextAttemptUnixMs: int64(index) + 50,
 				Error: "why",
 			})
 		}
 	}
+	// Garbage-collect old finished calls and dead letters.
 	if index%10 == 0 {
 		b.Commands = append(b.Commands, raftcmd.Forget{
 			BeforeUnixMs: int64(index) - 200, DeadBeforeUnixMs: int64(index) - 400,
@@ -66,7 +68,7 @@ func entryAt(index uint64) raftcmd.Batch {
 	return b
 }
 
-func entryID(index, i uint64) (id raftcmd.ID) {
+func callIDAt(index, i uint64) (id raftcmd.ID) {
 	binary.BigEndian.PutUint64(id[:8], index)
 	binary.BigEndian.PutUint64(id[8:], i)
 	return id
@@ -134,26 +136,26 @@ func TestKilledProcessLeavesConsistentState(t *testing.T) {
 	random := rand.New(rand.NewPCG(seed, 0))
 	dir := t.TempDir()
 	replay := &memoryModel{machine: fsm.New(), records: map[string][]byte{}}
-	lost := uint64(0)
+	unflushedEntries := uint64(0)
 	for range rounds {
 		committed, flushed := runAndKill(t, dir, 1+random.IntN(300))
 		s, err := Open(dir, flushed, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
-		at := s.DurableIndex()
-		if at > committed+1 || at < replay.machine.Applied() {
-			t.Fatalf("state is at %d, was at %d before, %d was committed", at, replay.machine.Applied(), committed)
+		durableIndex := s.DurableIndex()
+		if durableIndex > committed+1 || durableIndex < replay.machine.Applied() {
+			t.Fatalf("state is at %d, was at %d before, %d was committed", durableIndex, replay.machine.Applied(), committed)
 		}
-		lost += committed - min(at, committed)
-		replay.advanceTo(at)
+		unflushedEntries += committed - min(durableIndex, committed)
+		replay.advanceTo(durableIndex)
 		checkMatchesModel(t, s, replay)
 		if err := s.Close(); err != nil {
 			t.Fatal(err)
 		}
 	}
 	t.Logf("at entry %d in the end; %d entries to replay after each kill, on average",
-		replay.machine.Applied(), lost/uint64(rounds))
+		replay.machine.Applied(), unflushedEntries/uint64(rounds))
 }
 
 // runAndKill starts the child process, kills it after it has printed the given number of lines, and returns
@@ -170,9 +172,9 @@ func runAndKill(t *testing.T, dir string, lines int) (committed, flushed uint64)
 	if err := process.Start(); err != nil {
 		t.Fatal(err)
 	}
-	in := bufio.NewScanner(out)
-	for in.Scan() {
-		status, number, _ := strings.Cut(in.Text(), " ")
+	scanner := bufio.NewScanner(out)
+	for scanner.Scan() {
+		status, number, _ := strings.Cut(scanner.Text(), " ")
 		index, err := strconv.ParseUint(number, 10, 64)
 		if err != nil {
 			break // truncated line
@@ -202,9 +204,9 @@ func checkMatchesModel(t *testing.T, s *Store, want *memoryModel) {
 	if loaded.Hash() != want.machine.Hash() {
 		t.Fatalf("state at %d differs from the replay's", s.DurableIndex())
 	}
-	found := 0
+	recordCountDiff := 0
 	err = s.ForEachRecord(func(op fsm.Op) error {
-		found++
+		recordCountDiff++
 		if record, ok := want.records[string([]byte{byte(op.Bucket)})+string(op.Key)]; !ok || !bytes.Equal(record, op.Value) {
 			return fmt.Errorf("record %x of bucket %d is not the replay's", op.Key, op.Bucket)
 		}
@@ -215,7 +217,7 @@ func checkMatchesModel(t *testing.T, s *Store, want *memoryModel) {
 	}
 	for key, value := range want.records {
 		if fsm.Bucket(key[0]) != fsm.BucketPayload {
-			found--
+			recordCountDiff--
 			continue
 		}
 		payload, err := s.Payload(binary.BigEndian.Uint64([]byte(key[1:])))
@@ -223,8 +225,8 @@ func checkMatchesModel(t *testing.T, s *Store, want *memoryModel) {
 			t.Fatalf("payload %x: %d bytes, want %d: %v", key[1:], len(payload), len(value), err)
 		}
 	}
-	if found != 0 {
-		t.Fatalf("%d records too many or too few", found)
+	if recordCountDiff != 0 {
+		t.Fatalf("%d records too many or too few", recordCountDiff)
 	}
 }
 
@@ -236,9 +238,9 @@ func TestFlippedBitIsDetected(t *testing.T) {
 		t.Fatal(err)
 	}
 	m := fsm.New()
-	marks := [][]byte{[]byte("the payload of this call"), []byte("the name of the function")}
+	searchStrings := [][]byte{[]byte("the payload of this call"), []byte("the name of the function")}
 	_, _, ops := m.Apply(1, raftcmd.Batch{Commands: []raftcmd.Command{
-		raftcmd.Accept{ID: raftcmd.ID{1}, Function: string(marks[1]), Payload: marks[0]},
+		raftcmd.Accept{ID: raftcmd.ID{1}, Function: string(searchStrings[1]), Payload: searchStrings[0]},
 	}})
 	if err := errors.Join(s.Commit(1, ops), s.Close()); err != nil {
 		t.Fatal(err)
@@ -248,13 +250,13 @@ func TestFlippedBitIsDetected(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for i, mark := range marks {
-		at := bytes.Index(good, mark)
-		if at < 0 {
+	for i, searchString := range searchStrings {
+		offset := bytes.Index(good, searchString)
+		if offset < 0 {
 			t.Fatal("not in the file")
 		}
 		damaged := bytes.Clone(good)
-		damaged[at+3] ^= 4
+		damaged[offset+3] ^= 4
 		if err := os.WriteFile(file, damaged, fileMode); err != nil {
 			t.Fatal(err)
 		}

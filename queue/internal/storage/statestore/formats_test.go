@@ -14,26 +14,26 @@ import (
 // a data directory written by the last commit before the change; the integration tests check that it can
 // still be opened.
 func TestEachFormatHasCompatibilityFixture(t *testing.T) {
-	const stored = "../../../../integration/stored/testdata/"
-	list, err := os.ReadFile(filepath.Join(stored, "formats.txt"))
+	const fixtureDir = "../../../../integration/stored/testdata/"
+	list, err := os.ReadFile(filepath.Join(fixtureDir, "formats.txt"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	current := fmt.Sprintf("log %d state %d", raftcmd.Version, max(stateVersion, kindsVersion))
-	newest := ""
+	currentFormat := fmt.Sprintf("log %d state %d", raftcmd.Version, max(stateVersion, kindsVersion))
+	newestListedFormat := ""
 	for line := range strings.Lines(string(list)) {
 		format, commit, found := strings.Cut(strings.TrimSpace(line), " after ")
 		if !found {
 			continue // a comment
 		}
-		newest = format
-		if archives, err := filepath.Glob(filepath.Join(stored, commit+"-*.tar.zst")); err != nil || len(archives) == 0 {
+		newestListedFormat = format
+		if archives, err := filepath.Glob(filepath.Join(fixtureDir, commit+"-*.tar.zst")); err != nil || len(archives) == 0 {
 			t.Errorf("there is no fixture for commit %s: run `make data BASE=%s` (%v)", commit, commit, err)
 		}
 	}
-	if newest != current {
+	if newestListedFormat != currentFormat {
 		t.Errorf("the queue writes %q, and integration/stored/testdata/formats.txt ends with %q. "+
 			"Run `make data BASE=X`, where X is the commit before this change, and add the line %q: docs/develop/develop.md",
-			current, newest, current+" after X")
+			currentFormat, newestListedFormat, currentFormat+" after X")
 	}
 }

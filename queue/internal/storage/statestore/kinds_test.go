@@ -8,8 +8,8 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 )
 
-// A release without kinds can open the file until it contains a kind's record. After that, it must reject the
-// file rather than lose the record.
+// Kinds are pluggable state machines, which earlier releases do not have. Such a release can open the file
+// until it contains a kind's record. After that, it must reject the file rather than lose the record.
 func TestFirstKindRecordRaisesFileVersion(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -50,13 +50,13 @@ func TestFirstKindRecordRaisesFileVersion(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = s.Close() }()
-	found := ""
+	kindRecords := ""
 	if err := s.ForEachRecord(func(op fsm.Op) error {
 		if op.Bucket == fsm.BucketKind {
-			found += string(op.Key[1:]) + string(op.Value)
+			kindRecords += string(op.Key[1:]) + string(op.Value)
 		}
 		return nil
-	}); err != nil || found != "arecord" || version() != kindsVersion {
-		t.Errorf("after a restart: %q, version %d, %v", found, version(), err)
+	}); err != nil || kindRecords != "arecord" || version() != kindsVersion {
+		t.Errorf("after a restart: %q, version %d, %v", kindRecords, version(), err)
 	}
 }

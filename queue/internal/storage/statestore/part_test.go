@@ -9,8 +9,8 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
-// Parts can be read individually, from memory and from the file. Deleting the call deletes them and frees
-// their space.
+// The parts of a large request body can be read individually, from memory and from the file. Deleting the
+// call deletes them and frees their space.
 func TestBodyPartsAreReadableAndDeletedWithCall(t *testing.T) {
 	t.Parallel()
 	s, m := openTestStore(t), fsm.New()
@@ -28,20 +28,20 @@ func TestBodyPartsAreReadableAndDeletedWithCall(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	const parts, size = 40, 256 << 10 // more than a layer
-	part := func(n int) []byte { return bytes.Repeat([]byte{byte(n + 1)}, size) }
+	const partCount, partBytes = 40, 256 << 10 // more than fits into the in-memory write buffer
+	part := func(n int) []byte { return bytes.Repeat([]byte{byte(n + 1)}, partBytes) }
 	id := raftcmd.ID{1}
 	commit(raftcmd.OpenSession{Name: "edge-0", Incarnation: "i", Kind: 1})
-	for n := range parts {
+	for n := range partCount {
 		commit(raftcmd.PutPart{ID: id, Session: 1, Number: uint32(n), Data: part(n)})
 	}
 	commit(raftcmd.Accept{
-		ID: id, Function: "f", Payload: []byte("head"), Body: raftcmd.Body{Parts: parts, Size: parts * size},
+		ID: id, Function: "f", Payload: []byte("head"), Body: raftcmd.Body{Parts: partCount, Size: partCount * partBytes},
 	})
-	check := func(m *fsm.Machine) {
+	checkBody := func(m *fsm.Machine) {
 		t.Helper()
 		c, _ := m.Call(id)
-		for n := range parts {
+		for n := range partCount {
 			if got, err := s.BodyPart(c.Body.Seq, uint32(n)); err != nil || !bytes.Equal(got, part(n)) {
 				t.Fatalf("part %d: %d bytes, %v", n, len(got), err)
 			}
@@ -50,9 +50,9 @@ func TestBodyPartsAreReadableAndDeletedWithCall(t *testing.T) {
 			t.Fatalf("head %q, %v", head, err)
 		}
 	}
-	check(m)
+	checkBody(m)
 	loaded := flushAndLoad(t, s)
-	check(loaded)
+	checkBody(loaded)
 	if loaded.Hash() != m.Hash() {
 		t.Error("loaded state differs")
 	}
@@ -60,7 +60,7 @@ func TestBodyPartsAreReadableAndDeletedWithCall(t *testing.T) {
 	commit(raftcmd.Cancel{ID: id})
 	wantDeleted := func() {
 		t.Helper()
-		if _, err := s.BodyPart(c.Body.Seq, parts-1); !errors.Is(err, ErrNotFound) {
+		if _, err := s.BodyPart(c.Body.Seq, partCount-1); !errors.Is(err, ErrNotFound) {
 			t.Errorf("part of a canceled call: %v", err)
 		}
 	}
@@ -69,7 +69,7 @@ func TestBodyPartsAreReadableAndDeletedWithCall(t *testing.T) {
 		t.Fatal(err)
 	}
 	wantDeleted()
-	if file, free := s.Space(); free < parts*size || free > file {
+	if file, free := s.Space(); free < partCount*partBytes || free > file {
 		t.Errorf("%d bytes of %d are free", free, file)
 	}
 }

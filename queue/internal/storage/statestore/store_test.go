@@ -61,14 +61,14 @@ func encodeSnapshot(t *testing.T, s *Store) []byte {
 
 // receiveSnapshot feeds a snapshot to the store in small chunks, and finishes it at index.
 func receiveSnapshot(s *Store, r io.Reader, index uint64) error {
-	in, err := s.Receive()
+	incoming, err := s.Receive()
 	if err != nil {
 		return err
 	}
-	if _, err := io.CopyBuffer(in, struct{ io.Reader }{r}, make([]byte, 1000)); err != nil {
-		return errors.Join(err, in.Cancel())
+	if _, err := io.CopyBuffer(incoming, struct{ io.Reader }{r}, make([]byte, 1000)); err != nil {
+		return errors.Join(err, incoming.Cancel())
 	}
-	return in.Finish(index)
+	return incoming.Finish(index)
 }
 
 func TestStateAndPayloadsRoundTrip(t *testing.T) {
@@ -137,23 +137,23 @@ func TestDamagedSnapshotIsRefusedAndChangesNothing(t *testing.T) {
 	commitCall(t, m, source, 1, "one")
 	good := encodeSnapshot(t, source)
 
-	s, own := openTestStore(t), fsm.New()
-	commitCall(t, own, s, 3, "own")
-	for _, at := range []int{
+	s, receiverMachine := openTestStore(t), fsm.New()
+	commitCall(t, receiverMachine, s, 3, "own")
+	for _, offset := range []int{
 		0, 7, 9, 17, 23, snapshotHeaderSize, snapshotHeaderSize + 4096, len(good) - 5, len(good) - 1,
 	} {
 		damaged := bytes.Clone(good)
-		damaged[at] ^= 1
+		damaged[offset] ^= 1
 		if err := receiveSnapshot(s, bytes.NewReader(damaged), 0); !errors.Is(err, ErrInvalidSnapshot) {
-			t.Fatalf("byte %d: %v", at, err)
+			t.Fatalf("byte %d: %v", offset, err)
 		}
 	}
-	for _, cut := range []int{0, 5, snapshotHeaderSize, len(good) / 2, len(good) - 1} {
-		if err := receiveSnapshot(s, bytes.NewReader(good[:cut]), 0); !errors.Is(err, ErrInvalidSnapshot) {
-			t.Fatalf("cut at %d: %v", cut, err)
+	for _, truncatedSize := range []int{0, 5, snapshotHeaderSize, len(good) / 2, len(good) - 1} {
+		if err := receiveSnapshot(s, bytes.NewReader(good[:truncatedSize]), 0); !errors.Is(err, ErrInvalidSnapshot) {
+			t.Fatalf("cut at %d: %v", truncatedSize, err)
 		}
 	}
-	if flushAndLoad(t, s).Hash() != own.Hash() {
+	if flushAndLoad(t, s).Hash() != receiverMachine.Hash() {
 		t.Fatal("state changed")
 	}
 }

@@ -13,57 +13,57 @@ import (
 
 func TestReadPart(t *testing.T) {
 	t.Parallel()
-	b := newTestLog(t)
-	b.append(5, "the first record", "the second")
+	log := newTestLog(t)
+	log.append(5, "the first record", "the second")
 	part := make([]byte, 5)
-	if err := b.ReadPart(5, 4, part); err != nil || string(part) != "first" {
+	if err := log.ReadPart(5, 4, part); err != nil || string(part) != "first" {
 		t.Errorf("%q: %v", part, err)
 	}
-	if err := b.ReadPart(7, 0, part); !errors.Is(err, ErrNotFound) {
+	if err := log.ReadPart(7, 0, part); !errors.Is(err, ErrNotFound) {
 		t.Errorf("of a record that is not there: %v", err)
 	}
 	for _, offset := range []int64{-1, 12, 1 << 40} {
-		if err := b.ReadPart(6, offset, part); !errors.Is(err, ErrDamaged) {
+		if err := log.ReadPart(6, offset, part); !errors.Is(err, ErrDamaged) {
 			t.Errorf("at %d, outside of the record: %v", offset, err)
 		}
 	}
-	if err := b.TruncateFront(5); err != nil {
+	if err := log.TruncateFront(5); err != nil {
 		t.Fatal(err)
 	}
-	if err := b.ReadPart(5, 4, part); !errors.Is(err, ErrNotFound) {
+	if err := log.ReadPart(5, 4, part); !errors.Is(err, ErrNotFound) {
 		t.Errorf("of a record that was cut off: %v", err)
 	}
 }
 
 func TestTailFitsRequestedSize(t *testing.T) {
 	t.Parallel()
-	b := newTestLog(t)
-	if first := b.TailStartIndex(1 << 20); first != 0 {
+	log := newTestLog(t)
+	if first := log.TailStartIndex(1 << 20); first != 0 {
 		t.Errorf("of an empty log: %d", first)
 	}
 	const records, recordSize = 20, recordHeaderSize + 1000
 	for i := range uint64(records) { // several per segment
-		b.append(1+i, strings.Repeat("x", 1000))
+		log.append(1+i, strings.Repeat("x", 1000))
 	}
 	for _, c := range []struct {
 		size int64
 		want uint64
 	}{{0, records + 1}, {recordSize - 1, records + 1}, {recordSize, records}, {1 << 20, 1}} {
-		if first := b.TailStartIndex(c.size); first != c.want {
+		if first := log.TailStartIndex(c.size); first != c.want {
 			t.Errorf("of %d bytes: from %d, want %d", c.size, first, c.want)
 		}
 	}
 	for last, size := uint64(records+1), int64(0); size < 30_000; size += 500 {
-		first := b.TailStartIndex(size)
+		first := log.TailStartIndex(size)
 		if first > last || int64(records+1-first)*recordSize > size {
 			t.Errorf("of %d bytes: from %d, after %d", size, first, last)
 		}
 		last = first
 	}
-	if err := b.TruncateFront(10); err != nil {
+	if err := log.TruncateFront(10); err != nil {
 		t.Fatal(err)
 	}
-	if first := b.TailStartIndex(1 << 20); first != 11 {
+	if first := log.TailStartIndex(1 << 20); first != 11 {
 		t.Errorf("of a log that was cut: from %d", first)
 	}
 }
@@ -71,25 +71,25 @@ func TestTailFitsRequestedSize(t *testing.T) {
 // A read that races with appends and truncations returns either the correct record or ErrNotFound.
 func TestConcurrentReadsDuringTruncation(t *testing.T) {
 	t.Parallel()
-	b := newTestLog(t)
+	log := newTestLog(t)
 	record := func(index uint64) string { return strings.Repeat(strconv.FormatUint(index, 10)+" ", 100) }
-	var newest, found atomic.Uint64
+	var newestIndex, foundCount atomic.Uint64
 	ctx, cancel := context.WithCancel(t.Context())
-	var reading sync.WaitGroup
+	var readers sync.WaitGroup
 	for range 4 {
-		reading.Go(func() {
+		readers.Go(func() {
 			part := make([]byte, 20)
 			for ctx.Err() == nil {
-				for index := max(newest.Load(), 30) - 30; index <= newest.Load()+1; index++ {
-					data, err := b.Read(index)
+				for index := max(newestIndex.Load(), 30) - 30; index <= newestIndex.Load()+1; index++ {
+					data, err := log.Read(index)
 					if err != nil && !errors.Is(err, ErrNotFound) || err == nil && string(data) != record(index) {
 						t.Errorf("record %d: %.20q, %v", index, data, err)
 						return
 					}
 					if err == nil {
-						found.Add(1)
+						foundCount.Add(1)
 					}
-					err = b.ReadPart(index, 0, part)
+					err = log.ReadPart(index, 0, part)
 					if err != nil && !errors.Is(err, ErrNotFound) || err == nil && string(part) != record(index)[:20] {
 						t.Errorf("part of record %d: %q, %v", index, part, err)
 						return
@@ -99,25 +99,25 @@ func TestConcurrentReadsDuringTruncation(t *testing.T) {
 		})
 	}
 	for next := uint64(1); next < 600; {
-		b.append(next, record(next), record(next+1), record(next+2))
+		log.append(next, record(next), record(next+1), record(next+2))
 		next += 3
-		newest.Store(next - 1)
+		newestIndex.Store(next - 1)
 		if next%7 == 0 {
-			if err := b.TruncateBack(next - 2); err != nil {
+			if err := log.TruncateBack(next - 2); err != nil {
 				t.Fatal(err)
 			}
 			next -= 2
 		}
 		if next > 20 && next%5 == 0 {
-			if err := b.TruncateFront(next - 20); err != nil {
+			if err := log.TruncateFront(next - 20); err != nil {
 				t.Fatal(err)
 			}
 		}
 	}
 	cancel()
-	reading.Wait()
-	if found.Load() < 100 {
-		t.Errorf("%d records were found: this tests nothing", found.Load())
+	readers.Wait()
+	if foundCount.Load() < 100 {
+		t.Errorf("%d records were found: this tests nothing", foundCount.Load())
 	}
 }
 
@@ -131,17 +131,17 @@ func TestTruncateAndCloseWaitForReaders(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			b := newTestLog(t)
-			b.append(1, "a", "b", "c") // in one file
-			for next := uint64(4); len(b.segments) == 1; next++ {
-				b.append(next, strings.Repeat("x", 1000))
+			log := newTestLog(t)
+			log.append(1, "a", "b", "c") // in one file
+			for next := uint64(4); len(log.segments) == 1; next++ {
+				log.append(next, strings.Repeat("x", 1000))
 			}
-			segment, _, _, err := b.locateForRead(3)
+			segment, _, _, err := log.locateForRead(3)
 			if err != nil {
 				t.Fatal(err)
 			}
 			done := make(chan error, 1)
-			go func() { done <- op(b.Log) }()
+			go func() { done <- op(log.Log) }()
 			for segment.readMu.TryRLock() { // until op is waiting for the lock
 				segment.readMu.RUnlock()
 				select {

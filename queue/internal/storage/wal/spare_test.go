@@ -13,95 +13,96 @@ import (
 // Files of obsolete segments are reused, and their old content is never read.
 func TestObsoleteSegmentFilesAreReused(t *testing.T) {
 	t.Parallel()
-	b := newTestLog(t)
-	big := func(i uint64) string { return string(bytes.Repeat([]byte{byte(i)}, smallSegment/2)) }
-	spares := func() int {
-		paths, err := filepath.Glob(filepath.Join(b.dir, "*"+spareSuffix))
+	log := newTestLog(t)
+	largeRecord := func(i uint64) string { return string(bytes.Repeat([]byte{byte(i)}, smallSegmentSize/2)) }
+	countSpares := func() int {
+		paths, err := filepath.Glob(filepath.Join(log.dir, "*"+spareSuffix))
 		if err != nil {
 			t.Fatal(err)
 		}
 		return len(paths)
 	}
 	last := uint64(0)
-	add := func(n int) {
+	appendLargeRecords := func(n int) {
 		for range n {
 			last++
-			b.append(last, big(last))
+			log.append(last, largeRecord(last))
 		}
 	}
-	want := func(first uint64) {
+	wantRecordsFrom := func(first uint64) {
 		t.Helper()
 		var data []string
 		for i := first; i <= last; i++ {
-			data = append(data, big(i))
+			data = append(data, largeRecord(i))
 		}
-		b.wantRecords(first, data...)
+		log.wantRecords(first, data...)
 	}
-	add(8) // one file each
-	if err := b.TruncateFront(6); err != nil {
+	appendLargeRecords(8) // one file each
+	if err := log.TruncateFront(6); err != nil {
 		t.Fatal(err)
 	}
-	if n := spares(); n != maxSpares {
+	if n := countSpares(); n != maxSpares {
 		t.Fatalf("%d files are kept of six, want %d", n, maxSpares)
 	}
-	before, err := os.Stat(b.spares[maxSpares-1].path)
+	before, err := os.Stat(log.spares[maxSpares-1].path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	add(1)
-	after, err := os.Stat(b.newestFile())
+	appendLargeRecords(1)
+	after, err := os.Stat(log.newestFile())
 	if err != nil {
 		t.Fatal(err)
 	}
-	if !os.SameFile(before, after) || spares() != maxSpares-1 {
-		t.Errorf("a new file was made while %d were there", spares())
+	if !os.SameFile(before, after) || countSpares() != maxSpares-1 {
+		t.Errorf("a new file was made while %d were there", countSpares())
 	}
-	want(7)
-	add(2)
-	sealed, err := os.Stat(filepath.Join(b.dir, segmentName(last-1)))
+	wantRecordsFrom(7)
+	appendLargeRecords(2)
+	fullSegmentInfo, err := os.Stat(filepath.Join(log.dir, segmentName(last-1)))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if end := b.segments[len(b.segments)-2].endOffset; sealed.Size() != end {
-		t.Errorf("a full segment that was used before has %d bytes, of which %d are records", sealed.Size(), end)
+	if end := log.segments[len(log.segments)-2].endOffset; fullSegmentInfo.Size() != end {
+		t.Errorf("a full segment that was used before has %d bytes, of which %d are records", fullSegmentInfo.Size(), end)
 	}
-	b.append(last+1, "short") // fits into the rest of a reused file
-	b.wantRecords(7, big(7), big(8), big(9), big(10), big(11), "short")
-	b.reopen()
-	b.wantRecords(7, big(7), big(8), big(9), big(10), big(11), "short")
-	if n := spares(); n != 0 {
+	log.append(last+1, "short") // fits into the rest of a reused file
+	log.wantRecords(7, largeRecord(7), largeRecord(8), largeRecord(9), largeRecord(10), largeRecord(11), "short")
+	log.reopen()
+	log.wantRecords(7, largeRecord(7), largeRecord(8), largeRecord(9), largeRecord(10), largeRecord(11), "short")
+	if n := countSpares(); n != 0 {
 		t.Errorf("%d spare files after a start", n)
 	}
-	b.append(last+2, "goes on")
-	b.reopen()
-	b.wantRecords(7, big(7), big(8), big(9), big(10), big(11), "short", "goes on")
+	log.append(last+2, "goes on")
+	log.reopen()
+	log.wantRecords(7, largeRecord(7), largeRecord(8), largeRecord(9), largeRecord(10), largeRecord(11),
+		"short", "goes on")
 }
 
 // Power fails after a spare file has been renamed, but before any record is written to it.
 func TestReusedFileWithoutRecordsIsIgnored(t *testing.T) {
 	t.Parallel()
-	long := string(bytes.Repeat([]byte("x"), smallSegment/2))
-	for _, recorded := range []uint64{3, 4} { // before and after the new segment is recorded
-		b := newTestLog(t)
-		b.append(1, long)
-		b.append(2, long)
-		b.append(3, long)
-		if err := b.TruncateFront(2); err != nil {
+	largeRecord := string(bytes.Repeat([]byte("x"), smallSegmentSize/2))
+	for _, savedNewestIndex := range []uint64{3, 4} { // before and after the new segment is recorded
+		log := newTestLog(t)
+		log.append(1, largeRecord)
+		log.append(2, largeRecord)
+		log.append(3, largeRecord)
+		if err := log.TruncateFront(2); err != nil {
 			t.Fatal(err)
 		}
-		b.writeMu.Lock()
-		s, err := b.nextSegment(4, smallSegment)
-		b.writeMu.Unlock()
+		log.writeMu.Lock()
+		s, err := log.nextSegment(4, smallSegmentSize)
+		log.writeMu.Unlock()
 		if err != nil || !s.reused {
 			t.Fatalf("%v, of a used file: %t", err, s.reused)
 		}
 		_ = s.file.Close()
-		b.newestStore.first = recorded
-		b.reopen()
-		b.wantRecords(3, long)
-		b.append(4, "other")
-		b.reopen()
-		b.wantRecords(3, long, "other")
+		log.newestStore.first = savedNewestIndex
+		log.reopen()
+		log.wantRecords(3, largeRecord)
+		log.append(4, "other")
+		log.reopen()
+		log.wantRecords(3, largeRecord, "other")
 	}
 }
 
@@ -119,18 +120,18 @@ func BenchmarkAppend(b *testing.B) {
 				for i := range data {
 					data[i] = byte(rand.Uint32())
 				}
-				perFile := uint64(SegmentSize / size)
+				recordsPerFile := uint64(SegmentSize / size)
 				index := uint64(0)
-				step := func() {
+				appendOne := func() {
 					index++
 					if err := l.Append(index, [][][]byte{{data}}); err != nil {
 						b.Fatal(err)
 					}
-					if index%perFile != 0 || index < 3*perFile {
+					if index%recordsPerFile != 0 || index < 3*recordsPerFile {
 						return
 					}
 					b.StopTimer()
-					if err := l.TruncateFront(index - 2*perFile); err != nil {
+					if err := l.TruncateFront(index - 2*recordsPerFile); err != nil {
 						b.Fatal(err)
 					}
 					for ; !reuse && len(l.spares) > 0; l.spares = l.spares[1:] {
@@ -140,12 +141,12 @@ func BenchmarkAppend(b *testing.B) {
 					}
 					b.StartTimer()
 				}
-				for range 6 * perFile {
-					step()
+				for range 6 * recordsPerFile {
+					appendOne()
 				}
 				b.ResetTimer()
 				for range b.N {
-					step()
+					appendOne()
 				}
 			})
 		}

@@ -38,18 +38,18 @@ type testLog struct {
 	*Log
 }
 
-const smallSegment = 4 << 10
+const smallSegmentSize = 4 << 10
 
 func newTestLog(t *testing.T) *testLog {
 	t.Helper()
-	b := &testLog{t: t, dir: filepath.Join(t.TempDir(), "log"), newestStore: &memoryNewestStore{}}
-	b.reopen()
+	log := &testLog{t: t, dir: filepath.Join(t.TempDir(), "log"), newestStore: &memoryNewestStore{}}
+	log.reopen()
 	t.Cleanup(func() {
-		if b.Log != nil {
-			_ = b.Close()
+		if log.Log != nil {
+			_ = log.Close()
 		}
 	})
-	return b
+	return log
 }
 
 func (l *testLog) reopen() {
@@ -66,7 +66,7 @@ func (l *testLog) tryReopen() (err error) {
 			l.t.Fatal(err)
 		}
 	}
-	l.Log, err = open(l.dir, l.newestStore, smallSegment)
+	l.Log, err = open(l.dir, l.newestStore, smallSegmentSize)
 	return err
 }
 
@@ -129,33 +129,33 @@ func (l *testLog) editFile(path string, f func(content []byte)) {
 
 func TestRecordsSurviveReopen(t *testing.T) {
 	t.Parallel()
-	b := newTestLog(t)
-	b.wantRecords(0)
-	b.append(7, "a", "", "ccc")
-	b.append(10, "d")
-	b.wantRecords(7, "a", "", "ccc", "d")
-	b.reopen()
-	b.wantRecords(7, "a", "", "ccc", "d")
-	if err := b.Append(12, [][][]byte{{{1}}}); err == nil {
+	log := newTestLog(t)
+	log.wantRecords(0)
+	log.append(7, "a", "", "ccc")
+	log.append(10, "d")
+	log.wantRecords(7, "a", "", "ccc", "d")
+	log.reopen()
+	log.wantRecords(7, "a", "", "ccc", "d")
+	if err := log.Append(12, [][][]byte{{{1}}}); err == nil {
 		t.Error("an append that leaves a gap succeeded")
 	}
-	b.append(11, "e")
-	b.reopen()
-	b.wantRecords(7, "a", "", "ccc", "d", "e")
+	log.append(11, "e")
+	log.reopen()
+	log.wantRecords(7, "a", "", "ccc", "d", "e")
 }
 
 func TestTornAppendIsDiscarded(t *testing.T) {
 	t.Parallel()
-	b := newTestLog(t)
-	b.append(1, "first")
-	b.append(2, "second", "third", "fourth")
+	log := newTestLog(t)
+	log.append(1, "first")
+	log.append(2, "second", "third", "fourth")
 	// Simulate a power failure during the append: its third record reached the disk, but its second did not.
-	b.editFile(b.newestFile(), func(c []byte) { c[bytes.Index(c, []byte("third"))] = 0 })
-	b.reopen()
-	b.wantRecords(1, "first", "second")
-	b.append(3, "THIRD")
-	b.reopen()
-	b.wantRecords(1, "first", "second", "THIRD") // "fourth" must not reappear, although its index and offset fit
+	log.editFile(log.newestFile(), func(c []byte) { c[bytes.Index(c, []byte("third"))] = 0 })
+	log.reopen()
+	log.wantRecords(1, "first", "second")
+	log.append(3, "THIRD")
+	log.reopen()
+	log.wantRecords(1, "first", "second", "THIRD") // "fourth" must not reappear, although its index and offset fit
 }
 
 // Power fails during an append of about 40 KB, leaving an arbitrary subset of its sectors on disk. All
@@ -174,21 +174,21 @@ func TestAppendTornAtAnySector(t *testing.T) {
 
 func testTornAppend(t *testing.T, reused bool) {
 	const sector, segmentSize = 512, 256 << 10
-	b := newTestLog(t)
-	if err := b.Close(); err != nil {
+	log := newTestLog(t)
+	if err := log.Close(); err != nil {
 		t.Fatal(err)
 	}
 	var err error
-	if b.Log, err = open(b.dir, b.newestStore, segmentSize); err != nil {
+	if log.Log, err = open(log.dir, log.newestStore, segmentSize); err != nil {
 		t.Fatal(err)
 	}
 	random := rand.New(rand.NewPCG(10, 10))
 	first := uint64(1) // index
 	if reused {
 		for i := range uint64(200) { // separate appends, which would look like corruption after a torn one
-			b.append(1+i, string(bytes.Repeat([]byte{byte(i)}, 1000)))
+			log.append(1+i, string(bytes.Repeat([]byte{byte(i)}, 1000)))
 		}
-		if err := b.TruncateFront(200); err != nil {
+		if err := log.TruncateFront(200); err != nil {
 			t.Fatal(err)
 		}
 		first = 201
@@ -204,73 +204,74 @@ func testTornAppend(t *testing.T, reused bool) {
 		return all
 	}
 	read := func() []byte {
-		content, err := os.ReadFile(b.newestFile())
+		content, err := os.ReadFile(log.newestFile())
 		if err != nil {
 			t.Fatal(err)
 		}
 		return content
 	}
-	early, late := randomRecords(5), randomRecords(40)
-	b.append(first, early...)
+	syncedRecords, tornRecords := randomRecords(5), randomRecords(40)
+	log.append(first, syncedRecords...)
 	before := read()
-	b.append(first+5, late...)
+	log.append(first+5, tornRecords...)
 	after := read()
-	end := b.segments[0].endOffset
-	if reused != b.segments[0].reused {
-		t.Fatalf("used: %t, want %t", b.segments[0].reused, reused)
+	end := log.segments[0].endOffset
+	if reused != log.segments[0].reused {
+		t.Fatalf("used: %t, want %t", log.segments[0].reused, reused)
 	}
 	if len(before) != len(after) {
 		t.Fatalf("the file grew from %d to %d bytes, so it was not preallocated", len(before), len(after))
 	}
-	from, last := 0, 0 // sectors that the append changed
+	firstChangedSector, lastChangedSector := 0, 0 // sectors that the append changed
 	for i := range len(after) / sector {
 		if !bytes.Equal(before[i*sector:(i+1)*sector], after[i*sector:(i+1)*sector]) {
-			if from == 0 {
-				from = i
+			if firstChangedSector == 0 {
+				firstChangedSector = i
 			}
-			last = i
+			lastChangedSector = i
 		}
 	}
 	cases := 0
-	checkTorn := func(what string, written func(i int) bool) {
+	checkTorn := func(description string, isSectorWritten func(i int) bool) {
 		t.Helper()
 		cases++
 		torn := bytes.Clone(before)
-		for i := from; i <= last; i++ {
-			if written(i) {
+		for i := firstChangedSector; i <= lastChangedSector; i++ {
+			if isSectorWritten(i) {
 				copy(torn[i*sector:(i+1)*sector], after[i*sector:])
 			}
 		}
-		b.editFile(b.newestFile(), func(c []byte) { copy(c, torn) })
-		if err := b.Close(); err != nil {
+		log.editFile(log.newestFile(), func(c []byte) { copy(c, torn) })
+		if err := log.Close(); err != nil {
 			t.Fatal(err)
 		}
-		if b.Log, err = open(b.dir, b.newestStore, segmentSize); err != nil {
-			t.Fatalf("%s: %v", what, err)
+		if log.Log, err = open(log.dir, log.newestStore, segmentSize); err != nil {
+			t.Fatalf("%s: %v", description, err)
 		}
-		_, lastIndex := b.Bounds()
-		kept := int(lastIndex-first) + 1 - len(early)
-		if kept < 0 || kept > len(late) || (kept == len(late)) != bytes.Equal(torn[:end], after[:end]) {
-			t.Fatalf("%s: the log ends at %d", what, lastIndex)
+		_, lastIndex := log.Bounds()
+		survivingCount := int(lastIndex-first) + 1 - len(syncedRecords)
+		if survivingCount < 0 || survivingCount > len(tornRecords) ||
+			(survivingCount == len(tornRecords)) != bytes.Equal(torn[:end], after[:end]) {
+			t.Fatalf("%s: the log ends at %d", description, lastIndex)
 		}
-		all := slices.Concat(early, late[:kept])
-		b.wantRecords(first, all...)
-		b.append(first+uint64(len(all)), "goes on")
-		if err := b.Close(); err != nil {
+		all := slices.Concat(syncedRecords, tornRecords[:survivingCount])
+		log.wantRecords(first, all...)
+		log.append(first+uint64(len(all)), "goes on")
+		if err := log.Close(); err != nil {
 			t.Fatal(err)
 		}
-		if b.Log, err = open(b.dir, b.newestStore, segmentSize); err != nil {
-			t.Fatalf("%s, gone on: %v", what, err)
+		if log.Log, err = open(log.dir, log.newestStore, segmentSize); err != nil {
+			t.Fatalf("%s, gone on: %v", description, err)
 		}
-		b.wantRecords(first, append(slices.Clone(all), "goes on")...)
+		log.wantRecords(first, append(slices.Clone(all), "goes on")...)
 	}
-	for i := from; i <= last+1; i++ {
-		checkTorn(fmt.Sprintf("the first %d sectors", i-from), func(j int) bool { return j < i })
-		checkTorn(fmt.Sprintf("all but sector %d", i-from), func(j int) bool { return j != i })
-		checkTorn(fmt.Sprintf("sector %d only", i-from), func(j int) bool { return j == i })
+	for i := firstChangedSector; i <= lastChangedSector+1; i++ {
+		checkTorn(fmt.Sprintf("the first %d sectors", i-firstChangedSector), func(j int) bool { return j < i })
+		checkTorn(fmt.Sprintf("all but sector %d", i-firstChangedSector), func(j int) bool { return j != i })
+		checkTorn(fmt.Sprintf("sector %d only", i-firstChangedSector), func(j int) bool { return j == i })
 	}
 	for n := range 50 {
-		checkTorn(fmt.Sprintf("some, %d", n), func(int) bool { return random.IntN(2) == 0 })
+		checkTorn(fmt.Sprintf("random sectors, case %d", n), func(int) bool { return random.IntN(2) == 0 })
 	}
 	if cases < 200 {
 		t.Errorf("%d cases", cases)
@@ -279,45 +280,45 @@ func testTornAppend(t *testing.T, reused bool) {
 
 func TestCorruptionOtherThanTornWriteFailsOpen(t *testing.T) {
 	t.Parallel()
-	long := string(bytes.Repeat([]byte("x"), smallSegment/2))
-	for name, damage := range map[string]func(b *testLog){
-		"record of an append that was complete": func(b *testLog) {
-			b.editFile(b.newestFile(), func(c []byte) { c[bytes.Index(c, []byte("early"))] ^= 1 })
+	largeRecord := string(bytes.Repeat([]byte("x"), smallSegmentSize/2))
+	for name, damage := range map[string]func(log *testLog){
+		"flipped bit in a synced record": func(log *testLog) {
+			log.editFile(log.newestFile(), func(c []byte) { c[bytes.Index(c, []byte("early"))] ^= 1 })
 		},
-		"zeros over a record": func(b *testLog) {
-			b.editFile(b.newestFile(), func(c []byte) { clear(c[segmentHeaderSize : segmentHeaderSize+recordHeaderSize+8]) })
+		"zeros over a record": func(log *testLog) {
+			log.editFile(log.newestFile(), func(c []byte) { clear(c[segmentHeaderSize : segmentHeaderSize+recordHeaderSize+8]) })
 		},
-		"older segment": func(b *testLog) {
-			b.append(3, long, long)
-			b.editFile(filepath.Join(b.dir, segmentName(1)), func(c []byte) { c[bytes.Index(c, []byte("late"))] ^= 1 })
+		"flipped bit in an older segment": func(log *testLog) {
+			log.append(3, largeRecord, largeRecord)
+			log.editFile(filepath.Join(log.dir, segmentName(1)), func(c []byte) { c[bytes.Index(c, []byte("late"))] ^= 1 })
 		},
-		"file of zeros": func(b *testLog) {
-			b.editFile(b.newestFile(), func(c []byte) { clear(c) })
+		"file of zeros": func(log *testLog) {
+			log.editFile(log.newestFile(), func(c []byte) { clear(c) })
 		},
-		"empty file": func(b *testLog) {
-			if err := os.Truncate(b.newestFile(), 0); err != nil {
-				b.t.Fatal(err)
+		"empty file": func(log *testLog) {
+			if err := os.Truncate(log.newestFile(), 0); err != nil {
+				log.t.Fatal(err)
 			}
 		},
-		"header": func(b *testLog) {
-			b.editFile(b.newestFile(), func(c []byte) { c[9] ^= 1 })
+		"flipped bit in the header": func(log *testLog) {
+			log.editFile(log.newestFile(), func(c []byte) { c[9] ^= 1 })
 		},
-		"segment in the middle": func(b *testLog) {
-			b.append(3, long)
-			b.append(4, long)
-			b.append(5, long)
-			if err := os.Remove(filepath.Join(b.dir, segmentName(4))); err != nil {
-				b.t.Fatal(err)
+		"missing segment in the middle": func(log *testLog) {
+			log.append(3, largeRecord)
+			log.append(4, largeRecord)
+			log.append(5, largeRecord)
+			if err := os.Remove(filepath.Join(log.dir, segmentName(4))); err != nil {
+				log.t.Fatal(err)
 			}
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			b := newTestLog(t)
-			b.append(1, "early")
-			b.append(2, "late")
-			damage(b)
-			if err := b.tryReopen(); !errors.Is(err, ErrDamaged) {
+			log := newTestLog(t)
+			log.append(1, "early")
+			log.append(2, "late")
+			damage(log)
+			if err := log.tryReopen(); !errors.Is(err, ErrDamaged) {
 				t.Errorf("opened with %v", err)
 			}
 		})
@@ -326,120 +327,120 @@ func TestCorruptionOtherThanTornWriteFailsOpen(t *testing.T) {
 
 func TestReadDetectsFlippedBit(t *testing.T) {
 	t.Parallel()
-	b := newTestLog(t)
-	b.append(1, "right")
-	b.editFile(b.newestFile(), func(c []byte) { c[bytes.Index(c, []byte("right"))] ^= 1 })
-	if data, err := b.Read(1); !errors.Is(err, ErrDamaged) {
+	log := newTestLog(t)
+	log.append(1, "right")
+	log.editFile(log.newestFile(), func(c []byte) { c[bytes.Index(c, []byte("right"))] ^= 1 })
+	if data, err := log.Read(1); !errors.Is(err, ErrDamaged) {
 		t.Errorf("read %q, %v", data, err)
 	}
 }
 
 func TestMissingSegmentIsDetected(t *testing.T) {
 	t.Parallel()
-	long := string(bytes.Repeat([]byte("x"), smallSegment/2))
-	b := newTestLog(t)
-	b.append(1, long)
-	b.append(2, long)
-	if err := os.Remove(b.newestFile()); err != nil {
+	largeRecord := string(bytes.Repeat([]byte("x"), smallSegmentSize/2))
+	log := newTestLog(t)
+	log.append(1, largeRecord)
+	log.append(2, largeRecord)
+	if err := os.Remove(log.newestFile()); err != nil {
 		t.Fatal(err)
 	}
-	if err := b.tryReopen(); !errors.Is(err, ErrMissing) {
+	if err := log.tryReopen(); !errors.Is(err, ErrMissing) {
 		t.Errorf("opened without its newest segment: %v", err)
 	}
-	if err := os.RemoveAll(b.dir); err != nil {
+	if err := os.RemoveAll(log.dir); err != nil {
 		t.Fatal(err)
 	}
-	if err := b.tryReopen(); !errors.Is(err, ErrMissing) {
+	if err := log.tryReopen(); !errors.Is(err, ErrMissing) {
 		t.Errorf("opened without any segment: %v", err)
 	}
-	c := newTestLog(t)
-	c.append(1, "a")
-	c.newestStore.first = 0
-	if err := c.tryReopen(); !errors.Is(err, ErrMissing) {
+	otherLog := newTestLog(t)
+	otherLog.append(1, "a")
+	otherLog.newestStore.first = 0
+	if err := otherLog.tryReopen(); !errors.Is(err, ErrMissing) {
 		t.Errorf("opened without a recorded newest segment: %v", err)
 	}
 }
 
 func TestEmptyNewestSegmentIsIgnored(t *testing.T) {
 	t.Parallel()
-	b := newTestLog(t)
-	b.append(1, "a")
-	for _, content := range [][]byte{nil, make([]byte, smallSegment)} {
-		if err := os.WriteFile(filepath.Join(b.dir, segmentName(2)), content, 0o600); err != nil {
+	log := newTestLog(t)
+	log.append(1, "a")
+	for _, content := range [][]byte{nil, make([]byte, smallSegmentSize)} {
+		if err := os.WriteFile(filepath.Join(log.dir, segmentName(2)), content, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		b.reopen()
-		b.wantRecords(1, "a")
+		log.reopen()
+		log.wantRecords(1, "a")
 	}
-	s, err := createSegment(b.dir, 2, smallSegment) // a header but no records
+	s, err := createSegment(log.dir, 2, smallSegmentSize) // a header but no records
 	if err != nil {
 		t.Fatal(err)
 	}
-	b.newestStore.first = 2
+	log.newestStore.first = 2
 	_ = s.file.Close()
-	b.reopen()
-	b.wantRecords(1, "a")
-	b.reopen()
-	b.append(2, "b")
-	b.wantRecords(1, "a", "b")
+	log.reopen()
+	log.wantRecords(1, "a")
+	log.reopen()
+	log.append(2, "b")
+	log.wantRecords(1, "a", "b")
 }
 
 func TestFailedAppendLeavesNoRecords(t *testing.T) {
 	t.Parallel()
-	b := newTestLog(t)
-	b.append(1, "a")
-	s := b.segments[0]
+	log := newTestLog(t)
+	log.append(1, "a")
+	s := log.segments[0]
 	writable := s.file
 	readOnly, err := os.Open(s.path)
 	if err != nil {
 		t.Fatal(err)
 	}
 	s.file = readOnly
-	if err := b.Append(2, [][][]byte{{[]byte("b")}}); err == nil {
+	if err := log.Append(2, [][][]byte{{[]byte("b")}}); err == nil {
 		t.Fatal("appended to a read-only file")
 	}
 	s.file = writable
 	_ = readOnly.Close()
-	if b.writeErr == nil { // an error other than a full disk is fatal
+	if log.writeErr == nil { // an error other than a full disk is fatal
 		t.Error("the log was not marked as failed")
 	}
-	b.writeErr = nil // continue as if the error had been recoverable
-	b.append(2, "B")
-	b.reopen()
-	b.wantRecords(1, "a", "B")
-	if err := os.Chmod(b.dir, 0o500); err != nil {
+	log.writeErr = nil // continue as if the error had been recoverable
+	log.append(2, "B")
+	log.reopen()
+	log.wantRecords(1, "a", "B")
+	if err := os.Chmod(log.dir, 0o500); err != nil {
 		t.Fatal(err)
 	}
-	big := [][][]byte{{make([]byte, smallSegment)}}
+	big := [][][]byte{{make([]byte, smallSegmentSize)}}
 	// Root ignores permissions, so also block the name with a directory.
-	if err := os.Mkdir(filepath.Join(b.dir, segmentName(3)), 0o700); err == nil {
-		defer func() { _ = os.Remove(filepath.Join(b.dir, segmentName(3))) }()
+	if err := os.Mkdir(filepath.Join(log.dir, segmentName(3)), 0o700); err == nil {
+		defer func() { _ = os.Remove(filepath.Join(log.dir, segmentName(3))) }()
 	}
-	if err := b.Append(3, big); err == nil {
+	if err := log.Append(3, big); err == nil {
 		t.Fatal("a segment was made where there is a directory")
 	}
-	if err := errors.Join(os.Chmod(b.dir, 0o700), os.RemoveAll(filepath.Join(b.dir, segmentName(3)))); err != nil {
+	if err := errors.Join(os.Chmod(log.dir, 0o700), os.RemoveAll(filepath.Join(log.dir, segmentName(3)))); err != nil {
 		t.Fatal(err)
 	}
-	if err := b.Append(3, big); err != nil {
+	if err := log.Append(3, big); err != nil {
 		t.Errorf("retrying the segment creation: %v", err)
 	}
 }
 
 func TestLogRejectsAppendsAfterFailedWrite(t *testing.T) {
 	t.Parallel()
-	b := newTestLog(t)
-	b.append(1, "a")
-	_ = b.segments[0].file.Close() // every write to it fails
-	if err := b.Append(2, [][][]byte{{[]byte("b")}}); err == nil {
+	log := newTestLog(t)
+	log.append(1, "a")
+	_ = log.segments[0].file.Close() // every write to it fails
+	if err := log.Append(2, [][][]byte{{[]byte("b")}}); err == nil {
 		t.Fatal("appended to a closed file")
 	}
-	if err := b.Append(2, [][][]byte{{[]byte("b")}}); !errors.Is(err, ErrFailed) {
+	if err := log.Append(2, [][][]byte{{[]byte("b")}}); !errors.Is(err, ErrFailed) {
 		t.Errorf("appended after a failure: %v", err)
 	}
-	b.Log = nil
-	b.reopen()
-	b.wantRecords(1, "a")
+	log.Log = nil
+	log.reopen()
+	log.wantRecords(1, "a")
 }
 
 // After random appends, truncations and reopens, the log must hold the same records as a slice.
@@ -450,7 +451,7 @@ func TestRandomOperationsMatchModel(t *testing.T) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()
 			r := rand.New(rand.NewPCG(seed, 0))
-			b := newTestLog(t)
+			log := newTestLog(t)
 			model, first := []string{}, uint64(1)
 			for range 150 {
 				switch op := r.IntN(10); {
@@ -458,42 +459,42 @@ func TestRandomOperationsMatchModel(t *testing.T) {
 					if len(model) == 0 {
 						first += r.Uint64N(5)
 					}
-					var add []string
+					var newRecords []string
 					for range 1 + r.IntN(5) {
-						add = append(add, string(bytes.Repeat([]byte{byte(r.Uint32())}, r.IntN(1500))))
+						newRecords = append(newRecords, string(bytes.Repeat([]byte{byte(r.Uint32())}, r.IntN(1500))))
 					}
-					b.append(first+uint64(len(model)), add...)
-					model = append(model, add...)
+					log.append(first+uint64(len(model)), newRecords...)
+					model = append(model, newRecords...)
 				case op == 6 && len(model) > 0:
 					n := r.IntN(len(model) + 1)
-					if err := b.TruncateBack(first + uint64(len(model)-n)); err != nil {
+					if err := log.TruncateBack(first + uint64(len(model)-n)); err != nil {
 						t.Fatal(err)
 					}
 					model = model[:len(model)-n]
 				case op == 7 && len(model) > 0:
 					n := r.IntN(len(model) + 1)
-					if err := b.TruncateFront(first + uint64(n) - 1); err != nil {
+					if err := log.TruncateFront(first + uint64(n) - 1); err != nil {
 						t.Fatal(err)
 					}
 					model, first = model[n:], first+uint64(n)
 				case op == 8:
-					before, _ := b.Bounds()
-					b.reopen()
-					after, _ := b.Bounds()
+					before, _ := log.Bounds()
+					log.reopen()
+					after, _ := log.Bounds()
 					if after > before { // reopening must not lose records at the front
 						t.Fatalf("begins at %d, was %d", after, before)
 					}
 					if len(model) > 0 { // truncated records in a remaining file may have reappeared
-						if err := b.TruncateFront(first - 1); err != nil {
+						if err := log.TruncateFront(first - 1); err != nil {
 							t.Fatal(err)
 						}
 					} else if after != 0 {
-						if err := b.TruncateFront(first); err != nil {
+						if err := log.TruncateFront(first); err != nil {
 							t.Fatal(err)
 						}
 					}
 				}
-				b.wantRecords(first, model...)
+				log.wantRecords(first, model...)
 			}
 		})
 	}
@@ -509,20 +510,20 @@ func FuzzOpen(f *testing.F) {
 	f.Add(header)
 	f.Add(appendRecord(slices.Clone(header), 1, segmentHeaderSize, salt, [][]byte{[]byte("abc")}))
 	f.Fuzz(func(t *testing.T, content []byte) {
-		b := &testLog{t: t, dir: filepath.Join(t.TempDir(), "log"), newestStore: &memoryNewestStore{first: 1}}
-		if err := os.Mkdir(b.dir, 0o700); err != nil {
+		log := &testLog{t: t, dir: filepath.Join(t.TempDir(), "log"), newestStore: &memoryNewestStore{first: 1}}
+		if err := os.Mkdir(log.dir, 0o700); err != nil {
 			t.Fatal(err)
 		}
-		if err := os.WriteFile(filepath.Join(b.dir, segmentName(1)), content, 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(log.dir, segmentName(1)), content, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if b.tryReopen() != nil {
+		if log.tryReopen() != nil {
 			return
 		}
-		defer b.Close()
-		first, last := b.Bounds()
+		defer log.Close()
+		first, last := log.Bounds()
 		for i := first; i != 0 && i <= last; i++ {
-			if _, err := b.Read(i); err != nil {
+			if _, err := log.Read(i); err != nil {
 				t.Fatal(err)
 			}
 		}
