@@ -1,5 +1,5 @@
-// Package edgetest starts a partial edge for tests. It serves sync calls on a loopback listener, and needs neither a
-// queue nor a scaler.
+// Package edgetest starts a partial edge (the SlimFaas reverse proxy) for tests. It serves sync calls on a
+// loopback listener, and needs neither a queue nor a scaler.
 package edgetest
 
 import (
@@ -32,7 +32,7 @@ import (
 type Edge struct {
 	Addr      string // host:port of the public listener
 	Functions *replica.Set
-	Record    *wire.FunctionRecord // of the function "app"
+	Record    *wire.FunctionRecord // the function table's entry for "app"
 	Loads     *load.Tracker
 	Requests  *counters.Requests
 	Server    *serve.Server
@@ -42,26 +42,27 @@ type Edge struct {
 
 // Config holds the options of a test edge. The zero value serves all requests with net/http.
 type Config struct {
-	// FastPath enables the fast path (EDGE_FAST_LANE) and its event loop.
+	// FastPath enables the edge's own HTTP/1 parser for simple requests (EDGE_FAST_LANE), and the event loop.
 	FastPath bool
 	// ConfigureAPI and ConfigureServer, if not nil, modify the default options.
 	ConfigureAPI    func(*httpapi.Options)
 	ConfigureServer func(*serve.Options)
-	// BusyAbove is the utilization above which another event loop starts. Zero means the default.
-	BusyAbove float64
+	// BusyThreshold is the fraction of time that an event loop may spend working before another loop is
+	// started. Zero means the default.
+	BusyThreshold float64
 }
 
 // Start starts an edge that runs until the test ends. It has one function, "app", with a ready replica at each of
 // the given addresses. The function also has the host name app.example.com, and its path /private is private.
 // The edge treats 127.0.0.3 as a trusted proxy, and 127.0.0.4 as an internal caller.
-func Start(t testing.TB, config Config, replicas ...string) *Edge {
+func Start(t testing.TB, config Config, replicaAddrs ...string) *Edge {
 	t.Helper()
 	log := slog.New(slog.DiscardHandler)
 	e := &Edge{Loads: load.NewTracker(), Requests: &counters.Requests{}}
 	e.Functions = replica.NewSet(e.Loads)
-	rule := quota.Rule{Percent: 100, Log: log}
+	quotaRule := quota.Rule{Percent: 100, Log: log}
 	waker := wake.New(wake.Options{
-		Name: "edge-0", Epoch: e.Functions.Epoch, MaxPerFunction: 10, MaxTotal: 10, Rule: rule,
+		Name: "edge-0", Epoch: e.Functions.Epoch, MaxPerFunction: 10, MaxTotal: 10, Rule: quotaRule,
 		Publish: func(*wire.Wake) error { return nil },
 	})
 	e.Functions.OnAvailable = waker.Recheck
@@ -78,33 +79,33 @@ func Start(t testing.TB, config Config, replicas ...string) *Edge {
 		config.ConfigureAPI(&apiOptions)
 	}
 	api := httpapi.New(apiOptions)
-	calls := &call.Handler{
-		Waker: waker, Forwarder: proxy.New(pool, log), Upgraded: quota.NewPool("upgraded connections", 10, rule),
+	callHandler := &call.Handler{
+		Waker: waker, Forwarder: proxy.New(pool, log), Upgraded: quota.NewPool("upgraded connections", 10, quotaRule),
 	}
-	api.HandleSync(calls.Serve)
+	api.HandleSync(callHandler.Serve)
 	api.HandleHealth(func() error { return nil }, nil)
-	options := serve.Options{
+	serverOptions := serve.Options{
 		Name: "public", Handler: api.Public(), Log: log, Plain: config.FastPath, MaxHeaderBytes: 48 << 10,
 	}
 	if config.FastPath {
 		e.Loops = eventloop.New(eventloop.Options{
-			API: api, Calls: calls, Pool: pool, Log: log, BusyThreshold: config.BusyAbove,
+			API: api, Calls: callHandler, Pool: pool, Log: log, BusyThreshold: config.BusyThreshold,
 		})
 	}
 	if e.Loops != nil {
-		options.Parking = e.Loops
+		serverOptions.Parking = e.Loops
 	}
 	if config.ConfigureServer != nil {
-		config.ConfigureServer(&options)
+		config.ConfigureServer(&serverOptions)
 	}
-	server := serve.New(options)
+	server := serve.New(serverOptions)
 	if err := server.Listen(t.Context(), "127.0.0.1:0"); err != nil {
 		t.Fatal(err)
 	}
 	e.Server, e.Addr = server, server.Addr().String()
 
 	e.Record = &wire.FunctionRecord{Name: "app", Version: &wire.Version{Epoch: 1, Seq: 1}}
-	for i, address := range replicas {
+	for i, address := range replicaAddrs {
 		addrPort := netip.MustParseAddrPort(address)
 		e.Record.Replicas = append(e.Record.Replicas, &wire.Replica{
 			Name: fmt.Sprint("app-", i), Host: addrPort.Addr().String(), Ports: []uint32{uint32(addrPort.Port())},
@@ -117,12 +118,12 @@ func Start(t testing.TB, config Config, replicas ...string) *Edge {
 		}})
 
 	ctx, stop := context.WithCancel(context.Background())
-	var running sync.WaitGroup
-	running.Go(func() { waker.Run(ctx) })
-	running.Go(func() { _ = server.Run(ctx, 10*time.Second) })
+	var goroutines sync.WaitGroup
+	goroutines.Go(func() { waker.Run(ctx) })
+	goroutines.Go(func() { _ = server.Run(ctx, 10*time.Second) })
 	e.Stop = func() {
 		stop()
-		running.Wait()
+		goroutines.Wait()
 	}
 	t.Cleanup(func() {
 		e.Stop()

@@ -7,35 +7,35 @@ import (
 
 func TestBusyTimeIncludesOpenCalls(t *testing.T) {
 	t.Parallel()
-	var c busyTime
-	at := func(us uint64) func() uint64 { return func() uint64 { return us } }
-	c.begin(100)
-	c.begin(150)
-	if busy := c.read(at(200)); busy != 150 {
-		t.Errorf("two calls that are open: %d us, want 150", busy)
+	var counter busyTime
+	fixedClock := func(us uint64) func() uint64 { return func() uint64 { return us } }
+	counter.beginCall(100)
+	counter.beginCall(150)
+	if busyUs := counter.readTotalMicros(fixedClock(200)); busyUs != 150 {
+		t.Errorf("two calls that are open: %d us, want 150", busyUs)
 	}
-	c.end(250)
-	if busy := c.read(at(300)); busy != 300 {
-		t.Errorf("one has ended: %d us, want 300", busy)
+	counter.endCall(250)
+	if busyUs := counter.readTotalMicros(fixedClock(300)); busyUs != 300 {
+		t.Errorf("one has ended: %d us, want 300", busyUs)
 	}
-	c.end(400)
-	if busy := c.read(at(1 << 43)); busy != 400 {
-		t.Errorf("both have ended: %d us, want 400", busy)
+	counter.endCall(400)
+	if busyUs := counter.readTotalMicros(fixedClock(1 << 43)); busyUs != 400 {
+		t.Errorf("both have ended: %d us, want 400", busyUs)
 	}
 }
 
 func TestBusyTimeStaysBoundedUnderConcurrentCalls(t *testing.T) {
 	t.Parallel()
-	var c busyTime
+	var counter busyTime
 	tracker := NewTracker()
-	now := func() uint64 { return uint64(tracker.nowNanos()) / 1000 }
+	nowUs := func() uint64 { return uint64(tracker.nowNanos()) / 1000 }
 	var callers sync.WaitGroup
-	const goroutines, calls = 8, 2000
+	const goroutines, callsPerGoroutine = 8, 2000
 	for range goroutines {
 		callers.Go(func() {
-			for range calls {
-				c.begin(now())
-				c.end(now())
+			for range callsPerGoroutine {
+				counter.beginCall(nowUs())
+				counter.endCall(nowUs())
 			}
 		})
 	}
@@ -47,11 +47,11 @@ func TestBusyTimeStaysBoundedUnderConcurrentCalls(t *testing.T) {
 			running = false
 		default:
 		}
-		if busy, limit := c.read(now), goroutines*now(); busy > limit {
-			t.Fatalf("%d us of calls, but %d callers had %d us", busy, goroutines, limit)
+		if busyUs, limit := counter.readTotalMicros(nowUs), goroutines*nowUs(); busyUs > limit {
+			t.Fatalf("%d us of calls, but %d callers had %d us", busyUs, goroutines, limit)
 		}
 	}
-	if open := c.packed.Load() & (1<<openBits - 1); open != 0 {
-		t.Errorf("%d calls are open", open)
+	if openCalls := counter.packed.Load() & (1<<openCallBits - 1); openCalls != 0 {
+		t.Errorf("%d calls are open", openCalls)
 	}
 }

@@ -16,25 +16,25 @@ func TestReporterSkipsIdleFunctions(t *testing.T) {
 	var reports []*wire.LoadReport
 	r := &Reporter{
 		Tracker: tracker, Epoch: func() uint64 { return 1 }, Draining: func(string) []*wire.DrainReport { return nil },
-		Publish: func(m *wire.LoadReport) error { reports = append(reports, m); return nil },
-		sent:    map[string]*wire.FunctionLoad{}, sentLastEnd: map[string]int64{}, repeatsLeft: map[string]int{},
+		Publish:      func(m *wire.LoadReport) error { reports = append(reports, m); return nil },
+		lastReported: map[string]*wire.FunctionLoad{}, reportedActivityAt: map[string]int64{}, repeatsLeft: map[string]int{},
 	}
 	r.reportAll()
-	called := tracker.Function("f-77")
-	call, _ := called.Begin(&Replica{}, Sync)
+	activeFunction := tracker.Function("f-77")
+	call, _ := activeFunction.Begin(&Replica{}, Sync)
 	reports = nil
-	if allocated := testing.AllocsPerRun(1, func() { r.reportChanges(true) }); allocated > 50 {
-		t.Errorf("a report of one function allocates %.0f times", allocated)
+	if allocations := testing.AllocsPerRun(1, func() { r.reportChanges(true) }); allocations > 50 {
+		t.Errorf("a report of one function allocates %.0f times", allocations)
 	}
 	if len(reports) != 1 || len(reports[0].GetFunctions()) != 1 || reports[0].GetFunctions()[0].GetFunction() != "f-77" {
 		t.Fatalf("reported: %v", reports)
 	}
 	call.End()
-	for range 2 + changeRepeats {
+	for range 2 + changeRepeatCount {
 		r.reportChanges(false)
 	}
 	reports = nil
-	if allocated := testing.AllocsPerRun(3, func() { r.reportChanges(false) }); allocated > 50 || len(reports) > 0 {
-		t.Errorf("a second in which nothing changed: %.0f allocations, %v", allocated, reports)
+	if allocations := testing.AllocsPerRun(3, func() { r.reportChanges(false) }); allocations > 50 || len(reports) > 0 {
+		t.Errorf("a second in which nothing changed: %.0f allocations, %v", allocations, reports)
 	}
 }

@@ -22,54 +22,57 @@ const (
 	maxReportBytes = 60 << 10
 )
 
-// changeRepeats is how many more times a change is reported, once per second. The bus may lose a report, and
+// changeRepeatCount is how many more times a change is reported, once per second. The bus may lose a report, and
 // the next full one is up to 5 s away.
-const changeRepeats = 2
+const changeRepeatCount = 2
 
 // Reporter publishes a Tracker's counts to the scalers. It reports a function immediately when it becomes
 // active or idle, other changes every second, and all functions every 5 s in a full report of numbered parts.
 type Reporter struct {
-	Tracker     *Tracker
-	Edge        string
+	Tracker *Tracker
+	Edge/*→EdgeName*/ string
+	// Incarnation distinguishes this process from earlier ones with the same EdgeName.
 	Incarnation string
-	// Epoch returns the function table's epoch. A new epoch triggers an immediate full report, because the
-	// new leading scaler waits for one.
+	// Epoch returns the function table's epoch, which increases whenever another scaler becomes the leader. A
+	// new epoch triggers an immediate full report, because the new leader waits for one.
 	Epoch func() uint64
-	// Draining returns a function's draining replicas, with their open calls and the record version that
-	// marked them.
-	Draining func(function string) []*wire.DrainReport
-	// Busy returns the other replicas that have open calls. This and the following callbacks, except Publish,
-	// may be nil.
-	Busy func(function string) []*wire.BusyReplica
-	// Refusing returns the replicas that are marked ready but refuse every connection.
-	Refusing func(function string) []string
-	// Full returns the replicas whose accept backlog has recently been full.
-	Full func(function string) []string
-	// Unreachable returns the ready replicas that have never accepted a connection.
-	Unreachable func(function string) []string
-	// Ended returns how many calls of a function have ended, and how many of those failed.
-	Ended func(function string) (all, failed uint64)
+	// DrainingReplicas returns a function's draining replicas, each with its open calls and the version of
+	// the function table record that marked it as draining.
+	Draining/*→DrainingReplicas*/ func(function string) []*wire.DrainReport
+	// BusyReplicas returns the replicas that have open calls and are not draining. This and the following
+	// callbacks, except Publish, may be nil.
+	Busy/*→BusyReplicas*/ func(function string) []*wire.BusyReplica
+	// RefusingReplicas returns the replicas that are marked ready but refuse every connection.
+	Refusing/*→RefusingReplicas*/ func(function string) []string
+	// BacklogFullReplicas returns the replicas whose accept backlog has recently been full.
+	Full/*→BacklogFullReplicas*/ func(function string) []string
+	// UnreachableReplicas returns the ready replicas that have never accepted a connection.
+	Unreachable/*→UnreachableReplicas*/ func(function string) []string
+	// CallTotals returns how many calls of a function have ended, and how many of those failed.
+	Ended/*→CallTotals*/ func(function string) (total, failed uint64)
 	// Outcomes returns the outcomes of a function's most recent calls.
 	Outcomes func(function string, now time.Time) health.Calls
 	// Publish sends a report on the bus. Repeats and full reports make up for lost ones.
 	Publish func(*wire.LoadReport) error
 
-	sequence    uint64
-	epoch       uint64
-	repeatsLeft map[string]int                // remaining repeats of each function's last change
-	sent        map[string]*wire.FunctionLoad // as last published; age not compared
-	sentLastEnd map[string]int64              // lastEnd as last published
+	sequence           uint64
+	reportedEpoch      uint64
+	repeatsLeft        map[string]int                // remaining repeats of each function's last change
+	lastReported       map[string]*wire.FunctionLoad // by function name
+	reportedActivityAt map[string]int64              // Function.lastActivityAt as last published
 }
 
 // Run reports until ctx ends. It then sends a final full report, so that the scalers see the edge's last
 // state.
 func (r *Reporter) Run(ctx context.Context) {
-	r.sent, r.sentLastEnd, r.repeatsLeft = map[string]*wire.FunctionLoad{}, map[string]int64{}, map[string]int{}
+	r.lastReported = map[string]*wire.FunctionLoad{}
+	r.reportedActivityAt = map[string]int64{}
+	r.repeatsLeft = map[string]int{}
 	changeTicker, fullTicker := notify.NewTicker(wire.ReportEvery), notify.NewTicker(wire.FullReportEvery)
 	defer changeTicker.Stop()
 	defer fullTicker.Stop()
-	gap := time.NewTimer(0)
-	defer gap.Stop()
+	gapTimer := time.NewTimer(0)
+	defer gapTimer.Stop()
 	r.reportAll()
 	for {
 		select {
@@ -80,19 +83,19 @@ func (r *Reporter) Run(ctx context.Context) {
 			r.reportAll()
 		case <-changeTicker.C:
 			r.reportChanges(false)
-		case <-r.Tracker.signal:
+		case <-r.Tracker.reporterSignal:
 			r.reportChanges(true)
-			gap.Reset(minReportGap)
+			gapTimer.Reset(minReportGap)
 			select {
-			case <-gap.C:
+			case <-gapTimer.C:
 			case <-ctx.Done():
 			}
 		}
 	}
 }
 
-// RequestFullReport triggers an immediate full report, for example after a bus reconnect or a new table
-// epoch.
+// RequestFullReport triggers an immediate full report, for example after a bus reconnect or a change of the
+// leading scaler.
 func (t *Tracker) RequestFullReport() {
 	t.fullReportDue.Store(true)
 	t.signalReporter()
@@ -101,28 +104,28 @@ func (t *Tracker) RequestFullReport() {
 // reportChanges publishes the functions that differ from their last report. If urgentOnly is set, it
 // considers only those marked by Function.MarkChanged.
 func (r *Reporter) reportChanges(urgentOnly bool) {
-	if r.Tracker.fullReportDue.Swap(false) || r.Epoch() != r.epoch {
+	if r.Tracker.fullReportDue.Swap(false) || r.Epoch() != r.reportedEpoch {
 		r.reportAll()
 		return
 	}
 	candidates := r.Tracker.takeChanged()
-	dirty := make(map[*Function]bool, len(candidates))
+	isMarkedChanged := make(map[*Function]bool, len(candidates))
 	for _, f := range candidates {
-		dirty[f] = true
+		isMarkedChanged[f] = true
 	}
 	if !urgentOnly {
 		candidates = r.Tracker.allFunctions()
 	}
 	var functions []*wire.FunctionLoad
 	for _, f := range candidates {
-		changed := dirty[f]
-		if !changed && r.repeatsLeft[f.name] == 0 && r.isKnownIdle(f) {
+		markedChanged := isMarkedChanged[f]
+		if !markedChanged && r.repeatsLeft[f.name] == 0 && r.isKnownIdle(f) {
 			continue
 		}
-		current, end := r.measure(f)
+		current, lastActivityAt := r.measure(f)
 		switch {
-		case changed || r.differsFromSent(current, end):
-			r.repeatsLeft[f.name] = changeRepeats
+		case markedChanged || r.differsFromLastReport(current, lastActivityAt):
+			r.repeatsLeft[f.name] = changeRepeatCount
 		case r.repeatsLeft[f.name] > 0:
 			r.repeatsLeft[f.name]--
 			if r.repeatsLeft[f.name] == 0 {
@@ -132,7 +135,7 @@ func (r *Reporter) reportChanges(urgentOnly bool) {
 			continue
 		}
 		functions = append(functions, current)
-		r.sent[f.name], r.sentLastEnd[f.name] = current, end
+		r.lastReported[f.name], r.reportedActivityAt[f.name] = current, lastActivityAt
 	}
 	if len(functions) > 0 {
 		r.publish(functions, false)
@@ -142,27 +145,27 @@ func (r *Reporter) reportChanges(urgentOnly bool) {
 // isKnownIdle cheaply reports whether a function is idle and was last reported as idle. This holds for most
 // functions most of the time.
 func (r *Reporter) isKnownIdle(f *Function) bool {
-	end, last := f.lastEnd.Load(), r.sent[f.name]
-	if f.active.Load() != 0 || len(r.Draining(f.name)) > 0 || end != r.sentLastEnd[f.name] ||
+	lastActivityAt, lastReport := f.lastActivityAt.Load(), r.lastReported[f.name]
+	if f.activeCount.Load() != 0 || len(r.Draining(f.name)) > 0 || lastActivityAt != r.reportedActivityAt[f.name] ||
 		len(r.refusingReplicas(f)) > 0 {
 		return false
 	}
-	return last == nil || !hasActivity(last)
+	return lastReport == nil || !hasActivity(lastReport)
 }
 
 // reportAll publishes a full report of all functions that have, or have had, activity.
 func (r *Reporter) reportAll() {
-	r.epoch = r.Epoch()
+	r.reportedEpoch = r.Epoch()
 	functions := []*wire.FunctionLoad{}
-	clear(r.sent)
-	clear(r.sentLastEnd)
+	clear(r.lastReported)
+	clear(r.reportedActivityAt)
 	r.Tracker.takeChanged()
 	for _, f := range r.Tracker.allFunctions() {
 		if r.isKnownIdle(f) {
-			continue // r.sent was just cleared, so the function has never been called
+			continue // r.lastReported was just cleared, so this means that it was never called
 		}
-		current, end := r.measure(f)
-		r.sent[f.name], r.sentLastEnd[f.name] = current, end
+		current, lastActivityAt := r.measure(f)
+		r.lastReported[f.name], r.reportedActivityAt[f.name] = current, lastActivityAt
 		if hasActivity(current) || current.ActiveBefore {
 			functions = append(functions, current)
 		}
@@ -170,44 +173,48 @@ func (r *Reporter) reportAll() {
 	r.publish(functions, true)
 }
 
-// measure reads a function's counters. end is the time of its last activity. It is read first, so that a call
-// that ends during the measurement is included in the next report.
-func (r *Reporter) measure(f *Function) (m *wire.FunctionLoad, end int64) {
-	end = f.lastEnd.Load()
-	m = &wire.FunctionLoad{Function: f.name, Draining: r.Draining(f.name), Refusing: r.refusingReplicas(f)}
-	m.InFlight, m.Streams = clampCount(f.inFlight.Load()), clampCount(f.streams.Load())
-	m.Parked, m.Deliveries = clampCount(f.pending.Load()), clampCount(f.deliveries.Load())
-	m.Calls, m.Work = workCount(&f.syncTime, f.tracker), workCount(&f.deliveryTime, f.tracker)
-	m.ReadAtUs = f.tracker.nowMicros()
+// measure reads a function's counters. lastActivityAt is read first, so that a call that ends during the
+// measurement is included in the next report.
+func (r *Reporter) measure(f *Function) (report *wire.FunctionLoad, lastActivityAt int64) {
+	lastActivityAt = f.lastActivityAt.Load()
+	report = &wire.FunctionLoad{Function: f.name, Draining: r.Draining(f.name), Refusing: r.refusingReplicas(f)}
+	report.InFlight, report.Streams = clampCount(f.inFlight.Load()), clampCount(f.streams.Load())
+	// On the wire, requests that are waiting for a replica are called "parked".
+	report.Parked, report.Deliveries = clampCount(f.pending.Load()), clampCount(f.deliveries.Load())
+	// Calls and Work hold the number and total duration of sync calls and of deliveries, respectively.
+	report.Calls = encodeWorkCount(&f.syncBusyTime, f.tracker)
+	report.Work = encodeWorkCount(&f.deliveryBusyTime, f.tracker)
+	report.ReadAtUs = f.tracker.nowMicros()
 	if r.Busy != nil {
-		m.Busy = r.Busy(f.name)
+		report.Busy = r.Busy(f.name)
 	}
 	if r.Full != nil {
-		m.Full = r.Full(f.name)
+		report.Full = r.Full(f.name)
 	}
 	if r.Unreachable != nil {
-		m.Unreachable = r.Unreachable(f.name)
+		report.Unreachable = r.Unreachable(f.name)
 	}
 	if r.Ended != nil {
-		m.Ended, m.Failed = r.Ended(f.name)
+		report.Ended, report.Failed = r.Ended(f.name)
 	}
 	if r.Outcomes != nil {
 		now := time.Now()
-		m.Outcomes, m.ParkedStillMs = encodeOutcomes(r.Outcomes(f.name, now), now), ageMs(f.PendingSince(), now)
+		report.Outcomes, report.ParkedStillMs = encodeOutcomes(r.Outcomes(f.name, now), now), ageMs(f.PendingSince(), now)
 	}
-	if end != 0 {
-		m.ActiveBefore, m.AgeMs = true, uint64(max(0, f.tracker.nowNanos()-end))/uint64(time.Millisecond)
+	if lastActivityAt != 0 {
+		report.ActiveBefore, report.AgeMs = true, uint64(max(0, f.tracker.nowNanos()-lastActivityAt))/uint64(time.Millisecond)
 	}
-	return m, end
+	return report, lastActivityAt
 }
 
-// workCount converts c for a report. It returns nil if the function never had such a call.
-func workCount(c *busyTime, t *Tracker) *wire.WorkCount {
-	begun := c.started.Load()
-	if begun == 0 {
+// encodeWorkCount returns the number and total duration of the calls counted in busy, or nil if there were
+// none.
+func encodeWorkCount(busy *busyTime, t *Tracker) *wire.WorkCount {
+	startedCalls := busy.startedCalls.Load()
+	if startedCalls == 0 {
 		return nil
 	}
-	return &wire.WorkCount{Begun: begun, BusyUs: c.read(t.nowMicros)}
+	return &wire.WorkCount{Begun: startedCalls, BusyUs: busy.readTotalMicros(t.nowMicros)}
 }
 
 func (r *Reporter) refusingReplicas(f *Function) []string {
@@ -217,37 +224,42 @@ func (r *Reporter) refusingReplicas(f *Function) []string {
 	return r.Refusing(f.name)
 }
 
-// hasActivity reports whether m shows open calls, or replicas that are draining or failing.
-func hasActivity(m *wire.FunctionLoad) bool {
-	return m.InFlight != 0 || m.Streams != 0 || m.Parked != 0 || m.Deliveries != 0 || len(m.Draining) > 0 ||
-		len(m.Refusing) > 0 ||
-		len(m.Unreachable) > 0
+// hasActivity reports whether the report shows open calls, or replicas that are draining or failing.
+func hasActivity(report *wire.FunctionLoad) bool {
+	return report.InFlight != 0 || report.Streams != 0 || report.Parked != 0 || report.Deliveries != 0 ||
+		len(report.Draining) > 0 ||
+		len(report.Refusing) > 0 ||
+		len(report.Unreachable) > 0
 }
 
 func clampCount(n int64) uint32 { return uint32(max(0, n)) }
 
-func (r *Reporter) differsFromSent(m *wire.FunctionLoad, end int64) bool {
-	last := r.sent[m.Function]
-	if last == nil {
-		return hasActivity(m) || m.ActiveBefore
+func (r *Reporter) differsFromLastReport(report *wire.FunctionLoad, lastActivityAt int64) bool {
+	lastReport := r.lastReported[report.Function]
+	if lastReport == nil {
+		return hasActivity(report) || report.ActiveBefore
 	}
-	return r.sentLastEnd[m.Function] != end || last.InFlight != m.InFlight || last.Streams != m.Streams ||
-		last.Parked != m.Parked || last.Deliveries != m.Deliveries || !slices.Equal(last.Refusing, m.Refusing) ||
-		!slices.Equal(last.Unreachable, m.Unreachable) ||
-		!slices.EqualFunc(last.Draining, m.Draining, func(a, b *wire.DrainReport) bool { return proto.Equal(a, b) })
+	return r.reportedActivityAt[report.Function] != lastActivityAt || lastReport.InFlight != report.InFlight ||
+		lastReport.Streams != report.Streams ||
+		lastReport.Parked != report.Parked || lastReport.Deliveries != report.Deliveries ||
+		!slices.Equal(lastReport.Refusing, report.Refusing) ||
+		!slices.Equal(lastReport.Unreachable, report.Unreachable) ||
+		!slices.EqualFunc(lastReport.Draining, report.Draining, func(a, b *wire.DrainReport) bool {
+			return proto.Equal(a, b)
+		})
 }
 
 // publish sends the functions in as many messages as their size requires. The parts of a full report are
 // numbered.
-func (r *Reporter) publish(functions []*wire.FunctionLoad, full bool) {
+func (r *Reporter) publish(functions []*wire.FunctionLoad, isFullReport bool) {
 	slices.SortFunc(functions, func(a, b *wire.FunctionLoad) int { return cmp.Compare(a.Function, b.Function) })
 	var parts [][]*wire.FunctionLoad
-	size := maxReportBytes + 1
+	partBytes := maxReportBytes + 1
 	for _, f := range functions {
-		n := proto.Size(f) + 4
-		size += n
-		if size > maxReportBytes {
-			parts, size = append(parts, nil), n
+		entryBytes := proto.Size(f) + 4
+		partBytes += entryBytes
+		if partBytes > maxReportBytes {
+			parts, partBytes = append(parts, nil), entryBytes
 		}
 		parts[len(parts)-1] = append(parts[len(parts)-1], f)
 	}
@@ -256,12 +268,13 @@ func (r *Reporter) publish(functions []*wire.FunctionLoad, full bool) {
 	}
 	for i, part := range parts {
 		r.sequence++
-		m := &wire.LoadReport{
-			Edge: r.Edge, Incarnation: r.Incarnation, Epoch: r.epoch, Sequence: r.sequence, Full: full, Functions: part,
+		message := &wire.LoadReport{
+			Edge: r.Edge, Incarnation: r.Incarnation, Epoch: r.reportedEpoch, Sequence: r.sequence, Full: isFullReport,
+			Functions: part,
 		}
-		if full {
-			m.Part, m.Parts = uint32(i), uint32(len(parts))
+		if isFullReport {
+			message.Part, message.Parts = uint32(i), uint32(len(parts))
 		}
-		_ = r.Publish(m) // the bus counts failures, and the next report makes up for this one
+		_ = r.Publish(message) // the bus counts failures, and the next report makes up for this one
 	}
 }

@@ -29,22 +29,23 @@ const (
 	NonWaking
 )
 
-// Tracker holds the counters of every function this edge has seen in the table. Safe for concurrent use.
+// Tracker holds the counters of every function that this edge has seen in the function table, the list of
+// functions that the scaler publishes. It is safe for concurrent use.
 type Tracker struct {
-	start         time.Time
-	fullReportDue atomic.Bool
-	signal        notify.Signal // wakes the Reporter for an immediate report
+	createdAt      time.Time
+	fullReportDue  atomic.Bool
+	reporterSignal notify.Signal // wakes the Reporter for an immediate report
 
 	mu        sync.Mutex // guards functions; not taken on the hot path
 	functions map[string]*Function
 
-	changedMu sync.Mutex  // guards changed
-	changed   []*Function // the dirty functions, listed to avoid scanning all
+	changedFunctionsMu sync.Mutex  // guards changedFunctions
+	changedFunctions   []*Function // those passed to MarkChanged, listed to avoid scanning all
 }
 
 // NewTracker returns an empty Tracker.
 func NewTracker() *Tracker {
-	return &Tracker{start: time.Now(), signal: notify.New(), functions: map[string]*Function{}}
+	return &Tracker{createdAt: time.Now(), reporterSignal: notify.New(), functions: map[string]*Function{}}
 }
 
 // Function returns the counters of a function, creating them on first use. name must come from the function
@@ -60,17 +61,17 @@ func (t *Tracker) Function(name string) *Function {
 	return f
 }
 
-// Remove drops the counters of a function that has left the table. Calls in progress keep using the old
-// counters.
+// Remove drops the counters of a function that was removed from the function table. Calls in progress keep
+// using the old counters.
 func (t *Tracker) Remove(name string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	delete(t.functions, name)
 }
 
-// Open returns the number of calls, deliveries and pending requests over all functions. A draining edge waits
+// OpenCalls returns the number of calls, deliveries and pending requests over all functions. A draining edge waits
 // for it to reach zero.
-func (t *Tracker) Open() int64 {
+func (t *Tracker) OpenCalls() int64 {
 	var n int64
 	for _, f := range t.allFunctions() {
 		n += f.inFlight.Load() + f.deliveries.Load() + f.pending.Load()
@@ -88,27 +89,27 @@ func (t *Tracker) allFunctions() []*Function {
 	return all
 }
 
-// takeChanged returns the dirty functions, each once, and clears their dirty flags.
+// takeChanged returns the functions that are marked as changed, each once, and clears their marks.
 func (t *Tracker) takeChanged() []*Function {
-	t.changedMu.Lock()
-	changed := t.changed
-	t.changed = nil
-	t.changedMu.Unlock()
+	t.changedFunctionsMu.Lock()
+	changed := t.changedFunctions
+	t.changedFunctions = nil
+	t.changedFunctionsMu.Unlock()
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return slices.DeleteFunc(changed, func(f *Function) bool {
-		f.dirty.Store(false)
+		f.isMarkedChanged.Store(false)
 		return t.functions[f.name] != f // removed in the meantime
 	})
 }
 
 // nowNanos returns the nanoseconds since the tracker was created. It is at least 1, so that 0 can mean never.
-func (t *Tracker) nowNanos() int64 { return max(1, int64(time.Since(t.start))) }
+func (t *Tracker) nowNanos() int64 { return max(1, int64(time.Since(t.createdAt))) }
 
 func (t *Tracker) nowMicros() uint64 { return uint64(t.nowNanos()) / uint64(time.Microsecond) }
 
 func (t *Tracker) signalReporter() {
-	t.signal.Send()
+	t.reporterSignal.Send()
 }
 
 // Function is the load of one function on this edge.
@@ -116,49 +117,50 @@ type Function struct {
 	name    string
 	tracker *Tracker
 
-	active          atomic.Int64 // inFlight + pending + deliveries; changes to and from 0 are reported at once
-	inFlight        atomic.Int64
-	streams         atomic.Int64
-	pending         atomic.Int64
-	deliveries      atomic.Int64
-	lastEnd         atomic.Int64 // nowNanos of the last activity's end; 0 if there was none
-	pendingProgress atomic.Int64 // nowNanos when the first request began to wait, or one last stopped waiting
-	syncTime        busyTime
-	deliveryTime    busyTime
-	dirty           atomic.Bool // listed in Tracker.changed; reported even if the counts are unchanged
+	activeCount       atomic.Int64 // inFlight + pending + deliveries; reported at once on reaching or leaving 0
+	inFlight          atomic.Int64
+	streams           atomic.Int64
+	pending           atomic.Int64
+	deliveries        atomic.Int64
+	lastActivityAt    atomic.Int64 // nowNanos of the last activity's end; 0 if there was none
+	pendingProgressAt atomic.Int64 // nowNanos when a wait last ended, or the first one began
+	syncBusyTime      busyTime
+	deliveryBusyTime  busyTime
+	isMarkedChanged   atomic.Bool // listed in Tracker.changedFunctions
 }
 
 // Begin counts a call on a replica, and returns the replica's open calls including this one. Afterwards the
 // caller must check again that the replica is usable, and End the call at once if it is not. This order
 // guarantees that a draining replica gets no call after it was reported with zero open calls.
-func (f *Function) Begin(r *Replica, kind Kind) (call Call, open int64) {
+func (f *Function) Begin(r *Replica, kind Kind) (call Call, openCalls int64) {
+	// Restore GOMAXPROCS, which package rest lowers while the edge is idle.
 	rest.MarkActive()
-	open = r.open.Add(1)
+	openCalls = r.openCalls.Add(1)
 	switch kind {
 	case NonWaking:
-		return Call{f: f, r: r, kind: kind}, open
+		return Call{function: f, replica: r, kind: kind}, openCalls
 	case Delivery:
 		f.deliveries.Add(1)
-		f.deliveryTime.started.Add(1)
-		f.deliveryTime.begin(f.tracker.nowMicros())
+		f.deliveryBusyTime.startedCalls.Add(1)
+		f.deliveryBusyTime.beginCall(f.tracker.nowMicros())
 	default:
 		f.inFlight.Add(1)
-		f.syncTime.started.Add(1)
-		f.syncTime.begin(f.tracker.nowMicros())
+		f.syncBusyTime.startedCalls.Add(1)
+		f.syncBusyTime.beginCall(f.tracker.nowMicros())
 	}
 	f.incActive()
-	return Call{f: f, r: r, kind: kind}, open
+	return Call{function: f, replica: r, kind: kind}, openCalls
 }
 
 // BeginPending counts a request that waits for a replica. Call the returned function once when the wait ends.
 func (f *Function) BeginPending() (end func()) {
 	if f.pending.Load() == 0 { // store the time first, so that readers of the count see it
-		f.pendingProgress.Store(f.tracker.nowNanos())
+		f.pendingProgressAt.Store(f.tracker.nowNanos())
 	}
 	f.pending.Add(1)
 	f.incActive()
 	return func() {
-		f.pendingProgress.Store(f.tracker.nowNanos())
+		f.pendingProgressAt.Store(f.tracker.nowNanos())
 		f.pending.Add(-1)
 		f.decActive()
 	}
@@ -178,18 +180,18 @@ func (f *Function) Counts() Counts {
 
 // ActiveWithin reports whether the function is active now or was within the given window.
 func (f *Function) ActiveWithin(window time.Duration) bool {
-	last := f.lastEnd.Load()
-	return f.active.Load() != 0 || last != 0 && f.tracker.nowNanos()-last < int64(window)
+	lastActivityAt := f.lastActivityAt.Load()
+	return f.activeCount.Load() != 0 || lastActivityAt != 0 && f.tracker.nowNanos()-lastActivityAt < int64(window)
 }
 
 // IdleFor returns how long the function has been idle. ok is false while it is active and before its first
 // call.
 func (f *Function) IdleFor() (idle time.Duration, ok bool) {
-	last := f.lastEnd.Load()
-	if last == 0 || f.active.Load() != 0 {
+	lastActivityAt := f.lastActivityAt.Load()
+	if lastActivityAt == 0 || f.activeCount.Load() != 0 {
 		return 0, false
 	}
-	return time.Duration(f.tracker.nowNanos() - last), true
+	return time.Duration(f.tracker.nowNanos() - lastActivityAt), true
 }
 
 // Pending returns the number of requests waiting for a replica.
@@ -201,111 +203,111 @@ func (f *Function) PendingSince() time.Time {
 	if f.pending.Load() == 0 {
 		return time.Time{}
 	}
-	return f.tracker.start.Add(time.Duration(f.pendingProgress.Load()))
+	return f.tracker.createdAt.Add(time.Duration(f.pendingProgressAt.Load()))
 }
 
 // Touch records activity without a call, such as an explicit wake.
-func (f *Function) Touch() { f.lastEnd.Store(f.tracker.nowNanos()) }
+func (f *Function) Touch() { f.lastActivityAt.Store(f.tracker.nowNanos()) }
 
 // MarkChanged requests an immediate report of this function, whether or not its counts have changed.
 func (f *Function) MarkChanged() {
-	if t := f.tracker; !f.dirty.Swap(true) {
-		t.changedMu.Lock()
-		t.changed = append(t.changed, f)
-		t.changedMu.Unlock()
+	if t := f.tracker; !f.isMarkedChanged.Swap(true) {
+		t.changedFunctionsMu.Lock()
+		t.changedFunctions = append(t.changedFunctions, f)
+		t.changedFunctionsMu.Unlock()
 	}
 	f.tracker.signalReporter()
 }
 
 func (f *Function) incActive() {
-	if f.active.Add(1) == 1 {
+	if f.activeCount.Add(1) == 1 {
 		f.MarkChanged()
 	}
 }
 
 func (f *Function) decActive() {
-	f.lastEnd.Store(f.tracker.nowNanos())
-	if f.active.Add(-1) == 0 {
+	f.lastActivityAt.Store(f.tracker.nowNanos())
+	if f.activeCount.Add(-1) == 0 {
 		f.MarkChanged()
 	}
 }
 
-// Replica counts the open calls on one incarnation of a replica.
+// Replica counts the open calls on one replica. A restarted replica gets a new counter.
 type Replica struct {
-	open     atomic.Int64
-	draining atomic.Bool
+	openCalls  atomic.Int64
+	isDraining atomic.Bool
 }
 
-// Open returns the number of calls, streams and deliveries in progress on the replica.
-func (r *Replica) Open() int64 { return r.open.Load() }
+// OpenCalls returns the number of calls, streams and deliveries in progress on the replica.
+func (r *Replica) OpenCalls() int64 { return r.openCalls.Load() }
 
 // SetDraining sets whether the replica is draining, in which case the end of its last call is reported
 // immediately.
-func (r *Replica) SetDraining(on bool) { r.draining.Store(on) }
+func (r *Replica) SetDraining(draining bool) { r.isDraining.Store(draining) }
 
 // Call is one counted call. The zero Call counts nothing. Not safe for concurrent use.
 type Call struct {
-	f      *Function
-	r      *Replica
-	kind   Kind
-	stream bool
+	function *Function
+	replica  *Replica
+	kind     Kind
+	isStream bool
 }
 
 // MarkStreaming records that the response header was sent, or the connection upgraded, and the body is still
 // open.
 func (c *Call) MarkStreaming() {
-	if c.f == nil || c.stream || c.kind != Sync {
+	if c.function == nil || c.isStream || c.kind != Sync {
 		return
 	}
-	c.stream = true
-	c.f.streams.Add(1)
+	c.isStream = true
+	c.function.streams.Add(1)
 }
 
 // MarkIdle stops counting a stream as activity of the function, until MarkActive. It still counts on its
 // replica.
 func (c *Call) MarkIdle() {
-	if c.f == nil || !c.stream || c.kind != Sync {
+	if c.function == nil || !c.isStream || c.kind != Sync {
 		return
 	}
 	c.kind = NonWaking
-	c.f.streams.Add(-1)
-	c.f.inFlight.Add(-1)
-	c.f.syncTime.end(c.f.tracker.nowMicros())
-	c.f.decActive()
+	c.function.streams.Add(-1)
+	c.function.inFlight.Add(-1)
+	c.function.syncBusyTime.endCall(c.function.tracker.nowMicros())
+	c.function.decActive()
 }
 
 // MarkActive counts an idle stream as activity again.
 func (c *Call) MarkActive() {
-	if c.f == nil || !c.stream || c.kind != NonWaking {
+	if c.function == nil || !c.isStream || c.kind != NonWaking {
 		return
 	}
 	c.kind = Sync
-	c.f.streams.Add(1)
-	c.f.inFlight.Add(1)
-	c.f.syncTime.begin(c.f.tracker.nowMicros())
-	c.f.incActive()
+	c.function.streams.Add(1)
+	c.function.inFlight.Add(1)
+	c.function.syncBusyTime.beginCall(c.function.tracker.nowMicros())
+	c.function.incActive()
 }
 
 // End stops counting the call. Further calls of End do nothing.
 func (c *Call) End() {
-	if c.f == nil {
+	if c.function == nil {
 		return
 	}
-	f, r := c.f, c.r
-	c.f, c.r = nil, nil
-	if c.stream && c.kind == Sync {
+	f, r := c.function, c.replica
+	c.function, c.replica = nil, nil
+	if c.isStream && c.kind == Sync {
 		f.streams.Add(-1)
 	}
 	switch c.kind {
 	case NonWaking:
 	case Delivery:
 		f.deliveries.Add(-1)
-		f.deliveryTime.end(f.tracker.nowMicros())
+		f.deliveryBusyTime.endCall(f.tracker.nowMicros())
 	default:
 		f.inFlight.Add(-1)
-		f.syncTime.end(f.tracker.nowMicros())
+		f.syncBusyTime.endCall(f.tracker.nowMicros())
 	}
-	if r.open.Add(-1) == 0 && r.draining.Load() {
+	if r.openCalls.Add(-1) == 0 && r.isDraining.Load() {
 		f.MarkChanged()
 	}
 	if c.kind != NonWaking {

@@ -8,15 +8,15 @@ func TestNonWakingCallIsNotActivity(t *testing.T) {
 	tracker := NewTracker()
 	f := tracker.Function("f")
 	var r Replica
-	call, open := f.Begin(&r, NonWaking)
+	call, openCalls := f.Begin(&r, NonWaking)
 	call.MarkStreaming()
-	if open != 1 || r.Open() != 1 || f.Counts() != (Counts{}) || tracker.Open() != 0 {
-		t.Errorf("open %d, %+v", open, f.Counts())
+	if openCalls != 1 || r.OpenCalls() != 1 || f.Counts() != (Counts{}) || tracker.OpenCalls() != 0 {
+		t.Errorf("open %d, %+v", openCalls, f.Counts())
 	}
 	call.End()
 	call.End()
-	if r.Open() != 0 || f.lastEnd.Load() != 0 || f.Counts() != (Counts{}) {
-		t.Errorf("after its end: open %d, last end %d", r.Open(), f.lastEnd.Load())
+	if r.OpenCalls() != 0 || f.lastActivityAt.Load() != 0 || f.Counts() != (Counts{}) {
+		t.Errorf("after its end: open %d, last end %d", r.OpenCalls(), f.lastActivityAt.Load())
 	}
 }
 
@@ -27,22 +27,22 @@ func TestIdleStreamIsNotActivity(t *testing.T) {
 	stream, _ := f.Begin(r, Sync)
 	stream.MarkIdle() // no effect before MarkStreaming
 	stream.MarkStreaming()
-	check := func(when string, counts Counts) {
+	checkCounts := func(stage string, want Counts) {
 		t.Helper()
-		if got := f.Counts(); got != counts || r.Open() != 1 {
-			t.Errorf("%s: %+v, open on the replica %d", when, got, r.Open())
+		if got := f.Counts(); got != want || r.OpenCalls() != 1 {
+			t.Errorf("%s: %+v, open on the replica %d", stage, got, r.OpenCalls())
 		}
 	}
-	check("at first", Counts{InFlight: 1, Streams: 1})
+	checkCounts("at first", Counts{InFlight: 1, Streams: 1})
 	stream.MarkIdle()
 	stream.MarkIdle()
-	check("while idle", Counts{})
+	checkCounts("while idle", Counts{})
 	stream.MarkActive()
 	stream.MarkActive()
-	check("active again", Counts{InFlight: 1, Streams: 1})
+	checkCounts("active again", Counts{InFlight: 1, Streams: 1})
 	stream.MarkIdle()
 	stream.End()
-	if got := f.Counts(); got != (Counts{}) || r.Open() != 0 {
-		t.Errorf("at the end: %+v, open %d", got, r.Open())
+	if got := f.Counts(); got != (Counts{}) || r.OpenCalls() != 0 {
+		t.Errorf("at the end: %+v, open %d", got, r.OpenCalls())
 	}
 }

@@ -60,13 +60,13 @@ func TestReadDeadlineIsClearedAfterBody(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	in := bufio.NewReader(c)
+	reader := bufio.NewReader(c)
 	for range 2 {
 		fmt.Fprint(c, "POST /function/fib HTTP/1.1\r\nHost: e\r\nContent-Length: 10000\r\n\r\n")
 		for range 10 {
 			fmt.Fprint(c, strings.Repeat("x", 1000))
 		}
-		resp, err := http.ReadResponse(in, nil)
+		resp, err := http.ReadResponse(reader, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -183,10 +183,10 @@ func TestOversizedBodyGets413(t *testing.T) {
 	p := startProxy(t, startFunction(t, func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
 	}))
-	inner := p.handler
+	innerHandler := p.handler
 	p.handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		r.Body = http.MaxBytesReader(w, r.Body, 100)
-		inner.ServeHTTP(w, r)
+		innerHandler.ServeHTTP(w, r)
 	})
 	resp, body := p.sendRaw(t, "POST", "POST /function/fib HTTP/1.1\r\nHost: e\r\n"+
 		"Transfer-Encoding: chunked\r\n\r\n80\r\n"+strings.Repeat("x", 128)+"\r\n0\r\n\r\n")
@@ -199,13 +199,13 @@ func TestOversizedBodyGets413(t *testing.T) {
 func TestMalformedBodyGets400WithoutSuspectingReplica(t *testing.T) {
 	t.Parallel()
 	for name, body := range map[string]string{
-		"a bad size": "zz\r\nhello\r\n0\r\n\r\n", "a bad trailer": "5\r\nhello\r\n0\r\nno field\r\n\r\n",
-		"no end of a chunk": "5\r\nhelloXX0\r\n\r\n",
+		"invalid chunk size": "zz\r\nhello\r\n0\r\n\r\n", "invalid trailer": "5\r\nhello\r\n0\r\nno field\r\n\r\n",
+		"no CRLF after a chunk": "5\r\nhelloXX0\r\n\r\n",
 	} {
 		p := startProxy(t, startFunction(t, func(_ http.ResponseWriter, r *http.Request) {
 			_, _ = io.Copy(io.Discard, r.Body)
 		}))
-		for range 4 { // enough failures to make a replica suspected
+		for range 4 { // enough failures to mark the replica as faulty, if they counted against it
 			resp, problem := p.sendRaw(t, "POST",
 				"POST /function/fib HTTP/1.1\r\nHost: e\r\nTransfer-Encoding: chunked\r\n\r\n"+body)
 			if resp.StatusCode != 400 || !resp.Close {
@@ -213,7 +213,7 @@ func TestMalformedBodyGets400WithoutSuspectingReplica(t *testing.T) {
 			}
 		}
 		p.waitForIdle(t)
-		if n := p.set.Suspicions(); n != 0 {
+		if n := p.replicaSet.SuspicionCount(); n != 0 {
 			t.Errorf("%s: the replica was suspected", name)
 		}
 	}
@@ -222,12 +222,12 @@ func TestMalformedBodyGets400WithoutSuspectingReplica(t *testing.T) {
 func TestSlowUploadDoesNotTriggerHeaderTimeout(t *testing.T) {
 	t.Parallel()
 	p := startProxy(t, startFunction(t, func(w http.ResponseWriter, r *http.Request) { _, _ = io.Copy(w, r.Body) }))
-	p.timeout = time.Second
+	p.callTimeout = time.Second
 	r, w := io.Pipe()
 	go func() {
 		for range 6 {
 			_, _ = io.WriteString(w, "x")
-			time.Sleep(p.timeout / 4) // a slow caller
+			time.Sleep(p.callTimeout / 4) // a slow caller
 		}
 		_ = w.Close()
 	}()
@@ -281,9 +281,9 @@ func (d deadlineRecorder) SetReadDeadline(t time.Time) error {
 func (d deadlineRecorder) Unwrap() http.ResponseWriter { return d.ResponseWriter }
 
 func (p *testProxy) recordDeadlines() {
-	inner := p.handler
+	innerHandler := p.handler
 	p.handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		inner.ServeHTTP(deadlineRecorder{w, p}, r)
+		innerHandler.ServeHTTP(deadlineRecorder{w, p}, r)
 	})
 }
 
@@ -292,7 +292,7 @@ func (p *testProxy) deadlineWasSetAndCleared(t *testing.T) bool {
 	t.Helper()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	all := p.deadlines
+	deadlines := p.deadlines
 	p.deadlines = nil
-	return len(all) > 1 && !all[0].IsZero() && all[len(all)-1].IsZero()
+	return len(deadlines) > 1 && !deadlines[0].IsZero() && deadlines[len(deadlines)-1].IsZero()
 }

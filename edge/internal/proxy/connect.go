@@ -15,8 +15,8 @@ import (
 
 // These errors explain why no replica received the call.
 var (
-	errAllRefused = errors.New("could not connect to any replica")
-	errBusy       = errors.New("no replica accepted the connection in time")
+	errAllRefused    = errors.New("could not connect to any replica")
+	errAcceptTimeout = errors.New("no replica accepted the connection in time")
 )
 
 const (
@@ -24,9 +24,9 @@ const (
 	// the kernel drops the SYN silently and retransmits it only after a second, so the edge gives up early
 	// and dials again.
 	minBusyDialTimeout = 50 * time.Millisecond
-	// longDialPeriod allows for slow networks: one in every longDialPeriod dials to a busy replica gets the
-	// full upstream.DialTimeout.
-	longDialPeriod = 4
+	// dialsPerFullTimeout allows for slow networks: one in this many dials to a busy replica gets the full
+	// upstream.DialTimeout.
+	dialsPerFullTimeout = 4
 	// acceptDelay is how soon after a response a single-threaded server accepts its next connection.
 	acceptDelay = time.Millisecond
 )
@@ -38,7 +38,7 @@ func (f *Forwarder) connect(ctx context.Context, x *exchange) (upstream.Exchange
 		conn, backlogFull, err := f.dialReplica(ctx, x)
 		if err == nil {
 			x.lease.MarkReached()
-			x.lease.MarkConnected(x.dialTimeouts > 0)
+			x.lease.MarkConnected(x.dialTimeoutCount > 0)
 			if x.waitedForReplica {
 				x.restartHeaderTimeout()
 			}
@@ -58,8 +58,9 @@ func (f *Forwarder) connect(ctx context.Context, x *exchange) (upstream.Exchange
 }
 
 // dialReplica opens an exchange with the call's replica. backlogFull reports that the replica neither
-// accepted nor refused the connection. A dial to a replica that is known to be busy uses a short timeout, and
-// is abandoned early when another call to it ends, so that it can be repeated at once.
+// accepted nor refused the connection. A dial to a replica that is known to be busy uses a short timeout. The
+// dial is also abandoned when another call to that replica ends, because the replica then has room and a new
+// dial succeeds sooner than the kernel's retransmission.
 func (f *Forwarder) dialReplica(
 	ctx context.Context, x *exchange,
 ) (conn upstream.Exchange, backlogFull bool, err error) {
@@ -68,24 +69,24 @@ func (f *Forwarder) dialReplica(
 		return conn, err != nil && isDialTimeout(err), err
 	}
 	timeout := minBusyDialTimeout + rand.N(minBusyDialTimeout)
-	if (x.dialTimeouts+1)%longDialPeriod == 0 {
+	if (x.dialTimeoutCount+1)%dialsPerFullTimeout == 0 {
 		timeout = upstream.DialTimeout
 	}
 	dialCtx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	freed := make(chan bool, 1)
+	shouldRedial := make(chan bool, 1)
 	go func() {
 		select {
 		case <-x.lease.BacklogFreed():
-			freed <- notify.Pause(dialCtx, acceptDelay)
+			shouldRedial <- notify.Pause(dialCtx, acceptDelay)
 			cancel()
 		case <-dialCtx.Done():
-			freed <- false
+			shouldRedial <- false
 		}
 	}()
 	conn, err = f.transport.Open(dialCtx, x.lease.Address, x.reuse)
 	cancel()
-	redial := <-freed
+	redial := <-shouldRedial
 	return conn, err != nil && (redial || isDialTimeout(err)), err
 }
 
@@ -99,43 +100,43 @@ func isDialTimeout(err error) bool {
 // replica. It returns an error if none is found.
 func (x *exchange) failOver(cause error, backlogFull bool) error {
 	x.lease.MarkDialFailed(!backlogFull)
-	current := x.lease.IncarnationKey()
-	if !backlogFull && !slices.Contains(x.refused, current) { // a replica may refuse again after a wait
-		x.refused = append(x.refused, current)
+	currentKey := x.lease.IncarnationKey()
+	if !backlogFull && !slices.Contains(x.refusingReplicas, currentKey) { // a replica may refuse again after a wait
+		x.refusingReplicas = append(x.refusingReplicas, currentKey)
 	}
-	next, ok := x.Next(func(r *replica.Replica) bool {
-		return r.IncarnationKey() == current || slices.Contains(x.refused, r.IncarnationKey())
+	nextLease, ok := x.Next(func(r *replica.Replica) bool {
+		return r.IncarnationKey() == currentKey || slices.Contains(x.refusingReplicas, r.IncarnationKey())
 	})
 	if ok {
 		x.lease.End()
-		x.lease, x.dialTimeouts = next, 0
+		x.lease, x.dialTimeoutCount = nextLease, 0
 		return nil
 	}
 	x.waitedForReplica = true
-	if x.timer != nil {
-		x.timer.Stop() // restarted by restartHeaderTimeout
+	if x.headerTimer != nil {
+		x.headerTimer.Stop() // restarted by restartHeaderTimeout
 	}
 	reason := errAllRefused
 	if backlogFull {
-		reason = errBusy
+		reason = errAcceptTimeout
 	}
 	if backlogFull && time.Since(x.Start) < x.ConnectTimeout && x.lease.TryRedial() {
-		x.dialTimeouts++
+		x.dialTimeoutCount++
 		return nil
 	}
-	x.lease.End() // Wait may need the concurrency slot that this lease holds
-	next, ok = x.Wait()
+	x.lease.End() // WaitForLease may need the concurrency slot that this lease holds
+	nextLease, ok = x.Wait()
 	if !ok {
 		return fmt.Errorf("%w: %w", reason, cause)
 	}
-	x.lease, x.dialTimeouts = next, 0
+	x.lease, x.dialTimeoutCount = nextLease, 0
 	return nil
 }
 
 // restartHeaderTimeout restarts the response header timeout after the call has waited for a replica.
 func (x *exchange) restartHeaderTimeout() {
 	x.Start = time.Now()
-	if x.timer != nil {
-		x.timer.Reset(x.HeaderTimeout)
+	if x.headerTimer != nil {
+		x.headerTimer.Reset(x.HeaderTimeout)
 	}
 }

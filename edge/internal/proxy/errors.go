@@ -17,33 +17,35 @@ import (
 // response.
 const maxReasonBytes = 300
 
-// callerDisconnected reports whether the caller has gone. net/http also cancels the request context when a
-// body is too slow, before the body's reader learns the cause, so this waits for the reader first.
+// callerDisconnected reports whether the HTTP client has disconnected. A canceled request context does not
+// prove that: net/http also cancels it when the read deadline of a slow body expires, before the goroutine
+// that reads the body has recorded the cause. This method therefore waits for that goroutine first.
 func (x *exchange) callerDisconnected() bool {
-	if x.inbound.Context().Err() == nil && !x.watch.Gone() {
+	if x.inbound.Context().Err() == nil && !x.disconnectWatch.Gone() {
 		return false
 	}
 	if x.body != nil {
-		x.waitForBodyReader(bodySettleTimeout)
+		x.waitForBodyReader(bodyDrainTimeout)
 	}
 	return !x.bodyTooSlow.Load()
 }
 
-// DialTimedOut returns the problem to report when the ready replicas of f accepted no connection in time.
+// DialTimeoutProblem returns the problem to report when the ready replicas of f accepted no connection in time.
 // They count as busy if this edge has connected to one of them before, and as unreachable otherwise.
-func DialTimedOut(f *replica.Function) problem.Problem {
-	function := f.Name()
+func DialTimedOut /*→DialTimeoutProblem*/ (f *replica.Function) problem.Problem {
+	functionName := f.Name()
 	if f.NeverReached() {
 		return problem.Problem{
 			Status: http.StatusServiceUnavailable, Type: "urn:slimfaas:unreachable", Title: "The function is unreachable",
-			Detail: "No ready replica of " + function + " has ever accepted a connection from this edge; nothing was sent. " +
+			Detail: "No ready replica of " + functionName +
+				" has ever accepted a connection from this edge; nothing was sent. " +
 				"Check that no network policy or firewall blocks traffic from the edges to the function's port.",
 			RetryAfter: time.Second,
 		}
 	}
 	return problem.Problem{
 		Status: http.StatusServiceUnavailable, Type: problem.TypeFull, Title: "The function is busy",
-		Detail: "The ready replicas of " + function +
+		Detail: "The ready replicas of " + functionName +
 			" took no more connections in time; nothing was sent. They do fewer things at once than they " +
 			`get calls. SlimFaas/NumberParallelRequestPerPodSync: "1", or as many as one replica does at once, lets the others wait in order.`,
 		RetryAfter: time.Second,
@@ -56,7 +58,7 @@ func (f *Forwarder) writeError(w http.ResponseWriter, x *exchange, err error) {
 	if x.callerDisconnected() {
 		panic(http.ErrAbortHandler) // the caller has gone
 	}
-	var tooLarge *http.MaxBytesError
+	var tooLargeErr *http.MaxBytesError
 	replicaFailed := false
 	p := problem.Problem{
 		Type: "urn:slimfaas:bad-gateway", Title: "The function's answer broke", Status: http.StatusBadGateway,
@@ -64,8 +66,8 @@ func (f *Forwarder) writeError(w http.ResponseWriter, x *exchange, err error) {
 			"The function may have run, so the call is not sent again.",
 	}
 	switch {
-	case errors.As(err, &tooLarge):
-		p = message.SyncLimit(x.lease.Function.Spec().MaxBodySize, tooLarge.Limit).TooLarge()
+	case errors.As(err, &tooLargeErr):
+		p = message.SyncLimit(x.lease.Function.Spec().MaxBodySize, tooLargeErr.Limit).TooLarge()
 	case x.bodyTooSlow.Load():
 		w.Header().Set("Connection", "close")
 		p = problem.Problem{
@@ -88,7 +90,7 @@ func (f *Forwarder) writeError(w http.ResponseWriter, x *exchange, err error) {
 			Detail: "No answer headers within " + x.HeaderTimeout.String() +
 				" (DefaultSync.HttpTimeout of SlimFaas/Configuration).",
 		}
-	case errors.Is(err, errBusy):
+	case errors.Is(err, errAcceptTimeout):
 		p = DialTimedOut(x.lease.Function)
 	case errors.Is(err, errAllRefused):
 		p = problem.Problem{
@@ -101,7 +103,7 @@ func (f *Forwarder) writeError(w http.ResponseWriter, x *exchange, err error) {
 		if x.Internal {
 			p.Detail += x.lease.Function.Diagnosis()
 		}
-	case errors.Is(err, upstream.ErrInvalidResponse): // the replica is alive, and a single caller may have caused this
+	case errors.Is(err, upstream.ErrInvalidResponse): // not held against the replica: one bad request may cause this
 		p.Title, p.Detail = "The function's answer is no valid HTTP",
 			"The function has run, and what it answered cannot be passed on."
 		if x.Internal {

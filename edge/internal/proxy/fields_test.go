@@ -20,49 +20,50 @@ func FuzzFields(f *testing.F) {
 	f.Add("Connection: close, X-Forwarded-For\r\nX-Forwarded-For: 10.0.0.1\r\nSlimFaas-Try-Number: 1", false)
 	f.Add("Connection: te\r\nTE: trailers, gzip\r\nKeep-Alive: 1\r\nUpgrade: h2c\r\nTransfer-Encoding: chunked", true)
 	f.Add("X: a\r\n b\r\nContent-Length: 0\r\nX-Forwarded-Prefix: /a//\r\nX-Forwarded-Prefix: \xff", true)
-	f.Fuzz(func(t *testing.T, input string, trusted bool) {
-		in, err := http.ReadRequest(
+	f.Fuzz(func(t *testing.T, input string, fromTrustedProxy bool) {
+		received, err := http.ReadRequest(
 			bufio.NewReader(strings.NewReader("GET / HTTP/1.1\r\nHost: h\r\nA: a\r\n" + input + "\r\n\r\n")))
 		if err != nil {
 			t.Skip()
 		}
-		x := &exchange{request: header.Request{
-			Header: in.Header, Host: in.Host, Peer: "203.0.113.5", Proxied: trusted, Prefix: "/function/f",
+		x := &exchange{headerRules: header.Request{
+			Header: received.Header, Host: received.Host, Peer: "203.0.113.5", Proxied: fromTrustedProxy, Prefix: "/function/f",
 		}}
 		var fields []byte
 		x.yieldHeaderFields(func(name, value string) { fields = http1.AppendField(fields, name, value) })
 		reader := bufio.NewReader(strings.NewReader("GET / HTTP/1.1\r\nHost: h\r\n" + string(fields) + "\r\nEND"))
-		out, err := http.ReadRequest(reader)
+		forwarded, err := http.ReadRequest(reader)
 		if err != nil {
 			t.Fatalf("%q was forwarded as an invalid header: %v", input, err)
 		}
 		if remainder, _ := io.ReadAll(reader); string(remainder) != "END" {
 			t.Fatalf("%q became more than one header: %q is left", input, remainder)
 		}
-		for name, values := range out.Header {
+		for name, values := range forwarded.Header {
 			switch {
 			case name == "Te" && strings.Join(values, "") == "trailers":
 			case header.IsHopByHop(name) || header.IsReserved(name):
 				t.Errorf("%q: %s reached the function", input, name)
 			case !strings.HasPrefix(name, "X-Forwarded-") && name != "Forwarded" && name != "Content-Length" &&
-				!slices.EqualFunc(values, in.Header[name], func(a, b string) bool { return a == strings.Trim(b, " \t") }):
-				t.Errorf("%q: %s is %q, was %q", input, name, values, in.Header[name])
+				!slices.EqualFunc(values, received.Header[name], func(a, b string) bool { return a == strings.Trim(b, " \t") }):
+				t.Errorf("%q: %s is %q, was %q", input, name, values, received.Header[name])
 			}
 		}
-		if len(out.TransferEncoding) > 0 || out.ContentLength > 0 {
+		if len(forwarded.TransferEncoding) > 0 || forwarded.ContentLength > 0 {
 			t.Errorf("%q: the forwarded header declares a body", input)
 		}
-		chain := out.Header["X-Forwarded-For"]
-		if len(chain) != 1 || !strings.HasSuffix(", "+chain[0], ", 203.0.113.5") || !trusted && chain[0] != "203.0.113.5" {
-			t.Errorf("%q: X-Forwarded-For is %q", input, chain)
+		forwardedFor := forwarded.Header["X-Forwarded-For"]
+		if len(forwardedFor) != 1 || !strings.HasSuffix(", "+forwardedFor[0], ", 203.0.113.5") ||
+			!fromTrustedProxy && forwardedFor[0] != "203.0.113.5" {
+			t.Errorf("%q: X-Forwarded-For is %q", input, forwardedFor)
 		}
-		if trusted {
+		if fromTrustedProxy {
 			return
 		}
 		for name, want := range map[string]string{
 			"X-Forwarded-Proto": "http", "X-Forwarded-Host": "h", "X-Forwarded-Prefix": "/function/f", "Forwarded": "",
 		} {
-			if got := strings.Join(out.Header[name], "\n"); got != want {
+			if got := strings.Join(forwarded.Header[name], "\n"); got != want {
 				t.Errorf("%q: %s is %q", input, name, got)
 			}
 		}

@@ -56,69 +56,70 @@ type Call struct {
 	Prefix string
 	// Start is when the call began.
 	Start time.Time
-	// First is the lease of the replica to use. Serve ends the lease.
-	First *replica.Lease
-	// Sent, if not nil, is an exchange on which the whole request was already sent to First. See SteppedCall.
-	Sent upstream.Exchange
-	// Next leases an untried replica, if one is available without waiting.
-	Next func(tried func(*replica.Replica) bool) (*replica.Lease, bool)
-	// Wait blocks until it can lease a replica, or returns false if waiting is pointless. The call holds no
-	// lease in the meantime.
-	Wait func() (*replica.Lease, bool)
+	// InitialLease is the lease of the replica to use. Serve ends the lease.
+	First/*→InitialLease*/ *replica.Lease
+	// SentExchange, if not nil, is an exchange on which the whole request was already sent to the replica of
+	// InitialLease. See SteppedCall.
+	SentExchange upstream.Exchange
+	// TryNextLease leases an untried replica, if one is available without waiting.
+	Next/*→TryNextLease*/ func(wasTried func(*replica.Replica) bool) (*replica.Lease, bool)
+	// WaitForLease blocks until it can lease a replica, or returns false if waiting is pointless. The call
+	// holds no lease in the meantime.
+	Wait/*→WaitForLease*/ func() (*replica.Lease, bool)
 	// ConnectTimeout limits how long after Start a busy replica is redialed.
 	ConnectTimeout time.Duration
 	// HeaderTimeout limits the wait for the response header, counted from the last byte of the request body.
 	HeaderTimeout time.Duration
-	// StreamIdle is the idle time after which a stream stops keeping the function awake. 0: never.
-	StreamIdle time.Duration
+	// StreamIdleTimeout is the idle time after which a stream stops keeping the function awake. 0: never.
+	StreamIdle/*→StreamIdleTimeout*/ time.Duration
 	// OnResponse, if not nil, is called with the replica and its response header before the header is sent to
 	// the caller.
 	OnResponse func(*replica.Replica, http.Header)
-	// Internal marks an internal caller, whose error responses include diagnostic details.
-	Internal bool
-	// KeepForwarded keeps the X-Forwarded-* headers of the peer, a trusted proxy.
-	KeepForwarded bool
-	// Truncated, if not nil, is set to true when the function, rather than the caller, cuts a response short.
-	Truncated *bool
+	// IsInternalCaller marks an internal caller, whose error responses include diagnostic details.
+	Internal/*→IsInternalCaller*/ bool
+	// KeepForwardedHeaders keeps the X-Forwarded-* headers of the peer, a trusted proxy.
+	KeepForwarded/*→KeepForwardedHeaders*/ bool
+	// ResponseTruncated, if not nil, is set to true when the function, rather than the caller, cuts a response short.
+	Truncated/*→ResponseTruncated*/ *bool
 }
 
 // exchange holds the state of a Call in progress.
 type exchange struct {
 	Call
-	request            header.Request
+	headerRules        header.Request
 	rewriter           header.LocationRewriter
 	respHeader         http.Header // sent to the caller
 	lease              *replica.Lease
 	reuse              upstream.ReusePolicy // ReuseAny: may be retried; ReuseNever: is being retried
-	idleStream         *idleStream          // nil if the stream always counts as load
-	refused            []string             // incarnations of the replicas that refused the connection
+	idleMonitor        *streamIdleMonitor   // nil if the stream always counts as load
+	refusingReplicas   []string             // IncarnationKeys of those that refused the connection
 	waitedForReplica   bool                 // the header timeout must restart after connecting
-	dialTimeouts       int                  // consecutive timeouts on the current replica
+	dialTimeoutCount   int                  // consecutive timeouts on the current replica
 	callerIdleTimeout  time.Duration        // function.Never disables it
 	inbound            *http.Request
 	trailer            http.Header              // request trailers to forward; see declaredTrailers
-	watch              serve.Watch              // detects a caller's disconnect, where possible
+	disconnectWatch    serve.Watch              // detects a caller's disconnect, where possible
 	writer             deadlineWriter           // used for HTTP/1 callers only
 	inlineBody         []byte                   // a fully buffered request body, sent with the header
 	body               io.ReadCloser            // a streamed request body, or nil
-	control            *http.ResponseController // nil without a body
+	controller         *http.ResponseController // nil without a body
 	cancel             context.CancelCauseFunc  // nil for a non-gRPC call without a streamed body
-	timer              *time.Timer              // header timeout; nil when cancel is nil
-	headerWaitOver     atomic.Bool              // set by the response header or its timeout, whichever is first
+	headerTimer        *time.Timer              // header timeout; nil when cancel is nil
+	headerWaitEnded    atomic.Bool              // set by the response header or its timeout, whichever is first
 	bodyBytesRead      atomic.Int64
-	lastBodyRead       atomic.Int64               // Unix nanoseconds
-	bodyReadBlocked    atomic.Bool                // a read is waiting for the caller
-	bodyClosed         atomic.Bool                // the body must not be read any more
-	serverDiscardsBody bool                       // the HTTP server discards the unread remainder
-	bodyComplete       atomic.Bool                // the body was read to its end
-	bodyRate           *bodyRateLimit             // nil without a streamed body
-	reader             atomic.Pointer[callerBody] // the body's current or last reader; nil: none yet
-	bodyTooSlow        atomic.Bool                // the body was cut off by bodyRate
+	lastBodyReadAt     atomic.Int64                      // Unix nanoseconds
+	bodyReadBlocked    atomic.Bool                       // a read is waiting for the caller
+	bodyClosed         atomic.Bool                       // the body must not be read any more
+	serverDiscardsBody bool                              // the HTTP server discards the unread remainder
+	bodyComplete       atomic.Bool                       // the body was read to its end
+	bodyRateGuard      *minBodyRateGuard                 // nil without a streamed body
+	bodyReader         atomic.Pointer[requestBodyReader] // the body's current or last reader; nil: none yet
+	bodyTooSlow        atomic.Bool                       // the body was cut off by bodyRateGuard
 	// bodyUnreadable is set if the request body was truncated or malformed.
 	bodyUnreadable atomic.Bool
 }
 
-const never = time.Duration(1<<63 - 1)
+const maxDuration = time.Duration(1<<63 - 1)
 
 // Serve forwards r and writes the response to w. If the response fails after its header was sent, Serve
 // aborts the caller's connection by panicking with http.ErrAbortHandler.
@@ -127,22 +128,22 @@ func (f *Forwarder) Serve(w http.ResponseWriter, r *http.Request, c Call) {
 	x.initHeaderRules(r)
 	x.callerIdleTimeout = f.IdleTimeoutFor(x.lease.Function)
 	if c.StreamIdle > 0 {
-		x.idleStream = &idleStream{timeout: c.StreamIdle}
-		w = &activityWriter{w, x.idleStream}
+		x.idleMonitor = &streamIdleMonitor{idleTimeout: c.StreamIdle}
+		w = &activityWriter{w, x.idleMonitor}
 	}
 	defer func() {
-		x.idleStream.stop()
+		x.idleMonitor.stop()
 		x.lease.End()
 	}()
 	x.inlineBody = http1.BodyOf(r)
 	if x.inlineBody == nil && r.ContentLength != 0 {
-		x.body, x.control = r.Body, http.NewResponseController(w)
-		x.bodyRate = &bodyRateLimit{control: x.control, idleTimeout: x.callerIdleTimeout}
+		x.body, x.controller = r.Body, http.NewResponseController(w)
+		x.bodyRateGuard = &minBodyRateGuard{controller: x.controller, idleTimeout: x.callerIdleTimeout}
 		r.Body = io.NopCloser(x.body) // closed below: see finishBody
 		if r.ProtoMajor == 1 {
 			// Without full duplex, net/http discards the rest of the body when the response begins, and the
 			// function receives only part of it.
-			_ = x.control.EnableFullDuplex() // fails only for a wrapped writer
+			_ = x.controller.EnableFullDuplex() // fails only for a wrapped writer
 		}
 		defer x.finishBody()
 	}
@@ -152,9 +153,11 @@ func (f *Forwarder) Serve(w http.ResponseWriter, r *http.Request, c Call) {
 		defer x.writer.clearDeadline()
 		w = &x.writer
 	case x.callerIdleTimeout > 0:
-		guard := &http2Writer{ResponseWriter: w, control: http.NewResponseController(w), timeout: x.callerIdleTimeout}
-		defer guard.stop()
-		w = guard
+		h2Writer := &http2TimeoutWriter{
+			ResponseWriter: w, controller: http.NewResponseController(w), timeout: x.callerIdleTimeout,
+		}
+		defer h2Writer.stop()
+		w = h2Writer
 	}
 	x.reuse = upstream.ReusePolicyFor(r.Method, x.body != nil || x.inlineBody != nil)
 	if isGRPC(r) {
@@ -172,11 +175,11 @@ func (f *Forwarder) IdleTimeoutFor(fn *replica.Function) time.Duration {
 // errResponseTruncated marks an error in reading the response body.
 var errResponseTruncated = errors.New("response truncated")
 
-// abortResponse aborts the caller's connection after relayResponse has failed. It does not blame the function
-// if the caller left or the replica is being stopped.
+// abortResponse aborts the caller's connection after relayResponse has failed. It sets ResponseTruncated,
+// which counts as a failure of the function, unless the caller left or the replica is being stopped.
 func (x *exchange) abortResponse(err error) {
 	if x.Truncated != nil && errors.Is(err, errResponseTruncated) {
-		callerGone := x.inbound.Context().Err() != nil || x.watch.Gone() || x.bodyUnreadable.Load()
+		callerGone := x.inbound.Context().Err() != nil || x.disconnectWatch.Gone() || x.bodyUnreadable.Load()
 		*x.Truncated = !callerGone && x.lease.Usable()
 	}
 	panic(http.ErrAbortHandler)
@@ -188,11 +191,11 @@ func (x *exchange) initHeaderRules(r *http.Request) {
 	spec := function.Spec()
 	x.Path, x.Prefix = header.UpstreamPath(spec, function.Name(), x.Prefix, x.Path)
 	peer, _, _ := net.SplitHostPort(r.RemoteAddr) // empty if there is no peer address
-	x.request = header.Request{
+	x.headerRules = header.Request{
 		Header: r.Header, Host: r.Host, Peer: peer, Secure: r.TLS != nil, Proxied: x.KeepForwarded, Prefix: x.Prefix,
 	}
 	x.trailer = x.declaredTrailers()
-	x.rewriter = header.LocationRewriter{Host: r.Host, ProxyPrefix: x.request.ProxyPrefix(), FixPaths: spec.FixPaths}
+	x.rewriter = header.LocationRewriter{Host: r.Host, ProxyPrefix: x.headerRules.ProxyPrefix(), FixPaths: spec.FixPaths}
 	if x.Prefix != header.Root {
 		x.rewriter.Prefix, x.rewriter.SharedOrigin = x.Prefix, true
 	}
@@ -200,62 +203,62 @@ func (x *exchange) initHeaderRules(r *http.Request) {
 
 // upstreamHost returns the Host that the function sees.
 func (x *exchange) upstreamHost() string {
-	return header.Host(x.lease.Function.Spec(), x.request.Host, x.lease.Address)
+	return header.Host(x.lease.Function.Spec(), x.headerRules.Host, x.lease.Address)
 }
 
 // startHeaderTimer starts a timer that calls cancel unless the response header arrives within HeaderTimeout.
 // The returned function stops the timer.
 func (x *exchange) startHeaderTimer(cancel context.CancelCauseFunc) (stop func()) {
 	x.cancel = cancel
-	x.timer = time.AfterFunc(never, x.onHeaderTimeout)
-	x.timer.Reset(x.HeaderTimeout) // only after x.timer is set, because the callback uses it
+	x.headerTimer = time.AfterFunc(maxDuration, x.onHeaderTimeout)
+	x.headerTimer.Reset(x.HeaderTimeout) // only after x.headerTimer is set, because the callback uses it
 	return func() {
-		x.headerWaitOver.Store(true)
-		x.timer.Stop()
+		x.headerWaitEnded.Store(true)
+		x.headerTimer.Stop()
 	}
 }
 
 // onHeaderTimeout cancels the exchange if the function has not responded within HeaderTimeout of receiving
 // the last request byte. While the body is still being uploaded, it extends the timer.
 func (x *exchange) onHeaderTimeout() {
-	if x.bodyReadBlocked.Load() && !x.headerWaitOver.Load() {
-		x.timer.Reset(x.HeaderTimeout)
+	if x.bodyReadBlocked.Load() && !x.headerWaitEnded.Load() {
+		x.headerTimer.Reset(x.HeaderTimeout)
 		return
 	}
-	if last := x.lastBodyRead.Load(); last != 0 {
-		if remaining := x.HeaderTimeout - time.Since(time.Unix(0, last)); remaining > 0 && !x.headerWaitOver.Load() {
-			x.timer.Reset(remaining)
+	if lastReadAt := x.lastBodyReadAt.Load(); lastReadAt != 0 {
+		if remaining := x.HeaderTimeout - time.Since(time.Unix(0, lastReadAt)); remaining > 0 && !x.headerWaitEnded.Load() {
+			x.headerTimer.Reset(remaining)
 			return
 		}
 	}
-	if x.headerWaitOver.CompareAndSwap(false, true) {
+	if x.headerWaitEnded.CompareAndSwap(false, true) {
 		x.cancel(errHeaderTimeout)
 	}
 }
 
 // processResponseHeader stops the timeouts, updates the lease, and rewrites the received header for the
 // caller. It is called for the final response, including 101.
-func (x *exchange) processResponseHeader(received http.Header) error {
-	if x.timer != nil && !x.headerWaitOver.CompareAndSwap(false, true) {
+func (x *exchange) processResponseHeader(respHeader http.Header) error {
+	if x.headerTimer != nil && !x.headerWaitEnded.CompareAndSwap(false, true) {
 		return errHeaderTimeout // the timer has just fired
 	}
-	if x.timer != nil {
-		x.timer.Stop()
+	if x.headerTimer != nil {
+		x.headerTimer.Stop()
 	}
-	x.bodyRate.stop()
+	x.bodyRateGuard.stop()
 	x.lease.MarkResponded()
 	x.lease.MarkStreaming()
-	x.idleStream.start(x.lease)
-	for name := range received {
+	x.idleMonitor.start(x.lease)
+	for name := range respHeader {
 		if header.IsReserved(name) || name == "Alt-Svc" {
-			delete(received, name)
+			delete(respHeader, name)
 		}
 	}
 	x.rewriter.Replica = x.lease.Address
-	x.rewriter.Rewrite(received)
-	header.ResolveCORS(received, x.respHeader)
+	x.rewriter.Rewrite(respHeader)
+	header.ResolveCORS(respHeader, x.respHeader)
 	if x.OnResponse != nil {
-		x.OnResponse(x.lease.Replica, received)
+		x.OnResponse(x.lease.Replica, respHeader)
 	}
 	return nil
 }

@@ -39,17 +39,18 @@ func TestPackageAgainOnFastPath(t *testing.T) {
 
 // testProxy is an HTTP server with only a Forwarder, in front of the replicas of the function "fib".
 type testProxy struct {
-	url         string
-	addr        string
-	set         *replica.Set
-	record      *wire.FunctionRecord
-	fn          *replica.Function
-	tracker     *load.Tracker
-	timeout     time.Duration
-	trustedPeer bool
-	internal    bool // callers are internal
-	forwarder   *proxy.Forwarder
-	handler     http.Handler // may be replaced before the first request
+	url        string
+	addr       string
+	replicaSet *replica.Set
+	record     *wire.FunctionRecord
+	fn         *replica.Function
+	tracker    *load.Tracker
+	// callTimeout is both the connect timeout and the response header timeout.
+	callTimeout        time.Duration
+	peerIsTrustedProxy bool
+	callerIsInternal   bool
+	forwarder          *proxy.Forwarder
+	handler            http.Handler // may be replaced before the first request
 
 	mu        sync.Mutex
 	deadlines []time.Time // guarded by mu; see recordDeadlines
@@ -58,7 +59,7 @@ type testProxy struct {
 // startProxy starts a testProxy with a ready replica at each address.
 func startProxy(t *testing.T, addresses ...string) *testProxy {
 	t.Helper()
-	p := &testProxy{tracker: load.NewTracker(), timeout: 5 * time.Second}
+	p := &testProxy{tracker: load.NewTracker(), callTimeout: 5 * time.Second}
 	set := replica.NewSet(p.tracker)
 	rec := &wire.FunctionRecord{Name: "fib", Version: &wire.Version{Epoch: 1, Seq: 1}}
 	for i, address := range addresses {
@@ -72,25 +73,28 @@ func startProxy(t *testing.T, addresses ...string) *testProxy {
 		})
 	}
 	set.Apply(rec, &function.Specification{NumberParallelRequestPerPod: 10})
-	p.set, p.record = set, rec
+	p.replicaSet, p.record = set, rec
 	p.fn, _ = set.Get("fib")
 	pool := upstream.New()
 	t.Cleanup(pool.Close)
 	f := proxy.New(pool, slog.New(slog.DiscardHandler))
 	p.forwarder = f
 	p.handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		rt := route.Parse(r.RequestURI)
-		first, ok := p.fn.Choose(load.Sync, nil)
+		parsedRoute := route.Parse(r.RequestURI)
+		lease, ok := p.fn.Choose(load.Sync, nil)
 		if !ok {
 			http.Error(w, "no replica", http.StatusTeapot)
 			return
 		}
 		f.Serve(w, r, proxy.Call{
 			Start: time.Now(),
-			Path:  rt.Rest, Query: rt.Query, ForceQuery: rt.HasQuery, First: first, HeaderTimeout: p.timeout,
-			KeepForwarded: p.trustedPeer, Internal: p.internal,
-			Next: func(tried func(*replica.Replica) bool) (*replica.Lease, bool) { return p.fn.Choose(load.Sync, tried) },
-			Wait: func() (*replica.Lease, bool) { return nil, false }, ConnectTimeout: p.timeout,
+			Path:  parsedRoute.Rest, Query: parsedRoute.Query, ForceQuery: parsedRoute.HasQuery, First: lease,
+			HeaderTimeout: p.callTimeout,
+			KeepForwarded: p.peerIsTrustedProxy, Internal: p.callerIsInternal,
+			Next: func(wasTried func(*replica.Replica) bool) (*replica.Lease, bool) {
+				return p.fn.Choose(load.Sync, wasTried)
+			},
+			Wait: func() (*replica.Lease, bool) { return nil, false }, ConnectTimeout: p.callTimeout,
 		})
 	})
 	srv := serve.New(serve.Options{Name: "test", Plain: os.Getenv(fastPathEnv) != "", Log: slog.New(slog.DiscardHandler),
@@ -187,7 +191,7 @@ func (p *testProxy) sendRaw(t *testing.T, method, request string) (*http.Respons
 // waitForIdle waits until no call is counted as open.
 func (p *testProxy) waitForIdle(t *testing.T) {
 	t.Helper()
-	testkit.Eventually(t, 5*time.Second, "no call is counted any more", func() bool { return p.tracker.Open() == 0 })
+	testkit.Eventually(t, 5*time.Second, "no call is counted any more", func() bool { return p.tracker.OpenCalls() == 0 })
 }
 
 func TestRequestTargetIsForwardedVerbatim(t *testing.T) {
@@ -224,9 +228,9 @@ func TestRequestTargetIsForwardedVerbatim(t *testing.T) {
 
 func TestHeadersAreFilteredInBothDirections(t *testing.T) {
 	t.Parallel()
-	seen := make(chan *http.Request, 1)
+	receivedRequests := make(chan *http.Request, 1)
 	p := startProxy(t, startFunction(t, func(w http.ResponseWriter, r *http.Request) {
-		seen <- r
+		receivedRequests <- r
 		w.Header().Set("SlimFaas-Element-Id", "forged")
 		w.Header().Set("X-SlimFaas-Other", "forged")
 		w.Header().Set("Alt-Svc", "h3=\":443\"")
@@ -243,7 +247,7 @@ func TestHeadersAreFilteredInBothDirections(t *testing.T) {
 		"Forwarded: for=10.0.0.1\r\n" +
 		"Idempotency-Key: k\r\nAuthorization: bearer value1\r\nX-Two: 1\r\nX-Two: 2\r\n\r\n"
 	resp, _ := p.sendRaw(t, "GET", request)
-	got := <-seen
+	got := <-receivedRequests
 	for _, name := range []string{
 		"X-Private", "Keep-Alive", "Slimfaas-Try-Number", "X-Slimfaas-Job", "Forwarded", "Accept-Encoding", "User-Agent",
 	} {
@@ -277,9 +281,9 @@ func TestHeadersAreFilteredInBothDirections(t *testing.T) {
 		t.Errorf("Set-Cookie %q", v)
 	}
 
-	p.trustedPeer = true // the peer is a trusted proxy
+	p.peerIsTrustedProxy = true
 	p.sendRaw(t, "GET", request)
-	got = <-seen
+	got = <-receivedRequests
 	if v := got.Header.Get("X-Forwarded-For"); v != "10.0.0.1, 127.0.0.1" ||
 		got.Header.Get("X-Forwarded-Proto") != "https" || got.Header.Get("Forwarded") == "" {
 		t.Errorf("a trusted proxy's headers were not kept: %v", got.Header)
@@ -292,11 +296,11 @@ func TestHeadersAreFilteredInBothDirections(t *testing.T) {
 func TestFailoverSkipsDeadReplicas(t *testing.T) {
 	t.Parallel()
 	var calls atomic.Int32
-	alive := startFunction(t, func(w http.ResponseWriter, r *http.Request) {
+	liveAddr := startFunction(t, func(w http.ResponseWriter, r *http.Request) {
 		calls.Add(1)
 		_, _ = io.Copy(w, r.Body)
 	})
-	p := startProxy(t, unusedAddress(t), unusedAddress(t), alive)
+	p := startProxy(t, unusedAddress(t), unusedAddress(t), liveAddr)
 	for range 10 {
 		resp, err := testkit.Client.Post(p.url+"/function/fib", "text/plain", strings.NewReader("body"))
 		if err != nil {
@@ -339,8 +343,8 @@ func TestReplicaWithFullBacklogIsRedialed(t *testing.T) {
 	if body, _ := io.ReadAll(resp.Body); resp.StatusCode != 200 || string(body) != "body" {
 		t.Fatalf("%d %s", resp.StatusCode, body)
 	}
-	if took := time.Since(start); took < upstream.DialTimeout {
-		t.Errorf("responded after %v, so the first dial did not time out", took)
+	if elapsed := time.Since(start); elapsed < upstream.DialTimeout {
+		t.Errorf("responded after %v, so the first dial did not time out", elapsed)
 	}
 	p.waitForIdle(t)
 }
@@ -349,15 +353,16 @@ func TestBusyReplicaGets503AfterConnectTimeout(t *testing.T) {
 	t.Parallel()
 	listener, _ := testkit.FullListener(t)
 	p := startProxy(t, listener.Addr().String())
-	earlier, _ := p.fn.Choose(load.Sync, nil)
-	earlier.MarkResponded()
-	earlier.End()
-	p.timeout = 800 * time.Millisecond
+	// A replica that has responded before counts as busy rather than unreachable when its dials time out.
+	earlierLease, _ := p.fn.Choose(load.Sync, nil)
+	earlierLease.MarkResponded()
+	earlierLease.End()
+	p.callTimeout = 800 * time.Millisecond
 	start := time.Now()
 	resp, body := p.sendRaw(t, "GET", "GET /function/fib HTTP/1.1\r\nHost: e\r\n\r\n")
-	if took := time.Since(start); resp.StatusCode != 503 ||
-		!strings.Contains(body, "SlimFaas/NumberParallelRequestPerPodSync") || took < p.timeout {
-		t.Errorf("%d after %v: %s", resp.StatusCode, took, body)
+	if elapsed := time.Since(start); resp.StatusCode != 503 ||
+		!strings.Contains(body, "SlimFaas/NumberParallelRequestPerPodSync") || elapsed < p.callTimeout {
+		t.Errorf("%d after %v: %s", resp.StatusCode, elapsed, body)
 	}
 	p.waitForIdle(t)
 }
@@ -398,11 +403,11 @@ func TestUpstreamFailuresMapToProblems(t *testing.T) {
 		{"closed before the headers", startRawFunction(t, func(_ net.Conn, r *bufio.Reader) {
 			readHeaderLines(r)
 		}), 5 * time.Second, 502, "bad-gateway"},
-		{"no HTTP", startRawFunction(t, func(c net.Conn, r *bufio.Reader) {
+		{"response is not HTTP", startRawFunction(t, func(c net.Conn, r *bufio.Reader) {
 			readHeaderLines(r)
 			_, _ = io.WriteString(c, "nonsense\r\n\r\n")
 		}), 5 * time.Second, 502, "bad-gateway"},
-		{"headers without end", startRawFunction(t, func(c net.Conn, r *bufio.Reader) {
+		{"oversized response header", startRawFunction(t, func(c net.Conn, r *bufio.Reader) {
 			readHeaderLines(r)
 			_, _ = io.WriteString(c, "HTTP/1.1 200 OK\r\nX: "+strings.Repeat("x", 128<<10))
 		}), 5 * time.Second, 502, "bad-gateway"},
@@ -416,7 +421,7 @@ func TestUpstreamFailuresMapToProblems(t *testing.T) {
 		}), 5 * time.Second, 502, "bad-gateway"},
 	} {
 		p := startProxy(t, c.address)
-		p.timeout = c.timeout
+		p.callTimeout = c.timeout
 		resp, body := p.sendRaw(t, "GET", "GET /function/fib HTTP/1.1\r\nHost: e\r\n\r\n")
 		if resp.StatusCode != c.status || resp.Header.Get("Content-Type") != "application/problem+json" ||
 			!strings.Contains(body, "urn:slimfaas:"+c.problemType) {
@@ -429,8 +434,8 @@ func TestUpstreamFailuresMapToProblems(t *testing.T) {
 	}
 }
 
-// An invalid response is reported differently from a failed connection, and does not make the replica
-// suspected.
+// An invalid response is reported differently from a failed connection, and does not make the load balancer
+// avoid the replica.
 func TestInvalidResponseIsExplainedOnlyToInternalCallers(t *testing.T) {
 	t.Parallel()
 	for response, reason := range map[string]string{
@@ -445,16 +450,16 @@ func TestInvalidResponseIsExplainedOnlyToInternalCallers(t *testing.T) {
 			readHeaderLines(r)
 			_, _ = io.WriteString(c, response)
 		}))
-		for _, p.internal = range []bool{false, true} {
-			for range 3 { // enough failures to make a replica suspected
+		for _, p.callerIsInternal = range []bool{false, true} {
+			for range 3 { // enough failures to mark the replica as faulty, if they counted against it
 				resp, body := p.sendRaw(t, "GET", "GET /function/fib HTTP/1.1\r\nHost: e\r\n\r\n")
 				if resp.StatusCode != 502 || !strings.Contains(body, "no valid HTTP") ||
-					strings.Contains(body, reason) != p.internal {
-					t.Errorf("%.80q, internal %v: %d %s", response, p.internal, resp.StatusCode, body)
+					strings.Contains(body, reason) != p.callerIsInternal {
+					t.Errorf("%.80q, internal %v: %d %s", response, p.callerIsInternal, resp.StatusCode, body)
 				}
 			}
 		}
-		if n := p.set.Suspicions(); n != 0 {
+		if n := p.replicaSet.SuspicionCount(); n != 0 {
 			t.Errorf("%.80q: the replica is suspected", response)
 		}
 	}

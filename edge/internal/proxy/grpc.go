@@ -13,12 +13,12 @@ import (
 // isGRPC reports whether r is a gRPC call. Such a call needs HTTP/2 end to end, with trailers and
 // full duplex. The variants over HTTP/1 (gRPC-Web, Connect) need nothing special.
 func isGRPC(r *http.Request) bool {
-	const media = "application/grpc"
+	const grpcMediaType = "application/grpc"
 	if r.ProtoMajor != 2 {
 		return false
 	}
 	contentType := r.Header.Get("Content-Type")
-	return strings.HasPrefix(contentType, media) && !strings.HasPrefix(contentType[len(media):], "-web")
+	return strings.HasPrefix(contentType, grpcMediaType) && !strings.HasPrefix(contentType[len(grpcMediaType):], "-web")
 }
 
 // serveGRPC forwards a gRPC call.
@@ -42,30 +42,32 @@ func (f *Forwarder) serveGRPC(w http.ResponseWriter, r *http.Request, x *exchang
 
 // roundTripGRPC sends the call to the exchange's replica, and fails over to another if the dial fails.
 func (f *Forwarder) roundTripGRPC(ctx context.Context, r *http.Request, x *exchange) (*http.Response, error) {
-	fields := http.Header{"User-Agent": {""}} // suppresses Go's default
+	outHeader := http.Header{"User-Agent": {""}} // suppresses Go's default
 	x.yieldHeaderFields(func(name, value string) {
 		if name == "User-Agent" {
-			fields[name] = nil
+			outHeader[name] = nil
 		}
-		fields[name] = append(fields[name], value)
+		outHeader[name] = append(outHeader[name], value)
 	})
 	for {
-		x.lease.MarkConnected(true) // Release other dialers now, since net/http does not report the connect.
+		// net/http does not report when it has connected, so release the permit that limits concurrent dials
+		// now.
+		x.lease.MarkConnected(true)
 		path := x.Path
 		if strings.HasPrefix(path, "//") { // net/url would parse what follows as a host
 			path = "//" + x.lease.Address + path
 		}
-		out := (&http.Request{
+		outReq := (&http.Request{
 			Method: r.Method, URL: &url.URL{
 				Scheme: "http", Host: x.lease.Address, Opaque: path, RawQuery: x.Query, ForceQuery: x.ForceQuery,
 			}, Host: x.upstreamHost(),
 			// Without a Body, net/http may send the request twice.
-			Proto: "HTTP/2.0", ProtoMajor: 2, Header: fields, ContentLength: r.ContentLength, Body: emptyBody{},
+			Proto: "HTTP/2.0", ProtoMajor: 2, Header: outHeader, ContentLength: r.ContentLength, Body: emptyBody{},
 		}).WithContext(ctx)
 		if x.body != nil {
-			out.Body = x.newBodyReader(r.Body)
+			outReq.Body = x.newBodyReader(r.Body)
 		}
-		resp, err := f.transport.RoundTripGRPC(out)
+		resp, err := f.transport.RoundTripGRPC(outReq)
 		var dialErr *upstream.DialError
 		if err == nil || ctx.Err() != nil || !errors.As(err, &dialErr) || x.bodyBytesRead.Load() > 0 {
 			return resp, err

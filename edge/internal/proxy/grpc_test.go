@@ -43,11 +43,11 @@ func newGRPCService() http.Handler {
 	mux.Handle("/t.T/Up", connect.NewClientStreamHandler("/t.T/Up", func(
 		_ context.Context, s *connect.ClientStream[stringMsg],
 	) (*connect.Response[stringMsg], error) {
-		all := ""
+		concatenated := ""
 		for s.Receive() {
-			all += s.Msg().GetValue()
+			concatenated += s.Msg().GetValue()
 		}
-		return connect.NewResponse(wrapperspb.String(all)), s.Err()
+		return connect.NewResponse(wrapperspb.String(concatenated)), s.Err()
 	}))
 	mux.Handle("/t.T/Both", connect.NewBidiStreamHandler("/t.T/Both", func(
 		_ context.Context, s *connect.BidiStream[stringMsg, stringMsg],
@@ -86,11 +86,11 @@ func TestGRPCUnaryAndStreamingCalls(t *testing.T) {
 	function.Config.Protocols = &protocols
 	function.Start()
 	defer function.Close()
-	tp := startProxy(t, function.Listener.Addr().String())
+	p := startProxy(t, function.Listener.Addr().String())
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
 	clientFor := func(method string) *connect.Client[stringMsg, stringMsg] {
-		return connect.NewClient[stringMsg, stringMsg](newH2CClient(t), tp.url+"/function/fib/t.T/"+method,
+		return connect.NewClient[stringMsg, stringMsg](newH2CClient(t), p.url+"/function/fib/t.T/"+method,
 			connect.WithGRPC())
 	}
 
@@ -103,26 +103,26 @@ func TestGRPCUnaryAndStreamingCalls(t *testing.T) {
 		t.Errorf("an error of the function came as %v", err)
 	}
 
-	down, err := clientFor("Down").CallServerStream(ctx, connect.NewRequest(wrapperspb.String("n")))
+	serverStream, err := clientFor("Down").CallServerStream(ctx, connect.NewRequest(wrapperspb.String("n")))
 	if err != nil {
 		t.Fatal(err)
 	}
 	got := ""
-	for down.Receive() {
-		got += down.Msg().GetValue()
+	for serverStream.Receive() {
+		got += serverStream.Msg().GetValue()
 	}
-	if down.Err() != nil || got != "n0n1n2" {
-		t.Errorf("server stream: %q, %v", got, down.Err())
+	if serverStream.Err() != nil || got != "n0n1n2" {
+		t.Errorf("server stream: %q, %v", got, serverStream.Err())
 	}
-	_ = down.Close()
+	_ = serverStream.Close()
 
-	up := clientFor("Up").CallClientStream(ctx)
+	clientStream := clientFor("Up").CallClientStream(ctx)
 	for _, part := range []string{"a", "b", "c"} {
-		if err := up.Send(wrapperspb.String(part)); err != nil {
+		if err := clientStream.Send(wrapperspb.String(part)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if resp, err := up.CloseAndReceive(); err != nil || resp.Msg.GetValue() != "abc" {
+	if resp, err := clientStream.CloseAndReceive(); err != nil || resp.Msg.GetValue() != "abc" {
 		t.Errorf("client stream: %v, %v", resp, err)
 	}
 
@@ -142,18 +142,18 @@ func TestGRPCUnaryAndStreamingCalls(t *testing.T) {
 		t.Errorf("bidirectional stream ended with %v", err)
 	}
 	_ = bidi.CloseResponse()
-	tp.waitForIdle(t)
+	p.waitForIdle(t)
 }
 
 // A gRPC call to a function that only speaks HTTP/1 must fail rather than hang.
 func TestGRPCToHTTP1FunctionIsUnavailable(t *testing.T) {
 	t.Parallel()
-	tp := startProxy(t, startFunction(t, func(http.ResponseWriter, *http.Request) {}))
-	client := connect.NewClient[stringMsg, stringMsg](newH2CClient(t), tp.url+"/function/fib/t.T/Unary",
+	p := startProxy(t, startFunction(t, func(http.ResponseWriter, *http.Request) {}))
+	client := connect.NewClient[stringMsg, stringMsg](newH2CClient(t), p.url+"/function/fib/t.T/Unary",
 		connect.WithGRPC())
 	if _, err := client.CallUnary(t.Context(),
 		connect.NewRequest(wrapperspb.String("you"))); connect.CodeOf(err) != connect.CodeUnavailable {
 		t.Errorf("%v", err)
 	}
-	tp.waitForIdle(t)
+	p.waitForIdle(t)
 }

@@ -36,7 +36,7 @@ func (f *Forwarder) attemptRequest(
 		f.writeError(w, x, err)
 		return false
 	}
-	// A connection must not be reused once closing has begun.
+	// stopWatch returns false if a cancellation has begun to close conn, which must then not be reused.
 	reusable := false
 	var resp *http.Response
 	defer func() {
@@ -52,7 +52,7 @@ func (f *Forwarder) attemptRequest(
 		defer finishUpload()
 	}
 	//nolint:bodyclose // Close would drain the body
-	resp, err = conn.ReadResponse(func(info *http.Response) { relayInformational(w, r, info) })
+	resp, err = conn.ReadResponse(func(informational *http.Response) { relayInformational(w, r, informational) })
 	if err != nil && x.reuse != upstream.ReuseIfReliable &&
 		upstream.ClosedBeforeResponse(conn, x.failureCause(ctx, err)) && x.prepareRetry(ctx, err) {
 		return true
@@ -69,11 +69,11 @@ func (f *Forwarder) attemptRequest(
 		_ = conn.SetResponseDeadline(time.Time{}, time.Time{}) // the next read reports a closed connection
 	}
 	if resp.StatusCode == http.StatusSwitchingProtocols {
-		x.waitForBodyReader(bodySettleTimeout)
+		x.waitForBodyReader(bodyDrainTimeout)
 		if !finishUpload() {
 			panic(http.ErrAbortHandler) // the rest of the body would be parsed as the new protocol
 		}
-		runTunnel(ctx, w, resp, conn, x.idleStream)
+		runTunnel(ctx, w, resp, conn, x.idleMonitor)
 		return false
 	}
 	if err := f.relayResponse(w, resp, conn.Buffered); err != nil {
@@ -94,22 +94,23 @@ func (x *exchange) prepareRetry(ctx context.Context, err error) bool {
 		x.reuse = upstream.ReuseNever
 		return true
 	}
-	return x.replicaIsLeaving(ctx) && x.failOver(err, false) == nil
+	return x.awaitShutdownNotice(ctx) && x.failOver(err, false) == nil
 }
 
 // maxStaleConns limits how many pooled connections in a row may turn out to be closed by the function.
 const maxStaleConns = 64
 
 const (
-	// shutdownNoticeTimeout is how much later than the function an edge may learn that a replica is shutting
-	// down. Both are notified at the same moment, but by different paths.
+	// shutdownNoticeTimeout is how much later than a replica an edge may learn that the replica is shutting
+	// down. The orchestrator signals the process directly, while the edge learns it through the function
+	// table.
 	shutdownNoticeTimeout = 150 * time.Millisecond
 	shutdownPollInterval  = 5 * time.Millisecond
 )
 
-// replicaIsLeaving reports whether the replica is shutting down. It waits up to shutdownNoticeTimeout for the
+// awaitShutdownNotice reports whether the replica is shutting down. It waits up to shutdownNoticeTimeout for the
 // function table to show that.
-func (x *exchange) replicaIsLeaving(ctx context.Context) bool {
+func (x *exchange) awaitShutdownNotice(ctx context.Context) bool {
 	if !x.lease.Usable() {
 		return true
 	}
@@ -117,34 +118,34 @@ func (x *exchange) replicaIsLeaving(ctx context.Context) bool {
 	defer timeout.Stop()
 	ticker := time.NewTicker(shutdownPollInterval)
 	defer ticker.Stop()
-	for !x.lease.IsLeaving() {
+	for !x.lease.IsShuttingDown() {
 		select {
 		case <-ctx.Done():
 			return false
 		case <-timeout.C:
-			return x.lease.IsLeaving() // on a busy machine the last poll may be stale
+			return x.lease.IsShuttingDown() // on a busy machine the last poll may be stale
 		case <-ticker.C:
 		}
 	}
 	return true
 }
 
-// sendHeader connects and writes the request header, unless Call.Sent already did. For stopWatch, see
-// watchConn.
+// sendHeader connects and writes the request header, unless that was already done on Call.SentExchange.
+// stopWatch stops watching for cancellation and reports whether conn is still open.
 func (f *Forwarder) sendHeader(
 	ctx context.Context, r *http.Request, x *exchange,
 ) (conn upstream.Exchange, stopWatch func() bool, err error) {
-	conn, x.Sent = x.Sent, nil
+	conn, x.SentExchange = x.SentExchange, nil
 	if conn != nil {
 		return conn, x.watchConn(ctx, r, conn), nil
 	}
-	for staleConns := 0; ; {
+	for staleConnCount := 0; ; {
 		conn, err = f.connect(ctx, x)
 		if err != nil {
 			return nil, nil, err
 		}
 		stopWatch = x.watchConn(ctx, r, conn)
-		sent, err := conn.Send(x.requestHeader(x.yieldHeaderFields))
+		anyBytesSent, err := conn.Send(x.requestHeader(x.yieldHeaderFields))
 		if err == nil {
 			return conn, stopWatch, nil
 		}
@@ -153,18 +154,18 @@ func (f *Forwarder) sendHeader(
 		if cause := x.cancelCause(ctx); cause != nil {
 			return nil, nil, cause
 		}
-		if sent || staleConns == maxStaleConns {
+		if anyBytesSent || staleConnCount == maxStaleConns {
 			return nil, nil, err
 		}
-		staleConns++ // the function had closed this idle connection, and perhaps others
+		staleConnCount++ // the function had closed this idle connection, and perhaps others
 	}
 }
 
 // watchConn sets the response header deadline, and closes conn if ctx is canceled or the caller disconnects.
 // stopWatch ends the watch and reports whether conn is still open.
 func (x *exchange) watchConn(ctx context.Context, r *http.Request, conn upstream.Exchange) (stopWatch func() bool) {
-	if x.body == nil && x.watch.Start(r, conn) {
-		stopWatch = x.watch.Stop
+	if x.body == nil && x.disconnectWatch.Start(r, conn) {
+		stopWatch = x.disconnectWatch.Stop
 	} else {
 		stopWatch = context.AfterFunc(ctx, func() { _ = conn.Close() })
 	}
@@ -176,19 +177,19 @@ func (x *exchange) watchConn(ctx context.Context, r *http.Request, conn upstream
 	return stopWatch
 }
 
-// requestHeader returns the request as it is sent to the replica. fields is x.yieldHeaderFields, passed in so
-// that the method value can be allocated once and reused.
-func (x *exchange) requestHeader(fields func(yield func(name, value string))) upstream.RequestHeader {
+// requestHeader returns the request as it is sent to the replica. yieldFields is x.yieldHeaderFields, passed
+// in so that the method value can be allocated once and reused.
+func (x *exchange) requestHeader(yieldFields func(yield func(name, value string))) upstream.RequestHeader {
 	return upstream.RequestHeader{
-		Method: x.inbound.Method, Target: requestTarget(x), Host: x.upstreamHost(), Fields: fields,
+		Method: x.inbound.Method, Target: requestTarget(x), Host: x.upstreamHost(), Fields: yieldFields,
 		Length: x.contentLength(), Body: x.inlineBody, Trailer: x.trailer, Upgrade: upgradeProtocols(x.inbound),
 	}
 }
 
 // cancelCause returns why the exchange was canceled, or nil if it was not.
 func (x *exchange) cancelCause(ctx context.Context) error {
-	if x.watch.Gone() {
-		return context.Canceled // the context is about to report the same
+	if x.disconnectWatch.Gone() {
+		return context.Canceled // the caller has disconnected, but ctx may not be canceled yet
 	}
 	return context.Cause(ctx)
 }
@@ -208,7 +209,7 @@ func (x *exchange) failureCause(ctx context.Context, err error) error {
 // startUpload sends the request body in the background, so that both sides can stream at once. The returned
 // function ends the upload and reports whether the whole body was sent.
 func (f *Forwarder) startUpload(r *http.Request, x *exchange, conn upstream.Exchange) (finish func() bool) {
-	complete := false // valid once body.done is closed
+	sentWholeBody := false // valid once body.done is closed
 	body := x.newBodyReader(r.Body)
 	go func() {
 		defer func() { _ = body.Close() }()
@@ -216,17 +217,17 @@ func (f *Forwarder) startUpload(r *http.Request, x *exchange, conn upstream.Exch
 		if readErr != nil {
 			x.cancel(readErr)
 		}
-		complete = readErr == nil && writeErr == nil
+		sentWholeBody = readErr == nil && writeErr == nil
 	}()
 	return func() bool {
 		select {
-		case <-body.done:
+		case <-body.closed:
 		default: // the function responded early or disconnected
 			_ = conn.Close()
 			x.finishBody()
-			<-body.done
+			<-body.closed
 		}
-		return complete
+		return sentWholeBody
 	}
 }
 
@@ -248,8 +249,8 @@ func (x *exchange) contentLength() int64 {
 
 // yieldHeaderFields yields the header fields the function gets.
 func (x *exchange) yieldHeaderFields(yield func(name, value string)) {
-	x.request.Fields(yield)
-	if header.ContainsToken(x.request.Header["Te"], "trailers") {
+	x.headerRules.Fields(yield)
+	if header.ContainsToken(x.headerRules.Header["Te"], "trailers") {
 		yield("Te", "trailers")
 	}
 }
@@ -257,14 +258,14 @@ func (x *exchange) yieldHeaderFields(yield func(name, value string)) {
 // declaredTrailers returns the trailers that the caller has declared and the function may receive. Their
 // values come with the end of the body.
 func (x *exchange) declaredTrailers() http.Header {
-	var kept http.Header
+	var trailers http.Header
 	for name := range x.inbound.Trailer {
-		if x.request.ShouldForward(name) {
-			if kept == nil {
-				kept = http.Header{}
+		if x.headerRules.ShouldForward(name) {
+			if trailers == nil {
+				trailers = http.Header{}
 			}
-			kept[name] = nil
+			trailers[name] = nil
 		}
 	}
-	return kept
+	return trailers
 }

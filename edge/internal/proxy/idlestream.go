@@ -10,12 +10,13 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 )
 
-// idleStream stops a silent stream from keeping its function awake (SlimFaas/StreamIdleTimeout). The next
-// byte then counts as a new call. The methods of a nil idleStream do nothing.
-type idleStream struct {
-	timeout      time.Duration
-	lastActivity atomic.Int64 // unix nanoseconds of the last byte
-	isIdle       atomic.Bool
+// streamIdleMonitor watches a streaming response or upgraded connection. After idleTimeout without traffic
+// (SlimFaas/StreamIdleTimeout) it marks the call's lease as idle, so that the function can scale to zero. The
+// next byte makes the stream count as load again. The methods of a nil monitor do nothing.
+type streamIdleMonitor struct {
+	idleTimeout    time.Duration
+	lastActivityAt atomic.Int64 // unix nanoseconds of the last byte
+	isIdle         atomic.Bool
 
 	mu    sync.Mutex // guards the fields below and the lease's idle state
 	lease *replica.Lease
@@ -23,26 +24,26 @@ type idleStream struct {
 }
 
 // start begins to watch a stream whose response header has just arrived.
-func (s *idleStream) start(lease *replica.Lease) {
+func (s *streamIdleMonitor) start(lease *replica.Lease) {
 	if s == nil {
 		return
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.lastActivity.Store(time.Now().UnixNano())
+	s.lastActivityAt.Store(time.Now().UnixNano())
 	s.lease = lease
-	s.timer = time.AfterFunc(s.timeout, s.checkIdle)
+	s.timer = time.AfterFunc(s.idleTimeout, s.checkIdle)
 }
 
 // checkIdle marks the lease as idle if the timeout has passed since the last byte, and rearms the timer
 // otherwise.
-func (s *idleStream) checkIdle() {
+func (s *streamIdleMonitor) checkIdle() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.timer == nil || s.isIdle.Load() {
 		return
 	}
-	if remaining := s.timeout - time.Since(time.Unix(0, s.lastActivity.Load())); remaining > 0 {
+	if remaining := s.idleTimeout - time.Since(time.Unix(0, s.lastActivityAt.Load())); remaining > 0 {
 		s.timer.Reset(remaining)
 		return
 	}
@@ -51,11 +52,11 @@ func (s *idleStream) checkIdle() {
 }
 
 // recordActivity notes that a byte passed in either direction, and reactivates an idle stream.
-func (s *idleStream) recordActivity() {
+func (s *streamIdleMonitor) recordActivity() {
 	if s == nil {
 		return
 	}
-	s.lastActivity.Store(time.Now().UnixNano())
+	s.lastActivityAt.Store(time.Now().UnixNano())
 	if !s.isIdle.Load() {
 		return
 	}
@@ -63,12 +64,12 @@ func (s *idleStream) recordActivity() {
 	defer s.mu.Unlock()
 	if s.timer != nil && s.isIdle.Swap(false) {
 		s.lease.MarkActive()
-		s.timer.Reset(s.timeout)
+		s.timer.Reset(s.idleTimeout)
 	}
 }
 
 // stop ends the watch. It must be called before the lease ends.
-func (s *idleStream) stop() {
+func (s *streamIdleMonitor) stop() {
 	if s == nil {
 		return
 	}
@@ -80,30 +81,30 @@ func (s *idleStream) stop() {
 	}
 }
 
-// activityWriter reports each write to the caller as activity.
+// activityWriter records each write of the response as stream activity.
 type activityWriter struct {
 	http.ResponseWriter
-	stream *idleStream
+	monitor *streamIdleMonitor
 }
 
 func (w *activityWriter) Write(p []byte) (int, error) {
-	w.stream.recordActivity()
+	w.monitor.recordActivity()
 	return w.ResponseWriter.Write(p)
 }
 
 // Unwrap is for http.ResponseController.
 func (w *activityWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
-// activityReader reports each read as activity.
+// activityReader records each successful read as stream activity.
 type activityReader struct {
 	io.Reader
-	stream *idleStream
+	monitor *streamIdleMonitor
 }
 
 func (r activityReader) Read(p []byte) (int, error) {
 	n, err := r.Reader.Read(p)
 	if n > 0 {
-		r.stream.recordActivity()
+		r.monitor.recordActivity()
 	}
 	return n, err
 }

@@ -22,11 +22,11 @@ import (
 func (p *testProxy) applySpec(spec *function.Specification) {
 	rec := proto.Clone(p.record).(*wire.FunctionRecord)
 	rec.Version.Seq++
-	p.set.Apply(rec, spec)
+	p.replicaSet.Apply(rec, spec)
 }
 
 // postWithPauses sends a chunked body, pausing after each chunk. If pause is 0, it never ends the body.
-func (p *testProxy) postWithPauses(t *testing.T, chunks int, pause time.Duration) (status int, response string) {
+func (p *testProxy) postWithPauses(t *testing.T, chunkCount int, pause time.Duration) (status int, response string) {
 	t.Helper()
 	c, err := net.Dial("tcp", p.addr)
 	if err != nil {
@@ -34,7 +34,7 @@ func (p *testProxy) postWithPauses(t *testing.T, chunks int, pause time.Duration
 	}
 	defer c.Close()
 	fmt.Fprint(c, "POST /function/fib HTTP/1.1\r\nHost: e\r\nTransfer-Encoding: chunked\r\n\r\n")
-	for range chunks {
+	for range chunkCount {
 		fmt.Fprint(c, "1\r\nx\r\n")
 		notify.Pause(t.Context(), pause)
 	}
@@ -64,11 +64,11 @@ func TestCallerIdleTimeoutAppliesToUploadPauses(t *testing.T) {
 		!strings.Contains(body, "EDGE_CALLER_IDLE_TIMEOUT") {
 		t.Errorf("a pause that is too long: %d %s", status, body)
 	}
-	p.timeout = time.Second // the header timeout must not count the caller's pauses
-	for _, idle := range []time.Duration{5 * time.Second, function.NoTimeout} {
-		p.applySpec(&function.Specification{NumberParallelRequestPerPod: 10, CallerIdleTimeout: idle})
+	p.callTimeout = time.Second // the header timeout must not count the caller's pauses
+	for _, idleTimeout := range []time.Duration{5 * time.Second, function.NoTimeout} {
+		p.applySpec(&function.Specification{NumberParallelRequestPerPod: 10, CallerIdleTimeout: idleTimeout})
 		if status, body := p.postWithPauses(t, 1, 1500*time.Millisecond); status != 200 || body != "x" {
-			t.Errorf("a pause within the annotation's %v: %d %s", idle, status, body)
+			t.Errorf("a pause within the annotation's %v: %d %s", idleTimeout, status, body)
 		}
 	}
 }
@@ -76,9 +76,9 @@ func TestCallerIdleTimeoutAppliesToUploadPauses(t *testing.T) {
 // An HTTP/2 caller that stops reading is disconnected, but one that only pauses briefly is not.
 func TestCallerIdleTimeoutAppliesToHTTP2Downloads(t *testing.T) {
 	t.Parallel()
-	const size = 16 << 20
+	const bodySize = 16 << 20
 	p := startProxy(t, startFunction(t, func(w http.ResponseWriter, _ *http.Request) {
-		for range size >> 20 {
+		for range bodySize >> 20 {
 			_, _ = w.Write(make([]byte, 1<<20))
 		}
 	}))
@@ -103,12 +103,12 @@ func TestCallerIdleTimeoutAppliesToHTTP2Downloads(t *testing.T) {
 			notify.Pause(t.Context(), c.pause)
 		} else {
 			testkit.Eventually(t, 10*time.Second, "the stalled caller is disconnected", func() bool {
-				return p.tracker.Open() == 0
+				return p.tracker.OpenCalls() == 0
 			})
 		}
 		n, err := io.Copy(io.Discard, resp.Body)
 		_ = resp.Body.Close()
-		if c.wantComplete != (n == size && err == nil) {
+		if c.wantComplete != (n == bodySize && err == nil) {
 			t.Errorf("%d bytes, %v; want all: %v", n, err, c.wantComplete)
 		}
 	}

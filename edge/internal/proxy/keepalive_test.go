@@ -15,31 +15,32 @@ import (
 // connection or receive "Connection: close".
 func TestEarlyResponseKeepsConnectionOrAnnouncesClose(t *testing.T) {
 	t.Parallel()
-	respondsEarly := func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "no", http.StatusUnauthorized) }
-	hangsUp := func(c net.Conn, r *bufio.Reader) { // without reading the body
+	respondEarly := func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "no", http.StatusUnauthorized) }
+	respondAndClose := func(c net.Conn, r *bufio.Reader) { // without reading the body
 		readHeaderLines(r)
 		_, _ = io.WriteString(c, "HTTP/1.1 401 Unauthorized\r\nContent-Length: 2\r\nConnection: close\r\n\r\nno")
 	}
-	const never = time.Hour
+	const afterResponse = time.Hour
 	for _, c := range []struct {
 		name          string
-		function      string
+		functionAddr  string
 		bodySize      int
-		bodyDelay     time.Duration // after the header; never: only after the response
+		bodyDelay     time.Duration // between sending the header and the body
 		wantKeepAlive bool
 	}{
-		{"a short body", startFunction(t, respondsEarly), 10, 0, true},
-		{"a short body that comes late", startFunction(t, respondsEarly), 10, 10 * time.Millisecond, true},
-		{"a short body sent after the response", startRawFunction(t, hangsUp), 10, never, true},
-		{"a body larger than the socket buffers", startFunction(t, respondsEarly), 32 << 20, 0, false},
-		{"a function that hangs up", startRawFunction(t, hangsUp), 100_000, time.Millisecond, true},
-		{"no response", startRawFunction(t, func(_ net.Conn, r *bufio.Reader) {
+		{"a short body", startFunction(t, respondEarly), 10, 0, true},
+		{"a short body that comes late", startFunction(t, respondEarly), 10, 10 * time.Millisecond, true},
+		{"a short body sent after the response", startRawFunction(t, respondAndClose), 10, afterResponse, true},
+		{"a body larger than the socket buffers", startFunction(t, respondEarly), 32 << 20, 0, false},
+		{"a function that closes the connection after responding",
+			startRawFunction(t, respondAndClose), 100_000, time.Millisecond, true},
+		{"a function that closes the connection without responding", startRawFunction(t, func(_ net.Conn, r *bufio.Reader) {
 			readHeaderLines(r)
 		}), 10, 10 * time.Millisecond, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			p := startProxy(t, c.function)
+			p := startProxy(t, c.functionAddr)
 			body := strings.Repeat("x", c.bodySize) // built first, as that can take seconds on a busy machine
 			conn, err := net.Dial("tcp", p.addr)
 			if err != nil {
@@ -47,7 +48,7 @@ func TestEarlyResponseKeepsConnectionOrAnnouncesClose(t *testing.T) {
 			}
 			defer conn.Close()
 			_ = conn.SetDeadline(time.Now().Add(20 * time.Second))
-			sent, responded := make(chan error, 1), make(chan struct{})
+			sendErr, responded := make(chan error, 1), make(chan struct{})
 			go func() {
 				_, _ = fmt.Fprintf(conn, "POST /function/fib HTTP/1.1\r\nHost: e\r\nContent-Length: %d\r\n\r\n", c.bodySize)
 				select {
@@ -55,10 +56,10 @@ func TestEarlyResponseKeepsConnectionOrAnnouncesClose(t *testing.T) {
 				case <-responded:
 				}
 				_, err := io.WriteString(conn, body)
-				sent <- err
+				sendErr <- err
 			}()
-			in := bufio.NewReader(conn)
-			resp, err := http.ReadResponse(in, nil)
+			reader := bufio.NewReader(conn)
+			resp, err := http.ReadResponse(reader, nil)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -67,7 +68,7 @@ func TestEarlyResponseKeepsConnectionOrAnnouncesClose(t *testing.T) {
 				t.Fatalf("%s %q: %v", resp.Status, text, err)
 			}
 			close(responded)
-			if err := <-sent; err != nil {
+			if err := <-sendErr; err != nil {
 				t.Errorf("writing the rest of the body: %v", err)
 			}
 			if resp.Close {
@@ -80,7 +81,7 @@ func TestEarlyResponseKeepsConnectionOrAnnouncesClose(t *testing.T) {
 				t.Error("the response does not announce that the connection closes")
 			}
 			fmt.Fprint(conn, "GET /function/fib HTTP/1.1\r\nHost: e\r\n\r\n")
-			if _, err := http.ReadResponse(in, nil); err != nil {
+			if _, err := http.ReadResponse(reader, nil); err != nil {
 				t.Errorf("the next request was lost: %v", err)
 			}
 		})

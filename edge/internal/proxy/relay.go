@@ -9,14 +9,14 @@ import (
 	"github.com/slimfaas/slimfaas/shared/serve/http1"
 )
 
-// relayResponse streams a response and its trailers to the caller. It flushes whenever buffered reports that
-// no more bytes from the function are waiting.
-func (f *Forwarder) relayResponse(w http.ResponseWriter, resp *http.Response, buffered func() int) error {
-	declared := len(resp.Trailer)
-	if done, err := relayBuffered(w, resp); done {
+// relayResponse streams a response and its trailers to the caller. It flushes whenever bufferedBytes reports
+// that no more bytes from the function are waiting.
+func (f *Forwarder) relayResponse(w http.ResponseWriter, resp *http.Response, bufferedBytes func() int) error {
+	declaredTrailerCount := len(resp.Trailer)
+	if bodyWritten, err := writeHeaderAndBufferedBody(w, resp); bodyWritten {
 		return err
 	}
-	if err := f.relayBody(w, resp, buffered); err != nil {
+	if err := f.relayBody(w, resp, bufferedBytes); err != nil {
 		return err
 	}
 	if len(resp.Trailer) == 0 {
@@ -29,7 +29,7 @@ func (f *Forwarder) relayResponse(w http.ResponseWriter, resp *http.Response, bu
 		if len(values) == 0 {
 			continue // declared but not sent; an empty trailer would keep an HTTP/2 response from ending
 		}
-		if len(resp.Trailer) != declared {
+		if len(resp.Trailer) != declaredTrailerCount {
 			name = http.TrailerPrefix + name
 		}
 		w.Header()[name] = values
@@ -37,26 +37,26 @@ func (f *Forwarder) relayResponse(w http.ResponseWriter, resp *http.Response, bu
 	return nil
 }
 
-// relayBuffered writes the response header, and the body too if it is fully buffered. done is false if the
-// body still has to be streamed.
-func relayBuffered(w http.ResponseWriter, resp *http.Response) (done bool, err error) {
-	out, connection := w.Header(), resp.Header["Connection"]
+// writeHeaderAndBufferedBody writes the response header, and the body too if it is fully buffered.
+// bodyWritten is false if the body still has to be streamed.
+func writeHeaderAndBufferedBody(w http.ResponseWriter, resp *http.Response) (bodyWritten bool, err error) {
+	outHeader, connectionTokens := w.Header(), resp.Header["Connection"]
 	for name, values := range resp.Header {
-		if header.IsHopByHop(name) || header.ContainsToken(connection, name) {
+		if header.IsHopByHop(name) || header.ContainsToken(connectionTokens, name) {
 			continue
 		}
-		if existing := out[name]; len(existing) > 0 {
+		if existing := outHeader[name]; len(existing) > 0 {
 			values = append(existing[:len(existing):len(existing)], values...)
 		}
-		out[name] = values
+		outHeader[name] = values
 	}
-	if _, hasType := out["Content-Type"]; !hasType {
-		out["Content-Type"] = nil // prevents content sniffing by net/http
+	if _, hasType := outHeader["Content-Type"]; !hasType {
+		outHeader["Content-Type"] = nil // prevents content sniffing by net/http
 	}
 	for name := range resp.Trailer {
-		out.Add("Trailer", name)
+		outHeader.Add("Trailer", name)
 	}
-	if dw, ok := w.(*deadlineWriter); ok && resp.ContentLength >= 0 && resp.ContentLength <= maxBufferedBody {
+	if dw, ok := w.(*deadlineWriter); ok && resp.ContentLength >= 0 && resp.ContentLength <= maxBufferedBodyBytes {
 		dw.skipDeadline = true
 	}
 	w.WriteHeader(resp.StatusCode)
@@ -68,25 +68,25 @@ func relayBuffered(w http.ResponseWriter, resp *http.Response) (done bool, err e
 	return true, err
 }
 
-func (f *Forwarder) relayBody(w http.ResponseWriter, resp *http.Response, buffered func() int) error {
-	if buffered() == 0 {
+func (f *Forwarder) relayBody(w http.ResponseWriter, resp *http.Response, bufferedBytes func() int) error {
+	if bufferedBytes() == 0 {
 		if err := flush(w); err != nil {
 			return err
 		}
 	}
-	pooled := f.buffers.get()
-	defer f.buffers.put(pooled)
-	buffer := *pooled
-	for remaining := resp.ContentLength; ; {
+	pooledBuffer := f.buffers.get()
+	defer f.buffers.put(pooledBuffer)
+	buffer := *pooledBuffer
+	for remainingBytes := resp.ContentLength; ; {
 		n, err := resp.Body.Read(buffer)
 		if n > 0 {
-			if remaining > 0 {
-				remaining -= int64(n)
+			if remainingBytes > 0 {
+				remainingBytes -= int64(n)
 			}
 			if _, err := w.Write(buffer[:n]); err != nil {
 				return err
 			}
-			if err == nil && remaining != 0 && buffered() == 0 {
+			if err == nil && remainingBytes != 0 && bufferedBytes() == 0 {
 				if err := flush(w); err != nil {
 					return err
 				}
@@ -110,20 +110,20 @@ func flush(w http.ResponseWriter) error {
 }
 
 // relayInformational passes an informational (1xx) response on to the caller.
-func relayInformational(w http.ResponseWriter, r *http.Request, info *http.Response) {
-	if info.StatusCode == http.StatusContinue || !r.ProtoAtLeast(1, 1) {
-		return // unrequested, or an HTTP/1.0 caller would treat it as final (RFC 9110 §15.2)
+func relayInformational(w http.ResponseWriter, r *http.Request, informational *http.Response) {
+	if informational.StatusCode == http.StatusContinue || !r.ProtoAtLeast(1, 1) {
+		return // 100 Continue was not requested; an HTTP/1.0 caller would take any 1xx as final (RFC 9110 §15.2)
 	}
-	out := w.Header()
-	kept := out.Clone()
-	for name, values := range info.Header {
+	outHeader := w.Header()
+	savedHeader := outHeader.Clone()
+	for name, values := range informational.Header {
 		if !header.IsHopByHop(name) && !header.IsReserved(name) {
-			out[name] = values
+			outHeader[name] = values
 		}
 	}
-	w.WriteHeader(info.StatusCode)
-	clear(out)
-	for name, values := range kept {
-		out[name] = values
+	w.WriteHeader(informational.StatusCode)
+	clear(outHeader)
+	for name, values := range savedHeader {
+		outHeader[name] = values
 	}
 }

@@ -19,12 +19,12 @@ import (
 
 func TestResponseIsStreamedWithTrailers(t *testing.T) {
 	t.Parallel()
-	more := make(chan struct{})
+	sendSecondPart := make(chan struct{})
 	p := startProxy(t, startFunction(t, func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Trailer", "X-Announced")
 		_, _ = io.WriteString(w, "first")
 		w.(http.Flusher).Flush()
-		<-more
+		<-sendSecondPart
 		_, _ = io.WriteString(w, "second")
 		w.Header().Set("X-Announced", "1")
 		w.Header().Set(http.TrailerPrefix+"X-Late", "2")
@@ -38,13 +38,13 @@ func TestResponseIsStreamedWithTrailers(t *testing.T) {
 	if _, err := io.ReadFull(resp.Body, first); err != nil || string(first) != "first" {
 		t.Fatalf("%q %v", first, err)
 	}
-	if p.tracker.Open() != 1 {
+	if p.tracker.OpenCalls() != 1 {
 		t.Error("an open stream is not counted")
 	}
-	close(more)
-	rest, err := io.ReadAll(resp.Body)
-	if err != nil || string(rest) != "second" {
-		t.Fatalf("%q %v", rest, err)
+	close(sendSecondPart)
+	secondPart, err := io.ReadAll(resp.Body)
+	if err != nil || string(secondPart) != "second" {
+		t.Fatalf("%q %v", secondPart, err)
 	}
 	if resp.Trailer.Get("X-Announced") != "1" || resp.Trailer.Get("X-Late") != "2" {
 		t.Errorf("trailers %v", resp.Trailer)
@@ -142,7 +142,7 @@ func TestWebSocketIsTunneledAndCountedAsOpen(t *testing.T) {
 	if _, err := io.ReadFull(r, echo); err != nil || string(echo) != "ping" {
 		t.Fatalf("%q %v", echo, err)
 	}
-	if p.tracker.Open() != 1 {
+	if p.tracker.OpenCalls() != 1 {
 		t.Error("an upgraded connection is not counted")
 	}
 	_ = c.Close()
@@ -176,13 +176,13 @@ func TestCallerDisconnectCancelsUpstreamRequest(t *testing.T) {
 
 func TestTruncatedResponseIsVisibleToCaller(t *testing.T) {
 	t.Parallel()
-	for name, partial := range map[string]string{
-		"length":  "HTTP/1.1 200 OK\r\nContent-Length: 100\r\n\r\nhalf",
-		"chunked": "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n4\r\nhalf\r\n",
+	for name, truncatedResponse := range map[string]string{
+		"with Content-Length": "HTTP/1.1 200 OK\r\nContent-Length: 100\r\n\r\nhalf",
+		"chunked":             "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n4\r\nhalf\r\n",
 	} {
 		p := startProxy(t, startRawFunction(t, func(c net.Conn, r *bufio.Reader) {
 			readHeaderLines(r)
-			_, _ = io.WriteString(c, partial)
+			_, _ = io.WriteString(c, truncatedResponse)
 		}))
 		var h2c http.Protocols
 		h2c.SetUnencryptedHTTP2(true)

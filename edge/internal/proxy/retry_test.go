@@ -71,27 +71,27 @@ func TestNonIdempotentRequestsAvoidReuseAfterFailure(t *testing.T) {
 	}
 }
 
-// markDraining applies a record in which the replica with the given index is draining.
-func (p *testProxy) markDraining(replica int) {
+// markDraining updates the function table so that the replica with the given index is draining.
+func (p *testProxy) markDraining(index int) {
 	rec := proto.Clone(p.record).(*wire.FunctionRecord)
 	rec.Version.Seq++
-	rec.Replicas[replica].State = wire.ReplicaState_REPLICA_STATE_DRAINING
-	p.set.Apply(rec, &function.Specification{NumberParallelRequestPerPod: 10})
+	rec.Replicas[index].State = wire.ReplicaState_REPLICA_STATE_DRAINING
+	p.replicaSet.Apply(rec, &function.Specification{NumberParallelRequestPerPod: 10})
 }
 
-// A replica closes the connection in the middle of a call, with or without the table showing that it is
-// draining.
+// A replica closes the connection in the middle of a call, with or without the function table showing that it
+// is draining.
 func TestFailoverFromDrainingReplicaOnlyWhenSafe(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
-		method, body             string
-		drained, partialResponse bool
-		status                   int
-		calls                    int32
-		drainDelay               time.Duration // between the failure and the table's update
+		method, body                   string
+		marksDraining, partialResponse bool
+		wantStatus                     int
+		wantCalls                      int32
+		drainDelay                     time.Duration // between the failure and marking the replica as draining
 	}{
 		"GET":                        {"GET", "", true, false, 200, 2, 0},
-		"GET, the table is late":     {"GET", "", true, false, 200, 3, 30 * time.Millisecond},
+		"GET, marked draining later": {"GET", "", true, false, 200, 3, 30 * time.Millisecond},
 		"HEAD":                       {"HEAD", "", true, false, 200, 2, 0},
 		"DELETE":                     {"DELETE", "", true, false, 200, 2, 0},
 		"PUT without a body":         {"PUT", "", true, false, 200, 2, 0},
@@ -106,33 +106,35 @@ func TestFailoverFromDrainingReplicaOnlyWhenSafe(t *testing.T) {
 			t.Parallel()
 			var p *testProxy
 			var calls atomic.Int32
-			failing := startRawFunction(t, func(conn net.Conn, r *bufio.Reader) {
+			failingAddr := startRawFunction(t, func(conn net.Conn, r *bufio.Reader) {
 				if len(readHeaderLines(r)) == 0 {
 					return
 				}
 				calls.Add(1)
 				_, _ = io.CopyN(io.Discard, r, int64(len(c.body)))
-				if c.drained && c.drainDelay > 0 {
+				if c.marksDraining && c.drainDelay > 0 {
 					timer := time.AfterFunc(c.drainDelay, func() { p.markDraining(0) })
 					t.Cleanup(func() { timer.Stop() })
-				} else if c.drained {
+				} else if c.marksDraining {
 					p.markDraining(0)
 				}
 				if c.partialResponse {
 					_, _ = io.WriteString(conn, "HTTP/1.1 20")
 				}
 			})
-			healthy := startFunction(t, func(w http.ResponseWriter, _ *http.Request) {
+			healthyAddr := startFunction(t, func(w http.ResponseWriter, _ *http.Request) {
 				calls.Add(1)
 				w.Header().Set("X-From", "the other")
 			})
-			p = startProxy(t, failing, healthy)
-			hold, _ := p.fn.Choose(load.Sync, nil) // load the healthy replica, so that the call goes to the failing one
-			if hold.Name == "fn-fib-0" {
-				hold.End()
-				hold, _ = p.fn.Choose(load.Sync, nil)
+			p = startProxy(t, failingAddr, healthyAddr)
+			// Keep a lease on the healthy replica, so that the balancer picks the failing one (fn-fib-0) for
+			// the call.
+			healthyLease, _ := p.fn.Choose(load.Sync, nil)
+			if healthyLease.Name == "fn-fib-0" {
+				healthyLease.End()
+				healthyLease, _ = p.fn.Choose(load.Sync, nil)
 			}
-			defer hold.End()
+			defer healthyLease.End()
 			req, err := http.NewRequestWithContext(t.Context(), c.method, p.url+"/function/fib", strings.NewReader(c.body))
 			if err != nil {
 				t.Fatal(err)
@@ -142,8 +144,9 @@ func TestFailoverFromDrainingReplicaOnlyWhenSafe(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer resp.Body.Close()
-			if resp.StatusCode != c.status || calls.Load() != c.calls || (c.status == 200) != (resp.Header.Get("X-From") != "") {
-				t.Errorf("%d after %d calls, want %d after %d", resp.StatusCode, calls.Load(), c.status, c.calls)
+			if resp.StatusCode != c.wantStatus || calls.Load() != c.wantCalls ||
+				(c.wantStatus == 200) != (resp.Header.Get("X-From") != "") {
+				t.Errorf("%d after %d calls, want %d after %d", resp.StatusCode, calls.Load(), c.wantStatus, c.wantCalls)
 			}
 		})
 	}

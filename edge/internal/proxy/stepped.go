@@ -17,32 +17,34 @@ import (
 
 // Limits on a SteppedCall.
 const (
-	// MaxSteppedResponse is the maximum size of a response, including its header, in bytes.
-	MaxSteppedResponse = 32 << 10
+	// MaxSteppedResponseBytes is the maximum size of a response, including its header, in bytes.
+	MaxSteppedResponseBytes = 32 << 10
 	// SteppedTimeout is the maximum wait for the response. It is shorter than any function's timeout.
 	SteppedTimeout = 500 * time.Millisecond
 )
 
-// qualifiesForStepping reports whether the call that ended with resp could have been a SteppedCall.
+// qualifiesForStepping reports whether the call that ended with resp was small and fast enough to be served
+// as a SteppedCall.
 func (x *exchange) qualifiesForStepping(resp *http.Response) bool {
-	return x.body == nil && !resp.Close && resp.ContentLength >= 0 && resp.ContentLength < MaxSteppedResponse &&
+	return x.body == nil && !resp.Close && resp.ContentLength >= 0 && resp.ContentLength < MaxSteppedResponseBytes &&
 		time.Since(x.Start) < SteppedTimeout && !x.lease.Function.HasWorkers()
 }
 
-// SteppedCall is the non-blocking form of Forwarder.Serve for code that does its own socket I/O, such as the
-// event loop. It handles only simple, fully buffered requests and responses. Any other call must continue in
-// Serve, with Call.Sent set if the request was already written.
+// SteppedCall is the non-blocking form of Forwarder.Serve, which its user advances step by step. It is for
+// code that does its own socket I/O, such as the event loop. It handles only simple messages: fully buffered
+// ones with a known length. Any other call must continue in Serve, with Call.SentExchange set if the request
+// was already written.
 //
 // A SteppedCall is reused for one call after another, each going through Begin, AppendRequest and
-// AppendResponse. The header rules are deterministic, so it caches the last header in each direction together
+// AppendResponse. Header rewriting is deterministic, so it caches the last header in each direction together
 // with its inputs.
 type SteppedCall struct {
-	x            exchange
-	fields       func(yield func(name, value string)) // x.yieldHeaderFields, bound once
+	exchange     exchange
+	yieldFields  func(yield func(name, value string)) // exchange.yieldHeaderFields, bound once
 	encoder      upstream.Encoder
 	parser       http1.Responses
-	w            *http1.ResponseWriter
-	sink         bufferConn // receives what w writes
+	writer       *http1.ResponseWriter
+	output       bufferConn // receives what writer writes
 	lastRequest  requestHeaderCache
 	lastResponse responseHeaderCache
 }
@@ -57,11 +59,11 @@ type requestHeaderCache struct {
 
 // responseHeaderCache holds the last encoded response header and all inputs that determined it.
 type responseHeaderCache struct {
-	received []byte // empty if nothing is cached
-	rewriter header.LocationRewriter
-	preset   http.Header // fields that the edge set before forwarding
-	dateUnix int64       // the second in the Date field
-	encoded  []byte
+	receivedHeader []byte // empty if nothing is cached
+	rewriter       header.LocationRewriter
+	edgeHeader     http.Header // fields that the edge set before forwarding
+	dateUnix       int64       // the second in the Date field
+	encoded        []byte
 	ResponseInfo
 }
 
@@ -91,71 +93,73 @@ var neverShuttingDown atomic.Bool
 
 // NewSteppedCall returns a SteppedCall that is ready for Begin.
 func NewSteppedCall() *SteppedCall {
-	s := &SteppedCall{lastResponse: responseHeaderCache{preset: http.Header{}}}
-	s.fields, s.w = s.x.yieldHeaderFields, http1.NewResponseWriter(&s.sink, &neverShuttingDown)
+	s := &SteppedCall{lastResponse: responseHeaderCache{edgeHeader: http.Header{}}}
+	s.yieldFields, s.writer = s.exchange.yieldHeaderFields, http1.NewResponseWriter(&s.output, &neverShuttingDown)
 	return s
 }
 
-// Begin starts the next call and returns the writer to pass to the admission checks. Only the header fields
-// set on the writer are used.
+// Begin starts the next call and returns the writer to pass to the edge's routing and access checks. Only the
+// header fields that they set on the writer are used.
 func (s *SteppedCall) Begin() http.ResponseWriter {
-	s.w.Drop()
-	s.w.Reset()
-	s.sink.bytes = nil
-	return s.w
+	s.writer.Drop()
+	s.writer.Reset()
+	s.output.bytes = nil
+	return s.writer
 }
 
 // AppendRequest appends to b the request to send to the call's replica, and returns its connection reuse
-// policy. repeated indicates that r equals the previous request except for the content of its body.
+// policy. isRepeatedRequest indicates that r equals the previous request except for the content of its body.
 func (s *SteppedCall) AppendRequest(
-	b []byte, r *http.Request, c *Call, repeated bool,
-) (_ []byte, want upstream.ReusePolicy) {
-	x, last, lease := &s.x, &s.lastRequest, c.First
-	if spec := lease.Function.Spec(); !repeated || spec != last.spec || lease.Address != last.address {
+	b []byte, r *http.Request, c *Call, isRepeatedRequest bool,
+) (_ []byte, reuse upstream.ReusePolicy) {
+	x, cache, lease := &s.exchange, &s.lastRequest, c.First
+	if spec := lease.Function.Spec(); !isRepeatedRequest || spec != cache.spec || lease.Address != cache.address {
 		*x = exchange{Call: *c, lease: lease, inbound: r, inlineBody: http1.BodyOf(r)}
 		x.initHeaderRules(r)
-		reqHeader := x.requestHeader(s.fields)
+		reqHeader := x.requestHeader(s.yieldFields)
 		reqHeader.Body = nil
-		*last = requestHeaderCache{spec: spec, address: lease.Address, encoded: s.encoder.Append(last.encoded[:0], reqHeader)}
+		*cache = requestHeaderCache{
+			spec: spec, address: lease.Address, encoded: s.encoder.Append(cache.encoded[:0], reqHeader),
+		}
 	}
-	x.lease, x.respHeader = lease, s.w.Header()
-	return append(append(b, last.encoded...), x.inlineBody...), upstream.ReusePolicyFor(r.Method, x.inlineBody != nil)
+	x.lease, x.respHeader = lease, s.writer.Header()
+	return append(append(b, cache.encoded...), x.inlineBody...), upstream.ReusePolicyFor(r.Method, x.inlineBody != nil)
 }
 
 // AppendResponse appends to b the response for the caller, provided that received holds exactly one simple
 // response from the replica. It does not end the lease.
 func (s *SteppedCall) AppendResponse(b, received []byte, now time.Time) ([]byte, ResponseInfo) {
-	x, last := &s.x, &s.lastResponse
+	x, cache := &s.exchange, &s.lastResponse
 	x.rewriter.Replica = x.lease.Address
-	if len(received) == last.Size && last.matches(received, x, now) {
+	if len(received) == cache.Size && cache.matches(received, x, now) {
 		x.lease.MarkResponded()
-		return append(append(b, last.encoded...), received[len(last.received):]...), last.ResponseInfo
+		return append(append(b, cache.encoded...), received[len(cache.receivedHeader):]...), cache.ResponseInfo
 	}
 	resp, size := s.parser.Read(received) //nolint:bodyclose // the body is a slice of received
 	if resp == nil || size != len(received) {
 		return b, ResponseInfo{Size: size}
 	}
-	clear(last.preset)
-	maps.Copy(last.preset, x.respHeader)
-	s.sink.bytes = b
-	_ = x.processResponseHeader(resp.Header) // cannot fail without a timer
-	_, _ = relayBuffered(s.w, resp)          // writes to the sink cannot fail
-	s.w.End()
-	out := s.sink.bytes
-	s.sink.bytes = nil
-	body := len(http1.BufferedBody(resp.Body))
-	last.ResponseInfo = ResponseInfo{Status: resp.StatusCode, Size: size, BodySize: body}
-	last.received, last.rewriter, last.dateUnix = last.received[:0], x.rewriter, now.Unix()
+	clear(cache.edgeHeader)
+	maps.Copy(cache.edgeHeader, x.respHeader)
+	s.output.bytes = b
+	_ = x.processResponseHeader(resp.Header)          // cannot fail without a timer
+	_, _ = writeHeaderAndBufferedBody(s.writer, resp) // in-memory writes cannot fail
+	s.writer.End()
+	out := s.output.bytes
+	s.output.bytes = nil
+	bodySize := len(http1.BufferedBody(resp.Body))
+	cache.ResponseInfo = ResponseInfo{Status: resp.StatusCode, Size: size, BodySize: bodySize}
+	cache.receivedHeader, cache.rewriter, cache.dateUnix = cache.receivedHeader[:0], x.rewriter, now.Unix()
 	if x.OnResponse == nil {
-		last.received = append(last.received, received[:size-body]...)
-		last.encoded = append(last.encoded[:0], out[len(b):len(out)-body]...)
+		cache.receivedHeader = append(cache.receivedHeader, received[:size-bodySize]...)
+		cache.encoded = append(cache.encoded[:0], out[len(b):len(out)-bodySize]...)
 	}
-	return out, last.ResponseInfo
+	return out, cache.ResponseInfo
 }
 
 // matches reports whether the cached header is valid for the received response.
 func (h *responseHeaderCache) matches(received []byte, x *exchange, now time.Time) bool {
-	return len(h.received) > 0 && bytes.HasPrefix(received, h.received) && x.OnResponse == nil &&
+	return len(h.receivedHeader) > 0 && bytes.HasPrefix(received, h.receivedHeader) && x.OnResponse == nil &&
 		h.rewriter == x.rewriter &&
-		h.dateUnix == now.Unix() && maps.EqualFunc(h.preset, x.respHeader, slices.Equal)
+		h.dateUnix == now.Unix() && maps.EqualFunc(h.edgeHeader, x.respHeader, slices.Equal)
 }

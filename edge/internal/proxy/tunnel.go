@@ -18,8 +18,8 @@ import (
 // Each direction of an upgraded connection holds its buffer even while idle, so the buffer starts small and
 // grows once a read has filled it.
 const (
-	minTunnelBuffer = 256
-	maxTunnelBuffer = 4 << 10
+	minTunnelBufferBytes = 256
+	maxTunnelBufferBytes = 4 << 10
 )
 
 // upgradeProtocols returns the protocols the request's connection may be switched to, in the caller's
@@ -34,43 +34,45 @@ func upgradeProtocols(r *http.Request) string {
 // runTunnel copies bytes in both directions after the function has switched protocols, until either side
 // closes or ctx is canceled.
 func runTunnel(
-	ctx context.Context, w http.ResponseWriter, resp *http.Response, conn upstream.Exchange, stream *idleStream,
+	ctx context.Context, w http.ResponseWriter, resp *http.Response, conn upstream.Exchange,
+	idleMonitor *streamIdleMonitor,
 ) {
 	var handshake bytes.Buffer
 	handshake.WriteString("HTTP/1.1 101 Switching Protocols\r\n")
-	out := w.Header()
+	outHeader := w.Header()
 	for name, values := range resp.Header {
-		out[name] = values
+		outHeader[name] = values
 	}
-	if err := out.Write(&handshake); err != nil { // writing to a buffer cannot fail
+	if err := outHeader.Write(&handshake); err != nil { // writing to a buffer cannot fail
 		panic(http.ErrAbortHandler)
 	}
 	handshake.WriteString("\r\n")
-	caller, buffered, err := http.NewResponseController(w).Hijack()
+	callerConn, callerBuffer, err := http.NewResponseController(w).Hijack()
 	if err != nil {
 		panic(http.ErrAbortHandler) // the caller is gone
 	}
-	defer caller.Close()
-	function, early := conn.Detach()
-	handshake.Write(early)
-	sent, _ := buffered.Reader.Peek(buffered.Reader.Buffered()) // peeking at buffered bytes cannot fail
+	defer callerConn.Close()
+	functionConn, earlyFunctionBytes := conn.Detach()
+	handshake.Write(earlyFunctionBytes)
+	// peeking at buffered bytes cannot fail
+	earlyCallerBytes, _ := callerBuffer.Reader.Peek(callerBuffer.Reader.Buffered())
 	closeBoth := sync.OnceFunc(func() {
-		_ = caller.Close()
-		_ = function.Close()
+		_ = callerConn.Close()
+		_ = functionConn.Close()
 	})
 	defer context.AfterFunc(ctx, closeBoth)()
 	functionDone := make(chan struct{}) // closed when the function has finished sending
 	var upload sync.WaitGroup
 	upload.Go(func() {
 		defer closeBoth()
-		copyStream(function, caller, sent, stream)
+		copyStream(functionConn, callerConn, earlyCallerBytes, idleMonitor)
 		// A caller may have finished sending and still listen, as `docker exec -i` does when its
 		// input ends.
-		if closeWrite(function) == nil {
-			waitForDisconnect(caller, functionDone)
+		if closeWrite(functionConn) == nil {
+			waitForDisconnect(callerConn, functionDone)
 		}
 	})
-	copyStream(caller, function, handshake.Bytes(), stream)
+	copyStream(callerConn, functionConn, handshake.Bytes(), idleMonitor)
 	close(functionDone)
 	closeBoth()
 	upload.Wait()
@@ -81,10 +83,10 @@ const disconnectPollInterval = 5 * time.Second
 
 // waitForDisconnect waits until a caller that has half-closed its connection is gone, or stop is closed.
 // Nothing can be read from such a caller, but the kernel sends keep-alive probes and records their failure.
-func waitForDisconnect(caller net.Conn, stop <-chan struct{}) {
+func waitForDisconnect(callerConn net.Conn, stop <-chan struct{}) {
 	ticker := time.NewTicker(disconnectPollInterval)
 	defer ticker.Stop()
-	for !serve.IsBroken(caller) {
+	for !serve.IsBroken(callerConn) {
 		select {
 		case <-stop:
 			return
@@ -93,34 +95,34 @@ func waitForDisconnect(caller net.Conn, stop <-chan struct{}) {
 	}
 }
 
-// copyStream writes first, and then copies until either end is closed.
-func copyStream(to, from net.Conn, first []byte, stream *idleStream) {
-	if len(first) > 0 {
-		if _, err := to.Write(first); err != nil {
+// copyStream writes initialBytes to dst, and then copies from src until either end is closed.
+func copyStream(dst, src net.Conn, initialBytes []byte, idleMonitor *streamIdleMonitor) {
+	if len(initialBytes) > 0 {
+		if _, err := dst.Write(initialBytes); err != nil {
 			return
 		}
 	}
-	buf := make([]byte, minTunnelBuffer)
+	buf := make([]byte, minTunnelBufferBytes)
 	for {
-		n, err := activityReader{from, stream}.Read(buf)
+		n, err := activityReader{src, idleMonitor}.Read(buf)
 		if n > 0 {
-			if _, err := to.Write(buf[:n]); err != nil {
+			if _, err := dst.Write(buf[:n]); err != nil {
 				return
 			}
 		}
 		if err != nil {
 			return
 		}
-		if n == minTunnelBuffer && len(buf) < maxTunnelBuffer {
-			buf = make([]byte, maxTunnelBuffer)
+		if n == minTunnelBufferBytes && len(buf) < maxTunnelBufferBytes {
+			buf = make([]byte, maxTunnelBufferBytes)
 		}
 	}
 }
 
 func closeWrite(c net.Conn) error {
-	half, ok := c.(interface{ CloseWrite() error })
+	halfCloser, ok := c.(interface{ CloseWrite() error })
 	if !ok {
 		return errors.ErrUnsupported
 	}
-	return half.CloseWrite()
+	return halfCloser.CloseWrite()
 }

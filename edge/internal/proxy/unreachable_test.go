@@ -12,7 +12,7 @@ func TestReplicaThatNeverAcceptedIsUnreachable(t *testing.T) {
 	t.Parallel()
 	listener, _ := testkit.FullListener(t) // drops packets, as a network policy does
 	p := startProxy(t, listener.Addr().String())
-	p.timeout = 600 * time.Millisecond
+	p.callTimeout = 600 * time.Millisecond
 	resp, body := p.sendRaw(t, "GET", "GET /function/fib HTTP/1.1\r\nHost: e\r\n\r\n")
 	if resp.StatusCode != 503 || !strings.Contains(body, "urn:slimfaas:unreachable") ||
 		!strings.Contains(body, "network policy") || strings.Contains(body, "busy") {

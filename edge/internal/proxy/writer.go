@@ -11,23 +11,23 @@ import (
 // be silent for hours.
 type deadlineWriter struct {
 	http.ResponseWriter
-	exchange      *exchange
-	control       *http.ResponseController // see controller
-	timeout       time.Duration
-	deadlineSetAt time.Time // when the current deadline was set; zero: none
-	skipDeadline  bool      // the response fits in buffers, so writes never block
+	exchange         *exchange
+	cachedController *http.ResponseController // created lazily by controller
+	timeout          time.Duration
+	deadlineSetAt    time.Time // when the current deadline was set; zero: none
+	skipDeadline     bool      // the response fits in buffers, so writes never block
 }
 
 // controller creates the response's controller on first use. Small responses need none.
 func (w *deadlineWriter) controller() *http.ResponseController {
-	if w.control == nil {
-		w.control = http.NewResponseController(w.ResponseWriter)
+	if w.cachedController == nil {
+		w.cachedController = http.NewResponseController(w.ResponseWriter)
 	}
-	return w.control
+	return w.cachedController
 }
 
-// maxBufferedBody is the largest body, in bytes, that net/http buffers until the handler returns.
-const maxBufferedBody = 2 << 10
+// maxBufferedBodyBytes is the largest body, in bytes, that net/http buffers until the handler returns.
+const maxBufferedBodyBytes = 2 << 10
 
 // WriteHeader implements http.ResponseWriter. It also decides whether the connection is kept alive.
 func (w *deadlineWriter) WriteHeader(status int) {
@@ -65,69 +65,69 @@ func (w *deadlineWriter) clearDeadline() {
 	}
 }
 
-// http2Writer limits the duration of each write to an HTTP/2 caller. A write deadline would reset the stream
+// http2TimeoutWriter limits the duration of each write to an HTTP/2 caller. A write deadline would reset the stream
 // even while nothing is being written, so a timer watches the writes instead.
-type http2Writer struct {
+type http2TimeoutWriter struct {
 	http.ResponseWriter
-	control    *http.ResponseController
-	timeout    time.Duration
-	writeStart atomic.Int64 // Unix nanoseconds; 0 if no write is in progress
+	controller     *http.ResponseController
+	timeout        time.Duration
+	writeStartedAt atomic.Int64 // Unix nanoseconds; 0 if no write is in progress
 
-	mu      sync.Mutex  // guards timer
-	timer   *time.Timer // nil before the first write and after the end
-	stopped bool
+	mu        sync.Mutex  // guards timer
+	timer     *time.Timer // nil before the first write and after the end
+	isStopped bool
 }
 
-func (w *http2Writer) beginWrite() {
-	w.writeStart.Store(time.Now().UnixNano())
+func (w *http2TimeoutWriter) beginWrite() {
+	w.writeStartedAt.Store(time.Now().UnixNano())
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.timer == nil && !w.stopped {
+	if w.timer == nil && !w.isStopped {
 		w.timer = time.AfterFunc(w.timeout, w.checkStalled)
 	}
 }
 
 // checkStalled checks the current write and disconnects a stalled caller.
-func (w *http2Writer) checkStalled() {
+func (w *http2TimeoutWriter) checkStalled() {
 	remaining := w.timeout
-	if since := w.writeStart.Load(); since != 0 {
-		remaining -= time.Since(time.Unix(0, since))
+	if startedAt := w.writeStartedAt.Load(); startedAt != 0 {
+		remaining -= time.Since(time.Unix(0, startedAt))
 		if remaining <= 0 {
-			_ = w.control.SetWriteDeadline(time.Unix(1, 0)) // fails on a stream that has ended
+			_ = w.controller.SetWriteDeadline(time.Unix(1, 0)) // fails on a stream that has ended
 			return
 		}
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if !w.stopped {
+	if !w.isStopped {
 		w.timer.Reset(remaining)
 	}
 }
 
-func (w *http2Writer) stop() {
+func (w *http2TimeoutWriter) stop() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.stopped = true
+	w.isStopped = true
 	if w.timer != nil {
 		w.timer.Stop()
 	}
 }
 
-func (w *http2Writer) Write(p []byte) (int, error) {
+func (w *http2TimeoutWriter) Write(p []byte) (int, error) {
 	w.beginWrite()
-	defer w.writeStart.Store(0)
+	defer w.writeStartedAt.Store(0)
 	return w.ResponseWriter.Write(p)
 }
 
 // FlushError is for http.ResponseController.
-func (w *http2Writer) FlushError() error {
+func (w *http2TimeoutWriter) FlushError() error {
 	w.beginWrite()
-	defer w.writeStart.Store(0)
-	return w.control.Flush()
+	defer w.writeStartedAt.Store(0)
+	return w.controller.Flush()
 }
 
 // Unwrap is for http.ResponseController: deadlines.
-func (w *http2Writer) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+func (w *http2TimeoutWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
 // bufferPool recycles 32 KiB copy buffers.
 type bufferPool struct{ pool sync.Pool }

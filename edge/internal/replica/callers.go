@@ -9,32 +9,34 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// addressOwner describes the replica or job run that has an IP address. It is used to identify callers.
+// addressOwner describes the replica or job run (one execution of a job) that has an IP address. It is used
+// to identify callers.
 type addressOwner struct {
-	namespace       string
-	trusted         bool   // a replica of a Trusted function, or a job run
-	systemNamespace string // the namespace of SlimFaas; empty with an older scaler
-	crossNamespace  bool   // namespaces trust each other
+	namespace             string
+	isTrusted             bool   // a replica of a Trusted function, or a job run
+	systemNamespace       string // the namespace of SlimFaas; empty with an older scaler
+	trustsOtherNamespaces bool   // namespaces trust each other
 }
 
-// addAddresses indexes the addresses of a view's replicas. s.mu must be held.
-func (s *Set) addAddresses(v *view) {
-	for addr, n := range v.addressOwners() {
-		s.owners.Store(addr, append(slices.Clone(s.ownersOf(addr)), n)) // copy on write, for lock-free readers
+// addAddresses indexes the addresses of a snapshot's replicas. s.mu must be held.
+func (s *Set) addAddresses(snapshot *functionSnapshot) {
+	for addr, owner := range snapshot.addressOwners() {
+		// Copy on write, for lock-free readers.
+		s.addressOwners.Store(addr, append(slices.Clone(s.ownersOf(addr)), owner))
 	}
 }
 
 // removeAddresses undoes addAddresses. s.mu must be held.
-func (s *Set) removeAddresses(v *view) {
-	for addr, n := range v.addressOwners() {
-		all := slices.Clone(s.ownersOf(addr))
-		if i := slices.Index(all, n); i >= 0 {
-			all = slices.Delete(all, i, i+1)
+func (s *Set) removeAddresses(snapshot *functionSnapshot) {
+	for addr, owner := range snapshot.addressOwners() {
+		owners := slices.Clone(s.ownersOf(addr))
+		if i := slices.Index(owners, owner); i >= 0 {
+			owners = slices.Delete(owners, i, i+1)
 		}
-		if len(all) == 0 {
-			s.owners.Delete(addr)
+		if len(owners) == 0 {
+			s.addressOwners.Delete(addr)
 		} else {
-			s.owners.Store(addr, all)
+			s.addressOwners.Store(addr, owners)
 		}
 	}
 }
@@ -42,60 +44,62 @@ func (s *Set) removeAddresses(v *view) {
 // applyJob records the addresses of a job's runs. Jobs make calls but receive none, so they have no Function.
 // s.mu must be held.
 func (s *Set) applyJob(rec *wire.FunctionRecord, spec *function.Specification) {
-	old := s.jobs[rec.GetName()]
+	oldSnapshot := s.jobs[rec.GetName()]
 	delete(s.jobs, rec.GetName())
 	if !rec.GetDeleted() && spec != nil {
-		v := &view{record: rec, spec: spec}
-		s.jobs[rec.GetName()] = v
-		s.addAddresses(v)
+		snapshot := &functionSnapshot{record: rec, spec: spec}
+		s.jobs[rec.GetName()] = snapshot
+		s.addAddresses(snapshot)
 	}
-	if old != nil {
-		s.removeAddresses(old) // after adding, so that an unchanged address is never missing
+	if oldSnapshot != nil {
+		s.removeAddresses(oldSnapshot) // after adding, so that an unchanged address is never missing
 	}
-	s.expectedRuns.update(time.Now(), old, s.jobs)
+	s.expectedRuns.update(time.Now(), oldSnapshot, s.jobs)
 }
 
 // addressOwners returns the addresses that identify a caller: those that belong exclusively to a live replica
 // or run.
-func (v *view) addressOwners() map[netip.Addr]addressOwner {
-	all := map[netip.Addr]addressOwner{}
-	for _, r := range v.record.GetReplicas() {
+func (snapshot *functionSnapshot) addressOwners() map[netip.Addr]addressOwner {
+	ownerByAddr := map[netip.Addr]addressOwner{}
+	for _, r := range snapshot.record.GetReplicas() {
 		addr, err := netip.ParseAddr(r.GetHost())
 		if err != nil || r.GetSharedAddress() || r.GetState() == wire.ReplicaState_REPLICA_STATE_GONE {
 			continue // a host name is not an IP address, and a gone replica's address may have been reassigned
 		}
-		all[addr.Unmap().WithZone("")] = addressOwner{
-			namespace: v.record.GetNamespace(), trusted: v.spec.DefaultTrust == function.Trusted,
-			systemNamespace: v.record.GetOwnNamespace(), crossNamespace: v.record.GetTrustsOtherNamespaces(),
+		ownerByAddr[addr.Unmap().WithZone("")] = addressOwner{
+			namespace: snapshot.record.GetNamespace(), isTrusted: snapshot.spec.DefaultTrust == function.Trusted,
+			systemNamespace:       snapshot.record.GetOwnNamespace(),
+			trustsOtherNamespaces: snapshot.record.GetTrustsOtherNamespaces(),
 		}
 	}
-	return all
+	return ownerByAddr
 }
 
 func (s *Set) ownersOf(addr netip.Addr) []addressOwner {
-	all, _ := s.owners.Load(addr.Unmap().WithZone(""))
-	owners, _ := all.([]addressOwner)
+	value, _ := s.addressOwners.Load(addr.Unmap().WithZone(""))
+	owners, _ := value.([]addressOwner)
 	return owners
 }
 
-// Trusts reports whether a caller at addr is internal to the function. That holds for job runs and replicas
-// of Trusted functions in the same namespace, or in any namespace if namespaces trust each other.
+// Trusts reports whether the function treats a caller at addr as internal, which gives it access to private
+// routes. That holds for job runs and replicas of Trusted functions in the same namespace, or in any
+// namespace if namespaces trust each other.
 func (f *Function) Trusts(addr netip.Addr) bool {
-	return slices.ContainsFunc(f.set.ownersOf(addr), func(n addressOwner) bool {
-		return n.trusted && f.sharesNamespace(n)
+	return slices.ContainsFunc(f.set.ownersOf(addr), func(owner addressOwner) bool {
+		return owner.isTrusted && f.sharesNamespace(owner)
 	})
 }
 
 // Trusts reports whether addr belongs to a replica of any Trusted function or to any job run.
 func (s *Set) Trusts(addr netip.Addr) bool {
-	return slices.ContainsFunc(s.ownersOf(addr), func(n addressOwner) bool { return n.trusted })
+	return slices.ContainsFunc(s.ownersOf(addr), func(owner addressOwner) bool { return owner.isTrusted })
 }
 
 // TrustedIn returns the namespaces in which a caller at addr is internal.
 func (s *Set) TrustedIn(addr netip.Addr) (namespaces []string) {
-	for _, n := range s.ownersOf(addr) {
-		if n.trusted && !slices.Contains(namespaces, n.namespace) {
-			namespaces = append(namespaces, n.namespace)
+	for _, owner := range s.ownersOf(addr) {
+		if owner.isTrusted && !slices.Contains(namespaces, owner.namespace) {
+			namespaces = append(namespaces, owner.namespace)
 		}
 	}
 	return namespaces
@@ -114,7 +118,7 @@ func (f *Function) SharesNamespaceWith(addr netip.Addr) bool {
 	return slices.ContainsFunc(f.set.ownersOf(addr), f.sharesNamespace)
 }
 
-func (f *Function) sharesNamespace(n addressOwner) bool {
+func (f *Function) sharesNamespace(owner addressOwner) bool {
 	record := f.Record()
-	return n.namespace == record.GetNamespace() || record.GetTrustsOtherNamespaces()
+	return owner.namespace == record.GetNamespace() || record.GetTrustsOtherNamespaces()
 }

@@ -15,24 +15,24 @@ import (
 func TestCallerIsIdentifiedByAddress(t *testing.T) {
 	t.Parallel()
 	s := replica.NewSet(load.NewTracker())
-	apply := func(name, namespace string, crossNamespace bool, replicas ...*wire.Replica) {
+	applyFunction := func(name, namespace string, trustsOtherNamespaces bool, replicas ...*wire.Replica) {
 		s.Apply(&wire.FunctionRecord{
 			Name: name, Namespace: namespace, Version: &wire.Version{Epoch: 1, Seq: 1}, Replicas: replicas,
-			TrustsOtherNamespaces: crossNamespace,
+			TrustsOtherNamespaces: trustsOtherNamespaces,
 		}, &function.Specification{})
 	}
-	onNode, ended := newReplica(2, ready), newReplica(3, wire.ReplicaState_REPLICA_STATE_GONE)
-	onNode.SharedAddress = true
-	apply("mine", "team-a", false, newReplica(1, ready), onNode, ended)
-	apply("friend", "team-a", false)
-	apply("other", "team-b", false, newReplica(4, ready))
-	apply("open", "team-b", true)
-	apply("job/report", "team-a", false, newReplica(5, ready))
-	apply("job/over", "team-a", false, newReplica(6, ready))
+	hostNetworkReplica, goneReplica := newReplica(2, ready), newReplica(3, wire.ReplicaState_REPLICA_STATE_GONE)
+	hostNetworkReplica.SharedAddress = true
+	applyFunction("mine", "team-a", false, newReplica(1, ready), hostNetworkReplica, goneReplica)
+	applyFunction("friend", "team-a", false)
+	applyFunction("other", "team-b", false, newReplica(4, ready))
+	applyFunction("open", "team-b", true)
+	applyFunction("job/report", "team-a", false, newReplica(5, ready))
+	applyFunction("job/over", "team-a", false, newReplica(6, ready))
 	s.Apply(&wire.FunctionRecord{Name: "job/over", Deleted: true, Version: &wire.Version{Epoch: 1, Seq: 2}}, nil)
 	for _, c := range []struct {
-		address, function     string
-		trusts, acceptsEvents bool
+		address, function               string
+		wantTrusted, wantEventsAccepted bool
 	}{
 		{"10.0.0.1", "friend", true, true},
 		{"::ffff:10.0.0.1", "friend", true, true},
@@ -51,10 +51,10 @@ func TestCallerIsIdentifiedByAddress(t *testing.T) {
 			t.Fatal(c.function)
 		}
 		addr := netip.MustParseAddr(c.address)
-		if got := f.Trusts(addr); got != c.trusts {
+		if got := f.Trusts(addr); got != c.wantTrusted {
 			t.Errorf("%s is trusted by %s: %v", c.address, c.function, got)
 		}
-		if got := f.AcceptsEventsFrom(addr); got != c.acceptsEvents {
+		if got := f.AcceptsEventsFrom(addr); got != c.wantEventsAccepted {
 			t.Errorf("events from %s are accepted by %s: %v", c.address, c.function, got)
 		}
 	}

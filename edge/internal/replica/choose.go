@@ -10,20 +10,20 @@ import (
 )
 
 const (
-	// maxFullScan is the largest number of replicas that are all compared. With more, two are picked at
+	// maxReplicasForFullScan is the largest number of replicas that are all compared. With more, two are picked at
 	// random.
-	maxFullScan = 8
-	// A replica becomes suspected after one failed dial, or after failureThreshold consecutive calls that
-	// failed or timed out before a response. While there are alternatives, it is avoided for minSuspicion and
-	// then gets single trial calls until one is answered. Each trial doubles the time to the next, up to
-	// maxSuspicion.
-	failureThreshold = 3
-	minSuspicion     = time.Second
-	maxSuspicion     = 30 * time.Second
-	// slowStart is how long a replica that joins others takes to ramp up from initialWeight to fullWeight.
-	slowStart     = 5 * time.Second
-	fullWeight    = 100
-	initialWeight = fullWeight / 10
+	maxReplicasForFullScan = 8
+	// A replica becomes suspected (of being faulty) after one failed dial, or after failureThreshold
+	// consecutive calls that failed or timed out before a response. While there are alternatives, it is
+	// avoided for minSuspicionDuration and then gets single trial calls until one gets a response. Each trial
+	// doubles the time to the next, up to maxSuspicionDuration.
+	failureThreshold     = 3
+	minSuspicionDuration = time.Second
+	maxSuspicionDuration = 30 * time.Second
+	// slowStartDuration is how long a replica that joins others takes to ramp up from initialWeight to fullWeight.
+	slowStartDuration = 5 * time.Second
+	fullWeight        = 100
+	initialWeight     = fullWeight / 10
 )
 
 // Lease is one call's claim on a replica. It counts as load until End, which must be called when the call is
@@ -46,8 +46,8 @@ func (f *Function) Choose(kind load.Kind, skip func(*Replica) bool) (*Lease, boo
 	if f.Spec().NumberParallelRequestSync > 0 && !f.slots.hasCapacity() {
 		return nil, false
 	}
-	// tryLease fails only if the table changed, a limit was reached or a trial began since pickReplica, so a
-	// few attempts are enough.
+	// tryLease fails only if the function table changed, a limit was reached or a trial call began since
+	// pickReplica, so a few attempts are enough.
 	for range 4 {
 		r := f.pickReplica(skip)
 		if r == nil {
@@ -80,33 +80,35 @@ func (f *Function) tryLease(r *Replica, kind load.Kind, enforceWarmup bool) (*Le
 	}
 	holdsDialPermit := false
 	if kind != load.Delivery { // the queue limits deliveries
-		holdsDialPermit, ok = r.shared.dials.acquire()
+		holdsDialPermit, ok = r.state.dialLimiter.acquire()
 		if !ok {
-			f.releaseSlots(r.shared, slots)
+			f.releaseSlots(r.state, slots)
 			return nil, false
 		}
 	}
-	call, open := f.load.Begin(&r.shared.load, kind)
-	if !r.shared.isUsable() ||
-		enforceWarmup && (r.shared.warmingUp.Load() && open > f.warmupLimit() || !r.shared.admitTrial()) {
+	call, openCalls := f.load.Begin(&r.state.load, kind)
+	if !r.state.isUsable() ||
+		enforceWarmup && (r.state.warmingUp.Load() && openCalls > f.warmupLimit() || !r.state.admitTrial()) {
 		call.End()
-		f.releaseSlots(r.shared, slots)
+		f.releaseSlots(r.state, slots)
 		if holdsDialPermit {
-			r.shared.dials.release()
+			r.state.dialLimiter.release()
 		}
 		return nil, false
 	}
 	return &Lease{Replica: r, Function: f, call: call, slots: slots, holdsDialPermit: holdsDialPermit}, true
 }
 
-// warmupLimit returns the maximum number of open calls on a replica that is warming up.
+// warmupLimit returns the maximum number of open calls on a replica that is warming up, which the first
+// replica after a cold start does until it has sent WarmupResponses responses.
 func (f *Function) warmupLimit() int64 { return int64(max(1, f.Spec().NumberParallelRequestPerPod)) }
 
 // pickReplica returns the best replica for a call, or nil if there is none. It also returns nil if the best
-// one refuses connections while another is merely busy, because waiting for that one is better.
+// replica refuses connections while another merely has a full backlog, because waiting for the latter is
+// better.
 func (f *Function) pickReplica(skip func(*Replica) bool) *Replica {
 	best := f.leastLoaded(skip)
-	if best != nil && best.shared.refusingSince.Load() != 0 && best.isSuspected() && f.HasFullBacklog() {
+	if best != nil && best.state.refusingSince.Load() != 0 && best.isSuspected() && f.HasFullBacklog() {
 		return nil
 	}
 	return best
@@ -114,111 +116,113 @@ func (f *Function) pickReplica(skip func(*Replica) bool) *Replica {
 
 // leastLoaded returns the available replica with the fewest open calls, breaking ties round-robin.
 func (f *Function) leastLoaded(skip func(*Replica) bool) *Replica {
-	all := f.Replicas()
-	if len(all) == 0 {
+	replicas := f.Replicas()
+	if len(replicas) == 0 {
 		return nil
 	}
-	offset := int(f.roundRobin.Add(1))
-	if len(all) > maxFullScan {
-		a, b := all[rand.IntN(len(all))], all[rand.IntN(len(all))]
+	offset := int(f.roundRobinCounter.Add(1))
+	if len(replicas) > maxReplicasForFullScan {
+		a, b := replicas[rand.IntN(len(replicas))], replicas[rand.IntN(len(replicas))]
 		if best := f.preferredOf(f.preferredOf(nil, a, skip), b, skip); best != nil {
 			return best
 		}
 		// Neither is available, so scan them all.
 	}
 	var best *Replica
-	for i := range all {
-		best = f.preferredOf(best, all[(offset+i)%len(all)], skip)
+	for i := range replicas {
+		best = f.preferredOf(best, replicas[(offset+i)%len(replicas)], skip)
 	}
 	return best
 }
 
 // preferredOf returns r if it is available and preferable to best, and best otherwise. best may be nil.
 func (f *Function) preferredOf(best, r *Replica, skip func(*Replica) bool) *Replica {
-	if !r.Usable() || !r.shared.dials.hasCapacity() || skip != nil && skip(r) {
+	if !r.Usable() || !r.state.dialLimiter.hasCapacity() || skip != nil && skip(r) {
 		return best
 	}
-	if r.shared.warmingUp.Load() && r.shared.load.Open() >= f.warmupLimit() {
+	if r.state.warmingUp.Load() && r.state.load.OpenCalls() >= f.warmupLimit() {
 		return best
 	}
-	if f.Spec().NumberParallelRequestPerPodSync > 0 && !r.shared.slots.hasCapacity() {
+	if f.Spec().NumberParallelRequestPerPodSync > 0 && !r.state.slots.hasCapacity() {
 		return best
 	}
 	if best == nil {
 		return r
 	}
-	if a, b := r.isSuspected(), best.isSuspected(); a != b {
-		if b {
+	if candidateIsSuspected, bestIsSuspected := r.isSuspected(),
+		best.isSuspected(); candidateIsSuspected != bestIsSuspected {
+		if bestIsSuspected {
 			return r
 		}
 		return best
 	}
-	if r.shared.isLessLoaded(best.shared) {
+	if r.state.isLessLoaded(best.state) {
 		return r
 	}
 	return best
 }
 
 func (r *Replica) isSuspected() bool {
-	until := r.shared.suspectedUntil.Load()
-	return until != 0 && time.Now().UnixNano() < until
+	suspectedUntil := r.state.suspectedUntil.Load()
+	return suspectedUntil != 0 && time.Now().UnixNano() < suspectedUntil
 }
 
 // isLessLoaded reports whether s is less loaded than other, taking slow-start weights into account.
 func (s *replicaState) isLessLoaded(other *replicaState) bool {
-	mine, others := s.load.Open(), other.load.Open()
+	openCalls, otherOpenCalls := s.load.OpenCalls(), other.load.OpenCalls()
 	if s.slowStartSince.Load() == 0 && other.slowStartSince.Load() == 0 {
-		return mine < others
+		return openCalls < otherOpenCalls
 	}
 	now := time.Now()
-	return (mine+1)*other.weight(now) < (others+1)*s.weight(now)
+	return (openCalls+1)*other.weight(now) < (otherOpenCalls+1)*s.weight(now)
 }
 
 // weight returns the replica's relative share of calls, up to fullWeight.
 func (s *replicaState) weight(now time.Time) int64 {
-	joined := s.slowStartSince.Load()
-	if joined == 0 {
+	joinedAt := s.slowStartSince.Load()
+	if joinedAt == 0 {
 		return fullWeight
 	}
-	age := now.UnixNano() - joined
-	if age >= int64(slowStart) {
+	ageNanos := now.UnixNano() - joinedAt
+	if ageNanos >= int64(slowStartDuration) {
 		s.slowStartSince.Store(0)
 		return fullWeight
 	}
-	return max(initialWeight, fullWeight*age/int64(slowStart))
+	return max(initialWeight, fullWeight*ageNanos/int64(slowStartDuration))
 }
 
 // admitTrial reports whether a call may go to the chosen replica. When a suspicion has expired, only the
 // first call is admitted, as a trial, and the suspicion is extended.
 func (s *replicaState) admitTrial() bool {
-	until := s.suspectedUntil.Load()
-	if until == 0 {
+	suspectedUntil := s.suspectedUntil.Load()
+	if suspectedUntil == 0 {
 		return true
 	}
 	now := time.Now()
-	if now.UnixNano() < until {
+	if now.UnixNano() < suspectedUntil {
 		return true // it was chosen despite the suspicion, so there is no alternative
 	}
-	if !s.suspectedUntil.CompareAndSwap(until, now.Add(suspicionDuration(s.suspicions.Load()+1)).UnixNano()) {
+	if !s.suspectedUntil.CompareAndSwap(suspectedUntil, now.Add(suspicionDuration(s.suspicionCount.Load()+1)).UnixNano()) {
 		return false
 	}
-	s.suspicions.Add(1)
+	s.suspicionCount.Add(1)
 	return true
 }
 
 // suspicionDuration returns the length of the nth consecutive suspicion, counting from 1.
 func suspicionDuration(n int32) time.Duration {
-	return min(minSuspicion<<min(max(n-1, 0), 10), maxSuspicion)
+	return min(minSuspicionDuration<<min(max(n-1, 0), 10), maxSuspicionDuration)
 }
 
 // markSuspected starts a suspicion of the replica, unless one is in effect.
 func (l *Lease) markSuspected() {
-	s := l.shared
-	until, now := s.suspectedUntil.Load(), time.Now()
-	if now.UnixNano() >= until &&
-		s.suspectedUntil.CompareAndSwap(until, now.Add(suspicionDuration(s.suspicions.Load()+1)).UnixNano()) {
-		s.suspicions.Add(1)
-		l.Function.set.suspicions.Add(1)
+	state := l.state
+	suspectedUntil, now := state.suspectedUntil.Load(), time.Now()
+	if now.UnixNano() >= suspectedUntil &&
+		state.suspectedUntil.CompareAndSwap(suspectedUntil,
+			now.Add(suspicionDuration(state.suspicionCount.Load()+1)).UnixNano()) {
+		state.suspicionCount.Add(1)
+		l.Function.set.suspicionCount.Add(1)
 	}
 }
 
@@ -226,38 +230,38 @@ func (l *Lease) markSuspected() {
 // towards the end of its warm-up.
 func (l *Lease) MarkResponded() {
 	l.MarkReached()
-	s := l.shared
-	if s.refusingSince.Load() != 0 {
-		wasConfirmed := s.isRefusalConfirmed()
-		s.refusingSince.Store(0)
-		if wasConfirmed {
+	state := l.state
+	if state.refusingSince.Load() != 0 {
+		refusalWasConfirmed := state.isRefusalConfirmed()
+		state.refusingSince.Store(0)
+		if refusalWasConfirmed {
 			l.Function.load.MarkChanged()
 		}
 	}
-	if s.failures.Load() != 0 || s.suspectedUntil.Load() != 0 {
-		s.failures.Store(0)
-		s.suspicions.Store(0)
-		s.suspectedUntil.Store(0)
+	if state.failureCount.Load() != 0 || state.suspectedUntil.Load() != 0 {
+		state.failureCount.Store(0)
+		state.suspicionCount.Store(0)
+		state.suspectedUntil.Store(0)
 	}
-	if s.warmingUp.Load() && s.warmupResponses.Add(1) >= WarmupResponses && s.warmingUp.Swap(false) {
+	if state.warmingUp.Load() && state.warmupResponseCount.Add(1) >= WarmupResponses && state.warmingUp.Swap(false) {
 		l.Function.set.notifyAvailable(l.Function)
 	}
 }
 
 // MarkDialFailed records a failed dial, so that other replicas are preferred for a while. If the connection
-// was refused, nothing listens there and a hint for the replica is dropped. Otherwise the replica is busy
-// (see dialLimiter), or unreachable if it has never accepted a connection.
+// was refused, nothing listens there, so a scaler's early announcement of the replica (a hint) is dropped.
+// Otherwise the replica is busy (see dialLimiter), or unreachable if it has never accepted a connection.
 func (l *Lease) MarkDialFailed(refused bool) {
 	l.markSuspected()
 	if !refused {
-		l.shared.firstTimeout.CompareAndSwap(0, time.Now().UnixNano())
-		l.shared.dials.onDialTimeout()
+		l.state.firstDialTimeoutAt.CompareAndSwap(0, time.Now().UnixNano())
+		l.state.dialLimiter.onDialTimeout()
 	} else {
-		now, wasConfirmed := time.Now().UnixNano(), l.shared.isRefusalConfirmed()
-		l.shared.refusingSince.CompareAndSwap(0, now)
-		l.shared.lastRefusal.Store(now)
-		if !wasConfirmed && l.shared.isRefusalConfirmed() {
-			l.Function.load.MarkChanged() // report it now, for the explain route
+		now, refusalWasConfirmed := time.Now().UnixNano(), l.state.isRefusalConfirmed()
+		l.state.refusingSince.CompareAndSwap(0, now)
+		l.state.lastRefusalAt.Store(now)
+		if !refusalWasConfirmed && l.state.isRefusalConfirmed() {
+			l.Function.load.MarkChanged() // report it now, so that GET /explain can show it
 		}
 		l.Function.dropHint(l.IncarnationKey())
 	}
@@ -272,20 +276,21 @@ const restartWindow = 10 * time.Second
 func (f *Function) MayBeRestarting() bool {
 	now := time.Now().UnixNano()
 	return slices.ContainsFunc(f.Replicas(), func(r *Replica) bool {
-		since := r.shared.refusingSince.Load()
-		return r.Usable() && since != 0 && now-since < int64(restartWindow)
+		refusingSince := r.state.refusingSince.Load()
+		return r.Usable() && refusingSince != 0 && now-refusingSince < int64(restartWindow)
 	})
 }
 
 // MarkFailed records that the call failed or timed out before a response, through no fault of the caller.
 func (l *Lease) MarkFailed() {
-	if l.shared.failures.Add(1) >= failureThreshold {
+	if l.state.failureCount.Add(1) >= failureThreshold {
 		l.markSuspected()
 	}
 }
 
-// IsLeaving reports whether the table shows the replica as draining or gone, or no longer lists it.
-func (l *Lease) IsLeaving() bool {
+// IsShuttingDown reports whether the function table shows the replica as draining or gone, or no longer lists
+// it.
+func (l *Lease) IsShuttingDown() bool {
 	for _, r := range l.Function.Replicas() {
 		if r.Name == l.Name {
 			return r.State == wire.ReplicaState_REPLICA_STATE_DRAINING || r.State == wire.ReplicaState_REPLICA_STATE_GONE
@@ -309,13 +314,13 @@ func (l *Lease) End() {
 	l.call.End()
 	slots := l.slots
 	l.slots = heldSlots{}
-	l.Function.releaseSlots(l.shared, slots)
+	l.Function.releaseSlots(l.state, slots)
 	l.releaseDialPermit()
-	dialsLimited := l.shared.dials.limit.Load() != 0
+	dialsLimited := l.state.dialLimiter.limit.Load() != 0
 	if dialsLimited {
-		l.shared.dials.onCallEnded()
+		l.state.dialLimiter.onCallEnded()
 	}
-	if dialsLimited || l.shared.warmingUp.Load() || slots != (heldSlots{}) && l.Function.load.Pending() > 0 {
+	if dialsLimited || l.state.warmingUp.Load() || slots != (heldSlots{}) && l.Function.load.Pending() > 0 {
 		l.Function.set.notifyAvailable(l.Function)
 	}
 }

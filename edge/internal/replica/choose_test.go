@@ -25,6 +25,7 @@ func distributeCalls(t *testing.T, f *replica.Function, n int) map[string]int {
 	return got
 }
 
+// In a slow start, a replica that joins others gets a share of calls that grows over a few seconds.
 func TestNewReplicaGetsSlowStart(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -35,15 +36,16 @@ func TestNewReplicaGetsSlowStart(t *testing.T) {
 		time.Sleep(time.Minute)
 		s.Apply(newRecord(1, 2, newReplica(1, ready), newReplica(2, ready), newReplica(3, ready)), defaultSpec())
 		for _, want := range []struct {
-			after time.Duration
-			calls int
+			delay           time.Duration
+			newReplicaCalls int
 		}{{0, 1}, {2500 * time.Millisecond, 5}, {2500 * time.Millisecond, 7}} {
-			time.Sleep(want.after)
-			if got := distributeCalls(t, f, 21); got["fn-fib-3"] < want.calls-1 || got["fn-fib-3"] > want.calls+1 {
-				t.Errorf("%v later: %v, want about %d for the third", want.after, got, want.calls)
+			time.Sleep(want.delay)
+			if got := distributeCalls(t, f, 21); got["fn-fib-3"] < want.newReplicaCalls-1 ||
+				got["fn-fib-3"] > want.newReplicaCalls+1 {
+				t.Errorf("%v later: %v, want about %d for the third", want.delay, got, want.newReplicaCalls)
 			}
 		}
-		// A new record must not restart the slow start.
+		// A function table update must not restart the slow start.
 		s.Apply(newRecord(1, 3, newReplica(1, ready), newReplica(2, ready), newReplica(3, ready)), defaultSpec())
 		if got := distributeCalls(t, f, 21); got["fn-fib-3"] != 7 {
 			t.Errorf("after another record: %v", got)
@@ -71,18 +73,18 @@ func TestFailingReplicaIsAvoidedAndRetriedWithBackoff(t *testing.T) {
 			t.Errorf("after two failed calls it gets %d of 10", got)
 		}
 		failCall()
-		if got := distributeCalls(t, f, 10)["fn-fib-1"]; got != 0 || s.Suspicions() != 1 {
-			t.Errorf("after three it gets %d of 10; %d suspicions", got, s.Suspicions())
+		if got := distributeCalls(t, f, 10)["fn-fib-1"]; got != 0 || s.SuspicionCount() != 1 {
+			t.Errorf("after three it gets %d of 10; %d suspicions", got, s.SuspicionCount())
 		}
 		// Single trial calls follow at growing intervals.
 		for i, pause := range []time.Duration{
 			time.Second, 2 * time.Second, 4 * time.Second, 8 * time.Second, 16 * time.Second, 30 * time.Second, 30 * time.Second,
 		} {
 			time.Sleep(pause - time.Millisecond)
-			early := distributeCalls(t, f, 10)["fn-fib-1"]
+			callsBeforeExpiry := distributeCalls(t, f, 10)["fn-fib-1"]
 			time.Sleep(2 * time.Millisecond)
-			if got := distributeCalls(t, f, 10)["fn-fib-1"]; early != 0 || got != 1 {
-				t.Errorf("trial %d: %d calls before the suspicion expired, %d after", i, early, got)
+			if got := distributeCalls(t, f, 10)["fn-fib-1"]; callsBeforeExpiry != 0 || got != 1 {
+				t.Errorf("trial %d: %d calls before the suspicion expired, %d after", i, callsBeforeExpiry, got)
 			}
 		}
 		time.Sleep(31 * time.Second)
@@ -97,6 +99,7 @@ func TestFailingReplicaIsAvoidedAndRetriedWithBackoff(t *testing.T) {
 	})
 }
 
+// A replica is suspected, and normally avoided, after failed calls or dials.
 func TestOnlyReplicaIsUsedEvenIfSuspected(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

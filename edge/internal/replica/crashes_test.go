@@ -15,50 +15,51 @@ func TestCrashLoopDetection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, f := newSet(t, newRecord(1, 1))
 		seq := uint64(1)
-		apply := func(replicas ...*wire.Replica) {
+		applyReplicas := func(replicas ...*wire.Replica) {
 			seq++
 			s.Apply(newRecord(1, seq, replicas...), defaultSpec())
 		}
-		crashed := func(n, times int) *wire.Replica {
+		crashedReplica := func(n, crashCount int) *wire.Replica {
 			r := newReplica(n, pending)
-			r.Detail = fmt.Sprintf("exit status 1; crash %d, again in 4s", times)
+			r.Detail = fmt.Sprintf("exit status 1; crash %d, again in 4s", crashCount)
 			return r
 		}
-		check := func(inCrashLoop, canStart bool) {
+		checkState := func(wantCrashLoop, wantCanStart bool) {
 			t.Helper()
-			if got := f.InCrashLoop(time.Now()); got != inCrashLoop {
+			if got := f.InCrashLoop(time.Now()); got != wantCrashLoop {
 				t.Errorf("InCrashLoop = %v", got)
 			}
-			if got := f.CanStart(); got != canStart {
+			if got := f.CanStart(); got != wantCanStart {
 				t.Errorf("CanStart = %v", got)
 			}
 		}
-		check(false, true)
-		for times := 1; times <= 3; times++ {
-			apply(crashed(1, times))
-			apply(crashed(1, times)) // a second record about the same crash
-			check(false, false)
+		checkState(false, true)
+		for crashCount := 1; crashCount <= 3; crashCount++ {
+			applyReplicas(crashedReplica(1, crashCount))
+			applyReplicas(crashedReplica(1, crashCount)) // a second function table update about the same crash
+			checkState(false, false)
 			time.Sleep(5 * time.Second)
-			apply(newReplica(1, starting))
+			applyReplicas(newReplica(1, starting))
 		}
-		check(false, false)
+		checkState(false, false)
 		if diagnosis := f.Diagnosis(); !strings.Contains(diagnosis, "exit status 1; crash 3") { // kept during the restart
 			t.Errorf("Diagnosis = %q", diagnosis)
 		}
 		time.Sleep(14 * time.Second)
-		check(false, false)
+		checkState(false, false)
 		time.Sleep(time.Second) // 30 s since the first crash
-		check(true, false)
-		apply(crashed(1, 3), newReplica(2, starting))
-		check(false, false) // the other replica may start
-		apply(crashed(1, 4))
-		check(true, false)
-		apply()
-		check(false, false) // asleep: the next call starts afresh
-		apply(crashed(1, 1))
-		check(false, false)
-		apply(newReplica(1, ready))
-		check(false, true)
+		checkState(true, false)
+		applyReplicas(crashedReplica(1, 3), newReplica(2, starting))
+		checkState(false, false) // the other replica may start
+		applyReplicas(crashedReplica(1, 4))
+		checkState(true, false)
+		applyReplicas()
+		// scaled to zero: the crash count is reset, but the last start is still known to have crashed
+		checkState(false, false)
+		applyReplicas(crashedReplica(1, 1))
+		checkState(false, false)
+		applyReplicas(newReplica(1, ready))
+		checkState(false, true)
 		if diagnosis := f.Diagnosis(); diagnosis != "" {
 			t.Errorf("Diagnosis of a ready function = %q", diagnosis)
 		}

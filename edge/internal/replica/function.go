@@ -22,14 +22,15 @@ import (
 // NumberParallelRequestPerPod open calls.
 const WarmupResponses = 10
 
-// Function is this edge's view of one function and its replicas. Reads take no lock, because each record
-// replaces the view atomically.
+// Function is this edge's state for one function and its replicas. It is built from the function's record
+// (its entry in the function table, which the scaler publishes). Reads take no lock, because each record
+// replaces the snapshot atomically.
 type Function struct {
-	name       string
-	set        *Set
-	load       *load.Function
-	view       atomic.Pointer[view]
-	roundRobin atomic.Uint32 // rotates among replicas that are equally loaded
+	name              string
+	set               *Set
+	load              *load.Function
+	snapshot          atomic.Pointer[functionSnapshot]
+	roundRobinCounter atomic.Uint32 // rotates among replicas that are equally loaded
 
 	// Calls counts the calls that have ended on this edge.
 	Calls counters.Function
@@ -38,53 +39,54 @@ type Function struct {
 
 	slots slotPool // for NumberParallelRequestSync
 
-	mu sync.Mutex // guards writers of view and the fields below
-	// states is keyed by incarnationKey.
-	states  map[string]*replicaState
-	hints   []hint
-	crashes crashTracker
-	// departed holds replicas that were dropped from the record, by incarnationKey, with each entry's expiry.
-	// A late hint for one of them must be ignored, or it would be used for wire.ReplicaHintKept.
-	departed map[string]time.Time
+	mu sync.Mutex // guards writers of snapshot and the fields below
+	// replicaStates is keyed by incarnationKey.
+	replicaStates map[string]*replicaState
+	hints         []hint
+	crashes       crashTracker
+	// removedUntil holds replicas that were dropped from the record, by incarnationKey, with each entry's
+	// expiry. A late hint for one of them must be ignored, or the removed replica would get calls until the
+	// hint expires.
+	removedUntil map[string]time.Time
 }
 
-// view is an immutable snapshot built from one record and the current hints.
-type view struct {
+// functionSnapshot is an immutable snapshot built from one record and the current hints.
+type functionSnapshot struct {
 	record   *wire.FunctionRecord
 	spec     *function.Specification
 	replicas []*Replica
-	// crashLoopFrom is the time from which the function counts as being in a crash loop, or zero.
-	crashLoopFrom    time.Time
-	lastStartCrashed bool
-	crashDetail      string // the orchestrator's description of the last crash
-	history          StartHistory
+	// crashLoopStartsAt is the time from which the function counts as being in a crash loop, or zero.
+	crashLoopStartsAt time.Time
+	lastStartCrashed  bool
+	crashDetail       string // the orchestrator's description of the last crash
+	history           StartHistory
 }
 
-// hint is a replica that a scaler announced ahead of the table. It is used until it expires or a record
-// arrives with an epoch higher than the one current when the hint was received.
+// hint is a replica that a scaler announced directly, ahead of the function table. It is used until it
+// expires or a record arrives from a newer leading scaler, which shows as a higher epoch.
 type hint struct {
-	replica *wire.Replica
-	epoch   uint64
-	expiry  time.Time
+	replica   *wire.Replica
+	epoch     uint64
+	expiresAt time.Time
 }
 
 func newFunction(name string, s *Set) *Function {
 	f := &Function{
-		name: name, set: s, load: s.loads.Function(name), states: map[string]*replicaState{},
-		departed: map[string]time.Time{},
+		name: name, set: s, load: s.loads.Function(name), replicaStates: map[string]*replicaState{},
+		removedUntil: map[string]time.Time{},
 	}
-	f.view.Store(&view{record: &wire.FunctionRecord{Name: name}, spec: &function.Specification{}})
+	f.snapshot.Store(&functionSnapshot{record: &wire.FunctionRecord{Name: name}, spec: &function.Specification{}})
 	return f
 }
 
-// Name returns the function's key in the table.
+// Name returns the function's key in the function table.
 func (f *Function) Name() string { return f.name }
 
 // Record returns the newest record applied. The caller must not modify it.
-func (f *Function) Record() *wire.FunctionRecord { return f.view.Load().record }
+func (f *Function) Record() *wire.FunctionRecord { return f.snapshot.Load().record }
 
 // Spec returns the specification in Record. The caller must not modify it.
-func (f *Function) Spec() *function.Specification { return f.view.Load().spec }
+func (f *Function) Spec() *function.Specification { return f.snapshot.Load().spec }
 
 // PendingDependencies returns the dependencies that are still starting. Calls wait for them even if the
 // function's own replicas are ready.
@@ -94,63 +96,64 @@ func (f *Function) PendingDependencies() []string { return f.Record().GetAwaited
 func (f *Function) Load() *load.Function { return f.load }
 
 // Replicas returns the replicas that have an address, from the record and from hints, in any state.
-func (f *Function) Replicas() []*Replica { return f.view.Load().replicas }
+func (f *Function) Replicas() []*Replica { return f.snapshot.Load().replicas }
 
-// Ready returns the replicas that can take a call now.
-func (f *Function) Ready() []*Replica {
+// UsableReplicas returns the replicas that can take a call now.
+func (f *Function) Ready /*→UsableReplicas*/ () []*Replica {
 	return slices.DeleteFunc(slices.Clone(f.Replicas()), func(r *Replica) bool { return !r.Usable() })
 }
 
-// Draining returns, for each draining replica, the record's version and the number of open calls. Because the
-// view is read before the counter, a zero is final: a call that is counted later finds the replica unusable
-// and backs out.
-func (f *Function) Draining() []*wire.DrainReport {
-	v := f.view.Load()
-	var all []*wire.DrainReport
-	for _, r := range v.replicas {
+// DrainingReplicas returns, for each draining replica, the record's version and the number of open calls.
+// Because the snapshot is read before the counter, a zero is final: a call that is counted later finds the
+// replica unusable and backs out.
+func (f *Function) Draining /*→DrainingReplicas*/ () []*wire.DrainReport {
+	snapshot := f.snapshot.Load()
+	var reports []*wire.DrainReport
+	for _, r := range snapshot.replicas {
 		if r.State == wire.ReplicaState_REPLICA_STATE_DRAINING {
-			all = append(all, &wire.DrainReport{
-				Replica: r.Name, Version: v.record.GetVersion(), Open: uint32(max(0, r.shared.load.Open())),
+			reports = append(reports, &wire.DrainReport{
+				Replica: r.Name, Version: snapshot.record.GetVersion(), Open: uint32(max(0, r.state.load.OpenCalls())),
 			})
 		}
 	}
-	return all
+	return reports
 }
 
-// Busy returns the replicas that have open calls and are not draining, busiest first, so that the scaler can
+// BusyReplicas returns the replicas that have open calls and are not draining, busiest first, so that the scaler can
 // prefer to remove another. It returns nil if there is only one replica, since there is no choice then.
-func (f *Function) Busy() []*wire.BusyReplica {
+func (f *Function) Busy /*→BusyReplicas*/ () []*wire.BusyReplica {
 	const maxReplicas = 100 // this many 253-byte names fit in a bus message
-	v := f.view.Load()
-	if len(v.replicas) < 2 {
+	snapshot := f.snapshot.Load()
+	if len(snapshot.replicas) < 2 {
 		return nil
 	}
-	var all []*wire.BusyReplica
-	for _, r := range v.replicas {
-		if open := r.shared.load.Open(); open > 0 && r.State != wire.ReplicaState_REPLICA_STATE_DRAINING {
-			all = append(all, &wire.BusyReplica{Replica: r.Name, Open: uint32(open)})
+	var busy []*wire.BusyReplica
+	for _, r := range snapshot.replicas {
+		if openCalls := r.state.load.OpenCalls(); openCalls > 0 && r.State != wire.ReplicaState_REPLICA_STATE_DRAINING {
+			busy = append(busy, &wire.BusyReplica{Replica: r.Name, Open: uint32(openCalls)})
 		}
 	}
-	slices.SortStableFunc(all, func(a, b *wire.BusyReplica) int { return cmp.Compare(b.GetOpen(), a.GetOpen()) })
-	return all[:min(len(all), maxReplicas)]
+	slices.SortStableFunc(busy, func(a, b *wire.BusyReplica) int { return cmp.Compare(b.GetOpen(), a.GetOpen()) })
+	return busy[:min(len(busy), maxReplicas)]
 }
 
 // FailsToStart reports whether invalid annotations, the orchestrator or crashing replicas keep the function
 // from starting.
 func (f *Function) FailsToStart() bool {
 	record := f.Record()
-	return len(record.GetProblems()) > 0 || len(record.GetObstacles()) > 0 ||
+	configErrors, startFailures := record.GetProblems(), record.GetObstacles()
+	return len(configErrors) > 0 || len(startFailures) > 0 ||
 		slices.ContainsFunc(record.GetReplicas(), func(r *wire.Replica) bool { return IsCrashDetail(r.GetDetail()) })
 }
 
 // CanStart reports whether the function can be expected to start: nothing prevents it, and its last start did
 // not crash.
-func (f *Function) CanStart() bool { return !f.FailsToStart() && !f.view.Load().lastStartCrashed }
+func (f *Function) CanStart() bool { return !f.FailsToStart() && !f.snapshot.Load().lastStartCrashed }
 
 // InCrashLoop reports whether the function crashes at every start, so that waiting for it is pointless.
 func (f *Function) InCrashLoop(now time.Time) bool {
-	from := f.view.Load().crashLoopFrom
-	return !from.IsZero() && !now.Before(from)
+	startsAt := f.snapshot.Load().crashLoopStartsAt
+	return !startsAt.IsZero() && !now.Before(startsAt)
 }
 
 // IsCrashDetail reports whether a replica's status detail describes a crash. Kubernetes, Docker and bin/local
@@ -164,140 +167,142 @@ func IsCrashDetail(detail string) bool {
 func (f *Function) Diagnosis() string {
 	const maxDetails = 3
 	record := f.Record()
-	all := slices.Clone(record.GetObstacles())
+	// Obstacles are the scaler's explanations of why no replica accepts calls.
+	details := slices.Clone(record.GetObstacles())
 	for _, r := range record.GetReplicas() {
-		if text := r.GetDetail(); text != "" && !slices.Contains(all, text) {
-			all = append(all, text)
+		if text := r.GetDetail(); text != "" && !slices.Contains(details, text) {
+			details = append(details, text)
 		}
 	}
-	if detail := f.view.Load().crashDetail; detail != "" && !slices.ContainsFunc(all, IsCrashDetail) {
-		all = append(all, detail)
+	if detail := f.snapshot.Load().crashDetail; detail != "" && !slices.ContainsFunc(details, IsCrashDetail) {
+		details = append(details, detail)
 	}
-	if len(all) == 0 {
+	if len(details) == 0 {
 		return ""
 	}
-	return " What is known: " + strings.Join(all[:min(len(all), maxDetails)], "; ") + "."
+	return " What is known: " + strings.Join(details[:min(len(details), maxDetails)], "; ") + "."
 }
 
-// confirmDelay is how long dials to a replica must fail before that is reported. By then, the orchestrator
+// dialFailureConfirmDelay is how long dials to a replica must fail before that is reported. By then, the orchestrator
 // has noticed a process that merely exited.
-const confirmDelay = time.Second
+const dialFailureConfirmDelay = time.Second
 
-// Refusing returns the usable replicas that have refused every connection from this edge for confirmDelay.
-func (f *Function) Refusing() (names []string) {
-	for _, r := range f.view.Load().replicas {
-		if r.shared.isRefusalConfirmed() && r.shared.isUsable() {
+// RefusingReplicas returns the usable replicas that have refused every connection from this edge for
+// dialFailureConfirmDelay.
+func (f *Function) Refusing /*→RefusingReplicas*/ () (names []string) {
+	for _, r := range f.snapshot.Load().replicas {
+		if r.state.isRefusalConfirmed() && r.state.isUsable() {
 			names = append(names, r.Name)
 		}
 	}
 	return names
 }
 
-// applyRecord makes rec the current view. Set.mu must be held, which keeps records in order.
+// applyRecord builds the current snapshot from rec. Set.mu must be held, which keeps records in order.
 func (f *Function) applyRecord(rec *wire.FunctionRecord, spec *function.Specification) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	epoch := rec.GetVersion().GetEpoch()
-	f.hints = slices.DeleteFunc(f.hints, func(s hint) bool { return epoch > s.epoch || rec.GetDeleted() })
-	f.rebuildView(rec, spec)
+	f.hints = slices.DeleteFunc(f.hints, func(h hint) bool { return epoch > h.epoch || rec.GetDeleted() })
+	f.rebuildSnapshot(rec, spec)
 }
 
-func (f *Function) addHint(r *wire.Replica, until time.Time) {
+func (f *Function) addHint(r *wire.Replica, expiresAt time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	v := f.view.Load()
+	snapshot := f.snapshot.Load()
 	key := incarnationKeyOf(r)
-	if time.Now().Before(f.departed[key]) {
+	if time.Now().Before(f.removedUntil[key]) {
 		return
 	}
-	f.hints = slices.DeleteFunc(f.hints, func(s hint) bool { return incarnationKeyOf(s.replica) == key })
-	f.hints = append(f.hints, hint{replica: r, epoch: v.record.GetVersion().GetEpoch(), expiry: until})
-	f.rebuildView(v.record, v.spec)
+	f.hints = slices.DeleteFunc(f.hints, func(h hint) bool { return incarnationKeyOf(h.replica) == key })
+	f.hints = append(f.hints, hint{replica: r, epoch: snapshot.record.GetVersion().GetEpoch(), expiresAt: expiresAt})
+	f.rebuildSnapshot(snapshot.record, snapshot.spec)
 }
 
-// dropHint forgets a hint that turned out to be wrong.
+// dropHint removes a hint that turned out to be wrong.
 func (f *Function) dropHint(key string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	before := len(f.hints)
+	hintCount := len(f.hints)
 	f.hints = slices.DeleteFunc(f.hints, func(s hint) bool { return incarnationKeyOf(s.replica) == key })
-	if len(f.hints) < before {
-		v := f.view.Load()
-		f.rebuildView(v.record, v.spec)
+	if len(f.hints) < hintCount {
+		snapshot := f.snapshot.Load()
+		f.rebuildSnapshot(snapshot.record, snapshot.spec)
 	}
 }
 
-// rebuildView replaces the view with one built from rec and the hints. f.mu must be held.
-func (f *Function) rebuildView(rec *wire.FunctionRecord, spec *function.Specification) {
-	old := f.view.Load()
-	cold := old.record.GetVersion() != nil && !slices.ContainsFunc(old.replicas, (*Replica).Usable)
-	next := &view{
-		record: rec, spec: spec, crashLoopFrom: f.crashes.observe(time.Now(), rec),
-		lastStartCrashed: f.crashes.lastStartCrashed, crashDetail: f.crashes.lastDetail,
+// rebuildSnapshot replaces the snapshot with one built from rec and the hints. f.mu must be held.
+func (f *Function) rebuildSnapshot(rec *wire.FunctionRecord, spec *function.Specification) {
+	oldSnapshot := f.snapshot.Load()
+	isColdStart := oldSnapshot.record.GetVersion() != nil && !slices.ContainsFunc(oldSnapshot.replicas, (*Replica).Usable)
+	newSnapshot := &functionSnapshot{
+		record: rec, spec: spec, crashLoopStartsAt: f.crashes.observe(time.Now(), rec),
+		lastStartCrashed: f.crashes.lastStartCrashed, crashDetail: f.crashes.lastCrashDetail,
 	}
-	next.history = old.history.withRecord(rec, time.Now())
-	live := map[string]*replicaState{}
-	add := func(r *wire.Replica, from *hint) {
+	newSnapshot.history = oldSnapshot.history.withRecord(rec, time.Now())
+	newStates := map[string]*replicaState{}
+	addReplica := func(r *wire.Replica, sourceHint *hint) {
 		key := incarnationKeyOf(r)
-		if r.GetWorker() == nil && (r.GetHost() == "" || len(r.GetPorts()) == 0) || live[key] != nil {
+		if r.GetWorker() == nil && (r.GetHost() == "" || len(r.GetPorts()) == 0) || newStates[key] != nil {
 			return
 		}
-		s := f.states[key]
-		if s == nil {
-			s = &replicaState{dials: dialLimiter{backlogFreed: notify.New()}}
+		state := f.replicaStates[key]
+		if state == nil {
+			state = &replicaState{dialLimiter: dialLimiter{backlogFreed: notify.New()}}
 		}
-		live[key] = s
-		item := &Replica{
+		newStates[key] = state
+		entry := &Replica{
 			Name: r.GetName(), Instance: r.GetInstance(), Host: r.GetHost(),
-			State: r.GetState(), Probe: r.GetProbe(), Startup: r.GetStartup(), shared: s,
+			State: r.GetState(), Probe: r.GetProbe(), StartupProbe: r.GetStartup(), state: state,
 		}
 		if r.GetWorker() != nil {
-			item.Address = workerAddress(r)
+			entry.Address = workerAddress(r)
 		} else {
-			item.Port = int(r.GetPorts()[0])
-			item.Address = net.JoinHostPort(r.GetHost(), strconv.Itoa(item.Port))
+			entry.Port = int(r.GetPorts()[0])
+			entry.Address = net.JoinHostPort(r.GetHost(), strconv.Itoa(entry.Port))
 		}
-		if from != nil {
-			item.Hinted, item.hintExpiry = true, from.expiry
+		if sourceHint != nil {
+			entry.IsHinted, entry.hintExpiresAt = true, sourceHint.expiresAt
 		} else {
-			s.inRecord = true
+			state.inRecord = true
 		}
-		s.updateRoute(r, cold)
-		next.replicas = append(next.replicas, item)
+		state.updateRoutingMode(r, isColdStart)
+		newSnapshot.replicas = append(newSnapshot.replicas, entry)
 	}
 	for _, r := range rec.GetReplicas() {
-		add(r, nil)
+		addReplica(r, nil)
 	}
 	now := time.Now()
-	f.hints = slices.DeleteFunc(f.hints, func(s hint) bool {
-		return now.After(s.expiry) || live[incarnationKeyOf(s.replica)] != nil
+	f.hints = slices.DeleteFunc(f.hints, func(h hint) bool {
+		return now.After(h.expiresAt) || newStates[incarnationKeyOf(h.replica)] != nil
 	})
 	for i := range f.hints {
-		add(f.hints[i].replica, &f.hints[i])
+		addReplica(f.hints[i].replica, &f.hints[i])
 	}
-	maps.DeleteFunc(f.departed, func(_ string, until time.Time) bool { return now.After(until) })
-	for key, s := range f.states {
-		if live[key] == nil {
-			if s.inRecord {
-				f.departed[key] = now.Add(2 * wire.ReplicaHintKept)
+	maps.DeleteFunc(f.removedUntil, func(_ string, expiresAt time.Time) bool { return now.After(expiresAt) })
+	for key, state := range f.replicaStates {
+		if newStates[key] == nil {
+			if state.inRecord {
+				f.removedUntil[key] = now.Add(2 * wire.ReplicaHintKept)
 			}
-			s.route.Store(routeNever)
-			s.load.SetDraining(false)
-			if s.load.Open() > 0 {
-				live[key] = s // keep counting its open calls in case it reappears as draining
+			state.routingMode.Store(routingDisabled)
+			state.load.SetDraining(false)
+			if state.load.OpenCalls() > 0 {
+				newStates[key] = state // keep counting its open calls in case it reappears as draining
 			}
 		}
 	}
-	f.states = live
-	f.view.Store(next) // after removed replicas were made unusable; see Draining
+	f.replicaStates = newStates
+	f.snapshot.Store(newSnapshot) // after removed replicas were made unusable; see DrainingReplicas
 }
 
 // WokeWithin reports whether the function has usable replicas and all of them became usable within the
 // window.
 func (f *Function) WokeWithin(window time.Duration) bool {
-	since := time.Now().Add(-window).UnixNano()
+	cutoff := time.Now().Add(-window).UnixNano()
 	ready := f.Ready()
 	return len(ready) > 0 && !slices.ContainsFunc(ready, func(r *Replica) bool {
-		return r.shared.usableSince.Load() < since
+		return r.state.usableSince.Load() < cutoff
 	})
 }

@@ -9,11 +9,11 @@ import (
 
 // ByHost returns the name of the function that owns a host name. A port in host is ignored.
 func (s *Set) ByHost(host string) (name string, ok bool) {
-	index := s.hostIndex.Load()
-	if index == nil {
+	loadTable := s.hostIndex.Load()
+	if loadTable == nil {
 		return "", false
 	}
-	hosts := (*index)()
+	hosts := (*loadTable)()
 	if hosts == nil {
 		return "", false
 	}
@@ -38,26 +38,26 @@ func (h *hostTable) find(host string) (name string, ok bool) {
 // invalidateHostIndex makes the next lookup rebuild the index. Building lazily avoids a rebuild per record
 // when thousands arrive at once.
 func (s *Set) invalidateHostIndex() {
-	index := sync.OnceValue(s.buildHostTable)
-	s.hostIndex.Store(&index)
+	loadTable := sync.OnceValue(s.buildHostTable)
+	s.hostIndex.Store(&loadTable)
 }
 
 // buildHostTable indexes the host names. If two functions claim the same one, the first by name wins.
 func (s *Set) buildHostTable() *hostTable {
-	all := &hostTable{exact: map[string]string{}, wildcard: map[string]string{}}
+	table := &hostTable{exact: map[string]string{}, wildcard: map[string]string{}}
 	for _, f := range s.All() {
 		for _, host := range f.Spec().Hosts {
-			names := all.exact
-			if suffix, star := strings.CutPrefix(host, "*"); star {
-				names, host = all.wildcard, suffix
+			functionByHost := table.exact
+			if suffix, isWildcard := strings.CutPrefix(host, "*"); isWildcard {
+				functionByHost, host = table.wildcard, suffix
 			}
-			if _, taken := names[host]; !taken {
-				names[host] = f.name
+			if _, taken := functionByHost[host]; !taken {
+				functionByHost[host] = f.name
 			}
 		}
 	}
-	if len(all.exact)+len(all.wildcard) == 0 {
+	if len(table.exact)+len(table.wildcard) == 0 {
 		return nil
 	}
-	return all
+	return table
 }

@@ -2,20 +2,21 @@ package replica
 
 import "net/netip"
 
-// DataNamespaceOf returns the namespace whose private data a caller at addr uses. The empty string stands for
-// the namespace of SlimFaas, and is also returned for a caller that is not a trusted function. ok is false if
-// the table cannot tell, because an older scaler leads or replicas in two namespaces share the address.
+// DataNamespaceOf returns the namespace that scopes the data API's private keys for a caller at addr. The
+// empty string stands for the namespace that SlimFaas runs in, and is also returned for a caller that is not
+// a trusted function. ok is false if the namespace cannot be determined: either the leading scaler is too old
+// to publish the namespace of SlimFaas, or replicas in two namespaces share the address.
 func (s *Set) DataNamespaceOf(addr netip.Addr) (namespace string, ok bool) {
 	found := false
-	for _, n := range s.ownersOf(addr) {
-		if !n.trusted {
+	for _, owner := range s.ownersOf(addr) {
+		if !owner.isTrusted {
 			continue
 		}
-		candidate := n.namespace
-		if candidate == n.systemNamespace || n.crossNamespace {
+		candidate := owner.namespace
+		if candidate == owner.systemNamespace || owner.trustsOtherNamespaces {
 			candidate = ""
 		}
-		if candidate != "" && n.systemNamespace == "" || found && candidate != namespace {
+		if candidate != "" && owner.systemNamespace == "" || found && candidate != namespace {
 			return "", false
 		}
 		namespace, found = candidate, true
@@ -24,11 +25,12 @@ func (s *Set) DataNamespaceOf(addr netip.Addr) (namespace string, ok bool) {
 }
 
 // ResolveDataNamespace converts a namespace name given by a caller to the form that DataNamespaceOf returns.
-// ok is false until a record has revealed the namespace of SlimFaas.
+// ok is false until the edge has learned from the function table which namespace SlimFaas runs in.
 func (s *Set) ResolveDataNamespace(name string) (namespace string, ok bool) {
-	if _, own := s.systemNamespaces.Load(name); own {
+	if _, isSystemNamespace := s.systemNamespaces.Load(name); isSystemNamespace {
 		return "", true
 	}
+	// The loop only tests whether the set has any entry.
 	for range s.systemNamespaces.Range {
 		return name, true
 	}

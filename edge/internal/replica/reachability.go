@@ -7,18 +7,19 @@ import "slices"
 
 // MarkReached records that the replica has accepted a connection.
 func (l *Lease) MarkReached() {
-	if l.shared.reached.Load() {
+	if l.state.everConnected.Load() {
 		return
 	}
-	l.shared.reached.Store(true)
-	if l.shared.firstTimeout.Load() != 0 {
+	l.state.everConnected.Store(true)
+	if l.state.firstDialTimeoutAt.Load() != 0 {
 		l.Function.load.MarkChanged()
 	}
 }
 
-// wasReached reports whether this edge has ever connected to the replica. A worker has made the connection itself.
+// wasReached reports whether this edge has ever connected to the replica. A WebSocket worker always counts as
+// reached, because it opens the connection to the edge itself.
 func (r *Replica) wasReached() bool {
-	return r.shared.reached.Load() || r.shared.probed.Load() || r.IsWorker()
+	return r.state.everConnected.Load() || r.state.passedReadinessProbe.Load() || r.IsWorker()
 }
 
 // NeverReached reports whether the function has usable replicas, and this edge has connected to none of them.
@@ -28,11 +29,11 @@ func (f *Function) NeverReached() bool {
 }
 
 // UnreachableReplicas lists the replicas that this edge has never reached, and whose dials have timed out for
-// at least confirmDelay, most recently in the last minute.
+// at least dialFailureConfirmDelay, most recently in the last minute.
 func (f *Function) UnreachableReplicas() (names []string) {
 	for _, r := range f.Replicas() {
-		failingFor := r.shared.dials.lastTimeout.Load() - r.shared.firstTimeout.Load()
-		if !r.wasReached() && failingFor >= int64(confirmDelay) && r.timedOutRecently() {
+		failingForNanos := r.state.dialLimiter.lastTimeoutAt.Load() - r.state.firstDialTimeoutAt.Load()
+		if !r.wasReached() && failingForNanos >= int64(dialFailureConfirmDelay) && r.timedOutRecently() {
 			names = append(names, r.Name)
 		}
 	}

@@ -14,22 +14,22 @@ func TestReplicaIsUnreachableUntilItAcceptsAConnection(t *testing.T) {
 		_, f := newSet(t, newRecord(1, 1, newReplica(1, ready)))
 		lease, _ := f.Choose(load.Sync, nil)
 		defer lease.End()
-		check := func(when string, unreachable, full int) {
+		checkCounts := func(stage string, wantUnreachable, wantBacklogFull int) {
 			t.Helper()
-			if len(f.UnreachableReplicas()) != unreachable || len(f.FullReplicas()) != full {
-				t.Errorf("%s: unreachable %q, full %q", when, f.UnreachableReplicas(), f.FullReplicas())
+			if len(f.UnreachableReplicas()) != wantUnreachable || len(f.FullReplicas()) != wantBacklogFull {
+				t.Errorf("%s: unreachable %q, full %q", stage, f.UnreachableReplicas(), f.FullReplicas())
 			}
 		}
 		lease.MarkDialFailed(false)
-		check("after one timeout", 0, 0)
+		checkCounts("after one timeout", 0, 0)
 		time.Sleep(time.Second)
 		lease.MarkDialFailed(false)
-		check("after timeouts for a second", 1, 0)
+		checkCounts("after timeouts for a second", 1, 0)
 		time.Sleep(2 * time.Minute)
-		check("long after the last attempt", 0, 0)
+		checkCounts("long after the last attempt", 0, 0)
 		lease.MarkDialFailed(false)
-		check("after another attempt", 1, 0)
+		checkCounts("after another attempt", 1, 0)
 		lease.MarkReached()
-		check("after a connection", 0, 1)
+		checkCounts("after a connection", 0, 1)
 	})
 }

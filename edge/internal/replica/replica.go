@@ -11,85 +11,87 @@ import (
 
 // Replica is an immutable description of one replica that has an address.
 type Replica struct {
-	Name       string
-	Instance   string
-	Host       string
-	Port       int    // the replica's first port, which receives the calls
-	Address    string // host:port; for a worker, see ParseWorkerAddress
-	State      wire.ReplicaState
-	Probe      *wire.Probe
-	Startup    *wire.Probe // must succeed before Probe is tried; may be nil
-	Hinted     bool        // known only from a hint
-	shared     *replicaState
-	hintExpiry time.Time // set if Hinted
+	Name string
+	// Instance distinguishes successive processes (incarnations) with the same Name.
+	Instance      string
+	Host          string
+	Port          int    // the replica's first port, which receives the calls
+	Address       string // host:port; for a worker, see ParseWorkerAddress
+	State         wire.ReplicaState
+	Probe         *wire.Probe
+	StartupProbe  *wire.Probe // must succeed before Probe is tried; may be nil
+	IsHinted      bool        // announced by a scaler, but not in the function table yet
+	state         *replicaState
+	hintExpiresAt time.Time // set if IsHinted
 }
 
-// Values of replicaState.route, which determine whether a replica may receive calls.
+// Values of replicaState.routingMode, which determine whether a replica may receive calls.
 const (
-	routeNever  int32 = iota
-	routeProbed       // only after this edge's own probe has succeeded
-	routeReady
+	routingDisabled   int32 = iota
+	routingAfterProbe       // only after this edge's own probe has succeeded
+	routingEnabled
 )
 
-// replicaState is the mutable state of one incarnation of a replica. It is shared by successive views. Times
-// are in Unix nanoseconds.
+// replicaState is the mutable state of one incarnation of a replica. Each update of the function table
+// creates a new Replica value, and they all point to the same replicaState. Times are in Unix nanoseconds.
 type replicaState struct {
-	load            load.Replica
-	slots           slotPool // for NumberParallelRequestPerPodSync
-	dials           dialLimiter
-	route           atomic.Int32
-	started         atomic.Bool  // the startup probe has succeeded
-	probed          atomic.Bool  // this edge's readiness probe has succeeded
-	everUsable      atomic.Bool  // warm-up or slow start is chosen only once
-	wasReady        atomic.Bool  // once a record has said Ready, only the orchestrator decides
-	warmingUp       atomic.Bool  // newly woken, so limited to NumberParallelRequestPerPod
-	warmupResponses atomic.Int32 // counted while warmingUp
-	openProbes      atomic.Int32
-	usableSince     atomic.Int64
-	slowStartSince  atomic.Int64 // 0 once it has its full weight
+	load                 load.Replica
+	slots                slotPool // for NumberParallelRequestPerPodSync
+	dialLimiter          dialLimiter
+	routingMode          atomic.Int32
+	passedStartupProbe   atomic.Bool
+	passedReadinessProbe atomic.Bool  // as run by this edge
+	everUsable           atomic.Bool  // ensures that markUsable runs only once
+	wasReady             atomic.Bool  // once set, this edge's own probe no longer counts
+	warmingUp            atomic.Bool  // newly woken, so limited to NumberParallelRequestPerPod
+	warmupResponseCount  atomic.Int32 // counted while warmingUp
+	openProbes           atomic.Int32
+	usableSince          atomic.Int64
+	slowStartSince       atomic.Int64 // start of its traffic ramp-up; 0 once that is over
 
-	refusingSince  atomic.Int64 // start of the current run of refused connections, or 0
-	lastRefusal    atomic.Int64
-	reached        atomic.Bool  // has accepted a connection from this edge
-	firstTimeout   atomic.Int64 // when a dial first timed out, or 0
-	suspectedUntil atomic.Int64 // other replicas are preferred until then; 0 if not suspected
-	suspicions     atomic.Int32 // consecutive suspicions
-	failures       atomic.Int32 // consecutive calls that failed before a response
+	refusingSince      atomic.Int64 // start of the current run of refused connections, or 0
+	lastRefusalAt      atomic.Int64
+	everConnected      atomic.Bool  // has accepted a connection from this edge
+	firstDialTimeoutAt atomic.Int64 // when a dial first timed out, or 0
+	suspectedUntil     atomic.Int64 // avoided as possibly faulty until then; 0 if not suspected
+	suspicionCount     atomic.Int32 // consecutive suspicions
+	failureCount       atomic.Int32 // consecutive calls that failed before a response
 
-	inRecord bool // has appeared in a record, not just a hint; guarded by Function.mu
+	inRecord bool // listed in the function table, not just hinted; guarded by Function.mu
 }
 
-// isRefusalConfirmed reports whether the replica has refused connections for confirmDelay without a success
-// in between.
+// isRefusalConfirmed reports whether the replica has refused connections for dialFailureConfirmDelay without
+// a success in between.
 func (s *replicaState) isRefusalConfirmed() bool {
-	since := s.refusingSince.Load()
-	return since != 0 && s.lastRefusal.Load()-since >= int64(confirmDelay)
+	refusingSince := s.refusingSince.Load()
+	return refusingSince != 0 && s.lastRefusalAt.Load()-refusingSince >= int64(dialFailureConfirmDelay)
 }
 
-// updateRoute sets whether the replica may receive calls, from its newest state. cold indicates that the
-// function had no usable replica before.
-func (s *replicaState) updateRoute(r *wire.Replica, cold bool) {
-	route := routeNever
+// updateRoutingMode sets whether the replica may receive calls, from its newest state. isColdStart indicates
+// that the function had no usable replica before.
+func (s *replicaState) updateRoutingMode(r *wire.Replica, isColdStart bool) {
+	routingMode := routingDisabled
 	switch r.GetState() {
 	case wire.ReplicaState_REPLICA_STATE_READY:
 		s.wasReady.Store(true)
-		route = routeReady
+		routingMode = routingEnabled
 	case wire.ReplicaState_REPLICA_STATE_STARTING:
 		if !r.GetWasReady() && !s.wasReady.Load() {
-			route = routeProbed
+			routingMode = routingAfterProbe
 		}
 	}
 	s.load.SetDraining(r.GetState() == wire.ReplicaState_REPLICA_STATE_DRAINING)
-	if route == routeReady && !s.everUsable.Swap(true) {
-		s.markUsable(cold)
+	if routingMode == routingEnabled && !s.everUsable.Swap(true) {
+		s.markUsable(isColdStart)
 	}
-	s.route.Store(route)
+	s.routingMode.Store(routingMode)
 }
 
-// markUsable starts the warm-up if this is the function's first usable replica, and the slow start otherwise.
-func (s *replicaState) markUsable(first bool) {
+// markUsable limits the traffic of a replica that has just become usable. The function's first replica warms
+// up, with a cap on its open calls. Later ones get a slow start, in which their share of calls grows.
+func (s *replicaState) markUsable(isFirstReplica bool) {
 	s.usableSince.Store(time.Now().UnixNano())
-	if first {
+	if isFirstReplica {
 		s.warmingUp.Store(true)
 	} else {
 		s.slowStartSince.Store(time.Now().UnixNano())
@@ -97,8 +99,8 @@ func (s *replicaState) markUsable(first bool) {
 }
 
 func (s *replicaState) isUsable() bool {
-	route := s.route.Load()
-	return route == routeReady || route == routeProbed && s.probed.Load()
+	routingMode := s.routingMode.Load()
+	return routingMode == routingEnabled || routingMode == routingAfterProbe && s.passedReadinessProbe.Load()
 }
 
 func incarnationKeyOf(r *wire.Replica) string { return incarnationKey(r.GetName(), r.GetInstance()) }
@@ -110,13 +112,13 @@ func incarnationKey(name, instance string) string { return name + "\x00" + insta
 
 // Usable reports whether the replica can take a call now.
 func (r *Replica) Usable() bool {
-	return r.shared.isUsable() && !(r.Hinted && time.Now().After(r.hintExpiry))
+	return r.state.isUsable() && !(r.IsHinted && time.Now().After(r.hintExpiresAt))
 }
 
 // NeedsProbe reports whether the edge should probe the replica: it is starting, has never been ready, and has
 // not yet passed a probe.
 func (r *Replica) NeedsProbe() bool {
-	return r.shared.route.Load() == routeProbed && !r.shared.probed.Load() && r.HasDirectProbe()
+	return r.state.routingMode.Load() == routingAfterProbe && !r.state.passedReadinessProbe.Load() && r.HasDirectProbe()
 }
 
 // HasDirectProbe reports whether the replica's probe is one that an edge can run itself (HTTP or TCP).
@@ -125,32 +127,34 @@ func (r *Replica) HasDirectProbe() bool {
 }
 
 // PassedStartupProbe reports whether the startup probe has succeeded on this edge, or there is none.
-func (r *Replica) PassedStartupProbe() bool { return r.Startup == nil || r.shared.started.Load() }
+func (r *Replica) PassedStartupProbe() bool {
+	return r.StartupProbe == nil || r.state.passedStartupProbe.Load()
+}
 
 // MarkStartupProbePassed records that the startup probe has succeeded.
-func (r *Replica) MarkStartupProbePassed() { r.shared.started.Store(true) }
+func (r *Replica) MarkStartupProbePassed() { r.state.passedStartupProbe.Store(true) }
 
-// BeginProbe registers a probe and returns how many are now open on the replica. It returns 0 if limit are
-// already open. Otherwise EndProbe must be called.
-func (r *Replica) BeginProbe(limit int32) (nth int32) {
-	nth = r.shared.openProbes.Add(1)
-	if nth > limit {
-		r.shared.openProbes.Add(-1)
+// BeginProbe registers a probe and returns how many are now open on the replica, after which EndProbe must be
+// called. If limit probes are already open, it registers nothing and returns 0.
+func (r *Replica) BeginProbe(limit int32) (openProbes int32) {
+	openProbes = r.state.openProbes.Add(1)
+	if openProbes > limit {
+		r.state.openProbes.Add(-1)
 		return 0
 	}
-	return nth
+	return openProbes
 }
 
 // EndProbe records a probe's result. The first success makes the replica usable and wakes pending requests.
-func (r *Replica) EndProbe(f *Function, ok bool) {
-	r.shared.openProbes.Add(-1)
-	if !ok {
+func (r *Replica) EndProbe(f *Function, passed bool) {
+	r.state.openProbes.Add(-1)
+	if !passed {
 		return
 	}
-	if !r.shared.everUsable.Swap(true) {
-		r.shared.markUsable(!slices.ContainsFunc(f.Replicas(), (*Replica).Usable))
+	if !r.state.everUsable.Swap(true) {
+		r.state.markUsable(!slices.ContainsFunc(f.Replicas(), (*Replica).Usable))
 	}
-	if !r.shared.probed.Swap(true) {
+	if !r.state.passedReadinessProbe.Swap(true) {
 		f.set.notifyAvailable(f)
 	}
 }

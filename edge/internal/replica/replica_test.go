@@ -31,6 +31,8 @@ func newReplica(n int, state wire.ReplicaState) *wire.Replica {
 	}
 }
 
+// newRecord returns the function table's entry for "fib". epoch identifies the leading scaler, and seq orders
+// its updates.
 func newRecord(epoch, seq uint64, replicas ...*wire.Replica) *wire.FunctionRecord {
 	return &wire.FunctionRecord{
 		Name: "fib", Version: &wire.Version{Epoch: epoch, Seq: seq}, Wanted: int32(len(replicas)), Replicas: replicas,
@@ -53,8 +55,8 @@ func newSet(t *testing.T, rec *wire.FunctionRecord) (*replica.Set, *replica.Func
 	return s, f
 }
 
-// openOnDraining returns the number of open calls on each draining replica.
-func openOnDraining(f *replica.Function) map[string]int {
+// openCallsOnDrainingReplicas returns the number of open calls on each draining replica.
+func openCallsOnDrainingReplicas(f *replica.Function) map[string]int {
 	counts := map[string]int{}
 	for _, d := range f.Draining() {
 		counts[d.Replica] = int(d.Open)
@@ -62,7 +64,7 @@ func openOnDraining(f *replica.Function) map[string]int {
 	return counts
 }
 
-// Six open leases on three ready replicas are two each.
+// Six open leases on three ready replicas must be spread as two per replica.
 func TestLeasesAreSpreadEvenly(t *testing.T) {
 	t.Parallel()
 	_, f := newSet(t,
@@ -95,9 +97,9 @@ func TestConcurrentReservationsAreSpread(t *testing.T) {
 		_, f := newSet(t, newRecord(1, 1, replicas...))
 		var mu sync.Mutex
 		got := map[string]int{}
-		var all sync.WaitGroup
+		var callers sync.WaitGroup
 		for range 100 * n {
-			all.Go(func() {
+			callers.Go(func() {
 				lease, ok := f.Choose(load.Sync, nil)
 				if !ok {
 					t.Error("no replica")
@@ -108,7 +110,7 @@ func TestConcurrentReservationsAreSpread(t *testing.T) {
 				mu.Unlock()
 			})
 		}
-		all.Wait()
+		callers.Wait()
 		for name, count := range got {
 			if count < 50 || count > 150 {
 				t.Errorf("%d replicas: %s got %d", n, name, count)
@@ -158,8 +160,8 @@ func TestEdgeProbeAppliesOnlyUntilFirstReady(t *testing.T) {
 	s.OnAvailable = func(*replica.Function) { notifications++ }
 	r := f.Replicas()[0]
 	for _, want := range []int32{1, 2, 0} {
-		if nth := r.BeginProbe(2); nth != want {
-			t.Fatalf("probe %d of two, want %d", nth, want)
+		if openProbes := r.BeginProbe(2); openProbes != want {
+			t.Fatalf("probe %d of two, want %d", openProbes, want)
 		}
 	}
 	r.EndProbe(f, false)
@@ -179,9 +181,9 @@ func TestEdgeProbeAppliesOnlyUntilFirstReady(t *testing.T) {
 	if len(f.Ready()) != 0 {
 		t.Fatal("a replica that is not ready any more is used")
 	}
-	other := newReplica(1, starting)
-	other.Instance = "life-1b"
-	s.Apply(newRecord(1, 5, other), defaultSpec())
+	restarted := newReplica(1, starting)
+	restarted.Instance = "life-1b"
+	s.Apply(newRecord(1, 5, restarted), defaultSpec())
 	if len(f.Ready()) != 0 || !f.Replicas()[0].NeedsProbe() {
 		t.Fatal("a new incarnation must be probed again")
 	}
@@ -190,9 +192,9 @@ func TestEdgeProbeAppliesOnlyUntilFirstReady(t *testing.T) {
 func TestWarmupLimitEndsAfterTenResponses(t *testing.T) {
 	t.Parallel()
 	s, f := newSet(t, newRecord(1, 1))
-	perPod := defaultSpec()
-	perPod.NumberParallelRequestPerPod = 2
-	s.Apply(newRecord(1, 2, newReplica(1, ready)), perPod)
+	spec := defaultSpec()
+	spec.NumberParallelRequestPerPod = 2
+	s.Apply(newRecord(1, 2, newReplica(1, ready)), spec)
 	var leases []*replica.Lease
 	for range 2 {
 		lease, ok := f.Choose(load.Sync, nil)
@@ -228,30 +230,31 @@ func TestWarmupLimitEndsAfterTenResponses(t *testing.T) {
 func TestFailedDialMakesOtherReplicasPreferred(t *testing.T) {
 	t.Parallel()
 	_, f := newSet(t, newRecord(1, 1, newReplica(1, ready), newReplica(2, ready)))
-	bad, _ := f.Choose(load.Sync, nil)
-	bad.MarkDialFailed(true)
-	bad.End()
+	failedLease, _ := f.Choose(load.Sync, nil)
+	failedLease.MarkDialFailed(true)
+	failedLease.End()
 	for range 5 {
 		lease, ok := f.Choose(load.Sync, nil)
-		if !ok || lease.Name == bad.Name {
+		if !ok || lease.Name == failedLease.Name {
 			t.Fatalf("the unreachable replica was chosen again while there is another")
 		}
 	}
 }
 
+// A hint is a scaler's announcement of a replica that is not in the function table yet.
 func TestHintLastsUntilRecordOrNewEpoch(t *testing.T) {
 	t.Parallel()
 	s, f := newSet(t, newRecord(3, 1))
 	s.AddHint(&wire.ReplicaHint{Function: "fib", Replica: newReplica(1, ready)})
-	if len(f.Ready()) != 1 || !f.Ready()[0].Hinted {
+	if len(f.Ready()) != 1 || !f.Ready()[0].IsHinted {
 		t.Fatal("the hinted replica is not used")
 	}
-	s.Apply(newRecord(3, 2), defaultSpec()) // a record of the same epoch without it: not yet in the table
+	s.Apply(newRecord(3, 2), defaultSpec()) // same epoch, and the replica is not listed yet
 	if len(f.Ready()) != 1 {
 		t.Fatal("a record of the same epoch removed the hint")
 	}
 	s.Apply(newRecord(3, 3, newReplica(1, starting)), defaultSpec())
-	if len(f.Replicas()) != 1 || f.Replicas()[0].Hinted {
+	if len(f.Replicas()) != 1 || f.Replicas()[0].IsHinted {
 		t.Fatal("the record did not take over")
 	}
 	s.AddHint(&wire.ReplicaHint{Function: "fib", Replica: newReplica(2, ready)})
@@ -315,17 +318,17 @@ func TestNoCallBeginsAfterADrainingReplicaReportedZero(t *testing.T) {
 				default:
 				}
 				mu.Lock()
-				before := reportedZero["fn-fib-1"]
+				reportedZeroBefore := reportedZero["fn-fib-1"]
 				mu.Unlock()
 				lease, ok := f.Choose(load.Sync, nil)
 				if !ok {
 					continue
 				}
-				if before && lease.Name == "fn-fib-1" {
+				if reportedZeroBefore && lease.Name == "fn-fib-1" {
 					mu.Lock()
-					still := reportedZero["fn-fib-1"]
+					reportedZeroAfter := reportedZero["fn-fib-1"]
 					mu.Unlock()
-					if still {
+					if reportedZeroAfter {
 						t.Error("a call began on a replica that had reported zero")
 					}
 				}
@@ -336,7 +339,7 @@ func TestNoCallBeginsAfterADrainingReplicaReportedZero(t *testing.T) {
 	for seq := uint64(2); seq < 400; seq += 2 {
 		s.Apply(newRecord(1, seq, newReplica(1, draining), newReplica(2, ready)), defaultSpec())
 		err := testkit.Poll(t.Context(), 5*time.Second, 0, func() error {
-			if n := openOnDraining(f)["fn-fib-1"]; n != 0 {
+			if n := openCallsOnDrainingReplicas(f)["fn-fib-1"]; n != 0 {
 				return fmt.Errorf("%d calls are open", n)
 			}
 			return nil
@@ -348,7 +351,7 @@ func TestNoCallBeginsAfterADrainingReplicaReportedZero(t *testing.T) {
 		reportedZero["fn-fib-1"] = true
 		mu.Unlock()
 		for range 50 {
-			if n := openOnDraining(f)["fn-fib-1"]; n > 4 {
+			if n := openCallsOnDrainingReplicas(f)["fn-fib-1"]; n > 4 {
 				t.Errorf("open %d after zero", n)
 			}
 		}
@@ -367,16 +370,16 @@ func TestOpenCallsSurviveReplicaReappearingAsDraining(t *testing.T) {
 	lease, _ := f.Choose(load.Sync, nil)
 	s.Apply(newRecord(2, 1), defaultSpec())
 	s.Apply(newRecord(2, 2, newReplica(1, draining)), defaultSpec())
-	if openOnDraining(f)["fn-fib-1"] != 1 {
+	if openCallsOnDrainingReplicas(f)["fn-fib-1"] != 1 {
 		t.Error("the open call was forgotten")
 	}
 	lease.End()
-	if openOnDraining(f)["fn-fib-1"] != 0 {
+	if openCallsOnDrainingReplicas(f)["fn-fib-1"] != 0 {
 		t.Error("the end was not counted")
 	}
 }
 
-func TestTrustedAddressesFollowTheTable(t *testing.T) {
+func TestTrustedAddressesFollowFunctionTable(t *testing.T) {
 	t.Parallel()
 	s, _ := newSet(t, newRecord(1, 1, newReplica(1, ready), newReplica(2, starting)))
 	trusts := func(a string) bool { return s.Trusts(netip.MustParseAddr(a)) }
@@ -405,9 +408,9 @@ func TestHostNamesBelongToOneFunction(t *testing.T) {
 	var seq uint64
 	applyHosts := func(name string, hosts ...string) {
 		seq++
-		sp := defaultSpec()
-		sp.Hosts = hosts
-		s.Apply(&wire.FunctionRecord{Name: name, Version: &wire.Version{Epoch: 1, Seq: seq}}, sp)
+		spec := defaultSpec()
+		spec.Hosts = hosts
+		s.Apply(&wire.FunctionRecord{Name: name, Version: &wire.Version{Epoch: 1, Seq: seq}}, spec)
 	}
 	checkOwner := func(host, name string) {
 		t.Helper()

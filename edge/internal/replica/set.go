@@ -1,11 +1,13 @@
 // Package replica is the edge's load balancer. It tracks which replicas of each function can take calls,
 // chooses one without taking a lock, and counts the call on it as a Lease.
 //
-// Its state comes from the records of the function table and from hints, with which a scaler announces a new
-// replica before the table shows it. The first replica of a woken function warms up, with a limit on its open
-// calls. Later ones get a slow start, in which their share of calls grows. A replica that fails is suspected
-// and avoided for a while. Concurrency slots, granted by the queue, enforce limits on sync calls across all
-// edges.
+// Its state comes from the function table, in which the leading scaler publishes one record per function, and
+// from hints, with which a scaler announces a new replica before the table shows it. A record's epoch
+// increases whenever another scaler becomes the leader.
+//
+// The first replica of a woken function warms up, with a limit on its open calls. Later ones get a slow
+// start, in which their share of calls grows. A replica that fails is suspected and avoided for a while.
+// Concurrency slots, granted by the queue, enforce limits on sync calls across all edges.
 package replica
 
 import (
@@ -28,30 +30,30 @@ type Set struct {
 	// OnAvailable is called, without locks held, when a function may be able to take another call, so that
 	// pending requests can try again. Set it before the first Apply.
 	OnAvailable func(*Function) `json:"Woken"`
-	// SlotsChanged is called, outside locks, when SlotReport has something new. Set it before the first Apply.
-	SlotsChanged func() `json:"SlotsChanged"`
+	// OnSlotsChanged is called, outside locks, when SlotReport has something new. Set it before the first Apply.
+	SlotsChanged/*→OnSlotsChanged*/ func() `json:"SlotsChanged"`
 
 	epoch            atomic.Uint64                     // the highest epoch applied
 	functions        sync.Map                          // name → *Function; read without a lock
 	hostIndex        atomic.Pointer[func() *hostTable] // lazily built; nil, or returns nil, without host names
-	owners           sync.Map                          // netip.Addr → []addressOwner; read without a lock
+	addressOwners    sync.Map                          // netip.Addr → []addressOwner; read without a lock
 	systemNamespaces sync.Map                          // set of names seen for SlimFaas's own namespace
 
-	events eventIndex
+	eventIndex eventIndex
 
 	slotReports slotReportState
 
-	suspicions atomic.Uint64
+	suspicionCount atomic.Uint64
 
-	expectedRuns expectedRuns
+	expectedRuns expectedRunAddresses
 
-	mu   sync.Mutex       // guards writers of the maps
-	jobs map[string]*view // by record name; used for the addresses of job runs
+	mu   sync.Mutex                   // guards writers of the maps
+	jobs map[string]*functionSnapshot // by record name; used for the addresses of job runs
 }
 
 // NewSet returns an empty Set that counts its calls in loads.
 func NewSet(loads *load.Tracker) *Set {
-	return &Set{loads: loads, jobs: map[string]*view{}}
+	return &Set{loads: loads, jobs: map[string]*functionSnapshot{}}
 }
 
 // Get finds a function by its exact name.
@@ -73,8 +75,8 @@ func (s *Set) All() []*Function {
 	return all
 }
 
-// Apply updates the set with a record. Records must arrive in table order. spec is the record's decoded
-// specification, or nil for a deletion.
+// Apply updates the set with a record. Records must arrive in the order in which they were published. spec is
+// the record's decoded specification, or nil for a deletion.
 func (s *Set) Apply(rec *wire.FunctionRecord, spec *function.Specification) {
 	f := s.applyRecord(rec, spec)
 	if f == nil {
@@ -84,18 +86,18 @@ func (s *Set) Apply(rec *wire.FunctionRecord, spec *function.Specification) {
 		f.load.MarkChanged()
 	}
 	if f.HasSyncLimit() {
-		s.markSlotsChanged(f.name) // return the slots of removed replicas, and request some for new ones
+		s.markSlotsChanged(f.name) // give back the slots of removed replicas, and request slots for new ones
 	}
 	if s.OnAvailable != nil {
 		s.OnAvailable(f)
 	}
 }
 
-// GetInOwnNamespace returns the workload with this short name in the namespace of SlimFaas, for a table that calls it
-// name.namespace because several namespaces are watched.
+// GetInOwnNamespace finds a function by its unqualified name in the namespace that SlimFaas runs in. It is
+// needed when several namespaces are watched, because the function table's keys are then name.namespace.
 func (s *Set) GetInOwnNamespace(name string) (*Function, bool) {
-	for own := range s.systemNamespaces.Range {
-		namespace, _ := own.(string)
+	for key := range s.systemNamespaces.Range {
+		namespace, _ := key.(string)
 		f, ok := s.Get(name + "." + namespace)
 		if ok && f.Record().GetWorkload() == f.Name() && f.Record().GetOwnNamespace() == namespace {
 			return f, true
@@ -104,8 +106,8 @@ func (s *Set) GetInOwnNamespace(name string) (*Function, bool) {
 	return nil, false
 }
 
-// Suspicions returns how many times a replica became suspected because of failed dials or calls.
-func (s *Set) Suspicions() uint64 { return s.suspicions.Load() }
+// SuspicionCount returns how many times a replica became suspected because of failed dials or calls.
+func (s *Set) SuspicionCount() uint64 { return s.suspicionCount.Load() }
 
 // Epoch returns the highest epoch of the records applied, or 0 before the first.
 func (s *Set) Epoch() uint64 { return s.epoch.Load() }
@@ -113,10 +115,10 @@ func (s *Set) Epoch() uint64 { return s.epoch.Load() }
 func (s *Set) applyRecord(rec *wire.FunctionRecord, spec *function.Specification) *Function {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	// Publish the epoch last, so that a report under it reflects this record.
+	// Store the epoch last, so that a load report that carries the new epoch already reflects this record.
 	defer func() { s.epoch.Store(max(s.epoch.Load(), rec.GetVersion().GetEpoch())) }()
-	if own := rec.GetOwnNamespace(); own != "" {
-		s.systemNamespaces.Store(own, nil)
+	if systemNamespace := rec.GetOwnNamespace(); systemNamespace != "" {
+		s.systemNamespaces.Store(systemNamespace, nil)
 	}
 	if strings.HasPrefix(rec.GetName(), job.TablePrefix) {
 		s.applyJob(rec, spec)
@@ -127,8 +129,8 @@ func (s *Set) applyRecord(rec *wire.FunctionRecord, spec *function.Specification
 		if f == nil {
 			return nil
 		}
-		s.removeAddresses(f.view.Load())
-		s.events.update(f, f.view.Load(), nil)
+		s.removeAddresses(f.snapshot.Load())
+		s.eventIndex.update(f, f.snapshot.Load(), nil)
 		f.applyRecord(&wire.FunctionRecord{Name: rec.GetName(), Version: rec.GetVersion(), Deleted: true}, f.Spec())
 		s.functions.Delete(rec.GetName())
 		if len(f.Spec().Hosts) > 0 {
@@ -141,32 +143,32 @@ func (s *Set) applyRecord(rec *wire.FunctionRecord, spec *function.Specification
 	if isNew {
 		f = newFunction(rec.GetName(), s)
 	}
-	old := f.view.Load()
+	oldSnapshot := f.snapshot.Load()
 	f.applyRecord(rec, spec)
 	if isNew {
-		s.events.update(f, nil, f.view.Load())
+		s.eventIndex.update(f, nil, f.snapshot.Load())
 		s.functions.Store(rec.GetName(), f)
 	} else {
-		s.events.update(f, old, f.view.Load())
+		s.eventIndex.update(f, oldSnapshot, f.snapshot.Load())
 	}
-	if !slices.Equal(old.spec.Hosts, spec.Hosts) {
+	if !slices.Equal(oldSnapshot.spec.Hosts, spec.Hosts) {
 		s.invalidateHostIndex()
 	}
-	s.addAddresses(f.view.Load())
-	s.removeAddresses(old) // after adding, so that an unchanged address is never missing
+	s.addAddresses(f.snapshot.Load())
+	s.removeAddresses(oldSnapshot) // after adding, so that an unchanged address is never missing
 	return f
 }
 
-// AddHint adds a replica that a scaler saw before the table did. The hint is used for at most
-// wire.ReplicaHintKept, or until a record lists the replica or has a higher epoch. Hints for unknown
-// functions are ignored, because the access rules are in the record.
-func (s *Set) AddHint(m *wire.ReplicaHint) {
-	f, ok := s.Get(m.GetFunction())
-	if !ok || m.GetReplica().GetHost() == "" || len(m.GetReplica().GetPorts()) == 0 {
+// AddHint adds a replica that a scaler announced ahead of the function table. The hint is used until it
+// expires (after wire.ReplicaHintKept), or a record lists the replica or has a higher epoch. Hints for
+// unknown functions are ignored, because the access rules are in the record.
+func (s *Set) AddHint(hintMsg *wire.ReplicaHint) {
+	f, ok := s.Get(hintMsg.GetFunction())
+	if !ok || hintMsg.GetReplica().GetHost() == "" || len(hintMsg.GetReplica().GetPorts()) == 0 {
 		return
 	}
 	s.mu.Lock()
-	f.addHint(m.GetReplica(), time.Now().Add(wire.ReplicaHintKept))
+	f.addHint(hintMsg.GetReplica(), time.Now().Add(wire.ReplicaHintKept))
 	s.mu.Unlock()
 	if s.OnAvailable != nil {
 		s.OnAvailable(f)

@@ -11,14 +11,16 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// slotPool counts the concurrency slots that the queue has granted this edge for one limit, and how many are
-// in use. The zero value has none.
+// slotPool enforces this edge's part of one concurrency limit. The queue divides each limit among the edges
+// as slots, one per concurrent call. slotPool counts the slots granted to this edge and those in use. The
+// zero value has none.
 type slotPool struct{ granted, used atomic.Int64 }
 
 func (p *slotPool) hasCapacity() bool { return p.used.Load() < p.granted.Load() }
 
-// held returns the number of slots that other edges cannot use.
-func (p *slotPool) held() int64 { return max(p.granted.Load(), p.used.Load()) }
+// reservedCount returns the number of slots that other edges cannot use: those granted, or those still in use
+// if the grant was lowered.
+func (p *slotPool) reservedCount() int64 { return max(p.granted.Load(), p.used.Load()) }
 
 // acquire takes a slot. revoked reports that the grant was lowered concurrently, which must be reported to
 // the queue.
@@ -44,15 +46,15 @@ func (p *slotPool) acquire() (ok, revoked bool) {
 func (p *slotPool) release() bool { return p.used.Add(-1) >= p.granted.Load() }
 
 // syncLimits returns the function's concurrency limits for sync calls. Zero means no limit.
-func (f *Function) syncLimits() (perFunction, perReplica int) {
+func (f *Function) syncLimits() (functionLimit, replicaLimit int) {
 	spec := f.Spec()
 	return spec.NumberParallelRequestSync, spec.NumberParallelRequestPerPodSync
 }
 
 // HasSyncLimit reports whether the function's sync calls need concurrency slots.
 func (f *Function) HasSyncLimit() bool {
-	perFunction, perReplica := f.syncLimits()
-	return perFunction > 0 || perReplica > 0
+	functionLimit, replicaLimit := f.syncLimits()
+	return functionLimit > 0 || replicaLimit > 0
 }
 
 // RequestSlots asks the queue for concurrency slots because a call is waiting. It is cheap if the function
@@ -68,34 +70,35 @@ type heldSlots struct{ function, replica bool }
 
 // acquireSlots takes all concurrency slots that a call on r needs, or none.
 func (f *Function) acquireSlots(r *Replica, kind load.Kind) (held heldSlots, ok bool) {
-	perFunction, perReplica := f.syncLimits()
-	if kind == load.Delivery || perFunction <= 0 && perReplica <= 0 { // the queue manages the slots of deliveries
+	functionLimit, replicaLimit := f.syncLimits()
+	// The queue itself limits async calls and events.
+	if kind == load.Delivery || functionLimit <= 0 && replicaLimit <= 0 {
 		return held, true
 	}
-	for _, need := range []struct {
+	for _, requirement := range []struct {
 		limit    int
 		slotPool *slotPool
-		took     *bool
-	}{{perFunction, &f.slots, &held.function}, {perReplica, &r.shared.slots, &held.replica}} {
-		if need.limit <= 0 {
+		acquired *bool
+	}{{functionLimit, &f.slots, &held.function}, {replicaLimit, &r.state.slots, &held.replica}} {
+		if requirement.limit <= 0 {
 			continue
 		}
-		ok, revoked := need.slotPool.acquire()
+		ok, revoked := requirement.slotPool.acquire()
 		if revoked {
 			f.set.markSlotsChanged(f.name)
 		}
 		if !ok {
-			f.releaseSlots(r.shared, held)
+			f.releaseSlots(r.state, held)
 			return heldSlots{}, false
 		}
-		*need.took = true
+		*requirement.acquired = true
 	}
 	return held, true
 }
 
-func (f *Function) releaseSlots(s *replicaState, held heldSlots) {
+func (f *Function) releaseSlots(state *replicaState, held heldSlots) {
 	revoked := held.function && f.slots.release()
-	revoked = held.replica && s.slots.release() || revoked
+	revoked = held.replica && state.slots.release() || revoked
 	if revoked {
 		f.set.markSlotsChanged(f.name)
 	}
@@ -103,18 +106,18 @@ func (f *Function) releaseSlots(s *replicaState, held heldSlots) {
 
 // slotReportState tracks which functions hold or want concurrency slots, for the reports to the queue.
 type slotReportState struct {
-	mu       sync.Mutex
-	dirty    map[string]struct{}            // functions to include in the next report
-	reported map[string]*wire.FunctionSlots // each function's last report, unless it was empty
+	mu               sync.Mutex
+	changedFunctions map[string]struct{}            // functions to include in the next report
+	lastReported     map[string]*wire.FunctionSlots // each function's last report, unless it was empty
 }
 
 // markSlotsChanged includes a function in the next slot report and requests one.
 func (s *Set) markSlotsChanged(name string) {
 	s.slotReports.mu.Lock()
-	if s.slotReports.dirty == nil {
-		s.slotReports.dirty = map[string]struct{}{}
+	if s.slotReports.changedFunctions == nil {
+		s.slotReports.changedFunctions = map[string]struct{}{}
 	}
-	s.slotReports.dirty[name] = struct{}{}
+	s.slotReports.changedFunctions[name] = struct{}{}
 	s.slotReports.mu.Unlock()
 	if s.SlotsChanged != nil {
 		s.SlotsChanged()
@@ -122,45 +125,47 @@ func (s *Set) markSlotsChanged(name string) {
 }
 
 // SlotReport returns the slots that this edge holds and wants, for the functions where that has changed or,
-// if full is set, for all. It returns nil if there is nothing to report. Read the version of the last applied
-// order before calling it, so that the report is at least as new as that version.
-func (s *Set) SlotReport(full bool) []*wire.FunctionSlots {
+// if isFullReport is set, for all. It returns nil if there is nothing to report.
+//
+// The report is sent together with the version of the last wire.SlotOrder (the queue's assignment of slots)
+// that was applied. Read that version before calling SlotReport, so that the report is at least as new.
+func (s *Set) SlotReport(isFullReport bool) []*wire.FunctionSlots {
 	s.slotReports.mu.Lock()
 	defer s.slotReports.mu.Unlock()
-	names := s.slotReports.dirty
-	s.slotReports.dirty = nil
-	if full {
+	names := s.slotReports.changedFunctions
+	s.slotReports.changedFunctions = nil
+	if isFullReport {
 		names = maps.Clone(names)
 		if names == nil {
 			names = map[string]struct{}{}
 		}
-		for name := range s.slotReports.reported {
+		for name := range s.slotReports.lastReported {
 			names[name] = struct{}{}
 		}
 	}
-	var out []*wire.FunctionSlots
+	var reports []*wire.FunctionSlots
 	for _, name := range slices.Sorted(maps.Keys(names)) {
 		current := &wire.FunctionSlots{Function: name}
 		if f, ok := s.Get(name); ok {
 			current.Pools = f.slotUsage()
 		}
-		before := s.slotReports.reported[name]
-		if !full && equalSlots(before.GetPools(), current.Pools) {
+		lastReport := s.slotReports.lastReported[name]
+		if !isFullReport && equalSlots(lastReport.GetPools(), current.Pools) {
 			continue
 		}
 		if len(current.Pools) == 0 {
-			delete(s.slotReports.reported, name)
+			delete(s.slotReports.lastReported, name)
 		} else {
-			if s.slotReports.reported == nil {
-				s.slotReports.reported = map[string]*wire.FunctionSlots{}
+			if s.slotReports.lastReported == nil {
+				s.slotReports.lastReported = map[string]*wire.FunctionSlots{}
 			}
-			s.slotReports.reported[name] = current
+			s.slotReports.lastReported[name] = current
 		}
-		if len(current.Pools) > 0 || before != nil {
-			out = append(out, current)
+		if len(current.Pools) > 0 || lastReport != nil {
+			reports = append(reports, current)
 		}
 	}
-	return out
+	return reports
 }
 
 func equalSlots(a, b []*wire.Slots) bool {
@@ -173,61 +178,61 @@ func equalSlots(a, b []*wire.Slots) bool {
 // slotUsage returns the held and wanted slots of each of the function's pools. It gives up the grants for
 // replicas that are going away.
 func (f *Function) slotUsage() (pools []*wire.Slots) {
-	perFunction, perReplica := f.syncLimits()
-	parked := f.load.Pending()
-	add := func(replica, instance string, g *slotPool, limit int, wanted bool) {
-		if limit <= 0 || !wanted {
-			g.granted.Store(0)
+	functionLimit, replicaLimit := f.syncLimits()
+	pendingRequests := f.load.Pending()
+	addPool := func(replica, instance string, pool *slotPool, limit int, acceptsCalls bool) {
+		if limit <= 0 || !acceptsCalls {
+			pool.granted.Store(0)
 		}
 		if limit <= 0 {
 			return
 		}
-		used := g.used.Load()
-		p := &wire.Slots{Replica: replica, Instance: instance, Held: uint32(g.held()), Wanted: uint32(used)}
-		if wanted {
-			p.Wanted = uint32(min(used+parked, int64(limit))) // more than the limit would be useless
+		used := pool.used.Load()
+		usage := &wire.Slots{Replica: replica, Instance: instance, Held: uint32(pool.reservedCount()), Wanted: uint32(used)}
+		if acceptsCalls {
+			usage.Wanted = uint32(min(used+pendingRequests, int64(limit))) // more than the limit would be useless
 		}
-		if p.Held > 0 || p.Wanted > 0 {
-			pools = append(pools, p)
+		if usage.Held > 0 || usage.Wanted > 0 {
+			pools = append(pools, usage)
 		}
 	}
-	add("", "", &f.slots, perFunction, true)
+	addPool("", "", &f.slots, functionLimit, true)
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	live := map[string]bool{}
-	for _, r := range f.view.Load().replicas {
+	acceptsCallsByKey := map[string]bool{}
+	for _, r := range f.snapshot.Load().replicas {
 		if r.State == wire.ReplicaState_REPLICA_STATE_STARTING || r.State == wire.ReplicaState_REPLICA_STATE_READY {
-			live[r.IncarnationKey()] = true
+			acceptsCallsByKey[r.IncarnationKey()] = true
 		}
 	}
-	for _, key := range slices.Sorted(maps.Keys(f.states)) {
+	for _, key := range slices.Sorted(maps.Keys(f.replicaStates)) {
 		name, instance, _ := strings.Cut(key, "\x00")
-		add(name, instance, &f.states[key].slots, perReplica, live[key])
+		addPool(name, instance, &f.replicaStates[key].slots, replicaLimit, acceptsCallsByKey[key])
 	}
 	return pools
 }
 
-// ApplySlotOrder applies the slot grants sent by the queue's leader. Grants for unknown functions or replicas
-// are returned with the next report.
+// ApplySlotOrder applies an assignment of slots sent by the queue's leader. Slots for unknown functions or
+// replicas are given back with the next report.
 func (s *Set) ApplySlotOrder(order *wire.SlotOrder) {
 	affected := map[*Function]struct{}{}
-	for _, share := range order.GetShares() {
-		s.markSlotsChanged(share.GetFunction())
-		f, ok := s.Get(share.GetFunction())
+	for _, grant := range order.GetShares() {
+		s.markSlotsChanged(grant.GetFunction())
+		f, ok := s.Get(grant.GetFunction())
 		if !ok {
 			continue
 		}
-		g := &f.slots
-		if share.GetReplica() != "" {
+		pool := &f.slots
+		if grant.GetReplica() != "" {
 			f.mu.Lock()
-			state := f.states[incarnationKey(share.GetReplica(), share.GetInstance())]
+			state := f.replicaStates[incarnationKey(grant.GetReplica(), grant.GetInstance())]
 			f.mu.Unlock()
 			if state == nil {
 				continue
 			}
-			g = &state.slots
+			pool = &state.slots
 		}
-		g.granted.Store(int64(share.GetGiven()))
+		pool.granted.Store(int64(grant.GetGiven()))
 		affected[f] = struct{}{}
 	}
 	for f := range affected {

@@ -13,7 +13,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// slotFixture is a Set with the function "f" and its one replica "f-0". It counts the calls of SlotsChanged.
+// slotFixture is a Set with the function "f" and its one replica "f-0". It counts the calls of OnSlotsChanged.
 type slotFixture struct {
 	*testing.T
 	*Set
@@ -23,11 +23,11 @@ type slotFixture struct {
 }
 
 func newSlotFixture(t *testing.T, perFunction, perReplica int) *slotFixture {
-	l := &slotFixture{T: t, Set: NewSet(load.NewTracker())}
-	l.SlotsChanged = func() { l.reportRequests.Add(1) }
-	l.spec = function.Specification{NumberParallelRequestSync: perFunction, NumberParallelRequestPerPodSync: perReplica}
-	l.setReplicaState(wire.ReplicaState_REPLICA_STATE_READY)
-	return l
+	fx := &slotFixture{T: t, Set: NewSet(load.NewTracker())}
+	fx.SlotsChanged = func() { fx.reportRequests.Add(1) }
+	fx.spec = function.Specification{NumberParallelRequestSync: perFunction, NumberParallelRequestPerPodSync: perReplica}
+	fx.setReplicaState(wire.ReplicaState_REPLICA_STATE_READY)
+	return fx
 }
 
 func (s *slotFixture) setReplicaState(state wire.ReplicaState) {
@@ -42,19 +42,20 @@ func (s *slotFixture) function() *Function {
 	return f
 }
 
+// grantSlots simulates the queue granting concurrency slots for a function, or for one of its replicas.
 func (s *slotFixture) grantSlots(function, replica string, granted uint32) {
-	share := &wire.SlotShare{Function: function, Replica: replica, Given: granted}
+	grant := &wire.SlotShare{Function: function, Replica: replica, Given: granted}
 	if replica != "" {
-		share.Instance = "life"
+		grant.Instance = "life"
 	}
-	s.ApplySlotOrder(&wire.SlotOrder{Version: 1, Shares: []*wire.SlotShare{share}})
+	s.ApplySlotOrder(&wire.SlotOrder{Version: 1, Shares: []*wire.SlotShare{grant}})
 }
 
 // formatReport formats SlotReport as each function's name followed by replica=held/wanted for each pool. The
 // function-wide pool has an empty replica name.
-func (s *slotFixture) formatReport(full bool) string {
+func (s *slotFixture) formatReport(isFullReport bool) string {
 	var text []string
-	for _, f := range s.SlotReport(full) {
+	for _, f := range s.SlotReport(isFullReport) {
 		text = append(text, f.GetFunction())
 		for _, p := range f.GetPools() {
 			text = append(text, fmt.Sprintf("%s=%d/%d", p.GetReplica(), p.GetHeld(), p.GetWanted()))
@@ -63,18 +64,18 @@ func (s *slotFixture) formatReport(full bool) string {
 	return strings.Join(text, " ")
 }
 
-func (s *slotFixture) wantReport(full bool, want string) {
+func (s *slotFixture) checkReport(isFullReport bool, want string) {
 	s.Helper()
-	if got := s.formatReport(full); got != want {
+	if got := s.formatReport(isFullReport); got != want {
 		s.Fatalf("report %q, want %q", got, want)
 	}
 }
 
 func TestSyncCallNeedsFunctionAndReplicaSlots(t *testing.T) {
 	t.Parallel()
-	l := newSlotFixture(t, 3, 2)
-	f := l.function()
-	choose := func(want bool) *Lease {
+	fx := newSlotFixture(t, 3, 2)
+	f := fx.function()
+	tryLease := func(want bool) *Lease {
 		t.Helper()
 		lease, ok := f.Choose(load.Sync, nil)
 		if ok != want {
@@ -82,135 +83,136 @@ func TestSyncCallNeedsFunctionAndReplicaSlots(t *testing.T) {
 		}
 		return lease
 	}
-	choose(false)
+	tryLease(false)
 	endPending := f.Load().BeginPending()
 	f.RequestSlots()
-	l.wantReport(false, "f =0/1 f-0=0/1")
-	l.grantSlots("f", "", 3)
-	choose(false)
-	l.grantSlots("f", "f-0", 1)
+	fx.checkReport(false, "f =0/1 f-0=0/1")
+	fx.grantSlots("f", "", 3)
+	tryLease(false)
+	fx.grantSlots("f", "f-0", 1)
 	endPending()
-	first := choose(true)
-	choose(false)
-	l.wantReport(false, "f =3/1 f-0=1/1")
-	l.wantReport(false, "")
-	l.wantReport(true, "f =3/1 f-0=1/1")
+	first := tryLease(true)
+	tryLease(false)
+	fx.checkReport(false, "f =3/1 f-0=1/1")
+	fx.checkReport(false, "")
+	fx.checkReport(true, "f =3/1 f-0=1/1")
 	if delivery, ok := f.Reserve("f-0", load.Delivery); !ok {
 		t.Error("a delivery was made to wait for a sync call's slot")
 	} else {
 		delivery.End()
 	}
 	first.End()
-	choose(true).End()
+	tryLease(true).End()
 
-	spec := l.spec
-	l.spec.NumberParallelRequestSync, l.spec.NumberParallelRequestPerPodSync = 0, 0
-	l.setReplicaState(wire.ReplicaState_REPLICA_STATE_READY)
+	spec := fx.spec
+	fx.spec.NumberParallelRequestSync, fx.spec.NumberParallelRequestPerPodSync = 0, 0
+	fx.setReplicaState(wire.ReplicaState_REPLICA_STATE_READY)
 	for range 5 {
-		choose(true)
+		tryLease(true)
 	}
-	l.wantReport(true, "f")
-	l.wantReport(true, "")
-	l.spec = spec
-	l.setReplicaState(wire.ReplicaState_REPLICA_STATE_READY)
-	choose(false) // the earlier grants were returned
+	fx.checkReport(true, "f")
+	fx.checkReport(true, "")
+	fx.spec = spec
+	fx.setReplicaState(wire.ReplicaState_REPLICA_STATE_READY)
+	tryLease(false) // the earlier grants were returned
 }
 
 func TestRevokedSlotIsReturnedWhenCallEnds(t *testing.T) {
 	t.Parallel()
-	l := newSlotFixture(t, 0, 5)
-	l.grantSlots("f", "f-0", 2)
-	lease, ok := l.function().Choose(load.Sync, nil)
+	fx := newSlotFixture(t, 0, 5)
+	fx.grantSlots("f", "f-0", 2)
+	lease, ok := fx.function().Choose(load.Sync, nil)
 	if !ok {
 		t.Fatal("no slot")
 	}
-	l.wantReport(false, "f f-0=2/1")
-	l.grantSlots("f", "f-0", 0)
-	l.wantReport(false, "f f-0=1/1")
-	if _, ok := l.function().Choose(load.Sync, nil); ok {
+	fx.checkReport(false, "f f-0=2/1")
+	fx.grantSlots("f", "f-0", 0)
+	fx.checkReport(false, "f f-0=1/1")
+	if _, ok := fx.function().Choose(load.Sync, nil); ok {
 		t.Fatal("another call began")
 	}
-	before := l.reportRequests.Load()
+	before := fx.reportRequests.Load()
 	lease.End()
-	if l.reportRequests.Load() == before {
+	if fx.reportRequests.Load() == before {
 		t.Fatal("no report was requested")
 	}
-	l.wantReport(false, "f")
+	fx.checkReport(false, "f")
 	lease.End() // a second End has no effect
-	l.wantReport(true, "")
+	fx.checkReport(true, "")
 }
 
 func TestSlotsOfDrainingReplicaAreReturned(t *testing.T) {
 	t.Parallel()
-	l := newSlotFixture(t, 0, 5)
-	l.grantSlots("f", "f-0", 4)
-	lease, _ := l.function().Choose(load.Sync, nil)
-	l.wantReport(false, "f f-0=4/1")
-	l.setReplicaState(wire.ReplicaState_REPLICA_STATE_DRAINING)
-	l.wantReport(false, "f f-0=1/1")
+	fx := newSlotFixture(t, 0, 5)
+	fx.grantSlots("f", "f-0", 4)
+	lease, _ := fx.function().Choose(load.Sync, nil)
+	fx.checkReport(false, "f f-0=4/1")
+	fx.setReplicaState(wire.ReplicaState_REPLICA_STATE_DRAINING)
+	fx.checkReport(false, "f f-0=1/1")
 	lease.End()
-	l.wantReport(false, "f")
+	fx.checkReport(false, "f")
 }
 
 func TestSlotsOfUnknownFunctionOrReplicaAreReturned(t *testing.T) {
 	t.Parallel()
-	l := newSlotFixture(t, 0, 5)
-	l.grantSlots("f", "f-9", 4)
-	l.grantSlots("another", "", 4)
-	l.wantReport(true, "")
-	l.grantSlots("f", "f-0", 4)
-	l.wantReport(false, "f f-0=4/0")
-	l.Apply(&wire.FunctionRecord{Name: "f", Version: &wire.Version{Epoch: 1, Seq: 99}, Deleted: true}, nil)
-	l.wantReport(true, "f")
+	fx := newSlotFixture(t, 0, 5)
+	fx.grantSlots("f", "f-9", 4)
+	fx.grantSlots("another", "", 4)
+	fx.checkReport(true, "")
+	fx.grantSlots("f", "f-0", 4)
+	fx.checkReport(false, "f f-0=4/0")
+	fx.Apply(&wire.FunctionRecord{Name: "f", Version: &wire.Version{Epoch: 1, Seq: 99}, Deleted: true}, nil)
+	fx.checkReport(true, "f")
 }
 
-// After lowering the grant, held must include every call that acquired a slot. Each round races the two with
-// a slightly different delay.
+// After lowering the grant, reservedCount must include every call that acquired a slot. Each round races the
+// two with a slightly different delay.
 func TestAcquireRacingWithRevokeIsCountedAsHeld(t *testing.T) {
 	t.Parallel()
 	const rounds = 20_000 // a few thousand rounds expose a missing check under the race detector
-	var g slotPool
-	var begun, ended atomic.Int64 // rounds
+	var pool slotPool
+	var startedRounds, finishedRounds atomic.Int64
 	var acquired atomic.Bool
-	var calls sync.WaitGroup
-	calls.Go(func() {
+	var acquirer sync.WaitGroup
+	acquirer.Go(func() {
 		for round := range int64(rounds) {
-			for begun.Load() <= round {
+			for startedRounds.Load() <= round {
 				runtime.Gosched()
 			}
-			ok, _ := g.acquire()
+			ok, _ := pool.acquire()
 			acquired.Store(ok)
-			ended.Store(round + 1)
+			finishedRounds.Store(round + 1)
 		}
 	})
-	defer calls.Wait()
-	defer begun.Store(rounds)
+	defer acquirer.Wait()
+	defer startedRounds.Store(rounds)
 	for round := range int64(rounds) {
-		g.used.Store(0)
-		g.granted.Store(1)
-		begun.Store(round + 1)
+		pool.used.Store(0)
+		pool.granted.Store(1)
+		startedRounds.Store(round + 1)
 		for range round % 100 {
-			g.hasCapacity()
+			pool.hasCapacity()
 		}
-		g.granted.Store(0)
-		held := g.held()
-		for ended.Load() <= round {
+		pool.granted.Store(0)
+		reserved := pool.reservedCount()
+		for finishedRounds.Load() <= round {
 			runtime.Gosched()
 		}
-		if acquired.Load() && held == 0 {
+		if acquired.Load() && reserved == 0 {
 			t.Fatalf("round %d: a call runs, and nothing is held", round)
 		}
 	}
 }
 
-// By then, a drain report may already have shown zero open calls.
+// Between picking a replica and leasing it, the edge may already have reported to the scaler that the
+// draining replica has no open calls, so no call may begin on it.
 func TestLeaseFailsIfReplicaDrainsAfterBeingPicked(t *testing.T) {
 	t.Parallel()
-	l := newSlotFixture(t, 0, 0)
-	f := l.function()
-	chosen := f.pickReplica(nil)
-	l.setReplicaState(wire.ReplicaState_REPLICA_STATE_DRAINING)
-	if _, ok := f.tryLease(chosen, load.Sync, true); ok {
+	fx := newSlotFixture(t, 0, 0)
+	f := fx.function()
+	pickedReplica := f.pickReplica(nil)
+	fx.setReplicaState(wire.ReplicaState_REPLICA_STATE_DRAINING)
+	if _, ok := f.tryLease(pickedReplica, load.Sync, true); ok {
 		t.Error("the call has begun")
 	}
 	if open := f.Draining()[0].GetOpen(); open != 0 {

@@ -7,22 +7,24 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// StartHistory summarizes a function's starts. It is derived from the records, which all edges receive, so
-// every edge sees the same history whether or not it has callers.
+// StartHistory summarizes a function's cold starts. It is derived from the function's records in the function
+// table, which all edges receive, so every edge sees the same history whether or not it has callers.
 type StartHistory struct {
-	StartingSince time.Time     // since when replicas are wanted but none is ready; otherwise zero
-	ReadySince    time.Time     // zero if no replica is ready
-	StartSeen     bool          // if false, ReadySince is the first record's arrival
-	TypicalStart  time.Duration // moving average of start durations; 0 if none was seen
-	Crash         string        // status detail of a crashed replica that is not ready again
+	// since when replicas are wanted but none is ready; otherwise zero
+	StartingSince time.Time
+	ReadySince    time.Time // zero if no replica is ready
+	// if false, it was already ready in the first record, at ReadySince
+	StartSeen/*→SawBecomeReady*/ bool
+	TypicalStart/*→TypicalStartDuration*/ time.Duration // moving average of start durations; 0 if none was seen
+	Crash/*→CrashDetail*/ string                        // status detail of a crashed replica that is not ready again
 
-	crashedReplica string // the replica that Crash describes
-	hasRecord      bool   // at least one record was applied
-	measurable     bool   // the current start was seen from its beginning, without a crash
+	crashedReplica    string // the replica that CrashDetail describes
+	hasRecord         bool   // at least one record was applied
+	isStartMeasurable bool   // the current start was seen from its beginning, without a crash
 }
 
 // StartHistory returns the function's history up to its newest record.
-func (f *Function) StartHistory() StartHistory { return f.view.Load().history }
+func (f *Function) StartHistory() StartHistory { return f.snapshot.Load().history }
 
 func isReady(r *wire.Replica) bool { return r.GetState() == wire.ReplicaState_REPLICA_STATE_READY }
 
@@ -33,32 +35,32 @@ func isStarting(r *wire.Replica) bool {
 
 // withRecord returns the history updated with a new record.
 func (h StartHistory) withRecord(record *wire.FunctionRecord, now time.Time) StartHistory {
-	next := StartHistory{TypicalStart: h.TypicalStart, hasRecord: true}
+	updated := StartHistory{TypicalStart: h.TypicalStart, hasRecord: true}
 	for _, r := range record.GetReplicas() {
 		switch {
 		case !isStarting(r):
 		case IsCrashDetail(r.GetDetail()):
-			next.crashedReplica, next.Crash = r.GetName(), r.GetDetail()
+			updated.crashedReplica, updated.Crash = r.GetName(), r.GetDetail()
 		case r.GetName() == h.crashedReplica: // the record omits the crash while the replica restarts
-			next.crashedReplica, next.Crash = h.crashedReplica, h.Crash
+			updated.crashedReplica, updated.Crash = h.crashedReplica, h.Crash
 		}
 	}
 	switch {
 	case slices.ContainsFunc(record.GetReplicas(), isReady):
-		next.ReadySince, next.StartSeen = h.ReadySince, h.StartSeen
+		updated.ReadySince, updated.StartSeen = h.ReadySince, h.StartSeen
 		if h.ReadySince.IsZero() {
-			next.ReadySince, next.StartSeen = now, h.hasRecord
+			updated.ReadySince, updated.StartSeen = now, h.hasRecord
 		}
-		if took := now.Sub(h.StartingSince); h.measurable && h.TypicalStart == 0 {
-			next.TypicalStart = took
-		} else if h.measurable {
-			next.TypicalStart = (2*h.TypicalStart + took) / 3
+		if startDuration := now.Sub(h.StartingSince); h.isStartMeasurable && h.TypicalStart == 0 {
+			updated.TypicalStart = startDuration
+		} else if h.isStartMeasurable {
+			updated.TypicalStart = (2*h.TypicalStart + startDuration) / 3
 		}
-	case record.GetWanted() == 0:
+	case record.GetWanted() == 0: // the desired replica count is 0
 	case h.StartingSince.IsZero():
-		next.StartingSince, next.measurable = now, h.hasRecord && h.ReadySince.IsZero() && next.Crash == ""
+		updated.StartingSince, updated.isStartMeasurable = now, h.hasRecord && h.ReadySince.IsZero() && updated.Crash == ""
 	default:
-		next.StartingSince, next.measurable = h.StartingSince, h.measurable && next.Crash == ""
+		updated.StartingSince, updated.isStartMeasurable = h.StartingSince, h.isStartMeasurable && updated.Crash == ""
 	}
-	return next
+	return updated
 }

@@ -12,17 +12,17 @@ import (
 // eventIndex has what publishing needs to know about all functions, so that an event costs nothing for functions that
 // do not subscribe to it. Writers hold Set.mu; readers take no lock.
 type eventIndex struct {
-	subscribers sync.Map             // event name → []*Function, sorted by name and never modified
-	namespaces  map[string]int       // number of functions in each namespace
-	namespaceOf map[*Function]string // the namespace under which each function is counted
-	multiple    atomic.Bool          // there is more than one namespace
+	subscribers              sync.Map             // event name → []*Function, sorted by name and never modified
+	functionCountByNamespace map[string]int       // number of functions in each namespace
+	namespaceOf              map[*Function]string // the namespace under which each function is counted
+	hasMultipleNamespaces    atomic.Bool          // there is more than one namespace
 }
 
 // Subscribers returns the functions that subscribe to an event, sorted by name. The caller must not modify the slice.
-func (s *Set) Subscribers(event string) []*Function { return s.events.lookup(event) }
+func (s *Set) Subscribers(event string) []*Function { return s.eventIndex.lookup(event) }
 
 // HasMultipleNamespaces reports whether the functions are in more than one namespace.
-func (s *Set) HasMultipleNamespaces() bool { return s.events.multiple.Load() }
+func (s *Set) HasMultipleNamespaces() bool { return s.eventIndex.hasMultipleNamespaces.Load() }
 
 func (e *eventIndex) lookup(event string) []*Function {
 	value, _ := e.subscribers.Load(event)
@@ -30,55 +30,56 @@ func (e *eventIndex) lookup(event string) []*Function {
 	return functions
 }
 
-// update records that a function has changed from one view to another. A nil view means that it does not exist.
-func (e *eventIndex) update(f *Function, before, after *view) {
-	var current []function.Subscription
-	if after != nil {
-		current = after.spec.SubscribeEvents
+// update records that a function has changed. oldSnapshot is nil for a new function, and newSnapshot for a
+// removed one.
+func (e *eventIndex) update(f *Function, oldSnapshot, newSnapshot *functionSnapshot) {
+	var subscriptions []function.Subscription
+	if newSnapshot != nil {
+		subscriptions = newSnapshot.spec.SubscribeEvents
 	}
-	for _, subscription := range current {
+	for _, subscription := range subscriptions {
 		e.setSubscribed(f, subscription.Name, true)
 	}
-	if before != nil {
-		for _, old := range before.spec.SubscribeEvents {
-			if !slices.ContainsFunc(current, func(s function.Subscription) bool { return s.Name == old.Name }) {
+	if oldSnapshot != nil {
+		for _, old := range oldSnapshot.spec.SubscribeEvents {
+			if !slices.ContainsFunc(subscriptions, func(s function.Subscription) bool { return s.Name == old.Name }) {
 				e.setSubscribed(f, old.Name, false)
 			}
 		}
 	}
-	e.countNamespace(f, after)
+	e.countNamespace(f, newSnapshot)
 }
 
-func (e *eventIndex) countNamespace(f *Function, after *view) {
-	if e.namespaces == nil {
-		e.namespaces, e.namespaceOf = map[string]int{}, map[*Function]string{}
+func (e *eventIndex) countNamespace(f *Function, newSnapshot *functionSnapshot) {
+	if e.functionCountByNamespace == nil {
+		e.functionCountByNamespace, e.namespaceOf = map[string]int{}, map[*Function]string{}
 	}
-	if old, counted := e.namespaceOf[f]; counted {
+	if oldNamespace, wasCounted := e.namespaceOf[f]; wasCounted {
 		delete(e.namespaceOf, f)
-		e.namespaces[old]--
-		if e.namespaces[old] == 0 {
-			delete(e.namespaces, old)
+		e.functionCountByNamespace[oldNamespace]--
+		if e.functionCountByNamespace[oldNamespace] == 0 {
+			delete(e.functionCountByNamespace, oldNamespace)
 		}
 	}
-	if after != nil {
-		e.namespaceOf[f] = after.record.GetNamespace()
-		e.namespaces[after.record.GetNamespace()]++
+	if newSnapshot != nil {
+		e.namespaceOf[f] = newSnapshot.record.GetNamespace()
+		e.functionCountByNamespace[newSnapshot.record.GetNamespace()]++
 	}
-	e.multiple.Store(len(e.namespaces) > 1)
+	e.hasMultipleNamespaces.Store(len(e.functionCountByNamespace) > 1)
 }
 
 func (e *eventIndex) setSubscribed(f *Function, event string, subscribed bool) {
-	all := e.lookup(event)
-	i, found := slices.BinarySearchFunc(all, f.name, func(g *Function, name string) int {
-		return cmp.Compare(g.name, name)
+	subscribers := e.lookup(event)
+	i, found := slices.BinarySearchFunc(subscribers, f.name, func(other *Function, name string) int {
+		return cmp.Compare(other.name, name)
 	})
 	switch {
 	case found == subscribed:
 	case subscribed:
-		e.subscribers.Store(event, slices.Concat(all[:i], []*Function{f}, all[i:]))
-	case len(all) == 1:
+		e.subscribers.Store(event, slices.Concat(subscribers[:i], []*Function{f}, subscribers[i:]))
+	case len(subscribers) == 1:
 		e.subscribers.Delete(event)
 	default:
-		e.subscribers.Store(event, slices.Concat(all[:i], all[i+1:]))
+		e.subscribers.Store(event, slices.Concat(subscribers[:i], subscribers[i+1:]))
 	}
 }

@@ -6,14 +6,14 @@ import (
 	"time"
 )
 
-// These errors explain why a pending request got no replica.
+// These errors explain why a request that was waiting for a replica got none.
 var (
 	// ErrTooManyPending means that the limit on pending requests is reached.
 	ErrTooManyPending = errors.New("too many requests wait for a replica")
 	// ErrWaitTimeout means that no replica became ready within the timeout.
 	ErrWaitTimeout = errors.New("no replica was ready in time")
-	// ErrGone means that the function was removed from the table.
-	ErrGone = errors.New("the function is gone")
+	// ErrFunctionRemoved means that the function was deleted while the request waited.
+	ErrGone = /*→ErrFunctionRemoved*/ errors.New("the function is gone")
 	// ErrInvalidConfig means that the function's annotations are invalid, so no scaler starts it.
 	ErrInvalidConfig = errors.New("the function is broken")
 	// ErrCrashLoop means that the function crashes at every start.
@@ -23,9 +23,9 @@ var (
 // WaitTimes breaks down the wait for a cold start into consecutive phases. The zero value means that there
 // was no wait.
 type WaitTimes struct {
-	Wake  time.Duration // until the table showed that replicas are wanted
-	Start time.Duration // until a replica had an address
-	Probe time.Duration // until it could be used
+	Wake  time.Duration // until this edge saw the scaler raise the desired replica count above 0
+	Start time.Duration // from then until a replica had an address
+	Probe time.Duration // from then until the replica passed its readiness probe
 }
 
 // ServerTiming formats the phases as the value of a Server-Timing header, in milliseconds.

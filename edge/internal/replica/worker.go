@@ -8,12 +8,12 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// workerAddress returns the Replica.Address of a worker: its id, "@", and the address of the edge that holds
-// its connection.
+// workerAddress returns the Replica.Address of a worker, which is a replica that connects to an edge over
+// WebSocket instead of listening. The address is the worker's ID, "@", and the address of that edge.
 func workerAddress(r *wire.Replica) string { return r.GetInstance() + "@" + r.GetWorker().GetEdge() }
 
 // ParseWorkerAddress splits a worker's address. ok is false for the address of an ordinary replica.
-func ParseWorkerAddress(address string) (id, edge string, ok bool) {
+func ParseWorkerAddress(address string) (workerID, edgeAddr string, ok bool) {
 	return strings.Cut(address, "@")
 }
 
@@ -29,8 +29,8 @@ func (f *Function) HasWorkers() bool {
 	return f.Record().GetKind() == wire.KindWorker
 }
 
-// EventTargets returns the replicas that receive events: the usable ones and every connected worker. Events
-// for a worker that does not answer pings wait at its edge.
+// EventTargets returns the replicas that receive events: the usable ones and every connected worker. An
+// unresponsive worker is included, because the edge that it is connected to buffers its events.
 func (f *Function) EventTargets() []*Replica {
 	return slices.DeleteFunc(slices.Clone(f.Replicas()), func(r *Replica) bool { return !r.IsWorker() && !r.Usable() })
 }
@@ -43,7 +43,7 @@ func (f *Function) ReserveForEvent(name string) (*Lease, bool) {
 	}
 	for _, r := range f.Replicas() {
 		if r.Name == name && r.IsWorker() {
-			call, _ := f.load.Begin(&r.shared.load, load.Delivery)
+			call, _ := f.load.Begin(&r.state.load, load.Delivery)
 			return &Lease{Replica: r, Function: f, call: call}, true
 		}
 	}

@@ -7,32 +7,32 @@ import (
 
 func TestStartEstimatorLearnsFromEarlierStarts(t *testing.T) {
 	t.Parallel()
-	at := func(s float64) time.Time { return time.Unix(1000, 0).Add(time.Duration(s * float64(time.Second))) }
+	atSecond := func(s float64) time.Time { return time.Unix(1000, 0).Add(time.Duration(s * float64(time.Second))) }
 	var s startEstimator
-	if _, known := s.remaining(at(0)); known {
+	if _, ok := s.remaining(atSecond(0)); ok {
 		t.Error("got an estimate before any start")
 	}
-	s.begin(at(0))
-	s.begin(at(2)) // joins the start in progress
-	s.end(at(6))
-	s.end(at(7)) // a second waiter of the same start
-	if left, known := s.remaining(at(8)); !known || left != 6*time.Second {
-		t.Errorf("%v, %v", left, known)
+	s.beginColdStart(atSecond(0))
+	s.beginColdStart(atSecond(2)) // joins the start in progress
+	s.endColdStart(atSecond(6))
+	s.endColdStart(atSecond(7)) // a second waiter of the same start
+	if timeLeft, ok := s.remaining(atSecond(8)); !ok || timeLeft != 6*time.Second {
+		t.Errorf("%v, %v", timeLeft, ok)
 	}
-	s.begin(at(10))
-	if left, _ := s.remaining(at(12)); left != 4*time.Second {
-		t.Errorf("%v are left after 2 of 6", left)
+	s.beginColdStart(atSecond(10))
+	if timeLeft, _ := s.remaining(atSecond(12)); timeLeft != 4*time.Second {
+		t.Errorf("%v are left after 2 of 6", timeLeft)
 	}
-	if left, _ := s.remaining(at(30)); left != 0 {
-		t.Errorf("%v are left after more than it takes", left)
+	if timeLeft, _ := s.remaining(atSecond(30)); timeLeft != 0 {
+		t.Errorf("%v are left after more than it takes", timeLeft)
 	}
-	s.end(at(19))
-	if left, _ := s.remaining(at(20)); left != 7*time.Second {
-		t.Errorf("typical of 6 and 9 is %v", left)
+	s.endColdStart(atSecond(19))
+	if timeLeft, _ := s.remaining(atSecond(20)); timeLeft != 7*time.Second {
+		t.Errorf("typical of 6 and 9 is %v", timeLeft)
 	}
-	s.begin(at(30))
-	s.begin(at(130)) // the previous start was abandoned
-	if left, _ := s.remaining(at(131)); left != 6*time.Second {
-		t.Errorf("%v are left", left)
+	s.beginColdStart(atSecond(30))
+	s.beginColdStart(atSecond(130)) // the previous start was abandoned
+	if timeLeft, _ := s.remaining(atSecond(131)); timeLeft != 6*time.Second {
+		t.Errorf("%v are left", timeLeft)
 	}
 }

@@ -16,45 +16,45 @@ const (
 	probeInterval = 25 * time.Millisecond
 	maxOpenProbes = 2 // per replica
 	probeTimeout  = time.Second
-	// fastConnectTimeout is the connect timeout of every open probe but the first. A network may drop the
-	// first packet to an address it has no route to yet. The kernel retransmits only after a second, whereas
-	// a new connection sends a packet at once. The first probe gets the full probeTimeout, for networks where
-	// connecting is slow.
-	fastConnectTimeout = 50 * time.Millisecond
+	// shortConnectTimeout is the connect timeout of a probe that starts while another is still open on the
+	// same replica. A network may drop the first packet to an address it has no route to yet. The kernel
+	// retransmits only after a second, whereas a new connection sends a packet at once. The first probe gets
+	// the full probeTimeout, for networks where connecting is slow.
+	shortConnectTimeout = 50 * time.Millisecond
 )
 
 // startProbes starts a probe on each replica that needs one and has fewer than maxOpenProbes open. It reports
 // whether any replica still needs probing.
-func (wq *waitQueue) startProbes(ctx context.Context, running *sync.WaitGroup) bool {
-	probing := false
-	for _, r := range wq.f.Replicas() {
+func (wq *waitQueue) startProbes(ctx context.Context, probeGoroutines *sync.WaitGroup) bool {
+	anyNeedsProbe := false
+	for _, r := range wq.function.Replicas() {
 		if !r.NeedsProbe() {
 			continue
 		}
-		probing = true
-		if wq.backoff.isBackingOff(r, time.Now()) {
+		anyNeedsProbe = true
+		if wq.probeBackoff.isBackingOff(r, time.Now()) {
 			continue
 		}
-		nth := r.BeginProbe(maxOpenProbes)
-		if nth == 0 {
+		openProbes := r.BeginProbe(maxOpenProbes)
+		if openProbes == 0 {
 			continue
 		}
-		p := wq.w.fastProber
-		if nth == 1 {
-			p = wq.w.slowProber
+		chosenProber := wq.waker.shortTimeoutProber
+		if openProbes == 1 {
+			chosenProber = wq.waker.longTimeoutProber
 		}
-		running.Go(func() {
+		probeGoroutines.Go(func() {
 			ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 			defer cancel()
-			err := p.probeReplica(ctx, r)
-			wq.backoff.record(r, time.Now(), err)
-			r.EndProbe(wq.f, err == nil)
+			err := chosenProber.probeReplica(ctx, r)
+			wq.probeBackoff.record(r, time.Now(), err)
+			r.EndProbe(wq.function, err == nil)
 		})
 	}
-	return probing
+	return anyNeedsProbe
 }
 
-// probeBackoff slows down the probing of replicas that respond but do not serve the probe's path. The zero
+// probeBackoff slows down the probing of replicas that respond to an HTTP probe with "not found". The zero
 // value is ready to use.
 type probeBackoff struct {
 	mu        sync.Mutex // guards byReplica
@@ -62,7 +62,7 @@ type probeBackoff struct {
 }
 
 // backoffWindow records since when a replica has lacked the probe's path, and until when it is not probed.
-type backoffWindow struct{ since, until time.Time }
+type backoffWindow struct{ notFoundSince, nextProbeAt time.Time }
 
 // record extends the replica's backoff if err shows that the probe's path is missing.
 func (b *probeBackoff) record(r *replica.Replica, now time.Time, err error) {
@@ -71,25 +71,25 @@ func (b *probeBackoff) record(r *replica.Replica, now time.Time, err error) {
 	if !probe.IsNotFound(err) {
 		return
 	}
-	p := b.byReplica[r.IncarnationKey()]
-	if p.since.IsZero() {
-		p.since = now
+	window := b.byReplica[r.IncarnationKey()]
+	if window.notFoundSince.IsZero() {
+		window.notFoundSince = now
 	}
-	p.until = now.Add(probe.NotFoundRetryDelay(now.Sub(p.since), probeInterval))
+	window.nextProbeAt = now.Add(probe.NotFoundRetryDelay(now.Sub(window.notFoundSince), probeInterval))
 	if b.byReplica == nil {
 		b.byReplica = map[string]backoffWindow{}
 	}
-	b.byReplica[r.IncarnationKey()] = p
+	b.byReplica[r.IncarnationKey()] = window
 }
 
 // isBackingOff reports whether it is too early to probe the replica again.
 func (b *probeBackoff) isBackingOff(r *replica.Replica, now time.Time) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return now.Before(b.byReplica[r.IncarnationKey()].until)
+	return now.Before(b.byReplica[r.IncarnationKey()].nextProbeAt)
 }
 
-// reset discards the backoffs of an earlier start.
+// reset discards the backoffs of an earlier cold start.
 func (b *probeBackoff) reset() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -106,11 +106,12 @@ var errForbiddenAddress = errors.New("no replica has such an address")
 // probeReplica runs the replica's startup probe, if still needed, and then its readiness probe. It returns
 // nil if the replica is ready.
 func (p prober) probeReplica(ctx context.Context, r *replica.Replica) error {
-	if a, err := netip.ParseAddr(r.Host); err == nil && (a.IsLinkLocalUnicast() || a.IsMulticast() || a.IsUnspecified()) {
-		return errForbiddenAddress // the same check as in package upstream
+	if addr, err := netip.ParseAddr(r.Host); err == nil &&
+		(addr.IsLinkLocalUnicast() || addr.IsMulticast() || addr.IsUnspecified()) {
+		return errForbiddenAddress // package upstream rejects the same addresses for calls
 	}
 	if !r.PassedStartupProbe() {
-		if err := p.Probe(ctx, r.Host, r.Port, probe.FromWire(r.Startup)); err != nil {
+		if err := p.Probe(ctx, r.Host, r.Port, probe.FromWire(r.StartupProbe)); err != nil {
 			return err
 		}
 		r.MarkStartupProbePassed()

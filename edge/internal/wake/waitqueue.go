@@ -13,69 +13,74 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// waitQueue is the FIFO queue of one function's pending requests. One goroutine serves it while a request is
-// waiting or an explicit wake is outstanding.
+// waitQueue is the FIFO queue of one function's pending requests, those that wait for a replica. One
+// goroutine serves it while a request is waiting or an explicit wake (Waker.Wake) is outstanding. A wake is a
+// bus message that asks the scalers to start the function.
 type waitQueue struct {
-	w       *Waker
-	f       *replica.Function
-	recheck notify.Signal // wakes the serving goroutine
+	waker    *Waker
+	function *replica.Function
+	recheck  notify.Signal // wakes the serving goroutine
 
-	mu            sync.Mutex // guards the fields below; never held across I/O
-	waiting       []*waiter
-	running       bool
-	wakeUntil     time.Time // an explicit wake is repeated until then
-	lastKeepAwake time.Time // when a wake was last published for a function that was awake
-	starts        startEstimator
+	mu              sync.Mutex // guards the fields below; never held across I/O
+	waiters         []*waiter
+	isServing       bool
+	repeatWakeUntil time.Time // the deadline of an outstanding explicit wake
+	lastKeepAwakeAt time.Time // when a wake was last published for a function that was awake
+	startEstimator  startEstimator
 
-	backoff probeBackoff
+	probeBackoff probeBackoff
 
-	// The fields below are used only by the serving goroutine.
-	wantedAt, addressedAt time.Time // when replicas were first wanted, and one first had an address
-	nextWake              time.Time
-	wakeBackoff           time.Duration
+	// The fields below are used only by the serving goroutine. scaleUpSeenAt is when it first saw a desired
+	// replica count above 0, and addressSeenAt when it first saw a replica with an address.
+	scaleUpSeenAt, addressSeenAt time.Time
+	nextWakeAt                   time.Time
+	wakeBackoff                  time.Duration
 }
 
 // waiter is one pending request.
 type waiter struct {
 	caller          quota.Caller
 	ignoreCrashLoop bool // keep waiting even if the function is in a crash loop
-	since           time.Time
+	enqueuedAt      time.Time
 	result          chan waitResult // capacity 1
 }
 
 // waitResult is a lease, or the reason why the waiter gets none.
 type waitResult struct {
-	lease  *replica.Lease
-	waited replica.WaitTimes
-	err    error
+	lease     *replica.Lease
+	waitTimes replica.WaitTimes
+	err       error
 }
 
 // enqueue adds a request to the end of the queue. It returns replica.ErrTooManyPending if the queue is full,
 // and quota.ErrCallerLimit if the caller has used up its share.
 func (wq *waitQueue) enqueue(caller quota.Caller, ignoreCrashLoop bool) (*waiter, error) {
-	x := &waiter{caller: caller, ignoreCrashLoop: ignoreCrashLoop, since: time.Now(), result: make(chan waitResult, 1)}
+	w := &waiter{
+		caller: caller, ignoreCrashLoop: ignoreCrashLoop, enqueuedAt: time.Now(), result: make(chan waitResult, 1),
+	}
 	wq.mu.Lock()
-	if len(wq.waiting) >= wq.w.MaxPerFunction {
+	if len(wq.waiters) >= wq.waker.MaxPerFunction {
 		wq.mu.Unlock()
 		return nil, replica.ErrTooManyPending
 	}
-	if limit := wq.w.Rule.CallerLimit(int64(wq.w.MaxPerFunction)); caller != (quota.Caller{}) && wq.countOf(caller) >= limit {
+	if limit := wq.waker.Rule.CallerLimit(int64(wq.waker.MaxPerFunction)); caller != (quota.Caller{}) &&
+		wq.countWaitersOf(caller) >= limit {
 		wq.mu.Unlock()
 		return nil, quota.ErrCallerLimit
 	}
-	if len(wq.waiting) == 0 && !slices.ContainsFunc(wq.f.Replicas(), (*replica.Replica).Usable) {
-		wq.starts.begin(x.since)
+	if len(wq.waiters) == 0 && !slices.ContainsFunc(wq.function.Replicas(), (*replica.Replica).Usable) {
+		wq.startEstimator.beginColdStart(w.enqueuedAt)
 	}
-	wq.waiting = append(wq.waiting, x)
+	wq.waiters = append(wq.waiters, w)
 	wq.mu.Unlock()
 	wq.ensureRunning()
-	return x, nil
+	return w, nil
 }
 
-// countOf returns the number of a caller's pending requests. q.mu must be held.
-func (wq *waitQueue) countOf(caller quota.Caller) (n int64) {
-	for _, x := range wq.waiting {
-		if x.caller == caller {
+// countWaitersOf returns the number of a caller's pending requests. wq.mu must be held.
+func (wq *waitQueue) countWaitersOf(caller quota.Caller) (n int64) {
+	for _, w := range wq.waiters {
+		if w.caller == caller {
 			n++
 		}
 	}
@@ -83,26 +88,26 @@ func (wq *waitQueue) countOf(caller quota.Caller) (n int64) {
 }
 
 // remove takes a waiter out of the queue. It returns false if the waiter has already been sent its result.
-func (wq *waitQueue) remove(x *waiter) bool {
+func (wq *waitQueue) remove(w *waiter) bool {
 	wq.mu.Lock()
 	defer wq.mu.Unlock()
-	i := slices.Index(wq.waiting, x)
+	i := slices.Index(wq.waiters, w)
 	if i < 0 {
 		return false
 	}
-	wq.waiting = slices.Delete(wq.waiting, i, i+1)
+	wq.waiters = slices.Delete(wq.waiters, i, i+1)
 	return true
 }
 
 // ensureRunning starts the serving goroutine if needed, and makes it check the queue now.
 func (wq *waitQueue) ensureRunning() {
 	wq.mu.Lock()
-	run := !wq.running
-	wq.running = true
+	mustStart := !wq.isServing
+	wq.isServing = true
 	wq.mu.Unlock()
-	if run && !wq.w.startServing(wq) {
+	if mustStart && !wq.waker.startServing(wq) {
 		wq.mu.Lock()
-		wq.running = false
+		wq.isServing = false
 		wq.mu.Unlock()
 		return
 	}
@@ -115,8 +120,11 @@ func (wq *waitQueue) run(ctx context.Context) {
 	defer probes.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	wq.backoff.reset()
-	wq.wantedAt, wq.addressedAt, wq.nextWake, wq.wakeBackoff = time.Time{}, time.Time{}, time.Time{}, minWakeBackoff
+	wq.probeBackoff.reset()
+	wq.scaleUpSeenAt = time.Time{}
+	wq.addressSeenAt = time.Time{}
+	wq.nextWakeAt = time.Time{}
+	wq.wakeBackoff = minWakeBackoff
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
@@ -125,18 +133,18 @@ func (wq *waitQueue) run(ctx context.Context) {
 		if wq.stopIfDone() {
 			return
 		}
-		wait := fallbackPollInterval
-		if left, wanted := wq.publishWakeIfDue(); wanted {
-			wait = min(wait, left)
+		sleepFor := fallbackPollInterval
+		if untilNextWake, wakeNeeded := wq.publishWakeIfDue(); wakeNeeded {
+			sleepFor = min(sleepFor, untilNextWake)
 		}
 		if wq.startProbes(ctx, &probes) {
-			wait = min(wait, probeInterval)
+			sleepFor = min(sleepFor, probeInterval)
 		}
-		timer.Reset(wait)
+		timer.Reset(sleepFor)
 		select {
 		case <-ctx.Done():
 			wq.mu.Lock()
-			wq.running = false
+			wq.isServing = false
 			wq.mu.Unlock()
 			return
 		case <-wq.recheck:
@@ -150,38 +158,38 @@ func (wq *waitQueue) run(ctx context.Context) {
 func (wq *waitQueue) grantLeases() {
 	wq.mu.Lock()
 	defer wq.mu.Unlock()
-	if wq.f.Record().GetDeleted() {
+	if wq.function.Record().GetDeleted() {
 		wq.failWaiters(replica.ErrGone, func(*waiter) bool { return true })
 		return
 	}
-	if wq.f.PausedBy() != "" {
-		wq.wakeUntil = time.Time{}
+	if wq.function.PausedBy() != "" {
+		wq.repeatWakeUntil = time.Time{}
 		wq.failWaiters(replica.ErrPaused, func(*waiter) bool { return true })
 		return
 	}
-	granted := 0
-	for _, x := range wq.waiting {
-		lease, ok := wq.f.Choose(load.Sync, nil)
+	grantedCount := 0
+	for _, w := range wq.waiters {
+		lease, ok := wq.function.Choose(load.Sync, nil)
 		if !ok {
 			break
 		}
-		wq.starts.end(time.Now())
-		x.result <- waitResult{lease: lease, waited: wq.waitTimes(x)} // never blocks: each waiter gets one result
-		granted++
+		wq.startEstimator.endColdStart(time.Now())
+		w.result <- waitResult{lease: lease, waitTimes: wq.waitTimes(w)} // never blocks: each waiter gets one result
+		grantedCount++
 	}
-	wq.waiting = slices.Delete(wq.waiting, 0, granted)
-	if wq.f.InCrashLoop(time.Now()) {
-		wq.failWaiters(replica.ErrCrashLoop, func(x *waiter) bool { return !x.ignoreCrashLoop })
+	wq.waiters = slices.Delete(wq.waiters, 0, grantedCount)
+	if wq.function.InCrashLoop(time.Now()) {
+		wq.failWaiters(replica.ErrCrashLoop, func(w *waiter) bool { return !w.ignoreCrashLoop })
 	}
 }
 
-// failWaiters removes the matching waiters and sends them err. q.mu must be held.
+// failWaiters removes the matching waiters and sends them err. wq.mu must be held.
 func (wq *waitQueue) failWaiters(err error, match func(*waiter) bool) {
-	wq.waiting = slices.DeleteFunc(wq.waiting, func(x *waiter) bool {
-		if !match(x) {
+	wq.waiters = slices.DeleteFunc(wq.waiters, func(w *waiter) bool {
+		if !match(w) {
 			return false
 		}
-		x.result <- waitResult{err: err}
+		w.result <- waitResult{err: err}
 		return true
 	})
 }
@@ -189,69 +197,71 @@ func (wq *waitQueue) failWaiters(err error, match func(*waiter) bool) {
 // recordPhases notes when the cold start reaches each phase, for the Server-Timing header.
 func (wq *waitQueue) recordPhases() {
 	now := time.Now()
-	all := wq.f.Replicas()
-	if wq.addressedAt.IsZero() && slices.ContainsFunc(all, isStartingOrReady) {
-		wq.addressedAt = now
+	replicas := wq.function.Replicas()
+	if wq.addressSeenAt.IsZero() && slices.ContainsFunc(replicas, isStartingOrReady) {
+		wq.addressSeenAt = now
 	}
-	if wq.wantedAt.IsZero() && (wq.isWanted() || !wq.addressedAt.IsZero()) {
-		wq.wantedAt = now
+	if wq.scaleUpSeenAt.IsZero() && (wq.scalerWantsReplicas() || !wq.addressSeenAt.IsZero()) {
+		wq.scaleUpSeenAt = now
 	}
 }
 
-// waitTimes splits the wait of x into the phases of the cold start.
-func (wq *waitQueue) waitTimes(x *waiter) replica.WaitTimes {
+// waitTimes splits the wait of w into the phases of the cold start.
+func (wq *waitQueue) waitTimes(w *waiter) replica.WaitTimes {
 	now := time.Now()
 	clamp := func(t time.Time) time.Time {
 		if t.IsZero() || t.After(now) {
 			return now
 		}
-		if t.Before(x.since) {
-			return x.since
+		if t.Before(w.enqueuedAt) {
+			return w.enqueuedAt
 		}
 		return t
 	}
-	wantedAt, addressedAt := clamp(wq.wantedAt), clamp(wq.addressedAt)
+	scaleUpSeenAt, addressSeenAt := clamp(wq.scaleUpSeenAt), clamp(wq.addressSeenAt)
 	return replica.WaitTimes{
-		Wake: wantedAt.Sub(x.since), Start: max(0, addressedAt.Sub(wantedAt)), Probe: now.Sub(addressedAt),
+		Wake: scaleUpSeenAt.Sub(w.enqueuedAt), Start: max(0, addressSeenAt.Sub(scaleUpSeenAt)), Probe: now.Sub(addressSeenAt),
 	}
 }
 
-// stopIfDone marks the queue as not running if there is nothing left to do, and reports whether it did.
+// stopIfDone marks the queue as no longer being served if there is nothing left to do, and reports whether it
+// did.
 func (wq *waitQueue) stopIfDone() bool {
 	wq.mu.Lock()
 	defer wq.mu.Unlock()
-	if len(wq.waiting) > 0 || time.Now().Before(wq.wakeUntil) && !wq.isWanted() && !wq.f.Record().GetDeleted() {
+	if len(wq.waiters) > 0 || time.Now().Before(wq.repeatWakeUntil) && !wq.scalerWantsReplicas() &&
+		!wq.function.Record().GetDeleted() {
 		return false
 	}
-	wq.running, wq.wakeUntil = false, time.Time{}
+	wq.isServing, wq.repeatWakeUntil = false, time.Time{}
 	return true
 }
 
-// isWanted reports whether the table shows that replicas are wanted. The record must be from the current
-// epoch, since an older one may be the decision of a scaler that has died.
-func (wq *waitQueue) isWanted() bool {
-	rec := wq.f.Record()
-	return rec.GetWanted() >= 1 && rec.GetVersion().GetEpoch() >= wq.w.Epoch()
+// scalerWantsReplicas reports whether the function table shows a desired replica count above 0. The
+// function's record must be from the current epoch (that is, the current leading scaler), since an older one
+// may be the decision of a scaler that has died.
+func (wq *waitQueue) scalerWantsReplicas() bool {
+	rec := wq.function.Record()
+	return rec.GetWanted() >= 1 && rec.GetVersion().GetEpoch() >= wq.waker.Epoch()
 }
 
 // publishWakeIfDue publishes a wake, with exponential backoff, and returns the time until the next one.
-// wanted is false if no wake is needed.
-func (wq *waitQueue) publishWakeIfDue() (left time.Duration, wanted bool) {
+func (wq *waitQueue) publishWakeIfDue() (untilNextWake time.Duration, wakeNeeded bool) {
 	now := time.Now()
-	if wq.isWanted() && !wq.hasOnlyDraining() {
-		wq.nextWake, wq.wakeBackoff = time.Time{}, minWakeBackoff
+	if wq.scalerWantsReplicas() && !wq.hasOnlyDrainingReplicas() {
+		wq.nextWakeAt, wq.wakeBackoff = time.Time{}, minWakeBackoff
 		return 0, false
 	}
-	if now.Before(wq.nextWake) {
-		return wq.nextWake.Sub(now), true
+	if now.Before(wq.nextWakeAt) {
+		return wq.nextWakeAt.Sub(now), true
 	}
 	delay := wq.wakeBackoff
-	if err := wq.w.Publish(&wire.Wake{Functions: []string{wq.f.Name()}, Edge: wq.w.Name}); err != nil {
+	if err := wq.waker.Publish(&wire.Wake{Functions: []string{wq.function.Name()}, Edge: wq.waker.Name}); err != nil {
 		delay = minWakeBackoff // the bus is down; retry soon, until the callers time out
 	} else {
 		wq.wakeBackoff = min(2*wq.wakeBackoff, maxWakeBackoff)
 	}
-	wq.nextWake = now.Add(delay)
+	wq.nextWakeAt = now.Add(delay)
 	return delay, true
 }
 
@@ -259,18 +269,18 @@ func isStartingOrReady(r *replica.Replica) bool {
 	return r.State == wire.ReplicaState_REPLICA_STATE_STARTING || r.State == wire.ReplicaState_REPLICA_STATE_READY
 }
 
-// hasOnlyDraining reports whether all live replicas are draining. A wake is then needed even though replicas
-// are wanted, so that the scaler keeps one.
-func (wq *waitQueue) hasOnlyDraining() bool {
-	draining := false
-	for _, r := range wq.f.Record().GetReplicas() {
+// hasOnlyDrainingReplicas reports whether all live replicas are draining. A wake is then needed even if the
+// desired replica count is above 0, so that the scaler cancels a drain.
+func (wq *waitQueue) hasOnlyDrainingReplicas() bool {
+	anyDraining := false
+	for _, r := range wq.function.Record().GetReplicas() {
 		switch r.GetState() {
 		case wire.ReplicaState_REPLICA_STATE_PENDING, wire.ReplicaState_REPLICA_STATE_STARTING,
 			wire.ReplicaState_REPLICA_STATE_READY:
 			return false
 		case wire.ReplicaState_REPLICA_STATE_DRAINING:
-			draining = true
+			anyDraining = true
 		}
 	}
-	return draining
+	return anyDraining
 }

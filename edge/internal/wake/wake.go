@@ -1,9 +1,10 @@
 // Package wake holds requests for functions that have no ready replica, and wakes those functions (scale from
-// zero). Pending requests are limited in number and served in arrival order. For each function, one goroutine
-// publishes wakes, probes the starting replicas, and hands out leases as soon as a replica is usable.
+// zero). These pending requests are limited in number and served in arrival order. For each function, one
+// goroutine publishes wakes (bus messages that ask the scalers to start it), probes the starting replicas,
+// and hands out leases as soon as a replica is usable.
 //
-// Waking needs neither a leader nor the queue's log: any scaler that receives a wake starts the function. A
-// wake is repeated until the function table shows that replicas are wanted, in case it was lost.
+// Waking needs neither a leading scaler nor the queue: any scaler that receives a wake starts the function.
+// In case it was lost, a wake is repeated until the function table shows a desired replica count above 0.
 package wake
 
 import (
@@ -35,30 +36,32 @@ const (
 
 // Options configures a Waker.
 type Options struct {
-	Name string // this edge's name
+	Name/*→EdgeName*/ string
 	// Publish sends a wake on the bus.
 	Publish func(*wire.Wake) error
-	// Epoch returns the function table's current epoch.
+	// Epoch returns the function table's current epoch, which increases whenever another scaler becomes the
+	// leader.
 	Epoch func() uint64
 	// OnWaited, if not nil, is called for each request that got its replica after a wait.
 	OnWaited func(replica.WaitTimes)
 	// Dial opens the connections for probes. If it is nil, a default net.Dialer is used.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
-	// MaxPerFunction and MaxTotal limit the pending requests, and Rule limits one caller's share of each.
-	MaxPerFunction, MaxTotal int
-	Rule                     quota.Rule
+	// MaxPendingPerFunction and MaxPendingTotal limit the pending requests, and CallerQuota limits one
+	// caller's share of each.
+	MaxPerFunction /*→MaxPendingPerFunction*/, MaxTotal/*→MaxPendingTotal*/ int
+	Rule/*→CallerQuota*/ quota.Rule
 }
 
 // Waker holds pending requests and wakes functions. Requests are served only while Run is running.
 type Waker struct {
 	Options
-	slowProber, fastProber prober
-	pending                *quota.Pool
+	longTimeoutProber, shortTimeoutProber prober
+	pendingQuota                          *quota.Pool
 
-	mu      sync.Mutex // guards the fields below
-	queues  map[*replica.Function]*waitQueue
-	ctx     context.Context // Run's context; nil before and after Run
-	serving sync.WaitGroup
+	mu              sync.Mutex // guards the fields below
+	queues          map[*replica.Function]*waitQueue
+	runCtx          context.Context // nil before and after Run
+	queueGoroutines sync.WaitGroup
 }
 
 // New returns a Waker; it does nothing before Run.
@@ -67,16 +70,17 @@ func New(o Options) *Waker {
 		o.Dial = (&net.Dialer{}).DialContext
 	}
 	return &Waker{
-		Options: o, slowProber: newProber(o.Dial, probeTimeout), fastProber: newProber(o.Dial, fastConnectTimeout),
-		queues:  map[*replica.Function]*waitQueue{},
-		pending: quota.NewPool("requests that wait for a replica", int64(o.MaxTotal), o.Rule),
+		Options: o, longTimeoutProber: newProber(o.Dial, probeTimeout),
+		shortTimeoutProber: newProber(o.Dial, shortConnectTimeout),
+		queues:             map[*replica.Function]*waitQueue{},
+		pendingQuota:       quota.NewPool("requests that wait for a replica", int64(o.MaxTotal), o.Rule),
 	}
 }
 
 // Run serves pending requests until ctx ends, and then waits for its goroutines to exit.
 func (w *Waker) Run(ctx context.Context) {
 	w.mu.Lock()
-	w.ctx = ctx
+	w.runCtx = ctx
 	queues := slices.Collect(maps.Values(w.queues))
 	w.mu.Unlock()
 	for _, q := range queues { // requests may have arrived before Run
@@ -84,20 +88,20 @@ func (w *Waker) Run(ctx context.Context) {
 	}
 	<-ctx.Done()
 	w.mu.Lock()
-	w.ctx = nil
+	w.runCtx = nil
 	w.mu.Unlock()
-	w.serving.Wait()
+	w.queueGoroutines.Wait()
 }
 
 // startServing starts the goroutine that serves q. It returns false if Run is not running.
 func (w *Waker) startServing(q *waitQueue) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.ctx == nil {
+	if w.runCtx == nil {
 		return false
 	}
-	ctx := w.ctx
-	w.serving.Go(func() { q.run(ctx) })
+	ctx := w.runCtx
+	w.queueGoroutines.Go(func() { q.run(ctx) })
 	return true
 }
 
@@ -106,14 +110,15 @@ func (w *Waker) queueFor(f *replica.Function) *waitQueue {
 	defer w.mu.Unlock()
 	q := w.queues[f]
 	if q == nil {
-		q = &waitQueue{w: w, f: f, recheck: notify.New()}
+		q = &waitQueue{waker: w, function: f, recheck: notify.New()}
 		w.queues[f] = q
 	}
 	return q
 }
 
-// Recheck makes the function's pending requests try again, after a record, hint, probe or finished call may
-// have made a replica available. It is cheap if no request is waiting.
+// Recheck makes the function's pending requests try again. Call it after anything that may have made a
+// replica available, such as a function table update, a successful probe or a finished call. It is cheap if
+// no request is waiting.
 func (w *Waker) Recheck(f *replica.Function) {
 	w.mu.Lock()
 	q := w.queues[f]
@@ -128,7 +133,8 @@ func (w *Waker) Recheck(f *replica.Function) {
 
 // Acquire leases a usable replica of f. If there is none, it wakes the function and waits up to timeout,
 // counting the request against the caller's quota. It fails with quota.ErrCallerLimit, ctx's error, or one of
-// replica.ErrTooManyPending, ErrWaitTimeout, ErrGone, ErrInvalidConfig, ErrCrashLoop and ErrPaused.
+// replica.ErrTooManyPending, ErrWaitTimeout, ErrFunctionRemoved, ErrInvalidConfig, ErrCrashLoop and
+// ErrPaused.
 func (w *Waker) Acquire(
 	ctx context.Context, f *replica.Function, caller quota.Caller, timeout time.Duration,
 ) (*replica.Lease, replica.WaitTimes, error) {
@@ -163,7 +169,8 @@ func (w *Waker) acquire(
 	if f.PausedBy() != "" {
 		return nil, replica.WaitTimes{}, replica.ErrPaused
 	}
-	if len(f.Record().GetProblems()) > 0 && !slices.ContainsFunc(f.Replicas(), isStartingOrReady) {
+	configErrors := f.Record().GetProblems()
+	if len(configErrors) > 0 && !slices.ContainsFunc(f.Replicas(), isStartingOrReady) {
 		return nil, replica.WaitTimes{}, replica.ErrInvalidConfig // no scaler starts it, so waiting is pointless
 	}
 	if !ignoreCrashLoop && f.InCrashLoop(time.Now()) {
@@ -175,65 +182,66 @@ func (w *Waker) acquire(
 	}
 	defer release()
 	defer f.Load().BeginPending()()
-	f.RequestSlots() // after counting this request, since slots are requested per pending request
+	// After BeginPending, because the pending count determines how many concurrency slots are requested.
+	f.RequestSlots()
 	return w.waitForLease(ctx, w.queueFor(f), caller, timeout, ignoreCrashLoop)
 }
 
 // ReservePending counts a request against the limit on pending requests over all functions, until release is
 // called. It fails with quota.ErrCallerLimit or replica.ErrTooManyPending.
 func (w *Waker) ReservePending(caller quota.Caller) (release func(), err error) {
-	switch err := w.pending.Take(caller, 1); {
+	switch err := w.pendingQuota.Take(caller, 1); {
 	case errors.Is(err, quota.ErrCallerLimit):
 		return nil, err
 	case err != nil:
 		return nil, replica.ErrTooManyPending
 	}
-	return func() { w.pending.Release(caller, 1) }, nil
+	return func() { w.pendingQuota.Release(caller, 1) }, nil
 }
 
 func (w *Waker) waitForLease(
 	ctx context.Context, q *waitQueue, caller quota.Caller, timeout time.Duration, ignoreCrashLoop bool,
 ) (*replica.Lease, replica.WaitTimes, error) {
-	x, err := q.enqueue(caller, ignoreCrashLoop)
+	waiter, err := q.enqueue(caller, ignoreCrashLoop)
 	if err != nil {
 		return nil, replica.WaitTimes{}, err
 	}
 	timer := time.NewTimer(timeout)
 	defer timer.Stop()
 	select {
-	case got := <-x.result:
-		return w.finishWait(got)
+	case result := <-waiter.result:
+		return w.finishWait(result)
 	case <-timer.C:
 		err = replica.ErrWaitTimeout
 	case <-ctx.Done():
 		err = ctx.Err()
 	}
-	if q.remove(x) {
+	if q.remove(waiter) {
 		q.recheck.Send()
 		return nil, replica.WaitTimes{}, err
 	}
-	got := <-x.result // the result was sent just as the wait ended
-	if ctx.Err() != nil && got.lease != nil {
-		got.lease.End()
+	result := <-waiter.result // the result was sent just as the wait ended
+	if ctx.Err() != nil && result.lease != nil {
+		result.lease.End()
 		q.recheck.Send()
 		return nil, replica.WaitTimes{}, err
 	}
-	return w.finishWait(got)
+	return w.finishWait(result)
 }
 
-func (w *Waker) finishWait(g waitResult) (*replica.Lease, replica.WaitTimes, error) {
-	if g.err != nil {
-		return nil, replica.WaitTimes{}, g.err
+func (w *Waker) finishWait(result waitResult) (*replica.Lease, replica.WaitTimes, error) {
+	if result.err != nil {
+		return nil, replica.WaitTimes{}, result.err
 	}
 	if w.OnWaited != nil {
-		w.OnWaited(g.waited)
+		w.OnWaited(result.waitTimes)
 	}
-	return g.lease, g.waited, nil
+	return result.lease, result.waitTimes, nil
 }
 
 // EstimateRemaining estimates the time left until the function's cold start completes. known is false if this
 // edge has not seen an earlier start.
-func (w *Waker) EstimateRemaining(f *replica.Function) (left time.Duration, known bool) {
+func (w *Waker) EstimateRemaining(f *replica.Function) (timeLeft time.Duration, ok bool) {
 	w.mu.Lock()
 	q := w.queues[f]
 	w.mu.Unlock()
@@ -242,20 +250,20 @@ func (w *Waker) EstimateRemaining(f *replica.Function) (left time.Duration, know
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.starts.remaining(time.Now())
+	return q.startEstimator.remaining(time.Now())
 }
 
-// TypicalStart returns the function's typical cold start time as seen by this edge, or 0 if it has seen none.
-func (w *Waker) TypicalStart(f *replica.Function) time.Duration {
+// TypicalStartDuration returns the function's typical cold start time as seen by this edge, or 0 if it has seen none.
+func (w *Waker) TypicalStart /*→TypicalStartDuration*/ (f *replica.Function) time.Duration {
 	q := w.queueFor(f)
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.starts.typical
+	return q.startEstimator.typicalDuration
 }
 
-// Wake starts the function without calling it, and returns immediately. The wake is repeated until the table
-// shows that replicas are wanted, for at most 30 s, and concurrent wakes are merged. For a function that is
-// already awake, it counts as activity.
+// Wake starts the function without calling it, and returns immediately. The wake is repeated until the
+// function table shows a desired replica count above 0, for at most 30 s, and concurrent wakes are merged.
+// For a function that is already awake, it counts as activity.
 func (w *Waker) Wake(f *replica.Function) {
 	if f.PausedBy() != "" {
 		return
@@ -264,10 +272,10 @@ func (w *Waker) Wake(f *replica.Function) {
 	q := w.queueFor(f)
 	now := time.Now()
 	q.mu.Lock()
-	q.wakeUntil = now.Add(explicitWakeTimeout)
-	keepAwake := q.isWanted() && now.Sub(q.lastKeepAwake) >= keepAwakeInterval
+	q.repeatWakeUntil = now.Add(explicitWakeTimeout)
+	keepAwake := q.scalerWantsReplicas() && now.Sub(q.lastKeepAwakeAt) >= keepAwakeInterval
 	if keepAwake {
-		q.lastKeepAwake = now
+		q.lastKeepAwakeAt = now
 	}
 	q.mu.Unlock()
 	if keepAwake {

@@ -40,10 +40,10 @@ type fixture struct {
 	waker   *wake.Waker
 	seq     uint64
 
-	mu         sync.Mutex
-	start      time.Time
-	wakes      []time.Duration // when each wake was published
-	publishErr error           // returned by Publish
+	mu          sync.Mutex
+	startedAt   time.Time
+	wakeOffsets []time.Duration // when each wake was published, relative to startedAt
+	publishErr  error           // returned by Publish
 }
 
 func newFixture(t *testing.T) *fixture {
@@ -55,7 +55,7 @@ func newFixtureWithDialer(
 	t *testing.T, dial func(ctx context.Context, network, address string) (net.Conn, error),
 ) *fixture {
 	t.Helper()
-	fx := &fixture{tracker: load.NewTracker(), start: time.Now()}
+	fx := &fixture{tracker: load.NewTracker(), startedAt: time.Now()}
 	fx.set = replica.NewSet(fx.tracker)
 	fx.waker = wake.New(wake.Options{
 		Name: "edge-0", Epoch: fx.set.Epoch, MaxPerFunction: 5, MaxTotal: 8, Dial: dial,
@@ -65,7 +65,7 @@ func newFixtureWithDialer(
 			if len(m.Functions) != 1 || m.Edge != "edge-0" {
 				t.Errorf("wake %v", m)
 			}
-			fx.wakes = append(fx.wakes, time.Since(fx.start))
+			fx.wakeOffsets = append(fx.wakeOffsets, time.Since(fx.startedAt))
 			return fx.publishErr
 		},
 	})
@@ -74,27 +74,28 @@ func newFixtureWithDialer(
 	done := make(chan struct{})
 	go func() { defer close(done); fx.waker.Run(ctx) }()
 	t.Cleanup(func() { cancel(); <-done })
-	fx.apply(1, 0)
+	fx.applyRecord(1, 0)
 	fx.fn, _ = fx.set.Get("fib")
 	return fx
 }
 
-func (fx *fixture) apply(epoch uint64, wanted int32, replicas ...*wire.Replica) {
+// applyRecord publishes a new function table record for "fib". epoch identifies the leading scaler.
+func (fx *fixture) applyRecord(epoch uint64, desiredReplicas int32, replicas ...*wire.Replica) {
 	fx.seq++
 	fx.set.Apply(&wire.FunctionRecord{
-		Name: "fib", Version: &wire.Version{Epoch: epoch, Seq: fx.seq}, Wanted: wanted, Replicas: replicas,
+		Name: "fib", Version: &wire.Version{Epoch: epoch, Seq: fx.seq}, Wanted: desiredReplicas, Replicas: replicas,
 	}, &function.Specification{NumberParallelRequestPerPod: 2})
 }
 
-// takeWakeTimes returns when the wakes since the last call were published, in milliseconds after start.
+// takeWakeTimes returns when the wakes since the last call were published, in milliseconds after startedAt.
 func (fx *fixture) takeWakeTimes() []int64 {
 	fx.mu.Lock()
 	defer fx.mu.Unlock()
 	var ms []int64
-	for _, d := range fx.wakes {
+	for _, d := range fx.wakeOffsets {
 		ms = append(ms, d.Milliseconds())
 	}
-	fx.wakes = nil
+	fx.wakeOffsets = nil
 	return ms
 }
 
@@ -111,25 +112,25 @@ func newReplica(n int, state wire.ReplicaState) *wire.Replica {
 }
 
 type acquireResult struct {
-	lease   *replica.Lease
-	waited  replica.WaitTimes
-	err     error
-	elapsed time.Duration
+	lease     *replica.Lease
+	waitTimes replica.WaitTimes
+	err       error
+	elapsed   time.Duration
 }
 
 // acquireAsync calls Acquire in the background.
 func (fx *fixture) acquireAsync(ctx context.Context, timeout time.Duration) <-chan acquireResult {
 	c := make(chan acquireResult, 1)
-	since := time.Now()
+	startedAt := time.Now()
 	go func() {
-		lease, waited, err := fx.waker.Acquire(ctx, fx.fn, quota.Caller{}, timeout)
-		c <- acquireResult{lease, waited, err, time.Since(since)}
+		lease, waitTimes, err := fx.waker.Acquire(ctx, fx.fn, quota.Caller{}, timeout)
+		c <- acquireResult{lease, waitTimes, err, time.Since(startedAt)}
 	}()
 	return c
 }
 
-// runInBubble runs f as a subtest with a new fixture and synctest's fake clock.
-func runInBubble(t *testing.T, name string, f func(t *testing.T, fx *fixture)) {
+// runWithFakeClock runs f as a subtest with a new fixture and synctest's fake clock.
+func runWithFakeClock(t *testing.T, name string, f func(t *testing.T, fx *fixture)) {
 	t.Run(name, func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			fx := newFixture(t)
@@ -141,14 +142,14 @@ func runInBubble(t *testing.T, name string, f func(t *testing.T, fx *fixture)) {
 
 func TestWaking(t *testing.T) {
 	t.Parallel()
-	runInBubble(t, "a warm call does not wait", func(t *testing.T, fx *fixture) {
-		fx.apply(1, 1, newReplica(1, ready))
+	runWithFakeClock(t, "a warm call does not wait", func(t *testing.T, fx *fixture) {
+		fx.applyRecord(1, 1, newReplica(1, ready))
 		res := <-fx.acquireAsync(t.Context(), time.Second)
-		if res.err != nil || res.waited != (replica.WaitTimes{}) || len(fx.takeWakeTimes()) != 0 {
+		if res.err != nil || res.waitTimes != (replica.WaitTimes{}) || len(fx.takeWakeTimes()) != 0 {
 			t.Errorf("%+v", res)
 		}
 	})
-	runInBubble(t, "pending requests share one wake, repeated with backoff until replicas are wanted",
+	runWithFakeClock(t, "pending requests share one wake, repeated with backoff until the scaler scales up",
 		func(t *testing.T, fx *fixture) {
 			var calls []<-chan acquireResult
 			for range 3 {
@@ -160,23 +161,23 @@ func TestWaking(t *testing.T) {
 			if times := fx.takeWakeTimes(); fmt.Sprint(times) != fmt.Sprint(want) {
 				t.Errorf("wakes at %v ms, want %v", times, want)
 			}
-			fx.apply(1, 1, newReplica(1, pending))
+			fx.applyRecord(1, 1, newReplica(1, pending))
 			time.Sleep(5 * time.Second)
 			if times := fx.takeWakeTimes(); len(times) != 0 {
 				t.Errorf("still waking a function that is wanted: %v", times)
 			}
-			fx.apply(1, 1, newReplica(1, starting)) // without a probe, only the orchestrator decides
+			fx.applyRecord(1, 1, newReplica(1, starting)) // without a probe, only the orchestrator decides
 			time.Sleep(2 * time.Second)
-			fx.apply(1, 1, newReplica(1, ready))
+			fx.applyRecord(1, 1, newReplica(1, ready))
 			first := <-calls[0]
 			if first.err != nil {
 				t.Fatal(first.err)
 			}
-			if w := first.waited; w.Wake != 3500*time.Millisecond || w.Start < 4900*time.Millisecond ||
+			if w := first.waitTimes; w.Wake != 3500*time.Millisecond || w.Start < 4900*time.Millisecond ||
 				w.Probe != 2*time.Second {
 				t.Errorf("waited %+v", w)
 			}
-			if s := first.waited.ServerTiming(); s != "wake;dur=3500.0, start;dur=5000.0, probe;dur=2000.0" {
+			if s := first.waitTimes.ServerTiming(); s != "wake;dur=3500.0, start;dur=5000.0, probe;dur=2000.0" {
 				t.Error(s)
 			}
 			first.lease.MarkResponded()
@@ -184,14 +185,14 @@ func TestWaking(t *testing.T) {
 			for _, c := range calls[1:] {
 				(<-c).lease.End()
 			}
-			if n := fx.tracker.Open(); n != 0 {
+			if n := fx.tracker.OpenCalls(); n != 0 {
 				t.Errorf("%d open", n)
 			}
 		})
-	runInBubble(t, "a record from an older epoch does not stop the wakes", func(t *testing.T, fx *fixture) {
-		fx.apply(1, 1)
+	runWithFakeClock(t, "a scale-up by a former leading scaler does not stop the wakes", func(t *testing.T, fx *fixture) {
+		fx.applyRecord(1, 1)
 		fx.set.Apply(&wire.FunctionRecord{Name: "other", Version: &wire.Version{Epoch: 2, Seq: 1}}, &function.Specification{})
-		fx.start = time.Now()
+		fx.startedAt = time.Now()
 		c := fx.acquireAsync(t.Context(), 200*time.Millisecond)
 		if res := <-c; !errors.Is(res.err, replica.ErrWaitTimeout) || res.elapsed != 200*time.Millisecond {
 			t.Errorf("%+v", res)
@@ -200,7 +201,7 @@ func TestWaking(t *testing.T) {
 			t.Errorf("wakes at %v", times)
 		}
 	})
-	runInBubble(t, "failed publishes are retried without backoff", func(t *testing.T, fx *fixture) {
+	runWithFakeClock(t, "failed publishes are retried without backoff", func(t *testing.T, fx *fixture) {
 		fx.setPublishError(errors.New("away"))
 		ctx, cancel := context.WithCancel(t.Context())
 		c := fx.acquireAsync(ctx, time.Minute)
@@ -223,17 +224,17 @@ func TestWaking(t *testing.T) {
 			t.Errorf("wakes without a pending request: %v", times)
 		}
 	})
-	runInBubble(t, "a crash loop fails Acquire but not AcquireDespiteCrashLoop", func(t *testing.T, fx *fixture) {
+	runWithFakeClock(t, "a crash loop fails Acquire but not AcquireDespiteCrashLoop", func(t *testing.T, fx *fixture) {
 		first := fx.acquireAsync(t.Context(), time.Minute)
-		persistent := make(chan error, 1)
+		despiteCrashLoopErr := make(chan error, 1)
 		go func() {
 			_, _, err := fx.waker.AcquireDespiteCrashLoop(t.Context(), fx.fn, quota.Caller{}, time.Minute)
-			persistent <- err
+			despiteCrashLoopErr <- err
 		}()
-		for times := range 4 {
+		for crashCount := range 4 {
 			r := newReplica(1, pending)
-			r.Detail = fmt.Sprint("exit status 1; crash ", times)
-			fx.apply(1, 1, r)
+			r.Detail = fmt.Sprint("exit status 1; crash ", crashCount)
+			fx.applyRecord(1, 1, r)
 			time.Sleep(time.Second)
 		}
 		if res := <-first; !errors.Is(res.err, replica.ErrCrashLoop) || res.elapsed < 30*time.Second ||
@@ -243,38 +244,39 @@ func TestWaking(t *testing.T) {
 		if res := <-fx.acquireAsync(t.Context(), time.Minute); !errors.Is(res.err, replica.ErrCrashLoop) || res.elapsed != 0 {
 			t.Errorf("later Acquire: %+v", res)
 		}
-		if err := <-persistent; !errors.Is(err, replica.ErrWaitTimeout) || time.Since(fx.start) != time.Minute {
-			t.Errorf("AcquireDespiteCrashLoop: %v after %v", err, time.Since(fx.start))
+		if err := <-despiteCrashLoopErr; !errors.Is(err, replica.ErrWaitTimeout) || time.Since(fx.startedAt) != time.Minute {
+			t.Errorf("AcquireDespiteCrashLoop: %v after %v", err, time.Since(fx.startedAt))
 		}
 	})
-	runInBubble(t, "a call wakes a draining function and proceeds when the drain is canceled",
+	runWithFakeClock(t, "a call wakes a draining function and proceeds when the drain is canceled",
 		func(t *testing.T, fx *fixture) {
-			fx.apply(1, 1, newReplica(1, ready))
-			fx.apply(1, 1, newReplica(1, draining)) // although the record still wants one replica
-			fx.start = time.Now()
+			fx.applyRecord(1, 1, newReplica(1, ready))
+			fx.applyRecord(1, 1, newReplica(1, draining)) // although the desired replica count is still 1
+			fx.startedAt = time.Now()
 			c := fx.acquireAsync(t.Context(), time.Minute)
 			time.Sleep(60 * time.Millisecond)
 			if times := fx.takeWakeTimes(); fmt.Sprint(times) != "[0 50]" {
 				t.Errorf("wakes at %v", times)
 			}
-			fx.apply(1, 1, newReplica(1, ready))
+			fx.applyRecord(1, 1, newReplica(1, ready))
 			if res := <-c; res.err != nil || res.elapsed != 60*time.Millisecond {
 				t.Errorf("%+v", res)
 			}
 		})
-	runInBubble(t, "a hint releases pending requests without a record", func(t *testing.T, fx *fixture) {
-		c := fx.acquireAsync(t.Context(), time.Minute)
-		time.Sleep(20 * time.Millisecond)
-		fx.set.AddHint(&wire.ReplicaHint{Function: "fib", Replica: newReplica(1, ready)})
-		if res := <-c; res.err != nil || res.lease.Address != "10.0.0.1:8001" {
-			t.Errorf("%+v", res)
-		}
-		time.Sleep(31 * time.Second)
-		if res := <-fx.acquireAsync(t.Context(), time.Second); !errors.Is(res.err, replica.ErrWaitTimeout) {
-			t.Errorf("a hint is used after 30 s without a record: %+v", res)
-		}
-	})
-	runInBubble(t, "requests are served in order within the warm-up limit", func(t *testing.T, fx *fixture) {
+	runWithFakeClock(t, "a replica announced ahead of the function table releases pending requests",
+		func(t *testing.T, fx *fixture) {
+			c := fx.acquireAsync(t.Context(), time.Minute)
+			time.Sleep(20 * time.Millisecond)
+			fx.set.AddHint(&wire.ReplicaHint{Function: "fib", Replica: newReplica(1, ready)})
+			if res := <-c; res.err != nil || res.lease.Address != "10.0.0.1:8001" {
+				t.Errorf("%+v", res)
+			}
+			time.Sleep(31 * time.Second)
+			if res := <-fx.acquireAsync(t.Context(), time.Second); !errors.Is(res.err, replica.ErrWaitTimeout) {
+				t.Errorf("a hint is used after 30 s without a record: %+v", res)
+			}
+		})
+	runWithFakeClock(t, "requests are served in order within the warm-up limit", func(t *testing.T, fx *fixture) {
 		order := make(chan int, 5)
 		release := make(chan struct{})
 		for i := range 5 {
@@ -294,7 +296,7 @@ func TestWaking(t *testing.T) {
 		if fx.fn.Load().Pending() != 5 {
 			t.Errorf("%d pending", fx.fn.Load().Pending())
 		}
-		fx.apply(1, 1, newReplica(1, ready)) // two at a time
+		fx.applyRecord(1, 1, newReplica(1, ready)) // the new replica is limited to two open calls
 		for i := range 5 {
 			synctest.Wait()
 			if open := i + len(order); open > 5 || len(order) > 2 {
@@ -306,7 +308,7 @@ func TestWaking(t *testing.T) {
 			release <- struct{}{}
 		}
 	})
-	runInBubble(t, "requests over the per-function or total limit are rejected immediately",
+	runWithFakeClock(t, "requests over the per-function or total limit are rejected immediately",
 		func(t *testing.T, fx *fixture) {
 			ctx, cancel := context.WithCancel(t.Context())
 			var calls []<-chan acquireResult
@@ -343,11 +345,11 @@ func TestWaking(t *testing.T) {
 				<-c
 			}
 			synctest.Wait()
-			if n := fx.tracker.Open(); n != 0 {
+			if n := fx.tracker.OpenCalls(); n != 0 {
 				t.Errorf("%d open", n)
 			}
 		})
-	runInBubble(t, "deleting the function fails its pending requests", func(t *testing.T, fx *fixture) {
+	runWithFakeClock(t, "deleting the function fails its pending requests", func(t *testing.T, fx *fixture) {
 		c := fx.acquireAsync(t.Context(), time.Minute)
 		synctest.Wait()
 		fx.set.Apply(&wire.FunctionRecord{Name: "fib", Version: &wire.Version{Epoch: 1, Seq: 99}, Deleted: true}, nil)
@@ -355,7 +357,7 @@ func TestWaking(t *testing.T) {
 			t.Errorf("%+v", res)
 		}
 	})
-	runInBubble(t, "explicit wakes are merged, end after thirty seconds, and keep a function awake",
+	runWithFakeClock(t, "explicit wakes are merged, end after thirty seconds, and keep a function awake",
 		func(t *testing.T, fx *fixture) {
 			for range 10 {
 				fx.waker.Wake(fx.fn)
@@ -369,7 +371,7 @@ func TestWaking(t *testing.T) {
 			if n := len(times); n < 30 || times[n-1] > 30_100 {
 				t.Errorf("%d wakes, the last at %v ms", n, times[n-1])
 			}
-			fx.apply(1, 1, newReplica(1, ready))
+			fx.applyRecord(1, 1, newReplica(1, ready))
 			for range 5 {
 				fx.waker.Wake(fx.fn)
 			}
@@ -419,7 +421,7 @@ func TestEdgeProbesReleasePendingRequests(t *testing.T) {
 		}))
 		defer srv.Close()
 		c := fx.acquireAsync(t.Context(), 10*time.Second)
-		fx.apply(1, 1, startingReplicaAt(t, srv.Listener.Addr().String(), &wire.Probe{
+		fx.applyRecord(1, 1, startingReplicaAt(t, srv.Listener.Addr().String(), &wire.Probe{
 			Kind: wire.ProbeKind_PROBE_KIND_HTTP, Path: "/health",
 		}))
 		res := <-c
@@ -445,7 +447,7 @@ func TestEdgeProbesReleasePendingRequests(t *testing.T) {
 		}))
 		defer srv.Close()
 		c := fx.acquireAsync(t.Context(), 10*time.Second)
-		fx.apply(1, 1, startingReplicaAt(t, srv.Listener.Addr().String(), &wire.Probe{
+		fx.applyRecord(1, 1, startingReplicaAt(t, srv.Listener.Addr().String(), &wire.Probe{
 			Kind: wire.ProbeKind_PROBE_KIND_HTTP, Path: "/health",
 		}))
 		res := <-c
@@ -459,7 +461,7 @@ func TestEdgeProbesReleasePendingRequests(t *testing.T) {
 		fx := newFixture(t)
 		address := testkit.FreeAddresses(t, 1)[0]
 		c := fx.acquireAsync(t.Context(), 10*time.Second)
-		fx.apply(1, 1, startingReplicaAt(t, address, &wire.Probe{Kind: wire.ProbeKind_PROBE_KIND_TCP}))
+		fx.applyRecord(1, 1, startingReplicaAt(t, address, &wire.Probe{Kind: wire.ProbeKind_PROBE_KIND_TCP}))
 		select {
 		case res := <-c:
 			t.Fatalf("released though nobody listens: %+v", res)
@@ -470,12 +472,12 @@ func TestEdgeProbesReleasePendingRequests(t *testing.T) {
 			t.Skip("the port was taken by another: ", err)
 		}
 		defer l.Close()
-		since := time.Now()
+		startedAt := time.Now()
 		res := <-c
 		if res.err != nil {
 			t.Fatal(res.err)
 		}
-		if delay := time.Since(since); delay > time.Second {
+		if delay := time.Since(startedAt); delay > time.Second {
 			t.Errorf("released %v after the listener was there", delay)
 		}
 		res.lease.End()
@@ -487,25 +489,25 @@ func TestEdgeProbesReleasePendingRequests(t *testing.T) {
 func TestProbesCopeWithDroppedPacketsAndSlowConnects(t *testing.T) {
 	t.Parallel()
 	for name, network := range map[string]struct {
-		dropFor, connectTime, maxWait time.Duration
+		packetLossDuration, connectTime, maxWait time.Duration
 	}{
-		"brief packet loss": {dropFor: 200 * time.Millisecond, maxWait: 275 * time.Millisecond},
-		"long packet loss":  {dropFor: 5 * time.Second, maxWait: 5075 * time.Millisecond},
+		"brief packet loss": {packetLossDuration: 200 * time.Millisecond, maxWait: 275 * time.Millisecond},
+		"long packet loss":  {packetLossDuration: 5 * time.Second, maxWait: 5075 * time.Millisecond},
 		"slow connect":      {connectTime: 300 * time.Millisecond, maxWait: 300 * time.Millisecond},
 	} {
 		for _, kind := range []wire.ProbeKind{wire.ProbeKind_PROBE_KIND_TCP, wire.ProbeKind_PROBE_KIND_HTTP} {
 			t.Run(name+"/"+kind.String(), func(t *testing.T) {
 				t.Parallel()
 				synctest.Test(t, func(t *testing.T) {
-					var open atomic.Int32
+					var openDials atomic.Int32
 					start := time.Now()
 					fx := newFixtureWithDialer(t, func(ctx context.Context, _, _ string) (net.Conn, error) {
-						if open.Add(1) > 2 {
+						if openDials.Add(1) > 2 {
 							t.Error("more than two connect at one time")
 						}
-						defer open.Add(-1)
+						defer openDials.Add(-1)
 						var connected <-chan time.Time
-						if time.Since(start) >= network.dropFor {
+						if time.Since(start) >= network.packetLossDuration {
 							connected = time.After(network.connectTime)
 						}
 						select {
@@ -513,19 +515,19 @@ func TestProbesCopeWithDroppedPacketsAndSlowConnects(t *testing.T) {
 							return nil, ctx.Err()
 						case <-connected:
 						}
-						ours, theirs := net.Pipe()
+						edgeConn, replicaConn := net.Pipe()
 						go func() {
-							defer theirs.Close()
-							if _, err := http.ReadRequest(bufio.NewReader(theirs)); err == nil {
-								_, _ = io.WriteString(theirs, "HTTP/1.1 204 No Content\r\n\r\n")
+							defer replicaConn.Close()
+							if _, err := http.ReadRequest(bufio.NewReader(replicaConn)); err == nil {
+								_, _ = io.WriteString(replicaConn, "HTTP/1.1 204 No Content\r\n\r\n")
 							}
 						}()
-						return ours, nil
+						return edgeConn, nil
 					})
 					c := fx.acquireAsync(t.Context(), 20*time.Second)
 					r := newReplica(1, starting)
 					r.Probe = &wire.Probe{Kind: kind, Path: "/health"}
-					fx.apply(1, 1, r)
+					fx.applyRecord(1, 1, r)
 					res := <-c
 					if res.err != nil || res.elapsed > network.maxWait {
 						t.Fatalf("%v after %v, want after %v at most", res.err, res.elapsed, network.maxWait)
@@ -541,16 +543,16 @@ func TestConcurrentAcquireWhileReplicaStateChanges(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
 	stop := make(chan struct{})
-	var table sync.WaitGroup
-	table.Go(func() {
+	var tableUpdater sync.WaitGroup
+	tableUpdater.Go(func() {
 		for i := 0; ; i++ {
 			select {
 			case <-stop:
-				fx.apply(1, 1, newReplica(1, ready))
+				fx.applyRecord(1, 1, newReplica(1, ready))
 				return
 			default:
 			}
-			fx.apply(1, 1, newReplica(1, []wire.ReplicaState{ready, draining, starting, pending}[i%4]))
+			fx.applyRecord(1, 1, newReplica(1, []wire.ReplicaState{ready, draining, starting, pending}[i%4]))
 		}
 	})
 	var callers sync.WaitGroup
@@ -569,8 +571,8 @@ func TestConcurrentAcquireWhileReplicaStateChanges(t *testing.T) {
 	}
 	callers.Wait()
 	close(stop)
-	table.Wait()
-	if n := fx.tracker.Open(); n != 0 {
+	tableUpdater.Wait()
+	if n := fx.tracker.OpenCalls(); n != 0 {
 		t.Errorf("%d open", n)
 	}
 }

@@ -32,11 +32,11 @@ func CallerOf(keyHolder string, addr netip.Addr) Caller {
 	if keyHolder != "" {
 		return Caller{keyHolder: keyHolder}
 	}
-	bits := addr.BitLen()
+	prefixBits := addr.BitLen()
 	if addr.Is6() {
-		bits = 64
+		prefixBits = 64
 	}
-	network, _ := addr.Prefix(bits) // bits is always valid; the zero Addr yields the zero Caller
+	network, _ := addr.Prefix(prefixBits) // cannot fail; the zero Addr yields the zero Caller
 	return Caller{network: network}
 }
 
@@ -63,20 +63,20 @@ func (r Rule) CallerLimit(capacity int64) int64 {
 
 // Pool tracks the usage of one limited resource. It is safe for concurrent use.
 type Pool struct {
-	resource string
-	rule     Rule
-	capacity int64
+	resourceName string
+	rule         Rule
+	capacity     int64
 
-	mu          sync.Mutex // guards all below
-	total       int64
-	held        map[Caller]int64
-	lastWarning time.Time
+	mu            sync.Mutex // guards all below
+	totalInUse    int64
+	inUseByCaller map[Caller]int64
+	lastWarningAt time.Time
 }
 
 // NewPool returns a pool with the given total capacity. resource is a plural noun phrase that names it in
 // logs.
 func NewPool(resource string, capacity int64, rule Rule) *Pool {
-	return &Pool{resource: resource, rule: rule, capacity: capacity, held: map[Caller]int64{}}
+	return &Pool{resourceName: resource, rule: rule, capacity: capacity, inUseByCaller: map[Caller]int64{}}
 }
 
 // Take reserves n units for c, which must be released later. It reserves nothing if it returns an error.
@@ -84,16 +84,16 @@ func (p *Pool) Take(c Caller, n int64) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch {
-	case p.total+n > p.capacity:
+	case p.totalInUse+n > p.capacity:
 		return ErrFull
 	case c == Caller{}:
-	case p.held[c]+n > p.rule.CallerLimit(p.capacity):
-		p.warnThrottled(c)
+	case p.inUseByCaller[c]+n > p.rule.CallerLimit(p.capacity):
+		p.warnAtMostOncePerInterval(c)
 		return ErrCallerLimit
 	default:
-		p.held[c] += n
+		p.inUseByCaller[c] += n
 	}
-	p.total += n
+	p.totalInUse += n
 	return nil
 }
 
@@ -101,32 +101,32 @@ func (p *Pool) Take(c Caller, n int64) error {
 func (p *Pool) Release(c Caller, n int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.total -= n
+	p.totalInUse -= n
 	if c == (Caller{}) {
 		return
 	}
-	p.held[c] -= n
-	if p.held[c] <= 0 {
-		delete(p.held, c)
+	p.inUseByCaller[c] -= n
+	if p.inUseByCaller[c] <= 0 {
+		delete(p.inUseByCaller, c)
 	}
 }
 
-// Held returns the number of units in use by all callers.
-func (p *Pool) Held() int64 {
+// InUse returns the number of units in use by all callers.
+func (p *Pool) Held /*→InUse*/ () int64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.total
+	return p.totalInUse
 }
 
 // warnInterval is the minimum time between warnings about callers at their limit.
 const warnInterval = time.Minute
 
-// warnThrottled logs at most once per warnInterval that c is at its limit. c may in fact be many clients
-// behind one address. p.mu must be held.
-func (p *Pool) warnThrottled(c Caller) {
-	if now := time.Now(); now.Sub(p.lastWarning) >= warnInterval {
-		p.lastWarning = now
-		WarnCallerLimit(p.rule.Log, p.resource, c.Name(), p.rule.CallerLimit(p.capacity))
+// warnAtMostOncePerInterval logs that c is at its limit, unless a warning was logged within warnInterval. The
+// warning helps operators notice that c is in fact many clients behind one address. p.mu must be held.
+func (p *Pool) warnAtMostOncePerInterval(c Caller) {
+	if now := time.Now(); now.Sub(p.lastWarningAt) >= warnInterval {
+		p.lastWarningAt = now
+		WarnCallerLimit(p.rule.Log, p.resourceName, c.Name(), p.rule.CallerLimit(p.capacity))
 	}
 }
 

@@ -46,7 +46,7 @@ func TestPoolLimitsEachCallerToItsShare(t *testing.T) {
 	p.Release(external, 5)
 	p.Release(CallerOf("ci", netip.Addr{}), 3)
 	p.Release(Caller{}, 2)
-	if p.Held() != 0 || len(p.held) != 0 {
-		t.Errorf("%d held by %v after everything was released", p.Held(), p.held)
+	if p.Held() != 0 || len(p.inUseByCaller) != 0 {
+		t.Errorf("%d held by %v after everything was released", p.Held(), p.inUseByCaller)
 	}
 }

@@ -12,24 +12,24 @@ import (
 // or +Inf if there is no limit. GOMAXPROCS also follows these limits, but only in whole CPUs and never below
 // 2. root is the machine's root file system.
 func cgroupCPULimit(root fs.FS) float64 {
-	lowest := math.Inf(1)
-	groups, err := fs.ReadFile(root, "proc/self/cgroup")
+	lowestLimit := math.Inf(1)
+	cgroupList, err := fs.ReadFile(root, "proc/self/cgroup")
 	if err != nil {
-		return lowest
+		return lowestLimit
 	}
-	for line := range strings.Lines(string(groups)) {
-		group, ok := strings.CutPrefix(strings.TrimSpace(line), "0::") // the cgroup v2 entry
+	for line := range strings.Lines(string(cgroupList)) {
+		cgroupPath, ok := strings.CutPrefix(strings.TrimSpace(line), "0::") // the cgroup v2 entry
 		if !ok {
 			continue
 		}
-		for ; ; group = path.Dir(group) {
-			lowest = min(lowest, readCPUMax(root, path.Join("sys/fs/cgroup", group, "cpu.max")))
-			if group == "/" || group == "." {
+		for ; ; cgroupPath = path.Dir(cgroupPath) {
+			lowestLimit = min(lowestLimit, readCPUMax(root, path.Join("sys/fs/cgroup", cgroupPath, "cpu.max")))
+			if cgroupPath == "/" || cgroupPath == "." {
 				break
 			}
 		}
 	}
-	return lowest
+	return lowestLimit
 }
 
 // readCPUMax returns the limit in a cpu.max file in CPUs, or +Inf if there is none. The file holds a quota

@@ -11,7 +11,7 @@ import (
 
 func TestCgroupCPULimitIsLowestInHierarchy(t *testing.T) {
 	t.Parallel()
-	root := func(files map[string]string) fstest.MapFS {
+	newRootFS := func(files map[string]string) fstest.MapFS {
 		fsys := fstest.MapFS{}
 		for name, content := range files {
 			fsys[name] = &fstest.MapFile{Data: []byte(content)}
@@ -19,8 +19,8 @@ func TestCgroupCPULimitIsLowestInHierarchy(t *testing.T) {
 		return fsys
 	}
 	for name, c := range map[string]struct {
-		files map[string]string
-		want  float64
+		files    map[string]string
+		wantCPUs float64
 	}{
 		"docker run --cpus 1": {map[string]string{
 			"proc/self/cgroup": "0::/\n", "sys/fs/cgroup/cpu.max": "100000 100000\n",
@@ -35,8 +35,8 @@ func TestCgroupCPULimitIsLowestInHierarchy(t *testing.T) {
 		"cgroup v1": {map[string]string{"proc/self/cgroup": "4:cpu,cpuacct:/docker/x\n"}, math.Inf(1)},
 		"not Linux": {nil, math.Inf(1)},
 	} {
-		if got := cgroupCPULimit(root(c.files)); got != c.want {
-			t.Errorf("%s: %v CPUs, want %v", name, got, c.want)
+		if got := cgroupCPULimit(newRootFS(c.files)); got != c.wantCPUs {
+			t.Errorf("%s: %v CPUs, want %v", name, got, c.wantCPUs)
 		}
 	}
 	// With a limit of one CPU, one busy CPU is 100 % regardless of GOMAXPROCS.
@@ -45,20 +45,20 @@ func TestCgroupCPULimitIsLowestInHierarchy(t *testing.T) {
 	}
 }
 
-// The quota is so small that the measurement alone exhausts it.
+// The cgroup's CPU quota is so small that the Shedder's own sampling exhausts it.
 func TestSheddingStartsAtCgroupLimit(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
-	changed := false
+	sheddingStarted := false
 	s := New(Rule{High: 80, Low: 60, Interval: minInterval}, func(bool, float64) {
-		changed = true
+		sheddingStarted = true
 		cancel()
 	})
-	s.root = fstest.MapFS{
+	s.rootFS = fstest.MapFS{
 		"proc/self/cgroup": {Data: []byte("0::/\n")}, "sys/fs/cgroup/cpu.max": {Data: []byte("1 1000000\n")},
 	}
-	if err := s.Run(ctx); err != nil || !changed {
+	if err := s.Run(ctx); err != nil || !sheddingStarted {
 		t.Errorf("shedding did not start: %v", err)
 	}
 }

@@ -19,14 +19,14 @@ import (
 
 // Rule configures when requests are shed.
 type Rule struct {
-	// Shedding starts when CPU usage reaches High percent, and stops when it falls to Low percent.
-	High, Low float64
+	// Shedding starts when CPU usage reaches HighPercent, and stops when it falls to LowPercent.
+	High /*→HighPercent*/, Low/*→LowPercent*/ float64
 	// Interval is the time between CPU measurements.
 	Interval time.Duration
 	// RetryAfter is the delay suggested to rejected callers. Zero omits it.
 	RetryAfter time.Duration
-	// Excluded lists paths that are never rejected. They match exactly, ignoring case.
-	Excluded []string
+	// ExcludedPaths lists paths that are never rejected. They match exactly, ignoring case.
+	Excluded/*→ExcludedPaths*/ []string
 }
 
 // minInterval is the shortest meaningful interval, since the kernel accounts CPU time in 10 ms ticks.
@@ -48,11 +48,11 @@ func (r Rule) Validate() error {
 }
 
 // shouldShed returns the next state, given the current one and the CPU usage of the last interval.
-func (r Rule) shouldShed(shedding bool, percent float64) bool {
+func (r Rule) shouldShed(shedding bool, usagePercent float64) bool {
 	switch {
-	case percent >= r.High:
+	case usagePercent >= r.High:
 		return true
-	case percent <= r.Low:
+	case usagePercent <= r.Low:
 		return false
 	}
 	return shedding
@@ -61,79 +61,79 @@ func (r Rule) shouldShed(shedding bool, percent float64) bool {
 // Shedder measures CPU usage and decides whether to reject requests. It is safe for concurrent use. A nil
 // Shedder rejects nothing.
 type Shedder struct {
-	rule     Rule
-	root     fs.FS // for reading cgroup limits
-	onChange func(refusing bool, percent float64)
-	shedding atomic.Bool
-	rejected atomic.Uint64
+	rule          Rule
+	rootFS        fs.FS // for reading cgroup limits
+	onChange      func(isShedding bool, usagePercent float64)
+	isShedding    atomic.Bool
+	rejectedCount atomic.Uint64
 }
 
 // New returns a Shedder that accepts all requests until Run has taken a measurement. onChange is called
 // whenever shedding starts or stops.
-func New(rule Rule, onChange func(refusing bool, percent float64)) *Shedder {
-	return &Shedder{rule: rule, root: os.DirFS("/"), onChange: onChange}
+func New(rule Rule, onChange func(isShedding bool, usagePercent float64)) *Shedder {
+	return &Shedder{rule: rule, rootFS: os.DirFS("/"), onChange: onChange}
 }
 
-// Run measures until ctx ends.
+// Run samples CPU usage at every Interval, and starts or stops shedding accordingly, until ctx ends.
 func (s *Shedder) Run(ctx context.Context) error {
 	tick := time.NewTicker(s.rule.Interval)
 	defer tick.Stop()
-	used, at := processCPUTime(), time.Now()
+	lastCPUTime, lastSampleAt := processCPUTime(), time.Now()
 	for {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
 			return nil
 		}
-		nowUsed, now := processCPUTime(), time.Now()
-		s.recordSample(cpuPercent(nowUsed-used, now.Sub(at), s.availableCPUs()))
-		used, at = nowUsed, now
+		cpuTime, now := processCPUTime(), time.Now()
+		s.recordSample(cpuPercent(cpuTime-lastCPUTime, now.Sub(lastSampleAt), s.availableCPUs()))
+		lastCPUTime, lastSampleAt = cpuTime, now
 	}
 }
 
-// availableCPUs returns how many CPUs the edge can use. GOMAXPROCS alone is not enough, because package rest
-// may raise it above the machine's count.
+// availableCPUs returns how many CPUs the edge can use. GOMAXPROCS alone is not enough, because the edge
+// adjusts it at run time and may raise it above the machine's CPU count.
 func (s *Shedder) availableCPUs() float64 {
-	return min(float64(min(runtime.GOMAXPROCS(0), runtime.NumCPU())), cgroupCPULimit(s.root))
+	return min(float64(min(runtime.GOMAXPROCS(0), runtime.NumCPU())), cgroupCPULimit(s.rootFS))
 }
 
 // cpuPercent returns the CPU time used as a percentage of what cpus could have provided.
-func cpuPercent(used, elapsed time.Duration, cpus float64) float64 {
+func cpuPercent(cpuTime, elapsed time.Duration, cpus float64) float64 {
 	if elapsed <= 0 {
 		return 0
 	}
-	return float64(used) / (float64(elapsed) * cpus) * 100
+	return float64(cpuTime) / (float64(elapsed) * cpus) * 100
 }
 
-func (s *Shedder) recordSample(percent float64) {
-	before := s.shedding.Load()
-	if after := s.rule.shouldShed(before, percent); after != before {
-		s.shedding.Store(after)
-		s.onChange(after, percent)
+func (s *Shedder) recordSample(usagePercent float64) {
+	wasShedding := s.isShedding.Load()
+	if isShedding := s.rule.shouldShed(wasShedding, usagePercent); isShedding != wasShedding {
+		s.isShedding.Store(isShedding)
+		s.onChange(isShedding, usagePercent)
 	}
 }
 
 // ShouldReject reports whether a request for path must be rejected now, and counts the rejection.
-func (s *Shedder) ShouldReject(path string) (retryAfter time.Duration, refuses bool) {
-	if s == nil || !s.shedding.Load() {
+func (s *Shedder) ShouldReject(path string) (retryAfter time.Duration, reject bool) {
+	if s == nil || !s.isShedding.Load() {
 		return 0, false
 	}
 	if slices.ContainsFunc(s.rule.Excluded, func(e string) bool { return strings.EqualFold(e, path) }) {
 		return 0, false
 	}
-	s.rejected.Add(1)
+	s.rejectedCount.Add(1)
 	return s.rule.RetryAfter, true
 }
 
 // IsShedding reports whether requests are currently being rejected.
-func (s *Shedder) IsShedding() bool { return s != nil && s.shedding.Load() }
+func (s *Shedder) IsShedding() bool { return s != nil && s.isShedding.Load() }
 
 // RejectedCount returns the number of requests rejected so far.
 func (s *Shedder) RejectedCount() uint64 {
 	if s == nil {
 		return 0
 	}
-	return s.rejected.Load()
+	return s.rejectedCount.Load()
 }
 
 // processCPUTime returns the user and system CPU time that the process has used.

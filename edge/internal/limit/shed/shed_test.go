@@ -14,15 +14,15 @@ func TestSheddingHasHysteresis(t *testing.T) {
 	s := New(Rule{High: 80, Low: 60, Interval: time.Second, RetryAfter: 5 * time.Second, Excluded: []string{"/health"}},
 		func(_ bool, percent float64) { transitions = append(transitions, percent) })
 	for _, step := range []struct {
-		percent  float64
-		rejected bool
+		percent      float64
+		wantRejected bool
 	}{{79.9, false}, {80, true}, {70, true}, {60.1, true}, {60, false}, {70, false}, {100, true}, {0, false}} {
 		s.recordSample(step.percent)
-		after, refuses := s.ShouldReject("/function/f")
-		if refuses != step.rejected || refuses && after != 5*time.Second {
-			t.Errorf("at %v %%: %v, %v", step.percent, refuses, after)
+		retryAfter, rejected := s.ShouldReject("/function/f")
+		if rejected != step.wantRejected || rejected && retryAfter != 5*time.Second {
+			t.Errorf("at %v %%: %v, %v", step.percent, rejected, retryAfter)
 		}
-		if _, refuses := s.ShouldReject("/HEALTH"); refuses {
+		if _, rejected := s.ShouldReject("/HEALTH"); rejected {
 			t.Errorf("at %v %% an excluded path is refused", step.percent)
 		}
 	}
@@ -33,28 +33,28 @@ func TestSheddingHasHysteresis(t *testing.T) {
 		t.Errorf("%d requests rejected, want 4", s.RejectedCount())
 	}
 	var nilShedder *Shedder
-	if _, refuses := nilShedder.ShouldReject("/"); refuses || nilShedder.RejectedCount() != 0 {
+	if _, rejected := nilShedder.ShouldReject("/"); rejected || nilShedder.RejectedCount() != 0 {
 		t.Error("a nil Shedder rejected a request")
 	}
 }
 
 func TestValidateRejectsInvalidRules(t *testing.T) {
 	t.Parallel()
-	good := Rule{High: 80, Low: 60, Interval: time.Second}
-	if err := good.Validate(); err != nil {
+	validRule := Rule{High: 80, Low: 60, Interval: time.Second}
+	if err := validRule.Validate(); err != nil {
 		t.Error(err)
 	}
-	for name, change := range map[string]func(*Rule){
-		"low over high": func(r *Rule) { r.Low = 90 },
-		"equal":         func(r *Rule) { r.Low = 80 },
-		"negative":      func(r *Rule) { r.Low = -1 },
-		"over 100":      func(r *Rule) { r.High = 101 },
-		"too often":     func(r *Rule) { r.Interval = 99 * time.Millisecond },
-		"retry":         func(r *Rule) { r.RetryAfter = -1 },
+	for name, invalidate := range map[string]func(*Rule){
+		"low over high":       func(r *Rule) { r.Low = 90 },
+		"low equals high":     func(r *Rule) { r.Low = 80 },
+		"negative low":        func(r *Rule) { r.Low = -1 },
+		"high over 100":       func(r *Rule) { r.High = 101 },
+		"interval too short":  func(r *Rule) { r.Interval = 99 * time.Millisecond },
+		"negative RetryAfter": func(r *Rule) { r.RetryAfter = -1 },
 	} {
-		bad := good
-		change(&bad)
-		if bad.Validate() == nil {
+		invalidRule := validRule
+		invalidate(&invalidRule)
+		if invalidRule.Validate() == nil {
 			t.Errorf("%s: accepted", name)
 		}
 	}
@@ -75,7 +75,7 @@ func TestCPUPercentIsRelativeToAllCPUs(t *testing.T) {
 
 func TestAvailableCPUsIgnoresExcessGOMAXPROCS(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(runtime.NumCPU() + 1))
-	s := &Shedder{root: fstest.MapFS{}}
+	s := &Shedder{rootFS: fstest.MapFS{}}
 	if got := s.availableCPUs(); got != float64(runtime.NumCPU()) {
 		t.Errorf("%v CPUs on a machine with %d", got, runtime.NumCPU())
 	}

@@ -6,17 +6,18 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/edgetest"
 )
 
-// edge extends a test edge with the client helpers of these tests.
-type edge struct{ *edgetest.Edge }
+// testEdge extends a test edge with the client helpers of these tests.
+type testEdge struct{ *edgetest.Edge }
 
 // startEdge starts an edge in front of the replicas at the given addresses.
-func startEdge(t testing.TB, config edgetest.Config, replicas ...string) *edge {
+func startEdge(t testing.TB, config edgetest.Config, replicaAddrs ...string) *testEdge {
 	t.Helper()
-	return &edge{edgetest.Start(t, config, replicas...)}
+	return &testEdge{edgetest.Start(t, config, replicaAddrs...)}
 }
 
-// newEdge is startEdge with the default options. fast enables the fast path and its event loop.
-func newEdge(t testing.TB, fast bool, replicas ...string) *edge {
+// startDefaultEdge is startEdge with the default options. useFastPath enables the edge's own HTTP/1 parser
+// and its event loop.
+func startDefaultEdge(t testing.TB, useFastPath bool, replicaAddrs ...string) *testEdge {
 	t.Helper()
-	return startEdge(t, edgetest.Config{FastPath: fast}, replicas...)
+	return startEdge(t, edgetest.Config{FastPath: useFastPath}, replicaAddrs...)
 }

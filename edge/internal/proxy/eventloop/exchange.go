@@ -21,21 +21,22 @@ const partialReadTimeout = 10 * time.Millisecond
 // exchange holds one request and its response, from the first byte on. Exchanges are pooled.
 type exchange struct {
 	rawRequest []byte    // bytes received from the caller so far
-	deadline   time.Time // when the exchange is handed off to a goroutine
+	handOffAt  time.Time // when to stop waiting and hand the exchange off to a goroutine
 
-	r           *http.Request
-	admitted    httpapi.Request
-	call        proxy.Call        // First is nil until the request is admitted and has a replica
-	replica     *upstream.RawConn // nil until the request is sent
-	unsent      []byte            // the part of the request that did not fit in the socket buffer
-	rawResponse []byte            // bytes received from the replica so far
+	request *http.Request
+	// admission is the result of the routing and access checks.
+	admission     httpapi.Request
+	call          proxy.Call        // InitialLease is nil until the request is admitted and has a replica
+	replicaConn   *upstream.RawConn // nil until the request is sent
+	unsentRequest []byte            // the part of the request that did not fit in the socket buffer
+	rawResponse   []byte            // bytes received from the replica so far
 
-	parser    http1.Requests
-	stepped   *proxy.SteppedCall
-	headerLen int // length of the header within rawRequest
+	parser      http1.Requests
+	steppedCall *proxy.SteppedCall
+	headerLen   int // length of the header within rawRequest
 }
 
-var exchangePool = sync.Pool{New: func() any { return &exchange{stepped: proxy.NewSteppedCall()} }}
+var exchangePool = sync.Pool{New: func() any { return &exchange{steppedCall: proxy.NewSteppedCall()} }}
 
 // beginExchange starts an exchange on an idle connection. It reuses x, or takes one from the pool if x is
 // nil.
@@ -43,83 +44,84 @@ func (l *loop) beginExchange(c *callerConn, x *exchange) {
 	if x == nil {
 		x = exchangePool.Get().(*exchange)
 	}
-	c.x, c.openIndex = x, len(l.open)
-	l.open = append(l.open, c)
-	x.rawRequest, x.rawResponse, x.unsent, x.call.First = x.rawRequest[:0], x.rawResponse[:0], nil, nil
-	x.deadline = l.now.Add(partialReadTimeout)
+	c.exchange, c.openIndex = x, len(l.openConns)
+	l.openConns = append(l.openConns, c)
+	x.rawRequest, x.rawResponse, x.unsentRequest, x.call.First = x.rawRequest[:0], x.rawResponse[:0], nil, nil
+	x.handOffAt = l.now.Add(partialReadTimeout)
 }
 
 // takeExchange removes and returns the connection's exchange, or returns nil if it has none.
 func (l *loop) takeExchange(c *callerConn) *exchange {
-	x := c.x
+	x := c.exchange
 	if x == nil {
 		return nil
 	}
-	last := len(l.open) - 1
-	l.open[c.openIndex] = l.open[last]
-	l.open[c.openIndex].openIndex = c.openIndex
-	l.open[last], l.open, c.x = nil, l.open[:last], nil
+	last := len(l.openConns) - 1
+	l.openConns[c.openIndex] = l.openConns[last]
+	l.openConns[c.openIndex].openIndex = c.openIndex
+	l.openConns[last], l.openConns, c.exchange = nil, l.openConns[:last], nil
 	return x
 }
 
 // readRequest reads from a caller and starts the call once the request is complete.
 func (l *loop) readRequest(c *callerConn) {
-	space := serve.FastPathBufferSize
-	if c.x != nil {
-		space -= len(c.x.rawRequest)
+	freeBytes := serve.FastPathBufferSize
+	if c.exchange != nil {
+		freeBytes -= len(c.exchange.rawRequest)
 	}
-	n, errno := read(c.FD, l.readBuf[:space])
+	n, errno := read(c.FD, l.readBuf[:freeBytes])
 	switch {
 	case errno == syscall.EAGAIN:
-		c.readable, c.peerClosed = false, false
+		c.maybeReadable, c.peerClosed = false, false
 		return
-	case n <= 0 && c.x != nil:
+	case n <= 0 && c.exchange != nil:
 		l.handOff(c) // truncated request
 		return
-	case n <= 0, c.x == nil && !c.Begin():
+	// c.Begin marks the connection as busy, and fails if the server has closed it.
+	case n <= 0, c.exchange == nil && !c.Begin():
 		l.close(c)
 		return
 	}
-	c.readable = n == space || c.peerClosed
+	c.maybeReadable = n == freeBytes || c.peerClosed
 	data := l.readBuf[:n]
-	repeated := false
-	if c.x == nil {
-		repeated = c.previous.x != nil && c.previous.x.isRepeatedBy(data)
-		l.beginExchange(c, c.previous.x)
-		c.previous.x = nil
+	isRepeatedRequest := false
+	if c.exchange == nil {
+		isRepeatedRequest = c.requestCache.exchange != nil && c.requestCache.exchange.hasSameHeaderAndSize(data)
+		l.beginExchange(c, c.requestCache.exchange)
+		c.requestCache.exchange = nil
 	}
-	x := c.x
+	x := c.exchange
 	x.rawRequest = append(x.rawRequest, data...) // a repeated request overwrites the previous body in place
-	repeated = repeated && l.API.AdmitAgain(x.stepped.Begin(), x.r, &x.admitted)
-	if !repeated {
-		r, size := x.parser.Read(c.ctx, x.rawRequest)
-		if r == nil && size > len(x.rawRequest) && size <= serve.FastPathBufferSize && !c.readable {
+	isRepeatedRequest = isRepeatedRequest && l.API.AdmitAgain(x.steppedCall.Begin(), x.request, &x.admission)
+	if !isRepeatedRequest {
+		r, requestBytes := x.parser.Read(c.canceledCtx, x.rawRequest)
+		if r == nil && requestBytes > len(x.rawRequest) && requestBytes <= serve.FastPathBufferSize && !c.maybeReadable {
 			return // the body is still to come
 		}
-		x.r = nil
-		if r != nil && size == len(x.rawRequest) {
-			r.RemoteAddr, x.headerLen = c.RemoteAddr, size-int(r.ContentLength)
-			x.r = l.API.Admit(x.stepped.Begin(), r, &x.admitted)
+		x.request = nil
+		if r != nil && requestBytes == len(x.rawRequest) {
+			r.RemoteAddr, x.headerLen = c.RemoteAddr, requestBytes-int(r.ContentLength)
+			x.request = l.API.Admit(x.steppedCall.Begin(), r, &x.admission)
 		}
 	}
-	if x.r == nil || !l.sendRequest(c, repeated) {
+	if x.request == nil || !l.sendRequest(c, isRepeatedRequest) {
 		l.handOff(c)
 	}
 }
 
 // sendRequest writes an admitted request to a replica. It returns false if the call must be handed off to a
 // goroutine.
-func (l *loop) sendRequest(c *callerConn, repeated bool) bool {
-	x := c.x
+func (l *loop) sendRequest(c *callerConn, isRepeatedRequest bool) bool {
+	x := c.exchange
 	var ok bool
-	x.call, ok = l.Calls.TryBegin(x.r, &x.admitted)
+	x.call, ok = l.Calls.TryBegin(x.request, &x.admission)
 	if !ok {
 		return false
 	}
 	var reuse upstream.ReusePolicy
-	l.writeBuf, reuse = x.stepped.AppendRequest(l.writeBuf[:0], x.r, &x.call, repeated)
+	l.writeBuf, reuse = x.steppedCall.AppendRequest(l.writeBuf[:0], x.request, &x.call, isRepeatedRequest)
 	lease := x.call.First
-	conn := l.Pool.TakeRaw(lease.Address, reuse, l.poller, x.admitted.Start)
+	conn := l.Pool.TakeRaw(lease.Address, reuse, l.poller, x.admission.Start)
 	if conn == nil {
 		return false // dialing would block
 	}
@@ -129,13 +131,13 @@ func (l *loop) sendRequest(c *callerConn, repeated bool) bool {
 		return false
 	}
 	lease.MarkConnected(false)
-	x.replica, x.deadline = conn, l.now.Add(proxy.SteppedTimeout)
+	x.replicaConn, x.handOffAt = conn, l.now.Add(proxy.SteppedTimeout)
 	l.mapFD(conn.FD, c)
 	if c.peerClosed {
-		x.deadline = l.now.Add(partialReadTimeout)
+		x.handOffAt = l.now.Add(partialReadTimeout)
 	}
 	if n < len(l.writeBuf) {
-		x.unsent = bytes.Clone(l.writeBuf[n:])
+		x.unsentRequest = bytes.Clone(l.writeBuf[n:])
 		return false
 	}
 	return true
@@ -143,9 +145,9 @@ func (l *loop) sendRequest(c *callerConn, repeated bool) bool {
 
 // readResponse reads from a replica and responds to the caller once the response is complete.
 func (l *loop) readResponse(c *callerConn, peerClosed bool) {
-	x := c.x
-	space := proxy.MaxSteppedResponse - len(x.rawResponse)
-	n, errno := read(x.replica.FD, l.readBuf[:space])
+	x := c.exchange
+	freeBytes := proxy.MaxSteppedResponseBytes - len(x.rawResponse)
+	n, errno := read(x.replicaConn.FD, l.readBuf[:freeBytes])
 	if errno == syscall.EAGAIN {
 		return
 	}
@@ -155,31 +157,31 @@ func (l *loop) readResponse(c *callerConn, peerClosed bool) {
 		data = x.rawResponse
 	}
 	var info proxy.ResponseInfo
-	l.writeBuf, info = x.stepped.AppendResponse(l.writeBuf[:0], data, l.now)
+	l.writeBuf, info = x.steppedCall.AppendResponse(l.writeBuf[:0], data, l.now)
 	if info.Status != 0 {
 		l.writeResponse(c, info)
 		return
 	}
 	if len(x.rawResponse) == 0 {
 		x.rawResponse = append(x.rawResponse, data...)
-		x.deadline = l.now.Add(partialReadTimeout)
+		x.handOffAt = l.now.Add(partialReadTimeout)
 	}
-	if n <= 0 || peerClosed || info.Size <= len(data) || info.Size > proxy.MaxSteppedResponse {
+	if n <= 0 || peerClosed || info.Size <= len(data) || info.Size > proxy.MaxSteppedResponseBytes {
 		l.handOff(c)
 	}
 }
 
 // writeResponse completes a call and writes l.writeBuf to the caller.
 func (l *loop) writeResponse(c *callerConn, info proxy.ResponseInfo) {
-	x := c.x
-	l.connsByFD[x.replica.FD] = nil
-	l.Pool.PutRaw(x.replica, l.now) // before the lease ends, so that a waiting call can reuse it
-	x.replica = nil
+	x := c.exchange
+	l.connsByFD[x.replicaConn.FD] = nil
+	l.Pool.PutRaw(x.replicaConn, l.now) // before the lease ends, so that a waiting call can reuse it
+	x.replicaConn = nil
 	x.call.First.End()
-	l.API.End(x.r, &x.admitted, info.Status, info.BodySize)
-	l.completed.Add(1)
-	method, fn := x.r.Method, x.admitted.Function
-	c.previous.store(l.takeExchange(c))
+	l.API.End(x.request, &x.admission, info.Status, info.BodySize)
+	l.completedCalls.Add(1)
+	method, fn := x.request.Method, x.admission.Function
+	c.requestCache.store(l.takeExchange(c))
 
 	n, errno := write(c.FD, l.writeBuf)
 	switch {
@@ -188,16 +190,17 @@ func (l *loop) writeResponse(c *callerConn, info proxy.ResponseInfo) {
 		return
 	case n < len(l.writeBuf):
 		l.unregister(c)
+		// The socket buffer is full, so let a goroutine write the remainder.
 		c.Finish(method, bytes.Clone(l.writeBuf[max(n, 0):]), l.Calls.Forwarder.IdleTimeoutFor(fn))
 		return
 	}
 	c.End(method)
-	c.active = true
-	if to := c.moveTo; to != nil {
-		c.moveTo = nil
+	c.recentlyActive = true
+	if targetLoop := c.moveToLoop; targetLoop != nil {
+		c.moveToLoop = nil
 		l.unregister(c)
-		l.assignConn(c, to)
-	} else if c.readable {
+		l.assignConn(c, targetLoop)
+	} else if c.maybeReadable {
 		l.readRequest(c)
 	}
 }
@@ -208,24 +211,26 @@ func (l *loop) handOff(c *callerConn) {
 	x := l.takeExchange(c)
 	switch {
 	case x == nil:
+		// There is no request in progress.
 		c.Return(nil)
 	case x.call.First == nil:
+		// The request was not admitted, so the server parses it again from the start.
 		c.Return(bytes.Clone(x.rawRequest))
 		exchangePool.Put(x)
 	default: // do not repeat admission, because the function may already have the request
-		if x.replica != nil {
-			l.connsByFD[x.replica.FD] = nil
+		if x.replicaConn != nil {
+			l.connsByFD[x.replicaConn.FD] = nil
 		}
-		c.Continue(x.r, func(w http.ResponseWriter, r *http.Request) { l.resumeCall(w, r, x) })
+		c.Continue(x.request, func(w http.ResponseWriter, r *http.Request) { l.resumeCall(w, r, x) })
 	}
 }
 
 // resumeCall completes a call on the caller's goroutine.
 func (lo *Loops) resumeCall(w http.ResponseWriter, r *http.Request, x *exchange) {
-	if x.replica != nil {
-		x.call.Sent = lo.Pool.Resume(x.replica, x.unsent, x.rawResponse)
+	if x.replicaConn != nil {
+		x.call.SentExchange = lo.Pool.Resume(x.replicaConn, x.unsentRequest, x.rawResponse)
 	}
-	lo.API.Continue(w, r, &x.admitted, func(w http.ResponseWriter, r *http.Request, in *httpapi.Request) {
-		lo.Calls.Continue(w, r, in, x.call)
+	lo.API.Continue(w, r, &x.admission, func(w http.ResponseWriter, r *http.Request, admission *httpapi.Request) {
+		lo.Calls.Continue(w, r, admission, x.call)
 	})
 }

@@ -19,31 +19,37 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
+// The tests connect from 127.0.0.x. The last octet determines how the test edge classifies the caller.
+const (
+	externalCaller = 2
+	trustedProxy   = 3
+	internalCaller = 4
+)
+
 // sendAll sends requests one after another on one connection from an external address, and returns a summary
 // of each response.
-func (e *edge) sendAll(t *testing.T, requests ...string) (all []string) {
+func (e *testEdge) sendAll(t *testing.T, requests ...string) (summaries []string) {
 	t.Helper()
-	return e.sendAllFrom(t, 2, requests...)
+	return e.sendAllFrom(t, externalCaller, requests...)
 }
 
-// sendAllFrom is like sendAll, but connects from 127.0.0.n. The edge treats 127.0.0.3 as a trusted proxy, and
-// 127.0.0.4 as an internal caller.
-func (e *edge) sendAllFrom(t *testing.T, n byte, requests ...string) (all []string) {
+// sendAllFrom is like sendAll, but connects from 127.0.0.<sourceOctet>.
+func (e *testEdge) sendAllFrom(t *testing.T, sourceOctet byte, requests ...string) (summaries []string) {
 	t.Helper()
-	from := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, n)}}
-	c, err := from.DialContext(t.Context(), "tcp", e.Addr)
+	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, sourceOctet)}}
+	c, err := dialer.DialContext(t.Context(), "tcp", e.Addr)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer c.Close()
 	_ = c.SetDeadline(time.Now().Add(20 * time.Second))
-	for in := bufio.NewReader(c); len(requests) > 0; requests = requests[1:] {
+	for reader := bufio.NewReader(c); len(requests) > 0; requests = requests[1:] {
 		if _, err := io.WriteString(c, requests[0]); err != nil {
-			return append(all, "the connection has ended")
+			return append(summaries, "the connection has ended")
 		}
-		response, err := http.ReadResponse(in, nil)
+		response, err := http.ReadResponse(reader, nil)
 		if err != nil {
-			return append(all, "the connection has ended")
+			return append(summaries, "the connection has ended")
 		}
 		body, err := io.ReadAll(response.Body)
 		text := fmt.Sprint(response.StatusCode, " ", string(body))
@@ -53,35 +59,35 @@ func (e *edge) sendAllFrom(t *testing.T, n byte, requests ...string) (all []stri
 		if response.StatusCode >= 400 {
 			text = strconv.Itoa(response.StatusCode)
 		}
-		all = append(all, text)
+		summaries = append(summaries, text)
 	}
-	return all
+	return summaries
 }
 
-func get(path string) string { return "GET /function/app" + path + " HTTP/1.1\r\nHost: e\r\n\r\n" }
+func rawGET(path string) string { return "GET /function/app" + path + " HTTP/1.1\r\nHost: e\r\n\r\n" }
 
 func TestRequestInBodyIsNotSmuggled(t *testing.T) {
 	t.Parallel()
-	backend := newRecorder(t)
-	e := newEdge(t, true, backend.address)
-	inner := get("/smuggled")
+	backend := startRecordingReplica(t)
+	e := startDefaultEdge(t, true, backend.address)
+	smuggledRequest := rawGET("/smuggled")
 	e.sendAll(t, fmt.Sprintf("POST /function/app/a HTTP/1.1\r\nHost: e\r\nContent-Length: %d\r\n\r\n%s",
-		len(inner), inner), get("/b"))
-	if all := backend.takeRequests(); len(all) != 2 || !strings.Contains(all[0], "POST /a ") ||
-		!strings.Contains(all[1], "GET /b ") {
-		t.Errorf("the function has seen %q", all)
+		len(smuggledRequest), smuggledRequest), rawGET("/b"))
+	if requests := backend.takeRequests(); len(requests) != 2 || !strings.Contains(requests[0], "POST /a ") ||
+		!strings.Contains(requests[1], "GET /b ") {
+		t.Errorf("the function has seen %q", requests)
 	}
 }
 
 func TestFastPathProtectsEverySpellingOfPrivatePath(t *testing.T) {
 	t.Parallel()
-	backend := newRecorder(t)
-	e := newEdge(t, true, backend.address)
+	backend := startRecordingReplica(t)
+	e := startDefaultEdge(t, true, backend.address)
 	for _, path := range []string{
 		"/private", "/Private/x", "//private", "/%70rivate", "/a/../private", "/a/%2e%2e/private", "/./private",
 		"/%2Fprivate", "/private?a", "/private;a",
 	} {
-		if got := e.sendAll(t, get("/public"), get(path)); !slices.Equal(got, []string{"200 ok", "404"}) {
+		if got := e.sendAll(t, rawGET("/public"), rawGET(path)); !slices.Equal(got, []string{"200 ok", "404"}) {
 			t.Errorf("%s: %q", path, got)
 		}
 	}
@@ -89,27 +95,28 @@ func TestFastPathProtectsEverySpellingOfPrivatePath(t *testing.T) {
 
 func TestEachRequestOnConnectionIsAuthorizedSeparately(t *testing.T) {
 	t.Parallel()
-	backend := newRecorder(t)
-	private := get("/private")
-	for _, fast := range []bool{true, false} {
-		e := newEdge(t, fast, backend.address)
-		got := e.sendAllFrom(t, 4, private, private, strings.Replace(private, "Host: e", "Host: e.example.com", 1), private,
-			strings.Replace(private, "\r\n\r\n", "\r\nOrigin: http://e\r\n\r\n", 1), private)
+	backend := startRecordingReplica(t)
+	privateRequest := rawGET("/private")
+	for _, useFastPath := range []bool{true, false} {
+		e := startDefaultEdge(t, useFastPath, backend.address)
+		got := e.sendAllFrom(t, internalCaller, privateRequest, privateRequest,
+			strings.Replace(privateRequest, "Host: e", "Host: e.example.com", 1), privateRequest,
+			strings.Replace(privateRequest, "\r\n\r\n", "\r\nOrigin: http://e\r\n\r\n", 1), privateRequest)
 		if !slices.Equal(got, []string{"200 ok", "200 ok", "404", "200 ok", "404", "200 ok"}) {
-			t.Errorf("fast %v, an internal caller, another host name and a page: %q", fast, got)
+			t.Errorf("fast %v, an internal caller, another host name and a page: %q", useFastPath, got)
 		}
-		forwarded := strings.Replace(private, "\r\n\r\n", "\r\nX-Forwarded-For: 127.0.0.4\r\n\r\n", 1)
-		got = e.sendAllFrom(t, 3, private, forwarded, private, forwarded)
+		forwardedRequest := strings.Replace(privateRequest, "\r\n\r\n", "\r\nX-Forwarded-For: 127.0.0.4\r\n\r\n", 1)
+		got = e.sendAllFrom(t, trustedProxy, privateRequest, forwardedRequest, privateRequest, forwardedRequest)
 		if !slices.Equal(got, []string{"404", "200 ok", "404", "200 ok"}) {
-			t.Errorf("fast %v, a proxy, and an internal caller behind it: %q", fast, got)
+			t.Errorf("fast %v, a proxy, and an internal caller behind it: %q", useFastPath, got)
 		}
 	}
 }
 
 func TestFastPathDoesNotCallDrainedReplica(t *testing.T) {
 	t.Parallel()
-	draining, remaining := newRecorder(t), newRecorder(t)
-	e := newEdge(t, true, draining.address, remaining.address)
+	draining, remaining := startRecordingReplica(t), startRecordingReplica(t)
+	e := startDefaultEdge(t, true, draining.address, remaining.address)
 	stop := make(chan struct{})
 	var callers sync.WaitGroup
 	for range 4 {
@@ -119,7 +126,7 @@ func TestFastPathDoesNotCallDrainedReplica(t *testing.T) {
 				case <-stop:
 					return
 				default:
-					e.sendAll(t, slices.Repeat([]string{get("/x")}, 20)...)
+					e.sendAll(t, slices.Repeat([]string{rawGET("/x")}, 20)...)
 				}
 			}
 		})
@@ -142,8 +149,8 @@ func TestFastPathDoesNotCallDrainedReplica(t *testing.T) {
 		calls += len(remaining.takeRequests())
 		return calls >= 100
 	})
-	if late := draining.takeRequests(); len(late) > 0 {
-		t.Errorf("%d calls came after the edge had reported that none is open", len(late))
+	if lateRequests := draining.takeRequests(); len(lateRequests) > 0 {
+		t.Errorf("%d calls came after the edge had reported that none is open", len(lateRequests))
 	}
 	close(stop)
 	callers.Wait()
@@ -151,16 +158,16 @@ func TestFastPathDoesNotCallDrainedReplica(t *testing.T) {
 
 func TestFastPathDiscardsLeftoversOfInvalidResponse(t *testing.T) {
 	t.Parallel()
-	backend := newRecorder(t)
-	e := newEdge(t, true, backend.address)
+	backend := startRecordingReplica(t)
+	e := startDefaultEdge(t, true, backend.address)
 	for path, want := range map[string]string{
 		"/too-long": "200 hi", "/broken": "an incomplete response", "/nonsense": "502",
 	} {
 		for range 5 {
-			if got := e.sendAll(t, get("/x"), get(path)); got[1] != want {
+			if got := e.sendAll(t, rawGET("/x"), rawGET(path)); got[1] != want {
 				t.Errorf("%s: %q, want %s", path, got, want)
 			}
-			if got := e.sendAll(t, get("/x"), get("/x")); !slices.Equal(got, []string{"200 ok", "200 ok"}) {
+			if got := e.sendAll(t, rawGET("/x"), rawGET("/x")); !slices.Equal(got, []string{"200 ok", "200 ok"}) {
 				t.Errorf("behind %s: %q", path, got)
 			}
 		}

@@ -13,67 +13,67 @@ import (
 )
 
 const (
-	// expiryInterval is how often a loop with open exchanges checks their deadlines.
-	expiryInterval = 20 * time.Millisecond
-	// forever makes poller.wait block without a timeout.
-	forever time.Duration = -1
+	// deadlineCheckInterval is how often a loop with open exchanges checks their deadlines.
+	deadlineCheckInterval = 20 * time.Millisecond
+	// noTimeout makes poller.wait block without a timeout.
+	noTimeout time.Duration = -1
 )
 
 // callerConn is a caller's connection while a loop owns it.
 type callerConn struct {
 	*serve.DetachedConn
-	ctx       context.Context // already canceled, so that admission never blocks
-	x         *exchange       // nil: the connection is idle
-	previous  requestCache
-	openIndex int // index in loop.open while x is set
-	// readable is set if data may have arrived since the last read. The poller is edge-triggered.
-	readable   bool
-	peerClosed bool  // the poller has reported a hangup
-	active     bool  // a call has completed since the last rebalance
-	moveTo     *loop // if set, takes over the connection after the next call
+	canceledCtx  context.Context // makes the routing and access checks fail instead of blocking
+	exchange     *exchange       // nil: the connection is idle
+	requestCache requestCache
+	openIndex    int // index in loop.openConns while exchange is set
+	// maybeReadable is set if data may have arrived since the last read. The poller is edge-triggered.
+	maybeReadable  bool
+	peerClosed     bool  // the poller has reported a hangup
+	recentlyActive bool  // a call has completed since the last rebalance
+	moveToLoop     *loop // if set, takes over the connection after the next call
 }
 
-func newCallerConn(p *serve.DetachedConn) *callerConn {
-	ctx, cancel := context.WithCancel(p.Context)
+func newCallerConn(detached *serve.DetachedConn) *callerConn {
+	ctx, cancel := context.WithCancel(detached.Context)
 	cancel()
-	return &callerConn{DetachedConn: p, ctx: ctx}
+	return &callerConn{DetachedConn: detached, canceledCtx: ctx}
 }
 
 // loop is an event loop: one OS thread and the connections it serves.
 type loop struct {
 	*Loops
-	poller    *poller
-	incoming  []*callerConn // assigned but not yet registered; guarded by Loops.mu
-	usage     utilization
-	completed atomic.Uint64
+	poller         *poller
+	incomingConns  []*callerConn // assigned but not yet registered; guarded by Loops.mu
+	usage          utilization
+	completedCalls atomic.Uint64
 
 	// connsByFD maps a caller's descriptor, and during an exchange also the replica's, to the caller's
 	// connection.
 	connsByFD []*callerConn
-	open      []*callerConn // connections with an exchange in progress
+	openConns []*callerConn // connections with an exchange in progress
 	now       time.Time     // when the last wait returned
 	readBuf   []byte
 	writeBuf  []byte
 }
 
-func newLoop(s *Loops, p *poller) *loop {
-	return &loop{Loops: s, poller: p, readBuf: make([]byte, proxy.MaxSteppedResponse)}
+func newLoop(loops *Loops, p *poller) *loop {
+	return &loop{Loops: loops, poller: p, readBuf: make([]byte, proxy.MaxSteppedResponseBytes)}
 }
 
 func (l *loop) run() {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	defer l.poller.close()
-	waitStart := time.Now()
-	lastExpiry := waitStart
-	l.usage.periodStart = waitStart
-	spareProcs := int32(runtime.GOMAXPROCS(0)) - 1 // leave one P for the rest of the program
+	waitStartedAt := time.Now()
+	lastExpiryCheckAt := waitStartedAt
+	l.usage.periodStartedAt = waitStartedAt
+	spareProcs := int32(runtime.GOMAXPROCS(0)) - 1 // leave one scheduler P for the rest of the program
 	for {
-		timeout := forever
-		if len(l.open) > 0 {
-			timeout = expiryInterval
+		timeout := noTimeout
+		if len(l.openConns) > 0 {
+			timeout = deadlineCheckInterval
 		}
-		events, woken := l.poller.wait(timeout, l.usage.isHot() && l.started.Load() <= spareProcs)
+		events, woken := l.poller.wait(timeout, l.usage.shouldHoldP() && l.startedCount.Load() <= spareProcs)
 		l.now = time.Now()
 		for i := range events {
 			l.handleEvent(events[i].fd(), events[i].isHangup())
@@ -82,15 +82,15 @@ func (l *loop) run() {
 			l.handOffAll()
 			return
 		}
-		if l.now.Sub(lastExpiry) >= expiryInterval {
-			lastExpiry = l.now
-			l.expireOverdue()
+		if l.now.Sub(lastExpiryCheckAt) >= deadlineCheckInterval {
+			lastExpiryCheckAt = l.now
+			l.handOffOverdue()
 		}
-		waited := l.now.Sub(waitStart)
-		waitStart = time.Now()
-		if l.usage.record(waited, waitStart.Sub(l.now), waitStart) {
+		waitTime := l.now.Sub(waitStartedAt)
+		waitStartedAt = time.Now()
+		if l.usage.record(waitTime, waitStartedAt.Sub(l.now), waitStartedAt) {
 			spareProcs = int32(runtime.GOMAXPROCS(0)) - 1
-			l.rebalance(waitStart)
+			l.rebalance(waitStartedAt)
 		}
 	}
 }
@@ -107,29 +107,29 @@ func (l *loop) handleEvent(fd int, peerClosed bool) {
 		l.readResponse(c, peerClosed)
 		return
 	}
-	c.readable, c.peerClosed = true, c.peerClosed || peerClosed
+	c.maybeReadable, c.peerClosed = true, c.peerClosed || peerClosed
 	switch {
-	case c.x == nil || c.x.replica == nil:
+	case c.exchange == nil || c.exchange.replicaConn == nil:
 		l.readRequest(c)
 	case peerClosed:
-		c.x.deadline = l.now // hand off: the goroutine path handles disconnects
+		c.exchange.handOffAt = l.now // hand off: the goroutine path handles disconnects
 	}
 }
 
 // recoverPanic limits the damage of a panic to one connection, as the HTTP server does.
 func (l *loop) recoverPanic(c *callerConn) {
-	failure := recover()
-	if failure == nil {
+	panicValue := recover()
+	if panicValue == nil {
 		return
 	}
-	l.Log.Error("panic serving call in event loop", "panic", failure, "stack", string(debug.Stack()))
-	if x := c.x; x != nil {
+	l.Log.Error("panic serving call in event loop", "panic", panicValue, "stack", string(debug.Stack()))
+	if x := c.exchange; x != nil {
 		if x.call.First != nil {
 			x.call.First.End()
 		}
-		if x.replica != nil {
-			l.connsByFD[x.replica.FD] = nil
-			x.replica.Close()
+		if x.replicaConn != nil {
+			l.connsByFD[x.replicaConn.FD] = nil
+			x.replicaConn.Close()
 		}
 	}
 	if l.connsByFD[c.FD] == c {
@@ -140,7 +140,7 @@ func (l *loop) recoverPanic(c *callerConn) {
 // registerIncoming adds newly assigned connections to the poller. It returns false when the loop is shutting
 // down.
 func (l *loop) registerIncoming() bool {
-	incoming, closed := l.takeIncoming(l)
+	incoming, shuttingDown := l.takeIncoming(l)
 	for _, c := range incoming {
 		if l.poller.Watch(c.FD) != nil {
 			c.Return(nil)
@@ -148,7 +148,7 @@ func (l *loop) registerIncoming() bool {
 		}
 		l.mapFD(c.FD, c) // the poller immediately reports data that is already there
 	}
-	return !closed
+	return !shuttingDown
 }
 
 // mapFD routes the events of fd to c.
@@ -168,10 +168,10 @@ func (l *loop) handOffAll() {
 	}
 }
 
-// expireOverdue hands off the exchanges that have passed their deadline.
-func (l *loop) expireOverdue() {
-	for i := range slices.Backward(l.open) { // backward, because handOff moves the last element to index i
-		if c := l.open[i]; !l.now.Before(c.x.deadline) {
+// handOffOverdue hands off the exchanges that have passed their deadline.
+func (l *loop) handOffOverdue() {
+	for i := range slices.Backward(l.openConns) { // backward, because handOff moves the last element to index i
+		if c := l.openConns[i]; !l.now.Before(c.exchange.handOffAt) {
 			l.handOff(c)
 		}
 	}
@@ -182,18 +182,18 @@ func (l *loop) rebalance(now time.Time) {
 	if l.usage.busyFraction(now) <= l.BusyThreshold {
 		return
 	}
-	var active []*callerConn
+	var activeConns []*callerConn
 	for fd, c := range l.connsByFD {
-		if c != nil && c.FD == fd && c.active {
-			c.active, active = false, append(active, c)
+		if c != nil && c.FD == fd && c.recentlyActive {
+			c.recentlyActive, activeConns = false, append(activeConns, c)
 		}
 	}
-	if len(active) < 2 {
+	if len(activeConns) < 2 {
 		return
 	}
-	to := l.pickSpareLoop(l, now)
-	for i := 1; i < len(active); i += 2 {
-		active[i].moveTo = to
+	targetLoop := l.pickSpareLoop(l, now)
+	for i := 1; i < len(activeConns); i += 2 {
+		activeConns[i].moveToLoop = targetLoop
 	}
 }
 

@@ -54,8 +54,8 @@ func startScriptedReplica(t *testing.T, script func(c net.Conn, r *http.Request)
 
 func serveScript(c net.Conn, script func(c net.Conn, r *http.Request)) {
 	defer c.Close()
-	for in := bufio.NewReader(c); ; {
-		r, err := http.ReadRequest(in)
+	for reader := bufio.NewReader(c); ; {
+		r, err := http.ReadRequest(reader)
 		if err != nil {
 			return
 		}
@@ -68,20 +68,20 @@ func serveScript(c net.Conn, script func(c net.Conn, r *http.Request)) {
 	}
 }
 
-// startInLoop starts an edge in front of the replica at address, and returns it with a connection that the
-// event loop owns.
-func startInLoop(t *testing.T, config edgetest.Config, address string) (*edge, *clientConn) {
+// startEdgeWithLoopConn starts an edge in front of the replica at address, and returns it with a client
+// connection that the event loop has taken over from the HTTP server.
+func startEdgeWithLoopConn(t *testing.T, config edgetest.Config, address string) (*testEdge, *clientConn) {
 	t.Helper()
 	config.FastPath = true
 	e := startEdge(t, config, address)
-	l := e.dial(t, 2)
-	e.warmUp(l, get("/x"))
-	return e, l
+	client := e.dial(t, externalCaller)
+	e.moveToEventLoop(client, rawGET("/x"))
+	return e, client
 }
 
-func (e *edge) waitUntilIdle(t *testing.T) {
+func (e *testEdge) waitUntilIdle(t *testing.T) {
 	t.Helper()
-	testkit.Eventually(t, 20*time.Second, "no call is open", func() bool { return e.Loads.Open() == 0 })
+	testkit.Eventually(t, 20*time.Second, "no call is open", func() bool { return e.Loads.OpenCalls() == 0 })
 }
 
 // syncBuffer is a buffer that a test can read while the edge writes to it.
@@ -96,7 +96,7 @@ func (b *syncBuffer) Write(p []byte) (int, error) {
 	return b.text.Write(p)
 }
 
-func (b *syncBuffer) count(part string) int {
+func (b *syncBuffer) countOccurrences(part string) int {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return strings.Count(b.text.String(), part)
@@ -105,26 +105,27 @@ func (b *syncBuffer) count(part string) int {
 func TestCallsAreCountedAndLogged(t *testing.T) {
 	t.Parallel()
 	var log syncBuffer
-	e, l := startInLoop(t, edgetest.Config{ConfigureAPI: func(o *httpapi.Options) {
+	e, client := startEdgeWithLoopConn(t, edgetest.Config{ConfigureAPI: func(o *httpapi.Options) {
 		o.AccessLog = accesslog.New(slog.New(slog.NewTextHandler(&log, nil)), 100_000)
 	}}, startScriptedReplica(t, func(c net.Conn, _ *http.Request) {
 		_, _ = io.WriteString(c, "HTTP/1.1 500 No\r\nContent-Length: 4\r\n\r\noops")
 	}))
 	f, _ := e.Functions.Get("app")
-	before, _ := f.Calls.Totals()
-	made := e.Loops.CompletedCalls()
+	callsBefore, _ := f.Calls.Totals()
+	loopCallsBefore := e.Loops.CompletedCalls()
 	for range 50 {
-		if got := l.roundTrip(get("/fails?secret")); got.status != 500 || got.body != "oops" {
+		if got := client.roundTrip(rawGET("/fails?secret")); got.status != 500 || got.body != "oops" {
 			t.Fatalf("%+v", got)
 		}
 	}
-	all, failed := f.Calls.Totals()
-	if all-before != 50 || failed != 50 || e.Loops.CompletedCalls() == made || e.Loads.Open() != 0 {
+	totalCalls, failed := f.Calls.Totals()
+	if totalCalls-callsBefore != 50 || failed != 50 || e.Loops.CompletedCalls() == loopCallsBefore ||
+		e.Loads.OpenCalls() != 0 {
 		t.Errorf("%d calls, %d failed, %d in the loop, %d open",
-			all-before, failed, e.Loops.CompletedCalls()-made, e.Loads.Open())
+			totalCalls-callsBefore, failed, e.Loops.CompletedCalls()-loopCallsBefore, e.Loads.OpenCalls())
 	}
-	n := log.count("path=/function/app/fails status=500 bytes=4 ")
-	if n != 50 || log.count("caller=127.0.0.2 fn=app") < 50 {
+	n := log.countOccurrences("path=/function/app/fails status=500 bytes=4 ")
+	if n != 50 || log.countOccurrences("caller=127.0.0.2 fn=app") < 50 {
 		t.Errorf("%d lines of 50 in %s", n, &log.text)
 	}
 }
@@ -137,32 +138,35 @@ func TestEachCallHasItsOwnSpan(t *testing.T) { // not parallel: sets the environ
 	t.Cleanup(collector.Close)
 	t.Setenv("OTEL_EXPORTER_OTLP_ENDPOINT", collector.URL)
 	tracer := tracing.New(t.Context(), "edge-0", "test", os.Getenv, slog.New(slog.DiscardHandler))
-	backend := newRecorder(t)
-	e, l := startInLoop(t, edgetest.Config{ConfigureAPI: func(o *httpapi.Options) { o.Tracer = tracer }}, backend.address)
+	backend := startRecordingReplica(t)
+	e, client := startEdgeWithLoopConn(t, edgetest.Config{ConfigureAPI: func(o *httpapi.Options) {
+		o.Tracer = tracer
+	}}, backend.address)
 	backend.takeRequests()
-	made := e.Loops.CompletedCalls()
+	loopCallsBefore := e.Loops.CompletedCalls()
 	for range 20 {
-		l.roundTrip(get("/traced"))
+		client.roundTrip(rawGET("/traced"))
 	}
-	seen := backend.takeRequests()
-	slices.Sort(seen)
-	seen = slices.Compact(seen)
-	if len(seen) != 20 || e.Loops.CompletedCalls() == made {
-		t.Errorf("%d calls in the loop, and the function saw these trace contexts: %q", e.Loops.CompletedCalls()-made, seen)
+	distinctRequests := backend.takeRequests()
+	slices.Sort(distinctRequests)
+	distinctRequests = slices.Compact(distinctRequests)
+	if len(distinctRequests) != 20 || e.Loops.CompletedCalls() == loopCallsBefore {
+		t.Errorf("%d calls in the loop, and the function saw these trace contexts: %q",
+			e.Loops.CompletedCalls()-loopCallsBefore, distinctRequests)
 	}
-	if err := tracer.Close(); err != nil || exported.count("/function/app/traced") != 20 {
-		t.Errorf("%d spans of 20, %v", exported.count("/function/app/traced"), err)
+	if err := tracer.Close(); err != nil || exported.countOccurrences("/function/app/traced") != 20 {
+		t.Errorf("%d spans of 20, %v", exported.countOccurrences("/function/app/traced"), err)
 	}
 }
 
 func TestIdleConnectionsHaveNoGoroutines(t *testing.T) { // not parallel: counts the goroutines of the process
-	e, _ := startInLoop(t, edgetest.Config{}, newRecorder(t).address)
-	before := runtime.NumGoroutine()
+	e, _ := startEdgeWithLoopConn(t, edgetest.Config{}, startRecordingReplica(t).address)
+	goroutinesBefore := runtime.NumGoroutine()
 	for range 200 {
-		e.dial(t, 2).roundTrip(get("/x"))
+		e.dial(t, externalCaller).roundTrip(rawGET("/x"))
 	}
 	testkit.Eventually(t, 20*time.Second, "the goroutines end", func() bool {
-		return runtime.NumGoroutine() < before+20
+		return runtime.NumGoroutine() < goroutinesBefore+20
 	})
 	if open, _ := e.Server.Conns(); open != 201 {
 		t.Errorf("the server counts %d connections, want 201", open)
@@ -171,32 +175,35 @@ func TestIdleConnectionsHaveNoGoroutines(t *testing.T) { // not parallel: counts
 
 func TestStalledResponseResumes(t *testing.T) {
 	t.Parallel()
-	long := strings.Repeat("long ", proxy.MaxSteppedResponse/4)
-	const ok, five = "HTTP/1.1 200 OK\r\n", "Content-Length: 5\r\n\r\n"
-	for name, c := range map[string]struct{ first, rest, body string }{
-		"in the header":     {ok + "Content-Le", "ngth: 5\r\n\r\nhello", "hello"},
-		"in the body":       {ok + five + "he", "llo", "hello"},
-		"between chunks":    {ok + "Transfer-Encoding: chunked\r\n\r\n2\r\nhe\r\n", "3\r\nllo\r\n0\r\n\r\n", "hello"},
-		"in a long body":    {fmt.Sprintf(ok+"Content-Length: %d\r\n\r\n%s", len(long)+1, long), "!", long + "!"},
-		"before the header": {"", ok + five + "hello", "hello"},
+	longBody := strings.Repeat("long ", proxy.MaxSteppedResponseBytes/4)
+	const statusLine, lengthFive = "HTTP/1.1 200 OK\r\n", "Content-Length: 5\r\n\r\n"
+	for name, c := range map[string]struct{ beforeStall, afterStall, body string }{
+		"in the header":  {statusLine + "Content-Le", "ngth: 5\r\n\r\nhello", "hello"},
+		"in the body":    {statusLine + lengthFive + "he", "llo", "hello"},
+		"between chunks": {statusLine + "Transfer-Encoding: chunked\r\n\r\n2\r\nhe\r\n", "3\r\nllo\r\n0\r\n\r\n", "hello"},
+		"in a long body": {fmt.Sprintf(statusLine+"Content-Length: %d\r\n\r\n%s", len(longBody)+1, longBody), "!",
+			longBody + "!"},
+		"before the header": {"", statusLine + lengthFive + "hello", "hello"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			var calls atomic.Int32
 			pauses := make(chan time.Duration, 1)
-			e, l := startInLoop(t, edgetest.Config{}, startScriptedReplica(t, func(to net.Conn, _ *http.Request) {
+			e, client := startEdgeWithLoopConn(t, edgetest.Config{}, startScriptedReplica(t, func(
+				replicaConn net.Conn, _ *http.Request,
+			) {
 				calls.Add(1)
-				_, _ = io.WriteString(to, c.first)
+				_, _ = io.WriteString(replicaConn, c.beforeStall)
 				<-time.After(<-pauses)
-				_, _ = io.WriteString(to, c.rest)
+				_, _ = io.WriteString(replicaConn, c.afterStall)
 			}))
 			for _, pause := range []time.Duration{time.Millisecond, proxy.SteppedTimeout + 200*time.Millisecond} {
 				pauses <- pause
-				got := l.roundTrip(get("/halts"))
+				got := client.roundTrip(rawGET("/halts"))
 				if got.body != c.body || got.header.Get("Access-Control-Allow-Origin") != "*" || calls.Swap(0) != 1 {
 					t.Errorf("after %v: %d %v with %d bytes", pause, got.status, got.header, len(got.body))
 				}
-				e.warmUp(l, get("/x"))
+				e.moveToEventLoop(client, rawGET("/x"))
 			}
 			e.waitUntilIdle(t)
 		})
@@ -205,49 +212,49 @@ func TestStalledResponseResumes(t *testing.T) {
 
 func TestSlowResponseIsStreamed(t *testing.T) {
 	t.Parallel()
-	_, l := startInLoop(t, edgetest.Config{}, startScriptedReplica(t, func(c net.Conn, _ *http.Request) {
+	_, client := startEdgeWithLoopConn(t, edgetest.Config{}, startScriptedReplica(t, func(c net.Conn, _ *http.Request) {
 		_, _ = io.WriteString(c, "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhe")
 		_, _ = io.Copy(io.Discard, c)
 	}))
-	defer l.Close()
-	l.send(get("/slow"))
-	response, err := http.ReadResponse(l.in, nil)
+	defer client.Close()
+	client.send(rawGET("/slow"))
+	response, err := http.ReadResponse(client.reader, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if begin, err := io.ReadAll(io.LimitReader(response.Body, 2)); string(begin) != "he" {
-		t.Errorf("%q, %v", begin, err)
+	if firstBytes, err := io.ReadAll(io.LimitReader(response.Body, 2)); string(firstBytes) != "he" {
+		t.Errorf("%q, %v", firstBytes, err)
 	}
 }
 
 func TestCallTimesOut(t *testing.T) {
 	t.Parallel()
-	e, l := startInLoop(t, edgetest.Config{}, startScriptedReplica(t, func(c net.Conn, _ *http.Request) {
+	e, client := startEdgeWithLoopConn(t, edgetest.Config{}, startScriptedReplica(t, func(c net.Conn, _ *http.Request) {
 		_, _ = io.Copy(io.Discard, c)
 	}))
 	var spec function.Specification
 	spec.Configuration.DefaultSync.HttpTimeout = 1
 	e.setFunction("app", spec)
-	began := time.Now()
-	got := l.roundTrip(get("/silent"))
-	if got.status != http.StatusGatewayTimeout || time.Since(began) < 900*time.Millisecond {
-		t.Errorf("%+v after %v", got, time.Since(began))
+	startedAt := time.Now()
+	got := client.roundTrip(rawGET("/silent"))
+	if got.status != http.StatusGatewayTimeout || time.Since(startedAt) < 900*time.Millisecond {
+		t.Errorf("%+v after %v", got, time.Since(startedAt))
 	}
 	e.waitUntilIdle(t)
 }
 
 func TestCallerDisconnectCancelsCall(t *testing.T) {
 	t.Parallel()
-	began, ended := make(chan struct{}), make(chan struct{})
-	e, l := startInLoop(t, edgetest.Config{}, startScriptedReplica(t, func(c net.Conn, _ *http.Request) {
-		close(began)
+	callStarted, callEnded := make(chan struct{}), make(chan struct{})
+	e, client := startEdgeWithLoopConn(t, edgetest.Config{}, startScriptedReplica(t, func(c net.Conn, _ *http.Request) {
+		close(callStarted)
 		_, _ = io.Copy(io.Discard, c)
-		close(ended)
+		close(callEnded)
 	}))
-	l.send(get("/silent"))
-	<-began
-	_ = l.Close()
-	testkit.Eventually(t, 20*time.Second, "the function sees the end", func() bool { return isClosed(ended) })
+	client.send(rawGET("/silent"))
+	<-callStarted
+	_ = client.Close()
+	testkit.Eventually(t, 20*time.Second, "the function sees the end", func() bool { return isClosed(callEnded) })
 	e.waitUntilIdle(t)
 	testkit.Eventually(t, 20*time.Second, "no connection is counted", func() bool {
 		open, _ := e.Server.Conns()
@@ -257,17 +264,18 @@ func TestCallerDisconnectCancelsCall(t *testing.T) {
 
 func TestCallInFlightIsNotReauthorized(t *testing.T) {
 	t.Parallel()
-	began := make(chan struct{})
-	e, l := startInLoop(t, edgetest.Config{}, startScriptedReplica(t, func(c net.Conn, _ *http.Request) {
-		close(began)
+	callStarted := make(chan struct{})
+	e, client := startEdgeWithLoopConn(t, edgetest.Config{}, startScriptedReplica(t, func(c net.Conn, _ *http.Request) {
+		close(callStarted)
 		<-time.After(proxy.SteppedTimeout + 200*time.Millisecond)
 		_, _ = io.WriteString(c, okResponse)
 	}))
-	l.send(get("/slow"))
-	<-began
+	client.send(rawGET("/slow"))
+	<-callStarted
 	e.setFunction("app", function.Specification{DefaultVisibility: function.Private})
-	if running, next := l.read(), l.roundTrip(get("/x")); running.body != "ok" || next.status != http.StatusNotFound {
-		t.Errorf("the call under way: %+v; the next call: %+v", running, next)
+	if inFlight, next := client.read(), client.roundTrip(rawGET("/x")); inFlight.body != "ok" ||
+		next.status != http.StatusNotFound {
+		t.Errorf("the call under way: %+v; the next call: %+v", inFlight, next)
 	}
 }
 
@@ -275,13 +283,13 @@ func TestOnlyIdempotentRequestsAreRetried(t *testing.T) {
 	t.Parallel()
 	for method, want := range map[string]struct{ status, calls int32 }{"GET": {200, 2}, "POST": {502, 1}} {
 		var calls atomic.Int32
-		e, l := startInLoop(t, edgetest.Config{}, startScriptedReplica(t, func(c net.Conn, _ *http.Request) {
+		e, client := startEdgeWithLoopConn(t, edgetest.Config{}, startScriptedReplica(t, func(c net.Conn, _ *http.Request) {
 			if calls.Add(1) == 1 {
 				_ = c.Close()
 			}
 			_, _ = io.WriteString(c, okResponse)
 		}))
-		got := l.roundTrip(method + strings.TrimPrefix(get("/ends"), "GET"))
+		got := client.roundTrip(method + strings.TrimPrefix(rawGET("/ends"), "GET"))
 		if int32(got.status) != want.status || calls.Load() != want.calls {
 			t.Errorf("%s: %d after %d calls, want %+v", method, got.status, calls.Load(), want)
 		}
@@ -293,45 +301,48 @@ func TestPartialWriteToSlowCallerIsCompleted(t *testing.T) {
 	t.Parallel()
 	const size = 30_000
 	called := make(chan struct{}, 1000)
-	e, l := startInLoop(t, edgetest.Config{}, startScriptedReplica(t, func(c net.Conn, r *http.Request) {
+	e, client := startEdgeWithLoopConn(t, edgetest.Config{}, startScriptedReplica(t, func(c net.Conn, r *http.Request) {
 		_, _ = fmt.Fprintf(c, "HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%*s", size, size, r.URL.RawQuery)
 		called <- struct{}{}
 	}))
-	_ = l.Conn.(*net.TCPConn).SetReadBuffer(size)
-	sent := 0
-	for full := false; !full && sent < cap(called); sent++ { // the sockets hold some megabytes
-		l.send(get("/large?" + strconv.Itoa(sent)))
+	_ = client.Conn.(*net.TCPConn).SetReadBuffer(size)
+	sentCount := 0
+	// The sockets hold some megabytes.
+	for socketIsFull := false; !socketIsFull && sentCount < cap(called); sentCount++ {
+		client.send(rawGET("/large?" + strconv.Itoa(sentCount)))
 		select {
 		case <-called:
 		case <-time.After(time.Second):
-			full = true
+			socketIsFull = true
 		}
 	}
-	if other := e.dial(t, 2); sent == cap(called) {
+	if other := e.dial(t, externalCaller); sentCount == cap(called) {
 		t.Fatal("the caller's socket was never full")
 	} else {
-		e.warmUp(other, get("/x")) // the loop does not wait for the caller
+		e.moveToEventLoop(other, rawGET("/x")) // the loop does not wait for the caller
 	}
-	for i := range sent {
-		if got := l.read(); len(got.body) != size || strings.TrimSpace(got.body) != strconv.Itoa(i) {
-			t.Fatalf("answer %d of %d: status %d with %d bytes", i, sent, got.status, len(got.body))
+	for i := range sentCount {
+		if got := client.read(); len(got.body) != size || strings.TrimSpace(got.body) != strconv.Itoa(i) {
+			t.Fatalf("answer %d of %d: status %d with %d bytes", i, sentCount, got.status, len(got.body))
 		}
 	}
 }
 
+// A detached connection is one that the event loop has taken over from the HTTP server.
 func TestConnectionLimitsApplyToDetachedConnections(t *testing.T) {
 	t.Parallel()
-	for name, limit := range map[string]func(*serve.Options){
-		"of the listener": func(o *serve.Options) { o.MaxConns = 2 },
-		"of an address":   func(o *serve.Options) { o.MaxPerAddress = 2 },
+	for name, configureLimit := range map[string]func(*serve.Options){
+		"limit per listener":       func(o *serve.Options) { o.MaxConns = 2 },
+		"limit per client address": func(o *serve.Options) { o.MaxPerAddress = 2 },
 	} {
-		e, first := startInLoop(t, edgetest.Config{ConfigureServer: limit}, newRecorder(t).address)
-		second := e.dial(t, 2)
-		e.warmUp(second, get("/x"))
-		first.roundTrip(get("/x"))
-		first.roundTrip(get("/x")) // by now the loop has noted that second is idle
-		e.warmUp(e.dial(t, 2), get("/x"))
-		if _, err := second.in.ReadByte(); err != io.EOF || first.roundTrip(get("/x")).body != "ok" {
+		e, first := startEdgeWithLoopConn(t, edgetest.Config{ConfigureServer: configureLimit},
+			startRecordingReplica(t).address)
+		second := e.dial(t, externalCaller)
+		e.moveToEventLoop(second, rawGET("/x"))
+		first.roundTrip(rawGET("/x"))
+		first.roundTrip(rawGET("/x")) // by now the loop has noted that second is idle
+		e.moveToEventLoop(e.dial(t, externalCaller), rawGET("/x"))
+		if _, err := second.reader.ReadByte(); err != io.EOF || first.roundTrip(rawGET("/x")).body != "ok" {
 			t.Errorf("%s: the connection that was idle for longest reads %v", name, err)
 		}
 		if open, evicted := e.Server.Conns(); open != 2 || evicted != 1 {
@@ -342,10 +353,10 @@ func TestConnectionLimitsApplyToDetachedConnections(t *testing.T) {
 
 func TestIdleDetachedConnectionIsClosed(t *testing.T) {
 	t.Parallel()
-	e, l := startInLoop(t, edgetest.Config{ConfigureServer: func(o *serve.Options) {
+	e, client := startEdgeWithLoopConn(t, edgetest.Config{ConfigureServer: func(o *serve.Options) {
 		o.IdleTimeout = 2 * time.Second
-	}}, newRecorder(t).address)
-	if _, err := l.in.ReadByte(); err != io.EOF {
+	}}, startRecordingReplica(t).address)
+	if _, err := client.reader.ReadByte(); err != io.EOF {
 		t.Errorf("an idle caller reads %v", err)
 	}
 	testkit.Eventually(t, 20*time.Second, "no connection is counted", func() bool {
@@ -356,15 +367,15 @@ func TestIdleDetachedConnectionIsClosed(t *testing.T) {
 
 // startCallers starts n callers that send requests until their connections close. Each checks that it gets
 // the responses to its own requests.
-func (e *edge) startCallers(t *testing.T, n int, responded *atomic.Int64) (wait func()) {
+func (e *testEdge) startCallers(t *testing.T, n int, responded *atomic.Int64) (wait func()) {
 	t.Helper()
 	var callers sync.WaitGroup
 	for caller := range n {
-		l := e.dial(t, 2)
+		client := e.dial(t, externalCaller)
 		callers.Go(func() {
 			for i := 0; ; i++ {
 				query := fmt.Sprint(caller, "-", i/3) // some requests repeat
-				got := l.roundTrip(get("/echo?" + query))
+				got := client.roundTrip(rawGET("/echo?" + query))
 				if got.status == 0 {
 					return
 				}
@@ -396,16 +407,17 @@ func TestShutdownCompletesCallsInFlight(t *testing.T) {
 	t.Parallel()
 	for range 5 {
 		var calls, responded atomic.Int64
-		e, idle := startInLoop(t, edgetest.Config{}, startEchoReplica(t, &calls))
+		e, idleClient := startEdgeWithLoopConn(t, edgetest.Config{}, startEchoReplica(t, &calls))
 		wait := e.startCallers(t, 8, &responded)
 		testkit.Eventually(t, 20*time.Second, "the loop makes calls", func() bool { return e.Loops.CompletedCalls() > 100 })
-		began := time.Now()
+		startedAt := time.Now()
 		e.Stop()
-		took := time.Since(began)
+		stopDuration := time.Since(startedAt)
 		wait()
-		if _, err := idle.in.ReadByte(); err != io.EOF || calls.Load() != responded.Load() || took > 8*time.Second {
+		if _, err := idleClient.reader.ReadByte(); err != io.EOF || calls.Load() != responded.Load() ||
+			stopDuration > 8*time.Second {
 			t.Errorf("%d calls, %d answers, a drain of %v; an idle caller reads %v",
-				calls.Load(), responded.Load(), took, err)
+				calls.Load(), responded.Load(), stopDuration, err)
 		}
 	}
 }
@@ -416,12 +428,12 @@ func TestBusyLoopStartsAnotherLoop(t *testing.T) {
 		t.Skip("a second loop needs a second CPU")
 	}
 	var calls, responded atomic.Int64
-	e, _ := startInLoop(t, edgetest.Config{BusyAbove: 0.001}, startEchoReplica(t, &calls))
+	e, _ := startEdgeWithLoopConn(t, edgetest.Config{BusyThreshold: 0.001}, startEchoReplica(t, &calls))
 	wait := e.startCallers(t, 8, &responded)
-	testkit.Eventually(t, 30*time.Second, "another loop starts", func() bool { return e.Loops.Started() > 1 })
-	made := e.Loops.CompletedCalls()
+	testkit.Eventually(t, 30*time.Second, "another loop starts", func() bool { return e.Loops.StartedCount() > 1 })
+	loopCallsBefore := e.Loops.CompletedCalls()
 	testkit.Eventually(t, 30*time.Second, "the loops make calls", func() bool {
-		return e.Loops.CompletedCalls() > made+500
+		return e.Loops.CompletedCalls() > loopCallsBefore+500
 	})
 	if open, _ := e.Server.Conns(); open != 9 {
 		t.Errorf("%d connections are open, want 9", open)
@@ -444,55 +456,56 @@ func TestLoopAndGoroutinesShareUpstreamConnection(t *testing.T) {
 	}
 	s.Start()
 	t.Cleanup(s.Close)
-	began := time.Now()
-	e, l := startInLoop(t, edgetest.Config{}, s.Listener.Addr().String())
+	startedAt := time.Now()
+	e, client := startEdgeWithLoopConn(t, edgetest.Config{}, s.Listener.Addr().String())
 	for range 20 {
-		if ordinary, looped := e.dial(t, 2).roundTrip(get("/x")),
-			l.roundTrip(get("/x")); ordinary.status+looped.status != 400 {
-			t.Fatalf("%+v, %+v", ordinary, looped)
+		if viaGoroutine, viaLoop := e.dial(t, externalCaller).roundTrip(rawGET("/x")),
+			client.roundTrip(rawGET("/x")); viaGoroutine.status+viaLoop.status != 400 {
+			t.Fatalf("%+v, %+v", viaGoroutine, viaLoop)
 		}
 	}
-	// the edge closes upstream connections that are idle this long
-	expired := int32(time.Since(began) / (1500 * time.Millisecond))
-	if n := connections.Load(); n > 1+expired {
+	// The edge closes upstream connections after 1.5 s of idleness, so a slow test run may need more than
+	// one.
+	maxExpiredConns := int32(time.Since(startedAt) / (1500 * time.Millisecond))
+	if n := connections.Load(); n > 1+maxExpiredConns {
 		t.Errorf("one call after the other took %d connections", n)
 	}
 }
 
 func TestPanicClosesOnlyOneConnection(t *testing.T) {
 	t.Parallel()
-	var fails atomic.Bool
-	e, l := startInLoop(t, edgetest.Config{ConfigureAPI: func(o *httpapi.Options) {
+	var panicNext atomic.Bool
+	e, client := startEdgeWithLoopConn(t, edgetest.Config{ConfigureAPI: func(o *httpapi.Options) {
 		o.Synced = func() bool {
-			if fails.Swap(false) {
+			if panicNext.Swap(false) {
 				panic("a fault in a rule")
 			}
 			return true
 		}
-	}}, newRecorder(t).address)
-	other := e.dial(t, 2)
-	e.warmUp(other, get("/x"))
-	fails.Store(true)
-	if got := l.roundTrip(get("/y")); got.status != 0 {
+	}}, startRecordingReplica(t).address)
+	other := e.dial(t, externalCaller)
+	e.moveToEventLoop(other, rawGET("/x"))
+	panicNext.Store(true)
+	if got := client.roundTrip(rawGET("/y")); got.status != 0 {
 		t.Errorf("%+v", got)
 	}
-	e.warmUp(other, get("/y"))
+	e.moveToEventLoop(other, rawGET("/y"))
 }
 
 func TestExtraBytesAfterResponseAreDiscarded(t *testing.T) {
 	t.Parallel()
 	const smuggled = "HTTP/1.1 200 OK\r\nContent-Length: 8\r\n\r\nsmuggled"
 	responded, written := make(chan struct{}), make(chan struct{})
-	var dirty sync.Map // replica connections that have carried extra bytes
-	e, l := startInLoop(t, edgetest.Config{}, startScriptedReplica(t, func(c net.Conn, r *http.Request) {
-		switch _, used := dirty.Load(c); {
-		case used:
+	var connsWithExtraBytes sync.Map // replica connections that have carried extra bytes
+	e, client := startEdgeWithLoopConn(t, edgetest.Config{}, startScriptedReplica(t, func(c net.Conn, r *http.Request) {
+		switch _, hadExtraBytes := connsWithExtraBytes.Load(c); {
+		case hadExtraBytes:
 			t.Error("a connection was reused after unsolicited bytes")
 		case r.URL.Path == "/at-once":
-			dirty.Store(c, true)
+			connsWithExtraBytes.Store(c, true)
 			_, _ = io.WriteString(c, okResponse+smuggled[:1])
 		case r.URL.Path == "/later":
-			dirty.Store(c, true)
+			connsWithExtraBytes.Store(c, true)
 			_, _ = io.WriteString(c, okResponse)
 			<-responded
 			_, _ = io.WriteString(c, smuggled)
@@ -502,13 +515,13 @@ func TestExtraBytesAfterResponseAreDiscarded(t *testing.T) {
 		}
 	}))
 	for _, path := range []string{"/at-once", "/later"} {
-		e.warmUp(l, get("/next"))
-		got := l.roundTrip(get(path))
+		e.moveToEventLoop(client, rawGET("/next"))
+		got := client.roundTrip(rawGET(path))
 		if path == "/later" {
 			close(responded)
 			<-written
 		}
-		if next := l.roundTrip(get("/next")); got.body != "ok" || next.body != "ok" {
+		if next := client.roundTrip(rawGET("/next")); got.body != "ok" || next.body != "ok" {
 			t.Errorf("%s: %+v, and then %+v", path, got, next)
 		}
 	}

@@ -2,9 +2,10 @@
 // per connection.
 //
 // The HTTP server detaches a connection and passes it here after a call that a loop could have served. A loop
-// only does socket I/O. It shares all routing, admission and header logic with the goroutine path through
-// packages httpapi and call and proxy.SteppedCall. Anything unusual or blocking is handed off to a goroutine,
-// even in the middle of a call. See ADR 46.
+// only does socket I/O. It shares all routing, access checks and header logic with the goroutine path (the
+// ordinary handler, with one goroutine per connection) through packages httpapi and call and
+// proxy.SteppedCall. Anything unusual or blocking is handed off to a goroutine, even in the middle of a call.
+// See ADR 46.
 package eventloop
 
 import (
@@ -37,12 +38,12 @@ type Options struct {
 // start when all are busy. It is safe for concurrent use.
 type Loops struct {
 	Options
-	running sync.WaitGroup
-	started atomic.Int32
+	goroutines   sync.WaitGroup
+	startedCount atomic.Int32
 
-	mu     sync.Mutex // guards the fields below
-	loops  []*loop
-	closed bool // no more connections are accepted
+	mu       sync.Mutex // guards the fields below
+	loops    []*loop
+	isClosed bool // no more connections are accepted
 }
 
 // New returns an empty set of loops, or nil if the platform does not support them.
@@ -55,27 +56,27 @@ func New(o Options) *Loops {
 }
 
 // Park takes over an idle connection from the HTTP server.
-func (lo *Loops) Park(p *serve.DetachedConn) { lo.assignConn(newCallerConn(p), nil) }
+func (lo *Loops) Park(detached *serve.DetachedConn) { lo.assignConn(newCallerConn(detached), nil) }
 
-// assignConn assigns an idle connection to a loop. If to is nil, pickLoop chooses one.
-func (lo *Loops) assignConn(c *callerConn, to *loop) {
+// assignConn assigns an idle connection to targetLoop, or if that is nil, to one chosen by pickLoop.
+func (lo *Loops) assignConn(c *callerConn, targetLoop *loop) {
 	lo.mu.Lock()
 	defer lo.mu.Unlock()
-	if to == nil {
-		to = lo.pickLoop(time.Now())
+	if targetLoop == nil {
+		targetLoop = lo.pickLoop(time.Now())
 	}
-	if lo.closed || to == nil {
+	if lo.isClosed || targetLoop == nil {
 		c.Return(nil)
 		return
 	}
-	to.incoming = append(to.incoming, c)
-	if len(to.incoming) == 1 {
-		to.poller.wake()
+	targetLoop.incomingConns = append(targetLoop.incomingConns, c)
+	if len(targetLoop.incomingConns) == 1 {
+		targetLoop.poller.wake()
 	}
 }
 
 // pickLoop returns the first loop that is not busy, or else the last one. It returns nil if no loop can run.
-// s.mu must be held.
+// lo.mu must be held.
 func (lo *Loops) pickLoop(now time.Time) *loop {
 	if len(lo.loops) == 0 {
 		return lo.startLoop()
@@ -108,23 +109,23 @@ func (lo *Loops) pickSpareLoop(overloaded *loop, now time.Time) *loop {
 // program.
 func maxLoops(procs int) int { return max(min(procs, 2), procs*3/4) }
 
-// startLoop starts another loop, or returns nil if it cannot. s.mu must be held.
+// startLoop starts another loop, or returns nil if it cannot. lo.mu must be held.
 func (lo *Loops) startLoop() *loop {
-	if lo.closed {
+	if lo.isClosed {
 		return nil
 	}
 	p, err := newPoller()
 	if err != nil {
 		lo.Log.Warn("event loop not started; serving its calls on goroutines", "err", err)
-		lo.closed = len(lo.loops) == 0
+		lo.isClosed = len(lo.loops) == 0
 		return nil
 	}
 	l := newLoop(lo, p)
 	lo.loops = append(lo.loops, l)
-	if started := lo.started.Add(1); started > 1 {
-		rest.EnsureProcs(int(started) + 1) // each busy loop holds a P; see poller.wait
+	if started := lo.startedCount.Add(1); started > 1 {
+		rest.EnsureProcs(int(started) + 1) // raise GOMAXPROCS, since each busy loop occupies a scheduler P
 	}
-	lo.running.Go(l.run)
+	lo.goroutines.Go(l.run)
 	return l
 }
 
@@ -132,25 +133,25 @@ func (lo *Loops) startLoop() *loop {
 func (lo *Loops) takeIncoming(l *loop) (incoming []*callerConn, closed bool) {
 	lo.mu.Lock()
 	defer lo.mu.Unlock()
-	incoming, l.incoming = l.incoming, nil
-	return incoming, lo.closed
+	incoming, l.incomingConns = l.incomingConns, nil
+	return incoming, lo.isClosed
 }
 
 // Recall returns all connections to the HTTP server and waits for the loops to exit.
 func (lo *Loops) Recall() {
 	lo.mu.Lock()
-	lo.closed = true
+	lo.isClosed = true
 	for _, l := range lo.loops {
 		l.poller.wake()
 	}
 	lo.mu.Unlock()
-	lo.running.Wait()
+	lo.goroutines.Wait()
 }
 
-// Started returns the number of loops that have been started.
-func (lo *Loops) Started() int { return int(lo.started.Load()) }
+// StartedCount returns the number of loops that have been started.
+func (lo *Loops) StartedCount() int { return int(lo.startedCount.Load()) }
 
-// CompletedCalls returns the number of calls that the loops served without a handoff. It returns 0 if s is
+// CompletedCalls returns the number of calls that the loops served without a handoff. It returns 0 if lo is
 // nil.
 func (lo *Loops) CompletedCalls() (calls uint64) {
 	if lo == nil {
@@ -159,7 +160,7 @@ func (lo *Loops) CompletedCalls() (calls uint64) {
 	lo.mu.Lock()
 	defer lo.mu.Unlock()
 	for _, l := range lo.loops {
-		calls += l.completed.Load()
+		calls += l.completedCalls.Load()
 	}
 	return calls
 }

@@ -15,9 +15,9 @@ const supported = true
 // poller is an epoll instance that implements upstream.Watcher. It must not be registered with Go's
 // netpoller, which would wake another thread for every event.
 type poller struct {
-	epoll  int
-	wakeFD int // an eventfd
-	events [256]event
+	epollFD int
+	wakeFD  int // an eventfd
+	events  [256]event
 
 	mu     sync.RWMutex // guards closed, so that the descriptors are not used after close
 	closed bool
@@ -32,13 +32,13 @@ func (e *event) isHangup() bool { return e.Events&(unix.EPOLLRDHUP|unix.EPOLLHUP
 
 func newPoller() (p *poller, err error) {
 	p = &poller{}
-	p.epoll, err = unix.EpollCreate1(unix.EPOLL_CLOEXEC)
+	p.epollFD, err = unix.EpollCreate1(unix.EPOLL_CLOEXEC)
 	if err != nil {
 		return nil, fmt.Errorf("creating an epoll instance: %w", err)
 	}
 	p.wakeFD, err = unix.Eventfd(0, unix.EFD_NONBLOCK|unix.EFD_CLOEXEC)
 	if err != nil {
-		_ = unix.Close(p.epoll)
+		_ = unix.Close(p.epollFD)
 		return nil, fmt.Errorf("creating an eventfd: %w", err)
 	}
 	if err := p.Watch(p.wakeFD); err != nil {
@@ -50,8 +50,8 @@ func newPoller() (p *poller, err error) {
 
 // Watch implements upstream.Watcher. Events are edge-triggered.
 func (p *poller) Watch(fd int) error {
-	wanted := unix.EpollEvent{Events: unix.EPOLLIN | unix.EPOLLRDHUP | unix.EPOLLET, Fd: int32(fd)}
-	if err := unix.EpollCtl(p.epoll, unix.EPOLL_CTL_ADD, fd, &wanted); err != nil {
+	interest := unix.EpollEvent{Events: unix.EPOLLIN | unix.EPOLLRDHUP | unix.EPOLLET, Fd: int32(fd)}
+	if err := unix.EpollCtl(p.epollFD, unix.EPOLL_CTL_ADD, fd, &interest); err != nil {
 		return fmt.Errorf("adding a descriptor to an epoll instance: %w", err)
 	}
 	return nil
@@ -62,14 +62,14 @@ func (p *poller) Unwatch(fd int) {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
 	if !p.closed {
-		_ = unix.EpollCtl(p.epoll, unix.EPOLL_CTL_DEL, fd, nil) // fails for a descriptor that is not watched
+		_ = unix.EpollCtl(p.epollFD, unix.EPOLL_CTL_DEL, fd, nil) // fails for a descriptor that is not watched
 	}
 }
 
 // IsIdle implements upstream.Watcher.
 func (*poller) IsIdle(fd int) bool {
-	var one [1]byte
-	_, errno := socketIO(unix.SYS_RECVFROM, fd, one[:], unix.MSG_PEEK)
+	var peekBuf [1]byte
+	_, errno := socketIO(unix.SYS_RECVFROM, fd, peekBuf[:], unix.MSG_PEEK)
 	return errno == syscall.EAGAIN
 }
 
@@ -78,28 +78,31 @@ func (p *poller) wake() {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
 	if !p.closed {
-		_, _ = unix.Write(p.wakeFD, []byte{1, 0, 0, 0, 0, 0, 0, 0}) // fails only if wakes have piled up
+		_, _ = unix.Write(p.wakeFD, []byte{1, 0, 0, 0, 0, 0, 0, 0}) // fails only if the eventfd counter is full
 	}
 }
 
 // wait blocks until there are socket events, wake is called, or the timeout passes.
 //
-// The Go runtime takes the P from a thread that stays in a system call for 20 µs, and keeps another thread
-// polling for such calls. For short waits that costs more than it gains. If holdP is set, the wait therefore
-// begins as a raw system call that the runtime does not see.
+// The Go runtime takes the P (the scheduler's right to run Go code) from a thread that stays in a system call
+// for 20 µs, and keeps another thread polling for such calls. For short waits that costs more than it gains.
+// If holdP is set, the wait therefore begins as a raw system call that the runtime does not see.
 func (p *poller) wait(timeout time.Duration, holdP bool) (events []event, woken bool) {
 	rawTimeoutMs := uintptr(0)
 	if holdP {
-		rawTimeoutMs = uintptr(maxHeldWait.Milliseconds())
+		rawTimeoutMs = uintptr(maxWaitHoldingP.Milliseconds())
 	}
-	first, maxEvents := unsafe.Pointer(&p.events[0]), uintptr(len(p.events)) //nolint:gosec // the kernel fills the array
-	n, _, errno := unix.RawSyscall6(unix.SYS_EPOLL_PWAIT, uintptr(p.epoll), uintptr(first), maxEvents, rawTimeoutMs, 0, 0)
+	//nolint:gosec // the kernel fills the array
+	eventsPtr, maxEvents := unsafe.Pointer(&p.events[0]), uintptr(len(p.events))
+	n, _, errno := unix.RawSyscall6(unix.SYS_EPOLL_PWAIT, uintptr(p.epollFD), uintptr(eventsPtr), maxEvents,
+		rawTimeoutMs, 0, 0)
 	if errno == 0 && n == 0 {
-		ms := -1
-		if timeout != forever {
-			ms = int(timeout.Milliseconds())
+		timeoutMs := -1
+		if timeout != noTimeout {
+			timeoutMs = int(timeout.Milliseconds())
 		}
-		n, _, errno = unix.Syscall6(unix.SYS_EPOLL_PWAIT, uintptr(p.epoll), uintptr(first), maxEvents, uintptr(ms), 0, 0)
+		n, _, errno = unix.Syscall6(unix.SYS_EPOLL_PWAIT, uintptr(p.epollFD), uintptr(eventsPtr), maxEvents,
+			uintptr(timeoutMs), 0, 0)
 	}
 	if errno != 0 {
 		return nil, false // interrupted by a signal
@@ -120,7 +123,7 @@ func (p *poller) close() {
 	defer p.mu.Unlock()
 	p.closed = true
 	_ = unix.Close(p.wakeFD)
-	_ = unix.Close(p.epoll)
+	_ = unix.Close(p.epollFD)
 }
 
 func read(fd int, b []byte) (int, syscall.Errno) { return socketIO(unix.SYS_RECVFROM, fd, b, 0) }
@@ -130,8 +133,8 @@ func write(fd int, b []byte) (int, syscall.Errno) {
 }
 
 // socketIO receives or sends on a socket. It never blocks, so it can use a raw system call.
-func socketIO(trap uintptr, fd int, b []byte, flags uintptr) (int, syscall.Errno) {
-	n, _, errno := unix.RawSyscall6(trap, uintptr(fd),
+func socketIO(syscallNumber uintptr, fd int, b []byte, flags uintptr) (int, syscall.Errno) {
+	n, _, errno := unix.RawSyscall6(syscallNumber, uintptr(fd),
 		uintptr(unsafe.Pointer(unsafe.SliceData(b))), uintptr(len(b)), //nolint:gosec // the kernel stays within len(b)
 		flags|unix.MSG_DONTWAIT, 0, 0)
 	if errno != 0 {

@@ -9,24 +9,24 @@ import (
 // the whole exchange so that further identical requests need no parsing.
 type requestCache struct {
 	headerHash uint64
-	x          *exchange // nil if nothing is cached
+	exchange   *exchange // nil if nothing is cached
 }
 
-var seed = maphash.MakeSeed()
+var hashSeed = maphash.MakeSeed()
 
 // store caches a finished exchange if its header repeats the previous one, and returns it to the pool
 // otherwise.
 func (c *requestCache) store(x *exchange) {
-	sum := maphash.Bytes(seed, x.rawRequest[:x.headerLen])
-	if sum != c.headerHash {
-		c.headerHash = sum
+	headerHash := maphash.Bytes(hashSeed, x.rawRequest[:x.headerLen])
+	if headerHash != c.headerHash {
+		c.headerHash = headerHash
 		exchangePool.Put(x)
 		return
 	}
-	c.x, x.rawResponse = x, nil // an idle connection holds little memory
+	c.exchange, x.rawResponse = x, nil // free the response, so that an idle connection holds little memory
 }
 
-// isRepeatedBy reports whether data equals the exchange's request except for the content of its body.
-func (x *exchange) isRepeatedBy(data []byte) bool {
+// hasSameHeaderAndSize reports whether data equals the exchange's request except for the content of its body.
+func (x *exchange) hasSameHeaderAndSize(data []byte) bool {
 	return len(data) == len(x.rawRequest) && bytes.Equal(data[:x.headerLen], x.rawRequest[:x.headerLen])
 }

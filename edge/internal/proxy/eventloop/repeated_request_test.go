@@ -32,36 +32,36 @@ import (
 // clientConn is a caller's keep-alive connection to the edge.
 type clientConn struct {
 	net.Conn
-	t  testing.TB
-	in *bufio.Reader
+	t      testing.TB
+	reader *bufio.Reader
 }
 
-// dial connects from 127.0.0.n. See sendAllFrom for the meaning of n.
-func (e *edge) dial(t testing.TB, n byte) *clientConn {
+// dial connects from 127.0.0.<sourceOctet>, which is one of externalCaller, trustedProxy and internalCaller.
+func (e *testEdge) dial(t testing.TB, sourceOctet byte) *clientConn {
 	t.Helper()
-	from := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, n)}}
-	c, err := from.DialContext(t.Context(), "tcp", e.Addr)
+	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, sourceOctet)}}
+	c, err := dialer.DialContext(t.Context(), "tcp", e.Addr)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = c.Close() })
 	_ = c.SetDeadline(time.Now().Add(time.Minute))
-	return &clientConn{Conn: c, t: t, in: bufio.NewReader(c)}
+	return &clientConn{Conn: c, t: t, reader: bufio.NewReader(c)}
 }
 
 // reply is a response with its body. Status 0 means that the connection was closed.
 type reply struct {
-	status int
-	header http.Header
-	body   string
-	closes bool
+	status     int
+	header     http.Header
+	body       string
+	closesConn bool
 }
 
-// the next read reports any error
+// send writes a raw request. It ignores errors, because the next read reports them.
 func (client *clientConn) send(request string) { _, _ = io.WriteString(client, request) }
 
 func (client *clientConn) read() reply {
-	response, err := http.ReadResponse(client.in, nil)
+	response, err := http.ReadResponse(client.reader, nil)
 	if err != nil {
 		return reply{}
 	}
@@ -78,26 +78,26 @@ func (client *clientConn) roundTrip(request string) reply {
 	return client.read()
 }
 
-// warmUp repeats a request until the event loop has served it three times in a row. The loop then owns the
+// moveToEventLoop repeats a request until the event loop has served it three times in a row. The loop then owns the
 // connection and has cached the parsed request.
-func (e *edge) warmUp(client *clientConn, request string) {
+func (e *testEdge) moveToEventLoop(client *clientConn, request string) {
 	client.t.Helper()
 	if e.Loops == nil {
 		client.t.Skip("only Linux has the event loop")
 	}
 	for attempts, consecutive := 0, 0; consecutive < 3; attempts++ {
-		before := e.Loops.CompletedCalls()
+		loopCallsBefore := e.Loops.CompletedCalls()
 		if got := client.roundTrip(request); got.status != http.StatusOK || attempts > 10_000 {
 			client.t.Fatalf("call %d before the event loop has the connection: %+v", attempts, got)
 		}
 		consecutive++
-		if e.Loops.CompletedCalls() == before {
+		if e.Loops.CompletedCalls() == loopCallsBefore {
 			consecutive = 0
 		}
 	}
 }
 
-func (e *edge) setFunction(name string, spec function.Specification) {
+func (e *testEdge) setFunction(name string, spec function.Specification) {
 	record := proto.CloneOf(e.Record)
 	record.Name = name
 	e.Functions.Apply(record, &spec)
@@ -123,9 +123,9 @@ func loadKeys(t testing.TB) (keys *apikey.Keys, file string) {
 
 // runInBackground runs a component of the edge until the test ends.
 func runInBackground(t *testing.T, run func(context.Context) error) {
-	var running sync.WaitGroup
-	running.Go(func() { _ = run(t.Context()) })
-	t.Cleanup(running.Wait)
+	var goroutine sync.WaitGroup
+	goroutine.Go(func() { _ = run(t.Context()) })
+	t.Cleanup(goroutine.Wait)
 }
 
 // requestParts lists the parts of a request, each with values that the edge treats differently. The first
@@ -174,20 +174,20 @@ func buildRequest(values []string) string {
 // FuzzOneValueChanges repeats a request, changes one value, and changes it back. The caller and the function
 // must see the same with the event loop as with net/http alone.
 func FuzzOneValueChanges(f *testing.F) {
-	usual := make([]byte, len(requestParts))
-	for part, field := range requestParts {
+	defaultChoices := make([]byte, len(requestParts))
+	for partIndex, field := range requestParts {
 		for i, value := range field.values {
-			f.Add(byte(2+(part+i)%3), usual, byte(part), value)
-			for called := range 5 { // from this value to the usual one, and for each function
-				choice := bytes.Clone(usual)
-				choice[1], choice[part] = byte(called), byte(i)
-				f.Add(byte(2+(called+i)%3), choice, byte(part), field.values[0])
+			f.Add(byte(2+(partIndex+i)%3), defaultChoices, byte(partIndex), value)
+			for functionIndex := range 5 { // also change from this value to the default, for each function
+				valueIndexes := bytes.Clone(defaultChoices)
+				valueIndexes[1], valueIndexes[partIndex] = byte(functionIndex), byte(i)
+				f.Add(byte(2+(functionIndex+i)%3), valueIndexes, byte(partIndex), field.values[0])
 			}
 		}
 	}
 	keys, _ := loadKeys(f)
-	rigs := newRigs(f, func(fast bool, address string) *edge {
-		e := startEdge(f, edgetest.Config{FastPath: fast, ConfigureAPI: func(o *httpapi.Options) {
+	edgePairs := newEdgePairPool(f, func(useFastPath bool, address string) *testEdge {
+		e := startEdge(f, edgetest.Config{FastPath: useFastPath, ConfigureAPI: func(o *httpapi.Options) {
 			o.Keys, o.Cors = keys, validate.NewCors("https://shop.example")
 		}}, address)
 		e.setFunction("locked", function.Specification{RequireKey: true, KeyHolders: []string{"partner"}, MaxBodySize: 100})
@@ -200,94 +200,97 @@ func FuzzOneValueChanges(f *testing.F) {
 		})
 		return e
 	})
-	f.Fuzz(func(t *testing.T, from byte, choice []byte, part byte, value string) {
+	f.Fuzz(func(t *testing.T, callerSeed byte, valueIndexes []byte, partIndex byte, value string) {
 		if len(value) > 1000 || strings.ContainsAny(value, "\r\n") {
 			return // FuzzFastPathMatchesNetHTTP covers the framing
 		}
 		values := make([]string, len(requestParts))
 		for i, field := range requestParts {
 			values[i] = field.values[0]
-			if i < len(choice) {
-				values[i] = field.values[int(choice[i])%len(field.values)]
+			if i < len(valueIndexes) {
+				values[i] = field.values[int(valueIndexes[i])%len(field.values)]
 			}
 		}
-		before := buildRequest(values)
-		values[int(part)%len(requestParts)] = value
+		original := buildRequest(values)
+		values[int(partIndex)%len(requestParts)] = value
 		if values[0] == http.MethodHead {
 			return // the response reader would wait for a body
 		}
-		after := buildRequest(values)
-		backend, fast, slow := rigs.acquire(t)
-		var seen [2][]string
-		for i, e := range []*edge{fast, slow} {
-			client := e.dial(t, 2+(from+1)%3)
-			for _, request := range []string{get("/first"), before, before, before, after, before, after, after, after} {
+		modified := buildRequest(values)
+		backend, withFastPath, withoutFastPath := edgePairs.acquire(t)
+		var transcripts [2][]string
+		for i, e := range []*testEdge{withFastPath, withoutFastPath} {
+			client := e.dial(t, 2+(callerSeed+1)%3)
+			for _, request := range []string{
+				rawGET("/first"), original, original, original, modified, original, modified, modified, modified,
+			} {
 				got := client.roundTrip(request)
-				seen[i] = append(append(seen[i], fmt.Sprintf("%+v", got)), backend.takeRequests()...)
-				if got.status == 0 || got.closes {
+				transcripts[i] = append(append(transcripts[i], fmt.Sprintf("%+v", got)), backend.takeRequests()...)
+				if got.status == 0 || got.closesConn {
 					break
 				}
 			}
 			_ = client.Conn.(*net.TCPConn).SetLinger(0) // an hour of fuzzing would use up the ports
 		}
-		if !slices.Equal(seen[0], seen[1]) {
+		if !slices.Equal(transcripts[0], transcripts[1]) {
 			t.Errorf("%q, then %q\nwith the loop\n%s\nwithout\n%s",
-				before, after, strings.Join(seen[0], "\n"), strings.Join(seen[1], "\n"))
+				original, modified, strings.Join(transcripts[0], "\n"), strings.Join(transcripts[1], "\n"))
 		}
 	})
 }
 
 func TestRepeatedRequestSeesFunctionTableChanges(t *testing.T) {
 	t.Parallel()
-	backend := newRecorder(t)
+	backend := startRecordingReplica(t)
 	private := function.Specification{DefaultVisibility: function.Private}
-	setCallerReplica := func(e *edge, state wire.ReplicaState) {
+	setCallerReplica := func(e *testEdge, state wire.ReplicaState) {
 		e.Functions.Apply(&wire.FunctionRecord{Name: "neighbor", Replicas: []*wire.Replica{
 			{Name: "neighbor-0", Host: "127.0.0.2", Ports: []uint32{1}, State: state},
 		}}, &function.Specification{DefaultTrust: function.Trusted})
 	}
 	for name, c := range map[string]struct {
-		before, change func(*edge)
-		status         int
-		wantForwarded  string
+		setUp, change func(*testEdge)
+		wantStatus    int
+		wantForwarded string
 	}{
-		"the function becomes private": {change: func(e *edge) { e.setFunction("app", private) }, status: 404},
-		"the function is deleted": {status: 404, change: func(e *edge) {
+		"the function becomes private": {change: func(e *testEdge) { e.setFunction("app", private) }, wantStatus: 404},
+		"the function is deleted": {wantStatus: 404, change: func(e *testEdge) {
 			e.Functions.Apply(&wire.FunctionRecord{Name: "app", Deleted: true}, nil)
 		}},
-		"the function wants a key": {status: 401, change: func(e *edge) {
+		"the function requires an API key": {wantStatus: 401, change: func(e *testEdge) {
 			e.setFunction("app", function.Specification{RequireKey: true})
 		}},
-		"the function wants whole paths": {status: 200, wantForwarded: "GET /function/app/x ", change: func(e *edge) {
+		"the function sets KeepPrefix": {wantStatus: 200, wantForwarded: "GET /function/app/x ", change: func(e *testEdge) {
 			e.setFunction("app", function.Specification{KeepPrefix: true})
 		}},
-		"a private function takes the host name": {status: 404, change: func(e *edge) {
+		"a private function takes the host name": {wantStatus: 404, change: func(e *testEdge) {
 			other := private
 			other.Hosts = []string{"e.example.com"}
 			e.setFunction("other", other)
 		}},
 		"the caller is no longer a replica": {
-			before: func(e *edge) {
+			setUp: func(e *testEdge) {
 				e.setFunction("app", private)
 				setCallerReplica(e, wire.ReplicaState_REPLICA_STATE_READY)
 			},
-			change: func(e *edge) { setCallerReplica(e, wire.ReplicaState_REPLICA_STATE_GONE) }, status: 404,
+			change: func(e *testEdge) { setCallerReplica(e, wire.ReplicaState_REPLICA_STATE_GONE) }, wantStatus: 404,
 		},
 	} {
-		e := newEdge(t, true, backend.address)
-		request := get("/x")
-		if c.before != nil {
-			c.before(e)
+		e := startDefaultEdge(t, true, backend.address)
+		request := rawGET("/x")
+		if c.setUp != nil {
+			c.setUp(e)
 		} else {
 			request = strings.Replace(request, "Host: e", "Host: e.example.com", 1)
 		}
-		client := e.dial(t, 2)
-		e.warmUp(client, request)
+		client := e.dial(t, externalCaller)
+		e.moveToEventLoop(client, request)
 		backend.takeRequests()
 		c.change(e)
-		got, seen := client.roundTrip(request), strings.Join(backend.takeRequests(), "")
-		if got.status != c.status || !strings.Contains(seen, c.wantForwarded) || c.wantForwarded == "" && seen != "" {
-			t.Errorf("%s: %d, want %d; the function saw %q", name, got.status, c.status, seen)
+		got, forwarded := client.roundTrip(request), strings.Join(backend.takeRequests(), "")
+		if got.status != c.wantStatus || !strings.Contains(forwarded, c.wantForwarded) ||
+			c.wantForwarded == "" && forwarded != "" {
+			t.Errorf("%s: %d, want %d; the function saw %q", name, got.status, c.wantStatus, forwarded)
 		}
 	}
 }
@@ -298,18 +301,18 @@ func TestRepeatedRequestSeesRevokedKey(t *testing.T) {
 	runInBackground(t, keys.Run)
 	e := startEdge(t, edgetest.Config{FastPath: true, ConfigureAPI: func(o *httpapi.Options) {
 		o.Keys = keys
-	}}, newRecorder(t).address)
+	}}, startRecordingReplica(t).address)
 	e.setFunction("app", function.Specification{RequireKey: true})
-	request := strings.Replace(get("/x"), "\r\n\r\n", "\r\nAuthorization: Bearer "+partnerKey+"\r\n\r\n", 1)
-	client := e.dial(t, 2)
-	e.warmUp(client, request)
-	old := keys.Version()
+	request := strings.Replace(rawGET("/x"), "\r\n\r\n", "\r\nAuthorization: Bearer "+partnerKey+"\r\n\r\n", 1)
+	client := e.dial(t, externalCaller)
+	e.moveToEventLoop(client, request)
+	oldVersion := keys.Version()
 	if err := os.WriteFile(file, []byte("other "+otherKey+"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	testkit.Eventually(t, 20*time.Second, "the keys are read again", func() bool {
 		client.roundTrip(request) // the connection to the function stays in use
-		return keys.Version() != old
+		return keys.Version() != oldVersion
 	})
 	if got := client.roundTrip(request); got.status != http.StatusUnauthorized {
 		t.Errorf("with a revoked key: %+v", got)
@@ -318,34 +321,36 @@ func TestRepeatedRequestSeesRevokedKey(t *testing.T) {
 
 func TestRepeatedRequestIsShedAndCountedOnce(t *testing.T) {
 	t.Parallel()
+	// With these thresholds, the shedder rejects all requests once it runs.
 	shedder := shed.New(shed.Rule{High: 0, Low: -1, Interval: 100 * time.Millisecond}, func(bool, float64) {})
 	e := startEdge(t, edgetest.Config{FastPath: true, ConfigureAPI: func(o *httpapi.Options) {
 		o.Shed = shedder
-	}}, newRecorder(t).address)
-	client := e.dial(t, 2)
-	e.warmUp(client, get("/x"))
+	}}, startRecordingReplica(t).address)
+	client := e.dial(t, externalCaller)
+	e.moveToEventLoop(client, rawGET("/x"))
 	runInBackground(t, shedder.Run)
 	testkit.Eventually(t, 20*time.Second, "the edge sheds load", shedder.IsShedding)
-	if got := client.roundTrip(get("/x")); got.status != http.StatusTooManyRequests || shedder.RejectedCount() != 1 {
+	if got := client.roundTrip(rawGET("/x")); got.status != http.StatusTooManyRequests || shedder.RejectedCount() != 1 {
 		t.Errorf("%+v, and %d refusals are counted", got, shedder.RejectedCount())
 	}
 }
 
 func TestChangesOfOtherFunctionsKeepCallsInTheLoop(t *testing.T) {
 	t.Parallel()
-	e := newEdge(t, true, newRecorder(t).address)
-	client := e.dial(t, 2)
-	e.warmUp(client, get("/x"))
-	before := e.Loops.CompletedCalls()
+	e := startDefaultEdge(t, true, startRecordingReplica(t).address)
+	client := e.dial(t, externalCaller)
+	e.moveToEventLoop(client, rawGET("/x"))
+	loopCallsBefore := e.Loops.CompletedCalls()
 	const calls = 200
 	for i := range calls {
 		e.setFunction(fmt.Sprint("other-", i%10), function.Specification{Hosts: []string{fmt.Sprint(i, ".example.com")}})
-		if got := client.roundTrip(get("/x")); got.body != "ok" {
+		if got := client.roundTrip(rawGET("/x")); got.body != "ok" {
 			t.Fatalf("call %d: %+v", i, got)
 		}
 	}
-	if made := e.Loops.CompletedCalls() - before; made < calls*9/10 { // slow responses leave the loop on a busy machine
-		t.Errorf("the loop has made %d of %d calls", made, calls)
+	if loopCalls := e.Loops.CompletedCalls() - loopCallsBefore; loopCalls < calls*9/10 {
+		// slow responses leave the loop on a busy machine
+		t.Errorf("the loop has made %d of %d calls", loopCalls, calls)
 	}
 }
 
@@ -359,36 +364,36 @@ func TestCachedHeadersMatchReplicaFunctionAndDate(t *testing.T) {
 			_, _ = fmt.Fprintf(c, "HTTP/1.1 200 OK\r\nLocation: /there\r\nContent-Length: %d\r\n\r\n%s", len(body), body)
 		})
 	}
-	e := newEdge(t, true, startHostChecker(), startHostChecker())
-	client := e.dial(t, 2)
-	e.warmUp(client, get("/x"))
+	e := startDefaultEdge(t, true, startHostChecker(), startHostChecker())
+	client := e.dial(t, externalCaller)
+	e.moveToEventLoop(client, rawGET("/x"))
 	for range 20 {
-		if got := client.roundTrip(get("/host")); got.body != "true" {
+		if got := client.roundTrip(rawGET("/host")); got.body != "true" {
 			t.Fatalf("a replica got the Host of another replica: %+v", got)
 		}
 	}
 
-	e = newEdge(t, true, startHostChecker())
+	e = startDefaultEdge(t, true, startHostChecker())
 	e.setFunction("fixed", function.Specification{FixPaths: true})
-	client = e.dial(t, 2)
+	client = e.dial(t, externalCaller)
 	for range 10 {
-		e.warmUp(client, get("/host"))
-		got := client.roundTrip(strings.Replace(get("/host"), "app", "fixed", 1))
+		e.moveToEventLoop(client, rawGET("/host"))
+		got := client.roundTrip(strings.Replace(rawGET("/host"), "app", "fixed", 1))
 		if got.header.Get("Location") != "/function/fixed/there" {
 			t.Fatalf("the same answer of a function with FixPaths: %+v", got)
 		}
 	}
 
-	seen := map[string]bool{}
+	distinctDates := map[string]bool{}
 	testkit.Eventually(t, 20*time.Second, "the Date of identical responses advances", func() bool {
-		client.send(get("/x"))
-		response, err := http.ReadResponse(client.in, nil)
+		client.send(rawGET("/x"))
+		response, err := http.ReadResponse(client.reader, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
 		_, _ = io.Copy(io.Discard, response.Body)
-		seen[response.Header.Get("Date")] = true
-		return len(seen) > 2
+		distinctDates[response.Header.Get("Date")] = true
+		return len(distinctDates) > 2
 	})
 }
 
@@ -400,21 +405,21 @@ func TestAffinityTokenIsStrippedFromEachRequest(t *testing.T) {
 			_, _ = fmt.Fprintf(c, "HTTP/1.1 200 OK\r\nX-Session: abc\r\nContent-Length: %d\r\n\r\n%s", len(body), body)
 		})
 	}
-	e := newEdge(t, true, startSessionEcho(), startSessionEcho())
+	e := startDefaultEdge(t, true, startSessionEcho(), startSessionEcho())
 	e.setFunction("app", function.Specification{SessionAffinity: "header:X-Session"})
-	client := e.dial(t, 2)
-	first := client.roundTrip(get("/session"))
-	withToken := first.header.Get("X-Session")
-	request := strings.Replace(get("/session"), "\r\n\r\n", "\r\nX-Session: "+withToken+"\r\n\r\n", 1)
-	e.warmUp(client, request)
-	made := e.Loops.CompletedCalls()
+	client := e.dial(t, externalCaller)
+	first := client.roundTrip(rawGET("/session"))
+	sessionWithToken := first.header.Get("X-Session")
+	request := strings.Replace(rawGET("/session"), "\r\n\r\n", "\r\nX-Session: "+sessionWithToken+"\r\n\r\n", 1)
+	e.moveToEventLoop(client, request)
+	loopCalls := e.Loops.CompletedCalls()
 	for range 20 {
-		if got := client.roundTrip(request); got.body != first.body+"abc" || got.header.Get("X-Session") != withToken {
+		if got := client.roundTrip(request); got.body != first.body+"abc" || got.header.Get("X-Session") != sessionWithToken {
 			t.Fatalf("%+v, after %+v", got, first)
 		}
 	}
-	made = e.Loops.CompletedCalls() - made
-	if made < 10 { // slow responses leave the loop on a busy machine
-		t.Errorf("the loop has made %d of 20 calls", made)
+	loopCalls = e.Loops.CompletedCalls() - loopCalls
+	if loopCalls < 10 { // slow responses leave the loop on a busy machine
+		t.Errorf("the loop has made %d of 20 calls", loopCalls)
 	}
 }

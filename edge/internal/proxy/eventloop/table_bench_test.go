@@ -16,32 +16,32 @@ import (
 // TestBenchChangingTable compares the throughput of 32 callers while other functions change 100 times a
 // second with the throughput while nothing changes. The callers and the function run in this process.
 func TestBenchChangingTable(t *testing.T) {
-	e := newEdge(t, true, startScriptedReplica(t, nil))
+	e := startDefaultEdge(t, true, startScriptedReplica(t, nil))
 	var responses atomic.Int64
 	var callers sync.WaitGroup
 	for range 32 {
-		client := e.dial(t, 2)
+		client := e.dial(t, externalCaller)
 		callers.Go(func() {
-			for client.roundTrip(get("/x")).status != 0 {
+			for client.roundTrip(rawGET("/x")).status != 0 {
 				responses.Add(1)
 			}
 		})
 	}
 	tick := time.NewTicker(10 * time.Millisecond)
 	defer tick.Stop()
-	callRate := func(changing bool) float64 {
-		before, began := responses.Load(), time.Now()
+	measureCallsPerSecond := func(changeFunctionTable bool) float64 {
+		responsesBefore, startedAt := responses.Load(), time.Now()
 		for i := range 50 {
 			<-tick.C
-			if changing {
+			if changeFunctionTable {
 				e.setFunction(fmt.Sprint("other-", i), function.Specification{})
 			}
 		}
-		return float64(responses.Load()-before) / time.Since(began).Seconds()
+		return float64(responses.Load()-responsesBefore) / time.Since(startedAt).Seconds()
 	}
 	var ratios []float64
 	for range 21 {
-		ratios = append(ratios, callRate(true)/callRate(false))
+		ratios = append(ratios, measureCallsPerSecond(true)/measureCallsPerSecond(false))
 	}
 	e.Stop()
 	callers.Wait()

@@ -10,7 +10,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
-// forwardedFields returns the fields that r.Fields yields as sorted lines.
+// forwardedFields returns the header fields that are forwarded for r, as sorted lines.
 func forwardedFields(r header.Request) string {
 	var lines []string
 	r.Fields(func(name, value string) { lines = append(lines, name+": "+value) })
@@ -60,6 +60,7 @@ X-Really: 1`; got != want {
 
 func TestJoinPrefix(t *testing.T) {
 	t.Parallel()
+	// Each case has the proxy's prefix, the edge's prefix and the expected result.
 	for _, c := range [][3]string{
 		{"", "/", "/"}, {"", "/function/f", "/function/f"}, {"/shop/", "/", "/shop"},
 		{"/shop", "/function/f", "/shop/function/f"}, {"/shop", "", "/shop"}, {"", "", ""},
@@ -74,8 +75,8 @@ func TestUpstreamHostAndPath(t *testing.T) {
 	t.Parallel()
 	ownHost := &function.Specification{Hosts: []string{"app.example.com"}}
 	for _, c := range []struct {
-		spec            *function.Specification
-		requested, want string
+		spec                *function.Specification
+		requestedHost, want string
 	}{
 		{ownHost, "App.example.com:8443", "App.example.com:8443"},
 		{ownHost, "edge:30021", "10.1.1.1:80"},
@@ -83,8 +84,8 @@ func TestUpstreamHostAndPath(t *testing.T) {
 		{&function.Specification{}, "edge:30021", "10.1.1.1:80"},
 		{&function.Specification{PreserveHost: true}, "edge:30021", "edge:30021"},
 	} {
-		if got := header.Host(c.spec, c.requested, "10.1.1.1:80"); got != c.want {
-			t.Errorf("Host for %q = %q, want %q", c.requested, got, c.want)
+		if got := header.Host(c.spec, c.requestedHost, "10.1.1.1:80"); got != c.want {
+			t.Errorf("Host for %q = %q, want %q", c.requestedHost, got, c.want)
 		}
 	}
 	for _, c := range []struct {
@@ -97,9 +98,9 @@ func TestUpstreamHostAndPath(t *testing.T) {
 		{true, header.Root, "/x", header.Root},
 		{true, "", "/function/f/x", ""}, // an event
 	} {
-		path, told := header.UpstreamPath(&function.Specification{KeepPrefix: c.keepPrefix}, "f", c.prefix, "/x")
-		if path != c.path || told != c.forwardedPrefix {
-			t.Errorf("%+v: got path %s and prefix %q", c, path, told)
+		path, forwardedPrefix := header.UpstreamPath(&function.Specification{KeepPrefix: c.keepPrefix}, "f", c.prefix, "/x")
+		if path != c.path || forwardedPrefix != c.forwardedPrefix {
+			t.Errorf("%+v: got path %s and prefix %q", c, path, forwardedPrefix)
 		}
 	}
 }
@@ -135,60 +136,62 @@ func TestRewriteLocationsAndCookies(t *testing.T) {
 		{"replica address without a path", prefixed, "http://10.1.1.1:80", "/function/f/"},
 		{"replica address with the prefix", prefixed, "http://10.1.1.1:80/function/f/docs", "/function/f/docs"},
 		{"replica address, function with its own host", ownHost, "http://10.1.1.1:80/docs", "/docs"},
-		{"a double slash would be a host", ownHost, "http://10.1.1.1:80//evil.example/x", "/evil.example/x"},
+		{"leading double slash is collapsed, so that it is not read as a host",
+			ownHost, "http://10.1.1.1:80//evil.example/x", "/evil.example/x"},
 		{"behind a proxy's path", behindProxy, "http://10.1.1.1:80/docs", "/shop/function/f/docs"},
 		{"path without FixPaths", prefixed, "/login", "/login"},
 		{"another host", prefixed, "https://login.example/x", "https://login.example/x"},
 		{"another port", prefixed, "http://10.1.1.1:8080/x", "http://10.1.1.1:8080/x"},
 		{"relative", fixPaths, "next?page=2", "next?page=2"},
-		{"a path, fixed", fixPaths, "/login?next=/", "/function/f/login?next=/"},
-		{"the root, fixed", fixPaths, "/", "/function/f/"},
-		{"fixed already", fixPaths, "/function/f/login", "/function/f/login"},
+		{"path with FixPaths", fixPaths, "/login?next=/", "/function/f/login?next=/"},
+		{"root path with FixPaths", fixPaths, "/", "/function/f/"},
+		{"path that already has the prefix", fixPaths, "/function/f/login", "/function/f/login"},
 		{"another name with the same prefix", fixPaths, "/function/fib", "/function/f/function/fib"},
-		{"the caller's host, fixed", fixPaths, "http://edge:30021/login", "http://edge:30021/function/f/login"},
-		{"the caller's host", prefixed, "http://edge:30021/login", "http://edge:30021/login"},
-		{"another host, fixed", fixPaths, "http://login.example/x", "http://login.example/x"},
-		{"nonsense", fixPaths, "http://", "http://"},
+		{"requested host with FixPaths", fixPaths, "http://edge:30021/login", "http://edge:30021/function/f/login"},
+		{"requested host without FixPaths", prefixed, "http://edge:30021/login", "http://edge:30021/login"},
+		{"another host with FixPaths", fixPaths, "http://login.example/x", "http://login.example/x"},
+		{"URL without a host", fixPaths, "http://", "http://"},
 	} {
-		answer := header.Header{"Location": {c.location}, "Refresh": {"5; URL=" + c.location}}
-		c.rewriter.Rewrite(answer)
-		if got := answer["Location"][0]; got != c.want {
+		respHeader := header.Header{"Location": {c.location}, "Refresh": {"5; URL=" + c.location}}
+		c.rewriter.Rewrite(respHeader)
+		if got := respHeader["Location"][0]; got != c.want {
 			t.Errorf("%s: %s became %s, want %s", c.name, c.location, got, c.want)
 		}
-		if got := answer["Refresh"][0]; !strings.HasSuffix(got, "="+c.want) {
+		if got := respHeader["Refresh"][0]; !strings.HasSuffix(got, "="+c.want) {
 			t.Errorf("%s: Refresh became %s", c.name, got)
 		}
 	}
 	cookies := []string{
 		"a=1; Path=/; HttpOnly", "b=2; path=/admin", "c=3", "d=4; Path=/function/f/x", "path=/", "__Host-e=5; Secure; Path=/",
 	}
-	answer := header.Header{"Set-Cookie": cookies}
-	prefixed.Rewrite(answer)
-	if !slices.Equal(answer["Set-Cookie"], cookies) {
-		t.Errorf("cookies were changed: %q", answer["Set-Cookie"])
+	respHeader := header.Header{"Set-Cookie": cookies}
+	prefixed.Rewrite(respHeader)
+	if !slices.Equal(respHeader["Set-Cookie"], cookies) {
+		t.Errorf("cookies were changed: %q", respHeader["Set-Cookie"])
 	}
-	fixPaths.Rewrite(answer)
+	fixPaths.Rewrite(respHeader)
 	if want := []string{
 		"a=1; Path=/function/f; HttpOnly", "b=2; Path=/function/f/admin", "c=3", "d=4; Path=/function/f/x",
 		"path=/", "__Host-e=5; Secure; Path=/",
-	}; !slices.Equal(answer["Set-Cookie"], want) {
-		t.Errorf("fixed cookies are %q", answer["Set-Cookie"])
+	}; !slices.Equal(respHeader["Set-Cookie"], want) {
+		t.Errorf("fixed cookies are %q", respHeader["Set-Cookie"])
 	}
 }
 
-// Otherwise one visit to a function's page could give it lasting control over the whole origin.
+// Functions under /function/NAME share one origin. If these fields were kept, one visit to a function's page
+// could give it lasting control over the whole origin.
 func TestOriginWideFieldsAreRemovedOnSharedOrigin(t *testing.T) {
 	t.Parallel()
-	for shared, wantFields := range map[bool]int{true: 1, false: 7} {
-		answer := header.Header{
+	for sharedOrigin, wantFieldCount := range map[bool]int{true: 1, false: 7} {
+		respHeader := header.Header{
 			"Service-Worker-Allowed": {"/"}, "Clear-Site-Data": {"*"}, "Strict-Transport-Security": {"max-age=1"}, "X": {"1"},
 			"Alt-Svc": {`h2=":8443"`}, "Nel": {`{"report_to":"all","max_age":1}`},
 			"Report-To": {`{"group":"all","endpoints":[{"url":"https://x"}]}`},
 		}
-		place := header.LocationRewriter{SharedOrigin: shared}
-		place.Rewrite(answer)
-		if len(answer) != wantFields {
-			t.Errorf("shared %v: %v", shared, answer)
+		rewriter := header.LocationRewriter{SharedOrigin: sharedOrigin}
+		rewriter.Rewrite(respHeader)
+		if len(respHeader) != wantFieldCount {
+			t.Errorf("shared %v: %v", sharedOrigin, respHeader)
 		}
 	}
 }
@@ -197,13 +200,14 @@ func TestResolveCORSKeepsOneSource(t *testing.T) {
 	t.Parallel()
 	const origin, credentials, expose = "Access-Control-Allow-Origin", "Access-Control-Allow-Credentials", "Access-Control-Expose-Headers"
 	for name, c := range map[string]struct{ resp, edge, want header.Header }{
-		"the function": {
+		"the function's fields take precedence": {
 			header.Header{origin: {"https://a"}, credentials: {"true"}}, header.Header{origin: {"*"}, expose: {"x"}},
 			header.Header{origin: {"https://a"}, credentials: {"true"}},
 		},
-		"the edge": {header.Header{credentials: {"true"}, "X": {"1"}}, header.Header{origin: {"*"}},
+		"only the edge allows an origin": {header.Header{credentials: {"true"}, "X": {"1"}}, header.Header{origin: {"*"}},
 			header.Header{origin: {"*"}, "X": {"1"}}},
-		"nobody allowed": {header.Header{credentials: {"true"}}, header.Header{}, header.Header{credentials: {"true"}}},
+		"neither allows an origin": {header.Header{credentials: {"true"}}, header.Header{},
+			header.Header{credentials: {"true"}}},
 	} {
 		header.ResolveCORS(c.resp, c.edge)
 		merged := maps.Clone(c.edge)

@@ -17,23 +17,23 @@ type Request struct {
 	Header Header
 	// Host is the host that the caller requested, including the port if it sent one.
 	Host string
-	// Peer is the connection's remote address without the port, or empty if unknown.
-	Peer string
-	// Secure is set if the request arrived over TLS.
-	Secure bool
-	// Proxied is set if the peer is a trusted proxy, whose X-Forwarded-* and Forwarded fields are kept.
-	Proxied bool
+	// PeerIP is the connection's remote address without the port, or empty if unknown.
+	Peer/*→PeerIP*/ string
+	// IsTLS is set if the request arrived over TLS.
+	Secure/*→IsTLS*/ bool
+	// FromTrustedProxy is set if the peer is a trusted proxy, whose X-Forwarded-* and Forwarded fields are kept.
+	Proxied/*→FromTrustedProxy*/ bool
 	// Prefix is the path under which the caller reached the function: /function/NAME, or / for the function's
 	// own host name. If it is empty, the edge adds nothing to X-Forwarded-Prefix.
 	Prefix string
 }
 
-// Fields calls yield for each value of each header field to send to the function. It omits Host and the body
+// YieldFields calls yield for each value of each header field to send to the function. It omits Host and the body
 // framing fields, which the transport writes.
-func (r *Request) Fields(yield func(name, value string)) {
-	connection := r.Header["Connection"]
+func (r *Request) Fields /*→YieldFields*/ (yield func(name, value string)) {
+	connectionTokens := r.Header["Connection"]
 	for name, values := range r.Header {
-		if !r.shouldForward(name, connection) {
+		if !r.shouldForward(name, connectionTokens) {
 			continue
 		}
 		for _, value := range values {
@@ -48,22 +48,22 @@ func (r *Request) ShouldForward(name string) bool {
 	return r.shouldForward(name, r.Header["Connection"])
 }
 
-func (r *Request) shouldForward(name string, connection []string) bool {
+func (r *Request) shouldForward(name string, connectionTokens []string) bool {
 	return !IsHopByHop(name) && !IsReserved(name) && !isSetByEdge(name) && (r.Proxied || !IsProxyOnly(name)) &&
-		!ContainsToken(connection, name)
+		!ContainsToken(connectionTokens, name)
 }
 
 // yieldForwardedFields yields the X-Forwarded-* and Forwarded fields. Incoming values are kept only if they
 // come from a trusted proxy.
 func (r *Request) yieldForwardedFields(yield func(name, value string)) {
-	var trusted Header // nil unless the peer is a trusted proxy
+	var proxyHeader Header // nil unless the peer is a trusted proxy
 	if r.Proxied {
-		trusted = r.Header
+		proxyHeader = r.Header
 	}
 	if r.Peer != "" {
 		chain := r.Peer
-		if earlier := trusted["X-Forwarded-For"]; len(earlier) > 0 {
-			chain = strings.Join(earlier, ", ") + ", " + r.Peer
+		if priorHops := proxyHeader["X-Forwarded-For"]; len(priorHops) > 0 {
+			chain = strings.Join(priorHops, ", ") + ", " + r.Peer
 		}
 		yield("X-Forwarded-For", chain)
 	}
@@ -71,23 +71,23 @@ func (r *Request) yieldForwardedFields(yield func(name, value string)) {
 	if r.Secure {
 		proto = "https"
 	}
-	yieldOrDefault(trusted, "X-Forwarded-Host", r.Host, yield)
-	yieldOrDefault(trusted, "X-Forwarded-Proto", proto, yield)
+	yieldOrDefault(proxyHeader, "X-Forwarded-Host", r.Host, yield)
+	yieldOrDefault(proxyHeader, "X-Forwarded-Proto", proto, yield)
 	if prefix := JoinPrefix(r.ProxyPrefix(), r.Prefix); prefix != "" {
 		yield("X-Forwarded-Prefix", prefix)
 	}
-	yieldOrDefault(trusted, "Forwarded", "", yield)
+	yieldOrDefault(proxyHeader, "Forwarded", "", yield)
 }
 
-// yieldOrDefault yields the field's values from trusted if it is present there, and otherwise value unless it
-// is empty.
-func yieldOrDefault(trusted Header, name, value string, yield func(name, value string)) {
-	values, kept := trusted[name]
+// yieldOrDefault yields the values of the named field in proxyHeader. If the field is absent, it yields
+// defaultValue instead, unless that is empty.
+func yieldOrDefault(proxyHeader Header, name, defaultValue string, yield func(name, defaultValue string)) {
+	values, isPresent := proxyHeader[name]
 	for _, v := range values {
 		yield(name, v)
 	}
-	if !kept && value != "" {
-		yield(name, value)
+	if !isPresent && defaultValue != "" {
+		yield(name, defaultValue)
 	}
 }
 
@@ -125,20 +125,20 @@ func UpstreamPath(spec *function.Specification, name, prefix, path string) (upst
 	return "/function/" + name + path, ""
 }
 
-// Host returns the Host to send to the function. That is the requested host if the function owns it or sets
+// UpstreamHost returns the Host to send to the function. That is the requested host if the function owns it or sets
 // SlimFaas/PreserveHost, and otherwise the replica's address (host:port), as in SlimFaas for .NET.
-func Host(spec *function.Specification, requested, replica string) string {
-	if requested != "" && (spec.PreserveHost || spec.OwnsHost(requested)) {
-		return requested
+func Host /*→UpstreamHost*/ (spec *function.Specification, requestedHost, replicaAddr string) string {
+	if requestedHost != "" && (spec.PreserveHost || spec.OwnsHost(requestedHost)) {
+		return requestedHost
 	}
-	return replica
+	return replicaAddr
 }
 
 // IsReserved reports whether a field name is reserved for SlimFaas. Underscores count as hyphens, because
 // CGI, WSGI and PHP servers do not distinguish them.
 func IsReserved(name string) bool {
-	const prefix, extended = "slimfaas-", "x-slimfaas-"
-	return hasFieldPrefix(name, prefix) || hasFieldPrefix(name, extended)
+	const prefix, xPrefix = "slimfaas-", "x-slimfaas-"
+	return hasFieldPrefix(name, prefix) || hasFieldPrefix(name, xPrefix)
 }
 
 // hasFieldPrefix reports whether name starts with the lower-case prefix, ignoring case and treating
@@ -173,8 +173,8 @@ func IsHopByHop(name string) bool {
 	return false
 }
 
-// isSetByEdge reports whether the edge writes the field itself, or whether name is a proxy-only field spelled
-// with underscores.
+// isSetByEdge reports whether the edge writes the field itself, so that the caller's value is dropped. It
+// also matches spellings such as X_Forwarded_For, which some servers would confuse with the edge's field.
 func isSetByEdge(name string) bool {
 	switch name {
 	case "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Forwarded-Prefix", "Forwarded",

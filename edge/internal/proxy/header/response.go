@@ -8,8 +8,8 @@ import (
 // LocationRewriter translates the URLs and paths in a function's response header (redirects and cookies) into
 // those under which the caller reaches the function.
 type LocationRewriter struct {
-	// Replica is the address (host:port) of the replica that responded.
-	Replica string
+	// ReplicaAddr is the address (host:port) of the replica that responded.
+	Replica/*→ReplicaAddr*/ string
 	// Host is the host that the caller requested.
 	Host string
 	// ProxyPrefix is the path under which a proxy in front exposes this edge, if any.
@@ -39,19 +39,19 @@ func affectsWholeOrigin(name string) bool {
 //   - A URL with the replica's own address, which callers cannot reach, becomes a path, as in nginx.
 //   - With FixPaths, the paths of redirects and cookies get the prefix.
 //   - On a shared origin, fields that would affect the other functions are removed.
-func (r *LocationRewriter) Rewrite(resp Header) {
-	for name, values := range resp { // cheaper than a lookup per name, as headers are small
+func (r *LocationRewriter) Rewrite(respHeader Header) {
+	for name, values := range respHeader { // cheaper than a lookup per name, as headers are small
 		switch {
 		case r.SharedOrigin && affectsWholeOrigin(name):
-			delete(resp, name)
+			delete(respHeader, name)
 		case name == "Location" && len(values) == 1:
 			if location, changed := r.rewriteURL(values[0]); changed {
-				resp[name] = []string{location}
+				respHeader[name] = []string{location}
 			}
 		case name == "Refresh" && len(values) == 1:
-			if wait, location, ok := cutFold(values[0], "url="); ok {
+			if delayPart, location, ok := cutFold(values[0], "url="); ok {
 				if location, changed := r.rewriteURL(location); changed {
-					resp[name] = []string{wait + "url=" + location}
+					respHeader[name] = []string{delayPart + "url=" + location}
 				}
 			}
 		case name == "Set-Cookie" && r.FixPaths && r.Prefix != "":
@@ -59,7 +59,7 @@ func (r *LocationRewriter) Rewrite(resp Header) {
 			for i := range cookies {
 				cookies[i] = r.rewriteCookie(cookies[i])
 			}
-			resp[name] = cookies
+			respHeader[name] = cookies
 		}
 	}
 }
@@ -105,7 +105,7 @@ func hasPathPrefix(path, prefix string) bool {
 func splitAuthority(location string) (authority, path string) {
 	scheme, rest, ok := strings.Cut(location, "://")
 	if !ok || !strings.EqualFold(scheme, "http") && !strings.EqualFold(scheme, "https") {
-		if after, relative := strings.CutPrefix(location, "//"); relative {
+		if after, isSchemeRelative := strings.CutPrefix(location, "//"); isSchemeRelative {
 			rest = after
 		} else {
 			return "", location

@@ -6,7 +6,7 @@ import "strings"
 // versions and TLS, as RFC 9110 §7.8 allows: Java's client offers h2c on every request, and a caller that
 // obtained such an upgrade could send requests that bypass the edge's checks.
 func FilterUpgrades(offered []string) []string {
-	var kept []string
+	var allowed []string
 	for _, line := range offered {
 		for protocol := range strings.SplitSeq(line, ",") {
 			protocol = strings.TrimSpace(protocol)
@@ -14,9 +14,9 @@ func FilterUpgrades(offered []string) []string {
 			switch strings.ToLower(name) {
 			case "", "h2c", "h2", "http", "tls":
 			default:
-				kept = append(kept, protocol)
+				allowed = append(allowed, protocol)
 			}
 		}
 	}
-	return kept
+	return allowed
 }

@@ -16,8 +16,8 @@ import (
 const (
 	// DialTimeout limits a single dial.
 	DialTimeout = 500 * time.Millisecond
-	// RedialTimeout is how long a replica whose dials time out is redialed when there is no alternative. A
-	// packet may have been lost, or either machine may be overloaded.
+	// RedialTimeout is the total time for which dials that time out are repeated, if there is no other
+	// replica to use. A packet may have been lost, or either machine may be overloaded.
 	RedialTimeout = 3 * time.Second
 	// descriptorTimeout is how long a dial waits for a free file descriptor.
 	descriptorTimeout = 5 * time.Second
@@ -53,12 +53,12 @@ func dial(ctx context.Context, network, address string) (net.Conn, error) {
 }
 
 // handshakeTLS makes the TLS handshake. A failure is a *DialError, and closes the connection.
-func handshakeTLS(ctx context.Context, raw net.Conn, config *tls.Config) (net.Conn, error) {
+func handshakeTLS(ctx context.Context, tcpConn net.Conn, config *tls.Config) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, RedialTimeout)
 	defer cancel()
-	conn := tls.Client(raw, config)
+	conn := tls.Client(tcpConn, config)
 	if err := conn.HandshakeContext(ctx); err != nil {
-		_ = raw.Close()
+		_ = tcpConn.Close()
 		return nil, &DialError{err}
 	}
 	return tlsConn{conn}, nil
@@ -72,13 +72,13 @@ func (c tlsConn) Close() error { return c.NetConn().Close() }
 // checkDialAddress rejects resolved addresses that no replica can have: link-local (which includes cloud
 // metadata services), multicast and unspecified.
 func checkDialAddress(_, address string, _ syscall.RawConn) error {
-	ap, err := netip.ParseAddrPort(address)
+	addrPort, err := netip.ParseAddrPort(address)
 	if err != nil {
 		return fmt.Errorf("reading the address %q: %w", address, err)
 	}
-	a := ap.Addr().Unmap()
-	if a.IsLinkLocalUnicast() || a.IsMulticast() || a.IsUnspecified() {
-		return fmt.Errorf("address %s is not one a function may have", a)
+	addr := addrPort.Addr().Unmap()
+	if addr.IsLinkLocalUnicast() || addr.IsMulticast() || addr.IsUnspecified() {
+		return fmt.Errorf("address %s is not one a function may have", addr)
 	}
 	return nil
 }
@@ -86,18 +86,18 @@ func checkDialAddress(_, address string, _ syscall.RawConn) error {
 // peeker checks a connection for pending input without blocking or consuming it. It runs once or twice per
 // request and does not allocate.
 type peeker struct {
-	raw     syscall.RawConn // nil if the connection has no descriptor
+	rawConn syscall.RawConn // nil if the connection has no descriptor
 	peekFD  func(fd uintptr)
 	buf     [1]byte
 	peekErr error
 }
 
 func (p *peeker) init(conn net.Conn) {
-	if s, ok := conn.(tlsConn); ok {
-		conn = s.NetConn()
+	if secureConn, ok := conn.(tlsConn); ok {
+		conn = secureConn.NetConn()
 	}
 	if sc, ok := conn.(syscall.Conn); ok {
-		p.raw, _ = sc.SyscallConn() // cannot fail for TCP
+		p.rawConn, _ = sc.SyscallConn() // cannot fail for TCP
 	}
 	p.peekFD = func(fd uintptr) {
 		_, _, p.peekErr = syscall.Recvfrom(int(fd), p.buf[:], syscall.MSG_PEEK|syscall.MSG_DONTWAIT)
@@ -106,10 +106,10 @@ func (p *peeker) init(conn net.Conn) {
 
 // isIdle reports whether the connection has neither unexpected data nor a pending EOF.
 func (p *peeker) isIdle() bool {
-	if p.raw == nil {
+	if p.rawConn == nil {
 		return true
 	}
-	if err := p.raw.Control(p.peekFD); err != nil {
+	if err := p.rawConn.Control(p.peekFD); err != nil {
 		return false // closed on our side
 	}
 	return p.peekErr == syscall.EAGAIN //nolint:errorlint // it is the errno itself

@@ -17,7 +17,7 @@ func newHTTP2Transport(o Options) *http.Transport {
 	}
 }
 
-// RoundTripGRPC implements Carrier.
+// RoundTripGRPC implements Transport.
 func (p *Pool) RoundTripGRPC(request *http.Request) (*http.Response, error) {
 	return p.http2.RoundTrip(request)
 }

@@ -22,16 +22,16 @@ var ErrInvalidResponse = errors.New("invalid response header")
 // headerBuffers recycles the buffers in which requests are encoded.
 var headerBuffers = sync.Pool{New: func() any { b := make([]byte, 0, 4<<10); return &b }}
 
-// maxPooledHeaderBuffer is the largest buffer that is kept, in bytes.
-const maxPooledHeaderBuffer = 64 << 10
+// maxPooledHeaderBufferBytes is the largest buffer that is kept, in bytes.
+const maxPooledHeaderBufferBytes = 64 << 10
 
 // Send implements Exchange with a single write.
-func (c *Conn) Send(h RequestHeader) (sent bool, err error) {
+func (c *Conn) Send(h RequestHeader) (anyBytesSent bool, err error) {
 	buffer := headerBuffers.Get().(*[]byte)
 	b := c.encoder.appendRequest((*buffer)[:0], h, c.singleUse)
 	c.method, c.upgrade, c.trailer = h.Method, h.Upgrade, h.Trailer
 	n, err := c.Conn.Write(b)
-	if cap(b) <= maxPooledHeaderBuffer {
+	if cap(b) <= maxPooledHeaderBufferBytes {
 		*buffer = b
 		headerBuffers.Put(buffer)
 	}
@@ -43,8 +43,8 @@ func (c *Conn) Send(h RequestHeader) (sent bool, err error) {
 
 // Encoder writes requests as Send does. The zero Encoder is ready, and must not be copied after its first use.
 type Encoder struct {
-	out         []byte                   // the request that is being written
-	appendField func(name, value string) // appends to out; made once
+	buf         []byte                   // the request that is being encoded
+	appendField func(name, value string) // appends to buf; allocated once
 }
 
 // Append appends the encoded header and h.Body to b.
@@ -53,16 +53,16 @@ func (e *Encoder) Append(b []byte, h RequestHeader) []byte { return e.appendRequ
 // appendRequest implements Append. If singleUse is set, it adds "Connection: close".
 func (e *Encoder) appendRequest(b []byte, h RequestHeader, singleUse bool) []byte {
 	if e.appendField == nil {
-		e.appendField = func(name, value string) { e.out = http1.AppendField(e.out, name, value) }
+		e.appendField = func(name, value string) { e.buf = http1.AppendField(e.buf, name, value) }
 	}
-	e.out = appendRequestStart(b, h)
+	e.buf = appendRequestStart(b, h)
 	if singleUse {
-		e.out = append(e.out, "Connection: close\r\n"...)
+		e.buf = append(e.buf, "Connection: close\r\n"...)
 	}
 	if h.Fields != nil {
 		h.Fields(e.appendField)
 	}
-	b, e.out = append(append(e.out, "\r\n"...), h.Body...), nil
+	b, e.buf = append(append(e.buf, "\r\n"...), h.Body...), nil
 	return b
 }
 
@@ -118,9 +118,9 @@ const (
 
 // SendBody implements Exchange.
 func (c *Conn) SendBody(body io.Reader, length int64) (readErr, writeErr error) {
-	pooled := bodyBuffers.Get().(*[]byte)
-	defer bodyBuffers.Put(pooled)
-	buffer := *pooled
+	pooledBuffer := bodyBuffers.Get().(*[]byte)
+	defer bodyBuffers.Put(pooledBuffer)
+	buffer := *pooledBuffer
 	if length >= 0 {
 		return c.sendFixedLength(body, length, buffer)
 	}
@@ -147,11 +147,11 @@ func (c *Conn) SendBody(body io.Reader, length int64) (readErr, writeErr error) 
 // frameChunk adds chunk framing, in place, around the n bytes at buffer[chunkPrefixLen:].
 func frameChunk(buffer []byte, n int) []byte {
 	var digits [chunkPrefixLen]byte
-	size := append(strconv.AppendInt(digits[:0], int64(n), 16), "\r\n"...)
-	from, end := chunkPrefixLen-len(size), chunkPrefixLen+n
-	copy(buffer[from:], size)
+	sizeLine := append(strconv.AppendInt(digits[:0], int64(n), 16), "\r\n"...)
+	start, end := chunkPrefixLen-len(sizeLine), chunkPrefixLen+n
+	copy(buffer[start:], sizeLine)
 	copy(buffer[end:], "\r\n")
-	return buffer[from : end+chunkSuffixLen]
+	return buffer[start : end+chunkSuffixLen]
 }
 
 // lastChunk returns the terminating chunk followed by the trailers.
@@ -166,10 +166,10 @@ func lastChunk(trailer http.Header) []byte {
 }
 
 func (c *Conn) sendFixedLength(body io.Reader, length int64, buffer []byte) (readErr, writeErr error) {
-	for sent := int64(0); ; {
+	for sentBytes := int64(0); ; {
 		n, err := body.Read(buffer)
-		sent += int64(n)
-		if sent > length {
+		sentBytes += int64(n)
+		if sentBytes > length {
 			return fmt.Errorf("the body is longer than the %d bytes that were announced", length), nil
 		}
 		if n > 0 {
@@ -178,7 +178,7 @@ func (c *Conn) sendFixedLength(body io.Reader, length int64, buffer []byte) (rea
 			}
 		}
 		switch {
-		case err == io.EOF && sent < length: //nolint:errorlint // Read returns io.EOF unwrapped
+		case err == io.EOF && sentBytes < length: //nolint:errorlint // Read returns io.EOF unwrapped
 			return io.ErrUnexpectedEOF, nil
 		case err == io.EOF: //nolint:errorlint // as above
 			return nil, nil
@@ -205,22 +205,22 @@ func (c *Conn) readFinalResponse(on1xx func(*http.Response)) (*http.Response, er
 	if c.method == http.MethodHead {
 		request = headRequest
 	}
-	c.headerBudget, c.readingHeader, c.headerErr = c.maxHeader, true, nil
+	c.headerBytesLeft, c.readingHeader, c.headerErr = c.maxHeaderBytes, true, nil
 	defer func() { c.readingHeader = false }()
 	if request == nil {
-		switch _, err := c.r.Peek(1); {
+		switch _, err := c.reader.Peek(1); {
 		case err == io.EOF: //nolint:errorlint // Read returns io.EOF unwrapped
 			return nil, fmt.Errorf("reading the answer: %w", io.ErrUnexpectedEOF)
 		case err != nil:
 			return nil, fmt.Errorf("reading the answer: %w", err)
 		}
-		if resp := http1.ReadResponse(c.r); resp != nil {
+		if resp := http1.ReadResponse(c.reader); resp != nil {
 			return resp, nil
 		}
 	}
 	for {
-		dedupeChunkedField(c.r)
-		resp, err := http.ReadResponse(c.r, request)
+		dedupeChunkedField(c.reader)
+		resp, err := http.ReadResponse(c.reader, request)
 		switch {
 		case err != nil && c.headerErr != nil && c.headerErr != io.EOF: //nolint:errorlint // Read returns io.EOF unwrapped
 			// The parse error may only be a symptom of the failed read.
@@ -257,12 +257,12 @@ func wasOffered(offered, selected string) bool {
 }
 
 // NothingReceived implements Exchange. It refers to the last call of ReadResponse.
-func (c *Conn) NothingReceived() bool { return c.headerBudget == c.maxHeader }
+func (c *Conn) NothingReceived() bool { return c.headerBytesLeft == c.maxHeaderBytes }
 
 // Detach implements Exchange.
 func (c *Conn) Detach() (raw net.Conn, buffered []byte) {
-	buffered, _ = c.r.Peek(c.r.Buffered()) // cannot fail
+	buffered, _ = c.reader.Peek(c.reader.Buffered()) // cannot fail
 	buffered = append(bytes.Clone(buffered), c.prefetched...)
-	c.r = nil // free the buffer, which would double the memory of an idle tunnel
+	c.reader = nil // free the buffer, which would double the memory of an idle tunnel
 	return c.Conn, buffered
 }

@@ -35,10 +35,10 @@ func TestRequestHeaderEncoding(t *testing.T) {
 		"line breaks are escaped": {RequestHeader{
 			Method: "GET", Target: "/a b\r\nX: y\x7f", Host: "h",
 		}, "GET /a%20b%0D%0AX:%20y%7F HTTP/1.1\r\nHost: h\r\n"},
-		"length": {RequestHeader{
+		"known length": {RequestHeader{
 			Method: "GET", Target: "/", Host: "h", Length: 5,
 		}, "GET / HTTP/1.1\r\nHost: h\r\nContent-Length: 5\r\n"},
-		"no length": {RequestHeader{
+		"unknown length": {RequestHeader{
 			Method: "GET", Target: "/", Host: "h", Length: -1,
 		}, "GET / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n"},
 		"POST without body": {RequestHeader{Method: "POST", Target: "/", Host: "h"},
@@ -83,28 +83,28 @@ func TestSendBody(t *testing.T) {
 	t.Parallel()
 	large := strings.Repeat("0123456789abcdef", 10000)
 	for name, c := range map[string]struct {
-		body    io.Reader
-		length  int64
-		want    string // after removing the chunk framing
-		readErr error
+		body        io.Reader
+		length      int64
+		want        string // after removing the chunk framing
+		wantReadErr error
 	}{
-		"known":          {strings.NewReader("hello"), 5, "hello", nil},
-		"chunked":        {strings.NewReader("hello"), -1, "hello", nil},
-		"chunked, large": {strings.NewReader(large), -1, large, nil},
-		"known, large":   {strings.NewReader(large), int64(len(large)), large, nil},
-		"by bytes":       {iotest.OneByteReader(strings.NewReader("hello")), -1, "hello", nil},
-		"end with data":  {iotest.DataErrReader(strings.NewReader("hello")), -1, "hello", nil},
-		"empty":          {strings.NewReader(""), -1, "", nil},
-		"short":          {strings.NewReader("hell"), 5, "hell", io.ErrUnexpectedEOF},
-		"broken": {io.MultiReader(strings.NewReader("he"), iotest.ErrReader(io.ErrClosedPipe)), 5, "he",
+		"known length":                    {strings.NewReader("hello"), 5, "hello", nil},
+		"chunked":                         {strings.NewReader("hello"), -1, "hello", nil},
+		"chunked, large":                  {strings.NewReader(large), -1, large, nil},
+		"known length, large":             {strings.NewReader(large), int64(len(large)), large, nil},
+		"one byte per read":               {iotest.OneByteReader(strings.NewReader("hello")), -1, "hello", nil},
+		"EOF together with the last data": {iotest.DataErrReader(strings.NewReader("hello")), -1, "hello", nil},
+		"empty":                           {strings.NewReader(""), -1, "", nil},
+		"shorter than declared":           {strings.NewReader("hell"), 5, "hell", io.ErrUnexpectedEOF},
+		"read error": {io.MultiReader(strings.NewReader("he"), iotest.ErrReader(io.ErrClosedPipe)), 5, "he",
 			io.ErrClosedPipe},
 	} {
-		s := &bufferConn{}
-		readErr, writeErr := (&Conn{Conn: s}).SendBody(c.body, c.length)
-		if !errors.Is(readErr, c.readErr) || writeErr != nil {
+		fakeConn := &bufferConn{}
+		readErr, writeErr := (&Conn{Conn: fakeConn}).SendBody(c.body, c.length)
+		if !errors.Is(readErr, c.wantReadErr) || writeErr != nil {
 			t.Errorf("%s: %v, %v", name, readErr, writeErr)
 		}
-		got := s.String()
+		got := fakeConn.String()
 		if c.length < 0 {
 			r, err := http.ReadRequest(
 				bufio.NewReader(strings.NewReader("POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n" + got)))
@@ -129,56 +129,58 @@ func TestSendBody(t *testing.T) {
 func TestReadResponse(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
-		method, wire string
-		status       int // 0: an error is expected
-		body         string
-		num1xx       int
-		reusable     bool
+		method, rawResponse string
+		wantStatus          int // 0: an error is expected
+		body                string
+		want1xx             int
+		wantReusable        bool
 	}{
-		"length": {"GET", "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nhi", 200, "hi", 0, true},
+		"known length": {"GET", "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nhi", 200, "hi", 0, true},
 		"chunked": {"GET", "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nhi\r\n0\r\n\r\n",
 			200, "hi", 0, true},
-		"until the end": {"GET", "HTTP/1.1 200 OK\r\n\r\nhi", 200, "hi", 0, false},
-		"told to close": {"GET", "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 2\r\n\r\nhi",
+		"body ends at EOF": {"GET", "HTTP/1.1 200 OK\r\n\r\nhi", 200, "hi", 0, false},
+		"Connection: close": {"GET", "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 2\r\n\r\nhi",
 			200, "hi", 0, false},
-		"HTTP/1.0":      {"GET", "HTTP/1.0 200 OK\r\nContent-Length: 2\r\n\r\nhi", 200, "hi", 0, false},
-		"head":          {"HEAD", "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n", 200, "", 0, true},
-		"no content":    {"GET", "HTTP/1.1 204 No Content\r\n\r\n", 204, "", 0, true},
-		"more than one": {"GET", "HTTP/1.1 204 No Content\r\n\r\nHTTP/1.1 200 OK\r\n\r\n", 204, "", 0, false},
-		"hints": {"GET", "HTTP/1.1 103 Early Hints\r\nLink: a\r\n\r\nHTTP/1.1 100 Continue\r\n\r\n" +
+		"HTTP/1.0":                    {"GET", "HTTP/1.0 200 OK\r\nContent-Length: 2\r\n\r\nhi", 200, "hi", 0, false},
+		"head":                        {"HEAD", "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n", 200, "", 0, true},
+		"no content":                  {"GET", "HTTP/1.1 204 No Content\r\n\r\n", 204, "", 0, true},
+		"unsolicited second response": {"GET", "HTTP/1.1 204 No Content\r\n\r\nHTTP/1.1 200 OK\r\n\r\n", 204, "", 0, false},
+		"1xx responses first": {"GET", "HTTP/1.1 103 Early Hints\r\nLink: a\r\n\r\nHTTP/1.1 100 Continue\r\n\r\n" +
 			"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n", 200, "", 2, true},
 		"unrequested upgrade": {"GET", "HTTP/1.1 101 Switching Protocols\r\n\r\n", 0, "", 0, false},
-		"no status":           {"GET", "HTTP/1.1 099 Odd\r\n\r\n", 0, "", 0, false},
-		"no HTTP":             {"GET", "SSH-2.0-OpenSSH_9.2\r\n", 0, "", 0, false},
+		"status below 100":    {"GET", "HTTP/1.1 099 Odd\r\n\r\n", 0, "", 0, false},
+		"not HTTP":            {"GET", "SSH-2.0-OpenSSH_9.2\r\n", 0, "", 0, false},
 		"two lengths": {"GET", "HTTP/1.1 200 OK\r\nContent-Length: 2\r\nContent-Length: 3\r\n\r\nhi",
 			0, "", 0, false},
-		"oversized header": {"GET", "HTTP/1.1 200 OK\r\nX: " + strings.Repeat("x", 2000) + "\r\n\r\n", 0, "", 0, false},
-		"endless hints":    {"GET", strings.Repeat("HTTP/1.1 103 Early Hints\r\nLink: a\r\n\r\n", 100), 0, "", -1, false},
+		"oversized header": {"GET", "HTTP/1.1 200 OK\r\nX: " + strings.Repeat("x", 2000) + "\r\n\r\n",
+			0, "", 0, false},
+		"1xx responses exceed the header limit": {"GET", strings.Repeat("HTTP/1.1 103 Early Hints\r\nLink: a\r\n\r\n", 100),
+			0, "", -1, false},
 		"large body": {"GET", "HTTP/1.1 200 OK\r\nContent-Length: 5000\r\n\r\n" + strings.Repeat("x", 5000), 200,
 			strings.Repeat("x", 5000), 0, true},
 		"truncated header": {"GET", "HTTP/1.1 200 OK\r\nContent-Le", 0, "", 0, false},
 	} {
-		s := &bufferConn{}
-		s.WriteString(c.wire)
-		conn := &Conn{Conn: s, maxHeader: 1000, method: c.method}
-		conn.r = bufio.NewReaderSize((*headerLimitReader)(conn), 16)
-		informed := 0
-		resp, err := conn.ReadResponse(func(*http.Response) { informed++ })
-		if c.status == 0 {
+		fakeConn := &bufferConn{}
+		fakeConn.WriteString(c.rawResponse)
+		conn := &Conn{Conn: fakeConn, maxHeaderBytes: 1000, method: c.method}
+		conn.reader = bufio.NewReaderSize((*headerLimitReader)(conn), 16)
+		got1xx := 0
+		resp, err := conn.ReadResponse(func(*http.Response) { got1xx++ })
+		if c.wantStatus == 0 {
 			if err == nil {
 				t.Errorf("%s: got status %d, want an error", name, resp.StatusCode)
 			}
 			continue
 		}
-		if err != nil || resp.StatusCode != c.status || informed != c.num1xx {
-			t.Errorf("%s: %v, %v, %d informational responses", name, resp, err, informed)
+		if err != nil || resp.StatusCode != c.wantStatus || got1xx != c.want1xx {
+			t.Errorf("%s: %v, %v, %d informational responses", name, resp, err, got1xx)
 			continue
 		}
 		body, err := io.ReadAll(resp.Body)
 		if err != nil || string(body) != c.body {
 			t.Errorf("%s: body %q, %v", name, body, err)
 		}
-		if got := conn.isReusable(resp); got != c.reusable {
+		if got := conn.isReusable(resp); got != c.wantReusable {
 			t.Errorf("%s: reusable is %v", name, got)
 		}
 	}
@@ -187,20 +189,22 @@ func TestReadResponse(t *testing.T) {
 // Only duplicate lines are removed, however the input is split into reads. An empty want means unchanged.
 func TestDedupeChunkedField(t *testing.T) {
 	t.Parallel()
-	const ok, line, duplicate = "HTTP/1.1 200 OK\r\n", "Transfer-Encoding: chunked\r\n", "transfer-encoding:CHUNKED\r\n"
+	const statusLine, chunkedField, duplicate = "HTTP/1.1 200 OK\r\n", "Transfer-Encoding: chunked\r\n", "transfer-encoding:CHUNKED\r\n"
 	for input, want := range map[string]string{
-		ok + "A: b\r\n" + line + "C: d\r\n" + duplicate + duplicate + "E: f\r\n\r\n": ok + "A: b\r\n" + line +
+		statusLine + "A: b\r\n" + chunkedField + "C: d\r\n" + duplicate + duplicate + "E: f\r\n\r\n": statusLine +
+			"A: b\r\n" + chunkedField +
 			"C: d\r\nE: f\r\n\r\n",
-		"HTTP/1.1 200 OK\n" + line + "Transfer-Encoding: chunked\n\n": "HTTP/1.1 200 OK\n" + line + "\n",
-		ok + line + "Transfer-Encoding: chunked\r\n , gzip\r\n\r\n":   "",
-		ok + line + "Transfer-Encoding: gzip\r\n\r\n":                 "",
-		ok + line + "\r\n" + duplicate + "\r\n":                       "", // the body is not touched
-		ok + line + "Transf":                                          "",
-		"SSH-2.0-OpenSSH_9.2\r\n" + line + line:                       "",
-		"A":                                                           "",
+		"HTTP/1.1 200 OK\n" + chunkedField + "Transfer-Encoding: chunked\n\n": "HTTP/1.1 200 OK\n" +
+			chunkedField + "\n",
+		statusLine + chunkedField + "Transfer-Encoding: chunked\r\n , gzip\r\n\r\n": "",
+		statusLine + chunkedField + "Transfer-Encoding: gzip\r\n\r\n":               "",
+		statusLine + chunkedField + "\r\n" + duplicate + "\r\n":                     "", // the body is not touched
+		statusLine + chunkedField + "Transf":                                        "",
+		"SSH-2.0-OpenSSH_9.2\r\n" + chunkedField + chunkedField:                     "",
+		"A": "",
 	} {
 		for name, r := range map[string]io.Reader{
-			"whole": strings.NewReader(input), "by bytes": iotest.OneByteReader(strings.NewReader(input)),
+			"whole": strings.NewReader(input), "one byte per read": iotest.OneByteReader(strings.NewReader(input)),
 		} {
 			buffered := bufio.NewReader(r)
 			dedupeChunkedField(buffered)
@@ -220,7 +224,7 @@ func TestPoolReusesConnectionsUntilExpiredOrClosed(t *testing.T) {
 	address := server.Listener.Addr().String()
 	pool := NewPool(Options{MaxIdle: 1, IdleTimeout: time.Minute, MaxHeader: 10000})
 	defer pool.Close()
-	get := func() *Conn {
+	getConn := func() *Conn {
 		c, err := pool.getConn(t.Context(), address, ReuseAny)
 		if err != nil {
 			t.Fatal(err)
@@ -241,33 +245,33 @@ func TestPoolReusesConnectionsUntilExpiredOrClosed(t *testing.T) {
 		}
 		return string(body)
 	}
-	first, second := get(), get()
+	first, second := getConn(), getConn()
 	if first.reused || roundTrip(first) == roundTrip(second) {
 		t.Fatal("two concurrent exchanges share a connection")
 	}
-	used := first.LocalAddr().String()
+	firstLocalAddr := first.LocalAddr().String()
 	first.Done(&http.Response{})
-	second.Done(&http.Response{}) // exceeds MaxIdle
+	second.Done(&http.Response{}) // exceeds MaxIdlePerAddress
 	if pool.IdleCount() != 1 {
 		t.Fatalf("%d are idle", pool.IdleCount())
 	}
-	first = get()
-	if !first.reused || first.LocalAddr().String() != used || roundTrip(first) != used {
+	first = getConn()
+	if !first.reused || first.LocalAddr().String() != firstLocalAddr || roundTrip(first) != firstLocalAddr {
 		t.Error("an idle connection is not used again")
 	}
 	first.Done(&http.Response{})
 	server.CloseClientConnections()
 	testkit.Eventually(t, 5*time.Second, "the close is visible on the idle connection", func() bool {
-		return !first.peek.isIdle()
+		return !first.peeker.isIdle()
 	})
-	if fresh := get(); fresh.reused {
+	if fresh := getConn(); fresh.reused {
 		t.Error("the pool returned a connection that the function had closed")
 	} else {
 		roundTrip(fresh)
 		fresh.Done(&http.Response{})
 	}
 	pool.options.IdleTimeout = 0
-	if fresh := get(); fresh.reused {
+	if fresh := getConn(); fresh.reused {
 		t.Error("the pool returned an expired connection")
 	} else {
 		_ = fresh.Close()

@@ -23,16 +23,16 @@ const readBufferSize = 8 << 10
 
 // Options configures a Pool.
 type Options struct {
-	// MaxIdle is the number of idle connections kept per address; 0 keeps none. If it is below the number of
+	// MaxIdlePerAddress is the number of idle connections kept per address; 0 keeps none. If it is below the number of
 	// concurrent calls, nearly every call has to dial.
-	MaxIdle int
+	MaxIdle/*→MaxIdlePerAddress*/ int
 	// IdleTimeout is how long an idle connection is kept. It should be shorter than the servers' own timeouts
 	// (2 s and up) so that the pool closes first, because a request that races with the function's close may
 	// not be retryable.
 	IdleTimeout time.Duration
-	// MaxHeader limits the size in bytes of a response header, including any 1xx responses before it.
-	MaxHeader int
-	// TLS, if not nil, is used on every connection. An event loop cannot use such a pool.
+	// MaxHeaderBytes limits the size in bytes of a response header, including any 1xx responses before it.
+	MaxHeader/*→MaxHeaderBytes*/ int
+	// TLS, if not nil, is used on every connection. Such a pool cannot supply RawConns.
 	TLS *tls.Config
 }
 
@@ -42,21 +42,21 @@ type Pool struct {
 	options Options
 	http2   *http.Transport // for gRPC
 
-	mu          sync.Mutex // guards all below
-	idle        map[string][]idleConn
-	expiryTimer *time.Timer // nil: nothing is idle
-	closed      bool
+	mu            sync.Mutex // guards all below
+	idleByAddress map[string][]idleConn
+	expiryTimer   *time.Timer // nil: nothing is idle
+	closed        bool
 	// unreliableUntil holds the addresses that have closed a reused connection during a request, and when
-	// each entry expires.
+	// each entry expires. Until then, requests that cannot be retried get a new connection to that address.
 	unreliableUntil map[string]time.Time
 }
 
 // idleConn is a pooled connection. Exactly one of conn and raw is set.
 type idleConn struct {
-	conn    *Conn
-	raw     *RawConn
-	watcher Watcher // polls raw
-	since   time.Time
+	conn      *Conn
+	raw       *RawConn
+	watcher   Watcher // polls raw
+	idleSince time.Time
 }
 
 func (c idleConn) close() {
@@ -79,7 +79,8 @@ const (
 // NewPool returns an empty pool.
 func NewPool(o Options) *Pool {
 	return &Pool{
-		options: o, http2: newHTTP2Transport(o), idle: map[string][]idleConn{}, unreliableUntil: map[string]time.Time{},
+		options: o, http2: newHTTP2Transport(o), idleByAddress: map[string][]idleConn{},
+		unreliableUntil: map[string]time.Time{},
 	}
 }
 
@@ -95,68 +96,68 @@ func (p *Pool) Open(ctx context.Context, address string, reuse ReusePolicy) (Exc
 func (p *Pool) getConn(ctx context.Context, address string, reuse ReusePolicy) (*Conn, error) {
 	singleUse := false
 	for reuse != ReuseNever {
-		var u idleConn
+		var pooled idleConn
 		var found bool
-		u, found, singleUse = p.takeIdle(address, reuse, nil)
+		pooled, found, singleUse = p.takeIdle(address, reuse, nil)
 		if !found {
 			break
 		}
-		if !p.isUsable(u, time.Now()) {
-			u.close()
+		if !p.isUsable(pooled, time.Now()) {
+			pooled.close()
 			continue
 		}
-		if u.conn != nil {
-			return u.conn, nil
+		if pooled.conn != nil {
+			return pooled.conn, nil
 		}
-		if c, err := p.toNetConn(u.raw); err == nil {
+		if c, err := p.toNetConn(pooled.raw); err == nil {
 			return c, nil
 		}
 	}
-	raw, err := dial(ctx, "tcp", address)
+	netConn, err := dial(ctx, "tcp", address)
 	if err == nil && p.options.TLS != nil {
-		raw, err = handshakeTLS(ctx, raw, p.options.TLS)
+		netConn, err = handshakeTLS(ctx, netConn, p.options.TLS)
 	}
 	if err != nil {
 		return nil, err
 	}
-	c := newConn(raw, p, address)
+	c := newConn(netConn, p, address)
 	c.singleUse = singleUse
 	return c, nil
 }
 
 // isUsable reports whether an idle connection can take a request.
-func (p *Pool) isUsable(u idleConn, now time.Time) bool {
-	if now.Sub(u.since) >= p.options.IdleTimeout {
+func (p *Pool) isUsable(pooled idleConn, now time.Time) bool {
+	if now.Sub(pooled.idleSince) >= p.options.IdleTimeout {
 		return false
 	}
-	if u.conn != nil {
-		return u.conn.Buffered() == 0 && u.conn.peek.isIdle()
+	if pooled.conn != nil {
+		return pooled.conn.Buffered() == 0 && pooled.conn.peeker.isIdle()
 	}
-	return u.watcher.IsIdle(u.raw.FD)
+	return pooled.watcher.IsIdle(pooled.raw.FD)
 }
 
 // takeIdle removes the most recently used idle connection, preferring one that watcher already polls (nil
 // stands for Go's netpoller). singleUse reports that the request needs a connection of its own.
-func (p *Pool) takeIdle(address string, reuse ReusePolicy, watcher Watcher) (u idleConn, found, singleUse bool) {
+func (p *Pool) takeIdle(address string, reuse ReusePolicy, watcher Watcher) (pooled idleConn, found, singleUse bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if reuse == ReuseIfReliable && len(p.unreliableUntil) > 0 && time.Now().Before(p.unreliableUntil[address]) {
 		return idleConn{}, false, true
 	}
-	idle := p.idle[address]
+	idle := p.idleByAddress[address]
 	if len(idle) == 0 {
 		return idleConn{}, false, false
 	}
-	at := len(idle) - 1
-	for at >= 0 && idle[at].watcher != watcher {
-		at--
+	index := len(idle) - 1
+	for index >= 0 && idle[index].watcher != watcher {
+		index--
 	}
-	if at < 0 {
-		at = len(idle) - 1
+	if index < 0 {
+		index = len(idle) - 1
 	}
-	u = idle[at]
-	p.idle[address] = slices.Delete(idle, at, at+1)
-	return u, true, false
+	pooled = idle[index]
+	p.idleByAddress[address] = slices.Delete(idle, index, index+1)
+	return pooled, true, false
 }
 
 // markUnreliable records that address has closed a reused connection during a request.
@@ -164,20 +165,20 @@ func (p *Pool) markUnreliable(address string) {
 	now := time.Now()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	maps.DeleteFunc(p.unreliableUntil, func(_ string, until time.Time) bool { return now.After(until) })
+	maps.DeleteFunc(p.unreliableUntil, func(_ string, expiresAt time.Time) bool { return now.After(expiresAt) })
 	p.unreliableUntil[address] = now.Add(unreliableTTL)
 }
 
 // putIdle returns a connection to the pool after its response has been fully read.
-func (p *Pool) putIdle(address string, u idleConn) {
+func (p *Pool) putIdle(address string, pooled idleConn) {
 	p.mu.Lock()
-	idle := p.idle[address]
+	idle := p.idleByAddress[address]
 	if p.closed || len(idle) >= p.options.MaxIdle {
 		p.mu.Unlock()
-		u.close()
+		pooled.close()
 		return
 	}
-	p.idle[address] = append(idle, u)
+	p.idleByAddress[address] = append(idle, pooled)
 	if p.expiryTimer == nil {
 		p.expiryTimer = time.AfterFunc(p.options.IdleTimeout, p.closeExpired)
 	}
@@ -189,25 +190,25 @@ func (p *Pool) closeExpired() {
 	now := time.Now()
 	var expired []idleConn
 	p.mu.Lock()
-	for address, idle := range p.idle {
+	for address, idle := range p.idleByAddress {
 		n := 0
-		for n < len(idle) && now.Sub(idle[n].since) >= p.options.IdleTimeout { // the oldest are first
+		for n < len(idle) && now.Sub(idle[n].idleSince) >= p.options.IdleTimeout { // the oldest are first
 			n++
 		}
 		expired = append(expired, idle[:n]...)
 		if n == len(idle) {
-			delete(p.idle, address)
+			delete(p.idleByAddress, address)
 		} else if n > 0 {
-			p.idle[address] = slices.Clone(idle[n:])
+			p.idleByAddress[address] = slices.Clone(idle[n:])
 		}
 	}
 	p.expiryTimer = nil
-	if len(p.idle) > 0 && !p.closed {
+	if len(p.idleByAddress) > 0 && !p.closed {
 		p.expiryTimer = time.AfterFunc(p.options.IdleTimeout/2, p.closeExpired)
 	}
 	p.mu.Unlock()
-	for _, u := range expired {
-		u.close()
+	for _, pooled := range expired {
+		pooled.close()
 	}
 }
 
@@ -215,7 +216,7 @@ func (p *Pool) closeExpired() {
 func (p *Pool) IdleCount() (n int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for _, idle := range p.idle {
+	for _, idle := range p.idleByAddress {
 		n += len(idle)
 	}
 	return n
@@ -225,15 +226,15 @@ func (p *Pool) IdleCount() (n int) {
 func (p *Pool) Close() {
 	p.http2.CloseIdleConnections()
 	p.mu.Lock()
-	all := p.idle
-	p.idle, p.closed = map[string][]idleConn{}, true
+	idleByAddress := p.idleByAddress
+	p.idleByAddress, p.closed = map[string][]idleConn{}, true
 	if p.expiryTimer != nil {
 		p.expiryTimer.Stop()
 	}
 	p.mu.Unlock()
-	for _, idle := range all {
-		for _, u := range idle {
-			u.close()
+	for _, idle := range idleByAddress {
+		for _, pooled := range idle {
+			pooled.close()
 		}
 	}
 }
@@ -241,35 +242,37 @@ func (p *Pool) Close() {
 // Conn is a connection that one request at a time is sent over. It implements Exchange.
 type Conn struct {
 	net.Conn
-	pool          *Pool
-	address       string
-	r             *bufio.Reader
-	peek          peeker
-	prefetched    []byte    // received while it was a RawConn; read first
-	readDeadline  time.Time // zero: none
-	maxHeader     int
-	headerBudget  int // bytes that the response header may still use
-	readingHeader bool
-	headerErr     error  // the last read error while readingHeader
-	reused        bool   // has carried an earlier request
-	singleUse     bool   // sends "Connection: close"
-	method        string // of the last request
-	upgrade       string // Upgrade field of the last request
-	trailer       http.Header
-	encoder       Encoder
+	pool            *Pool
+	address         string
+	reader          *bufio.Reader
+	peeker          peeker
+	prefetched      []byte    // received while it was a RawConn; read first
+	readDeadline    time.Time // zero: none
+	maxHeaderBytes  int
+	headerBytesLeft int // what remains of maxHeaderBytes for the current response
+	readingHeader   bool
+	headerErr       error  // the last read error while readingHeader
+	reused          bool   // has carried an earlier request
+	singleUse       bool   // sends "Connection: close"
+	method          string // of the last request
+	upgrade         string // Upgrade field of the last request
+	trailer         http.Header
+	encoder         Encoder
 }
 
-func newConn(raw net.Conn, pool *Pool, address string) *Conn {
-	c := &Conn{Conn: raw, pool: pool, address: address, maxHeader: pool.options.MaxHeader}
-	c.r = bufio.NewReaderSize((*headerLimitReader)(c), readBufferSize)
-	c.peek.init(raw)
+func newConn(netConn net.Conn, pool *Pool, address string) *Conn {
+	c := &Conn{Conn: netConn, pool: pool, address: address, maxHeaderBytes: pool.options.MaxHeader}
+	c.reader = bufio.NewReaderSize((*headerLimitReader)(c), readBufferSize)
+	c.peeker.init(netConn)
 	return c
 }
 
-// SetResponseDeadline implements Exchange. It keeps the current deadline if that is earlier by at most 5% of
-// the wait, because setting one costs more than everything else the pool does.
+// SetResponseDeadline implements Exchange. If the current deadline is only slightly earlier than the new one
+// (by at most 5% of the time from now to the new one), it is kept, because setting a deadline costs more than
+// everything else the pool does.
 func (c *Conn) SetResponseDeadline(now, deadline time.Time) error {
-	if early := deadline.Sub(c.readDeadline); !c.readDeadline.IsZero() && early >= 0 && early <= deadline.Sub(now)/20 ||
+	if earlierBy := deadline.Sub(c.readDeadline); !c.readDeadline.IsZero() && earlierBy >= 0 &&
+		earlierBy <= deadline.Sub(now)/20 ||
 		c.readDeadline.Equal(deadline) {
 		return nil
 	}
@@ -287,7 +290,7 @@ func (c *Conn) Done(resp *http.Response) {
 		time.AfterFunc(closeGracePeriod, func() { _ = c.Close() })
 	case c.isReusable(resp):
 		c.reused = true
-		c.pool.putIdle(c.address, idleConn{conn: c, since: time.Now()})
+		c.pool.putIdle(c.address, idleConn{conn: c, idleSince: time.Now()})
 	default:
 		_ = c.Close()
 	}
@@ -296,24 +299,24 @@ func (c *Conn) Done(resp *http.Response) {
 func (c *Conn) isReusable(resp *http.Response) bool { return !resp.Close && c.Buffered() == 0 }
 
 // Buffered implements Exchange.
-func (c *Conn) Buffered() int { return c.r.Buffered() + len(c.prefetched) }
+func (c *Conn) Buffered() int { return c.reader.Buffered() + len(c.prefetched) }
 
 // headerLimitReader is the source of a Conn's bufio.Reader. It serves prefetched bytes first and enforces
-// MaxHeader.
+// MaxHeaderBytes.
 type headerLimitReader Conn
 
 func (l *headerLimitReader) Read(p []byte) (int, error) {
 	if !l.readingHeader {
 		return l.read(p)
 	}
-	if l.headerBudget <= 0 {
-		return 0, fmt.Errorf("the answer's head is larger than %d bytes: %w", l.maxHeader, ErrInvalidResponse)
+	if l.headerBytesLeft <= 0 {
+		return 0, fmt.Errorf("the answer's head is larger than %d bytes: %w", l.maxHeaderBytes, ErrInvalidResponse)
 	}
-	if len(p) > l.headerBudget {
-		p = p[:l.headerBudget]
+	if len(p) > l.headerBytesLeft {
+		p = p[:l.headerBytesLeft]
 	}
 	n, err := l.read(p)
-	l.headerBudget -= n
+	l.headerBytesLeft -= n
 	l.headerErr = err
 	return n, err
 }

@@ -39,46 +39,47 @@ func (c *RawConn) Close() { _ = syscall.Close(c.FD) }
 // connection would have to be dialed. Release the result with PutRaw, Resume or Close.
 func (p *Pool) TakeRaw(address string, reuse ReusePolicy, watcher Watcher, now time.Time) *RawConn {
 	for {
-		u, found, _ := p.takeIdle(address, reuse, watcher)
+		pooled, found, _ := p.takeIdle(address, reuse, watcher)
 		switch {
 		case !found:
 			return nil
-		case !p.isUsable(u, now):
-			u.close()
+		case !p.isUsable(pooled, now):
+			pooled.close()
 			continue
-		case u.watcher == watcher:
-			return u.raw
-		case u.conn == nil:
-			u.watcher.Unwatch(u.raw.FD)
+		case pooled.watcher == watcher:
+			return pooled.raw
+		case pooled.conn == nil:
+			pooled.watcher.Unwatch(pooled.raw.FD)
 		default:
-			fd, err := serve.Duplicate(u.conn.Conn.(syscall.Conn)) // the pool dials TCP
-			u.close()
+			// The pool dials only TCP, so the assertion holds.
+			fd, err := serve.Duplicate(pooled.conn.Conn.(syscall.Conn))
+			pooled.close()
 			if err != nil {
 				return nil
 			}
-			u.raw = &RawConn{FD: fd, address: address}
+			pooled.raw = &RawConn{FD: fd, address: address}
 		}
-		u.raw.watcher = watcher
-		if watcher.Watch(u.raw.FD) != nil {
-			u.raw.Close()
+		pooled.raw.watcher = watcher
+		if watcher.Watch(pooled.raw.FD) != nil {
+			pooled.raw.Close()
 			return nil
 		}
-		return u.raw
+		return pooled.raw
 	}
 }
 
 // PutRaw returns a connection to the pool after its response has been fully read.
-func (p *Pool) PutRaw(b *RawConn, now time.Time) {
-	p.putIdle(b.address, idleConn{raw: b, watcher: b.watcher, since: now})
+func (p *Pool) PutRaw(rawConn *RawConn, now time.Time) {
+	p.putIdle(rawConn.address, idleConn{raw: rawConn, watcher: rawConn.watcher, idleSince: now})
 }
 
 // Resume converts a RawConn with a request in flight into an Exchange. unsent is the part of the request
 // still to be written, and received is the part of the response already read. The next step is ReadResponse,
 // which also reports any failure of Resume.
-func (p *Pool) Resume(b *RawConn, unsent, received []byte) Exchange {
-	c, err := p.toNetConn(b)
+func (p *Pool) Resume(rawConn *RawConn, unsent, received []byte) Exchange {
+	c, err := p.toNetConn(rawConn)
 	if err != nil {
-		return newConn(&net.TCPConn{}, p, b.address) // each read fails
+		return newConn(&net.TCPConn{}, p, rawConn.address) // a closed connection, so that ReadResponse fails
 	}
 	c.prefetched = received
 	if len(unsent) > 0 {
@@ -91,13 +92,13 @@ func (p *Pool) Resume(b *RawConn, unsent, received []byte) Exchange {
 }
 
 // toNetConn moves b to Go's netpoller. On failure the connection is closed.
-func (p *Pool) toNetConn(b *RawConn) (*Conn, error) {
-	b.watcher.Unwatch(b.FD)
-	raw, err := serve.Attach(b.FD)
+func (p *Pool) toNetConn(rawConn *RawConn) (*Conn, error) {
+	rawConn.watcher.Unwatch(rawConn.FD)
+	netConn, err := serve.Attach(rawConn.FD)
 	if err != nil {
-		return nil, fmt.Errorf("taking over a connection to %s: %w", b.address, err)
+		return nil, fmt.Errorf("taking over a connection to %s: %w", rawConn.address, err)
 	}
-	c := newConn(raw, p, b.address)
+	c := newConn(netConn, p, rawConn.address)
 	c.reused = true
 	return c, nil
 }

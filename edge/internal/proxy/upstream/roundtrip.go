@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// maxInlineBody is the largest body, in bytes, that is written together with the request header.
-	maxInlineBody = 16 << 10
+	// maxInlineBodyBytes is the largest body, in bytes, that is written together with the request header.
+	maxInlineBodyBytes = 16 << 10
 	// maxStaleConns limits how many pooled connections in a row may turn out to be closed by the function.
 	maxStaleConns = 64
 )
@@ -36,107 +36,109 @@ type Peer struct {
 	OnConnect func()
 }
 
-// RoundTrip sends a request to one replica and passes the response to read, which may consume as much of the
-// body as it needs. h must not include the body. A request that can be retried is sent a second time if its
-// connection closes before any response byte.
+// RoundTrip sends a request to one replica and passes the response to handleResponse, which may consume as
+// much of the body as it needs. h must not include the body. A request that can be retried is sent a second
+// time if its connection closes before any response byte.
 //
-// A replica whose dials time out is considered busy and is redialed until ctx ends or to.Status reports it
+// A replica whose dials time out is considered busy and is redialed until ctx ends or peer.Status reports it
 // unusable. Without a Status, the limit is RedialTimeout. A *DialError means that no connection was made.
 func RoundTrip(
-	ctx context.Context, transport Transport, to Peer, h RequestHeader, body Body, read func(*http.Response),
+	ctx context.Context, transport Transport, peer Peer, h RequestHeader, body Body, handleResponse func(*http.Response),
 ) error {
 	h.Length = body.Size
-	if body.Open == nil && body.Size <= maxInlineBody {
+	if body.Open == nil && body.Size <= maxInlineBodyBytes {
 		h.Body = body.Bytes
 	}
 	reuse := ReusePolicyFor(h.Method, body.Size > 0)
 	for attempt := 0; ; attempt++ {
-		x, err := openWithRedial(ctx, transport, to, reuse)
+		exchange, err := openWithRedial(ctx, transport, peer, reuse)
 		if err != nil {
 			return err
 		}
-		if to.OnConnect != nil {
-			to.OnConnect()
+		if peer.OnConnect != nil {
+			peer.OnConnect()
 		}
-		sent, err := runExchange(ctx, x, h, body, read)
+		anyBytesSent, err := runExchange(ctx, exchange, h, body, handleResponse)
 		switch {
 		case err == nil:
 			return nil
 		case ctx.Err() != nil:
 			return fmt.Errorf("calling the replica: %w", ctx.Err()) // not the resulting connection error
-		case sent && reuse == ReuseAny && ClosedBeforeResponse(x, err):
+		case anyBytesSent && reuse == ReuseAny && ClosedBeforeResponse(exchange, err):
 			reuse = ReuseNever
-		case sent || attempt == maxStaleConns:
+		case anyBytesSent || attempt == maxStaleConns:
 			return err
 		} // otherwise the pooled connection was stale and nothing was sent, so a retry is safe
 	}
 }
 
 // openWithRedial opens an exchange, redialing while the replica is busy.
-func openWithRedial(ctx context.Context, transport Transport, to Peer, reuse ReusePolicy) (Exchange, error) {
-	for start := time.Now(); ; {
-		x, err := transport.Open(ctx, to.Address, reuse)
+func openWithRedial(ctx context.Context, transport Transport, peer Peer, reuse ReusePolicy) (Exchange, error) {
+	for firstDialAt := time.Now(); ; {
+		exchange, err := transport.Open(ctx, peer.Address, reuse)
 		var dialErr *DialError
-		if err == nil || !errors.As(err, &dialErr) || !dialErr.Timeout() || ctx.Err() != nil || !to.shouldRedial(start) {
-			return x, err
+		if err == nil || !errors.As(err, &dialErr) || !dialErr.Timeout() || ctx.Err() != nil ||
+			!peer.shouldRedial(firstDialAt) {
+			return exchange, err
 		}
 	}
 }
 
-// shouldRedial reports whether a replica that has accepted no connection since start is worth another dial.
-func (p Peer) shouldRedial(start time.Time) bool {
+// shouldRedial reports whether a replica that has accepted no connection since firstDialAt is worth another
+// dial.
+func (p Peer) shouldRedial(firstDialAt time.Time) bool {
 	if p.Status != nil {
 		return p.Status.Usable()
 	}
-	return time.Since(start) <= RedialTimeout-DialTimeout
+	return time.Since(firstDialAt) <= RedialTimeout-DialTimeout
 }
 
-// runExchange sends the request on x, passes the response to read, and releases x.
+// runExchange sends the request, passes the response to handleResponse, and releases the exchange.
 func runExchange(
-	ctx context.Context, x Exchange, h RequestHeader, body Body, read func(*http.Response),
-) (sent bool, err error) {
-	stopWatch := context.AfterFunc(ctx, func() { _ = x.Close() })
-	var up *upload
+	ctx context.Context, exchange Exchange, h RequestHeader, body Body, handleResponse func(*http.Response),
+) (anyBytesSent bool, err error) {
+	stopWatch := context.AfterFunc(ctx, func() { _ = exchange.Close() })
+	var bodyUpload *upload
 	reusable := false
 	var resp *http.Response
 	defer func() {
 		if stopWatch() && reusable {
-			x.Done(resp)
+			exchange.Done(resp)
 			return
 		}
-		_ = x.Close()
-		up.stop()
+		_ = exchange.Close()
+		bodyUpload.stop()
 	}()
-	_ = x.SetResponseDeadline(time.Time{}, time.Time{}) // Send reports a closed connection
-	sent, err = x.Send(h)
+	_ = exchange.SetResponseDeadline(time.Time{}, time.Time{}) // Send reports a closed connection
+	anyBytesSent, err = exchange.Send(h)
 	if err != nil {
-		return sent, err
+		return anyBytesSent, err
 	}
 	if h.Length > 0 && h.Body == nil {
-		up = startUpload(ctx, x, body)
+		bodyUpload = startUpload(ctx, exchange, body)
 	}
-	resp, err = x.ReadResponse(func(*http.Response) {})
+	resp, err = exchange.ReadResponse(func(*http.Response) {})
 	if err != nil {
 		return true, err
 	}
-	tracked := &eofTracker{Reader: resp.Body, sawEOF: resp.Body == http.NoBody}
-	if !tracked.sawEOF {
-		resp.Body = tracked
+	trackedBody := &eofTracker{Reader: resp.Body, sawEOF: resp.Body == http.NoBody}
+	if !trackedBody.sawEOF {
+		resp.Body = trackedBody
 	}
-	read(resp)
-	reusable = tracked.sawEOF && up.succeeded() && resp.StatusCode != http.StatusSwitchingProtocols
+	handleResponse(resp)
+	reusable = trackedBody.sawEOF && bodyUpload.succeeded() && resp.StatusCode != http.StatusSwitchingProtocols
 	return true, nil
 }
 
 // upload sends a body in the background, because a function may respond before it has read all of it. A nil
 // upload counts as complete.
 type upload struct {
-	body io.ReadCloser
-	done chan struct{}
-	ok   bool // valid once done is closed
+	body          io.ReadCloser
+	done          chan struct{}
+	sentWholeBody bool // valid once done is closed
 }
 
-func startUpload(ctx context.Context, x Exchange, body Body) *upload {
+func startUpload(ctx context.Context, exchange Exchange, body Body) *upload {
 	u := &upload{done: make(chan struct{})}
 	if body.Open != nil {
 		u.body = body.Open(ctx)
@@ -146,11 +148,11 @@ func startUpload(ctx context.Context, x Exchange, body Body) *upload {
 	go func() {
 		defer close(u.done)
 		defer u.body.Close()
-		readErr, writeErr := x.SendBody(u.body, body.Size)
+		readErr, writeErr := exchange.SendBody(u.body, body.Size)
 		if readErr != nil {
-			_ = x.Close() // let the function see that the request was truncated
+			_ = exchange.Close() // let the function see that the request was truncated
 		}
-		u.ok = readErr == nil && writeErr == nil
+		u.sentWholeBody = readErr == nil && writeErr == nil
 	}()
 	return u
 }
@@ -162,7 +164,7 @@ func (u *upload) succeeded() bool {
 	}
 	select {
 	case <-u.done:
-		return u.ok
+		return u.sentWholeBody
 	default:
 		return false
 	}

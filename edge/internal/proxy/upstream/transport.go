@@ -65,8 +65,8 @@ func ClosedBeforeResponse(x Exchange, err error) bool {
 // response body, and finish with Done or Close. It is for use by one goroutine, except that SendBody may run
 // on a second one and Close may be called from any.
 type Exchange interface {
-	// Send writes the request header. sent is false if no byte was written, in which case a retry is safe.
-	Send(h RequestHeader) (sent bool, err error)
+	// Send writes the request header. If anyBytesSent is false, a retry is safe.
+	Send(h RequestHeader) (anyBytesSent bool, err error)
 	// SendBody writes the whole request body, and reports errors in reading it and in writing it separately.
 	SendBody(body io.Reader, length int64) (readErr, writeErr error)
 	// SetResponseDeadline sets the deadline after which reads fail with os.ErrDeadlineExceeded. now is the
@@ -95,10 +95,10 @@ type RequestHeader struct {
 	// percent-encoded.
 	Target string
 	Host   string
-	// Fields, if not nil, yields the header fields other than Host, Upgrade and the body framing.
-	Fields func(yield func(name, value string))
-	// Length is the body's length in bytes, or -1 for a chunked body of unknown length.
-	Length int64
+	// YieldFields, if not nil, yields the header fields other than Host, Upgrade and the body framing.
+	Fields/*→YieldFields*/ func(yield func(name, value string))
+	// ContentLength is the body's length in bytes, or -1 for a chunked body of unknown length.
+	Length/*→ContentLength*/ int64
 	// Body, if not nil, is the whole body, which is written together with the header. Otherwise use SendBody.
 	Body []byte
 	// Trailer holds the trailers of a chunked body. Their names are declared in the header, and their values

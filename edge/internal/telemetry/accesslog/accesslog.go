@@ -17,41 +17,41 @@ const (
 
 // Entry describes a completed request.
 type Entry struct {
-	Start     time.Time
-	Method    string
-	Path      string // as sent, without its query, which often carries secrets
-	Function  string // empty if the request matched no function
-	Caller    string // client address, resolved through trusted proxies
-	UserAgent string
-	Trace     string // trace ID from the traceparent header, if any
-	Status    int    // 0 if the connection was closed or hijacked for an upgrade
-	Bytes     int64  // size of the response body
-	Aborted   bool   // the response was cut short
+	Start                        time.Time
+	Method                       string
+	Path                         string // as sent, without its query, which often carries secrets
+	Function                     string // empty if the request matched no function
+	Caller/*→ClientAddr*/ string // client address, resolved through trusted proxies
+	UserAgent                    string
+	Trace/*→TraceID*/ string     // trace ID from the traceparent header, if any
+	Status                       int // 0 if the connection was closed or hijacked for an upgrade
+	Bytes/*→BodyBytes*/ int64    // size of the response body
+	Aborted                      bool // the response was cut short
 }
 
 // Log writes entries. Safe for concurrent use.
 type Log struct {
-	out       *slog.Logger
-	perSecond int
-	now       func() time.Time
+	logger            *slog.Logger
+	maxLinesPerSecond int
+	now               func() time.Time
 
-	mu      sync.Mutex // guards all below
-	second  int64      // the current Unix second
-	written int        // lines written in that second
-	dropped int        // lines dropped since the last warning about them
+	mu            sync.Mutex // guards all below
+	currentSecond int64      // the current Unix second
+	writtenLines  int        // lines written in that second
+	droppedLines  int        // lines dropped since the last warning about them
 }
 
-// New returns a Log that writes at most perSecond lines per second.
-func New(out *slog.Logger, perSecond int) *Log {
-	return &Log{out: out, perSecond: perSecond, now: time.Now}
+// New returns a Log that writes at most maxLinesPerSecond lines per second.
+func New(logger *slog.Logger, maxLinesPerSecond int) *Log {
+	return &Log{logger: logger, maxLinesPerSecond: maxLinesPerSecond, now: time.Now}
 }
 
 // Write logs the entry, or only counts it if the rate limit is reached.
 func (l *Log) Write(e Entry) {
 	now := l.now()
-	dropped, ok := l.reserveLine(now)
-	if dropped > 0 {
-		l.out.Warn("access log lines dropped by rate limit", "requests", dropped, "limit", l.perSecond)
+	droppedLines, ok := l.reserveLine(now)
+	if droppedLines > 0 {
+		l.logger.Warn("access log lines dropped by rate limit", "requests", droppedLines, "limit", l.maxLinesPerSecond)
 	}
 	if !ok {
 		return
@@ -73,24 +73,24 @@ func (l *Log) Write(e Entry) {
 	if e.Aborted {
 		attrs = append(attrs, slog.Bool("aborted", true))
 	}
-	l.out.LogAttrs(context.Background(), slog.LevelInfo, "request", attrs...)
+	l.logger.LogAttrs(context.Background(), slog.LevelInfo, "request", attrs...)
 }
 
 // reserveLine reports whether a line may be written now. On the first call in a new second, it also returns
 // how many lines were dropped before.
-func (l *Log) reserveLine(now time.Time) (dropped int, ok bool) {
+func (l *Log) reserveLine(now time.Time) (droppedLines int, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if s := now.Unix(); s != l.second {
-		dropped, l.dropped = l.dropped, 0
-		l.second, l.written = s, 0
+	if s := now.Unix(); s != l.currentSecond {
+		droppedLines, l.droppedLines = l.droppedLines, 0
+		l.currentSecond, l.writtenLines = s, 0
 	}
-	if l.written >= l.perSecond {
-		l.dropped++
-		return dropped, false
+	if l.writtenLines >= l.maxLinesPerSecond {
+		l.droppedLines++
+		return droppedLines, false
 	}
-	l.written++
-	return dropped, true
+	l.writtenLines++
+	return droppedLines, true
 }
 
 func truncate(s string) string {
@@ -103,11 +103,11 @@ func truncate(s string) string {
 // TraceID returns the trace ID in a W3C traceparent header (version 00 or compatible), or "" if it is
 // malformed.
 func TraceID(traceparent string) string {
-	const from, to = len("00-"), len("00-") + 32
-	if len(traceparent) < to+1 || traceparent[2] != '-' || traceparent[to] != '-' {
+	const idStart, idEnd = len("00-"), len("00-") + 32
+	if len(traceparent) < idEnd+1 || traceparent[2] != '-' || traceparent[idEnd] != '-' {
 		return ""
 	}
-	id := traceparent[from:to]
+	id := traceparent[idStart:idEnd]
 	for i := range len(id) {
 		if c := id[i]; !(c >= '0' && c <= '9' || c >= 'a' && c <= 'f') {
 			return ""
@@ -120,7 +120,7 @@ func TraceID(traceparent string) string {
 type Writer struct {
 	http.ResponseWriter
 	Status int // 0 until the header is written
-	Bytes  int64
+	Bytes/*→BodyBytes*/ int64
 }
 
 // WriteHeader implements http.ResponseWriter.

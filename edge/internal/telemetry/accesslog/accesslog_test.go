@@ -76,16 +76,16 @@ func TestTraceIDs(t *testing.T) {
 
 func TestWriterRecordsOnlyFinalStatus(t *testing.T) {
 	t.Parallel()
-	early := &Writer{ResponseWriter: httptest.NewRecorder()}
-	early.WriteHeader(103)
-	if early.Status != 0 {
+	hintsWriter := &Writer{ResponseWriter: httptest.NewRecorder()}
+	hintsWriter.WriteHeader(103)
+	if hintsWriter.Status != 0 {
 		t.Error("103 was recorded as the final status")
 	}
-	inner := httptest.NewRecorder()
-	w := &Writer{ResponseWriter: inner}
+	recorder := httptest.NewRecorder()
+	w := &Writer{ResponseWriter: recorder}
 	w.WriteHeader(201)
 	_, _ = w.Write([]byte("hello"))
-	if w.Status != 201 || w.Bytes != 5 || w.Unwrap() != inner {
+	if w.Status != 201 || w.Bytes != 5 || w.Unwrap() != recorder {
 		t.Errorf("%+v", w)
 	}
 	if w := (&Writer{ResponseWriter: httptest.NewRecorder()}); func() int {

@@ -47,49 +47,50 @@ func BucketBound(bucket int) float64 { return float64(uint64(1)<<bucket) / 1000 
 // Calls holds a duration histogram for each status class. The zero value is ready to use, and it is safe for
 // concurrent use.
 type Calls struct {
-	classes [numClasses]histogram
+	byClass [numClasses]histogram
 }
 
 type histogram struct {
-	buckets [NumBuckets]atomic.Uint64
-	nanos   atomic.Uint64
+	buckets    [NumBuckets]atomic.Uint64
+	totalNanos atomic.Uint64
 }
 
-// Count records a completed call.
-func (c *Calls) Count(class Class, took time.Duration) {
-	d := &c.classes[class]
-	nanos := uint64(max(took, 1)) //nolint:gosec // above 0
-	d.nanos.Add(nanos)
-	d.buckets[min(bits.Len64((nanos-1)/uint64(time.Millisecond)), NumBuckets-1)].Add(1)
+// Record records a completed call.
+func (c *Calls) Record(class Class, duration time.Duration) {
+	hist := &c.byClass[class]
+	nanos := uint64(max(duration, 1)) //nolint:gosec // at least 1, so the conversion is safe
+	hist.totalNanos.Add(nanos)
+	hist.buckets[min(bits.Len64((nanos-1)/uint64(time.Millisecond)), NumBuckets-1)].Add(1)
 }
 
 // ClassStats is a snapshot of the calls in one status class.
 type ClassStats struct {
-	Class      Class
-	Count      uint64
-	Seconds    float64            // total duration
-	Cumulative [NumBuckets]uint64 // calls that took at most each bucket's bound; the last has all
+	Class            Class
+	Count            uint64
+	TotalSeconds     float64            // total duration
+	CumulativeCounts [NumBuckets]uint64 // calls that took at most each bucket's bound; the last has all
 }
 
 // Stats returns a snapshot for every class, including those without calls.
-func (c *Calls) Stats() (all [numClasses]ClassStats) {
-	for class := range all {
-		f, d := &all[class], &c.classes[class]
-		f.Class, f.Seconds = Class(class), time.Duration(d.nanos.Load()).Seconds() //nolint:gosec // fits for 292 years
-		for i := range d.buckets {
-			f.Count += d.buckets[i].Load()
-			f.Cumulative[i] = f.Count
+func (c *Calls) Stats() (statsByClass [numClasses]ClassStats) {
+	for class := range statsByClass {
+		stats, hist := &statsByClass[class], &c.byClass[class]
+		//nolint:gosec // fits for 292 years
+		stats.Class, stats.TotalSeconds = Class(class), time.Duration(hist.totalNanos.Load()).Seconds()
+		for i := range hist.buckets {
+			stats.Count += hist.buckets[i].Load()
+			stats.CumulativeCounts[i] = stats.Count
 		}
 	}
-	return all
+	return statsByClass
 }
 
-// Add adds the counts of other to f. It leaves f.Class unchanged.
+// Add adds the counts of other to s. It leaves s.Class unchanged.
 func (s *ClassStats) Add(other ClassStats) {
 	s.Count += other.Count
-	s.Seconds += other.Seconds
-	for i, n := range other.Cumulative {
-		s.Cumulative[i] += n
+	s.TotalSeconds += other.TotalSeconds
+	for i, n := range other.CumulativeCounts {
+		s.CumulativeCounts[i] += n
 	}
 }
 
@@ -112,18 +113,18 @@ func (k Kind) String() string { return [numKinds]string{"sync", "async", "event"
 // Function counts the calls of one function. Counters are allocated on first use, so a function that is never
 // called takes almost no memory. It is safe for concurrent use.
 type Function struct {
-	kinds [numKinds]atomic.Pointer[Calls]
+	byKind [numKinds]atomic.Pointer[Calls]
 }
 
-// Count records a completed call.
-func (f *Function) Count(kind Kind, class Class, took time.Duration) {
-	loadOrCreate(&f.kinds[kind]).Count(class, took)
+// Record records a completed call.
+func (f *Function) Count /*→Record*/ (kind Kind, class Class, duration time.Duration) {
+	loadOrCreate(&f.byKind[kind]).Record(class, duration)
 }
 
 // ByKind yields the counters of each kind of call that has occurred.
 func (f *Function) ByKind(yield func(Kind, *Calls) bool) {
 	for kind := range numKinds {
-		if calls := f.kinds[kind].Load(); calls != nil && !yield(kind, calls) {
+		if calls := f.byKind[kind].Load(); calls != nil && !yield(kind, calls) {
 			return
 		}
 	}
@@ -131,20 +132,20 @@ func (f *Function) ByKind(yield func(Kind, *Calls) bool) {
 
 // Totals returns how many calls of all kinds have ended, and how many of those failed with a 5xx status or
 // were aborted.
-func (f *Function) Totals() (all, failed uint64) {
+func (f *Function) Totals() (total, failed uint64) {
 	for _, calls := range f.ByKind {
-		for class := range calls.classes {
+		for class := range calls.byClass {
 			var n uint64
-			for i := range calls.classes[class].buckets {
-				n += calls.classes[class].buckets[i].Load()
+			for i := range calls.byClass[class].buckets {
+				n += calls.byClass[class].buckets[i].Load()
 			}
-			all += n
-			if Class(class) == ServerError || Class(class) == Aborted { //nolint:gosec // one of six
+			total += n
+			if Class(class) == ServerError || Class(class) == Aborted { //nolint:gosec // there are only six classes
 				failed += n
 			}
 		}
 	}
-	return all, failed
+	return total, failed
 }
 
 // loadOrCreate returns the counters that ptr points to, allocating them on first use.

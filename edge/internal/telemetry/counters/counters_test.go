@@ -8,22 +8,22 @@ import (
 func TestDurationBuckets(t *testing.T) {
 	t.Parallel()
 	const ms = time.Millisecond
-	for took, want := range map[time.Duration]int{ // duration → first bucket that includes it
+	for duration, wantBucket := range map[time.Duration]int{ // duration → first bucket that includes it
 		-1: 0, 0: 0, 1: 0, ms: 0, ms + 1: 1, 2 * ms: 1, 2*ms + 1: 2, 1000 * ms: 10, 32768 * ms: 15, 32768*ms + 1: 16,
 		240 * time.Second: 18, time.Hour: 22, 1000 * time.Hour: 23,
 	} {
 		var c Calls
-		c.Count(Successful, took)
-		f := c.Stats()[Successful]
-		if f.Count != 1 || f.Cumulative[NumBuckets-1] != 1 {
-			t.Errorf("%v: %+v", took, f)
+		c.Record(Successful, duration)
+		stats := c.Stats()[Successful]
+		if stats.Count != 1 || stats.CumulativeCounts[NumBuckets-1] != 1 {
+			t.Errorf("%v: %+v", duration, stats)
 		}
-		for i, n := range f.Cumulative {
-			if (n == 1) != (i >= want) {
-				t.Errorf("%v: bucket %d has %d; the first that has it should be %d", took, i, n, want)
+		for i, n := range stats.CumulativeCounts {
+			if (n == 1) != (i >= wantBucket) {
+				t.Errorf("%v: bucket %d has %d; the first that has it should be %d", duration, i, n, wantBucket)
 			}
-			if i < NumBuckets-1 && took > 0 && (n == 1) != (took.Seconds() <= BucketBound(i)) {
-				t.Errorf("%v: bucket %d, up to %v s, has %d", took, i, BucketBound(i), n)
+			if i < NumBuckets-1 && duration > 0 && (n == 1) != (duration.Seconds() <= BucketBound(i)) {
+				t.Errorf("%v: bucket %d, up to %v s, has %d", duration, i, BucketBound(i), n)
 			}
 		}
 	}
@@ -50,13 +50,13 @@ func TestByKindYieldsOnlyCountedKinds(t *testing.T) {
 	f.Count(Event, ServerError, 3*time.Second)
 	f.Count(Event, ServerError, time.Second)
 	for kind, calls := range f.ByKind {
-		if got := calls.Stats()[ServerError]; kind != Event || got.Count != 2 || got.Seconds != 4 {
+		if got := calls.Stats()[ServerError]; kind != Event || got.Count != 2 || got.TotalSeconds != 4 {
 			t.Errorf("%v: %+v", kind, got)
 		}
 	}
 }
 
-func TestCountDoesNotAllocate(t *testing.T) {
+func TestRecordDoesNotAllocate(t *testing.T) {
 	var f Function
 	if n := testing.AllocsPerRun(100, func() { f.Count(Event, ServerError, time.Second) }); n != 0 {
 		t.Errorf("a call takes %v allocations", n)

@@ -17,19 +17,19 @@ const outcomeTTL = 10 * time.Minute
 // success is a single atomic addition. It is timestamped by the next Snapshot, which the edge takes every
 // second while there are calls. Outcomes is safe for concurrent use.
 type Outcomes struct {
-	successes atomic.Uint64 // not yet timestamped
+	unstampedSuccesses atomic.Uint64 // counted, but not yet in recentCalls or buckets
 
 	mu              sync.Mutex     // guards the fields below
-	last            []health.Call  // oldest first
-	seconds         []secondBucket // the window that package health evaluates, oldest first
-	lastAttempt     time.Time
+	recentCalls     []health.Call  // oldest first
+	buckets         []secondBucket // covering health.RateWindow, oldest first
+	lastAttemptAt   time.Time
 	attemptDuration time.Duration
 }
 
 // secondBucket counts the calls that ended within one second.
 type secondBucket struct {
-	start         time.Time
-	ended, failed uint64
+	startAt                 time.Time
+	endedCalls, failedCalls uint64
 }
 
 func isFailure(status int) bool { return status == 0 || status >= http.StatusInternalServerError }
@@ -37,25 +37,25 @@ func isFailure(status int) bool { return status == 0 || status >= http.StatusInt
 // Record adds a call that ended with the given status. Status 0 means that there was no complete response.
 func (o *Outcomes) Record(status int) {
 	if !isFailure(status) {
-		o.successes.Add(1)
+		o.unstampedSuccesses.Add(1)
 		return
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	now := time.Now()
-	o.advance(now)
+	o.expireAndTimestamp(now)
 	o.add(health.Call{At: now, Failed: true, Status: status}, 1)
 }
 
 // RecordAttempt is like Record for an attempt of an async call, which also shows that the function's queue is
 // making progress.
-func (o *Outcomes) RecordAttempt(status int, took time.Duration) {
+func (o *Outcomes) RecordAttempt(status int, duration time.Duration) {
 	o.Record(status)
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.lastAttempt = time.Now()
+	o.lastAttemptAt = time.Now()
 	if !isFailure(status) {
-		o.attemptDuration = max(took, o.attemptDuration-o.attemptDuration/8) // a decaying maximum
+		o.attemptDuration = max(duration, o.attemptDuration-o.attemptDuration/8) // a decaying maximum
 	}
 }
 
@@ -63,38 +63,42 @@ func (o *Outcomes) RecordAttempt(status int, took time.Duration) {
 func (o *Outcomes) Snapshot(now time.Time) health.Calls {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.advance(now)
-	calls := health.Calls{Last: slices.Clone(o.last), LastAttemptAt: o.lastAttempt, AttemptDuration: o.attemptDuration}
-	for _, s := range o.seconds {
-		calls.Ended, calls.Failed = calls.Ended+s.ended, calls.Failed+s.failed
+	o.expireAndTimestamp(now)
+	calls := health.Calls{
+		Last: slices.Clone(o.recentCalls), LastAttemptAt: o.lastAttemptAt, AttemptDuration: o.attemptDuration,
+	}
+	for _, bucket := range o.buckets {
+		calls.Ended, calls.Failed = calls.Ended+bucket.endedCalls, calls.Failed+bucket.failedCalls
 	}
 	return calls
 }
 
-// advance drops expired entries and timestamps new successes.
-func (o *Outcomes) advance(now time.Time) {
-	o.seconds = slices.DeleteFunc(o.seconds, func(s secondBucket) bool { return now.Sub(s.start) > health.RateWindow })
-	for len(o.last) > 0 && now.Sub(o.last[0].At) > outcomeTTL {
-		o.last = o.last[1:]
+// expireAndTimestamp drops expired entries and timestamps new successes.
+func (o *Outcomes) expireAndTimestamp(now time.Time) {
+	o.buckets = slices.DeleteFunc(o.buckets, func(bucket secondBucket) bool {
+		return now.Sub(bucket.startAt) > health.RateWindow
+	})
+	for len(o.recentCalls) > 0 && now.Sub(o.recentCalls[0].At) > outcomeTTL {
+		o.recentCalls = o.recentCalls[1:]
 	}
-	if n := o.successes.Swap(0); n > 0 {
+	if n := o.unstampedSuccesses.Swap(0); n > 0 {
 		o.add(health.Call{At: now}, n)
 	}
 }
 
-// add appends call n times.
-func (o *Outcomes) add(call health.Call, n uint64) {
-	kept := int(min(n, health.RecentCallCount))
-	o.last = slices.Delete(o.last, 0, max(0, len(o.last)+kept-health.RecentCallCount))
-	for range kept {
-		o.last = append(o.last, call)
+// add records count calls with the same outcome and time.
+func (o *Outcomes) add(call health.Call, count uint64) {
+	copies := int(min(count, health.RecentCallCount))
+	o.recentCalls = slices.Delete(o.recentCalls, 0, max(0, len(o.recentCalls)+copies-health.RecentCallCount))
+	for range copies {
+		o.recentCalls = append(o.recentCalls, call)
 	}
-	if len(o.seconds) == 0 || call.At.Sub(o.seconds[len(o.seconds)-1].start) >= time.Second {
-		o.seconds = append(o.seconds, secondBucket{start: call.At})
+	if len(o.buckets) == 0 || call.At.Sub(o.buckets[len(o.buckets)-1].startAt) >= time.Second {
+		o.buckets = append(o.buckets, secondBucket{startAt: call.At})
 	}
-	s := &o.seconds[len(o.seconds)-1]
-	s.ended += n
+	bucket := &o.buckets[len(o.buckets)-1]
+	bucket.endedCalls += count
 	if call.Failed {
-		s.failed += n
+		bucket.failedCalls += count
 	}
 }

@@ -17,18 +17,19 @@ func TestOutcomesKeepOrderAndExpire(t *testing.T) {
 		o.Record(status)
 	}
 	now := time.Now()
-	calls, got := o.Snapshot(now), ""
+	// In pattern, "x" is a failed call and "." a successful one.
+	calls, pattern := o.Snapshot(now), ""
 	for _, call := range calls.Last {
-		got += map[bool]string{true: "x", false: "."}[call.Failed]
+		pattern += map[bool]string{true: "x", false: "."}[call.Failed]
 	}
-	if got != "................x.x." || calls.Ended != 104 || calls.Failed != 2 {
-		t.Errorf("%s, and %d of %d have failed", got, calls.Failed, calls.Ended)
+	if pattern != "................x.x." || calls.Ended != 104 || calls.Failed != 2 {
+		t.Errorf("%s, and %d of %d have failed", pattern, calls.Failed, calls.Ended)
 	}
-	if later := o.Snapshot(now.Add(time.Minute)); len(later.Last) != 20 || later.Ended != 0 {
-		t.Errorf("after a minute: %+v", later)
+	if snapshot := o.Snapshot(now.Add(time.Minute)); len(snapshot.Last) != 20 || snapshot.Ended != 0 {
+		t.Errorf("after a minute: %+v", snapshot)
 	}
-	if later := o.Snapshot(now.Add(time.Hour)); len(later.Last) != 0 {
-		t.Errorf("after an hour: %+v", later)
+	if snapshot := o.Snapshot(now.Add(time.Hour)); len(snapshot.Last) != 0 {
+		t.Errorf("after an hour: %+v", snapshot)
 	}
 }
 

@@ -18,16 +18,17 @@ var methods = [...]string{
 // Requests counts requests by method and route. The zero value is ready to use, and it is safe for concurrent
 // use.
 type Requests struct {
-	routes [route.Home + 1][len(methods)]atomic.Pointer[Calls]
+	// The first index is a route.Family, which identifies a route; route.Home is the highest.
+	byRouteAndMethod [route.Home + 1][len(methods)]atomic.Pointer[Calls]
 }
 
-// Count records a completed request.
-func (r *Requests) Count(family route.Family, method string, class Class, took time.Duration) {
-	i := 0
-	for i < len(methods)-1 && methods[i] != method {
-		i++
+// Record records a completed request.
+func (r *Requests) Count /*→Record*/ (family route.Family, method string, class Class, duration time.Duration) {
+	methodIndex := 0
+	for methodIndex < len(methods)-1 && methods[methodIndex] != method {
+		methodIndex++
 	}
-	loadOrCreate(&r.routes[family][i]).Count(class, took)
+	loadOrCreate(&r.byRouteAndMethod[family][methodIndex]).Record(class, duration)
 }
 
 // RouteStats holds the counters for one method and route.
@@ -39,11 +40,11 @@ type RouteStats struct {
 
 // All yields the counters of each method and route that has had a request.
 func (r *Requests) All(yield func(RouteStats) bool) {
-	for family := range r.routes {
-		for i := range methods {
-			calls := r.routes[family][i].Load()
-			//nolint:gosec // a Family
-			if calls != nil && !yield(RouteStats{methods[i], route.Family(family).Endpoint(), calls}) {
+	for family := range r.byRouteAndMethod {
+		for methodIndex := range methods {
+			calls := r.byRouteAndMethod[family][methodIndex].Load()
+			//nolint:gosec // the index is a valid route.Family
+			if calls != nil && !yield(RouteStats{methods[methodIndex], route.Family(family).Endpoint(), calls}) {
 				return
 			}
 		}

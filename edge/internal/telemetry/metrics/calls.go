@@ -17,8 +17,8 @@ var (
 		"How long they took; a sync call from its first byte to the last one of the answer, with the wait for a replica.",
 		[]string{"function", "kind"}, nil)
 
-	// These names and labels match SlimFaas for .NET. Its labels controller and action are omitted because
-	// they are always empty, which Prometheus treats as absent.
+	// These names and labels match SlimFaas for .NET. Its labels "controller" and "action" are omitted
+	// because they are always empty, which Prometheus treats as absent.
 	requestLabels = []string{"code", "method", "endpoint"}
 	requestsDesc  = prometheus.NewDesc("http_requests_received_total",
 		"Requests that were answered, by class of status (aborted: there was no whole answer).", requestLabels, nil)
@@ -27,9 +27,9 @@ var (
 )
 
 func collectCalls(ch chan<- prometheus.Metric, f *replica.Function) {
-	for kind, all := range f.Calls.ByKind {
+	for kind, calls := range f.Calls.ByKind {
 		var total counters.ClassStats
-		for _, stats := range all.Stats() {
+		for _, stats := range calls.Stats() {
 			// Export 2xx and 5xx from zero, or Prometheus would not see the first call as an increase.
 			if stats.Count > 0 || stats.Class == counters.Successful || stats.Class == counters.ServerError {
 				ch <- prometheus.MustNewConstMetric(callsDesc, prometheus.CounterValue, float64(stats.Count), f.Name(),
@@ -53,13 +53,14 @@ func collectRequests(ch chan<- prometheus.Metric, requests *counters.Requests) {
 	}
 }
 
-// collectHistogram sends a histogram made of every step-th bucket of f, starting with the first.
+// collectHistogram sends a histogram made of one in every bucketStride buckets of stats, starting with the
+// first.
 func collectHistogram(
-	ch chan<- prometheus.Metric, desc *prometheus.Desc, f counters.ClassStats, step int, labels ...string,
+	ch chan<- prometheus.Metric, desc *prometheus.Desc, stats counters.ClassStats, bucketStride int, labels ...string,
 ) {
 	buckets := map[float64]uint64{}
-	for i := 0; i < counters.NumBuckets-1; i += step {
-		buckets[counters.BucketBound(i)] = f.Cumulative[i]
+	for i := 0; i < counters.NumBuckets-1; i += bucketStride {
+		buckets[counters.BucketBound(i)] = stats.CumulativeCounts[i]
 	}
-	ch <- prometheus.MustNewConstHistogram(desc, f.Count, f.Seconds, buckets, labels...)
+	ch <- prometheus.MustNewConstHistogram(desc, stats.Count, stats.TotalSeconds, buckets, labels...)
 }

@@ -20,9 +20,10 @@ var (
 		"kind", "function")
 )
 
-// HealthCollector exports the health issues that the function returns. known is false if they could not be
-// determined. No label names a job, because external callers may read an edge's metrics.
-type HealthCollector func(context.Context) (found []health.Issue, known bool)
+// HealthCollector adapts a function that finds health issues to a prometheus.Collector. The function returns
+// false if the issues could not be determined. No label names a job, because external callers may read an
+// edge's metrics.
+type HealthCollector func(context.Context) (issues []health.Issue, ok bool)
 
 // Describe implements prometheus.Collector.
 func (HealthCollector) Describe(ch chan<- *prometheus.Desc) {
@@ -31,18 +32,19 @@ func (HealthCollector) Describe(ch chan<- *prometheus.Desc) {
 }
 
 // Collect implements prometheus.Collector.
-func (find HealthCollector) Collect(ch chan<- prometheus.Metric) {
+func (findIssues HealthCollector) Collect(ch chan<- prometheus.Metric) {
 	ctx, cancel := context.WithTimeout(context.Background(), healthTimeout)
 	defer cancel()
-	found, known := find(ctx)
-	if !known {
+	issues, ok := findIssues(ctx)
+	if !ok {
 		return // zeros would claim that all is well
 	}
 	counts := map[health.Kind]float64{}
-	for _, t := range found {
-		counts[t.Kind]++
-		if t.Function != "" || counts[t.Kind] == 1 {
-			ch <- prometheus.MustNewConstMetric(issueDesc, prometheus.GaugeValue, 1, string(t.Kind), t.Function)
+	for _, issue := range issues {
+		counts[issue.Kind]++
+		// Issues without a function name all have the same labels, so export only the first of each kind.
+		if issue.Function != "" || counts[issue.Kind] == 1 {
+			ch <- prometheus.MustNewConstMetric(issueDesc, prometheus.GaugeValue, 1, string(issue.Kind), issue.Function)
 		}
 	}
 	for _, kind := range health.Kinds {

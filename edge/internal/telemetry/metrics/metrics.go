@@ -17,26 +17,28 @@ const gaugeRetention = 5 * time.Minute
 // Collector reads the edge's counters at scrape time. Function labels come from the function table, never
 // from a caller's input.
 type Collector struct {
-	Functions    *replica.Set  `json:"Functions"`
-	BusConnected func() bool   `json:"BusConnected"`
-	BusOverruns  func() uint64 `json:"BusOverruns"`
-	// Delivery returns the edge's session in the queue (0 if none) and the number of attempts it holds.
-	Delivery func() (session uint64, held int) `json:"Delivery"`
-	// Uploads returns the number of bodies over 1 MiB that are being received.
-	Uploads func() int64 `json:"Uploads"`
+	Functions    *replica.Set `json:"Functions"`
+	BusConnected func() bool  `json:"BusConnected"`
+	// BusOverrunCount returns how often bus messages were dropped because this edge consumed them too slowly.
+	BusOverruns/*→BusOverrunCount*/ func() uint64 `json:"BusOverruns"`
+	// QueueSession returns the ID of the edge's session with the queue (0 if none), and the number of async
+	// call attempts that the queue has assigned to it.
+	Delivery/*→QueueSession*/ func() (session uint64, attemptsInProgress int) `json:"Delivery"`
+	// LargeUploads returns the number of bodies over 1 MiB that are being received.
+	Uploads/*→LargeUploads*/ func() int64 `json:"Uploads"`
 	// Conns returns the public listener's open connections, and how many it has closed to enforce its limit.
-	Conns func() (open int, turnedAway uint64) `json:"Conns"`
+	Conns func() (open int, rejected uint64) `json:"Conns"`
 	// EventLoopCalls returns the number of sync calls that the event loop has served.
 	EventLoopCalls func() uint64 `json:"Looped"`
-	// Shed returns the number of requests rejected because of CPU overload.
-	Shed func() uint64 `json:"Shed"`
+	// ShedRequests returns the number of requests rejected because of CPU overload.
+	Shed/*→ShedRequests*/ func() uint64 `json:"Shed"`
 	// Requests counts the completed requests.
 	Requests *counters.Requests `json:"Requests"`
-	// Events returns the number of published events by outcome. unheard events had no ready subscriber.
-	Events func() (delivered, failed, unheard uint64) `json:"Events"`
-	// Shares counts the parts of large events that were offered to other edges: delivered by that edge
-	// (helped), not accepted (notTaken), or redone here because the edge stopped responding (silent).
-	Shares func() (helped, notTaken, silent uint64) `json:"Shares"`
+	// EventCounts returns the number of published events by outcome.
+	Events/*→EventCounts*/ func() (delivered, failed, withoutSubscriber uint64) `json:"Events"`
+	// DelegatedEventCounts counts, by outcome, how often this edge asked another edge to deliver a large
+	// event to some of the subscribers. After a timeout, this edge makes those deliveries itself.
+	Shares/*→DelegatedEventCounts*/ func() (deliveredByPeer, declined, timedOut uint64) `json:"Shares"`
 }
 
 var _ prometheus.Collector = (*Collector)(nil)
@@ -65,7 +67,7 @@ var (
 	suspicionsDesc = prometheus.NewDesc("slimfaas_edge_replica_suspicions_total",
 		"How often a replica was passed over from then on, because connections to it, or calls of it in a row, failed.",
 		nil, nil)
-	eventSharesDesc = prometheus.NewDesc("slimfaas_edge_event_shares_total",
+	delegatedEventsDesc = prometheus.NewDesc("slimfaas_edge_event_shares_total",
 		"Shares of events offered to other edges, by outcome: helped, not_taken, silent.", []string{"outcome"}, nil)
 	eventsDesc = prometheus.NewDesc("slimfaas_edge_events_total",
 		"Events published here, by outcome: delivered, failed (at one replica at least), unheard (no replica was ready).",
@@ -83,7 +85,7 @@ func (c *Collector) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		inFlightDesc, pendingDesc, streamsDesc, deliveriesDesc, epochDesc, functionsDesc, busConnectedDesc, sessionDesc,
 		attemptsHeldDesc, uploadsDesc, connsDesc, rejectedConnsDesc, eventLoopCallsDesc,
-		shedDesc, suspicionsDesc, eventSharesDesc, eventsDesc, busOverrunsDesc, callsDesc, callSecondsDesc, requestsDesc,
+		shedDesc, suspicionsDesc, delegatedEventsDesc, eventsDesc, busOverrunsDesc, callsDesc, callSecondsDesc, requestsDesc,
 		requestSecondsDesc,
 	} {
 		ch <- d
@@ -95,27 +97,27 @@ func (c *Collector) Collect(ch chan<- prometheus.Metric) {
 	sendGauge := func(d *prometheus.Desc, v float64, labels ...string) {
 		ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, labels...)
 	}
-	all := c.Functions.All()
-	for _, f := range all {
+	functions := c.Functions.All()
+	for _, f := range functions {
 		if f.Load().ActiveWithin(gaugeRetention) {
-			l := f.Load().Counts()
-			sendGauge(inFlightDesc, float64(l.InFlight), f.Name())
-			sendGauge(pendingDesc, float64(l.Pending), f.Name())
-			sendGauge(streamsDesc, float64(l.Streams), f.Name())
-			sendGauge(deliveriesDesc, float64(l.Deliveries), f.Name())
+			counts := f.Load().Counts()
+			sendGauge(inFlightDesc, float64(counts.InFlight), f.Name())
+			sendGauge(pendingDesc, float64(counts.Pending), f.Name())
+			sendGauge(streamsDesc, float64(counts.Streams), f.Name())
+			sendGauge(deliveriesDesc, float64(counts.Deliveries), f.Name())
 		}
 		collectCalls(ch, f)
 	}
 	collectRequests(ch, c.Requests)
-	sendGauge(functionsDesc, float64(len(all)))
+	sendGauge(functionsDesc, float64(len(functions)))
 	sendGauge(epochDesc, float64(c.Functions.Epoch()))
-	up := 0.0
+	busConnected := 0.0
 	if c.BusConnected() {
-		up = 1
+		busConnected = 1
 	}
-	sendGauge(busConnectedDesc, up)
-	id, attempts := c.Delivery()
-	sendGauge(sessionDesc, float64(id))
+	sendGauge(busConnectedDesc, busConnected)
+	sessionID, attempts := c.Delivery()
+	sendGauge(sessionDesc, float64(sessionID))
 	sendGauge(attemptsHeldDesc, float64(attempts))
 	sendGauge(uploadsDesc, float64(c.Uploads()))
 	open, rejected := c.Conns()
@@ -123,13 +125,13 @@ func (c *Collector) Collect(ch chan<- prometheus.Metric) {
 	ch <- prometheus.MustNewConstMetric(rejectedConnsDesc, prometheus.CounterValue, float64(rejected))
 	ch <- prometheus.MustNewConstMetric(eventLoopCallsDesc, prometheus.CounterValue, float64(c.EventLoopCalls()))
 	ch <- prometheus.MustNewConstMetric(shedDesc, prometheus.CounterValue, float64(c.Shed()))
-	ch <- prometheus.MustNewConstMetric(suspicionsDesc, prometheus.CounterValue, float64(c.Functions.Suspicions()))
-	helped, notTaken, silent := c.Shares()
-	for outcome, n := range map[string]uint64{"helped": helped, "not_taken": notTaken, "silent": silent} {
-		ch <- prometheus.MustNewConstMetric(eventSharesDesc, prometheus.CounterValue, float64(n), outcome)
+	ch <- prometheus.MustNewConstMetric(suspicionsDesc, prometheus.CounterValue, float64(c.Functions.SuspicionCount()))
+	deliveredByPeer, declined, timedOut := c.Shares()
+	for outcome, n := range map[string]uint64{"helped": deliveredByPeer, "not_taken": declined, "silent": timedOut} {
+		ch <- prometheus.MustNewConstMetric(delegatedEventsDesc, prometheus.CounterValue, float64(n), outcome)
 	}
-	delivered, failed, unheard := c.Events()
-	for outcome, n := range map[string]uint64{"delivered": delivered, "failed": failed, "unheard": unheard} {
+	delivered, failed, withoutSubscriber := c.Events()
+	for outcome, n := range map[string]uint64{"delivered": delivered, "failed": failed, "unheard": withoutSubscriber} {
 		ch <- prometheus.MustNewConstMetric(eventsDesc, prometheus.CounterValue, float64(n), outcome)
 	}
 	ch <- prometheus.MustNewConstMetric(busOverrunsDesc, prometheus.CounterValue, float64(c.BusOverruns()))

@@ -52,9 +52,9 @@ func gatherSeries(t *testing.T, c *metrics.Collector) (series []string) {
 	return series
 }
 
-func newCollector(functions int) *metrics.Collector {
+func newCollector(functionCount int) *metrics.Collector {
 	set := replica.NewSet(load.NewTracker())
-	for i := range functions {
+	for i := range functionCount {
 		set.Apply(&wire.FunctionRecord{
 			Name: fmt.Sprint("f", i), Version: &wire.Version{Epoch: 1, Seq: 1},
 		}, &function.Specification{})
@@ -74,21 +74,23 @@ func newCollector(functions int) *metrics.Collector {
 func TestSleepingFunctionsExportNoSeries(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		none, many := newCollector(0), newCollector(2000)
-		before := len(gatherSeries(t, none))
-		if n := len(gatherSeries(t, many)); n != before {
-			t.Errorf("%d series with 2,000 functions that nobody has called, %d without functions", n, before)
+		emptyCollector, largeCollector := newCollector(0), newCollector(2000)
+		baselineSeries := len(gatherSeries(t, emptyCollector))
+		if n := len(gatherSeries(t, largeCollector)); n != baselineSeries {
+			t.Errorf("%d series with 2,000 functions that nobody has called, %d without functions", n, baselineSeries)
 		}
-		f, _ := many.Functions.Get("f7")
-		f.Load().BeginPending()()
+		f, _ := largeCollector.Functions.Get("f7")
+		endPending := f.Load().BeginPending()
+		endPending()
 		f.Calls.Count(counters.Sync, counters.Successful, 20*time.Millisecond)
-		awake := len(gatherSeries(t, many)) - before
+		seriesWhileAwake := len(gatherSeries(t, largeCollector)) - baselineSeries
 		time.Sleep(time.Hour)
-		asleep := len(gatherSeries(t, many)) - before
+		seriesWhileAsleep := len(gatherSeries(t, largeCollector)) - baselineSeries
 		t.Logf("%d series without functions; a function that is called has %d, and %d once it sleeps again",
-			before, awake, asleep)
-		if awake > 21 || asleep > 17 {
-			t.Errorf("one function that was called has %d series, and %d once it sleeps again", awake, asleep)
+			baselineSeries, seriesWhileAwake, seriesWhileAsleep)
+		if seriesWhileAwake > 21 || seriesWhileAsleep > 17 {
+			t.Errorf("one function that was called has %d series, and %d once it sleeps again",
+				seriesWhileAwake, seriesWhileAsleep)
 		}
 	})
 }

@@ -24,10 +24,11 @@ func NewWakes() *Wakes {
 }
 
 // Observe records a request that got its replica after a wait.
-func (w *Wakes) Observe(waited replica.WaitTimes) {
-	for phase, took := range map[string]time.Duration{
-		"wake": waited.Wake, "start": waited.Start, "probe": waited.Probe, "all": waited.Wake + waited.Start + waited.Probe,
+func (w *Wakes) Observe(waitTimes replica.WaitTimes) {
+	for phase, duration := range map[string]time.Duration{
+		"wake": waitTimes.Wake, "start": waitTimes.Start, "probe": waitTimes.Probe,
+		"all": waitTimes.Wake + waitTimes.Start + waitTimes.Probe,
 	} {
-		w.WithLabelValues(phase).Observe(took.Seconds())
+		w.WithLabelValues(phase).Observe(duration.Seconds())
 	}
 }

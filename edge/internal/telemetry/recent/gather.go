@@ -15,37 +15,39 @@ import (
 // gatherTimeout is how long other edges have to respond.
 const gatherTimeout = 250 * time.Millisecond
 
-// Gather returns the matching attempts from this log and from the other edges. If it returns an error, the
-// attempts are incomplete but include those of this edge.
+// Gather returns the delivery attempts that match query, from this log and from the other edges. If it
+// returns an error, the attempts are incomplete but include those of this edge.
 func (l *Log) Gather(
 	ctx context.Context, query *wire.AttemptsAsk, askOtherEdges func(
 		context.Context, string, proto.Message, time.Duration,
 	) ([][]byte, error),
 ) ([]*wire.Attempt, error) {
 	query.Edge = l.Edge
-	all := l.Find(query).GetAttempts()
+	attempts := l.Find(query).GetAttempts()
 	responses, err := askOtherEdges(ctx, wire.SubjectAttempts, query, gatherTimeout)
 	if err != nil {
-		return all, fmt.Errorf("asking other edges for attempts: %w", err)
+		return attempts, fmt.Errorf("asking other edges for attempts: %w", err)
 	}
 	for _, raw := range responses {
 		var resp wire.Attempts
 		if err := proto.Unmarshal(raw, &resp); err != nil {
-			return all, fmt.Errorf("reading the attempts of another edge: %w", err)
+			return attempts, fmt.Errorf("reading the attempts of another edge: %w", err)
 		}
-		all = append(all, resp.GetAttempts()...)
+		attempts = append(attempts, resp.GetAttempts()...)
 	}
-	return keepNewest(all), nil
+	return keepNewest(attempts), nil
 }
 
 // keepNewest sorts attempts newest first and keeps up to maxResults each of async attempts and event
 // deliveries.
-func keepNewest(all []*wire.Attempt) []*wire.Attempt {
-	slices.SortStableFunc(all, func(a, b *wire.Attempt) int { return cmp.Compare(b.GetBeganUnixMs(), a.GetBeganUnixMs()) })
-	count := map[bool]int{}
-	return slices.DeleteFunc(all, func(a *wire.Attempt) bool {
+func keepNewest(attempts []*wire.Attempt) []*wire.Attempt {
+	slices.SortStableFunc(attempts, func(a, b *wire.Attempt) int {
+		return cmp.Compare(b.GetBeganUnixMs(), a.GetBeganUnixMs())
+	})
+	countByIsEvent := map[bool]int{}
+	return slices.DeleteFunc(attempts, func(a *wire.Attempt) bool {
 		isEvent := a.GetEvent() != ""
-		count[isEvent]++
-		return count[isEvent] > maxResults
+		countByIsEvent[isEvent]++
+		return countByIsEvent[isEvent] > maxResults
 	})
 }

@@ -18,10 +18,9 @@ const (
 	maxTextBytes = 200
 )
 
-// Log holds the recent attempts of the edge named Edge. It is safe for concurrent use. Adding to a nil Log
-// does nothing.
+// Log holds the recent attempts of one edge. It is safe for concurrent use. Adding to a nil Log does nothing.
 type Log struct {
-	Edge string
+	Edge/*→EdgeName*/ string
 
 	mu sync.Mutex // guards rings
 	// rings holds successful calls, successful events, failed calls and failed events separately, so that a
@@ -29,10 +28,10 @@ type Log struct {
 	rings [4]ring
 }
 
-// ring is a circular buffer. Once it is full, next is the index of the oldest entry.
+// ring is a circular buffer. Once it is full, each new entry overwrites the one at oldestIndex.
 type ring struct {
-	entries []*wire.Attempt
-	next    int
+	entries     []*wire.Attempt
+	oldestIndex int
 }
 
 // Add records a finished attempt. The log takes ownership of a.
@@ -41,22 +40,22 @@ func (l *Log) Add(a *wire.Attempt) {
 		return
 	}
 	a.Edge, a.Event, a.Error = l.Edge, truncate(a.GetEvent()), truncate(a.GetError())
-	kind := 0
+	ringIndex := 0
 	if a.GetEvent() != "" {
-		kind = 1
+		ringIndex = 1
 	}
 	if a.GetError() != "" || a.GetStatus() >= 400 {
-		kind += 2
+		ringIndex += 2
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	r := &l.rings[kind]
+	r := &l.rings[ringIndex]
 	if len(r.entries) < ringSize {
 		r.entries = append(r.entries, a)
 		return
 	}
-	r.entries[r.next] = a
-	r.next = (r.next + 1) % ringSize
+	r.entries[r.oldestIndex] = a
+	r.oldestIndex = (r.oldestIndex + 1) % ringSize
 }
 
 // AddEvent records the deliveries of an event that has just finished.
@@ -76,13 +75,13 @@ func (l *Log) Find(query *wire.AttemptsAsk) *wire.Attempts {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	var found []*wire.Attempt
-	for kind := range l.rings {
-		r := &l.rings[kind]
-		matches := 0
-		for i := len(r.entries) - 1; i >= 0 && matches < maxResults; i-- {
-			if a := r.entries[(r.next+i)%len(r.entries)]; matchesQuery(query, a) {
+	for ringIndex := range l.rings {
+		r := &l.rings[ringIndex]
+		matchCount := 0
+		for i := len(r.entries) - 1; i >= 0 && matchCount < maxResults; i-- {
+			if a := r.entries[(r.oldestIndex+i)%len(r.entries)]; matchesQuery(query, a) {
 				found = append(found, a)
-				matches++
+				matchCount++
 			}
 		}
 	}
@@ -90,8 +89,8 @@ func (l *Log) Find(query *wire.AttemptsAsk) *wire.Attempts {
 }
 
 func matchesQuery(query *wire.AttemptsAsk, a *wire.Attempt) bool {
-	if call := query.GetCall(); len(call) > 0 {
-		return string(call) == string(a.GetCall())
+	if callID := query.GetCall(); len(callID) > 0 {
+		return string(callID) == string(a.GetCall())
 	}
 	return a.GetFunction() == query.GetFunction()
 }

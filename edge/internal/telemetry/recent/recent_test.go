@@ -17,24 +17,24 @@ import (
 func TestFailuresOutliveSuccesses(t *testing.T) {
 	t.Parallel()
 	l := &recent.Log{Edge: "edge-0"}
-	call := []byte("the call")
-	l.Add(&wire.Attempt{Function: "f", Call: call, Number: 1, BeganUnixMs: 1, Error: strings.Repeat("é", 1000)})
+	callID := []byte("the call")
+	l.Add(&wire.Attempt{Function: "f", Call: callID, Number: 1, BeganUnixMs: 1, Error: strings.Repeat("é", 1000)})
 	l.AddEvent("e", 100, []*wire.EventResult{
 		{Function: "f", Replica: "f-1", Status: 200, DurationMs: 10}, {Function: "g", Status: 200},
 	})
 	for i := range int64(5000) {
 		l.Add(&wire.Attempt{Function: "f", Call: []byte("another"), BeganUnixMs: i, Status: 200})
 	}
-	l.Add(&wire.Attempt{Function: "f", Call: call, Number: 2, BeganUnixMs: 9000, Status: 200})
+	l.Add(&wire.Attempt{Function: "f", Call: callID, Number: 2, BeganUnixMs: 9000, Status: 200})
 
-	found := l.Find(&wire.AttemptsAsk{Call: call}).GetAttempts()
+	found := l.Find(&wire.AttemptsAsk{Call: callID}).GetAttempts()
 	if len(found) != 2 || found[0].GetNumber() != 2 || found[1].GetNumber() != 1 || found[1].GetEdge() != "edge-0" ||
 		len(found[1].GetError()) > 210 {
 		t.Errorf("attempts of the call: %v", found)
 	}
-	if all := l.Find(&wire.AttemptsAsk{Call: []byte("another")}).GetAttempts(); len(all) != 50 ||
-		all[0].GetBeganUnixMs() != 4999 {
-		t.Errorf("%d of the others, beginning with %v", len(all), all[0])
+	if attempts := l.Find(&wire.AttemptsAsk{Call: []byte("another")}).GetAttempts(); len(attempts) != 50 ||
+		attempts[0].GetBeganUnixMs() != 4999 {
+		t.Errorf("%d of the others, beginning with %v", len(attempts), attempts[0])
 	}
 	byFunction := l.Find(&wire.AttemptsAsk{Function: "f"}).GetAttempts()
 	i := slices.IndexFunc(byFunction, func(a *wire.Attempt) bool { return a.GetEvent() == "e" })
@@ -45,24 +45,24 @@ func TestFailuresOutliveSuccesses(t *testing.T) {
 
 func TestGatherMergesOtherEdges(t *testing.T) {
 	t.Parallel()
-	one, two := &recent.Log{Edge: "one"}, &recent.Log{Edge: "two"}
-	one.Add(&wire.Attempt{Call: []byte("c"), BeganUnixMs: 1, Status: 500})
-	two.Add(&wire.Attempt{Call: []byte("c"), BeganUnixMs: 2, Status: 200})
-	all, err := one.Gather(t.Context(), &wire.AttemptsAsk{Call: []byte("c")}, func(
+	localLog, remoteLog := &recent.Log{Edge: "one"}, &recent.Log{Edge: "two"}
+	localLog.Add(&wire.Attempt{Call: []byte("c"), BeganUnixMs: 1, Status: 500})
+	remoteLog.Add(&wire.Attempt{Call: []byte("c"), BeganUnixMs: 2, Status: 200})
+	attempts, err := localLog.Gather(t.Context(), &wire.AttemptsAsk{Call: []byte("c")}, func(
 		_ context.Context, _ string, query proto.Message, _ time.Duration,
 	) ([][]byte, error) {
-		resp, err := proto.Marshal(two.Find(query.(*wire.AttemptsAsk)))
+		resp, err := proto.Marshal(remoteLog.Find(query.(*wire.AttemptsAsk)))
 		return [][]byte{resp}, err
 	})
-	if err != nil || len(all) != 2 || all[0].GetEdge() != "two" || all[1].GetEdge() != "one" {
-		t.Errorf("%v, %v", all, err)
+	if err != nil || len(attempts) != 2 || attempts[0].GetEdge() != "two" || attempts[1].GetEdge() != "one" {
+		t.Errorf("%v, %v", attempts, err)
 	}
-	all, err = one.Gather(t.Context(), &wire.AttemptsAsk{Call: []byte("c")}, func(
+	attempts, err = localLog.Gather(t.Context(), &wire.AttemptsAsk{Call: []byte("c")}, func(
 		context.Context, string, proto.Message, time.Duration,
 	) ([][]byte, error) {
 		return nil, errors.New("bus unavailable")
 	})
-	if err == nil || len(all) != 1 {
-		t.Errorf("without the bus: %v, %v", all, err)
+	if err == nil || len(attempts) != 1 {
+		t.Errorf("without the bus: %v, %v", attempts, err)
 	}
 }

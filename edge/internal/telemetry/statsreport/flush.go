@@ -9,22 +9,23 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// flushTimeout limits the wait for a program that does not respond, such as one from an older release.
+// flushTimeout limits the wait for an edge or scaler that does not respond, such as one from an older
+// release.
 const flushTimeout = 500 * time.Millisecond
 
-// FlushAll asks all edges and the leading scaler to submit their statistics now, and waits until the given
-// number of programs have done so or flushTimeout has passed.
-func FlushAll(ctx context.Context, bus *nc.Bus, programs int) {
+// FlushAll asks all edges and the leading scaler to submit their statistics to the queue now. It waits until
+// expectedResponses of them have confirmed that, or flushTimeout has passed.
+func FlushAll(ctx context.Context, bus *nc.Bus, expectedResponses int) {
 	ctx, cancel := context.WithTimeout(ctx, flushTimeout)
 	defer cancel()
-	var responses atomic.Int64
-	stop, err := bus.RequestStream(wire.SubjectStatsAsk, &wire.StatsAsk{}, func(_ []byte, err error) {
-		if err != nil || responses.Add(1) >= int64(programs) {
+	var responseCount atomic.Int64
+	unsubscribe, err := bus.RequestStream(wire.SubjectStatsAsk, &wire.StatsAsk{}, func(_ []byte, err error) {
+		if err != nil || responseCount.Add(1) >= int64(expectedResponses) {
 			cancel()
 		}
 	})
-	if err == nil { // without the bus, the statistics lag by up to a minute
+	if err == nil { // if the request failed, the statistics merely lag by up to a minute
 		<-ctx.Done()
-		stop()
+		unsubscribe()
 	}
 }

@@ -18,26 +18,26 @@ const sampleInterval = 10 * time.Second
 
 // Run samples the counters at the end of each interval and submits their increase, until ctx ends.
 func Run(ctx context.Context, functions *replica.Set, outbox *stats.Outbox) {
-	r := &sampler{functions: functions, add: outbox.Add, lastSample: time.Now()}
-	var sending sync.WaitGroup
-	defer sending.Wait()
-	sending.Go(func() { outbox.Run(ctx, func(now time.Time, _ bool) { r.sampleAll(now) }) })
+	s := &sampler{functions: functions, addEntry: outbox.Add, lastSampleAt: time.Now()}
+	var sender sync.WaitGroup
+	defer sender.Wait()
+	sender.Go(func() { outbox.Run(ctx, func(now time.Time, _ bool) { s.sampleAll(now) }) })
 	for notify.Pause(ctx, time.Until(time.Now().Truncate(sampleInterval).Add(sampleInterval))) {
-		r.sampleAll(time.Now())
+		s.sampleAll(time.Now())
 	}
 }
 
 // sampler turns the functions' cumulative counters into per-interval entries.
 type sampler struct {
 	functions *replica.Set
-	add       func(time.Time, *wire.StatsEntry)
+	addEntry  func(time.Time, *wire.StatsEntry)
 
-	mu         sync.Mutex // guards the fields below
-	lastSample time.Time
-	previous   map[*replica.Function]totals
+	mu           sync.Mutex // guards the fields below
+	lastSampleAt time.Time
+	lastTotals   map[*replica.Function]callTotals
 }
 
-type totals struct {
+type callTotals struct {
 	calls, errors uint64
 	seconds       float64
 }
@@ -45,34 +45,36 @@ type totals struct {
 func (s *sampler) sampleAll(now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	middle := now.Add(-now.Sub(s.lastSample) / 2) // falls in the right interval despite small clock skew
-	current := make(map[*replica.Function]totals, len(s.previous))
+	// Timestamp the entries halfway between the samples, so that small clock skew cannot move them to another
+	// interval.
+	midpoint := now.Add(-now.Sub(s.lastSampleAt) / 2)
+	current := make(map[*replica.Function]callTotals, len(s.lastTotals))
 	for _, f := range s.functions.All() {
-		current[f] = s.submitDelta(f, middle)
+		current[f] = s.submitDelta(f, midpoint)
 	}
-	for f := range s.previous {
+	for f := range s.lastTotals {
 		if _, exists := current[f]; !exists {
-			s.submitDelta(f, middle) // the last calls of a removed function
+			s.submitDelta(f, midpoint) // the last calls of a removed function
 		}
 	}
-	s.lastSample, s.previous = now, current
+	s.lastSampleAt, s.lastTotals = now, current
 }
 
 // submitDelta adds an entry if the function was called since the last sample, and returns its current totals.
-func (s *sampler) submitDelta(f *replica.Function, at time.Time) (current totals) {
-	before := s.previous[f]
+func (s *sampler) submitDelta(f *replica.Function, sampledAt time.Time) (current callTotals) {
+	lastTotals := s.lastTotals[f]
 	current.calls, current.errors = f.Calls.Totals()
-	if current.calls == before.calls {
-		return before
+	if current.calls == lastTotals.calls {
+		return lastTotals
 	}
 	for _, calls := range f.Calls.ByKind {
 		for _, class := range calls.Stats() {
-			current.seconds += class.Seconds
+			current.seconds += class.TotalSeconds
 		}
 	}
-	s.add(at, &wire.StatsEntry{Function: f.Name(), What: &wire.StatsEntry_Calls{Calls: &wire.StatsCalls{
-		Calls: uint32(current.calls - before.calls), Errors: uint32(current.errors - before.errors),
-		Seconds: float32(current.seconds - before.seconds),
+	s.addEntry(sampledAt, &wire.StatsEntry{Function: f.Name(), What: &wire.StatsEntry_Calls{Calls: &wire.StatsCalls{
+		Calls: uint32(current.calls - lastTotals.calls), Errors: uint32(current.errors - lastTotals.errors),
+		Seconds: float32(current.seconds - lastTotals.seconds),
 	}}})
 	return current
 }

@@ -24,7 +24,7 @@ import (
 )
 
 const (
-	scope = "github.com/slimfaas/slimfaas/edge"
+	instrumentationScope = "github.com/slimfaas/slimfaas/edge"
 	// shutdownTimeout limits the final export in Close.
 	shutdownTimeout = 2 * time.Second
 )
@@ -41,7 +41,7 @@ type Tracer struct {
 // New configures a Tracer from the standard OpenTelemetry variables, read with getenv and from the process
 // environment. It returns nil if tracing is not requested or the configuration is unsupported. Clusters often
 // inject these variables into every pod, so an unsupported value is only logged and never prevents startup.
-func New(ctx context.Context, name, version string, getenv func(string) string, log *slog.Logger) *Tracer {
+func New(ctx context.Context, edgeName, version string, getenv func(string) string, log *slog.Logger) *Tracer {
 	enabled, err := tracingEnabled(getenv)
 	if err != nil {
 		log.Warn("tracing disabled", "reason", err)
@@ -49,8 +49,8 @@ func New(ctx context.Context, name, version string, getenv func(string) string, 
 	if err != nil || !enabled {
 		return nil
 	}
-	if others := unsupportedPropagators(getenv("OTEL_PROPAGATORS")); others != "" {
-		log.Warn("ignoring unsupported propagators; only W3C trace context is read", "OTEL_PROPAGATORS", others)
+	if unsupported := unsupportedPropagators(getenv("OTEL_PROPAGATORS")); unsupported != "" {
+		log.Warn("ignoring unsupported propagators; only W3C trace context is read", "OTEL_PROPAGATORS", unsupported)
 	}
 	exporter, err := otlptracehttp.New(ctx)
 	if err != nil {
@@ -59,7 +59,7 @@ func New(ctx context.Context, name, version string, getenv func(string) string, 
 	}
 	res, err := resource.New(ctx,
 		resource.WithAttributes(attribute.String("service.name", "slimfaas-edge"),
-			attribute.String("service.instance.id", name), attribute.String("service.version", version)),
+			attribute.String("service.instance.id", edgeName), attribute.String("service.version", version)),
 		resource.WithFromEnv(),
 	)
 	if err != nil { // res still has the attributes that could be read
@@ -67,19 +67,19 @@ func New(ctx context.Context, name, version string, getenv func(string) string, 
 	}
 	otel.SetErrorHandler(otel.ErrorHandlerFunc(func(err error) { log.Warn("exporting traces", "err", err) }))
 	provider := sdktrace.NewTracerProvider(sdktrace.WithBatcher(exporter), sdktrace.WithResource(res))
-	return &Tracer{provider: provider, tracer: provider.Tracer(scope)}
+	return &Tracer{provider: provider, tracer: provider.Tracer(instrumentationScope)}
 }
 
 // unsupportedPropagators returns the entries of a comma-separated list that the edge does not support.
 func unsupportedPropagators(list string) string {
-	var others []string
+	var unsupported []string
 	for name := range strings.SplitSeq(list, ",") {
 		name = strings.TrimSpace(name)
 		if name != "" && name != "tracecontext" && name != "baggage" {
-			others = append(others, name)
+			unsupported = append(unsupported, name)
 		}
 	}
-	return strings.Join(others, ", ")
+	return strings.Join(unsupported, ", ")
 }
 
 func tracingEnabled(getenv func(string) string) (bool, error) {
@@ -158,7 +158,7 @@ func (s RequestSpan) End(path, function string, status int, aborted bool) {
 	s.span.End()
 }
 
-// Phase is a named part of a wait.
+// Phase is one part of a request's wait for a cold start, such as waking or probing.
 type Phase struct {
 	Name     string
 	Duration time.Duration
@@ -171,25 +171,26 @@ func RecordWait(ctx context.Context, phases ...Phase) {
 	if !parent.IsRecording() {
 		return
 	}
-	at := time.Now()
+	phaseStart := time.Now()
 	for _, p := range phases {
-		at = at.Add(-p.Duration)
+		phaseStart = phaseStart.Add(-p.Duration)
 	}
-	tracer := parent.TracerProvider().Tracer(scope)
+	tracer := parent.TracerProvider().Tracer(instrumentationScope)
 	for _, p := range phases {
-		_, span := tracer.Start(ctx, p.Name, trace.WithTimestamp(at))
-		at = at.Add(p.Duration)
-		span.End(trace.WithTimestamp(at))
+		_, span := tracer.Start(ctx, p.Name, trace.WithTimestamp(phaseStart))
+		phaseStart = phaseStart.Add(p.Duration)
+		span.End(trace.WithTimestamp(phaseStart))
 	}
 }
 
 // AttemptSpan is the span of one attempt of an asynchronous call.
 type AttemptSpan struct{ span trace.Span }
 
-// StartAttempt starts the span of an attempt, in the trace in which its request was accepted. It returns the
-// trace header fields to send to the function, or nil if the stored request's own fields apply.
+// StartAttempt starts the span of one attempt to deliver an async call, in the trace of the request that
+// submitted the call. It returns the trace header fields to send to the function, or nil if the stored
+// request's own fields apply.
 func (t *Tracer) StartAttempt(
-	ctx context.Context, request *wire.StoredRequest, function, replica, call string, number uint32,
+	ctx context.Context, request *wire.StoredRequest, function, replica, callID string, attemptNumber uint32,
 ) (http.Header, AttemptSpan) {
 	if t == nil {
 		return nil, AttemptSpan{}
@@ -203,7 +204,7 @@ func (t *Tracer) StartAttempt(
 	ctx, span := t.tracer.Start(propagator.Extract(ctx, propagation.HeaderCarrier(header)), "try "+function,
 		trace.WithSpanKind(trace.SpanKindClient), trace.WithAttributes(
 			attribute.String("slimfaas.function", function), attribute.String("slimfaas.replica", replica),
-			attribute.String("slimfaas.call", call), attribute.Int64("slimfaas.try", int64(number)),
+			attribute.String("slimfaas.call", callID), attribute.Int64("slimfaas.try", int64(attemptNumber)),
 		))
 	propagator.Inject(ctx, propagation.HeaderCarrier(header))
 	return header, AttemptSpan{span}

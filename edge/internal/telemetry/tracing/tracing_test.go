@@ -46,16 +46,16 @@ func TestTracingEnabledByEnvironment(t *testing.T) {
 
 func TestNilTracerLeavesTraceContextUnchanged(t *testing.T) {
 	t.Parallel()
-	const parent = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
+	const traceparent = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
 	var nilTracer *Tracer
 	r := httptest.NewRequest(http.MethodGet, "/", nil)
-	r.Header.Set("Traceparent", parent)
-	same, span := nilTracer.StartRequest(r)
-	RecordWait(same.Context(), Phase{"wake", 1})
+	r.Header.Set("Traceparent", traceparent)
+	returnedRequest, span := nilTracer.StartRequest(r)
+	RecordWait(returnedRequest.Context(), Phase{"wake", 1})
 	span.End("/", "f", 200, false)
 	fields, attempt := nilTracer.StartAttempt(t.Context(), &wire.StoredRequest{}, "f", "r", "id", 1)
 	attempt.End(200, "")
-	if same != r || r.Header.Get("Traceparent") != parent || fields != nil || nilTracer.Close() != nil {
+	if returnedRequest != r || r.Header.Get("Traceparent") != traceparent || fields != nil || nilTracer.Close() != nil {
 		t.Errorf("the request is changed: %v, %v", r.Header, fields)
 	}
 }
@@ -66,13 +66,13 @@ func TestUnsupportedSettingOnlyWarns(t *testing.T) {
 	collector := httptest.NewTLSServer(http.NotFoundHandler())
 	defer collector.Close()
 	caFile := filepath.Join(t.TempDir(), "ca.pem")
-	text := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: collector.Certificate().Raw})
-	if err := os.WriteFile(caFile, text, 0o600); err != nil {
+	caPEM := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: collector.Certificate().Raw})
+	if err := os.WriteFile(caFile, caPEM, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	for _, c := range []struct {
-		name, value, warning string
-		traces               bool
+		name, value, wantWarning string
+		tracingIsOn              bool
 	}{
 		{"OTEL_EXPORTER_OTLP_PROTOCOL", "grpc", "grpc", false},
 		{"OTEL_TRACES_EXPORTER", "zipkin", "zipkin", false},
@@ -88,8 +88,8 @@ func TestUnsupportedSettingOnlyWarns(t *testing.T) {
 			if err := tracer.Close(); err != nil {
 				t.Error(err)
 			}
-			if traces := tracer != nil; traces != c.traces || !strings.Contains(log.String(), c.warning) {
-				t.Errorf("tracing enabled: %v; log: %q", traces, log.String())
+			if tracingIsOn := tracer != nil; tracingIsOn != c.tracingIsOn || !strings.Contains(log.String(), c.wantWarning) {
+				t.Errorf("tracing enabled: %v; log: %q", tracingIsOn, log.String())
 			}
 		})
 	}
@@ -98,15 +98,15 @@ func TestUnsupportedSettingOnlyWarns(t *testing.T) {
 // The rule is that of W3C Trace Context, "Mutating the traceparent Field".
 func TestNewTraceDropsIncomingTracestate(t *testing.T) {
 	t.Parallel()
-	tracer := &Tracer{tracer: sdktrace.NewTracerProvider().Tracer(scope)}
-	for parent, want := range map[string]string{
+	tracer := &Tracer{tracer: sdktrace.NewTracerProvider().Tracer(instrumentationScope)}
+	for traceparent, want := range map[string]string{
 		"00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01": "vendor=1", "nonsense": "",
 	} {
 		r := httptest.NewRequest(http.MethodGet, "/", nil)
-		r.Header = http.Header{"Traceparent": {parent}, "Tracestate": {"vendor=1"}}
+		r.Header = http.Header{"Traceparent": {traceparent}, "Tracestate": {"vendor=1"}}
 		r, _ = tracer.StartRequest(r)
 		if got := r.Header.Get("Tracestate"); got != want {
-			t.Errorf("with traceparent %s, tracestate = %q, want %q", parent, got, want)
+			t.Errorf("with traceparent %s, tracestate = %q, want %q", traceparent, got, want)
 		}
 	}
 }
