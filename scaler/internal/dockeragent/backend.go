@@ -29,80 +29,82 @@ func (d *Driver) Status() ([]wire.LocalComponent, []wire.LocalWorkload) {
 	return d.ledger.Components(), d.ledger.Workloads()
 }
 
-// Output implements localapi.Backend. A stopped container keeps its log, so following continues across sleep
-// and wake.
-func (d *Driver) Output(ctx context.Context, w io.Writer, function, replica string, lines int, follow bool) error {
+// Output implements localapi.Backend. It copies the log of the named replica to w, or that of the most
+// recently started one if replica is empty. A stopped container keeps its log, so following continues across
+// sleep and wake.
+func (d *Driver) Output(ctx context.Context, w io.Writer, function, replica string, tailLines int, follow bool) error {
 	d.mu.Lock()
-	var chosen *containerInfo
-	if active := d.byName[function]; active != nil {
+	var source *containerInfo
+	if active := d.workloadByName[function]; active != nil {
 		for _, info := range active.containers {
-			if info.plan.Name == replica || replica == "" && (chosen == nil || info.plan.Started.After(chosen.plan.Started)) {
-				chosen = info
+			if info.state.Name == replica || replica == "" && (source == nil || info.state.StartedAt.After(source.state.StartedAt)) {
+				source = info
 			}
 		}
 	}
 	d.mu.Unlock()
-	if chosen == nil {
+	if source == nil {
 		return fmt.Errorf("%w: %s has no container %q", localapi.ErrUnknown, function, replica)
 	}
-	return d.engine.streamLogs(ctx, w, chosen.plan.ID, lines, func(*container.InspectResponse) bool { return follow })
+	return d.engine.streamLogs(ctx, w, source.state.ID, tailLines, func(*container.InspectResponse) bool { return follow })
 }
 
-// publishWorkload writes a workload's state to the ledger, and logs new problems and warnings. The caller
-// holds d.mu.
+// publishWorkload writes a function's state to the ledger, the store that connected scalers watch, and logs
+// new problems and warnings. The caller holds d.mu.
 func (d *Driver) publishWorkload(w *workload) {
-	if d.byName[w.name] != w {
+	if d.workloadByName[w.name] != w {
 		return
 	}
-	if w.plan.Orphaned() {
+	if w.plan.IsOrphaned() {
 		d.ledger.Delete(w.name)
 		return
 	}
-	before, current := d.ledger.Workload(w.name), w.toWire()
-	d.addComposeDependencies(w, current.Annotations)
-	current.Warnings = append(current.Warnings, d.nameConflictWarnings(w)...)
-	current.Warnings = append(current.Warnings, d.dependentWarnings(w)...)
-	if !d.ledger.Publish(current) {
+	previousState, state := d.ledger.Workload(w.name), w.toWire()
+	d.addComposeDependencies(w, state.Annotations)
+	state.Warnings = append(state.Warnings, d.nameConflictWarnings(w)...)
+	state.Warnings = append(state.Warnings, d.dependentWarnings(w)...)
+	if !d.ledger.Publish(state) {
 		return
 	}
-	for _, r := range current.Replicas {
-		logged := slices.ContainsFunc(before.Replicas, func(old wire.LocalReplica) bool {
+	for _, r := range state.Replicas {
+		alreadyLogged := slices.ContainsFunc(previousState.Replicas, func(old wire.LocalReplica) bool {
 			return old.Name == r.Name && old.Detail == r.Detail
 		})
-		if r.State == wire.LocalBackoff && r.Detail != "" && !logged {
+		if r.State == wire.LocalBackoff && r.Detail != "" && !alreadyLogged {
 			d.opts.Log.Warn("replica is not running", "fn", w.name, "replica", r.Name, "detail", r.Detail)
 		}
 	}
-	if reported := strings.Join(slices.Concat(current.Problems, current.Warnings), "\n"); reported != w.reported {
-		w.reported = reported
-		for _, problem := range current.Problems {
+	if diagnostics := strings.Join(slices.Concat(state.Problems, state.Warnings), "\n"); diagnostics != w.loggedDiagnostics {
+		w.loggedDiagnostics = diagnostics
+		for _, problem := range state.Problems {
 			d.opts.Log.Error("function is misconfigured and will not be scaled", "fn", w.name, "problem", problem)
 		}
-		for _, warning := range current.Warnings {
+		for _, warning := range state.Warnings {
 			d.opts.Log.Warn("function configuration warning", "fn", w.name, "warning", warning)
 		}
 	}
 }
 
-// nameConflictWarnings returns a warning for each other workload with w's name. The caller holds d.mu.
+// nameConflictWarnings returns a warning for each function of another Compose project that is ignored because
+// it has the same name as w. The caller holds d.mu.
 func (d *Driver) nameConflictWarnings(w *workload) []string {
-	var all []string
+	var warnings []string
 	for _, other := range d.workloads {
 		if primary := other.primaryContainer(); other != w && other.name == w.name && primary != nil {
-			all = append(all, fmt.Sprintf(
+			warnings = append(warnings, fmt.Sprintf(
 				"container %s of project %q has this name, too, and is left alone; give it one of its own, in its labels: %s: %q",
-				primary.plan.Name, other.project, labelApp, other.name+"-2"))
+				primary.state.Name, other.project, labelApp, other.name+"-2"))
 		}
 	}
-	slices.Sort(all)
-	return all
+	slices.Sort(warnings)
+	return warnings
 }
 
 // toWire returns the workload as it is published to scalers.
 func (w *workload) toWire() wire.LocalWorkload {
 	state := wire.LocalWorkload{
-		Name: w.name, Annotations: w.annotations(), Wanted: w.plan.Wanted(), Replicas: []wire.LocalReplica{},
-		StoppedByUser: w.plan.StoppedByUser(), Finished: w.plan.Finished(), Problems: w.problems(),
+		Name: w.name, Annotations: w.annotations(), Wanted: w.plan.DesiredReplicas(), Replicas: []wire.LocalReplica{},
+		StoppedByUser: w.plan.StoppedByUser(), Finished: w.plan.HasFinished(), Problems: w.problems(),
 	}
 	if primary := w.primaryContainer(); primary != nil {
 		state.Namespace = primary.namespace
@@ -118,9 +120,9 @@ func (w *workload) replicaToWire(r plan.Replica) wire.LocalReplica {
 	published := wire.LocalReplica{
 		Name:     r.Name,
 		Instance: r.Name,
-		State:    wire.LocalBackoff,
+		State:    wire.LocalBackoff, // not running; replaced below if it is
 		Detail:   r.Detail,
-		Unplaced: r.Phase == plan.Unavailable,
+		Unplaced: r.Phase == plan.Uncreatable, // the replica cannot be created
 	}
 	info := w.containers[r.ID]
 	if info == nil {
@@ -133,22 +135,22 @@ func (w *workload) replicaToWire(r plan.Replica) wire.LocalReplica {
 	published.Host, published.Port, published.Health = info.address, info.port, info.probe
 	switch r.Phase {
 	case plan.Up:
-		known := w.readiness[r.ID]
-		published.WasReady = known.wasReady
+		readiness := w.readiness[r.ID]
+		published.WasReady = readiness.wasReady
 		switch {
-		case known.ready:
+		case readiness.isReady:
 			published.State = wire.LocalReady
-		case known.wasReady:
+		case readiness.wasReady:
 			published.State, published.Detail = wire.LocalNotReady, info.healthDetail()
 		default:
-			published.State, published.Detail = wire.LocalStarting, known.detail
-			if known.detail == "" && info.health != noHealthCheck && info.probe == nil {
+			published.State, published.Detail = wire.LocalStarting, readiness.notReadyReason
+			if readiness.notReadyReason == "" && info.health != noHealthCheck && info.probe == nil {
 				published.Detail = info.healthDetail()
 			}
 		}
-	case plan.Leaving:
+	case plan.Stopping:
 		published.State = wire.LocalStopping
-	case plan.Waiting, plan.Unavailable:
+	case plan.Waiting, plan.Uncreatable:
 		published.Host, published.Port = "", 0
 	}
 	return published
@@ -157,8 +159,8 @@ func (w *workload) replicaToWire(r plan.Replica) wire.LocalReplica {
 // healthDetail describes to the user why the container's health check is not passing.
 func (info *containerInfo) healthDetail() string {
 	switch {
-	case info.healthOutput != "":
-		return "its health check fails: " + info.healthOutput
+	case info.healthFailureOutput != "":
+		return "its health check fails: " + info.healthFailureOutput
 	case info.health == healthStarting && info.probeEarly && len(info.healthCommand.argv) > 0:
 		return "its health check has not passed yet"
 	case info.health == healthStarting:

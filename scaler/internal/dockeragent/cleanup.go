@@ -18,47 +18,48 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// cleanupTimeout bounds the removal of containers at shutdown. By default, Compose kills the agent after 10
-// s.
+// cleanupTimeout bounds the removal of containers at shutdown. It is below the 10 seconds after which
+// Compose, by default, kills this process (the Docker agent).
 const cleanupTimeout = 8 * time.Second
 
-// cleanUpOnExit saves the state after Run has returned. watchers is the number of connected scalers.
+// cleanUpOnExit saves the agent's state after Driver.Run has returned, and may remove the containers that the
+// agent created: clones (extra replicas of a function) and job runs.
 //
-// Compose stops the scalers before the agent, so no watchers means that the whole installation is shutting
-// down. Clones and runs are then removed, and unfinished runs start again next time. Otherwise the agent is
-// being replaced, and its successor adopts them.
-func (d *Driver) cleanUpOnExit(watchers int) error {
+// Compose stops the scalers before the agent, so if no scaler is connected, the whole installation is
+// shutting down. The containers are then removed, and unfinished runs start again next time. Otherwise only
+// the agent is being replaced, and its successor adopts the containers.
+func (d *Driver) cleanUpOnExit(connectedScalers int) error {
 	d.saveState(time.Now().Add(-engineShutdownWindow))
-	if watchers > 0 {
+	if connectedScalers > 0 {
 		d.opts.Log.Info("scalers are still running, leaving clones and job runs to the next docker-driver")
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), cleanupTimeout)
 	defer cancel()
-	// Ask the engine, because a clone may have been created a moment ago.
+	// List the clones afresh, because the agent may not have observed one that it created a moment ago.
 	clones, err := d.engine.listByLabels(ctx, labelCloneOf)
 	if err != nil {
 		return err
 	}
-	runs, err := d.engine.listByLabels(ctx, labelRun)
+	runs, err := d.engine.listByLabels(ctx, labelRunID)
 	if err != nil {
 		return err
 	}
-	saved, err := d.runs.saveResults()
+	hasSavedResult, err := d.runs.saveResults()
 	if err != nil {
 		d.opts.Log.Warn("keeping the containers of ended runs until the next start", "err", err)
 	}
 	runs = slices.DeleteFunc(runs, func(run container.Summary) bool {
-		return hasExited(run) && !slices.ContainsFunc(run.Names, func(name string) bool { return saved[name[1:]] })
+		return hasExited(run) && !slices.ContainsFunc(run.Names, func(name string) bool { return hasSavedResult[name[1:]] })
 	})
-	var ours []string
+	var idsToRemove []string
 	for _, c := range append(clones, runs...) {
 		if inNamespace(c.Labels, d.opts.Namespace) {
-			ours = append(ours, c.ID)
+			idsToRemove = append(idsToRemove, c.ID)
 		}
 	}
-	removed, err := removeAll(ctx, d.engine, ours)
-	d.opts.Log.Info("no scaler is running, removed clones and job runs", "removed", removed)
+	removedCount, err := removeContainers(ctx, d.engine, idsToRemove)
+	d.opts.Log.Info("no scaler is running, removed clones and job runs", "removed", removedCount)
 	if err != nil {
 		return fmt.Errorf("clones are left, and `scaler docker-driver sweep` removes them: %w", err)
 	}
@@ -71,68 +72,68 @@ func hasExited(run container.Summary) bool {
 	return run.State == container.StateExited || run.State == container.StateDead
 }
 
-// removeAll removes containers concurrently, and returns how many it removed.
-func removeAll(ctx context.Context, e *engine, ids []string) (removed int, err error) {
-	var wait sync.WaitGroup
+// removeContainers removes containers concurrently, and returns how many it removed.
+func removeContainers(ctx context.Context, e *engine, ids []string) (removedCount int, err error) {
+	var wg sync.WaitGroup
 	var mu sync.Mutex
 	for _, id := range ids {
-		wait.Go(func() {
-			failed := e.removeContainer(ctx, id)
+		wg.Go(func() {
+			removeErr := e.removeContainer(ctx, id)
 			mu.Lock()
 			defer mu.Unlock()
-			if failed != nil {
-				err = errors.Join(err, fmt.Errorf("removing container %s: %w", shortID(id), failed))
+			if removeErr != nil {
+				err = errors.Join(err, fmt.Errorf("removing container %s: %w", shortID(id), removeErr))
 				return
 			}
-			removed++
+			removedCount++
 		})
 	}
-	wait.Wait()
-	return removed, err
+	wg.Wait()
+	return removedCount, err
 }
 
-// Sweep removes orphaned clones, whose originals no longer exist, and prints the count to out. If the socket
-// in StateDir shows that the agent was killed, it also removes the installation's other clones and its
-// unfinished runs. With all, it removes every clone and run on the engine. It uses only the options Host,
-// Namespace and StateDir.
-func Sweep(ctx context.Context, o Options, all bool, out io.Writer) error {
+// Sweep removes orphaned clones, whose originals (the user's containers that they were copied from) no longer
+// exist, and prints the count to out. If the socket in StateDir shows that the agent was killed, it also
+// removes the installation's other clones and its unfinished runs. With removeEverything, it removes every
+// clone and run on the engine. It uses only the options Host, Namespace and StateDir.
+func Sweep(ctx context.Context, o Options, removeEverything bool, out io.Writer) error {
 	e, err := newEngine(o.Host)
 	if err != nil {
 		return err
 	}
 	defer e.close()
-	functions, err := e.listByLabels(ctx, labelFunction)
+	functionContainers, err := e.listByLabels(ctx, labelFunction)
 	if err != nil {
 		return err
 	}
-	runs, err := e.listByLabels(ctx, labelRun)
+	runs, err := e.listByLabels(ctx, labelRunID)
 	if err != nil {
 		return err
 	}
-	originals := map[workloadKey]bool{}
-	for _, c := range functions {
+	hasOriginal := map[workloadKey]bool{}
+	for _, c := range functionContainers {
 		if c.Labels[labelCloneOf] == "" && len(c.Names) > 0 {
-			originals[workloadKey{c.Labels[composeProject], functionName(c.Labels, c.Names[0][1:])}] = true
+			hasOriginal[workloadKey{c.Labels[composeProject], functionName(c.Labels, c.Names[0][1:])}] = true
 		}
 	}
-	dead := agentWasKilled(ctx, o.StateDir)
+	agentKilled := agentWasKilled(ctx, o.StateDir)
 	shouldRemove := func(c container.Summary) bool {
-		return all || dead && inNamespace(c.Labels, cmp.Or(o.Namespace, defaultNamespace))
+		return removeEverything || agentKilled && inNamespace(c.Labels, cmp.Or(o.Namespace, defaultNamespace))
 	}
 	var ids []string
-	for _, c := range functions {
-		if of := c.Labels[labelCloneOf]; of != "" &&
-			(shouldRemove(c) || !originals[workloadKey{c.Labels[composeProject], of}]) {
+	for _, c := range functionContainers {
+		if clonedFunction := c.Labels[labelCloneOf]; clonedFunction != "" &&
+			(shouldRemove(c) || !hasOriginal[workloadKey{c.Labels[composeProject], clonedFunction}]) {
 			ids = append(ids, c.ID)
 		}
 	}
 	for _, c := range runs {
-		if shouldRemove(c) && (all || !hasExited(c)) {
+		if shouldRemove(c) && (removeEverything || !hasExited(c)) {
 			ids = append(ids, c.ID)
 		}
 	}
-	removed, err := removeAll(ctx, e, ids)
-	fmt.Fprintf(out, "removed %d containers\n", removed)
+	removedCount, err := removeContainers(ctx, e, ids)
+	fmt.Fprintf(out, "removed %d containers\n", removedCount)
 	return err
 }
 

@@ -19,11 +19,11 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
-// composeNumberBase is added to a clone's Compose container number, to keep it far above those that Compose
-// assigns.
+// composeNumberBase is added to the Compose container number of a clone (a copy of a user's container that
+// serves as an extra replica), to keep it far above the numbers that Compose assigns.
 const composeNumberBase = 1000
 
-// containerSpec describes a container to create: a clone or the container of a run.
+// containerSpec describes a container to create: a clone or the container of a job run.
 type containerSpec struct {
 	options       client.ContainerCreateOptions
 	endpoints     map[string]*network.EndpointSettings
@@ -53,26 +53,26 @@ func isAnonymousVolume(m container.MountPoint) bool {
 }
 
 // cloneSpec returns the spec for a clone of the container, with the given name and replica number.
-func (info *containerInfo) cloneSpec(name string, number int) *containerSpec {
-	spec := copySpec(info.inspected, name)
+func (info *containerInfo) cloneSpec(name string, replicaNumber int) *containerSpec {
+	spec := specFromContainer(info.inspected, name)
 	labels := spec.options.Config.Labels
-	labels[labelCloneOf], labels[labelNumber] = info.function, strconv.Itoa(number)
-	if info.project != "" { // Compose ignores one-off containers; v1 still lists them under the project
+	labels[labelCloneOf], labels[labelCloneNumber] = info.functionName, strconv.Itoa(replicaNumber)
+	if info.project != "" { // Mark the clone as one-off, so that Compose does not manage it.
 		labels[composeProject], labels[composeService] = info.project, info.labels[composeService]
-		labels[composeOneOff], labels[composeNumber] = "True", strconv.Itoa(composeNumberBase+number)
+		labels[composeOneOff], labels[composeNumber] = "True", strconv.Itoa(composeNumberBase+replicaNumber)
 	}
-	labels[labelHash] = spec.settingsHash()
+	labels[labelSettingsHash] = spec.settingsHash()
 	return spec
 }
 
-// copySpec returns a spec with c's image, environment, command, mounts, limits, networks, capabilities and
+// specFromContainer returns a spec with c's image, environment, command, mounts, limits, networks, capabilities and
 // labels. It omits Compose's labels and what two containers cannot share: name, address, published ports and
 // host name.
-func copySpec(c *container.InspectResponse, name string) *containerSpec {
-	config, host := *c.Config, *c.HostConfig
+func specFromContainer(c *container.InspectResponse, name string) *containerSpec {
+	config, hostConfig := *c.Config, *c.HostConfig
 	config.Image = c.Image                       // by ID, because the tag may have moved
 	hostnameEnv := "HOSTNAME=" + config.Hostname // set by Podman
-	config.Env = slices.DeleteFunc(slices.Clone(config.Env), func(line string) bool { return line == hostnameEnv })
+	config.Env = slices.DeleteFunc(slices.Clone(config.Env), func(envVar string) bool { return envVar == hostnameEnv })
 	config.Hostname, config.Domainname = "", ""
 	config.Labels = map[string]string{}
 	for key, value := range c.Config.Labels {
@@ -80,14 +80,14 @@ func copySpec(c *container.InspectResponse, name string) *containerSpec {
 			config.Labels[key] = value
 		}
 	}
-	host.PortBindings, host.PublishAllPorts, host.ContainerIDFile = nil, false, ""
-	host.AutoRemove, host.RestartPolicy = false, container.RestartPolicy{Name: container.RestartPolicyDisabled}
-	if host.NanoCPUs > 0 { // Podman reports the limit in both forms, but accepts only one
-		host.CPUPeriod, host.CPUQuota = 0, 0
+	hostConfig.PortBindings, hostConfig.PublishAllPorts, hostConfig.ContainerIDFile = nil, false, ""
+	hostConfig.AutoRemove, hostConfig.RestartPolicy = false, container.RestartPolicy{Name: container.RestartPolicyDisabled}
+	if hostConfig.NanoCPUs > 0 { // Podman reports the limit in both forms, but accepts only one
+		hostConfig.CPUPeriod, hostConfig.CPUQuota = 0, 0
 	}
 	// Podman reports anonymous volumes as binds, and so does Compose v1 after a recreate.
 	config.Volumes = maps.Clone(config.Volumes)
-	host.Binds = slices.DeleteFunc(slices.Clone(host.Binds), func(bind string) bool {
+	hostConfig.Binds = slices.DeleteFunc(slices.Clone(hostConfig.Binds), func(bind string) bool {
 		for _, m := range c.Mounts {
 			if isAnonymousVolume(m) && strings.HasPrefix(bind, m.Name+":") {
 				if config.Volumes == nil {
@@ -101,9 +101,9 @@ func copySpec(c *container.InspectResponse, name string) *containerSpec {
 	})
 
 	// After a recreate, Compose mounts the old container's anonymous volume in the new one by name.
-	host.Mounts = slices.Clone(host.Mounts)
-	for i := range host.Mounts {
-		if m := &host.Mounts[i]; isAnonymousVolume(container.MountPoint{Type: m.Type, Name: m.Source}) {
+	hostConfig.Mounts = slices.Clone(hostConfig.Mounts)
+	for i := range hostConfig.Mounts {
+		if m := &hostConfig.Mounts[i]; isAnonymousVolume(container.MountPoint{Type: m.Type, Name: m.Source}) {
 			m.Source = ""
 		}
 	}
@@ -117,23 +117,23 @@ func copySpec(c *container.InspectResponse, name string) *containerSpec {
 		for _, alias := range endpoint.Aliases {
 			// On first start, the engine adds aliases that are specific to the container. Drop them, but keep
 			// the service name that Compose adds.
-			own := alias == id || alias == strings.TrimPrefix(c.Name, "/") || alias == c.Config.Hostname
-			if (!own || alias == c.Config.Labels[composeService]) && !slices.Contains(settings.Aliases, alias) {
+			isContainerSpecific := alias == id || alias == strings.TrimPrefix(c.Name, "/") || alias == c.Config.Hostname
+			if (!isContainerSpecific || alias == c.Config.Labels[composeService]) && !slices.Contains(settings.Aliases, alias) {
 				settings.Aliases = append(settings.Aliases, alias)
 			}
 		}
 		spec.endpoints[networkName] = settings
 	}
 	networks := slices.Sorted(maps.Keys(spec.endpoints))
-	main := string(host.NetworkMode)
-	if spec.endpoints[main] == nil && len(networks) > 0 {
-		main = networks[0]
+	primaryNetwork := string(hostConfig.NetworkMode)
+	if spec.endpoints[primaryNetwork] == nil && len(networks) > 0 {
+		primaryNetwork = networks[0]
 	}
-	spec.extraNetworks = slices.DeleteFunc(networks, func(name string) bool { return name == main })
-	spec.options = client.ContainerCreateOptions{Name: name, Config: &config, HostConfig: &host}
-	if endpoint := spec.endpoints[main]; endpoint != nil && main != "bridge" && main != "default" {
+	spec.extraNetworks = slices.DeleteFunc(networks, func(name string) bool { return name == primaryNetwork })
+	spec.options = client.ContainerCreateOptions{Name: name, Config: &config, HostConfig: &hostConfig}
+	if endpoint := spec.endpoints[primaryNetwork]; endpoint != nil && primaryNetwork != "bridge" && primaryNetwork != "default" {
 		spec.options.NetworkingConfig = &network.NetworkingConfig{
-			EndpointsConfig: map[string]*network.EndpointSettings{main: endpoint},
+			EndpointsConfig: map[string]*network.EndpointSettings{primaryNetwork: endpoint},
 		}
 	}
 	return spec
@@ -143,18 +143,18 @@ func copySpec(c *container.InspectResponse, name string) *containerSpec {
 func (c *containerSpec) settingsHash() string {
 	config := *c.options.Config
 	config.Labels = maps.Clone(config.Labels)
-	for _, own := range []string{labelHash, labelNumber, composeNumber} {
-		delete(config.Labels, own)
+	for _, perCloneLabel := range []string{labelSettingsHash, labelCloneNumber, composeNumber} {
+		delete(config.Labels, perCloneLabel)
 	}
 	if slices.Contains(config.Env, "container=podman") { // Podman adds HOME once a container has run
-		config.Env = slices.DeleteFunc(slices.Clone(config.Env), func(line string) bool {
-			return strings.HasPrefix(line, "HOME=")
+		config.Env = slices.DeleteFunc(slices.Clone(config.Env), func(envVar string) bool {
+			return strings.HasPrefix(envVar, "HOME=")
 		})
 	}
-	text, err := json.Marshal([]any{config, c.options.HostConfig, c.endpoints})
+	encoded, err := json.Marshal([]any{config, c.options.HostConfig, c.endpoints})
 	if err != nil { // cannot happen with these types
 		return "unknown"
 	}
-	sum := sha256.Sum256(text)
+	sum := sha256.Sum256(encoded)
 	return hex.EncodeToString(sum[:8])
 }

@@ -21,8 +21,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/typed"
 )
 
-// defaultGrace is the engine's default wait between the stop signal and the kill.
-const defaultGrace = 10 * time.Second
+// defaultStopTimeout is how long the container engine (Docker or Podman) waits by default between the stop
+// signal and the kill.
+const defaultStopTimeout = 10 * time.Second
 
 // defaultHealthInterval is the engine's default interval between health checks.
 const defaultHealthInterval = 30 * time.Second
@@ -37,35 +38,35 @@ const (
 	unhealthy
 )
 
-// containerInfo is what the agent derives from inspecting one container.
+// containerInfo is what the Docker agent derives from inspecting one container.
 type containerInfo struct {
-	plan      plan.Container
-	project   string // Compose project; empty if not started by Compose
-	function  string
-	namespace string
-	labels    map[string]string
-	created   time.Time
+	state        plan.Container // the part that package plan bases its decisions on
+	project      string         // Compose project; empty if not started by Compose
+	functionName string
+	namespace    string
+	labels       map[string]string
+	createdAt    time.Time
 
 	address string // on a network shared with the edges; empty if there is none, or it is not running
-	port    int    // receives the calls; 0 if unknown
+	port    int    // the port to which function calls are sent; 0 if unknown
 	health  healthStatus
-	// healthOutput is the last line of output of the latest health check, if that check failed.
-	healthOutput   string
-	healthInterval time.Duration
+	// healthFailureOutput is the last line of output of the latest health check, if that check failed.
+	healthFailureOutput string
+	healthInterval      time.Duration
 	// probe detects readiness over the network. It comes from SlimFaas/Health, or else from a URL in the
 	// health check that uses the function's port. If it is nil, only healthCommand can detect readiness.
 	probe         *function.Health
-	healthCommand checkCommand
-	// probeFromLabel means that probe comes from SlimFaas/Health. The engine's health check then cannot make
-	// the container ready.
-	probeFromLabel bool
-	probeEarly     bool // SlimFaas/ProbeEarly
-	noRedirects    bool // the health check does not follow redirects
+	healthCommand healthCheckCommand
+	// isProbeFromLabel means that probe comes from SlimFaas/Health. The engine's health check then cannot
+	// make the container ready.
+	isProbeFromLabel      bool
+	probeEarly            bool // SlimFaas/ProbeEarly: check readiness often during startup
+	probeIgnoresRedirects bool // probe follows no redirects, like the health check that it came from
 
 	problems []string // why it cannot be a function
 	warnings []string // likely misconfigurations, each with its fix
 
-	inspected *container.InspectResponse // the source for clones
+	inspected *container.InspectResponse // the engine's full response, from which extra replicas are cloned
 }
 
 // newContainerInfo derives a containerInfo from c. networks are those that the edges are on, in order of
@@ -74,30 +75,30 @@ func newContainerInfo(c *container.InspectResponse, networks []string) *containe
 	labels := c.Config.Labels
 	name := strings.TrimPrefix(c.Name, "/")
 	info := &containerInfo{
-		project: labels[composeProject], function: functionName(labels, name),
+		project: labels[composeProject], functionName: functionName(labels, name),
 		namespace: cmp.Or(labels[labelNamespace], defaultNamespace),
-		labels:    labels, created: parseEngineTime(c.Created), inspected: c,
+		labels:    labels, createdAt: parseEngineTime(c.Created), inspected: c,
 	}
-	info.plan = plan.Container{
-		ID: c.ID, Name: name, Clone: labels[labelCloneOf] != "", Hash: labels[labelHash], Status: planStatus(c.State),
-		Started: parseEngineTime(c.State.StartedAt), Ended: parseEngineTime(c.State.FinishedAt), ExitCode: c.State.ExitCode,
-		Replacing: labels[composeProject] != "" && isBeingReplaced(name), Grace: gracePeriod(c.Config),
+	info.state = plan.Container{
+		ID: c.ID, Name: name, IsClone: labels[labelCloneOf] != "", SettingsHash: labels[labelSettingsHash], Status: toPlanStatus(c.State),
+		StartedAt: parseEngineTime(c.State.StartedAt), ExitedAt: parseEngineTime(c.State.FinishedAt), ExitCode: c.State.ExitCode,
+		IsBeingRecreated: labels[composeProject] != "" && isTemporaryComposeName(name), StopTimeout: stopTimeoutOf(c.Config),
 	}
-	info.plan.Number, _ = strconv.Atoi(cmp.Or(labels[labelNumber], labels[composeNumber], "1"))
+	info.state.Number, _ = strconv.Atoi(cmp.Or(labels[labelCloneNumber], labels[composeNumber], "1"))
 	if policy := c.HostConfig.RestartPolicy; policy.IsAlways() || policy.IsUnlessStopped() {
-		info.plan.Restarts = true
+		info.state.AlwaysRestarts = true
 	}
 	info.choosePort()
 	info.readHealth()
 	info.findAddress(networks)
-	if c.HostConfig.AutoRemove && !info.sleepsPaused() {
+	if c.HostConfig.AutoRemove && !info.pausesToSleep() {
 		info.problems = append(info.problems,
 			"the engine removes it when it stops, so it could never wake again; start it without --rm")
 	}
 	return info
 }
 
-func planStatus(state *container.State) plan.Status {
+func toPlanStatus(state *container.State) plan.Status {
 	switch state.Status {
 	case container.StateCreated:
 		return plan.Created
@@ -124,40 +125,40 @@ func parseEngineTime(text string) time.Time {
 	return t
 }
 
-// gracePeriodFromLabel returns the value of SlimFaas/StopTimeoutSeconds, if it is set and valid.
-func gracePeriodFromLabel(c *container.Config) (grace time.Duration, found bool) {
+// stopTimeoutFromLabel returns the value of SlimFaas/StopTimeoutSeconds, if it is set and valid.
+func stopTimeoutFromLabel(c *container.Config) (timeout time.Duration, found bool) {
 	seconds, ok := typed.WholeUnits(c.Labels[function.AnnotationStopTimeoutSeconds], time.Second)
 	return time.Duration(seconds) * time.Second, ok && seconds >= 0
 }
 
-// gracePeriod returns how long a container may take to stop before it is killed, as far as its configuration
-// shows.
-func gracePeriod(c *container.Config) time.Duration {
-	if labelled, found := gracePeriodFromLabel(c); found {
-		return labelled
+// stopTimeoutOf returns how long a container may take to stop before it is killed. It cannot see a default
+// that is configured in the engine, and assumes defaultStopTimeout.
+func stopTimeoutOf(c *container.Config) time.Duration {
+	if timeout, found := stopTimeoutFromLabel(c); found {
+		return timeout
 	}
 	if c.StopTimeout != nil { // -1 means that it is never killed
 		return time.Duration(max(*c.StopTimeout, 0)) * time.Second
 	}
-	return defaultGrace
+	return defaultStopTimeout
 }
 
 // choosePort uses SlimFaas/Port, or else the highest exposed or published TCP port, as SlimFaas for .NET
 // does.
 func (info *containerInfo) choosePort() {
 	bindings := info.inspected.HostConfig.PortBindings
-	var ports, published []int
+	var ports, publishedPorts []int
 	for _, port := range slices.Concat(slices.Collect(maps.Keys(info.inspected.Config.ExposedPorts)),
 		slices.Collect(maps.Keys(bindings))) {
 		if port.Proto() == network.TCP && !slices.Contains(ports, int(port.Num())) {
 			ports = append(ports, int(port.Num()))
 			if len(bindings[port]) > 0 {
-				published = append(published, int(port.Num()))
+				publishedPorts = append(publishedPorts, int(port.Num()))
 			}
 		}
 	}
 	slices.Sort(ports)
-	slices.Sort(published)
+	slices.Sort(publishedPorts)
 	labelPort, err := strconv.Atoi(strings.TrimSpace(info.labels[function.AnnotationPort]))
 	switch {
 	case err == nil && labelPort > 0 && labelPort < 1<<16:
@@ -171,10 +172,10 @@ func (info *containerInfo) choosePort() {
 				joinPorts(ports), function.AnnotationPort, strconv.Itoa(ports[0]))
 		}
 	}
-	if len(published) > 0 && !info.plan.Clone {
+	if len(publishedPorts) > 0 && !info.state.IsClone {
 		info.addWarning("it publishes its port %s on the host, where nobody answers while it sleeps; "+
 			"call it through SlimFaas and remove ports: from its service",
-			joinPorts(published))
+			joinPorts(publishedPorts))
 	}
 }
 
@@ -189,14 +190,14 @@ func joinPorts(ports []int) string {
 // readHealth reads the engine's health status. It also derives a probe from the health check, so that
 // readiness can be detected before the engine's first check, which runs only after a full interval.
 func (info *containerInfo) readHealth() {
-	spec, _ := function.Parse(info.function, info.labels)
+	spec, _ := function.Parse(info.functionName, info.labels)
 	info.probeEarly = spec.ProbeEarly
 	if spec.Health != nil {
-		info.probe, info.probeFromLabel = spec.Health, true
+		info.probe, info.isProbeFromLabel = spec.Health, true
 	}
 	check := info.inspected.Config.Healthcheck
 	if check == nil || len(check.Test) == 0 || check.Test[0] == "NONE" {
-		if !info.probeFromLabel {
+		if !info.isProbeFromLabel {
 			info.probe = &function.Health{Period: time.Second}
 		}
 		return
@@ -205,7 +206,7 @@ func (info *containerInfo) readHealth() {
 	info.healthInterval = cmp.Or(check.Interval, defaultHealthInterval)
 	if state := info.inspected.State.Health; state != nil {
 		if n := len(state.Log); n > 0 && state.Log[n-1].ExitCode != 0 {
-			info.healthOutput = printable.LastLine(state.Log[n-1].Output, maxHealthOutputBytes)
+			info.healthFailureOutput = printable.LastLine(state.Log[n-1].Output, maxHealthOutputBytes)
 		}
 		switch state.Status {
 		case container.Healthy:
@@ -215,14 +216,14 @@ func (info *containerInfo) readHealth() {
 		case container.Starting, container.NoHealthcheck:
 		}
 	}
-	if info.probeFromLabel {
+	if info.isProbeFromLabel {
 		return
 	}
-	info.healthCommand = checkCommandOf(info.inspected.Config)
+	info.healthCommand = healthCheckCommandOf(info.inspected.Config)
 	fields := strings.FieldsFunc(strings.Join(check.Test, " "), func(r rune) bool {
 		return strings.ContainsRune(" \t\n'\"|;&()", r)
 	})
-	info.noRedirects = slices.ContainsFunc(fields, curlPattern.MatchString) &&
+	info.probeIgnoresRedirects = slices.ContainsFunc(fields, curlPattern.MatchString) &&
 		!slices.ContainsFunc(fields, curlRedirectFlag.MatchString)
 	for _, field := range fields {
 		u, err := url.Parse(field)
@@ -251,24 +252,24 @@ const maxHealthOutputBytes = 200
 // findAddress sets the address from the first network shared with the edges, or records a problem if there is
 // none.
 func (info *containerInfo) findAddress(networks []string) {
-	address, shared := addressOn(info.inspected, networks)
-	if info.plan.Status == plan.Running {
+	address, isAttached := addressOnNetworks(info.inspected, networks)
+	if info.state.Status == plan.Running {
 		info.address = address
 	}
-	line := "networks: [" + cmp.Or(firstOrEmpty(networks), "slimfaas") + "]"
+	networksYAML := "networks: [" + cmp.Or(firstOrEmpty(networks), "slimfaas") + "]"
 	if mode := info.inspected.HostConfig.NetworkMode; mode.IsHost() || mode.IsContainer() {
 		info.problems = append(info.problems, fmt.Sprintf(
-			"it has no address of its own to be called at; remove network_mode: from its service, and add: %s", line))
-	} else if !shared {
+			"it has no address of its own to be called at; remove network_mode: from its service, and add: %s", networksYAML))
+	} else if !isAttached {
 		info.problems = append(info.problems,
 			fmt.Sprintf("it is on none of the networks that SlimFaas is on; add to its service: %s, and below networks: "+
-				"that network with external: true, where another project made it", line))
+				"that network with external: true, where another project made it", networksYAML))
 	}
 }
 
-// addressOn returns a container's address on the first of networks where it has one; nil means all its
-// networks. shared reports whether it is attached to any of them.
-func addressOn(c *container.InspectResponse, networks []string) (address string, shared bool) {
+// addressOnNetworks returns a container's address on the first of networks where it has one; nil means all
+// its networks. isAttached reports whether it is attached to any of them.
+func addressOnNetworks(c *container.InspectResponse, networks []string) (address string, isAttached bool) {
 	attached := c.NetworkSettings.Networks
 	if networks == nil {
 		networks = slices.Sorted(maps.Keys(attached))
@@ -278,7 +279,7 @@ func addressOn(c *container.InspectResponse, networks []string) (address string,
 		if endpoint == nil || name == "host" || name == "none" {
 			continue
 		}
-		shared = true
+		isAttached = true
 		// A network may be IPv4-only or IPv6-only.
 		for _, ip := range []netip.Addr{endpoint.IPAddress, endpoint.GlobalIPv6Address} {
 			if ip.IsValid() {
@@ -286,11 +287,11 @@ func addressOn(c *container.InspectResponse, networks []string) (address string,
 			}
 		}
 	}
-	return "", shared
+	return "", isAttached
 }
 
-// sleepsPaused reports whether the container is paused rather than stopped when it sleeps.
-func (info *containerInfo) sleepsPaused() bool {
+// pausesToSleep reports whether the container is paused rather than stopped when it sleeps.
+func (info *containerInfo) pausesToSleep() bool {
 	return strings.EqualFold(strings.TrimSpace(info.labels[function.AnnotationSleepMode]), "pause")
 }
 
@@ -307,14 +308,14 @@ func (info *containerInfo) addWarning(format string, args ...any) {
 
 // instanceID returns an ID that changes each time the container starts.
 func (info *containerInfo) instanceID() string {
-	if info.plan.Started.IsZero() {
-		return shortID(info.plan.ID)
+	if info.state.StartedAt.IsZero() {
+		return shortID(info.state.ID)
 	}
-	return shortID(info.plan.ID) + "-" + strconv.FormatInt(info.plan.Started.UnixNano(), 36)
+	return shortID(info.state.ID) + "-" + strconv.FormatInt(info.state.StartedAt.UnixNano(), 36)
 }
 
 // idleTimeout returns the minimum time for which the function runs before it is put to sleep.
 func (info *containerInfo) idleTimeout() time.Duration {
-	spec, _ := function.Parse(info.function, info.labels)
+	spec, _ := function.Parse(info.functionName, info.labels)
 	return time.Duration(spec.TimeoutSecondBeforeSetReplicasMin) * time.Second
 }

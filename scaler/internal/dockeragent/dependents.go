@@ -11,31 +11,32 @@ import (
 	"github.com/slimfaas/slimfaas/shared/job"
 )
 
-// dependent is a Compose service that has depends_on and is neither a function nor a job. It is tracked only
+// dependentService is a Compose service that has depends_on and is neither a function nor a job. It is tracked only
 // to warn that a function it depends on may sleep.
-type dependent struct {
+type dependentService struct {
 	project, service string
 	dependsOn        []string // service names
 }
 
-// readDependent reads a container's labels. ok is false if the container is not a dependent.
-func readDependent(image string, labels map[string]string) (found dependent, ok bool) {
-	if labels[composeDepends] == "" || labels[composeOneOff] == "True" ||
+// dependentFromLabels returns the service that a container belongs to. ok is false if it is not a
+// dependentService.
+func dependentFromLabels(image string, labels map[string]string) (dep dependentService, ok bool) {
+	if labels[composeDependsOn] == "" || labels[composeOneOff] == "True" ||
 		isFunction(labels) || job.Annotated(labels) || function.IsSlimFaasImage(image) {
-		return found, false
+		return dep, false
 	}
-	found = dependent{project: labels[composeProject], service: labels[composeService]}
-	for entry := range strings.SplitSeq(labels[composeDepends], ",") {
+	dep = dependentService{project: labels[composeProject], service: labels[composeService]}
+	for entry := range strings.SplitSeq(labels[composeDependsOn], ",") {
 		service, _, _ := strings.Cut(entry, ":")
-		found.dependsOn = append(found.dependsOn, service)
+		dep.dependsOn = append(dep.dependsOn, service)
 	}
-	return found, true
+	return dep, true
 }
 
-// listDependents replaces the known dependents with those that the engine lists. If that fails, only the
-// warnings about them are affected.
-func (d *Driver) listDependents(ctx context.Context) {
-	list, err := d.engine.listByLabels(ctx, composeDepends)
+// refreshDependents replaces d.dependents with the services that Docker lists. An error is only logged,
+// because the list is used for nothing but warnings.
+func (d *Driver) refreshDependents(ctx context.Context) {
+	containers, err := d.engine.listByLabels(ctx, composeDependsOn)
 	if err != nil {
 		d.opts.Log.Debug("services with depends_on not listed", "err", err)
 		return
@@ -43,26 +44,27 @@ func (d *Driver) listDependents(ctx context.Context) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	clear(d.dependents)
-	for i := range list {
-		if found, ok := readDependent(list[i].Image, list[i].Labels); ok {
-			d.dependents[list[i].ID] = found
+	for i := range containers {
+		if dep, ok := dependentFromLabels(containers[i].Image, containers[i].Labels); ok {
+			d.dependents[containers[i].ID] = dep
 		}
 	}
 }
 
-// trackDependent follows the creation and removal of dependents between two listings. The caller holds d.mu.
-func (d *Driver) trackDependent(e *events.Message) {
-	found, ok := readDependent(e.Actor.Attributes["image"], e.Actor.Attributes)
+// updateDependentsFromEvent keeps d.dependents current between two calls of refreshDependents, by applying a
+// container's create or destroy event. The caller holds d.mu.
+func (d *Driver) updateDependentsFromEvent(e *events.Message) {
+	dep, ok := dependentFromLabels(e.Actor.Attributes["image"], e.Actor.Attributes)
 	switch {
 	case ok && e.Action == events.ActionDestroy:
 		delete(d.dependents, e.Actor.ID)
 	case ok && e.Action == events.ActionCreate:
-		d.dependents[e.Actor.ID] = found
+		d.dependents[e.Actor.ID] = dep
 	default:
 		return
 	}
 	for _, w := range d.workloads {
-		if w.project == found.project {
+		if w.project == dep.project {
 			d.publishWorkload(w)
 		}
 	}
@@ -70,23 +72,23 @@ func (d *Driver) trackDependent(e *events.Message) {
 
 // dependentWarnings returns a warning for each service that depends on w and would break while it sleeps. The
 // caller holds d.mu.
-func (d *Driver) dependentWarnings(w *workload) (all []string) {
+func (d *Driver) dependentWarnings(w *workload) (warnings []string) {
 	primary := w.primaryContainer()
 	if primary == nil {
 		return nil
 	}
 	for _, dep := range d.dependents {
 		if dep.project == w.project && slices.Contains(dep.dependsOn, primary.labels[composeService]) {
-			all = append(all, function.DependentServiceWarning(dep.service))
+			warnings = append(warnings, function.DependentServiceWarning(dep.service))
 		}
 	}
-	if len(all) == 0 {
+	if len(warnings) == 0 {
 		return nil
 	}
 	spec, _ := function.Parse(w.name, primary.labels)
 	if spec.ReplicasMin > 0 {
 		return nil
 	}
-	slices.Sort(all)
-	return slices.Compact(all)
+	slices.Sort(warnings)
+	return slices.Compact(warnings)
 }

@@ -16,7 +16,7 @@ func TestServiceThatDependsOnFunctionIsWarnedAbout(t *testing.T) {
 	createDependent := func(service string) string {
 		return env.createFunction(service, map[string]string{
 			labelFunction: "false", composeProject: env.namespace, composeService: service,
-			composeDepends: "redis:service_started:false",
+			composeDependsOn: "redis:service_started:false",
 		}, nil)
 	}
 	warnsAbout := func(service string) func(orchestrator.Workload) bool {
@@ -28,12 +28,12 @@ func TestServiceThatDependsOnFunctionIsWarnedAbout(t *testing.T) {
 	env.startAgent()
 	scaler, _ := env.connectScaler()
 	recorder := orchestratortest.Watch(t, scaler)
-	recorder.Wait(t, "redis", "a warning about a listed service", warnsAbout("early"))
+	recorder.WaitForWorkload(t, "redis", "a warning about a listed service", warnsAbout("early"))
 	createDependent("late")
-	recorder.Wait(t, "redis", "a warning about a new service", warnsAbout("late"))
+	recorder.WaitForWorkload(t, "redis", "a warning about a new service", warnsAbout("late"))
 	must[client.ContainerRemoveResult](t)(env.engine.api().ContainerRemove(t.Context(), early,
 		client.ContainerRemoveOptions{}))
-	recorder.Wait(t, "redis", "no warning about a removed service", func(w orchestrator.Workload) bool {
+	recorder.WaitForWorkload(t, "redis", "no warning about a removed service", func(w orchestrator.Workload) bool {
 		return !warnsAbout("early")(w)
 	})
 }

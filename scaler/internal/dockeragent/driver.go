@@ -56,45 +56,45 @@ type Options struct {
 
 // Driver runs the functions of one engine. It implements localapi.Backend.
 type Driver struct {
-	opts         Options
-	engine       *engine
-	ledger       *ledger.Functions // written only under mu
-	runs         *runManager
-	networks     []string      // networks shared with the edges; nil means all
-	project      string        // the agent's own Compose project, if any
-	selfID       string        // ID of the agent's own container, if any
-	initialSync  chan struct{} // closed after the first full sync
-	work         sync.WaitGroup
-	requestSlots chan struct{} // semaphore for mutating engine requests
-	checkSlots   chan struct{} // semaphore for health checks
+	opts            Options
+	engine          *engine
+	ledger          *ledger.Functions // the state that scalers watch; written only under mu
+	runs            *runManager
+	networks        []string      // networks shared with the edges; nil means all
+	ownProject      string        // the agent's own Compose project, if any
+	ownContainerID  string        // ID of the agent's own container, if any
+	initialSyncDone chan struct{} // closed after the first full sync
+	wg              sync.WaitGroup
+	requestSlots    chan struct{} // semaphore for mutating engine requests
+	checkSlots      chan struct{} // semaphore for health checks
 
-	mu              sync.Mutex // guards the fields below; never held while blocking
-	rootCtx         context.Context
-	synced          bool // the first full sync is complete
-	disconnected    bool // the engine is unreachable, so no actions are started
-	stopping        bool
-	stops           stopHistory
-	workloads       map[workloadKey]*workload
-	byContainer     map[string]*workload // by container ID
-	byName          map[string]*workload // the active workload for each function name
-	refreshLocks    map[string]*refreshLock
-	dependents      map[string]dependent  // by container ID
-	restoredCauses  map[string]plan.Cause // exit causes loaded from the state file, by container ID
-	savedCauses     map[string]plan.Cause // exit causes last written to the state file
-	savedStartTimes map[string]time.Time  // start times of servers in the state file, by container ID
+	mu                  sync.Mutex // guards the fields below; never held while blocking
+	rootCtx             context.Context
+	hasSynced           bool // the first full sync is complete
+	engineUnreachable   bool // the engine is unreachable, so no actions are started
+	shuttingDown        bool
+	stopHistory         stopHistory
+	workloads           map[workloadKey]*workload
+	workloadByContainer map[string]*workload // by container ID
+	workloadByName      map[string]*workload // the active workload for each function name
+	refreshLocks        map[string]*refreshLock
+	dependents          map[string]dependentService // by container ID
+	restoredStopCauses  map[string]plan.StopCause   // why containers had stopped, by ID, as loaded from the state file
+	savedStopCauses     map[string]plan.StopCause   // the same, as last written to the state file
+	savedStartTimes     map[string]time.Time        // start times in the state file, by container ID; see savedState
 }
 
 // workloadKey identifies a workload. Two Compose projects may use the same function name.
 type workloadKey struct{ project, name string }
 
-// workload holds one function's containers and the plan for them.
+// workload holds one function's containers, and the planner that decides which of them should run.
 type workload struct {
 	workloadKey
-	plan       plan.Function
-	containers map[string]*containerInfo
-	readiness  map[string]*readiness
-	timer      *time.Timer
-	reported   string // problems and warnings last logged
+	plan              plan.Function
+	containers        map[string]*containerInfo // by container ID
+	readiness         map[string]*readiness     // by container ID
+	reconcileTimer    *time.Timer
+	loggedDiagnostics string // problems and warnings last logged
 }
 
 // New returns a Driver. It does not contact the engine until Run or Serve is called.
@@ -104,30 +104,31 @@ func New(o Options) (*Driver, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Scalers remember revisions across a restart of the agent, so a revision must never be reused.
+	// Scalers remember the revision (version number) of each function across a restart of the agent. Counting
+	// from the current time ensures that no revision is reused.
 	lastRevision := uint64(time.Now().UnixMicro()) //nolint:gosec // positive until the year 294247
 	d := &Driver{
-		opts: o, engine: engine, ledger: ledger.NewFunctions(o.Log, lastRevision), initialSync: make(chan struct{}),
+		opts: o, engine: engine, ledger: ledger.NewFunctions(o.Log, lastRevision), initialSyncDone: make(chan struct{}),
 		requestSlots: make(chan struct{}, maxConcurrentRequests), checkSlots: make(chan struct{}, maxConcurrentChecks),
-		disconnected: true,
-		stops:        stopHistory{},
-		dependents:   map[string]dependent{},
-		workloads:    map[workloadKey]*workload{}, byContainer: map[string]*workload{}, byName: map[string]*workload{},
+		engineUnreachable: true,
+		stopHistory:       stopHistory{},
+		dependents:        map[string]dependentService{},
+		workloads:         map[workloadKey]*workload{}, workloadByContainer: map[string]*workload{}, workloadByName: map[string]*workload{},
 		refreshLocks: map[string]*refreshLock{},
 	}
 	d.runs = newRunManager(o, engine, func() (string, []string) {
 		d.mu.Lock()
 		defer d.mu.Unlock()
-		return d.project, d.networks
+		return d.ownProject, d.networks
 	})
-	d.runs.functionDependencies = func(ctx context.Context, project, label string) []string {
+	d.runs.functionDependencies = func(ctx context.Context, project, dependsOnLabel string) []string {
 		select {
-		case <-d.initialSync: // no function is known before the first sync
+		case <-d.initialSyncDone: // no function is known before the first sync
 		case <-ctx.Done():
 		}
 		d.mu.Lock()
 		defer d.mu.Unlock()
-		return d.functionDependencies(project, label)
+		return d.functionDependencies(project, dependsOnLabel)
 	}
 	return d, nil
 }
@@ -137,16 +138,17 @@ func (d *Driver) Scale(s wire.LocalScale) (wire.LocalScaled, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	w, err := d.findScalable(s.Function)
+	// Scaled does not scale: it returns the function's current replica count and revision.
 	before := d.ledger.Scaled(s.Function)
 	if err != nil {
 		return before, fmt.Errorf("scaling %q: %w", s.Function, err)
 	}
-	change, err := d.ledger.AdmitScale(s)
-	if change {
+	shouldApply, err := d.ledger.AdmitScale(s)
+	if shouldApply {
 		d.opts.Log.Info("scaling function",
 			"fn", s.Function, "from", before.Wanted, "to", s.Replicas, "epoch", s.Epoch)
 		w.plan.Scale(time.Now(), s.Replicas, s.Victims)
-		if s.End {
+		if s.End { // stop the removed replicas even if the function normally pauses them
 			w.plan.ForceStop()
 		}
 		d.reconcile(w)
@@ -163,33 +165,33 @@ func (d *Driver) Wake(s wire.LocalWake) (wire.LocalScaled, error) {
 	if err != nil {
 		return before, fmt.Errorf("waking %q: %w", s.Function, err)
 	}
-	if sleeps, err := d.ledger.AdmitWake(s); !sleeps {
+	if isAsleep, err := d.ledger.AdmitWake(s); !isAsleep {
 		return before, err
 	}
-	n := w.replicasAtStart()
-	d.opts.Log.Info("waking function", "fn", s.Function, "to", n)
-	w.plan.Scale(time.Now(), n, nil)
+	replicas := w.replicasAtStart()
+	d.opts.Log.Info("waking function", "fn", s.Function, "to", replicas)
+	w.plan.Scale(time.Now(), replicas, nil)
 	d.reconcile(w)
 	after := d.ledger.Scaled(s.Function)
 	if after.Wanted > 0 {
 		return after, nil
 	}
-	why := "compose is replacing its container at this moment"
-	if w.plan.Finished() {
-		why = "it has finished with exit code 0; if it is a server, add to its service: restart: unless-stopped"
+	reason := "compose is replacing its container at this moment"
+	if w.plan.HasFinished() {
+		reason = "it has finished with exit code 0; if it is a server, add to its service: restart: unless-stopped"
 	}
-	return after, fmt.Errorf("waking %s: %w: %s", s.Function, localapi.ErrInvalid, why)
+	return after, fmt.Errorf("waking %s: %w: %s", s.Function, localapi.ErrInvalid, reason)
 }
 
 // findScalable returns the named workload, and an error if it cannot be scaled now. The caller holds d.mu.
 func (d *Driver) findScalable(name string) (*workload, error) {
-	w := d.byName[name]
+	w := d.workloadByName[name]
 	switch {
-	case w == nil || w.plan.Orphaned():
+	case w == nil || w.plan.IsOrphaned():
 		return nil, localapi.ErrUnknown
-	case d.stopping:
+	case d.shuttingDown:
 		return w, localapi.ErrStopping
-	case d.disconnected:
+	case d.engineUnreachable:
 		return w, fmt.Errorf("%w: the Docker engine does not answer", localapi.ErrStopping)
 	}
 	if problems := w.problems(); len(problems) > 0 {
@@ -207,26 +209,26 @@ func (w *workload) replicasAtStart() int {
 // reconcile starts the actions that w's plan calls for, schedules the next pass, and publishes w. The caller
 // holds d.mu.
 func (d *Driver) reconcile(w *workload) {
-	if w.timer != nil {
-		w.timer.Stop()
+	if w.reconcileTimer != nil {
+		w.reconcileTimer.Stop()
 	}
-	if w.plan.Empty() {
+	if w.plan.IsEmpty() {
 		d.removeWorkload(w)
 		return
 	}
-	w.plan.Podman = d.engine.podman.Load()
+	w.plan.EngineIsPodman = d.engine.isPodman.Load()
 	if primary := w.primaryContainer(); primary != nil {
-		w.plan.Pauses = primary.sleepsPaused()
+		w.plan.PausesToSleep = primary.pausesToSleep()
 		w.plan.UnclonableReason = primary.unclonableReason()
-		w.plan.Hash = primary.cloneSpec("", 0).options.Config.Labels[labelHash]
+		w.plan.SettingsHash = primary.cloneSpec("", 0).options.Config.Labels[labelSettingsHash]
 	}
-	if !d.disconnected && !d.stopping && d.synced && d.byName[w.name] == w && len(w.problems()) == 0 {
-		actions, next := w.plan.Act(time.Now())
+	if !d.engineUnreachable && !d.shuttingDown && d.hasSynced && d.workloadByName[w.name] == w && len(w.problems()) == 0 {
+		actions, nextPassAt := w.plan.NextActions(time.Now())
 		for _, a := range actions {
 			d.startAction(w, a)
 		}
-		if !next.IsZero() {
-			w.timer = time.AfterFunc(time.Until(next), func() {
+		if !nextPassAt.IsZero() {
+			w.reconcileTimer = time.AfterFunc(time.Until(nextPassAt), func() {
 				d.mu.Lock()
 				defer d.mu.Unlock()
 				if d.workloads[w.workloadKey] == w {
@@ -242,43 +244,43 @@ func (d *Driver) reconcile(w *workload) {
 func (d *Driver) startAction(w *workload, a plan.Action) {
 	var spec *containerSpec
 	target := w.containers[a.ID]
-	if a.Kind == plan.Clone {
+	if a.Kind == plan.CreateClone {
 		primary := w.primaryContainer()
 		if primary == nil {
-			w.plan.Done(time.Now(), a, "there is no container to make it from")
+			w.plan.RecordActionResult(time.Now(), a, "there is no container to make it from")
 			return
 		}
 		spec = primary.cloneSpec(w.plan.CloneName(a.Number), a.Number)
 	}
 	ctx := d.rootCtx
-	d.work.Go(func() {
+	d.wg.Go(func() {
 		select {
 		case d.requestSlots <- struct{}{}:
 		case <-ctx.Done():
 			return
 		}
-		began := time.Now()
+		startedAt := time.Now()
 		id, err := d.executeAction(ctx, a, target, spec)
 		<-d.requestSlots
 		if ctx.Err() != nil {
 			return
 		}
-		log := d.opts.Log.With("fn", w.name, "container", shortID(cmp.Or(id, a.ID)), "took", time.Since(began))
-		failure := ""
+		log := d.opts.Log.With("fn", w.name, "container", shortID(cmp.Or(id, a.ID)), "took", time.Since(startedAt))
+		failureText := ""
 		if err != nil {
-			failure = fmt.Sprintf("the engine would not %v it: %v", a.Kind, err)
+			failureText = fmt.Sprintf("the engine would not %v it: %v", a.Kind, err)
 			log.Warn("container action failed", "action", a.Kind.String(), "err", err)
 		} else {
 			log.Info("container action completed", "action", a.Kind.String())
 		}
-		done := func() { w.plan.Done(time.Now(), a, failure) }
+		recordResult := func() { w.plan.RecordActionResult(time.Now(), a, failureText) }
 		if id != "" {
-			d.refreshContainer(ctx, id, false, done)
+			d.refreshContainer(ctx, id, false, recordResult)
 			return
 		}
 		d.mu.Lock()
 		defer d.mu.Unlock()
-		done()
+		recordResult()
 		d.reconcile(w)
 	})
 }
@@ -287,11 +289,11 @@ func (d *Driver) startAction(w *workload, a plan.Action) {
 func (d *Driver) executeAction(
 	ctx context.Context, a plan.Action, target *containerInfo, spec *containerSpec,
 ) (id string, err error) {
-	if a.Kind == plan.Clone {
+	if a.Kind == plan.CreateClone {
 		return d.engine.createContainer(ctx, spec)
 	}
 	// As a last safeguard, touch only containers of functions, and remove only clones.
-	if target == nil || !isFunction(target.labels) || a.Kind == plan.Remove && !target.plan.Clone {
+	if target == nil || !isFunction(target.labels) || a.Kind == plan.Remove && !target.state.IsClone {
 		return a.ID, errors.New("the container is not managed by SlimFaas")
 	}
 	switch a.Kind {
@@ -307,7 +309,7 @@ func (d *Driver) executeAction(
 		return a.ID, d.engine.unpauseContainer(ctx, a.ID)
 	case plan.Remove:
 		return a.ID, d.engine.removeContainer(ctx, a.ID)
-	case plan.Clone:
+	case plan.CreateClone:
 	}
 	return a.ID, errors.New("no such action")
 }
@@ -316,25 +318,25 @@ func (d *Driver) executeAction(
 func (w *workload) primaryContainer() *containerInfo {
 	var primary *containerInfo
 	for _, info := range w.containers {
-		if info.plan.Clone || info.plan.Status == plan.Removing {
+		if info.state.IsClone || info.state.Status == plan.Removing {
 			continue
 		}
-		if primary == nil || precedes(info, primary) {
+		if primary == nil || isBetterPrimary(info, primary) {
 			primary = info
 		}
 	}
 	return primary
 }
 
-// precedes reports whether a is a better primary container than b.
-func precedes(a, b *containerInfo) bool {
-	if a.plan.Replacing != b.plan.Replacing {
-		return !a.plan.Replacing
+// isBetterPrimary reports whether a is a better primary container than b.
+func isBetterPrimary(a, b *containerInfo) bool {
+	if a.state.IsBeingRecreated != b.state.IsBeingRecreated {
+		return !a.state.IsBeingRecreated
 	}
-	if a.plan.Number != b.plan.Number {
-		return a.plan.Number < b.plan.Number
+	if a.state.Number != b.state.Number {
+		return a.state.Number < b.state.Number
 	}
-	return a.created.After(b.created) // of two with the same number, prefer the newer
+	return a.createdAt.After(b.createdAt) // of two with the same number, prefer the newer
 }
 
 // annotations returns the SlimFaas/ labels of the primary container, which serve as the function's annotations.
@@ -363,7 +365,7 @@ func (d *Driver) addComposeDependencies(w *workload, annotations map[string]stri
 	if primary == nil {
 		return
 	}
-	names := slices.DeleteFunc(d.functionDependencies(w.project, primary.labels[composeDepends]), func(name string) bool {
+	names := slices.DeleteFunc(d.functionDependencies(w.project, primary.labels[composeDependsOn]), func(name string) bool {
 		return name == w.name
 	})
 	if len(names) > 0 {
@@ -373,8 +375,8 @@ func (d *Driver) addComposeDependencies(w *workload, annotations map[string]stri
 
 // functionDependencies returns the functions of a Compose project that the value of a depends_on label names.
 // The caller holds d.mu.
-func (d *Driver) functionDependencies(project, label string) (names []string) {
-	for entry := range strings.SplitSeq(label, ",") {
+func (d *Driver) functionDependencies(project, dependsOnLabel string) (names []string) {
+	for entry := range strings.SplitSeq(dependsOnLabel, ",") {
 		service, _, _ := strings.Cut(entry, ":")
 		for _, other := range d.workloads {
 			if primary := other.primaryContainer(); service != "" && primary != nil && other.project == project &&
@@ -390,7 +392,7 @@ func (d *Driver) functionDependencies(project, label string) (names []string) {
 // republishProject publishes the other functions and the jobs of w's Compose project again after w was added
 // or removed, because they may depend on it. The caller holds d.mu.
 func (d *Driver) republishProject(w *workload) {
-	if w.project == "" || !d.synced {
+	if w.project == "" || !d.hasSynced {
 		return
 	}
 	for _, other := range d.workloads {
@@ -413,18 +415,18 @@ func (w *workload) problems() []string {
 func (d *Driver) removeWorkload(w *workload) {
 	delete(d.workloads, w.workloadKey)
 	d.republishProject(w)
-	if d.byName[w.name] != w {
+	if d.workloadByName[w.name] != w {
 		return
 	}
 	d.ledger.Delete(w.name)
-	delete(d.byName, w.name)
-	d.resolveNameConflict(w.name)
+	delete(d.workloadByName, w.name)
+	d.chooseActiveWorkload(w.name)
 }
 
-// resolveNameConflict chooses the active workload for a function name, unless there already is one. It
+// chooseActiveWorkload chooses the active workload for a function name, unless there already is one. It
 // prefers the agent's own Compose project, and then the oldest container. The caller holds d.mu.
-func (d *Driver) resolveNameConflict(name string) {
-	if d.byName[name] != nil {
+func (d *Driver) chooseActiveWorkload(name string) {
+	if d.workloadByName[name] != nil {
 		return
 	}
 	candidates := slices.DeleteFunc(slices.Collect(maps.Values(d.workloads)), func(w *workload) bool {
@@ -434,23 +436,23 @@ func (d *Driver) resolveNameConflict(name string) {
 		return
 	}
 	winner := slices.MinFunc(candidates, func(a, b *workload) int {
-		if mine := a.project == d.project; mine != (b.project == d.project) {
-			if mine {
+		if aIsInOwnProject := a.project == d.ownProject; aIsInOwnProject != (b.project == d.ownProject) {
+			if aIsInOwnProject {
 				return -1
 			}
 			return 1
 		}
 		return a.oldestCreationTime().Compare(b.oldestCreationTime())
 	})
-	d.byName[name] = winner
+	d.workloadByName[name] = winner
 	d.reconcile(winner)
 }
 
 func (w *workload) oldestCreationTime() time.Time {
 	oldest := time.Now()
 	for _, info := range w.containers {
-		if info.created.Before(oldest) {
-			oldest = info.created
+		if info.createdAt.Before(oldest) {
+			oldest = info.createdAt
 		}
 	}
 	return oldest

@@ -103,29 +103,29 @@ func TestUserDockerCommandsAreReported(t *testing.T) {
 	docker := env.engine.api()
 
 	must[client.ContainerStartResult](t)(docker.ContainerStart(t.Context(), id, client.ContainerStartOptions{}))
-	recorder.Wait(t, "web", "to be awake after `docker start`", hasReadyReplicas(1))
+	recorder.WaitForWorkload(t, "web", "to be awake after `docker start`", hasReadyReplicas(1))
 	must[client.ContainerStopResult](t)(docker.ContainerStop(t.Context(), id, client.ContainerStopOptions{}))
-	recorder.Wait(t, "web", "to be stopped by its user", func(w orchestrator.Workload) bool {
+	recorder.WaitForWorkload(t, "web", "to be stopped by its user", func(w orchestrator.Workload) bool {
 		return w.StoppedByUser && hasReadyReplicas(0)(w)
 	})
 	mustWake(t, scaler, "web")
-	recorder.Wait(t, "web", "to be awake after a call", func(w orchestrator.Workload) bool {
+	recorder.WaitForWorkload(t, "web", "to be awake after a call", func(w orchestrator.Workload) bool {
 		return !w.StoppedByUser && hasReadyReplicas(1)(w)
 	})
 	first := recorder.Get(t, "web").Replicas[0].Instance
 	must[client.ContainerRestartResult](t)(docker.ContainerRestart(t.Context(), id, client.ContainerRestartOptions{}))
-	recorder.Wait(t, "web", "a new instance after `docker restart`", func(w orchestrator.Workload) bool {
+	recorder.WaitForWorkload(t, "web", "a new instance after `docker restart`", func(w orchestrator.Workload) bool {
 		return hasReadyReplicas(1)(w) && w.Replicas[0].Instance != first
 	})
 	must[client.ContainerPauseResult](t)(docker.ContainerPause(t.Context(), id, client.ContainerPauseOptions{}))
-	recorder.Wait(t, "web", "to be paused by its user", func(w orchestrator.Workload) bool {
+	recorder.WaitForWorkload(t, "web", "to be paused by its user", func(w orchestrator.Workload) bool {
 		return w.StoppedByUser && hasReadyReplicas(0)(w)
 	})
 	must[client.ContainerUnpauseResult](t)(docker.ContainerUnpause(t.Context(), id, client.ContainerUnpauseOptions{}))
-	recorder.Wait(t, "web", "to be awake after `docker unpause`", hasReadyReplicas(1))
+	recorder.WaitForWorkload(t, "web", "to be awake after `docker unpause`", hasReadyReplicas(1))
 	must[client.ContainerRemoveResult](t)(docker.ContainerRemove(t.Context(), id,
 		client.ContainerRemoveOptions{Force: true}))
-	recorder.WaitGone(t, "web")
+	recorder.WaitUntilDeleted(t, "web")
 }
 
 // A function that the user starts gets ReplicasAtStart replicas, as after a wake. Further containers that the
@@ -142,7 +142,7 @@ func TestUserStartScalesToReplicasAtStart(t *testing.T) {
 	stop := env.startAgent()
 	scaler, _ := env.connectScaler()
 	recorder := orchestratortest.Watch(t, scaler)
-	recorder.Wait(t, "early", "a clone beside the container that was running before the agent", hasReadyReplicas(2))
+	recorder.WaitForWorkload(t, "early", "a clone beside the container that was running before the agent", hasReadyReplicas(2))
 	before := recorder.Get(t, "early").Replicas
 	stop()
 	for _, clone := range env.cloneIDs() { // as after `docker compose kill`, `docker-driver sweep` and `up`
@@ -152,7 +152,7 @@ func TestUserStartScalesToReplicasAtStart(t *testing.T) {
 	must[client.ContainerRestartResult](t)(
 		env.engine.api().ContainerRestart(t.Context(), early, client.ContainerRestartOptions{}))
 	env.startAgent()
-	recorder.Wait(t, "early", "a clone beside the container that restarted while the agent was down",
+	recorder.WaitForWorkload(t, "early", "a clone beside the container that restarted while the agent was down",
 		func(w orchestrator.Workload) bool {
 			return hasReadyReplicas(2)(w) && !slices.ContainsFunc(w.Replicas, func(r orchestrator.Replica) bool {
 				return slices.ContainsFunc(before, func(old orchestrator.Replica) bool { return old.Instance == r.Instance })
@@ -162,15 +162,15 @@ func TestUserStartScalesToReplicasAtStart(t *testing.T) {
 		orchestrator.Request{Function: "early", Epoch: 1, IfRevision: recorder.Get(t, "early").Revision}); err != nil {
 		t.Fatal(err)
 	}
-	recorder.Wait(t, "early", "to sleep, so that the clones left are those of pair", func(w orchestrator.Workload) bool {
+	recorder.WaitForWorkload(t, "early", "to sleep, so that the clones left are those of pair", func(w orchestrator.Workload) bool {
 		return w.Wanted == 0 && len(w.Replicas) == 0
 	})
 	start(env.createFunction("pair", pair, nil))
-	recorder.Wait(t, "pair", "a replica beside the one that was started", hasReadyReplicas(2))
+	recorder.WaitForWorkload(t, "pair", "a replica beside the one that was started", hasReadyReplicas(2))
 	start(env.createFunction("further", map[string]string{
-		"SlimFaas/ReplicasAtStart": "2", labelApp: "pair", labelNumber: "7",
+		"SlimFaas/ReplicasAtStart": "2", labelApp: "pair", labelCloneNumber: "7",
 	}, nil))
-	recorder.Wait(t, "pair", "two originals and no clone", func(w orchestrator.Workload) bool {
+	recorder.WaitForWorkload(t, "pair", "two originals and no clone", func(w orchestrator.Workload) bool {
 		return hasReadyReplicas(2)(w) && slices.ContainsFunc(w.Replicas, func(r orchestrator.Replica) bool {
 			return strings.HasPrefix(r.Name, "further-")
 		})
@@ -194,13 +194,13 @@ func TestUnrequestedExitIsCompletionOrCrash(t *testing.T) {
 	scaler, _ := env.connectScaler()
 	recorder := orchestratortest.Watch(t, scaler)
 	mustWake(t, scaler, "task")
-	recorder.Wait(t, "task", "to run", hasReadyReplicas(1))
+	recorder.WaitForWorkload(t, "task", "to run", hasReadyReplicas(1))
 	// Signal the process directly, so that the engine sees it exit by itself. The demo function then exits
 	// with code 0.
 	if err := syscall.Kill(env.inspect(task).State.Pid, syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
-	recorder.Wait(t, "task", "to have finished", func(w orchestrator.Workload) bool {
+	recorder.WaitForWorkload(t, "task", "to have finished", func(w orchestrator.Workload) bool {
 		return w.Finished && hasReadyReplicas(0)(w)
 	})
 	if _, err := scaler.Wake(t.Context(), "task", "", 1); !errors.Is(err, orchestrator.ErrRefused) ||
@@ -210,7 +210,7 @@ func TestUnrequestedExitIsCompletionOrCrash(t *testing.T) {
 
 	must[client.ContainerStartResult](t)(
 		env.engine.api().ContainerStart(t.Context(), crash, client.ContainerStartOptions{}))
-	w := recorder.Wait(t, "crash", "to be reported as crashing", func(w orchestrator.Workload) bool {
+	w := recorder.WaitForWorkload(t, "crash", "to be reported as crashing", func(w orchestrator.Workload) bool {
 		return w.Wanted == 1 && len(w.Replicas) == 1 && strings.Contains(w.Replicas[0].Detail, "exit code 1") &&
 			strings.Contains(w.Replicas[0].Detail, "crash 2")
 	})
@@ -253,7 +253,7 @@ func TestCloneCopiesSettings(t *testing.T) {
 		}
 	})
 	hash := func() string {
-		return newContainerInfo(env.inspect(id), nil).cloneSpec("", 0).options.Config.Labels[labelHash]
+		return newContainerInfo(env.inspect(id), nil).cloneSpec("", 0).options.Config.Labels[labelSettingsHash]
 	}
 	created := hash()
 	env.startAgent()
@@ -264,7 +264,7 @@ func TestCloneCopiesSettings(t *testing.T) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	recorder.Wait(t, "web", "two ready replicas, long before the first health check", hasReadyReplicas(2))
+	recorder.WaitForWorkload(t, "web", "two ready replicas, long before the first health check", hasReadyReplicas(2))
 	clones := env.cloneIDs()
 	if len(clones) != 1 {
 		t.Fatalf("clones: %q", clones)
@@ -315,13 +315,13 @@ func TestClonesOutliveAgentOnlyWhileScalersRun(t *testing.T) {
 		}); err != nil {
 			t.Fatal(err)
 		}
-		recorder.Wait(t, "web", "two ready replicas", hasReadyReplicas(2))
+		recorder.WaitForWorkload(t, "web", "two ready replicas", hasReadyReplicas(2))
 		before := env.cloneIDs()
 		stop()
-		resets := recorder.Resets()
+		resets := recorder.SnapshotCount()
 		stop = env.startAgent()
-		recorder.WaitReset(t, resets)
-		recorder.Wait(t, "web", "two ready replicas", hasReadyReplicas(2))
+		recorder.WaitForSnapshotAfter(t, resets)
+		recorder.WaitForWorkload(t, "web", "two ready replicas", hasReadyReplicas(2))
 		if after := env.cloneIDs(); len(before) != 1 || !slices.Equal(before, after) {
 			t.Errorf("clones before %q, after %q", before, after)
 		}
@@ -377,7 +377,7 @@ func TestMisconfigurationIsReportedWithFix(t *testing.T) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	w := recorder.Wait(t, "shared", "one ready replica", func(w orchestrator.Workload) bool {
+	w := recorder.WaitForWorkload(t, "shared", "one ready replica", func(w orchestrator.Workload) bool {
 		return slices.ContainsFunc(w.Replicas, func(r orchestrator.Replica) bool { return r.Phase == orchestrator.Ready })
 	})
 	if w.Wanted != 1 || !slices.ContainsFunc(w.Replicas, func(r orchestrator.Replica) bool {
@@ -410,7 +410,7 @@ func TestUnreadyReplicaReportsReason(t *testing.T) {
 	} {
 		mustWake(t, scaler, name)
 		began := time.Now()
-		recorder.Wait(t, name, "a detail with "+wantDetail, func(w orchestrator.Workload) bool {
+		recorder.WaitForWorkload(t, name, "a detail with "+wantDetail, func(w orchestrator.Workload) bool {
 			return slices.ContainsFunc(w.Replicas, func(r orchestrator.Replica) bool {
 				return strings.Contains(r.Detail, wantDetail)
 			})
@@ -428,22 +428,22 @@ func TestDependsOnIsDerivedFromCompose(t *testing.T) {
 		return labels
 	}
 	env.createFunction("shop",
-		service("shop", map[string]string{composeDepends: "db:service_healthy:false,proxy:service_started:true"}), nil)
+		service("shop", map[string]string{composeDependsOn: "db:service_healthy:false,proxy:service_started:true"}), nil)
 	env.createFunction("own",
-		service("own", map[string]string{composeDepends: "db:service_healthy:false", "SlimFaas/DependsOn": "shop"}), nil)
+		service("own", map[string]string{composeDependsOn: "db:service_healthy:false", "SlimFaas/DependsOn": "shop"}), nil)
 	env.startAgent()
 	scaler, _ := env.connectScaler()
 	recorder := orchestratortest.Watch(t, scaler)
 	dependsOn := func(names string) func(orchestrator.Workload) bool {
 		return func(w orchestrator.Workload) bool { return w.Annotations["SlimFaas/DependsOn"] == names }
 	}
-	recorder.Wait(t, "shop", "to have no dependency while the database does not exist", dependsOn(""))
+	recorder.WaitForWorkload(t, "shop", "to have no dependency while the database does not exist", dependsOn(""))
 	id := env.createFunction("database", service("db", map[string]string{}), nil)
-	recorder.Wait(t, "shop", "to depend on the database", dependsOn("database"))
-	recorder.Wait(t, "own", "to keep its explicit SlimFaas/DependsOn", dependsOn("shop"))
+	recorder.WaitForWorkload(t, "shop", "to depend on the database", dependsOn("database"))
+	recorder.WaitForWorkload(t, "own", "to keep its explicit SlimFaas/DependsOn", dependsOn("shop"))
 	must[client.ContainerRemoveResult](t)(
 		env.engine.api().ContainerRemove(t.Context(), id, client.ContainerRemoveOptions{}))
-	recorder.Wait(t, "shop", "to depend on nothing again", dependsOn(""))
+	recorder.WaitForWorkload(t, "shop", "to depend on nothing again", dependsOn(""))
 }
 
 // The API can act only on functions, whatever name it is given.

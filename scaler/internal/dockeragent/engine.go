@@ -22,21 +22,21 @@ import (
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
-// Timeouts for requests to the engine.
+// Timeouts for requests to the container engine (Docker or Podman).
 const (
-	requestTimeout = 10 * time.Second
-	startTimeout   = time.Minute      // a start waits for volumes and networks
-	maxStopTimeout = time.Hour        // when the engine decides the grace period
-	stopMargin     = 10 * time.Second // added to a known grace period
-	pullTimeout    = 30 * time.Minute // allows for a large image on a slow link
+	requestTimeout        = 10 * time.Second
+	startTimeout          = time.Minute      // a start waits for volumes and networks
+	maxStopRequestTimeout = time.Hour        // for a stop whose grace period the engine chooses
+	stopRequestMargin     = 10 * time.Second // added to the grace period of a stop if that is known
+	pullTimeout           = 30 * time.Minute // allows for a large image on a slow link
 )
 
-// engine wraps the calls to the Docker API that the agent makes. It does not check ownership: callers must
-// modify only containers with SlimFaas labels.
+// engine is a client for the parts of the Docker API that this package uses. It does not check ownership:
+// callers must modify only containers with SlimFaas labels.
 type engine struct {
-	options []client.Opt
-	client  atomic.Pointer[client.Client]
-	podman  atomic.Bool // the engine is Podman, whose Docker API differs in details
+	options  []client.Opt
+	client   atomic.Pointer[client.Client]
+	isPodman atomic.Bool // the engine is Podman, whose Docker API differs in details
 }
 
 // newEngine returns a client for the engine at host, which defaults to DOCKER_HOST and then to the standard
@@ -52,8 +52,8 @@ func newEngine(host string) (*engine, error) {
 	return e, nil
 }
 
-// resetClient replaces the API client. A client negotiates the API version only once, and a restarted engine
-// may be older.
+// resetClient replaces the API client. A client negotiates the API version only once, which is not enough if
+// the engine is restarted with an older version.
 func (e *engine) resetClient() error {
 	api, err := client.New(e.options...)
 	if err != nil {
@@ -78,7 +78,7 @@ func (e *engine) detectPodman(ctx context.Context) error {
 	if err != nil {
 		return errors.Join(fmt.Errorf("asking the engine for its version: %w", err), e.resetClient())
 	}
-	e.podman.Store(slices.ContainsFunc(version.Components, func(c system.ComponentVersion) bool {
+	e.isPodman.Store(slices.ContainsFunc(version.Components, func(c system.ComponentVersion) bool {
 		return c.Name == "Podman Engine"
 	}))
 	return nil
@@ -101,20 +101,21 @@ func (e *engine) listByLabels(ctx context.Context, labels ...string) ([]containe
 func (e *engine) inspectContainer(ctx context.Context, id string) (*container.InspectResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout) // the engine blocks while the container is starting
 	defer cancel()
-	found, err := e.api().ContainerInspect(ctx, id, client.ContainerInspectOptions{})
+	result, err := e.api().ContainerInspect(ctx, id, client.ContainerInspectOptions{})
 	if errdefs.IsNotFound(err) {
 		return nil, nil
 	}
 	if err != nil {
 		return nil, fmt.Errorf("inspecting container %s: %w", shortID(id), err)
 	}
-	if e.podman.Load() {
-		normalizePodmanInspect(&found.Container)
+	if e.isPodman.Load() {
+		normalizePodmanInspect(&result.Container)
 	}
-	return &found.Container, nil
+	return &result.Container, nil
 }
 
-// normalizePodmanInspect rewrites Podman's values to Docker's. Podman 5 already does this for the states.
+// normalizePodmanInspect rewrites Podman's container states and stop timeout to the values that Docker would
+// report. Podman 5 and later already report Docker's states.
 func normalizePodmanInspect(c *container.InspectResponse) {
 	switch c.State.Status {
 	case "initialized": // just before it runs
@@ -140,12 +141,12 @@ func (e *engine) startContainer(ctx context.Context, id string) error {
 // stopContainer stops a container. It passes a grace period only if a label sets one. Otherwise the engine
 // uses the container's own setting (-1 waits forever) or its default-stop-timeout.
 func (e *engine) stopContainer(ctx context.Context, id string, config *container.Config) error {
-	timeout, options := maxStopTimeout, client.ContainerStopOptions{}
-	if grace, ok := gracePeriodFromLabel(config); ok {
-		seconds := int(grace / time.Second) // 0 kills immediately
-		timeout, options.Timeout = grace+stopMargin, &seconds
-	} else if e.podman.Load() && config.StopTimeout == nil { // Podman would kill it at once
-		seconds := int(defaultGrace / time.Second)
+	timeout, options := maxStopRequestTimeout, client.ContainerStopOptions{}
+	if stopTimeout, ok := stopTimeoutFromLabel(config); ok {
+		seconds := int(stopTimeout / time.Second) // 0 kills immediately
+		timeout, options.Timeout = stopTimeout+stopRequestMargin, &seconds
+	} else if e.isPodman.Load() && config.StopTimeout == nil { // Podman would kill it at once
+		seconds := int(defaultStopTimeout / time.Second)
 		options.Timeout = &seconds
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
@@ -205,9 +206,10 @@ func (e *engine) createContainer(ctx context.Context, c *containerSpec) (string,
 	return created.ID, nil
 }
 
-// subscribeEvents streams container and network events until ctx is done or the connection ends. It filters
-// by action, because each health check alone causes three events. It cannot filter by label, because Podman
-// matches labels only together with their values, so callers use isContainerEventWithLabel.
+// subscribeEvents streams container and network events until ctx is done or the connection ends. It requests
+// only the actions that matter, because otherwise every health check would produce three exec events. It
+// cannot filter by label, because Podman matches labels only together with their values, so callers use
+// isContainerEventWithLabel.
 func (e *engine) subscribeEvents(ctx context.Context, since time.Time) client.EventsResult {
 	filters := client.Filters{}
 	filters.Add("type", string(events.ContainerEventType), string(events.NetworkEventType)).Add("event",
@@ -216,34 +218,34 @@ func (e *engine) subscribeEvents(ctx context.Context, since time.Time) client.Ev
 		string(events.ActionPause), string(events.ActionUnPause), string(events.ActionRename), string(events.ActionDestroy),
 		string(events.ActionRemove),
 		string(events.ActionHealthStatus), string(events.ActionUpdate), string(events.ActionConnect),
-		podmanDied, podmanCleanup)
+		podmanEventDied, podmanEventCleanup)
 	return e.api().Events(ctx, client.EventsListOptions{Filters: filters, Since: strconv.FormatInt(since.Unix(), 10)})
 }
 
 // Podman-specific event filters. Podman reports an exit as "die", but its filter for that is "died".
 const (
-	podmanDied    = "died"
-	podmanCleanup = "cleanup"
+	podmanEventDied    = "died"
+	podmanEventCleanup = "cleanup"
 )
 
 // isContainerEventWithLabel reports whether e concerns a container that has label.
 func isContainerEventWithLabel(e *events.Message, label string) bool {
-	_, labelled := e.Actor.Attributes[label]
-	return labelled && e.Type == events.ContainerEventType
+	_, hasLabel := e.Actor.Attributes[label]
+	return hasLabel && e.Type == events.ContainerEventType
 }
 
 // inspectImage returns the details of a local image, or nil if it is not present.
 func (e *engine) inspectImage(ctx context.Context, name string) (*image.InspectResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	found, err := e.api().ImageInspect(ctx, name)
+	result, err := e.api().ImageInspect(ctx, name)
 	if errdefs.IsNotFound(err) {
 		return nil, nil
 	}
 	if err != nil {
 		return nil, fmt.Errorf("inspecting the image %s: %w", name, err)
 	}
-	return &found.InspectResponse, nil
+	return &result.InspectResponse, nil
 }
 
 // pullImage pulls an image from its registry, without credentials.
@@ -281,19 +283,19 @@ const logReopenDelay = 200 * time.Millisecond
 // streamLogs copies the last lines of a container's output to w, and keeps following it while shouldFollow
 // returns true. The engine closes the log each time the container exits, so streamLogs reopens it.
 func (e *engine) streamLogs(
-	ctx context.Context, w io.Writer, name string, lines int, shouldFollow func(*container.InspectResponse) bool,
+	ctx context.Context, w io.Writer, name string, tailLines int, shouldFollow func(*container.InspectResponse) bool,
 ) error {
-	options := client.ContainerLogsOptions{Tail: strconv.Itoa(lines)}
+	options := client.ContainerLogsOptions{Tail: strconv.Itoa(tailLines)}
 	for {
-		found, err := e.inspectContainer(ctx, name)
+		inspected, err := e.inspectContainer(ctx, name)
 		if err != nil {
 			return err
 		}
-		if found == nil {
+		if inspected == nil {
 			return fmt.Errorf("reading the output of %q: %w", name, localapi.ErrUnknown)
 		}
-		options.Follow = shouldFollow(found)
-		if err := e.copyLogs(ctx, w, found, options); err != nil {
+		options.Follow = shouldFollow(inspected)
+		if err := e.copyLogs(ctx, w, inspected, options); err != nil {
 			return fmt.Errorf("reading the output of %s: %w", name, err)
 		}
 		if !options.Follow {

@@ -138,7 +138,7 @@ func TestConformance(t *testing.T) {
 		env.startAgent()
 		scaler, relay := env.connectScaler()
 		return orchestratortest.Fixture{
-			Orchestrator: scaler, Single: "single", Pair: "pair", Interrupt: func() { relay.Cut(0) },
+			Orchestrator: scaler, OneReplicaFunction: "single", TwoReplicaFunction: "pair", InterruptWatch: func() { relay.Cut(0) },
 		}
 	})
 }

@@ -53,7 +53,7 @@ type eventFixture struct {
 func newEventFixture(t *testing.T) eventFixture {
 	t.Helper()
 	fixture := eventFixture{newDriverWithFakeEngine(t, http.NotFound), runningShop()}
-	fixture.disconnected = false
+	fixture.engineUnreachable = false
 	fixture.updateContainer("shop", newContainerInfo(fixture.shop, nil), true)
 	return fixture
 }
@@ -77,7 +77,7 @@ func (fixture eventFixture) sendEvents(id string, ago time.Duration, actions str
 			Type: events.ContainerEventType, Action: events.Action(action), TimeNano: at.UnixNano(),
 			Actor: events.Actor{ID: id, Attributes: attributes},
 		})
-		fixture.work.Wait()
+		fixture.wg.Wait()
 		if id == "shop" && action == "die" {
 			fixture.shop.State.Status, fixture.shop.State.FinishedAt = container.StateExited, at.Format(time.RFC3339Nano)
 			fixture.updateContainer(id, newContainerInfo(fixture.shop, nil), false)
@@ -110,7 +110,7 @@ func TestEventsIdentifyUserStops(t *testing.T) {
 		fixture := newEventFixture(t)
 		fixture.shop.State.ExitCode = c.code
 		fixture.sendEvents("shop", 0, c.events)
-		if got := fixture.byContainer["shop"].plan.StoppedByUser(); got != c.wantUserStop {
+		if got := fixture.workloadByContainer["shop"].plan.StoppedByUser(); got != c.wantUserStop {
 			t.Errorf("%s: StoppedByUser() = %v", name, got)
 		}
 	}
@@ -134,7 +134,7 @@ func TestSlowEngineShutdownIsNotUserStop(t *testing.T) {
 		fixture.sendEvents("slow", c.slowSignaled, "kill=15")
 		fixture.sendEvents("slow", c.slowStopped, "kill=9 die stop")
 		fixture.handleDisconnect()
-		if got := fixture.byContainer["shop"].plan.StoppedByUser(); got != c.wantUserStop {
+		if got := fixture.workloadByContainer["shop"].plan.StoppedByUser(); got != c.wantUserStop {
 			t.Errorf("%s: StoppedByUser() = %v", name, got)
 		}
 	}
@@ -187,7 +187,7 @@ func TestStopSendsTimeoutOnlyFromLabel(t *testing.T) {
 		},
 		"Podman has no default": {podman: true, want: "10"},
 	} {
-		d.engine.podman.Store(c.podman)
+		d.engine.isPodman.Store(c.podman)
 		if err := d.engine.stopContainer(t.Context(), "shop", &c.config); err != nil {
 			t.Fatal(err)
 		}

@@ -19,27 +19,28 @@ import (
 	"github.com/slimfaas/slimfaas/shared/printable"
 )
 
-// Timing of health checks that are commands. The engine runs the first check only after a full interval, so
-// the agent runs it as soon as the container starts. Each check costs the engine a process, so the delay
-// between checks grows with the elapsed time: it adds at most a tenth to a function's start time.
+// Timing of health checks that are commands. The engine (Docker or Podman) runs the first check only after a
+// full interval, so this process runs the command itself as soon as the container starts. Each check spawns a
+// process, so checks become rarer over time: the delay between two is a tenth of the time elapsed so far.
+// Readiness is thus noticed at most 10 % late.
 const (
 	minCheckInterval    = 50 * time.Millisecond
-	checkBackoffDivisor = 10
+	elapsedToDelayRatio = 10
 	defaultCheckTimeout = 30 * time.Second // the engine's default
-	killTimeout         = 5 * time.Second
+	checkKillTimeout    = 5 * time.Second
 	maxConcurrentChecks = 8 // across all containers
 	execPollInterval    = 10 * time.Millisecond
 )
 
-// checkCommand is a health check that must be executed inside the container.
-type checkCommand struct {
+// healthCheckCommand is a health check that must be executed inside the container.
+type healthCheckCommand struct {
 	argv    []string
 	timeout time.Duration
 }
 
-// checkCommandOf returns a container's health check as the engine would run it. argv is empty if there is
+// healthCheckCommandOf returns a container's health check as the engine would run it. argv is empty if there is
 // none.
-func checkCommandOf(c *container.Config) (check checkCommand) {
+func healthCheckCommandOf(c *container.Config) (check healthCheckCommand) {
 	if c.Healthcheck == nil || len(c.Healthcheck.Test) < 2 {
 		return check
 	}
@@ -60,19 +61,19 @@ func checkCommandOf(c *container.Config) (check checkCommand) {
 // nextCheckDelay returns the delay before the next check of a container that has been checked for elapsed so
 // far. It never exceeds the engine's own interval.
 func nextCheckDelay(elapsed, engineInterval time.Duration) time.Duration {
-	return min(max(elapsed/checkBackoffDivisor, minCheckInterval), engineInterval)
+	return min(max(elapsed/elapsedToDelayRatio, minCheckInterval), engineInterval)
 }
 
 // checkUntilReady runs a starting container's health check until it passes. ctx is canceled if the engine
 // reports the container's health first.
 func (d *Driver) checkUntilReady(ctx context.Context, w *workload, r *readiness, info *containerInfo) {
-	for began := time.Now(); ; {
+	for startedAt := time.Now(); ; {
 		select {
 		case d.checkSlots <- struct{}{}:
 		case <-ctx.Done():
 			return
 		}
-		lastLine, err := d.engine.runHealthCheck(ctx, info.plan.ID, info.healthCommand)
+		lastLine, err := d.engine.runHealthCheck(ctx, info.state.ID, info.healthCommand)
 		<-d.checkSlots
 		switch {
 		case ctx.Err() != nil:
@@ -83,12 +84,12 @@ func (d *Driver) checkUntilReady(ctx context.Context, w *workload, r *readiness,
 		case errors.Is(err, errCheckUnkillable), errdefs.IsPermissionDenied(err), errdefs.IsUnauthorized(err),
 			errdefs.IsNotFound(err), errdefs.IsNotImplemented(err):
 			d.opts.Log.Info("cannot run the health check early, waiting for the engine to run it",
-				"container", info.plan.Name, "err", err)
+				"container", info.state.Name, "err", err)
 			return
-		case errors.Is(err, errCheckFailed) && time.Since(began) > notReadyReportDelay:
+		case errors.Is(err, errCheckFailed) && time.Since(startedAt) > notReadyReportDelay:
 			d.reportNotReady(ctx, w, r, info, "its health check fails: "+cmp.Or(lastLine, err.Error()))
 		}
-		if !notify.Pause(ctx, nextCheckDelay(time.Since(began), info.healthInterval)) {
+		if !notify.Pause(ctx, nextCheckDelay(time.Since(startedAt), info.healthInterval)) {
 			return
 		}
 	}
@@ -106,45 +107,45 @@ const checkMarkerEnv = "SLIMFAAS_CHECK"
 
 // runHealthCheck runs a container's health check once, as the engine does. lastLine is the last line of a
 // failed check's output.
-func (e *engine) runHealthCheck(ctx context.Context, id string, check checkCommand) (lastLine string, err error) {
+func (e *engine) runHealthCheck(ctx context.Context, id string, check healthCheckCommand) (lastLine string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, check.timeout)
 	defer cancel()
-	mark := checkMarkerEnv + "=" + rand.Text()
-	output, code, err := e.execCommand(ctx, id, client.ExecCreateOptions{Cmd: check.argv, Env: []string{mark}})
+	markerEnvVar := checkMarkerEnv + "=" + rand.Text()
+	output, exitCode, err := e.execCommand(ctx, id, client.ExecCreateOptions{Cmd: check.argv, Env: []string{markerEnvVar}})
 	switch {
-	case ctx.Err() != nil && !e.killCheckProcesses(ctx, id, mark):
+	case ctx.Err() != nil && !e.killCheckProcesses(ctx, id, markerEnvVar):
 		return "", errCheckUnkillable
 	case ctx.Err() != nil:
 		return "", fmt.Errorf("%w: it took longer than %v", errCheckFailed, check.timeout)
 	case err != nil:
 		return "", err
-	case code != 0:
-		return printable.LastLine(output, maxHealthOutputBytes), fmt.Errorf("%w: exit status %d", errCheckFailed, code)
+	case exitCode != 0:
+		return printable.LastLine(output, maxHealthOutputBytes), fmt.Errorf("%w: exit status %d", errCheckFailed, exitCode)
 	}
 	return "", nil
 }
 
-// killCheckProcesses kills the processes that have mark in their environment, and reports whether it
+// killCheckProcesses kills the processes that have markerEnvVar in their environment, and reports whether it
 // succeeded. The engine has no API for this, so it runs a script of shell builtins in the container. Without
 // a shell, the check runs until it exits or the container stops.
-func (e *engine) killCheckProcesses(ctx context.Context, id, mark string) (done bool) {
+func (e *engine) killCheckProcesses(ctx context.Context, id, markerEnvVar string) (ok bool) {
 	const script = `for p in /proc/[0-9]*; do
   while IFS= read -r line || [ -n "$line" ]; do
     case $line in *"$0"*) kill -9 "${p#/proc/}";; esac
   done <"$p/environ"
 done 2>/dev/null
 exit 0`
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), killTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), checkKillTimeout)
 	defer cancel()
-	_, code, err := e.execCommand(ctx, id, client.ExecCreateOptions{Cmd: []string{"/bin/sh", "-c", script, mark}})
-	return err == nil && code == 0
+	_, exitCode, err := e.execCommand(ctx, id, client.ExecCreateOptions{Cmd: []string{"/bin/sh", "-c", script, markerEnvVar}})
+	return err == nil && exitCode == 0
 }
 
 // execCommand runs a command in a container, with the container's user, environment and working directory. It
 // returns the tail of the output and the exit code.
 func (e *engine) execCommand(
 	ctx context.Context, id string, options client.ExecCreateOptions,
-) (output string, code int, err error) {
+) (output string, exitCode int, err error) {
 	options.AttachStdout, options.AttachStderr = true, true
 	created, err := e.api().ExecCreate(ctx, id, options)
 	if err != nil {
@@ -161,12 +162,12 @@ func (e *engine) execCommand(
 		return "", 0, fmt.Errorf("reading from a command in container %s: %w", shortID(id), err)
 	}
 	for { // the engine may record the exit after the stream has ended
-		found, err := e.api().ExecInspect(ctx, created.ID, client.ExecInspectOptions{})
+		execState, err := e.api().ExecInspect(ctx, created.ID, client.ExecInspectOptions{})
 		if err != nil {
 			return "", 0, fmt.Errorf("reading the exit code of a command in container %s: %w", shortID(id), err)
 		}
-		if !found.Running {
-			return string(tail), found.ExitCode, nil
+		if !execState.Running {
+			return string(tail), execState.ExitCode, nil
 		}
 		if !notify.Pause(ctx, execPollInterval) {
 			return "", 0, ctx.Err()

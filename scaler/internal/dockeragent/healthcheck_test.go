@@ -28,12 +28,12 @@ func TestCheckCommandAndDelay(t *testing.T) {
 		{[]string{"CMD-SHELL", "x"}, []string{"/bin/bash", "-ec"}, 0, "/bin/bash|-ec|x", 30 * time.Second},
 	} {
 		check := &container.HealthConfig{Test: c.test, Timeout: c.timeout}
-		got := checkCommandOf(&container.Config{Shell: c.shell, Healthcheck: check})
+		got := healthCheckCommandOf(&container.Config{Shell: c.shell, Healthcheck: check})
 		if strings.Join(got.argv, "|") != c.want || got.timeout != c.wantTimeout {
 			t.Errorf("%q: argv %q, timeout %v", c.test, got.argv, got.timeout)
 		}
 	}
-	if got := checkCommandOf(&container.Config{}); got.argv != nil {
+	if got := healthCheckCommandOf(&container.Config{}); got.argv != nil {
 		t.Errorf("without a health check: %q", got.argv)
 	}
 	for elapsed, want := range map[time.Duration]time.Duration{
@@ -80,7 +80,7 @@ func TestCommandHealthCheckRunsEarly(t *testing.T) {
 	} {
 		began := time.Now()
 		mustWake(t, scaler, c.name)
-		recorder.Wait(t, c.name, "to be ready", hasReadyReplicas(1))
+		recorder.WaitForWorkload(t, c.name, "to be ready", hasReadyReplicas(1))
 		took := time.Since(began)
 		t.Logf("%s: ready after %v", c.name, took)
 		if took < c.minTime || took > c.maxTime {

@@ -26,9 +26,9 @@ func newInertDriver(t *testing.T) *Driver {
 	d := newDriverWithFakeEngine(t, http.NotFound)
 	canceled, cancel := context.WithCancel(t.Context())
 	cancel()
-	d.rootCtx, d.runs.rootCtx, d.disconnected = canceled, canceled, false
-	t.Cleanup(d.work.Wait)
-	t.Cleanup(d.runs.work.Wait)
+	d.rootCtx, d.runs.rootCtx, d.engineUnreachable = canceled, canceled, false
+	t.Cleanup(d.wg.Wait)
+	t.Cleanup(d.runs.wg.Wait)
 	return d
 }
 
@@ -49,7 +49,7 @@ func TestFunctionJSONIsStable(t *testing.T) {
 	t.Parallel()
 	d := newInertDriver(t)
 	before := d.Revision()
-	d.synced = true
+	d.hasSynced = true
 	d.updateContainer("shop", exitedContainer("shop"), true)
 	watch := d.Watch()
 	defer d.Unwatch(watch)
@@ -71,8 +71,8 @@ func TestFunctionJSONIsStable(t *testing.T) {
 	components, workloads := d.Status()
 	status, _ := json.Marshal(workloads)
 	fmt.Fprintf(transcript, "status: %d components, %s\n", len(components), status)
-	d.work.Wait()
-	shop := d.byContainer["shop"]
+	d.wg.Wait()
+	shop := d.workloadByContainer["shop"]
 	d.reconcile(shop) // no change, so no event
 	d.updateContainer("shop", nil, true)
 	d.reconcile(shop)
@@ -97,7 +97,7 @@ func TestRunJSONIsStable(t *testing.T) {
 	r.restoreResults()
 	configuration, _ := job.Configuration{Image: "image"}.Complete()
 	setJobs := func(jobs job.Configurations) {
-		r.configured = jobs
+		r.configuredJobs = jobs
 		if err := r.loadJobs(t.Context(), nil); err != nil {
 			t.Fatal(err)
 		}
@@ -106,14 +106,14 @@ func TestRunJSONIsStable(t *testing.T) {
 	watch := r.WatchRuns()
 	defer r.UnwatchRuns(watch)
 	transcript := bytes.NewBuffer(bytes.Join(watch.First, nil))
-	setJobs(r.configured) // no change, so no event
+	setJobs(r.configuredJobs) // no change, so no event
 	id := uuid.MustParse("01234567-89ab-7def-8123-456789abcdef")
 	name := job.RunName("report", id)
 	request := wire.LocalRunStart{Name: name, ID: id.String(), Job: "report", Epoch: 5, Run: []byte(`{}`)}
 	if _, err := r.StartRun(request); err != nil {
 		t.Fatal(err)
 	}
-	r.work.Wait()
+	r.wg.Wait()
 	for range 2 {
 		r.publishRun(r.runs[name], wire.LocalRun{State: wire.LocalRunRunning, Attempts: 2, Host: "10.0.0.2"})
 	}
@@ -134,7 +134,7 @@ func TestStateFileJSONIsStable(t *testing.T) {
 	t.Parallel()
 	d := newInertDriver(t)
 	d.opts.StateDir, d.runs.stateDir = "testdata/state", "testdata/state"
-	d.restoredCauses, _ = d.loadState()
+	d.restoredStopCauses, _ = d.loadState()
 	d.runs.restoreResults()
 	for _, name := range []string{"shop", "task", "web"} {
 		d.updateContainer(name, exitedContainer(name), true)

@@ -7,27 +7,28 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
-// Container labels. Users set those that begin with SlimFaas/. The agent sets those that begin with
-// slimfaas.io/ on clones and on the containers of runs.
+// Container labels. Users set those that begin with SlimFaas/. The Docker agent (this package) sets those
+// that begin with slimfaas.io/ on the containers that it creates: clones, which are extra replicas copied
+// from a user's container, and job runs.
 const (
-	labelFunction  = function.AnnotationFunction
-	labelNamespace = "SlimFaas/Namespace"
-	labelTemplate  = "SlimFaas/template" // marks the template containers of SlimFaas for .NET, which are ignored
-	labelApp       = "app"
+	labelFunction       = function.AnnotationFunction
+	labelNamespace      = "SlimFaas/Namespace"
+	labelDotnetTemplate = "SlimFaas/template" // marks templates of SlimFaas for .NET, which are ignored
+	labelApp            = "app"               // overrides the name of the function or job
 
-	labelCloneOf  = "slimfaas.io/clone-of" // name of the function
-	labelHash     = "slimfaas.io/spec-hash"
-	labelNumber   = "slimfaas.io/number"
-	labelRun      = "slimfaas.io/run" // id of the run in the queue
-	labelJob      = "slimfaas.io/job" // name of the job
-	labelDeadline = "slimfaas.io/active-deadline-seconds"
+	labelCloneOf      = "slimfaas.io/clone-of" // name of the function
+	labelSettingsHash = "slimfaas.io/spec-hash"
+	labelCloneNumber  = "slimfaas.io/number"
+	labelRunID        = "slimfaas.io/run" // the ID that the queue gave the job run
+	labelJobName      = "slimfaas.io/job" // name of the job
+	labelDeadline     = "slimfaas.io/active-deadline-seconds"
 
-	composeProject  = "com.docker.compose.project"
-	composeService  = "com.docker.compose.service"
-	composeNumber   = "com.docker.compose.container-number"
-	composeOneOff   = "com.docker.compose.oneoff"
-	composeDepends  = "com.docker.compose.depends_on" // Compose v2: db:service_healthy:false,…
-	composeReplaces = "com.docker.compose.replace"    // Compose v2, on a container that is to replace another
+	composeProject   = "com.docker.compose.project"
+	composeService   = "com.docker.compose.service"
+	composeNumber    = "com.docker.compose.container-number"
+	composeOneOff    = "com.docker.compose.oneoff"
+	composeDependsOn = "com.docker.compose.depends_on" // Compose v2: db:service_healthy:false,…
+	composeReplaces  = "com.docker.compose.replace"    // Compose v2, on a container that is to replace another
 )
 
 // isFunction reports whether the labels declare a function. It accepts the same spellings of true as SlimFaas
@@ -36,22 +37,22 @@ func isFunction(labels map[string]string) bool { return function.IsFunction(labe
 
 // functionName returns the name of a container's function: the function that it is a clone of, its app label,
 // its Compose service or its own name, in that order.
-func functionName(labels map[string]string, container string) string {
+func functionName(labels map[string]string, containerName string) string {
 	for _, label := range []string{labelCloneOf, labelApp, composeService} {
 		if name := strings.TrimSpace(labels[label]); name != "" {
 			return name
 		}
 	}
-	return container
+	return containerName
 }
 
-// isBeingReplaced reports whether name is a temporary one, with a prefix of twelve hexadecimal digits.
+// isTemporaryComposeName reports whether name is a temporary one, with a prefix of twelve hexadecimal digits.
 // Compose gives such a name to the old or the new container while it recreates a service.
-func isBeingReplaced(name string) bool {
-	id, rest, found := strings.Cut(name, "_")
-	if !found || rest == "" || len(id) != 12 {
+func isTemporaryComposeName(name string) bool {
+	prefix, regularName, found := strings.Cut(name, "_")
+	if !found || regularName == "" || len(prefix) != 12 {
 		return false
 	}
-	_, err := strconv.ParseUint(id, 16, 64)
+	_, err := strconv.ParseUint(prefix, 16, 64)
 	return err == nil
 }

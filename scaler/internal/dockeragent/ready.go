@@ -13,105 +13,106 @@ import (
 	"github.com/slimfaas/slimfaas/shared/probe"
 )
 
-// Timing of the probes of a starting container. They are frequent for fastProbePeriod, and slower afterwards.
+// Timing of the probes of a starting container. They are frequent for fastProbePhaseDuration, and slower
+// afterwards.
 const (
-	fastProbeInterval   = 25 * time.Millisecond
-	fastProbePeriod     = 3 * time.Second
-	slowProbeInterval   = 250 * time.Millisecond
-	defaultProbeTimeout = 2 * time.Second
-	notReadyReportDelay = time.Second // most functions are ready by then; later failures are reported
+	fastProbeInterval      = 25 * time.Millisecond
+	fastProbePhaseDuration = 3 * time.Second
+	slowProbeInterval      = 250 * time.Millisecond
+	defaultProbeTimeout    = 2 * time.Second
+	notReadyReportDelay    = time.Second // most functions are ready by then; later failures are reported
 
-	// assumeReadyAfter is the uptime after which a container found at the agent's start counts as ready
-	// without a probe.
+	// assumeReadyAfter is the uptime after which a container that was already running when this process (the
+	// Docker agent) started counts as ready without a probe.
 	assumeReadyAfter = 10 * time.Second
 )
 
 // readiness is the readiness state of a container since its last start.
 type readiness struct {
-	instance string
-	ready    bool
-	wasReady bool
-	cancel   context.CancelFunc // stops the probe or check loop; nil if none is running
-	detail   string             // why the last probe failed; set after notReadyReportDelay
+	instanceID     string // identifies that start; see containerInfo.instanceID
+	isReady        bool
+	wasReady       bool               // it has been ready at some time since that start
+	cancelProbing  context.CancelFunc // stops the probe or check loop; nil if none is running
+	notReadyReason string             // why the last probe failed; set after notReadyReportDelay
 }
 
-// updateReadiness decides whether a container is ready, and starts or stops probing it. Once the engine's
-// health check has passed or failed, it decides. The engine runs the first check only after a full interval,
-// so until then, or without a health check, the container is ready when the agent's own probe or check
-// succeeds. The caller holds d.mu.
+// updateReadiness decides whether a container is ready, and starts or stops probing it. Docker's own health
+// check takes precedence once it has passed or failed. Docker runs the first check only after a full
+// interval, so until then, or without a health check, the container is ready when the agent's network probe
+// or its own execution of the health check command succeeds. The caller holds d.mu.
 func (d *Driver) updateReadiness(w *workload, info *containerInfo) {
-	id := info.plan.ID
+	id := info.state.ID
 	r := w.readiness[id]
-	if r == nil || r.instance != info.instanceID() {
-		if r != nil && r.cancel != nil {
-			r.cancel()
+	if r == nil || r.instanceID != info.instanceID() {
+		if r != nil && r.cancelProbing != nil {
+			r.cancelProbing()
 		}
 		// A container that ran before the agent started counts as ready, so that calls continue while the
 		// agent is replaced.
 		r = &readiness{
-			instance: info.instanceID(),
-			wasReady: !d.synced && info.health != healthStarting && time.Since(info.plan.Started) > assumeReadyAfter,
+			instanceID: info.instanceID(),
+			wasReady:   !d.hasSynced && info.health != healthStarting && time.Since(info.state.StartedAt) > assumeReadyAfter,
 		}
 		w.readiness[id] = r
 	}
-	running := info.plan.Status == plan.Running
+	running := info.state.Status == plan.Running
 	switch {
 	case !running:
-		r.ready = false
+		r.isReady = false
 	case info.health == unhealthy:
-		r.ready = false
-	case info.health == healthy && (r.wasReady || !info.probeFromLabel):
-		r.ready = true
-	case info.health == noHealthCheck && (info.port == 0 || info.address == "") || info.probeFromLabel && info.probe.None:
-		r.ready = true // there is nothing to probe
+		r.isReady = false
+	case info.health == healthy && (r.wasReady || !info.isProbeFromLabel):
+		r.isReady = true
+	case info.health == noHealthCheck && (info.port == 0 || info.address == "") || info.isProbeFromLabel && info.probe.None:
+		r.isReady = true // there is nothing to probe
 	case r.wasReady:
-		r.ready = true // it was paused, or its health check has not run yet
-	case r.cancel == nil && info.address != "" && info.probe != nil &&
-		(info.probeFromLabel || info.health == noHealthCheck || info.probeEarly):
+		r.isReady = true // it was paused, or its health check has not run yet
+	case r.cancelProbing == nil && info.address != "" && info.probe != nil &&
+		(info.isProbeFromLabel || info.health == noHealthCheck || info.probeEarly):
 		var ctx context.Context
-		ctx, r.cancel = context.WithCancel(d.rootCtx)
-		d.work.Go(func() { d.probeUntilReady(ctx, w, r, info) })
+		ctx, r.cancelProbing = context.WithCancel(d.rootCtx)
+		d.wg.Go(func() { d.probeUntilReady(ctx, w, r, info) })
 		return
-	case r.cancel == nil && info.health == healthStarting && info.probe == nil && info.probeEarly &&
+	case r.cancelProbing == nil && info.health == healthStarting && info.probe == nil && info.probeEarly &&
 		len(info.healthCommand.argv) > 0:
 		var ctx context.Context
-		ctx, r.cancel = context.WithCancel(d.rootCtx)
-		d.work.Go(func() { d.checkUntilReady(ctx, w, r, info) })
+		ctx, r.cancelProbing = context.WithCancel(d.rootCtx)
+		d.wg.Go(func() { d.checkUntilReady(ctx, w, r, info) })
 		return
 	}
-	r.wasReady = r.wasReady || r.ready
-	if r.cancel != nil && (r.wasReady || !running || info.health == unhealthy && info.probe == nil) {
-		r.cancel()
-		r.cancel = nil
+	r.wasReady = r.wasReady || r.isReady
+	if r.cancelProbing != nil && (r.wasReady || !running || info.health == unhealthy && info.probe == nil) {
+		r.cancelProbing()
+		r.cancelProbing = nil
 	}
 }
 
 // probeUntilReady probes a starting container until it has succeeded SuccessThreshold times in a row.
 func (d *Driver) probeUntilReady(ctx context.Context, w *workload, r *readiness, info *containerInfo) {
-	began, successes := time.Now(), 0
-	for pause := time.Duration(0); successes < max(info.probe.SuccessThreshold, 1); {
+	startedAt, successes := time.Now(), 0
+	for delay := time.Duration(0); successes < max(info.probe.SuccessThreshold, 1); {
 		if !info.probeEarly { // one probe per period, like a kubelet
-			pause = info.probe.Period
+			delay = info.probe.Period
 		}
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(pause):
+		case <-time.After(delay):
 		}
 		probeCtx, cancel := context.WithTimeout(ctx, cmp.Or(info.probe.Timeout, defaultProbeTimeout))
 		err := info.newProber().Probe(probeCtx, info.address, info.port, info.probe)
 		cancel()
-		if err != nil && time.Since(began) > notReadyReportDelay {
+		if err != nil && time.Since(startedAt) > notReadyReportDelay {
 			d.reportNotReady(ctx, w, r, info, info.explainProbeError(err))
 		}
 		switch {
 		case err == nil:
 			successes++
-			pause = info.probe.Period
-		case time.Since(began) > fastProbePeriod:
-			successes, pause = 0, slowProbeInterval
+			delay = info.probe.Period
+		case time.Since(startedAt) > fastProbePhaseDuration:
+			successes, delay = 0, slowProbeInterval
 		default:
-			successes, pause = 0, fastProbeInterval
+			successes, delay = 0, fastProbeInterval
 		}
 	}
 	d.markReady(ctx, w, r, info)
@@ -121,29 +122,29 @@ func (d *Driver) probeUntilReady(ctx context.Context, w *workload, r *readiness,
 func (d *Driver) markReady(ctx context.Context, w *workload, r *readiness, info *containerInfo) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if ctx.Err() != nil || w.readiness[info.plan.ID] != r {
+	if ctx.Err() != nil || w.readiness[info.state.ID] != r {
 		return
 	}
-	r.ready, r.wasReady, r.detail = true, true, ""
-	r.cancel()
-	r.cancel = nil
-	if known := w.containers[info.plan.ID]; known != nil {
-		known.plan.WasReady = true
+	r.isReady, r.wasReady, r.notReadyReason = true, true, ""
+	r.cancelProbing()
+	r.cancelProbing = nil
+	if latestInfo := w.containers[info.state.ID]; latestInfo != nil {
+		latestInfo.state.WasReady = true
 	}
 	d.reconcile(w)
 }
 
 // reportNotReady publishes why a container is not ready yet, and logs the first reason.
-func (d *Driver) reportNotReady(ctx context.Context, w *workload, r *readiness, info *containerInfo, text string) {
+func (d *Driver) reportNotReady(ctx context.Context, w *workload, r *readiness, info *containerInfo, reason string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if ctx.Err() != nil || w.readiness[info.plan.ID] != r || r.detail == text {
+	if ctx.Err() != nil || w.readiness[info.state.ID] != r || r.notReadyReason == reason {
 		return
 	}
-	if r.detail == "" {
-		d.opts.Log.Warn("function is not ready yet", "fn", w.name, "container", info.plan.Name, "reason", text)
+	if r.notReadyReason == "" {
+		d.opts.Log.Warn("function is not ready yet", "fn", w.name, "container", info.state.Name, "reason", reason)
 	}
-	r.detail = text
+	r.notReadyReason = reason
 	d.publishWorkload(w)
 }
 
@@ -162,5 +163,6 @@ func (info *containerInfo) explainProbeError(err error) string {
 }
 
 func (info *containerInfo) newProber() probe.Prober {
-	return probe.Prober{UserAgent: "slimfaas-docker-driver", Stays: info.noRedirects}
+	// Stays makes the prober not follow redirects.
+	return probe.Prober{UserAgent: "slimfaas-docker-driver", Stays: info.probeIgnoresRedirects}
 }

@@ -16,52 +16,54 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// run is one run of a job. Its mutable fields belong to the goroutine that superviseRun starts.
-type run struct {
+// jobRun is one execution of a job, in its own container. It exists until a scaler drops (deletes) it with
+// DropRun. Its mutable fields belong to the goroutine that superviseRun starts.
+type jobRun struct {
 	name, id, job string // immutable
 
-	wakeup     notify.Signal   // its container or the engine changed, or it was dropped
-	ctx        context.Context // canceled by drop
-	drop       context.CancelFunc
-	firstState chan struct{} // closed once its state has been read from the engine
+	wakeup          notify.Signal   // signaled when its container changes, after a sync, and by DropRun
+	ctx             context.Context // canceled by requestDelete
+	requestDelete   context.CancelFunc
+	firstStateKnown chan struct{} // closed once its state has been read from the engine
 
 	spec    *containerSpec // the container to create; nil once it exists
-	settled bool           // nothing more happens until it is dropped
+	isFinal bool           // its state no longer changes; it only waits to be dropped
 }
 
 // retryDelay is the wait after a failed engine request.
 const retryDelay = time.Second
 
-// adoptRun takes over a run that an earlier agent started. The caller holds r.mu.
-func (r *runManager) adoptRun(state wire.LocalRun) *run {
+// adoptRun takes over a run that a previous agent process started. The caller holds r.mu.
+func (r *runManager) adoptRun(state wire.LocalRun) *jobRun {
 	r.ledger.Adopt(state)
 	return r.superviseRun(state, nil)
 }
 
-// superviseRun starts the goroutine that drives a published run until it is dropped. The caller holds r.mu.
-func (r *runManager) superviseRun(published wire.LocalRun, spec *containerSpec) *run {
-	tracked := &run{
-		name:       published.Name,
-		id:         published.ID,
-		job:        published.Job,
-		wakeup:     notify.New(),
-		firstState: make(chan struct{}),
-		spec:       spec,
-		settled:    published.Ended(),
+// superviseRun starts the goroutine that calls advanceRun until the run is deleted. state must already be in
+// r.ledger, the store that scalers watch. The caller holds r.mu.
+func (r *runManager) superviseRun(state wire.LocalRun, spec *containerSpec) *jobRun {
+	tracked := &jobRun{
+		name:            state.Name,
+		id:              state.ID,
+		job:             state.Job,
+		wakeup:          notify.New(),
+		firstStateKnown: make(chan struct{}),
+		spec:            spec,
+		isFinal:         state.Ended(),
 	}
-	tracked.ctx, tracked.drop = context.WithCancel(r.rootCtx)
-	r.runs[published.Name] = tracked
+	tracked.ctx, tracked.requestDelete = context.WithCancel(r.rootCtx)
+	r.runs[state.Name] = tracked
 	ctx := r.rootCtx
-	r.work.Go(func() {
-		defer tracked.drop()
+	r.wg.Go(func() {
+		defer tracked.requestDelete()
 		for {
-			pause, done := r.advanceRun(ctx, tracked)
-			if done || ctx.Err() != nil {
+			recheckDelay, deleted := r.advanceRun(ctx, tracked)
+			if deleted || ctx.Err() != nil {
 				return
 			}
 			var timer <-chan time.Time
-			if pause > 0 {
-				timer = time.After(pause)
+			if recheckDelay > 0 {
+				timer = time.After(recheckDelay)
 			}
 			select {
 			case <-ctx.Done():
@@ -74,56 +76,59 @@ func (r *runManager) superviseRun(published wire.LocalRun, spec *containerSpec) 
 	return tracked
 }
 
-// advanceRun inspects a run's container and takes the next step. The caller then waits for a wakeup, or at
-// most for pause if that is not 0. done means that the run has been deleted.
-func (r *runManager) advanceRun(ctx context.Context, tracked *run) (pause time.Duration, done bool) {
+// advanceRun inspects a run's container and takes the next step: it creates, starts, stops or removes the
+// container, or publishes its state. The caller then waits for a wakeup, or at most for recheckDelay if that
+// is not 0.
+func (r *runManager) advanceRun(ctx context.Context, tracked *jobRun) (recheckDelay time.Duration, deleted bool) {
 	name := tracked.name
-	if tracked.settled && tracked.ctx.Err() == nil {
+	if tracked.isFinal && tracked.ctx.Err() == nil {
 		return 0, false
 	}
-	found, err := r.inspectContainer(ctx, name)
+	ctr, err := r.inspectContainer(ctx, name)
 	if err != nil {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		if r.disconnected { // every run gets a wakeup on reconnect
+		if r.engineUnreachable { // every run gets a wakeup on reconnect
 			return 0, false
 		}
 		r.log.Warn("cannot inspect the container of a run", "run", name, "err", err)
 		return retryDelay, false
 	}
-	ours := found != nil && found.Config.Labels[labelRun] == tracked.id
+	belongsToRun := ctr != nil && ctr.Config.Labels[labelRunID] == tracked.id
 	switch {
 	case tracked.ctx.Err() != nil:
-		if !ours {
+		if !belongsToRun {
 			r.deleteRun(tracked)
 			return 0, true
 		}
-		if err := r.stopAndRemove(ctx, found); err != nil {
+		if err := r.stopAndRemove(ctx, ctr); err != nil {
 			r.log.Warn("cannot remove the container of a run", "run", name, "err", err)
 			return retryDelay, false
 		}
 		r.deleteRun(tracked)
 		return 0, true
-	case found == nil && tracked.spec == nil: // the container was removed externally
+	case ctr == nil && tracked.spec == nil: // the container was removed externally
 		r.deleteRun(tracked)
 		return 0, true
-	case found == nil:
+	case ctr == nil:
 		return r.createRunContainer(ctx, tracked), false
-	case !ours:
-		return r.publishOutcome(tracked, wire.LocalRun{
+	case !belongsToRun:
+		return r.publishFinalState(tracked, wire.LocalRun{
 			State:       wire.LocalRunFailed,
 			Detail:      "another container has its name",
 			EndedUnixMs: time.Now().UnixMilli(),
 		}), false
 	}
 	tracked.spec = nil
-	if found.State.Status == container.StateCreated && found.State.Error == "" {
+	if ctr.State.Status == container.StateCreated && ctr.State.Error == "" {
+		// Arriving tells scalers that the run is about to get an address and may use it before it is
+		// published.
 		r.publishRun(tracked, wire.LocalRun{State: wire.LocalRunPending, Arriving: true})
-		if err := r.startContainer(ctx, found.ID); err != nil {
+		if err := r.startContainer(ctx, ctr.ID); err != nil {
 			r.log.Warn("cannot start the container of a run", "run", name, "err", err)
-			refused := ctx.Err() == nil && !client.IsErrConnectionFailed(err) && !errdefs.IsDeadlineExceeded(err)
-			if refused && r.engine.podman.Load() { // Docker stores the error in the container; Podman does not
-				return r.publishOutcome(tracked, wire.LocalRun{
+			engineRefused := ctx.Err() == nil && !client.IsErrConnectionFailed(err) && !errdefs.IsDeadlineExceeded(err)
+			if engineRefused && r.engine.isPodman.Load() { // Docker stores the error in the container; Podman does not
+				return r.publishFinalState(tracked, wire.LocalRun{
 					State: wire.LocalRunFailed, EndedUnixMs: time.Now().UnixMilli(),
 					Detail: "the engine could not start it: " + err.Error(),
 				}), false
@@ -133,15 +138,15 @@ func (r *runManager) advanceRun(ctx context.Context, tracked *run) (pause time.D
 		tracked.wakeup.Send()
 		return 0, false
 	}
-	_, networks := r.location()
-	state, wait := runStateOf(found, networks)
+	_, networks := r.ownProjectAndNetworks()
+	state, stateRecheckDelay := runStateOf(ctr, networks)
 	if state.EndedUnixMs == 0 {
 		r.publishRun(tracked, state)
-		expired, remaining := checkDeadline(found)
+		expired, timeToDeadline := checkDeadline(ctr)
 		if !expired {
-			return cmp.Or(wait, remaining), false
+			return cmp.Or(stateRecheckDelay, timeToDeadline), false
 		}
-		if err := r.engine.stopContainer(ctx, found.ID, found.Config); err != nil && ctx.Err() == nil {
+		if err := r.engine.stopContainer(ctx, ctr.ID, ctr.Config); err != nil && ctx.Err() == nil {
 			r.log.Warn("cannot stop a run that exceeded its deadline", "run", name, "err", err)
 			return retryDelay, false
 		}
@@ -149,8 +154,9 @@ func (r *runManager) advanceRun(ctx context.Context, tracked *run) (pause time.D
 		return 0, false
 	}
 	var tail tailBuffer
-	// N lines are at least N bytes, so this tail is long enough to fill the buffer.
-	if err := r.engine.copyLogs(ctx, &tail, found,
+	// LocalRunOutput is the byte limit of tail. Docker counts lines, but as many lines always fill the
+	// buffer.
+	if err := r.engine.copyLogs(ctx, &tail, ctr,
 		client.ContainerLogsOptions{Tail: strconv.Itoa(wire.LocalRunOutput)}); err != nil {
 		if ctx.Err() != nil {
 			return 0, false
@@ -158,12 +164,12 @@ func (r *runManager) advanceRun(ctx context.Context, tracked *run) (pause time.D
 		r.log.Warn("cannot read the output of a run", "run", name, "err", err)
 	}
 	state.Output = strings.ToValidUTF8(string(tail), "\uFFFD")
-	return r.publishOutcome(tracked, state), false
+	return r.publishFinalState(tracked, state), false
 }
 
 // createRunContainer creates a run's container, pulling its image if necessary. It returns the delay before a
 // retry, or 0.
-func (r *runManager) createRunContainer(ctx context.Context, tracked *run) (pause time.Duration) {
+func (r *runManager) createRunContainer(ctx context.Context, tracked *jobRun) (recheckDelay time.Duration) {
 	name, image := tracked.name, tracked.spec.options.Config.Image
 	r.requestSlots <- struct{}{}
 	_, err := r.engine.createContainer(ctx, tracked.spec)
@@ -198,9 +204,9 @@ func (r *runManager) createRunContainer(ctx context.Context, tracked *run) (paus
 		if tracked.ctx.Err() != nil {
 			return retryDelay
 		}
-		return r.publishOutcome(tracked, wire.LocalRun{State: wire.LocalRunPending, NoImage: true, Detail: detail})
+		return r.publishFinalState(tracked, wire.LocalRun{State: wire.LocalRunPending, NoImage: true, Detail: detail})
 	}
-	return r.publishOutcome(tracked, wire.LocalRun{
+	return r.publishFinalState(tracked, wire.LocalRun{
 		State:       wire.LocalRunFailed,
 		Detail:      "the engine would not make its container: " + err.Error(),
 		EndedUnixMs: time.Now().UnixMilli(),
@@ -231,16 +237,16 @@ func (r *runManager) stopAndRemove(ctx context.Context, c *container.InspectResp
 	return nil
 }
 
-// publishOutcome publishes a run's result, or that its image is unavailable. Either way, nothing more happens
+// publishFinalState publishes a run's result, or that its image is unavailable. Either way, nothing more happens
 // until the run is dropped.
-func (r *runManager) publishOutcome(tracked *run, state wire.LocalRun) (pause time.Duration) {
-	tracked.settled = true
+func (r *runManager) publishFinalState(tracked *jobRun, state wire.LocalRun) (recheckDelay time.Duration) {
+	tracked.isFinal = true
 	r.publishRun(tracked, state)
 	return 0
 }
 
-// publishRun writes a run's state to the ledger.
-func (r *runManager) publishRun(tracked *run, state wire.LocalRun) {
+// publishRun makes a run's state visible to scalers.
+func (r *runManager) publishRun(tracked *jobRun, state wire.LocalRun) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	state.Name, state.ID, state.Job = tracked.name, tracked.id, tracked.job
@@ -249,16 +255,16 @@ func (r *runManager) publishRun(tracked *run, state wire.LocalRun) {
 	tracked.signalFirstState()
 }
 
-// signalFirstState closes firstState if it is still open. The caller holds the mutex of runs.
-func (tracked *run) signalFirstState() {
+// signalFirstState closes firstStateKnown if it is still open. The caller holds runManager.mu.
+func (tracked *jobRun) signalFirstState() {
 	select {
-	case <-tracked.firstState:
+	case <-tracked.firstStateKnown:
 	default:
-		close(tracked.firstState)
+		close(tracked.firstStateKnown)
 	}
 }
 
-func (r *runManager) deleteRun(tracked *run) {
+func (r *runManager) deleteRun(tracked *jobRun) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	tracked.signalFirstState()
@@ -266,7 +272,8 @@ func (r *runManager) deleteRun(tracked *run) {
 	r.ledger.Delete(tracked.name)
 }
 
-// tailBuffer is a writer that keeps the last wire.LocalRunOutput bytes written to it.
+// tailBuffer is a writer that keeps only the last bytes written to it, up to wire.LocalRunOutput, the size
+// limit for a run's published output.
 type tailBuffer []byte
 
 func (b *tailBuffer) Write(p []byte) (int, error) {

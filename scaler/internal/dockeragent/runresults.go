@@ -7,33 +7,34 @@ import (
 	"github.com/slimfaas/slimfaas/shared/ledger"
 )
 
-// resultsFileName is the file with the results of runs whose containers were removed at shutdown. The queue
-// may not have received those results yet, and would otherwise start the runs again.
-const resultsFileName = "ends.json"
+// runResultsFileName is the file with the results of job runs whose containers were removed at shutdown. The
+// SlimFaas queue, which tracks job runs, may not have received those results yet, and would then start the
+// runs again.
+const runResultsFileName = "ends.json"
 
 func (r *runManager) resultsFile() ledger.ResultFile {
-	return ledger.ResultFile(filepath.Join(r.stateDir, resultsFileName))
+	return ledger.ResultFile(filepath.Join(r.stateDir, runResultsFileName))
 }
 
 // saveResults writes the results of ended runs to disk. It returns the names of those runs, whose containers
 // can now be removed.
-func (r *runManager) saveResults() (saved map[string]bool, err error) {
-	saved = map[string]bool{}
+func (r *runManager) saveResults() (savedNames map[string]bool, err error) {
+	savedNames = map[string]bool{}
 	if r.stateDir == "" {
-		return saved, nil
+		return savedNames, nil
 	}
 	results := r.ledger.Ended()
 	if err := r.resultsFile().Save(results); err != nil {
 		return nil, fmt.Errorf("writing run results: %w", err)
 	}
 	for _, result := range results {
-		saved[result.Name] = true
+		savedNames[result.Name] = true
 	}
-	return saved, nil
+	return savedNames, nil
 }
 
-// restoreResults loads the results that the previous agent saved. Scalers drop the runs whose results the
-// queue has.
+// restoreResults loads the results that were saved at the last shutdown, and publishes them to the scalers. A
+// scaler deletes each of these runs once the queue has recorded its result.
 func (r *runManager) restoreResults() {
 	if r.stateDir == "" {
 		return

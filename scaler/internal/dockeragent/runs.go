@@ -20,50 +20,51 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// runManager runs jobs, and implements localapi.Runs. Each run has its own container, which the engine
-// restarts on failure.
+// runManager runs jobs, and implements localapi.Runs. Each run (one execution of a job) has its own
+// container, which the engine (Docker or Podman) restarts on failure.
 //
 // The engine holds all essential state. One goroutine per run inspects the container after each event and
-// takes the next step, so the agent can exit at any moment without losing a run or starting it twice.
+// takes the next step, so this process, the agent, can exit at any moment without losing a run or starting it
+// twice.
 type runManager struct {
-	engine     *engine
-	log        *slog.Logger
-	stateDir   string // see resultsFileName; empty if nothing is saved
-	namespace  string
-	configured job.Configurations // jobs without a container
-	// location returns the agent's own Compose project and networks.
-	location func() (project string, networks []string)
+	engine         *engine
+	log            *slog.Logger
+	stateDir       string // see runResultsFileName; empty if nothing is saved
+	namespace      string
+	configuredJobs job.Configurations // jobs defined in the settings rather than by a container
+	// ownProjectAndNetworks returns the agent's own Compose project and networks.
+	ownProjectAndNetworks func() (project string, networks []string)
 	// functionDependencies calls Driver.functionDependencies once the functions are known.
-	functionDependencies func(ctx context.Context, project, label string) (functions []string)
+	functionDependencies func(ctx context.Context, project, dependsOnLabel string) (functions []string)
 	// functionsChanged signals that a function, which jobs may depend on, was added or removed.
 	functionsChanged notify.Signal
 
-	ledger       *ledger.Runs  // has the state of each run; written only under mu
-	initialSync  chan struct{} // closed after the first full sync
-	work         sync.WaitGroup
-	requestSlots chan struct{} // semaphore for short engine requests
+	ledger          *ledger.Runs  // the state that scalers watch; written only under mu
+	initialSyncDone chan struct{} // closed after the first full sync
+	wg              sync.WaitGroup
+	requestSlots    chan struct{} // semaphore for short engine requests
 
-	mu           sync.Mutex // guards the fields below; never held while blocking
-	rootCtx      context.Context
-	disconnected bool // the engine is unreachable; a full sync follows the reconnect
-	stopping     bool
-	templates    map[string]*jobTemplate
-	runs         map[string]*run
+	mu                sync.Mutex // guards the fields below; never held while blocking
+	rootCtx           context.Context
+	engineUnreachable bool // the engine is unreachable; a full sync follows the reconnect
+	shuttingDown      bool
+	templates         map[string]*jobTemplate
+	runs              map[string]*jobRun
 }
 
-func newRunManager(o Options, e *engine, location func() (string, []string)) *runManager {
+func newRunManager(o Options, e *engine, ownProjectAndNetworks func() (string, []string)) *runManager {
 	return &runManager{
-		engine: e, log: o.Log, stateDir: o.StateDir, namespace: o.Namespace, configured: o.Jobs, location: location,
-		ledger: ledger.NewRuns(o.Log), initialSync: make(chan struct{}),
+		engine: e, log: o.Log, stateDir: o.StateDir, namespace: o.Namespace, configuredJobs: o.Jobs, ownProjectAndNetworks: ownProjectAndNetworks,
+		ledger: ledger.NewRuns(o.Log), initialSyncDone: make(chan struct{}),
 		requestSlots:     make(chan struct{}, maxConcurrentRequests),
-		functionsChanged: notify.New(), templates: map[string]*jobTemplate{}, runs: map[string]*run{},
+		functionsChanged: notify.New(), templates: map[string]*jobTemplate{}, runs: map[string]*jobRun{},
 	}
 }
 
 // StartRun implements localapi.Runs.
 func (r *runManager) StartRun(request wire.LocalRunStart) (wire.LocalRun, error) {
-	refuse := func(sentinel error, why string, args ...any) (wire.LocalRun, error) {
-		return wire.LocalRun{}, fmt.Errorf("starting %s: %w: %s", request.Name, sentinel, fmt.Sprintf(why, args...))
+	refuse := func(sentinel error, format string, args ...any) (wire.LocalRun, error) {
+		return wire.LocalRun{}, fmt.Errorf("starting %s: %w: %s", request.Name, sentinel, fmt.Sprintf(format, args...))
 	}
 	var requested job.Run
 	if err := json.Unmarshal(request.Run, &requested); err != nil {
@@ -73,10 +74,10 @@ func (r *runManager) StartRun(request wire.LocalRunStart) (wire.LocalRun, error)
 	if err != nil || request.Name != job.RunName(request.Job, id) {
 		return refuse(localapi.ErrInvalid, "a run %q of the job %q has another name", request.ID, request.Job)
 	}
-	project, networks := r.location()
+	project, networks := r.ownProjectAndNetworks()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.stopping || r.disconnected {
+	if r.shuttingDown || r.engineUnreachable {
 		return refuse(localapi.ErrStopping, "the Docker engine does not answer")
 	}
 	if err := r.ledger.AdmitStart(request.Name, request.Epoch); err != nil {
@@ -99,16 +100,17 @@ func (r *runManager) StartRun(request wire.LocalRunStart) (wire.LocalRun, error)
 	return pending, nil
 }
 
-// DropRun implements localapi.Runs.
+// DropRun implements localapi.Runs. It stops and deletes a run. epoch is the fencing token of the calling
+// scaler.
 func (r *runManager) DropRun(name string, epoch uint64) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if err := r.ledger.AdmitDrop(name, epoch); err != nil {
 		return err
 	}
-	if dropped := r.runs[name]; dropped != nil {
-		dropped.drop()
-		dropped.wakeup.Send()
+	if tracked := r.runs[name]; tracked != nil {
+		tracked.requestDelete()
+		tracked.wakeup.Send()
 	}
 	return nil
 }
@@ -120,16 +122,16 @@ func (r *runManager) WatchRuns() *localapi.Watcher { return r.ledger.Watch() }
 func (r *runManager) UnwatchRuns(w *localapi.Watcher) { r.ledger.Unwatch(w) }
 
 // Output implements localapi.Runs.
-func (r *runManager) Output(ctx context.Context, w io.Writer, name string, lines int, follow bool) error {
+func (r *runManager) Output(ctx context.Context, w io.Writer, name string, tailLines int, follow bool) error {
 	r.mu.Lock()
-	known := r.runs[name]
+	tracked := r.runs[name]
 	r.mu.Unlock()
-	if known == nil {
+	if tracked == nil {
 		return fmt.Errorf("reading the output of %q: %w", name, localapi.ErrUnknown)
 	}
-	return r.engine.streamLogs(ctx, w, name, lines, func(c *container.InspectResponse) bool {
-		_, wait := runStateOf(c, nil)
-		return follow && c.Config.Labels[labelRun] != "" && (c.State.Status != container.StateExited || wait > 0)
+	return r.engine.streamLogs(ctx, w, name, tailLines, func(c *container.InspectResponse) bool {
+		_, recheckDelay := runStateOf(c, nil)
+		return follow && c.Config.Labels[labelRunID] != "" && (c.State.Status != container.StateExited || recheckDelay > 0)
 	})
 }
 
@@ -139,12 +141,12 @@ func (r *runManager) Run(ctx context.Context) error {
 	r.rootCtx = ctx
 	r.mu.Unlock()
 	r.restoreResults()
-	defer r.work.Wait()
-	defer r.setFlag(&r.stopping, true)
-	return followWithReconnect(ctx, r.log, r.followEvents, func() { r.setFlag(&r.disconnected, true) })
+	defer r.wg.Wait()
+	defer r.setUnderLock(&r.shuttingDown, true)
+	return followWithReconnect(ctx, r.log, r.followEvents, func() { r.setUnderLock(&r.engineUnreachable, true) })
 }
 
-func (r *runManager) setFlag(flag *bool, value bool) {
+func (r *runManager) setUnderLock(flag *bool, value bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	*flag = value
@@ -163,9 +165,9 @@ func (r *runManager) followEvents(ctx context.Context) (synced bool, err error) 
 		return false, err
 	}
 	select {
-	case <-r.initialSync:
+	case <-r.initialSyncDone:
 	default:
-		close(r.initialSync)
+		close(r.initialSyncDone)
 	}
 	ticker := time.NewTicker(fullSyncInterval)
 	defer ticker.Stop()
@@ -175,10 +177,10 @@ func (r *runManager) followEvents(ctx context.Context) (synced bool, err error) 
 			if !isContainerEventWithLabel(&e, job.AnnotationJob) {
 				continue
 			}
-			if e.Actor.Attributes[labelRun] != "" {
+			if e.Actor.Attributes[labelRunID] != "" {
 				r.mu.Lock()
-				if known := r.runs[e.Actor.Attributes["name"]]; known != nil {
-					known.wakeup.Send()
+				if tracked := r.runs[e.Actor.Attributes["name"]]; tracked != nil {
+					tracked.wakeup.Send()
 				}
 				r.mu.Unlock()
 				continue
@@ -197,52 +199,52 @@ func (r *runManager) followEvents(ctx context.Context) (synced bool, err error) 
 // syncAll lists the containers of jobs and runs, adopts unknown runs, wakes every run's goroutine and reloads
 // the jobs.
 func (r *runManager) syncAll(ctx context.Context) error {
-	list, err := r.engine.listByLabels(ctx, job.AnnotationJob)
+	containers, err := r.engine.listByLabels(ctx, job.AnnotationJob)
 	if err != nil {
 		return err
 	}
-	var adopted []*run
-	var templates []string
+	var adopted []*jobRun
+	var templateIDs []string
 	r.mu.Lock()
-	r.disconnected = false
-	for i := range list {
-		labels := list[i].Labels
+	r.engineUnreachable = false
+	for i := range containers {
+		labels := containers[i].Labels
 		switch {
-		case !inNamespace(labels, r.namespace) || len(list[i].Names) == 0:
-		case labels[labelRun] != "":
-			name := list[i].Names[0][1:]
+		case !inNamespace(labels, r.namespace) || len(containers[i].Names) == 0:
+		case labels[labelRunID] != "":
+			name := containers[i].Names[0][1:]
 			if r.runs[name] == nil {
 				adopted = append(adopted, r.adoptRun(wire.LocalRun{
-					Name: name, ID: labels[labelRun], Job: labels[labelJob], State: wire.LocalRunPending,
+					Name: name, ID: labels[labelRunID], Job: labels[labelJobName], State: wire.LocalRunPending,
 				}))
 			}
-		case job.Annotated(labels) && labels[composeOneOff] != "True" && !isBeingReplaced(list[i].Names[0][1:]):
-			templates = append(templates, list[i].ID)
+		case job.Annotated(labels) && labels[composeOneOff] != "True" && !isTemporaryComposeName(containers[i].Names[0][1:]):
+			templateIDs = append(templateIDs, containers[i].ID)
 		}
 	}
-	for _, known := range r.runs {
-		known.wakeup.Send()
+	for _, tracked := range r.runs {
+		tracked.wakeup.Send()
 	}
 	r.mu.Unlock()
 	for _, tracked := range adopted {
 		select {
-		case <-tracked.firstState:
+		case <-tracked.firstStateKnown:
 		case <-time.After(startTimeout):
 			return fmt.Errorf("timed out reading the state of run %s", tracked.name)
 		case <-ctx.Done():
 			return ctx.Err()
 		}
 	}
-	return r.loadJobs(ctx, templates)
+	return r.loadJobs(ctx, templateIDs)
 }
 
 // loadJobs reads the jobs from the containers with the given IDs, and publishes the changes.
 func (r *runManager) loadJobs(ctx context.Context, ids []string) error {
 	templates := map[string]*jobTemplate{}
-	for name, configuration := range r.configured {
+	for name, configuration := range r.configuredJobs {
 		templates[name] = &jobTemplate{name: name, configuration: configuration}
 	}
-	project, _ := r.location()
+	project, _ := r.ownProjectAndNetworks()
 	for _, id := range ids {
 		c, err := r.engine.inspectContainer(ctx, id)
 		if err != nil {
@@ -260,17 +262,17 @@ func (r *runManager) loadJobs(ctx context.Context, ids []string) error {
 			r.log.Warn("container is not a valid job", "container", c.Name, "err", err)
 			continue
 		}
-		if _, explicit := c.Config.Labels[job.AnnotationDependsOn]; !explicit && c.Config.Labels[composeDepends] != "" {
+		if _, hasDependsOnLabel := c.Config.Labels[job.AnnotationDependsOn]; !hasDependsOnLabel && c.Config.Labels[composeDependsOn] != "" {
 			t.configuration.DependsOn = r.functionDependencies(ctx, c.Config.Labels[composeProject],
-				c.Config.Labels[composeDepends])
+				c.Config.Labels[composeDependsOn])
 		}
-		if rival := templates[t.name]; rival != nil && rival.source != nil {
-			if !takesPrecedence(t.source, rival.source, project) {
-				t, rival = rival, t
+		if duplicate := templates[t.name]; duplicate != nil && duplicate.sourceContainer != nil {
+			if !takesPrecedence(t.sourceContainer, duplicate.sourceContainer, project) {
+				t, duplicate = duplicate, t
 			}
 			t.problems = append(t.problems,
 				fmt.Sprintf("container %s has this name, too, and is left alone; give it one of its own with the label %s",
-					rival.source.Name[1:], labelApp))
+					duplicate.sourceContainer.Name[1:], labelApp))
 		}
 		templates[t.name] = t
 	}
@@ -295,14 +297,14 @@ func (r *runManager) loadJobs(ctx context.Context, ids []string) error {
 // takesPrecedence reports whether a wins over b when both define the same job. A container of the agent's own
 // project wins, and otherwise the older one.
 func takesPrecedence(a, b *container.InspectResponse, project string) bool {
-	if mine := a.Config.Labels[composeProject] == project; mine != (b.Config.Labels[composeProject] == project) {
-		return mine
+	if aIsInOwnProject := a.Config.Labels[composeProject] == project; aIsInOwnProject != (b.Config.Labels[composeProject] == project) {
+		return aIsInOwnProject
 	}
 	return a.Created < b.Created
 }
 
 // inNamespace reports whether a container belongs to the installation with the given namespace.
 func inNamespace(labels map[string]string, namespace string) bool {
-	labeled := labels[labelNamespace]
-	return labeled == namespace || labeled == "" && namespace == defaultNamespace
+	labelValue := labels[labelNamespace]
+	return labelValue == namespace || labelValue == "" && namespace == defaultNamespace
 }

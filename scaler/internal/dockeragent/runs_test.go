@@ -38,8 +38,8 @@ func TestConformanceOfJobs(t *testing.T) {
 	env.createJob("endless", "sleep", "10m")
 	env.startAgent()
 	scaler, _ := env.connectScaler()
-	orchestratortest.RunJobs(t, orchestratortest.Jobs{
-		Runner: scaler, Echoes: "echoes", Fails: "fails", Endless: "endless",
+	orchestratortest.RunJobs(t, orchestratortest.JobFixture{
+		Runner: scaler, EchoJob: "echoes", FailingJob: "fails", LongRunningJob: "endless",
 	})
 }
 
@@ -221,7 +221,7 @@ func TestRunIsStoppedAtDeadline(t *testing.T) {
 	adopted := env.startRun(scaler, "endless", job.Run{ActiveDeadlineSeconds: 4})
 	recorder.waitForRun(t, adopted, "running", func(r orchestrator.Run) bool { return r.Phase == orchestrator.RunRunning })
 	watches := orchestratortest.Watch(t, scaler) // so that the driver leaves the run to its successor
-	watches.WaitReset(t, 0)
+	watches.WaitForSnapshotAfter(t, 0)
 	stop()
 	env.startAgent()
 	expectDeadlineFailure(adopted)
@@ -272,7 +272,7 @@ func TestRunsOutliveAgent(t *testing.T) {
 	recorder.waitForRun(t, brief, "running", running)
 	recorder.waitForRun(t, endless, "running", running)
 	watches := orchestratortest.Watch(t, scaler) // so that the driver leaves the runs to its successor
-	watches.WaitReset(t, 0)
+	watches.WaitForSnapshotAfter(t, 0)
 	stop()
 	startedAt := env.inspect(endless).State.StartedAt
 	unstarted := newRunRequest("brief", job.Run{})
@@ -348,7 +348,7 @@ func TestJobDependsOnIsDerivedFromCompose(t *testing.T) {
 	env.createFunction("library", serviceLabels("books", nil), nil)
 	jobLabels := map[string]string{
 		labelFunction: "", job.AnnotationJob: "true",
-		composeDepends: "books:service_started:false,database:service_healthy:false,paper:service_started:false",
+		composeDependsOn: "books:service_started:false,database:service_healthy:false,paper:service_started:false",
 	}
 	env.createFunction("report", serviceLabels("report", jobLabels), nil)
 	jobLabels[job.AnnotationDependsOn] = "another"

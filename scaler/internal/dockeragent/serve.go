@@ -9,23 +9,24 @@ import (
 	"github.com/slimfaas/slimfaas/shared/localapi"
 )
 
-// Serve runs the driver and its API until ctx is done. The socket in the state directory is open to all
-// users, because scalers run as a different user. The token controls access.
+// Serve runs the driver, and the API through which scalers use it, until ctx is done. The API's socket in the
+// state directory is open to all users, because scalers run as a different user. The token controls access.
 func (d *Driver) Serve(ctx context.Context, token string) error {
 	if err := os.MkdirAll(d.opts.StateDir, 0o755); err != nil {
 		return fmt.Errorf("creating the socket directory: %w", err)
 	}
-	running, stop := context.WithCancelCause(context.WithoutCancel(ctx))
+	runCtx, stop := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer stop(nil)
-	var wait sync.WaitGroup
-	wait.Go(func() { stop(d.Run(running)) })
-	wait.Go(func() { stop(d.runs.Run(running)) })
-	wait.Go(func() {
-		// Serve only after the first sync, or a scaler would take the functions not yet seen as deleted.
-		for _, synced := range []chan struct{}{d.initialSync, d.runs.initialSync} {
+	var wg sync.WaitGroup
+	wg.Go(func() { stop(d.Run(runCtx)) })
+	wg.Go(func() { stop(d.runs.Run(runCtx)) })
+	wg.Go(func() {
+		// Serve only after the first listing of all containers. Otherwise a scaler would conclude that the
+		// functions not yet listed had been deleted.
+		for _, syncDone := range []chan struct{}{d.initialSyncDone, d.runs.initialSyncDone} {
 			select {
-			case <-synced:
-			case <-running.Done():
+			case <-syncDone:
+			case <-runCtx.Done():
 				return
 			}
 		}
@@ -35,25 +36,26 @@ func (d *Driver) Serve(ctx context.Context, token string) error {
 			return
 		}
 		d.opts.Log.Info("serving scalers", "socket", listener.Addr().String())
+		// Consumers lists the containers whose memory and CPU usage the API reports.
 		server := localapi.New(localapi.Options{
 			Backend: d, Runs: d.runs, Consumers: d.listConsumers, Token: token, Name: "docker", Log: d.opts.Log,
 		})
-		if err := server.Run(running, listener); err != nil {
+		if err := server.Run(runCtx, listener); err != nil {
 			stop(err)
 		}
 	})
 	select {
 	case <-ctx.Done():
-	case <-running.Done():
+	case <-runCtx.Done():
 	}
-	watchers := d.ledger.Watchers() // count them before they are disconnected
+	connectedScalers := d.ledger.Watchers() // count them before they are disconnected
 	d.mu.Lock()
-	d.stopping = true
+	d.shuttingDown = true
 	d.mu.Unlock()
 	stop(nil)
-	wait.Wait()
-	if err := context.Cause(running); ctx.Err() == nil {
+	wg.Wait()
+	if err := context.Cause(runCtx); ctx.Err() == nil {
 		return err
 	}
-	return d.cleanUpOnExit(watchers)
+	return d.cleanUpOnExit(connectedScalers)
 }

@@ -44,7 +44,7 @@ func TestCloneGetsOwnVolumeAfterRecreate(t *testing.T) {
 		NetworkSettings: &container.NetworkSettings{},
 		Mounts:          []container.MountPoint{{Type: mount.TypeVolume, Name: volume, Destination: "/data", RW: true}},
 	}
-	mounts := copySpec(original, "redis-2").options.HostConfig.Mounts
+	mounts := specFromContainer(original, "redis-2").options.HostConfig.Mounts
 	if mounts[0].Source != "" || mounts[1].Source != "/etc" || host.Mounts[0].Source != volume {
 		t.Errorf("the clone has %+v, its original %+v", mounts, host.Mounts)
 	}
@@ -59,7 +59,7 @@ func TestPodmanStatesAreNormalized(t *testing.T) {
 	} {
 		c := &container.InspectResponse{State: &container.State{Status: podmanState}, Config: &container.Config{}}
 		normalizePodmanInspect(c)
-		if got := planStatus(c.State); got != want {
+		if got := toPlanStatus(c.State); got != want {
 			t.Errorf("status for %s = %d, want %d", podmanState, got, want)
 		}
 	}

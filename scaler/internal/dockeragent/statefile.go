@@ -16,88 +16,91 @@ import (
 )
 
 const (
-	// stateFile holds the only state of functions that cannot be recovered from the engine.
-	stateFile = "stopped.json"
+	// stateFileName is the file with the only state of functions that cannot be recovered from Docker: why
+	// their containers are stopped.
+	stateFileName = "stopped.json"
 	// saveInterval is how often changed state is written.
 	saveInterval = 5 * time.Second
 )
 
-// savedState is the content of stateFile. It lists the IDs of containers that must stay stopped, by reason.
-// StartTimes has the last seen start time of each container that is known to be a server.
+// savedState is the content of the state file. It lists the IDs of containers that must stay stopped, by
+// reason. ServerStartTimes has the last seen start time of each container that has been ready at some time,
+// which shows that it is a long-running server and not a task that runs to completion.
 type savedState struct {
-	StoppedByUser []string             `json:"stoppedByUser"`
-	Finished      []string             `json:"finished"`
-	StartTimes    map[string]time.Time `json:"lives"`
+	StoppedByUser    []string             `json:"stoppedByUser"`
+	Finished         []string             `json:"finished"`
+	ServerStartTimes map[string]time.Time `json:"lives"`
 }
 
-// loadState reads the exit causes and the servers' start times from stateFile. Both are empty if it does not
-// exist.
-func (d *Driver) loadState() (causes map[string]plan.Cause, startTimes map[string]time.Time) {
-	causes = map[string]plan.Cause{}
+// loadState reads the stop causes and the servers' start times, by container ID, from the state file. Both
+// are empty if the file does not exist.
+func (d *Driver) loadState() (causes map[string]plan.StopCause, startTimes map[string]time.Time) {
+	causes = map[string]plan.StopCause{}
 	if d.opts.StateDir == "" {
 		return causes, nil
 	}
-	text, err := os.ReadFile(filepath.Join(d.opts.StateDir, stateFile))
+	encoded, err := os.ReadFile(filepath.Join(d.opts.StateDir, stateFileName))
 	if errors.Is(err, fs.ErrNotExist) {
 		return causes, nil
 	}
 	var state savedState
 	if err == nil {
-		err = json.Unmarshal(text, &state)
+		err = json.Unmarshal(encoded, &state)
 	}
 	if err != nil {
 		d.opts.Log.Warn("cannot read the state file; user-stopped functions with SlimFaas/ReplicasMin will be restarted",
 			"err", err)
 	}
 	for _, id := range state.StoppedByUser {
-		causes[id] = plan.User
+		causes[id] = plan.CauseUser
 	}
 	for _, id := range state.Finished {
-		causes[id] = plan.Completed
+		causes[id] = plan.CauseCompleted
 	}
-	for id := range state.StartTimes {
-		causes[id] = plan.Server
+	for id := range state.ServerStartTimes {
+		causes[id] = plan.CauseUnknownAfterReady
 	}
-	return causes, state.StartTimes
+	return causes, state.ServerStartTimes
 }
 
-// saveState writes stateFile if its content has changed. It includes only the user stops that happened before
-// the given time, because later ones may turn out to be an engine shutdown.
-func (d *Driver) saveState(before time.Time) {
+// saveState writes the state file if its content has changed. It omits containers that the user appears to
+// have stopped after userStopCutoff, because those stops may turn out to be part of a shutdown of Docker
+// itself.
+func (d *Driver) saveState(userStopCutoff time.Time) {
 	d.mu.Lock()
-	causes, startTimes := map[string]plan.Cause{}, map[string]time.Time{}
+	causes, startTimes := map[string]plan.StopCause{}, map[string]time.Time{}
 	for _, w := range d.workloads {
-		for id, cause := range w.plan.Causes(before) {
+		for id, cause := range w.plan.StopCausesToSave(userStopCutoff) {
 			causes[id] = cause
-			if cause == plan.Server {
-				startTimes[id] = w.containers[id].plan.Started
+			if cause == plan.CauseUnknownAfterReady {
+				startTimes[id] = w.containers[id].state.StartedAt
 			}
 		}
 	}
-	same := maps.Equal(causes, d.savedCauses) && maps.EqualFunc(startTimes, d.savedStartTimes, time.Time.Equal)
+	unchanged := maps.Equal(causes, d.savedStopCauses) && maps.EqualFunc(startTimes, d.savedStartTimes, time.Time.Equal)
 	d.mu.Unlock()
-	if d.opts.StateDir == "" || same {
+	if d.opts.StateDir == "" || unchanged {
 		return
 	}
-	list := func(cause plan.Cause) []string {
+	idsWithCause := func(cause plan.StopCause) []string {
 		return slices.Sorted(func(yield func(string) bool) {
-			for id, of := range causes {
-				if of == cause && !yield(id) {
+			for id, containerCause := range causes {
+				if containerCause == cause && !yield(id) {
 					return
 				}
 			}
 		})
 	}
-	state := savedState{StoppedByUser: list(plan.User), Finished: list(plan.Completed), StartTimes: startTimes}
-	text, err := json.Marshal(state)
+	state := savedState{StoppedByUser: idsWithCause(plan.CauseUser), Finished: idsWithCause(plan.CauseCompleted), ServerStartTimes: startTimes}
+	encoded, err := json.Marshal(state)
 	if err == nil {
-		err = atomicfile.Write(filepath.Join(d.opts.StateDir, stateFile), text)
+		err = atomicfile.Write(filepath.Join(d.opts.StateDir, stateFileName), encoded)
 	}
 	if err != nil {
-		d.opts.Log.Warn("cannot write the state file", "err", fmt.Errorf("writing %s: %w", stateFile, err))
+		d.opts.Log.Warn("cannot write the state file", "err", fmt.Errorf("writing %s: %w", stateFileName, err))
 		return
 	}
 	d.mu.Lock()
-	d.savedCauses, d.savedStartTimes = causes, startTimes
+	d.savedStopCauses, d.savedStartTimes = causes, startTimes
 	d.mu.Unlock()
 }

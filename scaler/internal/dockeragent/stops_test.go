@@ -59,7 +59,7 @@ func TestUserStoppedContainerStaysStopped(t *testing.T) {
 	if err := env.engine.detectPodman(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if !env.engine.podman.Load() { // Podman does not wait between restarts
+	if !env.engine.isPodman.Load() { // Podman does not wait between restarts
 		ids["loop"] = env.createFunction("loop", nil, func(c *container.Config, h *container.HostConfig) {
 			c.Env, h.RestartPolicy.Name = []string{"PORT=none"}, container.RestartPolicyAlways
 		})
@@ -83,7 +83,7 @@ func TestUserStoppedContainerStaysStopped(t *testing.T) {
 		if name == "pair" {
 			n = 2
 		}
-		recorder.Wait(t, name, "to be awake", hasReadyReplicas(n))
+		recorder.WaitForWorkload(t, name, "to be awake", hasReadyReplicas(n))
 	}
 	for name, id := range ids {
 		if name == "loop" {
@@ -94,7 +94,7 @@ func TestUserStoppedContainerStaysStopped(t *testing.T) {
 		stop(name)
 	}
 	for name := range ids {
-		recorder.Wait(t, name, "to be stopped by its user", func(w orchestrator.Workload) bool {
+		recorder.WaitForWorkload(t, name, "to be stopped by its user", func(w orchestrator.Workload) bool {
 			return w.StoppedByUser && !w.Finished && hasReadyReplicas(0)(w)
 		})
 	}
@@ -107,5 +107,5 @@ func TestUserStoppedContainerStaysStopped(t *testing.T) {
 		}
 	}
 	mustWake(t, scaler, "apache")
-	recorder.Wait(t, "apache", "to be awake after a call", hasReadyReplicas(1))
+	recorder.WaitForWorkload(t, "apache", "to be awake after a call", hasReadyReplicas(1))
 }

@@ -18,64 +18,65 @@ import (
 )
 
 // Every SlimFaas image has this label, and its containers inherit it (deploy/Dockerfile).
-const labelTitle, ourTitle = "org.opencontainers.image.title", "SlimFaas"
+const labelImageTitle, slimfaasImageTitle = "org.opencontainers.image.title", "SlimFaas"
 
-// ourPrograms are the entry points of the images that make up an installation.
-var ourPrograms = []string{"/edge", "/queue", "/scaler"}
+// slimfaasEntryPoints are the entry points of the images that make up an installation.
+var slimfaasEntryPoints = []string{"/edge", "/queue", "/scaler"}
 
-// maxStatsBytes limits the engine's stats response for one container.
+// maxStatsBytes limits Docker's stats response for one container.
 const maxStatsBytes = 1 << 20
 
-// listConsumers returns the containers whose resource usage is measured: SlimFaas's own, and the ready
-// replicas.
-func (d *Driver) listConsumers(ctx context.Context) (all []localapi.Consumer) {
+// listConsumers returns the containers whose memory and CPU usage is measured: SlimFaas's own, and the ready
+// replicas of functions.
+func (d *Driver) listConsumers(ctx context.Context) (consumers []localapi.Consumer) {
 	add := func(id string, c localapi.Consumer) {
 		c.Read = func(ctx context.Context) (localapi.Reading, error) { return d.engine.readStats(ctx, id) }
-		all = append(all, c)
+		consumers = append(consumers, c)
 	}
-	for _, id := range d.ownContainerIDs(ctx) {
+	for _, id := range d.slimfaasContainerIDs(ctx) {
 		add(id, localapi.Consumer{ID: id})
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.disconnected {
+	if d.engineUnreachable {
 		return nil
 	}
-	for name, w := range d.byName {
+	for name, w := range d.workloadByName {
 		for _, r := range w.plan.Replicas() {
-			if r.Phase == plan.Up && w.containers[r.ID] != nil && w.readiness[r.ID].ready {
-				add(r.ID, localapi.Consumer{ID: w.replicaToWire(r).Instance, Function: name, KeepsMemory: w.plan.Pauses})
+			if r.Phase == plan.Up && w.containers[r.ID] != nil && w.readiness[r.ID].isReady {
+				// KeepsMemory means that sleeping frees no memory, because the container is only paused.
+				add(r.ID, localapi.Consumer{ID: w.replicaToWire(r).Instance, Function: name, KeepsMemory: w.plan.PausesToSleep})
 			}
 		}
 	}
-	return all
+	return consumers
 }
 
-// ownContainerIDs returns the agent's container and the edges, queue nodes and scalers of its Compose
-// project. It returns nil if they are unknown.
-func (d *Driver) ownContainerIDs(ctx context.Context) []string {
+// slimfaasContainerIDs returns the IDs of this process's container and of the edges, queue nodes and scalers
+// in its Compose project. It returns nil if they are unknown.
+func (d *Driver) slimfaasContainerIDs(ctx context.Context) []string {
 	d.mu.Lock()
-	self, project, disconnected := d.selfID, d.project, d.disconnected
+	ownID, project, disconnected := d.ownContainerID, d.ownProject, d.engineUnreachable
 	d.mu.Unlock()
-	if self == "" || disconnected {
+	if ownID == "" || disconnected {
 		return nil
 	}
-	labels := []string{labelTitle + "=" + ourTitle}
+	labels := []string{labelImageTitle + "=" + slimfaasImageTitle}
 	if project != "" {
 		labels = append(labels, composeProject+"="+project)
 	}
-	list, err := d.engine.listByLabels(ctx, labels...)
+	containers, err := d.engine.listByLabels(ctx, labels...)
 	if err != nil {
 		return nil // the event loop already logs an unreachable engine
 	}
-	ids := []string{self}
-	for i := range list {
-		c := &list[i]
+	ids := []string{ownID}
+	for i := range containers {
+		c := &containers[i]
 		// Podman reports the command without the entry point, so match the service name as well.
 		program, _, _ := strings.Cut(c.Command, " ")
 		service, _, _ := strings.Cut(c.Labels[composeService], "-")
-		ours := slices.Contains(ourPrograms, program) || slices.Contains(ourPrograms, "/"+service)
-		if ours && c.ID != self && c.State == container.StateRunning && c.Labels[composeProject] == project {
+		isSlimFaas := slices.Contains(slimfaasEntryPoints, program) || slices.Contains(slimfaasEntryPoints, "/"+service)
+		if isSlimFaas && c.ID != ownID && c.State == container.StateRunning && c.Labels[composeProject] == project {
 			ids = append(ids, c.ID)
 		}
 	}
@@ -95,15 +96,15 @@ func (e *engine) readStats(ctx context.Context, id string) (localapi.Reading, er
 	}
 	return localapi.Reading{
 		At: stats.Read, Memory: workingSetBytes(&stats.MemoryStats),
-		Processor: time.Duration(stats.CPUStats.CPUUsage.TotalUsage),
+		Processor: time.Duration(stats.CPUStats.CPUUsage.TotalUsage), // cumulative CPU time
 	}, nil
 }
 
 // workingSetBytes returns the memory that `docker stats` shows, which excludes the inactive page cache.
 // cgroups v1 and v2 use different names for that cache.
 func workingSetBytes(m *container.MemoryStats) int64 {
-	if cached := cmp.Or(m.Stats["total_inactive_file"], m.Stats["inactive_file"]); cached < m.Usage {
-		return int64(m.Usage - cached)
+	if inactiveCacheBytes := cmp.Or(m.Stats["total_inactive_file"], m.Stats["inactive_file"]); inactiveCacheBytes < m.Usage {
+		return int64(m.Usage - inactiveCacheBytes)
 	}
 	return int64(m.Usage)
 }

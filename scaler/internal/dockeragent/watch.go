@@ -23,7 +23,8 @@ import (
 )
 
 const (
-	// fullSyncInterval is the time between full syncs, which catch anything that events missed.
+	// fullSyncInterval is the time between full syncs: listings of all containers, which catch anything that
+	// the events of the engine (Docker or Podman) missed.
 	fullSyncInterval = 30 * time.Second
 	// maxConcurrentInspects limits concurrent inspections during a full sync.
 	maxConcurrentInspects = 8
@@ -39,17 +40,17 @@ const (
 // refreshLock serializes the inspections of one container, so that an old response never overwrites a newer
 // one.
 type refreshLock struct {
-	mu     sync.Mutex // held while inspecting the container and applying the result
-	queued bool       // another refresh is already waiting for mu; guarded by Driver.mu
+	mu        sync.Mutex // held while inspecting the container and applying the result
+	hasWaiter bool       // another refresh is already waiting for mu; guarded by Driver.mu
 }
 
 // Run follows the engine's events, reconnecting as needed, until ctx is done.
 func (d *Driver) Run(ctx context.Context) error {
 	d.mu.Lock()
 	d.rootCtx = ctx
-	d.restoredCauses, d.savedStartTimes = d.loadState()
+	d.restoredStopCauses, d.savedStartTimes = d.loadState()
 	d.mu.Unlock()
-	defer d.work.Wait()
+	defer d.wg.Wait()
 	return followWithReconnect(ctx, d.opts.Log, d.followEvents, d.handleDisconnect)
 }
 
@@ -58,37 +59,38 @@ func (d *Driver) Run(ctx context.Context) error {
 func followWithReconnect(
 	ctx context.Context, log *slog.Logger, follow func(context.Context) (synced bool, err error), onDisconnect func(),
 ) error {
-	pause := minBackoff
+	backoff := minBackoff
 	for {
 		synced, err := follow(ctx)
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
 		if synced {
-			pause = minBackoff
+			backoff = minBackoff
 		}
-		if pause < maxBackoff { // stop logging once the backoff is at its maximum
-			log.Warn("Docker engine is unreachable, retrying", "err", err, "pause", pause)
+		if backoff < maxBackoff { // stop logging once the backoff is at its maximum
+			log.Warn("Docker engine is unreachable, retrying", "err", err, "pause", backoff)
 		}
 		onDisconnect()
-		if !notify.Pause(ctx, pause) {
+		if !notify.Pause(ctx, backoff) {
 			return ctx.Err()
 		}
-		pause = min(2*pause, maxBackoff)
+		backoff = min(2*backoff, maxBackoff)
 	}
 }
 
-// handleDisconnect suspends actions, and marks containers that the engine's shutdown stopped as wanted again.
+// handleDisconnect suspends all container actions, and arranges for the containers that the engine's shutdown
+// stopped to be started again.
 func (d *Driver) handleDisconnect() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.disconnected {
+	if d.engineUnreachable {
 		return
 	}
-	d.disconnected = true
-	since := d.stops.shutdownStart(time.Now())
+	d.engineUnreachable = true
+	shutdownStartedAt := d.stopHistory.estimateShutdownStart(time.Now())
 	for _, w := range d.workloads {
-		w.plan.Interrupted(since)
+		w.plan.RecordDisconnect(shutdownStartedAt)
 	}
 }
 
@@ -110,21 +112,21 @@ func (d *Driver) followEvents(ctx context.Context) (synced bool, err error) {
 	if err := d.syncAll(ctx, true); err != nil {
 		return false, err
 	}
-	ticker := time.NewTicker(fullSyncInterval)
-	defer ticker.Stop()
-	saving := time.NewTicker(saveInterval)
-	defer saving.Stop()
+	syncTicker := time.NewTicker(fullSyncInterval)
+	defer syncTicker.Stop()
+	saveTicker := time.NewTicker(saveInterval)
+	defer saveTicker.Stop()
 	for {
 		select {
 		case e := <-stream.Messages:
 			d.handleEvent(ctx, e)
 		case err := <-stream.Err:
 			return true, fmt.Errorf("following the engine's events: %w", errors.Join(err, errStreamEnded))
-		case <-ticker.C:
+		case <-syncTicker.C:
 			if err := d.syncAll(ctx, false); err != nil {
 				return true, err
 			}
-		case <-saving.C:
+		case <-saveTicker.C:
 			d.saveState(time.Now().Add(-engineShutdownWindow))
 		}
 	}
@@ -134,12 +136,13 @@ func (d *Driver) followEvents(ctx context.Context) (synced bool, err error) {
 func (d *Driver) handleEvent(ctx context.Context, e events.Message) {
 	id, at := e.Actor.ID, time.Unix(0, e.TimeNano)
 	d.mu.Lock()
-	d.stops.recordEvent(&e)
-	d.trackDependent(&e)
+	d.stopHistory.recordEvent(&e)
+	d.updateDependentsFromEvent(&e)
 	if e.Type == events.NetworkEventType {
 		id = e.Actor.Attributes["container"]
-		// Every start causes a network event. It matters only if it may fix one of the container's problems.
-		if w := d.byContainer[id]; w == nil || len(w.containers[id].problems) == 0 {
+		// Every container start causes a network event. Such an event matters only for a container with a
+		// configuration problem, which joining a network may have fixed.
+		if w := d.workloadByContainer[id]; w == nil || len(w.containers[id].problems) == 0 {
 			d.mu.Unlock()
 			return
 		}
@@ -147,55 +150,55 @@ func (d *Driver) handleEvent(ctx context.Context, e events.Message) {
 		d.mu.Unlock()
 		return
 	}
-	if w := d.byContainer[id]; w != nil {
+	if w := d.workloadByContainer[id]; w != nil {
 		switch e.Action { // the others only trigger a refresh
 		case events.ActionKill:
 			if signal, ok := e.Actor.Attributes["signal"]; !ok { // Podman
-				w.plan.Killed(id, at)
+				w.plan.RecordUnknownSignal(id, at)
 			} else if isTerminationSignal(signal, w.containers[id]) {
-				w.plan.Signalled(id, at)
+				w.plan.RecordTerminationSignal(id, at)
 			}
-		case podmanCleanup:
-			w.plan.CleanedUp(time.Now(), id, at)
+		case podmanEventCleanup:
+			w.plan.RecordCleanupEvent(time.Now(), id, at)
 		case events.ActionStop:
-			w.plan.Stopped(time.Now(), id, at)
+			w.plan.RecordStopEvent(time.Now(), id, at)
 		case events.ActionDie:
-			w.plan.Died(id, at)
+			w.plan.RecordDieEvent(id, at)
 		}
 	}
 	lock := d.refreshLockFor(id)
-	alreadyQueued := lock.queued
-	lock.queued = true
+	alreadyQueued := lock.hasWaiter
+	lock.hasWaiter = true
 	d.mu.Unlock()
 	if !alreadyQueued {
-		d.work.Go(func() { d.refreshContainer(ctx, id, false, nil) })
+		d.wg.Go(func() { d.refreshContainer(ctx, id, false, nil) })
 	}
 }
 
 // isTerminationSignal reports whether signal stops the container, as opposed to, say, reloading it. Events
 // give signals by number, while an image's StopSignal is usually a name.
 func isTerminationSignal(signal string, info *containerInfo) bool {
-	switch sent := signalNumber(signal); sent {
+	switch number := signalNumber(signal); number {
 	case 0:
 		return false
 	case unix.SIGINT, unix.SIGQUIT, unix.SIGABRT, unix.SIGKILL, unix.SIGTERM:
 		return true
 	default:
-		return info != nil && sent == signalNumber(info.inspected.Config.StopSignal)
+		return info != nil && number == signalNumber(info.inspected.Config.StopSignal)
 	}
 }
 
 // signalNumber parses a signal in the forms that the engine accepts: 28, SIGWINCH, WINCH or SIGRTMIN+3. It
 // returns 0 for anything else.
 func signalNumber(text string) unix.Signal {
-	const firstRealTime = 34 // SIGRTMIN as programs see it
+	const firstRealTimeSignal = 34 // SIGRTMIN as programs see it
 	if n, err := strconv.Atoi(text); err == nil && n > 0 {
 		return unix.Signal(n)
 	}
 	name := "SIG" + strings.TrimPrefix(strings.ToUpper(text), "SIG")
 	if offset, ok := strings.CutPrefix(name, "SIGRTMIN"); ok {
 		n, _ := strconv.Atoi(offset) // 0 for SIGRTMIN itself
-		return firstRealTime + unix.Signal(n)
+		return firstRealTimeSignal + unix.Signal(n)
 	}
 	return unix.SignalNum(name)
 }
@@ -219,28 +222,28 @@ func (d *Driver) refreshContainer(ctx context.Context, id string, fullSync bool,
 	lock.mu.Lock()
 	defer lock.mu.Unlock()
 	d.mu.Lock()
-	lock.queued = false
+	lock.hasWaiter = false
 	d.mu.Unlock()
 
-	found, err := d.engine.inspectContainer(ctx, id)
+	inspected, err := d.engine.inspectContainer(ctx, id)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if ctx.Err() != nil {
 		return
 	}
-	before := d.byContainer[id]
+	previousWorkload := d.workloadByContainer[id]
 	switch {
 	case err != nil:
 		d.opts.Log.Warn("cannot inspect container", "container", shortID(id), "err", err)
-	case found == nil:
+	case inspected == nil:
 		d.updateContainer(id, nil, fullSync)
 	default:
-		d.updateContainer(id, newContainerInfo(found, d.networks), fullSync)
+		d.updateContainer(id, newContainerInfo(inspected, d.networks), fullSync)
 	}
 	if afterUpdate != nil {
 		afterUpdate()
 	}
-	for _, w := range []*workload{before, d.byContainer[id]} {
+	for _, w := range []*workload{previousWorkload, d.workloadByContainer[id]} {
 		if w != nil {
 			d.reconcile(w)
 		}
@@ -251,116 +254,117 @@ func (d *Driver) refreshContainer(ctx context.Context, id string, fullSync bool,
 // holds d.mu.
 func (d *Driver) updateContainer(id string, info *containerInfo, fullSync bool) {
 	if info != nil && !d.isManagedFunction(info) {
-		if why := function.DiagnoseFunctionAnnotation(info.labels); why != "" && !(fullSync && d.synced) {
-			d.opts.Log.Warn("container is not a function", "container", info.function, "reason", why)
+		if reason := function.DiagnoseFunctionAnnotation(info.labels); reason != "" && !(fullSync && d.hasSynced) {
+			d.opts.Log.Warn("container is not a function", "container", info.functionName, "reason", reason)
 		}
 		info = nil
 	}
-	if old := d.byContainer[id]; old != nil && (info == nil || old.workloadKey != info.key()) {
-		old.plan.Forget(id)
-		if r := old.readiness[id]; r != nil && r.cancel != nil {
-			r.cancel()
+	if old := d.workloadByContainer[id]; old != nil && (info == nil || old.workloadKey != info.workloadKey()) {
+		old.plan.RemoveContainer(id)
+		if r := old.readiness[id]; r != nil && r.cancelProbing != nil {
+			r.cancelProbing()
 		}
 		delete(old.containers, id)
 		delete(old.readiness, id)
-		delete(d.byContainer, id)
+		delete(d.workloadByContainer, id)
 	}
 	if info == nil {
 		delete(d.refreshLocks, id)
 		return
 	}
-	w := d.workloads[info.key()]
+	w := d.workloads[info.workloadKey()]
 	isNewWorkload := w == nil
 	if isNewWorkload {
-		w = &workload{workloadKey: info.key(), containers: map[string]*containerInfo{}, readiness: map[string]*readiness{}}
+		w = &workload{workloadKey: info.workloadKey(), containers: map[string]*containerInfo{}, readiness: map[string]*readiness{}}
 		d.workloads[w.workloadKey] = w
 	}
 	old := w.containers[id]
-	d.byContainer[id], w.containers[id] = w, info
+	d.workloadByContainer[id], w.containers[id] = w, info
 	d.updateReadiness(w, info)
-	info.plan.WasReady = w.readiness[id].wasReady
+	info.state.WasReady = w.readiness[id].wasReady
 	w.plan.IdleTimeout = info.idleTimeout()
-	before := w.plan.Wanted()
-	w.plan.Observe(time.Now(), info.plan, d.restoredCauses[id], fullSync)
-	if !d.synced {
+	previousReplicas := w.plan.DesiredReplicas()
+	w.plan.Observe(time.Now(), info.state, d.restoredStopCauses[id], fullSync)
+	if !d.hasSynced {
 		return
 	}
-	if !info.plan.Clone {
-		w.plan.AdjustAfterUserStart(time.Now(), before, w.replicasAtStart(), old == nil || old.plan.Started.IsZero())
+	if !info.state.IsClone {
+		w.plan.AdjustAfterUserStart(time.Now(), previousReplicas, w.replicasAtStart(), old == nil || old.state.StartedAt.IsZero())
 	}
 	if isNewWorkload {
 		d.republishProject(w)
 	}
-	d.resolveNameConflict(w.name)
-	if winner := d.byName[w.name]; winner != w {
-		d.reconcile(winner) // to publish the warning about the name conflict
+	d.chooseActiveWorkload(w.name)
+	if active := d.workloadByName[w.name]; active != w {
+		d.reconcile(active) // to publish the warning about the name conflict
 	}
 }
 
-func (info *containerInfo) key() workloadKey { return workloadKey{info.project, info.function} }
-
-// isManagedFunction reports whether a container is a function of this installation. One-off containers from
-// `compose run` inherit their service's labels, but are not functions. Clones are, although they are also
-// marked as one-off.
-func (d *Driver) isManagedFunction(info *containerInfo) bool {
-	oneOff := info.labels[composeOneOff] == "True" && !info.plan.Clone
-	return isFunction(info.labels) && info.namespace == d.opts.Namespace && !oneOff && info.labels[labelTemplate] == ""
+func (info *containerInfo) workloadKey() workloadKey {
+	return workloadKey{info.project, info.functionName}
 }
 
-// syncAll lists all function containers and refreshes those that may have changed. afterConnect is true for
-// the first sync of a connection.
-func (d *Driver) syncAll(ctx context.Context, afterConnect bool) error {
+// isManagedFunction reports whether a container is a function of this installation. One-off containers from
+// `compose run` inherit their service's labels, but are not functions. Clones, the extra replicas that this
+// process creates, are functions, although they are also marked as one-off.
+func (d *Driver) isManagedFunction(info *containerInfo) bool {
+	isOneOff := info.labels[composeOneOff] == "True" && !info.state.IsClone
+	return isFunction(info.labels) && info.namespace == d.opts.Namespace && !isOneOff && info.labels[labelDotnetTemplate] == ""
+}
+
+// syncAll lists all function containers and refreshes those that may have changed.
+func (d *Driver) syncAll(ctx context.Context, isFirstSyncOfConnection bool) error {
 	list, err := d.engine.listByLabels(ctx, labelFunction)
 	if err != nil {
 		return err
 	}
-	d.listDependents(ctx)
+	d.refreshDependents(ctx)
 	d.mu.Lock()
-	ids := d.containersToInspect(list, afterConnect)
+	ids := d.containersToInspect(list, isFirstSyncOfConnection)
 	d.mu.Unlock()
-	next := make(chan string)
-	var wait sync.WaitGroup
+	pendingIDs := make(chan string)
+	var wg sync.WaitGroup
 	for range min(maxConcurrentInspects, len(ids)) {
-		wait.Go(func() {
-			for id := range next {
+		wg.Go(func() {
+			for id := range pendingIDs {
 				d.refreshContainer(ctx, id, true, nil)
 			}
 		})
 	}
 	for _, id := range ids {
-		next <- id
+		pendingIDs <- id
 	}
-	close(next)
-	wait.Wait()
+	close(pendingIDs)
+	wg.Wait()
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if !afterConnect {
+	if !isFirstSyncOfConnection {
 		for _, w := range d.workloads {
 			d.publishWorkload(w) // a sleeping function's published state also depends on other functions
 		}
 		return nil
 	}
-	if !d.synced {
+	if !d.hasSynced {
 		for _, w := range d.workloads {
-			if d.isNewlyStarted(w) { // `compose up` started it along with the agent, or earlier
+			if d.isNewlyStarted(w) { // `compose up` started it before or together with this process
 				w.plan.AdjustAfterUserStart(time.Now(), 0, w.replicasAtStart(), false)
 			}
 		}
-		close(d.initialSync)
+		close(d.initialSyncDone)
 	}
-	d.disconnected, d.synced = false, true
-	d.restoredCauses = map[string]plan.Cause{}
+	d.engineUnreachable, d.hasSynced = false, true
+	d.restoredStopCauses = map[string]plan.StopCause{}
 	for _, w := range d.workloads {
-		w.plan.Resumed()
-		d.resolveNameConflict(w.name)
+		w.plan.RecordReconnect()
+		d.chooseActiveWorkload(w.name)
 	}
 	for _, w := range d.workloads {
 		d.reconcile(w)
 	}
-	d.opts.Log.Info("containers synced", "functions", len(d.byName), "containers", len(d.byContainer))
+	d.opts.Log.Info("containers synced", "functions", len(d.workloadByName), "containers", len(d.workloadByContainer))
 	return nil
 }
 
@@ -368,17 +372,17 @@ func (d *Driver) syncAll(ctx context.Context, afterConnect bool) error {
 // that are no longer listed. Inspecting sleeping containers would be most of an idle agent's work, so they
 // are skipped if the listing matches what is known. After a reconnect, events may have been lost, and nothing
 // is skipped. The caller holds d.mu.
-func (d *Driver) containersToInspect(list []container.Summary, afterConnect bool) (ids []string) {
+func (d *Driver) containersToInspect(list []container.Summary, isFirstSyncOfConnection bool) (ids []string) {
 	listed := make(map[string]bool, len(list))
 	for i := range list {
 		id := list[i].ID
 		listed[id] = true
-		if w := d.byContainer[id]; afterConnect || w == nil || !w.plan.Asleep(id) ||
+		if w := d.workloadByContainer[id]; isFirstSyncOfConnection || w == nil || !w.plan.IsAsleep(id) ||
 			!w.containers[id].matchesListing(&list[i]) {
 			ids = append(ids, id)
 		}
 	}
-	for id := range d.byContainer {
+	for id := range d.workloadByContainer {
 		if !listed[id] {
 			ids = append(ids, id)
 		}
@@ -389,20 +393,21 @@ func (d *Driver) containersToInspect(list []container.Summary, afterConnect bool
 // matchesListing reports whether the container has no problems, and listed shows its known state, name and
 // networks.
 func (info *containerInfo) matchesListing(listed *container.Summary) bool {
-	known := info.inspected
-	if len(info.problems) > 0 || listed.NetworkSettings == nil || known.NetworkSettings == nil {
+	inspected := info.inspected
+	if len(info.problems) > 0 || listed.NetworkSettings == nil || inspected.NetworkSettings == nil {
 		return false
 	}
-	sameNetworks := maps.EqualFunc(listed.NetworkSettings.Networks, known.NetworkSettings.Networks,
+	sameNetworks := maps.EqualFunc(listed.NetworkSettings.Networks, inspected.NetworkSettings.Networks,
 		func(_, _ *network.EndpointSettings) bool { return true })
-	return sameNetworks && listed.State == known.State.Status && slices.Contains(listed.Names, known.Name)
+	return sameNetworks && listed.State == inspected.State.Status && slices.Contains(listed.Names, inspected.Name)
 }
 
-// isNewlyStarted reports whether w has a running original that no earlier agent saw ready since it started.
-// The caller holds d.mu.
+// isNewlyStarted reports whether one of w's user-created containers is running with a start time that is not
+// in the state file. Such a container was started by the user, and is not left over from a previous run of
+// this process. The caller holds d.mu.
 func (d *Driver) isNewlyStarted(w *workload) bool {
 	for id, info := range w.containers {
-		if !info.plan.Clone && info.plan.Status == plan.Running && !info.plan.Started.Equal(d.savedStartTimes[id]) {
+		if !info.state.IsClone && info.state.Status == plan.Running && !info.state.StartedAt.Equal(d.savedStartTimes[id]) {
 			return true
 		}
 	}

@@ -21,19 +21,19 @@ type Orchestrator interface {
 	// Watch sends sink a full snapshot and then every change, until ctx is done. It reconnects by itself, and
 	// returns only ctx's error or an error that no retry could fix.
 	Watch(ctx context.Context, sink Sink) error
-	// Scale sets a function's replica count. It fails with *Conflict, ErrStaleEpoch, ErrNotFound or
+	// Scale sets a function's replica count. It fails with *ConflictError, ErrStaleEpoch, ErrNotFound or
 	// ErrUnreachable.
 	Scale(ctx context.Context, request Request) (Scaled, error)
 	// Wake scales a function from 0 to replicasAtStart. If the function already has replicas, Wake succeeds
 	// and changes nothing. It needs no epoch, because it never lowers the count. If the function is at 0 and
-	// ifRevision is neither empty nor current, Wake fails with *Conflict.
+	// ifRevision is neither empty nor current, Wake fails with *ConflictError.
 	Wake(ctx context.Context, function string, ifRevision Revision, replicasAtStart int) (Scaled, error)
 }
 
 // Maintainer is an Orchestrator with background work that only the leading scaler may do.
 type Maintainer interface {
-	// Maintain does that work until ctx ends. It starts no workload for which isHeld returns true.
-	Maintain(ctx context.Context, isHeld func(name, namespace string) bool)
+	// Maintain does that work until ctx ends. It starts no workload for which mustStayAtZero returns true.
+	Maintain(ctx context.Context, mustStayAtZero func(name, namespace string) bool)
 }
 
 // Diagnoser is an Orchestrator that can explain why a workload was not recognized as a function.
@@ -52,8 +52,8 @@ type Sink interface {
 	Deleted(key string)
 	// Component delivers the new state of one of SlimFaas's own processes.
 	Component(Component)
-	// Lost reports that the watch broke. The sink's state is stale until the next Reset.
-	Lost(err error)
+	// WatchLost reports that the watch broke. The sink's state is stale until the next Reset.
+	Lost /*→WatchLost*/ (err error)
 }
 
 // Revision is an opaque version of a workload's scale, and can only be compared for equality. As a
@@ -62,24 +62,24 @@ type Revision string
 
 // Workload is one function as the orchestrator runs it. It is immutable once it has been passed to a Sink.
 type Workload struct {
-	Key          string // unique among all workloads; the name where names are unique
-	Name         string
-	Namespace    string
-	Kind         string // Deployment or StatefulSet, as /status-function shows it
-	Annotations  map[string]string
-	Created      time.Time // creation time of the object; zero if unknown
-	Wanted       int       // desired replica count
-	Revision     Revision
-	TemplateHash string // changes with the pod template; empty if the driver has none
-	Fixed        bool   // never scaled, because something else owns its replica count
-	FixedBy      string // describes that owner; empty if a debugUrl makes it Fixed
+	Key                              string // unique among all workloads; equal to Name if the driver's names are unique
+	Name                             string
+	Namespace                        string
+	Kind                             string // Deployment or StatefulSet, as /status-function shows it
+	Annotations                      map[string]string
+	Created/*→CreatedAt*/ time.Time  // creation time of the object; zero if unknown
+	Wanted                           int // desired replica count
+	Revision                         Revision
+	TemplateHash                     string // changes with the pod template; empty if the driver has none
+	Fixed/*→ExternallyManaged*/ bool // never scaled, because something else owns its replica count
+	FixedBy/*→ManagedBy*/ string     // describes that owner; empty if the function is redirected to a developer's debugUrl
 	// Autoscaler names an external autoscaler, or is empty. That autoscaler keeps the count at AutoscalerMin
 	// or above and is inactive at 0, so SlimFaas scales such a workload only to and from 0.
 	Autoscaler    string
 	AutoscalerMin int
-	// NoScaleDown is the reason why the replica count must never be lowered, or empty if it may be. The
+	// NoScaleDownReason is the reason why the replica count must never be lowered, or empty if it may be. The
 	// driver refuses such requests.
-	NoScaleDown string
+	NoScaleDown/*→NoScaleDownReason*/ string
 	// StoppedByUser means that the workload was stopped outside SlimFaas. It stays down until a call, a wake
 	// or its user starts it.
 	StoppedByUser bool
@@ -92,11 +92,11 @@ type Workload struct {
 	// Problems explain why the workload cannot run as a function, each with a fix. A workload with problems
 	// is not scaled.
 	Problems []string
-	// Refusal explains why the orchestrator refuses to create replicas and how to fix that; empty if no
+	// ReplicaCreateError explains why the orchestrator refuses to create replicas and how to fix that; empty if no
 	// refusal is known.
-	Refusal string
-	// Notes are human-readable warnings of one sentence each.
-	Notes []string
+	Refusal/*→ReplicaCreateError*/ string
+	// Warnings are human-readable warnings of one sentence each.
+	Notes/*→Warnings*/ []string
 
 	Replicas []Replica
 }
@@ -126,25 +126,25 @@ type Replica struct {
 	PortReason string
 	Phase      Phase
 	Detail     string // human-readable reason why it is not ready
-	// Health is a probe that an edge may run to detect readiness before the orchestrator does. It is nil if
+	// ReadinessProbe is a probe that an edge may run to detect readiness before the orchestrator does. It is nil if
 	// an edge cannot reproduce the readiness check (exec, gRPC, a readiness gate) and must wait for the
 	// orchestrator.
-	Health *function.Health
-	// Startup, if not nil, is a probe that must succeed once before Health is run.
-	Startup  *function.Health
-	WasReady bool
+	Health/*→ReadinessProbe*/ *function.Health
+	// StartupProbe, if not nil, is a probe that must succeed once before ReadinessProbe is run.
+	Startup/*→StartupProbe*/ *function.Health
+	WasReady bool // it has been ready at some time since it last started
 	// Unschedulable means that a quota or the scheduler has no capacity for the replica, so scaling up would
 	// not help.
 	Unschedulable bool
-	// Worker is set for a replica that connected to an edge by itself. No orchestrator runs it, and it has no
-	// address.
+	// Worker is set for a replica that is a worker: a process that opens a connection to an edge (the
+	// SlimFaas proxy) and receives calls over it. No orchestrator runs it, and it has no address.
 	Worker *Worker
 }
 
 // Worker names the edge that holds the connection of a worker.
 type Worker struct {
-	Edge    string // host:port at which other edges reach that edge
-	Session uint64
+	Edge/*→EdgeAddress*/ string // host:port at which other edges reach that edge
+	Session                     uint64 // the edge's session with the queue, under which the worker is registered
 }
 
 // Component is one of SlimFaas's own processes, such as edge-0, queue-1 or scaler-0.
@@ -153,8 +153,8 @@ type Component struct {
 	Alive bool
 }
 
-// Request asks for a number of replicas.
-type Request struct {
+// ScaleRequest asks for a number of replicas.
+type Request /*→ScaleRequest*/ struct {
 	Function string
 	Replicas int
 	// Victims are the replicas to stop first when scaling down. A driver that cannot choose ignores them.
@@ -169,14 +169,14 @@ type Request struct {
 	IfRevision Revision
 }
 
-// Scaled is a workload's desired replica count and revision after a request.
-type Scaled struct {
+// ScaleResult is a workload's desired replica count and revision after a request.
+type Scaled /*→ScaleResult*/ struct {
 	Wanted   int
 	Revision Revision
 }
 
-// Conflict is the error for a request whose revision is out of date. It carries the workload's current state.
-type Conflict struct {
+// ConflictError is the error for a request whose revision is out of date. It carries the workload's current state.
+type Conflict /*→ConflictError*/ struct {
 	Function string
 	Current  Scaled
 }

@@ -17,10 +17,11 @@ type Runner interface {
 	// StartRun starts a run. If a run of that name exists, StartRun succeeds and changes nothing. It fails
 	// with ErrStaleEpoch, ErrNotFound (no such job), ErrUnreachable or ErrRefused (retrying would not help).
 	StartRun(ctx context.Context, request RunRequest) error
-	// DropRun stops a run if it is still running, and deletes it. Dropping an unknown run succeeds.
+	// DropRun stops a run if it is still running, and deletes it. Dropping an unknown run succeeds. epoch is
+	// the fencing token of the requesting leader.
 	DropRun(ctx context.Context, name string, epoch uint64) error
 	// Output copies the last lines of a run's output to w. With follow, it keeps streaming new output.
-	Output(ctx context.Context, w io.Writer, name string, lines int, follow bool) error
+	Output(ctx context.Context, w io.Writer, name string, tailLines int, follow bool) error
 }
 
 // OutputReader is implemented by orchestrators that keep the output of replicas. It is safe for concurrent
@@ -29,7 +30,7 @@ type OutputReader interface {
 	// ReplicaOutput copies the last lines of a replica's output to w. With follow, it keeps streaming until
 	// the replica is removed. An empty replica selects the function's newest one, running or not. It fails
 	// with ErrNotFound (no output is left), ErrUnreachable or ErrRefused.
-	ReplicaOutput(ctx context.Context, w io.Writer, function, replica string, lines int, follow bool) error
+	ReplicaOutput(ctx context.Context, w io.Writer, function, replica string, tailLines int, follow bool) error
 }
 
 // RunSink receives what WatchRuns sees, from one goroutine at a time. None of its methods may block.
@@ -42,13 +43,13 @@ type RunSink interface {
 	// Run delivers the complete new state of one run, and RunDeleted reports its deletion.
 	Run(Run)
 	RunDeleted(name string)
-	// RunsLost reports that the watch broke. The sink's state is stale until the next ResetRuns. If err is a
-	// *CannotRun, there will be none until the setup is fixed.
-	RunsLost(err error)
+	// RunWatchLost reports that the watch broke. The sink's state is stale until the next ResetRuns. If err
+	// is a *JobsUnavailableError, ResetRuns is not called again until the setup is fixed.
+	RunsLost /*→RunWatchLost*/ (err error)
 }
 
-// CannotRun is the error of an orchestrator that lacks the setup or permissions to run jobs.
-type CannotRun struct {
+// JobsUnavailableError is the error of an orchestrator that lacks the setup or permissions to run jobs.
+type CannotRun /*→JobsUnavailableError*/ struct {
 	Remedy string // what is missing and how to fix it, for callers and operators
 }
 
@@ -66,9 +67,9 @@ type Job struct {
 type RunRequest struct {
 	Name  string // of the run, see job.RunName
 	Job   string
-	ID    string // of the run in the queue, for labels
+	ID    string // the ID that the queue gave the run; drivers store it in a label
 	Run   job.Run
-	Epoch uint64 // of the requesting leader; refused if lower than one seen before
+	Epoch uint64 // fencing token of the requesting leader; refused if lower than one seen before
 }
 
 // RunPhase is the lifecycle state of a run.
@@ -95,10 +96,10 @@ type Run struct {
 	Attempts int    // attempts started so far
 	ExitCode int    // of the last attempt that ended
 	Detail   string // human-readable reason why it failed or is waiting
-	// NoImage means that the image is currently unavailable. Detail says why.
-	NoImage        bool
-	Host           string // address while it runs; empty if shared or not yet known
+	// ImageUnavailable means that the image is currently unavailable. Detail says why.
+	NoImage/*→ImageUnavailable*/ bool
+	Host           string // address while it runs; empty if it is the node's address or not yet known
 	AddressPending bool   // Host is not reported yet, but the run may already be using it
-	Started, Ended time.Time
-	Output         string // tail of its output, set once it has ended
+	Started /*→StartedAt*/, Ended/*→EndedAt*/ time.Time
+	Output string // tail of its output, set once it has ended
 }

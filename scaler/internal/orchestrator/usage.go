@@ -8,23 +8,23 @@ type Meter interface {
 	Usage(ctx context.Context) (Usage, error)
 }
 
-// Usage is one measurement.
+// Usage is one measurement of the memory and CPU used by functions and by SlimFaas itself.
 type Usage struct {
-	// Replicas holds the average usage of one ready replica, by workload Key. Workloads without data are
+	// PerReplica holds the average usage of one ready replica, by workload Key. Workloads without data are
 	// omitted.
-	Replicas map[string]Resources
-	// Own is the total usage of SlimFaas's own programs, or the zero value if unknown.
-	Own Resources
+	Replicas/*→PerReplica*/ map[string]Resources
+	// SlimFaas is the total usage of SlimFaas's own programs, or the zero value if unknown.
+	Own/*→SlimFaas*/ Resources
 }
 
 // Resources is an amount of memory and CPU.
 type Resources struct {
-	Memory int64 // in bytes
+	Memory/*→MemoryBytes*/ int64 // in bytes
 	// Cores is the mean CPU usage since the previous measurement. It is negative if unknown, as in the first
-	// one.
+	// measurement.
 	Cores float64
-	// Requested means that the figures are resource requests rather than measured usage.
-	Requested bool
-	// KeepsMemory means that sleeping frees no memory, because the replica is paused rather than stopped.
-	KeepsMemory bool
+	// FromRequests means that the amounts are Kubernetes resource requests rather than measured usage.
+	Requested/*→FromRequests*/ bool
+	// KeepsMemoryAsleep means that sleeping frees no memory, because the replica is paused rather than stopped.
+	KeepsMemory/*→KeepsMemoryAsleep*/ bool
 }

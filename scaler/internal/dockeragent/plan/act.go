@@ -9,50 +9,53 @@ import (
 )
 
 const (
-	// killDelay is how long a stopping container may take to exit after it is wanted again. It is then
-	// killed, so that it can restart sooner.
-	killDelay = 500 * time.Millisecond
-	// minGraceToKill is the remaining grace period below which that kill is left to the engine.
-	minGraceToKill = time.Second
+	// earlyKillDelay is how long a container that is being stopped may take to exit once it should be running
+	// again. It is then killed, so that it can restart sooner.
+	earlyKillDelay = 500 * time.Millisecond
+	// minTimeSavedByKill is how much sooner than the container engine's own kill, at the end of the stop
+	// timeout, an early kill must come to be worth sending.
+	minTimeSavedByKill = time.Second
 )
 
-// Act returns the actions to send to the engine now, and the latest time at which to call Act again, or zero
-// if there is none. Each action counts as in progress until it is passed to Done.
-func (f *Function) Act(now time.Time) (actions []Action, next time.Time) {
+// NextActions returns the actions to send to the engine now, and the latest time at which to call NextActions
+// again, or zero if there is none. Each action counts as in progress until it is passed to
+// RecordActionResult.
+func (f *Function) NextActions(now time.Time) (actions []Action, nextCallAt time.Time) {
 	f.replaceStaleClones()
 	for _, ctr := range f.originals() {
-		// Compose is about to remove this container, which fails if it is running.
-		if successor := f.successorOf(ctr); successor != nil && ctr.wanted {
-			ctr.wanted, successor.wanted = false, true
+		// Compose is recreating this container and is about to remove it, which would fail if it were
+		// running. Run its replacement instead.
+		if successor := f.successorOf(ctr); successor != nil && ctr.shouldRun {
+			ctr.shouldRun, successor.shouldRun = false, true
 		}
 	}
 	for _, ctr := range f.sortedContainers(func(ctr *trackedContainer) bool { return f.successorOf(ctr) == nil }) {
-		kind, at, ok := f.nextAction(ctr)
+		kind, dueAt, ok := f.nextAction(ctr)
 		switch {
 		case !ok:
-		case now.Before(at):
-			next = earlierDeadline(next, at)
+		case now.Before(dueAt):
+			nextCallAt = earlierDeadline(nextCallAt, dueAt)
 		default:
 			if kind == Kill {
 				ctr.killSent = true
 			} else {
-				ctr.busy, ctr.action, ctr.actionStarted = true, kind, now
+				ctr.actionInProgress, ctr.action, ctr.actionStartedAt = true, kind, now
 			}
 			actions = append(actions, Action{Kind: kind, ID: ctr.ID, Number: ctr.Number})
 		}
 	}
-	for _, n := range slices.Sorted(maps.Keys(f.pendingClones)) {
-		pending := f.pendingClones[n]
+	for _, number := range slices.Sorted(maps.Keys(f.pendingClones)) {
+		pending := f.pendingClones[number]
 		switch {
-		case pending.busy:
-		case now.Before(pending.notBefore):
-			next = earlierDeadline(next, pending.notBefore)
+		case pending.actionInProgress:
+		case now.Before(pending.nextActionAt):
+			nextCallAt = earlierDeadline(nextCallAt, pending.nextActionAt)
 		default:
-			pending.busy = true
-			actions = append(actions, Action{Kind: Clone, Number: n})
+			pending.actionInProgress = true
+			actions = append(actions, Action{Kind: CreateClone, Number: number})
 		}
 	}
-	return actions, next
+	return actions, nextCallAt
 }
 
 // earlierDeadline returns the earlier of a and b. A zero a means no deadline.
@@ -70,17 +73,17 @@ func laterTime(a, b time.Time) time.Time {
 	return a
 }
 
-// replaceStaleClones schedules the replacement of clones with outdated settings, and the removal of orphaned
-// clones.
+// replaceStaleClones schedules the replacement of clones (copies of the user's container) whose settings are
+// outdated. If the user's containers are all gone, it schedules the removal of every clone instead.
 func (f *Function) replaceStaleClones() {
-	if f.Orphaned() {
+	if f.IsOrphaned() {
 		clear(f.pendingClones)
 	}
-	for _, ctr := range f.sortedContainers(func(ctr *trackedContainer) bool { return ctr.Clone && ctr.wanted }) {
-		if f.Orphaned() {
-			ctr.wanted = false
-		} else if ctr.Hash != f.Hash {
-			ctr.wanted = false
+	for _, ctr := range f.sortedContainers(func(ctr *trackedContainer) bool { return ctr.IsClone && ctr.shouldRun }) {
+		if f.IsOrphaned() {
+			ctr.shouldRun = false
+		} else if ctr.SettingsHash != f.SettingsHash {
+			ctr.shouldRun = false
 			if f.UnclonableReason == "" {
 				f.pendingClones[f.nextFreeNumber()] = &pendingClone{}
 			}
@@ -90,62 +93,62 @@ func (f *Function) replaceStaleClones() {
 
 // nextAction returns the next action for a container and its earliest time. ok is false if there is nothing
 // to do.
-func (f *Function) nextAction(ctr *trackedContainer) (kind Kind, at time.Time, ok bool) {
-	if ctr.busy {
-		// The engine ignores a start while it is stopping the container. No calls are in flight on it, so it
-		// may be killed to restart sooner.
-		at := ctr.wantedAt.Add(killDelay)
-		graceEnd := ctr.actionStarted.Add(ctr.Grace)
-		return Kill, at, ctr.action == Stop && ctr.wanted && !ctr.killSent && graceEnd.Sub(at) > minGraceToKill
+func (f *Function) nextAction(ctr *trackedContainer) (kind ActionKind, dueAt time.Time, ok bool) {
+	if ctr.actionInProgress {
+		// The engine ignores a start while it is stopping the container. A stopping container has no calls in
+		// flight, so it may be killed to restart sooner.
+		killAt := ctr.startRequestedAt.Add(earlyKillDelay)
+		engineKillsAt := ctr.actionStartedAt.Add(ctr.StopTimeout)
+		return Kill, killAt, ctr.action == Stop && ctr.shouldRun && !ctr.killSent && engineKillsAt.Sub(killAt) > minTimeSavedByKill
 	}
 	switch {
 	case ctr.Status == Removing:
-		return 0, at, false
-	case ctr.wanted && ctr.Status == Paused:
-		return Unpause, ctr.notBefore, true
-	case ctr.wanted && !ctr.isUp():
-		return Start, laterTime(ctr.notBefore, ctr.replacingUntil), true
-	case ctr.wanted:
-		return 0, at, false
-	case ctr.Clone && !ctr.isUp():
-		return Remove, ctr.notBefore, true
-	case ctr.Status == Running && f.Pauses && !ctr.Clone && !ctr.forceStop:
-		return Pause, ctr.notBefore, true
+		return 0, dueAt, false
+	case ctr.shouldRun && ctr.Status == Paused:
+		return Unpause, ctr.nextActionAt, true
+	case ctr.shouldRun && !ctr.isUp():
+		return Start, laterTime(ctr.nextActionAt, ctr.recreateDeadline), true
+	case ctr.shouldRun:
+		return 0, dueAt, false
+	case ctr.IsClone && !ctr.isUp():
+		return Remove, ctr.nextActionAt, true
+	case ctr.Status == Running && f.PausesToSleep && !ctr.IsClone && !ctr.forceStop:
+		return Pause, ctr.nextActionAt, true
 	case ctr.isUp():
-		return Stop, ctr.notBefore, true
+		return Stop, ctr.nextActionAt, true
 	}
-	return 0, at, false
+	return 0, dueAt, false
 }
 
-// Done records the completion of an action. Call it after observing the container again. failure is the error
-// text, or empty on success.
-func (f *Function) Done(now time.Time, a Action, failure string) {
-	if a.Kind == Clone {
-		f.finishClone(now, a, failure)
+// RecordActionResult records the completion of an action. Call it after passing the container's new state to
+// Observe. errorText is empty on success.
+func (f *Function) RecordActionResult(now time.Time, a Action, errorText string) {
+	if a.Kind == CreateClone {
+		f.finishClone(now, a, errorText)
 		return
 	}
 	ctr := f.containers[a.ID]
 	if ctr == nil || a.Kind == Kill {
 		return
 	}
-	ctr.busy, ctr.killSent = false, false
-	if failure == "" {
-		ctr.failures, ctr.failure = 0, ""
+	ctr.actionInProgress, ctr.killSent = false, false
+	if errorText == "" {
+		ctr.failureCount, ctr.lastError = 0, ""
 		return
 	}
-	ctr.failures++
-	ctr.failure, ctr.notBefore = failure, now.Add(backoff.Delay(ctr.failures))
+	ctr.failureCount++
+	ctr.lastError, ctr.nextActionAt = errorText, now.Add(backoff.Delay(ctr.failureCount))
 }
 
 // finishClone records the outcome of a Clone action, and schedules a retry if it failed.
-func (f *Function) finishClone(now time.Time, a Action, failure string) {
+func (f *Function) finishClone(now time.Time, a Action, errorText string) {
 	pending := f.pendingClones[a.Number]
 	if pending == nil {
-		return // the clone has been observed, or is no longer wanted
+		return // Observe has already seen the clone, or it is no longer wanted
 	}
-	pending.busy = false
-	if failure != "" {
-		pending.failures++
-		pending.failure, pending.notBefore = failure, now.Add(backoff.Delay(pending.failures))
+	pending.actionInProgress = false
+	if errorText != "" {
+		pending.failureCount++
+		pending.lastError, pending.nextActionAt = errorText, now.Add(backoff.Delay(pending.failureCount))
 	}
 }

@@ -28,70 +28,73 @@ const (
 type Container struct {
 	ID   string
 	Name string
-	// Clone means that the agent created the container. All others are originals, which the agent starts and
-	// stops but never creates or removes.
-	Clone bool
+	// IsClone means that the agent created the container. All others are originals, which the agent starts
+	// and stops but never creates or removes.
+	IsClone bool
 	// Number orders a function's containers. Compose assigns it for originals, and the agent for clones.
 	Number int
-	// Hash identifies the settings that a clone was created from.
-	Hash   string
-	Status Status
-	// Started and Ended are the engine's times of the last start and exit, or zero if there was none.
-	Started, Ended time.Time
-	ExitCode       int
-	// Restarts means that the restart policy restarts the container regardless of its exit code.
-	Restarts bool
-	// Replacing means that this is the old or new container of a service that Compose is recreating. Compose
-	// starts and removes it.
-	Replacing bool
+	// SettingsHash identifies the settings that a clone was created from.
+	SettingsHash string
+	Status       Status
+	// StartedAt and ExitedAt are the engine's times of the last start and exit, or zero if there was none.
+	StartedAt, ExitedAt time.Time
+	ExitCode            int
+	// AlwaysRestarts means that the restart policy restarts the container regardless of its exit code.
+	AlwaysRestarts bool
+	// IsBeingRecreated means that this is the old or new container of a service that Compose is recreating.
+	// Compose itself starts or removes such a container.
+	IsBeingRecreated bool
 	// WasReady means that the container has been ready since its last start, so it is a server rather than a
 	// task that runs to completion.
 	WasReady bool
-	// Grace is how long a stop waits before the engine kills the container. If it is 0, the agent never kills
-	// it: either the engine does so immediately, or killing is not allowed.
-	Grace time.Duration
+	// StopTimeout is how long the engine waits after the stop signal before it kills the container. If a
+	// stopping container is wanted again, the agent kills it before that time is up, to restart it sooner.
+	//
+	// It is 0 for Docker's stop timeouts 0 (kill at once) and -1 (never kill). The agent sends no kill in
+	// either case.
+	StopTimeout time.Duration
 }
 
 // isUp reports whether the container is running or about to be restarted by the engine.
 func (c *Container) isUp() bool      { return c.Status == Running || c.Status == Restarting }
 func (c *Container) hasExited() bool { return c.Status == Exited }
 
-// Cause identifies who or what last stopped a container.
-type Cause int
+// StopCause identifies who or what last stopped a container.
+type StopCause int
 
-// Values of Cause.
+// Values of StopCause.
 const (
-	Unknown           Cause = iota
-	Agent                   // the Docker agent, on behalf of a scaler
-	User                    // someone else stopped, killed or paused it
-	Completed               // it exited with code 0, and its restart policy leaves it stopped
-	PresumedCompleted       // like Completed, but the exit was not observed; a call may restart it
-	Crash
-	Server // unknown, but it has been ready before, so it does not run to completion
+	CauseUnknown           StopCause = iota
+	CauseAgent                       // the Docker agent, on behalf of a scaler
+	CauseUser                        // someone else stopped, killed or paused it
+	CauseCompleted                   // it exited with code 0, and its restart policy leaves it stopped
+	CausePresumedCompleted           // like CauseCompleted, but the exit was not observed; a call may restart it
+	CauseCrash
+	CauseUnknownAfterReady // unknown, but it was once ready, so it is a server and has not completed
 )
 
-// Kind is the type of an Action.
-type Kind int
+// ActionKind is the type of an Action.
+type ActionKind int
 
-// Kinds of actions. Remove and Clone are for clones only.
+// Kinds of actions. Remove is used only for clones.
 const (
-	Start Kind = iota
+	Start ActionKind = iota
 	Stop
 	Kill
 	Pause
 	Unpause
 	Remove
-	Clone
+	CreateClone
 )
 
-func (k Kind) String() string {
+func (k ActionKind) String() string {
 	return [...]string{"start", "stop", "kill", "pause", "unpause", "remove", "clone"}[k]
 }
 
-// Action is one request to the engine. Its outcome must be passed to Function.Done.
+// Action is one request to the engine. Its outcome must be passed to Function.RecordActionResult.
 type Action struct {
-	Kind Kind
-	ID   string // of the container; empty for Clone
+	Kind ActionKind
+	ID   string // of the container; empty for CreateClone
 	// Number is the number of the clone to create.
 	Number int
 }

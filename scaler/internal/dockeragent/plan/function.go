@@ -11,131 +11,134 @@ import (
 )
 
 const (
-	// userStopHold delays restarting a container that the user has just stopped. Compose stops a container
+	// delayAfterUserStop delays restarting a container that the user has just stopped. Compose stops a container
 	// just before removing it, and fails if it is running again.
-	userStopHold = time.Second
-	// stopEventDelay is how long after a container's die event the engine may send the stop event, which
+	delayAfterUserStop = time.Second
+	// maxStopEventDelay is how long after a container's die event the engine may send the stop event, which
 	// shows that the exit was requested.
-	stopEventDelay = 250 * time.Millisecond
-	// podmanStopEventDelay is the same for Podman, where separately started programs report the stop.
-	podmanStopEventDelay = 2 * time.Second
-	// replaceTimeout is how long Compose may take to recreate a container. One that keeps its temporary name
+	maxStopEventDelay = 250 * time.Millisecond
+	// maxPodmanStopEventDelay is the same for Podman, which is slower because separate helper processes
+	// report the exit and the stop.
+	maxPodmanStopEventDelay = 2 * time.Second
+	// recreateTimeout is how long Compose may take to recreate a container. One that keeps its temporary name
 	// for longer was left by a failed Compose command, and may be started.
-	replaceTimeout = time.Minute
+	recreateTimeout = time.Minute
 )
 
-// Function tracks the containers of one function. The zero value is ready to use.
+// Function tracks the containers of one function: its originals, which the user created, and its clones,
+// which the Docker agent copies from them for extra replicas. A container is "wanted" if it should be
+// running. The zero value is ready to use.
 type Function struct {
-	// Pauses means that the function sleeps paused rather than stopped.
-	Pauses bool
-	// Hash identifies the current settings. Clones with another hash are replaced.
-	Hash string
+	// PausesToSleep means that the function sleeps paused rather than stopped.
+	PausesToSleep bool
+	// SettingsHash identifies the current settings. Clones with another hash are replaced.
+	SettingsHash string
 	// UnclonableReason is why the function cannot have clones, or empty if it can.
 	UnclonableReason string
 	// IdleTimeout is the minimum time for which the function runs before a scaler puts it to sleep. A
 	// container that exited sooner while the agent was down is presumed to have completed.
 	IdleTimeout time.Duration
-	// Podman means that the engine is Podman, which reports stops later.
-	Podman bool
+	// EngineIsPodman means that the engine is Podman, which reports stops later.
+	EngineIsPodman bool
 
 	containers    map[string]*trackedContainer
 	pendingClones map[int]*pendingClone // clones that are wanted but not yet created, by number
-	capped        bool                  // the last Scale asked for more replicas than are possible
+	isScaleCapped bool                  // the last Scale asked for more replicas than are possible
 }
 
 // trackedContainer is a container's observed state together with its desired state and history.
 type trackedContainer struct {
 	Container
-	wanted         bool      // it should be running
-	forceStop      bool      // stop it even if the function sleeps paused
-	isServer       bool      // it has been ready at some time, even before a restart
-	replacingUntil time.Time // Compose may be recreating it until then
-	cause          Cause
-	classifiedExit time.Time // time of the last exit that classifyExit handled
+	shouldRun        bool      // the container is wanted
+	forceStop        bool      // stop it even if the function normally pauses to sleep
+	isServer         bool      // it has been ready at some time, even before a restart
+	recreateDeadline time.Time // until then, Compose may still be recreating it
+	stopCause        StopCause
+	classifiedExitAt time.Time // time of the last exit that classifyExit handled
 
-	// delayRemoval delays the removal of a clone that stops along with the user's containers. `docker-compose down`
-	// may be about to remove it, and fails if it disappears first.
+	// delayRemoval delays the removal of a clone that stops along with the user's containers. `docker-compose
+	// down` may be about to remove the clone, and fails if it disappears first.
 	delayRemoval bool
 
-	busy          bool // an action is in progress
-	action        Kind
-	actionStarted time.Time
-	wantedAt      time.Time // when it was last made wanted, possibly during a stop
-	killSent      bool      // it was killed to cut that stop short
+	actionInProgress bool
+	action           ActionKind // the action in progress, or the last one
+	actionStartedAt  time.Time
+	startRequestedAt time.Time // when it was last made wanted, possibly during a stop
+	killSent         bool      // it was killed to cut that stop short
 
-	signaledAt      time.Time // engine time of the last termination signal from someone else
+	signaledAt      time.Time // engine time of the last termination signal that the agent did not send
 	diedAt          time.Time // engine time of the last die event
 	unknownSignalAt time.Time // engine time of the last signal whose number Podman did not report
-	cleanedUp       bool      // Podman has cleaned up after the last exit
+	sawCleanupEvent bool      // Podman has cleaned up after the last exit
 
-	pauses    int
-	crashes   int
-	failures  int       // consecutive failed actions
-	failure   string    // error text of the last one
-	notBefore time.Time // earliest time of the next action
+	pauseCount   int
+	crashCount   int
+	failureCount int       // consecutive failed actions
+	lastError    string    // error text of the last failed action
+	nextActionAt time.Time // no action is sent before this time
 }
 
 // isStopping reports whether the agent is stopping or removing the container. It must then receive no calls,
 // even if it is wanted again.
 func (ctr *trackedContainer) isStopping() bool {
-	return ctr.busy && (ctr.action == Stop || ctr.action == Kill || ctr.action == Remove)
+	return ctr.actionInProgress && (ctr.action == Stop || ctr.action == Kill || ctr.action == Remove)
 }
 
 // pendingClone is a clone that has yet to be created. Its fields mean the same as in trackedContainer.
 type pendingClone struct {
-	busy      bool
-	failures  int
-	failure   string
-	notBefore time.Time
+	actionInProgress bool
+	failureCount     int
+	lastError        string
+	nextActionAt     time.Time
 }
 
-// Wanted returns the desired number of replicas.
-func (f *Function) Wanted() int {
+// DesiredReplicas returns the desired number of replicas.
+func (f *Function) DesiredReplicas() int {
 	n := len(f.pendingClones)
 	for _, ctr := range f.containers {
-		if ctr.wanted {
+		if ctr.shouldRun {
 			n++
 		}
 	}
 	return n
 }
 
-// Known reports whether the container belongs to the function.
-func (f *Function) Known(id string) bool { return f.containers[id] != nil }
+// HasContainer reports whether the container belongs to the function.
+func (f *Function) HasContainer(id string) bool { return f.containers[id] != nil }
 
-// Empty reports whether no container is left.
-func (f *Function) Empty() bool { return len(f.containers) == 0 }
+// IsEmpty reports whether no container is left.
+func (f *Function) IsEmpty() bool { return len(f.containers) == 0 }
 
-// Orphaned reports whether all originals are gone. The function then no longer exists, and its clones must be
+// IsOrphaned reports whether all originals are gone. The function then no longer exists, and its clones must be
 // removed.
-func (f *Function) Orphaned() bool { return len(f.originals()) == 0 }
+func (f *Function) IsOrphaned() bool { return len(f.originals()) == 0 }
 
 // StoppedByUser reports whether the user stopped one of the originals and has not started it since.
 func (f *Function) StoppedByUser() bool {
-	return slices.ContainsFunc(f.originals(), func(ctr *trackedContainer) bool { return !ctr.wanted && ctr.cause == User })
+	return slices.ContainsFunc(f.originals(), func(ctr *trackedContainer) bool { return !ctr.shouldRun && ctr.stopCause == CauseUser })
 }
 
-// Finished reports whether the function ran to completion, that is, all its originals exited with code 0.
-func (f *Function) Finished() bool {
+// HasFinished reports whether the function ran to completion, that is, all its originals exited with code 0.
+func (f *Function) HasFinished() bool {
 	originals := f.originals()
-	return f.Wanted() == 0 && len(originals) > 0 &&
+	return f.DesiredReplicas() == 0 && len(originals) > 0 &&
 		!slices.ContainsFunc(originals, func(ctr *trackedContainer) bool {
-			return ctr.cause != Completed && ctr.cause != PresumedCompleted
+			return ctr.stopCause != CauseCompleted && ctr.stopCause != CausePresumedCompleted
 		})
 }
 
-// Causes returns the state that cannot be recovered from the engine, by container ID: which originals
-// completed or were stopped by the user, and which others are servers. It includes only user stops before the
-// given engine time.
-func (f *Function) Causes(before time.Time) map[string]Cause {
-	causes := map[string]Cause{}
+// StopCausesToSave returns the state that cannot be recovered from the engine, by container ID: which
+// originals completed or were stopped by the user, and which others are long-running servers. It omits user
+// stops after userStopCutoff, which is in engine time.
+func (f *Function) StopCausesToSave(userStopCutoff time.Time) map[string]StopCause {
+	causes := map[string]StopCause{}
 	for id, ctr := range f.containers {
 		switch {
-		case ctr.Clone:
-		case !ctr.wanted && (ctr.cause == Completed || ctr.cause == User && ctr.signaledAt.Before(before)):
-			causes[id] = ctr.cause
+		case ctr.IsClone:
+		case !ctr.shouldRun && (ctr.stopCause == CauseCompleted || ctr.stopCause == CauseUser && ctr.signaledAt.Before(userStopCutoff)):
+			causes[id] = ctr.stopCause
 		case ctr.isServer:
-			causes[id] = Server
+			causes[id] = CauseUnknownAfterReady
 		}
 	}
 	return causes
@@ -143,17 +146,17 @@ func (f *Function) Causes(before time.Time) map[string]Cause {
 
 // originals returns the user's containers in order, except those that are being removed.
 func (f *Function) originals() []*trackedContainer {
-	return f.sortedContainers(func(ctr *trackedContainer) bool { return !ctr.Clone && ctr.Status != Removing })
+	return f.sortedContainers(func(ctr *trackedContainer) bool { return !ctr.IsClone && ctr.Status != Removing })
 }
 
-// successorOf returns the container that holds the regular name while Compose is recreating ctr. If it returns
-// nil, ctr still counts as a replica.
+// successorOf returns the container that takes ctr's place while Compose is recreating it: the one with the
+// same number that does not have a temporary name. If it returns nil, ctr still counts as a replica.
 func (f *Function) successorOf(ctr *trackedContainer) *trackedContainer {
-	if !ctr.Replacing || ctr.Clone {
+	if !ctr.IsBeingRecreated || ctr.IsClone {
 		return nil
 	}
 	for _, other := range f.originals() {
-		if other != ctr && !other.Replacing && other.Number == ctr.Number {
+		if other != ctr && !other.IsBeingRecreated && other.Number == ctr.Number {
 			return other
 		}
 	}
@@ -163,20 +166,20 @@ func (f *Function) successorOf(ctr *trackedContainer) *trackedContainer {
 // sortedContainers returns the containers for which keep returns true: originals before clones, those being
 // replaced last within each group, and otherwise by number and name.
 func (f *Function) sortedContainers(keep func(*trackedContainer) bool) []*trackedContainer {
-	var some []*trackedContainer
+	var matching []*trackedContainer
 	for _, ctr := range f.containers {
 		if keep(ctr) {
-			some = append(some, ctr)
+			matching = append(matching, ctr)
 		}
 	}
-	slices.SortFunc(some, func(a, b *trackedContainer) int {
-		if a.Clone != b.Clone {
-			return cmp.Compare(btoi(a.Clone), btoi(b.Clone))
+	slices.SortFunc(matching, func(a, b *trackedContainer) int {
+		if a.IsClone != b.IsClone {
+			return cmp.Compare(btoi(a.IsClone), btoi(b.IsClone))
 		}
-		return cmp.Or(cmp.Compare(btoi(a.Replacing), btoi(b.Replacing)), cmp.Compare(a.Number, b.Number),
+		return cmp.Or(cmp.Compare(btoi(a.IsBeingRecreated), btoi(b.IsBeingRecreated)), cmp.Compare(a.Number, b.Number),
 			cmp.Compare(a.Name, b.Name))
 	})
-	return some
+	return matching
 }
 
 func btoi(b bool) int {
@@ -186,142 +189,143 @@ func btoi(b bool) int {
 	return 0
 }
 
-// Observe records a container's current state. cause is its saved exit cause, and is used only if the
-// container is new. fullSync means that the state comes from a full sync, so no event will follow to explain
-// it.
-func (f *Function) Observe(now time.Time, c Container, cause Cause, fullSync bool) {
+// Observe records a container's current state. savedCause comes from the agent's state file, and is used only
+// if the container is new. fullSync means that the state comes from a listing of all containers rather than
+// from an event, so no event will follow to explain it.
+func (f *Function) Observe(now time.Time, c Container, savedCause StopCause, fullSync bool) {
 	ctr := f.containers[c.ID]
 	if ctr == nil {
-		f.addContainer(now, c, cause)
+		f.addContainer(now, c, savedCause)
 		return
 	}
 	old := ctr.Container
 	ctr.isServer = ctr.isServer || c.WasReady
-	newExit := c.hasExited() && !c.Ended.Equal(ctr.classifiedExit)
+	isNewExit := c.hasExited() && !c.ExitedAt.Equal(ctr.classifiedExitAt)
 	// The user started it, and it exited before it was observed running.
-	missed := newExit && !ctr.wanted && !ctr.busy && !fullSync && !c.Started.Equal(old.Started)
-	if newExit && (ctr.wanted || missed) && !ctr.busy && !fullSync && !ctr.diedAt.After(c.Started) {
+	missedStart := isNewExit && !ctr.shouldRun && !ctr.actionInProgress && !fullSync && !c.StartedAt.Equal(old.StartedAt)
+	if isNewExit && (ctr.shouldRun || missedStart) && !ctr.actionInProgress && !fullSync && !ctr.diedAt.After(c.StartedAt) {
 		return // its events will show who stopped it, and trigger another Observe
 	}
 	ctr.Container = c
-	if c.Replacing && !old.Replacing {
-		ctr.replacingUntil = now.Add(replaceTimeout)
-	} else if !c.Replacing {
-		ctr.replacingUntil = time.Time{}
+	if c.IsBeingRecreated && !old.IsBeingRecreated {
+		ctr.recreateDeadline = now.Add(recreateTimeout)
+	} else if !c.IsBeingRecreated {
+		ctr.recreateDeadline = time.Time{}
 	}
 	switch {
-	case newExit:
-		ctr.classifiedExit, ctr.wanted = c.Ended, ctr.wanted || missed
-		f.classifyExit(now, ctr, fullSync && !ctr.diedAt.After(c.Started))
+	case isNewExit:
+		ctr.classifiedExitAt, ctr.shouldRun = c.ExitedAt, ctr.shouldRun || missedStart
+		f.classifyExit(now, ctr, fullSync && !ctr.diedAt.After(c.StartedAt))
 	case c.Status == Paused && old.Status != Paused:
-		ctr.pauses++
-		if ctr.wanted && !(ctr.busy && ctr.action == Pause) {
-			ctr.wanted, ctr.cause = false, User
+		ctr.pauseCount++
+		if ctr.shouldRun && !(ctr.actionInProgress && ctr.action == Pause) {
+			ctr.shouldRun, ctr.stopCause = false, CauseUser
 		}
-	case c.isUp() && (!old.isUp() || !c.Started.Equal(old.Started)):
-		if !ctr.wanted && !ctr.busy {
-			ctr.wanted, ctr.notBefore = true, time.Time{} // the user started it
+	case c.isUp() && (!old.isUp() || !c.StartedAt.Equal(old.StartedAt)):
+		if !ctr.shouldRun && !ctr.actionInProgress {
+			ctr.shouldRun, ctr.nextActionAt = true, time.Time{} // the user started it
 		}
-		ctr.cause, ctr.failures, ctr.failure = Unknown, 0, ""
+		ctr.stopCause, ctr.failureCount, ctr.lastError = CauseUnknown, 0, ""
 	}
 }
 
-// Asleep reports whether a container is stopped or paused as intended, with its last exit already classified.
-func (f *Function) Asleep(id string) bool {
+// IsAsleep reports whether a container is stopped or paused as intended, with its last exit already classified.
+func (f *Function) IsAsleep(id string) bool {
 	ctr := f.containers[id]
-	return ctr != nil && !ctr.wanted && !ctr.busy &&
-		(ctr.Status == Paused || ctr.hasExited() && ctr.Ended.Equal(ctr.classifiedExit))
+	return ctr != nil && !ctr.shouldRun && !ctr.actionInProgress &&
+		(ctr.Status == Paused || ctr.hasExited() && ctr.ExitedAt.Equal(ctr.classifiedExitAt))
 }
 
 // addContainer starts tracking a container. It is wanted if it is running.
-func (f *Function) addContainer(now time.Time, c Container, cause Cause) {
+func (f *Function) addContainer(now time.Time, c Container, savedCause StopCause) {
 	ctr := &trackedContainer{
-		Container: c, wanted: c.isUp(), cause: cause, classifiedExit: c.Ended, isServer: c.WasReady || cause == Server,
+		Container: c, shouldRun: c.isUp(), stopCause: savedCause, classifiedExitAt: c.ExitedAt, isServer: c.WasReady || savedCause == CauseUnknownAfterReady,
 	}
 	if f.containers == nil {
 		f.containers, f.pendingClones = map[string]*trackedContainer{}, map[int]*pendingClone{}
 	}
 	f.containers[c.ID] = ctr
-	if c.Replacing {
-		ctr.replacingUntil = now.Add(replaceTimeout)
+	if c.IsBeingRecreated {
+		ctr.recreateDeadline = now.Add(recreateTimeout)
 	}
 	switch {
-	case c.Clone && f.pendingClones[c.Number] != nil:
+	case c.IsClone && f.pendingClones[c.Number] != nil:
 		delete(f.pendingClones, c.Number)
-		ctr.wanted = true
-	case ctr.wanted:
-		ctr.cause = Unknown
-	case c.hasExited() && cause == Unknown && c.ExitCode == 0 && !c.Restarts && c.Ended.Sub(c.Started) < f.IdleTimeout:
-		ctr.cause = PresumedCompleted
+		ctr.shouldRun = true
+	case ctr.shouldRun:
+		ctr.stopCause = CauseUnknown
+	case c.hasExited() && savedCause == CauseUnknown && c.ExitCode == 0 && !c.AlwaysRestarts && c.ExitedAt.Sub(c.StartedAt) < f.IdleTimeout:
+		ctr.stopCause = CausePresumedCompleted
 	}
 }
 
-// classifyExit determines why a container exited, and whether and when to restart it. unseen means that no
-// event reported the exit because the engine was unreachable; a server is then restarted even after exit code
-// 0.
-func (f *Function) classifyExit(now time.Time, ctr *trackedContainer, unseen bool) {
+// classifyExit determines why a container exited, and whether and when to restart it. exitEventMissed means
+// that no event reported the exit because the engine was unreachable; a server is then restarted even if its
+// exit code was 0.
+func (f *Function) classifyExit(now time.Time, ctr *trackedContainer, exitEventMissed bool) {
 	switch {
-	case ctr.busy && ctr.action != Start && ctr.action != Unpause, !ctr.wanted:
-		ctr.cause = Agent
+	case ctr.actionInProgress && ctr.action != Start && ctr.action != Unpause, !ctr.shouldRun:
+		ctr.stopCause = CauseAgent
 		if ctr.delayRemoval {
-			ctr.notBefore = now.Add(userStopHold)
+			ctr.nextActionAt = now.Add(delayAfterUserStop)
 		}
-	case ctr.signaledAt.After(ctr.Started), ctr.unknownSignalAt.After(ctr.Started) &&
-		ctr.Ended.Sub(ctr.unknownSignalAt) < ctr.Grace:
+	case ctr.signaledAt.After(ctr.StartedAt), ctr.unknownSignalAt.After(ctr.StartedAt) &&
+		ctr.ExitedAt.Sub(ctr.unknownSignalAt) < ctr.StopTimeout:
 		f.markStoppedByUser(now, ctr)
-	case ctr.ExitCode == 0 && !ctr.Restarts && !(unseen && ctr.WasReady):
-		ctr.wanted, ctr.cause = false, Completed
+	case ctr.ExitCode == 0 && !ctr.AlwaysRestarts && !(exitEventMissed && ctr.WasReady):
+		ctr.shouldRun, ctr.stopCause = false, CauseCompleted
 	default:
-		ctr.crashes = backoff.Crashes(ctr.crashes, ctr.Ended.Sub(ctr.Started))
-		eventDelay := stopEventDelay
-		if f.Podman {
-			eventDelay = podmanStopEventDelay
+		ctr.crashCount = backoff.Crashes(ctr.crashCount, ctr.ExitedAt.Sub(ctr.StartedAt))
+		eventDelay := maxStopEventDelay
+		if f.EngineIsPodman {
+			eventDelay = maxPodmanStopEventDelay
 		}
 		// After a first crash, wait only for a stop event that would show that the user stopped the
 		// container.
-		ctr.cause, ctr.notBefore = Crash, now.Add(max(eventDelay, backoff.Delay(ctr.crashes-1)))
+		ctr.stopCause, ctr.nextActionAt = CauseCrash, now.Add(max(eventDelay, backoff.Delay(ctr.crashCount-1)))
 	}
 }
 
-// Signalled records that someone else sent the container a termination signal at the given engine time.
-func (f *Function) Signalled(id string, at time.Time) {
+// RecordTerminationSignal records that a container got a termination signal at the given engine time. It
+// ignores signals that result from the agent's own stop.
+func (f *Function) RecordTerminationSignal(id string, at time.Time) {
 	if ctr := f.containers[id]; ctr != nil && !ctr.isStopping() {
 		ctr.signaledAt = at
 	}
 }
 
-// Killed records a signal whose number the engine (Podman) does not report. It counts as a termination signal
+// RecordUnknownSignal records a signal whose number the engine (Podman) does not report. It counts as a termination signal
 // if the container exits within its grace period.
-func (f *Function) Killed(id string, at time.Time) {
+func (f *Function) RecordUnknownSignal(id string, at time.Time) {
 	if ctr := f.containers[id]; ctr != nil {
 		ctr.unknownSignalAt = at
 	}
 }
 
-// CleanedUp records Podman's cleanup event. Podman sends one after each exit, and a second one for a
+// RecordCleanupEvent records Podman's cleanup event. Podman sends one after each exit, and a second one for a
 // requested stop. The second stands in for the stop event, which Podman sends only if the stop finishes
 // before the first cleanup begins.
-func (f *Function) CleanedUp(now time.Time, id string, at time.Time) {
+func (f *Function) RecordCleanupEvent(now time.Time, id string, at time.Time) {
 	ctr := f.containers[id]
 	switch {
 	case ctr == nil:
-	case ctr.cleanedUp:
-		f.Stopped(now, id, at)
+	case ctr.sawCleanupEvent:
+		f.RecordStopEvent(now, id, at)
 	default:
-		ctr.cleanedUp = true
+		ctr.sawCleanupEvent = true
 	}
 }
 
-// Stopped records the engine's stop event. It follows the exit, and is the only event if the container was
+// RecordStopEvent records the engine's stop event. It follows the exit, and is the only event if the container was
 // between two restarts. The agent's own stops also cause it, and are ignored.
-func (f *Function) Stopped(now time.Time, id string, at time.Time) {
+func (f *Function) RecordStopEvent(now time.Time, id string, at time.Time) {
 	ctr := f.containers[id]
-	if ctr == nil || ctr.isStopping() || ctr.cause == Agent || at.Before(ctr.Started) {
+	if ctr == nil || ctr.isStopping() || ctr.stopCause == CauseAgent || at.Before(ctr.StartedAt) {
 		return
 	}
 	ctr.signaledAt = at
 	// These causes were only guesses, which the stop event corrects.
-	if ctr.cause == Crash || ctr.cause == Completed || ctr.cause == PresumedCompleted {
+	if ctr.stopCause == CauseCrash || ctr.stopCause == CauseCompleted || ctr.stopCause == CausePresumedCompleted {
 		f.markStoppedByUser(now, ctr)
 	}
 }
@@ -329,82 +333,84 @@ func (f *Function) Stopped(now time.Time, id string, at time.Time) {
 // markStoppedByUser keeps a container stopped that the user has stopped. If it was the last wanted original,
 // the clones are stopped too, because Compose does not show them to the user.
 func (f *Function) markStoppedByUser(now time.Time, ctr *trackedContainer) {
-	ctr.wanted, ctr.cause, ctr.notBefore = false, User, now.Add(userStopHold)
-	if ctr.Clone || slices.ContainsFunc(f.originals(), func(o *trackedContainer) bool { return o.wanted }) {
+	ctr.shouldRun, ctr.stopCause, ctr.nextActionAt = false, CauseUser, now.Add(delayAfterUserStop)
+	if ctr.IsClone || slices.ContainsFunc(f.originals(), func(o *trackedContainer) bool { return o.shouldRun }) {
 		return
 	}
 	clear(f.pendingClones)
 	for _, c := range f.containers {
-		if c.Clone && c.wanted {
-			c.wanted, c.cause, c.delayRemoval = false, Agent, true
+		if c.IsClone && c.shouldRun {
+			c.shouldRun, c.stopCause, c.delayRemoval = false, CauseAgent, true
 		}
 	}
 }
 
-// Died records a container's die event at the given engine time.
-func (f *Function) Died(id string, at time.Time) {
+// RecordDieEvent records a container's die event at the given engine time.
+func (f *Function) RecordDieEvent(id string, at time.Time) {
 	if ctr := f.containers[id]; ctr != nil {
-		ctr.diedAt, ctr.cleanedUp = at, false
+		ctr.diedAt, ctr.sawCleanupEvent = at, false
 	}
 }
 
-// Interrupted records that the connection to the engine was lost. An engine that shuts down first stops every
-// container, which looks like a user's stop, so containers stopped after since become wanted again.
-func (f *Function) Interrupted(since time.Time) {
+// RecordDisconnect records that the connection to the engine was lost. An engine that shuts down first stops
+// every container, which looks like a user's stop, so containers stopped after shutdownStartedAt become
+// wanted again.
+func (f *Function) RecordDisconnect(shutdownStartedAt time.Time) {
 	for _, ctr := range f.containers {
-		if !ctr.wanted && ctr.cause == User && ctr.signaledAt.After(since) {
-			ctr.wanted, ctr.cause = true, Crash
+		if !ctr.shouldRun && ctr.stopCause == CauseUser && ctr.signaledAt.After(shutdownStartedAt) {
+			ctr.shouldRun, ctr.stopCause = true, CauseCrash
 		}
 	}
 }
 
-// Resumed records that the engine is reachable again, so that failed actions are retried immediately.
-func (f *Function) Resumed() {
+// RecordReconnect records that the engine is reachable again, so that failed actions are retried immediately.
+func (f *Function) RecordReconnect() {
 	for _, ctr := range f.containers {
-		ctr.failures, ctr.failure, ctr.notBefore = 0, "", time.Time{}
+		ctr.failureCount, ctr.lastError, ctr.nextActionAt = 0, "", time.Time{}
 	}
-	for _, s := range f.pendingClones {
-		s.failures, s.failure, s.notBefore = 0, "", time.Time{}
+	for _, pending := range f.pendingClones {
+		pending.failureCount, pending.lastError, pending.nextActionAt = 0, "", time.Time{}
 	}
 }
 
-// Forget removes a container that no longer exists.
-func (f *Function) Forget(id string) { delete(f.containers, id) }
+// RemoveContainer removes a container that no longer exists.
+func (f *Function) RemoveContainer(id string) { delete(f.containers, id) }
 
-// Scale sets the desired number of replicas. Scaling down removes victims first, then clones, then originals
-// in reverse order. Scaling up starts originals before it creates clones.
-func (f *Function) Scale(now time.Time, n int, victims []string) {
-	f.capped = false
-	for surplus := f.Wanted() - n; surplus > 0; surplus-- {
+// Scale sets the desired number of replicas. Scaling down removes the containers named in victims first, then
+// clones, then originals in reverse order. Scaling up starts originals before it creates clones.
+func (f *Function) Scale(now time.Time, replicas int, victims []string) {
+	f.isScaleCapped = false
+	for surplus := f.DesiredReplicas() - replicas; surplus > 0; surplus-- {
 		f.removeReplica(victims)
 	}
-	for missing := n - f.Wanted(); missing > 0; missing-- {
+	for missing := replicas - f.DesiredReplicas(); missing > 0; missing-- {
 		if !f.addReplica(now) {
-			f.capped = true
+			f.isScaleCapped = true
 			return
 		}
 	}
 }
 
-// ForceStop makes the containers that are not wanted stop, even if the function sleeps paused.
+// ForceStop makes the containers that are not wanted stop, even if the function normally pauses to sleep.
 func (f *Function) ForceStop() {
 	for _, ctr := range f.containers {
-		ctr.forceStop = !ctr.wanted
+		ctr.forceStop = !ctr.shouldRun
 	}
 }
 
-// AdjustAfterUserStart corrects the replica count after an original has been observed. before is the desired
-// count before that observation. If the user has started a sleeping function, it gets atStart replicas, as
-// after a wake. If it already has that many, an additional original replaces a clone on its first start.
-func (f *Function) AdjustAfterUserStart(now time.Time, before, atStart int, firstStart bool) {
-	wanted, clones := f.Wanted(), len(f.pendingClones)+len(f.sortedContainers(func(ctr *trackedContainer) bool {
-		return ctr.wanted && ctr.Clone
+// AdjustAfterUserStart corrects the replica count after Observe has been called for an original.
+// previousReplicas is the desired count before that call. If the user has started a sleeping function, it is
+// scaled to replicasAtStart, as after a wake. If the user has added an original (isFirstStart) to a function
+// that already had that many replicas, one clone is removed in exchange.
+func (f *Function) AdjustAfterUserStart(now time.Time, previousReplicas, replicasAtStart int, isFirstStart bool) {
+	wanted, cloneCount := f.DesiredReplicas(), len(f.pendingClones)+len(f.sortedContainers(func(ctr *trackedContainer) bool {
+		return ctr.shouldRun && ctr.IsClone
 	}))
 	switch {
-	case wanted <= before:
-	case before == 0 && wanted < atStart:
-		f.Scale(now, atStart, nil)
-	case firstStart && wanted > atStart && clones > 0:
+	case wanted <= previousReplicas:
+	case previousReplicas == 0 && wanted < replicasAtStart:
+		f.Scale(now, replicasAtStart, nil)
+	case isFirstStart && wanted > replicasAtStart && cloneCount > 0:
 		f.Scale(now, wanted-1, nil)
 	}
 }
@@ -416,7 +422,7 @@ func (f *Function) removeReplica(victims []string) {
 		delete(f.pendingClones, slices.Max(slices.Collect(maps.Keys(f.pendingClones))))
 		return
 	}
-	wanted := f.sortedContainers(func(ctr *trackedContainer) bool { return ctr.wanted })
+	wanted := f.sortedContainers(func(ctr *trackedContainer) bool { return ctr.shouldRun })
 	victim := wanted[len(wanted)-1]
 	for _, ctr := range wanted {
 		if slices.Contains(victims, ctr.Name) {
@@ -424,23 +430,23 @@ func (f *Function) removeReplica(victims []string) {
 			break
 		}
 	}
-	victim.wanted, victim.cause, victim.crashes = false, Agent, 0
+	victim.shouldRun, victim.stopCause, victim.crashCount = false, CauseAgent, 0
 }
 
 // addReplica raises the desired count by one, preferring a stopped original to a new clone. It reports whether
 // that was possible.
 func (f *Function) addReplica(now time.Time) bool {
 	for _, ctr := range f.originals() {
-		if ctr.wanted || ctr.cause == Completed || f.successorOf(ctr) != nil {
+		if ctr.shouldRun || ctr.stopCause == CauseCompleted || f.successorOf(ctr) != nil {
 			continue
 		}
-		if now.Before(ctr.replacingUntil) {
+		if now.Before(ctr.recreateDeadline) {
 			return false // Compose is about to provide a successor or restore this one
 		}
-		ctr.wanted, ctr.forceStop, ctr.wantedAt, ctr.killSent = true, false, now, false
+		ctr.shouldRun, ctr.forceStop, ctr.startRequestedAt, ctr.killSent = true, false, now, false
 		return true
 	}
-	if f.UnclonableReason != "" || f.Orphaned() || f.Finished() {
+	if f.UnclonableReason != "" || f.IsOrphaned() || f.HasFinished() {
 		return false
 	}
 	f.pendingClones[f.nextFreeNumber()] = &pendingClone{}
@@ -468,8 +474,8 @@ type Phase int
 const (
 	Waiting Phase = iota // wanted, but not running yet
 	Up
-	Leaving     // running, but being stopped
-	Unavailable // requested, but cannot be created
+	Stopping    // running, but being stopped
+	Uncreatable // requested, but cannot be created
 )
 
 // Replica is the state of one replica, for publishing.
@@ -485,26 +491,26 @@ type Replica struct {
 
 // Replicas returns the replicas that are running or wanted, in order.
 func (f *Function) Replicas() []Replica {
-	var all []Replica
-	for _, ctr := range f.sortedContainers(func(ctr *trackedContainer) bool { return ctr.wanted || ctr.isUp() }) {
-		r := Replica{ID: ctr.ID, Name: ctr.Name, PauseCount: ctr.pauses}
+	var replicas []Replica
+	for _, ctr := range f.sortedContainers(func(ctr *trackedContainer) bool { return ctr.shouldRun || ctr.isUp() }) {
+		r := Replica{ID: ctr.ID, Name: ctr.Name, PauseCount: ctr.pauseCount}
 		switch {
-		case ctr.isUp() && ctr.wanted && ctr.Status == Running && !ctr.signaledAt.After(ctr.Started) && !ctr.isStopping():
+		case ctr.isUp() && ctr.shouldRun && ctr.Status == Running && !ctr.signaledAt.After(ctr.StartedAt) && !ctr.isStopping():
 			r.Phase = Up
-		case ctr.isUp() && (!ctr.wanted || ctr.Status == Running):
-			r.Phase = Leaving
+		case ctr.isUp() && (!ctr.shouldRun || ctr.Status == Running):
+			r.Phase = Stopping
 		default:
 			r.Phase, r.Detail = Waiting, ctr.waitingReason()
 		}
-		all = append(all, r)
+		replicas = append(replicas, r)
 	}
 	for _, n := range slices.Sorted(maps.Keys(f.pendingClones)) {
-		all = append(all, Replica{Name: f.CloneName(n), Phase: Waiting, Detail: f.pendingClones[n].failure})
+		replicas = append(replicas, Replica{Name: f.CloneName(n), Phase: Waiting, Detail: f.pendingClones[n].lastError})
 	}
-	if f.capped && f.Wanted() > 0 {
-		all = append(all, Replica{Name: f.CloneName(f.nextFreeNumber()), Phase: Unavailable, Detail: f.UnclonableReason})
+	if f.isScaleCapped && f.DesiredReplicas() > 0 {
+		replicas = append(replicas, Replica{Name: f.CloneName(f.nextFreeNumber()), Phase: Uncreatable, Detail: f.UnclonableReason})
 	}
-	return all
+	return replicas
 }
 
 // CloneName returns the name for a clone: the first original's name followed by number.
@@ -517,11 +523,11 @@ func (f *Function) CloneName(number int) string {
 
 func (ctr *trackedContainer) waitingReason() string {
 	switch {
-	case ctr.failure != "":
-		return ctr.failure
-	case ctr.Status == Restarting, ctr.cause == Crash:
+	case ctr.lastError != "":
+		return ctr.lastError
+	case ctr.Status == Restarting, ctr.stopCause == CauseCrash:
 		return fmt.Sprintf("it ended with exit code %d and is started again; crash %d; docker logs %s says why",
-			ctr.ExitCode, max(ctr.crashes, 1), ctr.Name)
+			ctr.ExitCode, max(ctr.crashCount, 1), ctr.Name)
 	}
 	return ""
 }

@@ -27,26 +27,26 @@ type simulation struct {
 
 func newSimulation(t *testing.T) *simulation {
 	return &simulation{
-		t: t, f: Function{IdleTimeout: 5 * time.Minute, Hash: "h"}, now: startTime, containers: map[string]*Container{},
+		t: t, f: Function{IdleTimeout: 5 * time.Minute, SettingsHash: "h"}, now: startTime, containers: map[string]*Container{},
 	}
 }
 
 // createAndStart creates an original and starts it, as `docker-compose up` does.
 func (sim *simulation) createAndStart(id string) *simulation {
 	sim.containers[id] = &Container{
-		ID: id, Name: id, Number: len(sim.containers) + 1, Status: Created, Grace: 10 * time.Second,
+		ID: id, Name: id, Number: len(sim.containers) + 1, Status: Created, StopTimeout: 10 * time.Second,
 	}
 	sim.observe(id)
 	return sim.start(id)
 }
 
 func (sim *simulation) observe(id string) {
-	sim.f.Observe(sim.now, *sim.containers[id], Unknown, false)
+	sim.f.Observe(sim.now, *sim.containers[id], CauseUnknown, false)
 }
 
 func (sim *simulation) start(id string) *simulation {
 	sim.now = sim.now.Add(time.Second)
-	sim.containers[id].Status, sim.containers[id].Started = Running, sim.now
+	sim.containers[id].Status, sim.containers[id].StartedAt = Running, sim.now
 	sim.observe(id)
 	return sim
 }
@@ -55,13 +55,13 @@ func (sim *simulation) start(id string) *simulation {
 func (sim *simulation) exit(id string, code int, signalled bool) *simulation {
 	sim.now = sim.now.Add(time.Second)
 	if signalled && !sim.dropEvents {
-		sim.f.Signalled(id, sim.now)
+		sim.f.RecordTerminationSignal(id, sim.now)
 	}
 	c := sim.containers[id]
-	c.Status, c.ExitCode, c.Ended = Exited, code, sim.now.Add(time.Millisecond)
+	c.Status, c.ExitCode, c.ExitedAt = Exited, code, sim.now.Add(time.Millisecond)
 	sim.observe(id) // an inspection may precede the event
 	if !sim.dropEvents {
-		sim.f.Died(id, c.Ended)
+		sim.f.RecordDieEvent(id, c.ExitedAt)
 		sim.observe(id)
 	}
 	return sim
@@ -69,13 +69,13 @@ func (sim *simulation) exit(id string, code int, signalled bool) *simulation {
 
 // sendStopEvent delivers the engine's event for a completed stop.
 func (sim *simulation) sendStopEvent(id string) *simulation {
-	sim.f.Stopped(sim.now, id, sim.now)
+	sim.f.RecordStopEvent(sim.now, id, sim.now)
 	return sim
 }
 
 func (sim *simulation) remove(id string) *simulation {
 	delete(sim.containers, id)
-	sim.f.Forget(id)
+	sim.f.RemoveContainer(id)
 	return sim
 }
 
@@ -83,7 +83,7 @@ func (sim *simulation) remove(id string) *simulation {
 func (sim *simulation) advance(d time.Duration) *simulation {
 	until := sim.now.Add(d)
 	for {
-		actions, next := sim.f.Act(sim.now)
+		actions, next := sim.f.NextActions(sim.now)
 		for _, a := range actions {
 			sim.execute(a)
 		}
@@ -100,22 +100,22 @@ func (sim *simulation) advance(d time.Duration) *simulation {
 
 func (sim *simulation) execute(a Action) {
 	sim.actions = append(sim.actions, strings.TrimSpace(fmt.Sprintf("%v %s", a.Kind, a.ID)))
-	if a.Kind == Clone {
+	if a.Kind == CreateClone {
 		id := fmt.Sprintf("clone%d", a.Number)
 		sim.containers[id] = &Container{
-			ID: id, Name: sim.f.CloneName(a.Number), Clone: true, Number: a.Number, Hash: sim.f.Hash, Status: Created,
+			ID: id, Name: sim.f.CloneName(a.Number), IsClone: true, Number: a.Number, SettingsHash: sim.f.SettingsHash, Status: Created,
 		}
 		sim.observe(id)
-		sim.f.Done(sim.now, a, "")
+		sim.f.RecordActionResult(sim.now, a, "")
 		return
 	}
 	c := sim.containers[a.ID]
 	sim.now = sim.now.Add(time.Millisecond)
 	switch a.Kind {
 	case Start:
-		c.Status, c.Started = Running, sim.now
+		c.Status, c.StartedAt = Running, sim.now
 	case Stop, Kill:
-		c.Status, c.Ended, c.ExitCode = Exited, sim.now, 0
+		c.Status, c.ExitedAt, c.ExitCode = Exited, sim.now, 0
 	case Pause:
 		c.Status = Paused
 	case Unpause:
@@ -123,10 +123,10 @@ func (sim *simulation) execute(a Action) {
 	case Remove:
 		sim.remove(a.ID)
 		return
-	case Clone:
+	case CreateClone:
 	}
 	sim.observe(a.ID)
-	sim.f.Done(sim.now, a, "")
+	sim.f.RecordActionResult(sim.now, a, "")
 }
 
 // expect checks the desired replica count, and the actions executed since the last call.
@@ -135,7 +135,7 @@ func (sim *simulation) expect(wanted int, actions ...string) *simulation {
 	if !slices.Equal(sim.actions, actions) {
 		sim.t.Errorf("asked the engine for %q, want %q", sim.actions, actions)
 	}
-	if got := sim.f.Wanted(); got != wanted {
+	if got := sim.f.DesiredReplicas(); got != wanted {
 		sim.t.Errorf("%d replicas are wanted, want %d", got, wanted)
 	}
 	sim.actions = nil
@@ -152,7 +152,7 @@ func TestScaleStopsAndStartsOriginal(t *testing.T) {
 	sim := newSimulation(t).createAndStart("a").advance(time.Minute).expect(1)
 	sim.scale(0).advance(0).expect(0, "stop a")
 	sim.scale(1).advance(0).expect(1, "start a")
-	if sim.f.StoppedByUser() || sim.f.Finished() {
+	if sim.f.StoppedByUser() || sim.f.HasFinished() {
 		t.Error("a stop by the agent was taken for a user stop or a completion")
 	}
 }
@@ -180,7 +180,7 @@ func TestUserStartAddsReplicas(t *testing.T) {
 func TestPauseModePausesOriginalAndRemovesClones(t *testing.T) {
 	t.Parallel()
 	sim := newSimulation(t)
-	sim.f.Pauses = true
+	sim.f.PausesToSleep = true
 	sim.createAndStart("a").scale(2).advance(0).expect(2, "clone", "start clone2")
 	sim.scale(0).advance(0).expect(0, "pause a", "stop clone2", "remove clone2")
 	sim.scale(1).advance(0).expect(1, "unpause a")
@@ -217,12 +217,12 @@ func TestUserActionsTakePrecedence(t *testing.T) {
 			sim.exit("a", 0, true)
 			at := sim.now
 			sim.start("a")
-			sim.f.Stopped(sim.now, "a", at)
+			sim.f.RecordStopEvent(sim.now, "a", at)
 		}},
 		"stops and starts": {userAction: func(sim *simulation) { sim.exit("a", 0, true).start("a") }, wanted: 1},
 		"restarts, and the exit is not observed": {wanted: 1, userAction: func(sim *simulation) {
-			sim.f.Signalled("a", sim.now.Add(time.Second))
-			sim.f.Died("a", sim.now.Add(time.Second))
+			sim.f.RecordTerminationSignal("a", sim.now.Add(time.Second))
+			sim.f.RecordDieEvent("a", sim.now.Add(time.Second))
 			sim.start("a")
 		}},
 		"removes": {userAction: func(sim *simulation) { sim.exit("a", 137, true).remove("a") }},
@@ -256,14 +256,14 @@ func TestUserStopAlsoStopsClones(t *testing.T) {
 	t.Parallel()
 	sim := newSimulation(t).createAndStart("a").scale(2).advance(0).expect(2, "clone", "start clone2")
 	// Compose may be about to remove it.
-	sim.exit("a", 0, true).advance(userStopHold-time.Millisecond).expect(0, "stop clone2")
+	sim.exit("a", 0, true).advance(delayAfterUserStop-time.Millisecond).expect(0, "stop clone2")
 	sim.advance(time.Second).expect(0, "remove clone2")
 }
 
 func TestWakeAfterUserStopIsDelayed(t *testing.T) {
 	t.Parallel()
 	sim := newSimulation(t).createAndStart("a").exit("a", 0, true)
-	sim.scale(1).advance(userStopHold - time.Millisecond).expect(1) // compose may be about to remove it
+	sim.scale(1).advance(delayAfterUserStop - time.Millisecond).expect(1) // compose may be about to remove it
 	sim.advance(time.Millisecond).expect(1, "start a")
 	if sim.f.StoppedByUser() {
 		t.Error("StoppedByUser is still true")
@@ -273,7 +273,7 @@ func TestWakeAfterUserStopIsDelayed(t *testing.T) {
 func TestUnrequestedExitIsCompletionOrCrash(t *testing.T) {
 	t.Parallel()
 	sim := newSimulation(t).createAndStart("a").exit("a", 0, false).advance(time.Hour).expect(0)
-	if !sim.f.Finished() {
+	if !sim.f.HasFinished() {
 		t.Error("exit code 0 and no restart policy: it has finished")
 	}
 	sim.scale(1).advance(time.Hour).expect(0) // nor does a call start it
@@ -283,44 +283,44 @@ func TestUnrequestedExitIsCompletionOrCrash(t *testing.T) {
 	if replicas := sim.f.Replicas(); len(replicas) != 1 || !strings.Contains(replicas[0].Detail, "exit code 1") {
 		t.Errorf("%+v", replicas)
 	}
-	sim.advance(stopEventDelay).expect(1, "start a")          // the first crash waits only for a possible stop event
-	sim.exit("a", 1, false).advance(stopEventDelay).expect(1) // the second waits one second
+	sim.advance(maxStopEventDelay).expect(1, "start a")          // the first crash waits only for a possible stop event
+	sim.exit("a", 1, false).advance(maxStopEventDelay).expect(1) // the second waits one second
 	sim.advance(time.Second).expect(1, "start a")
 	sim.exit("a", 1, false).advance(time.Second).expect(1) // the third waits two seconds
 	sim.advance(time.Second).expect(1, "start a")
 	sim.now = sim.now.Add(backoff.ResetAfter) // it ran well for a while
-	sim.exit("a", 1, false).advance(stopEventDelay).expect(1, "start a")
+	sim.exit("a", 1, false).advance(maxStopEventDelay).expect(1, "start a")
 }
 
 func TestExitWhileAgentWasDown(t *testing.T) {
 	t.Parallel()
 	ended := func(after time.Duration) Container {
-		return Container{ID: "a", Name: "a", Status: Exited, Started: startTime, Ended: startTime.Add(after)}
+		return Container{ID: "a", Name: "a", Status: Exited, StartedAt: startTime, ExitedAt: startTime.Add(after)}
 	}
 	for name, test := range map[string]struct {
 		container    Container
-		cause        Cause
+		cause        StopCause
 		finished     bool
 		startsOnWake bool // a wake starts it
 	}{
 		"a migration exited early":            {container: ended(time.Second), finished: true, startsOnWake: true},
 		"a server was put to sleep":           {container: ended(time.Hour), startsOnWake: true},
-		"a server exited early":               {container: ended(time.Second), cause: Server, startsOnWake: true},
-		"a migration that was seen to finish": {container: ended(time.Hour), cause: Completed, finished: true},
-		"stopped by the user":                 {container: ended(time.Second), cause: User, startsOnWake: true},
+		"a server exited early":               {container: ended(time.Second), cause: CauseUnknownAfterReady, startsOnWake: true},
+		"a migration that was seen to finish": {container: ended(time.Hour), cause: CauseCompleted, finished: true},
+		"stopped by the user":                 {container: ended(time.Second), cause: CauseUser, startsOnWake: true},
 		"a server with restart: always": {
-			container: func() Container { c := ended(time.Second); c.Restarts = true; return c }(), startsOnWake: true,
+			container: func() Container { c := ended(time.Second); c.AlwaysRestarts = true; return c }(), startsOnWake: true,
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			f := Function{IdleTimeout: 5 * time.Minute}
 			f.Observe(startTime, test.container, test.cause, true)
-			if f.Finished() != test.finished || f.StoppedByUser() != (test.cause == User) || f.Wanted() != 0 {
-				t.Errorf("finished %v, stopped by its user %v, wanted %d", f.Finished(), f.StoppedByUser(), f.Wanted())
+			if f.HasFinished() != test.finished || f.StoppedByUser() != (test.cause == CauseUser) || f.DesiredReplicas() != 0 {
+				t.Errorf("finished %v, stopped by its user %v, wanted %d", f.HasFinished(), f.StoppedByUser(), f.DesiredReplicas())
 			}
 			f.Scale(startTime, 1, nil)
-			if (f.Wanted() == 1) != test.startsOnWake {
+			if (f.DesiredReplicas() == 1) != test.startsOnWake {
 				t.Errorf("a call starts it: %v", !test.startsOnWake)
 			}
 		})
@@ -331,49 +331,49 @@ func TestServersRestartAfterEngineRestart(t *testing.T) {
 	t.Parallel()
 	// The engine sent events for the stops during its shutdown.
 	sim := newSimulation(t).createAndStart("a").exit("a", 0, true)
-	sim.f.Interrupted(sim.now.Add(-time.Minute))
-	sim.f.Resumed()
+	sim.f.RecordDisconnect(sim.now.Add(-time.Minute))
+	sim.f.RecordReconnect()
 	sim.advance(0).expect(1, "start a")
 	// The engine sent no events.
 	sim = newSimulation(t).createAndStart("a")
 	sim.containers["a"].WasReady, sim.dropEvents = true, true
 	sim.exit("a", 0, true)
-	sim.f.Observe(sim.now, *sim.containers["a"], Unknown, true)
-	sim.advance(stopEventDelay).expect(1, "start a")
+	sim.f.Observe(sim.now, *sim.containers["a"], CauseUnknown, true)
+	sim.advance(maxStopEventDelay).expect(1, "start a")
 }
 
 func TestWakeDuringSlowStopKillsContainer(t *testing.T) {
 	t.Parallel()
 	sim := newSimulation(t).createAndStart("a").scale(0)
-	actions, _ := sim.f.Act(sim.now)
+	actions, _ := sim.f.NextActions(sim.now)
 	if len(actions) != 1 || actions[0].Kind != Stop {
 		t.Fatal(actions)
 	}
 	sim.now = sim.now.Add(2 * time.Second)
 	sim.scale(1)
-	if early, next := sim.f.Act(sim.now); len(early) != 0 || !next.Equal(sim.now.Add(killDelay)) {
+	if early, next := sim.f.NextActions(sim.now); len(early) != 0 || !next.Equal(sim.now.Add(earlyKillDelay)) {
 		t.Fatalf("%v, next at %v", early, next)
 	}
-	sim.now = sim.now.Add(killDelay)
-	if kill, _ := sim.f.Act(sim.now); len(kill) != 1 || kill[0].Kind != Kill {
+	sim.now = sim.now.Add(earlyKillDelay)
+	if kill, _ := sim.f.NextActions(sim.now); len(kill) != 1 || kill[0].Kind != Kill {
 		t.Fatal(kill)
 	}
-	if again, _ := sim.f.Act(sim.now.Add(time.Second)); len(again) != 0 {
+	if again, _ := sim.f.NextActions(sim.now.Add(time.Second)); len(again) != 0 {
 		t.Fatal(again)
 	}
-	sim.containers["a"].Status, sim.containers["a"].Ended, sim.containers["a"].ExitCode = Exited, sim.now, 137
+	sim.containers["a"].Status, sim.containers["a"].ExitedAt, sim.containers["a"].ExitCode = Exited, sim.now, 137
 	sim.observe("a")
-	sim.f.Done(sim.now, actions[0], "")
+	sim.f.RecordActionResult(sim.now, actions[0], "")
 	sim.advance(0).expect(1, "start a")
 }
 
 func TestStaleClonesAreReplacedAndOrphansRemoved(t *testing.T) {
 	t.Parallel()
 	sim := newSimulation(t).createAndStart("a").scale(2).advance(0).expect(2, "clone", "start clone2")
-	sim.f.Hash = "new"
+	sim.f.SettingsHash = "new"
 	sim.advance(0).expect(2, "stop clone2", "clone", "remove clone2", "start clone3")
 	sim.remove("a").advance(0).expect(0, "stop clone3", "remove clone3")
-	if !sim.f.Empty() {
+	if !sim.f.IsEmpty() {
 		t.Error("something is left")
 	}
 }
@@ -383,7 +383,7 @@ func TestUnclonableFunctionReportsReason(t *testing.T) {
 	sim := newSimulation(t).createAndStart("a")
 	sim.f.UnclonableReason = "it writes to a volume"
 	sim.scale(3).advance(time.Hour).expect(1)
-	if r := sim.f.Replicas(); len(r) != 2 || r[1].Phase != Unavailable || r[1].Detail != sim.f.UnclonableReason {
+	if r := sim.f.Replicas(); len(r) != 2 || r[1].Phase != Uncreatable || r[1].Detail != sim.f.UnclonableReason {
 		t.Errorf("%+v", r)
 	}
 }
@@ -391,8 +391,8 @@ func TestUnclonableFunctionReportsReason(t *testing.T) {
 func TestFailedActionIsReportedAndRetried(t *testing.T) {
 	t.Parallel()
 	sim := newSimulation(t).createAndStart("a").scale(0).advance(0).expect(0, "stop a").scale(1)
-	actions, _ := sim.f.Act(sim.now)
-	sim.f.Done(sim.now, actions[0], "port is already allocated")
+	actions, _ := sim.f.NextActions(sim.now)
+	sim.f.RecordActionResult(sim.now, actions[0], "port is already allocated")
 	if r := sim.f.Replicas(); r[0].Phase != Waiting || r[0].Detail != "port is already allocated" {
 		t.Errorf("%+v", r)
 	}
@@ -402,7 +402,7 @@ func TestFailedActionIsReportedAndRetried(t *testing.T) {
 func TestComposeRecreatesContainer(t *testing.T) {
 	t.Parallel()
 	sim := newSimulation(t).createAndStart("a").exit("a", 0, true)
-	sim.containers["a"].Replacing = true
+	sim.containers["a"].IsBeingRecreated = true
 	sim.observe("a")
 	sim.scale(1).advance(time.Second).expect(0) // compose would fail if it ran again
 	sim.containers["b"] = &Container{ID: "b", Name: "a", Number: 1}
@@ -411,7 +411,7 @@ func TestComposeRecreatesContainer(t *testing.T) {
 
 	// A wake during the recreate goes to the new container.
 	sim = newSimulation(t).createAndStart("a").exit("a", 0, true).scale(1)
-	sim.containers["a"].Replacing = true
+	sim.containers["a"].IsBeingRecreated = true
 	sim.observe("a")
 	sim.containers["b"] = &Container{ID: "b", Name: "a", Number: 1}
 	sim.observe("b")
@@ -419,9 +419,9 @@ func TestComposeRecreatesContainer(t *testing.T) {
 	sim.remove("a").advance(time.Hour).expect(1)
 
 	sim = newSimulation(t).createAndStart("a").exit("a", 0, true)
-	sim.containers["a"].Replacing = true
+	sim.containers["a"].IsBeingRecreated = true
 	sim.observe("a")
-	sim.advance(replaceTimeout).scale(1).advance(0).expect(1, "start a") // compose has failed
+	sim.advance(recreateTimeout).scale(1).advance(0).expect(1, "start a") // compose has failed
 }
 
 // Podman sends a cleanup event after each exit, and a second one for a requested stop.
@@ -429,21 +429,21 @@ func TestSecondPodmanCleanupMeansStop(t *testing.T) {
 	t.Parallel()
 	for _, stopRequested := range []bool{true, false} {
 		at := time.Unix(1000, 0)
-		f := &Function{Podman: true}
-		c := Container{ID: "a", Name: "a", Status: Running, Started: at, Grace: time.Second}
-		f.Observe(at, c, Unknown, true)
+		f := &Function{EngineIsPodman: true}
+		c := Container{ID: "a", Name: "a", Status: Running, StartedAt: at, StopTimeout: time.Second}
+		f.Observe(at, c, CauseUnknown, true)
 		end := at.Add(time.Minute)
-		c.Status, c.Ended, c.ExitCode = Exited, end, 137
-		f.Died("a", end)
-		f.Observe(end, c, Unknown, false)
-		f.CleanedUp(end, "a", end.Add(time.Millisecond))
-		if actions, _ := f.Act(end.Add(time.Second)); len(actions) > 0 {
+		c.Status, c.ExitedAt, c.ExitCode = Exited, end, 137
+		f.RecordDieEvent("a", end)
+		f.Observe(end, c, CauseUnknown, false)
+		f.RecordCleanupEvent(end, "a", end.Add(time.Millisecond))
+		if actions, _ := f.NextActions(end.Add(time.Second)); len(actions) > 0 {
 			t.Errorf("did not wait for the second cleanup event: %+v", actions)
 		}
 		if stopRequested {
-			f.CleanedUp(end.Add(time.Second), "a", end.Add(time.Second))
+			f.RecordCleanupEvent(end.Add(time.Second), "a", end.Add(time.Second))
 		}
-		if actions, _ := f.Act(end.Add(podmanStopEventDelay)); f.StoppedByUser() != stopRequested ||
+		if actions, _ := f.NextActions(end.Add(maxPodmanStopEventDelay)); f.StoppedByUser() != stopRequested ||
 			(len(actions) == 0) != stopRequested {
 			t.Errorf("stop requested: %v; StoppedByUser: %v; actions: %+v", stopRequested, f.StoppedByUser(), actions)
 		}
@@ -457,11 +457,11 @@ func TestCrashBeforeFirstObservationIsRestarted(t *testing.T) {
 	at := time.Unix(1000, 0)
 	f := &Function{}
 	c := Container{ID: "a", Name: "a", Status: Created}
-	f.Observe(at, c, Unknown, true)
-	c.Status, c.Started, c.Ended, c.ExitCode = Exited, at, at.Add(time.Millisecond), 1
-	f.Died("a", c.Ended)
-	f.Observe(at, c, Unknown, false)
-	if actions, _ := f.Act(at.Add(time.Second)); len(actions) != 1 || actions[0].Kind != Start {
+	f.Observe(at, c, CauseUnknown, true)
+	c.Status, c.StartedAt, c.ExitedAt, c.ExitCode = Exited, at, at.Add(time.Millisecond), 1
+	f.RecordDieEvent("a", c.ExitedAt)
+	f.Observe(at, c, CauseUnknown, false)
+	if actions, _ := f.NextActions(at.Add(time.Second)); len(actions) != 1 || actions[0].Kind != Start {
 		t.Errorf("actions = %+v, want one start", actions)
 	}
 }
@@ -471,13 +471,13 @@ func TestStoppingContainerGetsNoCalls(t *testing.T) {
 	t.Parallel()
 	at := time.Unix(1000, 0)
 	f := &Function{}
-	f.Observe(at, Container{ID: "a", Name: "a", Status: Running, Started: at, Grace: 10 * time.Second}, Unknown, true)
+	f.Observe(at, Container{ID: "a", Name: "a", Status: Running, StartedAt: at, StopTimeout: 10 * time.Second}, CauseUnknown, true)
 	f.Scale(at, 0, nil)
-	if actions, _ := f.Act(at); len(actions) != 1 || actions[0].Kind != Stop {
+	if actions, _ := f.NextActions(at); len(actions) != 1 || actions[0].Kind != Stop {
 		t.Fatalf("it is not stopped: %+v", actions)
 	}
 	f.Scale(at, 1, nil)
-	if replicas := f.Replicas(); len(replicas) != 1 || replicas[0].Phase != Leaving {
+	if replicas := f.Replicas(); len(replicas) != 1 || replicas[0].Phase != Stopping {
 		t.Errorf("replicas during the stop = %+v, want one that is Leaving", replicas)
 	}
 }
@@ -487,7 +487,7 @@ func TestAsleepRequiresClassifiedExit(t *testing.T) {
 	sim := newSimulation(t).createAndStart("a").advance(time.Minute)
 	expectAsleep := func(when string, asleep bool) {
 		t.Helper()
-		if got := sim.f.Asleep("a"); got != asleep {
+		if got := sim.f.IsAsleep("a"); got != asleep {
 			t.Errorf("%s: asleep %v, want %v", when, got, asleep)
 		}
 	}

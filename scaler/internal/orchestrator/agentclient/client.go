@@ -21,8 +21,8 @@ import (
 )
 
 const (
-	// callTimeout bounds one non-streaming request. The agent normally responds in milliseconds.
-	callTimeout = 5 * time.Second
+	// requestTimeout bounds one non-streaming request. The agent normally responds in milliseconds.
+	requestTimeout = 5 * time.Second
 	// maxResponseBytes limits the response to such a request.
 	maxResponseBytes = 64 << 10
 )
@@ -72,7 +72,7 @@ func (d *Driver) Scale(ctx context.Context, request orchestrator.Request) (orche
 	}
 	path := wire.LocalPathScale
 	if request.ForceStop {
-		path += "?end=true"
+		path += "?end=true" // stop the removed replicas instead of pausing them
 	}
 	return d.postScale(ctx, path, request.Function, wire.LocalScale{
 		Function: request.Function, Replicas: request.Replicas, Victims: request.Victims,
@@ -80,8 +80,8 @@ func (d *Driver) Scale(ctx context.Context, request orchestrator.Request) (orche
 	})
 }
 
-// Wake implements orchestrator.Orchestrator. It ignores the count, because the agent reads ReplicasAtStart
-// from the same annotations.
+// Wake implements orchestrator.Orchestrator. It ignores the replica count that the caller passes, because the
+// agent derives the same count from the function's SlimFaas/ReplicasAtStart annotation.
 func (d *Driver) Wake(
 	ctx context.Context, function string, ifRevision orchestrator.Revision, _ int,
 ) (orchestrator.Scaled, error) {
@@ -95,7 +95,7 @@ func (d *Driver) Wake(
 // postScale sends a scale or wake request, and maps the response status to the errors of package
 // orchestrator.
 func (d *Driver) postScale(ctx context.Context, path, function string, body any) (orchestrator.Scaled, error) {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	encoded, err := json.Marshal(body)
 	if err != nil {
@@ -110,14 +110,14 @@ func (d *Driver) postScale(ctx context.Context, path, function string, body any)
 		return orchestrator.Scaled{}, fmt.Errorf("%s %s: %w: %w", path, function, orchestrator.ErrUnreachable, err)
 	}
 	defer response.Body.Close() //nolint:errcheck // a body that was only read
-	raw, err := io.ReadAll(io.LimitReader(response.Body, maxResponseBytes))
+	rawBody, err := io.ReadAll(io.LimitReader(response.Body, maxResponseBytes))
 	if err != nil {
 		return orchestrator.Scaled{}, fmt.Errorf("%s %s: read response: %w: %w",
 			path, function, orchestrator.ErrUnreachable, err)
 	}
-	var scaled wire.LocalScaled
-	decodeErr := json.Unmarshal(raw, &scaled)
-	state := orchestrator.Scaled{Wanted: scaled.Wanted, Revision: formatRevision(scaled.Revision)}
+	var decoded wire.LocalScaled // the resulting replica count and revision, or an error message
+	decodeErr := json.Unmarshal(rawBody, &decoded)
+	state := orchestrator.Scaled{Wanted: decoded.Wanted, Revision: formatRevision(decoded.Revision)}
 	switch response.StatusCode {
 	case http.StatusOK:
 		if decodeErr != nil {
@@ -133,7 +133,7 @@ func (d *Driver) postScale(ctx context.Context, path, function string, body any)
 		return state, fmt.Errorf("%s %s: %w", path, function, orchestrator.ErrNotFound)
 	default:
 		return state, fmt.Errorf("%s %s: %w: status %d: %s", path, function, orchestrator.ErrRefused, response.StatusCode,
-			errorMessage(scaled.Error, raw))
+			errorMessage(decoded.Error, rawBody))
 	}
 }
 
@@ -150,24 +150,25 @@ func (d *Driver) newRequest(ctx context.Context, method, path string, body io.Re
 }
 
 // errorMessage returns the agent's error message, or the start of the raw response body if there is none.
-func errorMessage(message string, raw []byte) string {
+func errorMessage(message string, rawBody []byte) string {
 	if message != "" {
 		return message
 	}
-	const shown = 200
-	return string(raw[:min(len(raw), shown)])
+	const maxShownBytes = 200
+	return string(rawBody[:min(len(rawBody), maxShownBytes)])
 }
 
-var errRevision = errors.New("revision was not issued by this orchestrator")
+var errForeignRevision = errors.New("revision was not issued by this orchestrator")
 
-// parseRevision converts a revision to the agent's numeric form, in which 0 matches any revision.
+// parseRevision converts a revision (the version of a function's replica count) to the agent's numeric form,
+// in which 0 matches any revision.
 func parseRevision(revision orchestrator.Revision) (uint64, error) {
 	if revision == "" {
 		return 0, nil
 	}
 	n, err := strconv.ParseUint(string(revision), 10, 64)
 	if err != nil {
-		return 0, fmt.Errorf("%w: %q", errRevision, revision)
+		return 0, fmt.Errorf("%w: %q", errForeignRevision, revision)
 	}
 	return n, nil
 }

@@ -136,8 +136,8 @@ func TestConformance(t *testing.T) {
 		stateDir := startSupervisor(t)
 		relay := orchestratortest.NewRelay(t, "unix", filepath.Join(stateDir, wire.LocalSocket))
 		return orchestratortest.Fixture{
-			Orchestrator: newDriver(t, relay.Address, readToken(t, stateDir)),
-			Single:       "single", Pair: "pair", Component: "edge-0", Interrupt: func() { relay.Cut(0) },
+			Orchestrator:       newDriver(t, relay.Address, readToken(t, stateDir)),
+			OneReplicaFunction: "single", TwoReplicaFunction: "pair", Component: "edge-0", InterruptWatch: func() { relay.Cut(0) },
 		}
 	})
 }
@@ -147,9 +147,9 @@ func TestConformanceOfJobs(t *testing.T) {
 		t.Skip("starts real processes")
 	}
 	stateDir := startSupervisor(t)
-	orchestratortest.RunJobs(t, orchestratortest.Jobs{
-		Runner: newDriver(t, filepath.Join(stateDir, wire.LocalSocket), readToken(t, stateDir)), Echoes: "echoes",
-		Fails: "fails", Endless: "endless",
+	orchestratortest.RunJobs(t, orchestratortest.JobFixture{
+		Runner: newDriver(t, filepath.Join(stateDir, wire.LocalSocket), readToken(t, stateDir)), EchoJob: "echoes",
+		FailingJob: "fails", LongRunningJob: "endless",
 	})
 }
 

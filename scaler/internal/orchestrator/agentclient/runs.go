@@ -23,7 +23,8 @@ var (
 	_ orchestrator.OutputReader = (*Driver)(nil)
 )
 
-// StartRun implements orchestrator.Runner.
+// StartRun implements orchestrator.Runner. It asks the agent, the process that starts containers or local
+// processes for the scaler, to start one run of a job.
 func (d *Driver) StartRun(ctx context.Context, request orchestrator.RunRequest) error {
 	encodedRun, err := json.Marshal(request.Run)
 	if err != nil {
@@ -38,7 +39,7 @@ func (d *Driver) StartRun(ctx context.Context, request orchestrator.RunRequest) 
 	return d.sendCommand(ctx, http.MethodPost, wire.LocalPathRuns, "start run "+request.Name, bytes.NewReader(body))
 }
 
-// DropRun implements orchestrator.Runner.
+// DropRun implements orchestrator.Runner. It stops and deletes a run. epoch is the leader's fencing token.
 func (d *Driver) DropRun(ctx context.Context, name string, epoch uint64) error {
 	path := runPath(wire.LocalPathRun, name) + "?epoch=" + strconv.FormatUint(epoch, 10)
 	return d.sendCommand(ctx, http.MethodDelete, path, "drop run "+name, nil)
@@ -50,7 +51,7 @@ func runPath(pattern, name string) string {
 
 // sendCommand sends a request whose response carries only success or an error. operation prefixes the error.
 func (d *Driver) sendCommand(ctx context.Context, method, path, operation string, body io.Reader) error {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	response, err := d.do(ctx, method, path, body)
 	if err != nil {
@@ -79,9 +80,9 @@ func responseError(response *http.Response, operation string) error {
 		return nil
 	}
 	//nolint:errcheck // only used in the error message
-	raw, _ := io.ReadAll(io.LimitReader(response.Body, maxResponseBytes))
-	var decoded wire.LocalScaled
-	_ = json.Unmarshal(raw, &decoded) // a body that is not JSON is shown as is
+	rawBody, _ := io.ReadAll(io.LimitReader(response.Body, maxResponseBytes))
+	var errorBody wire.LocalScaled          // every route reports errors in this type's Error field
+	_ = json.Unmarshal(rawBody, &errorBody) // a body that is not JSON is shown as is
 	sentinel := orchestrator.ErrRefused
 	switch response.StatusCode {
 	case http.StatusPreconditionFailed:
@@ -91,37 +92,37 @@ func responseError(response *http.Response, operation string) error {
 	case http.StatusServiceUnavailable:
 		sentinel = orchestrator.ErrUnreachable
 	}
-	return fmt.Errorf("%s: %w: %s", operation, sentinel, errorMessage(decoded.Error, raw))
+	return fmt.Errorf("%s: %w: %s", operation, sentinel, errorMessage(errorBody.Error, rawBody))
 }
 
 // Output implements orchestrator.Runner.
-func (d *Driver) Output(ctx context.Context, w io.Writer, name string, lines int, follow bool) error {
-	return d.copyOutput(ctx, w, runPath(wire.LocalPathRunOutput, name), url.Values{}, name, lines, follow)
+func (d *Driver) Output(ctx context.Context, w io.Writer, name string, tailLines int, follow bool) error {
+	return d.copyOutput(ctx, w, runPath(wire.LocalPathRunOutput, name), url.Values{}, name, tailLines, follow)
 }
 
-// ReplicaOutput implements orchestrator.Printer.
+// ReplicaOutput implements orchestrator.OutputReader.
 func (d *Driver) ReplicaOutput(
-	ctx context.Context, w io.Writer, function, replica string, lines int, follow bool,
+	ctx context.Context, w io.Writer, function, replica string, tailLines int, follow bool,
 ) error {
 	return d.copyOutput(ctx, w, wire.LocalPathOutput, url.Values{"function": {function}, "replica": {replica}}, function,
-		lines, follow)
+		tailLines, follow)
 }
 
 func (d *Driver) copyOutput(
-	ctx context.Context, w io.Writer, path string, query url.Values, subject string, lines int, follow bool,
+	ctx context.Context, w io.Writer, path string, query url.Values, runOrFunction string, tailLines int, follow bool,
 ) error {
-	query.Set("tail", strconv.Itoa(lines))
+	query.Set("tail", strconv.Itoa(tailLines))
 	query.Set("follow", strconv.FormatBool(follow))
 	response, err := d.do(ctx, http.MethodGet, path+"?"+query.Encode(), nil)
 	if err != nil {
-		return fmt.Errorf("read the output of %s: %w", subject, err)
+		return fmt.Errorf("read the output of %s: %w", runOrFunction, err)
 	}
 	defer response.Body.Close() //nolint:errcheck // a body that was only read
-	if err := responseError(response, "read the output of "+subject); err != nil {
+	if err := responseError(response, "read the output of "+runOrFunction); err != nil {
 		return err
 	}
 	if _, err := io.Copy(w, response.Body); err != nil {
-		return fmt.Errorf("read the output of %s: %w", subject, err)
+		return fmt.Errorf("read the output of %s: %w", runOrFunction, err)
 	}
 	return nil
 }
@@ -130,7 +131,7 @@ func (d *Driver) copyOutput(
 func (d *Driver) WatchRuns(ctx context.Context, sink orchestrator.RunSink) error {
 	err := d.watch(ctx, wire.LocalPathRuns, func() eventHandler {
 		return &runEventHandler{
-			driver: d, sink: sink, jobs: map[string]orchestrator.Job{}, runs: map[string]orchestrator.Run{},
+			driver: d, sink: sink, snapshotJobs: map[string]orchestrator.Job{}, snapshotRuns: map[string]orchestrator.Run{},
 		}
 	}, sink.RunsLost)
 	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
@@ -142,14 +143,14 @@ func (d *Driver) WatchRuns(ctx context.Context, sink orchestrator.RunSink) error
 // runEventHandler forwards job and run events to a sink. It buffers them until the initial snapshot is
 // complete.
 type runEventHandler struct {
-	driver *Driver
-	sink   orchestrator.RunSink
-	synced bool
-	jobs   map[string]orchestrator.Job // jobs and runs buffer the snapshot until synced
-	runs   map[string]orchestrator.Run
+	driver            *Driver
+	sink              orchestrator.RunSink
+	snapshotDelivered bool
+	snapshotJobs      map[string]orchestrator.Job
+	snapshotRuns      map[string]orchestrator.Run
 }
 
-func (r *runEventHandler) handleEvent(event wire.LocalEvent) int {
+func (r *runEventHandler) handleEvent(event wire.LocalEvent) (bufferedCount int) {
 	switch event.Type {
 	case wire.LocalEventJob:
 		if event.Job == nil {
@@ -160,40 +161,40 @@ func (r *runEventHandler) handleEvent(event wire.LocalEvent) int {
 			r.driver.log.Warn("invalid job configuration", "job", event.Name, "err", err)
 			break
 		}
-		if r.synced {
+		if r.snapshotDelivered {
 			r.sink.Job(decoded)
 		} else {
-			r.jobs[decoded.Name] = decoded
+			r.snapshotJobs[decoded.Name] = decoded
 		}
 	case wire.LocalEventJobDeleted:
-		if r.synced {
+		if r.snapshotDelivered {
 			r.sink.JobDeleted(event.Name)
 		}
 	case wire.LocalEventRun:
 		if event.Run == nil {
 			break
 		}
-		if run := runFromWire(event.Run); r.synced {
+		if run := runFromWire(event.Run); r.snapshotDelivered {
 			r.sink.Run(run)
 		} else {
-			r.runs[run.Name] = run
+			r.snapshotRuns[run.Name] = run
 		}
 	case wire.LocalEventRunDeleted:
-		if r.synced {
+		if r.snapshotDelivered {
 			r.sink.RunDeleted(event.Name)
 		}
 	case wire.LocalEventSynced:
-		r.synced = true
-		r.sink.ResetRuns(mapValues(r.jobs), mapValues(r.runs))
-		r.jobs, r.runs = nil, nil
+		r.snapshotDelivered = true
+		r.sink.ResetRuns(mapValues(r.snapshotJobs), mapValues(r.snapshotRuns))
+		r.snapshotJobs, r.snapshotRuns = nil, nil
 	}
-	return len(r.jobs) + len(r.runs)
+	return len(r.snapshotJobs) + len(r.snapshotRuns)
 }
 
-func jobFromWire(from *wire.LocalJob) (orchestrator.Job, error) {
-	decoded := orchestrator.Job{Name: from.Name, Namespace: from.Namespace, Problems: from.Problems}
+func jobFromWire(wireJob *wire.LocalJob) (orchestrator.Job, error) {
+	decoded := orchestrator.Job{Name: wireJob.Name, Namespace: wireJob.Namespace, Problems: wireJob.Problems}
 	var configuration job.Configuration
-	if err := json.Unmarshal(from.Configuration, &configuration); err != nil {
+	if err := json.Unmarshal(wireJob.Configuration, &configuration); err != nil {
 		return decoded, fmt.Errorf("decode the configuration: %w", err)
 	}
 	decoded.Configuration, _ = configuration.Complete() // the agent sends it already validated
@@ -206,12 +207,13 @@ var runPhases = map[string]orchestrator.RunPhase{
 	wire.LocalRunSucceeded: orchestrator.RunSucceeded, wire.LocalRunFailed: orchestrator.RunFailed,
 }
 
-func runFromWire(from *wire.LocalRun) orchestrator.Run {
+func runFromWire(wireRun *wire.LocalRun) orchestrator.Run {
+	// Arriving means that the run may already be using an address that Host does not show yet.
 	return orchestrator.Run{
-		Name: from.Name, ID: from.ID, Job: from.Job, Phase: runPhases[from.State], Attempts: from.Attempts,
-		ExitCode: from.ExitCode, Detail: from.Detail,
-		NoImage: from.NoImage, Host: from.Host, AddressPending: from.Arriving, Started: timeFromUnixMs(from.StartedUnixMs),
-		Ended: timeFromUnixMs(from.EndedUnixMs), Output: from.Output,
+		Name: wireRun.Name, ID: wireRun.ID, Job: wireRun.Job, Phase: runPhases[wireRun.State], Attempts: wireRun.Attempts,
+		ExitCode: wireRun.ExitCode, Detail: wireRun.Detail,
+		NoImage: wireRun.NoImage, Host: wireRun.Host, AddressPending: wireRun.Arriving, Started: timeFromUnixMs(wireRun.StartedUnixMs),
+		Ended: timeFromUnixMs(wireRun.EndedUnixMs), Output: wireRun.Output,
 	}
 }
 

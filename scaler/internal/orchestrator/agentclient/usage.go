@@ -16,10 +16,11 @@ const maxUsageBytes = 4 << 20
 
 var _ orchestrator.Meter = (*Driver)(nil)
 
-// Usage implements orchestrator.Meter. An agent of an earlier release lacks the route, which yields an empty
-// Usage and no error.
+// Usage implements orchestrator.Meter. It asks the agent, the process that runs the replicas, for their
+// memory and CPU usage. An agent of an earlier release lacks the route, which yields an empty Usage and no
+// error.
 func (d *Driver) Usage(ctx context.Context) (usage orchestrator.Usage, err error) {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	request, err := d.newRequest(ctx, http.MethodGet, wire.LocalPathUsage, nil)
 	if err != nil {
@@ -40,15 +41,16 @@ func (d *Driver) Usage(ctx context.Context) (usage orchestrator.Usage, err error
 	if err := json.NewDecoder(io.LimitReader(response.Body, maxUsageBytes)).Decode(&measured); err != nil {
 		return usage, fmt.Errorf("decode replica usage: %w: %w", orchestrator.ErrUnreachable, err)
 	}
+	// measured.Own is the total usage of SlimFaas's own processes.
 	usage = orchestrator.Usage{
 		Replicas: make(map[string]orchestrator.Resources, len(measured.Replicas)), Own: resourcesFromWire(measured.Own),
 	}
-	for function, replicaUse := range measured.Replicas {
-		usage.Replicas[function] = resourcesFromWire(replicaUse)
+	for function, perReplica := range measured.Replicas {
+		usage.Replicas[function] = resourcesFromWire(perReplica)
 	}
 	return usage, nil
 }
 
-func resourcesFromWire(from wire.LocalUse) orchestrator.Resources {
-	return orchestrator.Resources{Memory: from.Memory, Cores: from.Cores, KeepsMemory: from.KeepsMemory}
+func resourcesFromWire(wireUsage wire.LocalUse) orchestrator.Resources {
+	return orchestrator.Resources{Memory: wireUsage.Memory, Cores: wireUsage.Cores, KeepsMemory: wireUsage.KeepsMemory}
 }

@@ -17,15 +17,16 @@ import (
 )
 
 const (
-	// idleTimeout is how long a watch may be silent before it counts as dead: three of the agent's 2 s pings.
+	// idleTimeout is how long a watch may be silent before it counts as dead. The agent, the process that
+	// runs the replicas and serves the watch, sends a ping every 2 seconds.
 	idleTimeout = 6 * time.Second
 	// maxEventBytes limits the size of one event.
 	maxEventBytes = 4 << 20
 	// maxSnapshotItems limits the number of objects in the initial snapshot.
 	maxSnapshotItems = 100_000
 
-	// The reconnect backoff is short, because dialing a local socket is cheap and calls may be waiting for a
-	// wake.
+	// The reconnect backoff is short, because dialing a local socket is cheap and requests may be waiting for
+	// a sleeping function to start.
 	minBackoff = 50 * time.Millisecond
 	maxBackoff = 200 * time.Millisecond
 )
@@ -39,19 +40,19 @@ func (d *Driver) Watch(ctx context.Context, sink orchestrator.Sink) error {
 type eventHandler interface {
 	// handleEvent processes an event. It returns the number of objects buffered for the initial snapshot,
 	// which is 0 once the snapshot has been delivered.
-	handleEvent(event wire.LocalEvent) int
+	handleEvent(event wire.LocalEvent) (bufferedCount int)
 }
 
 // watch streams events from path and reconnects until ctx is done. Each connection gets a new handler.
-func (d *Driver) watch(ctx context.Context, path string, newHandler func() eventHandler, onLost func(error)) error {
+func (d *Driver) watch(ctx context.Context, path string, newHandler func() eventHandler, onDisconnect func(error)) error {
 	backoff := minBackoff
 	for {
-		synced, err := d.watchOnce(ctx, path, newHandler())
+		gotSnapshot, err := d.watchOnce(ctx, path, newHandler())
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		onLost(err)
-		if synced {
+		onDisconnect(err)
+		if gotSnapshot {
 			backoff = minBackoff
 		}
 		if backoff < maxBackoff { // stop logging once the backoff is at its maximum
@@ -70,9 +71,9 @@ var (
 	errEventTooLarge    = errors.New("agent event is too large")
 )
 
-// watchOnce reads one watch connection until it ends. synced reports whether the initial snapshot was
+// watchOnce reads one watch connection until it ends. gotSnapshot reports whether the initial snapshot was
 // received.
-func (d *Driver) watchOnce(ctx context.Context, path string, handler eventHandler) (synced bool, err error) {
+func (d *Driver) watchOnce(ctx context.Context, path string, handler eventHandler) (gotSnapshot bool, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	idleTimer := time.AfterFunc(idleTimeout, func() { cancel(errIdleTimeout) })
@@ -92,29 +93,29 @@ func (d *Driver) watchOnce(ctx context.Context, path string, handler eventHandle
 		return false, fmt.Errorf("open the watch: %w: status %d: %s", orchestrator.ErrRefused, response.StatusCode, text)
 	}
 
-	lines := bufio.NewScanner(response.Body)
-	lines.Buffer(make([]byte, 0, 64<<10), maxEventBytes)
-	for lines.Scan() {
+	scanner := bufio.NewScanner(response.Body)
+	scanner.Buffer(make([]byte, 0, 64<<10), maxEventBytes)
+	for scanner.Scan() {
 		idleTimer.Reset(idleTimeout)
-		if len(lines.Bytes()) == 0 {
+		if len(scanner.Bytes()) == 0 {
 			continue
 		}
 		var event wire.LocalEvent
-		if err := json.Unmarshal(lines.Bytes(), &event); err != nil {
-			return synced, fmt.Errorf("decode an event of the watch: %w", err)
+		if err := json.Unmarshal(scanner.Bytes(), &event); err != nil {
+			return gotSnapshot, fmt.Errorf("decode an event of the watch: %w", err)
 		}
-		synced = synced || event.Type == wire.LocalEventSynced
+		gotSnapshot = gotSnapshot || event.Type == wire.LocalEventSynced
 		if handler.handleEvent(event) > maxSnapshotItems {
-			return synced, errSnapshotTooLarge
+			return gotSnapshot, errSnapshotTooLarge
 		}
 	}
-	if errors.Is(lines.Err(), bufio.ErrTooLong) {
-		return synced, errEventTooLarge
+	if errors.Is(scanner.Err(), bufio.ErrTooLong) {
+		return gotSnapshot, errEventTooLarge
 	}
-	if err := lines.Err(); err != nil {
-		return synced, fmt.Errorf("read the watch: %w", preferCancelCause(ctx, err))
+	if err := scanner.Err(); err != nil {
+		return gotSnapshot, fmt.Errorf("read the watch: %w", preferCancelCause(ctx, err))
 	}
-	return synced, fmt.Errorf("read the watch: %w", io.ErrUnexpectedEOF)
+	return gotSnapshot, fmt.Errorf("read the watch: %w", io.ErrUnexpectedEOF)
 }
 
 // preferCancelCause returns ctx's cancellation cause if there is one, and otherwise err.
@@ -125,40 +126,40 @@ func preferCancelCause(ctx context.Context, err error) error {
 	return err
 }
 
-// workloadEventHandler forwards workload and component events to a sink. It buffers them until the initial
-// snapshot is complete.
+// workloadEventHandler forwards events about workloads (functions) and components (SlimFaas's own processes)
+// to a sink. It buffers them until the initial snapshot is complete.
 type workloadEventHandler struct {
-	sink       orchestrator.Sink
-	synced     bool
-	workloads  map[string]orchestrator.Workload // workloads and components buffer the snapshot until synced
-	components map[string]orchestrator.Component
+	sink               orchestrator.Sink
+	snapshotDelivered  bool
+	snapshotWorkloads  map[string]orchestrator.Workload
+	snapshotComponents map[string]orchestrator.Component
 }
 
-func (w *workloadEventHandler) handleEvent(event wire.LocalEvent) int {
+func (w *workloadEventHandler) handleEvent(event wire.LocalEvent) (bufferedCount int) {
 	switch {
-	case w.synced:
+	case w.snapshotDelivered:
 		forwardEvent(w.sink, event)
 		return 0
-	case w.workloads == nil:
-		w.workloads, w.components = map[string]orchestrator.Workload{}, map[string]orchestrator.Component{}
+	case w.snapshotWorkloads == nil:
+		w.snapshotWorkloads, w.snapshotComponents = map[string]orchestrator.Workload{}, map[string]orchestrator.Component{}
 	}
 	switch event.Type {
 	case wire.LocalEventWorkload:
 		if event.Workload != nil {
-			w.workloads[event.Workload.Name] = workloadFromWire(event.Workload)
+			w.snapshotWorkloads[event.Workload.Name] = workloadFromWire(event.Workload)
 		}
 	case wire.LocalEventDeleted:
-		delete(w.workloads, event.Name)
+		delete(w.snapshotWorkloads, event.Name)
 	case wire.LocalEventComponent:
 		if event.Component != nil {
-			w.components[event.Component.Name] = orchestrator.Component{Name: event.Component.Name, Alive: event.Component.Alive}
+			w.snapshotComponents[event.Component.Name] = orchestrator.Component{Name: event.Component.Name, Alive: event.Component.Alive}
 		}
 	case wire.LocalEventSynced:
-		w.synced = true
-		w.sink.Reset(mapValues(w.workloads), mapValues(w.components))
-		w.workloads, w.components = nil, nil
+		w.snapshotDelivered = true
+		w.sink.Reset(mapValues(w.snapshotWorkloads), mapValues(w.snapshotComponents))
+		w.snapshotWorkloads, w.snapshotComponents = nil, nil
 	}
-	return len(w.workloads) + len(w.components)
+	return len(w.snapshotWorkloads) + len(w.snapshotComponents)
 }
 
 func forwardEvent(sink orchestrator.Sink, event wire.LocalEvent) {
@@ -176,49 +177,50 @@ func forwardEvent(sink orchestrator.Sink, event wire.LocalEvent) {
 	}
 }
 
-func mapValues[V any](from map[string]V) []V {
-	out := make([]V, 0, len(from))
-	for _, v := range from {
-		out = append(out, v)
+func mapValues[V any](m map[string]V) []V {
+	values := make([]V, 0, len(m))
+	for _, v := range m {
+		values = append(values, v)
 	}
-	return out
+	return values
 }
 
-func workloadFromWire(from *wire.LocalWorkload) orchestrator.Workload {
-	out := orchestrator.Workload{
-		Key: from.Name, Name: from.Name, Namespace: from.Namespace, Kind: "Deployment",
-		Annotations: from.Annotations, Wanted: from.Wanted, Revision: formatRevision(from.Revision), Fixed: from.Fixed,
-		StoppedByUser: from.StoppedByUser, Finished: from.Finished, Problems: from.Problems, Notes: from.Warnings,
-		Replicas: make([]orchestrator.Replica, 0, len(from.Replicas)),
+func workloadFromWire(src *wire.LocalWorkload) orchestrator.Workload {
+	// src.Fixed means that something other than SlimFaas controls the replica count.
+	workload := orchestrator.Workload{
+		Key: src.Name, Name: src.Name, Namespace: src.Namespace, Kind: "Deployment",
+		Annotations: src.Annotations, Wanted: src.Wanted, Revision: formatRevision(src.Revision), Fixed: src.Fixed,
+		StoppedByUser: src.StoppedByUser, Finished: src.Finished, Problems: src.Problems, Notes: src.Warnings,
+		Replicas: make([]orchestrator.Replica, 0, len(src.Replicas)),
 	}
-	for i := range from.Replicas {
-		out.Replicas = append(out.Replicas, replicaFromWire(&from.Replicas[i]))
+	for i := range src.Replicas {
+		workload.Replicas = append(workload.Replicas, replicaFromWire(&src.Replicas[i]))
 	}
-	return out
+	return workload
 }
 
-func replicaFromWire(from *wire.LocalReplica) orchestrator.Replica {
-	out := orchestrator.Replica{
-		Name: from.Name, Instance: from.Instance, Host: from.Host, Detail: from.Detail,
-		Health: from.Health, WasReady: from.WasReady, Unschedulable: from.Unplaced, PortReason: from.PortReason,
+func replicaFromWire(src *wire.LocalReplica) orchestrator.Replica {
+	replica := orchestrator.Replica{
+		Name: src.Name, Instance: src.Instance, Host: src.Host, Detail: src.Detail,
+		Health: src.Health, WasReady: src.WasReady, Unschedulable: src.Unplaced, PortReason: src.PortReason,
 	}
-	if from.Port > 0 && from.Port < 1<<16 {
-		out.Ports = []uint32{uint32(from.Port)}
+	if src.Port > 0 && src.Port < 1<<16 {
+		replica.Ports = []uint32{uint32(src.Port)}
 	}
-	addressed := out.Host != "" && len(out.Ports) > 0
+	hasAddress := replica.Host != "" && len(replica.Ports) > 0
 	switch {
-	case from.State == wire.LocalStopping:
-		out.Phase = orchestrator.Gone
+	case src.State == wire.LocalStopping:
+		replica.Phase = orchestrator.Gone
 	// A replica that is ready without an address is a background process that receives no calls, and is not
 	// Pending.
-	case from.State == wire.LocalBackoff || !addressed && from.State != wire.LocalReady:
-		out.Phase = orchestrator.Pending
-	case from.State == wire.LocalReady:
-		out.Phase, out.WasReady = orchestrator.Ready, true
-	case from.State == wire.LocalNotReady || from.WasReady:
-		out.Phase, out.WasReady = orchestrator.NotReady, true
-	case from.State == wire.LocalStarting:
-		out.Phase = orchestrator.Starting
+	case src.State == wire.LocalBackoff || !hasAddress && src.State != wire.LocalReady:
+		replica.Phase = orchestrator.Pending
+	case src.State == wire.LocalReady:
+		replica.Phase, replica.WasReady = orchestrator.Ready, true
+	case src.State == wire.LocalNotReady || src.WasReady:
+		replica.Phase, replica.WasReady = orchestrator.NotReady, true
+	case src.State == wire.LocalStarting:
+		replica.Phase = orchestrator.Starting
 	}
-	return out
+	return replica
 }

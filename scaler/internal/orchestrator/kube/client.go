@@ -24,7 +24,7 @@ import (
 )
 
 // The scheme registers only the API groups used here. client-go's clientset includes every group, which would
-// quadruple the packages to compile and account for half of the binary (ADR 23).
+// quadruple the number of packages to compile and account for half of the binary's size (ADR 23).
 var (
 	scheme         = newScheme()
 	codecs         = serializer.NewCodecFactory(scheme)
@@ -33,11 +33,11 @@ var (
 
 func newScheme() *runtime.Scheme {
 	s := runtime.NewScheme()
-	for _, add := range []func(*runtime.Scheme) error{
+	for _, addToScheme := range []func(*runtime.Scheme) error{
 		appsv1.AddToScheme, autoscalingv1.AddToScheme, autoscalingv2.AddToScheme, batchv1.AddToScheme,
 		coordinationv1.AddToScheme, corev1.AddToScheme,
 	} {
-		utilruntime.Must(add(s))
+		utilruntime.Must(addToScheme(s))
 	}
 	metav1.AddToGroupVersion(s, schema.GroupVersion{Version: "v1"})
 	return s
@@ -48,20 +48,20 @@ type client struct{ apps, core, autoscaling, batch, coordination rest.Interface 
 
 // newClient returns a client whose requests are bounded by timeout. Clients that watch pass 0 for no timeout.
 func newClient(config *rest.Config, qps float32, burst int, timeout time.Duration) (*client, error) {
-	shared := rest.CopyConfig(config)
-	shared.UserAgent, shared.Timeout = userAgent, timeout
-	shared.RateLimiter = flowcontrol.NewTokenBucketRateLimiter(qps, burst)
-	shared.ContentType = runtime.ContentTypeProtobuf
-	shared.AcceptContentTypes = runtime.ContentTypeProtobuf + "," + runtime.ContentTypeJSON
-	shared.NegotiatedSerializer = codecs.WithoutConversion()
-	transport, err := rest.HTTPClientFor(shared)
+	commonConfig := rest.CopyConfig(config)
+	commonConfig.UserAgent, commonConfig.Timeout = userAgent, timeout
+	commonConfig.RateLimiter = flowcontrol.NewTokenBucketRateLimiter(qps, burst)
+	commonConfig.ContentType = runtime.ContentTypeProtobuf
+	commonConfig.AcceptContentTypes = runtime.ContentTypeProtobuf + "," + runtime.ContentTypeJSON
+	commonConfig.NegotiatedSerializer = codecs.WithoutConversion()
+	httpClient, err := rest.HTTPClientFor(commonConfig)
 	if err != nil {
 		return nil, fmt.Errorf("create API server client: %w", err)
 	}
 	c := &client{}
 	for _, group := range []struct {
 		version schema.GroupVersion
-		into    *rest.Interface
+		dest    *rest.Interface
 	}{
 		{corev1.SchemeGroupVersion, &c.core},
 		{appsv1.SchemeGroupVersion, &c.apps},
@@ -69,21 +69,22 @@ func newClient(config *rest.Config, qps float32, burst int, timeout time.Duratio
 		{batchv1.SchemeGroupVersion, &c.batch},
 		{coordinationv1.SchemeGroupVersion, &c.coordination},
 	} {
-		groupConfig := rest.CopyConfig(shared)
+		groupConfig := rest.CopyConfig(commonConfig)
 		groupConfig.GroupVersion, groupConfig.APIPath = &group.version, "/apis"
 		if group.version.Group == "" {
 			groupConfig.APIPath = "/api"
 		}
-		restClient, err := rest.RESTClientForConfigAndClient(groupConfig, transport)
+		restClient, err := rest.RESTClientForConfigAndClient(groupConfig, httpClient)
 		if err != nil {
 			return nil, fmt.Errorf("create client for %s: %w", group.version, err)
 		}
-		*group.into = restClient
+		*group.dest = restClient
 	}
 	return c, nil
 }
 
 var (
+	// emptyWatchType identifies the already closed watch that client-go returns in place of some errors.
 	emptyWatchType = reflect.TypeOf(watch.NewEmptyWatch())
 	errNoResponse  = errors.New("connection closed before the API server responded")
 )
@@ -117,9 +118,9 @@ func (c resourceClient) watch(ctx context.Context, o metav1.ListOptions) (watch.
 }
 
 func (c *client) get(
-	ctx context.Context, from rest.Interface, namespace, resource, name string, into runtime.Object,
+	ctx context.Context, groupClient rest.Interface, namespace, resource, name string, dest runtime.Object,
 ) error {
-	return from.Get().Namespace(namespace).Resource(resource).Name(name).Do(ctx).Into(into)
+	return groupClient.Get().Namespace(namespace).Resource(resource).Name(name).Do(ctx).Into(dest)
 }
 
 // ping checks that the API server responds.

@@ -94,7 +94,7 @@ func newClusterFixture(t *testing.T) (fixture orchestratortest.Fixture, namespac
 		}
 		relay := orchestratortest.NewRelay(t, "tcp", server.Host)
 		c.Server, c.TLSServerName = "https://"+relay.Address, server.Hostname()
-		fixture.Interrupt = func() { relay.Cut(1500 * time.Millisecond) }
+		fixture.InterruptWatch = func() { relay.Cut(1500 * time.Millisecond) }
 	}
 	relayed := filepath.Join(t.TempDir(), "kubeconfig")
 	if err := clientcmd.WriteToFile(*config, relayed); err != nil {
@@ -105,11 +105,11 @@ func newClusterFixture(t *testing.T) (fixture orchestratortest.Fixture, namespac
 		t.Fatal(err)
 	}
 	fixture.Orchestrator = driver
-	fixture.Single = "single"
-	fixture.Pair = "pair"
+	fixture.OneReplicaFunction = "single"
+	fixture.TwoReplicaFunction = "pair"
 	fixture.Component = "edge-0"
 	fixture.VictimsAreHints = true
-	fixture.Held, fixture.Admit = "held", func(t *testing.T) {
+	fixture.GatedFunction, fixture.OpenReadinessGate = "held", func(t *testing.T) {
 		pods := strings.Fields(kubectl(t, "", "-n", namespace, "get", "pods", "-l", "app=held", "-o", "name"))
 		for _, pod := range pods {
 			kubectl(t, "", "-n", namespace, "patch", pod, "--subresource=status", "-p",
@@ -167,7 +167,7 @@ func TestConformanceOfJobs(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	orchestratortest.RunJobs(t, orchestratortest.Jobs{
-		Runner: driver, Echoes: "echoes", Fails: "fails", Endless: "endless",
+	orchestratortest.RunJobs(t, orchestratortest.JobFixture{
+		Runner: driver, EchoJob: "echoes", FailingJob: "fails", LongRunningJob: "endless",
 	})
 }

@@ -14,20 +14,21 @@ import (
 )
 
 const (
-	// costAnnotation is a hint to the ReplicaSet controller about which pods to delete first.
-	costAnnotation = "controller.kubernetes.io/pod-deletion-cost"
-	// unmarkDelay is how long a marked pod may survive a scale-down before its mark is removed.
+	// deletionCostAnnotation is a hint to the ReplicaSet controller about which pods to delete first.
+	deletionCostAnnotation = "controller.kubernetes.io/pod-deletion-cost"
+	// unmarkDelay is how long a pod that was marked with a low deletion cost may survive a scale-down before
+	// the mark is removed.
 	unmarkDelay = 5 * time.Second
 )
 
-// markVictims gives a Deployment's drained pods a low deletion cost, so that the controller deletes those.
-// Without the permission (deploy/kubernetes/components/deletion-cost) the controller chooses, and the watch
-// shows which.
-func (d *Driver) markVictims(ctx context.Context, o *object, victims []string) {
+// markVictims gives a low deletion cost to the victims, the pods that the scaler has drained of calls, so
+// that the ReplicaSet controller deletes those in the following scale-down. If the scaler may not patch pods
+// (see deploy/kubernetes/components/deletion-cost), the controller chooses the pods by itself.
+func (d *Driver) markVictims(ctx context.Context, o *workloadObject, victims []string) {
 	d.mu.Lock()
-	denied := d.view == nil || d.view.isMarkingForbidden(o.namespace)
+	isForbiddenInNamespace := d.cluster == nil || d.cluster.isPodPatchForbidden(o.namespace)
 	d.mu.Unlock()
-	if denied || o.kind != deployment {
+	if isForbiddenInNamespace || o.kind != kindDeployment {
 		return
 	}
 	for _, name := range victims {
@@ -45,9 +46,9 @@ func (d *Driver) markVictims(ctx context.Context, o *object, victims []string) {
 	}
 }
 
-// checkMarkPermission returns an error if the scaler may not patch pods in namespace. It patches a pod name
+// checkPodPatchPermission returns an error if the scaler may not patch pods in namespace. It patches a pod name
 // that cannot exist, which works because authorization is checked before the lookup.
-func (d *Driver) checkMarkPermission(ctx context.Context, namespace string) error {
+func (d *Driver) checkPodPatchPermission(ctx context.Context, namespace string) error {
 	ctx, cancel := context.WithTimeout(ctx, shortRequestTimeout)
 	defer cancel()
 	if err := d.patchDeletionCost(ctx, cmp.Or(namespace, metav1.NamespaceDefault), "-", "null"); isForbidden(err) {
@@ -57,14 +58,14 @@ func (d *Driver) checkMarkPermission(ctx context.Context, namespace string) erro
 }
 
 // patchDeletionCost sets a pod's deletion cost to a JSON value. "null" removes the annotation.
-func (d *Driver) patchDeletionCost(ctx context.Context, namespace, pod, value string) error {
-	body := fmt.Appendf(nil, `{"metadata":{"annotations":{%q:%s}}}`, costAnnotation, value)
+func (d *Driver) patchDeletionCost(ctx context.Context, namespace, pod, jsonValue string) error {
+	body := fmt.Appendf(nil, `{"metadata":{"annotations":{%q:%s}}}`, deletionCostAnnotation, jsonValue)
 	return d.client.core.Patch(types.MergePatchType).Namespace(namespace).Resource("pods").Name(pod).
 		Param("fieldManager", userAgent).Body(body).Do(ctx).Error()
 }
 
 // unmarkLoop periodically removes the deletion cost from pods that survived a scale-down, until ctx is done.
-func (s *session) unmarkLoop(ctx context.Context) {
+func (s *watchSession) unmarkLoop(ctx context.Context) {
 	ticker := time.NewTicker(unmarkDelay)
 	defer ticker.Stop()
 	for {
@@ -74,8 +75,8 @@ func (s *session) unmarkLoop(ctx context.Context) {
 		case <-ticker.C:
 		}
 		for _, pod := range s.survivingVictims(time.Now()) {
-			bounded, cancel := context.WithTimeout(ctx, shortRequestTimeout)
-			err := s.patchDeletionCost(bounded, pod.namespace, pod.name, "null")
+			requestCtx, cancel := context.WithTimeout(ctx, shortRequestTimeout)
+			err := s.patchDeletionCost(requestCtx, pod.namespace, pod.name, "null")
 			cancel()
 			if err == nil || apierrors.IsNotFound(err) || isForbidden(err) {
 				s.mu.Lock()
@@ -87,18 +88,18 @@ func (s *session) unmarkLoop(ctx context.Context) {
 }
 
 // survivingVictims returns the pods that were marked at least unmarkDelay ago and are not terminating. It
-// forgets the marks of pods that are terminating or deleted.
-func (s *session) survivingVictims(now time.Time) (all []ref) {
+// removes pods that are terminating or deleted from markedPods.
+func (s *watchSession) survivingVictims(now time.Time) (survivors []workloadRef) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for key, markedAt := range s.markedPods {
-		tracked := s.view.pods[key]
+		tracked := s.cluster.pods[key]
 		switch {
-		case tracked == nil || s.view.replicaOf(tracked).Phase == orchestrator.Gone:
+		case tracked == nil || s.cluster.replicaOf(tracked).Phase == orchestrator.Gone:
 			delete(s.markedPods, key)
 		case now.Sub(markedAt) >= unmarkDelay:
-			all = append(all, ref{namespace: tracked.pod.Namespace, name: tracked.pod.Name})
+			survivors = append(survivors, workloadRef{namespace: tracked.pod.Namespace, name: tracked.pod.Name})
 		}
 	}
-	return all
+	return survivors
 }

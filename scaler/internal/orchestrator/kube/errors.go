@@ -10,18 +10,19 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 )
 
+// isForbidden reports whether the API server responded with 403 Forbidden or 401 Unauthorized.
 func isForbidden(err error) bool { return apierrors.IsForbidden(err) || apierrors.IsUnauthorized(err) }
 
 // isRecoverableWatchError reports whether the informer recovers from err by relisting, without missing
-// anything: the resource version is too old, the API server is behind it, or the server does not support
-// streaming lists.
+// anything: the requested resource version has expired or is newer than the API server's cache, or the server
+// does not support streaming lists.
 func isRecoverableWatchError(err error) bool {
 	return apierrors.IsResourceExpired(err) || apierrors.IsGone(err) || apierrors.IsInvalid(err) ||
 		apierrors.HasStatusCause(err, metav1.CauseTypeResourceVersionTooLarge)
 }
 
 // classifyScaleError wraps an API server error in the matching error of package orchestrator.
-func (d *Driver) classifyScaleError(err error, o *object) error {
+func (d *Driver) classifyScaleError(err error, o *workloadObject) error {
 	switch {
 	case errors.Is(err, orchestrator.ErrRefused):
 		return err
@@ -38,9 +39,9 @@ func (d *Driver) classifyScaleError(err error, o *object) error {
 	return fmt.Errorf("%w: %w", orchestrator.ErrUnreachable, err)
 }
 
-func (s *session) logWatchForbidden(r watchedResource) {
-	impact := r.impact
-	if r.required {
+func (s *watchSession) logWatchForbidden(r watchedResource) {
+	impact := r.impactIfForbidden
+	if r.isRequired {
 		impact = "nothing in this namespace is visible"
 	}
 	s.logMissingPermission(r.resource, r.group, r.namespace, "get, list, watch", impact)
@@ -49,19 +50,19 @@ func (s *session) logWatchForbidden(r watchedResource) {
 // logMissingPermission logs a missing permission with its impact and the RBAC rule that grants it. It logs
 // once per resource and namespace.
 func (d *Driver) logMissingPermission(resource, group, namespace, verbs, impact string) {
-	kind, scope := "Role", namespace
+	roleKind, scope := "Role", namespace
 	if namespace == "" {
-		kind, scope = "ClusterRole", "all namespaces"
+		roleKind, scope = "ClusterRole", "all namespaces"
 	}
 	key := resource + " " + namespace
 	d.mu.Lock()
-	logged := d.loggedPermissions[key]
-	d.loggedPermissions[key] = true
+	alreadyLogged := d.loggedMissingPermissions[key]
+	d.loggedMissingPermissions[key] = true
 	d.mu.Unlock()
-	if logged {
+	if alreadyLogged {
 		return
 	}
 	d.log.Error("a permission is missing", "resource", resource, "namespace", scope, "costs", impact,
-		"add to the "+kind+" of the scaler", fmt.Sprintf("- {apiGroups: [%q], resources: [%q], verbs: [%s]}",
+		"add to the "+roleKind+" of the scaler", fmt.Sprintf("- {apiGroups: [%q], resources: [%q], verbs: [%s]}",
 			group, resource, verbs))
 }

@@ -15,10 +15,11 @@ import (
 // This file writes Kubernetes Events directly, because client-go's recorder would link in 44 more packages
 // (ADR 23).
 
-// Reasons of the Events that the scaler records on workloads.
+// Reasons of the Events that the scaler records on workloads (Deployments and StatefulSets).
 const (
-	reasonSleep              = "Sleep"
-	reasonWake               = "Wake"
+	reasonSleep = "Sleep"
+	reasonWake  = "Wake"
+	// The next two concern a workload that stopped being a function while SlimFaas had it scaled to zero.
 	reasonRestored           = "Restored"
 	reasonNotRestored        = "NotRestored"
 	reasonInvalidAnnotations = "InvalidAnnotations"
@@ -26,15 +27,15 @@ const (
 )
 
 const (
-	// Each workload gets eventBurst Events of one reason at once, and then one per eventInterval.
+	// For each workload and reason, up to eventBurst Events may be recorded in a burst, and then one per
+	// eventInterval.
 	eventBurst    = 5
 	eventInterval = time.Minute
 	// eventQPS limits the Events of all workloads together.
 	eventQPS = 10
 	// maxPendingEvents bounds the Events that wait to be sent. Further ones are dropped.
-	maxPendingEvents = 1000
-	// maxEventMessage is in bytes.
-	maxEventMessage = 1024
+	maxPendingEvents     = 1000
+	maxEventMessageBytes = 1024
 )
 
 type eventKey struct{ uid, reason string }
@@ -44,31 +45,31 @@ type eventLimiter map[eventKey]time.Time
 
 // allow reports whether an Event may be recorded now, and takes a token if so.
 func (l eventLimiter) allow(key eventKey, now time.Time) bool {
-	full := l[key]
-	if full.Before(now) {
-		full = now
+	fullAt := l[key]
+	if fullAt.Before(now) {
+		fullAt = now
 	}
-	if full.Sub(now) > (eventBurst-1)*eventInterval {
+	if fullAt.Sub(now) > (eventBurst-1)*eventInterval {
 		return false
 	}
-	l[key] = full.Add(eventInterval)
+	l[key] = fullAt.Add(eventInterval)
 	return true
 }
 
-// prune forgets the buckets that are full.
+// prune deletes the buckets that are full, which behave the same as missing ones.
 func (l eventLimiter) prune(now time.Time) {
-	maps.DeleteFunc(l, func(_ eventKey, full time.Time) bool { return full.Before(now) })
+	maps.DeleteFunc(l, func(_ eventKey, fullAt time.Time) bool { return fullAt.Before(now) })
 }
 
 // recordEvent queues an Event on a workload. It never blocks.
-func (d *Driver) recordEvent(o *object, eventType, reason, message string) {
+func (d *Driver) recordEvent(o *workloadObject, eventType, reason, message string) {
 	now := metav1.Now()
 	event := &corev1.Event{
 		ObjectMeta: metav1.ObjectMeta{Namespace: o.namespace, Name: fmt.Sprintf("%s.%x", o.uid, now.UnixNano())},
 		InvolvedObject: corev1.ObjectReference{
 			APIVersion: "apps/v1", Kind: o.kind, Namespace: o.namespace, Name: o.name, UID: types.UID(o.uid),
 		},
-		Type: eventType, Reason: reason, Message: strings.ToValidUTF8(message[:min(len(message), maxEventMessage)], ""),
+		Type: eventType, Reason: reason, Message: strings.ToValidUTF8(message[:min(len(message), maxEventMessageBytes)], ""),
 		Source: corev1.EventSource{Component: userAgent}, ReportingController: userAgent,
 		FirstTimestamp: now, LastTimestamp: now, Count: 1,
 	}
@@ -81,22 +82,22 @@ func (d *Driver) recordEvent(o *object, eventType, reason, message string) {
 
 // recordScaleEvent records that the scaler has put a workload to sleep or woken it. Kubernetes' own
 // controllers record the other changes of the replica count.
-func (d *Driver) recordScaleEvent(before *object, replicas int, reason string) {
+func (d *Driver) recordScaleEvent(beforeScale *workloadObject, replicas int, reason string) {
 	if reason != "" {
 		reason = ": " + reason
 	}
 	switch {
 	case replicas == 0:
-		d.recordEvent(before, corev1.EventTypeNormal, reasonSleep,
-			fmt.Sprintf("Scaled from %d to 0%s", before.replicas, reason))
-	case before.replicas == 0:
-		d.recordEvent(before, corev1.EventTypeNormal, reasonWake, fmt.Sprintf("Scaled from 0 to %d%s", replicas, reason))
+		d.recordEvent(beforeScale, corev1.EventTypeNormal, reasonSleep,
+			fmt.Sprintf("Scaled from %d to 0%s", beforeScale.replicas, reason))
+	case beforeScale.replicas == 0:
+		d.recordEvent(beforeScale, corev1.EventTypeNormal, reasonWake, fmt.Sprintf("Scaled from 0 to %d%s", replicas, reason))
 	}
 }
 
 // sendEvents sends queued Events until ctx ends. An Event that cannot be sent is logged instead.
 func (d *Driver) sendEvents(ctx context.Context) {
-	limiter, pruned := eventLimiter{}, time.Now()
+	limiter, lastPrunedAt := eventLimiter{}, time.Now()
 	for {
 		var event *corev1.Event
 		select {
@@ -105,9 +106,9 @@ func (d *Driver) sendEvents(ctx context.Context) {
 		case event = <-d.pendingEvents:
 		}
 		now := time.Now()
-		if now.Sub(pruned) > eventBurst*eventInterval {
+		if now.Sub(lastPrunedAt) > eventBurst*eventInterval {
 			limiter.prune(now)
-			pruned = now
+			lastPrunedAt = now
 		}
 		if limiter.allow(eventKey{string(event.InvolvedObject.UID), event.Reason}, now) {
 			d.sendEvent(ctx, event)

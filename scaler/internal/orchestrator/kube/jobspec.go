@@ -20,16 +20,17 @@ import (
 
 // Labels on the Jobs that the scaler creates, and on their pods.
 const (
-	// labelInstallation holds the namespace of the installation that owns a run, so that other installations
-	// in the cluster ignore it.
+	// labelInstallation holds the namespace of the SlimFaas installation that owns a run (one execution of a
+	// SlimFaas job), so that other installations in the cluster ignore it.
 	labelInstallation = "slimfaas.io/runs-of"
-	labelJob          = "slimfaas.io/job"
-	labelRun          = "slimfaas.io/run" // the run's id in the queue
+	labelJobName      = "slimfaas.io/job"
+	labelRunID        = "slimfaas.io/run" // the run's id in the queue
 )
 
-// cleanupGrace is added to a Job's TTL. Kubernetes thus deletes a Job only if no scaler did, and a scaler
-// that was down for less than this still sees the result.
-const cleanupGrace = time.Hour
+// extraJobTTL is added to a Job's ttlSecondsAfterFinished. The scaler normally deletes a finished Job itself,
+// so Kubernetes does so only as a fallback, and a scaler that was down for less than extraJobTTL still finds
+// the Job's result.
+const extraJobTTL = time.Hour
 
 // configurationFromCronJob reads a job's configuration from a CronJob's template and annotations. The
 // CronJob's own schedule is ignored.
@@ -45,14 +46,14 @@ func configurationFromCronJob(c *batchv1.CronJob) (configuration job.Configurati
 		RestartPolicy:           job.RestartPolicy(template.Template.Spec.RestartPolicy),
 	}
 	// A deadline outside the supported range stays in the template, so it still applies to runs.
-	if limit := template.ActiveDeadlineSeconds; limit != nil && *limit > 0 && *limit <= job.MaxActiveDeadline {
-		base.ActiveDeadlineSeconds = new(int(*limit))
+	if deadline := template.ActiveDeadlineSeconds; deadline != nil && *deadline > 0 && *deadline <= job.MaxActiveDeadline {
+		base.ActiveDeadlineSeconds = new(int(*deadline))
 	}
 	if len(template.Template.Spec.Containers) > 0 { // the API server guarantees this
-		main := &template.Template.Spec.Containers[0]
-		base.Image, base.Resources = main.Image, resourcesFromKube(main.Resources)
-		for i := range main.Env {
-			base.Environments = append(base.Environments, variableFromKube(&main.Env[i]))
+		mainContainer := &template.Template.Spec.Containers[0]
+		base.Image, base.Resources = mainContainer.Image, resourcesFromKube(mainContainer.Resources)
+		for i := range mainContainer.Env {
+			base.Environments = append(base.Environments, variableFromKube(&mainContainer.Env[i]))
 		}
 	}
 	problems = append(problems, job.Warnings(c.Annotations)...)
@@ -74,30 +75,30 @@ func resourcesFromKube(r corev1.ResourceRequirements) *job.Resources {
 	if len(r.Requests) == 0 && len(r.Limits) == 0 {
 		return nil
 	}
-	texts := func(list corev1.ResourceList) map[string]string {
-		all := map[string]string{}
+	toStrings := func(list corev1.ResourceList) map[string]string {
+		quantities := map[string]string{}
 		for name, amount := range list {
-			all[string(name)] = amount.String()
+			quantities[string(name)] = amount.String()
 		}
-		return all
+		return quantities
 	}
-	return &job.Resources{Requests: texts(r.Requests), Limits: texts(r.Limits)}
+	return &job.Resources{Requests: toStrings(r.Requests), Limits: toStrings(r.Limits)}
 }
 
 func variableFromKube(e *corev1.EnvVar) job.Variable {
 	v := job.Variable{Name: e.Name, Value: e.Value}
-	switch from := e.ValueFrom; {
-	case from == nil:
-	case from.SecretKeyRef != nil:
-		v.SecretRef = &job.KeyRef{Name: from.SecretKeyRef.Name, Key: from.SecretKeyRef.Key}
-	case from.ConfigMapKeyRef != nil:
-		v.ConfigMapRef = &job.KeyRef{Name: from.ConfigMapKeyRef.Name, Key: from.ConfigMapKeyRef.Key}
-	case from.FieldRef != nil:
-		v.FieldRef = &job.FieldRef{FieldPath: from.FieldRef.FieldPath}
-	case from.ResourceFieldRef != nil:
+	switch source := e.ValueFrom; {
+	case source == nil:
+	case source.SecretKeyRef != nil:
+		v.SecretRef = &job.KeyRef{Name: source.SecretKeyRef.Name, Key: source.SecretKeyRef.Key}
+	case source.ConfigMapKeyRef != nil:
+		v.ConfigMapRef = &job.KeyRef{Name: source.ConfigMapKeyRef.Name, Key: source.ConfigMapKeyRef.Key}
+	case source.FieldRef != nil:
+		v.FieldRef = &job.FieldRef{FieldPath: source.FieldRef.FieldPath}
+	case source.ResourceFieldRef != nil:
 		v.ResourceFieldRef = &job.ResourceFieldRef{
-			ContainerName: from.ResourceFieldRef.ContainerName, Resource: from.ResourceFieldRef.Resource,
-			Divisor: from.ResourceFieldRef.Divisor.String(),
+			ContainerName: source.ResourceFieldRef.ContainerName, Resource: source.ResourceFieldRef.Resource,
+			Divisor: source.ResourceFieldRef.Divisor.String(),
 		}
 	}
 	return v
@@ -105,16 +106,16 @@ func variableFromKube(e *corev1.EnvVar) job.Variable {
 
 // templateFromConfiguration builds the template for a configured job that has no CronJob.
 func templateFromConfiguration(name string, c job.Configuration) (*batchv1.JobTemplateSpec, error) {
-	main := corev1.Container{Name: strings.Trim(strings.ReplaceAll(name, "_", "-"), "-"), Image: c.Image}
+	mainContainer := corev1.Container{Name: strings.Trim(strings.ReplaceAll(name, "_", "-"), "-"), Image: c.Image}
 	for _, variable := range c.Environments {
 		env, err := variableToKube(variable)
 		if err != nil {
 			return nil, err
 		}
-		main.Env = append(main.Env, env)
+		mainContainer.Env = append(mainContainer.Env, env)
 	}
 	return &batchv1.JobTemplateSpec{
-		Spec: batchv1.JobSpec{Template: corev1.PodTemplateSpec{Spec: corev1.PodSpec{Containers: []corev1.Container{main}}}},
+		Spec: batchv1.JobSpec{Template: corev1.PodTemplateSpec{Spec: corev1.PodSpec{Containers: []corev1.Container{mainContainer}}}},
 	}, nil
 }
 
@@ -126,33 +127,33 @@ func buildJob(
 	run := request.Run
 	t.Labels, t.Spec.Template.Labels = withRunLabels(t.Labels, request,
 		ownNamespace), withRunLabels(t.Spec.Template.Labels, request, ownNamespace)
-	built := &batchv1.Job{
+	kubeJob := &batchv1.Job{
 		ObjectMeta: metav1.ObjectMeta{Name: request.Name, Labels: t.Labels, Annotations: t.Annotations}, Spec: t.Spec,
 	}
-	built.Spec.Selector, built.Spec.ManualSelector, built.Spec.Suspend = nil, nil, nil
+	kubeJob.Spec.Selector, kubeJob.Spec.ManualSelector, kubeJob.Spec.Suspend = nil, nil, nil
 	//nolint:gosec // at most job.MaxBackoffLimit
-	built.Spec.BackoffLimit = new(int32(run.BackoffLimit))
+	kubeJob.Spec.BackoffLimit = new(int32(run.BackoffLimit))
 	//nolint:gosec // at most job.MaxTTL and an hour
-	built.Spec.TTLSecondsAfterFinished = new(int32(run.TtlSecondsAfterFinished + int(cleanupGrace.Seconds())))
+	kubeJob.Spec.TTLSecondsAfterFinished = new(int32(run.TtlSecondsAfterFinished + int(extraJobTTL.Seconds())))
 	// A run must never have two pods at the same time.
-	built.Spec.PodReplacementPolicy = new(batchv1.Failed)
-	if limit := c.Deadline(run); limit > 0 {
-		built.Spec.ActiveDeadlineSeconds = new(int64(limit / time.Second))
+	kubeJob.Spec.PodReplacementPolicy = new(batchv1.Failed)
+	if deadline := c.Deadline(run); deadline > 0 {
+		kubeJob.Spec.ActiveDeadlineSeconds = new(int64(deadline / time.Second))
 	}
-	pod := &built.Spec.Template.Spec
+	pod := &kubeJob.Spec.Template.Spec
 	pod.RestartPolicy = corev1.RestartPolicy(run.RestartPolicy)
 	if len(pod.Containers) == 0 {
 		return nil, fmt.Errorf("%w: its pod template has no container", orchestrator.ErrRefused)
 	}
-	main := &pod.Containers[0]
-	main.Image = cmp.Or(run.Image, main.Image)
-	if main.Image == "" {
+	mainContainer := &pod.Containers[0]
+	mainContainer.Image = cmp.Or(run.Image, mainContainer.Image)
+	if mainContainer.Image == "" {
 		return nil, fmt.Errorf("%w: neither the job's configuration nor the request names an image", orchestrator.ErrRefused)
 	}
 	if len(run.Args) > 0 {
-		main.Args = nil
+		mainContainer.Args = nil
 		for _, arg := range run.Args {
-			main.Args = append(main.Args, escapeVariableRefs(arg))
+			mainContainer.Args = append(mainContainer.Args, escapeVariableRefs(arg))
 		}
 	}
 	for _, variable := range run.Environments {
@@ -161,37 +162,37 @@ func buildJob(
 			return nil, err
 		}
 		env.Value = escapeVariableRefs(env.Value)
-		if at := slices.IndexFunc(main.Env, func(e corev1.EnvVar) bool { return e.Name == env.Name }); at >= 0 {
-			main.Env[at] = env
+		if i := slices.IndexFunc(mainContainer.Env, func(e corev1.EnvVar) bool { return e.Name == env.Name }); i >= 0 {
+			mainContainer.Env[i] = env
 		} else {
-			main.Env = append(main.Env, env)
+			mainContainer.Env = append(mainContainer.Env, env)
 		}
 	}
-	wanted := run.Resources
-	if wanted == nil {
-		wanted = c.Resources
+	resources := run.Resources
+	if resources == nil {
+		resources = c.Resources
 	}
-	if wanted != nil {
+	if resources != nil {
 		var err error
-		main.Resources.Requests, err = parseQuantities(wanted.Requests)
+		mainContainer.Resources.Requests, err = parseQuantities(resources.Requests)
 		if err != nil {
 			return nil, err
 		}
-		main.Resources.Limits, err = parseQuantities(wanted.Limits)
+		mainContainer.Resources.Limits, err = parseQuantities(resources.Limits)
 		if err != nil {
 			return nil, err
 		}
 	}
-	return built, nil
+	return kubeJob, nil
 }
 
 func withRunLabels(labels map[string]string, request orchestrator.RunRequest, ownNamespace string) map[string]string {
-	all := maps.Clone(labels)
-	if all == nil {
-		all = map[string]string{}
+	merged := maps.Clone(labels)
+	if merged == nil {
+		merged = map[string]string{}
 	}
-	all[labelInstallation], all[labelJob], all[labelRun] = ownNamespace, request.Job, request.ID
-	return all
+	merged[labelInstallation], merged[labelJobName], merged[labelRunID] = ownNamespace, request.Job, request.ID
+	return merged
 }
 
 // escapeVariableRefs escapes text so that Kubernetes does not expand $(NAME) in it, which could leak a
@@ -228,9 +229,9 @@ func variableToKube(v job.Variable) (corev1.EnvVar, error) {
 	return e, nil
 }
 
-func parseQuantities(texts map[string]string) (corev1.ResourceList, error) {
+func parseQuantities(quantities map[string]string) (corev1.ResourceList, error) {
 	list := corev1.ResourceList{}
-	for name, text := range texts {
+	for name, text := range quantities {
 		parsed, err := quantity.ParseQuantity(text)
 		if err != nil {
 			return nil, fmt.Errorf("%w: %s %q is no quantity", orchestrator.ErrRefused, name, text)
@@ -242,13 +243,13 @@ func parseQuantities(texts map[string]string) (corev1.ResourceList, error) {
 
 // endedAttempt is one terminated execution of a pod's main container.
 type endedAttempt struct {
-	pod      string
-	previous bool // the container has restarted since
+	podName             string
+	isPreviousContainer bool // the container has restarted since, so its log is the "previous" one
 	corev1.ContainerStateTerminated
 }
 
-// mainContainerName returns the name of a Job's first container. The pod's first container may be an injected
-// one.
+// mainContainerName returns the name of the first container in a Job's template. The pods' own order is not
+// used, because a webhook may have injected a container before it.
 func mainContainerName(j *batchv1.Job) string {
 	if len(j.Spec.Template.Spec.Containers) == 0 {
 		return ""
@@ -257,39 +258,39 @@ func mainContainerName(j *batchv1.Job) string {
 }
 
 // lastEndedAttempt returns the attempt of a run that terminated last, or nil if none has.
-func lastEndedAttempt(j *batchv1.Job, pods map[string]*corev1.Pod) (last *endedAttempt) {
+func lastEndedAttempt(j *batchv1.Job, pods map[string]*corev1.Pod) (lastAttempt *endedAttempt) {
 	for _, pod := range pods {
 		status := containerStatus(pod, &corev1.Container{Name: mainContainerName(j)})
 		if status == nil {
 			continue
 		}
-		attempt := &endedAttempt{pod: pod.Name}
+		attempt := &endedAttempt{podName: pod.Name}
 		switch {
 		case status.State.Terminated != nil:
 			attempt.ContainerStateTerminated = *status.State.Terminated
 		case status.LastTerminationState.Terminated != nil:
-			attempt.ContainerStateTerminated, attempt.previous = *status.LastTerminationState.Terminated,
+			attempt.ContainerStateTerminated, attempt.isPreviousContainer = *status.LastTerminationState.Terminated,
 				status.State.Running != nil
 		default:
 			continue
 		}
-		if last == nil || last.FinishedAt.Before(&attempt.FinishedAt) || last.FinishedAt.Equal(&attempt.FinishedAt) &&
-			last.pod < attempt.pod {
-			last = attempt
+		if lastAttempt == nil || lastAttempt.FinishedAt.Before(&attempt.FinishedAt) || lastAttempt.FinishedAt.Equal(&attempt.FinishedAt) &&
+			lastAttempt.podName < attempt.podName {
+			lastAttempt = attempt
 		}
 	}
-	return last
+	return lastAttempt
 }
 
 func isScheduled(pod *corev1.Pod) bool {
-	on := podCondition(pod, corev1.PodScheduled)
-	return on != nil && on.Status == corev1.ConditionTrue
+	scheduled := podCondition(pod, corev1.PodScheduled)
+	return scheduled != nil && scheduled.Status == corev1.ConditionTrue
 }
 
 // runFromJob derives the state of a run from its Job and pods. It does not set Output.
 func runFromJob(j *batchv1.Job, pods map[string]*corev1.Pod) orchestrator.Run {
-	run := orchestrator.Run{Name: j.Name, ID: j.Labels[labelRun], Job: j.Labels[labelJob]}
-	var running, restarted bool
+	run := orchestrator.Run{Name: j.Name, ID: j.Labels[labelRunID], Job: j.Labels[labelJobName]}
+	var anyRunning, anyRestarted bool
 	for _, name := range slices.Sorted(maps.Keys(pods)) {
 		pod := pods[name]
 		status := containerStatus(pod, &corev1.Container{Name: mainContainerName(j)})
@@ -302,19 +303,19 @@ func runFromJob(j *batchv1.Job, pods map[string]*corev1.Pod) orchestrator.Run {
 		attempts := 0
 		if status != nil {
 			attempts = int(status.RestartCount)
-			began := time.Time{}
+			startedAt := time.Time{}
 			if state := status.State; state.Running != nil {
-				began, running = state.Running.StartedAt.Time, true
+				startedAt, anyRunning = state.Running.StartedAt.Time, true
 			} else if state.Terminated != nil {
-				began = state.Terminated.StartedAt.Time
+				startedAt = state.Terminated.StartedAt.Time
 			}
-			if !began.IsZero() || status.State.Terminated != nil || status.LastTerminationState.Terminated != nil {
+			if !startedAt.IsZero() || status.State.Terminated != nil || status.LastTerminationState.Terminated != nil {
 				attempts++
 			}
-			if !began.IsZero() && (run.Started.IsZero() || began.Before(run.Started)) {
-				run.Started = began
+			if !startedAt.IsZero() && (run.Started.IsZero() || startedAt.Before(run.Started)) {
+				run.Started = startedAt
 			}
-			restarted = restarted || status.RestartCount > 0
+			anyRestarted = anyRestarted || status.RestartCount > 0
 		}
 		if terminated {
 			attempts = max(attempts, 1) // evicted before it started, or the node was lost
@@ -324,12 +325,12 @@ func runFromJob(j *batchv1.Job, pods map[string]*corev1.Pod) orchestrator.Run {
 		run.Attempts += attempts
 	}
 	run.Attempts = max(run.Attempts, int(j.Status.Failed+j.Status.Succeeded)) // pods may have been deleted
-	if (restarted || run.Started.IsZero() && run.Attempts > 0) && j.Status.StartTime != nil {
+	if (anyRestarted || run.Started.IsZero() && run.Attempts > 0) && j.Status.StartTime != nil {
 		run.Started = j.Status.StartTime.Time // the first attempt's own start time is lost
 	}
-	last := lastEndedAttempt(j, pods)
-	if last != nil {
-		run.ExitCode = int(last.ExitCode)
+	lastAttempt := lastEndedAttempt(j, pods)
+	if lastAttempt != nil {
+		run.ExitCode = int(lastAttempt.ExitCode)
 	}
 	run.NoImage = run.NoImage && run.Attempts == 0
 	switch success, failure := trueJobCondition(j, batchv1.JobComplete), trueJobCondition(j, batchv1.JobFailed); {
@@ -339,11 +340,11 @@ func runFromJob(j *batchv1.Job, pods map[string]*corev1.Pod) orchestrator.Run {
 			run.Ended = j.Status.CompletionTime.Time
 		}
 	case failure != nil:
-		run.Phase, run.Detail, run.Ended, run.Host = orchestrator.RunFailed, describeFailure(failure, last,
+		run.Phase, run.Detail, run.Ended, run.Host = orchestrator.RunFailed, describeFailure(failure, lastAttempt,
 			pods), failure.LastTransitionTime.Time, ""
-	case j.DeletionTimestamp != nil: // it keeps its concurrency slot until its pods have terminated
+	case j.DeletionTimestamp != nil: // it counts against the job's parallelism until its pods have terminated
 		run.Phase, run.Detail, run.NoImage = orchestrator.RunRunning, "it is being stopped", false
-	case running, last != nil && last.ExitCode == 0:
+	case anyRunning, lastAttempt != nil && lastAttempt.ExitCode == 0:
 		run.Phase, run.Detail = orchestrator.RunRunning, ""
 	case trueJobCondition(j, batchv1.JobFailureTarget) != nil: // JobFailed follows once its pods have terminated
 		run.Phase, run.Detail = orchestrator.RunRunning, "it has failed, and its pods are being ended"
@@ -351,8 +352,8 @@ func runFromJob(j *batchv1.Job, pods map[string]*corev1.Pod) orchestrator.Run {
 		run.Detail = "its Job is suspended (spec.suspend), as by a queue manager"
 	case run.Attempts > 0:
 		run.Phase = orchestrator.RunRetrying
-		if last != nil {
-			run.Detail = fmt.Sprintf("%s; attempt %d, it will be tried again", describeExit(last), run.Attempts)
+		if lastAttempt != nil {
+			run.Detail = fmt.Sprintf("%s; attempt %d, it will be tried again", describeExit(lastAttempt), run.Attempts)
 		}
 	}
 	return run
@@ -375,9 +376,9 @@ var imageErrorReasons = []string{
 
 // pendingReason returns what keeps a pod from running, or "", and whether the cause is an unavailable image.
 func pendingReason(pod *corev1.Pod) (detail string, isImageError bool) {
-	for _, all := range [][]corev1.ContainerStatus{pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses} {
-		for i := range all {
-			if waiting := all[i].State.Waiting; waiting != nil && slices.Contains(imageErrorReasons, waiting.Reason) {
+	for _, statuses := range [][]corev1.ContainerStatus{pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses} {
+		for i := range statuses {
+			if waiting := statuses[i].State.Waiting; waiting != nil && slices.Contains(imageErrorReasons, waiting.Reason) {
 				isImageError = true
 			}
 		}
@@ -393,7 +394,7 @@ func pendingReason(pod *corev1.Pod) (detail string, isImageError bool) {
 }
 
 // describeFailure explains why a run failed, including how its last attempt ended.
-func describeFailure(failure *batchv1.JobCondition, last *endedAttempt, pods map[string]*corev1.Pod) string {
+func describeFailure(failure *batchv1.JobCondition, lastAttempt *endedAttempt, pods map[string]*corev1.Pod) string {
 	var reasons []string
 	switch failure.Reason {
 	case batchv1.JobReasonBackoffLimitExceeded: // evident from the run's attempt count
@@ -402,8 +403,8 @@ func describeFailure(failure *batchv1.JobCondition, last *endedAttempt, pods map
 	default:
 		reasons = append(reasons, cmp.Or(failure.Message, failure.Reason))
 	}
-	if last != nil {
-		reasons = append(reasons, describeExit(last))
+	if lastAttempt != nil {
+		reasons = append(reasons, describeExit(lastAttempt))
 	} else {
 		for _, name := range slices.Sorted(maps.Keys(pods)) {
 			if pod := pods[name]; pod.Status.Reason != "" || pod.Status.Message != "" {
@@ -418,7 +419,7 @@ func describeFailure(failure *batchv1.JobCondition, last *endedAttempt, pods map
 	return strings.Join(reasons, "; ")
 }
 
-// describeExit describes how an attempt ended, in the same words as the local supervisor.
+// describeExit describes how an attempt ended, in the same words as SlimFaas uses for local processes.
 func describeExit(e *endedAttempt) string {
 	text := fmt.Sprintf("exit status %d", e.ExitCode)
 	switch {

@@ -82,7 +82,7 @@ func TestRunInheritsCronJobTemplate(t *testing.T) {
 	if got := built.Spec.Template.Spec; !reflect.DeepEqual(got, want) {
 		t.Errorf("the pod is\n%+v, want\n%+v", got, want)
 	}
-	labels := map[string]string{"team": "sales", labelInstallation: "home", labelJob: "report", labelRun: "an-id"}
+	labels := map[string]string{"team": "sales", labelInstallation: "home", labelJobName: "report", labelRunID: "an-id"}
 	if !reflect.DeepEqual(built.Spec.Template.Labels, labels) || built.Labels[labelInstallation] != "home" ||
 		built.Name != "report-slimfaas-job-1" {
 		t.Errorf("labelled %v and %v", built.Labels, built.Spec.Template.Labels)
@@ -266,7 +266,7 @@ func TestRunFromJob(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			j := &batchv1.Job{
-				ObjectMeta: metav1.ObjectMeta{Name: "run", Labels: map[string]string{labelRun: "id", labelJob: "report"}},
+				ObjectMeta: metav1.ObjectMeta{Name: "run", Labels: map[string]string{labelRunID: "id", labelJobName: "report"}},
 				Status:     test.status,
 			}
 			j.Spec.Template.Spec.Containers = []corev1.Container{{Name: "main"}}
@@ -324,7 +324,7 @@ func TestTailBufferKeepsLastBytes(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if len(tail.kept) != maxOutputBytes || tail.kept[maxOutputBytes-1] != 'b' {
-		t.Errorf("%d bytes are kept", len(tail.kept))
+	if len(tail.data) != maxOutputBytes || tail.data[maxOutputBytes-1] != 'b' {
+		t.Errorf("%d bytes are kept", len(tail.data))
 	}
 }

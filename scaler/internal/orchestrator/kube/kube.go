@@ -1,9 +1,5 @@
-// Package kube is the orchestrator driver for Kubernetes. It watches Deployments, StatefulSets, their pods,
-// Services and autoscalers, and modifies workloads only through the scale subresource (ADR 23). Given the
-// permissions, it also records Events and runs jobs.
-//
-// A session is one list-and-watch of all resources, which lasts until a watch fails. The view is the
-// in-memory state that a session builds, and from which orchestrator.Workload values are derived.
+// A session is one list-and-watch of all resources, which lasts until a watch fails. Each session builds a
+// clusterCache, the in-memory state from which orchestrator.Workload values are derived.
 package kube
 
 import (
@@ -33,15 +29,17 @@ const (
 	ScaleQPS = 200
 	// ScaleBurst is the burst size that goes with ScaleQPS.
 	ScaleBurst = 400
-	// Lease requests have their own rate limit, so that a burst of wakes cannot cost the leadership.
+	// Lease requests have their own rate limit, so that a burst of scale requests cannot delay a renewal
+	// until the leadership is lost.
 	leaseQPS, leaseBurst = 10, 20
-	// Job requests have their own rate limit, so that a thousand runs do not delay a wake.
+	// Job requests have their own rate limit, so that starting a thousand Jobs does not delay the scale-up of
+	// a function.
 	jobQPS, jobBurst = 50, 100
 	// requestTimeout bounds every request except watches.
 	requestTimeout = 10 * time.Second
 
 	userAgent = "slimfaas-scaler"
-	// allNamespaces is the wildcard in SCALER_NAMESPACES.
+	// allNamespaces is the wildcard in Options.Namespaces.
 	allNamespaces = "*"
 	// namespaceFile is where a pod reads its own namespace.
 	namespaceFile = "/var/run/secrets/kubernetes.io/serviceaccount/namespace" //nolint:gosec // a path
@@ -52,10 +50,10 @@ type Options struct {
 	// Kubeconfig is the path of a kubeconfig file. If it is empty, the driver uses the pod's service account,
 	// or outside a cluster kubectl's default configuration.
 	Kubeconfig string
-	// Own is the namespace of the SlimFaas installation, which holds its Lease and its pods. It defaults to
+	// OwnNamespace is the namespace of the SlimFaas installation, which holds its Lease and its pods. It defaults to
 	// the pod's namespace, or else the kubeconfig's.
-	Own string
-	// Namespaces are watched for functions. The default is Own, and "*" means all namespaces.
+	Own/*→OwnNamespace*/ string
+	// Namespaces are watched for functions. The default is OwnNamespace, and "*" means all namespaces.
 	Namespaces []string
 	// Jobs are the configured jobs, in addition to those defined by CronJobs.
 	Jobs job.Configurations
@@ -67,32 +65,32 @@ type Driver struct {
 	ownNamespace   string
 	namespaces     []string // a single empty string means all namespaces
 	client         *client  // for watches and scaling
-	leaseAPI       *client  // for the Lease and Secrets
+	leaseAPIClient *client  // for the Lease and Secrets
 	jobClient      *client
 	eventClient    *client
 	configuredJobs job.Configurations
 	log            *slog.Logger
 	listCount      atomic.Uint64
 
-	mu                     sync.Mutex
-	view                   *view           // nil until the first listing completes
-	session                *session        // nil unless a session is synced
-	published              map[ref]bool    // workloads that the sink may know
-	epoch                  uint64          // highest leader epoch seen
-	loggedPermissions      map[string]bool // see logMissingPermission
-	permissionPollInterval time.Duration   // overridden by tests
+	mu                       sync.Mutex
+	cluster                  *clusterCache        // nil until the first listing completes
+	activeSession            *watchSession        // nil unless a session is synced
+	publishedWorkloads       map[workloadRef]bool // those that Watch has reported and not yet reported as deleted
+	highestEpoch             uint64               // highest fencing token of a leader seen in a request
+	loggedMissingPermissions map[string]bool      // see logMissingPermission
+	permissionPollInterval   time.Duration        // overridden by tests
 	// forbiddenSince has an entry for each namespace that was once readable: the time since which listing it
 	// has been forbidden, or zero. Only the Watch goroutine uses it.
-	forbiddenSince map[string]time.Time
-	markedPods     map[string]time.Time // when each pod got a low deletion cost, by namespace/name
-	sleeping       sleepRecords
-	reported       map[ref]reportedProblems // nil unless this scaler leads
+	forbiddenSince   map[string]time.Time
+	markedPods       map[string]time.Time              // when each pod got a low deletion cost, by namespace/name
+	sleepRecords     sleepRecords                      // the workloads that SlimFaas scaled to zero
+	reportedProblems map[workloadRef]problemCheckState // for warning Events; nil unless this scaler leads
 
-	sleepChanged  notify.Signal // a sleep record may need saving, or its workload restoring
-	pendingEvents chan *corev1.Event
+	sleepRecordsChanged notify.Signal // wakes Maintain, which saves and acts on sleepRecords
+	pendingEvents       chan *corev1.Event
 
 	runMu            sync.Mutex
-	activeRunSession *runSession // nil unless a run session is synced
+	activeRunSession *runSession // the watch of jobs; nil until its first listing completes
 }
 
 var _ orchestrator.Orchestrator = (*Driver)(nil)
@@ -104,24 +102,24 @@ func New(options Options) (*Driver, error) {
 		log = slog.New(slog.DiscardHandler)
 	}
 	klog.SetSlogLogger(log.With("from", "client-go"))
-	config, own, err := loadConfig(options)
+	config, ownNamespace, err := loadConfig(options)
 	if err != nil {
 		return nil, err
 	}
 	d := &Driver{
-		ownNamespace:           own,
-		log:                    log,
-		configuredJobs:         options.Jobs,
-		permissionPollInterval: defaultPermissionPollInterval,
-		published:              map[ref]bool{},
-		loggedPermissions:      map[string]bool{},
-		forbiddenSince:         map[string]time.Time{},
-		markedPods:             map[string]time.Time{},
-		sleeping:               sleepRecords{},
-		sleepChanged:           notify.New(),
-		pendingEvents:          make(chan *corev1.Event, maxPendingEvents),
+		ownNamespace:             ownNamespace,
+		log:                      log,
+		configuredJobs:           options.Jobs,
+		permissionPollInterval:   defaultPermissionPollInterval,
+		publishedWorkloads:       map[workloadRef]bool{},
+		loggedMissingPermissions: map[string]bool{},
+		forbiddenSince:           map[string]time.Time{},
+		markedPods:               map[string]time.Time{},
+		sleepRecords:             sleepRecords{},
+		sleepRecordsChanged:      notify.New(),
+		pendingEvents:            make(chan *corev1.Event, maxPendingEvents),
 	}
-	d.namespaces, err = parseNamespaces(options.Namespaces, own)
+	d.namespaces, err = parseNamespaces(options.Namespaces, ownNamespace)
 	if err != nil {
 		return nil, err
 	}
@@ -137,7 +135,7 @@ func New(options Options) (*Driver, error) {
 	if err != nil {
 		return nil, err
 	}
-	d.leaseAPI, err = newClient(config, leaseQPS, leaseBurst, leaseTimeout)
+	d.leaseAPIClient, err = newClient(config, leaseQPS, leaseBurst, leaseRequestTimeout)
 	if err != nil {
 		return nil, err
 	}
@@ -145,19 +143,19 @@ func New(options Options) (*Driver, error) {
 }
 
 // loadConfig returns the client configuration and the namespace that this scaler runs in.
-func loadConfig(options Options) (config *rest.Config, own string, err error) {
-	own = options.Own
+func loadConfig(options Options) (config *rest.Config, ownNamespace string, err error) {
+	ownNamespace = options.Own
 	if options.Kubeconfig == "" {
 		config, err = rest.InClusterConfig()
 		if err == nil {
-			if own == "" {
+			if ownNamespace == "" {
 				raw, err := os.ReadFile(namespaceFile)
 				if err != nil {
 					return nil, "", fmt.Errorf("read the namespace of this pod: %w", err)
 				}
-				own = strings.TrimSpace(string(raw))
+				ownNamespace = strings.TrimSpace(string(raw))
 			}
-			return config, own, nil
+			return config, ownNamespace, nil
 		}
 		if !errors.Is(err, rest.ErrNotInCluster) {
 			return nil, "", fmt.Errorf("read the service account of this pod: %w", err)
@@ -170,50 +168,50 @@ func loadConfig(options Options) (config *rest.Config, own string, err error) {
 	if err != nil {
 		return nil, "", fmt.Errorf("find the API server: neither a pod's service account nor a kubeconfig: %w", err)
 	}
-	if own == "" {
-		own, _, err = loader.Namespace()
+	if ownNamespace == "" {
+		ownNamespace, _, err = loader.Namespace()
 		if err != nil {
 			return nil, "", fmt.Errorf("read the namespace of the kubeconfig: %w", err)
 		}
 	}
-	return config, own, nil
+	return config, ownNamespace, nil
 }
 
-// parseNamespaces trims and deduplicates the namespaces to watch. It returns own for none, and a single empty
-// string for the wildcard.
-func parseNamespaces(wanted []string, own string) ([]string, error) {
-	var all []string
-	for _, name := range wanted {
+// parseNamespaces trims and deduplicates the namespaces to watch. It returns ownNamespace if none is
+// configured, and a single empty string for the wildcard.
+func parseNamespaces(configured []string, ownNamespace string) ([]string, error) {
+	var namespaces []string
+	for _, name := range configured {
 		name = strings.TrimSpace(name)
-		if name != "" && !slices.Contains(all, name) {
-			all = append(all, name)
+		if name != "" && !slices.Contains(namespaces, name) {
+			namespaces = append(namespaces, name)
 		}
 	}
 	switch {
-	case len(all) == 0:
-		return []string{own}, nil
-	case slices.Contains(all, allNamespaces) && len(all) > 1:
+	case len(namespaces) == 0:
+		return []string{ownNamespace}, nil
+	case slices.Contains(namespaces, allNamespaces) && len(namespaces) > 1:
 		return nil, fmt.Errorf("namespaces %s: %q stands for all of them and goes with no other",
-			strings.Join(all, ","), allNamespaces)
-	case all[0] == allNamespaces:
+			strings.Join(namespaces, ","), allNamespaces)
+	case namespaces[0] == allNamespaces:
 		return []string{""}, nil
 	}
-	return all, nil
+	return namespaces, nil
 }
 
 // Namespace returns the namespace that this scaler runs in.
 func (d *Driver) Namespace() string { return d.ownNamespace }
 
-// Watched returns the namespaces of the functions, or "*" for all.
-func (d *Driver) Watched() []string {
+// WatchedNamespaces returns the namespaces of the functions, or "*" for all.
+func (d *Driver) Watched /*→WatchedNamespaces*/ () []string {
 	if len(d.namespaces) == 1 && d.namespaces[0] == "" {
 		return []string{allNamespaces}
 	}
 	return d.namespaces
 }
 
-// Lists returns the number of full listings requested from the API server so far.
-func (d *Driver) Lists() uint64 { return d.listCount.Load() }
+// ListCount returns the number of full listings requested from the API server so far.
+func (d *Driver) Lists /*→ListCount*/ () uint64 { return d.listCount.Load() }
 
 // singleNamespace returns the watched namespace if there is exactly one, and otherwise "".
 func (d *Driver) singleNamespace() string {

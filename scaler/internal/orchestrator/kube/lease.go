@@ -24,10 +24,10 @@ const (
 	leaseDuration = 15 * time.Second
 	renewDeadline = 10 * time.Second
 	retryPeriod   = 2 * time.Second
-	// fenceMargin makes the leader stop writing this long before renewDeadline expires.
-	fenceMargin = 2 * time.Second
-	// leaseTimeout bounds one request about the Lease.
-	leaseTimeout = 4 * time.Second
+	// renewSafetyMargin makes the leader stop writing this long before renewDeadline expires.
+	renewSafetyMargin = 2 * time.Second
+	// leaseRequestTimeout bounds one request about the Lease.
+	leaseRequestTimeout = 4 * time.Second
 )
 
 // leaseStore reads and writes the Lease. Tests replace it.
@@ -43,9 +43,9 @@ type Elector struct {
 	identity string
 	log      *slog.Logger
 
-	observedVersion string    // resourceVersion of the Lease when last read
-	observedAt      time.Time // when that version was first seen; only the local clock is trusted
-	held            *coordinationv1.Lease
+	observedVersion string                // resourceVersion of the Lease when last read
+	observedAt      time.Time             // when that version was first seen; only the local clock is trusted
+	heldLease       *coordinationv1.Lease // as this scaler last wrote it; nil if it must be read again
 
 	mu        sync.Mutex
 	renewedAt time.Time // when the last successful renewal was sent
@@ -76,62 +76,62 @@ func (e *Elector) Run(ctx context.Context, lead func(ctx context.Context, term e
 // tryAcquireOrRenew makes one attempt to acquire or renew the Lease. It returns false and no error if another
 // scaler holds it.
 func (e *Elector) tryAcquireOrRenew(ctx context.Context) (bool, error) {
-	ctx, cancel := context.WithTimeout(ctx, leaseTimeout)
+	ctx, cancel := context.WithTimeout(ctx, leaseRequestTimeout)
 	defer cancel()
-	sent := time.Now()
-	lease := e.held
+	sentAt := time.Now()
+	lease := e.heldLease
 	if lease == nil {
 		var err error
 		lease, err = e.leases.get(ctx)
 		if apierrors.IsNotFound(err) {
-			lease, err = e.leases.create(ctx, claimLease(nil, e.identity, sent))
-			return e.recordLeaseWrite(lease, sent, err)
+			lease, err = e.leases.create(ctx, claimLease(nil, e.identity, sentAt))
+			return e.recordLeaseWrite(lease, sentAt, err)
 		}
 		if err != nil {
 			return false, fmt.Errorf("read the lease: %w", err)
 		}
 		if lease.ResourceVersion != e.observedVersion {
-			e.observedVersion, e.observedAt = lease.ResourceVersion, sent
+			e.observedVersion, e.observedAt = lease.ResourceVersion, sentAt
 		}
-		if !isAcquirable(lease, e.identity, e.observedAt, sent) {
+		if !isAcquirable(lease, e.identity, e.observedAt, sentAt) {
 			return false, nil
 		}
 	}
-	updated, err := e.leases.update(ctx, claimLease(lease, e.identity, sent))
-	return e.recordLeaseWrite(updated, sent, err)
+	updated, err := e.leases.update(ctx, claimLease(lease, e.identity, sentAt))
+	return e.recordLeaseWrite(updated, sentAt, err)
 }
 
-// isAcquirable reports whether the Lease has no holder, is held by identity, or has expired. since is when
-// its current version was first seen.
-func isAcquirable(lease *coordinationv1.Lease, identity string, since, now time.Time) bool {
+// isAcquirable reports whether the Lease has no holder, is held by identity, or has expired. observedAt is
+// when its current version was first seen.
+func isAcquirable(lease *coordinationv1.Lease, identity string, observedAt, now time.Time) bool {
 	holder := derefOrZero(lease.Spec.HolderIdentity)
 	duration := time.Duration(derefOrZero(lease.Spec.LeaseDurationSeconds)) * time.Second
-	return holder == "" || holder == identity || !now.Before(since.Add(duration))
+	return holder == "" || holder == identity || !now.Before(observedAt.Add(duration))
 }
 
 // claimLease returns a copy of lease with identity as its holder, or a new Lease if lease is nil.
 func claimLease(lease *coordinationv1.Lease, identity string, now time.Time) *coordinationv1.Lease {
-	next := &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: leaseName, Labels: map[string]string{
+	updated := &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: leaseName, Labels: map[string]string{
 		"app.kubernetes.io/part-of": "slimfaas", "app.kubernetes.io/component": "scaler",
 	}}}
 	transitions := int32(0)
 	if lease != nil {
-		next = lease.DeepCopy()
+		updated = lease.DeepCopy()
 		transitions = derefOrZero(lease.Spec.LeaseTransitions)
 	}
-	at := metav1.NewMicroTime(now)
+	timestamp := metav1.NewMicroTime(now)
 	seconds := int32(leaseDuration / time.Second)
-	if derefOrZero(next.Spec.HolderIdentity) != identity {
+	if derefOrZero(updated.Spec.HolderIdentity) != identity {
 		if lease != nil {
 			transitions++
 		}
-		next.Spec.AcquireTime = &at
+		updated.Spec.AcquireTime = &timestamp
 	}
-	next.Spec.HolderIdentity = &identity
-	next.Spec.LeaseDurationSeconds = &seconds
-	next.Spec.LeaseTransitions = &transitions
-	next.Spec.RenewTime = &at
-	return next
+	updated.Spec.HolderIdentity = &identity
+	updated.Spec.LeaseDurationSeconds = &seconds
+	updated.Spec.LeaseTransitions = &transitions
+	updated.Spec.RenewTime = &timestamp
+	return updated
 }
 
 func derefOrZero[T any](p *T) (v T) {
@@ -142,17 +142,17 @@ func derefOrZero[T any](p *T) (v T) {
 }
 
 // recordLeaseWrite updates the elector after a create or update, and reports whether the write won the Lease.
-func (e *Elector) recordLeaseWrite(lease *coordinationv1.Lease, sent time.Time, err error) (bool, error) {
+func (e *Elector) recordLeaseWrite(lease *coordinationv1.Lease, sentAt time.Time, err error) (bool, error) {
 	if err != nil {
-		e.held = nil // reread it next time: the write may or may not have been applied
+		e.heldLease = nil // reread it next time: the write may or may not have been applied
 		if apierrors.IsConflict(err) || apierrors.IsAlreadyExists(err) {
 			return false, nil
 		}
 		return false, fmt.Errorf("write the lease: %w", err)
 	}
-	e.held, e.observedVersion, e.observedAt = lease, lease.ResourceVersion, sent
+	e.heldLease, e.observedVersion, e.observedAt = lease, lease.ResourceVersion, sentAt
 	e.mu.Lock()
-	e.renewedAt = sent
+	e.renewedAt = sentAt
 	e.mu.Unlock()
 	return true, nil
 }
@@ -161,102 +161,103 @@ func (e *Elector) recordLeaseWrite(lease *coordinationv1.Lease, sent time.Time, 
 func (e *Elector) leadDeadline() time.Time {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	return e.renewedAt.Add(renewDeadline - fenceMargin)
+	return e.renewedAt.Add(renewDeadline - renewSafetyMargin)
 }
 
 var (
-	errRenewDeadline = fmt.Errorf("the lease was not renewed for %s: it may be lost", renewDeadline-fenceMargin)
+	errRenewDeadline = fmt.Errorf("the lease was not renewed for %s: it may be lost", renewDeadline-renewSafetyMargin)
 	errLeaseLost     = errors.New("the lease was acquired by another scaler")
 )
 
 // runTerm calls lead, renews the Lease until lead returns, and then releases it.
 func (e *Elector) runTerm(ctx context.Context, lead func(context.Context, election.Term) error) {
-	token := uint64(derefOrZero(e.held.Spec.LeaseTransitions)) + 1 //nolint:gosec // counts from 0
+	fencingToken := uint64(derefOrZero(e.heldLease.Spec.LeaseTransitions)) + 1 //nolint:gosec // counts from 0
 	termCtx, endTerm := context.WithCancelCause(ctx)
 	defer endTerm(nil)
-	e.log.Info("leading", "token", token, "lease", leaseName)
-	returned := make(chan error, 1)
+	e.log.Info("leading", "token", fencingToken, "lease", leaseName)
+	leadResult := make(chan error, 1)
 	go func() {
-		returned <- lead(termCtx, election.NewTerm(0, token, func() bool {
+		leadResult <- lead(termCtx, election.NewTerm(0, fencingToken, func() bool {
 			return termCtx.Err() == nil && time.Now().Before(e.leadDeadline())
 		}))
 	}()
-	err := e.renewLoop(ctx, endTerm, returned)
-	reason := context.Cause(termCtx)
-	if reason == nil {
-		reason = err
+	err := e.renewLoop(ctx, endTerm, leadResult)
+	endReason := context.Cause(termCtx)
+	if endReason == nil {
+		endReason = err
 	}
-	e.log.Info("no longer leading", "token", token, "reason", reason)
+	e.log.Info("no longer leading", "token", fencingToken, "reason", endReason)
 	e.release(ctx)
 }
 
 // renewLoop renews the Lease until lead has returned, including while the term is shutting down.
-func (e *Elector) renewLoop(ctx context.Context, endTerm context.CancelCauseFunc, returned <-chan error) error {
+func (e *Elector) renewLoop(ctx context.Context, endTerm context.CancelCauseFunc, leadResult <-chan error) error {
 	ticker := time.NewTicker(retryPeriod)
 	defer ticker.Stop()
 	deadline := time.NewTimer(time.Until(e.leadDeadline()))
 	defer deadline.Stop()
-	var lost bool
+	var leaseLost bool
 	for {
 		select {
-		case err := <-returned:
+		case err := <-leadResult:
 			return err
 		case <-deadline.C:
-			if left := time.Until(e.leadDeadline()); left > 0 {
-				deadline.Reset(left)
+			if remaining := time.Until(e.leadDeadline()); remaining > 0 {
+				deadline.Reset(remaining)
 				continue
 			}
 			endTerm(errRenewDeadline)
-			lost = true
+			leaseLost = true
 		case <-ticker.C:
-			if lost {
+			if leaseLost {
 				continue
 			}
 			// Renew in a goroutine, so that a hanging request cannot delay the deadline.
-			result := make(chan bool, 1)
+			mayHoldLease := make(chan bool, 1)
 			go func() {
 				ok, err := e.tryAcquireOrRenew(context.WithoutCancel(ctx))
 				if err != nil {
 					e.log.Warn("lease renewal failed", "err", err)
 				}
-				result <- ok || err != nil
+				mayHoldLease <- ok || err != nil
 			}()
 			select {
-			case mayHold := <-result:
-				if !mayHold && !e.mayStillHold(ctx) {
+			case mayHold := <-mayHoldLease:
+				if !mayHold && !e.retryRenewAfterConflict(ctx) {
 					endTerm(errLeaseLost)
-					lost = true
+					leaseLost = true
 				}
 			case <-deadline.C:
 				if time.Until(e.leadDeadline()) <= 0 {
 					endTerm(errRenewDeadline)
-					lost = true
+					leaseLost = true
 				}
-				<-result // bounded by leaseTimeout
+				<-mayHoldLease // bounded by leaseRequestTimeout
 			}
 			deadline.Reset(max(time.Until(e.leadDeadline()), 0))
 		}
 	}
 }
 
-// mayStillHold rereads the Lease after a conflict, and returns false only if another scaler holds it. The
-// conflict may stem from our own earlier write, whose response was lost.
-func (e *Elector) mayStillHold(ctx context.Context) bool {
+// retryRenewAfterConflict rereads the Lease after a renewal conflicted, and tries to renew it again, because
+// the conflict may stem from this scaler's own earlier write, whose response was lost. It reports whether the
+// scaler may still be the holder: false means that another scaler holds the Lease or wrote it first.
+func (e *Elector) retryRenewAfterConflict(ctx context.Context) bool {
 	ok, err := e.tryAcquireOrRenew(context.WithoutCancel(ctx))
 	return ok || err != nil
 }
 
 // release gives up the Lease, so that another scaler can take over immediately.
 func (e *Elector) release(ctx context.Context) {
-	bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), leaseTimeout)
+	requestCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), leaseRequestTimeout)
 	defer cancel()
-	lease, err := e.leases.get(bounded)
-	e.held = nil
+	lease, err := e.leases.get(requestCtx)
+	e.heldLease = nil
 	if err == nil && derefOrZero(lease.Spec.HolderIdentity) == e.identity {
 		noHolder, oneSecond := "", int32(1)
-		next := lease.DeepCopy()
-		next.Spec.HolderIdentity, next.Spec.LeaseDurationSeconds = &noHolder, &oneSecond
-		_, err = e.leases.update(bounded, next)
+		updated := lease.DeepCopy()
+		updated.Spec.HolderIdentity, updated.Spec.LeaseDurationSeconds = &noHolder, &oneSecond
+		_, err = e.leases.update(requestCtx, updated)
 	}
 	if err != nil {
 		e.log.Warn("lease not released, it will expire", "err", err)
@@ -268,21 +269,21 @@ type leaseClient struct{ *Driver }
 
 func (c *leaseClient) get(ctx context.Context) (*coordinationv1.Lease, error) {
 	var lease coordinationv1.Lease
-	err := c.leaseAPI.get(ctx, c.leaseAPI.coordination, c.ownNamespace, "leases", leaseName, &lease)
+	err := c.leaseAPIClient.get(ctx, c.leaseAPIClient.coordination, c.ownNamespace, "leases", leaseName, &lease)
 	return &lease, c.logIfForbidden(err)
 }
 
 func (c *leaseClient) create(ctx context.Context, lease *coordinationv1.Lease) (*coordinationv1.Lease, error) {
 	var created coordinationv1.Lease
-	err := c.leaseAPI.coordination.Post().Namespace(c.ownNamespace).Resource("leases").Body(lease).Do(ctx).Into(&created)
+	err := c.leaseAPIClient.coordination.Post().Namespace(c.ownNamespace).Resource("leases").Body(lease).Do(ctx).Into(&created)
 	return &created, c.logIfForbidden(err)
 }
 
 func (c *leaseClient) update(ctx context.Context, lease *coordinationv1.Lease) (*coordinationv1.Lease, error) {
-	var after coordinationv1.Lease
-	err := c.leaseAPI.coordination.Put().Namespace(c.ownNamespace).Resource("leases").Name(leaseName).Body(lease).Do(
-		ctx).Into(&after)
-	return &after, c.logIfForbidden(err)
+	var updated coordinationv1.Lease
+	err := c.leaseAPIClient.coordination.Put().Namespace(c.ownNamespace).Resource("leases").Name(leaseName).Body(lease).Do(
+		ctx).Into(&updated)
+	return &updated, c.logIfForbidden(err)
 }
 
 func (c *leaseClient) logIfForbidden(err error) error {

@@ -167,7 +167,7 @@ func TestTermEndsBeforeLeaseExpiresWhenAPIServerFails(t *testing.T) {
 				began := time.Now()
 				client.setFault(fault)
 				ended := <-a.ended
-				if took := ended.Sub(began); took > renewDeadline-fenceMargin || took < renewDeadline-fenceMargin-2*retryPeriod {
+				if took := ended.Sub(began); took > renewDeadline-renewSafetyMargin || took < renewDeadline-renewSafetyMargin-2*retryPeriod {
 					t.Errorf("the term ended %v after the API server failed", took)
 				}
 				if term.Valid() {

@@ -14,7 +14,8 @@ import (
 const (
 	// repeatWarningsInterval is shorter than the hour for which Kubernetes keeps an Event.
 	repeatWarningsInterval = 30 * time.Minute
-	// minMaintenanceInterval spaces maintenance passes, so that many sleep records share one write.
+	// minMaintenanceInterval is the minimum time between two iterations of Maintain, so that changes to many
+	// sleep records are saved in one write.
 	minMaintenanceInterval = 500 * time.Millisecond
 	// maintenanceRetryDelay is the time until a failed pass is repeated.
 	maintenanceRetryDelay = 5 * time.Second
@@ -22,66 +23,69 @@ const (
 
 var _ orchestrator.Maintainer = (*Driver)(nil)
 
-// Maintain implements orchestrator.Maintainer. It restores sleeping workloads that stop being functions, keeps the
-// sleep records in their ConfigMap, and records warning Events.
-func (d *Driver) Maintain(ctx context.Context, isHeld func(name, namespace string) bool) {
+// Maintain implements orchestrator.Maintainer. It scales workloads back up that SlimFaas had scaled to zero
+// and that have since stopped being functions. To know which those are, it saves a sleep record for each
+// workload that it scales to zero in a ConfigMap. It also records warning Events.
+func (d *Driver) Maintain(ctx context.Context, mustStayAtZero func(name, namespace string) bool) {
 	d.setLeading(true)
 	defer d.setLeading(false)
-	repeat := time.NewTicker(repeatWarningsInterval)
-	defer repeat.Stop()
-	var stored sleepRecords // nil until loaded
-	var logged string
+	repeatTicker := time.NewTicker(repeatWarningsInterval)
+	defer repeatTicker.Stop()
+	var storedRecords sleepRecords // nil until loaded
+	var lastLoggedError string
 	for ctx.Err() == nil {
-		// Workloads are restored from memory even if the ConfigMap cannot be used.
+		// Workloads are scaled back up from the records in memory even if the ConfigMap cannot be used.
 		var err error
-		if stored == nil {
-			stored, err = d.loadSleepRecords(ctx)
+		if storedRecords == nil {
+			storedRecords, err = d.loadSleepRecords(ctx)
 		}
-		postponed, restoreErr := d.restoreWorkloads(ctx, isHeld)
+		restorePostponed, restoreErr := d.restoreWorkloads(ctx, mustStayAtZero)
 		if err == nil {
-			stored, err = d.saveSleepRecords(ctx, stored)
+			storedRecords, err = d.saveSleepRecords(ctx, storedRecords)
 		}
 		err = errors.Join(restoreErr, err)
 
-		var retry <-chan time.Time
+		var retryTimer <-chan time.Time
 		switch {
-		case !postponed && err == nil:
-			logged = ""
-		case !postponed && (isForbidden(err) || apierrors.IsNotFound(err)):
-			retry = time.After(d.permissionPollInterval)
+		case !restorePostponed && err == nil:
+			lastLoggedError = ""
+		case !restorePostponed && (isForbidden(err) || apierrors.IsNotFound(err)):
+			retryTimer = time.After(d.permissionPollInterval)
 		default:
-			retry = time.After(maintenanceRetryDelay)
+			retryTimer = time.After(maintenanceRetryDelay)
 		}
-		if err != nil && err.Error() != logged && ctx.Err() == nil {
-			logged = err.Error()
+		if err != nil && err.Error() != lastLoggedError && ctx.Err() == nil {
+			lastLoggedError = err.Error()
 			d.log.Warn("a sleeping workload that stops being a function may stay at 0 replicas", "err", err,
 				"hint", "check that the scaler's Roles and the ConfigMap "+sleepingConfigMap+" are those of this release")
 		}
 		notify.Pause(ctx, minMaintenanceInterval)
 		select {
 		case <-ctx.Done():
-		case <-d.sleepChanged:
-		case <-retry:
-		case <-repeat.C:
+		case <-d.sleepRecordsChanged:
+		case <-retryTimer:
+		case <-repeatTicker.C:
 			d.repeatWarnings()
 		}
 	}
-	if stored != nil {
-		_, err := d.saveSleepRecords(context.WithoutCancel(ctx), stored)
+	if storedRecords != nil {
+		_, err := d.saveSleepRecords(context.WithoutCancel(ctx), storedRecords)
 		if err != nil {
 			d.log.Warn("sleep records not saved for the next leader", "err", err)
 		}
 	}
 }
 
-// setLeading switches the warning Events on or off.
+// setLeading records whether this scaler is the leader. Only the leader records warning Events.
 func (d *Driver) setLeading(leading bool) {
 	d.mu.Lock()
-	d.reported = nil
+	d.reportedProblems = nil
 	if leading {
-		d.reported = map[ref]reportedProblems{}
-		if d.view != nil {
-			clear(d.view.changes) // as a standby, it could not tell the leader's scale-downs from a user's
+		d.reportedProblems = map[workloadRef]problemCheckState{}
+		if d.cluster != nil {
+			// The replica changes seen as a standby are useless for warnings, because a standby cannot tell
+			// the leader's scale-downs from a user's.
+			clear(d.cluster.replicaChanges)
 		}
 	}
 	d.mu.Unlock()
@@ -90,18 +94,19 @@ func (d *Driver) setLeading(leading bool) {
 	}
 }
 
-// repeatWarnings records the Events of all current problems again, and lets outdated notes expire.
+// repeatWarnings records the Events of all current problems again. It also republishes the workloads with a
+// history of replica changes, so that warnings about changes that are no longer recent disappear.
 func (d *Driver) repeatWarnings() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.session == nil {
+	if d.activeSession == nil {
 		return
 	}
-	clear(d.reported)
-	for r := range d.view.objects {
+	clear(d.reportedProblems)
+	for r := range d.cluster.workloads {
 		d.reportProblems(r)
 	}
-	for r := range d.view.changes {
-		d.session.publishWorkloads([]ref{r})
+	for r := range d.cluster.replicaChanges {
+		d.activeSession.publishWorkloads([]workloadRef{r})
 	}
 }

@@ -17,36 +17,37 @@ import (
 	"github.com/slimfaas/slimfaas/shared/printable"
 )
 
-// hashLabel is the label that the Deployment controller puts on the pods of a ReplicaSet. Its value is also
+// podTemplateHashLabel is the label that the Deployment controller puts on the pods of a ReplicaSet. Its value is also
 // the suffix of the ReplicaSet's name.
-const hashLabel = "pod-template-hash"
+const podTemplateHashLabel = "pod-template-hash"
 
 // podOwner returns the StatefulSet or Deployment that a pod belongs to. A ReplicaSet is named exactly
 // <deployment>-<hash>, so the Deployment is found without watching ReplicaSets (ADR 23).
-func podOwner(pod *corev1.Pod) (ref, bool) {
+func podOwner(pod *corev1.Pod) (workloadRef, bool) {
 	controller := metav1.GetControllerOfNoCopy(pod)
 	if controller == nil {
-		return ref{}, false
+		return workloadRef{}, false
 	}
 	switch controller.Kind {
-	case statefulSet:
-		return ref{pod.Namespace, statefulSet, controller.Name}, true
+	case kindStatefulSet:
+		return workloadRef{pod.Namespace, kindStatefulSet, controller.Name}, true
 	case "ReplicaSet":
-		hash := pod.Labels[hashLabel]
+		hash := pod.Labels[podTemplateHashLabel]
 		if name, found := strings.CutSuffix(controller.Name, "-"+hash); found && hash != "" {
-			return ref{pod.Namespace, deployment, name}, true
+			return workloadRef{pod.Namespace, kindDeployment, name}, true
 		}
 	}
-	return ref{}, false
+	return workloadRef{}, false
 }
 
-// replicaFromPod converts a pod to a Replica whose calls go to target. wasReady means that the pod has been
-// seen ready since its serving container last started.
+// replicaFromPod converts a pod to a Replica. target is the container (the serving container) and port that
+// receive the function's calls. wasReady means that the pod has been seen ready since that container last
+// started.
 func replicaFromPod(pod *corev1.Pod, target callTarget, wasReady bool) orchestrator.Replica {
 	status := containerStatus(pod, target.container)
 	r := orchestrator.Replica{
 		Name: pod.Name, Instance: instanceID(pod, status), Host: podAddress(pod), SharedAddress: pod.Spec.HostNetwork,
-		Ports: podPorts(pod, target.port), PortReason: target.reason, WasReady: wasReady || wasReadySinceStart(pod, status),
+		Ports: podPorts(pod, target.port), PortReason: target.portSource, WasReady: wasReady || wasReadySinceStart(pod, status),
 	}
 	switch {
 	case target.container == nil:
@@ -83,21 +84,21 @@ func instanceID(pod *corev1.Pod, status *corev1.ContainerStatus) string {
 
 // hasOtherReadinessConditions reports whether a pod's readiness depends on more than its serving container:
 // on a readiness gate, or on a probe of another container such as a database proxy.
-func hasOtherReadinessConditions(pod *corev1.Pod, serving *corev1.Container) bool {
-	probed := func(c corev1.Container) bool {
-		return (c.ReadinessProbe != nil || c.StartupProbe != nil) && c.Name != serving.Name
+func hasOtherReadinessConditions(pod *corev1.Pod, servingContainer *corev1.Container) bool {
+	isOtherProbedContainer := func(c corev1.Container) bool {
+		return (c.ReadinessProbe != nil || c.StartupProbe != nil) && c.Name != servingContainer.Name
 	}
-	return len(pod.Spec.ReadinessGates) > 0 || slices.ContainsFunc(pod.Spec.Containers, probed) ||
-		slices.ContainsFunc(pod.Spec.InitContainers, probed) // among init containers, only sidecars can have probes
+	return len(pod.Spec.ReadinessGates) > 0 || slices.ContainsFunc(pod.Spec.Containers, isOtherProbedContainer) ||
+		slices.ContainsFunc(pod.Spec.InitContainers, isOtherProbedContainer) // among init containers, only sidecars can have probes
 }
 
-// edgeProbes returns the probes with which an edge can detect a container's readiness early. Like the
-// kubelet, the edge runs startup until it has succeeded, and then ready. Both are nil if only the kubelet can
-// decide.
+// edgeProbes returns the probes with which an edge (the SlimFaas proxy) can detect a container's readiness
+// before the kubelet reports it. Like the kubelet, the edge runs startup until it has succeeded, and then
+// readiness. Both are nil if only the kubelet can decide.
 //
 // initialDelaySeconds is ignored, because most charts set it without need. A function that depends on it sets
 // SlimFaas/ProbeEarly: "false".
-func edgeProbes(c *corev1.Container, status *corev1.ContainerStatus, port uint32) (ready, startup *function.Health) {
+func edgeProbes(c *corev1.Container, status *corev1.ContainerStatus, port uint32) (readiness, startup *function.Health) {
 	startupProbe := c.StartupProbe
 	switch started := status != nil && status.Started != nil && *status.Started; {
 	case started:
@@ -105,41 +106,41 @@ func edgeProbes(c *corev1.Container, status *corev1.ContainerStatus, port uint32
 	case c.Lifecycle != nil && c.Lifecycle.PostStart != nil:
 		return nil, nil // the container accepts connections before its hook is done, but is not ready
 	}
-	ready = probeToHealth(c, c.ReadinessProbe, port)
-	if startupProbe == nil || ready == nil {
-		return ready, nil
+	readiness = toEdgeProbe(c, c.ReadinessProbe, port)
+	if startupProbe == nil || readiness == nil {
+		return readiness, nil
 	}
-	startup = probeToHealth(c, startupProbe, port)
+	startup = toEdgeProbe(c, startupProbe, port)
 	switch {
 	case startup == nil || c.ReadinessProbe == nil:
 		return startup, nil
-	case reflect.DeepEqual(ready, startup):
-		return ready, nil
+	case reflect.DeepEqual(readiness, startup):
+		return readiness, nil
 	}
-	return ready, startup
+	return readiness, startup
 }
 
-// probeToHealth converts a Kubernetes probe to one that an edge can run, or returns nil if it cannot. The
+// toEdgeProbe converts a Kubernetes probe to one that an edge can run, or returns nil if it cannot. The
 // probe must use port, which receives the calls. A nil probe becomes a TCP connect.
-func probeToHealth(c *corev1.Container, probe *corev1.Probe, port uint32) *function.Health {
+func toEdgeProbe(c *corev1.Container, probe *corev1.Probe, port uint32) *function.Health {
 	if probe == nil {
 		return &function.Health{}
 	}
-	get, tcp := probe.HTTPGet, probe.TCPSocket
+	httpGet, tcp := probe.HTTPGet, probe.TCPSocket
 	switch {
 	case probe.SuccessThreshold > 1:
 		return nil // leave counting successes to the kubelet
-	case get != nil && portNumber(c, get.Port) == port && port != 0 && get.Host == "" &&
-		(get.Scheme == "" || get.Scheme == corev1.URISchemeHTTP):
-		check := &function.Health{Path: "/" + strings.TrimPrefix(get.Path, "/")}
-		for _, h := range get.HTTPHeaders {
+	case httpGet != nil && portNumber(c, httpGet.Port) == port && port != 0 && httpGet.Host == "" &&
+		(httpGet.Scheme == "" || httpGet.Scheme == corev1.URISchemeHTTP):
+		check := &function.Health{Path: "/" + strings.TrimPrefix(httpGet.Path, "/")}
+		for _, h := range httpGet.HTTPHeaders {
 			if check.Headers == nil {
 				check.Headers = map[string]string{}
 			}
-			if before, repeated := check.Headers[h.Name]; !repeated {
+			if earlierValue, repeated := check.Headers[h.Name]; !repeated {
 				check.Headers[h.Name] = h.Value
 			} else if !strings.EqualFold(h.Name, "Host") {
-				check.Headers[h.Name] = before + ", " + h.Value
+				check.Headers[h.Name] = earlierValue + ", " + h.Value
 			}
 		}
 		return check
@@ -197,7 +198,7 @@ func wasReadySinceStart(pod *corev1.Pod, status *corev1.ContainerStatus) bool {
 // for it.
 func podPhase(
 	pod *corev1.Pod, status *corev1.ContainerStatus, wasReady bool,
-) (p orchestrator.Phase, detail string, unschedulable bool) {
+) (phase orchestrator.Phase, detail string, unschedulable bool) {
 	switch {
 	case pod.DeletionTimestamp != nil:
 		return orchestrator.Gone, "terminating", false
@@ -210,8 +211,8 @@ func podPhase(
 		return orchestrator.Pending, fmt.Sprintf("%s: %s",
 			scheduled.Reason, scheduled.Message), scheduled.Reason == corev1.PodReasonUnschedulable
 	}
-	// The detail comes from the first container that cannot run. The serving container decides whether calls
-	// are routed.
+	// Any stuck container may supply the detail, and keeps an unready pod Pending. status is that of the
+	// serving container, which must be running for the pod to receive calls.
 	detail = stuckReason(pod)
 	switch {
 	case status != nil && (status.State.Waiting != nil && pod.Status.PodIP != "" && status.RestartCount > 0 ||
@@ -246,18 +247,18 @@ const maxDetailBytes = 300
 // stuckReason returns why a container of the pod cannot run, such as a failed image pull, a crash or a
 // missing ConfigMap. It returns "" if no container is stuck.
 func stuckReason(pod *corev1.Pod) string {
-	for _, all := range [][]corev1.ContainerStatus{pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses} {
-		for i := range all {
-			status := &all[i]
+	for _, statuses := range [][]corev1.ContainerStatus{pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses} {
+		for i := range statuses {
+			status := &statuses[i]
 			waiting := status.State.Waiting
 			if waiting == nil || waiting.Reason == "ContainerCreating" || waiting.Reason == "PodInitializing" ||
 				waiting.Reason == "" {
 				continue
 			}
 			text := fmt.Sprintf("container %s: %s", status.Name, waiting.Reason)
-			if ended := status.LastTerminationState.Terminated; ended != nil {
-				text += fmt.Sprintf(" (it ended with exit code %d", ended.ExitCode)
-				if line := printable.ErrorLine(ended.Message, maxDetailBytes/2); line != "" {
+			if lastExit := status.LastTerminationState.Terminated; lastExit != nil {
+				text += fmt.Sprintf(" (it ended with exit code %d", lastExit.ExitCode)
+				if line := printable.ErrorLine(lastExit.Message, maxDetailBytes/2); line != "" {
 					text += " after " + strconv.Quote(line)
 				}
 				text += ")"
@@ -265,7 +266,7 @@ func stuckReason(pod *corev1.Pod) string {
 			if waiting.Message != "" {
 				text += ": " + waiting.Message
 			}
-			// A split rune would make the record invalid.
+			// Truncation may split a rune, and invalid UTF-8 cannot be sent in a protobuf string.
 			return strings.ToValidUTF8(text[:min(len(text), maxDetailBytes)], "")
 		}
 	}

@@ -21,7 +21,7 @@ func testPod(modifiers ...func(*corev1.Pod)) *corev1.Pod {
 	controller := true
 	p := &corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{
-			Namespace: "ns", Name: "web-5d9f-abcde", UID: "u1", Labels: map[string]string{hashLabel: "5d9f"},
+			Namespace: "ns", Name: "web-5d9f-abcde", UID: "u1", Labels: map[string]string{podTemplateHashLabel: "5d9f"},
 			OwnerReferences: []metav1.OwnerReference{{Kind: "ReplicaSet", Name: "web-5d9f", Controller: &controller}},
 		},
 		Spec: corev1.PodSpec{Containers: []corev1.Container{{
@@ -313,20 +313,20 @@ func TestPodOwner(t *testing.T) {
 	controller := true
 	for name, test := range map[string]struct {
 		pod  *corev1.Pod
-		want ref
+		want workloadRef
 	}{
-		"a Deployment": {testPod(), ref{"ns", deployment, "web"}},
+		"a Deployment": {testPod(), workloadRef{"ns", kindDeployment, "web"}},
 		"its name holds the hash": {testPod(func(p *corev1.Pod) {
-			p.Labels[hashLabel] = "b"
+			p.Labels[podTemplateHashLabel] = "b"
 			p.OwnerReferences[0].Name = "a-b-b"
-		}), ref{"ns", deployment, "a-b"}},
-		"a standalone ReplicaSet":        {testPod(func(p *corev1.Pod) { p.OwnerReferences[0].Name = "web" }), ref{}},
-		"a name with a different suffix": {testPod(func(p *corev1.Pod) { p.OwnerReferences[0].Name = "web-5d9" }), ref{}},
-		"no owner":                       {testPod(func(p *corev1.Pod) { p.OwnerReferences = nil }), ref{}},
-		"a Job":                          {testPod(func(p *corev1.Pod) { p.OwnerReferences[0].Kind = "Job" }), ref{}},
+		}), workloadRef{"ns", kindDeployment, "a-b"}},
+		"a standalone ReplicaSet":        {testPod(func(p *corev1.Pod) { p.OwnerReferences[0].Name = "web" }), workloadRef{}},
+		"a name with a different suffix": {testPod(func(p *corev1.Pod) { p.OwnerReferences[0].Name = "web-5d9" }), workloadRef{}},
+		"no owner":                       {testPod(func(p *corev1.Pod) { p.OwnerReferences = nil }), workloadRef{}},
+		"a Job":                          {testPod(func(p *corev1.Pod) { p.OwnerReferences[0].Kind = "Job" }), workloadRef{}},
 		"a StatefulSet": {testPod(func(p *corev1.Pod) {
-			p.OwnerReferences = []metav1.OwnerReference{{Kind: statefulSet, Name: "db", Controller: &controller}}
-		}), ref{"ns", statefulSet, "db"}},
+			p.OwnerReferences = []metav1.OwnerReference{{Kind: kindStatefulSet, Name: "db", Controller: &controller}}
+		}), workloadRef{"ns", kindStatefulSet, "db"}},
 	} {
 		if got, _ := podOwner(test.pod); got != test.want {
 			t.Errorf("%s: %+v, want %+v", name, got, test.want)

@@ -10,26 +10,26 @@ import (
 )
 
 const (
-	// maxOutputBytes is how much of a run's output is kept.
+	// maxOutputBytes is how much of the output of a job run is kept.
 	maxOutputBytes = 8 << 10
 	// maxOutputLines is how many lines are requested, because the kubelet can only tail by lines.
 	maxOutputLines = 1000
 )
 
-// readOutputTail returns the last maxOutputBytes of an attempt's output.
+// readOutputTail returns the last maxOutputBytes of the log of the terminated container that request names.
 func (s *runSession) readOutputTail(ctx context.Context, request outputRequest) (string, error) {
 	var tail tailBuffer
-	err := s.copyLog(ctx, &tail, request.namespace, request.pod, &corev1.PodLogOptions{
-		Container: request.container, Previous: request.previous, TailLines: new(int64(maxOutputLines)),
+	err := s.copyLog(ctx, &tail, request.namespace, request.podName, &corev1.PodLogOptions{
+		Container: request.container, Previous: request.isPreviousContainer, TailLines: new(int64(maxOutputLines)),
 	})
-	if strings.HasPrefix(string(tail.kept), noLogPrefix) {
+	if strings.HasPrefix(string(tail.data), missingLogMessagePrefix) {
 		return "", err // the container never started
 	}
-	return strings.ToValidUTF8(string(tail.kept), "�"), err
+	return strings.ToValidUTF8(string(tail.data), "�"), err
 }
 
-// noLogPrefix starts the kubelet's response, sent with status 200, when a container has no log.
-const noLogPrefix = "unable to retrieve container logs for "
+// missingLogMessagePrefix starts the kubelet's response, sent with status 200, when a container has no log.
+const missingLogMessagePrefix = "unable to retrieve container logs for "
 
 func (d *Driver) copyLog(ctx context.Context, w io.Writer, namespace, pod string, options *corev1.PodLogOptions) error {
 	stream, err := d.jobClient.core.Get().Namespace(namespace).Resource("pods").Name(pod).SubResource(
@@ -45,12 +45,12 @@ func (d *Driver) copyLog(ctx context.Context, w io.Writer, namespace, pod string
 }
 
 // tailBuffer is a writer that keeps the last maxOutputBytes written to it.
-type tailBuffer struct{ kept []byte }
+type tailBuffer struct{ data []byte }
 
 func (b *tailBuffer) Write(p []byte) (int, error) {
-	b.kept = append(b.kept, p...)
-	if excess := len(b.kept) - maxOutputBytes; excess > 0 {
-		b.kept = append(b.kept[:0], b.kept[excess:]...)
+	b.data = append(b.data, p...)
+	if excess := len(b.data) - maxOutputBytes; excess > 0 {
+		b.data = append(b.data[:0], b.data[excess:]...)
 	}
 	return len(p), nil
 }

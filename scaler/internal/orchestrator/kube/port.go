@@ -11,16 +11,16 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 )
 
-// callTarget is the container and port of a pod that receive calls.
+// callTarget is the container and port of a pod to which a function's requests (calls) are sent.
 type callTarget struct {
-	container *corev1.Container // nil if the pod has no containers
-	port      uint32            // 0 if no port was found
-	reason    string            // human-readable source of port
+	container  *corev1.Container // nil if the pod has no containers
+	port       uint32            // 0 if no port was found
+	portSource string            // tells users where port came from
 }
 
 // portHints is the information outside a pod that helps to choose its callTarget.
 type portHints struct {
-	port               uint32         // from SlimFaas/Port; 0 if unset
+	annotatedPort      uint32         // from SlimFaas/Port; 0 if unset
 	services           []*servicePort // ports of the Services that select the pod, best first
 	templateContainers []string       // container names in the workload's template; empty if unknown
 }
@@ -37,61 +37,62 @@ type portHints struct {
 // The last three consider only the containers in the workload's template. The others were injected, for
 // example by a service mesh, and their ports are not the application's.
 func (h portHints) chooseTarget(pod *corev1.Pod) callTarget {
-	if h.port != 0 {
-		return callTarget{containerForPort(pod, h.appContainers(pod), h.port), h.port, "SlimFaas/Port"}
+	if h.annotatedPort != 0 {
+		return callTarget{containerForPort(pod, h.appContainers(pod), h.annotatedPort), h.annotatedPort, "SlimFaas/Port"}
 	}
-	own := h.appContainers(pod)
+	appContainers := h.appContainers(pod)
 	for _, s := range h.services {
-		if port, reason := s.resolveTargetPort(pod); port != 0 {
-			return callTarget{containerForPort(pod, own, port), port, reason}
+		if port, source := s.resolveTargetPort(pod); port != 0 {
+			return callTarget{containerForPort(pod, appContainers, port), port, source}
 		}
 	}
 	for _, rule := range []func(*corev1.Container) (uint32, string){portByName, portByNamePrefix, portByProbe, firstPort} {
-		for _, c := range own {
-			if port, reason := rule(c); port != 0 {
-				return callTarget{c, port, reason + " of container " + c.Name}
+		for _, c := range appContainers {
+			if port, source := rule(c); port != 0 {
+				return callTarget{c, port, source + " of container " + c.Name}
 			}
 		}
 	}
-	if len(own) == 0 {
+	if len(appContainers) == 0 {
 		return callTarget{}
 	}
-	return callTarget{container: own[0]}
+	return callTarget{container: appContainers[0]}
 }
 
 // appContainers returns the pod's containers that are in the workload's template, or all of them if none
 // matches.
 func (h portHints) appContainers(pod *corev1.Pod) []*corev1.Container {
-	var own, all []*corev1.Container
+	var appContainers, allContainers []*corev1.Container
 	for i := range pod.Spec.Containers {
 		c := &pod.Spec.Containers[i]
-		all = append(all, c)
+		allContainers = append(allContainers, c)
 		if slices.Contains(h.templateContainers, c.Name) {
-			own = append(own, c)
+			appContainers = append(appContainers, c)
 		}
 	}
-	if len(own) == 0 {
-		return all
+	if len(appContainers) == 0 {
+		return allContainers
 	}
-	return own
+	return appContainers
 }
 
-// containerForPort returns the container that declares port or is probed on it, or else the first of own.
-func containerForPort(pod *corev1.Pod, own []*corev1.Container, port uint32) *corev1.Container {
+// containerForPort returns the container that declares port or is probed on it, or else the first of
+// appContainers.
+func containerForPort(pod *corev1.Pod, appContainers []*corev1.Container, port uint32) *corev1.Container {
 	for i := range pod.Spec.Containers {
 		if c := &pod.Spec.Containers[i]; slices.Contains(tcpPorts(c), port) {
 			return c
 		}
 	}
-	for _, c := range own {
-		if probed, _ := portByProbe(c); probed == port {
+	for _, c := range appContainers {
+		if probePort, _ := portByProbe(c); probePort == port {
 			return c
 		}
 	}
-	if len(own) == 0 {
+	if len(appContainers) == 0 {
 		return nil
 	}
-	return own[0]
+	return appContainers[0]
 }
 
 // portByName, portByNamePrefix, portByProbe and firstPort are the container rules of chooseTarget. Each returns a
@@ -148,13 +149,13 @@ func tcpPortNumber(protocol corev1.Protocol, number int32) uint32 {
 	return uint32(number)
 }
 
-// podPorts returns the TCP ports of a pod, starting with first, which receives the calls. It returns nil if
-// first is 0.
-func podPorts(pod *corev1.Pod, first uint32) []uint32 {
-	if first == 0 {
+// podPorts returns the TCP ports of a pod, starting with callPort, which receives the calls. It returns nil
+// if callPort is 0.
+func podPorts(pod *corev1.Pod, callPort uint32) []uint32 {
+	if callPort == 0 {
 		return nil
 	}
-	ports := []uint32{first}
+	ports := []uint32{callPort}
 	for i := range pod.Spec.Containers {
 		for _, port := range tcpPorts(&pod.Spec.Containers[i]) {
 			if !slices.Contains(ports, port) {
@@ -174,32 +175,32 @@ type servicePort struct {
 }
 
 // candidatePorts returns the ports of a Service that may lead to the application.
-func candidatePorts(s *corev1.Service) (all []*servicePort) {
+func candidatePorts(s *corev1.Service) (candidates []*servicePort) {
 	if len(s.Spec.Selector) == 0 || s.Spec.Type == corev1.ServiceTypeExternalName {
 		return nil
 	}
 	for _, p := range s.Spec.Ports {
 		if rank := portRank(p); rank >= 0 {
-			all = append(all, &servicePort{s.Namespace, s.Name, s.Spec.Selector, p, rank})
+			candidates = append(candidates, &servicePort{s.Namespace, s.Name, s.Spec.Selector, p, rank})
 		}
 	}
-	return all
+	return candidates
 }
 
 // portRank ranks a Service port: the lower the rank, the more likely it is the application's. A negative rank
 // excludes the port. Functions are called without TLS, so HTTPS ports rank after HTTP ports.
 func portRank(p corev1.ServicePort) int {
-	secure := strings.HasPrefix(p.Name, "https") || p.Port == 443
+	isHTTPS := strings.HasPrefix(p.Name, "https") || p.Port == 443
 	switch {
 	case tcpPortNumber(p.Protocol, p.Port) == 0 || slices.Contains([]string{"metrics", "prometheus", "admin"}, p.Name):
 		return -1
-	case !secure && (p.Name == "http" || p.Name == "web"):
+	case !isHTTPS && (p.Name == "http" || p.Name == "web"):
 		return 0
-	case !secure && strings.HasPrefix(p.Name, "http"):
+	case !isHTTPS && strings.HasPrefix(p.Name, "http"):
 		return 1
 	case p.Port == 80:
 		return 2
-	case secure:
+	case isHTTPS:
 		return 3
 	default:
 		return 4
@@ -218,39 +219,39 @@ func (s *servicePort) selects(labels map[string]string) bool {
 
 // resolveTargetPort returns the pod's port that the Service forwards to, and a description of its source. The
 // port is 0 if the Service targets a port name that the pod lacks.
-func (s *servicePort) resolveTargetPort(pod *corev1.Pod) (port uint32, reason string) {
-	reason = fmt.Sprintf("port %s of Service %s", cmp.Or(s.port.Name, fmt.Sprint(s.port.Port)), s.name)
-	to := s.port.TargetPort
+func (s *servicePort) resolveTargetPort(pod *corev1.Pod) (port uint32, source string) {
+	source = fmt.Sprintf("port %s of Service %s", cmp.Or(s.port.Name, fmt.Sprint(s.port.Port)), s.name)
+	targetPort := s.port.TargetPort
 	switch {
-	case to.Type == intstr.String:
-		// Match by name and protocol as kube-proxy does. Sidecars come last, and may hold an authenticating
-		// proxy.
+	case targetPort.Type == intstr.String:
+		// Match by name and protocol as kube-proxy does. Sidecars (init containers) are searched too, after
+		// the main containers, because the Service may target an authenticating proxy in one.
 		for _, containers := range [][]corev1.Container{pod.Spec.Containers, pod.Spec.InitContainers} {
 			for i := range containers {
 				for _, p := range containers[i].Ports {
-					if port := tcpPortNumber(p.Protocol, p.ContainerPort); p.Name == to.StrVal && port != 0 {
-						return port, reason
+					if port := tcpPortNumber(p.Protocol, p.ContainerPort); p.Name == targetPort.StrVal && port != 0 {
+						return port, source
 					}
 				}
 			}
 		}
 		return 0, ""
-	case to.IntVal == 0:
-		return tcpPortNumber("", s.port.Port), reason
+	case targetPort.IntVal == 0:
+		return tcpPortNumber("", s.port.Port), source
 	default:
-		return tcpPortNumber("", to.IntVal), reason
+		return tcpPortNumber("", targetPort.IntVal), source
 	}
 }
 
 // sortByPreference sorts the ports of the Service named like the workload first, and the rest by rank.
-func sortByPreference(workload string, all []*servicePort) {
+func sortByPreference(workload string, ports []*servicePort) {
 	nameRank := func(s *servicePort) int {
 		if s.name == workload {
 			return 0
 		}
 		return 1
 	}
-	slices.SortStableFunc(all, func(a, b *servicePort) int {
+	slices.SortStableFunc(ports, func(a, b *servicePort) int {
 		return cmp.Or(cmp.Compare(nameRank(a), nameRank(b)), cmp.Compare(a.rank, b.rank), cmp.Compare(a.name, b.name))
 	})
 }

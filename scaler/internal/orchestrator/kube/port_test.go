@@ -193,15 +193,15 @@ func TestPortSelection(t *testing.T) {
 			if test.template == nil {
 				test.template = []string{"app"}
 			}
-			v := newView("ns")
+			v := newClusterCache("ns")
 			o := testDeployment("web", 1, 1, map[string]string{"SlimFaas/Port": test.annotation})
-			o.podLabels, o.containers = map[string]string{"app": "web", "pod": "x"}, test.template
+			o.podLabels, o.containerNames = map[string]string{"app": "web", "pod": "x"}, test.template
 			v.putObject(o)
 			for _, s := range test.services {
 				v.putService(s)
 			}
 			v.putPod(testPod(func(p *corev1.Pod) { p.Spec.Containers = test.containers }))
-			w, _ := v.buildWorkload(o.ref)
+			w, _ := v.buildWorkload(o.workloadRef)
 			r := w.Replicas[0]
 			if got := slices.Concat(r.Ports, []uint32{0})[0]; got != test.port || r.PortReason != test.reason {
 				t.Errorf("%d because of %q, want %d because of %q", got, r.PortReason, test.port, test.reason)
@@ -216,11 +216,11 @@ func TestForbiddenServicesAreNoted(t *testing.T) {
 		forbiddenNamespace, port string
 		notes                    int
 	}{{"ns", "", 1}, {"", "", 1}, {"other", "", 0}, {"ns", "8080", 0}} {
-		v := newView("ns")
+		v := newClusterCache("ns")
 		v.servicesForbidden[test.forbiddenNamespace] = true
 		v.putObject(testDeployment("web", 1, 1, map[string]string{"SlimFaas/Port": test.port}))
 		v.putPod(testPod())
-		w, _ := v.buildWorkload(ref{"ns", deployment, "web"})
+		w, _ := v.buildWorkload(workloadRef{"ns", kindDeployment, "web"})
 		if len(w.Notes) != test.notes || test.notes > 0 && !strings.Contains(w.Notes[0], "may not read Services") ||
 			w.Replicas[0].Ports[0] != 8080 {
 			t.Errorf("%+v: %+v", test, w)
@@ -230,28 +230,28 @@ func TestForbiddenServicesAreNoted(t *testing.T) {
 
 func TestPortFollowsServiceChanges(t *testing.T) {
 	t.Parallel()
-	v := newView("ns")
+	v := newClusterCache("ns")
 	o := testDeployment("web", 1, 1, nil)
-	o.podLabels, o.containers = map[string]string{"app": "web"}, []string{"web"}
+	o.podLabels, o.containerNames = map[string]string{"app": "web"}, []string{"web"}
 	v.putObject(o)
 	v.putObject(testDeployment("other", 1, 1, nil))
 	v.putPod(testPod())
 	calledPort := func() uint32 {
-		w, _ := v.buildWorkload(o.ref)
+		w, _ := v.buildWorkload(o.workloadRef)
 		return w.Replicas[0].Ports[0]
 	}
 	if changed := v.workloadsSelectedBy(v.putService(webService("a", testServicePort("", 80, 1)))); !slices.Equal(
-		changed, []ref{o.ref}) || calledPort() != 1 {
+		changed, []workloadRef{o.workloadRef}) || calledPort() != 1 {
 		t.Errorf("created: %v, %d is called", changed, calledPort())
 	}
 	elsewhere := webService("a", testServicePort("", 80, 1))
 	elsewhere.Spec.Selector = map[string]string{"app": "other"}
-	if changed := v.workloadsSelectedBy(v.putService(elsewhere)); !slices.Contains(changed, o.ref) ||
+	if changed := v.workloadsSelectedBy(v.putService(elsewhere)); !slices.Contains(changed, o.workloadRef) ||
 		calledPort() != 8080 {
 		t.Errorf("selector changed: %v, %d is called", changed, calledPort())
 	}
 	v.putService(webService("a", testServicePort("", 80, 2)))
-	if changed := v.workloadsSelectedBy(v.removeService("ns", "a")); !slices.Contains(changed, o.ref) ||
+	if changed := v.workloadsSelectedBy(v.removeService("ns", "a")); !slices.Contains(changed, o.workloadRef) ||
 		calledPort() != 8080 || len(v.servicesByLabel) != 0 {
 		t.Errorf("removed: %v, %d is called, %v is left", changed, calledPort(), v.servicesByLabel)
 	}

@@ -12,37 +12,39 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
-// reportedProblems is what the leader last checked for warning Events on one workload.
-type reportedProblems struct {
+// problemCheckState is what reportProblems saw of one workload (a Deployment or StatefulSet) last time. It
+// prevents the same warning Event from being recorded at every change.
+type problemCheckState struct {
 	uid          string
 	annotations  map[string]string
 	startFailure string
 }
 
-// reportProblems records warning Events for a workload's new problems, if this scaler leads. The caller holds mu.
-func (d *Driver) reportProblems(r ref) {
-	if d.reported == nil {
+// reportProblems records warning Events for a workload's new problems, if this scaler is the leader. The
+// caller holds d.mu.
+func (d *Driver) reportProblems(r workloadRef) {
+	if d.reportedProblems == nil {
 		return
 	}
-	o := d.view.objects[r]
+	o := d.cluster.workloads[r]
 	if o == nil || len(o.annotations) == 0 {
-		delete(d.reported, r)
+		delete(d.reportedProblems, r)
 		return
 	}
-	before := d.reported[r]
-	if before.uid != o.uid {
-		before = reportedProblems{}
+	lastCheck := d.reportedProblems[r]
+	if lastCheck.uid != o.uid {
+		lastCheck = problemCheckState{}
 	}
-	if !maps.Equal(before.annotations, o.annotations) {
-		if problems := annotationProblems(d.view.functionName(r), o.annotations); problems != "" {
+	if !maps.Equal(lastCheck.annotations, o.annotations) {
+		if problems := annotationProblems(d.cluster.functionName(r), o.annotations); problems != "" {
 			d.recordEvent(o, corev1.EventTypeWarning, reasonInvalidAnnotations, problems)
 		}
 	}
-	failure := d.view.startFailure(o)
-	if failure != "" && failure != before.startFailure {
+	failure := d.cluster.startFailure(o)
+	if failure != "" && failure != lastCheck.startFailure {
 		d.recordEvent(o, corev1.EventTypeWarning, reasonFailedStart, failure)
 	}
-	d.reported[r] = reportedProblems{uid: o.uid, annotations: o.annotations, startFailure: failure}
+	d.reportedProblems[r] = problemCheckState{uid: o.uid, annotations: o.annotations, startFailure: failure}
 }
 
 // annotationProblems lists what is invalid or ignored in the annotations of a function, or of a workload that was
@@ -56,18 +58,18 @@ func annotationProblems(name string, annotations map[string]string) string {
 }
 
 // startFailure returns why a pod of a function cannot be created, scheduled or run, or "" if nothing is known.
-func (v *view) startFailure(o *object) string {
+func (v *clusterCache) startFailure(o *workloadObject) string {
 	if o.replicas == 0 || !function.IsFunction(o.annotations) {
 		return ""
 	}
-	if refusal := cmp.Or(o.refusal, v.refusals[o.ref]); refusal != "" {
-		return refusal
+	if createError := cmp.Or(o.podCreateError, v.podCreateErrors[o.workloadRef]); createError != "" {
+		return createError
 	}
-	members := v.podsByOwner[o.ref]
-	for _, name := range slices.Sorted(maps.Keys(members)) {
-		pod := members[name].pod
-		state, detail, unschedulable := podPhase(pod, nil, false)
-		if state == orchestrator.Pending && (unschedulable || stuckReason(pod) != "") {
+	pods := v.podsByOwner[o.workloadRef]
+	for _, name := range slices.Sorted(maps.Keys(pods)) {
+		pod := pods[name].pod
+		phase, detail, unschedulable := podPhase(pod, nil, false)
+		if phase == orchestrator.Pending && (unschedulable || stuckReason(pod) != "") {
 			return "Pod " + name + ": " + detail
 		}
 	}

@@ -185,7 +185,7 @@ func TestConformanceOfWarnings(t *testing.T) {
 		p.kubectl(command...)
 		p.waitFor("1 [", notes("clean"))
 	}
-	for range minResets {
+	for range minResetsForWarning {
 		undoSleep("scale", "deployment", "clean", "--replicas=1")
 	}
 	// The API server records no field manager for a change from 0 through the scale subresource.

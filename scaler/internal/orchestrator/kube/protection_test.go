@@ -19,12 +19,12 @@ import (
 // offlineDriver returns a driver with a view and no client, so any request to an API server panics.
 func offlineDriver() *Driver {
 	d := &Driver{
-		log: slog.New(slog.DiscardHandler), view: newView("ns"), published: map[ref]bool{}, sleeping: sleepRecords{},
-		sleepChanged: notify.New(), pendingEvents: make(chan *corev1.Event, maxPendingEvents),
+		log: slog.New(slog.DiscardHandler), cluster: newClusterCache("ns"), publishedWorkloads: map[workloadRef]bool{}, sleepRecords: sleepRecords{},
+		sleepRecordsChanged: notify.New(), pendingEvents: make(chan *corev1.Event, maxPendingEvents),
 	}
-	d.session = &session{
-		Driver: d, sink: &scaleRecorder{scales: map[string]orchestrator.Scaled{}}, pollingRefusal: map[ref]bool{},
-		startRefusalPoll: func(ref) {},
+	d.activeSession = &watchSession{
+		Driver: d, sink: &scaleRecorder{scales: map[string]orchestrator.Scaled{}}, isPollingCreateError: map[workloadRef]bool{},
+		startCreateErrorPoll: func(workloadRef) {},
 	}
 	return d
 }
@@ -53,7 +53,7 @@ func TestStatefulSetThatDeletesVolumesIsNotScaledDown(t *testing.T) {
 			t.Fatal(err)
 		}
 		d := offlineDriver()
-		d.applyToView(objectFromStatefulSet(set))
+		d.cacheAndPublish(objectFromStatefulSet(set))
 		if w, _, _ := d.lookupFunction("db"); (w.NoScaleDown != "") != protected {
 			t.Fatalf("AllowVolumeDeletion %q: NoScaleDown = %q", allow, w.NoScaleDown)
 		}
@@ -68,10 +68,10 @@ func TestStatefulSetThatDeletesVolumesIsNotScaledDown(t *testing.T) {
 
 func TestOnlyWorkloadsThatSlimFaasPutToSleepAreRestored(t *testing.T) {
 	t.Parallel()
-	asFunction := func(generation int64, replicas int32) *object {
+	asFunction := func(generation int64, replicas int32) *workloadObject {
 		return testDeployment("web", generation, replicas, map[string]string{"SlimFaas/ReplicasAtStart": "3"})
 	}
-	asNonFunction := func(generation int64, replicas int32) *object {
+	asNonFunction := func(generation int64, replicas int32) *workloadObject {
 		o := testDeployment("web", generation, replicas, nil)
 		o.annotations = nil
 		return o
@@ -79,30 +79,30 @@ func TestOnlyWorkloadsThatSlimFaasPutToSleepAreRestored(t *testing.T) {
 	recreated := asNonFunction(2, 0)
 	recreated.uid = "another"
 	for name, c := range map[string]struct {
-		observed []*object // after the sleep, which is generation 2
+		observed []*workloadObject // after the sleep, which is generation 2
 		want     int
 		events   string
 	}{
-		"still a function":       {[]*object{asFunction(2, 0), asFunction(3, 0)}, 0, ""},
-		"annotations removed":    {[]*object{asFunction(2, 0), asNonFunction(3, 0)}, 3, ""},
-		"no new generation":      {[]*object{asNonFunction(2, 0)}, 3, ""},
-		"after several rollouts": {[]*object{asFunction(3, 0), asFunction(4, 0), asNonFunction(5, 0)}, 3, ""},
-		"false with another size": {[]*object{
+		"still a function":       {[]*workloadObject{asFunction(2, 0), asFunction(3, 0)}, 0, ""},
+		"annotations removed":    {[]*workloadObject{asFunction(2, 0), asNonFunction(3, 0)}, 3, ""},
+		"no new generation":      {[]*workloadObject{asNonFunction(2, 0)}, 3, ""},
+		"after several rollouts": {[]*workloadObject{asFunction(3, 0), asFunction(4, 0), asNonFunction(5, 0)}, 3, ""},
+		"false with another size": {[]*workloadObject{
 			testDeployment("web", 3, 0, map[string]string{"SlimFaas/Function": "false", "SlimFaas/ReplicasAtStart": "2"}),
 		}, 2, ""},
-		"scaled up by its user":                 {[]*object{asNonFunction(3, 5)}, 0, ""},
-		"scaled to 0 by its user":               {[]*object{asFunction(3, 1), asFunction(4, 0), asNonFunction(5, 0)}, 0, ""},
-		"changed twice while no scaler watched": {[]*object{asNonFunction(4, 0)}, 0, reasonNotRestored},
-		"recreated":                             {[]*object{recreated}, 0, ""},
+		"scaled up by its user":                 {[]*workloadObject{asNonFunction(3, 5)}, 0, ""},
+		"scaled to 0 by its user":               {[]*workloadObject{asFunction(3, 1), asFunction(4, 0), asNonFunction(5, 0)}, 0, ""},
+		"changed twice while no scaler watched": {[]*workloadObject{asNonFunction(4, 0)}, 0, reasonNotRestored},
+		"recreated":                             {[]*workloadObject{recreated}, 0, ""},
 	} {
 		d := offlineDriver()
-		d.applyToView(asFunction(1, 3))
+		d.cacheAndPublish(asFunction(1, 3))
 		d.recordSleep(asFunction(1, 3))
 		for _, o := range c.observed {
-			d.applyToView(o)
+			d.cacheAndPublish(o)
 		}
 		got := 0
-		for _, replicas := range d.findAbandoned() {
+		for _, replicas := range d.findWorkloadsToRestore() {
 			got = replicas
 		}
 		if events := takeEventReasons(d); got != c.want || events != c.events {
@@ -115,7 +115,7 @@ func TestPausedWorkloadIsNotRestored(t *testing.T) {
 	t.Parallel()
 	d := offlineDriver()
 	d.recordSleep(testDeployment("web", 1, 1, nil))
-	d.applyToView(testDeployment("web", 3, 0, map[string]string{"SlimFaas/Function": "false"}))
+	d.cacheAndPublish(testDeployment("web", 3, 0, map[string]string{"SlimFaas/Function": "false"}))
 	postponed, err := d.restoreWorkloads(t.Context(), func(name, namespace string) bool {
 		return name == "web" && namespace == "ns"
 	})
@@ -154,20 +154,20 @@ func TestLeaderRecordsEachProblemOnce(t *testing.T) {
 		}
 	}
 	invalid := map[string]string{"SlimFaas/ReplicasMin": "many"}
-	d.applyToView(testDeployment("web", 1, 1, invalid))
+	d.cacheAndPublish(testDeployment("web", 1, 1, invalid))
 	expect("as a standby", "")
 	d.setLeading(true)
 	expect("as the new leader", reasonInvalidAnnotations)
-	d.applyToView(testDeployment("web", 2, 1, invalid))
+	d.cacheAndPublish(testDeployment("web", 2, 1, invalid))
 	expect("with the same annotations", "")
-	d.applyToView(testDeployment("web", 3, 1, nil))
+	d.cacheAndPublish(testDeployment("web", 3, 1, nil))
 	expect("with valid annotations", "")
 	for _, reason := range []string{"ContainerCreating", "ImagePullBackOff", "ImagePullBackOff"} {
 		pod := testPod()
 		pod.Status = corev1.PodStatus{ContainerStatuses: []corev1.ContainerStatus{
 			{Name: "app", State: corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{Reason: reason}}},
 		}}
-		d.session.publishWorkloads(d.view.putPod(pod))
+		d.activeSession.publishWorkloads(d.cluster.putPod(pod))
 	}
 	expect("without its image", reasonFailedStart)
 }
@@ -180,25 +180,25 @@ func TestResetsAreWarnedAbout(t *testing.T) {
 		rounds   int
 		warned   bool
 	}{
-		"an operator":        {"redis-operator", 2, minResets, true},
-		"only twice":         {"redis-operator", 2, minResets - 1, false},
+		"an operator":        {"redis-operator", 2, minResetsForWarning, true},
+		"only twice":         {"redis-operator", 2, minResetsForWarning - 1, false},
 		"woken by a standby": {userAgent, 2, 20, false},
 	} {
 		d := offlineDriver()
-		d.applyToView(testDeployment("web", 0, c.replicas, nil))
+		d.cacheAndPublish(testDeployment("web", 0, c.replicas, nil))
 		for round := range int64(c.rounds) {
 			_, before, _ := d.lookupFunction("web")
-			d.applyToView(testDeployment("web", 2*round+1, 0, nil)) // the watch is faster than the response
-			d.applyScaleToView(before, 0, "")
+			d.cacheAndPublish(testDeployment("web", 2*round+1, 0, nil)) // the watch is faster than the response
+			d.cacheScaleResult(before, 0, "")
 			reset := testDeployment("web", 2*round+2, c.replicas, nil)
-			reset.ownership.manager = c.manager
-			d.applyToView(reset)
+			reset.replicasOwnership.manager = c.manager
+			d.cacheAndPublish(reset)
 		}
 		w, o, _ := d.lookupFunction("web")
 		if strings.Contains(fmt.Sprint(w.Notes), c.manager+`") keeps resetting its replicas to 2`) != c.warned {
 			t.Errorf("%s: notes %q", name, w.Notes)
 		}
-		if late := resetWarning(d.view.changes[o.ref], time.Now().Add(resetWindow)); late != "" {
+		if late := resetWarning(d.cluster.replicaChanges[o.workloadRef], time.Now().Add(resetWindow)); late != "" {
 			t.Errorf("%s: an hour later: %s", name, late)
 		}
 	}
@@ -210,7 +210,7 @@ func TestAnnotatedPodsOfUnscalableOwnersAreExplained(t *testing.T) {
 		{"apps/v1", "ReplicaSet", "web-5d9f", rolloutHashLabel, "Rollout ns/web "},
 		{"apps/v1", "DaemonSet", "web", "", "DaemonSet ns/web "},
 		{"apps.kruise.io/v1beta1", "StatefulSet", "web", "", "apps.kruise.io"},
-		{"apps/v1", "ReplicaSet", "web-5d9f", hashLabel, ""},
+		{"apps/v1", "ReplicaSet", "web-5d9f", podTemplateHashLabel, ""},
 	} {
 		pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{
 			Namespace: "ns", Name: "web-0", Labels: map[string]string{c.label: "5d9f"},
@@ -223,11 +223,11 @@ func TestAnnotatedPodsOfUnscalableOwnersAreExplained(t *testing.T) {
 			t.Fatal(err)
 		}
 		d := offlineDriver()
-		d.view.putPod(pod)
+		d.cluster.putPod(pod)
 		if why := d.WhyNoFunction("web.ns"); !strings.Contains(why, c.want) || (why == "") != (c.want == "") {
 			t.Errorf("%s: %q, want %q", c.kind, why, c.want)
 		}
-		d.view.removePod("ns", "web-0")
+		d.cluster.removePod("ns", "web-0")
 		if why := d.WhyNoFunction("web"); why != "" {
 			t.Errorf("%s without pods: %q", c.kind, why)
 		}

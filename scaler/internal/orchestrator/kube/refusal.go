@@ -22,17 +22,17 @@ const (
 	missingPodDelay = time.Second
 	// eventPollInterval is the time between later reads of those Events.
 	eventPollInterval = 5 * time.Second
-	// maxRefusalBytes limits the API server's message about a refused pod. Pod Security lists every
-	// violation.
-	maxRefusalBytes = 700
+	// maxPodCreateErrorBytes limits the API server's message about a pod that it refused to create. The
+	// message can be long, because Pod Security admission lists every violation.
+	maxPodCreateErrorBytes = 700
 )
 
-// deploymentRefusal returns why the API server refuses to create a Deployment's pods, or "" if it does not.
+// deploymentPodCreateError returns why the API server refuses to create a Deployment's pods, or "" if it does not.
 // Typical causes are a quota, Pod Security, a webhook or a missing service account.
-func deploymentRefusal(d *appsv1.Deployment) string {
+func deploymentPodCreateError(d *appsv1.Deployment) string {
 	for i := range d.Status.Conditions {
 		if c := &d.Status.Conditions[i]; c.Type == appsv1.DeploymentReplicaFailure && c.Status == corev1.ConditionTrue {
-			return describeRefusal(d.Namespace, cmp.Or(c.Message, c.Reason))
+			return describePodCreateError(d.Namespace, cmp.Or(c.Message, c.Reason))
 		}
 	}
 	return ""
@@ -52,37 +52,38 @@ var remedies = []struct {
 		"the webhook %[2]s does not answer: repair it, or remove its configuration"},
 }
 
-// describeRefusal turns the API server's message into text for users, with a remedy if one is known.
-func describeRefusal(namespace, message string) string {
-	text := "no pod can be made: " + strings.ToValidUTF8(message[:min(len(message), maxRefusalBytes)], "")
-	for _, known := range remedies {
-		if found := known.pattern.FindStringSubmatch(message); found != nil {
-			return text + "; " + fmt.Sprintf(known.remedy, namespace, found[1])
+// describePodCreateError turns the API server's message into text for users, with a remedy if one is known.
+func describePodCreateError(namespace, message string) string {
+	text := "no pod can be made: " + strings.ToValidUTF8(message[:min(len(message), maxPodCreateErrorBytes)], "")
+	for _, entry := range remedies {
+		if match := entry.pattern.FindStringSubmatch(message); match != nil {
+			return text + "; " + fmt.Sprintf(entry.remedy, namespace, match[1])
 		}
 	}
 	return text
 }
 
 // isMissingPod reports whether r is a StatefulSet whose controller should have created another pod by now.
-// The reason appears only in its Events, not in its status.
-func (v *view) isMissingPod(r ref) bool {
-	o := v.objects[r]
-	if o == nil || r.kind != statefulSet || !function.IsFunction(o.annotations) {
+// The reason for a missing pod appears only in the StatefulSet's Events, not in its status.
+func (v *clusterCache) isMissingPod(r workloadRef) bool {
+	o := v.workloads[r]
+	if o == nil || r.kind != kindStatefulSet || !function.IsFunction(o.annotations) {
 		return false
 	}
 	for _, tracked := range v.podsByOwner[r] {
 		phase := v.replicaOf(tracked).Phase
-		if phase == orchestrator.Gone || o.ordered && phase != orchestrator.Ready {
+		if phase == orchestrator.Gone || o.startsPodsInOrder && phase != orchestrator.Ready {
 			return false // the next pod waits for this one
 		}
 	}
 	return len(v.podsByOwner[r]) < o.replicas
 }
 
-// pollRefusal reads a StatefulSet's Events for as long as it is missing a pod, and publishes the reason.
-func (s *session) pollRefusal(ctx context.Context, r ref) {
-	for wait := missingPodDelay; ; wait = eventPollInterval {
-		timer := time.NewTimer(wait)
+// pollPodCreateError reads a StatefulSet's Events for as long as it is missing a pod, and publishes the
+// reason as part of the workload's state.
+func (s *watchSession) pollPodCreateError(ctx context.Context, r workloadRef) {
+	for delay := missingPodDelay; ; delay = eventPollInterval {
+		timer := time.NewTimer(delay)
 		select {
 		case <-ctx.Done():
 			timer.Stop()
@@ -92,45 +93,45 @@ func (s *session) pollRefusal(ctx context.Context, r ref) {
 		if !s.recheckMissingPod(r) {
 			return
 		}
-		text, err := s.lastRefusal(ctx, r)
+		reason, err := s.fetchPodCreateError(ctx, r)
 		switch {
 		case isForbidden(err):
 			s.logMissingPermission("events", "", r.namespace, "list",
 				"the reason why a StatefulSet gets no pods is not reported")
-			text = fmt.Sprintf(`no pod is made, and the scaler may not read why; `+
+			reason = fmt.Sprintf(`no pod is made, and the scaler may not read why; `+
 				`add to its Role: {apiGroups: [""], resources: [events], verbs: [list]}, `+
 				"or see kubectl -n %s describe statefulset %s", r.namespace, r.name)
 		case err != nil:
 			continue
 		}
 		s.mu.Lock()
-		if s.view.refusals[r] != text {
-			s.view.refusals[r] = text
-			s.publishWorkloads([]ref{r})
+		if s.cluster.podCreateErrors[r] != reason {
+			s.cluster.podCreateErrors[r] = reason
+			s.publishWorkloads([]workloadRef{r})
 		}
 		s.mu.Unlock()
 	}
 }
 
 // recheckMissingPod reports whether the StatefulSet is still missing a pod. If not, it clears the recorded
-// refusal and the note that pollRefusal is running.
-func (s *session) recheckMissingPod(r ref) bool {
+// error and marks pollPodCreateError as no longer running for it.
+func (s *watchSession) recheckMissingPod(r workloadRef) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.view.isMissingPod(r) {
+	if s.cluster.isMissingPod(r) {
 		return true
 	}
-	delete(s.pollingRefusal, r)
-	if s.view.refusals[r] != "" {
-		delete(s.view.refusals, r)
-		s.publishWorkloads([]ref{r})
+	delete(s.isPollingCreateError, r)
+	if s.cluster.podCreateErrors[r] != "" {
+		delete(s.cluster.podCreateErrors, r)
+		s.publishWorkloads([]workloadRef{r})
 	}
 	return false
 }
 
-// lastRefusal describes the newest FailedCreate Event of a StatefulSet or Job. It returns "" if there is
+// fetchPodCreateError describes the newest FailedCreate Event of a StatefulSet or Job. It returns "" if there is
 // none.
-func (d *Driver) lastRefusal(ctx context.Context, r ref) (string, error) {
+func (d *Driver) fetchPodCreateError(ctx context.Context, r workloadRef) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, shortRequestTimeout)
 	defer cancel()
 	var events corev1.EventList
@@ -140,18 +141,18 @@ func (d *Driver) lastRefusal(ctx context.Context, r ref) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("list the events of %s %s: %w", r.kind, r.name, err)
 	}
-	var last *corev1.Event
+	var newest *corev1.Event
 	for i := range events.Items {
-		if event := &events.Items[i]; last == nil || event.LastTimestamp.After(last.LastTimestamp.Time) {
-			last = event
+		if event := &events.Items[i]; newest == nil || event.LastTimestamp.After(newest.LastTimestamp.Time) {
+			newest = event
 		}
 	}
-	if last == nil {
+	if newest == nil {
 		return "", nil
 	}
-	_, message, found := strings.Cut(last.Message, " failed error: ")
+	_, message, found := strings.Cut(newest.Message, " failed error: ")
 	if !found {
-		message = strings.TrimPrefix(last.Message, "Error creating: ")
+		message = strings.TrimPrefix(newest.Message, "Error creating: ")
 	}
-	return describeRefusal(r.namespace, message), nil
+	return describePodCreateError(r.namespace, message), nil
 }

@@ -32,9 +32,9 @@ func TestRefusalIncludesRemedy(t *testing.T) {
 		if _, err := trimDeployment(d); err != nil {
 			t.Fatal(err)
 		}
-		v := newView("ns")
+		v := newClusterCache("ns")
 		v.putObject(objectFromDeployment(d))
-		w, _ := v.buildWorkload(ref{"ns", deployment, "web"})
+		w, _ := v.buildWorkload(workloadRef{"ns", kindDeployment, "web"})
 		if !strings.Contains(w.Refusal, message) || !strings.Contains(w.Refusal, remedy) {
 			t.Errorf("%s\nlacks %q", w.Refusal, remedy)
 		}
@@ -43,17 +43,17 @@ func TestRefusalIncludesRemedy(t *testing.T) {
 
 func TestStatefulSetIsMissingPod(t *testing.T) {
 	t.Parallel()
-	v := newView("ns")
+	v := newClusterCache("ns")
 	o := testStatefulSet("db", "postgres:16")
 	o.replicas = 1
 	v.putObject(o)
-	if !v.isMissingPod(o.ref) {
+	if !v.isMissingPod(o.workloadRef) {
 		t.Error("isMissingPod = false with 0 of 1 pods")
 	}
 	asleep := *o
 	asleep.replicas = 0
 	v.putObject(&asleep)
-	if v.isMissingPod(o.ref) {
+	if v.isMissingPod(o.workloadRef) {
 		t.Error("isMissingPod = true with 0 replicas")
 	}
 }

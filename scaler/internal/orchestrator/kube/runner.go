@@ -18,33 +18,33 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 )
 
-// StartRun implements orchestrator.Runner.
+// StartRun implements orchestrator.Runner. It creates the Kubernetes Job for one run of a SlimFaas job.
 func (d *Driver) StartRun(ctx context.Context, request orchestrator.RunRequest) error {
-	wrap := func(err error) error { return fmt.Errorf("start run %s: %w", request.Name, err) }
-	if d.checkStaleEpoch(request.Epoch) {
-		return wrap(orchestrator.ErrStaleEpoch)
+	wrapErr := func(err error) error { return fmt.Errorf("start run %s: %w", request.Name, err) }
+	if d.observeEpochIsStale(request.Epoch) {
+		return wrapErr(orchestrator.ErrStaleEpoch)
 	}
 	d.runMu.Lock()
 	s := d.activeRunSession
 	if s == nil {
 		d.runMu.Unlock()
-		return wrap(fmt.Errorf("%w: the jobs are not listed yet", orchestrator.ErrUnreachable))
+		return wrapErr(fmt.Errorf("%w: the jobs are not listed yet", orchestrator.ErrUnreachable))
 	}
-	found, known := s.lookupJob(request.Job)
+	definition, ok := s.lookupJob(request.Job)
 	d.runMu.Unlock()
-	if !known {
-		return wrap(fmt.Errorf("%w: there is no job %s", orchestrator.ErrNotFound, request.Job))
+	if !ok {
+		return wrapErr(fmt.Errorf("%w: there is no job %s", orchestrator.ErrNotFound, request.Job))
 	}
-	built, err := buildJob(found.template, found.Configuration, request, d.ownNamespace)
+	kubeJob, err := buildJob(definition.template, definition.Configuration, request, d.ownNamespace)
 	if err != nil {
-		return wrap(err)
+		return wrapErr(err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	err = d.jobClient.batch.Post().Namespace(found.Namespace).Resource("jobs").Param("fieldManager",
-		userAgent).Body(built).Do(ctx).Error()
+	err = d.jobClient.batch.Post().Namespace(definition.Namespace).Resource("jobs").Param("fieldManager",
+		userAgent).Body(kubeJob).Do(ctx).Error()
 	if err != nil && !apierrors.IsAlreadyExists(err) {
-		return wrap(d.classifyStartError(err, found.Namespace))
+		return wrapErr(d.classifyStartError(err, definition.Namespace))
 	}
 	s.waitForJobInCache(ctx, request.Name)
 	return nil
@@ -58,19 +58,19 @@ func (s *runSession) waitForJobInCache(ctx context.Context, name string) {
 		s.runMu.Unlock()
 		return
 	}
-	observed := make(chan struct{})
-	s.jobWaiters[name] = observed
+	jobSeen := make(chan struct{})
+	s.jobWaiters[name] = jobSeen
 	s.runMu.Unlock()
 	timer := time.NewTimer(jobCacheTimeout)
 	defer timer.Stop()
 	select {
-	case <-observed:
+	case <-jobSeen:
 	case <-timer.C:
 	case <-ctx.Done():
 	}
 	s.runMu.Lock()
 	defer s.runMu.Unlock()
-	if s.jobWaiters[name] == observed {
+	if s.jobWaiters[name] == jobSeen {
 		delete(s.jobWaiters, name)
 	}
 }
@@ -95,23 +95,23 @@ func (d *Driver) classifyStartError(err error, namespace string) error {
 // isRBACDenial reports whether a Forbidden message comes from RBAC (`User "…" cannot create resource …`)
 // and not from an admission webhook, whose arbitrary text follows `denied the request`.
 func isRBACDenial(message string) bool {
-	_, who, found := strings.Cut(message, `User "`)
-	return found && strings.Contains(who, `" cannot `) && !strings.Contains(message, "denied the request")
+	_, afterUser, found := strings.Cut(message, `User "`)
+	return found && strings.Contains(afterUser, `" cannot `) && !strings.Contains(message, "denied the request")
 }
 
-// DropRun implements orchestrator.Runner. It uses foreground deletion, so that a run still counts while its
-// pods are terminating.
+// DropRun implements orchestrator.Runner. It deletes a run's Job in the foreground, so that the run still
+// counts against the job's parallelism while its pods are terminating. epoch is the leader's fencing token.
 func (d *Driver) DropRun(ctx context.Context, name string, epoch uint64) error {
-	wrap := func(err error) error { return fmt.Errorf("drop run %s: %w", name, err) }
-	if d.checkStaleEpoch(epoch) {
-		return wrap(orchestrator.ErrStaleEpoch)
+	wrapErr := func(err error) error { return fmt.Errorf("drop run %s: %w", name, err) }
+	if d.observeEpochIsStale(epoch) {
+		return wrapErr(orchestrator.ErrStaleEpoch)
 	}
 	j, _, err := d.lookupRun(name)
 	if errors.Is(err, orchestrator.ErrNotFound) {
 		return nil
 	}
 	if err != nil {
-		return wrap(err)
+		return wrapErr(err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -123,9 +123,9 @@ func (d *Driver) DropRun(ctx context.Context, name string, epoch uint64) error {
 	case err == nil, apierrors.IsNotFound(err), apierrors.IsConflict(err):
 		return nil
 	case isForbidden(err):
-		return wrap(fmt.Errorf("%w: %w", orchestrator.ErrRefused, err))
+		return wrapErr(fmt.Errorf("%w: %w", orchestrator.ErrRefused, err))
 	}
-	return wrap(fmt.Errorf("%w: %w", orchestrator.ErrUnreachable, err))
+	return wrapErr(fmt.Errorf("%w: %w", orchestrator.ErrUnreachable, err))
 }
 
 // lookupRun returns the cached Job of a run and its pods.
@@ -143,7 +143,7 @@ func (d *Driver) lookupRun(name string) (*batchv1.Job, map[string]*corev1.Pod, e
 }
 
 // Output implements orchestrator.Runner. It reads the log of the run's newest pod.
-func (d *Driver) Output(ctx context.Context, w io.Writer, name string, lines int, follow bool) error {
+func (d *Driver) Output(ctx context.Context, w io.Writer, name string, tailLines int, follow bool) error {
 	j, pods, err := d.lookupRun(name)
 	if err != nil {
 		return fmt.Errorf("read the output of %s: %w", name, err)
@@ -157,31 +157,31 @@ func (d *Driver) Output(ctx context.Context, w io.Writer, name string, lines int
 	if newest == nil {
 		return nil // no pod has been created yet
 	}
-	options := &corev1.PodLogOptions{Container: mainContainerName(j), TailLines: new(int64(lines)), Follow: follow}
+	options := &corev1.PodLogOptions{Container: mainContainerName(j), TailLines: new(int64(tailLines)), Follow: follow}
 	return d.copyOutput(ctx, w, name, j.Namespace, newest.Name, options)
 }
 
-// copyOutput copies the log of a pod's container to w. subject names the run or function in errors.
+// copyOutput copies the log of a pod's container to w. runOrFunction is the name to use in errors.
 func (d *Driver) copyOutput(
-	ctx context.Context, w io.Writer, subject, namespace, pod string, options *corev1.PodLogOptions,
+	ctx context.Context, w io.Writer, runOrFunction, namespace, pod string, options *corev1.PodLogOptions,
 ) error {
 	err := d.copyLog(ctx, w, namespace, pod, options)
 	switch {
 	case err == nil, apierrors.IsBadRequest(err): // BadRequest means that the container has not started
 		return nil
 	case apierrors.IsNotFound(err):
-		return fmt.Errorf("read the output of %s: %w: its pod is gone", subject, orchestrator.ErrNotFound)
+		return fmt.Errorf("read the output of %s: %w: its pod is gone", runOrFunction, orchestrator.ErrNotFound)
 	case isForbidden(err):
 		return fmt.Errorf("read the output of %s: %w: add to the scaler's Role in %s: %s",
-			subject, orchestrator.ErrRefused, namespace, outputPermission)
+			runOrFunction, orchestrator.ErrRefused, namespace, outputPermission)
 	}
-	return fmt.Errorf("read the output of %s: %w: %w", subject, orchestrator.ErrUnreachable, err)
+	return fmt.Errorf("read the output of %s: %w: %w", runOrFunction, orchestrator.ErrUnreachable, err)
 }
 
 // ReplicaOutput implements orchestrator.OutputReader. It reads the log of the first container in the
 // function's template.
 func (d *Driver) ReplicaOutput(
-	ctx context.Context, w io.Writer, function, replica string, lines int, follow bool,
+	ctx context.Context, w io.Writer, function, replica string, tailLines int, follow bool,
 ) error {
 	_, o, err := d.lookupFunction(function)
 	if err != nil {
@@ -189,7 +189,7 @@ func (d *Driver) ReplicaOutput(
 	}
 	var pod *corev1.Pod
 	d.mu.Lock()
-	for _, tracked := range d.view.podsByOwner[o.ref] {
+	for _, tracked := range d.cluster.podsByOwner[o.workloadRef] {
 		if tracked.pod.Name == replica ||
 			replica == "" && (pod == nil || pod.CreationTimestamp.Before(&tracked.pod.CreationTimestamp)) {
 			pod = tracked.pod
@@ -200,12 +200,12 @@ func (d *Driver) ReplicaOutput(
 		return fmt.Errorf("%w: %s has no such pod now, and Kubernetes keeps no output of pods that are gone",
 			orchestrator.ErrNotFound, function)
 	}
-	var main string // the API server requires a name if the pod has several containers
-	for _, name := range slices.Backward(o.containers) {
+	var mainContainer string // the API server requires a name if the pod has several containers
+	for _, name := range slices.Backward(o.containerNames) {
 		if slices.ContainsFunc(pod.Spec.Containers, func(c corev1.Container) bool { return c.Name == name }) {
-			main = name
+			mainContainer = name
 		}
 	}
-	options := &corev1.PodLogOptions{Container: main, TailLines: new(int64(lines)), Follow: follow}
+	options := &corev1.PodLogOptions{Container: mainContainer, TailLines: new(int64(tailLines)), Follow: follow}
 	return d.copyOutput(ctx, w, function, pod.Namespace, pod.Name, options)
 }

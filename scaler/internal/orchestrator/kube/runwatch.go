@@ -24,7 +24,7 @@ import (
 const (
 	// jobCacheTimeout is how long StartRun waits for the watch to deliver a newly created Job.
 	jobCacheTimeout = 2 * time.Second
-	// maxOutputReaders limits concurrent reads of the output of ended attempts.
+	// maxOutputReaders limits concurrent reads of the logs of terminated job containers.
 	maxOutputReaders = 8
 	// podlessPollInterval is the time between checks of why a Job has no pod.
 	podlessPollInterval = 2 * time.Second
@@ -41,55 +41,57 @@ const (
 
 var _ orchestrator.Runner = (*Driver)(nil)
 
-// runSession is one list-and-watch of jobs and runs. It lasts until a watch fails.
+// runSession is one list-and-watch of jobs and their runs. A SlimFaas job is defined by a CronJob or by the
+// configuration, and each run of it is a Kubernetes Job, which may make several attempts. The session lasts
+// until a watch fails.
 type runSession struct {
 	*Driver
 	sink            orchestrator.RunSink
 	startOutputRead func(outputRequest) // runs fetchOutput in the background
 
 	// Guarded by Driver.runMu:
-	synced         bool                              // the sink has received the snapshot
-	cronJobs       map[string]*batchv1.CronJob       // those that define jobs, by namespace/name
-	jobs           map[string]*batchv1.Job           // by run name, which is unique across namespaces
-	pods           map[string]map[string]*corev1.Pod // by run name, then pod name
-	outputs        map[string]*attemptOutput         // by run name
-	podlessReasons map[string]string                 // why a run has no pod, by run name
-	jobWaiters     map[string]chan struct{}          // closed when the watch delivers the named Job
+	snapshotDelivered bool                              // the sink has received the snapshot
+	cronJobs          map[string]*batchv1.CronJob       // those that define jobs, by namespace/name
+	jobs              map[string]*batchv1.Job           // by run name, which is unique across namespaces
+	pods              map[string]map[string]*corev1.Pod // by run name, then pod name
+	outputs           map[string]*attemptOutput         // by run name
+	podlessReasons    map[string]string                 // why a run has no pod, by run name
+	jobWaiters        map[string]chan struct{}          // closed when the watch delivers the named Job
 }
 
 // outputRequest identifies the attempt whose output is to be read.
 type outputRequest struct {
-	run, namespace, container string
+	runName, namespace, container string
 	*endedAttempt
 }
 
 // attemptOutput is the tail of the output of a run's last ended attempt.
 type attemptOutput struct {
 	containerID   string // identifies the attempt
-	done          bool   // false while the output is being read
+	isRead        bool   // false while the output is being read
 	text          string
 	missingReason string // why the output could not be read
 }
 
 // WatchRuns implements orchestrator.Runner.
 func (d *Driver) WatchRuns(ctx context.Context, sink orchestrator.RunSink) error {
-	var lastSynced time.Time // when the last synced session ended; zero if there was none
+	var lastSyncedEndedAt time.Time // when the last synced session ended; zero if there was none
 	for {
-		began := time.Now()
+		startedAt := time.Now()
 		synced, err := d.watchRunsOnce(ctx, sink)
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
 		if synced {
-			lastSynced = time.Now()
+			lastSyncedEndedAt = time.Now()
 		}
-		refused := errors.As(err, new(*orchestrator.CannotRun))
+		lacksPermission := errors.As(err, new(*orchestrator.CannotRun))
 		// An API server that has just started briefly forbids everything.
-		if refused && time.Since(lastSynced) < forbiddenGrace {
-			refused, err = false, fmt.Errorf("%w: previously granted permission was denied", orchestrator.ErrUnreachable)
+		if lacksPermission && time.Since(lastSyncedEndedAt) < forbiddenGracePeriod {
+			lacksPermission, err = false, fmt.Errorf("%w: previously granted permission was denied", orchestrator.ErrUnreachable)
 		}
 		sink.RunsLost(err)
-		if refused {
+		if lacksPermission {
 			d.log.Info("jobs cannot be run", "reason", err)
 			if !d.waitForJobPermission(ctx) {
 				return ctx.Err()
@@ -97,7 +99,7 @@ func (d *Driver) WatchRuns(ctx context.Context, sink orchestrator.RunSink) error
 			continue
 		}
 		d.log.Warn("job watch ended, restarting it", "err", err)
-		if time.Since(began) < minHealthyWatch {
+		if time.Since(startedAt) < minHealthyWatchDuration {
 			if err := sleepWithJitter(ctx); err != nil {
 				return err
 			}
@@ -109,12 +111,12 @@ func (d *Driver) WatchRuns(ctx context.Context, sink orchestrator.RunSink) error
 }
 
 // jobResources returns the resources to watch for jobs in a namespace. Pods need no additional permission,
-// because functions already require it.
+// because the scaler already watches pods for functions.
 func (d *Driver) jobResources(namespace string) (cronJobs, jobs, pods resourceClient) {
-	ours := labelInstallation + "=" + d.ownNamespace
+	ownRunsSelector := labelInstallation + "=" + d.ownNamespace
 	return resourceClient{client: d.jobClient.batch, resource: "cronjobs", namespace: namespace},
-		resourceClient{client: d.jobClient.batch, resource: "jobs", namespace: namespace, selector: ours},
-		resourceClient{client: d.jobClient.core, resource: "pods", namespace: namespace, selector: ours}
+		resourceClient{client: d.jobClient.batch, resource: "jobs", namespace: namespace, selector: ownRunsSelector},
+		resourceClient{client: d.jobClient.core, resource: "pods", namespace: namespace, selector: ownRunsSelector}
 }
 
 // jobNamespaces splits the watched namespaces by whether the scaler may run jobs in them. A scaler that
@@ -186,39 +188,39 @@ func (d *Driver) watchRunsOnce(ctx context.Context, sink orchestrator.RunSink) (
 		pods:    map[string]map[string]*corev1.Pod{},
 		outputs: map[string]*attemptOutput{}, podlessReasons: map[string]string{}, jobWaiters: map[string]chan struct{}{},
 	}
-	var work sync.WaitGroup
-	defer work.Wait()
+	var wg sync.WaitGroup
+	defer wg.Wait()
 	defer abort(nil)
-	readers := make(chan struct{}, maxOutputReaders)
+	readSlots := make(chan struct{}, maxOutputReaders)
 	s.startOutputRead = func(request outputRequest) {
-		work.Go(func() {
+		wg.Go(func() {
 			select {
-			case readers <- struct{}{}:
+			case readSlots <- struct{}{}:
 				s.fetchOutput(ctx, request)
-				<-readers
+				<-readSlots
 			case <-ctx.Done():
 			}
 		})
 	}
-	listed, err := s.startInformers(ctx, &work, abort, allowed)
+	syncChecks, err := s.startInformers(ctx, &wg, abort, allowed)
 	if err != nil {
 		return false, err
 	}
-	bounded, cancel := context.WithTimeout(ctx, syncTimeout)
+	timeoutCtx, cancel := context.WithTimeout(ctx, syncTimeout)
 	defer cancel()
-	if !cache.WaitForCacheSync(bounded.Done(), listed...) {
+	if !cache.WaitForCacheSync(timeoutCtx.Done(), syncChecks...) {
 		if cause := context.Cause(ctx); cause != nil {
 			return false, cause
 		}
 		return false, fmt.Errorf("list jobs: timed out after %s", syncTimeout)
 	}
 	s.publishSnapshot()
-	defer s.deactivate()
-	work.Go(func() { s.pollPodlessJobs(ctx) })
+	defer s.stopPublishing()
+	wg.Go(func() { s.pollPodlessJobs(ctx) })
 	if len(denied) > 0 {
 		d.log.Warn("jobs are not run in some namespaces", "namespaces", denied, "add to the scaler's Role in them",
 			jobPermissions)
-		work.Go(func() {
+		wg.Go(func() {
 			for notify.Pause(ctx, d.permissionPollInterval) {
 				if current, _, err := d.jobNamespaces(ctx); err == nil && !slices.Equal(current, allowed) {
 					abort(errPermissionGranted)
@@ -231,8 +233,8 @@ func (d *Driver) watchRunsOnce(ctx context.Context, sink orchestrator.RunSink) (
 }
 
 func (s *runSession) startInformers(
-	ctx context.Context, work *sync.WaitGroup, abort context.CancelCauseFunc, namespaces []string,
-) (synced []cache.InformerSynced, err error) {
+	ctx context.Context, wg *sync.WaitGroup, abort context.CancelCauseFunc, namespaces []string,
+) (syncChecks []cache.InformerSynced, err error) {
 	for _, namespace := range namespaces {
 		cronJobs, jobs, pods := s.jobResources(namespace)
 		for _, resource := range []struct {
@@ -250,14 +252,14 @@ func (s *runSession) startInformers(
 				s.putPod(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name}}, true)
 			}},
 		} {
-			hasSynced, err := s.startInformer(ctx, work, resource.informerSpec, abort, resource.put, resource.remove)
+			hasSynced, err := s.startInformer(ctx, wg, resource.informerSpec, abort, resource.put, resource.remove)
 			if err != nil {
 				return nil, err
 			}
-			synced = append(synced, hasSynced)
+			syncChecks = append(syncChecks, hasSynced)
 		}
 	}
-	return synced, nil
+	return syncChecks, nil
 }
 
 // publishSnapshot sends the sink all jobs and runs, and starts the publishing of changes.
@@ -273,22 +275,22 @@ func (s *runSession) publishSnapshot() {
 	}
 	var jobs []orchestrator.Job
 	for name := range names {
-		if found, known := s.lookupJob(name); known {
-			jobs = append(jobs, found.Job)
+		if definition, ok := s.lookupJob(name); ok {
+			jobs = append(jobs, definition.Job)
 		}
 	}
 	runs := make([]orchestrator.Run, 0, len(s.jobs))
 	for name := range s.jobs {
 		runs = append(runs, s.runState(name))
 	}
-	s.synced, s.activeRunSession = true, s
+	s.snapshotDelivered, s.activeRunSession = true, s
 	s.sink.ResetRuns(jobs, runs)
 }
 
-func (s *runSession) deactivate() {
+func (s *runSession) stopPublishing() {
 	s.runMu.Lock()
 	defer s.runMu.Unlock()
-	s.synced, s.activeRunSession = false, nil
+	s.snapshotDelivered, s.activeRunSession = false, nil
 }
 
 // jobDefinition is a job together with the template for its runs.
@@ -298,45 +300,45 @@ type jobDefinition struct {
 }
 
 // lookupJob finds a job by name. A CronJob in the scaler's own namespace takes precedence, then one in the
-// alphabetically first other namespace, then the configured job. The default job is always the configured
-// one, if there is one. The caller holds runMu.
+// alphabetically first other namespace, then the job in configuredJobs. The exception is the name
+// job.Default, for which configuredJobs takes precedence. The caller holds runMu.
 func (s *runSession) lookupJob(name string) (jobDefinition, bool) {
-	var best *batchv1.CronJob
-	others := 0
+	var chosen *batchv1.CronJob
+	duplicateCount := 0
 	for _, c := range s.cronJobs {
 		if c.Name != name {
 			continue
 		}
-		if best != nil {
-			others++
+		if chosen != nil {
+			duplicateCount++
 		}
-		if best == nil || c.Namespace == s.ownNamespace || best.Namespace != s.ownNamespace && c.Namespace < best.Namespace {
-			best = c
+		if chosen == nil || c.Namespace == s.ownNamespace || chosen.Namespace != s.ownNamespace && c.Namespace < chosen.Namespace {
+			chosen = c
 		}
 	}
-	configuration, configured := s.configuredJobs[name]
+	configuration, isConfigured := s.configuredJobs[name]
 	switch {
-	case best == nil && !configured:
+	case chosen == nil && !isConfigured:
 		return jobDefinition{}, false
-	case best == nil || configured && name == job.Default:
-		found := jobDefinition{
+	case chosen == nil || isConfigured && name == job.Default:
+		definition := jobDefinition{
 			Job: orchestrator.Job{Name: name, Namespace: s.defaultJobNamespace(), Configuration: configuration},
 		}
 		template, err := templateFromConfiguration(name, configuration)
 		if err != nil {
-			found.Problems = append(found.Problems, err.Error())
+			definition.Problems = append(definition.Problems, err.Error())
 			template = &batchv1.JobTemplateSpec{}
 		}
-		found.template = template
-		return found, true
+		definition.template = template
+		return definition, true
 	}
-	found := jobDefinition{Job: orchestrator.Job{Name: name, Namespace: best.Namespace}, template: &best.Spec.JobTemplate}
-	found.Configuration, found.Problems = configurationFromCronJob(best)
-	if others > 0 {
-		found.Problems = append(found.Problems, fmt.Sprintf(
-			"%d more CronJobs of this name are in other namespaces and are not used: the one of %s is", others, best.Namespace))
+	definition := jobDefinition{Job: orchestrator.Job{Name: name, Namespace: chosen.Namespace}, template: &chosen.Spec.JobTemplate}
+	definition.Configuration, definition.Problems = configurationFromCronJob(chosen)
+	if duplicateCount > 0 {
+		definition.Problems = append(definition.Problems, fmt.Sprintf(
+			"%d more CronJobs of this name are in other namespaces and are not used: the one of %s is", duplicateCount, chosen.Namespace))
 	}
-	return found, true
+	return definition, true
 }
 
 // defaultJobNamespace returns the namespace for jobs without a CronJob: the scaler's own if it is watched,
@@ -356,17 +358,17 @@ func (s *runSession) runState(name string) orchestrator.Run {
 	if run.Detail == "" && run.Phase == orchestrator.RunPending {
 		run.Detail = s.podlessReasons[name]
 	}
-	last, cached := lastEndedAttempt(j, s.pods[name]), s.outputs[name]
-	if last != nil && (cached == nil || cached.containerID != last.ContainerID) {
-		cached = &attemptOutput{containerID: last.ContainerID}
+	lastAttempt, cached := lastEndedAttempt(j, s.pods[name]), s.outputs[name]
+	if lastAttempt != nil && (cached == nil || cached.containerID != lastAttempt.ContainerID) {
+		cached = &attemptOutput{containerID: lastAttempt.ContainerID}
 		s.outputs[name] = cached
 		s.startOutputRead(outputRequest{
-			run: name, namespace: j.Namespace, container: mainContainerName(j), endedAttempt: last,
+			runName: name, namespace: j.Namespace, container: mainContainerName(j), endedAttempt: lastAttempt,
 		})
 	}
 	switch {
 	case !run.Phase.Ended() || cached == nil:
-	case !cached.done:
+	case !cached.isRead:
 		run.Phase, run.Ended = orchestrator.RunRunning, time.Time{} // report the end only once the output is read
 	default:
 		run.Output = cached.text
@@ -379,7 +381,7 @@ func (s *runSession) runState(name string) orchestrator.Run {
 
 // publishRun sends the sink a run's current state or its deletion. The caller holds runMu.
 func (s *runSession) publishRun(name string) {
-	if !s.synced {
+	if !s.snapshotDelivered {
 		return
 	}
 	if s.jobs[name] == nil {
@@ -391,11 +393,11 @@ func (s *runSession) publishRun(name string) {
 
 // publishJob sends the sink a job's current configuration or its deletion. The caller holds runMu.
 func (s *runSession) publishJob(name string) {
-	if !s.synced {
+	if !s.snapshotDelivered {
 		return
 	}
-	if found, known := s.lookupJob(name); known {
-		s.sink.Job(found.Job)
+	if definition, ok := s.lookupJob(name); ok {
+		s.sink.Job(definition.Job)
 	} else {
 		s.sink.JobDeleted(name)
 	}
@@ -460,58 +462,58 @@ func (s *runSession) removeJob(_, name string) {
 func (s *runSession) putPod(pod *corev1.Pod, deleted bool) {
 	s.runMu.Lock()
 	defer s.runMu.Unlock()
-	run := ""
+	runName := ""
 	if controller := metav1.GetControllerOfNoCopy(pod); controller != nil && controller.Kind == kindJob {
-		run = controller.Name
+		runName = controller.Name
 	}
 	if deleted {
 		for name, pods := range s.pods {
 			if pods[pod.Name] != nil && pods[pod.Name].Namespace == pod.Namespace {
-				run = name
+				runName = name
 				break
 			}
 		}
-		delete(s.pods[run], pod.Name)
-		if len(s.pods[run]) == 0 {
-			delete(s.pods, run)
+		delete(s.pods[runName], pod.Name)
+		if len(s.pods[runName]) == 0 {
+			delete(s.pods, runName)
 		}
-	} else if run != "" {
-		if s.pods[run] == nil {
-			s.pods[run] = map[string]*corev1.Pod{}
+	} else if runName != "" {
+		if s.pods[runName] == nil {
+			s.pods[runName] = map[string]*corev1.Pod{}
 		}
-		s.pods[run][pod.Name] = pod
-		delete(s.podlessReasons, run)
+		s.pods[runName][pod.Name] = pod
+		delete(s.podlessReasons, runName)
 	}
-	if s.jobs[run] != nil {
-		s.publishRun(run)
+	if s.jobs[runName] != nil {
+		s.publishRun(runName)
 	}
 }
 
 // fetchOutput reads and caches the output of an attempt, and then publishes its run.
 func (s *runSession) fetchOutput(ctx context.Context, request outputRequest) {
-	bounded, cancel := context.WithTimeout(ctx, requestTimeout)
+	timeoutCtx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	text, err := s.readOutputTail(bounded, request)
-	for err != nil && !isForbidden(err) && !apierrors.IsNotFound(err) && notify.Pause(bounded, reconnectInterval) {
-		text, err = s.readOutputTail(bounded, request)
+	text, err := s.readOutputTail(timeoutCtx, request)
+	for err != nil && !isForbidden(err) && !apierrors.IsNotFound(err) && notify.Pause(timeoutCtx, reconnectInterval) {
+		text, err = s.readOutputTail(timeoutCtx, request)
 	}
 	if ctx.Err() != nil {
 		return
 	}
-	missing := ""
+	missingReason := ""
 	switch {
 	case isForbidden(err):
-		missing = "the scaler may not read its output: add to its Role " + outputPermission
+		missingReason = "the scaler may not read its output: add to its Role " + outputPermission
 	case apierrors.IsNotFound(err):
-		missing = "its pod was gone before its output was read"
+		missingReason = "its pod was gone before its output was read"
 	case err != nil:
-		missing = "its output could not be read: " + err.Error()
+		missingReason = "its output could not be read: " + err.Error()
 	}
 	s.runMu.Lock()
 	defer s.runMu.Unlock()
-	if cached := s.outputs[request.run]; cached != nil && cached.containerID == request.ContainerID {
-		cached.done, cached.text, cached.missingReason = true, text, missing
-		s.publishRun(request.run)
+	if cached := s.outputs[request.runName]; cached != nil && cached.containerID == request.ContainerID {
+		cached.isRead, cached.text, cached.missingReason = true, text, missingReason
+		s.publishRun(request.runName)
 	}
 }
 
@@ -519,17 +521,17 @@ func (s *runSession) fetchOutput(ctx context.Context, request outputRequest) {
 // or Pod Security. The reason appears only in their Events.
 func (s *runSession) pollPodlessJobs(ctx context.Context) {
 	for notify.Pause(ctx, podlessPollInterval) {
-		var podless []ref
+		var podless []workloadRef
 		s.runMu.Lock()
 		for name, j := range s.jobs {
 			if len(s.pods[name]) == 0 && len(j.Status.Conditions) == 0 && j.DeletionTimestamp == nil &&
 				time.Since(j.CreationTimestamp.Time) > podlessPollInterval {
-				podless = append(podless, ref{namespace: j.Namespace, kind: kindJob, name: name})
+				podless = append(podless, workloadRef{namespace: j.Namespace, kind: kindJob, name: name})
 			}
 		}
 		s.runMu.Unlock()
 		for _, r := range podless {
-			text, err := s.lastRefusal(ctx, r)
+			text, err := s.fetchPodCreateError(ctx, r)
 			if isForbidden(err) {
 				text = `no pod is made, and the scaler may not read why; add to its Role: {apiGroups: [""], resources: [events], verbs: [list]}`
 			}

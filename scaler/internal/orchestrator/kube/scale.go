@@ -19,26 +19,26 @@ import (
 const maxScaleAttempts = 5
 
 // Scale implements orchestrator.Orchestrator. Kubernetes chooses which pods to delete, and the watch reports
-// the result. For a Deployment, the victims are passed as a hint if the scaler has the permission. A
-// StatefulSet always loses its highest ordinals.
+// the result. For a Deployment, request.Victims, the pods that the scaler would prefer to lose, are passed as
+// a hint if the scaler may patch pods. A StatefulSet always loses its highest ordinals.
 func (d *Driver) Scale(ctx context.Context, request orchestrator.Request) (orchestrator.Scaled, error) {
-	if d.checkStaleEpoch(request.Epoch) {
+	if d.observeEpochIsStale(request.Epoch) {
 		return orchestrator.Scaled{}, fmt.Errorf("scale %s: %w", request.Function, orchestrator.ErrStaleEpoch)
 	}
 	return d.setReplicas(ctx, request.Function, request.IfRevision, request.Victims, request.Reason, func(
-		orchestrator.Workload, *object,
+		orchestrator.Workload, *workloadObject,
 	) int {
 		return request.Replicas
 	})
 }
 
-// checkStaleEpoch reports whether this driver has seen a higher epoch, and records epoch if it is the highest
-// so far.
-func (d *Driver) checkStaleEpoch(epoch uint64) bool {
+// observeEpochIsStale records epoch, the fencing token of the requesting leader, and reports whether a higher
+// one was seen before.
+func (d *Driver) observeEpochIsStale(epoch uint64) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	stale := epoch < d.epoch
-	d.epoch = max(d.epoch, epoch)
+	stale := epoch < d.highestEpoch
+	d.highestEpoch = max(d.highestEpoch, epoch)
 	return stale
 }
 
@@ -49,7 +49,7 @@ func (d *Driver) Wake(
 ) (orchestrator.Scaled, error) {
 	return d.setReplicas(ctx, function, ifRevision, nil,
 		"it was called, or is needed by a schedule, a dependent or ReplicasMin", func(
-			w orchestrator.Workload, o *object,
+			w orchestrator.Workload, o *workloadObject,
 		) int {
 			if o.replicas > 0 {
 				return o.replicas
@@ -58,26 +58,27 @@ func (d *Driver) Wake(
 		})
 }
 
-// lookupFunction returns the function's workload and object from the view.
-func (d *Driver) lookupFunction(function string) (w orchestrator.Workload, o *object, err error) {
+// lookupFunction returns the cached Deployment or StatefulSet of a function, and the Workload derived from
+// it.
+func (d *Driver) lookupFunction(function string) (w orchestrator.Workload, o *workloadObject, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.view == nil {
+	if d.cluster == nil {
 		return w, nil, fmt.Errorf("%w: nothing is listed yet", orchestrator.ErrUnreachable)
 	}
-	o = d.view.findFunction(function)
+	o = d.cluster.findFunction(function)
 	if o == nil {
 		return w, nil, orchestrator.ErrNotFound
 	}
-	w, _ = d.view.buildWorkload(o.ref)
+	w, _ = d.cluster.buildWorkload(o.workloadRef)
 	return w, o, nil
 }
 
-// setReplicas scales a function to the count that target returns, provided that ifRevision matches. reason
-// goes into the Event.
+// setReplicas scales a function to the count that desiredReplicas returns, provided that ifRevision is empty
+// or current. reason goes into the Event.
 func (d *Driver) setReplicas(
-	ctx context.Context, function string, ifRevision orchestrator.Revision, victims []string, reason string, target func(
-		orchestrator.Workload, *object,
+	ctx context.Context, function string, ifRevision orchestrator.Revision, victims []string, reason string, desiredReplicas func(
+		orchestrator.Workload, *workloadObject,
 	) int,
 ) (orchestrator.Scaled, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
@@ -90,7 +91,7 @@ func (d *Driver) setReplicas(
 		if w.Fixed {
 			return o.scaleState(), fmt.Errorf("scale %s: %w: %s", function, orchestrator.ErrRefused, w.FixedBy)
 		}
-		replicas := target(w, o)
+		replicas := desiredReplicas(w, o)
 		if replicas == o.replicas {
 			return o.scaleState(), nil
 		}
@@ -104,12 +105,12 @@ func (d *Driver) setReplicas(
 		resourceVersion, err := d.patchScale(ctx, o, replicas)
 		switch {
 		case err == nil:
-			after := d.applyScaleToView(o, replicas, resourceVersion)
+			scaled := d.cacheScaleResult(o, replicas, resourceVersion)
 			if replicas == 0 {
 				d.recordSleep(o)
 			}
 			d.recordScaleEvent(o, replicas, reason)
-			return after.scaleState(), nil
+			return scaled.scaleState(), nil
 		case !apierrors.IsConflict(err):
 			err = d.classifyScaleError(err, o)
 			if replicas == 0 && errors.Is(err, orchestrator.ErrUnreachable) {
@@ -118,11 +119,11 @@ func (d *Driver) setReplicas(
 			return o.scaleState(), fmt.Errorf("scale %s to %d: %w", function, replicas, err)
 		}
 		// The object's status or spec changed. Read it from the API server and decide again.
-		current, err := d.fetchObject(ctx, o.ref)
+		current, err := d.fetchObject(ctx, o.workloadRef)
 		if err != nil {
 			return o.scaleState(), fmt.Errorf("read %s after a conflict: %w", function, d.classifyScaleError(err, o))
 		}
-		d.applyToView(current)
+		d.cacheAndPublish(current)
 	}
 	_, o, err := d.lookupFunction(function)
 	if err != nil {
@@ -135,28 +136,29 @@ func (d *Driver) setReplicas(
 // patchScale sets the replicas of exactly this version of o, and returns the new resourceVersion. The body is
 // written by hand, because a marshaled Scale omits a 0.
 //
-// Every change of replicas goes through patchScale, so this is where volumes are protected. The
-// resourceVersion precondition ensures that the retention policy checked here is still the current one.
-func (d *Driver) patchScale(ctx context.Context, o *object, replicas int) (resourceVersion string, err error) {
-	if why := o.noScaleDownReason(); why != "" && replicas < o.replicas {
-		return "", fmt.Errorf("%w: %s", orchestrator.ErrRefused, why)
+// Every change of replicas goes through patchScale, so this is where a scale-down is refused if it would make
+// Kubernetes delete a StatefulSet's volumes. The resourceVersion precondition ensures that the volume
+// retention policy checked here is still the current one.
+func (d *Driver) patchScale(ctx context.Context, o *workloadObject, replicas int) (resourceVersion string, err error) {
+	if reason := o.noScaleDownReason(); reason != "" && replicas < o.replicas {
+		return "", fmt.Errorf("%w: %s", orchestrator.ErrRefused, reason)
 	}
 	body := fmt.Appendf(nil, `{"metadata":{"resourceVersion":%q},"spec":{"replicas":%d}}`, o.resourceVersion, replicas)
-	var after autoscalingv1.Scale
+	var scale autoscalingv1.Scale
 	err = d.client.apps.Patch(types.MergePatchType).Namespace(o.namespace).Resource(resourceName(o.kind)).Name(
 		o.name).SubResource("scale").
-		Param("fieldManager", userAgent).Body(body).Do(ctx).Into(&after)
-	return after.ResourceVersion, err
+		Param("fieldManager", userAgent).Body(body).Do(ctx).Into(&scale)
+	return scale.ResourceVersion, err
 }
 
-// fetchObject reads a workload from the API server, bypassing the view.
-func (d *Driver) fetchObject(ctx context.Context, r ref) (*object, error) {
-	if r.kind == statefulSet {
-		var set appsv1.StatefulSet
-		if err := d.client.get(ctx, d.client.apps, r.namespace, resourceName(r.kind), r.name, &set); err != nil {
+// fetchObject reads a workload from the API server, bypassing the cache.
+func (d *Driver) fetchObject(ctx context.Context, r workloadRef) (*workloadObject, error) {
+	if r.kind == kindStatefulSet {
+		var sts appsv1.StatefulSet
+		if err := d.client.get(ctx, d.client.apps, r.namespace, resourceName(r.kind), r.name, &sts); err != nil {
 			return nil, err
 		}
-		return objectFromStatefulSet(&set), nil
+		return objectFromStatefulSet(&sts), nil
 	}
 	var workload appsv1.Deployment
 	if err := d.client.get(ctx, d.client.apps, r.namespace, resourceName(r.kind), r.name, &workload); err != nil {
@@ -165,27 +167,28 @@ func (d *Driver) fetchObject(ctx context.Context, r ref) (*object, error) {
 	return objectFromDeployment(&workload), nil
 }
 
-// applyScaleToView updates the view after a successful patch of o, and returns the changed object.
-func (d *Driver) applyScaleToView(o *object, replicas int, resourceVersion string) *object {
-	after := *o
-	after.replicas, after.resourceVersion, after.generation = replicas, resourceVersion, o.generation+1
+// cacheScaleResult updates the cache after a successful patch of o, and publishes and returns the changed
+// object.
+func (d *Driver) cacheScaleResult(o *workloadObject, replicas int, resourceVersion string) *workloadObject {
+	scaled := *o
+	scaled.replicas, scaled.resourceVersion, scaled.generation = replicas, resourceVersion, o.generation+1
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.view.putObject(&after)
-	d.view.claimReplicaChange(o.ref, after.generation)
-	if d.session != nil {
-		d.session.publishWorkloads([]ref{o.ref})
+	d.cluster.putObject(&scaled)
+	d.cluster.attributeChangeToScaler(o.workloadRef, scaled.generation)
+	if d.activeSession != nil {
+		d.activeSession.publishWorkloads([]workloadRef{o.workloadRef})
 	}
-	return &after
+	return &scaled
 }
 
-// applyToView stores and publishes an object that a request returned, without waiting for the watch.
-func (d *Driver) applyToView(o *object) {
+// cacheAndPublish stores and publishes an object that a request returned, without waiting for the watch.
+func (d *Driver) cacheAndPublish(o *workloadObject) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	changed := d.view.putObject(o)
-	if d.session != nil {
-		d.session.publishWorkloads(changed)
+	changed := d.cluster.putObject(o)
+	if d.activeSession != nil {
+		d.activeSession.publishWorkloads(changed)
 	}
 }
 

@@ -9,13 +9,13 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// Secret reads a Secret in the scaler's own namespace. found is false if it does not exist. Pass version to
-// ReplaceSecret.
+// Secret reads a Secret in the scaler's own namespace. found is false if it does not exist. Pass
+// resourceVersion to ReplaceSecret.
 func (d *Driver) Secret(
 	ctx context.Context, name string,
-) (data map[string][]byte, version string, found bool, err error) {
+) (data map[string][]byte, resourceVersion string, found bool, err error) {
 	var secret corev1.Secret
-	err = d.leaseAPI.get(ctx, d.leaseAPI.core, d.ownNamespace, "secrets", name, &secret)
+	err = d.leaseAPIClient.get(ctx, d.leaseAPIClient.core, d.ownNamespace, "secrets", name, &secret)
 	switch {
 	case apierrors.IsNotFound(err):
 		return nil, "", false, nil
@@ -27,7 +27,7 @@ func (d *Driver) Secret(
 
 // CreateSecret creates a Secret in the scaler's own namespace. created is false if it already exists.
 func (d *Driver) CreateSecret(ctx context.Context, name string, data map[string][]byte) (created bool, err error) {
-	err = d.leaseAPI.core.Post().Namespace(d.ownNamespace).Resource("secrets").Body(
+	err = d.leaseAPIClient.core.Post().Namespace(d.ownNamespace).Resource("secrets").Body(
 		newSecret(name, "", data)).Do(ctx).Error()
 	switch {
 	case apierrors.IsAlreadyExists(err):
@@ -38,9 +38,9 @@ func (d *Driver) CreateSecret(ctx context.Context, name string, data map[string]
 	return true, nil
 }
 
-// ReplaceSecret replaces a Secret's data. It fails if the Secret has changed since version was read.
-func (d *Driver) ReplaceSecret(ctx context.Context, name, version string, data map[string][]byte) error {
-	err := d.leaseAPI.core.Put().Namespace(d.ownNamespace).Resource("secrets").Name(name).Body(newSecret(name, version,
+// ReplaceSecret replaces a Secret's data. It fails if the Secret has changed since resourceVersion was read.
+func (d *Driver) ReplaceSecret(ctx context.Context, name, resourceVersion string, data map[string][]byte) error {
+	err := d.leaseAPIClient.core.Put().Namespace(d.ownNamespace).Resource("secrets").Name(name).Body(newSecret(name, resourceVersion,
 		data)).Do(ctx).Error()
 	if err != nil {
 		return fmt.Errorf("replace the Secret %s/%s: %w", d.ownNamespace, name, err)
@@ -48,9 +48,9 @@ func (d *Driver) ReplaceSecret(ctx context.Context, name, version string, data m
 	return nil
 }
 
-func newSecret(name, version string, data map[string][]byte) *corev1.Secret {
+func newSecret(name, resourceVersion string, data map[string][]byte) *corev1.Secret {
 	return &corev1.Secret{
-		ObjectMeta: metav1.ObjectMeta{Name: name, ResourceVersion: version, Labels: map[string]string{
+		ObjectMeta: metav1.ObjectMeta{Name: name, ResourceVersion: resourceVersion, Labels: map[string]string{
 			"app.kubernetes.io/name": "slimfaas", "app.kubernetes.io/part-of": "slimfaas",
 		}},
 		Type: corev1.SecretTypeOpaque, Data: data,

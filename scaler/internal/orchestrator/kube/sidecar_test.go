@@ -85,7 +85,7 @@ func TestRepeatedProbeHeaders(t *testing.T) {
 		{Name: "Accept", Value: "text/html"}, {Name: "Accept", Value: "text/plain"},
 		{Name: "Host", Value: "a.test"}, {Name: "Host", Value: "b.test"},
 	}}
-	got := probeToHealth(&corev1.Container{}, &corev1.Probe{ProbeHandler: corev1.ProbeHandler{HTTPGet: get}}, 8080).Headers
+	got := toEdgeProbe(&corev1.Container{}, &corev1.Probe{ProbeHandler: corev1.ProbeHandler{HTTPGet: get}}, 8080).Headers
 	if got["Accept"] != "text/html, text/plain" || got["Host"] != "a.test" {
 		t.Errorf("probe headers = %v", got)
 	}

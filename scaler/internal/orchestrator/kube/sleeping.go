@@ -13,8 +13,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
-// sleepingConfigMap stores the sleep records in the scaler's own namespace. An annotation on the workload would need
-// the permission to patch workloads, which also allows changing their images.
+// sleepingConfigMap is the ConfigMap, in the scaler's own namespace, that stores each sleepRecord. An
+// annotation on the workload (the Deployment or StatefulSet) would need the permission to patch workloads,
+// which also allows changing their images.
 const sleepingConfigMap = "slimfaas-sleeping"
 
 // sleepRecord records that SlimFaas scaled a workload to zero and that nothing has scaled it since. If the
@@ -23,57 +24,60 @@ type sleepRecord struct {
 	Namespace string `json:"namespace"`
 	Kind      string `json:"kind"`
 	Name      string `json:"name"`
-	// Generation is the workload's last generation at which SlimFaas was known to be responsible for the
-	// zero.
+	// Generation is the workload's latest metadata.generation at which it was known to be at zero replicas
+	// because of SlimFaas, and not because of its user.
 	Generation int64 `json:"generation"`
-	// Replicas is the number to restore, kept because the annotations may all be removed together.
+	// Replicas is the count to scale back up to. It is stored because the annotation that it comes from may
+	// be removed together with the one that makes the workload a function.
 	Replicas int `json:"replicas"`
 }
 
 // sleepRecords are keyed by the UID of the workload.
 type sleepRecords map[string]sleepRecord
 
-func (r sleepRecord) ref() ref { return ref{r.Namespace, r.Kind, r.Name} }
+func (r sleepRecord) ref() workloadRef { return workloadRef{r.Namespace, r.Kind, r.Name} }
 
-// startCount returns the number of replicas with which a workload wakes. A former function without
-// SlimFaas/ReplicasAtStart gets asFunction, the number that it had as a function.
-func startCount(o *object, asFunction int) int {
+// wakeReplicaCount returns the number of replicas to start a sleeping workload with. It returns fallback for
+// a workload that is no longer a function and has no SlimFaas/ReplicasAtStart annotation.
+func wakeReplicaCount(o *workloadObject, fallback int) int {
 	if !function.IsFunction(o.annotations) && o.annotations[function.AnnotationReplicasAtStart] == "" {
-		return asFunction
+		return fallback
 	}
 	spec, _ := function.Parse(o.name, o.annotations)
 	return max(spec.ReplicasAtStart, spec.ReplicasMin, 1)
 }
 
 // recordSleep records that the scaler has asked for zero replicas of o.
-func (d *Driver) recordSleep(o *object) {
+func (d *Driver) recordSleep(o *workloadObject) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.sleeping[o.uid] = sleepRecord{
-		Namespace: o.namespace, Kind: o.kind, Name: o.name, Generation: o.generation + 1, Replicas: startCount(o, 1),
+	d.sleepRecords[o.uid] = sleepRecord{
+		Namespace: o.namespace, Kind: o.kind, Name: o.name, Generation: o.generation + 1, Replicas: wakeReplicaCount(o, 1),
 	}
-	d.updateSleepRecord(o.ref)
+	d.updateSleepRecord(o.workloadRef)
 }
 
-// updateSleepRecord brings the record of a workload up to date with the view. The caller holds mu.
-func (d *Driver) updateSleepRecord(r ref) {
-	o := d.view.objects[r]
+// updateSleepRecord updates or deletes a workload's record after the cached workload has changed. The caller
+// holds d.mu.
+func (d *Driver) updateSleepRecord(r workloadRef) {
+	o := d.cluster.workloads[r]
 	if o == nil {
-		d.sleepChanged.Send()
+		d.sleepRecordsChanged.Send()
 		return
 	}
-	record, ok := d.sleeping[o.uid]
+	record, ok := d.sleepRecords[o.uid]
 	if !ok {
 		return
 	}
-	d.sleepChanged.Send()
+	d.sleepRecordsChanged.Send()
 	switch {
 	case o.generation < record.Generation: // the watch has not shown the sleep yet
 	case o.replicas > 0:
-		delete(d.sleeping, o.uid)
+		delete(d.sleepRecords, o.uid)
 	case o.generation > record.Generation+1:
-		// Two changes that no scaler saw may have been its user scaling it up and back to zero.
-		delete(d.sleeping, o.uid)
+		// The spec changed at least twice while no scaler watched. Its user may have scaled it up and back to
+		// zero, so the zero can no longer be attributed to SlimFaas.
+		delete(d.sleepRecords, o.uid)
 		if !function.IsFunction(o.annotations) {
 			const message = "It is no function any more, but stays at 0 replicas: it changed several times while no " +
 				"scaler watched, so its user may have scaled it to 0. Use kubectl scale to start it"
@@ -81,35 +85,35 @@ func (d *Driver) updateSleepRecord(r ref) {
 			d.recordEvent(o, corev1.EventTypeWarning, reasonNotRestored, message)
 		}
 	default:
-		record.Generation, record.Replicas = o.generation, startCount(o, record.Replicas)
-		d.sleeping[o.uid] = record
+		record.Generation, record.Replicas = o.generation, wakeReplicaCount(o, record.Replicas)
+		d.sleepRecords[o.uid] = record
 	}
 }
 
 // restoreWorkloads starts the workloads that SlimFaas put to sleep and that are no longer functions.
-// postponed is true if one of them has to wait because it is held at zero.
+// postponed is true if one was skipped because mustStayAtZero returned true for it.
 func (d *Driver) restoreWorkloads(
-	ctx context.Context, isHeld func(name, namespace string) bool,
+	ctx context.Context, mustStayAtZero func(name, namespace string) bool,
 ) (postponed bool, err error) {
-	for o, replicas := range d.findAbandoned() {
+	for o, replicas := range d.findWorkloadsToRestore() {
 		d.mu.Lock()
-		name := d.view.functionName(o.ref)
+		name := d.cluster.functionName(o.workloadRef)
 		d.mu.Unlock()
-		if isHeld(name, o.namespace) {
+		if mustStayAtZero(name, o.namespace) {
 			postponed = true
 			continue
 		}
-		bounded, cancel := context.WithTimeout(ctx, requestTimeout)
-		resourceVersion, failure := d.patchScale(bounded, o, replicas)
+		requestCtx, cancel := context.WithTimeout(ctx, requestTimeout)
+		resourceVersion, patchErr := d.patchScale(requestCtx, o, replicas)
 		cancel()
-		if apierrors.IsConflict(failure) {
+		if apierrors.IsConflict(patchErr) {
 			continue // the watch is about to show the newer object, which starts another pass
 		}
-		if failure != nil {
-			err = fmt.Errorf("restore %s: %w", o.key(), failure)
+		if patchErr != nil {
+			err = fmt.Errorf("restore %s: %w", o.key(), patchErr)
 			continue
 		}
-		d.applyScaleToView(o, replicas, resourceVersion)
+		d.cacheScaleResult(o, replicas, resourceVersion)
 		d.log.Info("restored a sleeping workload that is no longer a function", "workload", o.key(), "replicas", replicas)
 		d.recordEvent(o, corev1.EventTypeNormal, reasonRestored,
 			fmt.Sprintf("Scaled from 0 to %d: SlimFaas had put it to sleep, and it is no function any more", replicas))
@@ -117,25 +121,25 @@ func (d *Driver) restoreWorkloads(
 	return postponed, err
 }
 
-// findAbandoned returns the sleeping workloads that are no longer functions, each with the replica count to
+// findWorkloadsToRestore returns the sleeping workloads that are no longer functions, each with the replica count to
 // restore. It also drops the records of deleted workloads.
-func (d *Driver) findAbandoned() map[*object]int {
+func (d *Driver) findWorkloadsToRestore() map[*workloadObject]int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.session == nil {
-		return nil // the view may be out of date
+	if d.activeSession == nil {
+		return nil // no watch is running, so the cache may be out of date
 	}
-	abandoned := map[*object]int{}
-	for uid, record := range d.sleeping {
-		o := d.view.objects[record.ref()]
+	toRestore := map[*workloadObject]int{}
+	for uid, record := range d.sleepRecords {
+		o := d.cluster.workloads[record.ref()]
 		switch {
 		case o == nil || o.uid != uid:
-			delete(d.sleeping, uid)
+			delete(d.sleepRecords, uid)
 		case o.replicas == 0 && o.generation == record.Generation && !function.IsFunction(o.annotations):
-			abandoned[o] = record.Replicas
+			toRestore[o] = record.Replicas
 		}
 	}
-	return abandoned
+	return toRestore
 }
 
 // loadSleepRecords adds the stored records to those in memory, and returns the stored ones.
@@ -150,13 +154,13 @@ func (d *Driver) loadSleepRecords(ctx context.Context) (sleepRecords, error) {
 	stored := sleepRecords{}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for uid, text := range configMap.Data {
+	for uid, encoded := range configMap.Data {
 		var record sleepRecord
-		err := json.Unmarshal([]byte(text), &record)
+		err := json.Unmarshal([]byte(encoded), &record)
 		stored[uid] = record // an invalid entry is removed by the next save
-		if err == nil && record.Replicas > 0 && record.Generation > d.sleeping[uid].Generation {
-			d.sleeping[uid] = record
-			if d.session != nil {
+		if err == nil && record.Replicas > 0 && record.Generation > d.sleepRecords[uid].Generation {
+			d.sleepRecords[uid] = record
+			if d.activeSession != nil {
 				d.updateSleepRecord(record.ref())
 			}
 		}
@@ -167,7 +171,7 @@ func (d *Driver) loadSleepRecords(ctx context.Context) (sleepRecords, error) {
 // saveSleepRecords writes the differences between the records in memory and stored, and returns what is stored now.
 func (d *Driver) saveSleepRecords(ctx context.Context, stored sleepRecords) (sleepRecords, error) {
 	d.mu.Lock()
-	current := maps.Clone(d.sleeping)
+	current := maps.Clone(d.sleepRecords)
 	d.mu.Unlock()
 	if maps.Equal(current, stored) {
 		return stored, nil
@@ -182,11 +186,11 @@ func (d *Driver) saveSleepRecords(ctx context.Context, stored sleepRecords) (sle
 		if record == stored[uid] {
 			continue
 		}
-		text, err := json.Marshal(record)
+		encoded, err := json.Marshal(record)
 		if err != nil {
 			return stored, fmt.Errorf("encode the record of %s: %w", record.Name, err)
 		}
-		changes[uid] = string(text)
+		changes[uid] = string(encoded)
 	}
 	body, err := json.Marshal(map[string]any{"data": changes})
 	if err != nil {

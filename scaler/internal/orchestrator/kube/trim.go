@@ -10,8 +10,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
-// The functions in this file are informer transforms that drop every field the driver does not read.
-// Untrimmed, 6,000 pods alone would exceed the scaler's memory budget.
+// The functions in this file are informer transforms that drop every field the driver does not read. Without
+// them, the pods of a large installation (6,000 pods) alone would exceed the scaler's memory limit.
 
 func trimDeployment(object any) (any, error) {
 	if d, ok := object.(*appsv1.Deployment); ok {
@@ -26,12 +26,12 @@ func trimDeployment(object any) (any, error) {
 	return trimMeta(object)
 }
 
-// trimDeploymentConditions keeps only ReplicaFailure, which explains refused pods. The other conditions
-// change with every pod.
-func trimDeploymentConditions(all []appsv1.DeploymentCondition) (kept []appsv1.DeploymentCondition) {
-	for i := range all {
-		if all[i].Type == appsv1.DeploymentReplicaFailure {
-			kept = append(kept, all[i])
+// trimDeploymentConditions keeps only ReplicaFailure, which explains why pods cannot be created. The other
+// conditions change with every pod.
+func trimDeploymentConditions(conditions []appsv1.DeploymentCondition) (kept []appsv1.DeploymentCondition) {
+	for i := range conditions {
+		if conditions[i].Type == appsv1.DeploymentReplicaFailure {
+			kept = append(kept, conditions[i])
 		}
 	}
 	return kept
@@ -79,11 +79,11 @@ func trimPod(object any) (any, error) {
 	containers := make([]corev1.Container, 0, len(p.Spec.Containers))
 	for i := range p.Spec.Containers {
 		c := &p.Spec.Containers[i]
-		kept := corev1.Container{Name: c.Name, Ports: c.Ports, ReadinessProbe: c.ReadinessProbe, StartupProbe: c.StartupProbe}
+		trimmed := corev1.Container{Name: c.Name, Ports: c.Ports, ReadinessProbe: c.ReadinessProbe, StartupProbe: c.StartupProbe}
 		if c.Lifecycle != nil && c.Lifecycle.PostStart != nil {
-			kept.Lifecycle = &corev1.Lifecycle{PostStart: &corev1.LifecycleHandler{}} // only its presence matters
+			trimmed.Lifecycle = &corev1.Lifecycle{PostStart: &corev1.LifecycleHandler{}} // only its presence matters
 		}
-		containers = append(containers, kept)
+		containers = append(containers, trimmed)
 	}
 	var sidecars []corev1.Container // those that affect readiness or may receive calls
 	for i := range p.Spec.InitContainers {
@@ -104,8 +104,8 @@ func trimPod(object any) (any, error) {
 		ContainerStatuses:     trimContainerStatuses(p.Status.ContainerStatuses),
 		InitContainerStatuses: trimContainerStatuses(p.Status.InitContainerStatuses),
 	}
-	if hash := p.Labels[hashLabel]; hash != "" {
-		p.Labels = map[string]string{hashLabel: hash}
+	if hash := p.Labels[podTemplateHashLabel]; hash != "" {
+		p.Labels = map[string]string{podTemplateHashLabel: hash}
 	} else if hash := p.Labels[rolloutHashLabel]; hash != "" {
 		p.Labels = map[string]string{rolloutHashLabel: hash}
 	} else {
@@ -125,33 +125,34 @@ func trimOwnPod(object any) (any, error) {
 	if !ok {
 		return object, nil
 	}
-	requested := sumRequests(&p.Spec)
+	requests := sumRequests(&p.Spec)
 	_, err := trimPod(p)
-	p.Spec.Resources = requested
+	p.Spec.Resources = requests
 	return p, err
 }
 
-func trimPodConditions(all []corev1.PodCondition) (kept []corev1.PodCondition) {
-	for i := range all {
-		if all[i].Type == corev1.PodReady || all[i].Type == corev1.PodScheduled {
-			kept = append(kept, all[i])
+func trimPodConditions(conditions []corev1.PodCondition) (kept []corev1.PodCondition) {
+	for i := range conditions {
+		if conditions[i].Type == corev1.PodReady || conditions[i].Type == corev1.PodScheduled {
+			kept = append(kept, conditions[i])
 		}
 	}
 	return kept
 }
 
-func trimContainerStatuses(all []corev1.ContainerStatus) []corev1.ContainerStatus {
-	kept := make([]corev1.ContainerStatus, 0, len(all))
-	for i := range all {
-		kept = append(kept, corev1.ContainerStatus{
-			Name: all[i].Name, State: all[i].State, LastTerminationState: all[i].LastTerminationState,
-			RestartCount: all[i].RestartCount, Started: all[i].Started,
+func trimContainerStatuses(statuses []corev1.ContainerStatus) []corev1.ContainerStatus {
+	trimmed := make([]corev1.ContainerStatus, 0, len(statuses))
+	for i := range statuses {
+		trimmed = append(trimmed, corev1.ContainerStatus{
+			Name: statuses[i].Name, State: statuses[i].State, LastTerminationState: statuses[i].LastTerminationState,
+			RestartCount: statuses[i].RestartCount, Started: statuses[i].Started,
 		})
 	}
-	return kept
+	return trimmed
 }
 
-// functionPodAnnotations is shared by all pods that are annotated as a function. It is never changed.
+// functionPodAnnotations replaces the annotations of every pod that is annotated as a function, so that all
+// of them share one map. It is never changed.
 var functionPodAnnotations = map[string]string{function.AnnotationFunction: "true"}
 
 // trimMeta drops an object's managed fields, and the unused metadata of pods and Services.
@@ -163,11 +164,11 @@ func trimMeta(object any) (any, error) {
 	meta.SetManagedFields(nil)
 	switch object.(type) {
 	case *corev1.Pod:
-		var kept map[string]string
+		var annotations map[string]string
 		if function.IsFunction(meta.GetAnnotations()) {
-			kept = functionPodAnnotations
+			annotations = functionPodAnnotations
 		}
-		meta.SetAnnotations(kept)
+		meta.SetAnnotations(annotations)
 	case *corev1.Service:
 		meta.SetLabels(nil)
 		meta.SetAnnotations(nil)

@@ -11,56 +11,56 @@ import (
 
 var _ orchestrator.Meter = (*Driver)(nil)
 
-// Usage implements orchestrator.Meter. It reports resource requests, because they are the capacity that pods
-// reserve and the watches already have them. Sleeping functions are included, and functions without requests
-// are omitted.
+// Usage implements orchestrator.Meter. It reports resource requests rather than measurements, because they
+// are the capacity that pods reserve and the informers have already cached them. Sleeping functions are
+// included, and functions without requests are omitted.
 func (d *Driver) Usage(context.Context) (orchestrator.Usage, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.view == nil {
+	if d.cluster == nil {
 		return orchestrator.Usage{}, nil
 	}
-	return d.view.usage(), nil
+	return d.cluster.usage(), nil
 }
 
-func (v *view) usage() orchestrator.Usage {
+func (v *clusterCache) usage() orchestrator.Usage {
 	usage := orchestrator.Usage{Replicas: map[string]orchestrator.Resources{}}
-	for r, o := range v.objects {
+	for r, o := range v.workloads {
 		if o.requests != (podRequests{}) && function.IsFunction(o.annotations) {
 			usage.Replicas[r.key()] = o.requests.toResources()
 		}
 	}
-	var own podRequests
-	for _, requested := range v.ownRequests {
-		own.bytes, own.millicores = own.bytes+requested.bytes, own.millicores+requested.millicores
+	var slimfaasTotal podRequests
+	for _, requests := range v.ownPodRequests {
+		slimfaasTotal.memoryBytes, slimfaasTotal.millicores = slimfaasTotal.memoryBytes+requests.memoryBytes, slimfaasTotal.millicores+requests.millicores
 	}
-	if own != (podRequests{}) {
-		usage.Own = own.toResources()
+	if slimfaasTotal != (podRequests{}) {
+		usage.Own = slimfaasTotal.toResources()
 	}
 	return usage
 }
 
 // putOwnPod records the requests of one of SlimFaas's own pods while it is running.
-func (v *view) putOwnPod(pod *corev1.Pod) {
-	delete(v.ownRequests, pod.Name)
+func (v *clusterCache) putOwnPod(pod *corev1.Pod) {
+	delete(v.ownPodRequests, pod.Name)
 	if pod.Status.Phase == corev1.PodRunning {
-		v.ownRequests[pod.Name] = requestsOf(&pod.Spec)
+		v.ownPodRequests[pod.Name] = requestsOf(&pod.Spec)
 	}
 }
 
 // podRequests is the memory and CPU that a pod requests.
-type podRequests struct{ bytes, millicores int64 }
+type podRequests struct{ memoryBytes, millicores int64 }
 
 func (r podRequests) toResources() orchestrator.Resources {
-	return orchestrator.Resources{Memory: r.bytes, Cores: float64(r.millicores) / 1000, Requested: true}
+	return orchestrator.Resources{Memory: r.memoryBytes, Cores: float64(r.millicores) / 1000, Requested: true}
 }
 
 func requestsOf(pod *corev1.PodSpec) podRequests {
-	all := sumRequests(pod)
-	if all == nil {
+	total := sumRequests(pod)
+	if total == nil {
 		return podRequests{}
 	}
-	return podRequests{bytes: all.Requests.Memory().Value(), millicores: all.Requests.Cpu().MilliValue()}
+	return podRequests{memoryBytes: total.Requests.Memory().Value(), millicores: total.Requests.Cpu().MilliValue()}
 }
 
 // sumRequests returns a running pod's requests in the form of pod-level requests, or nil if it has none.
@@ -69,7 +69,7 @@ func requestsOf(pod *corev1.PodSpec) podRequests {
 func sumRequests(pod *corev1.PodSpec) *corev1.ResourceRequirements {
 	sum := corev1.ResourceList{}
 	for _, name := range []corev1.ResourceName{corev1.ResourceMemory, corev1.ResourceCPU} {
-		add := func(resources *corev1.ResourceRequirements) {
+		addRequest := func(resources *corev1.ResourceRequirements) {
 			amount, ok := resources.Requests[name]
 			if !ok {
 				amount, ok = resources.Limits[name]
@@ -81,18 +81,18 @@ func sumRequests(pod *corev1.PodSpec) *corev1.ResourceRequirements {
 			}
 		}
 		for i := range pod.Containers {
-			add(&pod.Containers[i].Resources)
+			addRequest(&pod.Containers[i].Resources)
 		}
 		for i := range pod.InitContainers {
 			if c := &pod.InitContainers[i]; isSidecar(c) {
-				add(&c.Resources)
+				addRequest(&c.Resources)
 			}
 		}
 		if podLevel := pod.Resources; podLevel != nil {
 			if amount, ok := podLevel.Requests[name]; ok {
 				sum[name] = amount
 			} else if _, ok := sum[name]; !ok {
-				add(podLevel)
+				addRequest(podLevel)
 			}
 		}
 	}

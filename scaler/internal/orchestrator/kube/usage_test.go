@@ -43,7 +43,7 @@ func TestUsageOfSleepingFunctionIsItsRequests(t *testing.T) {
 	} {
 		text := `{"metadata": {"namespace": "ns", "name": "web", "annotations": {"SlimFaas/Function": "true"}},
 			"spec": {"replicas": 0, "template": {"spec": {` + pod + `}}}}`
-		v := newView("ns")
+		v := newClusterCache("ns")
 		v.putObject(objectFromDeployment(decodeAndTrim[appsv1.Deployment](t, trimDeployment, text)))
 		v.putObject(objectFromStatefulSet(decodeAndTrim[appsv1.StatefulSet](t, trimStatefulSet, text)))
 		for _, key := range []string{"ns/Deployment/web", "ns/StatefulSet/web"} {
@@ -56,7 +56,7 @@ func TestUsageOfSleepingFunctionIsItsRequests(t *testing.T) {
 
 func TestOwnUsageCountsOnlyRunningPods(t *testing.T) {
 	t.Parallel()
-	v := newView("ns")
+	v := newClusterCache("ns")
 	updates := [][2]string{{"edge", "Running"}, {"queue", "Running"}, {"certs", "Running"}, {"certs", "Succeeded"}}
 	for _, pod := range updates {
 		v.putOwnPod(decodeAndTrim[corev1.Pod](t, trimOwnPod, `{"metadata": {"name": "`+pod[0]+`"},

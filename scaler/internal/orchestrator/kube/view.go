@@ -17,57 +17,57 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
-// Kinds of workloads, as Kubernetes and /status-function write them.
+// Kinds of workloads, the objects that can run a function, spelled as in Kubernetes.
 const (
-	deployment  = "Deployment"
-	statefulSet = "StatefulSet"
+	kindDeployment  = "Deployment"
+	kindStatefulSet = "StatefulSet"
 )
 
-// ref names one workload.
-type ref struct{ namespace, kind, name string }
+// workloadRef names one workload.
+type workloadRef struct{ namespace, kind, name string }
 
-func (r ref) key() string { return r.namespace + "/" + r.kind + "/" + r.name }
+func (r workloadRef) key() string { return r.namespace + "/" + r.kind + "/" + r.name }
 
-// object holds the fields of a Deployment or StatefulSet that the driver uses. It is immutable once it is in
-// the view.
-type object struct {
-	ref
+// workloadObject holds the fields of a Deployment or StatefulSet that the driver uses. It is immutable once
+// it is in the clusterCache.
+type workloadObject struct {
+	workloadRef
 	uid             string
 	generation      int64
 	resourceVersion string
 	replicas        int
 	annotations     map[string]string
-	created         time.Time
+	createdAt       time.Time
 	// progressDeadline is 0 if the workload has none.
-	progressDeadline time.Duration
-	ordered          bool // a StatefulSet that starts its pods one at a time
-	// deletesVolumes is true for a StatefulSet whose claims Kubernetes deletes when it is scaled down.
-	deletesVolumes bool
-	ownership      replicasOwnership
-	dotnetImage    string // set if the workload is SlimFaas for .NET
-	podLabels      map[string]string
-	requests       podRequests // of one pod
-	refusal        string      // see deploymentRefusal; always empty for a StatefulSet
-	// containers and previousContainers are the container names in the current and the previous template.
-	// Pods of both exist during a rollout.
-	containers, previousContainers []string
+	progressDeadline  time.Duration
+	startsPodsInOrder bool // true for a StatefulSet with the OrderedReady policy
+	// deletesVolumesOnScaleDown is true for a StatefulSet whose claims Kubernetes deletes when it is scaled down.
+	deletesVolumesOnScaleDown bool
+	replicasOwnership         replicasOwnership
+	dotnetImage               string // set if the workload is SlimFaas for .NET
+	podLabels                 map[string]string
+	requests                  podRequests // of one pod
+	podCreateError            string      // see deploymentPodCreateError; always empty for a StatefulSet
+	// containerNames and previousContainerNames come from the current and the previous template. Pods of both
+	// exist during a rollout.
+	containerNames, previousContainerNames []string
 
 	templateHash string
 }
 
-// revision returns a version that changes with the object's spec but not with its status. A rollout changes
-// it too, which a scaling decision must notice.
-func (o *object) revision() orchestrator.Revision {
+// revision returns a version that changes with the object's spec but not with its status. It also changes
+// with a rollout, so that a scaling decision made before the rollout is rejected as a conflict.
+func (o *workloadObject) revision() orchestrator.Revision {
 	return orchestrator.Revision(o.uid[:min(len(o.uid), 8)] + "." + strconv.FormatInt(o.generation, 10))
 }
 
-func (o *object) scaleState() orchestrator.Scaled {
+func (o *workloadObject) scaleState() orchestrator.Scaled {
 	return orchestrator.Scaled{Wanted: o.replicas, Revision: o.revision()}
 }
 
 // noScaleDownReason returns why the object's replicas must never be lowered, or "" if they may be.
-func (o *object) noScaleDownReason() string {
-	if !o.deletesVolumes {
+func (o *workloadObject) noScaleDownReason() string {
+	if !o.deletesVolumesOnScaleDown {
 		return ""
 	}
 	return function.VolumeProtection(o.annotations)
@@ -75,54 +75,55 @@ func (o *object) noScaleDownReason() string {
 
 // autoscaler holds the fields of a HorizontalPodAutoscaler that the driver uses.
 type autoscaler struct {
-	name        string
-	target      ref
-	minReplicas int
-	keda        bool // owned by a KEDA ScaledObject
+	name            string
+	target          workloadRef
+	minReplicas     int
+	isManagedByKEDA bool // owned by a KEDA ScaledObject
 }
 
 // trackedPod is a pod together with its owner and readiness history.
 type trackedPod struct {
-	pod       *corev1.Pod
-	owner     ref
-	lastReady *corev1.Pod // the pod when it was last seen ready, or nil
+	pod          *corev1.Pod
+	owner        workloadRef
+	lastReadyPod *corev1.Pod // the pod when it was last seen ready, or nil
 }
 
-// view is the in-memory state of all watched objects. Methods that change it return the affected workloads.
-// It is not safe for concurrent use.
-type view struct {
+// clusterCache is the in-memory state of all watched objects. Methods that change it return the affected
+// workloads. It is not safe for concurrent use.
+type clusterCache struct {
 	namespace          string // empty if several are watched; function names then include the namespace
-	objects            map[ref]*object
+	workloads          map[workloadRef]*workloadObject
 	pods               map[string]*trackedPod // by namespace/name
-	podsByOwner        map[ref]map[string]*trackedPod
+	podsByOwner        map[workloadRef]map[string]*trackedPod
 	autoscalers        map[string]*autoscaler // by namespace/name
-	autoscalerByTarget map[ref]*autoscaler
-	dotnetInstalls     map[string]string         // name of the SlimFaas for .NET StatefulSet, by namespace
-	services           map[string][]*servicePort // by namespace/name
-	servicesByLabel    map[string][]*servicePort // by serviceIndexKey
-	refusals           map[ref]string            // why a StatefulSet's pods are refused, from its Events
-	servicesForbidden  map[string]bool           // namespaces whose Services may not be read; "" means all
-	markingForbidden   map[string]bool           // likewise for setting the pod deletion cost
-	ownRequests        map[string]podRequests    // of SlimFaas's own running pods, by name
-	changes            map[ref][]replicaChange   // the last changes of each function's replicas, oldest first
-	// unscalable holds owners that cannot be scaled, by namespace/name of their annotated pods.
-	unscalable     map[string]ref
-	onMisannotated func(r ref, why string) // optional; called if SlimFaas/Function looks mistyped
+	autoscalerByTarget map[workloadRef]*autoscaler
+	dotnetInstalls     map[string]string               // name of the SlimFaas for .NET StatefulSet, by namespace
+	services           map[string][]*servicePort       // by namespace/name
+	servicesByLabel    map[string][]*servicePort       // by serviceIndexKey
+	podCreateErrors    map[workloadRef]string          // why a StatefulSet's pods cannot be created, from its Events
+	servicesForbidden  map[string]bool                 // namespaces whose Services may not be read; "" means all
+	podPatchForbidden  map[string]bool                 // likewise for setting the pod deletion cost
+	ownPodRequests     map[string]podRequests          // of SlimFaas's own running pods, by name
+	replicaChanges     map[workloadRef][]replicaChange // the last changes of each function's replicas, oldest first
+	// unscalableOwners holds the owners, such as a DaemonSet, of pods that are annotated as a function but
+	// cannot be scaled by SlimFaas. The key is the pod's namespace/name.
+	unscalableOwners map[string]workloadRef
+	onMisannotated   func(r workloadRef, reason string) // optional; called if SlimFaas/Function looks mistyped
 }
 
-func newView(namespace string) *view {
-	return &view{
-		namespace: namespace, objects: map[ref]*object{}, pods: map[string]*trackedPod{},
-		podsByOwner: map[ref]map[string]*trackedPod{},
-		autoscalers: map[string]*autoscaler{}, autoscalerByTarget: map[ref]*autoscaler{}, dotnetInstalls: map[string]string{},
+func newClusterCache(namespace string) *clusterCache {
+	return &clusterCache{
+		namespace: namespace, workloads: map[workloadRef]*workloadObject{}, pods: map[string]*trackedPod{},
+		podsByOwner: map[workloadRef]map[string]*trackedPod{},
+		autoscalers: map[string]*autoscaler{}, autoscalerByTarget: map[workloadRef]*autoscaler{}, dotnetInstalls: map[string]string{},
 		services: map[string][]*servicePort{}, servicesByLabel: map[string][]*servicePort{},
-		servicesForbidden: map[string]bool{}, markingForbidden: map[string]bool{}, refusals: map[ref]string{},
-		ownRequests: map[string]podRequests{}, changes: map[ref][]replicaChange{}, unscalable: map[string]ref{},
+		servicesForbidden: map[string]bool{}, podPatchForbidden: map[string]bool{}, podCreateErrors: map[workloadRef]string{},
+		ownPodRequests: map[string]podRequests{}, replicaChanges: map[workloadRef][]replicaChange{}, unscalableOwners: map[string]workloadRef{},
 	}
 }
 
 // functionName returns the name under which a workload is called.
-func (v *view) functionName(r ref) string {
+func (v *clusterCache) functionName(r workloadRef) string {
 	if v.namespace == "" {
 		return r.name + "." + r.namespace
 	}
@@ -131,17 +132,17 @@ func (v *view) functionName(r ref) string {
 
 // findFunction returns the workload behind a function name, or nil. A Deployment takes precedence over a
 // StatefulSet of the same name.
-func (v *view) findFunction(name string) *object {
+func (v *clusterCache) findFunction(name string) *workloadObject {
 	namespace := v.namespace
 	if namespace == "" {
-		at := strings.LastIndexByte(name, '.') // a namespace has no dot
-		if at < 0 {
+		dot := strings.LastIndexByte(name, '.') // a namespace has no dot
+		if dot < 0 {
 			return nil
 		}
-		name, namespace = name[:at], name[at+1:]
+		name, namespace = name[:dot], name[dot+1:]
 	}
-	for _, kind := range []string{deployment, statefulSet} {
-		if o := v.objects[ref{namespace, kind, name}]; o != nil && function.IsFunction(o.annotations) {
+	for _, kind := range []string{kindDeployment, kindStatefulSet} {
+		if o := v.workloads[workloadRef{namespace, kind, name}]; o != nil && function.IsFunction(o.annotations) {
 			return o
 		}
 	}
@@ -150,16 +151,16 @@ func (v *view) findFunction(name string) *object {
 
 // relevantAnnotations merges the SlimFaas/ and prometheus.io/ annotations of an object and of its pod
 // template. The template takes precedence; it is where SlimFaas for .NET reads them.
-func relevantAnnotations(own, template map[string]string) map[string]string {
-	all := map[string]string{}
-	for _, from := range []map[string]string{own, template} {
-		for key, value := range from {
+func relevantAnnotations(objectAnnotations, templateAnnotations map[string]string) map[string]string {
+	merged := map[string]string{}
+	for _, annotations := range []map[string]string{objectAnnotations, templateAnnotations} {
+		for key, value := range annotations {
 			if strings.HasPrefix(key, "SlimFaas/") || strings.HasPrefix(key, "prometheus.io/") {
-				all[key] = value
+				merged[key] = value
 			}
 		}
 	}
-	return all
+	return merged
 }
 
 func replicasOrDefault(n *int32) int {
@@ -169,16 +170,16 @@ func replicasOrDefault(n *int32) int {
 	return int(*n)
 }
 
-func objectFromDeployment(d *appsv1.Deployment) *object {
-	o := &object{
-		ref: ref{d.Namespace, deployment, d.Name}, uid: string(d.UID), generation: d.Generation,
+func objectFromDeployment(d *appsv1.Deployment) *workloadObject {
+	o := &workloadObject{
+		workloadRef: workloadRef{d.Namespace, kindDeployment, d.Name}, uid: string(d.UID), generation: d.Generation,
 		resourceVersion: d.ResourceVersion,
 		replicas:        replicasOrDefault(d.Spec.Replicas),
 		annotations:     relevantAnnotations(d.Annotations, d.Spec.Template.Annotations),
-		created:         d.CreationTimestamp.Time, refusal: deploymentRefusal(d), requests: requestsOf(&d.Spec.Template.Spec),
-		podLabels: d.Spec.Template.Labels, containers: containerNames(d.Spec.Template.Spec.Containers),
-		templateHash: templateHash(&d.Spec.Template),
-		ownership:    readReplicasOwnership(&d.ObjectMeta),
+		createdAt:       d.CreationTimestamp.Time, podCreateError: deploymentPodCreateError(d), requests: requestsOf(&d.Spec.Template.Spec),
+		podLabels: d.Spec.Template.Labels, containerNames: containerNames(d.Spec.Template.Spec.Containers),
+		templateHash:      templateHash(&d.Spec.Template),
+		replicasOwnership: readReplicasOwnership(&d.ObjectMeta),
 	}
 	if deadline := d.Spec.ProgressDeadlineSeconds; deadline != nil {
 		o.progressDeadline = time.Duration(*deadline) * time.Second
@@ -193,20 +194,20 @@ func containerNames(containers []corev1.Container) (names []string) {
 	return names
 }
 
-func objectFromStatefulSet(s *appsv1.StatefulSet) *object {
-	o := &object{
-		ref: ref{s.Namespace, statefulSet, s.Name}, uid: string(s.UID), generation: s.Generation,
+func objectFromStatefulSet(s *appsv1.StatefulSet) *workloadObject {
+	o := &workloadObject{
+		workloadRef: workloadRef{s.Namespace, kindStatefulSet, s.Name}, uid: string(s.UID), generation: s.Generation,
 		resourceVersion: s.ResourceVersion,
 		replicas:        replicasOrDefault(s.Spec.Replicas),
 		annotations:     relevantAnnotations(s.Annotations, s.Spec.Template.Annotations),
-		created:         s.CreationTimestamp.Time, requests: requestsOf(&s.Spec.Template.Spec),
-		ordered:   s.Spec.PodManagementPolicy != appsv1.ParallelPodManagement,
-		podLabels: s.Spec.Template.Labels, containers: containerNames(s.Spec.Template.Spec.Containers),
-		templateHash: templateHash(&s.Spec.Template),
-		ownership:    readReplicasOwnership(&s.ObjectMeta),
+		createdAt:       s.CreationTimestamp.Time, requests: requestsOf(&s.Spec.Template.Spec),
+		startsPodsInOrder: s.Spec.PodManagementPolicy != appsv1.ParallelPodManagement,
+		podLabels:         s.Spec.Template.Labels, containerNames: containerNames(s.Spec.Template.Spec.Containers),
+		templateHash:      templateHash(&s.Spec.Template),
+		replicasOwnership: readReplicasOwnership(&s.ObjectMeta),
 	}
 	if policy := s.Spec.PersistentVolumeClaimRetentionPolicy; policy != nil {
-		o.deletesVolumes = policy.WhenScaled == appsv1.DeletePersistentVolumeClaimRetentionPolicyType
+		o.deletesVolumesOnScaleDown = policy.WhenScaled == appsv1.DeletePersistentVolumeClaimRetentionPolicyType
 	}
 	for i := range s.Spec.Template.Spec.Containers {
 		if image := s.Spec.Template.Spec.Containers[i].Image; isDotnetImage(image) {
@@ -219,41 +220,41 @@ func objectFromStatefulSet(s *appsv1.StatefulSet) *object {
 // isDotnetImage reports whether image is SlimFaas for .NET, which would compete for the same functions.
 func isDotnetImage(image string) bool {
 	path, _, _ := strings.Cut(image, "@")
-	if at := strings.LastIndexByte(path, ':'); at > strings.LastIndexByte(path, '/') {
-		path = path[:at]
+	if colon := strings.LastIndexByte(path, ':'); colon > strings.LastIndexByte(path, '/') {
+		path = path[:colon]
 	}
 	return path == "axaguildev/slimfaas" || strings.HasSuffix(path, "/axaguildev/slimfaas")
 }
 
 func autoscalerFromHPA(h *autoscalingv2.HorizontalPodAutoscaler) *autoscaler {
 	a := &autoscaler{name: h.Name, minReplicas: replicasOrDefault(h.Spec.MinReplicas)}
-	a.target = ref{h.Namespace, h.Spec.ScaleTargetRef.Kind, h.Spec.ScaleTargetRef.Name}
+	a.target = workloadRef{h.Namespace, h.Spec.ScaleTargetRef.Kind, h.Spec.ScaleTargetRef.Name}
 	for i := range h.OwnerReferences {
-		a.keda = a.keda || h.OwnerReferences[i].Kind == "ScaledObject"
+		a.isManagedByKEDA = a.isManagedByKEDA || h.OwnerReferences[i].Kind == "ScaledObject"
 	}
 	return a
 }
 
-// putObject stores o unless the view has a newer generation, which happens when a response overtakes the
-// watch.
-func (v *view) putObject(o *object) (changed []ref) {
-	if old := v.objects[o.ref]; v.onMisannotated != nil && (old == nil || old.generation != o.generation) {
-		if why := function.DiagnoseFunctionAnnotation(o.annotations); why != "" {
-			v.onMisannotated(o.ref, why)
+// putObject stores o unless the cache has a newer generation, which happens when the response to a request
+// arrives before the watch's older events.
+func (v *clusterCache) putObject(o *workloadObject) (changed []workloadRef) {
+	if old := v.workloads[o.workloadRef]; v.onMisannotated != nil && (old == nil || old.generation != o.generation) {
+		if reason := function.DiagnoseFunctionAnnotation(o.annotations); reason != "" {
+			v.onMisannotated(o.workloadRef, reason)
 		}
 	}
-	if old := v.objects[o.ref]; old != nil && old.uid == o.uid {
+	if old := v.workloads[o.workloadRef]; old != nil && old.uid == o.uid {
 		if old.generation > o.generation {
 			return nil
 		}
-		v.noteReplicaChange(old, o)
-		o.previousContainers = old.previousContainers
-		if !slices.Equal(old.containers, o.containers) {
-			o.previousContainers = old.containers
+		v.recordReplicaChange(old, o)
+		o.previousContainerNames = old.previousContainerNames
+		if !slices.Equal(old.containerNames, o.containerNames) {
+			o.previousContainerNames = old.containerNames
 		}
 	}
-	v.objects[o.ref] = o
-	changed = append(changed, o.ref)
+	v.workloads[o.workloadRef] = o
+	changed = append(changed, o.workloadRef)
 	if o.dotnetImage != "" && v.dotnetInstalls[o.namespace] == "" {
 		v.dotnetInstalls[o.namespace] = o.name
 		changed = v.workloadsIn(o.namespace)
@@ -261,40 +262,40 @@ func (v *view) putObject(o *object) (changed []ref) {
 	return changed
 }
 
-func (v *view) removeObject(r ref) (changed []ref) {
-	delete(v.objects, r)
-	delete(v.refusals, r)
-	delete(v.changes, r)
-	if r.kind == statefulSet && v.dotnetInstalls[r.namespace] == r.name {
+func (v *clusterCache) removeObject(r workloadRef) (changed []workloadRef) {
+	delete(v.workloads, r)
+	delete(v.podCreateErrors, r)
+	delete(v.replicaChanges, r)
+	if r.kind == kindStatefulSet && v.dotnetInstalls[r.namespace] == r.name {
 		delete(v.dotnetInstalls, r.namespace)
 		return append(v.workloadsIn(r.namespace), r)
 	}
-	return []ref{r}
+	return []workloadRef{r}
 }
 
-func (v *view) workloadsIn(namespace string) (all []ref) {
-	for r := range v.objects {
+func (v *clusterCache) workloadsIn(namespace string) (refs []workloadRef) {
+	for r := range v.workloads {
 		if r.namespace == namespace {
-			all = append(all, r)
+			refs = append(refs, r)
 		}
 	}
-	return all
+	return refs
 }
 
-func (v *view) putPod(pod *corev1.Pod) []ref {
+func (v *clusterCache) putPod(pod *corev1.Pod) []workloadRef {
 	key := pod.Namespace + "/" + pod.Name
-	owner, owned := podOwner(pod)
+	owner, hasOwner := podOwner(pod)
 	old := v.pods[key]
-	defer v.noteUnscalable(pod)
-	if !owned {
+	defer v.recordUnscalableOwner(pod)
+	if !hasOwner {
 		return v.removePod(pod.Namespace, pod.Name)
 	}
 	tracked := &trackedPod{pod: pod, owner: owner}
 	if old != nil {
-		tracked.lastReady = old.lastReady
+		tracked.lastReadyPod = old.lastReadyPod
 	}
 	if v.replicaOf(tracked).Phase == orchestrator.Ready {
-		tracked.lastReady = pod
+		tracked.lastReadyPod = pod
 	}
 	v.pods[key] = tracked
 	if v.podsByOwner[owner] == nil {
@@ -303,14 +304,14 @@ func (v *view) putPod(pod *corev1.Pod) []ref {
 	v.podsByOwner[owner][pod.Name] = tracked
 	if old != nil && old.owner != owner { // the pod name was reused, as when a StatefulSet replaces a Deployment
 		delete(v.podsByOwner[old.owner], pod.Name)
-		return []ref{owner, old.owner}
+		return []workloadRef{owner, old.owner}
 	}
-	return []ref{owner}
+	return []workloadRef{owner}
 }
 
-func (v *view) removePod(namespace, name string) []ref {
+func (v *clusterCache) removePod(namespace, name string) []workloadRef {
 	key := namespace + "/" + name
-	delete(v.unscalable, key)
+	delete(v.unscalableOwners, key)
 	old := v.pods[key]
 	if old == nil {
 		return nil
@@ -320,17 +321,17 @@ func (v *view) removePod(namespace, name string) []ref {
 	if len(v.podsByOwner[old.owner]) == 0 {
 		delete(v.podsByOwner, old.owner)
 	}
-	return []ref{old.owner}
+	return []workloadRef{old.owner}
 }
 
-func (v *view) putAutoscaler(namespace string, a *autoscaler) []ref {
+func (v *clusterCache) putAutoscaler(namespace string, a *autoscaler) []workloadRef {
 	changed := append(v.removeAutoscaler(namespace, a.name), a.target)
 	v.autoscalers[namespace+"/"+a.name] = a
 	v.autoscalerByTarget[a.target] = a
 	return changed
 }
 
-func (v *view) removeAutoscaler(namespace, name string) []ref {
+func (v *clusterCache) removeAutoscaler(namespace, name string) []workloadRef {
 	key := namespace + "/" + name
 	old := v.autoscalers[key]
 	if old == nil {
@@ -340,48 +341,50 @@ func (v *view) removeAutoscaler(namespace, name string) []ref {
 	if v.autoscalerByTarget[old.target] == old {
 		delete(v.autoscalerByTarget, old.target)
 	}
-	return []ref{old.target}
+	return []workloadRef{old.target}
 }
 
-// putService stores a Service. It returns one port each of its old and new version, for workloadsSelectedBy.
-func (v *view) putService(s *corev1.Service) []*servicePort {
+// putService stores a Service. It returns one port of the Service's old version and one of its new version.
+// Each carries that version's selector, so workloadsSelectedBy can find the workloads that the change
+// affects.
+func (v *clusterCache) putService(s *corev1.Service) []*servicePort {
 	changed := v.removeService(s.Namespace, s.Name)
 	ports := candidatePorts(s)
 	if len(ports) == 0 {
 		return changed
 	}
 	v.services[s.Namespace+"/"+s.Name] = ports
-	label := serviceIndexKey(ports[0])
-	v.servicesByLabel[label] = append(v.servicesByLabel[label], ports...)
+	indexKey := serviceIndexKey(ports[0])
+	v.servicesByLabel[indexKey] = append(v.servicesByLabel[indexKey], ports...)
 	return append(changed, ports[0])
 }
 
-func (v *view) removeService(namespace, name string) []*servicePort {
+func (v *clusterCache) removeService(namespace, name string) []*servicePort {
 	key := namespace + "/" + name
 	old := v.services[key]
 	if len(old) == 0 {
 		return nil
 	}
 	delete(v.services, key)
-	label := serviceIndexKey(old[0])
-	left := slices.DeleteFunc(v.servicesByLabel[label], func(s *servicePort) bool { return s.name == name })
-	v.servicesByLabel[label] = left
-	if len(left) == 0 {
-		delete(v.servicesByLabel, label)
+	indexKey := serviceIndexKey(old[0])
+	remaining := slices.DeleteFunc(v.servicesByLabel[indexKey], func(s *servicePort) bool { return s.name == name })
+	v.servicesByLabel[indexKey] = remaining
+	if len(remaining) == 0 {
+		delete(v.servicesByLabel, indexKey)
 	}
 	return old[:1]
 }
 
 // workloadsSelectedBy returns the workloads whose pods one of the Services selects.
-func (v *view) workloadsSelectedBy(services []*servicePort) (all []ref) {
-	for r, o := range v.objects {
+func (v *clusterCache) workloadsSelectedBy(services []*servicePort) (refs []workloadRef) {
+	for r, o := range v.workloads {
 		if slices.ContainsFunc(services, func(s *servicePort) bool {
 			return r.namespace == s.namespace && s.selects(o.podLabels)
 		}) {
-			all = append(all, r)
+			refs = append(refs, r)
 		}
 	}
-	return all
+	return refs
 }
 
 // serviceIndexKey returns the key for servicesByLabel: the Service's namespace and the first label of its
@@ -392,66 +395,66 @@ func serviceIndexKey(s *servicePort) string {
 }
 
 // servicesOf returns the ports of the Services that select a workload's pods, best first.
-func (v *view) servicesOf(o *object) (all []*servicePort) {
+func (v *clusterCache) servicesOf(o *workloadObject) (ports []*servicePort) {
 	for label, value := range o.podLabels {
 		for _, s := range v.servicesByLabel[o.namespace+"/"+label+"="+value] {
 			if s.selects(o.podLabels) {
-				all = append(all, s)
+				ports = append(ports, s)
 			}
 		}
 	}
-	sortByPreference(o.name, all)
-	return all
+	sortByPreference(o.name, ports)
+	return ports
 }
 
 // portHintsFor returns the port hints for a workload's pods. o is nil if the workload is not known yet.
-func (v *view) portHintsFor(o *object) portHints {
+func (v *clusterCache) portHintsFor(o *workloadObject) portHints {
 	if o == nil {
 		return portHints{}
 	}
 	//nolint:errcheck // 0 means unset
 	port, _ := strconv.ParseUint(strings.TrimSpace(o.annotations[function.AnnotationPort]), 10, 16)
 	return portHints{
-		port: uint32(port), services: v.servicesOf(o), templateContainers: slices.Concat(o.containers, o.previousContainers),
+		annotatedPort: uint32(port), services: v.servicesOf(o), templateContainers: slices.Concat(o.containerNames, o.previousContainerNames),
 	}
 }
 
 // replicaOf converts a pod to a Replica, using its owner's port hints.
-func (v *view) replicaOf(tracked *trackedPod) orchestrator.Replica {
-	return tracked.toReplica(v.portHintsFor(v.objects[tracked.owner]))
+func (v *clusterCache) replicaOf(tracked *trackedPod) orchestrator.Replica {
+	return tracked.toReplica(v.portHintsFor(v.workloads[tracked.owner]))
 }
 
 func (p *trackedPod) toReplica(h portHints) orchestrator.Replica {
 	target := h.chooseTarget(p.pod)
 	instance := instanceID(p.pod, containerStatus(p.pod, target.container))
 	return replicaFromPod(p.pod, target,
-		p.lastReady != nil && instance == instanceID(p.lastReady, containerStatus(p.lastReady, target.container)))
+		p.lastReadyPod != nil && instance == instanceID(p.lastReadyPod, containerStatus(p.lastReadyPod, target.container)))
 }
 
 // overridesAutoscaler reports whether SlimFaas/Autoscaler asks SlimFaas to scale o even though its autoscaler
 // can scale to 0 by itself.
-func overridesAutoscaler(o *object) bool {
+func overridesAutoscaler(o *workloadObject) bool {
 	return strings.EqualFold(o.annotations["SlimFaas/Autoscaler"], "slimfaas")
 }
 
 // buildWorkload returns the Workload for r. ok is false if r does not exist or is not a function.
-func (v *view) buildWorkload(r ref) (w orchestrator.Workload, ok bool) {
-	o := v.objects[r]
+func (v *clusterCache) buildWorkload(r workloadRef) (w orchestrator.Workload, ok bool) {
+	o := v.workloads[r]
 	if o == nil || !function.IsFunction(o.annotations) {
 		return w, false
 	}
 	w = orchestrator.Workload{
 		Key: r.key(), Name: v.functionName(r), Namespace: r.namespace, Kind: r.kind, Annotations: o.annotations,
-		Created: o.created,
+		Created: o.createdAt,
 		Wanted:  o.replicas, Revision: o.revision(), StartTimeout: o.progressDeadline, TemplateHash: o.templateHash,
 		NoScaleDown: o.noScaleDownReason(),
 	}
 	if o.replicas > 0 {
-		w.Refusal = cmp.Or(o.refusal, v.refusals[r])
+		w.Refusal = cmp.Or(o.podCreateError, v.podCreateErrors[r])
 	}
 	if a := v.autoscalerByTarget[r]; a != nil {
 		w.Autoscaler, w.AutoscalerMin = "HorizontalPodAutoscaler "+a.name, a.minReplicas
-		if a.keda && !overridesAutoscaler(o) {
+		if a.isManagedByKEDA && !overridesAutoscaler(o) {
 			w.Fixed, w.FixedBy = true, fmt.Sprintf("managed by KEDA (HorizontalPodAutoscaler %s)", a.name)
 		} else if a.minReplicas == 0 && !overridesAutoscaler(o) {
 			// Such an autoscaler stays active at 0, and would stop a function that a call has woken.
@@ -459,37 +462,37 @@ func (v *view) buildWorkload(r ref) (w orchestrator.Workload, ok bool) {
 			w.FixedBy = fmt.Sprintf("managed by HorizontalPodAutoscaler %s, which scales to 0 itself (minReplicas: 0)", a.name)
 		}
 	}
-	if dotnet := v.dotnetInstalls[r.namespace]; dotnet != "" {
+	if dotnetName := v.dotnetInstalls[r.namespace]; dotnetName != "" {
 		w.Fixed = true
 		w.FixedBy = fmt.Sprintf("an upstream SlimFaas runs in namespace %s (StatefulSet %s): remove it, two would fight",
-			r.namespace, dotnet)
+			r.namespace, dotnetName)
 	}
-	members, hints := v.podsByOwner[r], v.portHintsFor(o)
-	for _, name := range slices.Sorted(maps.Keys(members)) {
-		w.Replicas = append(w.Replicas, members[name].toReplica(hints))
+	pods, hints := v.podsByOwner[r], v.portHintsFor(o)
+	for _, name := range slices.Sorted(maps.Keys(pods)) {
+		w.Replicas = append(w.Replicas, pods[name].toReplica(hints))
 	}
 	flagMissingPort(w.Replicas)
-	if hints.port == 0 && (v.servicesForbidden[r.namespace] || v.servicesForbidden[""]) {
+	if hints.annotatedPort == 0 && (v.servicesForbidden[r.namespace] || v.servicesForbidden[""]) {
 		w.Notes = append(w.Notes, "the scaler may not read Services, so the port to call is taken from the pods alone; "+
 			"let it get, list and watch them, or write "+function.AnnotationPort)
 	}
-	if r.kind == deployment && o.annotations["SlimFaas/Scale"] != "" && v.isMarkingForbidden(r.namespace) {
+	if r.kind == kindDeployment && o.annotations["SlimFaas/Scale"] != "" && v.isPodPatchForbidden(r.namespace) {
 		w.Notes = append(w.Notes, "Kubernetes chooses which of its pods go when it shrinks, and may choose one with calls; "+
 			"let the scaler mark them: component deletion-cost")
 	}
 	if !w.Fixed {
 		w.Notes = append(w.Notes, v.scalingWarnings(o, hints.services)...)
 	}
-	if o.ordered {
+	if o.startsPodsInOrder {
 		explainOrderedStart(w.Replicas, o.name)
 	}
 	return w, true
 }
 
-// isMarkingForbidden reports whether the scaler lacks the permission to set the pod deletion cost in
+// isPodPatchForbidden reports whether the scaler lacks the permission to set the pod deletion cost in
 // namespace.
-func (v *view) isMarkingForbidden(namespace string) bool {
-	return v.markingForbidden[namespace] || v.markingForbidden[""]
+func (v *clusterCache) isPodPatchForbidden(namespace string) bool {
+	return v.podPatchForbidden[namespace] || v.podPatchForbidden[""]
 }
 
 // flagMissingPort marks replicas without a known port as Pending, and explains how to declare one.
@@ -502,27 +505,27 @@ func flagMissingPort(replicas []orchestrator.Replica) {
 	}
 }
 
-// explainOrderedStart adds to each unready replica of an ordered StatefulSet that later pods are waiting for
-// it.
-func explainOrderedStart(replicas []orchestrator.Replica, set string) {
+// explainOrderedStart appends to the Detail of each unready replica of an ordered StatefulSet that later pods
+// are waiting for that replica.
+func explainOrderedStart(replicas []orchestrator.Replica, statefulSetName string) {
 	for i := range replicas {
 		r := &replicas[i]
 		if r.Phase == orchestrator.Starting || r.Phase == orchestrator.NotReady || r.Phase == orchestrator.Pending {
-			ordinal := strings.TrimPrefix(r.Name, set+"-")
+			ordinal := strings.TrimPrefix(r.Name, statefulSetName+"-")
 			r.Detail = strings.TrimPrefix(r.Detail+"; ", "; ") + "later pods wait for ordinal " + ordinal + " (OrderedReady)"
 		}
 	}
 }
 
 // buildWorkloads returns the Workloads of all functions.
-func (v *view) buildWorkloads() []orchestrator.Workload {
-	all := make([]orchestrator.Workload, 0, len(v.objects))
-	for r := range v.objects {
+func (v *clusterCache) buildWorkloads() []orchestrator.Workload {
+	workloads := make([]orchestrator.Workload, 0, len(v.workloads))
+	for r := range v.workloads {
 		if w, ok := v.buildWorkload(r); ok {
-			all = append(all, w)
+			workloads = append(workloads, w)
 		}
 	}
-	return all
+	return workloads
 }
 
 // componentFromPod converts one of SlimFaas's own pods to a Component, which is alive while all its

@@ -13,7 +13,7 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 )
 
-func testDeployment(name string, generation int64, replicas int32, annotations map[string]string) *object {
+func testDeployment(name string, generation int64, replicas int32, annotations map[string]string) *workloadObject {
 	all := map[string]string{"SlimFaas/Function": "true", "prometheus.io/scrape": "true", "example.org/team": "a"}
 	for k, v := range annotations {
 		all[k] = v
@@ -28,7 +28,7 @@ func testDeployment(name string, generation int64, replicas int32, annotations m
 	})
 }
 
-func testStatefulSet(name, image string) *object {
+func testStatefulSet(name, image string) *workloadObject {
 	return objectFromStatefulSet(&appsv1.StatefulSet{
 		ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: name, UID: "s"},
 		Spec: appsv1.StatefulSetSpec{Template: corev1.PodTemplateSpec{
@@ -40,12 +40,12 @@ func testStatefulSet(name, image string) *object {
 
 func TestWorkloadIncludesPodSeenBeforeIt(t *testing.T) {
 	t.Parallel()
-	v := newView("ns")
+	v := newClusterCache("ns")
 	v.putPod(testPod())
-	if changed := v.putObject(testDeployment("web", 3, 1, nil)); !slices.Equal(changed, []ref{{"ns", deployment, "web"}}) {
+	if changed := v.putObject(testDeployment("web", 3, 1, nil)); !slices.Equal(changed, []workloadRef{{"ns", kindDeployment, "web"}}) {
 		t.Errorf("changed %v", changed)
 	}
-	w, ok := v.buildWorkload(ref{"ns", deployment, "web"})
+	w, ok := v.buildWorkload(workloadRef{"ns", kindDeployment, "web"})
 	// example.org/team is dropped.
 	if !ok || w.Key != "ns/Deployment/web" || w.Name != "web" || w.Wanted != 1 || w.Revision != "01234567.3" ||
 		len(w.Replicas) != 1 || len(w.Annotations) != 2 {
@@ -54,12 +54,12 @@ func TestWorkloadIncludesPodSeenBeforeIt(t *testing.T) {
 	if changed := v.removePod("ns", "web-5d9f-abcde"); len(changed) != 1 {
 		t.Errorf("changed %v", changed)
 	}
-	w, _ = v.buildWorkload(ref{"ns", deployment, "web"})
+	w, _ = v.buildWorkload(workloadRef{"ns", kindDeployment, "web"})
 	if len(w.Replicas) != 0 {
 		t.Errorf("%+v", w.Replicas)
 	}
-	v.removeObject(ref{"ns", deployment, "web"})
-	_, ok = v.buildWorkload(ref{"ns", deployment, "web"})
+	v.removeObject(workloadRef{"ns", kindDeployment, "web"})
+	_, ok = v.buildWorkload(workloadRef{"ns", kindDeployment, "web"})
 	if ok || v.findFunction("web") != nil {
 		t.Error("a deleted one is still there")
 	}
@@ -67,14 +67,14 @@ func TestWorkloadIncludesPodSeenBeforeIt(t *testing.T) {
 
 func TestNonFunctionIsNotPublished(t *testing.T) {
 	t.Parallel()
-	v := newView("ns")
+	v := newClusterCache("ns")
 	v.putObject(testDeployment("web", 1, 1, map[string]string{"SlimFaas/Function": "false"}))
-	if _, ok := v.buildWorkload(ref{"ns", deployment, "web"}); ok || len(v.buildWorkloads()) != 0 ||
+	if _, ok := v.buildWorkload(workloadRef{"ns", kindDeployment, "web"}); ok || len(v.buildWorkloads()) != 0 ||
 		v.findFunction("web") != nil {
 		t.Error("a workload that is not a function was published")
 	}
 	var warnings []string
-	v.onMisannotated = func(r ref, why string) { warnings = append(warnings, r.name+": "+why) }
+	v.onMisannotated = func(r workloadRef, why string) { warnings = append(warnings, r.name+": "+why) }
 	for range 2 { // the second time is a status update
 		v.putObject(testDeployment("shop", 1, 1, map[string]string{"SlimFaas/Function": "perhaps"}))
 	}
@@ -85,12 +85,12 @@ func TestNonFunctionIsNotPublished(t *testing.T) {
 
 func TestOlderGenerationIsIgnored(t *testing.T) {
 	t.Parallel()
-	v := newView("ns")
+	v := newClusterCache("ns")
 	v.putObject(testDeployment("web", 4, 2, nil))
 	if changed := v.putObject(testDeployment("web", 3, 0, nil)); changed != nil {
 		t.Errorf("an older one changed %v", changed)
 	}
-	if w, _ := v.buildWorkload(ref{"ns", deployment, "web"}); w.Wanted != 2 {
+	if w, _ := v.buildWorkload(workloadRef{"ns", kindDeployment, "web"}); w.Wanted != 2 {
 		t.Errorf("%+v", w)
 	}
 }
@@ -106,33 +106,33 @@ func TestTemplateAnnotationsTakePrecedence(t *testing.T) {
 
 func TestDeploymentTakesPrecedenceOverStatefulSet(t *testing.T) {
 	t.Parallel()
-	v := newView("ns")
+	v := newClusterCache("ns")
 	v.putObject(testStatefulSet("web", "x"))
-	if o := v.findFunction("web"); o == nil || o.kind != statefulSet {
+	if o := v.findFunction("web"); o == nil || o.kind != kindStatefulSet {
 		t.Errorf("%+v", o)
 	}
 	v.putObject(testDeployment("web", 1, 1, nil))
-	if o := v.findFunction("web"); o == nil || o.kind != deployment {
+	if o := v.findFunction("web"); o == nil || o.kind != kindDeployment {
 		t.Errorf("%+v", o)
 	}
 }
 
 func TestNamesAreQualifiedAcrossNamespaces(t *testing.T) {
 	t.Parallel()
-	v := newView("")
+	v := newClusterCache("")
 	v.putObject(testDeployment("web", 1, 1, nil))
 	if v.findFunction("web") != nil || v.findFunction("web.other") != nil || v.findFunction("web.ns") == nil {
 		t.Error("found by another name than its own")
 	}
-	if w, _ := v.buildWorkload(ref{"ns", deployment, "web"}); w.Name != "web.ns" {
+	if w, _ := v.buildWorkload(workloadRef{"ns", kindDeployment, "web"}); w.Name != "web.ns" {
 		t.Errorf("%+v", w)
 	}
 }
 
 func TestPodWithoutPortIsPendingWithHint(t *testing.T) {
 	t.Parallel()
-	web := ref{"ns", deployment, "web"}
-	v := newView("ns")
+	web := workloadRef{"ns", kindDeployment, "web"}
+	v := newClusterCache("ns")
 	v.putPod(testPod(func(p *corev1.Pod) { p.Spec.Containers[0] = corev1.Container{Name: "web"} }))
 	v.putObject(testDeployment("web", 1, 1, nil))
 	if w, _ := v.buildWorkload(web); w.Replicas[0].Phase != orchestrator.Pending ||
@@ -150,7 +150,7 @@ func testAutoscaler(keda bool) *autoscaler {
 	h := &autoscalingv2.HorizontalPodAutoscaler{
 		ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "h"},
 		Spec: autoscalingv2.HorizontalPodAutoscalerSpec{
-			MinReplicas: &minReplicas, ScaleTargetRef: autoscalingv2.CrossVersionObjectReference{Kind: deployment, Name: "web"},
+			MinReplicas: &minReplicas, ScaleTargetRef: autoscalingv2.CrossVersionObjectReference{Kind: kindDeployment, Name: "web"},
 		},
 	}
 	if keda {
@@ -161,10 +161,10 @@ func testAutoscaler(keda bool) *autoscaler {
 
 func TestAutoscalers(t *testing.T) {
 	t.Parallel()
-	web := ref{"ns", deployment, "web"}
-	v := newView("ns")
+	web := workloadRef{"ns", kindDeployment, "web"}
+	v := newClusterCache("ns")
 	v.putObject(testDeployment("web", 1, 1, nil))
-	if changed := v.putAutoscaler("ns", testAutoscaler(false)); !slices.Equal(changed, []ref{web}) {
+	if changed := v.putAutoscaler("ns", testAutoscaler(false)); !slices.Equal(changed, []workloadRef{web}) {
 		t.Errorf("changed %v", changed)
 	}
 	if w, _ := v.buildWorkload(web); w.Fixed || w.AutoscalerMin != 2 ||
@@ -199,8 +199,8 @@ func TestAutoscalers(t *testing.T) {
 
 func TestNothingIsScaledBesideSlimFaasForDotnet(t *testing.T) {
 	t.Parallel()
-	web := ref{"ns", deployment, "web"}
-	v := newView("ns")
+	web := workloadRef{"ns", kindDeployment, "web"}
+	v := newClusterCache("ns")
 	v.putObject(testDeployment("web", 1, 1, nil))
 	for image, isDotnet := range map[string]bool{
 		"axaguildev/slimfaas:latest": true, "docker.io/axaguildev/slimfaas@sha256:ab": true,
@@ -215,7 +215,7 @@ func TestNothingIsScaledBesideSlimFaasForDotnet(t *testing.T) {
 		if isDotnet && !slices.Contains(changed, web) {
 			t.Errorf("%s: adding it did not change the other workloads: %v", image, changed)
 		}
-		changed = v.removeObject(ref{"ns", statefulSet, "slimfaas"})
+		changed = v.removeObject(workloadRef{"ns", kindStatefulSet, "slimfaas"})
 		if isDotnet && !slices.Contains(changed, web) {
 			t.Errorf("%s: removing it did not change the other workloads: %v", image, changed)
 		}
@@ -241,10 +241,10 @@ func TestMissingDeletionCostPermissionIsNoted(t *testing.T) {
 		forbiddenNamespace, scale string
 		notes                     int
 	}{{"ns", `{}`, 1}, {"", `{}`, 1}, {"other", `{}`, 0}, {"ns", "", 0}} {
-		v := newView("ns")
-		v.markingForbidden[test.forbiddenNamespace] = true
+		v := newClusterCache("ns")
+		v.podPatchForbidden[test.forbiddenNamespace] = true
 		v.putObject(testDeployment("web", 1, 1, map[string]string{"SlimFaas/Scale": test.scale}))
-		if w, _ := v.buildWorkload(ref{"ns", deployment, "web"}); len(w.Notes) != test.notes {
+		if w, _ := v.buildWorkload(workloadRef{"ns", kindDeployment, "web"}); len(w.Notes) != test.notes {
 			t.Errorf("%+v: %q", test, w.Notes)
 		}
 	}

@@ -16,35 +16,36 @@ import (
 )
 
 const (
-	// A function is warned about once minResets of the scaler's changes were undone within resetWindow.
-	minResets   = 3
-	resetWindow = time.Hour
-	// maxChanges is how many changes of a function's replicas are remembered.
-	maxChanges = 16
+	// A reset is a change by someone else that undoes the scaler's change of spec.replicas. A function gets a
+	// warning after minResetsForWarning of them within resetWindow.
+	minResetsForWarning = 3
+	resetWindow         = time.Hour
+	// maxRecordedChanges is how many changes of each function's replica count are kept.
+	maxRecordedChanges = 16
 
-	// rolloutHashLabel is to an Argo Rollout what hashLabel is to a Deployment.
+	// rolloutHashLabel is the label with the pod template hash that Argo Rollouts puts on its pods.
 	rolloutHashLabel = "rollouts-pod-template-hash"
 )
 
 // replicaChange is one change of a function's spec.replicas.
 type replicaChange struct {
-	at         time.Time
-	generation int64
-	from, to   int
-	manager    string // the field manager that made it, or empty if unknown
+	observedAt               time.Time
+	generation               int64
+	oldReplicas, newReplicas int
+	manager                  string // the field manager that made it, or empty if unknown
 }
 
 // replicasOwnership describes who sets the replicas of a workload, as far as its metadata shows.
 type replicasOwnership struct {
-	manager    string // a field manager of spec.replicas; there is none after a scale to 0
-	inManifest bool   // an applied manifest has the field
+	manager         string // a field manager of spec.replicas; Kubernetes records none after a scale to 0
+	isSetInManifest bool   // the manifest that was last applied sets spec.replicas
 }
 
-// replicasFields is the part of managedFields that is kept.
-const replicasFields = `{"f:spec":{"f:replicas":{}}}`
+// replicasOnlyFieldSet replaces the field set of a cached managedFields entry, to save memory.
+const replicasOnlyFieldSet = `{"f:spec":{"f:replicas":{}}}`
 
-// replicasManagers returns the entries that own spec.replicas, reduced to that field.
-func replicasManagers(entries []metav1.ManagedFieldsEntry) (kept []metav1.ManagedFieldsEntry) {
+// replicasFieldOwners returns the entries that own spec.replicas, reduced to that field.
+func replicasFieldOwners(entries []metav1.ManagedFieldsEntry) (kept []metav1.ManagedFieldsEntry) {
 	for i := range entries {
 		entry := &entries[i]
 		var fields struct {
@@ -58,7 +59,7 @@ func replicasManagers(entries []metav1.ManagedFieldsEntry) (kept []metav1.Manage
 		}
 		kept = append(kept, metav1.ManagedFieldsEntry{
 			Manager: entry.Manager, Operation: entry.Operation, Subresource: entry.Subresource,
-			FieldsV1: metav1.NewFieldsV1(replicasFields),
+			FieldsV1: metav1.NewFieldsV1(replicasOnlyFieldSet),
 		})
 	}
 	return kept
@@ -75,12 +76,13 @@ func lastAppliedHasReplicas(annotations map[string]string) bool {
 	return err == nil && manifest.Spec.Replicas != nil
 }
 
-// trimWorkloadMeta keeps the annotations that concern SlimFaas and, of a function, what readReplicasOwnership needs.
-func trimWorkloadMeta(meta *metav1.ObjectMeta, template map[string]string) {
-	annotations, managed := relevantAnnotations(meta.Annotations, nil), meta.ManagedFields
+// trimWorkloadMeta drops a workload's metadata, except for the annotations that concern SlimFaas. If the
+// workload is a function, it also keeps what readReplicasOwnership needs.
+func trimWorkloadMeta(meta *metav1.ObjectMeta, templateAnnotations map[string]string) {
+	annotations, managedFields := relevantAnnotations(meta.Annotations, nil), meta.ManagedFields
 	meta.Labels, meta.ManagedFields = nil, nil
-	if function.IsFunction(relevantAnnotations(annotations, template)) {
-		meta.ManagedFields = replicasManagers(managed)
+	if function.IsFunction(relevantAnnotations(annotations, templateAnnotations)) {
+		meta.ManagedFields = replicasFieldOwners(managedFields)
 		if lastAppliedHasReplicas(meta.Annotations) {
 			annotations[corev1.LastAppliedConfigAnnotation] = `{"spec":{"replicas":0}}`
 		}
@@ -89,34 +91,36 @@ func trimWorkloadMeta(meta *metav1.ObjectMeta, template map[string]string) {
 }
 
 func readReplicasOwnership(meta *metav1.ObjectMeta) replicasOwnership {
-	ownership := replicasOwnership{inManifest: lastAppliedHasReplicas(meta.Annotations)}
-	managers := replicasManagers(meta.ManagedFields)
+	ownership := replicasOwnership{isSetInManifest: lastAppliedHasReplicas(meta.Annotations)}
+	managers := replicasFieldOwners(meta.ManagedFields)
 	for i := range managers {
 		entry := &managers[i]
 		ownership.manager = cmp.Or(ownership.manager, entry.Manager)
 		if entry.Operation == metav1.ManagedFieldsOperationApply && entry.Subresource == "" {
-			ownership.inManifest = true
+			ownership.isSetInManifest = true
 		}
 	}
 	return ownership
 }
 
-// noteReplicaChange remembers who changed the replicas of a function.
-func (v *view) noteReplicaChange(old, o *object) {
+// recordReplicaChange remembers who changed the replicas of a function.
+func (v *clusterCache) recordReplicaChange(old, o *workloadObject) {
 	if old.replicas == o.replicas || !function.IsFunction(o.annotations) {
 		return
 	}
-	changes := v.changes[o.ref]
+	changes := v.replicaChanges[o.workloadRef]
 	change := replicaChange{
-		at: time.Now(), generation: o.generation, from: old.replicas, to: o.replicas, manager: o.ownership.manager,
+		observedAt: time.Now(), generation: o.generation, oldReplicas: old.replicas, newReplicas: o.replicas, manager: o.replicasOwnership.manager,
 	}
-	v.changes[o.ref] = append(changes[max(0, len(changes)+1-maxChanges):], change)
+	v.replicaChanges[o.workloadRef] = append(changes[max(0, len(changes)+1-maxRecordedChanges):], change)
 }
 
-// claimReplicaChange marks a change as the scaler's own. The watch may have shown it first, without a manager.
-func (v *view) claimReplicaChange(r ref, generation int64) {
-	for i := range v.changes[r] {
-		if change := &v.changes[r][i]; change.generation == generation {
+// attributeChangeToScaler marks the recorded change with the given generation as the scaler's own. This is
+// needed because the watch may deliver the change without a field manager, before the scaler's request
+// returns.
+func (v *clusterCache) attributeChangeToScaler(r workloadRef, generation int64) {
+	for i := range v.replicaChanges[r] {
+		if change := &v.replicaChanges[r][i]; change.generation == generation {
 			change.manager = userAgent
 		}
 	}
@@ -124,72 +128,73 @@ func (v *view) claimReplicaChange(r ref, generation int64) {
 
 // resetWarning returns a warning if something else keeps undoing the scaler's changes, and otherwise "".
 func resetWarning(changes []replicaChange, now time.Time) string {
-	var resets int
-	var last replicaChange
+	var resetCount int
+	var lastReset replicaChange
 	for i := 1; i < len(changes); i++ {
-		ours, next := changes[i-1], changes[i]
-		if ours.manager == userAgent && next.manager != userAgent && next.to == ours.from && now.Sub(next.at) < resetWindow {
-			resets++
-			last = next
+		earlier, later := changes[i-1], changes[i]
+		if earlier.manager == userAgent && later.manager != userAgent && later.newReplicas == earlier.oldReplicas && now.Sub(later.observedAt) < resetWindow {
+			resetCount++
+			lastReset = later
 		}
 	}
-	if resets < minResets {
+	if resetCount < minResetsForWarning {
 		return ""
 	}
-	who := "something else"
-	if last.manager != "" {
-		who += fmt.Sprintf(" (field manager %q)", last.manager)
+	culprit := "something else"
+	if lastReset.manager != "" {
+		culprit += fmt.Sprintf(" (field manager %q)", lastReset.manager)
 	}
 	return fmt.Sprintf("%s keeps resetting its replicas to %d, at least %d times in the last hour; "+
-		"make that controller or GitOps tool ignore spec.replicas", who, last.to, resets)
+		"make that controller or GitOps tool ignore spec.replicas", culprit, lastReset.newReplicas, resetCount)
 }
 
 // scalingWarnings returns warnings about Services, manifests and controllers that interfere with scaling a
 // function.
-func (v *view) scalingWarnings(o *object, services []*servicePort) (all []string) {
-	var names []string
+func (v *clusterCache) scalingWarnings(o *workloadObject, services []*servicePort) (warnings []string) {
+	var serviceNames []string
 	for _, s := range services {
-		names = append(names, s.name)
+		serviceNames = append(serviceNames, s.name)
 	}
-	slices.Sort(names)
-	for _, name := range slices.Compact(names) {
-		all = append(all, function.ServiceWarning(name))
+	slices.Sort(serviceNames)
+	for _, name := range slices.Compact(serviceNames) {
+		warnings = append(warnings, function.ServiceWarning(name))
 	}
-	if o.ownership.inManifest {
-		all = append(all, function.ReplicasWarning)
+	if o.replicasOwnership.isSetInManifest {
+		warnings = append(warnings, function.ReplicasWarning)
 	}
-	if warning := resetWarning(v.changes[o.ref], time.Now()); warning != "" {
-		all = append(all, warning)
+	if warning := resetWarning(v.replicaChanges[o.workloadRef], time.Now()); warning != "" {
+		warnings = append(warnings, warning)
 	}
-	return all
+	return warnings
 }
 
-// noteUnscalable remembers the owner of a pod that is annotated as a function, if the scaler cannot scale that owner.
-func (v *view) noteUnscalable(pod *corev1.Pod) {
+// recordUnscalableOwner remembers the owner of a pod that is annotated as a function, if the scaler cannot scale that owner.
+func (v *clusterCache) recordUnscalableOwner(pod *corev1.Pod) {
 	key := pod.Namespace + "/" + pod.Name
-	delete(v.unscalable, key)
+	delete(v.unscalableOwners, key)
 	if !function.IsFunction(pod.Annotations) {
 		return
 	}
-	top := ref{pod.Namespace, "Pod", pod.Name}
+	owner := workloadRef{pod.Namespace, "Pod", pod.Name}
 	if controller := metav1.GetControllerOfNoCopy(pod); controller != nil {
-		top.kind, top.name = controller.Kind, controller.Name
+		owner.kind, owner.name = controller.Kind, controller.Name
 		if _, scalable := podOwner(pod); scalable {
 			if controller.APIVersion == "apps/v1" {
 				return
 			}
-			top.kind += " (" + controller.APIVersion + ")" // such as OpenKruise's StatefulSet
+			owner.kind += " (" + controller.APIVersion + ")" // such as OpenKruise's StatefulSet
 		}
 		if hash := pod.Labels[rolloutHashLabel]; hash != "" && controller.Kind == "ReplicaSet" {
-			top.kind, top.name = "Rollout", strings.TrimSuffix(controller.Name, "-"+hash)
+			owner.kind, owner.name = "Rollout", strings.TrimSuffix(controller.Name, "-"+hash)
 		}
 	}
-	v.unscalable[key] = top
+	v.unscalableOwners[key] = owner
 }
 
-// unscalableWarning returns why the annotated pods of an owner do not make a function of that name, or "".
-func (v *view) unscalableWarning(name string) string {
-	for _, r := range v.unscalable {
+// unscalableWarning explains why name is not a function although its pods are annotated as one: their owner
+// is of a kind that SlimFaas cannot scale. It returns "" if that is not the case.
+func (v *clusterCache) unscalableWarning(name string) string {
+	for _, r := range v.unscalableOwners {
 		if name == r.name || name == r.name+"."+r.namespace {
 			return function.UnscalableWarning(r.kind + " " + r.namespace + "/" + r.name)
 		}
@@ -203,8 +208,8 @@ var _ orchestrator.Diagnoser = (*Driver)(nil)
 func (d *Driver) WhyNoFunction(name string) string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.view == nil {
+	if d.cluster == nil {
 		return ""
 	}
-	return d.view.unscalableWarning(name)
+	return d.cluster.unscalableWarning(name)
 }

@@ -23,14 +23,14 @@ import (
 const (
 	// reconnectInterval is the mean time between attempts to reach an unresponsive API server.
 	reconnectInterval = time.Second
-	// minHealthyWatch is how long a session must have lasted to be restarted without a delay.
-	minHealthyWatch = 10 * time.Second
+	// minHealthyWatchDuration is how long a watchSession must have lasted to be restarted without a delay.
+	minHealthyWatchDuration = 10 * time.Second
 	// shortRequestTimeout bounds pings, permission checks and other auxiliary requests.
 	shortRequestTimeout = 3 * time.Second
 	// syncTimeout bounds the initial listing of all resources.
 	syncTimeout = time.Minute
-	// forbiddenGrace is how long a previously readable namespace must stay forbidden before it is skipped.
-	forbiddenGrace = 30 * time.Second
+	// forbiddenGracePeriod is how long a previously readable namespace must stay forbidden before it is skipped.
+	forbiddenGracePeriod = 30 * time.Second
 	// defaultPermissionPollInterval is the time between checks of whether a missing permission has been
 	// granted.
 	defaultPermissionPollInterval = 30 * time.Second
@@ -42,18 +42,18 @@ var errPermissionGranted = errors.New("a missing permission was granted")
 // Watch implements orchestrator.Orchestrator. After a watch fails, it lists everything again, so no change is
 // missed. The API server's routine closing of a watch after some minutes is not a failure.
 func (d *Driver) Watch(ctx context.Context, sink orchestrator.Sink) error {
-	var sender sync.WaitGroup
-	defer sender.Wait()
-	sender.Go(func() { d.sendEvents(ctx) })
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() { d.sendEvents(ctx) })
 	for {
-		began := time.Now()
+		startedAt := time.Now()
 		err := d.watchOnce(ctx, sink)
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
 		sink.Lost(err)
 		d.log.Warn("API server watch ended, restarting it", "err", err)
-		if time.Since(began) < minHealthyWatch { // probably refused, and an immediate retry would be too
+		if time.Since(startedAt) < minHealthyWatchDuration { // it was probably refused, and an immediate retry would be too
 			if err := sleepWithJitter(ctx); err != nil {
 				return err
 			}
@@ -91,247 +91,253 @@ func (d *Driver) waitForAPIServer(ctx context.Context) error {
 	}
 }
 
-// session is one list-and-watch of all resources. It lasts until a watch fails.
-type session struct {
+// watchSession is one list-and-watch of all resources. It lasts until a watch fails.
+type watchSession struct {
 	*Driver
 	sink  orchestrator.Sink
 	abort context.CancelCauseFunc
 
 	// Guarded by Driver.mu:
-	sessionView *view // becomes Driver.view once the listing is complete
-	synced      bool  // the sink has received the snapshot
-	components  map[string]orchestrator.Component
-	// pollingRefusal holds the StatefulSets for which pollRefusal is running. startRefusalPoll runs it in the
-	// background.
-	pollingRefusal   map[ref]bool
-	startRefusalPoll func(ref)
+	sessionCache      *clusterCache // becomes Driver.cluster once the listing is complete
+	snapshotDelivered bool
+	components        map[string]orchestrator.Component // SlimFaas's own pods, by name
+	// isPollingCreateError holds the StatefulSets for which pollPodCreateError is running.
+	// startCreateErrorPoll runs it in the background.
+	isPollingCreateError map[workloadRef]bool
+	startCreateErrorPoll func(workloadRef)
 }
 
 func (d *Driver) watchOnce(ctx context.Context, sink orchestrator.Sink) error {
 	ctx, abort := context.WithCancelCause(ctx)
 	defer abort(nil)
-	s := &session{
-		Driver: d, sink: sink, abort: abort, components: map[string]orchestrator.Component{}, pollingRefusal: map[ref]bool{},
+	s := &watchSession{
+		Driver: d, sink: sink, abort: abort, components: map[string]orchestrator.Component{}, isPollingCreateError: map[workloadRef]bool{},
 	}
-	s.sessionView = newView(d.singleNamespace())
-	s.sessionView.onMisannotated = func(r ref, why string) {
+	s.sessionCache = newClusterCache(d.singleNamespace())
+	s.sessionCache.onMisannotated = func(r workloadRef, why string) {
 		d.log.Warn("workload is not a function", "workload", r.key(), "reason", why)
 	}
 
-	var work sync.WaitGroup
-	defer work.Wait()
+	var wg sync.WaitGroup
+	defer wg.Wait()
 	defer abort(nil)
-	s.startRefusalPoll = func(r ref) { work.Go(func() { s.pollRefusal(ctx, r) }) }
-	registrations, missing, err := s.startInformers(ctx, &work)
+	s.startCreateErrorPoll = func(r workloadRef) { wg.Go(func() { s.pollPodCreateError(ctx, r) }) }
+	syncChecks, missingPermissions, err := s.startInformers(ctx, &wg)
 	if err != nil {
 		return err
 	}
-	bounded, cancel := context.WithTimeout(ctx, syncTimeout)
+	syncCtx, cancel := context.WithTimeout(ctx, syncTimeout)
 	defer cancel()
-	if !cache.WaitForCacheSync(bounded.Done(), registrations...) {
+	if !cache.WaitForCacheSync(syncCtx.Done(), syncChecks...) {
 		if cause := context.Cause(ctx); cause != nil {
 			return cause
 		}
 		return fmt.Errorf("list workloads: timed out after %s", syncTimeout)
 	}
 	s.publishSnapshot()
-	defer s.deactivate()
+	defer s.stopPublishing()
 
-	work.Go(func() { s.unmarkLoop(ctx) })
-	if len(missing) > 0 {
-		work.Go(func() { s.pollPermissions(ctx, missing) })
+	wg.Go(func() { s.unmarkLoop(ctx) })
+	if len(missingPermissions) > 0 {
+		wg.Go(func() { s.pollPermissions(ctx, missingPermissions) })
 	}
 	<-ctx.Done()
 	return context.Cause(ctx)
 }
 
-// publishSnapshot installs the session's view, sends the sink all workloads, and starts the publishing of
+// publishSnapshot installs the session's cache, sends the sink all workloads, and starts the publishing of
 // changes.
-func (s *session) publishSnapshot() {
+func (s *watchSession) publishSnapshot() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	components := make([]orchestrator.Component, 0, len(s.components))
 	for _, component := range s.components {
 		components = append(components, component)
 	}
-	s.view = s.sessionView
-	workloads := s.view.buildWorkloads()
-	clear(s.published)
-	for r := range s.view.objects {
-		s.published[r] = true
+	s.cluster = s.sessionCache
+	workloads := s.cluster.buildWorkloads()
+	clear(s.publishedWorkloads)
+	for r := range s.cluster.workloads {
+		s.publishedWorkloads[r] = true
 		s.updateSleepRecord(r)
 		s.reportProblems(r)
-		if s.view.isMissingPod(r) {
-			s.pollingRefusal[r] = true
-			s.startRefusalPoll(r)
+		if s.cluster.isMissingPod(r) {
+			s.isPollingCreateError[r] = true
+			s.startCreateErrorPoll(r)
 		}
 	}
-	s.Driver.session, s.synced = s, true
+	s.Driver.activeSession, s.snapshotDelivered = s, true
 	s.sink.Reset(workloads, components)
 }
 
-// deactivate stops the publishing of changes.
-func (s *session) deactivate() {
+// stopPublishing stops the publishing of changes.
+func (s *watchSession) stopPublishing() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.Driver.session, s.synced = nil, false
+	s.Driver.activeSession, s.snapshotDelivered = nil, false
 }
 
 // watchedResource describes how one resource type is watched in one namespace.
 type watchedResource struct {
 	resourceClient
 	group string
-	// required means that nothing in the namespace works without this resource, which is therefore listed
-	// first. For other resources, impact describes the effect of a missing permission.
-	required bool
-	impact   string
-	object   runtime.Object
-	trim     cache.TransformFunc
-	put      func(s *session, object any) []ref
-	remove   func(s *session, namespace, name string) []ref
+	// isRequired means that nothing in the namespace works without this resource, which is therefore listed
+	// first. For other resources, impactIfForbidden tells the user the effect of a missing permission.
+	isRequired        bool
+	impactIfForbidden string
+	exampleObject     runtime.Object
+	trim              cache.TransformFunc
+	put               func(s *watchSession, object any) []workloadRef
+	remove            func(s *watchSession, namespace, name string) []workloadRef
 	// onForbidden, if not nil, is called when the resource may not be listed in a namespace.
-	onForbidden func(s *session, namespace string)
+	onForbidden func(s *watchSession, namespace string)
 }
 
 // watchedResources returns the resources to watch in all namespaces.
-func (d *Driver) watchedResources() (all []watchedResource) {
+func (d *Driver) watchedResources() (resources []watchedResource) {
 	for _, ns := range d.namespaces {
-		all = append(all,
+		resources = append(resources,
 			watchedResource{
-				resourceClient: resourceClient{client: d.client.core, resource: "pods", namespace: ns}, required: true,
-				object: &corev1.Pod{}, trim: trimPod,
-				put:    func(s *session, o any) []ref { return s.sessionView.putPod(o.(*corev1.Pod)) },
-				remove: func(s *session, ns, name string) []ref { return s.sessionView.removePod(ns, name) },
+				resourceClient: resourceClient{client: d.client.core, resource: "pods", namespace: ns}, isRequired: true,
+				exampleObject: &corev1.Pod{}, trim: trimPod,
+				put:    func(s *watchSession, o any) []workloadRef { return s.sessionCache.putPod(o.(*corev1.Pod)) },
+				remove: func(s *watchSession, ns, name string) []workloadRef { return s.sessionCache.removePod(ns, name) },
 			},
 			watchedResource{
 				resourceClient: resourceClient{client: d.client.apps, resource: "deployments", namespace: ns}, group: "apps",
-				impact: "functions that are Deployments are not seen", object: &appsv1.Deployment{}, trim: trimDeployment,
-				put: func(s *session, o any) []ref {
-					return s.sessionView.putObject(objectFromDeployment(o.(*appsv1.Deployment)))
+				impactIfForbidden: "functions that are Deployments are not seen", exampleObject: &appsv1.Deployment{}, trim: trimDeployment,
+				put: func(s *watchSession, o any) []workloadRef {
+					return s.sessionCache.putObject(objectFromDeployment(o.(*appsv1.Deployment)))
 				},
-				remove: func(s *session, ns, name string) []ref { return s.sessionView.removeObject(ref{ns, deployment, name}) },
+				remove: func(s *watchSession, ns, name string) []workloadRef {
+					return s.sessionCache.removeObject(workloadRef{ns, kindDeployment, name})
+				},
 			},
 			watchedResource{
 				resourceClient: resourceClient{client: d.client.apps, resource: "statefulsets", namespace: ns}, group: "apps",
-				impact: "functions that are StatefulSets are not seen", object: &appsv1.StatefulSet{}, trim: trimStatefulSet,
-				put: func(s *session, o any) []ref {
-					return s.sessionView.putObject(objectFromStatefulSet(o.(*appsv1.StatefulSet)))
+				impactIfForbidden: "functions that are StatefulSets are not seen", exampleObject: &appsv1.StatefulSet{}, trim: trimStatefulSet,
+				put: func(s *watchSession, o any) []workloadRef {
+					return s.sessionCache.putObject(objectFromStatefulSet(o.(*appsv1.StatefulSet)))
 				},
-				remove: func(s *session, ns, name string) []ref { return s.sessionView.removeObject(ref{ns, statefulSet, name}) },
+				remove: func(s *watchSession, ns, name string) []workloadRef {
+					return s.sessionCache.removeObject(workloadRef{ns, kindStatefulSet, name})
+				},
 			},
 			watchedResource{
-				resourceClient: resourceClient{client: d.client.autoscaling, resource: "horizontalpodautoscalers", namespace: ns},
-				group:          "autoscaling",
-				impact:         "functions with a HorizontalPodAutoscaler or KEDA are scaled as if they had none",
-				object:         &autoscalingv2.HorizontalPodAutoscaler{}, trim: trimMeta,
-				put: func(s *session, o any) []ref {
+				resourceClient:    resourceClient{client: d.client.autoscaling, resource: "horizontalpodautoscalers", namespace: ns},
+				group:             "autoscaling",
+				impactIfForbidden: "functions with a HorizontalPodAutoscaler or KEDA are scaled as if they had none",
+				exampleObject:     &autoscalingv2.HorizontalPodAutoscaler{}, trim: trimMeta,
+				put: func(s *watchSession, o any) []workloadRef {
 					h := o.(*autoscalingv2.HorizontalPodAutoscaler)
-					return s.sessionView.putAutoscaler(h.Namespace, autoscalerFromHPA(h))
+					return s.sessionCache.putAutoscaler(h.Namespace, autoscalerFromHPA(h))
 				},
-				remove: func(s *session, ns, name string) []ref { return s.sessionView.removeAutoscaler(ns, name) },
+				remove: func(s *watchSession, ns, name string) []workloadRef { return s.sessionCache.removeAutoscaler(ns, name) },
 			},
 			watchedResource{
-				resourceClient: resourceClient{client: d.client.core, resource: "services", namespace: ns},
-				impact:         "functions are called on the ports that their pods name, and not on those of their Services",
-				object:         &corev1.Service{}, trim: trimService,
-				put: func(s *session, o any) []ref {
-					return s.workloadsSelectedBy(s.sessionView.putService(o.(*corev1.Service)))
+				resourceClient:    resourceClient{client: d.client.core, resource: "services", namespace: ns},
+				impactIfForbidden: "functions are called on the ports that their pods name, and not on those of their Services",
+				exampleObject:     &corev1.Service{}, trim: trimService,
+				put: func(s *watchSession, o any) []workloadRef {
+					return s.workloadsSelectedBy(s.sessionCache.putService(o.(*corev1.Service)))
 				},
-				remove: func(s *session, ns, name string) []ref {
-					return s.workloadsSelectedBy(s.sessionView.removeService(ns, name))
+				remove: func(s *watchSession, ns, name string) []workloadRef {
+					return s.workloadsSelectedBy(s.sessionCache.removeService(ns, name))
 				},
-				onForbidden: func(s *session, ns string) { s.sessionView.servicesForbidden[ns] = true },
+				onForbidden: func(s *watchSession, ns string) { s.sessionCache.servicesForbidden[ns] = true },
 			},
 		)
 	}
 	if d.ownNamespace != "" {
-		all = append(all, watchedResource{
+		resources = append(resources, watchedResource{
 			resourceClient: resourceClient{
-				client: d.client.core, resource: "pods", namespace: d.ownNamespace, selector: componentsSelector,
+				client: d.client.core, resource: "pods", namespace: d.ownNamespace, selector: ownPodsSelector,
 			},
-			impact: "an edge that crashes delays scale-down for longer",
-			object: &corev1.Pod{}, trim: trimOwnPod,
-			put: func(s *session, o any) []ref {
-				s.sessionView.putOwnPod(o.(*corev1.Pod))
+			impactIfForbidden: "an edge that crashes delays scale-down for longer",
+			exampleObject:     &corev1.Pod{}, trim: trimOwnPod,
+			put: func(s *watchSession, o any) []workloadRef {
+				s.sessionCache.putOwnPod(o.(*corev1.Pod))
 				s.putComponent(componentFromPod(o.(*corev1.Pod)))
 				return nil
 			},
-			remove: func(s *session, _, name string) []ref {
-				delete(s.sessionView.ownRequests, name)
+			remove: func(s *watchSession, _, name string) []workloadRef {
+				delete(s.sessionCache.ownPodRequests, name)
 				s.putComponent(orchestrator.Component{Name: name})
 				return nil
 			},
 		})
 	}
-	return all
+	return resources
 }
 
-// componentsSelector selects SlimFaas's own pods.
-const componentsSelector = "app.kubernetes.io/part-of=slimfaas"
+// ownPodsSelector selects SlimFaas's own pods.
+const ownPodsSelector = "app.kubernetes.io/part-of=slimfaas"
 
 // permissionCheck tests a permission that was missing, and returns nil once it has been granted.
 type permissionCheck func(context.Context) error
 
 // startInformers starts an informer for each resource that may be watched. It also returns a check for each
 // missing permission.
-func (s *session) startInformers(
-	ctx context.Context, work *sync.WaitGroup,
-) (synced []cache.InformerSynced, missing []permissionCheck, err error) {
-	skipped := map[string]bool{} // namespaces
+func (s *watchSession) startInformers(
+	ctx context.Context, wg *sync.WaitGroup,
+) (syncChecks []cache.InformerSynced, missingPermissions []permissionCheck, err error) {
+	skippedNamespaces := map[string]bool{}
 	for _, r := range s.watchedResources() {
-		if skipped[r.namespace] && !r.required && r.selector == "" {
+		if skippedNamespaces[r.namespace] && !r.isRequired && r.selector == "" {
 			continue
 		}
 		switch err := s.checkListPermission(ctx, r.resourceClient); {
-		case isForbidden(err) && r.required && !s.canSkipNamespace(r.namespace, len(skipped)+1):
+		case isForbidden(err) && r.isRequired && !s.canSkipNamespace(r.namespace, len(skippedNamespaces)+1):
 			s.logWatchForbidden(r)
 			return nil, nil, fmt.Errorf("list %s: %w: %w", r.resource, orchestrator.ErrRefused, err)
 		case isForbidden(err):
-			skipped[r.namespace] = skipped[r.namespace] || r.required
+			skippedNamespaces[r.namespace] = skippedNamespaces[r.namespace] || r.isRequired
 			s.logWatchForbidden(r)
-			missing = append(missing, func(ctx context.Context) error { return s.checkListPermission(ctx, r.resourceClient) })
+			missingPermissions = append(missingPermissions, func(ctx context.Context) error { return s.checkListPermission(ctx, r.resourceClient) })
 			if r.onForbidden != nil {
 				r.onForbidden(s, r.namespace)
 			}
 			continue
 		case err != nil:
 			return nil, nil, fmt.Errorf("list %s: %w: %w", r.resource, orchestrator.ErrUnreachable, err)
-		case r.required:
+		case r.isRequired:
 			s.forbiddenSince[r.namespace] = time.Time{}
 		}
-		hasSynced, err := s.startInformer(ctx, work, informerSpec{r.resourceClient, r.object, r.trim}, s.abort,
-			func(o any) { s.applyChange(func() []ref { return r.put(s, o) }) },
-			func(namespace, name string) { s.applyChange(func() []ref { return r.remove(s, namespace, name) }) })
+		hasSynced, err := s.startInformer(ctx, wg, informerSpec{r.resourceClient, r.exampleObject, r.trim}, s.abort,
+			func(o any) { s.applyChange(func() []workloadRef { return r.put(s, o) }) },
+			func(namespace, name string) {
+				s.applyChange(func() []workloadRef { return r.remove(s, namespace, name) })
+			})
 		if err != nil {
 			return nil, nil, err
 		}
-		synced = append(synced, hasSynced)
+		syncChecks = append(syncChecks, hasSynced)
 	}
 	for _, ns := range s.namespaces {
-		if !skipped[ns] && s.checkMarkPermission(ctx, ns) != nil {
-			s.sessionView.markingForbidden[ns] = true
-			missing = append(missing, func(ctx context.Context) error { return s.checkMarkPermission(ctx, ns) })
+		if !skippedNamespaces[ns] && s.checkPodPatchPermission(ctx, ns) != nil {
+			s.sessionCache.podPatchForbidden[ns] = true
+			missingPermissions = append(missingPermissions, func(ctx context.Context) error { return s.checkPodPatchPermission(ctx, ns) })
 		}
 	}
-	return synced, missing, nil
+	return syncChecks, missingPermissions, nil
 }
 
 // canSkipNamespace reports whether the session may continue without a forbidden namespace. At least one
 // namespace must remain; skipCount includes this one. A previously readable namespace is skipped only after
-// forbiddenGrace, because an API server that has just started briefly forbids everything.
-func (s *session) canSkipNamespace(namespace string, skipCount int) bool {
+// forbiddenGracePeriod, because an API server that has just started briefly forbids everything.
+func (s *watchSession) canSkipNamespace(namespace string, skipCount int) bool {
 	if skipCount >= len(s.namespaces) {
 		return false
 	}
-	since, seen := s.forbiddenSince[namespace]
-	if !seen {
+	forbiddenSince, wasReadable := s.forbiddenSince[namespace]
+	if !wasReadable {
 		return true
 	}
-	if since.IsZero() {
+	if forbiddenSince.IsZero() {
 		s.forbiddenSince[namespace] = time.Now()
 		return false
 	}
-	return time.Since(since) > forbiddenGrace
+	return time.Since(forbiddenSince) > forbiddenGracePeriod
 }
 
 // checkListPermission lists a single object, which is the cheapest test of the list permission.
@@ -344,7 +350,7 @@ func (d *Driver) checkListPermission(ctx context.Context, r resourceClient) erro
 
 // pollPermissions ends the session as soon as one of the missing permissions is granted, so that it is
 // restarted.
-func (s *session) pollPermissions(ctx context.Context, missing []permissionCheck) {
+func (s *watchSession) pollPermissions(ctx context.Context, missingPermissions []permissionCheck) {
 	ticker := time.NewTicker(s.permissionPollInterval)
 	defer ticker.Stop()
 	for {
@@ -353,7 +359,7 @@ func (s *session) pollPermissions(ctx context.Context, missing []permissionCheck
 			return
 		case <-ticker.C:
 		}
-		for _, check := range missing {
+		for _, check := range missingPermissions {
 			if check(ctx) == nil {
 				s.abort(errPermissionGranted)
 				return
@@ -365,19 +371,19 @@ func (s *session) pollPermissions(ctx context.Context, missing []permissionCheck
 // informerSpec describes what an informer watches, and how objects are trimmed before they are cached.
 type informerSpec struct {
 	resourceClient
-	object runtime.Object
-	trim   cache.TransformFunc
+	exampleObject runtime.Object
+	trim          cache.TransformFunc
 }
 
 // startInformer starts an informer that runs until ctx is done. put and remove are called from a single
 // goroutine.
 func (d *Driver) startInformer(
-	ctx context.Context, work *sync.WaitGroup, spec informerSpec, abort context.CancelCauseFunc,
+	ctx context.Context, wg *sync.WaitGroup, spec informerSpec, abort context.CancelCauseFunc,
 	put func(any), remove func(
 		namespace, name string,
 	),
 ) (cache.InformerSynced, error) {
-	informer := cache.NewSharedIndexInformer(d.newListWatch(ctx, spec.resourceClient, abort), spec.object, 0,
+	informer := cache.NewSharedIndexInformer(d.newListWatch(ctx, spec.resourceClient, abort), spec.exampleObject, 0,
 		cache.Indexers{})
 	if err := informer.SetTransform(spec.trim); err != nil {
 		return nil, fmt.Errorf("watch %s: %w", spec.resource, err)
@@ -386,8 +392,8 @@ func (d *Driver) startInformer(
 		AddFunc:    put,
 		UpdateFunc: func(_, o any) { put(o) },
 		DeleteFunc: func(o any) {
-			if last, unknown := o.(cache.DeletedFinalStateUnknown); unknown {
-				o = last.Obj
+			if tombstone, isTombstone := o.(cache.DeletedFinalStateUnknown); isTombstone {
+				o = tombstone.Obj
 			}
 			if deleted, ok := o.(metav1.Object); ok {
 				remove(deleted.GetNamespace(), deleted.GetName())
@@ -397,7 +403,7 @@ func (d *Driver) startInformer(
 	if err != nil {
 		return nil, fmt.Errorf("watch %s: %w", spec.resource, err)
 	}
-	work.Go(func() { informer.RunWithContext(ctx) })
+	wg.Go(func() { informer.RunWithContext(ctx) })
 	return registration.HasSynced, nil
 }
 
@@ -406,7 +412,7 @@ func (d *Driver) startInformer(
 const maxThrottleDuration = 10 * time.Second
 
 // newListWatch returns a ListerWatcher that aborts the session when a request fails. The informer would retry
-// by itself, but the scaler would not know that its view is stale.
+// by itself, but the scaler would not know that its cache is stale.
 func (d *Driver) newListWatch(
 	ctx context.Context, r resourceClient, abort context.CancelCauseFunc,
 ) cache.ListerWatcher {
@@ -417,7 +423,7 @@ func (d *Driver) newListWatch(
 	}
 	var mu sync.Mutex            // guards throttledSince
 	var throttledSince time.Time // zero unless the last watch request got a 429
-	tolerateThrottling := func(err error) bool {
+	isTolerableThrottling := func(err error) bool {
 		mu.Lock()
 		defer mu.Unlock()
 		if !apierrors.IsTooManyRequests(err) {
@@ -441,7 +447,7 @@ func (d *Driver) newListWatch(
 				d.listCount.Add(1) // a streaming list
 			}
 			events, err := r.watch(ctx, o)
-			if !tolerateThrottling(err) {
+			if !isTolerableThrottling(err) {
 				abortOnError("watch", err)
 			}
 			return events, err
@@ -450,11 +456,11 @@ func (d *Driver) newListWatch(
 }
 
 // applyChange calls apply with mu held, and publishes the workloads that it returns.
-func (s *session) applyChange(apply func() []ref) {
+func (s *watchSession) applyChange(apply func() []workloadRef) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	changed := apply()
-	if !s.synced {
+	if !s.snapshotDelivered {
 		return
 	}
 	s.publishWorkloads(changed)
@@ -462,19 +468,19 @@ func (s *session) applyChange(apply func() []ref) {
 
 // publishWorkloads sends the sink the current state or deletion of each changed workload. The caller holds
 // mu.
-func (s *session) publishWorkloads(changed []ref) {
+func (s *watchSession) publishWorkloads(changed []workloadRef) {
 	for _, r := range changed {
 		s.updateSleepRecord(r)
 		s.reportProblems(r)
-		if !s.pollingRefusal[r] && s.view.isMissingPod(r) {
-			s.pollingRefusal[r] = true
-			s.startRefusalPoll(r)
+		if !s.isPollingCreateError[r] && s.cluster.isMissingPod(r) {
+			s.isPollingCreateError[r] = true
+			s.startCreateErrorPoll(r)
 		}
-		if w, ok := s.view.buildWorkload(r); ok {
-			s.published[r] = true
+		if w, ok := s.cluster.buildWorkload(r); ok {
+			s.publishedWorkloads[r] = true
 			s.sink.Workload(w)
-		} else if s.published[r] {
-			delete(s.published, r)
+		} else if s.publishedWorkloads[r] {
+			delete(s.publishedWorkloads, r)
 			s.sink.Deleted(r.key())
 		}
 	}
@@ -483,21 +489,21 @@ func (s *session) publishWorkloads(changed []ref) {
 // workloadsSelectedBy returns the workloads that the Services select. It returns nil during the initial
 // listing, when the result is unused and would be slow to compute for thousands of Services. The caller holds
 // mu.
-func (s *session) workloadsSelectedBy(services []*servicePort) []ref {
-	if !s.synced || len(services) == 0 {
+func (s *watchSession) workloadsSelectedBy(services []*servicePort) []workloadRef {
+	if !s.snapshotDelivered || len(services) == 0 {
 		return nil
 	}
-	return s.sessionView.workloadsSelectedBy(services)
+	return s.sessionCache.workloadsSelectedBy(services)
 }
 
 // putComponent stores the state of one of SlimFaas's own pods, and publishes it if it changed. The caller
 // holds mu.
-func (s *session) putComponent(p orchestrator.Component) {
-	if old, known := s.components[p.Name]; known && old == p {
+func (s *watchSession) putComponent(component orchestrator.Component) {
+	if old, known := s.components[component.Name]; known && old == component {
 		return
 	}
-	s.components[p.Name] = p
-	if s.synced {
-		s.sink.Component(p)
+	s.components[component.Name] = component
+	if s.snapshotDelivered {
+		s.sink.Component(component)
 	}
 }

@@ -70,7 +70,7 @@ func TestThrottledWatchDoesNotRelist(t *testing.T) {
 	defer cancel(errors.New("the test is over"))
 	_, err = d.startInformer(ctx, &work, informerSpec{
 		resourceClient: resourceClient{client: d.client.core, resource: "services", namespace: "ns"},
-		object:         &corev1.Service{}, trim: trimMeta,
+		exampleObject:  &corev1.Service{}, trim: trimMeta,
 	}, cancel, func(any) {}, func(string, string) {})
 	if err != nil {
 		t.Fatal(err)

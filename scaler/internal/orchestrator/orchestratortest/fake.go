@@ -15,27 +15,27 @@ import (
 
 // Fake is an in-memory orchestrator. It passes the conformance suite, and can inject delays and failures.
 type Fake struct {
-	// StartTime is how long a replica takes to be ready.
-	StartTime time.Duration
+	// StartupDelay is how long a replica takes to be ready.
+	StartTime/*→StartupDelay*/ time.Duration
 	// ScaleResponseDelay delays the response to Scale after the change is applied, so that the watch reports
 	// it first.
 	ScaleResponseDelay time.Duration
-	// WakeTime delays a wake before it is applied.
-	WakeTime time.Duration
-	// IgnoreVictims stops the newest replicas instead of the victims, like Kubernetes without the pod
-	// deletion cost.
+	// WakeDelay delays a wake before it is applied.
+	WakeTime/*→WakeDelay*/ time.Duration
+	// IgnoreVictims stops the newest replicas instead of those that a scale request names as Victims, like
+	// Kubernetes without the pod deletion cost.
 	IgnoreVictims bool
 
-	mu         sync.Mutex
-	workloads  map[string]*orchestrator.Workload
-	components map[string]bool
-	sinks      map[orchestrator.Sink]chan struct{} // closed to break the watch
-	revision   uint64
-	instance   int
-	epoch      uint64
-	fail       func(request string, applied bool) error
-	log        []string
-	stopped    []string // replicas that were stopped, in order
+	mu              sync.Mutex
+	workloads       map[string]*orchestrator.Workload
+	componentAlive  map[string]bool
+	sinks           map[orchestrator.Sink]chan struct{} // closed to break the watch
+	revision        uint64
+	instanceCount   int
+	highestEpoch    uint64
+	failHook        func(request string, applied bool) error
+	requestLog      []string
+	stoppedReplicas []string // replicas that were stopped, in order
 }
 
 var _ orchestrator.Orchestrator = (*Fake)(nil)
@@ -43,7 +43,7 @@ var _ orchestrator.Orchestrator = (*Fake)(nil)
 // NewFake returns an orchestrator without functions.
 func NewFake() *Fake {
 	return &Fake{
-		workloads: map[string]*orchestrator.Workload{}, components: map[string]bool{},
+		workloads: map[string]*orchestrator.Workload{}, componentAlive: map[string]bool{},
 		sinks: map[orchestrator.Sink]chan struct{}{}, revision: 1,
 	}
 }
@@ -51,16 +51,16 @@ func NewFake() *Fake {
 // Add adds a function, or changes its annotations. SlimFaas/Function is added to them.
 func (f *Fake) Add(name string, annotations map[string]string) {
 	f.withLock(func() {
-		all := map[string]string{"SlimFaas/Function": "true"}
+		merged := map[string]string{"SlimFaas/Function": "true"}
 		for key, value := range annotations {
-			all[key] = value
+			merged[key] = value
 		}
 		w := f.workloads[name]
 		if w == nil {
 			w = &orchestrator.Workload{Key: name, Name: name, Namespace: "test", Kind: "Deployment", Revision: f.nextRevision()}
 			f.workloads[name] = w
 		}
-		w.Annotations = all
+		w.Annotations = merged
 		f.publishWorkload(w)
 	})
 }
@@ -86,24 +86,25 @@ func (f *Fake) Edit(name string, edit func(*orchestrator.Workload)) {
 // SetComponent sets and publishes whether one of SlimFaas's own processes is alive.
 func (f *Fake) SetComponent(name string, alive bool) {
 	f.withLock(func() {
-		f.components[name] = alive
+		f.componentAlive[name] = alive
 		for sink := range f.sinks {
 			sink.Component(orchestrator.Component{Name: name, Alive: alive})
 		}
 	})
 }
 
-// Fail installs a hook whose error makes a request fail. The hook is called before and after the request is
+// SetFailHook installs a hook whose error makes a request fail. The hook is called before and after the request is
 // applied; an error from the second call simulates a lost response.
-func (f *Fake) Fail(fail func(request string, applied bool) error) {
-	f.withLock(func() { f.fail = fail })
+func (f *Fake) Fail /*→SetFailHook*/ (fail func(request string, applied bool) error) {
+	f.withLock(func() { f.failHook = fail })
 }
 
-// Log lists the requests that changed something: "wake f 1", "scale f 0 [f-0]".
-func (f *Fake) Log() []string {
+// RequestLog lists the requests that changed something, each with the function, the new replica count and any
+// victims: "wake f 1", "scale f 0 [f-0]".
+func (f *Fake) Log /*→RequestLog*/ () []string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return slices.Clone(f.log)
+	return slices.Clone(f.requestLog)
 }
 
 // Get returns a copy of a workload's current state.
@@ -113,11 +114,11 @@ func (f *Fake) Get(name string) orchestrator.Workload {
 	return cloneWorkload(f.workloads[name])
 }
 
-// Interrupt breaks every watch.
-func (f *Fake) Interrupt() {
+// InterruptWatches breaks every watch.
+func (f *Fake) Interrupt /*→InterruptWatches*/ () {
 	f.withLock(func() {
-		for _, broken := range f.sinks {
-			close(broken)
+		for _, interrupted := range f.sinks {
+			close(interrupted)
 		}
 		clear(f.sinks)
 	})
@@ -146,30 +147,30 @@ func (f *Fake) publishWorkload(w *orchestrator.Workload) {
 	}
 }
 
-var errBroken = errors.New("the watch was broken")
+var errWatchInterrupted = errors.New("the watch was broken")
 
 // Watch implements orchestrator.Orchestrator.
 func (f *Fake) Watch(ctx context.Context, sink orchestrator.Sink) error {
 	for {
-		broken := make(chan struct{})
+		interrupted := make(chan struct{})
 		f.withLock(func() {
 			var workloads []orchestrator.Workload
 			for _, w := range f.workloads {
 				workloads = append(workloads, cloneWorkload(w))
 			}
 			var components []orchestrator.Component
-			for name, alive := range f.components {
+			for name, alive := range f.componentAlive {
 				components = append(components, orchestrator.Component{Name: name, Alive: alive})
 			}
-			f.sinks[sink] = broken
+			f.sinks[sink] = interrupted
 			sink.Reset(workloads, components)
 		})
 		select {
 		case <-ctx.Done():
 			f.withLock(func() { delete(f.sinks, sink) })
 			return ctx.Err()
-		case <-broken:
-			sink.Lost(errBroken)
+		case <-interrupted:
+			sink.Lost(errWatchInterrupted)
 		}
 	}
 }
@@ -199,7 +200,7 @@ func (f *Fake) Wake(
 	case ifRevision != "" && ifRevision != w.Revision:
 		return scaleState(w), &orchestrator.Conflict{Function: function, Current: scaleState(w)}
 	}
-	f.log = append(f.log, fmt.Sprintf("wake %s %d", function, replicasAtStart))
+	f.requestLog = append(f.requestLog, fmt.Sprintf("wake %s %d", function, replicasAtStart))
 	f.setReplicas(w, replicasAtStart, nil)
 	return scaleState(w), f.injectedError("wake "+function, true)
 }
@@ -226,24 +227,24 @@ func (f *Fake) applyScale(request orchestrator.Request) (orchestrator.Scaled, er
 	switch {
 	case w == nil:
 		return orchestrator.Scaled{}, orchestrator.ErrNotFound
-	case request.Epoch < f.epoch:
+	case request.Epoch < f.highestEpoch:
 		return scaleState(w), orchestrator.ErrStaleEpoch
 	case request.IfRevision != w.Revision:
 		return scaleState(w), &orchestrator.Conflict{Function: request.Function, Current: scaleState(w)}
 	}
-	f.epoch = request.Epoch
+	f.highestEpoch = request.Epoch
 	if request.Replicas != w.Wanted {
-		f.log = append(f.log, fmt.Sprintf("scale %s %d %v", request.Function, request.Replicas, request.Victims))
+		f.requestLog = append(f.requestLog, fmt.Sprintf("scale %s %d %v", request.Function, request.Replicas, request.Victims))
 		f.setReplicas(w, request.Replicas, request.Victims)
 	}
 	return scaleState(w), f.injectedError("scale "+request.Function, true)
 }
 
 func (f *Fake) injectedError(request string, applied bool) error {
-	if f.fail == nil {
+	if f.failHook == nil {
 		return nil
 	}
-	return f.fail(request, applied)
+	return f.failHook(request, applied)
 }
 
 func scaleState(w *orchestrator.Workload) orchestrator.Scaled {
@@ -258,7 +259,7 @@ func (f *Fake) setReplicas(w *orchestrator.Workload, wanted int, victims []strin
 		if i < 0 || f.IgnoreVictims {
 			i = len(w.Replicas) - 1
 		}
-		f.stopped = append(f.stopped, w.Replicas[i].Name)
+		f.stoppedReplicas = append(f.stoppedReplicas, w.Replicas[i].Name)
 		w.Replicas = slices.Delete(slices.Clone(w.Replicas), i, i+1)
 	}
 	for n := 0; len(w.Replicas) < wanted; n++ {
@@ -266,11 +267,11 @@ func (f *Fake) setReplicas(w *orchestrator.Workload, wanted int, victims []strin
 		if slices.ContainsFunc(w.Replicas, func(r orchestrator.Replica) bool { return r.Name == name }) {
 			continue
 		}
-		f.instance++
-		instance := strconv.Itoa(f.instance)
+		f.instanceCount++
+		instance := strconv.Itoa(f.instanceCount)
 		w.Replicas = append(w.Replicas, orchestrator.Replica{
 			//nolint:gosec // a port
-			Name: name, Instance: instance, Host: "127.0.0.1", Ports: []uint32{uint32(40000 + f.instance%20000)},
+			Name: name, Instance: instance, Host: "127.0.0.1", Ports: []uint32{uint32(40000 + f.instanceCount%20000)},
 			Phase: orchestrator.Starting, Health: &function.Health{Path: "/health"},
 		})
 		time.AfterFunc(f.StartTime, func() { f.markReady(w.Name, instance) })

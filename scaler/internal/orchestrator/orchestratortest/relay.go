@@ -15,14 +15,14 @@ type Relay struct {
 	Address string
 
 	mu          sync.Mutex
-	open        map[net.Conn]bool
+	openConns   map[net.Conn]bool
 	refuseUntil time.Time // new connections are closed until then
 }
 
-// NewRelay starts a relay to the address to on network "unix" or "tcp". It stops when the test ends.
-func NewRelay(t *testing.T, network, to string) *Relay {
+// NewRelay starts a relay to the address target on network "unix" or "tcp". It stops when the test ends.
+func NewRelay(t *testing.T, network, target string) *Relay {
 	t.Helper()
-	r := &Relay{open: map[net.Conn]bool{}}
+	r := &Relay{openConns: map[net.Conn]bool{}}
 	address := "127.0.0.1:0"
 	if network == "unix" {
 		address = filepath.Join(t.TempDir(), "relay.sock")
@@ -32,51 +32,51 @@ func NewRelay(t *testing.T, network, to string) *Relay {
 		t.Fatal(err)
 	}
 	r.Address = listener.Addr().String()
-	var wait sync.WaitGroup
-	t.Cleanup(func() { listener.Close(); r.Cut(0); wait.Wait() }) //nolint:errcheck // the end of a test
-	wait.Go(func() {
+	var wg sync.WaitGroup
+	t.Cleanup(func() { listener.Close(); r.Cut(0); wg.Wait() }) //nolint:errcheck // test cleanup
+	wg.Go(func() {
 		for {
-			from, err := listener.Accept()
+			clientConn, err := listener.Accept()
 			if err != nil {
 				return
 			}
-			wait.Go(func() { r.proxyConn(t.Context(), from, network, to) })
+			wg.Go(func() { r.proxyConn(t.Context(), clientConn, network, target) })
 		}
 	})
 	return r
 }
 
-func (r *Relay) proxyConn(ctx context.Context, from net.Conn, network, to string) {
-	upstream, err := (&net.Dialer{}).DialContext(ctx, network, to)
+func (r *Relay) proxyConn(ctx context.Context, clientConn net.Conn, network, target string) {
+	upstream, err := (&net.Dialer{}).DialContext(ctx, network, target)
 	r.mu.Lock()
 	refused := err != nil || time.Now().Before(r.refuseUntil)
 	if !refused {
-		r.open[from], r.open[upstream] = true, true
+		r.openConns[clientConn], r.openConns[upstream] = true, true
 	}
 	r.mu.Unlock()
 	if refused {
-		from.Close() //nolint:errcheck // that is the point
+		clientConn.Close() //nolint:errcheck // the connection is being rejected
 		if err == nil {
 			upstream.Close() //nolint:errcheck // never used
 		}
 		return
 	}
-	var wait sync.WaitGroup
-	wait.Go(func() { copyAndClose(upstream, from) })
-	wait.Go(func() { copyAndClose(from, upstream) })
-	wait.Wait()
+	var wg sync.WaitGroup
+	wg.Go(func() { copyAndClose(upstream, clientConn) })
+	wg.Go(func() { copyAndClose(clientConn, upstream) })
+	wg.Wait()
 	r.mu.Lock()
-	delete(r.open, from)
-	delete(r.open, upstream)
+	delete(r.openConns, clientConn)
+	delete(r.openConns, upstream)
 	r.mu.Unlock()
 }
 
-func copyAndClose(to, from net.Conn) {
+func copyAndClose(dst, src net.Conn) {
 	buffer := make([]byte, 32<<10)
 	for {
-		n, err := from.Read(buffer)
+		n, err := src.Read(buffer)
 		if n > 0 {
-			if _, err := to.Write(buffer[:n]); err != nil {
+			if _, err := dst.Write(buffer[:n]); err != nil {
 				break
 			}
 		}
@@ -84,16 +84,16 @@ func copyAndClose(to, from net.Conn) {
 			break
 		}
 	}
-	to.Close()   //nolint:errcheck // both ends are done
-	from.Close() //nolint:errcheck // both ends are done
+	dst.Close() //nolint:errcheck // both ends are done
+	src.Close() //nolint:errcheck // both ends are done
 }
 
-// Cut closes every connection, and rejects new ones for the duration refuse.
-func (r *Relay) Cut(refuse time.Duration) {
+// Cut closes every connection, and rejects new ones for the duration refuseFor.
+func (r *Relay) Cut(refuseFor time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.refuseUntil = time.Now().Add(refuse)
-	for conn := range r.open {
-		conn.Close() //nolint:errcheck // that is the point
+	r.refuseUntil = time.Now().Add(refuseFor)
+	for conn := range r.openConns {
+		conn.Close() //nolint:errcheck // the connection is being cut
 	}
 }

@@ -14,69 +14,69 @@ import (
 	"github.com/slimfaas/slimfaas/shared/job"
 )
 
-// Jobs is the fixture for RunJobs: a Runner with three jobs reserved for the test.
-type Jobs struct {
+// JobFixture is the fixture for RunJobs: a Runner with three jobs reserved for the test.
+type JobFixture struct {
 	Runner orchestrator.Runner
-	// These are job names. Echoes prints its arguments and exits. Fails prints "no such book" and fails.
-	// Endless runs for minutes.
-	Echoes, Fails, Endless string
+	// These are job names. EchoJob prints its arguments and exits. FailingJob prints "no such book" and
+	// fails. LongRunningJob runs for minutes.
+	EchoJob, FailingJob, LongRunningJob string
 }
 
-// RunJobs runs the conformance suite for orchestrator.Runner.
-func RunJobs(t *testing.T, jobs Jobs) {
+// RunJobs runs the conformance suite for orchestrator.Runner, which starts and drops (deletes) runs of jobs.
+func RunJobs(t *testing.T, jobs JobFixture) {
 	t.Helper()
 	recorder := &runRecorder{
 		changed: make(chan struct{}, 1), jobs: map[string]orchestrator.Job{}, runs: map[string]orchestrator.Run{},
 	}
 	ctx, cancel := context.WithCancel(t.Context())
-	var work sync.WaitGroup
-	t.Cleanup(func() { cancel(); work.Wait() })
-	work.Go(func() { _ = jobs.Runner.WatchRuns(ctx, recorder) })
-	for _, name := range []string{jobs.Echoes, jobs.Fails, jobs.Endless} {
+	var wg sync.WaitGroup
+	t.Cleanup(func() { cancel(); wg.Wait() })
+	wg.Go(func() { _ = jobs.Runner.WatchRuns(ctx, recorder) })
+	for _, name := range []string{jobs.EchoJob, jobs.FailingJob, jobs.LongRunningJob} {
 		recorder.waitUntil(t, "job "+name+" is published", func() bool {
 			return recorder.jobs[name].Configuration.NumberParallelJob == 1
 		})
 	}
-	request := func(name string, args ...string) orchestrator.RunRequest {
+	newRequest := func(name string, args ...string) orchestrator.RunRequest {
 		id := uuid.New()
 		return orchestrator.RunRequest{
 			Name: job.RunName(name, id), Job: name, ID: id.String(), Epoch: 7,
 			Run: job.Run{Args: args, BackoffLimit: 1, TtlSecondsAfterFinished: 600, RestartPolicy: job.RestartNever},
 		}
 	}
-	start := func(t *testing.T, r orchestrator.RunRequest) {
+	mustStart := func(t *testing.T, r orchestrator.RunRequest) {
 		t.Helper()
 		if err := jobs.Runner.StartRun(t.Context(), r); err != nil {
 			t.Fatal(err)
 		}
 	}
 
-	failing := request(jobs.Fails)
-	start(t, failing) // started early, because Kubernetes waits ten seconds before a retry
+	failingRequest := newRequest(jobs.FailingJob)
+	mustStart(t, failingRequest) // started early, because Kubernetes waits ten seconds before a retry
 
 	t.Run("a run starts once and reports its output", func(t *testing.T) {
-		r := request(jobs.Echoes, "a b", "c")
-		start(t, r)
-		start(t, r)
+		r := newRequest(jobs.EchoJob, "a b", "c")
+		mustStart(t, r)
+		mustStart(t, r)
 		run := recorder.waitForEnd(t, r.Name)
 		if run.Phase != orchestrator.RunSucceeded || run.ID != r.ID || run.Job != r.Job || run.Attempts != 1 ||
 			run.Output != "a b c\n" || run.Started.IsZero() || run.Ended.Before(run.Started) {
 			t.Errorf("published run = %+v", run)
 		}
-		start(t, r) // as a new leader would that has not yet seen the run end
-		var log strings.Builder
-		if err := jobs.Runner.Output(t.Context(), &log, r.Name, 10, false); err != nil ||
-			!strings.Contains(log.String(), "a b c\n") {
-			t.Errorf("its output is %q, %v", log.String(), err)
+		mustStart(t, r) // repeat the start, like a new leader that has not yet seen the run end
+		var output strings.Builder
+		if err := jobs.Runner.Output(t.Context(), &output, r.Name, 10, false); err != nil ||
+			!strings.Contains(output.String(), "a b c\n") {
+			t.Errorf("its output is %q, %v", output.String(), err)
 		}
-		if again := recorder.waitForEnd(t, r.Name); again != run {
-			t.Errorf("run was started again: %+v", again)
+		if afterRestart := recorder.waitForEnd(t, r.Name); afterRestart != run {
+			t.Errorf("run was started again: %+v", afterRestart)
 		}
 		recorder.dropAndWait(t, jobs.Runner, r)
 	})
 	t.Run("a running run can be dropped", func(t *testing.T) {
-		r := request(jobs.Endless)
-		start(t, r)
+		r := newRequest(jobs.LongRunningJob)
+		mustStart(t, r)
 		recorder.waitUntil(t, "it runs", func() bool { return recorder.runs[r.Name].Phase == orchestrator.RunRunning })
 		recorder.dropAndWait(t, jobs.Runner, r)
 		if err := jobs.Runner.DropRun(t.Context(), r.Name, r.Epoch); err != nil {
@@ -84,23 +84,23 @@ func RunJobs(t *testing.T, jobs Jobs) {
 		}
 	})
 	t.Run("a failing run is retried and reports the reason", func(t *testing.T) {
-		run := recorder.waitForEnd(t, failing.Name)
+		run := recorder.waitForEnd(t, failingRequest.Name)
 		if run.Phase != orchestrator.RunFailed || run.Attempts != 2 || run.ExitCode != 1 || run.Detail != "exit status 1" ||
 			!strings.Contains(run.Output, "no such book") {
 			t.Errorf("published run = %+v", run)
 		}
-		recorder.dropAndWait(t, jobs.Runner, failing)
+		recorder.dropAndWait(t, jobs.Runner, failingRequest)
 	})
 	t.Run("unknown jobs and stale epochs are refused", func(t *testing.T) {
-		if err := jobs.Runner.StartRun(t.Context(), request("unheard-of")); !errors.Is(err, orchestrator.ErrNotFound) {
+		if err := jobs.Runner.StartRun(t.Context(), newRequest("unheard-of")); !errors.Is(err, orchestrator.ErrNotFound) {
 			t.Errorf("an unknown job: %v", err)
 		}
-		old := request(jobs.Echoes)
-		old.Epoch--
-		if err := jobs.Runner.StartRun(t.Context(), old); !errors.Is(err, orchestrator.ErrStaleEpoch) {
+		staleRequest := newRequest(jobs.EchoJob)
+		staleRequest.Epoch--
+		if err := jobs.Runner.StartRun(t.Context(), staleRequest); !errors.Is(err, orchestrator.ErrStaleEpoch) {
 			t.Errorf("a start of an old epoch: %v", err)
 		}
-		if err := jobs.Runner.DropRun(t.Context(), old.Name, old.Epoch); !errors.Is(err, orchestrator.ErrStaleEpoch) {
+		if err := jobs.Runner.DropRun(t.Context(), staleRequest.Name, staleRequest.Epoch); !errors.Is(err, orchestrator.ErrStaleEpoch) {
 			t.Errorf("a drop of an old epoch: %v", err)
 		}
 	})
@@ -144,7 +144,7 @@ func (rr *runRecorder) RunDeleted(name string)   { rr.applyChange(func() { delet
 func (rr *runRecorder) RunsLost(error)           {}
 
 // waitUntil waits until condition, which is called with mu held after each change, returns true.
-func (rr *runRecorder) waitUntil(t *testing.T, what string, condition func() bool) {
+func (rr *runRecorder) waitUntil(t *testing.T, description string, condition func() bool) {
 	t.Helper()
 	for timeout := time.After(waitTimeout); ; {
 		rr.mu.Lock()
@@ -158,7 +158,7 @@ func (rr *runRecorder) waitUntil(t *testing.T, what string, condition func() boo
 		case <-timeout:
 			rr.mu.Lock()
 			defer rr.mu.Unlock()
-			t.Fatalf("timed out after %v waiting until %s: %+v", waitTimeout, what, rr.runs)
+			t.Fatalf("timed out after %v waiting until %s: %+v", waitTimeout, description, rr.runs)
 		}
 	}
 }

@@ -21,20 +21,21 @@ const waitTimeout = 60 * time.Second
 // Fixture is an orchestrator with functions reserved for one test.
 type Fixture struct {
 	Orchestrator orchestrator.Orchestrator
-	// Single and Pair name functions that start asleep, with ReplicasMin 0 and ReplicasAtStart 1 and 2.
-	Single, Pair string
-	// Held is like Pair, but after each wake its replicas become ready only once Admit is called. It is
-	// needed because a kubelet may report address and readiness together. Leave it empty if the orchestrator
-	// always shows a replica before it is ready.
-	Held  string
-	Admit func(t *testing.T)
+	// OneReplicaFunction and TwoReplicaFunction name functions that start at zero replicas, with ReplicasMin
+	// 0 and ReplicasAtStart 1 and 2.
+	OneReplicaFunction, TwoReplicaFunction string
+	// GatedFunction is like TwoReplicaFunction, but after each wake its replicas become ready only once
+	// OpenReadinessGate is called. It lets the suite observe a replica that has an address but is not ready,
+	// which a kubelet may otherwise never report. Leave it empty if the orchestrator always shows that state.
+	GatedFunction     string
+	OpenReadinessGate func(t *testing.T)
 	// Component optionally names one of SlimFaas's own processes that is alive.
 	Component string
-	// VictimsAreHints means that the orchestrator may ignore Request.Victims, as the ReplicaSet controller
-	// does.
+	// VictimsAreHints means that the orchestrator may ignore which replicas a scale-down asks to stop (its
+	// Victims), as the ReplicaSet controller does.
 	VictimsAreHints bool
-	// Interrupt breaks the watch connection. If it is nil, that test is skipped.
-	Interrupt func()
+	// InterruptWatch breaks the watch connection. If it is nil, that test is skipped.
+	InterruptWatch func()
 }
 
 // Run runs the conformance suite for orchestrator.Orchestrator. It calls newFixture for each subtest.
@@ -62,8 +63,8 @@ func Run(t *testing.T, newFixture func(t *testing.T) Fixture) {
 }
 
 func testInitialSnapshot(t *testing.T, fixture Fixture, recorder *Recorder) {
-	for _, name := range []string{fixture.Single, fixture.Pair} {
-		workload := recorder.Wait(t, name, "to be listed", func(orchestrator.Workload) bool { return true })
+	for _, name := range []string{fixture.OneReplicaFunction, fixture.TwoReplicaFunction} {
+		workload := recorder.WaitForWorkload(t, name, "to be listed", func(orchestrator.Workload) bool { return true })
 		if workload.Wanted != 0 || len(liveReplicaNames(workload)) != 0 {
 			t.Errorf("%s should sleep at first: %+v", name, workload)
 		}
@@ -73,25 +74,25 @@ func testInitialSnapshot(t *testing.T, fixture Fixture, recorder *Recorder) {
 	}
 	if fixture.Component != "" {
 		recorder.WaitFor(t, fixture.Component+" to be reported alive", func(r *Recorder) bool {
-			return r.components[fixture.Component]
+			return r.componentAlive[fixture.Component]
 		})
 	}
 }
 
 func testWakeStartsReplicas(t *testing.T, fixture Fixture, recorder *Recorder) {
-	name := cmp.Or(fixture.Held, fixture.Pair)
+	name := cmp.Or(fixture.GatedFunction, fixture.TwoReplicaFunction)
 	before := recorder.Get(t, name)
 	scaled, err := fixture.Orchestrator.Wake(t.Context(), name, before.Revision, 2)
 	if err != nil || scaled.Wanted != 2 || scaled.Revision == before.Revision {
 		t.Fatalf("wake: %+v, %v", scaled, err)
 	}
-	if fixture.Held != "" {
-		recorder.Wait(t, name, "two starting replicas with their addresses", func(w orchestrator.Workload) bool {
+	if fixture.GatedFunction != "" {
+		recorder.WaitForWorkload(t, name, "two starting replicas with their addresses", func(w orchestrator.Workload) bool {
 			return countStarting(w) == 2
 		})
-		fixture.Admit(t)
+		fixture.OpenReadinessGate(t)
 	}
-	after := recorder.Wait(t, name, "two ready replicas", func(w orchestrator.Workload) bool {
+	after := recorder.WaitForWorkload(t, name, "two ready replicas", func(w orchestrator.Workload) bool {
 		return w.Revision == scaled.Revision && w.Wanted == 2 && countReady(w) == 2
 	})
 	for _, replica := range after.Replicas {
@@ -99,19 +100,19 @@ func testWakeStartsReplicas(t *testing.T, fixture Fixture, recorder *Recorder) {
 			t.Errorf("a ready replica is incomplete: %+v", replica)
 		}
 	}
-	if !recorder.Saw(name, func(w orchestrator.Workload) bool { return countStarting(w) > 0 }) {
+	if !recorder.EverMatched(name, func(w orchestrator.Workload) bool { return countStarting(w) > 0 }) {
 		t.Error("no replica was shown with its address before it was ready: edges could not probe it early")
 	}
 }
 
 func testWakeIsIdempotent(t *testing.T, fixture Fixture, recorder *Recorder) {
-	revision := recorder.Get(t, fixture.Single).Revision
-	first, err := fixture.Orchestrator.Wake(t.Context(), fixture.Single, revision, 1)
+	revision := recorder.Get(t, fixture.OneReplicaFunction).Revision
+	first, err := fixture.Orchestrator.Wake(t.Context(), fixture.OneReplicaFunction, revision, 1)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, precondition := range []orchestrator.Revision{"", revision, first.Revision} {
-		again, err := fixture.Orchestrator.Wake(t.Context(), fixture.Single, precondition, 1)
+		again, err := fixture.Orchestrator.Wake(t.Context(), fixture.OneReplicaFunction, precondition, 1)
 		var conflict *orchestrator.Conflict
 		if errors.As(err, &conflict) {
 			again, err = conflict.Current, nil
@@ -123,13 +124,13 @@ func testWakeIsIdempotent(t *testing.T, fixture Fixture, recorder *Recorder) {
 }
 
 func testWakeConflict(t *testing.T, fixture Fixture, recorder *Recorder) {
-	old := recorder.Get(t, fixture.Single)
-	up := mustScale(t, fixture, fixture.Single, 1, old.Revision)
-	down := mustScale(t, fixture, fixture.Single, 0, up.Revision)
-	_, err := fixture.Orchestrator.Wake(t.Context(), fixture.Single, old.Revision, 1)
+	initial := recorder.Get(t, fixture.OneReplicaFunction)
+	scaledUp := mustScale(t, fixture, fixture.OneReplicaFunction, 1, initial.Revision)
+	scaledDown := mustScale(t, fixture, fixture.OneReplicaFunction, 0, scaledUp.Revision)
+	_, err := fixture.Orchestrator.Wake(t.Context(), fixture.OneReplicaFunction, initial.Revision, 1)
 	var conflict *orchestrator.Conflict
-	if !errors.As(err, &conflict) || conflict.Current != down {
-		t.Fatalf("got %v, want a conflict that says %+v", err, down)
+	if !errors.As(err, &conflict) || conflict.Current != scaledDown {
+		t.Fatalf("got %v, want a conflict that says %+v", err, scaledDown)
 	}
 }
 
@@ -138,16 +139,16 @@ func testReplicaOutput(t *testing.T, fixture Fixture, recorder *Recorder) {
 	if !ok {
 		t.Skip("the driver does not keep replica output")
 	}
-	mustScale(t, fixture, fixture.Single, 1, recorder.Get(t, fixture.Single).Revision)
-	awake := recorder.Wait(t, fixture.Single, "a ready replica", func(w orchestrator.Workload) bool {
+	mustScale(t, fixture, fixture.OneReplicaFunction, 1, recorder.Get(t, fixture.OneReplicaFunction).Revision)
+	awake := recorder.WaitForWorkload(t, fixture.OneReplicaFunction, "a ready replica", func(w orchestrator.Workload) bool {
 		return countReady(w) == 1
 	})
 	for _, replica := range []string{"", awake.Replicas[0].Name} {
-		if err := reader.ReplicaOutput(t.Context(), io.Discard, fixture.Single, replica, 10, false); err != nil {
+		if err := reader.ReplicaOutput(t.Context(), io.Discard, fixture.OneReplicaFunction, replica, 10, false); err != nil {
 			t.Errorf("of replica %q: %v", replica, err)
 		}
 	}
-	for function, replica := range map[string]string{"nobody-knows-me": "", fixture.Single: "nobody-knows-me-0"} {
+	for function, replica := range map[string]string{"nobody-knows-me": "", fixture.OneReplicaFunction: "nobody-knows-me-0"} {
 		if err := reader.ReplicaOutput(t.Context(), io.Discard, function, replica, 10, false); !errors.Is(err,
 			orchestrator.ErrNotFound) {
 			t.Errorf("of replica %q of %s: %v", replica, function, err)
@@ -167,78 +168,78 @@ func testUnknownFunction(t *testing.T, fixture Fixture, _ *Recorder) {
 }
 
 func testScaleConflict(t *testing.T, fixture Fixture, recorder *Recorder) {
-	old := recorder.Get(t, fixture.Single)
-	up := mustScale(t, fixture, fixture.Single, 1, old.Revision)
+	initial := recorder.Get(t, fixture.OneReplicaFunction)
+	scaledUp := mustScale(t, fixture, fixture.OneReplicaFunction, 1, initial.Revision)
 	_, err := fixture.Orchestrator.Scale(t.Context(), orchestrator.Request{
-		Function: fixture.Single, Replicas: 0, Epoch: 1, IfRevision: old.Revision,
+		Function: fixture.OneReplicaFunction, Replicas: 0, Epoch: 1, IfRevision: initial.Revision,
 	})
 	var conflict *orchestrator.Conflict
-	if !errors.As(err, &conflict) || conflict.Current != up {
-		t.Fatalf("got %v, want a conflict that says %+v", err, up)
+	if !errors.As(err, &conflict) || conflict.Current != scaledUp {
+		t.Fatalf("got %v, want a conflict that says %+v", err, scaledUp)
 	}
 }
 
 func testStaleEpoch(t *testing.T, fixture Fixture, recorder *Recorder) {
-	revision := recorder.Get(t, fixture.Single).Revision
-	up, err := fixture.Orchestrator.Scale(t.Context(), orchestrator.Request{
-		Function: fixture.Single, Replicas: 1, Epoch: 7, IfRevision: revision,
+	revision := recorder.Get(t, fixture.OneReplicaFunction).Revision
+	scaledUp, err := fixture.Orchestrator.Scale(t.Context(), orchestrator.Request{
+		Function: fixture.OneReplicaFunction, Replicas: 1, Epoch: 7, IfRevision: revision,
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	_, err = fixture.Orchestrator.Scale(t.Context(), orchestrator.Request{
-		Function: fixture.Single, Replicas: 0, Epoch: 6, IfRevision: up.Revision,
+		Function: fixture.OneReplicaFunction, Replicas: 0, Epoch: 6, IfRevision: scaledUp.Revision,
 	})
 	if !errors.Is(err, orchestrator.ErrStaleEpoch) {
 		t.Errorf("got %v, want ErrStaleEpoch", err)
 	}
-	if _, err := fixture.Orchestrator.Wake(t.Context(), fixture.Pair, "", 2); err != nil {
+	if _, err := fixture.Orchestrator.Wake(t.Context(), fixture.TwoReplicaFunction, "", 2); err != nil {
 		t.Errorf("a wake has no epoch, and got %v", err)
 	}
 }
 
 func testVictimsStopFirst(t *testing.T, fixture Fixture, recorder *Recorder) {
-	up := mustScale(t, fixture, fixture.Pair, 3, recorder.Get(t, fixture.Pair).Revision)
-	three := recorder.Wait(t, fixture.Pair, "three ready replicas", func(w orchestrator.Workload) bool {
+	scaledUp := mustScale(t, fixture, fixture.TwoReplicaFunction, 3, recorder.Get(t, fixture.TwoReplicaFunction).Revision)
+	withThreeReplicas := recorder.WaitForWorkload(t, fixture.TwoReplicaFunction, "three ready replicas", func(w orchestrator.Workload) bool {
 		return countReady(w) == 3
 	})
-	victim := liveReplicaNames(three)[0]
+	victim := liveReplicaNames(withThreeReplicas)[0]
 	_, err := fixture.Orchestrator.Scale(t.Context(), orchestrator.Request{
-		Function: fixture.Pair, Replicas: 2, Victims: []string{victim}, Epoch: 1, IfRevision: up.Revision,
+		Function: fixture.TwoReplicaFunction, Replicas: 2, Victims: []string{victim}, Epoch: 1, IfRevision: scaledUp.Revision,
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	two := recorder.Wait(t, fixture.Pair, "two replicas", func(w orchestrator.Workload) bool {
+	withTwoReplicas := recorder.WaitForWorkload(t, fixture.TwoReplicaFunction, "two replicas", func(w orchestrator.Workload) bool {
 		return len(liveReplicaNames(w)) == 2
 	})
-	if slices.Contains(liveReplicaNames(two), victim) && !fixture.VictimsAreHints {
-		t.Errorf("victim %s was not stopped; remaining replicas: %v", victim, liveReplicaNames(two))
+	if slices.Contains(liveReplicaNames(withTwoReplicas), victim) && !fixture.VictimsAreHints {
+		t.Errorf("victim %s was not stopped; remaining replicas: %v", victim, liveReplicaNames(withTwoReplicas))
 	}
 }
 
 func testScaleToZero(t *testing.T, fixture Fixture, recorder *Recorder) {
-	up := mustScale(t, fixture, fixture.Single, 1, recorder.Get(t, fixture.Single).Revision)
-	recorder.Wait(t, fixture.Single, "a ready replica", func(w orchestrator.Workload) bool { return countReady(w) == 1 })
-	down := mustScale(t, fixture, fixture.Single, 0, up.Revision)
-	recorder.Wait(t, fixture.Single, "no replica", func(w orchestrator.Workload) bool {
-		return w.Wanted == 0 && w.Revision == down.Revision && len(liveReplicaNames(w)) == 0
+	scaledUp := mustScale(t, fixture, fixture.OneReplicaFunction, 1, recorder.Get(t, fixture.OneReplicaFunction).Revision)
+	recorder.WaitForWorkload(t, fixture.OneReplicaFunction, "a ready replica", func(w orchestrator.Workload) bool { return countReady(w) == 1 })
+	scaledDown := mustScale(t, fixture, fixture.OneReplicaFunction, 0, scaledUp.Revision)
+	recorder.WaitForWorkload(t, fixture.OneReplicaFunction, "no replica", func(w orchestrator.Workload) bool {
+		return w.Wanted == 0 && w.Revision == scaledDown.Revision && len(liveReplicaNames(w)) == 0
 	})
 }
 
 func testWatchResumes(t *testing.T, fixture Fixture, recorder *Recorder) {
-	if fixture.Interrupt == nil {
+	if fixture.InterruptWatch == nil {
 		t.Skip("the watch of this orchestrator cannot be broken from outside")
 	}
-	revision := recorder.Get(t, fixture.Single).Revision
-	resets := recorder.Resets()
-	fixture.Interrupt()
-	recorder.WaitReset(t, resets)
-	if recorder.losses == 0 {
+	revision := recorder.Get(t, fixture.OneReplicaFunction).Revision
+	snapshotCount := recorder.SnapshotCount()
+	fixture.InterruptWatch()
+	recorder.WaitForSnapshotAfter(t, snapshotCount)
+	if recorder.lostWatchCount == 0 {
 		t.Error("Sink.Lost was not called")
 	}
-	up := mustScale(t, fixture, fixture.Single, 1, revision)
-	recorder.Wait(t, fixture.Single, "the change", func(w orchestrator.Workload) bool { return w.Revision == up.Revision })
+	scaledUp := mustScale(t, fixture, fixture.OneReplicaFunction, 1, revision)
+	recorder.WaitForWorkload(t, fixture.OneReplicaFunction, "the change", func(w orchestrator.Workload) bool { return w.Revision == scaledUp.Revision })
 }
 
 func mustScale(
@@ -264,7 +265,7 @@ func countReady(w orchestrator.Workload) int {
 	return n
 }
 
-// countStarting counts the replicas that an edge can probe early.
+// countStarting counts the replicas that have an address but are not ready yet.
 func countStarting(w orchestrator.Workload) int {
 	n := 0
 	for _, replica := range w.Replicas {
@@ -288,48 +289,48 @@ func liveReplicaNames(w orchestrator.Workload) []string {
 
 // Recorder is a Sink that records the current state and every published version of each workload.
 type Recorder struct {
-	mu         sync.Mutex
-	changed    chan struct{} // closed at the next change
-	workloads  map[string]orchestrator.Workload
-	history    []orchestrator.Workload
-	components map[string]bool
-	resets     int
-	losses     int
+	mu             sync.Mutex
+	changed        chan struct{} // closed at the next change
+	workloads      map[string]orchestrator.Workload
+	history        []orchestrator.Workload
+	componentAlive map[string]bool
+	snapshotCount  int
+	lostWatchCount int
 }
 
 var _ orchestrator.Sink = (*Recorder)(nil)
 
 // Watch starts a watch into a new Recorder and waits for the initial snapshot. The watch stops when the test
 // ends.
-func Watch(t *testing.T, from orchestrator.Orchestrator) *Recorder {
+func Watch(t *testing.T, driver orchestrator.Orchestrator) *Recorder {
 	t.Helper()
 	recorder := &Recorder{
-		changed: make(chan struct{}), workloads: map[string]orchestrator.Workload{}, components: map[string]bool{},
+		changed: make(chan struct{}), workloads: map[string]orchestrator.Workload{}, componentAlive: map[string]bool{},
 	}
 	ctx, cancel := context.WithCancel(t.Context())
-	var wait sync.WaitGroup
-	wait.Go(func() {
-		if err := from.Watch(ctx, recorder); ctx.Err() == nil {
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		if err := driver.Watch(ctx, recorder); ctx.Err() == nil {
 			t.Errorf("the watch ended by itself: %v", err)
 		}
 	})
-	t.Cleanup(func() { cancel(); wait.Wait() })
-	recorder.WaitFor(t, "the initial snapshot", func(r *Recorder) bool { return r.resets > 0 })
+	t.Cleanup(func() { cancel(); wg.Wait() })
+	recorder.WaitFor(t, "the initial snapshot", func(r *Recorder) bool { return r.snapshotCount > 0 })
 	return recorder
 }
 
 // Reset implements orchestrator.Sink.
 func (r *Recorder) Reset(workloads []orchestrator.Workload, components []orchestrator.Component) {
 	r.applyChange(func() {
-		r.resets++
+		r.snapshotCount++
 		clear(r.workloads)
-		clear(r.components)
+		clear(r.componentAlive)
 		for _, workload := range workloads {
 			r.workloads[workload.Name] = workload
 			r.history = append(r.history, workload)
 		}
 		for _, component := range components {
-			r.components[component.Name] = component.Alive
+			r.componentAlive[component.Name] = component.Alive
 		}
 	})
 }
@@ -347,11 +348,11 @@ func (r *Recorder) Deleted(key string) { r.applyChange(func() { delete(r.workloa
 
 // Component implements orchestrator.Sink.
 func (r *Recorder) Component(component orchestrator.Component) {
-	r.applyChange(func() { r.components[component.Name] = component.Alive })
+	r.applyChange(func() { r.componentAlive[component.Name] = component.Alive })
 }
 
 // Lost implements orchestrator.Sink.
-func (r *Recorder) Lost(error) { r.applyChange(func() { r.losses++ }) }
+func (r *Recorder) Lost(error) { r.applyChange(func() { r.lostWatchCount++ }) }
 
 func (r *Recorder) applyChange(apply func()) {
 	r.mu.Lock()
@@ -364,41 +365,41 @@ func (r *Recorder) applyChange(apply func()) {
 // Get returns a workload's current state, waiting until it is listed.
 func (r *Recorder) Get(t *testing.T, name string) orchestrator.Workload {
 	t.Helper()
-	return r.Wait(t, name, "to be listed", func(orchestrator.Workload) bool { return true })
+	return r.WaitForWorkload(t, name, "to be listed", func(orchestrator.Workload) bool { return true })
 }
 
-// Resets returns the number of snapshots received.
-func (r *Recorder) Resets() int {
+// SnapshotCount returns the number of snapshots received.
+func (r *Recorder) SnapshotCount() int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.resets
+	return r.snapshotCount
 }
 
-// WaitReset waits until more than n snapshots have been received.
-func (r *Recorder) WaitReset(t *testing.T, n int) {
+// WaitForSnapshotAfter waits until more than n snapshots have been received.
+func (r *Recorder) WaitForSnapshotAfter(t *testing.T, n int) {
 	t.Helper()
-	r.WaitFor(t, "another snapshot", func(r *Recorder) bool { return r.resets > n })
+	r.WaitFor(t, "another snapshot", func(r *Recorder) bool { return r.snapshotCount > n })
 }
 
-// WaitGone waits until a workload is not listed any more.
-func (r *Recorder) WaitGone(t *testing.T, name string) {
+// WaitUntilDeleted waits until a workload is not listed any more.
+func (r *Recorder) WaitUntilDeleted(t *testing.T, name string) {
 	t.Helper()
 	r.WaitFor(t, name+" to be gone", func(r *Recorder) bool { _, known := r.workloads[name]; return !known })
 }
 
-// Saw reports whether any published version of a workload satisfied match.
-func (r *Recorder) Saw(name string, match func(orchestrator.Workload) bool) bool {
+// EverMatched reports whether any published version of a workload satisfied match.
+func (r *Recorder) EverMatched(name string, match func(orchestrator.Workload) bool) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return slices.ContainsFunc(r.history, func(w orchestrator.Workload) bool { return w.Name == name && match(w) })
 }
 
-// Wait waits until a workload satisfies match, and returns it. what describes the condition in the failure
-// message.
-func (r *Recorder) Wait(t *testing.T, name, what string, match func(orchestrator.Workload) bool) orchestrator.Workload {
+// WaitForWorkload waits until a workload satisfies match, and returns it. description names the condition in
+// the failure message.
+func (r *Recorder) WaitForWorkload(t *testing.T, name, description string, match func(orchestrator.Workload) bool) orchestrator.Workload {
 	t.Helper()
 	var found orchestrator.Workload
-	r.WaitFor(t, name+": "+what, func(r *Recorder) bool {
+	r.WaitFor(t, name+": "+description, func(r *Recorder) bool {
 		workload, known := r.workloads[name]
 		found = workload
 		return known && match(workload)
@@ -407,7 +408,7 @@ func (r *Recorder) Wait(t *testing.T, name, what string, match func(orchestrator
 }
 
 // WaitFor waits until condition, which is called with the lock held after each change, returns true.
-func (r *Recorder) WaitFor(t *testing.T, what string, condition func(*Recorder) bool) {
+func (r *Recorder) WaitFor(t *testing.T, description string, condition func(*Recorder) bool) {
 	t.Helper()
 	deadline := time.NewTimer(waitTimeout)
 	defer deadline.Stop()
@@ -423,7 +424,7 @@ func (r *Recorder) WaitFor(t *testing.T, what string, condition func(*Recorder) 
 		case <-deadline.C:
 			r.mu.Lock()
 			defer r.mu.Unlock()
-			t.Fatalf("timed out waiting for %s; the last state was %+v, components %v", what, r.workloads, r.components)
+			t.Fatalf("timed out waiting for %s; the last state was %+v, components %v", description, r.workloads, r.componentAlive)
 		}
 	}
 }
