@@ -13,7 +13,7 @@ import (
 func TestServiceThatDependsOnFunctionIsWarnedAbout(t *testing.T) {
 	env := newEngineEnv(t)
 	env.createFunction("redis", map[string]string{composeProject: env.namespace, composeService: "redis"}, nil)
-	createDependent := func(service string) string {
+	createServiceDependingOnRedis := func(service string) string {
 		return env.createFunction(service, map[string]string{
 			labelFunction: "false", composeProject: env.namespace, composeService: service,
 			composeDependsOn: "redis:service_started:false",
@@ -24,14 +24,14 @@ func TestServiceThatDependsOnFunctionIsWarnedAbout(t *testing.T) {
 			return strings.Contains(strings.Join(w.Notes, "\n"), "service "+service+" depends on it")
 		}
 	}
-	early := createDependent("early")
+	preexistingID := createServiceDependingOnRedis("early")
 	env.startAgent()
-	scaler, _ := env.connectScaler()
-	recorder := orchestratortest.Watch(t, scaler)
+	agentClient, _ := env.connectScaler()
+	recorder := orchestratortest.Watch(t, agentClient)
 	recorder.WaitForWorkload(t, "redis", "a warning about a listed service", warnsAbout("early"))
-	createDependent("late")
+	createServiceDependingOnRedis("late")
 	recorder.WaitForWorkload(t, "redis", "a warning about a new service", warnsAbout("late"))
-	must[client.ContainerRemoveResult](t)(env.engine.api().ContainerRemove(t.Context(), early,
+	must[client.ContainerRemoveResult](t)(env.engine.api().ContainerRemove(t.Context(), preexistingID,
 		client.ContainerRemoveOptions{}))
 	recorder.WaitForWorkload(t, "redis", "no warning about a removed service", func(w orchestrator.Workload) bool {
 		return !warnsAbout("early")(w)

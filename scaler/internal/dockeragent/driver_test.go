@@ -36,13 +36,13 @@ func must[T any](t *testing.T) func(T, error) T {
 // hasReadyReplicas matches a workload that wants n replicas and has exactly n, all ready.
 func hasReadyReplicas(n int) func(orchestrator.Workload) bool {
 	return func(w orchestrator.Workload) bool {
-		have := 0
+		readyCount := 0
 		for _, r := range w.Replicas {
 			if r.Phase == orchestrator.Ready {
-				have++
+				readyCount++
 			}
 		}
-		return have == n && w.Wanted == n && len(w.Replicas) == n
+		return readyCount == n && w.Wanted == n && len(w.Replicas) == n
 	}
 }
 
@@ -60,18 +60,19 @@ func (env *engineEnv) waitRemoved(id string) {
 	env.t.Helper()
 	ctx, cancel := context.WithTimeout(env.t.Context(), 20*time.Second)
 	defer cancel()
-	wait := env.engine.api().ContainerWait(ctx, id,
+	removal := env.engine.api().ContainerWait(ctx, id,
 		client.ContainerWaitOptions{Condition: container.WaitConditionRemoved})
 	select {
-	case <-wait.Result:
-	case err := <-wait.Error:
+	case <-removal.Result:
+	case err := <-removal.Error:
 		if !errdefs.IsNotFound(err) { // NotFound means that it was already removed
 			env.t.Fatalf("container %s is not removed: %v", id, err)
 		}
 	}
 }
 
-// cloneIDs returns the sorted IDs of this test's clones.
+// cloneIDs returns the sorted IDs of this test's clones: the containers that the agent copied from the user's
+// containers (the originals) to serve as extra replicas.
 func (env *engineEnv) cloneIDs() []string {
 	env.t.Helper()
 	list := must[client.ContainerListResult](env.t)(
@@ -112,10 +113,10 @@ func TestUserDockerCommandsAreReported(t *testing.T) {
 	recorder.WaitForWorkload(t, "web", "to be awake after a call", func(w orchestrator.Workload) bool {
 		return !w.StoppedByUser && hasReadyReplicas(1)(w)
 	})
-	first := recorder.Get(t, "web").Replicas[0].Instance
+	firstInstance := recorder.Get(t, "web").Replicas[0].Instance
 	must[client.ContainerRestartResult](t)(docker.ContainerRestart(t.Context(), id, client.ContainerRestartOptions{}))
 	recorder.WaitForWorkload(t, "web", "a new instance after `docker restart`", func(w orchestrator.Workload) bool {
-		return hasReadyReplicas(1)(w) && w.Replicas[0].Instance != first
+		return hasReadyReplicas(1)(w) && w.Replicas[0].Instance != firstInstance
 	})
 	must[client.ContainerPauseResult](t)(docker.ContainerPause(t.Context(), id, client.ContainerPauseOptions{}))
 	recorder.WaitForWorkload(t, "web", "to be paused by its user", func(w orchestrator.Workload) bool {
@@ -132,42 +133,42 @@ func TestUserDockerCommandsAreReported(t *testing.T) {
 // user starts replace clones.
 func TestUserStartScalesToReplicasAtStart(t *testing.T) {
 	env := newEngineEnv(t)
-	pair := map[string]string{"SlimFaas/ReplicasAtStart": "2"}
-	start := func(id string) {
+	twoReplicaLabels := map[string]string{"SlimFaas/ReplicasAtStart": "2"}
+	dockerStart := func(id string) {
 		must[client.ContainerStartResult](t)(
 			env.engine.api().ContainerStart(t.Context(), id, client.ContainerStartOptions{}))
 	}
-	early := env.createFunction("early", pair, nil)
-	start(early) // `compose up` starts functions and the agent concurrently
-	stop := env.startAgent()
+	preexistingID := env.createFunction("early", twoReplicaLabels, nil)
+	dockerStart(preexistingID) // `compose up` starts functions and the agent concurrently
+	stopAgent := env.startAgent()
 	scaler, _ := env.connectScaler()
 	recorder := orchestratortest.Watch(t, scaler)
-	recorder.WaitForWorkload(t, "early", "a clone beside the container that was running before the agent", hasReadyReplicas(2))
-	before := recorder.Get(t, "early").Replicas
-	stop()
+	recorder.WaitForWorkload(t, "early", "a clone in addition to the container that was running before the agent", hasReadyReplicas(2))
+	oldReplicas := recorder.Get(t, "early").Replicas
+	stopAgent()
 	for _, clone := range env.cloneIDs() { // as after `docker compose kill`, `docker-driver sweep` and `up`
 		must[client.ContainerRemoveResult](t)(
 			env.engine.api().ContainerRemove(t.Context(), clone, client.ContainerRemoveOptions{Force: true}))
 	}
 	must[client.ContainerRestartResult](t)(
-		env.engine.api().ContainerRestart(t.Context(), early, client.ContainerRestartOptions{}))
+		env.engine.api().ContainerRestart(t.Context(), preexistingID, client.ContainerRestartOptions{}))
 	env.startAgent()
-	recorder.WaitForWorkload(t, "early", "a clone beside the container that restarted while the agent was down",
+	recorder.WaitForWorkload(t, "early", "a clone in addition to the container that restarted while the agent was down",
 		func(w orchestrator.Workload) bool {
 			return hasReadyReplicas(2)(w) && !slices.ContainsFunc(w.Replicas, func(r orchestrator.Replica) bool {
-				return slices.ContainsFunc(before, func(old orchestrator.Replica) bool { return old.Instance == r.Instance })
+				return slices.ContainsFunc(oldReplicas, func(old orchestrator.Replica) bool { return old.Instance == r.Instance })
 			})
 		})
 	if _, err := scaler.Scale(t.Context(),
 		orchestrator.Request{Function: "early", Epoch: 1, IfRevision: recorder.Get(t, "early").Revision}); err != nil {
 		t.Fatal(err)
 	}
-	recorder.WaitForWorkload(t, "early", "to sleep, so that the clones left are those of pair", func(w orchestrator.Workload) bool {
+	recorder.WaitForWorkload(t, "early", "to sleep, so that its clone is removed before the next function starts", func(w orchestrator.Workload) bool {
 		return w.Wanted == 0 && len(w.Replicas) == 0
 	})
-	start(env.createFunction("pair", pair, nil))
-	recorder.WaitForWorkload(t, "pair", "a replica beside the one that was started", hasReadyReplicas(2))
-	start(env.createFunction("further", map[string]string{
+	dockerStart(env.createFunction("pair", twoReplicaLabels, nil))
+	recorder.WaitForWorkload(t, "pair", "a clone in addition to the container that the user started", hasReadyReplicas(2))
+	dockerStart(env.createFunction("further", map[string]string{
 		"SlimFaas/ReplicasAtStart": "2", labelApp: "pair", labelCloneNumber: "7",
 	}, nil))
 	recorder.WaitForWorkload(t, "pair", "two originals and no clone", func(w orchestrator.Workload) bool {
@@ -175,19 +176,19 @@ func TestUserStartScalesToReplicasAtStart(t *testing.T) {
 			return strings.HasPrefix(r.Name, "further-")
 		})
 	})
-	for _, clone := range env.cloneIDs() { // a clone disappears from the state before the engine has removed it
+	for _, clone := range env.cloneIDs() { // the agent stops reporting a clone before Docker has removed it
 		env.waitRemoved(clone)
 	}
-	if left := env.cloneIDs(); len(left) > 0 {
-		t.Errorf("clones are left beside the user's two: %s", left)
+	if remainingClones := env.cloneIDs(); len(remainingClones) > 0 {
+		t.Errorf("clones are left beside the user's two: %s", remainingClones)
 	}
 }
 
 // A container that exits with code 0 has finished. One that crashes is restarted.
 func TestUnrequestedExitIsCompletionOrCrash(t *testing.T) {
 	env := newEngineEnv(t)
-	task := env.createFunction("task", nil, nil)
-	crash := env.createFunction("crash", nil, func(c *container.Config, _ *container.HostConfig) {
+	taskID := env.createFunction("task", nil, nil)
+	crashingID := env.createFunction("crash", nil, func(c *container.Config, _ *container.HostConfig) {
 		c.Env = []string{"PORT=none"}
 	})
 	env.startAgent()
@@ -197,7 +198,7 @@ func TestUnrequestedExitIsCompletionOrCrash(t *testing.T) {
 	recorder.WaitForWorkload(t, "task", "to run", hasReadyReplicas(1))
 	// Signal the process directly, so that the engine sees it exit by itself. The demo function then exits
 	// with code 0.
-	if err := syscall.Kill(env.inspect(task).State.Pid, syscall.SIGTERM); err != nil {
+	if err := syscall.Kill(env.inspect(taskID).State.Pid, syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
 	recorder.WaitForWorkload(t, "task", "to have finished", func(w orchestrator.Workload) bool {
@@ -209,7 +210,7 @@ func TestUnrequestedExitIsCompletionOrCrash(t *testing.T) {
 	}
 
 	must[client.ContainerStartResult](t)(
-		env.engine.api().ContainerStart(t.Context(), crash, client.ContainerStartOptions{}))
+		env.engine.api().ContainerStart(t.Context(), crashingID, client.ContainerStartOptions{}))
 	w := recorder.WaitForWorkload(t, "crash", "to be reported as crashing", func(w orchestrator.Workload) bool {
 		return w.Wanted == 1 && len(w.Replicas) == 1 && strings.Contains(w.Replicas[0].Detail, "exit code 1") &&
 			strings.Contains(w.Replicas[0].Detail, "crash 2")
@@ -222,40 +223,40 @@ func TestUnrequestedExitIsCompletionOrCrash(t *testing.T) {
 // A clone has its original's settings, except those that two containers cannot share.
 func TestCloneCopiesSettings(t *testing.T) {
 	env := newEngineEnv(t)
-	name := "net-" + env.namespace
-	must[client.NetworkCreateResult](t)(env.engine.api().NetworkCreate(t.Context(), name, client.NetworkCreateOptions{}))
-	t.Cleanup(func() { _, _ = env.engine.api().NetworkRemove(t.Context(), name, client.NetworkRemoveOptions{}) })
+	networkName := "net-" + env.namespace
+	must[client.NetworkCreateResult](t)(env.engine.api().NetworkCreate(t.Context(), networkName, client.NetworkCreateOptions{}))
+	t.Cleanup(func() { _, _ = env.engine.api().NetworkRemove(t.Context(), networkName, client.NetworkRemoveOptions{}) })
 	// Mount an anonymous volume by name, as Compose does when it recreates a container.
-	inherited := strings.Repeat(hex.EncodeToString([]byte(env.namespace)), 4)
-	if _, err := env.engine.api().VolumeCreate(t.Context(), client.VolumeCreateOptions{Name: inherited}); err != nil {
+	inheritedVolume := strings.Repeat(hex.EncodeToString([]byte(env.namespace)), 4)
+	if _, err := env.engine.api().VolumeCreate(t.Context(), client.VolumeCreateOptions{Name: inheritedVolume}); err != nil {
 		t.Fatal(err)
 	}
-	grace := 3
+	stopTimeoutSeconds := 3
 	port := network.MustParsePort("8080/tcp")
 	id := env.createFunction("web", map[string]string{"mine": "1"}, func(c *container.Config, h *container.HostConfig) {
-		c.Env, c.User, c.Hostname, c.StopTimeout = []string{"A=b"}, "65532", "fixed", &grace
+		c.Env, c.User, c.Hostname, c.StopTimeout = []string{"A=b"}, "65532", "fixed", &stopTimeoutSeconds
 		c.Healthcheck = &container.HealthConfig{
 			Test: []string{"CMD", "/demo-function", "http://localhost:8080/health"}, Interval: time.Hour,
 		}
-		h.NetworkMode = container.NetworkMode(name)
+		h.NetworkMode = container.NetworkMode(networkName)
 		h.Memory, h.CapDrop, h.ReadonlyRootfs = 64<<20, []string{"ALL"}, true
 		h.Mounts = []mount.Mount{
-			{Type: mount.TypeVolume, Target: "/own"}, {Type: mount.TypeVolume, Source: inherited, Target: "/kept"},
+			{Type: mount.TypeVolume, Target: "/own"}, {Type: mount.TypeVolume, Source: inheritedVolume, Target: "/kept"},
 			{Type: mount.TypeBind, Source: "/etc", Target: "/host", ReadOnly: true},
 		}
 		h.PortBindings = network.PortMap{port: {{HostIP: netip.MustParseAddr("127.0.0.1"), HostPort: "0"}}}
 	})
 	t.Cleanup(func() {
 		_ = env.engine.removeContainer(context.Background(), id)
-		if _, err := env.engine.api().VolumeRemove(context.Background(), inherited,
+		if _, err := env.engine.api().VolumeRemove(context.Background(), inheritedVolume,
 			client.VolumeRemoveOptions{}); err != nil {
 			t.Error(err)
 		}
 	})
-	hash := func() string {
+	cloneSettingsHash := func() string {
 		return newContainerInfo(env.inspect(id), nil).cloneSpec("", 0).options.Config.Labels[labelSettingsHash]
 	}
-	created := hash()
+	hashBeforeStart := cloneSettingsHash()
 	env.startAgent()
 	scaler, _ := env.connectScaler()
 	recorder := orchestratortest.Watch(t, scaler)
@@ -269,25 +270,25 @@ func TestCloneCopiesSettings(t *testing.T) {
 	if len(clones) != 1 {
 		t.Fatalf("clones: %q", clones)
 	}
-	if started := hash(); started != created {
-		t.Errorf("the first start of the container alone changed the settings of its clones: %s, then %s", created, started)
+	if hashAfterStart := cloneSettingsHash(); hashAfterStart != hashBeforeStart {
+		t.Errorf("the first start of the container alone changed the settings of its clones: %s, then %s", hashBeforeStart, hashAfterStart)
 	}
 	original, clone := env.inspect(id), env.inspect(clones[0])
 	if clone.Image != original.Image || clone.Config.User != "65532" || !slices.Contains(clone.Config.Env, "A=b") ||
 		clone.Config.Labels["mine"] != "1" ||
-		clone.Config.Healthcheck == nil || *clone.Config.StopTimeout != grace {
+		clone.Config.Healthcheck == nil || *clone.Config.StopTimeout != stopTimeoutSeconds {
 		t.Errorf("settings: %+v", clone.Config)
 	}
 	if clone.HostConfig.Memory != 64<<20 || !slices.Equal(clone.HostConfig.CapDrop, original.HostConfig.CapDrop) ||
 		!clone.HostConfig.ReadonlyRootfs {
 		t.Errorf("limits: %+v", clone.HostConfig)
 	}
-	if clone.NetworkSettings.Networks[name] == nil || len(clone.HostConfig.PortBindings[port]) != 0 ||
+	if clone.NetworkSettings.Networks[networkName] == nil || len(clone.HostConfig.PortBindings[port]) != 0 ||
 		clone.Config.Hostname == "fixed" {
 		t.Errorf("network: %+v, ports %v, host name %s", clone.NetworkSettings.Networks, clone.HostConfig.PortBindings,
 			clone.Config.Hostname)
 	}
-	volumes := func(c *container.InspectResponse) (names []string) {
+	volumeNames := func(c *container.InspectResponse) (names []string) {
 		for _, m := range c.Mounts {
 			if m.Type == mount.TypeVolume {
 				names = append(names, m.Name)
@@ -295,18 +296,19 @@ func TestCloneCopiesSettings(t *testing.T) {
 		}
 		return names
 	}
-	own := volumes(clone)
-	shared := slices.ContainsFunc(volumes(original), func(name string) bool { return slices.Contains(own, name) })
-	if len(clone.Mounts) != 3 || len(own) != 2 || shared {
+	cloneVolumes := volumeNames(clone)
+	sharesVolume := slices.ContainsFunc(volumeNames(original), func(name string) bool { return slices.Contains(cloneVolumes, name) })
+	if len(clone.Mounts) != 3 || len(cloneVolumes) != 2 || sharesVolume {
 		t.Errorf("mounts: %+v, of the original %+v", clone.Mounts, original.Mounts)
 	}
 }
 
-// While scalers run, the next agent adopts the clones. Without scalers, the agent removes them on exit.
+// If the agent exits while scalers are connected, it leaves its clones for the next agent to adopt. If no
+// scaler is connected, it removes them.
 func TestClonesOutliveAgentOnlyWhileScalersRun(t *testing.T) {
 	env := newEngineEnv(t)
 	env.createFunction("web", nil, nil)
-	stop := env.startAgent()
+	stopAgent := env.startAgent()
 	scaler, _ := env.connectScaler()
 	t.Run("while a scaler watches", func(t *testing.T) {
 		recorder := orchestratortest.Watch(t, scaler)
@@ -316,22 +318,22 @@ func TestClonesOutliveAgentOnlyWhileScalersRun(t *testing.T) {
 			t.Fatal(err)
 		}
 		recorder.WaitForWorkload(t, "web", "two ready replicas", hasReadyReplicas(2))
-		before := env.cloneIDs()
-		stop()
-		resets := recorder.SnapshotCount()
-		stop = env.startAgent()
-		recorder.WaitForSnapshotAfter(t, resets)
+		clonesBefore := env.cloneIDs()
+		stopAgent()
+		snapshotCount := recorder.SnapshotCount()
+		stopAgent = env.startAgent()
+		recorder.WaitForSnapshotAfter(t, snapshotCount)
 		recorder.WaitForWorkload(t, "web", "two ready replicas", hasReadyReplicas(2))
-		if after := env.cloneIDs(); len(before) != 1 || !slices.Equal(before, after) {
-			t.Errorf("clones before %q, after %q", before, after)
+		if clonesAfter := env.cloneIDs(); len(clonesBefore) != 1 || !slices.Equal(clonesBefore, clonesAfter) {
+			t.Errorf("clones before %q, after %q", clonesBefore, clonesAfter)
 		}
 	})
 	testkit.Eventually(t, 10*time.Second, "the scaler's watch has ended", func() bool {
 		return env.driver.ledger.Watchers() == 0
 	})
-	stop()
-	if left := env.cloneIDs(); len(left) != 0 {
-		t.Errorf("left: %q", left)
+	stopAgent()
+	if remainingClones := env.cloneIDs(); len(remainingClones) != 0 {
+		t.Errorf("left: %q", remainingClones)
 	}
 }
 
@@ -353,24 +355,24 @@ func TestMisconfigurationIsReportedWithFix(t *testing.T) {
 	scaler, _ := env.connectScaler()
 	recorder := orchestratortest.Watch(t, scaler)
 
-	if p := recorder.Get(t, "offline").Problems; len(p) != 1 || !strings.Contains(p[0], "networks: [") {
-		t.Errorf("offline: %q", p)
+	if problems := recorder.Get(t, "offline").Problems; len(problems) != 1 || !strings.Contains(problems[0], "networks: [") {
+		t.Errorf("offline: %q", problems)
 	}
-	if p := recorder.Get(t, "host").Problems; len(p) != 1 || !strings.Contains(p[0], "remove network_mode:") {
-		t.Errorf("host: %q", p)
+	if problems := recorder.Get(t, "host").Problems; len(problems) != 1 || !strings.Contains(problems[0], "remove network_mode:") {
+		t.Errorf("host: %q", problems)
 	}
-	if p := recorder.Get(t, "fleeting").Problems; len(p) != 1 || !strings.Contains(p[0], "--rm") {
-		t.Errorf("fleeting: %q", p)
+	if problems := recorder.Get(t, "fleeting").Problems; len(problems) != 1 || !strings.Contains(problems[0], "--rm") {
+		t.Errorf("fleeting: %q", problems)
 	}
 	if _, err := scaler.Wake(t.Context(), "offline", "", 1); !errors.Is(err, orchestrator.ErrRefused) {
 		t.Errorf("waking an unreachable function: %v, want ErrRefused", err)
 	}
-	if w := recorder.Get(t, "many").Notes; len(w) != 1 || !strings.Contains(w[0], `SlimFaas/Port: "80"`) {
-		t.Errorf("many: %q", w)
+	if warnings := recorder.Get(t, "many").Notes; len(warnings) != 1 || !strings.Contains(warnings[0], `SlimFaas/Port: "80"`) {
+		t.Errorf("many: %q", warnings)
 	}
-	if w := recorder.Get(t, "twice").Notes; len(w) != 1 || !strings.Contains(w[0], `app: "twice-2"`) ||
-		!strings.Contains(w[0], "twin-") {
-		t.Errorf("twice: %q", w)
+	if warnings := recorder.Get(t, "twice").Notes; len(warnings) != 1 || !strings.Contains(warnings[0], `app: "twice-2"`) ||
+		!strings.Contains(warnings[0], "twin-") {
+		t.Errorf("twice: %q", warnings)
 	}
 	if _, err := scaler.Scale(t.Context(), orchestrator.Request{
 		Function: "shared", Replicas: 2, Epoch: 1, IfRevision: recorder.Get(t, "shared").Revision,
@@ -390,14 +392,14 @@ func TestMisconfigurationIsReportedWithFix(t *testing.T) {
 // The reason why a container is not ready is published, whether it comes from the engine or from a probe.
 func TestUnreadyReplicaReportsReason(t *testing.T) {
 	env := newEngineEnv(t)
-	check := func(argv ...string) func(*container.Config, *container.HostConfig) {
+	withHealthCheck := func(argv ...string) func(*container.Config, *container.HostConfig) {
 		return func(c *container.Config, _ *container.HostConfig) {
 			c.Healthcheck = &container.HealthConfig{Test: append([]string{"CMD"}, argv...), Interval: time.Second, Retries: 1}
 		}
 	}
 	env.createFunction("elsewhere", map[string]string{"SlimFaas/Port": "8099"}, nil)
-	env.createFunction("lost", nil, check("wget", "http://127.0.0.1:8080/no-such-path"))
-	env.createFunction("unhealthy", nil, check("/no-such-program"))
+	env.createFunction("lost", nil, withHealthCheck("wget", "http://127.0.0.1:8080/no-such-path"))
+	env.createFunction("unhealthy", nil, withHealthCheck("/no-such-program"))
 	env.createFunction("crashes", nil, func(c *container.Config, _ *container.HostConfig) {
 		c.Env = []string{"PORT=none"}
 	})
@@ -409,13 +411,13 @@ func TestUnreadyReplicaReportsReason(t *testing.T) {
 		"crashes": "docker logs crashes-",
 	} {
 		mustWake(t, scaler, name)
-		began := time.Now()
+		startedAt := time.Now()
 		recorder.WaitForWorkload(t, name, "a detail with "+wantDetail, func(w orchestrator.Workload) bool {
 			return slices.ContainsFunc(w.Replicas, func(r orchestrator.Replica) bool {
 				return strings.Contains(r.Detail, wantDetail)
 			})
 		})
-		t.Logf("%s: reported after %v", name, time.Since(began))
+		t.Logf("%s: reported after %v", name, time.Since(startedAt))
 	}
 }
 
@@ -423,14 +425,14 @@ func TestUnreadyReplicaReportsReason(t *testing.T) {
 // omitted.
 func TestDependsOnIsDerivedFromCompose(t *testing.T) {
 	env := newEngineEnv(t)
-	service := func(name string, labels map[string]string) map[string]string {
+	withComposeService := func(name string, labels map[string]string) map[string]string {
 		labels[composeProject], labels[composeService] = env.namespace, name
 		return labels
 	}
 	env.createFunction("shop",
-		service("shop", map[string]string{composeDependsOn: "db:service_healthy:false,proxy:service_started:true"}), nil)
+		withComposeService("shop", map[string]string{composeDependsOn: "db:service_healthy:false,proxy:service_started:true"}), nil)
 	env.createFunction("own",
-		service("own", map[string]string{composeDependsOn: "db:service_healthy:false", "SlimFaas/DependsOn": "shop"}), nil)
+		withComposeService("own", map[string]string{composeDependsOn: "db:service_healthy:false", "SlimFaas/DependsOn": "shop"}), nil)
 	env.startAgent()
 	scaler, _ := env.connectScaler()
 	recorder := orchestratortest.Watch(t, scaler)
@@ -438,7 +440,7 @@ func TestDependsOnIsDerivedFromCompose(t *testing.T) {
 		return func(w orchestrator.Workload) bool { return w.Annotations["SlimFaas/DependsOn"] == names }
 	}
 	recorder.WaitForWorkload(t, "shop", "to have no dependency while the database does not exist", dependsOn(""))
-	id := env.createFunction("database", service("db", map[string]string{}), nil)
+	id := env.createFunction("database", withComposeService("db", map[string]string{}), nil)
 	recorder.WaitForWorkload(t, "shop", "to depend on the database", dependsOn("database"))
 	recorder.WaitForWorkload(t, "own", "to keep its explicit SlimFaas/DependsOn", dependsOn("shop"))
 	must[client.ContainerRemoveResult](t)(

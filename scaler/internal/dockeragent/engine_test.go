@@ -30,15 +30,15 @@ const engineHostEnv = "SLIMFAAS_E2E_DOCKER_HOST"
 // testImage is the demo function, built by `make images`.
 const testImage = "slimfaas/demo-function:dev"
 
-// engineEnv is a test's isolated namespace on a real Docker engine. Its agent sees only that test's
-// containers.
+// engineEnv is a test's isolated namespace on a real Docker engine. The agent (a Driver serving its API) that
+// the test starts sees only that test's containers.
 type engineEnv struct {
-	t         *testing.T
-	engine    *engine
-	namespace string // SlimFaas/Namespace of its containers, and the suffix of their names
-	stateDir  string
-	jobs      job.Configurations
-	driver    *Driver // the last one started
+	t              *testing.T
+	engine         *engine
+	namespace      string // SlimFaas/Namespace of its containers, and the suffix of their names
+	stateDir       string
+	configuredJobs job.Configurations
+	driver         *Driver // the last one started
 }
 
 func newEngineEnv(t *testing.T) *engineEnv {
@@ -79,12 +79,12 @@ func (env *engineEnv) createFunction(
 		Image: testImage, Labels: map[string]string{labelFunction: "true", labelNamespace: env.namespace, labelApp: name},
 	}
 	maps.Copy(config.Labels, labels)
-	host := &container.HostConfig{}
+	hostConfig := &container.HostConfig{}
 	if configure != nil {
-		configure(config, host)
+		configure(config, hostConfig)
 	}
 	created, err := env.engine.api().ContainerCreate(env.t.Context(),
-		client.ContainerCreateOptions{Config: config, HostConfig: host, Name: name + "-" + env.namespace})
+		client.ContainerCreateOptions{Config: config, HostConfig: hostConfig, Name: name + "-" + env.namespace})
 	if err != nil {
 		env.t.Fatal(err)
 	}
@@ -95,7 +95,7 @@ func (env *engineEnv) createFunction(
 func (env *engineEnv) startAgent() (stop func()) {
 	env.t.Helper()
 	d, err := New(Options{
-		Host: os.Getenv(engineHostEnv), Namespace: env.namespace, StateDir: env.stateDir, Jobs: env.jobs,
+		Host: os.Getenv(engineHostEnv), Namespace: env.namespace, StateDir: env.stateDir, Jobs: env.configuredJobs,
 		Log: slog.New(slog.NewTextHandler(env.t.Output(), nil)),
 	})
 	if err != nil {
@@ -103,11 +103,11 @@ func (env *engineEnv) startAgent() (stop func()) {
 	}
 	env.driver = d
 	ctx, cancel := context.WithCancel(context.Background())
-	ended := make(chan error, 1)
-	go func() { ended <- d.Serve(ctx, "secret") }()
+	serveResult := make(chan error, 1)
+	go func() { serveResult <- d.Serve(ctx, "secret") }()
 	stop = sync.OnceFunc(func() {
 		cancel()
-		if err := <-ended; err != nil {
+		if err := <-serveResult; err != nil {
 			env.t.Errorf("the driver ended: %v", err)
 		}
 	})

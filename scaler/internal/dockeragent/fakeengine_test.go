@@ -34,13 +34,14 @@ func newDriverWithFakeEngine(t *testing.T, engine http.HandlerFunc) *Driver {
 	return d
 }
 
-// runningShop returns the inspect response of a function named shop that started an hour ago.
-func runningShop() *container.InspectResponse {
-	began := time.Now().Add(-time.Hour).Format(time.RFC3339Nano)
+// runningContainerFixture returns the inspect response of a sample function, named "shop", that started an
+// hour ago. Its stop signal is SIGWINCH (28).
+func runningContainerFixture() *container.InspectResponse {
+	startedAt := time.Now().Add(-time.Hour).Format(time.RFC3339Nano)
 	return &container.InspectResponse{
 		ID: "shop", Name: "/shop", HostConfig: &container.HostConfig{}, NetworkSettings: &container.NetworkSettings{},
 		Config: &container.Config{Labels: map[string]string{labelFunction: "true"}, StopSignal: "SIGWINCH"},
-		State:  &container.State{Status: container.StateRunning, StartedAt: began},
+		State:  &container.State{Status: container.StateRunning, StartedAt: startedAt},
 	}
 }
 
@@ -52,18 +53,18 @@ type eventFixture struct {
 
 func newEventFixture(t *testing.T) eventFixture {
 	t.Helper()
-	fixture := eventFixture{newDriverWithFakeEngine(t, http.NotFound), runningShop()}
+	fixture := eventFixture{newDriverWithFakeEngine(t, http.NotFound), runningContainerFixture()}
 	fixture.engineUnreachable = false
 	fixture.updateContainer("shop", newContainerInfo(fixture.shop, nil), true)
 	return fixture
 }
 
-// sendEvents delivers a space-separated list of events, such as "kill=15 die", that happened ago. Every
-// container other than shop is not a function.
-func (fixture eventFixture) sendEvents(id string, ago time.Duration, actions string) {
+// sendEvents delivers events for the container id, timestamped age before now. actions is a space-separated
+// list, such as "kill=15 die", where 15 is the signal number. Only the container "shop" is a function.
+func (fixture eventFixture) sendEvents(id string, age time.Duration, actions string) {
 	canceled, cancel := context.WithCancel(context.Background())
 	cancel() // so that the driver sends nothing to the engine
-	at := time.Now().Add(-ago)
+	at := time.Now().Add(-age)
 	for entry := range strings.FieldsSeq(actions) {
 		attributes := map[string]string{}
 		action, signal, hasSignal := strings.Cut(entry, "=")
@@ -85,30 +86,30 @@ func (fixture eventFixture) sendEvents(id string, ago time.Duration, actions str
 	}
 }
 
-// The events are those of Docker's page "docker system events" (moby, daemon/kill.go and daemon/stop.go) and of
-// podman-events(1) (libpod/container_internal.go and libpod/container_api.go).
+// The event sequences are taken from Docker's page "docker system events" (moby, daemon/kill.go and
+// daemon/stop.go) and from podman-events(1) (libpod/container_internal.go and libpod/container_api.go).
 func TestEventsIdentifyUserStops(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		events       string
-		code         int
+		exitCode     int
 		wantUserStop bool
 	}{
-		"docker stop":                        {"kill=28 die stop", 0, true},
-		"docker stop, before the stop event": {"kill=28 die", 0, true},
-		"docker stop that takes too long":    {"kill=28 kill=9 die stop", 137, true},
-		"docker stop between two starts":     {"die stop", 1, true},
-		"docker kill":                        {"kill=9 die", 137, true},
-		"a crash":                            {"die", 1, false},
-		"a crash after a reload":             {"kill=1 die", 1, false},
-		"a clean exit":                       {"die", 0, false},
-		"podman stop":                        {"die stop cleanup", 0, true},
-		"podman stop without a stop event":   {"die cleanup cleanup", 0, true},
-		"podman kill":                        {"kill die cleanup", 137, true},
-		"a crash on Podman":                  {"die cleanup", 1, false},
+		"docker stop":                               {"kill=28 die stop", 0, true},
+		"docker stop, before the stop event":        {"kill=28 die", 0, true},
+		"docker stop that takes too long":           {"kill=28 kill=9 die stop", 137, true},
+		"docker stop while waiting to be restarted": {"die stop", 1, true},
+		"docker kill":                               {"kill=9 die", 137, true},
+		"a crash":                                   {"die", 1, false},
+		"a crash after a SIGHUP":                    {"kill=1 die", 1, false},
+		"a clean exit":                              {"die", 0, false},
+		"podman stop":                               {"die stop cleanup", 0, true},
+		"podman stop without a stop event":          {"die cleanup cleanup", 0, true},
+		"podman kill":                               {"kill die cleanup", 137, true},
+		"a crash on Podman":                         {"die cleanup", 1, false},
 	} {
 		fixture := newEventFixture(t)
-		fixture.shop.State.ExitCode = c.code
+		fixture.shop.State.ExitCode = c.exitCode
 		fixture.sendEvents("shop", 0, c.events)
 		if got := fixture.workloadByContainer["shop"].plan.StoppedByUser(); got != c.wantUserStop {
 			t.Errorf("%s: StoppedByUser() = %v", name, got)
@@ -120,19 +121,19 @@ func TestEventsIdentifyUserStops(t *testing.T) {
 // daemon/daemon.go).
 func TestSlowEngineShutdownIsNotUserStop(t *testing.T) {
 	t.Parallel()
-	const s = time.Second
+	const sec = time.Second
 	for name, c := range map[string]struct {
-		shopStopped, slowSignaled, slowStopped time.Duration // how long before the disconnect
-		wantUserStop                           bool
+		functionStoppedAgo, otherSignaledAgo, otherStoppedAgo time.Duration // how long before the disconnect
+		wantUserStop                                          bool
 	}{
-		"the engine stops both":     {41 * s, 40 * s, 0, false},
-		"the user was earlier":      {60 * s, 40 * s, 0, true},
-		"the user has stopped both": {100 * s, 100 * s, 60 * s, true},
+		"the engine's shutdown stops both containers":       {41 * sec, 40 * sec, 0, false},
+		"the user stopped the function before the shutdown": {60 * sec, 40 * sec, 0, true},
+		"the user stopped both containers long before":      {100 * sec, 100 * sec, 60 * sec, true},
 	} {
 		fixture := newEventFixture(t)
-		fixture.sendEvents("shop", c.shopStopped, "kill=28 die stop")
-		fixture.sendEvents("slow", c.slowSignaled, "kill=15")
-		fixture.sendEvents("slow", c.slowStopped, "kill=9 die stop")
+		fixture.sendEvents("shop", c.functionStoppedAgo, "kill=28 die stop")
+		fixture.sendEvents("slow", c.otherSignaledAgo, "kill=15")
+		fixture.sendEvents("slow", c.otherStoppedAgo, "kill=9 die stop")
 		fixture.handleDisconnect()
 		if got := fixture.workloadByContainer["shop"].plan.StoppedByUser(); got != c.wantUserStop {
 			t.Errorf("%s: StoppedByUser() = %v", name, got)
@@ -143,9 +144,9 @@ func TestSlowEngineShutdownIsNotUserStop(t *testing.T) {
 // An engine refuses a version of the API that it does not know (moby, daemon/server/middleware/version.go).
 func TestAPIVersionIsRenegotiatedAfterDowngrade(t *testing.T) {
 	t.Parallel()
-	var minor atomic.Int64
+	var apiMinorVersion atomic.Int64
 	d := newDriverWithFakeEngine(t, func(w http.ResponseWriter, r *http.Request) {
-		version := fmt.Sprintf("1.%d", minor.Load())
+		version := fmt.Sprintf("1.%d", apiMinorVersion.Load())
 		w.Header().Set("Api-Version", version)
 		if r.URL.Path != "/_ping" && r.URL.Path != "/v"+version+"/version" {
 			http.Error(w, "client version is too new", http.StatusBadRequest)
@@ -153,11 +154,11 @@ func TestAPIVersionIsRenegotiatedAfterDowngrade(t *testing.T) {
 		}
 		fmt.Fprint(w, "{}")
 	})
-	minor.Store(47)
+	apiMinorVersion.Store(47)
 	if err := d.engine.detectPodman(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	minor.Store(44)
+	apiMinorVersion.Store(44)
 	_ = d.engine.detectPodman(t.Context()) // the driver retries after a failure
 	if err := d.engine.detectPodman(t.Context()); err != nil {
 		t.Error(err)
@@ -175,30 +176,30 @@ func TestStopSendsTimeoutOnlyFromLabel(t *testing.T) {
 	})
 	label := map[string]string{function.AnnotationStopTimeoutSeconds: "20"}
 	for name, c := range map[string]struct {
-		config container.Config
-		podman bool
-		want   string
+		config           container.Config
+		isPodman         bool
+		wantTimeoutParam string
 	}{
-		"no timeout configured": {},
-		"never kill it":         {config: container.Config{StopTimeout: new(-1)}},
-		"a label":               {config: container.Config{StopTimeout: new(-1), Labels: label}, want: "20"},
+		"no timeout configured":                                   {},
+		"the container's own timeout of -1 is left to the engine": {config: container.Config{StopTimeout: new(-1)}},
+		"a label": {config: container.Config{StopTimeout: new(-1), Labels: label}, wantTimeoutParam: "20"},
 		"a label with a unit": {
-			config: container.Config{Labels: map[string]string{function.AnnotationStopTimeoutSeconds: "2m"}}, want: "120",
+			config: container.Config{Labels: map[string]string{function.AnnotationStopTimeoutSeconds: "2m"}}, wantTimeoutParam: "120",
 		},
-		"Podman has no default": {podman: true, want: "10"},
+		"Podman has no default": {isPodman: true, wantTimeoutParam: "10"},
 	} {
-		d.engine.isPodman.Store(c.podman)
+		d.engine.isPodman.Store(c.isPodman)
 		if err := d.engine.stopContainer(t.Context(), "shop", &c.config); err != nil {
 			t.Fatal(err)
 		}
-		if got := <-received; got != c.want {
-			t.Errorf("%s: timeout = %q seconds, want %q", name, got, c.want)
+		if got := <-received; got != c.wantTimeoutParam {
+			t.Errorf("%s: timeout = %q seconds, want %q", name, got, c.wantTimeoutParam)
 		}
 	}
 }
 
-// `explain` suggests `docker update --restart` and `docker network connect` as fixes, so the agent must see
-// their events. Podman calls "destroy" "remove".
+// `slimfaas explain` suggests `docker update --restart` and `docker network connect` as fixes, so the driver
+// must see their events. Docker's "destroy" event is named "remove" in Podman.
 func TestEventFilterIncludesUpdatesAndRemovals(t *testing.T) {
 	t.Parallel()
 	received := make(chan string, 1)
@@ -218,7 +219,7 @@ func TestEventFilterIncludesUpdatesAndRemovals(t *testing.T) {
 
 func TestIPv6OnlyNetwork(t *testing.T) {
 	t.Parallel()
-	shop := runningShop()
+	shop := runningContainerFixture()
 	shop.NetworkSettings.Networks = map[string]*network.EndpointSettings{
 		"six": {GlobalIPv6Address: netip.MustParseAddr("fd00::5")},
 	}
@@ -239,15 +240,15 @@ func TestProbeFollowsRedirectsLikeHealthCheck(t *testing.T) {
 	}))
 	defer server.Close()
 	port := server.Listener.Addr().(*net.TCPAddr).Port
-	for check, passes := range map[string]bool{
+	for healthCommand, wantPass := range map[string]bool{
 		"curl -f": true, "/usr/bin/curl --fail": true, "curl -fsSL": false, "curl -f --location": false, "wget": false,
 	} {
-		shop := runningShop()
+		shop := runningContainerFixture()
 		shop.Config.Labels[function.AnnotationPort] = strconv.Itoa(port)
-		shop.Config.Healthcheck = &container.HealthConfig{Test: []string{"CMD-SHELL", check + " " + server.URL}}
-		f := newContainerInfo(shop, nil)
-		if err := f.newProber().Probe(t.Context(), "127.0.0.1", port, f.probe); (err == nil) != passes {
-			t.Errorf("%s: %v", check, err)
+		shop.Config.Healthcheck = &container.HealthConfig{Test: []string{"CMD-SHELL", healthCommand + " " + server.URL}}
+		info := newContainerInfo(shop, nil)
+		if err := info.newProber().Probe(t.Context(), "127.0.0.1", port, info.probe); (err == nil) != wantPass {
+			t.Errorf("%s: %v", healthCommand, err)
 		}
 	}
 }

@@ -16,10 +16,10 @@ import (
 func TestCheckCommandAndDelay(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
-		test, shell []string
-		timeout     time.Duration
-		want        string // argv joined with |
-		wantTimeout time.Duration
+		healthTest, shell []string
+		timeout           time.Duration
+		wantArgv          string // argv joined with |
+		wantTimeout       time.Duration
 	}{
 		{nil, nil, 0, "", 0},
 		{[]string{"NONE"}, nil, 0, "", 0},
@@ -27,10 +27,10 @@ func TestCheckCommandAndDelay(t *testing.T) {
 		{[]string{"CMD-SHELL", "pg_isready || exit 1"}, nil, time.Second, "/bin/sh|-c|pg_isready || exit 1", time.Second},
 		{[]string{"CMD-SHELL", "x"}, []string{"/bin/bash", "-ec"}, 0, "/bin/bash|-ec|x", 30 * time.Second},
 	} {
-		check := &container.HealthConfig{Test: c.test, Timeout: c.timeout}
+		check := &container.HealthConfig{Test: c.healthTest, Timeout: c.timeout}
 		got := healthCheckCommandOf(&container.Config{Shell: c.shell, Healthcheck: check})
-		if strings.Join(got.argv, "|") != c.want || got.timeout != c.wantTimeout {
-			t.Errorf("%q: argv %q, timeout %v", c.test, got.argv, got.timeout)
+		if strings.Join(got.argv, "|") != c.wantArgv || got.timeout != c.wantTimeout {
+			t.Errorf("%q: argv %q, timeout %v", c.healthTest, got.argv, got.timeout)
 		}
 	}
 	if got := healthCheckCommandOf(&container.Config{}); got.argv != nil {
@@ -60,11 +60,13 @@ func TestCommandHealthCheckRunsEarly(t *testing.T) {
 			}
 		}
 	}
-	// The leading zero hides the function's port from the agent, so it must run the command instead of
-	// probing the URL.
+	// The driver probes a health check's URL itself if the port matches the function's. The leading zero in
+	// 08080 defeats that comparison, so the driver must run the command.
 	passingCheck := []string{"CMD", "/demo-function", "health", "http://localhost:08080/health"}
 	env.createFunction("quick", nil, withHealthCheck(time.Hour, passingCheck...))
-	hangs := env.createFunction("hangs", nil,
+	// The first check of "hangs" never returns, and the second passes. "patient" waits for Docker's own
+	// check.
+	hangsOnceID := env.createFunction("hangs", nil,
 		withHealthCheck(time.Hour, "CMD-SHELL", "test -e /once || { : >/once; sleep 600; }"))
 	env.createFunction("patient", map[string]string{"SlimFaas/ProbeEarly": "false"},
 		withHealthCheck(4*time.Second, passingCheck...))
@@ -78,16 +80,16 @@ func TestCommandHealthCheckRunsEarly(t *testing.T) {
 		{"quick", 300 * time.Millisecond, 20 * time.Second}, {"hangs", time.Second, 20 * time.Second},
 		{"patient", 4 * time.Second, time.Minute},
 	} {
-		began := time.Now()
+		startedAt := time.Now()
 		mustWake(t, scaler, c.name)
 		recorder.WaitForWorkload(t, c.name, "to be ready", hasReadyReplicas(1))
-		took := time.Since(began)
-		t.Logf("%s: ready after %v", c.name, took)
-		if took < c.minTime || took > c.maxTime {
-			t.Errorf("%s is ready after %v, want %v to %v", c.name, took, c.minTime, c.maxTime)
+		timeToReady := time.Since(startedAt)
+		t.Logf("%s: ready after %v", c.name, timeToReady)
+		if timeToReady < c.minTime || timeToReady > c.maxTime {
+			t.Errorf("%s is ready after %v, want %v to %v", c.name, timeToReady, c.minTime, c.maxTime)
 		}
 	}
-	top, err := env.engine.api().ContainerTop(t.Context(), hangs, client.ContainerTopOptions{})
+	top, err := env.engine.api().ContainerTop(t.Context(), hangsOnceID, client.ContainerTopOptions{})
 	if err != nil || len(top.Processes) != 1 || !slices.Contains(top.Processes[0], "/demo-function") {
 		t.Errorf("processes in the container: %q, %v", top.Processes, err)
 	}

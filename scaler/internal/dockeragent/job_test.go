@@ -13,79 +13,79 @@ import (
 
 func TestRunStateFromContainer(t *testing.T) {
 	t.Parallel()
-	created := time.Now().Add(-time.Hour).UTC().Truncate(time.Millisecond)
-	ended := created.Add(time.Minute)
-	format := func(t time.Time) string { return t.Format(time.RFC3339Nano) }
-	exitedState := func(code int, when time.Time) container.State {
+	createdAt := time.Now().Add(-time.Hour).UTC().Truncate(time.Millisecond)
+	finishedAt := createdAt.Add(time.Minute)
+	formatTime := func(t time.Time) string { return t.Format(time.RFC3339Nano) }
+	exitedState := func(code int, exitedAt time.Time) container.State {
 		return container.State{
-			Status: container.StateExited, ExitCode: code, StartedAt: format(created), FinishedAt: format(when),
+			Status: container.StateExited, ExitCode: code, StartedAt: formatTime(createdAt), FinishedAt: formatTime(exitedAt),
 		}
 	}
-	oom := exitedState(137, ended)
-	oom.OOMKilled = true
+	oomKilledState := exitedState(137, finishedAt)
+	oomKilledState.OOMKilled = true
 	for name, test := range map[string]struct {
-		state    container.State
-		restarts int
-		want     wire.LocalRun
-		wantWait bool
+		state        container.State
+		restartCount int
+		want         wire.LocalRun
+		wantRecheck  bool
 	}{
 		"created": {container.State{Status: container.StateCreated}, 0, wire.LocalRun{State: wire.LocalRunPending}, false},
 		"running": {container.State{Status: container.StateRunning, Running: true}, 1, wire.LocalRun{
-			State: wire.LocalRunRunning, Attempts: 2, StartedUnixMs: created.UnixMilli(),
+			State: wire.LocalRunRunning, Attempts: 2, StartedUnixMs: createdAt.UnixMilli(),
 		}, false},
 		"running after an engine restart": {
 			container.State{
-				Status: container.StateRunning, Running: true, StartedAt: format(ended), FinishedAt: format(ended),
+				Status: container.StateRunning, Running: true, StartedAt: formatTime(finishedAt), FinishedAt: formatTime(finishedAt),
 			}, 0,
-			wire.LocalRun{State: wire.LocalRunRunning, Attempts: 2, StartedUnixMs: created.UnixMilli()}, false,
+			wire.LocalRun{State: wire.LocalRunRunning, Attempts: 2, StartedUnixMs: createdAt.UnixMilli()}, false,
 		},
 		"cannot start": {
 			container.State{Status: container.StateCreated, ExitCode: 127, Error: "no such file"}, 0,
 			wire.LocalRun{
 				State: wire.LocalRunFailed, Attempts: 1, ExitCode: 127, Detail: "the engine could not start it: no such file",
-				EndedUnixMs: created.UnixMilli(),
+				EndedUnixMs: createdAt.UnixMilli(),
 			}, false,
 		},
 		"between two attempts": {
 			container.State{Status: container.StateRestarting, Running: true, Restarting: true, ExitCode: 3}, 1,
 			wire.LocalRun{
 				State: wire.LocalRunRetrying, Attempts: 1, ExitCode: 3,
-				Detail: "exit status 3; attempt 1, it will be tried again", StartedUnixMs: created.UnixMilli(),
+				Detail: "exit status 3; attempt 1, it will be tried again", StartedUnixMs: createdAt.UnixMilli(),
 			}, false,
 		},
-		"succeeded": {exitedState(0, ended), 1, wire.LocalRun{
-			State: wire.LocalRunSucceeded, Attempts: 2, StartedUnixMs: created.UnixMilli(), EndedUnixMs: ended.UnixMilli(),
+		"succeeded": {exitedState(0, finishedAt), 1, wire.LocalRun{
+			State: wire.LocalRunSucceeded, Attempts: 2, StartedUnixMs: createdAt.UnixMilli(), EndedUnixMs: finishedAt.UnixMilli(),
 		}, false},
 		"failed too often": {
-			oom, 2, wire.LocalRun{
+			oomKilledState, 2, wire.LocalRun{
 				State: wire.LocalRunFailed, Attempts: 3, ExitCode: 137,
 				Detail:        "killed: it needed more memory than its limit (OOMKilled)",
-				StartedUnixMs: created.UnixMilli(), EndedUnixMs: ended.UnixMilli(),
+				StartedUnixMs: createdAt.UnixMilli(), EndedUnixMs: finishedAt.UnixMilli(),
 			}, false,
 		},
 		"stopped by the user": {
-			exitedState(143, ended), 0, wire.LocalRun{
+			exitedState(143, finishedAt), 0, wire.LocalRun{
 				State: wire.LocalRunFailed, Attempts: 1, ExitCode: 143, Detail: "exit status 143 (signal: terminated)",
-				StartedUnixMs: created.UnixMilli(), EndedUnixMs: ended.UnixMilli(),
+				StartedUnixMs: createdAt.UnixMilli(), EndedUnixMs: finishedAt.UnixMilli(),
 			}, false,
 		},
 		"stopped just now, perhaps by an engine shutdown": {
 			exitedState(143, time.Now()), 0, wire.LocalRun{
 				State: wire.LocalRunRetrying, Attempts: 1, ExitCode: 143, Detail: "exit status 143 (signal: terminated)",
-				StartedUnixMs: created.UnixMilli(),
+				StartedUnixMs: createdAt.UnixMilli(),
 			}, true,
 		},
 	} {
 		c := &container.InspectResponse{
-			Created: format(created), State: &test.state, RestartCount: test.restarts,
+			Created: formatTime(createdAt), State: &test.state, RestartCount: test.restartCount,
 			NetworkSettings: &container.NetworkSettings{},
 			Config:          &container.Config{},
 			HostConfig: &container.HostConfig{
 				RestartPolicy: container.RestartPolicy{Name: container.RestartPolicyOnFailure, MaximumRetryCount: 2},
 			},
 		}
-		if got, wait := runStateOf(c, nil); got != test.want || (wait > 0) != test.wantWait {
-			t.Errorf("%s: %+v, wait %v\nwant %+v", name, got, wait, test.want)
+		if got, recheckDelay := runStateOf(c, nil); got != test.want || (recheckDelay > 0) != test.wantRecheck {
+			t.Errorf("%s: %+v, wait %v\nwant %+v", name, got, recheckDelay, test.want)
 		}
 	}
 }
@@ -96,23 +96,23 @@ func TestRunDeadline(t *testing.T) {
 	t.Parallel()
 	running := container.State{Status: container.StateRunning, Running: true}
 	restarting := container.State{Status: container.StateRestarting, Running: true, Restarting: true}
-	format := func(ago time.Duration) string { return time.Now().Add(-ago).UTC().Format(time.RFC3339Nano) }
+	timestampAgo := func(ago time.Duration) string { return time.Now().Add(-ago).UTC().Format(time.RFC3339Nano) }
 	exitedState := func(code int, ago time.Duration) container.State {
-		return container.State{Status: container.StateExited, ExitCode: code, FinishedAt: format(ago)}
+		return container.State{Status: container.StateExited, ExitCode: code, FinishedAt: timestampAgo(ago)}
 	}
 	for name, c := range map[string]struct {
 		state            container.State
 		deadlineSeconds  string // the container was created a minute ago
 		wantStop         bool   // the run must be stopped now
 		wantRecheck      bool   // the run must be checked again at its deadline
-		want             string // the run's state
+		wantState        string // the run's state
 		wantPastDeadline bool   // the detail names the deadline
 	}{
 		"without a deadline":                   {running, "", false, false, wire.LocalRunRunning, false},
-		"in time":                              {running, "90", false, true, wire.LocalRunRunning, false},
-		"too late":                             {running, "50", true, false, wire.LocalRunRunning, false},
-		"too late between two attempts":        {restarting, "50", true, false, wire.LocalRunRetrying, false},
-		"stopped":                              {exitedState(137, 0), "50", false, false, wire.LocalRunFailed, true},
+		"running before the deadline":          {running, "90", false, true, wire.LocalRunRunning, false},
+		"running past the deadline":            {running, "50", true, false, wire.LocalRunRunning, false},
+		"restarting past the deadline":         {restarting, "50", true, false, wire.LocalRunRetrying, false},
+		"killed at the deadline":               {exitedState(137, 0), "50", false, false, wire.LocalRunFailed, true},
 		"stopped at the deadline, exit code 0": {exitedState(0, 0), "50", false, false, wire.LocalRunFailed, true},
 		"done in time": {exitedState(0, 20*time.Second), "50", false, false,
 			wire.LocalRunSucceeded, false},
@@ -121,18 +121,18 @@ func TestRunDeadline(t *testing.T) {
 		"failed in time, and retried": {exitedState(3, time.Second), "90", false, false,
 			wire.LocalRunRetrying, false},
 	} {
-		found := &container.InspectResponse{
-			Created: format(time.Minute), State: &c.state, NetworkSettings: &container.NetworkSettings{},
+		inspected := &container.InspectResponse{
+			Created: timestampAgo(time.Minute), State: &c.state, NetworkSettings: &container.NetworkSettings{},
 			Config: &container.Config{Labels: map[string]string{labelDeadline: c.deadlineSeconds}},
 			HostConfig: &container.HostConfig{RestartPolicy: container.RestartPolicy{
 				Name: container.RestartPolicyOnFailure, MaximumRetryCount: 2,
 			}},
 		}
-		stop, after := checkDeadline(found)
-		state, _ := runStateOf(found, nil)
+		expired, remaining := checkDeadline(inspected)
+		state, _ := runStateOf(inspected, nil)
 		pastDeadline := strings.HasPrefix(state.Detail, job.PastDeadline)
-		if stop != c.wantStop || (after > 0) != c.wantRecheck || state.State != c.want || pastDeadline != c.wantPastDeadline {
-			t.Errorf("%s: stop %t, again in %v, %+v", name, stop, after, state)
+		if expired != c.wantStop || (remaining > 0) != c.wantRecheck || state.State != c.wantState || pastDeadline != c.wantPastDeadline {
+			t.Errorf("%s: stop %t, again in %v, %+v", name, expired, remaining, state)
 		}
 	}
 }

@@ -34,38 +34,39 @@ func newInertDriver(t *testing.T) *Driver {
 
 // exitedContainer returns the containerInfo of a function whose container has exited.
 func exitedContainer(name string) *containerInfo {
-	c := runningShop()
+	c := runningContainerFixture()
 	c.ID, c.Name, c.Config.Labels[function.AnnotationPort] = name, "/"+name, "8080"
 	c.State = &container.State{
 		Status: container.StateExited, StartedAt: "2026-01-02T03:04:05Z", FinishedAt: "2026-01-02T04:04:05Z",
 	}
-	f := newContainerInfo(c, nil)
-	f.problems = nil // the container has no network
-	return f
+	info := newContainerInfo(c, nil)
+	info.problems = nil // the container has no network
+	return info
 }
 
-// Scalers of other releases read these events and responses.
+// Scalers of other releases read these watch events and API responses, so their JSON must not change.
 func TestFunctionJSONIsStable(t *testing.T) {
 	t.Parallel()
 	d := newInertDriver(t)
-	before := d.Revision()
+	initialRevision := d.Revision()
 	d.hasSynced = true
 	d.updateContainer("shop", exitedContainer("shop"), true)
-	watch := d.Watch()
-	defer d.Unwatch(watch)
-	transcript := bytes.NewBuffer(bytes.Join(watch.First, nil))
+	watcher := d.Watch()
+	defer d.Unwatch(watcher)
+	// First holds the events of the initial snapshot, and the channel Next those that follow.
+	transcript := bytes.NewBuffer(bytes.Join(watcher.First, nil))
 	recordResponse := func(scaled wire.LocalScaled, err error) {
 		text, _ := json.Marshal(scaled)
 		fmt.Fprintf(transcript, "%s %v\n", text, err)
 	}
-	recordResponse(d.Scale(wire.LocalScale{Function: "shop", Epoch: 5, IfRevision: before + 1}))
-	recordResponse(d.Scale(wire.LocalScale{Function: "shop", Epoch: 4, IfRevision: before + 1}))
+	recordResponse(d.Scale(wire.LocalScale{Function: "shop", Epoch: 5, IfRevision: initialRevision + 1}))
+	recordResponse(d.Scale(wire.LocalScale{Function: "shop", Epoch: 4, IfRevision: initialRevision + 1}))
 	recordResponse(d.Scale(wire.LocalScale{Function: "shop", Epoch: 5, IfRevision: 9}))
-	recordResponse(d.Scale(wire.LocalScale{Function: "shop", Epoch: 5, IfRevision: before + 1, Replicas: 1025}))
+	recordResponse(d.Scale(wire.LocalScale{Function: "shop", Epoch: 5, IfRevision: initialRevision + 1, Replicas: 1025}))
 	recordResponse(d.Scale(wire.LocalScale{Function: "nobody", Epoch: 5}))
 	recordResponse(d.Wake(wire.LocalWake{Function: "shop", IfRevision: 9}))
-	recordResponse(d.Wake(wire.LocalWake{Function: "shop", IfRevision: before + 1}))
-	recordResponse(d.Wake(wire.LocalWake{Function: "shop", IfRevision: before + 1}))
+	recordResponse(d.Wake(wire.LocalWake{Function: "shop", IfRevision: initialRevision + 1}))
+	recordResponse(d.Wake(wire.LocalWake{Function: "shop", IfRevision: initialRevision + 1}))
 	d.handleDisconnect()
 	recordResponse(d.Scale(wire.LocalScale{Function: "shop", Epoch: 5}))
 	components, workloads := d.Status()
@@ -76,20 +77,20 @@ func TestFunctionJSONIsStable(t *testing.T) {
 	d.reconcile(shop) // no change, so no event
 	d.updateContainer("shop", nil, true)
 	d.reconcile(shop)
-	for len(watch.Next) > 0 {
-		transcript.Write(<-watch.Next)
+	for len(watcher.Next) > 0 {
+		transcript.Write(<-watcher.Next)
 	}
-	if began := time.UnixMicro(int64(before)); time.Since(began).Abs() > time.Hour {
-		t.Errorf("revisions start at %d, so the next agent may reuse one", before)
+	if revisionTime := time.UnixMicro(int64(initialRevision)); time.Since(revisionTime).Abs() > time.Hour {
+		t.Errorf("revisions start at %d, so the next agent may reuse one", initialRevision)
 	}
 	text := transcript.Bytes()
 	for i := range uint64(4) {
-		text = bytes.ReplaceAll(text, fmt.Append(nil, before+i), fmt.Appendf(nil, "START+%d", i))
+		text = bytes.ReplaceAll(text, fmt.Append(nil, initialRevision+i), fmt.Appendf(nil, "START+%d", i))
 	}
 	testkit.CompareGolden(t, "functions.txt", string(text))
 }
 
-// Scalers of other releases read these events.
+// Scalers of other releases read these events about jobs and their runs, so their JSON must not change.
 func TestRunJSONIsStable(t *testing.T) {
 	t.Parallel()
 	r := newInertDriver(t).runs
@@ -103,9 +104,10 @@ func TestRunJSONIsStable(t *testing.T) {
 		}
 	}
 	setJobs(job.Configurations{"report": configuration})
-	watch := r.WatchRuns()
-	defer r.UnwatchRuns(watch)
-	transcript := bytes.NewBuffer(bytes.Join(watch.First, nil))
+	watcher := r.WatchRuns()
+	defer r.UnwatchRuns(watcher)
+	// First holds the events of the initial snapshot, and the channel Next those that follow.
+	transcript := bytes.NewBuffer(bytes.Join(watcher.First, nil))
 	setJobs(r.configuredJobs) // no change, so no event
 	id := uuid.MustParse("01234567-89ab-7def-8123-456789abcdef")
 	name := job.RunName("report", id)
@@ -118,13 +120,13 @@ func TestRunJSONIsStable(t *testing.T) {
 		r.publishRun(r.runs[name], wire.LocalRun{State: wire.LocalRunRunning, Attempts: 2, Host: "10.0.0.2"})
 	}
 	r.publishRun(r.runs[name], wire.LocalRun{State: wire.LocalRunSucceeded, Attempts: 1, EndedUnixMs: 3000})
-	again, err := r.StartRun(request)
-	text, _ := json.Marshal(again)
+	existingRun, err := r.StartRun(request)
+	text, _ := json.Marshal(existingRun)
 	fmt.Fprintf(transcript, "%s %v\n", text, err)
 	r.deleteRun(r.runs[name])
 	setJobs(nil)
-	for len(watch.Next) > 0 {
-		transcript.Write(<-watch.Next)
+	for len(watcher.Next) > 0 {
+		transcript.Write(<-watcher.Next)
 	}
 	testkit.CompareGolden(t, "runs.txt", transcript.String())
 }
@@ -139,14 +141,14 @@ func TestStateFileJSONIsStable(t *testing.T) {
 	for _, name := range []string{"shop", "task", "web"} {
 		d.updateContainer(name, exitedContainer(name), true)
 	}
-	state := t.TempDir()
-	d.opts.StateDir, d.runs.stateDir = state, state
+	stateDir := t.TempDir()
+	d.opts.StateDir, d.runs.stateDir = stateDir, stateDir
 	d.saveState(time.Now())
-	if kept, err := d.runs.saveResults(); err != nil || len(kept) != 1 || !kept["report-1"] {
-		t.Errorf("saveResults() = %v, %v", kept, err)
+	if savedRuns, err := d.runs.saveResults(); err != nil || len(savedRuns) != 1 || !savedRuns["report-1"] {
+		t.Errorf("saveResults() = %v, %v", savedRuns, err)
 	}
-	for _, name := range []string{"ends.json", "stopped.json"} {
-		written, err := os.ReadFile(filepath.Join(state, name))
+	for _, name := range []string{"ends.json", "stopped.json"} { // results of job runs, stopped containers
+		written, err := os.ReadFile(filepath.Join(stateDir, name))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -43,7 +43,8 @@ func TestConformanceOfJobs(t *testing.T) {
 	})
 }
 
-// runRecorder is a RunSink that records the current jobs and runs. Only one goroutine may wait on it.
+// runRecorder is a RunSink that records the current jobs and their runs (executions). Only one goroutine may
+// wait on it.
 type runRecorder struct {
 	changed notify.Signal
 
@@ -77,7 +78,7 @@ func (r *runRecorder) RunDeleted(name string)   { r.applyChange(func() { delete(
 func (r *runRecorder) RunsLost(error)           {}
 
 // waitForRun waits until the named run satisfies match, and returns it.
-func (r *runRecorder) waitForRun(t *testing.T, name, what string, match func(orchestrator.Run) bool) orchestrator.Run {
+func (r *runRecorder) waitForRun(t *testing.T, name, description string, match func(orchestrator.Run) bool) orchestrator.Run {
 	t.Helper()
 	for timeout := time.After(time.Minute); ; {
 		r.mu.Lock()
@@ -89,7 +90,7 @@ func (r *runRecorder) waitForRun(t *testing.T, name, what string, match func(orc
 		select {
 		case <-r.changed:
 		case <-timeout:
-			t.Fatalf("run %s is not %s: %+v", name, what, run)
+			t.Fatalf("run %s is not %s: %+v", name, description, run)
 		}
 	}
 }
@@ -117,12 +118,12 @@ func hasEnded(run orchestrator.Run) bool { return run.Phase.Ended() }
 // recordRuns watches a scaler's jobs and runs until the test ends.
 func recordRuns(t *testing.T, scaler orchestrator.Runner) *runRecorder {
 	t.Helper()
-	f := &runRecorder{changed: notify.New()}
+	recorder := &runRecorder{changed: notify.New()}
 	ctx, cancel := context.WithCancel(t.Context())
-	var work sync.WaitGroup
-	work.Go(func() { _ = scaler.WatchRuns(ctx, f) })
-	t.Cleanup(func() { cancel(); work.Wait() })
-	return f
+	var wg sync.WaitGroup
+	wg.Go(func() { _ = scaler.WatchRuns(ctx, recorder) })
+	t.Cleanup(func() { cancel(); wg.Wait() })
+	return recorder
 }
 
 func newRunRequest(jobName string, run job.Run) orchestrator.RunRequest {
@@ -142,7 +143,7 @@ func (env *engineEnv) startRun(scaler orchestrator.Runner, jobName string, run j
 // A run has the settings of the job's container, plus the request's overrides as far as they are allowed.
 func TestRunCopiesJobContainer(t *testing.T) {
 	env := newEngineEnv(t)
-	template := env.inspect(env.createFunction("report", map[string]string{
+	jobContainer := env.inspect(env.createFunction("report", map[string]string{
 		labelFunction: "", job.AnnotationJob: "true", "mine": "1", job.AnnotationImagesWhitelist: "elsewhere/*",
 	},
 		func(c *container.Config, h *container.HostConfig) {
@@ -165,7 +166,7 @@ func TestRunCopiesJobContainer(t *testing.T) {
 		t.Errorf("it ended as %+v", run)
 	}
 	runContainer := env.inspect(name)
-	if runContainer.Image != template.Image || runContainer.Config.User != "65532" ||
+	if runContainer.Image != jobContainer.Image || runContainer.Config.User != "65532" ||
 		runContainer.Config.Labels["mine"] != "1" || !slices.Equal(runContainer.HostConfig.CapDrop, []string{"ALL"}) ||
 		!runContainer.HostConfig.ReadonlyRootfs {
 		t.Errorf("its container is %+v %+v", runContainer.Config, runContainer.HostConfig)
@@ -182,22 +183,22 @@ func TestRunCopiesJobContainer(t *testing.T) {
 		configuration.Environments[0] != (job.Variable{Name: "PLACE"}) {
 		t.Errorf("published configuration = %+v", configuration)
 	}
-	for what, bad := range map[string]job.Run{
+	for description, forbiddenRun := range map[string]job.Run{
 		"another image":         {Image: "private/thing:1"},
 		"a secret":              {Environments: []job.Variable{{Name: "A", SecretRef: &job.KeyRef{Name: "s", Key: "k"}}}},
 		"too many retries":      {BackoffLimit: job.MaxBackoffLimit + 1},
 		"a variable with a NUL": {Environments: []job.Variable{{Name: "A", Value: "\x00"}}},
 	} {
-		if err := scaler.StartRun(t.Context(), newRunRequest("report", bad)); !errors.Is(err, orchestrator.ErrRefused) {
-			t.Errorf("%s: %v", what, err)
+		if err := scaler.StartRun(t.Context(), newRunRequest("report", forbiddenRun)); !errors.Is(err, orchestrator.ErrRefused) {
+			t.Errorf("%s: %v", description, err)
 		}
 	}
-	other := newRunRequest("report", job.Run{})
-	other.Name = "report-" + env.namespace // the job's own container
-	if err := scaler.StartRun(t.Context(), other); !errors.Is(err, orchestrator.ErrRefused) {
+	misnamedRequest := newRunRequest("report", job.Run{})
+	misnamedRequest.Name = "report-" + env.namespace // the job's own container
+	if err := scaler.StartRun(t.Context(), misnamedRequest); !errors.Is(err, orchestrator.ErrRefused) {
 		t.Errorf("a run name that does not match its ID: %v", err)
 	}
-	if err := scaler.DropRun(t.Context(), other.Name, 1); err != nil || env.inspect(other.Name) == nil {
+	if err := scaler.DropRun(t.Context(), misnamedRequest.Name, 1); err != nil || env.inspect(misnamedRequest.Name) == nil {
 		t.Errorf("dropping a container that is not a run: %v", err)
 	}
 }
@@ -206,34 +207,34 @@ func TestRunCopiesJobContainer(t *testing.T) {
 func TestRunIsStoppedAtDeadline(t *testing.T) {
 	env := newEngineEnv(t)
 	env.createJob("endless", "sleep", "10m")
-	stop := env.startAgent()
+	stopAgent := env.startAgent()
 	scaler, _ := env.connectScaler()
 	recorder := recordRuns(t, scaler)
 	expectDeadlineFailure := func(name string) {
 		t.Helper()
 		run := recorder.waitForRun(t, name, "over", hasEnded)
-		took, namesDeadline := run.Ended.Sub(run.Started), strings.HasPrefix(run.Detail, job.PastDeadline)
-		if run.Phase != orchestrator.RunFailed || !namesDeadline || took < 2*time.Second {
-			t.Errorf("after %v it ended as %+v", took, run)
+		duration, namesDeadline := run.Ended.Sub(run.Started), strings.HasPrefix(run.Detail, job.PastDeadline)
+		if run.Phase != orchestrator.RunFailed || !namesDeadline || duration < 2*time.Second {
+			t.Errorf("after %v it ended as %+v", duration, run)
 		}
 	}
 	expectDeadlineFailure(env.startRun(scaler, "endless", job.Run{BackoffLimit: 3, ActiveDeadlineSeconds: 2}))
-	adopted := env.startRun(scaler, "endless", job.Run{ActiveDeadlineSeconds: 4})
-	recorder.waitForRun(t, adopted, "running", func(r orchestrator.Run) bool { return r.Phase == orchestrator.RunRunning })
-	watches := orchestratortest.Watch(t, scaler) // so that the driver leaves the run to its successor
-	watches.WaitForSnapshotAfter(t, 0)
-	stop()
+	adoptedRun := env.startRun(scaler, "endless", job.Run{ActiveDeadlineSeconds: 4})
+	recorder.waitForRun(t, adoptedRun, "running", func(r orchestrator.Run) bool { return r.Phase == orchestrator.RunRunning })
+	functionWatch := orchestratortest.Watch(t, scaler) // with a scaler connected, the agent leaves the run's container on exit
+	functionWatch.WaitForSnapshotAfter(t, 0)
+	stopAgent()
 	env.startAgent()
-	expectDeadlineFailure(adopted)
+	expectDeadlineFailure(adoptedRun)
 }
 
 // A run that cannot start reports why, and does not hold back other runs.
 func TestUnstartableRunsReportReason(t *testing.T) {
 	env := newEngineEnv(t)
-	env.jobs = job.Configurations{}
+	env.configuredJobs = job.Configurations{}
 	for name, image := range map[string]string{"fine": testImage, "imageless": "127.0.0.1:9/nowhere:1"} {
-		complete, _ := job.Configuration{Image: image}.Complete()
-		env.jobs[name] = complete
+		configuration, _ := job.Configuration{Image: image}.Complete()
+		env.configuredJobs[name] = configuration
 	}
 	env.createFunction("wordless", map[string]string{labelFunction: "", job.AnnotationJob: "true"}, func(
 		c *container.Config, _ *container.HostConfig,
@@ -243,16 +244,16 @@ func TestUnstartableRunsReportReason(t *testing.T) {
 	env.startAgent()
 	scaler, _ := env.connectScaler()
 	recorder := recordRuns(t, scaler)
-	imageless, programless := env.startRun(scaler, "imageless", job.Run{}), env.startRun(scaler, "wordless", job.Run{})
+	missingImageRun, missingProgramRun := env.startRun(scaler, "imageless", job.Run{}), env.startRun(scaler, "wordless", job.Run{})
 	if run := recorder.waitForRun(t, env.startRun(scaler, "fine", job.Run{Args: []string{"echo", "fine"}}), "over",
 		hasEnded); run.Output != "fine\n" {
 		t.Errorf("it ended as %+v", run)
 	}
-	run := recorder.waitForRun(t, imageless, "without an image", func(r orchestrator.Run) bool { return r.NoImage })
+	run := recorder.waitForRun(t, missingImageRun, "without an image", func(r orchestrator.Run) bool { return r.NoImage })
 	if run.Phase != orchestrator.RunPending || !strings.Contains(run.Detail, "127.0.0.1:9/nowhere:1") {
 		t.Errorf("without an image it is %+v", run)
 	}
-	if run := recorder.waitForRun(t, programless, "over", hasEnded); run.Phase != orchestrator.RunFailed ||
+	if run := recorder.waitForRun(t, missingProgramRun, "over", hasEnded); run.Phase != orchestrator.RunFailed ||
 		!strings.Contains(run.Detail, "no-such-program") {
 		t.Errorf("without a program it is %+v", run)
 	}
@@ -264,17 +265,17 @@ func TestRunsOutliveAgent(t *testing.T) {
 	env := newEngineEnv(t)
 	env.createJob("brief", "sleep", "1s")
 	env.createJob("endless", "sleep", "10m")
-	stop := env.startAgent()
+	stopAgent := env.startAgent()
 	scaler, _ := env.connectScaler()
 	recorder := recordRuns(t, scaler)
-	brief, endless := env.startRun(scaler, "brief", job.Run{}), env.startRun(scaler, "endless", job.Run{})
-	running := func(r orchestrator.Run) bool { return r.Phase == orchestrator.RunRunning }
-	recorder.waitForRun(t, brief, "running", running)
-	recorder.waitForRun(t, endless, "running", running)
-	watches := orchestratortest.Watch(t, scaler) // so that the driver leaves the runs to its successor
-	watches.WaitForSnapshotAfter(t, 0)
-	stop()
-	startedAt := env.inspect(endless).State.StartedAt
+	shortRun, longRun := env.startRun(scaler, "brief", job.Run{}), env.startRun(scaler, "endless", job.Run{})
+	isRunning := func(r orchestrator.Run) bool { return r.Phase == orchestrator.RunRunning }
+	recorder.waitForRun(t, shortRun, "running", isRunning)
+	recorder.waitForRun(t, longRun, "running", isRunning)
+	functionWatch := orchestratortest.Watch(t, scaler) // with a scaler connected, the agent leaves the containers on exit
+	functionWatch.WaitForSnapshotAfter(t, 0)
+	stopAgent()
+	startedAt := env.inspect(longRun).State.StartedAt
 	unstarted := newRunRequest("brief", job.Run{})
 	spec, err := env.driver.runs.templates["brief"].runSpec(unstarted.Name, unstarted.ID, env.namespace, "",
 		unstarted.Run, nil)
@@ -284,18 +285,18 @@ func TestRunsOutliveAgent(t *testing.T) {
 	if _, err := env.engine.createContainer(t.Context(), spec); err != nil {
 		t.Fatal(err)
 	}
-	env.waitExited(brief)
+	env.waitExited(shortRun)
 	env.startAgent()
-	if run := recorder.waitForRun(t, brief, "over", hasEnded); run.Phase != orchestrator.RunSucceeded ||
+	if run := recorder.waitForRun(t, shortRun, "over", hasEnded); run.Phase != orchestrator.RunSucceeded ||
 		run.Attempts != 1 {
 		t.Errorf("it ended as %+v", run)
 	}
 	if run := recorder.waitForRun(t, unstarted.Name, "over", hasEnded); run.Phase != orchestrator.RunSucceeded {
 		t.Errorf("it ended as %+v", run)
 	}
-	recorder.waitForRun(t, endless, "running", running)
-	if now := env.inspect(endless).State.StartedAt; now != startedAt {
-		t.Errorf("it began at %s, and again at %s", startedAt, now)
+	recorder.waitForRun(t, longRun, "running", isRunning)
+	if startedAtNow := env.inspect(longRun).State.StartedAt; startedAtNow != startedAt {
+		t.Errorf("it began at %s, and again at %s", startedAt, startedAtNow)
 	}
 }
 
@@ -304,34 +305,34 @@ func TestRunsOutliveAgent(t *testing.T) {
 func TestRunResultsOutliveContainers(t *testing.T) {
 	env := newEngineEnv(t)
 	env.createJob("brief", "echo", "done")
-	stop := env.startAgent()
+	stopAgent := env.startAgent()
 	scaler, _ := env.connectScaler()
-	brief := env.startRun(scaler, "brief", job.Run{})
-	recordRuns(t, scaler).waitForRun(t, brief, "over", hasEnded)
-	stop()
-	if left, err := env.engine.inspectContainer(t.Context(), brief); err != nil || left != nil {
-		t.Errorf("container after shutdown = %+v, %v; want none", left, err)
+	shortRun := env.startRun(scaler, "brief", job.Run{})
+	recordRuns(t, scaler).waitForRun(t, shortRun, "over", hasEnded)
+	stopAgent()
+	if leftover, err := env.engine.inspectContainer(t.Context(), shortRun); err != nil || leftover != nil {
+		t.Errorf("container after shutdown = %+v, %v; want none", leftover, err)
 	}
 	env.startAgent()
 	scaler, _ = env.connectScaler()
 	recorder := recordRuns(t, scaler)
-	if run := recorder.waitForRun(t, brief, "over", hasEnded); run.Phase != orchestrator.RunSucceeded || run.Output == "" {
+	if run := recorder.waitForRun(t, shortRun, "over", hasEnded); run.Phase != orchestrator.RunSucceeded || run.Output == "" {
 		t.Errorf("it ended as %+v", run)
 	}
-	if err := scaler.DropRun(t.Context(), brief, 1); err != nil {
+	if err := scaler.DropRun(t.Context(), shortRun, 1); err != nil {
 		t.Error(err)
 	}
-	recorder.waitForDeletion(t, brief)
+	recorder.waitForDeletion(t, shortRun)
 }
 
 // waitExited waits until a container is no longer running.
 func (env *engineEnv) waitExited(name string) {
 	env.t.Helper()
-	ended := env.engine.api().ContainerWait(env.t.Context(), name,
+	exit := env.engine.api().ContainerWait(env.t.Context(), name,
 		client.ContainerWaitOptions{Condition: container.WaitConditionNotRunning})
 	select {
-	case <-ended.Result:
-	case err := <-ended.Error:
+	case <-exit.Result:
+	case err := <-exit.Error:
 		env.t.Fatal(err)
 	}
 }
@@ -340,9 +341,9 @@ func (env *engineEnv) waitExited(name string) {
 // that.
 func TestJobDependsOnIsDerivedFromCompose(t *testing.T) {
 	env := newEngineEnv(t)
-	serviceLabels := func(service string, more map[string]string) map[string]string {
+	serviceLabels := func(service string, extraLabels map[string]string) map[string]string {
 		labels := map[string]string{composeProject: "shop-" + env.namespace, composeService: service}
-		maps.Copy(labels, more)
+		maps.Copy(labels, extraLabels)
 		return labels
 	}
 	env.createFunction("library", serviceLabels("books", nil), nil)

@@ -14,8 +14,8 @@ import (
 func TestIsTerminationSignal(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
-		sent, stopSignal string
-		want             bool
+		sentSignal, stopSignal string
+		want                   bool
 	}{
 		{"15", "", true}, {"SIGTERM", "", true}, {"9", "SIGWINCH", true},
 		{"28", "SIGWINCH", true}, // php:apache, and so WordPress and Nextcloud
@@ -23,30 +23,30 @@ func TestIsTerminationSignal(t *testing.T) {
 		{"37", "SIGRTMIN+3", true}, // systemd
 		{"1", "", false}, {"10", "SIGWINCH", false}, {"", "", false}, {"", "nonsense", false},
 	} {
-		f := &containerInfo{inspected: &container.InspectResponse{Config: &container.Config{StopSignal: c.stopSignal}}}
-		if got := isTerminationSignal(c.sent, f); got != c.want {
-			t.Errorf("isTerminationSignal(%q) with StopSignal %q = %v", c.sent, c.stopSignal, got)
+		info := &containerInfo{inspected: &container.InspectResponse{Config: &container.Config{StopSignal: c.stopSignal}}}
+		if got := isTerminationSignal(c.sentSignal, info); got != c.want {
+			t.Errorf("isTerminationSignal(%q) with StopSignal %q = %v", c.sentSignal, c.stopSignal, got)
 		}
 	}
 }
 
-// When Compose recreates a container, it mounts the old anonymous volume in the new one. A clone must still
-// get its own.
+// When Compose recreates a container, it mounts the old anonymous volume in the new one. A clone of that
+// container, made for an extra replica, must still get a volume of its own.
 func TestCloneGetsOwnVolumeAfterRecreate(t *testing.T) {
 	t.Parallel()
 	const volume = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef"
-	host := &container.HostConfig{Mounts: []mount.Mount{
+	hostConfig := &container.HostConfig{Mounts: []mount.Mount{
 		{Type: mount.TypeVolume, Source: volume, Target: "/data"},
 		{Type: mount.TypeBind, Source: "/etc", Target: "/etc", ReadOnly: true},
 	}}
 	original := &container.InspectResponse{
-		ID: volume, Name: "/redis-1", Config: &container.Config{}, HostConfig: host,
+		ID: volume, Name: "/redis-1", Config: &container.Config{}, HostConfig: hostConfig,
 		NetworkSettings: &container.NetworkSettings{},
 		Mounts:          []container.MountPoint{{Type: mount.TypeVolume, Name: volume, Destination: "/data", RW: true}},
 	}
 	mounts := specFromContainer(original, "redis-2").options.HostConfig.Mounts
-	if mounts[0].Source != "" || mounts[1].Source != "/etc" || host.Mounts[0].Source != volume {
-		t.Errorf("the clone has %+v, its original %+v", mounts, host.Mounts)
+	if mounts[0].Source != "" || mounts[1].Source != "/etc" || hostConfig.Mounts[0].Source != volume {
+		t.Errorf("the clone has %+v, its original %+v", mounts, hostConfig.Mounts)
 	}
 }
 

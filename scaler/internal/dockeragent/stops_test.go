@@ -23,26 +23,26 @@ import (
 const exitSignalEnv = "TEST_ENDS_ON"
 
 func TestMain(m *testing.M) {
-	number, err := strconv.Atoi(os.Getenv(exitSignalEnv))
+	signalNumber, err := strconv.Atoi(os.Getenv(exitSignalEnv))
 	if err != nil {
 		os.Exit(m.Run())
 	}
 	signals := make(chan os.Signal, 1)
-	signal.Notify(signals, syscall.Signal(number))
+	signal.Notify(signals, syscall.Signal(signalNumber))
 	go func() { _ = (&http.Server{Addr: ":8080", ReadHeaderTimeout: time.Second}).ListenAndServe() }()
 	<-signals
 }
 
-// asApache makes a container stop like Apache in the php images: it receives SIGWINCH, and exits with code 0.
-func asApache(t *testing.T, policy container.RestartPolicyMode) func(*container.Config, *container.HostConfig) {
-	self, err := os.Executable()
+// stopsLikeApache makes a container stop like Apache in the php images: it receives SIGWINCH, and exits with code 0.
+func stopsLikeApache(t *testing.T, policy container.RestartPolicyMode) func(*container.Config, *container.HostConfig) {
+	testBinary, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
 	}
 	return func(c *container.Config, h *container.HostConfig) {
 		c.Entrypoint, c.StopSignal = []string{"/apache"}, "SIGWINCH"
 		c.Env = []string{exitSignalEnv + "=" + strconv.Itoa(int(syscall.SIGWINCH))}
-		h.Mounts = []mount.Mount{{Type: mount.TypeBind, Source: self, Target: "/apache", ReadOnly: true}}
+		h.Mounts = []mount.Mount{{Type: mount.TypeBind, Source: testBinary, Target: "/apache", ReadOnly: true}}
 		h.RestartPolicy.Name = policy
 	}
 }
@@ -52,14 +52,14 @@ func asApache(t *testing.T, policy container.RestartPolicyMode) func(*container.
 func TestUserStoppedContainerStaysStopped(t *testing.T) {
 	env := newEngineEnv(t)
 	ids := map[string]string{
-		"apache": env.createFunction("apache", nil, asApache(t, "")),
-		"always": env.createFunction("always", nil, asApache(t, container.RestartPolicyAlways)),
+		"apache": env.createFunction("apache", nil, stopsLikeApache(t, "")),
+		"always": env.createFunction("always", nil, stopsLikeApache(t, container.RestartPolicyAlways)),
 		"pair":   env.createFunction("pair", map[string]string{"SlimFaas/ReplicasAtStart": "2"}, nil),
 	}
 	if err := env.engine.detectPodman(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if !env.engine.isPodman.Load() { // Podman does not wait between restarts
+	if !env.engine.isPodman.Load() { // Podman restarts at once, so the state "restarting" cannot be observed
 		ids["loop"] = env.createFunction("loop", nil, func(c *container.Config, h *container.HostConfig) {
 			c.Env, h.RestartPolicy.Name = []string{"PORT=none"}, container.RestartPolicyAlways
 		})
@@ -67,7 +67,7 @@ func TestUserStoppedContainerStaysStopped(t *testing.T) {
 	env.startAgent()
 	scaler, _ := env.connectScaler()
 	recorder := orchestratortest.Watch(t, scaler)
-	stop := func(name string) {
+	dockerStop := func(name string) {
 		if _, err := env.engine.api().ContainerStop(t.Context(), ids[name], client.ContainerStopOptions{}); err != nil {
 			t.Fatal(err)
 		}
@@ -79,11 +79,11 @@ func TestUserStoppedContainerStaysStopped(t *testing.T) {
 		if name == "loop" {
 			continue
 		}
-		n := 1
+		wantReplicas := 1
 		if name == "pair" {
-			n = 2
+			wantReplicas = 2
 		}
-		recorder.WaitForWorkload(t, name, "to be awake", hasReadyReplicas(n))
+		recorder.WaitForWorkload(t, name, "to be awake", hasReadyReplicas(wantReplicas))
 	}
 	for name, id := range ids {
 		if name == "loop" {
@@ -91,7 +91,7 @@ func TestUserStoppedContainerStaysStopped(t *testing.T) {
 				return env.inspect(id).State.Status == container.StateRestarting
 			})
 		}
-		stop(name)
+		dockerStop(name)
 	}
 	for name := range ids {
 		recorder.WaitForWorkload(t, name, "to be stopped by its user", func(w orchestrator.Workload) bool {
@@ -102,8 +102,8 @@ func TestUserStoppedContainerStaysStopped(t *testing.T) {
 		env.waitRemoved(clone)
 	}
 	for name, id := range ids {
-		if now := env.inspect(id).State.Status; now != container.StateExited {
-			t.Errorf("%s is %s after its user has stopped it", name, now)
+		if status := env.inspect(id).State.Status; status != container.StateExited {
+			t.Errorf("%s is %s after its user has stopped it", name, status)
 		}
 	}
 	mustWake(t, scaler, "apache")

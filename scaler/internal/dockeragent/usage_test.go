@@ -34,19 +34,19 @@ func TestUsageCoversOnlyReadyContainers(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	var uses map[string]orchestrator.Resources
+	var usageByFunction map[string]orchestrator.Resources
 	testkit.Eventually(t, time.Minute, "both were measured twice", func() bool {
 		usage, err := scaler.Usage(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
-		uses = usage.Replicas
-		return len(uses) >= 2 && uses["stops"].Cores >= 0 && uses["pauses"].Cores >= 0
+		usageByFunction = usage.Replicas
+		return len(usageByFunction) >= 2 && usageByFunction["stops"].Cores >= 0 && usageByFunction["pauses"].Cores >= 0
 	})
-	t.Logf("figure containers that hold 100 MB: %+v", uses)
-	for name, use := range uses {
-		if name == "sleeps" || use.Memory < 100e6 || use.Memory > 120e6 || use.KeepsMemory != (name == "pauses") {
-			t.Errorf("%s: %+v", name, use)
+	t.Logf("figure containers that hold 100 MB: %+v", usageByFunction)
+	for name, resources := range usageByFunction {
+		if name == "sleeps" || resources.Memory < 100e6 || resources.Memory > 120e6 || resources.KeepsMemory != (name == "pauses") {
+			t.Errorf("%s: %+v", name, resources)
 		}
 	}
 }

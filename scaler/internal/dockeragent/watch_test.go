@@ -10,34 +10,34 @@ import (
 
 func TestFullSyncSkipsOnlyUnchangedSleepingContainers(t *testing.T) {
 	t.Parallel()
-	type entry = container.Summary
+	type listEntry = container.Summary
 	for name, test := range map[string]struct {
-		change        func(*entry, *containerInfo)
-		afterConnect  bool
-		wantInspected []string
+		modify                  func(*listEntry, *containerInfo)
+		isFirstSyncOfConnection bool
+		wantInspected           []string
 	}{
-		"nothing changed":  {func(*entry, *containerInfo) {}, false, nil},
-		"a new connection": {func(*entry, *containerInfo) {}, true, []string{"shop"}},
-		"started":          {func(e *entry, _ *containerInfo) { e.State = container.StateRunning }, false, []string{"shop"}},
-		"renamed":          {func(e *entry, _ *containerInfo) { e.Names = []string{"/store"} }, false, []string{"shop"}},
-		"replaced":         {func(e *entry, _ *containerInfo) { e.ID = "other" }, false, []string{"other", "shop"}},
-		"disconnected":     {func(e *entry, _ *containerInfo) { clear(e.NetworkSettings.Networks) }, false, []string{"shop"}},
-		"networks unknown": {func(e *entry, _ *containerInfo) { e.NetworkSettings = nil }, false, []string{"shop"}},
-		"broken":           {func(_ *entry, f *containerInfo) { f.problems = []string{"no port"} }, false, []string{"shop"}},
+		"nothing changed":  {func(*listEntry, *containerInfo) {}, false, nil},
+		"a new connection": {func(*listEntry, *containerInfo) {}, true, []string{"shop"}},
+		"started":          {func(e *listEntry, _ *containerInfo) { e.State = container.StateRunning }, false, []string{"shop"}},
+		"renamed":          {func(e *listEntry, _ *containerInfo) { e.Names = []string{"/store"} }, false, []string{"shop"}},
+		"replaced":         {func(e *listEntry, _ *containerInfo) { e.ID = "other" }, false, []string{"other", "shop"}},
+		"left its network": {func(e *listEntry, _ *containerInfo) { clear(e.NetworkSettings.Networks) }, false, []string{"shop"}},
+		"networks unknown": {func(e *listEntry, _ *containerInfo) { e.NetworkSettings = nil }, false, []string{"shop"}},
+		"is misconfigured": {func(_ *listEntry, info *containerInfo) { info.problems = []string{"no port"} }, false, []string{"shop"}},
 	} {
 		networks := func() map[string]*network.EndpointSettings {
 			return map[string]*network.EndpointSettings{"front": {}}
 		}
-		d, known := newInertDriver(t), exitedContainer("shop")
-		known.namespace, known.inspected.NetworkSettings.Networks = d.opts.Namespace, networks()
-		listed := entry{
+		d, info := newInertDriver(t), exitedContainer("shop")
+		info.namespace, info.inspected.NetworkSettings.Networks = d.opts.Namespace, networks()
+		listed := listEntry{
 			ID: "shop", Names: []string{"/shop"}, State: container.StateExited,
 			NetworkSettings: &container.NetworkSettingsSummary{Networks: networks()},
 		}
-		test.change(&listed, known)
+		test.modify(&listed, info)
 		d.mu.Lock()
-		d.updateContainer("shop", known, true)
-		got := d.containersToInspect([]entry{listed}, test.afterConnect)
+		d.updateContainer("shop", info, true)
+		got := d.containersToInspect([]listEntry{listed}, test.isFirstSyncOfConnection)
 		d.mu.Unlock()
 		if !slices.Equal(got, test.wantInspected) {
 			t.Errorf("%s: %q are inspected, want %q", name, got, test.wantInspected)

@@ -13,25 +13,26 @@ import (
 // startTime is when every simulation begins. The engine and the agent share one clock.
 var startTime = time.Unix(1_000_000, 0)
 
-// simulation stands in for the engine and the agent around one Function. It executes actions as Docker would,
-// and reports the results as the agent does.
+// simulation stands in for Docker (the engine) and for the agent that drives one Function. It executes the
+// Function's actions as Docker would, and reports the results as the agent does.
 type simulation struct {
 	t          *testing.T
-	f          Function
+	function   Function
 	now        time.Time
 	containers map[string]*Container
 	actions    []string // executed since the last expect
 	dropEvents bool     // simulates lost engine events
-	next       time.Time
+	nextCallAt time.Time
 }
 
 func newSimulation(t *testing.T) *simulation {
 	return &simulation{
-		t: t, f: Function{IdleTimeout: 5 * time.Minute, SettingsHash: "h"}, now: startTime, containers: map[string]*Container{},
+		t: t, function: Function{IdleTimeout: 5 * time.Minute, SettingsHash: "h"}, now: startTime, containers: map[string]*Container{},
 	}
 }
 
-// createAndStart creates an original and starts it, as `docker-compose up` does.
+// createAndStart creates an original, a container of the user's own, and starts it, as `docker-compose up`
+// does.
 func (sim *simulation) createAndStart(id string) *simulation {
 	sim.containers[id] = &Container{
 		ID: id, Name: id, Number: len(sim.containers) + 1, Status: Created, StopTimeout: 10 * time.Second,
@@ -41,7 +42,7 @@ func (sim *simulation) createAndStart(id string) *simulation {
 }
 
 func (sim *simulation) observe(id string) {
-	sim.f.Observe(sim.now, *sim.containers[id], CauseUnknown, false)
+	sim.function.Observe(sim.now, *sim.containers[id], CauseUnknown, false)
 }
 
 func (sim *simulation) start(id string) *simulation {
@@ -52,16 +53,16 @@ func (sim *simulation) start(id string) *simulation {
 }
 
 // exit makes a container's process exit with code. signalled means that the user sent it a signal first.
-func (sim *simulation) exit(id string, code int, signalled bool) *simulation {
+func (sim *simulation) exit(id string, code int, signaledByUser bool) *simulation {
 	sim.now = sim.now.Add(time.Second)
-	if signalled && !sim.dropEvents {
-		sim.f.RecordTerminationSignal(id, sim.now)
+	if signaledByUser && !sim.dropEvents {
+		sim.function.RecordTerminationSignal(id, sim.now)
 	}
 	c := sim.containers[id]
 	c.Status, c.ExitCode, c.ExitedAt = Exited, code, sim.now.Add(time.Millisecond)
 	sim.observe(id) // an inspection may precede the event
 	if !sim.dropEvents {
-		sim.f.RecordDieEvent(id, c.ExitedAt)
+		sim.function.RecordDieEvent(id, c.ExitedAt)
 		sim.observe(id)
 	}
 	return sim
@@ -69,29 +70,29 @@ func (sim *simulation) exit(id string, code int, signalled bool) *simulation {
 
 // sendStopEvent delivers the engine's event for a completed stop.
 func (sim *simulation) sendStopEvent(id string) *simulation {
-	sim.f.RecordStopEvent(sim.now, id, sim.now)
+	sim.function.RecordStopEvent(sim.now, id, sim.now)
 	return sim
 }
 
 func (sim *simulation) remove(id string) *simulation {
 	delete(sim.containers, id)
-	sim.f.RemoveContainer(id)
+	sim.function.RemoveContainer(id)
 	return sim
 }
 
 // advance moves the clock forward by d, and executes the actions that become due.
 func (sim *simulation) advance(d time.Duration) *simulation {
-	until := sim.now.Add(d)
+	endAt := sim.now.Add(d)
 	for {
-		actions, next := sim.f.NextActions(sim.now)
+		actions, next := sim.function.NextActions(sim.now)
 		for _, a := range actions {
 			sim.execute(a)
 		}
 		if len(actions) > 0 {
 			continue
 		}
-		if next.IsZero() || next.After(until) {
-			sim.now, sim.next = until, next
+		if next.IsZero() || next.After(endAt) {
+			sim.now, sim.nextCallAt = endAt, next
 			return sim
 		}
 		sim.now = next
@@ -103,10 +104,10 @@ func (sim *simulation) execute(a Action) {
 	if a.Kind == CreateClone {
 		id := fmt.Sprintf("clone%d", a.Number)
 		sim.containers[id] = &Container{
-			ID: id, Name: sim.f.CloneName(a.Number), IsClone: true, Number: a.Number, SettingsHash: sim.f.SettingsHash, Status: Created,
+			ID: id, Name: sim.function.CloneName(a.Number), IsClone: true, Number: a.Number, SettingsHash: sim.function.SettingsHash, Status: Created,
 		}
 		sim.observe(id)
-		sim.f.RecordActionResult(sim.now, a, "")
+		sim.function.RecordActionResult(sim.now, a, "")
 		return
 	}
 	c := sim.containers[a.ID]
@@ -126,7 +127,7 @@ func (sim *simulation) execute(a Action) {
 	case CreateClone:
 	}
 	sim.observe(a.ID)
-	sim.f.RecordActionResult(sim.now, a, "")
+	sim.function.RecordActionResult(sim.now, a, "")
 }
 
 // expect checks the desired replica count, and the actions executed since the last call.
@@ -135,7 +136,7 @@ func (sim *simulation) expect(wanted int, actions ...string) *simulation {
 	if !slices.Equal(sim.actions, actions) {
 		sim.t.Errorf("asked the engine for %q, want %q", sim.actions, actions)
 	}
-	if got := sim.f.DesiredReplicas(); got != wanted {
+	if got := sim.function.DesiredReplicas(); got != wanted {
 		sim.t.Errorf("%d replicas are wanted, want %d", got, wanted)
 	}
 	sim.actions = nil
@@ -143,7 +144,7 @@ func (sim *simulation) expect(wanted int, actions ...string) *simulation {
 }
 
 func (sim *simulation) scale(n int, victims ...string) *simulation {
-	sim.f.Scale(sim.now, n, victims)
+	sim.function.Scale(sim.now, n, victims)
 	return sim
 }
 
@@ -152,7 +153,7 @@ func TestScaleStopsAndStartsOriginal(t *testing.T) {
 	sim := newSimulation(t).createAndStart("a").advance(time.Minute).expect(1)
 	sim.scale(0).advance(0).expect(0, "stop a")
 	sim.scale(1).advance(0).expect(1, "start a")
-	if sim.f.StoppedByUser() || sim.f.HasFinished() {
+	if sim.function.StoppedByUser() || sim.function.HasFinished() {
 		t.Error("a stop by the agent was taken for a user stop or a completion")
 	}
 }
@@ -168,26 +169,26 @@ func TestClonesStartLastAndStopFirst(t *testing.T) {
 func TestUserStartAddsReplicas(t *testing.T) {
 	t.Parallel()
 	sim := newSimulation(t).createAndStart("a")
-	sim.f.AdjustAfterUserStart(sim.now, 0, 2, true)
+	sim.function.AdjustAfterUserStart(sim.now, 0, 2, true)
 	sim.advance(0).expect(2, "clone", "start clone2")
 	sim.createAndStart("b")
-	sim.f.AdjustAfterUserStart(sim.now, 2, 2, true)
+	sim.function.AdjustAfterUserStart(sim.now, 2, 2, true)
 	sim.advance(0).expect(2, "stop clone2", "remove clone2")
-	sim.f.AdjustAfterUserStart(sim.now, 2, 3, false) // nobody started anything
+	sim.function.AdjustAfterUserStart(sim.now, 2, 3, false) // nobody started anything
 	sim.advance(0).expect(2)
 }
 
 func TestPauseModePausesOriginalAndRemovesClones(t *testing.T) {
 	t.Parallel()
 	sim := newSimulation(t)
-	sim.f.PausesToSleep = true
+	sim.function.PausesToSleep = true
 	sim.createAndStart("a").scale(2).advance(0).expect(2, "clone", "start clone2")
 	sim.scale(0).advance(0).expect(0, "pause a", "stop clone2", "remove clone2")
 	sim.scale(1).advance(0).expect(1, "unpause a")
-	if pauses := sim.f.Replicas()[0].PauseCount; pauses != 1 {
+	if pauses := sim.function.Replicas()[0].PauseCount; pauses != 1 {
 		t.Errorf("PauseCount = %d after one pause", pauses)
 	}
-	sim.scale(0).f.ForceStop()
+	sim.scale(0).function.ForceStop()
 	sim.advance(0).expect(0, "stop a")
 	sim.scale(1).advance(0).expect(1, "start a")
 	sim.scale(0).advance(0).expect(0, "pause a")
@@ -197,7 +198,7 @@ func TestUserActionsTakePrecedence(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {
 		userAction   func(*simulation)
-		wanted       int
+		wantReplicas int
 		wantActions  []string
 		wantUserStop bool
 	}{
@@ -213,38 +214,38 @@ func TestUserActionsTakePrecedence(t *testing.T) {
 		"stops, with a non-zero exit code": {
 			userAction: func(sim *simulation) { sim.exit("a", 143, false).sendStopEvent("a") }, wantUserStop: true,
 		},
-		"restarts, and the stop event is late": {wanted: 1, userAction: func(sim *simulation) {
+		"restarts, and the stop event is late": {wantReplicas: 1, userAction: func(sim *simulation) {
 			sim.exit("a", 0, true)
-			at := sim.now
+			stoppedAt := sim.now
 			sim.start("a")
-			sim.f.RecordStopEvent(sim.now, "a", at)
+			sim.function.RecordStopEvent(sim.now, "a", stoppedAt)
 		}},
-		"stops and starts": {userAction: func(sim *simulation) { sim.exit("a", 0, true).start("a") }, wanted: 1},
-		"restarts, and the exit is not observed": {wanted: 1, userAction: func(sim *simulation) {
-			sim.f.RecordTerminationSignal("a", sim.now.Add(time.Second))
-			sim.f.RecordDieEvent("a", sim.now.Add(time.Second))
+		"stops and starts": {userAction: func(sim *simulation) { sim.exit("a", 0, true).start("a") }, wantReplicas: 1},
+		"restarts, and the exit is not observed": {wantReplicas: 1, userAction: func(sim *simulation) {
+			sim.function.RecordTerminationSignal("a", sim.now.Add(time.Second))
+			sim.function.RecordDieEvent("a", sim.now.Add(time.Second))
 			sim.start("a")
 		}},
 		"removes": {userAction: func(sim *simulation) { sim.exit("a", 137, true).remove("a") }},
 		"pauses": {
 			userAction: func(sim *simulation) { sim.containers["a"].Status = Paused; sim.observe("a") }, wantUserStop: true,
 		},
-		"pauses and unpauses": {wanted: 1, userAction: func(sim *simulation) {
+		"pauses and unpauses": {wantReplicas: 1, userAction: func(sim *simulation) {
 			sim.containers["a"].Status = Paused
 			sim.observe("a")
 			sim.containers["a"].Status = Running
 			sim.observe("a")
 		}},
 		"starts a sleeping container": {
-			wanted: 1, userAction: func(sim *simulation) { sim.scale(0).advance(0).start("a") }, wantActions: []string{"stop a"},
+			wantReplicas: 1, userAction: func(sim *simulation) { sim.scale(0).advance(0).start("a") }, wantActions: []string{"stop a"},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			sim := newSimulation(t).createAndStart("a")
 			test.userAction(sim)
-			sim.advance(time.Minute).expect(test.wanted, test.wantActions...)
-			if got := sim.f.StoppedByUser(); got != test.wantUserStop {
+			sim.advance(time.Minute).expect(test.wantReplicas, test.wantActions...)
+			if got := sim.function.StoppedByUser(); got != test.wantUserStop {
 				t.Errorf("stopped by its user: %v", got)
 			}
 		})
@@ -255,7 +256,7 @@ func TestUserActionsTakePrecedence(t *testing.T) {
 func TestUserStopAlsoStopsClones(t *testing.T) {
 	t.Parallel()
 	sim := newSimulation(t).createAndStart("a").scale(2).advance(0).expect(2, "clone", "start clone2")
-	// Compose may be about to remove it.
+	// The clone's removal is delayed, because Compose may be about to remove it.
 	sim.exit("a", 0, true).advance(delayAfterUserStop-time.Millisecond).expect(0, "stop clone2")
 	sim.advance(time.Second).expect(0, "remove clone2")
 }
@@ -263,9 +264,9 @@ func TestUserStopAlsoStopsClones(t *testing.T) {
 func TestWakeAfterUserStopIsDelayed(t *testing.T) {
 	t.Parallel()
 	sim := newSimulation(t).createAndStart("a").exit("a", 0, true)
-	sim.scale(1).advance(delayAfterUserStop - time.Millisecond).expect(1) // compose may be about to remove it
+	sim.scale(1).advance(delayAfterUserStop - time.Millisecond).expect(1) // Compose may be about to remove the container
 	sim.advance(time.Millisecond).expect(1, "start a")
-	if sim.f.StoppedByUser() {
+	if sim.function.StoppedByUser() {
 		t.Error("StoppedByUser is still true")
 	}
 }
@@ -273,14 +274,14 @@ func TestWakeAfterUserStopIsDelayed(t *testing.T) {
 func TestUnrequestedExitIsCompletionOrCrash(t *testing.T) {
 	t.Parallel()
 	sim := newSimulation(t).createAndStart("a").exit("a", 0, false).advance(time.Hour).expect(0)
-	if !sim.f.HasFinished() {
+	if !sim.function.HasFinished() {
 		t.Error("exit code 0 and no restart policy: it has finished")
 	}
-	sim.scale(1).advance(time.Hour).expect(0) // nor does a call start it
+	sim.scale(1).advance(time.Hour).expect(0) // a wake does not start a finished function
 	sim.start("a").advance(time.Minute).expect(1)
 
 	sim = newSimulation(t).createAndStart("a").exit("a", 1, false)
-	if replicas := sim.f.Replicas(); len(replicas) != 1 || !strings.Contains(replicas[0].Detail, "exit code 1") {
+	if replicas := sim.function.Replicas(); len(replicas) != 1 || !strings.Contains(replicas[0].Detail, "exit code 1") {
 		t.Errorf("%+v", replicas)
 	}
 	sim.advance(maxStopEventDelay).expect(1, "start a")          // the first crash waits only for a possible stop event
@@ -294,29 +295,29 @@ func TestUnrequestedExitIsCompletionOrCrash(t *testing.T) {
 
 func TestExitWhileAgentWasDown(t *testing.T) {
 	t.Parallel()
-	ended := func(after time.Duration) Container {
-		return Container{ID: "a", Name: "a", Status: Exited, StartedAt: startTime, ExitedAt: startTime.Add(after)}
+	exitedAfter := func(uptime time.Duration) Container {
+		return Container{ID: "a", Name: "a", Status: Exited, StartedAt: startTime, ExitedAt: startTime.Add(uptime)}
 	}
 	for name, test := range map[string]struct {
 		container    Container
-		cause        StopCause
-		finished     bool
+		savedCause   StopCause
+		wantFinished bool
 		startsOnWake bool // a wake starts it
 	}{
-		"a migration exited early":            {container: ended(time.Second), finished: true, startsOnWake: true},
-		"a server was put to sleep":           {container: ended(time.Hour), startsOnWake: true},
-		"a server exited early":               {container: ended(time.Second), cause: CauseUnknownAfterReady, startsOnWake: true},
-		"a migration that was seen to finish": {container: ended(time.Hour), cause: CauseCompleted, finished: true},
-		"stopped by the user":                 {container: ended(time.Second), cause: CauseUser, startsOnWake: true},
+		"a migration exited early":            {container: exitedAfter(time.Second), wantFinished: true, startsOnWake: true},
+		"a server was put to sleep":           {container: exitedAfter(time.Hour), startsOnWake: true},
+		"a server exited early":               {container: exitedAfter(time.Second), savedCause: CauseUnknownAfterReady, startsOnWake: true},
+		"a migration that was seen to finish": {container: exitedAfter(time.Hour), savedCause: CauseCompleted, wantFinished: true},
+		"stopped by the user":                 {container: exitedAfter(time.Second), savedCause: CauseUser, startsOnWake: true},
 		"a server with restart: always": {
-			container: func() Container { c := ended(time.Second); c.AlwaysRestarts = true; return c }(), startsOnWake: true,
+			container: func() Container { c := exitedAfter(time.Second); c.AlwaysRestarts = true; return c }(), startsOnWake: true,
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			f := Function{IdleTimeout: 5 * time.Minute}
-			f.Observe(startTime, test.container, test.cause, true)
-			if f.HasFinished() != test.finished || f.StoppedByUser() != (test.cause == CauseUser) || f.DesiredReplicas() != 0 {
+			f.Observe(startTime, test.container, test.savedCause, true)
+			if f.HasFinished() != test.wantFinished || f.StoppedByUser() != (test.savedCause == CauseUser) || f.DesiredReplicas() != 0 {
 				t.Errorf("finished %v, stopped by its user %v, wanted %d", f.HasFinished(), f.StoppedByUser(), f.DesiredReplicas())
 			}
 			f.Scale(startTime, 1, nil)
@@ -331,49 +332,49 @@ func TestServersRestartAfterEngineRestart(t *testing.T) {
 	t.Parallel()
 	// The engine sent events for the stops during its shutdown.
 	sim := newSimulation(t).createAndStart("a").exit("a", 0, true)
-	sim.f.RecordDisconnect(sim.now.Add(-time.Minute))
-	sim.f.RecordReconnect()
+	sim.function.RecordDisconnect(sim.now.Add(-time.Minute))
+	sim.function.RecordReconnect()
 	sim.advance(0).expect(1, "start a")
 	// The engine sent no events.
 	sim = newSimulation(t).createAndStart("a")
 	sim.containers["a"].WasReady, sim.dropEvents = true, true
 	sim.exit("a", 0, true)
-	sim.f.Observe(sim.now, *sim.containers["a"], CauseUnknown, true)
+	sim.function.Observe(sim.now, *sim.containers["a"], CauseUnknown, true)
 	sim.advance(maxStopEventDelay).expect(1, "start a")
 }
 
 func TestWakeDuringSlowStopKillsContainer(t *testing.T) {
 	t.Parallel()
 	sim := newSimulation(t).createAndStart("a").scale(0)
-	actions, _ := sim.f.NextActions(sim.now)
+	actions, _ := sim.function.NextActions(sim.now)
 	if len(actions) != 1 || actions[0].Kind != Stop {
 		t.Fatal(actions)
 	}
 	sim.now = sim.now.Add(2 * time.Second)
 	sim.scale(1)
-	if early, next := sim.f.NextActions(sim.now); len(early) != 0 || !next.Equal(sim.now.Add(earlyKillDelay)) {
-		t.Fatalf("%v, next at %v", early, next)
+	if earlyActions, next := sim.function.NextActions(sim.now); len(earlyActions) != 0 || !next.Equal(sim.now.Add(earlyKillDelay)) {
+		t.Fatalf("%v, next at %v", earlyActions, next)
 	}
 	sim.now = sim.now.Add(earlyKillDelay)
-	if kill, _ := sim.f.NextActions(sim.now); len(kill) != 1 || kill[0].Kind != Kill {
+	if kill, _ := sim.function.NextActions(sim.now); len(kill) != 1 || kill[0].Kind != Kill {
 		t.Fatal(kill)
 	}
-	if again, _ := sim.f.NextActions(sim.now.Add(time.Second)); len(again) != 0 {
-		t.Fatal(again)
+	if laterActions, _ := sim.function.NextActions(sim.now.Add(time.Second)); len(laterActions) != 0 {
+		t.Fatal(laterActions)
 	}
 	sim.containers["a"].Status, sim.containers["a"].ExitedAt, sim.containers["a"].ExitCode = Exited, sim.now, 137
 	sim.observe("a")
-	sim.f.RecordActionResult(sim.now, actions[0], "")
+	sim.function.RecordActionResult(sim.now, actions[0], "")
 	sim.advance(0).expect(1, "start a")
 }
 
 func TestStaleClonesAreReplacedAndOrphansRemoved(t *testing.T) {
 	t.Parallel()
 	sim := newSimulation(t).createAndStart("a").scale(2).advance(0).expect(2, "clone", "start clone2")
-	sim.f.SettingsHash = "new"
+	sim.function.SettingsHash = "new"
 	sim.advance(0).expect(2, "stop clone2", "clone", "remove clone2", "start clone3")
 	sim.remove("a").advance(0).expect(0, "stop clone3", "remove clone3")
-	if !sim.f.IsEmpty() {
+	if !sim.function.IsEmpty() {
 		t.Error("something is left")
 	}
 }
@@ -381,9 +382,9 @@ func TestStaleClonesAreReplacedAndOrphansRemoved(t *testing.T) {
 func TestUnclonableFunctionReportsReason(t *testing.T) {
 	t.Parallel()
 	sim := newSimulation(t).createAndStart("a")
-	sim.f.UnclonableReason = "it writes to a volume"
+	sim.function.UnclonableReason = "it writes to a volume"
 	sim.scale(3).advance(time.Hour).expect(1)
-	if r := sim.f.Replicas(); len(r) != 2 || r[1].Phase != Uncreatable || r[1].Detail != sim.f.UnclonableReason {
+	if r := sim.function.Replicas(); len(r) != 2 || r[1].Phase != Uncreatable || r[1].Detail != sim.function.UnclonableReason {
 		t.Errorf("%+v", r)
 	}
 }
@@ -391,9 +392,9 @@ func TestUnclonableFunctionReportsReason(t *testing.T) {
 func TestFailedActionIsReportedAndRetried(t *testing.T) {
 	t.Parallel()
 	sim := newSimulation(t).createAndStart("a").scale(0).advance(0).expect(0, "stop a").scale(1)
-	actions, _ := sim.f.NextActions(sim.now)
-	sim.f.RecordActionResult(sim.now, actions[0], "port is already allocated")
-	if r := sim.f.Replicas(); r[0].Phase != Waiting || r[0].Detail != "port is already allocated" {
+	actions, _ := sim.function.NextActions(sim.now)
+	sim.function.RecordActionResult(sim.now, actions[0], "port is already allocated")
+	if r := sim.function.Replicas(); r[0].Phase != Waiting || r[0].Detail != "port is already allocated" {
 		t.Errorf("%+v", r)
 	}
 	sim.advance(time.Second-1).expect(1).advance(1).expect(1, "start a")
@@ -404,7 +405,7 @@ func TestComposeRecreatesContainer(t *testing.T) {
 	sim := newSimulation(t).createAndStart("a").exit("a", 0, true)
 	sim.containers["a"].IsBeingRecreated = true
 	sim.observe("a")
-	sim.scale(1).advance(time.Second).expect(0) // compose would fail if it ran again
+	sim.scale(1).advance(time.Second).expect(0) // Compose would fail if the old container ran again
 	sim.containers["b"] = &Container{ID: "b", Name: "a", Number: 1}
 	sim.observe("b")
 	sim.start("b").remove("a").advance(time.Hour).expect(1)
@@ -421,29 +422,29 @@ func TestComposeRecreatesContainer(t *testing.T) {
 	sim = newSimulation(t).createAndStart("a").exit("a", 0, true)
 	sim.containers["a"].IsBeingRecreated = true
 	sim.observe("a")
-	sim.advance(recreateTimeout).scale(1).advance(0).expect(1, "start a") // compose has failed
+	sim.advance(recreateTimeout).scale(1).advance(0).expect(1, "start a") // after the timeout, Compose is presumed to have failed
 }
 
 // Podman sends a cleanup event after each exit, and a second one for a requested stop.
 func TestSecondPodmanCleanupMeansStop(t *testing.T) {
 	t.Parallel()
 	for _, stopRequested := range []bool{true, false} {
-		at := time.Unix(1000, 0)
+		startedAt := time.Unix(1000, 0)
 		f := &Function{EngineIsPodman: true}
-		c := Container{ID: "a", Name: "a", Status: Running, StartedAt: at, StopTimeout: time.Second}
-		f.Observe(at, c, CauseUnknown, true)
-		end := at.Add(time.Minute)
-		c.Status, c.ExitedAt, c.ExitCode = Exited, end, 137
-		f.RecordDieEvent("a", end)
-		f.Observe(end, c, CauseUnknown, false)
-		f.RecordCleanupEvent(end, "a", end.Add(time.Millisecond))
-		if actions, _ := f.NextActions(end.Add(time.Second)); len(actions) > 0 {
+		c := Container{ID: "a", Name: "a", Status: Running, StartedAt: startedAt, StopTimeout: time.Second}
+		f.Observe(startedAt, c, CauseUnknown, true)
+		exitedAt := startedAt.Add(time.Minute)
+		c.Status, c.ExitedAt, c.ExitCode = Exited, exitedAt, 137
+		f.RecordDieEvent("a", exitedAt)
+		f.Observe(exitedAt, c, CauseUnknown, false)
+		f.RecordCleanupEvent(exitedAt, "a", exitedAt.Add(time.Millisecond))
+		if actions, _ := f.NextActions(exitedAt.Add(time.Second)); len(actions) > 0 {
 			t.Errorf("did not wait for the second cleanup event: %+v", actions)
 		}
 		if stopRequested {
-			f.RecordCleanupEvent(end.Add(time.Second), "a", end.Add(time.Second))
+			f.RecordCleanupEvent(exitedAt.Add(time.Second), "a", exitedAt.Add(time.Second))
 		}
-		if actions, _ := f.NextActions(end.Add(maxPodmanStopEventDelay)); f.StoppedByUser() != stopRequested ||
+		if actions, _ := f.NextActions(exitedAt.Add(maxPodmanStopEventDelay)); f.StoppedByUser() != stopRequested ||
 			(len(actions) == 0) != stopRequested {
 			t.Errorf("stop requested: %v; StoppedByUser: %v; actions: %+v", stopRequested, f.StoppedByUser(), actions)
 		}
@@ -478,16 +479,16 @@ func TestStoppingContainerGetsNoCalls(t *testing.T) {
 	}
 	f.Scale(at, 1, nil)
 	if replicas := f.Replicas(); len(replicas) != 1 || replicas[0].Phase != Stopping {
-		t.Errorf("replicas during the stop = %+v, want one that is Leaving", replicas)
+		t.Errorf("replicas during the stop = %+v, want one that is Stopping", replicas)
 	}
 }
 
-func TestAsleepRequiresClassifiedExit(t *testing.T) {
+func TestNotAsleepUntilExitCauseIsKnown(t *testing.T) {
 	t.Parallel()
 	sim := newSimulation(t).createAndStart("a").advance(time.Minute)
 	expectAsleep := func(when string, asleep bool) {
 		t.Helper()
-		if got := sim.f.IsAsleep("a"); got != asleep {
+		if got := sim.function.IsAsleep("a"); got != asleep {
 			t.Errorf("%s: asleep %v, want %v", when, got, asleep)
 		}
 	}

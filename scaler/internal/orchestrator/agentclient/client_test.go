@@ -22,7 +22,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// binDir is where TestMain has built the supervisor and the demo function.
+// binDir is where TestMain has built the demo function and the supervisor (bin/local), which runs functions
+// as local processes.
 var binDir string
 
 func TestMain(m *testing.M) { os.Exit(buildAndRun(m)) }
@@ -49,7 +50,7 @@ func buildAndRun(m *testing.M) int {
 	return m.Run()
 }
 
-const manifest = `schemaVersion: 1
+const manifestTemplate = `schemaVersion: 1
 name: driver
 cluster: {nodes: 1, edges: 1, scalers: 1, entrypointPort: %d}
 functions:
@@ -70,35 +71,35 @@ jobs:
 // startSupervisor runs bin/local with manifest until the test ends, and returns its state directory.
 func startSupervisor(t *testing.T) string {
 	t.Helper()
-	free, err := net.Listen("tcp", ":0")
+	portListener, err := net.Listen("tcp", ":0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	port := free.Addr().(*net.TCPAddr).Port
-	free.Close() // only needed to find a free port
+	port := portListener.Addr().(*net.TCPAddr).Port
+	portListener.Close() // only needed to find a free port
 	stateDir := t.TempDir()
 	file := filepath.Join(t.TempDir(), "manifest.yaml")
-	if err := os.WriteFile(file, fmt.Appendf(nil, manifest, port, binDir), 0o600); err != nil {
+	if err := os.WriteFile(file, fmt.Appendf(nil, manifestTemplate, port, binDir), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	local := exec.Command(filepath.Join(binDir, "local"), "-f", file, "--state", stateDir, "--no-restart")
+	supervisor := exec.Command(filepath.Join(binDir, "local"), "-f", file, "--state", stateDir, "--no-restart")
 	var output strings.Builder
-	local.Stdout, local.Stderr = &output, &output
-	if err := local.Start(); err != nil {
+	supervisor.Stdout, supervisor.Stderr = &output, &output
+	if err := supervisor.Start(); err != nil {
 		t.Fatal(err)
 	}
-	ended := make(chan struct{})
-	go func() { defer close(ended); _ = local.Wait() }()
+	exited := make(chan struct{})
+	go func() { defer close(exited); _ = supervisor.Wait() }()
 	t.Cleanup(func() {
-		_ = local.Process.Signal(syscall.SIGTERM)
-		<-ended
+		_ = supervisor.Process.Signal(syscall.SIGTERM)
+		<-exited
 		if t.Failed() {
 			t.Log(output.String())
 		}
 	})
 	testkit.Eventually(t, 30*time.Second, "bin/local listens on its socket", func() bool {
 		select {
-		case <-ended:
+		case <-exited:
 			t.Fatalf("bin/local exited: %s", output.String())
 		default:
 		}
@@ -186,9 +187,9 @@ func TestTruncatedResponseIsUnreachable(t *testing.T) {
 		_, _ = w.Write([]byte(`{"wanted":`))
 		panic(http.ErrAbortHandler)
 	}), ReadHeaderTimeout: time.Second}
-	var wait sync.WaitGroup
-	wait.Go(func() { _ = server.Serve(listener) })
-	t.Cleanup(func() { _ = server.Close(); wait.Wait() })
+	var wg sync.WaitGroup
+	wg.Go(func() { _ = server.Serve(listener) })
+	t.Cleanup(func() { _ = server.Close(); wg.Wait() })
 	_, err = newDriver(t, socket, "").Scale(t.Context(), orchestrator.Request{Function: "f", Replicas: 1})
 	if !errors.Is(err, orchestrator.ErrUnreachable) {
 		t.Errorf("got %v, want ErrUnreachable", err)
@@ -225,9 +226,9 @@ func TestUsageIsEmptyForOlderAgent(t *testing.T) {
 		t.Fatal(err)
 	}
 	server := &http.Server{Handler: http.NotFoundHandler(), ReadHeaderTimeout: time.Second}
-	var wait sync.WaitGroup
-	wait.Go(func() { _ = server.Serve(listener) })
-	t.Cleanup(func() { _ = server.Close(); wait.Wait() })
+	var wg sync.WaitGroup
+	wg.Go(func() { _ = server.Serve(listener) })
+	t.Cleanup(func() { _ = server.Close(); wg.Wait() })
 	if usage, err := newDriver(t, socket, "").Usage(t.Context()); err != nil || len(usage.Replicas) > 0 {
 		t.Errorf("%+v, %v", usage, err)
 	}

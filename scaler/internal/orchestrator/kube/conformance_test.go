@@ -17,8 +17,8 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/orchestratortest"
 )
 
-// namespaceManifest defines a test namespace with a pod that stands in for an edge. It takes the namespace's
-// name.
+// namespaceManifest defines a test namespace with a pod that stands in for an edge (the SlimFaas proxy). Its
+// format argument is the namespace's name.
 const namespaceManifest = `
 apiVersion: v1
 kind: Namespace
@@ -57,8 +57,9 @@ spec:
 // readinessGate is a pod condition that keeps pods unready until the test sets it.
 const readinessGate = "slimfaas.dev/admitted"
 
-// createTestNamespace creates a namespace with the functions single, pair and held on the cluster of
-// KUBECONFIG_E2E. It skips the test if that variable is not set.
+// createTestNamespace creates a namespace on the cluster of KUBECONFIG_E2E, with three sleeping functions:
+// "single" wakes with one replica, "pair" with two, and "held" with two that stay unready until readinessGate
+// is set. It skips the test if that variable is not set.
 func createTestNamespace(t *testing.T) (namespace string, config *clientcmdapi.Config) {
 	t.Helper()
 	kubeconfig := os.Getenv("KUBECONFIG_E2E")
@@ -96,11 +97,11 @@ func newClusterFixture(t *testing.T) (fixture orchestratortest.Fixture, namespac
 		c.Server, c.TLSServerName = "https://"+relay.Address, server.Hostname()
 		fixture.InterruptWatch = func() { relay.Cut(1500 * time.Millisecond) }
 	}
-	relayed := filepath.Join(t.TempDir(), "kubeconfig")
-	if err := clientcmd.WriteToFile(*config, relayed); err != nil {
+	relayKubeconfig := filepath.Join(t.TempDir(), "kubeconfig")
+	if err := clientcmd.WriteToFile(*config, relayKubeconfig); err != nil {
 		t.Fatal(err)
 	}
-	driver, err := New(Options{Kubeconfig: relayed, Own: namespace})
+	driver, err := New(Options{Kubeconfig: relayKubeconfig, Own: namespace})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -119,11 +120,11 @@ func newClusterFixture(t *testing.T) (fixture orchestratortest.Fixture, namespac
 	return fixture, namespace
 }
 
-func kubectl(t *testing.T, input string, args ...string) string {
+func kubectl(t *testing.T, stdin string, args ...string) string {
 	t.Helper()
 	command := exec.CommandContext(t.Context(), "kubectl",
 		append([]string{"--kubeconfig", os.Getenv("KUBECONFIG_E2E")}, args...)...)
-	command.Stdin = strings.NewReader(input)
+	command.Stdin = strings.NewReader(stdin)
 	out, err := command.CombinedOutput()
 	if err != nil {
 		t.Fatalf("kubectl %s: %v: %s", strings.Join(args, " "), err, out)

@@ -59,45 +59,46 @@ func TestRunInheritsCronJobTemplate(t *testing.T) {
 		configuration.Environments[1].SecretRef.Name != "keys" {
 		t.Fatalf("%+v %v", configuration, problems)
 	}
+	// Run starts nothing: it validates the request, here that of an external caller, and applies defaults.
 	run, err := configuration.Run(job.Request{
 		Args: []string{"--for", "$(TOKEN)"}, Environments: []job.Variable{{Name: "PLACE", Value: "a$b"}},
 	}, job.Outside)
 	if err != nil {
 		t.Fatal(err)
 	}
-	before := cron.DeepCopy()
-	built, err := buildJob(&cron.Spec.JobTemplate, configuration, orchestrator.RunRequest{
+	originalCron := cron.DeepCopy()
+	kubeJob, err := buildJob(&cron.Spec.JobTemplate, configuration, orchestrator.RunRequest{
 		Name: "report-slimfaas-job-1", Job: "report", ID: "an-id", Run: run,
 	}, "home")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if !reflect.DeepEqual(cron, before) {
+	if !reflect.DeepEqual(cron, originalCron) {
 		t.Error("the template was changed")
 	}
-	want := before.Spec.JobTemplate.Spec.Template.Spec
+	want := originalCron.Spec.JobTemplate.Spec.Template.Spec
 	want.Containers[0].Args = []string{"--for", "$$(TOKEN)"} // escaped, so that an argument cannot reveal a secret
 	want.Containers[0].Env[0].Value = "a$$b"
 	want.Containers[0].Resources.Requests = corev1.ResourceList{}
-	if got := built.Spec.Template.Spec; !reflect.DeepEqual(got, want) {
+	if got := kubeJob.Spec.Template.Spec; !reflect.DeepEqual(got, want) {
 		t.Errorf("the pod is\n%+v, want\n%+v", got, want)
 	}
 	labels := map[string]string{"team": "sales", labelInstallation: "home", labelJobName: "report", labelRunID: "an-id"}
-	if !reflect.DeepEqual(built.Spec.Template.Labels, labels) || built.Labels[labelInstallation] != "home" ||
-		built.Name != "report-slimfaas-job-1" {
-		t.Errorf("labelled %v and %v", built.Labels, built.Spec.Template.Labels)
+	if !reflect.DeepEqual(kubeJob.Spec.Template.Labels, labels) || kubeJob.Labels[labelInstallation] != "home" ||
+		kubeJob.Name != "report-slimfaas-job-1" {
+		t.Errorf("labelled %v and %v", kubeJob.Labels, kubeJob.Spec.Template.Labels)
 	}
-	if *built.Spec.BackoffLimit != 2 || *built.Spec.TTLSecondsAfterFinished != 3660 ||
-		*built.Spec.PodReplacementPolicy != batchv1.Failed || *built.Spec.ActiveDeadlineSeconds != 60 {
-		t.Errorf("its specification is %+v", built.Spec)
+	if *kubeJob.Spec.BackoffLimit != 2 || *kubeJob.Spec.TTLSecondsAfterFinished != 3660 ||
+		*kubeJob.Spec.PodReplacementPolicy != batchv1.Failed || *kubeJob.Spec.ActiveDeadlineSeconds != 60 {
+		t.Errorf("its specification is %+v", kubeJob.Spec)
 	}
 
-	// 0: a run accepted by a release without request deadlines.
+	// A deadline of 0 occurs in runs that were queued by a release whose requests had no deadline.
 	for requested, want := range map[int]int64{0: 60, 5: 5} {
 		run.ActiveDeadlineSeconds = requested
-		built, err := buildJob(&cron.Spec.JobTemplate, configuration, orchestrator.RunRequest{Run: run}, "home")
-		if err != nil || *built.Spec.ActiveDeadlineSeconds != want {
-			t.Errorf("asked for %d s it may run %v s, %v; want %d", requested, built.Spec.ActiveDeadlineSeconds, err, want)
+		kubeJob, err := buildJob(&cron.Spec.JobTemplate, configuration, orchestrator.RunRequest{Run: run}, "home")
+		if err != nil || *kubeJob.Spec.ActiveDeadlineSeconds != want {
+			t.Errorf("asked for %d s it may run %v s, %v; want %d", requested, kubeJob.Spec.ActiveDeadlineSeconds, err, want)
 		}
 	}
 
@@ -109,32 +110,32 @@ func TestRunInheritsCronJobTemplate(t *testing.T) {
 }
 
 func TestConfiguredJobWithoutCronJob(t *testing.T) {
-	all, errs := job.ParseConfigurations(
+	configurations, errs := job.ParseConfigurations(
 		`{"Configurations":{"Make_It":{"Image":"make:1","Environments":[{"Name":"K","SecretRef":{"Name":"s","Key":"k"}}]},"default":{}}}`)
 	if len(errs) > 0 {
 		t.Fatal(errs)
 	}
-	run := func(name string) (*batchv1.Job, error) {
-		template, err := templateFromConfiguration(name, all[name])
+	buildKubeJob := func(name string) (*batchv1.Job, error) {
+		template, err := templateFromConfiguration(name, configurations[name])
 		if err != nil {
 			t.Fatal(err)
 		}
-		resolved, err := all[name].Run(job.Request{}, job.Internal)
+		resolved, err := configurations[name].Run(job.Request{}, job.Internal)
 		if err != nil {
 			t.Fatal(err)
 		}
-		return buildJob(template, all[name], orchestrator.RunRequest{Name: "x", Job: name, Run: resolved}, "home")
+		return buildJob(template, configurations[name], orchestrator.RunRequest{Name: "x", Job: name, Run: resolved}, "home")
 	}
-	built, err := run("make_it")
+	kubeJob, err := buildKubeJob("make_it")
 	if err != nil {
 		t.Fatal(err)
 	}
-	main := built.Spec.Template.Spec.Containers[0]
-	if main.Name != "make-it" || main.Image != "make:1" || main.Env[0].ValueFrom.SecretKeyRef.Name != "s" ||
-		main.Resources.Limits.Memory().String() != "100Mi" {
-		t.Errorf("its container is %+v", main)
+	mainContainer := kubeJob.Spec.Template.Spec.Containers[0]
+	if mainContainer.Name != "make-it" || mainContainer.Image != "make:1" || mainContainer.Env[0].ValueFrom.SecretKeyRef.Name != "s" ||
+		mainContainer.Resources.Limits.Memory().String() != "100Mi" {
+		t.Errorf("its container is %+v", mainContainer)
 	}
-	if _, err := run("default"); !errors.Is(err, orchestrator.ErrRefused) || !strings.Contains(err.Error(), "image") {
+	if _, err := buildKubeJob("default"); !errors.Is(err, orchestrator.ErrRefused) || !strings.Contains(err.Error(), "image") {
 		t.Errorf("without an image: %v", err)
 	}
 }
@@ -151,40 +152,40 @@ func TestCronJobOverridesOnlySameNamedJob(t *testing.T) {
 		cronJobs: map[string]*batchv1.CronJob{"shop/report": testCronJob()},
 	}
 	for name, image := range map[string]string{"make_it": "make:1", "report": "report:1"} {
-		if found, known := s.lookupJob(name); !known || found.Configuration.Image != image {
-			t.Errorf("%s is %+v, want the image %s", name, found.Job, image)
+		if definition, ok := s.lookupJob(name); !ok || definition.Configuration.Image != image {
+			t.Errorf("%s is %+v, want the image %s", name, definition.Job, image)
 		}
 	}
 }
 
 func TestRunFromJob(t *testing.T) {
-	at := func(s int) metav1.Time { return metav1.NewTime(time.Unix(int64(s), 0)) }
-	pod := func(name string, phase corev1.PodPhase, restarts int32, state, last corev1.ContainerState) *corev1.Pod {
+	unixTime := func(s int) metav1.Time { return metav1.NewTime(time.Unix(int64(s), 0)) }
+	pod := func(name string, phase corev1.PodPhase, restarts int32, state, lastState corev1.ContainerState) *corev1.Pod {
 		return &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: name},
 			Status: corev1.PodStatus{Phase: phase, PodIP: "10.0.0." + name, ContainerStatuses: []corev1.ContainerStatus{
 				{Name: "sidecar", State: corev1.ContainerState{Running: &corev1.ContainerStateRunning{}}},
-				{Name: "main", RestartCount: restarts, State: state, LastTerminationState: last},
+				{Name: "main", RestartCount: restarts, State: state, LastTerminationState: lastState},
 			}}}
 	}
-	running := corev1.ContainerState{Running: &corev1.ContainerStateRunning{StartedAt: at(10)}}
-	ended := func(began, code int, reason string) corev1.ContainerState {
+	running := corev1.ContainerState{Running: &corev1.ContainerStateRunning{StartedAt: unixTime(10)}}
+	terminated := func(startSecond, code int, reason string) corev1.ContainerState {
 		return corev1.ContainerState{
 			Terminated: &corev1.ContainerStateTerminated{
-				ExitCode: int32(code), Reason: reason, StartedAt: at(began), FinishedAt: at(began + 1),
+				ExitCode: int32(code), Reason: reason, StartedAt: unixTime(startSecond), FinishedAt: unixTime(startSecond + 1),
 			},
 		}
 	}
 	waiting := func(reason string) corev1.ContainerState {
 		return corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{Reason: reason}}
 	}
-	condition := func(kind batchv1.JobConditionType, reason string) batchv1.JobStatus {
+	statusWithCondition := func(kind batchv1.JobConditionType, reason string) batchv1.JobStatus {
 		return batchv1.JobStatus{
 			Conditions: []batchv1.JobCondition{
-				{Type: kind, Status: corev1.ConditionTrue, Reason: reason, LastTransitionTime: at(99)},
+				{Type: kind, Status: corev1.ConditionTrue, Reason: reason, LastTransitionTime: unixTime(99)},
 			},
 		}
 	}
-	none := corev1.ContainerState{}
+	noState := corev1.ContainerState{}
 	for name, test := range map[string]struct {
 		status batchv1.JobStatus
 		pods   []*corev1.Pod
@@ -192,74 +193,74 @@ func TestRunFromJob(t *testing.T) {
 	}{
 		"without a pod": {want: orchestrator.Run{}},
 		"without an image": {
-			pods: []*corev1.Pod{pod("1", corev1.PodPending, 0, waiting("ErrImagePull"), none)},
+			pods: []*corev1.Pod{pod("1", corev1.PodPending, 0, waiting("ErrImagePull"), noState)},
 			want: orchestrator.Run{Detail: "container main: ErrImagePull", NoImage: true, Host: "10.0.0.1"},
 		},
 		"running": {
-			pods: []*corev1.Pod{pod("1", corev1.PodRunning, 0, running, none)},
-			want: orchestrator.Run{Phase: orchestrator.RunRunning, Attempts: 1, Started: at(10).Time, Host: "10.0.0.1"},
+			pods: []*corev1.Pod{pod("1", corev1.PodRunning, 0, running, noState)},
+			want: orchestrator.Run{Phase: orchestrator.RunRunning, Attempts: 1, Started: unixTime(10).Time, Host: "10.0.0.1"},
 		},
-		"between two pods": {
-			pods: []*corev1.Pod{pod("1", corev1.PodFailed, 0, ended(5, 3, "Error"), none)},
+		"first pod failed, second not created yet": {
+			pods: []*corev1.Pod{pod("1", corev1.PodFailed, 0, terminated(5, 3, "Error"), noState)},
 			want: orchestrator.Run{
-				Phase: orchestrator.RunRetrying, Attempts: 1, ExitCode: 3, Started: at(5).Time,
+				Phase: orchestrator.RunRetrying, Attempts: 1, ExitCode: 3, Started: unixTime(5).Time,
 				Detail: "exit status 3; attempt 1, it will be tried again",
 			},
 		},
 		"retry without an image": { // NoImage stays false, because the run has already had an attempt
 			pods: []*corev1.Pod{
-				pod("1", corev1.PodFailed, 0, ended(5, 3, "Error"), none),
-				pod("2", corev1.PodPending, 0, waiting("ErrImagePull"), none),
+				pod("1", corev1.PodFailed, 0, terminated(5, 3, "Error"), noState),
+				pod("2", corev1.PodPending, 0, waiting("ErrImagePull"), noState),
 			},
 			want: orchestrator.Run{
-				Phase: orchestrator.RunRetrying, Attempts: 1, ExitCode: 3, Started: at(5).Time,
+				Phase: orchestrator.RunRetrying, Attempts: 1, ExitCode: 3, Started: unixTime(5).Time,
 				Detail: "exit status 3; attempt 1, it will be tried again", Host: "10.0.0.2",
 			},
 		},
 		"about to fail": {
-			status: condition(batchv1.JobFailureTarget, batchv1.JobReasonBackoffLimitExceeded),
-			pods:   []*corev1.Pod{pod("1", corev1.PodFailed, 0, ended(5, 3, "Error"), none)},
+			status: statusWithCondition(batchv1.JobFailureTarget, batchv1.JobReasonBackoffLimitExceeded),
+			pods:   []*corev1.Pod{pod("1", corev1.PodFailed, 0, terminated(5, 3, "Error"), noState)},
 			want: orchestrator.Run{
-				Phase: orchestrator.RunRunning, Attempts: 1, ExitCode: 3, Started: at(5).Time,
+				Phase: orchestrator.RunRunning, Attempts: 1, ExitCode: 3, Started: unixTime(5).Time,
 				Detail: "it has failed, and its pods are being ended",
 			},
 		},
 		"suspended": {
-			status: condition(batchv1.JobSuspended, "JobSuspended"),
+			status: statusWithCondition(batchv1.JobSuspended, "JobSuspended"),
 			want:   orchestrator.Run{Detail: "its Job is suspended (spec.suspend), as by a queue manager"},
 		},
 		"restarted in the same pod": {
-			status: batchv1.JobStatus{StartTime: new(at(1))},
-			pods:   []*corev1.Pod{pod("1", corev1.PodRunning, 2, running, ended(5, 3, "Error"))},
+			status: batchv1.JobStatus{StartTime: new(unixTime(1))},
+			pods:   []*corev1.Pod{pod("1", corev1.PodRunning, 2, running, terminated(5, 3, "Error"))},
 			want: orchestrator.Run{
-				Phase: orchestrator.RunRunning, Attempts: 3, ExitCode: 3, Started: at(1).Time, Host: "10.0.0.1",
+				Phase: orchestrator.RunRunning, Attempts: 3, ExitCode: 3, Started: unixTime(1).Time, Host: "10.0.0.1",
 			},
 		},
 		"pod succeeded, Job not yet complete": {
-			pods: []*corev1.Pod{pod("1", corev1.PodSucceeded, 0, ended(5, 0, "Completed"), none)},
-			want: orchestrator.Run{Phase: orchestrator.RunRunning, Attempts: 1, Started: at(5).Time},
+			pods: []*corev1.Pod{pod("1", corev1.PodSucceeded, 0, terminated(5, 0, "Completed"), noState)},
+			want: orchestrator.Run{Phase: orchestrator.RunRunning, Attempts: 1, Started: unixTime(5).Time},
 		},
 		"succeeded": {
-			status: condition(batchv1.JobComplete, ""),
-			pods:   []*corev1.Pod{pod("1", corev1.PodSucceeded, 0, ended(5, 0, "Completed"), none)},
-			want:   orchestrator.Run{Phase: orchestrator.RunSucceeded, Attempts: 1, Started: at(5).Time, Ended: at(99).Time},
+			status: statusWithCondition(batchv1.JobComplete, ""),
+			pods:   []*corev1.Pod{pod("1", corev1.PodSucceeded, 0, terminated(5, 0, "Completed"), noState)},
+			want:   orchestrator.Run{Phase: orchestrator.RunSucceeded, Attempts: 1, Started: unixTime(5).Time, Ended: unixTime(99).Time},
 		},
 		"out of memory": {
-			status: condition(batchv1.JobFailed, batchv1.JobReasonBackoffLimitExceeded),
+			status: statusWithCondition(batchv1.JobFailed, batchv1.JobReasonBackoffLimitExceeded),
 			pods: []*corev1.Pod{
-				pod("1", corev1.PodFailed, 0, ended(5, 1, "Error"), none),
-				pod("2", corev1.PodFailed, 0, ended(15, 137, "OOMKilled"), none),
+				pod("1", corev1.PodFailed, 0, terminated(5, 1, "Error"), noState),
+				pod("2", corev1.PodFailed, 0, terminated(15, 137, "OOMKilled"), noState),
 			},
 			want: orchestrator.Run{
-				Phase: orchestrator.RunFailed, Attempts: 2, ExitCode: 137, Started: at(5).Time, Ended: at(99).Time,
+				Phase: orchestrator.RunFailed, Attempts: 2, ExitCode: 137, Started: unixTime(5).Time, Ended: unixTime(99).Time,
 				Detail: "killed: it needed more memory than its limit (OOMKilled)",
 			},
 		},
 		"killed at the deadline": {
-			status: condition(batchv1.JobFailed, batchv1.JobReasonDeadlineExceeded),
-			pods:   []*corev1.Pod{pod("1", corev1.PodFailed, 0, ended(5, 137, "Error"), none)},
+			status: statusWithCondition(batchv1.JobFailed, batchv1.JobReasonDeadlineExceeded),
+			pods:   []*corev1.Pod{pod("1", corev1.PodFailed, 0, terminated(5, 137, "Error"), noState)},
 			want: orchestrator.Run{
-				Phase: orchestrator.RunFailed, Attempts: 1, ExitCode: 137, Started: at(5).Time, Ended: at(99).Time,
+				Phase: orchestrator.RunFailed, Attempts: 1, ExitCode: 137, Started: unixTime(5).Time, Ended: unixTime(99).Time,
 				Detail: job.PastDeadline + "; exit status 137 (signal: killed)",
 			},
 		},
@@ -285,16 +286,16 @@ func TestRunFromJob(t *testing.T) {
 // Once a pod is scheduled, its program may start before its address is reported.
 func TestScheduledRunHasPendingAddress(t *testing.T) {
 	for name, c := range map[string]struct {
-		scheduled      corev1.ConditionStatus
-		status         corev1.PodStatus
-		hostNetwork    bool
-		addressPending bool
-		host           string
+		scheduled          corev1.ConditionStatus
+		status             corev1.PodStatus
+		hostNetwork        bool
+		wantAddressPending bool
+		wantHost           string
 	}{
 		"without a node": {scheduled: corev1.ConditionFalse},
-		"with a node":    {scheduled: corev1.ConditionTrue, addressPending: true},
+		"with a node":    {scheduled: corev1.ConditionTrue, wantAddressPending: true},
 		"with an address": {
-			scheduled: corev1.ConditionTrue, status: corev1.PodStatus{PodIP: "10.0.0.1"}, host: "10.0.0.1",
+			scheduled: corev1.ConditionTrue, status: corev1.PodStatus{PodIP: "10.0.0.1"}, wantHost: "10.0.0.1",
 		},
 		"ended": {
 			scheduled: corev1.ConditionTrue, status: corev1.PodStatus{PodIP: "10.0.0.1", Phase: corev1.PodFailed},
@@ -306,12 +307,12 @@ func TestScheduledRunHasPendingAddress(t *testing.T) {
 			Status: c.status,
 		}
 		pod.Status.Conditions = []corev1.PodCondition{{Type: corev1.PodScheduled, Status: c.scheduled}}
-		kept, err := trimPod(pod)
+		trimmed, err := trimPod(pod)
 		if err != nil {
 			t.Fatal(err)
 		}
 		if run := runFromJob(&batchv1.Job{},
-			map[string]*corev1.Pod{"p": kept.(*corev1.Pod)}); run.AddressPending != c.addressPending || run.Host != c.host {
+			map[string]*corev1.Pod{"p": trimmed.(*corev1.Pod)}); run.AddressPending != c.wantAddressPending || run.Host != c.wantHost {
 			t.Errorf("%s: %+v", name, run)
 		}
 	}

@@ -39,7 +39,7 @@ func (c *fakeLeaseClient) setFault(fault func(context.Context) error) {
 	c.fault = fault
 }
 
-func (c *fakeLeaseClient) roundTrip(ctx context.Context, put *coordinationv1.Lease) (*coordinationv1.Lease, error) {
+func (c *fakeLeaseClient) roundTrip(ctx context.Context, newLease *coordinationv1.Lease) (*coordinationv1.Lease, error) {
 	c.mu.Lock()
 	fault := c.fault
 	c.mu.Unlock()
@@ -48,7 +48,7 @@ func (c *fakeLeaseClient) roundTrip(ctx context.Context, put *coordinationv1.Lea
 			return nil, err
 		}
 	}
-	return c.server.getOrPut(put)
+	return c.server.getOrPut(newLease)
 }
 
 func (c *fakeLeaseClient) get(ctx context.Context) (*coordinationv1.Lease, error) {
@@ -62,20 +62,20 @@ func (c *fakeLeaseClient) update(ctx context.Context, l *coordinationv1.Lease) (
 }
 
 // getOrPut stores put, or only reads the Lease if put is nil.
-func (s *fakeLeaseServer) getOrPut(put *coordinationv1.Lease) (*coordinationv1.Lease, error) {
+func (s *fakeLeaseServer) getOrPut(newLease *coordinationv1.Lease) (*coordinationv1.Lease, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
-	case put == nil && s.lease == nil:
+	case newLease == nil && s.lease == nil:
 		return nil, apierrors.NewNotFound(leaseResource, leaseName)
-	case put == nil:
-	case s.lease != nil && put.ResourceVersion == "":
+	case newLease == nil:
+	case s.lease != nil && newLease.ResourceVersion == "":
 		return nil, apierrors.NewAlreadyExists(leaseResource, leaseName)
-	case s.lease != nil && put.ResourceVersion != s.lease.ResourceVersion:
+	case s.lease != nil && newLease.ResourceVersion != s.lease.ResourceVersion:
 		return nil, apierrors.NewConflict(leaseResource, leaseName, errors.New("it has changed"))
 	default:
 		s.version++
-		s.lease = put.DeepCopy()
+		s.lease = newLease.DeepCopy()
 		s.lease.ResourceVersion = strconv.Itoa(s.version)
 	}
 	return s.lease.DeepCopy(), nil
@@ -84,29 +84,29 @@ func (s *fakeLeaseServer) getOrPut(put *coordinationv1.Lease) (*coordinationv1.L
 // candidate is an Elector that runs until the test ends, and reports its terms.
 type candidate struct {
 	*Elector
-	terms        chan election.Term // receives each term when it begins
-	ended        chan time.Time     // when the context of a term ended
-	shutdownTime time.Duration      // how long lead takes to return after its term has ended
-	stop         context.CancelFunc
-	done         chan struct{}
+	terms         chan election.Term // receives each term when it begins
+	termEnds      chan time.Time     // receives the time at which each term's context was canceled
+	shutdownDelay time.Duration      // how long the leader keeps running after its term has ended
+	stop          context.CancelFunc
+	done          chan struct{}
 }
 
 // startCandidate starts a candidate with the given identity.
-func startCandidate(t *testing.T, name string, client *fakeLeaseClient, stay time.Duration) *candidate {
+func startCandidate(t *testing.T, name string, client *fakeLeaseClient, shutdownDelay time.Duration) *candidate {
 	t.Helper()
 	ctx, stop := context.WithCancel(t.Context())
 	c := &candidate{
 		Elector: &Elector{leases: client, identity: name, log: slog.New(slog.DiscardHandler)},
-		terms:   make(chan election.Term, 10), ended: make(chan time.Time, 10), stop: stop, done: make(chan struct{}),
-		shutdownTime: stay,
+		terms:   make(chan election.Term, 10), termEnds: make(chan time.Time, 10), stop: stop, done: make(chan struct{}),
+		shutdownDelay: shutdownDelay,
 	}
 	go func() {
 		defer close(c.done)
 		_ = c.Run(ctx, func(ctx context.Context, term election.Term) error {
 			c.terms <- term
 			<-ctx.Done()
-			c.ended <- time.Now()
-			time.Sleep(c.shutdownTime)
+			c.termEnds <- time.Now()
+			time.Sleep(c.shutdownDelay)
 			return ctx.Err()
 		})
 	}()
@@ -119,14 +119,14 @@ func TestLeaseHasOneHolder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		client := &fakeLeaseClient{server: &fakeLeaseServer{}}
 		a := startCandidate(t, "a", client, 0)
-		first := <-a.terms
+		firstTerm := <-a.terms
 		b := startCandidate(t, "b", client, 0)
 		time.Sleep(time.Minute)
-		if len(b.terms) != 0 || len(a.ended) != 0 || !first.Valid() {
-			t.Errorf("two lead, or none: %d %d %v", len(b.terms), len(a.ended), first.Valid())
+		if len(b.terms) != 0 || len(a.termEnds) != 0 || !firstTerm.Valid() {
+			t.Errorf("two lead, or none: %d %d %v", len(b.terms), len(a.termEnds), firstTerm.Valid())
 		}
-		if first.Token != 1 {
-			t.Errorf("token %d", first.Token)
+		if firstTerm.Token != 1 {
+			t.Errorf("token %d", firstTerm.Token)
 		}
 	})
 }
@@ -139,14 +139,14 @@ func TestLeaseIsReleasedAfterLeaderShutsDown(t *testing.T) {
 		<-a.terms
 		b := startCandidate(t, "b", client, 0)
 		time.Sleep(10 * time.Second)
-		began := time.Now()
+		startedAt := time.Now()
 		a.stop()
-		second := <-b.terms
-		if took := time.Since(began); took < a.shutdownTime || took > a.shutdownTime+3*time.Second {
-			t.Errorf("the next leads after %v", took)
+		secondTerm := <-b.terms
+		if elapsed := time.Since(startedAt); elapsed < a.shutdownDelay || elapsed > a.shutdownDelay+3*time.Second {
+			t.Errorf("the next leads after %v", elapsed)
 		}
-		if second.Token <= 1 {
-			t.Errorf("token %d does not grow", second.Token)
+		if secondTerm.Token <= 1 {
+			t.Errorf("token %d does not grow", secondTerm.Token)
 		}
 	})
 }
@@ -164,18 +164,18 @@ func TestTermEndsBeforeLeaseExpiresWhenAPIServerFails(t *testing.T) {
 				a := startCandidate(t, "a", client, 0)
 				term := <-a.terms
 				time.Sleep(30*time.Second + 500*time.Millisecond)
-				began := time.Now()
+				startedAt := time.Now()
 				client.setFault(fault)
-				ended := <-a.ended
-				if took := ended.Sub(began); took > renewDeadline-renewSafetyMargin || took < renewDeadline-renewSafetyMargin-2*retryPeriod {
-					t.Errorf("the term ended %v after the API server failed", took)
+				termEndedAt := <-a.termEnds
+				if elapsed := termEndedAt.Sub(startedAt); elapsed > renewDeadline-renewSafetyMargin || elapsed < renewDeadline-renewSafetyMargin-2*retryPeriod {
+					t.Errorf("the term ended %v after the API server failed", elapsed)
 				}
 				if term.Valid() {
 					t.Error("a term that ended is valid")
 				}
 				client.setFault(nil)
-				if again := <-a.terms; again.Token < term.Token {
-					t.Errorf("token %d after %d", again.Token, term.Token)
+				if nextTerm := <-a.terms; nextTerm.Token < term.Token {
+					t.Errorf("token %d after %d", nextTerm.Token, term.Token)
 				}
 			})
 		})
@@ -194,15 +194,15 @@ func TestDeadLeaderIsReplacedInTime(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		// To b, this looks like a killed leader: the Lease is no longer renewed.
 		partitioned.setFault(func(context.Context) error { return errors.New("no route to host") })
-		began := time.Now()
-		second := <-b.terms
-		if took := time.Since(began); took > 20*time.Second {
-			t.Errorf("another leads after %v", took)
+		startedAt := time.Now()
+		secondTerm := <-b.terms
+		if elapsed := time.Since(startedAt); elapsed > 20*time.Second {
+			t.Errorf("another leads after %v", elapsed)
 		}
-		if second.Token != 2 {
-			t.Errorf("token %d", second.Token)
+		if secondTerm.Token != 2 {
+			t.Errorf("token %d", secondTerm.Token)
 		}
-		if len(a.ended) != 1 {
+		if len(a.termEnds) != 1 {
 			t.Error("both lead")
 		}
 	})

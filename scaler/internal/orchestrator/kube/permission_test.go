@@ -32,30 +32,30 @@ subjects: [{apiGroup: rbac.authorization.k8s.io, kind: User, name: %[2]s}]
 // A forbidden namespace does not hide the others, and becomes visible once the permission is granted.
 func TestConformanceOfForbiddenNamespace(t *testing.T) {
 	t.Parallel()
-	allowed, config := createTestNamespace(t)
-	forbidden, _ := createTestNamespace(t)
-	user := "reader-" + allowed
-	kubectl(t, fmt.Sprintf(readerRoleManifest, allowed, user), "apply", "-f", "-")
+	allowedNamespace, config := createTestNamespace(t)
+	forbiddenNamespace, _ := createTestNamespace(t)
+	user := "reader-" + allowedNamespace
+	kubectl(t, fmt.Sprintf(readerRoleManifest, allowedNamespace, user), "apply", "-f", "-")
 	for _, auth := range config.AuthInfos {
 		auth.Impersonate = user
 	}
-	file := filepath.Join(t.TempDir(), "kubeconfig")
-	if err := clientcmd.WriteToFile(*config, file); err != nil {
+	kubeconfig := filepath.Join(t.TempDir(), "kubeconfig")
+	if err := clientcmd.WriteToFile(*config, kubeconfig); err != nil {
 		t.Fatal(err)
 	}
-	driver, err := New(Options{Kubeconfig: file, Own: allowed, Namespaces: []string{forbidden, allowed}})
+	driver, err := New(Options{Kubeconfig: kubeconfig, Own: allowedNamespace, Namespaces: []string{forbiddenNamespace, allowedNamespace}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	driver.permissionPollInterval = time.Second
 	ctx, cancel := context.WithCancel(t.Context())
-	var work sync.WaitGroup
-	defer work.Wait()
+	var wg sync.WaitGroup
+	defer wg.Wait()
 	defer cancel()
 	recorder := &scaleRecorder{scales: map[string]orchestrator.Scaled{}, changed: make(chan struct{}, 1)}
-	work.Go(func() { _ = driver.Watch(ctx, recorder) })
-	recorder.waitForFunction(t, "single."+allowed)
+	wg.Go(func() { _ = driver.Watch(ctx, recorder) })
+	recorder.waitForFunction(t, "single."+allowedNamespace)
 
-	kubectl(t, fmt.Sprintf(readerRoleManifest, forbidden, user), "apply", "-f", "-")
-	recorder.waitForFunction(t, "single."+forbidden)
+	kubectl(t, fmt.Sprintf(readerRoleManifest, forbiddenNamespace, user), "apply", "-f", "-")
+	recorder.waitForFunction(t, "single."+forbiddenNamespace)
 }

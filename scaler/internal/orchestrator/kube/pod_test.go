@@ -14,15 +14,15 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
-var noon = time.Date(2026, 11, 29, 12, 0, 0, 0, time.UTC)
+var containerStartTime = time.Date(2026, 11, 29, 12, 0, 0, 0, time.UTC)
 
 // testPod returns a ready pod of the Deployment web at 10.0.0.1:8080, with the modifiers applied.
 func testPod(modifiers ...func(*corev1.Pod)) *corev1.Pod {
-	controller := true
+	isController := true
 	p := &corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{
 			Namespace: "ns", Name: "web-5d9f-abcde", UID: "u1", Labels: map[string]string{podTemplateHashLabel: "5d9f"},
-			OwnerReferences: []metav1.OwnerReference{{Kind: "ReplicaSet", Name: "web-5d9f", Controller: &controller}},
+			OwnerReferences: []metav1.OwnerReference{{Kind: "ReplicaSet", Name: "web-5d9f", Controller: &isController}},
 		},
 		Spec: corev1.PodSpec{Containers: []corev1.Container{{
 			Name: "web", Ports: []corev1.ContainerPort{{ContainerPort: 8080}},
@@ -37,7 +37,7 @@ func testPod(modifiers ...func(*corev1.Pod)) *corev1.Pod {
 			},
 			ContainerStatuses: []corev1.ContainerStatus{
 				{
-					Name: "web", State: corev1.ContainerState{Running: &corev1.ContainerStateRunning{StartedAt: metav1.NewTime(noon)}},
+					Name: "web", State: corev1.ContainerState{Running: &corev1.ContainerStateRunning{StartedAt: metav1.NewTime(containerStartTime)}},
 				},
 			},
 		},
@@ -64,38 +64,39 @@ func withWaitingContainer(reason, message string, restarts int32) func(*corev1.P
 	}
 }
 
-// replicaWithoutHints converts a pod without any port hints or readiness history.
-func replicaWithoutHints(pod *corev1.Pod) orchestrator.Replica {
+// replicaFromPodAlone converts a pod as if nothing were known about its workload, its Services or its past
+// readiness.
+func replicaFromPodAlone(pod *corev1.Pod) orchestrator.Replica {
 	return replicaFromPod(pod, portHints{}.chooseTarget(pod), false)
 }
 
 func TestPodPhase(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {
-		pod           *corev1.Pod
-		phase         orchestrator.Phase
-		wasReady      bool
-		unschedulable bool
-		detail        string
+		pod               *corev1.Pod
+		wantPhase         orchestrator.Phase
+		wantWasReady      bool
+		wantUnschedulable bool
+		wantDetail        string
 	}{
-		"ready": {pod: testPod(), phase: orchestrator.Ready, wasReady: true},
+		"ready": {pod: testPod(), wantPhase: orchestrator.Ready, wantWasReady: true},
 		"an address, not ready yet": {
-			pod: testPod(notReadySince(noon.Add(-time.Second))), phase: orchestrator.Starting, detail: "not ready yet",
+			pod: testPod(notReadySince(containerStartTime.Add(-time.Second))), wantPhase: orchestrator.Starting, wantDetail: "not ready yet",
 		},
 		"was ready": {
-			pod: testPod(notReadySince(noon.Add(time.Minute))), phase: orchestrator.NotReady, wasReady: true,
-			detail: "not ready yet",
+			pod: testPod(notReadySince(containerStartTime.Add(time.Minute))), wantPhase: orchestrator.NotReady, wantWasReady: true,
+			wantDetail: "not ready yet",
 		},
 		"no address yet": {
-			pod: testPod(notReadySince(noon), func(p *corev1.Pod) { p.Status.PodIP = "" }), phase: orchestrator.Pending,
+			pod: testPod(notReadySince(containerStartTime), func(p *corev1.Pod) { p.Status.PodIP = "" }), wantPhase: orchestrator.Pending,
 		},
 		"terminating, though ready": {
-			pod:   testPod(func(p *corev1.Pod) { now := metav1.NewTime(noon); p.DeletionTimestamp = &now }),
-			phase: orchestrator.Gone, detail: "terminating",
+			pod:       testPod(func(p *corev1.Pod) { now := metav1.NewTime(containerStartTime); p.DeletionTimestamp = &now }),
+			wantPhase: orchestrator.Gone, wantDetail: "terminating",
 		},
 		"evicted": {
-			pod:   testPod(func(p *corev1.Pod) { p.Status.Phase, p.Status.Reason = corev1.PodFailed, "Evicted" }),
-			phase: orchestrator.Gone, detail: "failed: Evicted",
+			pod:       testPod(func(p *corev1.Pod) { p.Status.Phase, p.Status.Reason = corev1.PodFailed, "Evicted" }),
+			wantPhase: orchestrator.Gone, wantDetail: "failed: Evicted",
 		},
 		"unschedulable": {
 			pod: testPod(func(p *corev1.Pod) {
@@ -103,22 +104,22 @@ func TestPodPhase(t *testing.T) {
 					Type: corev1.PodScheduled, Status: corev1.ConditionFalse, Reason: corev1.PodReasonUnschedulable,
 					Message: "0/1 nodes are available",
 				}}}
-			}), phase: orchestrator.Pending, unschedulable: true, detail: "Unschedulable: 0/1 nodes are available",
+			}), wantPhase: orchestrator.Pending, wantUnschedulable: true, wantDetail: "Unschedulable: 0/1 nodes are available",
 		},
 		"an image that cannot be pulled": {
-			pod: testPod(withWaitingContainer("ImagePullBackOff", "no such image", 0)), phase: orchestrator.Pending,
-			detail: "container web: ImagePullBackOff: no such image",
+			pod: testPod(withWaitingContainer("ImagePullBackOff", "no such image", 0)), wantPhase: orchestrator.Pending,
+			wantDetail: "container web: ImagePullBackOff: no such image",
 		},
 		"a long non-ASCII message": {
-			pod:   testPod(withWaitingContainer("ImagePullBackOff", strings.Repeat("é", 200), 0)),
-			phase: orchestrator.Pending, detail: "container web: ImagePullBackOff: " + strings.Repeat("é", 133),
+			pod:       testPod(withWaitingContainer("ImagePullBackOff", strings.Repeat("é", 200), 0)),
+			wantPhase: orchestrator.Pending, wantDetail: "container web: ImagePullBackOff: " + strings.Repeat("é", 133),
 		},
 		"crashes": {
-			pod: testPod(withWaitingContainer("CrashLoopBackOff", "", 3)), phase: orchestrator.Pending,
-			detail: "container web: CrashLoopBackOff",
+			pod: testPod(withWaitingContainer("CrashLoopBackOff", "", 3)), wantPhase: orchestrator.Pending,
+			wantDetail: "container web: CrashLoopBackOff",
 		},
 		"another container crashes": {
-			pod: testPod(notReadySince(noon.Add(-time.Second)), func(p *corev1.Pod) {
+			pod: testPod(notReadySince(containerStartTime.Add(-time.Second)), func(p *corev1.Pod) {
 				p.Status.ContainerStatuses = append(p.Status.ContainerStatuses, corev1.ContainerStatus{
 					Name: "side", State: corev1.ContainerState{
 						Waiting: &corev1.ContainerStateWaiting{Reason: "CrashLoopBackOff", Message: "back-off 10s"},
@@ -127,15 +128,15 @@ func TestPodPhase(t *testing.T) {
 						Terminated: &corev1.ContainerStateTerminated{ExitCode: 3, Message: "starting\nno such book\n"},
 					},
 				})
-			}), phase: orchestrator.Pending,
-			detail: `container side: CrashLoopBackOff (it ended with exit code 3 after "no such book"): back-off 10s`,
+			}), wantPhase: orchestrator.Pending,
+			wantDetail: `container side: CrashLoopBackOff (it ended with exit code 3 after "no such book"): back-off 10s`,
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			got := replicaWithoutHints(test.pod)
-			if got.Phase != test.phase || got.WasReady != test.wasReady || got.Unschedulable != test.unschedulable ||
-				got.Detail != test.detail {
+			got := replicaFromPodAlone(test.pod)
+			if got.Phase != test.wantPhase || got.WasReady != test.wantWasReady || got.Unschedulable != test.wantUnschedulable ||
+				got.Detail != test.wantDetail {
 				t.Errorf("got %+v", got)
 			}
 		})
@@ -145,7 +146,7 @@ func TestPodPhase(t *testing.T) {
 func TestContainerRestartChangesInstance(t *testing.T) {
 	t.Parallel()
 	restarted := testPod(func(p *corev1.Pod) { p.Status.ContainerStatuses[0].RestartCount = 1 })
-	if a, b := replicaWithoutHints(testPod()).Instance, replicaWithoutHints(restarted).Instance; a == b {
+	if a, b := replicaFromPodAlone(testPod()).Instance, replicaFromPodAlone(restarted).Instance; a == b {
 		t.Errorf("both instances are %q", a)
 	}
 }
@@ -167,53 +168,53 @@ func TestPortsAndProbes(t *testing.T) {
 		return func(p *corev1.Pod) { p.Spec.Containers[0].ReadinessProbe = &corev1.Probe{ProbeHandler: h} }
 	}
 	for name, test := range map[string]struct {
-		pod         *corev1.Pod
-		ports       []uint32
-		path        string
-		noEdgeProbe bool
+		pod              *corev1.Pod
+		wantPorts        []uint32
+		wantProbePath    string
+		wantNoEarlyProbe bool
 	}{
-		"one port": {pod: testPod(), ports: []uint32{8080}, path: "/health"},
+		"one port": {pod: testPod(), wantPorts: []uint32{8080}, wantProbePath: "/health"},
 		"only a probe": {
-			pod: testPod(func(p *corev1.Pod) { p.Spec.Containers[0].Ports = nil }), ports: []uint32{8080}, path: "/health",
+			pod: testPod(func(p *corev1.Pod) { p.Spec.Containers[0].Ports = nil }), wantPorts: []uint32{8080}, wantProbePath: "/health",
 		},
 		"no port": {
 			pod: testPod(func(p *corev1.Pod) { p.Spec.Containers[0] = corev1.Container{Name: "web"} }),
 		},
 		"no probe": {
-			pod: testPod(func(p *corev1.Pod) { p.Spec.Containers[0].ReadinessProbe = nil }), ports: []uint32{8080},
+			pod: testPod(func(p *corev1.Pod) { p.Spec.Containers[0].ReadinessProbe = nil }), wantPorts: []uint32{8080},
 		},
 		"exec": {
-			pod: testPod(withProbe(corev1.ProbeHandler{Exec: &corev1.ExecAction{}})), ports: []uint32{8080}, noEdgeProbe: true,
+			pod: testPod(withProbe(corev1.ProbeHandler{Exec: &corev1.ExecAction{}})), wantPorts: []uint32{8080}, wantNoEarlyProbe: true,
 		},
 		"gRPC": {
-			pod: testPod(withProbe(corev1.ProbeHandler{GRPC: &corev1.GRPCAction{Port: 8080}})), ports: []uint32{8080},
-			noEdgeProbe: true,
+			pod: testPod(withProbe(corev1.ProbeHandler{GRPC: &corev1.GRPCAction{Port: 8080}})), wantPorts: []uint32{8080},
+			wantNoEarlyProbe: true,
 		},
 		"TCP": {
-			pod:   testPod(withProbe(corev1.ProbeHandler{TCPSocket: &corev1.TCPSocketAction{Port: intstr.FromInt32(8080)}})),
-			ports: []uint32{8080},
+			pod:       testPod(withProbe(corev1.ProbeHandler{TCPSocket: &corev1.TCPSocketAction{Port: intstr.FromInt32(8080)}})),
+			wantPorts: []uint32{8080},
 		},
 		"TCP on another port": {
-			pod:   testPod(withProbe(corev1.ProbeHandler{TCPSocket: &corev1.TCPSocketAction{Port: intstr.FromInt32(1)}})),
-			ports: []uint32{8080}, noEdgeProbe: true,
+			pod:       testPod(withProbe(corev1.ProbeHandler{TCPSocket: &corev1.TCPSocketAction{Port: intstr.FromInt32(1)}})),
+			wantPorts: []uint32{8080}, wantNoEarlyProbe: true,
 		},
 		"HTTPS": {
 			pod: testPod(withProbe(corev1.ProbeHandler{
 				HTTPGet: &corev1.HTTPGetAction{Scheme: "HTTPS", Port: intstr.FromInt32(8080)},
-			})), ports: []uint32{8080}, noEdgeProbe: true,
+			})), wantPorts: []uint32{8080}, wantNoEarlyProbe: true,
 		},
 		"a header": {
 			pod: testPod(withProbe(corev1.ProbeHandler{
 				HTTPGet: &corev1.HTTPGetAction{HTTPHeaders: []corev1.HTTPHeader{{Name: "Host"}}, Port: intstr.FromInt32(8080)},
-			})), ports: []uint32{8080}, path: "/",
+			})), wantPorts: []uint32{8080}, wantProbePath: "/",
 		},
 		"success threshold of 2": {
-			pod:   testPod(func(p *corev1.Pod) { p.Spec.Containers[0].ReadinessProbe.SuccessThreshold = 2 }),
-			ports: []uint32{8080}, noEdgeProbe: true,
+			pod:       testPod(func(p *corev1.Pod) { p.Spec.Containers[0].ReadinessProbe.SuccessThreshold = 2 }),
+			wantPorts: []uint32{8080}, wantNoEarlyProbe: true,
 		},
-		"a delay changes nothing": {
-			pod:   testPod(func(p *corev1.Pod) { p.Spec.Containers[0].ReadinessProbe.InitialDelaySeconds = 30 }),
-			ports: []uint32{8080}, path: "/health",
+		"initialDelaySeconds is ignored": {
+			pod:       testPod(func(p *corev1.Pod) { p.Spec.Containers[0].ReadinessProbe.InitialDelaySeconds = 30 }),
+			wantPorts: []uint32{8080}, wantProbePath: "/health",
 		},
 		"HTTP on another port": {
 			pod: testPod(withProbe(corev1.ProbeHandler{HTTPGet: &corev1.HTTPGetAction{Path: "up", Port: intstr.FromInt32(9)}}),
@@ -221,18 +222,18 @@ func TestPortsAndProbes(t *testing.T) {
 					p *corev1.Pod,
 				) {
 					p.Spec.Containers[0].Ports[0].Name = "http"
-				}), ports: []uint32{8080}, noEdgeProbe: true,
+				}), wantPorts: []uint32{8080}, wantNoEarlyProbe: true,
 		},
-		"a readiness gate": {pod: testPod(withReadinessGate), ports: []uint32{8080}, noEdgeProbe: true},
-		"a probed neighbour": {
+		"a readiness gate": {pod: testPod(withReadinessGate), wantPorts: []uint32{8080}, wantNoEarlyProbe: true},
+		"a second container with a probe": {
 			pod: testPod(func(p *corev1.Pod) {
 				p.Spec.Containers = append(p.Spec.Containers, corev1.Container{Name: "proxy", ReadinessProbe: &corev1.Probe{}})
-			}), ports: []uint32{8080}, noEdgeProbe: true,
+			}), wantPorts: []uint32{8080}, wantNoEarlyProbe: true,
 		},
-		"a probed sidecar": {pod: testPod(withProbedSidecar), ports: []uint32{8080}, noEdgeProbe: true},
-		"a neighbour without a probe": {
-			pod:   testPod(func(p *corev1.Pod) { p.Spec.Containers = append(p.Spec.Containers, corev1.Container{Name: "log"}) }),
-			ports: []uint32{8080}, path: "/health",
+		"a probed sidecar": {pod: testPod(withProbedSidecar), wantPorts: []uint32{8080}, wantNoEarlyProbe: true},
+		"a second container without a probe": {
+			pod:       testPod(func(p *corev1.Pod) { p.Spec.Containers = append(p.Spec.Containers, corev1.Container{Name: "log"}) }),
+			wantPorts: []uint32{8080}, wantProbePath: "/health",
 		},
 		"UDP ports are ignored": {
 			pod: testPod(func(p *corev1.Pod) {
@@ -240,7 +241,7 @@ func TestPortsAndProbes(t *testing.T) {
 					{Name: "web", ContainerPort: 53, Protocol: corev1.ProtocolUDP}, {Name: "http", ContainerPort: 80},
 				}
 			}),
-			ports: []uint32{80}, noEdgeProbe: true,
+			wantPorts: []uint32{80}, wantNoEarlyProbe: true,
 		},
 		"port named http in the second container": {
 			pod: testPod(func(p *corev1.Pod) {
@@ -252,26 +253,27 @@ func TestPortsAndProbes(t *testing.T) {
 					},
 				})
 				p.Status.ContainerStatuses = append(p.Status.ContainerStatuses, corev1.ContainerStatus{Name: "b"})
-			}), ports: []uint32{90, 8080, 9}, path: "/up",
+			}), wantPorts: []uint32{90, 8080, 9}, wantProbePath: "/up",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			got := replicaWithoutHints(test.pod)
-			if len(got.Ports) != len(test.ports) || (got.Health == nil) != test.noEdgeProbe ||
-				got.Health != nil && got.Health.Path != test.path || got.Startup != nil {
+			got := replicaFromPodAlone(test.pod)
+			if len(got.Ports) != len(test.wantPorts) || (got.Health == nil) != test.wantNoEarlyProbe ||
+				got.Health != nil && got.Health.Path != test.wantProbePath || got.Startup != nil {
 				t.Fatalf("got %+v", got)
 			}
 			for i := range got.Ports {
-				if got.Ports[i] != test.ports[i] {
-					t.Errorf("ports %v, want %v", got.Ports, test.ports)
+				if got.Ports[i] != test.wantPorts[i] {
+					t.Errorf("ports %v, want %v", got.Ports, test.wantPorts)
 				}
 			}
 		})
 	}
 }
 
-// Like the kubelet, an edge runs the startup probe before the readiness probe.
+// Like the kubelet, an edge (the SlimFaas proxy, which probes starting pods itself) runs the startup probe
+// before the readiness probe.
 func TestStartupProbeRunsFirst(t *testing.T) {
 	t.Parallel()
 	started := true
@@ -280,29 +282,29 @@ func TestStartupProbeRunsFirst(t *testing.T) {
 			ProbeHandler: corev1.ProbeHandler{HTTPGet: &corev1.HTTPGetAction{Path: path, Port: intstr.FromInt32(8080)}},
 		}
 	}
-	exec := &corev1.Probe{ProbeHandler: corev1.ProbeHandler{Exec: &corev1.ExecAction{}}}
+	execProbe := &corev1.Probe{ProbeHandler: corev1.ProbeHandler{Exec: &corev1.ExecAction{}}}
 	withStartupProbe := func(probe *corev1.Probe) func(*corev1.Pod) {
 		return func(p *corev1.Pod) { p.Spec.Containers[0].StartupProbe = probe }
 	}
 	withoutReadinessProbe := func(p *corev1.Pod) { p.Spec.Containers[0].ReadinessProbe = nil }
 	withStartupPassed := func(p *corev1.Pod) { p.Status.ContainerStatuses[0].Started = &started }
 	for name, test := range map[string]struct {
-		pod            *corev1.Pod
-		ready, startup *function.Health
+		pod                        *corev1.Pod
+		wantReadiness, wantStartup *function.Health
 	}{
 		"both by HTTP": {testPod(withStartupProbe(httpProbe("/started"))), &function.Health{Path: "/health"},
 			&function.Health{Path: "/started"}},
 		"startup probe only": {testPod(withStartupProbe(httpProbe("/started")), withoutReadinessProbe),
 			&function.Health{Path: "/started"}, nil},
-		"exec startup probe": {testPod(withStartupProbe(exec)), nil, nil},
-		"startup probe has succeeded": {testPod(withStartupProbe(exec), withStartupPassed),
+		"exec startup probe": {testPod(withStartupProbe(execProbe)), nil, nil},
+		"startup probe has succeeded": {testPod(withStartupProbe(execProbe), withStartupPassed),
 			&function.Health{Path: "/health"}, nil},
 		"startup probe on another container": {testPod(func(p *corev1.Pod) {
-			p.Spec.Containers = append(p.Spec.Containers, corev1.Container{Name: "proxy", StartupProbe: exec})
+			p.Spec.Containers = append(p.Spec.Containers, corev1.Container{Name: "proxy", StartupProbe: execProbe})
 		}), nil, nil},
 	} {
-		if got := replicaWithoutHints(test.pod); !reflect.DeepEqual(got.Health, test.ready) ||
-			!reflect.DeepEqual(got.Startup, test.startup) {
+		if got := replicaFromPodAlone(test.pod); !reflect.DeepEqual(got.Health, test.wantReadiness) ||
+			!reflect.DeepEqual(got.Startup, test.wantStartup) {
 			t.Errorf("%s: Health = %+v, Startup = %+v", name, got.Health, got.Startup)
 		}
 	}
@@ -310,13 +312,13 @@ func TestStartupProbeRunsFirst(t *testing.T) {
 
 func TestPodOwner(t *testing.T) {
 	t.Parallel()
-	controller := true
+	isController := true
 	for name, test := range map[string]struct {
 		pod  *corev1.Pod
 		want workloadRef
 	}{
 		"a Deployment": {testPod(), workloadRef{"ns", kindDeployment, "web"}},
-		"its name holds the hash": {testPod(func(p *corev1.Pod) {
+		"a Deployment whose name ends with the hash": {testPod(func(p *corev1.Pod) {
 			p.Labels[podTemplateHashLabel] = "b"
 			p.OwnerReferences[0].Name = "a-b-b"
 		}), workloadRef{"ns", kindDeployment, "a-b"}},
@@ -325,7 +327,7 @@ func TestPodOwner(t *testing.T) {
 		"no owner":                       {testPod(func(p *corev1.Pod) { p.OwnerReferences = nil }), workloadRef{}},
 		"a Job":                          {testPod(func(p *corev1.Pod) { p.OwnerReferences[0].Kind = "Job" }), workloadRef{}},
 		"a StatefulSet": {testPod(func(p *corev1.Pod) {
-			p.OwnerReferences = []metav1.OwnerReference{{Kind: kindStatefulSet, Name: "db", Controller: &controller}}
+			p.OwnerReferences = []metav1.OwnerReference{{Kind: kindStatefulSet, Name: "db", Controller: &isController}}
 		}), workloadRef{"ns", kindStatefulSet, "db"}},
 	} {
 		if got, _ := podOwner(test.pod); got != test.want {
@@ -339,10 +341,10 @@ func TestTrimPodKeepsUsedFields(t *testing.T) {
 	t.Parallel()
 	for name, pod := range map[string]*corev1.Pod{
 		"ready": testPod(), "crashes": testPod(withWaitingContainer("CrashLoopBackOff", "x", 3)),
-		"was ready": testPod(notReadySince(noon.Add(time.Minute))),
+		"was ready": testPod(notReadySince(containerStartTime.Add(time.Minute))),
 		"gated":     testPod(withReadinessGate), "has a sidecar": testPod(withProbedSidecar),
 	} {
-		want := replicaWithoutHints(pod)
+		want := replicaFromPodAlone(pod)
 		wantOwner, _ := podOwner(pod)
 		trimmed, err := trimPod(pod.DeepCopy())
 		if err != nil {
@@ -350,7 +352,7 @@ func TestTrimPodKeepsUsedFields(t *testing.T) {
 		}
 		got := trimmed.(*corev1.Pod)
 		gotOwner, _ := podOwner(got)
-		if r := replicaWithoutHints(got); r.Phase != want.Phase || r.Detail != want.Detail || r.Instance != want.Instance ||
+		if r := replicaFromPodAlone(got); r.Phase != want.Phase || r.Detail != want.Detail || r.Instance != want.Instance ||
 			!reflect.DeepEqual(r.Health, want.Health) || !reflect.DeepEqual(r.Startup, want.Startup) ||
 			r.WasReady != want.WasReady || gotOwner != wantOwner {
 			t.Errorf("%s: %+v, want %+v", name, r, want)

@@ -10,16 +10,16 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 )
 
-// testContainer returns a container with an optional readiness probe on the port probe. ports alternates
-// names and numbers.
-func testContainer(name string, probe intstr.IntOrString, ports ...any) corev1.Container {
+// testContainer returns a container with an optional readiness probe on probePort. ports alternates names and
+// numbers.
+func testContainer(name string, probePort intstr.IntOrString, ports ...any) corev1.Container {
 	c := corev1.Container{Name: name}
 	for i := 0; i < len(ports); i += 2 {
 		c.Ports = append(c.Ports, corev1.ContainerPort{Name: ports[i].(string), ContainerPort: int32(ports[i+1].(int))})
 	}
-	if probe != (intstr.IntOrString{}) {
+	if probePort != (intstr.IntOrString{}) {
 		c.ReadinessProbe = &corev1.Probe{
-			ProbeHandler: corev1.ProbeHandler{HTTPGet: &corev1.HTTPGetAction{Path: "/up", Port: probe}},
+			ProbeHandler: corev1.ProbeHandler{HTTPGet: &corev1.HTTPGetAction{Path: "/up", Port: probePort}},
 		}
 	}
 	return c
@@ -45,7 +45,8 @@ func testServicePort(name string, number int32, target any) corev1.ServicePort {
 	return p
 }
 
-// The cases follow the order of the rules. Each also offers what the next rule would choose.
+// The cases follow the order of precedence of the port selection rules. Each case also contains a port that
+// the next rule would choose, to show that the earlier rule wins.
 func TestPortSelection(t *testing.T) {
 	t.Parallel()
 	noProbe := intstr.IntOrString{}
@@ -54,79 +55,79 @@ func TestPortSelection(t *testing.T) {
 		testContainer("app", intstr.FromInt32(3), "x", 1, "http-api", 2, "web", 4),
 	}
 	for _, test := range []struct {
-		name       string
-		annotation string
-		services   []*corev1.Service
-		containers []corev1.Container
-		template   []string // container names in the template; defaults to app
-		port       uint32
-		reason     string
+		name               string
+		portAnnotation     string
+		services           []*corev1.Service
+		containers         []corev1.Container
+		templateContainers []string // container names in the template; defaults to app
+		wantPort           uint32
+		wantReason         string
 	}{
 		{
-			name: "SlimFaas/Port", annotation: " 9 ",
+			name: "SlimFaas/Port", portAnnotation: " 9 ",
 			services: []*corev1.Service{webService("web", testServicePort("", 80, 8))}, containers: meshedContainers,
-			port: 9, reason: "SlimFaas/Port",
+			wantPort: 9, wantReason: "SlimFaas/Port",
 		},
 		{
-			name:     "a Service, also to a port that no container names",
+			name:     "a Service's target port that no container declares",
 			services: []*corev1.Service{webService("web", testServicePort("", 80, 8))}, containers: meshedContainers,
-			port: 8, reason: "port 80 of Service web",
+			wantPort: 8, wantReason: "port 80 of Service web",
 		},
 		{
-			name:     "a Service by the name of a port",
+			name:     "a Service's named target port",
 			services: []*corev1.Service{webService("web", testServicePort("", 80, "x"))}, containers: meshedContainers,
-			port: 1, reason: "port 80 of Service web",
+			wantPort: 1, wantReason: "port 80 of Service web",
 		},
 		{
-			name: "a Service without a target", services: []*corev1.Service{webService("web", testServicePort("", 8, nil))},
-			containers: meshedContainers, port: 8, reason: "port 8 of Service web",
+			name: "a Service without a targetPort", services: []*corev1.Service{webService("web", testServicePort("", 8, nil))},
+			containers: meshedContainers, wantPort: 8, wantReason: "port 8 of Service web",
 		},
 		{
-			name: "a Service to a name that is not there", services: []*corev1.Service{
+			name: "a Service whose named target port does not exist is ignored", services: []*corev1.Service{
 				webService("web", testServicePort("", 80, "y")),
-			}, containers: meshedContainers, port: 4, reason: "port web of container app",
+			}, containers: meshedContainers, wantPort: 4, wantReason: "port web of container app",
 		},
 		{
-			name: "of several the one named http", containers: meshedContainers,
+			name: "the Service port named http is preferred", containers: meshedContainers,
 			services: []*corev1.Service{
 				webService("web", testServicePort("grpc", 80, 10), testServicePort("https", 443, 11),
 					testServicePort("http2", 90, 12), testServicePort("http", 91, 13)),
 			},
-			port: 13, reason: "port http of Service web",
+			wantPort: 13, wantReason: "port http of Service web",
 		},
 		{
-			name: "else named http…", containers: meshedContainers, services: []*corev1.Service{
+			name: "then a Service port whose name starts with http", containers: meshedContainers, services: []*corev1.Service{
 				webService("web", testServicePort("grpc", 80, 10), testServicePort("https", 443, 11),
 					testServicePort("http2", 90, 12)),
-			}, port: 12, reason: "port http2 of Service web",
+			}, wantPort: 12, wantReason: "port http2 of Service web",
 		},
 		{
-			name: "else on 80", containers: meshedContainers, services: []*corev1.Service{
+			name: "then Service port 80", containers: meshedContainers, services: []*corev1.Service{
 				webService("web", testServicePort("a", 70, 10), testServicePort("b", 443, 11), testServicePort("c", 80, 12)),
-			}, port: 12, reason: "port c of Service web",
+			}, wantPort: 12, wantReason: "port c of Service web",
 		},
 		{
-			name: "else on 443", containers: meshedContainers, services: []*corev1.Service{
+			name: "then Service port 443", containers: meshedContainers, services: []*corev1.Service{
 				webService("web", testServicePort("a", 70, 10), testServicePort("b", 443, 11)),
-			}, port: 11, reason: "port b of Service web",
+			}, wantPort: 11, wantReason: "port b of Service web",
 		},
 		{
-			name: "else the first that is not for metrics", containers: meshedContainers, services: []*corev1.Service{
+			name: "then the first Service port that is not for metrics", containers: meshedContainers, services: []*corev1.Service{
 				webService("web", testServicePort("metrics", 80, 9), testServicePort("a", 70, 10), testServicePort("b", 60, 11)),
-			}, port: 10, reason: "port a of Service web",
+			}, wantPort: 10, wantReason: "port a of Service web",
 		},
 		{
-			name: "metrics never", containers: meshedContainers, services: []*corev1.Service{
+			name: "Service ports for metrics and administration are ignored", containers: meshedContainers, services: []*corev1.Service{
 				webService("web", testServicePort("prometheus", 80, 9), testServicePort("admin", 81, 9)),
-			}, port: 4, reason: "port web of container app",
+			}, wantPort: 4, wantReason: "port web of container app",
 		},
 		{
-			name: "the Service of the same name", containers: meshedContainers,
+			name: "the Service named like the workload is preferred", containers: meshedContainers,
 			services: []*corev1.Service{
 				webService("a", testServicePort("http", 80, 10)), webService("web", testServicePort("", 5000, 11)),
 				webService("web-metrics", testServicePort("http", 9090, 12)),
 			},
-			port: 11, reason: "port 5000 of Service web",
+			wantPort: 11, wantReason: "port 5000 of Service web",
 		},
 		{
 			name: "a Service that selects other pods", containers: meshedContainers,
@@ -138,7 +139,7 @@ func TestPortSelection(t *testing.T) {
 					},
 				},
 			},
-			port: 4, reason: "port web of container app",
+			wantPort: 4, wantReason: "port web of container app",
 		},
 		{
 			name: "a Service of another namespace", containers: meshedContainers,
@@ -148,54 +149,54 @@ func TestPortSelection(t *testing.T) {
 					Spec:       webService("", testServicePort("http", 80, 9)).Spec,
 				},
 			},
-			port: 4, reason: "port web of container app",
+			wantPort: 4, wantReason: "port web of container app",
 		},
 		{
 			name: "UDP ports are ignored", services: []*corev1.Service{
 				webService("web", corev1.ServicePort{Name: "http", Port: 80, Protocol: corev1.ProtocolUDP}),
-			}, containers: meshedContainers, port: 4, reason: "port web of container app",
+			}, containers: meshedContainers, wantPort: 4, wantReason: "port web of container app",
 		},
-		{name: "a port named http or web", containers: meshedContainers, port: 4, reason: "port web of container app"},
+		{name: "a port named http or web", containers: meshedContainers, wantPort: 4, wantReason: "port web of container app"},
 		{
-			name: "else http-…", containers: []corev1.Container{
+			name: "then a container port whose name starts with http-", containers: []corev1.Container{
 				meshedContainers[0], testContainer("app", intstr.FromInt32(3), "x", 1, "http-api", 2),
-			}, port: 2, reason: "port http-api of container app",
+			}, wantPort: 2, wantReason: "port http-api of container app",
 		},
 		{
-			name: "else the readiness probe's", containers: []corev1.Container{
+			name: "then the port of the readiness probe", containers: []corev1.Container{
 				meshedContainers[0], testContainer("app", intstr.FromInt32(3), "x", 1),
-			}, port: 3, reason: "readiness probe of container app",
+			}, wantPort: 3, wantReason: "readiness probe of container app",
 		},
 		{
-			name: "else the first", containers: []corev1.Container{
+			name: "then the first container port", containers: []corev1.Container{
 				meshedContainers[0], testContainer("app", noProbe, "x", 1, "y", 2),
-			}, port: 1, reason: "first port of container app",
+			}, wantPort: 1, wantReason: "first port of container app",
 		},
 		{
-			name:       "else none: that of a sidecar is not the app's",
+			name:       "the port of an injected container is never chosen",
 			containers: []corev1.Container{meshedContainers[0], testContainer("app", noProbe)},
 		},
 		{
-			name: "a probe that a mesh has rewritten is not the app's",
+			name: "a probe that a service mesh has rewritten is ignored",
 			containers: []corev1.Container{{Name: "app", Ports: []corev1.ContainerPort{{ContainerPort: 8080}},
 				ReadinessProbe: &corev1.Probe{ProbeHandler: corev1.ProbeHandler{
 					HTTPGet: &corev1.HTTPGetAction{Path: "/app-health/app/readyz", Port: intstr.FromInt32(15020)},
 				}}}},
-			port: 8080, reason: "first port of container app",
+			wantPort: 8080, wantReason: "first port of container app",
 		},
 		{
-			name: "no container matches the template", template: []string{"renamed"}, containers: meshedContainers[:1],
-			port: 4143, reason: "port http of container linkerd-proxy",
+			name: "no container matches the template", templateContainers: []string{"renamed"}, containers: meshedContainers[:1],
+			wantPort: 4143, wantReason: "port http of container linkerd-proxy",
 		},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			t.Parallel()
-			if test.template == nil {
-				test.template = []string{"app"}
+			if test.templateContainers == nil {
+				test.templateContainers = []string{"app"}
 			}
 			v := newClusterCache("ns")
-			o := testDeployment("web", 1, 1, map[string]string{"SlimFaas/Port": test.annotation})
-			o.podLabels, o.containerNames = map[string]string{"app": "web", "pod": "x"}, test.template
+			o := testDeployment("web", 1, 1, map[string]string{"SlimFaas/Port": test.portAnnotation})
+			o.podLabels, o.containerNames = map[string]string{"app": "web", "pod": "x"}, test.templateContainers
 			v.putObject(o)
 			for _, s := range test.services {
 				v.putService(s)
@@ -203,25 +204,25 @@ func TestPortSelection(t *testing.T) {
 			v.putPod(testPod(func(p *corev1.Pod) { p.Spec.Containers = test.containers }))
 			w, _ := v.buildWorkload(o.workloadRef)
 			r := w.Replicas[0]
-			if got := slices.Concat(r.Ports, []uint32{0})[0]; got != test.port || r.PortReason != test.reason {
-				t.Errorf("%d because of %q, want %d because of %q", got, r.PortReason, test.port, test.reason)
+			if got := slices.Concat(r.Ports, []uint32{0})[0]; got != test.wantPort || r.PortReason != test.wantReason {
+				t.Errorf("%d because of %q, want %d because of %q", got, r.PortReason, test.wantPort, test.wantReason)
 			}
 		})
 	}
 }
 
-func TestForbiddenServicesAreNoted(t *testing.T) {
+func TestForbiddenServicesCauseWarning(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct {
-		forbiddenNamespace, port string
-		notes                    int
+		forbiddenNamespace, portAnnotation string
+		wantWarnings                       int
 	}{{"ns", "", 1}, {"", "", 1}, {"other", "", 0}, {"ns", "8080", 0}} {
 		v := newClusterCache("ns")
 		v.servicesForbidden[test.forbiddenNamespace] = true
-		v.putObject(testDeployment("web", 1, 1, map[string]string{"SlimFaas/Port": test.port}))
+		v.putObject(testDeployment("web", 1, 1, map[string]string{"SlimFaas/Port": test.portAnnotation}))
 		v.putPod(testPod())
 		w, _ := v.buildWorkload(workloadRef{"ns", kindDeployment, "web"})
-		if len(w.Notes) != test.notes || test.notes > 0 && !strings.Contains(w.Notes[0], "may not read Services") ||
+		if len(w.Notes) != test.wantWarnings || test.wantWarnings > 0 && !strings.Contains(w.Notes[0], "may not read Services") ||
 			w.Replicas[0].Ports[0] != 8080 {
 			t.Errorf("%+v: %+v", test, w)
 		}
@@ -236,23 +237,23 @@ func TestPortFollowsServiceChanges(t *testing.T) {
 	v.putObject(o)
 	v.putObject(testDeployment("other", 1, 1, nil))
 	v.putPod(testPod())
-	calledPort := func() uint32 {
+	selectedPort := func() uint32 {
 		w, _ := v.buildWorkload(o.workloadRef)
 		return w.Replicas[0].Ports[0]
 	}
 	if changed := v.workloadsSelectedBy(v.putService(webService("a", testServicePort("", 80, 1)))); !slices.Equal(
-		changed, []workloadRef{o.workloadRef}) || calledPort() != 1 {
-		t.Errorf("created: %v, %d is called", changed, calledPort())
+		changed, []workloadRef{o.workloadRef}) || selectedPort() != 1 {
+		t.Errorf("created: %v, %d is called", changed, selectedPort())
 	}
-	elsewhere := webService("a", testServicePort("", 80, 1))
-	elsewhere.Spec.Selector = map[string]string{"app": "other"}
-	if changed := v.workloadsSelectedBy(v.putService(elsewhere)); !slices.Contains(changed, o.workloadRef) ||
-		calledPort() != 8080 {
-		t.Errorf("selector changed: %v, %d is called", changed, calledPort())
+	serviceForOtherPods := webService("a", testServicePort("", 80, 1))
+	serviceForOtherPods.Spec.Selector = map[string]string{"app": "other"}
+	if changed := v.workloadsSelectedBy(v.putService(serviceForOtherPods)); !slices.Contains(changed, o.workloadRef) ||
+		selectedPort() != 8080 {
+		t.Errorf("selector changed: %v, %d is called", changed, selectedPort())
 	}
 	v.putService(webService("a", testServicePort("", 80, 2)))
 	if changed := v.workloadsSelectedBy(v.removeService("ns", "a")); !slices.Contains(changed, o.workloadRef) ||
-		calledPort() != 8080 || len(v.servicesByLabel) != 0 {
-		t.Errorf("removed: %v, %d is called, %v is left", changed, calledPort(), v.servicesByLabel)
+		selectedPort() != 8080 || len(v.servicesByLabel) != 0 {
+		t.Errorf("removed: %v, %d is called, %v is left", changed, selectedPort(), v.servicesByLabel)
 	}
 }

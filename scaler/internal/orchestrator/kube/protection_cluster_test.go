@@ -15,8 +15,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
-// minimalRole lets the user %[1]s watch and scale workloads, and adds the rules %[2]s.
-const minimalRole = `
+// minimalRoleManifest lets the user %[1]s watch and scale workloads, and adds the rules %[2]s.
+const minimalRoleManifest = `
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata: {name: scaler}
@@ -36,160 +36,164 @@ kind: ConfigMap
 metadata: {name: slimfaas-sleeping}
 `
 
+// optionalRules let the scaler record Events, and save which workloads it has scaled to zero.
 const optionalRules = `
   - {apiGroups: [""], resources: [events], verbs: [create]}
   - {apiGroups: [""], resources: [configmaps], resourceNames: [slimfaas-sleeping], verbs: [get, patch]}`
 
-// protectionTest is a namespace from createTestNamespace, and a kubeconfig for a user with limited
+// limitedUserEnv is a namespace from createTestNamespace, and a kubeconfig for a user with limited
 // permissions in it.
-type protectionTest struct {
+type limitedUserEnv struct {
 	t                     *testing.T
 	namespace, kubeconfig string
 }
 
-func newProtectionTest(t *testing.T, rules string) *protectionTest {
+func newLimitedUserEnv(t *testing.T, extraRules string) *limitedUserEnv {
 	t.Helper()
 	namespace, config := createTestNamespace(t)
-	p := &protectionTest{t: t, namespace: namespace, kubeconfig: filepath.Join(t.TempDir(), "kubeconfig")}
-	kubectl(t, fmt.Sprintf(minimalRole, namespace, rules), "-n", namespace, "apply", "-f", "-")
+	env := &limitedUserEnv{t: t, namespace: namespace, kubeconfig: filepath.Join(t.TempDir(), "kubeconfig")}
+	kubectl(t, fmt.Sprintf(minimalRoleManifest, namespace, extraRules), "-n", namespace, "apply", "-f", "-")
 	for _, auth := range config.AuthInfos {
-		auth.Impersonate = p.namespace
+		auth.Impersonate = env.namespace
 	}
-	if err := clientcmd.WriteToFile(*config, p.kubeconfig); err != nil {
+	if err := clientcmd.WriteToFile(*config, env.kubeconfig); err != nil {
 		t.Fatal(err)
 	}
-	return p
+	return env
 }
 
-func (p *protectionTest) kubectl(args ...string) string {
-	p.t.Helper()
-	return kubectl(p.t, "", append([]string{"-n", p.namespace}, args...)...)
+func (env *limitedUserEnv) kubectl(args ...string) string {
+	env.t.Helper()
+	return kubectl(env.t, "", append([]string{"-n", env.namespace}, args...)...)
 }
 
-// startLeader runs a leading driver until stop is called or the test ends.
-func (p *protectionTest) startLeader() (d *Driver, stop func()) {
-	p.t.Helper()
-	d, err := New(Options{Kubeconfig: p.kubeconfig, Own: p.namespace})
+// startLeader runs a driver as the leading scaler would, with Watch and Maintain, until stop is called or the
+// test ends.
+func (env *limitedUserEnv) startLeader() (d *Driver, stop func()) {
+	env.t.Helper()
+	d, err := New(Options{Kubeconfig: env.kubeconfig, Own: env.namespace})
 	if err != nil {
-		p.t.Fatal(err)
+		env.t.Fatal(err)
 	}
-	ctx, cancel := context.WithCancel(p.t.Context())
-	var work sync.WaitGroup
+	ctx, cancel := context.WithCancel(env.t.Context())
+	var wg sync.WaitGroup
 	stop = func() {
 		cancel()
-		work.Wait()
+		wg.Wait()
 	}
-	p.t.Cleanup(stop)
+	env.t.Cleanup(stop)
 	recorder := &scaleRecorder{scales: map[string]orchestrator.Scaled{}, changed: make(chan struct{}, 1)}
-	work.Go(func() { _ = d.Watch(ctx, recorder) })
-	recorder.waitForFunction(p.t, "single")
-	work.Go(func() { d.Maintain(ctx, func(string, string) bool { return false }) })
+	wg.Go(func() { _ = d.Watch(ctx, recorder) })
+	recorder.waitForFunction(env.t, "single")
+	wg.Go(func() { d.Maintain(ctx, func(string, string) bool { return false }) })
 	return d, stop
 }
 
-func (p *protectionTest) wakeAndSleep(d *Driver, name string) {
-	p.t.Helper()
+func (env *limitedUserEnv) scaleToOneThenZero(d *Driver, name string) {
+	env.t.Helper()
 	for _, replicas := range []int{1, 0} {
-		if _, err := d.Scale(p.t.Context(), orchestrator.Request{Function: name, Replicas: replicas}); err != nil {
-			p.t.Fatal(err)
+		if _, err := d.Scale(env.t.Context(), orchestrator.Request{Function: name, Replicas: replicas}); err != nil {
+			env.t.Fatal(err)
 		}
 	}
 }
 
-// annotate replaces the annotations of a Deployment's pod template with a JSON object.
-func (p *protectionTest) annotate(name, annotations string) {
-	p.t.Helper()
-	p.kubectl("patch", "deployment", name, "--type=json", "-p",
+// setTemplateAnnotations replaces the annotations of a Deployment's pod template with a JSON object.
+func (env *limitedUserEnv) setTemplateAnnotations(name, annotations string) {
+	env.t.Helper()
+	env.kubectl("patch", "deployment", name, "--type=json", "-p",
 		`[{"op":"replace","path":"/spec/template/metadata/annotations","value":`+annotations+`}]`)
 }
 
-// waitFor waits until the text that read returns contains want.
-func (p *protectionTest) waitFor(want string, read func() string) {
-	p.t.Helper()
+// waitForText waits until the text that read returns contains want.
+func (env *limitedUserEnv) waitForText(want string, read func() string) {
+	env.t.Helper()
 	var got string
 	found := false
 	defer func() {
 		if !found {
-			p.t.Logf("last read: %s", got)
+			env.t.Logf("last read: %s", got)
 		}
 	}()
-	testkit.Eventually(p.t, 30*time.Second, want, func() bool {
+	testkit.Eventually(env.t, 30*time.Second, want, func() bool {
 		got = read()
 		found = strings.Contains(got, want)
 		return found
 	})
 }
 
-func (p *protectionTest) replicas() string {
-	return p.kubectl("get", "deployments", "-o", "jsonpath={range .items[*]}{.metadata.name}={.spec.replicas} {end}")
+func (env *limitedUserEnv) replicaCounts() string {
+	return env.kubectl("get", "deployments", "-o", "jsonpath={range .items[*]}{.metadata.name}={.spec.replicas} {end}")
 }
 
+// A workload that SlimFaas scaled to zero is scaled back up (restored) when it stops being a function, even
+// if that happened while no scaler ran. "held" is not, because its user has scaled it since.
 func TestConformanceOfRestoreWhileNoScalerRuns(t *testing.T) {
 	t.Parallel()
-	p := newProtectionTest(t, optionalRules)
-	d, stop := p.startLeader()
+	env := newLimitedUserEnv(t, optionalRules)
+	d, stop := env.startLeader()
 	for _, name := range []string{"held", "single", "pair"} {
-		p.wakeAndSleep(d, name)
+		env.scaleToOneThenZero(d, name)
 	}
 	describe := func(name string) func() string {
-		return func() string { return p.kubectl("describe", "deployment", name) }
+		return func() string { return env.kubectl("describe", "deployment", name) }
 	}
-	p.waitFor("Scaled from 0 to 1", describe("pair"))
-	p.waitFor("Scaled from 1 to 0", describe("pair"))
+	env.waitForText("Scaled from 0 to 1", describe("pair"))
+	env.waitForText("Scaled from 1 to 0", describe("pair"))
 	stop()
 
-	p.kubectl("scale", "deployment", "held", "--replicas=1")
-	p.kubectl("scale", "deployment", "held", "--replicas=0")
-	p.annotate("held", `{}`)
-	p.annotate("pair", `{}`)
-	p.annotate("single", `{"SlimFaas/Function":"true","SlimFaas/ReplicasMin":"many"}`)
-	p.startLeader()
-	p.waitFor("held=0 pair=2 single=0", p.replicas)
-	p.waitFor(reasonNotRestored, describe("held"))
-	p.waitFor(reasonInvalidAnnotations, describe("single"))
+	env.kubectl("scale", "deployment", "held", "--replicas=1")
+	env.kubectl("scale", "deployment", "held", "--replicas=0")
+	env.setTemplateAnnotations("held", `{}`)
+	env.setTemplateAnnotations("pair", `{}`)
+	env.setTemplateAnnotations("single", `{"SlimFaas/Function":"true","SlimFaas/ReplicasMin":"many"}`)
+	env.startLeader()
+	env.waitForText("held=0 pair=2 single=0", env.replicaCounts)
+	env.waitForText(reasonNotRestored, describe("held"))
+	env.waitForText(reasonInvalidAnnotations, describe("single"))
 }
 
 func TestConformanceOfRestoreWithoutOptionalPermissions(t *testing.T) {
 	t.Parallel()
-	p := newProtectionTest(t, "")
-	d, _ := p.startLeader()
-	p.wakeAndSleep(d, "pair")
-	p.annotate("held", `{}`) // its 0 is from the manifest
-	p.annotate("pair", `{"SlimFaas/Function":"false"}`)
-	p.waitFor("held=0 pair=2 single=0", p.replicas)
+	env := newLimitedUserEnv(t, "")
+	d, _ := env.startLeader()
+	env.scaleToOneThenZero(d, "pair")
+	env.setTemplateAnnotations("held", `{}`) // not restored: its manifest, not SlimFaas, set it to 0 replicas
+	env.setTemplateAnnotations("pair", `{"SlimFaas/Function":"false"}`)
+	env.waitForText("held=0 pair=2 single=0", env.replicaCounts)
 }
 
 func TestConformanceOfWarnings(t *testing.T) {
 	t.Parallel()
-	p := newProtectionTest(t, "")
-	d, _ := p.startLeader()
-	notes := func(name string) func() string {
+	env := newLimitedUserEnv(t, "")
+	d, _ := env.startLeader()
+	replicasAndWarnings := func(name string) func() string {
 		return func() string {
 			w, _, _ := d.lookupFunction(name)
 			return fmt.Sprint(w.Wanted, w.Notes)
 		}
 	}
-	p.waitFor("sets spec.replicas", notes("single"))
-	kubectl(t, fmt.Sprintf(deploymentManifest, p.namespace, "applied", 1, ""), "apply", "--server-side", "-f", "-")
-	p.waitFor("sets spec.replicas", notes("applied"))
-	kubectl(t, strings.Replace(fmt.Sprintf(deploymentManifest, p.namespace, "clean", 1, ""), "replicas: 0", "", 1),
+	env.waitForText("sets spec.replicas", replicasAndWarnings("single"))
+	kubectl(t, fmt.Sprintf(deploymentManifest, env.namespace, "applied", 1, ""), "apply", "--server-side", "-f", "-")
+	env.waitForText("sets spec.replicas", replicasAndWarnings("applied"))
+	kubectl(t, strings.Replace(fmt.Sprintf(deploymentManifest, env.namespace, "clean", 1, ""), "replicas: 0", "", 1),
 		"apply", "-f", "-")
-	p.waitFor("1 []", notes("clean"))
+	env.waitForText("1 []", replicasAndWarnings("clean"))
 
-	p.kubectl("expose", "deployment", "clean", "--port=8080")
-	p.waitFor("Service clean selects its pods", notes("clean"))
-	undoSleep := func(command ...string) {
+	env.kubectl("expose", "deployment", "clean", "--port=8080")
+	env.waitForText("Service clean selects its pods", replicasAndWarnings("clean"))
+	sleepThenUndoWith := func(command ...string) {
 		if _, err := d.Scale(t.Context(), orchestrator.Request{Function: "clean"}); err != nil {
 			t.Fatal(err)
 		}
-		p.kubectl(command...)
-		p.waitFor("1 [", notes("clean"))
+		env.kubectl(command...)
+		env.waitForText("1 [", replicasAndWarnings("clean"))
 	}
 	for range minResetsForWarning {
-		undoSleep("scale", "deployment", "clean", "--replicas=1")
+		sleepThenUndoWith("scale", "deployment", "clean", "--replicas=1")
 	}
 	// The API server records no field manager for a change from 0 through the scale subresource.
-	p.waitFor("keeps resetting its replicas to 1", notes("clean"))
-	undoSleep("patch", "deployment", "clean", "--field-manager=gitops", "-p", `{"spec":{"replicas":1}}`)
-	p.waitFor(`(field manager "gitops") keeps resetting its replicas to 1`, notes("clean"))
+	env.waitForText("keeps resetting its replicas to 1", replicasAndWarnings("clean"))
+	sleepThenUndoWith("patch", "deployment", "clean", "--field-manager=gitops", "-p", `{"spec":{"replicas":1}}`)
+	env.waitForText(`(field manager "gitops") keeps resetting its replicas to 1`, replicasAndWarnings("clean"))
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
-// offlineDriver returns a driver with a view and no client, so any request to an API server panics.
+// offlineDriver returns a driver with an empty cache and no client, so any request to an API server panics.
 func offlineDriver() *Driver {
 	d := &Driver{
 		log: slog.New(slog.DiscardHandler), cluster: newClusterCache("ns"), publishedWorkloads: map[workloadRef]bool{}, sleepRecords: sleepRecords{},
@@ -39,10 +39,10 @@ func takeEventReasons(d *Driver) string {
 
 func TestStatefulSetThatDeletesVolumesIsNotScaledDown(t *testing.T) {
 	t.Parallel()
-	for allow, protected := range map[string]bool{"": true, "false": true, "perhaps": true, "true": false} {
+	for allowDeletion, wantProtected := range map[string]bool{"": true, "false": true, "perhaps": true, "true": false} {
 		set := &appsv1.StatefulSet{
 			ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "db", Annotations: map[string]string{
-				"SlimFaas/Function": "true", "SlimFaas/AllowVolumeDeletion": allow,
+				"SlimFaas/Function": "true", "SlimFaas/AllowVolumeDeletion": allowDeletion,
 			}},
 			Spec: appsv1.StatefulSetSpec{
 				Replicas:                             new(int32(3)),
@@ -54,10 +54,10 @@ func TestStatefulSetThatDeletesVolumesIsNotScaledDown(t *testing.T) {
 		}
 		d := offlineDriver()
 		d.cacheAndPublish(objectFromStatefulSet(set))
-		if w, _, _ := d.lookupFunction("db"); (w.NoScaleDown != "") != protected {
-			t.Fatalf("AllowVolumeDeletion %q: NoScaleDown = %q", allow, w.NoScaleDown)
+		if w, _, _ := d.lookupFunction("db"); (w.NoScaleDown != "") != wantProtected {
+			t.Fatalf("AllowVolumeDeletion %q: NoScaleDown = %q", allowDeletion, w.NoScaleDown)
 		}
-		for replicas := 0; protected && replicas < 3; replicas++ {
+		for replicas := 0; wantProtected && replicas < 3; replicas++ {
 			_, err := d.Scale(t.Context(), orchestrator.Request{Function: "db", Replicas: replicas})
 			if !errors.Is(err, orchestrator.ErrRefused) || errors.Is(err, orchestrator.ErrUnreachable) {
 				t.Errorf("scaling to %d: %v", replicas, err)
@@ -66,6 +66,8 @@ func TestStatefulSetThatDeletesVolumesIsNotScaledDown(t *testing.T) {
 	}
 }
 
+// A workload that SlimFaas scaled to zero (put to sleep) is scaled back up (restored) when it stops being a
+// function.
 func TestOnlyWorkloadsThatSlimFaasPutToSleepAreRestored(t *testing.T) {
 	t.Parallel()
 	asFunction := func(generation int64, replicas int32) *workloadObject {
@@ -79,15 +81,15 @@ func TestOnlyWorkloadsThatSlimFaasPutToSleepAreRestored(t *testing.T) {
 	recreated := asNonFunction(2, 0)
 	recreated.uid = "another"
 	for name, c := range map[string]struct {
-		observed []*workloadObject // after the sleep, which is generation 2
-		want     int
-		events   string
+		observed             []*workloadObject // versions of the workload after the sleep, which is generation 2
+		wantRestoredReplicas int
+		wantEvents           string
 	}{
-		"still a function":       {[]*workloadObject{asFunction(2, 0), asFunction(3, 0)}, 0, ""},
-		"annotations removed":    {[]*workloadObject{asFunction(2, 0), asNonFunction(3, 0)}, 3, ""},
-		"no new generation":      {[]*workloadObject{asNonFunction(2, 0)}, 3, ""},
-		"after several rollouts": {[]*workloadObject{asFunction(3, 0), asFunction(4, 0), asNonFunction(5, 0)}, 3, ""},
-		"false with another size": {[]*workloadObject{
+		"still a function":                             {[]*workloadObject{asFunction(2, 0), asFunction(3, 0)}, 0, ""},
+		"annotations removed":                          {[]*workloadObject{asFunction(2, 0), asNonFunction(3, 0)}, 3, ""},
+		"annotations removed without a new generation": {[]*workloadObject{asNonFunction(2, 0)}, 3, ""},
+		"after several rollouts":                       {[]*workloadObject{asFunction(3, 0), asFunction(4, 0), asNonFunction(5, 0)}, 3, ""},
+		"Function set to false and ReplicasAtStart changed": {[]*workloadObject{
 			testDeployment("web", 3, 0, map[string]string{"SlimFaas/Function": "false", "SlimFaas/ReplicasAtStart": "2"}),
 		}, 2, ""},
 		"scaled up by its user":                 {[]*workloadObject{asNonFunction(3, 5)}, 0, ""},
@@ -105,8 +107,8 @@ func TestOnlyWorkloadsThatSlimFaasPutToSleepAreRestored(t *testing.T) {
 		for _, replicas := range d.findWorkloadsToRestore() {
 			got = replicas
 		}
-		if events := takeEventReasons(d); got != c.want || events != c.events {
-			t.Errorf("%s: restored to %d with events %q, want %d and %q", name, got, events, c.want, c.events)
+		if events := takeEventReasons(d); got != c.wantRestoredReplicas || events != c.wantEvents {
+			t.Errorf("%s: restored to %d with events %q, want %d and %q", name, got, events, c.wantRestoredReplicas, c.wantEvents)
 		}
 	}
 }
@@ -126,14 +128,14 @@ func TestPausedWorkloadIsNotRestored(t *testing.T) {
 
 func TestEventLimiterAllowsBurstAndThenOnePerInterval(t *testing.T) {
 	t.Parallel()
-	limiter, start, allowed := eventLimiter{}, time.Unix(1000, 0), 0
+	limiter, start, allowedCount := eventLimiter{}, time.Unix(1000, 0), 0
 	for elapsed := time.Duration(0); elapsed <= 10*eventInterval; elapsed += time.Second {
 		if limiter.allow(eventKey{"a", reasonSleep}, start.Add(elapsed)) {
-			allowed++
+			allowedCount++
 		}
 	}
-	if allowed != eventBurst+10 {
-		t.Errorf("%d events allowed, want %d", allowed, eventBurst+10)
+	if allowedCount != eventBurst+10 {
+		t.Errorf("%d events allowed, want %d", allowedCount, eventBurst+10)
 	}
 	if !limiter.allow(eventKey{"a", reasonFailedStart}, start) || !limiter.allow(eventKey{"b", reasonSleep}, start) {
 		t.Error("another reason or workload was limited")
@@ -147,7 +149,7 @@ func TestEventLimiterAllowsBurstAndThenOnePerInterval(t *testing.T) {
 func TestLeaderRecordsEachProblemOnce(t *testing.T) {
 	t.Parallel()
 	d := offlineDriver()
-	expect := func(when, want string) {
+	expectEvents := func(when, want string) {
 		t.Helper()
 		if got := takeEventReasons(d); got != want {
 			t.Errorf("%s: events %q, want %q", when, got, want)
@@ -155,13 +157,13 @@ func TestLeaderRecordsEachProblemOnce(t *testing.T) {
 	}
 	invalid := map[string]string{"SlimFaas/ReplicasMin": "many"}
 	d.cacheAndPublish(testDeployment("web", 1, 1, invalid))
-	expect("as a standby", "")
+	expectEvents("as a standby", "")
 	d.setLeading(true)
-	expect("as the new leader", reasonInvalidAnnotations)
+	expectEvents("as the new leader", reasonInvalidAnnotations)
 	d.cacheAndPublish(testDeployment("web", 2, 1, invalid))
-	expect("with the same annotations", "")
+	expectEvents("with the same annotations", "")
 	d.cacheAndPublish(testDeployment("web", 3, 1, nil))
-	expect("with valid annotations", "")
+	expectEvents("with valid annotations", "")
 	for _, reason := range []string{"ContainerCreating", "ImagePullBackOff", "ImagePullBackOff"} {
 		pod := testPod()
 		pod.Status = corev1.PodStatus{ContainerStatuses: []corev1.ContainerStatus{
@@ -169,37 +171,37 @@ func TestLeaderRecordsEachProblemOnce(t *testing.T) {
 		}}
 		d.activeSession.publishWorkloads(d.cluster.putPod(pod))
 	}
-	expect("without its image", reasonFailedStart)
+	expectEvents("without its image", reasonFailedStart)
 }
 
-func TestResetsAreWarnedAbout(t *testing.T) {
+func TestRepeatedlyUndoneScalingCausesWarning(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
-		manager  string
-		replicas int32
-		rounds   int
-		warned   bool
+		fieldManager string
+		replicas     int32
+		resetCount   int
+		wantWarning  bool
 	}{
-		"an operator":        {"redis-operator", 2, minResetsForWarning, true},
-		"only twice":         {"redis-operator", 2, minResetsForWarning - 1, false},
-		"woken by a standby": {userAgent, 2, 20, false},
+		"undone repeatedly by a Kubernetes operator": {"redis-operator", 2, minResetsForWarning, true},
+		"undone too rarely for a warning":            {"redis-operator", 2, minResetsForWarning - 1, false},
+		"scaled up again by another SlimFaas scaler": {userAgent, 2, 20, false},
 	} {
 		d := offlineDriver()
 		d.cacheAndPublish(testDeployment("web", 0, c.replicas, nil))
-		for round := range int64(c.rounds) {
+		for round := range int64(c.resetCount) {
 			_, before, _ := d.lookupFunction("web")
 			d.cacheAndPublish(testDeployment("web", 2*round+1, 0, nil)) // the watch is faster than the response
 			d.cacheScaleResult(before, 0, "")
 			reset := testDeployment("web", 2*round+2, c.replicas, nil)
-			reset.replicasOwnership.manager = c.manager
+			reset.replicasOwnership.manager = c.fieldManager
 			d.cacheAndPublish(reset)
 		}
 		w, o, _ := d.lookupFunction("web")
-		if strings.Contains(fmt.Sprint(w.Notes), c.manager+`") keeps resetting its replicas to 2`) != c.warned {
+		if strings.Contains(fmt.Sprint(w.Notes), c.fieldManager+`") keeps resetting its replicas to 2`) != c.wantWarning {
 			t.Errorf("%s: notes %q", name, w.Notes)
 		}
-		if late := resetWarning(d.cluster.replicaChanges[o.workloadRef], time.Now().Add(resetWindow)); late != "" {
-			t.Errorf("%s: an hour later: %s", name, late)
+		if lateWarning := resetWarning(d.cluster.replicaChanges[o.workloadRef], time.Now().Add(resetWindow)); lateWarning != "" {
+			t.Errorf("%s: an hour later: %s", name, lateWarning)
 		}
 	}
 }
@@ -224,12 +226,12 @@ func TestAnnotatedPodsOfUnscalableOwnersAreExplained(t *testing.T) {
 		}
 		d := offlineDriver()
 		d.cluster.putPod(pod)
-		if why := d.WhyNoFunction("web.ns"); !strings.Contains(why, c.want) || (why == "") != (c.want == "") {
-			t.Errorf("%s: %q, want %q", c.kind, why, c.want)
+		if reason := d.WhyNoFunction("web.ns"); !strings.Contains(reason, c.want) || (reason == "") != (c.want == "") {
+			t.Errorf("%s: %q, want %q", c.kind, reason, c.want)
 		}
 		d.cluster.removePod("ns", "web-0")
-		if why := d.WhyNoFunction("web"); why != "" {
-			t.Errorf("%s without pods: %q", c.kind, why)
+		if reason := d.WhyNoFunction("web"); reason != "" {
+			t.Errorf("%s without pods: %q", c.kind, reason)
 		}
 	}
 }

@@ -9,8 +9,9 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// The API server's reason for refusing pods survives trimming, and is published together with a remedy.
-func TestRefusalIncludesRemedy(t *testing.T) {
+// The API server's reason for refusing to create pods survives the informer's trimming of the Deployment, and
+// is published together with a suggested fix.
+func TestPodCreateErrorIncludesRemedy(t *testing.T) {
 	t.Parallel()
 	for message, remedy := range map[string]string{
 		`pods "web-1" is forbidden: error looking up service account ns/ghost: serviceaccount "ghost" not found`: "kubectl -n ns create serviceaccount ghost",
@@ -50,9 +51,9 @@ func TestStatefulSetIsMissingPod(t *testing.T) {
 	if !v.isMissingPod(o.workloadRef) {
 		t.Error("isMissingPod = false with 0 of 1 pods")
 	}
-	asleep := *o
-	asleep.replicas = 0
-	v.putObject(&asleep)
+	scaledToZero := *o
+	scaledToZero.replicas = 0
+	v.putObject(&scaledToZero)
 	if v.isMissingPod(o.workloadRef) {
 		t.Error("isMissingPod = true with 0 replicas")
 	}

@@ -17,9 +17,9 @@ import (
 // would bypass. The rules are those of FindPort in Kubernetes' endpointslice package.
 func TestServiceTargetPortMayBeInSidecar(t *testing.T) {
 	t.Parallel()
-	always := corev1.ContainerRestartPolicyAlways
+	restartAlways := corev1.ContainerRestartPolicyAlways
 	proxy := testContainer("oauth2-proxy", intstr.IntOrString{}, "proxy", 4180)
-	proxy.RestartPolicy = &always
+	proxy.RestartPolicy = &restartAlways
 	migration := testContainer("migrate", intstr.IntOrString{}, "proxy", 1)
 	app := testContainer("app", intstr.IntOrString{}, "http", 8080)
 	app.Ports = append(app.Ports, corev1.ContainerPort{Name: "proxy", ContainerPort: 53, Protocol: corev1.ProtocolUDP})
@@ -50,12 +50,12 @@ func TestNoProbeDuringPostStartHook(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	kept := &pod.(*corev1.Pod).Spec.Containers[0]
+	trimmedContainer := &pod.(*corev1.Pod).Spec.Containers[0]
 	started := true
-	if ready, _ := edgeProbes(kept, &corev1.ContainerStatus{}, 8080); ready != nil {
-		t.Errorf("probe during the hook = %+v, want none", ready)
+	if readinessProbe, _ := edgeProbes(trimmedContainer, &corev1.ContainerStatus{}, 8080); readinessProbe != nil {
+		t.Errorf("probe during the hook = %+v, want none", readinessProbe)
 	}
-	if ready, _ := edgeProbes(kept, &corev1.ContainerStatus{Started: &started}, 8080); ready == nil {
+	if readinessProbe, _ := edgeProbes(trimmedContainer, &corev1.ContainerStatus{Started: &started}, 8080); readinessProbe == nil {
 		t.Error("no probe after the hook")
 	}
 }
@@ -63,9 +63,9 @@ func TestNoProbeDuringPostStartHook(t *testing.T) {
 func TestWebhookDenialFailsRun(t *testing.T) {
 	t.Parallel()
 	d := &Driver{}
-	webhook := apierrors.NewForbidden(schema.GroupResource{Group: "batch", Resource: "jobs"}, "r",
+	webhookErr := apierrors.NewForbidden(schema.GroupResource{Group: "batch", Resource: "jobs"}, "r",
 		errors.New(`admission webhook "policy.example.com" denied the request: containers cannot run as root`))
-	if err := d.classifyStartError(webhook, "ns"); !errors.Is(err, orchestrator.ErrRefused) {
+	if err := d.classifyStartError(webhookErr, "ns"); !errors.Is(err, orchestrator.ErrRefused) {
 		t.Errorf("got %v, want ErrRefused", err)
 	}
 	for text, want := range map[string]bool{
@@ -78,14 +78,14 @@ func TestWebhookDenialFailsRun(t *testing.T) {
 	}
 }
 
-// The kubelet sends every value of a header that a probe repeats, and the first Host.
+// If a probe repeats a header, the kubelet sends all its values, except that only the first Host is used.
 func TestRepeatedProbeHeaders(t *testing.T) {
 	t.Parallel()
-	get := &corev1.HTTPGetAction{Port: intstr.FromInt32(8080), HTTPHeaders: []corev1.HTTPHeader{
+	httpGet := &corev1.HTTPGetAction{Port: intstr.FromInt32(8080), HTTPHeaders: []corev1.HTTPHeader{
 		{Name: "Accept", Value: "text/html"}, {Name: "Accept", Value: "text/plain"},
 		{Name: "Host", Value: "a.test"}, {Name: "Host", Value: "b.test"},
 	}}
-	got := toEdgeProbe(&corev1.Container{}, &corev1.Probe{ProbeHandler: corev1.ProbeHandler{HTTPGet: get}}, 8080).Headers
+	got := toEdgeProbe(&corev1.Container{}, &corev1.Probe{ProbeHandler: corev1.ProbeHandler{HTTPGet: httpGet}}, 8080).Headers
 	if got["Accept"] != "text/html, text/plain" || got["Host"] != "a.test" {
 		t.Errorf("probe headers = %v", got)
 	}

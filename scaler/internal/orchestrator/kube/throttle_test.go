@@ -21,17 +21,17 @@ import (
 
 // scaleRecorder is a Sink that records the replica count and revision of each function.
 type scaleRecorder struct {
-	mu        sync.Mutex
-	scales    map[string]orchestrator.Scaled
-	lostCount int
-	changed   chan struct{}
+	mu             sync.Mutex
+	scales         map[string]orchestrator.Scaled
+	lostWatchCount int
+	changed        chan struct{}
 }
 
-func (s *scaleRecorder) record(all ...orchestrator.Workload) {
+func (s *scaleRecorder) record(workloads ...orchestrator.Workload) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for i := range all {
-		s.scales[all[i].Name] = orchestrator.Scaled{Wanted: all[i].Wanted, Revision: all[i].Revision}
+	for i := range workloads {
+		s.scales[workloads[i].Name] = orchestrator.Scaled{Wanted: workloads[i].Wanted, Revision: workloads[i].Revision}
 	}
 	select {
 	case s.changed <- struct{}{}:
@@ -39,8 +39,8 @@ func (s *scaleRecorder) record(all ...orchestrator.Workload) {
 	}
 }
 
-func (s *scaleRecorder) Reset(all []orchestrator.Workload, _ []orchestrator.Component) {
-	s.record(all...)
+func (s *scaleRecorder) Reset(workloads []orchestrator.Workload, _ []orchestrator.Component) {
+	s.record(workloads...)
 }
 func (s *scaleRecorder) Workload(w orchestrator.Workload) { s.record(w) }
 func (s *scaleRecorder) Deleted(string)                   {}
@@ -48,7 +48,7 @@ func (s *scaleRecorder) Component(orchestrator.Component) {}
 func (s *scaleRecorder) Lost(error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.lostCount++
+	s.lostWatchCount++
 }
 
 // waitForFunction waits until a function has been published, and returns its state.
@@ -86,14 +86,14 @@ func TestConformanceOfThrottledAPIServer(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var busy atomic.Bool
-	var refused atomic.Int64
+	var isThrottling atomic.Bool
+	var throttledCount atomic.Int64
 	proxy := &httputil.ReverseProxy{
 		Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(target) }, Transport: transport, FlushInterval: -1,
 	}
 	throttler := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if busy.Load() && r.URL.Query().Get("watch") == "" {
-			refused.Add(1)
+		if isThrottling.Load() && r.URL.Query().Get("watch") == "" {
+			throttledCount.Add(1)
 			w.Header().Set("Retry-After", "1")
 			w.WriteHeader(http.StatusTooManyRequests)
 			return
@@ -112,31 +112,31 @@ func TestConformanceOfThrottledAPIServer(t *testing.T) {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
-	var work sync.WaitGroup
-	defer work.Wait()
+	var wg sync.WaitGroup
+	defer wg.Wait()
 	defer cancel()
 	recorder := &scaleRecorder{scales: map[string]orchestrator.Scaled{}, changed: make(chan struct{}, 1)}
-	work.Go(func() { _ = driver.Watch(ctx, recorder) })
-	before := recorder.waitForFunction(t, "single")
+	wg.Go(func() { _ = driver.Watch(ctx, recorder) })
+	initialState := recorder.waitForFunction(t, "single")
 
-	busy.Store(true)
+	isThrottling.Store(true)
 	const outage = 3 * time.Second
-	end := time.AfterFunc(outage, func() { busy.Store(false) })
-	defer end.Stop()
-	began := time.Now()
-	scaled, err := driver.Wake(ctx, "single", before.Revision, 1)
+	outageTimer := time.AfterFunc(outage, func() { isThrottling.Store(false) })
+	defer outageTimer.Stop()
+	startedAt := time.Now()
+	scaled, err := driver.Wake(ctx, "single", initialState.Revision, 1)
 	if err != nil || scaled.Wanted != 1 {
 		t.Fatalf("%+v %v", scaled, err)
 	}
-	if took := time.Since(began); took < outage || took > outage+3*time.Second {
+	if took := time.Since(startedAt); took < outage || took > outage+3*time.Second {
 		t.Errorf("the wake took %v", took)
 	}
-	if n := refused.Load(); n == 0 || n > 6 {
+	if n := throttledCount.Load(); n == 0 || n > 6 {
 		t.Errorf("%d requests were refused in %v", n, outage)
 	}
 	recorder.mu.Lock()
 	defer recorder.mu.Unlock()
-	if recorder.lostCount > 0 {
-		t.Errorf("the watch was lost %d times", recorder.lostCount)
+	if recorder.lostWatchCount > 0 {
+		t.Errorf("the watch was lost %d times", recorder.lostWatchCount)
 	}
 }

@@ -15,11 +15,12 @@ const (
 	sidecarWithLimits     = `{"resources": {"limits": {"memory": "50M", "cpu": "1"}}, "restartPolicy": "Always"}`
 )
 
-// decodeAndTrim decodes an object from JSON and trims it twice, because an informer may do so.
-func decodeAndTrim[T any](t *testing.T, trim func(any) (any, error), text string) *T {
+// decodeAndTrim decodes an object from JSON and applies trim, the informer transform that drops unused
+// fields. It does so twice, because an informer may transform an object again.
+func decodeAndTrim[T any](t *testing.T, trim func(any) (any, error), objectJSON string) *T {
 	t.Helper()
 	object := new(T)
-	if err := json.Unmarshal([]byte(text), object); err != nil {
+	if err := json.Unmarshal([]byte(objectJSON), object); err != nil {
 		t.Fatal(err)
 	}
 	for range 2 {
@@ -33,7 +34,7 @@ func decodeAndTrim[T any](t *testing.T, trim func(any) (any, error), text string
 func TestUsageOfSleepingFunctionIsItsRequests(t *testing.T) {
 	t.Parallel()
 	const oneContainer = `"containers": [` + containerWithRequests + `]`
-	for pod, want := range map[string]podRequests{
+	for podSpecJSON, want := range map[string]podRequests{
 		`"containers": [{}]`: {},
 		oneContainer:         {200e6, 250},
 		`"containers": [` + containerWithRequests + `,` + containerWithRequests + `]`:                  {400e6, 500},
@@ -41,24 +42,24 @@ func TestUsageOfSleepingFunctionIsItsRequests(t *testing.T) {
 		oneContainer + `, "resources": {"requests": {"memory": "1G"}, "limits": {"cpu": "4"}}`:         {1e9, 250},
 		`"containers": [{}], "resources": {"limits": {"cpu": "4"}}`:                                    {0, 4000},
 	} {
-		text := `{"metadata": {"namespace": "ns", "name": "web", "annotations": {"SlimFaas/Function": "true"}},
-			"spec": {"replicas": 0, "template": {"spec": {` + pod + `}}}}`
+		objectJSON := `{"metadata": {"namespace": "ns", "name": "web", "annotations": {"SlimFaas/Function": "true"}},
+			"spec": {"replicas": 0, "template": {"spec": {` + podSpecJSON + `}}}}`
 		v := newClusterCache("ns")
-		v.putObject(objectFromDeployment(decodeAndTrim[appsv1.Deployment](t, trimDeployment, text)))
-		v.putObject(objectFromStatefulSet(decodeAndTrim[appsv1.StatefulSet](t, trimStatefulSet, text)))
+		v.putObject(objectFromDeployment(decodeAndTrim[appsv1.Deployment](t, trimDeployment, objectJSON)))
+		v.putObject(objectFromStatefulSet(decodeAndTrim[appsv1.StatefulSet](t, trimStatefulSet, objectJSON)))
 		for _, key := range []string{"ns/Deployment/web", "ns/StatefulSet/web"} {
 			if got, known := v.usage().Replicas[key]; known != (want != podRequests{}) || known && got != want.toResources() {
-				t.Errorf("%s with %s: %+v, expected %+v", key, pod, got, want)
+				t.Errorf("%s with %s: %+v, expected %+v", key, podSpecJSON, got, want)
 			}
 		}
 	}
 }
 
-func TestOwnUsageCountsOnlyRunningPods(t *testing.T) {
+func TestSlimFaasUsageCountsOnlyRunningPods(t *testing.T) {
 	t.Parallel()
 	v := newClusterCache("ns")
-	updates := [][2]string{{"edge", "Running"}, {"queue", "Running"}, {"certs", "Running"}, {"certs", "Succeeded"}}
-	for _, pod := range updates {
+	nameAndPhaseUpdates := [][2]string{{"edge", "Running"}, {"queue", "Running"}, {"certs", "Running"}, {"certs", "Succeeded"}}
+	for _, pod := range nameAndPhaseUpdates {
 		v.putOwnPod(decodeAndTrim[corev1.Pod](t, trimOwnPod, `{"metadata": {"name": "`+pod[0]+`"},
 			"spec": {"containers": [`+containerWithRequests+`]}, "status": {"phase": "`+pod[1]+`"}}`))
 	}

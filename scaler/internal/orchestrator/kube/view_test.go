@@ -14,16 +14,16 @@ import (
 )
 
 func testDeployment(name string, generation int64, replicas int32, annotations map[string]string) *workloadObject {
-	all := map[string]string{"SlimFaas/Function": "true", "prometheus.io/scrape": "true", "example.org/team": "a"}
+	merged := map[string]string{"SlimFaas/Function": "true", "prometheus.io/scrape": "true", "example.org/team": "a"}
 	for k, v := range annotations {
-		all[k] = v
+		merged[k] = v
 	}
 	return objectFromDeployment(&appsv1.Deployment{
 		ObjectMeta: metav1.ObjectMeta{
 			Namespace: "ns", Name: name, UID: "0123456789", Generation: generation, ResourceVersion: "7",
 		},
 		Spec: appsv1.DeploymentSpec{
-			Replicas: &replicas, Template: corev1.PodTemplateSpec{ObjectMeta: metav1.ObjectMeta{Annotations: all}},
+			Replicas: &replicas, Template: corev1.PodTemplateSpec{ObjectMeta: metav1.ObjectMeta{Annotations: merged}},
 		},
 	})
 }
@@ -46,7 +46,7 @@ func TestWorkloadIncludesPodSeenBeforeIt(t *testing.T) {
 		t.Errorf("changed %v", changed)
 	}
 	w, ok := v.buildWorkload(workloadRef{"ns", kindDeployment, "web"})
-	// example.org/team is dropped.
+	// Of the three annotations, example.org/team is dropped as irrelevant.
 	if !ok || w.Key != "ns/Deployment/web" || w.Name != "web" || w.Wanted != 1 || w.Revision != "01234567.3" ||
 		len(w.Replicas) != 1 || len(w.Annotations) != 2 {
 		t.Errorf("%v %+v", ok, w)
@@ -145,7 +145,7 @@ func TestPodWithoutPortIsPendingWithHint(t *testing.T) {
 	}
 }
 
-func testAutoscaler(keda bool) *autoscaler {
+func testAutoscaler(ownedByKEDA bool) *autoscaler {
 	minReplicas := int32(2)
 	h := &autoscalingv2.HorizontalPodAutoscaler{
 		ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "h"},
@@ -153,7 +153,7 @@ func testAutoscaler(keda bool) *autoscaler {
 			MinReplicas: &minReplicas, ScaleTargetRef: autoscalingv2.CrossVersionObjectReference{Kind: kindDeployment, Name: "web"},
 		},
 	}
-	if keda {
+	if ownedByKEDA {
 		h.OwnerReferences = []metav1.OwnerReference{{Kind: "ScaledObject", Name: "web"}}
 	}
 	return autoscalerFromHPA(h)
@@ -197,7 +197,7 @@ func TestAutoscalers(t *testing.T) {
 	}
 }
 
-func TestNothingIsScaledBesideSlimFaasForDotnet(t *testing.T) {
+func TestNothingIsScaledInNamespaceWithSlimFaasForDotnet(t *testing.T) {
 	t.Parallel()
 	web := workloadRef{"ns", kindDeployment, "web"}
 	v := newClusterCache("ns")
@@ -224,10 +224,10 @@ func TestNothingIsScaledBesideSlimFaasForDotnet(t *testing.T) {
 
 func TestParseNamespaces(t *testing.T) {
 	t.Parallel()
-	for wanted, want := range map[string]string{"": "own", "a, b,a": "a b", "*": ""} {
-		got, err := parseNamespaces(strings.Split(wanted, ","), "own")
+	for configured, want := range map[string]string{"": "own", "a, b,a": "a b", "*": ""} {
+		got, err := parseNamespaces(strings.Split(configured, ","), "own")
 		if err != nil || strings.Join(got, " ") != want {
-			t.Errorf("%q: %v %v", wanted, got, err)
+			t.Errorf("%q: %v %v", configured, got, err)
 		}
 	}
 	if _, err := parseNamespaces([]string{"a", "*"}, "own"); err == nil {
@@ -235,16 +235,16 @@ func TestParseNamespaces(t *testing.T) {
 	}
 }
 
-func TestMissingDeletionCostPermissionIsNoted(t *testing.T) {
+func TestMissingDeletionCostPermissionCausesWarning(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct {
-		forbiddenNamespace, scale string
-		notes                     int
+		forbiddenNamespace, scaleAnnotation string
+		wantWarnings                        int
 	}{{"ns", `{}`, 1}, {"", `{}`, 1}, {"other", `{}`, 0}, {"ns", "", 0}} {
 		v := newClusterCache("ns")
 		v.podPatchForbidden[test.forbiddenNamespace] = true
-		v.putObject(testDeployment("web", 1, 1, map[string]string{"SlimFaas/Scale": test.scale}))
-		if w, _ := v.buildWorkload(workloadRef{"ns", kindDeployment, "web"}); len(w.Notes) != test.notes {
+		v.putObject(testDeployment("web", 1, 1, map[string]string{"SlimFaas/Scale": test.scaleAnnotation}))
+		if w, _ := v.buildWorkload(workloadRef{"ns", kindDeployment, "web"}); len(w.Notes) != test.wantWarnings {
 			t.Errorf("%+v: %q", test, w.Notes)
 		}
 	}

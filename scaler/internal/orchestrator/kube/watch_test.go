@@ -22,8 +22,8 @@ import (
 // An overloaded API server rejects a watch with 429. Relisting everything would only add to its load.
 func TestThrottledWatchDoesNotRelist(t *testing.T) {
 	t.Parallel()
-	status := metav1.TypeMeta{Kind: "Status", APIVersion: "v1"}
-	var lists, watches atomic.Int64
+	statusType := metav1.TypeMeta{Kind: "Status", APIVersion: "v1"}
+	var listCount, watchCount atomic.Int64
 	watchRetried := make(chan struct{})
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
@@ -31,19 +31,19 @@ func TestThrottledWatchDoesNotRelist(t *testing.T) {
 		case r.URL.Query().Get("sendInitialEvents") != "": // streaming lists are not supported
 			w.WriteHeader(http.StatusUnprocessableEntity)
 			_ = json.NewEncoder(w).Encode(metav1.Status{
-				TypeMeta: status, Status: metav1.StatusFailure, Reason: metav1.StatusReasonInvalid,
+				TypeMeta: statusType, Status: metav1.StatusFailure, Reason: metav1.StatusReasonInvalid,
 				Code: http.StatusUnprocessableEntity,
 			})
 		case r.URL.Query().Get("watch") == "":
-			lists.Add(1)
+			listCount.Add(1)
 			_ = json.NewEncoder(w).Encode(corev1.ServiceList{
 				TypeMeta: metav1.TypeMeta{Kind: "ServiceList", APIVersion: "v1"}, ListMeta: metav1.ListMeta{ResourceVersion: "7"},
 			})
-		case watches.Add(1) == 1:
+		case watchCount.Add(1) == 1:
 			w.Header().Set("Retry-After", "1")
 			w.WriteHeader(http.StatusTooManyRequests)
 			_ = json.NewEncoder(w).Encode(metav1.Status{
-				TypeMeta: status, Status: metav1.StatusFailure, Reason: metav1.StatusReasonTooManyRequests,
+				TypeMeta: statusType, Status: metav1.StatusFailure, Reason: metav1.StatusReasonTooManyRequests,
 				Code: http.StatusTooManyRequests,
 			})
 		default:
@@ -65,10 +65,10 @@ func TestThrottledWatchDoesNotRelist(t *testing.T) {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancelCause(t.Context())
-	var work sync.WaitGroup
-	defer work.Wait()
+	var wg sync.WaitGroup
+	defer wg.Wait()
 	defer cancel(errors.New("the test is over"))
-	_, err = d.startInformer(ctx, &work, informerSpec{
+	_, err = d.startInformer(ctx, &wg, informerSpec{
 		resourceClient: resourceClient{client: d.client.core, resource: "services", namespace: "ns"},
 		exampleObject:  &corev1.Service{}, trim: trimMeta,
 	}, cancel, func(any) {}, func(string, string) {})
@@ -82,13 +82,13 @@ func TestThrottledWatchDoesNotRelist(t *testing.T) {
 	case <-time.After(30 * time.Second):
 		t.Fatal("the watch was not retried")
 	}
-	if n := lists.Load(); n != 1 {
+	if n := listCount.Load(); n != 1 {
 		t.Errorf("everything was listed %d times", n)
 	}
 }
 
-// One of several API servers may not have a resource version yet. The informer then requests the newest one
-// by itself (client-go, tools/cache/reflector.go).
+// In a cluster with several API servers, one may lag behind the resource version that a watch asks for. The
+// informer then requests the newest version by itself (client-go, tools/cache/reflector.go).
 func TestLaggingAPIServerIsRecoverable(t *testing.T) {
 	t.Parallel()
 	err := apierrors.NewTimeoutError("Too large resource version: 9, current: 7", 1)
