@@ -37,7 +37,8 @@ func (d *Driver) Output(ctx context.Context, w io.Writer, function, replica stri
 	var source *containerInfo
 	if active := d.workloadByName[function]; active != nil {
 		for _, info := range active.containers {
-			if info.state.Name == replica || replica == "" && (source == nil || info.state.StartedAt.After(source.state.StartedAt)) {
+			if info.state.Name == replica ||
+				replica == "" && (source == nil || info.state.StartedAt.After(source.state.StartedAt)) {
 				source = info
 			}
 		}
@@ -74,7 +75,8 @@ func (d *Driver) publishWorkload(w *workload) {
 			d.opts.Log.Warn("replica is not running", "fn", w.name, "replica", r.Name, "detail", r.Detail)
 		}
 	}
-	if diagnostics := strings.Join(slices.Concat(state.Problems, state.Warnings), "\n"); diagnostics != w.loggedDiagnostics {
+	if diagnostics := strings.Join(slices.Concat(state.Problems, state.Warnings),
+		"\n"); diagnostics != w.loggedDiagnostics {
 		w.loggedDiagnostics = diagnostics
 		for _, problem := range state.Problems {
 			d.opts.Log.Error("function is misconfigured and will not be scaled", "fn", w.name, "problem", problem)

@@ -131,7 +131,8 @@ func specFromContainer(c *container.InspectResponse, name string) *containerSpec
 	}
 	spec.extraNetworks = slices.DeleteFunc(networks, func(name string) bool { return name == primaryNetwork })
 	spec.options = client.ContainerCreateOptions{Name: name, Config: &config, HostConfig: &hostConfig}
-	if endpoint := spec.endpoints[primaryNetwork]; endpoint != nil && primaryNetwork != "bridge" && primaryNetwork != "default" {
+	if endpoint := spec.endpoints[primaryNetwork]; endpoint != nil && primaryNetwork != "bridge" &&
+		primaryNetwork != "default" {
 		spec.options.NetworkingConfig = &network.NetworkingConfig{
 			EndpointsConfig: map[string]*network.EndpointSettings{primaryNetwork: endpoint},
 		}

@@ -80,8 +80,10 @@ func newContainerInfo(c *container.InspectResponse, networks []string) *containe
 		labels:    labels, createdAt: parseEngineTime(c.Created), inspected: c,
 	}
 	info.state = plan.Container{
-		ID: c.ID, Name: name, IsClone: labels[labelCloneOf] != "", SettingsHash: labels[labelSettingsHash], Status: toPlanStatus(c.State),
-		StartedAt: parseEngineTime(c.State.StartedAt), ExitedAt: parseEngineTime(c.State.FinishedAt), ExitCode: c.State.ExitCode,
+		ID: c.ID, Name: name, IsClone: labels[labelCloneOf] != "", SettingsHash: labels[labelSettingsHash],
+		Status:    toPlanStatus(c.State),
+		StartedAt: parseEngineTime(c.State.StartedAt), ExitedAt: parseEngineTime(c.State.FinishedAt),
+		ExitCode:         c.State.ExitCode,
 		IsBeingRecreated: labels[composeProject] != "" && isTemporaryComposeName(name), StopTimeout: stopTimeoutOf(c.Config),
 	}
 	info.state.Number, _ = strconv.Atoi(cmp.Or(labels[labelCloneNumber], labels[composeNumber], "1"))

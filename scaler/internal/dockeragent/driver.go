@@ -113,8 +113,9 @@ func New(o Options) (*Driver, error) {
 		engineUnreachable: true,
 		stopHistory:       stopHistory{},
 		dependents:        map[string]dependentService{},
-		workloads:         map[workloadKey]*workload{}, workloadByContainer: map[string]*workload{}, workloadByName: map[string]*workload{},
-		refreshLocks: map[string]*refreshLock{},
+		workloads:         map[workloadKey]*workload{}, workloadByContainer: map[string]*workload{},
+		workloadByName: map[string]*workload{},
+		refreshLocks:   map[string]*refreshLock{},
 	}
 	d.runs = newRunManager(o, engine, func() (string, []string) {
 		d.mu.Lock()
@@ -365,7 +366,9 @@ func (d *Driver) addComposeDependencies(w *workload, annotations map[string]stri
 	if primary == nil {
 		return
 	}
-	names := slices.DeleteFunc(d.functionDependencies(w.project, primary.labels[composeDependsOn]), func(name string) bool {
+	names := slices.DeleteFunc(d.functionDependencies(w.project, primary.labels[composeDependsOn]), func(
+		name string,
+	) bool {
 		return name == w.name
 	})
 	if len(names) > 0 {

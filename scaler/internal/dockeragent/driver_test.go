@@ -143,7 +143,8 @@ func TestUserStartScalesToReplicasAtStart(t *testing.T) {
 	stopAgent := env.startAgent()
 	scaler, _ := env.connectScaler()
 	recorder := orchestratortest.Watch(t, scaler)
-	recorder.WaitForWorkload(t, "early", "a clone in addition to the container that was running before the agent", hasReadyReplicas(2))
+	recorder.WaitForWorkload(t, "early", "a clone in addition to the container that was running before the agent",
+		hasReadyReplicas(2))
 	oldReplicas := recorder.Get(t, "early").Replicas
 	stopAgent()
 	for _, clone := range env.cloneIDs() { // as after `docker compose kill`, `docker-driver sweep` and `up`
@@ -163,9 +164,10 @@ func TestUserStartScalesToReplicasAtStart(t *testing.T) {
 		orchestrator.Request{Function: "early", Epoch: 1, IfRevision: recorder.Get(t, "early").Revision}); err != nil {
 		t.Fatal(err)
 	}
-	recorder.WaitForWorkload(t, "early", "to sleep, so that its clone is removed before the next function starts", func(w orchestrator.Workload) bool {
-		return w.Wanted == 0 && len(w.Replicas) == 0
-	})
+	recorder.WaitForWorkload(t, "early", "to sleep, so that its clone is removed before the next function starts",
+		func(w orchestrator.Workload) bool {
+			return w.Wanted == 0 && len(w.Replicas) == 0
+		})
 	dockerStart(env.createFunction("pair", twoReplicaLabels, nil))
 	recorder.WaitForWorkload(t, "pair", "a clone in addition to the container that the user started", hasReadyReplicas(2))
 	dockerStart(env.createFunction("further", map[string]string{
@@ -224,11 +226,13 @@ func TestUnrequestedExitIsCompletionOrCrash(t *testing.T) {
 func TestCloneCopiesSettings(t *testing.T) {
 	env := newEngineEnv(t)
 	networkName := "net-" + env.namespace
-	must[client.NetworkCreateResult](t)(env.engine.api().NetworkCreate(t.Context(), networkName, client.NetworkCreateOptions{}))
+	must[client.NetworkCreateResult](t)(env.engine.api().NetworkCreate(t.Context(), networkName,
+		client.NetworkCreateOptions{}))
 	t.Cleanup(func() { _, _ = env.engine.api().NetworkRemove(t.Context(), networkName, client.NetworkRemoveOptions{}) })
 	// Mount an anonymous volume by name, as Compose does when it recreates a container.
 	inheritedVolume := strings.Repeat(hex.EncodeToString([]byte(env.namespace)), 4)
-	if _, err := env.engine.api().VolumeCreate(t.Context(), client.VolumeCreateOptions{Name: inheritedVolume}); err != nil {
+	if _, err := env.engine.api().VolumeCreate(t.Context(),
+		client.VolumeCreateOptions{Name: inheritedVolume}); err != nil {
 		t.Fatal(err)
 	}
 	stopTimeoutSeconds := 3
@@ -271,7 +275,8 @@ func TestCloneCopiesSettings(t *testing.T) {
 		t.Fatalf("clones: %q", clones)
 	}
 	if hashAfterStart := cloneSettingsHash(); hashAfterStart != hashBeforeStart {
-		t.Errorf("the first start of the container alone changed the settings of its clones: %s, then %s", hashBeforeStart, hashAfterStart)
+		t.Errorf("the first start of the container alone changed the settings of its clones: %s, then %s",
+			hashBeforeStart, hashAfterStart)
 	}
 	original, clone := env.inspect(id), env.inspect(clones[0])
 	if clone.Image != original.Image || clone.Config.User != "65532" || !slices.Contains(clone.Config.Env, "A=b") ||
@@ -297,7 +302,9 @@ func TestCloneCopiesSettings(t *testing.T) {
 		return names
 	}
 	cloneVolumes := volumeNames(clone)
-	sharesVolume := slices.ContainsFunc(volumeNames(original), func(name string) bool { return slices.Contains(cloneVolumes, name) })
+	sharesVolume := slices.ContainsFunc(volumeNames(original), func(name string) bool {
+		return slices.Contains(cloneVolumes, name)
+	})
 	if len(clone.Mounts) != 3 || len(cloneVolumes) != 2 || sharesVolume {
 		t.Errorf("mounts: %+v, of the original %+v", clone.Mounts, original.Mounts)
 	}
@@ -355,10 +362,12 @@ func TestMisconfigurationIsReportedWithFix(t *testing.T) {
 	scaler, _ := env.connectScaler()
 	recorder := orchestratortest.Watch(t, scaler)
 
-	if problems := recorder.Get(t, "offline").Problems; len(problems) != 1 || !strings.Contains(problems[0], "networks: [") {
+	if problems := recorder.Get(t, "offline").Problems; len(problems) != 1 ||
+		!strings.Contains(problems[0], "networks: [") {
 		t.Errorf("offline: %q", problems)
 	}
-	if problems := recorder.Get(t, "host").Problems; len(problems) != 1 || !strings.Contains(problems[0], "remove network_mode:") {
+	if problems := recorder.Get(t, "host").Problems; len(problems) != 1 ||
+		!strings.Contains(problems[0], "remove network_mode:") {
 		t.Errorf("host: %q", problems)
 	}
 	if problems := recorder.Get(t, "fleeting").Problems; len(problems) != 1 || !strings.Contains(problems[0], "--rm") {
@@ -367,10 +376,12 @@ func TestMisconfigurationIsReportedWithFix(t *testing.T) {
 	if _, err := scaler.Wake(t.Context(), "offline", "", 1); !errors.Is(err, orchestrator.ErrRefused) {
 		t.Errorf("waking an unreachable function: %v, want ErrRefused", err)
 	}
-	if warnings := recorder.Get(t, "many").Notes; len(warnings) != 1 || !strings.Contains(warnings[0], `SlimFaas/Port: "80"`) {
+	if warnings := recorder.Get(t, "many").Notes; len(warnings) != 1 ||
+		!strings.Contains(warnings[0], `SlimFaas/Port: "80"`) {
 		t.Errorf("many: %q", warnings)
 	}
-	if warnings := recorder.Get(t, "twice").Notes; len(warnings) != 1 || !strings.Contains(warnings[0], `app: "twice-2"`) ||
+	if warnings := recorder.Get(t, "twice").Notes; len(warnings) != 1 ||
+		!strings.Contains(warnings[0], `app: "twice-2"`) ||
 		!strings.Contains(warnings[0], "twin-") {
 		t.Errorf("twice: %q", warnings)
 	}
@@ -430,9 +441,13 @@ func TestDependsOnIsDerivedFromCompose(t *testing.T) {
 		return labels
 	}
 	env.createFunction("shop",
-		withComposeService("shop", map[string]string{composeDependsOn: "db:service_healthy:false,proxy:service_started:true"}), nil)
+		withComposeService("shop", map[string]string{
+			composeDependsOn: "db:service_healthy:false,proxy:service_started:true",
+		}), nil)
 	env.createFunction("own",
-		withComposeService("own", map[string]string{composeDependsOn: "db:service_healthy:false", "SlimFaas/DependsOn": "shop"}), nil)
+		withComposeService("own", map[string]string{
+			composeDependsOn: "db:service_healthy:false", "SlimFaas/DependsOn": "shop",
+		}), nil)
 	env.startAgent()
 	scaler, _ := env.connectScaler()
 	recorder := orchestratortest.Watch(t, scaler)

@@ -138,7 +138,8 @@ func TestConformance(t *testing.T) {
 		env.startAgent()
 		scaler, relay := env.connectScaler()
 		return orchestratortest.Fixture{
-			Orchestrator: scaler, OneReplicaFunction: "single", TwoReplicaFunction: "pair", InterruptWatch: func() { relay.Cut(0) },
+			Orchestrator: scaler, OneReplicaFunction: "single", TwoReplicaFunction: "pair",
+			InterruptWatch: func() { relay.Cut(0) },
 		}
 	})
 }

@@ -184,7 +184,8 @@ func TestStopSendsTimeoutOnlyFromLabel(t *testing.T) {
 		"the container's own timeout of -1 is left to the engine": {config: container.Config{StopTimeout: new(-1)}},
 		"a label": {config: container.Config{StopTimeout: new(-1), Labels: label}, wantTimeoutParam: "20"},
 		"a label with a unit": {
-			config: container.Config{Labels: map[string]string{function.AnnotationStopTimeoutSeconds: "2m"}}, wantTimeoutParam: "120",
+			config:           container.Config{Labels: map[string]string{function.AnnotationStopTimeoutSeconds: "2m"}},
+			wantTimeoutParam: "120",
 		},
 		"Podman has no default": {isPodman: true, wantTimeoutParam: "10"},
 	} {

@@ -137,7 +137,9 @@ done 2>/dev/null
 exit 0`
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), checkKillTimeout)
 	defer cancel()
-	_, exitCode, err := e.execCommand(ctx, id, client.ExecCreateOptions{Cmd: []string{"/bin/sh", "-c", script, markerEnvVar}})
+	_, exitCode, err := e.execCommand(ctx, id, client.ExecCreateOptions{
+		Cmd: []string{"/bin/sh", "-c", script, markerEnvVar},
+	})
 	return err == nil && exitCode == 0
 }
 

@@ -35,7 +35,8 @@ func TestRunStateFromContainer(t *testing.T) {
 		}, false},
 		"running after an engine restart": {
 			container.State{
-				Status: container.StateRunning, Running: true, StartedAt: formatTime(finishedAt), FinishedAt: formatTime(finishedAt),
+				Status: container.StateRunning, Running: true, StartedAt: formatTime(finishedAt),
+				FinishedAt: formatTime(finishedAt),
 			}, 0,
 			wire.LocalRun{State: wire.LocalRunRunning, Attempts: 2, StartedUnixMs: createdAt.UnixMilli()}, false,
 		},
@@ -54,7 +55,8 @@ func TestRunStateFromContainer(t *testing.T) {
 			}, false,
 		},
 		"succeeded": {exitedState(0, finishedAt), 1, wire.LocalRun{
-			State: wire.LocalRunSucceeded, Attempts: 2, StartedUnixMs: createdAt.UnixMilli(), EndedUnixMs: finishedAt.UnixMilli(),
+			State: wire.LocalRunSucceeded, Attempts: 2, StartedUnixMs: createdAt.UnixMilli(),
+			EndedUnixMs: finishedAt.UnixMilli(),
 		}, false},
 		"failed too often": {
 			oomKilledState, 2, wire.LocalRun{
@@ -131,7 +133,8 @@ func TestRunDeadline(t *testing.T) {
 		expired, remaining := checkDeadline(inspected)
 		state, _ := runStateOf(inspected, nil)
 		pastDeadline := strings.HasPrefix(state.Detail, job.PastDeadline)
-		if expired != c.wantStop || (remaining > 0) != c.wantRecheck || state.State != c.wantState || pastDeadline != c.wantPastDeadline {
+		if expired != c.wantStop || (remaining > 0) != c.wantRecheck || state.State != c.wantState ||
+			pastDeadline != c.wantPastDeadline {
 			t.Errorf("%s: stop %t, again in %v, %+v", name, expired, remaining, state)
 		}
 	}

@@ -63,7 +63,8 @@ func (d *Driver) updateReadiness(w *workload, info *containerInfo) {
 		r.isReady = false
 	case info.health == healthy && (r.wasReady || !info.isProbeFromLabel):
 		r.isReady = true
-	case info.health == noHealthCheck && (info.port == 0 || info.address == "") || info.isProbeFromLabel && info.probe.None:
+	case info.health == noHealthCheck && (info.port == 0 || info.address == "") ||
+		info.isProbeFromLabel && info.probe.None:
 		r.isReady = true // there is nothing to probe
 	case r.wasReady:
 		r.isReady = true // it was paused, or its health check has not run yet

@@ -54,8 +54,9 @@ type runManager struct {
 
 func newRunManager(o Options, e *engine, ownProjectAndNetworks func() (string, []string)) *runManager {
 	return &runManager{
-		engine: e, log: o.Log, stateDir: o.StateDir, namespace: o.Namespace, configuredJobs: o.Jobs, ownProjectAndNetworks: ownProjectAndNetworks,
-		ledger: ledger.NewRuns(o.Log), initialSyncDone: make(chan struct{}),
+		engine: e, log: o.Log, stateDir: o.StateDir, namespace: o.Namespace, configuredJobs: o.Jobs,
+		ownProjectAndNetworks: ownProjectAndNetworks,
+		ledger:                ledger.NewRuns(o.Log), initialSyncDone: make(chan struct{}),
 		requestSlots:     make(chan struct{}, maxConcurrentRequests),
 		functionsChanged: notify.New(), templates: map[string]*jobTemplate{}, runs: map[string]*jobRun{},
 	}
@@ -262,7 +263,8 @@ func (r *runManager) loadJobs(ctx context.Context, ids []string) error {
 			r.log.Warn("container is not a valid job", "container", c.Name, "err", err)
 			continue
 		}
-		if _, hasDependsOnLabel := c.Config.Labels[job.AnnotationDependsOn]; !hasDependsOnLabel && c.Config.Labels[composeDependsOn] != "" {
+		if _, hasDependsOnLabel := c.Config.Labels[job.AnnotationDependsOn]; !hasDependsOnLabel &&
+			c.Config.Labels[composeDependsOn] != "" {
 			t.configuration.DependsOn = r.functionDependencies(ctx, c.Config.Labels[composeProject],
 				c.Config.Labels[composeDependsOn])
 		}
@@ -297,7 +299,8 @@ func (r *runManager) loadJobs(ctx context.Context, ids []string) error {
 // takesPrecedence reports whether a wins over b when both define the same job. A container of the agent's own
 // project wins, and otherwise the older one.
 func takesPrecedence(a, b *container.InspectResponse, project string) bool {
-	if aIsInOwnProject := a.Config.Labels[composeProject] == project; aIsInOwnProject != (b.Config.Labels[composeProject] == project) {
+	if aIsInOwnProject := a.Config.Labels[composeProject] == project; aIsInOwnProject !=
+		(b.Config.Labels[composeProject] == project) {
 		return aIsInOwnProject
 	}
 	return a.Created < b.Created

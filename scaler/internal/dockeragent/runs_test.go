@@ -78,7 +78,9 @@ func (r *runRecorder) RunDeleted(name string)   { r.applyChange(func() { delete(
 func (r *runRecorder) RunsLost(error)           {}
 
 // waitForRun waits until the named run satisfies match, and returns it.
-func (r *runRecorder) waitForRun(t *testing.T, name, description string, match func(orchestrator.Run) bool) orchestrator.Run {
+func (r *runRecorder) waitForRun(
+	t *testing.T, name, description string, match func(orchestrator.Run) bool,
+) orchestrator.Run {
 	t.Helper()
 	for timeout := time.After(time.Minute); ; {
 		r.mu.Lock()
@@ -189,7 +191,8 @@ func TestRunCopiesJobContainer(t *testing.T) {
 		"too many retries":      {BackoffLimit: job.MaxBackoffLimit + 1},
 		"a variable with a NUL": {Environments: []job.Variable{{Name: "A", Value: "\x00"}}},
 	} {
-		if err := scaler.StartRun(t.Context(), newRunRequest("report", forbiddenRun)); !errors.Is(err, orchestrator.ErrRefused) {
+		if err := scaler.StartRun(t.Context(), newRunRequest("report", forbiddenRun)); !errors.Is(err,
+			orchestrator.ErrRefused) {
 			t.Errorf("%s: %v", description, err)
 		}
 	}
@@ -198,7 +201,8 @@ func TestRunCopiesJobContainer(t *testing.T) {
 	if err := scaler.StartRun(t.Context(), misnamedRequest); !errors.Is(err, orchestrator.ErrRefused) {
 		t.Errorf("a run name that does not match its ID: %v", err)
 	}
-	if err := scaler.DropRun(t.Context(), misnamedRequest.Name, 1); err != nil || env.inspect(misnamedRequest.Name) == nil {
+	if err := scaler.DropRun(t.Context(), misnamedRequest.Name, 1); err != nil ||
+		env.inspect(misnamedRequest.Name) == nil {
 		t.Errorf("dropping a container that is not a run: %v", err)
 	}
 }
@@ -220,8 +224,11 @@ func TestRunIsStoppedAtDeadline(t *testing.T) {
 	}
 	expectDeadlineFailure(env.startRun(scaler, "endless", job.Run{BackoffLimit: 3, ActiveDeadlineSeconds: 2}))
 	adoptedRun := env.startRun(scaler, "endless", job.Run{ActiveDeadlineSeconds: 4})
-	recorder.waitForRun(t, adoptedRun, "running", func(r orchestrator.Run) bool { return r.Phase == orchestrator.RunRunning })
-	functionWatch := orchestratortest.Watch(t, scaler) // with a scaler connected, the agent leaves the run's container on exit
+	recorder.waitForRun(t, adoptedRun, "running", func(r orchestrator.Run) bool {
+		return r.Phase == orchestrator.RunRunning
+	})
+	// with a scaler connected, the agent leaves the run's container on exit
+	functionWatch := orchestratortest.Watch(t, scaler)
 	functionWatch.WaitForSnapshotAfter(t, 0)
 	stopAgent()
 	env.startAgent()
@@ -244,7 +251,8 @@ func TestUnstartableRunsReportReason(t *testing.T) {
 	env.startAgent()
 	scaler, _ := env.connectScaler()
 	recorder := recordRuns(t, scaler)
-	missingImageRun, missingProgramRun := env.startRun(scaler, "imageless", job.Run{}), env.startRun(scaler, "wordless", job.Run{})
+	missingImageRun := env.startRun(scaler, "imageless", job.Run{})
+	missingProgramRun := env.startRun(scaler, "wordless", job.Run{})
 	if run := recorder.waitForRun(t, env.startRun(scaler, "fine", job.Run{Args: []string{"echo", "fine"}}), "over",
 		hasEnded); run.Output != "fine\n" {
 		t.Errorf("it ended as %+v", run)
@@ -316,7 +324,8 @@ func TestRunResultsOutliveContainers(t *testing.T) {
 	env.startAgent()
 	scaler, _ = env.connectScaler()
 	recorder := recordRuns(t, scaler)
-	if run := recorder.waitForRun(t, shortRun, "over", hasEnded); run.Phase != orchestrator.RunSucceeded || run.Output == "" {
+	if run := recorder.waitForRun(t, shortRun, "over", hasEnded); run.Phase != orchestrator.RunSucceeded ||
+		run.Output == "" {
 		t.Errorf("it ended as %+v", run)
 	}
 	if err := scaler.DropRun(t.Context(), shortRun, 1); err != nil {

@@ -91,7 +91,10 @@ func (d *Driver) saveState(userStopCutoff time.Time) {
 			}
 		})
 	}
-	state := savedState{StoppedByUser: idsWithCause(plan.CauseUser), Finished: idsWithCause(plan.CauseCompleted), ServerStartTimes: startTimes}
+	state := savedState{
+		StoppedByUser: idsWithCause(plan.CauseUser), Finished: idsWithCause(plan.CauseCompleted),
+		ServerStartTimes: startTimes,
+	}
 	encoded, err := json.Marshal(state)
 	if err == nil {
 		err = atomicfile.Write(filepath.Join(d.opts.StateDir, stateFileName), encoded)

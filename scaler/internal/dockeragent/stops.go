@@ -43,7 +43,8 @@ func (h stopHistory) estimateShutdownStart(now time.Time) time.Time {
 	windowStart := now.Add(-engineShutdownWindow)
 	earliestStart := windowStart
 	for _, span := range h {
-		if candidate := span.signaledAt.Add(-maxShutdownSignalDelay); span.stoppedAt.After(windowStart) && candidate.Before(earliestStart) {
+		if candidate := span.signaledAt.Add(-maxShutdownSignalDelay); span.stoppedAt.After(windowStart) &&
+			candidate.Before(earliestStart) {
 			earliestStart = candidate
 		}
 	}

@@ -103,7 +103,8 @@ func (e *engine) readStats(ctx context.Context, id string) (localapi.Reading, er
 // workingSetBytes returns the memory that `docker stats` shows, which excludes the inactive page cache.
 // cgroups v1 and v2 use different names for that cache.
 func workingSetBytes(m *container.MemoryStats) int64 {
-	if inactiveCacheBytes := cmp.Or(m.Stats["total_inactive_file"], m.Stats["inactive_file"]); inactiveCacheBytes < m.Usage {
+	if inactiveCacheBytes := cmp.Or(m.Stats["total_inactive_file"],
+		m.Stats["inactive_file"]); inactiveCacheBytes < m.Usage {
 		return int64(m.Usage - inactiveCacheBytes)
 	}
 	return int64(m.Usage)

@@ -45,7 +45,8 @@ func TestUsageCoversOnlyReadyContainers(t *testing.T) {
 	})
 	t.Logf("figure containers that hold 100 MB: %+v", usageByFunction)
 	for name, resources := range usageByFunction {
-		if name == "sleeps" || resources.Memory < 100e6 || resources.Memory > 120e6 || resources.KeepsMemory != (name == "pauses") {
+		if name == "sleeps" || resources.Memory < 100e6 || resources.Memory > 120e6 ||
+			resources.KeepsMemory != (name == "pauses") {
 			t.Errorf("%s: %+v", name, resources)
 		}
 	}

@@ -275,7 +275,9 @@ func (d *Driver) updateContainer(id string, info *containerInfo, fullSync bool) 
 	w := d.workloads[info.workloadKey()]
 	isNewWorkload := w == nil
 	if isNewWorkload {
-		w = &workload{workloadKey: info.workloadKey(), containers: map[string]*containerInfo{}, readiness: map[string]*readiness{}}
+		w = &workload{
+			workloadKey: info.workloadKey(), containers: map[string]*containerInfo{}, readiness: map[string]*readiness{},
+		}
 		d.workloads[w.workloadKey] = w
 	}
 	old := w.containers[id]
@@ -289,7 +291,8 @@ func (d *Driver) updateContainer(id string, info *containerInfo, fullSync bool) 
 		return
 	}
 	if !info.state.IsClone {
-		w.plan.AdjustAfterUserStart(time.Now(), previousReplicas, w.replicasAtStart(), old == nil || old.state.StartedAt.IsZero())
+		w.plan.AdjustAfterUserStart(time.Now(), previousReplicas, w.replicasAtStart(),
+			old == nil || old.state.StartedAt.IsZero())
 	}
 	if isNewWorkload {
 		d.republishProject(w)
@@ -309,7 +312,8 @@ func (info *containerInfo) workloadKey() workloadKey {
 // process creates, are functions, although they are also marked as one-off.
 func (d *Driver) isManagedFunction(info *containerInfo) bool {
 	isOneOff := info.labels[composeOneOff] == "True" && !info.state.IsClone
-	return isFunction(info.labels) && info.namespace == d.opts.Namespace && !isOneOff && info.labels[labelDotnetTemplate] == ""
+	return isFunction(info.labels) && info.namespace == d.opts.Namespace && !isOneOff &&
+		info.labels[labelDotnetTemplate] == ""
 }
 
 // syncAll lists all function containers and refreshes those that may have changed.

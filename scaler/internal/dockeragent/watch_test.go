@@ -18,12 +18,18 @@ func TestFullSyncSkipsOnlyUnchangedSleepingContainers(t *testing.T) {
 	}{
 		"nothing changed":  {func(*listEntry, *containerInfo) {}, false, nil},
 		"a new connection": {func(*listEntry, *containerInfo) {}, true, []string{"shop"}},
-		"started":          {func(e *listEntry, _ *containerInfo) { e.State = container.StateRunning }, false, []string{"shop"}},
-		"renamed":          {func(e *listEntry, _ *containerInfo) { e.Names = []string{"/store"} }, false, []string{"shop"}},
-		"replaced":         {func(e *listEntry, _ *containerInfo) { e.ID = "other" }, false, []string{"other", "shop"}},
-		"left its network": {func(e *listEntry, _ *containerInfo) { clear(e.NetworkSettings.Networks) }, false, []string{"shop"}},
+		"started": {func(e *listEntry, _ *containerInfo) {
+			e.State = container.StateRunning
+		}, false, []string{"shop"}},
+		"renamed":  {func(e *listEntry, _ *containerInfo) { e.Names = []string{"/store"} }, false, []string{"shop"}},
+		"replaced": {func(e *listEntry, _ *containerInfo) { e.ID = "other" }, false, []string{"other", "shop"}},
+		"left its network": {func(e *listEntry, _ *containerInfo) {
+			clear(e.NetworkSettings.Networks)
+		}, false, []string{"shop"}},
 		"networks unknown": {func(e *listEntry, _ *containerInfo) { e.NetworkSettings = nil }, false, []string{"shop"}},
-		"is misconfigured": {func(_ *listEntry, info *containerInfo) { info.problems = []string{"no port"} }, false, []string{"shop"}},
+		"is misconfigured": {func(_ *listEntry, info *containerInfo) {
+			info.problems = []string{"no port"}
+		}, false, []string{"shop"}},
 	} {
 		networks := func() map[string]*network.EndpointSettings {
 			return map[string]*network.EndpointSettings{"front": {}}

@@ -99,7 +99,8 @@ func (f *Function) nextAction(ctr *trackedContainer) (kind ActionKind, dueAt tim
 		// flight, so it may be killed to restart sooner.
 		killAt := ctr.startRequestedAt.Add(earlyKillDelay)
 		engineKillsAt := ctr.actionStartedAt.Add(ctr.StopTimeout)
-		return Kill, killAt, ctr.action == Stop && ctr.shouldRun && !ctr.killSent && engineKillsAt.Sub(killAt) > minTimeSavedByKill
+		return Kill, killAt, ctr.action == Stop && ctr.shouldRun && !ctr.killSent &&
+			engineKillsAt.Sub(killAt) > minTimeSavedByKill
 	}
 	switch {
 	case ctr.Status == Removing:
@@ -140,7 +141,7 @@ func (f *Function) RecordActionResult(now time.Time, a Action, errorText string)
 	ctr.lastError, ctr.nextActionAt = errorText, now.Add(backoff.Delay(ctr.failureCount))
 }
 
-// finishClone records the outcome of a Clone action, and schedules a retry if it failed.
+// finishClone records the outcome of a CreateClone action, and schedules a retry if it failed.
 func (f *Function) finishClone(now time.Time, a Action, errorText string) {
 	pending := f.pendingClones[a.Number]
 	if pending == nil {

@@ -115,7 +115,9 @@ func (f *Function) IsOrphaned() bool { return len(f.originals()) == 0 }
 
 // StoppedByUser reports whether the user stopped one of the originals and has not started it since.
 func (f *Function) StoppedByUser() bool {
-	return slices.ContainsFunc(f.originals(), func(ctr *trackedContainer) bool { return !ctr.shouldRun && ctr.stopCause == CauseUser })
+	return slices.ContainsFunc(f.originals(), func(ctr *trackedContainer) bool {
+		return !ctr.shouldRun && ctr.stopCause == CauseUser
+	})
 }
 
 // HasFinished reports whether the function ran to completion, that is, all its originals exited with code 0.
@@ -135,7 +137,8 @@ func (f *Function) StopCausesToSave(userStopCutoff time.Time) map[string]StopCau
 	for id, ctr := range f.containers {
 		switch {
 		case ctr.IsClone:
-		case !ctr.shouldRun && (ctr.stopCause == CauseCompleted || ctr.stopCause == CauseUser && ctr.signaledAt.Before(userStopCutoff)):
+		case !ctr.shouldRun &&
+			(ctr.stopCause == CauseCompleted || ctr.stopCause == CauseUser && ctr.signaledAt.Before(userStopCutoff)):
 			causes[id] = ctr.stopCause
 		case ctr.isServer:
 			causes[id] = CauseUnknownAfterReady
@@ -203,7 +206,8 @@ func (f *Function) Observe(now time.Time, c Container, savedCause StopCause, ful
 	isNewExit := c.hasExited() && !c.ExitedAt.Equal(ctr.classifiedExitAt)
 	// The user started it, and it exited before it was observed running.
 	missedStart := isNewExit && !ctr.shouldRun && !ctr.actionInProgress && !fullSync && !c.StartedAt.Equal(old.StartedAt)
-	if isNewExit && (ctr.shouldRun || missedStart) && !ctr.actionInProgress && !fullSync && !ctr.diedAt.After(c.StartedAt) {
+	if isNewExit && (ctr.shouldRun || missedStart) && !ctr.actionInProgress && !fullSync &&
+		!ctr.diedAt.After(c.StartedAt) {
 		return // its events will show who stopped it, and trigger another Observe
 	}
 	ctr.Container = c
@@ -239,7 +243,8 @@ func (f *Function) IsAsleep(id string) bool {
 // addContainer starts tracking a container. It is wanted if it is running.
 func (f *Function) addContainer(now time.Time, c Container, savedCause StopCause) {
 	ctr := &trackedContainer{
-		Container: c, shouldRun: c.isUp(), stopCause: savedCause, classifiedExitAt: c.ExitedAt, isServer: c.WasReady || savedCause == CauseUnknownAfterReady,
+		Container: c, shouldRun: c.isUp(), stopCause: savedCause, classifiedExitAt: c.ExitedAt,
+		isServer: c.WasReady || savedCause == CauseUnknownAfterReady,
 	}
 	if f.containers == nil {
 		f.containers, f.pendingClones = map[string]*trackedContainer{}, map[int]*pendingClone{}
@@ -254,7 +259,8 @@ func (f *Function) addContainer(now time.Time, c Container, savedCause StopCause
 		ctr.shouldRun = true
 	case ctr.shouldRun:
 		ctr.stopCause = CauseUnknown
-	case c.hasExited() && savedCause == CauseUnknown && c.ExitCode == 0 && !c.AlwaysRestarts && c.ExitedAt.Sub(c.StartedAt) < f.IdleTimeout:
+	case c.hasExited() && savedCause == CauseUnknown && c.ExitCode == 0 && !c.AlwaysRestarts &&
+		c.ExitedAt.Sub(c.StartedAt) < f.IdleTimeout:
 		ctr.stopCause = CausePresumedCompleted
 	}
 }
@@ -294,8 +300,8 @@ func (f *Function) RecordTerminationSignal(id string, at time.Time) {
 	}
 }
 
-// RecordUnknownSignal records a signal whose number the engine (Podman) does not report. It counts as a termination signal
-// if the container exits within its grace period.
+// RecordUnknownSignal records a signal whose number the engine (Podman) does not report. It counts as a
+// termination signal if the container exits within its grace period.
 func (f *Function) RecordUnknownSignal(id string, at time.Time) {
 	if ctr := f.containers[id]; ctr != nil {
 		ctr.unknownSignalAt = at
@@ -403,7 +409,9 @@ func (f *Function) ForceStop() {
 // scaled to replicasAtStart, as after a wake. If the user has added an original (isFirstStart) to a function
 // that already had that many replicas, one clone is removed in exchange.
 func (f *Function) AdjustAfterUserStart(now time.Time, previousReplicas, replicasAtStart int, isFirstStart bool) {
-	wanted, cloneCount := f.DesiredReplicas(), len(f.pendingClones)+len(f.sortedContainers(func(ctr *trackedContainer) bool {
+	wanted, cloneCount := f.DesiredReplicas(), len(f.pendingClones)+len(f.sortedContainers(func(
+		ctr *trackedContainer,
+	) bool {
 		return ctr.shouldRun && ctr.IsClone
 	}))
 	switch {
@@ -495,7 +503,8 @@ func (f *Function) Replicas() []Replica {
 	for _, ctr := range f.sortedContainers(func(ctr *trackedContainer) bool { return ctr.shouldRun || ctr.isUp() }) {
 		r := Replica{ID: ctr.ID, Name: ctr.Name, PauseCount: ctr.pauseCount}
 		switch {
-		case ctr.isUp() && ctr.shouldRun && ctr.Status == Running && !ctr.signaledAt.After(ctr.StartedAt) && !ctr.isStopping():
+		case ctr.isUp() && ctr.shouldRun && ctr.Status == Running && !ctr.signaledAt.After(ctr.StartedAt) &&
+			!ctr.isStopping():
 			r.Phase = Up
 		case ctr.isUp() && (!ctr.shouldRun || ctr.Status == Running):
 			r.Phase = Stopping
@@ -508,7 +517,9 @@ func (f *Function) Replicas() []Replica {
 		replicas = append(replicas, Replica{Name: f.CloneName(n), Phase: Waiting, Detail: f.pendingClones[n].lastError})
 	}
 	if f.isScaleCapped && f.DesiredReplicas() > 0 {
-		replicas = append(replicas, Replica{Name: f.CloneName(f.nextFreeNumber()), Phase: Uncreatable, Detail: f.UnclonableReason})
+		replicas = append(replicas, Replica{
+			Name: f.CloneName(f.nextFreeNumber()), Phase: Uncreatable, Detail: f.UnclonableReason,
+		})
 	}
 	return replicas
 }

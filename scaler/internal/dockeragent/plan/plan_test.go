@@ -27,7 +27,8 @@ type simulation struct {
 
 func newSimulation(t *testing.T) *simulation {
 	return &simulation{
-		t: t, function: Function{IdleTimeout: 5 * time.Minute, SettingsHash: "h"}, now: startTime, containers: map[string]*Container{},
+		t: t, function: Function{IdleTimeout: 5 * time.Minute, SettingsHash: "h"}, now: startTime,
+		containers: map[string]*Container{},
 	}
 }
 
@@ -104,7 +105,8 @@ func (sim *simulation) execute(a Action) {
 	if a.Kind == CreateClone {
 		id := fmt.Sprintf("clone%d", a.Number)
 		sim.containers[id] = &Container{
-			ID: id, Name: sim.function.CloneName(a.Number), IsClone: true, Number: a.Number, SettingsHash: sim.function.SettingsHash, Status: Created,
+			ID: id, Name: sim.function.CloneName(a.Number), IsClone: true, Number: a.Number,
+			SettingsHash: sim.function.SettingsHash, Status: Created,
 		}
 		sim.observe(id)
 		sim.function.RecordActionResult(sim.now, a, "")
@@ -237,7 +239,8 @@ func TestUserActionsTakePrecedence(t *testing.T) {
 			sim.observe("a")
 		}},
 		"starts a sleeping container": {
-			wantReplicas: 1, userAction: func(sim *simulation) { sim.scale(0).advance(0).start("a") }, wantActions: []string{"stop a"},
+			wantReplicas: 1, userAction: func(sim *simulation) { sim.scale(0).advance(0).start("a") },
+			wantActions: []string{"stop a"},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -304,20 +307,28 @@ func TestExitWhileAgentWasDown(t *testing.T) {
 		wantFinished bool
 		startsOnWake bool // a wake starts it
 	}{
-		"a migration exited early":            {container: exitedAfter(time.Second), wantFinished: true, startsOnWake: true},
-		"a server was put to sleep":           {container: exitedAfter(time.Hour), startsOnWake: true},
-		"a server exited early":               {container: exitedAfter(time.Second), savedCause: CauseUnknownAfterReady, startsOnWake: true},
-		"a migration that was seen to finish": {container: exitedAfter(time.Hour), savedCause: CauseCompleted, wantFinished: true},
-		"stopped by the user":                 {container: exitedAfter(time.Second), savedCause: CauseUser, startsOnWake: true},
+		"a migration exited early":  {container: exitedAfter(time.Second), wantFinished: true, startsOnWake: true},
+		"a server was put to sleep": {container: exitedAfter(time.Hour), startsOnWake: true},
+		"a server exited early": {
+			container: exitedAfter(time.Second), savedCause: CauseUnknownAfterReady, startsOnWake: true,
+		},
+		"a migration that was seen to finish": {
+			container: exitedAfter(time.Hour), savedCause: CauseCompleted, wantFinished: true,
+		},
+		"stopped by the user": {
+			container: exitedAfter(time.Second), savedCause: CauseUser, startsOnWake: true,
+		},
 		"a server with restart: always": {
-			container: func() Container { c := exitedAfter(time.Second); c.AlwaysRestarts = true; return c }(), startsOnWake: true,
+			container:    func() Container { c := exitedAfter(time.Second); c.AlwaysRestarts = true; return c }(),
+			startsOnWake: true,
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			f := Function{IdleTimeout: 5 * time.Minute}
 			f.Observe(startTime, test.container, test.savedCause, true)
-			if f.HasFinished() != test.wantFinished || f.StoppedByUser() != (test.savedCause == CauseUser) || f.DesiredReplicas() != 0 {
+			if f.HasFinished() != test.wantFinished || f.StoppedByUser() != (test.savedCause == CauseUser) ||
+				f.DesiredReplicas() != 0 {
 				t.Errorf("finished %v, stopped by its user %v, wanted %d", f.HasFinished(), f.StoppedByUser(), f.DesiredReplicas())
 			}
 			f.Scale(startTime, 1, nil)
@@ -352,7 +363,8 @@ func TestWakeDuringSlowStopKillsContainer(t *testing.T) {
 	}
 	sim.now = sim.now.Add(2 * time.Second)
 	sim.scale(1)
-	if earlyActions, next := sim.function.NextActions(sim.now); len(earlyActions) != 0 || !next.Equal(sim.now.Add(earlyKillDelay)) {
+	if earlyActions, next := sim.function.NextActions(sim.now); len(earlyActions) != 0 ||
+		!next.Equal(sim.now.Add(earlyKillDelay)) {
 		t.Fatalf("%v, next at %v", earlyActions, next)
 	}
 	sim.now = sim.now.Add(earlyKillDelay)
@@ -384,7 +396,8 @@ func TestUnclonableFunctionReportsReason(t *testing.T) {
 	sim := newSimulation(t).createAndStart("a")
 	sim.function.UnclonableReason = "it writes to a volume"
 	sim.scale(3).advance(time.Hour).expect(1)
-	if r := sim.function.Replicas(); len(r) != 2 || r[1].Phase != Uncreatable || r[1].Detail != sim.function.UnclonableReason {
+	if r := sim.function.Replicas(); len(r) != 2 || r[1].Phase != Uncreatable ||
+		r[1].Detail != sim.function.UnclonableReason {
 		t.Errorf("%+v", r)
 	}
 }
@@ -422,7 +435,8 @@ func TestComposeRecreatesContainer(t *testing.T) {
 	sim = newSimulation(t).createAndStart("a").exit("a", 0, true)
 	sim.containers["a"].IsBeingRecreated = true
 	sim.observe("a")
-	sim.advance(recreateTimeout).scale(1).advance(0).expect(1, "start a") // after the timeout, Compose is presumed to have failed
+	// after the timeout, Compose is presumed to have failed
+	sim.advance(recreateTimeout).scale(1).advance(0).expect(1, "start a")
 }
 
 // Podman sends a cleanup event after each exit, and a second one for a requested stop.
@@ -472,7 +486,9 @@ func TestStoppingContainerGetsNoCalls(t *testing.T) {
 	t.Parallel()
 	at := time.Unix(1000, 0)
 	f := &Function{}
-	f.Observe(at, Container{ID: "a", Name: "a", Status: Running, StartedAt: at, StopTimeout: 10 * time.Second}, CauseUnknown, true)
+	f.Observe(at, Container{
+		ID: "a", Name: "a", Status: Running, StartedAt: at, StopTimeout: 10 * time.Second,
+	}, CauseUnknown, true)
 	f.Scale(at, 0, nil)
 	if actions, _ := f.NextActions(at); len(actions) != 1 || actions[0].Kind != Stop {
 		t.Fatalf("it is not stopped: %+v", actions)

@@ -138,7 +138,8 @@ func TestConformance(t *testing.T) {
 		relay := orchestratortest.NewRelay(t, "unix", filepath.Join(stateDir, wire.LocalSocket))
 		return orchestratortest.Fixture{
 			Orchestrator:       newDriver(t, relay.Address, readToken(t, stateDir)),
-			OneReplicaFunction: "single", TwoReplicaFunction: "pair", Component: "edge-0", InterruptWatch: func() { relay.Cut(0) },
+			OneReplicaFunction: "single", TwoReplicaFunction: "pair", Component: "edge-0",
+			InterruptWatch: func() { relay.Cut(0) },
 		}
 	})
 }

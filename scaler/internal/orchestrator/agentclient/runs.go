@@ -212,8 +212,9 @@ func runFromWire(wireRun *wire.LocalRun) orchestrator.Run {
 	return orchestrator.Run{
 		Name: wireRun.Name, ID: wireRun.ID, Job: wireRun.Job, Phase: runPhases[wireRun.State], Attempts: wireRun.Attempts,
 		ExitCode: wireRun.ExitCode, Detail: wireRun.Detail,
-		NoImage: wireRun.NoImage, Host: wireRun.Host, AddressPending: wireRun.Arriving, Started: timeFromUnixMs(wireRun.StartedUnixMs),
-		Ended: timeFromUnixMs(wireRun.EndedUnixMs), Output: wireRun.Output,
+		NoImage: wireRun.NoImage, Host: wireRun.Host, AddressPending: wireRun.Arriving,
+		Started: timeFromUnixMs(wireRun.StartedUnixMs),
+		Ended:   timeFromUnixMs(wireRun.EndedUnixMs), Output: wireRun.Output,
 	}
 }
 

@@ -44,7 +44,9 @@ type eventHandler interface {
 }
 
 // watch streams events from path and reconnects until ctx is done. Each connection gets a new handler.
-func (d *Driver) watch(ctx context.Context, path string, newHandler func() eventHandler, onDisconnect func(error)) error {
+func (d *Driver) watch(
+	ctx context.Context, path string, newHandler func() eventHandler, onDisconnect func(error),
+) error {
 	backoff := minBackoff
 	for {
 		gotSnapshot, err := d.watchOnce(ctx, path, newHandler())
@@ -152,7 +154,9 @@ func (w *workloadEventHandler) handleEvent(event wire.LocalEvent) (bufferedCount
 		delete(w.snapshotWorkloads, event.Name)
 	case wire.LocalEventComponent:
 		if event.Component != nil {
-			w.snapshotComponents[event.Component.Name] = orchestrator.Component{Name: event.Component.Name, Alive: event.Component.Alive}
+			w.snapshotComponents[event.Component.Name] = orchestrator.Component{
+				Name: event.Component.Name, Alive: event.Component.Alive,
+			}
 		}
 	case wire.LocalEventSynced:
 		w.snapshotDelivered = true

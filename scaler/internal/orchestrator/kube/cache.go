@@ -115,16 +115,18 @@ func newClusterCache(namespace string) *clusterCache {
 	return &clusterCache{
 		namespace: namespace, workloads: map[workloadRef]*workloadObject{}, pods: map[string]*trackedPod{},
 		podsByOwner: map[workloadRef]map[string]*trackedPod{},
-		autoscalers: map[string]*autoscaler{}, autoscalerByTarget: map[workloadRef]*autoscaler{}, dotnetInstalls: map[string]string{},
-		services: map[string][]*servicePort{}, servicesByLabel: map[string][]*servicePort{},
+		autoscalers: map[string]*autoscaler{}, autoscalerByTarget: map[workloadRef]*autoscaler{},
+		dotnetInstalls: map[string]string{},
+		services:       map[string][]*servicePort{}, servicesByLabel: map[string][]*servicePort{},
 		servicesForbidden: map[string]bool{}, podPatchForbidden: map[string]bool{}, podCreateErrors: map[workloadRef]string{},
-		ownPodRequests: map[string]podRequests{}, replicaChanges: map[workloadRef][]replicaChange{}, unscalableOwners: map[string]workloadRef{},
+		ownPodRequests: map[string]podRequests{}, replicaChanges: map[workloadRef][]replicaChange{},
+		unscalableOwners: map[string]workloadRef{},
 	}
 }
 
 // functionName returns the name under which a workload is called.
-func (v *clusterCache) functionName(r workloadRef) string {
-	if v.namespace == "" {
+func (cluster *clusterCache) functionName(r workloadRef) string {
+	if cluster.namespace == "" {
 		return r.name + "." + r.namespace
 	}
 	return r.name
@@ -132,8 +134,8 @@ func (v *clusterCache) functionName(r workloadRef) string {
 
 // findFunction returns the workload behind a function name, or nil. A Deployment takes precedence over a
 // StatefulSet of the same name.
-func (v *clusterCache) findFunction(name string) *workloadObject {
-	namespace := v.namespace
+func (cluster *clusterCache) findFunction(name string) *workloadObject {
+	namespace := cluster.namespace
 	if namespace == "" {
 		dot := strings.LastIndexByte(name, '.') // a namespace has no dot
 		if dot < 0 {
@@ -142,7 +144,7 @@ func (v *clusterCache) findFunction(name string) *workloadObject {
 		name, namespace = name[:dot], name[dot+1:]
 	}
 	for _, kind := range []string{kindDeployment, kindStatefulSet} {
-		if o := v.workloads[workloadRef{namespace, kind, name}]; o != nil && function.IsFunction(o.annotations) {
+		if o := cluster.workloads[workloadRef{namespace, kind, name}]; o != nil && function.IsFunction(o.annotations) {
 			return o
 		}
 	}
@@ -176,7 +178,8 @@ func objectFromDeployment(d *appsv1.Deployment) *workloadObject {
 		resourceVersion: d.ResourceVersion,
 		replicas:        replicasOrDefault(d.Spec.Replicas),
 		annotations:     relevantAnnotations(d.Annotations, d.Spec.Template.Annotations),
-		createdAt:       d.CreationTimestamp.Time, podCreateError: deploymentPodCreateError(d), requests: requestsOf(&d.Spec.Template.Spec),
+		createdAt:       d.CreationTimestamp.Time, podCreateError: deploymentPodCreateError(d),
+		requests:  requestsOf(&d.Spec.Template.Spec),
 		podLabels: d.Spec.Template.Labels, containerNames: containerNames(d.Spec.Template.Spec.Containers),
 		templateHash:      templateHash(&d.Spec.Template),
 		replicasOwnership: readReplicasOwnership(&d.ObjectMeta),
@@ -237,44 +240,45 @@ func autoscalerFromHPA(h *autoscalingv2.HorizontalPodAutoscaler) *autoscaler {
 
 // putObject stores o unless the cache has a newer generation, which happens when the response to a request
 // arrives before the watch's older events.
-func (v *clusterCache) putObject(o *workloadObject) (changed []workloadRef) {
-	if old := v.workloads[o.workloadRef]; v.onMisannotated != nil && (old == nil || old.generation != o.generation) {
+func (cluster *clusterCache) putObject(o *workloadObject) (changed []workloadRef) {
+	if old := cluster.workloads[o.workloadRef]; cluster.onMisannotated != nil &&
+		(old == nil || old.generation != o.generation) {
 		if reason := function.DiagnoseFunctionAnnotation(o.annotations); reason != "" {
-			v.onMisannotated(o.workloadRef, reason)
+			cluster.onMisannotated(o.workloadRef, reason)
 		}
 	}
-	if old := v.workloads[o.workloadRef]; old != nil && old.uid == o.uid {
+	if old := cluster.workloads[o.workloadRef]; old != nil && old.uid == o.uid {
 		if old.generation > o.generation {
 			return nil
 		}
-		v.recordReplicaChange(old, o)
+		cluster.recordReplicaChange(old, o)
 		o.previousContainerNames = old.previousContainerNames
 		if !slices.Equal(old.containerNames, o.containerNames) {
 			o.previousContainerNames = old.containerNames
 		}
 	}
-	v.workloads[o.workloadRef] = o
+	cluster.workloads[o.workloadRef] = o
 	changed = append(changed, o.workloadRef)
-	if o.dotnetImage != "" && v.dotnetInstalls[o.namespace] == "" {
-		v.dotnetInstalls[o.namespace] = o.name
-		changed = v.workloadsIn(o.namespace)
+	if o.dotnetImage != "" && cluster.dotnetInstalls[o.namespace] == "" {
+		cluster.dotnetInstalls[o.namespace] = o.name
+		changed = cluster.workloadsIn(o.namespace)
 	}
 	return changed
 }
 
-func (v *clusterCache) removeObject(r workloadRef) (changed []workloadRef) {
-	delete(v.workloads, r)
-	delete(v.podCreateErrors, r)
-	delete(v.replicaChanges, r)
-	if r.kind == kindStatefulSet && v.dotnetInstalls[r.namespace] == r.name {
-		delete(v.dotnetInstalls, r.namespace)
-		return append(v.workloadsIn(r.namespace), r)
+func (cluster *clusterCache) removeObject(r workloadRef) (changed []workloadRef) {
+	delete(cluster.workloads, r)
+	delete(cluster.podCreateErrors, r)
+	delete(cluster.replicaChanges, r)
+	if r.kind == kindStatefulSet && cluster.dotnetInstalls[r.namespace] == r.name {
+		delete(cluster.dotnetInstalls, r.namespace)
+		return append(cluster.workloadsIn(r.namespace), r)
 	}
 	return []workloadRef{r}
 }
 
-func (v *clusterCache) workloadsIn(namespace string) (refs []workloadRef) {
-	for r := range v.workloads {
+func (cluster *clusterCache) workloadsIn(namespace string) (refs []workloadRef) {
+	for r := range cluster.workloads {
 		if r.namespace == namespace {
 			refs = append(refs, r)
 		}
@@ -282,64 +286,64 @@ func (v *clusterCache) workloadsIn(namespace string) (refs []workloadRef) {
 	return refs
 }
 
-func (v *clusterCache) putPod(pod *corev1.Pod) []workloadRef {
+func (cluster *clusterCache) putPod(pod *corev1.Pod) []workloadRef {
 	key := pod.Namespace + "/" + pod.Name
 	owner, hasOwner := podOwner(pod)
-	old := v.pods[key]
-	defer v.recordUnscalableOwner(pod)
+	old := cluster.pods[key]
+	defer cluster.recordUnscalableOwner(pod)
 	if !hasOwner {
-		return v.removePod(pod.Namespace, pod.Name)
+		return cluster.removePod(pod.Namespace, pod.Name)
 	}
 	tracked := &trackedPod{pod: pod, owner: owner}
 	if old != nil {
 		tracked.lastReadyPod = old.lastReadyPod
 	}
-	if v.replicaOf(tracked).Phase == orchestrator.Ready {
+	if cluster.replicaOf(tracked).Phase == orchestrator.Ready {
 		tracked.lastReadyPod = pod
 	}
-	v.pods[key] = tracked
-	if v.podsByOwner[owner] == nil {
-		v.podsByOwner[owner] = map[string]*trackedPod{}
+	cluster.pods[key] = tracked
+	if cluster.podsByOwner[owner] == nil {
+		cluster.podsByOwner[owner] = map[string]*trackedPod{}
 	}
-	v.podsByOwner[owner][pod.Name] = tracked
+	cluster.podsByOwner[owner][pod.Name] = tracked
 	if old != nil && old.owner != owner { // the pod name was reused, as when a StatefulSet replaces a Deployment
-		delete(v.podsByOwner[old.owner], pod.Name)
+		delete(cluster.podsByOwner[old.owner], pod.Name)
 		return []workloadRef{owner, old.owner}
 	}
 	return []workloadRef{owner}
 }
 
-func (v *clusterCache) removePod(namespace, name string) []workloadRef {
+func (cluster *clusterCache) removePod(namespace, name string) []workloadRef {
 	key := namespace + "/" + name
-	delete(v.unscalableOwners, key)
-	old := v.pods[key]
+	delete(cluster.unscalableOwners, key)
+	old := cluster.pods[key]
 	if old == nil {
 		return nil
 	}
-	delete(v.pods, key)
-	delete(v.podsByOwner[old.owner], name)
-	if len(v.podsByOwner[old.owner]) == 0 {
-		delete(v.podsByOwner, old.owner)
+	delete(cluster.pods, key)
+	delete(cluster.podsByOwner[old.owner], name)
+	if len(cluster.podsByOwner[old.owner]) == 0 {
+		delete(cluster.podsByOwner, old.owner)
 	}
 	return []workloadRef{old.owner}
 }
 
-func (v *clusterCache) putAutoscaler(namespace string, a *autoscaler) []workloadRef {
-	changed := append(v.removeAutoscaler(namespace, a.name), a.target)
-	v.autoscalers[namespace+"/"+a.name] = a
-	v.autoscalerByTarget[a.target] = a
+func (cluster *clusterCache) putAutoscaler(namespace string, a *autoscaler) []workloadRef {
+	changed := append(cluster.removeAutoscaler(namespace, a.name), a.target)
+	cluster.autoscalers[namespace+"/"+a.name] = a
+	cluster.autoscalerByTarget[a.target] = a
 	return changed
 }
 
-func (v *clusterCache) removeAutoscaler(namespace, name string) []workloadRef {
+func (cluster *clusterCache) removeAutoscaler(namespace, name string) []workloadRef {
 	key := namespace + "/" + name
-	old := v.autoscalers[key]
+	old := cluster.autoscalers[key]
 	if old == nil {
 		return nil
 	}
-	delete(v.autoscalers, key)
-	if v.autoscalerByTarget[old.target] == old {
-		delete(v.autoscalerByTarget, old.target)
+	delete(cluster.autoscalers, key)
+	if cluster.autoscalerByTarget[old.target] == old {
+		delete(cluster.autoscalerByTarget, old.target)
 	}
 	return []workloadRef{old.target}
 }
@@ -347,37 +351,37 @@ func (v *clusterCache) removeAutoscaler(namespace, name string) []workloadRef {
 // putService stores a Service. It returns one port of the Service's old version and one of its new version.
 // Each carries that version's selector, so workloadsSelectedBy can find the workloads that the change
 // affects.
-func (v *clusterCache) putService(s *corev1.Service) []*servicePort {
-	changed := v.removeService(s.Namespace, s.Name)
+func (cluster *clusterCache) putService(s *corev1.Service) []*servicePort {
+	changed := cluster.removeService(s.Namespace, s.Name)
 	ports := candidatePorts(s)
 	if len(ports) == 0 {
 		return changed
 	}
-	v.services[s.Namespace+"/"+s.Name] = ports
+	cluster.services[s.Namespace+"/"+s.Name] = ports
 	indexKey := serviceIndexKey(ports[0])
-	v.servicesByLabel[indexKey] = append(v.servicesByLabel[indexKey], ports...)
+	cluster.servicesByLabel[indexKey] = append(cluster.servicesByLabel[indexKey], ports...)
 	return append(changed, ports[0])
 }
 
-func (v *clusterCache) removeService(namespace, name string) []*servicePort {
+func (cluster *clusterCache) removeService(namespace, name string) []*servicePort {
 	key := namespace + "/" + name
-	old := v.services[key]
+	old := cluster.services[key]
 	if len(old) == 0 {
 		return nil
 	}
-	delete(v.services, key)
+	delete(cluster.services, key)
 	indexKey := serviceIndexKey(old[0])
-	remaining := slices.DeleteFunc(v.servicesByLabel[indexKey], func(s *servicePort) bool { return s.name == name })
-	v.servicesByLabel[indexKey] = remaining
+	remaining := slices.DeleteFunc(cluster.servicesByLabel[indexKey], func(s *servicePort) bool { return s.name == name })
+	cluster.servicesByLabel[indexKey] = remaining
 	if len(remaining) == 0 {
-		delete(v.servicesByLabel, indexKey)
+		delete(cluster.servicesByLabel, indexKey)
 	}
 	return old[:1]
 }
 
 // workloadsSelectedBy returns the workloads whose pods one of the Services selects.
-func (v *clusterCache) workloadsSelectedBy(services []*servicePort) (refs []workloadRef) {
-	for r, o := range v.workloads {
+func (cluster *clusterCache) workloadsSelectedBy(services []*servicePort) (refs []workloadRef) {
+	for r, o := range cluster.workloads {
 		if slices.ContainsFunc(services, func(s *servicePort) bool {
 			return r.namespace == s.namespace && s.selects(o.podLabels)
 		}) {
@@ -395,9 +399,9 @@ func serviceIndexKey(s *servicePort) string {
 }
 
 // servicesOf returns the ports of the Services that select a workload's pods, best first.
-func (v *clusterCache) servicesOf(o *workloadObject) (ports []*servicePort) {
+func (cluster *clusterCache) servicesOf(o *workloadObject) (ports []*servicePort) {
 	for label, value := range o.podLabels {
-		for _, s := range v.servicesByLabel[o.namespace+"/"+label+"="+value] {
+		for _, s := range cluster.servicesByLabel[o.namespace+"/"+label+"="+value] {
 			if s.selects(o.podLabels) {
 				ports = append(ports, s)
 			}
@@ -408,20 +412,21 @@ func (v *clusterCache) servicesOf(o *workloadObject) (ports []*servicePort) {
 }
 
 // portHintsFor returns the port hints for a workload's pods. o is nil if the workload is not known yet.
-func (v *clusterCache) portHintsFor(o *workloadObject) portHints {
+func (cluster *clusterCache) portHintsFor(o *workloadObject) portHints {
 	if o == nil {
 		return portHints{}
 	}
 	//nolint:errcheck // 0 means unset
 	port, _ := strconv.ParseUint(strings.TrimSpace(o.annotations[function.AnnotationPort]), 10, 16)
 	return portHints{
-		annotatedPort: uint32(port), services: v.servicesOf(o), templateContainers: slices.Concat(o.containerNames, o.previousContainerNames),
+		annotatedPort: uint32(port), services: cluster.servicesOf(o),
+		templateContainers: slices.Concat(o.containerNames, o.previousContainerNames),
 	}
 }
 
 // replicaOf converts a pod to a Replica, using its owner's port hints.
-func (v *clusterCache) replicaOf(tracked *trackedPod) orchestrator.Replica {
-	return tracked.toReplica(v.portHintsFor(v.workloads[tracked.owner]))
+func (cluster *clusterCache) replicaOf(tracked *trackedPod) orchestrator.Replica {
+	return tracked.toReplica(cluster.portHintsFor(cluster.workloads[tracked.owner]))
 }
 
 func (p *trackedPod) toReplica(h portHints) orchestrator.Replica {
@@ -438,21 +443,21 @@ func overridesAutoscaler(o *workloadObject) bool {
 }
 
 // buildWorkload returns the Workload for r. ok is false if r does not exist or is not a function.
-func (v *clusterCache) buildWorkload(r workloadRef) (w orchestrator.Workload, ok bool) {
-	o := v.workloads[r]
+func (cluster *clusterCache) buildWorkload(r workloadRef) (w orchestrator.Workload, ok bool) {
+	o := cluster.workloads[r]
 	if o == nil || !function.IsFunction(o.annotations) {
 		return w, false
 	}
 	w = orchestrator.Workload{
-		Key: r.key(), Name: v.functionName(r), Namespace: r.namespace, Kind: r.kind, Annotations: o.annotations,
+		Key: r.key(), Name: cluster.functionName(r), Namespace: r.namespace, Kind: r.kind, Annotations: o.annotations,
 		Created: o.createdAt,
 		Wanted:  o.replicas, Revision: o.revision(), StartTimeout: o.progressDeadline, TemplateHash: o.templateHash,
 		NoScaleDown: o.noScaleDownReason(),
 	}
 	if o.replicas > 0 {
-		w.Refusal = cmp.Or(o.podCreateError, v.podCreateErrors[r])
+		w.Refusal = cmp.Or(o.podCreateError, cluster.podCreateErrors[r])
 	}
-	if a := v.autoscalerByTarget[r]; a != nil {
+	if a := cluster.autoscalerByTarget[r]; a != nil {
 		w.Autoscaler, w.AutoscalerMin = "HorizontalPodAutoscaler "+a.name, a.minReplicas
 		if a.isManagedByKEDA && !overridesAutoscaler(o) {
 			w.Fixed, w.FixedBy = true, fmt.Sprintf("managed by KEDA (HorizontalPodAutoscaler %s)", a.name)
@@ -462,26 +467,26 @@ func (v *clusterCache) buildWorkload(r workloadRef) (w orchestrator.Workload, ok
 			w.FixedBy = fmt.Sprintf("managed by HorizontalPodAutoscaler %s, which scales to 0 itself (minReplicas: 0)", a.name)
 		}
 	}
-	if dotnetName := v.dotnetInstalls[r.namespace]; dotnetName != "" {
+	if dotnetName := cluster.dotnetInstalls[r.namespace]; dotnetName != "" {
 		w.Fixed = true
 		w.FixedBy = fmt.Sprintf("an upstream SlimFaas runs in namespace %s (StatefulSet %s): remove it, two would fight",
 			r.namespace, dotnetName)
 	}
-	pods, hints := v.podsByOwner[r], v.portHintsFor(o)
+	pods, hints := cluster.podsByOwner[r], cluster.portHintsFor(o)
 	for _, name := range slices.Sorted(maps.Keys(pods)) {
 		w.Replicas = append(w.Replicas, pods[name].toReplica(hints))
 	}
 	flagMissingPort(w.Replicas)
-	if hints.annotatedPort == 0 && (v.servicesForbidden[r.namespace] || v.servicesForbidden[""]) {
+	if hints.annotatedPort == 0 && (cluster.servicesForbidden[r.namespace] || cluster.servicesForbidden[""]) {
 		w.Notes = append(w.Notes, "the scaler may not read Services, so the port to call is taken from the pods alone; "+
 			"let it get, list and watch them, or write "+function.AnnotationPort)
 	}
-	if r.kind == kindDeployment && o.annotations["SlimFaas/Scale"] != "" && v.isPodPatchForbidden(r.namespace) {
+	if r.kind == kindDeployment && o.annotations["SlimFaas/Scale"] != "" && cluster.isPodPatchForbidden(r.namespace) {
 		w.Notes = append(w.Notes, "Kubernetes chooses which of its pods go when it shrinks, and may choose one with calls; "+
 			"let the scaler mark them: component deletion-cost")
 	}
 	if !w.Fixed {
-		w.Notes = append(w.Notes, v.scalingWarnings(o, hints.services)...)
+		w.Notes = append(w.Notes, cluster.scalingWarnings(o, hints.services)...)
 	}
 	if o.startsPodsInOrder {
 		explainOrderedStart(w.Replicas, o.name)
@@ -491,8 +496,8 @@ func (v *clusterCache) buildWorkload(r workloadRef) (w orchestrator.Workload, ok
 
 // isPodPatchForbidden reports whether the scaler lacks the permission to set the pod deletion cost in
 // namespace.
-func (v *clusterCache) isPodPatchForbidden(namespace string) bool {
-	return v.podPatchForbidden[namespace] || v.podPatchForbidden[""]
+func (cluster *clusterCache) isPodPatchForbidden(namespace string) bool {
+	return cluster.podPatchForbidden[namespace] || cluster.podPatchForbidden[""]
 }
 
 // flagMissingPort marks replicas without a known port as Pending, and explains how to declare one.
@@ -518,10 +523,10 @@ func explainOrderedStart(replicas []orchestrator.Replica, statefulSetName string
 }
 
 // buildWorkloads returns the Workloads of all functions.
-func (v *clusterCache) buildWorkloads() []orchestrator.Workload {
-	workloads := make([]orchestrator.Workload, 0, len(v.workloads))
-	for r := range v.workloads {
-		if w, ok := v.buildWorkload(r); ok {
+func (cluster *clusterCache) buildWorkloads() []orchestrator.Workload {
+	workloads := make([]orchestrator.Workload, 0, len(cluster.workloads))
+	for r := range cluster.workloads {
+		if w, ok := cluster.buildWorkload(r); ok {
 			workloads = append(workloads, w)
 		}
 	}

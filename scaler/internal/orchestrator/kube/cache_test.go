@@ -40,43 +40,45 @@ func testStatefulSet(name, image string) *workloadObject {
 
 func TestWorkloadIncludesPodSeenBeforeIt(t *testing.T) {
 	t.Parallel()
-	v := newClusterCache("ns")
-	v.putPod(testPod())
-	if changed := v.putObject(testDeployment("web", 3, 1, nil)); !slices.Equal(changed, []workloadRef{{"ns", kindDeployment, "web"}}) {
+	cluster := newClusterCache("ns")
+	cluster.putPod(testPod())
+	if changed := cluster.putObject(testDeployment("web", 3, 1, nil)); !slices.Equal(changed,
+		[]workloadRef{{"ns", kindDeployment, "web"}}) {
 		t.Errorf("changed %v", changed)
 	}
-	w, ok := v.buildWorkload(workloadRef{"ns", kindDeployment, "web"})
+	w, ok := cluster.buildWorkload(workloadRef{"ns", kindDeployment, "web"})
 	// Of the three annotations, example.org/team is dropped as irrelevant.
 	if !ok || w.Key != "ns/Deployment/web" || w.Name != "web" || w.Wanted != 1 || w.Revision != "01234567.3" ||
 		len(w.Replicas) != 1 || len(w.Annotations) != 2 {
 		t.Errorf("%v %+v", ok, w)
 	}
-	if changed := v.removePod("ns", "web-5d9f-abcde"); len(changed) != 1 {
+	if changed := cluster.removePod("ns", "web-5d9f-abcde"); len(changed) != 1 {
 		t.Errorf("changed %v", changed)
 	}
-	w, _ = v.buildWorkload(workloadRef{"ns", kindDeployment, "web"})
+	w, _ = cluster.buildWorkload(workloadRef{"ns", kindDeployment, "web"})
 	if len(w.Replicas) != 0 {
 		t.Errorf("%+v", w.Replicas)
 	}
-	v.removeObject(workloadRef{"ns", kindDeployment, "web"})
-	_, ok = v.buildWorkload(workloadRef{"ns", kindDeployment, "web"})
-	if ok || v.findFunction("web") != nil {
+	cluster.removeObject(workloadRef{"ns", kindDeployment, "web"})
+	_, ok = cluster.buildWorkload(workloadRef{"ns", kindDeployment, "web"})
+	if ok || cluster.findFunction("web") != nil {
 		t.Error("a deleted one is still there")
 	}
 }
 
 func TestNonFunctionIsNotPublished(t *testing.T) {
 	t.Parallel()
-	v := newClusterCache("ns")
-	v.putObject(testDeployment("web", 1, 1, map[string]string{"SlimFaas/Function": "false"}))
-	if _, ok := v.buildWorkload(workloadRef{"ns", kindDeployment, "web"}); ok || len(v.buildWorkloads()) != 0 ||
-		v.findFunction("web") != nil {
+	cluster := newClusterCache("ns")
+	cluster.putObject(testDeployment("web", 1, 1, map[string]string{"SlimFaas/Function": "false"}))
+	if _, ok := cluster.buildWorkload(workloadRef{"ns", kindDeployment, "web"}); ok ||
+		len(cluster.buildWorkloads()) != 0 ||
+		cluster.findFunction("web") != nil {
 		t.Error("a workload that is not a function was published")
 	}
 	var warnings []string
-	v.onMisannotated = func(r workloadRef, why string) { warnings = append(warnings, r.name+": "+why) }
+	cluster.onMisannotated = func(r workloadRef, why string) { warnings = append(warnings, r.name+": "+why) }
 	for range 2 { // the second time is a status update
-		v.putObject(testDeployment("shop", 1, 1, map[string]string{"SlimFaas/Function": "perhaps"}))
+		cluster.putObject(testDeployment("shop", 1, 1, map[string]string{"SlimFaas/Function": "perhaps"}))
 	}
 	if len(warnings) != 1 || !strings.Contains(warnings[0], `SlimFaas/Function="perhaps" is neither`) {
 		t.Errorf("warnings for an invalid SlimFaas/Function = %q", warnings)
@@ -85,12 +87,12 @@ func TestNonFunctionIsNotPublished(t *testing.T) {
 
 func TestOlderGenerationIsIgnored(t *testing.T) {
 	t.Parallel()
-	v := newClusterCache("ns")
-	v.putObject(testDeployment("web", 4, 2, nil))
-	if changed := v.putObject(testDeployment("web", 3, 0, nil)); changed != nil {
+	cluster := newClusterCache("ns")
+	cluster.putObject(testDeployment("web", 4, 2, nil))
+	if changed := cluster.putObject(testDeployment("web", 3, 0, nil)); changed != nil {
 		t.Errorf("an older one changed %v", changed)
 	}
-	if w, _ := v.buildWorkload(workloadRef{"ns", kindDeployment, "web"}); w.Wanted != 2 {
+	if w, _ := cluster.buildWorkload(workloadRef{"ns", kindDeployment, "web"}); w.Wanted != 2 {
 		t.Errorf("%+v", w)
 	}
 }
@@ -106,25 +108,26 @@ func TestTemplateAnnotationsTakePrecedence(t *testing.T) {
 
 func TestDeploymentTakesPrecedenceOverStatefulSet(t *testing.T) {
 	t.Parallel()
-	v := newClusterCache("ns")
-	v.putObject(testStatefulSet("web", "x"))
-	if o := v.findFunction("web"); o == nil || o.kind != kindStatefulSet {
+	cluster := newClusterCache("ns")
+	cluster.putObject(testStatefulSet("web", "x"))
+	if o := cluster.findFunction("web"); o == nil || o.kind != kindStatefulSet {
 		t.Errorf("%+v", o)
 	}
-	v.putObject(testDeployment("web", 1, 1, nil))
-	if o := v.findFunction("web"); o == nil || o.kind != kindDeployment {
+	cluster.putObject(testDeployment("web", 1, 1, nil))
+	if o := cluster.findFunction("web"); o == nil || o.kind != kindDeployment {
 		t.Errorf("%+v", o)
 	}
 }
 
 func TestNamesAreQualifiedAcrossNamespaces(t *testing.T) {
 	t.Parallel()
-	v := newClusterCache("")
-	v.putObject(testDeployment("web", 1, 1, nil))
-	if v.findFunction("web") != nil || v.findFunction("web.other") != nil || v.findFunction("web.ns") == nil {
+	cluster := newClusterCache("")
+	cluster.putObject(testDeployment("web", 1, 1, nil))
+	if cluster.findFunction("web") != nil || cluster.findFunction("web.other") != nil ||
+		cluster.findFunction("web.ns") == nil {
 		t.Error("found by another name than its own")
 	}
-	if w, _ := v.buildWorkload(workloadRef{"ns", kindDeployment, "web"}); w.Name != "web.ns" {
+	if w, _ := cluster.buildWorkload(workloadRef{"ns", kindDeployment, "web"}); w.Name != "web.ns" {
 		t.Errorf("%+v", w)
 	}
 }
@@ -132,15 +135,15 @@ func TestNamesAreQualifiedAcrossNamespaces(t *testing.T) {
 func TestPodWithoutPortIsPendingWithHint(t *testing.T) {
 	t.Parallel()
 	web := workloadRef{"ns", kindDeployment, "web"}
-	v := newClusterCache("ns")
-	v.putPod(testPod(func(p *corev1.Pod) { p.Spec.Containers[0] = corev1.Container{Name: "web"} }))
-	v.putObject(testDeployment("web", 1, 1, nil))
-	if w, _ := v.buildWorkload(web); w.Replicas[0].Phase != orchestrator.Pending ||
+	cluster := newClusterCache("ns")
+	cluster.putPod(testPod(func(p *corev1.Pod) { p.Spec.Containers[0] = corev1.Container{Name: "web"} }))
+	cluster.putObject(testDeployment("web", 1, 1, nil))
+	if w, _ := cluster.buildWorkload(web); w.Replicas[0].Phase != orchestrator.Pending ||
 		!strings.Contains(w.Replicas[0].Detail, "SlimFaas/Port") {
 		t.Errorf("%+v", w.Replicas[0])
 	}
-	v.putObject(testDeployment("web", 2, 1, map[string]string{"SlimFaas/Port": "80"}))
-	if w, _ := v.buildWorkload(web); w.Replicas[0].Phase != orchestrator.Ready {
+	cluster.putObject(testDeployment("web", 2, 1, map[string]string{"SlimFaas/Port": "80"}))
+	if w, _ := cluster.buildWorkload(web); w.Replicas[0].Phase != orchestrator.Ready {
 		t.Errorf("%+v", w.Replicas[0])
 	}
 }
@@ -150,7 +153,8 @@ func testAutoscaler(ownedByKEDA bool) *autoscaler {
 	h := &autoscalingv2.HorizontalPodAutoscaler{
 		ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "h"},
 		Spec: autoscalingv2.HorizontalPodAutoscalerSpec{
-			MinReplicas: &minReplicas, ScaleTargetRef: autoscalingv2.CrossVersionObjectReference{Kind: kindDeployment, Name: "web"},
+			MinReplicas:    &minReplicas,
+			ScaleTargetRef: autoscalingv2.CrossVersionObjectReference{Kind: kindDeployment, Name: "web"},
 		},
 	}
 	if ownedByKEDA {
@@ -162,37 +166,37 @@ func testAutoscaler(ownedByKEDA bool) *autoscaler {
 func TestAutoscalers(t *testing.T) {
 	t.Parallel()
 	web := workloadRef{"ns", kindDeployment, "web"}
-	v := newClusterCache("ns")
-	v.putObject(testDeployment("web", 1, 1, nil))
-	if changed := v.putAutoscaler("ns", testAutoscaler(false)); !slices.Equal(changed, []workloadRef{web}) {
+	cluster := newClusterCache("ns")
+	cluster.putObject(testDeployment("web", 1, 1, nil))
+	if changed := cluster.putAutoscaler("ns", testAutoscaler(false)); !slices.Equal(changed, []workloadRef{web}) {
 		t.Errorf("changed %v", changed)
 	}
-	if w, _ := v.buildWorkload(web); w.Fixed || w.AutoscalerMin != 2 ||
+	if w, _ := cluster.buildWorkload(web); w.Fixed || w.AutoscalerMin != 2 ||
 		!strings.Contains(w.Autoscaler, "HorizontalPodAutoscaler h") {
 		t.Errorf("%+v", w)
 	}
-	v.putAutoscaler("ns", testAutoscaler(true))
-	if w, _ := v.buildWorkload(web); !w.Fixed || !strings.Contains(w.FixedBy, "KEDA") {
+	cluster.putAutoscaler("ns", testAutoscaler(true))
+	if w, _ := cluster.buildWorkload(web); !w.Fixed || !strings.Contains(w.FixedBy, "KEDA") {
 		t.Errorf("%+v", w)
 	}
-	v.putObject(testDeployment("web", 2, 1, map[string]string{"SlimFaas/Autoscaler": "slimfaas"}))
-	if w, _ := v.buildWorkload(web); w.Fixed {
+	cluster.putObject(testDeployment("web", 2, 1, map[string]string{"SlimFaas/Autoscaler": "slimfaas"}))
+	if w, _ := cluster.buildWorkload(web); w.Fixed {
 		t.Errorf("%+v", w)
 	}
 	// Since Kubernetes 1.37, an autoscaler may scale to 0 by itself, even right after a call has woken the
 	// function.
 	scalesToZero := testAutoscaler(false)
 	scalesToZero.minReplicas = 0
-	v.putAutoscaler("ns", scalesToZero)
-	if w, _ := v.buildWorkload(web); w.Fixed {
+	cluster.putAutoscaler("ns", scalesToZero)
+	if w, _ := cluster.buildWorkload(web); w.Fixed {
 		t.Errorf("SlimFaas/Autoscaler: slimfaas was ignored: %+v", w)
 	}
-	v.putObject(testDeployment("web", 3, 1, nil))
-	if w, _ := v.buildWorkload(web); !w.Fixed || !strings.Contains(w.FixedBy, "scales to 0 itself") {
+	cluster.putObject(testDeployment("web", 3, 1, nil))
+	if w, _ := cluster.buildWorkload(web); !w.Fixed || !strings.Contains(w.FixedBy, "scales to 0 itself") {
 		t.Errorf("%+v", w)
 	}
-	v.removeAutoscaler("ns", "h")
-	if w, _ := v.buildWorkload(web); w.Fixed || w.Autoscaler != "" {
+	cluster.removeAutoscaler("ns", "h")
+	if w, _ := cluster.buildWorkload(web); w.Fixed || w.Autoscaler != "" {
 		t.Errorf("%+v", w)
 	}
 }
@@ -200,22 +204,22 @@ func TestAutoscalers(t *testing.T) {
 func TestNothingIsScaledInNamespaceWithSlimFaasForDotnet(t *testing.T) {
 	t.Parallel()
 	web := workloadRef{"ns", kindDeployment, "web"}
-	v := newClusterCache("ns")
-	v.putObject(testDeployment("web", 1, 1, nil))
+	cluster := newClusterCache("ns")
+	cluster.putObject(testDeployment("web", 1, 1, nil))
 	for image, isDotnet := range map[string]bool{
 		"axaguildev/slimfaas:latest": true, "docker.io/axaguildev/slimfaas@sha256:ab": true,
 		"localhost:5000/axaguildev/slimfaas:1": true,
 		"axaguildev/slimfaas-mcp:1":            false, "slimfaas/queue:dev": false,
 	} {
-		changed := v.putObject(testStatefulSet("slimfaas", image))
-		if w, _ := v.buildWorkload(web); w.Fixed != isDotnet ||
+		changed := cluster.putObject(testStatefulSet("slimfaas", image))
+		if w, _ := cluster.buildWorkload(web); w.Fixed != isDotnet ||
 			isDotnet && !strings.Contains(w.FixedBy, "StatefulSet slimfaas") {
 			t.Errorf("%s: %+v", image, w)
 		}
 		if isDotnet && !slices.Contains(changed, web) {
 			t.Errorf("%s: adding it did not change the other workloads: %v", image, changed)
 		}
-		changed = v.removeObject(workloadRef{"ns", kindStatefulSet, "slimfaas"})
+		changed = cluster.removeObject(workloadRef{"ns", kindStatefulSet, "slimfaas"})
 		if isDotnet && !slices.Contains(changed, web) {
 			t.Errorf("%s: removing it did not change the other workloads: %v", image, changed)
 		}
@@ -241,10 +245,10 @@ func TestMissingDeletionCostPermissionCausesWarning(t *testing.T) {
 		forbiddenNamespace, scaleAnnotation string
 		wantWarnings                        int
 	}{{"ns", `{}`, 1}, {"", `{}`, 1}, {"other", `{}`, 0}, {"ns", "", 0}} {
-		v := newClusterCache("ns")
-		v.podPatchForbidden[test.forbiddenNamespace] = true
-		v.putObject(testDeployment("web", 1, 1, map[string]string{"SlimFaas/Scale": test.scaleAnnotation}))
-		if w, _ := v.buildWorkload(workloadRef{"ns", kindDeployment, "web"}); len(w.Notes) != test.wantWarnings {
+		cluster := newClusterCache("ns")
+		cluster.podPatchForbidden[test.forbiddenNamespace] = true
+		cluster.putObject(testDeployment("web", 1, 1, map[string]string{"SlimFaas/Scale": test.scaleAnnotation}))
+		if w, _ := cluster.buildWorkload(workloadRef{"ns", kindDeployment, "web"}); len(w.Notes) != test.wantWarnings {
 			t.Errorf("%+v: %q", test, w.Notes)
 		}
 	}

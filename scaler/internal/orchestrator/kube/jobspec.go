@@ -115,7 +115,9 @@ func templateFromConfiguration(name string, c job.Configuration) (*batchv1.JobTe
 		mainContainer.Env = append(mainContainer.Env, env)
 	}
 	return &batchv1.JobTemplateSpec{
-		Spec: batchv1.JobSpec{Template: corev1.PodTemplateSpec{Spec: corev1.PodSpec{Containers: []corev1.Container{mainContainer}}}},
+		Spec: batchv1.JobSpec{
+			Template: corev1.PodTemplateSpec{Spec: corev1.PodSpec{Containers: []corev1.Container{mainContainer}}},
+		},
 	}, nil
 }
 
@@ -274,8 +276,9 @@ func lastEndedAttempt(j *batchv1.Job, pods map[string]*corev1.Pod) (lastAttempt 
 		default:
 			continue
 		}
-		if lastAttempt == nil || lastAttempt.FinishedAt.Before(&attempt.FinishedAt) || lastAttempt.FinishedAt.Equal(&attempt.FinishedAt) &&
-			lastAttempt.podName < attempt.podName {
+		if lastAttempt == nil || lastAttempt.FinishedAt.Before(&attempt.FinishedAt) ||
+			lastAttempt.FinishedAt.Equal(&attempt.FinishedAt) &&
+				lastAttempt.podName < attempt.podName {
 			lastAttempt = attempt
 		}
 	}

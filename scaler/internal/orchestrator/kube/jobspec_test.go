@@ -131,11 +131,13 @@ func TestConfiguredJobWithoutCronJob(t *testing.T) {
 		t.Fatal(err)
 	}
 	mainContainer := kubeJob.Spec.Template.Spec.Containers[0]
-	if mainContainer.Name != "make-it" || mainContainer.Image != "make:1" || mainContainer.Env[0].ValueFrom.SecretKeyRef.Name != "s" ||
+	if mainContainer.Name != "make-it" || mainContainer.Image != "make:1" ||
+		mainContainer.Env[0].ValueFrom.SecretKeyRef.Name != "s" ||
 		mainContainer.Resources.Limits.Memory().String() != "100Mi" {
 		t.Errorf("its container is %+v", mainContainer)
 	}
-	if _, err := buildKubeJob("default"); !errors.Is(err, orchestrator.ErrRefused) || !strings.Contains(err.Error(), "image") {
+	if _, err := buildKubeJob("default"); !errors.Is(err, orchestrator.ErrRefused) ||
+		!strings.Contains(err.Error(), "image") {
 		t.Errorf("without an image: %v", err)
 	}
 }
@@ -207,7 +209,7 @@ func TestRunFromJob(t *testing.T) {
 				Detail: "exit status 3; attempt 1, it will be tried again",
 			},
 		},
-		"retry without an image": { // NoImage stays false, because the run has already had an attempt
+		"retry without an image": { // the image is not blamed, because the run has already had an attempt
 			pods: []*corev1.Pod{
 				pod("1", corev1.PodFailed, 0, terminated(5, 3, "Error"), noState),
 				pod("2", corev1.PodPending, 0, waiting("ErrImagePull"), noState),
@@ -243,7 +245,9 @@ func TestRunFromJob(t *testing.T) {
 		"succeeded": {
 			status: statusWithCondition(batchv1.JobComplete, ""),
 			pods:   []*corev1.Pod{pod("1", corev1.PodSucceeded, 0, terminated(5, 0, "Completed"), noState)},
-			want:   orchestrator.Run{Phase: orchestrator.RunSucceeded, Attempts: 1, Started: unixTime(5).Time, Ended: unixTime(99).Time},
+			want: orchestrator.Run{
+				Phase: orchestrator.RunSucceeded, Attempts: 1, Started: unixTime(5).Time, Ended: unixTime(99).Time,
+			},
 		},
 		"out of memory": {
 			status: statusWithCondition(batchv1.JobFailed, batchv1.JobReasonBackoffLimitExceeded),
@@ -312,7 +316,8 @@ func TestScheduledRunHasPendingAddress(t *testing.T) {
 			t.Fatal(err)
 		}
 		if run := runFromJob(&batchv1.Job{},
-			map[string]*corev1.Pod{"p": trimmed.(*corev1.Pod)}); run.AddressPending != c.wantAddressPending || run.Host != c.wantHost {
+			map[string]*corev1.Pod{"p": trimmed.(*corev1.Pod)}); run.AddressPending != c.wantAddressPending ||
+			run.Host != c.wantHost {
 			t.Errorf("%s: %+v", name, run)
 		}
 	}

@@ -1,4 +1,8 @@
-// A session is one list-and-watch of all resources, which lasts until a watch fails. Each session builds a
+// Package kube is the orchestrator driver for Kubernetes. It watches Deployments, StatefulSets, their pods,
+// Services and autoscalers, and modifies workloads only through the scale subresource (ADR 23). Given the
+// permissions, it also records Events and runs jobs.
+//
+// A watchSession is one list-and-watch of all resources, which lasts until a watch fails. Each session builds a
 // clusterCache, the in-memory state from which orchestrator.Workload values are derived.
 package kube
 
@@ -74,7 +78,7 @@ type Driver struct {
 
 	mu                       sync.Mutex
 	cluster                  *clusterCache        // nil until the first listing completes
-	activeSession            *watchSession        // nil unless a session is synced
+	activeSession            *watchSession        // nil until the session has listed everything
 	publishedWorkloads       map[workloadRef]bool // those that Watch has reported and not yet reported as deleted
 	highestEpoch             uint64               // highest fencing token of a leader seen in a request
 	loggedMissingPermissions map[string]bool      // see logMissingPermission

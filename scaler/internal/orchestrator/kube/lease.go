@@ -275,7 +275,8 @@ func (c *leaseClient) get(ctx context.Context) (*coordinationv1.Lease, error) {
 
 func (c *leaseClient) create(ctx context.Context, lease *coordinationv1.Lease) (*coordinationv1.Lease, error) {
 	var created coordinationv1.Lease
-	err := c.leaseAPIClient.coordination.Post().Namespace(c.ownNamespace).Resource("leases").Body(lease).Do(ctx).Into(&created)
+	err := c.leaseAPIClient.coordination.Post().Namespace(c.ownNamespace).Resource("leases").Body(lease).Do(
+		ctx).Into(&created)
 	return &created, c.logIfForbidden(err)
 }
 

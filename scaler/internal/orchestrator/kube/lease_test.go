@@ -39,7 +39,9 @@ func (c *fakeLeaseClient) setFault(fault func(context.Context) error) {
 	c.fault = fault
 }
 
-func (c *fakeLeaseClient) roundTrip(ctx context.Context, newLease *coordinationv1.Lease) (*coordinationv1.Lease, error) {
+func (c *fakeLeaseClient) roundTrip(
+	ctx context.Context, newLease *coordinationv1.Lease,
+) (*coordinationv1.Lease, error) {
 	c.mu.Lock()
 	fault := c.fault
 	c.mu.Unlock()
@@ -167,7 +169,8 @@ func TestTermEndsBeforeLeaseExpiresWhenAPIServerFails(t *testing.T) {
 				startedAt := time.Now()
 				client.setFault(fault)
 				termEndedAt := <-a.termEnds
-				if elapsed := termEndedAt.Sub(startedAt); elapsed > renewDeadline-renewSafetyMargin || elapsed < renewDeadline-renewSafetyMargin-2*retryPeriod {
+				if elapsed := termEndedAt.Sub(startedAt); elapsed > renewDeadline-renewSafetyMargin ||
+					elapsed < renewDeadline-renewSafetyMargin-2*retryPeriod {
 					t.Errorf("the term ended %v after the API server failed", elapsed)
 				}
 				if term.Valid() {

@@ -43,7 +43,9 @@ func TestConformanceOfForbiddenNamespace(t *testing.T) {
 	if err := clientcmd.WriteToFile(*config, kubeconfig); err != nil {
 		t.Fatal(err)
 	}
-	driver, err := New(Options{Kubeconfig: kubeconfig, Own: allowedNamespace, Namespaces: []string{forbiddenNamespace, allowedNamespace}})
+	driver, err := New(Options{
+		Kubeconfig: kubeconfig, Own: allowedNamespace, Namespaces: []string{forbiddenNamespace, allowedNamespace},
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

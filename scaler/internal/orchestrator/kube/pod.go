@@ -47,7 +47,8 @@ func replicaFromPod(pod *corev1.Pod, target callTarget, wasReady bool) orchestra
 	status := containerStatus(pod, target.container)
 	r := orchestrator.Replica{
 		Name: pod.Name, Instance: instanceID(pod, status), Host: podAddress(pod), SharedAddress: pod.Spec.HostNetwork,
-		Ports: podPorts(pod, target.port), PortReason: target.portSource, WasReady: wasReady || wasReadySinceStart(pod, status),
+		Ports: podPorts(pod, target.port), PortReason: target.portSource,
+		WasReady: wasReady || wasReadySinceStart(pod, status),
 	}
 	switch {
 	case target.container == nil:
@@ -89,7 +90,8 @@ func hasOtherReadinessConditions(pod *corev1.Pod, servingContainer *corev1.Conta
 		return (c.ReadinessProbe != nil || c.StartupProbe != nil) && c.Name != servingContainer.Name
 	}
 	return len(pod.Spec.ReadinessGates) > 0 || slices.ContainsFunc(pod.Spec.Containers, isOtherProbedContainer) ||
-		slices.ContainsFunc(pod.Spec.InitContainers, isOtherProbedContainer) // among init containers, only sidecars can have probes
+		// among init containers, only sidecars can have probes
+		slices.ContainsFunc(pod.Spec.InitContainers, isOtherProbedContainer)
 }
 
 // edgeProbes returns the probes with which an edge (the SlimFaas proxy) can detect a container's readiness
@@ -98,7 +100,9 @@ func hasOtherReadinessConditions(pod *corev1.Pod, servingContainer *corev1.Conta
 //
 // initialDelaySeconds is ignored, because most charts set it without need. A function that depends on it sets
 // SlimFaas/ProbeEarly: "false".
-func edgeProbes(c *corev1.Container, status *corev1.ContainerStatus, port uint32) (readiness, startup *function.Health) {
+func edgeProbes(
+	c *corev1.Container, status *corev1.ContainerStatus, port uint32,
+) (readiness, startup *function.Health) {
 	startupProbe := c.StartupProbe
 	switch started := status != nil && status.Started != nil && *status.Started; {
 	case started:

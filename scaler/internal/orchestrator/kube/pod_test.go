@@ -37,7 +37,9 @@ func testPod(modifiers ...func(*corev1.Pod)) *corev1.Pod {
 			},
 			ContainerStatuses: []corev1.ContainerStatus{
 				{
-					Name: "web", State: corev1.ContainerState{Running: &corev1.ContainerStateRunning{StartedAt: metav1.NewTime(containerStartTime)}},
+					Name: "web", State: corev1.ContainerState{
+						Running: &corev1.ContainerStateRunning{StartedAt: metav1.NewTime(containerStartTime)},
+					},
 				},
 			},
 		},
@@ -81,14 +83,17 @@ func TestPodPhase(t *testing.T) {
 	}{
 		"ready": {pod: testPod(), wantPhase: orchestrator.Ready, wantWasReady: true},
 		"an address, not ready yet": {
-			pod: testPod(notReadySince(containerStartTime.Add(-time.Second))), wantPhase: orchestrator.Starting, wantDetail: "not ready yet",
-		},
-		"was ready": {
-			pod: testPod(notReadySince(containerStartTime.Add(time.Minute))), wantPhase: orchestrator.NotReady, wantWasReady: true,
+			pod: testPod(notReadySince(containerStartTime.Add(-time.Second))), wantPhase: orchestrator.Starting,
 			wantDetail: "not ready yet",
 		},
+		"was ready": {
+			pod: testPod(notReadySince(containerStartTime.Add(time.Minute))), wantPhase: orchestrator.NotReady,
+			wantWasReady: true,
+			wantDetail:   "not ready yet",
+		},
 		"no address yet": {
-			pod: testPod(notReadySince(containerStartTime), func(p *corev1.Pod) { p.Status.PodIP = "" }), wantPhase: orchestrator.Pending,
+			pod:       testPod(notReadySince(containerStartTime), func(p *corev1.Pod) { p.Status.PodIP = "" }),
+			wantPhase: orchestrator.Pending,
 		},
 		"terminating, though ready": {
 			pod:       testPod(func(p *corev1.Pod) { now := metav1.NewTime(containerStartTime); p.DeletionTimestamp = &now }),
@@ -175,7 +180,8 @@ func TestPortsAndProbes(t *testing.T) {
 	}{
 		"one port": {pod: testPod(), wantPorts: []uint32{8080}, wantProbePath: "/health"},
 		"only a probe": {
-			pod: testPod(func(p *corev1.Pod) { p.Spec.Containers[0].Ports = nil }), wantPorts: []uint32{8080}, wantProbePath: "/health",
+			pod: testPod(func(p *corev1.Pod) { p.Spec.Containers[0].Ports = nil }), wantPorts: []uint32{8080},
+			wantProbePath: "/health",
 		},
 		"no port": {
 			pod: testPod(func(p *corev1.Pod) { p.Spec.Containers[0] = corev1.Container{Name: "web"} }),
@@ -184,7 +190,8 @@ func TestPortsAndProbes(t *testing.T) {
 			pod: testPod(func(p *corev1.Pod) { p.Spec.Containers[0].ReadinessProbe = nil }), wantPorts: []uint32{8080},
 		},
 		"exec": {
-			pod: testPod(withProbe(corev1.ProbeHandler{Exec: &corev1.ExecAction{}})), wantPorts: []uint32{8080}, wantNoEarlyProbe: true,
+			pod: testPod(withProbe(corev1.ProbeHandler{Exec: &corev1.ExecAction{}})), wantPorts: []uint32{8080},
+			wantNoEarlyProbe: true,
 		},
 		"gRPC": {
 			pod: testPod(withProbe(corev1.ProbeHandler{GRPC: &corev1.GRPCAction{Port: 8080}})), wantPorts: []uint32{8080},
@@ -232,7 +239,9 @@ func TestPortsAndProbes(t *testing.T) {
 		},
 		"a probed sidecar": {pod: testPod(withProbedSidecar), wantPorts: []uint32{8080}, wantNoEarlyProbe: true},
 		"a second container without a probe": {
-			pod:       testPod(func(p *corev1.Pod) { p.Spec.Containers = append(p.Spec.Containers, corev1.Container{Name: "log"}) }),
+			pod: testPod(func(p *corev1.Pod) {
+				p.Spec.Containers = append(p.Spec.Containers, corev1.Container{Name: "log"})
+			}),
 			wantPorts: []uint32{8080}, wantProbePath: "/health",
 		},
 		"UDP ports are ignored": {
@@ -322,10 +331,12 @@ func TestPodOwner(t *testing.T) {
 			p.Labels[podTemplateHashLabel] = "b"
 			p.OwnerReferences[0].Name = "a-b-b"
 		}), workloadRef{"ns", kindDeployment, "a-b"}},
-		"a standalone ReplicaSet":        {testPod(func(p *corev1.Pod) { p.OwnerReferences[0].Name = "web" }), workloadRef{}},
-		"a name with a different suffix": {testPod(func(p *corev1.Pod) { p.OwnerReferences[0].Name = "web-5d9" }), workloadRef{}},
-		"no owner":                       {testPod(func(p *corev1.Pod) { p.OwnerReferences = nil }), workloadRef{}},
-		"a Job":                          {testPod(func(p *corev1.Pod) { p.OwnerReferences[0].Kind = "Job" }), workloadRef{}},
+		"a standalone ReplicaSet": {testPod(func(p *corev1.Pod) { p.OwnerReferences[0].Name = "web" }), workloadRef{}},
+		"a name with a different suffix": {testPod(func(p *corev1.Pod) {
+			p.OwnerReferences[0].Name = "web-5d9"
+		}), workloadRef{}},
+		"no owner": {testPod(func(p *corev1.Pod) { p.OwnerReferences = nil }), workloadRef{}},
+		"a Job":    {testPod(func(p *corev1.Pod) { p.OwnerReferences[0].Kind = "Job" }), workloadRef{}},
 		"a StatefulSet": {testPod(func(p *corev1.Pod) {
 			p.OwnerReferences = []metav1.OwnerReference{{Kind: kindStatefulSet, Name: "db", Controller: &isController}}
 		}), workloadRef{"ns", kindStatefulSet, "db"}},

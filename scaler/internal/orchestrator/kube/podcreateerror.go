@@ -65,18 +65,18 @@ func describePodCreateError(namespace, message string) string {
 
 // isMissingPod reports whether r is a StatefulSet whose controller should have created another pod by now.
 // The reason for a missing pod appears only in the StatefulSet's Events, not in its status.
-func (v *clusterCache) isMissingPod(r workloadRef) bool {
-	o := v.workloads[r]
+func (cluster *clusterCache) isMissingPod(r workloadRef) bool {
+	o := cluster.workloads[r]
 	if o == nil || r.kind != kindStatefulSet || !function.IsFunction(o.annotations) {
 		return false
 	}
-	for _, tracked := range v.podsByOwner[r] {
-		phase := v.replicaOf(tracked).Phase
+	for _, tracked := range cluster.podsByOwner[r] {
+		phase := cluster.replicaOf(tracked).Phase
 		if phase == orchestrator.Gone || o.startsPodsInOrder && phase != orchestrator.Ready {
 			return false // the next pod waits for this one
 		}
 	}
-	return len(v.podsByOwner[r]) < o.replicas
+	return len(cluster.podsByOwner[r]) < o.replicas
 }
 
 // pollPodCreateError reads a StatefulSet's Events for as long as it is missing a pod, and publishes the

@@ -33,9 +33,9 @@ func TestPodCreateErrorIncludesRemedy(t *testing.T) {
 		if _, err := trimDeployment(d); err != nil {
 			t.Fatal(err)
 		}
-		v := newClusterCache("ns")
-		v.putObject(objectFromDeployment(d))
-		w, _ := v.buildWorkload(workloadRef{"ns", kindDeployment, "web"})
+		cluster := newClusterCache("ns")
+		cluster.putObject(objectFromDeployment(d))
+		w, _ := cluster.buildWorkload(workloadRef{"ns", kindDeployment, "web"})
 		if !strings.Contains(w.Refusal, message) || !strings.Contains(w.Refusal, remedy) {
 			t.Errorf("%s\nlacks %q", w.Refusal, remedy)
 		}
@@ -44,17 +44,17 @@ func TestPodCreateErrorIncludesRemedy(t *testing.T) {
 
 func TestStatefulSetIsMissingPod(t *testing.T) {
 	t.Parallel()
-	v := newClusterCache("ns")
+	cluster := newClusterCache("ns")
 	o := testStatefulSet("db", "postgres:16")
 	o.replicas = 1
-	v.putObject(o)
-	if !v.isMissingPod(o.workloadRef) {
+	cluster.putObject(o)
+	if !cluster.isMissingPod(o.workloadRef) {
 		t.Error("isMissingPod = false with 0 of 1 pods")
 	}
 	scaledToZero := *o
 	scaledToZero.replicas = 0
-	v.putObject(&scaledToZero)
-	if v.isMissingPod(o.workloadRef) {
+	cluster.putObject(&scaledToZero)
+	if cluster.isMissingPod(o.workloadRef) {
 		t.Error("isMissingPod = true with 0 replicas")
 	}
 }

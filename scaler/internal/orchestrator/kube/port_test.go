@@ -112,12 +112,14 @@ func TestPortSelection(t *testing.T) {
 			}, wantPort: 11, wantReason: "port b of Service web",
 		},
 		{
-			name: "then the first Service port that is not for metrics", containers: meshedContainers, services: []*corev1.Service{
+			name: "then the first Service port that is not for metrics", containers: meshedContainers,
+			services: []*corev1.Service{
 				webService("web", testServicePort("metrics", 80, 9), testServicePort("a", 70, 10), testServicePort("b", 60, 11)),
 			}, wantPort: 10, wantReason: "port a of Service web",
 		},
 		{
-			name: "Service ports for metrics and administration are ignored", containers: meshedContainers, services: []*corev1.Service{
+			name: "Service ports for metrics and administration are ignored", containers: meshedContainers,
+			services: []*corev1.Service{
 				webService("web", testServicePort("prometheus", 80, 9), testServicePort("admin", 81, 9)),
 			}, wantPort: 4, wantReason: "port web of container app",
 		},
@@ -156,7 +158,9 @@ func TestPortSelection(t *testing.T) {
 				webService("web", corev1.ServicePort{Name: "http", Port: 80, Protocol: corev1.ProtocolUDP}),
 			}, containers: meshedContainers, wantPort: 4, wantReason: "port web of container app",
 		},
-		{name: "a port named http or web", containers: meshedContainers, wantPort: 4, wantReason: "port web of container app"},
+		{
+			name: "a port named http or web", containers: meshedContainers, wantPort: 4, wantReason: "port web of container app",
+		},
 		{
 			name: "then a container port whose name starts with http-", containers: []corev1.Container{
 				meshedContainers[0], testContainer("app", intstr.FromInt32(3), "x", 1, "http-api", 2),
@@ -194,15 +198,15 @@ func TestPortSelection(t *testing.T) {
 			if test.templateContainers == nil {
 				test.templateContainers = []string{"app"}
 			}
-			v := newClusterCache("ns")
+			cluster := newClusterCache("ns")
 			o := testDeployment("web", 1, 1, map[string]string{"SlimFaas/Port": test.portAnnotation})
 			o.podLabels, o.containerNames = map[string]string{"app": "web", "pod": "x"}, test.templateContainers
-			v.putObject(o)
+			cluster.putObject(o)
 			for _, s := range test.services {
-				v.putService(s)
+				cluster.putService(s)
 			}
-			v.putPod(testPod(func(p *corev1.Pod) { p.Spec.Containers = test.containers }))
-			w, _ := v.buildWorkload(o.workloadRef)
+			cluster.putPod(testPod(func(p *corev1.Pod) { p.Spec.Containers = test.containers }))
+			w, _ := cluster.buildWorkload(o.workloadRef)
 			r := w.Replicas[0]
 			if got := slices.Concat(r.Ports, []uint32{0})[0]; got != test.wantPort || r.PortReason != test.wantReason {
 				t.Errorf("%d because of %q, want %d because of %q", got, r.PortReason, test.wantPort, test.wantReason)
@@ -217,12 +221,13 @@ func TestForbiddenServicesCauseWarning(t *testing.T) {
 		forbiddenNamespace, portAnnotation string
 		wantWarnings                       int
 	}{{"ns", "", 1}, {"", "", 1}, {"other", "", 0}, {"ns", "8080", 0}} {
-		v := newClusterCache("ns")
-		v.servicesForbidden[test.forbiddenNamespace] = true
-		v.putObject(testDeployment("web", 1, 1, map[string]string{"SlimFaas/Port": test.portAnnotation}))
-		v.putPod(testPod())
-		w, _ := v.buildWorkload(workloadRef{"ns", kindDeployment, "web"})
-		if len(w.Notes) != test.wantWarnings || test.wantWarnings > 0 && !strings.Contains(w.Notes[0], "may not read Services") ||
+		cluster := newClusterCache("ns")
+		cluster.servicesForbidden[test.forbiddenNamespace] = true
+		cluster.putObject(testDeployment("web", 1, 1, map[string]string{"SlimFaas/Port": test.portAnnotation}))
+		cluster.putPod(testPod())
+		w, _ := cluster.buildWorkload(workloadRef{"ns", kindDeployment, "web"})
+		if len(w.Notes) != test.wantWarnings ||
+			test.wantWarnings > 0 && !strings.Contains(w.Notes[0], "may not read Services") ||
 			w.Replicas[0].Ports[0] != 8080 {
 			t.Errorf("%+v: %+v", test, w)
 		}
@@ -231,29 +236,32 @@ func TestForbiddenServicesCauseWarning(t *testing.T) {
 
 func TestPortFollowsServiceChanges(t *testing.T) {
 	t.Parallel()
-	v := newClusterCache("ns")
+	cluster := newClusterCache("ns")
 	o := testDeployment("web", 1, 1, nil)
 	o.podLabels, o.containerNames = map[string]string{"app": "web"}, []string{"web"}
-	v.putObject(o)
-	v.putObject(testDeployment("other", 1, 1, nil))
-	v.putPod(testPod())
+	cluster.putObject(o)
+	cluster.putObject(testDeployment("other", 1, 1, nil))
+	cluster.putPod(testPod())
 	selectedPort := func() uint32 {
-		w, _ := v.buildWorkload(o.workloadRef)
+		w, _ := cluster.buildWorkload(o.workloadRef)
 		return w.Replicas[0].Ports[0]
 	}
-	if changed := v.workloadsSelectedBy(v.putService(webService("a", testServicePort("", 80, 1)))); !slices.Equal(
+	if changed := cluster.workloadsSelectedBy(
+		cluster.putService(webService("a", testServicePort("", 80, 1)))); !slices.Equal(
 		changed, []workloadRef{o.workloadRef}) || selectedPort() != 1 {
 		t.Errorf("created: %v, %d is called", changed, selectedPort())
 	}
 	serviceForOtherPods := webService("a", testServicePort("", 80, 1))
 	serviceForOtherPods.Spec.Selector = map[string]string{"app": "other"}
-	if changed := v.workloadsSelectedBy(v.putService(serviceForOtherPods)); !slices.Contains(changed, o.workloadRef) ||
+	if changed := cluster.workloadsSelectedBy(cluster.putService(serviceForOtherPods)); !slices.Contains(changed,
+		o.workloadRef) ||
 		selectedPort() != 8080 {
 		t.Errorf("selector changed: %v, %d is called", changed, selectedPort())
 	}
-	v.putService(webService("a", testServicePort("", 80, 2)))
-	if changed := v.workloadsSelectedBy(v.removeService("ns", "a")); !slices.Contains(changed, o.workloadRef) ||
-		selectedPort() != 8080 || len(v.servicesByLabel) != 0 {
-		t.Errorf("removed: %v, %d is called, %v is left", changed, selectedPort(), v.servicesByLabel)
+	cluster.putService(webService("a", testServicePort("", 80, 2)))
+	if changed := cluster.workloadsSelectedBy(cluster.removeService("ns", "a")); !slices.Contains(changed,
+		o.workloadRef) ||
+		selectedPort() != 8080 || len(cluster.servicesByLabel) != 0 {
+		t.Errorf("removed: %v, %d is called, %v is left", changed, selectedPort(), cluster.servicesByLabel)
 	}
 }

@@ -58,14 +58,14 @@ func annotationProblems(name string, annotations map[string]string) string {
 }
 
 // startFailure returns why a pod of a function cannot be created, scheduled or run, or "" if nothing is known.
-func (v *clusterCache) startFailure(o *workloadObject) string {
+func (cluster *clusterCache) startFailure(o *workloadObject) string {
 	if o.replicas == 0 || !function.IsFunction(o.annotations) {
 		return ""
 	}
-	if createError := cmp.Or(o.podCreateError, v.podCreateErrors[o.workloadRef]); createError != "" {
+	if createError := cmp.Or(o.podCreateError, cluster.podCreateErrors[o.workloadRef]); createError != "" {
 		return createError
 	}
-	pods := v.podsByOwner[o.workloadRef]
+	pods := cluster.podsByOwner[o.workloadRef]
 	for _, name := range slices.Sorted(maps.Keys(pods)) {
 		pod := pods[name].pod
 		phase, detail, unschedulable := podPhase(pod, nil, false)

@@ -19,11 +19,13 @@ import (
 // offlineDriver returns a driver with an empty cache and no client, so any request to an API server panics.
 func offlineDriver() *Driver {
 	d := &Driver{
-		log: slog.New(slog.DiscardHandler), cluster: newClusterCache("ns"), publishedWorkloads: map[workloadRef]bool{}, sleepRecords: sleepRecords{},
+		log: slog.New(slog.DiscardHandler), cluster: newClusterCache("ns"), publishedWorkloads: map[workloadRef]bool{},
+		sleepRecords:        sleepRecords{},
 		sleepRecordsChanged: notify.New(), pendingEvents: make(chan *corev1.Event, maxPendingEvents),
 	}
 	d.activeSession = &watchSession{
-		Driver: d, sink: &scaleRecorder{scales: map[string]orchestrator.Scaled{}}, isPollingCreateError: map[workloadRef]bool{},
+		Driver: d, sink: &scaleRecorder{scales: map[string]orchestrator.Scaled{}},
+		isPollingCreateError: map[workloadRef]bool{},
 		startCreateErrorPoll: func(workloadRef) {},
 	}
 	return d
@@ -88,12 +90,16 @@ func TestOnlyWorkloadsThatSlimFaasPutToSleepAreRestored(t *testing.T) {
 		"still a function":                             {[]*workloadObject{asFunction(2, 0), asFunction(3, 0)}, 0, ""},
 		"annotations removed":                          {[]*workloadObject{asFunction(2, 0), asNonFunction(3, 0)}, 3, ""},
 		"annotations removed without a new generation": {[]*workloadObject{asNonFunction(2, 0)}, 3, ""},
-		"after several rollouts":                       {[]*workloadObject{asFunction(3, 0), asFunction(4, 0), asNonFunction(5, 0)}, 3, ""},
+		"after several rollouts": {[]*workloadObject{
+			asFunction(3, 0), asFunction(4, 0), asNonFunction(5, 0),
+		}, 3, ""},
 		"Function set to false and ReplicasAtStart changed": {[]*workloadObject{
 			testDeployment("web", 3, 0, map[string]string{"SlimFaas/Function": "false", "SlimFaas/ReplicasAtStart": "2"}),
 		}, 2, ""},
-		"scaled up by its user":                 {[]*workloadObject{asNonFunction(3, 5)}, 0, ""},
-		"scaled to 0 by its user":               {[]*workloadObject{asFunction(3, 1), asFunction(4, 0), asNonFunction(5, 0)}, 0, ""},
+		"scaled up by its user": {[]*workloadObject{asNonFunction(3, 5)}, 0, ""},
+		"scaled to 0 by its user": {[]*workloadObject{
+			asFunction(3, 1), asFunction(4, 0), asNonFunction(5, 0),
+		}, 0, ""},
 		"changed twice while no scaler watched": {[]*workloadObject{asNonFunction(4, 0)}, 0, reasonNotRestored},
 		"recreated":                             {[]*workloadObject{recreated}, 0, ""},
 	} {
@@ -108,7 +114,8 @@ func TestOnlyWorkloadsThatSlimFaasPutToSleepAreRestored(t *testing.T) {
 			got = replicas
 		}
 		if events := takeEventReasons(d); got != c.wantRestoredReplicas || events != c.wantEvents {
-			t.Errorf("%s: restored to %d with events %q, want %d and %q", name, got, events, c.wantRestoredReplicas, c.wantEvents)
+			t.Errorf("%s: restored to %d with events %q, want %d and %q",
+				name, got, events, c.wantRestoredReplicas, c.wantEvents)
 		}
 	}
 }
@@ -200,7 +207,8 @@ func TestRepeatedlyUndoneScalingCausesWarning(t *testing.T) {
 		if strings.Contains(fmt.Sprint(w.Notes), c.fieldManager+`") keeps resetting its replicas to 2`) != c.wantWarning {
 			t.Errorf("%s: notes %q", name, w.Notes)
 		}
-		if lateWarning := resetWarning(d.cluster.replicaChanges[o.workloadRef], time.Now().Add(resetWindow)); lateWarning != "" {
+		if lateWarning := resetWarning(d.cluster.replicaChanges[o.workloadRef],
+			time.Now().Add(resetWindow)); lateWarning != "" {
 			t.Errorf("%s: an hour later: %s", name, lateWarning)
 		}
 	}

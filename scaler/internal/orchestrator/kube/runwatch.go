@@ -312,7 +312,8 @@ func (s *runSession) lookupJob(name string) (jobDefinition, bool) {
 		if chosen != nil {
 			duplicateCount++
 		}
-		if chosen == nil || c.Namespace == s.ownNamespace || chosen.Namespace != s.ownNamespace && c.Namespace < chosen.Namespace {
+		if chosen == nil || c.Namespace == s.ownNamespace ||
+			chosen.Namespace != s.ownNamespace && c.Namespace < chosen.Namespace {
 			chosen = c
 		}
 	}
@@ -332,11 +333,14 @@ func (s *runSession) lookupJob(name string) (jobDefinition, bool) {
 		definition.template = template
 		return definition, true
 	}
-	definition := jobDefinition{Job: orchestrator.Job{Name: name, Namespace: chosen.Namespace}, template: &chosen.Spec.JobTemplate}
+	definition := jobDefinition{
+		Job: orchestrator.Job{Name: name, Namespace: chosen.Namespace}, template: &chosen.Spec.JobTemplate,
+	}
 	definition.Configuration, definition.Problems = configurationFromCronJob(chosen)
 	if duplicateCount > 0 {
 		definition.Problems = append(definition.Problems, fmt.Sprintf(
-			"%d more CronJobs of this name are in other namespaces and are not used: the one of %s is", duplicateCount, chosen.Namespace))
+			"%d more CronJobs of this name are in other namespaces and are not used: the one of %s is",
+			duplicateCount, chosen.Namespace))
 	}
 	return definition, true
 }

@@ -77,7 +77,8 @@ func (d *Driver) lookupFunction(function string) (w orchestrator.Workload, o *wo
 // setReplicas scales a function to the count that desiredReplicas returns, provided that ifRevision is empty
 // or current. reason goes into the Event.
 func (d *Driver) setReplicas(
-	ctx context.Context, function string, ifRevision orchestrator.Revision, victims []string, reason string, desiredReplicas func(
+	ctx context.Context, function string, ifRevision orchestrator.Revision, victims []string, reason string,
+	desiredReplicas func(
 		orchestrator.Workload, *workloadObject,
 	) int,
 ) (orchestrator.Scaled, error) {

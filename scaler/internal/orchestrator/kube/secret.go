@@ -40,8 +40,9 @@ func (d *Driver) CreateSecret(ctx context.Context, name string, data map[string]
 
 // ReplaceSecret replaces a Secret's data. It fails if the Secret has changed since resourceVersion was read.
 func (d *Driver) ReplaceSecret(ctx context.Context, name, resourceVersion string, data map[string][]byte) error {
-	err := d.leaseAPIClient.core.Put().Namespace(d.ownNamespace).Resource("secrets").Name(name).Body(newSecret(name, resourceVersion,
-		data)).Do(ctx).Error()
+	err := d.leaseAPIClient.core.Put().Namespace(d.ownNamespace).Resource("secrets").Name(name).Body(
+		newSecret(name, resourceVersion,
+			data)).Do(ctx).Error()
 	if err != nil {
 		return fmt.Errorf("replace the Secret %s/%s: %w", d.ownNamespace, name, err)
 	}

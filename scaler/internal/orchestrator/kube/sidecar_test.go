@@ -55,7 +55,8 @@ func TestNoProbeDuringPostStartHook(t *testing.T) {
 	if readinessProbe, _ := edgeProbes(trimmedContainer, &corev1.ContainerStatus{}, 8080); readinessProbe != nil {
 		t.Errorf("probe during the hook = %+v, want none", readinessProbe)
 	}
-	if readinessProbe, _ := edgeProbes(trimmedContainer, &corev1.ContainerStatus{Started: &started}, 8080); readinessProbe == nil {
+	if readinessProbe, _ := edgeProbes(trimmedContainer, &corev1.ContainerStatus{Started: &started},
+		8080); readinessProbe == nil {
 		t.Error("no probe after the hook")
 	}
 }
@@ -85,7 +86,8 @@ func TestRepeatedProbeHeaders(t *testing.T) {
 		{Name: "Accept", Value: "text/html"}, {Name: "Accept", Value: "text/plain"},
 		{Name: "Host", Value: "a.test"}, {Name: "Host", Value: "b.test"},
 	}}
-	got := toEdgeProbe(&corev1.Container{}, &corev1.Probe{ProbeHandler: corev1.ProbeHandler{HTTPGet: httpGet}}, 8080).Headers
+	got := toEdgeProbe(&corev1.Container{}, &corev1.Probe{ProbeHandler: corev1.ProbeHandler{HTTPGet: httpGet}},
+		8080).Headers
 	if got["Accept"] != "text/html, text/plain" || got["Host"] != "a.test" {
 		t.Errorf("probe headers = %v", got)
 	}

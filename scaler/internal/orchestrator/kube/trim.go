@@ -79,7 +79,9 @@ func trimPod(object any) (any, error) {
 	containers := make([]corev1.Container, 0, len(p.Spec.Containers))
 	for i := range p.Spec.Containers {
 		c := &p.Spec.Containers[i]
-		trimmed := corev1.Container{Name: c.Name, Ports: c.Ports, ReadinessProbe: c.ReadinessProbe, StartupProbe: c.StartupProbe}
+		trimmed := corev1.Container{
+			Name: c.Name, Ports: c.Ports, ReadinessProbe: c.ReadinessProbe, StartupProbe: c.StartupProbe,
+		}
 		if c.Lifecycle != nil && c.Lifecycle.PostStart != nil {
 			trimmed.Lifecycle = &corev1.Lifecycle{PostStart: &corev1.LifecycleHandler{}} // only its presence matters
 		}

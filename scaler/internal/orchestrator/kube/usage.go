@@ -23,16 +23,17 @@ func (d *Driver) Usage(context.Context) (orchestrator.Usage, error) {
 	return d.cluster.usage(), nil
 }
 
-func (v *clusterCache) usage() orchestrator.Usage {
+func (cluster *clusterCache) usage() orchestrator.Usage {
 	usage := orchestrator.Usage{Replicas: map[string]orchestrator.Resources{}}
-	for r, o := range v.workloads {
+	for r, o := range cluster.workloads {
 		if o.requests != (podRequests{}) && function.IsFunction(o.annotations) {
 			usage.Replicas[r.key()] = o.requests.toResources()
 		}
 	}
 	var slimfaasTotal podRequests
-	for _, requests := range v.ownPodRequests {
-		slimfaasTotal.memoryBytes, slimfaasTotal.millicores = slimfaasTotal.memoryBytes+requests.memoryBytes, slimfaasTotal.millicores+requests.millicores
+	for _, requests := range cluster.ownPodRequests {
+		slimfaasTotal.memoryBytes, slimfaasTotal.millicores = slimfaasTotal.memoryBytes+requests.memoryBytes,
+			slimfaasTotal.millicores+requests.millicores
 	}
 	if slimfaasTotal != (podRequests{}) {
 		usage.Own = slimfaasTotal.toResources()
@@ -41,10 +42,10 @@ func (v *clusterCache) usage() orchestrator.Usage {
 }
 
 // putOwnPod records the requests of one of SlimFaas's own pods while it is running.
-func (v *clusterCache) putOwnPod(pod *corev1.Pod) {
-	delete(v.ownPodRequests, pod.Name)
+func (cluster *clusterCache) putOwnPod(pod *corev1.Pod) {
+	delete(cluster.ownPodRequests, pod.Name)
 	if pod.Status.Phase == corev1.PodRunning {
-		v.ownPodRequests[pod.Name] = requestsOf(&pod.Spec)
+		cluster.ownPodRequests[pod.Name] = requestsOf(&pod.Spec)
 	}
 }
 

@@ -44,11 +44,12 @@ func TestUsageOfSleepingFunctionIsItsRequests(t *testing.T) {
 	} {
 		objectJSON := `{"metadata": {"namespace": "ns", "name": "web", "annotations": {"SlimFaas/Function": "true"}},
 			"spec": {"replicas": 0, "template": {"spec": {` + podSpecJSON + `}}}}`
-		v := newClusterCache("ns")
-		v.putObject(objectFromDeployment(decodeAndTrim[appsv1.Deployment](t, trimDeployment, objectJSON)))
-		v.putObject(objectFromStatefulSet(decodeAndTrim[appsv1.StatefulSet](t, trimStatefulSet, objectJSON)))
+		cluster := newClusterCache("ns")
+		cluster.putObject(objectFromDeployment(decodeAndTrim[appsv1.Deployment](t, trimDeployment, objectJSON)))
+		cluster.putObject(objectFromStatefulSet(decodeAndTrim[appsv1.StatefulSet](t, trimStatefulSet, objectJSON)))
 		for _, key := range []string{"ns/Deployment/web", "ns/StatefulSet/web"} {
-			if got, known := v.usage().Replicas[key]; known != (want != podRequests{}) || known && got != want.toResources() {
+			if got, known := cluster.usage().Replicas[key]; known != (want != podRequests{}) ||
+				known && got != want.toResources() {
 				t.Errorf("%s with %s: %+v, expected %+v", key, podSpecJSON, got, want)
 			}
 		}
@@ -57,13 +58,15 @@ func TestUsageOfSleepingFunctionIsItsRequests(t *testing.T) {
 
 func TestSlimFaasUsageCountsOnlyRunningPods(t *testing.T) {
 	t.Parallel()
-	v := newClusterCache("ns")
-	nameAndPhaseUpdates := [][2]string{{"edge", "Running"}, {"queue", "Running"}, {"certs", "Running"}, {"certs", "Succeeded"}}
+	cluster := newClusterCache("ns")
+	nameAndPhaseUpdates := [][2]string{
+		{"edge", "Running"}, {"queue", "Running"}, {"certs", "Running"}, {"certs", "Succeeded"},
+	}
 	for _, pod := range nameAndPhaseUpdates {
-		v.putOwnPod(decodeAndTrim[corev1.Pod](t, trimOwnPod, `{"metadata": {"name": "`+pod[0]+`"},
+		cluster.putOwnPod(decodeAndTrim[corev1.Pod](t, trimOwnPod, `{"metadata": {"name": "`+pod[0]+`"},
 			"spec": {"containers": [`+containerWithRequests+`]}, "status": {"phase": "`+pod[1]+`"}}`))
 	}
-	if got := v.usage().Own; got != (orchestrator.Resources{Memory: 400e6, Cores: 0.5, Requested: true}) {
+	if got := cluster.usage().Own; got != (orchestrator.Resources{Memory: 400e6, Cores: 0.5, Requested: true}) {
 		t.Errorf("two pods run: %+v", got)
 	}
 }

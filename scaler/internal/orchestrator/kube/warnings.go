@@ -104,23 +104,24 @@ func readReplicasOwnership(meta *metav1.ObjectMeta) replicasOwnership {
 }
 
 // recordReplicaChange remembers who changed the replicas of a function.
-func (v *clusterCache) recordReplicaChange(old, o *workloadObject) {
+func (cluster *clusterCache) recordReplicaChange(old, o *workloadObject) {
 	if old.replicas == o.replicas || !function.IsFunction(o.annotations) {
 		return
 	}
-	changes := v.replicaChanges[o.workloadRef]
+	changes := cluster.replicaChanges[o.workloadRef]
 	change := replicaChange{
-		observedAt: time.Now(), generation: o.generation, oldReplicas: old.replicas, newReplicas: o.replicas, manager: o.replicasOwnership.manager,
+		observedAt: time.Now(), generation: o.generation, oldReplicas: old.replicas, newReplicas: o.replicas,
+		manager: o.replicasOwnership.manager,
 	}
-	v.replicaChanges[o.workloadRef] = append(changes[max(0, len(changes)+1-maxRecordedChanges):], change)
+	cluster.replicaChanges[o.workloadRef] = append(changes[max(0, len(changes)+1-maxRecordedChanges):], change)
 }
 
 // attributeChangeToScaler marks the recorded change with the given generation as the scaler's own. This is
 // needed because the watch may deliver the change without a field manager, before the scaler's request
 // returns.
-func (v *clusterCache) attributeChangeToScaler(r workloadRef, generation int64) {
-	for i := range v.replicaChanges[r] {
-		if change := &v.replicaChanges[r][i]; change.generation == generation {
+func (cluster *clusterCache) attributeChangeToScaler(r workloadRef, generation int64) {
+	for i := range cluster.replicaChanges[r] {
+		if change := &cluster.replicaChanges[r][i]; change.generation == generation {
 			change.manager = userAgent
 		}
 	}
@@ -132,7 +133,8 @@ func resetWarning(changes []replicaChange, now time.Time) string {
 	var lastReset replicaChange
 	for i := 1; i < len(changes); i++ {
 		earlier, later := changes[i-1], changes[i]
-		if earlier.manager == userAgent && later.manager != userAgent && later.newReplicas == earlier.oldReplicas && now.Sub(later.observedAt) < resetWindow {
+		if earlier.manager == userAgent && later.manager != userAgent && later.newReplicas == earlier.oldReplicas &&
+			now.Sub(later.observedAt) < resetWindow {
 			resetCount++
 			lastReset = later
 		}
@@ -150,7 +152,7 @@ func resetWarning(changes []replicaChange, now time.Time) string {
 
 // scalingWarnings returns warnings about Services, manifests and controllers that interfere with scaling a
 // function.
-func (v *clusterCache) scalingWarnings(o *workloadObject, services []*servicePort) (warnings []string) {
+func (cluster *clusterCache) scalingWarnings(o *workloadObject, services []*servicePort) (warnings []string) {
 	var serviceNames []string
 	for _, s := range services {
 		serviceNames = append(serviceNames, s.name)
@@ -162,16 +164,17 @@ func (v *clusterCache) scalingWarnings(o *workloadObject, services []*servicePor
 	if o.replicasOwnership.isSetInManifest {
 		warnings = append(warnings, function.ReplicasWarning)
 	}
-	if warning := resetWarning(v.replicaChanges[o.workloadRef], time.Now()); warning != "" {
+	if warning := resetWarning(cluster.replicaChanges[o.workloadRef], time.Now()); warning != "" {
 		warnings = append(warnings, warning)
 	}
 	return warnings
 }
 
-// recordUnscalableOwner remembers the owner of a pod that is annotated as a function, if the scaler cannot scale that owner.
-func (v *clusterCache) recordUnscalableOwner(pod *corev1.Pod) {
+// recordUnscalableOwner remembers the owner of a pod that is annotated as a function, if the scaler cannot
+// scale that owner.
+func (cluster *clusterCache) recordUnscalableOwner(pod *corev1.Pod) {
 	key := pod.Namespace + "/" + pod.Name
-	delete(v.unscalableOwners, key)
+	delete(cluster.unscalableOwners, key)
 	if !function.IsFunction(pod.Annotations) {
 		return
 	}
@@ -188,13 +191,13 @@ func (v *clusterCache) recordUnscalableOwner(pod *corev1.Pod) {
 			owner.kind, owner.name = "Rollout", strings.TrimSuffix(controller.Name, "-"+hash)
 		}
 	}
-	v.unscalableOwners[key] = owner
+	cluster.unscalableOwners[key] = owner
 }
 
 // unscalableWarning explains why name is not a function although its pods are annotated as one: their owner
 // is of a kind that SlimFaas cannot scale. It returns "" if that is not the case.
-func (v *clusterCache) unscalableWarning(name string) string {
-	for _, r := range v.unscalableOwners {
+func (cluster *clusterCache) unscalableWarning(name string) string {
+	for _, r := range cluster.unscalableOwners {
 		if name == r.name || name == r.name+"."+r.namespace {
 			return function.UnscalableWarning(r.kind + " " + r.namespace + "/" + r.name)
 		}

@@ -111,7 +111,8 @@ func (d *Driver) watchOnce(ctx context.Context, sink orchestrator.Sink) error {
 	ctx, abort := context.WithCancelCause(ctx)
 	defer abort(nil)
 	s := &watchSession{
-		Driver: d, sink: sink, abort: abort, components: map[string]orchestrator.Component{}, isPollingCreateError: map[workloadRef]bool{},
+		Driver: d, sink: sink, abort: abort, components: map[string]orchestrator.Component{},
+		isPollingCreateError: map[workloadRef]bool{},
 	}
 	s.sessionCache = newClusterCache(d.singleNamespace())
 	s.sessionCache.onMisannotated = func(r workloadRef, why string) {
@@ -205,7 +206,8 @@ func (d *Driver) watchedResources() (resources []watchedResource) {
 			},
 			watchedResource{
 				resourceClient: resourceClient{client: d.client.apps, resource: "deployments", namespace: ns}, group: "apps",
-				impactIfForbidden: "functions that are Deployments are not seen", exampleObject: &appsv1.Deployment{}, trim: trimDeployment,
+				impactIfForbidden: "functions that are Deployments are not seen", exampleObject: &appsv1.Deployment{},
+				trim: trimDeployment,
 				put: func(s *watchSession, o any) []workloadRef {
 					return s.sessionCache.putObject(objectFromDeployment(o.(*appsv1.Deployment)))
 				},
@@ -215,7 +217,8 @@ func (d *Driver) watchedResources() (resources []watchedResource) {
 			},
 			watchedResource{
 				resourceClient: resourceClient{client: d.client.apps, resource: "statefulsets", namespace: ns}, group: "apps",
-				impactIfForbidden: "functions that are StatefulSets are not seen", exampleObject: &appsv1.StatefulSet{}, trim: trimStatefulSet,
+				impactIfForbidden: "functions that are StatefulSets are not seen", exampleObject: &appsv1.StatefulSet{},
+				trim: trimStatefulSet,
 				put: func(s *watchSession, o any) []workloadRef {
 					return s.sessionCache.putObject(objectFromStatefulSet(o.(*appsv1.StatefulSet)))
 				},
@@ -224,7 +227,9 @@ func (d *Driver) watchedResources() (resources []watchedResource) {
 				},
 			},
 			watchedResource{
-				resourceClient:    resourceClient{client: d.client.autoscaling, resource: "horizontalpodautoscalers", namespace: ns},
+				resourceClient: resourceClient{
+					client: d.client.autoscaling, resource: "horizontalpodautoscalers", namespace: ns,
+				},
 				group:             "autoscaling",
 				impactIfForbidden: "functions with a HorizontalPodAutoscaler or KEDA are scaled as if they had none",
 				exampleObject:     &autoscalingv2.HorizontalPodAutoscaler{}, trim: trimMeta,
@@ -293,7 +298,9 @@ func (s *watchSession) startInformers(
 		case isForbidden(err):
 			skippedNamespaces[r.namespace] = skippedNamespaces[r.namespace] || r.isRequired
 			s.logWatchForbidden(r)
-			missingPermissions = append(missingPermissions, func(ctx context.Context) error { return s.checkListPermission(ctx, r.resourceClient) })
+			missingPermissions = append(missingPermissions, func(ctx context.Context) error {
+				return s.checkListPermission(ctx, r.resourceClient)
+			})
 			if r.onForbidden != nil {
 				r.onForbidden(s, r.namespace)
 			}
@@ -316,7 +323,9 @@ func (s *watchSession) startInformers(
 	for _, ns := range s.namespaces {
 		if !skippedNamespaces[ns] && s.checkPodPatchPermission(ctx, ns) != nil {
 			s.sessionCache.podPatchForbidden[ns] = true
-			missingPermissions = append(missingPermissions, func(ctx context.Context) error { return s.checkPodPatchPermission(ctx, ns) })
+			missingPermissions = append(missingPermissions, func(ctx context.Context) error {
+				return s.checkPodPatchPermission(ctx, ns)
+			})
 		}
 	}
 	return syncChecks, missingPermissions, nil

@@ -234,7 +234,8 @@ func (f *Fake) applyScale(request orchestrator.Request) (orchestrator.Scaled, er
 	}
 	f.highestEpoch = request.Epoch
 	if request.Replicas != w.Wanted {
-		f.requestLog = append(f.requestLog, fmt.Sprintf("scale %s %d %v", request.Function, request.Replicas, request.Victims))
+		f.requestLog = append(f.requestLog,
+			fmt.Sprintf("scale %s %d %v", request.Function, request.Replicas, request.Victims))
 		f.setReplicas(w, request.Replicas, request.Victims)
 	}
 	return scaleState(w), f.injectedError("scale "+request.Function, true)

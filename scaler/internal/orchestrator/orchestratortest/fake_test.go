@@ -16,7 +16,8 @@ func TestFakeConformance(t *testing.T) {
 		fake.Add("pair", map[string]string{"SlimFaas/ReplicasAtStart": "2"})
 		fake.SetComponent("edge-0", true)
 		return orchestratortest.Fixture{
-			Orchestrator: fake, OneReplicaFunction: "single", TwoReplicaFunction: "pair", Component: "edge-0", InterruptWatch: fake.Interrupt,
+			Orchestrator: fake, OneReplicaFunction: "single", TwoReplicaFunction: "pair", Component: "edge-0",
+			InterruptWatch: fake.Interrupt,
 		}
 	})
 }

@@ -100,7 +100,8 @@ func RunJobs(t *testing.T, jobs JobFixture) {
 		if err := jobs.Runner.StartRun(t.Context(), staleRequest); !errors.Is(err, orchestrator.ErrStaleEpoch) {
 			t.Errorf("a start of an old epoch: %v", err)
 		}
-		if err := jobs.Runner.DropRun(t.Context(), staleRequest.Name, staleRequest.Epoch); !errors.Is(err, orchestrator.ErrStaleEpoch) {
+		if err := jobs.Runner.DropRun(t.Context(), staleRequest.Name, staleRequest.Epoch); !errors.Is(err,
+			orchestrator.ErrStaleEpoch) {
 			t.Errorf("a drop of an old epoch: %v", err)
 		}
 	})

@@ -140,7 +140,9 @@ func testReplicaOutput(t *testing.T, fixture Fixture, recorder *Recorder) {
 		t.Skip("the driver does not keep replica output")
 	}
 	mustScale(t, fixture, fixture.OneReplicaFunction, 1, recorder.Get(t, fixture.OneReplicaFunction).Revision)
-	awake := recorder.WaitForWorkload(t, fixture.OneReplicaFunction, "a ready replica", func(w orchestrator.Workload) bool {
+	awake := recorder.WaitForWorkload(t, fixture.OneReplicaFunction, "a ready replica", func(
+		w orchestrator.Workload,
+	) bool {
 		return countReady(w) == 1
 	})
 	for _, replica := range []string{"", awake.Replicas[0].Name} {
@@ -148,7 +150,9 @@ func testReplicaOutput(t *testing.T, fixture Fixture, recorder *Recorder) {
 			t.Errorf("of replica %q: %v", replica, err)
 		}
 	}
-	for function, replica := range map[string]string{"nobody-knows-me": "", fixture.OneReplicaFunction: "nobody-knows-me-0"} {
+	for function, replica := range map[string]string{
+		"nobody-knows-me": "", fixture.OneReplicaFunction: "nobody-knows-me-0",
+	} {
 		if err := reader.ReplicaOutput(t.Context(), io.Discard, function, replica, 10, false); !errors.Is(err,
 			orchestrator.ErrNotFound) {
 			t.Errorf("of replica %q of %s: %v", replica, function, err)
@@ -200,9 +204,10 @@ func testStaleEpoch(t *testing.T, fixture Fixture, recorder *Recorder) {
 
 func testVictimsStopFirst(t *testing.T, fixture Fixture, recorder *Recorder) {
 	scaledUp := mustScale(t, fixture, fixture.TwoReplicaFunction, 3, recorder.Get(t, fixture.TwoReplicaFunction).Revision)
-	withThreeReplicas := recorder.WaitForWorkload(t, fixture.TwoReplicaFunction, "three ready replicas", func(w orchestrator.Workload) bool {
-		return countReady(w) == 3
-	})
+	withThreeReplicas := recorder.WaitForWorkload(t, fixture.TwoReplicaFunction, "three ready replicas",
+		func(w orchestrator.Workload) bool {
+			return countReady(w) == 3
+		})
 	victim := liveReplicaNames(withThreeReplicas)[0]
 	_, err := fixture.Orchestrator.Scale(t.Context(), orchestrator.Request{
 		Function: fixture.TwoReplicaFunction, Replicas: 2, Victims: []string{victim}, Epoch: 1, IfRevision: scaledUp.Revision,
@@ -210,9 +215,10 @@ func testVictimsStopFirst(t *testing.T, fixture Fixture, recorder *Recorder) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	withTwoReplicas := recorder.WaitForWorkload(t, fixture.TwoReplicaFunction, "two replicas", func(w orchestrator.Workload) bool {
-		return len(liveReplicaNames(w)) == 2
-	})
+	withTwoReplicas := recorder.WaitForWorkload(t, fixture.TwoReplicaFunction, "two replicas",
+		func(w orchestrator.Workload) bool {
+			return len(liveReplicaNames(w)) == 2
+		})
 	if slices.Contains(liveReplicaNames(withTwoReplicas), victim) && !fixture.VictimsAreHints {
 		t.Errorf("victim %s was not stopped; remaining replicas: %v", victim, liveReplicaNames(withTwoReplicas))
 	}
@@ -220,7 +226,9 @@ func testVictimsStopFirst(t *testing.T, fixture Fixture, recorder *Recorder) {
 
 func testScaleToZero(t *testing.T, fixture Fixture, recorder *Recorder) {
 	scaledUp := mustScale(t, fixture, fixture.OneReplicaFunction, 1, recorder.Get(t, fixture.OneReplicaFunction).Revision)
-	recorder.WaitForWorkload(t, fixture.OneReplicaFunction, "a ready replica", func(w orchestrator.Workload) bool { return countReady(w) == 1 })
+	recorder.WaitForWorkload(t, fixture.OneReplicaFunction, "a ready replica", func(w orchestrator.Workload) bool {
+		return countReady(w) == 1
+	})
 	scaledDown := mustScale(t, fixture, fixture.OneReplicaFunction, 0, scaledUp.Revision)
 	recorder.WaitForWorkload(t, fixture.OneReplicaFunction, "no replica", func(w orchestrator.Workload) bool {
 		return w.Wanted == 0 && w.Revision == scaledDown.Revision && len(liveReplicaNames(w)) == 0
@@ -239,7 +247,9 @@ func testWatchResumes(t *testing.T, fixture Fixture, recorder *Recorder) {
 		t.Error("Sink.Lost was not called")
 	}
 	scaledUp := mustScale(t, fixture, fixture.OneReplicaFunction, 1, revision)
-	recorder.WaitForWorkload(t, fixture.OneReplicaFunction, "the change", func(w orchestrator.Workload) bool { return w.Revision == scaledUp.Revision })
+	recorder.WaitForWorkload(t, fixture.OneReplicaFunction, "the change", func(w orchestrator.Workload) bool {
+		return w.Revision == scaledUp.Revision
+	})
 }
 
 func mustScale(
@@ -396,7 +406,9 @@ func (r *Recorder) EverMatched(name string, match func(orchestrator.Workload) bo
 
 // WaitForWorkload waits until a workload satisfies match, and returns it. description names the condition in
 // the failure message.
-func (r *Recorder) WaitForWorkload(t *testing.T, name, description string, match func(orchestrator.Workload) bool) orchestrator.Workload {
+func (r *Recorder) WaitForWorkload(
+	t *testing.T, name, description string, match func(orchestrator.Workload) bool,
+) orchestrator.Workload {
 	t.Helper()
 	var found orchestrator.Workload
 	r.WaitFor(t, name+": "+description, func(r *Recorder) bool {
@@ -424,7 +436,8 @@ func (r *Recorder) WaitFor(t *testing.T, description string, condition func(*Rec
 		case <-deadline.C:
 			r.mu.Lock()
 			defer r.mu.Unlock()
-			t.Fatalf("timed out waiting for %s; the last state was %+v, components %v", description, r.workloads, r.componentAlive)
+			t.Fatalf("timed out waiting for %s; the last state was %+v, components %v",
+				description, r.workloads, r.componentAlive)
 		}
 	}
 }
